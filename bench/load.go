@@ -211,7 +211,7 @@ func (l *load) producerOptions() client.ProducerOptions {
 }
 
 // block is what values are cut out of: long enough that no two close to each
-// other are alike, short enough to stay in a core's cache.
+// other are alike, short enough to stay in a core's cache; a power of two.
 const block = 256 << 10
 
 // payload returns pseudo-random bytes from which values of length size can be

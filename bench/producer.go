@@ -278,8 +278,7 @@ func (p *producer) singly(ctx context.Context, begin time.Time, limit int64) err
 		if p.over(ctx, now) {
 			return nil
 		}
-		r := &p.group[0]
-		r.Time, p.due = now, now
+		p.due = now
 		if p.pace.rate > 0 {
 			p.due = begin.Add(p.pace.at(p.gave))
 			if now.Before(p.due) {
@@ -288,8 +287,8 @@ func (p *producer) singly(ctx context.Context, begin time.Time, limit int64) err
 			}
 			p.late = max(p.late, now.Sub(p.due))
 		}
-		p.next(r)
-		a, err := p.out.Produce(ctx, *r)
+		p.next(p.group[:1], now)
+		a, err := p.out.Produce(ctx, p.group[0])
 		if err != nil && ctx.Err() != nil {
 			return nil // its outcome is nobody's fault
 		}
@@ -312,20 +311,24 @@ func (p *producer) timed(from time.Time) client.Outcome {
 	return s.done
 }
 
-// next puts the next value and key into a record that is about to be given.
-func (p *producer) next(r *client.Record) {
-	p.gave++
-	r.Value = p.payload[p.at : p.at+p.size : p.at+p.size]
-	if p.at += p.size | 1; p.at >= block {
-		p.at %= block
+// next puts the next values and keys, and the event time now, into records that are
+// about to be given; with mark it is one.
+func (p *producer) next(rs []client.Record, now time.Time) {
+	p.gave += int64(len(rs))
+	payload, at, size := p.payload, p.at, p.size
+	for i := range rs {
+		r := &rs[i]
+		r.Value, r.Time = payload[at:at+size:at+size], now
+		at = (at + (size | 1)) & (block - 1)
 	}
+	p.at = at
 	if p.mark != nil {
-		copy(p.scratch, r.Value)
+		copy(p.scratch, rs[0].Value)
 		p.mark(p.scratch, p.due)
-		r.Value = p.scratch
+		rs[0].Value = p.scratch
 	}
-	if p.keys != nil {
-		r.Key = p.keys[p.key]
+	for i := 0; p.keys != nil && i < len(rs); i++ {
+		rs[i].Key = p.keys[p.key]
 		if p.key++; p.key == len(p.keys) {
 			p.key = 0
 		}
@@ -345,10 +348,7 @@ func (p *producer) give(ctx context.Context, n int64, now time.Time, done client
 	for n > 0 {
 		rs := p.group[:min(int(n), most)]
 		n -= int64(len(rs))
-		for i := range rs {
-			rs[i].Time = now
-			p.next(&rs[i])
-		}
+		p.next(rs, now)
 		if err := p.giveGroup(ctx, rs, done); err != nil {
 			return err
 		}

@@ -579,5 +579,24 @@ func TestManyHeaders(t *testing.T) {
 				next++
 			}
 		}
+		// Those of records that are passed over take no room.
+		if err := x.Seek(t.Context(), "t", 0, At(199)); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if got := take(t, ctx, x); got.Offset != 199 {
+			t.Fatal(got.Offset)
+		}
 	})
+}
+
+// take returns the only message of the next Poll.
+func take(t *testing.T, ctx context.Context, x *Consumer) Message {
+	t.Helper()
+	ms, err := x.Poll(ctx)
+	if err != nil || len(ms) != 1 {
+		t.Fatalf("%d messages, %v; want one", len(ms), err)
+	}
+	return ms[0]
 }

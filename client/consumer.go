@@ -107,14 +107,9 @@ func (o *ConsumerOptions) share(n int) int {
 	return max(o.PartitionBytes, 1<<(bits.Len64(uint64(room))-1)/n)
 }
 
-// A Message is a record as it lies in the log.
-type Message struct {
-	Topic       string
-	Partition   int32
-	LeaderEpoch wire.Epoch // under which it was appended
-	AppendTime  int64      // ms since the epoch
-	wire.Record            // Offset, Time, Key, Value, Headers
-}
+// A Message is a record as it lies in the log: Topic, Partition, Offset, Key, Value,
+// Headers, Time, and the LeaderEpoch and AppendTime it was appended under.
+type Message = wire.Entry
 
 // A Consumer reads partitions it is assigned. It fetches ahead, one answer per
 // partition beyond what Poll has not returned yet, within BufferBytes.
@@ -144,7 +139,7 @@ type Consumer struct {
 	polling sync.Mutex // guards what follows
 	open    reading
 	out     []Message
-	headers []wire.Header
+	stale   int        // so many messages in the memory of out are of earlier Polls
 	held    []*frame   // memory of what the last Poll returned
 	scratch []*mem.Buf // likewise
 }
@@ -302,7 +297,7 @@ func (x *Consumer) Close() error {
 	x.release()
 	x.open.end(x)
 	x.release()
-	x.out = nil
+	x.out, x.stale = nil, 0
 	x.polling.Unlock()
 	x.mu.Lock()
 	for len(x.cursors) > 0 {

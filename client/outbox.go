@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -192,16 +193,15 @@ func (p *Producer) endRun(w *writing, from int, done Outcome) *flight {
 
 // write encodes records until one goes elsewhere or there is no room. It runs
 // without p.mu, under p.giving.
-func (w *writing) write() (err error) {
+func (w *writing) write() error {
 	l, to := w.b.lane, w.b.builder
 	t := l.topic
 	last := &w.rs[w.at-1]
 	when, ms := last.Time, last.millis() // those given together were mostly stamped together
-	at, spent := w.at, int64(0)
-	for ; at < len(w.rs); at++ {
-		r := &w.rs[at]
+	for w.at < len(w.rs) {
+		r := &w.rs[w.at]
 		n := cost(r)
-		if spent+n > w.room || r.Topic != t.name {
+		if w.cost+n > w.room || r.Topic != t.name {
 			break
 		}
 		// Records that may go anywhere go on to another partition only when a batch
@@ -214,15 +214,48 @@ func (w *writing) write() (err error) {
 		}
 		if r.Time != when {
 			when, ms = r.Time, r.millis()
+		} else if r.bare() {
+			w.writeBare(ms)
+			continue
 		}
-		if _, err = to.Add(ms, r.Key, r.Value, r.Headers); err != nil {
-			break
+		if _, err := to.Add(ms, r.Key, r.Value, r.Headers); err != nil {
+			return err
 		}
-		spent += n
+		w.wrote(1, n)
 		last = r
 	}
-	w.count, w.cost, w.at = int32(at-w.at), spent, at
-	return err
+	return nil
+}
+
+// bare reports whether the record is a value and nothing else, for any partition.
+func (r *Record) bare() bool { return r.anywhere() && len(r.Headers) == 0 }
+
+// writeBare encodes the next record, which is bare, has room and the event time ms, and
+// with it some that follow and are the same in all that.
+func (w *writing) writeBare(ms int64) {
+	var values [64][]byte
+	to, rs := w.b.builder, w.rs[w.at:min(len(w.rs), w.at+len(values))]
+	room := min(w.room-w.cost, int64(w.most-to.Len()))
+	n, left, first := 0, room, &rs[0]
+	for ; n < len(rs); n++ {
+		r := &rs[n]
+		after := left - recordCost - int64(len(r.Value))
+		if after < 0 || !r.bare() || r.Time != first.Time || r.Topic != first.Topic {
+			break
+		}
+		values[n], left = r.Value, after
+	}
+	if took := to.AddValues(ms, values[:n]); took != n {
+		panic(fmt.Sprintf("BUG: a batch with room for %d bytes took %d of %d records that cost %d", room, took, n, room-left))
+	}
+	w.wrote(n, room-left)
+}
+
+// wrote counts n records that cost so much together.
+func (w *writing) wrote(n int, cost int64) {
+	w.at += n
+	w.count += int32(n)
+	w.cost += cost
 }
 
 // admit returns the topic of a record of cost n once there is room for it; both

@@ -28,9 +28,6 @@ type reading struct {
 // has records to return already.
 const pollBytes = 4 << 20
 
-// pollHeaders bounds the headers of one Poll, give or take one record's.
-const pollHeaders = 64 << 10
-
 // Poll returns the next records, at least one, waiting for them until ctx
 // ends. Between two Polls of a partition nothing is skipped and nothing
 // repeated. The slice and all it points to are valid until the next Poll or
@@ -75,11 +72,17 @@ func (x *Consumer) fill() {
 			bytes += x.open.batch.RecordsLength()
 		}
 		x.read()
+		if len(x.out) == 0 {
+			x.open.decoder.Forget() // the headers of records that were not wanted
+		}
 	}
+	// What was not written over must not keep old answers from the collector.
+	clear(x.out[len(x.out):max(x.stale, len(x.out))])
+	x.stale = len(x.out)
 }
 
 // room reports whether this Poll takes another record.
-func (x *Consumer) room() bool { return len(x.out) < x.o.MaxRecords && len(x.headers) < pollHeaders }
+func (x *Consumer) room() bool { return len(x.out) < x.o.MaxRecords && !x.open.decoder.Full() }
 
 // openNext opens the next batch that was fetched, beginning with another
 // partition each Poll.
@@ -113,7 +116,6 @@ func (x *Consumer) openNext() bool {
 // end. The cursor advances only if it was not moved meanwhile.
 func (x *Consumer) read() {
 	r, from := &x.open, len(x.out)
-	headers := len(x.headers)
 	done, err := r.take(x)
 
 	x.mu.Lock()
@@ -121,7 +123,7 @@ func (x *Consumer) read() {
 	c := r.cursor
 	if c.turn != r.turn {
 		clear(x.out[from:])
-		x.out, x.headers = x.out[:from], x.headers[:headers]
+		x.out = x.out[:from]
 		r.end(x)
 		return
 	}
@@ -155,34 +157,26 @@ func (r *reading) take(x *Consumer) (done bool, err error) {
 		if err := r.decoder.Open(r.batch); err != nil {
 			return false, err
 		}
-		r.begun = true
+		r.begun, r.decoder.Topic = true, r.cursor.topic
 	}
 	if len(x.out) == cap(x.out) {
 		x.out = slices.Grow(x.out, min(r.batch.Count(), x.o.MaxRecords-len(x.out)))
 	}
-	like := Message{Topic: r.cursor.topic, Partition: r.cursor.id.Partition, LeaderEpoch: r.batch.LeaderEpoch(), AppendTime: r.batch.AppendTime()}
-	whole, n := r.whole(), len(x.out)
-	out := x.out[:min(cap(x.out), x.o.MaxRecords)]
-	for n < len(out) && len(x.headers) < pollHeaders {
-		m := &out[n] // becomes part of x.out if it is wanted
-		if err = r.decoder.Read(&m.Record); err != nil {
-			m.Record = wire.Record{}
-			break
-		}
-		if !whole && (m.Offset < r.pos || !r.bounds.hold(&m.Record, like.AppendTime)) {
-			continue
-		}
-		m.Topic, m.Partition, m.LeaderEpoch, m.AppendTime = like.Topic, like.Partition, like.LeaderEpoch, like.AppendTime
-		if m.Headers != nil {
-			m.Headers = x.keepHeaders(m.Headers)
-		}
-		n++
+	room := x.out[len(x.out):min(cap(x.out), x.o.MaxRecords)]
+	n, err := r.decoder.Read(room)
+	if !r.whole() {
+		n = r.sift(room[:n])
 	}
-	x.out = out[:n]
+	x.out = x.out[:len(x.out)+n]
 	if err == io.EOF {
 		return true, nil
 	}
 	return false, err
+}
+
+// sift moves those of ms to the front that are wanted, and returns how many they are.
+func (r *reading) sift(ms []Message) int {
+	return len(slices.DeleteFunc(ms, func(m Message) bool { return m.Offset < r.pos || !r.bounds.hold(&m.Record, m.AppendTime) }))
 }
 
 // whole reports whether each of the batch's records is wanted.
@@ -204,21 +198,10 @@ func (r *reading) end(x *Consumer) {
 	r.cursor, r.batch, r.frame = nil, nil, nil
 }
 
-// keepHeaders copies a record's headers, whose slice the decoder uses again.
-func (x *Consumer) keepHeaders(hs []wire.Header) []wire.Header {
-	if len(hs) == 0 {
-		return nil
-	}
-	n := len(x.headers)
-	x.headers = append(x.headers, hs...)
-	return x.headers[n:len(x.headers):len(x.headers)]
-}
-
 // release gives up the memory of what the last Poll returned.
 func (x *Consumer) release() {
-	clear(x.out)
-	clear(x.headers)
-	x.out, x.headers = x.out[:0], x.headers[:0]
+	x.out = x.out[:0]
+	x.open.decoder.Forget()
 	for i, b := range x.scratch {
 		b.Release()
 		x.scratch[i] = nil

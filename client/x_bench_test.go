@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"net"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -203,5 +204,62 @@ func TestConsumeAllocs(t *testing.T) {
 	read()
 	if n := testing.AllocsPerRun(5, read); n > 1000 {
 		t.Fatalf("%.0f allocations for 80,000 records in 10 fetches", n)
+	}
+}
+
+// shapes are records as they are benchmarked: a bare value of 100 bytes, and an
+// order's event.
+var shapes = map[string]Record{
+	"bare": {Topic: "t", Value: make([]byte, 100), Time: time.UnixMilli(1)},
+	"order": {Topic: "t", Key: []byte("order-000017"), Value: make([]byte, 100), Time: time.UnixMilli(1),
+		Headers: []wire.Header{{Key: []byte("tenantId"), Value: []byte("17")}, {Key: []byte("traceId"), Value: make([]byte, 16)}}},
+}
+
+// BenchmarkTake is one record on its way from a fetched batch into a Poll's
+// messages, its share of the batch's CRC included.
+func BenchmarkTake(b *testing.B) {
+	for name, r := range shapes {
+		b.Run(name, func(b *testing.B) {
+			w := wire.NewBuilder(wire.BuilderOptions{Topic: 2000})
+			for range 500 {
+				w.Add(1, r.Key, r.Value, r.Headers)
+			}
+			buf, err := w.Build()
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer buf.Release()
+			x := &Consumer{o: ConsumerOptions{MaxRecords: 2048}, open: reading{cursor: &cursor{topic: "t"}, bounds: unbounded(0), batch: buf.B}}
+			for got := 0; got < b.N; got += len(x.out) {
+				x.release()
+				for range 4 {
+					x.open.begun = false
+					if _, err := x.open.take(x); err != nil {
+						b.Fatal(err)
+					}
+				}
+			}
+		})
+	}
+}
+
+// BenchmarkWrite is one of many records given together on its way into a batch,
+// its share of the batch's CRC included.
+func BenchmarkWrite(b *testing.B) {
+	for name, r := range shapes {
+		b.Run(name, func(b *testing.B) {
+			rs := slices.Repeat([]Record{r}, 256)
+			l := &lane{topic: &outTopic{name: "t"}}
+			l.topic.lanes = []*lane{l}
+			to := &batch{lane: l, builder: wire.NewBuilder(wire.BuilderOptions{Topic: 2000})}
+			for given := 0; given < b.N; given += len(rs) - 1 {
+				w := writing{b: to, rs: rs, at: 1, room: 1 << 20, most: 1 << 20}
+				if err := w.write(); err != nil || w.at != len(rs) {
+					b.Fatal(w.at, err)
+				}
+				buf, _ := to.builder.Build()
+				buf.Release()
+			}
+		})
 	}
 }

@@ -34,6 +34,7 @@ type Builder struct {
 	maxTime  int64
 	usual    int    // bytes batches have taken lately
 	summed   int    // bytes of buf, header included, that crc covers
+	calm     int    // up to this length buf needs no more memory, no sum, and is within MaxBytes
 	crc      uint32 // of the records, as far as summed, if they go out as they are
 }
 
@@ -67,48 +68,126 @@ func (b *Builder) Count() int { return b.count }
 // batch, TOO_LARGE, or that its headers pass MaxHeaders or MaxHeaderBytes,
 // INVALID_REQUEST. In both cases the batch is as before.
 func (b *Builder) Add(time int64, key, value []byte, hs []Header) (ok bool, err error) {
-	n := len(key) + len(value)
-	if b.buf == nil || len(hs) > 0 || n > maxPlain || cap(b.buf.B)-len(b.buf.B) < n+plainExtra {
+	delta := zigzag(time - b.baseTime)
+	if b.buf == nil || len(hs) >= 1<<6 || delta >= 1<<14 || b.count >= 1<<20 {
 		return b.addAny(time, key, value, hs)
 	}
-	// Nearly always: there is memory, though perhaps no room, so the record is
-	// encoded first and measured then.
+	// Nearly always all before the key fits one word, which is made from its end.
+	w, head := prepend(0, 0, uint64(b.count)<<1)
+	w, head = prepend(w, head, delta)
+	w, head = w<<8, head+1 // attributes
+	rest := shortLen(key) + shortLen(value) + 1
+	for i := range hs {
+		rest += shortLen(hs[i].Key) + shortLen(hs[i].Value)
+	}
+	w, head = prepend(w, head, uint64(head+rest)<<1)
 	used := len(b.buf.B)
-	p := b.buf.B[:used+n+plainExtra]
-	p[used+2] = 0
-	at := putVarint(p, used+3, time-b.baseTime)
-	at = putVarint(p, at, int64(b.count))
-	at = putNullBytes(p, at, key)
-	at = putNullBytes(p, at, value)
-	p[at] = 0
-	at++
-	if body := at - used - 2; body >= 1<<6 {
-		p[used], p[used+1] = byte(body<<1)|1<<7, byte(body>>6)
-	} else { // its length takes one byte
-		copy(p[used+1:], p[used+2:at])
-		p[used] = byte(body << 1)
-		at--
-	}
-	if at > b.o.MaxBytes {
-		return false, nil
-	}
-	b.buf.B = p[:at]
-	if at-b.summed >= sumEvery && b.o.Codec == None {
-		b.sum()
+	end := used + head + rest
+	if end > b.calm || head+rest > maxShort {
+		return b.addAny(time, key, value, hs)
 	}
 	b.count++
 	b.maxTime = max(b.maxTime, time)
+	b.buf.B = b.buf.B[:end]
+	p := b.buf.B
+	binary.LittleEndian.PutUint64(p[used:used+8:used+8], w)
+	at := putShort(p, putShort(p, used+head, key), value)
+	p[at] = byte(len(hs) << 1)
+	at++
+	for i := range hs {
+		if p[at] = 0; len(hs[i].Key) == 0 { // it is never null
+			at++
+		} else {
+			at = putShort(p, at, hs[i].Key)
+		}
+		at = putShort(p, at, hs[i].Value)
+	}
 	return true, nil
 }
 
-const (
-	// maxPlain is how long key and value may be together for the length of their
-	// record to take two bytes at most.
-	maxPlain = 1<<13 - 1 - plainExtra
-	// plainExtra is what a record without headers takes beside them, at most:
-	// two bytes of length, attributes, time, offset, two lengths, no headers.
-	plainExtra = 2 + 1 + binary.MaxVarintLen64 + binary.MaxVarintLen32 + 2*2 + 1
-)
+// AddValues is Add for each of values as a record without key and headers, for
+// less. It returns how many it took: it stops where Add would not return true.
+func (b *Builder) AddValues(time int64, values [][]byte) (n int) {
+	for ; ; n++ {
+		if n += b.addCalm(time, values[n:]); n == len(values) {
+			return n
+		}
+		if ok, _ := b.addAny(time, nil, values[n], nil); !ok {
+			return n
+		}
+	}
+}
+
+// addCalm is AddValues as far as nothing is to be done but to write short records.
+func (b *Builder) addCalm(time int64, values [][]byte) (n int) {
+	delta := zigzag(time - b.baseTime)
+	if b.buf == nil || delta >= 1<<14 || b.count+len(values) > 1<<20 {
+		return 0
+	}
+	p, at := b.buf.B[:cap(b.buf.B)], len(b.buf.B)
+	for ; n < len(values); n++ {
+		v := values[n]
+		w, head := prepend(0, 0, uint64(b.count+n)<<1)
+		w, head = prepend(w, head, delta)
+		length, size := prepend(0, 0, uint64(len(v))<<1)
+		body := 1 + head + 1 + size + len(v) + 1
+		w, head = prepend(w<<8, head+1, uint64(body)<<1)
+		from := at + head + 1 + size
+		end := from + len(v)
+		if end >= b.calm || body > maxShort || v == nil {
+			break
+		}
+		h := (*[slack]byte)(p[at : at+slack])
+		binary.LittleEndian.PutUint64(h[:], w)
+		binary.LittleEndian.PutUint32(h[head&15:], uint32(length<<8|1)) // behind a null key
+		p[end], at = 0, end+1
+		copy(p[from:end], v)
+	}
+	if n > 0 {
+		b.buf.B, b.count, b.maxTime = p[:at], b.count+n, max(b.maxTime, time)
+	}
+	return n
+}
+
+// slack is how many bytes from a record's start on may be written, whatever its length.
+const slack = 20
+
+// maxShort is the greatest length that takes two bytes.
+const maxShort = 1<<13 - 1
+
+// prepend puts the varint u, which is below 2^21, before the n bytes of w.
+func prepend(w uint64, n int, u uint64) (uint64, int) {
+	switch {
+	case u < 1<<7:
+		return w<<8 | u, n + 1
+	case u < 1<<14:
+		return w<<16 | u&0x7f | u>>7<<8 | 0x80, n + 2
+	}
+	return w<<24 | u&0x7f | u<<1&0x7f00 | u>>14<<16 | 0x8080, n + 3
+}
+
+// shortLen is bytesLen of at most maxShort bytes.
+func shortLen(b []byte) int {
+	if len(b) < 1<<6 {
+		return 1 + len(b)
+	}
+	return 2 + len(b)
+}
+
+// putShort is putNullBytes of at most maxShort bytes.
+func putShort(p []byte, at int, b []byte) int {
+	if b == nil {
+		p[at] = 1
+		return at + 1
+	}
+	n := len(b) << 1
+	if n >= 1<<7 {
+		p[at] = byte(n) | 1<<7
+		at, n = at+1, n>>7
+	}
+	p[at] = byte(n)
+	return at + 1 + copy(p[at+1:], b)
+}
 
 // addAny is Add for every record.
 func (b *Builder) addAny(time int64, key, value []byte, hs []Header) (ok bool, err error) {
@@ -148,8 +227,12 @@ func (b *Builder) addAny(time int64, key, value []byte, hs []Header) (ok bool, e
 		panic(fmt.Sprintf("BUG: record of %d bytes took %d", size, at-used))
 	}
 	b.buf.B = p
-	if len(p)-b.summed >= sumEvery && b.o.Codec == None {
-		b.sum()
+	b.calm = min(cap(p)-slack, b.o.MaxBytes)
+	if b.o.Codec == None {
+		if len(p)-b.summed >= sumEvery {
+			b.sum()
+		}
+		b.calm = min(b.calm, b.summed+sumEvery)
 	}
 	b.count++
 	b.maxTime = max(b.maxTime, time)

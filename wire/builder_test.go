@@ -3,6 +3,7 @@ package wire
 import (
 	"bytes"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -100,10 +101,69 @@ func TestBuilderPlain(t *testing.T) {
 		f(HeaderSize+300+n, -1, 50, 0) // each end of the room
 		f(HeaderSize+300+n, 0, n, math.MinInt64)
 	}
-	for n := maxPlain - 70; n < maxPlain+70; n++ {
+	for n := maxShort - 100; n < maxShort+70; n++ {
 		f(1<<16, -1, n, math.MaxInt64)
 		f(1<<16, n-100, 100, -1)
 		f(HeaderSize+2*n, -1, n, 1<<40)
+	}
+}
+
+// TestBuilderShortWays draws records with numbers around each length a varint has, and
+// adds them by Add and AddValues, and by the way for all: the same bytes, and the same
+// end where there is no room.
+func TestBuilderShortWays(t *testing.T) {
+	data := make([]byte, 1<<14)
+	rand.NewChaCha8([32]byte{}).Read(data)
+	for seed := range uint64(1500) {
+		rnd := rand.New(rand.NewPCG(seed, 0))
+		near := func(edges ...int) int { return edges[rnd.IntN(len(edges))] - 10 + rnd.IntN(13) }
+		part := func() []byte {
+			if n := near(8, 8, 8, 8, 64, 64, 64, 100, 8192); n >= 0 {
+				return data[rnd.IntN(100):][:n]
+			}
+			return nil
+		}
+		o := BuilderOptions{Topic: 1024, MaxBytes: 200 + rnd.IntN(1<<(7+seed%12)), Codec: []Codec{None, None, Snappy}[seed%3]}
+		short, long := NewBuilder(o), NewBuilder(o)
+		before := near(11, 64, 8192, 1<<20)
+		for _, b := range []*Builder{short, long} {
+			b.Add(0, nil, nil, nil)
+			b.count = before
+		}
+		for range 30 {
+			at := int64(near(8, 8, 64, -56, 8192, -8184))
+			values := make([][]byte, rnd.IntN(8))
+			for i := range values {
+				if values[i] = part(); i > 0 && rnd.IntN(2) == 0 {
+					values[i] = values[i-1]
+				}
+			}
+			want := 0
+			for ; want < len(values); want++ {
+				if ok, _ := long.addAny(at, nil, values[want], nil); !ok {
+					break
+				}
+			}
+			if got := short.AddValues(at, values); got != want {
+				t.Fatalf("seed %d: %d values were taken, want %d", seed, got, want)
+			}
+			at, key, value, hs := at+rnd.Int64N(2), part(), part(), make([]Header, max(near(2, 2, 64), 0))
+			for i := range min(len(hs), 2) {
+				hs[i] = Header{part(), part()}
+			}
+			a, errA := short.Add(at, key, value, hs)
+			b, errB := long.addAny(at, key, value, hs)
+			if a != b || errA != nil || errB != nil {
+				t.Fatalf("seed %d: %t, %v; want %t, %v", seed, a, errA, b, errB)
+			}
+		}
+		a, _ := short.Build()
+		b, _ := long.Build()
+		if !bytes.Equal(a.B, b.B) {
+			t.Fatalf("seed %d: the bytes differ", seed)
+		}
+		a.Release()
+		b.Release()
 	}
 }
 

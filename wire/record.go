@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"math"
+	"math/bits"
 
 	"github.com/teralog/teralog/mem"
 )
@@ -15,6 +17,15 @@ type Record struct {
 	Key     []byte
 	Value   []byte
 	Headers []Header // in the order given, repeats included
+}
+
+// An Entry is a record with its place in a log.
+type Entry struct {
+	Topic       string
+	Partition   int32
+	LeaderEpoch Epoch // under which it was appended
+	AppendTime  int64 // ms since the epoch
+	Record            // Offset, Time, Key, Value, Headers
 }
 
 // A Header is one name and value of a record. Key is never nil, Value may be.
@@ -41,6 +52,7 @@ var sections = mem.NewPool("records")
 type Decoder struct {
 	MaxRecords int       // greatest records section it uncompresses, in bytes; 0: DefaultMaxRecords
 	Pool       *mem.Pool // of the scratch buffer; nil: one shared by all
+	Topic      string    // what entries are said to be of: a batch knows its topic by number only
 
 	scratch *mem.Buf // the uncompressed section, once there was one
 
@@ -54,8 +66,11 @@ type Decoder struct {
 	appendTime int64
 	stamped    bool  // appendTime is the records' time
 	delta      int32 // of the record read last, -1 at the start
-	record     Record
-	headers    []Header // of the record read last
+	partition  int32
+	epoch      Epoch
+
+	one     [1]Entry // what Next returned last
+	headers []Header // of all records read since Forget
 }
 
 // Records calls f with each record of b, which must be verified. It stops at
@@ -95,22 +110,165 @@ func (d *Decoder) Open(b Batch) error {
 	d.count = b.Count()
 	d.base, d.lastDelta, d.delta = b.BaseOffset(), b.LastOffsetDelta(), -1
 	d.baseTime, d.appendTime, d.stamped = b.BaseTime(), b.AppendTime(), b.AppendTimeType()
+	d.partition, d.epoch = b.Partition(), b.LeaderEpoch()
 	return nil
 }
 
 // Next returns the next record, valid until the next call, or io.EOF once all
 // were read and nothing is left over.
 func (d *Decoder) Next() (*Record, error) {
-	if err := d.Read(&d.record); err != nil {
+	d.headers = d.headers[:0]
+	if _, err := d.Read(d.one[:]); err != nil {
 		return nil, err
 	}
-	return &d.record, nil
+	return &d.one[0].Record, nil
 }
 
-// Read is Next but writes the record to r, where it may stay: Key and Value are
-// valid as long as the section they alias, only Headers until the next call.
-// After an error r holds nothing of use.
-func (d *Decoder) Read(r *Record) error {
+// maxHeld is how many headers a Decoder holds before it is Full, give or take
+// one record's.
+const maxHeld = 64 << 10
+
+// Read fills out with the next records and returns how many there are: fewer than
+// it has room for only with an error, which is as Next's, or if d is Full. Key and
+// Value are valid as long as the section they alias, Headers no longer than that
+// and until Forget or Next.
+func (d *Decoder) Read(out []Entry) (n int, err error) {
+	for ; n < len(out) && !d.Full(); n++ {
+		k := d.quick(out[n:min(len(out), n+d.count-d.read)])
+		d.read += k
+		if n += k; n == len(out) {
+			break
+		}
+		if err := d.slow(&out[n]); err != nil {
+			out[n] = Entry{}
+			return n, err
+		}
+	}
+	return n, nil
+}
+
+// Full reports whether so many headers were read that Read takes no more records
+// before Forget: a header of two bytes takes 48 in memory.
+func (d *Decoder) Full() bool { return len(d.headers) >= maxHeld }
+
+// Forget ends the life of the headers that Read gave out.
+func (d *Decoder) Forget() {
+	clear(d.headers)
+	d.headers = d.headers[:0]
+}
+
+// quick fills out, which the batch has records for, as long as they are of the usual
+// kind, and returns how many were: no number takes more than two bytes, the offset's
+// delta three. Any other, damaged ones included, it leaves to slow.
+//
+// What stands before the key is then one word at most. Each mask looks at the bits that
+// say "more follows", and at those of sign and attributes, which must be 0.
+func (d *Decoder) quick(out []Entry) int {
+	p, at := d.r.b, uint64(d.r.at)
+	for i := range out {
+		if at+8 > uint64(len(p)) {
+			return i
+		}
+		w := binary.LittleEndian.Uint64(p[at : at+8 : at+8])
+		var end uint64
+		switch {
+		case w&0xff8081 == 0x80:
+			end, at, w = at+2+(w>>1&0x3f|w>>2&0x1fc0), at+3, w>>24
+		case w&0xff81 == 0:
+			end, at, w = at+1+(w>>1&0x3f), at+2, w>>16
+		default:
+			return i
+		}
+		var time uint64
+		switch {
+		case w&0x80 == 0:
+			time, at, w = w&0x7f, at+1, w>>8
+		case w&0x8000 == 0:
+			time, at, w = w&0x7f|w>>1&0x3f80, at+2, w>>16
+		default:
+			return i
+		}
+		var delta int32
+		switch {
+		case w&0x8081 == 0x80:
+			delta, at = int32(w>>1&0x3f|w>>2&0x1fc0), at+2
+		case w&0x81 == 0:
+			delta, at = int32(w>>1&0x3f), at+1
+		case w&0x808081 == 0x8080:
+			delta, at = int32(w>>1&0x3f|w>>2&0x1fc0|w>>3&0xfe000), at+3
+		default:
+			return i
+		}
+		if end > uint64(len(p)) || delta <= d.delta || delta > d.lastDelta {
+			return i
+		}
+		e := &out[i]
+		e.Offset = d.base + Offset(delta)
+		if e.Time = d.baseTime + (int64(time>>1) ^ -int64(time&1)); d.stamped {
+			e.Time = d.appendTime
+		}
+		e.Headers = nil
+		d.place(e)
+		record := p[:end:end]
+		e.Key, at = blob(record, at)
+		e.Value, at = blob(record, at)
+		if at >= end || (at+1 < end || record[at] != 0) && !d.quickHeaders(record[at:], e) {
+			return i
+		}
+		at = end
+		d.delta, d.r.at = delta, int(end)
+	}
+	return len(out)
+}
+
+// quickHeaders gives e the headers that are all of p, if they are of the usual kind,
+// fewer than 64, and do not make d Full.
+func (d *Decoder) quickHeaders(p []byte, e *Entry) bool {
+	from, to := len(d.headers), len(d.headers)+int(p[0]>>1)
+	if p[0]&0x81 != 0 || to > min(cap(d.headers), maxHeld-1) {
+		return false
+	}
+	hs, at := d.headers[from:to:to], uint64(1)
+	for i := range hs {
+		h := &hs[i]
+		if h.Key, at = blob(p, at); h.Key == nil {
+			return false
+		}
+		h.Value, at = blob(p, at)
+	}
+	if at != uint64(len(p)) {
+		return false
+	}
+	e.Headers, d.headers = hs, d.headers[:to]
+	return true
+}
+
+// blob returns the key or value at p[at:] and where it ends. If its length takes more
+// than two bytes or is wrong, that is beyond p, and so for all that follows. It is
+// just small enough to be inlined.
+func blob(p []byte, at uint64) ([]byte, uint64) {
+	if at < uint64(len(p)) {
+		n := uint64(p[at])
+		if at++; n == 1 {
+			return nil, at
+		} else if n >= 0x80 && at < uint64(len(p)) {
+			n += uint64(uint32(int8(p[at])))<<7 - 0x80 // a third byte makes it huge,
+			at++
+		}
+		if end := at + bits.RotateLeft64(n, -1); end <= uint64(len(p)) { // and so does a sign
+			return p[at:end:end], end
+		}
+	}
+	return nil, math.MaxUint64
+}
+
+// place says where e, a record of the open batch, lies.
+func (d *Decoder) place(e *Entry) {
+	e.Topic, e.Partition, e.LeaderEpoch, e.AppendTime = d.Topic, d.partition, d.epoch, d.appendTime
+}
+
+// slow reads a record of any kind, or the batch's end.
+func (d *Decoder) slow(e *Entry) error {
 	if d.read == d.count {
 		if err := d.r.Finish(); err != nil {
 			return fmt.Errorf("behind the last record: %w", err)
@@ -118,93 +276,12 @@ func (d *Decoder) Read(r *Record) error {
 		return io.EOF
 	}
 	d.read++
-	if d.quick(r) {
-		return nil
-	}
-	d.careful(r)
+	d.place(e)
+	d.careful(&e.Record)
 	if d.r.err != nil {
 		return fmt.Errorf("record %d of %d: %w", d.read, d.count, d.r.err)
 	}
 	return nil
-}
-
-// quick reads one record of the usual kind, in half the time: no number in it
-// before its headers takes more than two bytes, the offset's delta three. Of any
-// other, damaged ones included, it returns false and leaves it to careful.
-func (d *Decoder) quick(r *Record) bool {
-	p := d.r.b
-	n, at := short(p, d.r.at)
-	end := at + int(n>>1)
-	if at == 0 || n&1 != 0 || end > len(p) || at+2 >= end || p[at] != 0 {
-		return false
-	}
-	time, at := short(p, at+1)
-	if at == 0 {
-		return false
-	}
-	delta, next := short(p, at)
-	if next == 0 && at+2 < end && p[at+2] < 0x80 {
-		delta, next = uint32(p[at]&0x7f)|uint32(p[at+1]&0x7f)<<7|uint32(p[at+2])<<14, at+3
-	}
-	if next == 0 || delta&1 != 0 || int32(delta>>1) <= d.delta || int32(delta>>1) > d.lastDelta {
-		return false
-	}
-	key, at, ok := blob(p, next)
-	if !ok {
-		return false
-	}
-	value, at, ok := blob(p, at)
-	if !ok || at >= end {
-		return false
-	}
-	d.delta = int32(delta >> 1)
-	r.Offset = d.base + Offset(d.delta)
-	if r.Time = d.appendTime; !d.stamped {
-		r.Time = d.baseTime + (int64(time>>1) ^ -int64(time&1))
-	}
-	r.Key, r.Value, r.Headers = key, value, nil
-	if at+1 == end && p[at] == 0 {
-		d.r.at = end
-		return true
-	}
-	d.r.b, d.r.at = p[:end], at
-	d.headers = readHeaders(&d.r, d.headers)
-	r.Headers = d.headers
-	if d.r.Finish() != nil {
-		return false // a fault stays in the reader
-	}
-	d.r.b = p
-	return true
-}
-
-// short returns the varint at p[at:], still zigzag, and where it ends; 0 if it
-// takes more than two bytes or might.
-func short(p []byte, at int) (v uint32, next int) {
-	if at+1 >= len(p) {
-		return 0, 0
-	}
-	v = uint32(p[at])
-	if v < 0x80 {
-		return v, at + 1
-	}
-	if p[at+1] < 0x80 {
-		return v&0x7f | uint32(p[at+1])<<7, at + 2
-	}
-	return 0, 0
-}
-
-// blob returns the key or value at p[at:] and where it ends, if short can read
-// its length and it does not reach the end of p.
-func blob(p []byte, at int) (b []byte, next int, ok bool) {
-	n, at := short(p, at)
-	if n == 1 && at != 0 {
-		return nil, at, true
-	}
-	next = at + int(n>>1)
-	if at == 0 || n&1 != 0 || next >= len(p) {
-		return nil, 0, false
-	}
-	return p[at:next:next], next, true
 }
 
 // careful reads one record; a fault stays in the reader. For that time the
@@ -229,25 +306,24 @@ func (d *Decoder) careful(rec *Record) {
 	rec.Offset = d.base + Offset(delta)
 	rec.Key = r.NullBytes()
 	rec.Value = r.NullBytes()
-	d.headers = readHeaders(r, d.headers)
-	rec.Headers = d.headers
+	rec.Headers = d.readHeaders(r)
 	if r.Finish() == nil {
 		r.b = section
 	}
 }
 
-// readHeaders reads a record's headers into the memory of hs.
-func readHeaders(r *Reader, hs []Header) []Header {
+// readHeaders reads a record's headers; nil if it has none, or a fault.
+func (d *Decoder) readHeaders(r *Reader) []Header {
+	from := len(d.headers)
 	n := r.VarCount(2)
-	hs = hs[:0]
-	for range n {
-		hs = extend(hs, n, r.Left())
-		hs[len(hs)-1] = Header{r.VarBytes(), r.NullBytes()}
-		if r.err != nil {
-			return hs[:0]
-		}
+	for i := 0; i < n && r.err == nil; i++ {
+		d.headers = extend(d.headers, 2*from+n, r.Left())
+		d.headers[from+i] = Header{r.VarBytes(), r.NullBytes()}
 	}
-	return hs
+	if n == 0 || r.err != nil {
+		return nil
+	}
+	return d.headers[from : from+n : from+n]
 }
 
 // Section returns the uncompressed records section of b, which must be

@@ -330,14 +330,35 @@ func sameBothWays(t *testing.T, b Batch) {
 		}
 		b = plain
 	}
-	quick, qerr := collect(new(Decoder), b)
 	careful, cerr := carefully(new(Decoder), b)
-	if !sameRecords(quick, careful) {
-		t.Fatalf("%x: quickly %+v, carefully %+v", []byte(b), quick, careful)
+	for _, read := range []func(*Decoder, Batch) ([]Record, error){collect, inThrees} {
+		quick, qerr := read(&Decoder{headers: make([]Header, 0, 100)}, b) // as if warm
+		if !sameRecords(quick, careful) {
+			t.Fatalf("%x: quickly %+v, carefully %+v", []byte(b), quick, careful)
+		}
+		if (qerr == nil) != (cerr == nil) || cerr != nil && !strings.HasSuffix(qerr.Error(), cerr.Error()) {
+			t.Fatalf("%x: quickly %v, carefully %v", []byte(b), qerr, cerr)
+		}
 	}
-	if (qerr == nil) != (cerr == nil) || cerr != nil && !strings.HasSuffix(qerr.Error(), cerr.Error()) {
-		t.Fatalf("%x: quickly %v, carefully %v", []byte(b), qerr, cerr)
+}
+
+// inThrees reads b's records by Read, and copies nothing that it says stays valid.
+func inThrees(d *Decoder, b Batch) (rs []Record, err error) {
+	var out [3]Entry
+	for err = d.Open(b); err == nil; {
+		if d.Full() {
+			d.headers = nil
+		}
+		var n int
+		n, err = d.Read(out[:])
+		for _, e := range out[:n] {
+			rs = append(rs, e.Record)
+		}
 	}
+	if err == io.EOF {
+		err = nil
+	}
+	return rs, err
 }
 
 // TestQuickReadsAsCareful compares the two ways to read a record over numbers
@@ -358,12 +379,18 @@ func TestQuickReadsAsCareful(t *testing.T) {
 		}
 	}
 
-	for at, good := HeaderSize, raw(3, 70, rec(0, 0, 1, "k", 3, "abc", 0)+rec(70, 65, -1, 0, 1, 1, "h", 0)+rec(-1, 70, -1, -1, 0)); at < len(good); at++ {
-		was := good[at]
-		for c := range 256 {
-			good[at] = byte(c)
-			sameBothWays(t, good)
+	long := strings.Repeat("\x00", 70)
+	for _, good := range []Batch{
+		raw(3, 70, rec(0, 0, 1, "k", 3, "abc", 0)+rec(70, 65, -1, 0, 1, 1, "h", 0)+rec(-1, 70, -1, -1, 0)),
+		raw(4, 9000, rec(0, 1, -1, 70, long, 2, 0, -1, 1, "h", 1, "v")+rec(1, 2, 0, 0, 1, 1, "i", 70, long)+rec(70, 8200, -1, -1, 0)+rec(0, 9000, 2, "ab", 0, 0)),
+	} {
+		for at := HeaderSize; at < len(good); at++ {
+			was := good[at]
+			for c := range 256 {
+				good[at] = byte(c)
+				sameBothWays(t, good)
+			}
+			good[at] = was
 		}
-		good[at] = was
 	}
 }

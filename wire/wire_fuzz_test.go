@@ -231,7 +231,7 @@ func FuzzBuilder(f *testing.F) {
 		r := NewReader(script)
 		for r.Left() > 0 {
 			rec := Record{Offset: Offset(len(want)), Time: r.Varint(), Key: r.NullBytes(), Value: r.NullBytes()}
-			rec.Headers = readHeaders(r, nil)
+			rec.Headers = new(Decoder).readHeaders(r)
 			if r.Err() != nil {
 				break
 			}
