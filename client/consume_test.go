@@ -522,7 +522,7 @@ func TestEpochOfPosition(t *testing.T) {
 			}
 			return false
 		})
-		x := newConsumer(t, b.client(t), ConsumerOptions{MaxRecords: 2, PartitionBytes: 200})
+		x := newConsumer(t, b.client(t), ConsumerOptions{MaxRecords: 2, PartitionBytes: 200, RequestBytes: 200})
 		f := func(offset wire.Offset, before wire.Epoch, do func() error) {
 			t.Helper()
 			synctest.Wait()

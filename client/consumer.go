@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/bits"
 	"slices"
 	"sync"
 	"time"
@@ -16,21 +15,21 @@ import (
 // ConsumerOptions say how a Consumer reads. The zero value is good.
 type ConsumerOptions struct {
 	// BufferBytes bounds the memory of what is fetched ahead, over all
-	// partitions. Only a batch larger than PartitionBytes may pass the bound,
-	// once per request in flight. 0 is 64 MiB.
+	// partitions. Only a batch larger than what was asked for may pass the bound,
+	// once per request in flight, and an answer over so many partitions that the
+	// buffer has not 1 KiB for each. 0 is 64 MiB.
 	BufferBytes int64
 
 	// PartitionBytes is how much to fetch of a partition at a time. A batch
-	// larger than that comes whole nevertheless. 0 is 256 KiB, or more if so few
-	// partitions are assigned that a request has room: up to RequestBytes, and a
-	// quarter of BufferBytes, for one alone.
+	// larger than that comes whole nevertheless. 0 is RequestBytes.
 	PartitionBytes int
 
 	// RequestBytes is how much one request asks for at most, of all partitions.
 	// Two are on their way to a broker at once, so more is read at a time from
 	// one that is far away: 8 MiB at most. From one that is near less is better:
 	// what has come is still in the processor's cache when it is summed and
-	// decoded. 0 is 1 MiB; one partition is always asked for.
+	// decoded. 0 is 1 MiB. It is lowered to a power of two and to a quarter of
+	// BufferBytes, but not below PartitionBytes.
 	RequestBytes int
 
 	// MaxWait is how long, in whole milliseconds, a broker may hold back its
@@ -51,8 +50,6 @@ type ConsumerOptions struct {
 
 	// Reset says what to do when the position is not in the log any more.
 	Reset Reset
-
-	roomy bool // PartitionBytes may be passed
 }
 
 // Reset says where a consumer goes on, unasked, when the broker no longer has
@@ -73,9 +70,6 @@ const (
 
 func (o *ConsumerOptions) fill() error {
 	orDefault(&o.BufferBytes, 64<<20)
-	if o.PartitionBytes == 0 {
-		o.PartitionBytes, o.roomy = 256<<10, true
-	}
 	orDefault(&o.RequestBytes, 1<<20)
 	orDefault(&o.MaxWait, 500*time.Millisecond)
 	orDefault(&o.MinBytes, 1)
@@ -90,29 +84,22 @@ func (o *ConsumerOptions) fill() error {
 	case o.Reset > ResetEnd:
 		return fmt.Errorf("client: reset %d", o.Reset)
 	}
-	for int64(o.PartitionBytes) > 1 && answerMemory(1, o.PartitionBytes) > o.BufferBytes {
+	o.RequestBytes = powerAbove(int(max(min(int64(o.RequestBytes), o.BufferBytes/4), 1))+1) / 2
+	orDefault(&o.PartitionBytes, o.RequestBytes)
+	for int64(powerAbove(o.PartitionBytes)) > o.BufferBytes {
 		o.PartitionBytes /= 2
 	}
-	o.RequestBytes = max(o.RequestBytes, int(answerMemory(1, o.PartitionBytes)))
+	o.RequestBytes = max(o.RequestBytes, powerAbove(o.PartitionBytes))
 	return nil
-}
-
-// share returns how much to ask for of each of n partitions, at least 1. The memory
-// for an answer over one has room in a request.
-func (o *ConsumerOptions) share(n int) int {
-	room := min(int64(o.RequestBytes), o.BufferBytes/4)
-	if !o.roomy || room == 0 {
-		return o.PartitionBytes
-	}
-	return max(o.PartitionBytes, 1<<(bits.Len64(uint64(room))-1)/n)
 }
 
 // A Message is a record as it lies in the log: Topic, Partition, Offset, Key, Value,
 // Headers, Time, and the LeaderEpoch and AppendTime it was appended under.
 type Message = wire.Entry
 
-// A Consumer reads partitions it is assigned. It fetches ahead, one answer per
-// partition beyond what Poll has not returned yet, within BufferBytes.
+// A Consumer reads partitions it is assigned. It fetches ahead, within
+// BufferBytes: a broker is asked for more while no more than RequestBytes of its
+// records wait for Poll. Partitions with a backlog take turns.
 //
 // Poll may be called by one goroutine at a time, all else from any.
 type Consumer struct {
@@ -125,16 +112,18 @@ type Consumer struct {
 	loops  sync.WaitGroup
 	news   chan struct{} // capacity 1: something changed that Poll may wait for
 
-	mu         sync.Mutex
-	closed     bool
-	cursors    []*cursor
-	fetchers   map[wire.NodeID]*fetcher
-	flying     []*fetching // requests on their way
-	used       int64       // bytes fetched or asked for
-	first      int         // cursor to begin with, turning
-	doubtful   bool        // the metadata is to be refreshed
-	refreshing bool
-	futile     int // refreshes in a row that helped nothing
+	mu          sync.Mutex
+	closed      bool
+	cursors     []*cursor
+	fetchers    map[wire.NodeID]*fetcher
+	flying      []*fetching // requests on their way
+	used        int64       // bytes fetched or asked for
+	first       int         // cursor that Poll begins with, turning
+	served      uint64      // how often a cursor got records
+	offsetBytes float64     // what an offset took of the last of them
+	doubtful    bool        // the metadata is to be refreshed
+	refreshing  bool
+	futile      int // refreshes in a row that helped nothing
 
 	polling sync.Mutex // guards what follows
 	open    reading
@@ -260,8 +249,13 @@ func (x *Consumer) Resume(topic string, partition int32) error {
 // partition, and the end of what consumers can see of it as last heard from
 // the broker, -1 before that.
 func (x *Consumer) Position(topic string, partition int32) (next, end wire.Offset, err error) {
-	err = x.change(topic, partition, func(c *cursor) { next, end = c.pos, c.end })
-	return next, end, err
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	c := x.find(topic, partition)
+	if c == nil {
+		return 0, 0, ErrNotAssigned
+	}
+	return c.pos, c.end, nil
 }
 
 func (x *Consumer) change(topic string, partition int32, f func(*cursor)) error {

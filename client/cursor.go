@@ -49,6 +49,7 @@ type cursor struct {
 	end    wire.Offset // bound of what consumers see, as last heard; -1: not heard
 
 	turn     uint64 // grows when fetched data and answers on their way lose their meaning
+	served   uint64 // when it last got records, by the consumer's count
 	asking   bool   // a request of this turn is on its way
 	paused   bool
 	err      *FetchError   // stops the cursor
@@ -66,9 +67,10 @@ type chunk struct {
 
 // A frame is the memory of one answer, shared by its chunks.
 type frame struct {
-	buf  *mem.Buf
-	refs int
-	cost int64
+	buf    *mem.Buf
+	refs   int
+	chunks int // those of refs that cursors have
+	cost   int64
 }
 
 // seek moves the cursor and forgets what was fetched. It returns the chunks
@@ -101,10 +103,16 @@ func (c *cursor) fetched() bool { return c.stop != noStop && c.ask >= c.stop }
 // stopped reports whether the cursor will return nothing more by itself.
 func (c *cursor) stopped() bool { return c.err != nil && len(c.chunks) == 0 || c.ended() }
 
+// live reports whether there is more to be fetched, now or when it comes.
+func (c *cursor) live() bool { return !c.paused && c.err == nil && !c.fetched() }
+
+// behind reports whether the broker is known to have more.
+func (c *cursor) behind() bool { return c.ask < c.end }
+
 // wants reports whether the cursor should be fetched for now. If a back-off
 // is all that is in the way, wait says how long it lasts.
-func (c *cursor) wants(now time.Duration, most int) (ok bool, wait time.Duration) {
-	if c.asking || c.paused || c.err != nil || c.fetched() || c.bytes >= most {
+func (c *cursor) wants(now time.Duration) (ok bool, wait time.Duration) {
+	if c.asking || !c.live() {
 		return false, 0
 	}
 	if now < c.rest {
@@ -140,6 +148,7 @@ func (c *cursor) answer(r *wire.FetchResult, f *frame) error {
 	if len(r.Data) > 0 {
 		c.last = last
 		f.refs++
+		f.chunks++
 		c.chunks = append(c.chunks, chunk{r.Data, r.Next, f})
 		c.bytes += len(r.Data)
 	}

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/binary"
+	"reflect"
 	"slices"
 	"sync"
 	"testing"
@@ -320,7 +321,7 @@ func (f *fake) fetch(c *wire.Call, m *wire.FetchRequest, deadline time.Time) {
 	for {
 		f.mu.Lock()
 		r, ready := f.look(m)
-		var moved []chan struct{}
+		var moved []any
 		for _, q := range m.Partitions {
 			if p, code := f.part(q.Topic, q.Partition); code == wire.CodeOK {
 				moved = append(moved, p.moved)
@@ -333,12 +334,11 @@ func (f *fake) fetch(c *wire.Call, m *wire.FetchRequest, deadline time.Time) {
 			return
 		}
 		timer := time.NewTimer(left)
-		select { // the first partition stands for all; the rest is looked at in time
-		case <-moved[0]:
-		case <-moved[len(moved)-1]:
-		case <-timer.C:
-		case <-c.Cancelled():
+		var cases []reflect.SelectCase
+		for _, ch := range append(moved, timer.C, c.Cancelled()) {
+			cases = append(cases, reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(ch)})
 		}
+		reflect.Select(cases)
 		timer.Stop()
 		select {
 		case <-c.Cancelled():
@@ -358,8 +358,8 @@ func (f *fake) look(m *wire.FetchRequest) (r *wire.FetchResponse, ready bool) {
 			res.Epoch, res.LogStart, res.Committed, res.End = p.epoch, p.start, p.end, p.end
 			if q.Offset < p.start || q.Offset > p.end {
 				code = wire.CodeOutOfRange
-			} else {
-				res.Data, res.Next = p.read(q.Offset, min(int(q.MaxBytes), left))
+			} else if data, next := p.read(q.Offset, min(int(q.MaxBytes), left)); len(data) <= left || left == int(m.MaxBytes) {
+				res.Data, res.Next = data, next // only an answer's first batch comes whatever its size
 			}
 		}
 		res.Code = code

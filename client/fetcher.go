@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"fmt"
-	"math/bits"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -16,10 +15,13 @@ const (
 	// maxFetch is the most that one request may be let ask for, in bytes.
 	maxFetch = 8 << 20
 
-	// fetchersPerNode requests may be with one broker at once. A partition is
-	// in one of them at most, so with two a partition that has just been read
-	// empty, sought or assigned need not wait behind the others' long poll.
+	// fetchersPerNode requests may be with one broker at once, and a partition is
+	// in one of them at most: one answer is sent while the other is read.
 	fetchersPerNode = 2
+
+	// recalls is how many long polls are given up within MaxWait at most. The broker
+	// keeps each until then, and has room for a hundred requests of a connection.
+	recalls = 32
 )
 
 // A fetcher asks one broker for what the cursors led there want.
@@ -27,6 +29,8 @@ type fetcher struct {
 	x    *Consumer
 	node wire.NodeID
 	wake chan struct{} // capacity fetchersPerNode
+
+	recalling bool // recall is to come; guarded by x.mu
 }
 
 // nudge has the fetcher's goroutines look for work.
@@ -40,9 +44,9 @@ func (f *fetcher) nudge() {
 	}
 }
 
-// aim has a cursor fetched for if it wants that; x.mu is held.
+// aim has a cursor that is new, or was moved, fetched for if it wants that; x.mu is held.
 func (x *Consumer) aim(c *cursor) {
-	if ok, wait := c.wants(c.rest, x.share()); !ok && wait == 0 || x.closed {
+	if c.asking || !c.live() || x.closed {
 		return
 	}
 	if c.leader == wire.NoNode {
@@ -59,18 +63,38 @@ func (x *Consumer) aim(c *cursor) {
 		}
 	}
 	f.nudge()
+	if !f.recalling {
+		f.recalling = true
+		time.AfterFunc(x.o.MaxWait/recalls, f.recall)
+	}
 }
 
-// share returns how much is asked for of each partition; x.mu is held.
-func (x *Consumer) share() int { return x.o.share(max(len(x.cursors), 1)) }
+// recall gives up the newest request if a cursor is not asked for while all are long
+// polls. The next one has the partitions of both.
+func (f *fetcher) recall() {
+	x := f.x
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	f.recalling = false
+	polls := slices.DeleteFunc(slices.Clone(x.flying), func(g *fetching) bool { return g.node != f.node })
+	waits := slices.ContainsFunc(x.cursors, func(c *cursor) bool { return c.leader == f.node && c.live() && !c.asking })
+	if waits && len(polls) > 0 && !slices.ContainsFunc(polls, func(g *fetching) bool { return !g.long }) {
+		g := polls[len(polls)-1]
+		g.recalled = true
+		g.cancel()
+	}
+}
 
 // A fetching is one request and what a goroutine needs for it, used again and
 // again.
 type fetching struct {
+	node     wire.NodeID
 	req      wire.FetchRequest
 	resp     wire.FetchResponse
 	asked    []asked
 	reserved int64
+	long     bool // the broker is not known to have anything for it
+	recalled bool // it was given up, through no fault of anybody
 	ctx      context.Context
 	cancel   context.CancelFunc
 }
@@ -90,9 +114,9 @@ func (f *fetcher) run() {
 	defer f.x.loops.Done()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	var g fetching
+	g := fetching{node: f.node}
 	for {
-		ok, wait := f.x.plan(f.node, &g)
+		ok, wait := f.x.plan(&g)
 		if ok {
 			buf, err := f.fetch(&g)
 			f.x.land(&g, buf, err)
@@ -112,57 +136,32 @@ func (f *fetcher) run() {
 	}
 }
 
-// plan makes the next request to a node out of the cursors that want one, as
-// far as the buffer has room. Without any, wait says when to look again, 0 if
-// only an event can change that.
-func (x *Consumer) plan(node wire.NodeID, g *fetching) (ok bool, wait time.Duration) {
-	g.asked, g.req.Partitions, g.reserved = g.asked[:0], g.req.Partitions[:0], 0
+// plan makes the next request to g's node, if cursors want one and the buffer has
+// room. Without any, wait says when to look again, 0 if only an event can change that.
+func (x *Consumer) plan(g *fetching) (ok bool, wait time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.closed {
 		return false, 0
 	}
-	now, room := x.c.now(), min(x.o.BufferBytes-x.used, int64(x.o.RequestBytes))
-	each := x.share()
-	for i := range x.cursors {
-		c := x.cursors[(x.first+i)%len(x.cursors)]
-		if c.leader != node {
-			continue
-		}
-		ok, w := c.wants(now, each)
-		if w > 0 && (wait == 0 || w < wait) {
-			wait = w
-		}
-		if !ok || answerMemory(len(g.asked)+1, each) > room {
-			continue
-		}
-		g.req.Partitions = append(g.req.Partitions, c.request(each))
-		g.asked = append(g.asked, asked{c, c.turn})
-	}
-	if len(g.asked) == 0 {
+	g.asked, wait = x.choose(g.asked[:0], g.node, x.c.now())
+	memory, records := x.o.answerBytes(len(g.asked))
+	g.reserved = min(int64(memory), x.o.BufferBytes)
+	if len(g.asked) == 0 || x.used+g.reserved > x.o.BufferBytes {
 		return false, wait
 	}
-	n := len(g.asked)
-	g.reserved = answerMemory(n, each)
 	x.used += g.reserved
-	g.req.Replica = wire.NoNode
-	g.req.MaxWaitMillis = uint32(x.o.MaxWait / time.Millisecond)
-	g.req.MinBytes, g.req.MaxBytes = uint32(x.o.MinBytes), uint32(max(n*each-overhead(n), each/2))
-	g.req.Plain = x.o.Plain
+	g.req = wire.FetchRequest{Replica: wire.NoNode, MaxWaitMillis: uint32(x.o.MaxWait / time.Millisecond),
+		MinBytes: uint32(x.o.MinBytes), MaxBytes: uint32(records), Plain: x.o.Plain, Partitions: g.req.Partitions[:0]}
+	g.long, g.recalled = true, false
+	for _, a := range g.asked {
+		g.req.Partitions = append(g.req.Partitions, a.cursor.request(x.o.PartitionBytes))
+		g.long = g.long && !a.cursor.behind()
+	}
 	g.ctx, g.cancel = context.WithTimeout(x.ctx, x.o.MaxWait+x.c.o.RequestTimeout)
 	x.flying = append(x.flying, g)
 	return true, 0
 }
-
-// answerMemory is the size of the buffer that an answer over n partitions will
-// be read into: pools have powers of two. What the answer needs beside records
-// is not asked for, else a request for a full buffer would take the next one.
-func answerMemory(n, partitionBytes int) int64 {
-	return 1 << bits.Len(uint(n*partitionBytes-1))
-}
-
-// overhead is more than what an answer over n partitions takes beside records.
-func overhead(n int) int { return 256 + 128*n }
 
 // fetch sends the request and waits for the answer. A broker that does not
 // answer in time loses the connection.
@@ -203,12 +202,16 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 		if c.turn != a.turn {
 			continue // sought or paused since
 		}
-		c.asking = false
+		if c.asking = false; err != nil && g.recalled {
+			x.aim(c) // in a small buffer the other request may be in the way, too
+			continue
+		}
 		if err != nil {
 			x.failed(c, err, nil)
 			continue
 		}
 		r := &g.resp.Partitions[i]
+		x.serve(c, r)
 		if e := c.answer(r, f); e != nil {
 			if code := r.Code; code.Retriable() && g.resp.RetryAfter > 0 {
 				e = &wire.Error{Code: code, RetryAfter: g.resp.RetryAfter}
@@ -264,14 +267,20 @@ func (x *Consumer) wait(n int, hint time.Duration) time.Duration {
 	return x.c.back.after(n, hint, rand.Float64())
 }
 
-// drop gives up a chunk's share of its memory.
-func (x *Consumer) drop(k chunk) { x.unref(k.frame) }
+// drop gives up a chunk's share of its memory. Behind an answer's last one it is time
+// for the next, though a Poll's messages may still hold that memory.
+func (x *Consumer) drop(k chunk) {
+	if k.frame.chunks--; k.frame.chunks == 0 {
+		x.nudgeAll()
+	}
+	x.unref(k.frame)
+}
 
 // moved gives up the chunks of a cursor that was moved, and long polls that
 // only it was waiting for, so that the next request need not wait for them.
 func (x *Consumer) moved(ks []chunk) {
 	for _, k := range ks {
-		x.unref(k.frame)
+		x.drop(k)
 	}
 	for _, g := range x.flying {
 		if g.moot() {

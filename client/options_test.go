@@ -1,10 +1,7 @@
 package client
 
 import (
-	"math"
-	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/wire"
@@ -56,76 +53,40 @@ func TestOptions(t *testing.T) {
 	consumer(false, ConsumerOptions{Reset: 3})
 }
 
-// TestShare: how much a consumer asks for of each of its partitions, and that what
-// it asks for fits its buffer.
-func TestShare(t *testing.T) {
-	f := func(o ConsumerOptions, partitions, want int) {
+// TestAnswerBytes: how much a consumer asks for, and that the answer fits its buffer.
+func TestAnswerBytes(t *testing.T) {
+	f := func(o ConsumerOptions, partitions, each, memory int) {
 		t.Helper()
 		if err := o.fill(); err != nil {
 			t.Fatal(err)
 		}
-		if got := o.share(partitions); got != want {
-			t.Fatalf("%+v: %d of each of %d partitions, want %d", o, got, partitions, want)
+		if got, _ := o.answerBytes(partitions); got != memory || o.PartitionBytes != each {
+			t.Fatalf("%+v: %d for %d partitions, want %d, and %d of each", o, got, partitions, memory, each)
 		}
 	}
 
-	f(ConsumerOptions{}, 1, 1<<20)
-	f(ConsumerOptions{}, 2, 512<<10)
-	f(ConsumerOptions{}, 4, 256<<10)
-	f(ConsumerOptions{}, 1000, 256<<10)
-	f(ConsumerOptions{RequestBytes: 8 << 20}, 2, 4<<20)
-	f(ConsumerOptions{RequestBytes: 64 << 10}, 1, 256<<10)
-	f(ConsumerOptions{BufferBytes: 2 << 20}, 1, 512<<10)
-	f(ConsumerOptions{BufferBytes: 64 << 10}, 1, 64<<10)
-	f(ConsumerOptions{PartitionBytes: 100 << 10}, 1, 100<<10)
-	f(ConsumerOptions{PartitionBytes: 2 << 20}, 1, 2<<20)
-	f(ConsumerOptions{RequestBytes: 1_500_000}, 1, 1<<20)
+	f(ConsumerOptions{}, 1, 1<<20, 1<<20)
+	f(ConsumerOptions{}, 1000, 1<<20, 1<<20)
+	f(ConsumerOptions{}, 10_000, 1<<20, 4<<20) // the results alone take most of a MiB
+	f(ConsumerOptions{RequestBytes: 8 << 20}, 2, 8<<20, 8<<20)
+	f(ConsumerOptions{RequestBytes: 64 << 10}, 1, 64<<10, 64<<10)
+	f(ConsumerOptions{RequestBytes: 1_500_000}, 1, 1<<20, 1<<20)
+	f(ConsumerOptions{BufferBytes: 2 << 20}, 1, 512<<10, 512<<10)
+	f(ConsumerOptions{PartitionBytes: 100 << 10}, 1, 100<<10, 128<<10)
+	f(ConsumerOptions{PartitionBytes: 100 << 10}, 50, 100<<10, 1<<20)
+	f(ConsumerOptions{PartitionBytes: 2 << 20}, 3, 2<<20, 2<<20)
+	f(ConsumerOptions{PartitionBytes: 2 << 20, BufferBytes: 1 << 20}, 3, 1<<20, 1<<20)
 	for buffer := int64(1); buffer < 1<<27; buffer *= 3 {
 		for request := 0; request < maxFetch; request = request*2 + 77 {
-			for n := 1; n < 10; n++ {
+			for n := 1; n < 1000; n *= 3 {
 				o := ConsumerOptions{BufferBytes: buffer, RequestBytes: request}
 				o.fill()
-				if need := answerMemory(1, o.share(n)); need > max(buffer, 1) || need > int64(o.RequestBytes) || o.share(n) < 1 {
-					t.Fatalf("a buffer of %d bytes, requests of %d, %d partitions: %d for an answer", buffer, request, n, need)
+				memory, records := o.answerBytes(n)
+				empty := 16 + len((&wire.FetchResponse{Partitions: make([]wire.FetchResult, n)}).AppendTo(nil, 0))
+				if records < 1 || records > o.RequestBytes || empty+records > memory || int64(memory) > max(buffer, int64(n)<<10) {
+					t.Fatalf("a buffer of %d bytes, requests of %d, %d partitions: %d for an answer with %d", buffer, request, n, memory, records)
 				}
 			}
 		}
-	}
-}
-
-// TestLonePartition: the request for one partition asks for as much as a request may.
-func TestLonePartition(t *testing.T) {
-	for n, want := range map[int]uint32{1: 1 << 20, 3: 1 << 20 / 3, 8: 256 << 10} {
-		bubble(t, map[string]int{"t": n}, func(t *testing.T, b *fake) {
-			var mu sync.Mutex
-			least, most := uint32(math.MaxUint32), uint32(0)
-			b.intercept(func(c *wire.Call) bool {
-				var m wire.FetchRequest
-				if c.API == wire.APIFetch && c.Decode(&m) == nil {
-					mu.Lock()
-					defer mu.Unlock()
-					for _, p := range m.Partitions {
-						least, most = min(least, p.MaxBytes), max(most, p.MaxBytes)
-					}
-				}
-				return false
-			})
-			x := newConsumer(t, b.client(t), ConsumerOptions{})
-			for p := range n {
-				if err := x.Assign(t.Context(), "t", int32(p), Range{}); err != nil {
-					t.Fatal(err)
-				}
-			}
-			synctest.Wait()
-			mu.Lock()
-			least, most = math.MaxUint32, 0
-			mu.Unlock()
-			time.Sleep(time.Second) // all are asked for again
-			mu.Lock()
-			defer mu.Unlock()
-			if least != want || most != want {
-				t.Fatalf("of each of %d partitions %d to %d B are asked for, want %d", n, least, most, want)
-			}
-		})
 	}
 }

@@ -84,15 +84,12 @@ func (x *Consumer) fill() {
 // room reports whether this Poll takes another record.
 func (x *Consumer) room() bool { return len(x.out) < x.o.MaxRecords && !x.open.decoder.Full() }
 
-// openNext opens the next batch that was fetched, beginning with another
-// partition each Poll.
+// openNext opens the next batch that was fetched. It stays with a partition to the end
+// of what one answer brought of it, so that answers are done with one after the other.
 func (x *Consumer) openNext() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	n := len(x.cursors)
-	if n > 0 && len(x.out) == 0 {
-		x.first = (x.first + 1) % n
-	}
 	for i := range n {
 		c := x.cursors[(x.first+i)%n]
 		if c.paused {
@@ -100,8 +97,10 @@ func (x *Consumer) openNext() bool {
 		}
 		b := c.readable(x.drop)
 		if b == nil {
-			x.aim(c)
 			continue
+		}
+		if x.first = (x.first + i) % n; len(b) == len(c.chunks[0].data) {
+			x.first++
 		}
 		r := &x.open
 		r.cursor, r.turn, r.pos, r.bounds = c, c.turn, c.pos, c.bounds
@@ -141,7 +140,6 @@ func (x *Consumer) read() {
 	if done || err != nil {
 		r.end(x)
 	}
-	x.aim(c)
 }
 
 // take decodes records to x.out as far as there is room. done says that the
