@@ -90,8 +90,6 @@ type File interface {
 	// DropCache makes later reads of the range come from the disk, as far as
 	// its pages are clean: sync first. n = 0 means to the end.
 	DropCache(off, n int64) error
-	// Prefetch asks that the range be read into memory soon.
-	Prefetch(off, n int64) error
 	// Scattered says that a read through this File brings in what it asks for
 	// and nothing behind it.
 	Scattered() error

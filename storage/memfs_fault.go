@@ -27,7 +27,6 @@ const (
 	OpSyncVolume = "syncvolume"
 	OpAllocate   = "allocate"
 	OpDropCache  = "dropcache"
-	OpPrefetch   = "prefetch"
 	OpWriteBack  = "writeback"
 	OpMap        = "map"
 	OpClose      = "close"

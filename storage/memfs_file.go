@@ -279,10 +279,6 @@ func (n *memNode) dropCache(from, to int64) {
 	n.seen.dropFrom(n.seen.size)
 }
 
-func (f *memFile) Prefetch(off, n int64) error {
-	return f.call(Op{Kind: OpPrefetch, Off: off, N: n}, func(*Op) error { return nil })
-}
-
 func (f *memFile) Scattered() error { return nil }
 
 // WriteBack does nothing: when a disk writes what nobody has synced is chance,

@@ -236,7 +236,6 @@ func (f osFile) Allocate(off, n int64) error {
 }
 
 func (f osFile) DropCache(off, n int64) error { return f.advise(off, n, unix.FADV_DONTNEED) }
-func (f osFile) Prefetch(off, n int64) error  { return f.advise(off, n, unix.FADV_WILLNEED) }
 
 func (f osFile) Scattered() error { return f.advise(0, 0, unix.FADV_RANDOM) }
 

@@ -110,7 +110,7 @@ func TestOSFile(t *testing.T) {
 	f := mustOpen(t, d, dir+"/f")
 	defer f.Close()
 	mustWrite(t, f, "record", 0)
-	if err := errors.Join(f.Sync(), d.SyncDir(dir), f.DropCache(0, 0), f.Prefetch(0, 6)); err != nil {
+	if err := errors.Join(f.Sync(), d.SyncDir(dir), f.DropCache(0, 0)); err != nil {
 		t.Fatal(err)
 	}
 	if err := f.Allocate(0, 1<<20); err != nil && !errors.Is(err, errors.ErrUnsupported) {

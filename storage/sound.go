@@ -40,6 +40,17 @@ func (s *sound) holds(off, end int64) bool {
 	return off >= s.own || slices.ContainsFunc(s.spans, func(x span) bool { return x.from <= off && end <= x.to })
 }
 
+// meets reports whether any of the bytes from off to end is sound.
+func (s *sound) meets(off, end int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.meetsLocked(off, end)
+}
+
+func (s *sound) meetsLocked(off, end int64) bool {
+	return end > s.own || slices.ContainsFunc(s.spans, func(x span) bool { return off < x.to && x.from < end })
+}
+
 // verified notes that the bytes from off to end are sound.
 func (s *sound) verified(off, end int64) {
 	s.mu.Lock()
@@ -80,7 +91,7 @@ const doubtBytes = 16 << 20
 func (s *sound) left(off, end, size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if end <= s.own && !slices.ContainsFunc(s.spans, func(x span) bool { return off < x.to && x.from < end }) {
+	if !s.meetsLocked(off, end) {
 		return
 	}
 	gone := span{off - doubtBytes, min(end+doubtBytes, size)}
@@ -110,10 +121,10 @@ type cacheFile interface {
 }
 
 // touch looks whether the n bytes at off of s, whose picture is x, are in memory
-// before they are read.
+// before they are read, if any of them would go out unread.
 func (s *segment) touch(f File, x *tail, off, n int64) {
 	n = min(n, x.size-off)
-	if c, ok := f.(cacheFile); ok && !c.resident(off, n) {
+	if c, ok := f.(cacheFile); ok && s.sound.meets(off, off+n) && !c.resident(off, n) {
 		s.sound.left(off, off+n, x.size)
 	}
 }

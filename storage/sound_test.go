@@ -240,7 +240,7 @@ func TestReadNow(t *testing.T) {
 }
 
 // TestBroughtBack: pages left in two places of a file that was written here. A read of the
-// first, which the disk is asked to go on behind, brings back the second one's, and yet
+// first, which the kernel goes on behind, brings back the second one's, and yet
 // they do not go out unread.
 func TestBroughtBack(t *testing.T) {
 	const batch, second = 1 << 20, doubtBytes>>20 + 4

@@ -354,14 +354,13 @@ func (x *entries) after(base wire.Offset, pos int64, end wire.Offset) wire.Offse
 // remembered and returned as a *CorruptRange. It may read from the disk, so it
 // belongs on a worker.
 //
-// Who is to read from the disk here is likely to go on behind the range, so the
-// disk is asked for more than is needed now: else a reader of a cold backlog
-// waits for it a whole round trip at a time.
+// To read ahead is left to the kernel, which then brings in large folios. What it is
+// told to (FADV_WILLNEED) comes in single pages, and to bring those in, send and drop
+// them takes twice the processor time.
 func (r *Range) Check() error {
 	_, x := r.v.picture(r.v.holds(r.s.base))
 	if f, ok := r.R.(File); ok {
-		r.s.touch(f, x, r.Off, r.Len+prefetchBytes)
-		f.Prefetch(r.Off, r.Len+prefetchBytes) // a disk that will not is just slower
+		r.s.touch(f, x, r.Off, r.Len+readAheadBytes)
 	}
 	w := newWalker(r.R, r.v.home.id, r.Off, r.First, r.Off+r.Len, scanBytes)
 	defer w.close()
@@ -381,8 +380,8 @@ func (r *Range) Check() error {
 	}
 }
 
-// prefetchBytes is how far behind a cold range the disk is asked to read ahead.
-const prefetchBytes = 4 << 20
+// readAheadBytes is how far behind what is read the kernel is taken to bring pages in.
+const readAheadBytes = 4 << 20
 
 func storageError(err error) error {
 	if wire.CodeOf(err) != wire.CodeInternal {

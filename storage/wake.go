@@ -31,6 +31,9 @@ const (
 	nearBytes = 32 << 20
 	// dropBytes is how much is dropped at a time.
 	dropBytes = 4 << 20
+	// folioBytes is the most that the page cache keeps in one piece, which it drops
+	// whole or not at all.
+	folioBytes = 2 << 20
 	// maxWakes bounds the places of one log whose readers are known, and
 	// maxFollowers the readers known at each.
 	maxWakes     = 64
@@ -127,7 +130,7 @@ func (w *wakes) due() (gone []stretch) {
 		k.readers = slices.DeleteFunc(k.readers, func(f follower) bool { return f.at < first-nearBytes })
 		to := slices.MinFunc(k.readers, follower.compare).at
 		if to < k.s.final.size {
-			to -= to % pageSize
+			to -= to % folioBytes
 		}
 		if to-k.from >= dropBytes || to == k.s.final.size {
 			gone = append(gone, stretch{k.s, span{k.from, to}})

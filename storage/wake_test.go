@@ -61,7 +61,8 @@ func TestWakes(t *testing.T) {
 	two := steps{cold(10, 13), enter(10, 13), enter(10, 13), pass(10, 13), ahead(13, 20), warm(13, 20)}
 	f("two at one place", two)
 	f("two at one place, gone on", append(two, pass(10, 13), warm(13, 20)), [2]int64{10, 20})
-	f("one that stopped", steps{cold(10, 13), enter(10, 12), ahead(13, 40), ahead(40, 43)}, [2]int64{10, 43})
+	f("one that stopped", steps{cold(10, 13), enter(10, 12), ahead(13, 40), ahead(40, 44)}, [2]int64{10, 44})
+	f("no folio is cut", steps{cold(10, 15), ahead(15, 19)}, [2]int64{10, 14}, [2]int64{14, 18})
 	f("two places", steps{cold(10, 13), cold(60, 63), ahead(13, 14), ahead(63, 64)}, [2]int64{10, 14}, [2]int64{60, 64})
 
 	var w wakes
