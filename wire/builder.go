@@ -125,23 +125,33 @@ func (b *Builder) addCalm(time int64, values [][]byte) (n int) {
 		return 0
 	}
 	p, at := b.buf.B[:cap(b.buf.B)], len(b.buf.B)
+	var w, length, step uint64 // what stands before the key, and from there to the value
+	var head, size int         // bytes of w, and of the record
 	for ; n < len(values); n++ {
-		v := values[n]
-		w, head := prepend(0, 0, uint64(b.count+n)<<1)
-		w, head = prepend(w, head, delta)
-		length, size := prepend(0, 0, uint64(len(v))<<1)
-		body := 1 + head + 1 + size + len(v) + 1
-		w, head = prepend(w<<8, head+1, uint64(body)<<1)
-		from := at + head + 1 + size
-		end := from + len(v)
-		if end >= b.calm || body > maxShort || v == nil {
+		v, number := values[n], b.count+n
+		if n > 0 && len(v) == len(values[n-1]) && number&63 != 0 {
+			w += step // all is as before but the first byte of the offset
+		} else {
+			var offset, lengths int
+			w, offset = prepend(0, 0, uint64(number)<<1)
+			w, head = prepend(w, offset, delta)
+			length, lengths = prepend(0, 0, uint64(len(v))<<1)
+			rest := 1 + lengths + len(v) + 1
+			w, head = prepend(w<<8, head+1, uint64(head+1+rest)<<1)
+			length, step = length<<8|1, 2<<(8*(head-offset)) // 1 is a null key
+			if size = head + rest; size > maxShort {
+				break
+			}
+		}
+		if at+size > b.calm || v == nil {
 			break
 		}
-		h := (*[slack]byte)(p[at : at+slack])
+		h := (*[slack]byte)(p[at : at+slack : at+slack])
 		binary.LittleEndian.PutUint64(h[:], w)
-		binary.LittleEndian.PutUint32(h[head&15:], uint32(length<<8|1)) // behind a null key
-		p[end], at = 0, end+1
-		copy(p[from:end], v)
+		binary.LittleEndian.PutUint32(h[head&15:], uint32(length))
+		at += size
+		p[at-1] = 0
+		copy(p[at-1-len(v):at:at], v)
 	}
 	if n > 0 {
 		b.buf.B, b.count, b.maxTime = p[:at], b.count+n, max(b.maxTime, time)
