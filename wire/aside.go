@@ -31,8 +31,12 @@ const asideRead = 64 << 10
 // stepAside leaves the processor to the broker, if that is on this machine, sent
 // what was just read from this processor and has more to do for us: its answer woke
 // whoever reads it here, and the two would go on taking turns. See mem.StepAside.
+//
+// Only an answer that was waited for tells where the broker is. Behind one that lay there
+// came the kernel's acknowledgement of our own next request, from our own processor: who
+// left that would go to the broker's.
 func (c *Conn) stepAside() {
-	if c.aside == nil || c.in.n >= asideRead || !c.pipelines() || !asides.due(time.Now()) {
+	if c.aside == nil || !c.in.waited || c.in.n >= asideRead || !c.pipelines() || !asides.due(time.Now()) {
 		return
 	}
 	if cpu, ok := c.sock.sentFrom(); ok {

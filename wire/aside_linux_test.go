@@ -22,6 +22,17 @@ func TestStepAside(t *testing.T) {
 		}
 		return false
 	}
+	empty, read := make(chan struct{}, 100), c.in.onRead // the reader has found nothing
+	c.in.onRead = func(fd uintptr) bool {
+		done := read(fd)
+		if !done {
+			empty <- struct{}{}
+		}
+		for done && len(empty) > 0 {
+			<-empty
+		}
+		return done
+	}
 	answer := func(calls ...Offset) int {
 		var asked []*asking
 		for _, i := range calls {
@@ -30,6 +41,7 @@ func TestStepAside(t *testing.T) {
 		before := looks
 		for n, i := range calls {
 			call := <-held
+			<-empty
 			asides.last.Store(-int64(time.Hour)) // one is due
 			call.Reply(&TrimResponse{Start: i})
 			asked[n].wantOK(t, i)
@@ -87,12 +99,16 @@ func TestIsNear(t *testing.T) {
 	f(nil, nil, false)
 }
 
-// TestAsideRead: who reads a backlog stays where he is.
+// TestAsideRead: who reads a backlog stays where he is, and so does who did not wait.
 func TestAsideRead(t *testing.T) {
 	c := &Conn{sock: &socket{}, calls: map[uint32]*exchange{1: nil, 2: nil}, aside: func(int) bool { return false }}
 	for n, looks := range map[int]bool{1: true, asideRead - 1: true, asideRead: false, asideRead + 1: false} {
 		asides.last.Store(-int64(time.Hour))
-		c.in.n = n
+		c.in.n, c.in.waited = n, false
+		if c.stepAside(); asides.last.Load() != -int64(time.Hour) {
+			t.Errorf("%d bytes that lay there: a look", n)
+		}
+		c.in.waited = true
 		c.stepAside()
 		if looked := asides.last.Load() != -int64(time.Hour); looked != looks {
 			t.Errorf("%d bytes: %v", n, looked)

@@ -139,6 +139,7 @@ type frameReader struct {
 	wantLowat int
 	n         int // result of the read callback
 	err       error
+	waited    bool // nothing was there when it was first called
 	onRead    func(fd uintptr) bool
 }
 
@@ -287,7 +288,7 @@ func (r *frameReader) fill(need int) error {
 // read returns how many bytes arrived behind end; an error comes with none.
 func (r *frameReader) read() (int, error) {
 	if r.sock.raw != nil {
-		r.n, r.err = 0, nil
+		r.n, r.err, r.waited = 0, nil, false
 		if err := r.sock.raw.Read(r.onRead); err != nil {
 			return 0, err
 		}

@@ -51,7 +51,7 @@ func (r *frameReader) tryRead(fd uintptr) (done bool) {
 		case err == unix.EINTR:
 			continue
 		case err == unix.EAGAIN:
-			if r.have() == 0 {
+			if r.waited = true; r.have() == 0 {
 				r.drop()
 			}
 			return false
