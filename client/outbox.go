@@ -535,7 +535,7 @@ func (p *Producer) complete(b *batch, full bool) {
 	s.took(l.id.Partition, n, b.bytes())
 	// Batches of one partition behind one another are written as one. Too many
 	// may not be on their way at once.
-	if !full || s.filled >= p.enough || len(l.batches) >= l.limit-1 {
+	if !full || s.filled >= p.enough || len(l.batches) >= l.limit {
 		s.moved(l.id.Partition, n)
 	}
 	if l.link != nil {

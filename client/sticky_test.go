@@ -136,9 +136,9 @@ func TestStickyRun(t *testing.T) {
 
 	f(ProducerOptions{}, 2, 1, 0, 0, 0)
 	f(ProducerOptions{}, 4, 2, 0, 0, 0)
-	f(ProducerOptions{}, 8, 4, 0, 0, 0)
-	f(ProducerOptions{}, 9, 4, 1, 0, 0)
-	f(ProducerOptions{}, 17, 4, 4, 1, 0)
+	f(ProducerOptions{}, 10, 5, 0, 0, 0)
+	f(ProducerOptions{}, 11, 5, 1, 0, 0)
+	f(ProducerOptions{}, 21, 5, 5, 1, 0)
 	f(ProducerOptions{BufferBytes: 6 << 10}, 5, 2, 1, 0, 0) // 1.5 KiB are the share of each
 	f(ProducerOptions{NotIdempotent: true}, 5, 1, 1, 1, 0)
 }

@@ -36,7 +36,7 @@ const maxRelative = math.MaxInt32
 const writeBytes = 8 << 20
 
 // gatherBytes is from what average size on batches are not joined, in bytes.
-const gatherBytes = 16 << 10
+const gatherBytes = 8 << 10
 
 // buffers lends the memory for joined writes and header reads.
 var buffers = mem.NewPool("storage")
