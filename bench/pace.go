@@ -59,11 +59,12 @@ func (p pace) at(n int64) time.Duration {
 func pause(ctx context.Context, d time.Duration) {
 	const coarse = 5 * time.Millisecond
 	if d > coarse {
+		until := time.Now().Add(d)
 		t := time.NewTimer(d - coarse/2)
 		defer t.Stop()
 		select {
 		case <-t.C:
-			d = coarse / 2
+			d = time.Until(until) // else what the timer was late would count as latency
 		case <-ctx.Done():
 			return
 		}
