@@ -142,7 +142,7 @@ func TestYield(t *testing.T) {
 					continue
 				}
 				looks.Add(1)
-				Yield()
+				yield()
 			}
 		})
 	}

@@ -5,8 +5,7 @@ package mem
 // Prompt does nothing on this system.
 func Prompt() error { return nil }
 
-// Yield does nothing on this system.
-func Yield() {}
+func yield() {}
 
 func interrupt(bool) error { return nil }
 

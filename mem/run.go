@@ -139,6 +139,23 @@ func Bulk(ctx context.Context, traffic func() Traffic) {
 	}
 }
 
+// Yield lets threads that wait for this one's processor go first. A thread that
+// has just copied much in a system call owes them that: kernels that let nobody
+// interrupt such a call make up for it only with the next tick of the clock,
+// which at 250 a second is up to 4 ms later.
+//
+// It is meant for those with little to do. Beside a program that always has more,
+// each call would give away a whole slice, so it does nothing while that has cost
+// the process a tenth of the time.
+func Yield() { yields.give(sinceStart, yield) }
+
+var (
+	yields  = newCourtesy()
+	started = time.Now()
+)
+
+func sinceStart() Now { return Now{Mono: time.Since(started)} }
+
 // CollectRarely has the garbage collector of a busy process run more rarely than
 // it would, until ctx ends. work returns how many operations there have been; it
 // is asked once a second, and calmWork of them since then are busy.
