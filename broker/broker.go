@@ -234,8 +234,10 @@ func (b *Broker) Run(ctx context.Context, ln net.Listener, tenants ...net.Listen
 	defer b.logLast()
 	b.loop(func() { b.runHosts(loops) })
 	b.loop(func() { b.runWheel(loops) })
-	for range runtime.GOMAXPROCS(0) {
+	for range max(runtime.GOMAXPROCS(0)-1, 1) { // a thousand woken at once leave a processor to producers
 		b.loop(func() { b.runReady(loops) })
+	}
+	for range runtime.GOMAXPROCS(0) {
 		b.loop(func() { b.runJobs(loops, b.work) })
 	}
 	for i := range b.gauges {

@@ -25,6 +25,7 @@ func (x *Consumer) choose(dst []asked, node wire.NodeID, now time.Duration) (_ [
 			continue
 		}
 		if unread += c.bytes; unread > x.o.RequestBytes {
+			x.cramped = true
 			return dst[:0], 0
 		}
 		switch ok, w := c.wants(now); {

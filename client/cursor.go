@@ -232,7 +232,11 @@ func (c *cursor) readable(drop func(chunk)) wire.Batch {
 func (c *cursor) shift(drop func(chunk)) {
 	k := c.chunks[0]
 	c.chunks[0] = chunk{}
-	c.chunks = c.chunks[1:]
+	if len(c.chunks) == 1 {
+		c.chunks = c.chunks[:0] // its memory serves the next
+	} else {
+		c.chunks = c.chunks[1:]
+	}
 	c.bytes -= len(k.data)
 	drop(k)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -23,6 +24,13 @@ const (
 	// keeps each until then, and has room for a hundred requests of a connection.
 	recalls = 32
 )
+
+// fetches counts the requests of all consumers that are on their way. From crowd on,
+// one record can answer so many at once that the process keeps every processor for
+// milliseconds, so it lets others go first between two answers.
+var fetches atomic.Int32
+
+const crowd = 64
 
 // A fetcher asks one broker for what the cursors led there want.
 type fetcher struct {
@@ -118,8 +126,12 @@ func (f *fetcher) run() {
 	for {
 		ok, wait := f.x.plan(&g)
 		if ok {
+			fetches.Add(1)
 			buf, err := f.fetch(&g)
 			f.x.land(&g, buf, err)
+			if fetches.Add(-1) >= crowd {
+				mem.Yield()
+			}
 			continue
 		}
 		var due <-chan time.Time
@@ -148,6 +160,7 @@ func (x *Consumer) plan(g *fetching) (ok bool, wait time.Duration) {
 	memory, records := x.o.answerBytes(len(g.asked))
 	g.reserved = min(int64(memory), x.o.BufferBytes)
 	if len(g.asked) == 0 || x.used+g.reserved > x.o.BufferBytes {
+		x.cramped = x.cramped || len(g.asked) > 0
 		return false, wait
 	}
 	x.used += g.reserved
@@ -160,6 +173,9 @@ func (x *Consumer) plan(g *fetching) (ok bool, wait time.Duration) {
 	}
 	g.ctx, g.cancel = context.WithTimeout(x.ctx, x.o.MaxWait+x.c.o.RequestTimeout)
 	x.flying = append(x.flying, g)
+	if !g.long || wait > 0 {
+		x.fetchers[g.node].nudge() // some may be left for the other goroutine
+	}
 	return true, 0
 }
 
@@ -205,6 +221,9 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 		if c.asking = false; err != nil && g.recalled {
 			x.aim(c) // in a small buffer the other request may be in the way, too
 			continue
+		}
+		if c.leader != g.node {
+			x.aim(c)
 		}
 		if err != nil {
 			x.failed(c, err, nil)
@@ -300,8 +319,12 @@ func (x *Consumer) unref(f *frame) {
 	x.nudgeAll()
 }
 
-// nudgeAll has all fetchers look whether there is room for them now.
+// nudgeAll has all fetchers look whether there is room for them now, if one had none.
 func (x *Consumer) nudgeAll() {
+	if !x.cramped {
+		return
+	}
+	x.cramped = false
 	for _, f := range x.fetchers {
 		f.nudge()
 	}
