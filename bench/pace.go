@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"runtime"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -56,19 +57,23 @@ func (p pace) at(n int64) time.Duration {
 
 // pause sleeps for d, or until ctx ends. Timers of the runtime are good to a
 // millisecond when nothing else happens, the kernel's to a twentieth of that.
+//
+// That sleep keeps a processor of the runtime, so whom the caller has just woken, the
+// sender of its record, goes first: else he waits for another thread to take him.
 func pause(ctx context.Context, d time.Duration) {
 	const coarse = 5 * time.Millisecond
-	if d > coarse {
-		until := time.Now().Add(d)
+	until := time.Now().Add(d) // what a timer is late must not count as latency
+	if d <= coarse {
+		runtime.Gosched()
+	} else {
 		t := time.NewTimer(d - coarse/2)
 		defer t.Stop()
 		select {
 		case <-t.C:
-			d = time.Until(until) // else what the timer was late would count as latency
 		case <-ctx.Done():
 			return
 		}
 	}
-	ts := unix.NsecToTimespec(int64(max(d, 0)))
+	ts := unix.NsecToTimespec(int64(max(time.Until(until), 0)))
 	unix.Nanosleep(&ts, nil) // one that a signal cuts short is followed by another
 }

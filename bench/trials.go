@@ -244,13 +244,17 @@ func latencyTrials() []trial {
 			return s.bench(ctx, "produce", "--one", "--size", "100", "--acks", "1", "--warm-up", "500ms", "--records", text(s.scaled(40_000)))
 		},
 		figures: []figureOf{latencyAt("P50", 3, 1.8, p50), latencyAt("P99", 4, 2.5, p99)}, takes: 7 * time.Second, quick: true,
-	}, {
-		section: sectionLatency, name: "end to end to a parked consumer on an idle broker, 100 B",
+	}, endToEnd("", "--partitions", "1"), endToEnd(" to any of 12 partitions", "--partitions", "12", "--keys", "1000")}
+}
+
+func endToEnd(where string, flags ...string) trial {
+	return trial{
+		section: sectionLatency, name: "end to end to a parked consumer on an idle broker, 100 B" + where,
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
-			return s.bench(ctx, "e2e", "--size", "100", "--acks", "1", "--warm-up", "500ms", "--records", text(s.scaled(20_000)))
+			return s.bench(ctx, "e2e", append([]string{"--size", "100", "--acks", "1", "--warm-up", "500ms", "--records", text(s.scaled(20_000))}, flags...)...)
 		},
-		figures: []figureOf{latencyAt("P50", 200, 110, p50)}, takes: 6 * time.Second, quick: true,
-	}}
+		figures: []figureOf{latencyAt("P50", 200, 110, p50)}, takes: 5 * time.Second, pairs: 3, quick: true,
+	}
 }
 
 func pinged(ctx context.Context, n int64) (*outcome, error) {
