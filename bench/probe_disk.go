@@ -103,6 +103,9 @@ func paced(t task, _ func(string)) (measure, error) {
 	if err != nil {
 		return measure{}, err
 	}
+	if err := reserve(f, t.Bytes); err != nil {
+		return measure{}, err
+	}
 	pieces := make(chan int64, 1<<10)
 	done := make(chan error, 1)
 	go func() {
@@ -148,6 +151,9 @@ func reread(t task, _ func(string)) (measure, error) {
 	if err != nil {
 		return measure{}, err
 	}
+	if err := reserve(f, t.Bytes); err != nil {
+		return measure{}, err
+	}
 	if _, err := fillFile(f, t.Bytes); err != nil {
 		return measure{}, err
 	}
@@ -178,20 +184,11 @@ func crcOfPattern(bytes int64) (crc uint32) {
 	return crc
 }
 
-// readAhead is how far the kernel is asked to read ahead, in bytes.
-const readAhead = 8 << 20
-
 // readBack reads bytes of f and returns their CRC-32C.
 func readBack(f *os.File, bytes int64) (crc uint32, err error) {
 	p := make([]byte, readChunk)
+	unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_SEQUENTIAL) // what is asked for by FADV_WILLNEED comes in single pages, at twice the cost
 	for at := int64(0); at < bytes; {
-		if at%readAhead == 0 {
-			ahead := int64(readAhead)
-			if at == 0 {
-				ahead *= 2
-			}
-			unix.Fadvise(int(f.Fd()), at+2*readAhead-ahead, ahead, unix.FADV_WILLNEED)
-		}
 		n, err := f.ReadAt(p[:min(int64(len(p)), bytes-at)], at)
 		if err != nil {
 			return 0, err
