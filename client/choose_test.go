@@ -70,6 +70,56 @@ func TestNewcomerIsAskedFor(t *testing.T) {
 	})
 }
 
+// TestBackOffRecallsNothing: a partition that was told to wait leaves the long poll of
+// the others alone.
+func TestBackOffRecallsNothing(t *testing.T) {
+	bubble(t, map[string]int{"t": 2}, func(t *testing.T, b *fake) {
+		x := newConsumer(t, b.client(t), ConsumerOptions{})
+		for p := range int32(2) {
+			b.intercept(func(c *wire.Call) bool {
+				refuse := p == 0 && c.API == wire.APIFetch
+				if refuse {
+					c.ReplyError(&wire.Error{Code: wire.CodeQuota, RetryAfter: time.Second})
+				}
+				return refuse
+			})
+			if err := x.Assign(t.Context(), "t", p, Range{}); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+		time.Sleep(x.o.MaxWait / 2)
+		if n := b.count(wire.APIFetch); n != 2 {
+			t.Fatalf("%d fetches, want one that was refused and one that is parked", n)
+		}
+	})
+}
+
+// TestTwoAtOnce: of long backlogs two requests are on their way, each for one partition.
+func TestTwoAtOnce(t *testing.T) {
+	bubble(t, map[string]int{"t": 4}, func(t *testing.T, b *fake) {
+		for i := range 40 {
+			b.put("t", i%4, wire.None, nil, make([]byte, 40<<10))
+		}
+		x := newConsumer(t, b.client(t), ConsumerOptions{RequestBytes: 64 << 10, MaxRecords: 3})
+		if err := x.AssignTopic(t.Context(), "t", Range{}); err != nil {
+			t.Fatal(err)
+		}
+		for round := range 3 {
+			synctest.Wait()
+			b.net.Stall(fakeAddr, round == 2)
+			if _, err := x.Poll(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		synctest.Wait()
+		if len(x.flying) != 2 || len(x.flying[0].asked) != 1 || len(x.flying[1].asked) != 1 {
+			t.Errorf("%d requests are on their way, or one is for several partitions", len(x.flying))
+		}
+		b.net.Stall(fakeAddr, false)
+	})
+}
+
 // TestBacklogsTakeTurns: where each batch fills an answer, no partition gets far ahead
 // of another, a record of a quiet one does not wait for them, and few answers are
 // fetched ahead.

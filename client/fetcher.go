@@ -85,7 +85,11 @@ func (f *fetcher) recall() {
 	defer x.mu.Unlock()
 	f.recalling = false
 	polls := slices.DeleteFunc(slices.Clone(x.flying), func(g *fetching) bool { return g.node != f.node })
-	waits := slices.ContainsFunc(x.cursors, func(c *cursor) bool { return c.leader == f.node && c.live() && !c.asking })
+	now := x.c.now()
+	waits := slices.ContainsFunc(x.cursors, func(c *cursor) bool {
+		ok, _ := c.wants(now)
+		return ok && c.leader == f.node
+	})
 	if waits && len(polls) > 0 && !slices.ContainsFunc(polls, func(g *fetching) bool { return !g.long }) {
 		g := polls[len(polls)-1]
 		g.recalled = true

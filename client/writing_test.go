@@ -2,6 +2,8 @@ package client
 
 import (
 	"errors"
+	"fmt"
+	"math/rand/v2"
 	"runtime"
 	"slices"
 	"sync/atomic"
@@ -142,5 +144,51 @@ func TestGiveWhileEnding(t *testing.T) {
 		p.mu.Lock()
 		p.redirect(p.topics["t"], nil)
 		p.mu.Unlock()
+	})
+}
+
+// TestBareAmongOthers gives bare values together with records that differ from them in
+// one thing each, into small batches and a small buffer: each is read as it was given.
+func TestBareAmongOthers(t *testing.T) {
+	bubble(t, map[string]int{"t": 1, "u": 1}, func(t *testing.T, b *fake) {
+		const buffer = 20 << 10
+		p := newProducer(t, b.client(t), ProducerOptions{BatchBytes: 8 << 10, BufferBytes: buffer})
+		rnd, rs, want := rand.New(rand.NewPCG(1, 0)), make([]Record, 5000), map[string][]string{}
+		for i := range rs {
+			r := Record{Topic: "t", Value: counter(uint64(i)), Time: time.UnixMilli(7)}
+			switch rnd.IntN(150) {
+			case 0:
+				r.Topic = "u"
+			case 1:
+				r.Key = []byte{}
+			case 2:
+				r.Headers = []wire.Header{{Key: []byte("h")}}
+			case 3:
+				r.Time = time.UnixMilli(8)
+			case 4:
+				r.Value = nil
+			case 5:
+				r.Value = make([]byte, rnd.IntN(9000))
+			}
+			rs[i], want[r.Topic] = r, append(want[r.Topic], fmt.Sprintf("%#v", []any{r.Time.UnixMilli(), r.Key, r.Value, r.Headers}))
+		}
+		for len(rs) > 0 {
+			n, err := p.TryProduceAll(t.Context(), rs, nil)
+			if rs = rs[n:]; err != nil && err != ErrBufferFull || p.Buffered() > buffer {
+				t.Fatalf("%v, %d bytes are buffered", err, p.Buffered())
+			}
+			if err := p.Flush(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for topic, want := range want {
+			var got []string
+			b.topics[topic].parts[0].each(func(_ wire.Batch, r *wire.Record) {
+				got = append(got, fmt.Sprintf("%#v", []any{r.Time, r.Key, r.Value, r.Headers}))
+			})
+			if !slices.Equal(got, want) {
+				t.Errorf("topic %s: its %d records are not the %d given", topic, len(got), len(want))
+			}
+		}
 	})
 }
