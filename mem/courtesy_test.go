@@ -21,8 +21,20 @@ func TestCourtesy(t *testing.T) {
 	}
 
 	f(100*time.Microsecond, 30*time.Second, 30*time.Second) // each time
-	f(4*time.Millisecond, 6*time.Second, 6300*time.Millisecond)
+	f(4*time.Millisecond, 6*time.Second, 6400*time.Millisecond)
 	f(100*time.Microsecond, 29*time.Second, 30*time.Second) // and again once they are gone
 	f(time.Hour, time.Hour, time.Hour)
 	f(100*time.Microsecond, 29*time.Second, 30*time.Second) // a stop is not held against them
+
+	given := 0
+	for i := range 100_000 {
+		c.give(func() Now { return at }, func() {
+			if given++; i%50 == 0 {
+				at.Mono += 4 * time.Millisecond
+			}
+		})
+	}
+	if given != 100_000 {
+		t.Fatalf("one yield in fifty is long: %d of 100,000 were made", given)
+	}
 }

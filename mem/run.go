@@ -146,7 +146,7 @@ func Bulk(ctx context.Context, traffic func() Traffic) {
 //
 // It is meant for those with little to do. Beside a program that always has more,
 // each call would give away a whole slice, so it does nothing while that has cost
-// the process a tenth of the time.
+// the process about a tenth of the time.
 func Yield() { yields.give(sinceStart, yield) }
 
 var (
