@@ -177,9 +177,6 @@ func (x *Consumer) plan(g *fetching) (ok bool, wait time.Duration) {
 	}
 	g.ctx, g.cancel = context.WithTimeout(x.ctx, x.o.MaxWait+x.c.o.RequestTimeout)
 	x.flying = append(x.flying, g)
-	if !g.long || wait > 0 {
-		x.fetchers[g.node].nudge() // some may be left for the other goroutine
-	}
 	return true, 0
 }
 
@@ -247,7 +244,11 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 	}
 	x.unref(f)
 	x.nudgeAll()
-	x.notify()
+	// The caller's next request may leave some to the other goroutine.
+	if slices.ContainsFunc(g.asked, func(a asked) bool { return a.cursor.behind() || a.cursor.failures > 0 }) {
+		x.fetchers[g.node].nudge()
+	}
+	x.notify() // last: who is woken last runs next, while the cache has the answer
 }
 
 // failed deals with a cursor whose request failed or was refused.
