@@ -1,41 +1,49 @@
 package mem
 
 import (
-	"sync/atomic"
+	"sync"
 	"time"
 )
 
+// Among a process's own busy threads one yield in a hundred is long, beside a program
+// that never rests one in four.
 const (
 	longYield  = 2 * time.Millisecond   // who keeps the processor for so long had more to do than answer
-	rareYield  = 16                     // one long yield behind so many short ones is chance
-	yieldRate  = 100 * time.Millisecond // of each second may be lost to the others,
-	yieldBurst = 200 * time.Millisecond // and so much at once
+	yieldRound = 128                    // of so many yields
+	manyLong   = 16                     // so many long ones are too many,
+	yieldPause = 500 * time.Millisecond // and there are none for so long
 )
 
-// A courtesy bounds the time that a process loses by letting others go first. Any
-// goroutine may use it.
+// A courtesy bounds the time that a process loses by letting others go first. It
+// pauses for all threads and goes on for all: one that yields alone waits for the
+// others, and would take them for strangers. Any goroutine may use it.
 type courtesy struct {
-	lost  *Bucket
-	short atomic.Int64 // yields that no long one was set against yet, some hundred at most
+	mu        sync.Mutex
+	all, long int           // yields of this round
+	paused    time.Duration // until then
 }
 
-func newCourtesy() *courtesy { return &courtesy{lost: NewBucket(int64(yieldRate), int64(yieldBurst))} }
-
-// give calls yield unless too much was lost lately. Among a process's own busy threads
-// one yield in a hundred is long, beside a program that never rests one in four.
-func (c *courtesy) give(now func() Now, yield func()) {
+// give calls yield unless too many were long lately.
+func (c *courtesy) give(now func() time.Duration, yield func()) {
 	before := now()
-	if c.lost.Wait(before) > 0 {
+	c.mu.Lock()
+	paused := before < c.paused
+	c.mu.Unlock()
+	if paused {
 		return
 	}
 	yield()
 	after := now()
-	switch took, short := after.Mono-before.Mono, c.short.Load(); {
-	case took < longYield:
-		c.short.Store(min(short+1, 32*rareYield)) // a count lost to a race does not matter
-	case short >= rareYield:
-		c.short.Store(short - rareYield)
-	default:
-		c.lost.Take(after, int64(min(took, yieldBurst))) // longer, and the process was stopped
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.all++; after-before >= longYield {
+		c.long++
+	}
+	if c.long == manyLong {
+		c.paused = after + yieldPause
+	}
+	if c.long == manyLong || c.all == yieldRound {
+		c.all, c.long = 0, 0
 	}
 }

@@ -5,36 +5,30 @@ import (
 	"time"
 )
 
-// TestCourtesy has a thread work for 100 µs at a time and give way, for a minute, to
-// others who then keep the processor for so long.
+// TestCourtesy has a thread work for 100 µs at a time and give way, for a minute; one
+// time in so many another then keeps the processor for 3 ms.
 func TestCourtesy(t *testing.T) {
-	c, at := newCourtesy(), Now{}
-	f := func(kept, least, most time.Duration) {
-		t.Helper()
-		var lost time.Duration
-		for end := at.Mono + time.Minute; at.Mono < end; at.Mono += 100 * time.Microsecond {
-			c.give(func() Now { return at }, func() { at.Mono, lost = at.Mono+kept, lost+kept })
+	var c courtesy
+	var now time.Duration
+	run := func(every int) (made float64, lost time.Duration) {
+		asked, given := 0, 0
+		for end := now + time.Minute; now < end; now += 100 * time.Microsecond {
+			asked++
+			c.give(func() time.Duration { return now }, func() {
+				if given++; given%every == 0 {
+					now, lost = now+3*time.Millisecond, lost+3*time.Millisecond
+				}
+			})
 		}
-		if lost < least || lost > most {
-			t.Fatalf("others keep it for %v: they had it for %v, want %v to %v", kept, lost, least, most)
-		}
+		return float64(given) / float64(asked), lost
 	}
 
-	f(100*time.Microsecond, 30*time.Second, 30*time.Second) // each time
-	f(4*time.Millisecond, 6*time.Second, 6400*time.Millisecond)
-	f(100*time.Microsecond, 29*time.Second, 30*time.Second) // and again once they are gone
-	f(time.Hour, time.Hour, time.Hour)
-	f(100*time.Microsecond, 29*time.Second, 30*time.Second) // a stop is not held against them
-
-	given := 0
-	for i := range 100_000 {
-		c.give(func() Now { return at }, func() {
-			if given++; i%50 == 0 {
-				at.Mono += 4 * time.Millisecond
-			}
-		})
-	}
-	if given != 100_000 {
-		t.Fatalf("one yield in fifty is long: %d of 100,000 were made", given)
+	for _, every := range []int{1, 4, 8} {
+		if _, lost := run(every); lost > 6*time.Second {
+			t.Errorf("one in %d is long: %v were lost", every, lost)
+		}
+		if made, _ := run(50); made < 0.98 {
+			t.Errorf("one in 50 is long, after one in %d was: %.2f of the yields were made", every, made)
+		}
 	}
 }

@@ -145,16 +145,16 @@ func Bulk(ctx context.Context, traffic func() Traffic) {
 // which at 250 a second is up to 4 ms later.
 //
 // It is meant for those with little to do. Beside a program that always has more,
-// each call would give away a whole slice, so it does nothing while that has cost
-// the process about a tenth of the time.
+// each call would give away a whole slice, so after some such calls it does nothing
+// for a while.
 func Yield() { yields.give(sinceStart, yield) }
 
 var (
-	yields  = newCourtesy()
+	yields  courtesy
 	started = time.Now()
 )
 
-func sinceStart() Now { return Now{Mono: time.Since(started)} }
+func sinceStart() time.Duration { return time.Since(started) }
 
 // CollectRarely has the garbage collector of a busy process run more rarely than
 // it would, until ctx ends. work returns how many operations there have been; it
