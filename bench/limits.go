@@ -208,11 +208,11 @@ func (l *limiting) measure(ctx context.Context, chosen []limit, d *Display) ([][
 }
 
 func (c *limit) measure(ctx context.Context, dir string, scale float64) (Round, error) {
-	if c.newBytes > 0 {
-		if err := warmMemory(ctx, dir, int64(float64(c.newBytes)*scale)); err != nil {
-			return Round{}, err
-		}
+	release, err := warmMemory(ctx, int64(float64(c.newBytes)*scale))
+	if err != nil {
+		return Round{}, err
 	}
+	defer release()
 	return c.run(ctx, dir, scale)
 }
 

@@ -98,7 +98,6 @@ var sides = map[string]func(t task, ready func(addr string)) (measure, error){
 	"hand-off":                handOff,
 	"pauses":                  pauses,
 	"crc":                     checksum,
-	"warm":                    warm,
 	"sync":                    syncEach,
 	"paced":                   paced,
 	"reread":                  reread,

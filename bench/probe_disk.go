@@ -14,23 +14,6 @@ import (
 
 // What a disk and the page cache can do for a log.
 
-// warmMemory writes bytes of a file and throws them away. A virtual machine may
-// have given free memory back to its host and pays for it dearly when it is
-// used again; what was free only just now is cheap. To be called before
-// anything that writes a new file against the clock, probe or engine.
-func warmMemory(ctx context.Context, dir string, bytes int64) error {
-	_, err := alone(ctx, task{Side: "warm", Dir: dir, Bytes: bytes})
-	return err
-}
-
-func warm(t task, _ func(string)) (measure, error) {
-	f, err := tempFile(t.Dir)
-	if err != nil {
-		return measure{}, err
-	}
-	return fillFile(f, t.Bytes)
-}
-
 // writeChunk is how much the probes of plain files write or read at once.
 const writeChunk = 1 << 20
 

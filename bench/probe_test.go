@@ -432,7 +432,6 @@ func TestAlone(t *testing.T) {
 		}
 	}
 
-	f(task{Side: "warm", Bytes: 3<<20 + 5}, 3<<20+5)
 	f(task{Side: "sync", Batch: 4096, Count: 7}, 7*4096)
 	f(task{Side: "paced", Bytes: 33<<20 + 7}, 33<<20+7)
 	f(task{Side: "reread", Bytes: 17<<20 + 3}, 17<<20+3)

@@ -24,8 +24,8 @@ const suiteHelp = `Usage: teralog bench suite [flags]
 
 Measures each workload beside the limit of this machine for the same load: the
 smallest pair of programs that does what cannot be left out. The two are run in
-turn, engine after limit, several times, and what counts is the median of their
-ratios. Broker and client are processes of their own.
+turn, engine after limit, round after round, and what counts is the median of
+their ratios. Broker and client are processes of their own.
 
   teralog bench suite
   teralog bench suite --only 'produce.*1MiB'
@@ -45,8 +45,8 @@ type suite struct {
 	only        string
 	most        int           // pairs of a trial
 	budget      time.Duration // for everything
-	say         func(format string, args ...any)
-	freshen     func(ctx context.Context, bytes int64) error // freshMemory
+	cold        bool          // memory is left as it is
+	now         func() time.Time
 
 	format, json, html, markdown string
 }
@@ -59,13 +59,14 @@ const (
 
 // benchSuite is the command `teralog bench suite`.
 func benchSuite(ctx context.Context, args []string, start Start, _ io.Reader, out, notes io.Writer) error {
-	s := &suite{start: start, most: 5, budget: 15 * time.Minute, format: "table", freshen: freshMemory}
+	s := &suite{start: start, most: 5, budget: 15 * time.Minute, format: "table", now: time.Now}
 	f := newFlags(suiteHelp)
 	f.BoolVar(&s.long, "long", false, "the long workloads instead: open loop for minutes, cold backlog, past write-back, 10,000 partitions, soak")
 	f.BoolVar(&s.quick, "quick", false, "a smoke test")
 	f.StringVar(&s.only, "only", "", "only workloads whose section and name fit this pattern: words in order, * for anything between, letters of any case")
 	f.IntVar(&s.most, "pairs", s.most, "pairs of engine and limit a workload, if time allows")
 	f.Var(duration(&s.budget), "time", "how long everything may take; then there are fewer pairs")
+	f.BoolVar(&s.cold, "cold-memory", false, "do not warm free memory for each pair: a virtual machine then pays its host for new pages")
 	f.StringVar(&s.dir, "dir", "", "where the brokers' directories are made (by default the directory for temporary files)")
 	f.Var(oneOf(&s.format, "table", "json"), "o", "table or json")
 	f.StringVar(&s.json, "json", "", "write the rows to this file (by default bench-suite.json)")
@@ -97,7 +98,6 @@ func benchSuite(ctx context.Context, args []string, start Start, _ io.Reader, ou
 	defer os.RemoveAll(temp)
 	s.dir = temp
 	d := NewDisplay(notes, *quiet)
-	s.say = d.Say
 	report, err := s.run(ctx, d)
 	if ctx.Err() != nil {
 		return interrupted{}
@@ -165,126 +165,112 @@ func fits(pattern, text string) bool {
 	return true
 }
 
-// run runs the trials one after the other.
+// run runs the trials and makes rows of them.
 func (s *suite) run(ctx context.Context, d *Display) (*suiteReport, error) {
 	ts, err := s.chosen()
 	if err != nil {
 		return nil, err
 	}
-	machine := machineOf(s.dir)
-	report := &suiteReport{Started: time.Now().UTC().Format(time.RFC3339), Commit: machine.Commit, Machine: machine, Long: s.long, Quick: s.quick}
-	began := time.Now()
-	var guess time.Duration // of what was done
-	if !s.quick {
-		s.say("warming the machine's memory with a file of 3GiB")
-		if err := warmMemory(ctx, s.dir, 3<<30); err != nil {
-			return nil, err
-		}
-	}
-	for i := range ts {
-		n, left := s.plan(ts[i:], time.Since(began), guess)
-		guess += ts[i].takes * time.Duration(n)
-		s.say("%2d/%d %s, %s: %s, about %v left", i+1, len(ts), strings.ToLower(ts[i].section), ts[i].name, counted(n, "pair"), left.Round(10*time.Second))
-		limits, engines, err := s.pairs(ctx, &ts[i], n, func(p int, side string) {
-			d.Bar(fmt.Sprintf("pair %d of %d: %s", p+1, n, side), float64(i)/float64(len(ts)))
-		})
-		if ctx.Err() != nil {
-			return nil, ctx.Err()
-		}
-		for _, f := range ts[i].figures {
-			row := f.row(ts[i].section, ts[i].name, ts[i].against, limits, engines)
-			if err != nil {
-				row.Why = err.Error()
-			}
-			if s.quick && row.Engine != nil {
-				row.Standing = NotJudged
-			}
-			report.Rows = append(report.Rows, row)
-		}
-		if err != nil {
-			report.failures = append(report.failures, fmt.Errorf("%s: %w", ts[i].name, err))
-			s.say("      failed: %v", err)
-		}
-	}
+	began := s.now()
 	if s.quick {
-		s.say("records checked one by one while their broker is killed")
+		s.most, s.cold = 1, true
+	}
+	machine := machineOf(s.dir)
+	report := &suiteReport{Started: began.UTC().Format(time.RFC3339), Commit: machine.Commit, Machine: machine, Warm: !s.cold, Long: s.long, Quick: s.quick}
+	for _, x := range s.rounds(ctx, ts, began.Add(s.budget), d) {
+		report.add(&x)
+	}
+	if s.quick && ctx.Err() == nil {
+		d.Say("records checked one by one while their broker is killed")
 		if err := s.check(ctx); err != nil {
 			report.failures = append(report.failures, fmt.Errorf("verify: %w", err))
 		}
 	}
-	d.Clear()
-	report.Seconds = time.Since(began).Seconds()
-	return report, nil
+	report.Seconds = s.now().Sub(began).Seconds()
+	return report, ctx.Err()
 }
 
-// plan returns how many pairs the first of the trials that are left gets, and
-// how long all of them will take: as many pairs as time allows, at least one.
-// What took longer than it was guessed to says that the rest will too.
-func (s *suite) plan(left []trial, passed, guessed time.Duration) (pairs int, remaining time.Duration) {
-	slower := 1.0
-	if guessed > 0 {
-		slower = max(slower, float64(passed)/float64(guessed))
-	}
-	if s.quick {
-		return 1, time.Duration(len(left)) * 4 * time.Second
-	}
-	for most := s.most; ; most-- {
-		remaining = 0
-		for i := range left {
-			remaining += left[i].takes * time.Duration(left[i].atMost(most))
-		}
-		remaining = time.Duration(slower * float64(remaining))
-		if most == 1 || passed+remaining <= s.budget {
-			return left[0].atMost(most), remaining
-		}
-	}
+// A series is the pairs of a trial so far. Its takes is what the last one took.
+type series struct {
+	trial
+	limits, engines []*outcome
+	err             error // has ended it
 }
 
-// atMost is how many pairs of the trial are run where others have most.
-func (t *trial) atMost(most int) int {
-	if t.pairs > 0 {
-		return min(most, t.pairs)
+// lacks returns how many more pairs it gets where others have most.
+func (x *series) lacks(most int) int {
+	if x.err != nil {
+		return 0
 	}
-	return most
+	return min(most, cmp.Or(x.pairs, most)) - len(x.engines)
 }
 
-// pairs runs limit and engine of a trial in turn. After an error it returns
-// what was measured before.
-func (s *suite) pairs(ctx context.Context, t *trial, n int, tell func(pair int, side string)) (limits, engines []*outcome, err error) {
-	for p := range n {
-		var l *outcome
-		if t.limit != nil {
-			tell(p, "limit")
-			if err := s.fresh(ctx, t); err != nil {
-				return limits, engines, err
+// rounds gives each trial a pair, then each another one, and so on: a bad minute of
+// the machine spoils one pair of many trials, which their medians pass over, and not all
+// of one. After the first round a pair is begun only if there is twice its time until end.
+func (s *suite) rounds(ctx context.Context, ts []trial, end time.Time, d *Display) []series {
+	defer d.Clear()
+	all := make([]series, len(ts))
+	for i := range ts {
+		all[i].trial = ts[i]
+	}
+	began := s.now()
+	for round := range s.most {
+		for i := range all {
+			x, now := &all[i], s.now()
+			if ctx.Err() != nil || x.lacks(s.most) == 0 || round > 0 && now.Add(2*x.takes).After(end) {
+				continue
 			}
-			if l, err = t.limit(ctx, s); err != nil {
-				return limits, engines, fmt.Errorf("limit: %w", err)
+			passed, left := now.Sub(began), s.left(all, end.Sub(now))
+			d.Say("round %d, %2d/%d %s, %s: about %v left", round+1, i+1, len(all), strings.ToLower(x.section), x.name, left.Round(10*time.Second))
+			x.err = s.pair(ctx, x, func(side string) { d.Bar(side, over(passed.Seconds(), (passed+left).Seconds())) })
+			x.takes = s.now().Sub(now)
+			if x.err != nil && ctx.Err() == nil {
+				d.Say("      failed: %v", x.err)
 			}
 		}
-		tell(p, "Teralog")
-		if err := s.fresh(ctx, t); err != nil {
-			return limits, engines, err
+	}
+	return all
+}
+
+// left returns about how long the rounds will go on, which have so much time.
+func (s *suite) left(all []series, have time.Duration) time.Duration {
+	var must, may time.Duration
+	for _, x := range all {
+		if s.quick {
+			x.takes = 4 * time.Second
 		}
-		e, err := t.engine(ctx, s)
+		must += x.takes * time.Duration(max(x.lacks(1), 0))
+		may += x.takes * time.Duration(x.lacks(s.most))
+	}
+	return max(must, min(may, have))
+}
+
+// pair runs limit and engine of a trial in turn, and adds both to its series or none.
+func (s *suite) pair(ctx context.Context, x *series, tell func(side string)) error {
+	if !s.cold {
+		tell("warming memory")
+		release, err := warmMemory(ctx, cmp.Or(x.caches, usualCache))
 		if err != nil {
-			return limits, engines, err
+			return err
 		}
-		if l != nil {
-			limits = append(limits, l)
+		defer release()
+	}
+	limits := x.limits
+	if x.limit != nil {
+		tell("limit")
+		l, err := x.limit(ctx, s)
+		if err != nil {
+			return fmt.Errorf("limit: %w", err)
 		}
-		engines = append(engines, e)
+		limits = append(limits, l)
 	}
-	return limits, engines, nil
-}
-
-// fresh has memory ready for the new pages of a run, if the trial is one of those that
-// depend on it.
-func (s *suite) fresh(ctx context.Context, t *trial) error {
-	if t.fresh == 0 || s.quick {
-		return nil
+	tell("Teralog")
+	e, err := x.engine(ctx, s)
+	if err == nil {
+		x.limits, x.engines = limits, append(x.engines, e)
 	}
-	return s.freshen(ctx, t.fresh)
+	return err
 }
 
 // bench runs a workload as a child, so that each run begins alike and its

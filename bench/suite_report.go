@@ -18,12 +18,38 @@ type suiteReport struct {
 	Command string  `json:"command"`
 	Commit  string  `json:"commit"`
 	Machine Machine `json:"machine"`
+	Warm    bool    `json:"warm_memory"`
 	Seconds float64 `json:"seconds"`
 	Long    bool    `json:"long"`
 	Quick   bool    `json:"quick"`
 	Rows    []Row   `json:"rows"`
 
 	failures []error // of trials that could not be run, or whose result was wrong
+}
+
+// add makes a row of each figure of a series.
+func (r *suiteReport) add(x *series) {
+	for _, f := range x.figures {
+		row := f.row(x.section, x.name, x.against, x.limits, x.engines)
+		if x.err != nil {
+			row.Why = x.err.Error()
+		}
+		if r.Quick && row.Engine != nil {
+			row.Standing = NotJudged
+		}
+		r.Rows = append(r.Rows, row)
+	}
+	if x.err != nil {
+		r.failures = append(r.failures, fmt.Errorf("%s: %w", x.name, x.err))
+	}
+}
+
+// where describes the machine as the suite had it.
+func (r *suiteReport) where() string {
+	if r.Warm {
+		return r.Machine.String() + ", free memory kept warm"
+	}
+	return r.Machine.String()
 }
 
 // err is what ends the command with 1: never that something was slow.
@@ -103,7 +129,7 @@ func (r *suiteReport) summary() string {
 // markdown is the tables as they stand in a document.
 func (r *suiteReport) markdown() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "\nMeasured %s in %.0f minutes by `%s` at commit %s on %s.\n", r.Started, r.Seconds/60, r.Command, r.Commit, r.Machine)
+	fmt.Fprintf(&b, "\nMeasured %s in %.0f minutes by `%s` at commit %s on %s.\n", r.Started, r.Seconds/60, r.Command, r.Commit, r.where())
 	fmt.Fprintf(&b, "%s Figures are medians. A ratio is Teralog over the limit, each measured right after the other; the spread is of that ratio,\n"+
 		"or of the figure itself where there is no limit. Where less is better floor and aim are the most a ratio may be. MB are 10^6 bytes.\n", r.summary())
 	markdown(&b, r.Rows)
@@ -128,7 +154,7 @@ func (r *suiteReport) page() *page {
 	p := &page{Title: "Teralog beside the limits of its machine", Command: r.Command,
 		Lead: "Each workload beside the smallest honest program that does what cannot be left out, measured in turn on the same machine. " +
 			"Floor is what must be reached, aim what should be. " + r.summary(),
-		Facts: []fact{{"started", r.Started}, {"took", fmt.Sprintf("%.1f minutes", r.Seconds/60)}, {"commit", r.Commit}, {"machine", r.Machine.String()}}}
+		Facts: []fact{{"started", r.Started}, {"took", fmt.Sprintf("%.1f minutes", r.Seconds/60)}, {"commit", r.Commit}, {"machine", r.where()}}}
 	if r.Quick {
 		p.Notices = append(p.Notices, "This was a smoke test: everything was made small, and the figures say nothing about speed.")
 	}

@@ -22,14 +22,9 @@ func TestTrials(t *testing.T) {
 		names, total := map[string]bool{}, time.Duration(0)
 		sections := []string{}
 		for _, x := range ts {
-			total += x.takes * time.Duration(x.atMost(5))
+			total += x.takes * time.Duration((&series{trial: x}).lacks(5))
 			if x.engine == nil || len(x.figures) == 0 || x.takes == 0 || (x.limit == nil) != (x.against == "") {
 				t.Errorf("%s lacks something: %+v", x.name, x)
-			}
-			// What writes much in a short time would else measure whose memory it was. What
-			// lasts longer sees the host take back what it has not used yet.
-			if short := x.section == sectionProduce; short != (x.fresh > 0) {
-				t.Errorf("%s finds %d bytes of held memory", x.name, x.fresh)
 			}
 			if len(sections) == 0 || sections[len(sections)-1] != x.section {
 				sections = append(sections, x.section)
@@ -61,36 +56,6 @@ func TestTrials(t *testing.T) {
 	f(longTrials(), time.Hour)
 }
 
-func TestPlan(t *testing.T) {
-	seconds := func(ns ...int) (ts []trial) {
-		for _, n := range ns {
-			ts = append(ts, trial{takes: time.Duration(n) * time.Second})
-		}
-		return ts
-	}
-	f := func(s suite, left []trial, passed, guessed time.Duration, pairs int, remaining time.Duration) {
-		t.Helper()
-		p, r := s.plan(left, passed, guessed)
-		if p != pairs || r != remaining {
-			t.Fatalf("%d pairs and %v left, want %d and %v", p, r, pairs, remaining)
-		}
-	}
-	s := suite{most: 5, budget: 100 * time.Second}
-
-	f(s, seconds(10, 10), 0, 0, 5, 100*time.Second)
-	f(s, seconds(10, 10), time.Second, time.Second, 4, 80*time.Second)
-	f(s, seconds(10, 10), 10*time.Second, 5*time.Second, 2, 80*time.Second) // all takes twice as long
-	f(s, seconds(10, 10), 10*time.Second, 50*time.Second, 4, 80*time.Second)
-	f(s, seconds(30), 55*time.Second, 55*time.Second, 1, 30*time.Second)
-	f(s, seconds(30), time.Hour, time.Hour, 1, 30*time.Second) // late, but each is run once
-	once := seconds(90, 2)
-	once[0].pairs = 1
-	f(s, once, 0, 0, 1, 100*time.Second)
-	f(s, once[1:], 0, 0, 5, 10*time.Second)
-	s.quick = true
-	f(s, seconds(500, 500), 0, 0, 1, 8*time.Second)
-}
-
 func TestFits(t *testing.T) {
 	f := func(pattern, text string, want bool) {
 		t.Helper()
@@ -106,61 +71,6 @@ func TestFits(t *testing.T) {
 	f("*b*", "Produce 100 B", true)
 	f("produce 1 KiB", "Produce 100 B", false)
 	f("o*o", "one", false) // a letter counts once
-}
-
-// TestPairs runs sides in turn, and keeps what was measured before a failure.
-func TestPairs(t *testing.T) {
-	var order strings.Builder
-	named := func(name string, fails int) side {
-		n := 0
-		return func(context.Context, *suite) (*outcome, error) {
-			order.WriteString(name)
-			if n++; n == fails {
-				return nil, errors.New(name + " is broken")
-			}
-			return &outcome{}, nil
-		}
-	}
-	f := func(limit, engine side, n int, want string, limits, engines int, fault string) {
-		t.Helper()
-		order.Reset()
-		ls, es, err := (&suite{}).pairs(t.Context(), &trial{limit: limit, engine: engine}, n, func(int, string) {})
-		if order.String() != want || len(ls) != limits || len(es) != engines || (err == nil) != (fault == "") || err != nil && !strings.Contains(err.Error(), fault) {
-			t.Fatalf("%s: %d, %d, %v", &order, len(ls), len(es), err)
-		}
-	}
-
-	f(named("a", 0), named("B", 0), 3, "aBaBaB", 3, 3, "")
-	f(nil, named("B", 0), 2, "BB", 0, 2, "")
-	f(named("a", 0), named("B", 2), 3, "aBaB", 1, 1, "B is broken")
-	f(named("a", 2), named("B", 0), 3, "aBa", 1, 1, "limit: a is broken")
-
-	// Both sides find the same memory.
-	fresh := func(quick bool, bytes int64, want string, fault error) {
-		t.Helper()
-		order.Reset()
-		s := &suite{quick: quick, freshen: func(_ context.Context, n int64) error {
-			fmt.Fprint(&order, n)
-			return fault
-		}}
-		_, _, err := s.pairs(t.Context(), &trial{limit: named("a", 0), engine: named("B", 0), fresh: bytes}, 2, func(int, string) {})
-		if order.String() != want || err != fault {
-			t.Fatalf("%s: %v", &order, err)
-		}
-	}
-	fresh(false, 7, "7a7B7a7B", nil)
-	fresh(false, 0, "aBaB", nil)
-	fresh(true, 7, "aBaB", nil)
-	fresh(false, 7, "7", errors.New("no memory"))
-}
-
-// TestFreshMemory: nobody waits for it who has given up.
-func TestFreshMemory(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if err := freshMemory(ctx, 1<<20); err != context.Canceled {
-		t.Error(err)
-	}
 }
 
 func TestWrong(t *testing.T) {
@@ -330,5 +240,54 @@ func TestSuiteBench(t *testing.T) {
 	left, err := os.ReadDir(s.dir)
 	if err != nil || len(left) > 0 {
 		t.Fatalf("%v is left, %v", left, err)
+	}
+}
+
+// TestRounds has sides that take 10 s each, whatever they were guessed to.
+func TestRounds(t *testing.T) {
+	var order strings.Builder
+	var now time.Time
+	named := func(name string, fails int) side {
+		n := 0
+		return func(context.Context, *suite) (*outcome, error) {
+			order.WriteString(name)
+			now = now.Add(10 * time.Second)
+			if n++; n == fails {
+				return nil, errors.New(name + " is broken")
+			}
+			return &outcome{}, nil
+		}
+	}
+	f := func(have time.Duration, want string, ts ...trial) {
+		t.Helper()
+		order.Reset()
+		s := &suite{most: 3, cold: true, now: func() time.Time { return now }}
+		for _, x := range s.rounds(t.Context(), ts, now.Add(have), NewDisplay(io.Discard, true)) {
+			fmt.Fprintf(&order, " %d/%d", len(x.limits), len(x.engines))
+			if x.err != nil {
+				fmt.Fprintf(&order, " (%v)", x.err)
+			}
+		}
+		if order.String() != want {
+			t.Fatalf("%q, want %q", &order, want)
+		}
+	}
+	a, b := trial{limit: named("a", 0), engine: named("A", 0), takes: time.Hour}, trial{engine: named("B", 0)}
+
+	f(time.Hour, "aABaABaAB 3/3 0/3", a, b)
+	f(0, "aAB 1/1 0/1", a, b) // late, but each is run once
+	f(69*time.Second, "aABBB 1/1 0/3", a, b)
+	f(70*time.Second, "aABaAB 2/2 0/2", a, b)
+	f(time.Hour, "CBBB 0/1 0/3", trial{engine: named("C", 0), pairs: 1}, b)
+	f(time.Hour, "cCBcCBB 1/1 (C is broken) 0/3", trial{limit: named("c", 0), engine: named("C", 2)}, b)
+	f(time.Hour, "cCBcBB 1/1 (limit: c is broken) 0/3", trial{limit: named("c", 2), engine: named("C", 0)}, b)
+}
+
+func TestLeft(t *testing.T) {
+	all := []series{{trial: trial{takes: 10}, engines: make([]*outcome, 2)}, {trial: trial{takes: 100}}}
+	for have, want := range map[time.Duration]time.Duration{-1: 100, 200: 200, 1000: 310} {
+		if got := (&suite{most: 3}).left(all, have); got != want {
+			t.Errorf("with %v: %v left, want %v", have, got, want)
+		}
 	}
 }

@@ -33,7 +33,7 @@ type trial struct {
 	figures       []figureOf
 	takes         time.Duration // about, for one pair
 	pairs         int           // at most; 0: as many as the suite makes
-	fresh         int64         // bytes of new pages that one run takes, if that matters
+	caches        int64         // bytes of the page cache that a run fills; 0: usualCache
 	quick         bool          // part of the smoke form
 }
 
@@ -211,8 +211,7 @@ func produceTrial(a shape) trial {
 				"--records", text(s.scaled(bytes)/a.record))...)
 		},
 		figures: []figureOf{throughput(low, aim), brokerCPU(2, cpuAim)},
-		fresh:   bytes + 500e6, // and what is moved to warm up
-		takes:   7 * time.Second, pairs: 3, quick: a.batch == 64<<10 && a.partitions == 12,
+		takes:   4 * time.Second, quick: a.batch == 64<<10 && a.partitions == 12,
 	}
 }
 
@@ -287,7 +286,7 @@ func openLoop(record, rate int64, lasts time.Duration) trial {
 				return ratio(r.RecordsPerSecond, float64(*r.AskedRate))
 			}},
 			latencyAt("ack P99", 10, 5, p99).inMillis().itself(), latencyAt("ack P99.9", 50, 20, p999).inMillis().itself()},
-		takes: lasts + 18*time.Second, pairs: 1, quick: record == 100 && lasts < time.Minute,
+		takes: lasts + 18*time.Second, pairs: 1, caches: 8 << 30, quick: record == 100 && lasts < time.Minute,
 	}
 	if lasts >= time.Minute {
 		t.section = sectionLong

@@ -234,7 +234,7 @@ func coldTrial() trial {
 			of("read rate", "GB/s", true, 0.4, 1.2, func(b *Backlog) *float64 { return ratio(b.MBPerSecond, 1e3) }),
 			of("producer's P99 over undisturbed", "times", false, 3, 1.5, func(b *Backlog) *float64 { return b.P99Ratio }),
 			of("newest bytes still in memory", "%", true, 80, 95, func(b *Backlog) *float64 { return percent(b.TailInCache) })},
-		takes: 100 * time.Second, pairs: 3,
+		takes: 100 * time.Second, pairs: 3, caches: 16 << 30,
 	}
 }
 
@@ -249,7 +249,7 @@ func sustainedTrial() trial {
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
 			return s.bench(ctx, "produce", shape{1 << 10, 1 << 20, 12}.flags("--acks", "1", "--warm-up", "0s", "--records", text(s.scaled(bytes)>>10))...)
 		},
-		figures: []figureOf{throughput(0.4, 0.65)}, takes: 40 * time.Second, pairs: 3,
+		figures: []figureOf{throughput(0.4, 0.65)}, takes: 40 * time.Second, pairs: 3, caches: bytes + 1<<30,
 	}
 }
 
@@ -266,7 +266,7 @@ func scaleTrial() trial {
 	return trial{
 		section: sectionLong, name: "10,000 partitions, 100 B, batches of 16 KiB", against: "12 partitions, equal batches",
 		limit: spread(12), engine: spread(10_000),
-		figures: []figureOf{throughput(0.5, 0.7)}, takes: 60 * time.Second, pairs: 3,
+		figures: []figureOf{throughput(0.5, 0.7)}, takes: 60 * time.Second, pairs: 3, caches: 10 << 30,
 	}
 }
 
