@@ -18,6 +18,7 @@ type link struct {
 	// Guarded by the producer's mutex.
 	busy      []*lane // lanes with something to send, and some that had
 	complete  int     // bytes of batches that wait and take no more records, about
+	burst     bool    // what waits ends with a burst: its last batch does not wait to be filled
 	flights   int     // requests on their way
 	flying    []*flight
 	launching bool        // somebody takes and sends requests: one at a time, or they would overtake each other
@@ -35,6 +36,10 @@ const holdBack = 2 * time.Millisecond
 // while another one is on its way, or a quarter of the buffer if that is less:
 // so several are on their way at once, and each one is worth its wake-ups.
 const enough = 256 << 10
+
+// burstBytes given by one call are a burst: worth a request by themselves, and likely
+// all that their giver has for now.
+const burstBytes = 64 << 10
 
 // link returns the link to a node, making it if need be; nil for none. p.mu
 // is held.
@@ -103,8 +108,17 @@ func (k *link) heldBack(now time.Duration) time.Duration {
 // claim takes the next request for the caller to carry, if it can be sent
 // without waiting or much work; p.mu is held.
 func (k *link) claim() *flight {
-	if k.launching || k.p.closed || k.p.o.Codec != wire.None || k.p.o.Acks == AcksNone {
+	if k.p.o.Codec != wire.None || k.p.o.Acks == AcksNone {
 		return nil // without acknowledgements the outcome, too, would be told on the caller's stack
+	}
+	return k.seize()
+}
+
+// seize takes the next request for the caller, if there is a connection and nobody
+// sends on it; p.mu is held.
+func (k *link) seize() *flight {
+	if k.launching || k.p.closed {
+		return nil
 	}
 	conn := k.ready()
 	if conn == nil {
@@ -157,6 +171,7 @@ func (k *link) list(l *lane) {
 func (k *link) took(f *flight, now time.Duration) {
 	f.link, f.sent, f.expires = k, now, now+k.p.c.o.RequestTimeout
 	k.flights++
+	k.burst = false
 	k.flying = append(k.flying, f)
 	if !k.watched {
 		k.watched = true

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/wire"
@@ -52,21 +53,34 @@ func (p *Producer) accept(ctx context.Context, r *Record, done func(Ack, error),
 	if err != nil {
 		return nil, false, err
 	}
-	l, err := p.laneFor(t, r, n)
+	b, err := p.place(t, r, n, r.millis())
 	if err != nil {
-		return nil, false, err
-	}
-	fresh := l.last() == nil
-	b, err := p.place(l, r, n)
-	if err != nil {
+		p.announce(false) // a batch may have been completed for it
 		return nil, false, err
 	}
 	b.done.add(done)
 	if mode == acceptDirect {
 		p.resume()
+		if f := p.claimAlone(b.lane); f != nil {
+			return f, true, nil
+		}
 	}
-	f, alone = p.arrived(l, fresh || b.count == 1, mode == acceptDirect)
-	return f, alone, nil
+	return p.announce(true), false, nil
+}
+
+// claimAlone takes the request that has the only batch of l, if nothing else is on its
+// way to that broker.
+func (p *Producer) claimAlone(l *lane) *flight {
+	k := l.link
+	if !p.direct || k == nil || l.needsID() || k.flights > 0 || len(l.batches) > 1 {
+		return nil
+	}
+	f := k.seize()
+	if f != nil {
+		p.news = slices.DeleteFunc(p.news, func(other *link) bool { return other == k })
+		p.announce(false)
+	}
+	return f
 }
 
 // acceptAll is accept for many records, and returns how many it took.
@@ -81,8 +95,9 @@ func (p *Producer) acceptAll(ctx context.Context, rs []Record, done Outcome, mod
 	return len(rs), nil
 }
 
-// acceptSome takes records from rs[from] on until there is no room for one or a
-// request to be carried.
+// acceptSome takes records from rs[from] on until there is no room for one or they
+// are worth two requests, and only then has them sent: what is given together costs
+// one request and one answer. It may return that request, for the caller to carry.
 func (p *Producer) acceptSome(ctx context.Context, rs []Record, from int, done Outcome, mode acceptMode) (taken int, f *flight, err error) {
 	p.begin()
 	defer p.end()
@@ -90,15 +105,25 @@ func (p *Producer) acceptSome(ctx context.Context, rs []Record, from int, done O
 	if err != nil {
 		return 0, nil, err
 	}
-	at := from
-	for at < len(rs) && f == nil && err == nil && p.takes(t) {
-		var n int
-		n, f, err = p.placeRun(t, rs, at, done)
-		if at += n; n == 0 {
+	w := writing{rs: rs, at: from, done: done, when: rs[from].Time, ms: rs[from].millis()}
+	for err == nil && w.at < len(rs) && w.given <= 2*int64(p.enough) && p.takes(t) {
+		r := &rs[w.at]
+		n := cost(r)
+		if r.Topic != t.name || p.used+n > p.o.BufferBytes {
 			break
 		}
+		if err = p.placeNext(&w, t, n); err == nil && w.runs() {
+			p.beginRun(&w)
+			p.mu.Unlock()
+			err = w.write()
+			p.mu.Lock()
+			p.endRun(&w)
+		}
 	}
-	return at - from, f, err
+	for _, k := range p.news {
+		k.burst = w.given >= burstBytes && w.at == len(rs)
+	}
+	return w.at - from, p.announce(true), err
 }
 
 // takes reports whether t, which admit returned, takes records still: while some were
@@ -123,27 +148,17 @@ func (r *Record) millis() int64 {
 	return r.Time.UnixMilli()
 }
 
-// placeRun takes those of the records of t from rs[from] on that go into one
-// batch and for which there is room. p.mu is given up while they are encoded.
-func (p *Producer) placeRun(t *outTopic, rs []Record, from int, done Outcome) (taken int, f *flight, err error) {
-	w, err := p.beginRun(t, rs, from)
-	if w.b == nil {
-		return 0, nil, err
-	}
-	if w.b.written {
-		p.mu.Unlock()
-		err = w.write()
-		p.mu.Lock()
-	}
-	return w.at - from, p.endRun(&w, from, done), err
-}
-
-// A writing is records on their way into one batch, which has the one before them.
+// A writing is the records of one call on their way into batches.
 type writing struct {
-	b     *batch // nil: there is no room
-	fresh bool   // nobody was told of it yet
 	rs    []Record
-	at    int   // the next of rs
+	done  Outcome
+	at    int       // the next of rs
+	b     *batch    // has the one before
+	given int64     // what those before have cost
+	when  time.Time // event time of the one before,
+	ms    int64     // in milliseconds: those given together were mostly stamped together
+
+	// Of a run: records that follow one another into b, encoded without p.mu.
 	room  int64 // what they may cost
 	most  int   // bytes of the batch
 	count int32
@@ -151,35 +166,51 @@ type writing struct {
 	full  bool // the batch has no room for rs[at]
 }
 
-// beginRun places rs[from]. If others may follow it into its batch, that is marked
-// as written until endRun.
-func (p *Producer) beginRun(t *outTopic, rs []Record, from int) (w writing, err error) {
-	n := cost(&rs[from])
-	if rs[from].Topic != t.name || p.used+n > p.o.BufferBytes {
-		return writing{}, nil
+// placeNext places the next record, which costs n.
+func (p *Producer) placeNext(w *writing, t *outTopic, n int64) error {
+	r := &w.rs[w.at]
+	if r.Time != w.when {
+		w.when, w.ms = r.Time, r.millis()
 	}
-	l, err := p.laneFor(t, &rs[from], n)
+	b, err := p.place(t, r, n, w.ms)
 	if err != nil {
-		return writing{}, err
+		return err
 	}
-	fresh := l.last() == nil
-	b, err := p.place(l, &rs[from], n)
-	if err != nil {
-		return writing{}, err
+	if b != w.b || b.count == 1 {
+		b.done.addRun(w.done, w.at)
 	}
-	b.written = b.state == filling && from+1 < len(rs)
-	return writing{b: b, fresh: fresh || b.count == 1, rs: rs, at: from + 1, room: p.o.BufferBytes - p.used, most: t.batchBytes}, nil
+	b.done.extend(1)
+	w.b, w.at, w.given = b, w.at+1, w.given+n
+	return nil
 }
 
-// endRun has what was written sent, and returns a request if the caller is to
-// carry it.
-func (p *Producer) endRun(w *writing, from int, done Outcome) *flight {
+// runs reports whether the next record is likely to follow into the same batch. Keys
+// scatter, and to give up the mutex for each would cost more than to encode it.
+func (w *writing) runs() bool {
+	if w.at == len(w.rs) || w.b.state != filling {
+		return false
+	}
+	r, l := &w.rs[w.at], w.b.lane
+	return r.anywhere() || r.Pinned && r.Partition == l.id.Partition || len(l.topic.lanes) == 1
+}
+
+// beginRun marks the batch as written until endRun.
+func (p *Producer) beginRun(w *writing) {
+	w.b.written = true
+	w.room, w.most = p.o.BufferBytes-p.used, w.b.lane.topic.batchBytes
+	w.count, w.cost, w.full = 0, 0, false
+}
+
+// endRun counts what was written.
+func (p *Producer) endRun(w *writing) {
 	b := w.b
-	b.written = false
-	b.count += w.count
-	b.cost += w.cost
-	p.used += w.cost
-	b.done.addRun(done, from, w.at-from)
+	if b.passed || w.full {
+		p.note(b.lane)
+	}
+	b.written, b.passed = false, false
+	b.done.extend(w.count)
+	p.count(b, w.count, w.cost)
+	w.given += w.cost
 	switch {
 	case b.state == refused: // it was given up meanwhile
 		p.reap(b.lane)
@@ -187,8 +218,6 @@ func (p *Producer) endRun(w *writing, from int, done Outcome) *flight {
 	case w.full:
 		p.complete(b, true)
 	}
-	f, _ := p.arrived(b.lane, w.fresh, false)
-	return f
 }
 
 // write encodes records until one goes elsewhere or there is no room. It runs
@@ -197,7 +226,6 @@ func (w *writing) write() error {
 	l, to := w.b.lane, w.b.builder
 	t := l.topic
 	last := &w.rs[w.at-1]
-	when, ms := last.Time, last.millis() // those given together were mostly stamped together
 	for w.at < len(w.rs) {
 		r := &w.rs[w.at]
 		n := cost(r)
@@ -212,13 +240,13 @@ func (w *writing) write() error {
 		if w.full = int64(to.Len())+n > int64(w.most); w.full {
 			break
 		}
-		if r.Time != when {
-			when, ms = r.Time, r.millis()
+		if r.Time != w.when {
+			w.when, w.ms = r.Time, r.millis()
 		} else if r.bare() {
-			w.writeBare(ms)
+			w.writeBare()
 			continue
 		}
-		if _, err := to.Add(ms, r.Key, r.Value, r.Headers); err != nil {
+		if _, err := to.Add(w.ms, r.Key, r.Value, r.Headers); err != nil {
 			return err
 		}
 		w.wrote(1, n)
@@ -230,9 +258,9 @@ func (w *writing) write() error {
 // bare reports whether the record is a value and nothing else, for any partition.
 func (r *Record) bare() bool { return r.anywhere() && len(r.Headers) == 0 }
 
-// writeBare encodes the next record, which is bare, has room and the event time ms, and
+// writeBare encodes the next record, which is bare, has room and the time of the one before, and
 // with it some that follow and are the same in all that.
-func (w *writing) writeBare(ms int64) {
+func (w *writing) writeBare() {
 	var values [64][]byte
 	to, rs := w.b.builder, w.rs[w.at:min(len(w.rs), w.at+len(values))]
 	room := min(w.room-w.cost, int64(w.most-to.Len()))
@@ -245,7 +273,7 @@ func (w *writing) writeBare(ms int64) {
 		}
 		values[n], left = r.Value, after
 	}
-	if took := to.AddValues(ms, values[:n]); took != n {
+	if took := to.AddValues(w.ms, values[:n]); took != n {
 		panic(fmt.Sprintf("BUG: a batch with room for %d bytes took %d of %d records that cost %d", room, took, n, room-left))
 	}
 	w.wrote(n, room-left)
@@ -381,44 +409,32 @@ func (p *Producer) resolve(ctx context.Context, name string) error {
 	return nil
 }
 
-// arrived has the records sent that were put into the last batch of a lane, and
-// returns a request if the caller is to carry it. fresh says that nobody was
-// told of that batch yet.
-func (p *Producer) arrived(l *lane, fresh, direct bool) (f *flight, alone bool) {
-	if l.idempotent && l.producer == wire.NoProducer && p.producer != wire.NoProducer {
-		l.adopt(p.producer, p.epoch)
-		fresh = true // what came before may go out now
+// note says that a lane has something new to send, for announce.
+func (p *Producer) note(l *lane) {
+	if l.link == nil || l.needsID() {
+		p.nudge()
+		return
 	}
-	k := l.link
-	if k == nil || l.needsID() {
-		if fresh {
-			p.nudge()
-		}
-		return nil, false
+	l.link.list(l)
+	if !slices.Contains(p.news, l.link) {
+		p.news = append(p.news, l.link)
 	}
-	k.list(l)
-	if direct && p.direct && k.flights == 0 && !k.launching && len(l.batches) == 1 {
-		if conn := k.ready(); conn != nil {
-			if f, _ := p.take(k); f != nil {
-				f.conn, k.launching = conn, true
-				return f, true
+}
+
+// announce has what was noted sent. If the caller carries, it may return one request
+// for him that is worth his while. Little is left to the link's goroutine, and more has
+// come by the time that runs.
+func (p *Producer) announce(carries bool) (f *flight) {
+	for _, k := range p.news {
+		if carries && f == nil && (k.complete > 0 || k.burst) {
+			if f = k.claim(); f != nil {
+				continue
 			}
 		}
+		k.look()
 	}
-	passed := false
-	if b := l.last(); b != nil {
-		passed, b.passed = b.passed, false
-		if !fresh && !passed {
-			return nil, false
-		}
-	}
-	if passed || k.complete > 0 {
-		if f := k.claim(); f != nil {
-			return f, false
-		}
-	}
-	k.look()
-	return nil, false
+	p.news = p.news[:0]
+	return f
 }
 
 // laneFor chooses the partition of a record of cost n. One that may go anywhere
@@ -431,11 +447,8 @@ func (p *Producer) laneFor(t *outTopic, r *Record, n int64) (*lane, error) {
 	}
 	if b := l.last(); b != nil && !b.takes(n) {
 		p.complete(b, true)
-		next, err := t.lane(r)
-		if l.link != nil && next != l && next.last() != nil {
-			l.link.look() // the record joins others of whom somebody was told
-		}
-		return next, err
+		p.note(l)
+		return t.lane(r)
 	}
 	return l, nil
 }
@@ -469,9 +482,17 @@ func (t *outTopic) anyLane() *lane {
 	return t.lanes[t.sticky.partition(n)]
 }
 
-// place encodes a record of cost n into the last batch of a lane, or a new one.
-func (p *Producer) place(l *lane, r *Record, n int64) (*batch, error) {
-	at := r.millis()
+// place encodes a record of cost n and event time at into the last batch of its lane,
+// or a new one.
+func (p *Producer) place(t *outTopic, r *Record, n, at int64) (*batch, error) {
+	l, err := p.laneFor(t, r, n)
+	if err != nil {
+		return nil, err
+	}
+	if l.idempotent && l.producer == wire.NoProducer && p.producer != wire.NoProducer {
+		l.adopt(p.producer, p.epoch)
+		p.note(l) // what came before may go out now
+	}
 	if b := l.last(); b != nil {
 		if b.takes(n) {
 			ok, err := b.builder.Add(at, r.Key, r.Value, r.Headers)
@@ -479,12 +500,18 @@ func (p *Producer) place(l *lane, r *Record, n int64) (*batch, error) {
 				return nil, err
 			}
 			if ok {
-				p.count(b, n)
+				p.count(b, 1, n)
 				return b, nil
 			}
 		}
 		p.complete(b, true)
 	}
+	p.note(l)
+	return p.placeFirst(l, r, n, at)
+}
+
+// placeFirst begins a batch with a record.
+func (p *Producer) placeFirst(l *lane, r *Record, n, at int64) (*batch, error) {
 	b := p.fresh(l)
 	b.born = p.c.now()
 	_, err := b.builder.Add(at, r.Key, r.Value, r.Headers)
@@ -503,18 +530,18 @@ func (p *Producer) place(l *lane, r *Record, n int64) (*batch, error) {
 		p.lanes = append(p.lanes, l)
 	}
 	p.tendBy(b.born + p.o.DeliveryTimeout)
-	p.count(b, n)
+	p.count(b, 1, n)
 	if b.alone {
 		p.complete(b, true)
 	}
 	return b, nil
 }
 
-// count counts a record of cost n into a batch.
-func (p *Producer) count(b *batch, n int64) {
-	b.count++
-	b.cost += n
-	p.used += n
+// count counts records that cost so much together into a batch.
+func (p *Producer) count(b *batch, records int32, cost int64) {
+	b.count += records
+	b.cost += cost
+	p.used += cost
 }
 
 // fresh returns an empty batch of a lane.
@@ -562,7 +589,7 @@ func (p *Producer) take(k *link) (f *flight, wait time.Duration) {
 	switch {
 	case p.flushing > 0:
 		linger = 0
-	case k.flights > 0 || k.complete > 0:
+	case k.flights > 0 || k.complete > 0 && !k.burst:
 		linger = max(linger, holdBack)
 	}
 	size, more := 0, 0

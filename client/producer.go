@@ -130,6 +130,7 @@ type Producer struct {
 	// many encodes them without mu, so that an answer need not wait for that: the
 	// batch they go into is marked as written, and nobody else touches it.
 	giving sync.Mutex
+	news   []*link // that have something new from its holder, and were not told yet
 
 	mu      sync.Mutex
 	closed  bool

@@ -22,10 +22,15 @@ func (r *receipts) add(done func(Ack, error)) {
 	r.records++
 }
 
-// addRun notes n records of one call, whose first has index from in it.
-func (r *receipts) addRun(done Outcome, from, n int) {
-	r.runs = append(r.runs, run{at: r.records, n: int32(n), from: from, done: done})
-	r.records += int32(n)
+// addRun begins a run of one call, whose first record has index from in it.
+func (r *receipts) addRun(done Outcome, from int) {
+	r.runs = append(r.runs, run{at: r.records, from: from, done: done})
+}
+
+// extend notes n more records of the last run, behind which no other has come.
+func (r *receipts) extend(n int32) {
+	r.runs[len(r.runs)-1].n += n
+	r.records += n
 }
 
 // report tells everybody. ack is that of the first record; with an Offset of

@@ -34,7 +34,8 @@ func TestReceipts(t *testing.T) {
 					for i := from; i < to; i++ {
 						told = append(told, fmt.Sprint(id, ":", i, "@", a.Offset+wire.Offset(i-from)))
 					}
-				}, from, n)
+				}, from)
+				r.extend(int32(n))
 			}
 			if int(r.records) <= at {
 				t.Fatalf("seed %d: %d records after %d", seed, r.records, at)
@@ -73,8 +74,10 @@ func TestReceiptsFailed(t *testing.T) {
 	}
 	r.add(nil)
 	r.add(note)
-	r.addRun(nil, 0, 3)
-	r.addRun(func(from, to int, a Ack, err error) { note(a, err) }, 3, 2)
+	r.addRun(nil, 0)
+	r.extend(3)
+	r.addRun(func(from, to int, a Ack, err error) { note(a, err) }, 3)
+	r.extend(2)
 	r.add(note)
 	r.report(Ack{Offset: -1}, ErrClosed)
 	if want := []wire.Offset{-1, -1, -1}; !slices.Equal(told, want) {

@@ -19,26 +19,14 @@ import (
 // of before all are in it, whatever becomes of it meanwhile, and then at once.
 func TestWhileWritten(t *testing.T) {
 	const n = 5
-	f := func(name string, meanwhile func(p *Producer), want error, sends bool) {
+	f := func(name string, meanwhile func(p *Producer), want error) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, map[string]int{"t": 1}, func(t *testing.T, b *fake) {
 				p := newProducer(t, b.client(t), ProducerOptions{DeliveryTimeout: time.Minute})
 				if _, err := p.Produce(t.Context(), Record{Topic: "t"}); err != nil {
 					t.Fatal(err)
 				}
-				var sizes []int // of the batches sent
-				b.intercept(func(c *wire.Call) bool {
-					if c.API == wire.APIProduce {
-						var m wire.ProduceRequest
-						if err := c.Decode(&m); err != nil {
-							t.Error(err)
-						}
-						for _, batch := range m.Batches {
-							sizes = append(sizes, batch.Count())
-						}
-					}
-					return false
-				})
+				sent := requests(t, b)
 				rs := slices.Repeat([]Record{{Topic: "t", Value: make([]byte, 100)}}, n)
 				told, failure := 0, error(nil)
 				done := func(from, to int, _ Ack, err error) {
@@ -49,10 +37,11 @@ func TestWhileWritten(t *testing.T) {
 				}
 
 				p.begin()
-				w, err := p.beginRun(p.topics["t"], rs, 0)
-				if err != nil || !w.b.written {
+				w := writing{rs: rs, done: done}
+				if err := p.placeNext(&w, p.topics["t"], cost(&rs[0])); err != nil || !w.runs() {
 					t.Fatalf("%+v, %v", w, err)
 				}
+				p.beginRun(&w)
 				p.mu.Unlock()
 				meanwhile(p)
 				synctest.Wait()
@@ -60,45 +49,39 @@ func TestWhileWritten(t *testing.T) {
 					t.Fatal(err)
 				}
 				synctest.Wait()
-				if told > 0 || len(sizes) > 0 {
-					t.Fatalf("told of %d, sent %v, while they were written", told, sizes)
+				if told > 0 || len(*sent) > 0 {
+					t.Fatalf("told of %d, sent %v, while they were written", told, *sent)
 				}
 				began := time.Now()
 				p.mu.Lock()
-				req := p.endRun(&w, 0, done)
+				p.endRun(&w)
+				req := p.announce(true)
 				p.end()
-				if sends != (req != nil) {
-					t.Fatalf("a request to carry: %t", req != nil)
-				}
-				if req != nil {
-					req.carry()
-				}
+				req.carry()
 				synctest.Wait()
 				if took := time.Since(began); told != n || !errors.Is(failure, want) || took > 0 || p.Buffered() > 0 {
 					t.Fatalf("told of %d of %d after %v: %v, want %v; %d bytes are buffered", told, n, took, failure, want, p.Buffered())
 				}
-				if want == nil && !slices.Equal(sizes, []int{n}) {
-					t.Fatalf("sent %v", sizes)
+				if want == nil && fmt.Sprint(*sent) != "[[5]]" {
+					t.Fatalf("sent %v", *sent)
 				}
 			})
 		})
 	}
 
-	f("nothing", func(*Producer) {}, nil, false)
+	f("nothing", func(*Producer) {}, nil)
 	f("a look for work", func(p *Producer) {
 		p.mu.Lock()
-		for _, k := range p.links {
-			k.nudge()
-		}
+		p.announce(false) // so only that it was passed over has it sent
 		p.mu.Unlock()
-	}, nil, true)
-	f("the time runs out", func(*Producer) { time.Sleep(2 * time.Minute) }, ErrTimeout, false)
+	}, nil)
+	f("the time runs out", func(*Producer) { time.Sleep(2 * time.Minute) }, ErrTimeout)
 	f("the topic is deleted", func(p *Producer) {
 		p.mu.Lock()
 		p.redirect(p.topics["t"], nil)
 		p.mu.Unlock()
-	}, wire.CodeTopicRecreated, false)
-	f("the producer is closed", func(p *Producer) { go p.Close() }, ErrClosed, false)
+	}, wire.CodeTopicRecreated)
+	f("the producer is closed", func(p *Producer) { go p.Close() }, ErrClosed)
 }
 
 // TestGiveWhileEnding gives many records, to two partitions in turn, while the topic
@@ -188,6 +171,98 @@ func TestBareAmongOthers(t *testing.T) {
 			})
 			if !slices.Equal(got, want) {
 				t.Errorf("topic %s: its %d records are not the %d given", topic, len(got), len(want))
+			}
+		}
+	})
+}
+
+// requests notes, from now on, how many records each batch of each request has.
+func requests(t *testing.T, b *fake) *[][]int {
+	var sent [][]int
+	b.intercept(func(c *wire.Call) bool {
+		if c.API != wire.APIProduce {
+			return false
+		}
+		var m wire.ProduceRequest
+		if err := c.Decode(&m); err != nil {
+			t.Error(err)
+		}
+		var sizes []int
+		for _, batch := range m.Batches {
+			sizes = append(sizes, batch.Count())
+		}
+		sent = append(sent, sizes)
+		return false
+	})
+	return &sent
+}
+
+// TestBurst gives records of 1,000 bytes by one call to a producer that has nothing on
+// its way, and looks at the first request.
+func TestBurst(t *testing.T) {
+	f := func(o ProducerOptions, records int, partitions int32, want ...int) {
+		t.Helper()
+		bubble(t, map[string]int{"t": 3}, func(t *testing.T, b *fake) {
+			o.BatchBytes = 64 << 10
+			p := newProducer(t, b.client(t), o)
+			if _, err := p.Produce(t.Context(), Record{Topic: "t"}); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			sent, rs := requests(t, b), make([]Record, records)
+			for i := range rs {
+				rs[i] = Record{Topic: "t", Pinned: true, Partition: int32(i) % partitions, Value: make([]byte, 1000)}
+			}
+			if _, err := p.ProduceAll(t.Context(), rs, nil); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			if len(*sent) == 0 || !slices.Equal((*sent)[0], want) {
+				t.Fatalf("%d records with %+v went as %v, want %v first", records, o, *sent, want)
+			}
+		})
+	}
+
+	f(ProducerOptions{}, 9, 3, 3, 3, 3)
+	f(ProducerOptions{}, 250, 1, 64, 64, 64, 58)
+	f(ProducerOptions{}, 210, 3, 64, 6, 64, 6, 64, 6)
+	f(ProducerOptions{Codec: wire.Zstd}, 100, 1, 64, 36)
+	f(ProducerOptions{Linger: time.Second}, 100, 1, 64)
+	f(ProducerOptions{BufferBytes: 200_000}, 180, 1, 64, 64) // the rest is encoded while those travel
+}
+
+// TestKeysTogether has keys scatter the records of one call: each is told of once,
+// with the place where it lies, and together with a neighbour that lies behind it.
+func TestKeysTogether(t *testing.T) {
+	bubble(t, map[string]int{"t": 3}, func(t *testing.T, b *fake) {
+		p := newProducer(t, b.client(t), ProducerOptions{BatchBytes: 4 << 10})
+		rs := make([]Record, 3000)
+		for i := range rs {
+			rs[i] = Record{Topic: "t", Key: counter(uint64(i / 2)), Value: counter(uint64(i)), Time: time.UnixMilli(int64(1 + i/7))}
+		}
+		calls, told := 0, [3][]string{}
+		_, err := p.ProduceAll(t.Context(), rs, func(from, to int, a Ack, err error) {
+			calls++
+			if err != nil || int(a.Offset) != len(told[a.Partition]) {
+				t.Errorf("records %d to %d: %+v, %v", from, to, a, err)
+			}
+			for _, r := range rs[from:to] {
+				told[a.Partition] = append(told[a.Partition], fmt.Sprint(r.Value, r.Time.UnixMilli()))
+			}
+		})
+		if err = errors.Join(err, p.Flush(t.Context())); err != nil || calls > len(rs)/2 {
+			t.Fatalf("%d calls, %v", calls, err)
+		}
+		for i := range told {
+			var want, got []string
+			for _, r := range rs {
+				if PartitionOf(r.Key, 3) == int32(i) {
+					want = append(want, fmt.Sprint(r.Value, r.Time.UnixMilli()))
+				}
+			}
+			b.topics["t"].parts[i].each(func(_ wire.Batch, r *wire.Record) { got = append(got, fmt.Sprint(r.Value, r.Time)) })
+			if !slices.Equal(got, want) || !slices.Equal(told[i], want) {
+				t.Errorf("partition %d has %d records, %d were told of; they are not the %d given", i, len(got), len(told[i]), len(want))
 			}
 		}
 	})
