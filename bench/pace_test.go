@@ -224,8 +224,8 @@ func TestLimit(t *testing.T) {
 	m := newMeter()
 	p = newProducer(&script{}, newLoad("produce"), pace{}, nil, nil)
 	p.m = m
-	p.timed(time.Time{})(0, 1, client.Ack{}, failing)
-	p.plain(0, 1, client.Ack{}, errors.New("later"))
+	(&stamp{p: p, left: 1}).outcome(0, 1, client.Ack{}, failing)
+	p.outcome(0, 1, client.Ack{}, errors.New("later"))
 	if n := m.failed.Load(); n != 2 || m.failure() != failing || m.records.Load() != 0 || m.end().Count() != 0 {
 		t.Fatalf("%d failures, the first %v, %d records", n, m.failure(), m.records.Load())
 	}

@@ -97,7 +97,7 @@ type producer struct {
 	out   outlet
 	now   func() time.Time
 	pause func(context.Context, time.Duration)
-	group []client.Record // given together, every of them at most
+	group []client.Record // given together
 	pace  pace            // rate 0: none
 	one   bool
 
@@ -123,8 +123,8 @@ type producer struct {
 	late   time.Duration // the most that a record was given after it was due
 
 	// Of the callbacks.
-	plain     client.Outcome // p.outcome
 	acked     int64
+	untimed   int64 // the one behind so many is timed next
 	published int64 // of acked, to the meter
 	stamps    sync.Pool
 }
@@ -132,19 +132,19 @@ type producer struct {
 func newProducer(out outlet, l *load, at pace, payload []byte, keys [][]byte) *producer {
 	p := &producer{out: out, now: time.Now, pause: pause, pace: at, one: l.one,
 		payload: payload, size: int(l.size), keys: keys, bytes: l.recordBytes(), every: l.timedEvery()}
-	p.group = make([]client.Record, min(p.every, maxGroup))
+	p.group = make([]client.Record, min(max(p.every, at.due(at.phase+tick)+1), maxGroup))
 	for i := range p.group {
 		p.group[i].Topic = l.topic
 	}
-	p.plain = p.outcome
 	p.stamps.New = p.newStamp
 	return p
 }
 
-// A stamp follows records given together, of which the first is timed.
+// A stamp follows records given together, whose latency counts from the same time.
 type stamp struct {
 	p    *producer
 	from time.Time
+	left int64 // of them have no outcome yet
 	done client.Outcome
 }
 
@@ -154,17 +154,19 @@ func (p *producer) newStamp() any {
 	return s
 }
 
+// outcome times one in every so many records, in the order of their acknowledgements.
 func (s *stamp) outcome(from, to int, a client.Ack, err error) {
 	p := s.p
 	p.outcome(from, to, a, err)
-	if from > 0 {
-		return
+	if p.acked > p.untimed {
+		for took := p.now().Sub(s.from); p.acked > p.untimed; p.untimed += p.every {
+			p.m.observe(took)
+		}
+		p.publish()
 	}
-	if err == nil {
-		p.m.observe(p.now().Sub(s.from))
+	if s.left -= int64(to - from); s.left == 0 {
+		p.stamps.Put(s)
 	}
-	p.publish()
-	p.stamps.Put(s) // that others of its records still come does not matter: they need s.p
 }
 
 func (p *producer) outcome(from, to int, _ client.Ack, err error) {
@@ -185,7 +187,7 @@ func (p *producer) publish() {
 
 // run gives records for a span and returns once all have their outcome.
 func (p *producer) run(ctx context.Context, m *meter, s span) (err error) {
-	p.m, p.gave, p.waited, p.late = m, 0, 0, 0
+	p.m, p.gave, p.waited, p.late, p.untimed = m, 0, 0, 0, p.acked
 	begin := p.now()
 	p.stop = begin.Add(s.duration)
 	limit := int64(math.MaxInt64)
@@ -236,14 +238,15 @@ func (p *producer) flatOut(ctx context.Context, limit int64) error {
 		if p.over(ctx, now) {
 			return nil
 		}
-		if err := p.give(ctx, min(p.every, limit-p.gave), now, p.timed(now)); err != nil {
+		if err := p.give(ctx, min(p.every, limit-p.gave), now, now); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// paced gives records when they are due, and those that are late at once.
+// paced gives records when they are due, those of one moment together, and those that
+// are late at once.
 func (p *producer) paced(ctx context.Context, begin time.Time, limit int64) error {
 	for p.gave < limit {
 		now := p.now()
@@ -257,12 +260,8 @@ func (p *producer) paced(ctx context.Context, begin time.Time, limit int64) erro
 		}
 		p.late = max(p.late, now.Sub(begin)-p.pace.at(p.gave))
 		for p.gave < due {
-			done, n := p.plain, p.every-p.gave%p.every
-			p.due = begin.Add(p.pace.at(p.gave))
-			if n == p.every {
-				done = p.timed(p.due)
-			}
-			if err := p.give(ctx, min(n, due-p.gave), now, done); err != nil {
+			at := p.pace.at(p.gave)
+			if err := p.give(ctx, min(p.pace.due(at), due)-p.gave, now, begin.Add(at)); err != nil {
 				return err
 			}
 		}
@@ -304,13 +303,6 @@ func (p *producer) singly(ctx context.Context, begin time.Time, limit int64) err
 	return nil
 }
 
-// timed returns what is told of records of which the first is timed from then on.
-func (p *producer) timed(from time.Time) client.Outcome {
-	s := p.stamps.Get().(*stamp)
-	s.from = from
-	return s.done
-}
-
 // next puts the next values and keys, and the event time now, into records that are
 // about to be given; with mark it is one.
 func (p *producer) next(rs []client.Record, now time.Time) {
@@ -335,12 +327,14 @@ func (p *producer) next(rs []client.Record, now time.Time) {
 	}
 }
 
-// maxGroup bounds the records given together: their descriptions fit the
-// first-level cache.
-const maxGroup = 256
+// maxGroup bounds the records given together.
+const maxGroup = 1024
 
 // give gives the next n records, event time now, waiting for room if there is none.
-func (p *producer) give(ctx context.Context, n int64, now time.Time, done client.Outcome) error {
+// Their latency counts from due.
+func (p *producer) give(ctx context.Context, n int64, now, due time.Time) error {
+	s := p.stamps.Get().(*stamp)
+	p.due, s.from, s.left = due, due, n
 	most := len(p.group)
 	if p.mark != nil {
 		most = 1 // there is one scratch
@@ -349,10 +343,9 @@ func (p *producer) give(ctx context.Context, n int64, now time.Time, done client
 		rs := p.group[:min(int(n), most)]
 		n -= int64(len(rs))
 		p.next(rs, now)
-		if err := p.giveGroup(ctx, rs, done); err != nil {
+		if err := p.giveGroup(ctx, rs, s.done); err != nil {
 			return err
 		}
-		done = p.plain
 	}
 	return nil
 }
@@ -362,11 +355,8 @@ func (p *producer) giveGroup(ctx context.Context, rs []client.Record, done clien
 	if err != client.ErrBufferFull {
 		return err
 	}
-	if given > 0 {
-		rs, done = rs[given:], p.plain
-	}
 	before := p.now()
-	_, err = p.out.ProduceAll(ctx, rs, done)
+	_, err = p.out.ProduceAll(ctx, rs[given:], done)
 	p.waited += p.now().Sub(before)
 	return err
 }
