@@ -18,6 +18,7 @@ type flusher struct {
 	cuts    atomic.Int64          // how often the log was truncated
 	failed  atomic.Pointer[error] // the first fsync that failed; final
 	again   atomic.Bool           // the last recovery point came to nothing
+	removed atomic.Int64          // a Checkpoint has removed the producer snapshots below this offset
 }
 
 func (x *flusher) err() error {
@@ -202,10 +203,11 @@ type Checkpoint struct {
 	log      *Log
 	point    Point
 	pages    []indexPage
-	finished []*segment  // sealed ones whose index files are to be synced
-	snapshot []byte      // nil: none is due
-	older    wire.Offset // what Point.Snapshot is if the disk has no room for it
-	needed   bool        // batches that an older one was to be followed by are given up
+	finished []*segment    // sealed ones whose index files are to be synced
+	snapshot []byte        // nil: none is due
+	older    wire.Offset   // what Point.Snapshot is if the disk has no room for it
+	needed   bool          // batches that an older one was to be followed by are given up
+	stale    []wire.Offset // snapshots that two newer ones have followed
 	epochs   []epochStart
 	spare    bool // the epochs on disk will do
 	names    bool // files were made since the last one
@@ -240,6 +242,7 @@ func (l *Log) checkpoint(snapshot bool) *Checkpoint {
 		Snapshot: l.replayFrom(),
 	}}
 	c.takePages(l)
+	c.stale = slices.Clone(l.snapshots[:max(len(l.snapshots)-2, 0)])
 	for _, s := range l.sealed {
 		s.short = s.short && s.finishIndexes(&s.final) != nil
 		if s.loose.Load() {
@@ -303,6 +306,7 @@ func (c *Checkpoint) takePages(l *Log) {
 func (c *Checkpoint) Run() (p Point, err error) {
 	l := c.log
 	defer func() { l.flush.again.Store(err != nil) }()
+	c.removeStale()
 	pages, err := c.writePages()
 	defer closeAll(pages)
 	if err != nil {
@@ -325,6 +329,18 @@ func (c *Checkpoint) Run() (p Point, err error) {
 		}
 	}
 	return c.point, nil
+}
+
+// removeStale removes old producer snapshots. To free their blocks can wait for the
+// disk, so the owner does not do it. One that stays is tried again next time.
+func (c *Checkpoint) removeStale() {
+	h := c.log.home
+	for _, at := range c.stale {
+		if err := h.fs.Remove(segmentName(h.path, at, snapshotSuffix)); err != nil && !notExist(err) {
+			return
+		}
+		c.log.flush.removed.Store(int64(at) + 1)
+	}
 }
 
 func (p *Point) vouchNoIndex() {
@@ -411,18 +427,16 @@ func (c *Checkpoint) writeSmall() error {
 	return err
 }
 
-// Checkpointed tells the owner that p stands in recovery-points, durably. Old
-// producer snapshots go: the newest two at or below the point stay, whatever
-// else is deleted.
+// Checkpointed tells the owner that p stands in recovery-points, durably. It does
+// not call the disk. The newest two producer snapshots at or below the point stay,
+// whatever else is deleted; older ones go with the next Checkpoint.
 func (l *Log) Checkpointed(p Point) {
 	l.point, l.durableStart, l.unheard = p, p.Start, false
 	l.epochs.trim(p.Start)
+	gone, _ := slices.BinarySearch(l.snapshots, wire.Offset(l.flush.removed.Swap(0)))
+	l.snapshots = l.snapshots[gone:]
 	if p.Snapshot == p.Offset && (len(l.snapshots) == 0 || l.snapshots[len(l.snapshots)-1] < p.Snapshot) {
 		l.snapshots = append(l.snapshots, p.Snapshot)
-	}
-	for len(l.snapshots) > 2 {
-		l.home.fs.Remove(segmentName(l.home.path, l.snapshots[0], snapshotSuffix))
-		l.snapshots = l.snapshots[1:]
 	}
 }
 

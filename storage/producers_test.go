@@ -2,8 +2,10 @@ package storage
 
 import (
 	"bytes"
+	"errors"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -234,16 +236,15 @@ func TestProducerSnapshots(t *testing.T) {
 	}
 	l.Flush()
 	want := l.producers.encode(orders3, 0)
-	if len(l.snapshots) != 2 {
-		t.Fatalf("snapshots %v are kept, want two", l.snapshots)
+	if len(l.snapshots) != 3 {
+		t.Fatalf("snapshots %v are kept, want two and one for the next checkpoint to remove", l.snapshots)
 	}
 	f := func(how string, spoil func(disk *MemFS, name string)) {
 		t.Helper()
-		for _, both := range []bool{false, true} {
+		for sound := range l.snapshots {
 			disk := fs.Clone()
-			spoil(disk, segmentName(logDir, l.snapshots[1], snapshotSuffix))
-			if both {
-				spoil(disk, segmentName(logDir, l.snapshots[0], snapshotSuffix))
+			for _, at := range l.snapshots[sound:] {
+				spoil(disk, segmentName(logDir, at, snapshotSuffix))
 			}
 			again := reopen(t, disk, o, &p)
 			if got := again.producers.encode(orders3, 0); !bytes.Equal(got, want) {
@@ -254,7 +255,7 @@ func TestProducerSnapshots(t *testing.T) {
 	put := func(b []byte) func(*MemFS, string) {
 		return func(disk *MemFS, name string) { putFile(t, disk, name, b) }
 	}
-	good := fileBytes(t, fs, segmentName(logDir, l.snapshots[1], snapshotSuffix))
+	good := fileBytes(t, fs, segmentName(logDir, l.snapshots[2], snapshotSuffix))
 	f("as they are", func(*MemFS, string) {})
 	f("missing", func(disk *MemFS, name string) { disk.Remove(name) })
 	f("empty", put(nil))
@@ -318,5 +319,40 @@ func TestSnapshotBeforeDeletion(t *testing.T) {
 	again := maker{producer: 7, mark: 1}.batch(t)
 	if dup, isDup, err := l.producers.Stage(again, 2, at(3)); !isDup || dup.First != 0 || err != nil {
 		t.Fatalf("the batch was let in twice: %+v, %v, %v", dup, isDup, err)
+	}
+}
+
+// TestStaleSnapshots: old snapshots go, never by a call of the owner, and the log knows
+// of each that is there, though removals fail: a truncation must find them all.
+func TestStaleSnapshots(t *testing.T) {
+	fs := NewMemFS(1)
+	l := newTestLog(t, fs, Options{SnapshotBytes: 1})
+	for i, want := range []int{1, 2, 3, 3, 4, 5, 3, 3} {
+		b := maker{producer: 1, seq: int32(i)}.batch(t)
+		if _, _, err := l.producers.Stage(b, l.View().End(), at(1)); err != nil {
+			t.Fatal(err)
+		}
+		mustAppend(t, l, 1, b)
+		l.producers.Commit()
+		if want > 3 {
+			fs.Fail("remove", 1, errors.New("not now"))
+		}
+		p, err := l.Checkpoint(at(1)).Run()
+		if err != nil {
+			t.Fatal(err)
+		}
+		fs.Heal()
+		fs.AfterOp(func(op Op) { t.Errorf("the owner calls the disk: %v", op) })
+		l.Checkpointed(p)
+		fs.AfterOp(nil)
+		var there []wire.Offset
+		for at := range l.View().End() + 1 {
+			if _, err := fs.Stat(segmentName(logDir, at, snapshotSuffix)); err == nil {
+				there = append(there, at)
+			}
+		}
+		if len(there) != want || !slices.Equal(there, l.snapshots) {
+			t.Fatalf("point %d: snapshots %v are there, %v are known; want %d", i, there, l.snapshots, want)
+		}
 	}
 }
