@@ -31,7 +31,7 @@ func (l *Log) reach(end int64) {
 		if l.endsSoon(&l.tail, l.newest) {
 			more = l.o.SegmentBytes
 		}
-		step = max(step, min(more, l.home.spare()))
+		step = max(step, min(more, l.home.spare()/freeParts))
 	}
 	l.ahead = max(end, min(end+step, l.o.SegmentBytes))
 	if l.file.Allocate(l.tail.size, l.ahead-l.tail.size) == nil && l.o.Synced {
@@ -55,9 +55,10 @@ func (l *Log) step() int64 {
 }
 
 const (
-	aheadParts = 64
-	spareParts = 256
-	freeParts  = 32
+	aheadParts     = 64
+	spareParts     = 256
+	freeParts      = 32 // of what is spare, for a file that grows
+	successorParts = 4  // and for the next one, which few take at a time, and only fast logs
 )
 
 // endsSoon reports whether the active segment, of which t is the picture, will be full within
@@ -68,16 +69,15 @@ func (l *Log) endsSoon(t *tail, newest int64) bool {
 	return t.size >= l.step() && float64(l.o.SegmentBytes-t.size)*float64(newest-t.first) <= soon*float64(t.size)
 }
 
-// spare returns how many bytes of disk space a log may take ahead at a time beyond a
-// step: a small share of what is free, and none that would bring the disk to more than
-// three quarters in use. However many logs grow, writes are not refused for space that
-// none has used.
+// spare returns how many bytes of disk space would bring the disk to three quarters in
+// use. Beyond a step a log takes only a share of them ahead: however many logs grow,
+// writes are not refused for space that none has used.
 func (h *home) spare() int64 {
 	total, free, err := h.fs.Space(h.path)
 	if err != nil {
 		return 0
 	}
-	return max(0, free-total/4) / freeParts
+	return max(0, free-total/4)
 }
 
 // Steady reports whether n bytes more are likely to go in by plain writes. What
@@ -142,7 +142,7 @@ const successorName = "next-segment" + tempSuffix
 // there is no such file. That may fail; then there is none.
 func (l *Log) succeed(v *View) {
 	x := &l.next.state
-	if l.o.Synced || !l.endsSoon(&v.tail, v.lastAppend) || l.home.spare() < l.o.SegmentBytes ||
+	if l.o.Synced || !l.endsSoon(&v.tail, v.lastAppend) || l.home.spare()/successorParts < l.o.SegmentBytes ||
 		!x.CompareAndSwap(noSuccessor, makesSuccessor) {
 		return
 	}

@@ -189,7 +189,7 @@ func TestSuccessor(t *testing.T) {
 	}
 	none("one record", 1, func(*growing) {})
 	none("slow", 2*growStep, (*growing).slow)
-	none("little room", 2*growStep, func(g *growing) { g.fs.SetCapacity(g.used() + freeParts*segment) })
+	none("little room", 2*growStep, func(g *growing) { g.fs.SetCapacity(g.used() + successorParts*segment) })
 }
 
 // TestRest: a log that nothing is appended to gives back what was taken for it, once, and takes
