@@ -115,7 +115,9 @@ func (l *load) napping() int {
 func (t *target) measure(ctx context.Context, l *load, d *Display, work func(context.Context, *meter, span) error) (*Result, error) {
 	warm, m := newMeter(), newMeter()
 	if l.rate > 0 {
-		mem.Prompt() // it is to be on time, however busy the machine is; what cannot be asked for shows in Latest
+		// It is to be on time, however busy the machine is; what cannot be asked for shows in Latest.
+		mem.Prompt()
+		mem.LockProgram()
 	}
 	calm, end := context.WithCancel(ctx)
 	defer end()

@@ -98,6 +98,9 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 	if err := mem.Prompt(); err != nil {
 		log.Info("the kernel gives no short slices", "err", err)
 	}
+	if err := mem.LockProgram(); err != nil {
+		log.Info("the program may leave memory, and writes then wait for the disk; ulimit -l 65536 lets it stay", "err", err)
+	}
 	hung := make(chan os.Signal, 1)
 	signal.Notify(hung, syscall.SIGHUP) // from here on it does not end the process
 	defer signal.Stop(hung)
