@@ -263,7 +263,8 @@ func pinged(ctx context.Context, n int64) (*outcome, error) {
 
 // openLoop asks for a rate while consumers follow and segments roll and expire. Its
 // times must be kept whatever the machine is; the limit, the same bytes at the same
-// rate into one file that nobody reads, says whether it lets anybody keep them.
+// rate into one file that nobody reads, says whether it lets anybody keep them. It flushes
+// twelve times a second, as twelve partitions do in turn.
 func openLoop(record, rate int64, lasts time.Duration) trial {
 	t := trial{
 		section: sectionLatency, name: fmt.Sprintf("%s records/s of %s asked for, 12 partitions, 1 tail, %s", group(rate), spaced(record), wire.FormatDuration(lasts)),
@@ -271,7 +272,7 @@ func openLoop(record, rate int64, lasts time.Duration) trial {
 		limit: func(ctx context.Context, s *suite) (*outcome, error) {
 			const batch = 64 << 10
 			bytes := int64(float64(s.slowed(rate)*record) / valueShare(record, batch))
-			r, err := probeRate(ctx, s.dir, batch, int(record), int(windows[batch]), 12*flushBytes, bytes, bytes*int64(s.atMost(lasts, 8*time.Second)/time.Second))
+			r, err := probeRate(ctx, s.dir, batch, int(record), int(windows[batch]), bytes/12, bytes, bytes*int64(s.atMost(lasts, 8*time.Second)/time.Second))
 			return valuesOf(r, record, batch), err
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
