@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -138,8 +140,8 @@ func beside(ctx context.Context, s *suite, serve, before []string, others [][]st
 	return r, errors.Join(append(errs, err)...)
 }
 
-// restartAfterKill fills a log that is not flushed, kills the broker, and times
-// the start that follows.
+// restartAfterKill fills a log, kills the broker, and times a start that finds none of
+// it flushed.
 func restartAfterKill(ctx context.Context, s *suite) (r *outcome, err error) {
 	b, dir, err := s.broker()
 	if err != nil {
@@ -153,7 +155,7 @@ func restartAfterKill(ctx context.Context, s *suite) (r *outcome, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.restart, err = s.restart(b, dir, b.Kill); err != nil {
+	if r.restart, err = s.restart(b, dir, func() error { return errors.Join(b.Kill(), unflush(filepath.Join(dir, "data"))) }); err != nil {
 		return nil, err
 	}
 	c, err := client.New(client.Options{Servers: []string{b.Addr}, Name: "teralog-suite"})
@@ -161,11 +163,54 @@ func restartAfterKill(ctx context.Context, s *suite) (r *outcome, err error) {
 		return nil, err
 	}
 	defer c.Close()
+	did, err := c.Recovery(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !strings.Contains(strings.Join(did, "\n"), fmt.Sprintf("offsets 0 to %d, recovery point 0,", records)) {
+		return nil, fmt.Errorf("the start did not scan all %d records: %q", records, did)
+	}
 	ends, err := c.Offsets(ctx, "bench", client.End())
 	if err == nil && int64(ends[0].Offset) != records {
 		err = fmt.Errorf("%d records were acknowledged, %d are there after a kill", records, ends[0].Offset)
 	}
 	return r, err
+}
+
+// unflush takes back the head start that a killed broker has over the limit: whatever
+// its topic says, it makes a recovery point each second, and flushes for that.
+func unflush(dir string) error {
+	names, err := filepath.Glob(filepath.Join(dir, "topics", "bench", "*", "*.log"))
+	if err != nil || len(names) == 0 {
+		return errors.Join(fmt.Errorf("no log in %s", dir), err)
+	}
+	for _, name := range names {
+		if err := rewrite(name); err != nil {
+			return err
+		}
+	}
+	return os.RemoveAll(filepath.Join(dir, "recovery-points"))
+}
+
+// rewrite replaces a file by a copy of which the disk has nothing yet.
+func rewrite(name string) error {
+	old, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	defer old.Close()
+	size, err := old.Seek(0, io.SeekEnd)
+	if err = errors.Join(err, os.Remove(name)); err != nil { // a rename over it would have the copy written
+		return err
+	}
+	f, err := os.Create(name)
+	if err != nil {
+		return err
+	}
+	if err = reserve(f, size); err == nil {
+		_, err = io.CopyBuffer(io.NewOffsetWriter(f, 0), io.NewSectionReader(old, 0, size), make([]byte, writeChunk))
+	}
+	return errors.Join(err, f.Close())
 }
 
 // The long ones.
