@@ -142,11 +142,8 @@ func reread(t task, _ func(string)) (measure, error) {
 	}
 	want := crcOfPattern(t.Bytes)
 	w := startWatch()
-	if err := fdatasync(f); err != nil {
+	if err := evict(f); err != nil {
 		return measure{}, err
-	}
-	if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
-		return measure{}, os.NewSyscallError("fadvise", err)
 	}
 	crc, err := readBack(f, t.Bytes)
 	if err != nil {
@@ -156,6 +153,14 @@ func reread(t task, _ func(string)) (measure, error) {
 		return measure{}, fmt.Errorf("the file read back has CRC %08x, %08x was written", crc, want)
 	}
 	return w.stop(t.Bytes), nil
+}
+
+// evict brings f to disk and drops it from the page cache.
+func evict(f *os.File) error {
+	if err := fdatasync(f); err != nil {
+		return err
+	}
+	return os.NewSyscallError("fadvise", unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
 }
 
 func crcOfPattern(bytes int64) (crc uint32) {

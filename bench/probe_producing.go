@@ -90,12 +90,12 @@ func (p *producing) run(left int64) error {
 	return nil
 }
 
-// due returns when the next batch is.
+// due returns when the next batch is: in bursts, as the records of a load are.
 func (p *producing) due() time.Time {
 	if p.rate == 0 {
 		return time.Now()
 	}
-	return p.begun.Add(time.Duration(float64(p.sent*int64(p.batch)) / float64(p.rate) * float64(time.Second)))
+	return p.begun.Add(time.Duration(float64(p.sent*int64(p.batch)) / float64(p.rate) * float64(time.Second)).Truncate(tick))
 }
 
 // early returns how long it is until then; 0: it is due.

@@ -650,3 +650,14 @@ func TestFlushBehind(t *testing.T) {
 		t.Fatal("a flush that failed went unnoticed")
 	}
 }
+
+func TestProbeCold(t *testing.T) {
+	p99 := 1.0
+	b, err := probeCold(t.Context(), t.TempDir(), 1<<20+3, func() (Round, error) {
+		p99 *= 4
+		return Round{P99: p99}, nil
+	})
+	if err != nil || b.Bytes != 1<<20+3 || b.MBPerSecond <= 0 || *b.P99Ratio != 4 {
+		t.Fatalf("%+v, %v", b, err)
+	}
+}

@@ -104,7 +104,7 @@ func (f *figureOf) row(section, workload, against string, limits, engines []*out
 	r.Spread = &spread
 	r.Standing = standing(r.Spread.Median, r.Floor, r.Aim, r.Higher)
 	if f.absolute && r.Standing == BelowFloor && r.Limit != nil && standing(*r.Limit, r.Floor, r.Aim, r.Higher) == BelowFloor {
-		r.Why = "so is the limit: this machine gives no more"
+		r.Why = "so is the limit"
 	}
 	return r
 }

@@ -257,16 +257,25 @@ func (s *suite) pair(ctx context.Context, x *series, tell func(side string)) err
 		defer release()
 	}
 	limits := x.limits
-	if x.limit != nil {
+	measure := func(limit side) error {
 		tell("limit")
-		l, err := x.limit(ctx, s)
+		l, err := limit(ctx, s)
 		if err != nil {
 			return fmt.Errorf("limit: %w", err)
 		}
 		limits = append(limits, l)
+		return nil
+	}
+	if x.limit != nil {
+		if err := measure(x.limit); err != nil {
+			return err
+		}
 	}
 	tell("Teralog")
 	e, err := x.engine(ctx, s)
+	if err == nil && x.limitFor != nil {
+		err = measure(x.limitFor(e))
+	}
 	if err == nil {
 		x.limits, x.engines = limits, append(x.engines, e)
 	}

@@ -23,7 +23,7 @@ func TestTrials(t *testing.T) {
 		sections := []string{}
 		for _, x := range ts {
 			total += x.takes * time.Duration((&series{trial: x}).lacks(5))
-			if x.engine == nil || len(x.figures) == 0 || x.takes == 0 || (x.limit == nil) != (x.against == "") {
+			if x.engine == nil || len(x.figures) == 0 || x.takes == 0 || (x.limit == nil && x.limitFor == nil) != (x.against == "") {
 				t.Errorf("%s lacks something: %+v", x.name, x)
 			}
 			if len(sections) == 0 || sections[len(sections)-1] != x.section {
@@ -278,6 +278,8 @@ func TestRounds(t *testing.T) {
 	f(0, "aAB 1/1 0/1", a, b) // late, but each is run once
 	f(69*time.Second, "aABBB 1/1 0/3", a, b)
 	f(70*time.Second, "aABaAB 2/2 0/2", a, b)
+	late := named("c", 3)
+	f(time.Hour, "CcCcCc 2/2 (limit: c is broken)", trial{engine: named("C", 0), limitFor: func(*outcome) side { return late }})
 	f(time.Hour, "CBBB 0/1 0/3", trial{engine: named("C", 0), pairs: 1}, b)
 	f(time.Hour, "cCBcCBB 1/1 (C is broken) 0/3", trial{limit: named("c", 0), engine: named("C", 2)}, b)
 	f(time.Hour, "cCBcBB 1/1 (limit: c is broken) 0/3", trial{limit: named("c", 2), engine: named("C", 0)}, b)

@@ -28,8 +28,9 @@ type side func(ctx context.Context, s *suite) (*outcome, error)
 // turn.
 type trial struct {
 	section, name string
-	against       string // what the limit is
-	limit, engine side   // without a limit the figures stand for themselves
+	against       string                     // what the limit is
+	limit, engine side                       // without a limit the figures stand for themselves
+	limitFor      func(engine *outcome) side // instead of limit, if its load is one that the engine finds
 	figures       []figureOf
 	takes         time.Duration // about, for one pair
 	pairs         int           // at most; 0: as many as the suite makes
@@ -263,17 +264,14 @@ func pinged(ctx context.Context, n int64) (*outcome, error) {
 
 // openLoop asks for a rate while consumers follow and segments roll and expire. Its
 // times must be kept whatever the machine is; the limit, the same bytes at the same
-// rate into one file that nobody reads, says whether it lets anybody keep them. It flushes
-// twelve times a second, as twelve partitions do in turn.
+// rate into one file that nobody reads, says whether it lets anybody keep them.
 func openLoop(record, rate int64, lasts time.Duration) trial {
 	t := trial{
 		section: sectionLatency, name: fmt.Sprintf("%s records/s of %s asked for, 12 partitions, 1 tail, %s", group(rate), spaced(record), wire.FormatDuration(lasts)),
 		against: "receive, check, one write a read, at the same rate, to disk behind it",
 		limit: func(ctx context.Context, s *suite) (*outcome, error) {
-			const batch = 64 << 10
-			bytes := int64(float64(s.slowed(rate)*record) / valueShare(record, batch))
-			r, err := probeRate(ctx, s.dir, batch, int(record), int(windows[batch]), bytes/12, bytes, bytes*int64(s.atMost(lasts, 8*time.Second)/time.Second))
-			return valuesOf(r, record, batch), err
+			r, err := s.atRate(ctx, record, s.slowed(rate), min(lasts, 8*time.Second))
+			return valuesOf(r, record, rateBatch), err
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
 			return s.bench(ctx, "produce", "--rate", text(s.slowed(rate)), "--size", text(record), "--partitions", "12", "--acks", "1", "--tails", "1",
@@ -293,6 +291,15 @@ func openLoop(record, rate int64, lasts time.Duration) trial {
 		t.section = sectionLong
 	}
 	return t
+}
+
+const rateBatch = 64 << 10
+
+// atRate is the limit of so many records a second. It flushes twelve times a second, as
+// twelve partitions do in turn.
+func (s *suite) atRate(ctx context.Context, record, rate int64, lasts time.Duration) (Round, error) {
+	bytes := int64(float64(rate*record) / valueShare(record, rateBatch))
+	return probeRate(ctx, s.dir, rateBatch, int(record), int(windows[rateBatch]), bytes/12, bytes, bytes*int64(s.atMost(lasts, lasts)/time.Second))
 }
 
 func syncTrials() []trial {

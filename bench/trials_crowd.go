@@ -263,7 +263,7 @@ func freeAddr() (string, error) {
 
 func coldTrial() trial {
 	of := func(name, unit string, higher bool, floor, aim float64, of func(*Backlog) *float64) figureOf {
-		return figureOf{name: name, unit: unit, higher: higher, floor: floor, aim: aim, of: func(r *outcome) *float64 {
+		return figureOf{name: name, unit: unit, higher: higher, floor: floor, aim: aim, absolute: true, of: func(r *outcome) *float64 {
 			if r.Backlog == nil {
 				return nil
 			}
@@ -272,6 +272,13 @@ func coldTrial() trial {
 	}
 	return trial{
 		section: sectionLong, name: "cold backlog of 10 GiB read while producing at half speed, 1 KiB",
+		against: "a file read and summed, beside receive, check and write at the same rate",
+		limitFor: func(engine *outcome) side {
+			return func(ctx context.Context, s *suite) (*outcome, error) {
+				b, err := probeCold(ctx, s.dir, s.scaled(10<<30), func() (Round, error) { return s.atRate(ctx, 1<<10, *engine.AskedRate, 12*time.Second) })
+				return &outcome{Result: Result{Backlog: b}}, err
+			}
+		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
 			return s.bench(ctx, "backlog", "--backlog", text(s.scaled(10<<30)), "--size", "1KiB", "--partitions", "12", "--acks", "1", "--duration", s.lasting(15*time.Second))
 		},
@@ -279,7 +286,7 @@ func coldTrial() trial {
 			of("read rate", "GB/s", true, 0.4, 1.2, func(b *Backlog) *float64 { return ratio(b.MBPerSecond, 1e3) }),
 			of("producer's P99 over undisturbed", "times", false, 3, 1.5, func(b *Backlog) *float64 { return b.P99Ratio }),
 			of("newest bytes still in memory", "%", true, 80, 95, func(b *Backlog) *float64 { return percent(b.TailInCache) })},
-		takes: 100 * time.Second, pairs: 3, caches: 16 << 30,
+		takes: 150 * time.Second, pairs: 3, caches: 16 << 30,
 	}
 }
 

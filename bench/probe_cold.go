@@ -1,0 +1,61 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"hash/crc32"
+	"os"
+	"sync"
+	"time"
+)
+
+// coldRate is how many bytes a second the limit reads of a cold backlog at most: what
+// a broker does by default.
+const coldRate = 512 << 20
+
+// probeCold is what reading a cold backlog beside producers cannot do without. It runs
+// produce twice, undisturbed and while a file of so many bytes is read from the disk and
+// summed; that is sent to nobody.
+func probeCold(ctx context.Context, dir string, bytes int64, produce func() (Round, error)) (*Backlog, error) {
+	f, err := tempFile(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	if _, err := fillFile(f, bytes); err != nil {
+		return nil, err
+	}
+	if err := evict(f); err != nil {
+		return nil, err
+	}
+	calm, err := produce()
+	if err != nil {
+		return nil, err
+	}
+	b := &Backlog{Cold: true}
+	reading, stop := context.WithCancel(ctx)
+	var reader sync.WaitGroup
+	var readErr error
+	reader.Go(func() { readErr = b.readFile(reading, f, bytes) })
+	disturbed, err := produce()
+	stop()
+	reader.Wait()
+	b.P99Ratio = ratio(disturbed.P99, calm.P99)
+	return b, errors.Join(err, readErr)
+}
+
+// readFile reads and sums so many bytes of f at coldRate, or some until ctx ends.
+func (b *Backlog) readFile(ctx context.Context, f *os.File, bytes int64) error {
+	p, began := make([]byte, 4<<20), time.Now() // large reads get more of a busy disk
+	for {
+		n, err := f.ReadAt(p[:min(int64(len(p)), bytes-b.Bytes)], b.Bytes)
+		crc32.Checksum(p[:n], castagnoli)
+		b.Bytes += int64(n)
+		b.Seconds = time.Since(began).Seconds()
+		b.MBPerSecond = over(float64(b.Bytes)/1e6, b.Seconds)
+		if err != nil || b.Bytes == bytes || ctx.Err() != nil {
+			return err
+		}
+		pause(ctx, time.Duration((float64(b.Bytes)/coldRate-b.Seconds)*float64(time.Second)))
+	}
+}
