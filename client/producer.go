@@ -275,7 +275,8 @@ type Outcome func(from, to int, ack Ack, err error)
 // ProduceAll gives records as so many calls of ProduceAsync would, in their
 // order, for less: done, if not nil, is called once for neighbours that went
 // into the same batch. It returns how many were accepted, all without an error;
-// the others were not.
+// the others were not. Up to about 512 KiB of them are encoded before any is
+// sent, so that they can share a request.
 func (p *Producer) ProduceAll(ctx context.Context, rs []Record, done Outcome) (accepted int, err error) {
 	return p.acceptAll(ctx, rs, done, acceptWait)
 }

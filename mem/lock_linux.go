@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// LockProgram keeps the pages of the program's own file in memory, about 16 MB, which
+// LockProgram keeps the pages of the program's own file in memory, about 17 MB, which
 // all its processes share. They lie in the same cache as the logs, and what is seldom
 // used leaves it: the code of a roll, the runtime's tables. Who needs such a page waits
 // behind all that the disk has to do, with whatever he holds.
