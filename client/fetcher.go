@@ -93,7 +93,7 @@ func (f *fetcher) recall() {
 	if waits && len(polls) > 0 && !slices.ContainsFunc(polls, func(g *fetching) bool { return !g.long }) {
 		g := polls[len(polls)-1]
 		g.recalled = true
-		g.cancel()
+		g.cancel(nil)
 	}
 }
 
@@ -108,7 +108,26 @@ type fetching struct {
 	long     bool // the broker is not known to have anything for it
 	recalled bool // it was given up, through no fault of anybody
 	ctx      context.Context
-	cancel   context.CancelFunc
+	cancel   context.CancelCauseFunc
+	timeout  *time.Timer // ends ctx
+}
+
+// begin gives a request so long. One context serves until it is ended: a new one for each
+// was most of the garbage of a consumer that follows a log.
+func (g *fetching) begin(parent context.Context, long time.Duration) {
+	if g.ctx != nil && g.ctx.Err() == nil {
+		g.timeout.Reset(long)
+		return
+	}
+	ctx, cancel := context.WithCancelCause(parent)
+	g.ctx, g.cancel, g.timeout = ctx, cancel, time.AfterFunc(long, func() { cancel(context.DeadlineExceeded) })
+}
+
+// end says that the request is over.
+func (g *fetching) end() {
+	if !g.timeout.Stop() {
+		g.cancel(nil) // else the timer might do so during the next one
+	}
 }
 
 // moot reports whether nobody wants the answer any more.
@@ -175,7 +194,7 @@ func (x *Consumer) plan(g *fetching) (ok bool, wait time.Duration) {
 		g.req.Partitions = append(g.req.Partitions, a.cursor.request(x.o.PartitionBytes))
 		g.long = g.long && !a.cursor.behind()
 	}
-	g.ctx, g.cancel = context.WithTimeout(x.ctx, x.o.MaxWait+x.c.o.RequestTimeout)
+	g.begin(x.ctx, x.o.MaxWait+x.c.o.RequestTimeout)
 	x.flying = append(x.flying, g)
 	return true, 0
 }
@@ -193,7 +212,7 @@ func (f *fetcher) fetch(g *fetching) (*mem.Buf, error) {
 		return nil, err
 	}
 	buf, err := conn.DoBuf(g.ctx, &g.req, &g.resp)
-	if err != nil && g.ctx.Err() == context.DeadlineExceeded {
+	if err != nil && context.Cause(g.ctx) == context.DeadlineExceeded {
 		conn.Close()
 	}
 	return buf, err
@@ -206,7 +225,7 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 	if n := len(g.resp.Partitions); err == nil && n != len(g.asked) {
 		err = fmt.Errorf("%w answer: %d results for %d partitions", wire.ErrCorrupt, n, len(g.asked))
 	}
-	g.cancel()
+	g.end()
 	x.flying = slices.DeleteFunc(x.flying, func(other *fetching) bool { return other == g })
 	x.used -= g.reserved
 	f := &frame{buf: buf, refs: 1}
@@ -308,7 +327,7 @@ func (x *Consumer) moved(ks []chunk) {
 	}
 	for _, g := range x.flying {
 		if g.moot() {
-			g.cancel()
+			g.cancel(nil)
 		}
 	}
 }
