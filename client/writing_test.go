@@ -226,7 +226,7 @@ func TestBurst(t *testing.T) {
 	f(ProducerOptions{}, 9, 3, 3, 3, 3)
 	f(ProducerOptions{}, 250, 1, 64, 64, 64, 58)
 	f(ProducerOptions{}, 210, 3, 64, 6, 64, 6, 64, 6)
-	f(ProducerOptions{Codec: wire.Zstd}, 100, 1, 64, 36)
+	f(ProducerOptions{Codec: wire.Snappy}, 100, 1, 64, 36) // pooled encoders of zstd have a channel, which is of one bubble
 	f(ProducerOptions{Linger: time.Second}, 100, 1, 64)
 	f(ProducerOptions{BufferBytes: 200_000}, 180, 1, 64, 64) // the rest is encoded while those travel
 }
