@@ -58,7 +58,7 @@ const (
 	aheadParts     = 64
 	spareParts     = 256
 	freeParts      = 32 // of what is spare, for a file that grows
-	successorParts = 4  // and for the next one, which few take at a time, and only fast logs
+	successorParts = 8  // and for the next one: by default so many flushes may find the same room at once
 )
 
 // endsSoon reports whether the active segment, of which t is the picture, will be full within

@@ -189,7 +189,15 @@ func TestSuccessor(t *testing.T) {
 	}
 	none("one record", 1, func(*growing) {})
 	none("slow", 2*growStep, (*growing).slow)
-	none("little room", 2*growStep, func(g *growing) { g.fs.SetCapacity(g.used() + successorParts*segment) })
+	none("little room", 2*growStep, func(g *growing) { g.fs.SetCapacity(g.used() + 10*segment) })
+
+	g = newGrowing(t)
+	g.fs.SetCapacity(g.used() + 16*segment)
+	g.grow(2 * growStep)
+	mustFlush(t, g.l)
+	if _, err := g.fs.Stat(logDir + "/" + successorName); err != nil {
+		t.Errorf("on a disk of 16 segments: %v", err)
+	}
 }
 
 // TestRest: a log that nothing is appended to gives back what was taken for it, once, and takes
