@@ -7,9 +7,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -256,7 +256,7 @@ func lines(b *Broker) (all []string) {
 // TestEventsOverRestart stops a broker and starts it again, on a disk that does
 // not answer where the events are, then.
 func TestEventsOverRestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		fs, network := storage.NewMemFS(1), wire.NewMemNet()
 		life := func(port int) []string {
 			ln, err := network.Listen(fmt.Sprintf("broker:%d", port))

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -31,7 +32,7 @@ const coldPartitions = 6
 
 func coldBubble(t *testing.T, f func(r *coldRig)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		r := &coldRig{t: t, fs: storage.NewMemFS(1), network: wire.NewMemNet()}
 		r.fs.KeepCache()
 		ln, err := r.network.Listen("broker:1")

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -28,7 +29,7 @@ func (h *hearer) ServeCall(c *wire.Call) {
 // that was not dropped arrives in order once the node goes on. What is sent while
 // there is no connection is lost.
 func TestLink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		net, log := wire.NewMemNet(), slog.New(slog.DiscardHandler)
 		h := &hearer{gate: make(chan struct{}, 1)}
 		h.gate <- struct{}{}
@@ -112,7 +113,7 @@ func TestLink(t *testing.T) {
 func TestLinkToStrangers(t *testing.T) {
 	f := func(hello wire.HelloResponse, want bool) {
 		t.Helper()
-		synctest.Test(t, func(t *testing.T) {
+		testenv.Bubble(t, func(t *testing.T) {
 			net, log := wire.NewMemNet(), slog.New(slog.DiscardHandler)
 			h := &hearer{gate: make(chan struct{}, 1)}
 			h.gate <- struct{}{}

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -161,7 +162,7 @@ func (w *ward) after(d time.Duration) int {
 // guarded runs f with a ward on fs, in a bubble.
 func guarded(t *testing.T, dirs string, f func(w *ward, fs *storage.MemFS, network *wire.MemNet)) *ward {
 	w := &ward{}
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		fs, network := storage.NewMemFS(1), wire.NewMemNet()
 		ln, err := network.Listen("broker:1")
 		if err != nil {
@@ -284,7 +285,7 @@ func TestWatchdogPatience(t *testing.T) {
 
 // TestDoor asks whether somebody accepts.
 func TestDoor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		ln, err := wire.NewMemNet().Listen("broker:1")
 		if err != nil {
 			t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -170,7 +171,7 @@ func newTopic(name string) coord.CreateTopic {
 // TestThreeNodes founds a cluster, changes metadata through each node, stops the
 // leader, changes more, and brings it back.
 func TestThreeNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		c := newTrio(t)
 		c.start(0, 1, 2)
 		for i := range 3 {
@@ -232,7 +233,7 @@ func TestThreeNodes(t *testing.T) {
 // over, it does not wait for ever.
 func TestHandOver(t *testing.T) {
 	const shortest = 500 * time.Millisecond
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		c := newTrio(t)
 		c.start(0, 1, 2)
 		c.do(0, newTopic("a"))
@@ -276,7 +277,7 @@ func TestHandOver(t *testing.T) {
 func TestWiped(t *testing.T) {
 	f := func(lost int) {
 		t.Helper()
-		synctest.Test(t, func(t *testing.T) {
+		testenv.Bubble(t, func(t *testing.T) {
 			c := newTrio(t)
 			c.start(0, 1, 2)
 			c.do(lost, newTopic("a"))
@@ -316,7 +317,7 @@ func TestWiped(t *testing.T) {
 // TestPeerListener asks a node for what only nodes may, where clients connect,
 // and for what only clients may, where nodes do.
 func TestPeerListener(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		c := newTrio(t)
 		c.start(0, 1, 2)
 		f := func(addr string, req, resp wire.Message, want wire.Code) {

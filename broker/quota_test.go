@@ -11,9 +11,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -197,7 +197,7 @@ type town struct {
 // inTown runs f in a bubble with such a broker.
 func inTown(t *testing.T, set func(*Config), f func(t *testing.T, w *town)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		w := &town{fs: storage.NewMemFS(1), net: wire.NewMemNet()}
 		env, err := NewEnv(slog.New(slog.DiscardHandler))
 		if err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -57,7 +58,7 @@ func run(t testing.TB, fs storage.FS, dir string, ln net.Listener) *live {
 // memory, and stops the broker if f did not.
 func bubble(t *testing.T, f func(t *testing.T, l *live, fs *storage.MemFS, network *wire.MemNet)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		fs, network := storage.NewMemFS(1), wire.NewMemNet()
 		ln, err := network.Listen("broker:1")
 		if err != nil {
@@ -260,7 +261,7 @@ func TestManyPartitions(t *testing.T) {
 func TestMetadataHangs(t *testing.T) {
 	f := func(hangs string, stop bool) {
 		t.Helper()
-		synctest.Test(t, func(t *testing.T) {
+		testenv.Bubble(t, func(t *testing.T) {
 			fs, network := storage.NewMemFS(1), wire.NewMemNet()
 			ln, err := network.Listen("broker:1")
 			if err != nil {
@@ -311,7 +312,7 @@ func TestMetadataHangs(t *testing.T) {
 // made in it, and while one is deleted: both are answered, and topics are made
 // and deleted elsewhere.
 func TestOtherDiskHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		fs, network := storage.NewMemFS(1), wire.NewMemNet()
 		ln, err := network.Listen("broker:1")
 		if err != nil {
@@ -742,7 +743,7 @@ func allocations(f func()) float64 {
 // together: produce one view a turn, the log's inside the partition's, however
 // many batches there are; a fetch nothing, even one that waits.
 func TestAllocations(t *testing.T) {
-	if raceEnabled {
+	if testenv.Race {
 		t.Skip("the race detector allocates and empties pools at random")
 	}
 	if mem.Checked {

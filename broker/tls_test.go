@@ -14,11 +14,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testca"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -281,7 +281,7 @@ func TestHangUpWithoutTLS(t *testing.T) {
 // certificate of none are not let in.
 func TestPeersByTLS(t *testing.T) {
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		ca, other := testca.New(t), testca.New(t)
 		authority, foreign := testca.Write(t, dir, "ca.crt", ca.PEM(), 0o644), testca.Write(t, dir, "other.crt", other.PEM(), 0o644)
 		c := newTrio(t)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,7 +19,7 @@ var long = flag.Bool("long", false, "run the long form of the fault tests")
 // that no goroutine is left.
 func bubble(t *testing.T, topics map[string]int, f func(t *testing.T, b *fake)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // runs last: what is about to end ends
 		f(t, newFake(t, topics))
 	})

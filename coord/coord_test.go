@@ -9,10 +9,10 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -375,7 +375,7 @@ func TestClose(t *testing.T) {
 }
 
 func TestRun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		j := newJournal()
 		c := testCoord(j, Options{Clock: mem.NewClock()})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -414,7 +414,7 @@ func TestRun(t *testing.T) {
 }
 
 func TestRunEndsWithTheLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		j := newJournal()
 		c := testCoord(j, Options{Clock: mem.NewClock()})
 		j.flushErr = storage.ErrSync

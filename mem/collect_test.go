@@ -7,7 +7,8 @@ import (
 	"runtime/debug"
 	"slices"
 	"testing"
-	"testing/synctest"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // TestPercentFor gives everybody the room, but for who holds much more or next to
@@ -45,7 +46,7 @@ func TestCollectRarely(t *testing.T) {
 		debug.SetGCPercent(percent)
 		return percent
 	}
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		adds := []int64{0, calmWork - 1, calmWork, 10 * calmWork, 0, calmWork, calmWork} // from one look to the next
 		var room []bool                                                                  // before each

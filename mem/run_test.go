@@ -7,12 +7,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestClock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		c := NewClock()
 		start := time.Now().UnixMilli()
 		f := func(mono time.Duration) {

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -28,7 +29,7 @@ func (s *shop) gather(n int) {
 // beside it, and few are as ever.
 func TestFlushMany(t *testing.T) {
 	const n = 400
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, n, Settings{}, SetConfig{PointEvery: time.Hour})
 		defer s.stop()
 		defer s.set.Close()
@@ -140,7 +141,7 @@ func TestFlushMany(t *testing.T) {
 // flushed by itself, and ends the directory.
 func TestFlushManyOfAnIllDisk(t *testing.T) {
 	const n = 300
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, n, Settings{}, SetConfig{PointEvery: time.Hour})
 		defer s.stop()
 		defer s.set.Close()
@@ -160,7 +161,7 @@ func TestFlushManyOfAnIllDisk(t *testing.T) {
 // flushed together.
 func TestCloseWhileMany(t *testing.T) {
 	const n = 300
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, n, Settings{}, SetConfig{PointEvery: time.Hour})
 		defer s.stop()
 		s.gather(n)

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -49,7 +49,7 @@ func TestPlaces(t *testing.T) {
 // TestFlushesAreSpread: the disk has something to do in each part of a second while
 // partitions are written to alike, and much in none.
 func TestFlushesAreSpread(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		const partitions, parts, seconds = 8, 8, 4
 		s := openShop(t, 1, partitions, Settings{}, SetConfig{})
 		defer s.stop()
@@ -103,7 +103,7 @@ func TestFlushesAreSpread(t *testing.T) {
 // recovery points all the same, and with them what waits for those.
 func TestPointsAreNotPutOffForever(t *testing.T) {
 	for part := range time.Duration(8) {
-		synctest.Test(t, func(t *testing.T) {
+		testenv.Bubble(t, func(t *testing.T) {
 			s := openShop(t, 1, 1, Settings{}, SetConfig{})
 			defer s.stop()
 			defer s.set.Close()

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -116,7 +117,7 @@ func TestCloseAtOnce(t *testing.T) {
 func TestInline(t *testing.T) {
 	f := func(st Settings) {
 		t.Helper()
-		synctest.Test(t, func(t *testing.T) {
+		testenv.Bubble(t, func(t *testing.T) {
 			s := openShop(t, 1, 1, st, SetConfig{})
 			defer s.stop()
 			defer s.set.Close()
@@ -136,7 +137,7 @@ func TestInline(t *testing.T) {
 
 // TestInlineLimits leaves to the appender what would hold up a connection.
 func TestInlineLimits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, 1, Settings{Log: storage.Options{SegmentBytes: 8500 << 10}}, SetConfig{})
 		defer s.stop()
 		defer s.set.Close()
@@ -172,7 +173,7 @@ func TestInlineLimits(t *testing.T) {
 // TestRestingLog: the disk space that a log took ahead while it grew is free again soon
 // after its last record.
 func TestRestingLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		const segment = 8 << 20
 		s := openShop(t, 1, 1, Settings{Log: storage.Options{SegmentBytes: segment}}, SetConfig{TidyEvery: time.Second})
 		defer s.stop()
@@ -202,7 +203,7 @@ func TestRestingLog(t *testing.T) {
 // TestUnlinkHoldsUpNobody: while an old segment is being unlinked its partition
 // takes writes, and does not close, since its folder may be another's then.
 func TestUnlinkHoldsUpNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, 1, Settings{Log: storage.Options{SegmentBytes: 500, RetentionBytes: 500}}, SetConfig{TidyEvery: time.Second})
 		defer s.stop()
 		defer s.set.Close()
@@ -239,7 +240,7 @@ func TestUnlinkHoldsUpNobody(t *testing.T) {
 
 // TestBackgroundFlush flushes an async log a second after its first write.
 func TestBackgroundFlush(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, 2, Settings{}, SetConfig{PointEvery: time.Hour})
 		defer s.stop()
 		defer s.set.Close()
@@ -304,7 +305,7 @@ func (g *gate) letOne() { g.open <- struct{}{} }
 
 // TestGroupCommit lets 64 writes come in while one flush runs.
 func TestGroupCommit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, 1, Settings{Flush: Sync}, SetConfig{})
 		defer s.stop()
 		defer s.set.Close()
@@ -336,7 +337,7 @@ func TestGroupCommit(t *testing.T) {
 // TestInlineFlushesOnce keeps a reader for the flush of its own write, not for
 // the next one.
 func TestInlineFlushesOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, 1, Settings{Flush: Sync}, SetConfig{})
 		defer s.stop()
 		defer s.set.Close()
@@ -363,7 +364,7 @@ func TestInlineFlushesOnce(t *testing.T) {
 
 // TestFlushSlots has more logs to flush than slots.
 func TestFlushSlots(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, 10, Settings{Flush: Sync}, SetConfig{Flushers: 3})
 		defer s.stop()
 		defer s.set.Close()
@@ -392,7 +393,7 @@ func TestFlushSlots(t *testing.T) {
 // hold up one that acks wait for.
 func TestFlushesThatMayWait(t *testing.T) {
 	for _, tt := range []struct{ partitions, atOnce int }{{12, 1}, {40, 3}} {
-		synctest.Test(t, func(t *testing.T) {
+		testenv.Bubble(t, func(t *testing.T) {
 			s := openShop(t, 1, tt.partitions, Settings{}, SetConfig{Flushers: 4, PointEvery: time.Hour})
 			defer s.stop()
 			defer s.set.Close()
@@ -435,7 +436,7 @@ func TestFlushesThatMayWait(t *testing.T) {
 // TestFlushTurns has both kinds of flushes wait for the only slot: they get it by
 // turns, so that neither waits for as long as there is one of the other kind.
 func TestFlushTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		const n = 3
 		s := openShop(t, 1, n, Settings{}, SetConfig{Flushers: 1, PointEvery: time.Hour})
 		defer s.stop()
@@ -480,7 +481,7 @@ func TestFlushTurns(t *testing.T) {
 // TestFlushNeverReturns has a disk hang. The other one goes on, and
 // a stop does not wait for it.
 func TestFlushNeverReturns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var events []EventKind
 		var mu sync.Mutex
 		s := openShop(t, 2, 4, Settings{Flush: Sync}, SetConfig{OnEvent: func(e Event) {
@@ -528,7 +529,7 @@ func TestFlushNeverReturns(t *testing.T) {
 // TestOwnFileHangs has a disk hang in the fsync of the recovery points, and then
 // in that of the failed note: the directory ends, and says so, without either.
 func TestOwnFileHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var events []string
 		var mu sync.Mutex
 		s := openShop(t, 1, 1, Settings{}, SetConfig{OnEvent: func(e Event) {
@@ -561,7 +562,7 @@ func TestOwnFileHangs(t *testing.T) {
 // TestPanicAside has a flush panic on a goroutine of its own: only its partition
 // ends, and the stop that follows is a clean one for nobody in its directory.
 func TestPanicAside(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, 3, Settings{Flush: Sync}, SetConfig{Flushers: 1})
 		s.disks[0].BeforeOp(func(op storage.Op) error {
 			if op.Kind == storage.OpSync && strings.Contains(op.Name, "partition-0001") {
@@ -589,7 +590,7 @@ func TestPanicAside(t *testing.T) {
 
 // TestCloseHangs stops while a disk hangs in the flush that closing a log is.
 func TestCloseHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 2, 4, Settings{FlushEvery: time.Hour}, SetConfig{Flushers: 1})
 		defer s.stop()
 		for i := range 4 {
@@ -608,7 +609,7 @@ func TestCloseHangs(t *testing.T) {
 // TestDropWaitsForJanitor does not close a log whose checkpoint the janitor
 // makes durable.
 func TestDropWaitsForJanitor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, 1, Settings{FlushEvery: time.Hour}, SetConfig{})
 		defer s.stop()
 		defer s.set.Close()
@@ -633,7 +634,7 @@ func TestDropWaitsForJanitor(t *testing.T) {
 
 // TestJanitorHangs has a disk hang while nobody but the janitor uses it.
 func TestJanitorHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 2, 2, Settings{FlushEvery: time.Hour}, SetConfig{})
 		defer s.stop()
 		for i := range 2 {
@@ -660,7 +661,7 @@ func TestJanitorHangs(t *testing.T) {
 
 // TestWriteFailsOffline loses one of two disks while both work.
 func TestWriteFailsOffline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 2, 8, Settings{Flush: Sync}, SetConfig{})
 		defer s.stop()
 		s.disks[0].Fail("write:partition-0004", 1, syscall.EIO)
@@ -693,7 +694,7 @@ func TestWriteFailsOffline(t *testing.T) {
 
 // TestRecoveryPoints lets the janitor work, and the next start believe it.
 func TestRecoveryPoints(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, 3, Settings{Log: storage.Options{SegmentBytes: 2000, RetentionBytes: 4000}}, SetConfig{})
 		for range 100 {
 			s.produce(0, true, wire.AcksAll)
@@ -751,7 +752,7 @@ func TestRecoveryPoints(t *testing.T) {
 // TestJanitorIsBounded has more to prove than the disk does in a second: each
 // partition gets its turn, and producers keep most of the disk.
 func TestJanitorIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, 20, Settings{FlushEvery: time.Hour}, SetConfig{})
 		defer s.stop()
 		defer s.set.Close()
@@ -914,7 +915,7 @@ func TestIdlePartitionsCostNothing(t *testing.T) {
 // its disk, and those of a failed directory and a closed set, which nobody waits
 // for.
 func TestLoopsTurn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 2, 2, Settings{}, SetConfig{})
 		within := func(ask func(context.Context) error) error {
 			ctx, cancel := context.WithTimeout(t.Context(), s.set.config.SlowAfter)

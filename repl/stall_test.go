@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -49,7 +50,7 @@ type sent struct {
 func TestStallingDisk(t *testing.T) {
 	const async, interval, syncs = 0, 1, 2
 	const flushBytes, flushEvery, unacked = 16 << 10, 100 * time.Millisecond, 150
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, 0, Settings{}, SetConfig{MaxUnacked: unacked})
 		dir := s.set.dirs[0].dir
 		for i, st := range []Settings{{Flush: Async}, {Flush: Interval, FlushBytes: flushBytes, FlushEvery: flushEvery}, {Flush: Sync}} {

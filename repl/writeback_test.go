@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -31,7 +32,7 @@ func (s *shop) produceBytes(i, n int) *answer {
 // stays within the limit and one batch, the other directory does not care, and
 // when the disk writes again so does the log.
 func TestDirtyLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		const limit, batch = 16 << 20, 1000 << 10
 		s := openShop(t, 2, 2, Settings{}, SetConfig{DirtyLimit: limit, FailAfter: time.Hour, SlowAfter: time.Hour})
 		defer s.stop()
@@ -120,7 +121,7 @@ func (s *slowDisk) take(name string, n int64) int64 {
 // what it can write.
 func TestSlowDisk(t *testing.T) {
 	for _, mode := range []FlushMode{Async, Interval, Sync} {
-		synctest.Test(t, func(t *testing.T) {
+		testenv.Bubble(t, func(t *testing.T) {
 			const limit, batch, rate, lasts = 100 << 20, 1000 << 10, 1_000_000, 5 * time.Minute
 			s := openShop(t, 1, 2, Settings{Flush: mode}, SetConfig{DirtyLimit: limit, PointEvery: time.Second})
 			defer s.stop()
@@ -161,7 +162,7 @@ func TestSlowDisk(t *testing.T) {
 // before a flush is due: nothing up to half of the limit, then all that there is,
 // then piece by piece.
 func TestWriteBackPace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		const batch, limit = 1000 << 10, 64 << 20
 		s := openShop(t, 1, 2, Settings{FlushBytes: 1 << 40, FlushEvery: time.Hour}, SetConfig{DirtyLimit: limit})
 		defer s.stop()
@@ -211,7 +212,7 @@ const logSuffix = ".log"
 func TestWriteBackFails(t *testing.T) {
 	f := func(err error, want wire.Code) {
 		t.Helper()
-		synctest.Test(t, func(t *testing.T) {
+		testenv.Bubble(t, func(t *testing.T) {
 			s := openShop(t, 1, 1, Settings{FlushBytes: 1 << 40, FlushEvery: time.Hour}, SetConfig{DirtyLimit: 4 * pieceBytes})
 			defer s.stop()
 			defer s.set.Close()
@@ -232,7 +233,7 @@ func TestWriteBackFails(t *testing.T) {
 // TestRollsTogether has a thousand partitions roll at once on a disk that takes
 // 50 ms for each fsync: none of their acknowledgements waits for it.
 func TestRollsTogether(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		const partitions, batch = 1000, 1000
 		s := openShop(t, 1, partitions, Settings{Log: storage.Options{SegmentBytes: 3 * batch}}, SetConfig{})
 		defer s.stop()

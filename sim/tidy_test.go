@@ -20,26 +20,27 @@ const module = "github.com/teralog/teralog"
 // arrows says which room may import which, outside modules included. An
 // arrow that is not here is a decision to be made, not a line to be added.
 var arrows = map[string][]string{
-	".":          {"broker", "bench", "client/cli", "sim", "storage", "wire"},
-	"mem":        {"github.com/valyala/bytebufferpool"},
-	"raft":       {},
-	"wire":       {"mem", "github.com/klauspost/compress", "golang.org/x/sys"},
-	"storage":    {"wire", "mem", "golang.org/x/sys"},
-	"repl":       {"storage", "wire", "mem"},
-	"coord":      {"raft", "storage", "wire", "mem"},
-	"broker":     {"coord", "repl", "raft", "storage", "wire", "mem"},
-	"client":     {"wire", "mem"},
-	"client/cli": {"client", "wire"},
-	"bench":      {"client", "wire", "mem", "golang.org/x/sys"},
-	"sim":        {"broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench"},
-	"sim/script": {},
-	"sim/testca": {},
+	".":           {"broker", "bench", "client/cli", "sim", "storage", "wire"},
+	"mem":         {"github.com/valyala/bytebufferpool"},
+	"raft":        {},
+	"wire":        {"mem", "github.com/klauspost/compress", "golang.org/x/sys"},
+	"storage":     {"wire", "mem", "golang.org/x/sys"},
+	"repl":        {"storage", "wire", "mem"},
+	"coord":       {"raft", "storage", "wire", "mem"},
+	"broker":      {"coord", "repl", "raft", "storage", "wire", "mem"},
+	"client":      {"wire", "mem"},
+	"client/cli":  {"client", "wire"},
+	"bench":       {"client", "wire", "mem", "golang.org/x/sys"},
+	"sim":         {"broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench"},
+	"sim/script":  {},
+	"sim/testca":  {},
+	"sim/testenv": {},
 
 	"broker/pagetest": {}, // tests only
 }
 
 // testArrows says what the tests of a room may import beyond its own arrows.
-// Every test may import sim/script and sim/testca.
+// Every test may import sim/script, sim/testca and sim/testenv.
 var testArrows = map[string][]string{
 	"client":          {"broker", "storage"},
 	"client/cli":      {"broker", "storage"},
@@ -90,20 +91,23 @@ func untidy(room, name string, src any) (faults []string) {
 			fault(spec.Pos(), "%s may not import %s", room, p)
 		}
 	}
-	if test || !slices.Contains(turned, room) || path.Base(filepath.ToSlash(name)) == "run.go" {
-		return faults
-	}
+	pure := !test && slices.Contains(turned, room) && path.Base(filepath.ToSlash(name)) != "run.go"
 	ast.Inspect(file, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.GoStmt:
-			fault(n.Pos(), "a goroutine starts outside run.go")
+			if pure {
+				fault(n.Pos(), "a goroutine starts outside run.go")
+			}
 		case *ast.SelectorExpr:
 			x, ok := n.X.(*ast.Ident)
 			if !ok {
 				return true
 			}
+			if test && imported[x.Name] == "testing/synctest" && n.Sel.Name == "Test" {
+				fault(n.Pos(), "a bubble is made by testenv.Bubble")
+			}
 			names, banned := clockCalls[imported[x.Name]]
-			if banned && (slices.Contains(names, n.Sel.Name) || names == nil && !strings.HasPrefix(n.Sel.Name, "New") && n.Sel.Name != "PCG" && n.Sel.Name != "Rand") {
+			if pure && banned && (slices.Contains(names, n.Sel.Name) || names == nil && !strings.HasPrefix(n.Sel.Name, "New") && n.Sel.Name != "PCG" && n.Sel.Name != "Rand") {
 				fault(n.Pos(), "%s.%s outside run.go", x.Name, n.Sel.Name)
 			}
 		}
@@ -122,7 +126,7 @@ func allowed(room, imp string, test bool) bool {
 	}
 	list := arrows[room]
 	if test {
-		list = slices.Concat(list, testArrows[room], []string{room, "sim/script", "sim/testca"})
+		list = slices.Concat(list, testArrows[room], []string{room, "sim/script", "sim/testca", "sim/testenv"})
 	}
 	return slices.ContainsFunc(list, func(ok string) bool {
 		return imp == ok || strings.Contains(ok, ".") && strings.HasPrefix(imp, ok+"/")
@@ -177,6 +181,7 @@ func TestUntidy(t *testing.T) {
 	f("mem", "a.go", `import "time"; var t = time.Now()`, 1)
 	f("mem", "run.go", `import "time"; var t = time.Now()`, 0)
 	f("mem", "a_test.go", `import "time"; var t = time.Now()`, 0)
+	f("wire", "a_test.go", `import "testing/synctest"; var a, b = synctest.Test, synctest.Wait`, 1)
 	f("repl", "a.go", `import clock "time"; var t = clock.After(1)`, 1)
 	f("repl", "a.go", `func f() { go f() }`, 1)
 	f("wire", "a.go", `func f() { go f() }`, 0)

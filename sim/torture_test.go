@@ -6,7 +6,8 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"testing/synctest"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // TestTorture is the shortest run of `teralog sim torture`; a long one is for
@@ -127,7 +128,7 @@ func TestTortureFills(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		synctest.Test(t, func(t *testing.T) {
+		testenv.Bubble(t, func(t *testing.T) {
 			x.p = &process{ended: make(chan struct{})}
 			if err := x.fills(t.Context(), int64(len(before))); (err == nil) != want {
 				t.Errorf("met %v, %q, then %q: %v", met, before, after, err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -53,7 +54,7 @@ func TestLargeAppendIsOneWrite(t *testing.T) {
 	}
 	mustContents(t, l.View())
 
-	if mem.Checked || raceEnabled { // released buffers are not used again, or at random
+	if mem.Checked || testenv.Race { // released buffers are not used again, or at random
 		return
 	}
 	l, err := createLog(OS(), t.TempDir(), "orders", orders3, Options{IndexInterval: 1 << 20, SnapshotBytes: 1 << 30}, nil, at(1))

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // An attending is a connection with calls of Go under way, and who may attend to it.
@@ -22,7 +24,7 @@ type attending struct {
 
 func attend(t *testing.T, f func(*attending)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		a := &attending{t: t, calls: map[Offset]*asking{}}
 		a.b = newBed(t, &a.h, nil)
 		a.Conn = a.b.dial()
@@ -247,7 +249,7 @@ func TestNobodyComes(t *testing.T) {
 // TestKeptHalf: a connection ends while the turn is kept in the middle of a response,
 // whose buffer comes back.
 func TestKeptHalf(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		c, s := fakeServer(t)
 		var calls []*asking
 		for range 3 {
@@ -402,7 +404,7 @@ func TestKeptTurn(t *testing.T) {
 func TestAttendStorm(t *testing.T) { both(t, testAttendStorm) }
 
 func testAttendStorm(t *testing.T, k kind) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		b := newBedOf(t, k, handlerFunc(scatter), nil)
 		b.net.SetDelay(300 * time.Microsecond)
 		attended := 0

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestBuilder(t *testing.T) {
@@ -302,7 +303,7 @@ func TestVarintLen(t *testing.T) {
 // TestWarmAllocs: once warm, building, verifying, stamping and reading batches
 // takes nothing from the heap, whatever the codec.
 func TestWarmAllocs(t *testing.T) {
-	if mem.Checked || raceEnabled {
+	if mem.Checked || testenv.Race {
 		t.Skip("watched buffers are made anew each time")
 	}
 	key, value, hs := []byte("order-17"), []byte(strings.Repeat("x", 100)), []Header{{[]byte("tenantId"), []byte("t1")}}

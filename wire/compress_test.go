@@ -15,6 +15,8 @@ import (
 
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 var compressing = []Codec{Gzip, Snappy, Zstd}
@@ -298,7 +300,7 @@ func TestDecoderLimit(t *testing.T) {
 }
 
 func TestCodecAllocs(t *testing.T) {
-	if raceEnabled {
+	if testenv.Race {
 		t.Skip("not measured under the race detector")
 	}
 	src := bytes.Repeat([]byte(`{"order":1,"stage":"payment"}`), 2000)
@@ -327,7 +329,7 @@ func TestCompressBound(t *testing.T) {
 			t.Fatalf("compressBound(%d) = %d, snappy needs %d", n, got, least)
 		}
 	}
-	if raceEnabled {
+	if testenv.Race {
 		t.Skip("not measured under the race detector")
 	}
 	rnd := rand.New(rand.NewPCG(3, 4))

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // lean answers without allocating, so that what is counted is the transport's.
@@ -211,7 +212,7 @@ func TestServerAllocs(t *testing.T) {
 		for range 50 {
 			p.ping(t)
 		}
-		if n := testing.AllocsPerRun(300, func() { p.ping(t) }); n > 0 && !raceEnabled {
+		if n := testing.AllocsPerRun(300, func() { p.ping(t) }); n > 0 && !testenv.Race {
 			t.Errorf("%s: %v allocations a request", name, n)
 		}
 	}
@@ -225,7 +226,7 @@ func TestServerAllocs(t *testing.T) {
 
 // TestConnAllocs pins what a lone Do costs a warm client and server together.
 func TestConnAllocs(t *testing.T) {
-	if mem.Checked || raceEnabled {
+	if mem.Checked || testenv.Race {
 		t.Skip("checked and race builds allocate for their own ends")
 	}
 	c := newLoop(t, newLean()).dial(t)

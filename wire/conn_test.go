@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // parking answers Trim calls when told to, by what they ask for.
@@ -81,7 +82,7 @@ func (a *asking) wantOK(t *testing.T, before Offset) {
 // TestLoneDo expects a Do with nothing else in flight to start no goroutine on
 // either side.
 func TestLoneDo(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var seen int
 		b := newBed(t, handlerFunc(func(c *Call) {
 			seen = bubbleGoroutines()
@@ -111,7 +112,7 @@ func TestHandOver(t *testing.T) {
 	orders := [][3]Offset{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}}
 	for kinds := range 8 {
 		for _, order := range orders {
-			synctest.Test(t, func(t *testing.T) {
+			testenv.Bubble(t, func(t *testing.T) {
 				var h parking
 				b := newBed(t, &h, nil)
 				c := b.dial()
@@ -144,7 +145,7 @@ func TestCancelledReader(t *testing.T) {
 		return f
 	}
 	for at := range len(response(0)) {
-		synctest.Test(t, func(t *testing.T) {
+		testenv.Bubble(t, func(t *testing.T) {
 			c, s := fakeServer(t)
 			ctx, cancel := context.WithCancel(context.Background())
 			first := ask(ctx, c, 0, false)
@@ -213,7 +214,7 @@ func fakeServer(t *testing.T) (*Conn, net.Conn) {
 // TestLateStop has a context end when its Do has just given up the reading
 // turn: whoever reads now is not to be stopped.
 func TestLateStop(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var h parking
 		c := newBed(t, &h, nil).dial()
 		first := ask(context.Background(), c, 1, false)
@@ -232,7 +233,7 @@ func TestLateStop(t *testing.T) {
 
 // TestAnsweredTooEarly answers a request that is still in the client's queue.
 func TestAnsweredTooEarly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		c, s := fakeServer(t)
 		big := make(chan error, 1)
 		c.Go(&ProduceRequest{Acks: 1, Batches: []Batch{make([]byte, 2*memWindow)}}, &ProduceResponse{}, func(err error) { big <- err })
@@ -253,7 +254,7 @@ func TestAnsweredTooEarly(t *testing.T) {
 
 // TestCancelledWaiter ends the context of a Do while another one reads.
 func TestCancelledWaiter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var h parking
 		b := newBed(t, &h, nil)
 		c := b.dial()
@@ -275,7 +276,7 @@ func TestCancelledWaiter(t *testing.T) {
 // TestCancelledInQueue ends the context of a call whose request waits behind
 // one that the network does not take: it must say so and never arrive.
 func TestCancelledInQueue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		c, s := fakeServer(t)
 		big := ask(context.Background(), c, 0, true)
 		c.Go(&ProduceRequest{Acks: 1, Batches: []Batch{make([]byte, 2*memWindow)}}, &ProduceResponse{}, func(error) {})
@@ -300,7 +301,7 @@ func TestCancelledInQueue(t *testing.T) {
 // TestCancelledWhileSending gives up a call whose request is half sent. Its
 // buffer must not serve anybody else before the rest of it is sent too.
 func TestCancelledWhileSending(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		c, s := fakeServer(t)
 		batch := make([]byte, 3*memWindow)
 		for i := range batch {
@@ -329,7 +330,7 @@ func TestCancelledWhileSending(t *testing.T) {
 func TestIdleConnectionClosed(t *testing.T) { both(t, testIdleConnectionClosed) }
 
 func testIdleConnectionClosed(t *testing.T, k kind) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		for _, async := range []bool{false, true} {
 			b := newBedOf(t, k, echo, nil)
 			c := b.dial()
@@ -357,7 +358,7 @@ func testIdleConnectionClosed(t *testing.T, k kind) {
 func TestOutcomes(t *testing.T) { both(t, testOutcomes) }
 
 func testOutcomes(t *testing.T, k kind) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var served atomic.Int32
 		b := newBedOf(t, k, handlerFunc(func(c *Call) {
 			served.Add(1)
@@ -438,7 +439,7 @@ func TestHostileServer(t *testing.T) {
 	}
 	f := func(corrupt bool, answer func(id uint32) []byte) {
 		t.Helper()
-		synctest.Test(t, func(t *testing.T) {
+		testenv.Bubble(t, func(t *testing.T) {
 			c, s := fakeServer(t)
 			call := ask(context.Background(), c, 1, false)
 			synctest.Wait()
@@ -474,7 +475,7 @@ func TestHostileServer(t *testing.T) {
 // TestAnsweredTwiceByServer gets a second response to a request that was
 // answered: the connection ends.
 func TestAnsweredTwiceByServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		c, s := fakeServer(t)
 		call := ask(context.Background(), c, 1, false)
 		other := ask(context.Background(), c, 1, false)
@@ -491,7 +492,7 @@ func TestAnsweredTwiceByServer(t *testing.T) {
 }
 
 func TestErrorResponse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var answer error
 		c := newBed(t, handlerFunc(func(c *Call) { c.ReplyError(answer) }), nil).dial()
 		f := func(err error, want Error) {
@@ -511,7 +512,7 @@ func TestErrorResponse(t *testing.T) {
 }
 
 func TestConnInFlightLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var h parking
 		c := newBed(t, &h, func(s *Server) { s.MaxInFlight = 3 }).dial()
 		var calls []*asking
@@ -543,7 +544,7 @@ func TestConnInFlightLimit(t *testing.T) {
 }
 
 func TestOneWay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var got, refused atomic.Int32
 		b := newBed(t, handlerFunc(func(c *Call) {
 			if c.API != APIProduce {
@@ -582,7 +583,7 @@ func TestOneWay(t *testing.T) {
 
 // TestSilence expects a server that says nothing to be given up.
 func TestSilence(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		for _, async := range []bool{false, true} {
 			c, _ := fakeServer(t)
 			time.Sleep(time.Hour) // without a call it may be silent
@@ -597,7 +598,7 @@ func TestSilence(t *testing.T) {
 }
 
 func TestStuckSend(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		c, _ := fakeServer(t)
 		start := time.Now()
 		big := &ProduceRequest{Acks: 1, Batches: []Batch{make([]byte, 2*memWindow)}}
@@ -615,7 +616,7 @@ func TestStuckSend(t *testing.T) {
 }
 
 func TestNoCommonVersion(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		b := newBed(t, echo, func(s *Server) {
 			s.Hello = func() HelloResponse {
 				return HelloResponse{MaxFrame: 1000, APIs: []APIRange{{APITrim, 1, 9}, {APIProduce, 0, 3}, {API(500), 0, 0}}}
@@ -636,7 +637,7 @@ func TestNoCommonVersion(t *testing.T) {
 }
 
 func TestDialFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		b := newBed(t, echo, nil)
 		f := func() {
 			t.Helper()
@@ -732,7 +733,7 @@ func scatter(c *Call) {
 func TestStorm(t *testing.T) { both(t, testStorm) }
 
 func testStorm(t *testing.T, k kind) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		b := newBedOf(t, k, handlerFunc(scatter), nil)
 		b.net.SetDelay(300 * time.Microsecond)
 		storm(t, b.dial, 300)
@@ -745,7 +746,7 @@ func testStorm(t *testing.T, k kind) {
 func TestHeld(t *testing.T) { both(t, testHeld) }
 
 func testHeld(t *testing.T, k kind) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		c, s := fakeServer(t)
 		pool := mem.NewPool("held")
 		wantArrives(t, s, sendHeld(c, pool, 60))
@@ -907,7 +908,7 @@ func TestHeldTooLarge(t *testing.T) {
 // TestHeldAnsweredEarly: a request may be refused, or given up, while most of it
 // is still to be sent. It is sent to its end, from the buffer it holds.
 func TestHeldAnsweredEarly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		c, s := fakeServer(t)
 		pool := mem.NewPool("held")
 		ctx, cancel := context.WithCancel(t.Context())

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 var update = flag.Bool("update", false, "write the frozen samples of messages that have none yet")
@@ -154,7 +156,7 @@ func wrap(s string) string {
 // allocated returns the bytes that f takes from the heap; 0 where they cannot
 // be measured.
 func allocated(f func()) uint64 {
-	if raceEnabled {
+	if testenv.Race {
 		f()
 		return 0
 	}
@@ -377,7 +379,7 @@ func TestFetchResponseWithoutItsRange(t *testing.T) {
 // TestDecodeAllocs: decoding the requests of the hot paths into a used message
 // takes nothing from the heap.
 func TestDecodeAllocs(t *testing.T) {
-	if raceEnabled {
+	if testenv.Race {
 		t.Skip("not measured under the race detector")
 	}
 	var r Reader

@@ -17,12 +17,12 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // sysReader is a file that names its descriptor.
@@ -400,7 +400,7 @@ func TestBulk(t *testing.T) {
 // TestPlaces: who waits for a place gets the next one that comes free, and goes
 // on without when that takes too long.
 func TestPlaces(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		yields := 0
 		p := &places{taken: make(chan struct{}, 2), wait: time.Second, yield: func() { yields++ }}
 		f := func(want bool, after time.Duration) {

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 const testAddr = "broker:9000"
@@ -198,7 +199,7 @@ func claim(size uint32, a API, id uint32) []byte {
 }
 
 func TestHelloComesFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		b := newBed(t, echo, nil)
 
 		p := b.peer()
@@ -240,7 +241,7 @@ func TestHelloComesFirst(t *testing.T) {
 }
 
 func TestVersions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		p := newBed(t, echo, nil).helloPeer()
 		f := func(a API, v Version, want Code) {
 			t.Helper()
@@ -263,7 +264,7 @@ func TestVersions(t *testing.T) {
 // TestFrameSizes claims sizes that must end the connection at the fourth byte,
 // before any memory is taken, both before and after Hello.
 func TestFrameSizes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		b := newBed(t, echo, nil)
 		bad := int64(0)
 		f := func(p *peer, size uint32) {
@@ -294,7 +295,7 @@ func TestFrameSizes(t *testing.T) {
 // more: an unproven peer gets a first piece for it, not the whole, and the
 // connection ends when its time is over.
 func TestClaimGetsLittle(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		b := newBed(t, echo, nil)
 		p := b.helloPeer()
 		p.send(claim(MaxFrame, APIProduce, 2))
@@ -318,7 +319,7 @@ func TestClaimGetsLittle(t *testing.T) {
 
 // TestSlowPeers sends too slowly, before Hello and in the middle of a frame.
 func TestSlowPeers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		b := newBed(t, echo, nil)
 		f := func(p *peer, frame []byte, want time.Duration) {
 			t.Helper()
@@ -348,7 +349,7 @@ func TestSlowPeers(t *testing.T) {
 // TestSteadyStream sends for long in such a way that a frame is always half
 // there: each has a time of its own.
 func TestSteadyStream(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		p := newBed(t, echo, nil).helloPeer()
 		var frames []byte
 		for id := range uint32(100) {
@@ -368,7 +369,7 @@ func TestSteadyStream(t *testing.T) {
 
 // TestParkedCallDelaysNothing answers in the opposite order of asking.
 func TestParkedCallDelaysNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var parked []*Call
 		b := newBed(t, handlerFunc(func(c *Call) {
 			parked = append(parked, c)
@@ -397,7 +398,7 @@ func TestParkedCallDelaysNothing(t *testing.T) {
 // TestInFlightLimit expects the reader to stop at 100 calls and go on as they
 // are answered.
 func TestInFlightLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var mu sync.Mutex
 		var parked []*Call
 		b := newBed(t, handlerFunc(func(c *Call) {
@@ -442,7 +443,7 @@ func TestInFlightLimit(t *testing.T) {
 // TestNoBudget expects a request that finds no memory to be skipped and
 // answered BUSY, and the ones around it to be served.
 func TestNoBudget(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := func(set func(s *Server)) {
 			b := newBed(t, handlerFunc(func(c *Call) { c.Reply(&TrimResponse{}) }), set)
 			p := b.helloPeer()
@@ -486,7 +487,7 @@ func bubbleGoroutines() int {
 func TestIdleHoldsNothing(t *testing.T) { both(t, testIdleHoldsNothing) }
 
 func testIdleHoldsNothing(t *testing.T, k kind) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		b := newBedOf(t, k, echo, nil)
 		before := bubbleGoroutines()
 		const conns = 50
@@ -512,7 +513,7 @@ func testIdleHoldsNothing(t *testing.T, k kind) {
 }
 
 func TestIdleTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var parked *Call
 		b := newBed(t, handlerFunc(func(c *Call) { parked = c }), func(s *Server) { s.IdleTimeout = 8 * time.Minute })
 		p := b.helloPeer()
@@ -537,7 +538,7 @@ func TestIdleTimeout(t *testing.T) {
 // whole requests and halves of them come through, calls in flight are answered,
 // a drain ends it at once.
 func TestRest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var parked *Call
 		b := newBed(t, handlerFunc(func(c *Call) {
 			if c.API == APITrim && parked == nil {
@@ -601,7 +602,7 @@ func TestRest(t *testing.T) {
 // TestShutdownDrains expects the call in flight answered, buffered requests
 // refused, new connections refused, and the end only after that.
 func TestShutdownDrains(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var parked *Call
 		b := newBed(t, handlerFunc(func(c *Call) { parked = c }), func(s *Server) { s.MaxInFlight = 1 })
 		p, idle := b.helloPeer(), b.helloPeer()
@@ -637,7 +638,7 @@ func TestShutdownDrains(t *testing.T) {
 
 // TestShutdownCuts gives up waiting for a call that is never answered in time.
 func TestShutdownCuts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var parked *Call
 		b := newBed(t, handlerFunc(func(c *Call) { parked = c }), nil)
 		p := b.helloPeer()
@@ -657,7 +658,7 @@ func TestShutdownCuts(t *testing.T) {
 // TestLastAnswerSurvives lets the server end a connection on which requests
 // still lie unread: the answer sent before must arrive all the same.
 func TestLastAnswerSurvives(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		p := newBed(t, echo, nil).peer()
 		frames := trimFrame(1, 0) // not a hello
 		for len(frames) < memWindow/2 {
@@ -672,7 +673,7 @@ func TestLastAnswerSurvives(t *testing.T) {
 }
 
 func TestPanicHarmsOneCall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var log bytes.Buffer
 		var kept *Call
 		b := newBed(t, handlerFunc(func(c *Call) {
@@ -728,7 +729,7 @@ func TestAnsweredTwice(t *testing.T) {
 // TestStuckReader does not read its answers: the connection ends after 30 s
 // without progress, and not before while it makes some.
 func TestStuckReader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		big := &RecoveryResponse{Lines: []string{string(make([]byte, MaxString))}}
 		b := newBed(t, handlerFunc(func(c *Call) { c.Reply(big) }), nil)
 		p := b.helloPeer()
@@ -757,7 +758,7 @@ func TestStuckReader(t *testing.T) {
 }
 
 func TestNoReply(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		b := newBed(t, handlerFunc(func(c *Call) {
 			if c.API == APIProduce {
 				c.NoReply()
@@ -792,7 +793,7 @@ func (l *errListener) Accept() (net.Conn, error) {
 }
 
 func TestAcceptBacksOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		n := NewMemNet()
 		inner, _ := n.Listen(testAddr)
 		ln := &errListener{Listener: inner}
@@ -832,7 +833,7 @@ func TestAcceptBacksOff(t *testing.T) {
 }
 
 func TestMaxConns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		b := newBed(t, echo, func(s *Server) { s.MaxConns = 2 })
 		first := b.helloPeer()
 		b.helloPeer()
@@ -849,7 +850,7 @@ func TestMaxConns(t *testing.T) {
 // TestCoalescing counts the writes that carry the answers to what came in one
 // read.
 func TestCoalescing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		b := newBed(t, echo, nil)
 		p := b.helloPeer()
 		var frames []byte
@@ -878,7 +879,7 @@ func TestCutEverywhere(t *testing.T) {
 	for id := range uint32(3) {
 		script = append(script, trimFrame(id, 0)...)
 	}
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var later atomic.Pointer[Call]
 		b := newBed(t, handlerFunc(func(c *Call) {
 			if old := later.Swap(c); old != nil {
@@ -919,7 +920,7 @@ func TestCutEverywhere(t *testing.T) {
 // TestBodiesShareABuffer expects requests that arrive together to lie in one
 // buffer, uncopied, and to stay whole there while later ones arrive.
 func TestBodiesShareABuffer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		type held struct {
 			buf  *mem.Buf
 			body []byte
@@ -983,7 +984,7 @@ func (n note) Leave()           { n.leave() }
 // TestDefer: work put off by requests of one kind is done once all of them that
 // have arrived were handed over, and before anything waits.
 func TestDefer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var mu sync.Mutex
 		var log string
 		say := func(format string, args ...any) {
@@ -1046,7 +1047,7 @@ func TestDefer(t *testing.T) {
 // TestLeaveAfterAnswers: what comes last of work put off, which may take long, is
 // begun when the peer has its answer.
 func TestLeaveAfterAnswers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		left := make(chan struct{})
 		b := newBed(t, handlerFunc(func(c *Call) {
 			c.Defer(note{func(bool) { c.Reply(&TrimResponse{}) }, func() { <-left }})
@@ -1063,7 +1064,7 @@ func TestLeaveAfterAnswers(t *testing.T) {
 // TestRangesNoWait: who answers with ranges of what must be copied never waits for
 // a peer that does not read.
 func TestRangesNoWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		const many, size = 10, 60_000 // more than the network holds
 		parked := make(chan *Call, many)
 		b := newBed(t, handlerFunc(func(c *Call) { parked <- c }), nil)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/sim/testca"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // TestBeginsTLS gives first bytes one by one.
@@ -90,7 +91,7 @@ func (r *refusals) want(t *testing.T, reason, text string) {
 // a second they are told what is wrong, in words, and the connection is gone.
 func TestWrongKind(t *testing.T) {
 	both(t, func(t *testing.T, k kind) {
-		synctest.Test(t, func(t *testing.T) {
+		testenv.Bubble(t, func(t *testing.T) {
 			var told refusals
 			b := newBedOf(t, k, echo, func(s *Server) { s.Unfit = told.note })
 			ours, config, reason, word := "it does not speak TLS", (*tls.Config)(nil), "tls", "speaks TLS only"
@@ -129,7 +130,7 @@ func TestWrongKind(t *testing.T) {
 // TestPlainPieces has plaintext reach an encrypted address in ways that no client of
 // ours has.
 func TestPlainPieces(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		b := newBedOf(t, encrypted, echo, nil)
 		f := func(text string, bad int64) {
 			t.Helper()
@@ -179,7 +180,7 @@ func TestPlainPieces(t *testing.T) {
 // TestHandshakeTime lets handshakes begin and never end: each has ten seconds with
 // its Hello, others are served meanwhile, and the number of them is bounded.
 func TestHandshakeTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		b := newBedOf(t, encrypted, echo, func(s *Server) { s.MaxUnidentified = 4 })
 		for i, text := range []string{"", "\x16\x03", "\x16\x03\x01\x02\x00\x01"} {
 			b.peer().Write([]byte(text))
@@ -230,7 +231,7 @@ func clientOf(b *bed) *tls.Config {
 
 // TestHandshakeBytes sends a hello larger than any.
 func TestHandshakeBytes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var told refusals
 		b := newBedOf(t, encrypted, echo, func(s *Server) { s.Unfit = told.note })
 		p := b.peer()
@@ -249,7 +250,7 @@ func TestHandshakeBytes(t *testing.T) {
 
 // TestOldVersions speaks TLS as it was before 1.2.
 func TestOldVersions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		b := newBedOf(t, encrypted, echo, nil)
 		f := func(least, most uint16, fails string) {
 			t.Helper()
@@ -276,7 +277,7 @@ func TestOldVersions(t *testing.T) {
 
 // TestWrongServer connects to servers whose certificate is of no use.
 func TestWrongServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var told refusals
 		b := newBedOf(t, encrypted, echo, func(s *Server) { s.Unfit = told.note })
 		f := func(config *tls.Config, want string) {
@@ -298,7 +299,7 @@ func TestWrongServer(t *testing.T) {
 // TestClientCertificates has a server that asks for certificates of an authority of
 // its own. Who has none learns it from Dial.
 func TestClientCertificates(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		ca, clients := testca.New(t), testca.New(t)
 		b := newBed(t, echo, nil)
 		config := &tls.Config{Certificates: []tls.Certificate{ca.Issue(x509.Certificate{}).TLS()}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: clients.Pool()}
@@ -354,7 +355,7 @@ func serveMore(t *testing.T, b *bed, addr string, config func() *tls.Config) {
 // TestNewConfig changes a server's configuration: what is connected lives on, who
 // comes later meets the new one, and a session begun before is worth nothing.
 func TestNewConfig(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		old, fresh := testca.New(t), testca.New(t)
 		var config atomic.Pointer[tls.Config]
 		load := func(ca *testca.CA) {
@@ -413,7 +414,7 @@ func TestNewConfig(t *testing.T) {
 // TestTrickle reads an encrypted connection whose peer has room for little, and
 // expects everything in order and no buffer held in the end.
 func TestTrickle(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		data := make([]byte, 1<<20)
 		for i := range data {
 			data[i] = byte(i * 7 >> 3)
@@ -449,7 +450,7 @@ func TestTrickle(t *testing.T) {
 // TestLastWords lets the server end an idle connection. The client sees it before
 // it sends a request that would be lost.
 func TestLastWords(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		b := newBedOf(t, encrypted, echo, func(s *Server) { s.IdleTimeout = time.Minute })
 		c := b.dial()
 		ask(context.Background(), c, 3, false).wantOK(t, 3)
@@ -474,7 +475,7 @@ func TestLastWords(t *testing.T) {
 
 // TestAheadKept lets Ended meet a byte of data, which must not be lost.
 func TestAheadKept(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		near, far := tlsPair(t)
 		f := func(want bool) {
 			t.Helper()
@@ -501,7 +502,7 @@ func TestAheadKept(t *testing.T) {
 // TestFarewell expects an end that costs no waiting to be told in TLS, too: others
 // than we take one that is not for an attack.
 func TestFarewell(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		near, far := tlsPair(t)
 		far.Close()
 		var record [64]byte
@@ -514,7 +515,7 @@ func TestFarewell(t *testing.T) {
 // TestPieceOfSeveral cuts the connection within a piece that holds several requests.
 // Some of them may have been served, so none may be told not to have left.
 func TestPieceOfSeveral(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var mu sync.Mutex
 		served := map[Offset]bool{}
 		b := newBedOf(t, encrypted, handlerFunc(func(c *Call) {
@@ -617,7 +618,7 @@ func tlsPair(t *testing.T) (client, server *tlsConn) {
 // TestSealedBound has TLS answer by itself without anybody sending: what it says
 // waits, up to a bound.
 func TestSealedBound(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		c, _ := tlsPair(t)
 		r := records{c.Conn, c}
 		n := 0

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -281,7 +282,7 @@ func TestRoundTrip(t *testing.T) {
 // TestFlights loads the flights, keyed by origin and with their own times,
 // and reads them back whole and by windows: what their file says is found.
 func TestFlights(t *testing.T) {
-	if testing.Short() || race {
+	if testing.Short() || testenv.Race {
 		t.Skip("231,083 records take their time")
 	}
 	var truth struct {
