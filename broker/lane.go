@@ -26,8 +26,11 @@ const (
 	laneWorkers = 2
 	// maxLane is how many wait at most, inclusive.
 	maxLane = 1 << 10
-	// paceBurst is how many bytes are read without a pause.
+	// paceBurst is how many bytes are read without a pause, or a paceParts'th of a
+	// second's if that is more: a disk serves no reader for tens of milliseconds while it
+	// flushes, and who may not make up for that gets two thirds of his rate.
 	paceBurst = 4 << 20
+	paceParts = 16
 	// paceQuiet is how long nobody must have produced for nobody to be spared.
 	paceQuiet = 100 * time.Millisecond
 )
@@ -35,7 +38,7 @@ const (
 func newLane(rate int64) *lane {
 	l := &lane{jobs: make(jobs, maxLane), yield: mem.Yield}
 	if rate > 0 {
-		l.pace = mem.NewBucket(rate, paceBurst)
+		l.pace = mem.NewBucket(rate, max(paceBurst, rate/paceParts))
 	}
 	l.at.Store(-int64(paceQuiet) - 1)
 	return l
