@@ -33,6 +33,7 @@ const (
 // A TopicConfig is what a topic's settings mean, defaults filled in. Sizes are
 // in bytes.
 type TopicConfig struct {
+	CacheBytes        int64 // of one partition; 0: no limit
 	Flush             FlushMode
 	FlushBytes        int64
 	FlushInterval     time.Duration
@@ -71,6 +72,8 @@ const maxSettingValue = 64
 // topicSettings has one row per key, ascending. A bound may be moved in a later
 // version: it holds for what is asked, not for what is already stored.
 var topicSettings = []TopicSetting{
+	limit(size("cache.bytes", none, 1<<20, 1<<50, func(c *TopicConfig) *int64 { return &c.CacheBytes },
+		"newest bytes of a partition that stay in the page cache once they are durable; who reads older ones reads the disk")),
 	choice("flush", []string{"async", "interval", "sync"}, func(c *TopicConfig) *FlushMode { return &c.Flush },
 		"when records are made durable: in the background, within hard bounds, or before the acknowledgement"),
 	size("flush.bytes", "64MiB", 4<<10, 1<<40, func(c *TopicConfig) *int64 { return &c.FlushBytes },
@@ -243,6 +246,7 @@ func (c TopicConfig) Storage() storage.Options {
 		SegmentBytes:      c.SegmentBytes,
 		SegmentAge:        c.SegmentAge,
 		IndexInterval:     int(c.IndexInterval),
+		CacheBytes:        c.CacheBytes,
 		RetentionBytes:    c.RetentionBytes,
 		RetentionAge:      c.RetentionAge,
 		ProducerRetention: c.ProducerRetention,

@@ -45,6 +45,7 @@ func TestSettings(t *testing.T) {
 		"flush=interval", "flush.interval=250ms", "flush.bytes=1MiB")
 	f(func(c *TopicConfig) { c.SegmentBytes = 1_500_000_000 }, "segment.bytes=1.5GB")
 	f(func(c *TopicConfig) { c.RetentionAge, c.RetentionBytes = 0, 1<<40 }, "retention.age=none", "retention.bytes=1TiB")
+	f(func(c *TopicConfig) { c.CacheBytes = 64 << 20 }, "cache.bytes=64MiB")
 	f(func(c *TopicConfig) { c.RetentionAge = 90 * time.Minute }, "retention.age=1h30m", "retention.bytes=none")
 	f(func(c *TopicConfig) { c.TimeType = AppendTime }, "time.type=append")
 	f(func(c *TopicConfig) { c.MaxBatchBytes = 16<<20 - 64<<10 }, "max.batch.bytes=16711680") // the frame limit less 64 KiB
@@ -62,7 +63,7 @@ func TestSettingsRefused(t *testing.T) {
 
 	f(`did you mean "retention.age"?`, "retention.ago=7d")
 	f(`did you mean "flush.bytes"?`, "flush.byte=1MiB")
-	f("known are flush, flush.bytes", "compaction=on")
+	f("known are cache.bytes, flush, flush.bytes", "compaction=on")
 	f("known are", "=")
 	f("flush is set twice", "flush=sync", "time.type=event", "flush=sync")
 	f("none of async, interval, sync", "flush=always")

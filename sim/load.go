@@ -44,7 +44,7 @@ type load struct {
 }
 
 var torturedSettings = []wire.Setting{
-	{Key: "segment.bytes", Value: "1MiB"}, {Key: "retention.bytes", Value: "4MiB"},
+	{Key: "segment.bytes", Value: "1MiB"}, {Key: "retention.bytes", Value: "4MiB"}, {Key: "cache.bytes", Value: "1MiB"},
 	{Key: "flush.interval", Value: "200ms"}, {Key: "flush.bytes", Value: "256KiB"},
 }
 

@@ -58,6 +58,7 @@ func (l *Log) Flush() (wire.Offset, error) {
 		return l.Flushed(), err
 	}
 	l.flush.raise(v.End(), cuts)
+	l.shed(v)
 	return v.End(), nil
 }
 
@@ -93,6 +94,7 @@ func (d *Dir) FlushLogs(logs []*Log) (ends []wire.Offset, ok bool) {
 		if l.flush.err() == nil {
 			views[i].synced(views[i].unsynced())
 			l.flush.raise(views[i].End(), cuts[i])
+			l.shed(views[i])
 			ends[i] = views[i].End()
 		}
 	}

@@ -47,6 +47,7 @@ type Options struct {
 	SegmentAge        time.Duration // roll when the first batch is older; default 7 days
 	IndexInterval     int           // bytes of log between index entries; default 4 KiB
 	SnapshotBytes     int64         // log between two producer snapshots at most; default 64 MiB
+	CacheBytes        int64         // a flush drops all but so many of the newest from the page cache; default: it drops none
 	RetentionBytes    int64         // oldest segments go while more remains; default no limit
 	RetentionAge      time.Duration // segments go when their last append is older; default no limit
 	ProducerRetention time.Duration // producers are known at least so long; default 24 h

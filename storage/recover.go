@@ -185,6 +185,7 @@ func (r *recovery) adopt() error {
 func (r *recovery) keep(s *segment) {
 	s.named.Store(true)
 	s.synced.Store(true)
+	s.shed.Store(s.final.size)
 	r.sealed = append(r.sealed, s)
 	r.newest = max(r.newest, s.final.maxAppend)
 }

@@ -178,13 +178,18 @@ func (r *Range) follow(sound, absent bool) {
 // so it belongs on a worker.
 func (h *home) dropBehind() {
 	for _, gone := range h.wakes.due() {
-		f, err := h.files.take(gone.s)
-		if err != nil {
-			continue // deleted, or not to be opened: nothing of it stays for long
-		}
-		if f.DropCache(gone.from, gone.to-gone.from) == nil {
+		if h.drop(gone) {
 			h.files.cache.dropped.Add(gone.to - gone.from)
 		}
-		gone.s.done()
 	}
+}
+
+// drop has the page cache give up x, and reports whether it did.
+func (h *home) drop(x stretch) bool {
+	f, err := h.files.take(x.s)
+	if err != nil {
+		return false // deleted, or not to be opened: nothing of it stays for long
+	}
+	defer x.s.done()
+	return f.DropCache(x.from, x.to-x.from) == nil
 }

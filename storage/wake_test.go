@@ -88,25 +88,32 @@ func TestWakes(t *testing.T) {
 	}
 }
 
-// A coldLog is a log on a disk that keeps its cache: several sealed segments of
-// 8 MiB, of which nothing is in memory, and an active one.
-func coldLog(t *testing.T) (*MemFS, *Log) {
+// cachedLog makes a log on a disk that keeps its cache.
+func cachedLog(t *testing.T, o Options) (*MemFS, *Log) {
 	t.Helper()
 	m := NewMemFS(1)
 	m.KeepCache()
-	const size = 64 << 10
 	if err := m.Mkdir("p"); err != nil {
 		t.Fatal(err)
 	}
-	l, err := createLog(m, "p", "orders", orders3, Options{SegmentBytes: 8 << 20}, nil, at(1))
+	l, err := createLog(m, "p", "orders", orders3, o, nil, at(1))
 	if err != nil {
 		t.Fatal(err)
 	}
+	return m, l
+}
+
+// A coldLog is such a log of several sealed segments of 8 MiB, of which nothing is
+// in memory, and an active one.
+func coldLog(t *testing.T) (*MemFS, *Log) {
+	t.Helper()
+	const size = 64 << 10
+	m, l := cachedLog(t, Options{SegmentBytes: 8 << 20})
 	for i := range 3*(8<<20)/size + 5 {
 		mustAppend(t, l, int64(i), maker{mark: i}.sized(t, size))
 	}
 	end := closeLog(t, l)
-	l, err = openLog(m, "p", "orders", orders3, Options{SegmentBytes: 8 << 20}, openState{Point: &end.Point, Clean: &end}, at(1))
+	l, err := openLog(m, "p", "orders", orders3, Options{SegmentBytes: 8 << 20}, openState{Point: &end.Point, Clean: &end}, at(1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,13 +132,19 @@ func coldLog(t *testing.T) (*MemFS, *Log) {
 // cached returns how many bytes of a sealed segment are in memory.
 func cachedOf(t *testing.T, m *MemFS, s *segment) int64 {
 	t.Helper()
+	return cachedBelow(t, m, s, s.final.size)
+}
+
+// cachedBelow is the same of any segment's first size bytes, in whole pages.
+func cachedBelow(t *testing.T, m *MemFS, s *segment, size int64) int64 {
+	t.Helper()
 	f, err := m.Open(s.name(logSuffix), Read)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	n := pagesOf(s.final.size) * pageSize
-	for _, x := range f.(cacheFile).absent(0, s.final.size) {
+	n := pagesOf(size) * pageSize
+	for _, x := range f.(cacheFile).absent(0, size) {
 		n -= x.to - x.from
 	}
 	return n

@@ -1,0 +1,78 @@
+package storage
+
+import (
+	"math/rand/v2"
+	"syscall"
+	"testing"
+)
+
+// TestShed appends and flushes by chance. After each flush the newest bytes are in
+// memory and may be sent unread, and those more than a folio before them are neither.
+func TestShed(t *testing.T) {
+	f := func(segment, keep int64) {
+		t.Helper()
+		m, l := cachedLog(t, Options{SegmentBytes: segment, CacheBytes: keep})
+		defer l.Close()
+		dropped := int64(0)
+		m.BeforeOp(func(op Op) error {
+			if op.Kind == OpDropCache {
+				dropped += op.N
+			}
+			return nil
+		})
+		rnd := rand.New(rand.NewPCG(uint64(segment), uint64(keep)))
+		for l.View().Bytes() < 16<<20 {
+			for range 1 + rnd.IntN(12) {
+				mustAppend(t, l, 1, maker{}.sized(t, 1000+rnd.IntN(400<<10)))
+			}
+			if _, err := l.Flush(); err != nil {
+				t.Fatal(err)
+			}
+			v, gone := l.View(), int64(0)
+			for i, at := 0, int64(0); i <= len(v.sealed); i++ {
+				s, x := v.picture(i)
+				n := max(x.size-cachedBelow(t, m, s, x.size), 0)
+				if n > 0 && (gone < at || s.sound.meets(0, n)) || n < x.size && !s.sound.holds(s.shed.Load(), x.size) {
+					t.Fatalf("segment %d: %d of its %d bytes are gone, %d of the %d before it; sound from %d on", i, n, x.size, gone, at, s.sound.own)
+				}
+				gone, at = gone+n, at+x.size
+			}
+			want := v.Bytes()
+			if keep > 0 {
+				want = min(want, keep)
+			}
+			if kept := v.Bytes() - gone; kept < want || kept >= want+folioBytes+pageSize || dropped >= gone+pageSize {
+				t.Fatalf("%d of %d bytes are in memory, want %d; %d were dropped", kept, v.Bytes(), want, dropped)
+			}
+		}
+	}
+
+	for _, segment := range []int64{1 << 20, 5 << 20, 1 << 30} {
+		for _, keep := range []int64{0, 1 << 20, 7 << 20} {
+			f(segment, keep)
+		}
+	}
+}
+
+// TestShedSpares: what a failed fsync has left may be in memory only, and what is there
+// of older segments is their readers'.
+func TestShedSpares(t *testing.T) {
+	m, l := coldLog(t)
+	l.o.CacheBytes = 1 << 20
+	var fails error
+	m.BeforeOp(func(op Op) error {
+		switch op.Kind {
+		case OpDropCache:
+			t.Errorf("%d bytes of %s are dropped", op.N, op.Name)
+		case OpSync:
+			return fails
+		}
+		return nil
+	})
+	for _, fails = range []error{nil, syscall.EIO, nil} {
+		for range 3 {
+			mustAppend(t, l, 1, maker{}.sized(t, 700<<10))
+		}
+		l.Flush()
+	}
+}
