@@ -288,12 +288,20 @@ func (p *Partition) do(c *chore, now mem.Now) {
 	}
 }
 
-// tidy gives up old segments, and of an idle log unused space; it rolls an idle segment.
-func (p *Partition) tidy(now mem.Now) {
-	trimmed := p.log.Retain(now, min(p.offsets.committed, p.leader.flush.flushed)) // see cut
+// retain gives up old segments. A roll has it done, too: one goes as one comes, else a
+// fast log is gigabytes above its size, and loses them all at once.
+func (p *Partition) retain(now mem.Now) {
+	if p.log.Retain(now, min(p.offsets.committed, p.leader.flush.flushed)) { // see cut
+		p.changed.Store(true)
+	}
 	if held := p.log.Withheld(); p.leader.count.withheld.Swap(held) == 0 && held > 0 {
 		p.set.event(Event{Kind: RetentionHeld, Dir: p.dir.dir, ID: p.id, Bytes: held})
 	}
+}
+
+// tidy gives up old segments, and of an idle log unused space; it rolls an idle segment.
+func (p *Partition) tidy(now mem.Now) {
+	p.retain(now)
 	p.log.Rest()
 	rolled, err := p.log.RollIdle(now)
 	if err != nil && !passes(err) {
@@ -301,8 +309,6 @@ func (p *Partition) tidy(now mem.Now) {
 	}
 	if rolled {
 		p.tellRolled()
-	}
-	if trimmed || rolled {
 		p.changed.Store(true)
 	}
 }

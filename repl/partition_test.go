@@ -508,6 +508,19 @@ func TestRetention(t *testing.T) {
 	`)
 }
 
+// TestRetentionAtRoll does not wait for the janitor, but for the disk.
+func TestRetentionAtRoll(t *testing.T) {
+	st := Settings{FlushEvery: time.Second, Log: storage.Options{SegmentBytes: 500, RetentionBytes: 500}}
+	newRig(t, st, SetConfig{TidyEvery: time.Hour}).play(`
+		produce a b c bytes=200; turn           | a=0 b=1 c=2 0≤3≤3,0
+		produce d bytes=200; turn               | d=3 0≤4≤4,0
+		clock 2000; turn; start; done; turn     | 0≤4≤4,4
+		produce e bytes=200; turn               | e=4 3≤5≤5,4
+		produce f bytes=200; turn               | f=5 4≤6≤6,4
+		produce g bytes=200; turn               | g=6 4≤7≤7,4
+	`)
+}
+
 // TestFullMailboxDelaysProof keeps what a partition has to hear of its recovery
 // point until there is room in its mailbox.
 func TestFullMailboxDelaysProof(t *testing.T) {

@@ -90,6 +90,7 @@ func (p *Partition) write(now mem.Now) {
 	if p.leader.rolled {
 		p.leader.rolled = false
 		p.tellRolled()
+		p.retain(now)
 	}
 	if err == nil {
 		return
