@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -44,18 +45,31 @@ func probeCold(ctx context.Context, dir string, bytes int64, produce func() (Rou
 	return b, errors.Join(err, readErr)
 }
 
-// readFile reads and sums so many bytes of f at coldRate, or some until ctx ends.
+// readFile reads and sums so many bytes of f at coldRate, or some until ctx ends. Several
+// large reads are on their way at once: a busy disk gives each its turn, and one alone
+// gets half as much.
 func (b *Backlog) readFile(ctx context.Context, f *os.File, bytes int64) error {
-	p, began := make([]byte, 4<<20), time.Now() // large reads get more of a busy disk
-	for {
-		n, err := f.ReadAt(p[:min(int64(len(p)), bytes-b.Bytes)], b.Bytes)
-		crc32.Checksum(p[:n], castagnoli)
-		b.Bytes += int64(n)
-		b.Seconds = time.Since(began).Seconds()
-		b.MBPerSecond = over(float64(b.Bytes)/1e6, b.Seconds)
-		if err != nil || b.Bytes == bytes || ctx.Err() != nil {
-			return err
-		}
-		pause(ctx, time.Duration((float64(b.Bytes)/coldRate-b.Seconds)*float64(time.Second)))
+	const readers, piece = 4, 4 << 20
+	var next, read atomic.Int64
+	var errs [readers]error
+	var reading sync.WaitGroup
+	began := time.Now()
+	for i := range readers {
+		reading.Go(func() {
+			p := make([]byte, piece)
+			for at := next.Add(piece) - piece; at < bytes; at = next.Add(piece) - piece {
+				pause(ctx, time.Duration(float64(at)/coldRate*float64(time.Second))-time.Since(began))
+				n, err := f.ReadAt(p[:min(piece, bytes-at)], at)
+				crc32.Checksum(p[:n], castagnoli)
+				read.Add(int64(n))
+				if errs[i] = err; err != nil || ctx.Err() != nil {
+					return
+				}
+			}
+		})
 	}
+	reading.Wait()
+	b.Bytes, b.Seconds = read.Load(), time.Since(began).Seconds()
+	b.MBPerSecond = over(float64(b.Bytes)/1e6, b.Seconds)
+	return errors.Join(errs[:]...)
 }

@@ -31,7 +31,7 @@ their ratios. Broker and client are processes of their own.
   teralog bench suite --only 'produce.*1MiB'
   teralog bench suite --long
 
-It takes about a quarter of an hour, --long about 45 minutes, --quick less than
+It takes about a quarter of an hour, --long about 50 minutes, --quick less than
 one. --quick makes everything small: it fails if a result is wrong, and judges
 no speed; with --long it does so for the long ones. With --only or --quick files
 are written only if they are named.

@@ -116,7 +116,7 @@ func trials() []trial {
 func longTrials() []trial {
 	all := []trial{
 		openLoop(100, 1_000_000, 5*time.Minute), openLoop(1<<10, 250_000, 5*time.Minute),
-		coldTrial(), sustainedTrial(), scaleTrial(), idlePartitionsTrial(), soakTrial(),
+		coldTrial(), shedTrial(), sustainedTrial(), scaleTrial(), idlePartitionsTrial(), soakTrial(),
 	}
 	return append(all, greedyTrials()...)
 }

@@ -261,7 +261,7 @@ func freeAddr() (string, error) {
 	return ln.Addr().String(), ln.Close()
 }
 
-func coldTrial() trial {
+func coldTrial(flags ...string) trial {
 	of := func(name, unit string, higher bool, floor, aim float64, of func(*Backlog) *float64) figureOf {
 		return figureOf{name: name, unit: unit, higher: higher, floor: floor, aim: aim, absolute: true, of: func(r *outcome) *float64 {
 			if r.Backlog == nil {
@@ -280,7 +280,8 @@ func coldTrial() trial {
 			}
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
-			return s.bench(ctx, "backlog", "--backlog", text(s.scaled(10<<30)), "--size", "1KiB", "--partitions", "12", "--acks", "1", "--duration", s.lasting(15*time.Second))
+			return s.bench(ctx, "backlog", append([]string{"--backlog", text(s.scaled(10 << 30)), "--size", "1KiB", "--partitions", "12", "--acks", "1",
+				"--duration", s.lasting(15 * time.Second)}, flags...)...)
 		},
 		figures: []figureOf{
 			of("read rate", "GB/s", true, 0.4, 1.2, func(b *Backlog) *float64 { return ratio(b.MBPerSecond, 1e3) }),
@@ -288,6 +289,15 @@ func coldTrial() trial {
 			of("newest bytes still in memory", "%", true, 80, 95, func(b *Backlog) *float64 { return percent(b.TailInCache) })},
 		takes: 150 * time.Second, pairs: 3, caches: 16 << 30,
 	}
+}
+
+// shedTrial is coldTrial of a topic that leaves little in the page cache, which the limit
+// does not do.
+func shedTrial() trial {
+	t := coldTrial("-c", "cache.bytes=32MiB")
+	t.name, t.against, t.limitFor = t.name+", cache.bytes=32MiB", "", nil
+	t.takes, t.caches = 100*time.Second, usualCache
+	return t
 }
 
 func sustainedTrial() trial {
