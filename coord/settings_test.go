@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -150,4 +151,15 @@ func FuzzSettings(f *testing.F) {
 			}
 		}
 	})
+}
+
+// TestStorageOptions: each setting that is a log's reaches it.
+func TestStorageOptions(t *testing.T) {
+	c, _, err := parseSettings(set("cache.bytes=2MiB", "segment.bytes=3MiB", "retention.bytes=4MiB", "index.interval=5KiB",
+		"segment.age=6h", "retention.age=7h", "producer.retention=8h", "time.type=append"))
+	want := storage.Options{CacheBytes: 2 << 20, SegmentBytes: 3 << 20, RetentionBytes: 4 << 20, IndexInterval: 5 << 10,
+		SegmentAge: 6 * time.Hour, RetentionAge: 7 * time.Hour, ProducerRetention: 8 * time.Hour, AppendTime: true}
+	if got := c.Storage(); err != nil || got != want {
+		t.Fatalf("%+v, %v; want %+v", got, err, want)
+	}
 }

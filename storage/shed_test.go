@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestShed appends and flushes by chance. After each flush the newest bytes are in
-// memory and may be sent unread, and those more than a folio before them are neither.
+// TestShed appends and flushes by chance, alone or as one of many. After each flush the newest bytes
+// are in memory and may be sent unread, and those more than a folio before them are neither.
 func TestShed(t *testing.T) {
 	f := func(segment, keep int64) {
 		t.Helper()
@@ -25,7 +25,11 @@ func TestShed(t *testing.T) {
 			for range 1 + rnd.IntN(12) {
 				mustAppend(t, l, 1, maker{}.sized(t, 1000+rnd.IntN(400<<10)))
 			}
-			if _, err := l.Flush(); err != nil {
+			if rnd.IntN(2) == 0 {
+				if _, ok := (&Dir{volume: memVolume{m}}).FlushLogs([]*Log{l}); !ok {
+					t.Fatal("the volume was not synced")
+				}
+			} else if _, err := l.Flush(); err != nil {
 				t.Fatal(err)
 			}
 			v, gone := l.View(), int64(0)
