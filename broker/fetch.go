@@ -265,18 +265,17 @@ const maxCopied = 16 << 10
 
 // sendCopied answers with what was found if it is at hand.
 func (f *fetch) sendCopied() bool {
-	total := f.total
-	if !f.call.ReplyFilled(&f.resp, int(total), f) {
+	if !f.call.ReplyFilled(&f.resp, int(f.total), f) {
 		return false
 	}
-	f.b.count.fetched.Add(total)
 	f.drop()
 	f.call = nil
 	f.recycle()
 	return true
 }
 
-// Fill implements wire.Filler by what was found.
+// Fill implements wire.Filler by what was found. It is the last moment at which the
+// call is f's, and the first at which the answer is certain.
 func (f *fetch) Fill(p []byte) bool {
 	for i := range f.ranges {
 		n := f.ranges[i].Len
@@ -286,6 +285,7 @@ func (f *fetch) Fill(p []byte) bool {
 		p = p[n:]
 	}
 	f.handOver()
+	f.pay(f.total)
 	return true
 }
 
@@ -369,7 +369,6 @@ func (f *fetch) send() {
 	for i := range f.files {
 		bytes += f.files[i].Len
 	}
-	f.b.count.fetched.Add(bytes)
 	f.pay(bytes)
 	files := f.files
 	f.files = nil // they are the call's now
@@ -381,9 +380,10 @@ func (f *fetch) send() {
 	f.recycle()
 }
 
-// pay uses up what the answer takes from the quotas of connection and tenant,
-// and of the topics in it.
+// pay counts the bytes of the answer, and takes them from the quotas of connection
+// and tenant, and of the topics in it.
 func (f *fetch) pay(bytes int64) {
+	f.b.count.fetched.Add(bytes)
 	if s := sessionOf(f.call); s != nil {
 		s.read(f.b.time(), bytes)
 	}

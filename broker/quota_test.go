@@ -393,6 +393,35 @@ func TestGreedyTenant(t *testing.T) {
 	})
 }
 
+// TestReadersPay: however an answer goes out, as a part of the frame, from its file or
+// decoded, it counts for the quota of connection, tenant and topic.
+func TestReadersPay(t *testing.T) {
+	const quota = 64 << 10
+	f := func(whose string, set func(*Config), size int, plain bool) {
+		t.Helper()
+		inTown(t, set, func(t *testing.T, w *town) {
+			k := w.customer("main:1")
+			id := createOn(t, k.c, "t", 1)
+			k.write(id, 1, size)
+			req := fetchOf(id, 0, 0)
+			req.Plain = plain
+			for read := 0; k.try(req, new(wire.FetchResponse)); read += size {
+				if read > quota {
+					t.Errorf("%s, answers of %d bytes, plain %v: %d bytes in no time", whose, size, plain, read)
+					break
+				}
+			}
+		})
+	}
+	for _, size := range []int{maxCopied / 2, 2 * maxCopied} {
+		for _, plain := range []bool{false, true} {
+			f("connection", func(c *Config) { c.Connection.Bytes = quota }, size, plain)
+			f("tenant", func(c *Config) { c.Tenant.Bytes = quota }, size, plain)
+			f("topic", func(c *Config) { c.Topic.Bytes = quota }, size, plain)
+		}
+	}
+}
+
 // TestTenantAddress: who came by a tenant's listener is told to come back by it,
 // not by the one where the tenant's quota is not known.
 func TestTenantAddress(t *testing.T) {
