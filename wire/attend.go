@@ -79,10 +79,9 @@ func (c *Conn) Offered() <-chan struct{} { return c.att.offered }
 // the connection fails. Callbacks of Go run there. What comes later is read once he
 // or another one attends again, and by a goroutine after keepTurn.
 func (c *Conn) ReadUntil(ctx context.Context, over func() bool) {
-	stop := c.stopWith(ctx)
+	c.stopWith(ctx)
 	for !over() && c.attends() && c.receive() {
 	}
-	stop()
 	c.leaveReading(true)
 }
 

@@ -111,6 +111,7 @@ type Conn struct {
 	stopped bool                 // its holder was told to look at its context
 	used    time.Time            // when it was given up last
 	att     attendance
+	watch   watch
 
 	// The fields below belong to the holder of the reading turn.
 	in       frameReader

@@ -224,7 +224,8 @@ func TestServerAllocs(t *testing.T) {
 		len(fetch.resp.AppendTo(make([]byte, responseLen), 0))+64<<10)
 }
 
-// TestConnAllocs pins what a lone Do costs a warm client and server together.
+// TestConnAllocs pins what a lone Do costs a warm client and server together, with a
+// context that may end.
 func TestConnAllocs(t *testing.T) {
 	if mem.Checked || testenv.Race {
 		t.Skip("checked and race builds allocate for their own ends")
@@ -232,7 +233,7 @@ func TestConnAllocs(t *testing.T) {
 	c := newLoop(t, newLean()).dial(t)
 	req, resp := &TrimRequest{Topic: FirstUserTopic}, &TrimResponse{}
 	do := func() {
-		if err := c.Do(context.Background(), req, resp); err != nil {
+		if err := c.Do(t.Context(), req, resp); err != nil {
 			t.Fatal(err)
 		}
 	}

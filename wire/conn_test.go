@@ -211,26 +211,6 @@ func fakeServer(t *testing.T) (*Conn, net.Conn) {
 	return c, s
 }
 
-// TestLateStop has a context end when its Do has just given up the reading
-// turn: whoever reads now is not to be stopped.
-func TestLateStop(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
-		var h parking
-		c := newBed(t, &h, nil).dial()
-		first := ask(context.Background(), c, 1, false)
-		synctest.Wait()
-		turn := c.turn
-		h.answer(1)
-		first.wantOK(t, 1)
-		second := ask(context.Background(), c, 2, false)
-		synctest.Wait()
-		c.stopReading(turn)
-		synctest.Wait()
-		h.answer(2)
-		second.wantOK(t, 2)
-	})
-}
-
 // TestAnsweredTooEarly answers a request that is still in the client's queue.
 func TestAnsweredTooEarly(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {

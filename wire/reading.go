@@ -71,7 +71,7 @@ func (c *Conn) abandon(x *exchange, cause error) (ended bool, err error) {
 
 // readFor reads on the goroutine of a Do until its call has ended or ctx is over.
 func (c *Conn) readFor(ctx context.Context, x *exchange) (ended bool, err error) {
-	stop := c.stopWith(ctx)
+	c.stopWith(ctx)
 	for {
 		c.out.mu.Lock()
 		over := x.ended || c.stopped
@@ -80,33 +80,11 @@ func (c *Conn) readFor(ctx context.Context, x *exchange) (ended bool, err error)
 			break
 		}
 	}
-	stop()
 	c.leaveReading(false)
 	return c.abandon(x, ctx.Err())
 }
 
-// stopWith has the holder of the reading turn, who calls it, stopped when ctx ends,
-// until the function it returns is called.
-func (c *Conn) stopWith(ctx context.Context) func() bool {
-	if ctx.Done() == nil {
-		return func() bool { return true }
-	}
-	c.out.mu.Lock()
-	turn := c.turn
-	c.out.mu.Unlock()
-	return context.AfterFunc(ctx, func() { c.stopReading(turn) })
-}
-
-// stopReading makes the reader of that turn look at its context.
-func (c *Conn) stopReading(turn uint64) {
-	c.out.mu.Lock()
-	defer c.out.mu.Unlock()
-	if c.turn == turn {
-		c.stopLocked()
-	}
-}
-
-// stopLocked is stopReading of the turn that there is; out.mu is held.
+// stopLocked makes the holder of the reading turn look at what he waits for; out.mu is held.
 func (c *Conn) stopLocked() {
 	c.stopped = true
 	c.sock.SetReadDeadline(time.Unix(1, 0))
@@ -141,6 +119,9 @@ func (c *Conn) leaveReading(keep bool) {
 	c.out.mu.Lock()
 	c.turn++ // a stop that comes too late finds another turn
 	c.att.turn = 0
+	if !c.watch.again {
+		c.watch.end()
+	}
 	if c.stopped {
 		keep, c.stopped, c.deadline = false, false, time.Time{}
 	}
@@ -358,6 +339,7 @@ func (c *Conn) fail(err error) {
 	c.out.mu.Lock()
 	calls := c.calls
 	c.calls = nil
+	c.watch.end()
 	notices := make([]notice, 0, len(calls))
 	for _, x := range calls {
 		x.ended = true
