@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+	"unsafe"
 
 	"github.com/teralog/teralog/wire"
 )
@@ -264,19 +265,31 @@ func (w *writing) writeBare() {
 	var values [64][]byte
 	to, rs := w.b.builder, w.rs[w.at:min(len(w.rs), w.at+len(values))]
 	room := min(w.room-w.cost, int64(w.most-to.Len()))
-	n, left, first := 0, room, &rs[0]
-	for ; n < len(rs); n++ {
-		r := &rs[n]
-		after := left - recordCost - int64(len(r.Value))
-		if after < 0 || !r.bare() || r.Time != first.Time || r.Topic != first.Topic {
-			break
-		}
-		values[n], left = r.Value, after
-	}
+	n, left := gather(values[:], rs, room)
 	if took := to.AddValues(w.ms, values[:n]); took != n {
 		panic(fmt.Sprintf("BUG: a batch with room for %d bytes took %d of %d records that cost %d", room, took, n, room-left))
 	}
 	w.wrote(n, room-left)
+}
+
+// gather puts into values those of the first n of rs: as many as are bare, have the first
+// one's time and topic, and cost no more than room, of which so much is left.
+func gather(values [][]byte, rs []Record, room int64) (n int, left int64) {
+	values, first := values[:len(rs)], &rs[0]
+	for n = range rs {
+		r := &rs[n]
+		after := room - recordCost - int64(len(r.Value))
+		if after < 0 || !r.bare() || r.Time != first.Time {
+			return n, room
+		}
+		// It is mostly the very same string, and to compare those is a call, with all
+		// registers saved: a third of this loop.
+		if len(r.Topic) != len(first.Topic) || unsafe.StringData(r.Topic) != unsafe.StringData(first.Topic) && r.Topic != first.Topic {
+			return n, room
+		}
+		values[n], room = r.Value, after
+	}
+	return len(rs), room
 }
 
 // wrote counts n records that cost so much together.
