@@ -119,6 +119,7 @@ type Consumer struct {
 	flying      []*fetching // requests on their way
 	used        int64       // bytes fetched or asked for
 	cramped     bool        // a request was not made since too much is fetched ahead
+	spare       *frame      // of the answer that was let go last, for the next
 	first       int         // cursor that Poll begins with, turning
 	served      uint64      // how often a cursor got records
 	offsetBytes float64     // what an offset took of the last of them

@@ -228,11 +228,7 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 	g.end()
 	x.flying = slices.DeleteFunc(x.flying, func(other *fetching) bool { return other == g })
 	x.used -= g.reserved
-	f := &frame{buf: buf, refs: 1}
-	if buf != nil {
-		f.cost = int64(cap(buf.B))
-		x.used += f.cost
-	}
+	f := x.frame(buf)
 	for i, a := range g.asked {
 		c := a.cursor
 		if c.turn != a.turn {
@@ -332,6 +328,20 @@ func (x *Consumer) moved(ks []chunk) {
 	}
 }
 
+// frame returns the first reference to the memory of an answer; buf is nil if there was none.
+func (x *Consumer) frame(buf *mem.Buf) *frame {
+	f := x.spare
+	if x.spare = nil; f == nil {
+		f = new(frame)
+	}
+	*f = frame{buf: buf, refs: 1}
+	if buf != nil {
+		f.cost = int64(cap(buf.B))
+		x.used += f.cost
+	}
+	return f
+}
+
 // unref gives up one reference to a frame; the last one makes room for more.
 func (x *Consumer) unref(f *frame) {
 	f.refs--
@@ -340,6 +350,7 @@ func (x *Consumer) unref(f *frame) {
 	}
 	f.buf.Release()
 	x.used -= f.cost
+	f.buf, x.spare = nil, f
 	x.nudgeAll()
 }
 

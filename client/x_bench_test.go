@@ -207,6 +207,24 @@ func TestConsumeAllocs(t *testing.T) {
 	}
 }
 
+// TestFrameAllocs: an answer takes the frame of the one before, but only once nobody has that.
+func TestFrameAllocs(t *testing.T) {
+	var x Consumer
+	first := x.frame(frames.Get(1))
+	first.refs++
+	x.unref(first)
+	second := x.frame(frames.Get(1))
+	x.unref(first)
+	third := x.frame(frames.Get(1))
+	if second == first || third != first || x.frame(nil) == first {
+		t.Fatalf("frames %p, %p and %p", first, second, third)
+	}
+	x.unref(second)
+	if x.unref(third); x.used != 0 {
+		t.Fatalf("%d bytes in use", x.used)
+	}
+}
+
 // shapes are records as they are benchmarked: a bare value of 100 bytes, and an
 // order's event.
 var shapes = map[string]Record{

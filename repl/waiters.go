@@ -171,7 +171,8 @@ type leftover struct {
 	list []parked // the last left of them; the others were taken
 }
 
-// keptLeftover is for how many a partition keeps the memory.
+// keptLeftover is for how many a partition keeps the memory, beside four times as many as
+// it woke last: those will be back.
 const keptLeftover = 64
 
 func (l *leftover) add(p parked) {
@@ -201,10 +202,10 @@ func (l *leftover) take() (p parked, ok bool) {
 	p = l.list[len(l.list)-n]
 	l.list[len(l.list)-n] = parked{}
 	if l.left.Add(-1) == 0 {
-		l.list = l.list[:0]
-		if cap(l.list) > keptLeftover {
+		if cap(l.list) > keptLeftover+4*len(l.list) {
 			l.list = nil
 		}
+		l.list = l.list[:0]
 	}
 	return p, true
 }

@@ -113,6 +113,22 @@ func TestWaitersMany(t *testing.T) {
 	}
 }
 
+// TestLeftoverMemory: a crowd that comes back finds its memory, one that has gone
+// leaves none.
+func TestLeftoverMemory(t *testing.T) {
+	var rest leftover
+	wake := func(n int) (kept int) {
+		for range n {
+			rest.add((&Waiter{Wake: func() {}}).park())
+		}
+		rest.wake()
+		return cap(rest.list)
+	}
+	if crowd, few := wake(1000), wake(2); crowd < 1000 || few > keptLeftover {
+		t.Fatalf("room for %d behind 1,000, for %d behind 2", crowd, few)
+	}
+}
+
 // TestWaitersPanic: of several to be woken one panics, and the next call wakes
 // those behind it.
 func TestWaitersPanic(t *testing.T) {
