@@ -82,6 +82,7 @@ type Interval struct {
 	P50       float64 `json:"p50"` // µs; 0 if nothing was timed
 	P99       float64 `json:"p99"`
 	Max       float64 `json:"max"`
+	Taken     Taken   `json:"taken"`
 }
 
 // interval tells what happened from one moment to the next.
@@ -90,7 +91,7 @@ func interval(began time.Time, from, to mark, records, bytes int64, h *mem.Hist)
 	return Interval{
 		At: to.at.Sub(began).Seconds(), Seconds: seconds, Records: records, Bytes: bytes,
 		BrokerCPU: (to.broker - from.broker).Seconds() / seconds, ClientCPU: (to.client - from.client).Seconds() / seconds,
-		P50: micros(h.Quantile(0.5)), P99: micros(h.Quantile(0.99)), Max: micros(h.Max()),
+		P50: micros(h.Quantile(0.5)), P99: micros(h.Quantile(0.99)), Max: micros(h.Max()), Taken: to.taken.since(from.taken),
 	}
 }
 
@@ -159,6 +160,9 @@ func (i *Interval) String() string {
 	text += fmt.Sprintf("   client %.2f cores", i.ClientCPU)
 	if i.BrokerCPU > 0 {
 		text += fmt.Sprintf("  broker %.2f", i.BrokerCPU)
+	}
+	if taken := i.Taken.text(i.Seconds); taken != "" {
+		text += "   " + taken
 	}
 	return text
 }

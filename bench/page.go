@@ -54,6 +54,9 @@ func (r *Result) page() *page {
 	if r.GeneratorBound {
 		p.Notices = append(p.Notices, "The generator was the bottleneck, so this is not the broker's limit: "+*r.GeneratorReason+".")
 	}
+	if taken := r.taken(); taken != "" {
+		p.Notices = append(p.Notices, "The machine took something away: "+taken+".")
+	}
 	if r.FirstError != nil {
 		p.Notices = append(p.Notices, fmt.Sprintf("%s records were not acknowledged, the first: %s.", group(r.Errors), *r.FirstError))
 	}

@@ -116,6 +116,9 @@ func benchProbe(_ context.Context, args []string, _ Start, _ io.Reader, out, _ i
 	if side == nil {
 		return usage{fmt.Errorf("bench probe: unknown side %q", t.Side)}
 	}
+	if t.Rate > 0 {
+		bePunctual()
+	}
 	say := json.NewEncoder(out)
 	m, err := side(t, func(addr string) { say.Encode(addr) })
 	if err != nil {

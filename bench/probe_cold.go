@@ -16,8 +16,9 @@ const coldRate = 512 << 20
 
 // probeCold is what reading a cold backlog beside producers cannot do without. It runs
 // produce twice, undisturbed and while a file of so many bytes is read from the disk and
-// summed; that is sent to nobody.
-func probeCold(ctx context.Context, dir string, bytes int64, produce func() (Round, error)) (*Backlog, error) {
+// summed; that is sent to nobody. Before, later bytes are written elsewhere: a disk, or the
+// host behind it, keeps at hand what it was given last.
+func probeCold(ctx context.Context, dir string, bytes, later int64, produce func() (Round, error)) (*Backlog, error) {
 	f, err := tempFile(dir)
 	if err != nil {
 		return nil, err
@@ -27,6 +28,9 @@ func probeCold(ctx context.Context, dir string, bytes int64, produce func() (Rou
 		return nil, err
 	}
 	if err := evict(f); err != nil {
+		return nil, err
+	}
+	if _, err := probePaced(ctx, dir, later); err != nil {
 		return nil, err
 	}
 	calm, err := produce()

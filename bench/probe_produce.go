@@ -56,19 +56,23 @@ type sink struct {
 
 func (k *sink) append(p []byte) error {
 	n := int64(len(p))
-	end := k.end.Add(n)
-	at := end - n
+	at := k.end.Add(n) - n
 	if k.ring > 0 {
 		at %= k.ring
 	}
 	_, err := k.f.WriteAt(p, at)
-	if k.flush > 0 && end/k.flush > (end-n)/k.flush {
+	return err
+}
+
+// answered has the file flushed if the last n bytes have made that due. Before their
+// answer, who is woken for it would take the processor from that.
+func (k *sink) answered(n int) {
+	if end := k.end.Load(); k.flush > 0 && end/k.flush > (end-int64(n))/k.flush {
 		select {
 		case k.much <- struct{}{}:
 		default:
 		}
 	}
-	return err
 }
 
 // flushBehind brings the file to disk, behind the answers, until done, if that is to
@@ -144,6 +148,7 @@ func produceServer(t task, ready func(string)) (measure, error) {
 			}
 			g.add(len(whole))
 			binary.LittleEndian.PutUint64(ack[:], uint64(checkers[i].batches))
+			defer sinks[i].answered(len(whole))
 			return s.write(ack[:], false)
 		})
 	})

@@ -48,6 +48,7 @@ type producing struct {
 	ready  []byte // that batch
 	rate   int64  // bytes a second; 0: as many as go
 	begun  time.Time
+	warm   int64       // so many batches are not timed
 	sentAt []time.Time // of the batches in flight, by number modulo the window; at a rate, when they were due
 	sent   int64
 	acked  int64
@@ -56,7 +57,11 @@ type producing struct {
 
 func newProducing(t task, s *sock, g *gauge, acks *mem.Hist) *producing {
 	p := &producing{s: s, g: g, acks: acks, batch: t.Batch, rate: t.Rate, begun: time.Now(), sentAt: make([]time.Time, t.Window)}
+	p.warm = t.warmUp() / int64(max(t.Conns, 1)*t.Batch)
 	p.buf = make([]byte, max(t.Batch, sendChunk))
+	if t.Rate > 0 {
+		p.buf = make([]byte, t.Window*t.Batch) // a burst is one call
+	}
 	if t.Record > 0 {
 		p.value = sampleValue(t.Record)
 	} else {
@@ -81,7 +86,7 @@ func (p *producing) run(left int64) error {
 			}
 			continue
 		}
-		n, err := p.send(free)
+		n, err := p.send(min(free, int(left/int64(p.batch))+1))
 		if err != nil {
 			return err
 		}
@@ -143,7 +148,9 @@ func (p *producing) await() error {
 	}
 	now := time.Now()
 	for ; p.acked < upTo; p.acked++ {
-		p.acks.Record(now.Sub(p.sentAt[p.acked%int64(len(p.sentAt))]).Nanoseconds())
+		if p.acked >= p.warm {
+			p.acks.Record(now.Sub(p.sentAt[p.acked%int64(len(p.sentAt))]).Nanoseconds())
+		}
 	}
 	return nil
 }

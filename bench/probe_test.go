@@ -632,7 +632,8 @@ func TestFlushBehind(t *testing.T) {
 	}
 	k := &sink{f: f, flush: 1000, much: make(chan struct{}, 1)}
 	for i, much := range []bool{false, true, false, true} { // 600, 1200, 1800, 2400
-		if err := k.append(make([]byte, 600)); err != nil || len(k.much) > 0 != much {
+		err := k.append(make([]byte, 600))
+		if k.answered(600); err != nil || len(k.much) > 0 != much {
 			t.Fatalf("write %d: much is new: %v, %v", i, len(k.much) > 0, err)
 		}
 		if much {
@@ -653,7 +654,7 @@ func TestFlushBehind(t *testing.T) {
 
 func TestProbeCold(t *testing.T) {
 	p99 := 1.0
-	b, err := probeCold(t.Context(), t.TempDir(), 1<<20+3, func() (Round, error) {
+	b, err := probeCold(t.Context(), t.TempDir(), 1<<20+3, 1<<20, func() (Round, error) {
 		p99 *= 4
 		return Round{P99: p99}, nil
 	})

@@ -109,19 +109,21 @@ type mark struct {
 	at       time.Time
 	broker   time.Duration // CPU
 	client   time.Duration
+	taken    Taken
 	resident int64              // bytes of the broker
 	page     map[string]float64 // the broker's metrics; nil: none
 	allocs   float64            // heap allocations of the client
 	gc       float64            // CPU seconds of its collector
 }
 
-// cpu reads only the clocks, which costs next to nothing.
+// cpu reads only clocks and counters, which costs next to nothing.
 func (t *target) cpu() (m mark) {
 	m.at = time.Now()
 	if t.PID != 0 {
 		m.broker, _ = cpuTime(t.PID) // it may have died, which the load will notice
 	}
 	m.client, _ = cpuTime(os.Getpid())
+	m.taken = takenSoFar()
 	return m
 }
 

@@ -53,6 +53,7 @@ type Result struct {
 	GeneratorReason *string  `json:"generator_reason"`
 	WaitedShare     *float64 `json:"waited_share"` // of the producers' time, for room in their windows
 	LatestMillis    *float64 `json:"latest_ms"`    // the most that a record was given after it was due
+	Taken           Taken    `json:"taken"`
 
 	TailRecords int64    `json:"tail_records"` // read by those who followed
 	TailMissing int64    `json:"tail_missing"` // of all that was written
@@ -115,9 +116,7 @@ func (l *load) napping() int {
 func (t *target) measure(ctx context.Context, l *load, d *Display, work func(context.Context, *meter, span) error) (*Result, error) {
 	warm, m := newMeter(), newMeter()
 	if l.rate > 0 {
-		// It is to be on time, however busy the machine is; what cannot be asked for shows in Latest.
-		mem.Prompt()
-		mem.LockProgram()
+		bePunctual()
 	}
 	calm, end := context.WithCancel(ctx)
 	defer end()
@@ -171,7 +170,7 @@ func (l *load) result(t *target) *Result {
 // account fills in what follows from records, bytes and what the processes
 // used between two marks.
 func (r *Result) account(from, to mark) {
-	r.Seconds = to.at.Sub(from.at).Seconds()
+	r.Seconds, r.Taken = to.at.Sub(from.at).Seconds(), to.taken.since(from.taken)
 	r.RecordsPerSecond = over(float64(r.Records), r.Seconds)
 	r.MBPerSecond = over(float64(r.Bytes)/1e6, r.Seconds)
 	gb, millions := float64(r.Bytes)/1e9, float64(r.Records)/1e6

@@ -324,6 +324,9 @@ intervals[].p50
 intervals[].p99
 intervals[].records
 intervals[].seconds
+intervals[].taken
+intervals[].taken.reclaimed_bytes
+intervals[].taken.stolen_seconds
 latency_us
 latency_us.max
 latency_us.mean
@@ -343,6 +346,9 @@ sent_rate
 started
 tail_missing
 tail_records
+taken
+taken.reclaimed_bytes
+taken.stolen_seconds
 waited_share
 workload
 `

@@ -103,10 +103,27 @@ func (f *figureOf) row(section, workload, against string, limits, engines []*out
 	}
 	r.Spread = &spread
 	r.Standing = standing(r.Spread.Median, r.Floor, r.Aim, r.Higher)
-	if f.absolute && r.Standing == BelowFloor && r.Limit != nil && standing(*r.Limit, r.Floor, r.Aim, r.Higher) == BelowFloor {
+	if r.Standing != BelowFloor {
+		return r
+	}
+	if f.absolute && r.Limit != nil && standing(*r.Limit, r.Floor, r.Aim, r.Higher) == BelowFloor {
 		r.Why = "so is the limit"
 	}
+	if taken := takenOf(engines); taken != "" {
+		r.Why = strings.TrimPrefix(r.Why+"; "+taken, "; ")
+	}
 	return r
+}
+
+// takenOf says what the machine took during all runs together.
+func takenOf(runs []*outcome) string {
+	var all Result
+	for _, o := range runs {
+		all.Seconds += o.Seconds
+		all.Taken.Stolen += o.Taken.Stolen
+		all.Taken.Reclaimed += o.Taken.Reclaimed
+	}
+	return all.taken()
 }
 
 // standing compares a figure with what is asked, bounds inclusive.

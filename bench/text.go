@@ -59,6 +59,9 @@ func (r *Result) text() string {
 		line("  of the ack", "%s", r.AckLatency.text())
 	}
 	r.costs(line)
+	if taken := r.taken(); taken != "" {
+		line("taken", "%s", taken)
+	}
 	if r.TailRecords > 0 || r.TailMissing > 0 {
 		line("tails", "%s records read, %s missing", group(r.TailRecords), group(r.TailMissing))
 	}

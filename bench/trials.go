@@ -266,11 +266,12 @@ func pinged(ctx context.Context, n int64) (*outcome, error) {
 // times must be kept whatever the machine is; the limit, the same bytes at the same
 // rate into one file that nobody reads, says whether it lets anybody keep them.
 func openLoop(record, rate int64, lasts time.Duration) trial {
+	limitLasts := max(lasts/10, 8*time.Second) // nothing of its file expires
 	t := trial{
 		section: sectionLatency, name: fmt.Sprintf("%s records/s of %s asked for, 12 partitions, 1 tail, %s", group(rate), spaced(record), wire.FormatDuration(lasts)),
 		against: "receive, check, one write a read, at the same rate, to disk behind it",
 		limit: func(ctx context.Context, s *suite) (*outcome, error) {
-			r, err := s.atRate(ctx, record, s.slowed(rate), min(lasts, 8*time.Second))
+			r, err := s.atRate(ctx, record, s.slowed(rate), limitLasts)
 			return valuesOf(r, record, rateBatch), err
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
@@ -285,7 +286,7 @@ func openLoop(record, rate int64, lasts time.Duration) trial {
 				return ratio(r.RecordsPerSecond, float64(*r.AskedRate))
 			}},
 			latencyAt("ack P99", 10, 5, p99).inMillis().itself(), latencyAt("ack P99.9", 50, 20, p999).inMillis().itself()},
-		takes: lasts + 18*time.Second, pairs: 1, caches: 8 << 30, quick: record == 100 && lasts < time.Minute,
+		takes: lasts + limitLasts + 10*time.Second, pairs: 1, caches: 8 << 30, quick: record == 100 && lasts < time.Minute,
 	}
 	if lasts >= time.Minute {
 		t.section = sectionLong

@@ -29,17 +29,18 @@ func crowdTrials() []trial {
 	// process, so that what wakes them takes no turn of the producer's.
 	parked := func(readers int64) side {
 		return func(ctx context.Context, s *suite) (*outcome, error) {
-			return beside(ctx, s, nil, nil,
-				when(readers > 0, []string{"consume", "--follow", "--topic", "bench", "--consumers", text(readers), "--warm-up", "0s", "--duration", s.lasting(14 * time.Second)}),
+			follow := []string{"consume", "--follow", "--topic", "bench", "--consumers", text(readers), "--warm-up", "0s", "--duration", s.lasting(13 * time.Second)}
+			return company{others: when(readers > 0, follow), parked: readers}.beside(ctx, s,
 				[]string{"produce", "--topic", "bench", "--size", "100", "--rate", "20", "--warm-up", "2s", "--duration", s.lasting(10 * time.Second)})
 		}
 	}
 	reading := func(readers int64) side {
 		return func(ctx context.Context, s *suite) (*outcome, error) {
 			backlog := []string{"consume", "--topic", "backlog", "--size", "1KiB", "--backlog", text(s.scaled(256 << 20)), "--warm-up", "0s"}
-			return beside(ctx, s, nil, append(slices.Clip(backlog), "--duration", "1s"),
-				when(readers > 0, append(slices.Clip(backlog), "--consumers", text(readers), "--duration", s.lasting(8*time.Second))),
-				[]string{"produce", "--topic", "tail", "--size", "100", "--rate", "1000", "--warm-up", "2s", "--duration", s.lasting(4 * time.Second)})
+			return company{
+				before: append(slices.Clip(backlog), "--duration", "1s"),
+				others: when(readers > 0, append(slices.Clip(backlog), "--consumers", text(readers), "--duration", s.lasting(8*time.Second))),
+			}.beside(ctx, s, []string{"produce", "--topic", "tail", "--size", "100", "--rate", "1000", "--warm-up", "2s", "--duration", s.lasting(4 * time.Second)})
 		}
 	}
 	conns := idleConnections()
@@ -105,7 +106,7 @@ func idleConnections() int {
 	return int(min(15_000, max(int64(l.Cur)-2000, 100)))
 }
 
-// when returns the others that beside is to run: those given, if any at all.
+// when returns the others of a company: those given, if any at all.
 func when(any bool, others ...[]string) [][]string {
 	if !any {
 		return nil
@@ -113,11 +114,17 @@ func when(any bool, others ...[]string) [][]string {
 	return others
 }
 
-// beside runs a workload on a broker of its own, started with more flags, while
-// others go on there for longer. Before them comes one that prepares the broker;
-// nil: none.
-func beside(ctx context.Context, s *suite, serve, before []string, others [][]string, own []string) (r *outcome, err error) {
-	b, dir, err := s.broker(serve...)
+// A company is what goes on at a broker while a workload is measured there.
+type company struct {
+	serve  []string   // more flags of the broker
+	before []string   // a workload that prepares it; nil: none
+	others [][]string // workloads that go on for longer
+	parked int64      // so many of their fetches wait when the measured one begins
+}
+
+// beside runs a workload in that company, on a broker of their own.
+func (c company) beside(ctx context.Context, s *suite, own []string) (r *outcome, err error) {
+	b, dir, err := s.broker(c.serve...)
 	if err != nil {
 		return nil, err
 	}
@@ -125,19 +132,41 @@ func beside(ctx context.Context, s *suite, serve, before []string, others [][]st
 	run := func(args []string) (*outcome, error) {
 		return s.bench(ctx, args[0], append([]string{"--server", b.Addr, "--broker-http", b.HTTP, "--broker-pid", text(b.PID)}, args[1:]...)...)
 	}
-	if before != nil {
-		if _, err := run(before); err != nil {
+	if c.before != nil {
+		if _, err := run(c.before); err != nil {
 			return nil, err
 		}
 	}
 	var going sync.WaitGroup
-	errs := make([]error, len(others))
-	for i, other := range others {
-		going.Go(func() { _, errs[i] = run(other) })
+	present, left := context.WithCancel(ctx)
+	defer left()
+	errs := make([]error, len(c.others))
+	for i, other := range c.others {
+		going.Go(func() {
+			defer left()
+			_, errs[i] = run(other)
+		})
 	}
-	r, err = run(own)
+	if err = awaitParked(present, b.HTTP, c.parked); err == nil {
+		r, err = run(own)
+	}
 	going.Wait()
 	return r, errors.Join(append(errs, err)...)
+}
+
+// awaitParked returns once a broker, whose view is at addr, has at least n fetches parked.
+// Readers come one after the other, and beside writes, each of which wakes all that are
+// there, the last of a thousand come seconds late.
+func awaitParked(ctx context.Context, addr string, n int64) error {
+	for parked := int64(0); parked < n; {
+		pause(ctx, 20*time.Millisecond)
+		page, err := ReadPage(ctx, addr)
+		if err != nil {
+			return fmt.Errorf("%d of %d readers were parked: %w", parked, n, err)
+		}
+		parked = int64(page["teralog_parked_fetches"])
+	}
+	return nil
 }
 
 // restartAfterKill fills a log, kills the broker, and times a start that finds none of
@@ -226,7 +255,7 @@ func greedyTrials() []trial {
 	}
 	connection := func(greedy bool) side {
 		return func(ctx context.Context, s *suite) (*outcome, error) {
-			return beside(ctx, s, []string{"--connection-bytes", "4MiB"}, nil, when(greedy, flood(s)), steadily(s))
+			return company{serve: []string{"--connection-bytes", "4MiB"}, others: when(greedy, flood(s))}.beside(ctx, s, steadily(s))
 		}
 	}
 	tenant := func(greedy bool) side {
@@ -237,8 +266,11 @@ func greedyTrials() []trial {
 			}
 			backlog := []string{"consume", "--topic", "backlog", "--size", "1KiB", "--backlog", text(s.scaled(256 << 20)), "--warm-up", "0s"}
 			lagging := append(slices.Clip(backlog), "--server", addr, "--consumers", "100", "--duration", s.lasting(10*time.Second))
-			return beside(ctx, s, []string{"--tenants", "batch@" + addr + " bytes=4MiB"}, append(slices.Clip(backlog), "--duration", "1s"),
-				when(greedy, flood(s, "--server", addr, "--producers", "10"), lagging), steadily(s))
+			return company{
+				serve:  []string{"--tenants", "batch@" + addr + " bytes=4MiB"},
+				before: append(slices.Clip(backlog), "--duration", "1s"),
+				others: when(greedy, flood(s, "--server", addr, "--producers", "10"), lagging),
+			}.beside(ctx, s, steadily(s))
 		}
 	}
 	return []trial{{
@@ -262,6 +294,7 @@ func freeAddr() (string, error) {
 }
 
 func coldTrial(flags ...string) trial {
+	const part = 15 * time.Second
 	of := func(name, unit string, higher bool, floor, aim float64, of func(*Backlog) *float64) figureOf {
 		return figureOf{name: name, unit: unit, higher: higher, floor: floor, aim: aim, absolute: true, of: func(r *outcome) *float64 {
 			if r.Backlog == nil {
@@ -275,19 +308,20 @@ func coldTrial(flags ...string) trial {
 		against: "a file read and summed, beside receive, check and write at the same rate",
 		limitFor: func(engine *outcome) side {
 			return func(ctx context.Context, s *suite) (*outcome, error) {
-				b, err := probeCold(ctx, s.dir, s.scaled(10<<30), func() (Round, error) { return s.atRate(ctx, 1<<10, *engine.AskedRate, 12*time.Second) })
+				later := 2 * *engine.AskedRate << 10 * int64(part/time.Second) // what the engine wrote to find its full speed
+				b, err := probeCold(ctx, s.dir, s.scaled(10<<30), s.scaled(later), func() (Round, error) { return s.atRate(ctx, 1<<10, *engine.AskedRate, 12*time.Second) })
 				return &outcome{Result: Result{Backlog: b}}, err
 			}
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
 			return s.bench(ctx, "backlog", append([]string{"--backlog", text(s.scaled(10 << 30)), "--size", "1KiB", "--partitions", "12", "--acks", "1",
-				"--duration", s.lasting(15 * time.Second)}, flags...)...)
+				"--duration", s.lasting(part)}, flags...)...)
 		},
 		figures: []figureOf{
 			of("read rate", "GB/s", true, 0.4, 1.2, func(b *Backlog) *float64 { return ratio(b.MBPerSecond, 1e3) }),
 			of("producer's P99 over undisturbed", "times", false, 3, 1.5, func(b *Backlog) *float64 { return b.P99Ratio }),
 			of("newest bytes still in memory", "%", true, 80, 95, func(b *Backlog) *float64 { return percent(b.TailInCache) })},
-		takes: 150 * time.Second, pairs: 3, caches: 16 << 30,
+		takes: 170 * time.Second, pairs: 3, caches: 16 << 30,
 	}
 }
 
