@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -133,12 +134,13 @@ func TestGiveWhileEnding(t *testing.T) {
 // TestBareAmongOthers gives bare values together with records that differ from them in
 // one thing each, into small batches and a small buffer: each is read as it was given.
 func TestBareAmongOthers(t *testing.T) {
-	bubble(t, map[string]int{"t": 1, "u": 1}, func(t *testing.T, b *fake) {
+	bubble(t, map[string]int{"t": 1, "u": 1, "tu": 1}, func(t *testing.T, b *fake) {
 		const buffer = 20 << 10
+		longer := strings.Clone("tu") // begins where the usual name does
 		p := newProducer(t, b.client(t), ProducerOptions{BatchBytes: 8 << 10, BufferBytes: buffer})
 		rnd, rs, want := rand.New(rand.NewPCG(1, 0)), make([]Record, 5000), map[string][]string{}
 		for i := range rs {
-			r := Record{Topic: "t", Value: counter(uint64(i)), Time: time.UnixMilli(7)}
+			r := Record{Topic: longer[:1], Value: counter(uint64(i)), Time: time.UnixMilli(7)}
 			switch rnd.IntN(150) {
 			case 0:
 				r.Topic = "u"
@@ -152,6 +154,10 @@ func TestBareAmongOthers(t *testing.T) {
 				r.Value = nil
 			case 5:
 				r.Value = make([]byte, rnd.IntN(9000))
+			case 6:
+				r.Topic = longer
+			case 7:
+				r.Topic = "t"
 			}
 			rs[i], want[r.Topic] = r, append(want[r.Topic], fmt.Sprintf("%#v", []any{r.Time.UnixMilli(), r.Key, r.Value, r.Headers}))
 		}
