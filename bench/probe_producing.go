@@ -57,7 +57,7 @@ type producing struct {
 
 func newProducing(t task, s *sock, g *gauge, acks *mem.Hist) *producing {
 	p := &producing{s: s, g: g, acks: acks, batch: t.Batch, rate: t.Rate, begun: time.Now(), sentAt: make([]time.Time, t.Window)}
-	p.warm = t.warmUp() / int64(max(t.Conns, 1)*t.Batch)
+	p.warm = t.warmUp() / int64(t.Conns*t.Batch)
 	p.buf = make([]byte, max(t.Batch, sendChunk))
 	if t.Rate > 0 {
 		p.buf = make([]byte, t.Window*t.Batch) // a burst is one call

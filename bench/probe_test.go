@@ -614,13 +614,20 @@ func TestProducingAtRate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer socks[0].conn.Close()
-	for _, s := range <-there {
-		defer s.conn.Close()
-	}
-	late := newProducing(task{Batch: 1000, Window: 4, Rate: 2000, Record: 100}, socks[0], &gauge{}, new(mem.Hist))
+	server := (<-there)[0]
+	defer server.conn.Close()
+	late := newProducing(task{Bytes: 8000, Conns: 1, Batch: 1000, Window: 4, Rate: 2000, Record: 100}, socks[0], &gauge{}, new(mem.Hist))
 	late.begun = late.begun.Add(-time.Hour)
 	if _, err := late.send(2); err != nil || late.sent != 2 || !late.sentAt[1].Equal(late.begun.Add(500*time.Millisecond)) {
 		t.Fatalf("%d sent, the second waited for since %v, %v", late.sent, late.sentAt[1].Sub(late.begun), err)
+	}
+
+	// The first of the two is the warm-up, and not timed.
+	if err := server.write([]byte{2, 0, 0, 0, 0, 0, 0, 0}, false); err != nil {
+		t.Fatal(err)
+	}
+	if err := late.await(); err != nil || late.acked != 2 || late.acks.Count() != 1 {
+		t.Fatalf("%d acknowledged, %d timed, %v", late.acked, late.acks.Count(), err)
 	}
 }
 

@@ -113,8 +113,8 @@ func TestWaitersMany(t *testing.T) {
 	}
 }
 
-// TestLeftoverMemory: a crowd that comes back finds its memory, one that has gone
-// leaves none.
+// TestLeftoverMemory: a crowd that comes back finds its memory, which goes when
+// only a few are woken.
 func TestLeftoverMemory(t *testing.T) {
 	var rest leftover
 	wake := func(n int) (kept int) {
