@@ -4,6 +4,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"unsafe"
 )
 
 // mustPanic calls f and expects a BUG panic whose text contains want.
@@ -17,6 +18,27 @@ func mustPanic(t *testing.T, want string, f func()) {
 		}
 	}()
 	f()
+}
+
+// TestPoolSkew: no large buffer begins where a copy of it to the first bytes of a page
+// is slow, be it new, kept or spilled.
+func TestPoolSkew(t *testing.T) {
+	const page, first = 4 << 10, 256
+	p := NewPool("skew")
+	for size := 16 << 10; size <= 2<<20; size *= 2 {
+		var bufs [8]*Buf
+		for range 2 {
+			for i := range bufs {
+				bufs[i] = p.Get(size)
+				if at := uintptr(unsafe.Pointer(&bufs[i].B[0])) % page; at < first || at > page-32 {
+					t.Fatalf("a buffer of %d bytes begins at byte %d of a page", size, at)
+				}
+			}
+			for _, b := range bufs {
+				b.Release()
+			}
+		}
+	}
 }
 
 func TestPoolSizes(t *testing.T) {

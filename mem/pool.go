@@ -23,7 +23,7 @@ const (
 // from 64 B to MaxBuf. Once warm, Get and Release allocate nothing.
 //
 // Each class keeps a short list of free buffers for ever, so what a pool holds
-// on to is bounded: 72 MiB if every class was once busy. What is released
+// on to is bounded: buffers of 72 MiB if every class was once busy. What is released
 // beyond that goes to a bytebufferpool, from where the next burst takes it
 // again unless the garbage collector was first.
 //
@@ -114,10 +114,25 @@ func (c *class) push(b *Buf, keep int) bool {
 func (c *class) unspill(size int) *bytebufferpool.ByteBuffer {
 	m := c.spill.Get()
 	if cap(m.B) < size {
-		m.B = make([]byte, size)
+		m.B = allocate(size)
 	}
 	m.B = m.B[:size:size]
 	return m
+}
+
+// Buffers of skewFrom bytes and more begin skew bytes behind the start of their memory,
+// which is that of a page. AMD's Zen 3 copies twenty times slower (REP MOVSB, which is how
+// Linux copies) to a place that lies 1 to 31 bytes further into its page than the source
+// does. And there a socket with nothing to send puts a batch: at the start of a page, but
+// for the few bytes that a request has before it.
+const skewFrom, skew = 16 << 10, 512
+
+// allocate returns new memory for a buffer.
+func allocate(size int) []byte {
+	if size < skewFrom {
+		return make([]byte, size)
+	}
+	return make([]byte, skew+size)[skew:]
 }
 
 // classOf returns the index of the smallest class that holds n bytes.
