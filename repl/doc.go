@@ -7,14 +7,14 @@
 //
 // A partition is worked on by one goroutine at a time, the holder of its
 // mailbox's turn. Whoever pushes a task into an idle partition gets the turn.
-// It may do the work itself (a connection's reader, a flush that lands, a fetch
-// that parks) or give it to the partition's own goroutine, the appender. Nobody
-// ever waits for a turn, and nobody takes a second one while holding one.
+// It may do the work itself (a connection's reader, a flush that lands) or give
+// it to the partition's own goroutine, the appender. Nobody ever waits for a turn,
+// and nobody takes a second one while holding one. A fetch parks without it.
 //
 //	          push                    turn                              after the turn
 //	Produce ────────▶ ┌─────────┐   ┌──────────────────────────────┐
-//	Await   ────────▶ │ mailbox │──▶│ stage, one Append, publish,  │──▶ flush, if one is due
-//	Trim    ────────▶ └─────────┘   │ settle acks, wake, park      │
+//	                  │ mailbox │──▶│ stage, one Append, publish,  │──▶ flush, if one is due
+//	Trim    ────────▶ └─────────┘   │ settle acks, wake            │
 //	news: a flush landed, the       └──────────────────────────────┘
 //	directory failed, a timer
 //

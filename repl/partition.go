@@ -50,6 +50,8 @@ type Partition struct {
 	pressure mem.Breaker                        // refuses while the inbox is nearly full
 	dirt     dirt                               // what of the log is in memory only
 	damage   told                               // what of it is damaged, and reported
+	waiters  waiters                            // anyone parks, the holder wakes
+	rest     leftover                           // of them, still to be woken
 
 	unheard bool // the janitor's: a proof that the holder has not heard of
 
@@ -61,8 +63,6 @@ type Partition struct {
 	next        *View // to be published; its log is in place, or the newest one's
 	leader      leader
 	offsets     offsets
-	waiters     waiters
-	rest        leftover      // of them, still to be woken
 	trims       []trim        // answered when durable
 	uncut       int           // of trims, those that wait for a flush
 	putOff      bool          // the last recovery point that was asked for
@@ -143,7 +143,6 @@ type Write struct {
 type task struct {
 	writes []Write
 	bytes  int64 // of writes, taken from the budget
-	fetch  parked
 	rare   *chore
 }
 
@@ -163,7 +162,7 @@ func newPartition(s *Set, d *directory, topic string, id wire.PartitionID, l *st
 		queued:  mem.NewBudget(s.config.QueueBytes),
 		news:    make(chan struct{}, 1),
 		stopped: make(chan struct{}),
-		waiters: waiters{max: s.config.MaxParked},
+		waiters: waiters{max: s.config.MaxParked, committed: v.End()},
 	}
 	p.timer.F = p.nudge
 	l.PlaceViews(p.placeView)
@@ -267,19 +266,14 @@ const (
 	maxFlushInline = 16 << 10
 )
 
-// Await parks w until the log is past w.From by w.MinBytes. The error is BUSY
-// if the mailbox is full or says that the partition is gone; then w is not
+// Await parks w until the log is past w.From by w.MinBytes. It takes neither the turn
+// nor a place in the mailbox. The error says that the partition is gone; then w is not
 // parked. Wake may be called before Await returns.
 func (p *Partition) Await(w *Waiter) error {
-	f := w.park()
-	ok, mine := p.inbox.Push(task{fetch: f})
-	if !ok {
-		w.claim(f.ticket, over)
+	if p.closing.Load() != nil {
 		return p.unable()
 	}
-	if mine {
-		p.enterNow()
-	}
+	p.waiters.add(w.park())
 	return nil
 }
 

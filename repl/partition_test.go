@@ -96,7 +96,7 @@ func TestFlushFails(t *testing.T) {
 		fail sync 1 EIO               |
 		start; done                   |
 		steps                         | failed turn
-		turn                          | offline a=STORAGE_ERROR b=OFFLINE wake:w
+		turn                          | offline a=STORAGE_ERROR wake:w b=OFFLINE
 		produce c; turn               | c=OFFLINE
 		await v 0 1; turn             | wake:v
 		trim 0; turn                  | trimmed=-1,OFFLINE
@@ -290,7 +290,7 @@ func TestFull(t *testing.T) {
 
 	f(Settings{}, SetConfig{QueueLimit: 2}, `
 		produce a; produce b; produce c     | c=BUSY
-		await w 0 1; trim 0                 | w=BUSY trimmed=-1,BUSY
+		trim 0                              | trimmed=-1,BUSY
 		turn                                | a=0 b=1 0≤2≤2,0
 		produce d; turn                     | d=2 0≤3≤3,0
 	`)
@@ -333,7 +333,7 @@ func TestAwait(t *testing.T) {
 		start; done; turn                   | a=0 wake:w 0≤1≤1,1
 	`)
 
-	// In one turn the append comes before the fetch looks again.
+	// The write is answered before the fetch looks again.
 	f(Settings{}, `
 		await w 0 1; produce a              |
 		turn                                | a=0 wake:w 0≤1≤1,0
@@ -342,6 +342,15 @@ func TestAwait(t *testing.T) {
 	f(Settings{}, `
 		await w 0 1; turn                   |
 		drop                                | wake:w
+	`)
+}
+
+// TestAwaitBesideWrites: while nobody turns, readers that park take no place from
+// writes, nor writes from them.
+func TestAwaitBesideWrites(t *testing.T) {
+	newRig(t, Settings{}, SetConfig{QueueLimit: 2}).play(`
+		await u 0 1; await v 0 1; produce a; produce b; await w 0 1 |
+		turn                                                        | a=0 b=1 wake:u wake:v wake:w 0≤2≤2,0
 	`)
 }
 
@@ -372,7 +381,7 @@ func TestPanic(t *testing.T) {
 		produce x; turn; trim 1; turn               | x=0 0≤1≤1,0
 		start; done; turn                           | 1≤1≤1,1
 		produce a boom b; await w 1 1               |
-		turn                                        | a=1 boom offline b=INTERNAL trimmed=-1,INTERNAL wake:w 1≤4≤4,1
+		turn                                        | a=1 boom offline b=INTERNAL wake:w trimmed=-1,INTERNAL 1≤4≤4,1
 		produce c; turn                             | c=OFFLINE
 		drop                                        | OFFLINE: the partition is offline: panic: in the answer
 	`)

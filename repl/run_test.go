@@ -858,8 +858,8 @@ func TestNoLostWakeUp(t *testing.T) {
 				w := &Waiter{Wake: func() { woken <- struct{}{} }}
 				for at := wire.Offset(0); at < writers*each; {
 					if w.From = at; p.Await(w) != nil {
-						runtime.Gosched() // the mailbox is full: a fetch would be answered
-						continue
+						t.Error("not parked")
+						return
 					}
 					<-woken
 					seen := p.View().Committed

@@ -24,7 +24,6 @@ func (p *Partition) turn(tasks []task, now mem.Now) (flush bool) {
 	p.stage(now)
 	p.write(now)
 	p.advance(now)
-	p.park()
 	flush = p.plan(now)
 	clear(tasks) // what they point to is not kept from its owner, or the collector
 	p.tasks = nil
@@ -117,7 +116,6 @@ func (p *Partition) advance(now mem.Now) {
 	if p.offsets.start > start {
 		p.set.event(Event{Kind: LogTrimmed, Dir: p.dir.dir, ID: p.id, From: start, To: p.offsets.start})
 		p.waiters.wakeAll() // what some have waited to read more of may be gone
-		return
 	}
 	p.waiters.wake(p.offsets.committed, f.volume(), &p.rest)
 }
@@ -168,22 +166,6 @@ func (p *Partition) chores(now mem.Now) {
 		if c := p.tasks[i].rare; c != nil {
 			p.tasks[i].rare = nil
 			p.do(c, now)
-		}
-	}
-}
-
-// park parks the fetches among the tasks.
-func (p *Partition) park() {
-	for i := range p.tasks {
-		t := &p.tasks[i]
-		f := t.fetch
-		t.fetch = parked{}
-		switch {
-		case f.w == nil:
-		case p.down != nil:
-			f.wake(over)
-		default:
-			p.waiters.add(f, p.offsets.committed, p.leader.flush.volume())
 		}
 	}
 }
@@ -240,7 +222,7 @@ func (p *Partition) condemn(why error) {
 // partition is offline.
 func (p *Partition) answerAll(err error) {
 	p.leader.fail(err)
-	p.waiters.wakeAll()
+	p.waiters.close()
 	for len(p.trims) > 0 {
 		t := p.trims[0]
 		p.trims = p.trims[1:]
@@ -313,6 +295,5 @@ func (p *Partition) bury(why error) (done bool) {
 		}
 	}
 	p.chores(mem.Now{})
-	p.park()
 	return true
 }

@@ -16,14 +16,14 @@ type Waiter struct {
 	// MinBytes is how many bytes beyond From the fetch is still short of;
 	// less than 1 counts as 1.
 	MinBytes int
-	// Wake is called at most once per Await, on any goroutine, within the
+	// Wake is called at most once per Await, on any goroutine, within Await, the
 	// partition's turn or behind it: it must only hand the fetch on. It means
 	// look again, not that there is enough.
 	Wake func()
 
 	// state is the number of Awaits so far, times four, plus what has become of
 	// the last one. The number tells an entry of the partition's list whether it
-	// is the current one, so that cancelling needs no turn.
+	// is the current one, so that cancelling needs no mutex.
 	state atomic.Uint64
 }
 
@@ -52,7 +52,7 @@ func (w *Waiter) Err() error {
 }
 
 // park begins an Await and returns its entry. That holds all that is asked: it
-// may still lie in a mailbox when w was cancelled and asks for something else.
+// may still be in the list when w was cancelled and asks for something else.
 func (w *Waiter) park() parked {
 	s := w.state.Load()
 	ticket := s&^3 + 4 + waiting
@@ -85,11 +85,16 @@ func (p parked) wake(as uint64) {
 	}
 }
 
-// waiters are the parked fetches of one partition.
+// waiters are the parked fetches of one partition. They have a mutex of their own:
+// if a thousand readers took the partition's turn to park, or places in its mailbox, a
+// write would wait behind them or find none. Nobody is woken while it is held.
 type waiters struct {
-	list  []parked
-	swept int // how many were left by the last sweep
-	max   int // how many may be parked
+	max int // how many may be parked
+
+	mu     sync.Mutex
+	list   []parked
+	swept  int  // how many were left by the last sweep
+	closed bool // nothing will come any more
 
 	// Where the log was when the list was looked through last: until it is
 	// farther nobody in the list has enough.
@@ -97,35 +102,44 @@ type waiters struct {
 	volume    int64
 }
 
-// add parks p unless there is progress already, in which case it is woken. The
-// holder of the turn compares with the current offset, else:
+// add parks p unless there is progress already, in which case it is woken. It
+// compares with the offset of the last wake, else:
 //
 //	fetch      reads View.Committed = 41, too short
 //	partition  appends 41 and wakes the waiters: none yet
 //	fetch      parks for 41 and sleeps until its deadline
 //
 // A fetch that raced like this is woken whatever MinBytes says, since nothing
-// tells how many bytes it missed; it looks again and parks again.
-func (q *waiters) add(p parked, committed wire.Offset, volume int64) {
-	if p.from == committed {
-		p.volume = volume + p.bytes
+// tells how many bytes it missed; it looks again and parks again. So is, by the first
+// byte it has not seen, one that saw a View whose wake is still to come.
+func (q *waiters) add(p parked) {
+	if state := q.enter(p); state != waiting {
+		p.wake(state)
 	}
-	if committed > p.from {
-		p.wake(over)
-		return
+}
+
+// enter returns what becomes of p: waiting, if it is in the list now.
+func (q *waiters) enter(p parked) (state uint64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.closed || q.committed > p.from {
+		return over
+	}
+	if p.from == q.committed {
+		p.volume = q.volume + p.bytes
 	}
 	if len(q.list) >= min(q.max, 2*q.swept+8) {
 		q.sweep()
 	}
 	if len(q.list) >= q.max {
-		p.wake(refused)
-		return
+		return refused
 	}
 	q.list = append(q.list, p)
+	return waiting
 }
 
 // sweep forgets those that were cancelled. It runs when the list has doubled
-// since the last one, so that it costs each waiter a constant.
+// since the last one, so that it costs each waiter a constant. q.mu is held.
 func (q *waiters) sweep() {
 	q.list = slices.DeleteFunc(q.list, func(p parked) bool { return !p.live() })
 	q.swept = len(q.list)
@@ -136,18 +150,26 @@ func (q *waiters) sweep() {
 // longer to wake than a record to append, and even the second woken takes a
 // processor from who is to send that answer.
 func (q *waiters) wake(committed wire.Offset, volume int64, rest *leftover) {
+	if one, lone := q.advance(committed, volume, rest); lone {
+		one.wake(over)
+	}
+}
+
+// advance is wake, but returns the lone one.
+func (q *waiters) advance(committed wire.Offset, volume int64, rest *leftover) (one parked, lone bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	if committed == q.committed && volume == q.volume {
-		return
+		return one, false
 	}
 	q.committed, q.volume = committed, volume
-	var one parked // put aside until there is a second
 	several := false
 	q.list = slices.DeleteFunc(q.list, func(p parked) bool {
 		enough := committed > p.from && volume >= p.volume
 		switch {
 		case !enough:
 		case one.w == nil:
-			one = p
+			one = p // put aside until there is a second
 		case !several:
 			several = true
 			rest.add(one)
@@ -158,9 +180,7 @@ func (q *waiters) wake(committed wire.Offset, volume int64, rest *leftover) {
 		return enough || !p.live()
 	})
 	q.swept = len(q.list)
-	if one.w != nil && !several {
-		one.wake(over)
-	}
+	return one, one.w != nil && !several
 }
 
 // A leftover is those that a turn has left to be woken by whoever turned.
@@ -213,9 +233,19 @@ func (l *leftover) take() (p parked, ok bool) {
 // wakeAll wakes everyone: the partition goes away or lost its beginning, as the
 // View says.
 func (q *waiters) wakeAll() {
+	q.mu.Lock()
 	list := q.list
 	q.list, q.swept = nil, 0
+	q.mu.Unlock()
 	for _, p := range list {
 		p.wake(over)
 	}
+}
+
+// close wakes everyone, and from now on whoever comes.
+func (q *waiters) close() {
+	q.mu.Lock()
+	q.closed = true
+	q.mu.Unlock()
+	q.wakeAll()
 }

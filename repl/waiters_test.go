@@ -19,7 +19,8 @@ func TestWaiters(t *testing.T) {
 		t.Helper()
 		q := waiters{max: 8}
 		w := &Waiter{From: from, MinBytes: minBytes, Wake: func() { woken++ }}
-		q.add(w.park(), when.committed, when.volume)
+		q.wake(when.committed, when.volume, nil)
+		q.add(w.park())
 		for _, p := range then {
 			q.wake(p.committed, p.volume, nil)
 		}
@@ -56,8 +57,8 @@ func TestWaitersAll(t *testing.T) {
 	woken := 0
 	w := &Waiter{Wake: func() { woken++ }}
 	cancelled := &Waiter{Wake: func() { t.Error("a cancelled waiter was woken") }}
-	q.add(w.park(), 0, 0)
-	q.add(cancelled.park(), 0, 0)
+	q.add(w.park())
+	q.add(cancelled.park())
 	if !cancelled.Cancel() || cancelled.Cancel() {
 		t.Fatal("a waiter can be cancelled once")
 	}
@@ -65,7 +66,7 @@ func TestWaitersAll(t *testing.T) {
 	if woken != 1 || len(q.list) != 0 {
 		t.Fatalf("woken %d times, %d left", woken, len(q.list))
 	}
-	q.add(w.park(), 0, 0)
+	q.add(w.park())
 	if q.wake(1, 1, nil); woken != 2 {
 		t.Fatalf("woken %d times", woken)
 	}
@@ -77,10 +78,10 @@ func TestWaitersReuse(t *testing.T) {
 	q := waiters{max: 8}
 	woken := 0
 	w := &Waiter{From: 0, Wake: func() { woken++ }}
-	q.add(w.park(), 0, 0)
+	q.add(w.park())
 	w.Cancel()
 	w.From = 10
-	q.add(w.park(), 10, 100)
+	q.add(w.park())
 	if q.wake(10, 100, nil); woken != 0 {
 		t.Fatal("the cancelled entry woke the new one")
 	}
@@ -98,7 +99,7 @@ func TestWaitersMany(t *testing.T) {
 	all := make([]*Waiter, n)
 	for i := range all {
 		all[i] = &Waiter{Wake: func() { woken++ }}
-		q.add(all[i].park(), 0, 0)
+		q.add(all[i].park())
 	}
 	var rest leftover
 	q.wake(1, 1, &rest)
@@ -136,7 +137,7 @@ func TestWaitersPanic(t *testing.T) {
 	q := waiters{max: 3}
 	woken := 0
 	for _, wake := range []func(){func() { woken++ }, func() { panic("one") }, func() { woken++ }} {
-		q.add((&Waiter{Wake: wake}).park(), 0, 0)
+		q.add((&Waiter{Wake: wake}).park())
 	}
 	q.wake(1, 1, &rest)
 	func() {
@@ -153,7 +154,7 @@ func TestWaitersBounded(t *testing.T) {
 	q := waiters{max: 100}
 	for range 10_000 {
 		w := &Waiter{Wake: func() { t.Error("woken") }}
-		q.add(w.park(), 0, 0)
+		q.add(w.park())
 		w.Cancel()
 		if len(q.list) > 100 {
 			t.Fatalf("%d entries", len(q.list))
@@ -167,7 +168,7 @@ func TestWaitersBounded(t *testing.T) {
 				t.Errorf("woken with %v", w.Err())
 			}
 		}
-		q.add(w.park(), 0, 0)
+		q.add(w.park())
 	}
 	if refused != 10 || len(q.list) != 100 {
 		t.Fatalf("%d refused, %d parked", refused, len(q.list))
@@ -191,7 +192,7 @@ func TestWaiterOneClaim(t *testing.T) {
 		var wins atomic.Int32
 		w := &Waiter{Wake: func() { wins.Add(1) }}
 		q := waiters{max: 8}
-		q.add(w.park(), 0, 0)
+		q.add(w.park())
 		var both sync.WaitGroup
 		both.Go(func() { q.wake(1, 1, nil) })
 		both.Go(func() {
@@ -207,7 +208,7 @@ func TestWaiterOneClaim(t *testing.T) {
 }
 
 // TestWaiterAgain checks that a waiter which is used again while its last entry
-// still lies in a mailbox leaves that entry as it was.
+// is still about leaves that entry as it was.
 func TestWaiterAgain(t *testing.T) {
 	q := waiters{max: 10}
 	wakes := 0
@@ -221,8 +222,9 @@ func TestWaiterAgain(t *testing.T) {
 	if late.from != 1 || late.bytes != 10 || now.from != 5 || now.bytes != 20 {
 		t.Fatalf("entries %+v and %+v", late, now)
 	}
-	q.add(late, 5, 100) // past what it waited for
-	q.add(now, 5, 100)
+	q.wake(5, 100, nil)
+	q.add(late) // past what it waited for
+	q.add(now)
 	q.wake(6, 119, nil)
 	if wakes != 0 {
 		t.Fatalf("woken %d times, with less than was asked for", wakes)
