@@ -106,6 +106,8 @@ func (p *Producer) acceptSome(ctx context.Context, rs []Record, from int, done O
 	if err != nil {
 		return 0, nil, err
 	}
+	p.bursts = cost(&rs[from])*int64(len(rs)-from) >= burstBytes
+	defer func() { p.bursts = false }()
 	w := writing{rs: rs, at: from, done: done, when: rs[from].Time, ms: rs[from].millis()}
 	for err == nil && w.at < len(rs) && w.given <= 2*int64(p.enough) && p.takes(t) {
 		r := &rs[w.at]
@@ -575,12 +577,22 @@ func (p *Producer) complete(b *batch, full bool) {
 	s.took(l.id.Partition, n, b.bytes())
 	// Batches of one partition behind one another are written as one. Too many
 	// may not be on their way at once.
-	if !full || s.filled >= p.enough || len(l.batches) >= l.limit {
+	if !full || s.filled >= p.share() || len(l.batches) >= l.limit {
 		s.moved(l.id.Partition, n)
 	}
 	if l.link != nil {
 		l.link.completed(l, b)
 	}
+}
+
+// share returns how many bytes of records that may go anywhere a partition gets in a
+// row: those of a request, which are twice as many in a burst. Each partition more in
+// a request is one more write, and one more range to send to each reader.
+func (p *Producer) share() int {
+	if p.bursts {
+		return 2 * p.enough
+	}
+	return p.enough
 }
 
 // maxRequest bounds a produce request in bytes, unless its only batch is

@@ -134,6 +134,7 @@ type Producer struct {
 
 	mu      sync.Mutex
 	closed  bool
+	bursts  bool // what is being given looks like a burst
 	topics  map[string]*outTopic
 	recent  *outTopic // of the last record
 	links   map[wire.NodeID]*link

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"errors"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -94,6 +95,34 @@ func TestCompleteElsewhere(t *testing.T) {
 		}
 		if n := acked.Load(); n != 1 {
 			t.Errorf("%d records of the complete batch were sent, want 1", n)
+		}
+	})
+}
+
+// TestStickyBurst: a burst of a request's size goes to one partition, the next one to
+// the next, and what is given singly behind them has its usual share.
+func TestStickyBurst(t *testing.T) {
+	bubble(t, map[string]int{"t": 4}, func(t *testing.T, b *fake) {
+		p := newProducer(t, b.client(t), ProducerOptions{BatchBytes: 64 << 10, BufferBytes: 520 << 10, Linger: time.Hour})
+		warm(t, p)
+		p.mu.Lock()
+		p.topics["t"].sticky = sticky{begun: true}
+		p.mu.Unlock()
+		var got [4]int
+		rs := slices.Repeat([]Record{{Topic: "t", Value: make([]byte, 1000)}}, 250)
+		for range 2 {
+			_, err := p.ProduceAll(t.Context(), rs, func(from, to int, a Ack, _ error) { got[a.Partition] += to - from })
+			if err = errors.Join(err, p.Flush(t.Context())); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, r := range rs {
+			if err := p.ProduceAsync(t.Context(), r, func(a Ack, _ error) { got[a.Partition]++ }); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err, want := p.Flush(t.Context()), [4]int{250, 250, 192, 58}; err != nil || got != want {
+			t.Fatalf("records in the partitions: %v, want %v; %v", got, want, err)
 		}
 	})
 }
