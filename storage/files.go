@@ -13,6 +13,7 @@ const defaultOpenFiles = 512
 type openFiles struct {
 	max   int
 	cache cacheCounts
+	echo  echo
 
 	mu         sync.Mutex // a leaf: never held across a call to the disk
 	count      int        // segments in the idle list

@@ -229,12 +229,13 @@ func TestReadNow(t *testing.T) {
 	mustAppend(t, l, 9, maker{mark: 9}.sized(t, 3000))
 	f("appended to", "--------+")
 	evict(t, l.file.(osFile), 9000)
+	l.publish() // the echo has them of the last view
 	r, err := l.View().Find(8, 9, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer r.Done()
-	if r.ReadNow(make([]byte, r.Len)) {
+	if p := make([]byte, r.Len); r.ReadNow(p) || r.ReadNow(p) { // nor is a failure echoed
 		t.Error("read from the disk")
 	}
 }
