@@ -266,7 +266,10 @@ func pinged(ctx context.Context, n int64) (*outcome, error) {
 // times must be kept whatever the machine is; the limit, the same bytes at the same
 // rate into one file that nobody reads, says whether it lets anybody keep them.
 func openLoop(record, rate int64, lasts time.Duration) trial {
-	limitLasts := max(lasts/10, 8*time.Second) // nothing of its file expires
+	// Nothing of the limit's file expires, so it cannot go on as long. But of a few seconds one
+	// stop of the machine would be the P99.
+	const limitBytes = 2 << 30
+	limitLasts := max(lasts/10, time.Duration(limitBytes/(record*rate))*time.Second)
 	t := trial{
 		section: sectionLatency, name: fmt.Sprintf("%s records/s of %s asked for, 12 partitions, 1 tail, %s", group(rate), spaced(record), wire.FormatDuration(lasts)),
 		against: "receive, check, one write a read, at the same rate, to disk behind it",
