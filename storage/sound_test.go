@@ -235,8 +235,12 @@ func TestReadNow(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer r.Done()
-	if p := make([]byte, r.Len); r.ReadNow(p) || r.ReadNow(p) { // nor is a failure echoed
+	p := make([]byte, r.Len)
+	if r.ReadNow(p) {
 		t.Error("read from the disk")
+	}
+	if r.ReadNow(p) {
+		t.Error("a read that failed was echoed")
 	}
 }
 
