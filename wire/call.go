@@ -190,8 +190,9 @@ type Later interface {
 // Defer puts work off until the connection's reader has handed over all the
 // requests of this call's API that have arrived, so that what they have in
 // common is done once. It is done before anything that waits: before the reader
-// reads again, and before a request of another API is served. Only within
-// ServeCall; a call without a connection has it done at once.
+// reads again, and before a request of another API is served; and between two
+// large amounts of requests. Only within ServeCall; a call without a connection
+// has it done at once.
 func (c *Call) Defer(w Later) {
 	if c.conn == nil {
 		w.Enter(true)

@@ -1044,6 +1044,48 @@ func TestDefer(t *testing.T) {
 	c.NoReply()
 }
 
+// TestAnswersUnderWay: of much that one read has brought, a part is answered before the
+// next is looked at.
+func TestAnswersUnderWay(t *testing.T) {
+	f := func(want string, sizes ...int) {
+		t.Helper()
+		testenv.Bubble(t, func(t *testing.T) {
+			log := ""
+			b := newBed(t, handlerFunc(func(c *Call) {
+				log += fmt.Sprint(c.correlation)
+				c.Defer(note{func(bool) { c.Reply(&TrimResponse{}) }, func() { log += "." }})
+			}), nil)
+			synctest.Wait() // until it serves
+			near, far := net.Pipe()
+			defer near.Close()
+			go io.Copy(io.Discard, near)
+			c := newServerConn(b.server, far)
+			defer c.cut(nil)
+			var frames []byte
+			for i, n := range sizes {
+				frame := make([]byte, n)
+				putRequestHeader(frame, requestHeader{api: APITrim, correlation: uint32(i)}, 0)
+				frames = append(frames, frame...)
+			}
+			c.greeted, c.in.buf = true, c.in.pool.Get(len(frames))
+			c.in.end = copy(c.in.buf.B, frames)
+			defer c.in.drop()
+			c.holding = c.out.take()
+			if _, err := c.serveBuffered(); err != nil || log != want {
+				t.Errorf("%v: %q, %v; want %q", sizes, log, err, want)
+			}
+			c.catchUp()
+			c.flush()
+		})
+	}
+	const much = answerEvery
+	f("0.1.2", much, much, much)
+	f("01", much-1, much)
+	f("01", much, much-1)
+	f("01..23", much/2, much/2, much/2, much/2)
+	f("0.12", much, much/2, much)
+}
+
 // TestLeaveAfterAnswers: what comes last of work put off, which may take long, is
 // begun when the peer has its answer.
 func TestLeaveAfterAnswers(t *testing.T) {

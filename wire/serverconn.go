@@ -181,16 +181,28 @@ func (c *serverConn) flush() {
 // serveBuffered serves all requests that have arrived whole. need is the
 // length of the one that has not, as far as it is known.
 func (c *serverConn) serveBuffered() (need int, err error) {
-	for {
+	for from := c.in.have(); ; {
 		need, more, err := c.step()
 		if err != nil || !more {
 			return need, err
 		}
-		if c.pause > 0 {
+		switch left := c.in.have(); {
+		case c.pause > 0:
 			c.holdOff()
+		case from-left >= answerEvery && left >= answerEvery:
+			from = left
+			c.catchUp()
+			c.flush()
+			c.holding = c.out.take()
 		}
 	}
 }
+
+// answerEvery is how many bytes of requests are worth an answer of their own while as
+// many more wait, inclusive. A read may bring all that a producer's window holds. With one
+// answer to that he waits while it is appended, and the broker while he fills the window
+// again: the two would go on taking turns.
+const answerEvery = 48 << 10
 
 // step serves or refuses the frame at the front; more is false when it needs
 // bytes that have not arrived.
