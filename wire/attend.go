@@ -80,8 +80,10 @@ func (c *Conn) Offered() <-chan struct{} { return c.att.offered }
 // or another one attends again, and by a goroutine after keepTurn.
 func (c *Conn) ReadUntil(ctx context.Context, over func() bool) {
 	c.stopWith(ctx)
+	c.in.muted = true
 	for !over() && c.attends() && c.receive() {
 	}
+	c.in.muted = false
 	c.leaveReading(true)
 }
 

@@ -110,6 +110,11 @@ const (
 	maxLowat = 512 << 10
 )
 
+// mutedLowat is the low-water mark while a reader is muted. The runtime watches a socket
+// whether or not anybody waits for it, so each answer would wake a thread that finds
+// nothing to do, and takes the processor from whoever is about to read it.
+const mutedLowat = 32 << 10
+
 // longRead is how many bytes read at once are a piece of a backlog. What arrives at the
 // end of a log comes in shorter pieces, and whoever reads that is to stay close.
 const longRead = 256 << 10
@@ -132,6 +137,7 @@ type frameReader struct {
 	chunk      int // size of the next buffer
 	skipping   int // bytes still to be thrown away
 	proven     bool
+	muted      bool   // what comes between two reads is to wake nobody
 	yield      func() // nil, or called after a long read, see mem.Yield
 
 	first     [requestLen]byte // for sockets that can only be read into memory at hand

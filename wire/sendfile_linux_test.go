@@ -551,6 +551,72 @@ type iotestSips struct{ io.Reader }
 
 func (r iotestSips) Read(p []byte) (int, error) { return r.Reader.Read(p[:min(len(p), 5000)]) }
 
+// TestMuted: while who attends is away from the socket, an answer does not make it
+// readable, and so wakes nobody. He gets it all the same, and so does who waits later.
+func TestMuted(t *testing.T) {
+	parked := make(chan *Call)
+	c := newLoop(t, handlerFunc(func(c *Call) { parked <- c })).dial(t)
+	var calls [4]*Call
+	var told [len(calls)]atomic.Bool
+	last := make(chan error)
+	for i := range calls {
+		c.Go(&TrimRequest{}, new(TrimResponse), func(err error) {
+			if told[i].Store(err == nil); i == len(calls)-1 {
+				last <- err
+			}
+		})
+		calls[i] = <-parked
+	}
+	var marks []int // at which a read had to wait
+	inner := c.in.onRead
+	watched := func(fd uintptr) bool {
+		if inner(fd) {
+			return true
+		}
+		if marks = append(marks, lowWaterMark(t, fd)); len(marks) == 1 {
+			calls[1].Reply(&TrimResponse{})
+		}
+		return false
+	}
+
+	// The turn is taken without Attend, which would judge by the machine's clock.
+	c.out.mu.Lock()
+	c.att.timed = true // no timer ends the turn that is kept
+	c.out.mu.Unlock()
+	c.Attend()
+	calls[0].Reply(&TrimResponse{})
+	<-c.Offered()
+	c.out.mu.Lock()
+	c.takeReading()
+	c.out.mu.Unlock()
+
+	c.in.onRead = watched
+	c.ReadUntil(t.Context(), told[1].Load)
+	c.in.onRead = inner
+	if len(marks) == 0 || slices.Max(marks) != 1 {
+		t.Errorf("waited with the marks %v", marks)
+	}
+	c.sock.raw.Control(func(fd uintptr) {
+		if mark := lowWaterMark(t, fd); mark != mutedLowat {
+			t.Errorf("mark %d while nobody reads", mark)
+		}
+	})
+	calls[2].Reply(&TrimResponse{})
+	c.Resume()
+	calls[3].Reply(&TrimResponse{})
+	if err := <-last; err != nil || !told[2].Load() {
+		t.Errorf("%v; the one before: %v", err, told[2].Load())
+	}
+}
+
+func lowWaterMark(t *testing.T, fd uintptr) int {
+	mark, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT)
+	if err != nil {
+		t.Error(err)
+	}
+	return mark
+}
+
 // TestLowWaterMark watches the socket's low-water mark through a large
 // response: up inside it, never above what is missing, and down again.
 func TestLowWaterMark(t *testing.T) {
@@ -563,11 +629,7 @@ func TestLowWaterMark(t *testing.T) {
 	inner := c.in.onRead
 	c.in.onRead = func(fd uintptr) bool {
 		done := inner(fd)
-		mark, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT)
-		if err != nil {
-			t.Error(err)
-		}
-		marks = append(marks, mark)
+		marks = append(marks, lowWaterMark(t, fd))
 		return done
 	}
 	checkFetch(t, c, data, [2]int{0, 3 << 20})

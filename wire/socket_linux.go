@@ -40,16 +40,19 @@ func (s *socket) unpace() {
 // tryRead reads once without blocking. While there is nothing to read it holds
 // no buffer that is empty.
 func (r *frameReader) tryRead(fd uintptr) (done bool) {
-	if r.wantLowat != r.lowat {
-		// A socket that cannot be told is read in smaller pieces, no worse.
-		unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT, r.wantLowat)
-		r.lowat = r.wantLowat
+	if r.muted {
+		r.setLowat(fd, max(r.wantLowat, mutedLowat))
+	} else {
+		r.setLowat(fd, r.wantLowat)
 	}
 	for {
 		n, err := unix.Read(int(fd), r.space())
 		switch {
 		case err == unix.EINTR:
 			continue
+		case err == unix.EAGAIN && r.lowat != r.wantLowat:
+			r.setLowat(fd, r.wantLowat)
+			continue // what came meanwhile has woken nobody
 		case err == unix.EAGAIN:
 			if r.waited = true; r.have() == 0 {
 				r.drop()
@@ -66,6 +69,15 @@ func (r *frameReader) tryRead(fd uintptr) (done bool) {
 			}
 		}
 		return true
+	}
+}
+
+// setLowat tells the socket its low-water mark, unless it has that one. One that cannot be
+// told is read in smaller pieces, no worse.
+func (r *frameReader) setLowat(fd uintptr, n int) {
+	if n != r.lowat {
+		unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT, n)
+		r.lowat = n
 	}
 }
 
