@@ -103,7 +103,7 @@ func (l *load) producerFlags(f *flags) {
 	f.Var(oneOf(&l.acks, acksWords...), "acks", "who must have a record: 0 (nobody is asked), 1 (the leader) or all")
 	f.Var(value[wire.Codec]{&l.codec, wire.ParseCodec, wire.Codec.String}, "codec", "compression: none, gzip, snappy or zstd; with one, values are hexadecimal digits, of which about half can be saved")
 	f.Var(size(&l.batch), "batch", "bytes at which a batch is complete")
-	f.Var(size(&l.buffer), "window", "bytes of records a producer may have without acknowledgement (by default 8 batches, with keys 2 for each partition if that is more, up to 64 MiB)")
+	f.Var(size(&l.buffer), "window", "bytes of records a producer may have without acknowledgement (by default 8 batches, with keys 2 for each partition if that is more, up to 64 MiB; with a rate 64 MiB)")
 	f.IntVar(&l.inFlight, "in-flight", l.inFlight, "batches of one partition on their way at once, 1 to 5")
 	f.Var(duration(&l.linger), "linger", "how long a batch waits for more records")
 }
@@ -190,10 +190,18 @@ func (l *load) recordBytes() int64 {
 // cost is what a record takes of a producer's window: the client's own sum.
 func (l *load) cost() int64 { return l.recordBytes() + 32 }
 
-// window is the bytes a producer may have without acknowledgement.
+// maxWindow is the most that window is by default, and what a client's buffer is.
+const maxWindow = 64 << 20
+
+// window is the bytes a producer may have without acknowledgement. At full speed it is
+// what closes the loop. At a rate it must not: with a millisecond's worth the load would
+// wait for the broker, and make up for a stall by requests as small as ever.
 func (l *load) window() int64 {
-	if l.buffer != 0 {
+	switch {
+	case l.buffer != 0:
 		return l.buffer
+	case l.rate > 0:
+		return maxWindow
 	}
 	batches := int64(8)
 	if l.keys > 0 {
@@ -201,7 +209,7 @@ func (l *load) window() int64 {
 	}
 	// A small record costs more in the window than in its batch.
 	perBatch := max(l.batch/(l.recordBytes()+8), 1) * l.cost()
-	return max(min(batches*perBatch, 64<<20), l.cost())
+	return max(min(batches*perBatch, maxWindow), l.cost())
 }
 
 func (l *load) producerOptions() client.ProducerOptions {

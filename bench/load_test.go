@@ -417,6 +417,8 @@ func TestWindow(t *testing.T) {
 	f(load{size: 1008, batch: 1024, keys: 1, partitions: 3}, 8*1048)
 	f(load{size: 1008, batch: 1024, keys: 1, partitions: 30}, 60*1048)
 	f(load{size: 1008, batch: 64 << 10, keys: 1, partitions: 10_000}, 64<<20)
+	f(load{size: 1016, batch: 1024, rate: 1}, 64<<20)
+	f(load{buffer: 7, size: 1, batch: 1024, rate: 1}, 7)
 }
 
 func TestKeyTable(t *testing.T) {
