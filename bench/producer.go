@@ -52,6 +52,10 @@ func (l *load) timedEvery() int64 {
 	return max(n, 1) | 1 // odd, since batches and bursts often hold an even number
 }
 
+// together returns how many records one call gives at full speed: a batch of them, or
+// 16 KiB. With a quarter of that the calls took a tenth of the client's time.
+func (l *load) together() int64 { return max(min(l.batch, 16<<10)/(l.recordBytes()+1), 1) }
+
 // run gives records for a span and returns once all are acknowledged.
 func (ps producers) run(ctx context.Context, m *meter, s span) error {
 	errs := make([]error, len(ps))
@@ -132,7 +136,7 @@ type producer struct {
 func newProducer(out outlet, l *load, at pace, payload []byte, keys [][]byte) *producer {
 	p := &producer{out: out, now: time.Now, pause: pause, pace: at, one: l.one,
 		payload: payload, size: int(l.size), keys: keys, bytes: l.recordBytes(), every: l.timedEvery()}
-	p.group = make([]client.Record, min(max(p.every, at.due(at.phase+tick)+1), maxGroup))
+	p.group = make([]client.Record, min(max(l.together(), at.due(at.phase+tick)+1), maxGroup))
 	for i := range p.group {
 		p.group[i].Topic = l.topic
 	}
@@ -238,7 +242,7 @@ func (p *producer) flatOut(ctx context.Context, limit int64) error {
 		if p.over(ctx, now) {
 			return nil
 		}
-		if err := p.give(ctx, min(p.every, limit-p.gave), now, now); err != nil {
+		if err := p.give(ctx, min(int64(len(p.group)), limit-p.gave), now, now); err != nil {
 			return err
 		}
 	}
