@@ -107,17 +107,14 @@ func trials() []trial {
 		}
 	}
 	ts = append(ts, latencyTrials()...)
-	ts = append(ts, openLoop(100, 1_000_000, 30*time.Second), openLoop(1<<10, 250_000, 30*time.Second))
+	ts = append(ts, openLoops(30*time.Second)...)
 	ts = append(ts, syncTrials()...)
 	return append(ts, crowdTrials()...)
 }
 
 // longTrials returns what `bench suite --long` runs.
 func longTrials() []trial {
-	all := []trial{
-		openLoop(100, 1_000_000, 5*time.Minute), openLoop(1<<10, 250_000, 5*time.Minute),
-		coldTrial(), shedTrial(), sustainedTrial(), scaleTrial(), idlePartitionsTrial(), soakTrial(),
-	}
+	all := append(openLoops(5*time.Minute), coldTrial(), shedTrial(), sustainedTrial(), scaleTrial(), idlePartitionsTrial(), soakTrial())
 	return append(all, greedyTrials()...)
 }
 
@@ -262,24 +259,57 @@ func pinged(ctx context.Context, n int64) (*outcome, error) {
 	return &outcome{Result: Result{Latency: &Latency{P50: r.P50, P99: r.P99}}}, err
 }
 
+// A flow is a load at a rate.
+type flow struct {
+	record, rate int64         // bytes, and records a second
+	linger       time.Duration // 0: batches of rateBatch; else of all that falls due meanwhile
+}
+
+const rateBatch = 64 << 10
+
+func (f flow) flags() []string {
+	if f.linger == 0 {
+		return nil
+	}
+	return []string{"--linger", wire.FormatDuration(f.linger), "--batch", "1MiB"}
+}
+
+// batch returns how many bytes a batch has, about.
+func (f flow) batch() int64 {
+	if f.linger == 0 {
+		return rateBatch
+	}
+	return max(f.record*f.rate*int64(f.linger+tick)/int64(time.Second), rateBatch)
+}
+
+// openLoops are those of the suite. The one of 256 MB/s lingers, which counts in its
+// latency: a request and a fetch each millisecond never let a processor rest.
+func openLoops(lasts time.Duration) []trial {
+	return []trial{openLoop(flow{100, 1_000_000, 0}, lasts), openLoop(flow{1 << 10, 250_000, time.Millisecond}, lasts)}
+}
+
 // openLoop asks for a rate while consumers follow and segments roll and expire. Its
 // times must be kept whatever the machine is; the limit, the same bytes at the same
 // rate into one file that nobody reads, says whether it lets anybody keep them.
-func openLoop(record, rate int64, lasts time.Duration) trial {
+func openLoop(f flow, lasts time.Duration) trial {
 	// Nothing of the limit's file expires, so it cannot go on as long. But of a few seconds one
 	// stop of the machine would be the P99.
 	const limitBytes = 2 << 30
-	limitLasts := max(lasts/10, time.Duration(limitBytes/(record*rate))*time.Second)
+	limitLasts := max(lasts/10, time.Duration(limitBytes/(f.record*f.rate))*time.Second)
+	name := fmt.Sprintf("%s records/s of %s asked for", group(f.rate), spaced(f.record))
+	if f.linger > 0 {
+		name += ", linger " + wire.FormatDuration(f.linger)
+	}
 	t := trial{
-		section: sectionLatency, name: fmt.Sprintf("%s records/s of %s asked for, 12 partitions, 1 tail, %s", group(rate), spaced(record), wire.FormatDuration(lasts)),
+		section: sectionLatency, name: name + ", 12 partitions, 1 tail, " + wire.FormatDuration(lasts),
 		against: "receive, check, one write a read, at the same rate, to disk behind it",
 		limit: func(ctx context.Context, s *suite) (*outcome, error) {
-			r, err := s.atRate(ctx, record, s.slowed(rate), limitLasts)
-			return valuesOf(r, record, rateBatch), err
+			r, err := s.atRate(ctx, flow{f.record, s.slowed(f.rate), f.linger}, limitLasts)
+			return valuesOf(r, f.record, f.batch()), err
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
-			return s.bench(ctx, "produce", "--rate", text(s.slowed(rate)), "--size", text(record), "--partitions", "12", "--acks", "1", "--tails", "1",
-				"-c", "segment.bytes=64MiB", "-c", "retention.bytes=256MiB", "--warm-up", "2s", "--duration", s.lasting(lasts))
+			return s.bench(ctx, "produce", append(f.flags(), "--rate", text(s.slowed(f.rate)), "--size", text(f.record), "--partitions", "12", "--acks", "1", "--tails", "1",
+				"-c", "segment.bytes=64MiB", "-c", "retention.bytes=256MiB", "--warm-up", "2s", "--duration", s.lasting(lasts))...)
 		},
 		figures: []figureOf{
 			{name: "sent rate", unit: "of asked", higher: true, floor: 0.999, aim: 0.999, absolute: true, of: func(r *outcome) *float64 {
@@ -289,7 +319,7 @@ func openLoop(record, rate int64, lasts time.Duration) trial {
 				return ratio(r.RecordsPerSecond, float64(*r.AskedRate))
 			}},
 			latencyAt("ack P99", 10, 5, p99).inMillis().itself(), latencyAt("ack P99.9", 50, 20, p999).inMillis().itself()},
-		takes: lasts + limitLasts + 10*time.Second, pairs: 1, caches: 8 << 30, quick: record == 100 && lasts < time.Minute,
+		takes: lasts + limitLasts + 10*time.Second, pairs: 1, caches: 8 << 30, quick: f.record == 100 && lasts < time.Minute,
 	}
 	if lasts >= time.Minute {
 		t.section = sectionLong
@@ -297,13 +327,13 @@ func openLoop(record, rate int64, lasts time.Duration) trial {
 	return t
 }
 
-const rateBatch = 64 << 10
-
-// atRate is the limit of so many records a second. It flushes twelve times a second, as
-// twelve partitions do in turn.
-func (s *suite) atRate(ctx context.Context, record, rate int64, lasts time.Duration) (Round, error) {
-	bytes := int64(float64(rate*record) / valueShare(record, rateBatch))
-	return probeRate(ctx, s.dir, rateBatch, int(record), int(windows[rateBatch]), bytes/12, bytes, bytes*int64(s.atMost(lasts, lasts)/time.Second))
+// atRate is the limit of a flow. It flushes twelve times a second, as twelve partitions
+// do in turn, and has as much on its way as a producer's largest request holds.
+func (s *suite) atRate(ctx context.Context, f flow, lasts time.Duration) (Round, error) {
+	const window = 4 << 20
+	batch := f.batch()
+	bytes := int64(float64(f.rate*f.record) / valueShare(f.record, batch))
+	return probeRate(ctx, s.dir, int(batch), int(f.record), int(window/batch), bytes/12, bytes, bytes*int64(s.atMost(lasts, lasts)/time.Second))
 }
 
 func syncTrials() []trial {

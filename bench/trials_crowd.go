@@ -309,7 +309,7 @@ func coldTrial(flags ...string) trial {
 		limitFor: func(engine *outcome) side {
 			return func(ctx context.Context, s *suite) (*outcome, error) {
 				later := 2 * *engine.AskedRate << 10 * int64(part/time.Second) // what the engine wrote to find its full speed
-				b, err := probeCold(ctx, s.dir, s.scaled(10<<30), s.scaled(later), func() (Round, error) { return s.atRate(ctx, 1<<10, *engine.AskedRate, 12*time.Second) })
+				b, err := probeCold(ctx, s.dir, s.scaled(10<<30), s.scaled(later), func() (Round, error) { return s.atRate(ctx, flow{1 << 10, *engine.AskedRate, 0}, 12*time.Second) })
 				return &outcome{Result: Result{Backlog: b}}, err
 			}
 		},
