@@ -596,17 +596,21 @@ func TestMuted(t *testing.T) {
 	if len(marks) == 0 || slices.Max(marks) != 1 {
 		t.Errorf("waited with the marks %v", marks)
 	}
-	c.sock.raw.Control(func(fd uintptr) {
-		if mark := lowWaterMark(t, fd); mark != mutedLowat {
-			t.Errorf("mark %d while nobody reads", mark)
-		}
-	})
+	wantMark := func(want int, when string) {
+		c.sock.raw.Control(func(fd uintptr) {
+			if mark := lowWaterMark(t, fd); mark != want {
+				t.Errorf("mark %d %s, want %d", mark, when, want)
+			}
+		})
+	}
+	wantMark(mutedLowat, "while nobody reads")
 	calls[2].Reply(&TrimResponse{})
 	c.Resume()
 	calls[3].Reply(&TrimResponse{})
 	if err := <-last; err != nil || !told[2].Load() {
 		t.Errorf("%v; the one before: %v", err, told[2].Load())
 	}
+	wantMark(1, "after a goroutine has read")
 }
 
 func lowWaterMark(t *testing.T, fd uintptr) int {
