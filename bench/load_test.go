@@ -404,6 +404,21 @@ func TestTimedEvery(t *testing.T) {
 	f(load{size: 1, batch: 64 << 10, one: true}, 1)
 }
 
+func TestTogether(t *testing.T) {
+	f := func(size, batch int64, want int) {
+		t.Helper()
+		l := &load{size: size, batch: batch, producers: 1}
+		if got := len(newProducer(nil, l, pace{}, nil, nil).group); got != want {
+			t.Errorf("records of %d in batches of %d: %d a call, want %d", size, batch, got, want)
+		}
+	}
+	f(127, 4<<10, 32)
+	f(127, 16<<10, 128)
+	f(127, 1<<20, 128)
+	f(1, 1<<20, maxGroup)
+	f(1<<20, 64<<10, 1)
+}
+
 func TestWindow(t *testing.T) {
 	f := func(l load, want int64) {
 		t.Helper()

@@ -102,6 +102,20 @@ func TestGrowth(t *testing.T) {
 	f(2, 1, 1, 4, 2, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 4, 8)
 }
 
+// TestFlow: a load that lingers has room in a batch for what falls due meanwhile, and its
+// limit has batches of that much.
+func TestFlow(t *testing.T) {
+	f := func(x flow, flags string, batch int64) {
+		t.Helper()
+		if got := strings.Join(x.flags(), " "); got != flags || x.batch() != batch {
+			t.Errorf("%+v: %q and batches of %d, want %q and %d", x, got, x.batch(), flags, batch)
+		}
+	}
+	f(flow{1 << 10, 250_000, 0}, "", 64<<10)
+	f(flow{1 << 10, 250_000, time.Millisecond}, "--linger 1ms --batch 1MiB", 500<<10)
+	f(flow{1 << 10, 5_000, time.Millisecond}, "--linger 1ms --batch 1MiB", 64<<10)
+}
+
 // TestWindowBytes checks that a window of so many batches is what the load's
 // own default makes of it.
 func TestWindowBytes(t *testing.T) {
