@@ -56,7 +56,6 @@ func (l *Log) step() int64 {
 
 const (
 	aheadParts     = 64
-	spareParts     = 256
 	freeParts      = 32 // of what is spare, for a file that grows
 	successorParts = 8  // and for the next one: by default so many flushes may find the same room at once
 )
@@ -93,10 +92,12 @@ func (l *Log) Steady(n int64) bool {
 
 // giveBack frees what reach allocated and no write used. A file that has grown
 // must end with its last batch before another one follows it: what is bad behind
-// that would be judged by what follows. This call can wait for the disk, too, so a
-// little space, which changes no length, stays with the file.
+// that would be judged by what follows. This call can wait for the disk, too, for 0.3 s
+// where freed blocks are discarded, so a little space, which changes no length, stays
+// with the file: as much as a full segment has left that a large batch did not fit into.
 func (l *Log) giveBack() error {
-	if l.ahead-l.tail.size > l.o.SegmentBytes/spareParts || l.o.Synced && l.ahead > l.tail.size {
+	little := min(l.o.SegmentBytes/32, 4<<20)
+	if l.ahead-l.tail.size > little || l.o.Synced && l.ahead > l.tail.size {
 		err := l.file.Truncate(l.tail.size)
 		if err == nil && l.o.Synced {
 			err = syncFile(l.file)

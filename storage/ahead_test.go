@@ -200,6 +200,29 @@ func TestSuccessor(t *testing.T) {
 	}
 }
 
+// TestRollFreesNothing: to free space can wait for the disk, so a roll leaves a full segment
+// what it has, whatever batch up to the usual limit did not fit; one that is far from full
+// gives it back.
+func TestRollFreesNothing(t *testing.T) {
+	for _, value := range []int{50_000, 600_000, 1_040_000} {
+		g := newGrowing(t)
+		for len(g.l.sealed) == 0 {
+			mustAppend(t, g.l, g.now, maker{value: value}.batch(t))
+		}
+		if n := g.fs.Count(OpTruncate); n != 0 {
+			t.Errorf("values of %d bytes: a roll cut %d files", value, n)
+		}
+	}
+	g := newGrowing(t)
+	g.grow(growParts*growStep - growStep/2)
+	if err := g.l.roll(); err != nil {
+		t.Fatal(err)
+	}
+	if got := g.unused() - g.idle; got > growStep/8 {
+		t.Errorf("a segment sealed early keeps %d bytes", got)
+	}
+}
+
 // TestRest: a log that nothing is appended to gives back what was taken for it, once, and takes
 // nothing before it has grown by a step again.
 func TestRest(t *testing.T) {
