@@ -115,12 +115,16 @@ func (p *Producer) acceptSome(ctx context.Context, rs []Record, from int, done O
 		if r.Topic != t.name || p.used+n > p.o.BufferBytes {
 			break
 		}
-		if err = p.placeNext(&w, t, n); err == nil && w.runs() {
+		switch err = p.placeNext(&w, t, n); {
+		case err != nil:
+		case w.runs():
 			p.beginRun(&w)
 			p.mu.Unlock()
 			err = w.write()
 			p.mu.Lock()
 			p.endRun(&w)
+		default:
+			err = p.scatter(&w, t)
 		}
 	}
 	for _, k := range p.news {
@@ -179,12 +183,46 @@ func (p *Producer) placeNext(w *writing, t *outTopic, n int64) error {
 	if err != nil {
 		return err
 	}
+	w.placed(b, n)
+	return nil
+}
+
+// scatter is placeNext for as long as nothing is to be done but to encode: records have keys,
+// the time of the one before, and room in the open batches of their partitions.
+func (p *Producer) scatter(w *writing, t *outTopic) error {
+	room := min(p.o.BufferBytes-p.used, 2*int64(p.enough)-w.given)
+	for w.at < len(w.rs) {
+		r := &w.rs[w.at]
+		n := cost(r)
+		if room -= n; room < 0 || r.Key == nil || r.Pinned || r.Time != w.when || !sameString(r.Topic, w.rs[w.at-1].Topic) {
+			break
+		}
+		b := t.lanes[PartitionOf(r.Key, int32(len(t.lanes)))].last()
+		if b == nil || !b.takes(n) {
+			break
+		}
+		if ok, err := b.builder.Add(w.ms, r.Key, r.Value, r.Headers); !ok {
+			return err
+		}
+		p.count(b, 1, n)
+		w.placed(b, n)
+	}
+	return nil
+}
+
+// placed notes that the next record, which costs n, is in b.
+func (w *writing) placed(b *batch, n int64) {
 	if b != w.b || b.count == 1 {
 		b.done.addRun(w.done, w.at)
 	}
 	b.done.extend(1)
 	w.b, w.at, w.given = b, w.at+1, w.given+n
-	return nil
+}
+
+// sameString is a == b. Topics are mostly the very same string, and to compare those is a call,
+// with all registers saved: a third of a loop over records.
+func sameString(a, b string) bool {
+	return len(a) == len(b) && (unsafe.StringData(a) == unsafe.StringData(b) || a == b)
 }
 
 // runs reports whether the next record is likely to follow into the same batch. Keys
@@ -281,12 +319,7 @@ func gather(values [][]byte, rs []Record, room int64) (n int, left int64) {
 	for n = range rs {
 		r := &rs[n]
 		after := room - recordCost - int64(len(r.Value))
-		if after < 0 || !r.bare() || r.Time != first.Time {
-			return n, room
-		}
-		// It is mostly the very same string, and to compare those is a call, with all
-		// registers saved: a third of this loop.
-		if len(r.Topic) != len(first.Topic) || unsafe.StringData(r.Topic) != unsafe.StringData(first.Topic) && r.Topic != first.Topic {
+		if after < 0 || !r.bare() || r.Time != first.Time || !sameString(r.Topic, first.Topic) {
 			return n, room
 		}
 		values[n], room = r.Value, after

@@ -273,3 +273,69 @@ func TestKeysTogether(t *testing.T) {
 		}
 	})
 }
+
+// TestScatter has one record of another kind stand among those with keys, at each place of
+// a batch: given together they are taken, and lie in the same batches, as given one by one.
+func TestScatter(t *testing.T) {
+	const parts = 3
+	outcome := func(rs []Record, buffer int64, together bool) (text string) {
+		bubble(t, map[string]int{"t": parts, "u": parts}, func(t *testing.T, b *fake) {
+			p := newProducer(t, b.client(t), ProducerOptions{BatchBytes: 2 << 10, BufferBytes: buffer, Linger: time.Second})
+			for _, topic := range []string{"t", "u"} {
+				if _, err := p.Produce(t.Context(), Record{Topic: topic, Pinned: true}); err != nil {
+					t.Fatal(err)
+				}
+				synctest.Wait()
+				p.topics[topic].sticky = sticky{at: PartitionOf(nil, parts) + 1, begun: true}
+			}
+			p.topics["t"].batchBytes = 1 << 10 // as after a batch that was too large
+			b.net.Stall(fakeAddr, true)
+			n, err := 0, error(nil)
+			if together {
+				n, err = p.TryProduceAll(t.Context(), rs, nil)
+			}
+			for ; !together && n < len(rs); n++ {
+				if err = p.TryProduce(t.Context(), rs[n], nil); err != nil {
+					break
+				}
+			}
+			text = fmt.Sprintln(n, err, p.Buffered())
+			b.net.Stall(fakeAddr, false)
+			if err := p.Flush(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			for _, topic := range []string{"t", "u"} {
+				for i := range parts {
+					b.topics[topic].parts[i].each(func(in wire.Batch, r *wire.Record) {
+						text += fmt.Sprintf("%s/%d@%d %x %d\n", topic, i, in.BaseOffset(), r.Key, r.Time)
+					})
+				}
+			}
+		})
+		return text
+	}
+	for name, other := range map[string]func(r *Record){
+		"none":             func(*Record) {},
+		"topic":            func(r *Record) { r.Topic = "u" },
+		"pinned":           func(r *Record) { r.Pinned, r.Partition = true, (PartitionOf(r.Key, parts)+1)%parts },
+		"no key":           func(r *Record) { r.Key = nil },
+		"time":             func(r *Record) { r.Time = time.UnixMilli(2) },
+		"large":            func(r *Record) { r.Value = make([]byte, 3<<10) },
+		"too many headers": func(r *Record) { r.Headers = make([]wire.Header, wire.MaxHeaders+1) },
+	} {
+		for at := range 30 {
+			rs := make([]Record, 40)
+			for i := range rs {
+				rs[i] = Record{Topic: "t", Key: counter(uint64(i)), Value: make([]byte, 100), Time: time.UnixMilli(1)}
+			}
+			buffer := int64(1 << 20)
+			if name == "none" {
+				buffer = int64(at+2)*cost(&rs[0]) - 1
+			}
+			other(&rs[at])
+			if got, want := outcome(rs, buffer, true), outcome(rs, buffer, false); got != want {
+				t.Fatalf("%s at %d: together\n%s\none by one\n%s", name, at, got, want)
+			}
+		}
+	}
+}
