@@ -33,6 +33,7 @@ type load struct {
 	settings   settings
 
 	size, keys int64
+	headers    bool // records have orderHeaders
 	producers  int
 	consumers  int
 	acks       string
@@ -95,6 +96,7 @@ func duration(to *time.Duration) value[time.Duration] {
 func (l *load) recordFlags(f *flags) {
 	f.Var(size(&l.size), "size", "bytes of a record's value")
 	f.Var(value[int64]{&l.keys, parseCount, formatCount}, "keys", "so many different keys; 0: records have none")
+	f.BoolVar(&l.headers, "headers", false, "records have two headers, a tenant and a trace, 33 bytes together, which do not count as throughput")
 }
 
 func (l *load) producerFlags(f *flags) {
@@ -187,8 +189,31 @@ func (l *load) recordBytes() int64 {
 	return l.size
 }
 
+// orderHeaders are those of the events of an order.
+var orderHeaders = []wire.Header{
+	{Key: []byte("tenantId"), Value: []byte("42")},
+	{Key: []byte("traceId"), Value: []byte("9e3779b97f4a7c15")},
+}
+
+// recordHeaders returns the headers of each record.
+func (l *load) recordHeaders() []wire.Header {
+	if l.headers {
+		return orderHeaders
+	}
+	return nil
+}
+
+// carried is a record's bytes and those of its headers.
+func (l *load) carried() int64 {
+	n := l.recordBytes()
+	for _, h := range l.recordHeaders() {
+		n += int64(len(h.Key) + len(h.Value))
+	}
+	return n
+}
+
 // cost is what a record takes of a producer's window: the client's own sum.
-func (l *load) cost() int64 { return l.recordBytes() + 32 }
+func (l *load) cost() int64 { return l.carried() + 32 + 8*int64(len(l.recordHeaders())) }
 
 // maxWindow is the most that window is by default, and what a client's buffer is.
 const maxWindow = 64 << 20
@@ -208,7 +233,7 @@ func (l *load) window() int64 {
 		batches = max(batches, 2*int64(l.partitions))
 	}
 	// A small record costs more in the window than in its batch.
-	perBatch := max(l.batch/(l.recordBytes()+8), 1) * l.cost()
+	perBatch := max(l.batch/(l.carried()+8), 1) * l.cost()
 	return max(min(batches*perBatch, maxWindow), l.cost())
 }
 

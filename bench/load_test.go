@@ -436,6 +436,20 @@ func TestWindow(t *testing.T) {
 	f(load{buffer: 7, size: 1, batch: 1024, rate: 1}, 7)
 }
 
+// TestHeaders: records have them, and cost the window what the client says.
+func TestHeaders(t *testing.T) {
+	l := load{size: 100, keys: 1, headers: true, batch: 4 << 10, producers: 1}
+	for _, r := range newProducer(nil, &l, pace{}, nil, nil).group {
+		if len(r.Headers) != 2 {
+			t.Fatalf("headers %q", r.Headers)
+		}
+	}
+	r := bench(t, "produce", "--size", "100", "--keys", "1", "--headers", "--window", text(l.cost()), "--warm-up", "0s", "--records", "10")
+	if r.Bytes != 10*(100+keyLen) || !strings.Contains(r.Asked.text(), "2 headers") || l.cost() != 100+keyLen+33+48 {
+		t.Fatalf("%d bytes of %s that cost %d", r.Bytes, r.Asked.text(), l.cost())
+	}
+}
+
 func TestKeyTable(t *testing.T) {
 	l := load{keys: 10_000}
 	seen := map[string]bool{}

@@ -167,6 +167,9 @@ func (i *Interval) String() string {
 	return text
 }
 
+// glimpse is too short a time to tell a rate by.
+const glimpse = time.Second / 10
+
 // watch shows an interval each second until the function it returns is called,
 // which returns them all.
 func (t *target) watch(d *Display, name string, m *meter, s span) (stop func() []Interval) {
@@ -181,7 +184,9 @@ func (t *target) watch(d *Display, name string, m *meter, s span) (stop func() [
 			r, b := m.records.Load(), m.bytes.Load()
 			i := interval(began.at, last, now, r-records, b-bytes, m.lap())
 			all = append(all, i)
-			d.Say("%s%s", name, i.String())
+			if i.Seconds > glimpse.Seconds() || len(all) == 1 {
+				d.Say("%s%s", name, i.String())
+			}
 			d.Bar(name, s.done(now.at.Sub(began.at), r))
 			last, records, bytes = now, r, b
 		}
@@ -194,7 +199,7 @@ func (t *target) watch(d *Display, name string, m *meter, s span) (stop func() [
 				lap()
 			case <-quit:
 				// An end that is short is left out, unless something came in it.
-				if time.Since(last.at) > time.Second/10 || len(all) == 0 || m.records.Load() > records {
+				if time.Since(last.at) > glimpse || len(all) == 0 || m.records.Load() > records {
 					lap()
 				}
 				d.Clear()

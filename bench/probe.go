@@ -65,6 +65,8 @@ type task struct {
 	Rate   int64  `json:"rate,omitempty"`  // bytes a second that a client sends; 0: as many as go
 	Flush  int64  `json:"flush,omitempty"` // new bytes of a file that a server brings to disk behind its answers, or those of a second; 0: none
 
+	Linger time.Duration `json:"linger,omitempty"` // at a rate, a batch is sent so long after it is due
+
 	Recycled  bool `json:"recycled,omitempty"`  // the server writes over the same pages of its file again and again
 	Unchecked bool `json:"unchecked,omitempty"` // the client does not look at what it reads
 }

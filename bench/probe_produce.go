@@ -26,10 +26,15 @@ func probeProduce(ctx context.Context, dir string, batch, record, window, conns 
 	return produce(ctx, "produce server", task{Dir: dir, Batch: batch, Record: record, Window: window, Conns: conns, Flush: flush, Bytes: moved})
 }
 
-// probeRate is the same over one connection for batches that fall due at a rate, in
-// bytes a second, from which time on their acknowledgements are waited for.
-func probeRate(ctx context.Context, dir string, batch, record, window int, flush, rate, moved int64) (Round, error) {
-	return produce(ctx, "produce server", task{Dir: dir, Batch: batch, Record: record, Window: window, Conns: 1, Flush: flush, Rate: rate, Bytes: moved})
+// probeFlow is the same over one connection for batches that fall due at a rate, from
+// which time on their acknowledgements are waited for. It has the window of a load at a
+// rate and lingers as that does, and flushes twelve times a second, as twelve partitions
+// do in turn.
+func probeFlow(ctx context.Context, dir string, f flow, lasts time.Duration) (Round, error) {
+	batch := f.batch()
+	rate := int64(float64(f.rate*f.carried()) / valueShare(f.carried(), batch))
+	return produce(ctx, "produce server", task{Dir: dir, Batch: int(batch), Record: int(f.carried()), Window: int(maxWindow / batch), Conns: 1,
+		Flush: rate / 12, Rate: rate, Linger: f.linger, Bytes: rate * int64(lasts/time.Second)})
 }
 
 // probeSyncProduce is the same with one file for all connections, and

@@ -37,6 +37,9 @@ func produceClient(t task, _ func(string)) (measure, error) {
 // window has room for them.
 const sendChunk = 64 << 10
 
+// sendBurst is the same for a client at a rate: a producer's largest request.
+const sendBurst = 4 << 20
+
 // A producing is one connection of a client.
 type producing struct {
 	s      *sock
@@ -47,6 +50,7 @@ type producing struct {
 	value  []byte // nil: one batch is built, and sent again and again
 	ready  []byte // that batch
 	rate   int64  // bytes a second; 0: as many as go
+	linger time.Duration
 	begun  time.Time
 	warm   int64       // so many batches are not timed
 	sentAt []time.Time // of the batches in flight, by number modulo the window; at a rate, when they were due
@@ -56,11 +60,11 @@ type producing struct {
 }
 
 func newProducing(t task, s *sock, g *gauge, acks *mem.Hist) *producing {
-	p := &producing{s: s, g: g, acks: acks, batch: t.Batch, rate: t.Rate, begun: time.Now(), sentAt: make([]time.Time, t.Window)}
+	p := &producing{s: s, g: g, acks: acks, batch: t.Batch, rate: t.Rate, linger: t.Linger, begun: time.Now(), sentAt: make([]time.Time, t.Window)}
 	p.warm = t.warmUp() / int64(t.Conns*t.Batch)
 	p.buf = make([]byte, max(t.Batch, sendChunk))
 	if t.Rate > 0 {
-		p.buf = make([]byte, t.Window*t.Batch) // a burst is one call
+		p.buf = make([]byte, max(t.Batch, sendBurst))
 	}
 	if t.Record > 0 {
 		p.value = sampleValue(t.Record)
@@ -103,12 +107,12 @@ func (p *producing) due() time.Time {
 	return p.begun.Add(time.Duration(float64(p.sent*int64(p.batch)) / float64(p.rate) * float64(time.Second)).Truncate(tick))
 }
 
-// early returns how long it is until then; 0: it is due.
+// early returns how long it is until that batch is to be sent; 0: now.
 func (p *producing) early() time.Duration {
 	if p.rate == 0 {
 		return 0
 	}
-	return max(time.Until(p.due()), 0)
+	return max(time.Until(p.due())+p.linger, 0)
 }
 
 // send builds up to free batches, as many as fit the buffer, and sends them.

@@ -599,6 +599,10 @@ func TestProducingAtRate(t *testing.T) {
 	if late := p.begun.Add(500 * time.Millisecond); !p.due().Equal(late) || p.early() != 0 {
 		t.Fatalf("the second of two batches a second is due %v after the first, in %v", p.due().Sub(p.begun), p.early())
 	}
+	lingers := p
+	if lingers.linger = time.Hour; !lingers.due().Equal(p.due()) || lingers.early() == 0 {
+		t.Fatalf("one that lingers for an hour is due %v after the first and sent in %v", lingers.due().Sub(p.begun), lingers.early())
+	}
 	if p.sent = 100_000; p.early() <= 0 || p.early() > 50_000*time.Second {
 		t.Fatalf("one that is due after 50,000 s is in %v", p.early())
 	}

@@ -47,14 +47,14 @@ func (l *load) timedEvery() int64 {
 	case l.rate > 0:
 		n = l.rate / int64(l.producers) / 100_000
 	default:
-		n = min(l.batch/4, 16<<10) / (l.recordBytes() + 1)
+		n = min(l.batch/4, 16<<10) / (l.carried() + 1)
 	}
 	return max(n, 1) | 1 // odd, since batches and bursts often hold an even number
 }
 
 // together returns how many records one call gives at full speed: a batch of them, or
 // 16 KiB. With a quarter of that the calls took a tenth of the client's time.
-func (l *load) together() int64 { return max(min(l.batch, 16<<10)/(l.recordBytes()+1), 1) }
+func (l *load) together() int64 { return max(min(l.batch, 16<<10)/(l.carried()+1), 1) }
 
 // run gives records for a span and returns once all are acknowledged.
 func (ps producers) run(ctx context.Context, m *meter, s span) error {
@@ -138,7 +138,7 @@ func newProducer(out outlet, l *load, at pace, payload []byte, keys [][]byte) *p
 		payload: payload, size: int(l.size), keys: keys, bytes: l.recordBytes(), every: l.timedEvery()}
 	p.group = make([]client.Record, min(max(l.together(), at.due(at.phase+tick)+1), maxGroup))
 	for i := range p.group {
-		p.group[i].Topic = l.topic
+		p.group[i].Topic, p.group[i].Headers = l.topic, l.recordHeaders()
 	}
 	p.stamps.New = p.newStamp
 	return p

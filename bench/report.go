@@ -67,6 +67,7 @@ type Result struct {
 type Asked struct {
 	RecordBytes int64  `json:"record_bytes"` // of a value
 	Keys        int64  `json:"keys"`
+	Headers     int    `json:"headers"` // of each record
 	Partitions  int    `json:"partitions"`
 	Producers   int    `json:"producers"`
 	Consumers   int    `json:"consumers"`
@@ -159,7 +160,7 @@ func (l *load) result(t *target) *Result {
 	}
 	machine := machineOf(dir)
 	r := &Result{Workload: l.workload, Command: l.command, Started: time.Now().UTC().Format(time.RFC3339), Machine: machine, Commit: machine.Commit}
-	r.Asked = Asked{RecordBytes: l.size, Keys: l.keys, Partitions: l.partitions, Producers: l.producers, Consumers: l.consumers, Acks: l.acks,
+	r.Asked = Asked{RecordBytes: l.size, Keys: l.keys, Headers: len(l.recordHeaders()), Partitions: l.partitions, Producers: l.producers, Consumers: l.consumers, Acks: l.acks,
 		Flush: l.flush, Codec: l.codec.String(), BatchBytes: l.batch, WindowBytes: l.window(), InFlight: l.inFlight, LingerMS: l.linger.Milliseconds()}
 	if l.rate > 0 {
 		r.AskedRate = &l.rate

@@ -260,6 +260,7 @@ asked.batch_bytes
 asked.codec
 asked.consumers
 asked.flush
+asked.headers
 asked.in_flight
 asked.keys
 asked.linger_ms

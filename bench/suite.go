@@ -344,12 +344,12 @@ func (s *suite) slowed(rate int64) int64 {
 	return rate
 }
 
-func (s *suite) lasting(d time.Duration) string { return wire.FormatDuration(s.atMost(d, d)) }
+func (s *suite) lasting(d time.Duration) string { return wire.FormatDuration(s.shortened(d)) }
 
-// atMost is a time of most at most, and of a second if all is small.
-func (s *suite) atMost(d, most time.Duration) time.Duration {
+// shortened is a time, of a second at most if all is small.
+func (s *suite) shortened(d time.Duration) time.Duration {
 	if s.quick {
-		most = time.Second
+		return min(d, time.Second)
 	}
-	return min(d, most)
+	return d
 }

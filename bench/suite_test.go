@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // TestTrials holds the tables of workloads to what rows need.
@@ -111,9 +113,27 @@ func TestFlow(t *testing.T) {
 			t.Errorf("%+v: %q and batches of %d, want %q and %d", x, got, x.batch(), flags, batch)
 		}
 	}
-	f(flow{1 << 10, 250_000, 0}, "", 64<<10)
-	f(flow{1 << 10, 250_000, time.Millisecond}, "--linger 1ms --batch 1MiB", 500<<10)
-	f(flow{1 << 10, 5_000, time.Millisecond}, "--linger 1ms --batch 1MiB", 64<<10)
+	f(flow{record: 1 << 10, rate: 250_000}, "", 64<<10)
+	f(flow{record: 1 << 10, rate: 250_000, linger: time.Millisecond}, "--linger 1ms --batch 1MiB", 500<<10)
+	f(flow{record: 1 << 10, rate: 5_000, linger: time.Millisecond}, "--linger 1ms --batch 1MiB", 64<<10)
+	f(flow{record: 100, rate: 1_000_000, linger: time.Millisecond, orders: true}, "--linger 1ms --batch 1MiB --keys 100000 --headers", 2000*(100+8+33))
+}
+
+// TestStallEnds: whenever it is ended, the process runs.
+func TestStallEnds(t *testing.T) {
+	for _, end := range []int{1, 2, 7, 1000} {
+		ctx, cancel := context.WithCancel(t.Context())
+		var got []unix.Signal
+		stall(ctx, 0, func(s unix.Signal) {
+			if got = append(got, s); len(got) == end {
+				cancel()
+			}
+		})
+		cancel()
+		if want := slices.Repeat([]unix.Signal{unix.SIGSTOP, unix.SIGCONT}, min((end+1)/2, 24)); !slices.Equal(got, want) {
+			t.Errorf("ended at signal %d: %v", end, got)
+		}
+	}
 }
 
 // TestWindowBytes checks that a window of so many batches is what the load's

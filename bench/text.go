@@ -117,6 +117,9 @@ func (a *Asked) text() string {
 	if a.Keys > 0 {
 		text += fmt.Sprintf(", %s keys", group(a.Keys))
 	}
+	if a.Headers > 0 {
+		text += ", " + few(a.Headers, "header")
+	}
 	text += fmt.Sprintf(", %s, acks=%s, batches of %s, window %s, flush=%s, codec %s", few(a.Producers, "producer"), a.Acks, kib(a.BatchBytes), kib(a.WindowBytes), a.Flush, a.Codec)
 	if a.Consumers > 0 {
 		text += ", " + few(a.Consumers, "consumer")

@@ -114,7 +114,8 @@ func trials() []trial {
 
 // longTrials returns what `bench suite --long` runs.
 func longTrials() []trial {
-	all := append(openLoops(5*time.Minute), coldTrial(), shedTrial(), sustainedTrial(), scaleTrial(), idlePartitionsTrial(), soakTrial())
+	orders := openLoop(flow{record: 100, rate: 1_000_000, linger: time.Millisecond, orders: true}, time.Minute)
+	all := append(openLoops(5*time.Minute), orders, coldTrial(), shedTrial(), sustainedTrial(), scaleTrial(), idlePartitionsTrial(), soakTrial())
 	return append(all, greedyTrials()...)
 }
 
@@ -263,15 +264,30 @@ func pinged(ctx context.Context, n int64) (*outcome, error) {
 type flow struct {
 	record, rate int64         // bytes, and records a second
 	linger       time.Duration // 0: batches of rateBatch; else of all that falls due meanwhile
+	orders       bool          // records have keys and headers, as the events of orders have
 }
 
 const rateBatch = 64 << 10
 
-func (f flow) flags() []string {
-	if f.linger == 0 {
-		return nil
+const orderKeys = 100_000
+
+func (f flow) flags() (flags []string) {
+	if f.linger > 0 {
+		flags = append(flags, "--linger", wire.FormatDuration(f.linger), "--batch", "1MiB")
 	}
-	return []string{"--linger", wire.FormatDuration(f.linger), "--batch", "1MiB"}
+	if f.orders {
+		flags = append(flags, "--keys", text(orderKeys), "--headers")
+	}
+	return flags
+}
+
+// carried returns a record's bytes, those of key and headers included.
+func (f flow) carried() int64 {
+	if !f.orders {
+		return f.record
+	}
+	l := load{size: f.record, keys: orderKeys, headers: true}
+	return l.carried()
 }
 
 // batch returns how many bytes a batch has, about.
@@ -279,13 +295,16 @@ func (f flow) batch() int64 {
 	if f.linger == 0 {
 		return rateBatch
 	}
-	return max(f.record*f.rate*int64(f.linger+tick)/int64(time.Second), rateBatch)
+	return max(f.carried()*f.rate*int64(f.linger+tick)/int64(time.Second), rateBatch)
 }
 
 // openLoops are those of the suite. The one of 256 MB/s lingers, which counts in its
 // latency: a request and a fetch each millisecond never let a processor rest.
 func openLoops(lasts time.Duration) []trial {
-	return []trial{openLoop(flow{100, 1_000_000, 0}, lasts), openLoop(flow{1 << 10, 250_000, time.Millisecond}, lasts)}
+	return []trial{
+		openLoop(flow{record: 100, rate: 1_000_000}, lasts),
+		openLoop(flow{record: 1 << 10, rate: 250_000, linger: time.Millisecond}, lasts),
+	}
 }
 
 // openLoop asks for a rate while consumers follow and segments roll and expire. Its
@@ -295,8 +314,11 @@ func openLoop(f flow, lasts time.Duration) trial {
 	// Nothing of the limit's file expires, so it cannot go on as long. But of a few seconds one
 	// stop of the machine would be the P99.
 	const limitBytes = 2 << 30
-	limitLasts := max(lasts/10, time.Duration(limitBytes/(f.record*f.rate))*time.Second)
+	limitLasts := max(lasts/10, time.Duration(limitBytes/(f.carried()*f.rate))*time.Second)
 	name := fmt.Sprintf("%s records/s of %s asked for", group(f.rate), spaced(f.record))
+	if f.orders {
+		name += ", with keys and two headers"
+	}
 	if f.linger > 0 {
 		name += ", linger " + wire.FormatDuration(f.linger)
 	}
@@ -304,8 +326,10 @@ func openLoop(f flow, lasts time.Duration) trial {
 		section: sectionLatency, name: name + ", 12 partitions, 1 tail, " + wire.FormatDuration(lasts),
 		against: "receive, check, one write a read, at the same rate, to disk behind it",
 		limit: func(ctx context.Context, s *suite) (*outcome, error) {
-			r, err := s.atRate(ctx, flow{f.record, s.slowed(f.rate), f.linger}, limitLasts)
-			return valuesOf(r, f.record, f.batch()), err
+			f := f
+			f.rate = s.slowed(f.rate)
+			r, err := probeFlow(ctx, s.dir, f, s.shortened(limitLasts))
+			return valuesOf(r, f.carried(), f.batch()), err
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
 			return s.bench(ctx, "produce", append(f.flags(), "--rate", text(s.slowed(f.rate)), "--size", text(f.record), "--partitions", "12", "--acks", "1", "--tails", "1",
@@ -319,21 +343,12 @@ func openLoop(f flow, lasts time.Duration) trial {
 				return ratio(r.RecordsPerSecond, float64(*r.AskedRate))
 			}},
 			latencyAt("ack P99", 10, 5, p99).inMillis().itself(), latencyAt("ack P99.9", 50, 20, p999).inMillis().itself()},
-		takes: lasts + limitLasts + 10*time.Second, pairs: 1, caches: 8 << 30, quick: f.record == 100 && lasts < time.Minute,
+		takes: lasts + limitLasts + 10*time.Second, pairs: 1, caches: 8 << 30, quick: f.linger == 0 && lasts < time.Minute,
 	}
 	if lasts >= time.Minute {
 		t.section = sectionLong
 	}
 	return t
-}
-
-// atRate is the limit of a flow. It flushes twelve times a second, as twelve partitions
-// do in turn, and has as much on its way as a producer's largest request holds.
-func (s *suite) atRate(ctx context.Context, f flow, lasts time.Duration) (Round, error) {
-	const window = 4 << 20
-	batch := f.batch()
-	bytes := int64(float64(f.rate*f.record) / valueShare(f.record, batch))
-	return probeRate(ctx, s.dir, int(batch), int(f.record), int(window/batch), bytes/12, bytes, bytes*int64(s.atMost(lasts, lasts)/time.Second))
 }
 
 func syncTrials() []trial {
