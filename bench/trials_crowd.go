@@ -463,8 +463,8 @@ func soakTrial() trial {
 }
 
 // stall stops a process again and again within a time, for a three hundredth of it at
-// most, and leaves it running. What gathers meanwhile comes in requests of every size, for each
-// of which a broker then keeps some buffers: that is taken once, and no growth.
+// most, and leaves it running. What gathers meanwhile comes in requests of every size, so a
+// broker takes early most of the buffers that it keeps for each.
 func stall(ctx context.Context, within time.Duration, signal func(unix.Signal)) {
 	const lengths, rounds = 6, 4
 	for i := 0; i < lengths*rounds && ctx.Err() == nil; i++ {
