@@ -67,6 +67,9 @@ func startMany(t *testing.T, n int32, power bool) (ops int, each int64) {
 		storage.OpRead, storage.OpWrite, storage.OpTruncate, storage.OpSync, storage.OpAllocate, storage.OpMap} {
 		ops += r.fs.Count(kind)
 	}
+	if got := r.fs.Count(storage.OpRename); got > int(n)/10 {
+		t.Errorf("a start of %d partitions replaces %d files", n, got)
+	}
 	if got := len(r.b.Set().Partitions()); got != int(n) {
 		t.Fatalf("%d partitions of %d are served", got, n)
 	}

@@ -625,4 +625,32 @@ func TestStartEpochs(t *testing.T) {
 	f(func(r *rig) { r.kill(false) }, 1)
 	f(func(r *rig) { r.kill(true) }, 1)
 	f(func(r *rig) { r.kill(false); r.start(); r.kill(false) }, 2)
+	f(func(r *rig) { r.kill(false); r.start(); r.stop() }, 1)
+}
+
+// TestEpochWithoutATrace: all that was written under an epoch goes with the power before
+// any file has named it. Who read that is told where the logs part; who read no further
+// than there goes on.
+func TestEpochWithoutATrace(t *testing.T) {
+	r := newRig(t)
+	id := r.create("t", 1)
+	r.write(id, 0, "kept")
+	r.stop()
+	r.start()
+	for _, value := range []string{"lost", "other"} {
+		r.kill(true)
+		r.start()
+		r.write(id, 0, value)
+	}
+	from := func(at wire.Offset, last wire.Epoch) wire.FetchResult {
+		req := fetchOf(id, 0, at)
+		req.Partitions[0].LastEpoch = last
+		return r.read(req)[0]
+	}
+	if got := from(2, 1); got.Code != wire.CodeTruncated || got.Diverge != 0 || got.DivergeEnd != 1 {
+		t.Errorf("behind what was lost: %+v", got)
+	}
+	if got := from(1, 0); got.Code != wire.CodeOK || !slices.Equal(valuesOf(t, got.Data), []string{"other"}) {
+		t.Errorf("behind what was kept: %+v", got)
+	}
 }

@@ -116,7 +116,7 @@ type Found struct {
 	Partition int32
 	Offset    wire.Offset // -1: nothing there yet
 	Time      int64       // of the record found, by the clock asked for, ms; else -1
-	Epoch     wire.Epoch  // leader epoch of what was found, -1 if none
+	Epoch     wire.Epoch  // the leader's when it answered, -1 if none did; not one for AtEpoch
 }
 
 // Offset looks up one position of a partition. A position by time that no

@@ -147,6 +147,9 @@ func (j *janitor) prove(p *Partition) {
 		return
 	case err != nil:
 		p.changed.Store(true) // if the disk was full, a later checkpoint may do
+		if full(err) {
+			j.dir.dir.Relieve() // nothing of this log can be deleted without one
+		}
 		j.failed(fmt.Errorf("recovery point of %s %d: %w", p.topic, p.id.Partition, err))
 		return
 	}

@@ -620,7 +620,35 @@ func TestEpochOnAFullDisk(t *testing.T) {
 	for dir.Relieve() {
 	}
 	r.fs.SetCapacity(4096) // less than is taken
-	if err := setEpoch(log, dir, 9); err != nil || log.View().Epoch() != 9 {
-		t.Fatalf("epoch %d, %v", log.View().Epoch(), err)
+	for i, create := range []bool{false, true} {
+		want := wire.Epoch(9 + i)
+		if err := setEpoch(log, want, create); err != nil || log.View().Epoch() != want {
+			t.Fatalf("epoch %d, %v", log.View().Epoch(), err)
+		}
 	}
+}
+
+// TestEpochFromTheReserve: the disk fills between an epoch's first batch and the recovery
+// point that records it, without which nothing is trimmed.
+func TestEpochFromTheReserve(t *testing.T) {
+	r := newRig(t, Settings{Flush: Sync}, SetConfig{})
+	r.play(`
+		produce a; all; clock 1000; all | a=0 0≤1≤1,1
+		clock 2000; all; drop           |
+	`)
+	if err := r.set.Host("t", testID, r.p.dir.dir, Settings{Flush: Sync}, 1, false, r.now()); err != nil {
+		t.Fatal(err)
+	}
+	r.p, _ = r.set.Leader(testID)
+	r.play(`produce b; turn; start; done; turn | b=1 0≤2≤2,2`)
+	total, free, err := r.fs.Space("data")
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.fs.SetCapacity(total - free)
+	r.play(`
+		trim 2; turn                                   | 2≤2≤2,2
+		clock 3000; tidy; turn; clock 4000; tidy; turn |
+		clock 5000; tidy; turn; clock 6000; tidy; turn | trimmed=2,OK
+	`)
 }

@@ -164,7 +164,7 @@ func (s *Set) Host(topic string, id wire.PartitionID, dir *storage.Dir, st Setti
 	}
 	l, err := open(topic, id, st.Log, now)
 	if err == nil {
-		if err = setEpoch(l, dir, epoch); err != nil {
+		if err = setEpoch(l, epoch, create); err != nil {
 			l.Close()
 		}
 	}
@@ -185,19 +185,15 @@ func (s *Set) Host(topic string, id wire.PartitionID, dir *storage.Dir, st Setti
 	return nil
 }
 
-// setEpoch records an epoch that is newer than the log's, from the reserve if
-// the disk is full, or later if that is used up: else a crash on a full disk would
-// leave the partition offline, and nothing could be read or deleted.
-func setEpoch(l *storage.Log, dir *storage.Dir, epoch wire.Epoch) error {
-	for epoch > l.View().Epoch() {
-		err := l.SetEpoch(epoch)
-		switch {
-		case err == nil:
-		case !full(err) || errors.Is(err, storage.ErrSync):
-			return fmt.Errorf("epoch %d: %w", epoch, err)
-		case !dir.Relieve():
-			l.NoteEpoch(epoch)
-		}
+// setEpoch has the log led under an epoch that the metadata holds durably. A start
+// writes no file for it: with 10,000 partitions that was five of its eight seconds. A new
+// partition does, where there is room, so that its first records do not have to.
+func setEpoch(l *storage.Log, epoch wire.Epoch, create bool) error {
+	if l.NoteEpoch(epoch); !create {
+		return nil
+	}
+	if err := l.SetEpoch(epoch); !full(err) {
+		return err
 	}
 	return nil
 }

@@ -21,7 +21,8 @@ type epochStart struct {
 type epochs struct {
 	home    *home
 	list    []epochStart
-	dirty   bool // list says other than the file
+	dirty   bool // list says other than the file, and the file must hear of it
+	idle    bool // the newest epoch has written nothing, so the file need not have it yet
 	trimmed bool // the file has older epochs than list, no more
 }
 
@@ -39,9 +40,15 @@ func (h *epochs) last() wire.Epoch {
 
 // note takes in that a batch of epoch e stands at offset at.
 func (h *epochs) note(e wire.Epoch, at wire.Offset) {
+	h.begin(e, at)
+	h.dirty, h.idle = h.dirty || h.idle, false
+}
+
+// begin takes in that epoch e, if it is a new one, may write from offset at on.
+func (h *epochs) begin(e wire.Epoch, at wire.Offset) {
 	if e > h.last() {
 		h.list = append(h.list, epochStart{e, at})
-		h.dirty = true
+		h.idle = true
 	}
 }
 
@@ -144,10 +151,9 @@ func (l *Log) SetEpoch(e wire.Epoch) error {
 	if e < last {
 		return wire.Errorf(wire.CodeFencedEpoch, "leader epoch %d after %d", e, last)
 	}
-	if e == last && !l.epochs.dirty {
+	if l.epochs.note(e, l.tail.end); !l.epochs.dirty {
 		return nil
 	}
-	l.epochs.note(e, l.tail.end)
 	l.epochs.trim(l.durableStart)
 	if err := l.epochs.save(); err != nil {
 		return fmt.Errorf("record leader epoch %d: %w", e, err)
@@ -156,11 +162,11 @@ func (l *Log) SetEpoch(e wire.Epoch) error {
 	return nil
 }
 
-// NoteEpoch is SetEpoch for a disk that has no room: the epoch is recorded with the
-// next recovery point. If the power goes before that, batches written under it
-// tell of it at the next start, and if there are none nobody needs to know.
+// NoteEpoch is SetEpoch without the disk, for a caller who has e durable elsewhere. It
+// is recorded with the first recovery point behind a batch of it. If the power goes
+// before that, its batches tell of it at the next start, and if none is left, the epoch
+// before it ends where it would have begun. An e that is not new changes nothing.
 func (l *Log) NoteEpoch(e wire.Epoch) {
-	l.epochs.note(e, l.tail.end)
-	l.dirty = true
+	l.epochs.begin(e, l.tail.end)
 	l.publish()
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -261,39 +262,53 @@ func (x *life) judgeProducers() {
 	}
 }
 
-// TestNoteEpoch has a full disk that cannot record a new leader epoch. The log is
-// read under it, and once there is room the epoch is recorded, or its batches tell
-// of it.
+// TestNoteEpoch has a log led under a new epoch without a word to the disk. Whatever a
+// power cut leaves, the epoch before it ends in the same place, and the new one is known
+// if a batch of it is.
 func TestNoteEpoch(t *testing.T) {
-	f := func(point bool) {
+	f := func(then string, want wire.Epoch) {
 		t.Helper()
 		fs := NewMemFS(1)
 		l := newTestLog(t, fs, Options{})
 		mustAppend(t, l, 1, maker{}.batch(t))
 		p := mustPoint(t, l)
-		fs.SetCapacity(pageSize)
-		if err := l.SetEpoch(5); !isDiskFull(err) {
-			t.Fatalf("recorded on a full disk: %v", err)
-		}
+		first := p.Offset
+		fs.ResetCounts()
 		l.NoteEpoch(5)
-		if e := l.View().Epoch(); e != 5 || len(mustContents(t, l.View())) == 0 {
-			t.Fatalf("epoch %d", e)
+		if l.NoteEpoch(4); l.View().Epoch() != 5 || l.Checkpoint(at(2)) != nil || fs.Count(OpOpen) > 0 {
+			t.Fatalf("epoch %d, %d files opened, or a recovery point is due", l.View().Epoch(), fs.Count(OpOpen))
 		}
-		fs.SetCapacity(0)
-		if _, err := l.Append([]wire.Batch{maker{}.batch(t)}, 5, at(2)); err != nil {
-			t.Fatal(err)
+		for step := range strings.FieldsSeq(then) {
+			var err error
+			switch step {
+			case "append":
+				_, err = l.Append([]wire.Batch{maker{}.batch(t)}, 5, at(2))
+			case "flush":
+				_, err = l.Flush()
+			case "point":
+				l.dirty = true
+				p = mustPoint(t, l)
+			case "set":
+				err = l.SetEpoch(5)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
 		}
-		if point {
-			p = mustPoint(t, l)
-		} else if _, err := l.Flush(); err != nil {
-			t.Fatal(err)
-		}
-		end := l.View().End()
 		l = reopen(t, fs.Crash(CrashNone), Options{}, &p)
-		if e, from := l.View().EpochEnd(l.View().Epoch()); l.View().Epoch() != 5 || e != 5 || from != end {
-			t.Fatalf("with a recovery point %v: epoch %d, which ends at %d", point, l.View().Epoch(), from)
+		if got := l.View().Epoch(); got != want {
+			t.Fatalf("%q: epoch %d, want %d", then, got, want)
+		}
+		l.NoteEpoch(6)
+		if e, end := l.View().EpochEnd(4); e != 0 || end != first {
+			t.Fatalf("%q: epoch %d ends at %d", then, e, end)
 		}
 	}
-	f(true)
-	f(false)
+	f("", 0)
+	f("point", 0)
+	f("append", 0)
+	f("append flush", 5)
+	f("append point", 5)
+	f("point append point", 5)
+	f("set", 5)
 }
