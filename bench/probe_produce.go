@@ -27,14 +27,18 @@ func probeProduce(ctx context.Context, dir string, batch, record, window, conns 
 }
 
 // probeFlow is the same over one connection for batches that fall due at a rate, from
-// which time on their acknowledgements are waited for. It has the window of a load at a
-// rate and lingers as that does, and flushes twelve times a second, as twelve partitions
-// do in turn.
+// which time on their acknowledgements are waited for.
 func probeFlow(ctx context.Context, dir string, f flow, lasts time.Duration) (Round, error) {
+	return produce(ctx, "produce server", f.task(dir, lasts))
+}
+
+// task is the flow's for its probe. It has the window of a load at a rate and lingers as
+// that does, and flushes twelve times a second, as twelve partitions do in turn.
+func (f flow) task(dir string, lasts time.Duration) task {
 	batch := f.batch()
 	rate := int64(float64(f.rate*f.carried()) / valueShare(f.carried(), batch))
-	return produce(ctx, "produce server", task{Dir: dir, Batch: int(batch), Record: int(f.carried()), Window: int(maxWindow / batch), Conns: 1,
-		Flush: rate / 12, Rate: rate, Linger: f.linger, Bytes: rate * int64(lasts/time.Second)})
+	return task{Dir: dir, Batch: int(batch), Record: int(f.carried()), Window: int(maxWindow / batch), Conns: 1,
+		Flush: rate / 12, Rate: rate, Linger: f.linger, Bytes: rate * int64(lasts/time.Second)}
 }
 
 // probeSyncProduce is the same with one file for all connections, and

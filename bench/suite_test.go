@@ -105,12 +105,16 @@ func TestGrowth(t *testing.T) {
 }
 
 // TestFlow: a load that lingers has room in a batch for what falls due meanwhile, and its
-// limit has batches of that much.
+// limit has batches of that much, its window and its linger.
 func TestFlow(t *testing.T) {
 	f := func(x flow, flags string, batch int64) {
 		t.Helper()
 		if got := strings.Join(x.flags(), " "); got != flags || x.batch() != batch {
 			t.Errorf("%+v: %q and batches of %d, want %q and %d", x, got, x.batch(), flags, batch)
+		}
+		p := newProducing(x.task("", time.Second), nil, nil, nil)
+		if window := int64(len(p.sentAt) * p.batch); p.linger != x.linger || window > maxWindow || window <= maxWindow-batch {
+			t.Errorf("%+v: its limit lingers for %v with a window of %d", x, p.linger, window)
 		}
 	}
 	f(flow{record: 1 << 10, rate: 250_000}, "", 64<<10)

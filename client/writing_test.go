@@ -237,6 +237,23 @@ func TestBurst(t *testing.T) {
 	f(ProducerOptions{BufferBytes: 200_000}, 180, 1, 64, 64) // the rest is encoded while those travel
 }
 
+// TestKeyedBurst: of records with keys, too, no more than two requests' worth are taken
+// before answers and links have their turn, though batches have room for all.
+func TestKeyedBurst(t *testing.T) {
+	bubble(t, map[string]int{"t": 3}, func(t *testing.T, b *fake) {
+		p := newProducer(t, b.client(t), ProducerOptions{BatchBytes: 1 << 20})
+		rs := make([]Record, 1500)
+		for i := range rs {
+			rs[i] = Record{Topic: "t", Key: counter(uint64(i)), Value: make([]byte, 1000), Time: time.UnixMilli(1)}
+		}
+		n, f, err := p.acceptSome(t.Context(), rs, 0, nil, acceptWait)
+		f.carry()
+		if want := int(2*enough/cost(&rs[0])) + 1; n != want || err != nil {
+			t.Fatalf("%d were taken, want %d; %v", n, want, err)
+		}
+	})
+}
+
 // TestKeysTogether has keys scatter the records of one call: each is told of once,
 // with the place where it lies, and together with a neighbour that lies behind it.
 func TestKeysTogether(t *testing.T) {

@@ -96,8 +96,7 @@ func (l *Log) Steady(n int64) bool {
 // where freed blocks are discarded, so a little space, which changes no length, stays
 // with the file: as much as a full segment has left that a large batch did not fit into.
 func (l *Log) giveBack() error {
-	little := min(l.o.SegmentBytes/32, 4<<20)
-	if l.ahead-l.tail.size > little || l.o.Synced && l.ahead > l.tail.size {
+	if l.ahead-l.tail.size > little(l.o.SegmentBytes) || l.o.Synced && l.ahead > l.tail.size {
 		err := l.file.Truncate(l.tail.size)
 		if err == nil && l.o.Synced {
 			err = syncFile(l.file)
@@ -109,6 +108,9 @@ func (l *Log) giveBack() error {
 	l.ahead = 0
 	return nil
 }
+
+// little is the most unused space that a file of such segments keeps.
+func little(segmentBytes int64) int64 { return min(segmentBytes/32, 4<<20) }
 
 // Rest frees the disk space that was taken ahead if nothing was appended since the
 // last call. The owner's, who calls it every some seconds.

@@ -221,6 +221,9 @@ func TestRollFreesNothing(t *testing.T) {
 	if got := g.unused() - g.idle; got > growStep/8 {
 		t.Errorf("a segment sealed early keeps %d bytes", got)
 	}
+	if got := little(1 << 30); got != 4<<20 {
+		t.Errorf("a segment of 1 GiB may keep %d bytes", got)
+	}
 }
 
 // TestRest: a log that nothing is appended to gives back what was taken for it, once, and takes
