@@ -13,8 +13,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // TestTrials holds the tables of workloads to what rows need.
@@ -121,23 +119,6 @@ func TestFlow(t *testing.T) {
 	f(flow{record: 1 << 10, rate: 250_000, linger: time.Millisecond}, "--linger 1ms --batch 1MiB", 500<<10)
 	f(flow{record: 1 << 10, rate: 5_000, linger: time.Millisecond}, "--linger 1ms --batch 1MiB", 64<<10)
 	f(flow{record: 100, rate: 1_000_000, linger: time.Millisecond, orders: true}, "--linger 1ms --batch 1MiB --keys 100000 --headers", 2000*(100+8+33))
-}
-
-// TestStallEnds: whenever it is ended, the process runs.
-func TestStallEnds(t *testing.T) {
-	for _, end := range []int{1, 2, 7, 1000} {
-		ctx, cancel := context.WithCancel(t.Context())
-		var got []unix.Signal
-		stall(ctx, 0, func(s unix.Signal) {
-			if got = append(got, s); len(got) == end {
-				cancel()
-			}
-		})
-		cancel()
-		if want := slices.Repeat([]unix.Signal{unix.SIGSTOP, unix.SIGCONT}, min((end+1)/2, 24)); !slices.Equal(got, want) {
-			t.Errorf("ended at signal %d: %v", end, got)
-		}
-	}
 }
 
 // TestWindowBytes checks that a window of so many batches is what the load's

@@ -429,12 +429,11 @@ func idlePartitionsTrial() trial {
 }
 
 // soakTrial loads a broker for ten minutes and compares its memory in the
-// second minute with that in the last. In the first one it has the stalls that
-// ten minutes on a shared machine bring sooner or later.
+// second minute with that in the last.
 func soakTrial() trial {
 	const lasts = 10 * time.Minute
 	return trial{
-		section: sectionLong, name: "ten minutes of 200,000 records/s of 1 KiB with a tail, stalls in the first",
+		section: sectionLong, name: "ten minutes of 200,000 records/s of 1 KiB with a tail",
 		engine: func(ctx context.Context, s *suite) (r *outcome, err error) {
 			b, dir, err := s.broker()
 			if err != nil {
@@ -444,9 +443,6 @@ func soakTrial() trial {
 			watching, stop := context.WithCancel(ctx)
 			samples := make(chan []float64, 1)
 			go func() { samples <- watchMemory(watching, b.PID) }()
-			var stalling sync.WaitGroup
-			defer stalling.Wait()
-			stalling.Go(func() { stall(watching, s.shortened(lasts/10), func(sig unix.Signal) { unix.Kill(b.PID, sig) }) })
 			r, err = s.bench(ctx, "produce", "--server", b.Addr, "--broker-http", b.HTTP, "--broker-pid", text(b.PID), "--rate", text(s.slowed(200_000)),
 				"--size", "1KiB", "--partitions", "12", "--acks", "1", "--tails", "1", "-c", "segment.bytes=64MiB", "-c", "retention.bytes=256MiB", "--duration", s.lasting(lasts))
 			stop()
@@ -459,19 +455,6 @@ func soakTrial() trial {
 			{name: "broker memory, last minute over second", unit: "times", floor: 1.1, aim: 1.02, of: func(r *outcome) *float64 { return known(r.growth) }},
 			{name: "broker heap allocations", unit: "a batch", floor: 2, aim: 1, of: func(r *outcome) *float64 { return r.BrokerAllocsPerBatch }}, collecting()},
 		takes: lasts + 10*time.Second, pairs: 1,
-	}
-}
-
-// stall stops a process again and again within a time, for a three hundredth of it at
-// most, and leaves it running. What gathers meanwhile comes in requests of every size, so a
-// broker takes early most of the buffers that it keeps for each.
-func stall(ctx context.Context, within time.Duration, signal func(unix.Signal)) {
-	const lengths, rounds = 6, 4
-	for i := 0; i < lengths*rounds && ctx.Err() == nil; i++ {
-		pause(ctx, within*3/4/(lengths*rounds))
-		signal(unix.SIGSTOP)
-		pause(ctx, within/300>>(i%lengths))
-		signal(unix.SIGCONT)
 	}
 }
 

@@ -22,15 +22,18 @@ var machineRows = []metric{
 	{name: "teralog_machine_writeback_bytes", kind: "gauge", help: "Bytes being written to disk, of the whole machine.", value: memoryValue("Writeback:")},
 	{name: "teralog_directory_disk_queue", kind: "gauge", help: "Requests that the disk under the data directory has and has not answered.", series: dirSeries(diskQueue)},
 	{name: "teralog_pool_live_bytes", kind: "gauge", help: "Memory of the buffers that are out.", series: poolSeries(func(p mem.PoolStats) float64 { return float64(p.LiveBytes) })},
-	{name: "teralog_pool_kept_bytes", kind: "gauge", help: "Memory of the free buffers that are kept for ever.", series: poolSeries(func(p mem.PoolStats) float64 { return float64(p.KeptBytes) })},
+	{name: "teralog_pool_kept_bytes", kind: "gauge", help: "Memory of the free buffers that are kept; those unused for 10 to 20 s are given up.", series: poolSeries(func(p mem.PoolStats) float64 { return float64(p.KeptBytes) })},
 	{name: "teralog_pool_gets_total", kind: "counter", help: "Buffers taken.", series: poolSeries(func(p mem.PoolStats) float64 { return float64(p.Gets) })},
 	{name: "teralog_pool_misses_total", kind: "counter", help: "Of these, those for which none was kept.", series: poolSeries(func(p mem.PoolStats) float64 { return float64(p.Misses) })},
 }
 
+// pools returns those of the server.
+func (b *Broker) pools() []*mem.Pool { return []*mem.Pool{b.server.Requests, b.server.Replies} }
+
 // poolSeries returns a series with a sample for each pool of the server.
 func poolSeries(value func(mem.PoolStats) float64) func(*scrape, func(string, float64)) {
 	return func(s *scrape, emit func(string, float64)) {
-		for _, p := range []*mem.Pool{s.b.server.Requests, s.b.server.Replies} {
+		for _, p := range s.b.pools() {
 			of := p.Stats()
 			emit(label("pool", of.Name), value(of))
 		}

@@ -1,10 +1,13 @@
 package mem
 
 import (
+	"context"
 	"strings"
 	"sync"
 	"testing"
 	"unsafe"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // mustPanic calls f and expects a BUG panic whose text contains want.
@@ -136,6 +139,53 @@ func TestPoolKeeps(t *testing.T) {
 	if s := p.Stats(); s.KeptBytes != keepBytes || s.Live != 0 || s.Misses != n+n-keepBytes/size {
 		t.Fatalf("%+v", s)
 	}
+}
+
+// TestTrim: of what a burst left, a pool goes on keeping as many as were out at once
+// since the last time.
+func TestTrim(t *testing.T) {
+	const size = 64 << 10
+	p := NewPool("trim")
+	f := func(out, want int) {
+		t.Helper()
+		var bs []*Buf
+		for range out {
+			bs = append(bs, p.Get(size))
+		}
+		for _, b := range bs {
+			b.Release()
+		}
+		if p.Trim(); p.Stats().KeptBytes != int64(want*size) {
+			t.Fatalf("%d were out: %+v, want %d kept", out, p.Stats(), want)
+		}
+	}
+
+	f(10, 10)
+	f(10, 10)
+	f(3, 3)
+	f(5, 5)
+	f(0, 0)
+	f(0, 0)
+	if misses := p.Stats().Misses; misses != 10+2 {
+		t.Fatalf("%d misses", misses)
+	}
+}
+
+func TestTrimPools(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		pools := []*Pool{NewPool("a"), NewPool("b")}
+		for _, p := range pools {
+			p.Get(1).Release()
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 2*trimEvery+1)
+		defer cancel()
+		TrimPools(ctx, pools)
+		for _, p := range pools {
+			if s := p.Stats(); s.KeptBytes != 0 {
+				t.Errorf("%+v", s)
+			}
+		}
+	})
 }
 
 func TestKeep(t *testing.T) {

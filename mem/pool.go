@@ -3,6 +3,7 @@ package mem
 import (
 	"fmt"
 	"math/bits"
+	"slices"
 	"sync"
 
 	"github.com/valyala/bytebufferpool"
@@ -22,8 +23,8 @@ const (
 // A Pool gives out reference-counted buffers in size classes, powers of two
 // from 64 B to MaxBuf. Once warm, Get and Release allocate nothing.
 //
-// Each class keeps a short list of free buffers for ever, so what a pool holds
-// on to is bounded: buffers of 72 MiB if every class was once busy. What is released
+// Each class keeps a short list of free buffers, so what a pool holds on to is
+// bounded: buffers of 72 MiB if every class was busy since the last Trim. What is released
 // beyond that goes to a bytebufferpool, from where the next burst takes it
 // again unless the garbage collector was first.
 //
@@ -37,6 +38,7 @@ type Pool struct {
 type class struct {
 	mu     sync.Mutex
 	free   []*Buf // the last one released is the first one given out
+	unused int    // so many of them, the first, have lain there since the last Trim
 	live   int64
 	gets   uint64
 	misses uint64
@@ -93,7 +95,7 @@ func (c *class) pop() *Buf {
 	}
 	b := c.free[n-1]
 	c.free[n-1] = nil
-	c.free = c.free[:n-1]
+	c.free, c.unused = c.free[:n-1], min(c.unused, n-1)
 	return b
 }
 
@@ -107,6 +109,19 @@ func (c *class) push(b *Buf, keep int) bool {
 	}
 	c.free = append(c.free, b)
 	return true
+}
+
+// Trim leaves to the garbage collector the free buffers that nobody has needed since the
+// call before. So a pool holds what its load takes now, not what the worst moment did:
+// behind a stall requests come in every size.
+func (p *Pool) Trim() {
+	for i := range p.classes {
+		c := &p.classes[i]
+		c.mu.Lock()
+		c.free = slices.Delete(c.free, 0, c.unused)
+		c.unused = len(c.free)
+		c.mu.Unlock()
+	}
 }
 
 // unspill returns memory of the given size from past bursts or, if the
@@ -143,7 +158,7 @@ func classOf(n int) int {
 // sizeOf returns the bytes of a buffer in class i.
 func sizeOf(i int) int { return minBuf << i }
 
-// keep returns how many free buffers class i keeps for ever.
+// keep returns how many free buffers class i keeps at most.
 func keep(i int) int {
 	n := min(keepBytes/sizeOf(i), keepBufs)
 	if n == 0 && sizeOf(i) <= keepOne {
@@ -157,7 +172,7 @@ type PoolStats struct {
 	Name      string
 	Live      int64  // buffers that are out
 	LiveBytes int64  // their memory, in whole size classes
-	KeptBytes int64  // memory of the free buffers kept for ever
+	KeptBytes int64  // memory of the free buffers that are kept
 	Gets      uint64 // since the pool was made
 	Misses    uint64 // the Gets among them that found no free buffer kept
 }

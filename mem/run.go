@@ -185,6 +185,24 @@ func CollectRarely(ctx context.Context, work func() int64) {
 	}
 }
 
+// TrimPools calls Trim of each every ten seconds, until ctx ends.
+func TrimPools(ctx context.Context, pools []*Pool) {
+	tick := time.NewTicker(trimEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+			for _, p := range pools {
+				p.Trim()
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+const trimEvery = 10 * time.Second
+
 const collectLook = time.Second // between two looks at the work done
 
 // A load is what a process has to do, seen from time to time.
