@@ -28,7 +28,7 @@ func (l *Log) reach(end int64) {
 	step := l.step()
 	if !l.o.Synced {
 		more := l.tail.size - l.rested
-		if l.endsSoon(&l.tail, l.newest) {
+		if l.endsWithin(spaceWithin, &l.tail, l.newest) {
 			more = l.o.SegmentBytes
 		}
 		step = max(step, min(more, l.home.spare()/freeParts))
@@ -60,12 +60,14 @@ const (
 	successorParts = 8  // and for the next one: by default so many flushes may find the same room at once
 )
 
-// endsSoon reports whether the active segment, of which t is the picture, will be full within
-// ten seconds if the log grows as it has since the segment's first batch. The newest append
+// A segment that will be full within so many milliseconds gets all of its space, and a successor.
+const spaceWithin, successorWithin = 120_000, 10_000
+
+// endsWithin reports whether the active segment, of which t is the picture, will be full within
+// ms if the log grows as it has since the segment's first batch. The newest append
 // time is newest. Less than a step shows no rate.
-func (l *Log) endsSoon(t *tail, newest int64) bool {
-	const soon = 10_000 // ms
-	return t.size >= l.step() && float64(l.o.SegmentBytes-t.size)*float64(newest-t.first) <= soon*float64(t.size)
+func (l *Log) endsWithin(ms float64, t *tail, newest int64) bool {
+	return t.size >= l.step() && float64(l.o.SegmentBytes-t.size)*float64(newest-t.first) <= ms*float64(t.size)
 }
 
 // spare returns how many bytes of disk space would bring the disk to three quarters in
@@ -145,7 +147,7 @@ const successorName = "next-segment" + tempSuffix
 // there is no such file. That may fail; then there is none.
 func (l *Log) succeed(v *View) {
 	x := &l.next.state
-	if l.o.Synced || !l.endsSoon(&v.tail, v.lastAppend) || l.home.spare()/successorParts < l.o.SegmentBytes ||
+	if l.o.Synced || !l.endsWithin(successorWithin, &v.tail, v.lastAppend) || l.home.spare()/successorParts < l.o.SegmentBytes ||
 		!x.CompareAndSwap(noSuccessor, makesSuccessor) {
 		return
 	}

@@ -79,10 +79,14 @@ func TestAllocatesAhead(t *testing.T) {
 	if n := g.fs.Count(OpAllocate); n != 3 { // for 8 more MiB, 16, and 32
 		t.Fatalf("%d allocations for %d bytes", n, l.tail.size)
 	}
-	fast := newGrowing(t)
-	fast.grow((growParts - 1) * growStep)
-	if n := fast.fs.Count(OpAllocate); n != 1 {
-		t.Fatalf("%d allocations for %d bytes of a log that grows fast", n, fast.l.tail.size)
+	for _, step := range []int64{0, 14_000} { // ms for the first of nine
+		fast := newGrowing(t)
+		fast.grow(1)
+		fast.now += step
+		fast.grow((growParts - 1) * growStep)
+		if n := fast.fs.Count(OpAllocate); n != 1 {
+			t.Fatalf("%d allocations for %d bytes of a log that grows by a step in %d ms", n, fast.l.tail.size, step)
+		}
 	}
 	for len(l.sealed) == 0 {
 		g.grow(1)
