@@ -26,7 +26,8 @@ type janitor struct {
 	round  time.Duration // when the next one is due
 	last   time.Duration // when the last one was; long ago before the first
 	saved  bool          // recovery points were written
-	next   int           // whose checkpoint is next, in the list of partitions
+	asks   int           // who is asked for a checkpoint next, in the list of partitions
+	next   int           // whose checkpoint is made durable next
 	sweeps int           // whose old segments are next
 	proofs []proof       // to be written with the recovery points, and told
 }
@@ -70,7 +71,7 @@ func (j *janitor) turn(now mem.Now) {
 	c := &j.dir.set.config
 	last := j.last
 	j.last = now.Mono
-	all := j.dir.set.Partitions()
+	all, room := j.dir.set.Partitions(), maxCaptured
 	for _, p := range all {
 		if p.dir != j.dir {
 			continue
@@ -80,11 +81,14 @@ func (j *janitor) turn(now mem.Now) {
 			p.tellDamage()
 			p.ask(&chore{kind: choreTidy})
 		}
-		// Its flush comes at the same place. What it was, need not be flushed again.
-		if p.changed.Load() && p.captured.Load() == nil && at.passed(last-c.PointEvery/rounds, now.Mono-c.PointEvery/rounds, c.PointEvery) {
-			p.ask(&chore{kind: chorePoint})
+		switch {
+		case p.captured.Load() != nil:
+			room--
+		case p.changed.Load() && at.passed(last-c.PointEvery/rounds, now.Mono-c.PointEvery/rounds, c.PointEvery):
+			p.pointDue = true // its flush came at the same place, and need not be repeated
 		}
 	}
+	j.capture(all, room)
 	began := j.dir.set.mono()
 	j.each(all, &j.next, c.PointEvery/rounds/4, func(p *Partition) bool { return p.captured.Load() != nil }, j.prove)
 	// What recovery scanned is proved soon, else a node that dies young scans ever more.
@@ -99,6 +103,24 @@ func (j *janitor) turn(now mem.Now) {
 	end := j.dir.set.mono()
 	// The disk is there for the producers.
 	j.round = end + max(c.PointEvery/rounds, 3*(proved-began), end-proved)
+}
+
+// maxCaptured is how many checkpoints may wait for the janitor, who proves some hundred a
+// second. More would be old by the time he comes, and to capture the first of a segment
+// makes its index files: for thousands of partitions at once that took a processor for seconds.
+const maxCaptured = 256
+
+// capture asks so many at most of the partitions that are due for a checkpoint, all in
+// their turn.
+func (j *janitor) capture(all []*Partition, room int) {
+	for n := len(all); n > 0 && room > 0; n-- {
+		j.asks = (j.asks + 1) % len(all)
+		if p := all[j.asks]; p.dir == j.dir && p.pointDue {
+			p.pointDue = false
+			p.ask(&chore{kind: chorePoint})
+			room--
+		}
+	}
 }
 
 // endOnPanic is deferred by work for no partition alone, of whom. It ends the

@@ -11,9 +11,14 @@ import "time"
 const (
 	manyEvery = 250 * time.Millisecond // from one to the next
 	manyFrom  = 64                     // flushes in that time make it worth while
-	manyLong  = time.Second            // others write to that file system as well:
-	manyRest  = 30 * time.Second       // after one that took longer there is none for so long
+	manyRest  = 30 * time.Second       // after one that took long there is none for so long
 )
+
+// manyLong is the longest that a sync for so many logs may take: a second more than their
+// own flushes would. Beyond that it has waited for what others write to that file system.
+func manyLong(logs int) time.Duration {
+	return time.Second + time.Duration(logs)*500*time.Microsecond
+}
 
 // A many has the logs of many partitions flushed at once. The directory's mutex
 // guards it.

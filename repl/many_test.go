@@ -89,20 +89,27 @@ func TestFlushMany(t *testing.T) {
 			t.Fatalf("a sync topic beside it: %d answers, %d syncs of files, %d of the file system", answered, files, volume)
 		}
 
-		// After one that takes long, for others' sake, there is none for a while.
-		time.Sleep(2 * time.Second)
-		s.disks[0].BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpSyncVolume {
-				time.Sleep(manyLong + time.Millisecond)
+		// After one that takes longer than its logs account for there is none for a while.
+		slow := func(took time.Duration) {
+			time.Sleep(2 * time.Second)
+			s.disks[0].BeforeOp(func(op storage.Op) error {
+				if op.Kind == storage.OpSyncVolume {
+					time.Sleep(took)
+				}
+				return nil
+			})
+			for i := range n {
+				s.produce(i, true, wire.AcksAll)
 			}
-			return nil
-		})
-		for i := range n {
-			s.produce(i, true, wire.AcksAll)
+			time.Sleep(10 * time.Second)
+			synctest.Wait()
+			s.disks[0].BeforeOp(nil)
 		}
-		time.Sleep(10 * time.Second)
-		synctest.Wait()
-		s.disks[0].BeforeOp(nil)
+		slow(1160 * time.Millisecond) // for 337 logs
+		if files, volume := writes(n); files != manyFrom-1 || volume != 1 {
+			t.Fatalf("after one that its logs made slow: %d syncs of files, %d of the file system", files, volume)
+		}
+		slow(1170 * time.Millisecond)
 		if files, volume := writes(n); files != n || volume != 0 {
 			t.Fatalf("after a slow one: %d syncs of files, %d of the file system", files, volume)
 		}
@@ -135,6 +142,45 @@ func TestFlushMany(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
+}
+
+// TestCheckpointsInTurn has more partitions written to all along than the janitor can
+// keep up with: few of them are asked ahead of him, and none is passed over.
+func TestCheckpointsInTurn(t *testing.T) {
+	const n = 10 * maxCaptured
+	for _, sync := range []time.Duration{0, time.Millisecond} {
+		testenv.Bubble(t, func(t *testing.T) {
+			s := openShop(t, 1, n, Settings{FlushEvery: time.Second / 2}, SetConfig{})
+			defer s.stop()
+			defer s.set.Close()
+			s.disks[0].BeforeOp(func(op storage.Op) error {
+				if op.Kind == storage.OpSync {
+					time.Sleep(sync)
+				}
+				return nil
+			})
+			defer s.disks[0].BeforeOp(nil)
+			for range 4 {
+				captured := 0
+				for i := range n {
+					s.produce(i, true, wire.AcksAll)
+					if s.leader(i).captured.Load() != nil {
+						captured++
+					}
+				}
+				if captured > maxCaptured {
+					t.Fatalf("%d checkpoints wait", captured)
+				}
+				time.Sleep(time.Second)
+				synctest.Wait()
+			}
+			for i := range n {
+				if sync == 0 && !s.set.dirs[0].dir.Known(s.id(i)) {
+					t.Fatalf("partition %d has no recovery point", i)
+				}
+			}
+		})
+	}
 }
 
 // TestFlushManyOfAnIllDisk: what a failed write-back lost shows when each is

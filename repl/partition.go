@@ -53,7 +53,8 @@ type Partition struct {
 	waiters  waiters                            // anyone parks, the holder wakes
 	rest     leftover                           // of them, still to be woken
 
-	unheard bool // the janitor's: a proof that the holder has not heard of
+	unheard  bool // the janitor's: a proof that the holder has not heard of
+	pointDue bool // the janitor's: it is to be asked for a checkpoint
 
 	appender sync.Once     // starts the owner goroutine, with the first work left to it
 	news     chan struct{} // tells it, once the inbox is closed, to look around

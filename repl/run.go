@@ -355,7 +355,7 @@ func (d *directory) flushMany() {
 		}
 		ends, ok := d.dir.FlushLogs(logs)
 		took := d.set.mono() - began
-		switch goesOn = ok && took <= manyLong; {
+		switch goesOn = ok && took <= manyLong(len(ps)); {
 		case !ok:
 			d.restMany(math.MaxInt64)
 		case !goesOn:
