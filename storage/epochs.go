@@ -21,9 +21,10 @@ type epochStart struct {
 type epochs struct {
 	home    *home
 	list    []epochStart
-	dirty   bool // list says other than the file, and the file must hear of it
-	idle    bool // the newest epoch has written nothing, so the file need not have it yet
-	trimmed bool // the file has older epochs than list, no more
+	dirty   bool  // list says other than the file, and the file must hear of it
+	idle    bool  // the newest epoch has written nothing, so the file need not have it yet
+	asked   int64 // how often a Checkpoint has found it dirty
+	trimmed bool  // the file has older epochs than list, no more
 }
 
 const epochsName = "leader-epoch-checkpoint"

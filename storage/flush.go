@@ -18,6 +18,7 @@ type flusher struct {
 	cuts    atomic.Int64          // how often the log was truncated
 	failed  atomic.Pointer[error] // the first fsync that failed; final
 	again   atomic.Bool           // the last recovery point came to nothing
+	epochs  atomic.Int64          // the last epochs.asked that a Checkpoint has recorded
 	removed atomic.Int64          // a Checkpoint has removed the producer snapshots below this offset
 }
 
@@ -211,8 +212,9 @@ type Checkpoint struct {
 	needed   bool          // batches that an older one was to be followed by are given up
 	stale    []wire.Offset // snapshots that two newer ones have followed
 	epochs   []epochStart
-	spare    bool // the epochs on disk will do
-	names    bool // files were made since the last one
+	asked    int64 // epochs.asked of that list
+	spare    bool  // the epochs on disk will do
+	names    bool  // files were made since the last one
 }
 
 // An indexPage is the part of an index that only the heap has.
@@ -228,7 +230,7 @@ type indexPage struct {
 // turns, and does not truncate until the point is saved.
 func (l *Log) Checkpoint(now mem.Now) *Checkpoint {
 	if l.flush.again.Swap(false) {
-		l.dirty, l.epochs.dirty, l.unsnapped = true, true, l.o.SnapshotBytes
+		l.dirty, l.unsnapped = true, l.o.SnapshotBytes
 	}
 	if !l.dirty || l.broken != nil {
 		return nil
@@ -257,13 +259,23 @@ func (l *Log) checkpoint(snapshot bool) *Checkpoint {
 		c.snapshot, c.point.Snapshot = l.producers.encode(l.home.id, l.tail.end), l.tail.end
 		l.unsnapped = 0
 	}
-	if l.epochs.dirty || l.epochs.trimmed {
-		c.epochs, c.spare = l.epochs.list, !l.epochs.dirty
-		l.epochs.dirty, l.epochs.trimmed = false, false
-	}
+	c.takeEpochs(l)
 	c.names, l.home.newNames = l.home.newNames, false
 	l.dirty, l.unheard = false, true
 	return c
+}
+
+// takeEpochs captures the epochs if the file lacks some. It does until a Checkpoint has
+// succeeded with them: no batch below a recovery point is read again to tell of its epoch.
+func (c *Checkpoint) takeEpochs(l *Log) {
+	h := &l.epochs
+	if h.dirty {
+		h.asked++
+	}
+	if owed := h.asked > l.flush.epochs.Load(); owed || h.trimmed {
+		c.epochs, c.asked, c.spare = h.list, h.asked, !owed
+	}
+	h.dirty, h.trimmed = false, false
 }
 
 // replayFrom returns the offset from which recovery has to replay batches to
@@ -423,7 +435,10 @@ func (c *Checkpoint) writeSmall() error {
 		return nil
 	}
 	err := saveEpochs(h, c.epochs)
-	if c.spare && isDiskFull(err) {
+	switch {
+	case err == nil:
+		c.log.flush.epochs.Store(c.asked)
+	case c.spare && isDiskFull(err):
 		return nil
 	}
 	return err

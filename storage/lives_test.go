@@ -312,3 +312,54 @@ func TestNoteEpoch(t *testing.T) {
 	f("point append point", 5)
 	f("set", 5)
 }
+
+// TestEpochOwed: the recovery point that was to record an epoch fails. Whichever comes next
+// passes that epoch's batches, so it must record it.
+func TestEpochOwed(t *testing.T) {
+	for _, next := range []string{"a later one", "one captured meanwhile", "the close"} {
+		fs := NewMemFS(1)
+		l := newTestLog(t, fs, Options{})
+		write := func(e wire.Epoch) *Checkpoint {
+			if _, err := l.Append([]wire.Batch{maker{}.batch(t)}, e, at(1)); err != nil {
+				t.Fatal(err)
+			}
+			return l.Checkpoint(at(1))
+		}
+		mustAppend(t, l, 1, maker{}.batch(t))
+		before := mustPoint(t, l).Offset
+		l.NoteEpoch(5)
+		first := write(5)
+		var second *Checkpoint
+		if next == "one captured meanwhile" {
+			second = write(5)
+		}
+		fs.ResetCounts()
+		fs.Fail(OpRename, 1, syscall.ENOSPC)
+		if _, err := first.Run(); !isDiskFull(err) {
+			t.Fatal(err)
+		}
+		fs.Heal()
+		var end CleanEnd
+		var err error
+		switch next {
+		case "the close":
+			end, err = l.Close()
+		case "a later one":
+			second = write(5)
+			fallthrough
+		default:
+			end.Point, err = second.Run()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if next != "the close" {
+			if write(5).epochs != nil {
+				t.Errorf("%s: it is recorded again", next)
+			}
+		}
+		if e, to := reopen(t, fs.Crash(CrashNone), Options{}, &end.Point).View().EpochEnd(4); e != 0 || to != before {
+			t.Errorf("%s: epoch %d ends at %d", next, e, to)
+		}
+	}
+}
