@@ -628,6 +628,17 @@ func TestEpochOnAFullDisk(t *testing.T) {
 	}
 }
 
+// TestEpochOfANewPartition is in its file at once; a later one is not, before it has written.
+func TestEpochOfANewPartition(t *testing.T) {
+	r := newRig(t, Settings{}, SetConfig{})
+	for files, create := range []bool{false, true} {
+		r.fs.ResetCounts()
+		if err := setEpoch(r.p.log, wire.Epoch(1+files), create); err != nil || r.fs.Count(storage.OpRename) != files {
+			t.Fatalf("new %t: %d files replaced, %v", create, r.fs.Count(storage.OpRename), err)
+		}
+	}
+}
+
 // TestEpochFromTheReserve: the disk fills between an epoch's first batch and the recovery
 // point that records it, without which nothing is trimmed.
 func TestEpochFromTheReserve(t *testing.T) {
