@@ -83,12 +83,13 @@ type Broker struct {
 	wheel *mem.Wheel
 	hosts hosts // what of the metadata is true on disk here
 
-	ready    chan *fetch            // parked fetches to look at again
-	work     jobs                   // decoding
-	lanes    map[*storage.Dir]*lane // what may wait for a disk
-	lot      lot                    // where parked fetches stand
-	searches *mem.Budget            // look-ups of records by the console
-	addr     atomic.Pointer[string] // told to clients
+	ready    chan *fetch                       // parked fetches to look at again
+	work     jobs                              // decoding
+	lanes    map[*storage.Dir]*lane            // what may wait for a disk
+	restNear func(time.Duration) time.Duration // see nearRest; nil: nobody rests
+	lot      lot                               // where parked fetches stand
+	searches *mem.Budget                       // look-ups of records by the console
+	addr     atomic.Pointer[string]            // told to clients
 
 	followers atomic.Int32 // of the events
 
@@ -157,6 +158,9 @@ func New(c Config, e Env) (*Broker, error) {
 	b.gauges = make([]gauge, len(b.dirs))
 	for i, d := range b.dirs {
 		b.gauges[i].dir = d
+	}
+	if c.CatchUpRate > 0 {
+		b.restNear = b.nearRest(runtime.GOMAXPROCS(0))
 	}
 	b.server = &wire.Server{
 		Handler:     b,
@@ -234,6 +238,7 @@ func (b *Broker) Run(ctx context.Context, ln net.Listener, tenants ...net.Listen
 	defer b.logLast()
 	b.loop(func() { b.runHosts(loops) })
 	b.loop(func() { b.runWheel(loops) })
+	b.loop(func() { mem.TrimPools(loops, b.pools()) })
 	for range max(runtime.GOMAXPROCS(0)-1, 1) { // a thousand woken at once leave a processor to producers
 		b.loop(func() { b.runReady(loops) })
 	}

@@ -355,9 +355,14 @@ func (f *fetch) check() bool {
 
 func (f *fetch) sendStored() {
 	f.handOver()
+	old := f.b.time().Wall - backlogAge.Milliseconds()
 	for i := range f.ranges {
-		f.files = append(f.files, f.ranges[i].FileRange)
-		f.ranges[i].Done = nil
+		r := &f.ranges[i]
+		if r.AppendedBy(old) {
+			r.Rest = f.b.restNear
+		}
+		f.files = append(f.files, r.FileRange)
+		r.Done = nil
 	}
 	f.send()
 }

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -13,11 +12,8 @@ import (
 // and neither a connection nor what is in memory nor another disk.
 type lane struct {
 	jobs
-	pace  *mem.Bucket // bytes read for readers far behind; nil: as many as come
-	yield func()      // mem.Yield: who has read and summed up a piece lets producers go first
-
-	produced atomic.Int64 // batches the broker had taken when it was looked last,
-	at       atomic.Int64 // and when that had last changed, on the monotonic clock
+	pace  *pace  // of the bytes read for readers far behind
+	yield func() // mem.Yield: who has read and summed up a piece lets producers go first
 }
 
 const (
@@ -26,22 +22,10 @@ const (
 	laneWorkers = 2
 	// maxLane is how many wait at most, inclusive.
 	maxLane = 1 << 10
-	// paceBurst is how many bytes are read without a pause, or a paceParts'th of a
-	// second's if that is more: a disk serves no reader for tens of milliseconds while it
-	// flushes, and who may not make up for that gets two thirds of his rate.
-	paceBurst = 4 << 20
-	paceParts = 16
-	// paceQuiet is how long nobody must have produced for nobody to be spared.
-	paceQuiet = 100 * time.Millisecond
 )
 
 func newLane(rate int64) *lane {
-	l := &lane{jobs: make(jobs, maxLane), yield: mem.Yield}
-	if rate > 0 {
-		l.pace = mem.NewBucket(rate, max(paceBurst, rate/paceParts))
-	}
-	l.at.Store(-int64(paceQuiet) - 1)
-	return l
+	return &lane{jobs: make(jobs, maxLane), pace: diskPace(rate), yield: mem.Yield}
 }
 
 // openLanes makes a lane for each data directory.
@@ -52,28 +36,9 @@ func (b *Broker) openLanes() {
 	}
 }
 
-// rest returns how long to wait before n more bytes are read from the disk for
-// readers that are behind, when so many batches had been produced. Only producers
-// are yielded to: what is read, and what readers then do with it, takes processors
-// and the disk from them.
-func (l *lane) rest(n int64, produced int64, now mem.Now) time.Duration {
-	if l.pace == nil {
-		return 0
-	}
-	if l.produced.Swap(produced) != produced {
-		l.at.Store(int64(now.Mono))
-	}
-	if now.Mono-time.Duration(l.at.Load()) > paceQuiet {
-		return 0
-	}
-	wait := l.pace.Wait(now)
-	l.pace.Take(now, n)
-	return wait
-}
-
 // rest waits until the lane may read n more bytes.
 func (b *Broker) rest(l *lane, n int64) {
-	if wait := l.rest(n, b.count.batches.Load(), b.time()); wait > 0 && !b.env.Manual {
+	if wait := l.pace.rest(n, b.count.batches.Load(), b.time()); wait > 0 && !b.env.Manual {
 		time.Sleep(wait)
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -192,53 +191,13 @@ func TestColdReadStalls(t *testing.T) {
 	})
 }
 
-// TestLaneRest: readers far behind are paced while others produce, and only then.
-func TestLaneRest(t *testing.T) {
-	const rate = 100 << 20
-	l := newLane(rate)
-	at := func(ms int64) mem.Now { return mem.Now{Mono: time.Duration(ms) * time.Millisecond} }
-	f := func(ms, n, produced int64, want time.Duration) {
-		t.Helper()
-		if got := l.rest(n, produced, at(ms)); got < want-time.Millisecond || got > want+time.Millisecond {
-			t.Errorf("at %d ms, %d batches produced: rests %v before %d bytes, want %v", ms, produced, got, n, want)
-		}
-	}
-
-	f(0, 1<<30, 0, 0) // nobody produces
-	f(1000, 1<<30, 0, 0)
-	f(1001, rate/paceParts, 5, 0) // somebody does
-	f(1001, 10<<20, 6, 0)         // the last one on credit
-	f(1001, 10<<20, 7, 100*time.Millisecond)
-	f(1101, 10<<20, 7, 100*time.Millisecond)
-	f(1202, 1<<30, 7, 0) // nobody any more
-	l = newLane(0)
-	f(0, 1<<40, 5, 0)
-	f(1, 1<<40, 6, 0)
-}
-
-// TestLaneMakesUp: a reader has his rate, and no more, of a disk that is away for 40 ms
-// in each 100.
-func TestLaneMakesUp(t *testing.T) {
-	for _, rate := range []int64{32 << 20, 512 << 20, 2 << 30} {
-		const piece, seconds, period, away = 1 << 20, 10, 100 * time.Millisecond, 40 * time.Millisecond
-		l, read := newLane(rate), int64(0)
-		for now := (mem.Now{}); now.Mono < seconds*time.Second; read += piece {
-			now.Mono += l.rest(piece, read+1, now)
-			now.Mono += max(away-now.Mono%period, 0)
-		}
-		if got := read / seconds; got < rate*98/100 || got > rate*102/100 {
-			t.Errorf("%d bytes a second, want %d", got, rate)
-		}
-	}
-}
-
 // TestCatchUpPace reads what is on the disk only, with and without somebody who
 // produces, and looks at the clock.
 func TestCatchUpPace(t *testing.T) {
 	coldBubble(t, func(r *coldRig) {
 		for _, l := range r.b.lanes {
-			l.pace = mem.NewBucket(1<<20, 1)
-			l.rest(0, r.b.count.batches.Load(), r.b.time()) // what was produced before is no news
+			l.pace = newPace(1<<20, 1)
+			l.pace.rest(0, r.b.count.batches.Load(), r.b.time()) // what was produced before is no news
 		}
 		time.Sleep(time.Second)
 		c := r.dial()

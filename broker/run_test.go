@@ -37,6 +37,12 @@ type live struct {
 // run starts a broker with its data in dir, or some, parted by commas, on fs.
 func run(t testing.TB, fs storage.FS, dir string, ln net.Listener) *live {
 	t.Helper()
+	return start(t, open(t, fs, dir, func(*Config, *Env) {}), ln)
+}
+
+// open is the first half of run.
+func open(t testing.TB, fs storage.FS, dir string, change func(*Config, *Env)) *Broker {
+	t.Helper()
 	env, err := NewEnv(slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -44,10 +50,16 @@ func run(t testing.TB, fs storage.FS, dir string, ln net.Listener) *live {
 	env.FS = fs
 	c := DefaultConfig()
 	c.DataDirs, c.Reserve = strings.Split(dir, ","), 0
+	change(&c, &env)
 	b, err := New(c, env)
 	if err != nil {
 		t.Fatal(err)
 	}
+	return b
+}
+
+// start is the second half of run.
+func start(t testing.TB, b *Broker, ln net.Listener) *live {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- b.Run(ctx, ln) }()
@@ -526,6 +538,22 @@ func TestCrowd(t *testing.T) {
 			if int(at) != len(acked[p]) {
 				t.Fatalf("partition %d holds %d records, %d were acknowledged", p, at, len(acked[p]))
 			}
+		}
+	})
+}
+
+// TestIdleBuffers: a broker that is left alone gives up what its work has taken.
+func TestIdleBuffers(t *testing.T) {
+	bubble(t, func(t *testing.T, l *live, _ *storage.MemFS, network *wire.MemNet) {
+		c := dial(t, network, "broker:1")
+		defer c.Close()
+		sendOn(t, c, batchOf(t, wire.BuilderOptions{Topic: createOn(t, c, "t", 1)}, strings.Repeat("v", 500_000)))
+		for _, want := range []bool{true, false} {
+			synctest.Wait()
+			if kept := l.b.server.Requests.Stats().KeptBytes; kept >= 500_000 != want {
+				t.Errorf("%d bytes of buffers are kept", kept)
+			}
+			time.Sleep(21 * time.Second)
 		}
 	})
 }

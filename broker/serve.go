@@ -133,7 +133,6 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 	go mem.Calm(ctx, min((c.Flushers+laneWorkers)*len(c.Dirs()), maxKeptProcs), b.effort)
 	go mem.Bulk(ctx, b.traffic)
 	go mem.CollectRarely(ctx, b.effort)
-	go mem.TrimPools(ctx, b.pools())
 	return b.Run(ctx, manager.attend(b, l.plain, l.String()), l.tenants...)
 }
 

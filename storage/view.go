@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -87,6 +88,10 @@ type Range struct {
 	s       *segment
 	follows bool // its Done tells the wake it belongs to
 }
+
+// AppendedBy reports whether the first batch of r, which is not empty, is known to have been
+// appended at or before wall, in ms.
+func (r *Range) AppendedBy(wall int64) bool { return cmp.Or(r.Appended, r.v.lastAppend) <= wall }
 
 // A CorruptRange says that the records from From to To, exclusive, are damaged
 // on disk. It is both wire.CodeCorrupt and wire.ErrCorrupt.

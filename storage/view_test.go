@@ -39,6 +39,26 @@ func TestFindWhole(t *testing.T) {
 	}
 }
 
+// TestAppendedBy: no range is taken for older than it is, and only the newest of a log, whose
+// headers are not read, for younger.
+func TestAppendedBy(t *testing.T) {
+	const batches = 3 * places
+	l := newTestLog(t, NewMemFS(1), Options{})
+	for i := range batches {
+		mustAppend(t, l, int64(1+i), maker{mark: i, times: make([]int64, 1)}.batch(t))
+	}
+	for at := range wire.Offset(batches) {
+		r, err := l.View().Find(at, batches, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if wall := int64(1 + at); r.AppendedBy(wall-1) || !r.AppendedBy(batches) || at < places && !r.AppendedBy(wall) {
+			t.Errorf("batch %d: by %d %v, by %d %v, by the last %v", at, wall-1, r.AppendedBy(wall-1), wall, r.AppendedBy(wall), r.AppendedBy(batches))
+		}
+		r.Done()
+	}
+}
+
 func judgeFind(t *testing.T, v *View, bs []wire.Batch, from, bound wire.Offset, size int) {
 	t.Helper()
 	r, err := v.Find(from, bound, size)

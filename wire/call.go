@@ -30,6 +30,11 @@ type FileRange struct {
 	R        io.ReaderAt
 	Off, Len int64
 	Done     func() // called exactly once, on any goroutine, when R is no longer needed; may be nil
+
+	// Rest, if not nil, is told how long sendfile took for each piece of more than 64 KiB
+	// that went to a peer on this machine, and returns how long that connection then
+	// sends nothing. Any goroutine calls it.
+	Rest func(took time.Duration) time.Duration
 }
 
 // done runs Done the first time it is called.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -32,7 +33,10 @@ func (s *socket) sendFile(f *FileRange, done int64, n int, block bool) (sent int
 		return 0, false, false, nil // a file system without it
 	}
 	if err != nil {
-		err = fmt.Errorf("sendfile: %w", err)
+		return sent, true, wait, fmt.Errorf("sendfile: %w", err)
 	}
-	return sent, true, wait, err
+	if f.Rest != nil && s.near && n > maxInline {
+		time.Sleep(f.Rest(s.w.took))
+	}
+	return sent, true, wait, nil
 }

@@ -428,6 +428,32 @@ func TestPlaces(t *testing.T) {
 	})
 }
 
+// TestRangeRest: a range's Rest is waited for behind large pieces to this machine, and no others.
+func TestRangeRest(t *testing.T) {
+	file, _ := randomFile(t, 1<<20)
+	f := func(n int, near bool, want time.Duration) {
+		t.Helper()
+		c, _ := tcpPair(t)
+		s := newSocket(c, time.Second)
+		s.near = s.near && near
+		var took time.Duration
+		r := &FileRange{R: sysReader{file}, Len: int64(n), Rest: func(d time.Duration) time.Duration { took = d; return 0 }}
+		if _, _, _, err := s.sendFile(r, 0, n, false); err != nil || took > 0 != (want > 0) {
+			t.Errorf("%d bytes, near %v: Rest heard of %v; %v", n, near, took, err)
+		}
+		testenv.Bubble(t, func(t *testing.T) {
+			r.Rest = func(time.Duration) time.Duration { return time.Minute }
+			began := time.Now()
+			if _, _, _, err := s.sendFile(r, 0, n, false); err != nil || time.Since(began) != want {
+				t.Errorf("%d bytes, near %v: rested for %v, want %v; %v", n, near, time.Since(began), want, err)
+			}
+		})
+	}
+	f(maxInline+1, true, time.Minute)
+	f(maxInline+1, false, 0)
+	f(maxInline, true, 0)
+}
+
 // TestYieldingReads: a client lets others have the processor after each long read,
 // and only then.
 func TestYieldingReads(t *testing.T) {

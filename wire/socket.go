@@ -18,6 +18,7 @@ type socket struct {
 	net.Conn
 	raw      syscall.RawConn // nil: not a system socket
 	tls      *tlsConn        // nil: not encrypted
+	near     bool            // the peer is on this machine
 	patience time.Duration   // how long a write may make no progress
 	bulk     *places         // for large pieces of files being sent; nil: any number
 
@@ -32,6 +33,7 @@ type socket struct {
 		more  bool // something follows at once
 		block bool
 		n     int
+		took  time.Duration // by a large piece of a file
 		err   error
 	}
 }
@@ -79,7 +81,7 @@ func newSocket(c net.Conn, patience time.Duration) *socket {
 	s := &socket{Conn: c, patience: patience, raw: systemSocket(c)}
 	s.tls, _ = c.(*tlsConn)
 	s.onWrite = s.tryWrite
-	if s.raw != nil && isNear(c) {
+	if s.near = s.raw != nil && isNear(c); s.near {
 		s.unpace()
 	}
 	return s

@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -110,11 +111,17 @@ func (s *socket) tryWrite(fd uintptr) (done bool) {
 // sendOnce sends from the file that s.w names. A large piece should have a place
 // among those that are sent at once.
 func (s *socket) sendOnce(fd int) (int, error) {
-	if s.bulk != nil && s.w.len > maxInline && s.bulk.enter() {
+	off := s.w.off
+	if s.w.len <= maxInline {
+		return unix.Sendfile(fd, int(s.w.file), &off, s.w.len)
+	}
+	if s.bulk != nil && s.bulk.enter() {
 		defer s.bulk.leave()
 	}
-	off := s.w.off
-	return unix.Sendfile(fd, int(s.w.file), &off, s.w.len)
+	began := time.Now()
+	n, err := unix.Sendfile(fd, int(s.w.file), &off, s.w.len)
+	s.w.took = time.Since(began)
+	return n, err
 }
 
 // sentFrom returns the processor on which the kernel took in what arrived last: on
