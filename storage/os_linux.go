@@ -231,8 +231,35 @@ func (f osFile) Sync() error {
 
 func (f osFile) Allocate(off, n int64) error {
 	return f.control("fallocate", func(fd int) error {
-		return unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, off, n)
+		err := unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, off, n)
+		if err == nil && n >= pinFrom {
+			pinExtents(fd)
+		}
+		return err
 	})
+}
+
+const (
+	inodeExtents = 4       // that an inode of ext4 holds
+	pinFrom      = 8 << 20 // bytes allocated at once that tell of a file that is written fast
+	pinAt        = 4 << 30 // behind the end of any segment
+)
+
+// pinExtents keeps a file's extents out of its inode, on ext4, by giving it more than fit
+// there: single blocks far behind its end, which go when it is truncated.
+//
+// Each flush splits the extent that is being written, and joins it again. Where that makes
+// one too many for the inode, ext4 takes a block for them and gives it up, each time, and
+// writes to the file wait for that: up to 0.3 s where it is discarded at once, as it is without
+// a journal.
+func pinExtents(fd int) {
+	var fs unix.Statfs_t
+	if unix.Fstatfs(fd, &fs) != nil || fs.Type != unix.EXT4_SUPER_MAGIC {
+		return
+	}
+	for i := range int64(inodeExtents) { // the file's own is one too many
+		unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, pinAt+2*i*fs.Bsize, 1) // if not, writes only wait more
+	}
 }
 
 func (f osFile) DropCache(off, n int64) error { return f.advise(off, n, unix.FADV_DONTNEED) }
