@@ -232,7 +232,7 @@ func (f osFile) Sync() error {
 func (f osFile) Allocate(off, n int64) error {
 	return f.control("fallocate", func(fd int) error {
 		err := unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, off, n)
-		if err == nil && n >= pinFrom {
+		if err == nil && n >= pinFrom && off+n <= pinUpTo {
 			pinExtents(fd)
 		}
 		return err
@@ -240,9 +240,10 @@ func (f osFile) Allocate(off, n int64) error {
 }
 
 const (
-	inodeExtents = 4       // that an inode of ext4 holds
-	pinFrom      = 8 << 20 // bytes allocated at once that tell of a file that is written fast
-	pinAt        = 4 << 30 // behind the end of any segment
+	inodeExtents = 4         // that an inode of ext4 holds
+	pinFrom      = 8 << 20   // bytes allocated at once that tell of a file that is written fast
+	pinUpTo      = 512 << 20 // a longer one has more extents anyway
+	pinAt        = 4 << 30   // behind the end of any segment
 )
 
 // pinExtents keeps a file's extents out of its inode, on ext4, by giving it more than fit

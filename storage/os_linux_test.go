@@ -428,4 +428,5 @@ func TestPinExtents(t *testing.T) {
 	f(file.Allocate(0, pinFrom), inodeExtents)
 	f(file.Allocate(pinFrom, pinFrom), inodeExtents)
 	f(file.Truncate(0), 0)
+	f(file.Allocate(pinUpTo, pinFrom), 0)
 }
