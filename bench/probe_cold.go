@@ -3,11 +3,14 @@ package bench
 import (
 	"context"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"os"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // coldRate is how many bytes a second the limit reads of a cold backlog at most: what
@@ -50,30 +53,51 @@ func probeCold(ctx context.Context, dir string, bytes, later int64, produce func
 }
 
 // readFile reads and sums so many bytes of f at coldRate, or some until ctx ends. Several
-// large reads are on their way at once: a busy disk gives each its turn, and one alone
-// gets half as much.
+// readers go through a part each: a busy disk gives each its turn, and one alone gets half
+// as much.
 func (b *Backlog) readFile(ctx context.Context, f *os.File, bytes int64) error {
-	const readers, piece = 4, 4 << 20
-	var next, read atomic.Int64
+	const readers = 4
+	var read atomic.Int64
 	var errs [readers]error
 	var reading sync.WaitGroup
 	began := time.Now()
-	for i := range readers {
+	for i := range int64(readers) {
 		reading.Go(func() {
-			p := make([]byte, piece)
-			for at := next.Add(piece) - piece; at < bytes; at = next.Add(piece) - piece {
-				pause(ctx, time.Duration(float64(at)/coldRate*float64(time.Second))-time.Since(began))
-				n, err := f.ReadAt(p[:min(piece, bytes-at)], at)
-				crc32.Checksum(p[:n], castagnoli)
-				read.Add(int64(n))
-				if errs[i] = err; err != nil || ctx.Err() != nil {
-					return
-				}
-			}
+			errs[i] = readPart(f, bytes*i/readers, bytes*(i+1)/readers, func(n int64) bool {
+				pause(ctx, time.Duration(float64(read.Add(n))/coldRate*float64(time.Second))-time.Since(began))
+				return ctx.Err() == nil
+			})
 		})
 	}
 	reading.Wait()
 	b.Bytes, b.Seconds = read.Load(), time.Since(began).Seconds()
 	b.MBPerSecond = over(float64(b.Bytes)/1e6, b.Seconds)
 	return errors.Join(errs[:]...)
+}
+
+// readPart reads and sums the bytes of file from from to to, exclusive, for as long as more,
+// which is told of each piece, returns true. Like a broker it leaves reading ahead to the
+// kernel, and no pages behind: new ones cost more than to read them.
+func readPart(file *os.File, from, to int64, more func(n int64) bool) error {
+	const piece, dropped = 256 << 10, 4 << 20
+	f, err := os.Open(fmt.Sprint("/proc/self/fd/", file.Fd())) // each opening is read ahead by itself
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	p := make([]byte, piece)
+	for at := from; at < to; {
+		n, err := f.ReadAt(p[:min(piece-at%piece, to-at)], at)
+		if err != nil {
+			return err
+		}
+		crc32.Checksum(p[:n], castagnoli)
+		if at += int64(n); at%dropped == 0 {
+			unix.Fadvise(int(f.Fd()), at-dropped, dropped, unix.FADV_DONTNEED)
+		}
+		if !more(int64(n)) {
+			break
+		}
+	}
+	return nil
 }

@@ -669,7 +669,17 @@ func TestProbeCold(t *testing.T) {
 		p99 *= 4
 		return Round{P99: p99}, nil
 	})
-	if err != nil || b.Bytes != 1<<20+3 || b.MBPerSecond <= 0 || *b.P99Ratio != 4 {
+	if err != nil || b.Bytes <= 0 || b.MBPerSecond <= 0 || *b.P99Ratio != 4 {
 		t.Fatalf("%+v, %v", b, err)
+	}
+
+	const bytes = 17<<20 + 3 // left alone, its readers read all, and each byte once
+	f, err := tempFile(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if err := errors.Join(f.Truncate(bytes), b.readFile(t.Context(), f, bytes)); err != nil || b.Bytes != bytes {
+		t.Errorf("%d of %d bytes were read; %v", b.Bytes, bytes, err)
 	}
 }
