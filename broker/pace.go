@@ -65,8 +65,8 @@ const (
 	nearCost = 5
 	// nearLongest is the most that sending a piece counts: more is no work, but a wait.
 	nearLongest = time.Millisecond
-	// backlogAge is from when on records are a backlog. Who follows the end of a log is
-	// not held back, however many do.
+	// backlogAge is from when on records are a backlog. Who is closer to the end of a log
+	// is not held back, however many are.
 	backlogAge = time.Second
 )
 
