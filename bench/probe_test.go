@@ -683,3 +683,19 @@ func TestProbeCold(t *testing.T) {
 		t.Errorf("%d of %d bytes were read; %v", b.Bytes, bytes, err)
 	}
 }
+
+// TestProbeColdLeavesLittle: with pages that stay the limit is half of what it should be.
+func TestProbeColdLeavesLittle(t *testing.T) {
+	const bytes = 64 << 20
+	f, err := os.Create(filepath.Join(t.TempDir(), "cold"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if err := errors.Join(f.Truncate(bytes), readPart(f, 0, bytes, func(int64) bool { return true })); err != nil {
+		t.Fatal(err)
+	}
+	if pages, resident, err := residentTail(f.Name(), bytes); err != nil || resident > pages/2 {
+		t.Errorf("%d of %d pages stayed; %v", resident, pages, err)
+	}
+}
