@@ -84,6 +84,8 @@ type Broker struct {
 	hosts hosts // what of the metadata is true on disk here
 
 	ready    chan *fetch                       // parked fetches to look at again
+	line     chan ticket                       // those of crowds, see crowd.go
+	linePace *pace                             // its own, lest it wait for backlogs; nil: nobody lines up
 	work     jobs                              // decoding
 	lanes    map[*storage.Dir]*lane            // what may wait for a disk
 	restNear func(time.Duration) time.Duration // see nearRest; nil: nobody rests
@@ -130,6 +132,7 @@ func New(c Config, e Env) (*Broker, error) {
 		config: c, env: e, log: e.Log,
 		wheel:    mem.NewWheel(),
 		ready:    make(chan *fetch, maxParked),
+		line:     make(chan ticket, maxParked),
 		work:     make(jobs, maxWork),
 		fatal:    make(chan error, 1),
 		hangs:    make(chan struct{}),
@@ -160,7 +163,8 @@ func New(c Config, e Env) (*Broker, error) {
 		b.gauges[i].dir = d
 	}
 	if c.CatchUpRate > 0 {
-		b.restNear = b.nearRest(runtime.GOMAXPROCS(0))
+		n := runtime.GOMAXPROCS(0)
+		b.linePace, b.restNear = processorPace(n), b.nearRest(n)
 	}
 	b.server = &wire.Server{
 		Handler:     b,
@@ -241,6 +245,7 @@ func (b *Broker) Run(ctx context.Context, ln net.Listener, tenants ...net.Listen
 	b.loop(func() { mem.TrimPools(loops, b.pools()) })
 	for range max(runtime.GOMAXPROCS(0)-1, 1) { // a thousand woken at once leave a processor to producers
 		b.loop(func() { b.runReady(loops) })
+		b.loop(func() { b.runLine(loops) })
 	}
 	for range runtime.GOMAXPROCS(0) {
 		b.loop(func() { b.runJobs(loops, b.work) })

@@ -87,7 +87,7 @@ var Keys = []Key{
 	count("disk-protect", "per cent of the metadata's disk in use at which there is nothing but deletes, trims and reads; 100: never", 1, 100, func(c *Config) *int { return &c.Disk.Protect }),
 	size("dirty-limit", "bytes of each data directory that may wait for its disk before produce is refused with DISK_SLOW; 0: any number", 0, 1<<50,
 		func(c *Config) *int64 { return &c.DirtyLimit }),
-	size("catchup-rate", "bytes a second read from each disk for readers far behind, while others produce; 0: such readers are held back for nobody", 0, 1<<50,
+	size("catchup-rate", "bytes a second read from each disk for readers far behind, while others produce; 0: neither they nor crowds of readers are held back", 0, 1<<50,
 		func(c *Config) *int64 { return &c.CatchUpRate }),
 	size("scrub-rate", "bytes a second that are read of each data directory to find damage before anybody needs them; 0: none", 0, 1<<50,
 		func(c *Config) *int64 { return &c.ScrubRate }),

@@ -24,6 +24,7 @@ type fetch struct {
 
 	ranges []storage.Range // found by the last look, in the order of resp
 	lanes  []*lane         // of their disks
+	tails  []tail          // of the ranges
 	cold   *lane           // where to look for what the last look could not without the disk; nil: it could
 	onLane bool            // it may wait for the disk
 	total  int64           // their bytes
@@ -33,6 +34,9 @@ type fetch struct {
 	files  []wire.FileRange
 
 	waiters []*repl.Waiter // one a partition; their number never falls
+	awaits  int            // of them were set when it parked
+	lined   bool           // it has stood in the line
+	resumed atomic.Uint64  // how often, for all requests
 	timer   mem.Timer      // its F is wake
 	state   atomic.Int32   // one of the three below
 	refused error          // why a partition does not let it wait
@@ -59,7 +63,7 @@ const (
 
 func (b *Broker) fetch(c *wire.Call) {
 	f := fetches.Get().(*fetch)
-	f.b, f.call = b, c
+	f.b, f.call, f.lined = b, c, false
 	err := c.Decode(&f.req)
 	if err == nil && f.req.Replica != wire.NoNode {
 		err = wire.Errorf(wire.CodeUnsupported, "this listener serves consumers, not replicas")
@@ -100,11 +104,19 @@ func (f *fetch) settle() {
 		f.turnAway(f.why)
 		return
 	}
-	if f.news || f.full || f.total >= int64(f.req.MinBytes) || f.within <= f.b.time().Mono || len(f.req.Partitions) == 0 || f.gone() {
+	switch {
+	case f.news || f.full || f.within <= f.b.time().Mono || len(f.req.Partitions) == 0 || f.gone():
 		f.answer()
-		return
+	case f.total < int64(f.req.MinBytes):
+		f.park()
+	case f.crowded():
+		f.lineUp()
+	default:
+		for _, t := range f.tails {
+			t.of.Served(t.from, t.to)
+		}
+		f.answer()
 	}
-	f.park()
 }
 
 // throttled reports whether all its partitions are over their quota. Then one
@@ -159,7 +171,7 @@ func (f *fetch) look() {
 // has records and room is used up.
 func (f *fetch) find(q *wire.FetchPartition, r *wire.FetchResult, room int64) error {
 	id := wire.PartitionID{Topic: q.Topic, Partition: q.Partition}
-	v, at, err := f.b.reader(id)
+	v, p, err := f.b.reader(id)
 	if err != nil {
 		if _, gone := f.b.coord.Image().Resolve(id); gone != nil {
 			return gone
@@ -207,7 +219,7 @@ func (f *fetch) find(q *wire.FetchPartition, r *wire.FetchResult, room int64) er
 		found, err = v.Log.Find(q.Offset, bound, most)
 	}
 	if err == storage.ErrNotCached {
-		f.cold = at
+		f.cold = f.b.lanes[p.Dir()]
 		return nil
 	}
 	if err != nil {
@@ -223,7 +235,10 @@ func (f *fetch) find(q *wire.FetchPartition, r *wire.FetchResult, room int64) er
 		return nil // its first batch does not fit behind the others; the next fetch takes it
 	}
 	r.Next, r.Bytes = found.Next, uint32(found.Len)
-	f.ranges, f.lanes = append(f.ranges, found), append(f.lanes, at)
+	f.ranges, f.lanes = append(f.ranges, found), append(f.lanes, f.b.lanes[p.Dir()])
+	if found.Next == bound {
+		f.tails = append(f.tails, tail{p.Audience(), q.Offset, bound})
+	}
 	f.total += found.Len
 	return nil
 }
@@ -447,7 +462,8 @@ func (f *fetch) drop() {
 		letGo(&f.ranges[i].FileRange)
 	}
 	clear(f.ranges)
-	f.ranges, f.lanes, f.total, f.news, f.full = f.ranges[:0], f.lanes[:0], 0, false, false
+	clear(f.tails)
+	f.ranges, f.lanes, f.tails, f.total, f.news, f.full = f.ranges[:0], f.lanes[:0], f.tails[:0], 0, false, false
 }
 
 // recycle keeps f for another request.
@@ -456,6 +472,7 @@ func (f *fetch) recycle() {
 		return
 	}
 	clear(f.resp.Partitions)
+	clear(f.tails)
 	f.call, f.refused, f.why = nil, nil, nil
 	fetches.Put(f)
 }

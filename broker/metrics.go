@@ -61,7 +61,7 @@ var serverRows = []metric{
 	{name: "teralog_retention_withheld_bytes", kind: "gauge", help: "Bytes kept though they seem old enough to go, since the clock jumped.", value: func(s *scrape) float64 { return float64(s.queued.Withheld) }},
 	{name: "teralog_queued_batches", kind: "gauge", help: "Tasks in the mailboxes of the partitions.", value: func(s *scrape) float64 { return float64(s.queued.Queued) }},
 	{name: "teralog_queued_bytes", kind: "gauge", help: "Bytes of batches in the mailboxes of the partitions.", value: func(s *scrape) float64 { return float64(s.queued.QueuedBytes) }},
-	{name: "teralog_parked_fetches", kind: "gauge", help: "Fetches that wait for records.", value: func(s *scrape) float64 { return float64(s.b.lot.count()) }},
+	{name: "teralog_parked_fetches", kind: "gauge", help: "Fetches that wait for records, or for their turn among many.", value: func(s *scrape) float64 { return float64(s.b.lot.count()) }},
 
 	{name: "teralog_produce_batches_total", kind: "counter", help: "Batches acknowledged, or appended without an ack asked for; duplicates included.", value: func(s *scrape) float64 { return float64(s.b.count.batches.Load()) }},
 	{name: "teralog_produce_bytes_total", kind: "counter", help: "Bytes of these batches, as stored.", value: func(s *scrape) float64 { return float64(s.b.count.bytes.Load()) }},

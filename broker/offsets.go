@@ -24,8 +24,8 @@ func (b *Broker) offsets(c *wire.Call) {
 	for _, q := range req.Queries {
 		if q.Kind != wire.Earliest && q.Kind != wire.Latest {
 			workers := b.work
-			if _, at, err := b.reader(wire.PartitionID{Topic: q.Topic, Partition: q.Partition}); err == nil {
-				workers = at.jobs
+			if _, p, err := b.reader(wire.PartitionID{Topic: q.Topic, Partition: q.Partition}); err == nil {
+				workers = b.lanes[p.Dir()].jobs
 			}
 			if !workers.submit(answer, c.Fail) {
 				b.refuse(c, errBusy)

@@ -7,7 +7,7 @@ import (
 	"github.com/teralog/teralog/mem"
 )
 
-// A pace bounds what readers far behind take of something that producers need, too: a
+// A pace bounds what readers take of something that producers need, too: a
 // disk, the processors. Only producers are yielded to, so it binds only while somebody
 // produces. Any goroutine; nil binds nobody.
 type pace struct {
@@ -70,13 +70,18 @@ const (
 	backlogAge = time.Second
 )
 
-// nearRest returns the wire.FileRange.Rest of backlogs, on a machine of so many processors:
-// sending them to readers on this machine, and what those do with them, leaves one to all
-// others. Where every processor is busy, a write waits for one each of the three times that
-// somebody has to wake up for it.
-func (b *Broker) nearRest(processors int) func(took time.Duration) time.Duration {
+// processorPace returns the pace, in nanoseconds of their time, that leaves one of so many
+// processors to all others. Where every processor is busy, a write waits for one each of the
+// three times that somebody has to wake up for it.
+func processorPace(processors int) *pace {
 	others := int64(max(processors-1, 1))
-	p := newPace(others*int64(time.Second), others*int64(time.Millisecond)) // what a sleep is late
+	return newPace(others*int64(time.Second), others*int64(time.Millisecond)) // what a sleep is late
+}
+
+// nearRest returns the wire.FileRange.Rest of backlogs, on a machine of so many processors:
+// it paces sending them to readers on this machine, and what those do with them.
+func (b *Broker) nearRest(processors int) func(took time.Duration) time.Duration {
+	p := processorPace(processors)
 	return func(took time.Duration) time.Duration {
 		return p.rest(int64(nearCost*min(took, nearLongest)), b.count.batches.Load(), b.time())
 	}

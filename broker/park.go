@@ -113,6 +113,7 @@ func (f *fetch) park() {
 	for len(f.waiters) < len(f.req.Partitions) {
 		f.waiters = append(f.waiters, &repl.Waiter{Wake: f.timer.F})
 	}
+	f.awaits = len(f.req.Partitions)
 	for i := range f.resp.Partitions {
 		r, w := &f.resp.Partitions[i], f.waiters[i]
 		w.From, w.MinBytes = r.Committed, int(missing)
@@ -125,6 +126,11 @@ func (f *fetch) park() {
 			f.wake()
 		}
 	}
+	f.sleep()
+}
+
+// sleep leaves f, which stands in the lot, to whoever wakes it, its timer at the latest.
+func (f *fetch) sleep() {
 	f.b.wheel.Set(&f.timer, f.within)
 	if !f.state.CompareAndSwap(looking, parked) {
 		f.b.ready <- f
@@ -140,13 +146,13 @@ func (f *fetch) wake() {
 	f.state.CompareAndSwap(looking, woken)
 }
 
-// resume takes f, which ready had, out of the lot and looks again.
+// resume takes f, which was woken or has its turn, out of the lot and looks again.
 func (f *fetch) resume() {
+	f.resumed.Add(1)
 	f.call.Retime()
 	f.b.lot.leave(f)
 	f.b.wheel.Stop(&f.timer)
-	for i := range f.req.Partitions {
-		w := f.waiters[i]
+	for _, w := range f.waiters[:f.awaits] {
 		if !w.Cancel() && w.Err() != nil {
 			f.refused = w.Err()
 		}

@@ -19,6 +19,7 @@ const (
 	StepHosts                 // the files of one topic become what the metadata says
 	StepReady                 // a parked fetch that was woken looks again
 	StepWork                  // a look-up by time, or decoding
+	StepLine                  // a fetch of a crowd has its turn
 )
 
 // Steps appends to dst what may happen now, in an order that depends on
@@ -35,6 +36,9 @@ func (b *Broker) Steps(dst []Step) []Step {
 	}
 	if len(b.ready) > 0 {
 		dst = append(dst, Step{Kind: StepReady})
+	}
+	if len(b.line) > 0 {
+		dst = append(dst, Step{Kind: StepLine})
 	}
 	if b.busyWorkers() {
 		dst = append(dst, Step{Kind: StepWork})
@@ -57,6 +61,8 @@ func (b *Broker) Step(s Step) (worked bool) {
 		b.settle(<-b.hosts.queue)
 	case StepReady:
 		b.resume(<-b.ready)
+	case StepLine:
+		b.callUp(<-b.line)
 	case StepWork:
 		if j, ok := b.nextJob(); ok {
 			b.run(j)

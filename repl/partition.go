@@ -52,6 +52,7 @@ type Partition struct {
 	damage   told                               // what of it is damaged, and reported
 	waiters  waiters                            // anyone parks, the holder wakes
 	rest     leftover                           // of them, still to be woken
+	audience Audience
 
 	unheard  bool // the janitor's: a proof that the holder has not heard of
 	pointDue bool // the janitor's: it is to be asked for a checkpoint
@@ -277,6 +278,9 @@ func (p *Partition) Await(w *Waiter) error {
 	p.waiters.add(w.park())
 	return nil
 }
+
+// Audience returns the count of those who follow the log, which is kept by who serves them.
+func (p *Partition) Audience() *Audience { return &p.audience }
 
 // Trim drops the records below before, at most View.Committed. done is called
 // once, when the new start offset is durable and no crash brings them back,
