@@ -115,7 +115,8 @@ func trials() []trial {
 // longTrials returns what `bench suite --long` runs.
 func longTrials() []trial {
 	orders := openLoop(flow{record: 100, rate: 1_000_000, linger: time.Millisecond, orders: true}, time.Minute)
-	all := append(openLoops(5*time.Minute), orders, coldTrial(), shedTrial(), sustainedTrial(), scaleTrial(), idlePartitionsTrial(), soakTrial())
+	all := append(openLoops(5*time.Minute), orders, coldTrial(), shedTrial(), sustainedTrial(), scaleTrial(), idlePartitionsTrial(), soakTrial(),
+		parkedTrial(sectionLong, 20, 10*time.Second))
 	return append(all, greedyTrials()...)
 }
 

@@ -25,15 +25,6 @@ func crowdTrials() []trial {
 	steadily := func(ctx context.Context, s *suite) (*outcome, error) {
 		return s.bench(ctx, "produce", "--size", "100", "--partitions", "12", "--rate", "1000000", "--acks", "1", "--warm-up", "2s", "--duration", s.lasting(15*time.Second))
 	}
-	// A reader that is parked asks for what is not there yet. These are of another
-	// process, so that what wakes them takes no turn of the producer's.
-	parked := func(readers int64) side {
-		return func(ctx context.Context, s *suite) (*outcome, error) {
-			follow := []string{"consume", "--follow", "--topic", "bench", "--consumers", text(readers), "--warm-up", "0s", "--duration", s.lasting(13 * time.Second)}
-			return company{others: when(readers > 0, follow), parked: readers}.beside(ctx, s,
-				[]string{"produce", "--topic", "bench", "--size", "100", "--rate", "20", "--warm-up", "2s", "--duration", s.lasting(10 * time.Second)})
-		}
-	}
 	reading := func(readers int64) side {
 		return func(ctx context.Context, s *suite) (*outcome, error) {
 			backlog := []string{"consume", "--topic", "backlog", "--size", "1KiB", "--backlog", text(s.scaled(256 << 20)), "--warm-up", "0s"}
@@ -44,11 +35,7 @@ func crowdTrials() []trial {
 		}
 	}
 	conns := idleConnections()
-	return []trial{{
-		section: sectionCrowd, name: "20 records/s to a partition with 1,000 parked readers", against: "the same with none",
-		limit: parked(0), engine: parked(1000),
-		figures: []figureOf{latencyAt("ack P99", 3, 1.5, p99)}, takes: 30 * time.Second, pairs: 3,
-	}, {
+	return []trial{parkedTrial(sectionCrowd, 1000, 4*time.Second), {
 		section: sectionCrowd, name: "1,000 records/s while 100 readers read a cached backlog of 256 MiB", against: "the same with none",
 		limit: reading(0), engine: reading(100),
 		figures: []figureOf{latencyAt("ack P99", 3, 1.5, p99)}, takes: 18 * time.Second, pairs: 3,
@@ -90,6 +77,23 @@ func crowdTrials() []trial {
 		figures: []figureOf{{name: "time until it is ready", unit: "s", floor: 2.5, aim: 1.5, of: func(r *outcome) *float64 { return ratio(r.restart.Seconds(), 1) }}},
 		takes:   9 * time.Second, pairs: 3, quick: true,
 	}}
+}
+
+// parkedTrial writes at a rate to a partition at whose end a thousand readers wait. They
+// are of another process, so that what wakes them takes no turn of the producer's.
+func parkedTrial(section string, rate int64, lasts time.Duration) trial {
+	parked := func(readers int64) side {
+		return func(ctx context.Context, s *suite) (*outcome, error) {
+			follow := []string{"consume", "--follow", "--topic", "bench", "--consumers", text(readers), "--warm-up", "0s", "--duration", s.lasting(lasts + 3*time.Second)}
+			return company{others: when(readers > 0, follow), parked: readers}.beside(ctx, s,
+				[]string{"produce", "--topic", "bench", "--size", "100", "--rate", text(rate), "--warm-up", "2s", "--duration", s.lasting(lasts)})
+		}
+	}
+	return trial{
+		section: section, name: group(rate) + " records/s to a partition with 1,000 parked readers", against: "the same with none",
+		limit: parked(0), engine: parked(1000),
+		figures: []figureOf{latencyAt("ack P99", 3, 1.5, p99)}, takes: 2*lasts + 8*time.Second, pairs: 3,
+	}
 }
 
 // collecting is the garbage collector's share of the broker's CPU time.
