@@ -512,6 +512,7 @@ func TestCrowd(t *testing.T) {
 		working.Wait()
 		cancel()
 		reading.Wait()
+		synctest.Wait() // an answer is paid back once it is written, which may be after it was read
 		if used := l.b.server.Budget.Used(); used != 0 {
 			t.Fatalf("%d bytes are still charged", used)
 		}
