@@ -46,7 +46,7 @@ type Config struct {
 	FlushSlow      time.Duration // a flush that takes longer makes its directory slow, an event
 	FlushLost      time.Duration // a flush that takes longer takes its directory offline
 	DirtyLimit     int64         // bytes of a data directory that may wait for its disk; 0: any number
-	CatchUpRate    int64         // bytes a second read from each disk for readers far behind, while others produce; 0: such readers are held back for nobody
+	CatchUpRate    int64         // bytes a second read from each disk for readers far behind, while others produce; 0: neither they nor crowds are held back
 	ScrubRate      int64         // bytes a second that each data directory's scrub reads; 0: there is none
 	ScrubEvery     time.Duration // its passes begin at most so often
 	DiskSlow       time.Duration // while an append or flush takes longer nothing is produced to its directory

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -108,7 +109,11 @@ func TestLineInOrder(t *testing.T) {
 	if woken.answers != 0 {
 		t.Error("the second was answered with the first")
 	}
-	r.b.callUp(r.next())
+	second := r.next()
+	if n := second.f.awaits; n != 0 {
+		t.Errorf("%d waiters of his time as a parked one would be asked again", n)
+	}
+	r.b.callUp(second)
 	r.wantValues(woken, "c")
 }
 
@@ -160,4 +165,26 @@ func TestLinePace(t *testing.T) {
 	f(answer, true, turnCost*answer)
 	f(answer, false, answer)
 	f(turnLongest*3/2, true, turnCost*turnLongest)
+}
+
+// TestLineMoves: a broker that runs calls its line up by itself, long before anybody's time is up.
+func TestLineMoves(t *testing.T) {
+	bubble(t, func(t *testing.T, l *live, _ *storage.MemFS, network *wire.MemNet) {
+		c := dial(t, network, "broker:1")
+		defer c.Close()
+		id := createOn(t, c, "t", 1)
+		sendOn(t, c, batchOf(t, wire.BuilderOptions{Topic: id}, "a"))
+		req := crowdRig{id: id}.waiting(0, 0, maxFetchWait)
+		began := time.Now()
+		for range 2 * crowd { // who ask for the same stay of one round
+			do(t, c, req, new(wire.FetchResponse))
+		}
+		_, p, err := l.b.reader(wire.PartitionID{Topic: id})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if n, took := p.Audience().Size(), time.Since(began); n != 2*crowd || took >= maxFetchWait {
+			t.Errorf("%d readers were counted and served in %v", n, took)
+		}
+	})
 }

@@ -34,7 +34,7 @@ type fetch struct {
 	files  []wire.FileRange
 
 	waiters []*repl.Waiter // one a partition; their number never falls
-	awaits  int            // of them were set when it parked
+	awaits  int            // of them were set when it parked; the others may remember a refusal of an earlier request
 	lined   bool           // it has stood in the line
 	resumed atomic.Uint64  // how often, for all requests
 	timer   mem.Timer      // its F is wake

@@ -66,7 +66,7 @@ const (
 	// nearLongest is the most that sending a piece counts: more is no work, but a wait.
 	nearLongest = time.Millisecond
 	// backlogAge is from when on records are a backlog. Who is closer to the end of a log
-	// is not held back, however many are.
+	// waits only as one of a crowd.
 	backlogAge = time.Second
 )
 

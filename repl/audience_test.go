@@ -26,7 +26,7 @@ func TestAudience(t *testing.T) {
 				}
 			}
 			rounds(3, at)
-			if got := a.Size(); got > readers || got <= readers-every && got < readers/2 {
+			if got := a.Size(); got > readers || got*100 < readers*99 {
 				t.Errorf("%d readers, an append each %d answers: counted %d", readers, every, got)
 			}
 			rounds(3, at[:1])
