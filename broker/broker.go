@@ -41,6 +41,9 @@ type Env struct {
 	Log   *slog.Logger
 	// MaxFiles is how many descriptors the process may have; 0: no limit.
 	MaxFiles int
+	// Stalled returns for how long, since any fixed moment, some thread waited for
+	// a processor, as the mean over the machine's busy ones; nil: that is not known.
+	Stalled func() time.Duration
 	// SnapshotEvery is how many metadata entries lie between two snapshots of
 	// it, TidyEvery how often retention is looked at; 0: the rooms' defaults.
 	SnapshotEvery int
@@ -61,7 +64,8 @@ func NewEnv(log *slog.Logger) (Env, error) {
 		return Env{}, err
 	}
 	clock := mem.NewClock()
-	return Env{FS: storage.OS(), Boot: boot, NewID: randomID, Now: clock.Now, Clock: clock, Log: log, MaxFiles: descriptorLimit(), Listen: listenTCP, Dial: &net.Dialer{}}, nil
+	return Env{FS: storage.OS(), Boot: boot, NewID: randomID, Now: clock.Now, Clock: clock, Log: log, MaxFiles: descriptorLimit(), Stalled: processorStalls(),
+		Listen: listenTCP, Dial: &net.Dialer{}}, nil
 }
 
 func randomID() (id wire.UUID) {
@@ -88,6 +92,7 @@ type Broker struct {
 	linePace *pace                             // its own, lest it wait for backlogs; nil: nobody lines up
 	work     jobs                              // decoding
 	lanes    map[*storage.Dir]*lane            // what may wait for a disk
+	strain   *strain                           // of the processors, for all lanes
 	restNear func(time.Duration) time.Duration // see nearRest; nil: nobody rests
 	lot      lot                               // where parked fetches stand
 	searches *mem.Budget                       // look-ups of records by the console

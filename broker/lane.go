@@ -30,6 +30,7 @@ func newLane(rate int64) *lane {
 
 // openLanes makes a lane for each data directory.
 func (b *Broker) openLanes() {
+	b.strain = newStrain(b.env.Stalled, b.time())
 	b.lanes = make(map[*storage.Dir]*lane, len(b.dirs))
 	for _, d := range b.dirs {
 		b.lanes[d] = newLane(b.config.CatchUpRate)
@@ -38,9 +39,18 @@ func (b *Broker) openLanes() {
 
 // rest waits until the lane may read n more bytes.
 func (b *Broker) rest(l *lane, n int64) {
-	if wait := l.pace.rest(n, b.count.batches.Load(), b.time()); wait > 0 && !b.env.Manual {
+	if wait := b.restBefore(l, n); wait > 0 && !b.env.Manual {
 		time.Sleep(wait)
 	}
+}
+
+// restBefore returns how long that is.
+func (b *Broker) restBefore(l *lane, n int64) time.Duration {
+	produced, now := b.count.batches.Load(), b.time()
+	if !l.pace.binds(produced, now) {
+		return 0
+	}
+	return max(l.pace.rest(n, produced, now), b.strain.pause(now))
 }
 
 // nextJob returns what a manual broker's workers are to do next, false if nothing.

@@ -29,18 +29,23 @@ func newPace(rate, burst int64) *pace {
 // rest takes n units and returns how long to wait for those that were taken before, when
 // so many batches had been produced.
 func (p *pace) rest(n, produced int64, now mem.Now) time.Duration {
-	if p == nil {
-		return 0
-	}
-	if p.produced.Swap(produced) != produced {
-		p.at.Store(int64(now.Mono))
-	}
-	if now.Mono-time.Duration(p.at.Load()) > paceQuiet {
+	if !p.binds(produced, now) {
 		return 0
 	}
 	wait := p.bucket.Wait(now)
 	p.bucket.Take(now, n)
 	return wait
+}
+
+// binds reports whether somebody produces, when so many batches had been.
+func (p *pace) binds(produced int64, now mem.Now) bool {
+	if p == nil {
+		return false
+	}
+	if p.produced.Swap(produced) != produced {
+		p.at.Store(int64(now.Mono))
+	}
+	return now.Mono-time.Duration(p.at.Load()) <= paceQuiet
 }
 
 // diskBurst is how many bytes are read without a pause, or a diskParts'th of a second's
