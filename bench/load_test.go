@@ -95,6 +95,9 @@ func TestProduce(t *testing.T) {
 		intervals := int64(0)
 		for _, i := range r.Intervals {
 			intervals += i.Records
+			if i.BrokerMemory < 1<<20 {
+				t.Fatalf("a broker of %d bytes", i.BrokerMemory)
+			}
 		}
 		if intervals != r.Records {
 			t.Fatalf("the intervals have %d records, the whole %d", intervals, r.Records)

@@ -83,6 +83,8 @@ type Interval struct {
 	P99       float64 `json:"p99"`
 	Max       float64 `json:"max"`
 	Taken     Taken   `json:"taken"`
+
+	BrokerMemory int64 `json:"broker_memory_bytes"` // resident at its end and not backed by files; 0 if not known
 }
 
 // interval tells what happened from one moment to the next.
@@ -92,6 +94,7 @@ func interval(began time.Time, from, to mark, records, bytes int64, h *mem.Hist)
 		At: to.at.Sub(began).Seconds(), Seconds: seconds, Records: records, Bytes: bytes,
 		BrokerCPU: (to.broker - from.broker).Seconds() / seconds, ClientCPU: (to.client - from.client).Seconds() / seconds,
 		P50: micros(h.Quantile(0.5)), P99: micros(h.Quantile(0.99)), Max: micros(h.Max()), Taken: to.taken.since(from.taken),
+		BrokerMemory: to.own,
 	}
 }
 

@@ -35,6 +35,7 @@ type pageTable struct {
 	Title, Text, Command string
 	Head                 []string
 	Rows                 [][]string
+	Figures              []figure // below the table; they have no text
 }
 
 //go:embed page.html
@@ -109,6 +110,9 @@ func (r *Result) figures() (fs []figure) {
 			line{name: "broker", points: r.points(func(i *Interval) float64 { return i.BrokerCPU })},
 			line{name: "client", points: r.points(func(i *Interval) float64 { return i.ClientCPU })})})
 	}
+	if len(r.Intervals) > 1 && r.Intervals[0].BrokerMemory > 0 {
+		fs = append(fs, figure{"Broker memory over time", "What is resident and not backed by files: the page cache is no part of it.", r.memoryOverTime()})
+	}
 	return fs
 }
 
@@ -159,6 +163,11 @@ func (r *Result) timeAxis() axis {
 		a.ticks = a.ticks[:len(a.ticks)-1]
 	}
 	return a
+}
+
+func (r *Result) memoryOverTime() template.HTML {
+	return r.overTime("broker memory over time", func(v float64) string { return short3(v) + " MB" },
+		line{name: "broker memory", points: r.points(func(i *Interval) float64 { return float64(i.BrokerMemory) / 1e6 })})
 }
 
 func (r *Result) latencyOverTime() template.HTML {

@@ -59,6 +59,7 @@ func TestWritePage(t *testing.T) {
 			r.Intervals[i].P50, r.Intervals[i].P99, r.Intervals[i].Max = 0, 0, 0
 		}
 	}, 3)
+	f(func(r *Result) { r.Intervals[0].BrokerMemory = 23e6 }, 5, "Broker memory over time", "20 MB")
 	f(func(r *Result) { r.Intervals = r.Intervals[:1] }, 1)
 	f(func(r *Result) {
 		*r = Result{Workload: "consume", Asked: r.Asked, Intervals: r.Intervals[1:2]}

@@ -110,7 +110,8 @@ type mark struct {
 	broker   time.Duration // CPU
 	client   time.Duration
 	taken    Taken
-	resident int64              // bytes of the broker
+	resident int64              // bytes of the broker,
+	own      int64              // and those of them that no file backs
 	page     map[string]float64 // the broker's metrics; nil: none
 	allocs   float64            // heap allocations of the client
 	gc       float64            // CPU seconds of its collector
@@ -121,6 +122,7 @@ func (t *target) cpu() (m mark) {
 	m.at = time.Now()
 	if t.PID != 0 {
 		m.broker, _ = cpuTime(t.PID) // it may have died, which the load will notice
+		m.resident, m.own, _ = residentBytes(t.PID)
 	}
 	m.client, _ = cpuTime(os.Getpid())
 	m.taken = takenSoFar()
@@ -138,9 +140,6 @@ func (t *target) mark(ctx context.Context) (m mark, err error) {
 	metrics.Read(samples)
 	m = t.cpu()
 	m.page, m.allocs, m.gc = page, float64(samples[0].Value.Uint64()), samples[1].Value.Float64()
-	if t.PID != 0 {
-		m.resident, _, _ = residentBytes(t.PID)
-	}
 	return m, err
 }
 

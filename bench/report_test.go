@@ -69,12 +69,12 @@ func TestInterval(t *testing.T) {
 	for i := range int64(100) {
 		h.Record((i + 1) * 1000)
 	}
-	got := interval(at, mark{at: at.Add(time.Second), broker: 1e9, client: 2e9}, mark{at: at.Add(3 * time.Second), broker: 2e9, client: 5e9}, 10, 20, h)
+	got := interval(at, mark{at: at.Add(time.Second), broker: 1e9, client: 2e9}, mark{at: at.Add(3 * time.Second), broker: 2e9, client: 5e9, resident: 9, own: 7}, 10, 20, h)
 	if got.P50 < 49 || got.P50 > 51 || got.P99 < 98 || got.P99 > 100 {
 		t.Fatal(got.P50, got.P99)
 	}
 	got.P50, got.P99 = 0, 0
-	if want := (Interval{At: 3, Seconds: 2, Records: 10, Bytes: 20, BrokerCPU: 0.5, ClientCPU: 1.5, Max: 100}); got != want {
+	if want := (Interval{At: 3, Seconds: 2, Records: 10, Bytes: 20, BrokerCPU: 0.5, ClientCPU: 1.5, Max: 100, BrokerMemory: 7}); got != want {
 		t.Fatalf("%+v\nwant\n%+v", got, want)
 	}
 }
@@ -175,12 +175,12 @@ func TestKafkaLines(t *testing.T) {
 
 func TestCSV(t *testing.T) {
 	var b strings.Builder
-	r := &Result{Intervals: []Interval{{At: 1, Seconds: 0.5, Records: 10, Bytes: 1e6, BrokerCPU: 0.25, ClientCPU: 0.5, P50: 1, P99: 2, Max: 3}}}
+	r := &Result{Intervals: []Interval{{At: 1, Seconds: 0.5, Records: 10, Bytes: 1e6, BrokerCPU: 0.25, ClientCPU: 0.5, P50: 1, P99: 2, Max: 3, BrokerMemory: 4}}}
 	if err := r.writeCSV(&b); err != nil {
 		t.Fatal(err)
 	}
-	want := "at_seconds,seconds,records,bytes,records_per_second,mb_per_second,broker_cores,client_cores,p50_us,p99_us,max_us\n" +
-		"1.000,0.500,10,1000000,20.000,2.000,0.250,0.500,1.000,2.000,3.000\n"
+	want := "at_seconds,seconds,records,bytes,records_per_second,mb_per_second,broker_cores,client_cores,p50_us,p99_us,max_us,broker_memory_bytes\n" +
+		"1.000,0.500,10,1000000,20.000,2.000,0.250,0.500,1.000,2.000,3.000,4\n"
 	if b.String() != want {
 		t.Fatalf("%q\nwant\n%q", b.String(), want)
 	}
@@ -318,6 +318,7 @@ interrupted
 intervals
 intervals[].at
 intervals[].broker_cpu
+intervals[].broker_memory_bytes
 intervals[].bytes
 intervals[].client_cpu
 intervals[].max

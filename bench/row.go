@@ -2,6 +2,7 @@ package bench
 
 import (
 	"fmt"
+	"html/template"
 	"strings"
 )
 
@@ -25,13 +26,19 @@ type Row struct {
 	Why      string   `json:"why"`      // it was not measured, or what to mind
 	Pairs    []Pair   `json:"pairs"`    // as they were measured, in turn
 	Command  string   `json:"command"`  // of the engine
+
+	course course // of its figure
 }
 
 // A Pair is what one turn measured.
 type Pair struct {
-	Limit  *float64 `json:"limit"`
-	Engine float64  `json:"engine"`
+	Limit     *float64   `json:"limit"`
+	Engine    float64    `json:"engine"`
+	Intervals []Interval `json:"intervals,omitempty"` // of the engine, where the figure has a course
 }
+
+// A course draws a figure over the seconds of a run.
+type course func(*Result) template.HTML
 
 // A Standing says how a figure does against floor and aim.
 type Standing string
@@ -52,13 +59,14 @@ type figureOf struct {
 	higher     bool
 	floor, aim float64
 	of         func(*outcome) *float64
-	absolute   bool // floor and aim are of the figure itself; a limit only says what the machine gives
+	absolute   bool   // floor and aim are of the figure itself; a limit only says what the machine gives
+	course     course // of a figure that a few seconds of a long run decide; nil: they are not kept
 }
 
 // row makes the row of a figure from what both sides of a trial measured, in
 // turn; limits is empty if there is none.
 func (f *figureOf) row(section, workload, against string, limits, engines []*outcome) Row {
-	r := Row{Section: section, Workload: workload, Unit: f.unit, Higher: f.higher, Floor: f.floor, Aim: f.aim, Standing: NotMeasured}
+	r := Row{Section: section, Workload: workload, Unit: f.unit, Higher: f.higher, Floor: f.floor, Aim: f.aim, Standing: NotMeasured, course: f.course}
 	if f.name != "" {
 		r.Workload += ": " + f.name
 	}
@@ -69,6 +77,9 @@ func (f *figureOf) row(section, workload, against string, limits, engines []*out
 			continue
 		}
 		p := Pair{Engine: *v}
+		if f.course != nil {
+			p.Intervals = e.Intervals
+		}
 		if i < len(limits) {
 			p.Limit = f.of(limits[i])
 			switch {

@@ -25,7 +25,8 @@ const suiteHelp = `Usage: teralog bench suite [flags]
 Measures each workload beside the limit of this machine for the same load: the
 smallest pair of programs that does what cannot be left out. The two are run in
 turn, engine after limit, round after round, and what counts is the median of
-their ratios. Broker and client are processes of their own.
+their ratios. Broker and client are processes of their own. Where time is short,
+workloads whose pairs lie on both sides of a floor get it.
 
   teralog bench suite
   teralog bench suite --only 'produce.*1MiB'
@@ -202,12 +203,39 @@ func (x *series) lacks(most int) int {
 	if x.err != nil {
 		return 0
 	}
-	return min(most, cmp.Or(x.pairs, most)) - len(x.engines)
+	if !x.inDoubt() {
+		most = min(most, cmp.Or(x.pairs, most))
+	}
+	return most - len(x.engines)
+}
+
+// inDoubt reports whether some figure has pairs on both sides of its floor.
+func (x *series) inDoubt() bool {
+	return slices.ContainsFunc(x.figures, func(f figureOf) bool {
+		r := f.row(x.section, x.name, x.against, x.limits, x.engines)
+		below := func(v float64) bool { return standing(v, r.Floor, r.Aim, r.Higher) == BelowFloor }
+		return r.Spread != nil && below(r.Spread.Min) != below(r.Spread.Max)
+	})
+}
+
+// needs returns how much time there must be for another pair of x to be begun. A third
+// pair cannot move the median of two that agree across the floor, so those in doubt come first.
+func (s *suite) needs(x *series, all []series) time.Duration {
+	need := 2 * x.takes
+	if len(x.engines) < 2 || x.inDoubt() {
+		return need
+	}
+	for i := range all {
+		if other := &all[i]; other.inDoubt() {
+			need += other.takes * time.Duration(other.lacks(s.most))
+		}
+	}
+	return need
 }
 
 // rounds gives each trial a pair, then each another one, and so on: a bad minute of
 // the machine spoils one pair of many trials, which their medians pass over, and not all
-// of one. After the first round a pair is begun only if there is twice its time until end.
+// of one. After the first round a pair is begun only if there is the time it needs until end.
 func (s *suite) rounds(ctx context.Context, ts []trial, end time.Time, d *Display) []series {
 	defer d.Clear()
 	all := make([]series, len(ts))
@@ -218,7 +246,7 @@ func (s *suite) rounds(ctx context.Context, ts []trial, end time.Time, d *Displa
 	for round := range s.most {
 		for i := range all {
 			x, now := &all[i], s.now()
-			if ctx.Err() != nil || x.lacks(s.most) == 0 || round > 0 && now.Add(2*x.takes).After(end) {
+			if ctx.Err() != nil || x.lacks(s.most) == 0 || round > 0 && now.Add(s.needs(x, all)).After(end) {
 				continue
 			}
 			passed, left := now.Sub(began), s.left(all, end.Sub(now))

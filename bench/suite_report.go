@@ -202,6 +202,9 @@ func (r *Row) details() pageTable {
 			row[3] = short(over(p.Engine, *p.Limit))
 		}
 		t.Rows = append(t.Rows, row)
+		if len(p.Intervals) > 1 {
+			t.Figures = append(t.Figures, figure{Title: fmt.Sprintf("Teralog in pair %d, second by second:", i+1), Drawing: r.course(&Result{Intervals: p.Intervals})})
+		}
 	}
 	return t
 }

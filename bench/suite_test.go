@@ -90,16 +90,22 @@ func TestWrong(t *testing.T) {
 }
 
 func TestGrowth(t *testing.T) {
-	f := func(want float64, samples ...float64) {
+	f := func(want float64, memory ...int64) {
 		t.Helper()
-		if got := growth(samples); got != want {
-			t.Fatalf("%v, want %v", got, want)
+		var r outcome
+		for _, m := range memory {
+			r.Intervals = append(r.Intervals, Interval{BrokerMemory: m})
+		}
+		if got := growth(&r); (got == nil) != (want == 0) || got != nil && *got != want {
+			t.Fatalf("%s, want %v", orNone(got), want)
 		}
 	}
 	f(0)
 	f(0, 1, 2, 3)
+	f(0, 1, 2, 9, 9, 9, 9, 9, 9, 9, 0) // not known is not little
 	f(1.5, 1, 2, 9, 9, 9, 9, 9, 9, 9, 3)
-	f(2, 1, 1, 4, 2, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 4, 8)
+	f(2, 1, 1, 4, 2, 1, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 1, 4, 7)
+	f(1, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 9, 5) // held for a while
 }
 
 // TestFlow: a load that lingers has room in a batch for what falls due meanwhile, and its
@@ -148,17 +154,36 @@ func TestValuesOf(t *testing.T) {
 // aReport has rows of every standing.
 func aReport() *suiteReport {
 	v := func(x float64) *float64 { return &x }
-	pairs := []Pair{{v(100), 90}, {v(100), 85}}
+	pairs := []Pair{{Limit: v(100), Engine: 90}, {Limit: v(100), Engine: 85}}
 	return &suiteReport{Started: "2026-01-02T03:04:05Z", Command: "teralog bench suite --only '<x>'", Commit: "0123456789ab", Seconds: 90, Rows: []Row{
 		{Section: "One", Workload: "<fast>", Unit: "MB/s", Higher: true, Limit: v(100), Engine: v(87.5), Ratio: v(0.875), Spread: &Spread{0.875, 0.85, 0.9}, Floor: 0.6, Aim: 0.85,
 			Against: "the least", Standing: MeetsAim, Pairs: pairs, Command: "teralog bench produce"},
 		{Section: "One", Workload: "slow", Unit: "s/GB", Limit: v(1), Engine: v(90), Ratio: v(90), Spread: &Spread{90, 80, 1000}, Floor: 2, Aim: 1.25, Against: "x", Standing: BelowFloor, Pairs: pairs},
-		{Section: "Two", Workload: "fair", Unit: "µs", Engine: v(150), Spread: &Spread{150, 150, 150}, Floor: 200, Aim: 110, Standing: MeetsFloor, Pairs: []Pair{{nil, 150}}},
+		{Section: "Two", Workload: "fair", Unit: "µs", Engine: v(150), Spread: &Spread{150, 150, 150}, Floor: 200, Aim: 110, Standing: MeetsFloor, Pairs: []Pair{{Engine: 150}}},
 		{Section: "Two", Workload: "gone", Unit: "s", Floor: 2, Aim: 1, Standing: NotMeasured, Why: "no <disk>"},
 	}, failures: []error{errors.New("gone: no <disk>")}}
 }
 
 // TestSuiteReport writes a report in all its forms.
+// TestCourse: the seconds of a run are kept and drawn for a figure that asks for it, and
+// for no other.
+func TestCourse(t *testing.T) {
+	run := &outcome{Result: Result{MBPerSecond: 1, Intervals: []Interval{{At: 1, BrokerMemory: 23e6}, {At: 2, BrokerMemory: 26e6}}}}
+	r := new(suiteReport)
+	r.add(&series{trial: trial{figures: []figureOf{throughput(1, 1), throughput(1, 1).drawn((*Result).memoryOverTime)}}, engines: []*outcome{run, run}})
+	var page strings.Builder
+	rows, err := json.Marshal(r)
+	if err = errors.Join(err, r.page().write(&page)); err != nil {
+		t.Fatal(err)
+	}
+	if n := bytes.Count(rows, []byte(`"broker_memory_bytes":26000000`)); n != 2 {
+		t.Errorf("the seconds of %d pairs in %s", n, rows)
+	}
+	if n := elementsOf(t, page.String())["figure"]; n != 2 || !strings.Contains(page.String(), "pair 2, second by second") {
+		t.Errorf("%d drawings in %s", n, &page)
+	}
+}
+
 func TestSuiteReport(t *testing.T) {
 	dir := t.TempDir()
 	name := func(s string) string { return filepath.Join(dir, s) }
@@ -302,6 +327,37 @@ func TestRounds(t *testing.T) {
 	f(time.Hour, "CBBB 0/1 0/3", trial{engine: named("C", 0), pairs: 1}, b)
 	f(time.Hour, "cCBcCBB 1/1 (C is broken) 0/3", trial{limit: named("c", 0), engine: named("C", 2)}, b)
 	f(time.Hour, "cCBcBB 1/1 (limit: c is broken) 0/3", trial{limit: named("c", 2), engine: named("C", 0)}, b)
+}
+
+// TestRoundsInDoubt: where time is short it goes to trials whose pairs lie on both sides of
+// a floor, whichever side their median is on.
+func TestRoundsInDoubt(t *testing.T) {
+	var order strings.Builder
+	var now time.Time
+	giving := func(name string, pairs int, values ...float64) trial {
+		n := -1
+		return trial{pairs: pairs, figures: []figureOf{brokerCPU(2, 1), throughput(5, 9)}, engine: func(context.Context, *suite) (*outcome, error) {
+			order.WriteString(name)
+			now, n = now.Add(10*time.Second), n+1
+			return &outcome{Result: Result{MBPerSecond: values[n%len(values)]}}, nil
+		}}
+	}
+	f := func(have time.Duration, want string, ts ...trial) {
+		t.Helper()
+		order.Reset()
+		(&suite{most: 5, cold: true, now: func() time.Time { return now }}).rounds(t.Context(), ts, now.Add(have), NewDisplay(io.Discard, true))
+		if order.String() != want {
+			t.Fatalf("%q, want %q", &order, want)
+		}
+	}
+
+	f(80*time.Second, "ABABABA", giving("A", 0, 6), giving("B", 0, 4))
+	f(80*time.Second, "ABABBBB", giving("A", 0, 6), giving("B", 0, 4, 6, 6))
+	f(80*time.Second, "ABABBBB", giving("A", 0, 4), giving("B", 0, 6, 4, 4))
+	f(80*time.Second, "ABABABA", giving("A", 0, 5, 9), giving("B", 0, 1, 4)) // a floor that is reached is met
+	f(60*time.Second, "ABABA", giving("A", 0, 4, 6), giving("B", 0, 6))      // who has no second pair yet gets it
+	f(time.Hour, "ABABABABAB", giving("A", 0, 6), giving("B", 0, 4, 6))
+	f(time.Hour, "ABABABBB", giving("A", 3, 6), giving("B", 3, 4, 6))
 }
 
 func TestLeft(t *testing.T) {

@@ -170,13 +170,13 @@ func (r *Result) kafka() string {
 // writeCSV writes a line for each interval, names first.
 func (r *Result) writeCSV(out io.Writer) error {
 	w := csv.NewWriter(out)
-	w.Write([]string{"at_seconds", "seconds", "records", "bytes", "records_per_second", "mb_per_second", "broker_cores", "client_cores", "p50_us", "p99_us", "max_us"})
+	w.Write([]string{"at_seconds", "seconds", "records", "bytes", "records_per_second", "mb_per_second", "broker_cores", "client_cores", "p50_us", "p99_us", "max_us", "broker_memory_bytes"})
 	for _, i := range r.Intervals {
 		row := []string{decimal(i.At), decimal(i.Seconds), strconv.FormatInt(i.Records, 10), strconv.FormatInt(i.Bytes, 10)}
 		for _, v := range []float64{over(float64(i.Records), i.Seconds), over(float64(i.Bytes)/1e6, i.Seconds), i.BrokerCPU, i.ClientCPU, i.P50, i.P99, i.Max} {
 			row = append(row, decimal(v))
 		}
-		w.Write(row)
+		w.Write(append(row, strconv.FormatInt(i.BrokerMemory, 10)))
 	}
 	w.Flush()
 	return w.Error()

@@ -15,7 +15,6 @@ import (
 type outcome struct {
 	Result
 	each    float64       // bytes of the broker's memory for each of something
-	growth  float64       // of the broker's memory: late over early
 	start   time.Duration // after a clean stop, until it was ready
 	restart time.Duration // after a kill
 	held    float64       // bytes of memory of a broker just started
@@ -33,7 +32,7 @@ type trial struct {
 	limitFor      func(engine *outcome) side // instead of limit, if its load is one that the engine finds
 	figures       []figureOf
 	takes         time.Duration // about, for one pair
-	pairs         int           // at most; 0: as many as the suite makes
+	pairs         int           // at most, unless they leave a doubt; 0: as many as the suite makes
 	caches        int64         // bytes of the page cache that a run fills; 0: usualCache
 	quick         bool          // part of the smoke form
 }
@@ -77,6 +76,12 @@ func (f figureOf) inMillis() figureOf {
 // itself has floor and aim be of the figure, not of its ratio to the limit.
 func (f figureOf) itself() figureOf {
 	f.absolute = true
+	return f
+}
+
+// drawn has the seconds of the figure's runs kept, and shown by c.
+func (f figureOf) drawn(c course) figureOf {
+	f.course = c
 	return f
 }
 

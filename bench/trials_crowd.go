@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -325,7 +326,7 @@ func coldTrial(flags ...string) trial {
 		},
 		figures: []figureOf{
 			of("read rate", "GB/s", true, 0.4, 1.2, func(b *Backlog) *float64 { return ratio(b.MBPerSecond, 1e3) }),
-			of("producer's P99 over undisturbed", "times", false, 3, 1.5, func(b *Backlog) *float64 { return b.P99Ratio }),
+			of("producer's P99 over undisturbed", "times", false, 3, 1.5, func(b *Backlog) *float64 { return b.P99Ratio }).drawn((*Result).latencyOverTime),
 			of("newest bytes still in memory", "%", true, 80, 95, func(b *Backlog) *float64 { return percent(b.TailInCache) })},
 		takes: 170 * time.Second, pairs: 3, caches: 16 << 30,
 	}
@@ -438,25 +439,12 @@ func soakTrial() trial {
 	const lasts = 10 * time.Minute
 	return trial{
 		section: sectionLong, name: "ten minutes of 200,000 records/s of 1 KiB with a tail",
-		engine: func(ctx context.Context, s *suite) (r *outcome, err error) {
-			b, dir, err := s.broker()
-			if err != nil {
-				return nil, err
-			}
-			defer func() { err = errors.Join(err, b.Stop(), os.RemoveAll(dir)) }()
-			watching, stop := context.WithCancel(ctx)
-			samples := make(chan []float64, 1)
-			go func() { samples <- watchMemory(watching, b.PID) }()
-			r, err = s.bench(ctx, "produce", "--server", b.Addr, "--broker-http", b.HTTP, "--broker-pid", text(b.PID), "--rate", text(s.slowed(200_000)),
-				"--size", "1KiB", "--partitions", "12", "--acks", "1", "--tails", "1", "-c", "segment.bytes=64MiB", "-c", "retention.bytes=256MiB", "--duration", s.lasting(lasts))
-			stop()
-			if got := <-samples; r != nil {
-				r.growth = growth(got)
-			}
-			return r, err
+		engine: func(ctx context.Context, s *suite) (*outcome, error) {
+			return s.bench(ctx, "produce", "--rate", text(s.slowed(200_000)), "--size", "1KiB", "--partitions", "12", "--acks", "1", "--tails", "1",
+				"-c", "segment.bytes=64MiB", "-c", "retention.bytes=256MiB", "--duration", s.lasting(lasts))
 		},
 		figures: []figureOf{
-			{name: "broker memory, last minute over second", unit: "times", floor: 1.1, aim: 1.02, of: func(r *outcome) *float64 { return known(r.growth) }},
+			{name: "least broker memory, last minute over second", unit: "times", floor: 1.1, aim: 1.02, of: growth, course: (*Result).memoryOverTime},
 			{name: "broker heap allocations", unit: "a batch", floor: 2, aim: 1, of: func(r *outcome) *float64 { return r.BrokerAllocsPerBatch }}, collecting()},
 		takes: lasts + 10*time.Second, pairs: 1,
 	}
@@ -470,31 +458,19 @@ func known(v float64) *float64 {
 	return &v
 }
 
-// watchMemory returns what a process holds that no file backs, second by
-// second.
-func watchMemory(ctx context.Context, pid int) (bytes []float64) {
-	ticks := time.NewTicker(time.Second)
-	defer ticks.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return bytes
-		case <-ticks.C:
-			if _, anonymous, err := residentBytes(pid); err == nil {
-				bytes = append(bytes, float64(anonymous))
-			}
-		}
-	}
-}
-
-// growth returns the median of the last tenth of samples over that of the
-// second; 0 if they are too few.
-func growth(samples []float64) float64 {
-	tenth := len(samples) / 10
+// growth returns the least memory that the broker had in the last tenth of a run over
+// the least in the second tenth; nil if it was too short. What leaks is there at all
+// times; the buffers of large requests, which come behind a stall, are for half a minute.
+func growth(r *outcome) *float64 {
+	all := r.Intervals
+	tenth := len(all) / 10
 	if tenth == 0 {
-		return 0
+		return nil
 	}
-	return over(spreadOf(samples[len(samples)-tenth:]).Median, spreadOf(samples[tenth:2*tenth]).Median)
+	least := func(of []Interval) float64 {
+		return float64(slices.MinFunc(of, func(a, b Interval) int { return cmp.Compare(a.BrokerMemory, b.BrokerMemory) }).BrokerMemory)
+	}
+	return known(over(least(all[len(all)-tenth:]), least(all[tenth:2*tenth])))
 }
 
 // restart ends a broker and starts one on its files, which b is from then on. It
