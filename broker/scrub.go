@@ -44,6 +44,8 @@ var diskRows = []metric{
 		series: diskSeries(func(d *repl.DirStats) int64 { return d.Cache.Cold })},
 	{name: "teralog_cache_dropped_bytes_total", kind: "counter", help: "Bytes let go of from memory behind such readers.",
 		series: diskSeries(func(d *repl.DirStats) int64 { return d.Cache.Dropped })},
+	{name: "teralog_cold_pause_seconds_total", kind: "counter", help: "Time for which such readers were to pause because the processors were overrun.",
+		value: func(s *scrape) float64 { return s.b.strain.seconds() }},
 	{name: "teralog_scrub_bytes_total", kind: "counter", help: "Bytes of sealed segments that the scrub has verified.",
 		series: diskSeries(func(d *repl.DirStats) int64 { return d.Cache.Scrubbed })},
 	{name: "teralog_scrub_passes_total", kind: "counter", help: "Passes of the scrub that have ended.",

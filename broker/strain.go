@@ -21,6 +21,7 @@ type strain struct {
 	mu      sync.Mutex
 	at, was time.Duration // the last look on the monotonic clock, and what stalled said
 	pausing bool          // until the next look
+	paused  time.Duration // in all
 }
 
 const (
@@ -56,12 +57,23 @@ func (s *strain) pause(now mem.Now) time.Duration {
 		s.at, s.was = now.Mono, stalled
 		if s.pausing {
 			s.credit.Take(now, int64(strainLook))
+			s.paused += strainLook
 		}
 	}
 	if !s.pausing {
 		return 0
 	}
 	return min(s.at+strainLook-now.Mono, strainLook) // now may be from before another's look
+}
+
+// seconds returns for how long readers were told to pause.
+func (s *strain) seconds() float64 {
+	if s == nil {
+		return 0
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.paused.Seconds()
 }
 
 // processorStalls returns the Env.Stalled of this machine, nil if its kernel does not count

@@ -30,6 +30,7 @@ func TestStrain(t *testing.T) {
 	f := func(lasts time.Duration, share float64, producing bool, want float64) {
 		t.Helper()
 		var paused, next [2]time.Duration
+		told := b.strain.seconds()
 		for end := now.Mono + lasts; now.Mono < end; now.Mono, stalled = now.Mono+piece, stalled+time.Duration(share*float64(piece)) {
 			if producing {
 				b.count.batches.Add(1)
@@ -45,7 +46,8 @@ func TestStrain(t *testing.T) {
 				paused[i], next[i] = paused[i]+wait, now.Mono+wait
 			}
 		}
-		for _, p := range paused {
+		told = b.strain.seconds() - told
+		for _, p := range append(paused[:], time.Duration(told*1e9)) {
 			if got := float64(p) / float64(lasts); got < want-0.03 || got > want+0.03 {
 				t.Errorf("%v stalled for %.2f of the time, producing %v: paused for %.2f, want %.2f", lasts, share, producing, got, want)
 			}
