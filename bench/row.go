@@ -120,6 +120,9 @@ func (f *figureOf) row(section, workload, against string, limits, engines []*out
 	if f.absolute && r.Limit != nil && standing(*r.Limit, r.Floor, r.Aim, r.Higher) == BelowFloor {
 		r.Why = "so is the limit"
 	}
+	if short(r.Spread.Median) == short(r.Floor) {
+		r.Why = strings.TrimSuffix(fmt.Sprintf("%.5g before rounding; %s", r.Spread.Median, r.Why), "; ")
+	}
 	if taken := takenOf(engines); taken != "" {
 		r.Why = strings.TrimPrefix(r.Why+"; "+taken, "; ")
 	}

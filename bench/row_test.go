@@ -64,6 +64,12 @@ func TestRow(t *testing.T) {
 		}
 	}
 
+	for v, want := range map[float64]string{0.59: "", 0.59876: "0.59876 before rounding", 0.6: ""} {
+		if r := fast.row("s", "w", "", nil, speeds(v)); r.Why != want {
+			t.Fatalf("%v: %+v", v, r)
+		}
+	}
+
 	cpu := brokerCPU(2, 1.25)
 	if r := cpu.row("s", "w", "l", speeds(1), speeds(1)); r.Standing != NotMeasured || r.Engine != nil || r.Spread != nil || r.Why == "" {
 		t.Fatalf("a figure that nobody measured: %+v", r)
