@@ -111,7 +111,7 @@ func (r *Result) figures() (fs []figure) {
 			line{name: "client", points: r.points(func(i *Interval) float64 { return i.ClientCPU })})})
 	}
 	if len(r.Intervals) > 1 && r.Intervals[0].BrokerMemory > 0 {
-		fs = append(fs, figure{"Broker memory over time", "What is resident and not backed by files: the page cache is no part of it.", r.memoryOverTime()})
+		fs = append(fs, figure{"Broker memory over time", "What is resident and not backed by files: the page cache is no part of it. It rises until garbage is first collected, which takes 16 MiB of it.", r.memoryOverTime()})
 	}
 	return fs
 }
@@ -135,11 +135,13 @@ func short(v float64) string {
 	return fmt.Sprintf("%.3g", v)
 }
 
-// points returns a value of each interval, at its end.
-func (r *Result) points(value func(*Interval) float64) []point {
-	ps := make([]point, len(r.Intervals))
+// points returns a value of each interval, at its end. The glimpse in which a run's last
+// answers come would be a cliff.
+func (r *Result) points(value func(*Interval) float64) (ps []point) {
 	for n := range r.Intervals {
-		ps[n] = point{r.Intervals[n].At, value(&r.Intervals[n])}
+		if i := &r.Intervals[n]; n == 0 || i.Seconds > glimpse.Seconds() {
+			ps = append(ps, point{i.At, value(i)})
+		}
 	}
 	return ps
 }

@@ -68,6 +68,22 @@ func TestWritePage(t *testing.T) {
 	f(func(r *Result) { r.Bytes, r.Records, r.BrokerCPUPerGB = 0, 0, nil }, 4)
 }
 
+func TestPoints(t *testing.T) {
+	f := func(want int, seconds ...float64) {
+		t.Helper()
+		var r Result
+		for _, s := range seconds {
+			r.Intervals = append(r.Intervals, Interval{Seconds: s})
+		}
+		if got := r.points(func(i *Interval) float64 { return i.Seconds }); len(got) != want || got[want-1].y != seconds[want-1] {
+			t.Fatalf("of %v: %v", seconds, got)
+		}
+	}
+	f(3, 1, 1, 0.2)
+	f(2, 1, 1, 0.002)
+	f(1, 0.002) // all there is
+}
+
 func TestShort(t *testing.T) {
 	f := func(v float64, want, want3 string) {
 		t.Helper()

@@ -168,7 +168,7 @@ func aReport() *suiteReport {
 // TestCourse: the seconds of a run are kept and drawn for a figure that asks for it, and
 // for no other.
 func TestCourse(t *testing.T) {
-	run := &outcome{Result: Result{MBPerSecond: 1, Intervals: []Interval{{At: 1, BrokerMemory: 23e6}, {At: 2, BrokerMemory: 26e6}}}}
+	run := &outcome{Result: Result{MBPerSecond: 1, Intervals: []Interval{{At: 1, Seconds: 1, BrokerMemory: 23e6}, {At: 2, Seconds: 1, BrokerMemory: 26e6}}}}
 	r := new(suiteReport)
 	r.add(&series{trial: trial{figures: []figureOf{throughput(1, 1), throughput(1, 1).drawn((*Result).memoryOverTime)}}, engines: []*outcome{run, run}})
 	var page strings.Builder
