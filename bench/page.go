@@ -111,7 +111,7 @@ func (r *Result) figures() (fs []figure) {
 			line{name: "client", points: r.points(func(i *Interval) float64 { return i.ClientCPU })})})
 	}
 	if len(r.Intervals) > 1 && r.Intervals[0].BrokerMemory > 0 {
-		fs = append(fs, figure{"Broker memory over time", "What is resident and not backed by files: the page cache is no part of it. It rises until garbage is first collected, which takes 16 MiB of it.", r.memoryOverTime()})
+		fs = append(fs, figure{"Broker memory over time", "What is resident and not backed by files: the page cache is no part of it. It rises at first: garbage is not collected before there are 16 MiB of it.", r.memoryOverTime()})
 	}
 	return fs
 }
@@ -219,7 +219,8 @@ func (l *Latency) draw() template.HTML {
 		x.ticks = append(x.ticks, axisTick{share, of[share]})
 	}
 	points := []point{{0.5, l.P50}, {0.05, l.P95}, {0.01, l.P99}, {0.001, l.P999}, {0.0001, l.P9999}}
-	c := chart{name: "latency by percentile", x: x, y: logarithmic(l.P50, max(l.P9999, l.P50), roundLatency),
+	const label = 1.5 // times the highest point: room for its figure above it
+	c := chart{name: "latency by percentile", x: x, y: logarithmic(l.P50, label*max(l.P9999, l.P50), roundLatency),
 		lines: []line{{points: points, dots: true}}, say: latency, where: func(v float64) string { return of[v] }}
 	return c.draw()
 }
