@@ -15,6 +15,7 @@ const (
 	chartWidth, chartHeight = 720.0, 240.0
 	plotLeft, plotRight     = 80.0, 684.0
 	plotTop, plotBottom     = 18.0, 208.0
+	textHeight              = 14.0 // above its base line
 )
 
 const (
@@ -172,7 +173,7 @@ func (c *chart) drawLine(s *svg, n int, l line) {
 			if x == plotLeft {
 				anchor = "start"
 			}
-			s.text("value", anchor, x, y-10, c.say(p.y))
+			s.text("value", anchor, x, max(y-10, textHeight), c.say(p.y))
 		}
 	}
 }

@@ -219,8 +219,7 @@ func (l *Latency) draw() template.HTML {
 		x.ticks = append(x.ticks, axisTick{share, of[share]})
 	}
 	points := []point{{0.5, l.P50}, {0.05, l.P95}, {0.01, l.P99}, {0.001, l.P999}, {0.0001, l.P9999}}
-	const label = 1.5 // times the highest point: room for its figure above it
-	c := chart{name: "latency by percentile", x: x, y: logarithmic(l.P50, label*max(l.P9999, l.P50), roundLatency),
+	c := chart{name: "latency by percentile", x: x, y: logarithmic(l.P50, max(l.P9999, l.P50), roundLatency),
 		lines: []line{{points: points, dots: true}}, say: latency, where: func(v float64) string { return of[v] }}
 	return c.draw()
 }

@@ -1,6 +1,9 @@
 package bench
 
 import (
+	"math"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -66,6 +69,23 @@ func TestWritePage(t *testing.T) {
 	}, 0, "teralog bench consume")
 	f(func(r *Result) { r.Latency.P50, r.Latency.P9999 = 5, 5 }, 4)
 	f(func(r *Result) { r.Bytes, r.Records, r.BrokerCPUPerGB = 0, 0, nil }, 4)
+}
+
+// TestValuesFit: the figure of a point stands within the drawing, wherever the point is.
+func TestValuesFit(t *testing.T) {
+	value := regexp.MustCompile(`<text class="value"[^>]* y="([^"]+)"`)
+	for worst := 100.0; worst < 1e7; worst *= math.Sqrt(math.Sqrt(9.99)) {
+		l := Latency{P50: 10, P95: 20, P99: 30, P999: 40, P9999: worst}
+		found := value.FindAllStringSubmatch(string(l.draw()), -1)
+		if len(found) != 5 {
+			t.Fatalf("%d figures in %s", len(found), l.draw())
+		}
+		for _, m := range found {
+			if y, err := strconv.ParseFloat(m[1], 64); err != nil || y < textHeight {
+				t.Fatalf("up to %v µs: a figure at %s", worst, m[1])
+			}
+		}
+	}
 }
 
 func TestPoints(t *testing.T) {

@@ -104,8 +104,8 @@ func TestGrowth(t *testing.T) {
 	f(0, 1, 2, 3)
 	f(0, 1, 2, 9, 9, 9, 9, 9, 9, 9, 0) // not known is not little
 	f(1.5, 1, 2, 9, 9, 9, 9, 9, 9, 9, 3)
-	f(2, 1, 1, 4, 2, 1, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 1, 4, 7)
-	f(1, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 9, 5) // held for a while
+	f(2, 1, 1, 4, 2, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9, 4, 8)
+	f(1.4, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 9, 5) // what is held for a while counts
 }
 
 // TestFlow: a load that lingers has room in a batch for what falls due meanwhile, and its

@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -444,7 +443,7 @@ func soakTrial() trial {
 				"-c", "segment.bytes=64MiB", "-c", "retention.bytes=256MiB", "--duration", s.lasting(lasts))
 		},
 		figures: []figureOf{
-			{name: "least broker memory, last minute over second", unit: "times", floor: 1.1, aim: 1.02, of: growth, course: (*Result).memoryOverTime},
+			{name: "broker memory, last minute over second", unit: "times", floor: 1.1, aim: 1.02, of: growth, course: (*Result).memoryOverTime},
 			{name: "broker heap allocations", unit: "a batch", floor: 2, aim: 1, of: func(r *outcome) *float64 { return r.BrokerAllocsPerBatch }}, collecting()},
 		takes: lasts + 10*time.Second, pairs: 1,
 	}
@@ -458,19 +457,15 @@ func known(v float64) *float64 {
 	return &v
 }
 
-// growth returns the least memory that the broker had in the last tenth of a run over
-// the least in the second tenth; nil if it was too short. What leaks is there at all
-// times; the buffers of large requests, which come behind a stall, are for half a minute.
+// growth returns the median of the broker's memory in the last tenth of a run over that
+// in the second; nil if it was too short.
 func growth(r *outcome) *float64 {
-	all := r.Intervals
-	tenth := len(all) / 10
-	if tenth == 0 {
-		return nil
+	var bytes []float64
+	for _, i := range r.Intervals {
+		bytes = append(bytes, float64(i.BrokerMemory))
 	}
-	least := func(of []Interval) float64 {
-		return float64(slices.MinFunc(of, func(a, b Interval) int { return cmp.Compare(a.BrokerMemory, b.BrokerMemory) }).BrokerMemory)
-	}
-	return known(over(least(all[len(all)-tenth:]), least(all[tenth:2*tenth])))
+	tenth := len(bytes) / 10
+	return known(over(spreadOf(bytes[len(bytes)-tenth:]).Median, spreadOf(bytes[tenth:2*tenth]).Median))
 }
 
 // restart ends a broker and starts one on its files, which b is from then on. It

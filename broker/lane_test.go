@@ -239,6 +239,33 @@ func TestCatchUpPace(t *testing.T) {
 	})
 }
 
+// TestColdPauses: on a machine that is overrun a piece from the disk comes a pause later
+// while somebody produces, and the metrics say so. What is in memory comes at once.
+func TestColdPauses(t *testing.T) {
+	coldBubble(t, func(r *coldRig) {
+		r.b.strain = newStrain(func() time.Duration { return r.b.time().Mono }, r.b.time())
+		c := r.dial()
+		defer c.Close()
+		f := func(want time.Duration) {
+			t.Helper()
+			time.Sleep(time.Second)
+			sendOn(t, c, batchOf(t, wire.BuilderOptions{Topic: r.id, Partition: 1}, "v"))
+			began := time.Now()
+			r.fetch(c, 0, 0, false)
+			if took := time.Since(began); took != want {
+				t.Errorf("took %v, want %v", took, want)
+			}
+		}
+
+		r.forget(0)
+		f(strainLook)
+		f(0)
+		if got := valueOf(t, scraped(t, r.b), "teralog_cold_pause_seconds_total", ""); got != strainLook.Seconds() {
+			t.Errorf("%v s of pauses counted", got)
+		}
+	})
+}
+
 // TestColdYields: who has read a piece from the disk lets others go first, before
 // it is sent; what is in memory needs no such thing.
 func TestColdYields(t *testing.T) {
