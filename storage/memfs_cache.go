@@ -22,6 +22,14 @@ func (f memCacheFile) absent(off, n int64) []span {
 	return spans
 }
 
+func (f memCacheFile) prefetch(off, n int64) {
+	f.fs.mu.Lock()
+	defer f.fs.mu.Unlock()
+	if n > 0 {
+		f.node.bring(off, n)
+	}
+}
+
 // cold reports whether some of the range has left the cache.
 func (f *memFile) cold(off, n int64) bool {
 	f.fs.mu.Lock()

@@ -104,6 +104,46 @@ func TestResidentPages(t *testing.T) {
 	}
 }
 
+// TestPrefetch: the kernel goes on reading ahead for who has read in order, and does not
+// begin to for anybody else.
+func TestPrefetch(t *testing.T) {
+	const size, read, lead = 32 << 20, 4 << 20, 8 << 20
+	f := mustOpen(t, OS(), t.TempDir()+"/f").(osFile)
+	defer f.Close()
+	mustWrite(t, f, strings.Repeat("x", size), 0)
+	evict(t, f, size)
+	if _, err := counted(f.Fd(), 0, 1); err != nil {
+		t.Skip("this kernel does not count pages: ", err)
+	}
+	// reach returns where the pages end that are in memory or on their way.
+	reach := func() int64 {
+		for end := int64(size); end > 0; end -= pageSize {
+			if there, _ := counted(f.Fd(), end-1, 1); there {
+				return end
+			}
+		}
+		return 0
+	}
+	f.prefetch(read, lead)
+	if got := reach(); got != 0 {
+		t.Fatalf("nothing was read, and pages up to %d are brought in", got)
+	}
+	p := make([]byte, scanBytes)
+	for at := int64(0); at < read; at += scanBytes {
+		if _, err := f.ReadAt(p, at); err != nil {
+			t.Fatal(err)
+		}
+	}
+	by := reach() - read
+	if by < prefetchStep || by >= lead || by%prefetchStep != 0 {
+		t.Skipf("this kernel reads %d bytes ahead", by)
+	}
+	f.prefetch(read, lead)
+	if got := reach() - read; got < lead || got > lead+by {
+		t.Errorf("%d bytes are read ahead, %d were before; want %d and no more than those", got, by, lead)
+	}
+}
+
 func TestOSFile(t *testing.T) {
 	dir := t.TempDir()
 	d := OS()

@@ -77,6 +77,27 @@ func (f osFile) readNow(p []byte, off int64) bool {
 	return err == 0 && n == len(p)
 }
 
+// prefetchStep is how far apart the bytes are that prefetch touches: the kernel's
+// window for reading ahead is a multiple of it, unless somebody has made it smaller.
+const prefetchStep = 128 << 10
+
+// prefetch has the kernel read ahead as if the range were read already. It begins its
+// next window when the first page of the last one is touched, though that may still be on
+// its way, and takes large folios for it. What it is told to read (FADV_WILLNEED) comes in
+// single pages, and to bring those in, send and drop them takes twice the processor time.
+//
+// So does what follows a touch of a page that is missing, and none is touched: where the
+// kernel does not read ahead, or does not count pages (before 6.5), nothing is done.
+func (f osFile) prefetch(off, n int64) {
+	fd := f.Fd() // good while the file is open
+	for at := (off + prefetchStep - 1) / prefetchStep * prefetchStep; at < off+n; at += prefetchStep {
+		if there, _ := counted(fd, at, 1); !there {
+			return
+		}
+		cached(fd, at)
+	}
+}
+
 // readNoWait reads what of p is in memory; EAGAIN if not even the first byte is.
 func readNoWait(fd uintptr, p []byte, off int64) (int, unix.Errno) {
 	iov := unix.Iovec{Base: &p[0]}

@@ -118,6 +118,7 @@ type cacheFile interface {
 	readNow(p []byte, off int64) bool // reads all of p, without waiting for the disk
 	resident(off, n int64) bool       // all of the range
 	absent(off, n int64) []span       // what is not
+	prefetch(off, n int64)            // advice: who has read up to off will go on; waits for no read
 }
 
 // touch looks whether the n bytes at off of s, whose picture is x, are in memory

@@ -359,21 +359,25 @@ func (x *entries) after(base wire.Offset, pos int64, end wire.Offset) wire.Offse
 // remembered and returned as a *CorruptRange. It may read from the disk, so it
 // belongs on a worker.
 //
-// To read ahead is left to the kernel, which then brings in large folios. What it is
-// told to (FADV_WILLNEED) comes in single pages, and to bring those in, send and drop
-// them takes twice the processor time.
+// Then the disk is set to read as much again behind r, maxLead at most: a reader asks
+// for that next, and has it though the disk is busy with a flush by then.
 func (r *Range) Check() error {
 	_, x := r.v.picture(r.v.holds(r.s.base))
+	end := r.Off + r.Len
+	lead := min(r.Len, maxLead, x.size-end)
 	if f, ok := r.R.(File); ok {
-		r.s.touch(f, x, r.Off, r.Len+readAheadBytes)
+		r.s.touch(f, x, r.Off, r.Len+lead+readAheadBytes)
 	}
-	w := newWalker(r.R, r.v.home.id, r.Off, r.First, r.Off+r.Len, scanBytes)
+	w := newWalker(r.R, r.v.home.id, r.Off, r.First, end, scanBytes)
 	defer w.close()
 	for {
 		b, err := w.batch()
 		switch {
 		case err == io.EOF:
-			r.s.sound.verified(r.Off, r.Off+r.Len)
+			r.s.sound.verified(r.Off, end)
+			if c, ok := r.R.(cacheFile); ok {
+				c.prefetch(end, lead)
+			}
 			r.v.home.dropBehind()
 			return nil
 		case errors.Is(err, wire.ErrCorrupt):
@@ -385,8 +389,12 @@ func (r *Range) Check() error {
 	}
 }
 
-// readAheadBytes is how far behind what is read the kernel is taken to bring pages in.
-const readAheadBytes = 4 << 20
+const (
+	// maxLead is how many bytes Check has prefetched at most. With 2 MiB a reader was no faster.
+	maxLead = 1 << 20
+	// readAheadBytes is how far behind what is read the kernel is taken to bring pages in.
+	readAheadBytes = 4 << 20
+)
 
 func storageError(err error) error {
 	if wire.CodeOf(err) != wire.CodeInternal {

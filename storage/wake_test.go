@@ -199,6 +199,34 @@ func TestCatchUp(t *testing.T) {
 	}
 }
 
+// TestLead: what a reader of the disk asks for next is in memory by then, and is verified
+// like the rest, also if it was sound before it left.
+func TestLead(t *testing.T) {
+	for _, most := range []int{64 << 10, maxLead, 3 * maxLead} {
+		m, l := coldLog(t)
+		v := l.View()
+		s := v.sealed[0]
+		r, err := v.Find(0, v.End(), most)
+		if err != nil {
+			t.Fatal(err)
+		}
+		end, lead := r.Off+r.Len, min(r.Len, maxLead)
+		last := end + lead + readAheadBytes // that the kernel may bring in
+		r.R.(File).DropCache(0, 0)          // what Find has read
+		s.sound.verified(last-1, last)
+		if err := r.Check(); err != nil {
+			t.Fatal(err)
+		}
+		r.Done()
+		if got, want := cachedOf(t, m, s), pagesOf(end+lead)*pageSize; got != want {
+			t.Errorf("%d bytes checked: %d are in memory, want %d", r.Len, got, want)
+		}
+		if s.sound.meets(end, last) {
+			t.Errorf("%d bytes checked: some behind them would go out unread", r.Len)
+		}
+	}
+}
+
 // TestFindCached: who must not wait for the disk reads nothing from it.
 func TestFindCached(t *testing.T) {
 	m, l := coldLog(t)
