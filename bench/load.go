@@ -47,6 +47,7 @@ type load struct {
 
 	rate     int64 // records a second, 0: as fast as it goes
 	warmUp   time.Duration
+	warmBy   int64 // records; 0: until warmUp has passed
 	duration time.Duration
 	records  int64 // 0: until duration has passed
 	backlog  int64 // bytes to read
@@ -112,6 +113,7 @@ func (l *load) producerFlags(f *flags) {
 
 func (l *load) timeFlags(f *flags) {
 	f.Var(duration(&l.warmUp), "warm-up", "time before anything counts")
+	f.Var(value[int64]{&l.warmBy, parseCount, formatCount}, "warm-up-records", "so many records before anything counts instead")
 	f.Var(duration(&l.duration), "duration", "time that counts")
 	f.Var(value[int64]{&l.records, parseCount, formatCount}, "records", "end after so many records instead")
 	f.StringVar(&l.profile, "cpu-profile", "", "write what the client spent its CPU time on to this file, for go tool pprof")
@@ -161,6 +163,8 @@ func (l *load) check() error {
 		err = fmt.Errorf("--rate %d/s is less than one record a second for each of %d producers", l.rate, l.producers)
 	case l.records > 0 && l.records < int64(l.producers):
 		err = fmt.Errorf("--records %d are less than one for each of %d producers", l.records, l.producers)
+	case l.warmBy > 0 && l.warmBy < int64(l.producers):
+		err = fmt.Errorf("--warm-up-records %d are less than one for each of %d producers", l.warmBy, l.producers)
 	case l.buffer != 0 && l.buffer < l.cost():
 		err = fmt.Errorf("--window %d has no room for a record, which takes %d", l.buffer, l.cost())
 	case l.duration <= 0:

@@ -249,6 +249,21 @@ func TestExisting(t *testing.T) {
 		t.Fatalf("the 3000 records there are were not read:\n%s", text)
 	}
 	f("without --broker-pid", "idle")
+
+	// A warm-up of records is written, and not counted.
+	for _, lasts := range []string{"0s", "1h"} {
+		if text := f("", append(produce, "--topic", "warmed", "--warm-up", lasts, "--warm-up-records", "300")...); !strings.Contains(text, "1,000 in") {
+			t.Fatal(text)
+		}
+	}
+	c, err := client.New(client.Options{Servers: []string{b.Addr}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if ends, err := c.Offsets(t.Context(), "warmed", client.End()); err != nil || ends[0].Offset != 2*1300 {
+		t.Fatalf("%+v, %v", ends, err)
+	}
 }
 
 // A canceler ends a run at the first line it shows.
@@ -316,6 +331,7 @@ func TestBadCommands(t *testing.T) {
 	f("whole milliseconds", "produce", "--linger", "100us")
 	f("less than one record a second for each of 4", "produce", "--rate", "3", "--producers", "4")
 	f("less than one for each of 4", "produce", "--records", "3", "--producers", "4")
+	f("less than one for each of 4", "produce", "--warm-up-records", "3", "--producers", "4")
 	f("has no room for a record", "produce", "--window", "100")
 	f("must be more than 0", "produce", "--duration", "0s")
 	f("go with --server", "produce", "--broker-pid", "1")

@@ -122,8 +122,7 @@ func (t *target) measure(ctx context.Context, l *load, d *Display, work func(con
 	calm, end := context.WithCancel(ctx)
 	defer end()
 	go mem.Calm(calm, l.napping(), func() int64 { return warm.records.Load() + m.records.Load() })
-	if l.warmUp > 0 {
-		s := span{duration: l.warmUp}
+	if s := (span{duration: l.warmUp, records: l.warmBy}); s != (span{}) {
 		stop := t.watch(d, "warm-up ", warm, s)
 		err := work(ctx, warm, s)
 		stop()

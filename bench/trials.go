@@ -212,8 +212,10 @@ func produceTrial(a shape) trial {
 			return valuesOf(r, a.record, a.batch), err
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
-			return s.bench(ctx, "produce", a.flags("--acks", "1", "--window", windowBytes(a.record, a.batch, window), "--warm-up", "300ms",
-				"--records", text(s.scaled(bytes)/a.record))...)
+			// A run is short beside a flush, which comes by bytes: both count the same ones.
+			warm := task{Bytes: s.scaled(bytes)}.warmUp()
+			return s.bench(ctx, "produce", a.flags("--acks", "1", "--window", windowBytes(a.record, a.batch, window),
+				"--warm-up-records", text(warm/a.record), "--records", text(s.scaled(bytes)/a.record))...)
 		},
 		figures: []figureOf{throughput(low, aim), brokerCPU(2, cpuAim)},
 		takes:   4 * time.Second, quick: a.batch == 64<<10 && a.partitions == 12,
