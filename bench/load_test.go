@@ -251,7 +251,7 @@ func TestExisting(t *testing.T) {
 	f("without --broker-pid", "idle")
 
 	// A warm-up of records is written, and not counted.
-	for _, lasts := range []string{"0s", "1h"} {
+	for _, lasts := range []string{"0s", "1ms"} {
 		if text := f("", append(produce, "--topic", "warmed", "--warm-up", lasts, "--warm-up-records", "300")...); !strings.Contains(text, "1,000 in") {
 			t.Fatal(text)
 		}
