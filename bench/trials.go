@@ -212,7 +212,7 @@ func produceTrial(a shape) trial {
 			return valuesOf(r, a.record, a.batch), err
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
-			// A run is short beside a flush, which comes by bytes: both count the same ones.
+			// A run is short beside a flush, which comes by bytes: both begin after as many.
 			warm := task{Bytes: s.scaled(bytes)}.warmUp()
 			return s.bench(ctx, "produce", a.flags("--acks", "1", "--window", windowBytes(a.record, a.batch, window),
 				"--warm-up-records", text(warm/a.record), "--records", text(s.scaled(bytes)/a.record))...)

@@ -86,8 +86,8 @@ const prefetchStep = 128 << 10
 // its way, and takes large folios for it. What it is told to read (FADV_WILLNEED) comes in
 // single pages, and to bring those in, send and drop them takes twice the processor time.
 //
-// So does what follows a touch of a page that is missing, and none is touched: where the
-// kernel does not read ahead, or does not count pages (before 6.5), nothing is done.
+// A touch of a missing page brings single pages, too, so it ends at the first of those: where
+// the kernel does not read ahead, or does not count pages (before 6.5), nothing is done.
 func (f osFile) prefetch(off, n int64) {
 	fd := f.Fd() // good while the file is open
 	for at := (off + prefetchStep - 1) / prefetchStep * prefetchStep; at < off+n; at += prefetchStep {
