@@ -173,6 +173,11 @@ func (f osFile) Size() (int64, error) {
 	return fi.Size(), nil
 }
 
+func (f osFile) WriteAt(p []byte, off int64) (int, error) {
+	recallExtents(int(f.SysFd()), off, int64(len(p)))
+	return f.File.WriteAt(p, off)
+}
+
 // iovecs lends the lists that WriteParts gives to the kernel.
 var iovecs = sync.Pool{New: func() any { return new([]unix.Iovec) }}
 
@@ -193,6 +198,7 @@ func (f osFile) WriteParts(parts [][]byte, off int64) (n int, err error) {
 	*list = v
 	defer clear(v)
 	fd := f.SysFd()
+	recallExtents(int(fd), off, int64(size))
 	for rest := v; n < size; {
 		at := off + int64(n)
 		k, _, errno := unix.Syscall6(unix.SYS_PWRITEV, fd, uintptr(unsafe.Pointer(&rest[0])), uintptr(min(len(rest), maxIovecs)), uintptr(at), 0, 0)
@@ -237,30 +243,6 @@ func (f osFile) Allocate(off, n int64) error {
 		}
 		return err
 	})
-}
-
-const (
-	inodeExtents = 4         // that an inode of ext4 holds
-	pinFrom      = 8 << 20   // bytes allocated at once that tell of a file that is written fast
-	pinUpTo      = 512 << 20 // a longer one has more extents anyway
-	pinAt        = 4 << 30   // behind the end of any segment
-)
-
-// pinExtents keeps a file's extents out of its inode, on ext4, by giving it more than fit
-// there: single blocks far behind its end, which go when it is truncated.
-//
-// Each flush splits the extent that is being written, and joins it again. Where that makes
-// one too many for the inode, ext4 takes a block for them and gives it up, each time, and
-// writes to the file wait for that: up to 0.3 s where it is discarded at once, as it is without
-// a journal.
-func pinExtents(fd int) {
-	var fs unix.Statfs_t
-	if unix.Fstatfs(fd, &fs) != nil || fs.Type != unix.EXT4_SUPER_MAGIC {
-		return
-	}
-	for i := range int64(inodeExtents) { // the file's own is one too many
-		unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, pinAt+2*i*fs.Bsize, 1) // if not, writes only wait more
-	}
 }
 
 func (f osFile) DropCache(off, n int64) error { return f.advise(off, n, unix.FADV_DONTNEED) }

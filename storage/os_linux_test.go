@@ -436,37 +436,3 @@ func TestPass(t *testing.T) {
 	f(5, "fghij")
 	f(10)
 }
-
-// TestPinExtents: on ext4 a file that is given much space has more extents than its inode
-// holds, however few its own are, and is none the longer; cut, it has none of them.
-func TestPinExtents(t *testing.T) {
-	dir := t.TempDir()
-	var disk unix.Statfs_t
-	if err := unix.Statfs(dir, &disk); err != nil || disk.Type != unix.EXT4_SUPER_MAGIC {
-		t.Skip("not on ext4")
-	}
-	file, err := OS().Open(dir+"/log", Create)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer file.Close()
-	f := func(err error, want uint32) {
-		t.Helper()
-		const ioctlFiemap = 0xc020660b // with room for no extent it counts them
-		far := struct {
-			start, length              uint64
-			flags, found, room, unused uint32
-		}{start: 1 << 31, length: 1 << 40}
-		if _, _, e := unix.Syscall(unix.SYS_IOCTL, file.(osFile).Fd(), ioctlFiemap, uintptr(unsafe.Pointer(&far))); e != 0 {
-			t.Skip(e)
-		}
-		if size, _ := file.Size(); err != nil || size != 0 || far.found != want {
-			t.Errorf("%d bytes long, %d extents behind the longest segment, want %d; %v", size, far.found, want, err)
-		}
-	}
-	f(file.Allocate(0, pinFrom-1), 0)
-	f(file.Allocate(0, pinFrom), inodeExtents)
-	f(file.Allocate(pinFrom, pinFrom), inodeExtents)
-	f(file.Truncate(0), 0)
-	f(file.Allocate(pinUpTo, pinFrom), 0)
-}
