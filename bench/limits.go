@@ -127,7 +127,7 @@ func benchLimits(ctx context.Context, args []string, _ Start, _ io.Reader, out, 
 	if len(chosen) == 0 {
 		return usage{fmt.Errorf("no limit's name matches %q; they are:%s", *only, names(limits()))}
 	}
-	if err := enoughSpace(l.dir); err != nil {
+	if err := enoughSpace(l.dir, spaceNeeded); err != nil {
 		return err
 	}
 	started := time.Now()
@@ -170,13 +170,14 @@ func names(all []limit) string {
 // have left.
 const spaceNeeded = 4 << 30
 
-func enoughSpace(dir string) error {
+// enoughSpace returns an error unless the disk of dir has so many bytes free.
+func enoughSpace(dir string, bytes int64) error {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
 		return fmt.Errorf("--dir %s: %w", dir, err)
 	}
-	if free := int64(st.Bavail) * st.Bsize; free < spaceNeeded {
-		return fmt.Errorf("--dir %s has %.1f GB free; the files take up to 2 GB, and %.1f GB should be free", dir, float64(free)/1e9, spaceNeeded/1e9)
+	if free := int64(st.Bavail) * st.Bsize; free < bytes {
+		return fmt.Errorf("%s has %.1f GB free and %.1f GB are needed: make room, or name another --dir", dir, float64(free)/1e9, float64(bytes)/1e9)
 	}
 	return nil
 }

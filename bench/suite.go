@@ -35,7 +35,8 @@ workloads whose pairs lie on both sides of a floor get it.
 It takes about a quarter of an hour, --long about 50 minutes, --quick less than
 one. --quick makes everything small: it fails if a result is wrong, and judges
 no speed; with --long it does so for the long ones. With --only or --quick files
-are written only if they are named.
+are written only if they are named. A workload for which the disk has no room is
+left out, and its row says so: most need 3 to 8 GiB, those of --long up to 40.
 `
 
 // A suite is one run of `bench suite`.
@@ -276,6 +277,9 @@ func (s *suite) left(all []series, have time.Duration) time.Duration {
 
 // pair runs limit and engine of a trial in turn, and adds both to its series or none.
 func (s *suite) pair(ctx context.Context, x *series, tell func(side string)) error {
+	if err := enoughSpace(s.dir, s.scaled(x.space())); err != nil {
+		return err
+	}
 	if !s.cold {
 		tell("warming memory")
 		release, err := warmMemory(ctx, cmp.Or(x.caches, usualCache))

@@ -305,7 +305,7 @@ func TestRounds(t *testing.T) {
 	f := func(have time.Duration, want string, ts ...trial) {
 		t.Helper()
 		order.Reset()
-		s := &suite{most: 3, cold: true, now: func() time.Time { return now }}
+		s := &suite{dir: t.TempDir(), quick: true, most: 3, cold: true, now: func() time.Time { return now }}
 		for _, x := range s.rounds(t.Context(), ts, now.Add(have), NewDisplay(io.Discard, true)) {
 			fmt.Fprintf(&order, " %d/%d", len(x.limits), len(x.engines))
 			if x.err != nil {
@@ -329,6 +329,22 @@ func TestRounds(t *testing.T) {
 	f(time.Hour, "cCBcBB 1/1 (limit: c is broken) 0/3", trial{limit: named("c", 2), engine: named("C", 0)}, b)
 }
 
+// TestNoSpace: a trial that the disk has no room for is not begun, and the others are.
+func TestNoSpace(t *testing.T) {
+	runs := 0
+	engine := func(context.Context, *suite) (*outcome, error) { runs++; return &outcome{}, nil }
+	s := &suite{dir: t.TempDir(), quick: true, most: 1, cold: true, now: time.Now}
+	all := s.rounds(t.Context(), []trial{{engine: engine, stores: 1 << 62}, {engine: engine, caches: 1 << 62}, {engine: engine}}, time.Time{}, NewDisplay(io.Discard, true))
+	for i, x := range all[:2] {
+		if x.err == nil || !strings.Contains(x.err.Error(), "make room") {
+			t.Errorf("trial %d: %v", i, x.err)
+		}
+	}
+	if runs != 1 || all[2].err != nil {
+		t.Errorf("%d runs, the last: %v", runs, all[2].err)
+	}
+}
+
 // TestRoundsInDoubt: where time is short it goes to trials whose pairs lie on both sides of
 // a floor, whichever side their median is on.
 func TestRoundsInDoubt(t *testing.T) {
@@ -345,7 +361,7 @@ func TestRoundsInDoubt(t *testing.T) {
 	f := func(have time.Duration, want string, ts ...trial) {
 		t.Helper()
 		order.Reset()
-		(&suite{most: 5, cold: true, now: func() time.Time { return now }}).rounds(t.Context(), ts, now.Add(have), NewDisplay(io.Discard, true))
+		(&suite{dir: t.TempDir(), quick: true, most: 5, cold: true, now: func() time.Time { return now }}).rounds(t.Context(), ts, now.Add(have), NewDisplay(io.Discard, true))
 		if order.String() != want {
 			t.Fatalf("%q, want %q", &order, want)
 		}

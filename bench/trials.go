@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -34,8 +35,12 @@ type trial struct {
 	takes         time.Duration // about, for one pair
 	pairs         int           // at most, unless they leave a doubt; 0: as many as the suite makes
 	caches        int64         // bytes of the page cache that a run fills; 0: usualCache
+	stores        int64         // bytes of the disk that a pair fills, about; 0: as many as it caches
 	quick         bool          // part of the smoke form
 }
+
+// space returns how many bytes of the disk must be free for a pair.
+func (t *trial) space() int64 { return cmp.Or(t.stores, t.caches, usualCache) }
 
 // The figures that many trials have.
 

@@ -92,7 +92,7 @@ func parkedTrial(section string, rate int64, lasts time.Duration) trial {
 	return trial{
 		section: section, name: group(rate) + " records/s to a partition with 1,000 parked readers", against: "the same with none",
 		limit: parked(0), engine: parked(1000),
-		figures: []figureOf{latencyAt("ack P99", 3, 1.5, p99)}, takes: 2*lasts + 8*time.Second, pairs: 3,
+		figures: []figureOf{latencyAt("ack P99", 3, 1.5, p99).drawn((*Result).latencyOverTime)}, takes: 2*lasts + 8*time.Second, pairs: 3,
 	}
 }
 
@@ -327,7 +327,7 @@ func coldTrial(flags ...string) trial {
 			of("read rate", "GB/s", true, 0.4, 1.2, func(b *Backlog) *float64 { return ratio(b.MBPerSecond, 1e3) }),
 			of("producer's P99 over undisturbed", "times", false, 3, 1.5, func(b *Backlog) *float64 { return b.P99Ratio }).drawn((*Result).latencyOverTime),
 			of("newest bytes still in memory", "%", true, 80, 95, func(b *Backlog) *float64 { return percent(b.TailInCache) })},
-		takes: 170 * time.Second, pairs: 3, caches: 16 << 30,
+		takes: 170 * time.Second, pairs: 3, caches: 16 << 30, stores: 40 << 30,
 	}
 }
 
