@@ -271,6 +271,19 @@ func TestSuiteCommand(t *testing.T) {
 	}
 }
 
+// TestEqualWarmUp: a produce row's engine warms up by the bytes that its limit does.
+func TestEqualWarmUp(t *testing.T) {
+	s := &suite{dir: t.TempDir(), quick: true}
+	o, err := produceTrial(shape{1 << 10, 16 << 10, 1}).engine(t.Context(), s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	limit := task{Bytes: s.scaled(400e6)}
+	if want := fmt.Sprintf("--warm-up-records %d --records %d", limit.warmUp()>>10, limit.Bytes>>10); !strings.Contains(o.Command, want) {
+		t.Fatalf("%q lacks %q", o.Command, want)
+	}
+}
+
 // TestSuiteBench runs one workload as a child and one that fails.
 func TestSuiteBench(t *testing.T) {
 	s := &suite{dir: t.TempDir(), quick: true}
