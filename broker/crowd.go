@@ -19,8 +19,8 @@ const (
 	// each millisecond so many keep two processors nearly busy. Fewer would wait for nothing.
 	crowd = 32
 	// turnCost is what a reader's turn costs, in times of answering him: with his next
-	// request three, the rest is for a reader on this machine. Both were measured, and rounded up.
-	turnCost = 8
+	// request three, the rest is for a reader on this machine.
+	turnCost = 7
 	// turnLongest is the most that an answer of the line counts: whoever it woke may
 	// have had the processor meanwhile.
 	turnLongest = 100 * time.Microsecond
