@@ -17,25 +17,30 @@ import (
 // a broker does by default.
 const coldRate = 512 << 20
 
-// probeCold is what reading a cold backlog beside producers cannot do without. It runs
-// produce twice, undisturbed and while a file of so many bytes is read from the disk and
-// summed; that is sent to nobody. Before, later bytes are written elsewhere: a disk, or the
-// host behind it, keeps at hand what it was given last.
-func probeCold(ctx context.Context, dir string, bytes, later int64, produce func() (Round, error)) (*Backlog, error) {
+// coldFile returns a file of so many bytes that is not in memory. Behind it, later bytes are
+// written elsewhere: a disk, or the host behind it, keeps at hand what it was given last.
+// The caller closes it.
+func coldFile(ctx context.Context, dir string, bytes, later int64) (*os.File, error) {
 	f, err := tempFile(dir)
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close()
-	if _, err := fillFile(f, bytes); err != nil {
-		return nil, err
+	if _, err = fillFile(f, bytes); err == nil {
+		err = evict(f)
 	}
-	if err := evict(f); err != nil {
-		return nil, err
+	if err == nil {
+		_, err = probePaced(ctx, dir, later)
 	}
-	if _, err := probePaced(ctx, dir, later); err != nil {
-		return nil, err
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
 	}
+	return f, nil
+}
+
+// probeCold is what reading a cold backlog beside producers cannot do without. It runs
+// produce twice, undisturbed and while so many bytes of a coldFile are read and summed;
+// they are sent to nobody.
+func probeCold(ctx context.Context, f *os.File, bytes int64, produce func() (Round, error)) (*Backlog, error) {
 	calm, err := produce()
 	if err != nil {
 		return nil, err

@@ -664,8 +664,13 @@ func TestFlushBehind(t *testing.T) {
 }
 
 func TestProbeCold(t *testing.T) {
+	cold, err := coldFile(t.Context(), t.TempDir(), 1<<20+3, 1<<20)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cold.Close()
 	p99 := 1.0
-	b, err := probeCold(t.Context(), t.TempDir(), 1<<20+3, 1<<20, func() (Round, error) {
+	b, err := probeCold(t.Context(), cold, 1<<20+3, func() (Round, error) {
 		p99 *= 4
 		return Round{P99: p99}, nil
 	})

@@ -280,14 +280,12 @@ func (s *suite) pair(ctx context.Context, x *series, tell func(side string)) err
 	if err := enoughSpace(s.dir, s.scaled(x.space())); err != nil {
 		return err
 	}
-	if !s.cold {
-		tell("warming memory")
-		release, err := warmMemory(ctx, cmp.Or(x.caches, usualCache))
-		if err != nil {
-			return err
-		}
-		defer release()
+	tell("warming memory")
+	release, err := s.warm(ctx, cmp.Or(x.caches, usualCache))
+	if err != nil {
+		return err
 	}
+	defer release()
 	limits := x.limits
 	measure := func(limit side) error {
 		tell("limit")
@@ -312,6 +310,14 @@ func (s *suite) pair(ctx context.Context, x *series, tell func(side string)) err
 		x.limits, x.engines = limits, append(x.engines, e)
 	}
 	return err
+}
+
+// warm is warmMemory, unless memory is to be left as it is.
+func (s *suite) warm(ctx context.Context, bytes int64) (release func(), err error) {
+	if s.cold {
+		return func() {}, nil
+	}
+	return warmMemory(ctx, bytes)
 }
 
 // bench runs a workload as a child, so that each run begins alike and its

@@ -313,7 +313,18 @@ func coldTrial(flags ...string) trial {
 		limitFor: func(engine *outcome) side {
 			return func(ctx context.Context, s *suite) (*outcome, error) {
 				later := 2 * *engine.AskedRate << 10 * int64(part/time.Second) // what the engine wrote to find its full speed
-				b, err := probeCold(ctx, s.dir, s.scaled(10<<30), s.scaled(later), func() (Round, error) {
+				f, err := coldFile(ctx, s.dir, s.scaled(10<<30), s.scaled(later))
+				if err != nil {
+					return nil, err
+				}
+				defer f.Close()
+				// Such large writes take huge pages, and the kernel then compacts what was warm.
+				release, err := s.warm(ctx, later)
+				if err != nil {
+					return nil, err
+				}
+				defer release()
+				b, err := probeCold(ctx, f, s.scaled(10<<30), func() (Round, error) {
 					return probeFlow(ctx, s.dir, flow{record: 1 << 10, rate: *engine.AskedRate}, s.shortened(part))
 				})
 				return &outcome{Result: Result{Backlog: b}}, err
@@ -327,7 +338,7 @@ func coldTrial(flags ...string) trial {
 			of("read rate", "GB/s", true, 0.4, 1.2, func(b *Backlog) *float64 { return ratio(b.MBPerSecond, 1e3) }),
 			of("producer's P99 over undisturbed", "times", false, 3, 1.5, func(b *Backlog) *float64 { return b.P99Ratio }).drawn((*Result).latencyOverTime),
 			of("newest bytes still in memory", "%", true, 80, 95, func(b *Backlog) *float64 { return percent(b.TailInCache) })},
-		takes: 170 * time.Second, pairs: 3, caches: 16 << 30, stores: 40 << 30,
+		takes: 190 * time.Second, pairs: 3, caches: 16 << 30, stores: 40 << 30,
 	}
 }
 
