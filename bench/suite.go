@@ -36,7 +36,8 @@ It takes about a quarter of an hour, --long about 50 minutes, --quick less than
 one. --quick makes everything small: it fails if a result is wrong, and judges
 no speed; with --long it does so for the long ones. With --only or --quick files
 are written only if they are named. A workload for which the disk has no room is
-left out, and its row says so: most need 3 to 8 GiB, those of --long up to 40.
+left out, its row says so, and the exit status is 1: most need about 3 to 8 GiB,
+those of --long up to 40.
 `
 
 // A suite is one run of `bench suite`.

@@ -318,7 +318,7 @@ func coldTrial(flags ...string) trial {
 					return nil, err
 				}
 				defer f.Close()
-				// Such large writes take huge pages, and the kernel then compacts what was warm.
+				// Such large writes take huge pages, and the kernel may then compact what was warm.
 				release, err := s.warm(ctx, later)
 				if err != nil {
 					return nil, err

@@ -49,13 +49,16 @@ const recallEvery = 4 << 20
 // ext4 keeps at hand which space was allocated ahead, until the kernel reclaims memory,
 // as it always does once the page cache is full. From then on, unless the extents fit the
 // inode, a write searches their tree for each single block, and learns no more than that block.
-func recallExtents(fd int, off, n int64) {
+func (f osFile) recallExtents(off, n int64) {
 	if off/recallEvery == (off+n)/recallEvery {
 		return
 	}
-	if _, ok := ext4Block(fd); ok { // elsewhere the call may be dear
-		countExtents(fd, ioctlFiemap, off, n+recallEvery)
-	}
+	f.control("fiemap", func(fd int) error {
+		if _, ok := ext4Block(fd); ok { // elsewhere the call may be dear
+			countExtents(fd, ioctlFiemap, off, n+recallEvery)
+		}
+		return nil
+	})
 }
 
 const ioctlFiemap = 0xc020660b // FS_IOC_FIEMAP

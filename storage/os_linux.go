@@ -174,7 +174,7 @@ func (f osFile) Size() (int64, error) {
 }
 
 func (f osFile) WriteAt(p []byte, off int64) (int, error) {
-	recallExtents(int(f.SysFd()), off, int64(len(p)))
+	f.recallExtents(off, int64(len(p)))
 	return f.File.WriteAt(p, off)
 }
 
@@ -197,8 +197,8 @@ func (f osFile) WriteParts(parts [][]byte, off int64) (n int, err error) {
 	}
 	*list = v
 	defer clear(v)
+	f.recallExtents(off, int64(size))
 	fd := f.SysFd()
-	recallExtents(int(fd), off, int64(size))
 	for rest := v; n < size; {
 		at := off + int64(n)
 		k, _, errno := unix.Syscall6(unix.SYS_PWRITEV, fd, uintptr(unsafe.Pointer(&rest[0])), uintptr(min(len(rest), maxIovecs)), uintptr(at), 0, 0)
