@@ -88,7 +88,7 @@ func (osFS) SyncDir(name string) error {
 	}
 	defer keepSpares()
 	defer d.Close()
-	return d.Sync()
+	return osFile{d}.block("sync", unix.SYS_FSYNC, 0, 0, 0)
 }
 
 // Volume implements FS. What a failed write-back left was not told by syncfs
@@ -110,14 +110,7 @@ type osVolume struct{ f *os.File }
 
 func (v osVolume) Close() error { return v.f.Close() }
 
-func (v osVolume) Sync() (err error) {
-	for {
-		err = osFile{v.f}.control("syncfs", unix.Syncfs)
-		if !errors.Is(err, unix.EINTR) {
-			return err
-		}
-	}
-}
+func (v osVolume) Sync() error { return osFile{v.f}.block("syncfs", unix.SYS_SYNCFS, 0, 0, 0) }
 
 // kernelFrom reports whether the kernel is of this version or a later one.
 func kernelFrom(major, minor int) bool {
@@ -171,6 +164,30 @@ func (f osFile) Size() (int64, error) {
 		return 0, err
 	}
 	return fi.Size(), nil
+}
+
+// blockingRead is from how many bytes on, inclusive, a read is taken to wait for the disk:
+// those of walks through a file. Look-ups read less, and mostly find it in memory.
+const blockingRead = scanBytes / 4
+
+func (f osFile) ReadAt(p []byte, off int64) (n int, err error) {
+	if len(p) < blockingRead {
+		return f.File.ReadAt(p, off)
+	}
+	err = f.control("read", func(fd int) error {
+		for n < len(p) {
+			k, err := blocking(unix.SYS_PREAD64, fd, uintptr(unsafe.Pointer(&p[n])), uintptr(len(p)-n), uintptr(off+int64(n)))
+			if k == 0 {
+				return err
+			}
+			n += k
+		}
+		return nil
+	})
+	if err == nil && n < len(p) {
+		err = io.EOF
+	}
+	return n, err
 }
 
 func (f osFile) WriteAt(p []byte, off int64) (int, error) {
@@ -231,13 +248,11 @@ func pass(v []unix.Iovec, n uint64) []unix.Iovec {
 	return v
 }
 
-func (f osFile) Sync() error {
-	return f.control("fdatasync", func(fd int) error { return unix.Fdatasync(fd) })
-}
+func (f osFile) Sync() error { return f.block("fdatasync", unix.SYS_FDATASYNC, 0, 0, 0) }
 
 func (f osFile) Allocate(off, n int64) error {
 	return f.control("fallocate", func(fd int) error {
-		err := unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, off, n)
+		_, err := blocking(unix.SYS_FALLOCATE, fd, unix.FALLOC_FL_KEEP_SIZE, uintptr(off), uintptr(n))
 		if err == nil && n >= pinFrom && off+n <= pinUpTo {
 			pinExtents(fd)
 		}
@@ -245,20 +260,20 @@ func (f osFile) Allocate(off, n int64) error {
 	})
 }
 
-func (f osFile) DropCache(off, n int64) error { return f.advise(off, n, unix.FADV_DONTNEED) }
+func (f osFile) DropCache(off, n int64) error {
+	return f.block("fadvise", unix.SYS_FADVISE64, off, n, unix.FADV_DONTNEED)
+}
 
-func (f osFile) Scattered() error { return f.advise(0, 0, unix.FADV_RANDOM) }
+func (f osFile) Scattered() error {
+	return f.control("fadvise", func(fd int) error { return unix.Fadvise(fd, 0, 0, unix.FADV_RANDOM) })
+}
 
 func (f osFile) WriteBack(off, n int64, wait bool) error {
-	flags := unix.SYNC_FILE_RANGE_WRITE
+	flags := int64(unix.SYNC_FILE_RANGE_WRITE)
 	if wait {
 		flags |= unix.SYNC_FILE_RANGE_WAIT_BEFORE | unix.SYNC_FILE_RANGE_WAIT_AFTER
 	}
-	return f.control("sync_file_range", func(fd int) error { return unix.SyncFileRange(fd, off, n, flags) })
-}
-
-func (f osFile) advise(off, n int64, advice int) error {
-	return f.control("fadvise", func(fd int) error { return unix.Fadvise(fd, off, n, advice) })
+	return f.block("sync_file_range", unix.SYS_SYNC_FILE_RANGE, off, n, flags)
 }
 
 func (f osFile) Map(n int64) (Mapping, error) {
@@ -271,6 +286,14 @@ func (f osFile) Map(n int64) (Mapping, error) {
 		return err
 	})
 	return osMapping(b), err
+}
+
+// block is control for a blocking call that takes numbers only.
+func (f osFile) block(op string, call uintptr, a, b, c int64) error {
+	return f.control(op, func(fd int) error {
+		_, err := blocking(call, fd, uintptr(a), uintptr(b), uintptr(c))
+		return err
+	})
 }
 
 func (f osFile) control(op string, call func(fd int) error) error {
