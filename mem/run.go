@@ -64,7 +64,7 @@ func (c *Clock) Stepped() uint64 {
 // never all there is, and the monitor's pauses grow to 10 ms.
 //
 // What the monitor is for still happens: the goroutine looks around between two
-// naps. But a processor kept in a long system call, an fdatasync say, is taken back
+// naps. But a processor kept in a long system call, a write that stalls say, is taken back
 // only with the monitor's next round, so there has to be one for each of those
 // too: with too few, an answer waits 10 ms for one. Who sets GOMAXPROCS in the
 // environment knows better; then Calm does nothing.
