@@ -16,6 +16,7 @@ import (
 const consumeHelp = `Usage: teralog consume TOPIC [flags]
 
 Prints records. --from takes ` + windowHelp + `.
+Ctrl-C before an end that was asked for ends it with status 130.
 
   teralog consume orders --from -10
   teralog consume orders --from @2001-01-10T10:00:00Z:2001-01-10T10:15:00Z --until-end -o jsonl
@@ -68,7 +69,11 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 				return err
 			}
 		}
-		return print(ctx, x, out, notes, *format, *most)
+		err = print(ctx, x, out, notes, *format, *most)
+		if endless := w.to.kind == never && !*untilEnd && *most == 0; endless && errors.Is(err, context.Canceled) {
+			return nil // the only end it has
+		}
+		return err
 	})
 }
 
@@ -132,8 +137,8 @@ func (p place) resolve(ctx context.Context, c *client.Client, topic string, part
 	return client.At(max(start.Offset, end.Offset-wire.Offset(p.n))), err
 }
 
-// print writes records until the ranges, or most of them, are done. When a
-// person ends it, that is a good end.
+// print writes records until the ranges, or most of them, are done, or until
+// ctx ends, whose error it then returns.
 func print(ctx context.Context, x *client.Consumer, out, notes io.Writer, format string, most int64) error {
 	w := bufio.NewWriterSize(out, 256<<10)
 	var shown *progress
@@ -147,10 +152,11 @@ func print(ctx context.Context, x *client.Consumer, out, notes io.Writer, format
 	for n := int64(0); most == 0 || n < most; {
 		records, err := x.Poll(ctx)
 		switch {
-		case errors.Is(err, client.ErrEnd) || err != nil && ctx.Err() != nil:
-			return w.Flush()
+		case errors.Is(err, client.ErrEnd):
+			return nil
+		case ctx.Err() != nil: // which Poll does not notice while it has records
+			return ctx.Err()
 		case err != nil:
-			w.Flush()
 			return err
 		}
 		for i := range records {

@@ -69,7 +69,8 @@ func (s *source) record(text []byte) (client.Record, error) {
 const produceHelp = `Usage: teralog produce TOPIC [flags]
 
 Writes a record for each line of standard input, or of a file, and tells where
-each lies once it is acknowledged.
+each lies once it is acknowledged. After Ctrl-C the lines already taken have 5
+seconds to be delivered; it tells which was the last, and ends with status 130.
 
   echo hello | teralog produce greetings
   teralog produce orders -K : -H tenantId=7 <orders.txt
@@ -146,8 +147,12 @@ func Produce(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 		}
 		defer p.Close()
 		d := newDelivery(out, notes, *format, *quiet)
-		err = d.send(ctx, p, s, in, newProgress(notes, "sent", size))
-		return errors.Join(err, d.end())
+		taken, err := d.send(ctx, p, s, in, newProgress(notes, "sent", size))
+		undelivered := d.end()
+		if ctx.Err() != nil { // even if the input ended: in a pipeline the same Ctrl-C ends its writer
+			return &exitError{exitInterrupted, errors.Join(fmt.Errorf("interrupted after line %d; what follows was not sent", taken), undelivered)}
+		}
+		return errors.Join(err, undelivered)
 	})
 }
 
@@ -258,18 +263,26 @@ func interruptible(ctx context.Context, in io.Reader) io.Reader {
 }
 
 // lastFlush is how long records already read may take to be delivered after an
-// interrupt.
-const lastFlush = 5 * time.Second
+// interrupt. Only tests change it.
+var lastFlush = 5 * time.Second
 
-// send gives every line to p and returns when all have an outcome. A line that
-// is no record is told and counted, and the rest goes on.
-func (d *delivery) send(ctx context.Context, p *client.Producer, s *source, in io.Reader, progress *progress) error {
+// send gives every line to p, until ctx ends, and returns how many it took once
+// all of them have an outcome. A line that is no record is told and counted, and
+// the rest goes on. The error is that of the input.
+func (d *delivery) send(ctx context.Context, p *client.Producer, s *source, in io.Reader, progress *progress) (n int64, err error) {
 	defer progress.end()
+	sending, giveUp := context.WithCancel(context.WithoutCancel(ctx))
+	defer giveUp()
+	grace := lastFlush
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(grace, giveUp) })()
+
 	lines := bufio.NewScanner(in)
-	lines.Split(scanLine)
+	lines.Split(func(b []byte, atEnd bool) (int, []byte, error) {
+		// A Scanner is at its end after a failed read, too, maybe in mid-line.
+		return scanLine(b, atEnd && lines.Err() == nil)
+	})
 	lines.Buffer(make([]byte, 64<<10), maxLine+1)
-	n := int64(0)
-	for ctx.Err() == nil && lines.Scan() {
+	for lines.Scan() && ctx.Err() == nil {
 		n++
 		text := lines.Bytes()
 		progress.add(1, int64(len(text)+1))
@@ -279,26 +292,21 @@ func (d *delivery) send(ctx context.Context, p *client.Producer, s *source, in i
 		r, err := s.record(text)
 		if err == nil {
 			line := n
-			err = p.ProduceAsync(ctx, r, func(a client.Ack, err error) { d.outcomes <- outcome{line, a, err} })
+			err = p.ProduceAsync(sending, r, func(a client.Ack, err error) { d.outcomes <- outcome{line, a, err} })
 		}
 		if err != nil {
 			d.outcomes <- outcome{line: n, err: err}
 		}
 	}
-	flush, cancel := ctx, context.CancelFunc(func() {})
-	if ctx.Err() != nil {
-		flush, cancel = context.WithTimeout(context.WithoutCancel(ctx), lastFlush)
-	}
-	defer cancel()
-	err := p.Flush(flush)
-	p.Close() // now every callback was called
+	p.Flush(sending) // what it gives up on, Close fails
+	p.Close()        // now every callback was called
 	switch {
 	case errors.Is(lines.Err(), bufio.ErrTooLong):
-		return fmt.Errorf("line %d is longer than %s; what follows was not sent", n+1, wire.FormatSize(maxLine))
+		return n, fmt.Errorf("line %d is longer than %s; what follows was not sent", n+1, wire.FormatSize(maxLine))
 	case lines.Err() != nil:
-		return fmt.Errorf("after line %d: %w", n, lines.Err())
+		return n, fmt.Errorf("after line %d: %w", n, lines.Err())
 	}
-	return err
+	return n, nil
 }
 
 // end prints what is left and says how it went.
