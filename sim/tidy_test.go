@@ -64,8 +64,16 @@ var clockCalls = map[string][]string{
 	"crypto/rand":  nil,
 }
 
+// parent returns the package whose import rules apply to pkg: a package under
+// an internal folder inherits those of the folder's owner.
+func parent(pkg string) string {
+	owner, _, _ := strings.Cut(pkg, "/internal/")
+	return owner
+}
+
 // untidy lists what in one source file breaks the rules above.
 func untidy(room, name string, src any) (faults []string) {
+	room = parent(room)
 	fset := token.NewFileSet()
 	file, err := parser.ParseFile(fset, name, src, parser.SkipObjectResolution)
 	if err != nil {
@@ -122,7 +130,9 @@ func allowed(room, imp string, test bool) bool {
 		return imp != "net/http" && imp != "net/http/pprof" || test || slices.Contains(httpRooms, room)
 	}
 	if target, ours := strings.CutPrefix(imp, module+"/"); ours {
-		imp = target
+		if imp = parent(target); imp == room {
+			return true
+		}
 	}
 	list := arrows[room]
 	if test {
@@ -155,7 +165,7 @@ func TestTidy(t *testing.T) {
 		files++
 		rel, _ := filepath.Rel("..", p)
 		room := filepath.ToSlash(filepath.Dir(rel))
-		if _, known := arrows[room]; !known {
+		if _, known := arrows[parent(room)]; !known {
 			t.Errorf("%s: room %s is not in the table of arrows", rel, room)
 		}
 		for _, f := range untidy(room, p, nil) {
@@ -198,5 +208,9 @@ func TestUntidy(t *testing.T) {
 	f("broker", "a.go", `import "net/http"`, 0)
 	f("client", "a_test.go", `import "`+module+`/broker"`, 0)
 	f("client", "a.go", `import "`+module+`/broker"`, 1)
+	f("repl/internal/isr", "a.go", `import "`+module+`/storage"`, 0)
+	f("repl/internal/isr", "a.go", `import "`+module+`/coord"`, 1)
+	f("repl/internal/isr", "a.go", `func f() { go f() }`, 1)
+	f("repl", "a.go", `import "`+module+`/repl/internal/isr"`, 0)
 	f("mem", "a.go", `import "example.org/other"`, 1)
 }
