@@ -24,6 +24,10 @@ const (
 	APIIntroduce      API = 12 // this and the next two: on the peer listener only
 	APIRaft           API = 13
 	APICommand        API = 14
+
+	APIBrokerHeartbeat  API = 15 // peer listener
+	APIPullMetadata     API = 16 // peer listener
+	APIDescribeReplicas API = 17 // peer listener
 )
 
 // apis has one row per API.
@@ -34,19 +38,23 @@ var apis = [...]struct {
 	memory            int // heap a decoded request takes at most, per byte of its body
 }{
 	APIHello:          {"Hello", 0, 0, fresh[HelloRequest], fresh[HelloResponse], 2},
-	APIMetadata:       {"Metadata", 0, 0, fresh[MetadataRequest], fresh[MetadataResponse], 40},
+	APIMetadata:       {"Metadata", 0, 1, fresh[MetadataRequest], fresh[MetadataResponse], 40},
 	APIProduce:        {"Produce", 0, 0, fresh[ProduceRequest], fresh[ProduceResponse], 1},
 	APIFetch:          {"Fetch", 0, 0, fresh[FetchRequest], fresh[FetchResponse], 4},
 	APIListOffsets:    {"ListOffsets", 0, 0, fresh[ListOffsetsRequest], fresh[ListOffsetsResponse], 4},
 	APIInitProducer:   {"InitProducer", 0, 0, fresh[InitProducerRequest], fresh[InitProducerResponse], 1},
 	APICreateTopic:    {"CreateTopic", 0, 0, fresh[CreateTopicRequest], fresh[CreateTopicResponse], 40},
 	APIDeleteTopic:    {"DeleteTopic", 0, 0, fresh[DeleteTopicRequest], fresh[DeleteTopicResponse], 1},
-	APIDescribeTopics: {"DescribeTopics", 0, 0, fresh[DescribeTopicsRequest], fresh[DescribeTopicsResponse], 40},
+	APIDescribeTopics: {"DescribeTopics", 0, 1, fresh[DescribeTopicsRequest], fresh[DescribeTopicsResponse], 40},
 	APITrim:           {"Trim", 0, 0, fresh[TrimRequest], fresh[TrimResponse], 1},
 	APIRecovery:       {"Recovery", 0, 0, fresh[RecoveryRequest], fresh[RecoveryResponse], 1},
 	APIIntroduce:      {"Introduce", 0, 0, fresh[IntroduceRequest], fresh[IntroduceResponse], 1},
 	APIRaft:           {"Raft", 0, 0, fresh[RaftRequest], fresh[RaftResponse], 40},
 	APICommand:        {"Command", 0, 0, fresh[CommandRequest], fresh[CommandResponse], 1},
+
+	APIBrokerHeartbeat:  {"BrokerHeartbeat", 0, 0, fresh[BrokerHeartbeatRequest], fresh[BrokerHeartbeatResponse], 1},
+	APIPullMetadata:     {"PullMetadata", 0, 0, fresh[PullMetadataRequest], fresh[PullMetadataResponse], 1},
+	APIDescribeReplicas: {"DescribeReplicas", 0, 0, fresh[DescribeReplicasRequest], fresh[DescribeReplicasResponse], 4},
 }
 
 func fresh[T any, P interface {

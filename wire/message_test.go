@@ -36,6 +36,7 @@ func messages(t testing.TB) []Message {
 		&MetadataResponse{
 			Nodes:      []NodeAddr{{0, "127.0.0.1:9292"}, {1, "[::1]:9292"}},
 			Controller: 1,
+			Index:      -1,
 			Topics: []TopicMeta{
 				{Name: "flights", ID: 4711, Partitions: []PartitionMeta{{0, CodeOK, 0, 5}, {1, CodeOffline, NoNode, NoEpoch}}},
 				{Code: CodeUnknownTopic, Name: "none"},
@@ -80,6 +81,12 @@ func messages(t testing.TB) []Message {
 		&RaftResponse{},
 		&CommandRequest{Command: []byte{1, 7, 7}},
 		&CommandResponse{Offset: 41, Topic: 4711, First: 9001, Count: 1000},
+		&BrokerHeartbeatRequest{WaitMillis: 250},
+		&BrokerHeartbeatResponse{Incarnation: uuid, Applied: 41, MaxLevel: 2, Silent: []NodeID{3}, Dirs: []DirReport{{uuid, 100, 40}}},
+		&PullMetadataRequest{Body: []byte{1, 2}},
+		&PullMetadataResponse{Body: []byte{3}},
+		&DescribeReplicasRequest{Index: 41, Partitions: []PartitionID{{4711, 2}}},
+		&DescribeReplicasResponse{Replicas: []PartitionDescription{{Partition: 2, Leader: 3, Epoch: 5, End: 3, Directory: uuid}}},
 	}
 }
 

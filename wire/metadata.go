@@ -12,6 +12,7 @@ type MetadataResponse struct {
 	Nodes      []NodeAddr
 	Controller NodeID
 	Topics     []TopicMeta
+	Index      Offset // of the newest metadata entry reflected; -1 in version 0
 }
 
 // A NodeAddr is a broker and the address clients reach it at.
@@ -26,6 +27,7 @@ type TopicMeta struct {
 	Name       string
 	ID         TopicID
 	Partitions []PartitionMeta // ascending by number
+	Replicas   []ReplicaSet    // parallel to Partitions; empty in version 0
 }
 
 // A PartitionMeta says who leads one partition.
@@ -50,16 +52,31 @@ func (m *MetadataRequest) Decode(r *Reader, _ Version) {
 
 func (*MetadataResponse) API() API { return APIMetadata }
 
-func (m *MetadataResponse) AppendTo(dst []byte, _ Version) []byte {
+func (m *MetadataResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = appendSlice(dst, m.Nodes)
 	dst = Append32(dst, m.Controller)
-	return appendSlice(dst, m.Topics)
+	dst = appendSlice(dst, m.Topics)
+	if v == 0 {
+		return dst
+	}
+	for i := range m.Topics {
+		dst = appendSlice(dst, m.Topics[i].Replicas)
+	}
+	return Append64(dst, m.Index)
 }
 
-func (m *MetadataResponse) Decode(r *Reader, _ Version) {
+func (m *MetadataResponse) Decode(r *Reader, v Version) {
 	m.Nodes = readSlice(r, m.Nodes)
 	m.Controller = NodeID(r.I32())
 	m.Topics = readSlice(r, m.Topics)
+	for i := range m.Topics {
+		t := &m.Topics[i]
+		t.Replicas = readReplicaSets(r, v, t.Replicas, len(t.Partitions))
+	}
+	m.Index = -1
+	if v > 0 {
+		m.Index = Offset(r.I64())
+	}
 }
 
 func (*NodeAddr) least() int { return 5 }

@@ -21,8 +21,10 @@ func TestProtocolDocument(t *testing.T) {
 	}
 	for _, r := range APIs() {
 		want(fmt.Sprintf("### %d %s", r.API, r.API))
-		if r.Max > 0 {
-			t.Errorf("docs/PROTOCOL.md says that %s is at version 0, it has %d", r.API, r.Max)
+		_, section, _ := strings.Cut(string(text), fmt.Sprintf("\n### %d ", r.API))
+		section, _, _ = strings.Cut(section, "\n#")
+		if r.Max > 0 && !strings.Contains(section, fmt.Sprintf("Version %d", r.Max)) {
+			t.Errorf("docs/PROTOCOL.md does not describe version %d of %s", r.Max, r.API)
 		}
 	}
 	yes := func(b bool) string {

@@ -50,6 +50,7 @@ type TopicDescription struct {
 	Created    int64 // ms since the epoch
 	Settings   []Setting
 	Partitions []PartitionDescription // ascending by number
+	Replicas   []ReplicaSet           // parallel to Partitions; empty in version 0
 }
 
 // A PartitionDescription is the state of one partition at its leader.
@@ -157,12 +158,23 @@ func (m *DescribeTopicsRequest) Decode(r *Reader, _ Version) {
 
 func (*DescribeTopicsResponse) API() API { return APIDescribeTopics }
 
-func (m *DescribeTopicsResponse) AppendTo(dst []byte, _ Version) []byte {
-	return appendSlice(dst, m.Topics)
+func (m *DescribeTopicsResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = appendSlice(dst, m.Topics)
+	if v == 0 {
+		return dst
+	}
+	for i := range m.Topics {
+		dst = appendSlice(dst, m.Topics[i].Replicas)
+	}
+	return dst
 }
 
-func (m *DescribeTopicsResponse) Decode(r *Reader, _ Version) {
+func (m *DescribeTopicsResponse) Decode(r *Reader, v Version) {
 	m.Topics = readSlice(r, m.Topics)
+	for i := range m.Topics {
+		t := &m.Topics[i]
+		t.Replicas = readReplicaSets(r, v, t.Replicas, len(t.Partitions))
+	}
 }
 
 func (*TopicDescription) least() int { return 21 }

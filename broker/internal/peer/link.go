@@ -1,0 +1,225 @@
+package peer
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// MaxInFlight is how many unanswered requests a peer listener should accept
+	// on one connection.
+	MaxInFlight = 2048
+
+	maxQueued = 4096                  // calls of one link that are not sent yet
+	dialGap   = 20 * time.Millisecond // least time between two dials of one link
+)
+
+var (
+	errQueueFull = errors.New("too many requests are waiting")
+	errTimeout   = errors.New("no response in time")
+	errNoAddress = errors.New("its address is unknown")
+)
+
+type call struct {
+	req, resp wire.Message
+	done      func(*mem.Buf, error)
+	deadline  time.Duration
+}
+
+// A link is the connection to one node for one channel. It holds its mutex
+// during no callback.
+type link struct {
+	config  *Config
+	to      wire.NodeID
+	channel Channel
+	expiry  mem.Timer // checks the oldest call's deadline
+	redial  mem.Timer
+
+	mu       sync.Mutex
+	conn     Conn
+	window   int     // limit of len(sent)
+	queued   []*call // oldest first
+	sent     []*call // oldest first
+	nextDial time.Duration
+	dialing  bool
+	sending  bool // a goroutine is in send's loop, which keeps calls in order
+	armed    bool // expiry is set
+	closed   bool
+}
+
+func (l *link) init(c *Config, to wire.NodeID, ch Channel) {
+	l.config, l.to, l.channel = c, to, ch
+	l.expiry.F, l.redial.F = l.expire, l.dial
+}
+
+func (l *link) enqueue(c *call) {
+	c.deadline = l.config.Now().Mono + timeouts[l.channel]
+	var err error
+	l.mu.Lock()
+	switch {
+	case l.closed:
+		err = net.ErrClosed
+	case len(l.queued) >= maxQueued:
+		err = errQueueFull
+	default:
+		l.queued = append(l.queued, c)
+		if !l.armed {
+			l.armed = true
+			l.config.Wheel.Set(&l.expiry, c.deadline)
+		}
+	}
+	l.mu.Unlock()
+	if err != nil {
+		c.done(nil, notSent(l.to, err))
+		return
+	}
+	l.send()
+}
+
+// send passes queued calls to the connection, or starts to make one.
+func (l *link) send() {
+	l.mu.Lock()
+	if l.sending {
+		l.mu.Unlock()
+		return
+	}
+	l.sending = true
+	for l.conn != nil && len(l.queued) > 0 && len(l.sent) < l.window {
+		conn, c := l.conn, l.queued[0]
+		l.queued, l.sent = slices.Delete(l.queued, 0, 1), append(l.sent, c)
+		l.mu.Unlock()
+		conn.GoBuf(c.req, c.resp, func(buf *mem.Buf, err error) { l.finish(conn, c, buf, err) })
+		l.mu.Lock()
+	}
+	l.sending = false
+	dial, at := l.conn == nil && !l.dialing && len(l.queued) > 0, l.nextDial
+	l.dialing = l.dialing || dial
+	l.mu.Unlock()
+	switch {
+	case !dial:
+	case l.config.Now().Mono < at:
+		l.config.Wheel.Set(&l.redial, at)
+	default:
+		l.dial()
+	}
+}
+
+func (l *link) dial() {
+	addr := l.config.Address(l.to, l.channel)
+	if addr == "" {
+		l.connected(nil, errNoAddress)
+		return
+	}
+	l.config.Dial(l.to, addr, func(conn Conn, err error) {
+		if err == nil {
+			if h := conn.Hello(); h.Node != l.to || h.Cluster != l.config.Cluster {
+				conn.Close()
+				err = fmt.Errorf("%s is node %d of cluster %v, but this is cluster %v", addr, h.Node, h.Cluster, l.config.Cluster)
+			}
+		}
+		l.connected(conn, err)
+	})
+}
+
+func (l *link) connected(conn Conn, err error) {
+	var failed []*call
+	now := l.config.Now().Mono
+	l.mu.Lock()
+	l.dialing, l.nextDial = false, now+dialGap
+	closed := l.closed
+	if err != nil {
+		failed, l.queued = l.queued, nil
+	} else if !closed {
+		// Half, since a connection may free a call's slot after its callback.
+		l.conn, l.window = conn, max(min(int(conn.Hello().MaxInFlight), MaxInFlight)/2, 1)
+	}
+	l.mu.Unlock()
+	if err == nil && closed {
+		conn.Close()
+	}
+	l.fail(failed, err)
+	l.send()
+}
+
+func (l *link) finish(conn Conn, c *call, buf *mem.Buf, err error) {
+	broken := false
+	if err != nil {
+		broken, err = classify(l.to, err)
+	}
+	l.mu.Lock()
+	if i := slices.Index(l.sent, c); i >= 0 {
+		l.sent = slices.Delete(l.sent, i, i+1)
+	}
+	broken = broken && l.conn == conn
+	l.mu.Unlock()
+	if broken {
+		l.reset(errReset)
+	}
+	c.done(buf, err)
+	l.send()
+}
+
+// classify gives a connection's error the form that Call promises, and reports
+// whether the connection is unusable.
+func classify(to wire.NodeID, err error) (broken bool, _ error) {
+	var refusal *wire.Error
+	switch {
+	case errors.Is(err, wire.ErrConnLost):
+		return true, &transportError{wire.CodeTimeout, to, err}
+	case errors.As(err, &refusal):
+		return false, refusal
+	case errors.Is(err, wire.ErrNotSent):
+		return true, notSent(to, err)
+	}
+	return true, &transportError{wire.CodeTimeout, to, fmt.Errorf("%w: %w", wire.ErrConnLost, err)}
+}
+
+func (l *link) expire() {
+	now := l.config.Now().Mono
+	l.mu.Lock()
+	oldest := l.sent
+	if len(oldest) == 0 {
+		oldest = l.queued
+	}
+	overdue := len(oldest) > 0 && oldest[0].deadline <= now
+	if l.armed = len(oldest) > 0 && !overdue; l.armed {
+		l.config.Wheel.Set(&l.expiry, oldest[0].deadline)
+	}
+	l.mu.Unlock()
+	if overdue {
+		l.reset(errTimeout)
+	}
+}
+
+// reset fails the queued calls and closes the connection, which fails the rest.
+func (l *link) reset(cause error) {
+	l.mu.Lock()
+	conn, queued := l.conn, l.queued
+	l.conn, l.queued, l.sent = nil, nil, nil
+	l.mu.Unlock()
+	if conn != nil {
+		conn.Close()
+	}
+	l.fail(queued, cause)
+}
+
+func (l *link) fail(calls []*call, cause error) {
+	for _, c := range calls {
+		c.done(nil, notSent(l.to, cause))
+	}
+}
+
+func (l *link) close() {
+	l.mu.Lock()
+	l.closed = true
+	l.mu.Unlock()
+	l.config.Wheel.Stop(&l.redial)
+	l.reset(net.ErrClosed)
+}

@@ -1,0 +1,170 @@
+package peer
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// A Channel is a class of traffic with its own connection to each node.
+type Channel uint8
+
+// The channels.
+const (
+	Raft        Channel = iota // the metadata log
+	Heartbeat                  // failure detection
+	Command                    // requests to the controller
+	Replication                // fetches of in-sync replicas
+	CatchUp                    // fetches of lagging replicas, and repair
+	Service                    // coordinators and everything else
+	channels
+)
+
+// timeouts bound a call from its start to its response. When one expires, the
+// connection is dropped with all its calls.
+var timeouts = [channels]time.Duration{
+	Raft:        2 * time.Second,
+	Heartbeat:   2 * time.Second,
+	Command:     10 * time.Second,
+	Replication: 5 * time.Second,
+	CatchUp:     30 * time.Second,
+	Service:     30 * time.Second,
+}
+
+// A Caller sends requests to brokers. See Network.Call.
+type Caller interface {
+	Call(to wire.NodeID, ch Channel, req, resp wire.Message, done func(error))
+}
+
+// A Conn is an established connection, with the contract of *wire.Conn.
+type Conn interface {
+	GoBuf(req, resp wire.Message, done func(*mem.Buf, error))
+	Hello() wire.HelloResponse
+	Close()
+}
+
+// A Dialer connects to a node at addr without blocking, and calls done once.
+type Dialer func(to wire.NodeID, addr string, done func(Conn, error))
+
+// Config holds what a Network needs. All fields are required.
+type Config struct {
+	Self    wire.NodeID
+	Cluster wire.UUID
+	// Address returns where a node listens for a channel, or "" if unknown. It
+	// is called for each dial.
+	Address func(wire.NodeID, Channel) string
+	Dial    Dialer
+	Local   func(*wire.Call) // serves calls addressed to Self
+	Wheel   *mem.Wheel
+	Now     func() mem.Now
+}
+
+// A Network is one broker's connections to the others. It is safe for
+// concurrent use.
+type Network struct {
+	config Config
+
+	mu     sync.Mutex
+	links  map[wire.NodeID]*[channels]link
+	closed bool
+}
+
+// New returns a Network that dials on first use.
+func New(c Config) *Network {
+	return &Network{config: c, links: map[wire.NodeID]*[channels]link{}}
+}
+
+// Call sends req to a node, which may be this one. Calls to one node on one
+// channel are sent in order.
+//
+// done runs exactly once, on any goroutine and possibly before Call returns. It
+// must not block. The Network owns req and resp until then, and byte slices in
+// resp are valid until done returns.
+//
+// The error is the remote *wire.Error, or wraps wire.ErrNotSent and NOT_LEADER
+// (the request had no effect), or wire.ErrConnLost and TIMEOUT (it may have).
+func (n *Network) Call(to wire.NodeID, ch Channel, req, resp wire.Message, done func(error)) {
+	n.CallBuf(to, ch, req, resp, func(buf *mem.Buf, err error) {
+		done(err)
+		if buf != nil {
+			buf.Release()
+		}
+	})
+}
+
+// CallBuf is like Call, but done takes over the buffer that resp aliases and
+// must release it. The buffer is nil if there is no response.
+func (n *Network) CallBuf(to wire.NodeID, ch Channel, req, resp wire.Message, done func(*mem.Buf, error)) {
+	links := n.linksTo(to)
+	switch {
+	case links == nil:
+		done(nil, notSent(to, net.ErrClosed))
+	case to == n.config.Self:
+		wire.CallLocal(n.config.Local, req, resp, done)
+	default:
+		links[ch].enqueue(&call{req: req, resp: resp, done: done})
+	}
+}
+
+// linksTo returns nil after Close.
+func (n *Network) linksTo(to wire.NodeID) *[channels]link {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.closed {
+		return nil
+	}
+	links := n.links[to]
+	if links == nil {
+		links = new([channels]link)
+		for ch := range channels {
+			links[ch].init(&n.config, to, ch)
+		}
+		n.links[to] = links
+	}
+	return links
+}
+
+var errReset = errors.New("connection reset by this broker")
+
+// Reset drops one connection and fails its calls. The next call dials again.
+func (n *Network) Reset(to wire.NodeID, ch Channel) {
+	if links := n.linksTo(to); links != nil {
+		links[ch].reset(errReset)
+	}
+}
+
+// Close fails all current and future calls.
+func (n *Network) Close() {
+	n.mu.Lock()
+	n.closed = true // from here on the map does not change
+	n.mu.Unlock()
+	for _, to := range slices.Sorted(maps.Keys(n.links)) {
+		for ch := range channels {
+			n.links[to][ch].close()
+		}
+	}
+}
+
+func notSent(to wire.NodeID, cause error) error {
+	if !errors.Is(cause, wire.ErrNotSent) {
+		cause = fmt.Errorf("%w: %w", wire.ErrNotSent, cause)
+	}
+	return &transportError{wire.CodeNotLeader, to, cause}
+}
+
+// A transportError gives a connection failure a protocol code.
+type transportError struct {
+	code  wire.Code
+	to    wire.NodeID
+	cause error
+}
+
+func (e *transportError) Error() string   { return fmt.Sprintf("node %d: %v", e.to, e.cause) }
+func (e *transportError) Unwrap() []error { return []error{e.code, e.cause} }

@@ -1,0 +1,33 @@
+package peer
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// dialTimeout covers name resolution, TCP, TLS and Hello.
+const dialTimeout = 2 * time.Second
+
+// NewDialer returns a Dialer for real connections, valid until ctx is done.
+// tlsFor returns the configuration for a node, or nil for plaintext.
+func NewDialer(ctx context.Context, d wire.Dialer, self wire.NodeID, tlsFor func(wire.NodeID) *tls.Config) Dialer {
+	return func(to wire.NodeID, addr string, done func(Conn, error)) {
+		go func() {
+			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+			defer cancel()
+			conn, err := wire.Dial(ctx, d, addr, wire.DialOptions{
+				Client: fmt.Sprintf("node %d", self), Software: "teralog " + wire.Software,
+				MaxInFlight: MaxInFlight, TLS: tlsFor(to),
+			})
+			if err != nil {
+				done(nil, err)
+				return
+			}
+			done(conn, nil)
+		}()
+	}
+}
