@@ -55,6 +55,12 @@ const (
 	CodeInternal                     Code = 35
 	CodeConflict                     Code = 36
 	CodeOffsetLimit                  Code = 37
+	CodeInvalidTxnState              Code = 38
+	CodeConcurrentTxn                Code = 39 // the previous transaction is still ending
+	CodeUnknownTxn                   Code = 40 // the transactional id is unknown or has expired
+	CodeInvalidTxnTimeout            Code = 41
+	CodeTxnAborted                   Code = 42 // by its time-out or an operator
+	CodeFencedCoordinator            Code = 43
 )
 
 const (
@@ -110,6 +116,12 @@ var codes = [...]struct {
 	CodeInternal:                     {"INTERNAL", open, final},
 	CodeConflict:                     {"CONFLICT", definite, final},
 	CodeOffsetLimit:                  {"OFFSET_LIMIT", definite, final},
+	CodeInvalidTxnState:              {"INVALID_TXN_STATE", definite, final},
+	CodeConcurrentTxn:                {"CONCURRENT_TXN", definite, retriable},
+	CodeUnknownTxn:                   {"UNKNOWN_TXN", definite, final},
+	CodeInvalidTxnTimeout:            {"INVALID_TXN_TIMEOUT", definite, final},
+	CodeTxnAborted:                   {"TXN_ABORTED", definite, final},
+	CodeFencedCoordinator:            {"FENCED_COORDINATOR", definite, final},
 }
 
 // Error returns the name of the code, such as NOT_LEADER; a number without a

@@ -156,12 +156,15 @@ func (c *Conn) encode(x *exchange, req Message) (parcel, error) {
 	if v == noVersion {
 		return parcel{}, Errorf(CodeUnsupportedVersion, "the broker speaks no version of %v that we do", req.API())
 	}
+	if m, ok := req.(*ProduceRequest); ok && v == 0 && m.Conditional {
+		return parcel{}, Errorf(CodeUnsupportedVersion, "the broker is too old for conditional appends")
+	}
 	x.version = Version(v)
 	p := parcel{request: x, silent: unanswered(req)}
 	rest := 0
 	if m, ok := req.(*ProduceRequest); ok && len(m.Held) > 0 {
 		p.buf = c.pool.Get(requestLen + m.headLen())
-		p.buf.B = m.appendHead(p.buf.B[:requestLen])
+		p.buf.B = m.appendHead(p.buf.B[:requestLen], x.version)
 		p.tail = make([]*mem.Buf, 0, len(m.Held))
 		for _, b := range m.Held {
 			rest += len(b.B)

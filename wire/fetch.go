@@ -15,6 +15,10 @@ type FetchRequest struct {
 	MaxBytes      uint32 // over all partitions; the first batch comes whole whatever it says
 	Plain         bool   // send uncompressed batches instead of the stored form
 	Partitions    []FetchPartition
+
+	// ReadCommitted, from version 1, stops at the last stable offset and asks for
+	// the aborted transactions in what is returned.
+	ReadCommitted bool
 }
 
 // A FetchPartition is the position of the reader in one partition.
@@ -55,25 +59,33 @@ type FetchResult struct {
 	// every result carries its range here, or none does and the ranges follow
 	// the message as files.
 	Data []byte
+
+	// From version 1.
+	Stable  Offset       // last stable offset
+	Aborted []AbortedTxn // with ReadCommitted: those that overlap the range, ascending by Last
 }
 
 func (*FetchRequest) API() API { return APIFetch }
 
-func (m *FetchRequest) AppendTo(dst []byte, _ Version) []byte {
+func (m *FetchRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append32(dst, m.Replica)
 	dst = Append32(dst, m.MaxWaitMillis)
 	dst = Append32(dst, m.MinBytes)
 	dst = Append32(dst, m.MaxBytes)
 	dst = AppendBool(dst, m.Plain)
+	if v >= 1 {
+		dst = AppendBool(dst, m.ReadCommitted)
+	}
 	return appendSlice(dst, m.Partitions)
 }
 
-func (m *FetchRequest) Decode(r *Reader, _ Version) {
+func (m *FetchRequest) Decode(r *Reader, v Version) {
 	m.Replica = NodeID(r.I32())
 	m.MaxWaitMillis = r.U32()
 	m.MinBytes = r.U32()
 	m.MaxBytes = r.U32()
 	m.Plain = r.Bool()
+	m.ReadCommitted = v >= 1 && r.Bool()
 	m.Partitions = readSlice(r, m.Partitions)
 }
 
@@ -99,8 +111,12 @@ func (p *FetchPartition) decode(r *Reader) {
 
 func (*FetchResponse) API() API { return APIFetch }
 
-func (m *FetchResponse) AppendTo(dst []byte, _ Version) []byte {
+func (m *FetchResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = appendSlice(dst, m.Partitions)
+	for i := 0; v >= 1 && i < len(m.Partitions); i++ {
+		p := &m.Partitions[i]
+		dst = appendSlice(Append64(dst, p.Stable), p.Aborted)
+	}
 	announced, carried := 0, 0
 	for i := range m.Partitions {
 		p := &m.Partitions[i]
@@ -113,8 +129,12 @@ func (m *FetchResponse) AppendTo(dst []byte, _ Version) []byte {
 	return dst
 }
 
-func (m *FetchResponse) Decode(r *Reader, _ Version) {
+func (m *FetchResponse) Decode(r *Reader, v Version) {
 	m.Partitions = readSlice(r, m.Partitions)
+	for i := 0; v >= 1 && i < len(m.Partitions); i++ {
+		p := &m.Partitions[i]
+		p.Stable, p.Aborted = Offset(r.I64()), readSlice(r, p.Aborted)
+	}
 	for i := range m.Partitions {
 		if p := &m.Partitions[i]; p.Bytes > 0 {
 			p.Data = r.Raw(int(p.Bytes))

@@ -16,6 +16,9 @@ const (
 // ListOffsetsRequest asks for offsets, any number of partitions at once.
 type ListOffsetsRequest struct {
 	Queries []OffsetQuery
+
+	// ReadCommitted, from version 1, bounds every answer by the last stable offset.
+	ReadCommitted bool
 }
 
 // An OffsetQuery is one question about one partition.
@@ -42,11 +45,15 @@ type OffsetResult struct {
 
 func (*ListOffsetsRequest) API() API { return APIListOffsets }
 
-func (m *ListOffsetsRequest) AppendTo(dst []byte, _ Version) []byte {
+func (m *ListOffsetsRequest) AppendTo(dst []byte, v Version) []byte {
+	if v >= 1 {
+		dst = AppendBool(dst, m.ReadCommitted)
+	}
 	return appendSlice(dst, m.Queries)
 }
 
-func (m *ListOffsetsRequest) Decode(r *Reader, _ Version) {
+func (m *ListOffsetsRequest) Decode(r *Reader, v Version) {
+	m.ReadCommitted = v >= 1 && r.Bool()
 	m.Queries = readSlice(r, m.Queries)
 }
 

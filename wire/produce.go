@@ -26,6 +26,15 @@ type ProduceRequest struct {
 	// Conn then sends the batches where they lie, without copying them, and
 	// keeps references until it has. Not on the wire, nor decoded.
 	Held []*mem.Buf
+
+	// TxnID, from version 1, is the transactional id of the producer whose
+	// batches these are; empty outside a transaction.
+	TxnID string
+	// Conditional, from version 1, appends the request's only batch if its
+	// partition ends at ExpectedEnd. Otherwise the result is CONFLICT, with the
+	// real end as its Base.
+	Conditional bool
+	ExpectedEnd Offset
 }
 
 // ProduceResponse has one result per batch, in the order of the request.
@@ -46,8 +55,8 @@ type ProduceResult struct {
 
 func (*ProduceRequest) API() API { return APIProduce }
 
-func (m *ProduceRequest) AppendTo(dst []byte, _ Version) []byte {
-	dst = m.appendHead(dst)
+func (m *ProduceRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = m.appendHead(dst, v)
 	for _, b := range m.Batches {
 		dst = append(dst, b...)
 	}
@@ -55,9 +64,15 @@ func (m *ProduceRequest) AppendTo(dst []byte, _ Version) []byte {
 }
 
 // appendHead appends what comes before the batches.
-func (m *ProduceRequest) appendHead(dst []byte) []byte {
+func (m *ProduceRequest) appendHead(dst []byte, v Version) []byte {
 	dst = Append8(dst, m.Acks)
 	dst = Append32(dst, m.TimeoutMillis)
+	if v >= 1 {
+		dst = AppendBool(AppendString(dst, m.TxnID), m.Conditional)
+		if m.Conditional {
+			dst = Append64(dst, m.ExpectedEnd)
+		}
+	}
 	dst = AppendCount(dst, len(m.Batches))
 	for _, b := range m.Batches {
 		dst = AppendUvarint(dst, uint64(len(b)))
@@ -66,16 +81,27 @@ func (m *ProduceRequest) appendHead(dst []byte) []byte {
 }
 
 // headLen bounds the length of what appendHead appends.
-func (m *ProduceRequest) headLen() int { return 1 + 4 + binary.MaxVarintLen32*(1+len(m.Batches)) }
+func (m *ProduceRequest) headLen() int {
+	return 1 + 4 + len(m.TxnID) + 1 + 8 + binary.MaxVarintLen32*(2+len(m.Batches))
+}
 
-func (m *ProduceRequest) Decode(r *Reader, _ Version) {
+func (m *ProduceRequest) Decode(r *Reader, v Version) {
 	m.Acks = r.I8()
 	if m.Acks < AcksAll || m.Acks > AcksLeader {
 		r.Failf("acks %d", m.Acks)
 	}
 	m.TimeoutMillis = r.U32()
+	m.TxnID, m.Conditional, m.ExpectedEnd = "", false, 0
+	if v >= 1 {
+		if m.TxnID, m.Conditional = r.String(), r.Bool(); m.Conditional {
+			m.ExpectedEnd = Offset(r.I64())
+		}
+	}
 	m.Batches = m.Batches[:0]
 	n := arrayLen(r, 1+HeaderSize)
+	if m.Conditional && n != 1 {
+		r.Failf("a conditional append of %d batches", n)
+	}
 	lengths := *r // stays at the lengths while r goes on to the batches
 	for range n {
 		r.Uvarint()
