@@ -101,7 +101,7 @@ func (l *Log) giveBack() error {
 	if l.ahead-l.tail.size > little(l.o.SegmentBytes) || l.o.Synced && l.ahead > l.tail.size {
 		err := l.file.Truncate(l.tail.size)
 		if err == nil && l.o.Synced {
-			err = syncFile(l.file)
+			err = l.home.syncs.file(l.file)
 		}
 		if err != nil && l.o.Synced {
 			return err

@@ -29,14 +29,20 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // One that is not exactly so is not believed in any part.
 type smallFile struct {
 	magic   string // 4 bytes
-	version uint16
-	max     int64 // bytes, header included
+	version uint16 // the one written; all from 1 up to it are read
+	max     int64  // bytes, header included
 }
 
 const (
 	smallHeader = 16
 	tempSuffix  = ".tmp"
 )
+
+// at returns the same kind of file in an older version.
+func (k smallFile) at(version uint16) smallFile {
+	k.version = version
+	return k
+}
 
 func (k smallFile) encode(body []byte) []byte {
 	b := make([]byte, 0, smallHeader+len(body))
@@ -61,7 +67,7 @@ func (k smallFile) decode(b []byte) ([]byte, error) {
 	if want := binary.LittleEndian.Uint32(b[12:]); sum != want {
 		return nil, fmt.Errorf("%w: %q has CRC %08x, its bytes %08x", wire.ErrCorrupt, k.magic, want, sum)
 	}
-	if v := binary.LittleEndian.Uint16(b[4:]); v != k.version {
+	if v := binary.LittleEndian.Uint16(b[4:]); v < 1 || v > k.version {
 		return nil, fmt.Errorf("%q has version %d, known is %d: %w", k.magic, v, k.version, ErrNewer)
 	}
 	return body, nil
@@ -83,7 +89,7 @@ func (k smallFile) overwrite(fs FS, name string, body []byte) error {
 
 // ReplaceFile makes b the whole content of the file name, which may be absent.
 // When it returns nil that is durable; else the old content stands, or either
-// one if the error wraps ErrSync. What a crash leaves under name and ".tmp" the
+// one if the error wraps ErrSync or ErrNoFiles. What a crash leaves under name and ".tmp" the
 // next start of the data directory removes.
 //
 // The temporary is synced before the rename, since a name may reach the disk
@@ -132,37 +138,46 @@ func syncFile(f File) error {
 	return nil
 }
 
+// syncDir fsyncs a directory. If it could not be opened no fsync has failed,
+// and the error wraps ErrNoFiles instead of ErrSync.
 func syncDir(fs FS, name string) error {
-	if err := fs.SyncDir(name); err != nil {
-		return fmt.Errorf("%w: %w", ErrSync, err)
+	err := fs.SyncDir(name)
+	if err == nil || noDescriptors(err) {
+		return noRoom(err)
 	}
-	return nil
+	return fmt.Errorf("%w: %w", ErrSync, err)
 }
 
 // read returns the body of the file name. The error wraps fs.ErrNotExist,
 // wire.ErrCorrupt or ErrNewer, or is the disk's.
 func (k smallFile) read(fs FS, name string) ([]byte, error) {
+	body, _, err := k.readVersion(fs, name)
+	return body, err
+}
+
+// readVersion is read, and also returns the version the file was written in.
+func (k smallFile) readVersion(fs FS, name string) ([]byte, uint16, error) {
 	f, err := fs.Open(name, Read)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	defer f.Close()
 	n, err := f.Size()
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	if n > k.max {
-		return nil, fmt.Errorf("%s: %w: %d bytes, the limit is %d", name, wire.ErrCorrupt, n, k.max)
+		return nil, 0, fmt.Errorf("%s: %w: %d bytes, the limit is %d", name, wire.ErrCorrupt, n, k.max)
 	}
 	b := make([]byte, n)
 	if _, err := f.ReadAt(b, 0); err != nil {
-		return nil, fmt.Errorf("read %s: %w", name, err)
+		return nil, 0, fmt.Errorf("read %s: %w", name, err)
 	}
 	body, err := k.decode(b)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
+		return nil, 0, fmt.Errorf("%s: %w", name, err)
 	}
-	return body, nil
+	return body, binary.LittleEndian.Uint16(b[4:]), nil
 }
 
 // removeTemps removes what an interrupted write left among the entries of dir.

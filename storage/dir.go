@@ -35,7 +35,7 @@ type Dir struct {
 	start   DirStart
 	found   []FoundPartition
 	alive   int64         // the newest append time that the last start left, ms; 0: not known
-	saving  chan struct{} // holds a token while recovery-points is written
+	saving  chan struct{} // holds a token while recovery-points or the identity is written
 	making  sync.Mutex    // held while the folder of a topic is made
 
 	mu      sync.Mutex // a leaf: never held during I/O
@@ -59,6 +59,7 @@ type DirOptions struct {
 	Format  bool             // make it a data directory if it is empty or absent
 	NewID   func() wire.UUID // ids for what is formatted; random
 	Reserve int64            // bytes of the reserve; 0: 64 MiB, below 0: none
+	Level   int              // feature level of a directory that is formatted; 0: 1
 	Files   int              // older segments kept open at most; 0: 512
 }
 
@@ -67,8 +68,9 @@ type DirOptions struct {
 // another node's or cluster's, or nobody's and not to be formatted or not empty.
 func OpenDir(fsys FS, name string, o DirOptions) (*Dir, error) {
 	w := &waits{}
-	fsys = watchedFS{fsys, w}
-	d := &Dir{fs: fsys, waits: w, path: path.Clean(name), files: newOpenFiles(o.Files), saving: make(chan struct{}, 1),
+	files := newOpenFiles(o.Files)
+	fsys = watchedFS{evictingFS{fsys, files}, w}
+	d := &Dir{fs: fsys, waits: w, path: path.Clean(name), files: files, saving: make(chan struct{}, 1),
 		paths: map[wire.PartitionID]string{}, open: map[wire.PartitionID]bool{}}
 	if o.Reserve == 0 {
 		o.Reserve = reserveBytes

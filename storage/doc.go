@@ -14,15 +14,16 @@
 //	  leader-epoch-checkpoint         each epoch and its first offset
 //	  partition-manifest              what partition this is
 //	  next-segment.tmp                a file made for the next segment before its offset is known
+//	<data>/internal/<topic>/…         the same for topics with reserved ids
 //	<data>/  lock identity siblings running clean failed reserve recovery-points scrub
 //	         quarantine/ orphans/ deleted/
 //
 // The last segment is the active one; all others are sealed: never written
-// again, only removed whole. No file is reused.
+// again, only removed or replaced whole (swap.go). No file is reused.
 //
 // # A data directory
 //
-//	identity         whose it is: node, cluster, its own id; written once
+//	identity         whose it is: node, cluster, its own id; its version is the feature level
 //	siblings         in the node's first directory: the ids of all it has used
 //	running          this start's number and the kernel's boot id
 //	clean            a stop in order: the running start's number, every log's end

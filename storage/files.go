@@ -2,6 +2,7 @@ package storage
 
 import (
 	"sync"
+	"sync/atomic"
 )
 
 // defaultOpenFiles is how many sealed segments a data directory keeps open.
@@ -13,7 +14,7 @@ const defaultOpenFiles = 512
 type openFiles struct {
 	max   int
 	cache cacheCounts
-	echo  echo
+	level atomic.Int32 // feature level of the directory
 
 	mu         sync.Mutex // a leaf: never held across a call to the disk
 	count      int        // segments in the idle list
@@ -53,7 +54,9 @@ func (m *indexMaps) close() {
 }
 
 func newOpenFiles(max int) *openFiles {
-	return &openFiles{max: orDefault(max, defaultOpenFiles)}
+	o := &openFiles{max: orDefault(max, defaultOpenFiles)}
+	o.level.Store(MaxLevel)
+	return o
 }
 
 // take returns the log file of s, opened for reading if need be, and holds s
@@ -79,6 +82,11 @@ func (o *openFiles) take(s *segment) (File, error) {
 		}
 		o.give(s)
 		return nil, err
+	}
+	if s.replaced.Load() { // f may be the replacement
+		f.Close()
+		o.give(s)
+		return nil, errGone
 	}
 	return o.keepLog(s, f), nil
 }

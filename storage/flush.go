@@ -42,7 +42,8 @@ func (x *flusher) raise(end wire.Offset, cuts int64) {
 // Flush makes everything durable that was appended before it started, the names
 // of new segments included, and returns the offset below which all is. It may
 // run beside appends. After a failure, which wraps ErrSync and is final, it
-// always fails: no later fsync can prove what the first one lost.
+// always fails: no later fsync can prove what the first one lost. A Shortage is
+// not such a failure.
 func (l *Log) Flush() (wire.Offset, error) {
 	cuts := l.flush.cuts.Load()
 	v := l.View()
@@ -53,7 +54,9 @@ func (l *Log) Flush() (wire.Offset, error) {
 		return l.Flushed(), nil
 	}
 	l.succeed(v)
-	if err := v.sync(); err != nil {
+	if err := v.sync(); noDescriptors(err) {
+		return l.Flushed(), fmt.Errorf("flush %s: %w", l.home.path, noRoom(err))
+	} else if err != nil {
 		err = fmt.Errorf("flush %s: %w: %w", l.home.path, ErrSync, err)
 		l.flush.failed.CompareAndSwap(nil, &err)
 		return l.Flushed(), err
@@ -154,7 +157,7 @@ func (s *segment) sync() error {
 	defer s.done()
 	size, err := s.writeAhead(f)
 	if err == nil {
-		err = syncFile(f)
+		err = s.home.syncs.file(f)
 	}
 	if err == nil {
 		s.hasWritten(size)
@@ -177,9 +180,9 @@ func (s *segment) writeAhead(f File) (size int64, err error) {
 		for begun := (span{from, from}); begun.from < size; {
 			last := begun
 			begun = span{last.to, min(last.to+pieceBytes, size)}
-			err := haveWritten(f, begun, false) // the next, while the disk writes the last
+			err := s.home.syncs.writeBack(f, begun, false) // the next, while the disk writes the last
 			if err == nil {
-				err = haveWritten(f, last, true)
+				err = s.home.syncs.writeBack(f, last, true)
 			}
 			switch {
 			case errors.Is(err, errors.ErrUnsupported):
@@ -338,8 +341,8 @@ func (c *Checkpoint) Run() (p Point, err error) {
 		return Point{}, fmt.Errorf("recovery point of %s: %w", l.home.path, err)
 	}
 	if c.names {
-		if err := l.home.fs.SyncDir(l.home.path); err != nil {
-			return Point{}, fmt.Errorf("recovery point of %s: %w: %w", l.home.path, ErrSync, err)
+		if err := syncDir(l.home.fs, l.home.path); err != nil {
+			return Point{}, fmt.Errorf("recovery point of %s: %w", l.home.path, err)
 		}
 	}
 	return c.point, nil

@@ -36,7 +36,7 @@ func TestSmallFilesAreFrozen(t *testing.T) {
 		}
 	}
 	id := identity{node: 7, cluster: wire.UUID{1, 2}, directory: wire.UUID{3, 4}}
-	f(identityName, identityFile, id.encode(), id, func(b []byte) (any, error) { return decodeIdentity(b) })
+	f(identityName, identityFile.at(1), id.encode(), id, func(b []byte) (any, error) { return decodeIdentity(b) })
 	run := running{start: 12, suspect: true, boot: "7cb5d2f0-2d6c-4b8e-9d0c-1a2b3c4d5e6f"}
 	f(runningName, runningFile, run.encode(), run, func(b []byte) (any, error) { return decodeRunning(b) })
 	note := failedNote{start: 12, reason: "fsync failed: input/output error"}

@@ -23,6 +23,7 @@ const (
 	reserveName    = "reserve"
 	pointsName     = "recovery-points"
 	topicsName     = "topics"
+	internalName   = "internal"
 	metadataName   = "metadata"
 	quarantineName = "quarantine"
 	orphansName    = "orphans"
@@ -31,7 +32,7 @@ const (
 	scrubName      = "scrub"
 )
 
-// An identity says whose a data directory is. It is written once, before
+// An identity says whose a data directory is. It is first written before
 // anything else in there but the lock.
 type identity struct {
 	node      wire.NodeID
@@ -39,7 +40,8 @@ type identity struct {
 	directory wire.UUID
 }
 
-var identityFile = smallFile{magic: "TLid", version: 1, max: 4 << 10}
+// The version of the identity file is the feature level of the directory.
+var identityFile = smallFile{magic: "TLid", version: MaxLevel, max: 4 << 10}
 
 // encode lays an identity out: | node i32 | cluster 16 | directory 16 |.
 func (i identity) encode() []byte {
@@ -67,7 +69,7 @@ func Formatted(fs FS, name string) (bool, error) {
 // identify reads whose the directory is, or makes it this node's where it is
 // empty and o.Format allows that. It returns whether it did.
 func (d *Dir) identify(o DirOptions) (formatted bool, err error) {
-	b, err := identityFile.read(d.fs, d.in(identityName))
+	b, level, err := identityFile.readVersion(d.fs, d.in(identityName))
 	if notExist(err) {
 		return true, d.format(o)
 	}
@@ -77,6 +79,7 @@ func (d *Dir) identify(o DirOptions) (formatted bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("whose data directory %s is cannot be read: %w", d.path, err)
 	}
+	d.files.level.Store(int32(level))
 	switch i := d.who; {
 	case i.node != o.Node:
 		return false, fmt.Errorf("%s: %w: it belongs to node %d, this is node %d", d.path, ErrIdentity, i.node, o.Node)
@@ -94,7 +97,7 @@ func (d *Dir) format(o DirOptions) error {
 	if d.who.cluster == (wire.UUID{}) {
 		d.who.cluster = o.NewID()
 	}
-	return identityFile.write(d.fs, d.in(identityName), d.who.encode())
+	return d.writeIdentity(max(o.Level, 1))
 }
 
 // refuseFormat says why the directory, which has no identity, must not be
@@ -105,7 +108,7 @@ func (d *Dir) refuseFormat(format bool) error {
 	if err != nil && !notExist(err) {
 		return err
 	}
-	ours := []string{topicsName, metadataName, runningName, cleanName, failedName, pointsName, quarantineName, orphansName, deletedName, siblingsName, scrubName}
+	ours := []string{topicsName, internalName, metadataName, runningName, cleanName, failedName, pointsName, quarantineName, orphansName, deletedName, siblingsName, scrubName}
 	for _, e := range es {
 		if slices.Contains(ours, e.Name) {
 			return fmt.Errorf("%s: %w: it has no identity, yet %q lies in it", d.path, ErrIdentity, e.Name)

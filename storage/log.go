@@ -133,9 +133,11 @@ type home struct {
 	files  *openFiles
 	damage damages
 	wakes  wakes
-	every  int64        // bytes of log between index entries
-	mapped int          // entries an active segment's index may have
-	probes atomic.Int64 // index entries that look-ups compared
+	syncs  syncGuard
+	latest *atomic.Pointer[View] // the newest view, for readers whose segment was replaced
+	every  int64                 // bytes of log between index entries
+	mapped int                   // entries an active segment's index may have
+	probes atomic.Int64          // index entries that look-ups compared
 
 	newNames bool // index files were made since the last recovery point; the owner's
 }
@@ -154,8 +156,9 @@ func createLog(fs FS, path, topic string, id wire.PartitionID, o Options, files 
 	if err := l.begin(0); err != nil {
 		return nil, fmt.Errorf("create log %s: %w", path, noRoom(err))
 	}
-	if err := fs.SyncDir(path); err != nil {
-		return nil, fmt.Errorf("create log %s: %w: %w", path, ErrSync, err)
+	if err := syncDir(fs, path); err != nil {
+		l.release()
+		return nil, fmt.Errorf("create log %s: %w", path, err)
 	}
 	l.active.named.Store(true)
 	l.dirty, l.durableStart, l.looked = true, 0, now
@@ -173,6 +176,7 @@ func newLog(fs FS, path, topic string, id wire.PartitionID, o Options, files *op
 	l := &Log{home: h, topic: topic, o: o, producers: newProducers(o), newest: math.MinInt64}
 	l.place = func() *View { return new(View) }
 	l.epochs = epochs{home: h}
+	h.latest, h.syncs = &l.view, syncGuard{make(chan struct{}, 1), &l.flush}
 	return l
 }
 
@@ -461,7 +465,7 @@ func noRoom(err error) error {
 	switch {
 	case isDiskFull(err) && !errors.Is(err, ErrDiskFull):
 		return fmt.Errorf("%w: %w", ErrDiskFull, err)
-	case !errors.Is(err, ErrSync) && (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)):
+	case noDescriptors(err) && !errors.Is(err, ErrNoFiles):
 		return fmt.Errorf("%w: %w", ErrNoFiles, err)
 	}
 	return err

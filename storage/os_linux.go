@@ -1,3 +1,5 @@
+//go:build !portable
+
 package storage
 
 import (
@@ -6,95 +8,20 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"runtime"
+	"slices"
 	"sync"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
 
-// OS returns the machine's file system. From the first call on it holds a few
-// descriptors back, for files and directories that are opened when the process
-// has used up all others.
-func OS() FS {
-	keepSpares()
-	return osFS{}
-}
-
-type osFS struct{}
-
-func (osFS) Open(name string, mode Mode) (File, error) {
-	flag := os.O_RDWR
-	switch mode {
-	case Read:
-		flag = os.O_RDONLY
-	case Create:
-		flag |= os.O_CREATE
-	case CreateNew:
-		flag |= os.O_CREATE | os.O_EXCL
-	}
-	f, err := openFile(name, flag, 0o640)
-	if err != nil {
-		return nil, err
-	}
-	return osFile{f}, nil
-}
-
-func (osFS) Mkdir(name string) error      { return os.MkdirAll(name, 0o750) }
-func (osFS) Rename(old, new string) error { return os.Rename(old, new) }
-func (osFS) Remove(name string) error     { return os.Remove(name) }
-func (osFS) RemoveAll(name string) error  { return os.RemoveAll(name) }
-
-func (osFS) ReadDir(name string) ([]Entry, error) {
-	des, err := os.ReadDir(name)
-	if err != nil {
-		return nil, err
-	}
-	es := make([]Entry, 0, len(des))
-	for _, de := range des {
-		fi, err := de.Info()
-		if os.IsNotExist(err) {
-			continue // unlinked since the directory was read
-		}
-		if err != nil {
-			return nil, err
-		}
-		es = append(es, entryOf(fi))
-	}
-	return es, nil
-}
-
-func (osFS) Stat(name string) (Entry, error) {
-	fi, err := os.Stat(name)
-	if err != nil {
-		return Entry{}, err
-	}
-	return entryOf(fi), nil
-}
-
-func entryOf(fi fs.FileInfo) Entry {
-	e := Entry{Name: fi.Name(), Dir: fi.IsDir()}
-	if !e.Dir {
-		e.Size = fi.Size()
-	}
-	return e
-}
-
-func (osFS) SyncDir(name string) error {
-	d, err := openFile(name, os.O_RDONLY, 0)
-	if err != nil {
-		return err
-	}
-	defer keepSpares()
-	defer d.Close()
-	return osFile{d}.block("sync", unix.SYS_FSYNC, 0, 0, 0)
-}
-
-// Volume implements FS. What a failed write-back left was not told by syncfs
-// before Linux 5.8.
+// Volume implements FS.
 func (osFS) Volume(name string) (Volume, error) {
-	if !kernelFrom(5, 8) {
+	var u unix.Utsname
+	var st unix.Statfs_t
+	if unix.Uname(&u) != nil || unix.Statfs(name, &st) != nil || !reliableSyncfs(unix.ByteSliceToString(u.Release[:]), uint32(st.Type)) {
+		fallBack("syncfs", "it requires Linux 5.17 and ext4, XFS or btrfs", "each log is flushed separately")
 		return nil, errors.ErrUnsupported
 	}
 	f, err := openFile(name, os.O_RDONLY, 0)
@@ -110,89 +37,22 @@ type osVolume struct{ f *os.File }
 
 func (v osVolume) Close() error { return v.f.Close() }
 
-func (v osVolume) Sync() error { return osFile{v.f}.block("syncfs", unix.SYS_SYNCFS, 0, 0, 0) }
+func (v osVolume) Sync() error {
+	if err := (osFile{v.f}).control("syncfs", unix.Syncfs); err != nil {
+		return err
+	}
+	return v.f.Sync() // syncfs can succeed on an ext4 that has shut down; fsync cannot
+}
 
-// kernelFrom reports whether the kernel is of this version or a later one.
-func kernelFrom(major, minor int) bool {
-	var u unix.Utsname
-	var has, sub int
-	if err := unix.Uname(&u); err != nil {
+// reliableSyncfs reports whether syncfs flushes and reports errors on a kernel
+// release and a type of file system. Before 5.17 it dropped the errors of the
+// journal commit, and FUSE may ignore the call.
+func reliableSyncfs(release string, fsType uint32) bool {
+	var major, minor int
+	if n, _ := fmt.Sscanf(release, "%d.%d", &major, &minor); n != 2 || major < 5 || major == 5 && minor < 17 {
 		return false
 	}
-	if n, _ := fmt.Sscanf(unix.ByteSliceToString(u.Release[:]), "%d.%d", &has, &sub); n != 2 {
-		return false
-	}
-	return has > major || has == major && sub >= minor
-}
-
-func (osFS) Lock(name string) (io.Closer, error) {
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o640)
-	if err != nil {
-		return nil, err
-	}
-	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	if err == nil {
-		return f, nil
-	}
-	f.Close()
-	if err == unix.EWOULDBLOCK {
-		err = ErrLocked
-	}
-	return nil, fmt.Errorf("lock %s: %w", name, err)
-}
-
-func (osFS) Space(name string) (total, free int64, err error) {
-	var st unix.Statfs_t
-	if err := retry(func() error { return unix.Statfs(filepath.Clean(name), &st) }); err != nil {
-		return 0, 0, fmt.Errorf("statfs %s: %w", name, err)
-	}
-	used, free := int64(st.Blocks-st.Bfree), int64(st.Bavail)
-	return (used + free) * int64(st.Bsize), free * int64(st.Bsize), nil
-}
-
-// An osFile is a file of the real disk. Its raw system calls go through control,
-// so that a Close at the same time waits for them and no call can meet a
-// descriptor that has been given to another file.
-type osFile struct{ *os.File }
-
-// SysFd returns the descriptor for sendfile. It is good until Close.
-func (f osFile) SysFd() uintptr { return f.Fd() }
-
-func (f osFile) Size() (int64, error) {
-	fi, err := f.Stat()
-	if err != nil {
-		return 0, err
-	}
-	return fi.Size(), nil
-}
-
-// blockingRead is from how many bytes on, inclusive, a read is taken to wait for the disk:
-// those of walks through a file. Look-ups read less, and mostly find it in memory.
-const blockingRead = scanBytes / 4
-
-func (f osFile) ReadAt(p []byte, off int64) (n int, err error) {
-	if len(p) < blockingRead {
-		return f.File.ReadAt(p, off)
-	}
-	err = f.control("read", func(fd int) error {
-		for n < len(p) {
-			k, err := blocking(unix.SYS_PREAD64, fd, uintptr(unsafe.Pointer(&p[n])), uintptr(len(p)-n), uintptr(off+int64(n)))
-			if k == 0 {
-				return err
-			}
-			n += k
-		}
-		return nil
-	})
-	if err == nil && n < len(p) {
-		err = io.EOF
-	}
-	return n, err
-}
-
-func (f osFile) WriteAt(p []byte, off int64) (int, error) {
-	f.recallExtents(off, int64(len(p)))
-	return f.File.WriteAt(p, off)
+	return fsType == unix.EXT4_SUPER_MAGIC || fsType == unix.XFS_SUPER_MAGIC || fsType == unix.BTRFS_SUPER_MAGIC
 }
 
 // iovecs lends the lists that WriteParts gives to the kernel.
@@ -214,7 +74,6 @@ func (f osFile) WriteParts(parts [][]byte, off int64) (n int, err error) {
 	}
 	*list = v
 	defer clear(v)
-	f.recallExtents(off, int64(size))
 	fd := f.SysFd()
 	for rest := v; n < size; {
 		at := off + int64(n)
@@ -248,20 +107,16 @@ func pass(v []unix.Iovec, n uint64) []unix.Iovec {
 	return v
 }
 
-func (f osFile) Sync() error { return f.block("fdatasync", unix.SYS_FDATASYNC, 0, 0, 0) }
+func (f osFile) Sync() error { return f.control("fdatasync", unix.Fdatasync) }
 
 func (f osFile) Allocate(off, n int64) error {
-	return f.control("fallocate", func(fd int) error {
-		_, err := blocking(unix.SYS_FALLOCATE, fd, unix.FALLOC_FL_KEEP_SIZE, uintptr(off), uintptr(n))
-		if err == nil && n >= pinFrom && off+n <= pinUpTo {
-			pinExtents(fd)
-		}
-		return err
-	})
+	err := f.control("fallocate", func(fd int) error { return unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, off, n) })
+	return optional("fallocate", err, "disk space is not preallocated or reserved")
 }
 
 func (f osFile) DropCache(off, n int64) error {
-	return f.block("fadvise", unix.SYS_FADVISE64, off, n, unix.FADV_DONTNEED)
+	err := f.control("fadvise", func(fd int) error { return unix.Fadvise(fd, off, n, unix.FADV_DONTNEED) })
+	return optional("fadvise", err, "cold reads stay in the page cache")
 }
 
 func (f osFile) Scattered() error {
@@ -269,67 +124,29 @@ func (f osFile) Scattered() error {
 }
 
 func (f osFile) WriteBack(off, n int64, wait bool) error {
-	flags := int64(unix.SYNC_FILE_RANGE_WRITE)
+	flags := unix.SYNC_FILE_RANGE_WRITE
 	if wait {
 		flags |= unix.SYNC_FILE_RANGE_WAIT_BEFORE | unix.SYNC_FILE_RANGE_WAIT_AFTER
 	}
-	return f.block("sync_file_range", unix.SYS_SYNC_FILE_RANGE, off, n, flags)
+	err := f.control("sync_file_range", func(fd int) error { return unix.SyncFileRange(fd, off, n, flags) })
+	return optional("sync_file_range", err, "dirty pages wait for the next flush")
 }
 
-func (f osFile) Map(n int64) (Mapping, error) {
-	if n == 0 {
-		return osMapping(nil), nil // the kernel refuses empty mappings
-	}
-	var b []byte
-	err := f.control("mmap", func(fd int) (err error) {
-		b, err = unix.Mmap(fd, 0, int(n), unix.PROT_READ, unix.MAP_SHARED)
-		return err
-	})
-	return osMapping(b), err
-}
-
-// block is control for a blocking call that takes numbers only.
-func (f osFile) block(op string, call uintptr, a, b, c int64) error {
-	return f.control(op, func(fd int) error {
-		_, err := blocking(call, fd, uintptr(a), uintptr(b), uintptr(c))
-		return err
-	})
-}
-
-func (f osFile) control(op string, call func(fd int) error) error {
-	conn, err := f.SyscallConn()
-	if err != nil {
+// optional turns the refusal of a call that storage can do without, by the kernel
+// or by a system call filter, into errors.ErrUnsupported, and records the fallback.
+func optional(call string, err error, effect string) error {
+	if !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, unix.EPERM) {
 		return err
 	}
-	var failed error
-	err = conn.Control(func(fd uintptr) {
-		failed = retry(func() error { return call(int(fd)) })
-	})
-	if err != nil {
-		failed = fs.ErrClosed // Control has no other error
-	}
-	if failed != nil {
-		return &fs.PathError{Op: op, Path: f.Name(), Err: failed}
-	}
-	return nil
+	fallBack(call, err.Error(), effect)
+	return errors.ErrUnsupported
 }
 
-// retry repeats a call that a signal interrupted before it did anything.
-func retry(call func() error) error {
-	for {
-		if err := call(); err != unix.EINTR {
-			return err
-		}
+// fallBack records, once per call, that storage works without it.
+func fallBack(call, cause, effect string) {
+	fallbacks.Lock()
+	defer fallbacks.Unlock()
+	if !slices.ContainsFunc(fallbacks.list, func(f Fallback) bool { return f.Call == call }) {
+		fallbacks.list = append(fallbacks.list, Fallback{call, cause, effect})
 	}
-}
-
-type osMapping []byte
-
-func (m osMapping) Bytes() []byte { return m }
-
-func (m osMapping) Close() error {
-	if len(m) == 0 {
-		return nil
-	}
-	return unix.Munmap(m)
 }

@@ -1,3 +1,5 @@
+//go:build !portable
+
 package storage
 
 import (
@@ -435,4 +437,34 @@ func TestPass(t *testing.T) {
 	f(3, "d", "efghij")
 	f(5, "fghij")
 	f(10)
+}
+
+// TestBlockingCalls: each call reaches the kernel with its descriptor, and is refused there
+// for what is not on a disk.
+func TestBlockingCalls(t *testing.T) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	defer w.Close()
+	f := func(call string, got, want error) {
+		t.Helper()
+		if !errors.Is(got, want) {
+			t.Errorf("%s: %v, want %v", call, got, want)
+		}
+	}
+	pipe := osFile{w}
+	f("Sync", pipe.Sync(), unix.EINVAL)
+	f("Allocate", pipe.Allocate(0, 1), unix.ESPIPE)
+	f("DropCache", pipe.DropCache(0, 1), unix.ESPIPE)
+	f("WriteBack", pipe.WriteBack(0, 1, true), unix.ESPIPE)
+	f("SyncDir", OS().SyncDir("/proc"), unix.EINVAL)
+
+	place, err := os.OpenFile(t.TempDir(), unix.O_PATH, 0) // names a directory, and is good for no more
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer place.Close()
+	f("Sync of a volume", osVolume{place}.Sync(), unix.EBADF)
 }

@@ -30,15 +30,32 @@ func (d *Dir) place(topic string, id wire.PartitionID) string {
 	if id.Topic == wire.MetadataTopic {
 		return d.in(metadataName)
 	}
-	return fmt.Sprintf("%s/%s/partition-%04d", d.in(topicsName), topic, id.Partition)
+	root := topicsName
+	if d.isInternal(id.Topic) {
+		root = internalName
+	}
+	return fmt.Sprintf("%s/%s/partition-%04d", d.in(root), topic, id.Partition)
+}
+
+// isInternal reports whether a topic belongs in the folder of internal topics,
+// where its name cannot collide with a user's. Level 1 has no such folder.
+func (d *Dir) isInternal(topic wire.TopicID) bool {
+	return d.Level() >= 2 && topic < wire.FirstUserTopic
 }
 
 // scan finds the partitions. Folders of topics without any are removed.
 func (d *Dir) scan() error {
+	if err := d.scanTopics(d.in(internalName)); err != nil && !notExist(err) {
+		return err
+	}
 	if err := d.examine("", d.in(metadataName)); err != nil && !notExist(err) {
 		return err
 	}
-	topics, err := d.fs.ReadDir(d.in(topicsName))
+	return d.scanTopics(d.in(topicsName))
+}
+
+func (d *Dir) scanTopics(root string) error {
+	topics, err := d.fs.ReadDir(root)
 	if err != nil {
 		return err
 	}
@@ -46,7 +63,7 @@ func (d *Dir) scan() error {
 		if !t.Dir {
 			continue
 		}
-		dir := path.Join(d.in(topicsName), t.Name)
+		dir := path.Join(root, t.Name)
 		es, err := d.fs.ReadDir(dir)
 		if err != nil {
 			return err
@@ -137,7 +154,7 @@ func (d *Dir) Create(topic string, id wire.PartitionID, o Options, now mem.Now) 
 		return err
 	})
 	if err != nil {
-		return nil, d.settle(fmt.Errorf("create partition %v: %w", id, err))
+		return nil, d.settle(fmt.Errorf("create partition %v: %w", id, noRoom(err)))
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -190,7 +207,9 @@ func (d *Dir) makeFolder(dir string) error {
 	d.making.Lock()
 	_, err := d.fs.Stat(topic)
 	if notExist(err) {
-		err = mkdirSynced(d.fs, topic)
+		if err = mkdirSynced(d.fs, topic); err != nil {
+			d.fs.Remove(topic) // or the next attempt would take its name for durable
+		}
 	}
 	d.making.Unlock()
 	if err != nil {
@@ -310,7 +329,7 @@ func (d *Dir) move(moves ...move) (n int, err error) {
 	}
 	for _, parent := range parents {
 		es, err := d.fs.ReadDir(parent)
-		if err == nil && len(es) == 0 && path.Dir(parent) == d.in(topicsName) {
+		if err == nil && len(es) == 0 && parent != d.path {
 			err = d.fs.Remove(parent) // the topic's last; a start removes it else
 		}
 		if err != nil {

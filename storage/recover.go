@@ -73,7 +73,7 @@ func (r *recovery) run(now mem.Now) error {
 // list reads the directory. Temporaries and index files without a log go.
 func (r *recovery) list() error {
 	h := r.home
-	es, err := h.fs.ReadDir(h.path)
+	es, err := h.finishSwaps()
 	if err != nil {
 		return err
 	}

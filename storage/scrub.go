@@ -54,6 +54,9 @@ func (v *View) Scrub(from wire.Offset, n int64) (Scrubbed, error) {
 		return Scrubbed{Next: x.end}, storageError(err)
 	}
 	defer f.Close()
+	if s.replaced.Load() {
+		return Scrubbed{Next: x.end}, nil
+	}
 	f.Scattered() // what reads ahead all the same only costs memory
 	return v.scrubIn(f, s, x, from, n)
 }

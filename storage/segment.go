@@ -35,14 +35,15 @@ type segment struct {
 	final tail  // all of a sealed segment, without its newest places
 	aged  int64 // stamp clock when this node sealed or opened it, ms
 
-	named   atomic.Bool                  // its name in the directory is durable
-	synced  atomic.Bool                  // sealed, and every byte of .log is durable
-	written atomic.Int64                 // up to where the last sync had the disk write .log
-	shed    atomic.Int64                 // up to where Log.shed is done with it
-	recent  atomic.Pointer[[2][]place]   // newest places of the segment sealed last
-	rebuilt atomic.Pointer[rebuiltIndex] // replaces index files that proved bad
-	sound   sound                        // what of .log may be sent unread
-	done    func()                       // gives back one take; made once, so that Find allocates nothing
+	replaced atomic.Bool                  // by a swap: its file names may belong to another segment
+	named    atomic.Bool                  // its name in the directory is durable
+	synced   atomic.Bool                  // sealed, and every byte of .log is durable
+	written  atomic.Int64                 // up to where the last sync had the disk write .log
+	shed     atomic.Int64                 // up to where Log.shed is done with it
+	recent   atomic.Pointer[[2][]place]   // newest places of the segment sealed last
+	rebuilt  atomic.Pointer[rebuiltIndex] // replaces index files that proved bad
+	sound    sound                        // what of .log may be sent unread
+	done     func()                       // gives back one take; made once, so that Find allocates nothing
 
 	idx   [2]File     // the index files while they are written; nil before the first page, and between pages where many logs are open
 	made  bool        // they are there, and the next recovery point syncs their names
@@ -350,6 +351,9 @@ func (s *segment) mapIndex(m *indexMaps, i int, x indexFile, t *tail) error {
 		return err
 	}
 	defer f.Close()
+	if s.replaced.Load() {
+		return errGone
+	}
 	sealed := t == &s.final // an older view shows s as it was while active
 	n := s.home.mapped
 	if sealed {

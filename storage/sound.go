@@ -155,19 +155,6 @@ func (r *Range) ReadNow(p []byte) bool {
 	if r.s != r.v.active {
 		return false // a reader of old bytes is followed
 	}
-	last := &r.v.home.files.echo
-	if last.repeat(r, p) {
-		return true
-	}
-	ok := r.readNow(p)
-	if ok {
-		last.keep(r, p)
-	}
-	return ok
-}
-
-// readNow is ReadNow from the file.
-func (r *Range) readNow(p []byte) bool {
 	c, ok := r.R.(cacheFile)
 	if !ok {
 		n, _ := r.R.ReadAt(p, r.Off)

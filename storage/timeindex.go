@@ -69,6 +69,9 @@ func (v *View) FindTime(c Clock, t int64, bound wire.Offset, memory *mem.Budget)
 			continue
 		}
 		at, time, err := v.findTimeIn(s, x, c, t, memory)
+		if err != nil && s.replaced.Load() {
+			return v.home.latest.Load().FindTime(c, t, bound, memory)
+		}
 		if err == errGone {
 			return -1, 0, wire.Errorf(wire.CodeOutOfRange, "log starts later than offset %d by now", v.start)
 		}
@@ -216,7 +219,11 @@ func (v *View) FindGreatest(bound wire.Offset, memory *mem.Budget) (wire.Offset,
 		greatest := x.maxTime
 		if s.base < v.start || x.end > bound {
 			var err error
-			if greatest, err = v.greatestIn(s, x, bound, memory); err != nil {
+			greatest, err = v.greatestIn(s, x, bound, memory)
+			if s.replaced.Load() {
+				return v.home.latest.Load().FindGreatest(bound, memory)
+			}
+			if err != nil {
 				return -1, 0, err
 			}
 		}

@@ -153,10 +153,16 @@ func (v *View) seek(from, bound wire.Offset, maxBytes int, cached bool) (Range, 
 		return Range{First: from, Next: from}, nil
 	}
 	s, x := v.picture(v.holds(from))
+	if s.replaced.Load() || from >= x.end && v.outdated() {
+		return v.home.latest.Load().seek(from, bound, maxBytes, cached)
+	}
 	if from >= x.end { // segments that follow each other leave no gap but by damage
 		return Range{}, v.home.damage.add(x.end, v.nextBase(s))
 	}
 	f, err := v.home.files.take(s)
+	if err == errGone && s.replaced.Load() {
+		return v.home.latest.Load().seek(from, bound, maxBytes, cached)
+	}
 	if err == errGone {
 		return Range{}, v.outside(from)
 	}
@@ -406,7 +412,7 @@ func storageError(err error) error {
 func clamp(n int64) uint32 { return uint32(min(max(n, 0), math.MaxUint32)) }
 
 // damages are the ranges of a log known to be bad, ascending and apart. Anybody
-// may add one; none is ever taken back.
+// may add one; a truncation or a swap removes them.
 type damages struct {
 	mu   sync.Mutex
 	list atomic.Pointer[[]CorruptRange]

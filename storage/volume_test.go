@@ -140,7 +140,4 @@ func TestVolume(t *testing.T) {
 	if _, err := OS().Volume(t.TempDir() + "/none"); !notExist(err) {
 		t.Fatal(err)
 	}
-	if kernelFrom(1000, 0) || !kernelFrom(2, 6) {
-		t.Fatal("the kernel's version")
-	}
 }

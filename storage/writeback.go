@@ -3,7 +3,6 @@ package storage
 import (
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"syscall"
 
@@ -76,7 +75,7 @@ func (l *Log) writeBack(x stretch, wait bool) error {
 	}
 	if err == nil {
 		defer x.s.done()
-		err = haveWritten(f, x.span, wait)
+		err = l.home.syncs.writeBack(f, x.span, wait)
 	}
 	if err != nil {
 		return fmt.Errorf("write back %s: %w", l.home.path, err)
@@ -92,25 +91,33 @@ const (
 	aheadFrom  = 4 * pieceBytes
 )
 
-// haveWritten tells the disk to write a range of f, or waits until it has. The
-// error is errors.ErrUnsupported if there is no such call, else it wraps ErrSync.
-//
-// Before each call it lets other goroutines go first. Who makes one system call
-// after the other for 10 ms has his processor taken away by the runtime's monitor,
-// which for milliseconds then looks at everybody every 20 µs; see mem.Calm.
-func haveWritten(f File, x span, wait bool) error {
-	piece := x.to - x.from
-	if wait {
-		piece = pieceBytes
-	}
-	for ; x.from < x.to; x.from += piece {
-		runtime.Gosched()
-		switch err := f.WriteBack(x.from, min(piece, x.to-x.from), wait); {
-		case errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.ESPIPE):
-			return errors.ErrUnsupported
-		case err != nil:
-			return fmt.Errorf("%w: %w", ErrSync, err)
+// writeBack starts the write-back of a range of f, or waits for it. The error is
+// errors.ErrUnsupported if there is no such call, else it wraps ErrSync.
+func (g syncGuard) writeBack(f File, x span, wait bool) error {
+	if !wait { // this consumes no error, so it need not hold up a flush
+		if err := writeRange(f, x, false); err != nil {
+			return g.do(func() error { return err })
 		}
+		return nil
+	}
+	for ; x.from < x.to; x.from += pieceBytes {
+		piece := span{x.from, min(x.from+pieceBytes, x.to)}
+		if err := g.do(func() error { return writeRange(f, piece, true) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func writeRange(f File, x span, wait bool) error {
+	if x.from >= x.to {
+		return nil
+	}
+	switch err := f.WriteBack(x.from, x.to-x.from, wait); {
+	case errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.ESPIPE):
+		return errors.ErrUnsupported
+	case err != nil:
+		return fmt.Errorf("%w: %w", ErrSync, err)
 	}
 	return nil
 }

@@ -92,7 +92,7 @@ func TestWriteBackGivesWay(t *testing.T) {
 			}
 		}
 	})
-	err := haveWritten(f, span{0, 10 * pieceBytes}, true)
+	err := syncGuard{make(chan struct{}, 1), new(flusher)}.writeBack(f, span{0, 10 * pieceBytes}, true)
 	close(stop)
 	others.Wait()
 	if err != nil || calls != 10 || alone > calls/2 { // the scheduler is not always fair

@@ -1,11 +1,9 @@
 package storage
 
 import (
-	"errors"
 	"os"
 	"sync"
-
-	"golang.org/x/sys/unix"
+	"sync/atomic"
 )
 
 // spareFiles is how many descriptors are kept for the files of the log. Enough
@@ -27,27 +25,40 @@ func Descriptors(dirs, partitions int) int {
 var spares struct {
 	mu    sync.Mutex
 	files []*os.File
+	short atomic.Bool // some are missing
 }
 
-// openFile is os.OpenFile, by a spare descriptor if there is no other.
-func openFile(name string, flag int, mode os.FileMode) (*os.File, error) {
-	f, err := os.OpenFile(name, flag, mode)
-	if errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) {
-		return openBySpare(name, flag, mode)
-	}
+// openFile is os.OpenFile, by a spare descriptor if there is no other. A file may
+// stay open for long, so it leaves half of the spares to calls on directories.
+func openFile(name string, flag int, mode os.FileMode) (f *os.File, err error) {
+	err = withSpares(spareFiles/2, func() error {
+		f, err = os.OpenFile(name, flag, mode)
+		return err
+	})
 	return f, err
 }
 
-func openBySpare(name string, flag int, mode os.FileMode) (*os.File, error) {
+// withSpares runs call, and if that finds no descriptor, runs it again with all
+// but keep of the spares released.
+func withSpares(keep int, call func() error) error {
+	if spares.short.Load() {
+		keepSpares()
+	}
+	if err := call(); !noDescriptors(err) {
+		return err
+	}
 	spares.mu.Lock()
 	defer spares.mu.Unlock()
-	for _, s := range spares.files {
-		s.Close()
+	defer fillSpares()
+	for { // one at a time, since an incoming connection may take what is released
+		err := call()
+		last := len(spares.files) - 1
+		if !noDescriptors(err) || last < keep {
+			return err
+		}
+		spares.files[last].Close()
+		spares.files = spares.files[:last]
 	}
-	spares.files = spares.files[:0]
-	f, err := os.OpenFile(name, flag, mode)
-	fillSpares()
-	return f, err
 }
 
 // keepSpares takes the descriptors, or those that went for files and are to
@@ -59,6 +70,7 @@ func keepSpares() {
 }
 
 func fillSpares() {
+	defer func() { spares.short.Store(len(spares.files) < spareFiles) }()
 	for len(spares.files) < spareFiles {
 		f, err := os.Open(os.DevNull)
 		if err != nil {

@@ -1,0 +1,34 @@
+//go:build !linux || portable
+
+package storage
+
+import "errors"
+
+// These are the file calls for systems other than Linux; the build tag
+// "portable" selects them on Linux too. Durability rests on os.File.Sync, which
+// is F_FULLFSYNC on macOS. There is no preallocation and no page cache control.
+
+func (osFS) Volume(string) (Volume, error) { return nil, errors.ErrUnsupported }
+
+func (f osFile) WriteParts(parts [][]byte, off int64) (n int, err error) {
+	for _, p := range parts {
+		k, err := f.WriteAt(p, off+int64(n))
+		n += k
+		if err != nil {
+			return n, err
+		}
+	}
+	return n, nil
+}
+
+func (osFile) Allocate(off, n int64) error             { return errors.ErrUnsupported }
+func (osFile) DropCache(off, n int64) error            { return errors.ErrUnsupported }
+func (osFile) Scattered() error                        { return errors.ErrUnsupported }
+func (osFile) WriteBack(off, n int64, wait bool) error { return errors.ErrUnsupported }
+
+// Every page counts as cached, so bytes from an earlier run are verified once.
+
+func (osFile) resident(off, n int64) bool       { return true }
+func (osFile) absent(off, n int64) []span       { return nil }
+func (osFile) prefetch(off, n int64)            {}
+func (osFile) readNow(p []byte, off int64) bool { return false }

@@ -1,0 +1,78 @@
+package storage
+
+import (
+	"io"
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// A scanner reads whole, verified batches in order. It holds no file between
+// calls and needs no closing.
+type scanner struct {
+	view   View
+	at, to wire.Offset
+	buf    []byte
+	rest   []byte // the part of buf not yet returned
+}
+
+// scan returns a scanner from the batch that holds from to the last one that ends
+// at or before to. It also reads the trimmed part of the first segment.
+func (v *View) scan(from, to wire.Offset) *scanner {
+	s := &scanner{view: *v, at: from, to: to}
+	first, _ := v.picture(0)
+	s.view.start = min(v.start, first.base)
+	return s
+}
+
+// next returns the next batch, valid until the following call, or io.EOF. Damage
+// is remembered and returned as a *CorruptRange.
+func (s *scanner) next() (wire.Batch, error) {
+	if len(s.rest) == 0 {
+		if err := s.fill(); err != nil {
+			return nil, err
+		}
+	}
+	b := wire.Batch(s.rest)
+	b, s.rest = b[:b.Len():b.Len()], s.rest[b.Len():]
+	s.at = b.NextOffset()
+	return b, nil
+}
+
+func (s *scanner) fill() error {
+	if s.at >= s.to {
+		return io.EOF
+	}
+	r, err := s.view.Find(s.at, s.to, scanBytes)
+	if err != nil {
+		return err
+	}
+	if r.Len == 0 {
+		return io.EOF
+	}
+	defer r.Done()
+	_, x := r.v.picture(r.v.holds(r.s.base))
+	r.s.touch(r.R.(File), x, r.Off, r.Len+readAheadBytes)
+	s.buf = slices.Grow(s.buf[:0], int(r.Len))[:r.Len]
+	n, err := r.R.ReadAt(s.buf, r.Off)
+	if err != nil && err != io.EOF {
+		return storageError(err)
+	}
+	if s.rest = intactPrefix(s.buf[:n], s.view.home.id, r.First); len(s.rest) > 0 {
+		return nil
+	}
+	return r.v.damaged(r.s, x, &walker{pos: r.Off, next: r.First}, wire.ErrCorrupt)
+}
+
+// intactPrefix returns the leading batches of p that verify, belong to the
+// partition and follow each other from offset next.
+func intactPrefix(p []byte, id wire.PartitionID, next wire.Offset) []byte {
+	n := 0
+	for b, err := range wire.Batches(p) {
+		if err != nil || b.Verify() != nil || b.BaseOffset() != next || b.Topic() != id.Topic || b.Partition() != id.Partition {
+			break
+		}
+		n, next = n+len(b), b.NextOffset()
+	}
+	return p[:n]
+}

@@ -1,0 +1,46 @@
+package storage
+
+import (
+	"errors"
+	"syscall"
+)
+
+// Shortage reports whether err is a lack of descriptors, disk space or inodes.
+// Such an error says nothing against the disk: the caller tries again later and
+// does not fail the data directory.
+func Shortage(err error) bool {
+	return !errors.Is(err, ErrBroken) && (isDiskFull(err) || noDescriptors(err))
+}
+
+func noDescriptors(err error) bool {
+	return !errors.Is(err, ErrSync) && (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE))
+}
+
+// An evictingFS closes idle segments when descriptors run out.
+type evictingFS struct {
+	FS
+	files *openFiles
+}
+
+func (e evictingFS) Open(name string, mode Mode) (File, error) {
+	f, err := e.FS.Open(name, mode)
+	if noDescriptors(err) && e.files.closeIdle() {
+		return e.FS.Open(name, mode)
+	}
+	return f, err
+}
+
+// closeIdle closes all segments that are not in use and reports whether there were any.
+func (o *openFiles) closeIdle() bool {
+	var idle []closing
+	o.mu.Lock()
+	for s := o.head; s != nil; s = o.head {
+		o.remove(s)
+		idle = append(idle, s.slot.empty())
+	}
+	o.mu.Unlock()
+	for _, c := range idle {
+		c.close()
+	}
+	return len(idle) > 0
+}
