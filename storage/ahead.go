@@ -47,11 +47,12 @@ func (l *Log) grows() bool { return l.tail.size-l.rested >= l.step() }
 // larger part of a small segment, since each time can wait for the disk. An
 // always-synced log, which is small, has its length grow by it.
 func (l *Log) step() int64 {
-	n := l.o.SegmentBytes / aheadParts
-	if l.o.Synced {
+	o := l.home.options.Load()
+	n := o.SegmentBytes / aheadParts
+	if o.Synced {
 		return n
 	}
-	return min(max(n, 8<<20), l.o.SegmentBytes/4)
+	return min(max(n, 8<<20), o.SegmentBytes/4)
 }
 
 const (
@@ -67,7 +68,8 @@ const spaceWithin, successorWithin = 120_000, 10_000
 // ms if the log grows as it has since the segment's first batch. The newest append
 // time is newest. Less than a step shows no rate.
 func (l *Log) endsWithin(ms float64, t *tail, newest int64) bool {
-	return t.size >= l.step() && float64(l.o.SegmentBytes-t.size)*float64(newest-t.first) <= ms*float64(t.size)
+	o := l.home.options.Load()
+	return t.size >= l.step() && float64(o.SegmentBytes-t.size)*float64(newest-t.first) <= ms*float64(t.size)
 }
 
 // spare returns how many bytes of disk space would bring the disk to three quarters in
@@ -146,8 +148,9 @@ const successorName = "next-segment" + tempSuffix
 // succeed makes the next segment's file if the active one ends soon, the disk has room, and
 // there is no such file. That may fail; then there is none.
 func (l *Log) succeed(v *View) {
+	o := l.home.options.Load()
 	x := &l.next.state
-	if l.o.Synced || !l.endsWithin(successorWithin, &v.tail, v.lastAppend) || l.home.spare()/successorParts < l.o.SegmentBytes ||
+	if o.Synced || !l.endsWithin(successorWithin, &v.tail, v.lastAppend) || l.home.spare()/successorParts < o.SegmentBytes ||
 		!x.CompareAndSwap(noSuccessor, makesSuccessor) {
 		return
 	}
@@ -157,7 +160,7 @@ func (l *Log) succeed(v *View) {
 		x.Store(noSuccessor)
 		return
 	}
-	err = f.Allocate(0, l.o.SegmentBytes)
+	err = f.Allocate(0, o.SegmentBytes)
 	f.Close()
 	if err == nil {
 		x.Store(hasSuccessor)

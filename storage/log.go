@@ -127,17 +127,17 @@ type sums struct{ bytes, maxTime int64 }
 
 // A home is what the segments of one log share.
 type home struct {
-	fs     FS
-	path   string
-	id     wire.PartitionID
-	files  *openFiles
-	damage damages
-	wakes  wakes
-	syncs  syncGuard
-	latest *atomic.Pointer[View] // the newest view, for readers whose segment was replaced
-	every  int64                 // bytes of log between index entries
-	mapped int                   // entries an active segment's index may have
-	probes atomic.Int64          // index entries that look-ups compared
+	fs      FS
+	path    string
+	id      wire.PartitionID
+	files   *openFiles
+	damage  damages
+	wakes   wakes
+	syncs   syncGuard
+	latest  *atomic.Pointer[View]   // the newest view, for readers whose segment was replaced
+	every   int64                   // bytes of log between index entries
+	options atomic.Pointer[Options] // Log.o, for other goroutines than the owner
+	probes  atomic.Int64            // index entries that look-ups compared
 
 	newNames bool // index files were made since the last recovery point; the owner's
 }
@@ -172,7 +172,7 @@ func newLog(fs FS, path, topic string, id wire.PartitionID, o Options, files *op
 		files = newOpenFiles(0)
 	}
 	h := &home{fs: fs, path: path, id: id, files: files, every: int64(o.IndexInterval)}
-	h.mapped = int(min(o.SegmentBytes+wire.MaxBatchBytes, maxRelative)/h.every) + 2
+	h.options.Store(&o)
 	l := &Log{home: h, topic: topic, o: o, producers: newProducers(o), newest: math.MinInt64}
 	l.place = func() *View { return new(View) }
 	l.epochs = epochs{home: h}
@@ -198,6 +198,16 @@ func (l *Log) writeTo(s *segment, f File, ahead int64) {
 	l.home.files.pin(s, f)
 	s.sound.set(0)
 	l.active, l.file, l.tail, l.ahead, l.rested = s, f, newTail(s.base), ahead, 0
+}
+
+// SetOptions changes the settings of an open log; the owner calls it. A greater
+// SegmentBytes applies from the next segment on. IndexInterval and Synced stay.
+func (l *Log) SetOptions(o Options) {
+	o = o.filled()
+	o.IndexInterval, o.Synced = l.o.IndexInterval, l.o.Synced
+	l.o = o
+	l.home.options.Store(&o)
+	l.producers.retention, l.producers.max = o.ProducerRetention.Milliseconds(), o.MaxProducers
 }
 
 // ID returns the partition's id.
@@ -356,7 +366,7 @@ func (l *Log) fit(bs []wire.Batch) (n int, size int64) {
 		grown := l.tail.size + size + int64(len(b))
 		switch {
 		case l.tail.size+size == 0:
-		case grown > l.o.SegmentBytes,
+		case grown > min(l.o.SegmentBytes, l.active.maxBytes),
 			b.LastOffset()-l.active.base > maxRelative,
 			n == 0 && tooOld(l.tail.first, b.AppendTime(), l.o.SegmentAge):
 			return n, size

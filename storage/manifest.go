@@ -38,7 +38,7 @@ func decodeManifest(b []byte) (manifest, error) {
 	if m.id.Topic == wire.MetadataTopic {
 		return m, r.Finish() // its name is fixed and is no topic's
 	}
-	if r.Err() == nil && !wire.ValidName(m.topic) {
+	if r.Err() == nil && !wire.ValidName(m.topic) && !isInternal(m.topic, m.id.Topic) {
 		r.Failf("topic name %q", m.topic)
 	}
 	return m, r.Finish()

@@ -20,7 +20,10 @@ import (
 func (osFS) Volume(name string) (Volume, error) {
 	var u unix.Utsname
 	var st unix.Statfs_t
-	if unix.Uname(&u) != nil || unix.Statfs(name, &st) != nil || !reliableSyncfs(unix.ByteSliceToString(u.Release[:]), uint32(st.Type)) {
+	if err := retry(func() error { return unix.Statfs(name, &st) }); err != nil {
+		return nil, &fs.PathError{Op: "statfs", Path: name, Err: err}
+	}
+	if unix.Uname(&u) != nil || !reliableSyncfs(unix.ByteSliceToString(u.Release[:]), uint32(st.Type)) {
 		fallBack("syncfs", "it requires Linux 5.17 and ext4, XFS or btrfs", "each log is flushed separately")
 		return nil, errors.ErrUnsupported
 	}

@@ -232,7 +232,7 @@ func TestNoDescriptors(t *testing.T) {
 			t.Fatalf("SyncDir %d: %v", i, err)
 		}
 	}
-	for i := range spareFiles {
+	for i := range spareFiles / 2 {
 		f, err := d.Open(fmt.Sprintf("%s/%d", dir, i), CreateNew)
 		if err != nil {
 			t.Fatalf("file %d: %v", i, err)
@@ -242,10 +242,11 @@ func TestNoDescriptors(t *testing.T) {
 	if _, err := d.Open(dir+"/more", CreateNew); !errors.Is(err, unix.EMFILE) {
 		t.Fatalf("one file more than there are descriptors: %v", err)
 	}
-	taken[0].Close()
-	taken = taken[1:]
+	if _, err := d.ReadDir(dir); err != nil {
+		t.Fatal(err)
+	}
 	if err := d.SyncDir(dir); err != nil {
-		t.Fatalf("SyncDir by the descriptor that came free: %v", err)
+		t.Fatalf("SyncDir after files took their share of the spares: %v", err)
 	}
 }
 

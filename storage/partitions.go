@@ -31,16 +31,17 @@ func (d *Dir) place(topic string, id wire.PartitionID) string {
 		return d.in(metadataName)
 	}
 	root := topicsName
-	if d.isInternal(id.Topic) {
+	if isInternal(topic, id.Topic) {
 		root = internalName
 	}
 	return fmt.Sprintf("%s/%s/partition-%04d", d.in(root), topic, id.Partition)
 }
 
-// isInternal reports whether a topic belongs in the folder of internal topics,
-// where its name cannot collide with a user's. Level 1 has no such folder.
-func (d *Dir) isInternal(topic wire.TopicID) bool {
-	return d.Level() >= 2 && topic < wire.FirstUserTopic
+// isInternal reports whether a topic is one of the broker's own: it has a reserved
+// id, and a name that no user can choose.
+func isInternal(topic string, id wire.TopicID) bool {
+	name, marked := strings.CutPrefix(topic, "@")
+	return marked && wire.ValidName(name) && id < wire.FirstUserTopic
 }
 
 // scan finds the partitions. Folders of topics without any are removed.
@@ -138,7 +139,11 @@ func (d *Dir) Create(topic string, id wire.PartitionID, o Options, now mem.Now) 
 	if err := d.usable(); err != nil {
 		return nil, err
 	}
-	if id.Topic != wire.MetadataTopic && !wire.ValidName(topic) {
+	if isInternal(topic, id.Topic) {
+		if err := d.RaiseLevel(2); err != nil {
+			return nil, err
+		}
+	} else if id.Topic != wire.MetadataTopic && !wire.ValidName(topic) {
 		return nil, wire.Errorf(wire.CodeInvalidName, "topic name %q", topic)
 	}
 	if d.Known(id) {

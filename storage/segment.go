@@ -30,10 +30,11 @@ var errGone = errors.New("segment is deleted")
 // What stands above the line is set before a view shows it and then never
 // changes, except through atomics. The owner alone uses idx and short.
 type segment struct {
-	home  *home
-	base  wire.Offset
-	final tail  // all of a sealed segment, without its newest places
-	aged  int64 // stamp clock when this node sealed or opened it, ms
+	home     *home
+	base     wire.Offset
+	maxBytes int64 // SegmentBytes when it was begun or opened, which sizes its index mappings
+	final    tail  // all of a sealed segment, without its newest places
+	aged     int64 // stamp clock when this node sealed or opened it, ms
 
 	replaced atomic.Bool                  // by a swap: its file names may belong to another segment
 	named    atomic.Bool                  // its name in the directory is durable
@@ -53,7 +54,7 @@ type segment struct {
 }
 
 func newSegment(h *home, base wire.Offset) *segment {
-	s := &segment{home: h, base: base, aged: math.MinInt64, sound: sound{own: nothing}}
+	s := &segment{home: h, base: base, maxBytes: h.options.Load().SegmentBytes, aged: math.MinInt64, sound: sound{own: nothing}}
 	s.done = func() { h.files.give(s) }
 	return s
 }
@@ -355,7 +356,7 @@ func (s *segment) mapIndex(m *indexMaps, i int, x indexFile, t *tail) error {
 		return errGone
 	}
 	sealed := t == &s.final // an older view shows s as it was while active
-	n := s.home.mapped
+	n := max(t.entries(), int(min(s.maxBytes+wire.MaxBatchBytes, maxRelative)/s.home.every)+2)
 	if sealed {
 		n = t.filed
 	}

@@ -11,7 +11,7 @@ package storage
 // when the log was opened: what is there, readers have brought. Several may be about it at
 // once.
 func (l *Log) shed(v *View) {
-	keep := l.o.CacheBytes
+	keep := l.home.options.Load().CacheBytes
 	if keep <= 0 {
 		return
 	}
