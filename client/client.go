@@ -92,6 +92,8 @@ type Client struct {
 	conns *conns
 	meta  *metadata
 
+	coordinators coordinators
+
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
 

@@ -28,6 +28,18 @@ const (
 	APIBrokerHeartbeat  API = 15 // peer listener
 	APIPullMetadata     API = 16 // peer listener
 	APIDescribeReplicas API = 17 // peer listener
+
+	APIFindCoordinator API = 18
+	APIJoinGroup       API = 19
+	APISyncGroup       API = 20
+	APIGroupHeartbeat  API = 21
+	APILeaveGroup      API = 22
+	APIOffsetCommit    API = 23
+	APIOffsetFetch     API = 24
+	APIListGroups      API = 25
+	APIDescribeGroup   API = 26
+	APIDeleteGroup     API = 27
+	APIPartitionLag    API = 28 // peer listener
 )
 
 // apis has one row per API.
@@ -55,6 +67,18 @@ var apis = [...]struct {
 	APIBrokerHeartbeat:  {"BrokerHeartbeat", 0, 0, fresh[BrokerHeartbeatRequest], fresh[BrokerHeartbeatResponse], 1},
 	APIPullMetadata:     {"PullMetadata", 0, 0, fresh[PullMetadataRequest], fresh[PullMetadataResponse], 1},
 	APIDescribeReplicas: {"DescribeReplicas", 0, 0, fresh[DescribeReplicasRequest], fresh[DescribeReplicasResponse], 4},
+
+	APIFindCoordinator: {"FindCoordinator", 0, 0, fresh[FindCoordinatorRequest], fresh[FindCoordinatorResponse], 1},
+	APIJoinGroup:       {"JoinGroup", 0, 0, fresh[JoinGroupRequest], fresh[JoinGroupResponse], 40},
+	APISyncGroup:       {"SyncGroup", 0, 0, fresh[SyncGroupRequest], fresh[SyncGroupResponse], 2},
+	APIGroupHeartbeat:  {"GroupHeartbeat", 0, 0, fresh[GroupHeartbeatRequest], fresh[GroupHeartbeatResponse], 2},
+	APILeaveGroup:      {"LeaveGroup", 0, 0, fresh[LeaveGroupRequest], fresh[LeaveGroupResponse], 2},
+	APIOffsetCommit:    {"OffsetCommit", 0, 0, fresh[OffsetCommitRequest], fresh[OffsetCommitResponse], 8},
+	APIOffsetFetch:     {"OffsetFetch", 0, 0, fresh[OffsetFetchRequest], fresh[OffsetFetchResponse], 4},
+	APIListGroups:      {"ListGroups", 0, 0, fresh[ListGroupsRequest], fresh[ListGroupsResponse], 1},
+	APIDescribeGroup:   {"DescribeGroup", 0, 0, fresh[DescribeGroupRequest], fresh[DescribeGroupResponse], 2},
+	APIDeleteGroup:     {"DeleteGroup", 0, 0, fresh[DeleteGroupRequest], fresh[DeleteGroupResponse], 4},
+	APIPartitionLag:    {"PartitionLag", 0, 0, fresh[PartitionLagRequest], fresh[PartitionLagResponse], 8},
 }
 
 func fresh[T any, P interface {

@@ -61,6 +61,21 @@ const (
 	CodeInvalidTxnTimeout            Code = 41
 	CodeTxnAborted                   Code = 42 // by its time-out or an operator
 	CodeFencedCoordinator            Code = 43
+	CodeNotCoordinator               Code = 44
+	CodeCoordinatorLoading           Code = 45
+	CodeCoordinatorUnavailable       Code = 46
+	CodeUnknownGroup                 Code = 47
+	CodeUnknownMember                Code = 48
+	CodeIllegalGeneration            Code = 49
+	CodeRebalanceInProgress          Code = 50
+	CodeFencedInstance               Code = 51
+	CodeMemberIDRequired             Code = 52
+	CodeInconsistentProtocol         Code = 53
+	CodeInvalidSessionTimeout        Code = 54
+	CodeGroupNotEmpty                Code = 55
+	CodeGroupSubscribed              Code = 56
+	CodeGroupLimit                   Code = 57
+	CodeUnstableOffset               Code = 58
 )
 
 const (
@@ -122,6 +137,21 @@ var codes = [...]struct {
 	CodeInvalidTxnTimeout:            {"INVALID_TXN_TIMEOUT", definite, final},
 	CodeTxnAborted:                   {"TXN_ABORTED", definite, final},
 	CodeFencedCoordinator:            {"FENCED_COORDINATOR", definite, final},
+	CodeNotCoordinator:               {"NOT_COORDINATOR", definite, retriable},
+	CodeCoordinatorLoading:           {"COORDINATOR_LOADING", definite, retriable},
+	CodeCoordinatorUnavailable:       {"COORDINATOR_UNAVAILABLE", open, retriable},
+	CodeUnknownGroup:                 {"UNKNOWN_GROUP", definite, final},
+	CodeUnknownMember:                {"UNKNOWN_MEMBER", definite, final},
+	CodeIllegalGeneration:            {"ILLEGAL_GENERATION", definite, final},
+	CodeRebalanceInProgress:          {"REBALANCE_IN_PROGRESS", definite, final},
+	CodeFencedInstance:               {"FENCED_INSTANCE", definite, final},
+	CodeMemberIDRequired:             {"MEMBER_ID_REQUIRED", definite, final},
+	CodeInconsistentProtocol:         {"INCONSISTENT_PROTOCOL", definite, final},
+	CodeInvalidSessionTimeout:        {"INVALID_SESSION_TIMEOUT", definite, final},
+	CodeGroupNotEmpty:                {"GROUP_NOT_EMPTY", definite, final},
+	CodeGroupSubscribed:              {"GROUP_SUBSCRIBED", definite, final},
+	CodeGroupLimit:                   {"GROUP_LIMIT", definite, final},
+	CodeUnstableOffset:               {"UNSTABLE_OFFSET", definite, retriable},
 }
 
 // Error returns the name of the code, such as NOT_LEADER; a number without a

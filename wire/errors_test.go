@@ -22,12 +22,12 @@ func TestCodes(t *testing.T) {
 		}
 		names[name] = c
 	}
-	if last := CodeOffsetLimit; int(last) != len(codes)-1 {
+	if last := CodeUnstableOffset; int(last) != len(codes)-1 {
 		t.Errorf("%d rows, the last code is %d", len(codes), last)
 	}
 
 	// after these the write may still become visible
-	open := map[Code]bool{CodeOK: true, CodeStorageError: true, CodeTimeout: true, CodeNotEnoughReplicasAfterAppend: true, CodeInternal: true}
+	open := map[Code]bool{CodeOK: true, CodeStorageError: true, CodeTimeout: true, CodeNotEnoughReplicasAfterAppend: true, CodeInternal: true, CodeCoordinatorUnavailable: true}
 	for c := range Code(len(codes)) {
 		if c.Definite() == open[c] {
 			t.Errorf("%s: definite is %v", c, c.Definite())

@@ -25,7 +25,7 @@ func messages(t testing.TB) []Message {
 	for _, v := range vectors(t)[:2] {
 		batches = append(batches, unhex(t, &v.Batch))
 	}
-	return []Message{
+	all := []Message{
 		&HelloRequest{Client: "order-centre", Software: "teralog 1.0"},
 		&HelloResponse{
 			Cluster: uuid, Node: 3, Software: "teralog 1.0",
@@ -88,6 +88,9 @@ func messages(t testing.TB) []Message {
 		&DescribeReplicasRequest{Index: 41, Partitions: []PartitionID{{4711, 2}}},
 		&DescribeReplicasResponse{Replicas: []PartitionDescription{{Partition: 2, Leader: 3, Epoch: 5, End: 3, Directory: uuid}}},
 	}
+	all = append(all, groupMessages()...)
+	slices.SortStableFunc(all, func(a, b Message) int { return int(a.API()) - int(b.API()) })
+	return all
 }
 
 func nameOf(m Message) string { return reflect.TypeOf(m).Elem().Name() }

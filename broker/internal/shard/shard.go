@@ -1,0 +1,230 @@
+package shard
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// MaxAppendBytes bounds the records of one Append. Each counts with its key, its
+// value and 32 bytes of overhead.
+const MaxAppendBytes = wire.MaxBatchBytes - 1<<10
+
+const (
+	recordOverhead = 32
+	batchBytes     = 1 << 20  // appends are merged up to this size
+	maxQueuedBytes = 32 << 20 // above this, new requests get BUSY
+	maxWaiters     = 1 << 16  // likewise
+
+	// A batch that the log refused is offered again for a while, which is cheaper
+	// than replaying the log.
+	retryPause = 100 * time.Millisecond
+	maxRetries = 50
+)
+
+// confirmKey marks the records that Confirm writes. Compaction keeps one.
+var confirmKey = []byte{0}
+
+// A Shard is a machine's access to its log and to time. Post may be called from
+// any goroutine, everything else only from within the machine.
+type Shard struct {
+	slot    *slot
+	machine Machine
+	epoch   wire.Epoch
+	started bool
+	err     error // why it was closed
+
+	replayed  wire.Offset
+	committed wire.Offset
+	end       wire.Offset // after the last queued record
+
+	queue       []batch // uncommitted, oldest first
+	queuedBytes int
+	sending     bool // queue[0] is in flight or awaits a retry
+	waiters     []waiter
+	timers      map[*Timer]struct{} // those that are set
+}
+
+type batch struct {
+	records []Record
+	bytes   int
+	retries int
+}
+
+type waiter struct {
+	end  wire.Offset
+	done func(error)
+}
+
+// Now returns the broker's time.
+func (s *Shard) Now() mem.Now { return s.slot.Now() }
+
+// Partition returns the shard's number.
+func (s *Shard) Partition() int32 { return s.slot.partition }
+
+// Epoch returns the leader epoch in which the machine was loaded.
+func (s *Shard) Epoch() wire.Epoch { return s.epoch }
+
+// Post runs f in the machine, unless that is closed first.
+func (s *Shard) Post(f func()) { s.slot.push(message{shard: s, run: func(Machine) { f() }}) }
+
+// Append queues records, of which the log will hold all or none, and returns
+// the offset of the first. The caller must not change their bytes afterwards.
+func (s *Shard) Append(records ...Record) wire.Offset {
+	first, size := s.end, 0
+	for _, r := range records {
+		size += len(r.Key) + len(r.Value) + recordOverhead
+	}
+	if size > MaxAppendBytes {
+		panic(fmt.Sprintf("BUG: append of %d bytes to a shard, the limit is %d", size, MaxAppendBytes))
+	}
+	if size == 0 {
+		return first
+	}
+	if !s.hasUnsent() || s.queue[len(s.queue)-1].bytes+size > batchBytes {
+		s.queue = append(s.queue, batch{})
+	}
+	last := &s.queue[len(s.queue)-1]
+	last.records = append(last.records, records...)
+	last.bytes += size
+	s.queuedBytes += size
+	s.end += wire.Offset(len(records))
+	return first
+}
+
+// Commit calls done once everything appended so far is committed, which may be
+// at once. Callbacks run in call order. An error is COORDINATOR_UNAVAILABLE: the
+// machine is closed, and its records may or may not survive.
+func (s *Shard) Commit(done func(error)) {
+	if s.err != nil || s.committed == s.end && len(s.waiters) == 0 {
+		done(s.err)
+		return
+	}
+	s.waiters = append(s.waiters, waiter{s.end, done})
+}
+
+// Confirm is Commit for reads that must not be stale. It waits for a batch sent
+// after the call, which a deposed leader cannot commit.
+func (s *Shard) Confirm(done func(error)) {
+	if !s.hasUnsent() {
+		s.Append(Record{Key: confirmKey, Value: []byte{}})
+	}
+	s.Commit(done)
+}
+
+func (s *Shard) hasUnsent() bool { return len(s.queue) > 1 || len(s.queue) == 1 && !s.sending }
+
+func (s *Shard) congested() bool {
+	return s.queuedBytes > maxQueuedBytes || len(s.waiters) > maxWaiters
+}
+
+// flush runs at the end of every turn.
+func (s *Shard) flush() {
+	if s.sending || len(s.queue) == 0 {
+		return
+	}
+	buf, err := s.encode(s.queue[0].records)
+	if err != nil {
+		s.slot.unload(err)
+		return
+	}
+	s.sending = true
+	s.slot.appending.Store(true)
+	s.slot.Topic.Append(s.slot.partition, s.epoch, buf.B, func(first wire.Offset, err error) {
+		buf.Release()
+		s.slot.appending.Store(false)
+		s.Post(func() { s.appended(first, err) })
+	})
+}
+
+func (s *Shard) encode(records []Record) (*mem.Buf, error) {
+	b := wire.NewBuilder(wire.BuilderOptions{Topic: s.slot.TopicID, Partition: s.slot.partition, MaxBytes: wire.MaxBatchBytes})
+	now := s.Now().Wall
+	for _, r := range records {
+		if ok, err := b.Add(now, r.Key, r.Value, nil); !ok {
+			panic(fmt.Sprintf("BUG: %d records do not fit a batch: %v", len(records), err))
+		}
+	}
+	return b.Build()
+}
+
+func (s *Shard) appended(first wire.Offset, err error) {
+	sent := &s.queue[0]
+	if code := wire.CodeOf(err); code.Definite() && code.Retriable() && sent.retries < maxRetries {
+		sent.retries++
+		s.NewTimer(func() { s.sending = false }).Reset(retryPause)
+		return
+	}
+	if err == nil && first != s.committed {
+		err = fmt.Errorf("appended at offset %d, expected %d", first, s.committed)
+	}
+	if err != nil {
+		s.slot.Log.Warn("reloading a coordinator shard after a failed append", "kind", s.slot.Kind, "part", s.slot.partition, "err", err)
+		s.slot.unload(err)
+		return
+	}
+	s.committed += wire.Offset(len(sent.records))
+	s.queuedBytes -= sent.bytes
+	*sent = batch{}
+	s.queue, s.sending = s.queue[1:], false
+	for len(s.waiters) > 0 && s.waiters[0].end <= s.committed {
+		done := s.waiters[0].done
+		s.waiters[0] = waiter{}
+		s.waiters = s.waiters[1:]
+		done(nil)
+	}
+}
+
+// Read passes committed records at or after from to f, until f returns false or
+// about maxBytes were read, and returns the offset to continue at. The bytes are
+// valid during the call of f. Read may wait for the disk.
+func (s *Shard) Read(from wire.Offset, maxBytes int, f func(wire.Offset, Record) bool) (next wire.Offset, err error) {
+	if from >= s.committed {
+		return from, nil
+	}
+	batches, next, err := s.slot.Topic.Read(s.slot.partition, from, s.committed, maxBytes)
+	if err != nil {
+		return from, err
+	}
+	var decoder wire.Decoder
+	defer decoder.Release()
+	visit := func(r *wire.Record) error {
+		if r.Offset < from || bytes.Equal(r.Key, confirmKey) || f(r.Offset, Record{r.Key, r.Value}) {
+			return nil
+		}
+		next = r.Offset + 1
+		return io.EOF
+	}
+	for b, err := range wire.Batches(batches) {
+		if err == nil {
+			err = b.Verify()
+		}
+		if err == nil && !b.Control() {
+			err = b.Records(&decoder, visit)
+		}
+		if err == io.EOF {
+			break
+		}
+		if err != nil {
+			return from, err
+		}
+	}
+	return next, nil
+}
+
+func (s *Shard) close(err error) {
+	s.err = err
+	for t := range s.timers {
+		t.Stop()
+	}
+	waiters := s.waiters
+	s.waiters = nil
+	for _, w := range waiters {
+		w.done(err)
+	}
+	s.machine.Close(err)
+}

@@ -1,0 +1,169 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// coordinatorPatience is how late a response may be before the client asks
+	// other brokers whether the coordinator has moved.
+	coordinatorPatience = 500 * time.Millisecond
+	// maxCoordinatorBackoff keeps retries frequent enough to save a session.
+	maxCoordinatorBackoff = 250 * time.Millisecond
+)
+
+var errCoordinatorMoved = wire.Errorf(wire.CodeCoordinatorUnavailable, "the coordinator was replaced before it responded")
+
+// coordinators caches the leaders of the coordinator shards.
+type coordinators struct {
+	mu     sync.Mutex
+	shards [wire.DelayCoordinator + 1][]wire.ShardLeader // each is immutable
+}
+
+func (k *coordinators) get(kind wire.CoordinatorKind) []wire.ShardLeader {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.shards[kind]
+}
+
+// merge takes in a response, except where it comes from a broker that lags.
+func (k *coordinators) merge(kind wire.CoordinatorKind, shards []wire.ShardLeader) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if len(shards) < len(k.shards[kind]) {
+		return
+	}
+	for i, old := range k.shards[kind] {
+		if old.Epoch > shards[i].Epoch {
+			shards[i] = old
+		}
+	}
+	k.shards[kind] = shards
+}
+
+// shardCount returns the number of shards of a kind. Without create it is 0 if
+// the cluster has never used that kind.
+func (c *Client) shardCount(ctx context.Context, kind wire.CoordinatorKind, create bool) (int, error) {
+	if n := len(c.coordinators.get(kind)); n > 0 {
+		return n, nil
+	}
+	var resp wire.FindCoordinatorResponse
+	if err := c.meta.ask(ctx, &wire.FindCoordinatorRequest{Kind: kind, Create: create}, &resp); err != nil {
+		return 0, fmt.Errorf("find the %s coordinator: %w", kind, err)
+	}
+	if create && len(resp.Shards) == 0 {
+		return 0, fmt.Errorf("find the %s coordinator: %w response without shards", kind, wire.ErrCorrupt)
+	}
+	c.coordinators.merge(kind, resp.Shards)
+	return len(resp.Shards), nil
+}
+
+// askCoordinator sends a repeatable request to the coordinator of key. It
+// retries and follows failovers until ctx ends.
+func (c *Client) askCoordinator(ctx context.Context, kind wire.CoordinatorKind, key string, req, resp wire.Message) error {
+	return shardCall{c: c, conns: c.conns, kind: kind}.byKey(ctx, key, req, resp)
+}
+
+// askShard is askCoordinator for a shard number below shardCount.
+func (c *Client) askShard(ctx context.Context, kind wire.CoordinatorKind, shard int32, req, resp wire.Message) error {
+	return shardCall{c: c, conns: c.conns, kind: kind, shard: shard}.do(ctx, req, resp)
+}
+
+// A shardCall is the route of one request to a coordinator.
+type shardCall struct {
+	c        *Client
+	conns    *conns
+	kind     wire.CoordinatorKind
+	shard    int32
+	longPoll time.Duration // how long the coordinator may hold the request
+}
+
+func (s shardCall) byKey(ctx context.Context, key string, req, resp wire.Message) error {
+	n, err := s.c.shardCount(ctx, s.kind, true)
+	if err != nil {
+		return err
+	}
+	s.shard = wire.ShardOf(key, n)
+	return s.do(ctx, req, resp)
+}
+
+func (s shardCall) leader() wire.ShardLeader { return s.c.coordinators.get(s.kind)[s.shard] }
+
+func (s shardCall) do(ctx context.Context, req, resp wire.Message) error {
+	back := backoff{s.c.back.min, min(s.c.back.max, maxCoordinatorBackoff)}
+	for n := 1; ; n++ {
+		leader := s.leader()
+		err := s.attempt(ctx, leader, req, resp)
+		if err == nil {
+			return nil
+		}
+		v, code := judge(err), wire.CodeOf(err)
+		if !v.again {
+			return err
+		}
+		suspect := v.stale || code == wire.CodeNotCoordinator || code == wire.CodeCoordinatorUnavailable
+		if suspect && ctx.Err() == nil && s.moved(ctx, leader) {
+			continue
+		}
+		if !sleep(ctx, back.after(n, v.wait, rand.Float64())) {
+			return fmt.Errorf("%w (last: %w)", context.Cause(ctx), err)
+		}
+	}
+}
+
+func (s shardCall) attempt(parent context.Context, leader wire.ShardLeader, req, resp wire.Message) error {
+	if leader.Addr == "" {
+		return wire.Errorf(wire.CodeNotCoordinator, "%s coordinator %d has no leader", s.kind, s.shard)
+	}
+	ctx, cancel := context.WithTimeout(parent, s.longPoll+s.c.o.RequestTimeout/2)
+	defer cancel()
+	watch := time.AfterFunc(s.longPoll+coordinatorPatience, func() {
+		for !s.moved(ctx, leader) && sleep(ctx, maxCoordinatorBackoff) {
+		}
+		cancel()
+	})
+	defer watch.Stop()
+	conn, err := s.conns.get(ctx, leader.Addr)
+	if err != nil {
+		return err
+	}
+	err = conn.Do(ctx, req, resp)
+	switch {
+	case err == nil || ctx.Err() == nil || parent.Err() != nil:
+	case ctx.Err() == context.DeadlineExceeded:
+		conn.Close()
+	default:
+		return errCoordinatorMoved
+	}
+	return err
+}
+
+// moved asks a random broker, if possible not old, whether the shard has a newer leader.
+func (s shardCall) moved(ctx context.Context, old wire.ShardLeader) bool {
+	if s.leader().Epoch > old.Epoch {
+		return true
+	}
+	addrs := s.c.meta.candidates()
+	for _, l := range s.c.coordinators.get(s.kind) {
+		addrs = append(addrs, l.Addr)
+	}
+	addrs = slices.DeleteFunc(addrs, func(addr string) bool { return addr == "" || addr == old.Addr })
+	addr := old.Addr
+	if len(addrs) > 0 {
+		addr = addrs[rand.IntN(len(addrs))]
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	var resp wire.FindCoordinatorResponse
+	if s.c.meta.askAt(ctx, addr, &wire.FindCoordinatorRequest{Kind: s.kind}, &resp) == nil {
+		s.c.coordinators.merge(s.kind, resp.Shards)
+	}
+	return s.leader().Epoch > old.Epoch
+}
