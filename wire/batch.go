@@ -264,7 +264,7 @@ func (b Batch) structureFault() fault {
 	switch {
 	case attr&attrUnknown != 0:
 		return fault{CodeUnsupported, "unknown attribute bits"}
-	case !codec.Known():
+	case !codec.Readable():
 		return fault{CodeUnsupported, "unknown codec"}
 	case n < HeaderSize:
 		return fault{CodeInvalidBatch, "batchLength below the header's size"}
@@ -324,6 +324,8 @@ func (b Batch) produceFault(l BatchLimits) fault {
 		return fault{CodeInvalidBatch, "control bit set"}
 	case b.Transactional():
 		return fault{CodeUnsupported, "transactions are not supported"}
+	case !b.Codec().Known():
+		return fault{CodeUnsupported, "lz4 and xerial are accepted from Kafka clients only"}
 	case b.Len() > l.MaxBatch:
 		return fault{CodeTooLarge, "batchLength above the topic's limit"}
 	case b.RecordsLength() > l.MaxRecords:

@@ -12,28 +12,35 @@ import (
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/snappy"
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/teralog/teralog/wire/internal/lz4"
 )
 
 // A Codec names how the records section of a batch is compressed.
 type Codec uint8
 
-// The codecs. 3 (lz4) and 5 (snappy in xerial frames) are reserved and
-// refused.
+// The codecs. LZ4 and Xerial are written by Kafka clients only.
 const (
 	None   Codec = 0
 	Gzip   Codec = 1 // one member
 	Snappy Codec = 2 // one raw block without S2's extensions
+	LZ4    Codec = 3 // one frame of independent blocks
 	Zstd   Codec = 4 // one frame, no dictionary, window at most 8 MiB
+	Xerial Codec = 5 // Snappy blocks in the framing of the Java library
 )
 
-var codecNames = [...]string{None: "none", Gzip: "gzip", Snappy: "snappy", Zstd: "zstd"}
+var codecNames = [...]string{None: "none", Gzip: "gzip", Snappy: "snappy", LZ4: "lz4", Zstd: "zstd", Xerial: "xerial"}
 
-// Known reports whether batches may carry the codec.
-func (c Codec) Known() bool { return int(c) < len(codecNames) && codecNames[c] != "" }
+// Known reports whether native producers may use the codec. Every release of
+// the client can read these.
+func (c Codec) Known() bool { return c.Readable() && c != LZ4 && c != Xerial }
+
+// Readable reports whether stored batches may carry the codec.
+func (c Codec) Readable() bool { return int(c) < len(codecNames) }
 
 // String returns the codec's name as settings and flags spell it.
 func (c Codec) String() string {
-	if c.Known() {
+	if c.Readable() {
 		return codecNames[c]
 	}
 	return fmt.Sprintf("codec %d", uint8(c))
@@ -42,7 +49,7 @@ func (c Codec) String() string {
 // ParseCodec returns the codec called s: none, gzip, snappy or zstd.
 func ParseCodec(s string) (Codec, error) {
 	for c, name := range codecNames {
-		if name == s && s != "" {
+		if name == s && Codec(c).Known() {
 			return Codec(c), nil
 		}
 	}
@@ -94,15 +101,32 @@ func inPlace(dst, out []byte) int {
 // src claims or holds, provided that dst has the capacity decompressRoom asks
 // for; content beyond the length is lost.
 func (c Codec) decompress(dst, src []byte) error {
+	if c == Zstd {
+		return zstdDecode(dst, src)
+	}
+	n, err := c.decompressUnsized(dst, src)
+	if err == io.ErrShortBuffer || err == nil && n != len(dst) {
+		return errLength
+	}
+	return err
+}
+
+// decompressUnsized writes the uncompressed form of src to dst and returns its
+// length. The error is io.ErrShortBuffer if it does not fit.
+func (c Codec) decompressUnsized(dst, src []byte) (int, error) {
 	switch c {
 	case Gzip:
 		return gzipDecode(dst, src)
 	case Snappy:
 		return snappyDecode(dst, src)
+	case LZ4:
+		return lz4.Decode(dst, src)
 	case Zstd:
-		return zstdDecode(dst, src)
+		return zstdDecodeUnsized(dst, src)
+	case Xerial:
+		return xerialDecode(dst, src)
 	}
-	return fmt.Errorf("unknown %s", c)
+	return 0, fmt.Errorf("unknown %s", c)
 }
 
 // decompressRoom returns the capacity decompress needs for a section of n
@@ -129,35 +153,39 @@ type gzipReader struct {
 
 var gzipReaders = sync.Pool{New: func() any { return new(gzipReader) }}
 
-func gzipDecode(dst, src []byte) error {
+func gzipDecode(dst, src []byte) (int, error) {
 	r := gzipReaders.Get().(*gzipReader)
-	err := r.decode(dst, src)
+	n, err := r.decode(dst, src)
 	r.src.Reset(nil)
 	gzipReaders.Put(r)
-	return err
+	return n, err
 }
 
-func (r *gzipReader) decode(dst, src []byte) error {
+func (r *gzipReader) decode(dst, src []byte) (n int, err error) {
 	r.src.Reset(src)
 	if err := r.z.Reset(&r.src); err != nil {
-		return err
+		return 0, err
 	}
 	r.z.Multistream(false)
-	if _, err := io.ReadFull(&r.z, dst); err == io.EOF || err == io.ErrUnexpectedEOF {
-		return errLength
-	} else if err != nil {
-		return err
+	// The read that finds the end also checks the member's CRC.
+	for err == nil && n <= len(dst) {
+		into := dst[n:]
+		if len(into) == 0 {
+			into = r.more[:]
+		}
+		var read int
+		read, err = r.z.Read(into)
+		n += read
 	}
-	// The read that must find the end also checks the member's CRC.
-	if n, err := r.z.Read(r.more[:]); n > 0 {
-		return errLength
-	} else if err != io.EOF {
-		return err
+	switch {
+	case n > len(dst):
+		return 0, io.ErrShortBuffer
+	case err != io.EOF:
+		return 0, err
+	case r.src.Len() > 0:
+		return 0, fmt.Errorf("%d bytes behind the gzip member", r.src.Len())
 	}
-	if r.src.Len() > 0 {
-		return fmt.Errorf("%d bytes behind the gzip member", r.src.Len())
-	}
-	return nil
+	return n, nil
 }
 
 // A gzipWriter is a pooled encoder with the room it writes to.
@@ -199,20 +227,45 @@ func gzipEncode(dst, src []byte) int {
 // snappyDecode asks for the length first: the decoder would make room for
 // whatever seven bytes claim. The strict decoder refuses S2's extensions,
 // which other snappy decoders do not know.
-func snappyDecode(dst, src []byte) error {
+func snappyDecode(dst, src []byte) (int, error) {
 	n, err := snappy.DecodedLen(src)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	if n != len(dst) {
-		return errLength
+	if n > len(dst) {
+		return 0, io.ErrShortBuffer
 	}
-	out, err := snappy.DecodeStrict(dst, src)
+	out, err := snappy.DecodeStrict(dst[:n], src)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	inPlace(dst, out)
-	return nil
+	return inPlace(dst, out), nil
+}
+
+const xerialMagic = "\x82SNAPPY\x00"
+
+var errXerial = errors.New("malformed xerial snappy framing")
+
+// xerialDecode reads, with big-endian integers,
+//
+//	| magic 8 | version u32 | oldest compatible version u32 | { length u32 | snappy block } … |
+func xerialDecode(dst, src []byte) (n int, err error) {
+	const headerSize = len(xerialMagic) + 8
+	if len(src) < headerSize || !bytes.HasPrefix(src, []byte(xerialMagic)) {
+		return 0, errXerial
+	}
+	for src = src[headerSize:]; len(src) > 0; {
+		if len(src) < 4 || binary.BigEndian.Uint32(src) > uint32(len(src)-4) {
+			return 0, errXerial
+		}
+		end := 4 + binary.BigEndian.Uint32(src)
+		size, err := snappyDecode(dst[n:], src[4:end])
+		if err != nil {
+			return 0, err
+		}
+		n, src = n+size, src[end:]
+	}
+	return n, nil
 }
 
 const (
@@ -271,6 +324,28 @@ func zstdDecode(dst, src []byte) error {
 	}
 	inPlace(dst, out)
 	return nil
+}
+
+// zstdDecodeUnsized relies on the decoder's capacity limit, which stops it at
+// most one block beyond dst.
+func zstdDecodeUnsized(dst, src []byte) (int, error) {
+	var h zstd.Header
+	if err := h.Decode(src); err != nil {
+		return 0, err
+	}
+	if h.FrameContentSize > uint64(len(dst)) {
+		return 0, io.ErrShortBuffer
+	}
+	if err := checkZstdFrame(&h, src, int(h.FrameContentSize)); err != nil {
+		return 0, err
+	}
+	d := zstdDecoders.Get().(*zstd.Decoder)
+	out, err := d.DecodeAll(src, dst[:0:len(dst)])
+	zstdDecoders.Put(d)
+	if len(out) > len(dst) || errors.Is(err, zstd.ErrDecoderSizeExceeded) {
+		return 0, io.ErrShortBuffer
+	}
+	return inPlace(dst, out), err
 }
 
 // checkZstdFrame checks that src is one frame of the permitted kind for n

@@ -54,7 +54,7 @@ func TestCodecNames(t *testing.T) {
 			t.Errorf("ParseCodec(%q) succeeded", s)
 		}
 	}
-	for _, c := range []Codec{3, 5, 6, 7, 255} {
+	for _, c := range []Codec{6, 7, 255} {
 		if c.Known() || !strings.HasPrefix(c.String(), "codec ") {
 			t.Errorf("%d is known as %s", c, c)
 		}

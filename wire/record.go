@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -335,11 +336,7 @@ func (d *Decoder) Section(b Batch) ([]byte, error) {
 	if codec == None {
 		return b[HeaderSize:], nil
 	}
-	limit := min(d.MaxRecords, MaxRecordsBytes)
-	if limit == 0 {
-		limit = DefaultMaxRecords
-	}
-	if n > limit {
+	if limit := d.limit(); n > limit {
 		return nil, Errorf(CodeTooLarge, "records section of %d bytes, the limit is %d", n, limit)
 	}
 	dst := d.room(codec.decompressRoom(n))[:n]
@@ -348,6 +345,9 @@ func (d *Decoder) Section(b Batch) ([]byte, error) {
 	}
 	return dst, nil
 }
+
+// limit returns the length in bytes of the largest section that d decompresses.
+func (d *Decoder) limit() int { return cmp.Or(min(d.MaxRecords, MaxRecordsBytes), DefaultMaxRecords) }
 
 // room returns n bytes of scratch.
 func (d *Decoder) room(n int) []byte {
