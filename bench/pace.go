@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/teralog/teralog/mem"
 )
 
 // tick is how often records fall due at rates above one a tick: in bursts,
@@ -78,11 +76,4 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 	ts := unix.NsecToTimespec(int64(max(time.Until(until), 0)))
 	unix.Nanosleep(&ts, nil) // one that a signal cuts short is followed by another
-}
-
-// bePunctual asks for what keeps the process on time, however busy the machine is, as a
-// broker does. What is refused shows in the latency.
-func bePunctual() {
-	mem.Prompt()
-	mem.LockProgram()
 }

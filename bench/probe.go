@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/teralog/teralog/client"
 )
 
 // Probes are the smallest honest programs that do what a broker and its client
@@ -117,9 +119,6 @@ func benchProbe(_ context.Context, args []string, _ Start, _ io.Reader, out, _ i
 	side := sides[t.Side]
 	if side == nil {
 		return usage{fmt.Errorf("bench probe: unknown side %q", t.Side)}
-	}
-	if t.Rate > 0 {
-		bePunctual()
 	}
 	say := json.NewEncoder(out)
 	m, err := side(t, func(addr string) { say.Encode(addr) })

@@ -103,25 +103,10 @@ func latencyOf(h *mem.Hist) *Latency {
 	return &Latency{n, micros(h.Sum()) / float64(n), q(0.5), q(0.95), q(0.99), q(0.999), q(0.9999), micros(h.Max())}
 }
 
-// napping is how many processors of the runtime may at most be kept by producers that
-// wait in a system call until the next record is due, and one for who runs meanwhile.
-func (l *load) napping() int {
-	if l.rate == 0 {
-		return 0
-	}
-	return min(l.producers, 8) + 1
-}
-
 // measure runs work twice, to warm up and to be counted. The result is nil only
 // if nothing could be measured.
 func (t *target) measure(ctx context.Context, l *load, d *Display, work func(context.Context, *meter, span) error) (*Result, error) {
 	warm, m := newMeter(), newMeter()
-	if l.rate > 0 {
-		bePunctual()
-	}
-	calm, end := context.WithCancel(ctx)
-	defer end()
-	go mem.Calm(calm, l.napping(), func() int64 { return warm.records.Load() + m.records.Load() })
 	if s := (span{duration: l.warmUp, records: l.warmBy}); s != (span{}) {
 		stop := t.watch(d, "warm-up ", warm, s)
 		err := work(ctx, warm, s)

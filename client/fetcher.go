@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -24,13 +23,6 @@ const (
 	// keeps each until then, and has room for a hundred requests of a connection.
 	recalls = 32
 )
-
-// fetches counts the requests of all consumers that are on their way. From crowd on,
-// one record can answer so many at once that the process keeps every processor for
-// milliseconds, so it lets others go first between two answers.
-var fetches atomic.Int32
-
-const crowd = 64
 
 // A fetcher asks one broker for what the cursors led there want.
 type fetcher struct {
@@ -149,12 +141,8 @@ func (f *fetcher) run() {
 	for {
 		ok, wait := f.x.plan(&g)
 		if ok {
-			fetches.Add(1)
 			buf, err := f.fetch(&g)
 			f.x.land(&g, buf, err)
-			if fetches.Add(-1) >= crowd {
-				mem.Yield()
-			}
 			continue
 		}
 		var due <-chan time.Time

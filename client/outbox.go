@@ -61,7 +61,6 @@ func (p *Producer) accept(ctx context.Context, r *Record, done func(Ack, error),
 	}
 	b.done.add(done)
 	if mode == acceptDirect {
-		p.resume()
 		if f := p.claimAlone(b.lane); f != nil {
 			return f, true, nil
 		}
@@ -368,69 +367,19 @@ func (p *Producer) admit(ctx context.Context, r *Record, n int64, mode acceptMod
 }
 
 // awaitRoom waits until bytes of the buffer came free; both mutexes are given up
-// meanwhile. If only one connection can bring that it reads there itself.
+// meanwhile.
 func (p *Producer) awaitRoom(ctx context.Context) {
 	if p.freed == nil {
 		p.freed = make(chan struct{})
 	}
 	freed := p.freed
-	conn := p.lone()
-	attends := conn != nil && conn.Attend()
-	if attends {
-		p.attended = conn
-	}
 	p.end()
 	defer p.begin()
-	if attends {
-		conn.ReadUntil(ctx, func() bool { return isClosed(freed) })
-		return
-	}
-	var offered <-chan struct{}
-	if conn != nil {
-		offered = conn.Offered()
-	}
 	select {
 	case <-freed:
-	case <-offered:
 	case <-ctx.Done():
 	case <-p.ctx.Done():
 	}
-}
-
-// resume has the answers read that whoever waited for room left for the next time:
-// somebody waits for them. p.mu is held.
-func (p *Producer) resume() {
-	if p.attended != nil {
-		p.attended.Resume()
-	}
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
-// lone returns the connection on which all requests are that are on their way, nil if
-// there are several or none.
-func (p *Producer) lone() *wire.Conn {
-	var lone *link
-	for _, k := range p.links {
-		switch {
-		case k.flights == 0:
-		case lone != nil:
-			return nil
-		default:
-			lone = k
-		}
-	}
-	if lone == nil {
-		return nil
-	}
-	return lone.ready()
 }
 
 // resolve asks for a topic's metadata; both mutexes are given up meanwhile. It asks

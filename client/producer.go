@@ -143,8 +143,6 @@ type Producer struct {
 	used    int64         // bytes of records without outcome
 	freed   chan struct{} // not nil while somebody waits for room
 
-	attended *wire.Conn // on which somebody waited for room last, reading
-
 	flushing int           // calls of Flush that wait: nothing lingers meanwhile
 	emptied  chan struct{} // not nil while somebody waits for used == 0, all callbacks called
 
@@ -248,8 +246,7 @@ func newWaiter() any {
 // Callbacks run one after the other on a goroutine that has more to do than
 // they: they must not wait, not for Produce, Flush or Close of the same
 // producer either. TryProduce is safe there. None runs within a call that gives
-// records without waiting for their outcome, unless that waits for room: then they
-// may, and room is what they make.
+// records without waiting for their outcome.
 func (p *Producer) ProduceAsync(ctx context.Context, r Record, done func(Ack, error)) error {
 	return p.give(ctx, &r, done, acceptWait)
 }
@@ -301,7 +298,6 @@ func (p *Producer) Flush(ctx context.Context) error {
 	}
 	emptied := p.emptied
 	p.flushing++
-	p.resume()
 	for _, k := range p.links {
 		k.nudge()
 	}

@@ -8,9 +8,8 @@ import (
 	"time"
 )
 
-// TestReadsForRoom: who waits for room takes the answers himself, all of them in
-// order, and nobody else need be woken.
-func TestReadsForRoom(t *testing.T) {
+// Callbacks run in order, and never inside a call that waits for buffer space.
+func TestCallbacksWithFullBuffer(t *testing.T) {
 	bubble(t, map[string]int{"t": 2}, func(t *testing.T, b *fake) {
 		b.net.SetDelay(100 * time.Microsecond)
 		p := newProducer(t, b.client(t), ProducerOptions{BufferBytes: 8 << 10, BatchBytes: 1 << 10})
@@ -35,46 +34,16 @@ func TestReadsForRoom(t *testing.T) {
 		if err := p.Flush(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(before); took > time.Millisecond { // who waited for room is away now, and Flush knows
+		if took := time.Since(before); took > time.Millisecond {
 			t.Errorf("Flush took %v", took)
 		}
-		if told != records/len(rs)*len(rs) || here < told*9/10 {
-			t.Errorf("%d records told, %d of them by who waited for room", told, here)
+		if told != records/len(rs)*len(rs) || here > 0 {
+			t.Errorf("%d records told, %d of them inside ProduceAll", told, here)
 		}
 	})
 }
 
-// TestProduceAfterRoom: who read answers while he waited for room and went has them
-// read again by somebody once he waits for the outcome of a record.
-func TestProduceAfterRoom(t *testing.T) {
-	bubble(t, map[string]int{"t": 2}, func(t *testing.T, b *fake) {
-		b.net.SetDelay(100 * time.Microsecond)
-		p := newProducer(t, b.client(t), ProducerOptions{BufferBytes: 8 << 10, BatchBytes: 1 << 10})
-		rs := []Record{*pinned(0, 300), *pinned(0, 300), *pinned(0, 300)}
-		attended := 0
-		for range 300 {
-			if n, err := p.ProduceAll(t.Context(), rs, nil); n != len(rs) || err != nil {
-				t.Fatal(n, err)
-			}
-			if p.attended == nil || p.Buffered() == 0 {
-				continue
-			}
-			attended++
-			before := time.Now()
-			if _, err := p.Produce(t.Context(), *pinned(1, 1)); err != nil {
-				t.Fatal(err)
-			}
-			if took := time.Since(before); took > time.Millisecond {
-				t.Fatalf("Produce took %v", took)
-			}
-		}
-		if attended < 10 {
-			t.Errorf("answers were read for room %d times", attended)
-		}
-	})
-}
-
-// TestRoomOtherwise: what else ends a wait for room of one who reads, at once.
+// TestRoomOtherwise: each of these events ends a wait for buffer space at once.
 func TestRoomOtherwise(t *testing.T) {
 	f := func(what string, end func(b *fake, p *Producer, cancel func()), want error) {
 		t.Helper()
@@ -91,7 +60,7 @@ func TestRoomOtherwise(t *testing.T) {
 			}
 			warm(t, p)
 			fill()
-			for range 50 { // he who waits is let read
+			for range 50 {
 				if err := p.ProduceAsync(t.Context(), *pinned(0, 300), nil); err != nil {
 					t.Fatal(err)
 				}
@@ -120,6 +89,6 @@ func TestRoomOtherwise(t *testing.T) {
 		defer p.mu.Unlock()
 		p.used += 1000
 		p.finished = append(p.finished, &batch{lane: p.recent.lanes[1], state: acked, cost: 2000})
-		p.deliver(nil)
+		p.deliver()
 	}, nil)
 }

@@ -88,7 +88,7 @@ func (p *Producer) chores() (wait time.Duration) {
 	if wait > 0 {
 		p.tendsAt = now + wait
 	}
-	p.deliver(nil)
+	p.deliver()
 	return wait
 }
 
@@ -140,7 +140,7 @@ func (p *Producer) refresh(names []string) {
 			p.redirect(out, p.c.meta.cached(name))
 		}
 	}
-	p.deliver(nil)
+	p.deliver()
 	p.futile++
 	if err == nil && !slices.ContainsFunc(p.lanes, func(l *lane) bool { return l.link == nil && l.dead == nil }) {
 		p.futile = 0
@@ -213,10 +213,10 @@ func (p *Producer) reap(l *lane) {
 }
 
 // deliver calls the callbacks of finished batches. One goroutine at a time
-// does so, in order; whoever comes meanwhile leaves its batches to it. by is the
-// connection whose reader calls it, nil if none does. p.mu is held, but not during
+// does so, in order; whoever comes meanwhile leaves its batches to it.
+// p.mu is held, but not during
 // the callbacks.
-func (p *Producer) deliver(by *wire.Conn) {
+func (p *Producer) deliver() {
 	if p.delivering {
 		return
 	}
@@ -238,9 +238,6 @@ func (p *Producer) deliver(by *wire.Conn) {
 		if p.freed != nil {
 			close(p.freed)
 			p.freed = nil
-			if p.attended != nil && p.attended != by {
-				p.attended.Interrupt() // whoever reads there waits for this
-			}
 		}
 	}
 	p.delivering = false
@@ -263,7 +260,7 @@ func (p *Producer) deliverSoon() {
 func (p *Producer) deliverLater() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.deliver(nil)
+	p.deliver()
 }
 
 // bury ends what is left when the loops have ended and the connections are
@@ -275,7 +272,7 @@ func (p *Producer) bury() {
 		l.kill(ErrClosed)
 		p.reap(l)
 	}
-	p.deliver(nil)
+	p.deliver()
 	for p.used > 0 || p.delivering {
 		if p.emptied == nil {
 			p.emptied = make(chan struct{})
