@@ -69,17 +69,7 @@ func run(ctx context.Context, args []string) int {
 			continue
 		}
 		err := c.run(ctx, args[1:], os.Stdin, os.Stdout, os.Stderr)
-		if err == nil {
-			return 0
-		}
-		if text := err.Error(); text != "" {
-			fmt.Fprintf(os.Stderr, "teralog %s: %s\n", c.name, text)
-		}
-		var coded interface{ ExitCode() int }
-		if errors.As(err, &coded) {
-			return coded.ExitCode()
-		}
-		return 1
+		return cli.ReportError(os.Stderr, "teralog "+c.name, args, err)
 	}
 	fmt.Fprintf(os.Stderr, "teralog: unknown command %q", args[0])
 	if near := wire.Nearest(args[0], names); near != "" {

@@ -27,42 +27,17 @@ func newFlags(help string) *flags {
 // parse reads args, which are flags only. If help was asked for it is printed
 // to out and the error is flag.ErrHelp.
 func (f *flags) parse(args []string, out io.Writer) error {
-	switch err := f.Parse(args); {
+	switch rest, err := wire.ParseFlags(f.FlagSet, args); {
 	case errors.Is(err, flag.ErrHelp):
-		f.print(out)
+		fmt.Fprintf(out, "%s\nFlags:\n", f.help)
+		wire.PrintFlags(out, f.FlagSet)
 		return err
 	case err != nil:
-		return usage{fmt.Errorf("%w; %s", err, f.hint(err))}
-	case f.NArg() > 0:
-		return usage{fmt.Errorf("unexpected argument %q; --help lists the flags", f.Arg(0))}
+		return usage{err}
+	case len(rest) > 0:
+		return usage{fmt.Errorf("unexpected argument %q; --help lists the flags", rest[0])}
 	}
 	return nil
-}
-
-// hint names the flag that was probably meant.
-func (f *flags) hint(err error) string {
-	var known []string
-	f.VisitAll(func(g *flag.Flag) { known = append(known, g.Name) })
-	_, name, ok := strings.Cut(err.Error(), "not defined: -")
-	if near := wire.Nearest(strings.TrimPrefix(name, "-"), known); ok && near != "" {
-		return fmt.Sprintf("did you mean --%s?", near)
-	}
-	return "--help lists the flags"
-}
-
-func (f *flags) print(out io.Writer) {
-	fmt.Fprintf(out, "%s\nFlags:\n", f.help)
-	f.VisitAll(func(g *flag.Flag) {
-		dash := "--"
-		if len(g.Name) == 1 {
-			dash = "-"
-		}
-		fmt.Fprintf(out, "  %-14s %s", dash+g.Name, g.Usage)
-		if g.DefValue != "" && g.DefValue != "0" && g.DefValue != "0s" && g.DefValue != "false" {
-			fmt.Fprintf(out, " (default %s)", g.DefValue)
-		}
-		fmt.Fprintln(out)
-	})
 }
 
 // isSet reports whether the flag was given.

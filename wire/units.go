@@ -3,39 +3,45 @@ package wire
 import (
 	"fmt"
 	"math"
+	"math/big"
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 )
 
 // The grammar of sizes, durations and times that people type. It stands here
 // because topic settings travel as text: broker, client and command line must
 // read the same text as the same number.
 
-var sizeUnits = []struct {
-	suffix string
-	bytes  float64
-}{
-	{"KiB", 1 << 10}, {"MiB", 1 << 20}, {"GiB", 1 << 30}, {"TiB", 1 << 40},
-	{"KB", 1e3}, {"MB", 1e6}, {"GB", 1e9}, {"TB", 1e12},
-	{"kB", 1e3}, {"k", 1e3}, {"B", 1}, {"", 1},
+// sizeUnits is keyed by the unit in lower case, without its final "b".
+var sizeUnits = map[string]int64{
+	"": 1, "k": 1e3, "m": 1e6, "g": 1e9, "t": 1e12, "p": 1e15,
+	"ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30, "ti": 1 << 40, "pi": 1 << 50,
 }
 
-// ParseSize reads a number of bytes such as 4096, 64KiB, 1.5GiB or 1GB. KiB,
-// MiB, GiB and TiB count in powers of 1024, KB, MB, GB and TB in powers of
-// 1000. The result is never negative and always whole.
+// cutNumber splits s into a leading decimal number, the letters of its unit and
+// the rest. The number is nil if there is none.
+func cutNumber(s string) (n *big.Rat, unit, rest string) {
+	rest = strings.TrimLeft(s, "0123456789.")
+	if digits := s[:len(s)-len(rest)]; len(digits) <= 64 {
+		n, _ = new(big.Rat).SetString(digits)
+	}
+	s = strings.TrimSpace(rest)
+	rest = strings.TrimLeftFunc(s, unicode.IsLetter)
+	return n, s[:len(s)-len(rest)], strings.TrimSpace(rest)
+}
+
+// ParseSize reads a number of bytes such as 4096, 64KiB, "1.5 GiB", 64mb or 1G.
+// Units with an i count in powers of 1024, the others in powers of 1000; case
+// does not matter. The result is never negative and always whole.
 func ParseSize(s string) (int64, error) {
-	for _, u := range sizeUnits {
-		digits, ok := strings.CutSuffix(s, u.suffix)
-		if !ok || digits == "" || strings.Trim(digits, "0123456789.") != "" {
-			continue
+	n, unit, rest := cutNumber(strings.TrimSpace(s))
+	scale := sizeUnits[strings.TrimSuffix(strings.ToLower(unit), "b")]
+	if n != nil && scale != 0 && rest == "" {
+		if n.Mul(n, big.NewRat(scale, 1)); n.IsInt() && n.Num().IsInt64() {
+			return n.Num().Int64(), nil
 		}
-		n, err := strconv.ParseFloat(digits, 64)
-		b := n * u.bytes
-		if err != nil || b != math.Trunc(b) || b >= math.MaxInt64 {
-			break
-		}
-		return int64(b), nil
 	}
 	return 0, fmt.Errorf("%q is not a size; write it like 4096, 64KiB or 1.5GiB", s)
 }
@@ -54,34 +60,55 @@ func FormatSize(n int64) string {
 	return strconv.FormatInt(n, 10)
 }
 
-// ParseDuration reads a duration such as 250ms, 1h30m, 7d or 2w. It takes what
-// time.ParseDuration takes, plus w (7 days) and d (24 hours) as the first
-// parts. The result is never negative.
+// durationUnit returns the length of a unit, 0 if it is unknown.
+func durationUnit(name string) time.Duration {
+	if name == "M" { // months or minutes
+		return 0
+	}
+	switch strings.ToLower(name) {
+	case "w", "week", "weeks":
+		return 7 * 24 * time.Hour
+	case "d", "day", "days":
+		return 24 * time.Hour
+	case "h", "hr", "hrs", "hour", "hours":
+		return time.Hour
+	case "m", "min", "mins", "minute", "minutes":
+		return time.Minute
+	case "s", "sec", "secs", "second", "seconds":
+		return time.Second
+	case "ms":
+		return time.Millisecond
+	case "us", "µs", "μs":
+		return time.Microsecond
+	case "ns":
+		return time.Nanosecond
+	}
+	return 0
+}
+
+// ParseDuration reads a duration such as 250ms, 1h30m, 1.5d, 2w or "7 days". It
+// takes what time.ParseDuration takes, plus w (7 days) and d (24 hours) as the
+// first parts. The result is never negative.
 func ParseDuration(s string) (time.Duration, error) {
 	bad := fmt.Errorf("%q is not a duration; write it like 250ms, 90s, 1h30m or 7d", s)
-	rest, total := s, time.Duration(0)
-	for _, u := range []struct {
-		suffix string
-		unit   time.Duration
-	}{{"w", 7 * 24 * time.Hour}, {"d", 24 * time.Hour}} {
-		digits, after, ok := strings.Cut(rest, u.suffix)
-		if !ok {
-			continue
+	var total, previous time.Duration
+	for rest := strings.TrimSpace(s); rest != "" || previous == 0; {
+		if d, err := time.ParseDuration(rest); err == nil && d >= 0 && d <= math.MaxInt64-total {
+			return total + d, nil
 		}
-		n, err := strconv.ParseUint(digits, 10, 31)
-		if err != nil || time.Duration(n) > math.MaxInt64/u.unit || total+time.Duration(n)*u.unit < 0 {
+		n, name, after := cutNumber(rest)
+		unit := durationUnit(name)
+		if n == nil || unit == 0 || previous != 0 && unit >= previous {
 			return 0, bad
 		}
-		total, rest = total+time.Duration(n)*u.unit, after
+		n.Mul(n, big.NewRat(int64(unit), 1))
+		d := new(big.Int).Quo(n.Num(), n.Denom())
+		if !d.IsInt64() || time.Duration(d.Int64()) > math.MaxInt64-total {
+			return 0, bad
+		}
+		total, previous, rest = total+time.Duration(d.Int64()), unit, after
 	}
-	if rest == "" && s != "" {
-		return total, nil
-	}
-	d, err := time.ParseDuration(rest)
-	if err != nil || d < 0 || total+d < total {
-		return 0, bad
-	}
-	return total + d, nil
+	return total, nil
 }
 
 // FormatDuration writes d so that ParseDuration gives it back, in days where
@@ -103,8 +130,12 @@ func FormatDuration(d time.Duration) string {
 // ParseTime reads a point in time as milliseconds since the Unix epoch: a
 // number of more than 10 digits counts milliseconds, a shorter one seconds; else
 // a date (2006-01-02, midnight UTC), an RFC 3339 time with or without seconds,
-// or a duration before now (-15m).
+// "now", or a duration before now (-15m). A space may replace the T, and a time
+// without a zone is UTC.
 func ParseTime(s string, now time.Time) (int64, error) {
+	if s = strings.TrimSpace(s); strings.EqualFold(s, "now") {
+		return now.UnixMilli(), nil
+	}
 	if ago, ok := strings.CutPrefix(s, "-"); ok {
 		d, err := ParseDuration(ago)
 		if err != nil {
@@ -118,9 +149,12 @@ func ParseTime(s string, now time.Time) (int64, error) {
 		}
 		return n * 1000, nil
 	}
-	for _, layout := range []string{time.RFC3339Nano, "2006-01-02T15:04Z07:00", "2006-01-02"} {
-		if t, err := time.Parse(layout, s); err == nil {
-			return t.UnixMilli(), nil
+	for _, clock := range []string{"", "T15:04:05", "T15:04", " 15:04:05", " 15:04"} {
+		for _, zone := range []string{"", "Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " UTC"} {
+			// A date takes no zone: 2026-01-01-10:00 more likely means ten o'clock.
+			if t, err := time.Parse("2006-01-02"+clock+zone, strings.ToUpper(s)); err == nil && (clock != "" || zone == "") {
+				return t.UnixMilli(), nil
+			}
 		}
 	}
 	return 0, fmt.Errorf("%q is not a time; write it like 2026-09-18T10:00:00Z, 2026-09-18, 1789034400000 (ms) or -15m", s)
@@ -131,7 +165,7 @@ func ParseTime(s string, now time.Time) (int64, error) {
 func Nearest(s string, known []string) string {
 	best, at := "", max(2, len(s)/3)+1
 	for _, k := range known {
-		if d := editDistance(s, k); d < at {
+		if d := editDistance(s, k); d < at && d < min(len(s), len(k)) {
 			best, at = k, d
 		}
 	}

@@ -30,7 +30,13 @@ func TestParseSize(t *testing.T) {
 	f("NaN", -1)
 	f("0x10", -1)
 	f("9223372036854775807TiB", -1)
-	f("12 KiB", -1)
+	f("64 MiB", 64<<20)
+	f("64Mi", 64<<20)
+	f("64mb", 64e6)
+	f("1G", 1e9)
+	f("010", 10)
+	f("1,5G", -1)
+	f("1 000", -1)
 }
 
 func TestParseDuration(t *testing.T) {
@@ -51,6 +57,10 @@ func TestParseDuration(t *testing.T) {
 	f("1w1d1h", 8*24*time.Hour+time.Hour)
 	f("", -1)
 	f("d", -1)
+	f("1.5d", 36*time.Hour)
+	f("7 Days", 168*time.Hour)
+	f("1h 30min", 90*time.Minute)
+	f("1M", -1)
 	f("-1s", -1)
 	f("1d2w", -1) // weeks come before days
 	f("5", -1)    // no unit
@@ -78,6 +88,11 @@ func TestParseTime(t *testing.T) {
 	f("-15m", 1_700_000_000_000-15*60_000)
 	f("yesterday", -1)
 	f("-", -1)
+	f("now", now.UnixMilli())
+	f("2001-01-10 10:00:00", 979_120_800_000)
+	f("2001-01-10 11:00:00 +0100", 979_120_800_000)
+	f("2001-01-10 10:00:00 CET", -1)
+	f("01/10/2001", -1)
 }
 
 // TestUnitsRoundTrip checks that what is printed reads back as the same number.
@@ -107,4 +122,7 @@ func TestNearest(t *testing.T) {
 	f("lisen", "listen")
 	f("flush_bytes", "flush.bytes")
 	f("zebra", "")
+	if got := Nearest("x", []string{"p", "at"}); got != "" {
+		t.Fatalf("a single letter is corrected to %q", got)
+	}
 }

@@ -32,11 +32,8 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 	f.Var(&partitions, "p", "only this partition; may be repeated")
 	most := f.Int64("n", 0, "stop after so many records")
 	untilEnd := f.Bool("until-end", false, "stop at what is the end now instead of waiting for more")
-	format := f.String("o", "text", "text, raw (values, a line each) or jsonl")
+	f.formats("text", "raw", "jsonl")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		if err := oneOf("-o", *format, "text", "raw", "jsonl"); err != nil {
-			return err
-		}
 		if *most < 0 {
 			return usageError("-n %d: a number of records is not negative", *most)
 		}
@@ -69,7 +66,7 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 				return err
 			}
 		}
-		err = print(ctx, x, out, notes, *format, *most)
+		err = print(ctx, x, out, notes, f.format, *most)
 		if endless := w.to.kind == never && !*untilEnd && *most == 0; endless && errors.Is(err, context.Canceled) {
 			return nil // the only end it has
 		}
@@ -181,7 +178,7 @@ func appendRecord(dst []byte, m *client.Message, format string) []byte {
 	switch format {
 	case "raw":
 		return append(append(dst, m.Value...), '\n')
-	case "jsonl":
+	case "jsonl", "json":
 		return appendLine(dst, &line{m.Topic, m.Partition, m.Offset, m.Time, m.AppendTime, m.LeaderEpoch, m.Key, m.Value, m.Headers})
 	}
 	dst = fmt.Appendf(dst, "%d@%d\t%s\t", m.Partition, m.Offset, formatTime(m.Time))

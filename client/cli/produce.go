@@ -91,7 +91,7 @@ func Produce(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 	acks := f.String("acks", "all", "who must have a record: 0 (nobody is asked), 1 (the leader) or all")
 	f.StringVar(&s.format, "input", "lines", "lines, or jsonl as consume -o jsonl prints it")
 	file := f.String("file", "", "read this file instead of standard input")
-	format := f.String("o", "text", "text, or jsonl: {\"line\",\"topic\",\"partition\",\"offset\"} a record")
+	f.formats("text", "jsonl")
 	quiet := f.Bool("q", false, "print nothing")
 	timeout := f.Duration("delivery-timeout", 2*time.Minute, "how long to try to deliver a record")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
@@ -99,7 +99,7 @@ func Produce(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 		if f.isSet("k") {
 			s.key = []byte(*key)
 		}
-		if err := errors.Join(oneOf("--input", s.format, "lines", "jsonl"), oneOf("-o", *format, "text", "jsonl"), oneOf("--acks", *acks, "0", "1", "all")); err != nil {
+		if err := errors.Join(oneOf("--input", s.format, "lines", "jsonl"), oneOf("--acks", *acks, "0", "1", "all")); err != nil {
 			return err
 		}
 		for _, h := range headers {
@@ -146,7 +146,7 @@ func Produce(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 			return usageError("%w", err)
 		}
 		defer p.Close()
-		d := newDelivery(out, notes, *format, *quiet)
+		d := newDelivery(out, notes, f.format, *quiet)
 		taken, err := d.send(ctx, p, s, in, newProgress(notes, "sent", size))
 		undelivered := d.end()
 		if ctx.Err() != nil { // even if the input ended: in a pipeline the same Ctrl-C ends its writer
@@ -180,7 +180,7 @@ func newDelivery(out, notes io.Writer, format string, quiet bool) *delivery {
 	switch {
 	case quiet:
 		d.print = func(*bufio.Writer, outcome) {}
-	case format == "jsonl":
+	case format != "text":
 		d.print = printJSON
 	default:
 		d.print = printText
@@ -248,18 +248,6 @@ func scanLine(b []byte, atEnd bool) (advance int, line []byte, err error) {
 		return len(b), b, nil
 	}
 	return 0, nil, nil
-}
-
-// interruptible returns in, cut off when ctx ends: a read from a terminal knows
-// nothing of ctx. The goroutine that reads may then stay until the process ends.
-func interruptible(ctx context.Context, in io.Reader) io.Reader {
-	r, w := io.Pipe()
-	go func() {
-		_, err := io.Copy(w, in)
-		w.CloseWithError(err)
-	}()
-	context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
-	return r
 }
 
 // lastFlush is how long records already read may take to be delivered after an

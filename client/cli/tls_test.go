@@ -45,7 +45,7 @@ func TestCommandsByTLS(t *testing.T) {
 	t.Setenv("TERALOG_SERVERS", at(", tls "))
 	s := shell{t}
 
-	s.fails("topic ls", "", exitUsage, "this address speaks TLS only (--tls and its like encrypt)")
+	s.fails("topic ls", "", exitUsage, "this address speaks TLS only (add --tls or --tls-ca)")
 	s.fails("topic ls --tls", "", exitUnreachable, "unknown authority (--tls-ca")
 	s.fails("topic ls --tls-ca "+authority+" --tls-server-name elsewhere", "", exitUnreachable, "not elsewhere (--tls-ca")
 	s.fails("topic ls --tls-ca "+authority, "", exitUnreachable, "certificate required")

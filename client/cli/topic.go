@@ -2,139 +2,104 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"strings"
+	"math"
 	"text/tabwriter"
-	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
 )
 
-const topicHelp = `Usage: teralog topic create|ls|describe|delete …
-
-  teralog topic create orders -p 12 -c flush=sync -c retention.age=7d
-  teralog topic ls
-  teralog topic describe orders
-  teralog topic delete orders --yes
-
-teralog topic SUBCOMMAND --help tells more.
-`
+var topicCommands = []subcommand{
+	{"create", "create a topic", topicCreate},
+	{"ls|list", "list topics", topicList},
+	{"describe|info", "show a topic's settings and partitions", topicDescribe},
+	{"delete|rm", "delete a topic and its records", topicDelete},
+}
 
 // Topic is the command `teralog topic`.
 func Topic(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
-	if len(args) == 0 {
-		fmt.Fprint(notes, topicHelp)
-		return &exitError{code: exitUsage}
-	}
-	switch args[0] {
-	case "create":
-		return topicCreate(ctx, args[1:], out)
-	case "ls", "list":
-		return topicList(ctx, args[1:], out)
-	case "describe", "info":
-		return topicDescribe(ctx, args[1:], out)
-	case "delete", "rm":
-		return topicDelete(ctx, args[1:], in, out, notes)
-	case "-h", "--help", "help":
-		fmt.Fprint(out, topicHelp)
-		return nil
-	}
-	if near := wire.Nearest(args[0], []string{"create", "ls", "describe", "delete"}); near != "" {
-		return usageError("unknown subcommand %q; did you mean %q?", args[0], near)
-	}
-	return usageError("unknown subcommand %q; it is create, ls, describe or delete", args[0])
+	return dispatch(ctx, "topic", topicCommands, args, in, out, notes)
 }
 
-func topicCreate(ctx context.Context, args []string, out io.Writer) error {
+// A topicSummary is the JSON output of topic ls, create and delete.
+type topicSummary struct {
+	Name       string       `json:"name"`
+	ID         wire.TopicID `json:"id,omitempty"`
+	IDString   wire.TopicID `json:"id_str,omitempty,string"`
+	Partitions int          `json:"partitions,omitempty"`
+	Result     string       `json:"result,omitempty"`
+}
+
+func topicCreate(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags(`Usage: teralog topic create NAME [flags]
 
   teralog topic create orders -p 12 -c flush=sync -c retention.age=7d
 `, out)
 	partitions := f.Int("p", 1, "number of partitions")
-	exists := f.Bool("if-not-exists", false, "succeed if there is such a topic already, whatever its settings")
-	dry := f.Bool("dry-run", false, "check everything, make nothing")
+	replicas := f.Int("r", 0, "replicas of each partition (default 3, or the number of brokers if fewer)")
+	exists := f.Bool("if-not-exists", false, "succeed if the topic exists, whatever its settings")
+	dry := f.Bool("dry-run", false, "validate the request without creating the topic")
 	var settings list
 	f.Var(&settings, "c", "a setting, key=value; may be repeated")
-	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		spec := client.TopicSpec{Name: args[0], Partitions: int32(*partitions), ValidateOnly: *dry}
-		if *partitions < 1 || *partitions > 1<<20 {
-			return usageError("-p %d: a topic has at least one partition", *partitions)
+	f.alias("p", "partitions")
+	f.alias("r", "replicas", "replication-factor")
+	f.alias("c", "config")
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
+		if *partitions < 1 || *partitions > math.MaxInt32 {
+			return usageError("-p %d is out of range: a topic has at least one partition", *partitions)
 		}
-		for _, s := range settings {
-			k, v, ok := strings.Cut(s, "=")
-			if !ok {
-				return usageError("-c %q is not of the form key=value", s)
-			}
-			spec.Settings = append(spec.Settings, wire.Setting{Key: k, Value: v})
+		if f.isSet("r") && (*replicas < 1 || *replicas > math.MaxInt16) {
+			return usageError("-r %d: a partition has at least one replica, and at most one per broker", *replicas)
+		}
+		spec := client.TopicSpec{Name: args[0], Partitions: int32(*partitions), Replication: int16(*replicas), ValidateOnly: *dry}
+		if spec.Settings, err = parseSettings(settings); err != nil {
+			return err
 		}
 		id, err := c.CreateTopic(ctx, spec)
 		switch {
-		case err != nil && *exists && wire.CodeOf(err) == wire.CodeTopicExists:
-			fmt.Fprintf(out, "topic %s exists\n", spec.Name)
+		case *exists && wire.CodeOf(err) == wire.CodeTopicExists:
+			return f.report(topicSummary{Name: spec.Name, Result: "exists"}, "topic %s exists", spec.Name)
 		case err != nil:
 			return err
 		case *dry:
-			fmt.Fprintf(out, "topic %s with %d partitions could be created\n", spec.Name, spec.Partitions)
-		default:
-			fmt.Fprintf(out, "created topic %s with %d partitions, id %d\n", spec.Name, spec.Partitions, id)
+			return f.report(topicSummary{spec.Name, 0, 0, *partitions, "dry_run"}, "topic %s with %d partitions could be created", spec.Name, spec.Partitions)
 		}
-		return nil
+		return f.report(topicSummary{spec.Name, id, id, *partitions, "created"}, "created topic %s with %d partitions, id %d", spec.Name, spec.Partitions, id)
 	})
 }
 
-func topicList(ctx context.Context, args []string, out io.Writer) error {
+func topicList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags(`Usage: teralog topic ls [flags]
 
   teralog topic ls -o json
 `, out)
-	format := f.String("o", "table", "table or json")
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
-		if err := oneOf("-o", *format, "table", "json"); err != nil {
-			return err
-		}
 		topics, err := c.ListTopics(ctx)
 		if err != nil {
 			return err
 		}
-		if *format == "json" {
-			rows := []any{}
-			for _, t := range topics {
-				rows = append(rows, struct {
-					Name       string       `json:"name"`
-					ID         wire.TopicID `json:"id"`
-					Partitions int          `json:"partitions"`
-				}{t.Name, t.ID, len(t.Partitions)})
-			}
-			return writeJSON(out, rows)
-		}
-		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(w, "TOPIC\tPARTITIONS\tID")
+		rows, text := []topicSummary{}, newTable("TOPIC", "PARTITIONS", "ID")
 		for _, t := range topics {
-			fmt.Fprintf(w, "%s\t%d\t%d\n", t.Name, len(t.Partitions), t.ID)
+			rows = append(rows, topicSummary{t.Name, t.ID, t.ID, len(t.Partitions), ""})
+			text.row(t.Name, len(t.Partitions), t.ID)
 		}
-		return w.Flush()
+		return f.print(rows, text)
 	})
 }
 
-func topicDescribe(ctx context.Context, args []string, out io.Writer) error {
+func topicDescribe(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags(`Usage: teralog topic describe NAME [flags]
 
   teralog topic describe orders -o json
 `, out)
-	format := f.String("o", "table", "table or json")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		if err := oneOf("-o", *format, "table", "json"); err != nil {
-			return err
-		}
 		t, err := describe(ctx, c, args[0])
 		if err != nil {
 			return err
 		}
-		if *format == "json" {
+		if f.json() {
 			return writeJSON(out, describedTopic(t))
 		}
 		fmt.Fprintf(out, "topic %s, id %d, created %s\n\n", t.Name, t.ID, formatTime(t.Created))
@@ -194,18 +159,6 @@ func futureTimes(t wire.TopicDescription) (n int) {
 	return n
 }
 
-// formatTime writes ms since the epoch for people; "-" if nothing has a time.
-func formatTime(ms int64) string {
-	if ms < -1<<60 {
-		return "-"
-	}
-	t := time.UnixMilli(ms).UTC()
-	if y := t.Year(); y < 0 || y > 9999 {
-		return fmt.Sprintf("%d ms", ms)
-	}
-	return t.Format("2006-01-02T15:04:05.999Z07:00")
-}
-
 func describedTopic(t wire.TopicDescription) any {
 	type partition struct {
 		Partition      int32       `json:"partition"`
@@ -229,11 +182,12 @@ func describedTopic(t wire.TopicDescription) any {
 	d := struct {
 		Name       string            `json:"name"`
 		ID         wire.TopicID      `json:"id"`
+		IDString   wire.TopicID      `json:"id_str,string"`
 		Created    int64             `json:"created"`
 		Settings   map[string]string `json:"settings"`
 		Future     int               `json:"future_timestamps"` // partitions with some
 		Partitions []partition       `json:"partitions"`
-	}{t.Name, t.ID, t.Created, map[string]string{}, futureTimes(t), []partition{}}
+	}{t.Name, t.ID, t.ID, t.Created, map[string]string{}, futureTimes(t), []partition{}}
 	for _, s := range t.Settings {
 		d.Settings[s.Key] = s.Value
 	}
@@ -249,8 +203,8 @@ func topicDelete(ctx context.Context, args []string, in io.Reader, out, notes io
 
   teralog topic delete orders --yes
 `, out)
-	yes := f.Bool("yes", false, "do not ask")
-	dry := f.Bool("dry-run", false, "say what would be deleted, delete nothing")
+	yes := f.Bool("yes", false, "do not ask for confirmation")
+	dry := f.Bool("dry-run", false, "only show what would be deleted")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		t, err := describe(ctx, c, args[0])
 		if err != nil {
@@ -263,29 +217,14 @@ func topicDelete(ctx context.Context, args []string, in io.Reader, out, notes io
 		}
 		what := fmt.Sprintf("topic %s (id %d, %d partitions, %d records, %d bytes)", t.Name, t.ID, len(t.Partitions), records, bytes)
 		if *dry {
-			fmt.Fprintf(out, "would delete %s\n", what)
-			return nil
+			return f.report(topicSummary{t.Name, t.ID, t.ID, len(t.Partitions), "dry_run"}, "would delete %s", what)
 		}
-		if !*yes {
-			if !isTerminal(in) {
-				return usageError("deleting %s is final; say --yes", what)
-			}
-			fmt.Fprintf(notes, "Delete %s for good? Type its name: ", what)
-			var answer string
-			if _, err := fmt.Fscanln(in, &answer); err != nil || answer != t.Name {
-				return errors.New("nothing was deleted")
-			}
+		if err := confirm(ctx, in, notes, *yes, "delete "+what, t.Name); err != nil {
+			return err
 		}
 		if err := c.DeleteTopic(ctx, t.ID); err != nil {
 			return err
 		}
-		fmt.Fprintf(out, "deleted %s\n", what)
-		return nil
+		return f.report(topicSummary{t.Name, t.ID, t.ID, len(t.Partitions), "deleted"}, "deleted %s", what)
 	})
-}
-
-func writeJSON(w io.Writer, v any) error {
-	e := json.NewEncoder(w)
-	e.SetIndent("", "  ")
-	return e.Encode(v)
 }

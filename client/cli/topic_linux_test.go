@@ -76,7 +76,7 @@ func TestTopic(t *testing.T) {
 	}
 
 	// A delete is final: without a person to ask it wants to be told so.
-	s.fails("topic delete orders", "orders\n", 2, "say --yes")
+	s.fails("topic delete orders", "orders\n", 2, "confirm with --yes")
 	if out := s.run("topic delete orders --dry-run", ""); !strings.HasPrefix(out, "would delete topic orders (id ") || !strings.Contains(out, "3 records") {
 		t.Fatal(out)
 	}
@@ -103,8 +103,8 @@ func TestTopicDeleteAsks(t *testing.T) {
 			t.Fatalf("answer %q: exit %d, %q, %q", answer, got, out, notes)
 		}
 	}
-	ask("yes\n", 1, "nothing was deleted")
-	ask("\n", 1, "nothing was deleted")
+	ask("yes\n", 1, "nothing was changed")
+	ask("\n", 1, "nothing was changed")
 	ask("orders\n", 0, "deleted topic orders")
 
 	null, err := os.Open(os.DevNull)
@@ -113,7 +113,7 @@ func TestTopicDeleteAsks(t *testing.T) {
 	}
 	defer null.Close()
 	s.run("topic create orders", "")
-	if _, notes, code := s.try("topic delete orders", null); code != 2 || !strings.Contains(notes, "say --yes") {
+	if _, notes, code := s.try("topic delete orders", null); code != 2 || !strings.Contains(notes, "confirm with --yes") {
 		t.Fatalf("nobody is there, and exit %d, %q", code, notes)
 	}
 }

@@ -1,0 +1,114 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"flag"
+	"fmt"
+	"net"
+	"os"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	defaultServer = "127.0.0.1:7400"
+	dialTimeout   = 5 * time.Second
+)
+
+// A connection holds the flags that say how to reach a cluster. A profile can
+// store each of them.
+type connection struct {
+	servers        string
+	requestTimeout time.Duration
+	tls            client.TLSFiles
+}
+
+func (n *connection) addFlags(set *flag.FlagSet) {
+	set.StringVar(&n.servers, "servers", cmp.Or(os.Getenv("TERALOG_SERVERS"), defaultServer), "bootstrap brokers, separated by commas (TERALOG_SERVERS)")
+	wire.AliasFlag(set, "servers", "bootstrap-server")
+	set.DurationVar(&n.requestTimeout, "request-timeout", 30*time.Second, "how long to retry a failing request")
+	n.tls.Flags(set)
+}
+
+func (n *connection) options() (o client.Options, err error) {
+	o = client.Options{Name: "teralog-cli", RequestTimeout: n.requestTimeout}
+	o.Servers = strings.FieldsFunc(wire.Unquote(n.servers), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+	for _, addr := range o.Servers {
+		if _, _, err := net.SplitHostPort(addr); err != nil || strings.Contains(addr, "/") {
+			return o, usageError("--servers: %q is not host:port, such as %s", addr, defaultServer)
+		}
+	}
+	if o.TLS, err = n.tls.Config(); err != nil {
+		return o, usageError("TLS: %w", err)
+	}
+	return o, nil
+}
+
+// run parses args, connects, and calls do with least to most arguments.
+func (f *flags) run(ctx context.Context, args []string, least, most int, do func(c *client.Client, args []string) error) error {
+	return f.runLocal(ctx, args, least, most, func(args []string) error {
+		o, err := f.options()
+		if err != nil {
+			return err
+		}
+		c, err := client.New(o)
+		if err != nil {
+			return usageError("%w", err)
+		}
+		defer c.Close()
+		if err := reach(ctx, o); err != nil {
+			return f.advise(err)
+		}
+		return do(c, args)
+	})
+}
+
+// advise adds the flag that may be wrong to a failure to connect.
+func (n *connection) advise(err error) error {
+	var dial *net.OpError
+	var cert *tls.CertificateVerificationError
+	switch {
+	case errors.As(err, &cert):
+		return fmt.Errorf("%w (--tls-ca sets the trusted CAs, --tls-server-name the expected name)", err)
+	case errors.As(err, &dial) && dial.Op != "remote error", errors.Is(err, context.DeadlineExceeded): // a TLS alert comes from a running server
+		return fmt.Errorf("%w; is a broker running at %s? (--servers or TERALOG_SERVERS)", err, n.servers)
+	case n.tls == (client.TLSFiles{}) && wire.CodeOf(err) == wire.CodeUnsupported && errors.Is(err, wire.ErrNotSent):
+		return fmt.Errorf("%w (add --tls or --tls-ca)", err)
+	}
+	return err
+}
+
+// reach returns an error if none of the servers responds. The client would
+// keep retrying, but the user of a command wants to know at once.
+func reach(ctx context.Context, o client.Options) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results := make(chan error, len(o.Servers))
+	for _, addr := range o.Servers {
+		go func() { results <- handshake(ctx, o, addr) }()
+	}
+	for range o.Servers {
+		if err = <-results; err == nil {
+			break
+		}
+	}
+	return err
+}
+
+// handshake opens a connection to addr and closes it.
+func handshake(ctx context.Context, o client.Options, addr string) error {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	c, err := wire.Dial(ctx, &net.Dialer{}, addr, wire.DialOptions{Client: o.Name, Software: wire.Software, TLS: o.TLS})
+	if err == nil {
+		c.Close()
+	}
+	return err
+}

@@ -1,0 +1,55 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// isTerminal reports whether a person is at the other end of f.
+func isTerminal(f any) bool {
+	file, ok := f.(*os.File)
+	if !ok {
+		return false
+	}
+	st, err := file.Stat()
+	if err != nil || st.Mode()&os.ModeCharDevice == 0 {
+		return false
+	}
+	null, err := os.Stat(os.DevNull) // a character device, and nobody there
+	return err != nil || !os.SameFile(st, null)
+}
+
+// confirm guards an action that cannot be undone, such as "delete topic t".
+// Unless yes is set, the user must type name at a terminal.
+func confirm(ctx context.Context, in io.Reader, notes io.Writer, yes bool, action, name string) error {
+	if yes {
+		return nil
+	}
+	if !isTerminal(in) {
+		return usageError("this would %s, which cannot be undone; confirm with --yes", action)
+	}
+	fmt.Fprintf(notes, "This will %s. Type its name (%s) to confirm: ", action, printable(name))
+	answer, err := wire.NewLineReader(interruptible(ctx, in), 4096).Next()
+	if err != nil || strings.TrimSpace(string(answer)) != name {
+		return errors.New("not confirmed; nothing was changed")
+	}
+	return nil
+}
+
+// interruptible returns in, cut off when ctx ends: a read from a terminal knows
+// nothing of ctx. The goroutine that reads may then stay until the process ends.
+func interruptible(ctx context.Context, in io.Reader) io.Reader {
+	r, w := io.Pipe()
+	go func() {
+		_, err := io.Copy(w, in)
+		w.CloseWithError(err)
+	}()
+	context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
+	return r
+}

@@ -1,0 +1,79 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+// parseSettings reads the values of -c.
+func parseSettings(given list) (settings []wire.Setting, err error) {
+	for _, s := range given {
+		k, v, ok := strings.Cut(s, "=")
+		if !ok {
+			return nil, usageError("-c %q is not of the form key=value", s)
+		}
+		settings = append(settings, wire.Setting{Key: strings.TrimSpace(k), Value: wire.Unquote(strings.TrimSpace(v))})
+	}
+	return settings, nil
+}
+
+// parseHeaders reads headers written as key=value or, without any =, key:value.
+func parseHeaders(given list) (headers []wire.Header, err error) {
+	for _, h := range given {
+		k, v, ok := strings.Cut(h, "=")
+		if !ok || strings.Contains(k, ": ") { // "Type: text; charset=utf-8", as curl takes it
+			k, v, ok = strings.Cut(h, ":")
+			v = strings.TrimPrefix(v, " ")
+		}
+		if !ok {
+			return nil, usageError("header %q is not of the form key=value or key:value", h)
+		}
+		headers = append(headers, wire.Header{Key: []byte(k), Value: []byte(v)})
+	}
+	return headers, nil
+}
+
+// parseTime reads the value of a flag as milliseconds since the epoch.
+func parseTime(name, s string, notes io.Writer) (int64, error) {
+	s = strings.TrimPrefix(s, "@")
+	ms, err := wire.ParseTime(s, time.Now())
+	if err != nil {
+		return 0, usageError("%s: %w", name, err)
+	}
+	explainTime(notes, name, s, ms)
+	return ms, nil
+}
+
+var zonelessTime = regexp.MustCompile(`^\d{4}-\d\d-\d\d([Tt ][\d:.,]+)?$`)
+
+// explainTime states how s was read if the user may have meant another time.
+func explainTime(notes io.Writer, name, s string, ms int64) {
+	if zonelessTime.MatchString(s) {
+		fmt.Fprintf(notes, "%s %s has no time zone and is read as UTC: %s\n", name, s, formatTime(ms))
+	}
+	for _, layout := range []string{"2006", "200601", "20060102", "200601021504", "20060102150405"} {
+		if t, err := time.Parse(layout, s); err == nil && t.Year() >= 1970 && t.Year() < 2200 {
+			unit := "seconds"
+			if len(s) > 10 {
+				unit = "milliseconds"
+			}
+			fmt.Fprintf(notes, "%s %s is read as %s since 1970: %s; write a date as %s\n", name, s, unit, formatTime(ms), t.Format(time.DateOnly))
+		}
+	}
+}
+
+func parseClock(s string) (client.Clock, error) {
+	if err := oneOf("--clock", s, "event", "append"); err != nil {
+		return 0, err
+	}
+	if s == "append" {
+		return client.AppendTime, nil
+	}
+	return client.EventTime, nil
+}
