@@ -13,8 +13,6 @@ import (
 	"strings"
 	"syscall"
 	"time"
-
-	"github.com/teralog/teralog/client"
 )
 
 // Probes are the smallest honest programs that do what a broker and its client
