@@ -80,9 +80,8 @@ func (c *Client) DescribeTopics(ctx context.Context, names ...string) ([]wire.To
 func (c *Client) ListTopics(ctx context.Context) ([]wire.TopicMeta, error) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
-	req := wire.MetadataRequest{All: true}
-	var resp wire.MetadataResponse
-	if err := c.meta.ask(ctx, &req, &resp); err != nil {
+	resp, err := c.meta.fetch(ctx, &wire.MetadataRequest{All: true}, false)
+	if err != nil {
 		return nil, fmt.Errorf("list topics: %w", err)
 	}
 	return resp.Topics, nil
@@ -211,7 +210,15 @@ func (c *Client) Trim(ctx context.Context, name string, partition int32, before 
 func (c *Client) onLeader(ctx context.Context, name string, partition int32, want wire.TopicID, f func(*wire.Conn, *topic) error) error {
 	fresh := false
 	return c.retry(ctx, func(ctx context.Context) error {
-		t, err := c.meta.topic(ctx, name, fresh)
+		if fresh {
+			if err := c.meta.poll(ctx, name); err != nil {
+				return err
+			}
+		}
+		t, err := c.meta.topic(ctx, name, false)
+		if err == nil && int(partition) >= len(t.parts) { // it may have been added
+			t, err = c.meta.topic(ctx, name, true)
+		}
 		switch {
 		case err != nil && wire.CodeOf(err) == wire.CodeUnknownTopic:
 			return final{err} // just asked: waiting would not bring it about
@@ -228,6 +235,9 @@ func (c *Client) onLeader(ctx context.Context, name string, partition int32, wan
 		if !ok {
 			return wire.Errorf(wire.CodeOffline, "%s/%d has no leader now", name, partition)
 		}
+		defer c.watch(ctx, addr, func(ctx context.Context) bool {
+			return c.meta.poll(ctx, name) == nil && c.meta.cached(name).leader(partition) != t.leader(partition)
+		})()
 		conn, err := c.conns.get(ctx, addr)
 		if err == nil {
 			err = f(conn, t)

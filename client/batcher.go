@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -125,9 +126,11 @@ type lane struct {
 	until    time.Duration // nothing is sent before this
 	dead     error         // the topic is gone: everything fails with this
 
-	link   *link // where the leader is reached; nil: not known
-	listed bool  // the lane is in link.busy
-	tended bool  // the lane is in the producer's lanes
+	link        *link // where the leader is reached; nil: not known
+	leaderEpoch wire.Epoch
+	cause       error // what delayed the lane when it was last tended
+	listed      bool  // the lane is in link.busy
+	tended      bool  // the lane is in the producer's lanes
 
 	builders []*wire.Builder // not in use
 }
@@ -135,9 +138,15 @@ type lane struct {
 // idle reports whether nothing is buffered or in flight.
 func (l *lane) idle() bool { return len(l.batches) == 0 }
 
-// stuck reports whether records wait here with nobody to send them to, or after
-// a failure that nothing has succeeded since.
-func (l *lane) stuck() bool { return !l.idle() && (l.link == nil || l.failures > 0) }
+// stuck reports whether a record would wait here: the partition has no leader,
+// or its leader is failing or silent.
+func (l *lane) stuck() bool { return l.link == nil || l.link.overdue || !l.idle() && l.failures > 0 }
+
+// seeksLeader reports whether records wait here that new metadata may release.
+func (l *lane) seeksLeader() bool {
+	b := l.head()
+	return b != nil && l.dead == nil && (l.link == nil || b.err != nil && judge(b.err).stale)
+}
 
 // last returns the batch that takes records, or nil.
 func (l *lane) last() *batch {
@@ -319,11 +328,7 @@ func (l *lane) expire(now, timeout time.Duration, giveUp func(*batch)) (next tim
 			b.doubt = true
 			giveUp(b)
 		default:
-			err := ErrTimeout
-			if b.err != nil {
-				err = fmt.Errorf("%w: %w", ErrTimeout, b.err)
-			}
-			l.refuse(b, err)
+			l.refuse(b, withCause(ErrTimeout, cmp.Or(l.cause, b.err)))
 		}
 	}
 	return 0

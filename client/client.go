@@ -45,6 +45,10 @@ type Options struct {
 	// BackoffMin and BackoffMax bound the wait between attempts, which
 	// doubles from one failure to the next. 0 is 20 ms and 2 s.
 	BackoffMin, BackoffMax time.Duration
+
+	// MetadataMaxAge is how often metadata in use is refreshed when nothing
+	// fails, and so how soon added partitions are noticed. 0 is 15 s.
+	MetadataMaxAge time.Duration
 }
 
 func (o *Options) fill() error {
@@ -56,7 +60,7 @@ func (o *Options) fill() error {
 			return fmt.Errorf("client: server %q is not host:port: %w", addr, err)
 		}
 	}
-	if o.DialTimeout < 0 || o.RequestTimeout < 0 || o.BackoffMin < 0 || o.BackoffMax < 0 {
+	if o.DialTimeout < 0 || o.RequestTimeout < 0 || o.BackoffMin < 0 || o.BackoffMax < 0 || o.MetadataMaxAge < 0 {
 		return errors.New("client: a negative time")
 	}
 	o.Servers = slices.Clone(o.Servers)
@@ -66,6 +70,7 @@ func (o *Options) fill() error {
 	orDefault(&o.Name, "teralog-go")
 	orDefault(&o.DialTimeout, 10*time.Second)
 	orDefault(&o.RequestTimeout, 30*time.Second)
+	orDefault(&o.MetadataMaxAge, 15*time.Second)
 	orDefault(&o.BackoffMin, 20*time.Millisecond)
 	orDefault(&o.BackoffMax, max(2*time.Second, o.BackoffMin))
 	return nil
@@ -86,11 +91,12 @@ var frames = mem.NewPool("client")
 // A Client talks to one cluster: it makes producers and consumers and carries
 // the admin calls. All its methods may be called from any goroutine.
 type Client struct {
-	o     Options
-	start time.Time
-	back  backoff
-	conns *conns
-	meta  *metadata
+	o      Options
+	start  time.Time
+	back   backoff
+	conns  *conns
+	meta   *metadata
+	causes causes
 
 	coordinators coordinators
 

@@ -23,11 +23,12 @@ type conns struct {
 
 // A slot is the connection to one address, or the reason why there is none.
 type slot struct {
-	conn     *wire.Conn
-	dialing  chan struct{} // not nil while somebody dials; closed at the end of it
-	err      error         // why the last dial failed
-	failures int           // dials that failed in a row
-	until    time.Duration // no further dial before this
+	conn       *wire.Conn
+	dialing    chan struct{} // not nil while somebody dials; closed at the end of it
+	cancelDial context.CancelFunc
+	err        error         // why the last dial failed
+	failures   int           // dials that failed in a row
+	until      time.Duration // no further dial before this
 }
 
 func newConns(c *Client) *conns {
@@ -93,6 +94,9 @@ func (s *conns) look(addr string) (k *slot, dialing <-chan struct{}, conn *wire.
 func (s *conns) dial(ctx context.Context, addr string, k *slot) (*wire.Conn, error) {
 	bounded, cancel := context.WithTimeout(ctx, s.c.o.DialTimeout)
 	defer cancel()
+	s.mu.Lock()
+	k.cancelDial = cancel
+	s.mu.Unlock()
 	conn, err := wire.Dial(bounded, s.c.o.Dialer, addr, wire.DialOptions{Client: s.c.o.Name, Software: wire.Software, Pool: frames, TLS: s.c.o.TLS})
 
 	s.mu.Lock()
@@ -107,11 +111,11 @@ func (s *conns) dial(ctx context.Context, addr string, k *slot) (*wire.Conn, err
 		*k = slot{conn: conn} // one that was here before has ended by itself
 		return conn, nil
 	case ctx.Err() != nil: // the caller gave up; that says nothing about the address
-		return nil, fmt.Errorf("%w: connect to %s: %w", wire.ErrNotSent, addr, ctx.Err())
+		return nil, fmt.Errorf("%w: connect to %s: %w", wire.ErrNotSent, s.c.meta.describeAddr(addr), ctx.Err())
 	}
 	k.failures++
 	k.until = s.c.now() + s.c.back.after(k.failures, 0, rand.Float64())
-	k.err = fmt.Errorf("%w: connect to %s: %w", wire.ErrNotSent, addr, err)
+	k.err = fmt.Errorf("connect to %s: %w", s.c.meta.describeAddr(addr), err) // err wraps wire.ErrNotSent
 	return nil, k.err
 }
 

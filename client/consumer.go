@@ -125,7 +125,9 @@ type Consumer struct {
 	offsetBytes float64     // what an offset took of the last of them
 	doubtful    bool        // the metadata is to be refreshed
 	refreshing  bool
-	futile      int // refreshes in a row that helped nothing
+	futile      int              // refreshes in a row that helped nothing
+	refreshAt   time.Duration    // a fetch begun after this triggers a refresh
+	followed    map[string]int32 // by topic: partitions from this one on are assigned when they appear
 
 	polling sync.Mutex // guards what follows
 	open    reading
@@ -141,6 +143,7 @@ func (c *Client) NewConsumer(o ConsumerOptions) (*Consumer, error) {
 		return nil, err
 	}
 	x := &Consumer{c: c, o: o, conns: newConns(c), news: make(chan struct{}, 1), fetchers: map[wire.NodeID]*fetcher{}}
+	x.refreshAt, x.followed = c.now()+c.o.MetadataMaxAge, map[string]int32{}
 	x.open.decoder = wire.Decoder{MaxRecords: o.MaxUncompressed, Pool: frames}
 	x.ctx, x.cancel = context.WithCancel(c.ctx)
 	if err := c.adopt(x); err != nil {
@@ -182,13 +185,26 @@ func (x *Consumer) Assign(ctx context.Context, topic string, partition int32, r 
 	return nil
 }
 
-// AssignTopic assigns all partitions of a topic the same range.
+// AssignTopic assigns all partitions of a topic the same range. If the range has
+// no end, partitions added later are read too; see AssignAdded.
 func (x *Consumer) AssignTopic(ctx context.Context, topic string, r Range) error {
 	n, err := x.c.Partitions(ctx, topic)
 	for p := int32(0); p < n && err == nil; p++ {
 		err = x.Assign(ctx, topic, p, r)
 	}
+	if err == nil && r.endless() {
+		x.AssignAdded(topic, n)
+	}
 	return err
+}
+
+// AssignAdded extends the assignment of a topic that has n partitions now to
+// those added later. They are read from their first record. Unassigning any
+// partition of the topic ends this.
+func (x *Consumer) AssignAdded(topic string, n int32) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.followed[topic] = n
 }
 
 // Unassign ends the reading of a partition; what was fetched of it and not
@@ -199,6 +215,7 @@ func (x *Consumer) Unassign(topic string, partition int32) error {
 	if !x.remove(topic, partition) {
 		return ErrNotAssigned
 	}
+	delete(x.followed, topic)
 	x.notify()
 	return nil
 }

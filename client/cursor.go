@@ -54,6 +54,7 @@ type cursor struct {
 	paused   bool
 	err      *FetchError   // stops the cursor
 	told     bool          // Poll has returned err
+	cause    error         // why the last request failed or is overdue; nil after a success
 	failures int           // answers in a row that failed
 	rest     time.Duration // nothing is asked before this
 }
@@ -144,7 +145,7 @@ func (c *cursor) answer(r *wire.FetchResult, f *frame) error {
 		return err
 	}
 	c.end = max(c.end, r.Committed)
-	c.failures, c.rest = 0, 0
+	c.failures, c.rest, c.cause = 0, 0, nil
 	if len(r.Data) > 0 {
 		c.last = last
 		f.refs++

@@ -77,7 +77,8 @@ func (e *DeliveryError) Unwrap() []error {
 //     is another topic, for which the old offsets mean nothing.
 //
 // An error that wraps wire.ErrCorrupt says that bytes the broker sent did not
-// pass their checks here.
+// pass their checks here. If they are the records of one batch, From and To give
+// its unread offsets, and a Seek to To skips them.
 type FetchError struct {
 	Topic     string
 	Partition int32
@@ -97,8 +98,9 @@ func (e *FetchError) Error() string {
 		return fmt.Sprintf("%s: the log holds %d to %d", where, e.Start, e.End)
 	case wire.CodeTruncated:
 		return fmt.Sprintf("%s: the log matches up to offset %d of epoch %d", where, e.MatchEnd, e.MatchEpoch)
-	case wire.CodeCorrupt:
-		return fmt.Sprintf("%s: offsets %d to %d are damaged", where, e.From, e.To)
+	}
+	if e.To > e.From {
+		return fmt.Sprintf("%s: offsets %d to %d are damaged (end exclusive)", where, e.From, e.To)
 	}
 	return where
 }

@@ -102,6 +102,7 @@ type fetching struct {
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
 	timeout  *time.Timer // ends ctx
+	overdue  *time.Timer // calls Consumer.suspect
 }
 
 // begin gives a request so long. One context serves until it is ended: a new one for each
@@ -183,6 +184,13 @@ func (x *Consumer) plan(g *fetching) (ok bool, wait time.Duration) {
 		g.long = g.long && !a.cursor.behind()
 	}
 	g.begin(x.ctx, x.o.MaxWait+x.c.o.RequestTimeout)
+	if g.overdue == nil {
+		g.overdue = time.AfterFunc(time.Hour, func() { x.suspect(g) })
+	}
+	g.overdue.Reset(x.o.MaxWait + overdueAfter)
+	if x.c.now() >= x.refreshAt {
+		x.refresh()
+	}
 	x.flying = append(x.flying, g)
 	return true, 0
 }
@@ -193,7 +201,7 @@ func (f *fetcher) fetch(g *fetching) (*mem.Buf, error) {
 	x := f.x
 	addr, ok := x.c.meta.addr(f.node)
 	if !ok {
-		return nil, wire.ErrNotSent
+		return nil, fmt.Errorf("%w: broker %d has no known address", wire.ErrNotSent, f.node)
 	}
 	conn, err := x.conns.get(g.ctx, addr)
 	if err != nil {
@@ -214,6 +222,7 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 		err = fmt.Errorf("%w answer: %d results for %d partitions", wire.ErrCorrupt, n, len(g.asked))
 	}
 	g.end()
+	g.overdue.Stop()
 	x.flying = slices.DeleteFunc(x.flying, func(other *fetching) bool { return other == g })
 	x.used -= g.reserved
 	f := x.frame(buf)
@@ -228,6 +237,9 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 		}
 		if c.leader != g.node {
 			x.aim(c)
+			if err != nil || g.resp.Partitions[i].Code != wire.CodeOK {
+				continue // the new leader decides
+			}
 		}
 		if err != nil {
 			x.failed(c, err, nil)
@@ -261,6 +273,7 @@ func (x *Consumer) failed(c *cursor, err error, r *wire.FetchResult) {
 		return
 	}
 	v := judge(err)
+	c.cause = err
 	c.retry(x.c.now(), x.wait, v.wait)
 	if v.stale {
 		x.refresh()

@@ -111,6 +111,7 @@ func (f *flight) settle(err error) (next *flight) {
 			p.nudge()
 		}
 		if l.link != nil && l.link != f.link {
+			l.until = 0
 			l.link.look() // the lane moved, and what waits there waited for this
 		}
 	}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/teralog/teralog/wire"
@@ -8,7 +9,7 @@ import (
 
 // refresh has metadata fetched, unless that is under way; x.mu is held.
 func (x *Consumer) refresh() {
-	x.doubtful = true
+	x.doubtful, x.refreshAt = true, x.c.now()+x.c.o.MetadataMaxAge
 	if x.refreshing || x.closed {
 		return
 	}
@@ -29,7 +30,7 @@ func (x *Consumer) refresh() {
 func (x *Consumer) refreshNow(names []string) {
 	defer x.loops.Done()
 	ctx, cancel := x.c.bounded(x.ctx)
-	err := x.c.meta.refresh(ctx, names...)
+	err := x.c.meta.poll(ctx, names...)
 	cancel()
 
 	x.mu.Lock()
@@ -39,12 +40,13 @@ func (x *Consumer) refreshNow(names []string) {
 		if slices.Contains(names, c.topic) {
 			x.redirect(c, x.c.meta.cached(c.topic))
 		}
-		lost = lost || c.leader == wire.NoNode
+		lost = lost || c.leader == wire.NoNode || c.live() && c.cause != nil && judge(c.cause).stale
 	}
+	x.recallDeposed()
 	if !lost {
 		x.futile = 0
 	}
-	pause := x.wait(x.futile+1, 0)
+	pause := x.c.pollPause(x.futile)
 	x.notify()
 	x.mu.Unlock()
 
@@ -67,9 +69,54 @@ func (x *Consumer) redirect(c *cursor, t *topic) {
 		}
 		return
 	}
+	x.assignAdded(t)
 	p := t.parts[c.id.Partition]
+	if p.leader != c.leader || p.epoch > c.current {
+		c.failures, c.rest, c.cause = 0, 0, nil
+		x.conns.clearBackoff(p.leader)
+	}
 	c.leader, c.current = p.leader, max(c.current, p.epoch)
 	if c.leader != wire.NoNode {
 		x.aim(c)
+	}
+}
+
+// assignAdded assigns the new partitions of a followed topic.
+func (x *Consumer) assignAdded(t *topic) {
+	for n, ok := x.followed[t.name]; ok && int(n) < len(t.parts); n++ {
+		x.followed[t.name] = n + 1
+		if x.find(t.name, n) != nil {
+			continue
+		}
+		c := &cursor{topic: t.name, id: wire.PartitionID{Topic: t.id, Partition: n}, leader: t.parts[n].leader, current: t.parts[n].epoch, end: -1}
+		c.seek(unbounded(0))
+		x.cursors = append(x.cursors, c)
+		x.aim(c)
+	}
+}
+
+// suspect starts polling the metadata because the response to g is overdue.
+func (x *Consumer) suspect(g *fetching) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if !slices.Contains(x.flying, g) {
+		return
+	}
+	addr, _ := x.c.meta.addr(g.node)
+	cause := x.c.noResponse(cmp.Or(addr, "a fenced broker"))
+	for _, a := range g.asked {
+		a.cursor.cause = cause
+	}
+	x.refresh()
+}
+
+// recallDeposed abandons fetches from brokers that no longer lead one of the
+// partitions requested.
+func (x *Consumer) recallDeposed() {
+	for _, g := range x.flying {
+		if slices.ContainsFunc(g.asked, func(a asked) bool { return a.cursor.leader != g.node }) {
+			g.recalled = true
+			g.cancel(nil)
+		}
 	}
 }

@@ -21,6 +21,8 @@ type link struct {
 	burst     bool    // what waits ends with a burst: its last batch does not wait to be filled
 	flights   int     // requests on their way
 	flying    []*flight
+	addr      string      // the last one used; a fenced broker is no longer in the metadata
+	overdue   bool        // the oldest request has waited for overdueAfter
 	launching bool        // somebody takes and sends requests: one at a time, or they would overtake each other
 	watched   bool        // a timer will have the goroutine look for requests out of time
 	guarded   bool        // guard runs
@@ -170,6 +172,10 @@ func (k *link) list(l *lane) {
 // lone Produce more than its request; p.mu is held.
 func (k *link) took(f *flight, now time.Duration) {
 	f.link, f.sent, f.expires = k, now, now+k.p.c.o.RequestTimeout
+	if addr, ok := k.p.c.meta.addr(k.node); ok {
+		k.addr = addr
+	}
+	k.p.tendBy(now + overdueAfter)
 	k.flights++
 	k.burst = false
 	k.flying = append(k.flying, f)
@@ -187,9 +193,17 @@ func (k *link) took(f *flight, now time.Duration) {
 // landed says that a request was answered; p.mu is held.
 func (k *link) landed(f *flight) {
 	k.flights--
+	k.overdue = false
 	if i := slices.Index(k.flying, f); i >= 0 {
 		k.flying = slices.Delete(k.flying, i, i+1)
 	}
+}
+
+// deposed reports whether an overdue request carries a batch for a partition
+// that another broker leads now; p.mu is held.
+func (k *link) deposed() bool {
+	moved := func(b *batch) bool { return b.lane.link != k && b.lane.link != nil }
+	return k.overdue && slices.ContainsFunc(k.flying, func(f *flight) bool { return slices.ContainsFunc(f.batches, moved) })
 }
 
 // waits reports whether a lane has something to send, sooner or later; p.mu is held.

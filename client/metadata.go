@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -17,8 +18,17 @@ import (
 type topic struct {
 	name  string
 	id    wire.TopicID
-	parts []part // by partition number
-	round uint64 // of the question it answers
+	parts []part        // by partition number
+	round uint64        // of the question it answers
+	at    time.Duration // when it was fetched
+}
+
+// leader returns the leader of a partition. t may be nil.
+func (t *topic) leader(partition int32) wire.NodeID {
+	if t == nil || int(partition) >= len(t.parts) {
+		return wire.NoNode
+	}
+	return t.parts[partition].leader
 }
 
 type part struct {
@@ -36,7 +46,9 @@ type metadata struct {
 	nodes      map[wire.NodeID]string
 	controller wire.NodeID
 	topics     map[string]*topic
-	good       int // index of the bootstrap server that answered last
+	good       string      // address that responded last
+	index      wire.Offset // metadata index of the cache
+	oldSince   time.Time   // since when every response was older than the cache
 }
 
 func newMetadata(c *Client) *metadata {
@@ -66,7 +78,7 @@ func (m *metadata) topic(ctx context.Context, name string, fresh bool) (*topic, 
 	if !wire.ValidName(name) {
 		return nil, wire.Errorf(wire.CodeInvalidName, "%.*q is not a topic name", wire.MaxName, name)
 	}
-	if t := m.cached(name); t != nil && !fresh {
+	if t := m.cached(name); t != nil && !fresh && m.c.now()-t.at < m.c.o.MetadataMaxAge {
 		return t, nil
 	}
 	if err := m.refresh(ctx, name); err != nil {
@@ -83,23 +95,31 @@ func (m *metadata) topic(ctx context.Context, name string, fresh bool) (*topic, 
 // same topics to a question that began after its call. Topics the cluster does
 // not know leave the cache; an error leaves what it concerns as it was.
 func (m *metadata) refresh(ctx context.Context, names ...string) error {
+	return m.update(ctx, names, false)
+}
+
+// poll is refresh for a caller that suspects a broker: each call asks another.
+func (m *metadata) poll(ctx context.Context, names ...string) error {
+	return m.update(ctx, names, true)
+}
+
+func (m *metadata) update(ctx context.Context, names []string, rotate bool) error {
 	since := m.rounds(0)
 	select {
 	case <-m.turn:
 	case <-ctx.Done():
-		return ctx.Err()
+		return withCause(ctx.Err(), m.c.causes.last())
 	}
 	defer func() { m.turn <- struct{}{} }()
-	if m.answeredSince(since, names) {
+	if len(names) > 0 && m.answeredSince(since, names) {
 		return nil
 	}
 	round := m.rounds(1)
-	req := wire.MetadataRequest{Topics: names}
-	var resp wire.MetadataResponse
-	if err := m.ask(ctx, &req, &resp); err != nil {
+	resp, err := m.fetch(ctx, &wire.MetadataRequest{Topics: names}, rotate)
+	if err != nil {
 		return fmt.Errorf("metadata: %w", err)
 	}
-	return m.take(&resp, names, round)
+	return m.take(resp, names, round)
 }
 
 func (m *metadata) rounds(more uint64) uint64 {
@@ -124,7 +144,7 @@ func (m *metadata) answeredSince(round uint64, names []string) bool {
 func (m *metadata) take(resp *wire.MetadataResponse, names []string, round uint64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.controller = resp.Controller
+	m.controller, m.index, m.oldSince = resp.Controller, resp.Index, time.Time{}
 	clear(m.nodes)
 	for _, n := range resp.Nodes {
 		m.nodes[n.ID] = n.Addr
@@ -141,7 +161,7 @@ func (m *metadata) take(resp *wire.MetadataResponse, names []string, round uint6
 			first = cmp.Or(first, err)
 			continue
 		}
-		t.round = round
+		t.round, t.at = round, m.c.now()
 		m.topics[name] = t
 	}
 	return first
@@ -171,28 +191,37 @@ func topicOf(tm *wire.TopicMeta) (*topic, error) {
 	return t, nil
 }
 
-// candidates lists addresses to ask: first the bootstrap server that answered
-// last, then the others, then brokers learned of.
-func (m *metadata) candidates() []string {
+// candidates lists the bootstrap servers and the known brokers, in a fixed
+// cyclic order that starts at the one that responded last.
+func (m *metadata) candidates() (list []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	servers := m.c.o.Servers
-	list := slices.Concat(servers[m.good:], servers[:m.good])
-	for _, a := range m.nodes {
+	for _, a := range slices.Concat(m.c.o.Servers, slices.Sorted(maps.Values(m.nodes))) {
 		if !slices.Contains(list, a) {
 			list = append(list, a)
 		}
 	}
-	return list
+	first := max(slices.Index(list, m.good), 0)
+	return slices.Concat(list[first:], list[:first])
+}
+
+// describeAddr says where an address comes from, unless the user supplied it.
+func (m *metadata) describeAddr(addr string) string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id, a := range m.nodes {
+		if a == addr && !slices.Contains(m.c.o.Servers, addr) {
+			return fmt.Sprintf("%s, the address advertised by broker %d", addr, id)
+		}
+	}
+	return addr
 }
 
 // answered remembers which server is alive.
 func (m *metadata) answered(addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if i := slices.Index(m.c.o.Servers, addr); i >= 0 {
-		m.good = i
-	}
+	m.good = addr
 }
 
 // ask puts a request that may safely be repeated to whichever broker answers,
@@ -217,9 +246,15 @@ func (m *metadata) try(ctx context.Context, f func(ctx context.Context, addr str
 	})
 }
 
-// askAt puts a request to the broker at addr. One that does not answer in half
-// the time of a call loses its connection, so that another can be asked.
+// askAt is exchange, abandoned if the cluster fences the broker meanwhile.
 func (m *metadata) askAt(ctx context.Context, addr string, req, resp wire.Message) error {
+	defer m.c.watch(ctx, addr, func(ctx context.Context) bool { return m.fenced(ctx, addr) })()
+	return m.exchange(ctx, addr, req, resp)
+}
+
+// exchange puts a request to the broker at addr. One that does not answer in half
+// the time of a call loses its connection, so that another can be asked.
+func (m *metadata) exchange(ctx context.Context, addr string, req, resp wire.Message) error {
 	conn, err := m.c.conns.get(ctx, addr)
 	if err != nil {
 		return err
@@ -233,6 +268,9 @@ func (m *metadata) askAt(ctx context.Context, addr string, req, resp wire.Messag
 	err = conn.Do(half, req, resp)
 	if half.Err() != nil && ctx.Err() == nil {
 		conn.Close()
+	}
+	if err != nil && half.Err() == context.DeadlineExceeded {
+		return fmt.Errorf("%w: %w", m.c.noResponse(addr), err)
 	}
 	return err
 }
@@ -272,6 +310,8 @@ func (m *metadata) askController(ctx context.Context, req, resp wire.Message) er
 // retry runs f until it succeeds, fails for good or ctx ends. The error is
 // f's last one: it says more than that time ran out.
 func (c *Client) retry(ctx context.Context, f func(ctx context.Context) error) error {
+	var cause error
+	defer c.causes.set(&cause, nil)
 	for n := 1; ; n++ {
 		err := f(ctx)
 		if err == nil {
@@ -279,6 +319,10 @@ func (c *Client) retry(ctx context.Context, f func(ctx context.Context) error) e
 		}
 		v := judge(err)
 		wait := c.back.after(n, v.wait, rand.Float64())
+		if v.stale && v.wait == 0 {
+			wait = c.pollPause(n)
+		}
+		c.causes.set(&cause, err)
 		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= wait {
 			wait += time.Second // an attempt at the very end could come to nothing but doubt
 		}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -111,7 +112,7 @@ func (p *Producer) acceptSome(ctx context.Context, rs []Record, from int, done O
 	for err == nil && w.at < len(rs) && w.given <= 2*int64(p.enough) && p.takes(t) {
 		r := &rs[w.at]
 		n := cost(r)
-		if r.Topic != t.name || p.used+n > p.o.BufferBytes {
+		if r.Topic != t.name || w.at > from && t.lacks(r) || p.used+n > p.o.BufferBytes {
 			break
 		}
 		switch err = p.placeNext(&w, t, n); {
@@ -135,6 +136,9 @@ func (p *Producer) acceptSome(ctx context.Context, rs []Record, from int, done O
 // takes reports whether t, which admit returned, takes records still: while some were
 // encoded it may have been deleted, or the producer closed.
 func (p *Producer) takes(t *outTopic) bool { return p.recent == t && !p.closed }
+
+// lacks reports whether r is pinned to a partition that is not known yet.
+func (t *outTopic) lacks(r *Record) bool { return r.Pinned && int(r.Partition) >= len(t.lanes) }
 
 // goesTo reports whether r, which may not go anywhere, goes to l. It looks at nothing
 // that p.mu guards.
@@ -337,14 +341,14 @@ func (w *writing) wrote(n int, cost int64) {
 // mutexes may be given up meanwhile.
 func (p *Producer) admit(ctx context.Context, r *Record, n int64, mode acceptMode) (*outTopic, error) {
 	if n > p.o.BufferBytes {
-		return nil, wire.Errorf(wire.CodeTooLarge, "a record of %d bytes and a buffer of %d", n, p.o.BufferBytes)
+		return nil, wire.Errorf(wire.CodeTooLarge, "a record of %d bytes exceeds the producer's BufferBytes of %d", n, p.o.BufferBytes)
 	}
-	for {
+	for resolved := false; ; {
 		if p.closed {
 			return nil, ErrClosed
 		}
 		if err := ctx.Err(); err != nil {
-			return nil, err
+			return nil, withCause(err, p.lastError())
 		}
 		t := p.recent
 		if t == nil || t.name != r.Topic {
@@ -352,7 +356,8 @@ func (p *Producer) admit(ctx context.Context, r *Record, n int64, mode acceptMod
 			p.recent = t
 		}
 		switch {
-		case t == nil:
+		case t == nil || t.lacks(r) && !resolved:
+			resolved = true
 			if err := p.resolve(ctx, r.Topic); err != nil {
 				return nil, err
 			}
@@ -390,20 +395,29 @@ func (p *Producer) resolve(ctx context.Context, name string) error {
 	t, err := p.c.meta.topic(ctx, name, true)
 	cancel()
 	p.begin()
-	if err != nil || p.topics[name] != nil {
+	if err != nil {
 		return err
 	}
-	out := &outTopic{name: name, id: t.id, batchBytes: p.o.BatchBytes, lanes: make([]*lane, len(t.parts))}
+	out := p.topics[name]
+	if out == nil {
+		out = &outTopic{name: name, id: t.id, batchBytes: p.o.BatchBytes}
+		p.topics[name] = out
+	}
+	p.redirect(out, cmp.Or(p.c.meta.cached(name), t)) // a refresh may have overtaken t
+	p.deliverSoon()
+	return nil
+}
+
+// addLanes extends a topic to n partitions; both mutexes are held.
+func (p *Producer) addLanes(out *outTopic, n int) {
 	limit := p.o.InFlight
 	if p.o.NotIdempotent {
 		limit = 1
 	}
-	for i, part := range t.parts {
-		out.lanes[i] = &lane{topic: out, id: wire.PartitionID{Topic: t.id, Partition: int32(i)}, limit: limit,
-			idempotent: !p.o.NotIdempotent, producer: wire.NoProducer, link: p.link(part.leader)}
+	for i := len(out.lanes); i < n; i++ {
+		out.lanes = append(out.lanes, &lane{topic: out, id: wire.PartitionID{Topic: out.id, Partition: int32(i)}, limit: limit,
+			idempotent: !p.o.NotIdempotent, producer: wire.NoProducer})
 	}
-	p.topics[name] = out
-	return nil
 }
 
 // note says that a lane has something new to send, for announce.
@@ -525,6 +539,10 @@ func (p *Producer) placeFirst(l *lane, r *Record, n, at int64) (*batch, error) {
 	if !l.tended {
 		l.tended = true
 		p.lanes = append(p.lanes, l)
+	}
+	if b.born >= p.refreshAt {
+		p.refreshAt, p.doubtful = b.born+p.c.o.MetadataMaxAge, true
+		p.nudge()
 	}
 	p.tendBy(b.born + p.o.DeliveryTimeout)
 	p.count(b, 1, n)

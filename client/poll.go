@@ -55,7 +55,7 @@ func (x *Consumer) Poll(ctx context.Context) ([]Message, error) {
 		select {
 		case <-x.news:
 		case <-ctx.Done():
-			return nil, ctx.Err()
+			return nil, withCause(ctx.Err(), x.LastError())
 		case <-x.ctx.Done():
 		}
 	}
@@ -128,8 +128,14 @@ func (x *Consumer) read() {
 	}
 	switch {
 	case err != nil:
+		if len(x.out) > from {
+			c.advance(r.batch, x.out[len(x.out)-1].Offset+1)
+		}
 		c.fail(err, nil)
 		c.err.Offset = c.pos
+		if wire.CodeOf(err) != wire.CodeTooLarge {
+			c.err.From, c.err.To = max(c.pos, r.batch.BaseOffset()), r.batch.NextOffset()
+		}
 		x.moved(c.forget())
 	case done:
 		c.passed(r.batch)

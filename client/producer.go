@@ -150,8 +150,10 @@ type Producer struct {
 	epoch      int16
 	doubtful   bool // the metadata is to be refreshed
 	refreshing bool
-	futile     int  // refreshes in a row that helped nothing
-	supplying  bool // a producer id is being fetched
+	futile     int           // refreshes in a row that helped nothing
+	supplying  bool          // a producer id is being fetched
+	supplyErr  error         // why the last attempt to fetch one failed
+	refreshAt  time.Duration // a batch begun after this triggers a refresh
 
 	direct     bool // a lone Produce may carry its request to the answer, which comes within DeliveryTimeout or is given up
 	enough     int  // bytes; see the constant
@@ -179,6 +181,7 @@ func (c *Client) NewProducer(o ProducerOptions) (*Producer, error) {
 		topics: map[string]*outTopic{}, links: map[wire.NodeID]*link{}}
 	p.enough = int(min(enough, o.BufferBytes/4))
 	p.direct = o.Linger == 0 && o.DeliveryTimeout >= c.o.RequestTimeout
+	p.refreshAt = c.now() + c.o.MetadataMaxAge
 	p.waiters.New = newWaiter
 	p.ctx, p.cancel = context.WithCancel(c.ctx)
 	if err := c.adopt(p); err != nil {
@@ -213,7 +216,7 @@ func (p *Producer) Produce(ctx context.Context, r Record) (Ack, error) {
 		select {
 		case <-w.called:
 		case <-ctx.Done(): // w is left to its callback
-			return Ack{Topic: r.Topic, Partition: r.Partition, Offset: -1}, fmt.Errorf("%w: %w", ErrIndefinite, ctx.Err())
+			return Ack{Topic: r.Topic, Partition: r.Partition, Offset: -1}, fmt.Errorf("%w: %w", ErrIndefinite, withCause(ctx.Err(), p.LastError()))
 		}
 	}
 	ack, err := w.ack, w.err
@@ -312,7 +315,7 @@ func (p *Producer) Flush(ctx context.Context) error {
 	case <-emptied:
 		return nil
 	case <-ctx.Done():
-		return ctx.Err()
+		return withCause(ctx.Err(), p.LastError())
 	}
 }
 

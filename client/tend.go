@@ -57,8 +57,19 @@ func (p *Producer) chores() (wait time.Duration) {
 	if len(p.lanes) > 0 {
 		wait = p.o.DeliveryTimeout
 	}
+	for _, k := range p.links {
+		if len(k.flying) == 0 {
+			continue
+		}
+		left := k.flying[0].sent + overdueAfter - now
+		if k.overdue = left <= 0; k.overdue {
+			p.doubtful, left = true, overdueAfter
+		}
+		wait = min(wait, left)
+	}
 	busy := p.lanes[:0]
 	for _, l := range p.lanes {
+		l.cause = p.cause(l)
 		next := l.expire(now, p.o.DeliveryTimeout, p.giveUp)
 		wantID = p.identify(l) || wantID
 		p.reap(l)
@@ -70,7 +81,7 @@ func (p *Producer) chores() (wait time.Duration) {
 		if next > 0 {
 			wait = min(wait, next-now)
 		}
-		p.doubtful = p.doubtful || l.link == nil
+		p.doubtful = p.doubtful || l.seeksLeader()
 	}
 	clear(p.lanes[len(busy):])
 	p.lanes = busy
@@ -112,7 +123,7 @@ func (p *Producer) identify(l *lane) (fetch bool) {
 // giveUp reports a batch in flight as failed while its place in the lane
 // stays taken.
 func (p *Producer) giveUp(b *batch) {
-	ghost := &batch{lane: b.lane, done: b.done, state: refused, attempts: b.attempts, doubt: true, err: ErrTimeout}
+	ghost := &batch{lane: b.lane, done: b.done, state: refused, attempts: b.attempts, doubt: true, err: withCause(ErrTimeout, b.lane.cause)}
 	b.done, b.told = receipts{}, true
 	p.finished = append(p.finished, ghost)
 }
@@ -131,23 +142,35 @@ func (p *Producer) topicNames() []string {
 func (p *Producer) refresh(names []string) {
 	defer p.loops.Done()
 	ctx, cancel := p.c.bounded(p.ctx)
-	err := p.c.meta.refresh(ctx, names...)
+	err := p.c.meta.poll(ctx, names...)
 	cancel()
 
-	p.mu.Lock()
+	p.begin()
 	for _, name := range names { // an answer about some may be good though that about another is not
 		if out := p.topics[name]; out != nil {
 			p.redirect(out, p.c.meta.cached(name))
 		}
 	}
+	p.giving.Unlock() // callbacks may produce
 	p.deliver()
 	p.futile++
-	if err == nil && !slices.ContainsFunc(p.lanes, func(l *lane) bool { return l.link == nil && l.dead == nil }) {
+	if err == nil && !slices.ContainsFunc(p.lanes, (*lane).seeksLeader) {
 		p.futile = 0
 	}
-	pause := p.wait(p.futile+1, 0)
+	pause := p.c.pollPause(p.futile)
+	var deposed []string
+	for _, k := range p.links {
+		if k.deposed() {
+			deposed = append(deposed, k.addr)
+		} else if k.overdue {
+			pause = max(pause, pollInterval)
+		}
+	}
 	p.mu.Unlock()
 
+	for _, addr := range deposed {
+		p.conns.drop(addr)
+	}
 	sleep(p.ctx, pause)
 	p.mu.Lock()
 	p.refreshing = false
@@ -171,12 +194,19 @@ func (p *Producer) redirect(out *outTopic, t *topic) {
 		p.producer = wire.NoProducer // lanes made anew must not count from 0 under it
 		return
 	}
+	p.addLanes(out, len(t.parts))
 	for i, l := range out.lanes {
-		k := p.link(t.parts[i].leader)
-		if k == l.link {
+		part := t.parts[i]
+		k := p.link(part.leader)
+		if k == nil { // records without a key avoid it, so no failure would trigger a refresh
+			p.refreshAt = min(p.refreshAt, p.c.now()+time.Second)
+		}
+		if k == l.link && part.epoch == l.leaderEpoch {
 			continue
 		}
-		l.link, l.listed = k, false
+		l.listed = l.listed && k == l.link
+		l.link, l.leaderEpoch, l.failures, l.until = k, part.epoch, 0, 0
+		p.conns.clearBackoff(part.leader)
 		if k != nil && !l.idle() {
 			k.list(l)
 			k.nudge()
@@ -196,7 +226,7 @@ func (p *Producer) supply() {
 		sleep(p.ctx, p.c.back.max)
 	}
 	p.mu.Lock()
-	p.supplying = false
+	p.supplying, p.supplyErr = false, err
 	if good {
 		p.producer, p.epoch = resp.Producer, resp.Epoch
 	}

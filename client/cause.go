@@ -1,0 +1,124 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/teralog/teralog/wire"
+)
+
+var errNoLeader = wire.Errorf(wire.CodeOffline, "the partition has no leader")
+
+func (c *Client) noResponse(addr string) error {
+	return fmt.Errorf("no response from %s", c.meta.describeAddr(addr))
+}
+
+// withCause adds the last cause, if any, to a timeout. Other errors are returned
+// as they are.
+func withCause(err, cause error) error {
+	if cause == nil || err != context.DeadlineExceeded && err != ErrTimeout {
+		return err
+	}
+	return fmt.Errorf("%w: %w", err, cause)
+}
+
+// causes holds the latest failure of each admin call in progress.
+type causes struct {
+	mu    sync.Mutex
+	calls []*error // the most recent failure is last
+}
+
+// set stores err in a call's slot. A nil err removes the call.
+func (s *causes) set(slot *error, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.calls = slices.DeleteFunc(s.calls, func(other *error) bool { return other == slot })
+	if *slot = err; err != nil {
+		s.calls = append(s.calls, slot)
+	}
+}
+
+func (s *causes) last() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.calls) == 0 {
+		return nil
+	}
+	return *s.calls[len(s.calls)-1]
+}
+
+// LastError returns why an admin call, producer or consumer of this client is
+// retrying or waiting for an overdue response, or nil if none is.
+func (c *Client) LastError() error {
+	c.mu.Lock()
+	users := slices.Collect(maps.Keys(c.users))
+	c.mu.Unlock()
+	for _, u := range users {
+		var err error
+		switch u := u.(type) {
+		case *Producer:
+			err = u.LastError()
+		case *Consumer:
+			err = u.LastError()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return c.causes.last()
+}
+
+// LastError returns why buffered records are not being delivered, or nil if
+// nothing delays them. The producer keeps retrying until DeliveryTimeout.
+func (p *Producer) LastError() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.lastError()
+}
+
+func (p *Producer) lastError() error {
+	for _, l := range p.lanes {
+		if err := p.cause(l); err != nil {
+			return fmt.Errorf("produce to %s/%d: %w", l.topic.name, l.id.Partition, err)
+		}
+	}
+	return nil
+}
+
+// cause returns what delays the oldest batch of a lane, if anything does.
+func (p *Producer) cause(l *lane) error {
+	switch b := l.head(); {
+	case b == nil:
+		return nil
+	case l.link == nil:
+		return errNoLeader
+	case l.link.overdue:
+		return p.c.noResponse(l.link.addr)
+	case b.err == nil && l.needsID():
+		return cmp.Or(p.supplyErr, p.c.causes.last())
+	default:
+		return b.err
+	}
+}
+
+// LastError returns why an assigned partition cannot be fetched at present, or
+// nil if all can. The consumer keeps retrying; errors that it does not retry are
+// returned by Poll.
+func (x *Consumer) LastError() error {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for _, c := range x.cursors {
+		err := c.cause
+		if c.leader == wire.NoNode {
+			err = errNoLeader
+		}
+		if err != nil && c.live() {
+			return fmt.Errorf("read %s/%d at offset %d: %w", c.topic, c.id.Partition, c.ask, err)
+		}
+	}
+	return nil
+}

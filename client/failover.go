@@ -1,0 +1,183 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// A hung broker sends no error, so the client learns of its replacement from the
+// other brokers: while a response is overdue or a partition has no working
+// leader, it polls their metadata, and abandons the attempt once the leader has
+// changed.
+const (
+	overdueAfter = 500 * time.Millisecond
+	pollInterval = 200 * time.Millisecond
+	fastPolls    = 100 // an outage longer than this many polls is no election: back off fully
+
+	// hedgeAfter is how long a broker has to respond before the next is also asked.
+	hedgeAfter = 100 * time.Millisecond
+
+	// restoredAfter is how long every broker must serve metadata older than the
+	// cache before the client concludes that the cluster went back in time.
+	restoredAfter = 5 * time.Second
+)
+
+var errOldMetadata = errors.New("the broker's metadata is out of date")
+
+// pollPause returns the wait after n polls in a row that solved nothing. It
+// starts short, because a planned handover takes milliseconds.
+func (c *Client) pollPause(n int) time.Duration {
+	b := c.back
+	if n < fastPolls {
+		b.max = min(b.max, max(pollInterval, b.min))
+	}
+	return b.after(n/3+1, 0, rand.Float64())
+}
+
+// hedge calls f for one address after another until a call succeeds or fails
+// for good. A slow call keeps running beside the later ones.
+func hedge[T any](ctx context.Context, addrs []string, f func(context.Context, string) (T, error)) (value T, addr string, err error) {
+	type result struct {
+		value T
+		addr  string
+		err   error
+	}
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results := make(chan result, len(addrs))
+	for started, ended := 0, 0; ended < len(addrs); {
+		var slow, again <-chan time.Time
+		if started < len(addrs) {
+			addr := addrs[started]
+			started++
+			calls.Go(func() {
+				v, err := f(ctx, addr)
+				results <- result{v, addr, err}
+			})
+			slow = time.After(hedgeAfter)
+		} else if errors.Is(err, errOldMetadata) {
+			again = time.After(overdueAfter) // that broker catches up sooner than a hung one responds
+		}
+		select {
+		case r := <-results:
+			if r.err == nil || !judge(r.err).again {
+				return r.value, r.addr, r.err
+			}
+			ended, err = ended+1, r.err
+		case <-slow:
+		case <-again:
+			return value, "", err
+		}
+	}
+	return value, "", err
+}
+
+// fetch returns metadata that is at least as new as the cache. With rotate it
+// starts at another broker than last time: one that is cut off from the
+// cluster would name itself the leader for ever.
+func (m *metadata) fetch(ctx context.Context, req *wire.MetadataRequest, rotate bool) (resp *wire.MetadataResponse, err error) {
+	err = m.c.retry(ctx, func(ctx context.Context) (err error) {
+		addrs := m.candidates()
+		if rotate {
+			addrs = append(addrs[1:], addrs[0])
+		}
+		var addr string
+		resp, addr, err = hedge(ctx, addrs, func(ctx context.Context, addr string) (*wire.MetadataResponse, error) {
+			defer m.c.watch(ctx, addr, nil)()
+			r := new(wire.MetadataResponse)
+			if err := m.exchange(ctx, addr, req, r); err != nil {
+				return nil, err
+			}
+			return r, m.checkIndex(r)
+		})
+		if err == nil {
+			m.answered(addr)
+		}
+		return err
+	})
+	return resp, err
+}
+
+// checkIndex rejects the response of a broker that lags behind the cache, in
+// which a new topic would look deleted.
+func (m *metadata) checkIndex(r *wire.MetadataResponse) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if r.Index < 0 || r.Index >= m.index || len(m.nodes) == 1 && len(r.Nodes) == 1 {
+		m.oldSince = time.Time{}
+		return nil
+	}
+	if m.oldSince.IsZero() {
+		m.oldSince = time.Now()
+	}
+	if time.Since(m.oldSince) < restoredAfter {
+		return errOldMetadata
+	}
+	return nil
+}
+
+// watch guards an admin request to addr until stop is called. Once the response
+// is overdue it shows in LastError, and the connection is closed as soon as
+// replaced, which may be nil, reports that another broker has taken over.
+func (c *Client) watch(ctx context.Context, addr string, replaced func(context.Context) bool) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(overdueAfter, func() {
+		cause := c.noResponse(addr)
+		c.causes.set(&cause, cause)
+		defer c.causes.set(&cause, nil)
+		for ctx.Err() == nil {
+			if replaced != nil && replaced(ctx) && ctx.Err() == nil {
+				c.conns.drop(addr)
+				return
+			}
+			sleep(ctx, pollInterval)
+		}
+	})
+	return func() { timer.Stop(); cancel() }
+}
+
+// fenced polls the metadata and reports whether the cluster has given up the
+// broker that is connected, or being dialled, at addr.
+func (m *metadata) fenced(ctx context.Context, addr string) bool {
+	if m.poll(ctx) != nil {
+		return false
+	}
+	if conn := m.c.conns.ready(addr); conn != nil {
+		_, listed := m.addr(conn.Hello().Node)
+		return !listed && m.candidates()[0] != addr
+	}
+	return m.candidates()[0] != addr // nothing was sent yet, and another broker responds
+}
+
+// clearBackoff allows a new leader to be dialled at once.
+func (s *conns) clearBackoff(leader wire.NodeID) {
+	addr, _ := s.c.meta.addr(leader)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if k := s.slots[addr]; k != nil {
+		k.until = 0
+	}
+}
+
+// drop closes the connection to addr or cancels its dial. Callbacks of its
+// requests may run inside the call.
+func (s *conns) drop(addr string) {
+	s.mu.Lock()
+	var conn *wire.Conn
+	if k := s.slots[addr]; k != nil {
+		if conn = k.conn; k.cancelDial != nil {
+			k.cancelDial()
+		}
+	}
+	s.mu.Unlock()
+	if conn != nil {
+		conn.Close()
+	}
+}
