@@ -3,8 +3,6 @@ package storage
 import (
 	"errors"
 	"fmt"
-	"math"
-	"path"
 	"slices"
 	"sync/atomic"
 
@@ -211,6 +209,7 @@ type Checkpoint struct {
 	pages    []indexPage
 	finished []*segment    // sealed ones whose index files are to be synced
 	snapshot []byte        // nil: none is due
+	txnIndex indexCapture  // what the snapshot refers to
 	older    wire.Offset   // what Point.Snapshot is if the disk has no room for it
 	needed   bool          // batches that an older one was to be followed by are given up
 	stale    []wire.Offset // snapshots that two newer ones have followed
@@ -257,7 +256,8 @@ func (l *Log) checkpoint(snapshot bool) *Checkpoint {
 		}
 	}
 	c.needed = l.newestSnapshot() < l.firstBase()
-	if (snapshot || c.needed) && l.producers.Len() > 0 {
+	if (snapshot || c.needed) && !l.producers.empty() {
+		c.txnIndex = l.captureIndex()
 		c.older = c.point.Snapshot
 		c.snapshot, c.point.Snapshot = l.producers.encode(l.home.id, l.tail.end), l.tail.end
 		l.unsnapped = 0
@@ -285,7 +285,7 @@ func (c *Checkpoint) takeEpochs(l *Log) {
 // know the producers: that of the newest snapshot, the log's first without
 // one; -1 says that there is no producer to know.
 func (l *Log) replayFrom() wire.Offset {
-	if l.producers.Len() == 0 {
+	if l.producers.empty() {
 		return -1
 	}
 	return max(l.newestSnapshot(), l.firstBase())
@@ -426,7 +426,7 @@ func (c *Checkpoint) writeSmall() error {
 	h := c.log.home
 	if c.snapshot != nil {
 		name := segmentName(h.path, c.point.Offset, snapshotSuffix)
-		err := snapshotFile.write(h.fs, name, c.snapshot)
+		err := c.txnIndex.writeWith(h, name, c.snapshot)
 		if isDiskFull(err) && !c.needed {
 			c.point.Snapshot, err = c.older, nil
 		}
@@ -497,71 +497,4 @@ func (l *Log) release() {
 	for _, s := range l.doomed {
 		l.home.files.forget(s)
 	}
-}
-
-// restoreProducers makes the producer state at the log's end again: from the
-// newest snapshot that holds, then from the batches behind it. from is where
-// to begin without one.
-func (l *Log) restoreProducers(from wire.Offset) error {
-	state := newProducers(l.o)
-	for _, at := range slices.Backward(l.snapshots) {
-		p, err := readProducers(l.home, at, l.o)
-		if err == nil {
-			state, from = p, at
-			break
-		}
-		l.report.Rebuilt = append(l.report.Rebuilt, path.Base(segmentName("", at, snapshotSuffix)))
-	}
-	l.unsnapped = 0
-	err := l.eachBatch(from, func(b wire.Batch) {
-		state.replay(b)
-		l.unsnapped += int64(b.Len())
-	})
-	*l.producers = *state
-	return err
-}
-
-func readProducers(h *home, at wire.Offset, o Options) (*Producers, error) {
-	b, err := snapshotFile.read(h.fs, segmentName(h.path, at, snapshotSuffix))
-	if err != nil {
-		return nil, err
-	}
-	p, id, of, err := decodeProducers(b, o)
-	if err == nil && (of != at || id != h.id) {
-		err = fmt.Errorf("%w: snapshot of partition %v at offset %d under the name of %v at %d", wire.ErrCorrupt, id, of, h.id, at)
-	}
-	return p, err
-}
-
-// eachBatch calls note with the header of each batch at or behind from.
-func (l *Log) eachBatch(from wire.Offset, note func(wire.Batch)) error {
-	v := l.View()
-	for i := v.holds(from); i <= len(v.sealed); i++ {
-		s, x := v.picture(i)
-		if x.size == 0 || x.end <= from {
-			continue
-		}
-		if err := l.eachIn(s, x, from, note); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (l *Log) eachIn(s *segment, x *tail, from wire.Offset, note func(wire.Batch)) error {
-	f, err := l.home.files.take(s)
-	if err != nil {
-		return err
-	}
-	defer s.done()
-	w, _, err := s.walkFrom(f, x, probe{rel: clamp(int64(from - s.base)), pos: math.MaxUint32})
-	if err != nil {
-		return err
-	}
-	w.close()
-	return s.walk(f, w.pos, w.next, x.size, x.end, func(b wire.Batch, _ int64) {
-		if b.BaseOffset() >= from {
-			note(b)
-		}
-	})
 }

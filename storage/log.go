@@ -253,7 +253,7 @@ func (l *Log) publish() {
 	v := l.place()
 	*v = View{
 		home: l.home, sealed: l.sealed, active: l.active, tail: l.tail,
-		epochs: l.epochs.list, start: l.start, lastAppend: l.newest,
+		epochs: l.epochs.list, txns: l.producers.txns.view, start: l.start, lastAppend: l.newest,
 		bytes: l.sums.bytes + l.tail.size, maxTime: max(l.sums.maxTime, l.tail.maxTime),
 	}
 	l.view.Store(v)
@@ -337,6 +337,7 @@ func (l *Log) append(bs []wire.Batch, stamp int64) (Appended, error) {
 		return Appended{}, l.broken
 	}
 	a := Appended{First: bs[0].BaseOffset(), Last: bs[len(bs)-1].LastOffset(), Time: stamp}
+	all := bs
 	for len(bs) > 0 {
 		n, size := l.fit(bs)
 		if n == 0 {
@@ -354,7 +355,7 @@ func (l *Log) append(bs []wire.Batch, stamp int64) (Appended, error) {
 	}
 	l.dirty = true
 	l.unsnapped += a.Bytes
-	l.producers.stamp(stamp)
+	l.producers.appended(all, stamp)
 	l.publish()
 	return a, nil
 }

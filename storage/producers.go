@@ -1,9 +1,10 @@
 package storage
 
 import (
-	"fmt"
+	"cmp"
 	"math"
 	"slices"
+	"sync/atomic"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -17,8 +18,11 @@ const keptBatches = 5
 type sent struct {
 	seq, delta int32 // base sequence, lastOffsetDelta
 	base       wire.Offset
-	sum        uint32 // recordsCRC
+	sum        uint32 // recordsCRC, or anySum
 }
+
+// anySum stands for the CRC of a batch that compaction has rewritten.
+const anySum = 0
 
 // A producer is what the log knows of one idempotent producer.
 type producer struct {
@@ -27,6 +31,7 @@ type producer struct {
 	kept       uint8 // batches remembered
 	lastAppend int64 // ms by the stamp clock
 	batches    [keptBatches]sent
+	txn        producerTxn
 
 	older, newer *producer // by last append
 }
@@ -48,19 +53,27 @@ type Producers struct {
 	byID           map[wire.ProducerID]*producer
 	oldest, newest *producer
 	undo           []change
+	txns           transactions
 }
 
 // A change is a producer as it was before a staged batch; kept is 0 for one
 // that was not there.
 type change struct {
-	p   *producer
-	was producer
-	new bool
+	p     *producer
+	was   producer
+	new   bool
+	batch wire.Batch
 }
 
 func newProducers(o Options) *Producers {
-	return &Producers{retention: o.ProducerRetention.Milliseconds(), max: o.MaxProducers, byID: map[wire.ProducerID]*producer{}}
+	return &Producers{
+		retention: o.ProducerRetention.Milliseconds(), max: o.MaxProducers, byID: map[wire.ProducerID]*producer{},
+		txns: transactions{view: noTxns, index: indexProgress{saved: new(atomic.Int64)}},
+	}
 }
+
+// empty reports whether a snapshot would have nothing to say.
+func (p *Producers) empty() bool { return len(p.byID) == 0 && len(p.txns.view.aborted) == 0 }
 
 // Len returns how many producers are known.
 func (p *Producers) Len() int { return len(p.byID) }
@@ -74,30 +87,76 @@ func (p *Producers) Len() int { return len(p.byID) }
 // that does not begin at 0), SEQUENCE_REUSED (the sequences are taken by other
 // records), FENCED_PRODUCER (a newer epoch is known), BUSY (too many producers).
 func (p *Producers) Stage(b wire.Batch, at wire.Offset, now mem.Now) (dup Appended, isDup bool, err error) {
-	id, epoch, seq := b.Producer()
+	return p.StageWith(b, at, now, Rules{})
+}
+
+// StageWith is Stage under the rules r. It also takes markers; a repeated one is
+// a duplicate with First -1. Its further errors, all definite, are a *Conflict,
+// INVALID_TXN_STATE, CONCURRENT_TXN and FENCED_COORDINATOR.
+func (p *Producers) StageWith(b wire.Batch, at wire.Offset, now mem.Now, r Rules) (dup Appended, isDup bool, err error) {
+	id, epoch, _ := b.Producer()
 	if id == wire.NoProducer {
-		return Appended{}, false, nil
+		if b.Transactional() {
+			return Appended{}, false, errNotInTxn
+		}
+		return Appended{}, false, r.checkOffset(at)
 	}
 	x := p.find(id, now.Wall)
-	if x == nil {
-		if seq != 0 && !mem.Mutant("unknown producer accepted") {
-			return Appended{}, false, wire.CodeUnknownProducer
-		}
-		if !p.room(now.Wall) {
-			return Appended{}, false, wire.CodeBusy
-		}
-		p.add(b, at, now.Wall)
-		return Appended{}, false, nil
+	known := x != nil
+	if !known {
+		x = &producer{id: id, epoch: epoch, lastAppend: now.Wall}
 	}
-	if s, dup := x.duplicate(epoch, seq, b.LastOffsetDelta(), b.RecordsCRC()); dup {
+	s, isDup, err := x.check(b, known, r)
+	if isDup {
 		return Appended{First: s.base, Last: s.last(), Time: -1}, true, nil
 	}
-	if code := x.judge(epoch, seq, b.LastOffsetDelta()); code != wire.CodeOK {
-		return Appended{}, false, code
+	if err = cmp.Or(err, r.checkOffset(at)); err != nil {
+		return Appended{}, false, err
 	}
-	p.undo = append(p.undo, change{p: x, was: *x})
+	if !known {
+		// Markers and releases pass the limit: nothing else could take their place.
+		if !p.room(now.Wall) && !b.Control() && !x.pinned() {
+			return Appended{}, false, wire.CodeBusy
+		}
+		p.insert(x)
+	}
+	p.undo = append(p.undo, change{p: x, was: *x, new: !known, batch: b})
 	x.take(b, at, now.Wall)
 	return Appended{}, false, nil
+}
+
+func (r Rules) checkOffset(at wire.Offset) error {
+	if r.Conditional && at != r.Offset {
+		return &Conflict{Expected: r.Offset, End: at}
+	}
+	return nil
+}
+
+// check returns the original if b is a duplicate, or why b may not follow.
+func (x *producer) check(b wire.Batch, known bool, r Rules) (original sent, isDup bool, err error) {
+	_, epoch, seq := b.Producer()
+	switch {
+	case b.Control():
+		isDup, err = x.checkMarker(b, r)
+		return sent{base: -1}, isDup, err
+	case epoch < x.epoch:
+		return sent{}, false, wire.CodeFencedProducer
+	case r.Unsequenced, r.AnySequence && x.kept == 0:
+	case !known:
+		if seq != 0 && !mem.Mutant("unknown producer accepted") {
+			return sent{}, false, wire.CodeUnknownProducer
+		}
+	default:
+		// If a later batch was let in first, the earlier one is missing, not old.
+		overtaken := r.AnySequence && x.kept < keptBatches
+		if s, dup := x.duplicate(epoch, seq, b.LastOffsetDelta(), b.RecordsCRC()); dup && (s.base >= 0 || !overtaken) {
+			return s, true, nil
+		}
+		if code := x.judge(epoch, seq, b.LastOffsetDelta()); code != wire.CodeOK {
+			return sent{}, false, code
+		}
+	}
+	return sent{}, false, x.checkTxn(b, r)
 }
 
 // last returns the last offset of the batch, -1 if it is no longer known.
@@ -116,7 +175,7 @@ func (x *producer) duplicate(epoch int16, seq, delta int32, sum uint32) (sent, b
 	}
 	for _, s := range x.batches[:x.kept] {
 		if s.seq == seq && s.delta == delta {
-			return s, s.sum == sum
+			return s, s.sum == sum || s.sum == anySum
 		}
 	}
 	oldest := x.batches[0]
@@ -133,8 +192,6 @@ func before(a, b int32) int64 { return (int64(a) - int64(b)) & math.MaxInt32 }
 // judge returns whether a batch that is no duplicate may follow.
 func (x *producer) judge(epoch int16, seq, delta int32) wire.Code {
 	switch {
-	case epoch < x.epoch:
-		return wire.CodeFencedProducer
 	case epoch > x.epoch && seq == 0, epoch == x.epoch && seq == x.next():
 		return wire.CodeOK
 	case epoch == x.epoch && x.overlaps(seq, delta):
@@ -164,23 +221,39 @@ func (x *producer) overlaps(seq, delta int32) bool {
 
 // take notes b as the newest batch.
 func (x *producer) take(b wire.Batch, at wire.Offset, time int64) {
+	x.lastAppend = max(x.lastAppend, time)
+	if b.Control() {
+		if m, ok := b.Marker(); ok {
+			x.takeMarker(m)
+		}
+		return
+	}
 	_, epoch, seq := b.Producer()
+	if b.Transactional() && b.Count() > 0 && (!x.txn.open || epoch != x.epoch) {
+		x.txn.open, x.txn.first = true, at
+	}
 	if epoch != x.epoch {
 		x.epoch, x.kept = epoch, 0
+	}
+	sum := b.RecordsCRC()
+	if b.Count() <= int(b.LastOffsetDelta()) {
+		sum = anySum
 	}
 	if x.kept == keptBatches {
 		copy(x.batches[:], x.batches[1:])
 		x.kept--
 	}
-	x.batches[x.kept] = sent{seq, b.LastOffsetDelta(), at, b.RecordsCRC()}
+	x.batches[x.kept] = sent{seq, b.LastOffsetDelta(), at, sum}
 	x.kept++
-	x.lastAppend = max(x.lastAppend, time)
 }
+
+// pinned reports whether x must be remembered however long it is idle.
+func (x *producer) pinned() bool { return x.txn.open || x.id == wire.ReleaseProducer }
 
 // find returns what is known of id; what is older than the retention is not.
 func (p *Producers) find(id wire.ProducerID, wall int64) *producer {
 	x := p.byID[id]
-	if x != nil && p.expired(x, wall) && !p.staged(x) {
+	if x != nil && p.expired(x, wall) && !x.pinned() && !p.staged(x) {
 		p.remove(x)
 		return nil
 	}
@@ -198,18 +271,12 @@ func (p *Producers) staged(x *producer) bool {
 
 // room forgets expired producers, oldest first, until there is room for one more.
 func (p *Producers) room(wall int64) bool {
-	for x := p.oldest; x != nil && p.expired(x, wall) && !p.staged(x); x = p.oldest {
-		p.remove(x)
+	for x := p.oldest; x != nil && p.expired(x, wall) && !p.staged(x); x = x.newer {
+		if !x.pinned() {
+			p.remove(x)
+		}
 	}
 	return len(p.byID) < p.max
-}
-
-func (p *Producers) add(b wire.Batch, at wire.Offset, wall int64) {
-	id, epoch, _ := b.Producer()
-	x := &producer{id: id, epoch: epoch, lastAppend: wall}
-	x.take(b, at, wall)
-	p.insert(x)
-	p.undo = append(p.undo, change{p: x, new: true})
 }
 
 func (p *Producers) insert(x *producer) {
@@ -246,10 +313,19 @@ func (p *Producers) unlink(x *producer) {
 	}
 }
 
-// stamp gives what was staged the append time that its batches got.
-func (p *Producers) stamp(time int64) {
+// appended notes that bs are in the log, with that append time. A leader has
+// staged them; on a follower nothing is staged and they are replayed.
+func (p *Producers) appended(bs []wire.Batch, time int64) {
 	for _, c := range p.undo {
 		c.p.lastAppend = max(c.p.lastAppend, time)
+		if c.batch.Transactional() {
+			p.txns.note(c.batch, c.was.txn.number)
+		}
+	}
+	if len(p.undo) == 0 {
+		for _, b := range bs {
+			p.replay(b)
+		}
 	}
 }
 
@@ -283,7 +359,8 @@ func (p *Producers) clear() {
 }
 
 // replay notes a batch that stands in the log. What a leader let in is not
-// judged again; the bound holds all the same.
+// judged again; the bound holds all the same. The header suffices, except of a
+// control batch.
 func (p *Producers) replay(b wire.Batch) {
 	id, epoch, _ := b.Producer()
 	if id == wire.NoProducer {
@@ -291,78 +368,26 @@ func (p *Producers) replay(b wire.Batch) {
 	}
 	x := p.find(id, b.AppendTime())
 	if x == nil {
-		if !p.room(b.AppendTime()) {
-			p.remove(p.oldest)
+		if !p.room(b.AppendTime()) && !b.Control() && id != wire.ReleaseProducer {
+			p.evict()
 		}
 		x = &producer{id: id, epoch: epoch, lastAppend: b.AppendTime()}
 		p.insert(x)
+	}
+	if b.Transactional() {
+		p.txns.note(b, x.txn.number)
 	}
 	x.take(b, b.BaseOffset(), b.AppendTime())
 	p.unlink(x)
 	p.link(x)
 }
 
-// A snapshot holds all producers at one offset:
-//
-//	| topicID u64 | partition u32 | offset i64 | count u32 | for each, the longest idle first:
-//	| id i64 | epoch i16 | kept u8 | lastAppend i64 | first offset of an open transaction i64 |
-//	| kept times: baseSequence i32 | lastOffsetDelta i32 | baseOffset i64 | recordsCRC u32 |
-const (
-	producerSize = 8 + 2 + 1 + 8 + 8
-	sentSize     = 4 + 4 + 8 + 4
-	noOffset     = -1
-)
-
-// 256 MiB is room for two million producers.
-var snapshotFile = smallFile{magic: "TLps", version: 1, max: 256 << 20}
-
-func (p *Producers) encode(id wire.PartitionID, at wire.Offset) []byte {
-	if len(p.undo) > 0 {
-		panic(fmt.Sprintf("BUG: snapshot at offset %d with %d staged batches", at, len(p.undo)))
-	}
-	b := make([]byte, 0, 24+len(p.byID)*(producerSize+keptBatches*sentSize))
-	b = wire.Append64(b, id.Topic)
-	b = wire.Append32(b, id.Partition)
-	b = wire.Append64(b, at)
-	b = wire.Append32(b, uint32(len(p.byID)))
+// evict forgets the longest idle producer that is not pinned.
+func (p *Producers) evict() {
 	for x := p.oldest; x != nil; x = x.newer {
-		b = wire.Append64(b, x.id)
-		b = wire.Append16(b, x.epoch)
-		b = wire.Append8(b, x.kept)
-		b = wire.Append64(b, x.lastAppend)
-		b = wire.Append64(b, int64(noOffset))
-		for _, s := range x.batches[:x.kept] {
-			b = wire.Append32(b, s.seq)
-			b = wire.Append32(b, s.delta)
-			b = wire.Append64(b, s.base)
-			b = wire.Append32(b, s.sum)
+		if !x.pinned() {
+			p.remove(x)
+			return
 		}
 	}
-	return b
-}
-
-// decodeProducers returns the state in a snapshot, and of what and where it is.
-func decodeProducers(b []byte, o Options) (*Producers, wire.PartitionID, wire.Offset, error) {
-	r := wire.NewReader(b)
-	p := newProducers(o)
-	id := readPartition(r)
-	at := wire.Offset(r.I64())
-	n := r.U32()
-	if int64(n)*producerSize > int64(r.Left()) {
-		r.Failf("%d producers in %d bytes", n, r.Left())
-	}
-	for i := uint32(0); i < n && r.Err() == nil; i++ {
-		x := &producer{id: wire.ProducerID(r.I64()), epoch: r.I16(), kept: r.U8(), lastAppend: r.I64()}
-		r.I64()
-		if r.Err() == nil && (x.kept > keptBatches || p.byID[x.id] != nil) {
-			r.Failf("producer %d: %d batches, or twice", x.id, x.kept)
-		}
-		for j := 0; j < int(x.kept) && r.Err() == nil; j++ {
-			x.batches[j] = sent{r.I32(), r.I32(), wire.Offset(r.I64()), r.U32()}
-		}
-		if r.Err() == nil {
-			p.insert(x)
-		}
-	}
-	return p, id, at, r.Finish()
 }

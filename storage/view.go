@@ -22,6 +22,7 @@ type View struct {
 	active *segment
 	tail   tail // of active
 	epochs []epochStart
+	txns   *txnView
 
 	start      wire.Offset
 	bytes      int64
