@@ -40,9 +40,9 @@ func (w *one) addConsumer(n uint32) {
 	var live func()
 	live = func() {
 		c.fetch()
-		w.after(w.between("consume", time.Millisecond, 25*time.Millisecond), live)
+		w.After(w.Between("consume", time.Millisecond, 25*time.Millisecond), live)
 	}
-	w.after(w.between("consume", 0, 50*time.Millisecond), live)
+	w.After(w.Between("consume", 0, 50*time.Millisecond), live)
 }
 
 // behind returns a place that is not at the end, nil if all are.
@@ -76,7 +76,7 @@ func (c *consumer) fetch() {
 	}
 	at.id.Topic = at.t.id
 	c.busy = true
-	r := w.stream("fetch")
+	r := w.Rand("fetch")
 	req := &wire.FetchRequest{Replica: wire.NoNode, MaxWaitMillis: uint32(r.IntN(100)), MinBytes: 1 + uint32(r.IntN(300)),
 		MaxBytes: 1 + uint32(r.IntN(8192)), Plain: r.IntN(3) == 0,
 		Partitions: []wire.FetchPartition{{Topic: at.id.Topic, Partition: at.id.Partition, Offset: at.position,
@@ -85,9 +85,9 @@ func (c *consumer) fetch() {
 	c.link.call(req, resp, func(err error) {
 		c.busy = false
 		if err == nil && len(resp.Partitions) != 1 {
-			w.violate("%d results for one partition", len(resp.Partitions))
+			w.Violate("%d results for one partition", len(resp.Partitions))
 		}
-		if err == nil && w.broken == "" {
+		if err == nil && w.Violation == "" {
 			c.take(at, &resp.Partitions[0])
 		}
 	})
@@ -95,41 +95,41 @@ func (c *consumer) fetch() {
 
 func (c *consumer) take(at *spot, r *wire.FetchResult) {
 	w := c.w
-	w.note("fetched", int64(r.Code), int64(at.id.Partition), int64(at.position), int64(r.Next))
+	w.Note("fetched", int64(r.Code), int64(at.id.Partition), int64(at.position), int64(r.Next))
 	switch r.Code {
 	case wire.CodeOK:
 	case wire.CodeTruncated:
-		w.count("reader told of a truncation")
+		w.Count("reader told of a truncation")
 		if r.DivergeEnd > at.position {
-			w.violate("%v: a reader at %d is told that the log agrees up to %d", at.id, at.position, r.DivergeEnd)
+			w.Violate("%v: a reader at %d is told that the log agrees up to %d", at.id, at.position, r.DivergeEnd)
 		}
 		c.seek(at, max(r.DivergeEnd, 0))
 		at.epoch = r.Diverge
 		return
 	case wire.CodeOutOfRange:
 		if at.position <= r.End && at.position >= r.LogStart {
-			w.violate("%v: offset %d is out of range of %d to %d", at.id, at.position, r.LogStart, r.End)
+			w.Violate("%v: offset %d is out of range of %d to %d", at.id, at.position, r.LogStart, r.End)
 		}
 		if at.position > r.End && at.epoch != wire.NoEpoch {
-			w.violate("%v: a reader at %d of epoch %d hears of no truncation, the log ends at %d", at.id, at.position, at.epoch, r.End)
+			w.Violate("%v: a reader at %d of epoch %d hears of no truncation, the log ends at %d", at.id, at.position, at.epoch, r.End)
 		}
-		w.count("reader out of range")
+		w.Count("reader out of range")
 		c.seek(at, r.LogStart)
 		at.epoch = wire.NoEpoch
 		return
 	case wire.CodeOffline, wire.CodeNotLeader, wire.CodeTopicRecreated, wire.CodeShuttingDown, wire.CodeBusy:
 		return // later
 	default:
-		w.violate("%v: a fetch at %d got %v", at.id, at.position, r.Code)
+		w.Violate("%v: a fetch at %d got %v", at.id, at.position, r.Code)
 		return
 	}
 	if at.seenIn == r.Epoch && r.Committed < at.committed {
-		w.violate("%v: the committed offset fell from %d to %d within epoch %d", at.id, at.committed, r.Committed, r.Epoch)
+		w.Violate("%v: the committed offset fell from %d to %d within epoch %d", at.id, at.committed, r.Committed, r.Epoch)
 	}
 	at.seenIn, at.committed = r.Epoch, r.Committed
 	reads, epoch, err := readRange(r.Data, at.position)
 	if err != nil {
-		w.violate("%v: a fetch at %d brought damage: %v", at.id, at.position, err)
+		w.Violate("%v: a fetch at %d brought damage: %v", at.id, at.position, err)
 		return
 	}
 	if len(r.Data) == 0 {
@@ -187,7 +187,7 @@ func (w *one) addAdmin() {
 	}
 	var live func()
 	live = func() {
-		w.after(w.between("admin", 5*time.Millisecond, 60*time.Millisecond), live)
+		w.After(w.Between("admin", 5*time.Millisecond, 60*time.Millisecond), live)
 		if pending {
 			return
 		}
@@ -217,12 +217,12 @@ func (w *one) addAdmin() {
 			ask(&wire.DeleteTopicRequest{ID: passing}, &wire.DeleteTopicResponse{}, func(err error) {
 				if err == nil || wire.CodeOf(err) == wire.CodeTopicRecreated {
 					passing = 0
-					w.count("deleted a topic")
+					w.Count("deleted a topic")
 				} else {
 					w.admit(err)
 				}
 			})
-		case w.odds("passing topic", 6):
+		case w.OneIn("passing topic", 6):
 			resp := &wire.CreateTopicResponse{}
 			ask(&wire.CreateTopicRequest{Name: "passing", Partitions: 2, Settings: []wire.Setting{{Key: "segment.bytes", Value: "1MiB"}}}, resp, func(err error) {
 				if err == nil {
@@ -235,7 +235,7 @@ func (w *one) addAdmin() {
 			})
 		}
 	}
-	w.after(w.between("admin", 0, 5*time.Millisecond), live)
+	w.After(w.Between("admin", 0, 5*time.Millisecond), live)
 }
 
 // lookUp finds the id of a topic whose creation went unanswered.
@@ -262,5 +262,5 @@ func (w *one) admit(err error) {
 	case wire.CodeBusy, wire.CodeDiskFull, wire.CodeOffline, wire.CodeStorageError, wire.CodeShuttingDown:
 		return
 	}
-	w.violate("an admin request failed: %v", err)
+	w.Violate("an admin request failed: %v", err)
 }

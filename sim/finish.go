@@ -11,10 +11,10 @@ import (
 // finish reads everything once more, holds it against the history, and asks
 // questions whose answers are known by then.
 func (w *one) finish() {
-	w.run(w.now.Mono + 25*time.Second) // retention has seen the last records by then, and moves no start any more
-	w.note("draining")
+	w.Run(w.Now.Mono + 25*time.Second) // retention has seen the last records by then, and moves no start any more
+	w.Note("draining")
 	if w.plan.stray && w.planted && !w.found(dataDir) {
-		w.violate("a folder that no metadata names was deleted")
+		w.Violate("a folder that no metadata names was deleted")
 	}
 	for _, t := range w.topics {
 		for p := range t.partitions {
@@ -23,12 +23,12 @@ func (w *one) finish() {
 	}
 	anomalies, counts := w.checker.Finish()
 	if len(anomalies) > 0 {
-		w.violate("%v (%v in all)", anomalies[0], counts)
+		w.Violate("%v (%v in all)", anomalies[0], counts)
 	}
 	if w.checker.Allowed() > 0 {
-		w.count("lost what its mode may lose")
+		w.Count("lost what its mode may lose")
 	}
-	w.note("done", int64(w.checker.Allowed()))
+	w.Note("done", int64(w.checker.Allowed()))
 }
 
 // ask makes one call and waits for its answer.
@@ -40,10 +40,10 @@ func (w *one) ask(req, resp wire.Message) error {
 			return fmt.Errorf("the node is down though nothing fails any more")
 		}
 		l.call(req, resp, func(err error) { answered, outcome = true, err })
-		for limit := w.now.Mono + 40*time.Second; !answered && w.broken == "" && w.now.Mono < limit; {
-			w.run(w.now.Mono + 200*time.Microsecond)
+		for limit := w.Now.Mono + 40*time.Second; !answered && w.Violation == "" && w.Now.Mono < limit; {
+			w.Run(w.Now.Mono + 200*time.Microsecond)
 		}
-		if w.broken != "" || answered && (outcome == nil || !wire.CodeOf(outcome).Retriable()) {
+		if w.Violation != "" || answered && (outcome == nil || !wire.CodeOf(outcome).Retriable()) {
 			return outcome
 		}
 	}
@@ -61,24 +61,24 @@ func (w *one) drain(t *topic, partition int32) {
 	id := wire.PartitionID{Topic: t.id, Partition: partition}
 	p, err := w.node.b.Set().Leader(id)
 	if err != nil {
-		w.violate("%v is not led at the end: %v", id, err)
+		w.Violate("%v is not led at the end: %v", id, err)
 		return
 	}
 	v := p.View()
 	e := &bench.Drained{Partition: id, Start: v.Start}
 	var all []stored
-	for at := v.Start; at < v.End && w.broken == ""; {
+	for at := v.Start; at < v.End && w.Violation == ""; {
 		resp := &wire.FetchResponse{}
 		err := w.ask(&wire.FetchRequest{Replica: wire.NoNode, MinBytes: 1, MaxBytes: 1 << 20, MaxWaitMillis: 10, Partitions: []wire.FetchPartition{
 			{Topic: id.Topic, Partition: partition, Offset: at, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1 << 20}}}, resp)
 		if err != nil || resp.Partitions[0].Code != wire.CodeOK {
-			w.violate("%v: the drain at %d: %v, %v", id, at, err, resp.Partitions)
+			w.Violate("%v: the drain at %d: %v, %v", id, at, err, resp.Partitions)
 			return
 		}
 		r := &resp.Partitions[0]
 		reads, _, err := readRange(r.Data, at)
 		if err != nil {
-			w.violate("%v: the drain at %d: %v", id, at, err)
+			w.Violate("%v: the drain at %d: %v", id, at, err)
 			return
 		}
 		eachRecord(r.Data, func(b wire.Batch, rec *wire.Record) {
@@ -87,12 +87,12 @@ func (w *one) drain(t *topic, partition int32) {
 			}
 		})
 		if len(reads) > 0 && r.Next <= at {
-			w.violate("%v: the drain stands still at %d", id, at)
+			w.Violate("%v: the drain stands still at %d", id, at)
 		}
 		e.Reads = append(e.Reads, reads...)
 		at = r.Next
 	}
-	if w.broken != "" {
+	if w.Violation != "" {
 		return
 	}
 	w.checker.Apply(e)
@@ -101,7 +101,7 @@ func (w *one) drain(t *topic, partition int32) {
 
 // askTimes compares look-ups by time with a search through all records.
 func (w *one) askTimes(id wire.PartitionID, all []stored) {
-	r := w.stream("times")
+	r := w.Rand("times")
 	req, want := &wire.ListOffsetsRequest{}, []wire.Offset{}
 	first := func(late func(stored) bool) wire.Offset {
 		for _, s := range all {
@@ -112,7 +112,7 @@ func (w *one) askTimes(id wire.PartitionID, all []stored) {
 		return -1
 	}
 	for range 24 {
-		t := w.now.Wall + r.Int64N(40_000) - 30_000
+		t := w.Now.Wall + r.Int64N(40_000) - 30_000
 		if len(all) > 0 && r.IntN(3) > 0 {
 			t = all[r.IntN(len(all))].time + r.Int64N(3) - 1
 		}
@@ -134,12 +134,12 @@ func (w *one) askTimes(id wire.PartitionID, all []stored) {
 	want = append(want, greatest)
 	resp := &wire.ListOffsetsResponse{}
 	if err := w.ask(req, resp); err != nil || len(resp.Results) != len(want) {
-		w.violate("%v: look-ups by time: %v", id, err)
+		w.Violate("%v: look-ups by time: %v", id, err)
 		return
 	}
 	for i, q := range req.Queries {
 		if got := resp.Results[i]; got.Code != wire.CodeOK || got.Offset != want[i] {
-			w.violate("%v: look-up %d of time %d gives %v offset %d, a search gives %d", id, q.Kind, q.Time, got.Code, got.Offset, want[i])
+			w.Violate("%v: look-up %d of time %d gives %v offset %d, a search gives %d", id, q.Kind, q.Time, got.Code, got.Offset, want[i])
 			return
 		}
 	}

@@ -64,15 +64,15 @@ func (l *link) hangUp() {
 func (l *link) call(req, resp wire.Message, done func(error)) {
 	w := l.w
 	if !l.alive() {
-		w.after(100*time.Microsecond, func() { done(errNotSent) })
+		w.After(100*time.Microsecond, func() { done(errNotSent) })
 		return
 	}
 	x := &exchange{done: done}
 	l.calls = append(l.calls, x)
 	body := req.AppendTo(nil, 0)
-	l.arrives = max(l.arrives, w.now.Mono+w.delay())
+	l.arrives = max(l.arrives, w.Now.Mono+w.delay())
 	lostThere, lostBack := w.lossy(), w.lossy()
-	w.after(l.arrives-w.now.Mono, func() {
+	w.After(l.arrives-w.Now.Mono, func() {
 		switch {
 		case l.cut:
 		case lostThere || l.life != w.node:
@@ -82,9 +82,9 @@ func (l *link) call(req, resp wire.Message, done func(error)) {
 			w.afterWork(l.life)
 		}
 	})
-	w.after(30*time.Second, func() { // no client waits for ever
+	w.After(30*time.Second, func() { // no client waits for ever
 		if !x.closed {
-			w.note("call timed out")
+			w.Note("call timed out")
 			l.hangUp()
 		}
 	})
@@ -96,7 +96,7 @@ func (l *link) deliver(x *exchange, req wire.Message, body []byte, resp wire.Mes
 	w := l.w
 	if _, ok := req.(*wire.ProduceRequest); ok && w.lossy() {
 		busy := wire.ProduceResponse{Results: []wire.ProduceResult{{Code: wire.CodeBusy, Base: -1, RetryAfterMillis: 5}}}
-		w.count("refused as by a full queue")
+		w.Count("refused as by a full queue")
 		l.send(x, busy.AppendTo(make([]byte, responseHeader), 0), resp, lostBack)
 		return
 	}
@@ -126,8 +126,8 @@ func (l *link) deliver(x *exchange, req wire.Message, body []byte, resp wire.Mes
 // send brings an answer back to the client, behind those given before it.
 func (l *link) send(x *exchange, frame []byte, resp wire.Message, lost bool) {
 	w := l.w
-	l.returns = max(l.returns, w.now.Mono+w.delay())
-	w.after(l.returns-w.now.Mono, func() {
+	l.returns = max(l.returns, w.Now.Mono+w.delay())
+	w.After(l.returns-w.Now.Mono, func() {
 		switch {
 		case x.closed:
 		case lost || l.cut:
@@ -160,7 +160,7 @@ func (l *link) take(x *exchange, frame []byte, resp wire.Message) {
 		return
 	}
 	if err := wire.DecodeBody(wire.NewReader(nil), resp, 0, frame[responseHeader:]); err != nil {
-		l.w.violate("an answer that is none: %v", err)
+		l.w.Violate("an answer that is none: %v", err)
 		return
 	}
 	x.end(nil)
@@ -168,13 +168,13 @@ func (l *link) take(x *exchange, frame []byte, resp wire.Message) {
 
 // delay draws how long a message takes: mostly little, now and then much.
 func (w *one) delay() time.Duration {
-	if w.odds("slow", 30) && !w.healed {
-		return w.between("delay", time.Millisecond, 60*time.Millisecond)
+	if w.OneIn("slow", 30) && !w.healed {
+		return w.Between("delay", time.Millisecond, 60*time.Millisecond)
 	}
-	return w.between("delay", 30*time.Microsecond, time.Millisecond)
+	return w.Between("delay", 30*time.Microsecond, time.Millisecond)
 }
 
 // lossy draws whether a message is lost and the connection with it.
 func (w *one) lossy() bool {
-	return w.plan.netFaults && !w.healed && w.odds("loss", 60)
+	return w.plan.netFaults && !w.healed && w.OneIn("loss", 60)
 }

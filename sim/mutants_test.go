@@ -3,11 +3,10 @@
 package sim
 
 import (
-	"os"
-	"strconv"
 	"testing"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // mutants are deliberate bugs, each behind mem.Mutant in the code. A simulator
@@ -28,7 +27,7 @@ var mutants = []string{
 // nothing without the bug; TERALOG_MUTANT_SEEDS says how many at most. Any
 // change of the code makes other runs of the same seeds, so none is recorded.
 func TestMutants(t *testing.T) {
-	most := mutantSeeds(t)
+	most := testenv.MutantSeeds(t)
 	defer mem.Plant("")
 	for _, name := range mutants {
 		t.Run(name, func(t *testing.T) {
@@ -48,16 +47,4 @@ func TestMutants(t *testing.T) {
 			t.Errorf("not found in %d seeds", most)
 		})
 	}
-}
-
-func mutantSeeds(t *testing.T) uint64 {
-	s := os.Getenv("TERALOG_MUTANT_SEEDS")
-	if s == "" {
-		return 2000
-	}
-	n, err := strconv.ParseUint(s, 10, 32)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return n
 }

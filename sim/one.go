@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -54,15 +54,15 @@ type topicPlan struct {
 }
 
 func (w *one) draw() {
-	yes := func(name string) bool { return w.odds("plan "+name, 2) }
+	yes := func(name string) bool { return w.OneIn("plan "+name, 2) }
 	w.plan = plan{
-		kills: yes("kills"), powerCuts: yes("power"), cutsInside: yes("inside"), syncFaults: w.odds("plan sync", 4),
-		fullDisks: w.odds("plan full", 4), stalls: yes("stalls"), clockJumps: w.odds("plan clock", 4), netFaults: yes("net"),
-		stopStart: yes("stop"), stray: w.odds("plan stray", 4),
+		kills: yes("kills"), powerCuts: yes("power"), cutsInside: yes("inside"), syncFaults: w.OneIn("plan sync", 4),
+		fullDisks: w.OneIn("plan full", 4), stalls: yes("stalls"), clockJumps: w.OneIn("plan clock", 4), netFaults: yes("net"),
+		stopStart: yes("stop"), stray: w.OneIn("plan stray", 4),
 	}
-	r := w.stream("plan")
+	r := w.Rand("plan")
 	for i, flush := range []string{"sync", "async", "interval"} {
-		if w.odds("plan topic", 4) && len(w.plan.topics) > 0 {
+		if w.OneIn("plan topic", 4) && len(w.plan.topics) > 0 {
 			continue
 		}
 		t := topicPlan{name: fmt.Sprintf("t%d-%s", i, flush), partitions: 1 + r.Int32N(2), flush: flush}
@@ -74,7 +74,7 @@ func (w *one) draw() {
 			t.settings = append(t.settings, wire.Setting{Key: "flush.interval", Value: t.every.String()},
 				wire.Setting{Key: "flush.bytes", Value: fmt.Sprint(t.bytes)})
 		}
-		if w.odds("plan retention", 4) {
+		if w.OneIn("plan retention", 4) {
 			t.settings = append(t.settings, wire.Setting{Key: "retention.bytes", Value: fmt.Sprint(segment * 3)})
 		}
 		if r.IntN(3) == 0 {
@@ -86,7 +86,7 @@ func (w *one) draw() {
 
 // A one is the run of one seed.
 type one struct {
-	*world
+	*world.World
 	plan    plan
 	fs      *storage.MemFS
 	boot    int
@@ -105,7 +105,6 @@ type one struct {
 	flushed map[wire.PartitionID]wire.Offset // at the last death
 	losses  map[wire.PartitionID]wire.Offset // what is not lost for sure, not told to the checker yet
 	acked   map[wire.PartitionID][]promise   // interval mode: acknowledged and perhaps not flushed
-	seen    map[string]int                   // how often each rare thing happened
 }
 
 // A node is one life of the broker's process.
@@ -140,16 +139,13 @@ type Report struct {
 
 // One runs seed. The trace, if not nil, gets every event.
 func One(seed uint64, trace io.Writer) (r Report) {
-	w := &one{world: newWorld(seed, trace), checker: bench.NewChecker(uint32(seed)), seen: map[string]int{},
+	w := &one{World: world.New(seed, trace), checker: bench.NewChecker(uint32(seed)),
 		acked: map[wire.PartitionID][]promise{}, flushed: map[wire.PartitionID]wire.Offset{}, losses: map[wire.PartitionID]wire.Offset{}}
 	defer func() {
 		if p := recover(); p != nil {
-			w.violate("panic: %v\n%s", p, debug.Stack())
+			w.Violate("panic: %v\n%s", p, debug.Stack())
 		}
-		r = Report{Seed: seed, Hash: w.hash, Steps: w.steps, Violation: w.broken, End: w.now.Mono, Seen: w.seen}
-		if w.broken != "" {
-			r.Last = w.last()
-		}
+		r = Report(w.Report())
 	}()
 	w.draw()
 	w.fs = storage.NewMemFS(seed)
@@ -165,27 +161,25 @@ func One(seed uint64, trace io.Writer) (r Report) {
 	}
 	w.addAdmin()
 	w.scheduleFaults()
-	w.run(faultTime)
+	w.Run(faultTime)
 	w.heal()
-	for w.broken == "" && !w.settled() && w.now.Mono < faultTime+healTime {
-		w.run(w.now.Mono + 50*time.Millisecond)
+	for w.Violation == "" && !w.settled() && w.Now.Mono < faultTime+healTime {
+		w.Run(w.Now.Mono + 50*time.Millisecond)
 	}
-	if w.broken == "" && !w.settled() {
-		w.violate("no liveness: %s", w.unsettled())
+	if w.Violation == "" && !w.settled() {
+		w.Violate("no liveness: %s", w.unsettled())
 	}
-	if w.broken == "" {
+	if w.Violation == "" {
 		w.finish()
 	}
 	return r
 }
 
-func (w *one) count(what string) { w.seen[what]++ }
-
 // start begins a life of the process on what the disk holds.
 func (w *one) start() {
 	w.lives++
-	if w.plan.cutsInside && !w.healed && w.odds("inside", 3) {
-		w.fs.StopAfter(w.stream("inside").IntN(120))
+	if w.plan.cutsInside && !w.healed && w.OneIn("inside", 3) {
+		w.fs.StopAfter(w.Rand("inside").IntN(120))
 	}
 	w.fs.AfterOp(func(op storage.Op) {
 		w.failed = w.failed || op.Kind == storage.OpSync && errors.Is(op.Err, syscall.EIO)
@@ -194,32 +188,32 @@ func (w *one) start() {
 	c.DataDirs = []string{dataDir}
 	c.Reserve = 64 << 10
 	c.FlushLost = 5 * time.Second
-	ids := w.stream("ids")
+	ids := w.Rand("ids")
 	b, err := broker.New(c, broker.Env{
-		FS: w.fs, Boot: fmt.Sprintf("boot-%d", w.boot), Manual: true, Log: slog.New(listener{w.world}),
+		FS: w.fs, Boot: fmt.Sprintf("boot-%d", w.boot), Manual: true, Log: w.Logger(""),
 		NewID: func() (id wire.UUID) {
 			binary.LittleEndian.PutUint64(id[:], ids.Uint64())
 			binary.LittleEndian.PutUint64(id[8:], ids.Uint64())
 			return id
 		},
-		Now: func() mem.Now { return w.now },
+		Now: func() mem.Now { return w.Now },
 	})
 	if err != nil {
-		w.note("start failed: "+err.Error(), int64(w.lives))
+		w.Note("start failed: "+err.Error(), int64(w.lives))
 		if w.healed || !w.stoppedDisk() && !errors.Is(err, syscall.EIO) && !errors.Is(err, syscall.ENOSPC) {
-			w.violate("start %d: %v", w.lives, err)
+			w.Violate("start %d: %v", w.lives, err)
 			return
 		}
-		w.count("start failed")
-		w.die(w.odds("power at start", 2))
+		w.Count("start failed")
+		w.die(w.OneIn("power at start", 2))
 		return
 	}
-	w.note("started", int64(w.lives))
+	w.Note("started", int64(w.lives))
 	w.node = &node{b: b}
 	// What recovery kept and cut is durable before it is served. (A clean start
 	// reads nothing; a write that was undone before the stop may still be there.)
 	if logs := w.fs.Unsynced(".log"); len(logs) > 0 && !b.Clean() && !w.stoppedDisk() {
-		w.violate("after a start a power cut could still take back what is served: %v is not synced", logs)
+		w.Violate("after a start a power cut could still take back what is served: %v is not synced", logs)
 	}
 	w.tellLosses()
 	w.work()
@@ -234,9 +228,9 @@ func (w *one) tellLosses() {
 			continue
 		}
 		v := p.View()
-		w.note("lossy", int64(p.ID().Topic%1000), int64(p.ID().Partition)*1000+int64(keep), int64(v.End), int64(v.Epoch))
+		w.Note("lossy", int64(p.ID().Topic%1000), int64(p.ID().Partition)*1000+int64(keep), int64(v.End), int64(v.Epoch))
 		if v.End < keep {
-			w.violate("%v: the log ends at %d after a crash, %d was flushed before it", p.ID(), v.End, keep)
+			w.Violate("%v: the log ends at %d after a crash, %d was flushed before it", p.ID(), v.End, keep)
 		}
 		w.checker.Apply(&bench.Lossy{Partition: p.ID(), Keep: keep, Epoch: v.Epoch})
 		delete(w.losses, p.ID()) // of a partition that is offline it is told at a later start
@@ -262,17 +256,17 @@ func (w *one) told(b wire.Batch, r *wire.ProduceResult) {
 	if end <= flushed || slices.ContainsFunc(list, func(a promise) bool { return a.end == end }) {
 		return // nothing more is at stake
 	}
-	list = append(list, promise{end, int64(len(b)), w.now.Mono})
+	list = append(list, promise{end, int64(len(b)), w.Now.Mono})
 	w.acked[id] = list
 	var bytes int64
 	for _, a := range list {
 		bytes += a.bytes
 	}
 	if bytes > t.bytes {
-		w.violate("%v: %d bytes are acknowledged and not flushed, the bound is %d", id, bytes, t.bytes)
+		w.Violate("%v: %d bytes are acknowledged and not flushed, the bound is %d", id, bytes, t.bytes)
 	}
-	if w.now.Mono-list[0].at > t.every {
-		w.violate("%v: records are acknowledged and not flushed since %v, the bound is %v", id, w.now.Mono-list[0].at, t.every)
+	if w.Now.Mono-list[0].at > t.every {
+		w.Violate("%v: records are acknowledged and not flushed since %v, the bound is %v", id, w.Now.Mono-list[0].at, t.every)
 	}
 }
 
@@ -288,11 +282,11 @@ func (w *one) work() {
 		return
 	}
 	n.working = true
-	wait := w.between("work", 0, 200*time.Microsecond)
+	wait := w.Between("work", 0, 200*time.Microsecond)
 	if len(w.steps1(n)) == 1 {
-		wait = w.between("idle", 2*time.Millisecond, 10*time.Millisecond)
+		wait = w.Between("idle", 2*time.Millisecond, 10*time.Millisecond)
 	}
-	w.after(wait, func() {
+	w.After(wait, func() {
 		n.working = false
 		if w.node == n {
 			w.step(n)
@@ -303,7 +297,7 @@ func (w *one) work() {
 // steps1 returns what the node may do now.
 func (w *one) steps1(n *node) []broker.Step {
 	all := n.b.Steps(nil)
-	if w.now.Mono >= w.stalled {
+	if w.Now.Mono >= w.stalled {
 		return all
 	}
 	return slices.DeleteFunc(all, func(s broker.Step) bool {
@@ -314,9 +308,9 @@ func (w *one) steps1(n *node) []broker.Step {
 // step lets one of the things happen that may.
 func (w *one) step(n *node) {
 	all := w.steps1(n)
-	s := all[w.stream("step").IntN(len(all))]
+	s := all[w.Rand("step").IntN(len(all))]
 	if s.Kind != broker.StepCoord {
-		w.note("step "+s.Set.Kind.String(), int64(s.Kind), int64(s.Set.ID.Topic), int64(s.Set.ID.Partition))
+		w.Note("step "+s.Set.Kind.String(), int64(s.Kind), int64(s.Set.ID.Topic), int64(s.Set.ID.Partition))
 	}
 	n.b.Step(s)
 	w.afterWork(n)
@@ -328,13 +322,13 @@ func (w *one) afterWork(n *node) {
 		return
 	}
 	if w.stoppedDisk() {
-		w.count("died inside an operation")
-		w.die(w.odds("power inside", 2))
+		w.Count("died inside an operation")
+		w.die(w.OneIn("power inside", 2))
 		return
 	}
 	if err := n.b.Fatal(); err != nil {
-		w.note("gave up: " + err.Error())
-		w.count("gave up after a failed fsync")
+		w.Note("gave up: " + err.Error())
+		w.Count("gave up after a failed fsync")
 		w.die(false)
 		return
 	}
@@ -357,17 +351,17 @@ func (w *one) die(power bool) {
 	if power {
 		w.lose()
 		w.boot++
-		w.note("power cut", int64(w.fs.Pending()))
-		w.count("power cut")
+		w.Note("power cut", int64(w.fs.Pending()))
+		w.Count("power cut")
 		w.fs = w.fs.Crash(storage.CrashAny)
 	} else {
-		w.note("killed")
-		w.count("killed")
+		w.Note("killed")
+		w.Count("killed")
 		w.fs = w.fs.Clone()
 	}
 	clear(w.acked)
 	w.plant()
-	w.after(w.between("restart", time.Millisecond, 100*time.Millisecond), w.start)
+	w.After(w.Between("restart", time.Millisecond, 100*time.Millisecond), w.start)
 }
 
 // lose notes that everything not flushed may be gone. In sync mode nobody was
@@ -404,7 +398,7 @@ func (w *one) plant() {
 		}
 	}
 	w.planted = err == nil
-	w.note("planted a stray folder", int64(w.lives))
+	w.Note("planted a stray folder", int64(w.lives))
 }
 
 const precious = "somebody's precious bytes"
@@ -452,9 +446,9 @@ func (w *one) scheduleFaults() {
 				return
 			}
 			do()
-			w.after(w.between(name, mean/4, mean*2), again)
+			w.After(w.Between(name, mean/4, mean*2), again)
 		}
-		w.after(w.between(name, mean/4, mean*2), again)
+		w.After(w.Between(name, mean/4, mean*2), again)
 	}
 	alive := func(do func(n *node)) func() {
 		return func() {
@@ -465,24 +459,24 @@ func (w *one) scheduleFaults() {
 	}
 	every(w.plan.kills, "kill", 500*time.Millisecond, alive(func(*node) { w.die(false) }))
 	every(w.plan.powerCuts, "power", 500*time.Millisecond, alive(func(*node) { w.die(true) }))
-	every(w.plan.cutsInside, "inside", 300*time.Millisecond, alive(func(*node) { w.fs.StopAfter(w.stream("inside").IntN(30)) }))
+	every(w.plan.cutsInside, "inside", 300*time.Millisecond, alive(func(*node) { w.fs.StopAfter(w.Rand("inside").IntN(30)) }))
 	every(w.plan.syncFaults, "sync fault", time.Second, alive(func(*node) {
-		w.note("an fsync will fail")
-		w.fs.Fail(storage.OpSync, 1+w.stream("sync fault").IntN(3), syscall.EIO)
+		w.Note("an fsync will fail")
+		w.fs.Fail(storage.OpSync, 1+w.Rand("sync fault").IntN(3), syscall.EIO)
 	}))
 	every(w.plan.stalls, "stall", 400*time.Millisecond, func() {
-		w.stalled = w.now.Mono + w.between("stall length", 10*time.Millisecond, time.Second)
-		w.count("flushes stalled")
+		w.stalled = w.Now.Mono + w.Between("stall length", 10*time.Millisecond, time.Second)
+		w.Count("flushes stalled")
 	})
 	every(w.plan.clockJumps, "clock", time.Second, func() {
-		w.skew += w.stream("clock jump").Int64N(7200_000) - 3600_000
-		w.count("clock jumped")
+		w.Skew += w.Rand("clock jump").Int64N(7200_000) - 3600_000
+		w.Count("clock jumped")
 	})
 	every(w.plan.fullDisks, "full", time.Second, func() {
 		total, free, _ := w.fs.Space(dataDir)
-		w.fs.SetCapacity(total - free + int64(w.stream("full").IntN(16))<<12)
-		w.count("disk full")
-		w.after(w.between("full for", 10*time.Millisecond, 300*time.Millisecond), func() { w.fs.SetCapacity(0) })
+		w.fs.SetCapacity(total - free + int64(w.Rand("full").IntN(16))<<12)
+		w.Count("disk full")
+		w.After(w.Between("full for", 10*time.Millisecond, 300*time.Millisecond), func() { w.fs.SetCapacity(0) })
 	})
 	every(w.plan.stopStart, "stop", 800*time.Millisecond, alive(func(n *node) { w.stop(n) }))
 }
@@ -495,19 +489,19 @@ func (w *one) stop(n *node) {
 	for _, p := range n.b.Set().Partitions() {
 		w.flushed[p.ID()] = p.View().Flushed
 	}
-	w.note("stopped", int64(w.lives))
+	w.Note("stopped", int64(w.lives))
 	if err != nil {
-		w.note("stop failed: " + err.Error())
+		w.Note("stop failed: " + err.Error())
 		w.lose()
 		w.failed = false
 	} else {
-		w.count("stopped cleanly")
+		w.Count("stopped cleanly")
 		for _, p := range n.b.Set().Partitions() {
 			delete(w.losses, p.ID())
 		}
 	}
 	w.node = nil
-	if w.odds("power after stop", 3) {
+	if w.OneIn("power after stop", 3) {
 		if err != nil {
 			w.lose()
 		}
@@ -517,12 +511,12 @@ func (w *one) stop(n *node) {
 		w.fs = w.fs.Clone()
 	}
 	clear(w.acked)
-	w.after(w.between("restart", time.Millisecond, 100*time.Millisecond), w.start)
+	w.After(w.Between("restart", time.Millisecond, 100*time.Millisecond), w.start)
 }
 
 // heal ends all faults.
 func (w *one) heal() {
-	w.note("healed")
+	w.Note("healed")
 	w.healed, w.stalled = true, 0
 	w.fs.Heal()
 	w.fs.SetCapacity(0)

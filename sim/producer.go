@@ -53,7 +53,7 @@ func (w *one) addProducer(n uint32) {
 	for _, t := range w.topics {
 		for i := range t.partitions {
 			acks := wire.AcksAll
-			if w.odds("acks", 2) {
+			if w.OneIn("acks", 2) {
 				acks = wire.AcksLeader
 			}
 			p.lanes = append(p.lanes, &lane{p: p, t: t, partition: i, acks: acks})
@@ -64,16 +64,16 @@ func (w *one) addProducer(n uint32) {
 		if w.healed {
 			p.quiet = true
 		}
-		l := p.lanes[w.stream("lane").IntN(len(p.lanes))]
+		l := p.lanes[w.Rand("lane").IntN(len(p.lanes))]
 		if !p.quiet && l.t.id != 0 && len(l.batches) < maxFlying+2 {
 			l.make()
 		}
 		for _, l := range p.lanes {
 			l.pump()
 		}
-		w.after(w.between("produce", time.Millisecond, 15*time.Millisecond), live)
+		w.After(w.Between("produce", time.Millisecond, 15*time.Millisecond), live)
 	}
-	w.after(w.between("produce", 0, 20*time.Millisecond), live)
+	w.After(w.Between("produce", 0, 20*time.Millisecond), live)
 }
 
 // open returns how many batches have no outcome.
@@ -91,14 +91,14 @@ func (l *lane) pid() wire.PartitionID {
 // make gives the lane a new batch.
 func (l *lane) make() {
 	w, b := l.p.w, &outgoing{}
-	for range 1 + w.stream("records").IntN(4) {
-		id := bench.ID{Run: uint32(w.seed), Producer: l.p.n, Counter: l.p.counter}
+	for range 1 + w.Rand("records").IntN(4) {
+		id := bench.ID{Run: uint32(w.Seed), Producer: l.p.n, Counter: l.p.counter}
 		l.p.counter++
 		b.ids = append(b.ids, id)
 		// Event times are in disorder and sometimes far off.
-		at := w.now.Wall + w.stream("event time").Int64N(20_000) - 10_000
-		if w.odds("far time", 50) {
-			at = w.stream("event time").Int64N(4_000_000_000_000)
+		at := w.Now.Wall + w.Rand("event time").Int64N(20_000) - 10_000
+		if w.OneIn("far time", 50) {
+			at = w.Rand("event time").Int64N(4_000_000_000_000)
 		}
 		b.times = append(b.times, at)
 		w.checker.Apply(&bench.Sent{ID: id, Partition: l.pid(), Idempotent: true})
@@ -128,7 +128,7 @@ func (l *lane) encode(b *outgoing) {
 // pump sends what may be sent: each batch once all before it are on their way.
 func (l *lane) pump() {
 	p, w := l.p, l.p.w
-	if len(l.batches) == 0 || w.now.Mono < l.held {
+	if len(l.batches) == 0 || w.Now.Mono < l.held {
 		return
 	}
 	if !p.link.alive() {
@@ -176,24 +176,24 @@ func (l *lane) ask() {
 }
 
 func (l *lane) hold(d time.Duration) {
-	l.held = l.p.w.now.Mono + d
+	l.held = l.p.w.Now.Mono + d
 }
 
 func (l *lane) send(b *outgoing) {
 	w := l.p.w
 	b.flying = true
-	w.note("produce", int64(l.p.n), int64(l.t.id), int64(l.partition), int64(b.ids[0].Counter))
+	w.Note("produce", int64(l.p.n), int64(l.t.id), int64(l.partition), int64(b.ids[0].Counter))
 	req := &wire.ProduceRequest{Acks: l.acks, TimeoutMillis: 10_000, Batches: []wire.Batch{append(wire.Batch(nil), b.encoded...)}}
 	resp := &wire.ProduceResponse{}
 	l.p.link.call(req, resp, func(err error) {
 		b.flying = false
 		if err == nil && len(resp.Results) != 1 {
-			w.violate("%d results for one batch", len(resp.Results))
+			w.Violate("%d results for one batch", len(resp.Results))
 			return
 		}
 		if err == nil {
 			r := &resp.Results[0]
-			w.note("produced", int64(r.Code), int64(b.ids[0].Counter), int64(r.Base), int64(r.Epoch))
+			w.Note("produced", int64(r.Code), int64(b.ids[0].Counter), int64(r.Base), int64(r.Epoch))
 			if r.Code == wire.CodeOK {
 				l.succeed(b, r)
 				l.pump()
@@ -246,7 +246,7 @@ func (l *lane) fail(b *outgoing, err error) {
 	if err == errCut || coded && !code.Definite() {
 		b.doubtful = true
 	}
-	wait := w.between("back-off", 2*time.Millisecond, 30*time.Millisecond)
+	wait := w.Between("back-off", 2*time.Millisecond, 30*time.Millisecond)
 	if coded {
 		wait = max(wait, e.RetryAfter)
 	}
@@ -254,16 +254,16 @@ func (l *lane) fail(b *outgoing, err error) {
 	switch {
 	case code == wire.CodeUnknownProducer || code == wire.CodeOutOfOrderSequence:
 		if l.batches[0] == b { // else the ones before it are to be sent again first
-			w.count("session lost")
+			w.Count("session lost")
 			l.renew()
 		}
 	case coded && code.Definite() && !code.Retriable():
-		w.violate("produce was refused: %v", err)
-	case w.odds("give up", 20) && !b.doubtful && b == l.batches[len(l.batches)-1] && !w.healed:
+		w.Violate("produce was refused: %v", err)
+	case w.OneIn("give up", 20) && !b.doubtful && b == l.batches[len(l.batches)-1] && !w.healed:
 		l.remove(b) // the newest, so its sequence is free again
 		l.next = wire.Batch(b.encoded).LastSequence() + 1 - int32(len(b.ids))
 		l.decide(b)
-		w.count("gave a record up")
+		w.Count("gave a record up")
 	}
 }
 

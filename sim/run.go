@@ -13,10 +13,12 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/teralog/teralog/sim/internal/raftsim"
+	"github.com/teralog/teralog/sim/internal/world"
 )
 
 const help = `Usage: teralog sim one|raft|kill|torture [flags]
@@ -50,7 +52,7 @@ func Run(ctx context.Context, args []string, in io.Reader, out, notes io.Writer)
 	case "one":
 		return simulation{name: "one", run: One}.command(ctx, args[1:], out, notes)
 	case "raft":
-		return simulation{name: "raft", run: Raft, rare: raftRare, play: playScenario, smaller: smaller}.command(ctx, args[1:], out, notes)
+		return simulation{name: "raft", run: Raft, rare: raftsim.Rare, play: raftsim.Play, smaller: raftsim.Shrink}.command(ctx, args[1:], out, notes)
 	case "kill":
 		return Kill(ctx, args[1:], in, out, notes)
 	case "torture":
@@ -95,14 +97,6 @@ func (s simulation) command(ctx context.Context, args []string, out, notes io.Wr
 		return s.run(*seed, out).err()
 	}
 	return s.many(ctx, *seed, *seeds, out)
-}
-
-func (r Report) err() error {
-	if r.Violation == "" {
-		return nil
-	}
-	first, _, _ := strings.Cut(r.Violation, "\n")
-	return fmt.Errorf("seed %d: %s", r.Seed, first)
 }
 
 // many runs seeds on all processors, one in a hundred twice, and prints what
@@ -163,3 +157,8 @@ func (s simulation) many(ctx context.Context, from, n uint64, out io.Writer) err
 	}
 	return ctx.Err()
 }
+
+func (r Report) err() error { return world.Report(r).Err() }
+
+// Raft runs one seed of the Raft simulation. The trace, if not nil, gets every event.
+func Raft(seed uint64, trace io.Writer) Report { return Report(raftsim.Run(seed, trace)) }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // TestMany runs simulations that do not do as they should: seeds that fail, runs
@@ -18,7 +19,7 @@ func TestMany(t *testing.T) {
 	f := func(run func(seed uint64) Report, rare string, seeds int, wantErr string, wantOut ...string) {
 		t.Helper()
 		s := simulation{name: "raft", rare: []string{rare}, run: func(seed uint64, _ io.Writer) Report { return run(seed) },
-			smaller: func(seed uint64) fmt.Stringer { return drawScenario(seed) }}
+			smaller: func(seed uint64) fmt.Stringer { return time.Duration(seed) }}
 		var out strings.Builder
 		err := s.command(t.Context(), []string{"-seed", "1", "-seeds", fmt.Sprint(seeds)}, &out, io.Discard)
 		if got := fmt.Sprint(err); err == nil && wantErr != "" || !strings.Contains(got, wantErr) || wantErr == "" && err != nil {
@@ -42,7 +43,7 @@ func TestMany(t *testing.T) {
 		return r
 	}
 	f(bad, "event", 2500, "seed 700: OneVote: 1 votes twice",
-		"the last events", "teralog sim raft -seed 700 -trace", "teralog sim raft -scenario FILE", drawScenario(700).String())
+		"the last events", "teralog sim raft -seed 700 -trace", "teralog sim raft -scenario FILE", "700ns")
 	var runs atomic.Uint64
 	other := func(seed uint64) Report { r := clean(seed); r.Hash = runs.Add(1); return r }
 	f(other, "event", 1, "two runs differ")    // the first

@@ -3,7 +3,9 @@
 package testenv
 
 import (
+	"os"
 	"runtime"
+	"strconv"
 	"testing"
 	"testing/synctest"
 )
@@ -26,4 +28,18 @@ func Bubble(t *testing.T, f func(*testing.T)) {
 		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	}
 	synctest.Test(t, f)
+}
+
+// MutantSeeds returns how many seeds may be spent on finding one planted bug:
+// TERALOG_MUTANT_SEEDS, or 2000.
+func MutantSeeds(t *testing.T) uint64 {
+	s := os.Getenv("TERALOG_MUTANT_SEEDS")
+	if s == "" {
+		return 2000
+	}
+	n, err := strconv.ParseUint(s, 10, 32)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n
 }

@@ -1,4 +1,4 @@
-package sim
+package raftsim
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -36,7 +37,7 @@ type disk interface {
 
 func (q *quorum) newDisk(slot, wiped int) disk {
 	if q.scenario.disks {
-		return &fileDisk{fs: storage.NewMemFS(scramble(q.seed ^ uint64(slot)<<8 ^ uint64(wiped))), boots: 1}
+		return &fileDisk{fs: storage.NewMemFS(scramble(q.Seed ^ uint64(slot)<<8 ^ uint64(wiped))), boots: 1}
 	}
 	return &memDisk{raft.NewMemStore(), func(n int) int { return int(q.draw(streamDisk, slot, uint64(n))) }}
 }
@@ -89,7 +90,7 @@ func (d *fileDisk) open(self raft.Peer) (raft.Store, error) {
 	if raft.UUID(dir.ID()) != self.Incarnation {
 		return nil, fmt.Errorf("the directory of %v is that of %x", self, dir.ID())
 	}
-	return coord.OpenStore(dir, self, slog.New(slog.DiscardHandler), mem.Now{Wall: wallBegin})
+	return coord.OpenStore(dir, self, slog.New(slog.DiscardHandler), mem.Now{Wall: world.WallBegin})
 }
 
 func (d *fileDisk) die(power bool) {

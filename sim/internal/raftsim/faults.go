@@ -1,4 +1,4 @@
-package sim
+package raftsim
 
 import (
 	"time"
@@ -30,7 +30,7 @@ func (q *quorum) befall(f *fault, winner *member) {
 	case "cut":
 		q.cut(f, m.slot)
 	case "flap":
-		q.flap(f, m.slot, q.now.Mono+f.lasts)
+		q.flap(f, m.slot, q.Now.Mono+f.lasts)
 	case "crash":
 		m.down(f.power, f.lasts)
 	case "stop":
@@ -40,9 +40,9 @@ func (q *quorum) befall(f *fault, winner *member) {
 		m.disk.lie()
 		m.stop = f
 	case "slow":
-		m.slow = q.now.Mono + f.lasts
+		m.slow = q.Now.Mono + f.lasts
 	case "full":
-		m.full = q.now.Mono + f.lasts
+		m.full = q.Now.Mono + f.lasts
 	case "rot":
 		m.shadow.rotten = m.shadow.live.snapshot
 	case "pause":
@@ -73,7 +73,7 @@ func (q *quorum) elected(m *member) {
 		if f.election != q.elections {
 			continue
 		}
-		q.after(f.at, func() {
+		q.After(f.at, func() {
 			if m.life == life && m.up && m.status.Term == term {
 				q.befall(f, m)
 			}
@@ -87,10 +87,10 @@ func (q *quorum) flap(f *fault, a int, until time.Duration) {
 		return
 	}
 	b := f.to - 1
-	broken := !q.cuts[a][b] && q.now.Mono < until
+	broken := !q.cuts[a][b] && q.Now.Mono < until
 	q.cuts[a][b], q.cuts[b][a] = broken, broken
-	if q.now.Mono < until {
-		q.after(f.every, func() { q.flap(f, a, until) })
+	if q.Now.Mono < until {
+		q.After(f.every, func() { q.flap(f, a, until) })
 	}
 }
 
@@ -112,7 +112,7 @@ func (q *quorum) whisper(f *fault, m *member) {
 	}
 	life := m.life
 	m.flood(f.n)
-	q.after(f.every, func() {
+	q.After(f.every, func() {
 		if q.healed {
 			return
 		}
@@ -139,7 +139,7 @@ func (m *member) pause(lasts time.Duration) {
 	}
 	m.paused = true
 	life := m.life
-	m.q.after(lasts, func() {
+	m.q.After(lasts, func() {
 		if m.up && m.paused && m.life == life {
 			m.resume()
 		}
@@ -158,7 +158,7 @@ func (m *member) wipe() {
 	m.disk = m.q.newDisk(m.slot, m.wiped)
 	m.shadow = shadow{m: m}
 	m.start()
-	m.q.count("wipe")
+	m.q.Count("wipe")
 }
 
 // damage makes a part of a node's log unreadable while it is down.
@@ -169,7 +169,7 @@ func (m *member) damage(n int) {
 	m.die(false)
 	if m.disk.damage(n, &m.shadow) {
 		m.shadow.hurt = true
-		m.q.count("damaged entry")
+		m.q.Count("damaged entry")
 	}
 	m.start()
 }
@@ -182,7 +182,7 @@ func (m *member) transfer(to int) {
 	}
 	m.driver.Transfer(peer, func(_ raft.Index, err error) {
 		if err == nil {
-			m.q.count("transfer")
+			m.q.Count("transfer")
 		}
 	})
 	m.turn()
@@ -202,14 +202,14 @@ func (m *member) change(voters, learners []int) {
 		}
 		return ps
 	}
-	late := m.paused || m.shadow.refused || m.q.now.Mono < m.busy
+	late := m.paused || m.shadow.refused || m.q.Now.Mono < m.busy
 	if !m.q.scenario.wild && (late || !decides(&raft.Members{Voters: peers(voters)}, m.q.whole)) {
 		return
 	}
 	m.driver.Change(peers(voters), peers(learners), func(i raft.Index, err error) {
 		m.q.say("change to %v + %v: entry %d, %v", voters, learners, i, err)
 		if err == nil {
-			m.q.count("membership change")
+			m.q.Count("membership change")
 		}
 	})
 	m.turn()

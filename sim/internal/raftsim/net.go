@@ -1,4 +1,4 @@
-package sim
+package raftsim
 
 import (
 	"bytes"
@@ -21,11 +21,11 @@ const maxBurst = 60_000
 // lost, repeated, and late.
 func (m *member) Send(messages []raft.Message) {
 	q, s := m.q, m.q.scenario
-	if q.now.Mono-m.burstFrom >= raftTick {
-		m.burstFrom, m.burst = q.now.Mono, 0
+	if q.Now.Mono-m.burstFrom >= raftTick {
+		m.burstFrom, m.burst = q.Now.Mono, 0
 	}
 	if m.burst += len(messages); m.burst > maxBurst {
-		q.violate("Storm: %v sends %d messages in %v", m.self, m.burst, q.now.Mono-m.burstFrom)
+		q.Violate("Storm: %v sends %d messages in %v", m.self, m.burst, q.Now.Mono-m.burstFrom)
 	}
 	for i := range messages {
 		msg := &messages[i]
@@ -40,7 +40,7 @@ func (m *member) Send(messages []raft.Message) {
 			case q.chance(streamLoss, link, uint64(s.loss)):
 				copies = 0
 				if msg.Kind == raft.SnapshotKind {
-					q.count("lost chunk")
+					q.Count("lost chunk")
 				}
 			case q.chance(streamLoss, link, uint64(s.repeat)):
 				copies = 2
@@ -50,7 +50,7 @@ func (m *member) Send(messages []raft.Message) {
 			q.post(m.slot, to, b, m.lag)
 		}
 		if !q.healed && q.chance(streamLoss, link, uint64(s.foreign)) {
-			q.count("message of another cluster")
+			q.Count("message of another cluster")
 			q.post(m.slot, to, foreign(*msg), m.lag)
 		}
 	}
@@ -77,23 +77,23 @@ func (q *quorum) post(from, to int, b []byte, lag time.Duration) {
 	}
 	if q.scenario.ordered {
 		last := &q.arrived[from][to]
-		delay = max(delay, *last+time.Microsecond-q.now.Mono)
-		*last = q.now.Mono + delay
+		delay = max(delay, *last+time.Microsecond-q.Now.Mono)
+		*last = q.Now.Mono + delay
 	}
-	q.after(delay, func() { q.deliver(from, q.members[to], b) })
+	q.After(delay, func() { q.deliver(from, q.members[to], b) })
 }
 
 func (q *quorum) deliver(from int, m *member, b []byte) {
 	if q.cuts[from][m.slot] || !m.up {
 		return
 	}
-	q.mix(uint64(from)<<56 | uint64(m.slot)<<48 | uint64(crc32.Checksum(b, crcTable)))
+	q.Mix(uint64(from)<<56 | uint64(m.slot)<<48 | uint64(crc32.Checksum(b, crcTable)))
 	msg, err := raft.DecodeMessage(b)
 	if err != nil {
-		q.violate("Codec: %v", err)
+		q.Violate("Codec: %v", err)
 		return
 	}
-	if q.trace != nil {
+	if q.Trace != nil {
 		q.say("%v", msg)
 	}
 	if m.paused {
@@ -103,7 +103,7 @@ func (q *quorum) deliver(from int, m *member, b []byte) {
 		return
 	}
 	if msg.Kind == raft.SnapshotKind && m.status.Committed < msg.Snapshot.Index && m.shadow.live.matches(msg.Snapshot.Index, msg.Snapshot.Term) {
-		q.count("snapshot of what is held uncommitted")
+		q.Count("snapshot of what is held uncommitted")
 	}
 	m.driver.Deliver(msg)
 	m.turn()

@@ -1,4 +1,4 @@
-package sim
+package raftsim
 
 import (
 	"encoding/binary"
@@ -76,7 +76,7 @@ func (t *truth) appended(m *member, entries []raft.Entry) {
 		at := point{e.Index, e.Term}
 		have, ok := t.entries[at]
 		if ok && (have.before != before || !same(&have.entry, &e)) {
-			t.q.violate("LogMatching: entry %d of term %d is two things, or follows terms %d and %d", e.Index, e.Term, have.before, before)
+			t.q.Violate("LogMatching: entry %d of term %d is two things, or follows terms %d and %d", e.Index, e.Term, have.before, before)
 		}
 		if !ok {
 			t.entries[at] = origin{before, e}
@@ -104,7 +104,7 @@ func (t *truth) sent(m *member, msg *raft.Message) {
 		return
 	}
 	if have, ok := t.votes[vote]; ok && have != candidate {
-		t.q.violate("OneVote: %v votes for %v and %v in term %d", msg.From, have, candidate, msg.Term)
+		t.q.Violate("OneVote: %v votes for %v and %v in term %d", msg.From, have, candidate, msg.Term)
 	}
 	t.votes[vote] = candidate
 }
@@ -114,21 +114,21 @@ func (m *member) look() {
 	q, t := m.q, &m.q.truth
 	m.status = m.driver.Status()
 	s := &m.status
-	q.mix(uint64(q.now.Mono)<<8 | uint64(m.slot))
-	q.mix(uint64(s.Term)<<48 ^ uint64(s.Last)<<24 ^ uint64(s.Committed))
+	q.Mix(uint64(q.Now.Mono)<<8 | uint64(m.slot))
+	q.Mix(uint64(s.Term)<<48 ^ uint64(s.Last)<<24 ^ uint64(s.Committed))
 	if s.Leads && m.led != s.Term {
 		m.led = s.Term
 		t.elected(m)
 	}
 	switch {
 	case m.acked.term == s.Term && m.acked.index > s.Last:
-		q.violate("AckForgotten: %v acknowledged entry %d in term %d, its log ends at %d", m.self, m.acked.index, m.acked.term, s.Last)
+		q.Violate("AckForgotten: %v acknowledged entry %d in term %d, its log ends at %d", m.self, m.acked.index, m.acked.term, s.Last)
 	case s.Committed < m.committed:
-		q.violate("CommitFell: %d's from %d to %d", m.self.ID, m.committed, s.Committed)
+		q.Violate("CommitFell: %d's from %d to %d", m.self.ID, m.committed, s.Committed)
 	case s.Snapshot > s.Applied || s.Applied > s.Committed || s.Committed > s.Last:
-		q.violate("LogOrder: %d has snapshot %d applied %d committed %d last %d", m.self.ID, s.Snapshot, s.Applied, s.Committed, s.Last)
+		q.Violate("LogOrder: %d has snapshot %d applied %d committed %d last %d", m.self.ID, s.Snapshot, s.Applied, s.Committed, s.Last)
 	case s.Term >= foreignTerm:
-		q.violate("Stranger: %v took the term %d of another cluster", m.self, s.Term)
+		q.Violate("Stranger: %v took the term %d of another cluster", m.self, s.Term)
 	case s.Committed == m.committed || m.shadow.refused:
 		return
 	}
@@ -146,17 +146,17 @@ func (t *truth) elected(m *member) {
 	term := m.status.Term
 	t.q.say("%d leads in term %d", m.self.ID, term)
 	if have, ok := t.leaders[term]; ok && have != m.self {
-		t.q.violate("OneLeader: %v and %v lead in term %d", have, m.self, term)
+		t.q.Violate("OneLeader: %v and %v lead in term %d", have, m.self, term)
 	}
 	t.leaders[term] = m.self
 	if len(m.status.Members.Outgoing) > 0 {
-		t.q.count("leader change within a joint configuration")
+		t.q.Count("leader change within a joint configuration")
 	}
 	t.q.elected(m)
 	log := &m.shadow.live
 	for i := log.base.index + 1; i <= t.last(); i++ {
 		if e := &t.committed[i-1]; t.since[i-1] < term && log.term(i) != e.Term {
-			t.q.violate("LeaderCompleteness: %v leads in term %d; its entry %d has term %d, committed was one of term %d", m.self, term, i, log.term(i), e.Term)
+			t.q.Violate("LeaderCompleteness: %v leads in term %d; its entry %d has term %d, committed was one of term %d", m.self, term, i, log.term(i), e.Term)
 			return
 		}
 	}
@@ -168,7 +168,7 @@ func (t *truth) commit(i raft.Index, term, now raft.Term) {
 	switch {
 	case i <= t.last():
 		if have := &t.committed[i-1]; have.Term != term {
-			t.q.violate("StateMachineSafety: entry %d is committed with terms %d and %d", i, have.Term, term)
+			t.q.Violate("StateMachineSafety: entry %d is committed with terms %d and %d", i, have.Term, term)
 		}
 	case i == t.last()+1:
 		e := t.entries[point{i, term}].entry
@@ -177,7 +177,7 @@ func (t *truth) commit(i raft.Index, term, now raft.Term) {
 			t.config, _ = raft.DecodeMembers(e.Data)
 		}
 	default:
-		t.q.violate("CommitGap: entry %d committed after %d", i, t.last())
+		t.q.Violate("CommitGap: entry %d committed after %d", i, t.last())
 	}
 }
 
@@ -185,7 +185,7 @@ func (t *truth) commit(i raft.Index, term, now raft.Term) {
 // those who may vote and do not have it durably are always too few.
 func (t *truth) lookLost() {
 	last := t.last()
-	if last == 0 || t.q.broken != "" {
+	if last == 0 || t.q.Violation != "" {
 		return
 	}
 	term := t.committed[last-1].Term
@@ -197,26 +197,26 @@ func (t *truth) lookLost() {
 		return last > d.base.index && d.term(last) != term
 	}
 	if decides(&t.config, lacks) {
-		t.q.violate("CommittedLost: a majority has not entry %d of term %d", last, term)
+		t.q.Violate("CommittedLost: a majority has not entry %d of term %d", last, term)
 	}
 }
 
 // applied holds that all machines go through the same states.
 func (t *truth) applied(m *member, e raft.Entry, state uint64) {
 	t.commit(e.Index, e.Term, m.driver.Status().Term)
-	if t.q.broken == "" && !same(&t.committed[e.Index-1], &e) {
-		t.q.violate("StateMachineSafety: %v applies as entry %d what was not committed", m.self, e.Index)
+	if t.q.Violation == "" && !same(&t.committed[e.Index-1], &e) {
+		t.q.Violate("StateMachineSafety: %v applies as entry %d what was not committed", m.self, e.Index)
 	}
 	i := int(e.Index)
 	switch {
 	case i <= len(t.states):
 		if t.states[i-1] != state {
-			t.q.violate("StateDiffers: %v after entry %d", m.self, i)
+			t.q.Violate("StateDiffers: %v after entry %d", m.self, i)
 		}
 	case i == len(t.states)+1:
 		t.states = append(t.states, state)
 	default:
-		t.q.violate("ApplyGap: %v applies entry %d after %d", m.self, i, len(t.states))
+		t.q.Violate("ApplyGap: %v applies entry %d after %d", m.self, i, len(t.states))
 	}
 }
 
@@ -227,7 +227,7 @@ func (t *truth) end() {
 			continue
 		}
 		if err := t.refused[attemptOf(e.Data)]; err != nil {
-			t.q.violate("Definite: entry %d is committed, its caller was told: %v", e.Index, err)
+			t.q.Violate("Definite: entry %d is committed, its caller was told: %v", e.Index, err)
 			return
 		}
 	}
@@ -244,7 +244,7 @@ type ledger struct {
 // Apply is of raft.Machine.
 func (l *ledger) Apply(e raft.Entry) {
 	if e.Index != l.last+1 {
-		l.m.q.violate("ApplyOrder: %v applies entry %d after %d", l.m.self, e.Index, l.last)
+		l.m.q.Violate("ApplyOrder: %v applies entry %d after %d", l.m.self, e.Index, l.last)
 	}
 	l.last = e.Index
 	if e.Kind == raft.Command {
@@ -253,7 +253,7 @@ func (l *ledger) Apply(e raft.Entry) {
 		switch {
 		case id == 0: // of a flood
 		case id <= *newest:
-			l.m.q.count("request came twice")
+			l.m.q.Count("request came twice")
 		default:
 			*newest = id
 			l.state[0] = scramble(l.state[0] ^ id)
@@ -276,7 +276,7 @@ func (l *ledger) Snapshot() ([]byte, error) {
 func (l *ledger) Restore(b []byte) error {
 	body := b[:len(b)-4]
 	if crc32.Checksum(body, crcTable) != binary.LittleEndian.Uint32(b[len(body):]) {
-		l.m.q.violate("MixedSnapshot: %v restores a snapshot that nobody took", l.m.self)
+		l.m.q.Violate("MixedSnapshot: %v restores a snapshot that nobody took", l.m.self)
 		return nil
 	}
 	l.last = raft.Index(binary.LittleEndian.Uint64(b))
@@ -284,7 +284,7 @@ func (l *ledger) Restore(b []byte) error {
 		l.state[i] = binary.LittleEndian.Uint64(b[8+8*i:])
 	}
 	if t := &l.m.q.truth; l.last > raft.Index(len(t.states)) || t.states[l.last-1] != l.state[0] {
-		l.m.q.violate("StateDiffers: %v restores a snapshot at entry %d", l.m.self, l.last)
+		l.m.q.Violate("StateDiffers: %v restores a snapshot at entry %d", l.m.self, l.last)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package sim
+package raftsim
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/sim/internal/world"
 )
 
 const (
@@ -20,6 +21,8 @@ const (
 
 var raftCluster = raft.UUID{1, 2, 3}
 
+const dataDir = "data"
+
 // A quorum is a Raft cluster: drivers on faulty disks, joined by a faulty
 // network, with callers that propose and read. It sees of them what anybody can
 // see: messages, what their stores are told, what their machines apply.
@@ -28,7 +31,7 @@ var raftCluster = raft.UUID{1, 2, 3}
 // when. At its end all is healed but for some members that are not needed, and
 // what a majority can do has to be done.
 type quorum struct {
-	*world
+	*world.World
 	scenario  *scenario
 	draws     [streams][64]uint64
 	members   []*member
@@ -38,16 +41,15 @@ type quorum struct {
 	truth     truth
 	elections int
 	healed    bool
-	seen      map[string]int
 	encoded   []byte // the message last sent
 }
 
 // maxMembers is how many nodes a cluster may have.
 const maxMembers = 8
 
-// raftRare is what must happen in many seeds, else they are not about what they
+// Rare is what must happen in many seeds, else they are not about what they
 // should be.
-var raftRare = []string{
+var Rare = []string{
 	"conflict truncation",
 	"damaged entry",
 	"damaged start",
@@ -70,8 +72,8 @@ var raftRare = []string{
 	"wipe",
 }
 
-// Raft runs seed. The trace, if not nil, gets every event.
-func Raft(seed uint64, trace io.Writer) Report {
+// Run runs seed. The trace, if not nil, gets every event.
+func Run(seed uint64, trace io.Writer) world.Report {
 	s := drawScenario(seed)
 	r := s.run(trace)
 	if r.Violation != "" && trace == nil {
@@ -83,44 +85,44 @@ func Raft(seed uint64, trace io.Writer) Report {
 }
 
 // run plays a scenario.
-func (s *scenario) run(trace io.Writer) (r Report) {
-	q := &quorum{world: newWorld(s.seed, trace), scenario: s, seen: map[string]int{}}
+func (s *scenario) run(trace io.Writer) (r world.Report) {
+	q := &quorum{World: world.New(s.seed, trace), scenario: s}
 	defer func() {
 		if p := recover(); p != nil {
-			q.violate("Panic: %v\n%s", p, debug.Stack())
+			q.Violate("Panic: %v\n%s", p, debug.Stack())
 		}
-		r = Report{Seed: s.seed, Hash: q.hash, Steps: q.steps, Violation: q.broken, End: q.now.Mono, Seen: q.seen}
+		r = q.Report()
 	}()
 	if trace != nil {
 		fmt.Fprint(trace, s)
 	}
 	if s.disks {
-		q.count("data directory")
+		q.Count("data directory")
 	}
 	q.begin()
-	q.run(s.until)
-	if q.broken != "" {
+	q.Run(s.until)
+	if q.Violation != "" {
 		return
 	}
 	q.heal()
-	for q.broken == "" && q.now.Mono < s.until+recovery {
-		q.run(q.now.Mono + raftTick)
-		if q.owed() == "" || q.now.Mono > s.until+hopeless && !q.viable() {
+	for q.Violation == "" && q.Now.Mono < s.until+recovery {
+		q.Run(q.Now.Mono + raftTick)
+		if q.owed() == "" || q.Now.Mono > s.until+hopeless && !q.viable() {
 			break
 		}
 	}
-	if q.broken == "" {
+	if q.Violation == "" {
 		q.finish()
 	}
 	return
 }
 
-// smaller returns a short scenario that fails as a seed does.
-func smaller(seed uint64) fmt.Stringer { return drawScenario(seed).shrink() }
+// Shrink returns a short scenario that fails as a seed does.
+func Shrink(seed uint64) fmt.Stringer { return drawScenario(seed).shrink() }
 
-// playScenario plays a scenario from a file. The trace, if not nil, gets every
+// Play plays a scenario from a file. The trace, if not nil, gets every
 // event and how it ends.
-func playScenario(file string, trace io.Writer) error {
+func Play(file string, trace io.Writer) error {
 	s, err := openScenario(file)
 	if err != nil {
 		return err
@@ -129,7 +131,7 @@ func playScenario(file string, trace io.Writer) error {
 	if trace != nil && r.Violation == "" {
 		fmt.Fprintln(trace, "no violation")
 	}
-	return r.err()
+	return r.Err()
 }
 
 func openScenario(file string) (*scenario, error) {
@@ -163,7 +165,7 @@ func (q *quorum) begin() {
 	}
 	for i := range s.faults {
 		if f := &s.faults[i]; f.election == 0 {
-			q.after(f.at, func() { q.befall(f, nil) })
+			q.After(f.at, func() { q.befall(f, nil) })
 		}
 	}
 }
@@ -186,12 +188,10 @@ func peer(id, wiped int) raft.Peer {
 
 // say puts a line into the trace.
 func (q *quorum) say(format string, args ...any) {
-	if q.trace != nil {
-		fmt.Fprintf(q.trace, "%12v  %s\n", q.now.Mono, fmt.Sprintf(format, args...))
+	if q.Trace != nil {
+		fmt.Fprintf(q.Trace, "%12v  %s\n", q.Now.Mono, fmt.Sprintf(format, args...))
 	}
 }
-
-func (q *quorum) count(what string) { q.seen[what]++ }
 
 // A stream is what something is drawn for. Draws of one stream and entity
 // change nothing for the others.
@@ -209,7 +209,7 @@ const (
 func (q *quorum) draw(s stream, entity int, n uint64) uint64 {
 	c := &q.draws[s][entity]
 	*c++
-	return scramble(scramble(q.seed^uint64(s)<<56^uint64(entity)<<48)^*c) % n
+	return scramble(scramble(q.Seed^uint64(s)<<56^uint64(entity)<<48)^*c) % n
 }
 
 // upTo draws a duration below d.

@@ -1,6 +1,6 @@
 //go:build mutants
 
-package sim
+package raftsim
 
 import (
 	"flag"
@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 var record = flag.Bool("raft.record", false, "look for each planted bug anew and write into testdata/raft what finds it")
@@ -37,7 +38,7 @@ const freshSeeds = 3_000_000
 // then fresh seeds until one finds it again. Each must find nothing without the
 // bug. A scenario goes on finding it when seeds come to draw other ones.
 func TestRaftMutants(t *testing.T) {
-	most := mutantSeeds(t)
+	most := testenv.MutantSeeds(t)
 	defer raft.Plant("")
 	for _, bug := range raftMutants {
 		t.Run(bug, func(t *testing.T) {
@@ -70,7 +71,7 @@ func finds(t *testing.T, bug string, s *scenario) bool {
 		return false
 	}
 	if clean := s.run(nil); clean.Violation != "" {
-		t.Fatalf("without the bug: %v", clean.err())
+		t.Fatalf("without the bug: %v", clean.Err())
 	}
 	return true
 }
@@ -107,7 +108,7 @@ func recordMutant(t *testing.T, bug, file string, most uint64) {
 func TestShrinkMutants(t *testing.T) {
 	const bug = "old-term commit"
 	defer raft.Plant("")
-	seed, ok := hunt(t, bug, freshSeeds, mutantSeeds(t))
+	seed, ok := hunt(t, bug, freshSeeds, testenv.MutantSeeds(t))
 	if !ok {
 		t.Fatal("not found")
 	}

@@ -1,12 +1,12 @@
-package sim
+package raftsim
 
 import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/sim/internal/world"
 )
 
 // TestRaft runs a few seeds of the simulated cluster; .ci/run runs many.
@@ -17,7 +17,7 @@ func TestRaft(t *testing.T) {
 	}
 	viable := 0
 	for seed := range seeds {
-		r := Raft(seed, nil)
+		r := Run(seed, nil)
 		if r.Violation != "" {
 			t.Fatalf("%sseed %d: %s\nrun it again: teralog sim raft -seed %d -trace", r.Last, seed, r.Violation, seed)
 		}
@@ -32,7 +32,7 @@ func TestRaft(t *testing.T) {
 // so is what is written of it.
 func TestRaftIsTheSameTwice(t *testing.T) {
 	for seed := range uint64(12) {
-		a, b := Raft(seed, nil), Raft(seed, nil)
+		a, b := Run(seed, nil), Run(seed, nil)
 		if a.Hash != b.Hash || a.Steps != b.Steps {
 			t.Fatalf("seed %d: hash %x after %d events, then %x after %d", seed, a.Hash, a.Steps, b.Hash, b.Steps)
 		}
@@ -44,7 +44,7 @@ func TestRaftIsTheSameTwice(t *testing.T) {
 			t.Fatalf("seed %d: hash %x, by its written scenario %x", seed, a.Hash, r.Hash)
 		}
 	}
-	if Raft(1, nil).Hash == Raft(2, nil).Hash {
+	if Run(1, nil).Hash == Run(2, nil).Hash {
 		t.Fatal("two seeds are the same run")
 	}
 }
@@ -56,7 +56,7 @@ func TestRaftScenarios(t *testing.T) {
 		t.Fatalf("%d scenarios, %v", len(files), err)
 	}
 	for _, file := range files {
-		if err := playScenario(file, nil); err != nil {
+		if err := Play(file, nil); err != nil {
 			t.Errorf("%s: %v", file, err)
 		}
 	}
@@ -137,28 +137,6 @@ func TestDecides(t *testing.T) {
 	f(peers(1, 2), nil, []raft.Peer{peer(1, 0), peer(2, 1)}, false) // another life
 }
 
-// TestSchedule takes events out in the order of their times, then ties.
-func TestSchedule(t *testing.T) {
-	var s schedule
-	for i := range uint64(500) {
-		s.push(event{at: time.Duration(scramble(i) % 50), tie: scramble(i) % 3, seq: i})
-		if i%5 == 4 {
-			s.pop()
-		}
-	}
-	last := event{at: -1}
-	for n := 400; n > 0; n-- {
-		e := s.pop()
-		if e.before(&last) {
-			t.Fatalf("%v/%d/%d after %v/%d/%d", e.at, e.tie, e.seq, last.at, last.tie, last.seq)
-		}
-		last = e
-	}
-	if len(s) != 0 {
-		t.Fatalf("%d are left", len(s))
-	}
-}
-
 // TestShadow lets stores forget: what was synced, and nothing else, is missed.
 func TestShadow(t *testing.T) {
 	entries := func(first raft.Index, terms ...raft.Term) (es []raft.Entry) {
@@ -169,7 +147,7 @@ func TestShadow(t *testing.T) {
 	}
 	f := func(after func(s *shadow), state raft.State, want string) {
 		t.Helper()
-		q := &quorum{world: newWorld(1, nil), scenario: &scenario{}, seen: map[string]int{}}
+		q := &quorum{World: world.New(1, nil), scenario: &scenario{}}
 		q.truth.init(q)
 		m := &member{q: q, self: peer(1, 0)}
 		store := raft.NewMemStore()
@@ -184,8 +162,8 @@ func TestShadow(t *testing.T) {
 		if _, err := s.Load(); err != nil {
 			t.Fatal(err)
 		}
-		if got := invariant(q.broken); got != want {
-			t.Errorf("%+v: breaks %q, want %q: %s", state, got, want, q.broken)
+		if got := invariant(q.Violation); got != want {
+			t.Errorf("%+v: breaks %q, want %q: %s", state, got, want, q.Violation)
 		}
 	}
 

@@ -1,4 +1,4 @@
-package sim
+package raftsim
 
 import (
 	"time"
@@ -42,7 +42,7 @@ type member struct {
 func (m *member) start() {
 	s := m.q.scenario
 	c := raft.Config{
-		Cluster: raftCluster, Self: m.self, Seed: scramble(m.q.seed ^ uint64(m.slot)<<32 ^ uint64(m.life)),
+		Cluster: raftCluster, Self: m.self, Seed: scramble(m.q.Seed ^ uint64(m.slot)<<32 ^ uint64(m.life)),
 		ElectionTicks: 10, HeartbeatTicks: 2, MaxAppendBytes: s.appendBytes, Window: s.window, ChunkBytes: 64,
 		MaxUncommitted: 2000, MaxReads: 32,
 	}
@@ -61,17 +61,17 @@ func (m *member) start() {
 		d, err = raft.NewDriver(c, &m.shadow, m, m.machine, o)
 	}
 	if err != nil {
-		m.q.violate("Start: node %d: %v", m.self.ID, err)
+		m.q.Violate("Start: node %d: %v", m.self.ID, err)
 		return
 	}
 	m.driver, m.status = d, d.Status()
 	m.up, m.paused, m.held, m.busy, m.stop = true, false, nil, 0, nil
 	m.committed = 0
 	if m.status.Damaged {
-		m.q.count("damaged start")
+		m.q.Count("damaged start")
 		m.acked = point{} // it knows that it may have acknowledged more
 	}
-	if m.q.trace != nil {
+	if m.q.Trace != nil {
 		m.q.say("%d starts: term %d last %d snapshot %d damaged %v", m.self.ID, m.status.Term, m.status.Last, m.status.Snapshot, m.status.Damaged)
 	}
 }
@@ -82,7 +82,7 @@ func (m *member) tick() {
 	if skew := m.q.scenario.skew; len(skew) > 0 {
 		every = every * time.Duration(skew[m.slot]) / 100
 	}
-	m.q.after(every, func() {
+	m.q.After(every, func() {
 		m.tick()
 		if m.up {
 			m.driver.Tick()
@@ -95,7 +95,7 @@ func (m *member) tick() {
 // an fsync runs, what comes waits.
 func (m *member) turn() {
 	for range 100 {
-		if !m.up || m.paused || m.q.now.Mono < m.busy {
+		if !m.up || m.paused || m.q.Now.Mono < m.busy {
 			return
 		}
 		m.lag, m.shadow.refused = 0, false
@@ -106,19 +106,19 @@ func (m *member) turn() {
 		}
 		m.look()
 		if m.lag > 0 {
-			m.busy = m.q.now.Mono + m.lag
+			m.busy = m.q.Now.Mono + m.lag
 			life := m.life
-			m.q.after(m.lag, func() {
+			m.q.After(m.lag, func() {
 				if m.life == life {
 					m.turn()
 				}
 			})
 		}
-		if !worked || m.q.broken != "" {
+		if !worked || m.q.Violation != "" {
 			return
 		}
 	}
-	m.q.violate("Busy: node %d always has something to do", m.self.ID)
+	m.q.Violate("Busy: node %d always has something to do", m.self.ID)
 }
 
 // stopped ends a process whose store failed, which is what f was about.
@@ -126,10 +126,10 @@ func (m *member) stopped(err error) {
 	m.q.say("%d stops: %v", m.self.ID, err)
 	f := m.stop
 	if f == nil || !stoppedOn(err) {
-		m.q.violate("Store: node %d: %v", m.self.ID, err)
+		m.q.Violate("Store: node %d: %v", m.self.ID, err)
 		return
 	}
-	m.q.count("disk stopped")
+	m.q.Count("disk stopped")
 	m.down(f.power, f.lasts)
 }
 
@@ -154,7 +154,7 @@ func (m *member) down(power bool, lasts time.Duration) {
 	m.q.say("%d dies, power cut %v", m.self.ID, power)
 	m.die(power)
 	life := m.life
-	m.q.after(lasts, func() {
+	m.q.After(lasts, func() {
 		if !m.up && m.life == life && !m.left {
 			m.start()
 		}
@@ -184,7 +184,7 @@ func (m *member) synced() {
 	if m.q.healed {
 		return
 	}
-	if m.q.now.Mono < m.slow {
+	if m.q.Now.Mono < m.slow {
 		m.lag += 30 * time.Millisecond
 	}
 	if d := m.q.scenario.fsync; d > 0 {

@@ -1,4 +1,4 @@
-package sim
+package raftsim
 
 import (
 	"encoding/binary"
@@ -37,7 +37,7 @@ func attemptOf(data []byte) uint64 { return binary.LittleEndian.Uint64(data[8:])
 func newCaller(q *quorum, id int) *caller {
 	c := &caller{q: q, id: id}
 	c.fresh()
-	q.after(q.upTo(streamCaller, id, 50*time.Millisecond), c.act)
+	q.After(q.upTo(streamCaller, id, 50*time.Millisecond), c.act)
 	return c
 }
 
@@ -51,7 +51,7 @@ func (c *caller) again(turn uint64) {
 	if c.turn == turn {
 		c.turn++
 		c.at = nil
-		c.q.after(c.q.upTo(streamCaller, c.id, 2*c.q.scenario.propose), c.act)
+		c.q.After(c.q.upTo(streamCaller, c.id, 2*c.q.scenario.propose), c.act)
 	}
 }
 
@@ -74,7 +74,7 @@ func (c *caller) act() {
 		return
 	}
 	c.at = m
-	q.after(patience, func() { c.again(turn) })
+	q.After(patience, func() { c.again(turn) })
 	if q.draw(streamCaller, c.id, 3) == 0 {
 		c.read(m, turn)
 	} else {
@@ -112,11 +112,11 @@ func (c *caller) propose(m *member, turn uint64) {
 	m.driver.Propose(data, func(i raft.Index, err error) {
 		switch {
 		case err == nil:
-			if q.trace != nil {
+			if q.Trace != nil {
 				q.say("request %x is committed as entry %d", request, i)
 			}
 			if i > q.truth.last() || string(q.truth.committed[i-1].Data) != string(data) {
-				q.violate("Acknowledged: request %x as entry %d, which is not it", request, i)
+				q.Violate("Acknowledged: request %x as entry %d, which is not it", request, i)
 			}
 			q.truth.shown = max(q.truth.shown, i)
 			if c.request == request {
@@ -124,11 +124,11 @@ func (c *caller) propose(m *member, turn uint64) {
 				c.fresh()
 			}
 		case errors.Is(err, raft.ErrIndefinite):
-			q.count("indefinite")
+			q.Count("indefinite")
 		default: // it never takes effect
 			q.truth.refused[attempt] = err
 			if errors.Is(err, raft.ErrReplaced) {
-				q.count("replaced")
+				q.Count("replaced")
 			}
 		}
 		c.again(turn)
@@ -141,9 +141,9 @@ func (c *caller) read(m *member, turn uint64) {
 	floor := q.truth.shown
 	m.driver.Read(func(i raft.Index, err error) {
 		if err == nil {
-			q.count("read")
+			q.Count("read")
 			if i < floor || m.machine.last < floor {
-				q.violate("StaleRead: %v shows entry %d, entry %d was shown before it was asked", m.self, i, floor)
+				q.Violate("StaleRead: %v shows entry %d, entry %d was shown before it was asked", m.self, i, floor)
 			}
 			q.truth.shown = max(q.truth.shown, i)
 			if c.turn == turn {

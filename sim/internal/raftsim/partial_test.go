@@ -1,10 +1,12 @@
-package sim
+package raftsim
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/teralog/teralog/sim/internal/world"
 )
 
 // TestRaftPartialNetworks breaks the network in each shape that leaves a
@@ -25,19 +27,19 @@ func TestRaftPartialNetworks(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			q := &quorum{world: newWorld(s.seed, nil), scenario: s, seen: map[string]int{}}
+			q := &quorum{World: world.New(s.seed, nil), scenario: s}
 			q.begin()
-			q.run(broken + within)
+			q.Run(broken + within)
 			settled := q.elections
-			for q.now.Mono < until && q.broken == "" {
+			for q.Now.Mono < until && q.Violation == "" {
 				last := q.truth.last()
-				q.run(q.now.Mono + 400*time.Millisecond)
+				q.Run(q.Now.Mono + 400*time.Millisecond)
 				if q.truth.last() == last {
-					t.Fatalf("seed %d, %s: nothing was committed in the 400 ms before %v\n%v", seed, fault, q.now.Mono, q)
+					t.Fatalf("seed %d, %s: nothing was committed in the 400 ms before %v\n%v", seed, fault, q.Now.Mono, q)
 				}
 			}
-			if q.broken != "" || q.elections != settled {
-				t.Fatalf("seed %d, %s: %d elections after there was a leader; %s", seed, fault, q.elections-settled, q.broken)
+			if q.Violation != "" || q.elections != settled {
+				t.Fatalf("seed %d, %s: %d elections after there was a leader; %s", seed, fault, q.elections-settled, q.Violation)
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-package sim
+package raftsim
 
 import (
 	"slices"
@@ -109,15 +109,15 @@ func (s *shadow) Load() (raft.State, error) {
 	}
 	q, now, was := s.m.q, shapeOf(state), &s.durable
 	if now.vote.Term < was.vote.Term || now.vote.Term == was.vote.Term && was.vote.For != (raft.Peer{}) && now.vote != was.vote {
-		q.violate("StoreForgot: %v synced the vote %v, now it has %v", s.m.self, was.vote, now.vote)
+		q.Violate("StoreForgot: %v synced the vote %v, now it has %v", s.m.self, was.vote, now.vote)
 	}
 	if now.snapshot < was.snapshot {
-		q.violate("StoreForgot: %v has a snapshot at entry %d, had one at %d", s.m.self, now.snapshot, was.snapshot)
+		q.Violate("StoreForgot: %v has a snapshot at entry %d, had one at %d", s.m.self, now.snapshot, was.snapshot)
 	}
 	for i := max(was.base.index, now.base.index) + 1; i <= was.last(); i++ {
 		kept := now.term(i) == was.term(i) || s.changed > 0 && i >= s.changed
 		if !kept && !(s.hurt && now.damaged() && i > now.last()) {
-			q.violate("StoreForgot: %v synced entry %d of term %d, now it has one of term %d", s.m.self, i, was.term(i), now.term(i))
+			q.Violate("StoreForgot: %v synced entry %d of term %d, now it has one of term %d", s.m.self, i, was.term(i), now.term(i))
 			break
 		}
 	}
@@ -127,8 +127,8 @@ func (s *shadow) Load() (raft.State, error) {
 
 // room is what a write ends with at once while the disk is full.
 func (s *shadow) room() error {
-	if q := s.m.q; !q.healed && q.now.Mono < s.m.full {
-		q.count("no room on a disk")
+	if q := s.m.q; !q.healed && q.Now.Mono < s.m.full {
+		q.Count("no room on a disk")
 		s.refused = true
 		return raft.ErrNoRoom
 	}
@@ -150,7 +150,7 @@ func (s *shadow) Append(entries []raft.Entry) error {
 	first := entries[0].Index
 	s.m.q.truth.appended(s.m, entries)
 	if first <= s.live.last() {
-		s.m.q.count("conflict truncation")
+		s.m.q.Count("conflict truncation")
 	}
 	if s.changed == 0 || first < s.changed {
 		s.changed = first
@@ -199,10 +199,10 @@ func (s *shadow) Install(snap raft.Snapshot) error {
 		return err
 	}
 	q := s.m.q
-	q.count("snapshot installed")
+	q.Count("snapshot installed")
 	for _, c := range s.live.configs {
 		if c.index > s.m.committed && c.index > s.live.snapshot {
-			q.count("snapshot over an uncommitted configuration")
+			q.Count("snapshot over an uncommitted configuration")
 		}
 	}
 	s.changed = 1 // whatever happens now, the old log may be gone
@@ -216,7 +216,7 @@ func (s *shadow) Install(snap raft.Snapshot) error {
 
 func (s *shadow) Chunk(i raft.Index, offset uint64, max int) ([]byte, error) {
 	if i <= s.rotten {
-		s.m.q.count("snapshot unreadable")
+		s.m.q.Count("snapshot unreadable")
 		return nil, raft.ErrNoSnapshot
 	}
 	return s.Store.Chunk(i, offset, max)

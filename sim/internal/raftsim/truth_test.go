@@ -1,4 +1,4 @@
-package sim
+package raftsim
 
 import (
 	"encoding/binary"
@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/sim/internal/world"
 )
 
 // TestTruth breaks each invariant of the simulated cluster by itself, and does
@@ -21,7 +22,7 @@ func TestTruth(t *testing.T) {
 	// Two voters that hold the first entry and do nothing.
 	f := func(want string, do func(q *quorum, a, b *member)) {
 		t.Helper()
-		q := &quorum{world: newWorld(1, nil), scenario: &scenario{voters: 2}, seen: map[string]int{}}
+		q := &quorum{World: world.New(1, nil), scenario: &scenario{voters: 2}}
 		q.truth.init(q)
 		q.truth.bootstrap(q.first())
 		q.truth.states = []uint64{0}
@@ -33,12 +34,12 @@ func TestTruth(t *testing.T) {
 			m.driver.Turn()
 			m.machine.last = 1
 		}
-		if q.broken != "" {
-			t.Fatal(q.broken)
+		if q.Violation != "" {
+			t.Fatal(q.Violation)
 		}
 		do(q, q.members[0], q.members[1])
-		if got := invariant(q.broken); got != want {
-			t.Errorf("breaks %q, want %q: %s", got, want, q.broken)
+		if got := invariant(q.Violation); got != want {
+			t.Errorf("breaks %q, want %q: %s", got, want, q.Violation)
 		}
 	}
 	append1 := func(m *member, e raft.Entry) { m.q.truth.appended(m, []raft.Entry{e}) }

@@ -1,4 +1,4 @@
-package sim
+package raftsim
 
 import (
 	"fmt"
@@ -106,14 +106,14 @@ func (q *quorum) finish() {
 	switch {
 	case q.viable():
 	case q.scenario.wild:
-		q.count("not viable")
+		q.Count("not viable")
 		return
 	default:
-		q.violate("NotViable: a cluster that can survive what befalls it\n%v", q)
+		q.Violate("NotViable: a cluster that can survive what befalls it\n%v", q)
 	}
-	q.count("viable")
+	q.Count("viable")
 	if owed := q.owed(); owed != "" {
-		q.violate("Liveness: %s, %v after healing\n%v", owed, q.now.Mono-q.scenario.until, q)
+		q.Violate("Liveness: %s, %v after healing\n%v", owed, q.Now.Mono-q.scenario.until, q)
 	}
 }
 
