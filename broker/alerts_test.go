@@ -41,7 +41,7 @@ func metricsIn(expr string) []string {
 // by or asks for, to be served.
 func TestAlerts(t *testing.T) {
 	served := map[string]string{}
-	for _, m := range metricRows {
+	for _, m := range metricFamilies(t) {
 		served[m.name] = m.kind
 		if m.kind == "histogram" {
 			served[m.name+"_bucket"], served[m.name+"_sum"], served[m.name+"_count"] = "counter", "counter", "counter"

@@ -1,11 +1,9 @@
-// Package broker is the server: it wires the rooms together and answers
-// requests.
+// Package broker is the Teralog server. It wires storage, replication and
+// metadata to the listeners.
 //
-// A request is decoded, checked at the gate, handed to the room that decides,
-// and its outcome encoded; what a handler would have to decide itself belongs
-// into a room below. Metadata changes come from coord as a new image, which
-// hosts.go makes true on disk; a request for records parks in park.go until
-// its partitions have some.
+// Each feature lives in a package under internal and joins the broker through
+// the table in services.go. A handler here decodes a request, makes one call
+// and encodes the outcome.
 package broker
 
 import (
@@ -17,12 +15,12 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
@@ -41,8 +39,9 @@ type Env struct {
 	Log   *slog.Logger
 	// MaxFiles is how many descriptors the process may have; 0: no limit.
 	MaxFiles int
-	// Stalled returns for how long, since any fixed moment, some thread waited for
-	// a processor, as the mean over the machine's busy ones; nil: that is not known.
+	// Stalled is ignored.
+	//
+	// Deprecated: CPU pressure does not pause readers.
 	Stalled func() time.Duration
 	// SnapshotEvery is how many metadata entries lie between two snapshots of
 	// it, TidyEvery how often retention is looked at; 0: the rooms' defaults.
@@ -64,7 +63,7 @@ func NewEnv(log *slog.Logger) (Env, error) {
 		return Env{}, err
 	}
 	clock := mem.NewClock()
-	return Env{FS: storage.OS(), Boot: boot, NewID: randomID, Now: clock.Now, Clock: clock, Log: log, MaxFiles: descriptorLimit(), Stalled: processorStalls(),
+	return Env{FS: storage.OS(), Boot: boot, NewID: randomID, Now: clock.Now, Clock: clock, Log: log, MaxFiles: descriptorLimit(),
 		Listen: listenTCP, Dial: &net.Dialer{}}, nil
 }
 
@@ -87,32 +86,23 @@ type Broker struct {
 	wheel *mem.Wheel
 	hosts hosts // what of the metadata is true on disk here
 
-	ready    chan *fetch                       // parked fetches to look at again
-	line     chan ticket                       // those of crowds, see crowd.go
-	linePace *pace                             // its own, lest it wait for backlogs; nil: nobody lines up
-	work     jobs                              // decoding
-	lanes    map[*storage.Dir]*lane            // what may wait for a disk
-	strain   *strain                           // of the processors, for all lanes
-	restNear func(time.Duration) time.Duration // see nearRest; nil: nobody rests
-	lot      lot                               // where parked fetches stand
-	searches *mem.Budget                       // look-ups of records by the console
-	addr     atomic.Pointer[string]            // told to clients
+	features
+	work       *work.Set
+	services   []service
+	endpoints  map[wire.API]*endpoint
+	socketless session // of calls without a connection
+
+	searches *mem.Budget            // look-ups of records by the console
+	addr     atomic.Pointer[string] // told to clients
 
 	followers atomic.Int32 // of the events
 
-	secure    *secure // nil: TLS is not configured
-	peers     *peers  // nil: this node is alone
-	server    *wire.Server
-	count     counts
-	handovers handovers
-	state     atomic.Int32  // begins, serves or ends
-	took      time.Duration // the start
-	events    events
-
-	refusals  refusals
-	gauges    []gauge     // of dirs
-	creations *mem.Bucket // partitions made; nil: no bound
-	house     *house      // of the main listener
+	secure *secure // nil: TLS is not configured
+	peers  *peers  // nil: this node is alone
+	server *wire.Server
+	state  atomic.Int32  // begins, serves or ends
+	took   time.Duration // the start
+	events events
 
 	// endEvents ends the saving of events; nil: none are saved.
 	endEvents func()
@@ -122,28 +112,18 @@ type Broker struct {
 	loops     sync.WaitGroup
 }
 
-// Bounds of what waits inside a broker, inclusive. What comes on top is
-// answered BUSY.
-const (
-	maxParked  = 1 << 14 // fetches
-	maxWork    = 1 << 10 // decoding; maxLane is for what may wait for a disk
-	maxBatches = 1 << 14 // batches of one produce request
-)
-
 // New opens the data directories, recovers everything in them and makes the
 // files agree with the metadata. Nothing is served before Run or Turn.
 func New(c Config, e Env) (*Broker, error) {
 	b := &Broker{
 		config: c, env: e, log: e.Log,
-		wheel:    mem.NewWheel(),
-		ready:    make(chan *fetch, maxParked),
-		line:     make(chan ticket, maxParked),
-		work:     make(jobs, maxWork),
+		work:     work.NewSet(e.Now, e.Log),
 		fatal:    make(chan error, 1),
 		hangs:    make(chan struct{}),
-		lot:      lot{max: maxParked},
 		searches: mem.NewBudget(maxSearches),
 	}
+	b.wheel = b.work.Wheel()
+	b.openServer()
 	began := b.time().Mono
 	var err error
 	if b.secure, err = openSecure(c); err != nil {
@@ -153,24 +133,21 @@ func New(c Config, e Env) (*Broker, error) {
 		b.abandon()
 		return nil, err
 	}
+	if err := b.openServices(); err != nil {
+		return nil, errors.Join(err, b.Close())
+	}
+	b.metadataChanged(b.Image())
 	b.took = b.time().Mono - began
 	if e.Manual {
 		b.state.Store(serves)
 	}
 	b.event(EventStart, slog.String("version", wire.Software), slog.Bool("clean", b.Clean()), slog.Int("topics", len(b.Image().Topics())),
 		slog.Int("partitions", len(b.set.Partitions())), slog.Duration("took", b.took))
-	b.house = b.newHouse(theDefault, Rates{}, "")
-	if c.CreateRate > 0 {
-		b.creations = mem.NewBucket(int64(c.CreateRate), int64(c.CreateRate))
-	}
-	b.gauges = make([]gauge, len(b.dirs))
-	for i, d := range b.dirs {
-		b.gauges[i].dir = d
-	}
-	if c.CatchUpRate > 0 {
-		n := runtime.GOMAXPROCS(0)
-		b.linePace, b.restNear = processorPace(n), b.nearRest(n)
-	}
+	return b, nil
+}
+
+func (b *Broker) openServer() {
+	c := &b.config
 	b.server = &wire.Server{
 		Handler:     b,
 		Requests:    mem.NewPool("requests"),
@@ -180,15 +157,13 @@ func New(c Config, e Env) (*Broker, error) {
 		ConnBudget:  c.ConnMemory,
 		MaxConns:    c.MaxConnections,
 		AcceptRate:  int64(c.AcceptRate),
-		Session:     b.session,
-		Refused:     func(l wire.Limit, remote string) { b.refused(l, func() string { return remote }) },
+		Session:     newSession,
 		MaxFile:     b.maxConnFile(),
 		IdleTimeout: c.IdleTimeout,
 		Paused:      b.paused,
 		Unfit:       b.unfit,
-		Log:         e.Log,
+		Log:         b.log,
 	}
-	return b, nil
 }
 
 func (b *Broker) time() mem.Now { return b.env.Now() }
@@ -246,23 +221,8 @@ func (b *Broker) Run(ctx context.Context, ln net.Listener, tenants ...net.Listen
 	go b.runLog(loops)
 	defer b.logLast()
 	b.loop(func() { b.runHosts(loops) })
-	b.loop(func() { b.runWheel(loops) })
-	b.loop(func() { mem.TrimPools(loops, b.pools()) })
-	for range max(runtime.GOMAXPROCS(0)-1, 1) { // a thousand woken at once leave a processor to producers
-		b.loop(func() { b.runReady(loops) })
-		b.loop(func() { b.runLine(loops) })
-	}
-	for range runtime.GOMAXPROCS(0) {
-		b.loop(func() { b.runJobs(loops, b.work) })
-	}
-	for i := range b.gauges {
-		go b.runGauge(loops, &b.gauges[i])
-	}
-	for _, l := range b.lanes {
-		for range laneWorkers {
-			go b.runJobs(loops, l.jobs) // not waited for: its disk may hang
-		}
-	}
+	b.loop(func() { b.work.Run(loops) })
+	b.runServices(loops)
 	b.state.Store(serves)
 	served := b.serve(ln, tenants)
 
@@ -276,7 +236,7 @@ func (b *Broker) Run(ctx context.Context, ln net.Listener, tenants ...net.Listen
 	b.event(EventStop, slog.Any("why", cmp.Or(failure, errAsked)))
 	drain, cancel := context.WithTimeout(context.Background(), b.config.DrainTimeout)
 	defer cancel()
-	b.unpark()
+	b.drainServices()
 	if err := b.server.Shutdown(drain); err != nil {
 		b.log.Warn("connections were cut with requests in flight", "err", err)
 	}
@@ -295,28 +255,29 @@ var errAsked = errors.New("it was told to")
 // from served.
 func (b *Broker) serve(ln net.Listener, tenants []net.Listener) (served <-chan error) {
 	ended := make(chan error, 2+len(tenants))
-	for i, h := range b.houses(tenants) {
-		go func() { ended <- b.serveHouse(tenants[i], h, b.config.Tenants[i].TLS) }()
+	for i, t := range b.config.Tenants {
+		l := listener{t.Name, cmp.Or(t.Advertise, tenants[i].Addr().String())}
+		go func() { ended <- b.serveClients(tenants[i], l, t.TLS) }()
 	}
 	if ln != nil {
 		addr := cmp.Or(b.config.Advertise, ln.Addr().String())
 		b.addr.Store(&addr)
-		go func() { ended <- b.serveHouse(ln, b.house, false) }()
+		go func() { ended <- b.serveClients(ln, listener{}, false) }()
 	}
 	if s := b.secure; s != nil && s.ln != nil {
 		addr := cmp.Or(b.config.TLSAdvertise, s.ln.Addr().String())
 		s.addr.Store(&addr)
-		go func() { ended <- b.serveHouse(s.ln, b.house, true) }()
+		go func() { ended <- b.serveClients(s.ln, listener{}, true) }()
 	}
 	return ended
 }
 
-// serveHouse serves the clients of one tenant.
-func (b *Broker) serveHouse(ln net.Listener, h *house, encrypted bool) error {
+// serveClients serves the clients of one tenant.
+func (b *Broker) serveClients(ln net.Listener, l listener, encrypted bool) error {
 	if encrypted {
-		return b.server.ServeTLSFor(ln, h, b.secure.config)
+		return b.server.ServeTLSFor(ln, l, b.secure.config)
 	}
-	return b.server.ServeFor(ln, h)
+	return b.server.ServeFor(ln, l)
 }
 
 // end waits for the loops and closes everything, but no longer than drain for a
@@ -373,6 +334,7 @@ func (b *Broker) Fatal() error {
 // Close stops a broker that does not run: it flushes and closes every log and
 // writes the clean marks last.
 func (b *Broker) Close() error {
+	b.closeServices()
 	if b.peers != nil {
 		b.peers.close()
 	}
@@ -428,3 +390,6 @@ func (b *Broker) newTopicID() wire.TopicID {
 	id := b.env.NewID()
 	return wire.TopicID(binary.LittleEndian.Uint64(id[:]))
 }
+
+// guard calls f and reports whether it returned. It logs and stops a panic.
+func (b *Broker) guard(where string, f func()) bool { return b.work.Guard(where, f) }

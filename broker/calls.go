@@ -1,56 +1,91 @@
 package broker
 
 import (
-	"github.com/teralog/teralog/mem"
+	"cmp"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/wire"
 )
 
-// calls has one row per API. Hello is the transport's own.
-var calls = map[wire.API]func(*Broker, *wire.Call){
-	wire.APIMetadata:       (*Broker).metadata,
-	wire.APIProduce:        (*Broker).produce,
-	wire.APIFetch:          (*Broker).fetch,
-	wire.APIListOffsets:    (*Broker).offsets,
-	wire.APIInitProducer:   (*Broker).initProducer,
-	wire.APICreateTopic:    (*Broker).createTopic,
-	wire.APIDeleteTopic:    (*Broker).deleteTopic,
-	wire.APIDescribeTopics: (*Broker).describe,
-	wire.APITrim:           (*Broker).trim,
-	wire.APIRecovery:       (*Broker).recovery,
-}
+// maxHoldOff bounds how long a connection over its quota is left unread.
+const maxHoldOff = 100 * time.Millisecond
 
 // ServeCall answers one request. It never blocks, so it may run on the
 // connection's reader.
 func (b *Broker) ServeCall(c *wire.Call) {
-	serve := calls[c.API]
-	if serve == nil {
+	e := b.endpoints[c.API]
+	if e == nil {
 		c.ReplyError(wire.Errorf(wire.CodeUnsupported, "%v is not served here", c.API))
 		return
 	}
-	b.count.requests[c.API].Add(1)
-	if err := b.admit(c); err != nil {
+	e.requests.Add(1)
+	if err := b.admission.Admit(b.caller(c), c.Len(), c.API == wire.APIProduce || c.API == wire.APIFetch); err != nil {
+		c.HoldOff(min(admission.RetryAfter(err), maxHoldOff))
 		b.refuse(c, err)
 		return
 	}
-	serve(b, c)
+	e.serve(c)
 }
 
-// effort returns how much has been done: the requests, and one more for each 64 KiB
-// of records that came or went. A few large requests keep the processors as busy as
-// many small ones.
-func (b *Broker) effort() (n int64) {
-	for i := range b.count.requests {
-		n += b.count.requests[i].Load()
-	}
-	n += (b.count.bytes.Load() + b.count.fetched.Load()) >> 16
-	return n
+// refuse answers with an error, and counts it if a limit caused it.
+func (b *Broker) refuse(c *wire.Call, err error) {
+	b.admission.Refused(b.caller(c), err)
+	c.ReplyError(err)
 }
 
-// traffic returns what was produced and fetched.
-func (b *Broker) traffic() mem.Traffic {
-	c := &b.count
-	return mem.Traffic{
-		In:  mem.Flow{Requests: c.requests[wire.APIProduce].Load(), Bytes: c.bytes.Load()},
-		Out: mem.Flow{Requests: c.requests[wire.APIFetch].Load(), Bytes: c.fetched.Load()},
+// handle returns a handler that decodes the request for serve, which must call
+// reply once. Byte slices in the request are valid until then.
+func handle[T any, R interface {
+	*T
+	wire.Message
+}](b *Broker, serve func(who *admission.Caller, req R, reply func(wire.Message, error))) func(*wire.Call) {
+	return func(c *wire.Call) {
+		req := R(new(T))
+		if err := c.Decode(req); err != nil {
+			c.ReplyError(err)
+			return
+		}
+		serve(b.caller(c), req, func(resp wire.Message, err error) {
+			if err != nil {
+				b.refuse(c, err)
+				return
+			}
+			c.Reply(resp)
+		})
 	}
+}
+
+// A session is the state of one client connection.
+type session struct {
+	listener
+	caller atomic.Pointer[admission.Caller] // set by the first request
+	stream dataplane.Stream
+}
+
+// A listener says where a client connected. It is zero for the main listeners.
+type listener struct {
+	tenant string
+	addr   string // advertised to the tenant's clients
+}
+
+func newSession(owner any) any { return &session{listener: owner.(listener)} }
+
+// session returns the session of c. Calls without a connection share one.
+func (b *Broker) session(c *wire.Call) *session {
+	if s, ok := c.Session().(*session); ok {
+		return s
+	}
+	return &b.socketless
+}
+
+// caller returns the client that sent c.
+func (b *Broker) caller(c *wire.Call) *admission.Caller {
+	s := b.session(c)
+	if s.caller.Load() == nil {
+		s.caller.CompareAndSwap(nil, b.admission.NewCaller(cmp.Or(s.tenant, admission.DefaultTenant), c.Remote(), c.Encrypted()))
+	}
+	return s.caller.Load()
 }

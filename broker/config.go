@@ -125,3 +125,26 @@ func (c *Config) checkListeners() error {
 	}
 	return nil
 }
+
+// Rates are limits per second on requests, and on the bytes of requests and
+// fetched batches. Zero means unlimited.
+type Rates struct {
+	Bytes    int64
+	Requests int
+}
+
+// A Tenant is a listener whose clients share a quota.
+type Tenant struct {
+	Name      string
+	Listen    string // host:port; port 0 picks a free one
+	Advertise string // address given to its clients; empty: derived from Listen
+	TLS       bool   // use the certificate of tls-listen
+	Rates     Rates  // zero fields default to Config.Tenant
+}
+
+// Marks are disk watermarks, in per cent of the file system. 100 disables one.
+type Marks struct {
+	Warn    int // an event is logged
+	Refuse  int // produce requests are refused
+	Protect int // only reads, trims and deletions are served
+}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -99,7 +100,7 @@ func tenantName(s string) bool {
 	fits := func(r rune) bool {
 		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '-' || r == '_' || r == '.'
 	}
-	return s != "" && len(s) <= maxTenantName && s != theDefault && strings.IndexFunc(s, func(r rune) bool { return !fits(r) }) < 0
+	return s != "" && len(s) <= maxTenantName && s != admission.DefaultTenant && strings.IndexFunc(s, func(r rune) bool { return !fits(r) }) < 0
 }
 
 func joinTenants(ts []Tenant) string {

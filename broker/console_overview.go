@@ -6,6 +6,7 @@ import (
 	"math"
 	"net/http"
 
+	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -110,22 +111,22 @@ func (b *Broker) overview(r *http.Request) (any, error) {
 	if q := askedOf(r); q.err != nil {
 		return nil, q.err
 	}
-	now, s := b.time(), newScrape(b)
+	now, s := b.time(), metrics.Summarize(b.set.Partitions(), b.time())
 	o := &overview{
 		Now: now.Mono.Milliseconds(), Wall: now.Wall,
 		Node: int32(b.config.Node), Cluster: b.Cluster().String(), Version: wire.Software, Address: b.address(b.config.Listen == ""),
 		Start: b.dirs[0].Start().Number, Started: now.Wall - now.Mono.Milliseconds(), Events: []json.RawMessage{},
-		Topics: len(b.Image().Topics()), Partitions: b.partitions(), Queued: s.queued.Queued,
+		Topics: len(b.Image().Topics()), Partitions: b.partitions(), Queued: s.Queued,
 		Counters: shownCounters{
-			Records: b.count.records.Load(), BytesIn: b.count.bytes.Load(), BytesOut: b.count.fetched.Load(), Requests: s.server.Requests,
+			Records: b.data.Stats().Records, BytesIn: b.data.Stats().Bytes, BytesOut: b.data.Stats().FetchedBytes, Requests: b.Stats().Requests,
 		},
 		Latency: showLatency(&b.server.Times().Calls[wire.APIProduce]),
-		Limits:  []shownLimit{}, Refused: shownRefusals(s), Directories: b.shownDirectories(), Reasons: []string{}, Recovery: append([]string{}, b.Recovery()...),
+		Limits:  []shownLimit{}, Refused: shownRefusals(b), Directories: b.shownDirectories(), Reasons: []string{}, Recovery: append([]string{}, b.Recovery()...),
 	}
 	if over := len(o.Recovery) - maxRecoveryLines; over > 0 {
 		o.Recovery = o.Recovery[over:]
 	}
-	for _, l := range shownLimits(s) {
+	for _, l := range shownLimits(b) {
 		if !math.IsNaN(l.Used) && !math.IsNaN(l.Max) { // else not known here
 			o.Limits = append(o.Limits, l)
 		}
@@ -135,18 +136,12 @@ func (b *Broker) overview(r *http.Request) (any, error) {
 		o.Events = append(o.Events, json.RawMessage(line))
 	}
 	o.Events = o.Events[max(len(o.Events)-maxShownEvents, 0):]
-	o.judge(s)
+	is := b.readiness()
+	o.Ready, o.Reasons, o.Offline = is.Ready, is.Reasons, max(o.Partitions-s.InService, 0)
 	if err := b.mayRead(r); err != nil {
 		o.RecordsOff = err.(*wire.Error).Message
 	}
 	return o, nil
-}
-
-// judge says whether the broker is well, from what o has so far.
-func (o *overview) judge(s *scrape) {
-	is := s.b.readiness(s)
-	o.Ready, o.Reasons = is.Ready, is.Reasons
-	o.Offline = max(o.Partitions-s.serving, 0)
 }
 
 // partitions returns how many partitions the metadata places on this node.
@@ -157,25 +152,24 @@ func (b *Broker) partitions() (n int) {
 	return n
 }
 
-func shownLimits(s *scrape) []shownLimit {
-	b := s.b
+func shownLimits(b *Broker) []shownLimit {
 	return []shownLimit{
-		{"connections", "", float64(s.server.Conns), float64(b.config.MaxConnections)},
+		{"connections", "", float64(b.Stats().Conns), float64(b.config.MaxConnections)},
 		{"memory of requests", "bytes", float64(b.server.Budget.Used()), float64(b.server.Budget.Max())},
-		{"file descriptors", "", openFiles(s), maxFiles(s)},
-		{"fetches that wait", "", float64(b.lot.count()), maxParked},
-		{"look-ups that wait", "", float64(len(b.work)), maxWork},
+		{"file descriptors", "", metrics.OpenFiles(), metrics.MaxFiles()},
+		{"fetches that wait", "", float64(b.data.Delayed()), maxDelayedFetches},
+		{"look-ups that wait", "", float64(b.data.CPU().Len()), float64(b.data.CPU().Cap())},
 	}
 }
 
-func shownRefusals(s *scrape) []shownRefusal {
+func shownRefusals(b *Broker) []shownRefusal {
 	all := []shownRefusal{
-		{"connections: damaged frames", s.server.BadFrames},
-		{"connections: silent too long", s.server.Timeouts},
-		{"requests: a fault of the broker", s.server.Panics},
+		{"connections: damaged frames", b.Stats().BadFrames},
+		{"connections: silent too long", b.Stats().Timeouts},
+		{"requests: a fault of the broker", b.Stats().Panics},
 	}
 	for l := wire.NoLimit + 1; l < wire.NumLimits; l++ {
-		if n := s.b.refusals[l].n.Load(); n > 0 {
+		if n := b.admission.Refusals(l); n > 0 {
 			all = append(all, shownRefusal{"limit: " + l.String(), n})
 		}
 	}

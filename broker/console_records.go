@@ -62,8 +62,8 @@ type search struct {
 	until   time.Duration // on the monotonic clock
 	bytes   int64         // that may still be looked through
 	page    recordPage
-	decoder wire.Decoder // of what is stored
-	plain   wire.Decoder // of that without its codec
+	decoder wire.Decoder
+	id      wire.PartitionID
 }
 
 // askedPartition returns the partition that q names.
@@ -82,7 +82,7 @@ func (b *Broker) askedPartition(q *question) (*repl.Partition, error) {
 	if n >= int64(len(t.Partitions)) {
 		return nil, wire.Errorf(wire.CodeUnknownPartition, "%s has %d partitions, from 0; there is no %d", t.Name, len(t.Partitions), n)
 	}
-	return b.leader(wire.PartitionID{Topic: t.ID, Partition: int32(n)})
+	return b.data.Leader(wire.PartitionID{Topic: t.ID, Partition: int32(n)})
 }
 
 // searchRecords answers /api/records: the records at and after an offset or a time,
@@ -121,7 +121,7 @@ func (b *Broker) searchRecords(r *http.Request) (any, error) {
 	}
 	defer b.searches.Give(1)
 	defer s.decoder.Release()
-	s.v = p.View()
+	s.id, s.v = p.ID(), p.View()
 	s.page = recordPage{
 		Topic: p.Topic(), Partition: p.ID().Partition, Start: s.v.Start, Committed: s.v.Committed,
 		Records: []shownRecord{}, Damaged: []damagedPart{},
@@ -248,23 +248,15 @@ var errEnough = errors.New("enough")
 // as many as fit length, but at least one. It returns the offsets they begin at
 // and end before.
 func (s *search) read(at wire.Offset, length int, use func(*wire.Record) error) (first, next wire.Offset, err error) {
-	found, err := s.v.Log.Find(at, s.v.Committed, length)
-	if err != nil || found.Len == 0 {
-		return at, at, err
-	}
-	defer found.Done()
-	plain, err := s.b.decode(&found, int64(length), true, &s.decoder)
-	if err != nil {
-		return at, at, err
-	}
-	defer plain.done()
-	s.bytes -= plain.len
-	for batch := range wire.Batches(plain.buf.B) {
-		if err := batch.Records(&s.plain, use); err != nil {
-			return found.First, plain.next, err
+	return s.b.data.Read(nil, s.id, at, length, func(batches []byte) error {
+		s.bytes -= int64(len(batches))
+		for batch := range wire.Batches(batches) {
+			if err := batch.Records(&s.decoder, use); err != nil {
+				return err
+			}
 		}
-	}
-	return found.First, plain.next, nil
+		return nil
+	})
 }
 
 // passOver notes that what stands at an offset cannot be read, and returns the
@@ -326,7 +318,7 @@ func (b *Broker) wholeValue(r *http.Request) (body []byte, name string, err erro
 		return nil, "", errSearches
 	}
 	defer b.searches.Give(1)
-	s := search{b: b, v: p.View()}
+	s := search{b: b, id: p.ID(), v: p.View()}
 	defer s.decoder.Release()
 	if at >= s.v.Committed {
 		return nil, "", wire.Errorf(wire.CodeOutOfRange, "offset %d is outside %d to %d", at, s.v.Start, s.v.Committed)

@@ -260,7 +260,7 @@ func TestSearchBounds(t *testing.T) {
 		t.Fatal(err)
 	}
 	newSearch := func() *search {
-		return &search{b: r.b, v: p.View(), match: matching("none", "", ""), limit: 10, bytes: math.MaxInt64, until: r.now.Mono + maxSearchTime}
+		return &search{b: r.b, id: wire.PartitionID{Topic: id}, v: p.View(), match: matching("none", "", ""), limit: 10, bytes: math.MaxInt64, until: r.now.Mono + maxSearchTime}
 	}
 	f := func(bound func(*search), back bool, from, to wire.Offset, stopped bool) {
 		t.Helper()
@@ -330,7 +330,7 @@ func TestSearchDamage(t *testing.T) {
 		}
 	}
 	refused(t, r.b, "/api/value?topic=t&offset=2", 500, "CORRUPT", "damaged")
-	refused(t, r.b, "/api/value?topic=t&offset=5", 500, "TOO_LARGE", "ask for the stored form")
+	refused(t, r.b, "/api/value?topic=t&offset=5", 500, "TOO_LARGE", "fetch it compressed")
 
 	// Bytes that the disk has changed are found, remembered and told everywhere.
 	for _, name := range r.files(folder) {

@@ -229,8 +229,9 @@ func TestOverview(t *testing.T) {
 
 	r.fs.SetCapacity(1 << 20)
 	r.b.config.Disk = Marks{Warn: 1, Refuse: 1, Protect: 1}
-	for i := range r.b.gauges {
-		r.b.look(&r.b.gauges[i])
+	r.b.openAdmission()
+	for _, d := range r.b.dirs {
+		r.b.admission.PollDisk(d)
 	}
 	o = asked[overview](t, r.b, "/api/overview")
 	if d := o.Directories[0]; d.Warn != 1 || len(o.Reasons) != 2 || !strings.Contains(o.Reasons[0], "data fills up: disk-protect") {

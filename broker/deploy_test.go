@@ -151,7 +151,7 @@ func TestOperationsNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	served := map[string]bool{}
-	for _, m := range metricRows {
+	for _, m := range metricFamilies(t) {
 		served[m.name] = true
 	}
 	names := regexp.MustCompile("`((?:process|go|teralog)_[a-z_]+)`").FindAllStringSubmatch(string(text), -1)

@@ -274,7 +274,8 @@ func TestFailedDirectory(t *testing.T) {
 				if next := r.read(fetchOf(id, p, res.Next))[0]; next.Code != wire.CodeOffline {
 					t.Fatalf("%s: behind what is durable: %+v", how, next)
 				}
-				if at := r.b.offset(wire.OffsetQuery{Topic: id, Partition: p, Kind: wire.Latest, Epoch: wire.NoEpoch}); at.Offset != res.Next {
+				var at wire.ListOffsetsResponse
+				if err := r.ask(&wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{{Topic: id, Partition: p, Kind: wire.Latest, Epoch: wire.NoEpoch}}}, &at); err != nil || at.Results[0].Offset != res.Next {
 					t.Fatalf("%s: the latest offset that can be read is %+v", how, at)
 				}
 			}

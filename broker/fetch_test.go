@@ -135,7 +135,7 @@ func TestFetchWaits(t *testing.T) {
 				t.Fatalf("answered %d times, error %v", p.answers, p.err)
 			}
 			check(t, p.resp.(*wire.FetchResponse).Partitions)
-			if len(r.b.lot.parked) > 0 {
+			if r.b.data.Delayed() > 0 {
 				t.Fatal("it still stands in the lot")
 			}
 			r.pass(10 * time.Second) // neither timer nor waiters bring a second answer
@@ -186,7 +186,7 @@ func TestFetchWaits(t *testing.T) {
 		r.fs.Fail(storage.OpWrite, 0, storage.ErrStopped)
 		r.begin(&wire.ProduceRequest{Acks: 1, Batches: []wire.Batch{batchOf(r.t, wire.BuilderOptions{Topic: id}, "v")}}, new(wire.ProduceResponse))
 	}, time.Second, code(wire.CodeOffline))
-	f("shutdown", 1, func(r *rig, id wire.TopicID) { r.b.unpark() }, 0, values())
+	f("shutdown", 1, func(r *rig, id wire.TopicID) { r.b.data.Drain() }, 0, values())
 }
 
 // TestFetchAtOnce checks what does not wait, though there is less than asked.
@@ -225,9 +225,9 @@ func TestFetchAtOnce(t *testing.T) {
 func TestFetchFull(t *testing.T) {
 	r := newRig(t)
 	id := r.create("t", 1)
-	r.b.lot.max = 500
+	r.b.data.MaxDelayed = 500
 	var parked []*pending
-	for range r.b.lot.max {
+	for range r.b.data.MaxDelayed {
 		req := fetchOf(id, 0, 0)
 		req.MaxWaitMillis = 5000
 		parked = append(parked, r.begin(req, new(wire.FetchResponse)))
@@ -246,8 +246,8 @@ func TestFetchFull(t *testing.T) {
 			t.Fatalf("fetch %d: %d answers, %v", i, p.answers, p.err)
 		}
 	}
-	if len(r.b.lot.parked) != 0 {
-		t.Fatalf("%d fetches stand in the lot", len(r.b.lot.parked))
+	if r.b.data.Delayed() != 0 {
+		t.Fatalf("%d fetches stand in the lot", r.b.data.Delayed())
 	}
 }
 
@@ -284,7 +284,7 @@ func TestFetchPlain(t *testing.T) {
 				}
 			}
 		}
-		if used := r.b.server.Budget.Used(); used != 0 {
+		if used := r.b.data.Memory.Used(); used != 0 {
 			t.Fatalf("%d bytes are still charged", used)
 		}
 		return res
@@ -327,7 +327,7 @@ func TestFetchPlain(t *testing.T) {
 	}
 
 	// Too many look-ups, or no memory: BUSY at once, and nothing leaks.
-	for r.b.work.submit(func() {}, func() {}) {
+	for r.b.data.CPU().Submit(func() {}, func() {}) {
 	}
 	req := fetchOf(id, 0, 0)
 	req.Plain = true
@@ -340,9 +340,9 @@ func TestFetchPlain(t *testing.T) {
 		}
 	}
 	busy()
-	r.b.server.Budget = mem.NewBudget(10)
+	r.b.data.Memory = mem.NewBudget(10)
 	busy()
-	if used := r.b.server.Budget.Used(); used != 0 {
+	if used := r.b.data.Memory.Used(); used != 0 {
 		t.Fatalf("%d bytes are still charged", used)
 	}
 }

@@ -5,41 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
-
-func TestMarks(t *testing.T) {
-	m := Marks{85, 92, 97}
-	is := roomy
-	f := func(used float64, want fill) {
-		t.Helper()
-		if is = m.after(is, used); is != want {
-			t.Fatalf("at %v %%: %v, want %v", used, is, want)
-		}
-	}
-	f(84.9, roomy)
-	f(85, warned)
-	f(84.1, warned) // a point below
-	f(83.9, roomy)
-	f(92, refusing)
-	f(91.5, refusing)
-	f(97, protected)
-	f(96, protected)
-	f(95.9, refusing)
-	f(91.1, refusing)
-	f(90.9, warned)
-	f(100, protected)
-	f(10, roomy)
-	f(98, protected) // several at once
-
-	m = Marks{Warn: 100, Refuse: 100, Protect: 100}
-	f(100, roomy) // never
-	m = Marks{50, 50, 100}
-	f(50, refusing)
-	f(49.5, refusing)
-	f(48, roomy)
-}
 
 // TestFull fills a disk up to each mark, and empties it by deleting.
 func TestFull(t *testing.T) {
@@ -48,8 +17,8 @@ func TestFull(t *testing.T) {
 	r.fs.SetCapacity(capacity)
 	old, kept := r.create("old", 1), r.create("kept", 1)
 	r.write(kept, 0, "v")
-	g := &r.b.gauges[0]
-	look := func() fill { r.settle(); r.b.look(g); return g.at() }
+	dir := r.b.dirs[0]
+	look := func() admission.Level { r.settle(); r.b.admission.PollDisk(dir); return r.b.admission.DiskLevel(dir) }
 	events := func(kind, limit string) (n int) {
 		found, _, _ := r.b.events.after(0, maxEvents)
 		for _, e := range found {
@@ -63,16 +32,16 @@ func TestFull(t *testing.T) {
 	produce := func(topic wire.TopicID) wire.ProduceResult {
 		return r.send(batchOf(t, wire.BuilderOptions{Topic: topic}, value))[0]
 	}
-	for look() < refusing {
+	for look() < admission.Refuse {
 		if res := produce(old); res.Code != wire.CodeOK {
-			t.Fatalf("%v at %d %%: %s", res.Code, g.used.Load(), res.Message)
+			t.Fatalf("%v at level %v: %s", res.Code, look(), res.Message)
 		}
 	}
 	if events("limit_reached", "disk-warn") != 1 || events("limit_reached", "disk-refuse") != 1 {
 		t.Fatal("the marks passed are no events")
 	}
 	res := produce(kept)
-	if res.Code != wire.CodeDiskFull || res.RetryAfterMillis != 1000 || !strings.Contains(res.Message, "% of the disk of data are used") || !strings.Contains(res.Message, "disk-refuse") {
+	if res.Code != wire.CodeDiskFull || res.RetryAfterMillis != 1000 || !strings.Contains(res.Message, "the disk of data is") || !strings.Contains(res.Message, "disk-refuse") {
 		t.Fatalf("%+v", res)
 	}
 	// All else goes on.
@@ -88,8 +57,8 @@ func TestFull(t *testing.T) {
 	// Somebody else fills it further.
 	_, free, _ := r.fs.Space("data")
 	r.fs.SetCapacity(capacity - free + capacity/20)
-	if look() != protected {
-		t.Fatalf("%d %% used", g.used.Load())
+	if look() != admission.Protect {
+		t.Fatalf("level %v", look())
 	}
 	if c := do(&wire.CreateTopicRequest{Name: "fourth", Partitions: 1}, &wire.CreateTopicResponse{}); c != wire.CodeDiskFull {
 		t.Fatal(c)
@@ -108,13 +77,13 @@ func TestFull(t *testing.T) {
 	r.delete(old)
 	r.delete(third)
 	r.pass(30 * time.Second)
-	if look() != roomy || events("limit_left", "disk-protect") != 1 {
-		t.Fatalf("%d %% used, %v", g.used.Load(), g.at())
+	if look() != admission.Normal || events("limit_left", "disk-protect") != 1 {
+		t.Fatalf("level %v", look())
 	}
 	if res := produce(kept); res.Code != wire.CodeOK {
 		t.Fatalf("%+v", res)
 	}
-	if n := r.b.refusals[wire.LimitDiskFull].n.Load(); n != 3 {
+	if n := r.b.admission.Refusals(wire.LimitDiskFull); n != 3 {
 		t.Fatalf("%d refusals counted", n)
 	}
 }
@@ -187,7 +156,7 @@ func TestDiskSlow(t *testing.T) {
 		if took := time.Since(healed); took < 3*time.Second || took > 7*time.Second {
 			t.Fatalf("let in again after %v", took)
 		}
-		if l.b.refusals[wire.LimitDiskSlow].n.Load() == 0 {
+		if l.b.admission.Refusals(wire.LimitDiskSlow) == 0 {
 			t.Fatal("not counted")
 		}
 	})

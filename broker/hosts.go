@@ -31,10 +31,6 @@ type hosts struct {
 	mu    sync.Mutex
 	down  map[wire.PartitionID]error // why a partition of the metadata is not hosted
 	lines []string                   // of the start
-	// quotas of the topics that have one, shared by their partitions; bounded
-	// says that there ever was one.
-	quotas  map[wire.TopicID]*quota
-	bounded atomic.Bool
 }
 
 // A place is where a partition's files belong, whatever they say themselves.
@@ -73,7 +69,6 @@ func (h *hosts) init() {
 	h.queue = make(chan settle, maxSettles)
 	h.places = mem.NewBudget(maxSettles)
 	h.down = map[wire.PartitionID]error{}
-	h.quotas = map[wire.TopicID]*quota{}
 	h.found = map[place]storage.FoundPartition{}
 }
 
@@ -102,13 +97,6 @@ func (h *hosts) note(id wire.PartitionID, err error) {
 		return
 	}
 	h.down[id] = wire.Errorf(wire.CodeOffline, "%v", err)
-}
-
-// forget drops what is kept for a topic that is gone.
-func (h *hosts) forget(id wire.TopicID) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	delete(h.quotas, id)
 }
 
 func (h *hosts) say(format string, args ...any) {
@@ -164,6 +152,7 @@ func (b *Broker) followOthers(shown wire.Offset) wire.Offset {
 	for _, t := range image.Topics() {
 		b.hostTopic(t) // it says why a partition is offline
 	}
+	b.metadataChanged(image)
 	return image.Version()
 }
 
@@ -171,6 +160,7 @@ func (b *Broker) settle(s settle) {
 	err := errInside
 	b.guard("the hosting of a topic", func() { err = b.settleTopic(s.topic) })
 	b.hosts.release()
+	b.metadataChanged(b.Image())
 	s.done(err)
 }
 
@@ -311,8 +301,7 @@ func (b *Broker) removeTopic(id wire.TopicID) error {
 			b.log.Warn("dropped partition did not close well", "topic", of[i].Topic(), "part", of[i].ID().Partition, "err", err)
 		}
 	})
-	b.handovers.drop(id)
-	b.hosts.forget(id)
+	b.data.Forget(id)
 	if len(of) > 0 {
 		b.event(EventTopicDeleted, slog.String("topic", of[0].Topic()), slog.String("id", fmt.Sprint(id)), slog.Int("partitions", len(of)))
 	}
@@ -405,7 +394,7 @@ func (b *Broker) isGone(t *coord.Topic) bool {
 
 func (b *Broker) partitionSettings(t *coord.Topic) repl.Settings {
 	c := t.Config
-	s := repl.Settings{Owner: b.topicQuota(t), FlushBytes: c.FlushBytes, FlushEvery: c.FlushInterval, Log: c.Storage()}
+	s := repl.Settings{FlushBytes: c.FlushBytes, FlushEvery: c.FlushInterval, Log: c.Storage()}
 	switch c.Flush {
 	case coord.FlushAsync:
 		s.Flush = repl.Async
@@ -415,4 +404,13 @@ func (b *Broker) partitionSettings(t *coord.Topic) repl.Settings {
 		s.Flush = repl.Sync
 	}
 	return s
+}
+
+// ledPartition returns a partition that this broker leads, or why it does not.
+func (b *Broker) ledPartition(id wire.PartitionID) (*repl.Partition, error) {
+	p, err := b.set.Leader(id)
+	if err != nil {
+		return nil, b.hosts.why(id, err)
+	}
+	return p, nil
 }

@@ -130,7 +130,7 @@ func (f *front) serve(ln net.Listener) (stop func()) {
 
 func (b *Broker) serveMetrics(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-	writeMetrics(w, metricRows, newScrape(b)) // who has gone needs no error
+	b.writeMetrics(w) // who has gone needs no error
 }
 
 // serveConfig shows what is in force as a configuration file.

@@ -132,7 +132,7 @@ func TestReady(t *testing.T) {
 	}
 	f := func(want bool, reasons ...string) {
 		t.Helper()
-		is := r.b.readiness(newScrape(r.b))
+		is := r.b.readiness()
 		if is.Ready != want || len(is.Reasons) != len(reasons) {
 			t.Fatalf("%+v", is)
 		}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
 )
@@ -32,7 +34,7 @@ type readiness struct {
 func serveReady(b *Broker, w http.ResponseWriter, _ *http.Request) {
 	is := readiness{Reasons: []string{errStarting.Error()}}
 	if b != nil {
-		is = b.readiness(newScrape(b))
+		is = b.readiness()
 	}
 	status := http.StatusOK
 	if !is.Ready {
@@ -43,7 +45,8 @@ func serveReady(b *Broker, w http.ResponseWriter, _ *http.Request) {
 
 // readiness returns how b is. Some partitions offline, or a directory, do not
 // keep clients from the others.
-func (b *Broker) readiness(s *scrape) readiness {
+func (b *Broker) readiness() readiness {
+	s := metrics.Summarize(b.set.Partitions(), b.time())
 	is := readiness{Reasons: []string{}}
 	no := func(format string, args ...any) { is.Reasons = append(is.Reasons, fmt.Sprintf(format, args...)) }
 	state := b.state.Load()
@@ -65,18 +68,18 @@ func (b *Broker) readiness(s *scrape) readiness {
 		if b.set.Slow(d) {
 			no("data directory %s is slow: a flush takes longer than flush-slow", path)
 		}
-		if mark := b.markOf(d); mark > roomy {
+		if mark := b.admission.DiskLevel(d); mark > admission.Normal {
 			no("data directory %s fills up: %v is reached", path, mark)
 		}
 	})
-	if s.damaged > 0 {
-		no("%d ranges of records are damaged on disk; /recovery has them", s.damaged)
+	if s.DamagedRanges > 0 {
+		no("%d ranges of records are damaged on disk; /recovery has them", s.DamagedRanges)
 	}
 	expected := b.partitions()
-	if offline := expected - s.serving; offline > 0 {
+	if offline := expected - s.InService; offline > 0 {
 		no("%d of %d partitions are out of service", offline, expected)
 	}
-	is.Ready = state == serves && !leaderless && (expected == 0 || s.serving > 0)
+	is.Ready = state == serves && !leaderless && (expected == 0 || s.InService > 0)
 	return is
 }
 

@@ -123,7 +123,7 @@ func (b *Broker) offline() []offlinePartition {
 			if at.Leader != b.config.Node || len(all) == maxRecovered {
 				continue
 			}
-			if _, err := b.leader(wire.PartitionID{Topic: t.ID, Partition: int32(n)}); err != nil {
+			if _, err := b.data.Leader(wire.PartitionID{Topic: t.ID, Partition: int32(n)}); err != nil {
 				all = append(all, offlinePartition{t.Name, int32(n), err.Error()})
 			}
 		}

@@ -2,11 +2,9 @@ package broker
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/binary"
 	"fmt"
 	"io"
-	"math"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -14,9 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -116,67 +112,14 @@ func scraped(t *testing.T, b *Broker) []sample {
 	return samples
 }
 
-// TestMetricRows checks the table itself: names as Prometheus wants them, a
-// counter's ending in _total, every row with what gives its value.
-func TestMetricRows(t *testing.T) {
+// TestMetricNames checks the naming conventions of Prometheus.
+func TestMetricNames(t *testing.T) {
 	name := regexp.MustCompile(`^(process|go|teralog)_[a-z_]*[a-z]$`)
-	for _, m := range metricRows {
+	for _, m := range metricFamilies(t) {
 		if !name.MatchString(m.name) || (m.kind == "counter") != strings.HasSuffix(m.name, "_total") || !strings.HasSuffix(m.help, ".") {
 			t.Errorf("%s is a %s: %s", m.name, m.kind, m.help)
 		}
-		given := 0
-		for _, is := range []bool{m.value != nil, m.series != nil, m.write != nil} {
-			if is {
-				given++
-			}
-		}
-		if given != 1 {
-			t.Errorf("%s needs a value, a series, or what writes it", m.name)
-		}
 	}
-	for api := range calls {
-		if api > maxAPI {
-			t.Errorf("%v is number %d; counted are those up to %d", api, api, maxAPI)
-		}
-	}
-}
-
-// buckets returns the lines of a histogram's buckets.
-func buckets(name, labels string, counts ...int) (text string) {
-	bounds := strings.Fields("5e-06 1e-05 2.5e-05 5e-05 0.0001 0.00025 0.0005 0.001 0.0025 0.005 0.01 0.025 0.05 0.1 0.25 0.5 1 2.5 5 10 25 +Inf")
-	for i, n := range counts {
-		text += fmt.Sprintf("%s_bucket{%sle=%q} %d\n", name, labels, bounds[i], n)
-	}
-	return text
-}
-
-func TestWriteMetrics(t *testing.T) {
-	f := func(m metric, want string) {
-		t.Helper()
-		var b bytes.Buffer
-		writeMetrics(&b, []metric{m}, nil)
-		if b.String() != want {
-			t.Fatalf("%q, want %q", &b, want)
-		}
-	}
-	value := func(v float64) func(*scrape) float64 { return func(*scrape) float64 { return v } }
-
-	f(metric{name: "a", kind: "gauge", help: "A.", value: value(0.25)}, "# HELP a A.\n# TYPE a gauge\na 0.25\n")
-	f(metric{name: "a", kind: "gauge", help: "A.", value: value(math.Inf(1))}, "# HELP a A.\n# TYPE a gauge\na +Inf\n")
-	f(metric{name: "a", kind: "gauge", help: "Not known.", value: value(math.NaN())}, "# HELP a Not known.\n# TYPE a gauge\n")
-	f(metric{name: "a", kind: "gauge", help: "one\\two\nlines.", value: value(1)}, "# HELP a one\\\\two\\nlines.\n# TYPE a gauge\na 1\n")
-	f(metric{name: "h_seconds", kind: "histogram", help: "H.", write: func(_ *scrape, to *exposition, name string) {
-		var l mem.Latency
-		l.Record(7 * time.Microsecond)
-		l.Record(20 * time.Second)
-		l.Record(time.Hour)
-		to.histogram(name, label("dir", "d"), &l)
-	}}, "# HELP h_seconds H.\n# TYPE h_seconds histogram\n"+buckets("h_seconds", `dir="d",`, 0, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 3)+
-		"h_seconds_sum{dir=\"d\"} 3620.000007\nh_seconds_count{dir=\"d\"} 3\n")
-	f(metric{name: "b_total", kind: "counter", help: "B.", series: func(_ *scrape, emit func(string, float64)) {
-		emit(label("topic", "x"), 1<<53)
-		emit(label("topic", "a\"b\\c\nd"), 2)
-	}}, "# HELP b_total B.\n# TYPE b_total counter\nb_total{topic=\"x\"} 9.007199254740992e+15\nb_total{topic=\"a\\\"b\\\\c\\nd\"} 2\n")
 }
 
 // TestMetrics produces and fetches, and expects what was done in the counters.
@@ -223,7 +166,7 @@ func TestMetrics(t *testing.T) {
 	f(1, "teralog_parked_fetches", "")
 	f(0, "teralog_queued_batches", "")
 	f(0, "teralog_connections", "")
-	for _, m := range metricRows {
+	for _, m := range metricFamilies(t) {
 		if strings.HasPrefix(m.name, "teralog_") || m.name == "go_gc_cpu_seconds_total" {
 			continue
 		}
@@ -335,4 +278,18 @@ func TestServeHTTP(t *testing.T) {
 	if err := stop(); err != nil {
 		t.Fatal(err)
 	}
+}
+
+type metricFamily struct{ name, help, kind string }
+
+// metricFamilies returns the metrics that a new broker serves.
+func metricFamilies(t *testing.T) (all []metricFamily) {
+	r := newRig(t)
+	defer r.stop()
+	var text strings.Builder
+	r.b.writeMetrics(&text)
+	for _, m := range regexp.MustCompile(`# HELP (\S+) (.*)\n# TYPE \S+ (.*)`).FindAllStringSubmatch(text.String(), -1) {
+		all = append(all, metricFamily{m[1], m[2], m[3]})
+	}
+	return all
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -66,14 +67,14 @@ func (b *Broker) describePartition(t *coord.Topic, n int, place coord.PartitionP
 
 // condition says whether a partition can be served now.
 func (b *Broker) condition(topic wire.TopicID, n int) wire.Code {
-	_, err := b.leader(wire.PartitionID{Topic: topic, Partition: int32(n)})
+	_, err := b.data.Leader(wire.PartitionID{Topic: topic, Partition: int32(n)})
 	return wire.CodeOf(err)
 }
 
 // reachable says whether clients can do anything with a partition: read it at
 // least.
 func (b *Broker) reachable(topic wire.TopicID, n int) wire.Code {
-	_, _, err := b.reader(wire.PartitionID{Topic: topic, Partition: int32(n)})
+	_, _, err := b.data.Reader(wire.PartitionID{Topic: topic, Partition: int32(n)})
 	return wire.CodeOf(err)
 }
 
@@ -107,17 +108,12 @@ func (b *Broker) address(encrypted bool) string {
 
 // addressFor is address, but that of the tenant's listener for who came by one.
 func (b *Broker) addressFor(c *wire.Call) string {
-	if s := sessionOf(c); s != nil && s.addr != nil {
-		return *s.addr
+	if s := b.session(c); s.addr != "" {
+		return s.addr
 	}
 	return b.address(c.Encrypted())
 }
 
-func (b *Broker) recovery(c *wire.Call) {
-	var req wire.RecoveryRequest
-	if err := c.Decode(&req); err != nil {
-		c.ReplyError(err)
-		return
-	}
-	c.Reply(&wire.RecoveryResponse{Lines: b.Recovery()})
+func (b *Broker) recovery(_ *admission.Caller, _ *wire.RecoveryRequest, reply func(wire.Message, error)) {
+	reply(&wire.RecoveryResponse{Lines: b.Recovery()}, nil)
 }

@@ -1,16 +1,12 @@
 package broker
 
 import (
-	"bufio"
 	"errors"
-	"fmt"
 	"io"
-	"math"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -39,7 +35,7 @@ func TestManyPartitionsMetrics(t *testing.T) {
 		r.create("orders", partitions)
 		c.allocs = testing.AllocsPerRun(3, func() {
 			c.counter = counter{}
-			writeMetrics(&c.counter, metricRows, newScrape(r.b))
+			r.b.writeMetrics(&c.counter)
 		})
 		return c
 	}
@@ -50,7 +46,7 @@ func TestManyPartitionsMetrics(t *testing.T) {
 	if each := (many.bytes - few.bytes) / 1000; each > 400 {
 		t.Errorf("%d bytes for a partition", each)
 	}
-	if many.greatest > partBytes+4<<10 {
+	if many.greatest > metrics.ChunkBytes+4<<10 {
 		t.Errorf("%d bytes at once", many.greatest)
 	}
 }
@@ -90,7 +86,7 @@ func TestGoneScraper(t *testing.T) {
 	defer r.stop()
 	r.create("orders", 1000)
 	gone, writes := errors.New("gone"), 0
-	err := writeMetrics(writerFunc(func([]byte) (int, error) { writes++; return 0, gone }), metricRows, newScrape(r.b))
+	err := r.b.writeMetrics(writerFunc(func([]byte) (int, error) { writes++; return 0, gone }))
 	if err != gone || writes != 1 {
 		t.Fatalf("%d writes, %v", writes, err)
 	}
@@ -101,72 +97,6 @@ type writerFunc func([]byte) (int, error)
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 var _ io.Writer = writerFunc(nil)
-
-func TestFieldAfter(t *testing.T) {
-	f := func(name string, want float64) {
-		t.Helper()
-		got := fieldAfter([]byte("MemTotal:       8151152 kB\nDirty:               136 kB\nWriteback: x kB\nHuge:\n"), name)
-		if got != want && !(math.IsNaN(got) && math.IsNaN(want)) {
-			t.Fatalf("%s is %v, want %v", name, got, want)
-		}
-	}
-
-	f("Dirty:", 136)
-	f("MemTotal:", 8151152)
-	f("Writeback:", math.NaN())
-	f("Huge:", math.NaN())
-	f("Free:", math.NaN())
-}
-
-func TestInProgress(t *testing.T) {
-	const stats = "   8       0 sda 3 0 1 2 4 5 6 7 9 10 11 0\n   8       1 sda1 3 0 1 2 4 5 6 7 12 10 11 0\n 259  65536 nvme 1 2\n"
-	f := func(n uint64, want float64) {
-		t.Helper()
-		got := inProgress(bufio.NewScanner(strings.NewReader(stats)), device(n))
-		if got != want && !(math.IsNaN(got) && math.IsNaN(want)) {
-			t.Fatalf("device %v has %v, want %v", device(n), got, want)
-		}
-	}
-
-	f(0x800, 9)
-	f(0x801, 12)
-	f(0x802, math.NaN())
-	f(259<<8|65536<<12, math.NaN()) // its line is cut
-	if d := device(0x0000_1000_3ab0_07cd); d != [2]string{"4103", "240589"} {
-		t.Fatalf("%v", d)
-	}
-}
-
-// TestHandovers bounds the topics with times of their own.
-func TestHandovers(t *testing.T) {
-	var h handovers
-	name := func(id wire.TopicID) string { return fmt.Sprintf("t%03d", id) }
-	for id := range wire.TopicID(maxHandovers + 5) {
-		h.record(id, name, time.Second)
-		h.record(id, name, time.Second)
-	}
-	f := func(topics int, first string, rest time.Duration) {
-		t.Helper()
-		var names []string
-		h.each(func(topic string, l *mem.Latency) {
-			names = append(names, topic)
-			_, sum := l.Read()
-			if topic == "" && sum != rest || topic != "" && sum != 2*time.Second {
-				t.Fatalf("%q has %v", topic, sum)
-			}
-		})
-		if len(names) != topics+1 || names[0] != first || names[topics] != "" {
-			t.Fatalf("%d topics: %q", len(names), names)
-		}
-	}
-
-	f(maxHandovers, "t000", 10*time.Second)
-	h.drop(0)
-	h.drop(0)
-	f(maxHandovers-1, "t001", 10*time.Second)
-	h.record(200, name, 2*time.Second)
-	f(maxHandovers, "t001", 10*time.Second)
-}
 
 // TestTimesOfRequests produces and fetches over a connection, often enough for
 // each kind of time, and reads the histograms.

@@ -25,7 +25,6 @@ func (b *Broker) open() error {
 	if !b.env.Manual {
 		b.endEvents = b.keepEvents()
 	}
-	b.openLanes()
 	if err := b.openCoord(now); err != nil {
 		return err
 	}

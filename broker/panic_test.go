@@ -42,7 +42,7 @@ func TestPanicInARequest(t *testing.T) {
 		if used := r.b.server.Budget.Used(); used != 0 {
 			t.Fatalf("%s: %d bytes stay taken", what, used)
 		}
-		if n := len(r.b.lot.parked); n != 0 {
+		if n := r.b.data.Delayed(); n != 0 {
 			t.Fatalf("%s: %d fetches stay parked", what, n)
 		}
 		if err := r.ask(req, resp); err != nil {

@@ -146,7 +146,7 @@ func TestProduceAcks(t *testing.T) {
 		if p.answers != wantAfter || p.silent != (acks == wire.AcksNone) {
 			t.Fatalf("flush=%s acks=%d: %d answers, silent %v", flush, acks, p.answers, p.silent)
 		}
-		if used := r.b.server.Budget.Used(); used != 0 {
+		if used := r.b.data.Memory.Used(); used != 0 {
 			t.Fatalf("flush=%s acks=%d: %d bytes are still charged", flush, acks, used)
 		}
 		if got := r.readAll(id, 0); !slices.Equal(got, []string{"v"}) {
@@ -351,11 +351,11 @@ func TestProduceBusy(t *testing.T) {
 			t.Fatalf("request %d: %d answers, %+v", i, p.answers, res)
 		}
 	}
-	if used := r.b.server.Budget.Used(); used != 0 {
+	if used := r.b.data.Memory.Used(); used != 0 {
 		t.Fatalf("%d bytes are still charged", used)
 	}
 
-	r.b.server.Budget = mem.NewBudget(10) // too little for one
+	r.b.data.Memory = mem.NewBudget(10) // too little for one
 	p := r.begin(one(1), new(wire.ProduceResponse))
 	if p.answers != 1 || wire.CodeOf(p.err) != wire.CodeBusy || p.after == 0 {
 		t.Fatalf("without memory: %d answers, %v, retry after %v", p.answers, p.err, p.after)

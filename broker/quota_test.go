@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -127,13 +129,10 @@ func TestTopicQuota(t *testing.T) {
 	if got := r.read(fetchOf(slow, 1, 5)); got[0].Code != wire.CodeOK {
 		t.Fatalf("%+v", got[0])
 	}
-	if n := r.b.refusals[wire.LimitTopicBytes].n.Load(); n < 20 {
+	if n := r.b.admission.Refusals(wire.LimitTopicBytes); n < 20 {
 		t.Fatalf("%d refusals counted", n)
 	}
 	r.delete(slow)
-	if len(r.b.hosts.quotas) != 0 {
-		t.Fatal("the quota outlives its topic")
-	}
 }
 
 // TestTopicQuotaDefault gives every topic the broker's, but for what its settings
@@ -175,10 +174,10 @@ func TestCreateRate(t *testing.T) {
 		t.Fatalf("%d checked: %v", n, err)
 	}
 	n, err := made(4, false)
-	if n != 3 || wire.CodeOf(err) != wire.CodeQuota || !strings.Contains(err.Error(), "10 partitions a second") || retryAfter(err) != 200*time.Millisecond {
+	if n != 3 || wire.CodeOf(err) != wire.CodeQuota || !strings.Contains(err.Error(), "10 partitions a second") || admission.RetryAfter(err) != 200*time.Millisecond {
 		t.Fatalf("%d topics, %v", n, err)
 	}
-	r.pass(retryAfter(err))
+	r.pass(admission.RetryAfter(err))
 	if n, _ := made(4, false); n != 1 {
 		t.Fatalf("%d topics after the time told", n)
 	}
@@ -253,12 +252,12 @@ func (k *customer) try(req, resp wire.Message) bool {
 		k.slowest = max(k.slowest, time.Since(began))
 		return true
 	}
-	if wire.CodeOf(err) != wire.CodeQuota || retryAfter(err) == 0 {
+	if wire.CodeOf(err) != wire.CodeQuota || admission.RetryAfter(err) == 0 {
 		k.w.t.Errorf("%v", err)
 	}
 	k.refused++
 	if !k.deaf {
-		time.Sleep(retryAfter(err))
+		time.Sleep(admission.RetryAfter(err))
 	}
 	return false
 }
@@ -413,7 +412,7 @@ func TestReadersPay(t *testing.T) {
 			}
 		})
 	}
-	for _, size := range []int{maxCopied / 2, 2 * maxCopied} {
+	for _, size := range []int{dataplane.MaxInlineBytes / 2, 2 * dataplane.MaxInlineBytes} {
 		for _, plain := range []bool{false, true} {
 			f("connection", func(c *Config) { c.Connection.Bytes = quota }, size, plain)
 			f("tenant", func(c *Config) { c.Tenant.Bytes = quota }, size, plain)

@@ -17,19 +17,19 @@ func TestRefusals(t *testing.T) {
 	last := func() uint64 { return r.b.events.last }
 	before := last()
 	for range 100 {
-		r.b.refused(wire.LimitConnections, func() string { return "10.0.0.1:5" })
+		r.b.admission.CountRefusal(wire.LimitConnections, "10.0.0.1:5")
 	}
 	if last() != before+1 {
 		t.Fatalf("%d events of 100 refusals at once", last()-before)
 	}
 	r.pass(999 * time.Millisecond)
-	r.b.refused(wire.LimitConnections, func() string { t.Error("whose it was is not told"); return "" })
-	r.b.refused(wire.LimitMemory, func() string { return "10.0.0.2:5" }) // another one has its own
+	r.b.admission.CountRefusal(wire.LimitConnections, "")
+	r.b.admission.CountRefusal(wire.LimitMemory, "10.0.0.2:5") // another one has its own
 	if last() != before+2 {
 		t.Fatalf("%d events", last()-before)
 	}
 	r.pass(time.Millisecond)
-	r.b.refused(wire.LimitConnections, func() string { return "10.0.0.3:5" })
+	r.b.admission.CountRefusal(wire.LimitConnections, "10.0.0.3:5")
 	found, _, _ := r.b.events.after(before, 10)
 	want := []string{`"reason":"connections","remote":"10.0.0.1:5","count":1}`, `"reason":"memory","remote":"10.0.0.2:5","count":1}`,
 		`"reason":"connections","remote":"10.0.0.3:5","count":101}`}
@@ -39,7 +39,7 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	var text bytes.Buffer
-	writeMetrics(&text, refusalRows, &scrape{b: r.b})
+	r.b.writeMetrics(&text)
 	for _, w := range []string{`{reason="connections"} 102`, `{reason="memory"} 1`, `{reason="disk-slow"} 0`} {
 		if !strings.Contains(text.String(), "teralog_refused_total"+w+"\n") {
 			t.Fatalf("no %s in\n%s", w, &text)

@@ -729,7 +729,7 @@ func TestGoneFetches(t *testing.T) {
 		id := createOn(t, c, "t", 1)
 		waiting := fetchOf(id, 0, 0)
 		waiting.MaxWaitMillis = 60_000
-		l.b.lot.max = 300
+		l.b.data.MaxDelayed = 300
 		for range 4 {
 			other := dial(t, network, "broker:1")
 			for range 90 {

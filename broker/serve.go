@@ -70,10 +70,6 @@ func Serve(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer
 	return coded(serve(ctx, c, out, newLog(notes, c.LogLevel)))
 }
 
-// maxKeptProcs bounds the processors that the runtime gets for calls that wait for
-// a disk.
-const maxKeptProcs = 32
-
 func serve(ctx context.Context, c Config, out io.Writer, log *slog.Logger) error {
 	env, err := NewEnv(log)
 	if err != nil {
@@ -94,9 +90,6 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 	manager, err := openNotifier(os.LookupEnv, os.Getpid(), log)
 	if err != nil {
 		log.Warn("no service manager will be told anything", "err", err)
-	}
-	if err := mem.Prompt(); err != nil {
-		log.Info("the kernel gives no short slices", "err", err)
 	}
 	if err := mem.LockProgram(); err != nil {
 		log.Info("the program may leave memory, and writes then wait for the disk; ulimit -l 65536 lets it stay", "err", err)
@@ -130,9 +123,6 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 	serving, end := context.WithCancel(ctx)
 	defer end()
 	go b.reloadOn(serving, hung)
-	go mem.Calm(ctx, min((c.Flushers+laneWorkers)*len(c.Dirs()), maxKeptProcs), b.effort)
-	go mem.Bulk(ctx, b.traffic)
-	go mem.CollectRarely(ctx, b.effort)
 	return b.Run(ctx, manager.attend(b, l.plain, l.String()), l.tenants...)
 }
 

@@ -5,8 +5,9 @@ import "github.com/teralog/teralog/repl"
 // A Step is one thing that may happen next in a manual broker. A simulator
 // draws one from Steps; in production they happen at once, on goroutines.
 type Step struct {
-	Kind StepKind
-	Set  repl.Step // of StepSet
+	Kind  StepKind
+	Set   repl.Step // of StepSet
+	Queue int       // of StepWork
 }
 
 // A StepKind says what a Step does.
@@ -17,16 +18,16 @@ const (
 	StepCoord StepKind = iota // the metadata: decide and append, or make durable and answer
 	StepSet                   // a partition, a flush, or a directory's janitor
 	StepHosts                 // the files of one topic become what the metadata says
-	StepReady                 // a parked fetch that was woken looks again
-	StepWork                  // a look-up by time, or decoding
-	StepLine                  // a fetch of a crowd has its turn
+	StepReady                 // never returned; woken fetches are StepWork
+	StepWork                  // one job of a background queue
+	StepLine                  // never returned
 )
 
 // Steps appends to dst what may happen now, in an order that depends on
 // nothing but the broker's history. StepCoord may turn out to do nothing.
 func (b *Broker) Steps(dst []Step) []Step {
 	now := b.time()
-	b.wheel.Advance(now.Mono)
+	queues := b.work.Pending()
 	dst = append(dst, Step{Kind: StepCoord})
 	for _, s := range b.set.Steps(nil, now) {
 		dst = append(dst, Step{Kind: StepSet, Set: s})
@@ -34,14 +35,8 @@ func (b *Broker) Steps(dst []Step) []Step {
 	if len(b.hosts.queue) > 0 {
 		dst = append(dst, Step{Kind: StepHosts})
 	}
-	if len(b.ready) > 0 {
-		dst = append(dst, Step{Kind: StepReady})
-	}
-	if len(b.line) > 0 {
-		dst = append(dst, Step{Kind: StepLine})
-	}
-	if b.busyWorkers() {
-		dst = append(dst, Step{Kind: StepWork})
+	for _, q := range queues {
+		dst = append(dst, Step{Kind: StepWork, Queue: q})
 	}
 	return dst
 }
@@ -59,14 +54,8 @@ func (b *Broker) Step(s Step) (worked bool) {
 		b.set.Step(s.Set, now)
 	case StepHosts:
 		b.settle(<-b.hosts.queue)
-	case StepReady:
-		b.resume(<-b.ready)
-	case StepLine:
-		b.callUp(<-b.line)
 	case StepWork:
-		if j, ok := b.nextJob(); ok {
-			b.run(j)
-		}
+		b.work.Step(s.Queue)
 	}
 	return true
 }

@@ -224,7 +224,7 @@ func TestServeTLS(t *testing.T) {
 		}
 		return string(text)
 	}
-	if text := get("/metrics"); !strings.Contains(text, "\nteralog_tls_certificate_expires_seconds 4e+09\n") || !strings.Contains(text, "\nteralog_tls_handshakes_total 1\n") {
+	if text := get("/metrics"); !strings.Contains(text, "\nteralog_tls_certificate_expires_seconds 4000000000\n") || !strings.Contains(text, "\nteralog_tls_handshakes_total 1\n") {
 		t.Error("metrics do not tell when the certificate expires, or of one handshake")
 	}
 	// hangUp has the broker read its files again, and waits until it says so.

@@ -88,27 +88,14 @@ func (b *Broker) initProducer(c *wire.Call) {
 	})
 }
 
-func (b *Broker) trim(c *wire.Call) {
-	var req wire.TrimRequest
-	if err := c.Decode(&req); err != nil {
-		c.ReplyError(err)
-		return
-	}
-	id := wire.PartitionID{Topic: req.Topic, Partition: req.Partition}
-	if _, err := b.coord.Image().Resolve(id); err != nil {
-		c.ReplyError(err)
-		return
-	}
-	p, err := b.leader(id)
-	if err != nil {
-		c.ReplyError(err)
-		return
-	}
-	p.Trim(req.Before, func(start wire.Offset, err error) {
-		if err != nil {
-			b.refuse(c, err)
-			return
-		}
-		c.Reply(&wire.TrimResponse{Start: start})
-	})
+// topicService serves metadata and topic administration.
+func (b *Broker) topicService() (service, error) {
+	return service{calls: map[wire.API]func(*wire.Call){
+		wire.APIMetadata:       b.metadata,
+		wire.APIInitProducer:   b.initProducer,
+		wire.APICreateTopic:    b.createTopic,
+		wire.APIDeleteTopic:    b.deleteTopic,
+		wire.APIDescribeTopics: b.describe,
+		wire.APIRecovery:       handle(b, b.recovery),
+	}}, nil
 }

@@ -247,7 +247,7 @@ func TestOffsets(t *testing.T) {
 	f(wire.AtEventTime, 1003, -1, -1)
 	f(wire.AtAppendTime, began+1, 3, r.now.Wall)
 
-	for r.b.lanes[r.b.dirs[0]].submit(func() {}, func() {}) {
+	for r.b.data.IO(r.b.dirs[0]).Submit(func() {}, func() {}) {
 	}
 	p := r.begin(&wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{{Topic: id, Epoch: wire.NoEpoch, Kind: wire.Greatest}}}, new(wire.ListOffsetsResponse))
 	if p.answers != 1 || wire.CodeOf(p.err) != wire.CodeBusy || p.after == 0 {

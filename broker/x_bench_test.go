@@ -73,21 +73,3 @@ func BenchmarkFetchWarm(b *testing.B) {
 		buf.Release()
 	}
 }
-
-// BenchmarkLook is what a fetch costs before anything is sent.
-func BenchmarkLook(b *testing.B) {
-	r := newRig(b)
-	id := r.create("t", 1)
-	for range 100 {
-		r.write(id, 0, strings.Repeat("v", 100))
-	}
-	f := &fetch{b: r.b, req: *fetchOf(id, 0, 50), call: wire.NewCall(wire.APIFetch, 0, nil, nil)}
-	b.ReportAllocs()
-	for b.Loop() {
-		f.look()
-		if f.total == 0 {
-			b.Fatal("nothing found")
-		}
-		f.drop()
-	}
-}

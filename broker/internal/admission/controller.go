@@ -1,0 +1,139 @@
+package admission
+
+import (
+	"log/slog"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// DefaultTenant is the tenant of callers that belong to no other.
+const DefaultTenant = "default"
+
+// Config holds a broker's static limits.
+type Config struct {
+	Connection, Tenant, Topic Rates            // defaults for each of that kind
+	Tenants                   map[string]Rates // overrides of Tenant
+	CreateRate                int              // partitions per second; 0: unlimited
+	Watermarks                Watermarks
+	Dirs                      []*storage.Dir
+
+	Now func() mem.Now
+	// OnRefusal reports count refusals, at most once a second for each limit.
+	OnRefusal func(l wire.Limit, addr string, count int64)
+	// OnWatermark reports that a disk has reached or left a watermark.
+	OnWatermark func(reached bool, fields ...slog.Attr)
+}
+
+// A Controller is one broker's admission control. It is safe for concurrent use.
+type Controller struct {
+	config    Config
+	tenants   quotas[string]
+	topics    quotas[wire.TopicID]
+	creations *mem.Bucket // nil: unlimited
+	disks     map[*storage.Dir]*disk
+	refusals  [wire.NumLimits]refusals
+}
+
+// New returns a controller whose quotas are unused.
+func New(config Config) *Controller {
+	c := &Controller{config: config, disks: map[*storage.Dir]*disk{}}
+	c.creations = newBucket(int64(config.CreateRate))
+	for _, d := range config.Dirs {
+		c.disks[d] = new(disk)
+	}
+	return c
+}
+
+// A Caller is the client behind a connection. The nil Caller is the broker
+// itself, to which no quota or access rule applies.
+type Caller struct {
+	Principal string // empty until authenticated
+	Tenant    string
+	Addr      string // remote host:port
+	Encrypted bool
+
+	quotas []*Quota
+}
+
+// NewCaller returns the caller of a new connection.
+func (c *Controller) NewCaller(tenant, addr string, encrypted bool) *Caller {
+	who := &Caller{Tenant: tenant, Addr: addr, Encrypted: encrypted}
+	own := newQuota(connectionScope, "", c.config.Connection)
+	shared := c.tenants.get(tenant, tenantScope, tenant, c.config.Tenants[tenant].or(c.config.Tenant))
+	for _, q := range []*Quota{own, shared} {
+		if q != nil {
+			who.quotas = append(who.quotas, q)
+		}
+	}
+	return who
+}
+
+func (c *Controller) quotasOf(who *Caller) []*Quota {
+	if who == nil {
+		return nil
+	}
+	return who.quotas
+}
+
+// Admit charges a request to the caller's quotas, or refuses it. bulk marks
+// produce and fetch requests; no others are refused because of bytes.
+func (c *Controller) Admit(who *Caller, bytes int, bulk bool) error {
+	quotas := c.quotasOf(who)
+	if len(quotas) == 0 {
+		return nil
+	}
+	now := c.config.Now()
+	for _, q := range quotas {
+		if err := q.Check(now, bulk); err != nil {
+			return err
+		}
+	}
+	for _, q := range quotas {
+		q.Charge(now, int64(bytes), 1)
+	}
+	return nil
+}
+
+// LimitResponse lowers a response size to what the caller's quotas allow.
+func (c *Controller) LimitResponse(who *Caller, bytes int64) int64 {
+	for _, q := range c.quotasOf(who) {
+		bytes = q.LimitResponse(bytes)
+	}
+	return bytes
+}
+
+// ChargeResponse charges fetched bytes to the caller's quotas.
+func (c *Controller) ChargeResponse(who *Caller, bytes int64) {
+	for _, q := range c.quotasOf(who) {
+		q.Charge(c.config.Now(), bytes, 0)
+	}
+}
+
+// TopicQuota returns the quota shared by the topic's partitions on this broker,
+// or nil if none applies to the caller.
+func (c *Controller) TopicQuota(who *Caller, t *coord.Topic) *Quota {
+	if who == nil {
+		return nil
+	}
+	rates := Rates{t.Config.QuotaBytes, int(t.Config.QuotaRequests)}
+	return c.topics.get(t.ID, topicScope, t.Name, rates.or(c.config.Topic))
+}
+
+// Forget drops the quota of a deleted topic.
+func (c *Controller) Forget(id wire.TopicID) { c.topics.byKey.Delete(id) }
+
+// AdmitPartitions charges the creation of n partitions, or refuses it.
+func (c *Controller) AdmitPartitions(n int32) error {
+	if c.creations == nil {
+		return nil
+	}
+	now := c.config.Now()
+	if wait := c.creations.Wait(now); wait > 0 {
+		return overQuota(wire.LimitPartitionsCreated, wait, "all clients together may make %d partitions a second", c.config.CreateRate)
+	}
+	c.creations.Take(now, min(max(int64(n), 1), coord.MaxTopicPartitions))
+	return nil
+}

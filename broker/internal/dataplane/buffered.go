@@ -1,0 +1,171 @@
+package dataplane
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// maxBufferedBytes bounds a response in the Bytes or Plain form, apart from its
+// first batch.
+const maxBufferedBytes = 16 << 20
+
+// Buffers is the pool of copied and decompressed responses.
+var Buffers = mem.NewPool("plain")
+
+// A buffer is pooled memory that is charged to a budget. The zero value is empty.
+type buffer struct {
+	*mem.Buf
+	budget *mem.Budget
+	size   int64
+}
+
+func (d *Plane) newBuffer(size int64) (buffer, error) {
+	if !d.Memory.TryTake(size) {
+		return buffer{}, errMemory
+	}
+	return buffer{Buffers.Get(int(size)), d.Memory, size}, nil
+}
+
+func (b *buffer) release() {
+	if b.Buf != nil {
+		b.Release()
+		b.budget.Give(b.size)
+		b.Buf = nil
+	}
+}
+
+// take moves the memory out of b.
+func (b *buffer) take() buffer {
+	owned := *b
+	b.Buf = nil
+	return owned
+}
+
+// file returns a range that owns the memory of b.
+func (b buffer) file() wire.FileRange {
+	return wire.FileRange{R: bytes.NewReader(b.B), Len: int64(len(b.B)), Done: b.release}
+}
+
+func (s *span) read(p []byte) error {
+	if n, err := s.R.ReadAt(p, s.Off); n < len(p) {
+		return fmt.Errorf("%w: read %d bytes at %d: %w", wire.CodeStorageError, s.Len, s.Off, err)
+	}
+	return nil
+}
+
+// copySpans completes a fetch in the Bytes form.
+func (f *Fetch) copySpans() {
+	var err error
+	if f.copied, err = f.plane.newBuffer(f.total); err != nil {
+		f.refuse(err)
+		return
+	}
+	free := f.copied.B
+	for i := range f.spans {
+		s := &f.spans[i]
+		if err := s.read(free[:s.Len]); err != nil {
+			f.reject(s.index, err)
+			continue
+		}
+		f.Results[s.index].Data, free = free[:s.Len:s.Len], free[s.Len:]
+	}
+	f.finish(nil)
+}
+
+// decompress completes a fetch in the Plain form. It may stop within a span;
+// the next fetch takes the rest.
+func (f *Fetch) decompress() {
+	decoder := wire.Decoder{MaxRecords: wire.DefaultMaxRecords}
+	defer decoder.Release()
+	space := int64(maxBufferedBytes)
+	for i := range f.spans {
+		s := &f.spans[i]
+		r := &f.Results[s.index]
+		r.Bytes, r.Next = 0, f.Positions[s.index].Offset
+		if space <= 0 {
+			continue
+		}
+		switch plain, next, err := f.decompressSpan(s, space, &decoder); {
+		case err == errMemory && len(f.files) == 0:
+			f.refuse(err)
+			return
+		case err != nil && err != errMemory:
+			f.reject(s.index, err)
+		case plain.Buf != nil:
+			r.Bytes, r.Next = uint32(len(plain.B)), next
+			f.files = append(f.files, plain.file())
+			space -= int64(r.Bytes)
+		}
+	}
+	f.finish(nil)
+}
+
+// decompressSpan returns the leading valid batches of s that fit space, and the
+// offset after them. An error concerns the first batch.
+func (f *Fetch) decompressSpan(s *span, space int64, decoder *wire.Decoder) (_ buffer, next wire.Offset, _ error) {
+	stored, err := f.plane.newBuffer(s.Len)
+	if err != nil {
+		return buffer{}, 0, err
+	}
+	defer stored.release()
+	if err := s.read(stored.B); err != nil {
+		return buffer{}, 0, err
+	}
+	prefix, size, err := measurePlain(stored.B, space, len(f.files) == 0)
+	if prefix == 0 {
+		if err != nil && !s.remote {
+			err = cmp.Or(s.Check(), err) // Check makes the log remember damage
+		}
+		return buffer{}, 0, err
+	}
+	plain, err := f.plane.newBuffer(size)
+	if err != nil {
+		return buffer{}, 0, err
+	}
+	defer plain.release()
+	if plain.B, next, err = appendPlain(plain.B[:0], stored.B[:prefix], decoder); len(plain.B) == 0 {
+		return buffer{}, 0, err
+	}
+	return plain.take(), next, nil
+}
+
+// measurePlain returns the stored and decompressed sizes of the leading valid
+// batches that fit space, and the error that ended them, if any.
+func measurePlain(stored []byte, space int64, atLeastOne bool) (prefix int, size int64, _ error) {
+	for batch, err := range wire.Batches(stored) {
+		if err == nil {
+			err = batch.Verify()
+		}
+		if err != nil {
+			return prefix, size, err
+		}
+		n := int64(wire.HeaderSize + batch.RecordsLength())
+		if n > wire.MaxBatchBytes {
+			return prefix, size, wire.Errorf(wire.CodeTooLarge, "the batch decompresses to %d bytes; fetch it compressed", n)
+		}
+		if size+n > space && (prefix > 0 || !atLeastOne) {
+			break
+		}
+		prefix, size = prefix+len(batch), size+n
+	}
+	return prefix, size, nil
+}
+
+// appendPlain decompresses batches up to the first that fails.
+func appendPlain(out, stored []byte, decoder *wire.Decoder) (_ []byte, next wire.Offset, err error) {
+	for batch := range wire.Batches(stored) {
+		if out, err = batch.AppendPlain(out, decoder); err != nil {
+			if wire.CodeOf(err) != wire.CodeTooLarge {
+				err = &storage.CorruptRange{From: batch.BaseOffset(), To: batch.NextOffset()}
+			}
+			break
+		}
+		next = batch.NextOffset()
+	}
+	return out, next, err
+}

@@ -1,0 +1,131 @@
+package dataplane
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// MaxInlineBytes is the response size up to which a copy costs less than sendfile.
+	MaxInlineBytes = 16 << 10
+	// maxVerifyPasses bounds how often new damage makes a fetch locate again.
+	maxVerifyPasses = 16
+)
+
+// deliver completes the fetch with the located spans.
+func (f *Fetch) deliver() {
+	if f.Inline != nil && f.total <= MaxInlineBytes && (f.Form == Files || f.total == 0) && f.Inline(int(f.total)) {
+		return
+	}
+	for i := range f.spans {
+		switch s := &f.spans[i]; {
+		case s.verified():
+			continue
+		case f.allowed >= onDisk:
+			f.verify()
+		default:
+			f.continueOn(f.diskOf(s).io, onDisk, f.verify)
+		}
+		return
+	}
+	f.convert()
+}
+
+func (s *span) verified() bool { return s.remote || s.Sound() }
+
+func (f *Fetch) diskOf(s *span) *disk { return f.plane.disks[f.partitions[s.index].Dir()] }
+
+// Fill copies the response's batches to p if that needs no disk. Only Inline
+// may call it.
+func (f *Fetch) Fill(p []byte) bool {
+	for i := range f.spans {
+		s := &f.spans[i]
+		if s.remote || !s.ReadNow(p[:s.Len]) {
+			return false
+		}
+		p = p[s.Len:]
+	}
+	f.account()
+	return true
+}
+
+// verify checks the CRCs of the spans that come from the disk. The log
+// remembers any damage, so locating again yields a span that ends before it.
+func (f *Fetch) verify() {
+	for range maxVerifyPasses {
+		if f.verifySpans() {
+			f.convert()
+			return
+		}
+		f.locate(f.plane.Now())
+	}
+	f.finish(wire.Errorf(wire.CodeStorageError, "the log is damaged in too many places"))
+}
+
+// verifySpans reports whether it found no damage. An unreadable partition gets
+// an error result and does not affect the others.
+func (f *Fetch) verifySpans() bool {
+	d := f.plane
+	for i := 0; i < len(f.spans); i++ {
+		s := &f.spans[i]
+		if s.verified() {
+			continue
+		}
+		if f.Caller != nil && d.Sleep != nil {
+			d.Sleep(f.diskOf(s).throttle.delay(s.Len, d.Stats().Batches, d.Now()))
+		}
+		if err := s.Check(); errors.Is(err, wire.CodeCorrupt) {
+			return false
+		} else if err != nil {
+			f.reject(s.index, err)
+			f.total -= s.Len
+			closeRange(&s.FileRange)
+			f.spans = slices.Delete(f.spans, i, i+1)
+			i--
+		}
+	}
+	return true
+}
+
+// convert completes the fetch with verified spans in the requested form.
+func (f *Fetch) convert() {
+	switch {
+	case f.Form == Files || f.total == 0:
+		for i := range f.spans {
+			f.files = append(f.files, f.spans[i].FileRange)
+			f.spans[i].Done = nil
+		}
+		f.finish(nil)
+	case f.Form == Plain:
+		f.continueOn(f.plane.cpu, nonBlocking, f.decompress)
+	case f.total <= MaxInlineBytes || f.allowed >= onDisk:
+		f.copySpans()
+	default:
+		f.continueOn(f.plane.cpu, nonBlocking, f.copySpans)
+	}
+}
+
+// account charges the response to the quotas and records its metrics.
+func (f *Fetch) account() {
+	if len(f.spans) == 0 {
+		return
+	}
+	d, now, total := f.plane, f.plane.Now(), int64(0)
+	for i := range f.spans {
+		s := &f.spans[i]
+		bytes := int64(f.Results[s.index].Bytes)
+		if bytes == 0 {
+			continue
+		}
+		total += bytes
+		s.quota.Charge(now, bytes, 1)
+		if f.Timed && s.Appended > 0 {
+			d.delivery.of(s.topic).Record(time.Duration(now.Wall-s.Appended) * time.Millisecond)
+		}
+	}
+	d.Admission.ChargeResponse(f.Caller, total)
+	d.shards[d.pickShard()].fetched.Add(total)
+}

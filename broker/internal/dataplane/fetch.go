@@ -1,0 +1,164 @@
+package dataplane
+
+import (
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/wire"
+)
+
+// A Form says how a fetch delivers its batches.
+type Form uint8
+
+// The forms.
+const (
+	Files Form = iota // stored batches, from TakeFiles
+	Bytes             // a private copy of the stored batches, in each result's Data
+	Plain             // decompressed batches, from TakeFiles
+)
+
+const (
+	maxFetchBytes = 64 << 20
+	maxFetchWait  = time.Minute
+)
+
+// A Fetch is a request for batches. It belongs to the plane until Done is
+// called. The caller must then call Release, and may reuse it.
+type Fetch struct {
+	Caller        *admission.Caller
+	Positions     []wire.FetchPartition
+	MinBytes      int64
+	MaxBytes      int64 // the first batch is returned whole, whatever its size
+	MaxWait       time.Duration
+	ReadCommitted bool
+	Form          Form
+	Cancelled     <-chan struct{} // closed if the client has gone; may be nil
+
+	Timed   bool   // the request is sampled for latency metrics
+	Resumed func() // if set, called after each wait for records
+	// Inline, if set, is offered responses too small for sendfile to pay off.
+	// It calls Fill and returns that result. If true, it replaces Done.
+	Inline func(bytes int) bool
+	// Done receives nil if Results is valid.
+	Done func(error)
+
+	Results    []wire.FetchResult // one per position
+	RetryAfter time.Duration      // the longest wait that a refused partition asks for
+
+	plane    *Plane
+	deadline time.Duration
+	finished bool
+	allowed  blocking // what the current goroutine may wait for
+	located
+	delay
+	files  []wire.FileRange
+	copied buffer
+}
+
+// blocking ranks what a step may have to wait for.
+type blocking uint8
+
+const (
+	nonBlocking blocking = iota
+	onDisk
+	onRemote
+)
+
+// Fetch reads from the positions of f, waiting up to MaxWait for MinBytes.
+func (d *Plane) Fetch(f *Fetch) {
+	f.plane, f.finished, f.allowed = d, false, nonBlocking
+	f.deadline = d.Now().Mono + min(f.MaxWait, maxFetchWait)
+	if !d.Work.Guard("a fetch", f.serve) {
+		f.abort()
+	}
+}
+
+// serve locates batches, then delivers them or waits for more.
+func (f *Fetch) serve() {
+	now := f.plane.Now()
+	f.locate(now)
+	switch {
+	case f.needs > f.allowed:
+		f.continueOn(f.queue, f.needs, f.serve)
+	case f.overQuota():
+		f.finish(f.lastErr) // unlike a result's code, the error names the quota
+	case f.urgent || f.total >= f.MinBytes || f.deadline <= now.Mono || len(f.Positions) == 0 || f.cancelled():
+		f.deliver()
+	default:
+		f.wait(now)
+	}
+}
+
+// continueOn moves the fetch to a worker.
+func (f *Fetch) continueOn(q *work.Queue, allowed blocking, step func()) {
+	f.allowed = allowed
+	if !q.Submit(step, f.abort) {
+		f.refuse(errBusy)
+	}
+}
+
+// overQuota reports whether a quota refused every partition.
+func (f *Fetch) overQuota() bool {
+	return f.lastErr != nil && !slices.ContainsFunc(f.Results, func(r wire.FetchResult) bool { return r.Code != wire.CodeQuota })
+}
+
+func (f *Fetch) cancelled() bool {
+	select {
+	case <-f.Cancelled:
+		return true
+	default:
+		return false
+	}
+}
+
+func (f *Fetch) refuse(err error) {
+	f.plane.Admission.Refused(f.Caller, err)
+	f.finish(err)
+}
+
+func (f *Fetch) finish(err error) {
+	if err == nil {
+		f.account()
+		f.dropSpans()
+	} else {
+		f.Release()
+	}
+	f.finished = true
+	f.Done(err)
+}
+
+// abort ends a fetch that panicked.
+func (f *Fetch) abort() {
+	if !f.finished {
+		f.stopWaiting()
+		f.finish(ErrPanic)
+	}
+}
+
+// TakeFiles returns one range for each result with Bytes > 0. The caller must
+// call each range's Done. The slice is valid until Release.
+func (f *Fetch) TakeFiles() []wire.FileRange {
+	files := f.files
+	f.files = files[:0]
+	return files
+}
+
+// Release frees the results' Data and the files that were not taken.
+func (f *Fetch) Release() {
+	f.dropSpans()
+	for i := range f.files {
+		closeRange(&f.files[i])
+	}
+	f.files = f.files[:0]
+	clear(f.files[:cap(f.files)])
+	f.copied.release()
+}
+
+func closeRange(r *wire.FileRange) {
+	if done := r.Done; done != nil {
+		r.Done = nil
+		done()
+	}
+}

@@ -1,0 +1,174 @@
+package dataplane
+
+import (
+	"errors"
+
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// located is the outcome of one pass over a fetch's positions.
+type located struct {
+	partitions []*repl.Partition // one per position; nil if it is not led here
+	spans      []span
+	total      int64       // bytes in spans
+	urgent     bool        // waiting is pointless: there is an error, or more than fits
+	lastErr    error       // of any partition
+	needs      blocking    // what a complete pass has to wait for,
+	queue      *work.Queue // and where it may
+}
+
+// A span is the batches located in one partition.
+type span struct {
+	storage.Range
+	index  int  // in Positions and Results
+	remote bool // the bytes are verified, and the methods of Range do not apply
+	topic  *coord.Topic
+	quota  *admission.Quota
+}
+
+func (l *located) dropSpans() {
+	for i := range l.spans {
+		closeRange(&l.spans[i].FileRange)
+	}
+	clear(l.spans)
+	l.spans, l.total = l.spans[:0], 0
+}
+
+func (l *located) require(b blocking, q *work.Queue) {
+	if b > l.needs {
+		l.needs, l.queue = b, q
+	}
+}
+
+// locate fills Results and spans without reading any records.
+func (f *Fetch) locate(now mem.Now) {
+	f.dropSpans()
+	f.located = located{partitions: f.partitions[:0], spans: f.spans}
+	f.Results, f.RetryAfter = f.Results[:0], 0
+	limit := f.plane.Admission.LimitResponse(f.Caller, min(f.MaxBytes, maxFetchBytes))
+	if f.Form != Files {
+		limit = min(limit, maxBufferedBytes)
+	}
+	image := f.plane.Image()
+	for i, q := range f.Positions {
+		f.partitions = append(f.partitions, nil)
+		f.Results = append(f.Results, wire.FetchResult{
+			Topic: q.Topic, Partition: q.Partition, Epoch: wire.NoEpoch,
+			LogStart: -1, Stable: -1, Committed: -1, End: -1, Next: q.Offset,
+			Diverge: wire.NoEpoch, DivergeEnd: -1, CorruptFrom: -1, CorruptTo: -1,
+		})
+		if err := f.locateOne(image, i, limit-f.total, now); err != nil {
+			f.reject(i, err)
+		}
+	}
+}
+
+// reject replaces the records of result i by an error.
+func (f *Fetch) reject(i int, err error) {
+	r := &f.Results[i]
+	r.Code, r.Bytes, r.Next = wire.CodeOf(err), 0, f.Positions[i].Offset
+	if bad, ok := errors.AsType[*storage.CorruptRange](err); ok {
+		r.CorruptFrom, r.CorruptTo = bad.From, bad.To
+	}
+	f.urgent, f.lastErr = true, err
+	f.RetryAfter = max(f.RetryAfter, admission.RetryAfter(err))
+	f.plane.Admission.Refused(f.Caller, err)
+}
+
+// locateOne locates up to space bytes for position i.
+func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) error {
+	q, r := &f.Positions[i], &f.Results[i]
+	id := wire.PartitionID{Topic: q.Topic, Partition: q.Partition}
+	topic, err := image.Resolve(id)
+	if err != nil {
+		return err
+	}
+	v, p, err := f.plane.Reader(id)
+	if err != nil {
+		return err
+	}
+	f.partitions[i] = p
+	bound := readBound(v, f.ReadCommitted)
+	if v.Err != nil && q.Offset >= bound {
+		return v.Err
+	}
+	r.Epoch, r.LogStart, r.Stable, r.Committed, r.End = v.Epoch, v.Start, v.Stable, v.Committed, v.End
+	if err := checkPosition(q, r, v); err != nil || q.Offset >= bound {
+		return err
+	}
+	if space <= 0 && f.total > 0 {
+		f.urgent = true
+		return nil
+	}
+	s := span{index: i, topic: topic, quota: f.plane.Admission.TopicQuota(f.Caller, topic)}
+	if err := s.quota.Check(now, true); err != nil {
+		return err
+	}
+	maxBytes := s.quota.LimitResponse(min(int64(q.MaxBytes), max(space, 1)))
+	if err := f.find(&s, v, bound, int(maxBytes)); err != nil || s.Len == 0 {
+		return err
+	}
+	if f.total > 0 && s.Len > space {
+		closeRange(&s.FileRange) // the next fetch takes it
+		f.urgent = true
+		return nil
+	}
+	f.urgent = f.urgent || s.Next < bound || v.Err != nil
+	r.Next, r.Bytes = s.Next, uint32(s.Len)
+	if f.ReadCommitted {
+		r.Aborted = v.Log.Aborted(nil, q.Offset, s.Next)
+	}
+	f.spans = append(f.spans, s)
+	f.total += s.Len
+	return nil
+}
+
+// checkPosition returns an error unless q lies within the leader's log.
+func checkPosition(q *wire.FetchPartition, r *wire.FetchResult, v *repl.View) error {
+	if err := checkEpoch(q.Epoch, v.Epoch); err != nil {
+		return err
+	}
+	if q.LastEpoch != wire.NoEpoch {
+		// The epoch of the reader's last batch must reach the reader's offset.
+		// An epoch older than all known ones ended at or before the log start.
+		epoch, end := v.Log.EpochEnd(q.LastEpoch)
+		if end < q.Offset || epoch != q.LastEpoch && epoch != wire.NoEpoch {
+			r.Diverge, r.DivergeEnd = epoch, end
+			return wire.CodeTruncated
+		}
+	}
+	if q.Offset < v.Start || q.Offset > v.End {
+		return wire.CodeOutOfRange
+	}
+	return nil
+}
+
+// find sets the range of s. If that would block the current goroutine, it
+// leaves s empty and notes where to repeat the pass.
+func (f *Fetch) find(s *span, v *repl.View, bound wire.Offset, maxBytes int) (err error) {
+	p, from := f.partitions[s.index], f.Positions[s.index].Offset
+	if remote := &f.plane.Remote; remote.Holds != nil && remote.Holds(v, from) {
+		if f.allowed < onRemote {
+			f.require(onRemote, remote.Queue)
+			return nil
+		}
+		s.remote, s.First = true, from
+		s.FileRange, s.Next, err = remote.Read(p, from, bound, maxBytes)
+		return err
+	}
+	if s.Range, err = v.Log.FindCached(from, bound, maxBytes); err != storage.ErrNotCached {
+		return err
+	}
+	if f.allowed < onDisk {
+		f.require(onDisk, f.plane.IO(p.Dir()))
+		return nil
+	}
+	s.Range, err = v.Log.Find(from, bound, maxBytes)
+	return err
+}

@@ -1,0 +1,88 @@
+package dataplane
+
+import (
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// ListOffsets answers each query, in order. queries must not change until done is called.
+func (d *Plane) ListOffsets(who *admission.Caller, queries []wire.OffsetQuery, readCommitted bool, done func([]wire.OffsetResult, error)) {
+	answer := func() {
+		results := make([]wire.OffsetResult, len(queries))
+		for i, q := range queries {
+			r := &results[i]
+			*r = wire.OffsetResult{Time: -1, Epoch: wire.NoEpoch}
+			if err := d.findOffset(q, readCommitted, r); err != nil || r.Offset < 0 {
+				r.Code, r.Offset, r.Time = wire.CodeOf(err), -1, -1
+			}
+		}
+		done(results, nil)
+	}
+	if q := d.offsetsQueue(queries); q == nil {
+		answer()
+	} else if !q.Submit(answer, func() { done(nil, ErrPanic) }) {
+		d.Admission.Refused(who, errBusy)
+		done(nil, errBusy)
+	}
+}
+
+// offsetsQueue returns where to run queries, or nil if none reads the log.
+func (d *Plane) offsetsQueue(queries []wire.OffsetQuery) (queue *work.Queue) {
+	for _, q := range queries {
+		if q.Kind == wire.Earliest || q.Kind == wire.Latest {
+			continue
+		}
+		if _, p, err := d.Reader(wire.PartitionID{Topic: q.Topic, Partition: q.Partition}); err == nil {
+			return d.IO(p.Dir())
+		}
+		queue = d.cpu // the partition may come online before the query runs
+	}
+	return queue
+}
+
+func (d *Plane) findOffset(q wire.OffsetQuery, readCommitted bool, r *wire.OffsetResult) error {
+	id := wire.PartitionID{Topic: q.Topic, Partition: q.Partition}
+	if _, err := d.Image().Resolve(id); err != nil {
+		return err
+	}
+	v, _, err := d.Reader(id)
+	if err != nil {
+		return err
+	}
+	r.Epoch = v.Epoch
+	if err := checkEpoch(q.Epoch, v.Epoch); err != nil {
+		return err
+	}
+	switch bound := readBound(v, readCommitted); q.Kind {
+	case wire.Earliest:
+		r.Offset = v.Start
+	case wire.Latest:
+		r.Offset = bound
+	case wire.Greatest:
+		r.Offset, r.Time, err = v.Log.FindGreatest(bound, d.Memory)
+	case wire.AtEventTime:
+		r.Offset, r.Time, err = v.Log.FindTime(storage.EventTime, q.Time, bound, d.Memory)
+	case wire.AtAppendTime:
+		r.Offset, r.Time, err = v.Log.FindTime(storage.AppendTime, q.Time, bound, d.Memory)
+	}
+	return err
+}
+
+// Trim deletes the records below before. done receives the new log start once it is durable.
+func (d *Plane) Trim(who *admission.Caller, id wire.PartitionID, before wire.Offset, done func(start wire.Offset, err error)) {
+	if _, err := d.Image().Resolve(id); err != nil {
+		done(-1, err)
+		return
+	}
+	p, err := d.Leader(id)
+	if err != nil {
+		done(-1, err)
+		return
+	}
+	p.Trim(before, func(start wire.Offset, err error) {
+		d.Admission.Refused(who, err)
+		done(start, err)
+	})
+}

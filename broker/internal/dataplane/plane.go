@@ -1,0 +1,155 @@
+package dataplane
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// Config connects a Plane to the rest of the broker.
+type Config struct {
+	Image func() *coord.Image
+	// Partition returns a partition that this broker leads, or why it does not.
+	Partition func(wire.PartitionID) (*repl.Partition, error)
+	Dirs      []*storage.Dir
+	Admission *admission.Controller
+	Memory    *mem.Budget // shared with the listeners
+	Work      *work.Set
+	Now       func() mem.Now
+	Sleep     func(time.Duration) // pauses an I/O worker; nil disables CatchUpRate
+
+	Parallelism int   // CPU workers and shards; 1 is deterministic
+	IOWorkers   int   // per directory
+	MaxDelayed  int   // fetches waiting for records
+	CatchUpRate int64 // cold bytes per second and directory while clients produce; 0: unlimited
+}
+
+// A Plane is a broker's data path. Its methods are safe for concurrent use.
+// The exported fields must not change once it serves requests.
+type Plane struct {
+	Config
+
+	// Transactional takes over a request's writes to one partition if any of
+	// them is transactional. Calls for one Stream come in order.
+	Transactional func(request *Produce, p *repl.Partition, writes []repl.Write)
+	// Remote serves offsets that are no longer on the local disk.
+	Remote Remote
+
+	cpu      *work.Queue
+	disks    map[*storage.Dir]*disk
+	shards   []shard
+	verify   mem.Latency
+	delivery deliveryTimes
+}
+
+// Remote is the read side of tiered storage. The zero value holds nothing.
+type Remote struct {
+	// Holds reports whether offset must be read remotely. It must not block.
+	Holds func(v *repl.View, offset wire.Offset) bool
+	// Read returns verified whole batches, like storage.View.Find. It runs on Queue.
+	Read  func(p *repl.Partition, from, bound wire.Offset, maxBytes int) (r wire.FileRange, next wire.Offset, err error)
+	Queue *work.Queue
+}
+
+type disk struct {
+	io       *work.Queue
+	throttle *throttle
+}
+
+// A shard holds the state that every request writes. Requests pick one at
+// random, so that cores rarely contend.
+type shard struct {
+	delayed                          delayedFetches
+	batches, bytes, records, fetched atomic.Int64
+	_                                [64]byte // keeps shards on separate cache lines
+}
+
+// maxJobs bounds the CPU queue and each I/O queue.
+const maxJobs = 1 << 10
+
+// ErrPanic completes a request that panicked. Its Fetch must not be reused.
+var ErrPanic = wire.Errorf(wire.CodeInternal, "internal error; see the broker's log")
+
+var (
+	errMemory  error = &wire.Error{Code: wire.CodeBusy, Message: "no memory for the request", RetryAfter: 100 * time.Millisecond, Limit: wire.LimitMemory}
+	errBusy    error = &wire.Error{Code: wire.CodeBusy, Message: "too many requests are waiting for a worker", RetryAfter: 100 * time.Millisecond, Limit: wire.LimitWork}
+	errDelayed error = &wire.Error{Code: wire.CodeBusy, Message: "too many fetches are waiting for records", RetryAfter: time.Second, Limit: wire.LimitParked}
+)
+
+// New returns a plane and adds its queues to c.Work.
+func New(c Config) *Plane {
+	d := &Plane{Config: c, disks: map[*storage.Dir]*disk{}, shards: make([]shard, c.Parallelism)}
+	for i := range d.shards {
+		s := &d.shards[i].delayed
+		s.woken, s.wheel = c.Work.NewQueue("a fetch", 1, c.MaxDelayed), c.Work.NewWheel()
+	}
+	d.cpu = c.Work.NewQueue("a worker", c.Parallelism, maxJobs)
+	for _, dir := range c.Dirs {
+		d.disks[dir] = &disk{c.Work.NewDetachedQueue("a disk read", c.IOWorkers, maxJobs), newThrottle(c.CatchUpRate)}
+	}
+	return d
+}
+
+// CPU returns the queue for work such as decompression.
+func (d *Plane) CPU() *work.Queue { return d.cpu }
+
+// IO returns the queue for reads that may wait for the disk of dir.
+func (d *Plane) IO(dir *storage.Dir) *work.Queue { return d.disks[dir].io }
+
+// Leader returns a partition that this broker leads and that is online.
+func (d *Plane) Leader(id wire.PartitionID) (*repl.Partition, error) {
+	p, err := d.Partition(id)
+	if err != nil {
+		return nil, err
+	}
+	if err := p.View().Err; err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+// Reader is like Leader, but also returns an offline partition that can still
+// be read up to the view's Bound.
+func (d *Plane) Reader(id wire.PartitionID) (*repl.View, *repl.Partition, error) {
+	p, err := d.Partition(id)
+	if err != nil {
+		return nil, nil, err
+	}
+	v := p.View()
+	if v.Err != nil && v.Bound() <= v.Start {
+		return nil, nil, v.Err
+	}
+	return v, p, nil
+}
+
+// Forget drops the state kept for a deleted topic.
+func (d *Plane) Forget(id wire.TopicID) {
+	d.delivery.drop(id)
+	d.Admission.Forget(id)
+}
+
+// readBound returns the offset below which a consumer may read.
+func readBound(v *repl.View, readCommitted bool) wire.Offset {
+	if readCommitted {
+		return min(v.Bound(), v.Stable)
+	}
+	return v.Bound()
+}
+
+// checkEpoch compares a client's leader epoch with the current one.
+func checkEpoch(client, current wire.Epoch) error {
+	switch {
+	case client == wire.NoEpoch || client == current:
+		return nil
+	case client < current:
+		return wire.CodeFencedEpoch
+	}
+	return wire.CodeUnknownEpoch
+}

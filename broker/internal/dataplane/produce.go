@@ -1,0 +1,239 @@
+package dataplane
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// maxBatches bounds the batches of one produce request.
+const maxBatches = 1 << 14
+
+// A Produce is a request to append batches. It belongs to the plane until Done
+// is called and may then be reused, which avoids allocations.
+type Produce struct {
+	Caller  *admission.Caller
+	Stream  *Stream // orders a connection's requests; nil: no order
+	Acks    int8
+	Timeout time.Duration // 0: none
+	Batches []wire.Batch  // each names its partition and is stamped in place
+	Body    *mem.Buf      // holds Batches and is retained as needed; may be nil
+
+	Rules storage.Rules // apply to every batch
+	TxnID string        // of transactional batches
+	TxnV1 bool          // the client adds partitions to its transaction itself
+
+	Validated bool // the listener has already checked the batches, their sizes and their records
+	Timed     bool // the request is sampled for latency metrics
+	// Defer, if set, may postpone an append until the listener has submitted
+	// its other buffered requests. It is called only within Plane.Produce.
+	Defer func(wire.Later)
+	// Done receives nil if Results is valid. An error means that nothing was appended.
+	Done func(error)
+
+	Results []wire.ProduceResult // one per batch
+
+	plane   *Plane
+	shard   *shard
+	began   mem.Now
+	entries []*entry     // admitted batches; spare ones lie beyond the length
+	writes  []repl.Write // parallel to entries
+	charged int64        // bytes taken from the memory budget
+	pending atomic.Int32 // unfinished writes, plus one while they are dispatched
+	next    *Produce     // in Stream
+	ready   bool         // in Stream
+}
+
+// An entry is one admitted batch.
+type entry struct {
+	request        *Produce
+	index          int // in Batches and Results
+	partition      *repl.Partition
+	bytes, records int64                         // the batch may be freed before its ack
+	done           func(storage.Appended, error) // finish, bound once
+}
+
+// Produce checks the batches of p and appends those that pass.
+func (d *Plane) Produce(p *Produce) {
+	n := len(p.Batches)
+	if n == 0 || n > maxBatches {
+		p.Done(wire.Errorf(wire.CodeInvalidRequest, "%d batches; a request holds 1 to %d", n, maxBatches))
+		return
+	}
+	p.plane, p.shard, p.began, p.charged = d, &d.shards[d.pickShard()], d.Now(), 0
+	p.Results = slices.Grow(p.Results[:0], n)[:n]
+	image := d.Image()
+	for i := range p.Batches {
+		p.Results[i] = wire.ProduceResult{Base: -1, AppendTime: -1, LogStart: -1, Epoch: wire.NoEpoch}
+		if err := p.admit(image, i); err != nil {
+			p.reject(i, err)
+		}
+	}
+	// Batches stay charged until their ack. Otherwise the queues of thousands
+	// of partitions could fill without bound behind a stalled disk.
+	if !d.Memory.TryTake(p.charged) {
+		d.Admission.Refused(p.Caller, errMemory)
+		p.complete(errMemory)
+		return
+	}
+	if p.Stream.idle() {
+		p.dispatch(p.Defer)
+		return
+	}
+	p.retain()
+	p.Stream.add(p)
+	p.Stream.release(p)
+}
+
+// admit adds an entry for batch i, or returns a definite error.
+func (p *Produce) admit(image *coord.Image, i int) error {
+	d, batch := p.plane, p.Batches[i]
+	id := wire.PartitionID{Topic: batch.Topic(), Partition: batch.Partition()}
+	topic, err := image.Resolve(id)
+	// Damage is reported first: a batch damaged in transit may name any topic.
+	if err := cmp.Or(p.verify(batch, topic), err); err != nil {
+		return err
+	}
+	partition, err := d.Leader(id)
+	if err != nil {
+		return err
+	}
+	quota := d.Admission.TopicQuota(p.Caller, topic)
+	if err := quota.Check(p.began, true); err != nil {
+		return err
+	}
+	if err := d.Admission.CheckDisk(partition.Dir(), admission.Refuse); err != nil {
+		return err
+	}
+	if err := partition.Admit(p.began); err != nil {
+		return err
+	}
+	quota.Charge(p.began, int64(len(batch)), 1)
+	e := p.addEntry()
+	e.index, e.partition, e.bytes, e.records = i, partition, int64(len(batch)), int64(batch.Count())
+	p.charged += e.bytes
+	return nil
+}
+
+// verify checks the header and CRCs of a batch. topic is nil if it is unknown.
+func (p *Produce) verify(batch wire.Batch, topic *coord.Topic) error {
+	switch {
+	case p.Validated:
+		return nil
+	case topic == nil:
+		return batch.VerifyProduce(wire.BatchLimits{MaxBatch: wire.MaxBatchBytes})
+	}
+	return batch.VerifyProduce(wire.BatchLimits{MaxBatch: int(topic.Config.MaxBatchBytes), MaxRecords: wire.DefaultMaxRecords})
+}
+
+func (p *Produce) addEntry() *entry {
+	n := len(p.entries)
+	p.entries = slices.Grow(p.entries, 1)[:n+1]
+	if p.entries[n] == nil {
+		e := &entry{request: p}
+		e.done = e.finish
+		p.entries[n] = e
+	}
+	return p.entries[n]
+}
+
+func (p *Produce) retain() *mem.Buf {
+	if p.Body == nil {
+		return nil
+	}
+	return p.Body.Retain()
+}
+
+// dispatch hands the entries to their partitions, one call per partition.
+func (p *Produce) dispatch(postpone func(wire.Later)) {
+	slices.SortStableFunc(p.entries, func(a, b *entry) int {
+		x, y := a.partition.ID(), b.partition.ID()
+		return cmp.Or(cmp.Compare(x.Topic, y.Topic), cmp.Compare(x.Partition, y.Partition))
+	})
+	if p.Timed {
+		p.plane.verify.Record(p.plane.Now().Mono - p.began.Mono)
+	}
+	var deadline time.Duration
+	if p.Timeout > 0 {
+		deadline = p.began.Mono + p.Timeout
+	}
+	for _, e := range p.entries {
+		p.writes = append(p.writes, repl.Write{
+			Batch: p.Batches[e.index], Acks: p.Acks, Deadline: deadline, Since: p.began.Mono, Body: p.retain(), Done: e.done,
+		})
+	}
+	p.pending.Store(int32(len(p.entries)) + 1)
+	for from, to := 0, 0; from < len(p.entries); from = to {
+		partition := p.entries[from].partition
+		for to < len(p.entries) && p.entries[to].partition == partition {
+			to++
+		}
+		p.append(partition, p.writes[from:to:to], postpone)
+	}
+	p.finishOne()
+}
+
+func (p *Produce) append(partition *repl.Partition, writes []repl.Write, postpone func(wire.Later)) {
+	switch {
+	case p.plane.Transactional != nil && slices.ContainsFunc(writes, func(w repl.Write) bool { return w.Batch.Transactional() }):
+		p.plane.Transactional(p, partition, writes)
+	case !partition.Produce(writes):
+	case postpone != nil:
+		postpone(partition)
+	default:
+		partition.Enter(false)
+		partition.Leave()
+	}
+}
+
+func (p *Produce) reject(i int, err error) {
+	p.plane.Admission.Refused(p.Caller, err)
+	r := &p.Results[i]
+	r.Code, r.Message = wire.CodeOf(err), err.Error()
+	if c, ok := errors.AsType[*storage.Conflict](err); ok {
+		r.Base = c.End
+	}
+	if e, ok := errors.AsType[*wire.Error](err); ok {
+		r.Message = e.Message
+		r.RetryAfterMillis = uint32((e.RetryAfter + time.Millisecond - 1).Milliseconds())
+	}
+}
+
+func (e *entry) finish(at storage.Appended, err error) {
+	p := e.request
+	if err != nil {
+		p.reject(e.index, err)
+	} else {
+		v, r := e.partition.View(), &p.Results[e.index]
+		r.Base, r.AppendTime, r.LogStart, r.Epoch = at.First, at.Time, v.Start, v.Epoch
+		p.shard.batches.Add(1)
+		p.shard.bytes.Add(e.bytes)
+		p.shard.records.Add(e.records)
+	}
+	p.finishOne()
+}
+
+func (p *Produce) finishOne() {
+	if p.pending.Add(-1) == 0 {
+		p.plane.Memory.Give(p.charged)
+		p.complete(nil)
+	}
+}
+
+func (p *Produce) complete(err error) {
+	for _, e := range p.entries {
+		e.partition = nil
+	}
+	clear(p.writes)
+	p.entries, p.writes = p.entries[:0], p.writes[:0]
+	p.Done(err)
+}

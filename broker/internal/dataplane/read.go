@@ -1,0 +1,28 @@
+package dataplane
+
+import (
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/wire"
+)
+
+// Read passes decompressed batches to use, starting with the one that holds
+// from: at least one, and as many as fit maxBytes. It returns the offsets they
+// cover, with an error those it located. Unlike Fetch, Read blocks.
+func (d *Plane) Read(who *admission.Caller, id wire.PartitionID, from wire.Offset, maxBytes int, use func(batches []byte) error) (first, next wire.Offset, err error) {
+	f := &Fetch{plane: d, allowed: onRemote, Caller: who, MaxBytes: int64(maxBytes), Positions: []wire.FetchPartition{{
+		Topic: id.Topic, Partition: id.Partition, Offset: from, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: uint32(maxBytes),
+	}}}
+	defer f.Release()
+	if f.locate(d.Now()); len(f.spans) == 0 {
+		return from, from, f.lastErr
+	}
+	var decoder wire.Decoder
+	defer decoder.Release()
+	s := &f.spans[0]
+	plain, next, err := f.decompressSpan(s, f.MaxBytes, &decoder)
+	if err != nil {
+		return s.First, s.Next, err
+	}
+	defer plain.release()
+	return wire.Batch(plain.B).BaseOffset(), next, use(plain.B)
+}

@@ -1,0 +1,96 @@
+package dataplane
+
+import (
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// Stats are a plane's totals since the start.
+type Stats struct {
+	Batches, Bytes, Records int64 // produced
+	FetchedBytes            int64
+}
+
+// Stats returns the current totals.
+func (d *Plane) Stats() (sum Stats) {
+	for i := range d.shards {
+		s := &d.shards[i]
+		sum.Batches += s.batches.Load()
+		sum.Bytes += s.bytes.Load()
+		sum.Records += s.records.Load()
+		sum.FetchedBytes += s.fetched.Load()
+	}
+	return sum
+}
+
+func (d *Plane) pickShard() int { return rand.IntN(len(d.shards)) }
+
+// VerifyTime returns how long timed produce requests took to check.
+func (d *Plane) VerifyTime() *mem.Latency { return &d.verify }
+
+// WriteMetrics writes the metrics of the data path.
+func (d *Plane) WriteMetrics(w *metrics.Writer) {
+	s := d.Stats()
+	w.Counter("teralog_produce_batches_total", "Batches produced successfully, including duplicates.", float64(s.Batches))
+	w.Counter("teralog_produce_bytes_total", "Bytes of produced batches, as stored.", float64(s.Bytes))
+	w.Counter("teralog_produce_records_total", "Records in produced batches.", float64(s.Records))
+	w.Counter("teralog_fetch_bytes_total", "Bytes of batches in fetch responses.", float64(s.FetchedBytes))
+	w.Gauge("teralog_parked_fetches", "Fetches waiting for records.", float64(d.Delayed()))
+	w.Counter("teralog_cold_pause_seconds_total", "Deprecated and always 0: CPU pressure does not pause readers.", 0)
+	w.Family("teralog_handover_seconds", metrics.Histogram, "Time from append to delivery to a consumer, sampled one in seven. Topics beyond the first 100 share the empty name.")
+	d.delivery.each(func(topic string, l *mem.Latency) { w.Histogram(l, "topic", topic) })
+}
+
+// maxTimedTopics bounds the topics with a delivery histogram of their own.
+const maxTimedTopics = 100
+
+// deliveryTimes records the age of records when consumers receive them.
+type deliveryTimes struct {
+	topics sync.Map // wire.TopicID to *topicTimes
+	count  atomic.Int32
+	others mem.Latency
+}
+
+type topicTimes struct {
+	name string
+	age  mem.Latency
+}
+
+func (d *deliveryTimes) of(t *coord.Topic) *mem.Latency {
+	v, ok := d.topics.Load(t.ID)
+	if !ok {
+		if d.count.Load() >= maxTimedTopics {
+			return &d.others
+		}
+		if v, ok = d.topics.LoadOrStore(t.ID, &topicTimes{name: t.Name}); !ok {
+			d.count.Add(1)
+		}
+	}
+	return &v.(*topicTimes).age
+}
+
+func (d *deliveryTimes) drop(id wire.TopicID) {
+	if _, ok := d.topics.LoadAndDelete(id); ok {
+		d.count.Add(-1)
+	}
+}
+
+// each visits the histograms in name order, starting with the shared one.
+func (d *deliveryTimes) each(visit func(topic string, l *mem.Latency)) {
+	byName := map[string]*mem.Latency{"": &d.others}
+	for _, v := range d.topics.Range {
+		t := v.(*topicTimes)
+		byName[t.name] = &t.age
+	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		visit(name, byName[name])
+	}
+}

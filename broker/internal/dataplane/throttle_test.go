@@ -1,0 +1,48 @@
+package dataplane
+
+import (
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+)
+
+// TestThrottle: readers far behind are throttled while others produce, and only then.
+func TestThrottle(t *testing.T) {
+	const rate = 100 << 20
+	l := newThrottle(rate)
+	at := func(ms int64) mem.Now { return mem.Now{Mono: time.Duration(ms) * time.Millisecond} }
+	f := func(ms, n, produced int64, want time.Duration) {
+		t.Helper()
+		if got := l.delay(n, produced, at(ms)); got < want-time.Millisecond || got > want+time.Millisecond {
+			t.Errorf("at %d ms, %d batches produced: waits %v before %d bytes, want %v", ms, produced, got, n, want)
+		}
+	}
+
+	f(0, 1<<30, 0, 0) // nobody produces
+	f(1000, 1<<30, 0, 0)
+	f(1001, rate/burstsPerSecond, 5, 0) // somebody does
+	f(1001, 10<<20, 6, 0)               // the last one on credit
+	f(1001, 10<<20, 7, 100*time.Millisecond)
+	f(1101, 10<<20, 7, 100*time.Millisecond)
+	f(1202, 1<<30, 7, 0) // nobody any more
+	l = newThrottle(0)
+	f(0, 1<<40, 5, 0)
+	f(1, 1<<40, 6, 0)
+}
+
+// TestThrottleMakesUp: a reader gets exactly its rate from a disk that stalls for 40 ms
+// in each 100.
+func TestThrottleMakesUp(t *testing.T) {
+	for _, rate := range []int64{32 << 20, 512 << 20, 2 << 30} {
+		const piece, seconds, period, away = 1 << 20, 10, 100 * time.Millisecond, 40 * time.Millisecond
+		l, read := newThrottle(rate), int64(0)
+		for now := (mem.Now{}); now.Mono < seconds*time.Second; read += piece {
+			now.Mono += l.delay(piece, read+1, now)
+			now.Mono += max(away-now.Mono%period, 0)
+		}
+		if got := read / seconds; got < rate*98/100 || got > rate*102/100 {
+			t.Errorf("%d bytes a second, want %d", got, rate)
+		}
+	}
+}

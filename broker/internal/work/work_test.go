@@ -1,0 +1,64 @@
+package work
+
+import (
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+)
+
+func newSet(now *mem.Now) *Set {
+	return NewSet(func() mem.Now { return *now }, slog.New(slog.DiscardHandler))
+}
+
+func TestQueueOrderBoundAndPanic(t *testing.T) {
+	s, got := newSet(new(mem.Now)), ""
+	q := s.NewQueue("q", 1, 2)
+	q.Submit(func() { panic("x") }, func() { got += "a" })
+	q.Submit(func() { got += "b" }, nil)
+	if q.Submit(func() { got += "!" }, nil) {
+		t.Fatal("a full queue took a job")
+	}
+	task := q.NewTask(func() { got += "c" })
+	task.Wake()
+	task.Wake()
+	if s.Drain(); got != "abc" {
+		t.Fatalf("ran %q", got)
+	}
+}
+
+func TestEverySurvivesPanics(t *testing.T) {
+	var now mem.Now
+	s, runs := newSet(&now), 0
+	s.Every(s.NewQueue("q", 1, 1), time.Second, func() { runs++; panic("x") })
+	for ; now.Mono <= 3*time.Second; now.Mono += time.Second / 2 {
+		s.Drain()
+	}
+	if runs != 3 {
+		t.Fatalf("%d runs in three periods", runs)
+	}
+}
+
+func TestWakeDuringRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSet(new(mem.Now))
+		go s.Run(t.Context())
+		var runs atomic.Int32
+		release := make(chan struct{})
+		task := s.NewQueue("q", 4, 1).NewTask(func() { runs.Add(1); <-release })
+		for range 3 {
+			task.Wake()
+			synctest.Wait()
+		}
+		if runs.Load() != 1 {
+			t.Errorf("%d concurrent runs", runs.Load())
+		}
+		close(release)
+		if synctest.Wait(); runs.Load() != 2 {
+			t.Errorf("%d runs, want 2", runs.Load())
+		}
+	})
+}
