@@ -14,10 +14,10 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"runtime"
-	"runtime/debug"
+	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/broker"
@@ -40,72 +40,93 @@ var commands = []command{
 	{"produce", "write records from stdin or a file", cli.Produce},
 	{"consume", "read records by offset or by time", cli.Consume},
 	{"offsets", "show where the partitions of a topic begin and end", cli.Offsets},
-	{"config", "check a configuration file, and show what would be in force", broker.ConfigCommand},
-	{"log", "look into the files of a stopped broker", broker.Log},
+	{"config", "validate a configuration file and show the effective settings", broker.ConfigCommand},
+	{"log", "inspect and verify the files of a stopped broker", broker.Log},
 	{"demo", "load real records, read them back, kill the broker, check everything", demo},
 	{"bench", "measure this machine and Teralog on it", benchRun},
 	{"sim", "run a simulated broker through crashes and power cuts", sim.Run},
-	{"version", "print the version", version},
+	{"ping", "check that the brokers respond", cli.Ping},
+	{"profile", "save servers and credentials under a name", cli.Profile},
+	{"version", "print the version", cli.Version},
+}
+
+func init() { // completion reads the table that lists it
+	commands = append(commands, command{"completion", "print a shell completion script", completion})
 }
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	os.Exit(run(ctx, os.Args[1:]))
+	// Commands that own data or child processes take the time they need to stop.
+	// The others end even if they are blocked where ctx does not reach.
+	if len(os.Args) > 1 && !slices.Contains([]string{"serve", "dev", "demo", "bench", "sim"}, os.Args[1]) {
+		context.AfterFunc(ctx, func() {
+			stop() // a second signal ends the process at once
+			time.Sleep(8 * time.Second)
+			os.Exit(130)
+		})
+	}
+	os.Exit(run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
-func run(ctx context.Context, args []string) int {
-	if len(args) == 0 || args[0] == "help" || args[0] == "-h" || args[0] == "--help" {
-		usage(os.Stdout)
-		if len(args) == 0 {
-			return 2
+func run(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) int {
+	if len(args) == 0 {
+		usage(out)
+		return 2
+	}
+	name, rest := args[0], args[1:]
+	switch name {
+	case "help", "-h", "-help", "--help":
+		if len(rest) > 0 && !strings.HasPrefix(rest[0], "-") {
+			return run(ctx, slices.Concat(rest, []string{"--help"}), in, out, notes)
 		}
+		usage(out)
 		return 0
+	case "--version", "-version", "-V", "-v":
+		name = "version"
 	}
-	names := make([]string, len(commands))
-	for i, c := range commands {
-		names[i] = c.name
-		if c.name != args[0] {
-			continue
+	var names []string
+	for _, c := range commands {
+		if c.name == name {
+			return cli.ReportError(notes, "teralog "+name, rest, c.run(ctx, rest, in, out, notes))
 		}
-		err := c.run(ctx, args[1:], os.Stdin, os.Stdout, os.Stderr)
-		return cli.ReportError(os.Stderr, "teralog "+c.name, args, err)
+		names = append(names, c.name)
 	}
-	fmt.Fprintf(os.Stderr, "teralog: unknown command %q", args[0])
-	if near := wire.Nearest(args[0], names); near != "" {
-		fmt.Fprintf(os.Stderr, "; did you mean %q?", near)
+	hint := "`teralog help` lists the commands"
+	if strings.HasPrefix(name, "-") {
+		hint = "flags go after the command"
+	} else if near := wire.Nearest(name, names); near != "" {
+		hint = fmt.Sprintf("did you mean %q?", near)
 	}
-	fmt.Fprintln(os.Stderr, "\nRun `teralog help` for the commands.")
-	return 2
+	return cli.ReportError(notes, "teralog", args, usageError{fmt.Errorf("unknown command %q; %s", name, hint)})
+}
+
+type usageError struct{ error }
+
+func (usageError) ExitCode() int { return 2 }
+
+func completion(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	return cli.Completion(args, out, func(path []string) string {
+		var help strings.Builder
+		run(ctx, append(path, "--help"), strings.NewReader(""), &help, &help)
+		return help.String()
+	})
 }
 
 func usage(w io.Writer) {
 	fmt.Fprint(w, "Teralog is a distributed log: topics of partitions, each an append-only sequence of records.\n\nUsage: teralog COMMAND [flags]\n\nCommands:\n")
 	for _, c := range commands {
-		fmt.Fprintf(w, "  %-9s %s\n", c.name, c.summary)
+		fmt.Fprintf(w, "  %-11s %s\n", c.name, c.summary)
 	}
 	fmt.Fprint(w, `
-A first round, with the broker in one terminal and the rest in another:
+Quick start, with the broker in one terminal and the rest in another:
   teralog serve
   teralog topic create greetings -p 3
   echo hello | teralog produce greetings
   teralog consume greetings --from start --until-end
 
-teralog COMMAND --help tells more. TERALOG_SERVERS names the broker (default 127.0.0.1:7400).
+teralog COMMAND --help shows flags and examples. TERALOG_SERVERS names the brokers (default 127.0.0.1:7400).
 `)
-}
-
-func version(_ context.Context, _ []string, _ io.Reader, out, _ io.Writer) error {
-	revision := "unknown revision"
-	if b, ok := debug.ReadBuildInfo(); ok {
-		for _, s := range b.Settings {
-			if s.Key == "vcs.revision" {
-				revision = s.Value
-			}
-		}
-	}
-	_, err := fmt.Fprintf(out, "teralog %s (%s, %s, %s/%s)\n", wire.Software, revision, runtime.Version(), runtime.GOOS, runtime.GOARCH)
-	return err
 }
 
 // flights are real records for the demo to load; testdata/flights says which.

@@ -24,7 +24,7 @@ func TestTendRarely(t *testing.T) {
 			if _, err := p.Produce(t.Context(), *pinned(int32(i%2), 10)); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(timeout / 100)
+			time.Sleep(overdueAfter / 100)
 			if now := planned(); now != at {
 				t.Fatalf("record %d: the next look moved from %v to %v", i, at, now)
 			}

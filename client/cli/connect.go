@@ -39,11 +39,11 @@ func (n *connection) addFlags(set *flag.FlagSet) {
 
 func (n *connection) options() (o client.Options, err error) {
 	o = client.Options{Name: "teralog-cli", RequestTimeout: n.requestTimeout}
-	o.Servers = strings.FieldsFunc(wire.Unquote(n.servers), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
-	for _, addr := range o.Servers {
-		if _, _, err := net.SplitHostPort(addr); err != nil || strings.Contains(addr, "/") {
-			return o, usageError("--servers: %q is not host:port, such as %s", addr, defaultServer)
-		}
+	if o.Servers, err = parseServers(n.servers); err != nil {
+		return o, err
+	}
+	if n.requestTimeout <= 0 {
+		return o, usageError("--request-timeout must be positive")
 	}
 	if o.TLS, err = n.tls.Config(); err != nil {
 		return o, usageError("TLS: %w", err)
@@ -51,10 +51,30 @@ func (n *connection) options() (o client.Options, err error) {
 	return o, nil
 }
 
+func parseServers(s string) ([]string, error) {
+	servers := strings.FieldsFunc(wire.Unquote(s), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+	if len(servers) == 0 {
+		return nil, usageError("--servers is empty")
+	}
+	for _, addr := range servers {
+		if _, _, err := net.SplitHostPort(addr); err != nil || strings.Contains(addr, "/") {
+			return nil, usageError("--servers: %q is not host:port, such as %s", addr, defaultServer)
+		}
+	}
+	return servers, nil
+}
+
+func (f *flags) clientOptions() (client.Options, error) {
+	if err := f.applyProfile(); err != nil {
+		return client.Options{}, err
+	}
+	return f.options()
+}
+
 // run parses args, connects, and calls do with least to most arguments.
 func (f *flags) run(ctx context.Context, args []string, least, most int, do func(c *client.Client, args []string) error) error {
 	return f.runLocal(ctx, args, least, most, func(args []string) error {
-		o, err := f.options()
+		o, err := f.clientOptions()
 		if err != nil {
 			return err
 		}
@@ -66,7 +86,7 @@ func (f *flags) run(ctx context.Context, args []string, least, most int, do func
 		if err := reach(ctx, o); err != nil {
 			return f.advise(err)
 		}
-		return do(c, args)
+		return supervise(f.notes, c.LastError, func() error { return do(c, args) })
 	})
 }
 
@@ -106,9 +126,13 @@ func reach(ctx context.Context, o client.Options) (err error) {
 func handshake(ctx context.Context, o client.Options, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	c, err := wire.Dial(ctx, &net.Dialer{}, addr, wire.DialOptions{Client: o.Name, Software: wire.Software, TLS: o.TLS})
+	c, err := dial(ctx, o, addr)
 	if err == nil {
 		c.Close()
 	}
 	return err
+}
+
+func dial(ctx context.Context, o client.Options, addr string) (*wire.Conn, error) {
+	return wire.Dial(ctx, &net.Dialer{}, addr, wire.DialOptions{Client: o.Name, Software: wire.Software, TLS: o.TLS})
 }

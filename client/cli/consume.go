@@ -1,12 +1,11 @@
 package cli
 
 import (
-	"bufio"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/teralog/teralog/client"
@@ -15,38 +14,50 @@ import (
 
 const consumeHelp = `Usage: teralog consume TOPIC [flags]
 
-Prints records. --from takes ` + windowHelp + `.
-Ctrl-C before an end that was asked for ends it with status 130.
+Prints records. --from takes:
+` + windowHelp + `.
+
+-f takes ` + formatHelp + `.
+
+With an end (--until-end, -n or a range), consume gives up when a partition has
+been unreadable for --request-timeout, and Ctrl-C exits with status 130.
 
   teralog consume orders --from -10
-  teralog consume orders --from @2001-01-10T10:00:00Z:2001-01-10T10:15:00Z --until-end -o jsonl
-  teralog consume orders --from -15m --clock append -p 3
+  teralog consume orders --from @2001-01-10T10:00:00Z:+15m -o jsonl
+  teralog consume orders --key o-17 --until-end -f '%p@%o %v\n'
 `
+
+// A selection is the part of a topic that consume reads.
+type selection struct {
+	partitions list
+	window     window
+	clock      client.Clock
+	untilEnd   bool
+}
 
 // Consume is the command `teralog consume`.
 func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
 	f := newFlags(consumeHelp, out)
-	from := f.String("from", "start", "where to begin, and to end; see above")
-	clock := f.String("clock", "event", "whose time is meant: event (the producer's) or append (the broker's)")
-	var partitions list
-	f.Var(&partitions, "p", "only this partition; may be repeated")
-	most := f.Int64("n", 0, "stop after so many records")
-	untilEnd := f.Bool("until-end", false, "stop at what is the end now instead of waiting for more")
-	f.formats("text", "raw", "jsonl")
-	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		if *most < 0 {
-			return usageError("-n %d: a number of records is not negative", *most)
-		}
-		w, err := parseWindow(*from, time.Now())
-		if err != nil {
-			return usageError("--from: %w", err)
-		}
-		by, err := parseClock(*clock)
-		if err != nil {
+	f.notes.w = notes
+	var s selection
+	from := f.String("from", "start", "where to start, and optionally end; see above")
+	f.BoolFunc("from-beginning", "the same as --from start", func(string) error { return f.Set("from", "start") })
+	clock := f.String("clock", "event", "timestamp that times refer to: event (the producer's) or append (the broker's)")
+	f.Var(&s.partitions, "p", "only these partitions, separated by commas; may be repeated")
+	f.BoolVar(&s.untilEnd, "until-end", false, "stop at the current end instead of waiting for new records")
+	f.alias("from", "offset")
+	f.alias("p", "partition", "partitions")
+	f.alias("until-end", "e")
+	p := newPrinter(f)
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
+		if err := p.open(ctx); err != nil {
 			return err
 		}
-		which, err := choose(ctx, c, args[0], partitions)
-		if err != nil {
+		if s.window, err = parseWindow(*from, time.Now()); err != nil {
+			return usageError("--from: %w", err)
+		}
+		s.window.explain(f.notes, "--from", *from)
+		if s.clock, err = parseClock(*clock); err != nil {
 			return err
 		}
 		x, err := c.NewConsumer(client.ConsumerOptions{})
@@ -54,24 +65,61 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 			return err
 		}
 		defer x.Close()
-		for _, p := range which {
-			r, err := w.resolve(ctx, c, args[0], p, by)
-			if err == nil && *untilEnd {
-				r.To, err = soonest(ctx, c, args[0], p, w.to, r.To)
-			}
-			if err == nil {
-				err = x.Assign(ctx, args[0], p, r)
-			}
-			if err != nil {
-				return err
-			}
+		if err := s.assign(ctx, c, x, args[0]); err != nil {
+			return err
 		}
-		err = print(ctx, x, out, notes, f.format, *most)
-		if endless := w.to.kind == never && !*untilEnd && *most == 0; endless && errors.Is(err, context.Canceled) {
-			return nil // the only end it has
+		if !s.endless() || p.limit > 0 {
+			return giveUpAfter(ctx, f.requestTimeout, x.LastError, func(ctx context.Context) error { return p.run(ctx, x) })
 		}
-		return err
+		if err := p.run(ctx, x); !errors.Is(err, context.Canceled) {
+			return err
+		}
+		return nil // an interrupt is the normal end
 	})
+}
+
+func (s *selection) endless() bool { return s.window.to.kind == never && !s.untilEnd }
+
+func (s *selection) assign(ctx context.Context, c *client.Client, x *client.Consumer, topic string) error {
+	which, err := choose(ctx, c, topic, s.partitions)
+	if err != nil {
+		return err
+	}
+	for _, p := range which {
+		r, err := s.window.resolve(ctx, c, topic, p, s.clock)
+		if err == nil && s.untilEnd {
+			r.To, err = soonest(ctx, c, topic, p, s.window.to, r.To)
+		}
+		if err == nil {
+			err = x.Assign(ctx, topic, p, r)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if s.endless() && len(s.partitions) == 0 {
+		x.AssignAdded(topic, int32(len(which)))
+	}
+	if from := s.window.from; from.n > 0 && (from.kind == atOffset || from.kind == atStart) {
+		return checkStart(ctx, c, x, topic, which)
+	}
+	return nil
+}
+
+// checkStart fails if the consumer starts beyond the end of every partition.
+func checkStart(ctx context.Context, c *client.Client, x *client.Consumer, topic string, partitions []int32) error {
+	var highest wire.Offset
+	for _, p := range partitions {
+		end, err := c.Offset(ctx, topic, p, client.End())
+		if err != nil {
+			return err
+		}
+		if next, _, err := x.Position(topic, p); err != nil || next <= end.Offset {
+			return err
+		}
+		highest = max(highest, end.Offset)
+	}
+	return wire.Errorf(wire.CodeOutOfRange, "--from is beyond the end of every selected partition of %s; the highest end offset is %d", topic, highest)
 }
 
 // choose returns the partitions asked for, all if none is.
@@ -81,8 +129,11 @@ func choose(ctx context.Context, c *client.Client, topic string, asked list) ([]
 		return nil, err
 	}
 	var which []int32
+	if len(asked) > 0 {
+		asked = strings.Split(strings.Join(asked, ","), ",")
+	}
 	for _, s := range asked {
-		p, err := strconv.ParseInt(s, 10, 32)
+		p, err := strconv.ParseInt(strings.TrimSpace(s), 10, 32)
 		if err != nil || p < 0 || p >= int64(n) {
 			return nil, usageError("-p %s: topic %s has partitions 0 to %d", s, topic, n-1)
 		}
@@ -132,79 +183,4 @@ func (p place) resolve(ctx context.Context, c *client.Client, topic string, part
 	}
 	end, err := c.Offset(ctx, topic, partition, client.End())
 	return client.At(max(start.Offset, end.Offset-wire.Offset(p.n))), err
-}
-
-// print writes records until the ranges, or most of them, are done, or until
-// ctx ends, whose error it then returns.
-func print(ctx context.Context, x *client.Consumer, out, notes io.Writer, format string, most int64) error {
-	w := bufio.NewWriterSize(out, 256<<10)
-	var shown *progress
-	if isTerminal(out) { // the records themselves are the progress
-		shown = newProgress(io.Discard, "read", 0)
-	} else {
-		shown = newProgress(notes, "read", 0)
-	}
-	defer shown.end()
-	var buf []byte
-	for n := int64(0); most == 0 || n < most; {
-		records, err := x.Poll(ctx)
-		switch {
-		case errors.Is(err, client.ErrEnd):
-			return nil
-		case ctx.Err() != nil: // which Poll does not notice while it has records
-			return ctx.Err()
-		case err != nil:
-			return err
-		}
-		for i := range records {
-			if most > 0 && n == most {
-				break
-			}
-			n++
-			buf = appendRecord(buf[:0], &records[i], format)
-			if _, err := w.Write(buf); err != nil {
-				return err
-			}
-			shown.add(1, int64(len(buf)))
-		}
-		if err := w.Flush(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func appendRecord(dst []byte, m *client.Message, format string) []byte {
-	switch format {
-	case "raw":
-		return append(append(dst, m.Value...), '\n')
-	case "jsonl", "json":
-		return appendLine(dst, &line{m.Topic, m.Partition, m.Offset, m.Time, m.AppendTime, m.LeaderEpoch, m.Key, m.Value, m.Headers})
-	}
-	dst = fmt.Appendf(dst, "%d@%d\t%s\t", m.Partition, m.Offset, formatTime(m.Time))
-	dst = appendText(dst, m.Key)
-	for _, h := range m.Headers {
-		dst = append(dst, '\t')
-		dst = appendText(dst, nonNil(h.Key))
-		dst = append(dst, '=')
-		dst = appendText(dst, h.Value)
-	}
-	dst = append(dst, '\t')
-	return append(appendText(dst, m.Value), '\n')
-}
-
-// appendText writes bytes for a person: null and empty told apart, nothing
-// that would drive a terminal.
-func appendText(dst, b []byte) []byte {
-	switch {
-	case b == nil:
-		return append(dst, "(null)"...)
-	case len(b) == 0:
-		return append(dst, "(empty)"...)
-	}
-	quoted := strconv.AppendQuote(dst, string(b))
-	if string(quoted[len(dst)+1:len(quoted)-1]) == string(b) {
-		return append(dst, b...) // nothing needed an escape
-	}
-	return quoted
 }

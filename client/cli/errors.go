@@ -80,7 +80,7 @@ func coded(ctx context.Context, err error) error {
 		return &exitError{exitInterrupted, errors.New("interrupted")}
 	case exitCodes[code] != 0:
 		return &exitError{exitCodes[code], err}
-	case errors.As(err, &dial) || errors.As(err, &cert) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, client.ErrTimeout):
+	case errors.As(err, &dial) || errors.Is(err, wire.ErrNotSent) && code == wire.CodeInternal || errors.As(err, &cert) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, client.ErrTimeout):
 		return &exitError{exitUnreachable, err}
 	}
 	return err

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 
@@ -16,14 +17,17 @@ import (
 type flags struct {
 	*flag.FlagSet
 	connection
-	usage  string // precedes the flags in --help
-	format string // value of -o
-	out    io.Writer
+	usage   string // precedes the flags in --help
+	format  string // value of -o
+	out     io.Writer
+	notes   *lockedWriter // standard error unless the command sets w
+	profile string
 }
 
 func newFlags(usage string, out io.Writer) *flags {
-	f := &flags{FlagSet: flag.NewFlagSet("", flag.ContinueOnError), usage: usage, out: out}
+	f := &flags{FlagSet: flag.NewFlagSet("", flag.ContinueOnError), usage: usage, out: out, notes: &lockedWriter{w: os.Stderr}}
 	f.addFlags(f.FlagSet)
+	f.StringVar(&f.profile, "profile", os.Getenv("TERALOG_PROFILE"), "saved connection flags to use (TERALOG_PROFILE)")
 	f.Var(&enum{to: &f.format}, "o", "")
 	f.alias("o", "output")
 	f.formats("table")

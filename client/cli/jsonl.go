@@ -1,12 +1,7 @@
 package cli
 
 import (
-	"bytes"
 	"encoding/base64"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
 	"strconv"
 	"unicode/utf8"
 
@@ -102,79 +97,4 @@ func nonNil(b []byte) []byte {
 		return []byte{}
 	}
 	return b
-}
-
-// jsonBytes reads what appendJSONBytes writes.
-type jsonBytes struct{ b []byte }
-
-func (j *jsonBytes) UnmarshalJSON(text []byte) error {
-	switch {
-	case bytes.Equal(text, []byte("null")):
-		j.b = nil
-		return nil
-	case text[0] == '"' && bytes.IndexByte(text, '\\') < 0 && utf8.Valid(text):
-		j.b = nonNil(bytes.Clone(text[1 : len(text)-1])) // most are as they stand
-		return nil
-	case text[0] == '"':
-		var s string
-		if err := json.Unmarshal(text, &s); err != nil {
-			return err
-		}
-		j.b = nonNil([]byte(s))
-		return nil
-	}
-	var coded struct {
-		Base64 *string `json:"base64"`
-	}
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.DisallowUnknownFields()
-	if err := d.Decode(&coded); err != nil || coded.Base64 == nil {
-		return errors.New(`want null, a string or {"base64":"…"}`)
-	}
-	b, err := base64.StdEncoding.DecodeString(*coded.Base64)
-	j.b = nonNil(b)
-	return err
-}
-
-// parseLine reads one record. Fields may be missing: no topic, partition -1,
-// no time (ok tells). Fields the broker gives (offset, appendTime,
-// leaderEpoch) are read and have no effect on produce.
-func parseLine(text []byte) (l line, hasTime bool, err error) {
-	var in struct {
-		Topic       string         `json:"topic"`
-		Partition   *int32         `json:"partition"`
-		Offset      wire.Offset    `json:"offset"`
-		Time        *int64         `json:"time"`
-		AppendTime  int64          `json:"appendTime"`
-		LeaderEpoch wire.Epoch     `json:"leaderEpoch"`
-		Key         jsonBytes      `json:"key"`
-		Value       jsonBytes      `json:"value"`
-		Headers     [][]*jsonBytes `json:"headers"`
-	}
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.DisallowUnknownFields()
-	if err := d.Decode(&in); err != nil {
-		return l, false, err
-	}
-	if _, err := d.Token(); err != io.EOF {
-		return l, false, errors.New("more than one JSON value in a line")
-	}
-	l = line{Topic: in.Topic, Partition: -1, Offset: in.Offset, AppendTime: in.AppendTime, Epoch: in.LeaderEpoch, Key: in.Key.b, Value: in.Value.b}
-	if in.Partition != nil {
-		l.Partition = *in.Partition
-	}
-	if in.Time != nil {
-		l.Time = *in.Time
-	}
-	for i, h := range in.Headers {
-		if len(h) != 2 || h[0] == nil {
-			return l, false, fmt.Errorf("header %d is not a pair [key, value]", i)
-		}
-		pair := wire.Header{Key: h[0].b}
-		if h[1] != nil { // a JSON null leaves the pointer nil
-			pair.Value = h[1].b
-		}
-		l.Headers = append(l.Headers, pair)
-	}
-	return l, in.Time != nil, nil
 }

@@ -38,13 +38,13 @@ func TestParseLine(t *testing.T) {
 	bad(``)
 	bad(`{"value":"a"} {"value":"b"}`)
 	bad(`{"valu":"a"}`)
-	bad(`{"value":5}`)
+	bad(`{"value":"a","payload":"b"}`)
 	bad(`{"value":{"base64":"!"}}`)
-	bad(`{"value":{"base64":"AA==","more":1}}`)
+	bad(`{"value":"\ud800"}`)
 	bad(`{"headers":[["k"]]}`)
 	bad(`{"headers":[["k","v","w"]]}`)
 	bad(`{"headers":[[null,"v"]]}`)
-	bad(`{"partition":"0"}`)
+	bad(`{"partition":"first"}`)
 
 	l, hasTime, err := parseLine([]byte(`{"value":"only"}`))
 	if err != nil || hasTime || l.Partition != -1 || string(l.Value) != "only" || l.Key != nil {

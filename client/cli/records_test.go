@@ -55,7 +55,7 @@ func TestProduce(t *testing.T) {
 	f("", "", "")
 	f("", "a\n\nlast", "t/2@0\nt/2@1\nt/2@2\n",
 		`"key":null,"value":"a","headers":[]`, `"key":null,"value":"","headers":[]`, `"key":null,"value":"last","headers":[]`)
-	f("-q", "kept \r\n", "", `"key":null,"value":"kept \r","headers":[]`)
+	f("-q --input raw", "kept \r\n", "", `"key":null,"value":"kept \r","headers":[]`)
 	f("-q -Z", "\n", "", `"key":null,"value":null,"headers":[]`)
 	f("-q -K :", "k:v:w\n:v\n", "", `"key":"k","value":"v:w","headers":[]`, `"key":"","value":"v","headers":[]`)
 	f("-q -k ''", "v\n", "", `"key":"","value":"v","headers":[]`)
@@ -86,7 +86,7 @@ func TestProduceFails(t *testing.T) {
 	s.fails("produce", "", 2, "0 arguments given")
 	s.fails("produce t -p 3", "v\n", 2, "partitions 0 to 2")
 	s.fails("produce t -p -1", "v\n", 2, "partitions 0 to 2")
-	s.fails("produce t -z lz4", "v\n", 2, "-z")
+	s.fails("produce t -z brotli", "v\n", 2, "-z")
 	s.fails("produce t --acks 2", "v\n", 2, "0, 1, all")
 	s.fails("produce t --input csv", "v\n", 2, "lines, jsonl")
 	s.fails("produce t -o table", "v\n", 2, "text, jsonl")
@@ -178,7 +178,7 @@ func TestConsume(t *testing.T) {
 		t.Helper()
 		s.fails("consume t "+flags, "", code, want)
 	}
-	bad("--from yesterday", 2, "not a place in a topic")
+	bad("--from yesterday", 2, "not a position")
 	bad("--from 5:3", 2, "ends before it begins")
 	bad("--clock wall", 2, "event, append")
 	bad("-n -1", 2, "not negative")

@@ -13,6 +13,9 @@ import (
 
 // isTerminal reports whether a person is at the other end of f.
 func isTerminal(f any) bool {
+	if l, ok := f.(*lockedWriter); ok {
+		f = l.w
+	}
 	file, ok := f.(*os.File)
 	if !ok {
 		return false
@@ -40,16 +43,4 @@ func confirm(ctx context.Context, in io.Reader, notes io.Writer, yes bool, actio
 		return errors.New("not confirmed; nothing was changed")
 	}
 	return nil
-}
-
-// interruptible returns in, cut off when ctx ends: a read from a terminal knows
-// nothing of ctx. The goroutine that reads may then stay until the process ends.
-func interruptible(ctx context.Context, in io.Reader) io.Reader {
-	r, w := io.Pipe()
-	go func() {
-		_, err := io.Copy(w, in)
-		w.CloseWithError(err)
-	}()
-	context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
-	return r
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
@@ -76,4 +77,14 @@ func parseClock(s string) (client.Clock, error) {
 		return client.AppendTime, nil
 	}
 	return client.EventTime, nil
+}
+
+var escapeSequence = regexp.MustCompile(`\\([tnr0\\]|x[0-9a-fA-F]{2})`)
+
+// unescape interprets \t, \n, \r, \0, \\ and \xNN. Other backslashes stay.
+func unescape(s string) string {
+	return escapeSequence.ReplaceAllStringFunc(s, func(e string) string {
+		text, _ := strconv.Unquote(`"` + strings.Replace(e, `\0`, `\x00`, 1) + `"`)
+		return text
+	})
 }

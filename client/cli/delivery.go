@@ -1,0 +1,158 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"github.com/teralog/teralog/client"
+)
+
+// maxComplaints bounds the failures that are reported one by one.
+const maxComplaints = 10
+
+// A delivery follows records to their outcome and prints it. Callbacks hand
+// outcomes to one goroutine, which writes them out as soon as none is waiting.
+type delivery struct {
+	notes    io.Writer
+	outcomes chan outcome
+	json     bool // failures are reported as JSON
+	done     chan struct{}
+	print    func(*bufio.Writer, outcome)
+	out      *bufio.Writer
+
+	good, bad int64
+	first     error // why the first one failed
+}
+
+type outcome struct {
+	line int64
+	ack  client.Ack
+	err  error
+}
+
+func newDelivery(out, notes io.Writer, format string, quiet bool) *delivery {
+	d := &delivery{notes: notes, json: format == "json", outcomes: make(chan outcome, 4096), done: make(chan struct{}), out: bufio.NewWriterSize(out, 64<<10)}
+	switch {
+	case quiet:
+		d.print = func(*bufio.Writer, outcome) {}
+	case format != "text":
+		d.print = printJSON
+	default:
+		d.print = printText
+	}
+	go d.run()
+	return d
+}
+
+func (d *delivery) run() {
+	defer close(d.done)
+	for o := range d.outcomes {
+		if o.err == nil {
+			d.good++
+			d.print(d.out, o)
+		} else {
+			d.complain(o)
+		}
+		if len(d.outcomes) == 0 {
+			d.out.Flush()
+		}
+	}
+}
+
+func (d *delivery) complain(o outcome) {
+	d.bad++
+	if d.first == nil {
+		d.first = o.err
+	}
+	switch {
+	case d.json:
+		writeJSONError(d.notes, jsonError{Line: o.line}, o.err)
+	case d.bad <= maxComplaints:
+		fmt.Fprintf(d.notes, "line %d: %v\n", o.line, o.err)
+	case d.bad == maxComplaints+1:
+		fmt.Fprintln(d.notes, "more failed; they are only counted")
+	}
+}
+
+func printText(w *bufio.Writer, o outcome) {
+	if o.ack.Offset < 0 {
+		fmt.Fprintf(w, "%s/%d\n", o.ack.Topic, o.ack.Partition)
+		return
+	}
+	fmt.Fprintf(w, "%s/%d@%d\n", o.ack.Topic, o.ack.Partition, o.ack.Offset)
+}
+
+func printJSON(w *bufio.Writer, o outcome) {
+	b := w.AvailableBuffer()
+	b = append(b, `{"line":`...)
+	b = strconv.AppendInt(b, o.line, 10)
+	b = append(b, `,"topic":`...)
+	b = appendJSONString(b, []byte(o.ack.Topic))
+	b = append(b, `,"partition":`...)
+	b = strconv.AppendInt(b, int64(o.ack.Partition), 10)
+	b = append(b, `,"offset":`...)
+	b = strconv.AppendInt(b, int64(o.ack.Offset), 10)
+	w.Write(append(b, "}\n"...))
+}
+
+// lastFlush is how long records already read may take to be delivered after an
+// interrupt. Only tests change it.
+var lastFlush = 5 * time.Second
+
+// send gives every line to p, until ctx ends, and returns how many it took once
+// all of them have an outcome. A line that is no record is told and counted, and
+// the rest goes on. The error is that of the input.
+func (d *delivery) send(ctx context.Context, p *client.Producer, s *source, in recordReader, progress *progress) (n int64, err error) {
+	defer progress.end()
+	sending, giveUp := context.WithCancel(context.WithoutCancel(ctx))
+	defer giveUp()
+	grace := lastFlush
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(grace, giveUp) })()
+
+	for ctx.Err() == nil {
+		var text []byte
+		if text, err = in.Next(); err != nil || ctx.Err() != nil {
+			break
+		}
+		line := in.Line()
+		n = line
+		progress.add(1, int64(len(text)+1))
+		if s.skips(text) {
+			continue
+		}
+		s.warnEncoding(d.notes, line, text)
+		r, err := s.record(text)
+		if err == nil {
+			err = p.ProduceAsync(sending, r, func(a client.Ack, err error) { d.outcomes <- outcome{line, a, err} })
+		}
+		if err != nil {
+			d.outcomes <- outcome{line: line, err: err}
+		}
+	}
+	p.Flush(sending) // Close fails whatever this gives up on
+	p.Close()        // now every callback has run
+	if err == io.EOF {
+		err = nil
+	}
+	return n, err
+}
+
+// end prints what is left and says how it went.
+func (d *delivery) end() error {
+	close(d.outcomes)
+	<-d.done
+	if err := d.out.Flush(); err != nil {
+		return err
+	}
+	switch {
+	case d.bad == 0:
+		return nil
+	case d.good == 0:
+		return fmt.Errorf("none of %d records was acknowledged; the first: %w", d.bad, d.first)
+	}
+	return &exitError{exitPartly, fmt.Errorf("%d records were acknowledged, %d were not", d.good, d.bad)}
+}

@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/teralog/teralog/client"
+)
+
+const formatHelp = `%t topic, %p partition, %o offset, %k key, %v or %s value, %h headers, %T or %d time in ms,
+%K key size, %V or %S value size, %e leader epoch, %% a percent sign, and \n, \t, \xNN;
+%k and %v take {hex} or {base64}`
+
+// A formatter appends a record, or a part of it, to dst.
+type formatter func(dst []byte, m *client.Message) []byte
+
+var formatVerb = regexp.MustCompile(`(?s)%([A-Za-z]\{[^}]*\}|.?)`)
+
+// parseFormat compiles the template of consume -f.
+func parseFormat(template string) (formatter, error) {
+	var parts []formatter
+	from := 0
+	for _, at := range formatVerb.FindAllStringIndex(template, -1) {
+		verb := template[at[0]:at[1]]
+		part := verbFormatter(verb)
+		if part == nil {
+			return nil, usageError("-f: unknown verb %q; expected %s", verb, strings.ReplaceAll(formatHelp, "\n", " "))
+		}
+		parts, from = append(parts, literal(template[from:at[0]]), part), at[1]
+	}
+	parts = append(parts, literal(template[from:]))
+	return func(dst []byte, m *client.Message) []byte {
+		for _, part := range parts {
+			dst = part(dst, m)
+		}
+		return dst
+	}, nil
+}
+
+func literal(s string) formatter {
+	s = unescape(s)
+	return func(dst []byte, _ *client.Message) []byte { return append(dst, s...) }
+}
+
+var formatNumbers = map[string]func(*client.Message) int64{
+	"%p": func(m *client.Message) int64 { return int64(m.Partition) },
+	"%o": func(m *client.Message) int64 { return int64(m.Offset) },
+	"%e": func(m *client.Message) int64 { return int64(m.LeaderEpoch) },
+	"%T": func(m *client.Message) int64 { return m.Time },
+	"%K": func(m *client.Message) int64 { return sizeOrNull(m.Key) },
+	"%V": func(m *client.Message) int64 { return sizeOrNull(m.Value) },
+}
+
+var formatEncodings = map[string]func(dst, b []byte) []byte{
+	"":         func(dst, b []byte) []byte { return append(dst, b...) },
+	"{hex}":    hex.AppendEncode,
+	"{base64}": base64.StdEncoding.AppendEncode,
+}
+
+// verbFormatter returns nil for an unknown verb.
+func verbFormatter(verb string) formatter {
+	verb = strings.NewReplacer("%s", "%v", "%S", "%V", "%d", "%T").Replace(verb)
+	number, encode := formatNumbers[verb], formatEncodings[verb[min(2, len(verb)):]]
+	switch {
+	case number != nil:
+		return func(dst []byte, m *client.Message) []byte { return strconv.AppendInt(dst, number(m), 10) }
+	case encode != nil && strings.HasPrefix(verb, "%k"):
+		return func(dst []byte, m *client.Message) []byte { return encode(dst, m.Key) }
+	case encode != nil && strings.HasPrefix(verb, "%v"):
+		return func(dst []byte, m *client.Message) []byte { return encode(dst, m.Value) }
+	case verb == "%t":
+		return func(dst []byte, m *client.Message) []byte { return append(dst, m.Topic...) }
+	case verb == "%h":
+		return appendHeaders
+	case verb == "%%":
+		return literal("%")
+	}
+	return nil
+}
+
+func sizeOrNull(b []byte) int64 {
+	if b == nil {
+		return -1
+	}
+	return int64(len(b))
+}
+
+func appendHeaders(dst []byte, m *client.Message) []byte {
+	for i, h := range m.Headers {
+		if i > 0 {
+			dst = append(dst, ',')
+		}
+		dst = fmt.Appendf(dst, "%s=%s", h.Key, h.Value)
+	}
+	return dst
+}
+
+func appendRecord(dst []byte, m *client.Message, format string) []byte {
+	switch format {
+	case "raw":
+		return append(append(dst, m.Value...), '\n')
+	case "jsonl", "json":
+		return appendLine(dst, &line{m.Topic, m.Partition, m.Offset, m.Time, m.AppendTime, m.LeaderEpoch, m.Key, m.Value, m.Headers})
+	}
+	dst = fmt.Appendf(dst, "%d@%d\t%s\t", m.Partition, m.Offset, formatTime(m.Time))
+	dst = appendText(dst, m.Key)
+	for _, h := range m.Headers {
+		dst = append(dst, '\t')
+		dst = appendText(dst, nonNil(h.Key))
+		dst = append(dst, '=')
+		dst = appendText(dst, h.Value)
+	}
+	dst = append(dst, '\t')
+	return append(appendText(dst, m.Value), '\n')
+}
+
+// appendText writes bytes for a person: null and empty told apart, nothing
+// that would drive a terminal.
+func appendText(dst, b []byte) []byte {
+	switch {
+	case b == nil:
+		return append(dst, "(null)"...)
+	case len(b) == 0:
+		return append(dst, "(empty)"...)
+	}
+	quoted := strconv.AppendQuote(dst, string(b))
+	if string(quoted[len(dst)+1:len(quoted)-1]) == string(b) {
+		return append(dst, b...) // nothing needed an escape
+	}
+	return quoted
+}

@@ -1,0 +1,220 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// fieldNames maps the fields of a JSON record, in lower case, to their meaning.
+// It covers the output of consume, `kcat -J` and `rpk topic consume`. Fields
+// that map to "" describe the source and are ignored.
+var fieldNames = map[string]string{
+	"key": "key", "value": "value", "payload": "value", "headers": "headers",
+	"time": "time", "timestamp": "time", "ts": "time",
+	"topic": "topic", "partition": "partition", "offset": "offset", "appendtime": "appendTime", "leaderepoch": "leaderEpoch",
+	"tstype": "", "broker": "", "key_schema_id": "", "value_schema_id": "",
+}
+
+// parseLine reads one JSON record. Every field is optional; a missing partition
+// is -1. The result may alias text.
+func parseLine(text []byte) (l line, hasTime bool, err error) {
+	if err := wire.CheckUTF8(text); err != nil {
+		return l, false, err
+	}
+	if text = bytes.TrimSpace(text); !bytes.HasPrefix(text, []byte("{")) {
+		return l, false, fmt.Errorf(`expected a JSON object such as {"key":"k","value":"v"}, found %.20q`, text)
+	}
+	if !json.Valid(text) {
+		return l, false, fmt.Errorf("invalid JSON: %w", json.Unmarshal(text, new(any)))
+	}
+	l.Partition = -1
+	seen := make([]string, 0, 16)
+	for pair := range slices.Chunk(jsonParts(text), 2) {
+		name, _ := jsonBytes(pair[0])
+		field, known := fieldNames[strings.ToLower(string(name))]
+		switch {
+		case !known:
+			return l, false, fmt.Errorf("unknown field %.40q; a record has key, value, headers, time and partition (--input lines stores each line as it is)", name)
+		case field == "" || string(pair[1]) == "null":
+			continue
+		case slices.Contains(seen, field):
+			return l, false, fmt.Errorf("the record's %s is given twice", field)
+		}
+		seen = append(seen, field)
+		if err := l.set(field, pair[1]); err != nil {
+			return l, false, fmt.Errorf("field %q: %w", name, err)
+		}
+	}
+	return l, slices.Contains(seen, "time"), nil
+}
+
+func (l *line) set(field string, v []byte) (err error) {
+	switch field {
+	case "key":
+		l.Key, err = jsonBytes(v)
+	case "value":
+		l.Value, err = jsonBytes(v)
+	case "headers":
+		l.Headers, err = jsonHeaders(v)
+	case "time":
+		l.Time, err = jsonTime(v)
+	case "topic":
+		v, err = jsonBytes(v)
+		l.Topic = string(v)
+	case "partition":
+		l.Partition, err = jsonInt[int32](v)
+	case "offset":
+		l.Offset, err = jsonInt[wire.Offset](v)
+	case "appendTime":
+		l.AppendTime, err = jsonTime(v)
+	case "leaderEpoch":
+		l.Epoch, err = jsonInt[wire.Epoch](v)
+	}
+	return err
+}
+
+// jsonParts returns the elements of a valid JSON array, or the alternating names
+// and values of an object, in their order.
+func jsonParts(v []byte) [][]byte {
+	parts := make([][]byte, 0, 18)
+	var n nesting
+	from := 1
+	for i, c := range v {
+		if n.step(c); n.depth == 0 || n.depth == 1 && !n.inString && (c == ',' || c == ':') {
+			if part := bytes.TrimSpace(v[from:i]); len(part) > 0 {
+				parts = append(parts, part)
+			}
+			from = i + 1
+		}
+	}
+	return parts
+}
+
+// jsonBytes reads a key, value or header. Null is nil, a string is its text,
+// {"base64":"…"} is binary, and anything else is its compact JSON.
+func jsonBytes(v []byte) ([]byte, error) {
+	switch v[0] {
+	case 'n':
+		return nil, nil
+	case '"':
+		return jsonString(v)
+	case '{':
+		if parts := jsonParts(v); len(parts) == 2 && string(parts[0]) == `"base64"` {
+			var b []byte
+			if parts[1][0] != '"' || json.Unmarshal(parts[1], &b) != nil {
+				return nil, fmt.Errorf("%.20q is not a base64 string", parts[1])
+			}
+			return nonNil(b), nil
+		}
+	}
+	var compact bytes.Buffer
+	err := json.Compact(&compact, v)
+	return compact.Bytes(), err
+}
+
+func jsonString(v []byte) ([]byte, error) {
+	if bytes.IndexByte(v, '\\') < 0 {
+		return v[1 : len(v)-1], nil
+	}
+	var s string
+	if err := json.Unmarshal(v, &s); err != nil {
+		return nil, err
+	}
+	// Unmarshal silently turns half a surrogate pair into U+FFFD.
+	if n := strings.Count(s, "\uFFFD"); n > 0 && n > bytes.Count(v, []byte("\uFFFD"))+bytes.Count(bytes.ToLower(v), []byte(`\ufffd`)) {
+		return nil, errors.New(`a \u escape is half of a surrogate pair; write binary data as {"base64":"…"}`)
+	}
+	return []byte(s), nil
+}
+
+// jsonInt reads a whole number, also when written as "7" or 7.0.
+func jsonInt[T ~int32 | ~int64](v []byte) (T, error) {
+	n, err := strconv.ParseInt(strings.TrimSuffix(wire.Unquote(string(v)), ".0"), 10, 64)
+	if err != nil || int64(T(n)) != n {
+		return 0, fmt.Errorf("expected a whole number, found %.40q", v)
+	}
+	return T(n), nil
+}
+
+func jsonTime(v []byte) (int64, error) {
+	if ms, err := jsonInt[int64](v); err == nil {
+		return ms, nil
+	}
+	text, _ := jsonBytes(v)
+	if ms, err := wire.ParseTime(string(text), time.Now()); err == nil && bytes.Count(text, []byte("-")) >= 2 {
+		return ms, nil
+	}
+	return 0, fmt.Errorf("expected milliseconds since 1970 or a time such as 2026-01-01T10:00:00Z, found %.40q", text)
+}
+
+var errHeaders = errors.New(`expected {"k":"v"}, [["k","v"]], ["k","v"] or [{"key":"k","value":"v"}]`)
+
+func jsonHeaders(v []byte) (headers []wire.Header, err error) {
+	flat, ok := flattenHeaders(v)
+	if !ok || len(flat)%2 != 0 {
+		return nil, errHeaders
+	}
+	for pair := range slices.Chunk(flat, 2) {
+		key, keyErr := jsonBytes(pair[0])
+		value, valueErr := jsonBytes(pair[1])
+		if err := cmp.Or(keyErr, valueErr); err != nil || key == nil {
+			return nil, cmp.Or(err, errHeaders)
+		}
+		headers = append(headers, wire.Header{Key: key, Value: value})
+	}
+	return headers, nil
+}
+
+// flattenHeaders returns alternating keys and values.
+func flattenHeaders(v []byte) (flat [][]byte, ok bool) {
+	if v[0] != '{' && v[0] != '[' {
+		return nil, false
+	}
+	parts := jsonParts(v)
+	if v[0] == '{' {
+		for pair := range slices.Chunk(parts, 2) {
+			values := pair[1:]
+			if pair[1][0] == '[' { // a repeated header
+				values = jsonParts(pair[1])
+			}
+			for _, value := range values {
+				flat = append(flat, pair[0], value)
+			}
+		}
+		return flat, true
+	}
+	if len(parts) > 0 && parts[0][0] == '"' {
+		return parts, true
+	}
+	for _, h := range parts {
+		pair := headerPair(h)
+		if len(pair) != 2 {
+			return nil, false
+		}
+		flat = append(flat, pair...)
+	}
+	return flat, true
+}
+
+// headerPair reads ["k","v"] or {"key":"k","value":"v"}.
+func headerPair(h []byte) [][]byte {
+	if h[0] == '[' {
+		return jsonParts(h)
+	}
+	named := struct{ Key, Value json.RawMessage }{[]byte("null"), []byte("null")}
+	d := json.NewDecoder(bytes.NewReader(h))
+	d.DisallowUnknownFields()
+	if d.Decode(&named) != nil {
+		return nil
+	}
+	return [][]byte{named.Key, named.Value}
+}

@@ -1,0 +1,137 @@
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+// A printer filters and prints the records of a consumer.
+type printer struct {
+	f           *flags
+	limit       int64 // 0: none
+	template    string
+	key         []byte // nil: any
+	headers     []wire.Header
+	skipCorrupt bool
+
+	format   formatter
+	out      *bufio.Writer
+	progress *progress
+	printed  int64
+}
+
+// newPrinter adds the flags that select and format records. Call open once they
+// are parsed.
+func newPrinter(f *flags) *printer {
+	p := &printer{f: f}
+	f.formats("text", "raw", "jsonl")
+	f.Int64Var(&p.limit, "n", 0, "stop after printing this many records")
+	f.StringVar(&p.template, "f", "", "print each record with this template; see above")
+	f.BoolVar(&p.skipCorrupt, "skip-corrupt", false, "skip damaged batches and report their offsets")
+	f.Func("key", "print only records with this key", func(s string) error { p.key = []byte(s); return nil })
+	f.Func("header", "print only records with this header, as key=value or key; may be repeated", func(s string) error {
+		h, err := parseHeaders(list{s})
+		if err != nil {
+			h = []wire.Header{{Key: []byte(s)}}
+		}
+		p.headers = append(p.headers, h...)
+		return nil
+	})
+	f.alias("n", "num", "max-messages")
+	f.alias("f", "format")
+	f.alias("key", "k")
+	f.alias("header", "H")
+	return p
+}
+
+func (p *printer) open(ctx context.Context) (err error) {
+	switch {
+	case p.limit < 0:
+		return usageError("-n %d: a number of records is not negative", p.limit)
+	case p.template == "json": // as rpk spells it
+		p.f.format = "json"
+		fallthrough
+	case p.template == "":
+		p.format = func(dst []byte, m *client.Message) []byte { return appendRecord(dst, m, p.f.format) }
+	case p.f.isSet("o"):
+		return usageError("-f and -o both set the output format; use one")
+	default:
+		p.format, err = parseFormat(p.template)
+	}
+	p.out = bufio.NewWriterSize(&interruptibleWriter{ctx: ctx, w: p.f.out}, 256<<10)
+	p.progress = newProgress(p.f.notes, "read", 0)
+	if isTerminal(p.f.out) { // the records themselves show progress
+		p.progress = newProgress(io.Discard, "read", 0)
+	}
+	return err
+}
+
+func (p *printer) done() bool { return p.limit > 0 && p.printed == p.limit }
+
+func (p *printer) matches(m *client.Message) bool {
+	for _, want := range p.headers {
+		if !slices.ContainsFunc(m.Headers, func(h wire.Header) bool {
+			return bytes.Equal(h.Key, want.Key) && (want.Value == nil || h.Value != nil && bytes.Equal(h.Value, want.Value))
+		}) {
+			return false
+		}
+	}
+	return p.key == nil || m.Key != nil && bytes.Equal(m.Key, p.key)
+}
+
+// write prints the records that match and flushes them. It returns how many
+// records it consumed, which is fewer than all only at the limit.
+func (p *printer) write(records []client.Message) (n int, err error) {
+	for ; n < len(records) && !p.done(); n++ {
+		p.progress.add(1, 0)
+		if m := &records[n]; p.matches(m) {
+			p.printed++
+			p.out.Write(p.format(p.out.AvailableBuffer(), m)) // Flush returns the error
+		}
+	}
+	return n, p.out.Flush()
+}
+
+// run prints until the consumer's ranges end, the limit is reached or ctx ends.
+func (p *printer) run(ctx context.Context, x *client.Consumer) error {
+	defer p.progress.end()
+	for !p.done() {
+		records, err := x.Poll(ctx)
+		switch {
+		case errors.Is(err, client.ErrEnd):
+			return nil
+		case ctx.Err() != nil: // Poll does not notice while it has records
+			return ctx.Err()
+		case err != nil:
+			err = p.maybeSkip(ctx, err, x.Seek)
+		default:
+			_, err = p.write(records)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// maybeSkip seeks past the damaged offsets that err names, if the user asked for
+// that. Otherwise it returns err.
+func (p *printer) maybeSkip(ctx context.Context, err error, seek func(context.Context, string, int32, client.Position) error) error {
+	bad, ok := errors.AsType[*client.FetchError](err)
+	switch {
+	case !ok || bad.To <= bad.Offset:
+		return err
+	case !p.skipCorrupt:
+		return fmt.Errorf("%w; --skip-corrupt continues after them", err)
+	}
+	fmt.Fprintf(p.f.notes, "skipped: %v\n", err)
+	return seek(ctx, bad.Topic, bad.Partition, client.At(bad.To))
+}

@@ -1,0 +1,219 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// Profile is the command `teralog profile`.
+func Profile(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	return dispatch(ctx, "profile", []subcommand{
+		{"add|create|set", "save connection flags under a name, or change them", profileAdd},
+		{"use", "make a profile the default", profileUse},
+		{"ls|list", "list profiles", profileList},
+		{"delete|rm", "delete a profile", profileDelete},
+	}, args, in, out, notes)
+}
+
+// A profileFile holds named sets of connection flags.
+type profileFile struct {
+	Current  string                       `json:"current"`
+	Profiles map[string]map[string]string `json:"profiles"`
+
+	path string // "": the user has no configuration directory
+}
+
+func loadProfiles() (*profileFile, error) {
+	p := &profileFile{path: os.Getenv("TERALOG_CLIENT_PROFILES")}
+	if dir, err := os.UserConfigDir(); err == nil && p.path == "" {
+		p.path = filepath.Join(dir, "teralog", "profiles.json")
+	}
+	b, err := os.ReadFile(p.path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	lines, err := wire.TextLines(b)
+	b = []byte(strings.Join(lines, "\n"))
+	if err = cmp.Or(err, wire.CheckUTF8(b)); err == nil && len(bytes.TrimSpace(b)) > 0 {
+		d := json.NewDecoder(bytes.NewReader(b))
+		d.DisallowUnknownFields()
+		err = d.Decode(p)
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+			err = fmt.Errorf("line %d: %w", 1+bytes.Count(b[:syntax.Offset], []byte("\n")), err)
+		} else if err != nil {
+			err = errors.New(`expected {"current": "NAME", "profiles": {"NAME": {"FLAG": "VALUE"}}}`)
+		}
+	}
+	if err != nil {
+		return nil, usageError("%s: %w", p.path, err)
+	}
+	if p.Profiles == nil {
+		p.Profiles = map[string]map[string]string{}
+	}
+	return p, nil
+}
+
+// save replaces the file atomically. Only its owner can read it, since it may
+// hold credentials.
+func (p *profileFile) save() error {
+	if p.path == "" {
+		return errors.New("no configuration directory; set HOME or TERALOG_CLIENT_PROFILES")
+	}
+	if err := os.MkdirAll(filepath.Dir(p.path), 0o700); err != nil {
+		return err
+	}
+	tmp, err := os.CreateTemp(filepath.Dir(p.path), ".profiles")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(tmp.Name())
+	if err := errors.Join(writeJSON(tmp, p), tmp.Sync(), tmp.Close()); err != nil {
+		return err
+	}
+	return os.Rename(tmp.Name(), p.path)
+}
+
+func (p *profileFile) require(name string) error {
+	if p.Profiles[name] == nil {
+		return &exitError{exitNotFound, fmt.Errorf("no profile %q; `teralog profile ls` lists them", name)}
+	}
+	return nil
+}
+
+func isConnectionFlag(name string) bool {
+	var set flag.FlagSet
+	new(connection).addFlags(&set)
+	return set.Lookup(name) != nil
+}
+
+// applyProfile sets the connection flags that the command line left out. The
+// default profile does not apply when the user names servers: its credentials
+// belong to another cluster.
+func (f *flags) applyProfile() error {
+	if f.profile == "" && (f.isSet("servers") || os.Getenv("TERALOG_SERVERS") != "") {
+		return nil
+	}
+	p, err := loadProfiles()
+	if f.profile == "" && (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR)) {
+		return nil // a service account with an unusable HOME
+	}
+	if err != nil || f.profile == "" && p.Current == "" {
+		return err
+	}
+	name := cmp.Or(f.profile, p.Current)
+	for key, value := range p.Profiles[name] {
+		if !isConnectionFlag(key) {
+			return usageError("%s: profile %q: %q is not a connection flag", p.path, name, key)
+		}
+		if f.isSet(key) {
+			continue
+		}
+		if _, err := wire.ParseFlags(f.FlagSet, []string{"--" + key + "=" + value}); err != nil {
+			return usageError("%s: profile %q: %w", p.path, name, err)
+		}
+	}
+	return p.require(name)
+}
+
+// editProfile runs a subcommand that changes the named profile.
+func (f *flags) editProfile(ctx context.Context, args []string, result string, edit func(p *profileFile, name string) error) error {
+	return f.runLocal(ctx, args, 1, 1, func(args []string) error {
+		p, err := loadProfiles()
+		if err != nil {
+			return err
+		}
+		if err := edit(p, args[0]); err != nil {
+			return err
+		}
+		if err := p.save(); err != nil {
+			return err
+		}
+		return f.report(map[string]string{"name": args[0], "result": result}, "%s profile %s", result, printable(args[0]))
+	})
+}
+
+func profileAdd(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags(`Usage: teralog profile add NAME [flags]
+
+Saves the connection flags given. Select the profile with --profile,
+TERALOG_PROFILE or "teralog profile use".
+
+  teralog profile add prod --servers a:7400,b:7400 --tls-ca ca.pem
+`, out)
+	return f.editProfile(ctx, args, "saved", func(p *profileFile, name string) error {
+		if !wire.ValidName(name) {
+			return usageError("%q is not a profile name; use letters, digits, dots, dashes and underscores", name)
+		}
+		if p.Profiles[name] == nil {
+			p.Profiles[name] = map[string]string{"servers": f.servers}
+		}
+		f.Visit(func(g *flag.Flag) {
+			value := g.Value.String()
+			isPath := slices.Contains([]string{"tls-ca", "tls-cert", "tls-key"}, g.Name) || strings.HasSuffix(g.Name, "-file")
+			if abs, err := filepath.Abs(value); isPath && value != "" && value != "-" && err == nil {
+				value = abs
+			}
+			if isConnectionFlag(g.Name) {
+				p.Profiles[name][g.Name] = value
+			}
+		})
+		_, err := parseServers(f.servers)
+		return err
+	})
+}
+
+func profileUse(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags(`Usage: teralog profile use NAME [flags]
+
+The default profile applies unless --profile, --servers or their environment
+variables are set.
+`, out)
+	return f.editProfile(ctx, args, "selected", func(p *profileFile, name string) error {
+		p.Current = name
+		return p.require(name)
+	})
+}
+
+func profileDelete(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags("Usage: teralog profile delete NAME [flags]\n", out)
+	return f.editProfile(ctx, args, "deleted", func(p *profileFile, name string) error {
+		err := p.require(name)
+		delete(p.Profiles, name)
+		if p.Current == name {
+			p.Current = ""
+		}
+		return err
+	})
+}
+
+func profileList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags("Usage: teralog profile ls [flags]\n", out)
+	return f.runLocal(ctx, args, 0, 0, func([]string) error {
+		p, err := loadProfiles()
+		if err != nil {
+			return err
+		}
+		rows, text := []any{}, newTable("PROFILE", "CURRENT", "SERVERS")
+		for _, name := range slices.Sorted(maps.Keys(p.Profiles)) {
+			servers := p.Profiles[name]["servers"]
+			rows = append(rows, map[string]any{"name": name, "current": name == p.Current, "servers": servers})
+			text.row(name, name == p.Current, servers)
+		}
+		return f.print(rows, text)
+	})
+}

@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+// maxLine is the longest input line, in bytes, inclusive: no record is larger.
+const maxLine = 16 << 20
+
+// A recordReader returns the text of one record at a time, and its line number.
+type recordReader interface {
+	Next() ([]byte, error)
+	Line() int64
+}
+
+// A source turns input text into records.
+type source struct {
+	format        *string // value of --input
+	topic         string
+	delimiter     string // between key and value; "": lines have no key
+	key           []byte
+	headers       []wire.Header
+	partition     int // -1: by key
+	keepPartition bool
+	emptyIsNull   bool
+	warned        bool // about the encoding
+}
+
+func newSource(f *flags) *source {
+	s := &source{}
+	s.format = f.choice("input", "input format: lines, jsonl or raw; see above", "lines", "jsonl", "json", "raw")
+	f.Func("k", "key of every record", func(v string) error { s.key = []byte(v); return nil })
+	f.Func("K", `delimiter between key and value, such as : or '\t'`, func(v string) error { s.delimiter = unescape(v); return nil })
+	f.Func("H", "a header of every record, key=value or key:value; may be repeated", func(v string) error {
+		h, err := parseHeaders(list{v})
+		s.headers = append(s.headers, h...)
+		return err
+	})
+	f.IntVar(&s.partition, "p", -1, "partition of every record (default: by the hash of its key)")
+	f.BoolVar(&s.keepPartition, "keep-partition", false, "send each JSON record to the partition it names")
+	f.BoolVar(&s.emptyIsNull, "Z", false, "send an empty value as null")
+	f.alias("k", "key")
+	f.alias("K", "key-delimiter")
+	f.alias("H", "header")
+	f.alias("p", "partition")
+	f.alias("Z", "tombstone")
+	return s
+}
+
+// bind checks the flags against the topic.
+func (s *source) bind(ctx context.Context, f *flags, c *client.Client, topic string) error {
+	s.topic = topic
+	switch n, err := c.Partitions(ctx, topic); {
+	case err != nil:
+		return err
+	case f.isSet("p") && s.partition < 0 || s.partition >= int(n):
+		return usageError("-p %d: topic %s has partitions 0 to %d", s.partition, topic, n-1)
+	case s.keepPartition && (!s.isJSON() || f.isSet("p")):
+		return usageError("--keep-partition requires --input jsonl and excludes -p")
+	}
+	return nil
+}
+
+func (s *source) isJSON() bool { return strings.HasPrefix(*s.format, "json") }
+
+func (s *source) reader(in io.Reader) recordReader {
+	switch {
+	case *s.format == "raw":
+		return wire.NewRawLineReader(in, maxLine)
+	case s.isJSON():
+		return &jsonSplitter{lines: wire.NewLineReader(in, maxLine)}
+	}
+	return wire.NewLineReader(in, maxLine)
+}
+
+// skips reports whether text is a blank line among keyed ones.
+func (s *source) skips(text []byte) bool {
+	return s.delimiter != "" && len(bytes.TrimSpace(text)) == 0 && !bytes.Contains(text, []byte(s.delimiter))
+}
+
+// warnEncoding reports the first line that is not UTF-8. Records are bytes, so
+// it is sent, but its key differs from the same key in UTF-8.
+func (s *source) warnEncoding(notes io.Writer, line int64, text []byte) {
+	if s.warned || *s.format != "lines" {
+		return
+	}
+	if err := wire.CheckUTF8(text); err != nil {
+		s.warned = true
+		fmt.Fprintf(notes, "warning: line %d is sent unchanged, but %v (use --input raw for binary data)\n", line, err)
+	}
+}
+
+func (s *source) record(text []byte) (client.Record, error) {
+	r := client.Record{Topic: s.topic, Key: s.key, Headers: s.headers}
+	if s.partition >= 0 {
+		r.Partition, r.Pinned = int32(s.partition), true
+	}
+	if s.isJSON() {
+		l, hasTime, err := parseLine(text)
+		if err != nil {
+			return r, err
+		}
+		r.Key, r.Value = l.Key, l.Value
+		r.Headers = append(l.Headers, s.headers...)
+		if s.keepPartition && l.Partition != -1 {
+			r.Partition, r.Pinned = l.Partition, true
+		}
+		if hasTime {
+			r.Time = time.UnixMilli(l.Time)
+		}
+		if s.key != nil {
+			r.Key = s.key
+		}
+	} else {
+		r.Value = text
+		if s.delimiter != "" {
+			var ok bool
+			if r.Key, r.Value, ok = bytes.Cut(text, []byte(s.delimiter)); !ok {
+				return r, fmt.Errorf("no %q between key and value", s.delimiter)
+			}
+		}
+	}
+	if s.emptyIsNull && len(r.Value) == 0 {
+		r.Value = nil
+	}
+	return r, nil
+}
