@@ -2,8 +2,12 @@ package storage
 
 import (
 	"errors"
+	"fmt"
 	"path"
+	"slices"
 	"sync/atomic"
+
+	"github.com/teralog/teralog/wire"
 )
 
 // A log that grows has disk space before it needs it. To take some can wait for the
@@ -172,26 +176,83 @@ func (l *Log) succeed(v *View) {
 	}
 }
 
-// beginNext is begin at the log's end, with the successor's file if there is one. Who
-// cleans up may have removed it: a temporary is nobody's.
+// A nextSegment is an empty segment that a roll is about to make the active one.
+type nextSegment struct {
+	*segment
+	file  File
+	ahead int64 // bytes preallocated
+}
+
+// createSegment creates the segment at base, from the successor's file if there is
+// one. An operator may have removed that, since it is a temporary.
+func (l *Log) createSegment(base wire.Offset) (n nextSegment, err error) {
+	n.segment = newSegment(l.home, base)
+	name := n.name(logSuffix)
+	if x := &l.next.state; x.CompareAndSwap(hasSuccessor, takesSuccessor) {
+		defer x.Store(noSuccessor)
+		if l.home.fs.Rename(path.Join(l.home.path, successorName), name) == nil {
+			n.ahead = l.o.SegmentBytes
+			if n.file, err = l.home.fs.Open(name, ReadWrite); err != nil {
+				l.home.fs.Remove(name)
+			}
+			return n, err
+		}
+	}
+	n.file, err = l.home.fs.Open(name, CreateNew)
+	return n, err
+}
+
+// beginNext starts a new active segment at the log's end.
 func (l *Log) beginNext() error {
-	x := &l.next.state
-	if !x.CompareAndSwap(hasSuccessor, takesSuccessor) {
-		return l.begin(l.tail.end)
+	if len(l.prepared) == 0 {
+		if err := l.prepare(l.tail.end); err != nil {
+			return err
+		}
 	}
-	defer x.Store(noSuccessor)
-	s := newSegment(l.home, l.tail.end)
-	name := s.name(logSuffix)
-	if l.home.fs.Rename(path.Join(l.home.path, successorName), name) != nil {
-		return l.begin(l.tail.end)
-	}
-	f, err := l.home.fs.Open(name, ReadWrite)
-	if err != nil {
-		l.home.fs.Remove(name)
-		return err
-	}
-	l.writeTo(s, f, l.o.SegmentBytes)
+	n := l.prepared[0]
+	l.prepared = slices.Delete(l.prepared, 0, 1)
+	l.writeTo(n.segment, n.file, n.ahead)
 	return nil
+}
+
+func (l *Log) prepare(base wire.Offset) error {
+	n, err := l.createSegment(base)
+	if err == nil {
+		l.prepared = append(l.prepared, n)
+	}
+	return err
+}
+
+// prepareRolls creates every segment that appending bs will need. A lack of
+// descriptors or inodes then refuses the append before its first write; later it
+// would also defeat the attempt to undo that write. An always-synced log is left
+// out, since it must shorten its file before another one exists.
+func (l *Log) prepareRolls(bs []wire.Batch) error {
+	for at := l.fill(); len(bs) > 0 && !l.o.Synced; {
+		n, size := l.fit(at, bs)
+		if n == 0 {
+			at = segmentFill{base: bs[0].BaseOffset(), maxBytes: l.o.SegmentBytes}
+			if err := l.prepare(at.base); err != nil {
+				return fmt.Errorf("roll at offset %d: %w", at.base, noRoom(err))
+			}
+		}
+		if at.size == 0 {
+			at.first = bs[0].AppendTime()
+		}
+		at.size, bs = at.size+size, bs[n:]
+	}
+	return nil
+}
+
+// dropPrepared removes the segments that a failed append did not reach.
+func (l *Log) dropPrepared() error {
+	var err error
+	for _, n := range slices.Backward(l.prepared) {
+		n.file.Close()
+		err = errors.Join(err, l.home.fs.Remove(n.name(logSuffix)))
+	}
+	l.prepared = nil
+	return err
 }
 
 // forgo removes the successor, if there is one.
@@ -200,4 +261,16 @@ func (l *Log) forgo() {
 		l.home.fs.Remove(path.Join(l.home.path, successorName)) // else the next start does
 		x.Store(noSuccessor)
 	}
+}
+
+// releaseSpace frees what a process that did not stop cleanly may have preallocated
+// beyond the end of the active file. A small first segment never has any.
+func (r *recovery) releaseSpace(f foundLog) error {
+	if r.in.Clean != nil || r.o.Synced || f.base == 0 && f.size < r.Log.step() {
+		return nil
+	}
+	if r.file.Truncate(f.size) != nil {
+		return nil // this only costs space
+	}
+	return syncFile(r.file)
 }

@@ -155,7 +155,7 @@ func TestRollBeforeOverflow(t *testing.T) {
 		l.active.base, l.tail.end, l.start = 0, base, base // as if batches of compaction covered what is below
 		l.tail.size = 1
 		b := wideBatch(t, delta)
-		n, _ := l.fit([]wire.Batch{stampedAt(b, base)})
+		n, _ := l.fit(l.fill(), []wire.Batch{stampedAt(b, base)})
 		if (n == 0) != wantRoll {
 			t.Fatalf("batch of offsets %d to %d rolls: %v, want %v", base, base+wire.Offset(delta), n == 0, wantRoll)
 		}
@@ -170,7 +170,7 @@ func TestRollBeforeOverflow(t *testing.T) {
 		t.Helper()
 		l := newTestLog(t, NewMemFS(1), Options{SegmentBytes: 1 << 40})
 		l.tail.size = size
-		n, _ := l.fit([]wire.Batch{stampedAt(maker{}.sized(t, 200), 0)})
+		n, _ := l.fit(l.fill(), []wire.Batch{stampedAt(maker{}.sized(t, 200), 0)})
 		if (n == 0) != wantRoll {
 			t.Fatalf("batch at position %d rolls: %v, want %v", size, n == 0, wantRoll)
 		}

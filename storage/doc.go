@@ -12,6 +12,7 @@
 //	  00000000000000838860.log …
 //	  00000000000000838860.producers  producer state at that offset
 //	  leader-epoch-checkpoint         each epoch and its first offset
+//	  compaction-checkpoint           how far the log is compacted, and since when
 //	  partition-manifest              what partition this is
 //	  next-segment.tmp                a file made for the next segment before its offset is known
 //	<data>/internal/<topic>/…         the same for topics with reserved ids

@@ -40,7 +40,7 @@ func Dump(w io.Writer, fs FS, path string, o DumpOptions) error {
 	return out.Flush()
 }
 
-// VerifyPath checks every byte of what Dump would print: batches, their order,
+// VerifyPath checks every byte of what Dump would print: batches, their records and order,
 // index files, producer snapshots, leader epochs, manifest. It prints a line for each
 // thing that is wrong and one for each partition, and returns how many are wrong.
 func VerifyPath(w io.Writer, fs FS, path string) (damaged int, err error) {
@@ -291,14 +291,14 @@ func (d *inspector) learn(f File) {
 func (d *inspector) batch(f File, name string, pos int64, b wire.Batch) error {
 	id, epoch, seq := b.Producer()
 	base, last, at, stamp, leader := b.BaseOffset(), b.LastOffset(), eventTime(b), b.AppendTime(), b.LeaderEpoch()
+	if b.Count() == 0 {
+		at = stamp
+	}
 	d.show(line{
 		Kind: "batch", File: path.Base(name), Position: &pos, Bytes: int64(b.Len()), Offset: &base, Last: &last, Epoch: &leader,
 		Time: &at, AppendTime: &stamp, Producer: max(id, 0), ProducerEpoch: max(epoch, 0), Sequence: max(seq, 0),
 		Codec: b.Codec().String(), Count: b.Count(),
 	})
-	if !d.o.Records {
-		return nil
-	}
 	buf, err := readBatch(f, pos, b.Len())
 	if buf != nil {
 		defer buf.Release()
@@ -308,12 +308,14 @@ func (d *inspector) batch(f File, name string, pos int64, b wire.Batch) error {
 	}
 	dec := &wire.Decoder{MaxRecords: math.MaxInt32}
 	defer dec.Release()
-	err = wire.Batch(buf.B).Records(dec, func(r *wire.Record) error {
-		d.record(r, stamp, leader)
-		return nil
-	})
-	if err != nil {
-		d.damageAt(name, pos, base, err)
+	if d.o.Records {
+		wire.Batch(buf.B).Records(dec, func(r *wire.Record) error { // Validate reports what this finds
+			d.record(r, stamp, leader)
+			return nil
+		})
+	}
+	if err := wire.Batch(buf.B).Validate(dec); err != nil {
+		d.damageAt(name, pos, base, fmt.Errorf("malformed records at offsets %d to %d; readers can resume at %d: %w", base, last, last+1, err))
 	}
 	return nil
 }

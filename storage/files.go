@@ -76,10 +76,12 @@ func (o *openFiles) take(s *segment) (File, error) {
 		return f, nil
 	}
 	f, err := s.home.fs.Open(s.name(logSuffix), Read)
+	if err != nil && o.isGone(s) {
+		err = errGone // between the two locks
+	} else {
+		err = s.opened(err)
+	}
 	if err != nil {
-		if o.isGone(s) {
-			err = errGone // between the two locks
-		}
 		o.give(s)
 		return nil, err
 	}

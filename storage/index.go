@@ -122,6 +122,9 @@ func crcOfLine(sum uint32, line []byte) uint32 {
 
 // eventTime returns the greatest event time in b as readers see it.
 func eventTime(b wire.Batch) int64 {
+	if b.Count() == 0 {
+		return math.MinInt64
+	}
 	if b.AppendTimeType() {
 		return b.AppendTime()
 	}

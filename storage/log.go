@@ -89,6 +89,7 @@ type Log struct {
 	producers *Producers
 	epochs    epochs
 	report    RecoveryReport
+	cleaned   cleanedState
 
 	view   atomic.Pointer[View]
 	place  func() *View // where the next view is written
@@ -117,9 +118,10 @@ type Log struct {
 	careful  time.Duration // on the monotonic clock: until then age is not quite believed
 	withheld int64         // bytes that the last Retain kept for that
 
-	flush flusher
-	next  successor
-	back  writeBack // WriteBack's
+	flush    flusher
+	next     successor
+	prepared []nextSegment // during an append
+	back     writeBack     // WriteBack's
 }
 
 // sums are taken over sealed segments.
@@ -138,6 +140,8 @@ type home struct {
 	every   int64                   // bytes of log between index entries
 	options atomic.Pointer[Options] // Log.o, for other goroutines than the owner
 	probes  atomic.Int64            // index entries that look-ups compared
+
+	unreadable atomic.Bool // opening a segment has failed at some time
 
 	newNames bool // index files were made since the last recovery point; the owner's
 }
@@ -253,7 +257,7 @@ func (l *Log) publish() {
 	v := l.place()
 	*v = View{
 		home: l.home, sealed: l.sealed, active: l.active, tail: l.tail,
-		epochs: l.epochs.list, txns: l.producers.txns.view, start: l.start, lastAppend: l.newest,
+		epochs: l.epochs.list, txns: l.producers.txns.view, start: l.start, cleaned: l.cleaned.end(), lastAppend: l.newest,
 		bytes: l.sums.bytes + l.tail.size, maxTime: max(l.sums.maxTime, l.tail.maxTime),
 	}
 	l.view.Store(v)
@@ -338,8 +342,11 @@ func (l *Log) append(bs []wire.Batch, stamp int64) (Appended, error) {
 	}
 	a := Appended{First: bs[0].BaseOffset(), Last: bs[len(bs)-1].LastOffset(), Time: stamp}
 	all := bs
+	if err := l.prepareRolls(bs); err != nil {
+		return Appended{}, l.undo(a.First, err)
+	}
 	for len(bs) > 0 {
-		n, size := l.fit(bs)
+		n, size := l.fit(l.fill(), bs)
 		if n == 0 {
 			if err := l.roll(); err != nil {
 				return Appended{}, l.undo(a.First, err)
@@ -360,16 +367,27 @@ func (l *Log) append(bs []wire.Batch, stamp int64) (Appended, error) {
 	return a, nil
 }
 
-// fit returns how many of bs go into the active segment by one write, and
+// A segmentFill is what decides whether a segment takes another batch.
+type segmentFill struct {
+	base           wire.Offset
+	size, maxBytes int64
+	first          int64 // append time of its first batch
+}
+
+func (l *Log) fill() segmentFill {
+	return segmentFill{l.active.base, l.tail.size, min(l.o.SegmentBytes, l.active.maxBytes), l.tail.first}
+}
+
+// fit returns how many of bs go into a segment by one write, and
 // their bytes; 0 if it must be rolled first. An empty segment takes any batch.
-func (l *Log) fit(bs []wire.Batch) (n int, size int64) {
+func (l *Log) fit(at segmentFill, bs []wire.Batch) (n int, size int64) {
 	for _, b := range bs {
-		grown := l.tail.size + size + int64(len(b))
+		grown := at.size + size + int64(len(b))
 		switch {
-		case l.tail.size+size == 0:
-		case grown > min(l.o.SegmentBytes, l.active.maxBytes),
-			b.LastOffset()-l.active.base > maxRelative,
-			n == 0 && tooOld(l.tail.first, b.AppendTime(), l.o.SegmentAge):
+		case at.size+size == 0:
+		case grown > at.maxBytes,
+			b.LastOffset()-at.base > maxRelative,
+			n == 0 && tooOld(at.first, b.AppendTime(), l.o.SegmentAge):
 			return n, size
 		}
 		if n > 0 && size+int64(len(b)) > writeBytes {
@@ -432,6 +450,9 @@ func (l *Log) unwrite(err error) error {
 
 // undo takes back the segments and bytes that an append wrote before it failed.
 func (l *Log) undo(to wire.Offset, err error) error {
+	if left := l.dropPrepared(); left != nil && l.broken == nil {
+		l.broken = fmt.Errorf("%s: %w: an append failed (%w) and so did removing its segments: %w", l.home.path, ErrBroken, err, left)
+	}
 	if l.broken == nil && l.tail.end > to {
 		if cut := l.cut(to, true); cut != nil {
 			l.broken = fmt.Errorf("%s: %w: an append failed (%w) and so did undoing it: %w", l.home.path, ErrBroken, err, cut)

@@ -55,7 +55,7 @@ type memNode struct {
 	maps             []*memMapping
 	bad              []badRange
 	out              map[int64]bool // pages that have left the cache
-	ill              error          // that writing them back met, for the next sync
+	writeErr         writeError
 }
 
 func newDir() *memNode {
@@ -111,7 +111,7 @@ func (m *MemFS) Open(name string, mode Mode) (File, error) {
 			return syscall.EISDIR
 		}
 		n.handles++
-		f = &memFile{fs: m, node: n, name: name, readOnly: mode == Read}
+		f = &memFile{fs: m, node: n, name: name, readOnly: mode == Read, told: n.writeErr.seen}
 		return nil
 	})
 	if err != nil {
@@ -347,7 +347,7 @@ func (v memVolume) Sync() error {
 			case op.injected == ErrElsewhere:
 			case !n.isDir && len(n.pending) > 0:
 				n.lie(v.m)
-				n.ill = op.injected
+				n.writeErr.raise(op.injected)
 			}
 			for _, name := range slices.Sorted(maps.Keys(n.names)) {
 				visit(n.names[name])

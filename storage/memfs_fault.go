@@ -194,7 +194,7 @@ func (m *MemFS) run(op *Op, do func(op *Op) error) error {
 		op.injected = err
 	}
 	var err error
-	if op.injected != nil && op.Kind != OpSync && op.Kind != OpWrite && op.Kind != OpSyncVolume {
+	if op.injected != nil && op.Kind != OpSync && op.Kind != OpWrite && op.Kind != OpSyncVolume && op.Kind != OpWriteBack {
 		err = op.injected
 	} else {
 		err = do(op)

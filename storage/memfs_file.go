@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"io/fs"
 	"slices"
@@ -82,6 +83,31 @@ type memFile struct {
 	name     string
 	readOnly bool
 	closed   bool
+	told     int // write-back errors of node that this open file has reported
+}
+
+// A writeError is the latest failure to write a file's pages back. As in Linux,
+// each open file reports it once, and one opened after a report does not.
+type writeError struct {
+	err         error
+	count, seen int // failures in all, and up to the last report
+}
+
+func (w *writeError) raise(err error) { w.err, w.count = err, w.count+1 }
+
+// report loses dirty pages if a fault is injected, and returns the write-back
+// error that f has not reported yet.
+func (f *memFile) report(injected error) error {
+	w := &f.node.writeErr
+	if injected != nil {
+		f.node.lie(f.fs)
+		w.raise(injected)
+	}
+	if f.told == w.count {
+		return nil
+	}
+	f.told, w.seen = w.count, w.count
+	return w.err
 }
 
 func (f *memFile) Name() string { return f.name }
@@ -221,14 +247,10 @@ func (m *MemFS) truncate(f *memNode, n int64) {
 
 func (f *memFile) Sync() error {
 	return f.call(Op{Kind: OpSync}, func(op *Op) error {
-		if op.injected != nil {
-			f.node.lie(f.fs)
-			return op.injected
+		if op.injected == nil {
+			f.node.settle()
 		}
-		f.node.settle()
-		err := f.node.ill
-		f.node.ill = nil
-		return err
+		return f.report(op.injected)
 	})
 }
 
@@ -281,10 +303,15 @@ func (n *memNode) dropCache(from, to int64) {
 
 func (f *memFile) Scattered() error { return nil }
 
-// WriteBack does nothing: when a disk writes what nobody has synced is chance,
-// and a crash draws it.
+// WriteBack writes nothing: when a disk writes what nobody has synced is chance,
+// and a crash draws it. With wait it fails as Sync does, and consumes the error.
 func (f *memFile) WriteBack(off, n int64, wait bool) error {
-	return f.call(Op{Kind: OpWriteBack, Off: off, N: n, Wait: wait}, func(op *Op) error { return nil })
+	return f.call(Op{Kind: OpWriteBack, Off: off, N: n, Wait: wait}, func(op *Op) error {
+		if !wait || errors.Is(op.injected, errors.ErrUnsupported) {
+			return op.injected
+		}
+		return f.report(op.injected)
+	})
 }
 
 func (f *memFile) Map(n int64) (Mapping, error) {

@@ -469,3 +469,53 @@ func TestBlockingCalls(t *testing.T) {
 	defer place.Close()
 	f("Sync of a volume", osVolume{place}.Sync(), unix.EBADF)
 }
+
+func TestReliableSyncfs(t *testing.T) {
+	f := func(release string, fsType uint32, want bool) {
+		t.Helper()
+		if got := reliableSyncfs(release, fsType); got != want {
+			t.Errorf("reliableSyncfs(%q, %#x) = %v", release, fsType, got)
+		}
+	}
+	f("5.17.0", unix.EXT4_SUPER_MAGIC, true)
+	f("6.1.0-18-amd64", unix.XFS_SUPER_MAGIC, true)
+	f("7.0", unix.BTRFS_SUPER_MAGIC, true)
+	f("5.16.20", unix.EXT4_SUPER_MAGIC, false)
+	f("4.19.0", unix.XFS_SUPER_MAGIC, false)
+	f("unknown", unix.EXT4_SUPER_MAGIC, false)
+	f("6.8.0", unix.FUSE_SUPER_MAGIC, false)
+	f("6.8.0", unix.OVERLAYFS_SUPER_MAGIC, false)
+}
+
+// A pipe accepts syncfs and refuses fsync, like an ext4 that has shut down.
+func TestSyncfsIsFollowedByFsync(t *testing.T) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	defer w.Close()
+	if (osVolume{w}).Sync() == nil {
+		t.Fatal("the failure of fsync was not reported")
+	}
+}
+
+func TestBlindCachestat(t *testing.T) {
+	f, err := OS().Open(t.TempDir()+"/hot", CreateNew)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if _, err := f.WriteAt(make([]byte, 1<<16), 0); err != nil {
+		t.Fatal(err)
+	}
+	overlay := func(uintptr, int64, int64) (int64, error) { return 0, nil }
+	for range 2 {
+		if all, err := countedBy(overlay, f.(osFile).Fd(), 0, 1<<16); !all || err != nil {
+			t.Fatalf("pages just written count as absent: %v", err)
+		}
+	}
+	if got := slices.DeleteFunc(Fallbacks(), func(f Fallback) bool { return f.Call != "cachestat" }); len(got) != 1 {
+		t.Fatalf("fallbacks: %v", got)
+	}
+}

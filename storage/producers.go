@@ -362,6 +362,7 @@ func (p *Producers) clear() {
 // judged again; the bound holds all the same. The header suffices, except of a
 // control batch.
 func (p *Producers) replay(b wire.Batch) {
+	b = b.RestoreProducer()
 	id, epoch, _ := b.Producer()
 	if id == wire.NoProducer {
 		return

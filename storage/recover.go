@@ -56,7 +56,7 @@ func openLog(fs FS, path, topic string, id wire.PartitionID, o Options, in openS
 
 func (r *recovery) run(now mem.Now) error {
 	for _, step := range [...]func() error{
-		r.list, r.choosePoint, r.loadEpochs, r.dropBelowStart, r.adopt, r.scan, r.settle, r.finishEpochs, r.finishProducers, r.makeDurable,
+		r.list, r.choosePoint, r.loadEpochs, r.dropBelowStart, r.adopt, r.scan, r.settle, r.finishEpochs, r.finishProducers, r.loadCleaned, r.makeDurable,
 	} {
 		if err := step(); err != nil {
 			return err
@@ -303,6 +303,9 @@ func (r *recovery) push(f foundLog) error {
 	}
 	r.home.files.pin(s, file)
 	r.active, r.file, r.tail = s, file, newTail(f.base)
+	if err := r.releaseSpace(f); err != nil {
+		return err
+	}
 	if f.base == r.point.SegmentBase {
 		return r.vouched(f.size)
 	}

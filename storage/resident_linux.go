@@ -39,12 +39,35 @@ func (f osFile) resident(off, n int64) bool {
 // is not to wait has the kernel begin to fetch what is missing, and if the disk is
 // quick, or this thread is held up, it finds there what was not.
 func counted(fd uintptr, off, n int64) (bool, error) {
+	return countedBy(cachestat, fd, off, n)
+}
+
+// cachestat returns how many pages of the range the kernel has cached.
+func cachestat(fd uintptr, off, n int64) (int64, error) {
+	var in unix.Cachestat_t
+	err := unix.Cachestat(uint(fd), &unix.CachestatRange{Off: uint64(off), Len: uint64(n)}, &in, 0)
+	return int64(in.Cache), err
+}
+
+func countedBy(stat func(fd uintptr, off, n int64) (int64, error), fd uintptr, off, n int64) (bool, error) {
 	page := int64(os.Getpagesize())
-	return reached((off+n-1)/page-off/page+1, func() (int64, error) {
-		var in unix.Cachestat_t
-		err := unix.Cachestat(uint(fd), &unix.CachestatRange{Off: uint64(off), Len: uint64(n)}, &in, 0)
-		return int64(in.Cache), err
-	})
+	var pages int64
+	count := func() (_ int64, err error) {
+		pages, err = stat(fd, off, n)
+		return pages, err
+	}
+	all, err := reached((off+n-1)/page-off/page+1, count)
+	if err != nil || pages > 0 {
+		return all, optional("cachestat", err, "the page cache is sampled by reads")
+	}
+	// On overlayfs cachestat never sees a page. A mapping reaches the real file.
+	if missing, err := missingPages(int(fd), off, n); err != nil || len(missing) > 0 {
+		return false, nil
+	}
+	if again, _ := count(); again == 0 {
+		fallBack("cachestat", "it sees no pages on this file system", "mincore is used instead")
+	}
+	return true, nil
 }
 
 // counts is how often pages are counted before some are taken for missing. The
@@ -111,21 +134,26 @@ func readNoWait(fd uintptr, p []byte, off int64) (int, unix.Errno) {
 // absent returns the pages of the range that are not in memory, as spans of
 // bytes. It brings none in. Where the kernel cannot tell there are none.
 func (f osFile) absent(off, n int64) (spans []span) {
-	page := int64(os.Getpagesize())
-	from := off / page * page
-	f.control("mincore", func(fd int) error {
-		b, err := unix.Mmap(fd, from, int(off+n-from), unix.PROT_READ, unix.MAP_SHARED)
-		if err != nil {
-			return err
-		}
-		defer unix.Munmap(b)
-		mincore(b, int(page), func(at int) bool {
-			spans = addSpan(spans, span{from + int64(at), from + int64(at) + page})
-			return true
-		})
-		return nil
+	f.control("mincore", func(fd int) (err error) {
+		spans, err = missingPages(fd, off, n)
+		return err
 	})
 	return spans
+}
+
+func missingPages(fd int, off, n int64) (spans []span, err error) {
+	page := int64(os.Getpagesize())
+	from := off / page * page
+	b, err := unix.Mmap(fd, from, int(off+n-from), unix.PROT_READ, unix.MAP_SHARED)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Munmap(b)
+	err = mincore(b, int(page), func(at int) bool {
+		spans = addSpan(spans, span{from + int64(at), from + int64(at) + page})
+		return true
+	})
+	return spans, err
 }
 
 // resident reports whether the first n bytes of the mapping are in memory.
@@ -140,18 +168,19 @@ func (m osMapping) resident(n int) bool {
 
 // mincore calls out with where each page of b begins that is not in memory, until
 // it returns false. Where the kernel cannot tell it is not called.
-func mincore(b []byte, page int, out func(at int) bool) {
+func mincore(b []byte, page int, out func(at int) bool) error {
 	var vec [1024]byte
 	for at := 0; at < len(b); at += len(vec) * page {
 		part := b[at:min(at+len(vec)*page, len(b))]
 		_, _, err := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&part[0])), uintptr(len(part)), uintptr(unsafe.Pointer(&vec[0])))
 		if err != 0 {
-			return
+			return optional("mincore", err, "the scrub leaves what it reads in the page cache")
 		}
 		for i := range (len(part) + page - 1) / page {
 			if vec[i]&1 == 0 && !out(at+i*page) {
-				return
+				return nil
 			}
 		}
 	}
+	return nil
 }

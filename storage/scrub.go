@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"os"
 	"slices"
 
 	"github.com/teralog/teralog/wire"
@@ -75,7 +76,7 @@ func (v *View) scrubIn(f File, s *segment, x *tail, from wire.Offset, n int64) (
 	}
 	w := newWalker(f, v.home.id, start, s.base+wire.Offset(at.rel), x.size, scanBytes)
 	defer w.close()
-	defer func() { dropRead(f, absent, max(w.pos, w.lo+int64(len(w.window)))) }()
+	defer func() { dropRead(f, absent, max(w.pos, w.lo+int64(len(w.window))), int64(os.Getpagesize())) }()
 	for err == nil && w.next < x.end && w.pos-start < n {
 		var b wire.Batch
 		if b, err = w.batch(); err == nil {
@@ -124,11 +125,12 @@ func (v *View) scrubbed(known []CorruptRange, bad *CorruptRange) Scrubbed {
 	return r
 }
 
-// dropRead drops what of absent was read, up to end.
-func dropRead(f File, absent []span, end int64) {
+// dropRead drops what of absent was read, up to the end of the page that holds end:
+// the kernel drops whole pages only.
+func dropRead(f File, absent []span, end, page int64) {
 	for _, x := range absent {
 		if x.from < end {
-			f.DropCache(x.from, min(x.to, (end+pageSize-1)/pageSize*pageSize)-x.from)
+			f.DropCache(x.from, min(x.to, (end+page-1)/page*page)-x.from)
 		}
 	}
 }

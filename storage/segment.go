@@ -36,15 +36,16 @@ type segment struct {
 	final    tail  // all of a sealed segment, without its newest places
 	aged     int64 // stamp clock when this node sealed or opened it, ms
 
-	replaced atomic.Bool                  // by a swap: its file names may belong to another segment
-	named    atomic.Bool                  // its name in the directory is durable
-	synced   atomic.Bool                  // sealed, and every byte of .log is durable
-	written  atomic.Int64                 // up to where the last sync had the disk write .log
-	shed     atomic.Int64                 // up to where Log.shed is done with it
-	recent   atomic.Pointer[[2][]place]   // newest places of the segment sealed last
-	rebuilt  atomic.Pointer[rebuiltIndex] // replaces index files that proved bad
-	sound    sound                        // what of .log may be sent unread
-	done     func()                       // gives back one take; made once, so that Find allocates nothing
+	replaced   atomic.Bool                  // by a swap: its file names may belong to another segment
+	named      atomic.Bool                  // its name in the directory is durable
+	synced     atomic.Bool                  // sealed, and every byte of .log is durable
+	written    atomic.Int64                 // up to where the last sync had the disk write .log
+	shed       atomic.Int64                 // up to where Log.shed is done with it
+	recent     atomic.Pointer[[2][]place]   // newest places of the segment sealed last
+	rebuilt    atomic.Pointer[rebuiltIndex] // replaces index files that proved bad
+	unreadable atomic.Pointer[error]        // why the last attempt to open .log failed
+	sound      sound                        // what of .log may be sent unread
+	done       func()                       // gives back one take; made once, so that Find allocates nothing
 
 	idx   [2]File     // the index files while they are written; nil before the first page, and between pages where many logs are open
 	made  bool        // they are there, and the next recovery point syncs their names

@@ -182,6 +182,7 @@ func (l *Log) restoreProducers(from wire.Offset) error {
 		l.unsnapped += int64(b.Len())
 	})
 	*l.producers = *state
+	l.forgetAborted(l.cleaned.end())
 	l.publish()
 	return err
 }

@@ -163,7 +163,11 @@ func (v *View) records(f File, w *walker, b wire.Batch, memory *mem.Budget, use 
 		d := decoders.Get().(*wire.Decoder)
 		defer decoders.Put(d)
 		defer d.Release()
-		err = wire.Batch(buf.B).Records(d, use)
+		if err = wire.Batch(buf.B).Records(d, use); errors.Is(err, wire.ErrCorrupt) {
+			// The producer sent it so. It is not remembered as damage, since every
+			// replica has the same bytes and a follower must be able to copy them.
+			return &CorruptRange{base, next}
+		}
 	}
 	switch {
 	case err == nil || err == errFound:

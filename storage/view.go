@@ -25,6 +25,7 @@ type View struct {
 	txns   *txnView
 
 	start      wire.Offset
+	cleaned    wire.Offset
 	bytes      int64
 	maxTime    int64
 	lastAppend int64
@@ -154,7 +155,7 @@ func (v *View) seek(from, bound wire.Offset, maxBytes int, cached bool) (Range, 
 		return Range{First: from, Next: from}, nil
 	}
 	s, x := v.picture(v.holds(from))
-	if s.replaced.Load() || from >= x.end && v.outdated() {
+	if s.replaced.Load() || (from < s.base || from >= x.end) && v.outdated() {
 		return v.home.latest.Load().seek(from, bound, maxBytes, cached)
 	}
 	if from >= x.end { // segments that follow each other leave no gap but by damage

@@ -1,0 +1,129 @@
+package storage
+
+import (
+	"math"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// CompactOptions say when a log is compacted and what may be removed.
+type CompactOptions struct {
+	// Stable is the last stable offset. Records from there on stay and supersede nothing.
+	Stable wire.Offset
+	// CleanedByAll is the lowest Cleaned of all replicas, offline ones included.
+	// Tombstones and markers from there on stay: a replica that missed one would
+	// keep the record it deletes.
+	CleanedByAll wire.Offset
+
+	MinLag             time.Duration // records stay at least so long
+	MaxLag             time.Duration // a pass is due once a record has waited so long; 0: never
+	TombstoneRetention time.Duration // counted from the first pass over a tombstone
+	DirtyRatio         float64       // a pass is due once this share of the bytes is uncompacted
+	MapBytes           int           // memory for keys; default 64 MiB. More keys take more passes.
+}
+
+// CompactableEnd returns the end of the sealed segments that are at least minLag old.
+func (v *View) CompactableEnd(minLag time.Duration, now mem.Now) wire.Offset {
+	for _, s := range v.sealed {
+		last := piece{last: s.final.maxAppend, aged: s.aged}.age(now.Wall)
+		if minLag > 0 && last > now.Wall-minLag.Milliseconds() {
+			return s.base
+		}
+	}
+	return v.active.base
+}
+
+// SealedBytes estimates the size of the offsets [from, to) in sealed segments.
+func (v *View) SealedBytes(from, to wire.Offset) (n int64) {
+	for _, s := range v.sealed {
+		if part := min(to, s.final.end) - max(from, s.base); part > 0 {
+			n += int64(float64(s.final.size) * float64(part) / float64(s.final.end-s.base))
+		}
+	}
+	return n
+}
+
+// RollOlder seals the active segment if its first batch is at least age old. The
+// owner calls it.
+func (l *Log) RollOlder(age time.Duration, now mem.Now) error {
+	if !tooOld(l.tail.first, now.Wall, age) {
+		return nil
+	}
+	return l.Roll()
+}
+
+// PlanCompaction returns the next pass over the log, or nil if none is due. The
+// owner calls it, and runs at most one pass at a time.
+func (l *Log) PlanCompaction(o CompactOptions, now mem.Now) *Compaction {
+	v := l.View()
+	from := max(l.cleaned.end(), l.start)
+	// Only records that neither a failover nor a power cut can take back may
+	// supersede others.
+	to := min(o.Stable, l.point.SegmentBase, v.CompactableEnd(o.MinLag, now))
+	expired := now.Wall - o.TombstoneRetention.Milliseconds()
+	horizon := min(l.cleaned.endAt(expired), o.CleanedByAll)
+	if mem.Mutant("tombstone dropped early") {
+		horizon = l.cleaned.end()
+	}
+	if l.broken != nil || to < from || to <= l.start || l.cleaned.expiring >= horizon && !v.dirtyEnough(from, to, o, now) {
+		return nil
+	}
+	f := &recordFilter{view: v, from: from, to: from, horizon: horizon, markerHorizon: horizon,
+		expiring: math.MaxInt64, producers: l.producers.retained(now.Wall), decoder: wire.Decoder{MaxRecords: maxRelative}}
+	if len(l.snapshots) > 0 { // replay from a snapshot must find the end of its open transactions
+		f.markerHorizon = min(horizon, l.snapshots[0])
+	}
+	return &Compaction{log: l, view: v, cuts: l.flush.cuts.Load(), options: l.o, expired: expired,
+		mapBytes: orDefault(o.MapBytes, 64<<20), filter: f, scanner: v.scan(from, to), mapping: true}
+}
+
+// dirtyEnough reports whether the uncompacted offsets [from, to) are worth a pass.
+func (v *View) dirtyEnough(from, to wire.Offset, o CompactOptions, now mem.Now) bool {
+	if from >= to {
+		return false
+	}
+	// The first append time is not known after a restart; the minimum counts as overdue.
+	_, oldest := v.picture(v.holds(from))
+	overdue := o.MaxLag > 0 && oldest.first <= now.Wall-o.MaxLag.Milliseconds()
+	return overdue || float64(v.SealedBytes(from, to)) >= o.DirtyRatio*float64(v.SealedBytes(v.start, to))
+}
+
+// A retainedProducer says what a replica that replays the compacted log must still
+// find of a live producer: its last batches and its last marker.
+type retainedProducer struct {
+	batchesFrom wire.Offset
+	marker      int64 // its number
+}
+
+func (p *Producers) retained(wall int64) map[wire.ProducerID]retainedProducer {
+	live := make(map[wire.ProducerID]retainedProducer, len(p.byID))
+	for id, x := range p.byID {
+		if p.expired(x, wall) && !x.pinned() {
+			continue
+		}
+		r := retainedProducer{math.MaxInt64, x.txn.number}
+		if x.kept > 0 {
+			r.batchesFrom = x.batches[0].base
+		}
+		live[id] = r
+	}
+	return live
+}
+
+// mergeable returns how many of the segments, at least one, become one segment.
+func mergeable(segments []*segment, o Options) int {
+	first := segments[0]
+	// Retention deletes a segment by its newest batch. Merging across time without
+	// limit would keep the oldest records for ever.
+	period := min(o.RetentionAge/4, o.SegmentAge).Milliseconds()
+	size := first.final.size
+	for n, s := range segments[1:] {
+		size += s.final.size
+		if size > o.SegmentBytes || s.final.end-first.base > maxRelative || period > 0 && s.final.maxAppend/period != first.final.maxAppend/period {
+			return n + 1
+		}
+	}
+	return len(segments)
+}

@@ -1,0 +1,76 @@
+package keymap
+
+import (
+	"hash/maphash"
+	"math/bits"
+)
+
+// BytesPerKey is the memory that a Map takes for each key it has room for:
+// 16-byte slots, filled to four fifths.
+const BytesPerKey = 20
+
+// A Key is a hashed record key with a position.
+type Key struct {
+	high uint64
+	low  uint32 // never 0, which marks a free slot
+	// Position orders the records of one key.
+	Position uint32
+}
+
+// A Map is a hash table with linear probing. It belongs to one goroutine.
+type Map struct {
+	slots []Key
+	free  int
+	seeds [2]maphash.Seed
+	sink  uint32 // keeps the loads of Prefetch from being optimized away
+}
+
+// New returns a Map with room for n keys.
+func New(n int) *Map {
+	return &Map{slots: make([]Key, n+n/4+1), free: n, seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}}
+}
+
+// Free returns how many more keys fit.
+func (m *Map) Free() int { return m.free }
+
+// Hash returns the Key of a record, valid for this Map only.
+func (m *Map) Hash(key []byte, position uint32) Key {
+	return Key{maphash.Bytes(m.seeds[0], key), max(uint32(maphash.Bytes(m.seeds[1], key)), 1), position}
+}
+
+// Prefetch loads the slots of keys in one loop, so that the cache misses overlap.
+func (m *Map) Prefetch(keys []Key) {
+	var sum uint32
+	for _, k := range keys {
+		sum += m.slots[m.home(k)].low
+	}
+	m.sink = sum
+}
+
+// Put records k as the latest of its key. A new key needs Free to be above 0.
+func (m *Map) Put(k Key) {
+	s := m.slot(k)
+	if s.low == 0 {
+		m.free--
+	}
+	*s = k
+}
+
+// Superseded reports whether the key of k was put with a greater position.
+func (m *Map) Superseded(k Key) bool { return m.slot(k).Position > k.Position }
+
+func (m *Map) home(k Key) int {
+	i, _ := bits.Mul64(k.high, uint64(len(m.slots)))
+	return int(i)
+}
+
+func (m *Map) slot(k Key) *Key {
+	for i := m.home(k); ; i++ {
+		if i == len(m.slots) {
+			i = 0
+		}
+		if s := &m.slots[i]; s.low == 0 || s.high == k.high && s.low == k.low {
+			return s
+		}
+	}
+}
