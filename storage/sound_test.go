@@ -14,7 +14,7 @@ import (
 func TestSoundRanges(t *testing.T) {
 	f := func(own int64, story string, do func(s *sound), sound, unsound [][2]int64) {
 		t.Helper()
-		s := newSegment(&home{}, 0)
+		s := newSegment(newLog(nil, "", "", orders3, Options{}, nil).home, 0)
 		s.sound.set(own)
 		do(&s.sound)
 		for _, r := range sound {

@@ -11,7 +11,7 @@ import (
 // dropped behind them.
 func TestWakes(t *testing.T) {
 	const size = 100 << 20
-	s := newSegment(&home{}, 0)
+	s := newSegment(newLog(nil, "", "", orders3, Options{}, nil).home, 0)
 	s.final.size = size
 	in := func(from, to int64) stretch { return stretch{s, span{from, to}} }
 	type step func(w *wakes)
