@@ -31,9 +31,9 @@ type FileRange struct {
 	Off, Len int64
 	Done     func() // called exactly once, on any goroutine, when R is no longer needed; may be nil
 
-	// Rest, if not nil, is told how long sendfile took for each piece of more than 64 KiB
-	// that went to a peer on this machine, and returns how long that connection then
-	// sends nothing. Any goroutine calls it.
+	// Rest is ignored.
+	//
+	// Deprecated: local readers are not paced.
 	Rest func(took time.Duration) time.Duration
 }
 

@@ -76,20 +76,15 @@ const maxConnResponse = mem.MaxBuf - sizeLen
 //   - A Do that has what it wanted, or whose context ended, gives the turn to
 //     a goroutine if other calls still wait, and otherwise frees it. The
 //     goroutine reads until no call waits, then frees the turn and ends.
-//   - Attend takes the turn for somebody who has calls of Go under way and waits for
-//     what their answers bring; a goroutine that reads hands it over. When he leaves
-//     it is kept for him to come back, with nobody reading. A Do takes it from
-//     there as if it were free, and after keepTurn a goroutine.
 //
 // Freeing the turn and seeing that nobody waits are one step under the mutex,
 // and so are registering a call and looking whether the turn is free; hence a
-// call that waits always has somebody who reads, or will within keepTurn. What has been read of a frame
+// call that waits always has somebody who reads. What has been read of a frame
 // stays with the Conn, so the turn can change hands in the middle of one. A
 // call whose context ended stays registered, as an orphan, until its response
 // has come and was thrown away.
 type Conn struct {
 	sock    *socket
-	aside   func(cpu int) bool // mem.StepAside if the broker is on this machine and not reached by TLS, else nil
 	pool    *mem.Pool
 	limit   int // of a response frame's size
 	silence time.Duration
@@ -110,7 +105,6 @@ type Conn struct {
 	turn    uint64               // changes whenever it changes hands
 	stopped bool                 // its holder was told to look at its context
 	used    time.Time            // when it was given up last
-	att     attendance
 	watch   watch
 
 	// The fields below belong to the holder of the reading turn.
@@ -162,17 +156,12 @@ func newConn(nc net.Conn, o DialOptions) *Conn {
 		calls:   map[uint32]*exchange{},
 	}
 	c.reader = c.readAll
-	c.att.offered = make(chan struct{}, 1)
-	if c.sock.raw != nil && isNear(nc) {
-		c.aside = mem.StepAside
-	}
 	for a := range c.versions {
 		c.versions[a] = noVersion
 	}
 	c.versions[APIHello] = 0
 	c.out.init(c.sock, c.pool, c, &c.traffic)
 	c.in.init(c.sock, c.pool)
-	c.in.yield = mem.Yield // a broker's reader does not: it is to answer first
 	return c
 }
 

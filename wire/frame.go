@@ -110,15 +110,6 @@ const (
 	maxLowat = 512 << 10
 )
 
-// mutedLowat is the low-water mark while a reader is muted. The runtime watches a socket
-// whether or not anybody waits for it, so each answer would wake a thread that finds
-// nothing to do, and takes the processor from whoever is about to read it.
-const mutedLowat = 32 << 10
-
-// longRead is how many bytes read at once are a piece of a backlog. What arrives at the
-// end of a log comes in shorter pieces, and whoever reads that is to stay close.
-const longRead = 256 << 10
-
 // A frameReader cuts what arrives on a socket into frames.
 //
 // Frames are handed out as slices of the buffer they were read into, so many
@@ -137,15 +128,12 @@ type frameReader struct {
 	chunk      int // size of the next buffer
 	skipping   int // bytes still to be thrown away
 	proven     bool
-	muted      bool   // what comes between two reads is to wake nobody
-	yield      func() // nil, or called after a long read, see mem.Yield
 
 	first     [requestLen]byte // for sockets that can only be read into memory at hand
 	lowat     int              // what the socket has been told
 	wantLowat int
 	n         int // result of the read callback
 	err       error
-	waited    bool // nothing was there when it was first called
 	onRead    func(fd uintptr) bool
 }
 
@@ -294,7 +282,7 @@ func (r *frameReader) fill(need int) error {
 // read returns how many bytes arrived behind end; an error comes with none.
 func (r *frameReader) read() (int, error) {
 	if r.sock.raw != nil {
-		r.n, r.err, r.waited = 0, nil, false
+		r.n, r.err = 0, nil
 		if err := r.sock.raw.Read(r.onRead); err != nil {
 			return 0, err
 		}

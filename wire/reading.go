@@ -11,9 +11,9 @@ import (
 // This file is the reading side of a Conn: the turn, as Conn's comment
 // describes it, and what becomes of calls when a response or a failure comes.
 
-// takeReading takes the reading turn, which is free or kept; out.mu is held.
+// takeReading takes the reading turn, which is free; out.mu is held.
 func (c *Conn) takeReading() {
-	c.reading, c.att.kept = true, false
+	c.reading = true
 	c.turn++
 }
 
@@ -25,7 +25,7 @@ func (c *Conn) await(ctx context.Context, x *exchange) (ended bool, err error) {
 		c.out.mu.Unlock()
 		return true, nil
 	}
-	if c.reading && !c.att.kept || x.id&oneWay != 0 {
+	if c.reading || x.id&oneWay != 0 {
 		x.waits = true
 		c.out.mu.Unlock()
 		select {
@@ -80,7 +80,7 @@ func (c *Conn) readFor(ctx context.Context, x *exchange) (ended bool, err error)
 			break
 		}
 	}
-	c.leaveReading(false)
+	c.leaveReading()
 	return c.abandon(x, ctx.Err())
 }
 
@@ -107,31 +107,25 @@ func (c *Conn) probe() {
 	if c.sock.ended() {
 		c.fail(c.sock.lastWord())
 	}
-	c.leaveReading(false)
+	c.leaveReading()
 }
 
-// leaveReading gives the reading turn to a goroutine if calls wait, else frees it. With
-// keep it is kept instead, unless its holder was stopped.
-func (c *Conn) leaveReading(keep bool) {
+// leaveReading gives the reading turn to a goroutine if calls wait, else frees it.
+func (c *Conn) leaveReading() {
 	if c.in.have() == 0 {
 		c.in.drop()
 	}
 	c.out.mu.Lock()
 	c.turn++ // a stop that comes too late finds another turn
-	c.att.turn = 0
 	if !c.watch.again {
 		c.watch.end()
 	}
 	if c.stopped {
-		keep, c.stopped, c.deadline = false, false, time.Time{}
+		c.stopped, c.deadline = false, time.Time{}
 	}
 	waiting, failed := c.answersDue(), c.calls == nil
 	c.reading = waiting || failed
 	c.used = time.Now()
-	if keep && waiting && !c.forsakes() {
-		waiting = false
-		c.keep()
-	}
 	c.out.mu.Unlock()
 	switch {
 	case failed:
@@ -163,19 +157,15 @@ func (c *Conn) readAll() {
 		}
 		c.out.mu.Lock()
 		if idle && !c.answersDue() && c.calls != nil {
-			c.reading, c.att.wanted = false, false
+			c.reading = false
 			c.turn++
 			c.used = time.Now()
 			c.out.mu.Unlock()
 			return
 		}
-		over := idle && c.calls != nil && c.handOver()
 		c.out.mu.Unlock()
-		if over {
-			return
-		}
 		if !c.receive() {
-			c.leaveReading(false)
+			c.leaveReading()
 			return
 		}
 	}
@@ -189,9 +179,6 @@ func (c *Conn) receive() bool {
 	if err == nil && n == 0 {
 		if err = c.renewDeadline(); err == nil {
 			err = c.in.fill(need)
-		}
-		if err == nil {
-			c.stepAside()
 		}
 	}
 	if err == nil {
@@ -349,8 +336,8 @@ func (c *Conn) fail(err error) {
 		}
 		notices = append(notices, x.due())
 	}
-	drop := calls != nil && (!c.reading || c.att.kept)
-	c.reading, c.att.kept = true, false
+	drop := calls != nil && !c.reading
+	c.reading = true
 	c.out.mu.Unlock()
 	c.sock.Close()
 	if drop {

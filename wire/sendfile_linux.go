@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -34,9 +33,6 @@ func (s *socket) sendFile(f *FileRange, done int64, n int, block bool) (sent int
 	}
 	if err != nil {
 		return sent, true, wait, fmt.Errorf("sendfile: %w", err)
-	}
-	if f.Rest != nil && s.near && n > maxInline {
-		time.Sleep(f.Rest(s.w.took))
 	}
 	return sent, true, wait, nil
 }

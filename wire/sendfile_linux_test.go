@@ -12,17 +12,14 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/sim/testenv"
+	"golang.org/x/sys/unix"
 )
 
 // sysReader is a file that names its descriptor.
@@ -60,7 +57,6 @@ func newLoopOf(t testing.TB, k kind, h Handler, change ...func(*Server)) *loop {
 	}
 	l.addr = ln.Addr().String()
 	l.server.init() // so that tests may look at what it makes
-	l.server.bulk.wait = time.Hour
 	for _, c := range change {
 		c(l.server)
 	}
@@ -356,140 +352,6 @@ func TestFlushEnds(t *testing.T) {
 	}
 }
 
-// TestBulk: while all places for large pieces are taken, a large answer waits and
-// small ones pass.
-func TestBulk(t *testing.T) {
-	f, data := randomFile(t, 4<<20)
-	var open sync.WaitGroup
-	l := newLoop(t, serveRanges(sysReader{f}, &open))
-	large, small := l.dial(t), l.dial(t)
-	for range cap(l.server.bulk.taken) {
-		l.server.bulk.taken <- struct{}{}
-	}
-	open.Add(1)
-	done := make(chan error, 1)
-	var r FetchResponse
-	large.GoBuf(fetchRanges([2]int{1, 3 << 20}), &r, func(b *mem.Buf, err error) {
-		if err == nil {
-			if !bytes.Equal(r.Partitions[0].Data, data[1:1+3<<20]) {
-				err = errors.New("wrong bytes")
-			}
-			b.Release()
-		}
-		done <- err
-	})
-	for range 50 {
-		open.Add(1)
-		checkFetch(t, small, data, [2]int{3, maxInline})
-	}
-	if n := l.server.Stats().SentFileBytes; n > 50*maxInline {
-		t.Errorf("%d bytes of files were sent, the small answers have less", n)
-	}
-	for range cap(l.server.bulk.taken) {
-		<-l.server.bulk.taken
-	}
-	if err := <-done; err != nil {
-		t.Error(err)
-	}
-	open.Wait()
-	if n := len(l.server.bulk.taken); n != 0 {
-		t.Errorf("%d places are still taken", n)
-	}
-}
-
-// TestPlaces: who waits for a place gets the next one that comes free, and goes
-// on without when that takes too long.
-func TestPlaces(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
-		yields := 0
-		p := &places{taken: make(chan struct{}, 2), wait: time.Second, yield: func() { yields++ }}
-		f := func(want bool, after time.Duration) {
-			t.Helper()
-			began := time.Now()
-			if got := p.enter(); got != want || time.Since(began) != after {
-				t.Errorf("got a place: %v, after %v; want %v after %v", got, time.Since(began), want, after)
-			}
-		}
-		f(true, 0)
-		f(true, 0)
-		f(false, time.Second)
-		time.AfterFunc(time.Second/2, p.leave)
-		f(true, time.Second/2)
-		f(false, time.Second)
-		if yields != 1 {
-			t.Errorf("gave up the processor %d times, one place was left while somebody waited", yields)
-		}
-		p.leave()
-		p.leave()
-		f(true, 0)
-		if yields != 1 {
-			t.Error("gave up the processor, though nobody waited")
-		}
-	})
-}
-
-// TestRangeRest: a range's Rest is waited for behind large pieces to this machine, and no others.
-func TestRangeRest(t *testing.T) {
-	file, _ := randomFile(t, 1<<20)
-	f := func(n int, near bool, want time.Duration) {
-		t.Helper()
-		c, _ := tcpPair(t)
-		s := newSocket(c, time.Second)
-		s.near = s.near && near
-		var took time.Duration
-		r := &FileRange{R: sysReader{file}, Len: int64(n), Rest: func(d time.Duration) time.Duration { took = d; return 0 }}
-		if _, _, _, err := s.sendFile(r, 0, n, false); err != nil || took > 0 != (want > 0) {
-			t.Errorf("%d bytes, near %v: Rest heard of %v; %v", n, near, took, err)
-		}
-		testenv.Bubble(t, func(t *testing.T) {
-			r.Rest = func(time.Duration) time.Duration { return time.Minute }
-			began := time.Now()
-			if _, _, _, err := s.sendFile(r, 0, n, false); err != nil || time.Since(began) != want {
-				t.Errorf("%d bytes, near %v: rested for %v, want %v; %v", n, near, time.Since(began), want, err)
-			}
-		})
-	}
-	f(maxInline+1, true, time.Minute)
-	f(maxInline+1, false, 0)
-	f(maxInline, true, 0)
-}
-
-// TestYieldingReads: a client lets others have the processor after each long read,
-// and only then.
-func TestYieldingReads(t *testing.T) {
-	f, data := randomFile(t, 4<<20)
-	var open sync.WaitGroup
-	c := newLoop(t, serveRanges(sysReader{f}, &open)).dial(t)
-	yields := 0 // of the reading turn
-	c.in.yield = func() { yields++ }
-	read := func(ranges ...[2]int) int {
-		open.Add(len(ranges))
-		before := yields
-		checkFetch(t, c, data, ranges...)
-		return yields - before
-	}
-	if n := read([2]int{7, 3 << 20}); n == 0 {
-		t.Errorf("yielded %d times in 3 MiB", n)
-	}
-	if n := read([2]int{7, longRead / 2}); n != 0 {
-		t.Errorf("yielded %d times in half of a long read", n)
-	}
-	open.Wait()
-}
-
-// TestBulkLost: who keeps his place for ever, since his disk hangs, keeps nobody
-// from sending.
-func TestBulkLost(t *testing.T) {
-	f, data := randomFile(t, 4<<20)
-	var open sync.WaitGroup
-	c := newLoop(t, serveRanges(sysReader{f}, &open), func(s *Server) {
-		s.bulk = &places{taken: make(chan struct{}), wait: time.Microsecond} // none will come free
-	}).dial(t)
-	open.Add(1)
-	checkFetch(t, c, data, [2]int{1, 3 << 20})
-	open.Wait()
-}
-
 // TestCopiedRange sends from what is no file of the system.
 func TestCopiedRange(t *testing.T) {
 	data := make([]byte, 1<<20)
@@ -576,68 +438,6 @@ func TestPartialSends(t *testing.T) {
 type iotestSips struct{ io.Reader }
 
 func (r iotestSips) Read(p []byte) (int, error) { return r.Reader.Read(p[:min(len(p), 5000)]) }
-
-// TestMuted: while who attends is away from the socket, an answer does not make it
-// readable, and so wakes nobody. He gets it all the same, and so does who waits later.
-func TestMuted(t *testing.T) {
-	parked := make(chan *Call)
-	c := newLoop(t, handlerFunc(func(c *Call) { parked <- c })).dial(t)
-	var calls [4]*Call
-	var told [len(calls)]atomic.Bool
-	last := make(chan error)
-	for i := range calls {
-		c.Go(&TrimRequest{}, new(TrimResponse), func(err error) {
-			if told[i].Store(err == nil); i == len(calls)-1 {
-				last <- err
-			}
-		})
-		calls[i] = <-parked
-	}
-	var marks []int // at which a read had to wait
-	inner := c.in.onRead
-	watched := func(fd uintptr) bool {
-		if inner(fd) {
-			return true
-		}
-		if marks = append(marks, lowWaterMark(t, fd)); len(marks) == 1 {
-			calls[1].Reply(&TrimResponse{})
-		}
-		return false
-	}
-
-	// The turn is taken without Attend, which would judge by the machine's clock.
-	c.out.mu.Lock()
-	c.att.timed = true // no timer ends the turn that is kept
-	c.out.mu.Unlock()
-	c.Attend()
-	calls[0].Reply(&TrimResponse{})
-	<-c.Offered()
-	c.out.mu.Lock()
-	c.takeReading()
-	c.out.mu.Unlock()
-
-	c.in.onRead = watched
-	c.ReadUntil(t.Context(), told[1].Load)
-	c.in.onRead = inner
-	if len(marks) == 0 || slices.Max(marks) != 1 {
-		t.Errorf("waited with the marks %v", marks)
-	}
-	wantMark := func(want int, when string) {
-		c.sock.raw.Control(func(fd uintptr) {
-			if mark := lowWaterMark(t, fd); mark != want {
-				t.Errorf("mark %d %s, want %d", mark, when, want)
-			}
-		})
-	}
-	wantMark(mutedLowat, "while nobody reads")
-	calls[2].Reply(&TrimResponse{})
-	c.Resume()
-	calls[3].Reply(&TrimResponse{})
-	if err := <-last; err != nil || !told[2].Load() {
-		t.Errorf("%v; the one before: %v", err, told[2].Load())
-	}
-	wantMark(1, "after a goroutine has read")
-}
 
 func lowWaterMark(t *testing.T, fd uintptr) int {
 	mark, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT)
@@ -860,38 +660,4 @@ func TestSocketEnded(t *testing.T) {
 	f(true)
 	near.Close()
 	f(true)
-}
-
-// TestSocketUnpaced: between two ends on one machine nothing is sent by a clock,
-// whatever the kernel does by default, encrypted or not.
-func TestSocketUnpaced(t *testing.T) {
-	allowed, err := os.ReadFile("/proc/sys/net/ipv4/tcp_allowed_congestion_control")
-	if err != nil {
-		t.Skip(err)
-	}
-	f := func(c net.Conn, before string, wrap func(net.Conn) *socket) {
-		t.Helper()
-		raw := systemSocket(c)
-		raw.Control(func(fd uintptr) {
-			err = unix.SetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION, before)
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		wrap(c)
-		var got string
-		raw.Control(func(fd uintptr) {
-			got, err = unix.GetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION)
-		})
-		if got = strings.TrimRight(got, "\x00"); err != nil || got != "reno" {
-			t.Errorf("%s became %q, %v", before, got, err)
-		}
-	}
-	plain := func(c net.Conn) *socket { return newSocket(c, time.Second) }
-	below := func(c net.Conn) *socket { return newTLSConn(c, tls.Client, &tls.Config{}, nil, time.Second, nil).below }
-	for _, before := range strings.Fields(string(allowed)) {
-		near, far := tcpPair(t)
-		f(near, before, plain)
-		f(far, before, below)
-	}
 }

@@ -79,11 +79,6 @@ type Server struct {
 
 	replySizes [len(apis)]replySize
 
-	// bulk has a place for each large piece of a file that is being sent. A piece
-	// keeps a processor for as long as it takes to copy 1 MiB, so readers of a
-	// backlog leave one for all others.
-	bulk *places
-
 	accept     *mem.Bucket // nil: no bound
 	born       time.Time
 	handshakes chan struct{} // full of those that compute: they, too, leave a processor for all others
@@ -145,10 +140,6 @@ func (s *Server) Stats() ServerStats {
 	}
 }
 
-// bulkWait is how long a large piece of a file waits for its place: a hundred
-// others take no longer, as long as none of them has to wait for a disk.
-const bulkWait = 100 * time.Millisecond
-
 // init fills in the defaults.
 func (s *Server) init() {
 	s.once.Do(func() {
@@ -192,7 +183,6 @@ func (s *Server) init() {
 		}
 		s.empty = make(chan struct{})
 		others := max(runtime.GOMAXPROCS(0)-1, 1)
-		s.bulk = &places{taken: make(chan struct{}, others), wait: bulkWait, yield: mem.Yield}
 		s.handshakes = make(chan struct{}, others)
 	})
 }

@@ -76,10 +76,6 @@ func newServerConn(s *Server, nc net.Conn) *serverConn {
 	c := &serverConn{server: s, budget: mem.NewBudget(s.ConnBudget), gone: make(chan struct{})}
 	c.untimed = int(s.count.accepted.Load() % (timedAfter + 1)) // else of connections that ask little none would be timed
 	c.sock = newSocket(nc, s.SendTimeout)
-	c.sock.bulk = s.bulk
-	if t := c.sock.tls; t != nil {
-		t.below.bulk = s.bulk
-	}
 	c.deadline = time.Now().Add(s.HelloTimeout)
 	c.fell.L = &c.out.mu
 	c.out.init(c.sock, s.replies, c, &s.traffic)

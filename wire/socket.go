@@ -4,7 +4,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -18,9 +17,7 @@ type socket struct {
 	net.Conn
 	raw      syscall.RawConn // nil: not a system socket
 	tls      *tlsConn        // nil: not encrypted
-	near     bool            // the peer is on this machine
 	patience time.Duration   // how long a write may make no progress
-	bulk     *places         // for large pieces of files being sent; nil: any number
 
 	// Arguments and results of the write callback, which is made once so that
 	// a write allocates nothing. They belong to whoever sends.
@@ -33,57 +30,14 @@ type socket struct {
 		more  bool // something follows at once
 		block bool
 		n     int
-		took  time.Duration // by a large piece of a file
 		err   error
 	}
-}
-
-// places are how many may do something long at once.
-type places struct {
-	taken   chan struct{}
-	wait    time.Duration // nobody waits longer
-	waiting atomic.Int32  // how many do
-	yield   func()        // mem.Yield
-}
-
-// enter waits for a place and reports whether it got one, which leave gives back.
-// It does not wait for ever: who has one and reads from a disk that hangs must
-// not hold up all others.
-func (p *places) enter() bool {
-	select {
-	case p.taken <- struct{}{}:
-		return true
-	default:
-	}
-	p.waiting.Add(1)
-	defer p.waiting.Add(-1)
-	timer := time.NewTimer(p.wait)
-	defer timer.Stop()
-	select {
-	case p.taken <- struct{}{}:
-		return true
-	case <-timer.C:
-		return false
-	}
-}
-
-// leave gives the place back, and if somebody waits for one the processor first:
-// there is always a next one then, and threads with little to do would wait behind
-// them all. A lone reader is better served at once, while the cache has his piece.
-func (p *places) leave() {
-	if p.waiting.Load() > 0 {
-		p.yield()
-	}
-	<-p.taken
 }
 
 func newSocket(c net.Conn, patience time.Duration) *socket {
 	s := &socket{Conn: c, patience: patience, raw: systemSocket(c)}
 	s.tls, _ = c.(*tlsConn)
 	s.onWrite = s.tryWrite
-	if s.near = s.raw != nil && isNear(c); s.near {
-		s.unpace()
-	}
 	return s
 }
 

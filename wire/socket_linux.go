@@ -5,7 +5,6 @@ import (
 	"net"
 	"os"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -27,35 +26,17 @@ func systemSocket(c net.Conn) syscall.RawConn {
 	return nil
 }
 
-// unpace has the kernel send at once what the peer has room for. Where its default
-// is BBR, it sends by a clock, at the rate it believes the path to have: between two
-// ends on one machine there is no path to share, and the timers and the waiting cost
-// a fifth of the throughput of batches of 1 MiB. Reno sends as it may, and every kernel
-// has it for everybody. One that refuses it is no slower than before.
-func (s *socket) unpace() {
-	s.raw.Control(func(fd uintptr) {
-		unix.SetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION, "reno")
-	})
-}
-
 // tryRead reads once without blocking. While there is nothing to read it holds
 // no buffer that is empty.
 func (r *frameReader) tryRead(fd uintptr) (done bool) {
-	if r.muted {
-		r.setLowat(fd, max(r.wantLowat, mutedLowat))
-	} else {
-		r.setLowat(fd, r.wantLowat)
-	}
+	r.setLowat(fd, r.wantLowat)
 	for {
 		n, err := unix.Read(int(fd), r.space())
 		switch {
 		case err == unix.EINTR:
 			continue
-		case err == unix.EAGAIN && r.lowat != r.wantLowat:
-			r.setLowat(fd, r.wantLowat)
-			continue // what came meanwhile has woken nobody
 		case err == unix.EAGAIN:
-			if r.waited = true; r.have() == 0 {
+			if r.have() == 0 {
 				r.drop()
 			}
 			return false
@@ -65,9 +46,6 @@ func (r *frameReader) tryRead(fd uintptr) (done bool) {
 			r.err = io.EOF
 		default:
 			r.n = n
-			if r.yield != nil && n >= longRead {
-				r.yield()
-			}
 		}
 		return true
 	}
@@ -88,7 +66,8 @@ func (s *socket) tryWrite(fd uintptr) (done bool) {
 	for {
 		switch {
 		case len(w.bufs) == 0:
-			w.n, w.err = s.sendOnce(int(fd))
+			off := w.off
+			w.n, w.err = unix.Sendfile(int(fd), int(w.file), &off, w.len)
 		case len(w.bufs) == 1:
 			flags := unix.MSG_NOSIGNAL
 			if w.more {
@@ -106,36 +85,6 @@ func (s *socket) tryWrite(fd uintptr) (done bool) {
 	}
 	w.n = max(w.n, 0)
 	return w.err != unix.EAGAIN || !w.block
-}
-
-// sendOnce sends from the file that s.w names. A large piece should have a place
-// among those that are sent at once.
-func (s *socket) sendOnce(fd int) (int, error) {
-	off := s.w.off
-	if s.w.len <= maxInline {
-		return unix.Sendfile(fd, int(s.w.file), &off, s.w.len)
-	}
-	if s.bulk != nil && s.bulk.enter() {
-		defer s.bulk.leave()
-	}
-	began := time.Now()
-	n, err := unix.Sendfile(fd, int(s.w.file), &off, s.w.len)
-	s.w.took = time.Since(began)
-	return n, err
-}
-
-// sentFrom returns the processor on which the kernel took in what arrived last: on
-// the loopback, the sender's.
-func (s *socket) sentFrom() (cpu int, ok bool) {
-	if s.raw == nil {
-		return 0, false
-	}
-	err := s.raw.Control(func(fd uintptr) {
-		var err error
-		cpu, err = unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_INCOMING_CPU)
-		ok = err == nil
-	})
-	return cpu, ok && err == nil
 }
 
 // ended reports whether the peer has ended the connection and nothing is left

@@ -18,10 +18,6 @@ func (r *frameReader) tryRead(uintptr) bool { return true }
 
 func (s *socket) tryWrite(uintptr) bool { return true }
 
-func (s *socket) unpace() {}
-
-func (s *socket) sentFrom() (int, bool) { return 0, false }
-
 func (s *socket) ended() bool { return s.plainEnded() }
 
 func (s *socket) readNow(p []byte) (int, error) { return s.plainReadNow(p) }

@@ -227,12 +227,8 @@ func (c *tlsConn) writeRange(f *FileRange, off, left int64, block bool) (int, er
 	return c.send(block)
 }
 
-// sealRange encrypts one piece of f. With a large rest it should have a place among
-// those that do so at once.
+// sealRange reads and encrypts the next part of a file range.
 func (c *tlsConn) sealRange(f *FileRange, off, left int64) error {
-	if p := c.below.bulk; p != nil && left > maxInline && p.enter() {
-		defer p.leave()
-	}
 	b := c.pool.Get(int(min(left, sealPiece)))
 	defer b.Release()
 	if err := readRange(f, off, b.B); err != nil {

@@ -1,6 +1,0 @@
-//go:build !linux
-
-package mem
-
-// StepAside does nothing here.
-func StepAside(int) bool { return false }

@@ -1,9 +1,0 @@
-//go:build !linux
-
-package mem
-
-import "time"
-
-func nap(time.Duration) {}
-
-const canNap = false
