@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/config"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -46,11 +47,13 @@ type Config struct {
 	FlushSlow      time.Duration // a flush that takes longer makes its directory slow, an event
 	FlushLost      time.Duration // a flush that takes longer takes its directory offline
 	DirtyLimit     int64         // bytes of a data directory that may wait for its disk; 0: any number
-	CatchUpRate    int64         // bytes a second read from each disk for readers far behind, while others produce; 0: neither they nor crowds are held back
+	CatchUpRate    int64         // bytes a second read from each disk for readers far behind, while others produce; 0: unlimited
 	ScrubRate      int64         // bytes a second that each data directory's scrub reads; 0: there is none
 	ScrubEvery     time.Duration // its passes begin at most so often
 	DiskSlow       time.Duration // while an append or flush takes longer nothing is produced to its directory
 	Disk           Marks
+	ReadWorkers    int    // concurrent disk reads per data directory; 0: 2
+	LockMemory     bool   // lock the executable in memory
 	LogLevel       string // debug, info, warn or error
 
 	// From says where settings come from, by key: the line of a file, a
@@ -60,12 +63,12 @@ type Config struct {
 }
 
 // DefaultConfig is what `teralog serve` runs with when nothing is configured.
-// It listens on loopback only, since there are no logins yet.
+// It listens on loopback only, since logins are off.
 func DefaultConfig() Config {
 	return Config{
 		DataDirs:       []string{"teralog-data"},
 		Listen:         "127.0.0.1:7400",
-		HTTPRecords:    recordsLocal,
+		HTTPRecords:    "local",
 		Node:           1,
 		MaxConnections: 20_000,
 		AcceptRate:     5_000,
@@ -83,6 +86,7 @@ func DefaultConfig() Config {
 		CatchUpRate:    512 << 20,
 		ScrubRate:      16 << 20,
 		ScrubEvery:     24 * time.Hour,
+		ReadWorkers:    defaultReadWorkers,
 		LogLevel:       "info",
 	}
 }
@@ -95,14 +99,14 @@ func (c *Config) Check() error {
 		return fmt.Errorf("metadata-dir %s is in data-dir too; name it in one of them", c.MetadataDir)
 	case len(c.Peers) > 0 && !mine:
 		return fmt.Errorf("peers (%s) do not name this node, which is %d", joinPeers(c.Peers), c.Node)
-	case c.HTTPPprof && !isLoopback(c.HTTP):
+	case c.HTTPPprof && !config.IsLoopback(c.HTTP):
 		return fmt.Errorf("http-pprof: http is %q; profiles are served on a loopback address only, such as 127.0.0.1:7480", c.HTTP)
 	case c.PeerListen != "" && len(c.Peers) == 0:
-		return fmt.Errorf("peer-listen without peers: there is nobody to hear")
+		return fmt.Errorf("peer-listen without peers: a single broker has no peer listener")
 	case c.TLSListen == "" && slices.ContainsFunc(c.Tenants, func(t Tenant) bool { return t.TLS }):
-		return fmt.Errorf("a tenant with tls, but no tls-listen: its certificate is that one's")
+		return fmt.Errorf("tenant TLS requires tls-listen")
 	case c.Disk.Warn > c.Disk.Refuse || c.Disk.Refuse > c.Disk.Protect:
-		return fmt.Errorf("disk-warn %d, disk-refuse %d and disk-protect %d must not fall", c.Disk.Warn, c.Disk.Refuse, c.Disk.Protect)
+		return fmt.Errorf("disk-warn %d, disk-refuse %d and disk-protect %d must be in ascending order", c.Disk.Warn, c.Disk.Refuse, c.Disk.Protect)
 	case c.ConnMemory > c.Memory:
 		return fmt.Errorf("connection-memory %s is more than memory, %s", wire.FormatSize(c.ConnMemory), wire.FormatSize(c.Memory))
 	}
@@ -113,15 +117,15 @@ func (c *Config) Check() error {
 func (c *Config) checkListeners() error {
 	switch {
 	case c.Listen == "" && c.TLSListen == "":
-		return fmt.Errorf("neither listen nor tls-listen: no client could come")
+		return fmt.Errorf("set listen or tls-listen, or no client can connect")
 	case c.Listen == "" && c.Advertise != "":
-		return fmt.Errorf("advertise without listen; for clients of TLS it is tls-advertise")
+		return fmt.Errorf("advertise without listen; for TLS clients set tls-advertise")
 	case c.PeerCA != "" && len(c.Peers) == 0:
-		return fmt.Errorf("peer-ca without peers: there is nobody to talk to")
+		return fmt.Errorf("peer-ca without peers: a single broker has no peer connections")
 	case c.TLSListen+c.PeerCA != "" && (c.TLSCert == "" || c.TLSKey == ""):
 		return fmt.Errorf("tls-listen and peer-ca need tls-cert and tls-key")
 	case c.TLSListen == "" && c.TLSClientCA+c.TLSAdvertise != "", c.TLSListen+c.PeerCA == "" && c.TLSCert+c.TLSKey != "":
-		return fmt.Errorf("settings of TLS without tls-listen: nothing would be encrypted")
+		return fmt.Errorf("TLS settings without tls-listen: nothing would be encrypted")
 	}
 	return nil
 }

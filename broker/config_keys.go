@@ -1,16 +1,10 @@
 package broker
 
 import (
-	"cmp"
-	"fmt"
-	"math"
-	"net"
-	"slices"
 	"strconv"
-	"strings"
 	"time"
 
-	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/broker/internal/config"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -22,13 +16,14 @@ type Key struct {
 	// only: others see a command line, and an environment is handed on.
 	Secret bool
 
-	set func(*Config, string) error
-	get func(*Config) string
+	set          func(*Config, string) error
+	get          func(*Config) string
+	boolean, raw bool // see config.Setting
 }
 
 // Env returns the environment variable that sets k.
 func (k Key) Env() string {
-	return envPrefix + strings.ToUpper(strings.ReplaceAll(k.Name, "-", "_"))
+	return config.Env(k.Name)
 }
 
 // Default returns the value k has when nothing sets it.
@@ -39,256 +34,56 @@ func (k Key) Default() string {
 
 // Keys lists every setting, in the order in which help prints them.
 var Keys = []Key{
-	key("data-dir", "where the files lie; several, separated by commas, spread the partitions (the first holds the metadata); 64 at most",
-		setDataDirs, func(c *Config) string { return strings.Join(c.DataDirs, ",") }),
-	key("metadata-dir", "where the metadata lies, if not in the first of data-dir: a directory for nothing else, on a disk of its own; to be set before the first start",
-		func(c *Config, s string) error { c.MetadataDir = strings.TrimSpace(s); return nil }, func(c *Config) string { return c.MetadataDir }),
-	key("lost-dirs", "ids of data directories that are lost for good, separated by commas: empty ones may take their place",
-		setLostDirs, func(c *Config) string { return joinUUIDs(c.LostDirs) }),
-	optionalAddr("listen", "address to accept clients on, unencrypted; port 0 picks a free one; empty: nowhere", func(c *Config) *string { return &c.Listen }),
-	optionalAddr("advertise", "address told to clients, where it differs from the one listened on", func(c *Config) *string { return &c.Advertise }),
-	optionalAddr("tls-listen", "address to accept clients on by TLS 1.2 or later; empty: nowhere", func(c *Config) *string { return &c.TLSListen }),
-	optionalAddr("tls-advertise", "address told to clients that came by TLS, where it differs from tls-listen", func(c *Config) *string { return &c.TLSAdvertise }),
-	text("tls-cert", "certificate for tls-listen, and those above it: a PEM file, or credential:NAME of systemd; read again on SIGHUP", func(c *Config) *string { return &c.TLSCert }),
-	text("tls-key", "its private key, likewise; a file that others may read is refused", func(c *Config) *string { return &c.TLSKey }),
-	text("tls-client-ca", "clients must present a certificate signed by one of these, likewise; empty: they need none", func(c *Config) *string { return &c.TLSClientCA }),
-	optionalAddr("http", "address to serve the console, /metrics, /healthz, /readyz, /events, /recovery and /config on, unencrypted and open to whoever reaches it; empty: nowhere",
+	keepQuotes(bind("data-dir", "up to 64 data directories, separated by commas; the first also holds the metadata", func(c *Config) *[]string { return &c.DataDirs }, config.DataDirs, joinList)),
+	keepQuotes(bind("metadata-dir", "a separate directory for the metadata; set it before the first start", func(c *Config) *string { return &c.MetadataDir }, config.DataDir, verbatim)),
+	bind("lost-dirs", "ids of permanently lost data directories, separated by commas; empty directories may replace them", func(c *Config) *[]wire.UUID { return &c.LostDirs }, parseUUIDs, joinList),
+	optionalAddr("listen", "address for plaintext clients; port 0 picks a free port; empty: off", func(c *Config) *string { return &c.Listen }),
+	optionalAddr("advertise", "address given to plaintext clients; empty: derived from listen", func(c *Config) *string { return &c.Advertise }),
+	optionalAddr("tls-listen", "address for clients using TLS 1.2 or later; empty: off", func(c *Config) *string { return &c.TLSListen }),
+	optionalAddr("tls-advertise", "address given to TLS clients; empty: derived from tls-listen and the certificate", func(c *Config) *string { return &c.TLSAdvertise }),
+	filePath("tls-cert", "certificate chain: a PEM file or a systemd credential:NAME; reloaded on SIGHUP", func(c *Config) *string { return &c.TLSCert }),
+	filePath("tls-key", "private key of tls-cert; must not be accessible to other users", func(c *Config) *string { return &c.TLSKey }),
+	filePath("tls-client-ca", "require client certificates signed by these authorities; empty: not required", func(c *Config) *string { return &c.TLSClientCA }),
+	optionalAddr("http", "address for the console, /metrics, /healthz, /readyz, /events, /recovery and /config; empty: off",
 		func(c *Config) *string { return &c.HTTP }),
-	toggle("http-pprof", "serve profiles of the process at /debug/pprof/ of http, which must be a loopback address then", func(c *Config) *bool { return &c.HTTPPprof }),
-	key("http-records", "who may see records on the console: local (who connects from this machine by its loopback address), on (whoever reaches http) or off", setHTTPRecords,
-		func(c *Config) string { return c.HTTPRecords }),
-	key("node", "number of this node, from 1", setNode, func(c *Config) string { return strconv.Itoa(int(c.Node)) }),
-	key("peers", "all nodes that keep the metadata together, this one included, as 1@host:port,2@host:port; empty: this one alone", setPeers,
+	toggle("http-pprof", "serve profiles at /debug/pprof/; requires a loopback http address", func(c *Config) *bool { return &c.HTTPPprof }),
+	choice("http-records", "where the console shows records: local (loopback connections only), on or off", func(c *Config) *string { return &c.HTTPRecords }, "local", "on", "off"),
+	key("node", "this broker's node number, from 1", setNode, func(c *Config) string { return strconv.Itoa(int(c.Node)) }),
+	key("peers", "the founding brokers, including this one, as 1@host:port,2@host:port; empty: a single broker", setPeers,
 		func(c *Config) string { return joinPeers(c.Peers) }),
-	optionalAddr("peer-listen", "address to hear the other nodes on, where it differs from the one in peers", func(c *Config) *string { return &c.PeerListen }),
-	key("tenants", "listeners whose clients share a quota, as name@host:port, separated by commas; after each may stand tls, bytes=SIZE and requests=COUNT, both a second, and advertise=host:port",
+	optionalAddr("peer-listen", "address for other brokers; empty: this broker's entry in peers", func(c *Config) *string { return &c.PeerListen }),
+	key("tenants", "listeners whose clients share a quota, separated by commas: name@host:port [tls] [bytes=SIZE] [requests=COUNT] [advertise=host:port]",
 		setTenants, func(c *Config) string { return joinTenants(c.Tenants) }),
-	text("peer-ca", "the nodes talk by TLS, and each shows the others tls-cert, which one of these has signed: a PEM file or credential; empty: unencrypted", func(c *Config) *string { return &c.PeerCA }),
-	count("max-connections", "clients connected at once", 1, 1_000_000, func(c *Config) *int { return &c.MaxConnections }),
-	count("accept-rate", "connections accepted a second, others wait; 0: as many as come", 0, 1_000_000, func(c *Config) *int { return &c.AcceptRate }),
-	size("memory", "bytes of requests held at once, over all connections", 32<<20, 1<<40, func(c *Config) *int64 { return &c.Memory }),
-	size("connection-memory", "bytes of requests held at once by one connection", 1<<20, 1<<40, func(c *Config) *int64 { return &c.ConnMemory }),
-	bytesRate("connection-bytes", "bytes a second written and read by one connection", func(c *Config) *Rates { return &c.Connection }),
-	requestRate("connection-requests", "requests a second of one connection", func(c *Config) *Rates { return &c.Connection }),
-	bytesRate("tenant-bytes", "bytes a second written and read by one tenant: all who come by one listener, listen's included", func(c *Config) *Rates { return &c.Tenant }),
-	requestRate("tenant-requests", "requests a second of one tenant", func(c *Config) *Rates { return &c.Tenant }),
-	bytesRate("topic-bytes", "bytes a second written and read of one topic, unless its quota.bytes says otherwise", func(c *Config) *Rates { return &c.Topic }),
-	requestRate("topic-requests", "batches and answers with records a second of one topic, unless its quota.requests says otherwise", func(c *Config) *Rates { return &c.Topic }),
-	count("create-rate", "partitions made a second, for all clients together; 0: no bound", 0, 1_000_000, func(c *Config) *int { return &c.CreateRate }),
-	duration("idle-timeout", "a connection that is silent for longer is closed", time.Second, func(c *Config) *time.Duration { return &c.IdleTimeout }),
-	duration("drain-timeout", "how long a stop waits for requests in flight", 0, func(c *Config) *time.Duration { return &c.DrainTimeout }),
-	size("reserve", "bytes kept free in each data directory so that deletes, trims and starts work on a full disk", 0, 1<<40, func(c *Config) *int64 { return &c.Reserve }),
-	count("flushers", "fdatasync calls at once in each data directory", 1, 64, func(c *Config) *int { return &c.Flushers }),
-	duration("flush-slow", "a flush that takes longer is reported", time.Millisecond, func(c *Config) *time.Duration { return &c.FlushSlow }),
-	duration("flush-lost", "a flush that takes longer takes its data directory offline", time.Second, func(c *Config) *time.Duration { return &c.FlushLost }),
-	duration("disk-slow", "while an append or flush takes longer nothing is produced to its data directory", time.Second, func(c *Config) *time.Duration { return &c.DiskSlow }),
-	count("disk-warn", "per cent of a disk in use at which the operator is told; 100: never", 1, 100, func(c *Config) *int { return &c.Disk.Warn }),
-	count("disk-refuse", "per cent of a disk in use at which nothing is produced to it; 100: never", 1, 100, func(c *Config) *int { return &c.Disk.Refuse }),
-	count("disk-protect", "per cent of the metadata's disk in use at which there is nothing but deletes, trims and reads; 100: never", 1, 100, func(c *Config) *int { return &c.Disk.Protect }),
-	size("dirty-limit", "bytes of each data directory that may wait for its disk before produce is refused with DISK_SLOW; 0: any number", 0, 1<<50,
+	filePath("peer-ca", "require mutual TLS between brokers, with certificates signed by these authorities; empty: plaintext", func(c *Config) *string { return &c.PeerCA }),
+	count("max-connections", "maximum number of client connections", 1, 1_000_000, func(c *Config) *int { return &c.MaxConnections }),
+	count("accept-rate", "connections accepted per second; 0: unlimited", 0, 1_000_000, func(c *Config) *int { return &c.AcceptRate }),
+	size("memory", "memory for all requests in flight", 32<<20, 1<<40, func(c *Config) *int64 { return &c.Memory }),
+	size("connection-memory", "memory for one connection's requests in flight", 1<<20, 1<<40, func(c *Config) *int64 { return &c.ConnMemory }),
+	bytesRate("connection-bytes", "bytes per second produced and fetched by one connection", func(c *Config) *Rates { return &c.Connection }),
+	requestRate("connection-requests", "requests per second of one connection", func(c *Config) *Rates { return &c.Connection }),
+	bytesRate("tenant-bytes", "default bytes per second produced and fetched by one tenant", func(c *Config) *Rates { return &c.Tenant }),
+	requestRate("tenant-requests", "default requests per second of one tenant", func(c *Config) *Rates { return &c.Tenant }),
+	bytesRate("topic-bytes", "default for the topic setting quota.bytes: bytes produced and fetched per second", func(c *Config) *Rates { return &c.Topic }),
+	requestRate("topic-requests", "default for the topic setting quota.requests: batches produced and non-empty fetches per second", func(c *Config) *Rates { return &c.Topic }),
+	count("create-rate", "partitions created per second by all clients together; 0: unlimited", 0, 1_000_000, func(c *Config) *int { return &c.CreateRate }),
+	duration("idle-timeout", "close connections that are idle for this long", time.Second, func(c *Config) *time.Duration { return &c.IdleTimeout }),
+	duration("drain-timeout", "how long a shutdown waits for requests in flight", 0, func(c *Config) *time.Duration { return &c.DrainTimeout }),
+	size("reserve", "space set aside in each data directory so that deletes, trims and restarts work on a full disk", 0, 1<<40, func(c *Config) *int64 { return &c.Reserve }),
+	count("flushers", "concurrent fdatasync calls per data directory", 1, 64, func(c *Config) *int { return &c.Flushers }),
+	duration("flush-slow", "report flushes that take longer than this", time.Millisecond, func(c *Config) *time.Duration { return &c.FlushSlow }),
+	duration("flush-lost", "take a data directory offline if a flush takes longer than this", time.Second, func(c *Config) *time.Duration { return &c.FlushLost }),
+	duration("disk-slow", "refuse writes to a data directory while an append or flush takes longer than this", time.Second, func(c *Config) *time.Duration { return &c.DiskSlow }),
+	count("disk-warn", "disk use in per cent at which a warning is logged; 100: never", 1, 100, func(c *Config) *int { return &c.Disk.Warn }),
+	count("disk-refuse", "disk use in per cent at which produce requests are refused; 100: never", 1, 100, func(c *Config) *int { return &c.Disk.Refuse }),
+	count("disk-protect", "use of the metadata disk in per cent at which only reads, trims and deletes are served; 100: never", 1, 100, func(c *Config) *int { return &c.Disk.Protect }),
+	size("dirty-limit", "unflushed bytes per data directory above which writes get DISK_SLOW; 0: unlimited", 0, 1<<50,
 		func(c *Config) *int64 { return &c.DirtyLimit }),
-	size("catchup-rate", "bytes a second read from each disk for readers far behind, while others produce; 0: neither they nor crowds of readers are held back", 0, 1<<50,
+	size("catchup-rate", "bytes per second that lagging consumers may read from each disk while clients produce; 0: unlimited", 0, 1<<50,
 		func(c *Config) *int64 { return &c.CatchUpRate }),
-	size("scrub-rate", "bytes a second that are read of each data directory to find damage before anybody needs them; 0: none", 0, 1<<50,
+	size("scrub-rate", "bytes per second that the background CRC check reads from each data directory; 0: off", 0, 1<<50,
 		func(c *Config) *int64 { return &c.ScrubRate }),
-	duration("scrub-every", "a pass of the scrub over a data directory begins at most so often", time.Minute, func(c *Config) *time.Duration { return &c.ScrubEvery }),
-	key("log-level", "debug, info, warn or error", setLogLevel, func(c *Config) string { return c.LogLevel }),
-}
-
-func key(name, doc string, set func(*Config, string) error, get func(*Config) string) Key {
-	return Key{Name: name, Doc: doc, set: set, get: get}
-}
-
-// text is a setting that may be anything.
-func text(name, doc string, field func(*Config) *string) Key {
-	return key(name, doc, func(c *Config, s string) error { *field(c) = s; return nil }, func(c *Config) string { return *field(c) })
-}
-
-func addr(name, doc string, field func(*Config) *string) Key {
-	return key(name, doc, func(c *Config, s string) error {
-		_, port, err := net.SplitHostPort(s)
-		if err == nil {
-			_, err = strconv.ParseUint(port, 10, 16)
-		}
-		if err != nil {
-			return fmt.Errorf("%q is not an address; write it like 127.0.0.1:7400 or [::1]:7400", s)
-		}
-		*field(c) = s
-		return nil
-	}, func(c *Config) string { return *field(c) })
-}
-
-func optionalAddr(name, doc string, field func(*Config) *string) Key {
-	k := addr(name, doc, field)
-	set := k.set
-	k.set = func(c *Config, s string) error {
-		if s == "" {
-			*field(c) = ""
-			return nil
-		}
-		return set(c, s)
-	}
-	return k
-}
-
-// maxDataDirs bounds the data directories of a node, inclusive.
-const maxDataDirs = 64
-
-func setDataDirs(c *Config, s string) error {
-	dirs := strings.Split(s, ",")
-	if len(dirs) > maxDataDirs {
-		return fmt.Errorf("%d data directories; the limit is %d", len(dirs), maxDataDirs)
-	}
-	for i, d := range dirs {
-		dirs[i] = strings.TrimSpace(d)
-		if dirs[i] == "" {
-			return fmt.Errorf("%q names an empty path", s)
-		}
-		for _, other := range dirs[:i] {
-			if other == dirs[i] {
-				return fmt.Errorf("%q names %s twice", s, other)
-			}
-		}
-	}
-	c.DataDirs = dirs
-	return nil
-}
-
-func setLostDirs(c *Config, s string) error {
-	var ids []wire.UUID
-	for one := range strings.SplitSeq(s, ",") {
-		if s == "" {
-			break
-		}
-		id, err := wire.ParseUUID(strings.TrimSpace(one))
-		if err != nil {
-			return err
-		}
-		ids = append(ids, id)
-	}
-	c.LostDirs = ids
-	return nil
-}
-
-func joinUUIDs(ids []wire.UUID) string {
-	all := make([]string, len(ids))
-	for i, id := range ids {
-		all[i] = id.String()
-	}
-	return strings.Join(all, ",")
-}
-
-func setNode(c *Config, s string) error {
-	n, err := strconv.ParseInt(s, 10, 32)
-	if err != nil || n < 1 {
-		return fmt.Errorf("%q is not a node number; it is a whole number from 1 to %d", s, math.MaxInt32)
-	}
-	c.Node = wire.NodeID(n)
-	return nil
-}
-
-func toggle(name, doc string, field func(*Config) *bool) Key {
-	return key(name, doc, func(c *Config, s string) error {
-		on, err := strconv.ParseBool(s)
-		if err != nil {
-			return fmt.Errorf("%q is neither true nor false", s)
-		}
-		*field(c) = on
-		return nil
-	}, func(c *Config) string { return strconv.FormatBool(*field(c)) })
-}
-
-func setHTTPRecords(c *Config, s string) error {
-	switch s {
-	case recordsLocal, recordsOn, recordsOff:
-		c.HTTPRecords = s
-		return nil
-	}
-	return fmt.Errorf("%q is none of local, on and off", s)
-}
-
-// setPeers reads "1@host:port,2@host:port".
-func setPeers(c *Config, s string) error {
-	var peers []PeerAddr
-	for one := range strings.SplitSeq(s, ",") {
-		if s == "" {
-			break
-		}
-		node, addr, ok := strings.Cut(strings.TrimSpace(one), "@")
-		n, err := strconv.ParseInt(node, 10, 32)
-		if err == nil {
-			_, _, err = net.SplitHostPort(addr)
-		}
-		if !ok || err != nil || n < 1 {
-			return fmt.Errorf("%q does not name nodes; write them like 1@10.0.0.1:7401,2@10.0.0.2:7401", s)
-		}
-		peers = append(peers, PeerAddr{wire.NodeID(n), addr})
-	}
-	slices.SortFunc(peers, func(a, b PeerAddr) int { return cmp.Compare(a.Node, b.Node) })
-	for i := range peers {
-		if i > 0 && peers[i].Node == peers[i-1].Node {
-			return fmt.Errorf("%q names node %d twice", s, peers[i].Node)
-		}
-	}
-	if len(peers) > raft.MaxMembers {
-		return fmt.Errorf("%d nodes; at most %d can keep the metadata", len(peers), raft.MaxMembers)
-	}
-	c.Peers = peers
-	return nil
-}
-
-func joinPeers(peers []PeerAddr) string {
-	all := make([]string, len(peers))
-	for i, p := range peers {
-		all[i] = p.String()
-	}
-	return strings.Join(all, ",")
-}
-
-func setLogLevel(c *Config, s string) error {
-	switch s {
-	case "debug", "info", "warn", "error":
-		c.LogLevel = s
-		return nil
-	}
-	return fmt.Errorf("%q is not a level; it is debug, info, warn or error", s)
-}
-
-func count(name, doc string, low, high int, field func(*Config) *int) Key {
-	return key(name, doc, func(c *Config, s string) error {
-		n, err := strconv.Atoi(s)
-		if err != nil || n < low || n > high {
-			return fmt.Errorf("%q is not a whole number from %d to %d", s, low, high)
-		}
-		*field(c) = n
-		return nil
-	}, func(c *Config) string { return strconv.Itoa(*field(c)) })
-}
-
-func size(name, doc string, low, high int64, field func(*Config) *int64) Key {
-	return key(name, doc, func(c *Config, s string) error {
-		n, err := wire.ParseSize(s)
-		if err != nil {
-			return err
-		}
-		if n < low || n > high {
-			return fmt.Errorf("%s is out of bounds, it goes from %s to %s", s, wire.FormatSize(low), wire.FormatSize(high))
-		}
-		*field(c) = n
-		return nil
-	}, func(c *Config) string { return wire.FormatSize(*field(c)) })
-}
-
-func duration(name, doc string, low time.Duration, field func(*Config) *time.Duration) Key {
-	return key(name, doc, func(c *Config, s string) error {
-		d, err := wire.ParseDuration(s)
-		if err != nil {
-			return err
-		}
-		if d < low {
-			return fmt.Errorf("%s is too short, the least is %s", s, wire.FormatDuration(low))
-		}
-		*field(c) = d
-		return nil
-	}, func(c *Config) string { return wire.FormatDuration(*field(c)) })
+	duration("scrub-every", "minimum time between the starts of two scrub passes", time.Minute, func(c *Config) *time.Duration { return &c.ScrubEvery }),
+	count("read-workers", "concurrent disk reads per data directory for records that are not cached; raise it for NVMe", 1, 256, func(c *Config) *int { return &c.ReadWorkers }),
+	toggle("lock-memory", "lock the executable in memory, so that page cache pressure cannot evict it; needs a sufficient RLIMIT_MEMLOCK", func(c *Config) *bool { return &c.LockMemory }),
+	choice("log-level", "debug, info, warn or error", func(c *Config) *string { return &c.LogLevel }, "debug", "info", "warn", "error"),
 }

@@ -8,17 +8,18 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/config"
 	"github.com/teralog/teralog/wire"
 )
 
 // The keys of quotas.
 
 func bytesRate(name, doc string, field func(*Config) *Rates) Key {
-	return size(name, doc+"; 0: no bound", 0, 1<<50, func(c *Config) *int64 { return &field(c).Bytes })
+	return size(name, doc+"; 0: unlimited", 0, 1<<50, func(c *Config) *int64 { return &field(c).Bytes })
 }
 
 func requestRate(name, doc string, field func(*Config) *Rates) Key {
-	return count(name, doc+"; 0: no bound", 0, math.MaxInt32, func(c *Config) *int { return &field(c).Requests })
+	return count(name, doc+"; 0: unlimited", 0, math.MaxInt32, func(c *Config) *int { return &field(c).Requests })
 }
 
 // maxTenants bounds the listeners of one node, inclusive, and maxTenantName the
@@ -31,10 +32,7 @@ const (
 // setTenants reads "batch@10.0.0.1:7410 bytes=64MiB requests=500, web@10.0.0.1:7411".
 func setTenants(c *Config, s string) error {
 	var all []Tenant
-	for one := range strings.SplitSeq(s, ",") {
-		if strings.TrimSpace(s) == "" {
-			break
-		}
+	for _, one := range config.List(s) {
 		t, err := parseTenant(one)
 		if err != nil {
 			return err

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+
+	"github.com/teralog/teralog/broker/internal/config"
 )
 
 // A Setting is a key as it is in force. The value of a secret is hidden.
@@ -18,11 +20,9 @@ type Setting struct {
 const hidden = "***"
 
 // InForce returns every setting of c, in the order of Keys.
-func (c *Config) InForce() []Setting { return inForce(Keys, c) }
-
-func inForce(keys []Key, c *Config) []Setting {
-	all := make([]Setting, len(keys))
-	for i, k := range keys {
+func (c *Config) InForce() []Setting {
+	all := make([]Setting, len(Keys))
+	for i, k := range Keys {
 		all[i] = Setting{Name: k.Name, Value: k.get(c), From: "default"}
 		if from := c.From[k.Name]; from != "" {
 			all[i].From = from
@@ -42,7 +42,7 @@ func writeSettings(w io.Writer, all []Setting) error {
 		width = max(width, len(s.Name)+len(s.Value))
 	}
 	for _, s := range all {
-		if _, err := fmt.Fprintf(w, "%s = %-*s  # %s\n", s.Name, width-len(s.Name), s.Value, s.From); err != nil {
+		if _, err := fmt.Fprintf(w, "%s = %-*s  # %s\n", s.Name, width-len(s.Name), config.Quote(s.Value), s.From); err != nil {
 			return err
 		}
 	}
@@ -51,21 +51,19 @@ func writeSettings(w io.Writer, all []Setting) error {
 
 const configHelp = `Usage: teralog config check FILE [flags]
 
-Reads a configuration as teralog serve --config FILE would do, from here and now:
-the file, this environment, and flags of serve if there are any. It prints what
-would be in force, as a configuration file, and where each value comes from.
+Reads FILE, the environment and any flags as teralog serve would. Prints the
+resulting configuration with the source of each value, and any warnings.
 
   teralog config check /etc/teralog/teralog.conf
   teralog config check teralog.conf --listen 0.0.0.0:7400
 
-It ends with 0 if a broker would take it, and with 78 if not: an unknown or
-repeated key, a value that cannot be, settings that do not fit together, or a
-certificate that is of no use (credentials of systemd are not there to be read). A
-broker that runs shows what is in force at /config of its --http address.
+Exits with 0 if a broker would accept it, otherwise 78. Certificates are checked
+too, except systemd credentials. A running broker shows its configuration at
+/config on its --http address.
 `
 
 // ConfigCommand is the command `teralog config`.
-func ConfigCommand(_ context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+func ConfigCommand(_ context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
 	for _, a := range args {
 		if a == "-h" || a == "--help" || a == "-help" {
 			fmt.Fprint(out, configHelp)
@@ -74,11 +72,11 @@ func ConfigCommand(_ context.Context, args []string, _ io.Reader, out, _ io.Writ
 	}
 	switch {
 	case len(args) == 0:
-		return &exitError{exitUsage, errors.New("check what? see teralog config --help")}
+		return &exitError{exitUsage, errors.New("missing subcommand; see teralog config --help")}
 	case args[0] != "check":
-		return &exitError{exitUsage, fmt.Errorf("unknown subcommand %q; it is check", args[0])}
+		return &exitError{exitUsage, fmt.Errorf("unknown subcommand %q; expected check", args[0])}
 	case len(args) == 1 || args[1] == "" || args[1][0] == '-':
-		return &exitError{exitUsage, errors.New("which file? see teralog config --help")}
+		return &exitError{exitUsage, errors.New("missing file; see teralog config --help")}
 	}
 	c, err := readServe(append([]string{"--config", args[1]}, args[2:]...), os.Environ())
 	if err == nil && c.keyFiles().there() {
@@ -86,6 +84,9 @@ func ConfigCommand(_ context.Context, args []string, _ io.Reader, out, _ io.Writ
 	}
 	if err != nil {
 		return err
+	}
+	for _, w := range c.warnings() {
+		fmt.Fprintln(notes, "warning:", w)
 	}
 	return writeSettings(out, c.InForce())
 }

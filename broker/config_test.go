@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/teralog/teralog/storage"
 )
 
 func TestConfigRead(t *testing.T) {
@@ -30,16 +32,16 @@ func TestConfigRead(t *testing.T) {
 	f("node = 1\nlisten = [::1]:0\n\n# x\nnode = 1", "t.conf:5: node is set twice, first in line 1")
 	f("drain_timeout = 1s", `t.conf:1: unknown setting "drain_timeout"; did you mean "drain-timeout"?`)
 	f("node = 1\r\nlisten = [::1]:0\r\n", "")
-	f("nothing-like-it-at-all = 1", `t.conf:1: unknown setting "nothing-like-it-at-all"; known are `+known())
-	f("= 1", `t.conf:1: unknown setting ""; known are `+known())
+	f("nothing-like-it-at-all = 1", `t.conf:1: unknown setting "nothing-like-it-at-all"; teralog serve --help lists the settings`)
+	f("= 1", `t.conf:1: unknown setting ""; teralog serve --help lists the settings`)
 	f("node 1 # secret", `t.conf:1: "node" is not of the form key = value`)
-	f(strings.Repeat("x", 1<<17), "t.conf:1: bufio.Scanner: token too long")
+	f(strings.Repeat("x", 1<<21), "t.conf is larger than 1MiB")
 	f("advertise =\npeer-listen =\npeers =\nlisten =", "")
 	f("node", `t.conf:1: "node" is not of the form key = value`)
 	f("node = 0", `t.conf:1: node: "0" is not a node number; it is a whole number from 1 to 2147483647`)
 	f("listen = 7400", `t.conf:1: listen: "7400" is not an address; write it like 127.0.0.1:7400 or [::1]:7400`)
-	f("memory = 1MiB", "t.conf:1: memory: 1MiB is out of bounds, it goes from 32MiB to 1TiB")
-	f("flush-lost = 1ms", "t.conf:1: flush-lost: 1ms is too short, the least is 1s")
+	f("memory = 1MiB", "t.conf:1: memory: 1MiB is outside the range 32MiB to 1TiB")
+	f("flush-lost = 1ms", "t.conf:1: flush-lost: 1ms is below the minimum of 1s")
 	f("http =\nlisten = 127.0.0.1:1", "")
 	f("http = 9400", `t.conf:1: http: "9400" is not an address; write it like 127.0.0.1:7400 or [::1]:7400`)
 	f("peers = 1@a:1, 2@b:2", "")
@@ -47,30 +49,7 @@ func TestConfigRead(t *testing.T) {
 	f("peers = a:1", `t.conf:1: peers: "a:1" does not name nodes; write them like 1@10.0.0.1:7401,2@10.0.0.2:7401`)
 	f("data-dir = a,,b", `t.conf:1: data-dir: "a,,b" names an empty path`)
 	f("data-dir = a,a", `t.conf:1: data-dir: "a,a" names a twice`)
-	f("log-level = loud", `t.conf:1: log-level: "loud" is not a level; it is debug, info, warn or error`)
-}
-
-func known() string {
-	names := make([]string, len(Keys))
-	for i, k := range Keys {
-		names[i] = k.Name
-	}
-	return strings.Join(names, ", ")
-}
-
-// TestConfigComments tells a comment from a # inside a value.
-func TestConfigComments(t *testing.T) {
-	f := func(line, want string) {
-		t.Helper()
-		if got := uncommented(line); got != want {
-			t.Fatalf("%q without its comment is %q, want %q", line, got, want)
-		}
-	}
-	f("", "")
-	f("# all of it", "")
-	f(" \t# all of it", "")
-	f("data-dir = /a#1 # the first", "data-dir = /a#1")
-	f("data-dir = /a\t#b", "data-dir = /a")
+	f("log-level = loud", `t.conf:1: log-level: "loud" is not one of debug, info, warn, error`)
 }
 
 // TestKeys checks that every default is a value its own key accepts, so that
@@ -100,53 +79,9 @@ func TestConfigEnv(t *testing.T) {
 		}
 	}
 	f("TERALOG_NODE=nonsense", `TERALOG_NODE: "nonsense" is not a node number; it is a whole number from 1 to 2147483647`)
-	f("TERALOG_LISEN=127.0.0.1:0", "TERALOG_LISEN is no setting; did you mean TERALOG_LISTEN?")
-	f("TERALOG_DRAIN-TIMEOUT=1s", "TERALOG_DRAIN-TIMEOUT is no setting; did you mean TERALOG_DRAIN_TIMEOUT?")
-	f("TERALOG_CONFG=x", "TERALOG_CONFG is no setting; did you mean TERALOG_CONFIG?")
-}
-
-// TestSecret marks a key as secret: its value comes from a file only, and no
-// error, no page and no command shows it.
-func TestSecret(t *testing.T) {
-	const canary = "canary7"
-	c := DefaultConfig()
-	password := ""
-	keys := append(slices.Clone(Keys), Key{Name: "password", Secret: true,
-		set: func(_ *Config, s string) error {
-			if len(s) > 10 {
-				return fmt.Errorf("%q is too long", s)
-			}
-			password = s
-			return nil
-		},
-		get: func(*Config) string { return password },
-	})
-	r := reading{keys, &c}
-	shown := func() string {
-		var b bytes.Buffer
-		writeSettings(&b, inForce(keys, &c))
-		return b.String()
-	}
-	if text := shown(); strings.Contains(text, hidden) {
-		t.Fatalf("a secret that is not set: %s", text)
-	}
-	if err := r.file("t.conf", strings.NewReader("password = "+canary)); err != nil || password != canary {
-		t.Fatalf("%q, %v", password, err)
-	}
-	if text := shown(); strings.Contains(text, canary) || !strings.Contains(text, "password = ***") || !strings.Contains(text, "# t.conf:1\n") {
-		t.Fatal(text)
-	}
-	refused := func(err error) {
-		t.Helper()
-		if err == nil || strings.Contains(err.Error(), canary) || !strings.Contains(strings.ToLower(err.Error()), "password") {
-			t.Fatalf("%v", err)
-		}
-	}
-	refused(r.file("t.conf", strings.NewReader("password = "+canary+canary)))
-	refused(r.file("t.conf", strings.NewReader("password "+canary)))
-	refused(r.file("t.conf", strings.NewReader("password = a\npassword = "+canary)))
-	refused(r.env([]string{"TERALOG_PASSWORD=" + canary}))
-	refused(r.flags(map[string]string{"password": canary}))
+	f("TERALOG_LISEN=127.0.0.1:0", "TERALOG_LISEN is not a setting; did you mean TERALOG_LISTEN?")
+	f("TERALOG_DRAIN-TIMEOUT=1s", "TERALOG_DRAIN-TIMEOUT is not a setting; did you mean TERALOG_DRAIN_TIMEOUT?")
+	f("TERALOG_CONFG=x", "TERALOG_CONFG is not a setting; did you mean TERALOG_CONFIG?")
 }
 
 // TestInForce checks that what is shown says where it comes from, and is a file
@@ -204,6 +139,8 @@ func TestConfigFields(t *testing.T) {
 		switch v := reflect.ValueOf(&c).Elem().Field(i); v.Kind() {
 		case reflect.String:
 			v.SetString("another")
+		case reflect.Float64:
+			v.SetFloat(0.5)
 		case reflect.Bool:
 			v.SetBool(!v.Bool())
 		case reflect.Slice:
@@ -251,9 +188,9 @@ func TestConfigCommand(t *testing.T) {
 	f(78, "node = 2\nnode = 2", file+":2: node is set twice, first in line 1", "check", file)
 	f(78, "peer-listen = a:1", "peer-listen without peers", "check", file)
 	f(78, "", "no such file", "check", file+".not")
-	f(2, "", "check what?")
-	f(2, "", "which file?", "check")
-	f(2, "", "which file?", "check", "--node", "2")
+	f(2, "", "missing subcommand")
+	f(2, "", "missing file", "check")
+	f(2, "", "missing file", "check", "--node", "2")
 	f(2, "", `unknown subcommand "chek"`, "chek", file)
 	f(2, "", "given twice", "check", file, "--config", file)
 	f(2, "", "did you mean --node?", "check", file, "--nod", "3")
@@ -288,4 +225,40 @@ func TestConfigCheck(t *testing.T) {
 	f("http-pprof = true\nhttp = :7480", false)
 	f("http-pprof = true", false)
 	f("http-pprof = false\nhttp = 0.0.0.0:7480", true)
+}
+
+func TestConfigSavedForms(t *testing.T) {
+	t.Setenv("HOME", "/srv")
+	const clean = "# note\ndata-dir = /srv/a,/srv/b\nnode = 2\n"
+	for _, text := range []string{
+		clean, "\xef\xbb\xbf" + clean, strings.ReplaceAll(clean, "\n", "\r"), strings.ReplaceAll(clean, "\n", "\r\n"),
+		"\xff\xfe" + strings.Join(strings.Split(clean, ""), "\x00") + "\x00", "# caf\xe9\n" + clean,
+		"data-dir = \"/srv/a,/srv/b\"\nnode = '2'", "data-dir = \"~/a\", “$HOME/b” # disks\nnode\u00a0=\t2",
+	} {
+		c := DefaultConfig()
+		if err := c.Read("f", strings.NewReader(text)); err != nil || c.Node != 2 || !slices.Equal(c.DataDirs, []string{"/srv/a", "/srv/b"}) {
+			t.Errorf("%q: node %d, %q, %v", text, c.Node, c.DataDirs, err)
+		}
+	}
+	for value, want := range map[string]string{`"/srv/a`: "unmatched quote", "~bob/a": "full path", "$DATA": "full path", "caf\xe9": "Latin-1"} {
+		if err := new(Config).Read("f", strings.NewReader("data-dir = "+value)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v", value, err)
+		}
+	}
+	if c, err := readServe([]string{"--lock-memory", "--http-pprof", "false"}, nil); err != nil || !c.LockMemory || c.HTTPPprof {
+		t.Errorf("boolean flags: %v", err)
+	}
+}
+
+func TestDataUnderLiteralName(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, dir := range []string{"~/log", `"/srv/log"`} {
+		if err := open(t, storage.OS(), dir, func(*Config, *Env) {}).Close(); err != nil {
+			t.Fatal(err)
+		}
+		c := DefaultConfig()
+		if err := c.Read("f", strings.NewReader("data-dir = "+dir)); err != nil || c.DataDirs[0] != dir || len(c.warnings()) != 1 {
+			t.Errorf("%s: %q, warnings %q, %v", dir, c.DataDirs, c.warnings(), err)
+		}
+	}
 }

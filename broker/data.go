@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"runtime"
 	"time"
@@ -23,7 +24,7 @@ func (b *Broker) dataService() (service, error) {
 	b.openAdmission()
 	c := dataplane.Config{
 		Image: b.Image, Partition: b.ledPartition, Dirs: b.dirs, Admission: b.admission, Memory: b.server.Budget, Work: b.work, Now: b.env.Now,
-		Parallelism: 1, IOWorkers: defaultReadWorkers, MaxDelayed: maxDelayedFetches, CatchUpRate: b.config.CatchUpRate,
+		Parallelism: 1, IOWorkers: cmp.Or(b.config.ReadWorkers, defaultReadWorkers), MaxDelayed: maxDelayedFetches, CatchUpRate: b.config.CatchUpRate,
 	}
 	if !b.env.Manual {
 		c.Parallelism, c.Sleep = runtime.GOMAXPROCS(0), time.Sleep

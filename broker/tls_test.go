@@ -113,7 +113,7 @@ func TestTLSSettings(t *testing.T) {
 	f("without tls-listen", "--tls-cert", "c", "--tls-key", "k")
 	f("without tls-listen", "--tls-client-ca", "c")
 	f("without tls-listen", "--tls-advertise", "log1:1")
-	f("no client could come", "--listen", "")
+	f("no client can connect", "--listen", "")
 	f("advertise without listen", "--listen", "", "--advertise", "a:1", "--tls-listen", ":7443", "--tls-cert", "c", "--tls-key", "k")
 	f("--tls-listen: ", "--tls-listen", "here")
 }
