@@ -34,6 +34,11 @@ type acks struct {
 // waiting reports whether a write waits.
 func (q *acks) waiting() bool { return q.ring.Len() > 0 }
 
+// needsFlush reports whether a write waits for this node's disk.
+func (q *acks) needsFlush(f *flushState, now mem.Now) bool {
+	return q.waiting() && !f.mayAck(q.ring.Back().end, q.ring.Back().written, now)
+}
+
 // push queues a. The caller has seen to it that there is room.
 func (q *acks) push(a ack) {
 	if back := q.ring.Back(); back != nil {

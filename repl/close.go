@@ -49,7 +49,7 @@ func (p *Partition) busy() bool {
 	if d := p.doomed.Swap(nil); d != nil {
 		d.Leave()
 	}
-	return p.down == nil && (p.leader.flush.running || p.dir.proves(p))
+	return p.down == nil && (p.leader.flush.running || p.job.running || p.dir.proves(p))
 }
 
 var errUnclosed = errors.New("the log was not closed")
@@ -58,6 +58,7 @@ var errUnclosed = errors.New("the log was not closed")
 // waited for that. It is the last thing the turn does.
 func (p *Partition) finish(now mem.Now) {
 	defer p.isolate()
+	defer p.control.close(now)
 	p.closeErr = errUnclosed
 	p.set.wheel.Stop(&p.timer)
 	if p.down != nil {
@@ -77,7 +78,7 @@ func (p *Partition) finish(now mem.Now) {
 	p.advance(now)
 	p.down = p.closing.Load()
 	p.publish()
-	p.answerAll(wire.Errorf(wire.CodeStorageError, "not known to be durable: %v", p.down)) // trims only
+	p.answerAll(wire.Errorf(wire.CodeStorageError, "not known to be durable: %v", p.down))
 	p.closeErr = nil
 }
 
@@ -87,6 +88,7 @@ func (p *Partition) closeLog() (err error) {
 			return err
 		}
 	}
+	p.noteHighWatermark()
 	p.cleanEnd, err = p.log.Close()
 	return err
 }

@@ -57,6 +57,8 @@ type flushState struct {
 	oldest           time.Duration // when the first byte after durable was appended
 	steady           bool          // there was one already when the last flush was done
 
+	retryAt time.Duration // after a shortage of space or descriptors, no flush starts before
+
 	running bool
 	lazy    bool     // nobody waits for the running flush
 	patient bool     // and it is due by age only
@@ -68,7 +70,13 @@ type flushState struct {
 }
 
 func newFlushState(s Settings, at place, end wire.Offset) flushState {
-	f := flushState{mode: s.Flush, bytes: s.FlushBytes, every: s.FlushEvery, place: at, end: end, flushed: end}
+	f := flushState{place: at, end: end, flushed: end}
+	f.configure(s)
+	return f
+}
+
+func (f *flushState) configure(s Settings) {
+	f.mode, f.bytes, f.every = s.Flush, s.FlushBytes, s.FlushEvery
 	bytes, every := int64(asyncBytes), asyncEvery
 	if f.mode == Interval {
 		bytes, every = intervalBytes, intervalEvery
@@ -79,7 +87,6 @@ func newFlushState(s Settings, at place, end wire.Offset) flushState {
 	if f.every <= 0 {
 		f.every = every
 	}
-	return f
 }
 
 // appended notes n bytes that took the log to end.
@@ -101,15 +108,6 @@ func (f *flushState) counted() wire.Offset {
 		return f.flushed
 	}
 	return f.end
-}
-
-// volume is counted in bytes since the log was opened. Between a flush that
-// covered more than it had to and the one that follows it may lag behind.
-func (f *flushState) volume() int64 {
-	if f.mode == Sync {
-		return f.durable
-	}
-	return f.written
 }
 
 // mayAck reports whether the write that ends at end, when so much had been
@@ -188,7 +186,7 @@ func (f *flushState) done(to wire.Offset) {
 	f.durable, f.oldest = f.covers.written, f.next
 }
 
-// closed notes that the log was closed with everything durable.
+// closed notes that everything became durable without a flush: by a close or a truncation.
 func (f *flushState) closed() {
 	f.running = false
 	f.flushed, f.durable = f.end, f.written

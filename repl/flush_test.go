@@ -75,8 +75,8 @@ func TestFlushState(t *testing.T) {
 					t.Fatalf("%s: %s, got %d", story, step, f.counted())
 				}
 			case "volume":
-				if fmt.Sprint(f.volume()) != arg {
-					t.Fatalf("%s: %s, got %d", story, step, f.volume())
+				if fmt.Sprint(f.durable) != arg {
+					t.Fatalf("%s: %s, got %d", story, step, f.durable)
 				}
 			default:
 				t.Fatalf("unknown step %q", step)

@@ -26,6 +26,9 @@ type directory struct {
 	janitor janitor
 	back    writeBack
 	scrub   scrubber
+	jobs    workerPool    // truncations and other changes
+	reads   workerPool    // for other replicas
+	saving  chan struct{} // holds a token while the janitor writes recovery points
 
 	slow          atomic.Bool           // a flush is late
 	delay         atomic.Int64          // what the flush or append that runs longest has taken, when watch last looked
@@ -98,7 +101,7 @@ func (l *landing) take() (to wire.Offset, err error, ok bool) {
 const maxHosted = 1 << 20
 
 func newDirectory(s *Set, d *storage.Dir) *directory {
-	dir := &directory{dir: d, set: s, dead: make(chan struct{}), asked: make(chan struct{}),
+	dir := &directory{dir: d, set: s, dead: make(chan struct{}), asked: make(chan struct{}), saving: make(chan struct{}, 1),
 		closers: make(chan struct{}, s.config.Flushers), line: mem.NewRing[*Partition](maxHosted), lazyLine: mem.NewRing[*Partition](maxHosted)}
 	dir.janitor.dir, dir.janitor.last = dir, math.MinInt64/2
 	dir.back.init(s.config.DirtyLimit)
@@ -195,7 +198,7 @@ func (d *directory) endProof() {
 	p := d.proving.p
 	d.proving = flight{}
 	d.mu.Unlock()
-	p.tell()
+	p.janitorLeft()
 }
 
 // beginSweep and endSweep are the same for the segments that p has left. Nobody
@@ -215,7 +218,22 @@ func (d *directory) endSweep() {
 	p := d.sweeping
 	d.sweeping = nil
 	d.mu.Unlock()
+	p.janitorLeft()
+}
+
+// janitorLeft resumes a close or a log edit that waits for the janitor.
+func (p *Partition) janitorLeft() {
 	p.tell()
+	if p.quiescing.Load() {
+		p.nudge()
+	}
+}
+
+// awaitSave waits for a write of recovery points that is under way. Later ones
+// leave out the checkpoints that a log edit has voided.
+func (d *directory) awaitSave() {
+	d.saving <- struct{}{}
+	<-d.saving
 }
 
 // proves reports whether the janitor works on p's log.

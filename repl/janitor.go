@@ -11,7 +11,6 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
-	"github.com/teralog/teralog/wire"
 )
 
 // A janitor does for one directory what need not happen while anybody waits:
@@ -36,13 +35,15 @@ type janitor struct {
 type proof struct {
 	p     *Partition
 	point storage.Point
-	saved bool // it stands in the recovery points
+	edits int64 // Partition.edits when it was made
+	saved bool  // it stands in the recovery points
 }
 
 // A chore is a rare task.
 type chore struct {
 	kind  choreKind
 	trim  trim
+	edits int64
 	point storage.Point
 }
 
@@ -163,6 +164,7 @@ func (j *janitor) prove(p *Partition) {
 		point, err = c.Run()
 		return err
 	})
+	edits := p.edits.Load()
 	j.dir.endProof()
 	switch {
 	case errors.Is(err, errPanic):
@@ -176,25 +178,16 @@ func (j *janitor) prove(p *Partition) {
 		return
 	}
 	p.unheard = true
-	j.proofs = append(j.proofs, proof{p: p, point: point})
+	j.proofs = append(j.proofs, proof{p: p, point: point, edits: edits})
 }
 
 // save writes the recovery points, in one file for all, and tells their
 // partitions. What the disk or a mailbox has no room for, the next round tries
 // again.
 func (j *janitor) save() {
-	var points []storage.Point
-	for _, proved := range j.proofs {
-		if !proved.saved {
-			points = append(points, proved.point)
-		}
-	}
-	if len(points) > 0 {
-		if err := j.dir.dir.SavePoints(points); err != nil {
-			j.failed(fmt.Errorf("recovery points: %w", err))
-			return
-		}
-		j.saved = true
+	if err := j.writePoints(); err != nil {
+		j.failed(fmt.Errorf("recovery points: %w", err))
+		return
 	}
 	j.proofs = slices.DeleteFunc(j.proofs, func(proved proof) bool { return j.told(proved) })
 	for i := range j.proofs {
@@ -202,10 +195,27 @@ func (j *janitor) save() {
 	}
 }
 
+func (j *janitor) writePoints() error {
+	j.dir.saving <- struct{}{}
+	defer func() { <-j.dir.saving }()
+	var points []storage.Point
+	for _, proved := range j.proofs {
+		if !proved.saved && proved.edits == proved.p.edits.Load() {
+			points = append(points, proved.point)
+		}
+	}
+	if len(points) == 0 {
+		return nil
+	}
+	err := j.dir.dir.SavePoints(points)
+	j.saved = j.saved || err == nil
+	return err
+}
+
 // told tells a partition that its point stands, unless its mailbox is full.
 func (j *janitor) told(proved proof) bool {
 	p := proved.p
-	if !p.ask(&chore{kind: choreProved, point: proved.point}) && p.closing.Load() == nil {
+	if !p.ask(&chore{kind: choreProved, point: proved.point, edits: proved.edits}) && p.closing.Load() == nil {
 		return false
 	}
 	p.unheard = false
@@ -280,16 +290,12 @@ func full(err error) bool {
 // passes reports whether what failed undid itself, and may succeed another time:
 // the disk was full, or the process had too many files open.
 func passes(err error) bool {
-	return full(err) || !errors.Is(err, storage.ErrSync) && (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE))
+	return storage.Shortage(err)
 }
 
 // do does a chore in the partition's turn.
 func (p *Partition) do(c *chore, now mem.Now) {
-	switch {
-	case p.down != nil && c.kind == choreTrim:
-		c.trim.done(-1, p.down)
-		return
-	case p.down != nil:
+	if c.kind != choreTrim && (p.down != nil || p.job.ownsLog) {
 		return
 	}
 	switch c.kind {
@@ -307,16 +313,30 @@ func (p *Partition) do(c *chore, now mem.Now) {
 			return
 		}
 		p.changed.Store(false)
+		p.noteHighWatermark()
 		p.captured.Store(p.log.Checkpoint(now))
 	case choreProved:
-		p.proved(c.point)
+		if c.edits == p.edits.Load() {
+			p.proved(c.point)
+		}
+	}
+}
+
+// noteHighWatermark gives the log the high watermark for its next recovery point.
+func (p *Partition) noteHighWatermark() {
+	if p.replicated {
+		p.log.SetHighWatermark(p.offsets.committed)
+		p.pointBehind = p.offsets.committed < p.leader.flush.end
 	}
 }
 
 // retain gives up old segments. A roll has it done, too: one goes as one comes, else a
 // fast log is gigabytes above its size, and loses them all at once.
 func (p *Partition) retain(now mem.Now) {
-	if p.log.Retain(now, min(p.offsets.committed, p.leader.flush.flushed)) { // see cut
+	if !p.leading {
+		return // followers take their log start from the leader
+	}
+	if p.log.Retain(now, min(p.offsets.stable, p.leader.flush.flushed)) { // see trimLog
 		p.changed.Store(true)
 	}
 	if held := p.log.Withheld(); p.leader.count.withheld.Swap(held) == 0 && held > 0 {
@@ -338,59 +358,10 @@ func (p *Partition) tidy(now mem.Now) {
 	}
 }
 
-// maxTrims bounds the trims of a partition that wait.
-const maxTrims = 1024
-
-func (p *Partition) trim(t trim) {
-	switch {
-	case t.before > p.offsets.committed:
-		t.done(-1, wire.Errorf(wire.CodeOutOfRange, "trim before offset %d, committed is %d", t.before, p.offsets.committed))
-	case t.before <= p.provedStart:
-		t.done(p.provedStart, nil)
-	case len(p.trims) >= maxTrims:
-		t.done(-1, errTooManyTrims)
-	default:
-		p.trims = append(p.trims, t)
-		p.cut()
-	}
-}
-
-// cut trims the log for those who asked, as far as it is durable: until the new
-// start is, a power cut brings the old one back, and what lies behind a hole
-// would be lost with it. It leaves the others to the next flush that lands.
-func (p *Partition) cut() {
-	p.uncut = 0
-	for i := range p.trims {
-		t := &p.trims[i]
-		switch {
-		case t.cut:
-		case t.before > p.leader.flush.flushed:
-			p.uncut++
-		default:
-			if err := p.log.Trim(t.before); err != nil {
-				panic(fmt.Sprintf("BUG: trim before offset %d: %v", t.before, err))
-			}
-			t.cut = true
-			p.changed.Store(true)
-		}
-	}
-}
-
 // proved hears that a recovery point is durable: no crash brings back what lies
-// below its start, so its files may go, and whoever trimmed hears of it.
+// below its start, so its files may go.
 func (p *Partition) proved(point storage.Point) {
 	p.log.Checkpointed(point)
 	p.provedStart = point.Start
 	p.leaveDoomed()
-	waiting := p.trims
-	p.trims = nil
-	for len(waiting) > 0 {
-		t := waiting[0]
-		waiting = waiting[1:]
-		if !t.cut || t.before > point.Start {
-			p.trims = append(p.trims, t)
-			continue
-		}
-		t.done(point.Start, nil)
-	}
 }

@@ -16,9 +16,13 @@ type leader struct {
 	log   *storage.Log
 	epoch wire.Epoch
 	flush flushState
-	acks  acks
 	count counters
 	times *Times
+
+	// Writes that wait for followers have their own queue, so that they do not
+	// delay those with acks=1.
+	acks, commits acks
+	followed      bool // the partition has other replicas
 
 	// Of the turn that runs: what goes into the log together, and the
 	// duplicates that came between.
@@ -33,6 +37,8 @@ type leader struct {
 	rolled bool // by the last write
 }
 
+func (l *leader) unacked() int { return l.acks.ring.Len() + l.commits.ring.Len() }
+
 // A staged write has passed the checks of its producer.
 type staged struct {
 	write Write
@@ -44,7 +50,7 @@ type staged struct {
 // included, and notes it for write. An error is definite and the caller's to
 // answer.
 func (l *leader) stage(w *Write, now mem.Now, slow bool) error {
-	if l.acks.ring.Len()+len(l.staged) >= l.acks.ring.Cap() {
+	if l.unacked()+len(l.staged) >= l.acks.ring.Cap() {
 		if slow {
 			return errDiskSlow
 		}
@@ -53,7 +59,7 @@ func (l *leader) stage(w *Write, now mem.Now, slow bool) error {
 	if len(l.batches) == 0 {
 		l.next = l.flush.end
 	}
-	dup, isDup, err := l.log.Producers().Stage(w.Batch, l.next, now)
+	dup, isDup, err := l.log.Producers().StageWith(w.Batch, l.next, now, w.Rules)
 	if err == wire.CodeBusy {
 		return errTooManyProducers
 	}
@@ -136,7 +142,11 @@ func (l *leader) enter() {
 			s.write.Done(s.at, nil)
 			continue
 		}
-		l.acks.push(ack{end: end, written: written, all: s.write.Acks == wire.AcksAll, at: s.at, done: s.write.Done, within: s.write.Deadline, since: l.timed})
+		q, all := &l.acks, s.write.Acks == wire.AcksAll && !mem.Mutant("ack before the ISR has the batch")
+		if all && l.followed {
+			q = &l.commits
+		}
+		q.push(ack{end: end, written: written, all: all, at: s.at, done: s.write.Done, within: s.write.Deadline, since: l.timed})
 	}
 	l.staged = emptied(l.staged)
 }
@@ -160,6 +170,7 @@ func (l *leader) failStaged(err error) {
 // fail answers everything with err.
 func (l *leader) fail(err error) {
 	l.acks.fail(err)
+	l.commits.fail(err)
 	for i := range l.staged {
 		s := l.staged[i]
 		l.staged[i] = staged{}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/isr"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -22,16 +23,20 @@ type Settings struct {
 	FlushEvery time.Duration
 	Log        storage.Options
 	Owner      any // what Partition.Owner returns
+
+	// A follower leaves the ISR when it has not caught up for LagTime (0: 5 s),
+	// or is more than LagRecords behind (0: no limit).
+	LagTime    time.Duration
+	LagRecords int64
 }
 
-// A Partition is this node's copy of one partition, which it leads.
+// A Partition is this node's replica of one partition.
 //
 // Produce, Await, Trim and View may be called from anywhere. Everything below
 // the line belongs to the holder of the inbox's turn, who is inside turn.
 type Partition struct {
 	id    wire.PartitionID
 	topic string
-	owner any
 	set   *Set
 	dir   *directory
 	log   *storage.Log // Flush: any goroutine, one at a time; the rest: the holder
@@ -54,6 +59,16 @@ type Partition struct {
 	rest     leftover                           // of them, still to be woken
 	audience Audience
 
+	assigned   atomic.Pointer[Assignment] // the newest; the turn makes it the role
+	configured atomic.Pointer[Settings]   // likewise
+	control    controlQueue
+	feeds      feeds
+	fetcher    atomic.Pointer[fetcher] // nil unless it follows; the holder stores
+	untrusted  atomic.Bool
+	quiescing  atomic.Bool  // a log edit waits for the janitor
+	edits      atomic.Int64 // log edits begun; each voids the earlier checkpoints
+	trackerMu  sync.Mutex   // held to change tracker.Followers, and to read them outside the turn
+
 	unheard  bool // the janitor's: a proof that the holder has not heard of
 	pointDue bool // the janitor's: it is to be asked for a checkpoint
 
@@ -62,11 +77,25 @@ type Partition struct {
 	stopped  chan struct{} // closed when it has ended
 
 	// ----
+	role         *Assignment
+	settings     *Settings
+	replicated   bool // roles come from Assign, and the high watermark is persisted
+	leading      bool
+	ready        bool // leading, and the high watermark has reached the epoch start
+	markedSync   bool // the disk says that the log runs in sync mode
+	pointBehind  bool // the last checkpoint had uncommitted records
+	cleanedByAll wire.Offset
+	volume       volume
+	tracker      isr.Tracker
+	follower     follower
+	drain        drain
+	job          jobState
+
 	next        *View // to be published; its log is in place, or the newest one's
 	leader      leader
 	offsets     offsets
 	trims       []trim        // answered when durable
-	uncut       int           // of trims, those that wait for a flush
+	uncut       bool          // a trim waits for a flush
 	putOff      bool          // the last recovery point that was asked for
 	provedStart wire.Offset   // of the log, as the recovery points have it
 	tasks       []task        // of the turn that runs, what is done zeroed
@@ -83,10 +112,10 @@ type Partition struct {
 
 // A View is what is true of a partition at one moment. It never changes.
 type View struct {
-	Epoch     wire.Epoch    // of the leader, which this node is
+	Epoch     wire.Epoch    // the current leader epoch
 	Start     wire.Offset   // the first offset kept
 	Stable    wire.Offset   // the bound of consumers that read committed transactions only
-	Committed wire.Offset   // the bound of consumers
+	Committed wire.Offset   // the high watermark: the bound of consumers
 	End       wire.Offset   // of the log, exclusive
 	Flushed   wire.Offset   // below it everything is on this node's disk
 	Oldest    time.Duration // when the first byte not on the disk was appended, on the monotonic clock; of no account if Flushed is End
@@ -97,8 +126,16 @@ type View struct {
 	// Reads says that the disk, which cannot be written any more, still answers.
 	Reads bool
 
+	Leading      bool        // this node leads the partition in Epoch
+	EpochStart   wire.Offset // the log end when it began to
+	CleanedByAll wire.Offset // every assigned replica has compacted the log below
+
 	log storage.View
 }
+
+// Ready reports whether this node leads and knows the high watermark. Before
+// that, the previous leader may have shown consumers more than Committed.
+func (v *View) Ready() bool { return v.Leading && v.Committed >= v.EpochStart }
 
 // Bound returns the offset below which consumers may read: Committed, while the
 // partition is in service. Of one that is offline for a disk that cannot be
@@ -120,6 +157,11 @@ type Write struct {
 	Batch wire.Batch
 	// Acks is 0, 1, or -1 for all.
 	Acks int8
+	// Fenced refuses the write with NOT_LEADER unless this node leads in Epoch.
+	Fenced bool
+	Epoch  wire.Epoch
+	// Rules adjust the checks of producer and transaction state.
+	Rules storage.Rules
 	// Since is when the write came, on the monotonic clock; 0: not known.
 	Since time.Duration
 	// Body holds the memory of Batch, with a reference for this write that the
@@ -148,41 +190,57 @@ type task struct {
 	rare   *chore
 }
 
-// A trim waits for its new start offset to be durable.
-type trim struct {
-	before wire.Offset
-	done   func(start wire.Offset, err error)
-	cut    bool // done in the log
-}
-
-func newPartition(s *Set, d *directory, topic string, id wire.PartitionID, l *storage.Log, st Settings) *Partition {
+// newPartition returns a partition without a role if it is replicated, else one
+// that this node leads alone.
+func newPartition(s *Set, d *directory, topic string, id wire.PartitionID, l *storage.Log, st Settings, replicated bool) *Partition {
 	v := l.View()
 	p := &Partition{
 		next: &View{Log: v},
-		id:   id, topic: topic, owner: st.Owner, set: s, dir: d, log: l,
+		id:   id, topic: topic, set: s, dir: d, log: l,
 		inbox:   mem.NewQueue[task](s.config.QueueLimit),
 		queued:  mem.NewBudget(s.config.QueueBytes),
 		news:    make(chan struct{}, 1),
 		stopped: make(chan struct{}),
-		waiters: waiters{max: s.config.MaxParked, committed: v.End()},
+		waiters: waiters{max: s.config.MaxParked},
+
+		role:     &Assignment{Leader: wire.NoNode, LeaderEpoch: v.Epoch()},
+		settings: &st, replicated: replicated,
 	}
 	p.timer.F = p.nudge
 	l.PlaceViews(p.placeView)
 	p.leader = leader{
-		log:   l,
-		epoch: v.Epoch(),
-		flush: newFlushState(st, placeOf(id), v.End()),
-		acks:  acks{ring: mem.NewRing[ack](s.config.MaxUnacked), waits: &s.times.Flush},
-		times: &s.times,
-		turns: uint32(id.Partition), // else of partitions with few writes none would be timed
-		clock: s.mono,
+		log:     l,
+		epoch:   v.Epoch(),
+		flush:   newFlushState(st, placeOf(id), v.End()),
+		acks:    acks{ring: mem.NewRing[ack](s.config.MaxUnacked), waits: &s.times.Flush},
+		commits: acks{ring: mem.NewRing[ack](s.config.MaxUnacked), waits: &s.times.Replication},
+		times:   &s.times,
+		turns:   uint32(id.Partition), // else of partitions with few writes none would be timed
+		clock:   s.mono,
 	}
-	// Recovery has fsynced all there is, so a lone replica has committed it.
-	p.offsets = p.offsets.after(v.Start(), v.End(), v.End(), v.End())
+	if replicated {
+		p.restoreOffsets(l.Recovery().Committed)
+		p.untrusted.Store(!l.Trusted())
+		p.markedSync = l.MarkedSync()
+	} else {
+		p.restoreOffsets(v.End()) // recovery has fsynced everything
+		p.role.Leader, p.leading, p.ready = s.config.Self, true, true
+	}
+	p.assigned.Store(p.role)
+	p.configured.Store(p.settings)
+	p.waiters.committed = p.offsets.committed
 	p.provedStart = v.Start()
 	p.publish()
 	p.changed.Store(true)
 	return p
+}
+
+// restoreOffsets takes the offsets from a log that is flushed to its end.
+func (p *Partition) restoreOffsets(highWatermark wire.Offset) {
+	v := p.log.View()
+	p.offsets = offsets{}.after(v.Start(), v.End(), v.End(), min(max(highWatermark, v.Start()), v.End()))
+	p.offsets.stable = p.log.Stable(p.offsets.committed)
+	p.volume.written = p.leader.flush.written
 }
 
 // ID returns which partition it is.
@@ -195,7 +253,7 @@ func (p *Partition) Topic() string { return p.topic }
 func (p *Partition) Recovery() storage.RecoveryReport { return p.log.Recovery() }
 
 // Owner returns what its Settings were given for whoever hosts it.
-func (p *Partition) Owner() any { return p.owner }
+func (p *Partition) Owner() any { return p.configured.Load().Owner }
 
 // Dir returns the data directory its log lies in.
 func (p *Partition) Dir() *storage.Dir { return p.dir.dir }
@@ -236,20 +294,33 @@ func (p *Partition) Produce(ws []Write) (mine bool) {
 	return mine
 }
 
+// Submit is Produce for writers inside the broker: the appender does the work.
+// It may be called from Write.Done.
+func (p *Partition) Submit(ws []Write) {
+	if p.Produce(ws) {
+		p.leave()
+	}
+}
+
+// quick reports whether the holder of the turn can append n bytes without a long wait.
+func (p *Partition) quick(n int64) bool {
+	return n <= maxInline && !p.job.ownsLog && p.log.Steady(n) && !p.dir.slow.Load()
+}
+
 // Enter does the work of the turn that Produce gave the caller, or leaves it to
 // the appender if it is long. alone says that the caller has no other partition
 // to enter; in sync mode it may then be kept for the time of one flush. The caller
 // sends what was answered, and calls Leave.
 func (p *Partition) Enter(alone bool) {
 	n := p.queued.Used()
-	if n > maxInline || !p.log.Steady(n) || p.dir.slow.Load() {
+	if !p.quick(n) {
 		p.leave()
 		return
 	}
-	now := p.set.config.Clock.Now()
+	now, sync := p.set.config.Clock.Now(), p.leader.flush.mode == Sync && !p.leader.followed
 	switch flush := p.inline(now); {
 	case !flush:
-	case !alone || n > maxFlushInline || p.leader.flush.mode != Sync:
+	case !alone || n > maxFlushInline || !sync:
 		p.dir.flushAside(p) // what others wait for, or nobody
 	case p.dir.begin(p, now.Mono) && p.dir.flush(p):
 		p.dir.flushAside(p) // the next one is not the caller's
@@ -279,11 +350,8 @@ func (p *Partition) Await(w *Waiter) error {
 	return nil
 }
 
-// Audience returns the count of those who follow the log, which is kept by who serves them.
-func (p *Partition) Audience() *Audience { return &p.audience }
-
 // Trim drops the records below before, at most View.Committed. done is called
-// once, when the new start offset is durable and no crash brings them back,
+// once, when the new start offset is durable on every in-sync replica,
 // with that start; or with an error.
 func (p *Partition) Trim(before wire.Offset, done func(start wire.Offset, err error)) {
 	if !p.ask(&chore{kind: choreTrim, trim: trim{before: before, done: done}}) {

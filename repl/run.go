@@ -373,7 +373,7 @@ func (d *directory) flushMany() {
 
 // land reports the end of a flush, and turns the partition if it is idle.
 func (p *Partition) land(to wire.Offset, err error) (flush bool) {
-	if err != nil && !errors.Is(err, errPanic) {
+	if err != nil && !errors.Is(err, errPanic) && !passes(err) {
 		p.dir.fail(err)
 	}
 	p.landing.put(to, err)

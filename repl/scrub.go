@@ -1,7 +1,6 @@
 package repl
 
 import (
-	"cmp"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -94,7 +93,7 @@ func (s *scrubber) begun(now mem.Now) bool {
 func (s *scrubber) partition() *Partition {
 	all := s.dir.set.Partitions()
 	i, _ := slices.BinarySearchFunc(all, s.mark.ID, func(p *Partition, id wire.PartitionID) int {
-		return cmp.Or(cmp.Compare(p.id.Topic, id.Topic), cmp.Compare(p.id.Partition, id.Partition))
+		return compareIDs(p.id, id)
 	})
 	for _, p := range all[i:] {
 		if p.dir == s.dir && (p.id != s.mark.ID || s.mark.Next != scrubbedAll) {

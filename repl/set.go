@@ -46,6 +46,17 @@ type SetConfig struct {
 	Log     *slog.Logger // none: discarded
 	OnEvent func(Event)  // called from anywhere, turns included: it must only note the event
 
+	// Call sends req to another node and decodes the response into resp, which
+	// aliases body; the set releases that unless it is nil. Calls on one lane are
+	// sent in order. done runs exactly once, also on a timeout, on any goroutine.
+	Call func(to wire.NodeID, lane Lane, req, resp wire.Message, done func(body *mem.Buf, err error))
+	// ProposeISR queues a change for the controller; it is called in a turn. done
+	// runs exactly once. The outcome arrives through Partition.Assign.
+	ProposeISR func(c ISRChange, done func(error))
+	// Eligible reports whether a broker is registered under brokerEpoch and may
+	// join an ISR; nil: every broker may.
+	Eligible func(n wire.NodeID, brokerEpoch int64) bool
+
 	slowRule mem.BreakerRule // of RefuseAfter
 }
 
@@ -63,6 +74,9 @@ func (c SetConfig) filled() SetConfig {
 	c.PointEvery = cmp.Or(c.PointEvery, time.Second)
 	c.TidyEvery = cmp.Or(c.TidyEvery, 10*time.Second)
 	c.ScrubEvery = cmp.Or(c.ScrubEvery, 24*time.Hour)
+	if c.Eligible == nil {
+		c.Eligible = func(wire.NodeID, int64) bool { return true }
+	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
@@ -81,11 +95,20 @@ const (
 	LogTrimmed                            // by a trim or by retention
 	RetentionHeld                         // the clock jumped, and more than half of the partition seems old
 	DamageFound                           // records that were in the log and cannot be read
+	BecameLeader                          // in Epoch, which starts at From
+	LeaderReady                           // the high watermark has reached the start of Epoch
+	SteppedDown                           // this node no longer leads; Epoch is the one it led
+	ISRChanged                            // of a partition that this node leads
+	LogTruncated                          // a follower removed the records From to To, which its leader does not have
+	LogRepaired                           // the damaged records From to To were restored from other replicas
+	ReplicaFailed                         // a follower cannot copy the records at From; it keeps trying
+	LeaderUnfit                           // another replica should lead, for the reason Err
 )
 
 // String returns the name used in logs.
 func (k EventKind) String() string {
-	return [...]string{"none", "slow", "failed", "offline", "rolled", "trimmed", "held", "damaged"}[k]
+	return [...]string{"none", "slow", "failed", "offline", "rolled", "trimmed", "held", "damaged",
+		"leader", "ready", "stepped-down", "isr", "truncated", "repaired", "fetch-failed", "unfit"}[k]
 }
 
 // An Event is something an operator or the broker acts on.
@@ -95,6 +118,8 @@ type Event struct {
 	ID   wire.PartitionID // of what happens to a partition
 	Err  error            // why, of DirectoryFailed and PartitionOffline
 	Took time.Duration    // of DirectorySlow: how long the flush has taken so far
+
+	Epoch wire.Epoch // the leader epoch, of replication events
 
 	Bytes int64 // of RetentionHeld: that are kept for now
 
@@ -117,6 +142,15 @@ type Set struct {
 	times   Times
 	quit    chan struct{} // closed then
 
+	brokerEpoch atomic.Int64
+	tokens      atomic.Uint64 // numbers fetch sessions and tokens
+	catchUp     atomic.Pointer[throttle]
+	donations   *mem.Budget
+	count       replicationCounters
+	peersMu     sync.Mutex
+	fetchers    map[route]*fetcher
+	sessions    map[route]*session // nil once the set is closed
+
 	// Of a manual set: the time it was last told, and what would run on a
 	// goroutine of its own.
 	now   mem.Now
@@ -135,7 +169,8 @@ type shard map[wire.PartitionID]*Partition
 
 // NewSet returns a set over the directories of c that hosts nothing yet.
 func NewSet(c SetConfig) *Set {
-	s := &Set{config: c.filled(), wheel: mem.NewWheel(), opening: map[wire.PartitionID]bool{}, quit: make(chan struct{})}
+	s := &Set{config: c.filled(), wheel: mem.NewWheel(), opening: map[wire.PartitionID]bool{}, quit: make(chan struct{}),
+		donations: mem.NewBudget(maxDonations), fetchers: map[route]*fetcher{}, sessions: map[route]*session{}}
 	if !c.Manual && c.Clock == nil {
 		panic("BUG: a set with loops needs a clock")
 	}
@@ -150,6 +185,32 @@ func NewSet(c SetConfig) *Set {
 // recovered and fsynced when Host returns. Several calls may run at once, for
 // different partitions.
 func (s *Set) Host(topic string, id wire.PartitionID, dir *storage.Dir, st Settings, epoch wire.Epoch, create bool, now mem.Now) error {
+	open := dir.Open
+	if create {
+		open = dir.Create
+	}
+	return s.host(topic, id, dir, st, false, func() (*storage.Log, error) {
+		l, err := open(topic, id, st.Log, now)
+		if err == nil {
+			if err = setEpoch(l, epoch, create); err != nil {
+				l.Close()
+			}
+		}
+		return l, err
+	})
+}
+
+// Open is Host for a replica, which has no role until Partition.Assign.
+func (s *Set) Open(topic string, id wire.PartitionID, dir *storage.Dir, st Settings, create bool, now mem.Now) error {
+	return s.host(topic, id, dir, st, true, func() (*storage.Log, error) {
+		if create {
+			return dir.CreateReplica(topic, id, st.Log, s.brokerEpoch.Load() != 0, now)
+		}
+		return dir.OpenReplica(topic, id, st.Log, st.Flush == Sync, now)
+	})
+}
+
+func (s *Set) host(topic string, id wire.PartitionID, dir *storage.Dir, st Settings, replicated bool, open func() (*storage.Log, error)) error {
 	d := s.directory(dir)
 	if err := d.failure(); err != nil {
 		return wire.Errorf(wire.CodeOffline, "host %s %d: %v", topic, id.Partition, err)
@@ -158,16 +219,7 @@ func (s *Set) Host(topic string, id wire.PartitionID, dir *storage.Dir, st Setti
 		return err
 	}
 	defer s.unreserve(id)
-	open := dir.Open
-	if create {
-		open = dir.Create
-	}
-	l, err := open(topic, id, st.Log, now)
-	if err == nil {
-		if err = setEpoch(l, epoch, create); err != nil {
-			l.Close()
-		}
-	}
+	l, err := open()
 	if err != nil {
 		if errors.Is(err, storage.ErrSync) {
 			dir.Fail(err)
@@ -175,14 +227,21 @@ func (s *Set) Host(topic string, id wire.PartitionID, dir *storage.Dir, st Setti
 		}
 		return fmt.Errorf("host %s %d: %w", topic, id.Partition, err)
 	}
-	p := newPartition(s, d, topic, id, l, st)
+	p := newPartition(s, d, topic, id, l, st, replicated)
 	if !s.put(p) {
 		return errShutdown // too late; the directory may be another's by now, so its files are left alone
 	}
 	if d.failure() != nil {
 		p.nudge() // it failed meanwhile, and told those it knew
 	}
+	s.rebind(id)
 	return nil
+}
+
+func (s *Set) rebind(id wire.PartitionID) {
+	for _, ses := range s.allSessions(false) {
+		ses.rebind(id)
+	}
 }
 
 // setEpoch has the log led under an epoch that the metadata holds durably. A start
@@ -207,7 +266,10 @@ func (s *Set) Drop(id wire.PartitionID) error {
 		return fmt.Errorf("drop %v: %w", id, errDropped)
 	}
 	s.remove(id)
-	return p.close(errDropped)
+	s.rebind(id)
+	err := p.close(errDropped)
+	p.edits.Add(1) // a recovery point of this log must not be saved for a later replica
+	return err
 }
 
 // Close stops every partition and closes the logs. What it returns, for each
@@ -220,6 +282,9 @@ func (s *Set) Close() map[*storage.Dir][]storage.CleanEnd {
 	all := s.Partitions()
 	for _, p := range all {
 		p.beginClose(errShutdown)
+	}
+	for _, ses := range s.allSessions(true) {
+		ses.close()
 	}
 	ends := map[*storage.Dir][]storage.CleanEnd{}
 	s.whileWatching(func() {
@@ -246,10 +311,17 @@ func (s *Set) Close() map[*storage.Dir][]storage.CleanEnd {
 
 // Leader returns the partition if this node leads it. The error is NOT_LEADER.
 func (s *Set) Leader(id wire.PartitionID) (*Partition, error) {
-	if p := s.get(id); p != nil {
+	if p := s.get(id); p != nil && p.assigned.Load().Leader == s.config.Self {
 		return p, nil
 	}
 	return nil, wire.CodeNotLeader
+}
+
+// Replica returns the partition in whatever role, nil if it is not hosted.
+func (s *Set) Replica(id wire.PartitionID) *Partition { return s.get(id) }
+
+func compareIDs(a, b wire.PartitionID) int {
+	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 }
 
 // Partitions returns those hosted, ordered by id. The slice is shared: it must
@@ -268,9 +340,7 @@ func (s *Set) Partitions() []*Partition {
 			}
 		}
 	}
-	slices.SortFunc(all, func(a, b *Partition) int {
-		return cmp.Or(cmp.Compare(a.id.Topic, b.id.Topic), cmp.Compare(a.id.Partition, b.id.Partition))
-	})
+	slices.SortFunc(all, func(a, b *Partition) int { return compareIDs(a.id, b.id) })
 	s.all.Store(&all)
 	return all
 }

@@ -31,3 +31,24 @@ func (p *Partition) Stats() Stats {
 		Withheld: c.withheld.Load(),
 	}
 }
+
+// ReplicationStats are a set's counters since it was made.
+type ReplicationStats struct {
+	BytesIn, BytesOut int64 // received from and sent to other replicas
+	Fetches           int64 // replica fetch requests served
+	Shrinks, Expands  int64 // changes of the ISRs that this node leads
+	Truncations       int64
+	Repairs           int64 // damaged ranges restored from other replicas
+	CorruptFetches    int64 // results that failed verification
+}
+
+type replicationCounters struct {
+	bytesIn, bytesOut, fetches, shrinks, expands, truncations, repairs, corruptFetches atomic.Int64
+}
+
+// ReplicationStats returns the counters. Any goroutine may call it.
+func (s *Set) ReplicationStats() ReplicationStats {
+	c := &s.count
+	return ReplicationStats{c.bytesIn.Load(), c.bytesOut.Load(), c.fetches.Load(), c.shrinks.Load(), c.expands.Load(),
+		c.truncations.Load(), c.repairs.Load(), c.corruptFetches.Load()}
+}

@@ -114,6 +114,10 @@ func (s *Set) advance(now mem.Now) {
 	s.now = now
 	s.wheel.Advance(now.Mono)
 	s.watch(now)
+	s.runSpawned()
+}
+
+func (s *Set) runSpawned() {
 	for len(s.later) > 0 {
 		f := s.later[0]
 		s.later = s.later[1:]
@@ -162,6 +166,9 @@ func (p *Partition) closeManual() {
 		panic(fmt.Sprintf("BUG: the turn of %v is held", p.id))
 	}
 	d, now := p.dir, p.set.now
+	if p.job.running {
+		p.set.runSpawned()
+	}
 	d.unline(p)
 	for i := range d.running {
 		if d.running[i].p == p {
@@ -169,7 +176,7 @@ func (p *Partition) closeManual() {
 			break
 		}
 	}
-	if tasks := p.inbox.PopOrFree(nil); len(tasks) > 0 {
+	if tasks := p.inbox.PopOrFree(nil); len(tasks) > 0 || p.job.running {
 		p.turn(tasks, now)
 	}
 	p.leader.flush.running = false

@@ -13,6 +13,8 @@ type Times struct {
 	Queue  mem.Latency // from Write.Since to the turn that takes it
 	Append mem.Latency // one append, of all that a turn has
 	Flush  mem.Latency // from there to the answer, of those that wait for the disk
+
+	Replication mem.Latency // from the append to the answer, of those that wait for followers
 }
 
 // timedEvery is how many turns with writes there are to one that is timed.

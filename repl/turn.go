@@ -19,7 +19,11 @@ func (p *Partition) turn(tasks []task, now mem.Now) (flush bool) {
 	p.tasks = tasks
 	defer p.isolate()
 	p.leader.begin(tasks, now)
-	p.lookAround()
+	p.lookAround(now)
+	p.applyAssignment(now)
+	p.control.run(now)
+	p.applyAssignment(now) // a job may have ended
+	p.applySettings()
 	p.chores(now)
 	p.stage(now)
 	p.write(now)
@@ -30,15 +34,20 @@ func (p *Partition) turn(tasks []task, now mem.Now) (flush bool) {
 	return flush
 }
 
+// flushRetry is the pause after a flush ran out of space or descriptors.
+const flushRetry = 100 * time.Millisecond
+
 // lookAround takes in what came other than by a task.
-func (p *Partition) lookAround() {
+func (p *Partition) lookAround(now mem.Now) {
 	to, err, landed := p.landing.take()
 	if landed && err == nil && p.down == nil {
 		p.leader.flush.done(to)
 		p.dir.back.cleaned(p, p.leader.flush.durable)
 		p.leader.count.flushes.Add(1)
 		p.changed.Store(true)
-		p.cut()
+	}
+	if landed && passes(err) {
+		p.leader.flush.running, p.leader.flush.retryAt = false, now.Mono+flushRetry
 	}
 	why := p.dir.failure()
 	if broken := p.broken.Load(); broken != nil && why == nil {
@@ -58,7 +67,8 @@ func (p *Partition) stage(now mem.Now) {
 		t.bytes = 0
 		p.leader.left(&p.set.times, t.writes)
 		for len(t.writes) > 0 {
-			w, err := &t.writes[0], p.down
+			w := &t.writes[0]
+			err := p.refusal(w)
 			switch {
 			case err != nil:
 			case full:
@@ -104,25 +114,52 @@ func (p *Partition) write(now mem.Now) {
 
 // advance moves the watermarks, publishes, and only then answers and wakes.
 func (p *Partition) advance(now mem.Now) {
-	if p.down != nil {
+	if p.down != nil || p.job.ownsLog {
 		return
 	}
-	f, start := &p.leader.flush, p.offsets.start
-	p.offsets = p.offsets.after(p.log.View().Start(), f.flushed, f.end, f.counted())
+	start := p.offsets.start
+	p.moveOffsets(now)
 	p.publish()
 	p.leader.enter()
-	p.leader.acks.settle(f, p.offsets.committed, now)
-	p.leader.acks.expire(now)
+	for _, q := range [...]*acks{&p.leader.acks, &p.leader.commits} {
+		q.settle(&p.leader.flush, p.offsets.committed, now)
+		q.expire(now)
+	}
+	if p.leading {
+		p.lead(now)
+	} else {
+		p.follow(now)
+	}
 	if p.offsets.start > start {
 		p.set.event(Event{Kind: LogTrimmed, Dir: p.dir.dir, ID: p.id, From: start, To: p.offsets.start})
 		p.waiters.wakeAll() // what some have waited to read more of may be gone
 	}
-	p.waiters.wake(p.offsets.committed, f.volume(), &p.rest)
+	p.waiters.wake(p.offsets.committed, p.volume.committed, &p.rest)
+}
+
+func (p *Partition) moveOffsets(now mem.Now) {
+	f, old := &p.leader.flush, p.offsets.committed
+	committed := max(old, p.commitBound(now))
+	p.applyTrims(committed)
+	p.offsets = p.offsets.after(p.log.View().Start(), f.flushed, f.end, committed)
+	p.offsets.stable = p.log.Stable(committed)
+	if p.leading {
+		p.cleanedByAll = p.tracker.Cleaned(p.log.View().Cleaned())
+	}
+	if committed == old {
+		return
+	}
+	p.volume.advance(old, p.offsets, f.written)
+	if p.pointBehind {
+		p.pointBehind = false
+		p.changed.Store(true)
+	}
 }
 
 // wakeRest wakes those the turn has left. Whoever turned calls it, once the
 // answers of the turn are on their way.
 func (p *Partition) wakeRest() {
+	p.sendToPeers()
 	if p.rest.left.Load() == 0 {
 		return
 	}
@@ -136,7 +173,8 @@ func (p *Partition) wakeRest() {
 func (p *Partition) publish() {
 	o, v, old := p.offsets, p.next, p.view.Load()
 	if v == nil {
-		if old.Committed == o.committed && old.Flushed == o.flushed && old.Err == p.down {
+		if old.Committed == o.committed && old.Flushed == o.flushed && old.Err == p.down &&
+			old.Stable == o.stable && old.Epoch == p.leader.epoch && old.Leading == p.leading && old.CleanedByAll == p.cleanedByAll {
 			return
 		}
 		v = &View{Log: old.Log}
@@ -145,7 +183,9 @@ func (p *Partition) publish() {
 	v.Epoch, v.Err, v.Reads = p.leader.epoch, p.down, p.reads
 	v.Oldest = p.leader.flush.oldest
 	v.Start, v.Stable, v.Committed, v.End, v.Flushed = o.start, o.stable, o.committed, o.end, o.flushed
+	v.Leading, v.EpochStart, v.CleanedByAll = p.leading, p.tracker.EpochStart, p.cleanedByAll
 	p.view.Store(v)
+	p.feeds.announce(old, v)
 }
 
 // placeView gives the log the place in the next View for its own.
@@ -179,19 +219,36 @@ func (p *Partition) plan(now mem.Now) (flush bool) {
 	if p.armed <= now.Mono {
 		p.armed = 0
 	}
-	waited := p.leader.acks.waiting() || p.uncut > 0
-	at, ok := p.leader.flush.due(waited)
-	switch {
-	case ok && at <= now.Mono:
-		p.leader.flush.start(waited)
-		flush = true
-	case ok:
-		p.arm(at)
+	p.planJob(now)
+	flush, next := p.planFlush(now)
+	for _, at := range [...]time.Duration{p.leader.acks.deadline, p.leader.commits.deadline, p.drain.deadline,
+		p.follower.retryAt, p.job.retryAt, p.tracker.Deadline(p.offsets.end, now.Mono)} {
+		if at > 0 && (next == 0 || at < next) {
+			next = at
+		}
 	}
-	if at := p.leader.acks.deadline; at > 0 {
-		p.arm(at)
+	if next > 0 {
+		p.arm(next)
+	} else if p.armed > 0 && p.leader.flush.written == 0 {
+		p.armed = 0
+		p.set.wheel.Stop(&p.timer) // it would start an appender for an idle partition
 	}
 	return flush
+}
+
+// planFlush starts a flush, or returns when the next one is due; 0: none is.
+func (p *Partition) planFlush(now mem.Now) (flush bool, next time.Duration) {
+	f := &p.leader.flush
+	waited := p.uncut || p.leader.acks.needsFlush(f, now) || p.leader.commits.needsFlush(f, now)
+	at, ok := f.due(waited)
+	switch at = max(at, f.retryAt); {
+	case !ok || p.follower.paused:
+		return false, 0
+	case at > now.Mono:
+		return false, at
+	}
+	f.start(waited)
+	return true, 0
 }
 
 // arm has the partition turned at that time, or earlier.
@@ -223,11 +280,10 @@ func (p *Partition) condemn(why error) {
 func (p *Partition) answerAll(err error) {
 	p.leader.fail(err)
 	p.waiters.close()
-	for len(p.trims) > 0 {
-		t := p.trims[0]
-		p.trims = p.trims[1:]
-		t.done(-1, err)
-	}
+	p.failTrims(err)
+	p.unfollow()
+	p.endDrain()
+	p.runDeferred(mem.Now{})
 }
 
 // isolate ends a turn that panicked.
@@ -295,5 +351,6 @@ func (p *Partition) bury(why error) (done bool) {
 		}
 	}
 	p.chores(mem.Now{})
+	p.control.run(mem.Now{})
 	return true
 }

@@ -73,7 +73,7 @@ type parked struct {
 	ticket uint64
 	from   wire.Offset
 	bytes  int64 // beyond from that make it enough
-	volume int64 // flushState.volume that does; 0 until it is in the list
+	volume int64 // volume.committed that does; 0 until it is in the list
 }
 
 func (p parked) live() bool { return p.w.state.Load() == p.ticket }

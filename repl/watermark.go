@@ -27,8 +27,7 @@ func (o offsets) check() {
 
 // after returns the marks that follow o once the log reaches from start to
 // end, flushed is durable and the replicas in sync count for so much each.
-//
-// No transaction is ever open yet, so whatever is committed is stable.
+// The caller lowers stable for open transactions.
 func (o offsets) after(start, flushed, end wire.Offset, counted ...wire.Offset) offsets {
 	next := offsets{start: start, flushed: flushed, end: end}
 	next.committed = committed(o.committed, counted)
@@ -45,4 +44,18 @@ func committed(old wire.Offset, counted []wire.Offset) wire.Offset {
 		return old
 	}
 	return max(old, slices.Min(counted))
+}
+
+// A volume estimates the bytes below the high watermark, for fetches that wait
+// for a minimum. It is exact whenever the whole log is committed.
+type volume struct {
+	committed int64 // rises with every rise of the high watermark
+	written   int64 // the part of flushState.written that is counted
+}
+
+// advance notes that the high watermark rose from old, assuming records of equal size.
+func (v *volume) advance(old wire.Offset, o offsets, written int64) {
+	n := int64(float64(written-v.written) * (float64(o.committed-old) / float64(o.end-old)))
+	v.written += n
+	v.committed += max(n, 1)
 }

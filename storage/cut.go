@@ -21,6 +21,11 @@ func (r *recovery) cutAt(i int, why error) error {
 	if err != nil {
 		return err
 	}
+	if i+1 < len(r.found) || !r.endsInsideBatch(size) {
+		if err := r.distrust(); err != nil {
+			return err
+		}
+	}
 	switch {
 	case zeros && i+1 == len(r.found) && r.o.Synced: // it was allocated ahead
 	case zeros && i+1 == len(r.found):
@@ -43,6 +48,9 @@ func (r *recovery) cutAt(i int, why error) error {
 func (r *recovery) cutFrom(i int, why string) error {
 	r.report.Reason, r.report.CutAt = why, r.due
 	r.report.Clean = false
+	if err := r.distrust(); err != nil {
+		return err
+	}
 	return r.cutFiles(i)
 }
 
@@ -328,5 +336,6 @@ func (r *recovery) finish() {
 	r.report.Start, r.report.End, r.report.Point = r.start, r.tail.end, r.point.Offset
 	r.report.Committed = min(r.point.Committed, r.tail.end)
 	r.report.Damaged = r.home.damage.all()
+	r.judgeTrust()
 	r.publish()
 }

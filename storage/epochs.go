@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"sort"
 
 	"github.com/teralog/teralog/wire"
 )
@@ -29,8 +30,8 @@ type epochs struct {
 
 const epochsName = "leader-epoch-checkpoint"
 
-// 64 KiB is room for some 5,000 changes of leader inside the retained log.
-var epochsFile = smallFile{magic: "TLle", version: 1, max: 64 << 10}
+// 16 MiB holds 1.4 million changes of leader. A compacted log keeps them all.
+var epochsFile = smallFile{magic: "TLle", version: 1, max: 16 << 20}
 
 func (h *epochs) last() wire.Epoch {
 	if len(h.list) == 0 {
@@ -39,8 +40,25 @@ func (h *epochs) last() wire.Epoch {
 	return h.list[len(h.list)-1].epoch
 }
 
-// note takes in that a batch of epoch e stands at offset at.
+// epochAt returns the epoch that wrote an offset, wire.NoEpoch if none is known.
+func epochAt(list []epochStart, at wire.Offset) wire.Epoch {
+	if n := sort.Search(len(list), func(i int) bool { return list[i].start > at }); n > 0 {
+		return list[n-1].epoch
+	}
+	return wire.NoEpoch
+}
+
+// EpochBefore returns the leader epoch of the record before offset end,
+// wire.NoEpoch if it is not known. Unlike Epoch, it ignores epochs without records.
+func (v *View) EpochBefore(end wire.Offset) wire.Epoch { return epochAt(v.epochs, end-1) }
+
+// note takes in that a batch of epoch e stands at offset at. Newer epochs that
+// claim the offset wrote nothing that survived: this replica led them, and has
+// since copied another leader's batches.
 func (h *epochs) note(e wire.Epoch, at wire.Offset) {
+	if e < h.last() && epochAt(h.list, at) > e {
+		h.truncate(at)
+	}
 	h.begin(e, at)
 	h.dirty, h.idle = h.dirty || h.idle, false
 }

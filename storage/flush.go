@@ -242,13 +242,13 @@ func (l *Log) Checkpoint(now mem.Now) *Checkpoint {
 
 func (l *Log) checkpoint(snapshot bool) *Checkpoint {
 	c := &Checkpoint{log: l, point: Point{
-		ID: l.home.id, Start: l.start, Offset: l.tail.end, Committed: l.tail.end,
+		ID: l.home.id, Start: l.start, Offset: l.tail.end, Committed: l.committed(),
 		SegmentBase: l.active.base, Position: l.tail.size,
 		GreatestTime: l.tail.maxTime, AppendTime: l.tail.maxAppend,
 		Snapshot: l.replayFrom(),
 	}}
 	c.takePages(l)
-	c.stale = slices.Clone(l.snapshots[:max(len(l.snapshots)-2, 0)])
+	c.stale = l.staleSnapshots()
 	for _, s := range l.sealed {
 		s.short = s.short && s.finishIndexes(&s.final) != nil
 		if s.loose.Load() {
@@ -315,9 +315,9 @@ func (c *Checkpoint) takePages(l *Log) {
 	c.point.IndexCRC, c.point.TimeCRC = l.tail.sumOff, l.tail.sumTime
 }
 
-// Run makes everything durable that the point vouches for, and returns it. What
-// consumers may have seen, Point.Committed, is set to the point itself; a caller
-// that knows less lowers it. After an error that wraps ErrSync the data
+// Run makes everything durable that the point vouches for, and returns it. Its
+// Committed is the value of SetHighWatermark, or without one the point
+// itself. After an error that wraps ErrSync the data
 // directory must fail. On a full disk the point vouches for less, or, after an
 // error, a later Checkpoint tries again.
 func (c *Checkpoint) Run() (p Point, err error) {

@@ -89,6 +89,7 @@ type Log struct {
 	producers *Producers
 	epochs    epochs
 	report    RecoveryReport
+	replica   replicaState
 	cleaned   cleanedState
 
 	view   atomic.Pointer[View]

@@ -136,6 +136,10 @@ func holdsBytes(es []Entry) bool {
 // and refuses an id that is Known: that partition is lost, not new. Several may
 // be made at once.
 func (d *Dir) Create(topic string, id wire.PartitionID, o Options, now mem.Now) (*Log, error) {
+	return d.create(topic, id, o, false, now)
+}
+
+func (d *Dir) create(topic string, id wire.PartitionID, o Options, untrusted bool, now mem.Now) (*Log, error) {
 	if err := d.usable(); err != nil {
 		return nil, err
 	}
@@ -155,7 +159,7 @@ func (d *Dir) Create(topic string, id wire.PartitionID, o Options, now mem.Now) 
 	}
 	var l *Log
 	err := d.withReserve(func() (err error) {
-		l, err = d.make(dir, manifest{topic, id, now.Wall}, o, now)
+		l, err = d.make(dir, manifest{topic, id, now.Wall}, o, untrusted, now)
 		return err
 	})
 	if err != nil {
@@ -185,7 +189,7 @@ func (d *Dir) clearLeftover(dir string) error {
 
 // make writes the manifest last: createLog has made the names durable that it
 // vouches for.
-func (d *Dir) make(dir string, m manifest, o Options, now mem.Now) (l *Log, err error) {
+func (d *Dir) make(dir string, m manifest, o Options, untrusted bool, now mem.Now) (l *Log, err error) {
 	defer func() {
 		if err != nil {
 			d.fs.RemoveAll(dir) // else the next Create does
@@ -198,7 +202,13 @@ func (d *Dir) make(dir string, m manifest, o Options, now mem.Now) (l *Log, err 
 	if err != nil {
 		return nil, err
 	}
-	if err := writeManifest(d.fs, dir, m); err != nil {
+	if untrusted {
+		err = l.home.setMarker(distrustName, true)
+	}
+	if err == nil {
+		err = writeManifest(d.fs, dir, m)
+	}
+	if err != nil {
 		l.Close()
 		return nil, err
 	}
@@ -234,6 +244,9 @@ func (d *Dir) Open(topic string, id wire.PartitionID, o Options, now mem.Now) (*
 	if err == nil && (m.id != id || m.topic != topic) {
 		err = fmt.Errorf("%s: the manifest is that of topic %q, partition %v", dir, m.topic, m.id)
 	}
+	if err == nil && d.Level() >= 2 {
+		err = d.settle(d.resumeRestart(dir, id))
+	}
 	if err != nil {
 		return nil, fmt.Errorf("open partition %v: %w", id, err)
 	}
@@ -256,6 +269,7 @@ func (d *Dir) openState(id wire.PartitionID) openState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := openState{Warm: d.start.warm, Alive: d.alive, Quarantine: d.in(quarantineName), Files: d.files}
+	s.Replica, s.WithReserve = d.files.level.Load() >= 2 && id.Topic != wire.MetadataTopic, d.withReserve
 	if p, ok := d.points[id]; ok {
 		s.Point = &p
 	}

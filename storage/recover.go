@@ -21,6 +21,9 @@ type openState struct {
 	Alive      int64     // the newest append time in the data directory, ms; 0: not known
 	Quarantine string    // folder for cut bytes
 	Files      *openFiles
+
+	Replica     bool                     // a cut is recorded for the decision on trust
+	WithReserve func(func() error) error // retries on a full disk; set with Replica
 }
 
 // A recovery opens one log: steps 3 to 7 of doc.go.

@@ -48,6 +48,9 @@ func (l *Log) PointBelow(to wire.Offset) Point {
 // is to be reset again. After an error other than a full disk the data directory
 // must fail. ResetPoint(to) is the recovery point that has to be saved before.
 func (l *Log) Reset(to wire.Offset) error {
+	if err := l.limitCleaned(0); err != nil {
+		return fmt.Errorf("reset to offset %d: %w", to, err)
+	}
 	l.flush.cuts.Add(1)
 	for _, s := range slices.Concat(l.doomed, l.sealed, []*segment{l.active}) {
 		if err := s.unlink(); err != nil {
@@ -92,6 +95,9 @@ func (l *Log) firstBase() wire.Offset {
 // cut stays: it is not another leader's history that goes. Later segments go first, the last one
 // before all others, so that what stands is a log at every moment.
 func (l *Log) cut(to wire.Offset, ours bool) error {
+	if err := l.limitCleaned(to); err != nil {
+		return err
+	}
 	l.flush.cuts.Add(1)
 	l.flush.flushed.Store(min(l.flush.flushed.Load(), int64(to)))
 	l.dirty = true

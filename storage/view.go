@@ -347,6 +347,9 @@ func (v *View) damaged(s *segment, x *tail, w *walker, err error) error {
 	if err != io.EOF && !errors.Is(err, wire.ErrCorrupt) {
 		return storageError(err)
 	}
+	if v.home.files.isGone(s) { // a truncation may have shortened the file under this reader
+		return wire.Errorf(wire.CodeStorageError, "the segment at offset %d changed during the read", s.base)
+	}
 	to := x.end
 	if e, err := s.entries(x); err == nil {
 		guard(func() { to = e.after(s.base, w.pos, x.end) })

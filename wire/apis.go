@@ -40,6 +40,9 @@ const (
 	APIDescribeGroup   API = 26
 	APIDeleteGroup     API = 27
 	APIPartitionLag    API = 28 // peer listener
+
+	APIReplicaFetch API = 29 // peer listener
+	APIReplicaRead  API = 30 // peer listener
 )
 
 // apis has one row per API.
@@ -79,6 +82,9 @@ var apis = [...]struct {
 	APIDescribeGroup:   {"DescribeGroup", 0, 0, fresh[DescribeGroupRequest], fresh[DescribeGroupResponse], 2},
 	APIDeleteGroup:     {"DeleteGroup", 0, 0, fresh[DeleteGroupRequest], fresh[DeleteGroupResponse], 4},
 	APIPartitionLag:    {"PartitionLag", 0, 0, fresh[PartitionLagRequest], fresh[PartitionLagResponse], 8},
+
+	APIReplicaFetch: {"ReplicaFetch", 0, 0, fresh[ReplicaFetchRequest], fresh[ReplicaFetchResponse], 4},
+	APIReplicaRead:  {"ReplicaRead", 0, 0, fresh[ReplicaReadRequest], fresh[ReplicaReadResponse], 1},
 }
 
 func fresh[T any, P interface {

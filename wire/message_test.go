@@ -89,6 +89,7 @@ func messages(t testing.TB) []Message {
 		&DescribeReplicasResponse{Replicas: []PartitionDescription{{Partition: 2, Leader: 3, Epoch: 5, End: 3, Directory: uuid}}},
 	}
 	all = append(all, groupMessages()...)
+	all = append(all, replicationMessages()...)
 	slices.SortStableFunc(all, func(a, b Message) int { return int(a.API()) - int(b.API()) })
 	return all
 }

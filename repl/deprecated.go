@@ -6,10 +6,15 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// An Audience estimates how many readers follow the end of a log. To count the parked ones
-// will not do: where records come faster than all can be served, each finds new ones when he
-// is back, and nobody parks. So it counts the answers of a round, which ends when somebody
-// is back who was served in it. Any goroutine may use it; the zero value has nobody.
+// Audience returns an estimator that the partition itself does not use.
+//
+// Deprecated: Readers are no longer paced by their number.
+func (p *Partition) Audience() *Audience { return &p.audience }
+
+// An Audience estimates how many readers follow the end of a log, by counting the
+// responses until a reader returns for more. It is safe for concurrent use.
+//
+// Deprecated: Readers are no longer paced by their number.
 type Audience struct {
 	mu        sync.Mutex
 	end       wire.Offset // of the log, when this round began

@@ -1,0 +1,237 @@
+package isr
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// A follower outside the ISR that is less than joinLag behind already holds
+	// back the high watermark. Under constant load it would otherwise never reach it.
+	joinLag = 200 * time.Millisecond
+	// retryDelay separates proposals within one partition epoch.
+	retryDelay = 250 * time.Millisecond
+
+	longAgo = time.Duration(math.MinInt64 / 2)
+)
+
+// A Follower is what the leader knows of one other replica.
+type Follower struct {
+	Node        wire.NodeID
+	InSync      bool                 // in the committed ISR
+	BrokerEpoch int64                // -1 before the first report
+	Position    wire.ReplicaPosition // the last one reported; offsets are -1 before the first
+	Connected   bool                 // Position comes from a live session and matches the leader's log
+
+	counted  wire.Offset // replicated below
+	proposed bool        // may be in the ISR by a proposal in this partition epoch
+	joining  bool        // close enough to hold back the high watermark
+	current  bool        // had the whole log at the last Advance
+
+	// The follower has everything that the leader had at caughtUp. Reaching
+	// target moves that to targetAt.
+	caughtUp, targetAt time.Duration
+	target             wire.Offset
+}
+
+// Report records a position that matches the leader's log. With flushedOnly,
+// unflushed records do not count.
+func (f *Follower) Report(brokerEpoch int64, at wire.ReplicaPosition, flushedOnly bool) {
+	f.BrokerEpoch, f.Position, f.Connected, f.counted = brokerEpoch, at, true, at.End
+	if flushedOnly || at.Sync {
+		f.counted = min(at.Flushed, at.End)
+	}
+}
+
+// Lag returns how long ago the leader had no more than the follower has now;
+// -1 if the follower has not caught up under this leader.
+func (f *Follower) Lag(now time.Duration) time.Duration {
+	switch {
+	case f.current:
+		return 0
+	case f.caughtUp == longAgo:
+		return -1
+	}
+	return max(now-f.caughtUp, 0)
+}
+
+func (f *Follower) observe(end wire.Offset, now time.Duration) {
+	was := f.current
+	f.current = f.Connected && f.counted >= end
+	switch {
+	case was || f.current:
+		f.caughtUp = now
+	case f.Connected && f.counted >= f.target:
+		f.caughtUp = max(f.caughtUp, f.targetAt)
+	default:
+		return
+	}
+	f.target, f.targetAt = end, now
+}
+
+// A Tracker follows the replicas during one leader epoch. The zero value is a
+// leader without followers.
+type Tracker struct {
+	LagTime    time.Duration
+	LagRecords int64                         // 0: no limit
+	EpochStart wire.Offset                   // a follower needs the log up to here to join
+	MinStart   wire.Offset                   // and must have trimmed durably up to here
+	Eligible   func(wire.NodeID, int64) bool // whether a broker epoch may join
+	Followers  []Follower
+
+	partitionEpoch int32
+	short          bool // the committed ISR is below the minimum
+	inFlight       bool
+	retryAt        time.Duration
+}
+
+// Assign takes in the committed state of the partition.
+func (t *Tracker) Assign(self wire.NodeID, partitionEpoch int32, replicas, isr []wire.NodeID, minISR int, now time.Duration) {
+	settled := partitionEpoch != t.partitionEpoch
+	if settled {
+		t.partitionEpoch, t.inFlight = partitionEpoch, false
+	}
+	t.short = len(isr) < minISR
+	old := t.Followers
+	t.Followers = nil
+	for _, n := range replicas {
+		if n == self {
+			continue
+		}
+		f := Follower{Node: n, BrokerEpoch: -1, counted: -1, caughtUp: longAgo, targetAt: longAgo,
+			Position: wire.ReplicaPosition{Start: -1, End: -1, Flushed: -1, Cleaned: -1, HighWatermark: -1}}
+		if i := slices.IndexFunc(old, func(f Follower) bool { return f.Node == n }); i >= 0 {
+			f = old[i]
+		}
+		if in := slices.Contains(isr, n); in != f.InSync {
+			f.InSync, t.retryAt = in, 0
+			if in {
+				f.caughtUp = now
+			}
+		}
+		f.proposed = f.proposed && !settled
+		t.Followers = append(t.Followers, f)
+	}
+}
+
+// BelowMinimum reports whether the committed ISR is smaller than min.insync.replicas.
+func (t *Tracker) BelowMinimum() bool { return t.short }
+
+// Advance takes in the leader's log end and returns the offset below which the
+// followers allow records to be committed. It may be below the high watermark.
+func (t *Tracker) Advance(end wire.Offset, now time.Duration) wire.Offset {
+	bound := end
+	for i := range t.Followers {
+		f := &t.Followers[i]
+		f.observe(end, now)
+		f.joining = !f.InSync && now-f.caughtUp < joinLag && t.candidate(f, end, now) && t.Eligible(f.Node, f.BrokerEpoch)
+		if mem.Mutant("HW over the wrong set") && !f.current {
+			continue
+		}
+		if f.InSync || f.proposed || f.joining {
+			bound = min(bound, f.counted)
+		}
+	}
+	if t.short {
+		return -1 // the eligible leader replicas must keep every committed record
+	}
+	return bound
+}
+
+// candidate reports whether f may join once it reaches the high watermark. The
+// limits are half of those for leaving, so that a slow follower does not flap.
+// A position from an older partition epoch may describe a replica that has been
+// deleted since.
+func (t *Tracker) candidate(f *Follower, end wire.Offset, now time.Duration) bool {
+	return f.Connected && f.Position.PartitionEpoch >= t.partitionEpoch && !f.Position.Damaged &&
+		f.counted >= t.EpochStart && f.Position.Start >= t.MinStart &&
+		now-f.caughtUp <= t.LagTime/2 && (t.LagRecords == 0 || int64(end-f.counted) <= t.LagRecords/2)
+}
+
+// belongs reports whether f should be in the ISR.
+func (t *Tracker) belongs(f *Follower, highWatermark, end wire.Offset, now time.Duration) bool {
+	if !f.InSync {
+		return f.counted >= highWatermark && t.candidate(f, end, now) && t.Eligible(f.Node, f.BrokerEpoch)
+	}
+	tooFar := t.LagRecords > 0 && f.counted >= 0 && int64(end-f.counted) > t.LagRecords
+	return now-f.caughtUp < t.LagTime && !tooFar
+}
+
+// Propose returns the followers of the ISR to propose now, if any proposal is
+// due. It follows Advance, and the caller reports the response with Answered.
+//
+// While an addition has an unknown outcome, even the unchanged ISR is proposed:
+// the new partition epoch makes the controller refuse the earlier request.
+func (t *Tracker) Propose(highWatermark, end wire.Offset, now time.Duration) (members []Follower, ok bool) {
+	if t.inFlight || now < t.retryAt {
+		return nil, false
+	}
+	for i := range t.Followers {
+		f := &t.Followers[i]
+		ok = ok || f.proposed || f.InSync != t.belongs(f, highWatermark, end, now)
+	}
+	if !ok {
+		return nil, false
+	}
+	for i := range t.Followers {
+		if f := &t.Followers[i]; t.belongs(f, highWatermark, end, now) {
+			f.proposed = !f.InSync
+			members = append(members, *f)
+		}
+	}
+	t.inFlight, t.retryAt = true, now+retryDelay
+	return members, true
+}
+
+// Answered notes that a proposal made in partitionEpoch got a response or an
+// error. Either way the outcome is known only from Assign.
+func (t *Tracker) Answered(partitionEpoch int32, now time.Duration) {
+	if partitionEpoch == t.partitionEpoch {
+		t.inFlight, t.retryAt = false, now+retryDelay
+	}
+}
+
+// Deadline returns when Advance and Propose must run again if nothing else
+// happens; 0: never. Followers that have the whole log need no timer.
+func (t *Tracker) Deadline(end wire.Offset, now time.Duration) (at time.Duration) {
+	sooner := func(d time.Duration) {
+		if d > now && (at == 0 || d < at) {
+			at = d
+		}
+	}
+	sooner(t.retryAt)
+	for i := range t.Followers {
+		switch f := &t.Followers[i]; {
+		case f.InSync && !f.current:
+			sooner(f.caughtUp + t.LagTime)
+		case f.joining && !f.current:
+			sooner(f.caughtUp + joinLag)
+		case !f.InSync && !f.joining && t.candidate(f, end, now):
+			sooner(now + retryDelay) // its broker may become eligible
+		}
+	}
+	return at
+}
+
+// Trimmed returns the lowest durable log start in the maximal ISR, given the leader's.
+func (t *Tracker) Trimmed(start wire.Offset) wire.Offset {
+	for i := range t.Followers {
+		if f := &t.Followers[i]; f.InSync || f.proposed {
+			start = min(start, f.Position.Start)
+		}
+	}
+	return start
+}
+
+// Cleaned returns the lowest cleaned offset of all replicas, given the leader's.
+// A replica that has not reported counts as 0.
+func (t *Tracker) Cleaned(cleaned wire.Offset) wire.Offset {
+	for i := range t.Followers {
+		cleaned = min(cleaned, max(t.Followers[i].Position.Cleaned, 0))
+	}
+	return cleaned
+}

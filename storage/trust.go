@@ -1,0 +1,123 @@
+package storage
+
+import (
+	"fmt"
+	"path"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// Two empty files in a replica's folder carry its trust across restarts.
+const (
+	distrustName = "untrusted" // records may be missing, and the controller has not been told
+	syncModeName = "sync-mode" // only flushed records were counted as replicated
+)
+
+// CreateReplica is Create for a replicated partition. Unless trusted, the empty
+// log may stand in for one that was lost.
+func (d *Dir) CreateReplica(topic string, id wire.PartitionID, o Options, trusted bool, now mem.Now) (*Log, error) {
+	if err := d.RaiseLevel(2); err != nil {
+		return nil, err
+	}
+	l, err := d.create(topic, id, o, !trusted, now)
+	if err == nil {
+		l.replica = replicaState{on: true, trusted: trusted}
+	}
+	return l, err
+}
+
+// OpenReplica is Open for a replicated partition. It also decides whether the log
+// is Trusted. sync says whether it will run in sync mode.
+func (d *Dir) OpenReplica(topic string, id wire.PartitionID, o Options, sync bool, now mem.Now) (*Log, error) {
+	if err := d.RaiseLevel(2); err != nil {
+		return nil, err
+	}
+	l, err := d.Open(topic, id, o, now)
+	if err != nil {
+		return nil, err
+	}
+	r := &l.replica
+	r.on, r.highWatermark = true, l.report.Committed
+	r.trusted = r.trusted && (r.markedSync || !d.isSuspect())
+	if r.markedSync && !sync {
+		r.markedSync = false
+		if err := l.MarkSync(false); err != nil {
+			l.release()
+			return nil, d.settle(fmt.Errorf("open partition %v: %w", id, err))
+		}
+	}
+	return l, nil
+}
+
+// Trusted reports whether the log, when it was opened, had every record that it
+// had counted as replicated. That needs a clean stop, an unchanged boot or sync
+// mode, and a recovery that found nothing missing and cut at most one incomplete
+// final batch.
+func (l *Log) Trusted() bool { return l.replica.trusted }
+
+// MarkedSync reports whether the log had the mark of MarkSync when it was opened.
+func (l *Log) MarkedSync() bool { return l.replica.markedSync }
+
+// MarkSync durably records whether only flushed records count as replicated. The
+// caller sets the mark after entering sync mode and removes it before leaving. It
+// may run beside the owner.
+func (l *Log) MarkSync(on bool) error {
+	if on {
+		if _, err := l.Flush(); err != nil {
+			return err
+		}
+	}
+	return l.home.setMarker(syncModeName, on)
+}
+
+// ClearDistrust is called once the controller knows that the log was not
+// Trusted. It may run beside the owner.
+func (l *Log) ClearDistrust() error {
+	if _, err := l.home.fs.Stat(path.Join(l.home.path, distrustName)); notExist(err) {
+		return nil
+	}
+	return l.home.setMarker(distrustName, false)
+}
+
+func (h *home) setMarker(name string, present bool) error {
+	name = path.Join(h.path, name)
+	if present {
+		if err := writeSynced(h.fs, name, Create, nil); err != nil {
+			return err
+		}
+	} else if err := h.fs.Remove(name); err != nil && !notExist(err) {
+		return err
+	}
+	return syncDir(h.fs, h.path)
+}
+
+// distrust precedes a cut that may remove counted records: after the cut, a
+// second recovery would find nothing wrong.
+func (r *recovery) distrust() error {
+	if !r.in.Replica {
+		return nil
+	}
+	r.has[distrustName] = 0
+	return r.in.WithReserve(func() error { return r.home.setMarker(distrustName, true) })
+}
+
+// endsInsideBatch reports whether the active file, of size bytes, ends within the
+// batch that follows the tail, as an interrupted append leaves it.
+func (r *recovery) endsInsideBatch(size int64) bool {
+	var head [wire.HeaderSize]byte
+	if size-r.tail.size < wire.HeaderSize {
+		return true
+	}
+	if n, _ := r.file.ReadAt(head[:], r.tail.size); n < len(head) {
+		return false
+	}
+	b, err := wire.ParseHeader(head[:])
+	return err == nil && b.BaseOffset() == r.tail.end && int64(b.Len()) > size-r.tail.size
+}
+
+func (r *recovery) judgeTrust() {
+	_, distrusted := r.has[distrustName]
+	_, r.replica.markedSync = r.has[syncModeName]
+	r.replica.trusted = !distrusted && r.report.Lost == 0 && r.home.damage.within(r.start, r.tail.end) == nil
+}
