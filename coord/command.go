@@ -2,20 +2,50 @@ package coord
 
 import (
 	"fmt"
+	"hash/crc32"
+	"reflect"
 
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
+
+// A Command asks for a change of the metadata. Its slices belong to the Coord
+// once it is submitted.
+type Command interface {
+	// decide adds to d the records that carry the command out. After an error
+	// they are discarded.
+	decide(d *decision) error
+}
+
+// A clusterCommand is a command of feature level 2.
+type clusterCommand interface {
+	Command
+	// code encodes the command, or decodes one and returns it.
+	code(*codec) Command
+}
+
+// A Result is what a command did.
+type Result struct {
+	Offset wire.Offset  // of the metadata entry that applied it, or that its answer rests on; its index less 1
+	Topic  wire.TopicID // created, altered or deleted
+	First  wire.ProducerID
+	Count  int64 // of producer ids, from First on
+}
+
+// MaxBatch is the most partitions or topics that one command may list.
+const MaxBatch = 10_000
 
 // Barrier changes nothing. Its Result names an entry that was committed after it
 // was asked for: a node whose image shows that has seen all that was answered
 // before.
 type Barrier struct{}
 
-func (Barrier) requestID() wire.UUID       { return wire.UUID{} }
-func (Barrier) appendTo(dst []byte) []byte { return dst }
+func (Barrier) decide(d *decision) error {
+	d.needsEntry = true
+	return nil
+}
 
-// The numbers of commands as one node hands them to another.
+// The numbers under which commands are forwarded. They never change meaning.
 const (
 	commandCreateTopic       = 1
 	commandDeleteTopic       = 2
@@ -23,7 +53,36 @@ const (
 	commandBumpEpochs        = 4
 	commandAllocateProducers = 5
 	commandBarrier           = 6
+	commandAs                = 7
 )
+
+// clusterCommands lists the commands of feature level 2 by number.
+var clusterCommands = [...]clusterCommand{
+	commandAs: As{},
+
+	8:  RaiseLevel{},
+	9:  RegisterBroker{},
+	10: UnfenceBroker{},
+	11: FenceBroker{},
+	12: StopBroker{},
+	13: SetFailedDirs{},
+	14: LeaveISR{},
+	15: AlterISR{},
+	16: ReportLogEnds{},
+	17: ConfirmDeleted{},
+	18: AlterTopic{},
+	19: AddPartitions{},
+	20: CreateInternalTopic{},
+	21: Put{},
+	22: TransferLeader{},
+	23: ElectUnclean{},
+	24: Reassign{},
+	25: DrainBroker{},
+	26: DecommissionBroker{},
+	27: SetVoters{},
+	28: UndeleteTopic{},
+	29: PurgeTopic{},
+}
 
 const commandVersion = 1
 
@@ -36,17 +95,18 @@ const commandVersion = 1
 //	| 4: directory UUID |
 //	| 5: count i64 |
 //	| 6: nothing |
+//	| 7 and above: the command's fields, integers as varints |
 func AppendCommand(dst []byte, cmd Command) []byte {
-	dst = append(dst, commandVersion)
+	return appendCommand(append(dst, commandVersion), cmd)
+}
+
+func appendCommand(dst []byte, cmd Command) []byte {
 	switch c := cmd.(type) {
 	case CreateTopic:
 		dst = append(append(dst, commandCreateTopic), c.Request[:]...)
 		dst = wire.AppendBytes(dst, []byte(c.Name))
 		dst = wire.Append16(wire.Append32(dst, c.Partitions), c.Replication)
-		dst = wire.AppendCount(dst, len(c.Settings))
-		for _, s := range c.Settings {
-			dst = wire.AppendBytes(wire.AppendBytes(dst, []byte(s.Key)), []byte(s.Value))
-		}
+		dst = appendSettings(wire.AppendCount(dst, len(c.Settings)), c.Settings)
 		return wire.AppendBool(dst, c.ValidateOnly)
 	case DeleteTopic:
 		return wire.Append64(append(append(dst, commandDeleteTopic), c.Request[:]...), c.ID)
@@ -62,41 +122,93 @@ func AppendCommand(dst []byte, cmd Command) []byte {
 		return wire.Append64(append(dst, commandAllocateProducers), c.Count)
 	case Barrier:
 		return append(dst, commandBarrier)
+	case clusterCommand:
+		for number, known := range clusterCommands {
+			if reflect.TypeOf(known) == reflect.TypeOf(c) {
+				f := codec{out: append(dst, byte(number))}
+				c.code(&f)
+				return f.out
+			}
+		}
 	}
-	panic(fmt.Sprintf("BUG: %T cannot be handed on", cmd))
+	panic(fmt.Sprintf("BUG: %T cannot be forwarded", cmd))
 }
 
-// ReadCommand reads what AppendCommand wrote, and nothing else.
+func appendSettings(dst []byte, settings []wire.Setting) []byte {
+	for _, s := range settings {
+		dst = wire.AppendBytes(wire.AppendBytes(dst, []byte(s.Key)), []byte(s.Value))
+	}
+	return dst
+}
+
+// ReadCommand reads what AppendCommand wrote, and nothing else. The command
+// does not alias b.
 func ReadCommand(b []byte) (Command, error) {
 	r := wire.NewReader(b)
 	if v := r.U8(); r.Err() == nil && v != commandVersion {
 		return nil, fmt.Errorf("command of version %d: %w", v, storage.ErrNewer)
 	}
-	var cmd Command
-	switch kind := r.U8(); kind {
+	cmd := readCommand(r, true)
+	return cmd, r.Finish()
+}
+
+func readCommand(r *wire.Reader, outermost bool) Command {
+	number := int(r.U8())
+	switch number {
 	case commandCreateTopic:
 		c := CreateTopic{Request: r.UUID(), Name: r.String(), Partitions: r.I32(), Replication: r.I16()}
 		for range r.Count(2) {
 			c.Settings = append(c.Settings, wire.Setting{Key: r.String(), Value: r.String()})
 		}
 		c.ValidateOnly = r.Bool()
-		cmd = c
+		return c
 	case commandDeleteTopic:
-		cmd = DeleteTopic{Request: r.UUID(), ID: wire.TopicID(r.U64())}
+		return DeleteTopic{Request: r.UUID(), ID: wire.TopicID(r.U64())}
 	case commandForgetTopics:
 		c := ForgetTopics{}
 		for range r.Count(8) {
 			c.IDs = append(c.IDs, wire.TopicID(r.U64()))
 		}
-		cmd = c
+		return c
 	case commandBumpEpochs:
-		cmd = BumpEpochs{Dir: r.UUID()}
+		return BumpEpochs{Dir: r.UUID()}
 	case commandAllocateProducers:
-		cmd = AllocateProducers{Count: r.I64()}
+		return AllocateProducers{Count: r.I64()}
 	case commandBarrier:
-		cmd = Barrier{}
-	default:
-		r.Failf("command %d", kind)
+		return Barrier{}
 	}
-	return cmd, r.Finish()
+	if number < commandAs || number >= len(clusterCommands) || number == commandAs && !outermost {
+		r.Failf("command %d", number)
+		return nil
+	}
+	return clusterCommands[number].code(&codec{in: r})
+}
+
+// requestID returns the id under which a command is remembered, or zero.
+func requestID(cmd Command) wire.UUID {
+	if c, ok := cmd.(interface{ requestID() wire.UUID }); ok {
+		return c.requestID()
+	}
+	return wire.UUID{}
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// checksum identifies a command, so that a request id reused for another one
+// does not get the old result. Checksums are stored: their input never changes.
+func checksum(cmd Command) uint32 {
+	if requestID(cmd) == (wire.UUID{}) {
+		return 0
+	}
+	var b []byte
+	switch c := cmd.(type) {
+	case CreateTopic:
+		b = wire.AppendBytes([]byte{byte(kindTopicCreated)}, []byte(c.Name))
+		b = appendSettings(wire.Append32(wire.Append32(b, c.Partitions), int32(c.Replication)), c.Settings)
+	case DeleteTopic:
+		b = wire.Append64([]byte{byte(kindTopicDeleted)}, c.ID)
+	default:
+		b = appendCommand(nil, cmd)
+	}
+	return crc32.Checksum(b, castagnoli)
 }

@@ -62,7 +62,7 @@ func TestCreateTopic(t *testing.T) {
 	if !slices.Equal(topic.Partitions, want) {
 		t.Fatalf("partitions are %v, want %v", topic.Partitions, want)
 	}
-	if emptyImage.Topic("flights") != nil || len(emptyImage.hosted) != 0 {
+	if emptyImage.Topic("flights") != nil || emptyImage.hosted.Len() != 0 {
 		t.Fatal("the image before has changed")
 	}
 }

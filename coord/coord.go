@@ -19,15 +19,14 @@ import (
 // has looked at the disk.
 var ErrFailed = errors.New("the metadata log has failed")
 
-// Options say how a Coord works. All but MaxHosted, Cluster, Queue, SnapshotEvery
-// and Log must be given.
+// Options say how a Coord works. Node, NewTopicID, Dirs and Clock must be given.
 type Options struct {
 	Node wire.NodeID
 	// NewTopicID returns a random number; bits and values an id cannot have are
 	// dealt with here.
 	NewTopicID func() wire.TopicID
 	// Dirs returns the data directories that take new partitions, healthy ones
-	// only. It is called in turns that have commands.
+	// only. It is called in turns that create partitions.
 	Dirs func() []DirSpace
 	// MaxHosted is how many partitions those directories may hold in all before
 	// topics are refused; 0: as many as there may be.
@@ -39,7 +38,16 @@ type Options struct {
 	// there are none.
 	Cluster *Cluster
 
-	Queue         int          // commands waiting at most; 0: 1024
+	// Level is the feature level of a cluster that this node founds; 0: Level1.
+	Level Level
+	// OnImage, if not nil, is told of each new image by the loop, and by Open,
+	// before the commands in it are answered. It must not block.
+	OnImage func(old, new *Image)
+	// Authorize, if not nil, is the controller's check of a command submitted
+	// with As. The image is valid only during the call.
+	Authorize func(i *Image, principal string, cmd Command) error
+
+	Queue         int          // commands of one priority waiting at most; 0: 1024
 	SnapshotEvery int          // entries after which a snapshot is taken; 0: by their size alone
 	Log           *slog.Logger // nil: none
 }
@@ -51,11 +59,13 @@ type Options struct {
 // loop belong to the goroutine inside Run; a simulator takes its place by
 // calling Turn.
 type Coord struct {
-	o     Options
-	inbox *mem.Queue[task]
-	image atomic.Pointer[Image] // committed; the loop stores, anyone loads
-	stops atomic.Bool           // the inbox is closed
-	found storage.RecoveryReport
+	o      Options
+	queues [priorities]queue
+	ticks  atomic.Int64
+	pulls  atomic.Int64          // of observers, not answered yet
+	image  atomic.Pointer[Image] // committed; the loop stores, anyone loads
+	stops  atomic.Bool           // the queues are closed
+	found  storage.RecoveryReport
 
 	remote remote
 
@@ -63,15 +73,17 @@ type Coord struct {
 		log    journal
 		driver *raft.Driver
 		now    mem.Now
-		tasks  []task    // taken from the inbox, not handled yet
 		own    *ownEntry // proposed here, outcome not known; nil: none
 		next   *draft    // applied, not published yet; nil: nothing is
 		lost   []answer  // of an entry of which nobody knows what becomes of it
 
-		awaited []answer      // decided by other nodes, not shown by the image yet
-		leaves  bool          // leadership was offered to others
-		block   producerBlock // ids to give out
-		err     error         // final
+		forwarded []*forwarded
+		held      []heldPull
+		puller    puller
+		upkeep    upkeep
+		leaves    bool          // leadership was offered to others
+		block     producerBlock // ids to give out
+		err       error         // final
 	}
 }
 
@@ -128,6 +140,7 @@ func Open(dir *storage.Dir, o Options, now mem.Now) (*Coord, error) {
 	c.found = m.log.Recovery()
 	for _, step := range []func() error{
 		func() error { return c.bootstrap(m, self) },
+		func() error { return c.foundLevel(m) },
 		func() error { return c.drive(self, raft.UUID(dir.Cluster()), now) },
 		func() error { return c.lead(self, now) },
 		m.checkpoint,
@@ -150,7 +163,11 @@ func (o Options) filled() Options {
 }
 
 func newCoord(log journal, o Options) *Coord {
-	c := &Coord{o: o, inbox: mem.NewQueue[task](o.Queue)}
+	c := &Coord{o: o}
+	for n := range c.queues {
+		c.queues[n].inbox = mem.NewQueue[task](o.Queue)
+	}
+	c.remote.space = map[wire.NodeID][]DirSpace{}
 	c.image.Store(emptyImage)
 	c.loop.log = log
 	return c
@@ -186,9 +203,13 @@ func (c *Coord) NextProducer(done func(wire.ProducerID, error)) {
 }
 
 func (c *Coord) push(t task) {
-	ok, mine := c.inbox.Push(t)
+	if i := c.Image(); i.level < Level2 && i.version >= 0 {
+		t.cmd = forOlderController(i, t.cmd)
+	}
+	inbox := c.queues[priority(t.cmd)].inbox
+	ok, mine := inbox.Push(t)
 	if mine {
-		c.inbox.Hand()
+		inbox.Hand()
 	}
 	if ok {
 		c.loop.driver.Wake()
@@ -204,7 +225,9 @@ func (c *Coord) push(t task) {
 // stop makes every later Submit fail.
 func (c *Coord) stop() {
 	c.stops.Store(true)
-	c.inbox.Close()
+	for n := range c.queues {
+		c.queues[n].inbox.Close()
+	}
 	c.loop.driver.Wake()
 }
 
@@ -218,6 +241,7 @@ func (c *Coord) Turn(now mem.Now) (worked bool, err error) {
 	}
 	c.loop.now = now
 	c.loop.log.turn(now)
+	posted := c.runPosted(false)
 	handled := c.handle(now)
 	worked, err = c.loop.driver.Turn()
 	if err == nil {
@@ -228,13 +252,15 @@ func (c *Coord) Turn(now mem.Now) (worked bool, err error) {
 	}
 	c.publish()
 	c.tellLost(wire.CodeTimeout, "another node leads the metadata now; the change may yet take effect")
-	arrived := c.arrive()
 	c.report()
-	return worked || handled || arrived, nil
+	c.answerForwarded(false)
+	c.servePulls()
+	c.maybePull()
+	return worked || handled || posted, nil
 }
 
 // maxEntry is the size in bytes at which an entry takes no further change. The
-// largest change, a topic of MaxTopicPartitions, comes on top of it.
+// largest change, the fencing of a full broker, comes on top of it.
 const maxEntry = 512 << 10
 
 // handle decides the commands that wait, as many as one entry holds. They wait
@@ -243,30 +269,28 @@ func (c *Coord) handle(now mem.Now) (worked bool) {
 	if c.loop.own != nil {
 		return false
 	}
-	if c.remote.under.Load() >= int64(c.o.Queue) {
-		return false // other nodes have enough to do
+	s := c.loop.driver.Status()
+	if !s.Leads {
+		c.loop.upkeep = upkeep{}
+		return c.forwardAll(s)
 	}
-	if len(c.loop.tasks) == 0 && c.inbox.Len() > 0 {
-		c.loop.tasks, _ = c.inbox.PopAll(c.loop.tasks)
-		c.inbox.Free() // another goroutine may be the next to turn
-	}
-	if len(c.loop.tasks) == 0 {
+	if s.Applied < s.Last || s.Successor != (raft.Peer{}) {
 		return false
 	}
-	if s := c.loop.driver.Status(); !s.Leads || s.Applied < s.Last {
-		return c.handOn(s)
-	}
 	p := proposal{image: c.Image(), block: c.loop.block}
-	e := env{now: now, node: c.o.Node, dirs: c.o.Dirs(), maxHosted: c.o.MaxHosted, newTopicID: c.o.NewTopicID}
-	done := 0
-	for _, t := range c.loop.tasks {
-		if len(p.changes) >= maxEntry {
-			break
+	e := env{now: now, node: c.o.Node, members: s.Members, maxHosted: c.o.MaxHosted,
+		space: c.reportedSpace, newTopicID: c.o.NewTopicID, authorize: c.o.Authorize}
+	tend := c.loop.upkeep.due(p.image, now.Mono) && len(c.queues[brokerPriority].waiting()) == 0 && !c.stops.Load()
+	if tend {
+		if c.maybeChangeVoters(e) {
+			return true
 		}
-		p.add(e, t)
-		done++
+		p.add(e, task{cmd: &c.loop.upkeep, done: func(Result, error) {}})
 	}
-	c.loop.tasks = slices.Delete(c.loop.tasks, 0, done)
+	c.fill(&p, e)
+	if len(p.answers) == 0 {
+		return false
+	}
 	if p.draft == nil {
 		c.loop.block = p.block
 		tell(p.answers)
@@ -282,22 +306,60 @@ func (c *Coord) handle(now mem.Now) (worked bool) {
 	return true
 }
 
-// handOn gives the commands that wait to the node that leads, if there is one;
-// if it is this one, it will soon handle them.
-func (c *Coord) handOn(s raft.Status) (worked bool) {
-	if s.Leads {
-		return false
-	}
-	tasks := c.loop.tasks
-	c.loop.tasks = nil
-	for _, t := range tasks {
-		if t.here || s.Leader == (raft.Peer{}) {
-			t.done(Result{}, notLeading(s))
-		} else {
-			c.forward(s, t)
+// fill adds waiting commands to p, by priority.
+func (c *Coord) fill(p *proposal, e env) {
+	for n := range c.queues {
+		q := &c.queues[n]
+		if n == adminPriority && p.draft != nil && p.urgent {
+			return // a failover does not wait for statfs or placement
+		}
+		for tasks := len(q.waiting()); tasks > 0 && len(p.changes) < maxEntry; tasks-- {
+			t := q.pop()
+			if e.dirs == nil && createsPartitions(t.cmd) {
+				e.dirs = append([]DirSpace{}, c.o.Dirs()...)
+			}
+			p.add(e, t)
+			p.urgent = p.urgent || n == brokerPriority
 		}
 	}
+}
+
+// maybeChangeVoters starts the change of Raft's membership that is due. A
+// controller that is to lose its vote hands over first, which avoids an election
+// timeout.
+func (c *Coord) maybeChangeVoters(e env) bool {
+	voters := (&decision{env: e, image: c.Image()}).voterChange()
+	if voters == nil || c.o.Cluster == nil {
+		return false
+	}
+	c.loop.upkeep.last = e.now.Mono
+	ignore := func(raft.Index, error) {} // the next pass tries again
+	successor := slices.IndexFunc(voters, func(p raft.Peer) bool {
+		return slices.Contains(e.members.Voters, p) && c.Image().Broker(wire.NodeID(p.ID)).Active()
+	})
+	if !slices.Contains(nodesOf(voters), c.o.Node) && successor >= 0 {
+		c.loop.driver.Transfer(voters[successor], ignore)
+	} else {
+		c.o.Log.Info("changing the metadata voters", "from", nodesOf(e.members.Voters), "to", nodesOf(voters))
+		c.loop.driver.Change(voters, nil, ignore)
+	}
 	return true
+}
+
+// forwardAll sends the waiting commands to the controller, if there is one.
+func (c *Coord) forwardAll(s raft.Status) (worked bool) {
+	for n := range c.queues {
+		q := &c.queues[n]
+		for tasks := len(q.waiting()); tasks > 0 && q.forwarded < c.o.Queue; tasks-- {
+			if t := q.pop(); t.here || s.Leader == (raft.Peer{}) {
+				t.done(Result{}, notLeading(s))
+			} else {
+				c.forward(s, q, t)
+			}
+			worked = true
+		}
+	}
+	return worked
 }
 
 func notLeading(s raft.Status) error {
@@ -337,6 +399,7 @@ func (c *Coord) tellLost(code wire.Code, why string) {
 func (c *Coord) fail(err error) error {
 	c.loop.err = fmt.Errorf("%w: %w", ErrFailed, err)
 	c.loop.driver.Close()
+	c.closeRemote()
 	c.tellLost(wire.CodeStorageError, "the metadata log failed while the change was written")
 	c.stop()
 	c.refuseTasks(wire.CodeOffline, "the metadata log has failed")
@@ -345,13 +408,11 @@ func (c *Coord) fail(err error) error {
 
 // refuseTasks answers all that still waits. The inbox is closed.
 func (c *Coord) refuseTasks(code wire.Code, why string) {
-	if c.inbox.Len() > 0 {
-		c.loop.tasks, _ = c.inbox.PopAll(c.loop.tasks)
+	for n := range c.queues {
+		for q := &c.queues[n]; len(q.waiting()) > 0; {
+			q.pop().done(Result{}, wire.Errorf(code, "%s", why))
+		}
 	}
-	for _, t := range c.loop.tasks {
-		t.done(Result{}, wire.Errorf(code, "%s", why))
-	}
-	c.loop.tasks = nil
 }
 
 // Close closes the metadata log and returns its end for the clean mark of its
@@ -364,6 +425,7 @@ func (c *Coord) Close() (storage.CleanEnd, error) {
 		worked, _ = c.Turn(c.loop.now) // an error stays in loop.err
 	}
 	c.loop.driver.Close()
+	c.closeRemote()
 	c.tellLost(wire.CodeTimeout, "the node stopped; the change may yet take effect")
 	end, err := c.loop.log.close()
 	if c.loop.err != nil {

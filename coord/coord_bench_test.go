@@ -37,11 +37,11 @@ func BenchmarkReplay(b *testing.B) {
 		e := testEnv()
 		d := emptyImage.edit()
 		for n := range topics {
-			records, _, err := e.handle(&d.Image, create(fmt.Sprintf("orders.by.customer.%06d", n*7919%topics), partitions))
+			decided, err := e.handle(&d.Image, create(fmt.Sprintf("orders.by.customer.%06d", n*7919%topics), partitions))
 			if err != nil {
 				b.Fatal(err)
 			}
-			c := change{records: records}
+			c := change{records: decided.records}
 			if err := d.replayChange(c); err != nil {
 				b.Fatal(err)
 			}
@@ -77,7 +77,7 @@ func BenchmarkReplay(b *testing.B) {
 // BenchmarkLookup finds topics among 10,000 as each request does.
 func BenchmarkLookup(b *testing.B) {
 	i := manyTopics(10_000)
-	ids := i.ids
+	ids := i.Topics()
 	b.Run("id", func(b *testing.B) {
 		b.ReportAllocs()
 		for n := 0; b.Loop(); n++ {
@@ -101,9 +101,9 @@ func manyTopics(n int) *Image {
 	d := emptyImage.edit()
 	e := testEnv()
 	for at := range n {
-		records, _, err := e.handle(&d.Image, create(fmt.Sprintf("orders.by.customer.%06d", at*7919%n), 1))
+		decided, err := e.handle(&d.Image, create(fmt.Sprintf("orders.by.customer.%06d", at*7919%n), 1))
 		if err == nil {
-			err = d.replay(0, entry{{records: records}})
+			err = d.replay(0, entry{{records: decided.records}})
 		}
 		if err != nil {
 			panic(err)

@@ -71,12 +71,19 @@ func (d *draft) replay(at wire.Offset, e entry) error {
 func (d *draft) replayChange(c change) error {
 	done := request{id: c.request, sum: c.sum, offset: d.version}
 	for _, r := range c.records {
+		if r.kind() > (levelRaised{}).kind() && d.level < Level2 {
+			return inconsistent("record of kind %d at feature level %d", r.kind(), d.level)
+		}
 		if err := r.replay(d); err != nil {
 			return err
 		}
 		switch r := r.(type) {
 		case topicCreated:
 			done.topic = r.topic.ID
+		case topicAdded:
+			done.topic = r.topic.ID
+		case topicAltered:
+			done.topic = r.id
 		case topicDeleted:
 			done.topic = r.id
 		}

@@ -1,19 +1,22 @@
 package coord
 
 import (
-	"cmp"
-	"maps"
+	"iter"
 	"slices"
-	"strings"
+	"sync"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/wire"
 )
 
-// The bounds of the metadata, inclusive.
+// The bounds of the metadata, inclusive. Deleted topics count until their files
+// are gone.
 const (
-	MaxTopicPartitions = 10_000  // partitions of one topic
-	MaxPartitions      = 100_000 // of all topics, deleted ones whose directories still exist included
-	MaxRequests        = 4096    // request ids remembered, newest first
+	MaxTopicPartitions   = 10_000    // partitions of one topic
+	MaxPartitions        = 100_000   // replicas on one broker; at feature level 1, partitions of all topics
+	MaxClusterPartitions = 1_000_000 // partitions of all topics
+	MaxBrokers           = 4096
+	MaxRequests          = 4096 // request ids remembered, newest first
 )
 
 // A Topic is a topic as metadata knows it. It is immutable; a change makes a
@@ -22,30 +25,73 @@ type Topic struct {
 	Name       string
 	ID         wire.TopicID
 	Created    int64            // stamp-clock milliseconds
-	Settings   []wire.Setting   // as given at creation, ascending by key
+	Settings   []wire.Setting   // those set explicitly, ascending by key
 	Config     TopicConfig      // what they mean, defaults filled in
-	Partitions []PartitionPlace // by partition number
+	Partitions []PartitionPlace // by partition number; a summary of States
+	States     []*Partition     // by partition number
+
+	// PurgeAt is when a topic in the trash is deleted for good, in stamp-clock
+	// milliseconds; 0 for all other topics.
+	PurgeAt int64
+	// Holders lists the brokers that may still have files of a deleted topic.
+	Holders []wire.NodeID
+
+	// chosenMinISR says that a user set min.insync.replicas. Otherwise the
+	// controller raises it when the topic has grown to three replicas.
+	chosenMinISR bool
 }
 
-// A PartitionPlace says who leads a partition and where its files lie.
+// Internal reports whether the topic belongs to the brokers rather than a user.
+func (t *Topic) Internal() bool { return t.ID < wire.FirstUserTopic }
+
+// Trashed reports whether the topic is in the trash: brokers keep replicating
+// it, but clients cannot see it.
+func (t *Topic) Trashed() bool { return t.PurgeAt != 0 }
+
+func (t *Topic) visible() bool { return t != nil && !t.Internal() && !t.Trashed() }
+
+// A PartitionPlace says which broker leads a partition and where its files are.
 type PartitionPlace struct {
 	Leader wire.NodeID
 	Epoch  wire.Epoch // leader epoch, from 0
-	Dir    wire.UUID  // the data directory
+	Dir    wire.UUID  // the leader's data directory, or the first replica's
 }
 
 // An Image is the whole metadata after one entry of the metadata log. It is
-// immutable, so anyone may read it without a lock, and so are the topics and
-// slices it returns.
+// immutable, so anyone may read it without a lock, and so is all it returns.
+// Successive images share what did not change.
 type Image struct {
-	version      wire.Offset       // of the last entry applied, -1: none
-	names        []*Topic          // ascending by name
-	ids          []*Topic          // the same, ascending by id
-	deleted      []*Topic          // ascending by id
-	partitions   int               // of ids and deleted
-	hosted       map[wire.UUID]int // living partitions by data directory, never 0
-	nextProducer wire.ProducerID   // the first id no block holds
-	requests     []request         // oldest first
+	version      wire.Offset // of the last entry applied, -1: none
+	level        Level
+	topics       cow.Map[wire.TopicID, *Topic]
+	deleted      cow.Map[wire.TopicID, *Topic]
+	brokers      cow.Map[wire.NodeID, *Broker]
+	retired      []wire.UUID   // metadata directories of decommissioned brokers, oldest first
+	voters       []wire.NodeID // as set by SetVoters; empty: automatic
+	tables       cow.Map[string, *table]
+	itemVersion  int64           // the newest Item.Version
+	nextProducer wire.ProducerID // the first id no block holds
+	requests     []request       // oldest first
+
+	// Derived from the fields above.
+	names      cow.Map[string, wire.TopicID]
+	partitions int                        // of topics and deleted
+	hosted     cow.Map[string, int]       // replicas by directory id
+	loads      cow.Map[wire.NodeID, Load] // by broker
+	listed     *topicList
+}
+
+// A topicList caches the result of Topics.
+type topicList struct {
+	once   sync.Once
+	topics []*Topic
+}
+
+// A Load counts a broker's partitions.
+type Load struct {
+	Replicas  int
+	Leaders   int
+	Preferred int // partitions whose preferred leader it is
 }
 
 // A request remembers a command that was applied, so that it is applied once
@@ -57,34 +103,53 @@ type request struct {
 	offset wire.Offset  // of its entry
 }
 
-var emptyImage = &Image{version: -1, nextProducer: 1}
+var emptyImage = &Image{version: -1, level: Level1, nextProducer: 1}
 
 // Version returns the offset of the last metadata entry in the image, -1 if
 // there is none.
 func (i *Image) Version() wire.Offset { return i.version }
 
-// Topics returns the topics, ascending by name.
-func (i *Image) Topics() []*Topic { return i.names }
+// Topics returns the topics that clients see, ascending by name.
+func (i *Image) Topics() []*Topic {
+	if i.listed == nil {
+		return nil
+	}
+	i.listed.once.Do(func() {
+		for id := range i.names.Values() {
+			if t := i.topics.Get(id); t.visible() {
+				i.listed.topics = append(i.listed.topics, t)
+			}
+		}
+	})
+	return i.listed.topics
+}
 
-// Topic returns the topic with that name, nil if there is none.
+// AllTopics yields the topics in order of their ids, including internal ones
+// and those in the trash.
+func (i *Image) AllTopics() iter.Seq[*Topic] { return i.topics.Values() }
+
+// Topic returns the topic that clients see under that name, or nil.
 func (i *Image) Topic(name string) *Topic {
-	if at, ok := slices.BinarySearchFunc(i.names, name, byName); ok {
-		return i.names[at]
+	if t := i.AnyTopic(name); t.visible() {
+		return t
 	}
 	return nil
 }
 
+// AnyTopic is Topic, but also finds internal topics and those in the trash.
+func (i *Image) AnyTopic(name string) *Topic { return i.topics.Get(i.names.Get(name)) }
+
 // TopicByID returns the topic with that id, nil if there is none or it was
-// deleted.
-func (i *Image) TopicByID(id wire.TopicID) *Topic { return find(i.ids, id) }
+// deleted. It also finds internal topics and those in the trash.
+func (i *Image) TopicByID(id wire.TopicID) *Topic { return i.topics.Get(id) }
 
 // Resolve returns the topic that holds the partition. The error is
-// TOPIC_RECREATED if the id names no topic, or no longer, and
+// TOPIC_RECREATED if the id names no topic or one in the trash, and
 // UNKNOWN_PARTITION if the topic has no such partition.
 func (i *Image) Resolve(id wire.PartitionID) (*Topic, error) {
 	t := i.TopicByID(id.Topic)
 	switch {
-	case t == nil:
+	case t == nil || t.Trashed():
 		return nil, wire.Errorf(wire.CodeTopicRecreated, "no topic has the id %d; it was deleted, and the name may belong to another topic now", id.Topic)
 	case id.Partition < 0 || int(id.Partition) >= len(t.Partitions):
 		return nil, wire.Errorf(wire.CodeUnknownPartition, "topic %s has partitions 0 to %d, not %d", t.Name, len(t.Partitions)-1, id.Partition)
@@ -92,18 +157,77 @@ func (i *Image) Resolve(id wire.PartitionID) (*Topic, error) {
 	return t, nil
 }
 
+// Partition returns the state of a partition, or nil if it does not exist.
+func (i *Image) Partition(id wire.PartitionID) *Partition {
+	return i.TopicByID(id.Topic).state(int(id.Partition))
+}
+
+// state returns the state of partition n, or nil. t may be nil.
+func (t *Topic) state(n int) *Partition {
+	if t == nil || n < 0 || n >= len(t.States) {
+		return nil
+	}
+	return t.States[n]
+}
+
+func (t *Topic) partitionID(n int) wire.PartitionID {
+	return wire.PartitionID{Topic: t.ID, Partition: int32(n)}
+}
+
 // Deleted reports whether a committed delete names the id: a directory that
 // bears it is to be unlinked. Any other directory whose id is not a topic's is
 // an orphan and must be kept.
-func (i *Image) Deleted(id wire.TopicID) bool { return find(i.deleted, id) != nil }
+func (i *Image) Deleted(id wire.TopicID) bool { return i.deleted.Get(id) != nil }
 
 // DeletedTopics returns the deleted topics whose directories may still exist,
-// ascending by id. Once they are gone from every data directory, submit
-// ForgetTopics.
-func (i *Image) DeletedTopics() []*Topic { return i.deleted }
+// ascending by id. A broker that has removed its own submits ConfirmDeleted, or
+// ForgetTopics at feature level 1.
+func (i *Image) DeletedTopics() []*Topic { return slices.Collect(i.deleted.Values()) }
 
-// Hosted returns how many partitions lie in the data directory.
-func (i *Image) Hosted(dir wire.UUID) int { return i.hosted[dir] }
+// Hosted returns how many replicas are in the data directory.
+func (i *Image) Hosted(dir wire.UUID) int { return i.hosted.Get(string(dir[:])) }
+
+// Broker returns the broker with that id, or nil.
+func (i *Image) Broker(node wire.NodeID) *Broker { return i.brokers.Get(node) }
+
+// Brokers returns all brokers, ascending by id; none at feature level 1.
+func (i *Image) Brokers() []*Broker { return slices.Collect(i.brokers.Values()) }
+
+// Load returns how many partitions a broker has.
+func (i *Image) Load(node wire.NodeID) Load { return i.loads.Get(node) }
+
+// A PartitionChange is the difference of one partition between two images. Old
+// is nil if it was created, New is nil if its topic was deleted, and they are
+// equal if only the topic's Config, PurgeAt or number of partitions changed.
+type PartitionChange struct {
+	ID       wire.PartitionID
+	Topic    *Topic // from the newer image, unless it was deleted
+	Old, New *Partition
+}
+
+// Changes yields the partitions that differ between old, which may be nil, and
+// i, ordered by id. Topics that did not change cost almost nothing.
+func (i *Image) Changes(old *Image) iter.Seq[PartitionChange] {
+	if old == nil {
+		old = emptyImage
+	}
+	return func(yield func(PartitionChange) bool) {
+		for before, after := range i.topics.Diff(old.topics) {
+			t := after
+			if t == nil {
+				t = before
+			}
+			all := before == nil || after == nil || before.Config != after.Config ||
+				before.PurgeAt != after.PurgeAt || len(before.States) != len(after.States)
+			for n := range t.States {
+				c := PartitionChange{t.partitionID(n), t, before.state(n), after.state(n)}
+				if (all || c.Old != c.New && !c.Old.equal(c.New)) && !yield(c) {
+					return
+				}
+			}
+		}
+	}
+}
 
 func (i *Image) request(id wire.UUID) *request {
 	if id == (wire.UUID{}) {
@@ -115,73 +239,4 @@ func (i *Image) request(id wire.UUID) *request {
 		}
 	}
 	return nil
-}
-
-func byName(t *Topic, name string) int   { return strings.Compare(t.Name, name) }
-func byID(t *Topic, id wire.TopicID) int { return cmp.Compare(t.ID, id) }
-
-func find(ts []*Topic, id wire.TopicID) *Topic {
-	if at, ok := slices.BinarySearchFunc(ts, id, byID); ok {
-		return ts[at]
-	}
-	return nil
-}
-
-// A draft is an image in the making: records are replayed into it, by one
-// goroutine, until it is published.
-type draft struct{ Image }
-
-// edit returns a draft that starts as i. Topics are shared, lists are not.
-func (i *Image) edit() *draft {
-	d := &draft{*i}
-	d.names = slices.Clone(i.names)
-	d.ids = slices.Clone(i.ids)
-	d.deleted = slices.Clone(i.deleted)
-	d.hosted = maps.Clone(i.hosted)
-	d.requests = slices.Clone(i.requests)
-	if d.hosted == nil {
-		d.hosted = map[wire.UUID]int{}
-	}
-	return d
-}
-
-func (d *draft) addTopic(t *Topic) {
-	at, _ := slices.BinarySearchFunc(d.names, t.Name, byName)
-	d.names = slices.Insert(d.names, at, t)
-	at, _ = slices.BinarySearchFunc(d.ids, t.ID, byID)
-	d.ids = slices.Insert(d.ids, at, t)
-	d.partitions += len(t.Partitions)
-	for _, p := range t.Partitions {
-		d.hosted[p.Dir]++
-	}
-}
-
-func (d *draft) deleteTopic(t *Topic) {
-	at, _ := slices.BinarySearchFunc(d.names, t.Name, byName)
-	d.names = slices.Delete(d.names, at, at+1)
-	at, _ = slices.BinarySearchFunc(d.ids, t.ID, byID)
-	d.ids = slices.Delete(d.ids, at, at+1)
-	at, _ = slices.BinarySearchFunc(d.deleted, t.ID, byID)
-	d.deleted = slices.Insert(d.deleted, at, t)
-	for _, p := range t.Partitions {
-		if d.hosted[p.Dir]--; d.hosted[p.Dir] == 0 {
-			delete(d.hosted, p.Dir)
-		}
-	}
-}
-
-func (d *draft) forgetTopic(t *Topic) {
-	at, _ := slices.BinarySearchFunc(d.deleted, t.ID, byID)
-	d.deleted = slices.Delete(d.deleted, at, at+1)
-	d.partitions -= len(t.Partitions)
-}
-
-func (d *draft) remember(r request) {
-	if r.id == (wire.UUID{}) {
-		return
-	}
-	if len(d.requests) == MaxRequests {
-		d.requests = slices.Delete(d.requests, 0, 1)
-	}
-	d.requests = append(d.requests, r)
 }

@@ -48,8 +48,15 @@ func (d *draft) replayValue(at wire.Offset, value []byte) error {
 // publish shows what was applied.
 func (c *Coord) publish() {
 	if c.loop.next != nil {
-		c.image.Store(&c.loop.next.Image)
-		c.loop.next = nil
+		image := c.loop.next.Image
+		c.show(&image)
+	}
+}
+
+func (c *Coord) show(i *Image) {
+	c.loop.next = nil
+	if old := c.image.Swap(i); c.o.OnImage != nil {
+		c.o.OnImage(old, i)
 	}
 }
 
@@ -68,8 +75,7 @@ func (m machine) Restore(state []byte) error {
 	if err != nil {
 		return err
 	}
-	m.loop.next = nil
-	m.image.Store(i)
+	m.show(i)
 	return nil
 }
 

@@ -29,11 +29,11 @@ func putOld(t *testing.T, disk storage.FS, snapshot bool) {
 	}
 	d := emptyImage.edit()
 	command := func(name string) []byte {
-		records, _, err := testEnv().handle(&d.Image, create(name, 2))
+		decided, err := testEnv().handle(&d.Image, create(name, 2))
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := change{records: records}
+		c := change{records: decided.records}
 		if err := d.replayChange(c); err != nil {
 			t.Fatal(err)
 		}

@@ -1,6 +1,11 @@
 package coord
 
-import "github.com/teralog/teralog/wire"
+import (
+	"cmp"
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
 
 // A DirSpace is a data directory that takes new partitions.
 type DirSpace struct {
@@ -35,3 +40,242 @@ func place(n int, dirs []DirSpace, expect int64, hosted func(wire.UUID) int) []w
 	}
 	return placed
 }
+
+// Allows reports whether the topic's replicas belong on the broker: a user's
+// topic stays in its pool.
+func (t *Topic) Allows(b *Broker) bool { return t.Internal() || t.Config.Pool == b.Pool }
+
+// A placer chooses brokers and directories for the new replicas of one
+// decision, and counts what it has placed.
+type placer struct {
+	d     *decision
+	topic *Topic
+	hosts []host // ascending by node
+	turn  int    // rotates the choice among equals
+}
+
+// A host is a broker as placement sees it.
+type host struct {
+	*Broker
+	rack    int  // numbers Broker.Rack
+	allowed bool // for the current topic
+	total   Load
+	topic   Load       // of the current topic
+	dirs    []DirSpace // that take new replicas
+	placed  map[wire.UUID]int
+}
+
+// placement returns the decision's placer, set up for replicas of t.
+func (d *decision) placement(t *Topic) *placer {
+	if d.placer == nil {
+		d.placer = newPlacer(d)
+	}
+	p := d.placer
+	if p.topic != nil && p.topic.ID == t.ID {
+		return p
+	}
+	p.topic = t
+	for n := range p.hosts {
+		h := &p.hosts[n]
+		h.topic, h.allowed = Load{}, !h.Leaving && t.Allows(h.Broker)
+	}
+	for _, state := range t.States {
+		for n, node := range state.Assigned() {
+			if h := p.host(node); h != nil {
+				h.topic.add(n == 0)
+			}
+		}
+	}
+	return p
+}
+
+func newPlacer(d *decision) *placer {
+	p := &placer{d: d, hosts: make([]host, 0, d.image.brokers.Len()), turn: d.image.partitions}
+	racks := map[string]int{}
+	for b := range d.image.brokers.Values() {
+		if racks[b.Rack] == 0 {
+			racks[b.Rack] = len(racks) + 1
+		}
+		p.hosts = append(p.hosts, host{Broker: d.broker(b.Node), rack: racks[b.Rack], total: d.image.Load(b.Node), dirs: d.openDirs(b)})
+	}
+	return p
+}
+
+// openDirs returns the directories of b that take new replicas.
+func (d *decision) openDirs(b *Broker) (open []DirSpace) {
+	reported, known := d.dirs, b.Node == d.node && d.dirs != nil
+	if !known && d.space != nil {
+		reported, known = d.space(b.Node)
+	}
+	for _, dir := range b.Dirs {
+		switch at := slices.IndexFunc(reported, func(s DirSpace) bool { return s.ID == dir.ID }); {
+		case dir.Failed:
+		case at >= 0:
+			open = append(open, reported[at])
+		case !known:
+			open = append(open, DirSpace{ID: dir.ID})
+		}
+	}
+	return open
+}
+
+func (l *Load) add(preferred bool) {
+	l.Replicas++
+	if preferred {
+		l.Preferred++
+	}
+}
+
+func (p *placer) host(node wire.NodeID) *host {
+	if at, ok := slices.BinarySearchFunc(p.hosts, node, func(h host, n wire.NodeID) int { return cmp.Compare(h.Node, n) }); ok {
+		return &p.hosts[at]
+	}
+	return nil
+}
+
+// brokers counts the brokers that may hold the topic, alive or not.
+func (p *placer) brokers() (count int) {
+	for n := range p.hosts {
+		if p.hosts[n].allowed {
+			count++
+		}
+	}
+	return count
+}
+
+func (h *host) limit() int { return min(cmp.Or(h.MaxHosted, MaxPartitions), MaxPartitions) }
+
+// reserve counts one more replica on node, if it has the capacity.
+func (p *placer) reserve(node wire.NodeID) bool {
+	h := p.host(node)
+	h.total.add(false)
+	return h.total.Replicas <= h.limit()
+}
+
+// score ranks a host for the next replica; lower is better. Brokers that can
+// serve come first, then racks that the partition does not use yet. The topic
+// is spread before the totals are, or a new broker would get all of it.
+func (h *host) score(racks []int) (s [5]int) {
+	switch {
+	case !h.Active() || len(h.dirs) == 0:
+		s[0] = 2
+	case h.Draining:
+		s[0] = 1
+	}
+	if len(racks) == 0 {
+		s[1], s[2] = h.topic.Preferred, h.total.Preferred
+	}
+	for _, rack := range racks {
+		if rack == h.rack {
+			s[1]++
+		}
+	}
+	s[3], s[4] = h.topic.Replicas, h.total.Replicas
+	return s
+}
+
+// extend adds brokers to replicas until there are count.
+func (p *placer) extend(replicas []wire.NodeID, count int) ([]wire.NodeID, error) {
+	var racks []int
+	for _, node := range replicas {
+		if h := p.host(node); h != nil {
+			racks = append(racks, h.rack)
+		}
+	}
+	for len(replicas) < count {
+		h, err := p.pick(replicas, racks)
+		if err != nil {
+			return nil, err
+		}
+		h.topic.add(len(replicas) == 0)
+		h.total.add(len(replicas) == 0)
+		replicas, racks = with(replicas, h.Node), append(racks, h.rack)
+	}
+	return replicas, nil
+}
+
+func (p *placer) pick(replicas []wire.NodeID, racks []int) (*host, error) {
+	// Equals are taken from a scattered starting point. Each broker then shares
+	// partitions with many others, which all take a part of its load if it fails.
+	p.turn++
+	start := int(uint32(p.turn) * 2654435761 >> 16)
+	var best, full *host
+	var lowest [5]int
+	for n := range p.hosts {
+		h := &p.hosts[(start+n)%len(p.hosts)]
+		if !h.allowed || slices.Contains(replicas, h.Node) {
+			continue
+		}
+		if h.total.Replicas >= h.limit() {
+			full = h
+		} else if s := h.score(racks); best == nil || slices.Compare(s[:], lowest[:]) < 0 {
+			best, lowest = h, s
+		}
+	}
+	switch {
+	case best != nil:
+		return best, nil
+	case full != nil:
+		return nil, wire.Errorf(wire.CodeQuota, "node %d has %d partitions; the new ones would pass its limit of %d, half the files it may open (LimitNOFILE, ulimit -n)",
+			full.Node, p.d.image.Load(full.Node).Replicas, full.limit())
+	}
+	return nil, invalid("only %d nodes can hold replicas of %s", p.brokers(), p.topic.Name)
+}
+
+// dir chooses the directory of a new replica on node; zero if it has none.
+func (p *placer) dir(node wire.NodeID) wire.UUID {
+	h := p.host(node)
+	switch len(h.dirs) {
+	case 0:
+		return wire.UUID{}
+	case 1:
+		return h.dirs[0].ID
+	}
+	id := place(1, h.dirs, 0, func(id wire.UUID) int { return p.d.image.Hosted(id) + h.placed[id] })[0]
+	if h.placed == nil {
+		h.placed = map[wire.UUID]int{}
+	}
+	h.placed[id]++
+	h.dirs[slices.IndexFunc(h.dirs, func(s DirSpace) bool { return s.ID == id })].Free -= p.topic.Config.SegmentBytes
+	return id
+}
+
+// partitions places count new partitions. Replicas on brokers that are down
+// start outside the ISR.
+func (p *placer) partitions(count, replication int) ([]*Partition, error) {
+	states := make([]*Partition, count)
+	for n := range states {
+		replicas, err := p.extend(nil, replication)
+		if err != nil {
+			return nil, err
+		}
+		s := &Partition{Replicas: replicas, Dirs: make([]wire.UUID, replication)}
+		for at, node := range replicas {
+			s.Dirs[at] = p.dir(node)
+		}
+		s.ISR = filter(replicas, func(n wire.NodeID) bool { return p.host(n).Active() && len(p.host(n).dirs) > 0 })
+		if len(s.ISR) == 0 {
+			return nil, errNoDirs
+		}
+		s.Leader, states[n] = s.ISR[0], s
+	}
+	p.spreadPreferred(states)
+	return states, nil
+}
+
+// spreadPreferred makes brokers that are down the preferred leaders of their
+// share of new partitions, so that leadership evens out when they return.
+func (p *placer) spreadPreferred(states []*Partition) {
+	for _, s := range states {
+		for at, node := range s.Replicas {
+			if first, h := p.host(s.Replicas[0]), p.host(node); !s.InSync(node) && h.topic.Preferred+1 < first.topic.Preferred {
+				first.topic.Preferred--
+				h.topic.Preferred++
+				s.Replicas[0], s.Replicas[at] = s.Replicas[at], s.Replicas[0]
+				s.Dirs[0], s.Dirs[at] = s.Dirs[at], s.Dirs[0]
+			}
+		}
+	}
+}
+
+var errNoDirs = wire.Errorf(wire.CodeOffline, "no data directory takes new partitions")

@@ -14,6 +14,7 @@ type proposal struct {
 	draft   *draft // image with the changes so far; nil: none
 	count   int    // of changes
 	changes []byte // encoded
+	urgent  bool   // it has a command of brokerPriority
 	answers []answer
 	block   producerBlock
 }
@@ -48,26 +49,29 @@ func (p *proposal) apply(e env, cmd Command) (Result, error) {
 	if p.draft != nil {
 		state = &p.draft.Image
 	}
-	records, result, err := e.handle(state, cmd)
-	_, barrier := cmd.(Barrier)
-	if err != nil || len(records) == 0 && !barrier {
-		return result, err
+	e.offset, e.position = p.image.version+1, p.count
+	d, err := e.handle(state, cmd)
+	if err != nil {
+		return Result{}, err
+	}
+	if len(d.records) == 0 && !d.needsEntry {
+		return d.result, nil
 	}
 	if p.draft == nil {
 		p.draft = p.image.edit()
 		p.draft.version++
 	}
-	if barrier {
-		return Result{Offset: p.draft.version}, nil
+	d.result.Offset = p.draft.version
+	if len(d.records) == 0 {
+		return d.result, nil
 	}
-	c := change{cmd.requestID(), checksum(cmd), records}
+	c := change{requestID(unwrap(cmd)), checksum(unwrap(cmd)), d.records}
+	p.count++
+	p.changes = appendChange(p.changes, c)
 	if err := p.draft.replayChange(c); err != nil {
 		panic(fmt.Sprintf("BUG: %T does not follow from metadata version %d: %v", cmd, p.image.version, err))
 	}
-	p.count++
-	p.changes = appendChange(p.changes, c)
-	result.Offset = p.draft.version
-	return result, nil
+	return d.result, nil
 }
 
 func (p *proposal) giveProducer(e env) (Result, error) {

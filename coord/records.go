@@ -13,7 +13,6 @@ import (
 // of a decision: replaying them in order is the only way state changes.
 type record interface {
 	kind() recordKind
-	appendTo(dst []byte) []byte
 	// replay applies the change. It fails only if the record does not follow
 	// from the state, which no record of ours does.
 	replay(d *draft) error
@@ -81,7 +80,14 @@ func (r producersAllocated) appendTo(dst []byte) []byte {
 //
 //	| kind u8 | length uvarint | body |
 func appendRecord(dst []byte, r record) []byte {
-	return wire.AppendBytes(append(dst, byte(r.kind())), r.appendTo(nil))
+	var body codec
+	switch r := r.(type) {
+	case clusterRecord:
+		r.code(&body)
+	case interface{ appendTo([]byte) []byte }:
+		body.out = r.appendTo(nil)
+	}
+	return wire.AppendBytes(append(dst, byte(r.kind())), body.out)
 }
 
 func readRecord(r *wire.Reader) (record, error) {
@@ -109,7 +115,11 @@ func readRecord(r *wire.Reader) (record, error) {
 	case kindProducersAllocated:
 		rec = producersAllocated{wire.ProducerID(body.I64()), body.I64()}
 	default:
-		return nil, fmt.Errorf("record of kind %d: %w", kind, storage.ErrNewer)
+		at := slices.IndexFunc(clusterRecords, func(r clusterRecord) bool { return r.kind() == kind })
+		if at < 0 {
+			return nil, fmt.Errorf("record of kind %d: %w", kind, storage.ErrNewer)
+		}
+		rec = clusterRecords[at].code(&codec{in: body})
 	}
 	if err == nil {
 		err = body.Finish()
@@ -181,11 +191,8 @@ func readTopic(r *wire.Reader) (*Topic, error) {
 	if r.Err() != nil {
 		return nil, r.Err()
 	}
-	var err error
-	if t.Config, t.Settings, err = readSettings(t.Settings); err != nil {
-		return nil, fmt.Errorf("topic %s: %v: %w", t.Name, err, storage.ErrNewer)
-	}
-	return t, nil
+	t.States = singleReplicas(t.Partitions)
+	return t, t.configure(t.Settings)
 }
 
 // userTopic reports whether a topic that users create may have the id.
@@ -193,7 +200,7 @@ func userTopic(id wire.TopicID) bool { return wire.FirstUserTopic <= id && id <=
 
 func (r topicCreated) replay(d *draft) error {
 	t := r.topic
-	if d.Topic(t.Name) != nil || d.TopicByID(t.ID) != nil || d.Deleted(t.ID) {
+	if d.AnyTopic(t.Name) != nil || d.TopicByID(t.ID) != nil || d.Deleted(t.ID) {
 		return fmt.Errorf("%w: topic %s with id %d is created, but the name or the id is taken", wire.ErrCorrupt, t.Name, t.ID)
 	}
 	d.addTopic(t)
@@ -211,7 +218,7 @@ func (r topicDeleted) replay(d *draft) error {
 
 func (r topicsForgotten) replay(d *draft) error {
 	for _, id := range r.ids {
-		t := find(d.deleted, id)
+		t := d.deleted.Get(id)
 		if t == nil {
 			return fmt.Errorf("%w: topic id %d is forgotten, but was not deleted", wire.ErrCorrupt, id)
 		}
@@ -221,25 +228,19 @@ func (r topicsForgotten) replay(d *draft) error {
 }
 
 func (r epochsBumped) replay(d *draft) error {
-	for at, t := range d.ids {
-		if !slices.ContainsFunc(t.Partitions, func(p PartitionPlace) bool { return p.Dir == r.dir }) {
-			continue
-		}
-		bumped := *t
-		bumped.Partitions = slices.Clone(t.Partitions)
-		for i := range bumped.Partitions {
-			p := &bumped.Partitions[i]
-			if p.Dir != r.dir {
+	for _, t := range slices.Collect(d.AllTopics()) {
+		for n, p := range t.States {
+			if dir, leads := p.Dir(p.Leader); !leads || dir != r.dir {
 				continue
 			}
-			if p.Epoch == math.MaxInt32 {
-				return fmt.Errorf("%w: partition %d of topic %s has no leader epoch left", wire.ErrCorrupt, i, t.Name)
+			if p.LeaderEpoch == math.MaxInt32 {
+				return inconsistent("partition %d of topic %s has no leader epoch left", n, t.Name)
 			}
-			p.Epoch++
+			bumped := *p
+			bumped.LeaderEpoch++
+			bumped.PartitionEpoch++
+			d.setPartition(d.editTopic(t.ID), n, &bumped)
 		}
-		d.ids[at] = &bumped
-		named, _ := slices.BinarySearchFunc(d.names, t.Name, byName)
-		d.names[named] = &bumped
 	}
 	return nil
 }

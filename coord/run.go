@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	// clusterTick is one tick of Raft's clock: an election begins when nothing
+	// TickInterval is one tick of Raft's clock: an election begins when nothing
 	// was heard of a leader for 10 to 20 of them.
-	clusterTick = 50 * time.Millisecond
+	TickInterval = 50 * time.Millisecond
 	// loneTick is when a node alone looks whether a full disk has room again.
 	loneTick = time.Second
 )
@@ -21,7 +21,7 @@ func (c *Coord) Run(ctx context.Context) error {
 	defer context.AfterFunc(ctx, c.stop)()
 	tick := loneTick
 	if c.o.Cluster != nil {
-		tick = clusterTick
+		tick = TickInterval
 	}
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
@@ -37,7 +37,7 @@ func (c *Coord) Run(ctx context.Context) error {
 		}
 		select {
 		case <-ticker.C:
-			c.loop.driver.Tick()
+			c.Tick()
 		case <-c.loop.driver.Woken():
 		}
 	}

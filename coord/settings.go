@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -30,6 +31,31 @@ const (
 	AppendTime                 // the broker's stamp clock at the append
 )
 
+// A CleanupPolicy says how a topic's old records are removed.
+type CleanupPolicy uint8
+
+// The cleanup policies.
+const (
+	CleanupDelete        CleanupPolicy = iota // by retention
+	CleanupCompact                            // when a newer record has the same key
+	CleanupCompactDelete                      // both
+)
+
+// Compacts reports whether the topic is compacted.
+func (p CleanupPolicy) Compacts() bool { return p != CleanupDelete }
+
+// Deletes reports whether retention applies.
+func (p CleanupPolicy) Deletes() bool { return p != CleanupCompact }
+
+// A Validation says how much of a batch the leader checks.
+type Validation uint8
+
+// The kinds of validation.
+const (
+	ValidateRecords Validation = iota // every record
+	ValidateHeader                    // the header and the checksums
+)
+
 // A TopicConfig is what a topic's settings mean, defaults filled in. Sizes are
 // in bytes.
 type TopicConfig struct {
@@ -47,6 +73,25 @@ type TopicConfig struct {
 	ProducerRetention time.Duration
 	QuotaBytes        int64 // a second, of the topic on one node; 0: no limit of its own
 	QuotaRequests     int64
+
+	MinISR            int64
+	ReplicaLagTime    time.Duration
+	ReplicaLagRecords int64  // 0: no limit
+	Pool              string // "": the brokers without a pool
+
+	Cleanup            CleanupPolicy
+	CompactionLag      time.Duration
+	MaxCompactionLag   time.Duration // 0: no limit
+	TombstoneRetention time.Duration
+	DirtyRatio         float64
+
+	Validate    Validation
+	Protected   bool
+	TrashPeriod time.Duration // 0: no trash
+
+	Tiered              bool
+	LocalRetentionBytes int64         // of one partition; 0: no limit
+	LocalRetentionAge   time.Duration // 0: no limit
 }
 
 // A TopicSetting documents one key of a topic's settings.
@@ -55,10 +100,12 @@ type TopicSetting struct {
 	Default string
 	Bounds  string // the values it takes, inclusive
 	Doc     string
+	Level   Level // the feature level that introduced it
 
-	parse  func(*TopicConfig, string) error
-	inside func(*TopicConfig) bool // within the bounds
-	format func(*TopicConfig) string
+	optional bool // it may be none
+	parse    func(*TopicConfig, string) error
+	inside   func(*TopicConfig) bool // within the bounds
+	format   func(*TopicConfig) string
 }
 
 // none is how a limit that does not apply is written.
@@ -71,9 +118,42 @@ const maxSettingValue = 64
 
 // topicSettings has one row per key, ascending. A bound may be moved in a later
 // version: it holds for what is asked, not for what is already stored.
-var topicSettings = []TopicSetting{
+var topicSettings = sortSettings(level1Settings, level2Settings)
+
+// sortSettings merges the settings of each feature level, from level 1 on.
+func sortSettings(levels ...[]TopicSetting) (all []TopicSetting) {
+	for n, settings := range levels {
+		for _, s := range settings {
+			s.Level = Level(n + 1)
+			all = append(all, s)
+		}
+	}
+	slices.SortFunc(all, func(a, b TopicSetting) int { return strings.Compare(a.Key, b.Key) })
+	return all
+}
+
+func findSetting(key string) *TopicSetting {
+	for n := range topicSettings {
+		if topicSettings[n].Key == key {
+			return &topicSettings[n]
+		}
+	}
+	return nil
+}
+
+// defaultConfig is the configuration of a topic without settings.
+var defaultConfig = func() (c TopicConfig) {
+	for _, s := range topicSettings {
+		if err := s.parse(&c, s.Default); err != nil {
+			panic(fmt.Sprintf("BUG: default of %s: %v", s.Key, err))
+		}
+	}
+	return c
+}()
+
+var level1Settings = []TopicSetting{
 	limit(size("cache.bytes", none, 1<<20, 1<<50, func(c *TopicConfig) *int64 { return &c.CacheBytes },
-		"newest bytes of a partition that stay in the page cache once they are durable; who reads older ones reads the disk")),
+		"newest bytes of a partition that stay in the page cache once they are durable; older ones are read from disk")),
 	choice("flush", []string{"async", "interval", "sync"}, func(c *TopicConfig) *FlushMode { return &c.Flush },
 		"when records are made durable: in the background, within hard bounds, or before the acknowledgement"),
 	size("flush.bytes", "64MiB", 4<<10, 1<<40, func(c *TopicConfig) *int64 { return &c.FlushBytes },
@@ -89,7 +169,7 @@ var topicSettings = []TopicSetting{
 	limit(size("quota.bytes", none, 1<<10, 1<<50, func(c *TopicConfig) *int64 { return &c.QuotaBytes },
 		"bytes a second that a node writes and reads of the topic, all clients together; the node's topic-bytes if none")),
 	limit(measure("quota.requests", none, 1, 1_000_000_000, func(c *TopicConfig) *int64 { return &c.QuotaRequests }, parseWhole, formatWhole,
-		"batches and answers with records of the topic a second, on one node; the node's topic-requests if none")),
+		"produced batches and fetch responses of the topic per second, on one node; the node's topic-requests if none")),
 	limit(duration("retention.age", "7d", time.Second, 36500*day, func(c *TopicConfig) *time.Duration { return &c.RetentionAge },
 		"a segment is deleted once its newest record was appended this long ago")),
 	limit(size("retention.bytes", none, 1<<10, 1<<60, func(c *TopicConfig) *int64 { return &c.RetentionBytes },
@@ -100,6 +180,46 @@ var topicSettings = []TopicSetting{
 		"size of a segment at which a new one is begun; at least max.batch.bytes"),
 	choice("time.type", []string{"event", "append"}, func(c *TopicConfig) *TimeType { return &c.TimeType },
 		"whose clock a record's time is from: the producer's, or the broker's at the append"),
+}
+
+const keyMinISR = "min.insync.replicas"
+
+var level2Settings = []TopicSetting{
+	choice("cleanup.policy", []string{"delete", "compact", "compact,delete"}, func(c *TopicConfig) *CleanupPolicy { return &c.Cleanup },
+		"how old records are removed: by retention, by keeping only the latest record of each key, or both"),
+	measure("compaction.dirty.ratio", "0.5", 0, 1, func(c *TopicConfig) *float64 { return &c.DirtyRatio }, parseRatio, formatRatio,
+		"uncompacted share of a partition at which compaction starts"),
+	duration("compaction.lag", "0s", 0, 36500*day, func(c *TopicConfig) *time.Duration { return &c.CompactionLag },
+		"age below which a record is never compacted away"),
+	limit(duration("compaction.max.lag", none, time.Millisecond, 36500*day, func(c *TopicConfig) *time.Duration { return &c.MaxCompactionLag },
+		"age of an uncompacted record at which compaction starts, whatever the dirty ratio")),
+	limit(duration("local.retention.age", none, time.Second, 36500*day, func(c *TopicConfig) *time.Duration { return &c.LocalRetentionAge },
+		"with tier=on, age at which an uploaded segment is removed from the brokers' disks")),
+	limit(size("local.retention.bytes", none, 1, 1<<60, func(c *TopicConfig) *int64 { return &c.LocalRetentionBytes },
+		"with tier=on, local size of a partition above which uploaded segments are removed from the brokers' disks")),
+	measure(keyMinISR, "1", 1, MaxReplicas, func(c *TopicConfig) *int64 { return &c.MinISR }, parseWhole, formatWhole,
+		"in-sync replicas needed to commit a record; the default is 2 for topics with three or more replicas"),
+	{
+		Key: "pool", Default: none, Bounds: "NAME, " + none,
+		Doc:    "the pool of brokers that holds the topic; none means the brokers without a pool",
+		parse:  parsePool,
+		inside: func(*TopicConfig) bool { return true },
+		format: func(c *TopicConfig) string { return cmp.Or(c.Pool, none) },
+	},
+	toggle("protected", "false", "true", func(c *TopicConfig) *bool { return &c.Protected },
+		"refuse to delete the topic"),
+	limit(measure("replica.lag.records", none, 1, 1<<50, func(c *TopicConfig) *int64 { return &c.ReplicaLagRecords }, parseWhole, formatWhole,
+		"records that a follower may be behind before it leaves the ISR")),
+	duration("replica.lag.time", "5s", 100*time.Millisecond, time.Hour, func(c *TopicConfig) *time.Duration { return &c.ReplicaLagTime },
+		"time without catching up after which a follower leaves the ISR"),
+	toggle("tier", "off", "on", func(c *TopicConfig) *bool { return &c.Tiered },
+		"upload sealed segments to object storage; cannot be turned off again"),
+	duration("tombstone.retention", "1d", 0, 36500*day, func(c *TopicConfig) *time.Duration { return &c.TombstoneRetention },
+		"how long a tombstone stays readable after it was first compacted"),
+	limit(duration("trash.period", none, time.Second, 3650*day, func(c *TopicConfig) *time.Duration { return &c.TrashPeriod },
+		"how long the topic can be undeleted after it is deleted")),
+	choice("validate", []string{"records", "header"}, func(c *TopicConfig) *Validation { return &c.Validate },
+		"what the leader checks before it appends a batch: every record, or only the header and checksums"),
 }
 
 // TopicSettings lists every key a topic's settings may have, ascending.
@@ -123,6 +243,47 @@ func choice[T ~uint8](key string, values []string, field func(*TopicConfig) *T, 
 	}
 }
 
+// toggle is a setting that is off by default.
+func toggle(key, off, on string, field func(*TopicConfig) *bool, doc string) TopicSetting {
+	return TopicSetting{
+		Key: key, Default: off, Bounds: off + ", " + on, Doc: doc,
+		parse: func(c *TopicConfig, s string) error {
+			if s != off && s != on {
+				return fmt.Errorf("%.40q is neither %s nor %s", s, off, on)
+			}
+			*field(c) = s == on
+			return nil
+		},
+		inside: func(*TopicConfig) bool { return true },
+		format: func(c *TopicConfig) string {
+			if *field(c) {
+				return on
+			}
+			return off
+		},
+	}
+}
+
+func parsePool(c *TopicConfig, s string) error {
+	if !wire.ValidName(s) {
+		return fmt.Errorf("%.40q is not a name of A-Z a-z 0-9 . _ -", s)
+	}
+	if c.Pool = s; s == none {
+		c.Pool = ""
+	}
+	return nil
+}
+
+func parseRatio(s string) (float64, error) {
+	r, err := strconv.ParseFloat(s, 64)
+	if err != nil {
+		return 0, fmt.Errorf("%.40q is not a number", s)
+	}
+	return r, nil
+}
+
+func formatRatio(r float64) string { return strconv.FormatFloat(r, 'g', -1, 64) }
+
 func size(key, def string, least, most int64, field func(*TopicConfig) *int64, doc string) TopicSetting {
 	return measure(key, def, least, most, field, wire.ParseSize, wire.FormatSize, doc)
 }
@@ -141,7 +302,7 @@ func parseWhole(s string) (int64, error) {
 
 func formatWhole(n int64) string { return strconv.FormatInt(n, 10) }
 
-func measure[T ~int64](key, def string, least, most T, field func(*TopicConfig) *T, parse func(string) (T, error), format func(T) string, doc string) TopicSetting {
+func measure[T ~int64 | ~float64](key, def string, least, most T, field func(*TopicConfig) *T, parse func(string) (T, error), format func(T) string, doc string) TopicSetting {
 	return TopicSetting{
 		Key: key, Default: def, Bounds: format(least) + " to " + format(most), Doc: doc,
 		parse: func(c *TopicConfig, s string) (err error) {
@@ -158,6 +319,7 @@ func limit(s TopicSetting) TopicSetting {
 	parse, inside, format := s.parse, s.inside, s.format
 	unlimited := format(new(TopicConfig)) // how the zero of the field reads
 	s.Bounds += ", or " + none
+	s.optional = true
 	s.parse = func(c *TopicConfig, v string) error {
 		if v == none {
 			return parse(c, unlimited)
@@ -193,6 +355,12 @@ func parseSettings(given []wire.Setting) (TopicConfig, []wire.Setting, error) {
 			return c, nil, wire.Errorf(wire.CodeInvalidSetting, "%s=%s is out of bounds; it takes %s", s.Key, s.format(&c), s.Bounds)
 		}
 	}
+	if c.Tiered && c.Cleanup.Compacts() {
+		return c, nil, wire.Errorf(wire.CodeInvalidSetting, "tier=on requires cleanup.policy=delete: compacted topics are not tiered")
+	}
+	if c.MaxCompactionLag > 0 && c.MaxCompactionLag < c.CompactionLag {
+		return c, nil, wire.Errorf(wire.CodeInvalidSetting, "compaction.max.lag is below compaction.lag")
+	}
 	if c.MaxBatchBytes > c.SegmentBytes {
 		return c, nil, wire.Errorf(wire.CodeInvalidSetting, "max.batch.bytes=%s is above segment.bytes=%s: a batch lies in one segment",
 			wire.FormatSize(c.MaxBatchBytes), wire.FormatSize(c.SegmentBytes))
@@ -203,17 +371,12 @@ func parseSettings(given []wire.Setting) (TopicConfig, []wire.Setting, error) {
 // readSettings is parseSettings without the bounds: what was accepted once can
 // be read by every later version, wherever that one draws the bounds.
 func readSettings(given []wire.Setting) (TopicConfig, []wire.Setting, error) {
-	var c TopicConfig
-	for _, s := range topicSettings {
-		if err := s.parse(&c, s.Default); err != nil {
-			panic(fmt.Sprintf("BUG: default of %s: %v", s.Key, err))
-		}
-	}
+	c := defaultConfig
 	sorted := slices.Clone(given)
 	slices.SortFunc(sorted, func(a, b wire.Setting) int { return strings.Compare(a.Key, b.Key) })
 	for n, kv := range sorted {
-		at := slices.IndexFunc(topicSettings, func(s TopicSetting) bool { return s.Key == kv.Key })
-		if at < 0 {
+		s := findSetting(kv.Key)
+		if s == nil {
 			return c, nil, unknownSetting(kv.Key)
 		}
 		if n > 0 && sorted[n-1].Key == kv.Key {
@@ -222,8 +385,8 @@ func readSettings(given []wire.Setting) (TopicConfig, []wire.Setting, error) {
 		if len(kv.Value) > maxSettingValue {
 			return c, nil, wire.Errorf(wire.CodeInvalidSetting, "the value of %s has %d bytes; at most %d are allowed", kv.Key, len(kv.Value), maxSettingValue)
 		}
-		if err := topicSettings[at].parse(&c, kv.Value); err != nil {
-			return c, nil, wire.Errorf(wire.CodeInvalidSetting, "%s: %v; it takes %s", kv.Key, err, topicSettings[at].Bounds)
+		if err := s.parse(&c, kv.Value); err != nil {
+			return c, nil, wire.Errorf(wire.CodeInvalidSetting, "%s: %v; it takes %s", kv.Key, err, s.Bounds)
 		}
 	}
 	return c, sorted, nil
@@ -242,6 +405,9 @@ func unknownSetting(key string) error {
 
 // Storage returns what the partition logs are to be opened with.
 func (c TopicConfig) Storage() storage.Options {
+	if !c.Cleanup.Deletes() {
+		c.RetentionBytes, c.RetentionAge = 0, 0
+	}
 	return storage.Options{
 		SegmentBytes:      c.SegmentBytes,
 		SegmentAge:        c.SegmentAge,

@@ -1,26 +1,32 @@
 package coord
 
 import (
+	"fmt"
 	"slices"
-	"strings"
 
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
-// appendState appends
+// appendState appends, at feature level 1,
 //
 //	| next producer i64 | topics: count, topic … | deleted: count, topic … |
 //	| requests: count, { id UUID | sum u32 | topic u64 | offset i64 } … |
 //
-// topics in ascending order of their ids, requests from the oldest to the
-// newest. Equal images give equal bytes.
+// and at later levels
+//
+//	| the level, negated i64 | clusterState | requests |
+//
+// with topics in ascending order of their ids, and requests from the oldest to
+// the newest. Equal images give equal bytes.
 func appendState(dst []byte, i *Image) []byte {
-	dst = wire.Append64(dst, i.nextProducer)
-	for _, ts := range [][]*Topic{i.ids, i.deleted} {
-		dst = wire.AppendCount(dst, len(ts))
-		for _, t := range ts {
-			dst = appendTopic(dst, t)
-		}
+	s := clusterState{slices.Collect(i.AllTopics()), i.DeletedTopics(), i.Brokers(), slices.Collect(i.tables.Values())}
+	if i.level >= Level2 {
+		c := codec{out: wire.Append64(dst, -int64(i.level))}
+		s.code(&c, i)
+		dst = c.out
+	} else {
+		dst = appendTopics(appendTopics(wire.Append64(dst, i.nextProducer), s.topics), s.deleted)
 	}
 	dst = wire.AppendCount(dst, len(i.requests))
 	for _, r := range i.requests {
@@ -35,30 +41,15 @@ func appendState(dst []byte, i *Image) []byte {
 func readState(r *wire.Reader, version wire.Offset) (*Image, error) {
 	d := emptyImage.edit()
 	d.version = version
-	d.nextProducer = wire.ProducerID(r.I64())
+	var s clusterState
+	if err := s.read(r, &d.Image); err != nil {
+		return nil, err
+	}
 	if d.nextProducer < 1 {
 		r.Failf("next producer id %d", d.nextProducer)
 	}
-	var err error
-	if d.ids, err = readTopics(r); err != nil {
+	if err := s.restore(d); err != nil {
 		return nil, err
-	}
-	if d.deleted, err = readTopics(r); err != nil {
-		return nil, err
-	}
-	d.names = slices.SortedFunc(slices.Values(d.ids), func(a, b *Topic) int { return strings.Compare(a.Name, b.Name) })
-	for n, t := range d.names {
-		if n > 0 && d.names[n-1].Name == t.Name || d.Deleted(t.ID) {
-			r.Failf("topic %s with id %d, but the name or the id is taken", t.Name, t.ID)
-		}
-		for _, p := range t.Partitions {
-			d.hosted[p.Dir]++
-		}
-	}
-	for _, ts := range [][]*Topic{d.ids, d.deleted} {
-		for _, t := range ts {
-			d.partitions += len(t.Partitions)
-		}
 	}
 	n := r.Count(36)
 	if n > MaxRequests {
@@ -84,4 +75,75 @@ func readTopics(r *wire.Reader) ([]*Topic, error) {
 		ts = append(ts, t)
 	}
 	return ts, r.Err()
+}
+
+func appendTopics(dst []byte, topics []*Topic) []byte {
+	dst = wire.AppendCount(dst, len(topics))
+	for _, t := range topics {
+		dst = appendTopic(dst, t)
+	}
+	return dst
+}
+
+// A clusterState holds the maps of an image as lists.
+type clusterState struct {
+	topics, deleted []*Topic
+	brokers         []*Broker
+	tables          []*table
+}
+
+// code covers the lists and the plain fields of i.
+func (s *clusterState) code(c *codec, i *Image) {
+	codeInt(c, &i.nextProducer)
+	codeInt(c, &i.itemVersion)
+	codeList(c, &i.voters, codeInt)
+	codeList(c, &i.retired, codeUUID)
+	codeList(c, &s.brokers, codeBroker)
+	codeList(c, &s.topics, codeTopic)
+	codeList(c, &s.deleted, codeTopic)
+	codeList(c, &s.tables, codeTable)
+}
+
+// read decodes the layout of any feature level.
+func (s *clusterState) read(r *wire.Reader, i *Image) (err error) {
+	switch first := r.I64(); {
+	case first < -int64(MaxLevel):
+		return fmt.Errorf("snapshot of feature level %d: %w", -first, storage.ErrNewer)
+	case first <= -int64(Level2):
+		i.level = Level(-first)
+		s.code(&codec{in: r}, i)
+	default:
+		i.nextProducer = wire.ProducerID(first)
+		if s.topics, err = readTopics(r); err == nil {
+			s.deleted, err = readTopics(r)
+		}
+		return err
+	}
+	err = r.Err()
+	for _, topics := range [][]*Topic{s.topics, s.deleted} {
+		for n := 0; n < len(topics) && err == nil; n++ {
+			topics[n], err = topics[n].completed()
+		}
+	}
+	return err
+}
+
+func (s *clusterState) restore(d *draft) error {
+	for n, t := range slices.Concat(s.deleted, s.topics) {
+		if err := (topicCreated{t}).replay(d); err != nil {
+			return err
+		}
+		if n < len(s.deleted) {
+			if d.deleteTopic(t); d.level >= Level2 {
+				d.deleted.Set(t.ID, t) // with the holders that are left
+			}
+		}
+	}
+	for _, b := range s.brokers {
+		d.brokers.Set(b.Node, b)
+	}
+	for _, t := range s.tables {
+		d.tables.Set(t.name, t)
+	}
+	return nil
 }

@@ -33,6 +33,28 @@ func (c *Coord) bootstrap(m *metalog, self raft.Peer) (err error) {
 	return raft.Bootstrap(m, first)
 }
 
+// foundLevel writes the feature level of a new cluster as its second entry. Only
+// a founder is ever in term 1, so this also completes a founding that a crash
+// interrupted.
+func (c *Coord) foundLevel(m *metalog) error {
+	if c.o.Level < Level2 || m.vote.vote().Term != 1 {
+		return nil
+	}
+	s, err := m.Load()
+	if err != nil || len(s.Entries) != 1 || s.Entries[0].Index != 1 || s.Entries[0].Kind != raft.Membership {
+		return err
+	}
+	first, err := raft.DecodeMembers(s.Entries[0].Data)
+	if err != nil {
+		return err
+	}
+	raised := change{records: []record{levelRaised{c.o.Level, nodesOf(first.Voters)}}}
+	if err := m.Append([]raft.Entry{{Index: 2, Term: 1, Kind: raft.Command, Data: joinEntry(1, appendChange(nil, raised))}}); err != nil {
+		return err
+	}
+	return m.Sync()
+}
+
 // drive starts Raft on what the log holds.
 func (c *Coord) drive(self raft.Peer, cluster raft.UUID, now mem.Now) (err error) {
 	c.loop.now = now
@@ -53,10 +75,11 @@ func (c *Coord) drive(self raft.Peer, cluster raft.UUID, now mem.Now) (err error
 // lead turns Raft until this node, if it is the only one, leads in a new term
 // and has applied all there is.
 func (c *Coord) lead(self raft.Peer, now mem.Now) error {
-	if c.o.Cluster != nil {
-		return nil
-	}
-	if m := c.loop.driver.Status().Members; len(m.Outgoing) > 0 || !slices.Equal(m.Voters, []raft.Peer{self}) {
+	s := c.loop.driver.Status()
+	if m := s.Members; len(m.Outgoing) > 0 || !slices.Equal(m.Voters, []raft.Peer{self}) || s.Damaged && c.o.Cluster != nil {
+		if c.o.Cluster != nil {
+			return nil
+		}
 		return fmt.Errorf("the metadata log is kept by the nodes %v, this is node %v alone", m.Voters, self)
 	}
 	const turns = 100 // more than an election timeout, and what follows it

@@ -38,7 +38,7 @@ func (f *follower) step(n *Node, m *Message) {
 	if !m.fromLeader() {
 		return // an answer to what this node was before
 	}
-	f.lead, f.elapsed = m.From, 0
+	f.lead, f.elapsed, n.observing = m.From, 0, false
 	if n.install != nil {
 		return // the store is about to be replaced; the leader sends again
 	}

@@ -79,7 +79,9 @@ type Node struct {
 	repaired bool
 	out      bool // a Ready is out
 
-	dropped uint64
+	dropped   uint64
+	hurry     hurry
+	observing bool // it knows of the leader only through ServeObserver
 }
 
 // A Chunk is a part of a snapshot that came in.
@@ -140,7 +142,10 @@ func New(c Config, s State) (*Node, error) {
 }
 
 // Tick says that one tick has passed.
-func (n *Node) Tick() { n.role.tick(n) }
+func (n *Node) Tick() {
+	n.role.tick(n)
+	n.maybeHurry()
+}
 
 // Status is where a node stands.
 type Status struct {

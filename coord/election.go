@@ -1,0 +1,297 @@
+package coord
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// A transition computes the next state of one partition. A command makes its
+// own change and calls finish, which applies the rules that always hold:
+//
+//   - Only healthy replicas are in the ISR, except a leader without a successor.
+//   - A replica that leaves an ISR of fewer than minISR enters the ELR. The high
+//     watermark stands still until the ISR has minISR members again, which
+//     empties the ELR and the last-known ELR.
+//   - The leader comes from the ISR, else the ELR, else it is the longest log.
+type transition struct {
+	Partition
+	d      *decision
+	id     wire.PartitionID
+	old    *Partition
+	minISR int
+}
+
+func (d *decision) begin(t *Topic, n int) *transition {
+	return &transition{Partition: *t.States[n], d: d, id: t.partitionID(n), old: t.States[n], minISR: int(t.Config.MinISR)}
+}
+
+// eachReplica runs a transition for every partition with a replica on node.
+// change may be nil.
+func (d *decision) eachReplica(node wire.NodeID, change func(*transition)) {
+	for t := range d.image.AllTopics() {
+		for n, p := range t.States {
+			if !p.HasReplica(node) {
+				continue
+			}
+			x := d.begin(t, n)
+			if change != nil {
+				change(x)
+			}
+			x.finish()
+		}
+	}
+}
+
+// eachListed runs a transition for the partition of each item. It skips
+// partitions that no longer exist, and repetitions.
+func eachListed[T any](d *decision, items []T, id func(T) wire.PartitionID, change func(*transition, T) error) error {
+	if err := checkBatch(len(items)); err != nil {
+		return err
+	}
+	seen := make(map[wire.PartitionID]bool, len(items))
+	for _, item := range items {
+		id := id(item)
+		t := d.image.TopicByID(id.Topic)
+		if seen[id] || t.state(int(id.Partition)) == nil {
+			continue
+		}
+		seen[id] = true
+		x := d.begin(t, int(id.Partition))
+		if err := change(x, item); err != nil {
+			return err
+		}
+		x.finish()
+	}
+	return nil
+}
+
+// finish settles the state and records it if it changed.
+func (x *transition) finish() {
+	x.dropUnhealthy()
+	x.maybeCompleteMove()
+	x.elect()
+	if x.equal(x.old) {
+		return
+	}
+	next := x.Partition
+	next.PartitionEpoch = x.old.PartitionEpoch + 1
+	if next.sameReplicas(x.old) {
+		next.Replicas, next.Dirs = nil, nil
+	}
+	x.d.emit(partitionSet{x.id, &next})
+}
+
+// replica returns the broker of node's replica and its directory, which is nil
+// if the broker no longer has it.
+func (x *transition) replica(node wire.NodeID) (*Broker, *BrokerDir) {
+	b := x.d.broker(node)
+	if id, ok := x.Dir(node); ok {
+		return b, b.dir(id)
+	}
+	return b, nil
+}
+
+// alive reports whether node's broker runs and has the replica's directory.
+func (x *transition) alive(node wire.NodeID) bool {
+	b, dir := x.replica(node)
+	return dir != nil && !b.Fenced
+}
+
+// healthy reports whether node's replica may join the ISR or be elected.
+func (x *transition) healthy(node wire.NodeID) bool {
+	b, dir := x.replica(node)
+	return dir != nil && !dir.Failed && b.Active()
+}
+
+func (x *transition) setISR(isr []wire.NodeID) {
+	if len(isr) >= x.minISR {
+		x.ELR, x.LastKnown = nil, nil
+	} else {
+		x.ELR, x.LastKnown = without(with(x.ELR, x.ISR...), isr...), without(x.LastKnown, isr...)
+	}
+	x.ISR = isr
+	if !x.InSync(x.Leader) {
+		x.Leader = wire.NoNode
+	}
+}
+
+func (x *transition) dropUnhealthy() {
+	isr := filter(x.ISR, x.healthy)
+	if len(isr) == 0 && x.alive(x.Leader) {
+		isr = []wire.NodeID{x.Leader}
+	}
+	x.setISR(isr)
+}
+
+// leave takes node out of the ISR and voids the log end it reported. A replica
+// that is not trusted may have lost committed records, so it is not eligible.
+func (x *transition) leave(node wire.NodeID, trusted bool) {
+	x.setISR(without(x.ISR, node))
+	x.ends = filter(x.ends, func(e replicaEnd) bool { return e.node != node })
+	if !trusted && slices.Contains(x.ELR, node) && !mem.Mutant("untrusted replica elected") {
+		x.ELR, x.LastKnown = without(x.ELR, node), with(x.LastKnown, node)
+	}
+}
+
+// best returns the healthy candidate that should lead, or NoNode: the first in
+// replica order, with draining brokers last.
+func (x *transition) best(candidates []wire.NodeID) wire.NodeID {
+	fallback := wire.NoNode
+	for _, node := range x.Replicas {
+		switch {
+		case !slices.Contains(candidates, node) || !x.healthy(node):
+		case x.d.broker(node).willing():
+			return node
+		case fallback == wire.NoNode:
+			fallback = node
+		}
+	}
+	return fallback
+}
+
+func (x *transition) elect() {
+	if x.Leader != wire.NoNode {
+		if next := x.best(x.ISR); !x.d.broker(x.Leader).willing() && x.d.broker(next).willing() {
+			x.lead(next)
+		}
+		return
+	}
+	for _, candidates := range [][]wire.NodeID{x.ISR, x.ELR} {
+		if next := x.best(candidates); next != wire.NoNode {
+			x.lead(next)
+			return
+		}
+	}
+	if e, ok := x.longestLog(); ok {
+		if x.unclean {
+			x.ELR, x.LastKnown = nil, nil
+		}
+		x.lead(e.node)
+		x.LossEpoch, x.LossOffset = x.LeaderEpoch, e.end
+	}
+}
+
+func (x *transition) lead(node wire.NodeID) {
+	x.setISR(with(x.ISR, node))
+	x.Leader, x.LeaderEpoch = node, x.old.LeaderEpoch+1
+	x.unclean, x.ends = false, nil
+}
+
+// longestLog returns the winner of a last-known or unclean election, once every
+// replica that must be heard has reported.
+func (x *transition) longestLog() (replicaEnd, bool) {
+	if !x.comparesLogs() {
+		return replicaEnd{}, false
+	}
+	if len(x.Replicas) == 1 {
+		return replicaEnd{node: x.Replicas[0], end: -1}, x.healthy(x.Replicas[0])
+	}
+	ends := filter(x.ends, func(e replicaEnd) bool { return e.end >= 0 && x.healthy(e.node) })
+	silent := slices.ContainsFunc(x.Replicas, func(n wire.NodeID) bool { return x.healthy(n) && x.AwaitsLogEnd(n) })
+	if len(ends) == 0 || silent || !x.unclean && !x.heardLastKnown(ends) {
+		return replicaEnd{}, false
+	}
+	return slices.MaxFunc(ends, func(a, b replicaEnd) int {
+		return cmp.Or(cmp.Compare(a.epoch, b.epoch), cmp.Compare(a.end, b.end),
+			cmp.Compare(slices.Index(x.Replicas, b.node), slices.Index(x.Replicas, a.node)))
+	}), true
+}
+
+// heardLastKnown reports whether each last-known replica is among ends or came
+// back without its disk, and at least one is among them.
+func (x *transition) heardLastKnown(ends []replicaEnd) (heard bool) {
+	for _, node := range x.LastKnown {
+		if slices.ContainsFunc(ends, func(e replicaEnd) bool { return e.node == node }) {
+			heard = true
+		} else if b, dir := x.replica(node); dir != nil || !b.Active() {
+			return false
+		}
+	}
+	return heard
+}
+
+// TransferLeader makes an in-sync replica the leader and the preferred leader.
+// With wire.NoNode the controller picks one other than the current leader.
+type TransferLeader struct {
+	Request wire.UUID // as in CreateTopic
+	ID      wire.PartitionID
+	To      wire.NodeID
+}
+
+func (c TransferLeader) requestID() wire.UUID { return c.Request }
+
+func (c TransferLeader) code(f *codec) Command {
+	codeUUID(f, &c.Request)
+	codePartitionID(f, &c.ID)
+	codeInt(f, &c.To)
+	return c
+}
+
+func (c TransferLeader) decide(d *decision) error {
+	t, err := d.image.Resolve(c.ID)
+	if err != nil {
+		return err
+	}
+	x, to := d.begin(t, int(c.ID.Partition)), c.To
+	if to == wire.NoNode {
+		to = x.best(without(x.ISR, x.Leader))
+	}
+	switch {
+	case to == wire.NoNode:
+		return invalid("%s/%d has no other in-sync replica", t.Name, c.ID.Partition)
+	case !x.InSync(to) || !x.healthy(to):
+		return invalid("node %d is not an in-sync replica of %s/%d; in sync are %v", to, t.Name, c.ID.Partition, x.ISR)
+	case !d.broker(to).willing():
+		return invalid("node %d is drained; run `teralog node undrain %d` first", to, to)
+	}
+	x.keepReplicas(with([]wire.NodeID{to}, x.Replicas...))
+	if x.Leader != to {
+		x.lead(to)
+	}
+	x.finish()
+	return nil
+}
+
+// ElectUnclean gives an offline partition the running replica with the longest
+// log as its leader, although committed records may be lost. The election ends
+// when those replicas have reported; Partition.LossOffset then has the outcome.
+// If no running broker has its replica's disk, the partition restarts empty.
+type ElectUnclean struct {
+	Request      wire.UUID // as in CreateTopic
+	ID           wire.PartitionID
+	ValidateOnly bool
+}
+
+func (c ElectUnclean) requestID() wire.UUID { return c.Request }
+
+func (c ElectUnclean) code(f *codec) Command {
+	codeUUID(f, &c.Request)
+	codePartitionID(f, &c.ID)
+	codeBool(f, &c.ValidateOnly)
+	return c
+}
+
+func (c ElectUnclean) decide(d *decision) error {
+	t, err := d.image.Resolve(c.ID)
+	if err != nil {
+		return err
+	}
+	x := d.begin(t, int(c.ID.Partition))
+	if x.Leader != wire.NoNode {
+		return invalid("%s/%d is led by node %d and needs no election", t.Name, c.ID.Partition, x.Leader)
+	}
+	if x.best(x.Replicas) == wire.NoNode {
+		x.replaceLostDirs()
+	}
+	if x.best(x.Replicas) == wire.NoNode {
+		return invalid("no replica of %s/%d is running; start one of the nodes %v", t.Name, c.ID.Partition, x.Replicas)
+	}
+	if !c.ValidateOnly {
+		x.unclean = true
+		x.finish()
+	}
+	return nil
+}

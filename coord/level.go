@@ -1,0 +1,49 @@
+package coord
+
+import "github.com/teralog/teralog/wire"
+
+// A Level is a feature level: the formats that a cluster may write. Every build
+// reads all levels up to its MaxLevel and writes only the committed one, so an
+// upgrade can be rolled back until the level is raised.
+type Level uint16
+
+// The feature levels.
+const (
+	Level1 Level = 1 // one replica for each partition; brokers do not register
+	Level2 Level = 2 // replication and everything built on it
+
+	MaxLevel = Level2
+)
+
+// Level returns the committed feature level.
+func (i *Image) Level() Level { return i.level }
+
+// Require returns UNSUPPORTED if the cluster is below the level that a feature
+// needs.
+func (i *Image) Require(level Level, feature string) error {
+	if i.level >= level {
+		return nil
+	}
+	return wire.Errorf(wire.CodeUnsupported, "feature level %d is required for %s, and the cluster is at level %d; run `teralog cluster upgrade`", level, feature, i.level)
+}
+
+// RaiseLevel raises the feature level for good. Brokers do not register at
+// level 1, so the caller must first check that every voter supports the level.
+type RaiseLevel struct{ Level Level }
+
+func (c RaiseLevel) code(f *codec) Command {
+	codeInt(f, &c.Level)
+	return c
+}
+
+func (c RaiseLevel) decide(d *decision) error {
+	switch {
+	case c.Level > MaxLevel:
+		return wire.Errorf(wire.CodeUnsupported, "the controller supports feature levels up to %d, not %d", MaxLevel, c.Level)
+	case c.Level < d.image.level:
+		return invalid("the feature level is %d and cannot be lowered", d.image.level)
+	case c.Level > d.image.level:
+		d.emit(levelRaised{c.Level, nodesOf(d.members.Voters)})
+	}
+	return nil
+}

@@ -1,0 +1,245 @@
+package coord
+
+import (
+	"slices"
+
+	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/wire"
+)
+
+// defaultVoters is how many voters a cluster gets once it has that many brokers.
+const defaultVoters = 3
+
+// member returns a copy of the broker that an operator named.
+func (d *decision) member(node wire.NodeID) (Broker, error) {
+	if b := d.broker(node); b != nil {
+		return *b, nil
+	}
+	return Broker{}, invalid("the cluster has no node %d; see `teralog node ls`", node)
+}
+
+// DrainBroker moves leadership away from a broker wherever another replica is
+// in sync, and keeps it away, also across restarts. Undo reverses that, and
+// stops a decommission from starting further moves.
+type DrainBroker struct {
+	Node wire.NodeID
+	Undo bool
+}
+
+func (c DrainBroker) code(f *codec) Command {
+	codeInt(f, &c.Node)
+	codeBool(f, &c.Undo)
+	return c
+}
+
+func (c DrainBroker) decide(d *decision) error {
+	b, err := d.member(c.Node)
+	if err != nil {
+		return err
+	}
+	if !c.Undo {
+		b.Draining = true
+		d.setBroker(b, nil)
+		return nil
+	}
+	wasLeaving := b.Leaving
+	b.Draining, b.Leaving = false, false
+	d.setBroker(b, func(x *transition) {
+		if wasLeaving && !slices.Contains(x.Assigned(), c.Node) && x.canCancelMove() {
+			x.cancelMove()
+		}
+		if x.Leader != c.Node && x.best(x.ISR) == c.Node {
+			x.lead(c.Node)
+		}
+	})
+	return nil
+}
+
+// DecommissionBroker has the controller move all replicas off a broker, take
+// its vote and then remove it. The broker may be dead. It is refused if the
+// other brokers cannot hold the replicas or form a quorum.
+type DecommissionBroker struct {
+	Request      wire.UUID // as in CreateTopic
+	Node         wire.NodeID
+	ValidateOnly bool
+}
+
+func (c DecommissionBroker) requestID() wire.UUID { return c.Request }
+
+func (c DecommissionBroker) code(f *codec) Command {
+	codeUUID(f, &c.Request)
+	codeInt(f, &c.Node)
+	codeBool(f, &c.ValidateOnly)
+	return c
+}
+
+func (c DecommissionBroker) decide(d *decision) error {
+	b, err := d.member(c.Node)
+	if err != nil {
+		return err
+	}
+	b.Leaving = true
+	d.changed = &b
+	if err := d.checkQuorum(d.wantedVoters()); err != nil {
+		return err
+	}
+	for t := range d.image.AllTopics() {
+		for n, p := range t.States {
+			if !slices.Contains(p.Assigned(), c.Node) {
+				continue
+			}
+			if p.Leader == wire.NoNode {
+				return invalid("%s/%d is offline, so its replica on node %d cannot be moved; restore a leader or delete the topic first", t.Name, n, c.Node)
+			}
+			if _, err := d.replaceLeaving(t, p); err != nil {
+				return invalid("node %d cannot be decommissioned: %s/%d has %d replicas and no other node can take one; add a node, or lower the count with `teralog topic alter %s -r N`",
+					c.Node, t.Name, n, len(p.Assigned()), t.Name)
+			}
+		}
+	}
+	if !c.ValidateOnly {
+		d.setBroker(b, nil)
+	}
+	return nil
+}
+
+// replaceLeaving returns p's replicas with other brokers in place of those that
+// are being decommissioned.
+func (d *decision) replaceLeaving(t *Topic, p *Partition) ([]wire.NodeID, error) {
+	staying := filter(p.Assigned(), func(n wire.NodeID) bool { return !d.leaving(n) })
+	return d.placement(t).extend(staying, len(p.Assigned()))
+}
+
+func (d *decision) leaving(node wire.NodeID) bool {
+	b := d.broker(node)
+	return b != nil && b.Leaving
+}
+
+// SetVoters chooses the brokers that vote on the metadata; Coord.Voters shows
+// when the change is complete. Without it, or after an empty list, the voters
+// stay as they are, except that fewer than three grow to three.
+type SetVoters struct {
+	Nodes        []wire.NodeID
+	ValidateOnly bool
+}
+
+func (c SetVoters) code(f *codec) Command {
+	codeList(f, &c.Nodes, codeInt)
+	codeBool(f, &c.ValidateOnly)
+	return c
+}
+
+func (c SetVoters) decide(d *decision) error {
+	nodes := slices.Compact(slices.Sorted(slices.Values(c.Nodes)))
+	if len(nodes) > raft.MaxMembers {
+		return invalid("%d voters; the limit is %d", len(nodes), raft.MaxMembers)
+	}
+	for _, node := range without(nodes, nodesOf(d.members.Voters)...) {
+		if b, err := d.member(node); err != nil {
+			return err
+		} else if !b.Active() || b.Leaving {
+			return invalid("node %d is down or being decommissioned, and cannot become a voter", node)
+		}
+	}
+	if len(nodes) > 0 {
+		if err := d.checkQuorum(nodes); err != nil {
+			return err
+		}
+	}
+	if !c.ValidateOnly {
+		d.emit(votersSet{nodes})
+	}
+	return nil
+}
+
+func (d *decision) checkQuorum(voters []wire.NodeID) error {
+	up := filter(voters, func(n wire.NodeID) bool { return d.broker(n).Active() })
+	if len(up) <= len(voters)/2 {
+		return invalid("the metadata would lose its quorum: %d of the %d remaining voters %v are up", len(up), len(voters), voters)
+	}
+	return nil
+}
+
+// wantedVoters returns the brokers that should vote, ascending.
+func (d *decision) wantedVoters() []wire.NodeID {
+	current := nodesOf(d.members.Voters)
+	chosen, count := d.image.voters, len(d.image.voters)
+	if count == 0 {
+		chosen, count = current, max(len(current), defaultVoters)
+	}
+	voters := filter(chosen, func(n wire.NodeID) bool { return !d.leaving(n) })
+	for len(voters) < count {
+		next := d.nextVoter(voters, current)
+		if next == wire.NoNode {
+			break
+		}
+		voters = with(voters, next)
+	}
+	if len(chosen) == 1 && len(voters) == 2 {
+		voters = voters[:1] // two voters survive no failure and have twice as many
+	}
+	return slices.Sorted(slices.Values(voters))
+}
+
+// nextVoter returns the best broker to add to voters, or NoNode: one that votes
+// already, else an active one from the rack with the fewest voters.
+func (d *decision) nextVoter(voters, current []wire.NodeID) wire.NodeID {
+	best, fewest := wire.NoNode, len(voters)+1
+	for b := range d.image.brokers.Values() {
+		if slices.Contains(voters, b.Node) || d.leaving(b.Node) {
+			continue
+		}
+		if slices.Contains(current, b.Node) {
+			return b.Node
+		}
+		if n := d.inRack(voters, b.Rack); b.Active() && n < fewest {
+			best, fewest = b.Node, n
+		}
+	}
+	return best
+}
+
+// inRack counts the nodes that are in the rack.
+func (d *decision) inRack(nodes []wire.NodeID, rack string) (count int) {
+	for _, node := range nodes {
+		if b := d.broker(node); b != nil && b.Rack == rack {
+			count++
+		}
+	}
+	return count
+}
+
+// voterChange returns the voters that Raft should change to now, or nil.
+//
+// A new voter, or the new disk of a wiped one, must be an active broker. It has
+// then followed the log as an observer, so it does not hold up commits.
+func (d *decision) voterChange() []raft.Peer {
+	nodes := d.wantedVoters()
+	if len(d.members.Outgoing) > 0 || d.checkQuorum(nodes) != nil {
+		return nil
+	}
+	var voters []raft.Peer
+	for _, node := range nodes {
+		at := slices.Index(nodesOf(d.members.Voters), node)
+		switch b := d.broker(node); {
+		case b.Active():
+			voters = append(voters, raft.Peer{ID: raft.NodeID(node), Incarnation: raft.UUID(b.Dirs[0].ID)})
+		case at >= 0:
+			voters = append(voters, d.members.Voters[at])
+		default:
+			return nil
+		}
+	}
+	if slices.Equal(voters, d.members.Voters) {
+		return nil
+	}
+	return voters
+}
+
+func nodesOf(peers []raft.Peer) []wire.NodeID {
+	nodes := make([]wire.NodeID, len(peers))
+	for n, p := range peers {
+		nodes[n] = wire.NodeID(p.ID)
+	}
+	return nodes
+}

@@ -1,0 +1,27 @@
+package coord
+
+import (
+	"math"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// AllocateProducers takes Count producer ids, 1 to MaxProducerBlock, which its
+// Result names. NextProducer gives single ones.
+type AllocateProducers struct{ Count int64 }
+
+// MaxProducerBlock is the most producer ids one command may take.
+const MaxProducerBlock = 1 << 20
+
+func (c AllocateProducers) decide(d *decision) error {
+	if c.Count < 1 || c.Count > MaxProducerBlock {
+		return invalid("a block of %d producer ids; 1 to %d are possible", c.Count, MaxProducerBlock)
+	}
+	first := d.image.nextProducer
+	if c.Count > math.MaxInt64-int64(first) {
+		return wire.Errorf(wire.CodeQuota, "producer ids are used up: the next would be %d", first)
+	}
+	d.emit(producersAllocated{first, c.Count})
+	d.result.First, d.result.Count = first, c.Count
+	return nil
+}

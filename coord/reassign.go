@@ -1,0 +1,170 @@
+package coord
+
+import (
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// Reassign moves partitions to other brokers, all of them or none. A move adds
+// the new replicas, waits until they are in sync, moves leadership if it must,
+// and only then removes the old ones.
+type Reassign struct {
+	Request      wire.UUID // as in CreateTopic
+	Moves        []Move
+	ValidateOnly bool
+}
+
+// A Move gives a partition new replicas, and replaces a move in progress.
+type Move struct {
+	ID       wire.PartitionID
+	Replicas []wire.NodeID // the preferred leader first; none cancels the move in progress
+}
+
+func (c Reassign) requestID() wire.UUID { return c.Request }
+
+func (c Reassign) code(f *codec) Command {
+	codeUUID(f, &c.Request)
+	codeList(f, &c.Moves, func(f *codec, m *Move) {
+		codePartitionID(f, &m.ID)
+		codeList(f, &m.Replicas, codeInt)
+	})
+	codeBool(f, &c.ValidateOnly)
+	return c
+}
+
+func (c Reassign) decide(d *decision) error {
+	for _, m := range c.Moves {
+		if err := d.checkMove(m); err != nil {
+			return err
+		}
+	}
+	id := func(m Move) wire.PartitionID { return m.ID }
+	err := eachListed(d, c.Moves, id, func(x *transition, m Move) error {
+		switch {
+		case len(m.Replicas) > 0:
+			return x.startMove(m.Replicas)
+		case !x.canCancelMove():
+			return invalid("the move of %s/%d cannot be cancelled now: too few of its original replicas are in sync", x.topic().Name, m.ID.Partition)
+		}
+		x.cancelMove()
+		return nil
+	})
+	if c.ValidateOnly {
+		d.records = nil
+	}
+	return err
+}
+
+func (d *decision) checkMove(m Move) error {
+	t, err := d.image.Resolve(m.ID)
+	switch {
+	case err != nil || len(m.Replicas) == 0:
+		return err
+	case len(m.Replicas) > MaxReplicas || len(with(nil, m.Replicas...)) < len(m.Replicas):
+		return invalid("the replicas of a partition are 1 to %d different nodes", MaxReplicas)
+	case int64(len(m.Replicas)) < t.Config.MinISR:
+		return invalid("%s has min.insync.replicas=%d, so a partition cannot have only %d replicas", t.Name, t.Config.MinISR, len(m.Replicas))
+	}
+	for _, node := range without(m.Replicas, d.image.Partition(m.ID).Replicas...) {
+		switch b, err := d.member(node); {
+		case err != nil:
+			return err
+		case b.Leaving:
+			return invalid("node %d is being decommissioned", node)
+		case !t.Allows(&b):
+			return invalid("node %d is in pool %q, and topic %s belongs in pool %q", node, b.Pool, t.Name, t.Config.Pool)
+		case !d.placement(t).reserve(node):
+			return invalid("node %d has no capacity for another replica", node)
+		}
+	}
+	return nil
+}
+
+func (x *transition) topic() *Topic { return x.d.image.TopicByID(x.id.Topic) }
+
+func (x *transition) startMove(target []wire.NodeID) error {
+	if x.canCancelMove() {
+		// Drop what a replaced move was adding and this one does not want.
+		x.keepReplicas(without(x.Replicas, without(x.Adding, target...)...))
+	}
+	added := without(target, x.Replicas...)
+	if len(x.Replicas)+len(added) > 2*MaxReplicas {
+		return invalid("%s/%d must finish its current move first", x.topic().Name, x.id.Partition)
+	}
+	for _, node := range added {
+		x.Replicas, x.Adding = with(x.Replicas, node), with(x.Adding, node)
+		x.Dirs = append(slices.Clip(x.Dirs), x.d.placement(x.topic()).dir(node))
+	}
+	x.Target = target
+	return nil
+}
+
+// canCancelMove reports whether the partition can do without the replicas that
+// are being added.
+func (x *transition) canCancelMove() bool {
+	needed := with(with(x.ISR, x.ELR...), x.LastKnown...)
+	return len(without(needed, x.Adding...)) == len(needed) || len(filter(without(x.ISR, x.Adding...), x.healthy)) >= x.minISR
+}
+
+func (x *transition) cancelMove() {
+	x.keepReplicas(without(x.Replicas, x.Adding...))
+	x.Target = nil
+}
+
+// maybeCompleteMove removes the old replicas once the new ones are in sync, and
+// the ISR stays as large as it was or holds the whole target.
+func (x *transition) maybeCompleteMove() {
+	if len(x.Target) == 0 {
+		return
+	}
+	ready := filter(x.Target, func(n wire.NodeID) bool { return x.InSync(n) && x.healthy(n) })
+	needed := max(x.minISR, min(len(x.Target), len(without(x.ISR, x.Adding...))))
+	if len(ready) < needed || !containsAll(without(x.Replicas, x.Adding...), without(x.Target, ready...)) {
+		return
+	}
+	x.keepReplicas(x.Target)
+	x.Target, x.Adding = nil, nil
+	if next := x.best(x.ISR); next != x.Leader {
+		x.lead(next)
+	}
+}
+
+// keepReplicas reorders the replicas and removes those that are not listed.
+func (x *transition) keepReplicas(nodes []wire.NodeID) {
+	for _, node := range without(x.Replicas, nodes...) {
+		x.discard(node)
+		x.Adding = without(x.Adding, node)
+	}
+	dirs := make([]wire.UUID, len(nodes))
+	for n, node := range nodes {
+		dirs[n], _ = x.Dir(node)
+	}
+	x.Replicas, x.Dirs = nodes, dirs
+}
+
+// discard gives up the files of node's replica.
+func (x *transition) discard(node wire.NodeID) {
+	x.leave(node, true)
+	x.ELR, x.LastKnown = without(x.ELR, node), without(x.LastKnown, node)
+	x.resetProgress()
+}
+
+// replaceLostDirs gives a new directory to each replica whose broker runs
+// without the old one. The replica starts empty there.
+func (x *transition) replaceLostDirs() {
+	for n, node := range x.Replicas {
+		if b, dir := x.replica(node); dir != nil || !b.Active() {
+			continue
+		}
+		dir := x.d.placement(x.topic()).dir(node)
+		if dir == (wire.UUID{}) {
+			continue
+		}
+		if x.Dirs[n] != (wire.UUID{}) {
+			x.discard(node)
+		}
+		x.Dirs = slices.Clone(x.Dirs)
+		x.Dirs[n] = dir
+	}
+}

@@ -1,0 +1,114 @@
+package coord
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// keyAliases maps other names of settings, mostly Kafka's, to ours. Values of
+// the names that end in ".ms" are in milliseconds.
+var keyAliases = map[string]string{
+	"retention":                 "retention.age",
+	"retention.ms":              "retention.age",
+	"segment.ms":                "segment.age",
+	"flush.ms":                  "flush.interval",
+	"max.message.bytes":         "max.batch.bytes",
+	"index.interval.bytes":      "index.interval",
+	"message.timestamp.type":    "time.type",
+	"delete.retention.ms":       "tombstone.retention",
+	"min.compaction.lag.ms":     "compaction.lag",
+	"max.compaction.lag.ms":     "compaction.max.lag",
+	"min.cleanable.dirty.ratio": "compaction.dirty.ratio",
+	"replica.lag.time.max.ms":   "replica.lag.time",
+	"remote.storage.enable":     "tier",
+	"local.retention":           "local.retention.age",
+	"local.retention.ms":        "local.retention.age",
+}
+
+// valueAliases maps "key=value", in lower case and without spaces, to the value
+// as we write it.
+var valueAliases = map[string]string{
+	"time.type=createtime":          "event",
+	"time.type=logappendtime":       "append",
+	"cleanup.policy=delete,compact": "compact,delete",
+	"cleanup.policy=both":           "compact,delete",
+	"tier=true":                     "on",
+	"tier=false":                    "off",
+	"protected=on":                  "true",
+	"protected=yes":                 "true",
+	"protected=off":                 "false",
+	"protected=no":                  "false",
+	"local.retention.age=-2":        none,
+	"local.retention.bytes=-2":      none,
+}
+
+func canonicalKey(key string) string { return cmp.Or(keyAliases[key], key) }
+
+// CanonicalSettings rewrites settings in the form in which they are stored,
+// which every version of their feature level can read. It accepts Kafka's names,
+// and -1 for no limit. What it does not understand it leaves for validation to
+// report.
+func CanonicalSettings(given []wire.Setting) []wire.Setting {
+	settings := slices.Clone(given)
+	for n, kv := range settings {
+		key := strings.TrimSpace(kv.Key)
+		if s := findSetting(canonicalKey(key)); s != nil && len(kv.Value) <= maxSettingValue {
+			settings[n] = wire.Setting{Key: s.Key, Value: s.canonical(strings.TrimSpace(kv.Value), strings.HasSuffix(key, ".ms"))}
+		}
+	}
+	return settings
+}
+
+func (s *TopicSetting) canonical(value string, millis bool) string {
+	word := strings.ToLower(strings.ReplaceAll(value, " ", ""))
+	number, err := strconv.ParseInt(value, 10, 64)
+	switch alias := valueAliases[s.Key+"="+word]; {
+	case alias != "":
+		return alias
+	case s.optional && (word == none || err == nil && (number == -1 || number == math.MaxInt64)):
+		return none
+	case slices.Contains(strings.Split(s.Bounds, ", "), word):
+		return word
+	case millis && err == nil && 0 <= number && number <= int64(never/time.Millisecond):
+		value = wire.FormatDuration(time.Duration(number) * time.Millisecond)
+	}
+	var c TopicConfig
+	if s.parse(&c, value) != nil {
+		return value
+	}
+	return s.format(&c)
+}
+
+// acceptSettings validates the settings of a new topic and returns them as they
+// are stored. A setting above the feature level may only have its default, and
+// is then left out.
+func (i *Image) acceptSettings(given []wire.Setting) (TopicConfig, []wire.Setting, error) {
+	config, settings, err := parseSettings(CanonicalSettings(given))
+	for _, kv := range settings {
+		if s := findSetting(kv.Key); s.Level > i.level {
+			if kv.Value != s.Default {
+				return config, nil, i.Require(s.Level, "the setting "+s.Key)
+			}
+			settings = withoutSetting(settings, s.Key)
+		}
+	}
+	return config, settings, err
+}
+
+func hasSetting(settings []wire.Setting, key string) bool {
+	return slices.ContainsFunc(settings, func(s wire.Setting) bool { return s.Key == key })
+}
+
+func withoutSetting(settings []wire.Setting, key string) []wire.Setting {
+	return filter(settings, func(s wire.Setting) bool { return s.Key != key })
+}
+
+func withMinISR(settings []wire.Setting, minISR int64) []wire.Setting {
+	return append(slices.Clip(withoutSetting(settings, keyMinISR)), wire.Setting{Key: keyMinISR, Value: formatWhole(minISR)})
+}

@@ -1,0 +1,232 @@
+package coord
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/coord/internal/cow"
+	"github.com/teralog/teralog/wire"
+)
+
+// The bounds of the key-value tables, in bytes, inclusive.
+const (
+	MaxKeyBytes   = 1 << 10
+	MaxValueBytes = 64 << 10
+	MaxPutBytes   = 1 << 20   // one Put
+	MaxTableBytes = 256 << 20 // one table
+)
+
+// An Item is an entry of a key-value table. Value must not be modified.
+type Item struct {
+	Key     string
+	Value   []byte
+	Version int64 // positive, and never used again, even after a delete
+}
+
+// size includes an allowance for the memory around key and value.
+func (it *Item) size() int {
+	if it == nil {
+		return 0
+	}
+	return len(it.Key) + len(it.Value) + 64
+}
+
+type table struct {
+	name    string
+	version int64
+	items   cow.Map[string, *Item]
+	bytes   int
+}
+
+func (t *table) set(key string, it *Item) {
+	t.bytes += it.size() - t.items.Get(key).size()
+	t.items.Set(key, it)
+}
+
+func (i *Image) table(name string) table {
+	if t := i.tables.Get(name); t != nil {
+		return *t
+	}
+	return table{name: name}
+}
+
+// editTable returns a table that may be changed in place.
+func (d *draft) editTable(name string) *table {
+	if t := d.tables.Get(name); d.ownTables[t] {
+		return t
+	}
+	t := d.table(name)
+	t.items = t.items.Fork()
+	d.ownTables[&t] = true
+	d.tables.Set(name, &t)
+	return &t
+}
+
+func codeTable(c *codec, ref **table) {
+	t := allocated(c, ref)
+	codeString(c, &t.name)
+	codeInt(c, &t.version)
+	items := slices.Collect(t.items.Values())
+	codeList(c, &items, func(c *codec, ref **Item) {
+		it := allocated(c, ref)
+		codeString(c, &it.Key)
+		codeBytes(c, &it.Value)
+		codeInt(c, &it.Version)
+		if c.decoding() {
+			t.set(it.Key, it)
+		}
+	})
+}
+
+// Get returns the item under key in a table, and whether there is one.
+func (i *Image) Get(table, key string) (Item, bool) {
+	if it := i.table(table).items.Get(key); it != nil {
+		return *it, true
+	}
+	return Item{}, false
+}
+
+// Items yields a table's items whose keys begin with prefix, in key order.
+func (i *Image) Items(table, prefix string) iter.Seq[Item] {
+	return func(yield func(Item) bool) {
+		for key, it := range i.table(table).items.From(prefix) {
+			if !strings.HasPrefix(key, prefix) || !yield(*it) {
+				return
+			}
+		}
+	}
+}
+
+// TableVersion returns a number that rises with every write to the table.
+func (i *Image) TableVersion(table string) int64 { return i.table(table).version }
+
+// Values of Op.Expect other than an item's version.
+const (
+	AnyVersion = 0
+	Absent     = -1
+)
+
+// An Op writes or deletes one key.
+type Op struct {
+	Table, Key string
+	Value      []byte
+	Delete     bool
+	Expect     int64 // the item's version before the Put, Absent or AnyVersion
+}
+
+func codeOp(c *codec, op *Op) {
+	codeString(c, &op.Table)
+	codeString(c, &op.Key)
+	codeBytes(c, &op.Value)
+	codeBool(c, &op.Delete)
+	codeInt(c, &op.Expect)
+}
+
+// Put applies all of its operations or none. Errors: CONFLICT if an expectation
+// fails; FENCED_EPOCH; TOO_LARGE; QUOTA if a table is full.
+type Put struct {
+	Request wire.UUID // as in CreateTopic
+	Ops     []Op
+	// Unless Fence is zero, that partition must have a leader in FenceEpoch.
+	Fence      wire.PartitionID
+	FenceEpoch wire.Epoch
+}
+
+func (c Put) requestID() wire.UUID { return c.Request }
+
+func (c Put) code(f *codec) Command {
+	codeUUID(f, &c.Request)
+	codeList(f, &c.Ops, codeOp)
+	codePartitionID(f, &c.Fence)
+	codeInt(f, &c.FenceEpoch)
+	return c
+}
+
+func (c Put) decide(d *decision) error {
+	if c.Fence != (wire.PartitionID{}) {
+		if p := d.image.Partition(c.Fence); p == nil || p.Leader == wire.NoNode || p.LeaderEpoch != c.FenceEpoch {
+			return wire.Errorf(wire.CodeFencedEpoch, "leader epoch %d of partition %v has ended", c.FenceEpoch, c.Fence)
+		}
+	}
+	bytes := 0
+	for _, op := range c.Ops {
+		if bytes += len(op.Table) + len(op.Key) + len(op.Value) + 16; bytes > MaxPutBytes {
+			return wire.Errorf(wire.CodeTooLarge, "one metadata write takes at most %d bytes", MaxPutBytes)
+		}
+		if err := d.put(op); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *decision) put(op Op) error {
+	old, exists := d.image.Get(op.Table, op.Key)
+	if !exists {
+		old.Version = Absent
+	}
+	switch {
+	case len(op.Table) > MaxKeyBytes || len(op.Key) > MaxKeyBytes || len(op.Value) > MaxValueBytes:
+		return wire.Errorf(wire.CodeTooLarge, "a key of %d bytes with a value of %d bytes; the limits are %d and %d", len(op.Key), len(op.Value), MaxKeyBytes, MaxValueBytes)
+	case op.Expect != AnyVersion && op.Expect != old.Version:
+		return wire.Errorf(wire.CodeConflict, "%s %.80q was changed by another request", op.Table, op.Key)
+	case !op.Delete && (!exists || len(op.Value) > len(old.Value)) && d.image.table(op.Table).bytes >= MaxTableBytes:
+		return wire.Errorf(wire.CodeQuota, "the metadata table %s has reached its limit of %d bytes", op.Table, MaxTableBytes)
+	}
+	d.emit(itemSet{op})
+	return nil
+}
+
+// AuditTable holds the audit records that have not reached the audit topic yet.
+// Keys are "<entry offset>/<position in the entry>", padded to sort in order.
+const AuditTable = "audit"
+
+// As submits a command on behalf of a principal. The controller checks it with
+// Options.Authorize. If the command changes anything, the same entry stores the
+// principal and puts Audit, unless empty, in AuditTable, so a failover can
+// neither lose nor repeat it. At feature level 1 only Command is submitted.
+type As struct {
+	Principal string
+	Audit     []byte
+	Command   Command // not another As
+}
+
+func (c As) code(f *codec) Command {
+	codeString(f, &c.Principal)
+	codeBytes(f, &c.Audit)
+	if f.decoding() {
+		c.Command = readCommand(f.in, false)
+	} else {
+		f.out = appendCommand(f.out, c.Command)
+	}
+	return c
+}
+
+func (c As) decide(d *decision) error {
+	if len(c.Principal) > MaxKeyBytes {
+		return wire.Errorf(wire.CodeTooLarge, "a principal of %d bytes; the limit is %d", len(c.Principal), MaxKeyBytes)
+	}
+	if d.authorize != nil {
+		if err := d.authorize(d.image, c.Principal, c.Command); err != nil {
+			return err
+		}
+	}
+	if err := d.run(c.Command); err != nil || len(d.records) == 0 {
+		return err
+	}
+	d.emit(actedAs{c.Principal})
+	if len(c.Audit) == 0 {
+		return nil
+	}
+	return d.put(Op{Table: AuditTable, Key: fmt.Sprintf("%020d/%06d", d.offset, d.position), Value: c.Audit})
+}
+
+// unwrap returns the command inside an As, or else cmd.
+func unwrap(cmd Command) Command {
+	if as, ok := cmd.(As); ok {
+		return as.Command
+	}
+	return cmd
+}

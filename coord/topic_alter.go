@@ -1,0 +1,189 @@
+package coord
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// AlterTopic changes a topic's settings, its replication factor, or both. A new
+// replication factor starts a move for each partition, as Reassign does.
+type AlterTopic struct {
+	Request      wire.UUID // as in CreateTopic
+	ID           wire.TopicID
+	Set          []wire.Setting
+	Unset        []string // keys that return to their defaults
+	Replication  int16    // 0: unchanged
+	ValidateOnly bool
+}
+
+func (c AlterTopic) requestID() wire.UUID { return c.Request }
+
+func (c AlterTopic) code(f *codec) Command {
+	codeUUID(f, &c.Request)
+	codeInt(f, &c.ID)
+	codeList(f, &c.Set, codeSetting)
+	codeList(f, &c.Unset, codeString)
+	codeInt(f, &c.Replication)
+	codeBool(f, &c.ValidateOnly)
+	return c
+}
+
+func (c AlterTopic) decide(d *decision) error {
+	old, err := d.liveTopic(c.ID)
+	if err != nil {
+		return err
+	}
+	t, err := c.altered(old)
+	if err != nil {
+		return err
+	}
+	if c.Replication != 0 || t.Config.Pool != old.Config.Pool {
+		if err := d.placement(t).checkReplication(cmp.Or(int(c.Replication), t.Replication())); err != nil {
+			return err
+		}
+	}
+	err = d.alter(t, int(c.Replication))
+	if c.ValidateOnly {
+		d.records = nil
+	}
+	return err
+}
+
+// Replication returns the fewest replicas that a partition of t has, not
+// counting those that a move is adding or removing.
+func (t *Topic) Replication() int {
+	fewest := MaxReplicas
+	for _, p := range t.States {
+		fewest = min(fewest, len(p.Assigned()), len(p.Replicas)-len(p.Adding))
+	}
+	return fewest
+}
+
+// altered returns a copy of old with the new settings.
+func (c AlterTopic) altered(old *Topic) (*Topic, error) {
+	set := CanonicalSettings(c.Set)
+	keys := slices.Clone(c.Unset)
+	for _, s := range set {
+		keys = append(keys, s.Key)
+	}
+	kept := old.Settings
+	for _, key := range keys {
+		key = canonicalKey(key)
+		if findSetting(key) == nil {
+			return nil, unknownSetting(key)
+		}
+		if old.Internal() && key != keyMinISR && (old.ID != AuditTopic || !strings.HasPrefix(key, "retention.")) {
+			return nil, wire.Errorf(wire.CodeInvalidSetting, "%s of the internal topic %s cannot be changed", key, old.Name)
+		}
+		kept = withoutSetting(kept, key)
+	}
+	t, settings := *old, slices.Concat(kept, set)
+	replication := min(old.Replication(), cmp.Or(max(int(c.Replication), 0), MaxReplicas))
+	t.chosenMinISR = hasSetting(set, keyMinISR) || old.chosenMinISR && hasSetting(kept, keyMinISR)
+	if !hasSetting(settings, keyMinISR) {
+		settings = withMinISR(settings, defaultMinISR(replication))
+	}
+	var err error
+	if t.Config, t.Settings, err = parseSettings(settings); err != nil {
+		return nil, err
+	}
+	switch {
+	case old.Config.Tiered && !t.Config.Tiered:
+		return nil, wire.Errorf(wire.CodeInvalidSetting, "tier cannot be turned off: older records of %s may exist only in the tier", t.Name)
+	case t.Config.MinISR > int64(replication) && t.Config.MinISR <= int64(c.Replication):
+		return nil, wire.Errorf(wire.CodeInvalidSetting, "min.insync.replicas=%d would stop writes until the new replicas are in sync; raise the replication factor first", t.Config.MinISR)
+	}
+	return &t, checkMinISR(t.Config.MinISR, replication)
+}
+
+// alter records the settings of t, a changed copy of a topic, and moves each
+// partition to that many replicas unless replication is 0.
+func (d *decision) alter(t *Topic, replication int) error {
+	d.emit(alteration(t, t.PurgeAt))
+	newMinISR := t.Config.MinISR != d.image.TopicByID(t.ID).Config.MinISR
+	for n, p := range t.States {
+		x := d.begin(t, n)
+		if newMinISR {
+			// Eligibility rests on the old value having stopped the high watermark.
+			// Without a leader it stands still under any value.
+			if x.PartitionEpoch++; x.Leader != wire.NoNode {
+				x.ELR, x.LastKnown = nil, with(x.LastKnown, x.ELR...)
+			}
+		}
+		if replication != 0 && replication != len(p.Assigned()) {
+			if err := x.resize(t, replication); err != nil {
+				return err
+			}
+		}
+		x.finish()
+	}
+	return nil
+}
+
+// resize starts a move to count replicas. It drops replicas that are out of sync
+// first, then those that share a rack, then the last ones.
+func (x *transition) resize(t *Topic, count int) error {
+	target, err := x.d.placement(t).extend(x.Assigned(), count)
+	if err != nil {
+		return err
+	}
+	for len(target) > count {
+		worst, highest := wire.NoNode, 0
+		for _, node := range target {
+			score := 2 * MaxReplicas
+			if x.InSync(node) {
+				score = x.d.inRack(target, x.d.broker(node).Rack)
+			}
+			if score >= highest {
+				worst, highest = node, score
+			}
+		}
+		target = without(target, worst)
+	}
+	return x.startMove(target)
+}
+
+// AddPartitions grows a topic to Total partitions.
+type AddPartitions struct {
+	Request      wire.UUID // as in CreateTopic
+	ID           wire.TopicID
+	Total        int32
+	ValidateOnly bool
+}
+
+func (c AddPartitions) requestID() wire.UUID { return c.Request }
+
+func (c AddPartitions) code(f *codec) Command {
+	codeUUID(f, &c.Request)
+	codeInt(f, &c.ID)
+	codeInt(f, &c.Total)
+	codeBool(f, &c.ValidateOnly)
+	return c
+}
+
+func (c AddPartitions) decide(d *decision) error {
+	t, err := d.liveTopic(c.ID)
+	switch {
+	case err != nil:
+		return err
+	case t.Internal():
+		return invalid("the internal topic %s has a fixed number of partitions", t.Name)
+	case int(c.Total) <= len(t.States) || c.Total > MaxTopicPartitions:
+		return invalid("%s has %d partitions; the new total must be above that and at most %d, not %d", t.Name, len(t.States), MaxTopicPartitions, c.Total)
+	}
+	more := int(c.Total) - len(t.States)
+	if err := d.checkCapacity(more); err != nil {
+		return err
+	}
+	states, err := d.placement(t).partitions(more, len(t.States[0].Assigned()))
+	if err != nil || c.ValidateOnly {
+		return err
+	}
+	for n, p := range states {
+		d.emit(partitionSet{t.partitionID(len(t.States) + n), p})
+	}
+	return nil
+}

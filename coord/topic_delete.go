@@ -1,0 +1,134 @@
+package coord
+
+import (
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// liveTopic returns the topic with that id, unless it is in the trash.
+func (d *decision) liveTopic(id wire.TopicID) (*Topic, error) {
+	t := d.image.TopicByID(id)
+	if t == nil || t.Trashed() {
+		return nil, wire.Errorf(wire.CodeTopicRecreated, "no topic has the id %d, or no longer", id)
+	}
+	d.result.Topic = id
+	return t, nil
+}
+
+// DeleteTopic deletes a topic and all its records, or moves it to the trash if
+// it has a trash.period. The id stays known as deleted until its files are gone.
+// Errors: TOPIC_RECREATED if no topic has the id; INVALID_REQUEST if it is
+// protected or internal.
+type DeleteTopic struct {
+	Request wire.UUID // as in CreateTopic
+	ID      wire.TopicID
+}
+
+func (c DeleteTopic) requestID() wire.UUID { return c.Request }
+
+func (c DeleteTopic) decide(d *decision) error {
+	switch t, err := d.liveTopic(c.ID); {
+	case err != nil:
+		return err
+	case t.Internal():
+		return invalid("the internal topic %s cannot be deleted", t.Name)
+	case t.Config.Protected:
+		return invalid("topic %[1]s is protected; to delete it, first run `teralog topic alter %[1]s -c protected=false`", t.Name)
+	case t.Config.TrashPeriod > 0:
+		d.emit(alteration(t, d.now.Wall+t.Config.TrashPeriod.Milliseconds()))
+	default:
+		d.emit(topicDeleted{t.ID})
+	}
+	return nil
+}
+
+func (d *decision) trashedTopic(name string) (*Topic, error) {
+	t := d.image.AnyTopic(name)
+	if t == nil || !t.Trashed() {
+		return nil, invalid("topic %.250q is not in the trash; a deleted topic is kept only for its trash.period", name)
+	}
+	d.result.Topic = t.ID
+	return t, nil
+}
+
+// UndeleteTopic brings a topic back from the trash, with its id and records.
+type UndeleteTopic struct {
+	Request wire.UUID // as in CreateTopic
+	Name    string
+}
+
+func (c UndeleteTopic) requestID() wire.UUID { return c.Request }
+
+func (c UndeleteTopic) code(f *codec) Command {
+	codeUUID(f, &c.Request)
+	codeString(f, &c.Name)
+	return c
+}
+
+func (c UndeleteTopic) decide(d *decision) error {
+	t, err := d.trashedTopic(c.Name)
+	if err == nil {
+		d.emit(alteration(t, 0))
+	}
+	return err
+}
+
+// PurgeTopic deletes a topic in the trash for good, and frees its name.
+type PurgeTopic struct {
+	Request wire.UUID // as in CreateTopic
+	Name    string
+}
+
+func (c PurgeTopic) requestID() wire.UUID { return c.Request }
+
+func (c PurgeTopic) code(f *codec) Command {
+	codeUUID(f, &c.Request)
+	codeString(f, &c.Name)
+	return c
+}
+
+func (c PurgeTopic) decide(d *decision) error {
+	t, err := d.trashedTopic(c.Name)
+	if err == nil {
+		d.emit(topicDeleted{t.ID})
+	}
+	return err
+}
+
+// ForgetTopics drops deleted topics. Submit it only when no data directory
+// holds anything of them any more, deleted/ included. Ids that are not those of
+// deleted topics are ignored. At most MaxBatch ids.
+type ForgetTopics struct{ IDs []wire.TopicID }
+
+func (c ForgetTopics) decide(d *decision) error {
+	if err := checkBatch(len(c.IDs)); err != nil {
+		return err
+	}
+	if known := filter(c.IDs, d.image.Deleted); len(known) > 0 {
+		d.emit(topicsForgotten{slices.Compact(slices.Sorted(slices.Values(known)))})
+	}
+	return nil
+}
+
+// ConfirmDeleted says that a broker has no files of these deleted topics. A
+// topic is forgotten when the last of its Holders has confirmed.
+type ConfirmDeleted struct {
+	Node wire.NodeID
+	IDs  []wire.TopicID
+}
+
+func (c ConfirmDeleted) code(f *codec) Command {
+	codeInt(f, &c.Node)
+	codeList(f, &c.IDs, codeInt)
+	return c
+}
+
+func (c ConfirmDeleted) decide(d *decision) error {
+	for _, id := range c.IDs {
+		if t := d.image.deleted.Get(id); t != nil && slices.Contains(t.Holders, c.Node) {
+			d.emit(deletionConfirmed{id, c.Node})
+		}
+	}
+	return checkBatch(len(c.IDs))
+}

@@ -1,0 +1,182 @@
+package coord
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// upkeepInterval is the shortest time between two passes, and
+	// idleUpkeepInterval the longest.
+	upkeepInterval     = 250 * time.Millisecond
+	idleUpkeepInterval = 10 * time.Second
+
+	// preferredDelay is how long a preferred leader must be in sync before it
+	// leads again. The delay doubles, up to maxRelapses times, whenever the broker
+	// drops out within relapseWindow of getting leadership back.
+	preferredDelay = 30 * time.Second
+	relapseWindow  = 10 * time.Minute
+	maxRelapses    = 5
+
+	never = time.Duration(math.MaxInt64)
+)
+
+// upkeep is the command that the controller gives itself. It returns leadership
+// to preferred leaders, replaces lost directories, empties and removes
+// decommissioned brokers, raises the replication of internal topics and empties
+// the trash. All of that follows from the image, so a new controller carries on
+// where the old one stopped; only the timers start again.
+type upkeep struct {
+	version wire.Offset   // of the image in the last pass
+	last    time.Duration // when that was
+	next    time.Duration // when a timer expires
+
+	inSyncSince map[wire.PartitionID]time.Duration // of preferred leaders that do not lead
+	returns     map[wire.NodeID]comeback
+}
+
+// A comeback is the last time a broker got leadership back.
+type comeback struct {
+	at       time.Duration // never once it has dropped out again
+	of       wire.PartitionID
+	relapses int
+}
+
+func (u *upkeep) due(i *Image, now time.Duration) bool {
+	return i.level >= Level2 && now-u.last >= upkeepInterval && (i.version != u.version || now >= u.next)
+}
+
+func (u *upkeep) decide(d *decision) error {
+	u.version, u.last, u.next = d.image.version, d.now.Mono, d.now.Mono+idleUpkeepInterval
+	u.noteRelapses(d)
+	waiting := u.inSyncSince
+	u.inSyncSince = map[wire.PartitionID]time.Duration{}
+	leaving := d.removeDecommissioned()
+	for t := range d.image.AllTopics() {
+		if len(d.records) < MaxBatch && u.tendTopic(d, t) {
+			continue
+		}
+		for n, p := range t.States {
+			settled := p.Leader == p.Replicas[0] && len(p.ISR) == len(p.Replicas)
+			evacuate := slices.ContainsFunc(leaving, func(n wire.NodeID) bool { return slices.Contains(p.Assigned(), n) })
+			if p.Leader == wire.NoNode || settled && !evacuate {
+				continue
+			}
+			x := d.begin(t, n)
+			u.preferLeader(x, waiting)
+			if len(d.records) < MaxBatch { // the rest follows in the next pass
+				x.replaceLostDirs()
+				if evacuate {
+					x.evacuate(t)
+				}
+				x.finish()
+			}
+		}
+	}
+	return nil
+}
+
+// removeDecommissioned removes the leaving brokers that have neither replicas
+// nor a vote, and returns the others.
+func (d *decision) removeDecommissioned() (leaving []wire.NodeID) {
+	voters := nodesOf(slices.Concat(d.members.Voters, d.members.Outgoing))
+	for b := range d.image.brokers.Values() {
+		switch {
+		case !b.Leaving:
+		case d.image.Load(b.Node).Replicas > 0 || slices.Contains(voters, b.Node):
+			leaving = append(leaving, b.Node)
+		default:
+			if slices.Contains(d.image.voters, b.Node) {
+				d.emit(votersSet{d.wantedVoters()})
+			}
+			d.emit(brokerRemoved{b.Node})
+		}
+	}
+	return leaving
+}
+
+// evacuate starts to move the partition off leaving brokers. If no broker can
+// take it now, a later pass tries again.
+func (x *transition) evacuate(t *Topic) {
+	before := x.Partition
+	if target, err := x.d.replaceLeaving(t, x.old); err != nil || x.startMove(target) != nil {
+		x.Partition = before
+	}
+}
+
+// tendTopic makes the change that is due for the whole topic, and reports
+// whether there was one.
+func (u *upkeep) tendTopic(d *decision, t *Topic) bool {
+	if t.Trashed() {
+		left := time.Duration(t.PurgeAt-d.now.Wall) * time.Millisecond
+		if left <= 0 {
+			d.emit(topicDeleted{t.ID})
+			return true
+		}
+		u.next = min(u.next, d.now.Mono+left)
+	}
+	if t.Internal() && d.maybeGrow(t) {
+		return true
+	}
+	raise := !t.chosenMinISR && t.Config.MinISR < defaultMinISR(DefaultReplication) &&
+		!slices.ContainsFunc(t.States, func(p *Partition) bool { return len(p.ISR) < DefaultReplication || len(p.Target) > 0 })
+	if !raise {
+		return false
+	}
+	raised := *t
+	raised.Config.MinISR = defaultMinISR(DefaultReplication)
+	raised.Settings = withMinISR(t.Settings, raised.Config.MinISR)
+	return d.alter(&raised, 0) == nil
+}
+
+// maybeGrow gives an internal topic more replicas if brokers have joined.
+func (d *decision) maybeGrow(t *Topic) bool {
+	before := len(d.records)
+	for n, p := range t.States {
+		if len(p.Assigned()) >= min(DefaultReplication, d.image.brokers.Len()) {
+			continue
+		}
+		want := min(DefaultReplication, d.placement(t).brokers())
+		if x := d.begin(t, n); want > len(p.Assigned()) && x.resize(t, want) == nil {
+			x.finish()
+		}
+	}
+	return len(d.records) > before
+}
+
+func (u *upkeep) noteRelapses(d *decision) {
+	for node, c := range u.returns {
+		switch p := d.image.Partition(c.of); {
+		case d.broker(node) == nil || c.at != never && d.now.Mono-c.at > relapseWindow:
+			delete(u.returns, node)
+		case c.at != never && p != nil && !p.InSync(node):
+			u.returns[node] = comeback{at: never, relapses: min(c.relapses+1, maxRelapses)}
+		}
+	}
+}
+
+// preferLeader elects the preferred leader once it has been in sync long enough.
+func (u *upkeep) preferLeader(x *transition, waiting map[wire.PartitionID]time.Duration) {
+	node, now := x.Replicas[0], x.d.now.Mono
+	if x.Leader == node || len(x.Target) > 0 || x.best(x.ISR) != node {
+		return
+	}
+	since, ok := waiting[x.id]
+	if !ok {
+		since = now
+	}
+	u.inSyncSince[x.id] = since
+	relapses := u.returns[node].relapses
+	if due := since + preferredDelay<<relapses; now < due {
+		u.next = min(u.next, due)
+		return
+	}
+	if u.returns == nil {
+		u.returns = map[wire.NodeID]comeback{}
+	}
+	u.returns[node] = comeback{now, x.id, relapses}
+	x.lead(node)
+}

@@ -1,0 +1,51 @@
+package raft
+
+// hurriedTicks is how long after the death of a leader a voter retries a failed
+// election at once, instead of waiting for an election timeout.
+const hurriedTicks = 10
+
+// PeerDown says that a node's process is known to be gone, for example because
+// its port refuses connections. If it was the leader, an election starts without
+// waiting for the timeout. A false report is harmless: the pre-vote fails while
+// a majority still hears the leader. It may be called from anywhere.
+func (d *Driver) PeerDown(id NodeID) {
+	d.call(0, func(Index, error) {}, func() { d.node.peerDown(id) })
+}
+
+func (n *Node) peerDown(id NodeID) {
+	f, ok := n.role.(*follower)
+	if !ok || f.lead == (Peer{}) || f.lead.ID != id {
+		return
+	}
+	// The survivors stand a tick apart, in the order of their ids, so that they
+	// do not split the vote.
+	f.lead, n.hurry = Peer{}, hurry{term: n.vote.Term, left: hurriedTicks}
+	for _, p := range n.log.config().members.Voters {
+		if p.ID != id && p.ID < n.c.Self.ID {
+			n.hurry.wait++
+		}
+	}
+	n.maybeHurry()
+}
+
+// A hurry is the state of a fast election.
+type hurry struct {
+	term Term // of the dead leader
+	left int  // ticks until it ends
+	wait int  // ticks until this node stands
+}
+
+// maybeHurry asks for pre-votes when it is this node's turn. It asks again
+// because the others refuse until they too have noticed the leader's death.
+func (n *Node) maybeHurry() {
+	h := &n.hurry
+	if h.left == 0 || n.role.leader(n) != (Peer{}) || n.vote.Term != h.term {
+		h.left = 0
+		return
+	}
+	h.left--
+	if h.wait--; h.wait < 0 {
+		h.wait = 1
+		n.stand()
+	}
+}
