@@ -35,9 +35,8 @@ type Result struct {
 // MaxBatch is the most partitions or topics that one command may list.
 const MaxBatch = 10_000
 
-// Barrier changes nothing. Its Result names an entry that was committed after it
-// was asked for: a node whose image shows that has seen all that was answered
-// before.
+// Barrier changes nothing. Once it is answered, the image shows every change
+// that was committed before it was submitted.
 type Barrier struct{}
 
 func (Barrier) decide(d *decision) error {

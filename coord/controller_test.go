@@ -96,7 +96,7 @@ func TestCreateTopicRefused(t *testing.T) {
 	f(create("a", -1), wire.CodeInvalidRequest)
 	f(create("a", MaxTopicPartitions+1), wire.CodeInvalidRequest)
 	f(CreateTopic{Name: "a", Partitions: 1, Replication: 3}, wire.CodeUnsupported)
-	f(CreateTopic{Name: "a", Partitions: 1, Replication: 0}, wire.CodeUnsupported)
+	f(CreateTopic{Name: "a", Partitions: 1, Replication: -1}, wire.CodeUnsupported)
 	f(create("a", 1, "flash=sync"), wire.CodeInvalidSetting)
 	f(create("taken", 1), wire.CodeTopicExists)
 

@@ -136,7 +136,7 @@ func Open(dir *storage.Dir, o Options, now mem.Now) (*Coord, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := newCoord(m, o)
+	c := newCoord(levelGuard{m}, o)
 	c.found = m.log.Recovery()
 	for _, step := range []func() error{
 		func() error { return c.bootstrap(m, self) },
@@ -315,6 +315,10 @@ func (c *Coord) fill(p *proposal, e env) {
 		}
 		for tasks := len(q.waiting()); tasks > 0 && len(p.changes) < maxEntry; tasks-- {
 			t := q.pop()
+			if t.cmd == Command(Barrier{}) && p.image.level >= Level2 {
+				c.confirm(t)
+				continue
+			}
 			if e.dirs == nil && createsPartitions(t.cmd) {
 				e.dirs = append([]DirSpace{}, c.o.Dirs()...)
 			}
@@ -322,6 +326,18 @@ func (c *Coord) fill(p *proposal, e env) {
 			p.urgent = p.urgent || n == brokerPriority
 		}
 	}
+}
+
+// confirm answers a Barrier after a round of heartbeats, without writing.
+func (c *Coord) confirm(t task) {
+	c.loop.driver.Read(func(_ raft.Index, err error) {
+		if err != nil {
+			t.done(Result{}, wire.Errorf(wire.CodeNotLeader, "node %d cannot confirm that it is the controller: %v", c.o.Node, err))
+			return
+		}
+		c.publish()
+		t.done(Result{Offset: c.Image().version}, nil)
+	})
 }
 
 // maybeChangeVoters starts the change of Raft's membership that is due. A

@@ -1,6 +1,9 @@
 package coord
 
-import "github.com/teralog/teralog/wire"
+import (
+	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/wire"
+)
 
 // A Level is a feature level: the formats that a cluster may write. Every build
 // reads all levels up to its MaxLevel and writes only the committed one, so an
@@ -46,4 +49,51 @@ func (c RaiseLevel) decide(d *decision) error {
 		d.emit(levelRaised{c.Level, nodesOf(d.members.Voters)})
 	}
 	return nil
+}
+
+// A levelGuard raises the data directory's feature level before the first entry
+// or snapshot of a higher level is stored, so that older builds refuse the
+// directory instead of misreading it.
+type levelGuard struct{ *metalog }
+
+func (g levelGuard) Append(entries []raft.Entry) error {
+	for n := 0; n < len(entries) && g.Level() < int(MaxLevel); n++ {
+		if err := g.RaiseLevel(int(levelOf(entries[n]))); err != nil {
+			return err
+		}
+	}
+	return g.metalog.Append(entries)
+}
+
+func (g levelGuard) Stage(s raft.Snapshot, offset uint64, data []byte) error {
+	if offset == 0 {
+		if err := g.RaiseLevel(int(snapshotLevel(data))); err != nil {
+			return err
+		}
+	}
+	return g.metalog.Stage(s, offset, data)
+}
+
+// levelOf returns the level that an entry raises the cluster to, or Level1.
+func levelOf(e raft.Entry) Level {
+	level := Level1
+	if e.Kind != raft.Command {
+		return level
+	}
+	changes, _ := readEntry(e.Data) // replay reports an error
+	for _, c := range changes {
+		for _, r := range c.records {
+			if raised, ok := r.(levelRaised); ok {
+				level = raised.level
+			}
+		}
+	}
+	return level
+}
+
+// snapshotLevel returns the level of a snapshot, given its first bytes.
+func snapshotLevel(state []byte) Level {
+	r := wire.NewReader(state)
+	r.I64() // the version
+	return Level(max(-r.I64(), int64(Level1)))
 }

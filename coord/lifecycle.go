@@ -11,7 +11,7 @@ const maxRegistrationBytes = 256 << 10
 
 // RegisterBroker announces a broker process and fences the one before it. The
 // broker stays fenced until UnfenceBroker. A repeat with the same Incarnation
-// changes nothing.
+// only updates the listeners.
 type RegisterBroker struct {
 	Registration
 	// Previous is the broker epoch that this registration replaces, or 0. With
@@ -42,6 +42,10 @@ func (c RegisterBroker) decide(d *decision) error {
 	}
 	switch {
 	case old.Incarnation == c.Incarnation:
+		if b := *old; !slices.Equal(b.Listeners, c.Listeners) {
+			b.Listeners = c.Listeners
+			d.emit(brokerSet{&b})
+		}
 		return nil
 	case old.Epoch != c.Previous:
 		return wire.Errorf(wire.CodeConflict, "node %d has broker epoch %d, not %d", c.Node, old.Epoch, c.Previous)

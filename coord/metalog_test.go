@@ -83,7 +83,7 @@ func (n *node) do(cmd Command) (Result, error) {
 	return o.result, o.err
 }
 
-func (n *node) term() wire.Epoch { return n.coord.loop.log.(*metalog).vote.kept.term }
+func (n *node) term() wire.Epoch { return n.coord.loop.log.(levelGuard).metalog.vote.kept.term }
 
 // A world is what clients were told, and what they asked without an answer.
 type world struct {
@@ -362,7 +362,7 @@ func TestDamageBelowSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	m := n.coord.loop.log.(*metalog)
+	m := n.coord.loop.log.(levelGuard).metalog
 	spoilt, err := m.log.View().Find(5, 6, 1)
 	if err != nil || len(m.snapshots) != 2 || m.snapshots[0].Index > 5 || m.snapshots[1].Index < 7 {
 		t.Fatalf("snapshots %v: %v", m.snapshots, err)
@@ -445,7 +445,7 @@ func TestVoteFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	name := metadataFiles(t, disk, "vote")[0]
-	newest := int64(n.coord.loop.log.(*metalog).vote.kept.sequence%2) * voteSlot
+	newest := int64(n.coord.loop.log.(levelGuard).metalog.vote.kept.sequence%2) * voteSlot
 
 	f := func(change func(*storage.MemFS) error, refused bool) {
 		t.Helper()
@@ -590,7 +590,7 @@ func TestOnDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		if at == 1 { // a kill: the files stay as they are, the lock goes
-			n.coord.loop.log.(*metalog).abandon()
+			n.coord.loop.log.(levelGuard).metalog.abandon()
 			err = n.dir.Abandon()
 		} else {
 			err = n.stop()

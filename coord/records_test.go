@@ -127,7 +127,7 @@ func TestReplayRefuses(t *testing.T) {
 	f(producersAllocated{1001, 0})
 	f(producersAllocated{1001, -1})
 	f(producersAllocated{1001, math.MaxInt64 - 1000})
-	i.Topic("b").Partitions[0].Epoch = math.MaxInt32
+	i.Topic("b").States[0].LeaderEpoch = math.MaxInt32
 	f(epochsBumped{i.Topic("b").Partitions[0].Dir})
 }
 

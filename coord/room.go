@@ -75,3 +75,11 @@ func isFull(err error) bool {
 func noFiles(err error) bool {
 	return !errors.Is(err, storage.ErrSync) && (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE))
 }
+
+// Level returns the feature level of the data directory.
+func (m *metalog) Level() int { return m.dir.Level() }
+
+// RaiseLevel raises the feature level of the data directory.
+func (m *metalog) RaiseLevel(level int) error {
+	return m.withReserve(func() error { return m.dir.RaiseLevel(level) })
+}

@@ -37,7 +37,8 @@ func TestSettings(t *testing.T) {
 
 	f(func(c *TopicConfig) {
 		*c = TopicConfig{FlushBytes: 64 << 20, FlushInterval: time.Second, SegmentBytes: 1 << 30, SegmentAge: 7 * day,
-			RetentionAge: 7 * day, MaxBatchBytes: 1 << 20, IndexInterval: 4 << 10, ProducerRetention: day}
+			RetentionAge: 7 * day, MaxBatchBytes: 1 << 20, IndexInterval: 4 << 10, ProducerRetention: day,
+			MinISR: 1, ReplicaLagTime: 5 * time.Second, TombstoneRetention: day, DirtyRatio: 0.5}
 	})
 	f(func(c *TopicConfig) { c.Flush = FlushSync }, "flush=sync")
 	f(func(c *TopicConfig) {
@@ -64,12 +65,12 @@ func TestSettingsRefused(t *testing.T) {
 
 	f(`did you mean "retention.age"?`, "retention.ago=7d")
 	f(`did you mean "flush.bytes"?`, "flush.byte=1MiB")
-	f("known are cache.bytes, flush, flush.bytes", "compaction=on")
+	f("known are cache.bytes, cleanup.policy", "compaction=on")
 	f("known are", "=")
 	f("flush is set twice", "flush=sync", "time.type=event", "flush=sync")
 	f("none of async, interval, sync", "flush=always")
 	f("none of async, interval, sync", "flush=")
-	f("not a size", "segment.bytes=1G")
+	f("not a size", "segment.bytes=1X")
 	f("not a size", "segment.bytes=-1")
 	f("not a size", "segment.bytes=none") // only limits can be none
 	f("it takes 4KiB to 2047MiB", "segment.bytes=2GiB")

@@ -49,7 +49,7 @@ func (c *Coord) foundLevel(m *metalog) error {
 		return err
 	}
 	raised := change{records: []record{levelRaised{c.o.Level, nodesOf(first.Voters)}}}
-	if err := m.Append([]raft.Entry{{Index: 2, Term: 1, Kind: raft.Command, Data: joinEntry(1, appendChange(nil, raised))}}); err != nil {
+	if err := c.loop.log.Append([]raft.Entry{{Index: 2, Term: 1, Kind: raft.Command, Data: joinEntry(1, appendChange(nil, raised))}}); err != nil {
 		return err
 	}
 	return m.Sync()
