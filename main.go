@@ -3,17 +3,13 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"embed"
-	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -36,13 +32,14 @@ type command struct {
 
 var commands = []command{
 	{"serve", "run a broker", broker.Serve},
+	{"dev", "run a local cluster", dev},
 	{"topic", "create, list, describe and delete topics", cli.Topic},
 	{"produce", "write records from stdin or a file", cli.Produce},
 	{"consume", "read records by offset or by time", cli.Consume},
 	{"offsets", "show where the partitions of a topic begin and end", cli.Offsets},
 	{"config", "validate a configuration file and show the effective settings", broker.ConfigCommand},
 	{"log", "inspect and verify the files of a stopped broker", broker.Log},
-	{"demo", "load real records, read them back, kill the broker, check everything", demo},
+	{"demo", "load real records into three brokers, kill a leader, check everything", demo},
 	{"bench", "measure this machine and Teralog on it", benchRun},
 	{"sim", "run a simulated broker through crashes and power cuts", sim.Run},
 	{"ping", "check that the brokers respond", cli.Ping},
@@ -139,74 +136,16 @@ func demo(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer)
 	if err != nil {
 		return err
 	}
-	return bench.Demo(ctx, args, dir, startBroker, out, notes)
+	return bench.Demo(ctx, args, dir, bench.StartChild, out, notes)
+}
+
+func dev(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
+	return bench.Dev(ctx, args, bench.StartChild, out, notes)
 }
 
 func benchRun(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	if len(args) > 0 && args[0] == "raft" {
 		return broker.RaftLoad(ctx, args[1:], in, out, notes) // bench knows no raft
 	}
-	return bench.Run(ctx, args, startBroker, in, out, notes)
-}
-
-// startBroker runs this same binary as a broker in a process of its own, so
-// that it can be killed and its cost told from ours: a bench.Start. Its log
-// goes to broker.log beside its data.
-func startBroker(dir, listen string, flags ...string) (*bench.Broker, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, err
-	}
-	logName := filepath.Join(dir, "broker.log")
-	log, err := os.OpenFile(logName, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		return nil, err
-	}
-	defer log.Close()
-	child := exec.Command(self, append([]string{"serve", "--data-dir", filepath.Join(dir, "data"), "--listen", listen}, flags...)...)
-	child.Stderr = log
-	child.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	ready, err := child.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	if err := child.Start(); err != nil {
-		return nil, err
-	}
-	line, _ := bufio.NewReader(ready).ReadString('\n')
-	addr, ok := said(line, "ready: listen ")
-	if !ok {
-		child.Process.Kill()
-		return nil, fmt.Errorf("the broker did not become ready (%w); its log is %s", child.Wait(), logName)
-	}
-	b := &bench.Broker{Addr: addr, PID: child.Process.Pid}
-	b.HTTP, _ = said(line, ", http ")
-	b.Kill = func() error {
-		if err := child.Process.Kill(); err != nil {
-			return err
-		}
-		child.Wait() // "signal: killed" is what was asked for
-		return nil
-	}
-	b.Stop = func() error {
-		if err := child.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
-			return err
-		}
-		if err := child.Wait(); err != nil {
-			return fmt.Errorf("the broker ended with %v", err) // whose exit code is not ours
-		}
-		return nil
-	}
-	return b, nil
-}
-
-// said returns what stands in a broker's ready line after word, up to the next
-// comma.
-func said(line, word string) (string, bool) {
-	_, rest, ok := strings.Cut(strings.TrimSpace(line), word)
-	value, _, _ := strings.Cut(rest, ",")
-	return value, ok
+	return bench.Run(ctx, args, bench.StartChild, in, out, notes)
 }

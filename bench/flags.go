@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -27,6 +28,9 @@ func newFlags(help string) *flags {
 // parse reads args, which are flags only. If help was asked for it is printed
 // to out and the error is flag.ErrHelp.
 func (f *flags) parse(args []string, out io.Writer) error {
+	if f.Lookup("o") != nil && f.Lookup("output") == nil {
+		wire.AliasFlag(f.FlagSet, "o", "output")
+	}
 	switch rest, err := wire.ParseFlags(f.FlagSet, args); {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprintf(out, "%s\nFlags:\n", f.help)
@@ -69,8 +73,8 @@ func (v value[T]) Set(s string) (err error) {
 func oneOf(to *string, words ...string) flag.Value {
 	return value[string]{to, func(s string) (string, error) {
 		for _, w := range words {
-			if s == w {
-				return s, nil
+			if strings.EqualFold(s, w) || s == "-1" && w == "all" { // Kafka's spelling of acks=all
+				return w, nil
 			}
 		}
 		known := strings.Join(words, ", ")
@@ -151,4 +155,24 @@ func formatCount(n int64) string {
 		return strconv.FormatInt(n/1e3, 10) + "k"
 	}
 	return strconv.FormatInt(n, 10)
+}
+
+// A usage error ends the process with 2.
+type usage struct{ error }
+
+func (usage) ExitCode() int { return 2 }
+
+// run parses args and calls do, unless they ask for help.
+func (f *flags) run(ctx context.Context, args []string, out io.Writer, do func() error) error {
+	err := f.parse(args, out)
+	if err == nil {
+		err = do()
+	}
+	switch {
+	case errors.Is(err, flag.ErrHelp):
+		return nil
+	case err != nil && ctx.Err() != nil && errors.Is(err, context.Canceled):
+		return interrupted{}
+	}
+	return err
 }

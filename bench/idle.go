@@ -11,8 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -31,11 +30,11 @@ const idleSpare = 100
 func benchIdle(ctx context.Context, args []string, start Start, _ io.Reader, out, notes io.Writer) error {
 	l := newLoad("idle")
 	f := newFlags(idleHelp)
-	var limit unix.Rlimit
-	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
+	limit, err := host.MaxOpenFiles()
+	if err != nil {
 		return err
 	}
-	most := int64(limit.Cur) - idleSpare
+	most := limit - idleSpare
 	conns := min(10_000, most)
 	l.brokerFlags(f)
 	l.outputFlags(f)
@@ -44,7 +43,7 @@ func benchIdle(ctx context.Context, args []string, start Start, _ io.Reader, out
 	f.Var(duration(&l.duration), "duration", "how long they stay open")
 	l.refine = func() error {
 		if conns < 1 || conns > most {
-			return usage{fmt.Errorf("--connections %d: a process may have %d descriptors here, so it is 1 to %d (ulimit -n)", conns, limit.Cur, most)}
+			return usage{fmt.Errorf("--connections %d: a process may have %d descriptors here, so it is 1 to %d (ulimit -n)", conns, limit, most)}
 		}
 		if l.server != "" && l.pid == 0 {
 			return usage{errors.New("--server without --broker-pid: nobody could say what memory it takes")}
@@ -154,8 +153,8 @@ func dialAll(ctx context.Context, t *target, n int, m *meter) ([]*wire.Conn, err
 // come from several addresses, since there are not ports enough on one.
 func dialerFor(addr string, i int) wire.Dialer {
 	d := &net.Dialer{Timeout: 10 * time.Second}
-	host, _, _ := net.SplitHostPort(addr)
-	if ip := net.ParseIP(host).To4(); ip.IsLoopback() && i >= portsEach {
+	name, _, _ := net.SplitHostPort(addr)
+	if ip := net.ParseIP(name).To4(); ip.IsLoopback() && i >= portsEach {
 		d.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(1+i/portsEach))}
 	}
 	return d

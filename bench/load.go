@@ -6,11 +6,13 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/bench/internal/cluster"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
 )
@@ -27,6 +29,8 @@ type load struct {
 	keep     bool            // its files stay
 	dir      string          // where our own broker's directory is made
 
+	nodes      int // brokers to start
+	replicas   int // 0: the default, or what the topic has
 	topic      string
 	partitions int    // 0: 1, or what the topic has
 	flush      string // "": async, or what the topic has
@@ -63,7 +67,7 @@ type load struct {
 
 // newLoad returns the defaults of a workload.
 func newLoad(workload string) *load {
-	return &load{workload: workload, topic: "bench", size: 1 << 10, producers: 1, consumers: 1, acks: "all",
+	return &load{workload: workload, topic: "bench", nodes: 1, size: 1 << 10, producers: 1, consumers: 1, acks: "all",
 		batch: 64 << 10, inFlight: 5, warmUp: 2 * time.Second, duration: 10 * time.Second, format: "text"}
 }
 
@@ -76,9 +80,16 @@ func (l *load) brokerFlags(f *flags) {
 	f.StringVar(&l.server, "server", "", "host:port of the broker to load (by default one is started for the run)")
 	f.IntVar(&l.pid, "broker-pid", 0, "process of that broker, if it runs on this machine: its CPU and memory are reported")
 	f.StringVar(&l.http, "broker-http", "", "host:port of that broker's metrics")
+	wire.AliasFlag(f.FlagSet, "server", "servers")
 	l.tlsFiles.Flags(f.FlagSet)
 	f.BoolVar(&l.keep, "keep", false, "leave the directory of our own broker, and say where it is")
-	f.StringVar(&l.dir, "dir", "", "where the directory of our own broker is made (by default the directory for temporary files)")
+	l.clusterFlags(f)
+}
+
+func (l *load) clusterFlags(f *flags) {
+	f.IntVar(&l.nodes, "nodes", l.nodes, "brokers to start")
+	f.IntVar(&l.replicas, "replicas", 0, "replicas of each partition (default 3, or the number of brokers if fewer)")
+	f.StringVar(&l.dir, "dir", "", "parent of the brokers' temporary directory (default: the system's)")
 }
 
 func (l *load) topicFlags(f *flags) {
@@ -144,6 +155,8 @@ func (l *load) check() error {
 		v, least, most int64
 	}{
 		{"partitions", int64(l.partitions), 0, 100_000},
+		{"nodes", int64(l.nodes), 1, cluster.MaxNodes},
+		{"replicas", int64(l.replicas), 0, math.MaxInt16},
 		{"size", l.size, 0, 15 << 20},
 		{"keys", l.keys, 0, 10_000_000},
 		{"producers", int64(l.producers), 1, 10_000},
@@ -167,6 +180,10 @@ func (l *load) check() error {
 		err = fmt.Errorf("--warm-up-records %d are less than one for each of %d producers", l.warmBy, l.producers)
 	case l.buffer != 0 && l.buffer < l.cost():
 		err = fmt.Errorf("--window %d has no room for a record, which takes %d", l.buffer, l.cost())
+	case l.server == "" && l.replicas > l.nodes:
+		err = fmt.Errorf("--replicas %d requires as many brokers, but --nodes is %d", l.replicas, l.nodes)
+	case l.server != "" && l.nodes > 1:
+		err = errors.New("--nodes starts local brokers and excludes --server")
 	case l.duration <= 0:
 		err = errors.New("--duration must be more than 0")
 	case l.server == "" && (l.pid != 0 || l.http != ""):

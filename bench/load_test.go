@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 )
@@ -516,12 +517,12 @@ func TestResident(t *testing.T) {
 }
 
 func TestProcess(t *testing.T) {
-	before, err := cpuTime(os.Getpid())
+	before, err := host.CPUTime(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for after := before; after == before; {
-		if after, err = cpuTime(os.Getpid()); err != nil {
+		if after, err = host.CPUTime(os.Getpid()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -529,7 +530,7 @@ func TestProcess(t *testing.T) {
 	if err != nil || anonymous <= 0 || all < anonymous {
 		t.Fatalf("%d bytes resident, %d anonymous: %v", all, anonymous, err)
 	}
-	if _, err := cpuTime(1 << 22); err == nil { // above what the kernel gives out
+	if _, err := host.CPUTime(1 << 22); err == nil { // above what the kernel gives out
 		t.Fatal("CPU time of no process")
 	}
 }

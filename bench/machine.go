@@ -11,7 +11,7 @@ import (
 	"runtime/debug"
 	"strings"
 
-	"golang.org/x/sys/unix"
+	"github.com/teralog/teralog/bench/internal/host"
 )
 
 // A Machine is what a figure belongs to. What cannot be found out is "unknown"
@@ -34,10 +34,7 @@ func machineOf(dir string) Machine {
 	if _, err := fmt.Sscan(procField("/proc/meminfo", "MemTotal"), &kB); err == nil {
 		m.MemoryBytes = kB << 10
 	}
-	var u unix.Utsname
-	if unix.Uname(&u) == nil {
-		m.Kernel = unix.ByteSliceToString(u.Sysname[:]) + " " + unix.ByteSliceToString(u.Release[:])
-	}
+	m.Kernel = host.Kernel()
 	m.Commit = commit()
 	return m
 }

@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/teralog/teralog/bench/internal/host"
 )
 
 // tick is how often records fall due at rates above one a tick: in bursts,
@@ -74,6 +74,5 @@ func pause(ctx context.Context, d time.Duration) {
 			return
 		}
 	}
-	ts := unix.NsecToTimespec(int64(max(time.Until(until), 0)))
-	unix.Nanosleep(&ts, nil) // one that a signal cuts short is followed by another
+	host.Sleep(time.Until(until))
 }

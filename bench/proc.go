@@ -14,20 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/teralog/teralog/bench/internal/host"
 )
-
-// cpuTime returns the CPU time that a process has used, all its threads
-// together, those that have ended included. Unlike /proc/PID/stat, which
-// counts in ticks of 10 ms, the process's clock is exact.
-func cpuTime(pid int) (time.Duration, error) {
-	const scheduler = 2 // which clock of the process: the one that counts nanoseconds on a CPU
-	var ts unix.Timespec
-	if err := unix.ClockGettime(int32(^pid)<<3|scheduler, &ts); err != nil {
-		return 0, fmt.Errorf("CPU time of process %d: %w", pid, err)
-	}
-	return time.Duration(ts.Nano()), nil
-}
 
 // residentBytes returns the memory of a process: all of it, and what of it is
 // not backed by files.
@@ -120,11 +108,14 @@ type mark struct {
 // cpu reads only clocks and counters, which costs next to nothing.
 func (t *target) cpu() (m mark) {
 	m.at = time.Now()
-	if t.PID != 0 {
-		m.broker, _ = cpuTime(t.PID) // it may have died, which the load will notice
-		m.resident, m.own, _ = residentBytes(t.PID)
+	for _, b := range t.brokers() {
+		if b.PID != 0 {
+			used, _ := host.CPUTime(b.PID) // it may have died, which the load will notice
+			resident, own, _ := residentBytes(b.PID)
+			m.broker, m.resident, m.own = m.broker+used, m.resident+resident, m.own+own
+		}
 	}
-	m.client, _ = cpuTime(os.Getpid())
+	m.client, _ = host.CPUTime(os.Getpid())
 	m.taken = takenSoFar()
 	return m
 }
@@ -134,13 +125,27 @@ func (t *target) cpu() (m mark) {
 func (t *target) mark(ctx context.Context) (m mark, err error) {
 	var page map[string]float64
 	if t.HTTP != "" {
-		page, err = ReadPage(context.WithoutCancel(ctx), t.HTTP)
+		page, err = t.metrics(context.WithoutCancel(ctx))
 	}
 	samples := []metrics.Sample{{Name: "/gc/heap/allocs:objects"}, {Name: "/cpu/classes/gc/total:cpu-seconds"}}
 	metrics.Read(samples)
 	m = t.cpu()
 	m.page, m.allocs, m.gc = page, float64(samples[0].Value.Uint64()), samples[1].Value.Float64()
 	return m, err
+}
+
+func (t *target) metrics(ctx context.Context) (map[string]float64, error) {
+	sum := map[string]float64{}
+	for _, b := range t.brokers() {
+		page, err := ReadPage(ctx, b.HTTP)
+		if err != nil {
+			return nil, err
+		}
+		for name, v := range page {
+			sum[name] += v
+		}
+	}
+	return sum, nil
 }
 
 // profiled calls f and writes a profile of it, if one was asked for.

@@ -78,6 +78,8 @@ type Asked struct {
 	WindowBytes int64  `json:"window_bytes"`
 	InFlight    int    `json:"in_flight"`
 	LingerMS    int64  `json:"linger_ms"`
+	Nodes       int    `json:"nodes"` // brokers whose cost is summed
+	Replicas    int    `json:"replicas"`
 }
 
 // Latency is in microseconds.
@@ -145,7 +147,7 @@ func (l *load) result(t *target) *Result {
 	machine := machineOf(dir)
 	r := &Result{Workload: l.workload, Command: l.command, Started: time.Now().UTC().Format(time.RFC3339), Machine: machine, Commit: machine.Commit}
 	r.Asked = Asked{RecordBytes: l.size, Keys: l.keys, Headers: len(l.recordHeaders()), Partitions: l.partitions, Producers: l.producers, Consumers: l.consumers, Acks: l.acks,
-		Flush: l.flush, Codec: l.codec.String(), BatchBytes: l.batch, WindowBytes: l.window(), InFlight: l.inFlight, LingerMS: l.linger.Milliseconds()}
+		Flush: l.flush, Codec: l.codec.String(), BatchBytes: l.batch, WindowBytes: l.window(), InFlight: l.inFlight, Nodes: l.nodes, Replicas: l.replicas, LingerMS: l.linger.Milliseconds()}
 	if l.rate > 0 {
 		r.AskedRate = &l.rate
 	}

@@ -24,6 +24,9 @@ type Broker struct {
 	// Kill ends it at once (SIGKILL), Stop cleanly (SIGTERM). Both return when
 	// the process has ended.
 	Kill, Stop func() error
+
+	// Exited is closed when the process has ended. It may be nil.
+	Exited <-chan struct{}
 }
 
 const runHelp = `Usage: teralog bench WORKLOAD [flags]
@@ -39,7 +42,7 @@ is removed afterwards.
 Workloads:
 `
 
-const unitsHelp = `  raft     the metadata of three nodes: proposals a second, and how long each takes
+const unitsHelp = `  raft         metadata proposals on three nodes: throughput and latency
 
 MB are 10^6 bytes and GB 10^9; KiB, MiB and GiB are powers of 1024. Bytes of
 records are those of their keys and values. teralog bench WORKLOAD --help lists
@@ -58,6 +61,10 @@ var workloads = []workload{
 	{"e2e", "from the producer to a consumer that waits: how long each record takes", benchE2E},
 	{"idle", "connections that do nothing: what memory each takes", benchIdle},
 	{"backlog", "read what is not in memory while others write: what that does to them", benchBacklog},
+	{"failover", "write stall after a leader is killed, suspended or stopped", benchFailover},
+	{"replication", "CPU cost and latency of three replicas", benchReplication},
+	{"partitions", "CPU and memory of idle replicated partitions", benchPartitions},
+	{"stability", "leader changes under sustained load", benchStability},
 	{"limits", "what this machine could do at best, by the smallest programs that do the same", benchLimits},
 	{"probe", "", benchProbe},
 	{"suite", "every workload beside the limit of this machine, as tables and a page", benchSuite},
@@ -75,7 +82,7 @@ func Run(ctx context.Context, args []string, start Start, in io.Reader, out, not
 		fmt.Fprint(help, runHelp)
 		for _, w := range workloads {
 			if w.summary != "" {
-				fmt.Fprintf(help, "  %-8s %s\n", w.name, w.summary)
+				fmt.Fprintf(help, "  %-12s %s\n", w.name, w.summary)
 			}
 		}
 		fmt.Fprint(help, unitsHelp)

@@ -7,23 +7,25 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
 )
 
-// A target is the broker under load.
+// A target is the cluster under load.
 type target struct {
-	*Broker
-	c    *client.Client
-	tls  *tls.Config // nil: plaintext
-	dir  string      // its files, if it is our own child
-	keep bool
+	*Broker // the first
+	servers []string
+	local   *localCluster // nil with --server
+	c       *client.Client
+	tls     *tls.Config // nil: plaintext
+	dir     string      // its files, if it is our own child
+	keep    bool
 }
 
 // dialTime is how long the broker that was named may take to be there.
@@ -31,27 +33,20 @@ const dialTime = 5 * time.Second
 
 // open starts a broker, or takes the one named.
 func (l *load) open(start Start) (*target, error) {
-	t := &target{Broker: &Broker{Addr: l.server, HTTP: l.http, PID: l.pid}}
+	t := &target{Broker: &Broker{Addr: l.server, HTTP: l.http, PID: l.pid}, servers: strings.Split(l.server, ",")}
 	var err error
 	if t.tls, err = l.tlsFiles.Config(); err != nil {
 		return nil, usage{fmt.Errorf("TLS: %w", err)}
 	}
 	if l.server == "" {
-		dir, err := os.MkdirTemp(l.dir, "teralog-bench-")
-		if err != nil {
+		if t.local, err = startCluster(context.Background(), start, l.dir, max(l.nodes, 1), l.serve...); err != nil {
 			return nil, err
 		}
-		if t.Broker, err = start(dir, "127.0.0.1:0", append([]string{"--http", "127.0.0.1:0"}, l.serve...)...); err != nil {
-			os.RemoveAll(dir)
-			return nil, fmt.Errorf("start a broker: %w", err)
-		}
-		t.dir, t.keep = dir, l.keep
-	} else if conn, err := net.DialTimeout("tcp", l.server, dialTime); err != nil {
-		return nil, fmt.Errorf("no broker listens at %s: %w", l.server, err) // the client would go on trying
-	} else {
-		conn.Close()
+		t.Broker, t.servers, t.dir, t.keep = (*Broker)(t.local.Process(1)), t.local.Servers(), t.local.dir, l.keep
+	} else if t.Addr, err = firstListening(t.servers); err != nil {
+		return nil, fmt.Errorf("no broker listens at %s: %w", l.server, err) // the client would keep trying
 	}
-	c, err := client.New(client.Options{Servers: []string{t.Addr}, TLS: t.tls, Name: "teralog-bench"})
+	c, err := client.New(client.Options{Servers: t.servers, TLS: t.tls, Name: "teralog-bench"})
 	if err != nil {
 		return nil, errors.Join(usage{err}, t.close())
 	}
@@ -64,13 +59,32 @@ func (t *target) close() (err error) {
 	if t.c != nil {
 		t.c.Close()
 	}
-	if t.dir == "" {
+	switch {
+	case t.local == nil:
 		return nil
+	case t.keep:
+		return t.local.Close()
 	}
-	if err = t.Stop(); !t.keep {
-		err = errors.Join(err, os.RemoveAll(t.dir))
+	return t.local.close()
+}
+
+func firstListening(servers []string) (addr string, err error) {
+	for _, addr = range servers {
+		var conn net.Conn
+		if conn, err = net.DialTimeout("tcp", addr, dialTime); err == nil {
+			return addr, conn.Close()
+		}
 	}
-	return err
+	return "", err
+}
+
+// brokers returns the brokers whose CPU time, memory and metrics are summed.
+func (t *target) brokers() []*Broker {
+	all := []*Broker{t.Broker}
+	for id := 2; t.local != nil && id <= len(t.servers); id++ {
+		all = append(all, (*Broker)(t.local.Process(id)))
+	}
+	return all
 }
 
 // prepareTime is how long a topic may take to be made, which is long for one
@@ -85,7 +99,7 @@ func (t *target) prepare(ctx context.Context, l *load) error {
 		return err
 	}
 	defer c.Close()
-	spec := client.TopicSpec{Name: l.topic, Partitions: int32(max(l.partitions, 1)), Settings: l.settings.or("flush", cmp.Or(l.flush, flushWords[0]))}
+	spec := client.TopicSpec{Name: l.topic, Partitions: int32(max(l.partitions, 1)), Replication: int16(l.replicas), Settings: l.settings.or("flush", cmp.Or(l.flush, flushWords[0]))}
 	if l.batch > wire.DefaultMaxBatch {
 		spec.Settings = settings(spec.Settings).or("max.batch.bytes", strconv.FormatInt(l.batch, 10))
 	}
@@ -99,7 +113,14 @@ func (t *target) prepare(ctx context.Context, l *load) error {
 		return err
 	}
 	have := settings(ds[0].Settings)
-	if exists {
+	replicas := 1
+	if len(ds[0].Replicas) > 0 {
+		replicas = len(ds[0].Replicas[0].Replicas)
+	}
+	if l.replicas != 0 && l.replicas != replicas {
+		return usage{fmt.Errorf("topic %q has %d replicas, not %d; name another --topic", l.topic, replicas, l.replicas)}
+	}
+	if l.replicas = replicas; exists {
 		if n := len(ds[0].Partitions); l.partitions != 0 && n != l.partitions {
 			return usage{fmt.Errorf("topic %q has %d partitions, not %d; name another --topic", l.topic, n, l.partitions)}
 		}
@@ -114,6 +135,9 @@ func (t *target) prepare(ctx context.Context, l *load) error {
 		}
 	}
 	l.partitions, l.flush = len(ds[0].Partitions), cmp.Or(have.get("flush"), flushWords[0])
+	if l.nodes > 1 {
+		return t.local.AwaitHealthy(ctx)
+	}
 	return nil
 }
 
@@ -132,13 +156,16 @@ func same(a, b string) bool {
 // logFiles returns the segment files of the load's topic on our own broker,
 // those of a partition oldest first.
 func (t *target) logFiles(l *load) (byPartition [][]string, err error) {
-	for p := range l.partitions {
-		names, err := filepath.Glob(filepath.Join(t.dir, "data", "topics", l.topic, fmt.Sprintf("partition-%04d", p), "*.log"))
+	for i := range l.partitions * len(t.servers) {
+		dir, p := t.local.Dir(1+i/l.partitions), i%l.partitions
+		names, err := filepath.Glob(filepath.Join(dir, "data", "topics", l.topic, fmt.Sprintf("partition-%04d", p), "*.log"))
 		if err != nil {
 			return nil, err
 		}
 		slices.Sort(names)
-		byPartition = append(byPartition, names)
+		if len(names) > 0 {
+			byPartition = append(byPartition, names)
+		}
 	}
 	return byPartition, nil
 }

@@ -114,6 +114,12 @@ func (l *Latency) text() string {
 
 func (a *Asked) text() string {
 	text := fmt.Sprintf("records of %d bytes, %s", a.RecordBytes, few(a.Partitions, "partition"))
+	if a.Replicas > 1 {
+		text += ", " + few(a.Replicas, "replica")
+	}
+	if a.Nodes > 1 {
+		text += ", " + few(a.Nodes, "broker")
+	}
 	if a.Keys > 0 {
 		text += fmt.Sprintf(", %s keys", group(a.Keys))
 	}

@@ -40,7 +40,7 @@ func Produce(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 	f.notes.w = notes
 	f.formats("text", "jsonl")
 	s := newSource(f)
-	codec := f.String("z", "none", "compression: none, gzip, snappy, lz4 or zstd")
+	codec := f.String("z", "none", "compression: none, gzip, snappy or zstd")
 	acks := f.String("acks", "all", "acknowledgement to wait for: 0 (none), 1 (the leader), all or -1 (all in-sync replicas)")
 	file := f.String("file", "", "read this file instead of standard input")
 	quiet := f.Bool("q", false, "do not print acknowledgements")

@@ -1,4 +1,4 @@
-package bench
+package demo
 
 import (
 	"bufio"
@@ -88,8 +88,8 @@ const (
 
 // flights loads them with a kill half-way, reads them back and looks into
 // windows of time.
-func (d *demo) flights(ctx context.Context, dir fs.FS) error {
-	text, err := fs.ReadFile(dir, "flights-2001.expect.json")
+func (d *demo) flights(ctx context.Context) error {
+	text, err := fs.ReadFile(d.data, "flights-2001.expect.json")
 	if err != nil {
 		return err
 	}
@@ -100,7 +100,11 @@ func (d *demo) flights(ctx context.Context, dir fs.FS) error {
 	if err := d.topic(ctx, flightsTopic, flightsPartitions); err != nil {
 		return err
 	}
-	acked, err := d.loadFlights(ctx, dir, truth.Records)
+	victim, err := d.leader(ctx, flightsTopic)
+	if err != nil {
+		return err
+	}
+	acked, err := d.loadFlights(ctx, victim, truth.Records)
 	if err != nil {
 		return err
 	}
@@ -122,7 +126,7 @@ func (d *demo) flights(ctx context.Context, dir fs.FS) error {
 		s.Seconds = 0 // its rate says nothing: most of what is read is dropped
 		d.add(s, fmt.Sprintf("%d records, delay %d min", w.Records, w.DelaySum), fmt.Sprintf("%d records, delay %d min", n, sum))
 	}
-	return nil
+	return d.rejoin(ctx, "flights", flightsTopic, victim)
 }
 
 // place is where the broker said a record lies.
@@ -131,28 +135,23 @@ type place struct {
 	offset    wire.Offset
 }
 
-// loadFlights returns where each acknowledged line lies. The broker is killed
-// when half of them were acknowledged; the producer goes on by itself.
-func (d *demo) loadFlights(ctx context.Context, dir fs.FS, want int64) (map[place]string, error) {
-	half := want / 2
-	l, err := d.load(half)
+// loadFlights returns the position of each acknowledged line. The victim is
+// killed half-way and stays down; the producer finds the new leaders by itself.
+func (d *demo) loadFlights(ctx context.Context, victim int, want int64) (map[place]string, error) {
+	l, err := d.load()
 	if err != nil {
 		return nil, err
 	}
-	killed := make(chan error, 1)
-	go func() {
-		select {
-		case <-l.wake:
-			killed <- d.crash()
-		case <-ctx.Done():
-			killed <- ctx.Err()
-		}
-	}()
 	acked := make(map[place]string, want)
 	sent := 0
-	err = readFlights(dir, func(f flight) error {
+	err = readFlights(d.data, func(f flight) error {
 		if sent++; sent%5000 == 0 {
 			d.say("flights: %d of %d sent", sent, want)
+		}
+		if int64(sent) == want/2 {
+			if err := l.kill(d.cluster, victim); err != nil {
+				return err
+			}
 		}
 		return l.send(ctx, client.Record{Topic: flightsTopic, Key: []byte(f.origin), Value: []byte(f.line), Time: f.time},
 			func(a client.Ack) { acked[place{a.Partition, a.Offset}] = f.line })
@@ -160,11 +159,8 @@ func (d *demo) loadFlights(ctx context.Context, dir fs.FS, want int64) (map[plac
 	if err != nil {
 		return nil, err
 	}
-	s, err := l.finish(ctx, "flights: load, broker killed at "+strconv.FormatInt(half, 10))
+	s, err := l.finish(ctx, fmt.Sprintf("flights: load, leader %d killed half-way", victim))
 	if err != nil {
-		return nil, err
-	}
-	if err := <-killed; err != nil {
 		return nil, err
 	}
 	d.add(s, fmt.Sprintf("%d acknowledged", want), fmt.Sprintf("%d acknowledged", len(acked)))

@@ -1,4 +1,4 @@
-package bench
+package demo
 
 import (
 	"context"
@@ -74,7 +74,11 @@ func (d *demo) orders(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := d.loadOrders(ctx); err != nil {
+	victim, err := d.leader(ctx, ordersTopic)
+	if err != nil {
+		return err
+	}
+	if err := d.loadOrders(ctx, victim); err != nil {
 		return err
 	}
 	if err := d.readOrders(ctx); err != nil {
@@ -96,19 +100,27 @@ func (d *demo) orders(ctx context.Context) error {
 		return err
 	}
 	s.Name = "orders: faulty window replayed and compensated"
-	return d.checkRepair(ctx, s, want)
+	if err := d.checkRepair(ctx, s, want); err != nil {
+		return err
+	}
+	return d.rejoin(ctx, "orders", ordersTopic, victim)
 }
 
 // loadOrders sends the events in the order of their time, orders interleaved
 // as they are in life.
-func (d *demo) loadOrders(ctx context.Context) error {
+func (d *demo) loadOrders(ctx context.Context, victim int) error {
 	const total = orderCount * len(stages)
-	l, err := d.load(0)
+	l, err := d.load()
 	if err != nil {
 		return err
 	}
 	next := [len(stages)]int{}
-	for range total {
+	for n := range total {
+		if n == total/2 {
+			if err := l.kill(d.cluster, victim); err != nil {
+				return err
+			}
+		}
 		stage := 0
 		for s := range stages {
 			if next[s] < orderCount && (next[stage] == orderCount || stageTime(next[s], s).Before(stageTime(next[stage], stage))) {
@@ -120,7 +132,7 @@ func (d *demo) loadOrders(ctx context.Context) error {
 		}
 		next[stage]++
 	}
-	s, err := l.finish(ctx, "orders: load, six stages each")
+	s, err := l.finish(ctx, fmt.Sprintf("orders: load, leader %d killed half-way", victim))
 	d.add(s, fmt.Sprintf("%d events", total), fmt.Sprintf("%d events", s.Records))
 	return err
 }
@@ -168,7 +180,7 @@ func (d *demo) repair(ctx context.Context, most int) (step, error) {
 	}); err != nil {
 		return step{}, err
 	}
-	l, err := d.load(0)
+	l, err := d.load()
 	if err != nil {
 		return step{}, err
 	}

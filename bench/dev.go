@@ -1,0 +1,138 @@
+package bench
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"math"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"text/tabwriter"
+	"time"
+
+	"github.com/teralog/teralog/bench/internal/cluster"
+)
+
+const devHelp = `Usage: teralog dev [flags] [-- SERVE-FLAGS]
+
+Runs a cluster on this machine until Ctrl-C, and prints the process id and
+addresses of each broker. Kill one to watch a failover. A port that is in use is
+replaced by a free one. Flags after -- are passed to every broker.
+
+  teralog dev --nodes 3
+  teralog dev --data-dir ./cluster --restart-after 10s
+`
+
+type devBroker struct {
+	Node    int    `json:"node"`
+	PID     int    `json:"pid"`
+	Address string `json:"address"`
+	Kafka   string `json:"kafka"`
+	Console string `json:"console"`
+	Log     string `json:"log"`
+}
+
+// Dev is the command `teralog dev`.
+func Dev(ctx context.Context, args []string, start Start, out, notes io.Writer) error {
+	f := newFlags(devHelp)
+	config, format := cluster.Config{Start: start.process}, "table"
+	f.IntVar(&config.Nodes, "nodes", 3, "number of brokers")
+	f.StringVar(&config.Dir, "data-dir", "", "keep the data in this directory and use it again (by default it is removed at exit)")
+	f.IntVar(&config.Port, "port", 7400, "client port of broker 1, which the others follow; 0: any free ports")
+	kafkaPort := f.Int("kafka-port", 9092, "the same for the Kafka protocol")
+	httpPort := f.Int("http-port", 7480, "the same for the console and metrics")
+	restart := f.Duration("restart-after", 0, "restart a broker this long after it exits (by default it stays down)")
+	f.Var(oneOf(&format, "table", "json"), "o", "table or json")
+	var serveFlags, kafka []string
+	if i := slices.Index(args, "--"); i >= 0 {
+		args, serveFlags = args[:i], args[i+1:]
+	}
+	config.Flags = func(node int) []string {
+		kafka = append(kafka, cluster.Address(*kafkaPort, node))
+		return append([]string{"--http", cluster.Address(*httpPort, node), "--kafka-listen", kafka[node-1]}, serveFlags...)
+	}
+	return f.run(ctx, args, out, func() error {
+		if min(config.Port, *kafkaPort, *httpPort) < 0 || max(config.Port, *kafkaPort, *httpPort) > math.MaxUint16 {
+			return usage{errors.New("a port is 0 to 65535")}
+		}
+		return runCluster(ctx, config, func(c *cluster.Cluster) error {
+			events := log.New(notes, "", 0)
+			if config.Port != 0 && !strings.HasSuffix(c.Servers()[0], fmt.Sprint(":", config.Port)) {
+				events.Printf("port %d is in use; set TERALOG_SERVERS to reach this cluster", config.Port)
+			}
+			if err := printBrokers(out, format, c, kafka); err != nil {
+				return err
+			}
+			var all sync.WaitGroup
+			for i := range config.Nodes {
+				all.Go(func() { superviseBroker(ctx, c, i+1, *restart, events) })
+			}
+			all.Wait()
+			<-ctx.Done() // brokers restarted by hand still use the directory
+			return nil
+		})
+	})
+}
+
+func printBrokers(out io.Writer, format string, c *cluster.Cluster, kafka []string) error {
+	var brokers []devBroker
+	for i, addr := range c.Servers() {
+		p := c.Process(i + 1)
+		brokers = append(brokers, devBroker{i + 1, p.PID, addr, kafka[i], "http://" + p.HTTP, filepath.Join(c.Dir(i+1), "broker.log")})
+	}
+	servers := strings.Join(c.Servers(), ",")
+	if format == "json" {
+		return json.NewEncoder(out).Encode(map[string]any{"servers": servers, "brokers": brokers})
+	}
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "NODE\tPID\tADDRESS\tKAFKA\tCONSOLE\tLOG")
+	for _, b := range brokers {
+		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\t%s\n", b.Node, b.PID, b.Address, b.Kafka, b.Console, b.Log)
+	}
+	fmt.Fprintf(w, "\nready: Ctrl-C stops the cluster. In another terminal:\n  export TERALOG_SERVERS=%s\n", servers)
+	return w.Flush()
+}
+
+// superviseBroker reports each exit of a broker, and restarts it after delay
+// unless that is 0.
+func superviseBroker(ctx context.Context, c *cluster.Cluster, node int, delay time.Duration, events *log.Logger) {
+	for {
+		select {
+		case <-c.Process(node).Exited:
+		case <-ctx.Done():
+			return
+		}
+		c.Kill(node) // marks it as down
+		if delay <= 0 {
+			events.Printf("broker %d exited; to start it again:\n  teralog %s", node, shellQuote(c.Args(node)))
+			return
+		}
+		events.Printf("broker %d exited; restarting it in %v", node, delay)
+		if pause(ctx, delay); ctx.Err() != nil {
+			return
+		}
+		if err := c.Restart(node); err != nil {
+			events.Printf("broker %d: %v", node, err)
+			return
+		}
+		events.Printf("broker %d is running again, pid %d", node, c.Process(node).PID)
+	}
+}
+
+var shellSafe = regexp.MustCompile(`^[\w@:,./=-]+$`)
+
+func shellQuote(args []string) string {
+	words := slices.Clone(args)
+	for i, w := range words {
+		if !shellSafe.MatchString(w) {
+			words[i] = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(words, " ")
+}
