@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -79,7 +80,7 @@ func TestUnitVerified(t *testing.T) {
 	if err := os.WriteFile(unit, []byte(strings.Replace(string(text), "/usr/local/bin/teralog", self, 1)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command(analyze, "verify", "--man=no", unit).CombinedOutput(); err != nil || len(out) > 0 {
+	if out, err := exec.Command(analyze, "verify", "--man=no", unit).CombinedOutput(); err != nil || len(unknownCachestat.ReplaceAll(out, nil)) > 0 {
 		t.Errorf("verify: %v\n%s", err, out)
 	}
 	out, err := exec.Command(analyze, "security", "--offline=true", unit).CombinedOutput()
@@ -162,5 +163,72 @@ func TestOperationsNames(t *testing.T) {
 	}
 	if len(names) < 10 {
 		t.Errorf("docs/OPERATIONS.md names %d metrics", len(names))
+	}
+}
+
+// unknownCachestat matches the warning of a systemd that predates the call.
+var unknownCachestat = regexp.MustCompile(`.*(ignoring: cachestat|cachestat is not known).*\n`)
+
+// TestUnitAllowsOurCalls compares the unit's filter, as systemd expands it, with
+// the system calls named in the broker's source.
+func TestUnitAllowsOurCalls(t *testing.T) {
+	listing, err := exec.Command("systemd-analyze", "syscall-filter").Output()
+	if err != nil {
+		t.Skip("systemd-analyze:", err)
+	}
+	groups, group := map[string][]string{"@known": {"cachestat"}}, ""
+	for line := range strings.Lines(string(listing)) {
+		if name := strings.TrimSpace(line); line[0] == '@' {
+			group = name
+		} else if name != "" && name[0] != '#' {
+			groups[group] = append(groups[group], name)
+		}
+	}
+	fold := func(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
+	allowed := map[string]bool{}
+	var set func(names []string, allow bool)
+	set = func(names []string, allow bool) {
+		for _, name := range names {
+			allowed[fold(name)] = allow
+			set(groups[name], allow)
+		}
+	}
+	set(groups["@known"], false)
+	for _, filter := range directives(t)["SystemCallFilter"] {
+		names, deny := strings.CutPrefix(filter, "~")
+		set(strings.Fields(names), !deny)
+	}
+	out, err := exec.Command("grep", "-rhoE", "--include=*.go", "--exclude=*_test.go", `\b(unix|syscall)\.\w+`,
+		".", "../storage", "../repl", "../coord", "../wire", "../mem").Output()
+	if err != nil || !strings.Contains(string(out), "unix.Fdatasync") {
+		t.Fatalf("searching the source: %v", err)
+	}
+	for call := range strings.FieldsSeq(string(out)) {
+		_, name, _ := strings.Cut(call, ".")
+		if ok, known := allowed[fold(strings.TrimPrefix(name, "SYS_"))]; known && !ok && name != "Syscall" && name != "Signal" {
+			t.Errorf("the unit refuses %s", call)
+		}
+	}
+}
+
+func TestInstallChecksTheFileAndKeepsModes(t *testing.T) {
+	root, onPath := t.TempDir(), t.TempDir()
+	etc := filepath.Join(root, "etc/teralog")
+	script, err := filepath.Abs("../deploy/install.sh")
+	if err = errors.Join(err, os.MkdirAll(etc, 0o700), os.WriteFile(onPath+"/teralog", []byte("#!/bin/sh\n"), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	for _, status := range []string{"1", "0"} {
+		if err := os.WriteFile(root+"/teralog", []byte("#!/bin/sh\nexit "+status), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		cmd := exec.Command(script, "teralog")
+		cmd.Dir, cmd.Env = root, append(os.Environ(), "DESTDIR="+root, "PATH="+onPath+":"+os.Getenv("PATH"))
+		if out, err := cmd.CombinedOutput(); (err == nil) != (status == "0") {
+			t.Errorf("installing a binary that exits with %s: %v\n%s", status, err, out)
+		}
+	}
+	if info, err := os.Stat(etc); err != nil || info.Mode().Perm() != 0o700 {
+		t.Errorf("the mode of %s changed: %v", etc, err)
 	}
 }

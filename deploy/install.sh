@@ -9,6 +9,8 @@ set -eu
 
 usage="usage: deploy/install.sh BINARY"
 binary=${1:?$usage}
+# Without a slash the shell would run a program from PATH, not the file installed.
+case $binary in /*) ;; *) binary=./$binary ;; esac
 from=$(cd "$(dirname "$0")" && pwd)
 root=${DESTDIR:-}
 config=$root/etc/teralog/teralog.conf
@@ -28,7 +30,10 @@ if [ -z "$root" ] && ! getent passwd teralog >/dev/null; then
 	useradd --system --user-group --home-dir /var/lib/teralog --no-create-home --shell /usr/sbin/nologin teralog
 fi
 
-install -d -m 0755 "$root/usr/local/bin" "$root/etc/teralog" "$root/etc/systemd/system" "$root/etc/sysctl.d"
+# Existing directories keep their modes and owners.
+for dir in usr/local/bin etc/teralog etc/systemd/system etc/sysctl.d; do
+	[ -d "$root/$dir" ] || install -d -m 0755 "$root/$dir"
+done
 
 # The configuration, for the broker to read and for root to change. A new binary
 # must like it before it takes the old one's place.
@@ -46,7 +51,8 @@ install -m 0644 "$from/systemd/teralog.service" "$root/etc/systemd/system/teralo
 install -m 0644 "$from/systemd/sysctl.conf" "$root/etc/sysctl.d/90-teralog.conf"
 
 if [ -z "$root" ]; then
-	install -d -m 0700 -o teralog -g teralog /var/lib/teralog
+	[ -d /var/lib/teralog ] || install -d -m 0700 -o teralog -g teralog /var/lib/teralog
+	[ "$(stat -L -c %u /var/lib/teralog)" -ne 0 ] || chown teralog:teralog /var/lib/teralog # a new mount point
 	sysctl -q -p /etc/sysctl.d/90-teralog.conf || echo "install.sh: not every kernel setting was taken; a broker works without them" >&2
 	systemctl daemon-reload
 fi

@@ -192,7 +192,8 @@ func (d *Dir) clearLeftover(dir string) error {
 func (d *Dir) make(dir string, m manifest, o Options, untrusted bool, now mem.Now) (l *Log, err error) {
 	defer func() {
 		if err != nil {
-			d.fs.RemoveAll(dir) // else the next Create does
+			d.fs.Remove(path.Join(dir, manifestName)) // this needs no descriptor
+			d.fs.RemoveAll(dir)                       // else the next Create does
 		}
 	}()
 	if err := d.makeFolder(dir); err != nil {
@@ -209,7 +210,7 @@ func (d *Dir) make(dir string, m manifest, o Options, untrusted bool, now mem.No
 		err = writeManifest(d.fs, dir, m)
 	}
 	if err != nil {
-		l.Close()
+		l.release()
 		return nil, err
 	}
 	return l, nil
@@ -348,6 +349,9 @@ func (d *Dir) move(moves ...move) (n int, err error) {
 	}
 	for _, parent := range parents {
 		es, err := d.fs.ReadDir(parent)
+		if noDescriptors(err) {
+			break
+		}
 		if err == nil && len(es) == 0 && parent != d.path {
 			err = d.fs.Remove(parent) // the topic's last; a start removes it else
 		}

@@ -1,0 +1,133 @@
+package objstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"iter"
+	"path"
+	"strings"
+
+	"github.com/teralog/teralog/storage"
+)
+
+// A dirStore keeps each object in a file, usually on a mount that all brokers share.
+type dirStore struct {
+	fs   storage.FS
+	root string
+}
+
+const uploadSuffix = ".upload"
+
+func (s *dirStore) Put(_ context.Context, key string, r io.Reader) error {
+	name := path.Join(s.root, key)
+	if err := s.fs.Mkdir(path.Dir(name)); err != nil {
+		return err
+	}
+	err := s.write(name+uploadSuffix, r)
+	if err == nil {
+		err = s.fs.Rename(name+uploadSuffix, name)
+	}
+	if err != nil {
+		s.fs.Remove(name + uploadSuffix) // else AbortUploads does
+		return err
+	}
+	// Another broker may have created a parent and died before it synced it.
+	for name != s.root {
+		name = path.Dir(name)
+		if err := s.fs.SyncDir(name); err != nil {
+			return err
+		}
+	}
+	if err := s.fs.SyncDir(path.Dir(s.root)); !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return nil
+}
+
+// write makes a durable file and reads it back.
+func (s *dirStore) write(name string, r io.Reader) error {
+	f, err := s.fs.Open(name, storage.Create)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	sent, stored, buf := crc32.NewIEEE(), crc32.NewIEEE(), make([]byte, 128<<10)
+	n, err := io.CopyBuffer(io.NewOffsetWriter(f, 0), io.TeeReader(r, sent), buf)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(f.Truncate(n), f.Sync()); err != nil {
+		return err
+	}
+	f.DropCache(0, 0)
+	defer f.DropCache(0, 0)
+	if _, err := io.CopyBuffer(stored, io.NewSectionReader(f, 0, n), buf); err != nil {
+		return err
+	}
+	if stored.Sum32() != sent.Sum32() {
+		return fmt.Errorf("%s does not read back as it was written", name)
+	}
+	return nil
+}
+
+func (s *dirStore) Get(_ context.Context, key string, off int64, p []byte) error {
+	name := path.Join(s.root, key)
+	f, err := s.fs.Open(name, storage.Read)
+	if err == nil {
+		defer f.Close()
+		_, err = f.ReadAt(p, off)
+	}
+	if err != io.EOF && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if entries, _ := s.fs.ReadDir(s.root); len(entries) == 0 {
+		return fmt.Errorf("%s is empty or unreadable; is it mounted?", s.root)
+	}
+	return fmt.Errorf("%s: %w", name, ErrMissing)
+}
+
+func (s *dirStore) Delete(_ context.Context, key string) error {
+	name := path.Join(s.root, key)
+	if err := s.fs.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	for dir := path.Dir(name); dir != s.root && s.fs.Remove(dir) == nil; { // only empty ones go
+		dir = path.Dir(dir)
+	}
+	return nil
+}
+
+func (s *dirStore) List(_ context.Context, prefix string) iter.Seq2[Object, error] {
+	return func(yield func(Object, error) bool) {
+		s.walk(prefix, func(o Object, err error) bool { return strings.HasSuffix(o.Key, uploadSuffix) || yield(o, err) })
+	}
+}
+
+func (s *dirStore) AbortUploads(ctx context.Context, prefix string, dead func(string) bool) (failure error) {
+	s.walk(prefix, func(o Object, err error) bool {
+		if key, ok := strings.CutSuffix(o.Key, uploadSuffix); ok && dead(key) {
+			err = s.Delete(ctx, o.Key)
+		}
+		failure = err
+		return err == nil
+	})
+	return failure
+}
+
+func (s *dirStore) walk(prefix string, yield func(Object, error) bool) (more bool) {
+	entries, err := s.fs.ReadDir(path.Join(s.root, prefix))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		yield(Object{}, err)
+		return false
+	}
+	for _, e := range entries {
+		if e.Dir && !s.walk(prefix+e.Name+"/", yield) || !e.Dir && !yield(Object{prefix + e.Name, e.Size}, nil) {
+			return false
+		}
+	}
+	return true
+}

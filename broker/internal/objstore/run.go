@@ -1,0 +1,66 @@
+package objstore
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"strconv"
+	"sync"
+	"time"
+)
+
+const maxAttempts = 5
+
+// do sends r, and retries temporary failures with exponential back-off and jitter.
+func (s *s3Store) do(ctx context.Context, r *request) error {
+	for attempt, pause := 1, s.backoff; ; attempt, pause = attempt+1, 2*pause {
+		retry, err := s.attempt(ctx, r, time.Now())
+		if err == nil {
+			return nil
+		}
+		if retry && attempt < maxAttempts {
+			select {
+			case <-time.After(pause/2 + rand.N(pause/2)):
+				continue
+			case <-ctx.Done():
+			}
+		}
+		return fmt.Errorf("%s s3://%s/%s%s: %w", r.method, s.bucket, s.prefix, r.key, err)
+	}
+}
+
+// putParts uploads body and the rest of r, several parts at a time.
+func (s *s3Store) putParts(ctx context.Context, key, upload string, body []byte, r io.Reader) (parts []*uploadedPart, err error) {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var running sync.WaitGroup
+	slots := make(chan struct{}, partsInFlight)
+	for len(body) > 0 && ctx.Err() == nil {
+		if len(parts) == maxParts {
+			fail(fmt.Errorf("%s needs more than %d parts", key, maxParts))
+			break
+		}
+		part := &uploadedPart{PartNumber: len(parts) + 1}
+		parts = append(parts, part)
+		req := &request{method: http.MethodPut, key: key, body: body,
+			query: url.Values{"uploadId": {upload}, "partNumber": {strconv.Itoa(part.PartNumber)}}}
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			if err := s.do(ctx, req); err != nil {
+				fail(err)
+				return
+			}
+			part.ETag = req.etag
+			releasePart(req.body)
+		})
+		if body, err = s.readPart(r); err != nil {
+			fail(err)
+		}
+	}
+	running.Wait()
+	return parts, context.Cause(ctx)
+}

@@ -1,0 +1,95 @@
+package objstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+)
+
+// An s3Store is a prefix of an S3 bucket.
+type s3Store struct {
+	client         *http.Client
+	base           url.URL // of the bucket, without a trailing slash
+	bucket, prefix string  // the prefix is empty or ends in a slash
+	region         string
+	getenv         func(string) string
+	partBytes      int
+	backoff        time.Duration // before the first retry, at most
+}
+
+func newS3(c Config, bucket, prefix string) (Store, error) {
+	region := cmp.Or(c.Region, c.Getenv("AWS_REGION"), c.Getenv("AWS_DEFAULT_REGION"), "us-east-1")
+	endpoint := cmp.Or(c.Endpoint, c.Getenv("AWS_ENDPOINT_URL_S3"), c.Getenv("AWS_ENDPOINT_URL"))
+	if !bucketName.MatchString(region) {
+		return nil, fmt.Errorf("tier-region %q is not a region such as eu-west-1", region)
+	}
+	base, err := url.Parse(strings.TrimRight(cmp.Or(endpoint, "https://s3."+region+".amazonaws.com"), "/"))
+	if err != nil || base.Scheme != "http" && base.Scheme != "https" || base.Host == "" || base.User != nil || base.RawQuery != "" {
+		return nil, errors.New("tier-endpoint must be http://host:port or https://host:port, without credentials or a query")
+	}
+	// A wildcard certificate does not cover a bucket name with dots.
+	if c.Addressing == "virtual" || c.Addressing != "path" && endpoint == "" && !strings.Contains(bucket, ".") {
+		base.Host = bucket + "." + base.Host
+	} else {
+		base.Path += "/" + bucket
+	}
+	if prefix != "" {
+		prefix += "/"
+	}
+	return &s3Store{client: newHTTPClient(), base: *base, bucket: bucket, prefix: prefix, region: region,
+		getenv: c.Getenv, partBytes: partBytes, backoff: 100 * time.Millisecond}, nil
+}
+
+func (s *s3Store) Get(ctx context.Context, key string, off int64, p []byte) error {
+	return s.do(ctx, &request{method: http.MethodGet, key: key, off: off, into: p})
+}
+
+func (s *s3Store) Delete(ctx context.Context, key string) error {
+	return ignoreMissing(s.do(ctx, &request{method: http.MethodDelete, key: key}))
+}
+
+func ignoreMissing(err error) error {
+	if errors.Is(err, ErrMissing) {
+		return nil
+	}
+	return err
+}
+
+var errEndlessListing = errors.New("the object store returned a truncated listing that cannot be continued")
+
+func (s *s3Store) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
+	return func(yield func(Object, error) bool) {
+		query := url.Values{"list-type": {"2"}, "prefix": {s.prefix + prefix}}
+		for {
+			var page struct {
+				XMLName               struct{} `xml:"ListBucketResult"`
+				Contents              []Object
+				IsTruncated           bool
+				NextContinuationToken string
+			}
+			err := s.do(ctx, &request{method: http.MethodGet, query: query, result: &page})
+			if token := page.NextContinuationToken; err == nil && page.IsTruncated && (token == "" || token == query.Get("continuation-token")) {
+				err = errEndlessListing
+			}
+			if err != nil {
+				yield(Object{}, err)
+				return
+			}
+			for _, o := range page.Contents {
+				if !yield(Object{strings.TrimPrefix(o.Key, s.prefix), o.Size}, nil) {
+					return
+				}
+			}
+			if !page.IsTruncated {
+				return
+			}
+			query.Set("continuation-token", page.NextContinuationToken)
+		}
+	}
+}

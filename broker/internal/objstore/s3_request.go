@@ -1,0 +1,147 @@
+package objstore
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/xml"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+)
+
+// maxResponse bounds an XML response, in bytes.
+const maxResponse = 8 << 20
+
+func newHTTPClient() *http.Client {
+	return &http.Client{
+		Timeout: 2 * time.Minute, // a request moves at most one part
+		// A redirect would carry the session token to another host.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		Transport: &http.Transport{
+			Proxy:                 http.ProxyFromEnvironment,
+			DialContext:           (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
+			TLSHandshakeTimeout:   5 * time.Second,
+			ResponseHeaderTimeout: 15 * time.Second,
+			IdleConnTimeout:       15 * time.Second,
+			MaxIdleConnsPerHost:   32,
+			DisableCompression:    true,
+		},
+	}
+}
+
+// A request is one S3 call, which may be repeated.
+type request struct {
+	method string
+	key    string // "" addresses the bucket
+	query  url.Values
+	body   []byte
+
+	off    int64
+	into   []byte // receives the object's bytes from off on
+	result any    // receives the XML response
+	etag   string // of the response
+}
+
+func (s *s3Store) url(r *request) string {
+	u := s.base
+	u.Path += "/"
+	if r.key != "" {
+		u.Path += s.prefix + r.key
+	}
+	u.RawPath, u.RawQuery = canonicalPath(u.Path), canonicalQuery(r.query)
+	return u.String()
+}
+
+// attempt sends r once. With an error it reports whether a retry may help.
+func (s *s3Store) attempt(ctx context.Context, r *request, now time.Time) (retry bool, err error) {
+	c, err := loadCredentials(s.getenv)
+	if err != nil {
+		return false, err
+	}
+	req, err := http.NewRequestWithContext(ctx, r.method, s.url(r), bytes.NewReader(r.body))
+	if err != nil {
+		return false, err
+	}
+	if r.into != nil {
+		req.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", r.off, r.off+int64(len(r.into))-1))
+	}
+	sign(req, sha256.Sum256(r.body), c, s.region, now)
+	resp, err := s.client.Do(req)
+	if err != nil {
+		timeout, ok := err.(net.Error) // the caller has waited long enough to be told
+		return !ok || !timeout.Timeout(), err
+	}
+	defer resp.Body.Close()
+	ok := resp.StatusCode/100 == 2
+	if ok && r.into != nil {
+		return r.readRange(resp)
+	}
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse))
+	if err != nil {
+		return true, err
+	}
+	// CompleteMultipartUpload sends its status before it knows the outcome.
+	var e serviceError
+	if xml.Unmarshal(body, &e) == nil || !ok {
+		return e.temporary(resp.StatusCode), s.explain(e, resp, c)
+	}
+	if r.etag = resp.Header.Get("ETag"); r.result == nil {
+		return false, nil
+	}
+	if err := xml.Unmarshal(body, r.result); err != nil {
+		return true, fmt.Errorf("the endpoint did not send an S3 response: %w", err)
+	}
+	return false, nil
+}
+
+func (r *request) readRange(resp *http.Response) (retry bool, err error) {
+	switch {
+	case r.off > 0 && !strings.HasPrefix(resp.Header.Get("Content-Range"), fmt.Sprintf("bytes %d-", r.off)):
+		return false, fmt.Errorf("the endpoint ignored the range from byte %d", r.off)
+	case resp.ContentLength >= 0 && resp.ContentLength < int64(len(r.into)):
+		return false, ErrMissing
+	}
+	_, err = io.ReadFull(resp.Body, r.into)
+	return true, err
+}
+
+type serviceError struct {
+	XMLName               struct{} `xml:"Error"`
+	Code, Message, Region string
+}
+
+func (e serviceError) temporary(status int) bool {
+	switch e.Code {
+	case "InternalError", "SlowDown", "ServiceUnavailable", "RequestTimeout", "XAmzContentSHA256Mismatch":
+		return true
+	}
+	return status >= 500 && status != http.StatusNotImplemented || status == http.StatusTooManyRequests
+}
+
+// explain turns a refusal into an error that names the setting at fault.
+func (s *s3Store) explain(e serviceError, resp *http.Response, c credentials) error {
+	switch e.Code {
+	case "NoSuchKey", "NoSuchUpload", "InvalidRange":
+		return fmt.Errorf("%s: %w", e.Code, ErrMissing)
+	case "NoSuchBucket":
+		return fmt.Errorf("%s: bucket %q does not exist at %s; check tier-url", e.Code, s.bucket, s.base.Host)
+	case "InvalidAccessKeyId":
+		return fmt.Errorf("%s: access key %q is unknown to %s", e.Code, c.id, s.base.Host)
+	case "SignatureDoesNotMatch":
+		return fmt.Errorf("%s: the secret key for access key %q is wrong", e.Code, c.id)
+	case "ExpiredToken", "InvalidToken", "InvalidTokenId":
+		return fmt.Errorf("%s: the session token for access key %q is invalid or has expired", e.Code, c.id)
+	case "AccessDenied":
+		return fmt.Errorf("%s: access key %q lacks a permission on bucket %q: %.200q", e.Code, c.id, s.bucket, e.Message)
+	}
+	if region := cmp.Or(e.Region, resp.Header.Get("X-Amz-Bucket-Region"), s.region); region != s.region {
+		return fmt.Errorf("bucket %q is in region %q, not %q; set tier-region", s.bucket, region, s.region)
+	}
+	return fmt.Errorf("HTTP status %d, code %.60q: %.200q", resp.StatusCode, e.Code, e.Message)
+}

@@ -1,0 +1,129 @@
+package objstore
+
+import (
+	"context"
+	"encoding/xml"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+)
+
+// S3 takes up to 10,000 parts, all but the last of at least 5 MiB.
+const (
+	partBytes     = 8 << 20
+	maxParts      = 10_000
+	partsInFlight = 3
+)
+
+// partBuffers are returned only after a successful request: after a failed one
+// net/http may still be reading the body.
+var partBuffers = sync.Pool{New: func() any { return new([partBytes]byte) }}
+
+func releasePart(p []byte) { partBuffers.Put((*[partBytes]byte)(p[:partBytes])) }
+
+// readPart returns the next part of r, which is short only at the end.
+func (s *s3Store) readPart(r io.Reader) ([]byte, error) {
+	p := partBuffers.Get().(*[partBytes]byte)[:0]
+	for len(p) < s.partBytes {
+		n, err := r.Read(p[len(p):s.partBytes])
+		if p = p[:len(p)+n]; err == io.EOF {
+			break
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return p, nil
+}
+
+func (s *s3Store) Put(ctx context.Context, key string, r io.Reader) error {
+	first, err := s.readPart(r)
+	if err != nil {
+		return err
+	}
+	if len(first) == s.partBytes {
+		return s.putMultipart(ctx, key, first, r)
+	}
+	if err = s.do(ctx, &request{method: http.MethodPut, key: key, body: first}); err == nil {
+		releasePart(first)
+	}
+	return err
+}
+
+type uploadedPart struct {
+	PartNumber int
+	ETag       string
+}
+
+func (s *s3Store) putMultipart(ctx context.Context, key string, first []byte, rest io.Reader) error {
+	var upload struct {
+		XMLName struct{} `xml:"InitiateMultipartUploadResult"`
+		ID      string   `xml:"UploadId"`
+	}
+	if err := s.do(ctx, &request{method: http.MethodPost, key: key, query: url.Values{"uploads": {""}}, result: &upload}); err != nil {
+		return err
+	}
+	parts, err := s.putParts(ctx, key, upload.ID, first, rest)
+	if err == nil {
+		err = s.complete(ctx, key, upload.ID, parts)
+	}
+	if err != nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+		defer cancel()
+		s.abort(ctx, key, upload.ID) // else AbortUploads does
+	}
+	return err
+}
+
+func (s *s3Store) complete(ctx context.Context, key, upload string, parts []*uploadedPart) error {
+	body, err := xml.Marshal(struct {
+		XMLName struct{} `xml:"http://s3.amazonaws.com/doc/2006-03-01/ CompleteMultipartUpload"`
+		Part    []*uploadedPart
+	}{Part: parts})
+	if err != nil {
+		return err
+	}
+	var result struct {
+		XMLName struct{} `xml:"CompleteMultipartUploadResult"`
+	}
+	return s.do(ctx, &request{method: http.MethodPost, key: key, query: url.Values{"uploadId": {upload}}, body: body, result: &result})
+}
+
+func (s *s3Store) abort(ctx context.Context, key, upload string) error {
+	return ignoreMissing(s.do(ctx, &request{method: http.MethodDelete, key: key, query: url.Values{"uploadId": {upload}}}))
+}
+
+func (s *s3Store) AbortUploads(ctx context.Context, prefix string, dead func(string) bool) error {
+	query := url.Values{"uploads": {""}, "prefix": {s.prefix + prefix}}
+	for {
+		var page struct {
+			Upload []struct {
+				Key string
+				ID  string `xml:"UploadId"`
+			}
+			IsTruncated bool
+			NextKey     string `xml:"NextKeyMarker"`
+			NextID      string `xml:"NextUploadIdMarker"`
+		}
+		if err := s.do(ctx, &request{method: http.MethodGet, query: query, result: &page}); err != nil {
+			return err
+		}
+		for _, u := range page.Upload {
+			if key := strings.TrimPrefix(u.Key, s.prefix); strings.HasPrefix(key, prefix) && dead(key) {
+				if err := s.abort(ctx, key, u.ID); err != nil {
+					return err
+				}
+			}
+		}
+		if !page.IsTruncated {
+			return nil
+		}
+		if page.NextKey == query.Get("key-marker") && page.NextID == query.Get("upload-id-marker") {
+			return errEndlessListing
+		}
+		query.Set("key-marker", page.NextKey)
+		query.Set("upload-id-marker", page.NextID)
+	}
+}

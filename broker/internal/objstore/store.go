@@ -1,0 +1,74 @@
+package objstore
+
+import (
+	"context"
+	"errors"
+	"io"
+	"iter"
+	"net/url"
+	"os"
+	"path"
+	"regexp"
+	"strings"
+
+	"github.com/teralog/teralog/storage"
+)
+
+// ErrMissing says that the store works, but lacks an object or the requested part of it.
+var ErrMissing = errors.New("the object is missing or truncated")
+
+// A Store holds objects under slash-separated keys. Its methods block and are
+// safe for concurrent use. A prefix ends in a slash.
+type Store interface {
+	// Put stores all of r atomically. After success the object is durable and
+	// has been compared with a checksum of what was read from r.
+	Put(ctx context.Context, key string, r io.Reader) error
+	// Get fills p, which is not empty, with the object's bytes from off on.
+	Get(ctx context.Context, key string, off int64, p []byte) error
+	// Delete succeeds if the object is already gone.
+	Delete(ctx context.Context, key string) error
+	// List yields the objects under prefix. Those of one directory ascend by key.
+	List(ctx context.Context, prefix string) iter.Seq2[Object, error]
+	// AbortUploads discards the unfinished uploads under prefix that dead selects.
+	AbortUploads(ctx context.Context, prefix string, dead func(key string) bool) error
+}
+
+// An Object is an entry of a listing.
+type Object struct {
+	Key  string
+	Size int64
+}
+
+// Config locates a store.
+type Config struct {
+	URL      string // s3://bucket/prefix or file:///dir
+	Endpoint string // of an S3 service; default: the AWS variables, then AWS itself
+	Region   string // default: the AWS variables, then us-east-1
+	// Addressing is "path" or "virtual". Anything else means virtual for AWS and
+	// path for other endpoints.
+	Addressing string
+
+	FS     storage.FS          // for file URLs
+	Getenv func(string) string // default os.Getenv
+}
+
+var bucketName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
+
+// Open checks c and returns its store without accessing it.
+func Open(c Config) (Store, error) {
+	if c.Getenv == nil {
+		c.Getenv = os.Getenv
+	}
+	if c.Endpoint != "" && !strings.HasPrefix(strings.ToLower(c.URL), "s3://") {
+		return nil, errors.New("tier-endpoint requires a tier-url of the form s3://bucket/prefix")
+	}
+	switch u, err := url.Parse(c.URL); {
+	case err != nil || u.User != nil || u.RawQuery != "" || u.Fragment != "":
+	case u.Scheme == "file" && (u.Host == "" || u.Host == "localhost") && path.IsAbs(u.Path):
+		return &dirStore{fs: c.FS, root: path.Clean(u.Path)}, nil
+	case u.Scheme == "s3" && bucketName.MatchString(u.Host):
+		return newS3(c, u.Host, strings.TrimPrefix(path.Clean("/"+u.Path), "/"))
+	}
+	// The value is not repeated, since it may hold a secret.
+	return nil, errors.New("tier-url must be s3://bucket/prefix or file:///absolute/dir, without credentials or a query")
+}
