@@ -3,14 +3,26 @@ package wire
 import (
 	"fmt"
 	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
 )
 
 // Limits of consumer groups, inclusive.
 const (
-	MaxGroupName      = 255     // bytes of a group name, an instance id or a client name
+	MaxGroupName      = 255     // bytes of a group name, a member id or an instance id
 	MaxGroupTopics    = 1000    // topics in one member's subscription
 	MaxCommitMetadata = 4 << 10 // bytes stored with one committed offset
 )
+
+// CheckGroupName returns INVALID_NAME unless name is 1 to MaxGroupName bytes of
+// UTF-8 without control characters.
+func CheckGroupName(name string) error {
+	if name == "" || len(name) > MaxGroupName || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
+		return Errorf(CodeInvalidName, "%.60q is not a group name: use 1 to %d bytes of UTF-8 without control characters", name, MaxGroupName)
+	}
+	return nil
+}
 
 // A Strategy says how the coordinator divides partitions among members. Every
 // strategy is cooperative: only partitions that change owner are revoked.

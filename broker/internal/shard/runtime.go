@@ -12,6 +12,9 @@ import (
 // {0} is reserved for the runtime.
 type Record struct{ Key, Value []byte }
 
+// Size returns an upper bound of the record's length in a batch.
+func (r Record) Size() int { return len(r.Key) + len(r.Value) + recordOverhead }
+
 // A Machine is the state of one shard during one term of leadership. Its
 // methods, requests, timers and callbacks never run concurrently.
 type Machine interface {

@@ -10,8 +10,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// MaxAppendBytes bounds the records of one Append. Each counts with its key, its
-// value and 32 bytes of overhead.
+// MaxAppendBytes bounds the total Size of the records of one Append.
 const MaxAppendBytes = wire.MaxBatchBytes - 1<<10
 
 const (
@@ -77,7 +76,7 @@ func (s *Shard) Post(f func()) { s.slot.push(message{shard: s, run: func(Machine
 func (s *Shard) Append(records ...Record) wire.Offset {
 	first, size := s.end, 0
 	for _, r := range records {
-		size += len(r.Key) + len(r.Value) + recordOverhead
+		size += r.Size()
 	}
 	if size > MaxAppendBytes {
 		panic(fmt.Sprintf("BUG: append of %d bytes to a shard, the limit is %d", size, MaxAppendBytes))

@@ -1,0 +1,214 @@
+package group
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// A Protocol is an assignment strategy that a classic member supports.
+type Protocol struct {
+	Name     string
+	Metadata []byte
+}
+
+// A ClassicJoin is Kafka's JoinGroup request.
+type ClassicJoin struct {
+	Group, Member, Instance          string
+	Client, Host                     string
+	ProtocolType                     string
+	Protocols                        []Protocol // in order of preference
+	SessionTimeout, RebalanceTimeout time.Duration
+	RequireMemberID                  bool // the client understands MEMBER_ID_REQUIRED
+}
+
+// A ClassicJoined is the response to a ClassicJoin.
+type ClassicJoined struct {
+	Generation             int32
+	ProtocolType, Protocol string
+	Leader                 string
+	Member                 string          // also set with MEMBER_ID_REQUIRED
+	Members                []ClassicMember // for the leader only
+}
+
+// A ClassicMember is a member with its metadata for the chosen protocol.
+type ClassicMember struct {
+	ID, Instance string
+	Metadata     []byte
+}
+
+// A ClassicSync is Kafka's SyncGroup request.
+type ClassicSync struct {
+	wire.GroupMember
+	ProtocolType, Protocol string            // empty: unchecked
+	Assignments            map[string][]byte // from the leader, by member id
+}
+
+// A ClassicSynced is the response to a ClassicSync.
+type ClassicSynced struct {
+	ProtocolType, Protocol string
+	Assignment             []byte
+}
+
+var errRebalancing = wire.Errorf(wire.CodeRebalanceInProgress, "the group is rebalancing; join again")
+
+// JoinClassic responds once every member has joined and the generation is committed.
+func (c *Coordinator) JoinClassic(req ClassicJoin, done func(ClassicJoined, error)) {
+	c.inShard(req.Group, failure(done), func(s *machine) error {
+		joiner, err := newClassicMember(&req)
+		if err != nil {
+			return err
+		}
+		g, err := s.groupOrNew(req.Group)
+		if err != nil {
+			return err
+		}
+		m := g.instances[req.Instance]
+		if req.Member == "" {
+			joiner.id = fmt.Sprintf("%.50s-%s", cmp.Or(req.Instance, req.Client), c.config.NewID())
+		} else if g.reservedIDs[req.Member] == nil {
+			if _, m, err = s.member(wire.GroupMember{Group: req.Group, Member: req.Member, Instance: req.Instance}); err != nil {
+				return err
+			}
+		}
+		if err := cmp.Or(g.checkClassic(&req, m), g.checkCapacity(joiner, m)); err != nil {
+			return err
+		}
+		g.releaseID(joiner.id)
+		switch {
+		case m != nil:
+			g.rejoinClassic(m, joiner, done)
+		case req.Member == "" && req.Instance == "" && req.RequireMemberID:
+			g.reserveID(joiner)
+			done(ClassicJoined{Generation: -1, Member: joiner.id}, wire.CodeMemberIDRequired)
+		default:
+			g.protocolType, g.temporary, joiner.join = req.ProtocolType, false, done
+			g.attach(joiner)
+			g.prepareRebalance(fmt.Sprintf("%s joined", joiner))
+		}
+		return nil
+	})
+}
+
+func newClassicMember(req *ClassicJoin) (*member, error) {
+	m := &member{id: req.Member, instance: req.Instance, profile: newProfile(req.Client, req.Host, req.SessionTimeout, req.RebalanceTimeout)}
+	m.protocols = req.Protocols
+	switch {
+	case req.ProtocolType == "" || req.ProtocolType == wire.NativeProtocol || len(req.Protocols) == 0:
+		return nil, wire.Errorf(wire.CodeInconsistentProtocol, "a join needs protocols and a protocol type other than %q", wire.NativeProtocol)
+	case len(req.ProtocolType) > wire.MaxGroupName || slices.ContainsFunc(req.Protocols, func(p Protocol) bool { return len(p.Name) > wire.MaxGroupName }):
+		return nil, wire.Errorf(wire.CodeInvalidRequest, "protocol names are limited to %d bytes", wire.MaxGroupName)
+	case len(req.Protocols) > maxProtocols || m.size()-memberOverhead > maxMemberBytes:
+		return nil, wire.Errorf(wire.CodeTooLarge, "a member is limited to %d protocols of %d bytes together", maxProtocols, maxMemberBytes)
+	}
+	if req.ProtocolType == consumerProtocol {
+		m.topics = subscribedTopics(req.Protocols[0].Metadata)
+	}
+	return m, checkJoin(m.id, m.instance, m.sessionTimeout)
+}
+
+// checkClassic requires a protocol in common with all members other than self.
+func (g *group) checkClassic(req *ClassicJoin, self *member) error {
+	if len(g.members) > 0 && g.protocolType != req.ProtocolType {
+		return g.errProtocolType()
+	}
+	if !slices.ContainsFunc(req.Protocols, func(p Protocol) bool { return g.allSupport(p.Name, self) }) {
+		return wire.Errorf(wire.CodeInconsistentProtocol, "no protocol in common with the members of group %q", g.name)
+	}
+	return nil
+}
+
+// reserveID holds an id for one session, and rebalances wait for its owner.
+func (g *group) reserveID(m *member) {
+	id := m.id
+	g.create()
+	g.shard.bytes += memberOverhead
+	g.reservedIDs[id] = g.shard.NewTimer(func() {
+		g.releaseID(id)
+		g.maybeCompleteJoin()
+	})
+	g.reservedIDs[id].Reset(m.sessionTimeout)
+}
+
+func (g *group) releaseID(id string) (wasReserved bool) {
+	timer := g.reservedIDs[id]
+	if timer != nil {
+		timer.Stop()
+		delete(g.reservedIDs, id)
+		g.shard.bytes -= memberOverhead
+	}
+	return timer != nil
+}
+
+// rejoinClassic handles a join by m, or by a new process with its instance id.
+func (g *group) rejoinClassic(m, joiner *member, done func(ClassicJoined, error)) {
+	old, leader, restarted := m.profile, g.leader, m.id != joiner.id
+	m.profile = joiner.profile
+	g.charge(m, m.size())
+	g.renew(m)
+	unchanged := slices.EqualFunc(old.protocols, m.protocols, func(a, b Protocol) bool {
+		return a.Name == b.Name && bytes.Equal(a.Metadata, b.Metadata)
+	})
+	// A leader that joins a stable group asks for a new assignment.
+	current := unchanged && (g.state == wire.GroupCompletingRebalance || g.state == wire.GroupStable && m.id != leader)
+	if restarted {
+		g.replace(m, joiner.id)
+		current = g.state == wire.GroupStable && slices.Equal(old.topics, m.topics) && g.electProtocol() == g.protocol
+	}
+	if current {
+		// A restarted leader sees its old id as the leader's, so it assigns nothing.
+		g.shard.Commit(result(done, g.joinResponse(m, leader)))
+		return
+	}
+	m.failWaiting(errRebalancing)
+	m.join = done
+	if g.state == wire.GroupPreparingRebalance {
+		g.maybeCompleteJoin()
+	} else {
+		g.prepareRebalance(fmt.Sprintf("%s rejoined", m))
+	}
+}
+
+// SyncClassic responds once the leader's assignments are committed.
+func (c *Coordinator) SyncClassic(req ClassicSync, done func(ClassicSynced, error)) {
+	c.asMember(req.GroupMember, false, failure(done), func(g *group, m *member) error {
+		assigns := g.state == wire.GroupCompletingRebalance && m.id == g.leader
+		switch {
+		case req.Generation != g.generation:
+			return errGeneration(req.Generation, g.generation)
+		case cmp.Or(req.ProtocolType, g.protocolType) != g.protocolType || cmp.Or(req.Protocol, g.protocol) != g.protocol:
+			return wire.Errorf(wire.CodeInconsistentProtocol, "group %q uses protocol %q of type %q", g.name, g.protocol, g.protocolType)
+		case g.state == wire.GroupPreparingRebalance:
+			return errRebalancing
+		case assigns:
+			if err := g.storeAssignments(req.Assignments); err != nil {
+				return err
+			}
+		}
+		m.failWaiting(errRebalancing)
+		m.sync = done
+		if g.state == wire.GroupStable {
+			g.completeSync(m)
+		}
+		return nil
+	})
+}
+
+// HeartbeatClassic renews a session. REBALANCE_IN_PROGRESS asks the member to join again.
+func (c *Coordinator) HeartbeatClassic(who wire.GroupMember, done func(error)) {
+	c.asMember(who, false, done, func(g *group, m *member) error {
+		if who.Generation != g.generation {
+			return errGeneration(who.Generation, g.generation)
+		}
+		g.renew(m)
+		if g.state == wire.GroupPreparingRebalance {
+			return errRebalancing
+		}
+		done(nil)
+		return nil
+	})
+}

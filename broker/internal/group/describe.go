@@ -1,0 +1,99 @@
+package group
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// List returns the groups of all shards led here.
+func (c *Coordinator) List(done func([]wire.GroupSummary, error)) {
+	var groups []wire.GroupSummary
+	c.runtime.Each(func(s *machine) { groups = append(groups, s.summaries()...) }, func(err error) { done(groups, err) })
+}
+
+// ListShard returns the groups of one shard in order of name.
+func (c *Coordinator) ListShard(partition int32, done func([]wire.GroupSummary, error)) {
+	c.runtime.DoAt(partition, func(s *machine) { s.Commit(result(done, s.summaries())) }, failure(done))
+}
+
+func (s *machine) summaries() (groups []wire.GroupSummary) {
+	for _, g := range sortedValues(s.groups) {
+		groups = append(groups, g.summary())
+	}
+	return groups
+}
+
+func (g *group) summary() wire.GroupSummary {
+	return wire.GroupSummary{Name: g.name, State: g.state, ProtocolType: g.protocolType, Protocol: g.protocol,
+		Generation: g.generation, MemberCount: int32(len(g.members)), Temporary: g.temporary, Coordinator: g.shard.config.Node}
+}
+
+// Describe returns a group with its members, but without its partitions.
+func (c *Coordinator) Describe(name string, done func(*wire.GroupDescription, error)) {
+	c.inGroup(name, failure(done), func(g *group) error {
+		g.shard.Commit(result(done, g.describe()))
+		return nil
+	})
+}
+
+// DescribeLag is Describe with the partitions, whose leaders it asks for the lag.
+func (c *Coordinator) DescribeLag(name string, done func(*wire.GroupDescription, error)) {
+	c.inGroup(name, failure(done), func(g *group) error {
+		if len(g.shard.queries) >= maxLagQueries {
+			return wire.Errorf(wire.CodeBusy, "too many lag queries are in progress")
+		}
+		d := g.describe()
+		d.Partitions = g.partitions(d.Members)
+		g.shard.queryLag(d.Partitions, func(error) { g.shard.Commit(result(done, d)) })
+		return nil
+	})
+}
+
+func (g *group) describe() *wire.GroupDescription {
+	d := &wire.GroupDescription{GroupSummary: g.summary(), Rebalances: slices.Clone(g.rebalances), History: slices.Clone(g.history)}
+	for _, m := range g.sortedMembers() {
+		silent := g.shard.Now().Mono - m.lastSeen
+		md := wire.MemberDescription{ID: m.id, Instance: m.instance, Client: m.client, Host: m.host, Topics: m.topics,
+			Partitions: m.granted(true), SilentMillis: silent.Milliseconds(), Blocking: g.blocks(m), Assignment: m.assignment,
+			Overdue: silent > m.sessionTimeout/2 && m.join == nil && m.sync == nil}
+		md.Metadata, _ = m.metadata(g.protocol)
+		if g.protocolType == consumerProtocol {
+			md.Partitions = assignedPartitions(m.assignment, g.shard.config.Cluster)
+		}
+		d.Members = append(d.Members, md)
+	}
+	return d
+}
+
+// partitions lists what the group subscribes to or has offsets for, with the
+// owners among members.
+func (g *group) partitions(members []wire.MemberDescription) []wire.GroupPartition {
+	ids, owners := g.storedPartitions(true), map[wire.PartitionID]string{}
+	for _, t := range g.subscriptions() {
+		for p := range int32(t.Partitions) {
+			ids[wire.PartitionID{Topic: t.ID, Partition: p}] = true
+		}
+	}
+	for _, m := range members {
+		for _, t := range m.Partitions {
+			for _, p := range t.Partitions {
+				owners[wire.PartitionID{Topic: t.ID, Partition: p}] = m.ID
+			}
+		}
+	}
+	partitions := make([]wire.GroupPartition, 0, len(ids))
+	for _, id := range sortedIDs(ids) {
+		p := wire.GroupPartition{Topic: g.shard.config.Cluster.TopicByID(id.Topic).Name, ID: id, Member: owners[id], Offset: -1, Pending: wire.NoProducer}
+		if o, ok := g.offsets[id]; ok {
+			p.Offset, p.CommitTime = o.next, o.time
+		}
+		if pending := g.pending[id]; len(pending) > 0 {
+			p.Pending = pending[0].producer
+		}
+		partitions = append(partitions, p)
+	}
+	slices.SortStableFunc(partitions, func(a, b wire.GroupPartition) int { return cmp.Compare(a.Topic, b.Topic) })
+	return partitions
+}

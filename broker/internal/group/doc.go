@@ -1,0 +1,19 @@
+// Package group coordinates consumer groups and stores their offsets.
+//
+// Groups are sharded by name over an internal topic; see package shard. A group
+// with members is of one of two kinds, which share states, sessions and offsets:
+//
+//   - In a native group the coordinator assigns partitions. There is no barrier:
+//     a rebalance involves only the members whose partitions change, and each
+//     partition is granted once its previous owner has released it or expired.
+//   - A classic group follows Kafka's protocol. All members join, their leader
+//     computes the assignments, and the coordinator passes them on unchanged.
+//
+// The states change as follows:
+//
+//	Empty, CompletingRebalance, Stable -> PreparingRebalance   members or topics changed
+//	PreparingRebalance                 -> CompletingRebalance  the changes are collected
+//	CompletingRebalance                -> Stable               everything is handed over
+//	any with members                   -> Empty                the last member is gone
+//	Empty                              -> Dead                 deleted or expired
+package group

@@ -1,0 +1,106 @@
+package group
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/shard"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	lagTimeout     = 3 * time.Second
+	maxLagQueries  = 256 // per shard
+	sampleInterval = 5 * time.Second
+	keptSamples    = 120
+)
+
+// A lagQuery collects the lag of partitions from their leaders.
+type lagQuery struct {
+	outstanding int // 0 once it is finished
+	timer       *shard.Timer
+	done        func(error)
+}
+
+// queryLag fills in the lag of partitions, or a code where it is unknown. done gets
+// an error only if the machine is closed.
+func (s *machine) queryLag(partitions []wire.GroupPartition, done func(error)) {
+	byLeader := map[wire.NodeID][]*wire.GroupPartition{}
+	for i := range partitions {
+		p := &partitions[i]
+		p.Code = wire.CodeOffline
+		if leader := s.config.Cluster.Leader(p.ID); leader != wire.NoNode {
+			p.Code = wire.CodeTimeout
+			byLeader[leader] = append(byLeader[leader], p)
+		}
+	}
+	q := &lagQuery{outstanding: len(byLeader), done: done}
+	s.queries = append(s.queries, q)
+	q.timer = s.NewTimer(func() { s.finishQuery(q) })
+	if len(byLeader) == 0 {
+		s.Post(func() { s.finishQuery(q) })
+		return
+	}
+	q.timer.Reset(lagTimeout)
+	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
+		s.askLeader(q, leader, byLeader[leader])
+	}
+}
+
+func (s *machine) askLeader(q *lagQuery, leader wire.NodeID, partitions []*wire.GroupPartition) {
+	req, resp := new(wire.PartitionLagRequest), new(wire.PartitionLagResponse)
+	for _, p := range partitions {
+		req.Offsets = append(req.Offsets, wire.GroupOffset{ID: p.ID, Offset: p.Offset})
+	}
+	s.config.Cluster.Call(leader, req, resp, func(err error) {
+		s.Post(func() {
+			if q.outstanding == 0 {
+				return
+			}
+			for i, p := range partitions {
+				if err != nil {
+					p.Code = wire.CodeOf(err)
+				} else if i < len(resp.Partitions) {
+					p.PartitionLag = resp.Partitions[i]
+				}
+			}
+			if q.outstanding--; q.outstanding == 0 {
+				s.finishQuery(q)
+			}
+		})
+	})
+}
+
+func (s *machine) finishQuery(q *lagQuery) {
+	q.outstanding = 0
+	q.timer.Stop()
+	s.queries = slices.DeleteFunc(s.queries, func(other *lagQuery) bool { return other == q })
+	q.done(nil)
+}
+
+func (s *machine) scheduleSampling(after time.Duration) {
+	s.NewTimer(func() { s.sample(sortedValues(s.groups)) }).Reset(after)
+}
+
+// sample measures one group at a time, which bounds the load on the leaders.
+func (s *machine) sample(groups []*group) {
+	if len(groups) == 0 {
+		s.scheduleSampling(sampleInterval)
+		return
+	}
+	g := groups[0]
+	d := wire.GroupDescription{Partitions: g.partitions(nil)}
+	s.queryLag(d.Partitions, func(err error) {
+		if err != nil {
+			return
+		}
+		if total, complete := d.Lag(); complete {
+			g.history = appendBounded(g.history, wire.LagSample{Time: s.Now().Wall, Lag: total}, keptSamples)
+		}
+		if g.state != wire.GroupDead {
+			s.stats.set(g.summary(), d.Partitions)
+		}
+		s.sample(groups[1:])
+	})
+}
