@@ -155,7 +155,7 @@ func (c *Client) lookup(ctx context.Context, name string, partition int32, at Po
 		if at.kind == exactly {
 			return nil
 		}
-		req := wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{at.query(t.id, partition, t.parts[partition].epoch)}}
+		req := wire.ListOffsetsRequest{ReadCommitted: at.stable, Queries: []wire.OffsetQuery{at.query(t.id, partition, t.parts[partition].epoch)}}
 		var resp wire.ListOffsetsResponse
 		if err := conn.Do(ctx, &req, &resp); err != nil {
 			return err

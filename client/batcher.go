@@ -58,9 +58,8 @@ func (b *batch) full() {
 	}
 }
 
-// report calls the callbacks.
-func (b *batch) report() {
-	var err error
+// report calls the callbacks and returns the error they got.
+func (b *batch) report() (err error) {
 	ack := Ack{Topic: b.lane.topic.name, Partition: b.lane.id.Partition, Offset: -1}
 	if b.state == refused {
 		err = &DeliveryError{Topic: ack.Topic, Partition: ack.Partition, Attempts: b.attempts, Indefinite: b.doubt, Err: b.err}
@@ -68,6 +67,7 @@ func (b *batch) report() {
 		ack.Offset, ack.Time, ack.Epoch = b.base, b.time, b.epoch
 	}
 	b.done.report(ack, err)
+	return err
 }
 
 // bytes returns what the batch will take in a request.

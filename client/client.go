@@ -98,7 +98,8 @@ type Client struct {
 	meta   *metadata
 	causes causes
 
-	coordinators coordinators
+	coordinators  coordinators
+	delaySessions delaySessions
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc

@@ -50,6 +50,10 @@ type ConsumerOptions struct {
 
 	// Reset says what to do when the position is not in the log any more.
 	Reset Reset
+
+	// ReadCommitted leaves out the records of aborted transactions and stops
+	// before the first open one. End then means the last stable offset.
+	ReadCommitted bool
 }
 
 // Reset says where a consumer goes on, unasked, when the broker no longer has
@@ -159,6 +163,7 @@ func (c *Client) NewConsumer(o ConsumerOptions) (*Consumer, error) {
 func (x *Consumer) Assign(ctx context.Context, topic string, partition int32, r Range) error {
 	ctx, cancel := x.c.bounded(ctx)
 	defer cancel()
+	r.From = x.o.isolate(r.From)
 	b, id, err := x.c.bounds(ctx, topic, partition, r)
 	if err != nil {
 		return err
@@ -231,7 +236,7 @@ func (x *Consumer) Seek(ctx context.Context, topic string, partition int32, at P
 	}
 	ctx, cancel := x.c.bounded(ctx)
 	defer cancel()
-	from, _, err := x.c.from(ctx, topic, partition, at, c.id.Topic)
+	from, _, err := x.c.from(ctx, topic, partition, x.o.isolate(at), c.id.Topic)
 	if err != nil {
 		return err
 	}

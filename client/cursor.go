@@ -1,9 +1,11 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -61,9 +63,21 @@ type cursor struct {
 
 // A chunk is what one answer brought of one partition.
 type chunk struct {
-	data  []byte      // whole batches not yet returned to their end
-	next  wire.Offset // the position behind them
-	frame *frame
+	data    []byte      // whole batches not yet returned to their end
+	next    wire.Offset // the position behind them
+	frame   *frame
+	aborted []wire.AbortedTxn // ascending by producer and offset
+}
+
+func compareAborted(a, b wire.AbortedTxn) int {
+	return cmp.Or(cmp.Compare(a.Producer, b.Producer), cmp.Compare(a.Last, b.Last))
+}
+
+// hides reports whether b, a batch of the chunk, has no records to return.
+func (k *chunk) hides(b wire.Batch) bool {
+	id, _, _ := b.Producer()
+	i, _ := slices.BinarySearchFunc(k.aborted, wire.AbortedTxn{Producer: id, Last: b.BaseOffset()}, compareAborted)
+	return b.Control() || i < len(k.aborted) && k.aborted[i].Covers(b)
 }
 
 // A frame is the memory of one answer, shared by its chunks.
@@ -150,7 +164,8 @@ func (c *cursor) answer(r *wire.FetchResult, f *frame) error {
 		c.last = last
 		f.refs++
 		f.chunks++
-		c.chunks = append(c.chunks, chunk{r.Data, r.Next, f})
+		slices.SortFunc(r.Aborted, compareAborted)
+		c.chunks = append(c.chunks, chunk{r.Data, r.Next, f, r.Aborted})
 		c.bytes += len(r.Data)
 	}
 	c.ask = r.Next

@@ -177,7 +177,7 @@ func (x *Consumer) plan(g *fetching) (ok bool, wait time.Duration) {
 	}
 	x.used += g.reserved
 	g.req = wire.FetchRequest{Replica: wire.NoNode, MaxWaitMillis: uint32(x.o.MaxWait / time.Millisecond),
-		MinBytes: uint32(x.o.MinBytes), MaxBytes: uint32(records), Plain: x.o.Plain, Partitions: g.req.Partitions[:0]}
+		MinBytes: uint32(x.o.MinBytes), MaxBytes: uint32(records), Plain: x.o.Plain, ReadCommitted: x.o.ReadCommitted, Partitions: g.req.Partitions[:0]}
 	g.long, g.recalled = true, false
 	for _, a := range g.asked {
 		g.req.Partitions = append(g.req.Partitions, a.cursor.request(x.o.PartitionBytes))
@@ -246,6 +246,9 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 			continue
 		}
 		r := &g.resp.Partitions[i]
+		if x.o.ReadCommitted {
+			r.Committed = r.Stable
+		}
 		x.serve(c, r)
 		if e := c.answer(r, f); e != nil {
 			if code := r.Code; code.Retriable() && g.resp.RetryAfter > 0 {

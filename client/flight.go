@@ -25,7 +25,7 @@ type flight struct {
 // seal builds the batches that go out for the first time. It runs outside the
 // producer's mutex, since it compresses; what is in flight nobody else touches.
 func (f *flight) seal() error {
-	f.req.Acks = f.p.o.Acks.wire()
+	f.req.Acks, f.req.TxnID = f.p.o.Acks.wire(), f.p.o.txnID
 	// The broker's time ends before ours, so that its word comes before we give
 	// up the connection, which others share.
 	f.req.TimeoutMillis = uint32(f.p.c.o.RequestTimeout * 3 / 4 / time.Millisecond)

@@ -20,6 +20,7 @@ type reading struct {
 
 	batch   wire.Batch
 	frame   *frame // holds the batch; a reference of its own
+	hidden  bool   // a marker, or part of an aborted transaction
 	begun   bool   // the decoder is in it
 	decoder wire.Decoder
 }
@@ -105,6 +106,7 @@ func (x *Consumer) openNext() bool {
 		r := &x.open
 		r.cursor, r.turn, r.pos, r.bounds = c, c.turn, c.pos, c.bounds
 		r.batch, r.frame, r.begun = b, c.chunks[0].frame, false
+		r.hidden = c.chunks[0].hides(b)
 		r.frame.refs++
 		return true
 	}
@@ -155,7 +157,7 @@ func (r *reading) take(x *Consumer) (done bool, err error) {
 		if err := r.batch.Verify(); err != nil {
 			return false, err
 		}
-		if r.batch.Control() {
+		if r.hidden {
 			return true, nil
 		}
 		if err := r.decoder.Open(r.batch); err != nil {

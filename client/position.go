@@ -18,9 +18,10 @@ const (
 // A Position is a place in a partition: an offset, or a description that the
 // broker turns into one. The zero value is Start.
 type Position struct {
-	kind  posKind
-	n     int64      // offset or time
-	epoch wire.Epoch // of an exact position: see AtEpoch
+	kind   posKind
+	n      int64      // offset or time
+	epoch  wire.Epoch // of an exact position: see AtEpoch
+	stable bool
 }
 
 type posKind uint8
@@ -61,6 +62,24 @@ func AtTime(c Clock, millis int64) Position {
 		return Position{kind: byAppendTime, n: millis}
 	}
 	return Position{kind: byEventTime, n: millis}
+}
+
+// Stable returns p as a ReadCommitted consumer sees it: the partition ends where
+// its oldest open transaction begins.
+func (p Position) Stable() Position {
+	p.stable = true
+	return p
+}
+
+// like returns p with the isolation of q.
+func (p Position) like(q Position) Position {
+	p.stable = p.stable || q.stable
+	return p
+}
+
+// isolate returns p with the consumer's isolation.
+func (o *ConsumerOptions) isolate(p Position) Position {
+	return p.like(Position{stable: o.ReadCommitted})
 }
 
 func (p Position) String() string {
@@ -135,7 +154,7 @@ func (c *Client) from(ctx context.Context, name string, partition int32, at Posi
 	var end Found
 	var err error
 	if at.timed() || at.kind == greatest {
-		if end, want, err = c.lookup(ctx, name, partition, End(), want); err != nil {
+		if end, want, err = c.lookup(ctx, name, partition, End().like(at), want); err != nil {
 			return 0, 0, err
 		}
 	}
@@ -151,7 +170,7 @@ func (c *Client) bounds(ctx context.Context, name string, partition int32, r Ran
 	b = unbounded(0)
 	var end, to Found
 	if !r.endless() && r.To.kind != exactly {
-		if end, id, err = c.lookup(ctx, name, partition, End(), 0); err != nil {
+		if end, id, err = c.lookup(ctx, name, partition, End().like(r.From).like(r.To), 0); err != nil {
 			return b, 0, err
 		}
 		b.stop = max(end.Offset, 0)

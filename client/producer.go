@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/wire"
@@ -57,6 +58,8 @@ type ProducerOptions struct {
 	// DeliveryTimeout bounds the time from the call that gave the record to
 	// its outcome. 0 is 2 minutes.
 	DeliveryTimeout time.Duration
+
+	txnID string // set in the producer of a TxnProducer
 }
 
 // maxInFlight batches of one producer and partition are all a broker
@@ -125,6 +128,10 @@ type Producer struct {
 	cancel context.CancelFunc
 	loops  sync.WaitGroup
 	wake   chan struct{} // for tend
+
+	failure     atomic.Pointer[error] // within a TxnProducer: why the transaction cannot commit
+	appenders   appenders
+	delayTopics sync.Map // topic name to when Schedule last fetched its metadata
 
 	// giving is held by whoever gives records, and taken before mu. Who gives
 	// many encodes them without mu, so that an answer need not wait for that: the

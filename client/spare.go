@@ -52,7 +52,7 @@ func (l *lane) builder(o ProducerOptions) *wire.Builder {
 }
 
 func newBuilder(id wire.PartitionID, o ProducerOptions, size int) *wire.Builder {
-	return wire.NewBuilder(wire.BuilderOptions{Topic: id.Topic, Partition: id.Partition, Codec: o.Codec, MaxBytes: size, Pool: frames})
+	return wire.NewBuilder(wire.BuilderOptions{Topic: id.Topic, Partition: id.Partition, Codec: o.Codec, Transactional: o.txnID != "", MaxBytes: size, Pool: frames})
 }
 
 func (l *lane) keep(b *wire.Builder) {

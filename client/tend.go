@@ -109,6 +109,9 @@ func (p *Producer) identify(l *lane) (fetch bool) {
 	switch {
 	case !l.needsID() || l.flying > 0 || l.idle():
 		return false
+	case p.o.txnID != "" && (l.stale || p.producer == wire.NoProducer):
+		p.failLane(l)
+		return false
 	case p.producer == wire.NoProducer || p.producer == l.producer:
 		return true
 	}
@@ -191,7 +194,10 @@ func (p *Producer) redirect(out *outTopic, t *topic) {
 		}
 		delete(p.topics, out.name)
 		p.recent = nil
-		p.producer = wire.NoProducer // lanes made anew must not count from 0 under it
+		// Lanes made anew must not count from 0 under an id that the old ones used.
+		if p.o.txnID == "" || slices.ContainsFunc(out.lanes, func(l *lane) bool { return l.next > 0 }) {
+			p.producer = wire.NoProducer
+		}
 		return
 	}
 	p.addLanes(out, len(t.parts))
@@ -256,7 +262,7 @@ func (p *Producer) deliver() {
 		p.finished = p.spare.list[:0]
 		p.mu.Unlock()
 		for _, b := range list {
-			b.report()
+			p.noteFailure(b.report())
 		}
 		p.mu.Lock()
 		for i, b := range list {

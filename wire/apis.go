@@ -43,6 +43,20 @@ const (
 
 	APIReplicaFetch API = 29 // peer listener
 	APIReplicaRead  API = 30 // peer listener
+
+	APIInitTxn         API = 31
+	APIEndTxn          API = 32
+	APITxnOffsetCommit API = 33
+	APIListTxns        API = 34
+	APIAbortTxn        API = 35
+	APIJoinTxn         API = 36 // peer listener
+	APIWriteMarkers    API = 37 // peer listener
+	APIResolveTxn      API = 38 // peer listener
+
+	APISchedule    API = 39
+	APICancelDelay API = 40
+	APIListDelays  API = 41
+	APIRelease     API = 42 // peer listener
 )
 
 // apis has one row per API.
@@ -54,9 +68,9 @@ var apis = [...]struct {
 }{
 	APIHello:          {"Hello", 0, 0, fresh[HelloRequest], fresh[HelloResponse], 2},
 	APIMetadata:       {"Metadata", 0, 1, fresh[MetadataRequest], fresh[MetadataResponse], 40},
-	APIProduce:        {"Produce", 0, 0, fresh[ProduceRequest], fresh[ProduceResponse], 1},
-	APIFetch:          {"Fetch", 0, 0, fresh[FetchRequest], fresh[FetchResponse], 4},
-	APIListOffsets:    {"ListOffsets", 0, 0, fresh[ListOffsetsRequest], fresh[ListOffsetsResponse], 4},
+	APIProduce:        {"Produce", 0, 1, fresh[ProduceRequest], fresh[ProduceResponse], 1},
+	APIFetch:          {"Fetch", 0, 1, fresh[FetchRequest], fresh[FetchResponse], 4},
+	APIListOffsets:    {"ListOffsets", 0, 1, fresh[ListOffsetsRequest], fresh[ListOffsetsResponse], 4},
 	APIInitProducer:   {"InitProducer", 0, 0, fresh[InitProducerRequest], fresh[InitProducerResponse], 1},
 	APICreateTopic:    {"CreateTopic", 0, 0, fresh[CreateTopicRequest], fresh[CreateTopicResponse], 40},
 	APIDeleteTopic:    {"DeleteTopic", 0, 0, fresh[DeleteTopicRequest], fresh[DeleteTopicResponse], 1},
@@ -85,6 +99,20 @@ var apis = [...]struct {
 
 	APIReplicaFetch: {"ReplicaFetch", 0, 0, fresh[ReplicaFetchRequest], fresh[ReplicaFetchResponse], 4},
 	APIReplicaRead:  {"ReplicaRead", 0, 0, fresh[ReplicaReadRequest], fresh[ReplicaReadResponse], 1},
+
+	APIInitTxn:         {"InitTxn", 0, 0, fresh[InitTxnRequest], fresh[InitTxnResponse], 2},
+	APIEndTxn:          {"EndTxn", 0, 0, fresh[EndTxnRequest], fresh[EndTxnResponse], 2},
+	APITxnOffsetCommit: {"TxnOffsetCommit", 0, 0, fresh[TxnOffsetCommitRequest], fresh[TxnOffsetCommitResponse], 8},
+	APIListTxns:        {"ListTxns", 0, 0, fresh[ListTxnsRequest], fresh[ListTxnsResponse], 2},
+	APIAbortTxn:        {"AbortTxn", 0, 0, fresh[AbortTxnRequest], fresh[AbortTxnResponse], 2},
+	APIJoinTxn:         {"JoinTxn", 0, 0, fresh[JoinTxnRequest], fresh[JoinTxnResponse], 2},
+	APIWriteMarkers:    {"WriteMarkers", 0, 0, fresh[WriteMarkersRequest], fresh[WriteMarkersResponse], 4},
+	APIResolveTxn:      {"ResolveTxn", 0, 0, fresh[ResolveTxnRequest], fresh[ResolveTxnResponse], 1},
+
+	APISchedule:    {"Schedule", 0, 0, fresh[ScheduleRequest], fresh[ScheduleResponse], 4},
+	APICancelDelay: {"CancelDelay", 0, 0, fresh[CancelDelayRequest], fresh[CancelDelayResponse], 1},
+	APIListDelays:  {"ListDelays", 0, 0, fresh[ListDelaysRequest], fresh[ListDelaysResponse], 1},
+	APIRelease:     {"Release", 0, 0, fresh[ReleaseRequest], fresh[ReleaseResponse], 1},
 }
 
 func fresh[T any, P interface {

@@ -319,11 +319,11 @@ func (b Batch) offsetFault() fault {
 
 // produceFault checks what holds in batches of producers only.
 func (b Batch) produceFault(l BatchLimits) fault {
-	switch {
+	switch producer, _, _ := b.Producer(); {
 	case b.Control():
 		return fault{CodeInvalidBatch, "control bit set"}
-	case b.Transactional():
-		return fault{CodeUnsupported, "transactions are not supported"}
+	case b.Transactional() && producer < FirstTxnProducer:
+		return fault{CodeUnsupported, "transactional, but the producer id is not from a transaction coordinator"}
 	case !b.Codec().Known():
 		return fault{CodeUnsupported, "lz4 and xerial are accepted from Kafka clients only"}
 	case b.Len() > l.MaxBatch:

@@ -76,6 +76,9 @@ const (
 	CodeGroupSubscribed              Code = 56
 	CodeGroupLimit                   Code = 57
 	CodeUnstableOffset               Code = 58
+	CodeTxnLimit                     Code = 59 // too many transactional ids, or partitions in a transaction
+	CodeInvalidDelay                 Code = 60
+	CodeUnknownDelay                 Code = 61 // released, cancelled or never scheduled
 )
 
 const (
@@ -152,6 +155,9 @@ var codes = [...]struct {
 	CodeGroupSubscribed:              {"GROUP_SUBSCRIBED", definite, final},
 	CodeGroupLimit:                   {"GROUP_LIMIT", definite, final},
 	CodeUnstableOffset:               {"UNSTABLE_OFFSET", definite, retriable},
+	CodeTxnLimit:                     {"TXN_LIMIT", definite, final},
+	CodeInvalidDelay:                 {"INVALID_DELAY", definite, final},
+	CodeUnknownDelay:                 {"UNKNOWN_DELAY", definite, final},
 }
 
 // Error returns the name of the code, such as NOT_LEADER; a number without a

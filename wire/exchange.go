@@ -156,8 +156,8 @@ func (c *Conn) encode(x *exchange, req Message) (parcel, error) {
 	if v == noVersion {
 		return parcel{}, Errorf(CodeUnsupportedVersion, "the broker speaks no version of %v that we do", req.API())
 	}
-	if m, ok := req.(*ProduceRequest); ok && v == 0 && m.Conditional {
-		return parcel{}, Errorf(CodeUnsupportedVersion, "the broker is too old for conditional appends")
+	if v == 0 && needsVersion1(req) {
+		return parcel{}, Errorf(CodeUnsupportedVersion, "the broker is too old for conditional appends and read_committed")
 	}
 	x.version = Version(v)
 	p := parcel{request: x, silent: unanswered(req)}
@@ -219,4 +219,15 @@ func (c *Conn) nextID(silent bool) uint32 {
 			return id
 		}
 	}
+}
+
+// needsVersion1 reports whether version 0 would silently drop a condition of req.
+func needsVersion1(req Message) bool {
+	switch m := req.(type) {
+	case *ProduceRequest:
+		return m.Conditional
+	case *FetchRequest:
+		return m.ReadCommitted
+	}
+	return false
 }

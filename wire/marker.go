@@ -11,6 +11,9 @@ import (
 // that have fallen due. Partitions never forget it, and clients may not use it.
 const ReleaseProducer ProducerID = 1 << 61
 
+// FirstTxnProducer is the least producer id that transaction coordinators give out.
+const FirstTxnProducer ProducerID = 1 << 62
+
 // MarkerEpoch is the last producer epoch. It is reserved for markers, so that a
 // transaction in any other epoch can be fenced.
 const MarkerEpoch int16 = math.MaxInt16

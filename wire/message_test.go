@@ -90,6 +90,8 @@ func messages(t testing.TB) []Message {
 	}
 	all = append(all, groupMessages()...)
 	all = append(all, replicationMessages()...)
+	all = append(all, txnMessages()...)
+	all = append(all, delayMessages(batches[0])...)
 	slices.SortStableFunc(all, func(a, b Message) int { return int(a.API()) - int(b.API()) })
 	return all
 }

@@ -1,0 +1,117 @@
+package delay
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/peer"
+	"github.com/teralog/teralog/broker/internal/shard"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// A Config connects a Coordinator to its broker. No function may block.
+type Config struct {
+	Shards shard.Config
+	Net    peer.Caller
+	// Leader looks a partition up in the local metadata.
+	Leader func(wire.PartitionID) (node wire.NodeID, exists bool)
+	// Barrier calls done once the local metadata is up to date.
+	Barrier func(done func(error))
+	// Verify adds a shard to p's transaction and returns that transaction's number.
+	Verify func(p wire.TxnProducer, shard int32, done func(number int64, err error))
+	// Dropped reports records that are discarded because their topic was deleted.
+	Dropped func(target wire.PartitionID, records int64)
+	// Lost reports that a target no longer holds all that was released into it.
+	Lost func(target wire.PartitionID)
+}
+
+// A Coordinator serves the delay shards that this broker leads. Its methods may
+// be called from any goroutine and do not block. Each calls done once, after what
+// it reports is replicated.
+type Coordinator struct {
+	// Lateness is the time from a record's due time to its acknowledged release.
+	Lateness mem.Latency
+
+	config Config
+	shards *shard.Runtime[*machine]
+
+	pending, scheduled, released, cancelled atomic.Int64
+
+	cached  atomic.Int64 // bytes of pages
+	overdue sync.Map     // *machine to how late its first record is
+}
+
+// NewCoordinator returns a coordinator that loads nothing before Refresh.
+func NewCoordinator(config Config) *Coordinator {
+	c := &Coordinator{config: config}
+	c.shards = shard.New(config.Shards, func(s *shard.Shard) *machine { return newMachine(c, s) })
+	return c
+}
+
+// Refresh follows a change of the metadata.
+func (c *Coordinator) Refresh() { c.shards.Refresh() }
+
+// Close refuses further requests.
+func (c *Coordinator) Close() { c.shards.Close() }
+
+// A Schedule is a request and the rules of its topic. The batch has passed
+// VerifyProduce and stays valid until the response.
+type Schedule struct {
+	*wire.ScheduleRequest
+	MaxBatchBytes int
+	KeyRequired   bool
+}
+
+func (s Schedule) target() wire.PartitionID {
+	return wire.PartitionID{Topic: s.Batch.Topic(), Partition: s.Batch.Partition()}
+}
+
+// Schedule stores records until they are due.
+func (c *Coordinator) Schedule(s Schedule, done func(wire.ScheduleResponse, error)) {
+	fail := func(err error) { done(wire.ScheduleResponse{}, err) }
+	switch n := s.Batch.Count(); {
+	case n != len(s.Times) || n > wire.MaxScheduleRecords:
+		fail(wire.Errorf(wire.CodeInvalidRequest, "%d records with %d due times; want one each, for at most %d", n, len(s.Times), wire.MaxScheduleRecords))
+	case s.Txn.TxnID != "":
+		c.shards.Do(s.target().String(), func(m *machine) { m.scheduleInTxn(s, done) }, fail)
+	default:
+		c.shards.Do(s.target().String(), func(m *machine) { m.schedule(s, transaction{}, done) }, fail)
+	}
+}
+
+// Cancel removes a record whose release has not begun.
+func (c *Coordinator) Cancel(req wire.CancelDelayRequest, done func(error)) {
+	c.shards.Do(req.ID.Target.String(), func(m *machine) { m.cancel(req, done) }, done)
+}
+
+// EndTxn applies a transaction's outcome to what it scheduled in one shard. It
+// may be repeated.
+func (c *Coordinator) EndTxn(shard int32, producer wire.ProducerID, number int64, commit bool, done func(error)) {
+	c.shards.DoAt(shard, func(m *machine) { m.endTxn(transaction{producer, number}, commit, done) }, done)
+}
+
+// List describes what is pending in one shard.
+func (c *Coordinator) List(req wire.ListDelaysRequest, done func(*wire.ListDelaysResponse, error)) {
+	c.shards.DoAt(req.Shard, func(m *machine) {
+		resp := m.list(req)
+		m.shard.Commit(func(err error) { done(resp, err) })
+	}, func(err error) { done(nil, err) })
+}
+
+// Stats counts records in the shards that this broker leads; the totals count
+// since its start.
+type Stats struct {
+	Pending, Scheduled, Released, Cancelled int64
+	Overdue                                 time.Duration // of the latest record not released yet
+}
+
+// Stats returns the current figures.
+func (c *Coordinator) Stats() Stats {
+	s := Stats{Pending: c.pending.Load(), Scheduled: c.scheduled.Load(), Released: c.released.Load(), Cancelled: c.cancelled.Load()}
+	for _, late := range c.overdue.Range {
+		s.Overdue = max(s.Overdue, late.(time.Duration))
+	}
+	return s
+}

@@ -1,0 +1,21 @@
+// Package delay holds records until they are due and then appends them to their
+// target partitions exactly once.
+//
+// A shard of the internal delay topic holds everything for a set of targets.
+// Records are stored there in pages: one log record with up to 32 KiB of one
+// target's records, sorted by due time. Memory holds a descriptor per page, in a
+// heap per target, and a bounded cache of contents. Only targets that are due
+// within seconds are on the broker's timing wheel. Small or overlapping pages are
+// merged in tiers, so that memory grows with pages and not with records.
+//
+// A release takes three steps:
+//
+//  1. One atomic append moves due records from their pages into the target's
+//     intent, which is a finished batch with its producer epoch and sequence.
+//  2. Once that is replicated, the batch goes to the target's leader.
+//  3. The next intent, or an empty one, replaces it.
+//
+// A successor sends the stored intent again, and the target's duplicate detection
+// makes that harmless. Compaction removes spent pages one by one, so a distant
+// record keeps nothing but its own page on disk.
+package delay

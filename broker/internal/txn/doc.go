@@ -1,0 +1,16 @@
+// Package txn makes writes to several partitions atomic.
+//
+// The Coordinator keeps one record per transactional id in an internal topic.
+// A transaction takes these steps:
+//
+//  1. Before the first write to a partition, the Participant on its leader has the
+//     coordinator record the partition, and gets the transaction's number.
+//  2. End records the decision and responds once that is replicated.
+//  3. The coordinator sends each partition a numbered marker until all have it.
+//  4. It records completion. Only then may the next transaction begin.
+//
+// A partition opens a transaction only for a number above that of the producer's
+// last marker, so a write that is verified but late cannot be left without one.
+// Native producers also get a new epoch at every end, which keeps their delayed
+// requests out of the next transaction.
+package txn

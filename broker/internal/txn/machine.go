@@ -1,0 +1,182 @@
+package txn
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/shard"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	expiryInterval = time.Hour
+	listPageBytes  = 1 << 20
+)
+
+// A machine holds the transactional ids of one shard.
+type machine struct {
+	c          *Coordinator
+	shard      *shard.Shard
+	byName     map[string]*entry
+	byProducer map[wire.ProducerID]*entry
+	expiry     *shard.Timer // nil before Start
+}
+
+// An entry is a state and the work in progress on it.
+type entry struct {
+	state
+	name    string
+	indexed [2]wire.ProducerID // its keys in byProducer
+	began   time.Duration      // of the active transaction, on the monotonic clock
+	timer   *shard.Timer       // the time-out while open, the next round of markers while ending
+	round   *round             // the newest attempt to write markers
+	parked  []parked           // requests that wait for completion
+	joining []func(error)      // requests that wait for added partitions to be saved
+}
+
+func newMachine(c *Coordinator, s *shard.Shard) *machine {
+	return &machine{c: c, shard: s, byName: map[string]*entry{}, byProducer: map[wire.ProducerID]*entry{}}
+}
+
+func (m *machine) Replay(_ wire.Offset, r shard.Record) error {
+	name := string(r.Key)
+	if r.Value == nil {
+		delete(m.byName, name)
+		return nil
+	}
+	s, err := decodeState(r.Value)
+	m.byName[name] = &entry{state: s, name: name}
+	return err
+}
+
+func (m *machine) names() []string { return slices.Sorted(maps.Keys(m.byName)) }
+
+func (m *machine) Start() {
+	m.c.ids.Add(int64(len(m.byName)))
+	for _, name := range m.names() {
+		e := m.byName[name]
+		m.index(e)
+		if e.phase.Active() {
+			m.activate(e)
+		}
+		if e.ending() {
+			m.sendMarkers(e)
+		}
+	}
+	m.expiry = m.shard.NewTimer(m.expireIDs)
+	m.expiry.Reset(expiryInterval)
+}
+
+func (m *machine) Close(err error) {
+	if m.expiry == nil {
+		return
+	}
+	m.c.ids.Add(-int64(len(m.byName)))
+	for _, name := range m.names() {
+		e := m.byName[name]
+		m.c.setActive(e, false)
+		for _, p := range e.parked {
+			p.fail(err)
+		}
+		for _, done := range e.joining {
+			done(err)
+		}
+	}
+}
+
+// spare returns a producer id that is unique once the next record is appended.
+func (m *machine) spare() wire.ProducerID {
+	return wire.FirstTxnProducer | wire.ProducerID(m.shard.Partition())<<shardShift | wire.ProducerID(m.shard.Append())
+}
+
+func (m *machine) save(e *entry) {
+	e.updated = m.shard.Now().Wall
+	m.shard.Append(shard.Record{Key: []byte(e.name), Value: e.encode()})
+	m.index(e)
+}
+
+func (m *machine) index(e *entry) {
+	m.unindex(e)
+	e.indexed = [2]wire.ProducerID{e.current.id, e.writer.id}
+	for _, id := range e.indexed {
+		m.byProducer[id] = e
+	}
+}
+
+func (m *machine) unindex(e *entry) {
+	for _, id := range e.indexed {
+		delete(m.byProducer, id)
+	}
+}
+
+// activate starts the time-out of a transaction that was opened or loaded.
+func (m *machine) activate(e *entry) {
+	now := m.shard.Now()
+	e.began = now.Mono - time.Duration(max(now.Wall-e.started, 0))*time.Millisecond
+	m.c.setActive(e, true)
+	if e.timer == nil {
+		e.timer = m.shard.NewTimer(func() { m.onTimer(e) })
+	}
+	e.timer.Reset(max(e.began+e.timeout-now.Mono, 0))
+}
+
+func (m *machine) onTimer(e *entry) {
+	if e.ending() {
+		m.expireParked(e)
+		m.sendMarkers(e)
+		return
+	}
+	m.decide(e, revoked)
+	m.shard.Commit(func(err error) {
+		if err == nil {
+			m.c.timeouts.Add(1)
+			m.c.config.TimedOut(e.name, e.timeout)
+		}
+	})
+}
+
+func (m *machine) expireIDs() {
+	for _, name := range m.names() {
+		if e := m.byName[name]; !e.phase.Active() && m.shard.Now().Wall-e.updated > IDRetention.Milliseconds() {
+			m.shard.Append(shard.Record{Key: []byte(name)})
+			m.unindex(e)
+			delete(m.byName, name)
+			m.c.ids.Add(-1)
+		}
+	}
+	m.expiry.Reset(expiryInterval)
+}
+
+func (m *machine) list(q wire.ListTxnsRequest) *wire.ListTxnsResponse {
+	names := []string{q.TxnID}
+	if q.TxnID == "" {
+		names = m.names()
+	}
+	page, size := new(wire.ListTxnsResponse), 0
+	for _, name := range names {
+		e := m.byName[name]
+		if e == nil || name <= q.After || q.ActiveOnly && !e.phase.Active() {
+			continue
+		}
+		page.Txns = append(page.Txns, m.describe(e))
+		if size += 128 + len(name) + 12*len(e.partitions); size > listPageBytes {
+			page.Next = name
+			break
+		}
+	}
+	return page
+}
+
+func (m *machine) describe(e *entry) wire.TxnDescription {
+	d := wire.TxnDescription{Producer: e.producer().Wire(), State: e.phase, TimeoutMillis: uint32(e.timeout.Milliseconds())}
+	if e.phase.Active() {
+		d.Producer.ID, d.Producer.Epoch = e.writer.id, e.writer.epoch
+		d.AgeMillis, d.Partitions = (m.shard.Now().Mono - e.began).Milliseconds(), slices.Clone(e.partitions)
+	}
+	return d
+}
+
+func (e *entry) producer() Producer {
+	return Producer{TxnID: e.name, ID: e.current.id, Epoch: e.current.epoch, Protocol: e.protocol}
+}

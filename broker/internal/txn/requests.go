@@ -1,0 +1,224 @@
+package txn
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// Bounds on the requests that wait for one id's transaction to complete.
+const (
+	maxParked     = MaxPartitions
+	maxParkedTime = 2 * time.Second
+)
+
+var (
+	errUnknown    = wire.Errorf(wire.CodeUnknownTxn, "the transactional id was never initialized, or has expired")
+	errConcurrent = wire.Errorf(wire.CodeConcurrentTxn, "the previous transaction's markers are still being written")
+	errTooManyIDs = wire.Errorf(wire.CodeTxnLimit, "the coordinator shard holds %d transactional ids; reuse ids across restarts", MaxIDsPerShard)
+)
+
+type parked struct {
+	since time.Duration
+	retry func()
+	fail  func(error)
+}
+
+func (m *machine) park(e *entry, retry func(), fail func(error)) {
+	if len(e.parked) >= maxParked {
+		fail(errConcurrent)
+		return
+	}
+	e.parked = append(e.parked, parked{m.shard.Now().Mono, retry, fail})
+}
+
+func (m *machine) expireParked(e *entry) {
+	for len(e.parked) > 0 && m.shard.Now().Mono-e.parked[0].since >= maxParkedTime {
+		fail := e.parked[0].fail
+		e.parked = e.parked[1:]
+		fail(errConcurrent)
+	}
+}
+
+// refuse fails a request once this broker has proved that it still leads the
+// shard. A deposed coordinator would take the current producer for a fenced one.
+func (m *machine) refuse(fail func(error), why error) {
+	m.shard.Confirm(func(err error) { fail(cmp.Or(err, why)) })
+}
+
+// grant responds with p once everything appended so far is replicated.
+func (m *machine) grant(p Producer, done func(Producer, error)) {
+	m.shard.Commit(func(err error) { done(p, err) })
+}
+
+// holder returns the entry of p's id, and why p may not use it.
+func (m *machine) holder(p Producer) (*entry, error) {
+	if e := m.byName[p.TxnID]; e != nil {
+		return e, e.check(p)
+	}
+	return nil, errUnknown
+}
+
+func (m *machine) init(p Producer, timeout time.Duration, done func(Producer, error)) {
+	fail := func(err error) { done(p, err) }
+	e, err := m.holder(p)
+	why := revoked
+	if p.ID == wire.NoProducer {
+		why, err = replaced, nil
+	}
+	switch {
+	case e == nil && len(m.byName) >= MaxIDsPerShard:
+		fail(errTooManyIDs)
+	case e == nil:
+		e = &entry{name: p.TxnID, state: state{current: identity{id: m.spare()}}}
+		m.byName[e.name] = e
+		m.c.ids.Add(1)
+		m.assign(e, p, timeout, done)
+	case e.ending():
+		m.park(e, func() { m.init(p, timeout, done) }, fail)
+	case p.Instance != wire.UUID{} && p.Instance == e.instance, err == errAborted:
+		m.grant(e.producer(), done) // a retry, or the epoch was already raised for this holder
+	case err != nil:
+		m.refuse(fail, errFenced)
+	case mem.Mutant("old instance not fenced"):
+		m.assign(e, p, timeout, done)
+	case e.phase == wire.TxnOpen:
+		e.instance = wire.UUID{}
+		m.decide(e, why)
+		m.init(p, timeout, done)
+	default:
+		e.retire(why, m.spare())
+		m.assign(e, p, timeout, done)
+	}
+}
+
+func (m *machine) assign(e *entry, p Producer, timeout time.Duration, done func(Producer, error)) {
+	e.protocol, e.instance, e.timeout = p.Protocol, p.Instance, timeout
+	m.save(e)
+	m.grant(e.producer(), done)
+}
+
+func (m *machine) add(p Producer, ids []wire.PartitionID, done func(int64, error)) {
+	fail := func(err error) { done(0, err) }
+	e, err := m.holder(p)
+	if err != nil {
+		m.refuse(fail, err)
+		return
+	}
+	if e.ending() {
+		m.park(e, func() { m.add(p, ids, done) }, fail)
+		return
+	}
+	wasOpen := e.phase == wire.TxnOpen
+	changed, err := e.add(ids, m.shard.Now())
+	if err != nil {
+		fail(err)
+		return
+	}
+	if changed && !wasOpen {
+		m.activate(e)
+	}
+	m.joined(e, changed || slices.ContainsFunc(ids, internal), done)
+}
+
+func (m *machine) verify(p Producer, id wire.PartitionID, done func(int64, error)) {
+	e, err := m.holder(p)
+	if err == nil && (e.phase != wire.TxnOpen || !e.includes(id)) {
+		err = errNotAdded
+	}
+	if err != nil {
+		m.refuse(func(err error) { done(0, err) }, err)
+		return
+	}
+	m.joined(e, internal(id), done)
+}
+
+// internal reports whether a participant is another coordinator. A partition
+// remembers its last marker, and so refuses the stale number that a deposed
+// transaction coordinator gives. A coordinator does not, so its answer must be
+// backed by a write.
+func internal(id wire.PartitionID) bool { return id.Topic < wire.FirstUserTopic }
+
+// joined responds with the transaction's number once its partitions are
+// replicated. Additions that arrive together share one record.
+func (m *machine) joined(e *entry, save bool, done func(int64, error)) {
+	number := e.number
+	respond := func(err error) { done(number, err) }
+	if !save && len(e.joining) == 0 {
+		m.shard.Commit(respond)
+		return
+	}
+	if e.joining = append(e.joining, respond); len(e.joining) > 1 {
+		return
+	}
+	m.shard.Post(func() {
+		m.save(e)
+		for _, respond := range e.joining {
+			m.shard.Commit(respond)
+		}
+		e.joining = nil
+	})
+}
+
+func (m *machine) end(p Producer, commit bool, done func(Producer, error)) {
+	fail := func(err error) { done(p, err) }
+	why := aborted
+	if commit {
+		why = committed
+	}
+	e, err := m.holder(p)
+	if e != nil && e.phase == wire.TxnOpen && mem.Mutant("delayed end reaches the next transaction") {
+		err = nil
+	}
+	switch {
+	case err == errEnded && e.cause == why, err == errAborted && !commit && p.Protocol == V2:
+		m.grant(e.producer(), done)
+	case err == errFenced && commit && e.outcome(p.identity()) == wire.TxnCommitted:
+		m.grant(p, done) // the retry of a commit that preceded the fencing
+	case err != nil:
+		m.refuse(fail, err)
+	case e.phase == wire.TxnOpen:
+		m.decide(e, why)
+		m.grant(e.producer(), done)
+	case p.Protocol == V1 && e.writer == e.current && e.committing() == commit:
+		// A retry, unless a newer coordinator has opened another transaction.
+		m.shard.Confirm(func(err error) { done(p, err) })
+	case p.Protocol == V1 || commit:
+		m.refuse(fail, errNotOpen)
+	default: // no write has arrived, and none may arrive later
+		e.retire(aborted, m.spare())
+		m.save(e)
+		m.grant(e.producer(), done)
+	}
+}
+
+func (m *machine) abort(p Producer, done func(error)) {
+	switch e := m.byName[p.TxnID]; {
+	case e == nil:
+		m.refuse(done, errUnknown)
+	case e.writer != p.identity() || e.committing():
+		m.refuse(done, errEnded)
+	case e.phase == wire.TxnOpen:
+		m.decide(e, revoked)
+		m.abort(p, done)
+	case e.ending():
+		m.park(e, func() { done(nil) }, func(error) { m.shard.Commit(done) })
+	default:
+		m.shard.Confirm(done)
+	}
+}
+
+func (m *machine) resolve(q wire.ResolveTxnRequest, done func(wire.TxnState, error)) {
+	outcome := wire.TxnEmpty
+	if e := m.byProducer[q.Producer]; e != nil {
+		outcome = e.resolve(q)
+	}
+	if outcome == wire.TxnOpen {
+		done(outcome, nil)
+		return
+	}
+	m.shard.Confirm(func(err error) { done(outcome, err) })
+}

@@ -1,0 +1,206 @@
+package txn
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+var (
+	errFenced   = wire.Errorf(wire.CodeFencedProducer, "another producer has taken over the transactional id")
+	errAborted  = wire.Errorf(wire.CodeTxnAborted, "the transaction timed out or an operator aborted it")
+	errEnded    = wire.Errorf(wire.CodeInvalidTxnState, "the transaction has already ended")
+	errNotOpen  = wire.Errorf(wire.CodeInvalidTxnState, "no transaction is open")
+	errNotAdded = wire.Errorf(wire.CodeInvalidTxnState, "the partition was not added to an open transaction")
+	errProtocol = wire.Errorf(wire.CodeInvalidTxnState, "the transactional id was initialized through the other protocol")
+)
+
+type identity struct {
+	id    wire.ProducerID
+	epoch int16
+}
+
+// A cause says why an identity was retired.
+type cause uint8
+
+const (
+	replaced  cause = iota // by a new instance; its holder must not learn the next
+	committed              // by its holder
+	aborted                // by its holder
+	revoked                // by a time-out, an operator, or its holder's own Init
+)
+
+// historyEpochs is how many past epochs state.commits covers.
+const historyEpochs = 64
+
+// A state is the replicated state of one transactional id. Its phases:
+//
+//	Empty, Committed, Aborted -add-> Open -decide-> Committing, Aborting -complete-> Committed, Aborted
+type state struct {
+	protocol Protocol
+	instance wire.UUID
+	timeout  time.Duration
+	updated  int64 // ms
+
+	current  identity
+	previous identity
+	cause    cause  // of previous
+	commits  uint64 // bit i: epoch current.epoch-1-i ended in a commit
+
+	// The latest transaction.
+	phase       wire.TxnState
+	number      int64
+	writer      identity
+	markerEpoch int16
+	started     int64              // ms
+	partitions  []wire.PartitionID // sorted; once decided, those that lack the marker
+}
+
+func (s *state) ending() bool { return s.phase == wire.TxnCommitting || s.phase == wire.TxnAborting }
+
+func (s *state) committing() bool {
+	return s.phase == wire.TxnCommitting || s.phase == wire.TxnCommitted
+}
+
+// check returns why p may not act as the holder of the id.
+func (s *state) check(p Producer) error {
+	switch id := p.identity(); {
+	case id == s.current && p.Protocol != s.protocol:
+		return errProtocol
+	case id == s.current:
+		return nil
+	case id != s.previous || s.cause == replaced:
+		return errFenced
+	case s.cause == revoked:
+		return errAborted
+	}
+	return errEnded
+}
+
+// retire moves to the next epoch, or to the producer id spare when the epochs run out.
+func (s *state) retire(why cause, spare wire.ProducerID) {
+	s.previous, s.cause = s.current, why
+	s.commits <<= 1
+	if why == committed {
+		s.commits |= 1
+	}
+	if s.current.epoch++; s.current.epoch == wire.MarkerEpoch {
+		s.current, s.commits = identity{id: spare}, 0
+	}
+}
+
+// outcome returns how the transaction of a retired V2 identity ended, or TxnEmpty
+// if that is forgotten.
+func (s *state) outcome(id identity) wire.TxnState {
+	age := int(s.current.epoch) - int(id.epoch) - 1
+	inHistory := id.id == s.current.id && 0 <= age && age < historyEpochs
+	switch {
+	case id == s.previous && s.cause == committed, inHistory && s.commits>>age&1 == 1:
+		return wire.TxnCommitted
+	case id == s.previous, inHistory:
+		return wire.TxnAborted
+	}
+	return wire.TxnEmpty
+}
+
+func comparePartitions(a, b wire.PartitionID) int {
+	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+}
+
+func (s *state) includes(id wire.PartitionID) bool {
+	_, ok := slices.BinarySearchFunc(s.partitions, id, comparePartitions)
+	return ok
+}
+
+// add opens a transaction if none is open and adds partitions to it, all or none.
+func (s *state) add(ids []wire.PartitionID, now mem.Now) (changed bool, err error) {
+	all := slices.Concat(s.partitions, ids)
+	slices.SortFunc(all, comparePartitions)
+	if all = slices.Compact(all); len(all) > MaxPartitions {
+		return false, wire.Errorf(wire.CodeTxnLimit, "a transaction may write to at most %d partitions", MaxPartitions)
+	}
+	if len(all) == len(s.partitions) {
+		return false, nil
+	}
+	if s.phase != wire.TxnOpen {
+		s.phase, s.writer, s.started = wire.TxnOpen, s.current, now.Wall
+		s.number++
+	}
+	s.partitions = all
+	return true, nil
+}
+
+// decide fixes the outcome of the open transaction. Only a V1 producer that ends
+// its own transaction keeps its epoch.
+func (s *state) decide(why cause, spare wire.ProducerID) {
+	s.phase, s.markerEpoch = wire.TxnAborting, s.writer.epoch
+	if why == committed {
+		s.phase = wire.TxnCommitting
+	}
+	if s.protocol == V2 || why == replaced || why == revoked {
+		s.markerEpoch++
+		s.retire(why, spare)
+	}
+}
+
+func (s *state) complete() {
+	s.partitions = nil
+	if s.committing() {
+		s.phase = wire.TxnCommitted
+	} else {
+		s.phase = wire.TxnAborted
+	}
+}
+
+// resolve answers a leader that has a transaction open; see wire.ResolveTxnResponse.
+func (s *state) resolve(q wire.ResolveTxnRequest) wire.TxnState {
+	id := identity{q.Producer, q.Epoch}
+	switch {
+	case id == s.writer && (s.ending() || s.includes(q.Partition)):
+		return wire.TxnOpen
+	case s.protocol == V2:
+		return s.outcome(id)
+	case id == s.writer && !s.phase.Active() && q.Previous+1 == s.number:
+		return s.phase
+	}
+	return wire.TxnEmpty // V1 transactions share an epoch, so an older one cannot be identified
+}
+
+const stateVersion uint8 = 0
+
+func (s *state) encode() []byte {
+	b := make([]byte, 0, 128+12*len(s.partitions))
+	b = append(b, stateVersion, byte(s.protocol), byte(s.cause), byte(s.phase))
+	b = append(b, s.instance[:]...)
+	for _, id := range []identity{s.current, s.previous, s.writer} {
+		b = wire.Append16(wire.Append64(b, id.id), id.epoch)
+	}
+	for _, n := range []int64{int64(s.timeout), s.updated, int64(s.commits), s.number, s.started} {
+		b = wire.Append64(b, n)
+	}
+	b = wire.AppendCount(wire.Append16(b, s.markerEpoch), len(s.partitions))
+	for _, id := range s.partitions {
+		b = wire.Append32(wire.Append64(b, id.Topic), id.Partition)
+	}
+	return b
+}
+
+func decodeState(b []byte) (s state, err error) {
+	r := wire.NewReader(b)
+	if v := r.U8(); v != stateVersion {
+		r.Failf("transaction record of version %d", v)
+	}
+	s.protocol, s.cause, s.phase, s.instance = Protocol(r.U8()), cause(r.U8()), wire.TxnState(r.U8()), r.UUID()
+	for _, id := range []*identity{&s.current, &s.previous, &s.writer} {
+		*id = identity{wire.ProducerID(r.I64()), r.I16()}
+	}
+	s.timeout, s.updated, s.commits, s.number, s.started = time.Duration(r.I64()), r.I64(), r.U64(), r.I64(), r.I64()
+	s.markerEpoch = r.I16()
+	for range r.Count(12) {
+		s.partitions = append(s.partitions, wire.PartitionID{Topic: wire.TopicID(r.U64()), Partition: r.I32()})
+	}
+	return s, r.Finish()
+}

@@ -1,0 +1,69 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// ListTxns describes the cluster's transactional ids, in order. With activeOnly
+// it returns those whose transaction is open or still ending.
+func (c *Client) ListTxns(ctx context.Context, activeOnly bool) ([]wire.TxnDescription, error) {
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
+	n, err := c.shardCount(ctx, wire.TxnCoordinator, false)
+	var all []wire.TxnDescription
+	for req := (wire.ListTxnsRequest{ActiveOnly: activeOnly}); err == nil && int(req.Shard) < n; {
+		var resp wire.ListTxnsResponse
+		err = c.askShard(ctx, wire.TxnCoordinator, req.Shard, &req, &resp)
+		all = append(all, resp.Txns...)
+		if req.After = resp.Next; req.After == "" {
+			req.Shard++
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list transactions: %w", err)
+	}
+	slices.SortFunc(all, func(a, b wire.TxnDescription) int { return cmp.Compare(a.Producer.TxnID, b.Producer.TxnID) })
+	return all, nil
+}
+
+// DescribeTxn describes one transactional id, or fails with UNKNOWN_TXN.
+func (c *Client) DescribeTxn(ctx context.Context, id string) (wire.TxnDescription, error) {
+	if err := wire.CheckTxnID(id); err != nil {
+		return wire.TxnDescription{}, err
+	}
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
+	var resp wire.ListTxnsResponse
+	n, err := c.shardCount(ctx, wire.TxnCoordinator, false)
+	if n > 0 {
+		shard := wire.ShardOf(id, n)
+		err = c.askShard(ctx, wire.TxnCoordinator, shard, &wire.ListTxnsRequest{Shard: shard, TxnID: id}, &resp)
+	}
+	if err == nil && len(resp.Txns) == 0 {
+		err = wire.Errorf(wire.CodeUnknownTxn, "no such transactional id")
+	}
+	if err != nil {
+		return wire.TxnDescription{}, fmt.Errorf("describe transaction %q: %w", id, err)
+	}
+	return resp.Txns[0], nil
+}
+
+// AbortTxn aborts the open transaction of p, as DescribeTxn or ListTxns gave it.
+// It fails with INVALID_TXN_STATE if that transaction has committed or a later
+// one has begun. The producer's next call gets ErrTxnAbort.
+func (c *Client) AbortTxn(ctx context.Context, p wire.TxnProducer) error {
+	if err := wire.CheckTxnID(p.TxnID); err != nil {
+		return err
+	}
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
+	if err := c.askCoordinator(ctx, wire.TxnCoordinator, p.TxnID, &wire.AbortTxnRequest{Producer: p}, new(wire.AbortTxnResponse)); err != nil {
+		return fmt.Errorf("abort transaction %q: %w", p.TxnID, err)
+	}
+	return nil
+}
