@@ -9,23 +9,19 @@ import (
 	"slices"
 	"sync"
 	"time"
-	"unsafe"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/client"
 )
 
 const backlogHelp = `Usage: teralog bench backlog [flags]
 
-Reads a backlog that is not in memory while others produce at half of full
-speed, and says how fast that went, what it did to the producers, and whether
-the newest records stayed in memory. In turn: the backlog is written; full speed
-is measured, unless --rate says what half of it is; producers go undisturbed;
-producers go while the backlog is read. Before each of the three the page cache
-gives up what was written, but for the newest records, so that all find the same
-memory free. It is only looked at, and given up, for a broker of our own, whose
-files are known.
+Reads a backlog from disk while producers write at half their peak rate. Reports
+the read rate, the effect on produce latency, and whether the newest records
+stayed in the page cache. After writing the backlog it runs three phases: peak
+rate (skipped with --rate), producers alone, and producers with readers. Before
+each, all but the newest records are evicted from the page cache. With --server
+the cache is neither evicted nor inspected.
 
   teralog bench backlog --backlog 10GiB --partitions 12 --dir /var/tmp
 `
@@ -39,8 +35,8 @@ func benchBacklog(ctx context.Context, args []string, start Start, _ io.Reader, 
 	l.producerFlags(f)
 	l.rateFlag(f)
 	l.outputFlags(f)
-	f.Var(duration(&l.warmUp), "warm-up", "time before anything counts")
-	f.Var(duration(&l.duration), "duration", "time that full speed is measured, and then that producers go undisturbed")
+	f.Var(duration(&l.warmUp), "warm-up", "warm-up time, not measured")
+	f.Var(duration(&l.duration), "duration", "length of the first two phases")
 	f.IntVar(&l.consumers, "consumers", l.consumers, "consumers that read the backlog, each all of it")
 	f.Var(size(&l.backlog), "backlog", "bytes of records to read")
 	l.refine = l.someConsumers
@@ -257,82 +253,18 @@ func (t *target) forget(l *load) error {
 	if t.dir == "" {
 		return nil
 	}
-	return t.ends(l, forgetFile)
-}
-
-// forgetFile drops all but the last bytes of a file from the cache, which the
-// kernel does only with what is on the disk.
-func forgetFile(name string, but int64) (kept int64, err error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return 0, err
-	}
-	defer f.Close()
-	st, err := f.Stat()
-	if err != nil {
-		return 0, err
-	}
-	if st.Size() <= but {
-		return st.Size(), nil
-	}
-	if err := unix.Fdatasync(int(f.Fd())); err != nil {
-		return 0, fmt.Errorf("sync %s: %w", name, err)
-	}
-	if err := unix.Fadvise(int(f.Fd()), 0, st.Size()-but, unix.FADV_DONTNEED); err != nil {
-		return 0, fmt.Errorf("drop %s from the cache: %w", name, err)
-	}
-	return but, nil
+	return t.ends(l, host.EvictFile)
 }
 
 // residency says how much of the hot tail is in memory.
 func (t *target) residency(l *load, b *Backlog) error {
 	in, all := int64(0), int64(0)
 	err := t.ends(l, func(name string, tail int64) (int64, error) {
-		pages, resident, err := residentTail(name, tail)
+		pages, resident, err := host.ResidentTail(name, tail)
 		all, in = all+pages, in+resident
 		return pages * int64(os.Getpagesize()), err
 	})
 	b.TailInCache = ratio(float64(in), float64(all))
 	b.TailBytes = all * int64(os.Getpagesize())
 	return err
-}
-
-// residentTail returns how many of the pages of a file's last n bytes, written
-// ones only, there are and how many of them the cache holds. Mapping a file
-// loads nothing.
-func residentTail(name string, n int64) (pages, resident int64, err error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return 0, 0, err
-	}
-	defer f.Close()
-	st, err := f.Stat()
-	if err != nil || st.Size() == 0 || n == 0 {
-		return 0, 0, err
-	}
-	page := int64(os.Getpagesize())
-	from := max(st.Size()-n, 0) / page * page
-	b, err := unix.Mmap(int(f.Fd()), from, int(st.Size()-from), unix.PROT_READ, unix.MAP_SHARED)
-	if err != nil {
-		return 0, 0, fmt.Errorf("map %s: %w", name, err)
-	}
-	defer unix.Munmap(b)
-	vec := make([]byte, (int64(len(b))+page-1)/page)
-	if err := mincore(b, vec); err != nil {
-		return 0, 0, fmt.Errorf("residency of %s: %w", name, err)
-	}
-	for _, v := range vec {
-		resident += int64(v & 1)
-	}
-	return int64(len(vec)), resident, nil
-}
-
-// mincore fills vec with a byte for each page of b, whose lowest bit says
-// whether the page is in memory.
-func mincore(b, vec []byte) error {
-	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), uintptr(unsafe.Pointer(&vec[0])))
-	if errno != 0 {
-		return errno
-	}
-	return nil
 }

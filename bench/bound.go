@@ -50,7 +50,7 @@ func lateVerdict(late time.Duration) string {
 	if late <= allowed {
 		return ""
 	}
-	return fmt.Sprintf("a record was given %v late, and not because a window was full", late.Round(time.Millisecond))
+	return fmt.Sprintf("a record was sent %v late, and not because a window was full", late.Round(time.Millisecond))
 }
 
 // waitedVerdict is the rule for a load at full speed: producers hardly waited,
@@ -60,7 +60,7 @@ func waitedVerdict(waited, onTheWay, inFlight float64) string {
 	if waited >= least || onTheWay >= inFlight {
 		return ""
 	}
-	return fmt.Sprintf("producers waited for room in their windows %.1f %% of the time only, with %.1f batches on their way of the %.0f that one partition may have",
+	return fmt.Sprintf("producers waited for window space only %.1f %% of the time, with %.1f of %.0f allowed batches in flight",
 		waited*100, onTheWay, inFlight)
 }
 

@@ -9,27 +9,22 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/client"
 )
 
 const consumeHelp = `Usage: teralog bench consume [flags]
 
-Reads a topic from its beginning, over and over until the time has passed, with
-consumers that check every batch's CRC and decode every record; each of them
-reads all of it. Unless the topic holds records already, --backlog of them are
-written first.
+Reads a topic from its start, repeatedly, for --duration. Every consumer reads all
+records, checks each batch's CRC and decodes each record. An empty topic is first
+filled with --backlog bytes. With --follow, consumers read only new records.
 
   teralog bench consume --size 100 --consumers 10
   teralog bench consume --server 127.0.0.1:7400 --topic orders --partitions 6
   teralog bench consume --server 127.0.0.1:7400 --topic orders --follow --consumers 1000
 
-With --follow they begin at the end instead and read what others write.
-
-The run is marked as bound by the generator if the client used nine tenths of
-the cores it could have had, one a consumer and no more than the broker left
-over, and at least twice what the broker did.
+The run is marked generator-bound if the client used 90% of the cores available
+to it (at most one per consumer) and at least twice the broker's CPU time.
 `
 
 func benchConsume(ctx context.Context, args []string, start Start, _ io.Reader, out, notes io.Writer) error {
@@ -135,7 +130,7 @@ func (t *target) fill(ctx context.Context, l *load, d *Display) (int64, error) {
 		err = fmt.Errorf("%d records were acknowledged and topic %q holds %d", want, l.topic, n)
 	}
 	if t.PID != 0 {
-		unix.Sync() // a backlog has long been on the disk: to bring it there is not to be measured with what follows
+		host.Sync() // a backlog has long been on the disk: to bring it there is not to be measured with what follows
 	}
 	return n, err
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench/internal/cluster"
+	"github.com/teralog/teralog/bench/internal/host"
 )
 
 const devHelp = `Usage: teralog dev [flags] [-- SERVE-FLAGS]
@@ -114,7 +115,7 @@ func superviseBroker(ctx context.Context, c *cluster.Cluster, node int, delay ti
 			return
 		}
 		events.Printf("broker %d exited; restarting it in %v", node, delay)
-		if pause(ctx, delay); ctx.Err() != nil {
+		if host.Pause(ctx, delay); ctx.Err() != nil {
 			return
 		}
 		if err := c.Restart(node); err != nil {

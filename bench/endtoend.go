@@ -15,16 +15,15 @@ import (
 
 const e2eHelp = `Usage: teralog bench e2e [flags]
 
-Says how long records take from the producer to a consumer that waits for them:
-from the call that gives a record, with --rate from the moment it was due, to
-the return of the call that reads it. Without --rate one record is on its way at
-a time. The acknowledgement's latency is reported beside.
+Measures latency from the produce call (with --rate, from the scheduled send time)
+until a waiting consumer's poll returns, and the acknowledgement latency. Without
+--rate, one record is in flight at a time.
 
   teralog bench e2e --size 100
   teralog bench e2e --size 100 --rate 2k/s
 
-With --rate the run is marked as bound by the generator if records were given
-more than 10 ms late for another reason than a full window.
+With --rate, the run is marked generator-bound if records were sent more than
+10 ms late although the window was not full.
 `
 
 func benchE2E(ctx context.Context, args []string, start Start, _ io.Reader, out, notes io.Writer) error {
@@ -42,13 +41,13 @@ func benchE2E(ctx context.Context, args []string, start Start, _ io.Reader, out,
 		l.one = l.rate == 0
 		switch {
 		case l.consumers == 0:
-			err = errors.New("--consumers 0: nobody waits for a record")
+			err = errors.New("--consumers 0: at least one consumer is required")
 		case l.size < markLen:
-			err = fmt.Errorf("--size %d: a record says when it was sent in %d bytes", l.size, markLen)
+			err = fmt.Errorf("--size %d: a record needs %d bytes for its send time", l.size, markLen)
 		case l.acks == "0":
-			err = errors.New("--acks 0: the latency of the acknowledgement could not be told")
+			err = errors.New("--acks 0: there is no acknowledgement to time")
 		case l.one && l.producers > 1:
-			err = errors.New("without --rate one record is on its way at a time: --producers is 1")
+			err = errors.New("without --rate one record is in flight at a time: --producers must be 1")
 		}
 		if err != nil {
 			return usage{err}

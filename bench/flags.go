@@ -79,9 +79,9 @@ func oneOf(to *string, words ...string) flag.Value {
 		}
 		known := strings.Join(words, ", ")
 		if near := wire.Nearest(s, words); near != "" {
-			return "", fmt.Errorf("it is one of %s; did you mean %q?", known, near)
+			return "", fmt.Errorf("expected one of %s; did you mean %q?", known, near)
 		}
-		return "", fmt.Errorf("it is one of %s", known)
+		return "", fmt.Errorf("expected one of %s", known)
 	}, func(s string) string { return s }}
 }
 

@@ -17,9 +17,8 @@ import (
 
 const idleHelp = `Usage: teralog bench idle [flags]
 
-Opens connections that say hello and then nothing, and tells what memory of the
-broker each takes: the growth of its resident memory, that of the kernel for the
-sockets not included.
+Opens idle connections and reports the growth of the broker's resident memory per
+connection. Kernel memory for the sockets is not included.
 
   teralog bench idle --connections 15k
 `
@@ -46,7 +45,7 @@ func benchIdle(ctx context.Context, args []string, start Start, _ io.Reader, out
 			return usage{fmt.Errorf("--connections %d: a process may have %d descriptors here, so it is 1 to %d (ulimit -n)", conns, limit, most)}
 		}
 		if l.server != "" && l.pid == 0 {
-			return usage{errors.New("--server without --broker-pid: nobody could say what memory it takes")}
+			return usage{errors.New("--server without --broker-pid: the broker's memory cannot be measured")}
 		}
 		l.conns = int(conns)
 		l.serve = []string{"--max-connections", strconv.FormatInt(conns+idleSpare, 10)}

@@ -77,12 +77,12 @@ var (
 )
 
 func (l *load) brokerFlags(f *flags) {
-	f.StringVar(&l.server, "server", "", "host:port of the broker to load (by default one is started for the run)")
+	f.StringVar(&l.server, "server", "", "running brokers, host:port separated by commas (by default brokers are started)")
 	f.IntVar(&l.pid, "broker-pid", 0, "process of that broker, if it runs on this machine: its CPU and memory are reported")
 	f.StringVar(&l.http, "broker-http", "", "host:port of that broker's metrics")
 	wire.AliasFlag(f.FlagSet, "server", "servers")
 	l.tlsFiles.Flags(f.FlagSet)
-	f.BoolVar(&l.keep, "keep", false, "leave the directory of our own broker, and say where it is")
+	f.BoolVar(&l.keep, "keep", false, "keep the started brokers' directory and print its path")
 	l.clusterFlags(f)
 }
 
@@ -93,9 +93,9 @@ func (l *load) clusterFlags(f *flags) {
 }
 
 func (l *load) topicFlags(f *flags) {
-	f.StringVar(&l.topic, "topic", l.topic, "topic; it is made if there is none of that name")
-	f.IntVar(&l.partitions, "partitions", l.partitions, "partitions of the topic (by default 1, or what it has)")
-	f.Var(oneOf(&l.flush, flushWords...), "flush", "when the topic's records are made durable: async, interval or sync (by default async, or what it has)")
+	f.StringVar(&l.topic, "topic", l.topic, "topic; created if it does not exist")
+	f.IntVar(&l.partitions, "partitions", l.partitions, "partitions of the topic (by default 1, or that of the existing topic)")
+	f.Var(oneOf(&l.flush, flushWords...), "flush", "when the topic's records are made durable: async, interval or sync (by default async, or that of the existing topic)")
 	f.Var(&l.settings, "c", "a setting of the topic, key=value; may be repeated")
 }
 
@@ -107,31 +107,31 @@ func duration(to *time.Duration) value[time.Duration] {
 
 func (l *load) recordFlags(f *flags) {
 	f.Var(size(&l.size), "size", "bytes of a record's value")
-	f.Var(value[int64]{&l.keys, parseCount, formatCount}, "keys", "so many different keys; 0: records have none")
+	f.Var(value[int64]{&l.keys, parseCount, formatCount}, "keys", "number of distinct keys; 0: no keys")
 	f.BoolVar(&l.headers, "headers", false, "records have two headers, a tenant and a trace, 33 bytes together, which do not count as throughput")
 }
 
 func (l *load) producerFlags(f *flags) {
 	l.recordFlags(f)
 	f.IntVar(&l.producers, "producers", l.producers, "producers, each with a connection of its own")
-	f.Var(oneOf(&l.acks, acksWords...), "acks", "who must have a record: 0 (nobody is asked), 1 (the leader) or all")
+	f.Var(oneOf(&l.acks, acksWords...), "acks", "acknowledgement to wait for: 0 (none), 1 (the leader) or all")
 	f.Var(value[wire.Codec]{&l.codec, wire.ParseCodec, wire.Codec.String}, "codec", "compression: none, gzip, snappy or zstd; with one, values are hexadecimal digits, of which about half can be saved")
 	f.Var(size(&l.batch), "batch", "bytes at which a batch is complete")
 	f.Var(size(&l.buffer), "window", "bytes of records a producer may have without acknowledgement (by default 8 batches, with keys 2 for each partition if that is more, up to 64 MiB; with a rate 64 MiB)")
-	f.IntVar(&l.inFlight, "in-flight", l.inFlight, "batches of one partition on their way at once, 1 to 5")
+	f.IntVar(&l.inFlight, "in-flight", l.inFlight, "batches in flight per partition, 1 to 5")
 	f.Var(duration(&l.linger), "linger", "how long a batch waits for more records")
 }
 
 func (l *load) timeFlags(f *flags) {
-	f.Var(duration(&l.warmUp), "warm-up", "time before anything counts")
-	f.Var(value[int64]{&l.warmBy, parseCount, formatCount}, "warm-up-records", "so many records before anything counts instead")
-	f.Var(duration(&l.duration), "duration", "time that counts")
-	f.Var(value[int64]{&l.records, parseCount, formatCount}, "records", "end after so many records instead")
-	f.StringVar(&l.profile, "cpu-profile", "", "write what the client spent its CPU time on to this file, for go tool pprof")
+	f.Var(duration(&l.warmUp), "warm-up", "warm-up time, not measured")
+	f.Var(value[int64]{&l.warmBy, parseCount, formatCount}, "warm-up-records", "warm up with this many records instead")
+	f.Var(duration(&l.duration), "duration", "time to measure")
+	f.Var(value[int64]{&l.records, parseCount, formatCount}, "records", "stop after this many records instead")
+	f.StringVar(&l.profile, "cpu-profile", "", "write a CPU profile of the client to this file, for go tool pprof")
 }
 
 func (l *load) rateFlag(f *flags) {
-	f.Var(value[int64]{&l.rate, parseRateOrNone, formatCount}, "rate", "records a second over all producers, such as 250k/s; latency counts from when a record was due (by default as many as go)")
+	f.Var(value[int64]{&l.rate, parseRateOrNone, formatCount}, "rate", "records a second over all producers, such as 250k/s; latency counts from when a record was due (default: unlimited)")
 }
 
 func parseRateOrNone(s string) (int64, error) {
@@ -165,7 +165,7 @@ func (l *load) check() error {
 		{"in-flight", int64(l.inFlight), 1, 5},
 	} {
 		if b.v < b.least || b.v > b.most {
-			return usage{fmt.Errorf("--%s %d: it is %d to %d", b.flag, b.v, b.least, b.most)}
+			return usage{fmt.Errorf("--%s %d: expected %d to %d", b.flag, b.v, b.least, b.most)}
 		}
 	}
 	var err error
@@ -179,7 +179,7 @@ func (l *load) check() error {
 	case l.warmBy > 0 && l.warmBy < int64(l.producers):
 		err = fmt.Errorf("--warm-up-records %d are less than one for each of %d producers", l.warmBy, l.producers)
 	case l.buffer != 0 && l.buffer < l.cost():
-		err = fmt.Errorf("--window %d has no room for a record, which takes %d", l.buffer, l.cost())
+		err = fmt.Errorf("--window %d is smaller than one record of %d", l.buffer, l.cost())
 	case l.server == "" && l.replicas > l.nodes:
 		err = fmt.Errorf("--replicas %d requires as many brokers, but --nodes is %d", l.replicas, l.nodes)
 	case l.server != "" && l.nodes > 1:
@@ -189,9 +189,9 @@ func (l *load) check() error {
 	case l.server == "" && (l.pid != 0 || l.http != ""):
 		err = errors.New("--broker-pid and --broker-http go with --server")
 	case l.server == "" && l.tlsFiles != (client.TLSFiles{}):
-		err = errors.New("--tls and its like go with --server")
+		err = errors.New("TLS flags require --server")
 	case l.server != "" && (l.dir != "" || l.keep):
-		err = errors.New("--dir and --keep are for a broker of our own, without --server")
+		err = errors.New("--dir and --keep cannot be used with --server")
 	}
 	if err != nil {
 		return usage{err}

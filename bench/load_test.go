@@ -327,7 +327,7 @@ func TestBadCommands(t *testing.T) {
 	f("is not a duration", "produce", "--duration", "10")
 	f("key=value", "produce", "-c", "flush")
 	f("--partitions -1: it is 0 to 100000", "produce", "--partitions", "-1")
-	f("--in-flight 6: it is 1 to 5", "produce", "--in-flight", "6")
+	f("--in-flight 6: expected 1 to 5", "produce", "--in-flight", "6")
 	f("--batch 100: it is 1024 to", "produce", "--batch", "100")
 	f("whole milliseconds", "produce", "--linger", "100us")
 	f("less than one record a second for each of 4", "produce", "--rate", "3", "--producers", "4")
@@ -493,7 +493,7 @@ func TestResident(t *testing.T) {
 	}
 	f := func(n, pages int64) {
 		t.Helper()
-		got, resident, err := residentTail(name, n)
+		got, resident, err := host.ResidentTail(name, n)
 		if err != nil || got != pages || resident < 0 || resident > got {
 			t.Fatalf("%d of %d pages of the last %d bytes are resident: %v", resident, got, n, err)
 		}
@@ -503,7 +503,7 @@ func TestResident(t *testing.T) {
 	f(100*page, 11)
 	g := func(but, kept int64) {
 		t.Helper()
-		if got, err := forgetFile(name, but); err != nil || got != kept {
+		if got, err := host.EvictFile(name, but); err != nil || got != kept {
 			t.Fatalf("all but %d bytes forgotten: %d kept, %v", but, got, err)
 		}
 	}
@@ -511,7 +511,7 @@ func TestResident(t *testing.T) {
 	g(3*page, 3*page)
 	g(0, 0)
 	f(0, 0)
-	if _, _, err := residentTail(filepath.Join(t.TempDir(), "none"), 1); err == nil {
+	if _, _, err := host.ResidentTail(filepath.Join(t.TempDir(), "none"), 1); err == nil {
 		t.Fatal("residency of no file")
 	}
 }

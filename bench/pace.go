@@ -1,12 +1,6 @@
 package bench
 
-import (
-	"context"
-	"runtime"
-	"time"
-
-	"github.com/teralog/teralog/bench/internal/host"
-)
+import "time"
 
 // tick is how often records fall due at rates above one a tick: in bursts,
 // since a sleep cannot be much shorter.
@@ -53,26 +47,4 @@ func (p pace) at(n int64) time.Duration {
 	seconds, rest := (n+1)/p.rate, (n+1)%p.rate
 	steps := seconds*perSecond + (rest*perSecond+p.rate-1)/p.rate
 	return p.phase + time.Duration(steps)*step
-}
-
-// pause sleeps for d, or until ctx ends. Timers of the runtime are good to a
-// millisecond when nothing else happens, the kernel's to a twentieth of that.
-//
-// That sleep keeps a processor of the runtime, so whom the caller has just woken, the
-// sender of its record, goes first: else he waits for another thread to take him.
-func pause(ctx context.Context, d time.Duration) {
-	const coarse = 5 * time.Millisecond
-	until := time.Now().Add(d) // what a timer is late must not count as latency
-	if d <= coarse {
-		runtime.Gosched()
-	} else {
-		t := time.NewTimer(d - coarse/2)
-		defer t.Stop()
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			return
-		}
-	}
-	host.Sleep(time.Until(until))
 }

@@ -1,62 +1,25 @@
 package bench
 
 import (
-	_ "embed"
 	"fmt"
 	"html/template"
 	"io"
+
+	"github.com/teralog/teralog/bench/internal/report"
 )
 
-// A page is one file that needs no other: style and drawings stand in it, and
-// nothing in it runs.
-type page struct {
-	Title, Lead string
-	Tiles       []tile
-	Notices     []string
-	Figures     []figure
-	Groups      []pageGroup
-	Figured     []fact
-	Details     []pageTable
-	Facts       []fact // how it was measured
-	Command     string
-}
-
-type tile struct{ Name, Value, Note string }
-
-type fact struct{ Name, Value string }
-
-type figure struct {
-	Title, Text string
-	Drawing     template.HTML
-}
-
-// A pageTable is folded until somebody opens it.
-type pageTable struct {
-	Title, Text, Command string
-	Head                 []string
-	Rows                 [][]string
-	Figures              []figure // below the table; they have no text
-}
-
-//go:embed page.html
-var pageText string
-
-var pageForm = template.Must(template.New("page").Parse(pageText))
-
-func (p *page) write(w io.Writer) error { return pageForm.Execute(w, p) }
-
 // writePage writes a page about one run, for a person who was not there.
-func writePage(w io.Writer, r *Result) error { return r.page().write(w) }
+func writePage(w io.Writer, r *Result) error { return r.page().Write(w) }
 
-func (r *Result) page() *page {
-	p := &page{Title: "teralog bench " + r.Workload, Lead: r.Asked.text() + ".", Command: r.Command,
-		Facts: []fact{{"started", r.Started}, {"commit", r.Commit}, {"machine", r.Machine.String()}}}
+func (r *Result) page() *report.Page {
+	p := &report.Page{Title: "teralog bench " + r.Workload, Lead: r.Asked.text() + ".", Command: r.Command,
+		Facts: []report.Fact{{Name: "started", Value: r.Started}, {Name: "commit", Value: r.Commit}, {Name: "machine", Value: r.Machine.String()}}}
 	p.Tiles = r.tiles()
 	if r.GeneratorBound {
 		p.Notices = append(p.Notices, "The generator was the bottleneck, so this is not the broker's limit: "+*r.GeneratorReason+".")
 	}
 	if taken := r.taken(); taken != "" {
-		p.Notices = append(p.Notices, "The machine took something away: "+taken+".")
+		p.Notices = append(p.Notices, "Host interference: "+taken+".")
 	}
 	if r.FirstError != nil {
 		p.Notices = append(p.Notices, fmt.Sprintf("%s records were not acknowledged, the first: %s.", group(r.Errors), *r.FirstError))
@@ -72,53 +35,53 @@ func (r *Result) page() *page {
 	return p
 }
 
-func (r *Result) tiles() []tile {
-	var ts []tile
+func (r *Result) tiles() []report.Tile {
+	var ts []report.Tile
 	if r.Records > 0 {
-		ts = append(ts, tile{"throughput", fmt.Sprintf("%.1f MB/s", r.MBPerSecond), group(int64(r.RecordsPerSecond)) + " records/s"})
+		ts = append(ts, report.Tile{Name: "throughput", Value: fmt.Sprintf("%.1f MB/s", r.MBPerSecond), Note: group(int64(r.RecordsPerSecond)) + " records/s"})
 	}
 	if l := r.Latency; l != nil {
-		ts = append(ts, tile{"latency P99", latency(l.P99), "P50 " + latency(l.P50) + ", P99.9 " + latency(l.P999)})
+		ts = append(ts, report.Tile{Name: "latency P99", Value: latency(l.P99), Note: "P50 " + latency(l.P50) + ", P99.9 " + latency(l.P999)})
 	}
 	if r.BrokerCPUPerGB != nil {
-		ts = append(ts, tile{"broker CPU", fmt.Sprintf("%.3f s/GB", *r.BrokerCPUPerGB), fmt.Sprintf("%.2f cores", *r.BrokerCores)})
+		ts = append(ts, report.Tile{Name: "broker CPU", Value: fmt.Sprintf("%.3f s/GB", *r.BrokerCPUPerGB), Note: fmt.Sprintf("%.2f cores", *r.BrokerCores)})
 	}
 	if r.Bytes > 0 {
-		ts = append(ts, tile{"client CPU", fmt.Sprintf("%.3f s/GB", r.ClientCPUPerGB), fmt.Sprintf("%.2f cores", r.ClientCores)})
+		ts = append(ts, report.Tile{Name: "client CPU", Value: fmt.Sprintf("%.3f s/GB", r.ClientCPUPerGB), Note: fmt.Sprintf("%.2f cores", r.ClientCores)})
 	}
 	return ts
 }
 
-func (r *Result) figures() (fs []figure) {
+func (r *Result) figures() (fs []report.Figure) {
 	timed := false
 	for _, i := range r.Intervals {
 		timed = timed || i.Max > 0
 	}
 	if len(r.Intervals) > 1 {
-		fs = append(fs, figure{"Throughput over time", "MB of keys and values in each second.", r.overTime("throughput over time", megabytes,
-			line{name: "throughput", points: r.points(func(i *Interval) float64 { return over(float64(i.Bytes)/1e6, i.Seconds) })})})
+		fs = append(fs, report.Figure{Title: "Throughput over time", Text: "MB of keys and values in each second.", Drawing: r.overTime("throughput over time", megabytes,
+			report.Line{Name: "throughput", Points: r.points(func(i *Interval) float64 { return over(float64(i.Bytes)/1e6, i.Seconds) })})})
 	}
 	if r.Latency != nil && r.Latency.P50 > 0 {
-		fs = append(fs, figure{"Latency by percentile", fmt.Sprintf("At 99 %% stands how long the quickest 99 of 100 records took at most. %s records were timed, the slowest took %s. Both axes are logarithmic.",
-			group(int64(r.Latency.Samples)), latency(r.Latency.Max)), r.Latency.draw()})
+		fs = append(fs, report.Figure{Title: "Latency by percentile", Text: fmt.Sprintf("%s records were timed, the slowest took %s. Both axes are logarithmic.",
+			group(int64(r.Latency.Samples)), latency(r.Latency.Max)), Drawing: r.Latency.draw()})
 	}
 	if len(r.Intervals) > 1 && timed {
-		fs = append(fs, figure{"Latency over time", "Of the records timed in each second.", r.latencyOverTime()})
+		fs = append(fs, report.Figure{Title: "Latency over time", Text: "Of the records timed in each second.", Drawing: r.latencyOverTime()})
 	}
 	if len(r.Intervals) > 1 {
-		fs = append(fs, figure{"CPU over time", "Cores in use, broker and client apart.", r.overTime("cores in use over time", cores,
-			line{name: "broker", points: r.points(func(i *Interval) float64 { return i.BrokerCPU })},
-			line{name: "client", points: r.points(func(i *Interval) float64 { return i.ClientCPU })})})
+		fs = append(fs, report.Figure{Title: "CPU over time", Text: "Cores in use, broker and client apart.", Drawing: r.overTime("cores in use over time", cores,
+			report.Line{Name: "broker", Points: r.points(func(i *Interval) float64 { return i.BrokerCPU })},
+			report.Line{Name: "client", Points: r.points(func(i *Interval) float64 { return i.ClientCPU })})})
 	}
 	if len(r.Intervals) > 1 && r.Intervals[0].BrokerMemory > 0 {
-		fs = append(fs, figure{"Broker memory over time", "What is resident and not backed by files: the page cache is no part of it. It rises at first: garbage is not collected before there are 16 MiB of it.", r.memoryOverTime()})
+		fs = append(fs, report.Figure{Title: "Broker memory over time", Text: "What is resident and not backed by files: the page cache is no part of it.", Drawing: r.memoryOverTime()})
 	}
 	return fs
 }
 
-func megabytes(v float64) string { return short3(v) + " MB/s" }
-func cores(v float64) string     { return short3(v) + " cores" }
-func seconds(v float64) string   { return short3(v) + " s" }
+func megabytes(v float64) string { return report.Significant(v) + " MB/s" }
+func cores(v float64) string     { return report.Significant(v) + " cores" }
+func seconds(v float64) string   { return report.Significant(v) + " s" }
 
 // short writes a figure with as many digits as it deserves.
 func short(v float64) string {
@@ -137,97 +100,77 @@ func short(v float64) string {
 
 // points returns a value of each interval, at its end. The glimpse in which a run's last
 // answers come would be a cliff.
-func (r *Result) points(value func(*Interval) float64) (ps []point) {
+func (r *Result) points(value func(*Interval) float64) (ps []report.Point) {
 	for n := range r.Intervals {
 		if i := &r.Intervals[n]; n == 0 || i.Seconds > glimpse.Seconds() {
-			ps = append(ps, point{i.At, value(i)})
+			ps = append(ps, report.Point{X: i.At, Y: value(i)})
 		}
 	}
 	return ps
 }
 
 // overTime draws lines over the seconds of the run.
-func (r *Result) overTime(name string, say func(float64) string, lines ...line) template.HTML {
+func (r *Result) overTime(name string, say func(float64) string, lines ...report.Line) template.HTML {
 	high := 0.0
 	for _, l := range lines {
-		for _, p := range l.points {
-			high = max(high, p.y)
+		for _, p := range l.Points {
+			high = max(high, p.Y)
 		}
 	}
-	c := chart{name: name, x: r.timeAxis(), y: linear(high, say), lines: lines, say: say, where: seconds}
-	return c.draw()
+	c := report.Chart{Name: name, X: r.timeAxis(), Y: report.Linear(high, say), Lines: lines, FormatY: say, FormatX: seconds}
+	return c.Draw()
 }
 
-func (r *Result) timeAxis() axis {
-	a := linear(r.Intervals[len(r.Intervals)-1].At/roomy, seconds)
-	a.high = r.Intervals[len(r.Intervals)-1].At
-	for len(a.ticks) > 1 && a.ticks[len(a.ticks)-1].at > a.high {
-		a.ticks = a.ticks[:len(a.ticks)-1]
+func (r *Result) timeAxis() report.Axis {
+	a := report.Linear(r.Intervals[len(r.Intervals)-1].At/report.Headroom, seconds)
+	a.High = r.Intervals[len(r.Intervals)-1].At
+	for len(a.Ticks) > 1 && a.Ticks[len(a.Ticks)-1].At > a.High {
+		a.Ticks = a.Ticks[:len(a.Ticks)-1]
 	}
 	return a
 }
 
 func (r *Result) memoryOverTime() template.HTML {
-	return r.overTime("broker memory over time", func(v float64) string { return short3(v) + " MB" },
-		line{name: "broker memory", points: r.points(func(i *Interval) float64 { return float64(i.BrokerMemory) / 1e6 })})
+	return r.overTime("broker memory over time", func(v float64) string { return report.Significant(v) + " MB" },
+		report.Line{Name: "broker memory", Points: r.points(func(i *Interval) float64 { return float64(i.BrokerMemory) / 1e6 })})
 }
 
 func (r *Result) latencyOverTime() template.HTML {
-	lines := []line{
-		{name: "P50", points: r.points(func(i *Interval) float64 { return i.P50 })},
-		{name: "P99", points: r.points(func(i *Interval) float64 { return i.P99 })},
-		{name: "slowest", points: r.points(func(i *Interval) float64 { return i.Max })},
+	lines := []report.Line{
+		{Name: "P50", Points: r.points(func(i *Interval) float64 { return i.P50 })},
+		{Name: "P99", Points: r.points(func(i *Interval) float64 { return i.P99 })},
+		{Name: "slowest", Points: r.points(func(i *Interval) float64 { return i.Max })},
 	}
 	low, high := 0.0, 0.0
 	for _, l := range lines {
-		for _, p := range l.points {
-			if p.y > 0 && (low == 0 || p.y < low) {
-				low = p.y
+		for _, p := range l.Points {
+			if p.Y > 0 && (low == 0 || p.Y < low) {
+				low = p.Y
 			}
-			high = max(high, p.y)
+			high = max(high, p.Y)
 		}
 	}
-	c := chart{name: "latency over time", x: r.timeAxis(), y: logarithmic(low, high, roundLatency), lines: lines, say: latency, where: seconds}
-	return c.draw()
-}
-
-// roundLatency writes microseconds that are round.
-func roundLatency(us float64) string {
-	switch {
-	case us < 1000:
-		return short3(us) + " µs"
-	case us < 1e6:
-		return short3(us/1e3) + " ms"
-	}
-	return short3(us/1e6) + " s"
-}
-
-// short3 writes a figure with at most three digits that count, and none after
-// them.
-func short3(v float64) string {
-	if v >= 100 {
-		return fmt.Sprintf("%.0f", v)
-	}
-	return fmt.Sprintf("%.3g", v)
+	c := report.Chart{Name: "latency over time", X: r.timeAxis(), Y: report.Logarithmic(low, high, report.RoundLatency), Lines: lines, FormatY: latency, FormatX: seconds}
+	return c.Draw()
 }
 
 // draw draws the percentiles, each nine taking the same room.
 func (l *Latency) draw() template.HTML {
-	x := axis{low: 0.5, high: 0.0001, log: true} // the share that is slower
+	x := report.Axis{Low: 0.5, High: 0.0001, Log: true} // the share that is slower
 	of := map[float64]string{0.5: "50 %", 0.1: "90 %", 0.05: "95 %", 0.01: "99 %", 0.001: "99.9 %", 0.0001: "99.99 %"}
 	for _, share := range []float64{0.5, 0.1, 0.01, 0.001, 0.0001} {
-		x.ticks = append(x.ticks, axisTick{share, of[share]})
+		x.Ticks = append(x.Ticks, report.Tick{At: share, Label: of[share]})
 	}
-	points := []point{{0.5, l.P50}, {0.05, l.P95}, {0.01, l.P99}, {0.001, l.P999}, {0.0001, l.P9999}}
-	c := chart{name: "latency by percentile", x: x, y: logarithmic(l.P50, max(l.P9999, l.P50), roundLatency),
-		lines: []line{{points: points, dots: true}}, say: latency, where: func(v float64) string { return of[v] }}
-	return c.draw()
+	points := []report.Point{{X: 0.5, Y: l.P50}, {X: 0.05, Y: l.P95}, {X: 0.01, Y: l.P99}, {X: 0.001, Y: l.P999}, {X: 0.0001, Y: l.P9999}}
+	c := report.Chart{Name: "latency by percentile", X: x, Y: report.Logarithmic(l.P50, max(l.P9999, l.P50), report.RoundLatency),
+		Lines: []report.Line{{Points: points, Dots: true}}, FormatY: latency, FormatX: func(v float64) string { return of[v] }}
+	return c.Draw()
 }
 
 // figured is every figure of the run in words.
-func (r *Result) figured() (all []fact) {
+func (r *Result) figured() (all []report.Fact) {
 	add := func(name, format string, args ...any) {
-		all = append(all, fact{name, fmt.Sprintf(format, args...)})
+		all = append(all, report.Fact{Name: name, Value: fmt.Sprintf(format, args...)})
 	}
 	optional := func(name, format string, v *float64) {
 		if v != nil {
@@ -260,7 +203,7 @@ func (r *Result) figured() (all []fact) {
 	add("client CPU a million records", "%.3f s", r.ClientCPUPerMillion)
 	add("client allocations a record", "%.3f", r.ClientAllocsPerRecord)
 	add("client CPU that its garbage collector took", "%.2f %%", 100*r.ClientGCShare)
-	optional("time producers waited for room", "%.1f %%", percent(r.WaitedShare))
+	optional("time producers waited for window space", "%.1f %%", percent(r.WaitedShare))
 	if r.TailRecords > 0 || r.TailMissing > 0 {
 		add("records that consumers followed with", "%s, %s missing", group(r.TailRecords), group(r.TailMissing))
 	}
@@ -268,8 +211,8 @@ func (r *Result) figured() (all []fact) {
 	return all
 }
 
-func (r *Result) secondsTable() pageTable {
-	t := pageTable{Title: fmt.Sprintf("second by second, %d rows", len(r.Intervals)),
+func (r *Result) secondsTable() report.Table {
+	t := report.Table{Title: fmt.Sprintf("second by second, %d rows", len(r.Intervals)),
 		Head: []string{"until", "records", "MB/s", "P50", "P99", "slowest", "broker cores", "client cores"}}
 	for _, i := range r.Intervals {
 		row := []string{seconds(i.At), group(i.Records), short(over(float64(i.Bytes)/1e6, i.Seconds))}

@@ -1,11 +1,16 @@
 package bench
 
 import (
+	"encoding/xml"
+	"errors"
+	"io"
 	"math"
 	"regexp"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/teralog/teralog/bench/internal/report"
 )
 
 // sampleResult is a run in which everything was measured.
@@ -81,7 +86,7 @@ func TestValuesFit(t *testing.T) {
 			t.Fatalf("%d figures in %s", len(found), l.draw())
 		}
 		for _, m := range found {
-			if y, err := strconv.ParseFloat(m[1], 64); err != nil || y < textHeight {
+			if y, err := strconv.ParseFloat(m[1], 64); err != nil || y < report.TextHeight {
 				t.Fatalf("up to %v µs: a figure at %s", worst, m[1])
 			}
 		}
@@ -95,7 +100,7 @@ func TestPoints(t *testing.T) {
 		for _, s := range seconds {
 			r.Intervals = append(r.Intervals, Interval{Seconds: s})
 		}
-		if got := r.points(func(i *Interval) float64 { return i.Seconds }); len(got) != want || got[want-1].y != seconds[want-1] {
+		if got := r.points(func(i *Interval) float64 { return i.Seconds }); len(got) != want || got[want-1].Y != seconds[want-1] {
 			t.Fatalf("of %v: %v", seconds, got)
 		}
 	}
@@ -107,7 +112,7 @@ func TestPoints(t *testing.T) {
 func TestShort(t *testing.T) {
 	f := func(v float64, want, want3 string) {
 		t.Helper()
-		if got, got3 := short(v), short3(v); got != want || got3 != want3 {
+		if got, got3 := short(v), report.Significant(v); got != want || got3 != want3 {
 			t.Fatalf("%v reads %q and %q, want %q and %q", v, got, got3, want, want3)
 		}
 	}
@@ -117,4 +122,24 @@ func TestShort(t *testing.T) {
 	f(1.5, "1.50", "1.5")
 	f(12.34, "12.3", "12.3")
 	f(1234.5, "1234", "1234")
+}
+
+// elementsOf reads a page or drawing as XML, which is stricter than a browser,
+// and returns how often each element occurs.
+func elementsOf(t *testing.T, text string) map[string]int {
+	t.Helper()
+	n := map[string]int{}
+	d := xml.NewDecoder(strings.NewReader(text))
+	for {
+		token, err := d.Token()
+		if errors.Is(err, io.EOF) {
+			return n
+		}
+		if err != nil {
+			t.Fatalf("%v in:\n%s", err, text)
+		}
+		if e, ok := token.(xml.StartElement); ok {
+			n[e.Name.Local]++
+		}
+	}
 }

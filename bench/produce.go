@@ -9,21 +9,18 @@ import (
 
 const produceHelp = `Usage: teralog bench produce [flags]
 
-Writes records as fast as they go, or --rate of them a second, and says how
-long their acknowledgements took: from the call that gave the record, with
---rate from the moment it was due, whatever became of those before it.
-To time a record is not for nothing: of many small ones one in several is, at
-least four a batch, or with --rate 100,000 a second of each producer.
+Writes records at full speed or at --rate, and measures acknowledgement latency
+from the produce call (with --rate, from the scheduled send time). Small records
+are sampled: at least four per batch, or with --rate 100,000 per second and
+producer. With --nodes, CPU time and memory are summed over all brokers.
 
   teralog bench produce --size 100 --partitions 12 --acks 1
   teralog bench produce --rate 250k/s --size 1KiB --partitions 12 --tails 1
   teralog bench produce --one --size 100 --records 50k
 
-The run is marked as bound by the generator if producers waited for room in
-their windows less than a twentieth of the time and had fewer batches on their
-way than --in-flight allows one partition: then the broker was never behind.
-With --rate it is if records were given more than 10 ms late for another reason
-than such waiting.
+The run is marked generator-bound if the producers' windows were full less than
+5% of the time with fewer than --in-flight batches in flight, or, with --rate, if
+records were sent more than 10 ms late although the window was not full.
 `
 
 func benchProduce(ctx context.Context, args []string, start Start, _ io.Reader, out, notes io.Writer) error {
@@ -37,7 +34,7 @@ func benchProduce(ctx context.Context, args []string, start Start, _ io.Reader, 
 	l.outputFlags(f)
 	l.consumers = 0
 	f.IntVar(&l.consumers, "tails", 0, "consumers that read all of it meanwhile, each on a connection of its own")
-	f.BoolVar(&l.one, "one", false, "give each record only once the one before is acknowledged")
+	f.BoolVar(&l.one, "one", false, "send one record at a time")
 	return l.execute(ctx, f, args, start, out, notes, measureProduce)
 }
 

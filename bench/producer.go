@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/client"
 )
 
@@ -134,7 +135,7 @@ type producer struct {
 }
 
 func newProducer(out outlet, l *load, at pace, payload []byte, keys [][]byte) *producer {
-	p := &producer{out: out, now: time.Now, pause: pause, pace: at, one: l.one,
+	p := &producer{out: out, now: time.Now, pause: host.Pause, pace: at, one: l.one,
 		payload: payload, size: int(l.size), keys: keys, bytes: l.recordBytes(), every: l.timedEvery()}
 	p.group = make([]client.Record, min(max(l.together(), at.due(at.phase+tick)+1), maxGroup))
 	for i := range p.group {
@@ -219,7 +220,7 @@ func (p *producer) run(ctx context.Context, m *meter, s span) (err error) {
 	patient, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTime)
 	defer cancel()
 	if e := p.out.Flush(patient); e != nil {
-		err = errors.Join(err, errors.New("records were without outcome for "+drainTime.String()))
+		err = errors.Join(err, errors.New("records were unacknowledged for "+drainTime.String()))
 	} else {
 		p.publish() // after Flush all callbacks were called
 	}

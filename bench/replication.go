@@ -114,14 +114,14 @@ func benchPartitions(ctx context.Context, args []string, start Start, _ io.Reade
 	f.Var(duration(&l.duration), "duration", "time to measure")
 	return l.score(ctx, f, args, out, func() (scores []score, err error) {
 		err = l.withTopic(ctx, start, func(t *target) error {
-			pause(ctx, l.warmUp)
+			host.Pause(ctx, l.warmUp)
 			var before []time.Duration
 			began := time.Now()
 			for _, b := range t.brokers() {
 				used, _ := host.CPUTime(b.PID) // the second reading reports any error
 				before = append(before, used)
 			}
-			pause(ctx, l.duration)
+			host.Pause(ctx, l.duration)
 			var cores, megabytes float64
 			for i, b := range t.brokers() {
 				used, err := host.CPUTime(b.PID)

@@ -1,3 +1,5 @@
+//go:build linux
+
 package bench
 
 import (
@@ -6,22 +8,22 @@ import (
 	"strings"
 )
 
-// A Row is one figure of one workload beside the limit of the machine, or
+// A Row is one figure of one workload beside the baseline of the machine, or
 // beside the workload that it is compared with.
 type Row struct {
 	Section  string `json:"section"`
 	Workload string `json:"workload"` // what was done, and which figure of it this is
-	Unit     string `json:"unit"`     // of limit and engine, and of floor and aim if there is no limit
+	Unit     string `json:"unit"`     // of baseline and engine, and of floor and target if there is no baseline
 	Higher   bool   `json:"higher_is_better"`
 
 	Limit  *float64 `json:"limit"`  // median; null: the figure stands for itself
 	Engine *float64 `json:"engine"` // median; null: not measured
-	Ratio  *float64 `json:"ratio"`  // median over the pairs of engine over limit
-	Spread *Spread  `json:"spread"` // of what floor and aim are of
-	Floor  float64  `json:"floor"`  // of the ratio; without a limit, and of a time that must be kept, of the engine
+	Ratio  *float64 `json:"ratio"`  // median over the pairs of engine over baseline
+	Spread *Spread  `json:"spread"` // of what floor and target are of
+	Floor  float64  `json:"floor"`  // of the ratio; without a baseline, and of a time that must be kept, of the engine
 	Aim    float64  `json:"aim"`
 
-	Against  string   `json:"against"`  // what the limit is
+	Against  string   `json:"against"`  // what the baseline is
 	Standing Standing `json:"standing"` // of the median
 	Why      string   `json:"why"`      // it was not measured, or what to mind
 	Pairs    []Pair   `json:"pairs"`    // as they were measured, in turn
@@ -40,7 +42,7 @@ type Pair struct {
 // A course draws a figure over the seconds of a run.
 type course func(*Result) template.HTML
 
-// A Standing says how a figure does against floor and aim.
+// A Standing says how a figure does against floor and target.
 type Standing string
 
 // The standings.
@@ -52,21 +54,24 @@ const (
 	NotJudged   Standing = "not judged" // so little was done that it says nothing
 )
 
+// text uses the wording of the tables. The constants are stable JSON values.
+func (s Standing) text() string { return strings.Replace(string(s), "aim", "target", 1) }
+
 // figureOf is one figure of a workload: how it is read from what either side
 // measured, and what is asked of it.
 type figureOf struct {
-	name, unit string
-	higher     bool
-	floor, aim float64
-	of         func(*outcome) *float64
-	absolute   bool   // floor and aim are of the figure itself; a limit only says what the machine gives
-	course     course // of a figure that a few seconds of a long run decide; nil: they are not kept
+	name, unit    string
+	higher        bool
+	floor, target float64
+	of            func(*outcome) *float64
+	absolute      bool   // floor and target are of the figure itself; a baseline only says what the machine gives
+	course        course // of a figure that a few seconds of a long run decide; nil: they are not kept
 }
 
 // row makes the row of a figure from what both sides of a trial measured, in
-// turn; limits is empty if there is none.
-func (f *figureOf) row(section, workload, against string, limits, engines []*outcome) Row {
-	r := Row{Section: section, Workload: workload, Unit: f.unit, Higher: f.higher, Floor: f.floor, Aim: f.aim, Standing: NotMeasured, course: f.course}
+// turn; baselines is empty if there is none.
+func (f *figureOf) row(section, workload, against string, baselines, engines []*outcome) Row {
+	r := Row{Section: section, Workload: workload, Unit: f.unit, Higher: f.higher, Floor: f.floor, Aim: f.target, Standing: NotMeasured, course: f.course}
 	if f.name != "" {
 		r.Workload += ": " + f.name
 	}
@@ -80,8 +85,8 @@ func (f *figureOf) row(section, workload, against string, limits, engines []*out
 		if f.course != nil {
 			p.Intervals = e.Intervals
 		}
-		if i < len(limits) {
-			p.Limit = f.of(limits[i])
+		if i < len(baselines) {
+			p.Limit = f.of(baselines[i])
 			switch {
 			case p.Limit != nil && *p.Limit != 0:
 				ls, ratios = append(ls, *p.Limit), append(ratios, *v / *p.Limit)
@@ -105,9 +110,9 @@ func (f *figureOf) row(section, workload, against string, limits, engines []*out
 	median := spread.Median
 	r.Engine = &median
 	if len(ratios) > 0 {
-		limit := spreadOf(ls).Median
+		baseline := spreadOf(ls).Median
 		of := spreadOf(ratios)
-		r.Against, r.Limit, r.Ratio = against, &limit, &of.Median
+		r.Against, r.Limit, r.Ratio = against, &baseline, &of.Median
 		if !f.absolute {
 			spread = of
 		}
@@ -118,7 +123,7 @@ func (f *figureOf) row(section, workload, against string, limits, engines []*out
 		return r
 	}
 	if f.absolute && r.Limit != nil && standing(*r.Limit, r.Floor, r.Aim, r.Higher) == BelowFloor {
-		r.Why = "so is the limit"
+		r.Why = "so is the baseline"
 	}
 	if short(r.Spread.Median) == short(r.Floor) {
 		r.Why = strings.TrimSuffix(fmt.Sprintf("%.5g before rounding; %s", r.Spread.Median, r.Why), "; ")
@@ -141,12 +146,12 @@ func takenOf(runs []*outcome) string {
 }
 
 // standing compares a figure with what is asked, bounds inclusive.
-func standing(v, floor, aim float64, higher bool) Standing {
+func standing(v, floor, target float64, higher bool) Standing {
 	if !higher {
-		v, floor, aim = -v, -floor, -aim
+		v, floor, target = -v, -floor, -target
 	}
 	switch {
-	case v >= aim:
+	case v >= target:
 		return MeetsAim
 	case v >= floor:
 		return MeetsFloor
@@ -176,9 +181,9 @@ func markdown(b *strings.Builder, rows []Row) {
 	for i := range rows {
 		r := &rows[i]
 		if i == 0 || rows[i-1].Section != r.Section {
-			fmt.Fprintf(b, "\n### %s\n\n| workload | unit | limit | Teralog | ratio | spread | floor | aim | |\n|---|---|---:|---:|---:|---|---:|---:|---|\n", r.Section)
+			fmt.Fprintf(b, "\n### %s\n\n| workload | unit | baseline | Teralog | ratio | spread | floor | target | |\n|---|---|---:|---:|---:|---|---:|---:|---|\n", r.Section)
 		}
-		says := string(r.Standing)
+		says := r.Standing.text()
 		if r.Why != "" {
 			says += ": " + r.Why
 		}

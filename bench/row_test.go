@@ -1,3 +1,5 @@
+//go:build linux
+
 package bench
 
 import (
@@ -7,10 +9,10 @@ import (
 )
 
 func TestStanding(t *testing.T) {
-	f := func(v, floor, aim float64, higher bool, want Standing) {
+	f := func(v, floor, target float64, higher bool, want Standing) {
 		t.Helper()
-		if got := standing(v, floor, aim, higher); got != want {
-			t.Fatalf("%v against %v and %v: %q, want %q", v, floor, aim, got, want)
+		if got := standing(v, floor, target, higher); got != want {
+			t.Fatalf("%v against %v and %v: %q, want %q", v, floor, target, got, want)
 		}
 	}
 
@@ -32,17 +34,17 @@ func TestRow(t *testing.T) {
 		return os
 	}
 	fast := throughput(0.6, 0.85)
-	f := func(of figureOf, limits, engines []*outcome, limit, engine, ratio float64, spread Spread, standing Standing, pairs int) {
+	f := func(of figureOf, baselines, engines []*outcome, baseline, engine, ratio float64, spread Spread, standing Standing, pairs int) {
 		t.Helper()
-		r := of.row("s", "w", "the limit", limits, engines)
+		r := of.row("s", "w", "the baseline", baselines, engines)
 		value := func(p *float64) float64 {
 			if p == nil {
 				return -1
 			}
 			return *p
 		}
-		if value(r.Limit) != limit || value(r.Engine) != engine || value(r.Ratio) != ratio || *r.Spread != spread || r.Standing != standing || len(r.Pairs) != pairs {
-			t.Fatalf("limit %v, engine %v, ratio %v, %+v", value(r.Limit), value(r.Engine), value(r.Ratio), r)
+		if value(r.Limit) != baseline || value(r.Engine) != engine || value(r.Ratio) != ratio || *r.Spread != spread || r.Standing != standing || len(r.Pairs) != pairs {
+			t.Fatalf("baseline %v, engine %v, ratio %v, %+v", value(r.Limit), value(r.Engine), value(r.Ratio), r)
 		}
 		if r.Workload != "w: throughput" || r.Command != "teralog bench x" || (r.Against == "") != (r.Limit == nil) {
 			t.Fatalf("%+v", r)
@@ -51,16 +53,16 @@ func TestRow(t *testing.T) {
 
 	f(fast, speeds(100, 200, 400), speeds(50, 180, 240), 200, 180, 0.6, Spread{0.6, 0.5, 0.9}, MeetsFloor, 3) // of the ratios, not of the medians
 	f(fast, nil, speeds(0.5, 0.9), -1, 0.7, -1, Spread{0.7, 0.5, 0.9}, MeetsFloor, 2)
-	f(fast, speeds(100, 0), speeds(90, 77), 100, 90, 0.9, Spread{0.9, 0.9, 0.9}, MeetsAim, 1) // a limit of 0 divides nothing
+	f(fast, speeds(100, 0), speeds(90, 77), 100, 90, 0.9, Spread{0.9, 0.9, 0.9}, MeetsAim, 1) // a baseline of 0 divides nothing
 	f(fast, nil, speeds(0.3), -1, 0.3, -1, Spread{0.3, 0.3, 0.3}, BelowFloor, 1)
 
-	// What must be kept whatever the machine is has its own floor, and a limit beside it.
+	// What must be kept whatever the machine is has its own floor, and a baseline beside it.
 	kept := throughput(60, 85).itself()
 	f(kept, speeds(100, 200), speeds(50, 80), 150, 65, 0.45, Spread{65, 50, 80}, MeetsFloor, 2)
 	f(kept, speeds(0), speeds(90), -1, 90, -1, Spread{90, 90, 90}, MeetsAim, 1)
-	for _, limit := range []float64{59, 60} { // of a machine that lets nobody keep it, and of one that does
-		if r := kept.row("s", "w", "l", speeds(limit), speeds(50)); r.Standing != BelowFloor || (r.Why != "") != (limit < 60) {
-			t.Fatalf("limit %v: %+v", limit, r)
+	for _, baseline := range []float64{59, 60} { // of a machine that lets nobody keep it, and of one that does
+		if r := kept.row("s", "w", "l", speeds(baseline), speeds(50)); r.Standing != BelowFloor || (r.Why != "") != (baseline < 60) {
+			t.Fatalf("baseline %v: %+v", baseline, r)
 		}
 	}
 
@@ -119,7 +121,7 @@ func TestMarkdown(t *testing.T) {
 	want := []string{
 		"### One",
 		`| w: a\|b | MB/s | 200 | 100 | 0.50 | 0.40 to 0.60 | 0.60 | 0.85 | below floor |`,
-		"| x | µs | – | 63.0 | – |  | 200 | 110 | meets aim |",
+		"| x | µs | – | 63.0 | – |  | 200 | 110 | meets target |",
 		"### Two",
 		"| y | s | – | – | – |  | 2.50 | 1.50 | not measured: no disk |",
 	}

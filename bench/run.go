@@ -31,9 +31,8 @@ type Broker struct {
 
 const runHelp = `Usage: teralog bench WORKLOAD [flags]
 
-Loads a broker and says how fast it was, and what that cost the broker and the
-load apart. Without --server it starts a broker of its own, in a directory that
-is removed afterwards.
+Measures throughput, latency and the CPU time of brokers and client. Without
+--server it starts its own brokers in a temporary directory.
 
   teralog bench produce --size 1KiB --partitions 12 --duration 30s
   teralog bench produce --rate 250k/s --size 1KiB
@@ -56,19 +55,19 @@ type workload struct {
 }
 
 var workloads = []workload{
-	{"produce", "write records: how many go, and how long each takes", benchProduce},
-	{"consume", "read a backlog: how many records go", benchConsume},
-	{"e2e", "from the producer to a consumer that waits: how long each record takes", benchE2E},
-	{"idle", "connections that do nothing: what memory each takes", benchIdle},
-	{"backlog", "read what is not in memory while others write: what that does to them", benchBacklog},
+	{"produce", "produce throughput and acknowledgement latency", benchProduce},
+	{"consume", "consume throughput", benchConsume},
+	{"e2e", "latency from producer to consumer", benchE2E},
+	{"idle", "memory per idle connection", benchIdle},
+	{"backlog", "cold reads and their effect on producers", benchBacklog},
 	{"failover", "write stall after a leader is killed, suspended or stopped", benchFailover},
 	{"replication", "CPU cost and latency of three replicas", benchReplication},
 	{"partitions", "CPU and memory of idle replicated partitions", benchPartitions},
 	{"stability", "leader changes under sustained load", benchStability},
-	{"limits", "what this machine could do at best, by the smallest programs that do the same", benchLimits},
+	{"limits", "this machine's baselines for network, disk and CPU", benchLimits},
 	{"probe", "", benchProbe},
-	{"suite", "every workload beside the limit of this machine, as tables and a page", benchSuite},
-	{"verify", "check every record of a load: none lost, twice there, or in another order", verify},
+	{"suite", "every workload against its baseline, as tables and a page", benchSuite},
+	{"verify", "check every record of a load: none lost, duplicated or reordered", verify},
 }
 
 // Run is the command `teralog bench`. Results go to out, progress to notes. An

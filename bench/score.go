@@ -7,6 +7,8 @@ import (
 	"io"
 	"os"
 	"text/tabwriter"
+
+	"github.com/teralog/teralog/bench/internal/report"
 )
 
 // A score is a measured figure beside its target.
@@ -43,7 +45,7 @@ func writeScores(out io.Writer, format, dir string, scores []score) error {
 		if s.Met {
 			result = "met"
 		}
-		fmt.Fprintf(w, "%s\t%s %s\t%s %[3]s\t%[5]s\t%s\n", s.Name, short3(s.Value), s.Unit, short3(s.Target), result, s.Note)
+		fmt.Fprintf(w, "%s\t%s %s\t%s %[3]s\t%[5]s\t%s\n", s.Name, report.Significant(s.Value), s.Unit, report.Significant(s.Target), result, s.Note)
 	}
 	fmt.Fprintf(w, "\n%v, commit %s\n", machine, machine.Commit)
 	return w.Flush()

@@ -1,3 +1,5 @@
+//go:build linux
+
 package bench
 
 import (
@@ -17,27 +19,25 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/wire"
 )
 
 const suiteHelp = `Usage: teralog bench suite [flags]
 
-Measures each workload beside the limit of this machine for the same load: the
-smallest pair of programs that does what cannot be left out. The two are run in
-turn, engine after limit, round after round, and what counts is the median of
-their ratios. Broker and client are processes of their own. Where time is short,
-workloads whose pairs lie on both sides of a floor get it.
+Measures each workload against this machine's baseline for the same load: minimal
+programs that do only the unavoidable work. The two alternate, and the result is
+the median of their ratios. When time is short, extra pairs go to workloads whose
+results lie on both sides of their floor.
 
   teralog bench suite
   teralog bench suite --only 'produce.*1MiB'
   teralog bench suite --long
 
-It takes about a quarter of an hour, --long about 50 minutes, --quick less than
-one. --quick makes everything small: it fails if a result is wrong, and judges
-no speed; with --long it does so for the long ones. With --only or --quick files
-are written only if they are named. A workload for which the disk has no room is
-left out, its row says so, and the exit status is 1: most need about 3 to 8 GiB,
-those of --long up to 40.
+It takes about 15 minutes, --long about 50, and --quick less than one. --quick
+checks results at a small scale and does not judge speed. With --only or --quick,
+only explicitly named files are written. Most workloads need 3 to 8 GiB of disk,
+those of --long up to 40; one that does not fit is skipped, with exit status 1.
 `
 
 // A suite is one run of `bench suite`.
@@ -67,7 +67,7 @@ func benchSuite(ctx context.Context, args []string, start Start, _ io.Reader, ou
 	f.BoolVar(&s.long, "long", false, "the long workloads instead: open loop for minutes, cold backlog, past write-back, 10,000 partitions, soak")
 	f.BoolVar(&s.quick, "quick", false, "a smoke test")
 	f.StringVar(&s.only, "only", "", "only workloads whose section and name fit this pattern: words in order, * for anything between, letters of any case")
-	f.IntVar(&s.most, "pairs", s.most, "pairs of engine and limit a workload, if time allows")
+	f.IntVar(&s.most, "pairs", s.most, "pairs of engine and baseline a workload, if time allows")
 	f.Var(duration(&s.budget), "time", "how long everything may take; then there are fewer pairs")
 	f.BoolVar(&s.cold, "cold-memory", false, "do not warm free memory for each pair: a virtual machine then pays its host for new pages")
 	f.StringVar(&s.dir, "dir", "", "where the brokers' directories are made (by default the directory for temporary files)")
@@ -83,7 +83,7 @@ func benchSuite(ctx context.Context, args []string, start Start, _ io.Reader, ou
 		return err
 	}
 	if s.most < 1 || s.most > 100 {
-		return usage{fmt.Errorf("--pairs %d: it is 1 to 100", s.most)}
+		return usage{fmt.Errorf("--pairs %d: expected 1 to 100", s.most)}
 	}
 	if s.long && !f.isSet("time") {
 		s.budget = time.Hour
@@ -196,8 +196,8 @@ func (s *suite) run(ctx context.Context, d *Display) (*suiteReport, error) {
 // A series is the pairs of a trial so far. Its takes is what the last one took.
 type series struct {
 	trial
-	limits, engines []*outcome
-	err             error // has ended it
+	baselines, engines []*outcome
+	err                error // has ended it
 }
 
 // lacks returns how many more pairs it gets where others have most.
@@ -214,7 +214,7 @@ func (x *series) lacks(most int) int {
 // inDoubt reports whether some figure has pairs on both sides of its floor.
 func (x *series) inDoubt() bool {
 	return slices.ContainsFunc(x.figures, func(f figureOf) bool {
-		r := f.row(x.section, x.name, x.against, x.limits, x.engines)
+		r := f.row(x.section, x.name, x.against, x.baselines, x.engines)
 		below := func(v float64) bool { return standing(v, r.Floor, r.Aim, r.Higher) == BelowFloor }
 		return r.Spread != nil && below(r.Spread.Min) != below(r.Spread.Max)
 	})
@@ -276,7 +276,7 @@ func (s *suite) left(all []series, have time.Duration) time.Duration {
 	return max(must, min(may, have))
 }
 
-// pair runs limit and engine of a trial in turn, and adds both to its series or none.
+// pair runs baseline and engine of a trial in turn, and adds both to its series or none.
 func (s *suite) pair(ctx context.Context, x *series, tell func(side string)) error {
 	if err := enoughSpace(s.dir, s.scaled(x.space())); err != nil {
 		return err
@@ -287,28 +287,28 @@ func (s *suite) pair(ctx context.Context, x *series, tell func(side string)) err
 		return err
 	}
 	defer release()
-	limits := x.limits
-	measure := func(limit side) error {
-		tell("limit")
-		l, err := limit(ctx, s)
+	baselines := x.baselines
+	measure := func(baseline side) error {
+		tell("baseline")
+		l, err := baseline(ctx, s)
 		if err != nil {
-			return fmt.Errorf("limit: %w", err)
+			return fmt.Errorf("baseline: %w", err)
 		}
-		limits = append(limits, l)
+		baselines = append(baselines, l)
 		return nil
 	}
-	if x.limit != nil {
-		if err := measure(x.limit); err != nil {
+	if x.baseline != nil {
+		if err := measure(x.baseline); err != nil {
 			return err
 		}
 	}
 	tell("Teralog")
 	e, err := x.engine(ctx, s)
-	if err == nil && x.limitFor != nil {
-		err = measure(x.limitFor(e))
+	if err == nil && x.baselineFor != nil {
+		err = measure(x.baselineFor(e))
 	}
 	if err == nil {
-		x.limits, x.engines = limits, append(x.engines, e)
+		x.baselines, x.engines = baselines, append(x.engines, e)
 	}
 	return err
 }
@@ -318,7 +318,7 @@ func (s *suite) warm(ctx context.Context, bytes int64) (release func(), err erro
 	if s.cold {
 		return func() {}, nil
 	}
-	return warmMemory(ctx, bytes)
+	return host.WarmMemory(ctx, bytes)
 }
 
 // bench runs a workload as a child, so that each run begins alike and its
@@ -357,7 +357,7 @@ func (o *outcome) wrong() error {
 	case o.Errors > 0:
 		return fmt.Errorf("%d records were not acknowledged", o.Errors)
 	case o.TailMissing != 0:
-		return fmt.Errorf("%d records did not reach those who followed", o.TailMissing)
+		return fmt.Errorf("%d records did not reach the consumers", o.TailMissing)
 	case o.Records == 0 && o.Idle == nil:
 		return errors.New("not one record went through")
 	}

@@ -1,3 +1,5 @@
+//go:build linux
+
 package bench
 
 import (
@@ -10,6 +12,8 @@ import (
 	"os"
 	"strings"
 	"text/tabwriter"
+
+	"github.com/teralog/teralog/bench/internal/report"
 )
 
 // A suiteReport is what a suite found.
@@ -30,7 +34,7 @@ type suiteReport struct {
 // add makes a row of each figure of a series.
 func (r *suiteReport) add(x *series) {
 	for _, f := range x.figures {
-		row := f.row(x.section, x.name, x.against, x.limits, x.engines)
+		row := f.row(x.section, x.name, x.against, x.baselines, x.engines)
 		if x.err != nil {
 			row.Why = x.err.Error()
 		}
@@ -77,7 +81,7 @@ func (s *suite) write(r *suiteReport, out io.Writer) error {
 		errs = append(errs, writeFile(s.json, encode))
 	}
 	if s.html != "" {
-		errs = append(errs, writeFile(s.html, r.page().write))
+		errs = append(errs, writeFile(s.html, r.page().Write))
 	}
 	if s.markdown != "" {
 		text, err := s.document(r.markdown())
@@ -91,13 +95,13 @@ func (s *suite) write(r *suiteReport, out io.Writer) error {
 
 func (r *suiteReport) table(out io.Writer) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "WORKLOAD\tUNIT\tLIMIT\tTERALOG\tRATIO\tSPREAD\tFLOOR\tAIM\t")
+	fmt.Fprintln(w, "WORKLOAD\tUNIT\tBASELINE\tTERALOG\tRATIO\tSPREAD\tFLOOR\tTARGET\t")
 	for i := range r.Rows {
 		row := &r.Rows[i]
 		if i == 0 || r.Rows[i-1].Section != row.Section {
 			fmt.Fprintf(w, "%s\t\t\t\t\t\t\t\t\n", strings.ToUpper(row.Section))
 		}
-		says := string(row.Standing)
+		says := row.Standing.text()
 		if row.Why != "" {
 			says += ": " + row.Why
 		}
@@ -118,7 +122,7 @@ func (r *suiteReport) summary() string {
 	for _, s := range []struct {
 		standing Standing
 		does     string
-	}{{MeetsAim, "at the aim or better"}, {MeetsFloor, "between floor and aim"}, {BelowFloor, "below the floor"}, {NotMeasured, "not measured"}, {NotJudged, "not judged"}} {
+	}{{MeetsAim, "at the target or better"}, {MeetsFloor, "between floor and target"}, {BelowFloor, "below the floor"}, {NotMeasured, "not measured"}, {NotJudged, "not judged"}} {
 		if n[s.standing] > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n[s.standing], s.does))
 		}
@@ -130,31 +134,18 @@ func (r *suiteReport) summary() string {
 func (r *suiteReport) markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\nMeasured %s in %.0f minutes by `%s` at commit %s on %s.\n", r.Started, r.Seconds/60, r.Command, r.Commit, r.where())
-	fmt.Fprintf(&b, "%s Figures are medians. A ratio is Teralog over the limit, each measured right after the other; the spread is of that ratio,\n"+
-		"or of the figure itself where there is no limit. Where less is better floor and aim are the most a ratio may be. MB are 10^6 bytes.\n", r.summary())
+	fmt.Fprintf(&b, "%s Figures are medians. A ratio is Teralog over the baseline, each measured right after the other; the spread is of that ratio,\n"+
+		"or of the figure itself where there is no baseline. Where less is better floor and target are the most a ratio may be. MB are 10^6 bytes.\n", r.summary())
 	markdown(&b, r.Rows)
 	b.WriteString("\n")
 	return b.String()
 }
 
-// A pageGroup is the rows of one section on the page.
-type pageGroup struct {
-	Title string
-	Rows  []pageRow
-}
-
-type pageRow struct {
-	*Row
-	Limit, Engine, Ratio, Spread, Floor, Aim string
-	Class                                    string
-	Drawing                                  template.HTML
-}
-
-func (r *suiteReport) page() *page {
-	p := &page{Title: "Teralog beside the limits of its machine", Command: r.Command,
-		Lead: "Each workload beside the smallest honest program that does what cannot be left out, measured in turn on the same machine. " +
-			"Floor is what must be reached, aim what should be. " + r.summary(),
-		Facts: []fact{{"started", r.Started}, {"took", fmt.Sprintf("%.1f minutes", r.Seconds/60)}, {"commit", r.Commit}, {"machine", r.where()}}}
+func (r *suiteReport) page() *report.Page {
+	p := &report.Page{Title: "Teralog beside the baselines of its machine", Command: r.Command,
+		Lead: "Each workload beside the smallest program that does the unavoidable work, measured in turn on the same machine. " +
+			"Floor is what must be reached, target what should be. " + r.summary(),
+		Facts: []report.Fact{{Name: "started", Value: r.Started}, {Name: "took", Value: fmt.Sprintf("%.1f minutes", r.Seconds/60)}, {Name: "commit", Value: r.Commit}, {Name: "machine", Value: r.where()}}}
 	if r.Quick {
 		p.Notices = append(p.Notices, "This was a smoke test: everything was made small, and the figures say nothing about speed.")
 	}
@@ -164,11 +155,12 @@ func (r *suiteReport) page() *page {
 	for i := range r.Rows {
 		row := &r.Rows[i]
 		if i == 0 || r.Rows[i-1].Section != row.Section {
-			p.Groups = append(p.Groups, pageGroup{Title: row.Section})
+			p.Groups = append(p.Groups, report.Group{Title: row.Section})
 		}
 		g := &p.Groups[len(p.Groups)-1]
-		g.Rows = append(g.Rows, pageRow{Row: row, Limit: orNone(row.Limit), Engine: orNone(row.Engine), Ratio: orNone(row.Ratio), Spread: row.spreadText(),
-			Floor: short(row.Floor), Aim: short(row.Aim), Class: row.Standing.class(), Drawing: row.draw()})
+		g.Rows = append(g.Rows, report.Row{Workload: row.Workload, Unit: row.Unit, Standing: row.Standing.text(), Why: row.Why, Higher: row.Higher,
+			Baseline: orNone(row.Limit), Engine: orNone(row.Engine), Ratio: orNone(row.Ratio), Spread: row.spreadText(),
+			Floor: short(row.Floor), Target: short(row.Aim), Class: row.Standing.class(), Drawing: row.draw()})
 		p.Details = append(p.Details, row.details())
 	}
 	return p
@@ -188,13 +180,13 @@ func (s Standing) class() string {
 }
 
 // details is every pair of a row.
-func (r *Row) details() pageTable {
-	t := pageTable{Title: r.Section + ", " + r.Workload, Command: r.Command, Head: []string{"pair", "limit, " + r.Unit, "Teralog, " + r.Unit, "ratio"}}
+func (r *Row) details() report.Table {
+	t := report.Table{Title: r.Section + ", " + r.Workload, Command: r.Command, Head: []string{"pair", "baseline, " + r.Unit, "Teralog, " + r.Unit, "ratio"}}
 	if r.Against != "" {
-		t.Text = "The limit: " + r.Against + "."
+		t.Text = "The baseline: " + r.Against + "."
 	}
 	if r.Why != "" {
-		t.Text = strings.TrimSpace(t.Text + " To mind: " + r.Why + ".")
+		t.Text = strings.TrimSpace(t.Text + " Note: " + r.Why + ".")
 	}
 	for i, p := range r.Pairs {
 		row := []string{fmt.Sprint(i + 1), orNone(p.Limit), short(p.Engine), "–"}
@@ -203,7 +195,7 @@ func (r *Row) details() pageTable {
 		}
 		t.Rows = append(t.Rows, row)
 		if len(p.Intervals) > 1 {
-			t.Figures = append(t.Figures, figure{Title: fmt.Sprintf("Teralog in pair %d, second by second:", i+1), Drawing: r.course(&Result{Intervals: p.Intervals})})
+			t.Figures = append(t.Figures, report.Figure{Title: fmt.Sprintf("Teralog in pair %d, second by second:", i+1), Drawing: r.course(&Result{Intervals: p.Intervals})})
 		}
 	}
 	return t
@@ -215,31 +207,31 @@ const (
 	barTop, barDepth    = 7.0, 12.0
 )
 
-// draw draws the median as a bar with the ends of its spread, and floor and aim
+// draw draws the median as a bar with the ends of its spread, and floor and target
 // as marks across it. A figure far beyond what is asked is cut off.
 func (r *Row) draw() template.HTML {
 	if r.Spread == nil {
 		return ""
 	}
 	mark := max(r.Floor, r.Aim)
-	a := axis{high: min(max(mark, r.Spread.Max)*1.08, 2*mark)}
-	at := func(v float64) float64 { return 1 + (barWidth-2)*a.place(v) }
-	var s svg
-	s.put(`<svg viewBox="0 0 %s %s" role="img" aria-label="%s">`, num(barWidth), num(barHeight), template.HTMLEscapeString(r.words()))
-	s.put(`<title>%s</title>`, template.HTMLEscapeString(r.words()))
-	s.put(`<rect class="score %s" x="1" y="%s" width="%s" height="%s" rx="2"/>`, r.Standing.class(), num(barTop), num(max(at(r.Spread.Median)-1, 1)), num(barDepth))
+	a := report.Axis{High: min(max(mark, r.Spread.Max)*1.08, 2*mark)}
+	at := func(v float64) float64 { return 1 + (barWidth-2)*a.Place(v) }
+	var s report.SVG
+	s.Printf(`<svg viewBox="0 0 %s %s" role="img" aria-label="%s">`, report.Coord(barWidth), report.Coord(barHeight), template.HTMLEscapeString(r.words()))
+	s.Printf(`<title>%s</title>`, template.HTMLEscapeString(r.words()))
+	s.Printf(`<rect class="score %s" x="1" y="%s" width="%s" height="%s" rx="2"/>`, r.Standing.class(), report.Coord(barTop), report.Coord(max(at(r.Spread.Median)-1, 1)), report.Coord(barDepth))
 	if r.Spread.Max > r.Spread.Min {
-		s.rule("range", at(r.Spread.Min), barTop+barDepth/2, at(r.Spread.Max), barTop+barDepth/2)
+		s.Rule("range", at(r.Spread.Min), barTop+barDepth/2, at(r.Spread.Max), barTop+barDepth/2)
 	}
-	s.rule("floor", at(r.Floor), 1, at(r.Floor), barHeight-1)
-	s.rule("aim", at(r.Aim), 1, at(r.Aim), barHeight-1)
-	s.put(`</svg>`)
-	return s.html()
+	s.Rule("floor", at(r.Floor), 1, at(r.Floor), barHeight-1)
+	s.Rule("target", at(r.Aim), 1, at(r.Aim), barHeight-1)
+	s.Printf(`</svg>`)
+	return s.HTML()
 }
 
 // words is what the bar shows.
 func (r *Row) words() string {
-	return fmt.Sprintf("%s, between %s and %s; floor %s, aim %s", short(r.Spread.Median), short(r.Spread.Min), short(r.Spread.Max), short(r.Floor), short(r.Aim))
+	return fmt.Sprintf("%s, between %s and %s; floor %s, target %s", short(r.Spread.Median), short(r.Spread.Min), short(r.Spread.Max), short(r.Floor), short(r.Aim))
 }
 
 // check has a load verified while its broker is killed: part of the smoke form.

@@ -1,3 +1,5 @@
+//go:build linux
+
 package bench
 
 import (
@@ -13,6 +15,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/teralog/teralog/bench/internal/baseline"
 )
 
 // TestTrials holds the tables of workloads to what rows need.
@@ -23,7 +27,7 @@ func TestTrials(t *testing.T) {
 		sections := []string{}
 		for _, x := range ts {
 			total += x.takes * time.Duration((&series{trial: x}).lacks(5))
-			if x.engine == nil || len(x.figures) == 0 || x.takes == 0 || (x.limit == nil && x.limitFor == nil) != (x.against == "") {
+			if x.engine == nil || len(x.figures) == 0 || x.takes == 0 || (x.baseline == nil && x.baselineFor == nil) != (x.against == "") {
 				t.Errorf("%s lacks something: %+v", x.name, x)
 			}
 			if len(sections) == 0 || sections[len(sections)-1] != x.section {
@@ -35,8 +39,8 @@ func TestTrials(t *testing.T) {
 					t.Errorf("%s: %s is there twice", x.name, g.name)
 				}
 				names[name] = true
-				if g.of == nil || g.unit == "" || g.higher && g.aim < g.floor || !g.higher && g.aim > g.floor {
-					t.Errorf("%s: %s asks for floor %v and aim %v", x.name, g.name, g.floor, g.aim)
+				if g.of == nil || g.unit == "" || g.higher && g.target < g.floor || !g.higher && g.target > g.floor {
+					t.Errorf("%s: %s asks for floor %v and target %v", x.name, g.name, g.floor, g.target)
 				}
 				if v := g.of(&outcome{}); v != nil && *v != 0 {
 					t.Errorf("%s: %s of nothing is %v", x.name, g.name, *v)
@@ -109,16 +113,16 @@ func TestGrowth(t *testing.T) {
 }
 
 // TestFlow: a load that lingers has room in a batch for what falls due meanwhile, and its
-// limit has batches of that much, its window and its linger.
+// baseline has batches of that much, its window and its linger.
 func TestFlow(t *testing.T) {
 	f := func(x flow, flags string, batch int64) {
 		t.Helper()
 		if got := strings.Join(x.flags(), " "); got != flags || x.batch() != batch {
 			t.Errorf("%+v: %q and batches of %d, want %q and %d", x, got, x.batch(), flags, batch)
 		}
-		p := newProducing(x.task("", time.Second), nil, nil, nil)
-		if window := int64(len(p.sentAt) * p.batch); p.linger != x.linger || window > maxWindow || window <= maxWindow-batch {
-			t.Errorf("%+v: its limit lingers for %v with a window of %d", x, p.linger, window)
+		p := x.task("", time.Second)
+		if window := int64(p.Window * p.Batch); p.Linger != x.linger || window > maxWindow || window <= maxWindow-batch {
+			t.Errorf("%+v: its baseline lingers for %v with a window of %d", x, p.Linger, window)
 		}
 	}
 	f(flow{record: 1 << 10, rate: 250_000}, "", 64<<10)
@@ -142,7 +146,7 @@ func TestWindowBytes(t *testing.T) {
 
 // TestValuesOf checks the share of a batch that is values.
 func TestValuesOf(t *testing.T) {
-	o := valuesOf(Round{MBPerSecond: 1000, ServerCPU: 0.5, P50: 7, P99: 8}, 100, 64<<10)
+	o := valuesOf(baseline.Round{MBPerSecond: 1000, ServerCPU: 0.5, P50: 7, P99: 8}, 100, 64<<10)
 	if o.MBPerSecond < 900 || o.MBPerSecond > 950 || o.Latency.P50 != 7 || o.Latency.P99 != 8 {
 		t.Fatalf("%+v", o)
 	}
@@ -173,7 +177,7 @@ func TestCourse(t *testing.T) {
 	r.add(&series{trial: trial{figures: []figureOf{throughput(1, 1), throughput(1, 1).drawn((*Result).memoryOverTime)}}, engines: []*outcome{run, run}})
 	var page strings.Builder
 	rows, err := json.Marshal(r)
-	if err = errors.Join(err, r.page().write(&page)); err != nil {
+	if err = errors.Join(err, r.page().Write(&page)); err != nil {
 		t.Fatal(err)
 	}
 	if n := bytes.Count(rows, []byte(`"broker_memory_bytes":26000000`)); n != 2 {
@@ -211,7 +215,7 @@ func TestSuiteReport(t *testing.T) {
 		}
 		return string(b)
 	}
-	says(out.String(), "ONE", "<fast>", "meets aim", "not measured: no <disk>", "4 figures: 1 at the aim or better, 1 between floor and aim, 1 below the floor, 1 not measured.")
+	says(out.String(), "ONE", "<fast>", "meets target", "not measured: no <disk>", "4 figures: 1 at the target or better, 1 between floor and target, 1 below the floor, 1 not measured.")
 	md := read("B.md")
 	says(md, "# Before\n"+beginTables+"\n", endTables+"\nafter\n", "### Two", "0123456789ab", "`teralog bench suite --only '<x>'`")
 	if strings.Contains(md, "old") {
@@ -222,7 +226,7 @@ func TestSuiteReport(t *testing.T) {
 	if n["svg"] != 3 || n["details"] != 4 || n["script"] != 0 {
 		t.Fatalf("%v", n)
 	}
-	says(page, "&lt;fast&gt;", "no &lt;disk&gt;", "0.85 to 0.90", "meets floor", "teralog bench produce", "The limit: the least.")
+	says(page, "&lt;fast&gt;", "no &lt;disk&gt;", "0.85 to 0.90", "meets floor", "teralog bench produce", "The baseline: the least.")
 
 	var rows struct {
 		Rows []map[string]any
@@ -231,7 +235,7 @@ func TestSuiteReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, row := range rows.Rows {
-		for _, key := range []string{"workload", "limit", "engine", "ratio", "spread", "floor", "aim"} {
+		for _, key := range []string{"workload", "baseline", "engine", "ratio", "spread", "floor", "target"} {
 			if _, there := row[key]; !there {
 				t.Errorf("%v has no %s", row["workload"], key)
 			}
@@ -271,15 +275,15 @@ func TestSuiteCommand(t *testing.T) {
 	}
 }
 
-// TestEqualWarmUp: a produce row's engine warms up by the bytes that its limit does.
+// TestEqualWarmUp: a produce row's engine warms up by the bytes that its baseline does.
 func TestEqualWarmUp(t *testing.T) {
 	s := &suite{dir: t.TempDir(), quick: true}
 	o, err := produceTrial(shape{1 << 10, 16 << 10, 1}).engine(t.Context(), s)
 	if err != nil {
 		t.Fatal(err)
 	}
-	limit := task{Bytes: s.scaled(400e6)}
-	if want := fmt.Sprintf("--warm-up-records %d --records %d", limit.warmUp()>>10, limit.Bytes>>10); !strings.Contains(o.Command, want) {
+	baseline := baseline.Task{Bytes: s.scaled(400e6)}
+	if want := fmt.Sprintf("--warm-up-records %d --records %d", baseline.WarmUp()>>10, baseline.Bytes>>10); !strings.Contains(o.Command, want) {
 		t.Fatalf("%q lacks %q", o.Command, want)
 	}
 }
@@ -320,7 +324,7 @@ func TestRounds(t *testing.T) {
 		order.Reset()
 		s := &suite{dir: t.TempDir(), quick: true, most: 3, cold: true, now: func() time.Time { return now }}
 		for _, x := range s.rounds(t.Context(), ts, now.Add(have), NewDisplay(io.Discard, true)) {
-			fmt.Fprintf(&order, " %d/%d", len(x.limits), len(x.engines))
+			fmt.Fprintf(&order, " %d/%d", len(x.baselines), len(x.engines))
 			if x.err != nil {
 				fmt.Fprintf(&order, " (%v)", x.err)
 			}
@@ -329,17 +333,17 @@ func TestRounds(t *testing.T) {
 			t.Fatalf("%q, want %q", &order, want)
 		}
 	}
-	a, b := trial{limit: named("a", 0), engine: named("A", 0), takes: time.Hour}, trial{engine: named("B", 0)}
+	a, b := trial{baseline: named("a", 0), engine: named("A", 0), takes: time.Hour}, trial{engine: named("B", 0)}
 
 	f(time.Hour, "aABaABaAB 3/3 0/3", a, b)
 	f(0, "aAB 1/1 0/1", a, b) // late, but each is run once
 	f(69*time.Second, "aABBB 1/1 0/3", a, b)
 	f(70*time.Second, "aABaAB 2/2 0/2", a, b)
 	late := named("c", 3)
-	f(time.Hour, "CcCcCc 2/2 (limit: c is broken)", trial{engine: named("C", 0), limitFor: func(*outcome) side { return late }})
+	f(time.Hour, "CcCcCc 2/2 (baseline: c is broken)", trial{engine: named("C", 0), baselineFor: func(*outcome) side { return late }})
 	f(time.Hour, "CBBB 0/1 0/3", trial{engine: named("C", 0), pairs: 1}, b)
-	f(time.Hour, "cCBcCBB 1/1 (C is broken) 0/3", trial{limit: named("c", 0), engine: named("C", 2)}, b)
-	f(time.Hour, "cCBcBB 1/1 (limit: c is broken) 0/3", trial{limit: named("c", 2), engine: named("C", 0)}, b)
+	f(time.Hour, "cCBcCBB 1/1 (C is broken) 0/3", trial{baseline: named("c", 0), engine: named("C", 2)}, b)
+	f(time.Hour, "cCBcBB 1/1 (baseline: c is broken) 0/3", trial{baseline: named("c", 2), engine: named("C", 0)}, b)
 }
 
 // TestNoSpace: a trial that the disk has no room for is not begun, and the others are.

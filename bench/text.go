@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/teralog/teralog/wire"
 )
 
 func decimal(v float64) string { return strconv.FormatFloat(v, 'f', 3, 64) }
@@ -194,4 +196,24 @@ func writeFile(name string, write func(io.Writer) error) error {
 		return err
 	}
 	return errors.Join(write(f), f.Close())
+}
+
+// text writes a number as a flag takes it.
+func text[T int | int64](n T) string { return strconv.FormatInt(int64(n), 10) }
+
+// counted writes a number of things.
+func counted(n int, thing string) string {
+	if n != 1 {
+		thing += "s"
+	}
+	return group(int64(n)) + " " + thing
+}
+
+// spaced writes bytes as text does, 64 KiB, and not as a flag does.
+func spaced(bytes int64) string {
+	s := wire.FormatSize(bytes)
+	if digits := strings.TrimRight(s, "KMGTiB"); digits != s {
+		return digits + " " + s[len(digits):]
+	}
+	return s + " B"
 }

@@ -1,13 +1,14 @@
+//go:build linux
+
 package bench
 
 import (
 	"cmp"
 	"context"
 	"fmt"
-	"strconv"
-	"strings"
 	"time"
 
+	"github.com/teralog/teralog/bench/internal/baseline"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -21,22 +22,25 @@ type outcome struct {
 	held    float64       // bytes of memory of a broker just started
 }
 
-// A side runs an engine or a limit once.
+// usualCache bytes of page cache are enough for a short run.
+const usualCache = 3 << 30
+
+// A side runs an engine or a baseline once.
 type side func(ctx context.Context, s *suite) (*outcome, error)
 
-// A trial is a workload and the limit it is compared with. The two are run in
+// A trial is a workload and the baseline it is compared with. The two are run in
 // turn.
 type trial struct {
-	section, name string
-	against       string                     // what the limit is
-	limit, engine side                       // without a limit the figures stand for themselves
-	limitFor      func(engine *outcome) side // instead of limit, if its load is one that the engine finds
-	figures       []figureOf
-	takes         time.Duration // about, for one pair
-	pairs         int           // at most, unless they leave a doubt; 0: as many as the suite makes
-	caches        int64         // bytes of the page cache that a run fills; 0: usualCache
-	stores        int64         // bytes of the disk that a pair fills, about; 0: as many as it caches
-	quick         bool          // part of the smoke form
+	section, name    string
+	against          string                     // what the baseline is
+	baseline, engine side                       // without a baseline the figures stand for themselves
+	baselineFor      func(engine *outcome) side // instead of baseline, if its load is one that the engine finds
+	figures          []figureOf
+	takes            time.Duration // about, for one pair
+	pairs            int           // at most, unless they leave a doubt; 0: as many as the suite makes
+	caches           int64         // bytes of the page cache that a run fills; 0: usualCache
+	stores           int64         // bytes of the disk that a pair fills, about; 0: as many as it caches
+	quick            bool          // part of the smoke form
 }
 
 // space returns how many bytes of the disk must be free for a pair.
@@ -44,16 +48,16 @@ func (t *trial) space() int64 { return cmp.Or(t.stores, t.caches, usualCache) }
 
 // The figures that many trials have.
 
-func throughput(floor, aim float64) figureOf {
-	return figureOf{name: "throughput", unit: "MB/s", higher: true, floor: floor, aim: aim, of: func(r *outcome) *float64 { return &r.MBPerSecond }}
+func throughput(floor, target float64) figureOf {
+	return figureOf{name: "throughput", unit: "MB/s", higher: true, floor: floor, target: target, of: func(r *outcome) *float64 { return &r.MBPerSecond }}
 }
 
-func brokerCPU(floor, aim float64) figureOf {
-	return figureOf{name: "broker CPU", unit: "s/GB", floor: floor, aim: aim, of: func(r *outcome) *float64 { return r.BrokerCPUPerGB }}
+func brokerCPU(floor, target float64) figureOf {
+	return figureOf{name: "broker CPU", unit: "s/GB", floor: floor, target: target, of: func(r *outcome) *float64 { return r.BrokerCPUPerGB }}
 }
 
-func latencyAt(name string, floor, aim float64, of func(*Latency) float64) figureOf {
-	return figureOf{name: name, unit: "µs", floor: floor, aim: aim, of: func(r *outcome) *float64 {
+func latencyAt(name string, floor, target float64, of func(*Latency) float64) figureOf {
+	return figureOf{name: name, unit: "µs", floor: floor, target: target, of: func(r *outcome) *float64 {
 		if r.Latency == nil {
 			return nil
 		}
@@ -78,7 +82,7 @@ func (f figureOf) inMillis() figureOf {
 	return f
 }
 
-// itself has floor and aim be of the figure, not of its ratio to the limit.
+// itself has floor and target be of the figure, not of its ratio to the baseline.
 func (f figureOf) itself() figureOf {
 	f.absolute = true
 	return f
@@ -135,11 +139,11 @@ func longTrials() []trial {
 var windows = map[int64]int64{16 << 10: 16, 64 << 10: 8, 1 << 20: 3}
 
 // inFlight is how many batches of one partition a producer has on their way at
-// most, so a limit with one partition has no more.
+// most, so a baseline with one partition has no more.
 const inFlight = 5
 
 // flushBytes is how many new bytes of a partition a broker brings to disk at the
-// latest, if no second has passed, and so what a limit has to.
+// latest, if no second has passed, and so what a baseline has to.
 const flushBytes = 64 << 20
 
 // windowBytes is what --window must be for so many batches to be in flight.
@@ -150,8 +154,8 @@ func windowBytes(record, batch, batches int64) string {
 
 // valueShare is the part of a probe's batches that is the values of their records.
 func valueShare(record, batch int64) float64 {
-	b := buildBatch(make([]byte, batch), sampleValue(int(record)))
-	n, err := walk(b)
+	b := baseline.BuildBatch(make([]byte, batch), baseline.SampleValue(int(record)))
+	n, err := baseline.Walk(b)
 	if err != nil {
 		panic(fmt.Sprintf("BUG: the probe's own batch: %v", err))
 	}
@@ -160,12 +164,12 @@ func valueShare(record, batch int64) float64 {
 
 // valuesOf turns a probe's round, which counts whole batches, into one
 // that counts the records' values as the engine's does.
-func valuesOf(r Round, record, batch int64) *outcome {
+func valuesOf(r baseline.Round, record, batch int64) *outcome {
 	share := valueShare(record, batch)
 	return &outcome{Result: Result{MBPerSecond: r.MBPerSecond * share, BrokerCPUPerGB: ratio(r.ServerCPU, share), Latency: &Latency{P50: r.P50, P99: r.P99, P999: r.P999}}}
 }
 
-// A shape is what load and limit have in common.
+// A shape is what load and baseline have in common.
 type shape struct {
 	record, batch int64
 	partitions    int
@@ -179,50 +183,30 @@ func (a shape) String() string {
 	return fmt.Sprintf("%s, batches of %s, %s", spaced(a.record), spaced(a.batch), counted(a.partitions, "partition"))
 }
 
-// text writes a number as a flag takes it.
-func text[T int | int64](n T) string { return strconv.FormatInt(int64(n), 10) }
-
-// spaced writes bytes as text does, 64 KiB, and not as a flag does.
-func spaced(bytes int64) string {
-	s := wire.FormatSize(bytes)
-	if digits := strings.TrimRight(s, "KMGTiB"); digits != s {
-		return digits + " " + s[len(digits):]
-	}
-	return s + " B"
-}
-
-// counted writes a number of things.
-func counted(n int, thing string) string {
-	if n != 1 {
-		thing += "s"
-	}
-	return group(int64(n)) + " " + thing
-}
-
 func produceTrial(a shape) trial {
 	window := windows[a.batch]
-	limitWindow := window
+	baselineWindow := window
 	if a.partitions == 1 {
-		limitWindow = min(window, inFlight)
+		baselineWindow = min(window, inFlight)
 	}
 	bytes := min(max(a.batch*12<<10, 400e6), 1e9)
-	low, aim, cpuAim := 0.6, 0.85, 1.25
+	low, target, cpuTarget := 0.6, 0.85, 1.25
 	if a.batch == 16<<10 {
-		low, aim, cpuAim = 0.5, 0.7, 1.4
+		low, target, cpuTarget = 0.5, 0.7, 1.4
 	}
 	return trial{
 		section: sectionProduce, name: a.String(), against: "receive, check, one write a read, to disk behind it",
-		limit: func(ctx context.Context, s *suite) (*outcome, error) {
-			r, err := probeProduce(ctx, s.dir, int(a.batch), int(a.record), int(limitWindow), 1, int64(a.partitions)*flushBytes, s.scaled(bytes))
+		baseline: func(ctx context.Context, s *suite) (*outcome, error) {
+			r, err := baseline.Produce(ctx, s.dir, int(a.batch), int(a.record), int(baselineWindow), 1, int64(a.partitions)*flushBytes, s.scaled(bytes))
 			return valuesOf(r, a.record, a.batch), err
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
 			// A run is short beside a flush, which comes by bytes: both begin after as many.
-			warm := task{Bytes: s.scaled(bytes)}.warmUp()
+			warm := baseline.Task{Bytes: s.scaled(bytes)}.WarmUp()
 			return s.bench(ctx, "produce", a.flags("--acks", "1", "--window", windowBytes(a.record, a.batch, window),
 				"--warm-up-records", text(warm/a.record), "--records", text(s.scaled(bytes)/a.record))...)
 		},
-		figures: []figureOf{throughput(low, aim), brokerCPU(2, cpuAim)},
+		figures: []figureOf{throughput(low, target), brokerCPU(2, cpuTarget)},
 		takes:   4 * time.Second, quick: a.batch == 64<<10 && a.partitions == 12,
 	}
 }
@@ -232,9 +216,9 @@ func consumeTrial(record int64, consumers int) trial {
 	const fetch, bytes = 1 << 20, 4e9
 	return trial{
 		section: sectionConsume, name: fmt.Sprintf("%s, %s", counted(consumers, "consumer"), a), against: "sendfile of a cached file, check and decode",
-		limit: func(ctx context.Context, s *suite) (*outcome, error) {
-			r, err := probeConsume(ctx, s.dir, fetch, int(record), consumers, s.scaled(bytes))
-			return valuesOf(r, record, backlogBatch), err
+		baseline: func(ctx context.Context, s *suite) (*outcome, error) {
+			r, err := baseline.Consume(ctx, s.dir, fetch, int(record), consumers, s.scaled(bytes))
+			return valuesOf(r, record, baseline.BacklogBatch), err
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
 			// Warm is a backlog that was read once: what the host of a virtual machine took
@@ -250,7 +234,7 @@ func consumeTrial(record int64, consumers int) trial {
 func latencyTrials() []trial {
 	return []trial{{
 		section: sectionLatency, name: "one record of 100 B in flight, acks=1", against: "round trip of 100 bytes",
-		limit: func(ctx context.Context, s *suite) (*outcome, error) { return pinged(ctx, s.scaled(40_000)) },
+		baseline: func(ctx context.Context, s *suite) (*outcome, error) { return pinged(ctx, s.scaled(40_000)) },
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
 			return s.bench(ctx, "produce", "--one", "--size", "100", "--acks", "1", "--warm-up", "500ms", "--records", text(s.scaled(40_000)))
 		},
@@ -269,7 +253,7 @@ func endToEnd(where string, flags ...string) trial {
 }
 
 func pinged(ctx context.Context, n int64) (*outcome, error) {
-	r, err := probePing(ctx, 100, int(n))
+	r, err := baseline.Ping(ctx, 100, int(n))
 	return &outcome{Result: Result{Latency: &Latency{P50: r.P50, P99: r.P99}}}, err
 }
 
@@ -321,13 +305,13 @@ func openLoops(lasts time.Duration) []trial {
 }
 
 // openLoop asks for a rate while consumers follow and segments roll and expire. Its
-// times must be kept whatever the machine is; the limit, the same bytes at the same
+// times must be kept whatever the machine is; the baseline, the same bytes at the same
 // rate into one file that nobody reads, says whether it lets anybody keep them.
 func openLoop(f flow, lasts time.Duration) trial {
-	// Nothing of the limit's file expires, so it cannot go on as long. But of a few seconds one
+	// Nothing of the baseline's file expires, so it cannot go on as long. But of a few seconds one
 	// stop of the machine would be the P99.
-	const limitBytes = 2 << 30
-	limitLasts := max(lasts/10, time.Duration(limitBytes/(f.carried()*f.rate))*time.Second)
+	const baselineBytes = 2 << 30
+	baselineLasts := max(lasts/10, time.Duration(baselineBytes/(f.carried()*f.rate))*time.Second)
 	name := fmt.Sprintf("%s records/s of %s asked for", group(f.rate), spaced(f.record))
 	if f.orders {
 		name += ", with keys and two headers"
@@ -338,10 +322,10 @@ func openLoop(f flow, lasts time.Duration) trial {
 	t := trial{
 		section: sectionLatency, name: name + ", 12 partitions, 1 tail, " + wire.FormatDuration(lasts),
 		against: "receive, check, one write a read, at the same rate, to disk behind it",
-		limit: func(ctx context.Context, s *suite) (*outcome, error) {
+		baseline: func(ctx context.Context, s *suite) (*outcome, error) {
 			f := f
 			f.rate = s.slowed(f.rate)
-			r, err := probeFlow(ctx, s.dir, f, s.shortened(limitLasts))
+			r, err := probeFlow(ctx, s.dir, f, s.shortened(baselineLasts))
 			return valuesOf(r, f.carried(), f.batch()), err
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
@@ -349,14 +333,14 @@ func openLoop(f flow, lasts time.Duration) trial {
 				"-c", "segment.bytes=64MiB", "-c", "retention.bytes=256MiB", "--warm-up", "2s", "--duration", s.lasting(lasts))...)
 		},
 		figures: []figureOf{
-			{name: "sent rate", unit: "of asked", higher: true, floor: 0.999, aim: 0.999, absolute: true, of: func(r *outcome) *float64 {
+			{name: "sent rate", unit: "of asked", higher: true, floor: 0.999, target: 0.999, absolute: true, of: func(r *outcome) *float64 {
 				if r.AskedRate == nil {
 					return nil
 				}
 				return ratio(r.RecordsPerSecond, float64(*r.AskedRate))
 			}},
 			latencyAt("ack P99", 10, 5, p99).inMillis().itself(), latencyAt("ack P99.9", 50, 20, p999).inMillis().itself()},
-		takes: lasts + limitLasts + 10*time.Second, pairs: 1, caches: 8 << 30, quick: f.linger == 0 && lasts < time.Minute,
+		takes: lasts + baselineLasts + 10*time.Second, pairs: 1, caches: 8 << 30, quick: f.linger == 0 && lasts < time.Minute,
 	}
 	if lasts >= time.Minute {
 		t.section = sectionLong
@@ -374,12 +358,12 @@ func syncTrials() []trial {
 	}
 	return []trial{{
 		section: sectionSync, name: "one record of 100 B in flight", against: "fdatasync of 4 KiB, and a round trip of 100 bytes",
-		limit: func(ctx context.Context, s *suite) (*outcome, error) {
+		baseline: func(ctx context.Context, s *suite) (*outcome, error) {
 			r, err := pinged(ctx, s.scaled(10_000))
 			if err != nil {
 				return nil, err
 			}
-			disk, err := probeSync(ctx, s.dir, 4<<10, int(s.scaled(2_000)))
+			disk, err := baseline.Sync(ctx, s.dir, 4<<10, int(s.scaled(2_000)))
 			r.Latency.P50 += disk.P50
 			return r, err
 		},
@@ -389,15 +373,30 @@ func syncTrials() []trial {
 		figures: []figureOf{latencyAt("P50", 1.6, 1.2, p50)}, takes: 6 * time.Second, quick: true,
 	}, {
 		section: sectionSync, name: "8 batches of 64 KiB in flight, 2 producers, 1 partition", against: "receive, check, write, fdatasync, receiving while syncing",
-		limit: func(ctx context.Context, s *suite) (*outcome, error) {
-			r, err := probeSyncProduce(ctx, s.dir, batch, record, 4, 2, s.scaled(600e6))
+		baseline: func(ctx context.Context, s *suite) (*outcome, error) {
+			r, err := baseline.SyncProduce(ctx, s.dir, batch, record, 4, 2, s.scaled(600e6))
 			return valuesOf(r, record, batch), err
 		},
 		engine:  flushed(1, 2, 4),
 		figures: []figureOf{throughput(0.4, 0.8)}, takes: 8 * time.Second,
 	}, {
 		section: sectionSync, name: "16 partitions, 8 batches of 64 KiB in flight for each", against: "one partition, 8 batches in flight",
-		limit: flushed(1, 2, 4), engine: flushed(16, 2, 64),
+		baseline: flushed(1, 2, 4), engine: flushed(16, 2, 64),
 		figures: []figureOf{throughput(0.5, 0.9)}, takes: 8 * time.Second,
 	}}
+}
+
+// probeFlow runs the produce baseline over one connection for batches that fall due at a rate, from
+// which time on their acknowledgements are waited for.
+func probeFlow(ctx context.Context, dir string, f flow, lasts time.Duration) (baseline.Round, error) {
+	return baseline.RunProduce(ctx, "produce server", f.task(dir, lasts))
+}
+
+// task is the flow's for its probe. It has the window of a load at a rate and lingers as
+// that does, and flushes twelve times a second, as twelve partitions do in turn.
+func (f flow) task(dir string, lasts time.Duration) baseline.Task {
+	batch := f.batch()
+	rate := int64(float64(f.rate*f.carried()) / valueShare(f.carried(), batch))
+	return baseline.Task{Dir: dir, Batch: int(batch), Record: int(f.carried()), Window: int(maxWindow / batch), Conns: 1,
+		Flush: rate / 12, Rate: rate, Linger: f.linger, Bytes: rate * int64(lasts/time.Second)}
 }

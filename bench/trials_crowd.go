@@ -1,3 +1,5 @@
+//go:build linux
+
 package bench
 
 import (
@@ -16,6 +18,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/teralog/teralog/bench/internal/baseline"
+	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/client"
 )
 
@@ -37,14 +41,14 @@ func crowdTrials() []trial {
 	conns := idleConnections()
 	return []trial{parkedTrial(sectionCrowd, 1000, 4*time.Second), {
 		section: sectionCrowd, name: "1,000 records/s while 100 readers read a cached backlog of 256 MiB", against: "the same with none",
-		limit: reading(0), engine: reading(100),
+		baseline: reading(0), engine: reading(100),
 		figures: []figureOf{latencyAt("ack P99", 3, 1.5, p99)}, takes: 18 * time.Second, pairs: 3,
 	}, {
 		section: sectionCrowd, name: group(int64(conns)) + " idle connections",
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
 			return s.bench(ctx, "idle", "--connections", text(s.scaled(int64(conns))), "--duration", "2s")
 		},
-		figures: []figureOf{{name: "broker memory each", unit: "KiB", floor: 6, aim: 4, of: func(r *outcome) *float64 {
+		figures: []figureOf{{name: "broker memory each", unit: "KiB", floor: 6, target: 4, of: func(r *outcome) *float64 {
 			if r.Idle == nil {
 				return nil
 			}
@@ -54,7 +58,7 @@ func crowdTrials() []trial {
 		section: sectionSteady, name: "1,000,000 records/s of 100 B, 12 partitions",
 		engine: steadily,
 		figures: []figureOf{
-			{name: "broker heap allocations", unit: "a batch", floor: 2, aim: 1, of: func(r *outcome) *float64 { return r.BrokerAllocsPerBatch }},
+			{name: "broker heap allocations", unit: "a batch", floor: 2, target: 1, of: func(r *outcome) *float64 { return r.BrokerAllocsPerBatch }},
 			collecting()},
 		takes: 20 * time.Second, pairs: 1,
 	}, {
@@ -63,18 +67,18 @@ func crowdTrials() []trial {
 			return s.bench(ctx, "consume", "--size", "100", "--partitions", "12", "--backlog", text(s.scaled(1<<30)), "--warm-up", "1s", "--duration", s.lasting(8*time.Second))
 		},
 		figures: []figureOf{
-			{name: "broker heap allocations", unit: "a MiB", floor: 2, aim: 0.1, of: func(r *outcome) *float64 { return r.BrokerAllocsPerMiB }},
+			{name: "broker heap allocations", unit: "a MiB", floor: 2, target: 0.1, of: func(r *outcome) *float64 { return r.BrokerAllocsPerMiB }},
 			collecting()},
 		takes: 12 * time.Second, pairs: 1,
 	}, {
 		section: sectionRestart, name: "kill -9 with 1 GiB above the recovery point", against: "fdatasync, drop, read and check of 1 GiB",
-		limit: func(ctx context.Context, s *suite) (*outcome, error) {
-			r, err := probeReread(ctx, s.dir, s.scaled(1<<30))
+		baseline: func(ctx context.Context, s *suite) (*outcome, error) {
+			r, err := baseline.Reread(ctx, s.dir, s.scaled(1<<30))
 			seconds := over(float64(s.scaled(1<<30))/1e6, r.MBPerSecond)
 			return &outcome{restart: time.Duration(seconds * float64(time.Second))}, err
 		},
 		engine:  restartAfterKill,
-		figures: []figureOf{{name: "time until it is ready", unit: "s", floor: 2.5, aim: 1.5, of: func(r *outcome) *float64 { return ratio(r.restart.Seconds(), 1) }}},
+		figures: []figureOf{{name: "time until it is ready", unit: "s", floor: 2.5, target: 1.5, of: func(r *outcome) *float64 { return ratio(r.restart.Seconds(), 1) }}},
 		takes:   9 * time.Second, pairs: 3, quick: true,
 	}}
 }
@@ -91,14 +95,14 @@ func parkedTrial(section string, rate int64, lasts time.Duration) trial {
 	}
 	return trial{
 		section: section, name: group(rate) + " records/s to a partition with 1,000 parked readers", against: "the same with none",
-		limit: parked(0), engine: parked(1000),
+		baseline: parked(0), engine: parked(1000),
 		figures: []figureOf{latencyAt("ack P99", 3, 1.5, p99).drawn((*Result).latencyOverTime)}, takes: 2*lasts + 8*time.Second, pairs: 3,
 	}
 }
 
 // collecting is the garbage collector's share of the broker's CPU time.
 func collecting() figureOf {
-	return figureOf{name: "collector's share of broker CPU", unit: "%", floor: 3, aim: 1, of: func(r *outcome) *float64 { return percent(r.BrokerGCShare) }}
+	return figureOf{name: "collector's share of broker CPU", unit: "%", floor: 3, target: 1, of: func(r *outcome) *float64 { return percent(r.BrokerGCShare) }}
 }
 
 // idleConnections is 15,000, or as many as descriptors allow.
@@ -163,7 +167,7 @@ func (c company) beside(ctx context.Context, s *suite, own []string) (r *outcome
 // there, the last of a thousand come seconds late.
 func awaitParked(ctx context.Context, addr string, n int64) error {
 	for parked := int64(0); parked < n; {
-		pause(ctx, 20*time.Millisecond)
+		host.Pause(ctx, 20*time.Millisecond)
 		page, err := ReadPage(ctx, addr)
 		if err != nil {
 			return fmt.Errorf("%d of %d readers were parked: %w", parked, n, err)
@@ -210,7 +214,7 @@ func restartAfterKill(ctx context.Context, s *suite) (r *outcome, err error) {
 	return r, err
 }
 
-// unflush takes back the head start that a killed broker has over the limit: whatever
+// unflush takes back the head start that a killed broker has over the baseline: whatever
 // its topic says, it makes a recovery point each second, and flushes for that.
 func unflush(dir string) error {
 	names, err := filepath.Glob(filepath.Join(dir, "topics", "bench", "*", "*.log"))
@@ -240,8 +244,8 @@ func rewrite(name string) error {
 	if err != nil {
 		return err
 	}
-	if err = reserve(f, size); err == nil {
-		_, err = io.CopyBuffer(io.NewOffsetWriter(f, 0), io.NewSectionReader(old, 0, size), make([]byte, writeChunk))
+	if err = baseline.Reserve(f, size); err == nil {
+		_, err = io.CopyBuffer(io.NewOffsetWriter(f, 0), io.NewSectionReader(old, 0, size), make([]byte, baseline.WriteChunk))
 	}
 	return errors.Join(err, f.Close())
 }
@@ -279,11 +283,11 @@ func greedyTrials() []trial {
 	}
 	return []trial{{
 		section: sectionLong, name: "1,000 records/s of 49 producers beside a greedy connection held to 4 MiB/s", against: "the same without it",
-		limit: connection(false), engine: connection(true),
+		baseline: connection(false), engine: connection(true),
 		figures: []figureOf{latencyAt("ack P99", 3, 1.5, p99)}, takes: 26 * time.Second, pairs: 3,
 	}, {
 		section: sectionLong, name: "1,000 records/s of 49 producers beside 10 greedy ones and 100 lagging readers, a tenant held to 4 MiB/s", against: "the same without them",
-		limit: tenant(false), engine: tenant(true),
+		baseline: tenant(false), engine: tenant(true),
 		figures: []figureOf{latencyAt("ack P99", 3, 1.5, p99)}, takes: 30 * time.Second, pairs: 3,
 	}}
 }
@@ -299,8 +303,8 @@ func freeAddr() (string, error) {
 
 func coldTrial(flags ...string) trial {
 	const part = 15 * time.Second
-	of := func(name, unit string, higher bool, floor, aim float64, of func(*Backlog) *float64) figureOf {
-		return figureOf{name: name, unit: unit, higher: higher, floor: floor, aim: aim, absolute: true, of: func(r *outcome) *float64 {
+	of := func(name, unit string, higher bool, floor, target float64, of func(*Backlog) *float64) figureOf {
+		return figureOf{name: name, unit: unit, higher: higher, floor: floor, target: target, absolute: true, of: func(r *outcome) *float64 {
 			if r.Backlog == nil {
 				return nil
 			}
@@ -310,10 +314,10 @@ func coldTrial(flags ...string) trial {
 	return trial{
 		section: sectionLong, name: "cold backlog of 10 GiB read while producing at half speed, 1 KiB",
 		against: "a file read and summed, beside receive, check and write at the same rate",
-		limitFor: func(engine *outcome) side {
+		baselineFor: func(engine *outcome) side {
 			return func(ctx context.Context, s *suite) (*outcome, error) {
 				later := 2 * *engine.AskedRate << 10 * int64(part/time.Second) // what the engine wrote to find its full speed
-				f, err := coldFile(ctx, s.dir, s.scaled(10<<30), s.scaled(later))
+				f, err := baseline.ColdFile(ctx, s.dir, s.scaled(10<<30), s.scaled(later))
 				if err != nil {
 					return nil, err
 				}
@@ -324,10 +328,13 @@ func coldTrial(flags ...string) trial {
 					return nil, err
 				}
 				defer release()
-				b, err := probeCold(ctx, f, s.scaled(10<<30), func() (Round, error) {
+				b, err := baseline.Cold(ctx, f, s.scaled(10<<30), func() (baseline.Round, error) {
 					return probeFlow(ctx, s.dir, flow{record: 1 << 10, rate: *engine.AskedRate}, s.shortened(part))
 				})
-				return &outcome{Result: Result{Backlog: b}}, err
+				if err != nil {
+					return nil, err
+				}
+				return &outcome{Result: Result{Backlog: &Backlog{Cold: true, Bytes: b.Bytes, Seconds: b.Seconds, MBPerSecond: b.MBPerSecond, P99Ratio: b.P99Ratio}}}, nil
 			}
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
@@ -342,11 +349,11 @@ func coldTrial(flags ...string) trial {
 	}
 }
 
-// shedTrial is coldTrial of a topic that leaves little in the page cache, which the limit
+// shedTrial is coldTrial of a topic that leaves little in the page cache, which the baseline
 // does not do.
 func shedTrial() trial {
 	t := coldTrial("-c", "cache.bytes=32MiB")
-	t.name, t.against, t.limitFor = t.name+", cache.bytes=32MiB", "", nil
+	t.name, t.against, t.baselineFor = t.name+", cache.bytes=32MiB", "", nil
 	t.takes, t.caches = 100*time.Second, usualCache
 	return t
 }
@@ -355,8 +362,8 @@ func sustainedTrial() trial {
 	const bytes = 10 << 30 // 8 GiB past where write-back begins on a machine of this size
 	return trial{
 		section: sectionLong, name: "10 GiB at full speed, 1 KiB, batches of 1 MiB, 12 partitions", against: "buffered writing with paced write-back",
-		limit: func(ctx context.Context, s *suite) (*outcome, error) {
-			r, err := probePaced(ctx, s.dir, s.scaled(bytes))
+		baseline: func(ctx context.Context, s *suite) (*outcome, error) {
+			r, err := baseline.Paced(ctx, s.dir, s.scaled(bytes))
 			return &outcome{Result: Result{MBPerSecond: r.MBPerSecond}}, err
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
@@ -378,7 +385,7 @@ func scaleTrial() trial {
 	}
 	return trial{
 		section: sectionLong, name: "10,000 partitions, 100 B, batches of 16 KiB", against: "12 partitions, equal batches",
-		limit: spread(12), engine: spread(10_000),
+		baseline: spread(12), engine: spread(10_000),
 		figures: []figureOf{throughput(0.5, 0.7)}, takes: 60 * time.Second, pairs: 3, caches: 10 << 30,
 	}
 }
@@ -435,10 +442,10 @@ func idlePartitionsTrial() trial {
 			return r, err
 		},
 		figures: []figureOf{
-			{name: "broker memory each", unit: "KiB", floor: 40, aim: 24, of: func(r *outcome) *float64 { return ratio(r.each, 1024) }},
-			{name: "start after a clean stop", unit: "s", floor: 5, aim: 5, of: func(r *outcome) *float64 { return known(r.start.Seconds()) }},
-			{name: "start after a kill", unit: "s", floor: 5, aim: 5, of: func(r *outcome) *float64 { return known(r.restart.Seconds()) }},
-			{name: "broker memory after the start", unit: "MB", floor: 400, aim: 400, of: func(r *outcome) *float64 { return ratio(r.held, 1e6) }}},
+			{name: "broker memory each", unit: "KiB", floor: 40, target: 24, of: func(r *outcome) *float64 { return ratio(r.each, 1024) }},
+			{name: "start after a clean stop", unit: "s", floor: 5, target: 5, of: func(r *outcome) *float64 { return known(r.start.Seconds()) }},
+			{name: "start after a kill", unit: "s", floor: 5, target: 5, of: func(r *outcome) *float64 { return known(r.restart.Seconds()) }},
+			{name: "broker memory after the start", unit: "MB", floor: 400, target: 400, of: func(r *outcome) *float64 { return ratio(r.held, 1e6) }}},
 		takes: 60 * time.Second, pairs: 1,
 	}
 }
@@ -454,8 +461,8 @@ func soakTrial() trial {
 				"-c", "segment.bytes=64MiB", "-c", "retention.bytes=256MiB", "--duration", s.lasting(lasts))
 		},
 		figures: []figureOf{
-			{name: "broker memory, last minute over second", unit: "times", floor: 1.1, aim: 1.02, of: growth, course: (*Result).memoryOverTime},
-			{name: "broker heap allocations", unit: "a batch", floor: 2, aim: 1, of: func(r *outcome) *float64 { return r.BrokerAllocsPerBatch }}, collecting()},
+			{name: "broker memory, last minute over second", unit: "times", floor: 1.1, target: 1.02, of: growth, course: (*Result).memoryOverTime},
+			{name: "broker heap allocations", unit: "a batch", floor: 2, target: 1, of: func(r *outcome) *float64 { return r.BrokerAllocsPerBatch }}, collecting()},
 		takes: lasts + 10*time.Second, pairs: 1,
 	}
 }

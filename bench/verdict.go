@@ -9,8 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
 )
@@ -118,22 +117,12 @@ func (l *ledger) verdict(v *verification) verdict {
 	found, counts := l.checker.Finish()
 	kills, down := v.node.deaths()
 	d := verdict{Records: l.count, Seconds: time.Since(v.began).Seconds(), Kills: kills, Seed: v.seed,
-		DownMillis: down.Milliseconds(), Memory: peakMemory(), Counts: counts, Witnesses: append([]string{}, l.wrong...), failure: l.failure}
+		DownMillis: down.Milliseconds(), Memory: host.PeakMemory(), Counts: counts, Witnesses: append([]string{}, l.wrong...), failure: l.failure}
 	for _, a := range found {
 		d.Witnesses = append(d.Witnesses, a.String())
 	}
 	d.OK = len(d.Witnesses) == 0 && d.failure == nil
 	return d
-}
-
-// peakMemory returns the most memory this process ever had resident, in bytes;
-// 0 if that is not known.
-func peakMemory() int64 {
-	var u unix.Rusage
-	if unix.Getrusage(unix.RUSAGE_SELF, &u) != nil {
-		return 0
-	}
-	return u.Maxrss << 10
 }
 
 // err says what was found in one line; nil: nothing.

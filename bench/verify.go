@@ -20,10 +20,9 @@ import (
 
 const verifyHelp = `Usage: teralog bench verify [flags]
 
-Sends records that carry their own number and checksum, follows them with
-consumers meanwhile, reads everything back at the end, and has a checker look
-for what a log must not do: a record that is lost, twice there, damaged, in
-another order, or in the place of another. Exits with 1 if it finds anything.
+Sends numbered, checksummed records, consumes them meanwhile, and reads everything
+back at the end. Exits with 1 if a record is lost, duplicated, corrupt, reordered
+or replaced.
 
   teralog bench verify
   teralog bench verify --records 1000000 --kill-broker
@@ -111,8 +110,8 @@ func (v *verification) parse(args []string, out io.Writer) error {
 	v.tlsFiles.Flags(f.FlagSet)
 	f.StringVar(&v.node.dir, "data-dir", "", "where the started broker keeps its files (by default they are removed)")
 	f.BoolVar(&v.kill, "kill-broker", false, "kill the started broker at random moments with SIGKILL and start it again")
-	f.Var(duration(&v.killEvery), "kill-every", "mean time that it lives")
-	f.Func("seed", "of these moments and of what goes where (by default drawn)", func(s string) (err error) { v.seed, err = strconv.ParseUint(s, 10, 64); return err })
+	f.Var(duration(&v.killEvery), "kill-every", "mean time between kills")
+	f.Func("seed", "seed for kill times and partition choice (default: random)", func(s string) (err error) { v.seed, err = strconv.ParseUint(s, 10, 64); return err })
 	f.Var(oneOf(&format, "table", "json"), "o", "table or json")
 	if err := f.parse(args, out); err != nil {
 		return err
@@ -125,7 +124,7 @@ func (v *verification) parse(args []string, out io.Writer) error {
 func (v *verification) check() error {
 	within := func(name string, n, low, high int64) error {
 		if n < low || n > high {
-			return fmt.Errorf("--%s %d: it is %d to %d", name, n, low, high)
+			return fmt.Errorf("--%s %d: expected %d to %d", name, n, low, high)
 		}
 		return nil
 	}
@@ -140,7 +139,7 @@ func (v *verification) check() error {
 	case v.server != "" && (v.kill || v.node.dir != ""):
 		err = errors.New("--kill-broker and --data-dir are for a broker started here, without --server")
 	case v.server == "" && v.tlsFiles != (client.TLSFiles{}):
-		err = errors.New("--tls and its like go with --server")
+		err = errors.New("TLS flags require --server")
 	case v.killEvery < time.Millisecond:
 		err = errors.New("--kill-every is at least 1ms")
 	}

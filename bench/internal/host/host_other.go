@@ -23,3 +23,8 @@ func Resume(*os.Process)                 {}
 func Sleep(d time.Duration)              { time.Sleep(d) }
 func MaxOpenFiles() (int64, error)       { return 0, errLinuxOnly }
 func Kernel() string                     { return runtime.GOOS }
+
+func PeakMemory() int64                                { return 0 }
+func Sync()                                            {}
+func EvictFile(string, int64) (int64, error)           { return 0, errLinuxOnly }
+func ResidentTail(string, int64) (int64, int64, error) { return 0, 0, errLinuxOnly }

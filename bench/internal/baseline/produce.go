@@ -1,4 +1,6 @@
-package bench
+//go:build linux
+
+package baseline
 
 import (
 	"context"
@@ -16,38 +18,23 @@ import (
 // a read. In the synced form the acknowledgement waits for an fdatasync, and
 // reads go on meanwhile.
 
-// probeProduce moves so many bytes in batches of at most batch bytes over conns
+// Produce moves so many bytes in batches of at most batch bytes over conns
 // connections, window of them in flight on each. The client builds them of
 // records of record bytes; if record is 0 it sends a ready one again and again.
 // The server writes a new file for each connection, and if flush is not 0 brings
 // that to disk behind the acknowledgements, as often as so many bytes are new or a
 // second has passed. P50 and P99 are those of the acknowledgements.
-func probeProduce(ctx context.Context, dir string, batch, record, window, conns int, flush, moved int64) (Round, error) {
-	return produce(ctx, "produce server", task{Dir: dir, Batch: batch, Record: record, Window: window, Conns: conns, Flush: flush, Bytes: moved})
+func Produce(ctx context.Context, dir string, batch, record, window, conns int, flush, moved int64) (Round, error) {
+	return RunProduce(ctx, "produce server", Task{Dir: dir, Batch: batch, Record: record, Window: window, Conns: conns, Flush: flush, Bytes: moved})
 }
 
-// probeFlow is the same over one connection for batches that fall due at a rate, from
-// which time on their acknowledgements are waited for.
-func probeFlow(ctx context.Context, dir string, f flow, lasts time.Duration) (Round, error) {
-	return produce(ctx, "produce server", f.task(dir, lasts))
-}
-
-// task is the flow's for its probe. It has the window of a load at a rate and lingers as
-// that does, and flushes twelve times a second, as twelve partitions do in turn.
-func (f flow) task(dir string, lasts time.Duration) task {
-	batch := f.batch()
-	rate := int64(float64(f.rate*f.carried()) / valueShare(f.carried(), batch))
-	return task{Dir: dir, Batch: int(batch), Record: int(f.carried()), Window: int(maxWindow / batch), Conns: 1,
-		Flush: rate / 12, Rate: rate, Linger: f.linger, Bytes: rate * int64(lasts/time.Second)}
-}
-
-// probeSyncProduce is the same with one file for all connections, and
+// SyncProduce is the same with one file for all connections, and
 // acknowledgements only of what is on disk.
-func probeSyncProduce(ctx context.Context, dir string, batch, record, window, conns int, moved int64) (Round, error) {
-	return produce(ctx, "produce server, synced", task{Dir: dir, Batch: batch, Record: record, Window: window, Conns: conns, Bytes: moved})
+func SyncProduce(ctx context.Context, dir string, batch, record, window, conns int, moved int64) (Round, error) {
+	return RunProduce(ctx, "produce server, synced", Task{Dir: dir, Batch: batch, Record: record, Window: window, Conns: conns, Bytes: moved})
 }
 
-func produce(ctx context.Context, server string, t task) (Round, error) {
+func RunProduce(ctx context.Context, server string, t Task) (Round, error) {
 	client := t
 	t.Side, client.Side = server, "produce client"
 	s, c, err := pair(ctx, t, client)
@@ -105,9 +92,9 @@ func (k *sink) flushBehind(done <-chan struct{}) error {
 	}
 }
 
-// reserve gives f its blocks before the clock starts, if the file system can,
+// Reserve gives f its blocks before the clock starts, if the file system can,
 // which leaves an eighth less to do for each write.
-func reserve(f *os.File, bytes int64) error {
+func Reserve(f *os.File, bytes int64) error {
 	err := unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, bytes)
 	if err == unix.EOPNOTSUPP {
 		return nil
@@ -121,7 +108,7 @@ const recycledBytes = 128 << 20
 
 const readChunk = 256 << 10 // of small batches: fits the second-level cache, and so does what is made of it
 
-func produceServer(t task, ready func(string)) (measure, error) {
+func produceServer(t Task, ready func(string)) (measure, error) {
 	sinks := make([]*sink, t.Conns)
 	for i := range sinks {
 		f, err := tempFile(t.Dir)
@@ -129,7 +116,7 @@ func produceServer(t task, ready func(string)) (measure, error) {
 			return measure{}, err
 		}
 		sinks[i] = &sink{f: f, flush: t.Flush, much: make(chan struct{}, 1)}
-		if err := reserve(f, t.perConn()+sendChunk+int64(t.Batch)); err != nil {
+		if err := Reserve(f, t.perConn()+sendChunk+int64(t.Batch)); err != nil {
 			return measure{}, err
 		}
 		if t.Recycled {
@@ -143,7 +130,7 @@ func produceServer(t task, ready func(string)) (measure, error) {
 	if err != nil {
 		return measure{}, err
 	}
-	g := &gauge{warm: t.warmUp()}
+	g := &gauge{warm: t.WarmUp()}
 	done, flushed := make(chan struct{}), make(chan error, len(sinks))
 	for _, k := range sinks {
 		go func() { flushed <- k.flushBehind(done) }()
@@ -210,7 +197,7 @@ func receiveBatches(s *sock, c *checker, batch int, keep func(whole []byte) erro
 // A synced produce server appends all connections to one file, and one
 // goroutine syncs it again and again: each sync covers what was written before
 // it began, and is followed by the acknowledgements.
-func syncProduceServer(t task, ready func(string)) (measure, error) {
+func syncProduceServer(t Task, ready func(string)) (measure, error) {
 	f, err := tempFile(t.Dir)
 	if err != nil {
 		return measure{}, err
@@ -220,7 +207,7 @@ func syncProduceServer(t task, ready func(string)) (measure, error) {
 	if err != nil {
 		return measure{}, err
 	}
-	g := &gauge{warm: t.warmUp()}
+	g := &gauge{warm: t.WarmUp()}
 	checkers := make([]checker, t.Conns)
 	written := make([]atomic.Int64, t.Conns)
 	dirty := make(chan struct{}, 1)

@@ -1,4 +1,4 @@
-package bench
+package host
 
 import (
 	"context"
@@ -19,15 +19,12 @@ import (
 // everybody, again and again, and stays the machine's own, as on bare metal. Nothing
 // keeps a kernel that compacts memory from undoing that, so it is done anew for each use.
 
-const (
-	hugePage   = 2 << 20
-	usualCache = 3 << 30 // bytes of the page cache that are enough for a short run
-)
+const hugePage = 2 << 20
 
-// warmMemory keeps so many bytes of free memory warm, two thirds of what there is at
+// WarmMemory keeps so many bytes of free memory warm, two thirds of what there is at
 // most, until release is called. It holds a 512th of them.
 // Without transparent huge pages it has no effect.
-func warmMemory(ctx context.Context, bytes int64) (release func(), err error) {
+func WarmMemory(ctx context.Context, bytes int64) (release func(), err error) {
 	var info unix.Sysinfo_t
 	if err := unix.Sysinfo(&info); err != nil {
 		return nil, fmt.Errorf("how much memory is free: %w", err)

@@ -1,4 +1,6 @@
-package bench
+//go:build linux
+
+package baseline
 
 import (
 	"bytes"
@@ -37,13 +39,13 @@ func cpuSeconds() float64 {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano()).Seconds()
 }
 
-// warmUp returns how many bytes all connections of a task together move before
+// WarmUp returns how many bytes all connections of a task together move before
 // the clock starts: buffers have their pages by then, the kernel has found its
 // window.
-func (t task) warmUp() int64 { return min(32<<20, t.Bytes/8) }
+func (t Task) WarmUp() int64 { return min(32<<20, t.Bytes/8) }
 
 // perConn returns how many bytes each connection moves, warm-up included.
-func (t task) perConn() int64 { return (t.warmUp() + t.Bytes) / int64(t.Conns) }
+func (t Task) perConn() int64 { return (t.WarmUp() + t.Bytes) / int64(t.Conns) }
 
 // A gauge adds up what all connections of a side move and starts the clock when
 // the warm-up is over.
@@ -111,8 +113,8 @@ func endOfStream(err error, left int) error {
 	return nil
 }
 
-// sampleValue returns a value of n bytes that are not all the same.
-func sampleValue(n int) []byte {
+// SampleValue returns a value of n bytes that are not all the same.
+func SampleValue(n int) []byte {
 	var period [256]byte
 	for i := range period {
 		period[i] = byte(i)*37 + 11

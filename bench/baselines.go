@@ -1,3 +1,5 @@
+//go:build linux
+
 package bench
 
 import (
@@ -14,14 +16,16 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/teralog/teralog/bench/internal/baseline"
+	"github.com/teralog/teralog/bench/internal/host"
 )
 
 const limitsHelp = `Usage: teralog bench limits [flags]
 
-Measures what this machine could do at best: the smallest honest programs that
-do what a broker and its client cannot do without. All are run in turn, round
-after round. A row is the median of the rounds with the least and the greatest,
-and the CPU seconds per GB of the server's and of the client's process.
+Measures this machine's baselines: minimal programs that do only the work a broker
+and client cannot avoid. Each row gives the median, minimum and maximum over the
+rounds, and the CPU seconds per GB of the server and client processes.
 
   teralog bench limits
   teralog bench limits --only 'receive|fdatasync' --rounds 5 --dir /var/lib -o json
@@ -31,32 +35,32 @@ MB are 10^6 bytes and GB 10^9; KiB and MiB are powers of 1024. "16KiB x 16" are
 batches of 16KiB, 16 of them in flight on one connection.
 `
 
-// A limit is one thing that is measured.
-type limit struct {
+// A baselineCase is one thing that is measured.
+type baselineCase struct {
 	group, name string
 	numbers     []number
-	run         func(ctx context.Context, dir string, scale float64) (Round, error)
+	run         func(ctx context.Context, dir string, scale float64) (baseline.Round, error)
 	newBytes    int64 // of new file that it writes
 }
 
-// A number is one of a round; its text follows the limit's name.
+// A number is one of a round; its text follows the baseline's name.
 type number struct {
 	text, unit string
-	of         func(Round) float64
+	of         func(baseline.Round) float64
 }
 
 var (
-	rate     = []number{{"", "MB/s", func(r Round) float64 { return r.MBPerSecond }}}
-	median   = []number{{"", "µs", func(r Round) float64 { return r.P50 }}}
-	longest  = []number{{"", "µs", func(r Round) float64 { return r.Max }}}
+	rate     = []number{{"", "MB/s", func(r baseline.Round) float64 { return r.MBPerSecond }}}
+	median   = []number{{"", "µs", func(r baseline.Round) float64 { return r.P50 }}}
+	longest  = []number{{"", "µs", func(r baseline.Round) float64 { return r.Max }}}
 	quantile = []number{
-		{", P50", "µs", func(r Round) float64 { return r.P50 }},
-		{", P99", "µs", func(r Round) float64 { return r.P99 }},
+		{", P50", "µs", func(r baseline.Round) float64 { return r.P50 }},
+		{", P99", "µs", func(r baseline.Round) float64 { return r.P99 }},
 	}
 )
 
-// A limitRow is what is said about one number.
-type limitRow struct {
+// A baselineRow is what is said about one number.
+type baselineRow struct {
 	Group string `json:"group"`
 	Name  string `json:"name"`
 	Unit  string `json:"unit"`
@@ -68,18 +72,18 @@ type limitRow struct {
 
 // A limitsReport is the result of `bench limits`.
 type limitsReport struct {
-	Command string     `json:"command"`
-	Started string     `json:"started"`
-	Seconds float64    `json:"seconds"`
-	Machine Machine    `json:"machine"`
-	Dir     string     `json:"dir"`
-	Rounds  int        `json:"rounds"`
-	Quick   bool       `json:"quick"`
-	Limits  []limitRow `json:"limits"`
+	Command string        `json:"command"`
+	Started string        `json:"started"`
+	Seconds float64       `json:"seconds"`
+	Machine Machine       `json:"machine"`
+	Dir     string        `json:"dir"`
+	Rounds  int           `json:"rounds"`
+	Quick   bool          `json:"quick"`
+	Limits  []baselineRow `json:"limits"`
 }
 
-// A limiting is one call of `bench limits`.
-type limiting struct {
+// A baselineRun is one call of `bench limits`.
+type baselineRun struct {
 	dir    string
 	only   *regexp.Regexp
 	rounds int
@@ -88,7 +92,7 @@ type limiting struct {
 	format string
 }
 
-// Without --rounds a limit is measured up to maxRounds times, and no longer
+// Without --rounds a baseline is measured up to maxRounds times, and no longer
 // than enough.
 const (
 	maxRounds = 5
@@ -99,10 +103,10 @@ const (
 const quickScale = 0.1
 
 func benchLimits(ctx context.Context, args []string, _ Start, _ io.Reader, out, notes io.Writer) error {
-	l := limiting{format: "table"}
+	l := baselineRun{format: "table"}
 	f := newFlags(limitsHelp)
-	f.StringVar(&l.dir, "dir", os.TempDir(), "where files are made, which have no name and vanish with their process")
-	only := f.String("only", "", "regular expression: only limits whose name it finds, in either case")
+	f.StringVar(&l.dir, "dir", os.TempDir(), "directory for temporary files")
+	only := f.String("only", "", "only baselines that match this regular expression, ignoring case")
 	f.IntVar(&l.rounds, "rounds", 0, "how often each is measured (by default up to 5 times, as long as all is done in 2 minutes)")
 	f.BoolVar(&l.quick, "quick", false, "one round of a tenth of the work, in less than 20 seconds")
 	f.Var(oneOf(&l.format, "table", "json"), "o", "table or json")
@@ -112,7 +116,7 @@ func benchLimits(ctx context.Context, args []string, _ Start, _ io.Reader, out, 
 	case err != nil:
 		return err
 	case f.isSet("rounds") && (l.rounds < 1 || l.rounds > 1000):
-		return usage{fmt.Errorf("--rounds %d: it is 1 to 1000", l.rounds)}
+		return usage{fmt.Errorf("--rounds %d: expected 1 to 1000", l.rounds)}
 	case f.isSet("rounds"):
 	case l.quick:
 		l.rounds = 1
@@ -123,9 +127,9 @@ func benchLimits(ctx context.Context, args []string, _ Start, _ io.Reader, out, 
 	if l.only, err = regexp.Compile("(?i)" + *only); err != nil {
 		return usage{fmt.Errorf("--only: %w", err)}
 	}
-	chosen := l.chosen(limits())
+	chosen := l.chosen(baselines())
 	if len(chosen) == 0 {
-		return usage{fmt.Errorf("no limit's name matches %q; they are:%s", *only, names(limits()))}
+		return usage{fmt.Errorf("no baseline's name matches %q; they are:%s", *only, names(baselines()))}
 	}
 	if err := enoughSpace(l.dir, spaceNeeded); err != nil {
 		return err
@@ -149,7 +153,7 @@ func benchLimits(ctx context.Context, args []string, _ Start, _ io.Reader, out, 
 	return report.table(out)
 }
 
-func (l *limiting) chosen(all []limit) (some []limit) {
+func (l *baselineRun) chosen(all []baselineCase) (some []baselineCase) {
 	for _, one := range all {
 		if l.only.MatchString(one.group + ": " + one.name) {
 			some = append(some, one)
@@ -158,7 +162,7 @@ func (l *limiting) chosen(all []limit) (some []limit) {
 	return some
 }
 
-func names(all []limit) string {
+func names(all []baselineCase) string {
 	var b strings.Builder
 	for _, one := range all {
 		fmt.Fprintf(&b, "\n  %s: %s", one.group, one.name)
@@ -177,20 +181,20 @@ func enoughSpace(dir string, bytes int64) error {
 		return fmt.Errorf("--dir %s: %w", dir, err)
 	}
 	if free := int64(st.Bavail) * st.Bsize; free < bytes {
-		return fmt.Errorf("%s has %.1f GB free and %.1f GB are needed: make room, or name another --dir", dir, float64(free)/1e9, float64(bytes)/1e9)
+		return fmt.Errorf("%s has %.1f GB free and %.1f GB are needed: free some space, or name another --dir", dir, float64(free)/1e9, float64(bytes)/1e9)
 	}
 	return nil
 }
 
-// measure runs each limit once a round and returns the rounds of each, as many
+// measure runs each baseline once a round and returns the rounds of each, as many
 // of all.
-func (l *limiting) measure(ctx context.Context, chosen []limit, d *Display) ([][]Round, error) {
+func (l *baselineRun) measure(ctx context.Context, chosen []baselineCase, d *Display) ([][]baseline.Round, error) {
 	defer d.Clear()
 	scale := 1.0
 	if l.quick {
 		scale = quickScale
 	}
-	measured := make([][]Round, len(chosen))
+	measured := make([][]baseline.Round, len(chosen))
 	started := time.Now()
 	for n := range l.rounds {
 		if passed := time.Since(started); n > 0 && l.within > 0 && passed+passed/time.Duration(n) > l.within {
@@ -208,28 +212,28 @@ func (l *limiting) measure(ctx context.Context, chosen []limit, d *Display) ([][
 	return measured, nil
 }
 
-func (c *limit) measure(ctx context.Context, dir string, scale float64) (Round, error) {
-	release, err := warmMemory(ctx, int64(float64(c.newBytes)*scale))
+func (c *baselineCase) measure(ctx context.Context, dir string, scale float64) (baseline.Round, error) {
+	release, err := host.WarmMemory(ctx, int64(float64(c.newBytes)*scale))
 	if err != nil {
-		return Round{}, err
+		return baseline.Round{}, err
 	}
 	defer release()
 	return c.run(ctx, dir, scale)
 }
 
 // rows returns a row for each number.
-func (c *limit) rows(rounds []Round) (rows []limitRow) {
-	spread := func(of func(Round) float64) (values []float64, s Spread) {
+func (c *baselineCase) rows(rounds []baseline.Round) (rows []baselineRow) {
+	spread := func(of func(baseline.Round) float64) (values []float64, s Spread) {
 		for _, r := range rounds {
 			values = append(values, of(r))
 		}
 		return values, spreadOf(values)
 	}
 	for _, f := range c.numbers {
-		row := limitRow{Group: c.group, Name: c.name + f.text, Unit: f.unit}
+		row := baselineRow{Group: c.group, Name: c.name + f.text, Unit: f.unit}
 		row.Rounds, row.Spread = spread(f.of)
-		_, row.ServerCPU = spread(func(r Round) float64 { return r.ServerCPU })
-		_, row.ClientCPU = spread(func(r Round) float64 { return r.ClientCPU })
+		_, row.ServerCPU = spread(func(r baseline.Round) float64 { return r.ServerCPU })
+		_, row.ClientCPU = spread(func(r baseline.Round) float64 { return r.ClientCPU })
 		rows = append(rows, row)
 	}
 	return rows
@@ -260,4 +264,13 @@ func cpu(s Spread) string {
 		return "-"
 	}
 	return fmt.Sprintf("%.3f", s.Median)
+}
+
+// benchProbe is the hidden command that runs one side of a baseline.
+func benchProbe(_ context.Context, args []string, _ Start, _ io.Reader, out, _ io.Writer) error {
+	err := baseline.Run(args, out)
+	if errors.Is(err, baseline.ErrTask) {
+		return usage{err}
+	}
+	return err
 }

@@ -1,4 +1,6 @@
-package bench
+//go:build linux
+
+package baseline
 
 import (
 	"context"
@@ -11,9 +13,9 @@ import (
 
 // What is waited for: another process, another goroutine.
 
-// probePing sends size bytes and waits for the same to come back, n times.
-func probePing(ctx context.Context, size, n int) (Round, error) {
-	t := task{Side: "ping server", Batch: size, Count: n}
+// Ping sends size bytes and waits for the same to come back, n times.
+func Ping(ctx context.Context, size, n int) (Round, error) {
+	t := Task{Side: "ping server", Batch: size, Count: n}
 	client := t
 	client.Side = "ping client"
 	s, c, err := pair(ctx, t, client)
@@ -25,7 +27,7 @@ func probePing(ctx context.Context, size, n int) (Round, error) {
 // pingWarmUp is how many round trips go before those that count.
 const pingWarmUp = 1000
 
-func pingServer(t task, ready func(string)) (measure, error) {
+func pingServer(t Task, ready func(string)) (measure, error) {
 	socks, err := listen(1, ready)
 	if err != nil {
 		return measure{}, err
@@ -51,12 +53,12 @@ func pingServer(t task, ready func(string)) (measure, error) {
 	return m, err
 }
 
-func pingClient(t task, _ func(string)) (measure, error) {
+func pingClient(t Task, _ func(string)) (measure, error) {
 	socks, err := dial(1, t.Addr)
 	if err != nil {
 		return measure{}, err
 	}
-	buf := sampleValue(t.Batch)
+	buf := SampleValue(t.Batch)
 	g := &gauge{warm: int64(pingWarmUp * t.Batch)}
 	var h mem.Hist
 	err = each(socks, func(_ int, s *sock) error {
@@ -81,17 +83,17 @@ func pingClient(t task, _ func(string)) (measure, error) {
 	return m, err
 }
 
-// probeHandOff gives a task to another goroutine and waits for its answer, n
+// HandOff gives a task to another goroutine and waits for its answer, n
 // times. P50 is the mean of one such round trip: it is shorter than reading a
 // clock twice.
-func probeHandOff(ctx context.Context, n int) (Round, error) {
-	m, err := alone(ctx, task{Side: "hand-off", Count: n})
+func HandOff(ctx context.Context, n int) (Round, error) {
+	m, err := alone(ctx, Task{Side: "hand-off", Count: n})
 	return Round{P50: m.P50}, err
 }
 
 // handOff is a mailbox as an appender has one: a lock around a slice that the
 // owner swaps for an empty one.
-func handOff(t task, _ func(string)) (measure, error) {
+func handOff(t Task, _ func(string)) (measure, error) {
 	var mu sync.Mutex
 	wake := sync.NewCond(&mu)
 	var in, spare []chan<- int

@@ -1,4 +1,6 @@
-package bench
+//go:build linux
+
+package baseline
 
 import (
 	"context"
@@ -7,15 +9,16 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/mem"
 )
 
-func produceClient(t task, _ func(string)) (measure, error) {
+func produceClient(t Task, _ func(string)) (measure, error) {
 	socks, err := dial(t.Conns, t.Addr)
 	if err != nil {
 		return measure{}, err
 	}
-	g := &gauge{warm: t.warmUp()}
+	g := &gauge{warm: t.WarmUp()}
 	var acks mem.Hist
 	var total atomic.Int64
 	var sum atomic.Uint64
@@ -59,17 +62,17 @@ type producing struct {
 	sum    uint64
 }
 
-func newProducing(t task, s *sock, g *gauge, acks *mem.Hist) *producing {
+func newProducing(t Task, s *sock, g *gauge, acks *mem.Hist) *producing {
 	p := &producing{s: s, g: g, acks: acks, batch: t.Batch, rate: t.Rate, linger: t.Linger, begun: time.Now(), sentAt: make([]time.Time, t.Window)}
-	p.warm = t.warmUp() / int64(t.Conns*t.Batch)
+	p.warm = t.WarmUp() / int64(t.Conns*t.Batch)
 	p.buf = make([]byte, max(t.Batch, sendChunk))
 	if t.Rate > 0 {
 		p.buf = make([]byte, max(t.Batch, sendBurst))
 	}
 	if t.Record > 0 {
-		p.value = sampleValue(t.Record)
+		p.value = SampleValue(t.Record)
 	} else {
-		p.ready = buildBatch(make([]byte, t.Batch), sampleValue(100))
+		p.ready = BuildBatch(make([]byte, t.Batch), SampleValue(100))
 	}
 	return p
 }
@@ -81,7 +84,7 @@ func (p *producing) run(left int64) error {
 		free := len(p.sentAt) - int(p.sent-p.acked)
 		early := p.early()
 		if left > 0 && early > 0 && p.acked == p.sent {
-			pause(context.Background(), early)
+			host.Pause(context.Background(), early)
 			continue
 		}
 		if left <= 0 || free == 0 || early > 0 {
@@ -104,7 +107,7 @@ func (p *producing) due() time.Time {
 	if p.rate == 0 {
 		return time.Now()
 	}
-	return p.begun.Add(time.Duration(float64(p.sent*int64(p.batch)) / float64(p.rate) * float64(time.Second)).Truncate(tick))
+	return p.begun.Add(time.Duration(float64(p.sent*int64(p.batch)) / float64(p.rate) * float64(time.Second)).Truncate(time.Millisecond))
 }
 
 // early returns how long it is until that batch is to be sent; 0: now.
@@ -121,7 +124,7 @@ func (p *producing) send(free int) (n int, err error) {
 	for ; free > 0 && cap(out)-len(out) >= p.batch && p.early() == 0; free-- {
 		b := p.ready
 		if b == nil {
-			b = buildBatch(out[len(out):len(out)+p.batch], p.value)
+			b = BuildBatch(out[len(out):len(out)+p.batch], p.value)
 			out = out[:len(out)+len(b)]
 		} else {
 			out = append(out, b...)

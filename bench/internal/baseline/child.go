@@ -1,4 +1,6 @@
-package bench
+//go:build linux
+
+package baseline
 
 import (
 	"bytes"
@@ -9,16 +11,10 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
 )
-
-// Probes are the smallest honest programs that do what a broker and its client
-// cannot do without: move the bytes, check them, write them. They say how fast
-// a machine could be. Each runs in processes of its own, one a side, as broker
-// and client do, so that both are measured alike and can be divided.
 
 // A Round is what one run of a probe measured.
 type Round struct {
@@ -31,27 +27,8 @@ type Round struct {
 	Max         float64 `json:"max_us"`
 }
 
-// A Spread is the middle and the ends of what several rounds measured.
-type Spread struct {
-	Median float64 `json:"median"`
-	Min    float64 `json:"min"`
-	Max    float64 `json:"max"`
-}
-
-// spreadOf returns the spread of values, which it leaves as they are. The
-// median of an even number is the mean of the middle two. Without values all
-// is 0.
-func spreadOf(values []float64) Spread {
-	v := slices.Sorted(slices.Values(values))
-	n := len(v)
-	if n == 0 {
-		return Spread{}
-	}
-	return Spread{Median: (v[(n-1)/2] + v[n/2]) / 2, Min: v[0], Max: v[n-1]}
-}
-
-// A task is what a child process is told, as one argument.
-type task struct {
+// A Task is what a child process is told, as one argument.
+type Task struct {
 	Side   string `json:"side"`           // a name in sides
 	Addr   string `json:"addr,omitempty"` // where the server listens; a client's task only
 	Dir    string `json:"dir,omitempty"`  // for files, which have no name once open
@@ -86,7 +63,7 @@ type measure struct {
 
 // sides are the programs that a child can be. A server calls ready with its
 // address once it listens; others never do.
-var sides = map[string]func(t task, ready func(addr string)) (measure, error){
+var sides = map[string]func(t Task, ready func(addr string)) (measure, error){
 	"stream server":           streamServer,
 	"stream client":           streamClient,
 	"produce server":          produceServer,
@@ -105,25 +82,22 @@ var sides = map[string]func(t task, ready func(addr string)) (measure, error){
 	"reread":                  reread,
 }
 
-// benchProbe is the hidden command `teralog bench probe`, a child's whole life.
-func benchProbe(_ context.Context, args []string, _ Start, _ io.Reader, out, _ io.Writer) error {
-	if len(args) != 1 {
-		return usage{errors.New("bench probe is for bench limits and bench suite to run")}
+// ErrTask says that Run was not given a task of this package.
+var ErrTask = errors.New("bench probe is run only by bench limits and bench suite")
+
+// Run performs the task in args and prints its measurements. It is the main
+// function of a child process.
+func Run(args []string, out io.Writer) error {
+	var t Task
+	if len(args) != 1 || json.Unmarshal([]byte(args[0]), &t) != nil || sides[t.Side] == nil {
+		return fmt.Errorf("%w: %q", ErrTask, args)
 	}
-	var t task
-	if err := json.Unmarshal([]byte(args[0]), &t); err != nil {
-		return usage{fmt.Errorf("bench probe: %w", err)}
-	}
-	side := sides[t.Side]
-	if side == nil {
-		return usage{fmt.Errorf("bench probe: unknown side %q", t.Side)}
-	}
-	say := json.NewEncoder(out)
-	m, err := side(t, func(addr string) { say.Encode(addr) })
+	enc := json.NewEncoder(out)
+	m, err := sides[t.Side](t, func(addr string) { enc.Encode(addr) })
 	if err != nil {
 		return err
 	}
-	return say.Encode(m)
+	return enc.Encode(m)
 }
 
 // A child is a running side. It dies with this process: its files have no
@@ -135,7 +109,7 @@ type child struct {
 	notes bytes.Buffer
 }
 
-func begin(ctx context.Context, t task) (*child, error) {
+func begin(ctx context.Context, t Task) (*child, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -174,7 +148,7 @@ func (c *child) finish() (m measure, err error) {
 }
 
 // alone runs a task that needs no other side.
-func alone(ctx context.Context, t task) (measure, error) {
+func alone(ctx context.Context, t Task) (measure, error) {
 	c, err := begin(ctx, t)
 	if err != nil {
 		return measure{}, err
@@ -188,7 +162,7 @@ func alone(ctx context.Context, t task) (measure, error) {
 
 // pair runs a server and then its client. If one fails, the other ends, and the
 // error tells of both unless one was only ended for the other's sake.
-func pair(ctx context.Context, server, client task) (s, c measure, err error) {
+func pair(ctx context.Context, server, client Task) (s, c measure, err error) {
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
 	first, err := begin(inner, server)

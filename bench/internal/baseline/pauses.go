@@ -1,4 +1,6 @@
-package bench
+//go:build linux
+
+package baseline
 
 import (
 	"context"
@@ -11,17 +13,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// probePauses keeps every processor busy for a time with a thread that does nothing
+// Pauses keeps every processor busy for a time with a thread that does nothing
 // but look at the clock. Max is the longest that one of them saw nothing: the
 // machine had stopped, or another process, or the machine under a virtual one, had
 // taken the processor. The longest latency of a long enough load is no less.
-func probePauses(ctx context.Context, lasts time.Duration) (Round, error) {
-	m, err := alone(ctx, task{Side: "pauses", Count: int(lasts.Microseconds())})
+func Pauses(ctx context.Context, lasts time.Duration) (Round, error) {
+	m, err := alone(ctx, Task{Side: "pauses", Count: int(lasts.Microseconds())})
 	return Round{Max: m.Max}, err
 }
 
 // pauses looks for Count microseconds.
-func pauses(t task, _ func(string)) (measure, error) {
+func pauses(t Task, _ func(string)) (measure, error) {
 	var may unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &may); err != nil {
 		return measure{}, fmt.Errorf("processors of this process: %w", err)
@@ -54,7 +56,7 @@ func pauses(t task, _ func(string)) (measure, error) {
 		}
 	}
 	m := w.stop(0)
-	m.Max = micros(slices.Max(longest).Nanoseconds())
+	m.Max = slices.Max(longest).Seconds() * 1e6
 	return m, nil
 }
 

@@ -1,10 +1,11 @@
-package bench
+//go:build linux
+
+package baseline
 
 import (
 	"bufio"
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -17,17 +18,15 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/mem"
 )
 
-// TestMain lets this test's binary be what `teralog bench` is to the command:
-// the program whose children the probes are, and the workloads of a suite.
+// TestMain lets the test binary act as the child processes.
 func TestMain(m *testing.M) {
 	switch {
 	case len(os.Args) > 2 && os.Args[1] == "bench":
-		if err := Run(context.Background(), os.Args[2:], startInside, os.Stdin, os.Stdout, os.Stderr); err != nil {
+		if err := Run(os.Args[3:], os.Stdout); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -40,7 +39,7 @@ func TestMain(m *testing.M) {
 
 // parentOfProbe starts a server, says where it listens, and waits to be killed.
 func parentOfProbe() {
-	c, err := begin(context.Background(), task{Side: "ping server", Batch: 1})
+	c, err := begin(context.Background(), Task{Side: "ping server", Batch: 1})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -95,22 +94,6 @@ func TestChildEndsWithParent(t *testing.T) {
 	}
 }
 
-func TestSpreadOf(t *testing.T) {
-	f := func(values []float64, want Spread) {
-		t.Helper()
-		given := fmt.Sprint(values)
-		if got := spreadOf(values); got != want || fmt.Sprint(values) != given {
-			t.Fatalf("spreadOf(%s) = %v, want %v; values are now %v", given, got, want, values)
-		}
-	}
-
-	f(nil, Spread{})
-	f([]float64{7}, Spread{7, 7, 7})
-	f([]float64{9, 1}, Spread{5, 1, 9})
-	f([]float64{3, 1, 2}, Spread{2, 1, 3})
-	f([]float64{4, 3, 1, 20}, Spread{3.5, 1, 20})
-}
-
 // TestRoundOf divides by bytes and by the server's clock.
 func TestRoundOf(t *testing.T) {
 	s := measure{Bytes: 2e9, Seconds: 4, CPU: 1, P50: 1, P99: 2}
@@ -127,13 +110,13 @@ func TestRoundOf(t *testing.T) {
 func TestBuildBatch(t *testing.T) {
 	f := func(room, value, records int) {
 		t.Helper()
-		b := buildBatch(make([]byte, room), sampleValue(value))
+		b := BuildBatch(make([]byte, room), SampleValue(value))
 		var c checker
 		n, need, err := c.whole(b)
 		if n != len(b) || need != 0 || err != nil || c.batches != 1 {
 			t.Fatalf("room %d, values of %d: %d of %d bytes are whole, need %d: %v", room, value, n, len(b), need, err)
 		}
-		if got, err := walk(b); got != records || err != nil {
+		if got, err := Walk(b); got != records || err != nil {
 			t.Fatalf("room %d, values of %d: %d records (%v), want %d", room, value, got, err, records)
 		}
 	}
@@ -149,7 +132,7 @@ func TestBuildBatch(t *testing.T) {
 func someBatches(n int) []byte {
 	var all []byte
 	for i := range n {
-		all = append(all, buildBatch(make([]byte, 3000+i), sampleValue(50+i))...)
+		all = append(all, BuildBatch(make([]byte, 3000+i), SampleValue(50+i))...)
 	}
 	return all
 }
@@ -184,7 +167,7 @@ func TestChecker(t *testing.T) {
 
 // TestCheckerDamage flips each bit of a batch in turn.
 func TestCheckerDamage(t *testing.T) {
-	b := buildBatch(make([]byte, 300), sampleValue(100))
+	b := BuildBatch(make([]byte, 300), SampleValue(100))
 	for bit := range len(b) * 8 {
 		b[bit/8] ^= 1 << (bit % 8)
 		var c checker
@@ -195,7 +178,7 @@ func TestCheckerDamage(t *testing.T) {
 		}
 		b[bit/8] ^= 1 << (bit % 8)
 	}
-	if _, err := walk(b[:len(b)-1]); !errors.Is(err, errBatch) {
+	if _, err := Walk(b[:len(b)-1]); !errors.Is(err, errBatch) {
 		t.Fatalf("a batch cut short is walked through: %v", err)
 	}
 }
@@ -223,21 +206,6 @@ func sockets(t *testing.T) (a, b *sock) {
 	return a, b
 }
 
-// TestSockUnpaced: a limit is not sent by a clock, as the kernel may do by default.
-func TestSockUnpaced(t *testing.T) {
-	a, b := sockets(t)
-	for _, s := range []*sock{a, b} {
-		var got string
-		var err error
-		s.raw.Control(func(fd uintptr) {
-			got, err = unix.GetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION)
-		})
-		if got = strings.TrimRight(got, "\x00"); err != nil || got != "reno" {
-			t.Errorf("sent by %q, %v", got, err)
-		}
-	}
-}
-
 // TestReceiveBatches sends streams to the produce server's reader.
 func TestReceiveBatches(t *testing.T) {
 	f := func(stream []byte, batch int, wantErr error) (kept []byte) {
@@ -258,7 +226,7 @@ func TestReceiveBatches(t *testing.T) {
 		return kept
 	}
 
-	small, large := someBatches(300), bytes.Repeat(buildBatch(make([]byte, 1<<20), sampleValue(1000)), 5)
+	small, large := someBatches(300), bytes.Repeat(BuildBatch(make([]byte, 1<<20), SampleValue(1000)), 5)
 	if got := f(small, 3300, nil); !bytes.Equal(got, small) {
 		t.Fatalf("small batches: %d bytes kept of %d, or others", len(got), len(small))
 	}
@@ -307,7 +275,7 @@ func TestSink(t *testing.T) {
 // seen the same batches (pair compares), as many as were asked for.
 func TestProbePairs(t *testing.T) {
 	const moved = 8 << 20
-	f := func(server, client string, o task, want int64) {
+	f := func(server, client string, o Task, want int64) {
 		t.Helper()
 		dir := t.TempDir()
 		o.Dir, o.Bytes = dir, moved
@@ -334,21 +302,21 @@ func TestProbePairs(t *testing.T) {
 	}
 	all := int64(moved + moved/8)
 	batches := func(size, record, conns int) int64 { // the least number that makes up the bytes, on each connection
-		n := int64(len(buildBatch(make([]byte, size), sampleValue(record))))
+		n := int64(len(BuildBatch(make([]byte, size), SampleValue(record))))
 		return (all/int64(conns) + n - 1) / n * int64(conns)
 	}
 
-	f("stream server", "stream client", task{Batch: 16 << 10, Conns: 1}, all)
-	f("stream server", "stream client", task{Batch: 1 << 20, Lowat: 256 << 10, Conns: 2}, all)
-	f("produce server", "produce client", task{Batch: 16 << 10, Window: 16, Conns: 1}, batches(16<<10, 100, 1))
-	f("produce server", "produce client", task{Batch: 64 << 10, Record: 1000, Window: 8, Conns: 3}, batches(64<<10, 1000, 3))
-	f("produce server", "produce client", task{Batch: 1 << 20, Record: 100, Window: 3, Conns: 1, Recycled: true}, batches(1<<20, 100, 1))
-	f("produce server", "produce client", task{Batch: 64 << 10, Record: 1000, Window: 8, Conns: 1, Flush: 256 << 10}, batches(64<<10, 1000, 1))
-	f("produce server", "produce client", task{Batch: 64 << 10, Record: 1000, Window: 8, Conns: 1, Rate: 1 << 30}, batches(64<<10, 1000, 1))
-	f("produce server, synced", "produce client", task{Batch: 64 << 10, Record: 100, Window: 4, Conns: 2}, batches(64<<10, 100, 2))
+	f("stream server", "stream client", Task{Batch: 16 << 10, Conns: 1}, all)
+	f("stream server", "stream client", Task{Batch: 1 << 20, Lowat: 256 << 10, Conns: 2}, all)
+	f("produce server", "produce client", Task{Batch: 16 << 10, Window: 16, Conns: 1}, batches(16<<10, 100, 1))
+	f("produce server", "produce client", Task{Batch: 64 << 10, Record: 1000, Window: 8, Conns: 3}, batches(64<<10, 1000, 3))
+	f("produce server", "produce client", Task{Batch: 1 << 20, Record: 100, Window: 3, Conns: 1, Recycled: true}, batches(1<<20, 100, 1))
+	f("produce server", "produce client", Task{Batch: 64 << 10, Record: 1000, Window: 8, Conns: 1, Flush: 256 << 10}, batches(64<<10, 1000, 1))
+	f("produce server", "produce client", Task{Batch: 64 << 10, Record: 1000, Window: 8, Conns: 1, Rate: 1 << 30}, batches(64<<10, 1000, 1))
+	f("produce server, synced", "produce client", Task{Batch: 64 << 10, Record: 100, Window: 4, Conns: 2}, batches(64<<10, 100, 2))
 
 	portion := func(fetch int) (length, count int64) {
-		n := len(buildBatch(make([]byte, min(fetch, backlogBatch)), sampleValue(100)))
+		n := len(BuildBatch(make([]byte, min(fetch, BacklogBatch)), SampleValue(100)))
 		return int64(fetch / n * n), int64(fetch / n)
 	}
 	answers := func(fetch, readers int) (bytes, batches int64) {
@@ -359,13 +327,13 @@ func TestProbePairs(t *testing.T) {
 	for _, server := range []string{"consume server", "consume server, copying"} {
 		for _, fetch := range []int{16 << 10, 1 << 20} {
 			b, n := answers(fetch, 1)
-			f(server, "consume client", task{Batch: fetch, Record: 100, Conns: 1}, n)
-			f(server, "consume client", task{Batch: fetch, Record: 100, Conns: 1, Unchecked: true}, b)
+			f(server, "consume client", Task{Batch: fetch, Record: 100, Conns: 1}, n)
+			f(server, "consume client", Task{Batch: fetch, Record: 100, Conns: 1, Unchecked: true}, b)
 		}
 		_, n := answers(64<<10, 3)
-		f(server, "consume client", task{Batch: 64 << 10, Record: 100, Conns: 3}, n)
+		f(server, "consume client", Task{Batch: 64 << 10, Record: 100, Conns: 3}, n)
 	}
-	f("ping server", "ping client", task{Batch: 100, Count: 50}, pingWarmUp+50)
+	f("ping server", "ping client", Task{Batch: 100, Count: 50}, pingWarmUp+50)
 }
 
 // TestConsumerSeesDamage answers a probe's client with a damaged batch.
@@ -397,7 +365,7 @@ func TestConsumerSeesDamage(t *testing.T) {
 
 // TestPairFails tells whose fault it was, and ends both.
 func TestPairFails(t *testing.T) {
-	f := func(server, client task, want string) {
+	f := func(server, client Task, want string) {
 		t.Helper()
 		_, _, err := pair(t.Context(), server, client)
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -406,20 +374,20 @@ func TestPairFails(t *testing.T) {
 	}
 
 	nowhere := filepath.Join(t.TempDir(), "nowhere")
-	f(task{Side: "produce server", Dir: nowhere, Conns: 1}, task{Side: "produce client", Conns: 1}, nowhere)
-	f(task{Side: "ping server", Batch: 1}, task{Side: "no client"}, "no client")
-	f(task{Side: "produce server", Dir: t.TempDir(), Batch: 1000, Conns: 1, Bytes: 1000},
-		task{Side: "stream client", Batch: 1000, Conns: 1, Bytes: 1000}, errBatch.Error()) // zeros are no batch
+	f(Task{Side: "produce server", Dir: nowhere, Conns: 1}, Task{Side: "produce client", Conns: 1}, nowhere)
+	f(Task{Side: "ping server", Batch: 1}, Task{Side: "no client"}, "no client")
+	f(Task{Side: "produce server", Dir: t.TempDir(), Batch: 1000, Conns: 1, Bytes: 1000},
+		Task{Side: "stream client", Batch: 1000, Conns: 1, Bytes: 1000}, errBatch.Error()) // zeros are no batch
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, _, err := pair(ctx, task{Side: "ping server", Batch: 1}, task{Side: "ping client", Batch: 1}); !errors.Is(err, context.Canceled) {
+	if _, _, err := pair(ctx, Task{Side: "ping server", Batch: 1}, Task{Side: "ping client", Batch: 1}); !errors.Is(err, context.Canceled) {
 		t.Fatalf("cancelled: %v", err)
 	}
 }
 
 // TestAlone runs the probes of one side.
 func TestAlone(t *testing.T) {
-	f := func(o task, wantBytes int64) {
+	f := func(o Task, wantBytes int64) {
 		t.Helper()
 		dir := t.TempDir()
 		o.Dir = dir
@@ -432,12 +400,12 @@ func TestAlone(t *testing.T) {
 		}
 	}
 
-	f(task{Side: "sync", Batch: 4096, Count: 7}, 7*4096)
-	f(task{Side: "paced", Bytes: 33<<20 + 7}, 33<<20+7)
-	f(task{Side: "reread", Bytes: 17<<20 + 3}, 17<<20+3)
-	f(task{Side: "crc", Batch: 2 * crcPiece, Bytes: 5 * crcPiece}, 5*crcPiece)
-	f(task{Side: "hand-off", Count: 100}, 0)
-	f(task{Side: "pauses", Count: 2000}, 0)
+	f(Task{Side: "sync", Batch: 4096, Count: 7}, 7*4096)
+	f(Task{Side: "paced", Bytes: 33<<20 + 7}, 33<<20+7)
+	f(Task{Side: "reread", Bytes: 17<<20 + 3}, 17<<20+3)
+	f(Task{Side: "crc", Batch: 2 * crcPiece, Bytes: 5 * crcPiece}, 5*crcPiece)
+	f(Task{Side: "hand-off", Count: 100}, 0)
+	f(Task{Side: "pauses", Count: 2000}, 0)
 }
 
 // TestLongestPause: what counts is the clock's greatest step, also the one that ends it.
@@ -502,96 +470,6 @@ func TestLowWater(t *testing.T) {
 	f(512<<10, 10, 1)
 }
 
-// TestProbeRefuses wants a task that it knows.
-func TestProbeRefuses(t *testing.T) {
-	f := func(args ...string) {
-		t.Helper()
-		var out bytes.Buffer
-		err := benchProbe(t.Context(), args, nil, nil, &out, io.Discard)
-		if coded := (usage{}); !errors.As(err, &coded) || out.Len() > 0 {
-			t.Fatalf("%q: %v, %q", args, err, &out)
-		}
-	}
-
-	f()
-	f("{")
-	f(`{"side":"none"}`)
-	f("{}", "{}")
-}
-
-// TestLimits runs every limit once with a little of its work, and looks at the
-// report.
-func TestLimits(t *testing.T) {
-	dir := t.TempDir()
-	seen := map[string]bool{}
-	var report limitsReport
-	for _, c := range limits() {
-		r, err := c.measure(t.Context(), dir, 0.005)
-		if err != nil {
-			t.Fatalf("%s, %s: %v", c.group, c.name, err)
-		}
-		for _, row := range c.rows([]Round{r, r}) {
-			if row.Median <= 0 || row.Median != row.Min || len(row.Rounds) != 2 {
-				t.Fatalf("%s, %s: %+v of %+v", c.group, row.Name, row, r)
-			}
-			if seen[c.group+row.Name] {
-				t.Fatalf("%s, %s is there twice", c.group, row.Name)
-			}
-			seen[c.group+row.Name] = true
-			report.Limits = append(report.Limits, row)
-		}
-	}
-	if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
-		t.Fatalf("left are %v, %v", files, err)
-	}
-	var b bytes.Buffer
-	if err := report.table(&b); err != nil || strings.Count(b.String(), "\n") < len(seen) {
-		t.Fatalf("%v\n%s", err, &b)
-	}
-}
-
-func TestLimitsCommand(t *testing.T) {
-	f := func(args ...string) (string, error) {
-		t.Helper()
-		var out bytes.Buffer
-		err := benchLimits(t.Context(), args, nil, nil, &out, io.Discard)
-		return out.String(), err
-	}
-
-	out, err := f("--only", "HAND-off", "--quick", "-o", "json", "--dir", t.TempDir())
-	var r limitsReport
-	if err != nil || json.Unmarshal([]byte(out), &r) != nil || len(r.Limits) != 1 || r.Rounds != 1 || !r.Quick || r.Limits[0].Median <= 0 || r.Machine.Kernel == "" {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	if out, err := f("--help"); err != nil || !strings.Contains(out, "teralog bench limits --only") {
-		t.Fatalf("--help: %v, %s", err, out)
-	}
-	bad := func(args ...string) {
-		t.Helper()
-		if out, err := f(args...); !errors.As(err, new(usage)) || out != "" {
-			t.Fatalf("%q: %v, %s", args, err, out)
-		}
-	}
-	bad("--only", "nothing of that name")
-	bad("--only", "(")
-	bad("--rounds", "0")
-	bad("-o", "csv")
-	bad("more")
-	if _, err := f("--dir", filepath.Join(t.TempDir(), "nowhere")); err == nil {
-		t.Fatal("a directory that is not there is taken")
-	}
-}
-
-func TestMachine(t *testing.T) {
-	m := machineOf(t.TempDir())
-	if m.Cores < 1 || m.MemoryBytes < 1<<20 || !strings.HasPrefix(m.Kernel, "Linux ") || !strings.HasPrefix(m.Go, "go") || m.FileSystem == "unknown" {
-		t.Fatalf("%+v", m)
-	}
-	if got := fileSystem("/proc/self"); got != "proc on proc" {
-		t.Fatalf("/proc/self is on %q", got)
-	}
-}
-
 // TestProducingAtRate: batches are due one after the other from the start on, whatever
 // became of those before.
 func TestProducingAtRate(t *testing.T) {
@@ -620,7 +498,7 @@ func TestProducingAtRate(t *testing.T) {
 	defer socks[0].conn.Close()
 	server := (<-there)[0]
 	defer server.conn.Close()
-	late := newProducing(task{Bytes: 8000, Conns: 1, Batch: 1000, Window: 4, Rate: 2000, Record: 100}, socks[0], &gauge{}, new(mem.Hist))
+	late := newProducing(Task{Bytes: 8000, Conns: 1, Batch: 1000, Window: 4, Rate: 2000, Record: 100}, socks[0], &gauge{}, new(mem.Hist))
 	late.begun = late.begun.Add(-time.Hour)
 	if _, err := late.send(2); err != nil || late.sent != 2 || !late.sentAt[1].Equal(late.begun.Add(500*time.Millisecond)) {
 		t.Fatalf("%d sent, the second waited for since %v, %v", late.sent, late.sentAt[1].Sub(late.begun), err)
@@ -664,13 +542,13 @@ func TestFlushBehind(t *testing.T) {
 }
 
 func TestProbeCold(t *testing.T) {
-	cold, err := coldFile(t.Context(), t.TempDir(), 1<<20+3, 1<<20)
+	cold, err := ColdFile(t.Context(), t.TempDir(), 1<<20+3, 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer cold.Close()
 	p99 := 1.0
-	b, err := probeCold(t.Context(), cold, 1<<20+3, func() (Round, error) {
+	b, err := Cold(t.Context(), cold, 1<<20+3, func() (Round, error) {
 		p99 *= 4
 		return Round{P99: p99}, nil
 	})
@@ -689,7 +567,7 @@ func TestProbeCold(t *testing.T) {
 	}
 }
 
-// TestProbeColdLeavesLittle: with pages that stay the limit is half of what it should be.
+// TestProbeColdLeavesLittle: with pages that stay the baseline is half of what it should be.
 func TestProbeColdLeavesLittle(t *testing.T) {
 	const bytes = 64 << 20
 	f, err := os.Create(filepath.Join(t.TempDir(), "cold"))
@@ -700,7 +578,7 @@ func TestProbeColdLeavesLittle(t *testing.T) {
 	if err := errors.Join(f.Truncate(bytes), readPart(f, 0, bytes, func(int64) bool { return true })); err != nil {
 		t.Fatal(err)
 	}
-	if pages, resident, err := residentTail(f.Name(), bytes); err != nil || resident > pages/2 {
+	if pages, resident, err := host.ResidentTail(f.Name(), bytes); err != nil || resident > pages/2 {
 		t.Errorf("%d of %d pages stayed; %v", resident, pages, err)
 	}
 }

@@ -1,4 +1,6 @@
-package bench
+//go:build linux
+
+package baseline
 
 import (
 	"encoding/binary"
@@ -24,9 +26,9 @@ var errBatch = errors.New("damaged batch")
 // maxBatch is the greatest length of a batch that a receiver takes, in bytes.
 const maxBatch = 16 << 20
 
-// buildBatch fills p from its front with as many records as fit, at least one,
+// BuildBatch fills p from its front with as many records as fit, at least one,
 // each with the given value, and returns the batch: a prefix of p.
-func buildBatch(p, value []byte) []byte {
+func BuildBatch(p, value []byte) []byte {
 	at := batchHeader
 	fixed := 4 + varintLen(len(value)) + len(value) // attributes, time, key and number of headers take a byte each
 	for n := 0; ; n++ {
@@ -115,9 +117,9 @@ func (c *checker) whole(p []byte) (n, need int, err error) {
 	}
 }
 
-// walk goes from record to record of a checked batch, by their lengths, and
+// Walk goes from record to record of a checked batch, by their lengths, and
 // returns how many there are. No reader of records can do less.
-func walk(batch []byte) (records int, err error) {
+func Walk(batch []byte) (records int, err error) {
 	for at := batchHeader; at < len(batch); records++ {
 		body, n := binary.Varint(batch[at:])
 		if n <= 0 || body < 6 || body > int64(len(batch)-at-n) {

@@ -1,4 +1,6 @@
-package bench
+//go:build linux
+
+package baseline
 
 import (
 	"context"
@@ -7,10 +9,10 @@ import (
 
 // The bare stream: one side writes, the other reads, nobody looks.
 
-// probeStream moves bytes in writes of the given length, to a reader with that
+// Stream moves bytes in writes of the given length, to a reader with that
 // low-water mark; 0 is none.
-func probeStream(ctx context.Context, write, lowat int, bytes int64) (Round, error) {
-	t := task{Side: "stream server", Batch: write, Lowat: lowat, Conns: 1, Bytes: bytes}
+func Stream(ctx context.Context, write, lowat int, bytes int64) (Round, error) {
+	t := Task{Side: "stream server", Batch: write, Lowat: lowat, Conns: 1, Bytes: bytes}
 	client := t
 	client.Side = "stream client"
 	s, c, err := pair(ctx, t, client)
@@ -18,12 +20,12 @@ func probeStream(ctx context.Context, write, lowat int, bytes int64) (Round, err
 }
 
 // streamServer reads as much at once as the client writes.
-func streamServer(t task, ready func(string)) (measure, error) {
+func streamServer(t Task, ready func(string)) (measure, error) {
 	socks, err := listen(t.Conns, ready)
 	if err != nil {
 		return measure{}, err
 	}
-	g := &gauge{warm: t.warmUp()}
+	g := &gauge{warm: t.WarmUp()}
 	err = each(socks, func(_ int, s *sock) error {
 		buf := make([]byte, max(t.Batch, 64<<10))
 		left := t.perConn()
@@ -44,12 +46,12 @@ func streamServer(t task, ready func(string)) (measure, error) {
 	return m, err
 }
 
-func streamClient(t task, _ func(string)) (measure, error) {
+func streamClient(t Task, _ func(string)) (measure, error) {
 	socks, err := dial(t.Conns, t.Addr)
 	if err != nil {
 		return measure{}, err
 	}
-	g := &gauge{warm: t.warmUp()}
+	g := &gauge{warm: t.WarmUp()}
 	err = each(socks, func(_ int, s *sock) error {
 		buf := make([]byte, t.Batch)
 		for left := t.perConn(); left > 0; {

@@ -1,4 +1,6 @@
-package bench
+//go:build linux
+
+package baseline
 
 import (
 	"context"
@@ -6,10 +8,10 @@ import (
 	"hash/crc32"
 )
 
-// probeCRC checksums bytes by pieces of 64 KiB: always the same piece if hot,
+// CRC checksums bytes by pieces of 64 KiB: always the same piece if hot,
 // else each of a stretch of memory far larger than the caches.
-func probeCRC(ctx context.Context, hot bool, bytes int64) (Round, error) {
-	t := task{Side: "crc", Batch: int(max(1, min(crcStretch, bytes)/crcPiece)) * crcPiece, Bytes: bytes}
+func CRC(ctx context.Context, hot bool, bytes int64) (Round, error) {
+	t := Task{Side: "crc", Batch: int(max(1, min(crcStretch, bytes)/crcPiece)) * crcPiece, Bytes: bytes}
 	if hot {
 		t.Batch = crcPiece
 	}
@@ -22,8 +24,8 @@ const (
 	crcStretch = 256 << 20
 )
 
-func checksum(t task, _ func(string)) (measure, error) {
-	p := sampleValue(t.Batch)
+func checksum(t Task, _ func(string)) (measure, error) {
+	p := SampleValue(t.Batch)
 	piece := crc32.Checksum(p[:crcPiece], castagnoli)
 	w := startWatch()
 	var done int64
@@ -36,3 +38,5 @@ func checksum(t task, _ func(string)) (measure, error) {
 	}
 	return w.stop(done), nil
 }
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)

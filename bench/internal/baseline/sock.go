@@ -1,4 +1,6 @@
-package bench
+//go:build linux
+
+package baseline
 
 import (
 	"fmt"
@@ -46,12 +48,7 @@ func newSock(c net.Conn) (*sock, error) {
 	}
 	s.raw = raw
 	s.onRead, s.onWrite = s.tryRead, s.tryWrite
-	// A limit has no use for a kernel that sends by a clock, as BBR does. One that
-	// cannot be told sends as it likes.
-	err = raw.Control(func(fd uintptr) {
-		unix.SetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION, "reno")
-	})
-	return s, err
+	return s, nil
 }
 
 // listen tells ready where it listens, takes n connections and stops listening.

@@ -1,4 +1,6 @@
-package bench
+//go:build linux
+
+package baseline
 
 import (
 	"bytes"
@@ -14,13 +16,13 @@ import (
 // check every batch of the answers, take every record apart. Server: send what
 // is asked for from a file that the page cache holds.
 
-// probeConsume reads by sendfile, each of the readers over a connection of its
+// Consume reads by sendfile, each of the readers over a connection of its
 // own, answers of at most fetch bytes, moved bytes by all readers together.
-func probeConsume(ctx context.Context, dir string, fetch, record, readers int, moved int64) (Round, error) {
-	return consume(ctx, "consume server", task{Dir: dir, Batch: fetch, Record: record, Conns: readers, Bytes: moved})
+func Consume(ctx context.Context, dir string, fetch, record, readers int, moved int64) (Round, error) {
+	return RunConsume(ctx, "consume server", Task{Dir: dir, Batch: fetch, Record: record, Conns: readers, Bytes: moved})
 }
 
-func consume(ctx context.Context, server string, t task) (Round, error) {
+func RunConsume(ctx context.Context, server string, t Task) (Round, error) {
 	client := t
 	t.Side, client.Side = server, "consume client"
 	s, c, err := pair(ctx, t, client)
@@ -39,15 +41,15 @@ type backlog struct {
 
 const (
 	backlogBytes = 256 << 20 // at most; far more than a processor's caches hold
-	backlogBatch = 64 << 10  // of a batch in it, at most
+	BacklogBatch = 64 << 10  // of a batch in it, at most
 )
 
-func newBacklog(t task) (*backlog, error) {
+func newBacklog(t Task) (*backlog, error) {
 	f, err := tempFile(t.Dir)
 	if err != nil {
 		return nil, err
 	}
-	b := buildBatch(make([]byte, min(t.Batch, backlogBatch)), sampleValue(t.Record))
+	b := BuildBatch(make([]byte, min(t.Batch, BacklogBatch)), SampleValue(t.Record))
 	p := bytes.Repeat(b, t.Batch/len(b))
 	l := &backlog{f: f, batch: len(b), portion: len(p), portions: max(1, min(backlogBytes, t.Bytes)/int64(len(p)))}
 	l.crc = uint64(binary.LittleEndian.Uint32(b[4:]))
@@ -66,7 +68,7 @@ func newBacklog(t task) (*backlog, error) {
 const consumeHeader = 16
 
 // consumeServer answers by sendfile.
-func consumeServer(t task, ready func(string)) (measure, error) {
+func consumeServer(t Task, ready func(string)) (measure, error) {
 	return serveBacklog(t, ready, func(l *backlog, s *sock) func(at int64, n int) error {
 		head := make([]byte, consumeHeader)
 		return func(at int64, n int) error {
@@ -81,7 +83,7 @@ func consumeServer(t task, ready func(string)) (measure, error) {
 
 // copyingConsumeServer answers by reading the file into memory and writing that
 // to the socket.
-func copyingConsumeServer(t task, ready func(string)) (measure, error) {
+func copyingConsumeServer(t Task, ready func(string)) (measure, error) {
 	return serveBacklog(t, ready, func(l *backlog, s *sock) func(at int64, n int) error {
 		buf := make([]byte, consumeHeader+t.Batch)
 		return func(at int64, n int) error {
@@ -94,7 +96,7 @@ func copyingConsumeServer(t task, ready func(string)) (measure, error) {
 	})
 }
 
-func serveBacklog(t task, ready func(string), sender func(*backlog, *sock) func(at int64, n int) error) (measure, error) {
+func serveBacklog(t Task, ready func(string), sender func(*backlog, *sock) func(at int64, n int) error) (measure, error) {
 	l, err := newBacklog(t)
 	if err != nil {
 		return measure{}, err
@@ -103,7 +105,7 @@ func serveBacklog(t task, ready func(string), sender func(*backlog, *sock) func(
 	if err != nil {
 		return measure{}, err
 	}
-	g := &gauge{warm: t.warmUp()}
+	g := &gauge{warm: t.WarmUp()}
 	err = each(socks, func(_ int, s *sock) error {
 		send := sender(l, s)
 		return readRequests(s, func(request []byte) error {
@@ -143,12 +145,12 @@ func readRequests(s *sock, f func(request []byte) error) error {
 	}
 }
 
-func consumeClient(t task, _ func(string)) (measure, error) {
+func consumeClient(t Task, _ func(string)) (measure, error) {
 	socks, err := dial(t.Conns, t.Addr)
 	if err != nil {
 		return measure{}, err
 	}
-	g := &gauge{warm: t.warmUp()}
+	g := &gauge{warm: t.WarmUp()}
 	var batches, sum atomic.Int64
 	err = each(socks, func(_ int, s *sock) error {
 		c := consuming{s: s, g: g, fetch: t.Batch, unchecked: t.Unchecked, buf: make([]byte, answerChunk)}
@@ -262,7 +264,7 @@ func (c *consuming) take(p []byte) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		if _, err := walk(rest[:length]); err != nil {
+		if _, err := Walk(rest[:length]); err != nil {
 			return 0, err
 		}
 		rest = rest[length:]

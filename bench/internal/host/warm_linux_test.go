@@ -1,4 +1,4 @@
-package bench
+package host
 
 import (
 	"context"
@@ -11,14 +11,14 @@ import (
 func TestWarmMemory(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	for _, bytes := range []int64{0, hugePage - 1, 2*hugePage + 1} {
-		release, err := warmMemory(ctx, bytes)
+		release, err := WarmMemory(ctx, bytes)
 		if err != nil {
 			t.Fatalf("%d bytes: %v", bytes, err)
 		}
 		release()
 	}
 	cancel()
-	if _, err := warmMemory(ctx, hugePage); err != context.Canceled {
+	if _, err := WarmMemory(ctx, hugePage); err != context.Canceled {
 		t.Error(err)
 	}
 }

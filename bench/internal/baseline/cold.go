@@ -1,4 +1,6 @@
-package bench
+//go:build linux
+
+package baseline
 
 import (
 	"context"
@@ -11,16 +13,25 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/teralog/teralog/bench/internal/host"
 )
 
-// coldRate is how many bytes a second the limit reads of a cold backlog at most: what
+// coldRate is how many bytes a second the baseline reads of a cold backlog at most: what
 // a broker does by default.
 const coldRate = 512 << 20
 
-// coldFile returns a file of so many bytes that is not in memory. Behind it, later bytes are
+// A ColdRead is the result of reading a backlog from disk beside producers.
+type ColdRead struct {
+	Bytes                int64
+	Seconds, MBPerSecond float64
+	P99Ratio             *float64 // producer latency with the reader over that without
+}
+
+// ColdFile returns a file of so many bytes that is not in memory. Behind it, later bytes are
 // written elsewhere: a disk, or the host behind it, keeps at hand what it was given last.
 // The caller closes it.
-func coldFile(ctx context.Context, dir string, bytes, later int64) (*os.File, error) {
+func ColdFile(ctx context.Context, dir string, bytes, later int64) (*os.File, error) {
 	f, err := tempFile(dir)
 	if err != nil {
 		return nil, err
@@ -29,7 +40,7 @@ func coldFile(ctx context.Context, dir string, bytes, later int64) (*os.File, er
 		err = evict(f)
 	}
 	if err == nil {
-		_, err = probePaced(ctx, dir, later)
+		_, err = Paced(ctx, dir, later)
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -37,15 +48,15 @@ func coldFile(ctx context.Context, dir string, bytes, later int64) (*os.File, er
 	return f, nil
 }
 
-// probeCold is what reading a cold backlog beside producers cannot do without. It runs
+// Cold is what reading a cold backlog beside producers cannot do without. It runs
 // produce twice, undisturbed and while so many bytes of a coldFile are read and summed;
 // they are sent to nobody.
-func probeCold(ctx context.Context, f *os.File, bytes int64, produce func() (Round, error)) (*Backlog, error) {
+func Cold(ctx context.Context, f *os.File, bytes int64, produce func() (Round, error)) (*ColdRead, error) {
 	calm, err := produce()
 	if err != nil {
 		return nil, err
 	}
-	b := &Backlog{Cold: true}
+	b := new(ColdRead)
 	reading, stop := context.WithCancel(ctx)
 	var reader sync.WaitGroup
 	var readErr error
@@ -53,14 +64,16 @@ func probeCold(ctx context.Context, f *os.File, bytes int64, produce func() (Rou
 	disturbed, err := produce()
 	stop()
 	reader.Wait()
-	b.P99Ratio = ratio(disturbed.P99, calm.P99)
+	if calm.P99 > 0 {
+		b.P99Ratio = new(disturbed.P99 / calm.P99)
+	}
 	return b, errors.Join(err, readErr)
 }
 
 // readFile reads and sums so many bytes of f at coldRate, or some until ctx ends. Several
 // readers go through a part each: a busy disk gives each its turn, and one alone gets half
 // as much.
-func (b *Backlog) readFile(ctx context.Context, f *os.File, bytes int64) error {
+func (b *ColdRead) readFile(ctx context.Context, f *os.File, bytes int64) error {
 	const readers = 4
 	var read atomic.Int64
 	var errs [readers]error
@@ -69,14 +82,14 @@ func (b *Backlog) readFile(ctx context.Context, f *os.File, bytes int64) error {
 	for i := range int64(readers) {
 		reading.Go(func() {
 			errs[i] = readPart(f, bytes*i/readers, bytes*(i+1)/readers, func(n int64) bool {
-				pause(ctx, time.Duration(float64(read.Add(n))/coldRate*float64(time.Second))-time.Since(began))
+				host.Pause(ctx, time.Duration(float64(read.Add(n))/coldRate*float64(time.Second))-time.Since(began))
 				return ctx.Err() == nil
 			})
 		})
 	}
 	reading.Wait()
 	b.Bytes, b.Seconds = read.Load(), time.Since(began).Seconds()
-	b.MBPerSecond = over(float64(b.Bytes)/1e6, b.Seconds)
+	b.MBPerSecond = float64(b.Bytes) / 1e6 / b.Seconds
 	return errors.Join(errs[:]...)
 }
 

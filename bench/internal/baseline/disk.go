@@ -1,4 +1,6 @@
-package bench
+//go:build linux
+
+package baseline
 
 import (
 	"context"
@@ -14,12 +16,12 @@ import (
 
 // What a disk and the page cache can do for a log.
 
-// writeChunk is how much the probes of plain files write or read at once.
-const writeChunk = 1 << 20
+// WriteChunk is how much the probes of plain files write or read at once.
+const WriteChunk = 1 << 20
 
 // fillFile appends bytes to f.
 func fillFile(f *os.File, bytes int64) (measure, error) {
-	p := sampleValue(writeChunk)
+	p := SampleValue(WriteChunk)
 	w := startWatch()
 	for at := int64(0); at < bytes; at += int64(len(p)) {
 		p = p[:min(int64(len(p)), bytes-at)]
@@ -30,21 +32,21 @@ func fillFile(f *os.File, bytes int64) (measure, error) {
 	return w.stop(bytes), nil
 }
 
-// probeSync appends n pieces of size bytes to a new file and syncs each. P50
+// Sync appends n pieces of size bytes to a new file and syncs each. P50
 // and P99 are of a write with its fdatasync.
-func probeSync(ctx context.Context, dir string, size, n int) (Round, error) {
-	m, err := alone(ctx, task{Side: "sync", Dir: dir, Batch: size, Count: n})
+func Sync(ctx context.Context, dir string, size, n int) (Round, error) {
+	m, err := alone(ctx, Task{Side: "sync", Dir: dir, Batch: size, Count: n})
 	r := roundOf(m, measure{})
 	r.P50, r.P99 = m.P50, m.P99
 	return r, err
 }
 
-func syncEach(t task, _ func(string)) (measure, error) {
+func syncEach(t Task, _ func(string)) (measure, error) {
 	f, err := tempFile(t.Dir)
 	if err != nil {
 		return measure{}, err
 	}
-	p := sampleValue(t.Batch)
+	p := SampleValue(t.Batch)
 	var h mem.Hist
 	w := startWatch()
 	for i := range t.Count {
@@ -71,22 +73,22 @@ func fdatasync(f *os.File) error {
 	return os.NewSyscallError("fdatasync", unix.Fdatasync(int(f.Fd())))
 }
 
-// probePaced writes a new file through the page cache, with write-back started
+// Paced writes a new file through the page cache, with write-back started
 // for each piece of paceEvery bytes by a second thread, since that call may
 // block. The time includes the fdatasync at the end.
-func probePaced(ctx context.Context, dir string, bytes int64) (Round, error) {
-	m, err := alone(ctx, task{Side: "paced", Dir: dir, Bytes: bytes})
+func Paced(ctx context.Context, dir string, bytes int64) (Round, error) {
+	m, err := alone(ctx, Task{Side: "paced", Dir: dir, Bytes: bytes})
 	return roundOf(m, measure{}), err
 }
 
 const paceEvery = 16 << 20
 
-func paced(t task, _ func(string)) (measure, error) {
+func paced(t Task, _ func(string)) (measure, error) {
 	f, err := tempFile(t.Dir)
 	if err != nil {
 		return measure{}, err
 	}
-	if err := reserve(f, t.Bytes); err != nil {
+	if err := Reserve(f, t.Bytes); err != nil {
 		return measure{}, err
 	}
 	pieces := make(chan int64, 1<<10)
@@ -100,7 +102,7 @@ func paced(t task, _ func(string)) (measure, error) {
 		}
 		done <- os.NewSyscallError("sync_file_range", err)
 	}()
-	p := sampleValue(writeChunk)
+	p := SampleValue(WriteChunk)
 	w := startWatch()
 	for at := int64(0); at < t.Bytes; {
 		n, err := f.WriteAt(p[:min(int64(len(p)), t.Bytes-at)], at)
@@ -121,20 +123,20 @@ func paced(t task, _ func(string)) (measure, error) {
 	return w.stop(t.Bytes), nil
 }
 
-// probeReread is what a start after a crash cannot do without: bring a file to
+// Reread is what a start after a crash cannot do without: bring a file to
 // disk, drop it from the page cache, read it back and check it. Writing it is
 // not timed.
-func probeReread(ctx context.Context, dir string, bytes int64) (Round, error) {
-	m, err := alone(ctx, task{Side: "reread", Dir: dir, Bytes: bytes})
+func Reread(ctx context.Context, dir string, bytes int64) (Round, error) {
+	m, err := alone(ctx, Task{Side: "reread", Dir: dir, Bytes: bytes})
 	return roundOf(m, measure{}), err
 }
 
-func reread(t task, _ func(string)) (measure, error) {
+func reread(t Task, _ func(string)) (measure, error) {
 	f, err := tempFile(t.Dir)
 	if err != nil {
 		return measure{}, err
 	}
-	if err := reserve(f, t.Bytes); err != nil {
+	if err := Reserve(f, t.Bytes); err != nil {
 		return measure{}, err
 	}
 	if _, err := fillFile(f, t.Bytes); err != nil {
@@ -164,7 +166,7 @@ func evict(f *os.File) error {
 }
 
 func crcOfPattern(bytes int64) (crc uint32) {
-	p := sampleValue(writeChunk)
+	p := SampleValue(WriteChunk)
 	for ; bytes > 0; bytes -= int64(len(p)) {
 		p = p[:min(int64(len(p)), bytes)]
 		crc = crc32.Update(crc, castagnoli, p)

@@ -1,0 +1,3 @@
+// Package report renders benchmark results as self-contained HTML pages with
+// SVG charts.
+package report
