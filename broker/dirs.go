@@ -37,7 +37,7 @@ type deadDir struct {
 // openDirs opens every data directory, the first one before all others, and
 // formats new ones last: until it is known that none is missing, an empty folder
 // may be the place of a disk that is not mounted.
-func (b *Broker) openDirs() error {
+func (b *Broker) openDirs(cluster wire.UUID) error {
 	paths := b.config.Dirs()
 	defer func() { // in the order of the configuration, whatever they were opened in
 		slices.SortFunc(b.dirs, func(x, y *storage.Dir) int {
@@ -48,7 +48,7 @@ func (b *Broker) openDirs() error {
 	if err != nil {
 		return err
 	}
-	if err := b.openDir(paths[0]); err != nil {
+	if err := b.openDir(paths[0], cluster); err != nil {
 		return err
 	}
 	for _, path := range paths[1:] {
@@ -99,13 +99,8 @@ func (b *Broker) freshDirs(paths []string) (fresh []string, err error) {
 }
 
 // openDir opens one data directory, or formats it.
-func (b *Broker) openDir(path string) error {
-	o := storage.DirOptions{Node: b.config.Node, Boot: b.env.Boot, Format: true, NewID: b.env.NewID, Reserve: cmp.Or(b.config.Reserve, -1), Files: b.segmentFiles()}
-	if len(b.dirs) > 0 {
-		o.Cluster = b.dirs[0].Cluster()
-	} else if formatted, err := storage.Formatted(b.env.FS, path); err == nil && !formatted && len(b.config.Peers) > 0 {
-		o.Cluster = newCluster(b.config.Peers)
-	}
+func (b *Broker) openDir(path string, cluster wire.UUID) error {
+	o := storage.DirOptions{Node: b.config.Node, Cluster: cluster, Boot: b.env.Boot, Format: true, NewID: b.env.NewID, Reserve: cmp.Or(b.config.Reserve, -1), Files: b.segmentFiles()}
 	d, err := storage.OpenDir(b.env.FS, path, o)
 	if errors.Is(err, storage.ErrLocked) {
 		return fmt.Errorf("another process uses the data directory %s: %w", path, err)
@@ -119,7 +114,7 @@ func (b *Broker) openDir(path string) error {
 
 // openOther is openDir, but for a disk that is ill: the others go on without it.
 func (b *Broker) openOther(path string) error {
-	err := b.openDir(path)
+	err := b.openDir(path, b.Cluster())
 	if b.goOnWithout(path, err) {
 		return nil
 	}
@@ -164,7 +159,7 @@ func (b *Broker) refuseUnmounted(fresh []string) (known []wire.UUID, err error) 
 	var missing []string
 	for _, id := range known {
 		if b.directory(id) == nil {
-			missing = append(missing, id.String())
+			missing, b.absentDirs = append(missing, id.String()), append(b.absentDirs, id)
 		}
 	}
 	if len(fresh) == 0 || len(missing) <= len(b.dead) {
@@ -222,20 +217,6 @@ func (b *Broker) records() []*storage.Dir {
 	return b.dirs
 }
 
-// spaces lists the data directories that take new partitions.
-func (b *Broker) spaces() []coord.DirSpace {
-	var all []coord.DirSpace
-	for _, d := range b.records() {
-		if d.Failed() != nil {
-			continue
-		}
-		if _, free, err := d.FS().Space(d.Path()); err == nil {
-			all = append(all, coord.DirSpace{ID: d.ID(), Free: free})
-		}
-	}
-	return all
-}
-
 // endDir ends a directory that err shows to be ill, so that the others go on. It
 // returns false for the metadata's, and for an error that is not the disk's.
 func (b *Broker) endDir(d *storage.Dir, err error) bool {
@@ -266,4 +247,30 @@ func (b *Broker) eachDir(f func(path string, d *storage.Dir)) {
 		}
 		f(path, b.dirs[i])
 	}
+}
+
+// measureDirs records the space of the directories that take new replicas.
+func (b *Broker) measureDirs() {
+	var all []wire.DirReport
+	for _, d := range b.records() {
+		if d.Failed() != nil {
+			continue
+		}
+		if total, free, err := d.FS().Space(d.Path()); err == nil {
+			all = append(all, wire.DirReport{ID: d.ID(), Total: total, Free: free})
+		}
+	}
+	b.dirReports.Store(&all)
+}
+
+// spaces lists the directories that take new replicas. In a cluster it uses the
+// last measurement, so that a hung disk cannot hold up the controller.
+func (b *Broker) spaces() (all []coord.DirSpace) {
+	if !b.config.clustered() {
+		b.measureDirs()
+	}
+	for _, d := range *b.dirReports.Load() {
+		all = append(all, coord.DirSpace{ID: d.ID, Free: d.Free})
+	}
+	return all
 }

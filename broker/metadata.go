@@ -1,95 +1,106 @@
 package broker
 
 import (
+	"iter"
+	"slices"
+
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
+// metadata tells a client where partitions are. Clients take a missing topic as
+// final, so its absence is confirmed with the controller first.
 func (b *Broker) metadata(c *wire.Call) {
 	var req wire.MetadataRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)
 		return
 	}
-	resp := wire.MetadataResponse{
-		Nodes:      []wire.NodeAddr{{ID: b.config.Node, Addr: b.addressFor(c)}},
-		Controller: b.config.Node,
+	if req.All || !lacksTopic(b.Image(), req.Topics) {
+		c.Reply(b.metadataFor(c, &req))
+		return
 	}
-	b.topics(req.Topics, req.All, func(name string, t *coord.Topic) {
+	b.barrier(func(err error) { replyData(c, b.metadataFor(c, &req), err) })
+}
+
+func lacksTopic(image *coord.Image, names []string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return image.Topic(name) == nil })
+}
+
+func (b *Broker) metadataFor(c *wire.Call, req *wire.MetadataRequest) *wire.MetadataResponse {
+	image := b.Image()
+	resp := &wire.MetadataResponse{Controller: b.coord.Controller(), Index: image.Version()}
+	for _, node := range b.liveNodes(image) {
+		if addr := b.nodeAddr(c, node); addr != "" {
+			resp.Nodes = append(resp.Nodes, wire.NodeAddr{ID: node, Addr: addr})
+		}
+	}
+	for name, t := range selectTopics(image, req.Topics, req.All) {
 		m := wire.TopicMeta{Name: name, Code: wire.CodeUnknownTopic}
 		if t != nil {
-			m.Code, m.ID = wire.CodeOK, t.ID
-			for n, place := range t.Partitions {
-				m.Partitions = append(m.Partitions, wire.PartitionMeta{
-					Partition: int32(n), Code: b.reachable(t.ID, n), Leader: place.Leader, Epoch: place.Epoch,
-				})
+			m.Code, m.ID, m.Replicas = wire.CodeOK, t.ID, replicaSets(t)
+			for n, p := range t.States {
+				id := wire.PartitionID{Topic: t.ID, Partition: int32(n)}
+				m.Partitions = append(m.Partitions, wire.PartitionMeta{Partition: id.Partition, Code: b.reachable(id, p.Leader, resp.Nodes), Leader: p.Leader, Epoch: p.LeaderEpoch})
 			}
 		}
 		resp.Topics = append(resp.Topics, m)
-	})
-	c.Reply(&resp)
+	}
+	return resp
 }
 
-// describe tells everything known about topics.
-func (b *Broker) describe(c *wire.Call) {
-	var req wire.DescribeTopicsRequest
-	if err := c.Decode(&req); err != nil {
-		c.ReplyError(err)
-		return
+// liveNodes returns the unfenced brokers, and this one in any case.
+func (b *Broker) liveNodes(image *coord.Image) []wire.NodeID {
+	nodes := []wire.NodeID{b.config.Node}
+	for _, other := range image.Brokers() {
+		if !other.Fenced && other.Node != b.config.Node {
+			nodes = append(nodes, other.Node)
+		}
 	}
-	var resp wire.DescribeTopicsResponse
-	b.topics(req.Topics, len(req.Topics) == 0, func(name string, t *coord.Topic) {
-		d := wire.TopicDescription{Name: name, Code: wire.CodeUnknownTopic}
-		if t != nil {
-			d.Code, d.ID, d.Created, d.Settings = wire.CodeOK, t.ID, t.Created, t.Config.Settings()
-			for n, place := range t.Partitions {
-				d.Partitions = append(d.Partitions, b.describePartition(t, n, place))
+	slices.Sort(nodes)
+	return nodes
+}
+
+// reachable says whether a client that knows nodes can at least read a partition.
+func (b *Broker) reachable(id wire.PartitionID, leader wire.NodeID, nodes []wire.NodeAddr) wire.Code {
+	switch {
+	case leader == wire.NoNode:
+		return wire.CodeOffline
+	case leader == b.config.Node:
+		_, _, err := b.data.Reader(id)
+		return wire.CodeOf(err)
+	case !slices.ContainsFunc(nodes, func(n wire.NodeAddr) bool { return n.ID == leader }):
+		return wire.CodeNotLeader
+	}
+	return wire.CodeOK
+}
+
+func replicaSets(t *coord.Topic) []wire.ReplicaSet {
+	sets := make([]wire.ReplicaSet, len(t.States))
+	for n, p := range t.States {
+		sets[n] = wire.ReplicaSet{Replicas: p.Replicas, ISR: p.ISR}
+	}
+	return sets
+}
+
+// selectTopics yields all topics by name, or the named ones in that order, with
+// nil for an unknown name.
+func selectTopics(image *coord.Image, names []string, all bool) iter.Seq2[string, *coord.Topic] {
+	return func(yield func(string, *coord.Topic) bool) {
+		if all {
+			for _, t := range image.Topics() {
+				if !yield(t.Name, t) {
+					return
+				}
+			}
+			return
+		}
+		for _, name := range names {
+			if !yield(name, image.Topic(name)) {
+				return
 			}
 		}
-		resp.Topics = append(resp.Topics, d)
-	})
-	c.Reply(&resp)
-}
-
-func (b *Broker) describePartition(t *coord.Topic, n int, place coord.PartitionPlace) wire.PartitionDescription {
-	d := wire.PartitionDescription{
-		Partition: int32(n), Leader: place.Leader, Epoch: place.Epoch, Code: b.condition(t.ID, n), Directory: place.Dir,
-		Start: -1, Committed: -1, End: -1,
-	}
-	if p, err := b.set.Leader(wire.PartitionID{Topic: t.ID, Partition: int32(n)}); err == nil {
-		v := p.View()
-		d.Epoch, d.Start, d.Committed, d.End = v.Epoch, v.Start, v.Committed, v.End
-		d.Bytes, d.GreatestTime, d.LastAppendTime = v.Log.Bytes(), v.Log.GreatestTime(), v.Log.LastAppendTime()
-	}
-	return d
-}
-
-// condition says whether a partition can be served now.
-func (b *Broker) condition(topic wire.TopicID, n int) wire.Code {
-	_, err := b.data.Leader(wire.PartitionID{Topic: topic, Partition: int32(n)})
-	return wire.CodeOf(err)
-}
-
-// reachable says whether clients can do anything with a partition: read it at
-// least.
-func (b *Broker) reachable(topic wire.TopicID, n int) wire.Code {
-	_, _, err := b.data.Reader(wire.PartitionID{Topic: topic, Partition: int32(n)})
-	return wire.CodeOf(err)
-}
-
-// topics calls f for the named topics in that order, or for all by name; with
-// nil for a name that is nobody's.
-func (b *Broker) topics(names []string, all bool, f func(string, *coord.Topic)) {
-	image := b.coord.Image()
-	if all {
-		for _, t := range image.Topics() {
-			f(t.Name, t)
-		}
-		return
-	}
-	for _, name := range names {
-		f(name, image.Topic(name))
 	}
 }
 

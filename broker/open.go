@@ -1,31 +1,56 @@
 package broker
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
+	"time"
 
+	"github.com/teralog/teralog/broker/internal/peer"
+	"github.com/teralog/teralog/broker/internal/reconcile"
+	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
-	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
-// open is the start: data directories, metadata, then every partition.
+// startRetry is the pause between attempts while a start waits for other nodes.
+const startRetry = 50 * time.Millisecond
+
+var errStopped = errors.New("stopped before the broker had joined its cluster")
+
+// open starts the broker: data directories, metadata, then every replica.
 func (b *Broker) open() error {
-	b.hosts.init()
-	now := b.time()
-	if err := b.openDirs(); err != nil {
+	b.control, b.incarnation = work.NewSet(b.env.Now, b.log), b.env.NewID()
+	dials, cancelDials := context.WithCancel(context.Background())
+	b.stopControl = cancelDials
+	if !b.env.Manual {
+		b.stopControl = background(func(ctx context.Context) {
+			defer cancelDials()
+			b.control.Run(ctx)
+		})
+	}
+	id, err := b.findCluster(b.dialer(dials))
+	if err != nil {
+		return err
+	}
+	if err := b.openDirs(id); err != nil {
 		return err
 	}
 	if !b.env.Manual {
 		b.endEvents = b.keepEvents()
 	}
-	if err := b.openCoord(now); err != nil {
+	b.measureDirs()
+	b.advertiseConfigured()
+	if err := b.openPeers(b.dialer(dials)); err != nil {
+		return err
+	}
+	if err := b.openCoord(); err != nil {
 		return err
 	}
 	b.set = repl.NewSet(repl.SetConfig{
@@ -33,240 +58,152 @@ func (b *Broker) open() error {
 		Flushers: b.config.Flushers, SlowAfter: b.config.FlushSlow, FailAfter: b.config.FlushLost, RefuseAfter: b.config.DiskSlow,
 		TidyEvery: b.env.TidyEvery, MaxHosted: b.maxHosted(), Log: b.log, OnEvent: b.hear,
 		DirtyLimit: b.config.DirtyLimit, ScrubRate: b.config.ScrubRate, ScrubEvery: b.config.ScrubEvery,
+		Call: b.callReplica, ProposeISR: b.proposeISR, Eligible: b.mayJoinISR,
 	})
-	if err := b.catchUp(); err != nil {
-		return err
-	}
-	if err := b.bumpEpochs(now); err != nil {
-		return err
-	}
-	if err := b.sortFound(); err != nil {
-		return err
-	}
-	b.hostAll()
-	for _, d := range b.dirs {
-		if d.Failed() == nil {
-			if err := d.Recovered(); err != nil && !b.endDir(d, err) {
-				return err
-			}
-		}
-	}
-	if err := b.dirs[0].Failed(); err != nil {
-		return lost(err)
-	}
-	if b.noneLeft() {
-		return &exitError{exitIO, errNoneLeft}
-	}
-	b.sweep()
-	return nil
+	b.replicas = b.newReconciler()
+	b.startCluster()
+	return b.openReplicas()
 }
 
-func (b *Broker) openCoord(now mem.Now) error {
+func (b *Broker) openCoord() (err error) {
 	if err := b.refuseLost(); err != nil {
 		return err
 	}
 	o := coord.Options{
 		Node: b.config.Node, NewTopicID: b.newTopicID, Dirs: b.spaces, MaxHosted: b.maxHosted(), Clock: b.env.Clock, Log: b.log,
-		SnapshotEvery: b.env.SnapshotEvery,
+		SnapshotEvery: b.env.SnapshotEvery, Level: b.foundingLevel(),
+		OnImage: func(_, _ *coord.Image) {
+			if b.replicas != nil {
+				b.replicas.Wake()
+			}
+		},
 	}
-	var err error
-	if len(b.config.Peers) > 0 {
-		if b.peers, err = openPeers(b); err != nil {
-			return err
-		}
-		o.Cluster = &coord.Cluster{Transport: b.peers, First: b.peers.first, Forward: b.peers.forward}
+	if b.config.clustered() {
+		o.Cluster = &coord.Cluster{Transport: peer.NewRaftTransport(b.net), First: b.firstVoters, Forward: b.forward, Pull: b.pull, Seeds: b.seeds()}
 	}
-	if b.coord, err = coord.Open(b.dirs[0], o, now); err != nil {
+	b.coord, err = coord.Open(b.dirs[0], o, b.time())
+	return err
+}
+
+// openReplicas catches up with the metadata, recovers the logs and registers.
+func (b *Broker) openReplicas() error {
+	if err := b.insist("a majority of the nodes that keep the metadata", b.barrier); err != nil {
 		return err
 	}
-	if b.peers != nil {
-		b.peers.run(b.coord)
+	before := b.Image()
+	if before.Level() == coord.Level1 {
+		if err := b.bumpEpochs(); err != nil {
+			return err
+		}
+	}
+	if err := b.saveAddresses(); err != nil {
+		return err
+	}
+	err := b.await(func(done func(error)) {
+		if err := b.replicas.Start(func() { done(nil) }); err != nil {
+			done(err)
+		}
+	})
+	switch failed := b.dirs[0].Failed(); {
+	case failed != nil:
+		return lost(failed)
+	case err != nil:
+		return err
+	case b.noneLeft():
+		return &exitError{exitIO, errNoneLeft}
+	}
+	for c := range b.Image().Changes(before) {
+		b.reportLoss(c)
 	}
 	return nil
 }
 
-// catchUp waits until the image shows all that the cluster had committed: what
-// is done next takes folders that it does not name for orphans.
-func (b *Broker) catchUp() error {
-	if b.peers == nil {
-		return nil
-	}
-	return b.insist(coord.Barrier{})
+// connectServices passes the metadata, the leaderships and peer requests to the
+// services from now on.
+func (b *Broker) connectServices() error {
+	addresses := b.control.NewQueue("the address book", 1, 1).NewTask(func() {
+		if err := b.saveAddresses(); err != nil {
+			b.log.Warn("cannot save the addresses of the other brokers", "err", err)
+		}
+	})
+	b.replicas.Subscribe(reconcile.Hooks{Leadership: b.leadershipChanged, Metadata: func(old, image *coord.Image) {
+		b.imageApplied(old, image)
+		addresses.Wake()
+	}})
+	defer b.routePeerCalls()
+	return b.await(func(done func(error)) { b.replicas.Await(0, 0, done) })
 }
 
-// insist submits a command until the cluster has decided it.
-func (b *Broker) insist(cmd coord.Command) error {
-	for tries := 0; ; tries++ {
-		decided := make(chan error, 1)
-		b.coord.Submit(cmd, func(_ coord.Result, err error) { decided <- err })
-		var err error
-		select {
-		case err = <-decided:
-		case err = <-b.fatal:
-			return err
-		case <-b.env.Stop:
-			return errStopped
-		}
-		code := wire.CodeOf(err)
-		if err == nil || !code.Retriable() || code == wire.CodeStorageError || code == wire.CodeOffline {
-			return err
-		}
-		if tries%50 == 0 {
-			b.log.Info("waiting for a majority of the nodes that keep the metadata", "err", err)
-		}
-		if err := b.peers.wait(b.peers.ctx, peerRedial); err != nil {
-			return err
-		}
+// bumpEpochs stands in for registration at feature level 1. After an unclean stop
+// it gives a directory's partitions a new leader epoch, so that a consumer that
+// saw lost records is told. Even a mere crash counts: it may have come between a
+// failed fsync and the note of that failure.
+func (b *Broker) bumpEpochs() error {
+	if !slices.Contains(b.coord.Voters(), b.config.Node) {
+		return &exitError{exitConfig, b.requireLevel2("a new or wiped node")}
 	}
-}
-
-// bumpEpochs gives the partitions of each directory whose last stop was not a
-// clean one a new leader epoch, before any of them is led: a reader that saw
-// what is gone is then told so. After the mere death of the process nothing
-// should be gone; but one that died between a failed fsync and the note of it
-// left pages that the cache shows and the disk has not, and nobody can tell
-// that death from others.
-func (b *Broker) bumpEpochs(now mem.Now) error {
 	for _, d := range b.dirs {
-		if d.Start().Clean || b.coord.Image().Hosted(d.ID()) == 0 {
+		if d.Start().Clean || b.Image().Hosted(d.ID()) == 0 {
 			continue
 		}
-		if err := b.submitNow(coord.BumpEpochs{Dir: d.ID()}, now); err != nil {
+		err := b.insist("new leader epochs", func(done func(error)) {
+			b.coord.Submit(coord.BumpEpochs{Dir: d.ID()}, func(_ coord.Result, err error) { done(err) })
+		})
+		if errors.Is(err, wire.CodeDiskFull) {
+			err = fmt.Errorf("%w: %w", err, syscall.ENOSPC)
+		}
+		if err != nil && b.Image().Level() == coord.Level1 {
 			return fmt.Errorf("new leader epochs after an unclean stop: %w", err)
 		}
 	}
 	return nil
 }
 
-// submitNow has a command decided while nothing runs yet but, in a cluster, the
-// metadata.
-func (b *Broker) submitNow(cmd coord.Command, now mem.Now) error {
-	if b.peers != nil {
-		return b.insist(cmd)
-	}
-	result := fmt.Errorf("it waits for room on the disk: %w", syscall.ENOSPC)
-	b.coord.Submit(cmd, func(_ coord.Result, err error) { result = err })
-	for worked := true; worked; {
-		var err error
-		if worked, err = b.coord.Turn(now); err != nil {
+// insist repeats an operation of the start for as long as other nodes may be
+// the cause of its failure.
+func (b *Broker) insist(what string, op func(done func(error))) error {
+	for nextLog := b.time().Mono; ; {
+		err := b.await(op)
+		if !b.config.clustered() || !wire.CodeOf(err).Retriable() {
+			return err
+		}
+		if now := b.time().Mono; now >= nextLog {
+			b.log.Info("waiting for "+what, "err", err)
+			nextLog = now + 5*time.Second
+		}
+		if err := b.await(func(done func(error)) { b.after(startRetry, func() { done(nil) }) }); err != nil {
 			return err
 		}
 	}
-	if errors.Is(result, wire.CodeDiskFull) {
-		return fmt.Errorf("%w: %w", result, syscall.ENOSPC)
-	}
-	return result
 }
 
-// sortFound deals with folders that the metadata does not name: those of
-// deleted topics are taken away, all others kept as orphans.
-func (b *Broker) sortFound() error {
-	for _, d := range b.dirs {
-		if err := b.sortFoundIn(d); err != nil && !b.endDir(d, err) {
-			return err
-		}
-	}
-	return nil
-}
-
-func (b *Broker) sortFoundIn(d *storage.Dir) error {
-	image := b.coord.Image()
-	for _, found := range d.Partitions() {
-		if found.ID.Topic == wire.MetadataTopic {
-			continue
-		}
-		at, ok := placeOf(d, found)
-		here := ok && b.placed(image, at)
-		switch {
-		case here && found.Err != nil:
-			// What metadata places here cannot be opened: it stays where it
-			// is, offline, for a person to look at.
-			b.hosts.say("%s cannot be opened: %v", found.Path, found.Err)
-			b.hosts.found[at] = found
-		case here && found.ID.Topic == image.Topic(at.topic).ID:
-			b.hosts.found[at] = found
-		case found.Err == nil && image.Deleted(found.ID.Topic):
-			if err := d.Delete(found.ID); err != nil {
-				return err
+// await runs one operation of the start and returns its outcome.
+func (b *Broker) await(op func(done func(error))) error {
+	outcome := make(chan error, 1)
+	op(func(err error) { outcome <- err })
+	for b.env.Manual && len(outcome) == 0 && len(b.fatal) == 0 {
+		if b.env.Yield != nil {
+			if !b.env.Yield(b) {
+				return errStopped
 			}
-			b.hosts.say("%s belongs to a deleted topic: removed", found.Path)
-		case mem.Mutant("stray directory deleted"):
-			if err := b.env.FS.RemoveAll(found.Path); err != nil {
-				return err
-			}
-		default:
-			if err := d.Orphan(found.Path); err != nil {
-				return err
-			}
+		} else if !b.Turn() {
+			return fmt.Errorf("the metadata log is waiting for disk space: %w", syscall.ENOSPC)
 		}
 	}
-	return nil
-}
-
-// placed reports whether the metadata puts a partition there.
-func (b *Broker) placed(image *coord.Image, at place) bool {
-	t := image.Topic(at.topic)
-	return t != nil && at.partition < len(t.Partitions) && t.Partitions[at.partition].Dir == at.dir.ID()
-}
-
-// hostAll opens every partition. One that cannot be opened is offline and
-// keeps no other from being served.
-func (b *Broker) hostAll() {
-	type one struct {
-		t *coord.Topic
-		n int
+	if err := b.Fatal(); err != nil {
+		return err
 	}
-	var all []one
-	for _, t := range b.coord.Image().Topics() {
-		for n := range t.Partitions {
-			all = append(all, one{t, n})
-		}
+	var stop <-chan struct{}
+	if b.config.clustered() { // a standalone broker finishes its start, to stop cleanly
+		stop = b.env.Stop
 	}
-	b.each(len(all), func(i int) { b.host(all[i].t, all[i].n) })
-}
-
-// hear takes note of what happens in a data directory. Each fails once.
-func (b *Broker) hear(e repl.Event) {
-	switch e.Kind {
-	case repl.DirectorySlow:
-		b.event(EventFlushLate, slog.String("dir", e.Dir.Path()), slog.Duration("took", e.Took))
-	case repl.PartitionOffline:
-		if e.Dir.Failed() == nil { // else thousands share the reason, which is told once
-			b.event(EventPartitionOffline, slog.String("topic", b.topicName(e.ID.Topic)), slog.Int("part", int(e.ID.Partition)), slog.Any("err", e.Err))
-		}
-	case repl.DamageFound:
-		b.event(EventDamageFound, slog.String("topic", b.topicName(e.ID.Topic)), slog.Int("part", int(e.ID.Partition)),
-			slog.Int64("from", int64(e.From)), slog.Int64("to", int64(e.To)))
-	case repl.RetentionHeld:
-		b.event(EventRetentionHeld, slog.String("topic", b.topicName(e.ID.Topic)), slog.Int("part", int(e.ID.Partition)), slog.Int64("bytes", e.Bytes))
-	case repl.SegmentRolled:
-		b.event(EventSegmentRolled, slog.String("topic", b.topicName(e.ID.Topic)), slog.Int("part", int(e.ID.Partition)), slog.Int64("offset", int64(e.From)))
-	case repl.LogTrimmed:
-		b.event(EventLogTrimmed, slog.String("topic", b.topicName(e.ID.Topic)), slog.Int("part", int(e.ID.Partition)), slog.Int64("from", int64(e.From)), slog.Int64("to", int64(e.To)))
-	case repl.DirectoryFailed:
-		b.event(EventDirectoryOffline, slog.String("dir", e.Dir.Path()), slog.Any("err", e.Err))
-		b.lose(e)
-	}
-}
-
-// topicName returns the name of a topic, its id if there is no such topic.
-func (b *Broker) topicName(id wire.TopicID) string {
-	if t := b.coord.Image().TopicByID(id); t != nil {
-		return t.Name
-	}
-	return fmt.Sprint(id)
-}
-
-// lose ends what cannot go on without a data directory.
-func (b *Broker) lose(e repl.Event) {
-	if errors.Is(e.Err, repl.ErrHangs) {
-		b.hung.Do(func() { close(b.hangs) })
-	}
-	switch {
-	case e.Dir == b.dirs[0]:
-		b.report(lost(e.Err))
-	case b.noneLeft():
-		b.report(&exitError{exitIO, errNoneLeft})
+	select {
+	case err := <-outcome:
+		return cmp.Or(b.Fatal(), err)
+	case err := <-b.fatal:
+		return err
+	case <-stop:
+		return errStopped
 	}
 }
 

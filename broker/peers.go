@@ -1,247 +1,179 @@
 package broker
 
 import (
-	"cmp"
+	"bytes"
 	"context"
-	"crypto/sha256"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
-	"slices"
-	"sync"
+	"strings"
+	"time"
 
+	"github.com/teralog/teralog/broker/internal/liveness"
+	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
 
-// The nodes that keep the metadata together talk over listeners of their own, so
-// that clients, however many, do not stand between them.
-
-// newCluster returns the id of the cluster that these nodes found: the same on
-// each of them.
-func newCluster(nodes []PeerAddr) (id wire.UUID) {
-	sum := sha256.Sum256(fmt.Append(nil, nodes))
-	copy(id[:], sum[:])
-	return id
+// A PeerConn is a connection to another broker, with the contract of *wire.Conn.
+type PeerConn interface {
+	GoBuf(req, resp wire.Message, done func(*mem.Buf, error))
+	Hello() wire.HelloResponse
+	Close()
 }
 
-// peers is this node's side of the talk: what it sends, and the handler of what
-// others send.
-type peers struct {
-	*mesh
-	b      *Broker
-	self   raft.Peer
-	server *wire.Server
-	ctx    context.Context // of the loops
-	stop   context.CancelFunc
-	loops  sync.WaitGroup
+func listenTCP(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
 
-	leave  context.CancelFunc // ends the turning of coord; nil: it has not begun
-	turned chan struct{}      // closed when it has ended
-
-	mu    sync.Mutex
-	coord *coord.Coord // nil: not open yet
-}
-
-// openPeers begins to listen for the other nodes.
-func openPeers(b *Broker) (*peers, error) {
-	c := b.config
-	ctx, stop := context.WithCancel(context.Background())
-	p := &peers{
-		b: b, self: raft.Peer{ID: raft.NodeID(c.Node), Incarnation: raft.UUID(b.dirs[0].ID())},
-		mesh: openMesh(c.Node, b.Cluster(), c.Peers, b.env.Dial, b.env.Stop, b.log), ctx: ctx, stop: stop,
-	}
-	p.server = &wire.Server{Handler: p, Hello: b.hello, IdleTimeout: c.IdleTimeout, Unfit: b.unfit, Log: b.log}
-	ln, err := b.env.Listen(c.peerListen())
-	if err != nil {
-		stop()
-		return nil, fmt.Errorf("listen for peers: %w", err)
-	}
-	serve := p.server.Serve
-	if b.secure.peer() != nil {
-		p.mesh.tls = b.secure.peer
-		serve = func(ln net.Listener) error { return p.server.ServeTLS(ln, b.secure.peer) }
-	}
-	p.loop(func() {
-		if err := serve(ln); err != nil && ctx.Err() == nil {
-			b.report(fmt.Errorf("peer listener: %w", err))
-		}
-	})
-	for _, l := range p.links {
-		p.loop(func() { l.run(ctx) })
-	}
-	return p, nil
-}
-
-func (p *peers) loop(f func()) {
-	p.loops.Add(1)
-	go func() {
-		defer p.loops.Done()
-		f()
-	}()
-}
-
-// run turns the metadata until stop.
-func (p *peers) run(c *coord.Coord) {
-	p.mu.Lock()
-	p.coord = c
-	p.mu.Unlock()
-	var ctx context.Context
-	ctx, p.leave = context.WithCancel(p.ctx)
-	p.turned = make(chan struct{})
-	p.loop(func() {
-		defer close(p.turned)
-		p.b.report(c.Run(ctx))
-	})
-}
-
-// close ends it all and waits for it: first the metadata, which may have to hand
-// over leadership, then the links.
-func (p *peers) close() {
-	if p.leave != nil {
-		p.leave()
-		<-p.turned
-	}
-	p.stop()
-	p.server.Shutdown(p.ctx) // nobody waits for answers any more
-	p.loops.Wait()
-}
-
-func (p *peers) open() *coord.Coord {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.coord
-}
-
-// first returns the members of a new cluster, once all its nodes have said that
-// they hold nothing yet. The node with the lowest number founds it; if another
-// one holds something, this node has lost its disk, and nothing is founded.
-func (p *peers) first() (raft.Members, error) {
-	nodes := p.b.config.Peers
-	lowest := slices.MinFunc(nodes, func(a, b PeerAddr) int { return cmp.Compare(a.Node, b.Node) })
-	if lowest.Node != p.b.config.Node {
-		return raft.Members{}, nil
-	}
-	members := raft.Members{Voters: []raft.Peer{p.self}}
-	for _, n := range nodes {
-		if n.Node == lowest.Node {
-			continue
-		}
-		r, err := p.introduce(n)
-		if err != nil {
-			return raft.Members{}, err
-		}
-		if !r.Fresh {
-			p.b.log.Warn("another node holds metadata already; this one waits to be added to its cluster", "node", n.Node)
-			return raft.Members{}, nil
-		}
-		members.Voters = append(members.Voters, raft.Peer{ID: raft.NodeID(n.Node), Incarnation: raft.UUID(r.Incarnation)})
-	}
-	return members, nil
-}
-
-// introduce asks a node who it is until it answers.
-func (p *peers) introduce(n PeerAddr) (r wire.IntroduceResponse, err error) {
-	for tries := 0; ; tries++ {
-		if r, err = p.introduceOnce(n); err == nil {
-			return r, nil
-		}
-		if tries%50 == 0 {
-			p.b.log.Info("waiting for a node of the new cluster", "node", n.Node, "addr", n.Addr, "err", err)
-		}
-		if err := p.wait(p.ctx, peerRedial); err != nil {
-			return r, err
-		}
-	}
-}
-
-func (p *peers) introduceOnce(n PeerAddr) (r wire.IntroduceResponse, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), peerDial)
-	defer cancel()
-	conn, err := p.dial(ctx, n)
-	if err != nil {
-		return r, err
-	}
-	defer conn.Close()
-	err = conn.Do(ctx, &wire.IntroduceRequest{Node: p.b.config.Node, Incarnation: wire.UUID(p.self.Incarnation)}, &r)
-	return r, err
-}
-
-// forward hands a command on to the node that leads.
-func (p *peers) forward(to wire.NodeID, command []byte, done func(coord.Result, error)) {
-	var conn *wire.Conn
-	if l := p.links[raft.NodeID(to)]; l != nil {
-		conn = l.connected()
-	}
-	if conn == nil {
-		done(coord.Result{}, wire.Errorf(wire.CodeNotLeader, "node %d leads the metadata and cannot be reached", to))
-		return
-	}
-	r := new(wire.CommandResponse)
-	conn.Go(&wire.CommandRequest{Command: command}, r, func(err error) {
-		done(coord.Result{Offset: r.Offset, Topic: r.Topic, First: r.First, Count: r.Count}, forwarded(err))
-	})
-}
-
-// forwarded says what an error of the way to another node means for the command.
-func forwarded(err error) error {
-	var known *wire.Error
+// dialer returns the means to connect to other brokers until ctx is done.
+func (b *Broker) dialer(ctx context.Context) peer.Dialer {
 	switch {
-	case err == nil, errors.As(err, &known):
+	case b.env.Connect != nil:
+		return func(_ wire.NodeID, addr string, done func(peer.Conn, error)) {
+			b.env.Connect(addr, func(c PeerConn, err error) { done(c, err) })
+		}
+	case !b.config.clustered():
+		return func(_ wire.NodeID, _ string, done func(peer.Conn, error)) {
+			done(nil, errors.New("this broker was started without peer-listen"))
+		}
+	}
+	return peer.NewDialer(ctx, b.env.Dial, b.config.Node, func(wire.NodeID) *tls.Config { return b.secure.peer() })
+}
+
+// openPeers sets up the transport and the listeners for other brokers, which
+// are apart from the client listeners so that clients cannot crowd them out.
+func (b *Broker) openPeers(dial peer.Dialer) (err error) {
+	if b.book, err = peer.OpenBook(b.dirs[0]); err != nil {
 		return err
-	case errors.Is(err, wire.ErrNotSent):
-		return wire.Errorf(wire.CodeNotLeader, "the node that leads the metadata was not reached: %v", err)
 	}
-	return wire.Errorf(wire.CodeTimeout, "the node that leads the metadata did not answer; the change may yet take effect: %v", err)
+	b.net = peer.New(peer.Config{
+		Self: b.config.Node, Cluster: b.Cluster(), Address: b.peerAddr, Dial: dial,
+		Local: b.ServePeerCall, Wheel: b.control.Wheel(), Now: b.env.Now,
+	})
+	if b.env.Manual || !b.config.clustered() {
+		return nil
+	}
+	b.peerServer = &wire.Server{Handler: peerHandler{b}, Hello: b.hello, MaxInFlight: peer.MaxInFlight, Unfit: b.unfit, Log: b.log}
+	if err := b.listenForPeers(coord.ListenerPeer, b.config.peerListen()); err != nil || b.config.ReplicaListen == "" {
+		return err
+	}
+	return b.listenForPeers(coord.ListenerReplica, b.config.ReplicaListen)
 }
 
-// ServeCall answers what other nodes ask.
-func (p *peers) ServeCall(c *wire.Call) {
-	metadata := p.open()
-	switch {
-	case metadata == nil:
-		c.ReplyError(&wire.Error{Code: wire.CodeBusy, Message: "the node is starting", RetryAfter: peerRedial})
-	case c.API == wire.APIIntroduce:
-		c.Reply(&wire.IntroduceResponse{Incarnation: wire.UUID(p.self.Incarnation), Fresh: metadata.Fresh()})
-	case c.API == wire.APIRaft:
-		takeMessages(c, metadata.Deliver)
-	case c.API == wire.APICommand:
-		p.takeCommand(c, metadata)
-	default:
+func (b *Broker) listenForPeers(name, addr string) error {
+	ln, err := b.env.Listen(addr)
+	if err != nil {
+		return fmt.Errorf("listen for peers: %w", err)
+	}
+	if strings.HasSuffix(b.listenerAddr(b.config.Node, name), ":0") {
+		b.advertise(name, ln.Addr().String())
+	}
+	serve := b.peerServer.Serve
+	if b.secure.peer() != nil {
+		serve = func(ln net.Listener) error { return b.peerServer.ServeTLS(ln, b.secure.peer) }
+	}
+	go func() {
+		if err := serve(ln); err != nil {
+			b.report(fmt.Errorf("%s listener: %w", name, err))
+		}
+	}()
+	return nil
+}
+
+type peerHandler struct{ b *Broker }
+
+func (h peerHandler) ServeCall(c *wire.Call) { h.b.ServePeerCall(c) }
+
+// routePeerCalls publishes the peer handlers, with those of the services that
+// exist so far.
+func (b *Broker) routePeerCalls() {
+	handlers := map[wire.API]func(*wire.Call){
+		wire.APIIntroduce:        b.serveIntroduce,
+		wire.APIRaft:             func(c *wire.Call) { peer.ServeRaft(c, b.coord.Deliver) },
+		wire.APICommand:          b.serveCommand,
+		wire.APIPullMetadata:     b.servePull,
+		wire.APIBrokerHeartbeat:  b.serveHeartbeat,
+		wire.APIDescribeReplicas: b.serveDescribeReplicas,
+	}
+	for _, api := range repl.PeerAPIs() {
+		handlers[api] = b.set.ServePeer
+	}
+	for _, s := range b.services {
+		maps.Copy(handlers, s.peer)
+	}
+	b.peerHandlers.Store(&handlers)
+}
+
+// ServePeerCall answers a request from another broker. It never blocks.
+func (b *Broker) ServePeerCall(c *wire.Call) {
+	starting := b.state.Load() == begins // first, since handlers are added until it changes
+	if handlers := b.peerHandlers.Load(); handlers != nil && (*handlers)[c.API] != nil {
+		(*handlers)[c.API](c)
+	} else if starting {
+		c.ReplyError(&wire.Error{Code: wire.CodeBusy, Message: "the node is starting", RetryAfter: startRetry})
+	} else {
 		c.ReplyError(wire.Errorf(wire.CodeUnsupported, "%v is not served to peers", c.API))
 	}
 }
 
-func (p *peers) takeCommand(c *wire.Call, metadata *coord.Coord) {
-	var req wire.CommandRequest
-	err := c.Decode(&req)
-	var cmd coord.Command
-	if err == nil {
-		cmd, err = coord.ReadCommand(req.Command)
+func (b *Broker) serveIntroduce(c *wire.Call) {
+	c.Reply(&wire.IntroduceResponse{Incarnation: b.dirs[0].ID(), Fresh: b.coord.Fresh()})
+}
+
+func (b *Broker) serveHeartbeat(c *wire.Call) {
+	var req wire.BrokerHeartbeatRequest
+	if err := c.Decode(&req); err != nil {
+		c.ReplyError(err)
+		return
 	}
+	c.DropBody()
+	b.after(min(time.Duration(req.WaitMillis)*time.Millisecond, liveness.HeartbeatInterval), func() {
+		c.Reply(&wire.BrokerHeartbeatResponse{
+			Incarnation: b.incarnation, Applied: b.replicas.Applied(), MaxLevel: uint16(coord.MaxLevel),
+			Silent: b.detector.Silent(), Dirs: *b.dirReports.Load(),
+		})
+	})
+}
+
+// forward passes a command to the controller.
+func (b *Broker) forward(to wire.NodeID, command []byte, done func(coord.Result, error)) {
+	r := new(wire.CommandResponse)
+	b.net.Call(to, peer.Command, &wire.CommandRequest{Command: command}, r, func(err error) {
+		done(coord.Result{Offset: r.Offset, Topic: r.Topic, First: r.First, Count: r.Count}, err)
+	})
+}
+
+func (b *Broker) serveCommand(c *wire.Call) {
+	var req wire.CommandRequest
+	if err := c.Decode(&req); err != nil {
+		c.ReplyError(err)
+		return
+	}
+	cmd, err := coord.ReadCommand(bytes.Clone(req.Command))
 	if err != nil {
 		c.ReplyError(wire.Errorf(wire.CodeInvalidRequest, "%v", err))
 		return
 	}
 	c.DropBody()
-	p.b.decide(metadata.SubmitHere, cmd, func(r coord.Result, err error) {
-		if err != nil {
-			c.ReplyError(err)
-			return
-		}
-		c.Reply(&wire.CommandResponse{Offset: r.Offset, Topic: r.Topic, First: r.First, Count: r.Count})
+	b.coord.SubmitHere(cmd, func(r coord.Result, err error) {
+		replyData(c, &wire.CommandResponse{Offset: r.Offset, Topic: r.Topic, First: r.First, Count: r.Count}, err)
 	})
 }
 
-// peerListen returns where to hear other nodes.
-func (c *Config) peerListen() string {
-	if c.PeerListen != "" {
-		return c.PeerListen
-	}
-	at := slices.IndexFunc(c.Peers, func(p PeerAddr) bool { return p.Node == c.Node })
-	return c.Peers[at].Addr
+// pull reads committed metadata from a voter.
+func (b *Broker) pull(to wire.NodeID, request []byte, done func([]byte, error)) {
+	r := new(wire.PullMetadataResponse)
+	b.net.Call(to, peer.Raft, &wire.PullMetadataRequest{Body: request}, r, func(err error) { done(r.Body, err) })
 }
 
-// listenTCP is the listener of the real world.
-func listenTCP(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
+func (b *Broker) servePull(c *wire.Call) {
+	var req wire.PullMetadataRequest
+	if err := c.Decode(&req); err != nil {
+		c.ReplyError(err)
+		return
+	}
+	b.coord.ServePull(req.Body, func(body []byte, err error) { replyData(c, &wire.PullMetadataResponse{Body: body}, err) })
+}

@@ -7,7 +7,7 @@ import "github.com/teralog/teralog/repl"
 type Step struct {
 	Kind  StepKind
 	Set   repl.Step // of StepSet
-	Queue int       // of StepWork
+	Queue int       // of StepWork and StepHosts
 }
 
 // A StepKind says what a Step does.
@@ -17,7 +17,7 @@ type StepKind uint8
 const (
 	StepCoord StepKind = iota // the metadata: decide and append, or make durable and answer
 	StepSet                   // a partition, a flush, or a directory's janitor
-	StepHosts                 // the files of one topic become what the metadata says
+	StepHosts                 // one job of reconciling replicas or watching other brokers
 	StepReady                 // never returned; woken fetches are StepWork
 	StepWork                  // one job of a background queue
 	StepLine                  // never returned
@@ -28,12 +28,15 @@ const (
 func (b *Broker) Steps(dst []Step) []Step {
 	now := b.time()
 	queues := b.work.Pending()
-	dst = append(dst, Step{Kind: StepCoord})
-	for _, s := range b.set.Steps(nil, now) {
-		dst = append(dst, Step{Kind: StepSet, Set: s})
+	control := b.control.Pending()
+	if b.set != nil { // nil while New yields early in the start
+		dst = append(dst, Step{Kind: StepCoord})
+		for _, s := range b.set.Steps(nil, now) {
+			dst = append(dst, Step{Kind: StepSet, Set: s})
+		}
 	}
-	if len(b.hosts.queue) > 0 {
-		dst = append(dst, Step{Kind: StepHosts})
+	for _, q := range control {
+		dst = append(dst, Step{Kind: StepHosts, Queue: q})
 	}
 	for _, q := range queues {
 		dst = append(dst, Step{Kind: StepWork, Queue: q})
@@ -53,7 +56,7 @@ func (b *Broker) Step(s Step) (worked bool) {
 	case StepSet:
 		b.set.Step(s.Set, now)
 	case StepHosts:
-		b.settle(<-b.hosts.queue)
+		b.control.Step(s.Queue)
 	case StepWork:
 		b.work.Step(s.Queue)
 	}

@@ -1,14 +1,11 @@
 package broker
 
 import (
-	"cmp"
+	"time"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
-
-// defaultReplication is the replication factor of a topic that asks for none.
-const defaultReplication = 1
 
 // createTopic answers when the topic is durable in the metadata and its
 // partitions stand on disk, so that what is sent next finds them.
@@ -23,7 +20,7 @@ func (b *Broker) createTopic(c *wire.Call) {
 		return
 	}
 	b.change(c, coord.CreateTopic{
-		Request: req.Request, Name: req.Name, Partitions: req.Partitions, Replication: cmp.Or(req.Replication, defaultReplication),
+		Request: req.Request, Name: req.Name, Partitions: req.Partitions, Replication: req.Replication,
 		Settings: req.Settings, ValidateOnly: req.ValidateOnly,
 	}, func(r coord.Result) wire.Message { return &wire.CreateTopicResponse{ID: r.Topic} })
 }
@@ -43,7 +40,7 @@ func (b *Broker) deleteTopic(c *wire.Call) {
 // change has a command decided, makes its outcome true here and answers.
 func (b *Broker) change(c *wire.Call, cmd coord.Command, response func(coord.Result) wire.Message) {
 	c.DropBody()
-	b.decide(b.coord.Submit, cmd, func(r coord.Result, err error) {
+	b.changeTopic(cmd, func(r coord.Result, err error) {
 		if err != nil {
 			b.refuse(c, err)
 			return
@@ -52,20 +49,31 @@ func (b *Broker) change(c *wire.Call, cmd coord.Command, response func(coord.Res
 	})
 }
 
-// decide submits a command and makes its outcome true here, before done hears
-// of it.
-func (b *Broker) decide(submit func(coord.Command, func(coord.Result, error)), cmd coord.Command, done func(coord.Result, error)) {
-	if !b.hosts.reserve() {
+const (
+	// maxTopicChanges bounds the topics being created or deleted at once.
+	maxTopicChanges = 256
+	// leadersTimeout bounds the wait for other brokers to open a new topic.
+	leadersTimeout = 5 * time.Second
+)
+
+// changeTopic is submit for a client's command on a topic. It also waits for
+// the topic's leaders, so that the client's next request finds them ready.
+func (b *Broker) changeTopic(cmd coord.Command, done func(coord.Result, error)) {
+	if b.topicChanges.Add(1) > maxTopicChanges {
+		b.topicChanges.Add(-1)
 		done(coord.Result{}, errChanges)
 		return
 	}
-	submit(cmd, func(r coord.Result, err error) {
-		if err != nil || r.Topic == 0 {
-			b.hosts.release()
-			done(r, err)
-			return
+	b.submit(cmd, func(r coord.Result, err error) {
+		var ids []wire.PartitionID
+		image := b.Image()
+		if t := image.TopicByID(r.Topic); t != nil && err == nil {
+			ids = appendPartitionIDs(nil, t)
 		}
-		b.hosts.push(settle{topic: r.Topic, done: func(err error) { done(r, err) }})
+		b.describePartitions(image, ids, leadersTimeout, func([]wire.PartitionDescription) {
+			b.topicChanges.Add(-1)
+			done(r, err)
+		})
 	})
 }
 
@@ -95,7 +103,7 @@ func (b *Broker) topicService() (service, error) {
 		wire.APIInitProducer:   b.initProducer,
 		wire.APICreateTopic:    b.createTopic,
 		wire.APIDeleteTopic:    b.deleteTopic,
-		wire.APIDescribeTopics: b.describe,
+		wire.APIDescribeTopics: handle(b, b.describe),
 		wire.APIRecovery:       handle(b, b.recovery),
 	}}, nil
 }

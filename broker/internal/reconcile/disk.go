@@ -1,0 +1,196 @@
+package reconcile
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"runtime/debug"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// A disk is one data directory with its worker. It runs one batch of jobs at a
+// time, removals first, so that a new topic can reuse a deleted topic's name.
+// Only the reconciler's task changes its fields.
+type disk struct {
+	dir       *storage.Dir
+	queue     *work.Queue
+	found     map[place]storage.FoundPartition // folders that predate this start
+	batch     []*job
+	running   bool
+	deferred  idSet                  // to reconcile after the running batch
+	undeleted map[wire.TopicID]error // topics whose files could not be removed
+
+	waiting      uint64 // the oldest call that waits for the disk, see Dir.Waiting
+	waitingSince time.Duration
+}
+
+// A place identifies a folder by its path, since its manifest may be damaged.
+type place struct {
+	topic     string
+	partition int32
+}
+
+type action uint8
+
+const (
+	reopen  action = iota // recover an existing log
+	create                // make an empty log
+	replace               // move what is left of a log to the orphans, then create
+	remove                // close a log and delete it
+)
+
+// A job belongs to the disk's worker while its batch runs.
+type job struct {
+	action action
+	id     wire.PartitionID
+	topic  *coord.Topic
+	orphan string // a folder to move to the orphans first
+	err    error
+}
+
+var errPanic = wire.Errorf(wire.CodeInternal, "it failed inside the broker; its log says how")
+
+func (r *Reconciler) disk(id wire.UUID) *disk {
+	for _, d := range r.disks {
+		if d.dir.ID() == id {
+			return d
+		}
+	}
+	return nil
+}
+
+func (r *Reconciler) enqueue(d *disk, rep *replica, a action) {
+	if d.running {
+		d.deferred[rep.id] = true
+		return
+	}
+	if a != remove {
+		rep.topic = r.image.TopicByID(rep.id.Topic)
+	}
+	j := &job{action: a, id: rep.id, topic: rep.topic}
+	if a == remove || a == replace {
+		at := place{rep.topic.Name, rep.id.Partition}
+		if found := d.found[at]; found.Err != nil || a == replace {
+			j.orphan = found.Path
+		}
+		delete(d.found, at)
+	}
+	rep.disk, rep.busy = d, true
+	d.batch = append(d.batch, j)
+}
+
+func (r *Reconciler) startBatch(d *disk) {
+	if d.running || len(d.batch) == 0 {
+		return
+	}
+	d.running, d.deferred = true, idSet{}
+	batch, level := d.batch, r.image.Level()
+	d.queue.Submit(func() { // never full: it holds one batch and one sweep at most
+		r.removeLogs(d.dir, batch)
+		r.parallel(len(batch), func(i int) {
+			if j := batch[i]; j.action != remove && j.err == nil {
+				j.err = r.onDisk(d.dir, func() error { return r.openLog(d.dir, j, level) })
+			}
+		})
+		r.post(func() { r.finishBatch(d) })
+	}, nil)
+}
+
+func (r *Reconciler) finishBatch(d *disk) {
+	for _, j := range d.batch {
+		rep := r.replicas[j.id]
+		rep.busy, r.dirty[j.id] = false, true
+		if j.action != remove {
+			r.opened(rep, j.err)
+			continue
+		}
+		*rep = replica{id: j.id, topic: j.topic}
+		if j.err != nil {
+			if d.undeleted == nil {
+				d.undeleted = map[wire.TopicID]error{}
+			}
+			d.undeleted[j.id.Topic] = j.err
+		}
+	}
+	maps.Copy(r.dirty, d.deferred)
+	d.batch, d.deferred, d.running = nil, nil, false
+}
+
+// onDisk runs f, but gives up if the directory fails meanwhile. A panic fails
+// only this operation.
+func (r *Reconciler) onDisk(dir *storage.Dir, f func() error) (err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			r.Log.Error("panic in the opening or removal of a partition", "err", fmt.Errorf("panic: %v", v), "stack", string(debug.Stack()))
+			err = errPanic
+		}
+	}()
+	return r.Set.OrFailed(dir, f)
+}
+
+func (r *Reconciler) openLog(dir *storage.Dir, j *job, level coord.Level) error {
+	if err := r.MayOpen(); err != nil {
+		return err
+	}
+	t := j.topic
+	if level == coord.Level1 {
+		return r.Set.Host(t.Name, j.id, dir, r.Settings(t), t.States[j.id.Partition].LeaderEpoch, j.action != reopen, r.Now())
+	}
+	if err := dir.RaiseLevel(int(level)); err != nil {
+		return err
+	}
+	return r.Set.Open(t.Name, j.id, dir, r.Settings(t), j.action != reopen, r.Now())
+}
+
+// removeLogs clears the folders of a batch's remove and replace jobs. Readers
+// keep the files they have open; the directory's janitor unlinks the rest.
+func (r *Reconciler) removeLogs(dir *storage.Dir, batch []*job) {
+	jobs := slices.DeleteFunc(slices.Clone(batch), func(j *job) bool { return j.action != remove && j.action != replace })
+	if len(jobs) == 0 {
+		return
+	}
+	r.parallel(len(jobs), func(i int) {
+		if j := jobs[i]; r.Set.Replica(j.id) != nil {
+			if err := r.Set.Drop(j.id); err != nil {
+				r.Log.Warn("a removed replica did not close cleanly", "topic", j.topic.Name, "part", j.id.Partition, "err", err)
+			}
+		}
+	})
+	err := r.onDisk(dir, func() error {
+		var ids []wire.PartitionID
+		for _, j := range jobs {
+			if j.orphan != "" {
+				if err := dir.Orphan(j.orphan); err != nil {
+					return err
+				}
+			}
+			ids = append(ids, j.id)
+		}
+		if err := dir.Delete(ids...); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return nil
+	})
+	for _, j := range jobs {
+		j.err = err
+	}
+}
+
+// stalledAfter is how long a disk may hold up one call before its replicas give
+// up leadership.
+const stalledAfter = 5 * time.Second
+
+// unhealthy reports whether the directory has failed or is stalled.
+func (d *disk) unhealthy(now time.Duration) bool {
+	if oldest, _ := d.dir.Waiting(); oldest == 0 || oldest != d.waiting {
+		d.waiting, d.waitingSince = oldest, now
+	}
+	return d.dir.Failed() != nil || now-d.waitingSince >= stalledAfter
+}

@@ -1,0 +1,73 @@
+package reconcile
+
+import (
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// sortFound decides on each folder that a directory held at startup. Only a
+// committed deletion or reassignment removes files. Other folders that the
+// metadata does not place here are kept as orphans.
+func (r *Reconciler) sortFound(d *disk, image *coord.Image) error {
+	for _, found := range d.dir.Partitions() {
+		if found.ID.Topic == wire.MetadataTopic {
+			continue
+		}
+		at, t := r.expected(d, image, found.Path)
+		state := image.Partition(found.ID)
+		var err error
+		switch {
+		case t != nil && found.Err != nil:
+			r.note("%s cannot be opened: %v", found.Path, found.Err)
+			d.found[at] = found
+		case t != nil && found.ID.Topic == t.ID:
+			d.found[at] = found
+			r.replicas[found.ID] = &replica{id: found.ID, topic: t, disk: d}
+		case found.Err == nil && image.Deleted(found.ID.Topic):
+			r.note("%s belongs to a deleted topic: removed", found.Path)
+			err = d.dir.Delete(found.ID)
+		case found.Err == nil && image.Level() > coord.Level1 && state != nil && !state.HasReplica(r.self):
+			r.note("%s was moved to other brokers: removed", found.Path)
+			err = d.dir.Delete(found.ID)
+		case mem.Mutant("stray directory deleted"):
+			err = d.dir.FS().RemoveAll(found.Path)
+		default:
+			err = d.dir.Orphan(found.Path)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// expected returns the topic whose partition belongs in folder, or nil.
+func (r *Reconciler) expected(d *disk, image *coord.Image, folder string) (place, *coord.Topic) {
+	name, parent := path.Base(folder), path.Dir(folder)
+	at := place{topic: path.Base(parent)}
+	if _, err := fmt.Sscanf(name, "partition-%d", &at.partition); err != nil || name != fmt.Sprintf("partition-%04d", at.partition) {
+		return at, nil
+	}
+	t := image.Topic(at.topic)
+	if path.Base(path.Dir(parent)) == "internal" {
+		at.topic, t = "@"+strings.TrimPrefix(at.topic, "@"), nil
+		for other := range image.AllTopics() {
+			if other.Name == at.topic {
+				t = other
+				break
+			}
+		}
+	}
+	if t == nil || at.partition < 0 || int(at.partition) >= len(t.States) {
+		return at, nil
+	}
+	if dir, _ := t.States[at.partition].Dir(r.self); dir != d.dir.ID() {
+		return at, nil
+	}
+	return at, t
+}

@@ -1,0 +1,199 @@
+package reconcile
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// A phase is a stage in the broker's membership:
+//
+//	idle → recovering → (unregistered →) registering → unfencing → serving → stopping
+type phase uint8
+
+const (
+	idle         phase = iota
+	recovering         // the logs found on disk are being opened
+	unregistered       // serving at feature level 1
+	registering
+	unfencing
+	serving
+	stopping
+)
+
+// drainTimeout bounds how long a handover waits for writes in flight.
+const drainTimeout = 500 * time.Millisecond
+
+// assigns reports whether the roles in the image are meant for this process.
+// Before registration they belong to the previous one.
+func (r *Reconciler) assigns() bool { return r.phase >= unfencing }
+
+func (r *Reconciler) enter(p phase) {
+	r.phase = p
+	r.Wake()
+}
+
+func (r *Reconciler) advancePhase() {
+	self, s := r.image.Broker(r.self), &r.senders.lifecycle
+	settled := len(r.changing) == 0 && !slices.ContainsFunc(r.disks, func(d *disk) bool { return d.running })
+	switch r.phase {
+	case recovering, unregistered:
+		if settled && r.image.Level() > coord.Level1 {
+			r.enter(registering)
+		} else if settled && r.phase == recovering && r.markRecovered() {
+			r.enter(unregistered)
+		}
+	case registering:
+		if self != nil && self.Incarnation == r.Registration.Incarnation {
+			r.registered(self.Epoch)
+		} else if r.free(s) {
+			r.register(self)
+		}
+	case unfencing:
+		if !self.Fenced {
+			r.enter(serving) // from now on the failure detector unfences
+		} else if r.free(s) {
+			r.send(s, coord.UnfenceBroker{Node: r.self, Epoch: r.Epoch()}, nil)
+		}
+	case serving:
+		if r.free(s) && slices.ContainsFunc(r.Registration.Listeners, func(l coord.Listener) bool { return self.Addr(l.Name) != l.Addr }) {
+			r.send(s, coord.RegisterBroker{Registration: r.Registration, Previous: self.Epoch}, nil)
+		}
+	case stopping:
+		if r.stopped != nil {
+			r.finishHandOver(self)
+		}
+	}
+	if r.ready != nil && settled && (r.phase == unregistered || r.phase == serving && !r.senders.replicas.busy) {
+		r.ready()
+		r.ready = nil
+	}
+}
+
+func (r *Reconciler) register(previous *coord.Broker) {
+	cmd := coord.RegisterBroker{Registration: r.Registration}
+	if previous != nil {
+		cmd.Previous = previous.Epoch
+	}
+	upgrading := r.ready == nil // this process has led its logs all along
+	for _, id := range sorted(r.replicas) {
+		if p := r.replicas[id].p; p == nil || !upgrading && !p.Trusted() {
+			cmd.Untrusted = append(cmd.Untrusted, id)
+		}
+	}
+	r.send(&r.senders.lifecycle, cmd, func(err error) {
+		if code := wire.CodeOf(err); code == wire.CodeDiskFull && !upgrading && r.Coord.Controller() == r.self {
+			r.fail(fmt.Errorf("register node %d: %w: %w", r.self, err, syscall.ENOSPC))
+		} else if err != nil && !code.Retriable() && code != wire.CodeConflict {
+			r.fail(fmt.Errorf("register node %d: %w", r.self, err))
+		}
+	})
+}
+
+// registered clears the distrust that the controller now knows of. It waits for
+// the disks, which is harmless while the broker has no roles.
+func (r *Reconciler) registered(epoch int64) {
+	r.epoch.Store(epoch)
+	if !r.eachDir(func(d *storage.Dir) error { return d.RaiseLevel(int(r.image.Level())) }) {
+		return
+	}
+	if err := r.Set.Registered(epoch); err != nil {
+		r.Log.Warn("some replicas will be untrusted again after a restart", "err", err)
+	}
+	if !r.markRecovered() {
+		return
+	}
+	for id := range r.replicas {
+		r.dirty[id] = true
+	}
+	r.enter(unfencing)
+}
+
+func (r *Reconciler) markRecovered() bool { return r.eachDir((*storage.Dir).Recovered) }
+
+// eachDir calls f for each healthy directory. It returns false if the broker
+// cannot continue.
+func (r *Reconciler) eachDir(f func(*storage.Dir) error) bool {
+	for _, d := range r.Dirs {
+		if d.Failed() != nil {
+			continue
+		}
+		if err := f(d); err != nil && !r.DirError(d, err) {
+			r.fail(err)
+			return false
+		}
+	}
+	return true
+}
+
+// checkIncarnation ends a process whose node id is no longer its own.
+func (r *Reconciler) checkIncarnation() {
+	if !r.assigns() {
+		return
+	}
+	if self := r.image.Broker(r.self); self == nil {
+		r.fail(fmt.Errorf("node %d: %w", r.self, ErrRemoved))
+	} else if self.Incarnation != r.Registration.Incarnation {
+		r.fail(fmt.Errorf("another process has registered as node %d", r.self))
+	}
+}
+
+// ErrRemoved says that the cluster has decommissioned this broker.
+var ErrRemoved = errors.New("removed from the cluster")
+
+func (r *Reconciler) fail(err error) {
+	r.phase = idle
+	r.Fatal(err)
+}
+
+// Advertise registers the address of a listener.
+func (r *Reconciler) Advertise(name, addr string) {
+	r.post(func() {
+		others := slices.DeleteFunc(slices.Clone(r.Registration.Listeners), func(l coord.Listener) bool { return l.Name == name })
+		r.Registration.Listeners = append(others, coord.Listener{Name: name, Addr: addr})
+	})
+}
+
+// HandOver lets the writes in flight commit, then has the controller move this
+// broker's leaderships and remove it from every ISR. done is not called while
+// there is no controller, so the caller needs a timeout.
+func (r *Reconciler) HandOver(done func()) {
+	r.post(func() {
+		if !r.assigns() {
+			done()
+			return
+		}
+		r.phase = stopping
+		var left atomic.Int64
+		drained := func() {
+			if left.Add(-1) == 0 {
+				r.post(func() { r.stopped = done })
+			}
+		}
+		left.Store(1)
+		for _, id := range sorted(r.replicas) {
+			if rep := r.replicas[id]; rep.leads && len(rep.assigned.ISR) > 1 {
+				left.Add(1)
+				rep.p.Drain(drainTimeout, drained)
+			}
+		}
+		drained()
+	})
+}
+
+// finishHandOver runs in each pass after the leaders have drained.
+func (r *Reconciler) finishHandOver(self *coord.Broker) {
+	if s := &r.senders.lifecycle; self.Stopping || self.Fenced {
+		r.stopped()
+		r.stopped = nil
+	} else if r.free(s) {
+		r.send(s, coord.StopBroker{Node: r.self, Epoch: r.Epoch()}, nil)
+	}
+}

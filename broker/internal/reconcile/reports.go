@@ -1,0 +1,152 @@
+package reconcile
+
+import (
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+// retryAfter is the pause after a command failed, and before an unchanged report
+// is repeated.
+const retryAfter = 50 * time.Millisecond
+
+// A sender has at most one command in flight.
+type sender struct {
+	busy      bool
+	notBefore time.Duration
+}
+
+func (r *Reconciler) free(s *sender) bool { return !s.busy && r.Now().Mono >= s.notBefore }
+
+// send submits cmd. done may be nil; it runs in a later pass.
+func (r *Reconciler) send(s *sender, cmd coord.Command, done func(error)) {
+	s.busy = true
+	before := r.image.Version()
+	r.Coord.Submit(cmd, func(_ coord.Result, err error) {
+		r.post(func() {
+			s.busy = false
+			if err != nil || r.Coord.Image().Version() == before {
+				s.notBefore = r.Now().Mono + retryAfter
+				r.retryAt = s.notBefore
+			}
+			if done != nil {
+				done(err)
+			}
+		})
+	})
+}
+
+func (r *Reconciler) nextPass() time.Duration {
+	now := r.Now().Mono
+	if r.retryAt > now {
+		return r.retryAt
+	}
+	return now + checkEvery
+}
+
+func (r *Reconciler) report() {
+	r.sendProposals()
+	r.reportDirs()
+	r.reportReplicas()
+}
+
+type proposal struct {
+	change repl.ISRChange
+	done   func(error)
+}
+
+// ProposeISR sends a leader's ISR change to the controller, batched with those
+// of other partitions. Each leader has at most one outstanding.
+func (r *Reconciler) ProposeISR(c repl.ISRChange, done func(error)) {
+	r.post(func() { r.proposals = append(r.proposals, proposal{c, done}) })
+}
+
+func (r *Reconciler) sendProposals() {
+	if len(r.proposals) == 0 || !r.free(&r.senders.isr) {
+		return
+	}
+	cmd := coord.AlterISR{Node: r.self, Epoch: r.Epoch()}
+	included := idSet{}
+	var batch []proposal
+	r.proposals = slices.DeleteFunc(r.proposals, func(p proposal) bool {
+		if len(batch) == coord.MaxBatch || included[p.change.ID] {
+			return false
+		}
+		c := coord.ISRChange{ID: p.change.ID, LeaderEpoch: p.change.LeaderEpoch, PartitionEpoch: p.change.PartitionEpoch}
+		for _, m := range p.change.ISR {
+			c.ISR = append(c.ISR, coord.Member{Node: m.Node, Epoch: m.BrokerEpoch})
+		}
+		included[c.ID], batch, cmd.Changes = true, append(batch, p), append(cmd.Changes, c)
+		return true
+	})
+	r.send(&r.senders.isr, cmd, func(err error) {
+		if err != nil {
+			// Never definite: an earlier attempt at the same change may yet commit.
+			err = wire.Errorf(wire.CodeTimeout, "change the ISR: %v", err)
+		}
+		for _, p := range batch {
+			p.done(err)
+		}
+	})
+}
+
+func (r *Reconciler) reportDirs() {
+	cmd, differs := coord.SetFailedDirs{Node: r.self, Epoch: r.Epoch()}, false
+	for _, dir := range r.image.Broker(r.self).Dirs {
+		d := r.disk(dir.ID)
+		failed := d == nil || d.unhealthy(r.Now().Mono)
+		if failed {
+			cmd.Dirs = append(cmd.Dirs, dir.ID)
+		}
+		differs = differs || failed != dir.Failed
+	}
+	if differs && r.free(&r.senders.dirs) {
+		r.send(&r.senders.dirs, cmd, nil)
+	}
+}
+
+// reportReplicas takes broken replicas out of their ISR, and gives the log ends
+// that an election is waiting for.
+func (r *Reconciler) reportReplicas() {
+	if !r.free(&r.senders.replicas) {
+		return
+	}
+	var leave []wire.PartitionID
+	var ends []coord.LogEnd
+	for _, id := range sorted(r.reporting) {
+		rep, state := r.replicas[id], r.image.Partition(id)
+		switch {
+		case len(leave) == coord.MaxBatch || len(ends) == coord.MaxBatch || r.changing[id]:
+		case rep == nil || state == nil || rep.busy || rep.p == nil && rep.err == nil:
+			delete(r.reporting, id)
+		case state.AwaitsLogEnd(r.self):
+			end := coord.LogEnd{ID: id, LeaderEpoch: state.LeaderEpoch, LastEpoch: wire.NoEpoch, End: -1}
+			if !rep.broken() {
+				end.LastEpoch, end.End = rep.p.IntactEnd()
+			}
+			ends = append(ends, end)
+		case rep.unfit || rep.broken() && state.InSync(r.self) && len(state.ISR)+len(state.ELR) > 1:
+			leave, rep.unfit = append(leave, id), false
+		default:
+			delete(r.reporting, id)
+		}
+	}
+	if len(ends) > 0 {
+		r.send(&r.senders.replicas, coord.ReportLogEnds{Node: r.self, Epoch: r.Epoch(), Ends: ends}, nil)
+	} else if len(leave) > 0 {
+		r.send(&r.senders.replicas, coord.LeaveISR{Node: r.self, Epoch: r.Epoch(), Partitions: leave}, func(err error) {
+			if err != nil {
+				return
+			}
+			// If no other replica could take over, the next sweep tries again.
+			for _, id := range leave {
+				delete(r.reporting, id)
+			}
+		})
+	}
+}
+
+func (rep *replica) broken() bool { return rep.p == nil || rep.p.View().Err != nil }

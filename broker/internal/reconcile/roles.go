@@ -1,0 +1,161 @@
+package reconcile
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+// A replica is this broker's copy of one partition.
+type replica struct {
+	id    wire.PartitionID
+	topic *coord.Topic    // the version whose settings p has
+	disk  *disk           // nil while its directory is not here
+	p     *repl.Partition // nil unless open
+	err   error           // why it is not open
+	busy  bool            // a disk job runs for it
+
+	assigned *coord.Partition // the state last given to p
+	leads    bool
+	ledEpoch wire.Epoch
+	unfit    bool // it leads, and asks to be relieved
+}
+
+// reconcile takes one replica a step towards what the image says.
+func (r *Reconciler) reconcile(id wire.PartitionID) {
+	rep := r.replicas[id]
+	if rep == nil || rep.busy {
+		return // the end of its job marks it again
+	}
+	state := r.image.Partition(id)
+	dir, wanted := wire.UUID{}, false
+	if state != nil {
+		dir, wanted = state.Dir(r.self)
+	}
+	r.reporting[id] = true
+	switch d := r.disk(dir); {
+	case rep.disk != nil && rep.disk != d:
+		r.stepDown(rep)
+		r.enqueue(rep.disk, rep, remove)
+	case !wanted:
+		delete(r.replicas, id)
+		r.setFailure(id, nil)
+	case d == nil:
+		if rep.err == nil {
+			r.opened(rep, fmt.Errorf("data directory %v of %s/%d is not here", dir, rep.topic.Name, id.Partition))
+		}
+	case rep.p != nil:
+		r.assign(rep, state)
+	case rep.err == nil || rep.disk == nil:
+		r.open(d, rep)
+	case r.assigns() && replaceable(rep.err) && state.Leader != wire.NoNode && !state.InSync(r.self) && !slices.Contains(state.ELR, r.self):
+		r.enqueue(d, rep, replace) // the leader has every committed record
+	}
+}
+
+// open schedules the recovery or creation of a log.
+func (r *Reconciler) open(d *disk, rep *replica) {
+	found, ok := d.found[place{rep.topic.Name, rep.id.Partition}]
+	switch {
+	case ok && found.Err != nil:
+		rep.disk = d
+		r.opened(rep, lostError{found.Err})
+	case ok && found.ID == rep.id:
+		r.enqueue(d, rep, reopen)
+	case d.dir.Known(rep.id):
+		rep.disk = d
+		r.opened(rep, lostError{fmt.Errorf("the files of %s/%d are gone from %s, which its recovery points name", rep.topic.Name, rep.id.Partition, d.dir.Path())})
+	case r.assigns() || r.image.Level() == coord.Level1:
+		// Not before registration has reported the log as missing: after another
+		// crash, an empty log would pass for a complete one.
+		r.enqueue(d, rep, create)
+	}
+}
+
+// A lostError says that a replica's files are missing or unrecognizable.
+type lostError struct{ error }
+
+// replaceable reports whether only a new copy can cure a failure to open.
+func replaceable(err error) bool {
+	return errors.As(err, new(lostError)) || errors.Is(err, wire.ErrCorrupt)
+}
+
+func (r *Reconciler) opened(rep *replica, err error) {
+	rep.p, rep.err, rep.assigned = nil, err, nil
+	if err == nil {
+		rep.p = r.Set.Replica(rep.id)
+	}
+	r.setFailure(rep.id, err)
+	r.Opened(rep.topic.Name, rep.id, rep.p, err)
+}
+
+// assign gives an open replica its settings and role.
+func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
+	t := r.image.TopicByID(rep.id.Topic)
+	changed := t.Config != rep.topic.Config
+	if rep.topic = t; changed {
+		rep.p.Configure(r.Settings(t))
+	}
+	if !r.assigns() || rep.assigned == state && !changed {
+		return
+	}
+	if state.Leader != r.self || state.LeaderEpoch != rep.ledEpoch {
+		r.stepDown(rep)
+	}
+	rep.assigned = state
+	rep.p.Assign(repl.Assignment{
+		Leader: state.Leader, LeaderEpoch: state.LeaderEpoch, PartitionEpoch: state.PartitionEpoch,
+		Replicas: state.Replicas, ISR: state.ISR, MinISR: int(t.Config.MinISR), UncleanEpoch: state.LossEpoch,
+	})
+	r.changing[rep.id] = true
+}
+
+// confirmRoles finds the replicas whose new role has taken effect.
+func (r *Reconciler) confirmRoles() {
+	for _, id := range sorted(r.changing) {
+		rep := r.replicas[id]
+		v, leads := rep.p.View(), rep.assigned.Leader == r.self
+		if v.Err == nil && (v.Leading != leads || leads && v.Epoch != rep.assigned.LeaderEpoch) {
+			continue
+		}
+		delete(r.changing, id)
+		if leads && v.Err == nil && !rep.leads {
+			rep.leads, rep.ledEpoch = true, v.Epoch
+			r.announce(rep)
+		}
+	}
+}
+
+func (r *Reconciler) stepDown(rep *replica) {
+	delete(r.changing, rep.id)
+	rep.assigned, rep.unfit = nil, false
+	if rep.leads {
+		rep.leads = false
+		r.announce(rep)
+	}
+}
+
+func (r *Reconciler) announce(rep *replica) {
+	if r.hooks.Leadership != nil {
+		r.hooks.Leadership(rep.id, rep.ledEpoch, rep.leads)
+	}
+}
+
+// Observe takes the events of the replica set.
+func (r *Reconciler) Observe(e repl.Event) {
+	switch e.Kind {
+	case repl.BecameLeader, repl.SteppedDown, repl.DirectoryFailed:
+		r.Wake()
+	case repl.PartitionOffline, repl.LeaderUnfit:
+		r.post(func() {
+			if rep := r.replicas[e.ID]; rep != nil {
+				rep.unfit = e.Kind == repl.LeaderUnfit && rep.assigned != nil && rep.assigned.Leader == r.self
+				r.reporting[e.ID] = true
+			}
+		})
+	}
+}

@@ -1,0 +1,89 @@
+package reconcile
+
+import (
+	"slices"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// sweep does the periodic work: it retries replicas that lacked disk space or
+// descriptors, and tells the controller which deleted topics are gone from here.
+func (r *Reconciler) sweep() {
+	now := r.Now().Mono
+	if now < r.nextSweep || r.phase != serving && r.phase != unregistered {
+		return
+	}
+	r.nextSweep = now + sweepEvery
+	for id, rep := range r.replicas {
+		if !rep.busy && rep.broken() {
+			r.dirty[id] = true
+			if storage.Shortage(rep.err) {
+				rep.err = nil
+			}
+		}
+	}
+	s, image := &r.senders.deletions, r.image
+	topics := slices.DeleteFunc(slices.Clone(image.DeletedTopics()), func(t *coord.Topic) bool { return !r.mayConfirm(t) })
+	if len(topics) == 0 || !r.free(s) {
+		return
+	}
+	s.busy = true
+	r.disks[0].queue.Submit(func() {
+		var gone []wire.TopicID
+		for _, t := range topics {
+			if len(gone) < coord.MaxBatch && !r.holds(t) {
+				gone = append(gone, t.ID)
+			}
+		}
+		r.post(func() { r.confirmDeleted(gone) })
+	}, nil)
+}
+
+// mayConfirm reports whether the controller is waiting for this broker to
+// confirm the deletion of t, and no log of t is open or being opened.
+func (r *Reconciler) mayConfirm(t *coord.Topic) bool {
+	level1 := r.image.Level() == coord.Level1
+	for n, p := range t.States {
+		if level1 && !p.HasReplica(r.self) || r.replicas[wire.PartitionID{Topic: t.ID, Partition: int32(n)}] != nil {
+			return false
+		}
+	}
+	return level1 || slices.Contains(t.Holders, r.self)
+}
+
+// holds reports whether a directory may still hold files of t. A directory that
+// is absent may, unless it is lost for good.
+func (r *Reconciler) holds(t *coord.Topic) bool {
+	checked := map[wire.UUID]bool{}
+	for _, p := range t.States {
+		id, ok := p.Dir(r.self)
+		if !ok || checked[id] {
+			continue
+		}
+		checked[id] = true
+		if d := r.disk(id); d != nil {
+			if d.dir.Failed() != nil {
+				return true
+			}
+			if held, err := d.dir.Holds(t.ID); held || err != nil {
+				return true
+			}
+		} else if slices.ContainsFunc(r.Registration.Dirs, func(d coord.BrokerDir) bool { return d.ID == id }) {
+			return true
+		}
+	}
+	return false
+}
+
+func (r *Reconciler) confirmDeleted(gone []wire.TopicID) {
+	s := &r.senders.deletions
+	switch s.busy = false; {
+	case len(gone) == 0:
+	case r.image.Level() == coord.Level1:
+		r.send(s, coord.ForgetTopics{IDs: gone}, nil)
+	default:
+		r.send(s, coord.ConfirmDeleted{Node: r.self, IDs: gone}, nil)
+	}
+}
