@@ -123,12 +123,18 @@ func (b *Broker) listenerAddr(node wire.NodeID, listener string) string {
 // listener that it came by. It is "" if the node has none.
 func (b *Broker) nodeAddr(c *wire.Call, node wire.NodeID) string {
 	switch tenant := b.session(c).tenant; {
-	case node == b.config.Node && len(b.Image().Brokers()) < 2:
-		return b.addressFor(c)
 	case tenant != "":
 		return b.listenerAddr(node, coord.TenantListener(tenant))
 	case c.Encrypted():
 		return b.listenerAddr(node, coord.ListenerTLS)
 	}
 	return b.listenerAddr(node, coord.ListenerClient)
+}
+
+// address returns this broker's address for plaintext or TLS clients.
+func (b *Broker) address(encrypted bool) string {
+	if encrypted {
+		return b.listenerAddr(b.config.Node, coord.ListenerTLS)
+	}
+	return b.listenerAddr(b.config.Node, coord.ListenerClient)
 }

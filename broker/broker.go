@@ -20,9 +20,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/reconcile"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -54,6 +56,15 @@ type Env struct {
 	Stop   <-chan struct{}
 	// Manual says that no goroutine is started: things happen in Turn only.
 	Manual bool
+	// Connect replaces Listen and Dial in a manual broker. It calls done once and
+	// does not block. The requests of other nodes go to ServePeerCall.
+	Connect func(addr string, done func(PeerConn, error))
+	// Yield is called while the New of a manual broker waits. It lets the world and
+	// b take steps, and returns false to abort the start. Without it New takes the
+	// steps itself, which suffices for a single node.
+	Yield func(b *Broker) bool
+	// Level is the feature level of a cluster that this broker founds; 0: the newest.
+	Level coord.Level
 }
 
 // NewEnv returns the real world.
@@ -84,7 +95,7 @@ type Broker struct {
 	coord *coord.Coord
 	set   *repl.Set
 	wheel *mem.Wheel
-	hosts hosts // what of the metadata is true on disk here
+	cluster
 
 	features
 	work       *work.Set
@@ -92,13 +103,11 @@ type Broker struct {
 	endpoints  map[wire.API]*endpoint
 	socketless session // of calls without a connection
 
-	searches *mem.Budget            // look-ups of records by the console
-	addr     atomic.Pointer[string] // told to clients
+	searches *mem.Budget // look-ups of records by the console
 
 	followers atomic.Int32 // of the events
 
 	secure *secure // nil: TLS is not configured
-	peers  *peers  // nil: this node is alone
 	server *wire.Server
 	state  atomic.Int32  // begins, serves or ends
 	took   time.Duration // the start
@@ -136,7 +145,9 @@ func New(c Config, e Env) (*Broker, error) {
 	if err := b.openServices(); err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
-	b.metadataChanged(b.Image())
+	if err := b.connectServices(); err != nil {
+		return nil, errors.Join(err, b.Close())
+	}
 	b.took = b.time().Mono - began
 	if e.Manual {
 		b.state.Store(serves)
@@ -192,6 +203,9 @@ func (b *Broker) Set() *repl.Set { return b.set }
 // Image returns the newest metadata.
 func (b *Broker) Image() *coord.Image { return b.coord.Image() }
 
+// Quorum returns this node's view of the Raft group that keeps the metadata.
+func (b *Broker) Quorum() raft.Status { return b.coord.Status() }
+
 // Stats returns the counters of the server's connections.
 func (b *Broker) Stats() wire.ServerStats { return b.server.Stats() }
 
@@ -201,7 +215,7 @@ func (b *Broker) Recovery() []string {
 	for _, d := range b.dirs {
 		lines = append(lines, d.Report()...)
 	}
-	return append(lines, b.hosts.report()...)
+	return append(lines, b.replicas.Notes()...)
 }
 
 // Run serves on ln, which may be nil after ServeTLS, and on the listeners of the
@@ -212,15 +226,10 @@ func (b *Broker) Run(ctx context.Context, ln net.Listener, tenants ...net.Listen
 	// The loops outlive the connections: what is in flight needs them.
 	loops, stop := context.WithCancel(context.Background())
 	defer stop()
-	watching, unwatch := context.WithCancel(context.Background())
-	defer unwatch() // last of all: whatever is left to do may meet a disk that hangs
-	go b.set.Run(watching)
-	if b.peers == nil {
-		b.loop(func() { b.report(b.coord.Run(loops)) })
-	}
+	b.runSet()
+	defer b.stopSet() // last, since it notices a disk that hangs
 	go b.runLog(loops)
 	defer b.logLast()
-	b.loop(func() { b.runHosts(loops) })
 	b.loop(func() { b.work.Run(loops) })
 	b.runServices(loops)
 	b.state.Store(serves)
@@ -234,6 +243,13 @@ func (b *Broker) Run(ctx context.Context, ln net.Listener, tenants ...net.Listen
 	}
 	b.state.Store(ends)
 	b.event(EventStop, slog.Any("why", cmp.Or(failure, errAsked)))
+	if failure == nil {
+		handedOver := make(chan struct{})
+		b.HandOver(func() { close(handedOver) })
+		<-handedOver
+	} else if errors.Is(failure, reconcile.ErrRemoved) {
+		failure = nil
+	}
 	drain, cancel := context.WithTimeout(context.Background(), b.config.DrainTimeout)
 	defer cancel()
 	b.drainServices()
@@ -257,16 +273,15 @@ func (b *Broker) serve(ln net.Listener, tenants []net.Listener) (served <-chan e
 	ended := make(chan error, 2+len(tenants))
 	for i, t := range b.config.Tenants {
 		l := listener{t.Name, cmp.Or(t.Advertise, tenants[i].Addr().String())}
+		b.advertise(coord.TenantListener(t.Name), l.addr)
 		go func() { ended <- b.serveClients(tenants[i], l, t.TLS) }()
 	}
 	if ln != nil {
-		addr := cmp.Or(b.config.Advertise, ln.Addr().String())
-		b.addr.Store(&addr)
+		b.advertise(coord.ListenerClient, cmp.Or(b.config.Advertise, ln.Addr().String()))
 		go func() { ended <- b.serveClients(ln, listener{}, false) }()
 	}
 	if s := b.secure; s != nil && s.ln != nil {
-		addr := cmp.Or(b.config.TLSAdvertise, s.ln.Addr().String())
-		s.addr.Store(&addr)
+		b.advertise(coord.ListenerTLS, cmp.Or(b.config.TLSAdvertise, s.ln.Addr().String()))
 		go func() { ended <- b.serveClients(s.ln, listener{}, true) }()
 	}
 	return ended
@@ -335,8 +350,9 @@ func (b *Broker) Fatal() error {
 // writes the clean marks last.
 func (b *Broker) Close() error {
 	b.closeServices()
-	if b.peers != nil {
-		b.peers.close()
+	b.stopCluster()
+	if b.stopSet != nil {
+		defer b.stopSet()
 	}
 	ends := b.set.Close()
 	end, err := b.coord.Close()
@@ -362,8 +378,9 @@ func (b *Broker) Close() error {
 
 // abandon gives up the directories without a clean mark.
 func (b *Broker) abandon() {
-	if b.peers != nil {
-		b.peers.close()
+	b.stopCluster()
+	if b.stopSet != nil {
+		defer b.stopSet()
 	}
 	b.logLast()
 	if b.endEvents != nil {

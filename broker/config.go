@@ -14,47 +14,53 @@ import (
 // the same meaning in the configuration file, a flag and an environment
 // variable, see Keys.
 type Config struct {
-	DataDirs       []string    // the first holds the metadata log, unless MetadataDir does
-	MetadataDir    string      // for the metadata log and nothing else; empty: the first of DataDirs
-	LostDirs       []wire.UUID // ids of data directories that will not come back: empty ones may take their place
-	Listen         string      // host:port for plaintext; port 0 picks a free one; empty: none
-	Advertise      string      // address told to clients; empty: the one listened on
-	TLSListen      string      // host:port for TLS; empty: none
-	TLSAdvertise   string      // what Advertise is for those who came by TLS
-	TLSCert        string      // a path or credential:NAME, of PEM, like the two below
-	TLSKey         string
-	TLSClientCA    string // whose certificates clients must present; empty: they need none
-	PeerCA         string // whose certificates the nodes show each other; empty: they talk in plaintext
-	HTTP           string // host:port of the operator's view; empty: none
-	HTTPPprof      bool   // profiles are served there, too
-	HTTPRecords    string // who may see records there: local, on or off
-	Node           wire.NodeID
-	PeerListen     string     // host:port for the other nodes; empty: this node's address in Peers
-	Peers          []PeerAddr // all nodes that keep the metadata, this one included, by number; none: this one alone
-	Tenants        []Tenant   // each with a listener of its own
-	MaxConnections int
-	AcceptRate     int           // connections accepted a second; 0: as many as come
-	Memory         int64         // bytes of requests held at once over all connections
-	ConnMemory     int64         // of it, by one connection
-	Connection     Rates         // of each connection
-	Tenant         Rates         // of all connections by one listener together
-	Topic          Rates         // of each topic on this node, unless its settings say otherwise
-	CreateRate     int           // partitions made a second, for all clients together; 0: no bound
-	IdleTimeout    time.Duration // a connection with nothing in flight for this long is closed
-	DrainTimeout   time.Duration // how long a stop waits for requests in flight
-	Reserve        int64         // bytes kept allocated in each data directory for work that must go on when it is full
-	Flushers       int           // fdatasync calls at once in each data directory
-	FlushSlow      time.Duration // a flush that takes longer makes its directory slow, an event
-	FlushLost      time.Duration // a flush that takes longer takes its directory offline
-	DirtyLimit     int64         // bytes of a data directory that may wait for its disk; 0: any number
-	CatchUpRate    int64         // bytes a second read from each disk for readers far behind, while others produce; 0: unlimited
-	ScrubRate      int64         // bytes a second that each data directory's scrub reads; 0: there is none
-	ScrubEvery     time.Duration // its passes begin at most so often
-	DiskSlow       time.Duration // while an append or flush takes longer nothing is produced to its directory
-	Disk           Marks
-	ReadWorkers    int    // concurrent disk reads per data directory; 0: 2
-	LockMemory     bool   // lock the executable in memory
-	LogLevel       string // debug, info, warn or error
+	DataDirs         []string    // the first holds the metadata log, unless MetadataDir does
+	MetadataDir      string      // for the metadata log and nothing else; empty: the first of DataDirs
+	LostDirs         []wire.UUID // ids of data directories that will not come back: empty ones may take their place
+	Listen           string      // host:port for plaintext; port 0 picks a free one; empty: none
+	Advertise        string      // address told to clients; empty: the one listened on
+	TLSListen        string      // host:port for TLS; empty: none
+	TLSAdvertise     string      // what Advertise is for those who came by TLS
+	TLSCert          string      // a path or credential:NAME, of PEM, like the two below
+	TLSKey           string
+	TLSClientCA      string // whose certificates clients must present; empty: they need none
+	PeerCA           string // whose certificates the nodes show each other; empty: they talk in plaintext
+	HTTP             string // host:port of the operator's view; empty: none
+	HTTPPprof        bool   // profiles are served there, too
+	HTTPRecords      string // who may see records there: local, on or off
+	Node             wire.NodeID
+	PeerListen       string     // host:port for the other nodes; empty: this node's address in Peers
+	Peers            []PeerAddr // all nodes that keep the metadata, this one included, by number; none: this one alone
+	PeerAdvertise    string     // peer address told to other brokers; empty: the one in Peers, or PeerListen
+	Join             string     // peer address of any member, for a broker that is not in Peers
+	ReplicaListen    string     // host:port for replication; empty: it shares the peer listener
+	ReplicaAdvertise string     // what PeerAdvertise is for ReplicaListen
+	Rack             string     // failure domain; replicas are spread over racks
+	Pool             string     // the broker pool that topics can ask for
+	Tenants          []Tenant   // each with a listener of its own
+	MaxConnections   int
+	AcceptRate       int           // connections accepted a second; 0: as many as come
+	Memory           int64         // bytes of requests held at once over all connections
+	ConnMemory       int64         // of it, by one connection
+	Connection       Rates         // of each connection
+	Tenant           Rates         // of all connections by one listener together
+	Topic            Rates         // of each topic on this node, unless its settings say otherwise
+	CreateRate       int           // partitions made a second, for all clients together; 0: no bound
+	IdleTimeout      time.Duration // a connection with nothing in flight for this long is closed
+	DrainTimeout     time.Duration // how long a stop waits for requests in flight
+	Reserve          int64         // bytes kept allocated in each data directory for work that must go on when it is full
+	Flushers         int           // fdatasync calls at once in each data directory
+	FlushSlow        time.Duration // a flush that takes longer makes its directory slow, an event
+	FlushLost        time.Duration // a flush that takes longer takes its directory offline
+	DirtyLimit       int64         // bytes of a data directory that may wait for its disk; 0: any number
+	CatchUpRate      int64         // bytes a second read from each disk for readers far behind, while others produce; 0: unlimited
+	ScrubRate        int64         // bytes a second that each data directory's scrub reads; 0: there is none
+	ScrubEvery       time.Duration // its passes begin at most so often
+	DiskSlow         time.Duration // while an append or flush takes longer nothing is produced to its directory
+	Disk             Marks
+	ReadWorkers      int    // concurrent disk reads per data directory; 0: 2
+	LockMemory       bool   // lock the executable in memory
+	LogLevel         string // debug, info, warn or error
 
 	// From says where settings come from, by key: the line of a file, a
 	// variable, a flag. Those that are missing are as the code that made the
@@ -97,12 +103,16 @@ func (c *Config) Check() error {
 	switch {
 	case slices.Contains(c.DataDirs, c.MetadataDir):
 		return fmt.Errorf("metadata-dir %s is in data-dir too; name it in one of them", c.MetadataDir)
-	case len(c.Peers) > 0 && !mine:
-		return fmt.Errorf("peers (%s) do not name this node, which is %d", joinPeers(c.Peers), c.Node)
+	case len(c.Peers) > 0 && !mine && c.PeerListen == "":
+		return fmt.Errorf("peers (%s) do not name this node, which is %d; a broker that is not a founding voter needs peer-listen", joinPeers(c.Peers), c.Node)
+	case c.Join != "" && len(c.Peers) > 0:
+		return fmt.Errorf("join and peers exclude each other: peers founds a cluster, join adds a broker to one")
+	case c.Join+c.PeerAdvertise+c.ReplicaListen != "" && !c.clustered():
+		return fmt.Errorf("join, peer-advertise and replica-listen require peer-listen")
+	case c.ReplicaAdvertise != "" && c.ReplicaListen == "":
+		return fmt.Errorf("replica-advertise requires replica-listen")
 	case c.HTTPPprof && !config.IsLoopback(c.HTTP):
 		return fmt.Errorf("http-pprof: http is %q; profiles are served on a loopback address only, such as 127.0.0.1:7480", c.HTTP)
-	case c.PeerListen != "" && len(c.Peers) == 0:
-		return fmt.Errorf("peer-listen without peers: a single broker has no peer listener")
 	case c.TLSListen == "" && slices.ContainsFunc(c.Tenants, func(t Tenant) bool { return t.TLS }):
 		return fmt.Errorf("tenant TLS requires tls-listen")
 	case c.Disk.Warn > c.Disk.Refuse || c.Disk.Refuse > c.Disk.Protect:
@@ -120,7 +130,7 @@ func (c *Config) checkListeners() error {
 		return fmt.Errorf("set listen or tls-listen, or no client can connect")
 	case c.Listen == "" && c.Advertise != "":
 		return fmt.Errorf("advertise without listen; for TLS clients set tls-advertise")
-	case c.PeerCA != "" && len(c.Peers) == 0:
+	case c.PeerCA != "" && !c.clustered():
 		return fmt.Errorf("peer-ca without peers: a single broker has no peer connections")
 	case c.TLSListen+c.PeerCA != "" && (c.TLSCert == "" || c.TLSKey == ""):
 		return fmt.Errorf("tls-listen and peer-ca need tls-cert and tls-key")

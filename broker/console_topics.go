@@ -199,7 +199,7 @@ func (b *Broker) listPartitions(r *http.Request) (any, error) {
 }
 
 func (b *Broker) showPartition(t *coord.Topic, n int, place coord.PartitionPlace) shownPartition {
-	d := b.describePartition(t, n, place)
+	d := b.describeReplica(b.Image(), wire.PartitionID{Topic: t.ID, Partition: int32(n)})
 	s := shownPartition{
 		Topic: t.Name, Partition: d.Partition, State: d.Code.Error(), Leader: d.Leader, Epoch: d.Epoch,
 		Start: d.Start, Committed: d.Committed, End: d.End, Bytes: d.Bytes,

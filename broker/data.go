@@ -23,7 +23,7 @@ const (
 func (b *Broker) dataService() (service, error) {
 	b.openAdmission()
 	c := dataplane.Config{
-		Image: b.Image, Partition: b.ledPartition, Dirs: b.dirs, Admission: b.admission, Memory: b.server.Budget, Work: b.work, Now: b.env.Now,
+		Image: b.Image, Resolve: b.barriers.Resolve, Partition: b.ledPartition, Dirs: b.dirs, Admission: b.admission, Memory: b.server.Budget, Work: b.work, Now: b.env.Now,
 		Parallelism: 1, IOWorkers: cmp.Or(b.config.ReadWorkers, defaultReadWorkers), MaxDelayed: maxDelayedFetches, CatchUpRate: b.config.CatchUpRate,
 	}
 	if !b.env.Manual {

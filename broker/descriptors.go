@@ -17,9 +17,9 @@ const otherFiles = 128
 // with the topics there are.
 func (b *Broker) descriptors() int {
 	partitions := 0
-	for _, t := range b.Image().Topics() {
-		for n := range t.Partitions {
-			if t.Partitions[n].Leader == b.config.Node {
+	for t := range b.Image().AllTopics() {
+		for _, p := range t.States {
+			if p.HasReplica(b.config.Node) {
 				partitions++
 			}
 		}

@@ -34,6 +34,16 @@ const (
 	EventRetentionHeld                           // topic, part, bytes: kept though old by a clock that jumped
 	EventCertificateLoaded                       // cert, expires
 	EventCertificateRefused                      // err: the old one stays
+	EventControllerChanged                       // node
+	EventBrokerFenced                            // node, epoch
+	EventBrokerUnfenced                          // node, epoch
+	EventLevelRaised                             // feature_level
+	EventLeaderChanged                           // topic, part, from, to (-1: none), epoch
+	EventISRChanged                              // topic, part, from, to
+	EventPossibleLoss                            // topic, part, epoch, offset: from which records may be lost
+	EventReplicaTruncated                        // topic, part, epoch, from, to (exclusive)
+	EventReplicaRepaired                         // topic, part, epoch, from, to (exclusive)
+	EventReplicationFailed                       // topic, part, epoch, err
 	endOfKinds
 )
 
@@ -66,6 +76,16 @@ var kinds = [endOfKinds]struct {
 	EventRetentionHeld:      {"retention_held", slog.LevelWarn, "retention waits, since the clock jumped and more than half of the partition seems old", true},
 	EventCertificateLoaded:  {"certificate_loaded", slog.LevelInfo, "certificate loaded", false},
 	EventCertificateRefused: {"certificate_refused", slog.LevelError, "the new certificate is of no use, the old one stays", false},
+	EventControllerChanged:  {"controller_changed", slog.LevelInfo, "controller changed", false},
+	EventBrokerFenced:       {"broker_fenced", slog.LevelWarn, "broker fenced", false},
+	EventBrokerUnfenced:     {"broker_unfenced", slog.LevelInfo, "broker in service", false},
+	EventLevelRaised:        {"level_raised", slog.LevelInfo, "feature level raised", false},
+	EventLeaderChanged:      {"leader_changed", slog.LevelInfo, "leader changed", true},
+	EventISRChanged:         {"isr_changed", slog.LevelInfo, "in-sync replicas changed", true},
+	EventPossibleLoss:       {"possible_loss", slog.LevelError, "elected a leader that may lack committed records", true},
+	EventReplicaTruncated:   {"replica_truncated", slog.LevelWarn, "replica truncated to its leader's log", true},
+	EventReplicaRepaired:    {"replica_repaired", slog.LevelInfo, "replica repaired from another broker", true},
+	EventReplicationFailed:  {"replication_failed", slog.LevelWarn, "replication failed", true},
 }
 
 // String returns the name used in /events.

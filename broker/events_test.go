@@ -188,7 +188,7 @@ func TestWhatIsNoted(t *testing.T) {
 	id := r.create("t", 2)
 	made := `"kind":"topic_created","fields":{"topic":"t","id":"` + fmt.Sprint(id) + `","partitions":2}`
 	f(start, made)
-	r.b.settleTopic(id) // again: nothing new
+	r.b.replicas.Wake() // again: nothing new
 	f(start, made)
 	r.write(id, 0, "a")
 	r.write(id, 0, "b")

@@ -377,7 +377,7 @@ func TestFetchHeld(t *testing.T) {
 	if len(r.b.Image().DeletedTopics()) != 1 {
 		t.Fatal("forgotten before the sweep")
 	}
-	r.b.sweep()
+	r.pass(20 * time.Second)
 	r.settle()
 	if len(r.b.Image().DeletedTopics()) != 0 {
 		t.Fatal("the topic is not forgotten")

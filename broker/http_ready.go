@@ -94,7 +94,7 @@ func dirError(d *storage.Dir) error {
 
 // leaderless reports whether no node is known to lead the metadata.
 func (b *Broker) leaderless() bool {
-	return b.peers != nil && b.coord.Status().Leader == raft.Peer{}
+	return b.config.clustered() && b.coord.Status().Leader == raft.Peer{}
 }
 
 // serveHealth says that the process lives and answers, not that any partition

@@ -75,7 +75,7 @@ func (b *Broker) recoveryPage(r *http.Request) (any, error) {
 	if q := askedOf(r); q.err != nil {
 		return nil, q.err
 	}
-	p := &recoveryPage{Took: b.took.String(), Partitions: []recovered{}, Damage: []damagedRange{}, Offline: b.offline(), Scrubs: b.scrubs(), Notes: b.hosts.report()}
+	p := &recoveryPage{Took: b.took.String(), Partitions: []recovered{}, Damage: []damagedRange{}, Offline: b.offline(), Scrubs: b.scrubs(), Notes: b.replicas.Notes()}
 	p.Notes = append([]string{}, p.Notes[:min(len(p.Notes), maxRecovered)]...)
 	b.eachDir(func(path string, d *storage.Dir) {
 		shown := recoveredDir{Path: path}
@@ -119,11 +119,11 @@ func showRecovered(r storage.RecoveryReport) recovered {
 func (b *Broker) offline() []offlinePartition {
 	all := []offlinePartition{}
 	for _, t := range b.Image().Topics() {
-		for n, at := range t.Partitions {
-			if at.Leader != b.config.Node || len(all) == maxRecovered {
+		for n, at := range t.States {
+			if !at.HasReplica(b.config.Node) || len(all) == maxRecovered {
 				continue
 			}
-			if _, err := b.data.Leader(wire.PartitionID{Topic: t.ID, Partition: int32(n)}); err != nil {
+			if err := b.replicaFailure(wire.PartitionID{Topic: t.ID, Partition: int32(n)}); err != nil {
 				all = append(all, offlinePartition{t.Name, int32(n), err.Error()})
 			}
 		}

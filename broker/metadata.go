@@ -104,27 +104,6 @@ func selectTopics(image *coord.Image, names []string, all bool) iter.Seq2[string
 	}
 }
 
-// address returns the address told to clients: who came by TLS is to come by TLS
-// again.
-func (b *Broker) address(encrypted bool) string {
-	told, otherwise := &b.addr, b.config.Listen
-	if encrypted {
-		told, otherwise = &b.secure.addr, b.config.TLSListen
-	}
-	if addr := told.Load(); addr != nil {
-		return *addr
-	}
-	return otherwise
-}
-
-// addressFor is address, but that of the tenant's listener for who came by one.
-func (b *Broker) addressFor(c *wire.Call) string {
-	if s := b.session(c); s.addr != "" {
-		return s.addr
-	}
-	return b.address(c.Encrypted())
-}
-
 func (b *Broker) recovery(_ *admission.Caller, _ *wire.RecoveryRequest, reply func(wire.Message, error)) {
 	reply(&wire.RecoveryResponse{Lines: b.Recovery()}, nil)
 }

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -114,7 +113,7 @@ func (c *trio) do(i int, cmd coord.Command) coord.Result {
 			err error
 		}
 		told := make(chan outcome, 1)
-		c.members[i].b.decide(c.members[i].b.coord.Submit, cmd, func(r coord.Result, err error) { told <- outcome{r, err} })
+		c.members[i].b.submit(cmd, func(r coord.Result, err error) { told <- outcome{r, err} })
 		switch o := <-told; {
 		case o.err == nil:
 			return o.r
@@ -168,66 +167,6 @@ func newTopic(name string) coord.CreateTopic {
 	return coord.CreateTopic{Name: name, Partitions: 2, Replication: 1}
 }
 
-// TestThreeNodes founds a cluster, changes metadata through each node, stops the
-// leader, changes more, and brings it back.
-func TestThreeNodes(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
-		c := newTrio(t)
-		c.start(0, 1, 2)
-		for i := range 3 {
-			c.do(i, newTopic(fmt.Sprint("t", i)))
-		}
-		c.agree("t0", "t1", "t2")
-		first := c.leader()
-		hosted := 0
-		for _, m := range c.members {
-			hosted += len(m.b.Set().Partitions())
-		}
-		if hosted != 6 || len(c.members[first].b.Set().Partitions()) != 6 {
-			t.Fatalf("%d partitions are hosted", hosted)
-		}
-
-		c.stop(first)
-		other := (first + 1) % 3
-		c.do(other, newTopic("u"))
-		if c.leader() == first {
-			t.Fatal("a node that is down leads")
-		}
-		made := c.members[other].b.Image().Topic("t1").ID
-		c.do(other, coord.DeleteTopic{ID: made})
-		c.agree("t0", "t2", "u")
-
-		c.start(first) // it takes away the partitions of what was deleted meanwhile
-		c.agree("t0", "t2", "u")
-		if n := len(c.members[first].b.Set().Partitions()); n != 4 {
-			t.Fatalf("%d partitions are hosted by the node that was away", n)
-		}
-		c.do(first, coord.Barrier{})
-		seen := map[wire.ProducerID]bool{}
-		for i := range 3 {
-			told := make(chan wire.ProducerID, 1)
-			c.members[i].b.coord.NextProducer(func(id wire.ProducerID, err error) {
-				if err != nil {
-					t.Error(err)
-				}
-				told <- id
-			})
-			seen[<-told] = true
-		}
-		if len(seen) != 3 {
-			t.Fatalf("three nodes gave out the producers %v", seen)
-		}
-		for i := range 3 {
-			c.stop(i)
-		}
-		c.start(0, 1, 2)
-		c.agree("t0", "t2", "u")
-		for i := range 3 {
-			c.stop(i)
-		}
-	})
-}
-
 // TestHandOver stops the node that leads: before it has gone another one leads,
 // though the shortest election timeout has not passed. If nobody is left to take
 // over, it does not wait for ever.
@@ -269,49 +208,6 @@ func TestHandOver(t *testing.T) {
 			t.Fatal("the last node gave up at once")
 		}
 	})
-}
-
-// TestWiped loses the disk of the node that founded the cluster, then that of
-// another one. Neither founds another cluster nor takes part as who it was: it
-// waits, a stranger to the two that go on, and these two do not need it.
-func TestWiped(t *testing.T) {
-	f := func(lost int) {
-		t.Helper()
-		testenv.Bubble(t, func(t *testing.T) {
-			c := newTrio(t)
-			c.start(0, 1, 2)
-			c.do(lost, newTopic("a"))
-			c.stop(lost)
-			c.disks[lost], c.wiped = storage.NewMemFS(9), 1
-			opened := c.open(lost)
-			waiting := c.members[lost]
-			c.members[lost] = nil
-			c.do(2, newTopic("b"))
-			c.agree("a", "b")
-			for i, m := range c.members {
-				if m != nil && slices.ContainsFunc(m.b.coord.Status().Members.Voters, func(p raft.Peer) bool { return p.Incarnation[1] == 1 }) {
-					t.Errorf("node %d counts the wiped node %d: %v", i+1, lost+1, m.b.coord.Status().Members)
-				}
-			}
-			select {
-			case err := <-opened:
-				t.Fatalf("node %d came up without its disk: %v", lost+1, err)
-			default:
-			}
-			waiting.stop()
-			if err := <-waiting.ran; !errors.Is(err, errStopped) {
-				t.Fatal(err)
-			}
-			for i, m := range c.members {
-				if m != nil {
-					c.stop(i)
-				}
-			}
-		})
-	}
-
-	f(0)
-	f(1)
 }
 
 // TestPeerListener asks a node for what only nodes may, where clients connect,

@@ -3,6 +3,7 @@ package broker
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -14,6 +15,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/peer"
+	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
@@ -33,7 +36,7 @@ import (
 type loadNode struct {
 	driver *raft.Driver
 	store  *syncCounter
-	mesh   *mesh
+	peers  *peer.RaftTransport
 	self   raft.Peer
 	ended  chan struct{} // its input has
 	led    raft.Term     // of which it was said
@@ -81,10 +84,13 @@ func runLoadNode(ctx context.Context, args []string, in io.Reader, out, notes io
 	}
 	server := &wire.Server{Handler: n, Log: log, Hello: func() wire.HelloResponse { return wire.HelloResponse{Cluster: d.Cluster(), Node: c.Node} }}
 	go server.Serve(ln)
-	n.mesh = openMesh(c.Node, d.Cluster(), c.Peers, &net.Dialer{}, ctx.Done(), log)
-	for _, l := range n.mesh.links {
-		go l.run(ctx)
-	}
+	timers := work.NewSet(clock.Now, log)
+	go timers.Run(ctx)
+	n.peers = peer.NewRaftTransport(peer.New(peer.Config{
+		Self: c.Node, Cluster: d.Cluster(), Local: n.ServeCall, Wheel: timers.Wheel(), Now: clock.Now,
+		Address: func(node wire.NodeID, _ peer.Channel) string { return c.listedAddr(node) },
+		Dial:    peer.NewDialer(ctx, &net.Dialer{}, c.Node, func(wire.NodeID) *tls.Config { return nil }),
+	}))
 	go n.listen(in)
 	return n.run(ctx)
 }
@@ -116,7 +122,7 @@ func (n *loadNode) open(d *storage.Dir, c *Config, log *slog.Logger, now mem.Now
 }
 
 // Send is of raft.Transport.
-func (n *loadNode) Send(ms []raft.Message) { n.mesh.Send(ms) }
+func (n *loadNode) Send(ms []raft.Message) { n.peers.Send(ms) }
 
 // ServeCall takes what other nodes send.
 func (n *loadNode) ServeCall(c *wire.Call) {
@@ -124,7 +130,7 @@ func (n *loadNode) ServeCall(c *wire.Call) {
 		c.ReplyError(wire.Errorf(wire.CodeUnsupported, "%v is not served here", c.API))
 		return
 	}
-	takeMessages(c, n.driver.Deliver)
+	peer.ServeRaft(c, n.driver.Deliver)
 }
 
 func (n *loadNode) say(format string, args ...any) {

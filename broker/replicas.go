@@ -82,6 +82,14 @@ func (b *Broker) ledPartition(id wire.PartitionID) (*repl.Partition, error) {
 	return p, nil
 }
 
+// replicaFailure returns why a replica of this broker is out of service, or nil.
+func (b *Broker) replicaFailure(id wire.PartitionID) error {
+	if p := b.set.Replica(id); p != nil {
+		return p.View().Err
+	}
+	return b.replicas.Failure(id)
+}
+
 func (b *Broker) replicaOpened(topic string, id wire.PartitionID, p *repl.Partition, err error) {
 	if err != nil {
 		b.event(EventPartitionOffline, slog.String("topic", topic), slog.Int("part", int(id.Partition)), slog.Any("err", err))

@@ -23,8 +23,7 @@ import (
 // the certificate that its files held when they were read last.
 type secure struct {
 	files keyFiles
-	ln    net.Listener           // nil: not served
-	addr  atomic.Pointer[string] // told to clients that came by TLS
+	ln    net.Listener // nil: not served
 	now   atomic.Pointer[keys]
 }
 

@@ -115,7 +115,7 @@ func TestTopicRefusals(t *testing.T) {
 	// More at once than there are places is BUSY, and the places come back.
 	var all []*pending
 	busy := 0
-	for i := range maxSettles + 10 {
+	for i := range maxTopicChanges + 10 {
 		all = append(all, r.begin(&wire.CreateTopicRequest{Name: fmt.Sprint("many-", i), Partitions: 1}, &wire.CreateTopicResponse{}))
 	}
 	r.settle()
@@ -129,8 +129,8 @@ func TestTopicRefusals(t *testing.T) {
 			t.Fatal(p.err)
 		}
 	}
-	if busy != 10 || r.b.hosts.places.Used() != 0 {
-		t.Fatalf("%d were refused, %d places are taken", busy, r.b.hosts.places.Used())
+	if busy != 10 || r.b.topicChanges.Load() != 0 {
+		t.Fatalf("%d were refused, %d places are taken", busy, r.b.topicChanges.Load())
 	}
 }
 

@@ -17,13 +17,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/sim/internal/clustersim"
 	"github.com/teralog/teralog/sim/internal/raftsim"
 	"github.com/teralog/teralog/sim/internal/world"
 )
 
-const help = `Usage: teralog sim one|raft|kill|torture [flags]
+const help = `Usage: teralog sim one|cluster|raft|kill|torture [flags]
 
   teralog sim one -seed 1 -seeds 1000   run a simulated one-node broker from 1,000 seeds
+  teralog sim cluster -seeds 1000       run 3 or 5 simulated brokers through failures
   teralog sim raft -seeds 1000          run a simulated Raft cluster from 1,000 seeds
   teralog sim raft -seed 42 -trace      print everything that happens in seed 42
   teralog sim raft -scenario FILE       play what a failing seed was shrunk to
@@ -44,13 +46,15 @@ func Run(ctx context.Context, args []string, in io.Reader, out, notes io.Writer)
 	if len(args) == 0 || args[0] == "-h" || args[0] == "--help" || args[0] == "help" {
 		fmt.Fprint(notes, help)
 		if len(args) == 0 {
-			return usage{errors.New("one, raft, kill or torture?")}
+			return usage{errors.New("one, cluster, raft, kill or torture?")}
 		}
 		return nil
 	}
 	switch args[0] {
 	case "one":
 		return simulation{name: "one", run: One}.command(ctx, args[1:], out, notes)
+	case "cluster":
+		return simulation{name: "cluster", run: Cluster, rare: clustersim.Rare}.command(ctx, args[1:], out, notes)
 	case "raft":
 		return simulation{name: "raft", run: Raft, rare: raftsim.Rare, play: raftsim.Play, smaller: raftsim.Shrink}.command(ctx, args[1:], out, notes)
 	case "kill":
@@ -162,3 +166,6 @@ func (r Report) err() error { return world.Report(r).Err() }
 
 // Raft runs one seed of the Raft simulation. The trace, if not nil, gets every event.
 func Raft(seed uint64, trace io.Writer) Report { return Report(raftsim.Run(seed, trace)) }
+
+// Cluster runs one seed of the cluster simulation. The trace, if not nil, gets every event.
+func Cluster(seed uint64, trace io.Writer) Report { return Report(clustersim.Run(seed, trace)) }

@@ -36,6 +36,8 @@ var arrows = map[string][]string{
 	"sim/testca":  {},
 	"sim/testenv": {},
 
+	"sim/testcluster": {"broker", "storage", "wire", "mem"},
+
 	"broker/pagetest": {}, // tests only
 }
 
@@ -136,7 +138,7 @@ func allowed(room, imp string, test bool) bool {
 	}
 	list := arrows[room]
 	if test {
-		list = slices.Concat(list, testArrows[room], []string{room, "sim/script", "sim/testca", "sim/testenv"})
+		list = slices.Concat(list, testArrows[room], []string{room, "sim/script", "sim/testca", "sim/testcluster", "sim/testenv"})
 	}
 	return slices.ContainsFunc(list, func(ok string) bool {
 		return imp == ok || strings.Contains(ok, ".") && strings.HasPrefix(imp, ok+"/")

@@ -85,7 +85,7 @@ func (f *Fetch) reject(i int, err error) {
 func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) error {
 	q, r := &f.Positions[i], &f.Results[i]
 	id := wire.PartitionID{Topic: q.Topic, Partition: q.Partition}
-	topic, err := image.Resolve(id)
+	topic, err := f.plane.Resolve(image, id)
 	if err != nil {
 		return err
 	}

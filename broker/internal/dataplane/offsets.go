@@ -44,7 +44,7 @@ func (d *Plane) offsetsQueue(queries []wire.OffsetQuery) (queue *work.Queue) {
 
 func (d *Plane) findOffset(q wire.OffsetQuery, readCommitted bool, r *wire.OffsetResult) error {
 	id := wire.PartitionID{Topic: q.Topic, Partition: q.Partition}
-	if _, err := d.Image().Resolve(id); err != nil {
+	if _, err := d.Resolve(d.Image(), id); err != nil {
 		return err
 	}
 	v, _, err := d.Reader(id)
@@ -72,7 +72,7 @@ func (d *Plane) findOffset(q wire.OffsetQuery, readCommitted bool, r *wire.Offse
 
 // Trim deletes the records below before. done receives the new log start once it is durable.
 func (d *Plane) Trim(who *admission.Caller, id wire.PartitionID, before wire.Offset, done func(start wire.Offset, err error)) {
-	if _, err := d.Image().Resolve(id); err != nil {
+	if _, err := d.Resolve(d.Image(), id); err != nil {
 		done(-1, err)
 		return
 	}

@@ -16,6 +16,8 @@ import (
 // Config connects a Plane to the rest of the broker.
 type Config struct {
 	Image func() *coord.Image
+	// Resolve is image.Resolve, but its error is retriable while image may be stale.
+	Resolve func(image *coord.Image, id wire.PartitionID) (*coord.Topic, error)
 	// Partition returns a partition that this broker leads, or why it does not.
 	Partition func(wire.PartitionID) (*repl.Partition, error)
 	Dirs      []*storage.Dir

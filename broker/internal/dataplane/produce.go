@@ -98,7 +98,7 @@ func (d *Plane) Produce(p *Produce) {
 func (p *Produce) admit(image *coord.Image, i int) error {
 	d, batch := p.plane, p.Batches[i]
 	id := wire.PartitionID{Topic: batch.Topic(), Partition: batch.Partition()}
-	topic, err := image.Resolve(id)
+	topic, err := d.Resolve(image, id)
 	// Damage is reported first: a batch damaged in transit may name any topic.
 	if err := cmp.Or(p.verify(batch, topic), err); err != nil {
 		return err

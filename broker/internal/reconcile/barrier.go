@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -89,10 +88,9 @@ func (b *Barriers) startNext() {
 // Resolve is Image.Resolve for a client's request. Clients take TOPIC_RECREATED
 // as final, so it is given only once stale metadata is ruled out. Until then the
 // error is NOT_LEADER.
-func (b *Barriers) Resolve(id wire.PartitionID) (*coord.Topic, error) {
-	image := b.metadata.Image()
+func (b *Barriers) Resolve(image *coord.Image, id wire.PartitionID) (*coord.Topic, error) {
 	t, err := image.Resolve(id)
-	if err == nil || !b.clustered || !errors.Is(err, wire.CodeTopicRecreated) || image.Deleted(id.Topic) || b.confirmAbsent(id.Topic) {
+	if err == nil || !b.clustered || image.TopicByID(id.Topic) != nil || image.Deleted(id.Topic) || b.confirmAbsent(id.Topic) {
 		return t, err
 	}
 	return nil, errUnconfirmed

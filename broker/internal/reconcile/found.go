@@ -3,7 +3,6 @@ package reconcile
 import (
 	"fmt"
 	"path"
-	"strings"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -53,16 +52,10 @@ func (r *Reconciler) expected(d *disk, image *coord.Image, folder string) (place
 	if _, err := fmt.Sscanf(name, "partition-%d", &at.partition); err != nil || name != fmt.Sprintf("partition-%04d", at.partition) {
 		return at, nil
 	}
-	t := image.Topic(at.topic)
 	if path.Base(path.Dir(parent)) == "internal" {
-		at.topic, t = "@"+strings.TrimPrefix(at.topic, "@"), nil
-		for other := range image.AllTopics() {
-			if other.Name == at.topic {
-				t = other
-				break
-			}
-		}
+		at.topic = "@" + at.topic
 	}
+	t := image.AnyTopic(at.topic)
 	if t == nil || at.partition < 0 || int(at.partition) >= len(t.States) {
 		return at, nil
 	}

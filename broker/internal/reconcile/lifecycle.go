@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -53,7 +54,7 @@ func (r *Reconciler) advancePhase() {
 	case registering:
 		if self != nil && self.Incarnation == r.Registration.Incarnation {
 			r.registered(self.Epoch)
-		} else if r.free(s) {
+		} else if r.free(s) && !r.contested(self) {
 			r.register(self)
 		}
 	case unfencing:
@@ -75,6 +76,23 @@ func (r *Reconciler) advancePhase() {
 		r.ready()
 		r.ready = nil
 	}
+}
+
+// contestTimeout is well above the time it takes to fence a dead broker.
+const contestTimeout = 15 * time.Second
+
+// contested reports whether a live broker with another disk and address has this
+// node id. Registering would evict it and write off its replicas.
+func (r *Reconciler) contested(other *coord.Broker) bool {
+	self := coord.Broker{Registration: r.Registration}
+	if other == nil || other.Fenced || other.Dirs[0].ID == self.Dirs[0].ID || other.Addr(coord.ListenerPeer) == self.Addr(coord.ListenerPeer) {
+		return false
+	}
+	now := r.Now().Mono
+	if r.contestEnds = cmp.Or(r.contestEnds, now+contestTimeout); now >= r.contestEnds {
+		r.fail(fmt.Errorf("node %d is already running at %s; choose another number with --node", r.self, other.Addr(coord.ListenerPeer)))
+	}
+	return true
 }
 
 func (r *Reconciler) register(previous *coord.Broker) {

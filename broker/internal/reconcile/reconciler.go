@@ -75,22 +75,23 @@ type Reconciler struct {
 	notes    []string
 
 	// The task owns the rest.
-	phase     phase
-	image     *coord.Image
-	announced *coord.Image // last passed to hooks.Metadata
-	hooks     Hooks
-	disks     []*disk
-	replicas  map[wire.PartitionID]*replica
-	dirty     idSet // to reconcile in this pass
-	changing  idSet // assigned a role that their view does not show yet
-	reporting idSet // may owe the controller a report
-	waiters   []waiter
-	proposals []proposal
-	ready     func() // nil once called
-	stopped   func() // ends the handover; set once the leaders have drained
-	retryAt   time.Duration
-	nextSweep time.Duration
-	senders   struct{ lifecycle, isr, replicas, dirs, deletions sender }
+	phase       phase
+	image       *coord.Image
+	announced   *coord.Image // last passed to hooks.Metadata
+	hooks       Hooks
+	disks       []*disk
+	replicas    map[wire.PartitionID]*replica
+	dirty       idSet // to reconcile in this pass
+	changing    idSet // assigned a role that their view does not show yet
+	reporting   idSet // may owe the controller a report
+	waiters     []waiter
+	proposals   []proposal
+	ready       func() // nil once called
+	stopped     func() // ends the handover; set once the leaders have drained
+	contestEnds time.Duration
+	retryAt     time.Duration
+	nextSweep   time.Duration
+	senders     struct{ lifecycle, isr, replicas, dirs, deletions sender }
 }
 
 type idSet map[wire.PartitionID]bool

@@ -1,0 +1,170 @@
+package clustersim
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// A client sends requests for a workload, over one connection per broker.
+//
+// Each call ends exactly once, in a later event. A failure of the network has a
+// retriable code: NOT_LEADER if nothing was sent, TIMEOUT otherwise.
+type client struct {
+	c       *cluster
+	timeout time.Duration // after which a call's connection is given up
+	conns   [maxNodes + 1]*conn
+	leaders map[wire.PartitionID]route
+}
+
+// A route is a client's belief about a leader.
+type route struct {
+	node    wire.NodeID
+	expires time.Duration
+}
+
+func (c *cluster) newClient() *client {
+	return &client{c: c, timeout: 3 * time.Second, leaders: map[wire.PartitionID]route{}}
+}
+
+// call sends a request to one broker.
+func (cl *client) call(to wire.NodeID, req, resp wire.Message, done func(error)) {
+	k := cl.connect(to)
+	if k == nil {
+		cl.c.After(time.Millisecond, func() { done(fmt.Errorf("%w: %w", wire.CodeNotLeader, errRefused)) })
+		return
+	}
+	answered := false
+	k.GoBuf(req, resp, func(_ *mem.Buf, err error) {
+		if answered = true; errors.Is(err, wire.ErrConnLost) {
+			err = fmt.Errorf("%w: %w", wire.CodeTimeout, err)
+		}
+		done(err)
+	})
+	cl.c.After(cl.timeout, func() {
+		if !answered {
+			k.Close()
+		}
+	})
+}
+
+func (cl *client) connect(to wire.NodeID) *conn {
+	if to == wire.NoNode {
+		return nil
+	}
+	if k := cl.conns[to]; k == nil || k.closed {
+		if cl.conns[to] = cl.c.newConn(nil, clientHost, to); !cl.conns[to].accept() {
+			cl.conns[to] = nil
+		}
+	}
+	return cl.conns[to]
+}
+
+// callAny sends a request to a random broker.
+func (cl *client) callAny(req, resp wire.Message, done func(error)) {
+	cl.call(cl.c.anyNode("bootstrap").id, req, resp, done)
+}
+
+// callLeader sends a request to the broker that the client takes for the leader
+// of a partition, also of an internal topic. It learns leaders from the metadata
+// of a random broker, so it also talks to deposed ones.
+func (cl *client) callLeader(id wire.PartitionID, req, resp wire.Message, done func(error)) {
+	c, r := cl.c, cl.leaders[id]
+	if c.Now.Mono >= r.expires {
+		image := c.image
+		if n := c.anyNode("bootstrap"); n.serving() && !n.retired {
+			image = n.process.b.Image()
+		}
+		r = route{wire.NoNode, c.Now.Mono + 100*time.Millisecond}
+		if p := image.Partition(id); p != nil {
+			r.node = p.Leader
+		}
+		cl.leaders[id] = r
+	}
+	cl.call(r.node, req, resp, done)
+}
+
+// insist repeats a request at random brokers while it fails with a retriable error.
+func (cl *client) insist(req, resp wire.Message, done func(error)) {
+	cl.callAny(req, resp, func(err error) {
+		if wire.CodeOf(err).Retriable() {
+			cl.c.backOff(func() { cl.insist(req, resp, done) })
+			return
+		}
+		done(err)
+	})
+}
+
+// backOff calls f after a pause that suits a retry.
+func (c *cluster) backOff(f func()) {
+	c.After(c.Between("back-off", 10*time.Millisecond, 150*time.Millisecond), f)
+}
+
+func (c *cluster) anyNode(purpose string) *node { return c.nodes[c.Rand(purpose).IntN(len(c.nodes))] }
+
+// createTopic creates a topic with three replicas and small segments. Each
+// setting is "key=value".
+func (c *cluster) createTopic(name string, partitions int32, settings []string, done func(wire.TopicID)) {
+	values := map[string]string{"segment.bytes": "4096", "max.batch.bytes": "4096"}
+	for _, s := range settings {
+		key, value, _ := strings.Cut(s, "=")
+		values[key] = value
+	}
+	req, resp := &wire.CreateTopicRequest{Request: c.newID(), Name: name, Partitions: partitions, Replication: 3}, new(wire.CreateTopicResponse)
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		req.Settings = append(req.Settings, wire.Setting{Key: key, Value: values[key]})
+	}
+	c.newClient().insist(req, resp, func(err error) {
+		if err != nil {
+			c.Violate("create topic %s: %v", name, err)
+			return
+		}
+		done(resp.ID)
+	})
+}
+
+// readLog returns the committed batches on the leader's disk. The cluster must
+// have settled.
+func (c *cluster) readLog(id wire.PartitionID) []wire.Batch {
+	return c.readReplica(c.image.Partition(id).Leader, id)
+}
+
+func (c *cluster) readReplica(n wire.NodeID, id wire.PartitionID) (batches []wire.Batch) {
+	v := c.node(n).view(id)
+	for at := v.Log.Start(); at < v.Committed; {
+		r, err := v.Log.Find(at, v.Committed, 1<<20)
+		data := make([]byte, r.Len)
+		if err == nil {
+			_, err = io.ReadFull(io.NewSectionReader(r.R, r.Off, r.Len), data)
+			r.Done()
+		}
+		if err != nil {
+			c.Violate("read %s at %d on node %d: %v", c.name(id), at, n, err)
+			break
+		}
+		batches, at = append(batches, c.splitBatches(data)...), r.Next
+	}
+	return batches
+}
+
+// splitBatches splits and verifies what a broker has stored or sent.
+func (c *cluster) splitBatches(data []byte) (batches []wire.Batch) {
+	for b, err := range wire.Batches(data) {
+		if err == nil {
+			err = b.Verify()
+		}
+		if err != nil {
+			c.Violate("damaged batch: %v", err)
+			break
+		}
+		batches = append(batches, b)
+	}
+	return batches
+}

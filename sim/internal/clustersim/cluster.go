@@ -1,0 +1,239 @@
+package clustersim
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"runtime/debug"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/internal/world"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	faultTime = 6 * time.Second
+	healTime  = 2 * time.Minute // longer than every timeout and retry
+)
+
+// A workload exercises one feature through client requests.
+type workload interface {
+	// start schedules its events. It should start nothing new once c.healed.
+	start()
+	// unsettled says what it is still waiting for, or returns "".
+	unsettled() string
+	// check runs at the end, and may use c.await and c.readLog.
+	check()
+}
+
+// workloads lists what can run. Each takes part in one of oneIn seeds. It is a
+// function because the constructors refer back to the cluster.
+func workloads() []workloadKind {
+	return []workloadKind{
+		{"records", 1, newRecords},
+		{"topics", 3, newTopics},
+	}
+}
+
+type workloadKind struct {
+	name  string
+	oneIn int
+	make  func(*cluster) workload
+}
+
+// Rare lists what must happen in a few thousand seeds, or the simulation has
+// stopped reaching it.
+var Rare = []string{
+	"blackout", "broker fenced", "clean stop", "crash inside a disk operation", "election from the ELR",
+	"follower truncated", "kill", "last-known election", "one-way partition", "pause", "power cut", "wipe",
+}
+
+// A cluster is the run of one seed.
+type cluster struct {
+	*world.World
+	nodes  []*node // node n is nodes[n-1]
+	voters int
+	net    network
+	image  *coord.Image // the newest that any broker has applied
+	healed bool
+
+	// blackouts says that topics without flush=sync may lose acknowledged records.
+	blackouts bool
+	// steadyClocks, set by a workload, rules out jumps of the wall clocks.
+	steadyClocks bool
+	// damaged is the broker that has lost data and is not yet back in every ISR.
+	damaged *node
+
+	workloads []workload
+	// configure adjusts each broker before it starts. Workloads append to it in
+	// their constructors.
+	configure []func(*broker.Config, *broker.Env)
+	committed map[wire.PartitionID]commit
+	steps     []broker.Step // scratch
+}
+
+// Run runs one seed. The trace, if not nil, gets every event.
+func Run(seed uint64, trace io.Writer) world.Report {
+	c := newCluster(seed, trace)
+	size := []struct{ nodes, voters int }{{3, 3}, {3, 3}, {3, 3}, {3, 3}, {5, 3}, {5, 5}}[c.Rand("plan").IntN(6)]
+	c.blackouts = c.OneIn("plan", 4)
+	return c.play(func() {
+		for _, kind := range workloads() {
+			if c.OneIn("plan "+kind.name, kind.oneIn) {
+				c.workloads = append(c.workloads, kind.make(c))
+			}
+		}
+		c.found(size.nodes, size.voters)
+		c.scheduleFaults()
+		c.Run(c.Now.Mono + faultTime)
+	})
+}
+
+func newCluster(seed uint64, trace io.Writer) *cluster {
+	return &cluster{World: world.New(seed, trace), committed: map[wire.PartitionID]commit{}}
+}
+
+// play runs a script, then heals the cluster and checks the outcome.
+func (c *cluster) play(script func()) (r world.Report) {
+	defer func() {
+		if v := recover(); v != nil {
+			c.Violate("panic: %v\n%s", v, debug.Stack())
+		}
+		r = c.Report()
+		for _, n := range c.nodes {
+			if n.process != nil {
+				n.process.end()
+			}
+		}
+	}()
+	script()
+	c.heal()
+	c.settle(healTime, c.unsettled)
+	for _, w := range c.workloads {
+		if c.Violation == "" {
+			w.check()
+		}
+	}
+	if c.Violation == "" {
+		c.compareReplicas()
+	}
+	return r
+}
+
+// found starts the brokers and, once all serve, the workloads.
+func (c *cluster) found(nodes, voters int) {
+	c.voters = voters
+	for range nodes {
+		c.addNode()
+	}
+	c.settle(healTime, c.unhealthy)
+	for _, w := range c.workloads {
+		if c.Violation == "" {
+			w.start()
+		}
+	}
+}
+
+// settle runs the simulation until pending returns "", which must happen within limit.
+func (c *cluster) settle(limit time.Duration, pending func() string) {
+	deadline := c.Now.Mono + limit
+	for step := time.Millisecond; c.Violation == ""; step = min(2*step, 20*time.Millisecond) {
+		what := pending()
+		if what == "" {
+			return
+		}
+		if c.Now.Mono >= deadline {
+			c.Violate("no progress for %v: %s", limit, what)
+		}
+		c.Run(c.Now.Mono + step)
+	}
+}
+
+// await runs the simulation until op calls done. It is for checks and scripts,
+// not for events.
+func (c *cluster) await(what string, op func(done func())) {
+	op(func() { what = "" })
+	c.settle(healTime, func() string { return what })
+}
+
+// every calls f at random intervals around mean until the faults end.
+func (c *cluster) every(name string, mean time.Duration, f func()) {
+	c.After(c.Between(name, mean/8, 2*mean), func() {
+		if !c.healed {
+			f()
+			c.every(name, mean, f)
+		}
+	})
+}
+
+func (c *cluster) unsettled() string {
+	for _, w := range c.workloads {
+		if what := w.unsettled(); what != "" {
+			return cmp.Or(c.unhealthy(), what)
+		}
+	}
+	return cmp.Or(c.unhealthy(), c.lagging())
+}
+
+// unhealthy names a broker or partition that is not in full service.
+func (c *cluster) unhealthy() string {
+	for _, n := range c.nodes {
+		if !n.retired && (!n.serving() || !n.registered() || c.image.Broker(n.id).Fenced) {
+			return fmt.Sprintf("node %d is not serving", n.id)
+		}
+	}
+	for id, p := range c.partitions {
+		if p.Leader == wire.NoNode || len(p.ISR) < len(p.Replicas) {
+			return fmt.Sprintf("%s is not fully replicated: %+v", c.name(id), *p)
+		}
+	}
+	if !c.votersIntact() {
+		return "a wiped voter has not been replaced"
+	}
+	return ""
+}
+
+// lagging names a replica of a user topic that has not committed its leader's log.
+func (c *cluster) lagging() string {
+	for id, p := range c.partitions {
+		if id.Topic < wire.FirstUserTopic {
+			continue
+		}
+		leader := c.node(p.Leader).view(id)
+		for _, n := range p.Replicas {
+			if v := c.node(n).view(id); leader == nil || v == nil || v.End != leader.End || v.Committed != v.End {
+				return fmt.Sprintf("%s has not caught up on node %d", c.name(id), n)
+			}
+		}
+	}
+	return ""
+}
+
+// partitions yields every partition of the newest image.
+func (c *cluster) partitions(yield func(wire.PartitionID, *coord.Partition) bool) {
+	for t := range c.image.AllTopics() {
+		for n, p := range t.States {
+			if !yield(wire.PartitionID{Topic: t.ID, Partition: int32(n)}, p) {
+				return
+			}
+		}
+	}
+}
+
+func (c *cluster) name(id wire.PartitionID) string {
+	if t := c.image.TopicByID(id.Topic); t != nil {
+		return fmt.Sprintf("%s/%d", t.Name, id.Partition)
+	}
+	return id.String()
+}
+
+func (c *cluster) node(id wire.NodeID) *node { return c.nodes[id-1] }
+
+func (c *cluster) newID() (id wire.UUID) {
+	binary.LittleEndian.PutUint64(id[:], c.Rand("ids").Uint64())
+	binary.LittleEndian.PutUint64(id[8:], c.Rand("ids").Uint64())
+	return id
+}

@@ -1,0 +1,116 @@
+package clustersim
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// A commit is the furthest point of a partition that a client has seen committed.
+type commit struct {
+	end   wire.Offset
+	epoch wire.Epoch // of the batch before end
+}
+
+// observe checks each metadata image that is newer than all before it.
+func (c *cluster) observe(image *coord.Image) {
+	old := c.image
+	if old != nil && image.Version() <= old.Version() {
+		return
+	}
+	if c.image = image; old == nil {
+		return
+	}
+	for _, b := range image.Brokers() {
+		if was := old.Broker(b.Node); was != nil && !was.Fenced && b.Fenced {
+			c.Count("broker fenced")
+		}
+	}
+	for change := range image.Changes(old) {
+		if p := change.New; p != nil {
+			c.Note(fmt.Sprintf("%s: leader %d in epoch %d, ISR %v, ELR %v, last known %v", c.name(change.ID), p.Leader, p.LeaderEpoch, p.ISR, p.ELR, p.LastKnown))
+			c.checkTransition(change.ID, cmp.Or(change.Old, p), p)
+		}
+	}
+	for id, p := range c.partitions {
+		for _, n := range p.ISR {
+			if b := image.Broker(n); b != nil && b.Fenced && len(p.Replicas) > 1 {
+				c.Violate("%s: fenced node %d is in the ISR", c.name(id), n)
+			}
+		}
+		c.checkCandidates(id)
+	}
+}
+
+func (c *cluster) checkTransition(id wire.PartitionID, old, p *coord.Partition) {
+	led := p.Leader != wire.NoNode
+	switch {
+	case p.LeaderEpoch < old.LeaderEpoch || p.PartitionEpoch < old.PartitionEpoch:
+		c.Violate("%s: an epoch fell: %+v, then %+v", c.name(id), *old, *p)
+	case led && p.Leader != old.Leader && p.LeaderEpoch == old.LeaderEpoch:
+		c.Violate("%s: epoch %d has a second leader", c.name(id), p.LeaderEpoch)
+	case led && !p.InSync(p.Leader):
+		c.Violate("%s: the leader is not in the ISR", c.name(id))
+	case p.LossEpoch != old.LossEpoch:
+		c.Count("last-known election")
+	case led && slices.Contains(old.ELR, p.Leader):
+		c.Count("election from the ELR")
+	}
+}
+
+// mayHaveLost reports whether committed records of a leader epoch may be gone:
+// the faults allow it, and the cluster has reported it.
+func (c *cluster) mayHaveLost(id wire.PartitionID, epoch wire.Epoch) bool {
+	t := c.image.TopicByID(id.Topic)
+	return t == nil || c.blackouts && t.Config.Flush != coord.FlushSync && epoch < c.image.Partition(id).LossEpoch
+}
+
+// noteCommitted records that a client saw the offsets below end committed.
+func (c *cluster) noteCommitted(id wire.PartitionID, end wire.Offset, epoch wire.Epoch) {
+	if old := c.committed[id]; end > old.end || c.mayHaveLost(id, old.epoch) {
+		c.committed[id] = commit{end, epoch}
+		c.checkCandidates(id)
+	}
+}
+
+// checkCandidates verifies that every replica that could be elected now has all
+// committed records. This finds a bug without the failover that would expose it.
+func (c *cluster) checkCandidates(id wire.PartitionID) {
+	want := c.committed[id]
+	if want.end == 0 || c.mayHaveLost(id, want.epoch) {
+		return
+	}
+	p := c.image.Partition(id)
+	for _, n := range slices.Concat(p.ISR, p.ELR) {
+		if v := c.node(n).view(id); v != nil && c.node(n).registered() && v.End < want.end {
+			c.Violate("%s: node %d may be elected, but its log ends at %d and offsets below %d are committed", c.name(id), n, v.End, want.end)
+		}
+	}
+}
+
+// compareReplicas verifies that all replicas hold the same bytes where they overlap.
+func (c *cluster) compareReplicas() {
+	for id, p := range c.partitions {
+		if c.image.TopicByID(id.Topic).Config.Cleanup.Compacts() {
+			continue
+		}
+		seen := map[wire.Offset]wire.Batch{}
+		for _, n := range p.Replicas {
+			for _, b := range c.readReplica(n, id) {
+				if other := seen[b.BaseOffset()]; other != nil && !bytes.Equal(b, other) {
+					c.Violate("%s: node %d differs from another replica at offset %d", c.name(id), n, b.BaseOffset())
+				}
+				seen[b.BaseOffset()] = b
+			}
+		}
+	}
+	for _, n := range c.nodes {
+		if n.serving() && n.process.b.Set().ReplicationStats().Truncations > 0 {
+			c.Count("follower truncated")
+		}
+	}
+}

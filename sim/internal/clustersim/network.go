@@ -1,0 +1,237 @@
+package clustersim
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	maxNodes    = 8
+	dialTimeout = 2 * time.Second
+	clientHost  = wire.NodeID(0) // where all clients run
+)
+
+// network holds the faults between machines. As with TCP, a connection delivers
+// in order or not at all, and what is sent across a cut arrives once it heals.
+type network struct {
+	cuts    [maxNodes + 1][maxNodes + 1]int // from, to: how many faults block it
+	blocked []*pipe
+	jitter  bool // some messages take much longer
+	// hold delays the requests that it picks, and those behind them. May be nil.
+	hold func(from, to wire.NodeID, req wire.Message) time.Duration
+}
+
+// A pipe is one direction of a connection.
+type pipe struct {
+	c        *cluster
+	from, to wire.NodeID
+	queue    []packet // if not empty, a delivery is scheduled or the pipe is blocked
+}
+
+type packet struct {
+	due    time.Duration
+	arrive func()
+}
+
+func (p *pipe) send(extra time.Duration, arrive func()) {
+	c, longest := p.c, 500*time.Microsecond
+	if c.net.jitter && c.OneIn("delay", 40) {
+		longest = 80 * time.Millisecond
+	}
+	delay := extra + c.Between("delay", 30*time.Microsecond, longest)
+	if p.queue = append(p.queue, packet{c.Now.Mono + delay, arrive}); len(p.queue) == 1 {
+		c.After(delay, p.deliver)
+	}
+}
+
+func (p *pipe) deliver() {
+	c := p.c
+	if !c.reaches(p.from, p.to) {
+		c.net.blocked = append(c.net.blocked, p)
+		return
+	}
+	next := p.queue[0]
+	if p.queue = slices.Delete(p.queue, 0, 1); len(p.queue) > 0 {
+		c.After(max(p.queue[0].due-c.Now.Mono, 0), p.deliver)
+	}
+	next.arrive()
+}
+
+func (c *cluster) reaches(from, to wire.NodeID) bool {
+	if c.net.cuts[from][to] > 0 || from != clientHost && c.node(from).off {
+		return false
+	}
+	if to == clientHost {
+		return true
+	}
+	n := c.node(to)
+	return !n.off && (n.process == nil || !n.process.paused)
+}
+
+// resumeNetwork lets the blocked pipes try again.
+func (c *cluster) resumeNetwork() {
+	for _, p := range c.net.blocked {
+		c.After(c.Between("delay", 0, 5*time.Millisecond), p.deliver)
+	}
+	c.net.blocked = nil
+}
+
+// cut blocks one direction between two machines for d.
+func (c *cluster) cut(from, to wire.NodeID, d time.Duration) {
+	c.Note("cut", int64(from), int64(to), d.Milliseconds())
+	c.net.cuts[from][to]++
+	c.After(d, func() {
+		c.net.cuts[from][to]--
+		c.resumeNetwork()
+	})
+}
+
+// A conn is a connection to a broker. It implements broker.PeerConn.
+type conn struct {
+	up, down pipe
+	owner    *process // nil for a client
+	server   *process
+	hello    wire.HelloResponse
+	calls    []*exchange
+	broken   bool // the server reads no more
+	closed   bool // the owner knows
+}
+
+type exchange struct{ done func(*mem.Buf, error) }
+
+var errRefused = fmt.Errorf("%w: %w", wire.ErrNotSent, syscall.ECONNREFUSED)
+
+func (c *cluster) newConn(owner *process, from, to wire.NodeID) *conn {
+	return &conn{owner: owner, up: pipe{c: c, from: from, to: to}, down: pipe{c: c, from: to, to: from}}
+}
+
+// accept attaches the connection to the process that listens now, if any.
+func (k *conn) accept() bool {
+	p := k.up.c.node(k.up.to).process
+	if p == nil || p.b.Set() == nil || k.owner == nil && !p.ready {
+		return false
+	}
+	k.server, k.hello = p, wire.HelloResponse{Cluster: p.b.Cluster(), Node: p.id, MaxInFlight: 1024}
+	p.conns = append(slices.DeleteFunc(p.conns, func(k *conn) bool { return k.closed }), k)
+	return true
+}
+
+// connect is the broker's Env.Connect.
+func (p *process) connect(addr string, done func(broker.PeerConn, error)) {
+	k := p.c.newConn(p, p.id, wire.NodeID(addr[1]-'0'))
+	finish := func(err error) {
+		if f := done; f != nil {
+			done = nil
+			k.asOwner(func() { f(k, err) })
+		}
+	}
+	k.up.send(0, func() {
+		err := errRefused
+		if k.accept() {
+			err = nil
+		}
+		k.down.send(0, func() { finish(err) })
+	})
+	timer := &pipe{c: p.c, from: p.id, to: p.id} // so that it waits out a pause
+	timer.send(dialTimeout, func() { finish(fmt.Errorf("%w: %w", wire.ErrNotSent, syscall.ETIMEDOUT)) })
+}
+
+// asOwner runs a callback of the side that dialed, unless that has died.
+func (k *conn) asOwner(f func()) {
+	if p := k.owner; p == nil {
+		f()
+	} else if !p.dead {
+		f()
+		p.wake()
+	}
+}
+
+func (k *conn) Hello() wire.HelloResponse { return k.hello }
+
+// Close fails the calls in flight. Their requests may still arrive.
+func (k *conn) Close() {
+	calls := k.calls
+	k.calls, k.closed = nil, true
+	for _, x := range calls {
+		x.done(nil, wire.ErrConnLost)
+	}
+}
+
+// reset breaks the connection from the server's side.
+func (k *conn) reset() {
+	k.broken = true
+	k.down.send(0, func() { k.asOwner(k.Close) })
+}
+
+func (k *conn) GoBuf(req, resp wire.Message, done func(*mem.Buf, error)) {
+	if k.closed || k.owner != nil && (k.owner.dead || k.owner.diskStopped()) {
+		done(nil, wire.ErrNotSent)
+		return
+	}
+	var delay time.Duration
+	if hold := k.up.c.net.hold; hold != nil {
+		delay = hold(k.up.from, k.up.to, req)
+	}
+	x, api, body := &exchange{done}, req.API(), req.AppendTo(nil, req.API().MaxVersion())
+	k.up.send(delay, func() {
+		if k.broken {
+			return
+		}
+		call := wire.NewCall(api, api.MaxVersion(), body, func(frame []byte, files []wire.FileRange) { k.respond(x, resp, frame, files) })
+		if k.owner == nil {
+			k.server.b.ServeCall(call)
+		} else {
+			k.server.b.ServePeerCall(call)
+		}
+		k.server.wake()
+	})
+	if r, ok := req.(*wire.RaftRequest); ok && !r.Answer {
+		done(nil, nil)
+		return
+	}
+	k.calls = append(k.calls, x)
+}
+
+func (k *conn) respond(x *exchange, resp wire.Message, frame []byte, files []wire.FileRange) {
+	if frame == nil {
+		return
+	}
+	buf, err := wire.JoinResponse(frame, files)
+	if k.broken || k.server.dead || k.server.diskStopped() {
+		return
+	}
+	if err != nil {
+		k.reset()
+		return
+	}
+	k.down.send(0, func() {
+		if i := slices.Index(k.calls, x); i >= 0 {
+			k.calls = slices.Delete(k.calls, i, i+1)
+			k.asOwner(func() { k.finish(x, resp, buf) })
+		}
+	})
+}
+
+func (k *conn) finish(x *exchange, resp wire.Message, buf *mem.Buf) {
+	frame := buf.B
+	if k.owner == nil {
+		frame = bytes.Clone(frame) // so that workloads may keep their responses
+	}
+	err := wire.DecodeResponse(frame, resp, resp.API().MaxVersion())
+	if errors.Is(err, wire.ErrCorrupt) {
+		k.up.c.Violate("node %d sent a malformed response: %v", k.up.to, err)
+	}
+	if err != nil || k.owner == nil {
+		buf.Release()
+		buf = nil
+	}
+	x.done(buf, err)
+}

@@ -1,0 +1,279 @@
+package clustersim
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"iter"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	dataDir    = "data"
+	clientPort = 7400
+	peerPort   = 7401
+	// idlePoll is how often an idle broker's timers are looked at.
+	idlePoll = 10 * time.Millisecond
+)
+
+// A node is one machine.
+type node struct {
+	c       *cluster
+	id      wire.NodeID
+	fs      *storage.MemFS
+	boot    int
+	off     bool     // without power, so it does not even refuse connections
+	retired bool     // set by a workload before it decommissions the broker
+	process *process // nil while the broker is down
+	rate    int64    // of its monotonic clock, in percent
+	skew    int64    // of its wall clock, ms
+
+	stalledUntil time.Duration // no flush completes before
+	diskFaulty   bool          // a disk fault is armed, so the process may give up
+}
+
+// A process is one run of a broker.
+type process struct {
+	*node
+	b           *broker.Broker
+	incarnation wire.UUID
+	// broker.New runs as a coroutine, which yields wherever a real one would wait.
+	resume func() (struct{}, bool)
+	abort  func()
+
+	ready, stopping, stopped, dead bool
+
+	failure   error // of the start
+	paused    bool
+	suspended time.Duration // missed by its monotonic clock
+	scheduled bool          // a step is
+	conns     []*conn
+}
+
+// addNode adds a machine and starts a broker on it. Those after the voters join.
+func (c *cluster) addNode() *node {
+	n := &node{c: c, id: wire.NodeID(len(c.nodes) + 1), rate: 100, fs: storage.NewMemFS(c.Rand("disks").Uint64())}
+	c.nodes = append(c.nodes, n)
+	if c.OneIn("clocks", 4) {
+		n.rate = 90 + c.Rand("clocks").Int64N(21)
+	}
+	c.After(c.Between("start", 0, 20*time.Millisecond), n.start)
+	return n
+}
+
+func address(id wire.NodeID, port int) string { return fmt.Sprintf("n%d:%d", id, port) }
+
+func (n *node) config() broker.Config {
+	config := broker.DefaultConfig()
+	config.Node, config.DataDirs, config.Reserve = n.id, []string{dataDir}, 0
+	config.Listen, config.PeerListen = address(n.id, clientPort), address(n.id, peerPort)
+	if int(n.id) > n.c.voters {
+		config.Join = address(1, peerPort)
+		return config
+	}
+	for id := range wire.NodeID(n.c.voters) {
+		config.Peers = append(config.Peers, broker.PeerAddr{Node: id + 1, Addr: address(id+1, peerPort)})
+	}
+	return config
+}
+
+// start runs the broker on what the disk holds, unless it is running.
+func (n *node) start() {
+	if n.process != nil {
+		return
+	}
+	c, p := n.c, &process{node: n}
+	c.Note("start", int64(n.id))
+	n.process, n.off = p, false
+	c.resumeNetwork()
+	config, env := n.config(), broker.Env{
+		FS: n.fs, Boot: fmt.Sprint(n.boot), Manual: true, Log: c.Logger(fmt.Sprintf("n%d ", n.id)),
+		NewID: p.newID, Now: p.now, Connect: p.connect, SnapshotEvery: 8 << (c.Seed % 5), TidyEvery: time.Second,
+	}
+	for _, f := range c.configure {
+		f(&config, &env)
+	}
+	p.resume, p.abort = iter.Pull(func(yield func(struct{}) bool) {
+		env.Yield = func(b *broker.Broker) bool {
+			p.b = b
+			return yield(struct{}{})
+		}
+		_, p.failure = broker.New(config, env)
+		p.ready = p.failure == nil
+	})
+	p.afterWork()
+	p.poll()
+}
+
+// newID relies on a broker drawing its incarnation first.
+func (p *process) newID() wire.UUID {
+	id := p.c.newID()
+	p.incarnation = cmp.Or(p.incarnation, id)
+	return id
+}
+
+func (p *process) now() mem.Now {
+	return mem.Now{Mono: (p.c.Now.Mono - p.suspended) * time.Duration(p.rate) / 100, Wall: p.c.Now.Wall + p.skew}
+}
+
+func (n *node) serving() bool { return n.process != nil && n.process.ready && !n.process.stopping }
+
+// registered reports whether the metadata speaks of the process that runs now.
+func (n *node) registered() bool {
+	b := n.c.image.Broker(n.id)
+	return n.process != nil && b != nil && b.Incarnation == n.process.incarnation
+}
+
+// view returns the state of the node's replica, or nil if it is not open.
+func (n *node) view(id wire.PartitionID) *repl.View {
+	if n.process == nil || n.process.b.Set() == nil {
+		return nil
+	}
+	if p := n.process.b.Set().Replica(id); p != nil && p.View().Err == nil {
+		return p.View()
+	}
+	return nil
+}
+
+func (p *process) poll() {
+	if !p.dead {
+		p.step()
+		p.c.After(idlePoll, p.poll)
+	}
+}
+
+// wake schedules a step soon.
+func (p *process) wake() {
+	if p.scheduled {
+		return
+	}
+	p.scheduled = true
+	p.c.After(p.c.Between("step", 0, 300*time.Microsecond), func() {
+		p.scheduled = false
+		p.step()
+	})
+}
+
+// step runs a random subset of what the broker can do, in random order.
+func (p *process) step() {
+	if p.dead || p.paused {
+		return
+	}
+	c, r := p.c, p.c.Rand("step")
+	c.steps = p.b.Steps(c.steps[:0])
+	r.Shuffle(len(c.steps), func(i, j int) { c.steps[i], c.steps[j] = c.steps[j], c.steps[i] })
+	more := false
+	for _, s := range c.steps {
+		switch {
+		case s.Kind == broker.StepSet && s.Set.Kind == repl.StepFlushStart && c.Now.Mono < p.stalledUntil:
+		case s.Kind != broker.StepCoord && r.IntN(8) == 0:
+			more = true
+		default:
+			more = p.b.Step(s) || more
+		}
+	}
+	if p.afterWork(); more {
+		p.wake()
+	}
+}
+
+// afterWork continues the start, and notices when the process has ended.
+func (p *process) afterWork() {
+	c := p.c
+	if !p.ready {
+		p.resume()
+	} else {
+		p.failure = p.b.Fatal()
+	}
+	switch {
+	case p.diskStopped():
+		c.Count("crash inside a disk operation")
+		p.crash(c.OneIn("power", 2) && c.mayCutPower(p.node))
+		p.restartLater()
+	case p.failure != nil && p.retired:
+		p.crash(false)
+	case p.failure != nil:
+		if !p.diskFaulty {
+			c.Violate("node %d gave up: %v", p.id, p.failure)
+		}
+		c.Count("broker gave up on its disk")
+		p.crash(false)
+		p.restartLater()
+	case p.stopped:
+		if err := p.b.Close(); err != nil && !p.diskFaulty {
+			c.Violate("node %d did not stop cleanly: %v", p.id, err)
+		}
+		c.Count("clean stop")
+		p.crash(!p.diskFaulty && c.OneIn("power", 3))
+		p.restartLater()
+	case p.b.Set() != nil:
+		c.observe(p.b.Image())
+	}
+}
+
+// diskStopped reports whether an armed crash has struck. From that moment on,
+// nothing the process does may be seen.
+func (p *process) diskStopped() bool {
+	if !p.diskFaulty {
+		return false
+	}
+	_, err := p.fs.Stat(dataDir)
+	return errors.Is(err, storage.ErrStopped)
+}
+
+// stop shuts the broker down as SIGTERM does.
+func (p *process) stop() {
+	p.c.Note("stop", int64(p.id))
+	p.stopping = true
+	p.b.HandOver(func() { p.stopped = true })
+	p.wake()
+}
+
+// crash ends the process, and with power the machine.
+func (n *node) crash(power bool) {
+	if power {
+		n.c.Note("power cut", int64(n.id))
+		n.fs, n.boot, n.off = n.fs.Crash(storage.CrashAny), n.boot+1, true
+	} else {
+		n.c.Note("process ends", int64(n.id))
+		n.fs = n.fs.Clone()
+	}
+	n.diskFaulty = false
+	if p := n.process; p != nil {
+		n.process = nil
+		p.end()
+		for _, conn := range p.conns {
+			conn.reset()
+		}
+	}
+}
+
+func (p *process) end() {
+	p.dead, p.paused = true, false
+	p.abort()
+}
+
+// restartLater starts the broker again, before or after its session expires.
+func (n *node) restartLater() {
+	longest := []time.Duration{20 * time.Millisecond, 300 * time.Millisecond, 3 * time.Second}[n.c.Rand("restart").IntN(3)]
+	n.c.After(n.c.Between("restart", time.Millisecond, longest), n.start)
+}
+
+// pause freezes the process for d, as SIGSTOP does. If suspend, its monotonic
+// clock stands still too, as in a suspended virtual machine.
+func (p *process) pause(d time.Duration, suspend bool) {
+	p.c.Note("pause", int64(p.id), d.Milliseconds())
+	p.paused = true
+	p.c.After(d, func() {
+		if p.paused = false; suspend {
+			p.suspended += d
+		}
+		p.c.resumeNetwork()
+	})
+}

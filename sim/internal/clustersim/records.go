@@ -1,0 +1,178 @@
+package clustersim
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// records produces to and consumes from plain topics in all flush modes. It
+// checks that nothing committed is lost, changed, duplicated or reordered.
+type records struct {
+	c          *cluster
+	topics     [][]string // the settings of each
+	partitions int32      // of each
+	creating   int
+	logs       []*history
+	producers  []*producer
+	consumers  []*consumer
+}
+
+// A history is what clients have learned about one partition.
+type history struct {
+	c       *cluster
+	id      wire.PartitionID
+	retains bool // no record is ever due for deletion
+	facts   []fact
+	refused map[batchID]bool // every attempt failed for certain
+}
+
+// A batchID names a batch by its producer and its place in that one's order.
+type batchID struct{ producer, number uint32 }
+
+// A fact says that a batch was acknowledged with acks=all, or consumed.
+type fact struct {
+	batch batchID
+	base  wire.Offset // -1 if the broker did not say
+	epoch wire.Epoch
+}
+
+func newRecords(c *cluster) workload {
+	r := c.Rand("records")
+	w := &records{c: c, partitions: 1 + r.Int32N(2)}
+	for range 3 - w.partitions {
+		settings := []string{
+			"flush=" + []string{"async", "async", "interval", "sync"}[r.IntN(4)],
+			"replica.lag.time=" + []string{"1s", "1s", "5s"}[r.IntN(3)],
+		}
+		if r.IntN(5) == 0 {
+			settings = append(settings, "retention.bytes=4096")
+		}
+		w.topics = append(w.topics, settings)
+	}
+	return w
+}
+
+func (w *records) start() {
+	for i, settings := range w.topics {
+		w.creating++
+		w.c.Note(fmt.Sprint("records", i, settings))
+		w.c.createTopic(fmt.Sprint("records", i), w.partitions, settings, func(topic wire.TopicID) {
+			w.creating--
+			for n := range w.partitions {
+				w.use(wire.PartitionID{Topic: topic, Partition: n}, !slices.Contains(settings, "retention.bytes=4096"))
+			}
+		})
+	}
+}
+
+// use starts the clients of one partition.
+func (w *records) use(id wire.PartitionID, retains bool) {
+	c := w.c
+	h := &history{c: c, id: id, retains: retains, refused: map[batchID]bool{}}
+	w.logs = append(w.logs, h)
+	p := &producer{history: h, client: c.newClient(), number: uint32(len(w.producers) + 1)}
+	w.producers = append(w.producers, p)
+	c.every("produce", 100*time.Millisecond, p.burst)
+	plain := &plainProducer{history: h, client: c.newClient()}
+	c.every("produce", 300*time.Millisecond, plain.send)
+	reader := &consumer{history: h, client: c.newClient(), epoch: wire.NoEpoch}
+	w.consumers = append(w.consumers, reader)
+	reader.fetch()
+}
+
+func (w *records) unsettled() string {
+	if w.creating > 0 {
+		return "a topic is not created"
+	}
+	for _, p := range w.producers {
+		if len(p.batches) > 0 {
+			return fmt.Sprintf("%s: %d batches have no outcome", w.c.name(p.id), len(p.batches))
+		}
+	}
+	for _, r := range w.consumers {
+		if want := w.c.committed[r.id]; r.position < want.end && !w.c.mayHaveLost(r.id, want.epoch) {
+			return fmt.Sprintf("%s: the consumer is at %d of %d", w.c.name(r.id), r.position, want.end)
+		}
+	}
+	return ""
+}
+
+func (w *records) check() {
+	for _, h := range w.logs {
+		h.check()
+	}
+}
+
+func (h *history) learn(f fact) {
+	if h.facts = append(h.facts, f); f.base >= 0 {
+		h.c.noteCommitted(h.id, f.base+wire.Offset(f.batch.records()), f.epoch)
+	}
+}
+
+// check holds the final log against the facts.
+func (h *history) check() {
+	c, name := h.c, h.c.name(h.id)
+	start := c.node(c.image.Partition(h.id).Leader).view(h.id).Log.Start()
+	if h.retains && start > 0 {
+		c.Violate("%s starts at %d without retention", name, start)
+	}
+	offsets, last := map[batchID]wire.Offset{}, map[uint32]uint32{}
+	for _, b := range c.readLog(h.id) {
+		id := h.identify(b)
+		if at, twice := offsets[id]; twice {
+			c.Violate("%s: batch %v is at offsets %d and %d", name, id, at, b.BaseOffset())
+		} else if id.producer != 0 && id.number < last[id.producer] {
+			c.Violate("%s: batch %v follows batch %d", name, id, last[id.producer])
+		} else if h.refused[id] {
+			c.Violate("%s: batch %v was refused, yet is at offset %d", name, id, b.BaseOffset())
+		}
+		offsets[id], last[id.producer] = b.BaseOffset(), id.number
+	}
+	for _, f := range h.facts {
+		at, found := offsets[f.batch]
+		switch {
+		case found && (at == f.base || f.base < 0), !found && start > 0 && f.base < start:
+		case c.mayHaveLost(h.id, f.epoch):
+			c.Count("reported loss after a blackout")
+		default:
+			c.Violate("%s: batch %v was committed at offset %d in epoch %d, but is not there", name, f.batch, f.base, f.epoch)
+		}
+	}
+}
+
+func (id batchID) records() int32 { return 1 + int32(id.number%3) }
+
+// encode builds a batch whose records all carry id.
+func (h *history) encode(id batchID, producer wire.ProducerID, sequence int32) wire.Batch {
+	builder := wire.NewBuilder(wire.BuilderOptions{Topic: h.id.Topic, Partition: h.id.Partition, Producer: producer, BaseSequence: sequence, MaxBytes: 4096})
+	value := wire.Append32(wire.Append32(make([]byte, 0, 40), id.producer), id.number)[:40]
+	for range id.records() {
+		if ok, err := builder.Add(h.c.Now.Wall, nil, value, nil); !ok {
+			panic(fmt.Sprintf("BUG: a record does not fit: %v", err))
+		}
+	}
+	buf, err := builder.Build()
+	if err != nil {
+		panic(fmt.Sprintf("BUG: %v", err))
+	}
+	defer buf.Release()
+	return bytes.Clone(buf.B)
+}
+
+func (h *history) identify(b wire.Batch) (id batchID) {
+	var d wire.Decoder
+	defer d.Release()
+	err := b.Records(&d, func(r *wire.Record) error {
+		in := wire.NewReader(r.Value)
+		id = batchID{in.U32(), in.U32()}
+		return in.Err()
+	})
+	if err != nil || int32(b.Count()) != id.records() {
+		h.c.Violate("%s: no producer wrote the batch at offset %d: %v", h.c.name(h.id), b.BaseOffset(), err)
+	}
+	return id
+}

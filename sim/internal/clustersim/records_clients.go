@@ -1,0 +1,172 @@
+package clustersim
+
+import (
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+const maxInFlight = 5
+
+// A producer writes idempotently with acks=all, and retries until each batch is
+// acknowledged.
+type producer struct {
+	*history
+	client   *client
+	number   uint32
+	made     uint32 // batches
+	session  wire.ProducerID
+	epoch    wire.Epoch // the newest that acknowledged; older leaders may lack its batches
+	sequence int32
+	batches  []*pending // from the oldest unacknowledged one on
+	waiting  bool       // for a session, or before a retry
+	lastAck  time.Duration
+}
+
+type pending struct {
+	id            batchID
+	bytes         wire.Batch
+	flying, acked bool
+}
+
+func (p *producer) burst() {
+	for n := 1 + p.c.Rand("produce").IntN(2); n > 0 && len(p.batches) < maxInFlight; n-- {
+		p.made++
+		p.batches = append(p.batches, &pending{id: batchID{p.number, p.made}})
+	}
+	p.pump()
+}
+
+func (p *producer) pump() {
+	if p.waiting {
+		return
+	}
+	if p.session == 0 {
+		p.waiting = true
+		resp := new(wire.InitProducerResponse)
+		p.client.insist(&wire.InitProducerRequest{}, resp, func(err error) {
+			if err != nil {
+				p.c.Violate("init producer: %v", err)
+			}
+			p.session, p.sequence, p.waiting = resp.Producer, 0, false
+			p.pump()
+		})
+		return
+	}
+	for i, b := range p.batches {
+		if b.bytes == nil {
+			b.bytes = p.encode(b.id, p.session, p.sequence)
+			p.sequence += b.id.records()
+		}
+		if !b.flying && !b.acked {
+			b.flying = true
+			p.produce(p.client, b.id, b.bytes, wire.AcksAll, func(r wire.ProduceResult) { p.settle(b, i == 0, r) })
+		}
+	}
+}
+
+// settle takes the outcome of one attempt. oldest says that all batches before b
+// had been acknowledged when it was sent.
+func (p *producer) settle(b *pending, oldest bool, r wire.ProduceResult) {
+	c := p.c
+	b.flying = false
+	gap := r.Code == wire.CodeUnknownProducer || r.Code == wire.CodeOutOfOrderSequence
+	switch {
+	case r.Code == wire.CodeOK:
+		b.acked, p.lastAck, p.epoch = true, c.Now.Mono, max(p.epoch, r.Epoch)
+		for len(p.batches) > 0 && p.batches[0].acked {
+			p.batches = p.batches[1:]
+		}
+		return
+	case gap && oldest && c.mayHaveLost(p.id, 0):
+		c.Count("producer session lost in a blackout")
+		p.batches, p.session, p.number = nil, 0, p.number+1000
+	case gap && oldest && r.Epoch >= p.epoch:
+		c.Violate("%s: the leader has lost the state of a producer: %v: %s", c.name(p.id), r.Code, r.Message)
+	case !gap && !r.Code.Retriable():
+		c.Violate("%s: produce: %v: %s", c.name(p.id), r.Code, r.Message)
+	}
+	if !p.waiting {
+		p.waiting = true
+		c.backOff(func() {
+			p.waiting = false
+			p.pump()
+		})
+	}
+}
+
+// produce makes one attempt, and records an acknowledgement with acks=all.
+func (h *history) produce(cl *client, id batchID, b wire.Batch, acks int8, done func(wire.ProduceResult)) {
+	resp := new(wire.ProduceResponse)
+	cl.callLeader(h.id, &wire.ProduceRequest{Acks: acks, TimeoutMillis: 1000, Batches: []wire.Batch{b}}, resp, func(err error) {
+		r := wire.ProduceResult{Code: wire.CodeOf(err)}
+		if err == nil {
+			r = resp.Results[0]
+		}
+		h.c.Note("produced: "+r.Code.Error(), int64(id.producer), int64(id.number), int64(r.Base), int64(r.Epoch))
+		if r.Code == wire.CodeOK && acks == wire.AcksAll {
+			h.learn(fact{id, r.Base, r.Epoch})
+		}
+		done(r)
+	})
+}
+
+// A plainProducer sends each batch once, without idempotence. Its acks=1 writes
+// make replicas diverge, and its failures test that definite errors are definite.
+type plainProducer struct {
+	*history
+	client *client
+	made   uint32
+}
+
+func (p *plainProducer) send() {
+	p.made++
+	id, acks := batchID{0, p.made}, []int8{wire.AcksLeader, wire.AcksAll}[p.c.Rand("acks").IntN(2)]
+	p.produce(p.client, id, p.encode(id, 0, 0), acks, func(r wire.ProduceResult) {
+		if p.refused[id] = r.Code.Definite(); r.Code != wire.CodeOK && !r.Code.Retriable() {
+			p.c.Violate("%s: produce: %v: %s", p.c.name(p.id), r.Code, r.Message)
+		}
+	})
+}
+
+// A consumer reads a partition from its start.
+type consumer struct {
+	*history
+	client   *client
+	position wire.Offset
+	epoch    wire.Epoch // of the last batch read
+}
+
+func (r *consumer) fetch() {
+	at := wire.FetchPartition{Topic: r.id.Topic, Partition: r.id.Partition, Offset: r.position, Epoch: wire.NoEpoch, LastEpoch: r.epoch, MaxBytes: 4096}
+	req := &wire.FetchRequest{Replica: wire.NoNode, MaxWaitMillis: 300, MinBytes: 1, MaxBytes: 4096, Partitions: []wire.FetchPartition{at}}
+	resp := new(wire.FetchResponse)
+	r.client.callLeader(r.id, req, resp, func(err error) {
+		if err == nil {
+			r.take(&resp.Partitions[0])
+		}
+		r.c.After(r.c.Between("consume", 0, 300*time.Millisecond), r.fetch)
+	})
+}
+
+func (r *consumer) take(res *wire.FetchResult) {
+	c := r.c
+	c.Note("fetched: "+res.Code.Error(), int64(r.id.Partition), int64(r.position), int64(res.Next), int64(res.Epoch))
+	switch {
+	case res.Code.Retriable():
+	case res.Code == wire.CodeOK:
+		for _, b := range c.splitBatches(res.Data) {
+			if b.BaseOffset() != r.position {
+				c.Violate("%s: a consumer at %d got the batch at %d", c.name(r.id), r.position, b.BaseOffset())
+			}
+			r.learn(fact{r.identify(b), b.BaseOffset(), b.LeaderEpoch()})
+			r.position, r.epoch = b.BaseOffset()+wire.Offset(b.Count()), b.LeaderEpoch()
+		}
+	case res.Code == wire.CodeOutOfRange && !r.retains && r.position < res.LogStart:
+		r.position, r.epoch = res.LogStart, wire.NoEpoch
+	case res.Code == wire.CodeTruncated && c.mayHaveLost(r.id, r.epoch), res.Code == wire.CodeOutOfRange && r.epoch == wire.NoEpoch && r.position > 0:
+		r.position, r.epoch = 0, wire.NoEpoch // without an epoch, a deposed leader cannot tell that it is behind
+	default:
+		c.Violate("%s: a consumer at %d of epoch %d got %v from the log %d to %d of epoch %d", c.name(r.id), r.position, r.epoch, res.Code, res.LogStart, res.End, res.Epoch)
+	}
+}
