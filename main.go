@@ -33,7 +33,7 @@ type command struct {
 var commands = []command{
 	{"serve", "run a broker", broker.Serve},
 	{"dev", "run a local cluster", dev},
-	{"topic", "create, list, describe and delete topics", cli.Topic},
+	{"topic", "create, list, describe and delete topics", topic},
 	{"produce", "write records from stdin or a file", cli.Produce},
 	{"consume", "read records by offset or by time", cli.Consume},
 	{"offsets", "show where the partitions of a topic begin and end", cli.Offsets},
@@ -137,6 +137,14 @@ func demo(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer)
 		return err
 	}
 	return bench.Demo(ctx, args, dir, bench.StartChild, out, notes)
+}
+
+func topic(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	err := cli.Topic(ctx, args, in, out, notes)
+	if err == nil && (args[0] == "create" || args[0] == "alter") && (slices.Contains(args, "--help") || slices.Contains(args, "-h")) {
+		broker.PrintTopicSettings(out)
+	}
+	return err
 }
 
 func dev(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {

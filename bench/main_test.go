@@ -4,18 +4,29 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/signal"
+	"syscall"
 	"testing"
+
+	"github.com/teralog/teralog/broker"
 )
 
-// TestMain lets this test's binary be what `teralog bench` is to the command:
-// the program whose children the probes are, and the workloads of a suite.
+// TestMain lets the test binary act as teralog for the child processes that
+// benchmarks and local clusters start.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 2 && os.Args[1] == "bench" {
-		if err := Run(context.Background(), os.Args[2:], startInside, os.Stdin, os.Stdout, os.Stderr); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		os.Exit(0)
+	var err error
+	switch {
+	case len(os.Args) > 2 && os.Args[1] == "bench":
+		err = Run(context.Background(), os.Args[2:], startInside, os.Stdin, os.Stdout, os.Stderr)
+	case len(os.Args) > 2 && os.Args[1] == "serve":
+		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+		err = broker.Serve(ctx, append(os.Args[2:], "--reserve", "0"), nil, os.Stdout, os.Stderr)
+		stop()
+	default:
+		os.Exit(m.Run())
 	}
-	os.Exit(m.Run())
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
 }

@@ -264,9 +264,11 @@ asked.headers
 asked.in_flight
 asked.keys
 asked.linger_ms
+asked.nodes
 asked.partitions
 asked.producers
 asked.record_bytes
+asked.replicas
 asked.window_bytes
 asked_rate
 backlog

@@ -2,17 +2,21 @@ package broker
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
 )
 
 const logHelp = `Usage: teralog log dump|verify PATH [flags]
 
-Looks into the files of a broker that is stopped, or into a copy of them,
+Inspects the files of a stopped broker, or a copy of them,
 without changing anything. PATH is a data directory, the folder of a partition,
 or one file in it.
 
@@ -20,8 +24,13 @@ or one file in it.
   teralog log dump ./teralog-data/topics/orders/partition-0000 --records -o jsonl
   teralog log verify ./teralog-data
 
-dump prints batches, with --records every record too; -o is text or jsonl.
-verify reads everything and checks it; it ends with 1 if anything is damaged.
+Commands:
+  dump    print the batches
+  verify  check everything; exit with 1 if anything is damaged
+
+Flags:
+  --records     dump every record too
+  -o, --output  text, json or jsonl
 `
 
 // Log is the command `teralog log`.
@@ -40,29 +49,36 @@ func Log(_ context.Context, args []string, _ io.Reader, out, _ io.Writer) error 
 	f.SetOutput(io.Discard)
 	records := f.Bool("records", false, "")
 	format := f.String("o", "text", "")
-	path := ""
-	for rest := args[1:]; ; {
-		if err := f.Parse(rest); errors.Is(err, flag.ErrHelp) {
-			fmt.Fprint(out, logHelp)
-			return nil
-		} else if err != nil {
-			return &exitError{exitUsage, err}
-		}
-		if f.NArg() == 0 {
-			break
-		}
-		if path != "" {
-			return &exitError{exitUsage, fmt.Errorf("two paths, %s and %s", path, f.Arg(0))}
-		}
-		path, rest = f.Arg(0), f.Args()[1:]
+	wire.AliasFlag(f, "o", "output")
+	paths, err := wire.ParseFlags(f, args[1:])
+	switch {
+	case errors.Is(err, flag.ErrHelp):
+		fmt.Fprint(out, logHelp)
+		return nil
+	case err != nil:
+		return &exitError{exitUsage, err}
+	case len(paths) == 0:
+		return &exitError{exitUsage, errors.New("missing path; see teralog log --help")}
+	case len(paths) > 1:
+		return &exitError{exitUsage, fmt.Errorf("expected one path but found two paths or more: %q", paths)}
+	case !slices.Contains([]string{"text", "json", "jsonl"}, *format):
+		return &exitError{exitUsage, fmt.Errorf("-o %q: expected one of text, json, jsonl; see teralog log --help", *format)}
+	case args[0] == "dump":
+		return storage.Dump(out, storage.OS(), paths[0], storage.DumpOptions{Records: *records, JSON: *format != "text"})
 	}
-	if path == "" || *format != "text" && *format != "jsonl" {
-		return &exitError{exitUsage, errors.New("see teralog log --help")}
+	return verifyLog(out, paths[0], *format == "json")
+}
+
+func verifyLog(out io.Writer, path string, asJSON bool) error {
+	var report strings.Builder
+	text := out
+	if asJSON {
+		text = &report
 	}
-	if args[0] == "dump" {
-		return storage.Dump(out, storage.OS(), path, storage.DumpOptions{Records: *records, JSON: *format == "jsonl"})
+	damaged, err := storage.VerifyPath(text, storage.OS(), path)
+	if err == nil && asJSON {
+		err = json.NewEncoder(out).Encode(map[string]any{"path": path, "damaged": damaged, "report": strings.Split(strings.TrimSpace(report.String()), "\n")})
 	}
-	damaged, err := storage.VerifyPath(out, storage.OS(), path)
 	if err == nil && damaged > 0 {
 		err = fmt.Errorf("%d damaged places", damaged)
 	}

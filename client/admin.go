@@ -9,14 +9,14 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// TopicSpec says what a new topic shall be.
+// TopicSpec describes a topic to create.
 type TopicSpec struct {
 	Name        string
 	Partitions  int32          // at least 1; 0 is 1
 	Replication int16          // 0: the cluster's default
 	Settings    []wire.Setting // what is not named takes the cluster's default
 
-	// ValidateOnly has everything checked and nothing made.
+	// ValidateOnly checks the request without creating the topic.
 	ValidateOnly bool
 }
 
@@ -31,9 +31,9 @@ func newRequest() (u wire.UUID) {
 // take for each of its partitions, whose files have to be durable.
 const perPartition = 10 * time.Millisecond
 
-// CreateTopic makes a topic and returns its id. Errors: INVALID_NAME,
-// INVALID_SETTING, TOPIC_EXISTS. After one that wraps ErrUnanswered there may be
-// such a topic, or may be soon: ListTopics tells.
+// CreateTopic creates a topic and returns its id. Errors include INVALID_NAME,
+// INVALID_SETTING and TOPIC_EXISTS. After one that wraps ErrUnanswered, use
+// ListTopics to see whether the topic exists.
 func (c *Client) CreateTopic(ctx context.Context, s TopicSpec) (wire.TopicID, error) {
 	ctx, cancel := c.boundedBy(ctx, c.o.RequestTimeout+time.Duration(max(s.Partitions, 1))*perPartition)
 	defer cancel()
@@ -46,10 +46,9 @@ func (c *Client) CreateTopic(ctx context.Context, s TopicSpec) (wire.TopicID, er
 	return resp.ID, nil
 }
 
-// DeleteTopic deletes the topic with this id; another topic of the same name
-// made meanwhile is safe. An id that is not, or no longer, known is
-// TOPIC_RECREATED or UNKNOWN_TOPIC. After an error that wraps ErrUnanswered it may
-// be deleted, or be soon.
+// DeleteTopic deletes a topic by id, so a newer topic of the same name is safe.
+// An unknown id fails with TOPIC_RECREATED or UNKNOWN_TOPIC. After an error that
+// wraps ErrUnanswered, the deletion may still happen.
 func (c *Client) DeleteTopic(ctx context.Context, id wire.TopicID) error {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
@@ -110,7 +109,7 @@ func (c *Client) Partitions(ctx context.Context, name string) (int32, error) {
 	return int32(len(t.parts)), nil
 }
 
-// Found is what a look-up found in one partition.
+// Found is the result of an offset lookup in one partition.
 type Found struct {
 	Partition int32
 	Offset    wire.Offset // -1: nothing there yet
@@ -176,17 +175,16 @@ func (c *Client) lookup(ctx context.Context, name string, partition int32, at Po
 	return f, id, nil
 }
 
-// Trim makes the records of a partition below before unreadable and lets the
-// broker free their space. It returns the partition's start afterwards, which
-// is higher than asked for if it was so already. Before may not pass the end
-// of what consumers can see: OUT_OF_RANGE.
+// Trim deletes the records of a partition below the offset before. It returns
+// the new start offset, which may already have been higher. An offset above the
+// high watermark fails with OUT_OF_RANGE.
 func (c *Client) Trim(ctx context.Context, name string, partition int32, before wire.Offset) (start wire.Offset, err error) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
 	var pinned wire.TopicID // a repetition must not hit another topic of that name
 	err = c.onLeader(ctx, name, partition, 0, func(conn *wire.Conn, t *topic) error {
 		if pinned != 0 && pinned != t.id {
-			return wire.Errorf(wire.CodeTopicRecreated, "topic %q is another one now", name)
+			return wire.Errorf(wire.CodeTopicRecreated, "topic %q was deleted and created again", name)
 		}
 		pinned = t.id
 		req := wire.TrimRequest{Topic: t.id, Partition: partition, Before: before}

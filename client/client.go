@@ -16,30 +16,27 @@ import (
 
 // Options of a Client. Only Servers must be given.
 type Options struct {
-	// Servers are addresses, host:port, of brokers to begin with. The others
-	// are learned from whichever answers first.
+	// Servers are the bootstrap brokers, as host:port. The client discovers the
+	// others.
 	Servers []string
 
-	// Name tells this client apart in the brokers' logs.
+	// Name identifies this client in the brokers' logs.
 	Name string
 
 	// Dialer opens connections; nil is a net.Dialer.
 	Dialer wire.Dialer
 
-	// TLS encrypts all connections; nil does not. Its RootCAs say which
-	// certificates of brokers are believed (nil: the system's), its Certificates
-	// are shown to brokers that ask. Without a ServerName, that in a broker's
-	// certificate must be the host dialled. It is not changed, and must not be
-	// by others. See TLSFiles for one made of files.
+	// TLS encrypts all connections; nil means plaintext. Without a ServerName, a
+	// broker's certificate must match the host dialled. The config must not be
+	// modified afterwards. See TLSFiles.
 	TLS *tls.Config
 
 	// DialTimeout bounds one attempt to connect, Hello included. 0 is 10 s.
 	DialTimeout time.Duration
 
-	// RequestTimeout bounds each admin call as a whole, retries included,
-	// but for one that makes a topic, which gets 10 ms a partition on top, and
-	// the time a broker has to answer one produce request or, beyond the wait
-	// it was granted, one fetch. 0 is 30 s.
+	// RequestTimeout bounds an admin call with its retries (CreateTopic gets 10 ms
+	// more per partition), one produce request, and one fetch beyond its MaxWait. 0
+	// is 30 s.
 	RequestTimeout time.Duration
 
 	// BackoffMin and BackoffMax bound the wait between attempts, which
@@ -61,7 +58,7 @@ func (o *Options) fill() error {
 		}
 	}
 	if o.DialTimeout < 0 || o.RequestTimeout < 0 || o.BackoffMin < 0 || o.BackoffMax < 0 || o.MetadataMaxAge < 0 {
-		return errors.New("client: a negative time")
+		return errors.New("client: timeouts and intervals must not be negative")
 	}
 	o.Servers = slices.Clone(o.Servers)
 	if o.Dialer == nil {
@@ -88,8 +85,8 @@ func orDefault[T comparable](v *T, d T) {
 // the process: warm memory is worth more than the name of its last user.
 var frames = mem.NewPool("client")
 
-// A Client talks to one cluster: it makes producers and consumers and carries
-// the admin calls. All its methods may be called from any goroutine.
+// A Client is a handle on one cluster. It creates producers and consumers and
+// makes admin calls. It is safe for concurrent use.
 type Client struct {
 	o      Options
 	start  time.Time

@@ -12,28 +12,25 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// ConsumerOptions say how a Consumer reads. The zero value is good.
+// ConsumerOptions configure a Consumer. The zero value selects the defaults.
 type ConsumerOptions struct {
-	// BufferBytes bounds the memory of what is fetched ahead, over all
-	// partitions. Only a batch larger than what was asked for may pass the bound,
-	// once per request in flight, and an answer over so many partitions that the
-	// buffer has not 1 KiB for each. 0 is 64 MiB.
+	// BufferBytes bounds prefetched data over all partitions. It can be exceeded by
+	// one oversized batch per request in flight, or if it leaves less than 1 KiB per
+	// partition. 0 is 64 MiB.
 	BufferBytes int64
 
 	// PartitionBytes is how much to fetch of a partition at a time. A batch
 	// larger than that comes whole nevertheless. 0 is RequestBytes.
 	PartitionBytes int
 
-	// RequestBytes is how much one request asks for at most, of all partitions.
-	// Two are on their way to a broker at once, so more is read at a time from
-	// one that is far away: 8 MiB at most. From one that is near less is better:
-	// what has come is still in the processor's cache when it is summed and
-	// decoded. 0 is 1 MiB. It is lowered to a power of two and to a quarter of
-	// BufferBytes, but not below PartitionBytes.
+	// RequestBytes bounds one fetch over all partitions, up to 8 MiB. Two fetches
+	// per broker are in flight, so raise it for a distant broker; for a near one, a
+	// small value keeps data in the CPU cache. 0 is 1 MiB. It is rounded down to a
+	// power of two and to a quarter of BufferBytes, but not below PartitionBytes.
 	RequestBytes int
 
-	// MaxWait is how long, in whole milliseconds, a broker may hold back its
-	// answer while it has less than MinBytes. 0 is 500 ms and 1 B.
+	// MaxWait is how long, in whole milliseconds, a broker may delay a fetch that
+	// has less than MinBytes. The defaults are 500 ms and 1 byte.
 	MaxWait  time.Duration
 	MinBytes int
 
@@ -56,19 +53,19 @@ type ConsumerOptions struct {
 	ReadCommitted bool
 }
 
-// Reset says where a consumer goes on, unasked, when the broker no longer has
-// its position.
+// Reset selects where a consumer continues when its position is no longer in the
+// log.
 type Reset uint8
 
 const (
 	// ResetNever stops the partition with a FetchError: OUT_OF_RANGE or
 	// TRUNCATED, with the bounds.
 	ResetNever Reset = iota
-	// ResetStart goes on with the first offset retained after OUT_OF_RANGE,
-	// with the last matching point after TRUNCATED.
+	// ResetStart continues at the oldest record after OUT_OF_RANGE, and at the point
+	// of divergence after TRUNCATED.
 	ResetStart
-	// ResetEnd goes on with what comes next after OUT_OF_RANGE, with the last
-	// matching point after TRUNCATED.
+	// ResetEnd continues with new records after OUT_OF_RANGE, and at the point of
+	// divergence after TRUNCATED.
 	ResetEnd
 )
 
@@ -80,7 +77,7 @@ func (o *ConsumerOptions) fill() error {
 	orDefault(&o.MaxRecords, 2048)
 	switch {
 	case o.BufferBytes < 0 || o.PartitionBytes < 0 || o.RequestBytes < 0 || o.MinBytes < 0 || o.MaxRecords < 0 || o.MaxUncompressed < 0:
-		return errors.New("client: a negative bound")
+		return errors.New("client: consumer sizes and counts must not be negative")
 	case o.PartitionBytes > maxFetch || o.RequestBytes > maxFetch:
 		return fmt.Errorf("client: %d bytes of a partition and %d of a request at a time, at most %d", o.PartitionBytes, o.RequestBytes, maxFetch)
 	case o.MaxWait < time.Millisecond || o.MaxWait%time.Millisecond != 0:
@@ -212,8 +209,7 @@ func (x *Consumer) AssignAdded(topic string, n int32) {
 	x.followed[topic] = n
 }
 
-// Unassign ends the reading of a partition; what was fetched of it and not
-// returned is dropped.
+// Unassign stops reading a partition and drops its prefetched records.
 func (x *Consumer) Unassign(topic string, partition int32) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -254,9 +250,8 @@ func (x *Consumer) Seek(ctx context.Context, topic string, partition int32, at P
 	return nil
 }
 
-// Pause stops returning and fetching records of a partition. What was fetched
-// and not returned is dropped, so that it takes no room, and fetched again
-// after Resume; the position stays.
+// Pause suspends a partition at its position. Prefetched records are dropped to
+// free the buffer, and fetched again after Resume.
 func (x *Consumer) Pause(topic string, partition int32) error {
 	return x.change(topic, partition, func(c *cursor) {
 		c.paused = true
@@ -269,9 +264,8 @@ func (x *Consumer) Resume(topic string, partition int32) error {
 	return x.change(topic, partition, func(c *cursor) { c.paused = false })
 }
 
-// Position returns the offset of the next record that Poll may return of a
-// partition, and the end of what consumers can see of it as last heard from
-// the broker, -1 before that.
+// Position returns the next offset that Poll may return from a partition, and
+// its last known end offset, which is -1 before the first fetch.
 func (x *Consumer) Position(topic string, partition int32) (next, end wire.Offset, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

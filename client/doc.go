@@ -1,36 +1,36 @@
-// Package client is the Go client of Teralog: producers, consumers by
-// assignment, and the calls that make, delete and inspect topics.
+// Package client is the Go client of Teralog.
 //
-// A Client knows one cluster. From it come any number of producers and
-// consumers, each with connections of its own:
+// A Client is a handle on one cluster. It makes admin calls and creates producers
+// and consumers, each with its own connections:
 //
 //	c, err := client.New(client.Options{Servers: []string{"127.0.0.1:7400"}})
 //	p, err := c.NewProducer(client.ProducerOptions{})
 //	ack, err := p.Produce(ctx, client.Record{Topic: "orders", Key: key, Value: value})
 //
-// Produce waits for one record's acknowledgement; ProduceAsync has it told to a
-// function; ProduceAll takes many records at once and costs least for each.
+// Produce waits for one acknowledgement. ProduceAsync passes it to a callback.
+// ProduceAll takes many records at once and is the cheapest per record.
 //
-// # What an outcome means
+// # Delivery
 //
-// A record is acknowledged, failed, or in doubt. It has failed only if every
-// attempt to write it ended in an answer that excludes it from the log for
-// ever; otherwise, after a lost connection or a time-out say, its error wraps
-// ErrIndefinite: it may be in the log or appear there later. Producers are
-// idempotent unless told otherwise, so their own retries never write a record
-// twice and never change the order of a partition; a record produced again by
-// the application after ErrIndefinite may well be there twice.
+// Producers are idempotent by default: their retries never duplicate or reorder
+// the records of a partition. An error that wraps ErrIndefinite, for example
+// after a timeout, means that the record may be in the log or appear later, so
+// producing it again may duplicate it. Any other error means that the record will
+// never be in the log.
 //
-// # Positions
+// # Consuming
 //
-// A Consumer moves by what brokers say of offsets and never by counting
-// records. It stops a partition with a *FetchError, which carries the bounds,
-// when its position left the log, when the log was cut back below what it
-// read, when bytes are damaged, and when the topic was deleted; nothing is
-// skipped unasked.
+// A Consumer never skips records unless told to. It stops a partition with a
+// *FetchError if its position is out of range, the log was truncated below it,
+// a batch is damaged, or the topic was deleted.
+//
+// # Failures
+//
+// The client retries and follows leader changes by itself. LastError returns the
+// failure being retried. Timeouts wrap it, so test for them with errors.Is.
 //
 // # Memory
 //
-// Records given to a producer are copied. Records returned by Poll are valid
-// until the next Poll. Both sides are bounded in bytes.
+// A producer copies its records. Records returned by Poll are valid until the
+// next Poll. BufferBytes bounds the memory of both.
 package client

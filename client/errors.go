@@ -14,9 +14,9 @@ var (
 	// and will never be.
 	ErrIndefinite = errors.New("the outcome is not known: the record may be in the log or appear later")
 
-	// ErrUnanswered is wrapped by the error of a change to topics that may have
-	// been made, or be under way, although no broker has said so. An error
-	// without it is a promise that it was not.
+	// ErrUnanswered is wrapped by the error of an admin change that may have been
+	// applied although no broker confirmed it. Any other error means that it was not
+	// applied.
 	ErrUnanswered = errors.New("the outcome is not known: the change may have been made or be under way")
 
 	// ErrTimeout says that the delivery timeout of a record passed.
@@ -72,7 +72,7 @@ func (e *DeliveryError) Unwrap() []error {
 //   - TRUNCATED: the log no longer holds what was read below Offset; it and
 //     what the consumer saw agree up to MatchEnd (exclusive), and no further.
 //   - CORRUPT: offsets From (inclusive) to To (exclusive) are damaged on the
-//     broker. Nothing is skipped unasked; a Seek to To goes on behind them.
+//     broker. A Seek to To skips them.
 //   - TOPIC_RECREATED: the topic was deleted; if its name is in use again, it
 //     is another topic, for which the old offsets mean nothing.
 //

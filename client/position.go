@@ -15,8 +15,8 @@ const (
 	AppendTime              // when the leader appended it
 )
 
-// A Position is a place in a partition: an offset, or a description that the
-// broker turns into one. The zero value is Start.
+// A Position is an offset, or a description that the broker resolves to one. The
+// zero value is Start.
 type Position struct {
 	kind   posKind
 	n      int64      // offset or time
@@ -47,10 +47,9 @@ func Greatest() Position { return Position{kind: greatest} }
 // At is the offset o, whether a record is there or not.
 func At(o wire.Offset) Position { return AtEpoch(o, wire.NoEpoch) }
 
-// AtEpoch is the offset o for one who read up to there before: the record
-// before it was appended under leader epoch e, as its Message said. If the log
-// has lost that record since, and with it perhaps holds others at its offsets,
-// reading stops with TRUNCATED instead of going on in another history.
+// AtEpoch resumes at offset o, where the previous record had Message.LeaderEpoch
+// e. If the log has since lost that record, reading stops with TRUNCATED instead
+// of continuing in a diverged log.
 func AtEpoch(o wire.Offset, e wire.Epoch) Position {
 	return Position{kind: exactly, n: int64(o), epoch: e}
 }

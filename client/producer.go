@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// Acks says what an acknowledgement must prove.
+// Acks selects when a record counts as acknowledged.
 type Acks uint8
 
 const (
@@ -22,30 +22,27 @@ const (
 
 func (a Acks) wire() int8 { return [...]int8{-1, 1, 0}[a] }
 
-// ProducerOptions say how a Producer sends. The zero value is a safe choice:
-// acks from all, idempotent, natural batching.
+// ProducerOptions configure a Producer. The zero value is idempotent, waits for
+// all in-sync replicas, and batches adaptively.
 type ProducerOptions struct {
 	Acks Acks
 
-	// NotIdempotent does without sequence numbers. A retry may then put a
-	// record into the log twice, and only one batch a partition is in flight,
-	// since more could change places. With AcksNone it is always so.
+	// NotIdempotent disables sequence numbers. A retry may then duplicate a record,
+	// and only one batch per partition is in flight, to preserve order. AcksNone
+	// implies it.
 	NotIdempotent bool
 
 	Codec wire.Codec // of the batches
 
-	// BatchBytes is the size at which a batch is complete, uncompressed.
-	// A larger record travels in a batch of its own. The topic's limit, 1 MiB
-	// by default, holds for batches as sent. One that passes it is sent again
-	// as smaller ones, and later batches of the topic are made no larger; only
-	// a record that is too large alone fails, with TOO_LARGE. 0 is 128 KiB.
+	// BatchBytes is the uncompressed size at which a batch is full. A larger record
+	// gets its own batch. A batch above the topic's max.batch.bytes is split and
+	// resent, and later batches stay smaller; only a single oversized record fails,
+	// with TOO_LARGE. 0 is 128 KiB.
 	BatchBytes int
 
-	// Linger is how long, in whole milliseconds, a batch waits for more
-	// records. At 0 batching is natural: with nothing on its way to a broker,
-	// what has come goes at once; behind a request without answer, what would
-	// make a small one waits for that answer, 2 ms at most. So batches and
-	// requests grow as load does, by themselves.
+	// Linger is how long a batch waits for more records, in whole milliseconds. At
+	// 0, records are sent at once if no request to their broker is in flight, and
+	// otherwise wait up to 2 ms for its response, so batches grow with the load.
 	Linger time.Duration
 
 	// BufferBytes bounds the records not yet acknowledged. 0 is 64 MiB.
@@ -55,8 +52,8 @@ type ProducerOptions struct {
 	// the requests in flight to one broker. 0 is 5.
 	InFlight int
 
-	// DeliveryTimeout bounds the time from the call that gave the record to
-	// its outcome. 0 is 2 minutes.
+	// DeliveryTimeout bounds the time from the produce call to the record's result.
+	// 0 is 2 minutes.
 	DeliveryTimeout time.Duration
 
 	txnID string // set in the producer of a TxnProducer
@@ -84,20 +81,19 @@ func (o *ProducerOptions) fill() error {
 	case o.BatchBytes < 1024 || o.BatchBytes > wire.MaxBatchBytes:
 		return fmt.Errorf("client: batches of %d bytes, want 1024 to %d", o.BatchBytes, wire.MaxBatchBytes)
 	case o.BufferBytes < 0 || o.DeliveryTimeout < 0:
-		return errors.New("client: a negative bound")
+		return errors.New("client: BufferBytes and DeliveryTimeout must not be negative")
 	}
 	return nil
 }
 
-// A Record is what a producer is given. Its bytes are copied before the call
-// returns.
+// A Record is the input of a producer. Its bytes are copied before the produce
+// call returns.
 type Record struct {
 	Topic string
 
-	// Partition is where the record goes if Pinned. Otherwise the producer
-	// chooses: by the hash of the key, as PartitionOf says, or, for a null
-	// key, the partition whose batch is being filled, and none whose records
-	// fail to be sent while there are others.
+	// Partition is the destination if Pinned is set. Otherwise the key's hash
+	// decides (see PartitionOf). Records with a nil key fill one partition's batch
+	// after another, and avoid partitions that are offline or failing.
 	Partition int32
 	Pinned    bool
 
@@ -106,7 +102,7 @@ type Record struct {
 	Time       time.Time // event time, to the millisecond; zero is now
 }
 
-// An Ack says where a record lies.
+// An Ack gives the position of a stored record.
 type Ack struct {
 	Topic     string
 	Partition int32
@@ -115,10 +111,9 @@ type Ack struct {
 	Time      int64       // append time, ms since the epoch; 0 with Offset -1
 }
 
-// A Producer sends records to any number of topics. Records of one partition
-// are written in the order they were given, through all retries; a record
-// whose outcome is not known may appear later than that. All methods may be
-// called from any goroutine.
+// A Producer sends records to any number of topics. Records of one partition are
+// stored in the order they were produced, through all retries; only one that
+// failed with ErrIndefinite may appear later. It is safe for concurrent use.
 type Producer struct {
 	c     *Client
 	o     ProducerOptions
@@ -199,12 +194,10 @@ func (c *Client) NewProducer(o ProducerOptions) (*Producer, error) {
 	return p, nil
 }
 
-// Produce sends one record and returns once its outcome is known. With
-// nothing else on its way to that broker, it writes the request and reads the
-// answer on the caller's goroutine.
+// Produce sends one record and waits for its result.
 //
-// If ctx ends first the record may still be sent later, and the error wraps
-// ErrIndefinite unless it was never accepted.
+// If ctx ends first, the record may still be sent, and the error wraps
+// ErrIndefinite unless the record was never buffered.
 func (p *Producer) Produce(ctx context.Context, r Record) (Ack, error) {
 	w := p.waiters.Get().(*waiter)
 	f, alone, err := p.accept(ctx, &r, w.done, acceptDirect)
@@ -248,22 +241,18 @@ func newWaiter() any {
 	return w
 }
 
-// ProduceAsync gives a record to be sent and returns once it is buffered,
-// waiting while the buffer is full. An error means that it was not accepted;
-// otherwise done, if not nil, is called exactly once with its outcome, for the
-// records of one partition in order.
+// ProduceAsync buffers a record, waiting while the buffer is full. An error
+// means that it was not accepted. Otherwise done, if not nil, is called exactly
+// once with the result, in order for the records of one partition.
 //
-// Callbacks run one after the other on a goroutine that has more to do than
-// they: they must not wait, not for Produce, Flush or Close of the same
-// producer either. TryProduce is safe there. None runs within a call that gives
-// records without waiting for their outcome.
+// Callbacks run one at a time, never inside ProduceAsync, and must not block.
+// They may call TryProduce, but not Produce, Flush or Close of the same producer.
 func (p *Producer) ProduceAsync(ctx context.Context, r Record, done func(Ack, error)) error {
 	return p.give(ctx, &r, done, acceptWait)
 }
 
-// TryProduce is ProduceAsync but for a full buffer, which it reports as
-// ErrBufferFull at once. The first record of a topic still waits, until ctx
-// ends, for its metadata.
+// TryProduce is like ProduceAsync, but returns ErrBufferFull instead of waiting
+// for buffer space. The first record of a topic still waits for its metadata.
 func (p *Producer) TryProduce(ctx context.Context, r Record, done func(Ack, error)) error {
 	return p.give(ctx, &r, done, acceptTry)
 }
@@ -275,28 +264,28 @@ func (p *Producer) give(ctx context.Context, r *Record, done func(Ack, error), m
 	return err
 }
 
-// An Outcome is told what became of records from to to-1 of a call of
-// ProduceAll, which lie in one batch: ack is the first one's, and the offsets
-// of the others follow it one by one unless it is -1.
+// An Outcome receives the result of rs[from:to] of a ProduceAll call, which
+// share a batch. ack belongs to the first of them; the others have consecutive
+// offsets, unless ack.Offset is -1.
 type Outcome func(from, to int, ack Ack, err error)
 
-// ProduceAll gives records as so many calls of ProduceAsync would, in their
-// order, for less: done, if not nil, is called once for neighbours that went
-// into the same batch. It returns how many were accepted, all without an error;
-// the others were not. Up to about 512 KiB of them are encoded before any is
-// sent, so that they can share a request.
+// ProduceAll is a cheaper equivalent of calling ProduceAsync for each record.
+// done, if not nil, is called once for each run of records that share a batch.
+// It returns how many records were accepted, which is all unless there is an
+// error. Up to about 512 KiB are encoded before any is sent, so that they share
+// a request.
 func (p *Producer) ProduceAll(ctx context.Context, rs []Record, done Outcome) (accepted int, err error) {
 	return p.acceptAll(ctx, rs, done, acceptWait)
 }
 
-// TryProduceAll is ProduceAll but for a full buffer, which it reports as
-// ErrBufferFull at once.
+// TryProduceAll is like ProduceAll, but returns ErrBufferFull instead of waiting
+// for buffer space.
 func (p *Producer) TryProduceAll(ctx context.Context, rs []Record, done Outcome) (accepted int, err error) {
 	return p.acceptAll(ctx, rs, done, acceptTry)
 }
 
-// Flush returns once no record is without outcome, or when ctx ends. Linger
-// is suspended meanwhile.
+// Flush waits until every buffered record has a result, or ctx ends. Linger is
+// suspended meanwhile.
 func (p *Producer) Flush(ctx context.Context) error {
 	p.mu.Lock()
 	if p.used == 0 {
@@ -326,17 +315,16 @@ func (p *Producer) Flush(ctx context.Context) error {
 	}
 }
 
-// Buffered returns the bytes of records without outcome.
+// Buffered returns the bytes of records that have no result yet.
 func (p *Producer) Buffered() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.used
 }
 
-// Close ends the producer. Records without outcome fail with ErrClosed, with
-// ErrIndefinite too if a request may have carried them; call Flush before to
-// have them sent. When Close returns, all callbacks were called; it leaves no
-// goroutine behind and always returns nil.
+// Close stops the producer without flushing. Pending records fail with
+// ErrClosed, and also ErrIndefinite if they may have been sent. When it returns,
+// all callbacks have run and no goroutine remains. It always returns nil.
 func (p *Producer) Close() error {
 	p.mu.Lock()
 	p.closed = true

@@ -10,11 +10,10 @@ import (
 	"strconv"
 )
 
-// TLSFiles says how to reach brokers by TLS, as a command line or a file of settings
-// does. The zero value does not encrypt.
+// TLSFiles configures TLS from PEM files. The zero value means plaintext.
 type TLSFiles struct {
 	On         bool   // encrypt, also if nothing below is set
-	CA         string // PEM file of the authorities to believe; empty: those of the system
+	CA         string // PEM file of trusted CAs; empty: those of the system
 	Cert, Key  string // PEM files of this client's certificate; both or neither
 	ServerName string // name in the brokers' certificates; empty: the host dialled
 }
@@ -25,19 +24,19 @@ type TLSFiles struct {
 func (f *TLSFiles) Flags(set *flag.FlagSet) {
 	asked := os.Getenv("TERALOG_CLIENT_TLS")
 	on, err := strconv.ParseBool(asked)
-	on = on || err != nil && asked != "" // who writes "yes" means it
-	set.BoolVar(&f.On, "tls", on, "encrypt, and believe the system's authorities; each flag of TLS below does so, too (TERALOG_CLIENT_TLS)")
+	on = on || err != nil && asked != "" // treat "yes" as true
+	set.BoolVar(&f.On, "tls", on, "use TLS; implied by the other TLS flags (TERALOG_CLIENT_TLS)")
 	text := func(to *string, name, env, doc string) {
 		set.StringVar(to, name, os.Getenv(env), doc+" ("+env+")")
 	}
-	text(&f.CA, "tls-ca", "TERALOG_CLIENT_TLS_CA", "PEM file of the authorities to believe instead")
-	text(&f.Cert, "tls-cert", "TERALOG_CLIENT_TLS_CERT", "PEM file of our own certificate")
+	text(&f.CA, "tls-ca", "TERALOG_CLIENT_TLS_CA", "PEM file of CAs to trust instead of the system's")
+	text(&f.Cert, "tls-cert", "TERALOG_CLIENT_TLS_CERT", "PEM file of the client certificate")
 	text(&f.Key, "tls-key", "TERALOG_CLIENT_TLS_KEY", "PEM file of its key")
 	text(&f.ServerName, "tls-server-name", "TERALOG_CLIENT_TLS_SERVER_NAME", "name in the brokers' certificates (by default the host in --servers)")
 }
 
-// Config reads the files: what Options.TLS takes, nil if nothing is to be encrypted.
-// The brokers' certificates are always verified.
+// Config reads the files and returns a value for Options.TLS, nil for plaintext.
+// Broker certificates are always verified.
 func (f TLSFiles) Config() (*tls.Config, error) {
 	if f == (TLSFiles{}) {
 		return nil, nil

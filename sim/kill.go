@@ -73,7 +73,8 @@ func Kill(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer)
 	f.StringVar(&k.dir, "dir", "", "")
 	f.BoolVar(&k.verbose, "v", false, "")
 	mode := f.String("flush", "all", "")
-	switch err := f.Parse(args); {
+	rest, err := wire.ParseFlags(f, args)
+	switch {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(notes, killHelp)
 		return nil
@@ -83,7 +84,7 @@ func Kill(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer)
 	if k.modes = []string{*mode}; *mode == "all" {
 		k.modes = []string{"async", "interval", "sync"}
 	}
-	if k.rounds < 1 || f.NArg() > 0 || !slices.Contains([]string{"all", "async", "interval", "sync"}, *mode) {
+	if k.rounds < 1 || len(rest) > 0 || !slices.Contains([]string{"all", "async", "interval", "sync"}, *mode) {
 		return errors.New("see teralog sim kill -h")
 	}
 	return k.main(ctx, out)

@@ -327,7 +327,7 @@ func (b Batch) produceFault(l BatchLimits) fault {
 	case !b.Codec().Known():
 		return fault{CodeUnsupported, "lz4 and xerial are accepted from Kafka clients only"}
 	case b.Len() > l.MaxBatch:
-		return fault{CodeTooLarge, "batchLength above the topic's limit"}
+		return fault{CodeTooLarge, fmt.Sprintf("a size of %d bytes exceeds the topic's max.batch.bytes of %d", b.Len(), l.MaxBatch)}
 	case b.RecordsLength() > l.MaxRecords:
 		return fault{CodeTooLarge, "recordsLength above the decompression limit"}
 	case b.Count() < 1:
