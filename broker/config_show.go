@@ -2,10 +2,13 @@ package broker
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/teralog/teralog/broker/internal/config"
 )
@@ -55,7 +58,7 @@ Reads FILE, the environment and any flags as teralog serve would. Prints the
 resulting configuration with the source of each value, and any warnings.
 
   teralog config check /etc/teralog/teralog.conf
-  teralog config check teralog.conf --listen 0.0.0.0:7400
+  teralog config check teralog.conf --listen 0.0.0.0:7400 -o json
 
 Exits with 0 if a broker would accept it, otherwise 78. Certificates are checked
 too, except systemd credentials. A running broker shows its configuration at
@@ -70,7 +73,10 @@ func ConfigCommand(_ context.Context, args []string, _ io.Reader, out, notes io.
 			return nil
 		}
 	}
+	format, args := cutOutputFlag(args)
 	switch {
+	case format != "text" && format != "json":
+		return &exitError{exitUsage, fmt.Errorf("-o %q: expected one of text, json", format)}
 	case len(args) == 0:
 		return &exitError{exitUsage, errors.New("missing subcommand; see teralog config --help")}
 	case args[0] != "check":
@@ -88,5 +94,28 @@ func ConfigCommand(_ context.Context, args []string, _ io.Reader, out, notes io.
 	for _, w := range c.warnings() {
 		fmt.Fprintln(notes, "warning:", w)
 	}
-	return writeSettings(out, c.InForce())
+	if format == "text" {
+		return writeSettings(out, c.InForce())
+	}
+	settings := map[string]any{}
+	for _, s := range c.InForce() {
+		settings[s.Name] = map[string]string{"value": s.Value, "source": s.From}
+	}
+	return json.NewEncoder(out).Encode(map[string]any{"settings": settings, "warnings": append([]string{}, c.warnings()...)})
+}
+
+// cutOutputFlag separates -o from the flags of serve, which has no such flag.
+func cutOutputFlag(args []string) (format string, rest []string) {
+	for i, arg := range args {
+		switch name, value, joined := strings.Cut(arg, "="); {
+		case arg == "-ojson":
+			return "json", slices.Concat(args[:i], args[i+1:])
+		case name != "-o" && name != "--output":
+		case joined:
+			return value, slices.Concat(args[:i], args[i+1:])
+		case i+1 < len(args):
+			return args[i+1], slices.Concat(args[:i], args[i+2:])
+		}
+	}
+	return "text", args
 }
