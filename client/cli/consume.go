@@ -29,10 +29,11 @@ been unreadable for --request-timeout, and Ctrl-C exits with status 130.
 
 // A selection is the part of a topic that consume reads.
 type selection struct {
-	partitions list
-	window     window
-	clock      client.Clock
-	untilEnd   bool
+	partitions    list
+	window        window
+	clock         client.Clock
+	untilEnd      bool
+	readCommitted bool
 }
 
 // Consume is the command `teralog consume`.
@@ -45,6 +46,7 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 	clock := f.String("clock", "event", "timestamp that times refer to: event (the producer's) or append (the broker's)")
 	f.Var(&s.partitions, "p", "only these partitions, separated by commas; may be repeated")
 	f.BoolVar(&s.untilEnd, "until-end", false, "stop at the current end instead of waiting for new records")
+	f.BoolVar(&s.readCommitted, "read-committed", false, "skip aborted transactions, and stop before the first open one")
 	f.alias("from", "offset")
 	f.alias("p", "partition", "partitions")
 	f.alias("until-end", "e")
@@ -60,7 +62,7 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 		if s.clock, err = parseClock(*clock); err != nil {
 			return err
 		}
-		x, err := c.NewConsumer(client.ConsumerOptions{})
+		x, err := c.NewConsumer(client.ConsumerOptions{ReadCommitted: s.readCommitted})
 		if err != nil {
 			return err
 		}
@@ -80,6 +82,14 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 
 func (s *selection) endless() bool { return s.window.to.kind == never && !s.untilEnd }
 
+// end returns where the partitions end for this reader.
+func (s *selection) end() client.Position {
+	if s.readCommitted {
+		return client.End().Stable()
+	}
+	return client.End()
+}
+
 func (s *selection) assign(ctx context.Context, c *client.Client, x *client.Consumer, topic string) error {
 	which, err := choose(ctx, c, topic, s.partitions)
 	if err != nil {
@@ -88,7 +98,7 @@ func (s *selection) assign(ctx context.Context, c *client.Client, x *client.Cons
 	for _, p := range which {
 		r, err := s.window.resolve(ctx, c, topic, p, s.clock)
 		if err == nil && s.untilEnd {
-			r.To, err = soonest(ctx, c, topic, p, s.window.to, r.To)
+			r.To, err = s.soonest(ctx, c, topic, p, r.To)
 		}
 		if err == nil {
 			err = x.Assign(ctx, topic, p, r)
@@ -155,12 +165,12 @@ func (w window) resolve(ctx context.Context, c *client.Client, topic string, par
 }
 
 // soonest returns the end of a window that must not wait for records to come.
-func soonest(ctx context.Context, c *client.Client, topic string, partition int32, to place, end client.Position) (client.Position, error) {
-	switch to.kind {
+func (s *selection) soonest(ctx context.Context, c *client.Client, topic string, partition int32, end client.Position) (client.Position, error) {
+	switch to := s.window.to; to.kind {
 	case never:
 		return client.End(), nil
 	case atOffset:
-		now, err := c.Offset(ctx, topic, partition, client.End())
+		now, err := c.Offset(ctx, topic, partition, s.end())
 		return client.At(min(now.Offset, wire.Offset(to.n))), err
 	}
 	return end, nil // the end as it is now, or a time: neither waits

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"strconv"
-	"time"
 
 	"github.com/teralog/teralog/client"
 )
@@ -20,6 +19,8 @@ type delivery struct {
 	notes    io.Writer
 	outcomes chan outcome
 	json     bool // failures are reported as JSON
+	quiet    bool
+	atomic   bool // all or nothing
 	done     chan struct{}
 	print    func(*bufio.Writer, outcome)
 	out      *bufio.Writer
@@ -29,13 +30,14 @@ type delivery struct {
 }
 
 type outcome struct {
-	line int64
-	ack  client.Ack
-	err  error
+	line  int64
+	ack   client.Ack
+	delay *client.DelayID // of a record that was scheduled
+	err   error
 }
 
 func newDelivery(out, notes io.Writer, format string, quiet bool) *delivery {
-	d := &delivery{notes: notes, json: format == "json", outcomes: make(chan outcome, 4096), done: make(chan struct{}), out: bufio.NewWriterSize(out, 64<<10)}
+	d := &delivery{notes: notes, quiet: quiet, json: format == "json", outcomes: make(chan outcome, 4096), done: make(chan struct{}), out: bufio.NewWriterSize(out, 64<<10)}
 	switch {
 	case quiet:
 		d.print = func(*bufio.Writer, outcome) {}
@@ -79,6 +81,10 @@ func (d *delivery) complain(o outcome) {
 }
 
 func printText(w *bufio.Writer, o outcome) {
+	if o.delay != nil {
+		fmt.Fprintf(w, "%s\t%s/%d\t%s\n", o.delay, o.ack.Topic, o.ack.Partition, formatTime(o.delay.Due))
+		return
+	}
 	if o.ack.Offset < 0 {
 		fmt.Fprintf(w, "%s/%d\n", o.ack.Topic, o.ack.Partition)
 		return
@@ -94,25 +100,20 @@ func printJSON(w *bufio.Writer, o outcome) {
 	b = appendJSONString(b, []byte(o.ack.Topic))
 	b = append(b, `,"partition":`...)
 	b = strconv.AppendInt(b, int64(o.ack.Partition), 10)
-	b = append(b, `,"offset":`...)
-	b = strconv.AppendInt(b, int64(o.ack.Offset), 10)
+	if o.delay != nil {
+		b = fmt.Appendf(b, `,"id":"%s","deliver_at":%d`, o.delay, o.delay.Due)
+	} else {
+		b = strconv.AppendInt(append(b, `,"offset":`...), int64(o.ack.Offset), 10)
+	}
 	w.Write(append(b, "}\n"...))
 }
 
-// lastFlush is how long records already read may take to be delivered after an
-// interrupt. Only tests change it.
-var lastFlush = 5 * time.Second
-
-// send gives every line to p, until ctx ends, and returns how many it took once
-// all of them have an outcome. A line that is no record is told and counted, and
-// the rest goes on. The error is that of the input.
-func (d *delivery) send(ctx context.Context, p *client.Producer, s *source, in recordReader, progress *progress) (n int64, err error) {
+// send gives every line to a sink, until ctx ends, flushes it and returns the
+// number of the last line. A bad line is reported and skipped, except that it ends
+// an atomic delivery with its error. Other errors are those of the input.
+func (d *delivery) send(ctx, sending context.Context, to sink, s *source, in recordReader, progress *progress) (n int64, err error) {
 	defer progress.end()
-	sending, giveUp := context.WithCancel(context.WithoutCancel(ctx))
-	defer giveUp()
-	grace := lastFlush
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(grace, giveUp) })()
-
+	defer to.flush(sending)
 	for ctx.Err() == nil {
 		var text []byte
 		if text, err = in.Next(); err != nil || ctx.Err() != nil {
@@ -127,25 +128,31 @@ func (d *delivery) send(ctx context.Context, p *client.Producer, s *source, in r
 		s.warnEncoding(d.notes, line, text)
 		r, err := s.record(text)
 		if err == nil {
-			err = p.ProduceAsync(sending, r, func(a client.Ack, err error) { d.outcomes <- outcome{line, a, err} })
+			err = to.add(sending, line, r)
+		}
+		if err != nil && d.atomic {
+			return n, fmt.Errorf("line %d: %w", line, err)
 		}
 		if err != nil {
 			d.outcomes <- outcome{line: line, err: err}
 		}
 	}
-	p.Flush(sending) // Close fails whatever this gives up on
-	p.Close()        // now every callback has run
 	if err == io.EOF {
 		err = nil
 	}
 	return n, err
 }
 
-// end prints what is left and says how it went.
-func (d *delivery) end() error {
+// close prints what is left.
+func (d *delivery) close() error {
 	close(d.outcomes)
 	<-d.done
-	if err := d.out.Flush(); err != nil {
+	return d.out.Flush()
+}
+
+// end is close, and says how it went.
+func (d *delivery) end() error {
+	if err := d.close(); err != nil {
 		return err
 	}
 	switch {

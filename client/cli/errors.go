@@ -36,16 +36,23 @@ var exitNames = map[int]string{
 }
 
 var exitCodes = map[wire.Code]int{
-	wire.CodeInvalidName:    exitUsage,
-	wire.CodeInvalidSetting: exitUsage,
-	wire.CodeInvalidRequest: exitUsage,
-	wire.CodeUnsupported:    exitUsage,
-	wire.CodeUnknownTopic:   exitNotFound,
-	wire.CodeTopicExists:    exitExists,
-	wire.CodeConflict:       exitConflict,
-	wire.CodeTopicRecreated: exitConflict,
-	wire.CodeTruncated:      exitConflict,
-	wire.CodeOutOfRange:     exitConflict,
+	wire.CodeInvalidName:       exitUsage,
+	wire.CodeInvalidSetting:    exitUsage,
+	wire.CodeInvalidRequest:    exitUsage,
+	wire.CodeUnsupported:       exitUsage,
+	wire.CodeUnknownTopic:      exitNotFound,
+	wire.CodeTopicExists:       exitExists,
+	wire.CodeConflict:          exitConflict,
+	wire.CodeTopicRecreated:    exitConflict,
+	wire.CodeTruncated:         exitConflict,
+	wire.CodeInvalidTxnTimeout: exitUsage,
+	wire.CodeInvalidDelay:      exitUsage,
+	wire.CodeUnknownTxn:        exitNotFound,
+	wire.CodeUnknownDelay:      exitNotFound,
+	wire.CodeInvalidTxnState:   exitConflict,
+	wire.CodeTxnAborted:        exitConflict,
+	wire.CodeFencedProducer:    exitConflict,
+	wire.CodeOutOfRange:        exitConflict,
 }
 
 // An exitError is an error that says how the process ends. Without err it ends

@@ -2,8 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"os"
 	"slices"
@@ -27,8 +25,13 @@ of each once it is acknowledged. --input takes:
 After Ctrl-C, records already read have 5 seconds to be delivered; produce then
 names the last line it read and exits with status 130.
 
+--txn commits at the end of input; an interrupt or a bad line aborts instead.
+--delay and --deliver-at print an id for each record, which delay cancel takes.
+
   echo hello | teralog produce greetings
   teralog produce orders -K: -H tenantId=7 <orders.txt
+  teralog produce orders --txn nightly-import <orders.txt
+  echo o-17 | teralog produce expiries --delay 30m
   teralog consume orders --until-end -o jsonl | teralog produce copy --input jsonl -q
 `
 
@@ -39,7 +42,7 @@ func Produce(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 	f := newFlags(produceHelp, out)
 	f.notes.w = notes
 	f.formats("text", "jsonl")
-	s := newSource(f)
+	s, mode := newSource(f), newProduceMode(f)
 	codec := f.String("z", "none", "compression: none, gzip, snappy or zstd")
 	acks := f.String("acks", "all", "acknowledgement to wait for: 0 (none), 1 (the leader), all or -1 (all in-sync replicas)")
 	file := f.String("file", "", "read this file instead of standard input")
@@ -58,6 +61,9 @@ func Produce(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 		if o.Codec, err = wire.ParseCodec(strings.ToLower(*codec)); err != nil {
 			return usageError("-z: %w", err)
 		}
+		if err := mode.check(o.Acks); err != nil {
+			return err
+		}
 		if err := s.bind(ctx, f, c, args[0]); err != nil {
 			return err
 		}
@@ -73,17 +79,9 @@ func Produce(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 			}
 			in = opened
 		}
-		p, err := c.NewProducer(o)
-		if err != nil {
-			return usageError("%w", err)
-		}
-		defer p.Close()
 		d := newDelivery(&interruptibleWriter{ctx: ctx, w: out}, f.notes, f.format, *quiet)
-		taken, err := d.send(ctx, p, s, s.reader(interruptible(ctx, in)), progress)
-		undelivered := d.end()
-		if ctx.Err() != nil { // even if the input ended: in a pipeline the same Ctrl-C ends its writer
-			return &exitError{exitInterrupted, errors.Join(fmt.Errorf("interrupted after line %d; what follows was not sent", taken), undelivered)}
-		}
-		return errors.Join(err, undelivered)
+		return produceRun{mode, c, o, d, func(sending context.Context, to sink) (int64, error) {
+			return d.send(ctx, sending, to, s, s.reader(interruptible(ctx, in)), progress)
+		}}.run(ctx)
 	})
 }
