@@ -62,6 +62,8 @@ func (c *Client) LastError() error {
 		switch u := u.(type) {
 		case *Producer:
 			err = u.LastError()
+		case *GroupConsumer:
+			err = u.LastError()
 		case *Consumer:
 			err = u.LastError()
 		}

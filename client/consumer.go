@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -113,6 +114,8 @@ type Consumer struct {
 	loops  sync.WaitGroup
 	news   chan struct{} // capacity 1: something changed that Poll may wait for
 
+	interrupted atomic.Bool // a GroupConsumer wants Poll to return instead of waiting
+
 	mu          sync.Mutex
 	closed      bool
 	cursors     []*cursor
@@ -131,6 +134,7 @@ type Consumer struct {
 	followed    map[string]int32 // by topic: partitions from this one on are assigned when they appear
 
 	polling sync.Mutex // guards what follows
+	polls   uint64     // calls so far
 	open    reading
 	out     []Message
 	stale   int        // so many messages in the memory of out are of earlier Polls
@@ -165,12 +169,15 @@ func (x *Consumer) Assign(ctx context.Context, topic string, partition int32, r 
 	if err != nil {
 		return err
 	}
-	t, err := x.c.meta.topic(ctx, topic, false)
-	if err != nil {
-		return err
-	}
-	c := &cursor{topic: topic, id: wire.PartitionID{Topic: id, Partition: partition}, leader: wire.NoNode, current: wire.NoEpoch, end: -1}
-	if t.id == id && int(partition) < len(t.parts) {
+	_, err = x.add(topic, wire.PartitionID{Topic: id, Partition: partition}, b)
+	return err
+}
+
+// add is Assign with the bounds already looked up.
+func (x *Consumer) add(topic string, id wire.PartitionID, b bounds) (*cursor, error) {
+	t, partition := x.c.meta.cached(topic), id.Partition
+	c := &cursor{topic: topic, id: id, leader: wire.NoNode, current: wire.NoEpoch, end: -1}
+	if t != nil && t.id == id.Topic && int(partition) < len(t.parts) {
 		c.leader, c.current = t.parts[partition].leader, t.parts[partition].epoch
 	}
 	c.seek(b)
@@ -178,13 +185,13 @@ func (x *Consumer) Assign(ctx context.Context, topic string, partition int32, r 
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.closed {
-		return ErrClosed
+		return nil, ErrClosed
 	}
 	x.remove(topic, partition)
 	x.cursors = append(x.cursors, c)
 	x.aim(c)
 	x.notify()
-	return nil
+	return c, nil
 }
 
 // AssignTopic assigns all partitions of a topic the same range. If the range has

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -98,6 +99,8 @@ func (s shardCall) leader() wire.ShardLeader { return s.c.coordinators.get(s.kin
 
 func (s shardCall) do(ctx context.Context, req, resp wire.Message) error {
 	back := backoff{s.c.back.min, min(s.c.back.max, maxCoordinatorBackoff)}
+	var cause error
+	defer s.c.causes.set(&cause, nil)
 	for n := 1; ; n++ {
 		leader := s.leader()
 		err := s.attempt(ctx, leader, req, resp)
@@ -105,9 +108,10 @@ func (s shardCall) do(ctx context.Context, req, resp wire.Message) error {
 			return nil
 		}
 		v, code := judge(err), wire.CodeOf(err)
-		if !v.again {
+		if !v.again || errors.Is(err, ErrClosed) {
 			return err
 		}
+		s.c.causes.set(&cause, fmt.Errorf("%s coordinator: %w", s.kind, err))
 		suspect := v.stale || code == wire.CodeNotCoordinator || code == wire.CodeCoordinatorUnavailable
 		if suspect && ctx.Err() == nil && s.moved(ctx, leader) {
 			continue
@@ -125,6 +129,9 @@ func (s shardCall) attempt(parent context.Context, leader wire.ShardLeader, req,
 	ctx, cancel := context.WithTimeout(parent, s.longPoll+s.c.o.RequestTimeout/2)
 	defer cancel()
 	watch := time.AfterFunc(s.longPoll+coordinatorPatience, func() {
+		cause := s.c.noResponse(leader.Addr)
+		s.c.causes.set(&cause, cause)
+		defer s.c.causes.set(&cause, nil)
 		for !s.moved(ctx, leader) && sleep(ctx, maxCoordinatorBackoff) {
 		}
 		cancel()
@@ -162,7 +169,7 @@ func (s shardCall) moved(ctx context.Context, old wire.ShardLeader) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	var resp wire.FindCoordinatorResponse
-	if s.c.meta.askAt(ctx, addr, &wire.FindCoordinatorRequest{Kind: s.kind}, &resp) == nil {
+	if s.c.meta.exchange(ctx, addr, &wire.FindCoordinatorRequest{Kind: s.kind}, &resp) == nil {
 		s.c.coordinators.merge(s.kind, resp.Shards)
 	}
 	return s.leader().Epoch > old.Epoch

@@ -46,6 +46,7 @@ type cursor struct {
 	ask    wire.Offset // everything below was fetched; pos or more
 	last   wire.Epoch  // of what lies before ask, wire.NoEpoch if that is not known
 	seen   wire.Epoch  // of what lies before pos, likewise
+	entry  pollEntry
 	chunks []chunk     // fetched, in order
 	bytes  int         // in chunks
 	end    wire.Offset // bound of what consumers see, as last heard; -1: not heard

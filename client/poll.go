@@ -25,6 +25,13 @@ type reading struct {
 	decoder wire.Decoder
 }
 
+// A pollEntry is where a cursor stood before the latest Poll that read from it.
+type pollEntry struct {
+	poll uint64
+	pos  wire.Offset
+	seen wire.Epoch
+}
+
 // pollBytes bounds the batches one Poll opens, in bytes uncompressed, if it
 // has records to return already.
 const pollBytes = 4 << 20
@@ -40,6 +47,7 @@ const pollBytes = 4 << 20
 func (x *Consumer) Poll(ctx context.Context) ([]Message, error) {
 	x.polling.Lock()
 	defer x.polling.Unlock()
+	x.polls++
 	x.release()
 	for {
 		if err := x.ctx.Err(); err != nil {
@@ -50,7 +58,7 @@ func (x *Consumer) Poll(ctx context.Context) ([]Message, error) {
 			return x.out, nil
 		}
 		x.release() // else a wait for room could be for what is held here
-		if err := x.trouble(); err != nil {
+		if err := x.trouble(); err != nil || x.interrupted.Swap(false) {
 			return nil, err
 		}
 		select {
@@ -127,6 +135,9 @@ func (x *Consumer) read() {
 		x.out = x.out[:from]
 		r.end(x)
 		return
+	}
+	if c.entry.poll != x.polls {
+		c.entry = pollEntry{x.polls, c.pos, c.seen}
 	}
 	switch {
 	case err != nil:

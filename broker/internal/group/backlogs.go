@@ -1,0 +1,53 @@
+package group
+
+import (
+	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+// Backlogs measures lag in the partitions that this broker leads.
+type Backlogs struct {
+	Reader func(wire.PartitionID) (*repl.View, *repl.Partition, error)
+	Now    func() mem.Now
+	Queue  *work.Queue // may wait for the disk
+}
+
+// Serve handles a coordinator's PartitionLag request.
+func (b *Backlogs) Serve(c *wire.Call) {
+	var req wire.PartitionLagRequest
+	if err := c.Decode(&req); err != nil {
+		c.ReplyError(err)
+		return
+	}
+	measure := func() {
+		resp := wire.PartitionLagResponse{Partitions: make([]wire.PartitionLag, len(req.Offsets))}
+		for i, o := range req.Offsets {
+			resp.Partitions[i] = b.measure(o.ID, o.Offset)
+		}
+		c.Reply(&resp)
+	}
+	if !b.Queue.Submit(measure, c.Fail) {
+		c.ReplyError(wire.CodeBusy)
+	}
+}
+
+func (b *Backlogs) measure(id wire.PartitionID, offset wire.Offset) wire.PartitionLag {
+	v, _, err := b.Reader(id)
+	if err != nil {
+		return wire.PartitionLag{Code: wire.CodeOf(err)}
+	}
+	if !v.Ready() {
+		return wire.PartitionLag{Code: wire.CodeOffsetNotAvailable}
+	}
+	backlog, err := v.Log.Backlog(max(offset, v.Start), v.Bound())
+	if err != nil {
+		return wire.PartitionLag{Code: wire.CodeOf(err)}
+	}
+	p := wire.PartitionLag{Start: v.Start, Stable: v.Stable, End: v.Bound()}
+	if backlog.Records > 0 {
+		p.Lag = wire.Lag{Records: backlog.Records, Bytes: backlog.Bytes, Millis: max(b.Now().Wall-backlog.Oldest, 0)}
+	}
+	return p
+}

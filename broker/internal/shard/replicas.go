@@ -1,0 +1,87 @@
+package shard
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// appendTimeout is long enough for a stalled follower to leave the ISR.
+const appendTimeout = 15 * time.Second
+
+// Replicas is the Topic of a broker.
+type Replicas struct {
+	ID    wire.TopicID
+	Node  wire.NodeID
+	Image func() *coord.Image
+	Set   *repl.Set
+	Now   func() mem.Now
+}
+
+func (r *Replicas) leader(partition int32) (*repl.Partition, error) {
+	return r.Set.Leader(wire.PartitionID{Topic: r.ID, Partition: partition})
+}
+
+// Partitions implements Topic.
+func (r *Replicas) Partitions() int {
+	if t := r.Image().TopicByID(r.ID); t != nil {
+		return len(t.Partitions)
+	}
+	return 0
+}
+
+// State implements Topic.
+func (r *Replicas) State(partition int32) State {
+	place := r.Image().TopicByID(r.ID).Partitions[partition]
+	st := State{Leader: place.Leader == r.Node, Epoch: place.Epoch}
+	if !st.Leader {
+		return st
+	}
+	if p, err := r.leader(partition); err == nil {
+		v := p.View()
+		st.Start, st.End = v.Start, v.End
+		st.Ready = v.Err == nil && v.Ready() && v.Epoch == st.Epoch && v.Committed == v.End
+	}
+	return st
+}
+
+// Read implements Topic.
+func (r *Replicas) Read(partition int32, from, bound wire.Offset, maxBytes int) ([]byte, wire.Offset, error) {
+	p, err := r.leader(partition)
+	if err != nil {
+		return nil, from, err
+	}
+	found, err := p.View().Log.Find(from, bound, maxBytes)
+	if err != nil {
+		return nil, from, err
+	}
+	if found.Len == 0 {
+		return nil, from, fmt.Errorf("no batch between offsets %d and %d", from, bound)
+	}
+	defer func() { found.Done() }() // Check may replace it
+	if !found.Sound() {
+		if err := found.Check(); err != nil { // records the damage, so that it gets repaired
+			return nil, from, err
+		}
+	}
+	batches := make([]byte, found.Len)
+	_, err = found.R.ReadAt(batches, found.Off)
+	return batches, found.Next, err
+}
+
+// Append implements Topic.
+func (r *Replicas) Append(partition int32, epoch wire.Epoch, b wire.Batch, done func(wire.Offset, error)) {
+	p, err := r.leader(partition)
+	if err != nil {
+		done(-1, err)
+		return
+	}
+	now := r.Now().Mono
+	p.Submit([]repl.Write{{Batch: b, Acks: wire.AcksAll, Fenced: true, Epoch: epoch, Since: now, Deadline: now + appendTimeout,
+		Done: func(at storage.Appended, err error) { done(at.First, err) }}})
+}

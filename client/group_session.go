@@ -1,0 +1,237 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	maxHeartbeatWait = time.Second
+	patternInterval  = 5 * time.Second // between searches for topics that match
+)
+
+var errProcessTimeout = wire.Errorf(wire.CodeUnknownMember, "left the group because Poll was not called within ProcessTimeout")
+
+// membershipLost reports whether joining again is the remedy for err.
+func membershipLost(err error) bool {
+	code := wire.CodeOf(err)
+	return code == wire.CodeUnknownMember || code == wire.CodeIllegalGeneration
+}
+
+// A groupSession is one membership, from the join until it is lost or given up.
+type groupSession struct {
+	g       *GroupConsumer
+	who     wire.GroupMember // without a generation
+	ctx     context.Context
+	end     context.CancelCauseFunc
+	left    chan struct{}      // closed after the end, once the coordinator was told
+	abandon context.CancelFunc // stops telling it
+	lease   atomic.Int64       // until when, by Client.now, the coordinator keeps the member
+
+	flushWanted chan struct{}
+	flushing    chan struct{} // holds a token during a flush, and guards synced
+	synced      int32
+
+	// Guarded by g.mu.
+	latest  wire.GroupAssignment
+	applied wire.GroupAssignment // by Poll
+	loaded  []*claim             // for Poll to activate
+	marks   map[wire.PartitionID]wire.GroupOffset
+}
+
+func (g *GroupConsumer) startSession() *groupSession {
+	s := &groupSession{g: g, who: wire.GroupMember{Group: g.o.Group, Member: randomName(), Instance: g.o.Instance},
+		left: make(chan struct{}), flushWanted: make(chan struct{}, 1), flushing: make(chan struct{}, 1),
+		marks: map[wire.PartitionID]wire.GroupOffset{}}
+	ctx, abandon := context.WithCancel(g.c.ctx)
+	s.abandon = abandon
+	s.ctx, s.end = context.WithCancelCause(ctx)
+	s.lease.Store(-1)
+	g.loops.Go(s.runCommits)
+	g.loops.Go(func() {
+		defer abandon()
+		defer close(s.left)
+		s.end(s.run())
+		g.wake()
+		s.leave(ctx)
+	})
+	return s
+}
+
+func (s *groupSession) at(generation int32) wire.GroupMember {
+	who := s.who
+	who.Generation = generation
+	return who
+}
+
+func (s *groupSession) ask(ctx context.Context, longPoll time.Duration, req, resp wire.Message) error {
+	return shardCall{c: s.g.c, conns: s.g.conns, kind: wire.GroupCoordinator, longPoll: longPoll}.byKey(ctx, s.who.Group, req, resp)
+}
+
+// run joins and sends heartbeats until the membership ends.
+func (s *groupSession) run() error {
+	g := s.g
+	topics, err := g.subscription(s.ctx)
+	if err == nil {
+		err = g.noteOriginalPartitions(s.ctx, topics)
+	}
+	if err == nil {
+		err = s.join(topics)
+	}
+	if err == nil && g.o.Pattern != nil {
+		g.loops.Go(func() { s.end(s.followPattern(topics)) })
+	}
+	for err == nil {
+		if since := g.idleSince.Load(); since >= 0 && g.c.now()-time.Duration(since) > g.o.ProcessTimeout {
+			return errProcessTimeout
+		}
+		err = s.heartbeat()
+	}
+	return err
+}
+
+func (s *groupSession) newest() wire.GroupMember {
+	s.g.mu.Lock()
+	defer s.g.mu.Unlock()
+	return s.at(s.latest.Generation)
+}
+
+func (s *groupSession) join(topics []string) error {
+	o, sent := &s.g.o, s.g.c.now()
+	req := wire.JoinGroupRequest{GroupMember: s.newest(), Client: s.g.c.o.Name, Topics: topics, Strategy: o.Strategy, Temporary: o.Temporary,
+		SessionMillis: uint32(o.SessionTimeout.Milliseconds()), RebalanceMillis: uint32(o.ProcessTimeout.Milliseconds())}
+	var resp wire.JoinGroupResponse
+	err := s.ask(s.ctx, 0, &req, &resp)
+	if err == nil {
+		s.receive(resp.GroupAssignment, sent)
+	}
+	return err
+}
+
+func (s *groupSession) heartbeat() error {
+	sent := s.g.c.now()
+	// A lease that is nearly or already over is renewed without a long wait.
+	wait := max(min((time.Duration(s.lease.Load())-sent)/3, maxHeartbeatWait), 0)
+	var resp wire.GroupHeartbeatResponse
+	err := s.ask(s.ctx, wait, &wire.GroupHeartbeatRequest{GroupMember: s.newest(), MaxWaitMillis: uint32(wait.Milliseconds())}, &resp)
+	if err == nil {
+		s.receive(resp.GroupAssignment, sent)
+	}
+	return err
+}
+
+// receive counts the lease from when the request was sent, since the coordinator
+// cannot have started its own timer earlier.
+func (s *groupSession) receive(a wire.GroupAssignment, sent time.Duration) {
+	g := s.g
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if old := s.lease.Swap(int64(sent + g.o.SessionTimeout)); time.Duration(old) <= g.c.now() {
+		g.wake()
+	}
+	if a.Generation > s.latest.Generation {
+		s.latest = a
+		g.wake()
+	}
+}
+
+// leave spares the group the wait for the session timeout. If it fails, that
+// timeout has the same effect.
+func (s *groupSession) leave(ctx context.Context) {
+	g := s.g
+	reserved := g.o.Instance != "" && !g.o.Temporary && context.Cause(s.ctx) == ErrClosed
+	if reserved || g.c.coordinators.get(wire.GroupCoordinator) == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(g.o.SessionTimeout, 3*time.Second))
+	defer cancel()
+	s.ask(ctx, 0, &wire.LeaveGroupRequest{GroupMember: s.who}, new(wire.LeaveGroupResponse))
+}
+
+// subscription returns the named topics and those that match the pattern now.
+// Matching here keeps patterns off the coordinator, and only finds topics that
+// the client may see.
+func (g *GroupConsumer) subscription(ctx context.Context) ([]string, error) {
+	topics := slices.Clone(g.o.Topics)
+	if g.o.Pattern != nil {
+		resp, err := g.c.meta.fetch(ctx, &wire.MetadataRequest{All: true}, false)
+		if err != nil {
+			return nil, err
+		}
+		for _, t := range resp.Topics {
+			if g.o.Pattern.MatchString(t.Name) && !wire.IsRetryTopic(t.Name) && !wire.IsDeadLetterTopic(t.Name) {
+				topics = append(topics, t.Name)
+			}
+		}
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics), nil
+}
+
+func (s *groupSession) followPattern(current []string) error {
+	for sleep(s.ctx, patternInterval) {
+		topics, err := s.g.subscription(s.ctx)
+		if err == nil && !slices.Equal(topics, current) {
+			current, err = topics, s.join(topics)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return s.ctx.Err()
+}
+
+// noteOriginalPartitions records which partitions exist before the first join, or
+// existed when the group last ran. Starting a newer one at its end would lose the
+// records that reach it before it is assigned.
+func (g *GroupConsumer) noteOriginalPartitions(ctx context.Context, topics []string) error {
+	g.mu.Lock()
+	known := g.original != nil
+	g.mu.Unlock()
+	if known || g.o.Range.From == Start() && g.o.RangeOf == nil {
+		return nil
+	}
+	if err := g.c.meta.refresh(ctx, topics...); err != nil {
+		return err
+	}
+	counts := map[wire.TopicID]int32{}
+	for _, name := range topics {
+		if t := g.c.meta.cached(name); t != nil {
+			counts[t.id] = int32(len(t.parts))
+		}
+	}
+	offsets, err := g.offsetsOfLastRun(ctx)
+	if err != nil {
+		return err
+	}
+	for _, o := range offsets { // ascending
+		counts[o.ID.Topic] = o.ID.Partition + 1
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.original = counts
+	return nil
+}
+
+// offsetsOfLastRun returns the offsets of a group whose members have all stopped.
+// They committed every partition that existed then.
+func (g *GroupConsumer) offsetsOfLastRun(ctx context.Context) ([]wire.FetchedOffset, error) {
+	n, err := g.c.shardCount(ctx, wire.GroupCoordinator, true)
+	if err != nil {
+		return nil, err
+	}
+	var list wire.ListGroupsResponse
+	var stored wire.OffsetFetchResponse
+	shard := wire.ShardOf(g.o.Group, n)
+	err = g.c.askShard(ctx, wire.GroupCoordinator, shard, &wire.ListGroupsRequest{Shard: shard}, &list)
+	if slices.ContainsFunc(list.Groups, func(s wire.GroupSummary) bool {
+		return s.Name == g.o.Group && s.State == wire.GroupEmpty && s.ProtocolType == wire.NativeProtocol
+	}) {
+		err = g.c.askShard(ctx, wire.GroupCoordinator, shard, &wire.OffsetFetchRequest{Group: g.o.Group}, &stored)
+	}
+	return stored.Offsets, err
+}
