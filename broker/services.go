@@ -19,6 +19,7 @@ func serviceTable() []func(*Broker) (service, error) {
 	return []func(*Broker) (service, error){
 		(*Broker).dataService,
 		(*Broker).topicService,
+		(*Broker).adminService,
 		(*Broker).metricsService,
 	}
 }

@@ -27,6 +27,8 @@ type BrokerDir struct {
 	// replicas are not trusted. 0 skips the check.
 	Start  uint64
 	Failed bool
+	// MetadataOnly says that the directory takes no replicas.
+	MetadataOnly bool
 }
 
 // A Registration is what a broker process says about itself.
@@ -99,6 +101,7 @@ func codeRegistration(c *codec, r *Registration) {
 		codeString(c, &d.Path)
 		codeInt(c, &d.Start)
 		codeBool(c, &d.Failed)
+		codeBool(c, &d.MetadataOnly)
 	})
 }
 

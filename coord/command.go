@@ -81,6 +81,7 @@ var clusterCommands = [...]clusterCommand{
 	27: SetVoters{},
 	28: UndeleteTopic{},
 	29: PurgeTopic{},
+	30: EndDirMove{},
 }
 
 const commandVersion = 1

@@ -37,6 +37,8 @@ type Partition struct {
 
 	unclean bool         // an unclean election was requested
 	ends    []replicaEnd // reported for the pending election
+
+	dirMoves []dirMove
 }
 
 // A replicaEnd is where a replica's intact log ends.
@@ -112,7 +114,8 @@ func (p *Partition) sameReplicas(q *Partition) bool {
 func (p *Partition) equal(q *Partition) bool {
 	return p.Leader == q.Leader && p.LeaderEpoch == q.LeaderEpoch && p.PartitionEpoch == q.PartitionEpoch && p.sameReplicas(q) &&
 		slices.Equal(p.ISR, q.ISR) && slices.Equal(p.ELR, q.ELR) && slices.Equal(p.LastKnown, q.LastKnown) &&
-		slices.Equal(p.Target, q.Target) && slices.Equal(p.Adding, q.Adding) && p.unclean == q.unclean && slices.Equal(p.ends, q.ends)
+		slices.Equal(p.Target, q.Target) && slices.Equal(p.Adding, q.Adding) && p.unclean == q.unclean &&
+		slices.Equal(p.ends, q.ends) && slices.Equal(p.dirMoves, q.dirMoves)
 }
 
 // valid reports whether the fields agree with each other.
@@ -137,6 +140,10 @@ func codePartition(c *codec, ref **Partition) {
 	codeList(c, &p.Dirs, codeUUID)
 	codeInt(c, &p.LossEpoch)
 	codeInt(c, &p.LossOffset)
+	codeList(c, &p.dirMoves, func(c *codec, m *dirMove) {
+		codeInt(c, &m.node)
+		codeUUID(c, &m.to)
+	})
 	codeBool(c, &p.unclean)
 	codeList(c, &p.ends, func(c *codec, e *replicaEnd) {
 		codeInt(c, &e.node)

@@ -109,7 +109,7 @@ func (d *decision) openDirs(b *Broker) (open []DirSpace) {
 	}
 	for _, dir := range b.Dirs {
 		switch at := slices.IndexFunc(reported, func(s DirSpace) bool { return s.ID == dir.ID }); {
-		case dir.Failed:
+		case dir.Failed || dir.MetadataOnly:
 		case at >= 0:
 			open = append(open, reported[at])
 		case !known:

@@ -15,7 +15,7 @@ func priority(cmd Command) int {
 	switch cmd.(type) {
 	case RegisterBroker, UnfenceBroker, FenceBroker, StopBroker, SetFailedDirs:
 		return brokerPriority
-	case AlterISR, LeaveISR, ReportLogEnds:
+	case AlterISR, LeaveISR, EndDirMove, ReportLogEnds:
 		return isrPriority
 	}
 	return adminPriority

@@ -15,10 +15,13 @@ type Reassign struct {
 	ValidateOnly bool
 }
 
-// A Move gives a partition new replicas, and replaces a move in progress.
+// A Move gives a partition new replicas, in place of any move in progress, or
+// moves one replica to another directory of its broker. With neither, it cancels
+// the partition's moves.
 type Move struct {
 	ID       wire.PartitionID
-	Replicas []wire.NodeID // the preferred leader first; none cancels the move in progress
+	Replicas []wire.NodeID // the preferred leader first
+	Dir      wire.UUID
 }
 
 func (c Reassign) requestID() wire.UUID { return c.Request }
@@ -28,26 +31,30 @@ func (c Reassign) code(f *codec) Command {
 	codeList(f, &c.Moves, func(f *codec, m *Move) {
 		codePartitionID(f, &m.ID)
 		codeList(f, &m.Replicas, codeInt)
+		codeUUID(f, &m.Dir)
 	})
 	codeBool(f, &c.ValidateOnly)
 	return c
 }
 
 func (c Reassign) decide(d *decision) error {
+	if err := checkBatch(len(c.Moves)); err != nil {
+		return err
+	}
+	byPartition := map[wire.PartitionID][]Move{}
 	for _, m := range c.Moves {
 		if err := d.checkMove(m); err != nil {
 			return err
 		}
+		byPartition[m.ID] = append(byPartition[m.ID], m)
 	}
 	id := func(m Move) wire.PartitionID { return m.ID }
-	err := eachListed(d, c.Moves, id, func(x *transition, m Move) error {
-		switch {
-		case len(m.Replicas) > 0:
-			return x.startMove(m.Replicas)
-		case !x.canCancelMove():
-			return invalid("the move of %s/%d cannot be cancelled now: too few of its original replicas are in sync", x.topic().Name, m.ID.Partition)
+	err := eachListed(d, c.Moves, id, func(x *transition, _ Move) error {
+		for _, m := range byPartition[x.id] {
+			if err := x.move(m); err != nil {
+				return err
+			}
 		}
-		x.cancelMove()
 		return nil
 	})
 	if c.ValidateOnly {
@@ -56,11 +63,32 @@ func (c Reassign) decide(d *decision) error {
 	return err
 }
 
+func (x *transition) move(m Move) error {
+	switch leaving := filter(x.Replicas, x.d.leaving); {
+	case len(m.Replicas) > 0:
+		return x.startMove(m.Replicas)
+	case m.Dir != wire.UUID{}:
+		return x.startDirMove(m.Dir)
+	case len(leaving) > 0:
+		return invalid("%s/%d is moving off node %d; cancel its decommission with `teralog node undrain %[3]d`", x.topic().Name, m.ID.Partition, leaving[0])
+	case !x.canCancelMove():
+		return invalid("the move of %s/%d cannot be cancelled now: fewer than min.insync.replicas of its original replicas are in sync", x.topic().Name, m.ID.Partition)
+	}
+	x.cancelMove()
+	x.dirMoves = nil
+	return nil
+}
+
 func (d *decision) checkMove(m Move) error {
-	t, err := d.image.Resolve(m.ID)
+	t := d.image.TopicByID(m.ID.Topic)
 	switch {
-	case err != nil || len(m.Replicas) == 0:
+	case d.image.Partition(m.ID) == nil:
+		_, err := d.image.Resolve(m.ID)
 		return err
+	case len(m.Replicas) == 0:
+		return nil
+	case m.Dir != wire.UUID{}:
+		return invalid("a move names either replicas or a directory")
 	case len(m.Replicas) > MaxReplicas || len(with(nil, m.Replicas...)) < len(m.Replicas):
 		return invalid("the replicas of a partition are 1 to %d different nodes", MaxReplicas)
 	case int64(len(m.Replicas)) < t.Config.MinISR:
@@ -146,6 +174,7 @@ func (x *transition) keepReplicas(nodes []wire.NodeID) {
 // discard gives up the files of node's replica.
 func (x *transition) discard(node wire.NodeID) {
 	x.leave(node, true)
+	x.endDirMove(node)
 	x.ELR, x.LastKnown = without(x.ELR, node), without(x.LastKnown, node)
 	x.resetProgress()
 }

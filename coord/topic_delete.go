@@ -46,7 +46,7 @@ func (c DeleteTopic) decide(d *decision) error {
 func (d *decision) trashedTopic(name string) (*Topic, error) {
 	t := d.image.AnyTopic(name)
 	if t == nil || !t.Trashed() {
-		return nil, invalid("topic %.250q is not in the trash; a deleted topic is kept only for its trash.period", name)
+		return nil, wire.Errorf(wire.CodeUnknownTopic, "topic %.250q is not in the trash; a deleted topic is kept only for its trash.period", name)
 	}
 	d.result.Topic = t.ID
 	return t, nil

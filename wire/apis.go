@@ -57,6 +57,12 @@ const (
 	APICancelDelay API = 40
 	APIListDelays  API = 41
 	APIRelease     API = 42 // peer listener
+
+	APIDescribeCluster API = 43
+	APIListPartitions  API = 44
+	APIAlterTopic      API = 45
+	APIAlterCluster    API = 46
+	APINodeStatus      API = 47 // peer listener
 )
 
 // apis has one row per API.
@@ -113,6 +119,12 @@ var apis = [...]struct {
 	APICancelDelay: {"CancelDelay", 0, 0, fresh[CancelDelayRequest], fresh[CancelDelayResponse], 1},
 	APIListDelays:  {"ListDelays", 0, 0, fresh[ListDelaysRequest], fresh[ListDelaysResponse], 1},
 	APIRelease:     {"Release", 0, 0, fresh[ReleaseRequest], fresh[ReleaseResponse], 1},
+
+	APIDescribeCluster: {"DescribeCluster", 0, 0, fresh[DescribeClusterRequest], fresh[DescribeClusterResponse], 1},
+	APIListPartitions:  {"ListPartitions", 0, 0, fresh[ListPartitionsRequest], fresh[ListPartitionsResponse], 2},
+	APIAlterTopic:      {"AlterTopic", 0, 0, fresh[AlterTopicRequest], fresh[AlterTopicResponse], 40},
+	APIAlterCluster:    {"AlterCluster", 0, 0, fresh[AlterClusterRequest], fresh[AlterClusterResponse], 8},
+	APINodeStatus:      {"NodeStatus", 0, 0, fresh[NodeStatusRequest], fresh[NodeStatusResponse], 4},
 }
 
 func fresh[T any, P interface {

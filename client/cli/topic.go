@@ -15,7 +15,13 @@ var topicCommands = []subcommand{
 	{"create", "create a topic", topicCreate},
 	{"ls|list", "list topics", topicList},
 	{"describe|info", "show a topic's settings and partitions", topicDescribe},
+	{"alter|alter-config", "change settings or the number of replicas", topicAlter},
+	{"add-partitions", "raise the number of partitions", topicAddPartitions},
+	{"trim", "delete the oldest records", topicTrim},
 	{"delete|rm", "delete a topic and its records", topicDelete},
+	{"trash", "list deleted topics that can be brought back", topicTrash},
+	{"undelete", "bring a topic back from the trash", topicUndelete},
+	{"purge", "delete a topic in the trash for good", topicPurge},
 }
 
 // Topic is the command `teralog topic`.
@@ -136,17 +142,37 @@ func describe(ctx context.Context, c *client.Client, name string) (wire.TopicDes
 }
 
 func writePartitions(out io.Writer, t wire.TopicDescription) error {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "PARTITION\tSTATE\tLEADER\tEPOCH\tSTART\tEND\tRECORDS\tBYTES\tGREATEST TIME\tLAST APPEND")
+	text := newTable("PARTITION", "STATE", "LEADER", "EPOCH", "START", "END", "RECORDS", "BYTES", "GREATEST TIME", "LAST APPEND", "REPLICAS", "ISR")
 	for _, p := range t.Partitions {
-		state := "ok"
+		state, greatest, appended := "ok", formatTime(p.GreatestTime), formatTime(p.LastAppendTime)
 		if p.Code != wire.CodeOK {
 			state = p.Code.Error()
 		}
-		fmt.Fprintf(w, "%d\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s\t%s\n", p.Partition, state, p.Leader, p.Epoch,
-			p.Start, p.Committed, p.Committed-p.Start, p.Bytes, formatTime(p.GreatestTime), formatTime(p.LastAppendTime))
+		if p.Committed < 0 {
+			greatest, appended = "unknown", "unknown"
+		}
+		records, bytes := partitionSize(p)
+		set := replicaSet(t, p)
+		text.row(p.Partition, state, formatNodes(p.Leader), p.Epoch, figure(p.Start), figure(p.Committed), figure(records), figure(bytes),
+			greatest, appended, formatNodes(set.Replicas...), formatNodes(set.ISR...))
 	}
-	return w.Flush()
+	return text.write(out)
+}
+
+// partitionSize returns -1 for both figures if the leader did not supply them.
+func partitionSize(p wire.PartitionDescription) (records wire.Offset, bytes int64) {
+	if p.Committed < 0 {
+		return -1, -1
+	}
+	return p.Committed - p.Start, p.Bytes
+}
+
+// replicaSet returns the replicas of p. Brokers without replication list none.
+func replicaSet(t wire.TopicDescription, p wire.PartitionDescription) wire.ReplicaSet {
+	if n := int(p.Partition); 0 <= n && n < len(t.Replicas) {
+		return t.Replicas[n]
+	}
+	return wire.ReplicaSet{Replicas: []wire.NodeID{p.Leader}, ISR: []wire.NodeID{p.Leader}}
 }
 
 // futureTimes returns how many partitions hold event times that cannot be.
@@ -161,17 +187,19 @@ func futureTimes(t wire.TopicDescription) (n int) {
 
 func describedTopic(t wire.TopicDescription) any {
 	type partition struct {
-		Partition      int32       `json:"partition"`
-		State          string      `json:"state"`
-		Leader         wire.NodeID `json:"leader"`
-		Epoch          wire.Epoch  `json:"epoch"`
-		Start          wire.Offset `json:"start"`
-		Committed      wire.Offset `json:"committed"`
-		End            wire.Offset `json:"end"`
-		Bytes          int64       `json:"bytes"`
-		GreatestTime   *int64      `json:"greatest_time"`
-		LastAppendTime *int64      `json:"last_append_time"`
-		Directory      string      `json:"directory"`
+		Partition      int32         `json:"partition"`
+		State          string        `json:"state"`
+		Leader         wire.NodeID   `json:"leader"`
+		Epoch          wire.Epoch    `json:"epoch"`
+		Start          wire.Offset   `json:"start"`
+		Committed      wire.Offset   `json:"committed"`
+		End            wire.Offset   `json:"end"`
+		Bytes          int64         `json:"bytes"`
+		GreatestTime   *int64        `json:"greatest_time"`
+		LastAppendTime *int64        `json:"last_append_time"`
+		Directory      string        `json:"directory"`
+		Replicas       []wire.NodeID `json:"replicas"`
+		ISR            []wire.NodeID `json:"isr"`
 	}
 	known := func(ms int64) *int64 {
 		if ms < -1<<60 {
@@ -192,8 +220,12 @@ func describedTopic(t wire.TopicDescription) any {
 		d.Settings[s.Key] = s.Value
 	}
 	for _, p := range t.Partitions {
+		if p.Committed < 0 {
+			p.Bytes, p.GreatestTime, p.LastAppendTime = -1, math.MinInt64, math.MinInt64
+		}
+		set := replicaSet(t, p)
 		d.Partitions = append(d.Partitions, partition{p.Partition, p.Code.Error(), p.Leader, p.Epoch, p.Start, p.Committed, p.End,
-			p.Bytes, known(p.GreatestTime), known(p.LastAppendTime), p.Directory.String()})
+			p.Bytes, known(p.GreatestTime), known(p.LastAppendTime), p.Directory.String(), jsonArray(set.Replicas), jsonArray(set.ISR)})
 	}
 	return d
 }
@@ -213,9 +245,18 @@ func topicDelete(ctx context.Context, args []string, in io.Reader, out, notes io
 		var records wire.Offset
 		var bytes int64
 		for _, p := range t.Partitions {
-			records, bytes = records+p.Committed-p.Start, bytes+p.Bytes
+			r, b := partitionSize(p)
+			records, bytes = addFigures(records, r), addFigures(bytes, b)
 		}
-		what := fmt.Sprintf("topic %s (id %d, %d partitions, %d records, %d bytes)", t.Name, t.ID, len(t.Partitions), records, bytes)
+		what := fmt.Sprintf("topic %s (id %d, %d partitions, %s records, %s bytes)", t.Name, t.ID, len(t.Partitions), figure(records), figure(bytes))
+		for _, s := range t.Settings {
+			if s.Key == "protected" && s.Value == "true" && (*dry || !*yes) { // otherwise the broker refuses
+				return usageError("topic %[1]s is protected; to delete it, first run `teralog topic alter %[1]s -c protected=false`", t.Name)
+			}
+			if s.Key == "trash.period" && s.Value != "none" {
+				what += ", which stays in the trash for " + s.Value
+			}
+		}
 		if *dry {
 			return f.report(topicSummary{t.Name, t.ID, t.ID, len(t.Partitions), "dry_run"}, "would delete %s", what)
 		}

@@ -1,0 +1,77 @@
+package admin
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/peer"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// A Service answers administrative requests. Its methods are safe for concurrent
+// use and never block; neither may the functions in its fields.
+type Service struct {
+	Cluster wire.UUID
+	Coord   *coord.Coord
+	Peers   peer.Caller
+
+	// Barrier calls done once the image holds all that was committed before.
+	Barrier func(done func(error))
+	// Submit has a command decided on behalf of a caller.
+	Submit func(who *admission.Caller, cmd coord.Command, done func(coord.Result, error))
+	// CheckUpgrade asks every voter whether it supports a feature level.
+	CheckUpgrade func(level coord.Level, done func(error))
+	// After calls f once d has passed.
+	After func(d time.Duration, f func()) (cancel func())
+}
+
+// statusTimeout bounds the wait for a broker's figures.
+const statusTimeout = 2 * time.Second
+
+// A query is a request to one broker and its outcome.
+type query struct {
+	node     wire.NodeID
+	request  wire.NodeStatusRequest
+	response wire.NodeStatusResponse
+	err      error
+}
+
+// gather runs the queries in parallel and calls done when each has an outcome.
+func (s *Service) gather(image *coord.Image, queries []*query, done func()) {
+	var left atomic.Int64
+	left.Store(int64(len(queries)) + 1)
+	finished := func() {
+		if left.Add(-1) == 0 {
+			done()
+		}
+	}
+	defer finished()
+	for _, q := range queries {
+		var once sync.Once
+		response := new(wire.NodeStatusResponse)
+		end := func(err error) {
+			once.Do(func() {
+				if q.err = err; err == nil {
+					q.response = *response
+				}
+				finished()
+			})
+		}
+		if b := image.Broker(q.node); b != nil && b.Fenced {
+			end(wire.CodeOffline)
+			continue
+		}
+		cancel := s.After(statusTimeout, func() { end(wire.CodeTimeout) })
+		s.Peers.Call(q.node, peer.Service, &q.request, response, func(err error) {
+			cancel()
+			end(err)
+		})
+	}
+}
+
+func unknownTopic(name string) error {
+	return wire.Errorf(wire.CodeUnknownTopic, "topic %.250q does not exist; `teralog topic ls` lists the topics", name)
+}

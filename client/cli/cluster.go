@@ -1,0 +1,232 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+// Cluster is the command `teralog cluster`.
+func Cluster(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	return dispatch(ctx, "cluster", []subcommand{
+		{"health|status|info", "show whether all brokers are up and all replicas in sync", clusterHealth},
+		{"rebalance", "even out bytes and leaders", clusterRebalance},
+		{"moves", "show, await or cancel the moves in progress", clusterMoves},
+		{"throttle", "show or change the rate limit of moves", clusterThrottle},
+		{"voters", "show or change the brokers that vote on the metadata", clusterVoters},
+		{"upgrade", "raise the feature level after a rolling upgrade", clusterUpgrade},
+	}, args, in, out, notes)
+}
+
+// A healthReport is the output of cluster health.
+type healthReport struct {
+	Healthy         bool          `json:"healthy"`
+	Cluster         string        `json:"cluster"`
+	Controller      wire.NodeID   `json:"controller"`
+	Level           int16         `json:"feature_level"`
+	Nodes           int           `json:"nodes"`
+	Down            []wire.NodeID `json:"nodes_down"`
+	Partitions      int32         `json:"partitions"`
+	Offline         int32         `json:"offline_partitions"`
+	UnderReplicated int32         `json:"under_replicated_partitions"`
+	UnderMinISR     int32         `json:"under_min_isr_partitions"`
+	Moving          int32         `json:"moving_partitions"`
+	Problems        []string      `json:"problems"`
+	Warnings        []string      `json:"warnings"`
+}
+
+func judgeHealth(d *wire.DescribeClusterResponse) healthReport {
+	h := healthReport{
+		Cluster: d.Cluster.String(), Controller: d.Controller, Level: d.Level, Nodes: len(d.Nodes), Down: []wire.NodeID{},
+		Partitions: d.Partitions, Offline: d.Offline, UnderReplicated: d.UnderReplicated, UnderMinISR: d.UnderMinISR, Moving: d.Moving,
+		Problems: []string{}, Warnings: jsonArray(d.Warnings),
+	}
+	problem := func(yes bool, format string, args ...any) {
+		if yes {
+			h.Problems = append(h.Problems, fmt.Sprintf(format, args...))
+		}
+	}
+	problem(d.Controller == wire.NoNode, "there is no controller; a majority of the voters must be running")
+	for _, n := range d.Nodes {
+		if problem(!n.Up, "node %d is down: %s", n.ID, n.Reason); !n.Up {
+			h.Down = append(h.Down, n.ID)
+		}
+		for _, dir := range n.Dirs {
+			problem(dir.Failed, "directory %s of node %d has failed", cmp.Or(dir.Path, dir.ID.String()), n.ID)
+		}
+	}
+	problem(d.Offline+d.UnderReplicated > 0, "partitions are offline or under-replicated; see `teralog partition ls --unhealthy`")
+	h.Healthy = len(h.Problems) == 0
+	return h
+}
+
+func (h healthReport) table() *table {
+	t := newTable("status", "healthy")
+	if !h.Healthy {
+		t = newTable("status", "unhealthy")
+	}
+	t.row("cluster", h.Cluster)
+	t.row("feature level", h.Level)
+	t.row("controller", formatNodes(h.Controller))
+	t.row("nodes", fmt.Sprintf("%d of %d up", h.Nodes-len(h.Down), h.Nodes))
+	t.row("partitions", fmt.Sprintf("%d (%d offline, %d under-replicated, %d below min.insync.replicas, %d moving)",
+		h.Partitions, h.Offline, h.UnderReplicated, h.UnderMinISR, h.Moving))
+	for _, p := range h.Problems {
+		t.row("problem", p)
+	}
+	for _, w := range h.Warnings {
+		t.row("warning", w)
+	}
+	return t
+}
+
+func clusterHealth(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
+	f := newFlags(`Usage: teralog cluster health [flags]
+
+Exits with 0, or with 10 while a broker or a data directory is down, a partition
+is offline or under-replicated, or there is no controller.
+
+  teralog cluster health --watch
+  teralog cluster health --exit-when-healthy    # between the steps of a rolling restart
+`, out)
+	watch := f.Bool("watch", false, "keep running and print each change")
+	until := f.Bool("exit-when-healthy", false, "watch until the cluster is healthy")
+	f.alias("watch", "w")
+	f.alias("exit-when-healthy", "wait")
+	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
+		var shown healthReport
+		watching := *watch || *until
+		return pollUntil(ctx, func() (bool, error) {
+			d, err := c.DescribeCluster(ctx)
+			if err != nil && *watch && ctx.Err() == nil {
+				fmt.Fprintln(notes, err)
+				shown = healthReport{}
+				return false, nil
+			} else if err != nil {
+				return false, err
+			}
+			if h := judgeHealth(d); !reflect.DeepEqual(h, shown) {
+				if watching && !f.json() {
+					fmt.Fprintf(out, "--- %s\n", time.Now().UTC().Format(time.RFC3339))
+				}
+				shown, err = h, f.print(h, h.table())
+			}
+			if !watching && !shown.Healthy {
+				return true, &exitError{exitUnhealthy, err}
+			}
+			return !watching || *until && shown.Healthy, err
+		})
+	})
+}
+
+func clusterUpgrade(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags(`Usage: teralog cluster upgrade [flags]
+
+Raises the feature level once every node runs the new version. This cannot be
+undone: older versions refuse the data directories afterwards.
+
+  teralog cluster upgrade --dry-run
+`, out)
+	dry := f.Bool("dry-run", false, "only check that every node supports the new level")
+	f.Bool("yes", false, "accepted for scripts; this command never asks")
+	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
+		d, err := c.DescribeCluster(ctx)
+		if err != nil {
+			return err
+		}
+		result := map[string]any{"from": d.Level, "to": d.MaxLevel, "dry_run": *dry}
+		if d.Level >= d.MaxLevel {
+			return f.report(result, "the cluster is already at feature level %d", d.Level)
+		}
+		if err := c.UpgradeCluster(ctx, *dry); err != nil {
+			return err
+		}
+		if *dry {
+			return f.report(result, "would raise the feature level from %d to %d", d.Level, d.MaxLevel)
+		}
+		if err := awaitCluster(ctx, c, "every node to register at the new level", func(d *wire.DescribeClusterResponse) bool {
+			return !slices.ContainsFunc(d.Nodes, func(n wire.NodeDescription) bool { return !n.Up })
+		}); err != nil {
+			return err
+		}
+		return f.report(result, "raised the feature level from %d to %d", d.Level, d.MaxLevel)
+	})
+}
+
+// settleTimeout bounds the wait for a change that copies no data.
+const settleTimeout = 30 * time.Second
+
+// awaitSettled polls for the effect of a change that was accepted.
+func awaitSettled(ctx context.Context, what string, done func() (bool, error)) error {
+	limited, cancel := context.WithTimeout(ctx, settleTimeout)
+	defer cancel()
+	if err := pollUntil(limited, done); err != nil {
+		return fmt.Errorf("the change was accepted, but waiting for %s failed: %w", what, err)
+	}
+	return nil
+}
+
+func awaitCluster(ctx context.Context, c *client.Client, what string, done func(*wire.DescribeClusterResponse) bool) error {
+	return awaitSettled(ctx, what, func() (bool, error) {
+		d, err := c.DescribeCluster(ctx)
+		return err == nil && d.Controller != wire.NoNode && done(d), err
+	})
+}
+
+func votersOf(d *wire.DescribeClusterResponse) (voters []wire.NodeID) {
+	for _, n := range d.Nodes {
+		if n.Voter {
+			voters = append(voters, n.ID)
+		}
+	}
+	return voters
+}
+
+func clusterVoters(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags(`Usage: teralog cluster voters [NODES] [flags]
+
+Shows the voters, or changes them. Three voters survive the loss of one, and
+five the loss of two. A change that would leave no majority running is refused.
+
+  teralog cluster voters --add 4,5
+  teralog cluster voters --add 4 --remove 1
+  teralog cluster voters 2,3,4
+`, out)
+	var add, remove, chosen nodeList
+	f.Var(&add, "add", "nodes to add")
+	f.Var(&remove, "remove", "nodes to remove")
+	dry := f.Bool("dry-run", false, "only check the change")
+	return f.run(ctx, args, 0, 64, func(c *client.Client, args []string) error {
+		d, err := c.DescribeCluster(ctx)
+		if err != nil {
+			return err
+		}
+		if len(args) == 0 {
+			chosen = votersOf(d)
+		} else if err := chosen.Set(strings.Join(args, ",")); err != nil {
+			return err
+		}
+		voters := slices.DeleteFunc(slices.Concat[[]wire.NodeID](chosen, add), func(n wire.NodeID) bool { return slices.Contains(remove, n) })
+		slices.Sort(voters)
+		if voters = slices.Compact(voters); len(voters) == 0 {
+			return usageError("a cluster needs at least one voter")
+		}
+		if len(args)+len(add)+len(remove) > 0 {
+			if err = c.SetVoters(ctx, voters, *dry); err == nil && !*dry {
+				err = awaitCluster(ctx, c, "the new voters", func(d *wire.DescribeClusterResponse) bool { return slices.Equal(votersOf(d), voters) })
+			}
+		}
+		if err != nil {
+			return err
+		}
+		return f.report(map[string]any{"voters": voters, "dry_run": *dry}, "the voters %s %s", tense(*dry, "would be", "are"), formatNodes(voters...))
+	})
+}

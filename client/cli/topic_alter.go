@@ -1,0 +1,163 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+func topicAlter(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
+	f := newFlags(`Usage: teralog topic alter NAME [flags]
+
+Changes a topic while it serves. `+"`teralog topic create --help`"+` lists the settings.
+
+  teralog topic alter orders -c retention=30d -c protected=true
+  teralog topic alter orders --unset retention
+  teralog topic alter orders -r 3 --wait
+`, out)
+	var set, unset list
+	f.Var(&set, "c", "a setting, key=value; may be repeated")
+	f.Var(&unset, "unset", "a setting to return to its default; may be repeated")
+	replicas := f.Int("r", 0, "the new number of replicas")
+	f.alias("c", "config", "set")
+	f.alias("unset", "delete-config")
+	f.alias("r", "replicas", "replication-factor")
+	m := f.moveFlags()
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
+		if f.isSet("r") && (*replicas < 1 || *replicas > math.MaxInt16) {
+			return usageError("-r %d: a partition has at least one replica, and at most one per broker", *replicas)
+		}
+		if len(set)+len(unset)+*replicas == 0 {
+			return usageError("nothing to change; give -c KEY=VALUE, --unset KEY or -r N")
+		}
+		name, change := args[0], client.TopicChange{Unset: unset, Replication: int16(*replicas)}
+		if change.Set, err = parseSettings(set); err != nil {
+			return err
+		}
+		if err := m.start(ctx, c, func(validateOnly bool) error {
+			change.ValidateOnly = validateOnly
+			return c.AlterTopic(ctx, name, change)
+		}); err != nil {
+			return err
+		}
+		if m.waits() && *replicas > 0 {
+			if err := awaitReplication(ctx, c, notes, name, *replicas); err != nil {
+				return err
+			}
+		} else if *replicas > 0 && !*m.dry && !f.json() {
+			fmt.Fprintln(notes, "replicas change in the background; follow them with `teralog cluster moves --wait`")
+		}
+		return f.report(topicSummary{Name: name, Result: tense(*m.dry, "dry_run", "altered")}, "%s topic %s", tense(*m.dry, "would alter", "altered"), name)
+	})
+}
+
+func awaitReplication(ctx context.Context, c *client.Client, notes io.Writer, topic string, replicas int) error {
+	return watchMoves(ctx, c, notes, topic, nil, func() (bool, error) {
+		all, err := c.ListPartitions(ctx, topic, wire.AnyPartition)
+		if slices.ContainsFunc(all, func(p wire.PartitionStatus) bool { return len(p.Replicas) != replicas }) {
+			err = &exitError{exitConflict, fmt.Errorf("the change of %s to %d replicas was cancelled or replaced", topic, replicas)}
+		}
+		return true, err
+	})
+}
+
+func topicAddPartitions(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags(`Usage: teralog topic add-partitions NAME -p TOTAL [flags]
+
+Grows a topic; it can never shrink. Keys map to other partitions afterwards.
+Native producers and consumer groups keep each key in order across the change.
+
+  teralog topic add-partitions orders -p 24
+`, out)
+	total := f.Int("p", 0, "the new total number of partitions")
+	f.alias("p", "partitions")
+	dry := f.Bool("dry-run", false, "only check the change")
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		if *total < 1 || *total > math.MaxInt32 {
+			return usageError("give the new total number of partitions with -p")
+		}
+		if err := c.AddPartitions(ctx, args[0], int32(*total), *dry); err != nil {
+			return err
+		}
+		return f.report(topicSummary{Name: args[0], Partitions: *total, Result: tense(*dry, "dry_run", "altered")},
+			"topic %s %s %d partitions", args[0], tense(*dry, "would have", "now has"), *total)
+	})
+}
+
+func topicTrash(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags(`Usage: teralog topic trash [flags]
+
+Lists the deleted topics that are still within their trash.period.
+`, out)
+	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
+		d, err := c.DescribeCluster(ctx)
+		if err != nil {
+			return err
+		}
+		type row struct {
+			topicSummary
+			PurgeAt int64 `json:"purge_at"`
+		}
+		rows, text := []row{}, newTable("TOPIC", "ID", "KEPT UNTIL")
+		slices.SortFunc(d.Trash, func(a, b wire.TrashedTopic) int { return strings.Compare(a.Name, b.Name) })
+		for _, t := range d.Trash {
+			rows = append(rows, row{topicSummary{Name: t.Name, ID: t.ID, IDString: t.ID}, t.PurgeAt})
+			text.row(t.Name, t.ID, formatTime(t.PurgeAt))
+		}
+		return f.print(rows, text)
+	})
+}
+
+func topicUndelete(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags(`Usage: teralog topic undelete NAME [flags]
+
+Brings back a deleted topic, if it had a trash.period that has not run out.
+
+  teralog topic alter orders -c trash.period=3d
+  teralog topic delete orders --yes
+  teralog topic undelete orders
+`, out)
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		if err := c.UndeleteTopic(ctx, args[0]); err != nil {
+			return err
+		}
+		return f.report(topicSummary{Name: args[0], Result: "undeleted"}, "undeleted topic %s", args[0])
+	})
+}
+
+func topicPurge(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	f := newFlags(`Usage: teralog topic purge NAME [flags]
+
+Deletes a topic that is in the trash for good, and frees its name.
+
+  teralog topic purge orders --yes
+`, out)
+	yes := f.Bool("yes", false, "do not ask for confirmation")
+	dry := f.Bool("dry-run", false, "only check that the topic is in the trash")
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		name := args[0]
+		if *dry {
+			d, err := c.DescribeCluster(ctx)
+			if err != nil {
+				return err
+			}
+			if !slices.ContainsFunc(d.Trash, func(t wire.TrashedTopic) bool { return t.Name == name }) {
+				return wire.Errorf(wire.CodeUnknownTopic, "topic %q is not in the trash", name)
+			}
+			return f.report(topicSummary{Name: name, Result: "dry_run"}, "would purge topic %s", name)
+		}
+		if err := confirm(ctx, in, notes, *yes, "purge topic "+printable(name), name); err != nil {
+			return err
+		}
+		if err := c.PurgeTopic(ctx, name); err != nil {
+			return err
+		}
+		return f.report(topicSummary{Name: name, Result: "purged"}, "purged topic %s", name)
+	})
+}
