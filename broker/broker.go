@@ -20,6 +20,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/certs"
+	"github.com/teralog/teralog/broker/internal/events"
 	"github.com/teralog/teralog/broker/internal/reconcile"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
@@ -103,15 +105,12 @@ type Broker struct {
 	endpoints  map[wire.API]*endpoint
 	socketless session // of calls without a connection
 
-	searches *mem.Budget // look-ups of records by the console
-
-	followers atomic.Int32 // of the events
-
-	secure *secure // nil: TLS is not configured
-	server *wire.Server
-	state  atomic.Int32  // begins, serves or ends
-	took   time.Duration // the start
-	events events
+	certs       *certs.Store // nil: TLS is not configured
+	tlsListener net.Listener
+	server      *wire.Server
+	state       atomic.Int32  // begins, serves or ends
+	took        time.Duration // the start
+	events      events.Buffer
 
 	// endEvents ends the saving of events; nil: none are saved.
 	endEvents func()
@@ -126,16 +125,15 @@ type Broker struct {
 func New(c Config, e Env) (*Broker, error) {
 	b := &Broker{
 		config: c, env: e, log: e.Log,
-		work:     work.NewSet(e.Now, e.Log),
-		fatal:    make(chan error, 1),
-		hangs:    make(chan struct{}),
-		searches: mem.NewBudget(maxSearches),
+		work:  work.NewSet(e.Now, e.Log),
+		fatal: make(chan error, 1),
+		hangs: make(chan struct{}),
 	}
 	b.wheel = b.work.Wheel()
 	b.openServer()
 	began := b.time().Mono
 	var err error
-	if b.secure, err = openSecure(c); err != nil {
+	if b.certs, err = openCerts(c); err != nil {
 		return nil, err
 	}
 	if err := b.open(); err != nil {
@@ -228,8 +226,6 @@ func (b *Broker) Run(ctx context.Context, ln net.Listener, tenants ...net.Listen
 	defer stop()
 	b.runSet()
 	defer b.stopSet() // last, since it notices a disk that hangs
-	go b.runLog(loops)
-	defer b.logLast()
 	b.loop(func() { b.work.Run(loops) })
 	b.runServices(loops)
 	b.state.Store(serves)
@@ -265,7 +261,7 @@ func (b *Broker) Run(ctx context.Context, ln net.Listener, tenants ...net.Listen
 }
 
 // errAsked is why a broker stops that was told to.
-var errAsked = errors.New("it was told to")
+var errAsked = errors.New("shutdown requested")
 
 // serve begins to serve clients, on ln and by TLS. Why the first listener ended comes
 // from served.
@@ -280,9 +276,9 @@ func (b *Broker) serve(ln net.Listener, tenants []net.Listener) (served <-chan e
 		b.advertise(coord.ListenerClient, cmp.Or(b.config.Advertise, ln.Addr().String()))
 		go func() { ended <- b.serveClients(ln, listener{}, false) }()
 	}
-	if s := b.secure; s != nil && s.ln != nil {
-		b.advertise(coord.ListenerTLS, cmp.Or(b.config.TLSAdvertise, s.ln.Addr().String()))
-		go func() { ended <- b.serveClients(s.ln, listener{}, true) }()
+	if b.tlsListener != nil {
+		b.advertise(coord.ListenerTLS, cmp.Or(b.config.TLSAdvertise, b.tlsListener.Addr().String()))
+		go func() { ended <- b.serveClients(b.tlsListener, listener{}, true) }()
 	}
 	return ended
 }
@@ -290,7 +286,7 @@ func (b *Broker) serve(ln net.Listener, tenants []net.Listener) (served <-chan e
 // serveClients serves the clients of one tenant.
 func (b *Broker) serveClients(ln net.Listener, l listener, encrypted bool) error {
 	if encrypted {
-		return b.server.ServeTLSFor(ln, l, b.secure.config)
+		return b.server.ServeTLSFor(ln, l, b.certs.Clients)
 	}
 	return b.server.ServeFor(ln, l)
 }
@@ -382,7 +378,6 @@ func (b *Broker) abandon() {
 	if b.stopSet != nil {
 		defer b.stopSet()
 	}
-	b.logLast()
 	if b.endEvents != nil {
 		b.endEvents()
 	}

@@ -4,13 +4,14 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/broker/internal/events"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -247,12 +248,8 @@ func TestDamageShows(t *testing.T) {
 	coldBubble(t, func(r *coldRig) {
 		c := r.dial()
 		defer c.Close()
-		page := func() *recoveryPage {
-			p, err := r.b.recoveryPage(httptest.NewRequest("GET", "/recovery", nil))
-			if err != nil {
-				t.Fatal(err)
-			}
-			return p.(*recoveryPage)
+		page := func() console.Recovery {
+			return asked[console.Recovery](t, r.b, "/recovery")
 		}
 		if p := page(); p.Damaged != 0 || len(p.Scrubs) != 2 || p.Scrubs[0].Rate != DefaultConfig().ScrubRate {
 			t.Fatalf("before: %+v", p)
@@ -264,7 +261,7 @@ func TestDamageShows(t *testing.T) {
 		if res := r.fetch(c, 3, 3, false); res.Code != wire.CodeCorrupt || res.CorruptFrom != 3 || res.CorruptTo != 4 {
 			t.Fatalf("%+v", res)
 		}
-		if p, want := page(), (damagedRange{"t", 3, offsetsRange{3, 4}}); p.Damaged != 1 || p.Damage[0] != want {
+		if p, want := page(), "{t 3 {3 4}}"; p.Damaged != 1 || fmt.Sprint(p.Damage[0]) != want {
 			t.Fatalf("%+v, want %+v", p, want)
 		}
 		var text bytes.Buffer
@@ -273,13 +270,13 @@ func TestDamageShows(t *testing.T) {
 			t.Errorf("metrics: %s", text.String())
 		}
 		time.Sleep(time.Hour) // the janitor, and passes of the scrub, come by
-		events, _, _ := r.b.events.after(0, maxEvents)
+		events, _, _ := r.b.events.After(0, events.Capacity)
 		n := 0
 		for _, e := range events {
-			if strings.Contains(e.line, "damage_found") {
+			if strings.Contains(e.JSON, "damage_found") {
 				n++
-				if !strings.Contains(e.line, `"part":3,"from":3,"to":4`) {
-					t.Error(e.line)
+				if !strings.Contains(e.JSON, `"part":3,"from":3,"to":4`) {
+					t.Error(e.JSON)
 				}
 			}
 		}

@@ -85,8 +85,8 @@ func ConfigCommand(_ context.Context, args []string, _ io.Reader, out, notes io.
 		return &exitError{exitUsage, errors.New("missing file; see teralog config --help")}
 	}
 	c, err := readServe(append([]string{"--config", args[1]}, args[2:]...), os.Environ())
-	if err == nil && c.keyFiles().there() {
-		_, err = openSecure(c)
+	if err == nil && c.keyFiles().Available() {
+		_, err = openCerts(c)
 	}
 	if err != nil {
 		return err

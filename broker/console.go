@@ -1,82 +1,67 @@
 package broker
 
 import (
-	"bytes"
 	"cmp"
-	"embed"
-	"fmt"
-	"hash/crc32"
-	"io/fs"
+	"io"
 	"net/http"
-	"path"
-	"time"
+
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
 )
 
-// The console is the operator's view for people: a page at / that asks the
-// addresses below /api. It changes nothing, and needs nothing but this binary.
-
-//go:embed console
-var consoleFolder embed.FS
-
-// A consoleFile is one file of the page.
-type consoleFile struct {
-	kind string // media type
-	body []byte
-	tag  string // changes with body
+// consoleService lets the consoles of other brokers read the partitions led here.
+func (b *Broker) consoleService() (service, error) {
+	return service{
+		peer: map[wire.API]func(*wire.Call){
+			wire.APIFetch:       func(c *wire.Call) { b.fetchAs(nil, c) },
+			wire.APIListOffsets: func(c *wire.Call) { b.listOffsetsAs(nil, c) },
+		},
+		routes: []console.Route{
+			console.TextRoute("/metrics", "text/plain; version=0.0.4; charset=utf-8", b.writeMetrics),
+			console.TextRoute("/config", "text/plain; charset=utf-8", func(w io.Writer) error { return writeSettings(w, b.config.InForce()) }),
+		},
+	}, nil
 }
 
-var consoleFiles = readConsole()
-
-func readConsole() map[string]consoleFile {
-	kinds := map[string]string{
-		".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8",
-		".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml",
+// consoleView returns what the HTTP server may see of b.
+func (b *Broker) consoleView() *console.Broker {
+	c := &b.config
+	view := &console.Broker{
+		Node: c.Node, Cluster: b.Cluster(), StartTook: b.took, Records: c.HTTPRecords, Profiles: c.HTTPPprof,
+		Watermarks: admission.Watermarks(c.Disk), ScrubRate: c.ScrubRate,
+		Data: b.data, Set: b.set, Server: b.server, Events: &b.events, Peers: b.net,
+		Readiness: b.readiness, Assigned: b.partitions, Offline: b.offline, Recovery: b.Recovery, Notes: b.replicas.Notes, Describe: b.awaitDescriptions,
+		Address: func() string {
+			return cmp.Or(b.listenerAddr(c.Node, coord.ListenerClient), b.listenerAddr(c.Node, coord.ListenerTLS))
+		},
+		Dirs: func() (dirs []console.Dir) {
+			b.eachDir(func(path string, d *storage.Dir) {
+				dirs = append(dirs, console.Dir{Path: path, Open: d, Err: dirError(d)})
+			})
+			return dirs
+		},
+		Authorize: func(r *http.Request, _ string) (*admission.Caller, error) {
+			return b.admission.NewCaller(admission.DefaultTenant, r.RemoteAddr, r.TLS != nil), nil
+		},
 	}
-	files := map[string]consoleFile{}
-	err := fs.WalkDir(consoleFolder, "console", func(p string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
-		body, err := consoleFolder.ReadFile(p)
-		kind := kinds[path.Ext(p)]
-		if kind == "" {
-			panic(fmt.Sprintf("BUG: nobody knows what %s is", p))
-		}
-		files[path.Base(p)] = consoleFile{kind, body, fmt.Sprintf(`"%08x"`, crc32.ChecksumIEEE(body))}
-		return err
-	})
-	if err != nil {
-		panic(fmt.Sprintf("BUG: the console cannot be read: %v", err))
+	for _, s := range b.services {
+		view.Features = append(view.Features, s.routes...)
 	}
-	return files
+	return view
 }
 
-// consolePolicy lets the page load its own files and ask this broker, and
-// nothing else: no script or style within the page, no other address, no frame.
-const consolePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
-	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
-
-// serveConsole answers with a file of the page, with the page itself at /.
-func serveConsole(w http.ResponseWriter, r *http.Request) {
-	name := cmp.Or(r.PathValue("file"), "index.html")
-	f, ok := consoleFiles[name]
-	if !ok {
-		http.NotFound(w, r)
-		return
+func (b *Broker) awaitDescriptions(topics []*coord.Topic) []wire.TopicDescription {
+	if len(topics) == 0 {
+		return nil
 	}
-	h := w.Header()
-	guardHeaders(h)
-	h.Set("Content-Security-Policy", consolePolicy)
-	h.Set("Content-Type", f.kind)
-	h.Set("Cache-Control", "no-cache") // ask each time whether the tag is still the same
-	h.Set("ETag", f.tag)
-	http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(f.body))
-}
-
-// guardHeaders keeps a browser from taking an answer for something else, and
-// other sites from using it.
-func guardHeaders(h http.Header) {
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Referrer-Policy", "no-referrer")
-	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	var names []string
+	for _, t := range topics {
+		names = append(names, t.Name)
+	}
+	done := make(chan []wire.TopicDescription, 1)
+	b.describeTopics(b.Image(), names, func(all []wire.TopicDescription) { done <- all })
+	return <-done
 }

@@ -3,13 +3,14 @@ package broker
 import (
 	"encoding/json"
 	"fmt"
-	"math"
 	"net/url"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -33,7 +34,7 @@ func (r *rig) put(topic wire.TopicID, o wire.BuilderOptions, records ...wire.Rec
 	}
 }
 
-func offsets(p *recordPage) (all []wire.Offset) {
+func offsets(p *console.RecordPage) (all []wire.Offset) {
 	for _, r := range p.Records {
 		all = append(all, r.Offset)
 	}
@@ -56,7 +57,7 @@ func TestSearchRecords(t *testing.T) {
 	}
 	f := func(query string, from, to wire.Offset, want ...wire.Offset) {
 		t.Helper()
-		p := asked[recordPage](t, r.b, "/api/records?topic=t&partition=0&"+query)
+		p := asked[console.RecordPage](t, r.b, "/api/records?topic=t&partition=0&"+query)
 		if got := offsets(&p); !slices.Equal(got, want) || p.From != from || p.To != to || p.Start != 0 || p.Committed != 100 || p.Stopped || len(p.Damaged) > 0 {
 			t.Fatalf("%s: %v, looked at %d to %d %+v; want %v, %d to %d", query, got, p.From, p.To, p, want, from, to)
 		}
@@ -96,13 +97,13 @@ func TestSearchRecords(t *testing.T) {
 	f("header=n&limit=1", 0, 1, 0)
 	f("header=m", 0, 100)
 	f("header=n=3&key=key-7", 0, 100, 17)
-	if p := asked[recordPage](t, r.b, "/api/records?topic=t&key=key-7&limit=3"); p.Looked != 28 {
+	if p := asked[console.RecordPage](t, r.b, "/api/records?topic=t&key=key-7&limit=3"); p.Looked != 28 {
 		t.Fatalf("looked at %d", p.Looked)
 	}
-	if p := asked[recordPage](t, r.b, "/api/records?topic=t&partition=1"); p.Records == nil || len(p.Records) != 0 || p.To != 0 {
+	if p := asked[console.RecordPage](t, r.b, "/api/records?topic=t&partition=1"); p.Records == nil || len(p.Records) != 0 || p.To != 0 {
 		t.Fatalf("of an empty partition: %+v", p)
 	}
-	if n := asked[recordPage](t, r.b, "/api/records?topic=t"); len(n.Records) != 50 {
+	if n := asked[console.RecordPage](t, r.b, "/api/records?topic=t"); len(n.Records) != 50 {
 		t.Fatalf("%d records where no limit is given", len(n.Records))
 	}
 
@@ -111,10 +112,10 @@ func TestSearchRecords(t *testing.T) {
 	if r.pass(time.Minute); trimmed.answers != 1 || trimmed.err != nil {
 		t.Fatal(trimmed.err)
 	}
-	if p := asked[recordPage](t, r.b, "/api/records?topic=t&before=44"); p.Start != 42 || p.From != 42 || !slices.Equal(offsets(&p), []wire.Offset{42, 43}) {
+	if p := asked[console.RecordPage](t, r.b, "/api/records?topic=t&before=44"); p.Start != 42 || p.From != 42 || !slices.Equal(offsets(&p), []wire.Offset{42, 43}) {
 		t.Fatalf("%+v", p)
 	}
-	if p := asked[recordPage](t, r.b, "/api/records?topic=t&limit=1"); p.From != 42 || !slices.Equal(offsets(&p), []wire.Offset{42}) {
+	if p := asked[console.RecordPage](t, r.b, "/api/records?topic=t&limit=1"); p.From != 42 || !slices.Equal(offsets(&p), []wire.Offset{42}) {
 		t.Fatalf("%+v", p)
 	}
 	refused(t, r.b, "/api/records?topic=t&before=41", 404, "OUT_OF_RANGE", "offset 41 is outside 42 to 100")
@@ -134,10 +135,10 @@ func TestSearchRefused(t *testing.T) {
 		refused(t, r.b, "/api/records?"+query, status, code, words)
 	}
 
-	f("", 400, "INVALID_REQUEST", "which topic?")
+	f("", 400, "INVALID_REQUEST", "topic is required")
 	f("topic=none", 404, "UNKNOWN_TOPIC", `no topic "none"`)
 	f("topic=<b>", 404, "UNKNOWN_TOPIC", `no topic "<b>"`)
-	f("topic=t&partition=1", 404, "UNKNOWN_PARTITION", "1 partitions")
+	f("topic=t&partition=1", 404, "UNKNOWN_PARTITION", "0 to 0, not 1")
 	f("topic=t&partition=-1", 400, "INVALID_REQUEST", `partition is "-1"`)
 	f("topic=t&partition=2147483648", 400, "INVALID_REQUEST", "partition")
 	f("topic=t&limit=201", 400, "INVALID_REQUEST", "from 1 to 200")
@@ -150,31 +151,16 @@ func TestSearchRefused(t *testing.T) {
 	f("topic=t&time=-1h&offset=3", 400, "INVALID_REQUEST", "give one of them")
 	f("topic=t&offset=3&before=3", 400, "INVALID_REQUEST", "give one of them")
 	f("topic=t&topic=u", 400, "INVALID_REQUEST", "given 2 times")
-	f("topic=t&kee=1", 400, "INVALID_REQUEST", `no parameter "kee"`)
+	f("topic=t&kee=1", 400, "INVALID_REQUEST", `unknown parameter "kee"`)
 
 	g := func(query string, status int, code, words string) {
 		t.Helper()
 		refused(t, r.b, "/api/value?"+query, status, code, words)
 	}
-	g("topic=t", 400, "INVALID_REQUEST", "which offset?")
+	g("topic=t", 400, "INVALID_REQUEST", "offset is required")
 	g("topic=t&offset=0", 404, "OUT_OF_RANGE", "outside 0 to 0")
 	g("topic=t&offset=0&part=all", 400, "INVALID_REQUEST", "value, key, header")
 	g("topic=t&offset=0&part=header&header=-1", 400, "INVALID_REQUEST", "header")
-
-	// Only so many look-ups at once.
-	if !r.b.searches.TryTake(maxSearches) {
-		t.Fatal("some are taken")
-	}
-	f("topic=t", 503, "BUSY", "2 look-ups")
-	g("topic=t&offset=0", 503, "BUSY", "2 look-ups")
-	if w := get(t, r.b, "/api/records?topic=t"); w.Header().Get("Retry-After") != "1" {
-		t.Fatalf("%v", w.Header())
-	}
-	r.b.searches.Give(maxSearches)
-	asked[recordPage](t, r.b, "/api/records?topic=t")
-	if used := r.b.searches.Used(); used != 0 {
-		t.Fatalf("%d look-ups never end", used)
-	}
 }
 
 // TestShownRecords reads records as the console gets them: null and empty apart,
@@ -219,10 +205,10 @@ func TestShownRecords(t *testing.T) {
 	f(2, "value", `{"text":"<script>alert(1)</script>&\u2028\"\n\t","size":32}`)
 	f(2, "headers", `[{"name":{"text":"<i>","size":3},"value":{"text":"</script>","size":9}}]`)
 	f(3, "key", `{"hex":"0102ab","size":3}`)
-	f(3, "value", `{"hex":"00ff`+strings.Repeat("78", maxShownValue-2)+`","size":5002,"cut":true}`)
-	f(4, "key", `{"text":"x`+long[:maxShownKey-2]+`","size":2001,"cut":true}`)
-	f(4, "value", `{"text":"x`+long[:maxShownValue-2]+`","size":10001,"cut":true}`)
-	f(4, "headers", `[{"name":{"text":"big","size":3},"value":{"text":"`+long[:maxShownHeaders-4]+`","size":10000,"cut":true}}]`)
+	f(3, "value", `{"hex":"00ff`+strings.Repeat("78", console.MaxValueBytes-2)+`","size":5002,"cut":true}`)
+	f(4, "key", `{"text":"x`+long[:1024-2]+`","size":2001,"cut":true}`)
+	f(4, "value", `{"text":"x`+long[:console.MaxValueBytes-2]+`","size":10001,"cut":true}`)
+	f(4, "headers", `[{"name":{"text":"big","size":3},"value":{"text":"`+long[:4096-4]+`","size":10000,"cut":true}}]`)
 	f(4, "headers_left", `1`)
 	f(5, "headers_left", `8`)
 
@@ -245,57 +231,57 @@ func TestShownRecords(t *testing.T) {
 	refused(t, r.b, "/api/value?topic=t&offset=4&part=header&header=2", 404, "OUT_OF_RANGE", "2 headers")
 }
 
-// TestSearchBounds holds a search to each of its bounds, and goes on where it
-// ended.
 func TestSearchBounds(t *testing.T) {
 	r := newRig(t)
 	defer r.stop()
 	id := r.create("t", 1)
-	value := strings.Repeat("v", 1<<20)
-	for range 6 {
-		r.put(id, wire.BuilderOptions{Codec: wire.Zstd}, wire.Record{Value: []byte(value)})
+	batch := batchOf(t, wire.BuilderOptions{Topic: id, Codec: wire.Zstd}, strings.Repeat("v", 8<<20))
+	for range 9 {
+		r.send(batch)
 	}
-	p, err := r.b.set.Leader(wire.PartitionID{Topic: id})
-	if err != nil {
-		t.Fatal(err)
-	}
-	newSearch := func() *search {
-		return &search{b: r.b, id: wire.PartitionID{Topic: id}, v: p.View(), match: matching("none", "", ""), limit: 10, bytes: math.MaxInt64, until: r.now.Mono + maxSearchTime}
-	}
-	f := func(bound func(*search), back bool, from, to wire.Offset, stopped bool) {
+	f := func(query string, from, to wire.Offset, stopped bool) {
 		t.Helper()
-		s := newSearch()
-		bound(s)
-		var err error
-		if back {
-			err = s.backward(6)
-		} else {
-			err = s.forward(0)
-		}
-		s.decoder.Release()
-		if p := s.page; err != nil || p.From != from || p.To != to || p.Stopped != stopped {
-			t.Fatalf("%d to %d, stopped %v, %v; want %d to %d, %v", p.From, p.To, p.Stopped, err, from, to, stopped)
+		if p := asked[console.RecordPage](t, r.b, "/api/records?topic=t&key=none"+query); p.From != from || p.To != to || p.Stopped != stopped {
+			t.Fatalf("%s: %+v", query, p)
 		}
 	}
-	gone := make(chan struct{})
-	close(gone)
-
-	f(func(*search) {}, false, 0, 6, false)
-	f(func(*search) {}, true, 0, 6, false)
-	f(func(s *search) { s.bytes = 3 << 20 }, false, 0, 3, true)
-	f(func(s *search) { s.bytes = 3 << 20 }, true, 3, 6, true)
-	f(func(s *search) { s.bytes = 1 }, false, 0, 1, true) // some progress always
-	f(func(s *search) { s.until = r.now.Mono - 1 }, false, 0, 0, true)
-	f(func(s *search) { s.until = r.now.Mono - 1 }, true, 6, 6, true)
-	f(func(s *search) { s.gone = gone }, false, 0, 0, false)
-
-	// No memory is BUSY, as for a fetch.
-	left := r.b.server.Budget.Max() - r.b.server.Budget.Used()
-	r.b.server.Budget.TryTake(left)
-	refused(t, r.b, "/api/records?topic=t", 503, "BUSY", "memory")
-	r.b.server.Budget.Give(left)
-	if used := r.b.server.Budget.Used(); used != 0 {
+	f("", 0, 8, true) // 64 MiB
+	f("&offset=8", 8, 9, false)
+	f("&before=9", 1, 9, true)
+	if used := r.b.data.Memory.Used(); used != 0 {
 		t.Fatalf("%d bytes are still charged", used)
+	}
+	r.b.data.Memory = mem.NewBudget(0)
+	refused(t, r.b, "/api/records?topic=t", 503, "BUSY", "memory")
+	r.b.data.Now = func() mem.Now { r.now.Mono += time.Minute; return r.now }
+	f("", 0, 0, true)
+}
+
+// TestSearchAllPartitions pages in both directions and expects each match once.
+func TestSearchAllPartitions(t *testing.T) {
+	r := newRig(t)
+	defer r.stop()
+	id := r.create("t", 5)
+	for p := int32(1); p < 5; p++ {
+		r.write(id, p, "hit", "miss", "hit")
+		r.write(id, p, "hit")
+	}
+	for _, origin := range []string{"", "&before=99", "&partition=all&offset=0"} {
+		seen, total := map[[2]int64]bool{}, 0
+		for resume := "0"; resume != ""; {
+			page := asked[console.RecordPage](t, r.b, "/api/records?topic=t&value=hit&limit=5&resume="+resume+origin)
+			for _, rec := range page.Records {
+				seen[[2]int64{int64(rec.Partition), int64(rec.Offset)}] = true
+			}
+			resume, total = page.Resume, total+len(page.Records)
+		}
+		if len(seen) != 12 || total != 12 {
+			t.Errorf("%q: %d matches, %d distinct", origin, total, len(seen))
+		}
+	}
+	refused(t, r.b, "/api/records?topic=t&partition=all&resume=1,-1:0", 400, "INVALID_REQUEST", "resume")
+	if body := get(t, r.b, "/api/topics").Body.String(); !strings.Contains(body, fmt.Sprintf(`"id_str":"%d"`, id)) {
+		t.Error(body)
 	}
 }
 
@@ -320,8 +306,8 @@ func TestSearchDamage(t *testing.T) {
 	}
 	r.write(id, 0, "d")
 	for _, query := range []string{"offset=0", "before=7"} {
-		p := asked[recordPage](t, r.b, "/api/records?topic=t&"+query)
-		slices.SortFunc(p.Damaged, func(a, b damagedPart) int { return int(a.From - b.From) })
+		p := asked[console.RecordPage](t, r.b, "/api/records?topic=t&"+query)
+		slices.SortFunc(p.Damaged, func(a, b console.Unreadable) int { return int(a.From - b.From) })
 		if got := offsets(&p); !slices.Equal(got, []wire.Offset{0, 1, 4, 6}) || p.From != 0 {
 			t.Fatalf("%s: %v", query, got)
 		}
@@ -338,78 +324,11 @@ func TestSearchDamage(t *testing.T) {
 			r.overwrite(folder+"/"+name, func(b []byte) []byte { b[wire.HeaderSize] ^= 1; return b })
 		}
 	}
-	if p := asked[recordPage](t, r.b, "/api/records?topic=t"); !slices.Equal(offsets(&p), []wire.Offset{6}) || len(p.Damaged) != 1 || p.Damaged[0].From != 0 || p.Damaged[0].To != 6 { // up to what the index knows next
+	if p := asked[console.RecordPage](t, r.b, "/api/records?topic=t"); !slices.Equal(offsets(&p), []wire.Offset{6}) || len(p.Damaged) != 1 || p.Damaged[0].From != 0 || p.Damaged[0].To != 6 { // up to what the index knows next
 		t.Fatalf("%v, %+v", offsets(&p), p.Damaged)
 	}
-	if o := asked[overview](t, r.b, "/api/overview"); !o.Ready || len(o.Reasons) != 1 || !strings.Contains(o.Reasons[0], "1 ranges of records are damaged") {
+	if o := asked[console.Overview](t, r.b, "/api/overview"); !o.Ready || len(o.Reasons) != 1 || !strings.Contains(o.Reasons[0], "1 ranges of records are damaged") {
 		t.Fatalf("%+v", o.Reasons)
-	}
-}
-
-func TestMatching(t *testing.T) {
-	f := func(want bool, key, value, header string) {
-		t.Helper()
-		r := &wire.Record{Key: []byte("order-1"), Headers: []wire.Header{{Key: []byte("a"), Value: []byte{}}, {Key: []byte("a"), Value: []byte("x=1")}, {Key: []byte("n")}}}
-		if got := matching(key, value, header)(r); got != want {
-			t.Fatalf("key %q, value %q, header %q: %v", key, value, header, got)
-		}
-	}
-
-	f(true, "", "", "")
-	f(true, "order-1", "", "")
-	f(false, "order", "", "")
-	f(false, "rder-1", "", "")
-	f(true, "order*", "", "")
-	f(false, "rder*", "", "")
-	f(true, "*der*", "", "")
-	f(true, "*-1", "", "")
-	f(false, "*-2", "", "")
-	f(true, "*", "", "")
-	f(true, "**", "", "")
-	f(false, "", "*", "") // the value is null
-	f(true, "", "", "a")
-	f(false, "", "", "b")
-	f(true, "", "", "a=") // empty
-	f(true, "", "", "a=x=1")
-	f(true, "", "", "a=*1")
-	f(false, "", "", "a=y")
-	f(true, "", "", "n")
-	f(false, "", "", "n=") // null is not empty
-	f(false, "", "", "n=*")
-}
-
-func TestShowBytes(t *testing.T) {
-	f := func(p string, limit int, text, hex string, cut bool) {
-		t.Helper()
-		s := showBytes([]byte(p), limit)
-		got := "none"
-		if s.Text != nil {
-			got = *s.Text
-		}
-		if s.Hex != "" {
-			text = "none"
-		}
-		if got != text || s.Hex != hex || s.Cut != cut || s.Size != len(p) {
-			t.Fatalf("%q within %d: %q, %q, %+v", p, limit, got, s.Hex, s)
-		}
-	}
-
-	f("", 10, "", "", false)
-	f("abc", 3, "abc", "", false)
-	f("abcd", 3, "abc", "", true)
-	f("aä", 3, "aä", "", false)
-	f("aäb", 2, "a", "", true)
-	f("a€b", 3, "a", "", true)
-	f("a€b", 4, "a€", "", true)
-	f("a\xf0\x9f\x98\x80b", 4, "a", "", true)
-	f("a\x00", 3, "", "6100", false)
-	f("a\xff", 3, "", "61ff", false)
-	f("a\xe2\x82", 3, "", "61e282", false) // the bytes end there, nothing was cut
-	f("a\x1b[0m", 9, "", "611b5b306d", false)
-	f("a\r\n\tb", 9, "a\r\n\tb", "", false)
-	f("abc", 0, "", "", true)
-	if showBytes(nil, 1) != nil {
-		t.Fatal("null is something")
 	}
 }
 

@@ -6,12 +6,15 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -25,7 +28,7 @@ func get(t *testing.T, b *Broker, path string, header ...string) *httptest.Respo
 	}
 	r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 7480}))
 	w := httptest.NewRecorder()
-	newView(b).Handler.ServeHTTP(w, r)
+	newView(b).ServeHTTP(w, r)
 	return w
 }
 
@@ -95,14 +98,24 @@ func TestConsoleFiles(t *testing.T) {
 	}
 }
 
-// allOf returns the text of all files of the page with an ending.
-func allOf(ending string) (text string) {
-	for name, f := range consoleFiles {
-		if strings.HasSuffix(name, ending) {
-			text += string(f.body) + "\n"
-		}
+// allOf returns the text of the console's files with a suffix.
+func allOf(suffix string) (text string) {
+	names, _ := filepath.Glob("internal/console/static/*" + suffix)
+	for _, name := range names {
+		body, _ := os.ReadFile(name)
+		text += string(body) + "\n"
 	}
 	return text
+}
+
+func newView(b *Broker) *console.Server {
+	s := console.NewServer(b.log)
+	s.Attach(b.consoleView())
+	return s
+}
+
+type jsonError struct {
+	Error struct{ Code, Message string }
 }
 
 // TestConsoleSource holds the page to what its policy and its promise need:
@@ -134,13 +147,14 @@ func TestMayRead(t *testing.T) {
 	f := func(records, local, host string, want bool) {
 		t.Helper()
 		r.b.config.HTTPRecords = records
-		req := httptest.NewRequest("GET", "/", nil)
+		req := httptest.NewRequest("GET", "/api/records?topic=none", nil)
 		req.Host = host
 		if local != "" {
 			req = req.WithContext(context.WithValue(req.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(local), Port: 7480}))
 		}
-		if err := r.b.mayRead(req); (err == nil) != want {
-			t.Errorf("http-records = %s, at %s as %s: %v", records, local, host, err)
+		w := httptest.NewRecorder()
+		if newView(r.b).ServeHTTP(w, req); (w.Code == http.StatusNotFound) != want {
+			t.Errorf("http-records = %s, at %s as %s: %v", records, local, host, w.Body)
 		}
 	}
 
@@ -161,11 +175,11 @@ func TestMayRead(t *testing.T) {
 	r.b.config.HTTPRecords = "off"
 	refused(t, r.b, "/api/records?topic=t", 403, "UNSUPPORTED", "http-records = off")
 	refused(t, r.b, "/api/value?topic=t&offset=0", 403, "UNSUPPORTED", "http-records = off")
-	if o := asked[overview](t, r.b, "/api/overview"); !strings.Contains(o.RecordsOff, "http-records = off") {
+	if o := asked[console.Overview](t, r.b, "/api/overview"); !strings.Contains(o.RecordsOff, "http-records = off") {
 		t.Fatalf("%q", o.RecordsOff)
 	}
 	r.b.config.HTTPRecords = DefaultConfig().HTTPRecords
-	if o := asked[overview](t, r.b, "/api/overview"); o.RecordsOff != "" {
+	if o := asked[console.Overview](t, r.b, "/api/overview"); o.RecordsOff != "" {
 		t.Fatalf("%q", o.RecordsOff)
 	}
 }
@@ -180,7 +194,7 @@ func TestOverview(t *testing.T) {
 	id := r.create("u", 3)
 	r.write(id, 1, "a", "b")
 	r.read(fetchOf(id, 1, 0))
-	o := asked[overview](t, r.b, "/api/overview")
+	o := asked[console.Overview](t, r.b, "/api/overview")
 	if !o.Ready || len(o.Reasons) != 0 || o.Topics != 2 || o.Partitions != 4 || o.Offline != 0 || o.Node != 1 || o.Start != 2 {
 		t.Fatalf("%+v", o)
 	}
@@ -191,7 +205,7 @@ func TestOverview(t *testing.T) {
 	for _, d := range []time.Duration{time.Microsecond, 3 * time.Millisecond, 4 * time.Millisecond, time.Hour} {
 		lat.Record(d)
 	}
-	l := asked[overview](t, r.b, "/api/overview").Latency
+	l := asked[console.Overview](t, r.b, "/api/overview").Latency
 	if n := len(l.Counts); n != len(l.Bounds)+1 || l.Counts[0] != 1 || l.Counts[n-1] != 4 || l.Counts[n-2] != 3 || l.Counts[slices.Index(l.Bounds, 0.005)] != 3 || l.Counts[slices.Index(l.Bounds, 0.0025)] != 1 {
 		t.Fatalf("%+v", l)
 	}
@@ -202,7 +216,7 @@ func TestOverview(t *testing.T) {
 			t.Errorf("%+v", l)
 		}
 	}
-	if !slices.Contains(limits, "connections") || !slices.Contains(limits, "memory of requests") || !slices.Contains(limits, "file descriptors") {
+	if !slices.Contains(limits, "connections") || !slices.Contains(limits, "request memory") || !slices.Contains(limits, "file descriptors") {
 		t.Fatalf("limits %v", limits)
 	}
 	if d := o.Directories; len(d) != 2 || d[0].Path != "data" || !d[0].Clean || d[0].Free <= 0 || d[0].Free > d[0].Total || d[0].Partitions+d[1].Partitions != 4 || d[1].Path != "other" {
@@ -225,7 +239,7 @@ func TestOverview(t *testing.T) {
 	if n := len(kinds); n < 2 || kinds[n-1] != "topic_created" || kinds[n-2] != "topic_created" {
 		t.Fatalf("events %v", kinds)
 	}
-	refused(t, r.b, "/api/overview?x=1", 400, "INVALID_REQUEST", `no parameter "x"`)
+	refused(t, r.b, "/api/overview?x=1", 400, "INVALID_REQUEST", `unknown parameter "x"`)
 
 	r.fs.SetCapacity(1 << 20)
 	r.b.config.Disk = Marks{Warn: 1, Refuse: 1, Protect: 1}
@@ -233,8 +247,8 @@ func TestOverview(t *testing.T) {
 	for _, d := range r.b.dirs {
 		r.b.admission.PollDisk(d)
 	}
-	o = asked[overview](t, r.b, "/api/overview")
-	if d := o.Directories[0]; d.Warn != 1 || len(o.Reasons) != 2 || !strings.Contains(o.Reasons[0], "data fills up: disk-protect") {
+	o = asked[console.Overview](t, r.b, "/api/overview")
+	if d := o.Directories[0]; d.Warn != 1 || len(o.Reasons) != 2 || !strings.Contains(o.Reasons[0], "data has reached disk-protect") {
 		t.Fatalf("%+v", o)
 	}
 
@@ -242,7 +256,7 @@ func TestOverview(t *testing.T) {
 	r.b.directory(r.b.dirs[1].ID()).Fail(http.ErrBodyNotAllowed) // any error
 	r.settle()
 	r.pass(2e9)
-	o = asked[overview](t, r.b, "/api/overview")
+	o = asked[console.Overview](t, r.b, "/api/overview")
 	if placed == 0 || o.Directories[1].Error == "" || !strings.Contains(strings.Join(o.Reasons, "\n"), "other is offline") {
 		t.Fatalf("%d placed; %+v", placed, o)
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,9 +18,9 @@ func TestListTopics(t *testing.T) {
 	r.write(a, 0, "1")
 	r.write(c, 0, "1", "2")
 	r.write(c, 1, "3")
-	f := func(query string, total int, want ...string) []shownTopic {
+	f := func(query string, total int, want ...string) []console.Topic {
 		t.Helper()
-		got := asked[rows[shownTopic]](t, r.b, "/api/topics?"+query)
+		got := asked[console.Rows[console.Topic]](t, r.b, "/api/topics?"+query)
 		names := []string{}
 		for _, row := range got.Rows {
 			names = append(names, row.Name)
@@ -48,14 +49,14 @@ func TestListTopics(t *testing.T) {
 		t.Helper()
 		refused(t, r.b, "/api/topics?"+query, 400, "INVALID_REQUEST", words)
 	}
-	bad("sort=colour", "sort is \"colour\"; it is one of name, partitions,")
+	bad("sort=colour", "sort is \"colour\"; expected one of name, partitions,")
 	bad("order=up", "asc, desc")
 	bad("limit=0", "from 1 to 500")
 	bad("limit=501", "from 1 to 500")
 	bad("limit=two", "limit is \"two\"")
 	bad("skip=-1", "from 0")
 	bad("skip=99999999999999999999", "skip")
-	bad("name=a", `there is no parameter "name"; there are: find, sort, order, skip, limit`)
+	bad("name=a", `there is unknown parameter "name"; there are: find, sort, order, skip, limit`)
 	bad("find=a&find=b", "given 2 times")
 	bad("find=%zz", "%zz")
 }
@@ -67,9 +68,9 @@ func TestListPartitions(t *testing.T) {
 	r.create("s", 1)
 	r.write(id, 3, "a", "b")
 	r.write(id, 11, "a")
-	f := func(query string, total int, want ...string) []shownPartition {
+	f := func(query string, total int, want ...string) []console.Partition {
 		t.Helper()
-		got := asked[rows[shownPartition]](t, r.b, "/api/partitions?"+query)
+		got := asked[console.Rows[console.Partition]](t, r.b, "/api/partitions?"+query)
 		names := []string{}
 		for _, row := range got.Rows {
 			names = append(names, fmt.Sprint(row.Topic, row.Partition))
@@ -88,7 +89,7 @@ func TestListPartitions(t *testing.T) {
 	if p[0].State != "OK" || p[0].Start != 0 || p[0].Committed != 2 || p[0].End != 2 || p[0].Bytes == 0 || p[0].Leader != 1 || p[0].Directory != "data" {
 		t.Fatalf("%+v", p[0])
 	}
-	if s := asked[rows[shownPartition]](t, r.b, "/api/partitions?topic=s").Settings; len(s) < 5 || s[0].Name == "" {
+	if s := asked[console.Rows[console.Partition]](t, r.b, "/api/partitions?topic=s").Settings; len(s) < 5 || s[0].Name == "" {
 		t.Fatalf("settings %v", s)
 	}
 	refused(t, r.b, "/api/partitions?topic=none", 404, "UNKNOWN_TOPIC", `no topic "none"`)
@@ -96,10 +97,10 @@ func TestListPartitions(t *testing.T) {
 
 	r.b.dirs[0].Fail(wire.CodeBusy) // any error
 	r.settle()
-	if p := asked[rows[shownPartition]](t, r.b, "/api/partitions?topic=t").Rows[3]; p.State != "OFFLINE" {
+	if p := asked[console.Rows[console.Partition]](t, r.b, "/api/partitions?topic=t").Rows[3]; p.State != "OFFLINE" {
 		t.Fatalf("%+v", p)
 	}
-	if got := asked[rows[shownTopic]](t, r.b, "/api/topics").Rows; got[1].Offline != 12 {
+	if got := asked[console.Rows[console.Topic]](t, r.b, "/api/topics").Rows; got[1].Offline != 12 {
 		t.Fatalf("%+v", got)
 	}
 }
@@ -117,10 +118,10 @@ func TestListManyPartitions(t *testing.T) {
 	if w.Code != 200 || w.Body.Len() > 64<<10 {
 		t.Fatalf("%d, %d bytes", w.Code, w.Body.Len())
 	}
-	if p := asked[rows[shownPartition]](t, r.b, "/api/partitions?topic=t&skip=9999"); p.Total != 10_000 || len(p.Rows) != 1 || p.Rows[0].Partition != 9999 {
+	if p := asked[console.Rows[console.Partition]](t, r.b, "/api/partitions?topic=t&skip=9999"); p.Total != 10_000 || len(p.Rows) != 1 || p.Rows[0].Partition != 9999 {
 		t.Fatalf("%+v", p)
 	}
-	if o := asked[overview](t, r.b, "/api/overview"); o.Partitions != 10_000 {
+	if o := asked[console.Overview](t, r.b, "/api/overview"); o.Partitions != 10_000 {
 		t.Fatalf("%d partitions", o.Partitions)
 	}
 }

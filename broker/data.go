@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -45,13 +46,15 @@ func (b *Broker) dataService() (service, error) {
 	}, nil
 }
 
-func (b *Broker) listOffsets(c *wire.Call) {
+func (b *Broker) listOffsets(c *wire.Call) { b.listOffsetsAs(b.caller(c), c) }
+
+func (b *Broker) listOffsetsAs(who *admission.Caller, c *wire.Call) {
 	var req wire.ListOffsetsRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)
 		return
 	}
-	b.data.ListOffsets(b.caller(c), req.Queries, req.ReadCommitted, func(results []wire.OffsetResult, err error) {
+	b.data.ListOffsets(who, req.Queries, req.ReadCommitted, func(results []wire.OffsetResult, err error) {
 		replyData(c, &wire.ListOffsetsResponse{Results: results}, err)
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/wire"
 )
@@ -18,7 +19,9 @@ type fetchCall struct {
 
 var fetchCalls sync.Pool
 
-func (b *Broker) fetch(c *wire.Call) {
+func (b *Broker) fetch(c *wire.Call) { b.fetchAs(b.caller(c), c) }
+
+func (b *Broker) fetchAs(who *admission.Caller, c *wire.Call) {
 	f, ok := fetchCalls.Get().(*fetchCall)
 	if !ok {
 		f = new(fetchCall)
@@ -34,7 +37,7 @@ func (b *Broker) fetch(c *wire.Call) {
 		return
 	}
 	c.DropBody()
-	f.Caller, f.Cancelled, f.Timed = b.caller(c), c.Cancelled(), c.Timed()
+	f.Caller, f.Cancelled, f.Timed = who, c.Cancelled(), c.Timed()
 	f.Positions, f.MinBytes, f.MaxBytes = f.req.Partitions, int64(f.req.MinBytes), int64(f.req.MaxBytes)
 	f.MaxWait, f.Form = time.Duration(f.req.MaxWaitMillis)*time.Millisecond, dataplane.Files
 	f.ReadCommitted = f.req.ReadCommitted

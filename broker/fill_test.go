@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/events"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -19,10 +20,10 @@ func TestFull(t *testing.T) {
 	r.write(kept, 0, "v")
 	dir := r.b.dirs[0]
 	look := func() admission.Level { r.settle(); r.b.admission.PollDisk(dir); return r.b.admission.DiskLevel(dir) }
-	events := func(kind, limit string) (n int) {
-		found, _, _ := r.b.events.after(0, maxEvents)
+	count := func(kind, limit string) (n int) {
+		found, _, _ := r.b.events.After(0, events.Capacity)
 		for _, e := range found {
-			if strings.Contains(e.line, `"`+kind+`"`) && strings.Contains(e.line, `"`+limit+`"`) {
+			if strings.Contains(e.JSON, `"`+kind+`"`) && strings.Contains(e.JSON, `"`+limit+`"`) {
 				n++
 			}
 		}
@@ -37,7 +38,7 @@ func TestFull(t *testing.T) {
 			t.Fatalf("%v at level %v: %s", res.Code, look(), res.Message)
 		}
 	}
-	if events("limit_reached", "disk-warn") != 1 || events("limit_reached", "disk-refuse") != 1 {
+	if count("limit_reached", "disk-warn") != 1 || count("limit_reached", "disk-refuse") != 1 {
 		t.Fatal("the marks passed are no events")
 	}
 	res := produce(kept)
@@ -77,7 +78,7 @@ func TestFull(t *testing.T) {
 	r.delete(old)
 	r.delete(third)
 	r.pass(30 * time.Second)
-	if look() != admission.Normal || events("limit_left", "disk-protect") != 1 {
+	if look() != admission.Normal || count("limit_left", "disk-protect") != 1 {
 		t.Fatalf("level %v", look())
 	}
 	if res := produce(kept); res.Code != wire.CodeOK {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -15,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -23,7 +23,7 @@ import (
 func TestOnlyReads(t *testing.T) {
 	r := newRig(t)
 	defer r.stop()
-	view := newView(r.b).Handler
+	view := newView(r.b)
 	f := func(method, path, local, host, body string, want int) {
 		t.Helper()
 		req := httptest.NewRequest(method, path, strings.NewReader(body))
@@ -72,9 +72,7 @@ func TestHugeBody(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &front{config: &r.b.config, log: slog.New(slog.DiscardHandler)}
-	f.b.Store(r.b)
-	defer f.serve(ln)()
+	defer newView(r.b).Start(ln)()
 	for _, head := range []string{"Content-Length: 1073741824", "Transfer-Encoding: chunked"} {
 		c, err := net.Dial("tcp", ln.Addr().String())
 		if err != nil {
@@ -93,30 +91,30 @@ func TestHugeBody(t *testing.T) {
 
 // TestFront asks before there is a broker.
 func TestFront(t *testing.T) {
-	c := DefaultConfig()
-	f := &front{config: &c, log: slog.New(slog.DiscardHandler)}
+	f := console.NewServer(quiet)
 	ask := func(path string, code int, want string) {
 		t.Helper()
 		w := httptest.NewRecorder()
-		f.server().Handler.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
+		f.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
 		if w.Code != code || !strings.Contains(w.Body.String(), want) {
 			t.Fatalf("%s: %d %s", path, w.Code, w.Body)
 		}
 	}
 
 	ask("/healthz", 200, "ok\n")
-	ask("/readyz", 503, `{"ready":false,"reasons":["the broker starts`)
-	ask("/metrics", 503, "starts")
-	ask("/api/overview", 503, "starts") // the page, which is there, says so
+	ask("/readyz", 503, `{"ready":false,"reasons":["the broker is starting`)
+	ask("/metrics", 503, "starting")
+	ask("/api/overview", 503, "starting") // the page, which is there, says so
 	ask("/", 200, "<title>Teralog</title>")
 	ask("/console/main.js", 200, "/api/overview")
 	r := newRig(t)
 	defer r.stop()
-	f.b.Store(r.b)
+	f.Attach(r.b.consoleView())
 	ask("/readyz", 200, `{"ready":true,"reasons":[]}`)
 	ask("/metrics", 200, "teralog_build")
 	ask("/debug/pprof/", 404, "")
-	c.HTTPPprof = true
+	r.b.config.HTTPPprof = true
+	f = newView(r.b)
 	ask("/debug/pprof/", 200, "goroutine")
 	ask("/debug/pprof/heap?debug=1", 200, "heap profile")
 }
@@ -145,7 +143,7 @@ func TestReady(t *testing.T) {
 
 	f(true)
 	r.b.state.Store(begins)
-	f(false, "starts")
+	f(false, "starting")
 	r.b.state.Store(serves)
 	r.b.dirs[1].Fail(errors.New("it burns"))
 	r.pass(5 * 1e9)
@@ -155,7 +153,7 @@ func TestReady(t *testing.T) {
 	}
 	f(true, "data directory more is offline: it burns", fmt.Sprintf("%d of 8 partitions", lost))
 	r.b.state.Store(ends)
-	f(false, "stops", "more", "partitions")
+	f(false, "stopping", "more", "partitions")
 }
 
 // TestRecoveryPage starts after a death with a torn log and one that is damaged.
@@ -175,15 +173,15 @@ func TestRecoveryPage(t *testing.T) {
 	r.start()
 	r.readAll(id, 1)
 	w := httptest.NewRecorder()
-	newView(r.b).Handler.ServeHTTP(w, httptest.NewRequest("GET", "/recovery", nil))
-	var p recoveryPage
+	newView(r.b).ServeHTTP(w, httptest.NewRequest("GET", "/recovery", nil))
+	var p console.Recovery
 	if err := json.Unmarshal(w.Body.Bytes(), &p); err != nil {
 		t.Fatal(err)
 	}
 	if len(p.Directories) != 1 || p.Directories[0].Start != 2 || p.Directories[0].Clean || !p.Directories[0].SameBoot || !p.Directories[0].Epochs {
 		t.Fatalf("%+v", p.Directories)
 	}
-	i := slices.IndexFunc(p.Partitions, func(x recovered) bool { return x.Partition == 0 })
+	i := slices.IndexFunc(p.Partitions, func(x console.RecoveredLog) bool { return x.Partition == 0 })
 	if i < 0 || p.Touched != len(p.Partitions) {
 		t.Fatalf("%+v", p.Partitions)
 	}
@@ -196,7 +194,7 @@ func TestRecoveryPage(t *testing.T) {
 	}
 	r.ask(fetchOf(id, 0, res.Partitions[0].Next), &res)
 	w = httptest.NewRecorder()
-	newView(r.b).Handler.ServeHTTP(w, httptest.NewRequest("GET", "/recovery", nil))
+	newView(r.b).ServeHTTP(w, httptest.NewRequest("GET", "/recovery", nil))
 	if !strings.Contains(w.Body.String(), `"damaged":1,"damage":[{"topic":"t","partition":0,"from":5,"to":6}]`) {
 		t.Fatalf("%s", w.Body)
 	}

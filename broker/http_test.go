@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -101,7 +102,7 @@ func valueOf(t *testing.T, samples []sample, name, labels string) float64 {
 func scraped(t *testing.T, b *Broker) []sample {
 	t.Helper()
 	w := httptest.NewRecorder()
-	newView(b).Handler.ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+	newView(b).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 	if got := w.Header().Get("Content-Type"); w.Code != 200 || got != "text/plain; version=0.0.4; charset=utf-8" {
 		t.Fatalf("%d, %s", w.Code, got)
 	}
@@ -190,7 +191,7 @@ func TestMetrics(t *testing.T) {
 func TestView(t *testing.T) {
 	r := newRig(t)
 	defer r.stop()
-	view := newView(r.b).Handler
+	view := newView(r.b)
 	f := func(method, path string, code int, want string) {
 		t.Helper()
 		w := httptest.NewRecorder()
@@ -245,13 +246,13 @@ func TestServeHTTP(t *testing.T) {
 		t.Cleanup(func() { c.Close() })
 		return c
 	}
-	for range maxViewers {
+	for range console.MaxConnections {
 		if code, body, err := get(connect()); code != 200 || body != "ok\n" || err != nil {
 			t.Fatalf("%d %q, %v", code, body, err)
 		}
 	}
 	if code, _, err := get(connect()); err == nil {
-		t.Fatalf("connection %d was answered with %d", maxViewers+1, code)
+		t.Fatalf("connection %d was answered with %d", console.MaxConnections+1, code)
 	}
 	if err := stop(); err != nil {
 		t.Fatal(err)

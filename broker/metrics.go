@@ -45,14 +45,14 @@ func (b *Broker) statusMetrics(w *metrics.Writer) {
 	w.Family("teralog_directory_up", metrics.Gauge, "1 while the data directory is online.")
 	b.eachDir(func(path string, d *storage.Dir) { w.Sample(metrics.Bool(dirError(d) == nil), "dir", path) })
 	w.Family("teralog_tls_certificate_expires_seconds", metrics.Gauge, "Unix time of the earliest expiry in the certificate chain.")
-	if b.secure != nil {
-		w.Sample(float64(b.secure.now.Load().expires.Unix()))
+	if b.certs != nil {
+		w.Sample(float64(b.certs.Expires().Unix()))
 	}
 	w.Family("teralog_events_total", metrics.Counter, "Events by kind, including suppressed ones.")
 	for k := EventStart; k < endOfKinds; k++ {
-		w.Sample(float64(b.events.count(k)), "kind", k.String())
+		w.Sample(float64(b.events.Count(k.String())), "kind", k.String())
 	}
-	w.Counter("teralog_events_kept_total", "Sequence number of the newest event.", float64(b.events.newestSeq()))
+	w.Counter("teralog_events_kept_total", "Sequence number of the newest event.", float64(b.events.Last()))
 }
 
 func (b *Broker) requestMetrics(w *metrics.Writer) {

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -15,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/sdnotify"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -45,57 +45,23 @@ func managerAt(t *testing.T, name string) (hear func() string) {
 func TestNotifySocket(t *testing.T) {
 	f := func(name string) {
 		t.Helper()
-		n, err := openNotifier(func(key string) (string, bool) { return name, key == "NOTIFY_SOCKET" }, 7, quiet)
+		n, err := sdnotify.Open(func(key string) (string, bool) { return name, key == "NOTIFY_SOCKET" }, 7, quiet)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := n.send("READY=1"); err == nil {
+		if err := n.Send("READY=1"); err == nil {
 			t.Fatal("sent to a socket that is not there")
 		}
-		n.say("READY=1") // which is no reason to end
+		n.Ready("early", nil) // which is no reason to end
 		hear := managerAt(t, name)
-		n.say("READY=1\nSTATUS=here")
-		n.say("WATCHDOG=1")
+		n.Ready("here", nil)
+		n.Send("WATCHDOG=1")
 		if a, b := hear(), hear(); a != "READY=1\nSTATUS=here" || b != "WATCHDOG=1" {
 			t.Fatalf("%q, %q", a, b)
 		}
 	}
 	f(filepath.Join(t.TempDir(), "n"))
 	f(fmt.Sprintf("@teralog-test-%d-%d", os.Getpid(), time.Now().UnixNano()))
-}
-
-// TestNotifyEnv reads what a manager leaves in the environment.
-func TestNotifyEnv(t *testing.T) {
-	f := func(every time.Duration, want string, env ...string) {
-		t.Helper()
-		n, err := openNotifier(func(key string) (string, bool) {
-			for _, v := range env {
-				if value, ok := strings.CutPrefix(v, key+"="); ok {
-					return value, true
-				}
-			}
-			return "", false
-		}, 7, quiet)
-		switch {
-		case want == "nobody" && n == nil && err == nil:
-		case want == "" && n != nil && err == nil && n.every == every:
-		case want != "" && err != nil && strings.Contains(err.Error(), want):
-		default:
-			t.Fatalf("%q: %+v, %v", env, n, err)
-		}
-	}
-	f(0, "nobody")
-	f(0, "nobody", "WATCHDOG_USEC=1000000")
-	f(0, "nobody", "NOTIFY_SOCKET=")
-	f(0, "", "NOTIFY_SOCKET=/run/n")
-	f(0, "NOTIFY_SOCKET", "NOTIFY_SOCKET=run/n")
-	f(0, "NOTIFY_SOCKET", "NOTIFY_SOCKET=vsock:2:1")
-	f(500*time.Millisecond, "", "NOTIFY_SOCKET=@n", "WATCHDOG_USEC=1000000")
-	f(500*time.Millisecond, "", "NOTIFY_SOCKET=@n", "WATCHDOG_USEC=1000000", "WATCHDOG_PID=7")
-	f(0, "", "NOTIFY_SOCKET=@n", "WATCHDOG_USEC=1000000", "WATCHDOG_PID=8")
-	f(0, "WATCHDOG_USEC", "NOTIFY_SOCKET=@n", "WATCHDOG_USEC=1s")
-	f(0, "WATCHDOG_USEC", "NOTIFY_SOCKET=@n", "WATCHDOG_USEC=0")
-	f(0, "WATCHDOG_USEC", "NOTIFY_SOCKET=@n", "WATCHDOG_USEC=9223372036854775807")
 }
 
 // TestServeNotify runs the command under a manager, from ready to stop.
@@ -181,8 +147,8 @@ func guarded(t *testing.T, dirs string, f func(w *ward, fs *storage.MemFS, netwo
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		ended := make(chan error, 1)
-		n := &notifier{send: w.hear, every: beatEvery, log: quiet}
-		go func() { ended <- b.Run(ctx, n.attend(b, ln, "here")) }()
+		n := &sdnotify.Notifier{Send: w.hear, Interval: beatEvery, Log: quiet}
+		go func() { ended <- b.Run(ctx, b.notifyReady(n, ln, "here")) }()
 		w.live = &live{t, b, ended, func() error { cancel(); return <-ended }}
 		f(w, fs, network)
 	})
@@ -261,60 +227,5 @@ func TestWatchdogDisk(t *testing.T) {
 			w.t.Error("a stop without one of its disks is a clean one")
 		}
 		close(open)
-	})
-}
-
-// TestWatchdogPatience checks who is called stuck, and when.
-func TestWatchdogPatience(t *testing.T) {
-	w := &watchdog{loops: []*pulse{{name: "a", patience: 10}, {name: "b", patience: 100}}}
-	f := func(a, b int64, now time.Duration, want string) {
-		t.Helper()
-		w.loops[0].came.Store(a)
-		w.loops[1].came.Store(b)
-		if got := strings.Join(w.stuck(now), " "); got != want {
-			t.Fatalf("at %d stuck are %q, want %q", now, got, want)
-		}
-	}
-	f(0, 0, 10, "")
-	f(0, 0, 11, "a")
-	f(5, 0, 15, "")
-	f(0, 0, 100, "a")
-	f(0, 0, 101, "a b")
-	f(200, 0, 101, "b")
-}
-
-// TestDoor asks whether somebody accepts.
-func TestDoor(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
-		ln, err := wire.NewMemNet().Listen("broker:1")
-		if err != nil {
-			t.Fatal(err)
-		}
-		closes := 0
-		d := &door{Listener: ln, onClose: func() { closes++ }}
-		within := func() error {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			return d.turns(ctx)
-		}
-		if err := within(); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("nobody is there: %v", err)
-		}
-		go func() {
-			time.Sleep(30 * time.Second)
-			d.Accept()
-		}()
-		if err := within(); err != nil {
-			t.Fatalf("somebody came: %v", err)
-		}
-		if err := within(); err != nil {
-			t.Fatalf("somebody waits: %v", err)
-		}
-		d.Close()
-		d.Close()
-		synctest.Wait()
-		if err := within(); !errors.Is(err, context.DeadlineExceeded) || closes != 1 {
-			t.Fatalf("after %d closes: %v", closes, err)
-		}
 	})
 }

@@ -43,7 +43,7 @@ func (b *Broker) open() error {
 		return err
 	}
 	if !b.env.Manual {
-		b.endEvents = b.keepEvents()
+		b.endEvents = b.events.Start(b.env.FS, b.dirs[0].Path(), b.log)
 	}
 	b.measureDirs()
 	b.advertiseConfigured()

@@ -40,7 +40,7 @@ func (b *Broker) dialer(ctx context.Context) peer.Dialer {
 			done(nil, errors.New("this broker was started without peer-listen"))
 		}
 	}
-	return peer.NewDialer(ctx, b.env.Dial, b.config.Node, func(wire.NodeID) *tls.Config { return b.secure.peer() })
+	return peer.NewDialer(ctx, b.env.Dial, b.config.Node, func(wire.NodeID) *tls.Config { return b.certs.Peers() })
 }
 
 // openPeers sets up the transport and the listeners for other brokers, which
@@ -72,8 +72,8 @@ func (b *Broker) listenForPeers(name, addr string) error {
 		b.advertise(name, ln.Addr().String())
 	}
 	serve := b.peerServer.Serve
-	if b.secure.peer() != nil {
-		serve = func(ln net.Listener) error { return b.peerServer.ServeTLS(ln, b.secure.peer) }
+	if b.certs.Peers() != nil {
+		serve = func(ln net.Listener) error { return b.peerServer.ServeTLS(ln, b.certs.Peers) }
 	}
 	go func() {
 		if err := serve(ln); err != nil {

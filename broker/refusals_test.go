@@ -13,8 +13,8 @@ import (
 // how many there were.
 func TestRefusals(t *testing.T) {
 	r := newRig(t)
-	_, _, _ = r.b.events.after(0, 1)
-	last := func() uint64 { return r.b.events.last }
+	_, _, _ = r.b.events.After(0, 1)
+	last := func() uint64 { return r.b.events.Last() }
 	before := last()
 	for range 100 {
 		r.b.admission.CountRefusal(wire.LimitConnections, "10.0.0.1:5")
@@ -30,11 +30,11 @@ func TestRefusals(t *testing.T) {
 	}
 	r.pass(time.Millisecond)
 	r.b.admission.CountRefusal(wire.LimitConnections, "10.0.0.3:5")
-	found, _, _ := r.b.events.after(before, 10)
+	found, _, _ := r.b.events.After(before, 10)
 	want := []string{`"reason":"connections","remote":"10.0.0.1:5","count":1}`, `"reason":"memory","remote":"10.0.0.2:5","count":1}`,
 		`"reason":"connections","remote":"10.0.0.3:5","count":101}`}
 	for i, w := range want {
-		if i >= len(found) || !strings.Contains(found[i].line, `"client_refused"`) || !strings.Contains(found[i].line, w) {
+		if i >= len(found) || !strings.Contains(found[i].JSON, `"client_refused"`) || !strings.Contains(found[i].JSON, w) {
 			t.Fatalf("event %d of %v, want %s", i, found, w)
 		}
 	}

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/broker/internal/sdnotify"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
@@ -44,15 +46,14 @@ files in ./teralog-data and listens on 127.0.0.1:7400.
   teralog serve --data-dir /var/lib/teralog --listen 0.0.0.0:7400
   teralog serve --config /etc/teralog/teralog.conf
 
-Flags; each may also stand in the file as "name = value", or in the
-environment. A flag outdoes the environment, that the file, that the default.
-teralog config check FILE tells what would be in force.
+Each flag can also be set in the configuration file as "name = value", or in the
+environment as TERALOG_NAME. Flags override the environment, which overrides
+the file. teralog config check FILE prints the result.
 
-On SIGHUP it reads the certificates of TLS again; connections live on.
+SIGHUP reloads the TLS certificates without closing connections.
 
-It ends with 0 when it was stopped, 2 for a bad command line, 78 for a bad
-setting or the data directory of another node, 74 for a disk that cannot be
-trusted any more, and 1 for anything else.
+Exit status: 0 after a clean shutdown, 2 for a usage error, 78 for an invalid
+setting or another broker's data directory, 74 for a failed disk, otherwise 1.
 `
 
 // Serve runs a broker: the command `teralog serve`. When it is ready it prints
@@ -87,12 +88,17 @@ func ServeIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 	log := env.Log
 	env.Stop = ctx.Done()
-	manager, err := openNotifier(os.LookupEnv, os.Getpid(), log)
+	manager, err := sdnotify.Open(os.LookupEnv, os.Getpid(), log)
 	if err != nil {
-		log.Warn("no service manager will be told anything", "err", err)
+		log.Warn("systemd notifications are disabled", "err", err)
 	}
-	if err := mem.LockProgram(); err != nil {
-		log.Info("the program may leave memory, and writes then wait for the disk; ulimit -l 65536 lets it stay", "err", err)
+	if c.LockMemory {
+		if err := mem.LockProgram(); err != nil {
+			log.Warn("cannot lock the executable in memory; raise RLIMIT_MEMLOCK", "err", err)
+		}
+	}
+	for _, w := range c.warnings() {
+		log.Warn(w)
 	}
 	hung := make(chan os.Signal, 1)
 	signal.Notify(hung, syscall.SIGHUP) // from here on it does not end the process
@@ -102,15 +108,15 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	shown := &front{config: &c, log: log}
+	web := console.NewServer(log)
 	if l.http != nil {
-		defer shown.serve(l.http)()
+		defer web.Start(l.http)()
 	}
 	b, err := New(c, env)
 	if err != nil {
 		return err
 	}
-	shown.b.Store(b)
+	web.Attach(b.consoleView())
 	for _, line := range b.Recovery() {
 		log.Info("recovery", "did", line)
 	}
@@ -123,7 +129,7 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 	serving, end := context.WithCancel(ctx)
 	defer end()
 	go b.reloadOn(serving, hung)
-	return b.Run(ctx, manager.attend(b, l.plain, l.String()), l.tenants...)
+	return b.Run(ctx, b.notifyReady(manager, l.plain, l.String()), l.tenants...)
 }
 
 // listeners are where a broker is heard; nil: not there.

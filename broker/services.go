@@ -21,6 +21,7 @@ func serviceTable() []func(*Broker) (service, error) {
 		(*Broker).topicService,
 		(*Broker).adminService,
 		(*Broker).metricsService,
+		(*Broker).consoleService,
 	}
 }
 

@@ -146,7 +146,7 @@ func TestConsole(t *testing.T) {
 	}
 
 	// A live rate, as a number and as a line that grows.
-	b.await(`tile("State") === "well"`)
+	b.await(`tile("State") === "healthy"`)
 	b.await(`/^[0-9.]+ k?B\/s$/.test(tile("Produced")) && tile("Produced") !== "0 B/s"`)
 	b.await(`document.querySelector(".chart polyline").getAttribute("points").split(" ").length >= 3`)
 	b.await(`/^[0-9.]+ (µs|ms|s)$/.test(tile("Produce P99"))`)
@@ -205,7 +205,7 @@ func TestConsole(t *testing.T) {
 	b.eval(`document.querySelector("[name=key]").value = "*key*"; document.querySelector("form").requestSubmit()`, nil)
 	b.await(`document.querySelectorAll(".record").length === 1 && row(4)`)
 	b.eval(`document.querySelector("[name=key]").value = "nobody"; document.querySelector("form").requestSubmit()`, nil)
-	b.await(`document.querySelector(".records").textContent === "None matched."`)
+	b.await(`document.querySelector(".records").textContent === "None matched in partition 0."`)
 	at("#/topics/%zz")
 	b.await(`document.querySelector(".notice.bad:not([hidden])").textContent.includes('no topic "%zz"')`)
 	at("#/records?topic=none")
@@ -234,7 +234,7 @@ func TestConsole(t *testing.T) {
 	// The broker goes and comes; the page says so and goes on by itself.
 	at("#/")
 	n.stop()
-	b.await(`!document.getElementById("away").hidden && document.getElementById("standing").textContent === "away"`)
+	b.await(`!document.getElementById("away").hidden && document.getElementById("standing").textContent === "unavailable"`)
 	n.start()
 	b.await(`document.getElementById("away").hidden && document.getElementById("standing").textContent === "ready"`)
 	b.await(`/^[0-9.]+ k?B\/s$/.test(tile("Produced")) && tile("Produced") !== "0 B/s"`)

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -23,15 +22,6 @@ type Route struct {
 	// Write replaces Serve for other formats. It may return an error only
 	// before it has written anything.
 	Write func(http.ResponseWriter, *Query) error
-}
-
-// Handle answers r on behalf of who.
-func (route Route) Handle(w http.ResponseWriter, r *http.Request, who *admission.Caller) {
-	q := parseQuery(r, route.Params)
-	q.Caller = who
-	if err := route.respond(w, q); err != nil {
-		writeError(w, err)
-	}
 }
 
 func (route Route) respond(w http.ResponseWriter, q *Query) error {

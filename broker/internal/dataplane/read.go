@@ -1,15 +1,13 @@
 package dataplane
 
-import (
-	"github.com/teralog/teralog/broker/internal/admission"
-	"github.com/teralog/teralog/wire"
-)
+import "github.com/teralog/teralog/wire"
 
 // Read passes decompressed batches to use, starting with the one that holds
 // from: at least one, and as many as fit maxBytes. It returns the offsets they
-// cover, with an error those it located. Unlike Fetch, Read blocks.
-func (d *Plane) Read(who *admission.Caller, id wire.PartitionID, from wire.Offset, maxBytes int, use func(batches []byte) error) (first, next wire.Offset, err error) {
-	f := &Fetch{plane: d, allowed: onRemote, Caller: who, MaxBytes: int64(maxBytes), Positions: []wire.FetchPartition{{
+// cover, with an error those it located. Unlike Fetch, Read blocks
+// and checks neither access nor quotas.
+func (d *Plane) Read(id wire.PartitionID, from wire.Offset, maxBytes int, use func(batches []byte) error) (first, next wire.Offset, err error) {
+	f := &Fetch{plane: d, allowed: onRemote, MaxBytes: int64(maxBytes), Positions: []wire.FetchPartition{{
 		Topic: id.Topic, Partition: id.Partition, Offset: from, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: uint32(maxBytes),
 	}}}
 	defer f.Release()
@@ -25,4 +23,11 @@ func (d *Plane) Read(who *admission.Caller, id wire.PartitionID, from wire.Offse
 	}
 	defer plain.release()
 	return wire.Batch(plain.B).BaseOffset(), next, use(plain.B)
+}
+
+// FindOffset is to ListOffsets what Read is to Fetch.
+func (d *Plane) FindOffset(q wire.OffsetQuery) (wire.Offset, error) {
+	var r wire.OffsetResult
+	err := d.findOffset(q, false, &r)
+	return r.Offset, err
 }

@@ -1,0 +1,195 @@
+package certs
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Files names PEM files by path, or systemd credentials as credential:NAME.
+type Files struct {
+	Cert, Key   string
+	ClientCA    string // empty: clients need no certificate
+	PeerCA      string // empty: peers use plaintext
+	Credentials string // the directory of systemd's credentials
+}
+
+// Available reports whether this process can reach the files. Only a process
+// started by systemd has credentials.
+func (f Files) Available() bool {
+	return f.Credentials != "" || !slices.ContainsFunc([]string{f.Cert, f.Key, f.ClientCA, f.PeerCA},
+		func(name string) bool { return strings.HasPrefix(name, credentialPrefix) })
+}
+
+const credentialPrefix = "credential:"
+
+const maxFileBytes = 1 << 20
+
+// ReadFile returns the file that a setting names. A private file must not be
+// accessible to other users.
+func (f Files) ReadFile(setting, value string, private bool) (text []byte, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("%s: %w", setting, err)
+		}
+	}()
+	path, forbidden := value, os.FileMode(0o077)
+	if name, ok := strings.CutPrefix(value, credentialPrefix); ok {
+		if f.Credentials == "" {
+			return nil, fmt.Errorf("%s: no credentials are available (CREDENTIALS_DIRECTORY is not set); add LoadCredential= to the systemd unit", value)
+		}
+		if name == "" || name != filepath.Base(name) || name == ".." || name == "." {
+			return nil, fmt.Errorf("%q does not name a credential", value)
+		}
+		path, forbidden = filepath.Join(f.Credentials, name), 0o007 // systemd's ACL entry shows as group permission
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	st, err := file.Stat()
+	switch {
+	case err != nil:
+		return nil, err
+	case !st.Mode().IsRegular():
+		return nil, fmt.Errorf("%s is not a file", path)
+	case private && st.Mode()&forbidden != 0:
+		return nil, fmt.Errorf("%s may be read or changed by others (its mode is %04o); run chmod 600 on it", path, st.Mode().Perm())
+	}
+	if text, err = io.ReadAll(io.LimitReader(file, maxFileBytes+1)); len(text) > maxFileBytes {
+		err = fmt.Errorf("%s has more than %d bytes", path, maxFileBytes)
+	}
+	return text, err
+}
+
+func (f Files) read(now time.Time) (*bundle, error) {
+	cert, err := f.ReadFile("tls-cert", f.Cert, false)
+	if err != nil {
+		return nil, err
+	}
+	key, err := f.ReadFile("tls-key", f.Key, true)
+	if err != nil {
+		return nil, err
+	}
+	pair, err := tls.X509KeyPair(cert, key)
+	if err != nil {
+		return nil, fmt.Errorf("tls-cert %s with tls-key %s: %w", f.Cert, f.Key, err)
+	}
+	expires, err := checkChain(pair.Certificate, now)
+	if err != nil {
+		return nil, fmt.Errorf("tls-cert %s: %w", f.Cert, err)
+	}
+	k := &bundle{expires: expires, config: &tls.Config{
+		Certificates:                []tls.Certificate{pair},
+		MinVersion:                  tls.VersionTLS12,
+		DynamicRecordSizingDisabled: true, // a partial frame is of no use to the receiver
+	}}
+	if f.ClientCA != "" {
+		if k.config.ClientCAs, err = f.authorities("tls-client-ca", f.ClientCA, now); err != nil {
+			return nil, err
+		}
+		k.config.ClientAuth = tls.RequireAndVerifyClientCert
+	}
+	if f.PeerCA != "" {
+		if !usable(pair.Leaf, x509.ExtKeyUsageClientAuth) {
+			return nil, fmt.Errorf("tls-cert %s: the certificate of %s lacks the extended key usage clientAuth, which peer connections need", f.Cert, nameOf(pair.Leaf))
+		}
+		pool, err := f.authorities("peer-ca", f.PeerCA, now)
+		if err != nil {
+			return nil, err
+		}
+		k.peer = &tls.Config{Certificates: k.config.Certificates, MinVersion: tls.VersionTLS12, DynamicRecordSizingDisabled: true,
+			ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: pool, RootCAs: pool}
+	}
+	return k, nil
+}
+
+func (f Files) authorities(setting, value string, now time.Time) (*x509.CertPool, error) {
+	text, err := f.ReadFile(setting, value, false)
+	if err != nil {
+		return nil, err
+	}
+	pool, err := authorities(text, now)
+	if err != nil {
+		return nil, fmt.Errorf("%s %s: %w", setting, value, err)
+	}
+	return pool, nil
+}
+
+func usable(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
+	return len(c.ExtKeyUsage) == 0 || slices.ContainsFunc(c.ExtKeyUsage, func(u x509.ExtKeyUsage) bool { return u == usage || u == x509.ExtKeyUsageAny })
+}
+
+// checkChain returns the earliest expiry in a server's chain, or why clients
+// would reject it.
+func checkChain(chain [][]byte, now time.Time) (expires time.Time, err error) {
+	for i, der := range chain {
+		c, err := x509.ParseCertificate(der)
+		if err == nil {
+			err = checkTime(c, now)
+		}
+		if err != nil {
+			return expires, err
+		}
+		if i == 0 && !usable(c, x509.ExtKeyUsageServerAuth) {
+			return expires, fmt.Errorf("the certificate of %s lacks the extended key usage serverAuth", nameOf(c))
+		}
+		if i == 0 || c.NotAfter.Before(expires) {
+			expires = c.NotAfter
+		}
+	}
+	return expires, nil
+}
+
+func checkTime(c *x509.Certificate, now time.Time) error {
+	switch {
+	case now.Before(c.NotBefore):
+		return fmt.Errorf("the certificate of %s is not valid before %s", nameOf(c), c.NotBefore.UTC().Format(time.RFC3339))
+	case now.After(c.NotAfter):
+		return fmt.Errorf("the certificate of %s expired at %s", nameOf(c), c.NotAfter.UTC().Format(time.RFC3339))
+	}
+	return nil
+}
+
+func nameOf(c *x509.Certificate) string {
+	name := c.Subject.CommonName
+	if name == "" && len(c.DNSNames) > 0 {
+		name = c.DNSNames[0]
+	}
+	return fmt.Sprintf("%q", cmp.Or(name, c.SerialNumber.String()))
+}
+
+// authorities returns a pool of the unexpired certificates in text, which must
+// have at least one.
+func authorities(text []byte, now time.Time) (*x509.CertPool, error) {
+	pool, bad, good := x509.NewCertPool(), error(nil), 0
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != "CERTIFICATE" {
+			return nil, fmt.Errorf("it holds a %s; only certificates belong there", strings.ToLower(block.Type))
+		}
+		c, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, err
+		}
+		if err := checkTime(c, now); err != nil {
+			bad = err
+			continue
+		}
+		pool.AddCert(c)
+		good++
+	}
+	if good == 0 {
+		return nil, cmp.Or(bad, errors.New("it holds no certificate"))
+	}
+	return pool, nil
+}

@@ -1,0 +1,58 @@
+package certs
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"sync/atomic"
+	"time"
+)
+
+// A Store holds the certificates last read from its files. It is safe for
+// concurrent use.
+type Store struct {
+	files   Files
+	current atomic.Pointer[bundle]
+}
+
+// A bundle is one reading of the files. Each has its own session ticket keys,
+// so sessions do not resume across a reload.
+type bundle struct {
+	config  *tls.Config // for clients
+	peer    *tls.Config // for both ends of a peer connection; nil: plaintext
+	expires time.Time
+}
+
+// Open reads the files.
+func Open(files Files, now time.Time) (*Store, error) {
+	s := &Store{files: files}
+	if err := s.Reload(now); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// Reload reads the files again. After an error the old certificates stay in use.
+func (s *Store) Reload(now time.Time) error {
+	b, err := s.files.read(now)
+	if err == nil {
+		s.current.Store(b)
+	}
+	return err
+}
+
+// Clients returns the configuration for a client listener.
+func (s *Store) Clients() *tls.Config { return s.current.Load().config }
+
+// Peers returns the configuration for peer connections, or nil for plaintext. s may be nil.
+func (s *Store) Peers() *tls.Config {
+	if s == nil {
+		return nil
+	}
+	return s.current.Load().peer
+}
+
+// Leaf returns the broker's own certificate.
+func (s *Store) Leaf() *x509.Certificate { return s.Clients().Certificates[0].Leaf }
+
+// Expires returns the earliest expiry in the certificate chain.
+func (s *Store) Expires() time.Time { return s.current.Load().expires }

@@ -1,0 +1,106 @@
+package console
+
+import (
+	"io"
+	"net/http"
+	"net/http/pprof"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/events"
+	"github.com/teralog/teralog/broker/internal/peer"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// A Broker is the console's read-only view of a broker.
+type Broker struct {
+	Node       wire.NodeID
+	Cluster    wire.UUID
+	StartTook  time.Duration
+	Records    string // the http-records setting
+	Profiles   bool   // serve /debug/pprof/
+	Watermarks admission.Watermarks
+	ScrubRate  int64
+
+	Data   *dataplane.Plane
+	Set    *repl.Set
+	Server *wire.Server
+	Events *events.Buffer
+
+	Address   func() string // advertised to clients
+	Readiness func() Readiness
+	Dirs      func() []Dir
+	Assigned  func() int // partitions that belong on this broker
+	Offline   func() []OfflinePartition
+	Recovery  func() []string // what the last start did
+	Notes     func() []string // the part of Recovery about stray files
+	// Describe returns the topics' partitions as their leaders report them.
+	Describe func([]*coord.Topic) []wire.TopicDescription
+	Peers    peer.Caller
+	// Authorize identifies the caller of a route and checks its access.
+	Authorize func(r *http.Request, route string) (*admission.Caller, error)
+
+	Features []Route
+
+	searches atomic.Int32
+}
+
+// A Dir is one configured data directory.
+type Dir struct {
+	Path string
+	Open *storage.Dir // nil if it could not be opened
+	Err  error        // why it is offline
+}
+
+// Routes returns every route that needs a broker.
+func (b *Broker) Routes() []Route {
+	routes := []Route{
+		handlerRoute("/events", b.Events.ServeHTTP),
+		{Path: "/recovery", Serve: b.recovery},
+		{Path: "/api/overview", Serve: b.overview},
+		{Path: "/api/topics", Params: []string{"find", "sort", "order", "skip", "limit"}, Serve: b.listTopics},
+		{Path: "/api/partitions", Params: []string{"topic", "sort", "order", "skip", "limit"}, Serve: b.listPartitions},
+		{Path: "/api/records", Params: []string{"topic", "partition", "offset", "before", "time", "limit", "key", "value", "header", "resume"}, Serve: b.searchRecords},
+		{Path: "/api/value", Params: []string{"topic", "partition", "offset", "part", "header"}, Write: b.download},
+	}
+	if b.Profiles {
+		routes = append(routes, handlerRoute("/debug/pprof/", pprof.Index),
+			handlerRoute("/debug/pprof/profile", pprof.Profile), handlerRoute("/debug/pprof/trace", pprof.Trace))
+	}
+	return append(routes, b.Features...)
+}
+
+func handlerRoute(path string, h http.HandlerFunc) Route {
+	return Route{Path: path, Write: func(w http.ResponseWriter, q *Query) error {
+		h(w, q.request)
+		return nil
+	}}
+}
+
+// TextRoute returns a route whose body comes from write.
+func TextRoute(path, contentType string, write func(io.Writer) error) Route {
+	return handlerRoute(path, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", contentType)
+		write(w) // fails only if the client has gone
+	})
+}
+
+// topic returns the topic that the query names.
+func (b *Broker) topic(q *Query) (*coord.Topic, error) {
+	name := q.Text("topic")
+	if name == "" {
+		q.fail("topic is required")
+	}
+	if q.err != nil {
+		return nil, q.err
+	}
+	if t := b.Data.Image().Topic(name); t != nil {
+		return t, nil
+	}
+	return nil, wire.Errorf(wire.CodeUnknownTopic, "there is no topic %q", name)
+}

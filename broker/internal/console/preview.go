@@ -1,0 +1,149 @@
+package console
+
+import (
+	"bytes"
+	"encoding/hex"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// MaxValueBytes is how much of a value a preview holds. /api/value serves the
+// rest.
+const MaxValueBytes = 4 << 10
+
+const (
+	maxKeyBytes    = 1 << 10
+	maxHeaderBytes = 4 << 10 // names and values together
+	maxHeaders     = 32
+)
+
+// A Record is the preview of a record. Null keys and values stay null.
+type Record struct {
+	Partition   int32       `json:"partition"`
+	Offset      wire.Offset `json:"offset"`
+	Time        int64       `json:"time"` // Unix milliseconds
+	Key         *Bytes      `json:"key"`
+	Value       *Bytes      `json:"value"`
+	Headers     []Header    `json:"headers"`
+	HeadersLeft int         `json:"headers_left"` // omitted from Headers
+}
+
+// A Header is the preview of a record header.
+type Header struct {
+	Name  Bytes  `json:"name"`
+	Value *Bytes `json:"value"`
+}
+
+// Bytes is a prefix of a byte string, as text if printable and otherwise as
+// hexadecimal.
+type Bytes struct {
+	Text *string `json:"text,omitempty"`
+	Hex  string  `json:"hex,omitempty"`
+	Size int     `json:"size"` // of the whole string
+	Cut  bool    `json:"cut,omitempty"`
+}
+
+func newRecord(partition int32, r *wire.Record) Record {
+	s := Record{
+		Partition: partition, Offset: r.Offset, Time: r.Time, Headers: []Header{},
+		Key: preview(r.Key, maxKeyBytes), Value: preview(r.Value, MaxValueBytes),
+	}
+	space := maxHeaderBytes
+	for i, h := range r.Headers {
+		if space <= 0 || i == maxHeaders {
+			s.HeadersLeft = len(r.Headers) - i
+			break
+		}
+		name := preview(h.Key, space)
+		space -= len(h.Key)
+		value := preview(h.Value, max(space, 0))
+		space -= len(h.Value)
+		s.Headers = append(s.Headers, Header{*name, value})
+	}
+	return s
+}
+
+func preview(p []byte, limit int) *Bytes {
+	if p == nil {
+		return nil
+	}
+	s := &Bytes{Size: len(p), Cut: len(p) > limit}
+	head := p[:min(len(p), limit)]
+	if s.Cut {
+		head = wholeRunes(head)
+	}
+	if isText(head) {
+		text := string(head)
+		s.Text = &text
+		return s
+	}
+	s.Hex = hex.EncodeToString(p[:min(len(p), limit)])
+	return s
+}
+
+// wholeRunes removes an incomplete rune from the end of p.
+func wholeRunes(p []byte) []byte {
+	for n := 1; n < utf8.UTFMax && n <= len(p); n++ {
+		if last := p[len(p)-n:]; utf8.RuneStart(last[0]) {
+			if !utf8.FullRune(last) {
+				return p[:len(p)-n]
+			}
+			break
+		}
+	}
+	return p
+}
+
+func isText(p []byte) bool {
+	return utf8.Valid(p) && bytes.IndexFunc(p, func(r rune) bool {
+		return r < ' ' && r != '\t' && r != '\n' && r != '\r' || r == 0x7f
+	}) < 0
+}
+
+// matching returns a filter for records. key and value are patterns; header is
+// NAME or NAME=PATTERN. Empty arguments match everything, and NAME= matches an
+// empty value that is not null.
+func matching(key, value, header string) func(*wire.Record) bool {
+	name, of, valued := strings.Cut(header, "=")
+	return func(r *wire.Record) bool {
+		if !glob(r.Key, key) || !glob(r.Value, value) {
+			return false
+		}
+		if header == "" {
+			return true
+		}
+		for _, h := range r.Headers {
+			if string(h.Key) != name {
+				continue
+			}
+			if !valued || of != "" && glob(h.Value, of) || of == "" && h.Value != nil && len(h.Value) == 0 {
+				return true
+			}
+		}
+		return false
+	}
+}
+
+// glob matches p against a pattern that may begin or end with *. The empty
+// pattern matches everything.
+func glob(p []byte, pattern string) bool {
+	if pattern == "" {
+		return true
+	}
+	rest, head := strings.CutPrefix(pattern, "*")
+	rest, tail := strings.CutSuffix(rest, "*")
+	want := []byte(rest)
+	switch {
+	case p == nil:
+		return false
+	case head && tail:
+		return bytes.Contains(p, want)
+	case head:
+		return bytes.HasSuffix(p, want)
+	case tail:
+		return bytes.HasPrefix(p, want)
+	}
+	return bytes.Equal(p, want)
+}

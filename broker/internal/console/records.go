@@ -1,0 +1,187 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	maxRecords  = 200 // in one response
+	maxSearches = 2   // at once
+)
+
+var errSearches error = &wire.Error{Code: wire.CodeBusy, Message: fmt.Sprintf("%d record searches are already running", maxSearches), RetryAfter: time.Second}
+
+// A RecordPage is the result of a search. Across all partitions, Partition and
+// the four offsets are -1.
+type RecordPage struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	Start     wire.Offset  `json:"start"`
+	Committed wire.Offset  `json:"committed"`
+	From      wire.Offset  `json:"from"` // the range searched; To is exclusive
+	To        wire.Offset  `json:"to"`
+	Looked    int64        `json:"looked"` // records examined
+	Records   []Record     `json:"records"`
+	Damaged   []Unreadable `json:"damaged"`
+	Stopped   bool         `json:"stopped"` // a limit on work ended the search early
+
+	Resume  string             `json:"resume,omitempty"`  // continues a search across partitions; empty: complete
+	Offline []OfflinePartition `json:"offline,omitempty"` // partitions that could not be searched
+}
+
+// Unreadable is a range of offsets that a search skipped. To is exclusive.
+type Unreadable struct {
+	Partition int32       `json:"partition"`
+	From      wire.Offset `json:"from"`
+	To        wire.Offset `json:"to"`
+	Why       string      `json:"why"`
+}
+
+// recordsHidden returns why the http-records setting hides records from r, or "".
+func (b *Broker) recordsHidden(r *http.Request) string {
+	switch {
+	case b.Records == "off":
+		return "records are hidden: http-records = off"
+	case b.Records != "on" && !viaLoopback(r):
+		return "records are shown only on loopback connections: http-records = local"
+	}
+	return ""
+}
+
+// withTopic calls read with the queried topic, if its records may be read now.
+func (b *Broker) withTopic(q *Query, read func(*coord.Topic) error) error {
+	if why := b.recordsHidden(q.request); why != "" {
+		return &wire.Error{Code: wire.CodeUnsupported, Message: why}
+	}
+	defer b.searches.Add(-1)
+	if b.searches.Add(1) > maxSearches {
+		return errSearches
+	}
+	t, err := b.topic(q)
+	if err != nil {
+		return err
+	}
+	return read(t)
+}
+
+// searchRecords answers /api/records. A filter without a partition, or
+// partition=all, searches the whole topic.
+func (b *Broker) searchRecords(q *Query) (any, error) {
+	key, value, header := q.Text("key"), q.Text("value"), q.Text("header")
+	s := &search{
+		b: b, ctx: q.Context(), deadline: b.Data.Now().Mono + maxSearchTime,
+		match: matching(key, value, header), origin: parseOrigin(q, b.Data.Now()), limit: int(q.Number("limit", 1, maxRecords, 50)),
+		page: RecordPage{Topic: q.Text("topic"), Partition: -1, Start: -1, Committed: -1, From: -1, To: -1, Records: []Record{}, Damaged: []Unreadable{}},
+	}
+	if p := q.Text("partition"); p == "all" || p == "" && key+value+header != "" {
+		cursor := parseCursor(q)
+		return &s.page, b.withTopic(q, func(t *coord.Topic) error { return s.allPartitions(t, cursor) })
+	}
+	partition := q.Number("partition", 0, math.MaxInt32, 0)
+	return &s.page, b.withTopic(q, func(t *coord.Topic) error { return s.onePartition(t, partition) })
+}
+
+// An origin says where a search begins, and in which direction it goes.
+type origin struct {
+	param string // offset, before, time, or empty for the log start
+	value int64
+}
+
+func parseOrigin(q *Query, now mem.Now) (o origin) {
+	for _, param := range []string{"offset", "before", "time"} {
+		var err error
+		switch {
+		case q.Text(param) == "":
+			continue
+		case o.param != "":
+			q.fail("offset, before and time exclude each other; give one of them")
+		case param != "time":
+			o.value = q.Number(param, 0, math.MaxInt64, 0)
+		default:
+			if o.value, err = wire.ParseTime(q.Text(param), time.UnixMilli(now.Wall)); err != nil {
+				q.fail("%v", err)
+			}
+		}
+		o.param = param
+	}
+	return o
+}
+
+func (o origin) backward() bool { return o.param == "before" }
+
+func (o origin) resolve(r *reader) (wire.Offset, error) {
+	switch o.param {
+	case "offset":
+		return wire.Offset(o.value), nil
+	case "before":
+		return min(wire.Offset(o.value), r.end), nil
+	case "time":
+		at, err := r.offset(wire.AtEventTime, o.value)
+		if at < 0 {
+			at = r.end
+		}
+		return min(at, r.end), err
+	}
+	return r.start, nil
+}
+
+// download answers /api/value with a record's value, key or header value.
+func (b *Broker) download(w http.ResponseWriter, q *Query) error {
+	partition, at := q.Number("partition", 0, math.MaxInt32, 0), wire.Offset(q.Number("offset", 0, math.MaxInt64, -1))
+	part, header := q.OneOf("part", "value", "key", "header"), int(q.Number("header", 0, math.MaxInt32, 0))
+	if at < 0 {
+		q.fail("offset is required")
+	}
+	var body []byte
+	err := b.withTopic(q, func(t *coord.Topic) error {
+		r, err := b.openReader(t, partition)
+		if err == nil {
+			body, err = r.field(at, part, header)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	h := w.Header()
+	h.Set("Content-Type", "application/octet-stream")
+	h.Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s-%d-%d.%s"`, q.Text("topic"), partition, at, part))
+	h.Set("Cache-Control", "no-store")
+	w.Write(body)
+	return nil
+}
+
+// field returns a copy of one part of the record at an offset.
+func (r *reader) field(at wire.Offset, part string, header int) (body []byte, _ error) {
+	if at < r.start || at >= r.end {
+		return nil, r.outOfRange(at)
+	}
+	pick := func(rec *wire.Record) error {
+		switch {
+		case rec.Offset != at:
+			return nil
+		case part == "key":
+			body = slices.Clone(rec.Key)
+		case part == "value":
+			body = slices.Clone(rec.Value)
+		case header < len(rec.Headers):
+			body = slices.Clone(rec.Headers[header].Value)
+		default:
+			return wire.Errorf(wire.CodeOutOfRange, "the record has %d headers, counted from 0; there is no %d", len(rec.Headers), header)
+		}
+		return errEnough
+	}
+	if _, _, err := r.batches(at, 1, func(b []byte) error { return eachRecord(b, pick) }); err != errEnough {
+		return nil, cmp.Or(err, wire.Errorf(wire.CodeOutOfRange, "there is no record at offset %d", at))
+	}
+	return body, nil
+}

@@ -1,0 +1,248 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// Limits on the work of one search.
+const (
+	maxSearchBytes  = 64 << 20 // uncompressed
+	maxSearchTime   = 2 * time.Second
+	maxSearchErrors = 100 // damaged ranges and offline partitions
+	readBytes       = 1 << 20
+	// maxOpenPartitions keeps a cursor short enough for a URL.
+	maxOpenPartitions = 256
+)
+
+// errEnough stops a visit of records.
+var errEnough = errors.New("enough")
+
+// A search collects matching records.
+type search struct {
+	b        *Broker
+	ctx      context.Context
+	deadline time.Duration
+	match    func(*wire.Record) bool
+	origin   origin
+	limit    int
+
+	bytes int // examined so far
+	page  RecordPage
+}
+
+// done reports whether the search must end, and records whether it ends early.
+func (s *search) done() bool {
+	if len(s.page.Records) >= s.limit || s.ctx.Err() != nil {
+		return true
+	}
+	s.page.Stopped = s.bytes >= maxSearchBytes || s.b.Data.Now().Mono > s.deadline || len(s.page.Damaged)+len(s.page.Offline) >= maxSearchErrors
+	return s.page.Stopped
+}
+
+func (s *search) onePartition(t *coord.Topic, partition int64) error {
+	r, err := s.b.openReader(t, partition)
+	if err != nil {
+		return err
+	}
+	from, err := s.origin.resolve(r)
+	if err != nil {
+		return err
+	}
+	if from < r.start || from > r.end {
+		return r.outOfRange(from)
+	}
+	to, err := s.scan(r, from, s.limit, maxSearchBytes)
+	p := &s.page
+	p.Partition, p.Start, p.Committed, p.From, p.To = r.id.Partition, r.start, r.end, min(from, to), max(from, to)
+	slices.SortFunc(p.Records, func(a, b Record) int { return cmp.Compare(a.Offset, b.Offset) })
+	return err
+}
+
+// A cursor is the progress of a search across partitions. Its text form is
+// next,partition:offset,partition:offset.
+type cursor struct {
+	next int64      // the first partition not yet begun
+	open []position // begun and unfinished
+}
+
+type position struct {
+	partition int64
+	offset    wire.Offset // -1: the search's origin
+}
+
+func parseCursor(q *Query) (c cursor) {
+	parts := strings.Split(cmp.Or(q.Text("resume"), "0"), ",")
+	number := func(s string) int64 {
+		n, err := strconv.ParseUint(s, 10, 63)
+		if err != nil || len(parts) > maxOpenPartitions+1 {
+			q.fail("resume must be the value from an earlier response")
+		}
+		return int64(n)
+	}
+	c.next = number(parts[0])
+	for _, part := range parts[1:] {
+		partition, offset, _ := strings.Cut(part, ":")
+		c.open = append(c.open, position{number(partition), wire.Offset(number(offset))})
+	}
+	return c
+}
+
+func (c cursor) String() string {
+	text := strconv.AppendInt(nil, c.next, 10)
+	for _, p := range c.open {
+		text = fmt.Appendf(text, ",%d:%d", p.partition, p.offset)
+	}
+	return string(text)
+}
+
+// allPartitions searches the partitions in turns, so that a large one does not
+// hide the others.
+func (s *search) allPartitions(t *coord.Topic, c cursor) error {
+	n := int64(len(t.Partitions))
+	if n == 1 {
+		return s.onePartition(t, 0)
+	}
+	for c.next < n || len(c.open) > 0 {
+		if s.done() {
+			s.page.Resume = c.String()
+			break
+		}
+		p := position{c.next, -1}
+		if c.next < n && len(c.open) < maxOpenPartitions {
+			c.next++
+		} else {
+			p, c.open = c.open[0], c.open[1:]
+		}
+		switch more, err := s.turn(t, &p); {
+		case errors.Is(err, wire.CodeBusy):
+			return err
+		case err != nil:
+			s.page.Offline = append(s.page.Offline, OfflinePartition{t.Name, int32(p.partition), err.Error()})
+		case more:
+			c.open = append(c.open, p)
+		}
+	}
+	slices.SortFunc(s.page.Records, func(a, b Record) int {
+		return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offset, b.Offset))
+	})
+	return nil
+}
+
+// turn advances p by one partition's share of the search.
+func (s *search) turn(t *coord.Topic, p *position) (more bool, err error) {
+	r, err := s.b.openReader(t, p.partition)
+	if err == nil && p.offset < 0 {
+		p.offset, err = s.origin.resolve(r)
+	}
+	if err != nil {
+		return false, err
+	}
+	share := max(1, s.limit/len(t.Partitions))
+	p.offset, err = s.scan(r, min(max(p.offset, r.start), r.end), min(s.limit, len(s.page.Records)+share), s.bytes+readBytes)
+	return s.remains(r, p.offset), err
+}
+
+func (s *search) remains(r *reader, at wire.Offset) bool {
+	if s.origin.backward() {
+		return at > r.start
+	}
+	return at < r.end
+}
+
+// scan goes from at until the search's totals reach the given records or bytes,
+// and returns where it stopped.
+func (s *search) scan(r *reader, at wire.Offset, records, bytes int) (_ wire.Offset, err error) {
+	step := s.forward
+	if s.origin.backward() {
+		step = s.backward
+	}
+	for err == nil && s.remains(r, at) && !s.done() && len(s.page.Records) < records && s.bytes < bytes {
+		at, err = step(r, at, records-len(s.page.Records))
+	}
+	return at, err
+}
+
+// forward adds up to want matches from one read.
+func (s *search) forward(r *reader, from wire.Offset, want int) (wire.Offset, error) {
+	at := from
+	_, next, err := s.read(r, at, readBytes, func(rec *wire.Record) error {
+		if rec.Offset < at || rec.Offset >= r.end {
+			return nil
+		}
+		at = rec.Offset + 1
+		if s.page.Looked++; s.match(rec) {
+			s.page.Records = append(s.page.Records, newRecord(r.id.Partition, rec))
+			if want--; want == 0 {
+				return errEnough
+			}
+		}
+		return nil
+	})
+	switch {
+	case err == errEnough:
+		return at, nil
+	case err != nil:
+		_, next, err = s.skip(r, at, err)
+	case next <= from:
+		err = wire.Errorf(wire.CodeOffsetNotAvailable, "offset %d cannot be read yet", from)
+	}
+	return min(next, r.end), err
+}
+
+// backward adds up to want matches from the end of the batch before an offset.
+func (s *search) backward(r *reader, before wire.Offset, want int) (wire.Offset, error) {
+	var found []Record
+	dropped := false
+	first, _, err := s.read(r, before-1, 1, func(rec *wire.Record) error {
+		if rec.Offset >= before || rec.Offset < r.start {
+			return nil
+		}
+		if s.page.Looked++; s.match(rec) {
+			if found = append(found, newRecord(r.id.Partition, rec)); len(found) > want {
+				found, dropped = found[1:], true
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		first, _, err = s.skip(r, before-1, err)
+	}
+	if dropped {
+		first = found[0].Offset
+	}
+	s.page.Records = append(s.page.Records, found...)
+	return max(min(first, before-1), r.start), err
+}
+
+func (s *search) read(r *reader, at wire.Offset, maxBytes int, visit func(*wire.Record) error) (first, next wire.Offset, err error) {
+	return r.batches(at, maxBytes, func(batches []byte) error {
+		s.bytes += len(batches)
+		return eachRecord(batches, visit)
+	})
+}
+
+// skip records the unreadable range around at and returns it. If cause is not
+// about the stored bytes, skip returns cause.
+func (s *search) skip(r *reader, at wire.Offset, cause error) (from, to wire.Offset, _ error) {
+	if bad, ok := errors.AsType[*storage.CorruptRange](cause); ok {
+		from, to = bad.From, bad.To
+	} else if errors.Is(cause, wire.CodeTooLarge) || errors.Is(cause, wire.ErrCorrupt) {
+		from, to, _ = r.batches(at, 1, func([]byte) error { return nil })
+	} else {
+		return at, at, cause
+	}
+	from, to = min(from, at), max(to, at+1)
+	s.page.Damaged = append(s.page.Damaged, Unreadable{r.id.Partition, max(from, r.start), to, cause.Error()})
+	return from, to, nil
+}

@@ -1,0 +1,116 @@
+package console
+
+import (
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+	"sync/atomic"
+)
+
+// MaxConnections bounds the HTTP connections, so that they cannot take the file
+// descriptors that clients need.
+const MaxConnections = 64
+
+// Starting is why a broker that is recovering its data is not ready.
+const Starting = "the broker is starting and recovering its data directories"
+
+// Readiness says whether a broker can take clients. If it can, Reasons are warnings.
+type Readiness struct {
+	Ready   bool     `json:"ready"`
+	Reasons []string `json:"reasons"`
+}
+
+// A Server answers HTTP requests. Until Attach, it serves only the health
+// endpoints and the static files.
+type Server struct {
+	log    *slog.Logger
+	broker atomic.Pointer[Broker]
+	mux    *http.ServeMux
+}
+
+// NewServer returns a server without a broker.
+func NewServer(log *slog.Logger) *Server {
+	s := &Server{log: log, mux: http.NewServeMux()}
+	s.mux.HandleFunc("/healthz", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "ok\n") })
+	s.mux.HandleFunc("/readyz", s.serveReadiness)
+	s.mux.HandleFunc("/{$}", serveStatic)
+	s.mux.HandleFunc("/console/{file}", serveStatic)
+	s.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		if s.broker.Load() != nil {
+			http.NotFound(w, r)
+			return
+		}
+		w.Header().Set("Retry-After", "1")
+		http.Error(w, Starting, http.StatusServiceUnavailable)
+	})
+	return s
+}
+
+// Attach starts serving the routes of b. Call it once.
+func (s *Server) Attach(b *Broker) {
+	for _, route := range b.Routes() {
+		s.mux.HandleFunc(route.Path, func(w http.ResponseWriter, r *http.Request) {
+			q := parseQuery(r, route.Params)
+			var err error
+			if q.Caller, err = b.Authorize(r, route.Path); err == nil {
+				err = route.respond(w, q)
+			}
+			if err != nil {
+				writeError(w, err)
+			}
+		})
+	}
+	s.broker.Store(b)
+}
+
+func (s *Server) serveReadiness(w http.ResponseWriter, _ *http.Request) {
+	state, status := Readiness{Reasons: []string{Starting}}, http.StatusServiceUnavailable
+	if b := s.broker.Load(); b != nil {
+		state = b.Readiness()
+	}
+	if state.Ready {
+		status = http.StatusOK
+	}
+	writeJSON(w, status, state)
+}
+
+// ServeHTTP accepts only GET and HEAD without a body. On a plaintext loopback
+// connection the Host must be an IP address or localhost, which defeats DNS rebinding.
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	h := w.Header()
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Referrer-Policy", "no-referrer")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	reject := func(why string, status int) {
+		h.Set("Connection", "close") // so that the body is never read
+		http.Error(w, why, status)
+	}
+	switch {
+	case r.Method != http.MethodGet && r.Method != http.MethodHead:
+		h.Set("Allow", "GET, HEAD")
+		reject("only GET and HEAD are supported", http.StatusMethodNotAllowed)
+	case r.ContentLength != 0:
+		reject("requests must not have a body", http.StatusRequestEntityTooLarge)
+	case r.TLS == nil && viaLoopback(r) && !isLiteralHost(r.Host):
+		reject("use an IP address or localhost to reach a loopback listener", http.StatusMisdirectedRequest)
+	default:
+		s.mux.ServeHTTP(w, r)
+	}
+}
+
+func viaLoopback(r *http.Request) bool {
+	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	return ok && local.IP.IsLoopback()
+}
+
+// isLiteralHost reports whether a Host header is independent of DNS.
+func isLiteralHost(host string) bool {
+	if h, _, err := net.SplitHostPort(host); err == nil {
+		host = h
+	}
+	_, err := netip.ParseAddr(strings.Trim(host, "[]"))
+	return err == nil || host == "localhost"
+}

@@ -1,0 +1,2 @@
+// Package raftbench measures Raft over the brokers' own log store and transport.
+package raftbench
