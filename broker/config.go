@@ -48,6 +48,7 @@ type Config struct {
 	CreateRate       int           // partitions made a second, for all clients together; 0: no bound
 	IdleTimeout      time.Duration // a connection with nothing in flight for this long is closed
 	DrainTimeout     time.Duration // how long a stop waits for requests in flight
+	GroupRetention   time.Duration // how long a consumer group without members or commits is kept; 0: 30 days
 	Reserve          int64         // bytes kept allocated in each data directory for work that must go on when it is full
 	Flushers         int           // fdatasync calls at once in each data directory
 	FlushSlow        time.Duration // a flush that takes longer makes its directory slow, an event
@@ -81,6 +82,7 @@ func DefaultConfig() Config {
 		Memory:         512 << 20,
 		ConnMemory:     64 << 20,
 		IdleTimeout:    10 * time.Minute,
+		GroupRetention: 30 * 24 * time.Hour,
 		DrainTimeout:   30 * time.Second,
 		Reserve:        64 << 20,
 		Flushers:       8,

@@ -74,6 +74,7 @@ var Keys = []Key{
 	count("create-rate", "partitions created per second by all clients together; 0: unlimited", 0, 1_000_000, func(c *Config) *int { return &c.CreateRate }),
 	duration("idle-timeout", "close connections that are idle for this long", time.Second, func(c *Config) *time.Duration { return &c.IdleTimeout }),
 	duration("drain-timeout", "how long a shutdown waits for requests in flight", 0, func(c *Config) *time.Duration { return &c.DrainTimeout }),
+	duration("group-retention", "how long a consumer group without members or commits keeps its offsets", time.Second, func(c *Config) *time.Duration { return &c.GroupRetention }),
 	size("reserve", "space set aside in each data directory so that deletes, trims and restarts work on a full disk", 0, 1<<40, func(c *Config) *int64 { return &c.Reserve }),
 	count("flushers", "concurrent fdatasync calls per data directory", 1, 64, func(c *Config) *int { return &c.Flushers }),
 	duration("flush-slow", "report flushes that take longer than this", time.Millisecond, func(c *Config) *time.Duration { return &c.FlushSlow }),

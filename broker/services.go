@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/group"
 	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -19,6 +20,7 @@ func serviceTable() []func(*Broker) (service, error) {
 	return []func(*Broker) (service, error){
 		(*Broker).dataService,
 		(*Broker).topicService,
+		(*Broker).groupService,
 		(*Broker).adminService,
 		(*Broker).metricsService,
 		(*Broker).consoleService,
@@ -29,6 +31,7 @@ func serviceTable() []func(*Broker) (service, error) {
 type features struct {
 	admission *admission.Controller
 	data      *dataplane.Plane
+	groups    *group.Coordinator
 }
 
 // A service connects one feature to the broker. Every field is optional. Only
