@@ -223,14 +223,15 @@ func (f *feed) load(v *View, res wire.ReplicaResult, maxBytes int) {
 		if err := p.aside("replica fetch", func() error { return p.readAhead(v, end, maxBytes, &res) }); err != nil {
 			res.Code = wire.CodeStorageError
 		}
-		if res.Code != wire.CodeOutOfRange {
+		code := res.Code
+		if code == wire.CodeOK {
 			done()
 			return
 		}
-		res.Code = wire.CodeNotLeader
+		res.Code = wire.CodeStorageError
 		if !p.withLog(func(_ mem.Now, err error) {
 			if err == nil && p.leading && p.leader.epoch == v.Epoch {
-				res.Code, res.State = wire.CodeOutOfRange, p.log.ProducersBefore(res.Offset)
+				p.completeResult(&res, code, end)
 			}
 			p.set.spawn(done)
 		}) {
@@ -239,9 +240,25 @@ func (f *feed) load(v *View, res wire.ReplicaResult, maxBytes int) {
 	})
 }
 
+// completeResult finishes, in the turn, a result for which readAhead found no batches.
+func (p *Partition) completeResult(res *wire.ReplicaResult, code wire.Code, end wire.Offset) {
+	switch code {
+	case wire.CodeOutOfRange:
+		res.Code, res.State = code, p.log.ProducersBefore(res.Offset)
+	case wire.CodeCorrupt:
+		if epoch, to, ok := p.skippable(max(end, p.offsets.start)); ok {
+			res.Code, res.Epoch, res.Offset = code, epoch, to
+		}
+	default:
+		if err := p.log.View().Unreadable(); err != nil && len(p.role.ISR) > 1 {
+			p.reportUnfit(err)
+		}
+	}
+}
+
 // readAhead reads and verifies the batches at a follower's log end, and sets
 // res.Offset to where they end. If the follower must restart its log, it sets
-// OUT_OF_RANGE and the offset of the first batch.
+// OUT_OF_RANGE and the offset of the first batch; if they are damaged, CORRUPT.
 func (p *Partition) readAhead(v *View, end wire.Offset, maxBytes int, res *wire.ReplicaResult) error {
 	from, restart := max(end, v.Start), res.Code == wire.CodeOutOfRange
 	if restart {
@@ -253,10 +270,13 @@ func (p *Partition) readAhead(v *View, end wire.Offset, maxBytes int, res *wire.
 		err = found.Check()
 	}
 	var bad *storage.CorruptRange
-	if errors.As(err, &bad) {
+	switch {
+	case errors.As(err, &bad):
 		p.tellDamage()
-	}
-	if err != nil {
+		if found.Next = bad.From; bad.From <= from {
+			res.Code, found.First = wire.CodeCorrupt, max(bad.From, v.Log.FirstBase())
+		}
+	case err != nil:
 		return err
 	}
 	res.Offset = found.Next

@@ -74,10 +74,6 @@ func TestFlushState(t *testing.T) {
 				if fmt.Sprint(f.counted()) != arg {
 					t.Fatalf("%s: %s, got %d", story, step, f.counted())
 				}
-			case "volume":
-				if fmt.Sprint(f.durable) != arg {
-					t.Fatalf("%s: %s, got %d", story, step, f.durable)
-				}
 			default:
 				t.Fatalf("unknown step %q", step)
 			}
@@ -86,7 +82,7 @@ func TestFlushState(t *testing.T) {
 
 	async := Settings{Flush: Async, FlushBytes: 1000, FlushEvery: time.Second}
 	f(async, "due=never")
-	f(async, "write@5=100 ack=1,100 counted=1 volume=100 due=1005")           // one second after the first byte
+	f(async, "write@5=100 ack=1,100 counted=1 due=1005")                      // one second after the first byte
 	f(async, "write@5=100 write@700=100 due=1005")                            // later bytes do not put it off
 	f(async, "write@5=999 due=1005 write@6=1 due=now")                        // enough bytes are reason enough
 	f(async, "write@5=1 start due=never write@50=5000 due=never")             // one at a time
@@ -107,7 +103,7 @@ func TestFlushState(t *testing.T) {
 	f(Settings{Flush: Sync}, "write=2000000 comes=false")
 
 	sync := Settings{Flush: Sync}
-	f(sync, "write@5=100 wait=1,100 counted=0 volume=0 due=now start wait=1,100 due=never done=1 ack=1,100 counted=1 volume=100")
+	f(sync, "write@5=100 wait=1,100 counted=0 due=now start wait=1,100 due=never done=1 ack=1,100 counted=1")
 	f(sync, "write@5=1 start write@6=1 done=1 ack=1,1 wait=2,2 due=now")  // group commit: the next covers the rest
 	f(sync, "write@5=1 start write@6=1 done=2 ack=1,1 ack=2,2 due=never") // a flush that started late covered both
 	f(sync, "write@5=1 start write@6=1 write@7=1 done=2 ack=2,2 wait=3,3 counted=2 due=now")

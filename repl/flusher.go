@@ -26,8 +26,9 @@ type directory struct {
 	janitor janitor
 	back    writeBack
 	scrub   scrubber
-	jobs    workerPool    // truncations and other changes
-	reads   workerPool    // for other replicas
+	jobs    workerPool // truncations and other changes
+	reads   workerPool // for other replicas
+	repairs workerPool
 	saving  chan struct{} // holds a token while the janitor writes recovery points
 
 	slow          atomic.Bool           // a flush is late

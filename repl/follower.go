@@ -77,7 +77,7 @@ func (p *Partition) position() wire.ReplicaPosition {
 		ID: p.id, Token: max(f.token, f.sent.Token), LeaderEpoch: p.role.LeaderEpoch, PartitionEpoch: p.role.PartitionEpoch,
 		LastEpoch: log.EpochBefore(o.end), Start: p.provedStart, End: o.end, Flushed: o.flushed, Cleaned: log.Cleaned(),
 		HighWatermark: o.committed, LeaderStart: f.leaderStart, CleanedByAll: p.cleanedByAll,
-		Sync: p.leader.flush.mode == Sync, Verify: f.corrupt > 0, Damaged: len(log.Damage()) > 0,
+		Sync: p.leader.flush.mode == Sync, Verify: f.corrupt > 0, Damaged: p.awaitsRepair(),
 	}
 }
 
@@ -110,6 +110,8 @@ func (p *Partition) fetched(r *wire.ReplicaResult, now mem.Now) {
 		p.truncate(min(end, r.Offset))
 	case wire.CodeOutOfRange:
 		p.restart(r.Offset, slices.Clone(r.State))
+	case wire.CodeCorrupt:
+		p.skip(r.Offset, r.Epoch)
 	default:
 		f.retryAt = now.Mono + fetchRetry
 	}

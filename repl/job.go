@@ -106,6 +106,7 @@ func (p *Partition) endEdit(edit *logEdit, now mem.Now, err error) {
 		p.next = &View{Log: v}
 		p.provedStart = min(p.provedStart, v.Start())
 		p.follower.highWatermark = 0
+		p.repair.missed = len(v.Damage()) > 0
 		p.restoreOffsets(p.offsets.committed)
 		p.publish()
 		p.waiters.wakeAll()

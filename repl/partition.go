@@ -90,6 +90,8 @@ type Partition struct {
 	follower     follower
 	drain        drain
 	job          jobState
+	repair       repairState
+	unfitIn      *Assignment // the role in which LeaderUnfit was last reported
 
 	next        *View // to be published; its log is in place, or the newest one's
 	leader      leader
@@ -221,6 +223,7 @@ func newPartition(s *Set, d *directory, topic string, id wire.PartitionID, l *st
 	if replicated {
 		p.restoreOffsets(l.Recovery().Committed)
 		p.untrusted.Store(!l.Trusted())
+		p.repair.missed = len(v.Damage()) > 0
 		p.markedSync = l.MarkedSync()
 	} else {
 		p.restoreOffsets(v.End()) // recovery has fsynced everything

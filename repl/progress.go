@@ -128,6 +128,14 @@ func (p *Partition) lead(now mem.Now) {
 	}
 }
 
+// reportUnfit asks for another leader, once per assignment.
+func (p *Partition) reportUnfit(why error) {
+	if p.unfitIn != p.role {
+		p.unfitIn = p.role
+		p.emit(Event{Kind: LeaderUnfit, Err: why})
+	}
+}
+
 var errIsolated = errors.New("no follower keeps up with this leader")
 
 func (p *Partition) proposeISR(now mem.Now) {
@@ -138,7 +146,7 @@ func (p *Partition) proposeISR(now mem.Now) {
 		return
 	}
 	if len(members) == 0 && len(p.role.ISR) > 1 && len(p.role.Replicas) > 2 {
-		p.emit(Event{Kind: LeaderUnfit, Err: errIsolated})
+		p.reportUnfit(errIsolated)
 	}
 	c := ISRChange{p.id, p.leader.epoch, p.role.PartitionEpoch, []Member{{p.set.config.Self, p.set.brokerEpoch.Load()}}}
 	for _, f := range members {

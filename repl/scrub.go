@@ -161,10 +161,13 @@ func (p *Partition) tellDamage() {
 		return
 	}
 	for _, d := range all {
-		if slices.ContainsFunc(known, func(k storage.CorruptRange) bool { return k.From <= d.From && d.To <= k.To }) {
+		if covers(known, d) {
 			continue
 		}
 		p.set.event(Event{Kind: DamageFound, Dir: p.dir.dir, ID: p.id, Err: &d, From: d.From, To: d.To})
+		if len(p.assigned.Load().Replicas) > 1 {
+			p.nudge() // starts the repair
+		}
 	}
 }
 

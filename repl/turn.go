@@ -118,6 +118,7 @@ func (p *Partition) advance(now mem.Now) {
 		return
 	}
 	start := p.offsets.start
+	p.planRepair(now)
 	p.moveOffsets(now)
 	p.publish()
 	p.leader.enter()
@@ -222,8 +223,8 @@ func (p *Partition) plan(now mem.Now) (flush bool) {
 	p.planJob(now)
 	flush, next := p.planFlush(now)
 	for _, at := range [...]time.Duration{p.leader.acks.deadline, p.leader.commits.deadline, p.drain.deadline,
-		p.follower.retryAt, p.job.retryAt, p.tracker.Deadline(p.offsets.end, now.Mono)} {
-		if at > 0 && (next == 0 || at < next) {
+		p.follower.retryAt, p.job.retryAt, p.repair.retryAt, p.tracker.Deadline(p.offsets.end, now.Mono)} {
+		if at > now.Mono && (next == 0 || at < next) {
 			next = at
 		}
 	}

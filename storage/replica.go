@@ -81,6 +81,10 @@ func (c *Checkpoint) Discard() {
 	c.log.home.newNames = c.log.home.newNames || c.names
 }
 
+// CheckpointedBase returns the base of the segment that holds the saved recovery
+// point; earlier segments can be swapped. The owner calls it.
+func (l *Log) CheckpointedBase() wire.Offset { return l.point.SegmentBase }
+
 // FirstBase returns where the oldest segment begins, at most Start.
 func (v *View) FirstBase() wire.Offset {
 	s, _ := v.picture(0)
@@ -101,6 +105,13 @@ func (v *View) IntactEnd() wire.Offset {
 // began earlier have ended, and replay finds their remaining batches. The owner
 // calls it.
 func (l *Log) ProducersBefore(at wire.Offset) []byte {
+	if state := l.producersBefore(at); !state.empty() {
+		return state.encode(l.home.id, at)
+	}
+	return nil
+}
+
+func (l *Log) producersBefore(at wire.Offset) *Producers {
 	state := newProducers(l.o)
 	for x := l.producers.oldest; x != nil; x = x.newer {
 		old := &producer{id: x.id, epoch: x.epoch, lastAppend: x.lastAppend, batches: x.batches}
@@ -111,10 +122,7 @@ func (l *Log) ProducersBefore(at wire.Offset) []byte {
 			state.insert(old)
 		}
 	}
-	if state.empty() {
-		return nil
-	}
-	return state.encode(l.home.id, at)
+	return state
 }
 
 // TruncateLog durably removes the records from to on, and lowers the saved
@@ -223,10 +231,7 @@ func (l *Log) ensureSnapshot(to wire.Offset) error {
 		return nil
 	}
 	// Retention has removed the batches after the last usable snapshot.
-	state := l.ProducersBefore(first)
-	if state == nil {
-		state = newProducers(l.o).encode(h.id, first)
-	}
+	state := l.producersBefore(first).encode(h.id, first)
 	if err := snapshotFile.write(h.fs, segmentName(h.path, first, snapshotSuffix), state); err != nil {
 		return err
 	}

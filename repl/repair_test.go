@@ -1,0 +1,159 @@
+package repl
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+func segmentPath(base wire.Offset) string { return fmt.Sprintf("%s/%020d.log", partitionPath, base) }
+
+// flip damages the records of the batch at offset.
+func (c *cluster) flip(id wire.NodeID, offset wire.Offset) {
+	c.Helper()
+	v := c.view(id)
+	r, err := v.Log.Find(offset, v.End, 1)
+	c.must(err)
+	defer r.Done()
+	c.must(c.nodes[id].fs.FlipBit(r.R.(storage.File).Name(), r.Off+wire.HeaderSize+3, 1))
+}
+
+func (c *cluster) shorten(id wire.NodeID, base wire.Offset, size int64) {
+	c.Helper()
+	f, err := c.nodes[id].fs.Open(segmentPath(base), storage.ReadWrite)
+	c.must(err)
+	defer f.Close()
+	c.must(f.Truncate(size))
+}
+
+// discover reads a damaged batch, as a consumer or the scrub would.
+func (c *cluster) discover(id wire.NodeID, offset wire.Offset) {
+	c.Helper()
+	_, _, err := readVerified(c.view(id).Log, offset, offset+1)
+	c.want("read", wire.CodeOf(err), "CORRUPT")
+	c.nodes[id].p.tellDamage()
+}
+
+func TestBitFlipInTransit(t *testing.T) {
+	c := newCluster(t, Settings{})
+	c.tamper = func(r *wire.ReplicaFetchResponse) {
+		if len(r.Results) > 0 && len(r.Results[0].Data) > 0 {
+			r.Results[0].Data[wire.HeaderSize] ^= 1
+			c.tamper = nil
+		}
+	}
+	c.want("write", c.write(1, acksAll, 1), 0)
+	c.want("refetched and not reported", []any{c.nodes[2].set.ReplicationStats().CorruptFetches, c.ranges(2, ReplicaFailed)}, "[1 ]")
+	c.converge()
+}
+
+func TestRepairFromPeers(t *testing.T) {
+	c := newCluster(t, smallSegments)
+	c.write(1, acksAll, 10)
+	for _, d := range [][2]int{{1, 1}, {2, 1}, {3, 2}, {1, 3}, {2, 9}} { // no copy of the first segment is whole
+		c.flip(wire.NodeID(d[0]), wire.Offset(d[1]))
+	}
+	c.discover(1, 1)
+	c.discover(2, 9) // in the active segment
+	c.discover(3, 2)
+	c.want("write meanwhile", c.write(1, acksAll, 1), 10)
+	c.converge()
+	c.want("repaired on the leader", c.ranges(1, LogRepaired), "1-2 3-4")
+	c.cutPower(2, storage.CrashAny)
+	c.start(2)
+	c.converge()
+}
+
+func TestLeaderDamageIsNotReplicated(t *testing.T) {
+	c := newCluster(t, smallSegments)
+	c.write(1, acksAll, 10)
+	c.flip(1, 5)
+	c.wipe(3)
+	c.setISR(1, 2)
+	c.start(3)
+	c.converge()
+	c.want("repaired", []any{c.ranges(1, LogRepaired), c.ranges(3, LogRepaired)}, "[5-6 ]")
+}
+
+func TestUncommittedDamageMovesLeadership(t *testing.T) {
+	c := newCluster(t, smallSegments)
+	c.isolate(1)
+	o := c.write(1, acksAll, 2)
+	c.flip(1, 1)
+	c.heal()
+	c.run(4000)
+	c.want("write, request for another leader", []any{o, c.ranges(1, LeaderUnfit)}, "[waiting 0-0]")
+	c.elect(2, 3)
+	c.converge()
+	c.want("truncated", c.ranges(1, LogTruncated), "1-2")
+}
+
+func TestRepairOfMissingFiles(t *testing.T) {
+	f := func(trim, intactEnd wire.Offset, lose func(*cluster)) {
+		t.Helper()
+		c := newCluster(t, smallSegments)
+		c.send(7, 0)
+		c.write(1, acksAll, 5)
+		c.elect(1, 2, 3)
+		c.write(1, acksAll, 9) // segments begin at 0, 6, 10 and 14
+		c.trim(trim)
+		c.run(4000)
+		c.kill(3)
+		c.setISR(1, 2)
+		lose(c)
+		c.want("trusted", c.start(3), false)
+		_, end := c.nodes[3].p.IntactEnd()
+		c.want("intact end", end, intactEnd)
+		c.converge()
+		c.kill(3)
+		c.want("trusted after the repair", c.start(3), true)
+		c.elect(3, 1, 2)
+		c.want("duplicate", c.send(7, 0), 0)
+	}
+	remove := func(bases ...wire.Offset) func(*cluster) {
+		return func(c *cluster) {
+			for _, base := range bases {
+				c.must(c.nodes[3].fs.Remove(segmentPath(base)))
+			}
+		}
+	}
+	f(0, 17, remove(6, 10))
+	f(1, 17, remove(0)) // the start lies inside a batch
+	f(0, 14, remove(14))
+	f(0, 0, remove(0, 6, 10, 14))
+	f(0, 15, func(c *cluster) { c.shorten(3, 14, 300) })
+	f(0, 14, func(c *cluster) { c.shorten(3, 14, 0) })
+	f(0, 17, func(c *cluster) { c.shorten(3, 6, 0) })
+	f(8, 17, func(c *cluster) { c.shorten(3, 6, 300) })
+}
+
+func TestRepairAroundTrimmedDamage(t *testing.T) {
+	c := newCluster(t, smallSegments)
+	c.write(1, acksAll, 6)
+	c.flip(2, 0)
+	c.flip(2, 3)
+	c.trim(2)
+	c.run(4000)
+	c.discover(2, 3)
+	c.converge()
+}
+
+func TestFollowerSkipsLostRecordsUntilADonorReturns(t *testing.T) {
+	c := newCluster(t, smallSegments)
+	c.write(1, acksAll, 2)
+	c.send(7, 0)
+	c.write(1, acksAll, 5)
+	c.kill(2)
+	c.wipe(3)
+	c.setISR(1)
+	c.flip(1, 2)
+	c.start(3)
+	c.run(8000)
+	c.want("ISR, damage, write", []any{c.state.ISR, c.view(3).Log.Damage(), c.write(1, acksAll, 1)}, "[[1 3] [{2 5}] 10]")
+	c.start(2)
+	c.converge()
+	c.elect(3, 1, 2)
+	c.want("duplicate of a skipped batch", c.send(7, 0), 2)
+}

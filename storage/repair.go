@@ -1,0 +1,155 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// A Repair rewrites one damaged or missing segment from its intact batches and
+// those of other replicas. It alternates Missing and Supply until nothing is
+// missing, and then ends like any Rewrite.
+type Repair struct {
+	*Rewrite
+	missing   CorruptRange
+	producers bool // a supplied batch has a producer
+}
+
+// Repair starts the repair of the damage at offset at, which lies in [Start, ActiveBase).
+func (v *View) Repair(at wire.Offset) (*Repair, error) {
+	to := at + 1
+	if s, x := v.picture(v.holds(at)); at < s.base { // no file holds it
+		to = s.base
+	} else if at >= x.end {
+		to = v.nextBase(s)
+	}
+	w, err := v.Rewrite(at, to)
+	if err != nil {
+		return nil, err
+	}
+	return &Repair{Rewrite: w}, nil
+}
+
+// Missing copies intact batches up to the next damage, and returns the part of
+// it that lies in one leader epoch. An empty range means that the segment is whole.
+func (r *Repair) Missing() (CorruptRange, wire.Epoch, error) {
+	v := r.view
+	if r.tail.size >= v.home.options.Load().SegmentBytes/2 {
+		r.Shorten()
+	}
+	for {
+		var bad *CorruptRange
+		if err := r.Copy(r.to); !errors.As(err, &bad) {
+			return CorruptRange{}, wire.NoEpoch, err
+		}
+		if bad.To <= r.Next() {
+			return CorruptRange{}, wire.NoEpoch, bad
+		}
+		if bad.To > v.start {
+			from := max(r.Next(), v.start)
+			epoch, end := v.EpochEnd(epochAt(v.epochs, from))
+			r.missing = CorruptRange{from, min(bad.To, r.to, end)}
+			return r.missing, epoch, nil
+		}
+		if err := r.skipTrimmed(bad.To); err != nil {
+			return CorruptRange{}, wire.NoEpoch, err
+		}
+	}
+}
+
+// skipTrimmed covers damaged offsets below the log start with an empty batch.
+// Other replicas may have deleted those records.
+func (r *Repair) skipTrimmed(to wire.Offset) error {
+	return r.Append(wire.EmptyBatch(r.view.home.id, r.Next(), to, epochAt(r.view.epochs, r.Next()), max(r.tail.maxAppend, 0)))
+}
+
+// Supply appends another replica's batches for the start of the range that
+// Missing returned. If they are at fault, the error wraps wire.ErrCorrupt.
+func (r *Repair) Supply(data []byte) error {
+	v := r.view
+	for b, err := range wire.Batches(data) {
+		if err == nil {
+			err = b.Verify()
+		}
+		if err != nil {
+			return err
+		}
+		if from, to := max(b.BaseOffset(), r.Next()), min(b.NextOffset(), r.missing.To); b.Count() == 0 && from < to {
+			b = b.ClipEmpty(from, to)
+		}
+		if err := r.alignStart(b.BaseOffset()); err != nil {
+			return err
+		}
+		if b.BaseOffset() != r.Next() || b.NextOffset() > r.missing.To || b.LeaderEpoch() != v.EpochBefore(b.NextOffset()) {
+			return fmt.Errorf("%w: got offsets %d to %d of epoch %d for %d to %d", ErrMisaligned, b.BaseOffset(), b.NextOffset(), b.LeaderEpoch(), r.Next(), r.missing.To)
+		}
+		if err := r.Append(b); err != nil {
+			return err
+		}
+		id, _, _ := b.Producer()
+		r.producers = r.producers || id != wire.NoProducer || b.Count() == 0
+	}
+	return nil
+}
+
+// alignStart prepares for a batch at base that holds the log start.
+func (r *Repair) alignStart(base wire.Offset) error {
+	switch start := r.view.start; {
+	case base > start || base == r.Next():
+	case base > r.Next():
+		return r.skipTrimmed(base)
+	case len(r.old) == 0 && r.tail.size == 0 && r.from == start:
+		r.from, r.tail = base, newTail(base)
+	}
+	return nil
+}
+
+// Shorten ends the new segment at Next and reports whether it did. That is
+// possible if it holds batches and replaces no file.
+func (r *Repair) Shorten() bool {
+	ok := len(r.old) == 0 && r.tail.size > 0
+	if ok {
+		r.to = r.Next()
+	}
+	return ok
+}
+
+// HasProducers reports whether the supplied batches bear on the producer state.
+func (r *Repair) HasProducers() bool { return r.producers }
+
+// A Replay rebuilds producer and transaction state from the whole log, after the
+// repair of batches that the state has missed.
+type Replay struct {
+	log   *Log
+	next  wire.Offset
+	state *Producers
+}
+
+// Replay starts one. The owner calls it.
+func (l *Log) Replay() *Replay {
+	first := l.View().FirstBase()
+	return &Replay{l, first, l.producersBefore(first)}
+}
+
+// Run reads the log up to its end. It may run beside the owner.
+func (r *Replay) Run() error {
+	return r.log.eachBatch(r.next, func(b wire.Batch) {
+		r.state.replay(b)
+		r.next = b.NextOffset()
+	})
+}
+
+// Install reads the rest and replaces the log's state, and the snapshots that
+// were taken of it. The owner calls it, unless the log was truncated meanwhile.
+func (r *Replay) Install() error {
+	l := r.log
+	if err := r.Run(); err != nil {
+		return err
+	}
+	*l.producers = *r.state
+	l.forgetAborted(l.cleaned.end())
+	l.dirty, l.unsnapped, l.home.newNames = true, l.o.SnapshotBytes, true
+	l.publish()
+	return l.dropSnapshots(l.firstBase())
+}
