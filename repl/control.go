@@ -1,6 +1,7 @@
 package repl
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -31,10 +32,9 @@ func (q *controlQueue) push(f func(mem.Now)) bool {
 func (q *controlQueue) pop() func(mem.Now) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	f, n := q.calls[0], copy(q.calls, q.calls[1:])
-	q.calls[n] = nil
-	q.calls = q.calls[:n]
-	q.pending.Store(n > 0)
+	f := q.calls[0]
+	q.calls = slices.Delete(q.calls, 0, 1)
+	q.pending.Store(len(q.calls) > 0)
 	return f
 }
 

@@ -315,7 +315,7 @@ func TestIdlePartitionCostsNothing(t *testing.T) {
 
 func TestFollowerSurvivesFullDisk(t *testing.T) {
 	c := newCluster(t, Settings{})
-	c.nodes[3].fs.SetCapacity(1)
+	c.nodes[3].fs.SetCapacity(4096)
 	o := c.write(1, acksAll, 1)
 	c.run(5100)
 	c.want("write", []any{o, c.state.ISR}, "[0 [1 2]]")
