@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"syscall"
 
+	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/storage"
 )
 
@@ -76,11 +76,10 @@ func (b *Broker) warnOfFiles() {
 // descriptorLimit returns how many files the process may have open; 0: not known. The
 // runtime has raised the soft limit to the hard one.
 func descriptorLimit() int {
-	var l syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
-		return 0
+	if n := metrics.MaxFiles(); n > 0 {
+		return int(min(n, 1<<30))
 	}
-	return int(min(l.Cur, 1<<30))
+	return 0
 }
 
 // paused hears that no client can be accepted for now, and with nil that they

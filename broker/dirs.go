@@ -136,10 +136,13 @@ func (b *Broker) isDead(path string) bool {
 	return slices.ContainsFunc(b.dead, func(d deadDir) bool { return d.path == path })
 }
 
+// errUnclean is Linux's EUCLEAN, a corrupt file system. macOS has no such name.
+const errUnclean = syscall.Errno(117)
+
 // diskTrouble reports whether an error says that a disk is ill, or full.
 func diskTrouble(err error) bool {
 	for _, e := range []error{storage.ErrSync, syscall.EIO, syscall.EROFS, syscall.ENOSPC, syscall.EDQUOT,
-		syscall.ENXIO, syscall.ENODEV, syscall.ESTALE, syscall.EUCLEAN, syscall.EBADMSG, syscall.ENODATA} {
+		syscall.ENXIO, syscall.ENODEV, syscall.ESTALE, errUnclean, syscall.EBADMSG, syscall.ENODATA} {
 		if errors.Is(err, e) {
 			return true
 		}

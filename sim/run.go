@@ -20,6 +20,7 @@ import (
 	"github.com/teralog/teralog/sim/internal/clustersim"
 	"github.com/teralog/teralog/sim/internal/raftsim"
 	"github.com/teralog/teralog/sim/internal/world"
+	"github.com/teralog/teralog/wire"
 )
 
 const help = `Usage: teralog sim one|cluster|raft|kill|torture [flags]
@@ -89,11 +90,12 @@ func (s simulation) command(ctx context.Context, args []string, out, notes io.Wr
 	if s.play != nil {
 		f.StringVar(file, "scenario", "", "play a scenario")
 	}
-	switch err := f.Parse(args); {
+	rest, err := wire.ParseFlags(f, args)
+	switch {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(notes, help)
 		return nil
-	case err != nil || f.NArg() > 0:
+	case err != nil || len(rest) > 0:
 		return usage{errors.Join(err, errors.New("see teralog sim --help"))}
 	case *file != "":
 		return s.play(*file, out)

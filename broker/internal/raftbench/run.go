@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
 )
 
 const help = `Usage: teralog bench raft [flags]
@@ -49,7 +50,8 @@ func Run(ctx context.Context, args []string, in io.Reader, out, notes io.Writer)
 	kills := flags.Int("kills", 0, "")
 	dir := flags.String("dir", "", "")
 	format := flags.String("o", "text", "")
-	switch err := flags.Parse(args); {
+	_, err := wire.ParseFlags(flags, args)
+	switch {
 	case errors.Is(err, flag.ErrHelp):
 		_, err := io.WriteString(out, help)
 		return err
