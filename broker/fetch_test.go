@@ -362,6 +362,9 @@ func TestFetchHeld(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.delete(id)
+	if len(r.b.Image().DeletedTopics()) != 1 {
+		t.Fatal("forgotten before its files are gone")
+	}
 	r.pass(20 * time.Second) // the janitor has unlinked everything
 	if es, err := r.fs.ReadDir("data/deleted"); len(es) != 0 || err != nil {
 		t.Fatalf("%v, %v", es, err)
@@ -373,9 +376,6 @@ func TestFetchHeld(t *testing.T) {
 	held.Done()
 	if _, err := held.R.ReadAt(b, held.Off); err == nil {
 		t.Fatal("the file is still open")
-	}
-	if len(r.b.Image().DeletedTopics()) != 1 {
-		t.Fatal("forgotten before the sweep")
 	}
 	r.pass(20 * time.Second)
 	r.settle()

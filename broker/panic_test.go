@@ -96,7 +96,7 @@ func TestPanicInAPartition(t *testing.T) {
 	r.start() // which makes it
 	r.write(id, 1, "d")
 	r.kill(true)
-	r.explode(storage.OpRead, "partition-0001/leader-epoch")
+	r.explode(storage.OpOpen, "partition-0001/leader-epoch")
 	r.start()
 	f()
 	if err := r.ask(&wire.DeleteTopicRequest{ID: id}, &wire.DeleteTopicResponse{}); err != nil {

@@ -42,7 +42,7 @@ func (b *Broker) registration() coord.Registration {
 	}
 	slices.SortFunc(r.Listeners, func(x, y coord.Listener) int { return cmp.Compare(x.Name, y.Name) })
 	for _, d := range b.dirs {
-		r.Dirs = append(r.Dirs, coord.BrokerDir{ID: d.ID(), Path: d.Path(), Start: d.Start().Number})
+		r.Dirs = append(r.Dirs, coord.BrokerDir{ID: d.ID(), Path: d.Path(), Start: d.Start().Number, MetadataOnly: !slices.Contains(b.records(), d)})
 	}
 	for _, id := range b.absentDirs {
 		r.Dirs = append(r.Dirs, coord.BrokerDir{ID: id, Failed: true})

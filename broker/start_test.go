@@ -603,9 +603,8 @@ func TestMetadataFails(t *testing.T) {
 	}
 }
 
-// TestStartEpochs expects a new leader epoch after every end but a clean stop:
-// a process that dies between a failed fsync and the note of it leaves pages
-// that the cache shows and the disk has not, and looks like any other.
+// TestStartEpochs expects a new leader epoch after every start, however the
+// last process ended.
 func TestStartEpochs(t *testing.T) {
 	f := func(end func(r *rig), more wire.Epoch) {
 		t.Helper()
@@ -621,11 +620,11 @@ func TestStartEpochs(t *testing.T) {
 		}
 	}
 
-	f(func(r *rig) { r.stop() }, 0)
+	f(func(r *rig) { r.stop() }, 1)
 	f(func(r *rig) { r.kill(false) }, 1)
 	f(func(r *rig) { r.kill(true) }, 1)
 	f(func(r *rig) { r.kill(false); r.start(); r.kill(false) }, 2)
-	f(func(r *rig) { r.kill(false); r.start(); r.stop() }, 1)
+	f(func(r *rig) { r.kill(false); r.start(); r.stop() }, 2)
 }
 
 // TestEpochWithoutATrace: all that was written under an epoch goes with the power before

@@ -59,6 +59,8 @@ func TestTopicSettings(t *testing.T) {
 			switch s.Key { // a batch must fit into a segment
 			case "segment.bytes":
 				settings = append(settings, wire.Setting{Key: "max.batch.bytes", Value: "1KiB"})
+			case "min.insync.replicas":
+				settings[0].Value = "1" // one broker cannot have more
 			case "retention.age", "segment.age", "retention.bytes":
 				// What is too old at once may go before it is read; time stands still here.
 			}

@@ -33,13 +33,20 @@ func (m *metalog) withReserve(step func() error) error {
 	}
 }
 
+// startHeadroom is kept allocated behind the log, because a start must register
+// the broker even if the disk has filled up and the reserve is gone.
+const startHeadroom = 16 << 10
+
 // room returns DISK_FULL if an entry of n bytes would find no room, though the
 // reserve is given for it. A new segment may still meet a full disk.
 func (m *metalog) room(n int) error {
 	const plenty = 1 << 20
 	_, free, err := m.dir.FS().Space(m.path())
 	if err == nil && free >= int64(n)+plenty {
-		return nil // which is nearly always so, and costs less than to take it
+		if m.Level() > int(Level1) {
+			m.log.Reserve(int64(n) + startHeadroom) // this entry does not depend on it
+		}
+		return nil
 	}
 	for {
 		err := m.log.Reserve(int64(n) + 2*wire.HeaderSize)

@@ -99,6 +99,9 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 		return v.Err
 	}
 	r.Epoch, r.LogStart, r.Stable, r.Committed, r.End = v.Epoch, v.Start, v.Stable, v.Committed, v.End
+	if q.LastEpoch > v.Epoch && len(image.Brokers()) > 1 {
+		return wire.CodeUnknownEpoch // the reader has seen a later leader, so this one is deposed
+	}
 	if err := checkPosition(q, r, v); err != nil || q.Offset >= bound {
 		return err
 	}

@@ -82,6 +82,7 @@ func (w *records) use(id wire.PartitionID, retains bool) {
 	reader := &consumer{history: h, client: c.newClient(), epoch: wire.NoEpoch}
 	w.consumers = append(w.consumers, reader)
 	reader.fetch()
+	c.every("latest", 300*time.Millisecond, reader.askLatest)
 }
 
 func (w *records) unsettled() string {

@@ -149,6 +149,19 @@ func (r *consumer) fetch() {
 	})
 }
 
+// askLatest checks that a current leader reports everything committed before the request.
+func (r *consumer) askLatest() {
+	c := r.c
+	want, epoch := c.committed[r.id], c.image.Partition(r.id).LeaderEpoch
+	req := &wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{{Topic: r.id.Topic, Partition: r.id.Partition, Epoch: epoch, Kind: wire.Latest}}}
+	resp := new(wire.ListOffsetsResponse)
+	r.client.callLeader(r.id, req, resp, func(err error) {
+		if err == nil && resp.Results[0].Code == wire.CodeOK && resp.Results[0].Offset < want.end && !c.mayHaveLost(r.id, want.epoch) {
+			c.Violate("%s: the latest offset fell from %d to %d", c.name(r.id), want.end, resp.Results[0].Offset)
+		}
+	})
+}
+
 func (r *consumer) take(res *wire.FetchResult) {
 	c := r.c
 	c.Note("fetched: "+res.Code.Error(), int64(r.id.Partition), int64(r.position), int64(res.Next), int64(res.Epoch))
