@@ -40,6 +40,8 @@ var commands = []command{
 	{"cluster", "check health, rebalance and upgrade the cluster", cli.Cluster},
 	{"node", "list, drain and decommission brokers", cli.Node},
 	{"partition", "inspect and move partitions, and change their leaders", cli.Partition},
+	{"txn", "list, describe and abort transactions", cli.Txn},
+	{"delay", "list and cancel delayed records", cli.Delay},
 	{"config", "validate a configuration file and show the effective settings", broker.ConfigCommand},
 	{"log", "inspect and verify the files of a stopped broker", broker.Log},
 	{"demo", "load real records into three brokers, kill a leader, check everything", demo},

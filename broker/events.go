@@ -36,6 +36,10 @@ const (
 	EventReplicaTruncated                        // topic, part, epoch, from, to (exclusive)
 	EventReplicaRepaired                         // topic, part, epoch, from, to (exclusive)
 	EventReplicationFailed                       // topic, part, epoch, err
+	EventTxnTimedOut                             // txn, timeout
+	EventTxnResolved                             // topic, part, offset, committed, known: whether the coordinator knew the outcome
+	EventDelaysDropped                           // id (of the topic), part, records
+	EventDelaysLost                              // id (of the topic), part
 	endOfKinds
 )
 
@@ -75,6 +79,10 @@ var kinds = [endOfKinds]struct {
 	EventReplicaTruncated:   {"replica_truncated", slog.LevelWarn, "replica truncated to its leader's log", true},
 	EventReplicaRepaired:    {"replica_repaired", slog.LevelInfo, "replica repaired from another broker", true},
 	EventReplicationFailed:  {"replication_failed", slog.LevelWarn, "replication failed", true},
+	EventTxnTimedOut:        {"txn_timed_out", slog.LevelWarn, "transaction aborted by its time-out", true},
+	EventTxnResolved:        {"txn_resolved", slog.LevelError, "ended a transaction whose marker was lost", true},
+	EventDelaysDropped:      {"delays_dropped", slog.LevelWarn, "discarded the delayed records of a deleted topic", true},
+	EventDelaysLost:         {"delays_lost", slog.LevelError, "a partition has lost delayed records after their delivery", true},
 }
 
 // String returns the name used in /events.

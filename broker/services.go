@@ -9,8 +9,10 @@ import (
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/delay"
 	"github.com/teralog/teralog/broker/internal/group"
 	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/txn"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -21,6 +23,8 @@ func serviceTable() []func(*Broker) (service, error) {
 		(*Broker).dataService,
 		(*Broker).topicService,
 		(*Broker).groupService,
+		(*Broker).txnService,
+		(*Broker).delayService,
 		(*Broker).adminService,
 		(*Broker).metricsService,
 		(*Broker).consoleService,
@@ -29,9 +33,12 @@ func serviceTable() []func(*Broker) (service, error) {
 
 // features holds what the constructors in serviceTable create.
 type features struct {
-	admission *admission.Controller
-	data      *dataplane.Plane
-	groups    *group.Coordinator
+	admission   *admission.Controller
+	data        *dataplane.Plane
+	groups      *group.Coordinator
+	txns        *txn.Coordinator
+	participant *txn.Participant
+	delays      *delay.Coordinator
 }
 
 // A service connects one feature to the broker. Every field is optional. Only

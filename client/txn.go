@@ -25,7 +25,7 @@ var (
 	ErrTxnFatal = errors.New("stop the producer")
 	// ErrTxnMisuse says that the call was out of order, such as Commit without
 	// Begin. It changed nothing.
-	ErrTxnMisuse = errors.New("fix the order of calls")
+	ErrTxnMisuse = errors.New("the call changed nothing")
 )
 
 // TxnOptions configure a TxnProducer. The zero value is a good choice.
@@ -67,19 +67,7 @@ type TxnProducer struct {
 	phase    txnPhase
 	identity wire.TxnProducer
 	p        *Producer
-	onEnd    txnHooks
-}
-
-// txnHooks are run when the open transaction ends.
-type txnHooks struct {
-	mu   sync.Mutex
-	list []func(committed bool)
-}
-
-func (h *txnHooks) add(f func(committed bool)) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.list = append(h.list, f)
+	hooks    []func(committed bool) // for the end of the open transaction
 }
 
 // NewTxnProducer claims the transactional id: it fences the previous producer
@@ -172,6 +160,17 @@ func (t *TxnProducer) Begin() error {
 	t.written.Store(false)
 	t.p.assume(t.identity)
 	return nil
+}
+
+// onEnd has f called when the open transaction ends.
+func (t *TxnProducer) onEnd(f func(committed bool)) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	err := t.expect(txnOpen)
+	if err == nil {
+		t.hooks = append(t.hooks, f)
+	}
+	return err
 }
 
 // write runs f as part of the open transaction, which cannot commit if f fails.
@@ -324,10 +323,10 @@ func (t *TxnProducer) ended(committed bool, err error) error {
 		return t.advise(ErrTxnFatal, err)
 	}
 	t.phase = txnIdle
-	for _, f := range t.onEnd.list {
+	for _, f := range t.hooks {
 		f(committed)
 	}
-	t.onEnd.list = nil
+	t.hooks = nil
 	return nil
 }
 

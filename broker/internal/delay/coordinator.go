@@ -56,12 +56,17 @@ func (c *Coordinator) Refresh() { c.shards.Refresh() }
 // Close refuses further requests.
 func (c *Coordinator) Close() { c.shards.Close() }
 
-// A Schedule is a request and the rules of its topic. The batch has passed
+// Shard returns the shard of a target, or -1 before the delay topic exists.
+func (c *Coordinator) Shard(target wire.PartitionID) int32 {
+	shard, _ := c.shards.Partition(target.String())
+	return shard
+}
+
+// A Schedule is a request and its topic's size limit. The batch has passed
 // VerifyProduce and stays valid until the response.
 type Schedule struct {
 	*wire.ScheduleRequest
 	MaxBatchBytes int
-	KeyRequired   bool
 }
 
 func (s Schedule) target() wire.PartitionID {
@@ -75,15 +80,15 @@ func (c *Coordinator) Schedule(s Schedule, done func(wire.ScheduleResponse, erro
 	case n != len(s.Times) || n > wire.MaxScheduleRecords:
 		fail(wire.Errorf(wire.CodeInvalidRequest, "%d records with %d due times; want one each, for at most %d", n, len(s.Times), wire.MaxScheduleRecords))
 	case s.Txn.TxnID != "":
-		c.shards.Do(s.target().String(), func(m *machine) { m.scheduleInTxn(s, done) }, fail)
+		c.shards.DoAt(c.Shard(s.target()), func(m *machine) { m.scheduleInTxn(s, done) }, fail)
 	default:
-		c.shards.Do(s.target().String(), func(m *machine) { m.schedule(s, transaction{}, done) }, fail)
+		c.shards.DoAt(c.Shard(s.target()), func(m *machine) { m.schedule(s, transaction{}, done) }, fail)
 	}
 }
 
 // Cancel removes a record whose release has not begun.
 func (c *Coordinator) Cancel(req wire.CancelDelayRequest, done func(error)) {
-	c.shards.Do(req.ID.Target.String(), func(m *machine) { m.cancel(req, done) }, done)
+	c.shards.DoAt(c.Shard(req.ID.Target), func(m *machine) { m.cancel(req, done) }, done)
 }
 
 // EndTxn applies a transaction's outcome to what it scheduled in one shard. It

@@ -105,9 +105,6 @@ func (s Schedule) checkSize(r *wire.Record, bodyBytes int) error {
 	if len(r.Headers) > wire.MaxHeaders || size > wire.MaxHeaderBytes {
 		return wire.Errorf(wire.CodeTooLarge, "%d headers of %d bytes; the limits are %d and %d", len(r.Headers), size, wire.MaxHeaders, wire.MaxHeaderBytes)
 	}
-	if s.KeyRequired && r.Key == nil {
-		return wire.Errorf(wire.CodeInvalidBatch, "a record for a compacted topic needs a key")
-	}
 	return nil
 }
 

@@ -19,7 +19,7 @@ const maxWaitingWrites = 64
 var (
 	errNoCoordinator = wire.Errorf(wire.CodeConcurrentTxn, "the transaction's coordinator has no leader")
 	errVerifying     = &wire.Error{Code: wire.CodeBusy, Message: "too many writes wait for the transaction coordinator", RetryAfter: 50 * time.Millisecond}
-	errMixed         = wire.Errorf(wire.CodeInvalidRequest, "a transactional request holds only transactional batches of one producer")
+	errMixed         = wire.Errorf(wire.CodeInvalidRequest, "a transactional request needs acks=all and holds only transactional batches of one producer")
 )
 
 // A Participant is a broker's side of transactions as the leader of partitions.
@@ -36,7 +36,7 @@ type Participant struct {
 	Leader func(wire.PartitionID) (*repl.Partition, error)
 	// Internal holds the coordinators that take part in transactions, by their
 	// topic. They are told the outcome instead of getting a marker.
-	Internal map[wire.TopicID]func(partition int32, producer wire.ProducerID, number int64, commit bool, done func(error))
+	Internal map[wire.TopicID]EndFunc
 	// Resolved reports that a transaction whose marker was lost has been ended.
 	Resolved func(p *repl.Partition, txn storage.OpenTxn, outcome wire.TxnState)
 
@@ -46,6 +46,9 @@ type Participant struct {
 	swept     map[stream]wire.Offset // the transactions that the last Sweep saw
 	sweepNext int                    // where it stopped asking
 }
+
+// An EndFunc applies the outcome of a transaction in one shard of a coordinator.
+type EndFunc func(shard int32, producer wire.ProducerID, number int64, commit bool, done func(error))
 
 // A stream is one producer's writes to one partition.
 type stream struct {
@@ -107,7 +110,7 @@ func (a *Participant) Intercept(txnID string, protocol Protocol, partition *repl
 
 func (w pendingWrite) foreign(write repl.Write) bool {
 	id, epoch, _ := write.Batch.Producer()
-	return !write.Batch.Transactional() || w.producer.identity() != identity{id, epoch}
+	return !write.Batch.Transactional() || write.Acks != wire.AcksAll || w.producer.identity() != identity{id, epoch}
 }
 
 // enqueue returns how many requests are ahead of w, or -1 if it need not wait.

@@ -1,0 +1,64 @@
+package clustersim
+
+import (
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// createCoordinators creates the internal topics of the given kinds.
+func (cl *client) createCoordinators(kinds []wire.CoordinatorKind, done func()) {
+	if len(kinds) == 0 {
+		done()
+		return
+	}
+	cl.insist(&wire.FindCoordinatorRequest{Kind: kinds[0], Create: true}, new(wire.FindCoordinatorResponse), func(err error) {
+		cl.c.expect(err)
+		cl.createCoordinators(kinds[1:], done)
+	})
+}
+
+// shardOf returns the partition of an internal topic that holds key.
+func (c *cluster) shardOf(topic wire.TopicID, key string) wire.PartitionID {
+	return wire.PartitionID{Topic: topic, Partition: wire.ShardOf(key, len(c.image.TopicByID(topic).States))}
+}
+
+// askShard repeats a request to the coordinator of key while it fails with a
+// retriable error.
+func (cl *client) askShard(topic wire.TopicID, key string, req, resp wire.Message, done func(error)) {
+	cl.callLeader(cl.c.shardOf(topic, key), req, resp, func(err error) {
+		if wire.CodeOf(err).Retriable() {
+			cl.c.backOff(func() { cl.askShard(topic, key, req, resp, done) })
+			return
+		}
+		done(err)
+	})
+}
+
+// durableSettings returns topic settings under which this seed loses nothing.
+func (c *cluster) durableSettings() []string {
+	if c.blackouts || c.OneIn("plan durable", 3) {
+		return []string{"flush=sync"}
+	}
+	return nil
+}
+
+// keyedBatch encodes records whose keys are their values.
+func (c *cluster) keyedBatch(o wire.BuilderOptions, values ...[]byte) wire.Batch {
+	builder := wire.NewBuilder(o)
+	for _, v := range values {
+		_, err := builder.Add(c.Now.Wall, v, v, nil)
+		c.expect(err)
+	}
+	buf, err := builder.Build()
+	c.expect(err)
+	defer buf.Release()
+	return slices.Clone(buf.B)
+}
+
+// expect reports err, if there is one, as a violation.
+func (c *cluster) expect(err error) {
+	if err != nil {
+		c.Violate("%v", err)
+	}
+}

@@ -1,0 +1,117 @@
+package clustersim
+
+import (
+	"math"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/internal/ledger"
+	"github.com/teralog/teralog/wire"
+)
+
+const delayPartitions = 2
+
+// delays schedules records and cancels some. None may be early, lost or repeated.
+type delays struct {
+	ledger.Timetable
+	c      *cluster
+	client *client
+	topic  wire.TopicID
+	calls  int // in flight
+}
+
+func newDelays(c *cluster) workload { return &delays{c: c, client: c.newClient()} }
+
+func (w *delays) start() {
+	w.c.createTopic("reminders", delayPartitions, w.c.durableSettings(), func(id wire.TopicID) {
+		w.client.createCoordinators([]wire.CoordinatorKind{wire.DelayCoordinator}, func() {
+			w.topic = id
+			w.c.every("delays", 150*time.Millisecond, w.schedule)
+		})
+	})
+}
+
+func (w *delays) schedule() {
+	c := w.c
+	id := wire.PartitionID{Topic: w.topic, Partition: c.Rand("delays").Int32N(delayPartitions)}
+	req, resp := &wire.ScheduleRequest{Session: wire.DelaySession{ID: c.newID()}}, new(wire.ScheduleResponse)
+	numbers := make([]int, 1+c.Rand("delays").IntN(4))
+	values := make([][]byte, len(numbers))
+	for i := range numbers {
+		due := c.Now.Wall + c.Between("delays", -100*time.Millisecond, 2500*time.Millisecond).Milliseconds()
+		numbers[i], values[i] = w.Add(due)
+		req.Times = append(req.Times, wire.DelayTime{Millis: due})
+	}
+	req.Batch = c.keyedBatch(wire.BuilderOptions{Topic: id.Topic, Partition: id.Partition}, values...)
+	w.calls++
+	w.client.askShard(coord.DelaysTopic, id.String(), req, resp, func(err error) {
+		w.calls--
+		c.expect(err)
+		for i, n := range numbers {
+			if w.Set(n, ledger.Scheduled); c.OneIn("delays", 6) {
+				w.cancel(n, wire.DelayID{Target: id, Due: req.Times[i].Millis, Serial: resp.First + int64(i)})
+			}
+		}
+	})
+}
+
+// cancel tries to cancel a record at about its due time.
+func (w *delays) cancel(n int, id wire.DelayID) {
+	c, req := w.c, &wire.CancelDelayRequest{Session: wire.DelaySession{ID: w.c.newID()}, ID: id}
+	w.calls++
+	c.After(max(time.Duration(id.Due-c.Now.Wall)*time.Millisecond+c.Between("delays", -20*time.Millisecond, 10*time.Millisecond), 0), func() {
+		w.client.askShard(coord.DelaysTopic, id.Target.String(), req, new(wire.CancelDelayResponse), func(err error) {
+			if w.calls--; wire.CodeOf(err) != wire.CodeUnknownDelay {
+				c.expect(err)
+				c.Count("delayed record cancelled")
+				w.Set(n, ledger.Cancelled)
+			}
+		})
+	})
+}
+
+func (w *delays) unsettled() string {
+	if w.topic == 0 || w.calls > 0 {
+		return "records are being scheduled or cancelled"
+	}
+	return ""
+}
+
+func (w *delays) check() {
+	c := w.c
+	w.client.awaitReleases(w.topic, delayPartitions)
+	c.settle(healTime, c.unsettled)
+	for n := int32(0); n < delayPartitions && c.Violation == ""; n++ {
+		for _, b := range c.readLog(wire.PartitionID{Topic: w.topic, Partition: n}) {
+			appended := b.AppendTime()
+			if c.Seen["clock jump"] > 0 {
+				appended = math.MaxInt64 // the coordinator's clock decides, and the log shows another
+			}
+			c.expect(b.Records(new(wire.Decoder), func(r *wire.Record) error { return w.Read(r.Value, appended) }))
+		}
+	}
+	c.expect(w.Check())
+}
+
+// awaitReleases corrects the clocks that are behind, and waits until nothing is
+// pending for a topic.
+func (cl *client) awaitReleases(topic wire.TopicID, partitions int32) {
+	for _, n := range cl.c.nodes {
+		n.skew = max(n.skew, 0)
+	}
+	for n := range partitions {
+		key := wire.PartitionID{Topic: topic, Partition: n}.String()
+		req, resp := &wire.ListDelaysRequest{Shard: cl.c.shardOf(coord.DelaysTopic, key).Partition, Topic: topic}, new(wire.ListDelaysResponse)
+		var poll func(done func())
+		poll = func(done func()) {
+			cl.askShard(coord.DelaysTopic, key, req, resp, func(err error) {
+				if cl.c.expect(err); len(resp.Targets) > 0 {
+					cl.c.backOff(func() { poll(done) })
+					return
+				}
+				done()
+			})
+		}
+		cl.c.await("delayed records are pending for "+key, poll)
+	}
+}
