@@ -39,7 +39,7 @@ func (b *Broker) metadataFor(c *wire.Call, req *wire.MetadataRequest) *wire.Meta
 	for name, t := range selectTopics(image, req.Topics, req.All) {
 		m := wire.TopicMeta{Name: name, Code: wire.CodeUnknownTopic}
 		if t != nil {
-			m.Code, m.ID, m.Replicas = wire.CodeOK, t.ID, replicaSets(t)
+			m.Code, m.ID, m.Replicas, m.Growths = wire.CodeOK, t.ID, replicaSets(t), t.Growths
 			for n, p := range t.States {
 				id := wire.PartitionID{Topic: t.ID, Partition: int32(n)}
 				m.Partitions = append(m.Partitions, wire.PartitionMeta{Partition: id.Partition, Code: b.reachable(id, p.Leader, resp.Nodes), Leader: p.Leader, Epoch: p.LeaderEpoch})

@@ -33,6 +33,7 @@ func (b *Broker) produce(c *wire.Call) {
 	p.Caller, p.Stream, p.Timed = b.caller(c), &b.session(c).stream, c.Timed()
 	p.Acks, p.Timeout = p.req.Acks, time.Duration(p.req.TimeoutMillis)*time.Millisecond
 	p.Batches, p.Body = p.req.Batches, c.Body()
+	p.Routing = p.req.Routing
 	p.TxnID, p.Rules = p.req.TxnID, storage.Rules{Conditional: p.req.Conditional, Offset: p.req.ExpectedEnd}
 	b.data.Produce(&p.Produce)
 	c.DropBody()

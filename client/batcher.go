@@ -31,6 +31,9 @@ type batch struct {
 	count   int32
 	seq     int32 // of the first record; meaningful once numbered
 
+	routing int32 // partitions over which its keys were hashed; 0: none were
+	fenced  bool  // refused with STALE_ROUTING as the oldest of its lane
+
 	numbered bool // seq was assigned, so later batches count on it
 	attempts int
 	doubt    bool // an attempt may have been carried out
@@ -160,7 +163,7 @@ func (l *lane) last() *batch {
 // says after which time there may be, 0 if only an answer or a record can
 // change that.
 func (l *lane) due(now, linger time.Duration) (b *batch, wait time.Duration) {
-	if l.draining && l.flying > 0 || l.needsID() {
+	if l.draining && l.flying > 0 || l.needsID() || l.fenced() {
 		return nil, 0
 	}
 	for _, b := range l.batches[:min(l.limit, len(l.batches))] {
@@ -227,6 +230,8 @@ func (l *lane) settle(b *batch, err error, now time.Duration, wait func(n int, h
 		// Behind a batch that failed this is only the echo of that failure.
 		// At the head it means that the broker's state is gone.
 		l.stale = l.stale || l.head() == b
+	case errors.Is(err, wire.CodeStaleRouting) && !b.told:
+		b.fenced = l.head() == b
 	case b.tooLarge(err):
 		return v.stale, true // smaller ones need no patience
 	case !v.again, b.told: // or given up meanwhile: nobody wants another attempt

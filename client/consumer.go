@@ -114,7 +114,8 @@ type Consumer struct {
 	loops  sync.WaitGroup
 	news   chan struct{} // capacity 1: something changed that Poll may wait for
 
-	interrupted atomic.Bool // a GroupConsumer wants Poll to return instead of waiting
+	hold        func(*cursor, wire.Epoch) bool // GroupConsumer.hold, or nil
+	interrupted atomic.Bool                    // a GroupConsumer wants Poll to return instead of waiting
 
 	mu          sync.Mutex
 	closed      bool

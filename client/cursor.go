@@ -55,6 +55,7 @@ type cursor struct {
 	served   uint64 // when it last got records, by the consumer's count
 	asking   bool   // a request of this turn is on its way
 	paused   bool
+	fence    fenceWait
 	err      *FetchError   // stops the cursor
 	told     bool          // Poll has returned err
 	cause    error         // why the last request failed or is overdue; nil after a success
@@ -93,6 +94,7 @@ type frame struct {
 // given up, whose memory is the caller's to release.
 func (c *cursor) seek(b bounds) []chunk {
 	c.bounds, c.err, c.told, c.failures, c.rest = b, nil, false, 0, 0
+	c.fence = fenceWait{}
 	return c.rewind(b.from, b.epoch)
 }
 
@@ -120,7 +122,7 @@ func (c *cursor) fetched() bool { return c.stop != noStop && c.ask >= c.stop }
 func (c *cursor) stopped() bool { return c.err != nil && len(c.chunks) == 0 || c.ended() }
 
 // live reports whether there is more to be fetched, now or when it comes.
-func (c *cursor) live() bool { return !c.paused && c.err == nil && !c.fetched() }
+func (c *cursor) live() bool { return !c.paused && !c.fence.held && c.err == nil && !c.fetched() }
 
 // behind reports whether the broker is known to have more.
 func (c *cursor) behind() bool { return c.ask < c.end }

@@ -29,7 +29,7 @@ func (f *flight) seal() error {
 	// The broker's time ends before ours, so that its word comes before we give
 	// up the connection, which others share.
 	f.req.TimeoutMillis = uint32(f.p.c.o.RequestTimeout * 3 / 4 / time.Millisecond)
-	f.req.Batches, f.req.Held = f.req.Batches[:0], f.req.Held[:0]
+	f.req.Batches, f.req.Held, f.req.Routing = f.req.Batches[:0], f.req.Held[:0], f.req.Routing[:0]
 	for _, b := range f.batches {
 		if b.buf == nil {
 			buf, err := b.builder.Build()
@@ -43,6 +43,9 @@ func (f *flight) seal() error {
 		}
 		f.req.Batches = append(f.req.Batches, wire.Batch(b.buf.B))
 		f.req.Held = append(f.req.Held, b.buf)
+		if f.p.o.Acks != AcksNone { // a refusal would go unnoticed
+			f.req.Routing = append(f.req.Routing, b.routing)
+		}
 	}
 	if small := 4 << 10; f.size < small*len(f.batches) {
 		clear(f.req.Held)

@@ -57,6 +57,9 @@ func (c *Client) NewGroupConsumer(o GroupOptions) (*GroupConsumer, error) {
 	}
 	c.disown(x) // it must outlive the last commit
 	g := &GroupConsumer{c: c, o: o, x: x, conns: newConns(c), claims: map[TopicPartition]*claim{}}
+	if !o.UnorderedGrowth {
+		x.hold = g.hold
+	}
 	if err := c.adopt(g); err != nil {
 		x.Close()
 		return nil, err

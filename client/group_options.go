@@ -59,6 +59,12 @@ type GroupOptions struct {
 	// it loses its partitions. 0 is 5 minutes.
 	ProcessTimeout time.Duration
 
+	// UnorderedGrowth gives up the order of keys across an addition of partitions.
+	// Otherwise records from after it are held back until the group has committed
+	// all from before, so members with ManualCommit must commit when they run idle.
+	UnorderedGrowth bool
+	fenceOnCommits  bool // with ManualCommit, records may be unprocessed at the next Poll
+
 	// ManualCommit turns automatic commits off. Otherwise a record counts as
 	// processed once Poll is called again, and processed records are committed
 	// every CommitInterval (0 is 1 s), before a partition moves, and by Close.

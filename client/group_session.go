@@ -36,6 +36,8 @@ type groupSession struct {
 	flushing    chan struct{} // holds a token during a flush, and guards synced
 	synced      int32
 
+	fencing bool // passFences runs; guarded by g.x.mu
+
 	// Guarded by g.mu.
 	latest  wire.GroupAssignment
 	applied wire.GroupAssignment // by Poll

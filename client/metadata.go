@@ -16,11 +16,12 @@ import (
 
 // A topic is what the cluster said about one topic: immutable once cached.
 type topic struct {
-	name  string
-	id    wire.TopicID
-	parts []part        // by partition number
-	round uint64        // of the question it answers
-	at    time.Duration // when it was fetched
+	name    string
+	id      wire.TopicID
+	parts   []part // by partition number
+	growths []wire.Growth
+	round   uint64        // of the question it answers
+	at      time.Duration // when it was fetched
 }
 
 // leader returns the leader of a partition. t may be nil.
@@ -176,7 +177,7 @@ func topicOf(tm *wire.TopicMeta) (*topic, error) {
 	if tm.ID == 0 || len(tm.Partitions) == 0 {
 		return nil, fmt.Errorf("metadata of topic %q: id %d with %d partitions: %w", tm.Name, tm.ID, len(tm.Partitions), wire.ErrCorrupt)
 	}
-	t := &topic{name: tm.Name, id: tm.ID, parts: make([]part, len(tm.Partitions))}
+	t := &topic{name: tm.Name, id: tm.ID, growths: tm.Growths, parts: make([]part, len(tm.Partitions))}
 	seen := make([]bool, len(tm.Partitions))
 	for _, p := range tm.Partitions {
 		if p.Partition < 0 || int(p.Partition) >= len(seen) || seen[p.Partition] {

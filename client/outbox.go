@@ -200,13 +200,14 @@ func (p *Producer) scatter(w *writing, t *outTopic) error {
 		if room -= n; room < 0 || r.Key == nil || r.Pinned || r.Time != w.when || !sameString(r.Topic, w.rs[w.at-1].Topic) {
 			break
 		}
-		b := t.lanes[PartitionOf(r.Key, int32(len(t.lanes)))].last()
+		b := t.lanes[PartitionOf(r.Key, t.routing)].last()
 		if b == nil || !b.takes(n) {
 			break
 		}
 		if ok, err := b.builder.Add(w.ms, r.Key, r.Value, r.Headers); !ok {
 			return err
 		}
+		b.routing = t.routing
 		p.count(b, 1, n)
 		w.placed(b, n)
 	}
@@ -293,6 +294,7 @@ func (w *writing) write() error {
 		if _, err := to.Add(w.ms, r.Key, r.Value, r.Headers); err != nil {
 			return err
 		}
+		w.b.noteRouting(r, w.b.count+w.count)
 		w.wrote(1, n)
 		last = r
 	}
@@ -469,7 +471,7 @@ func (t *outTopic) lane(r *Record) (*lane, error) {
 	n := int32(len(t.lanes))
 	switch {
 	case !r.Pinned && r.Key != nil:
-		return t.lanes[PartitionOf(r.Key, n)], nil
+		return t.lanes[PartitionOf(r.Key, t.routing)], nil
 	case !r.Pinned:
 		return t.anyLane(), nil
 	case r.Partition < 0 || r.Partition >= n:
@@ -511,6 +513,7 @@ func (p *Producer) place(t *outTopic, r *Record, n, at int64) (*batch, error) {
 				return nil, err
 			}
 			if ok {
+				b.noteRouting(r, b.count)
 				p.count(b, 1, n)
 				return b, nil
 			}
@@ -545,6 +548,7 @@ func (p *Producer) placeFirst(l *lane, r *Record, n, at int64) (*batch, error) {
 		p.nudge()
 	}
 	p.tendBy(b.born + p.o.DeliveryTimeout)
+	b.noteRouting(r, 0)
 	p.count(b, 1, n)
 	if b.alone {
 		p.complete(b, true)

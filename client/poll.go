@@ -105,7 +105,7 @@ func (x *Consumer) openNext() bool {
 			continue
 		}
 		b := c.readable(x.drop)
-		if b == nil {
+		if b == nil || x.hold != nil && b.LeaderEpoch() >= c.fence.horizon && x.hold(c, b.LeaderEpoch()) {
 			continue
 		}
 		if x.first = (x.first + i) % n; len(b) == len(c.chunks[0].data) {

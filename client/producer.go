@@ -171,6 +171,7 @@ type outTopic struct {
 	id         wire.TopicID
 	batchBytes int     // bound of batches of more than one record; falls when one was too large
 	lanes      []*lane // by partition
+	routing    int32   // lanes over which keys are hashed; see maybeReroute
 	sticky     sticky
 }
 

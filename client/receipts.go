@@ -7,6 +7,7 @@ type receipts struct {
 	records int32
 	one     []func(Ack, error) // of those given one by one; nil: nobody
 	runs    []run              // of those given together
+	pinned  []int32            // indexes of the records that have a key but were pinned
 }
 
 // A run is neighbours among the records of one call that share a batch.
@@ -74,6 +75,11 @@ func (r *receipts) part(from, to int32) receipts {
 			p.runs = append(p.runs, run{at: lo - from, n: hi - lo, from: u.from + int(lo-u.at), done: u.done})
 		}
 	}
+	for _, index := range r.pinned {
+		if from <= index && index < to {
+			p.pinned = append(p.pinned, index-from)
+		}
+	}
 	p.one = append(p.one, r.one[first:last]...)
 	return p
 }
@@ -82,5 +88,5 @@ func (r *receipts) part(from, to int32) receipts {
 func (r *receipts) reset() {
 	clear(r.one)
 	clear(r.runs)
-	*r = receipts{one: r.one[:0], runs: r.runs[:0]}
+	*r = receipts{one: r.one[:0], runs: r.runs[:0], pinned: r.pinned[:0]}
 }

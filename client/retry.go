@@ -55,7 +55,7 @@ func judge(err error) verdict {
 	switch code {
 	case wire.CodeNotLeader, wire.CodeFencedEpoch, wire.CodeUnknownEpoch,
 		wire.CodeUnknownTopic, wire.CodeUnknownPartition, wire.CodeTopicRecreated,
-		wire.CodeOffline, wire.CodeShuttingDown, wire.CodeTimeout:
+		wire.CodeOffline, wire.CodeShuttingDown, wire.CodeStaleRouting, wire.CodeTimeout:
 		v.stale = true
 	}
 	return v

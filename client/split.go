@@ -42,7 +42,7 @@ func (l *lane) split(b *batch, fresh func() *batch) {
 		if last == nil || !last.takes(n) {
 			last = fresh()
 			last.state, last.born, last.attempts, last.err = waiting, b.born, b.attempts, b.err
-			last.seq, last.numbered = seq, b.numbered
+			last.seq, last.numbered, last.routing = seq, b.numbered, b.routing
 			pieces = append(pieces, last)
 		}
 		if ok, err := last.builder.Add(r.Time, r.Key, r.Value, r.Headers); !ok {

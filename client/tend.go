@@ -201,6 +201,7 @@ func (p *Producer) redirect(out *outTopic, t *topic) {
 		return
 	}
 	p.addLanes(out, len(t.parts))
+	defer p.maybeReroute(out)
 	for i, l := range out.lanes {
 		part := t.parts[i]
 		k := p.link(part.leader)

@@ -30,6 +30,9 @@ type Topic struct {
 	Partitions []PartitionPlace // by partition number; a summary of States
 	States     []*Partition     // by partition number
 
+	// Growths records the last times that partitions were added, oldest first.
+	Growths []wire.Growth
+
 	// PurgeAt is when a topic in the trash is deleted for good, in stamp-clock
 	// milliseconds; 0 for all other topics.
 	PurgeAt int64

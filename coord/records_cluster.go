@@ -59,6 +59,12 @@ type (
 	// votersSet stores the voters that an operator asked for.
 	votersSet struct{ nodes []wire.NodeID }
 
+	// topicGrown records the fences of a topic that gets more partitions.
+	topicGrown struct {
+		id     wire.TopicID
+		growth wire.Growth
+	}
+
 	// actedAs names the principal behind the other records of its change.
 	actedAs struct{ principal string }
 )
@@ -73,10 +79,11 @@ func (deletionConfirmed) kind() recordKind { return 12 }
 func (itemSet) kind() recordKind           { return 13 }
 func (votersSet) kind() recordKind         { return 14 }
 func (actedAs) kind() recordKind           { return 15 }
+func (topicGrown) kind() recordKind        { return 16 }
 
 var clusterRecords = []clusterRecord{
 	levelRaised{}, brokerSet{}, brokerRemoved{}, topicAdded{}, topicAltered{},
-	partitionSet{}, deletionConfirmed{}, itemSet{}, votersSet{}, actedAs{},
+	partitionSet{}, deletionConfirmed{}, itemSet{}, votersSet{}, actedAs{}, topicGrown{},
 }
 
 func inconsistent(format string, args ...any) error {
@@ -157,6 +164,7 @@ func codeTopic(c *codec, ref **Topic) {
 	codeInt(c, &t.PurgeAt)
 	codeList(c, &t.Settings, codeSetting)
 	codeBool(c, &t.chosenMinISR)
+	codeList(c, &t.Growths, codeGrowth)
 	codeList(c, &t.Holders, codeInt)
 	codeList(c, &t.States, codePartition)
 }
@@ -272,3 +280,24 @@ func (r actedAs) code(c *codec) record {
 }
 
 func (actedAs) replay(*draft) error { return nil }
+
+func codeGrowth(c *codec, g *wire.Growth) { codeList(c, &g.Epochs, codeInt) }
+
+func (r topicGrown) code(c *codec) record {
+	codeInt(c, &r.id)
+	codeGrowth(c, &r.growth)
+	return r
+}
+
+// maxGrowths bounds the growths that a topic remembers.
+const maxGrowths = 32
+
+func (r topicGrown) replay(d *draft) error {
+	t := d.editTopic(r.id)
+	if t == nil || len(r.growth.Epochs) != len(t.States) {
+		return inconsistent("topic id %d does not have %d partitions to fence", r.id, len(r.growth.Epochs))
+	}
+	t.Growths = append(slices.Clip(t.Growths), r.growth)
+	t.Growths = t.Growths[max(0, len(t.Growths)-maxGrowths):]
+	return nil
+}

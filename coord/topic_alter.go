@@ -146,7 +146,8 @@ func (x *transition) resize(t *Topic, count int) error {
 	return x.startMove(target)
 }
 
-// AddPartitions grows a topic to Total partitions.
+// AddPartitions grows a topic to Total partitions, and fences the old routing
+// of keys; see wire.Growth.
 type AddPartitions struct {
 	Request      wire.UUID // as in CreateTopic
 	ID           wire.TopicID
@@ -182,6 +183,14 @@ func (c AddPartitions) decide(d *decision) error {
 	if err != nil || c.ValidateOnly {
 		return err
 	}
+	var growth wire.Growth
+	for n, p := range t.States {
+		growth.Epochs = append(growth.Epochs, p.LeaderEpoch+1) // or that of its next leader
+		x := d.begin(t, n)
+		x.resetProgress()
+		x.finish()
+	}
+	d.emit(topicGrown{t.ID, growth})
 	for n, p := range states {
 		d.emit(partitionSet{t.partitionID(len(t.States) + n), p})
 	}

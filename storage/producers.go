@@ -126,6 +126,9 @@ func (p *Producers) StageWith(b wire.Batch, at wire.Offset, now mem.Now, r Rules
 }
 
 func (r Rules) checkOffset(at wire.Offset) error {
+	if r.StaleRouting {
+		return wire.CodeStaleRouting
+	}
 	if r.Conditional && at != r.Offset {
 		return &Conflict{Expected: r.Offset, End: at}
 	}

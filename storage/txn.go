@@ -18,6 +18,8 @@ type Rules struct {
 	// Unsequenced skips sequence checks and duplicate detection, for
 	// transactional batches that a coordinator writes on a producer's behalf.
 	Unsequenced bool
+	// StaleRouting refuses the batch with STALE_ROUTING unless it is a duplicate.
+	StaleRouting bool
 	// Conditional appends the batch only at Offset; elsewhere it gets a *Conflict.
 	Conditional bool
 	// Offset is also, for a marker with number 0, the first offset of the

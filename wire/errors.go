@@ -79,6 +79,8 @@ const (
 	CodeTxnLimit                     Code = 59 // too many transactional ids, or partitions in a transaction
 	CodeInvalidDelay                 Code = 60
 	CodeUnknownDelay                 Code = 61 // released, cancelled or never scheduled
+
+	CodeStaleRouting Code = 62 // the topic has more partitions than the keys were hashed over
 )
 
 const (
@@ -158,6 +160,8 @@ var codes = [...]struct {
 	CodeTxnLimit:                     {"TXN_LIMIT", definite, final},
 	CodeInvalidDelay:                 {"INVALID_DELAY", definite, final},
 	CodeUnknownDelay:                 {"UNKNOWN_DELAY", definite, final},
+
+	CodeStaleRouting: {"STALE_ROUTING", definite, retriable},
 }
 
 // Error returns the name of the code, such as NOT_LEADER; a number without a

@@ -28,6 +28,7 @@ type TopicMeta struct {
 	ID         TopicID
 	Partitions []PartitionMeta // ascending by number
 	Replicas   []ReplicaSet    // parallel to Partitions; empty in version 0
+	Growths    []Growth        // oldest first; empty in version 0
 }
 
 // A PartitionMeta says who leads one partition.
@@ -60,7 +61,7 @@ func (m *MetadataResponse) AppendTo(dst []byte, v Version) []byte {
 		return dst
 	}
 	for i := range m.Topics {
-		dst = appendSlice(dst, m.Topics[i].Replicas)
+		dst = appendSlice(appendSlice(dst, m.Topics[i].Replicas), m.Topics[i].Growths)
 	}
 	return Append64(dst, m.Index)
 }
@@ -72,6 +73,9 @@ func (m *MetadataResponse) Decode(r *Reader, v Version) {
 	for i := range m.Topics {
 		t := &m.Topics[i]
 		t.Replicas = readReplicaSets(r, v, t.Replicas, len(t.Partitions))
+		if t.Growths = nil; v > 0 {
+			t.Growths = readSlice(r, t.Growths)
+		}
 	}
 	m.Index = -1
 	if v > 0 {

@@ -35,6 +35,9 @@ type ProduceRequest struct {
 	// real end as its Base.
 	Conditional bool
 	ExpectedEnd Offset
+	// Routing, from version 1, is empty or has, for each batch, the number of
+	// partitions over which its keys were hashed; 0 if none were.
+	Routing []int32
 }
 
 // ProduceResponse has one result per batch, in the order of the request.
@@ -72,6 +75,7 @@ func (m *ProduceRequest) appendHead(dst []byte, v Version) []byte {
 		if m.Conditional {
 			dst = Append64(dst, m.ExpectedEnd)
 		}
+		dst = append32s(dst, m.Routing)
 	}
 	dst = AppendCount(dst, len(m.Batches))
 	for _, b := range m.Batches {
@@ -82,7 +86,7 @@ func (m *ProduceRequest) appendHead(dst []byte, v Version) []byte {
 
 // headLen bounds the length of what appendHead appends.
 func (m *ProduceRequest) headLen() int {
-	return 1 + 4 + len(m.TxnID) + 1 + 8 + binary.MaxVarintLen32*(2+len(m.Batches))
+	return 1 + 4 + len(m.TxnID) + 1 + 8 + 4*len(m.Routing) + binary.MaxVarintLen32*(3+len(m.Batches))
 }
 
 func (m *ProduceRequest) Decode(r *Reader, v Version) {
@@ -91,16 +95,20 @@ func (m *ProduceRequest) Decode(r *Reader, v Version) {
 		r.Failf("acks %d", m.Acks)
 	}
 	m.TimeoutMillis = r.U32()
-	m.TxnID, m.Conditional, m.ExpectedEnd = "", false, 0
+	m.TxnID, m.Conditional, m.ExpectedEnd, m.Routing = "", false, 0, m.Routing[:0]
 	if v >= 1 {
 		if m.TxnID, m.Conditional = r.String(), r.Bool(); m.Conditional {
 			m.ExpectedEnd = Offset(r.I64())
 		}
+		m.Routing = read32s(r, m.Routing)
 	}
 	m.Batches = m.Batches[:0]
 	n := arrayLen(r, 1+HeaderSize)
 	if m.Conditional && n != 1 {
 		r.Failf("a conditional append of %d batches", n)
+	}
+	if len(m.Routing) != 0 && len(m.Routing) != n {
+		r.Failf("routing for %d of %d batches", len(m.Routing), n)
 	}
 	lengths := *r // stays at the lengths while r goes on to the batches
 	for range n {

@@ -28,6 +28,8 @@ type Produce struct {
 	Batches []wire.Batch  // each names its partition and is stamped in place
 	Body    *mem.Buf      // holds Batches and is retained as needed; may be nil
 
+	Routing []int32 // as in wire.ProduceRequest
+
 	Rules storage.Rules // apply to every batch
 	TxnID string        // of transactional batches
 	TxnV1 bool          // the client adds partitions to its transaction itself
@@ -58,6 +60,7 @@ type entry struct {
 	request        *Produce
 	index          int // in Batches and Results
 	partition      *repl.Partition
+	fence          routingFence
 	bytes, records int64                         // the batch may be freed before its ack
 	done           func(storage.Appended, error) // finish, bound once
 }
@@ -107,6 +110,10 @@ func (p *Produce) admit(image *coord.Image, i int) error {
 	if err != nil {
 		return err
 	}
+	fence, err := p.checkRouting(i, topic, partition)
+	if err != nil {
+		return err
+	}
 	quota := d.Admission.TopicQuota(p.Caller, topic)
 	if err := quota.Check(p.began, true); err != nil {
 		return err
@@ -119,6 +126,7 @@ func (p *Produce) admit(image *coord.Image, i int) error {
 	}
 	quota.Charge(p.began, int64(len(batch)), 1)
 	e := p.addEntry()
+	e.fence = fence
 	e.index, e.partition, e.bytes, e.records = i, partition, int64(len(batch)), int64(batch.Count())
 	p.charged += e.bytes
 	return nil
@@ -170,6 +178,7 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 		p.writes = append(p.writes, repl.Write{
 			Batch: p.Batches[e.index], Acks: p.Acks, Deadline: deadline, Since: p.began.Mono, Body: p.retain(), Done: e.done,
 		})
+		e.fence.applyTo(&p.writes[len(p.writes)-1])
 	}
 	p.pending.Store(int32(len(p.entries)) + 1)
 	for from, to := 0, 0; from < len(p.entries); from = to {

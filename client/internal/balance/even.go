@@ -28,6 +28,7 @@ func (b *bin) transfer(p *partition, to *bin) {
 	b.partitions = slices.Delete(b.partitions, at, at+1)
 	b.weight -= p.weight
 	to.add(p)
+	p.moves++
 	to.incoming += p.weight
 }
 
@@ -64,15 +65,16 @@ func even[B interface{ contents() *bin }](bins []B, allowed func(p *partition, f
 // move is worth its cost: one that nearly reverses the gap, or one so small that
 // moving all such partitions would hardly show.
 func (b *bin) closest(gap int64, allowed func(*partition) bool) (best *partition) {
-	var useful int64
-	rest := gap
+	var useful, most int64
 	for _, p := range b.partitions {
 		if !p.movable || p.weight > gap*3/4 || !allowed(p) {
 			continue
 		}
 		useful += p.weight
-		if left := max(gap-2*p.weight, 2*p.weight-gap); left < rest {
-			best, rest = p, left
+		// Partitions that have not moved yet are favoured: replicas that stay mixed
+		// over old and new brokers leave a choice of leaders.
+		if gain := min(p.weight, gap-p.weight) / int64(1+3*p.moves); gain > most {
+			best, most = p, gain
 		}
 	}
 	if float64(useful) < tolerance*float64(gap) {

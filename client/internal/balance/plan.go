@@ -20,6 +20,7 @@ type partition struct {
 	replicas []*broker // as planned, the preferred leader first
 	weight   int64
 	movable  bool
+	moves    int // planned so far
 }
 
 type broker struct {
