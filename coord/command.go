@@ -82,6 +82,7 @@ var clusterCommands = [...]clusterCommand{
 	28: UndeleteTopic{},
 	29: PurgeTopic{},
 	30: EndDirMove{},
+	31: RestoreTopic{},
 }
 
 const commandVersion = 1

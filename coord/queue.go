@@ -23,7 +23,7 @@ func priority(cmd Command) int {
 
 func createsPartitions(cmd Command) bool {
 	switch unwrap(cmd).(type) {
-	case CreateTopic, CreateInternalTopic, AddPartitions:
+	case CreateTopic, CreateInternalTopic, RestoreTopic, AddPartitions:
 		return true
 	}
 	return false

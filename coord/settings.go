@@ -405,7 +405,7 @@ func unknownSetting(key string) error {
 
 // Storage returns what the partition logs are to be opened with.
 func (c TopicConfig) Storage() storage.Options {
-	if !c.Cleanup.Deletes() {
+	if !c.Cleanup.Deletes() || c.Tiered { // tiered storage applies retention itself
 		c.RetentionBytes, c.RetentionAge = 0, 0
 	}
 	return storage.Options{

@@ -60,8 +60,11 @@ func (p *Partition) applyAssignment(now mem.Now) {
 	if a == old || p.down != nil || p.job.ownsLog {
 		return
 	}
-	p.role, p.replicated = a, true
 	leads := a.Leader == p.set.config.Self
+	if leads && !p.continuesArchive() {
+		return
+	}
+	p.role, p.replicated = a, true
 	if a.Leader != old.Leader || a.LeaderEpoch != old.LeaderEpoch {
 		p.unfollow()
 		p.endDrain()

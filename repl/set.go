@@ -56,6 +56,9 @@ type SetConfig struct {
 	// Eligible reports whether a broker is registered under brokerEpoch and may
 	// join an ISR; nil: every broker may.
 	Eligible func(n wire.NodeID, brokerEpoch int64) bool
+	// Archived returns the end of what tiered storage holds of a partition, and the
+	// leader epoch before it or wire.NoEpoch. It may be nil and must not block.
+	Archived func(wire.PartitionID) (wire.Offset, wire.Epoch)
 
 	slowRule mem.BreakerRule // of RefuseAfter
 }

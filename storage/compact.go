@@ -26,7 +26,7 @@ type Compaction struct {
 	stats    CompactionStats
 
 	mapping bool       // keys are still being read
-	scanner *scanner   // nil between groups
+	scanner *Scanner   // nil between groups
 	todo    []*segment // not yet in a group
 	group   []*segment // being merged into one segment
 	out     *Rewrite   // nil while the group is unchanged
@@ -39,6 +39,7 @@ type CompactionStats struct {
 	WrittenBytes   int64
 	FreedBytes     int64
 	RemovedRecords int64
+	Advanced       bool // the pass ends beyond the previous one
 }
 
 // Stats returns the counters of the pass.
@@ -66,7 +67,7 @@ func (c *Compaction) Step(n int64) (ready bool, err error) {
 
 func (c *Compaction) mapBatch() error {
 	f := c.filter
-	b, err := c.scanner.next()
+	b, err := c.scanner.Next()
 	if err != nil && err != io.EOF {
 		return err
 	}
@@ -85,6 +86,7 @@ func (c *Compaction) mapBatch() error {
 	if err := c.view.home.damage.within(c.view.start, f.to); err != nil {
 		return err
 	}
+	c.stats.Advanced = f.to > f.from
 	i, j := overlapping(c.view.sealed, c.view.start, f.to)
 	c.mapping, c.scanner, c.todo = false, nil, c.view.sealed[i:j]
 	return nil
@@ -98,7 +100,7 @@ func (c *Compaction) startGroup() (done bool, err error) {
 	}
 	n := mergeable(c.todo, c.options)
 	c.group, c.todo = c.todo[:n], c.todo[n:]
-	c.scanner = c.view.scan(c.group[0].base, c.group[n-1].final.end)
+	c.scanner = c.view.Scan(c.group[0].base, c.group[n-1].final.end)
 	if n > 1 {
 		err = c.startRewrite(c.group[0].base)
 	}
@@ -124,7 +126,7 @@ func (c *Compaction) startRewrite(at wire.Offset) (err error) {
 
 // filterBatch handles the group's next batch and reports whether a swap is due.
 func (c *Compaction) filterBatch() (ready bool, err error) {
-	b, err := c.scanner.next()
+	b, err := c.scanner.Next()
 	if err == io.EOF {
 		c.scanner = nil
 		if err := c.writeEmpty(); err != nil || c.out == nil {

@@ -45,15 +45,6 @@ func (v *View) SealedBytes(from, to wire.Offset) (n int64) {
 	return n
 }
 
-// RollOlder seals the active segment if its first batch is at least age old. The
-// owner calls it.
-func (l *Log) RollOlder(age time.Duration, now mem.Now) error {
-	if !tooOld(l.tail.first, now.Wall, age) {
-		return nil
-	}
-	return l.Roll()
-}
-
 // PlanCompaction returns the next pass over the log, or nil if none is due. The
 // owner calls it, and runs at most one pass at a time.
 func (l *Log) PlanCompaction(o CompactOptions, now mem.Now) *Compaction {
@@ -76,7 +67,7 @@ func (l *Log) PlanCompaction(o CompactOptions, now mem.Now) *Compaction {
 		f.markerHorizon = min(horizon, l.snapshots[0])
 	}
 	return &Compaction{log: l, view: v, cuts: l.flush.cuts.Load(), options: l.o, expired: expired,
-		mapBytes: orDefault(o.MapBytes, 64<<20), filter: f, scanner: v.scan(from, to), mapping: true}
+		mapBytes: orDefault(o.MapBytes, 64<<20), filter: f, scanner: v.Scan(from, to), mapping: true}
 }
 
 // dirtyEnough reports whether the uncompacted offsets [from, to) are worth a pass.

@@ -153,19 +153,21 @@ func (s *segment) sync() error {
 		return err
 	}
 	defer s.done()
-	size, err := s.writeAhead(f)
-	if err == nil {
-		err = s.home.syncs.file(f)
-	}
-	if err == nil {
-		s.hasWritten(size)
-	}
-	return err
+	return s.home.syncs.do(func() error {
+		size, err := s.writeAhead(f)
+		if err == nil {
+			err = syncFile(f)
+		}
+		if err == nil {
+			s.hasWritten(size)
+		}
+		return err
+	})
 }
 
 // writeAhead has the disk write most of what a sync would have to, and again what
 // was appended meanwhile, as often as it has become much. It returns the size of
-// the file that it found last. Several may be about it at once.
+// the file that it found last.
 func (s *segment) writeAhead(f File) (size int64, err error) {
 	for range 8 {
 		if size, err = f.Size(); err != nil {
@@ -178,9 +180,9 @@ func (s *segment) writeAhead(f File) (size int64, err error) {
 		for begun := (span{from, from}); begun.from < size; {
 			last := begun
 			begun = span{last.to, min(last.to+pieceBytes, size)}
-			err := s.home.syncs.writeBack(f, begun, false) // the next, while the disk writes the last
+			err := writeRange(f, begun, false) // the next, while the disk writes the last
 			if err == nil {
-				err = s.home.syncs.writeBack(f, last, true)
+				err = writeRange(f, last, true)
 			}
 			switch {
 			case errors.Is(err, errors.ErrUnsupported):

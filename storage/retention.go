@@ -79,10 +79,7 @@ func (l *Log) Retain(now mem.Now, bound wire.Offset) (trimmed bool) {
 	if l.o.RetentionBytes <= 0 && l.o.RetentionAge <= 0 || len(l.sealed) == 0 {
 		return false
 	}
-	pieces := make([]piece, len(l.sealed))
-	for i, s := range l.sealed {
-		pieces[i] = piece{s.final.end, s.final.size, s.final.maxAppend, s.aged}
-	}
+	pieces := piecesOf(l.sealed)
 	n := expired(pieces, l.tail.size, now.Wall, bound, l.o.RetentionBytes, l.o.RetentionAge)
 	if now.Mono < l.careful {
 		if old := sizeOf(pieces[:n]); old > (sizeOf(pieces)+l.tail.size)/2 {
@@ -94,6 +91,36 @@ func (l *Log) Retain(now mem.Now, bound wire.Offset) (trimmed bool) {
 		return false
 	}
 	return l.Trim(l.sealed[n-1].final.end) == nil
+}
+
+func piecesOf(sealed []*segment) []piece {
+	pieces := make([]piece, len(sealed))
+	for i, s := range sealed {
+		pieces[i] = piece{s.final.end, s.final.size, s.final.maxAppend, s.aged}
+	}
+	return pieces
+}
+
+// Expired returns the start that retention by these limits would give the log,
+// at most bound. A zero limit is none.
+func (v *View) Expired(now mem.Now, bound wire.Offset, maxBytes int64, maxAge time.Duration) wire.Offset {
+	if n := expired(piecesOf(v.sealed), v.tail.size, now.Wall, bound, maxBytes, maxAge); n > 0 {
+		return max(v.start, v.sealed[n-1].final.end)
+	}
+	return v.start
+}
+
+// ActiveOlder reports whether age is positive and the first batch of the active
+// segment is at least so old.
+func (v *View) ActiveOlder(age time.Duration, now mem.Now) bool {
+	return age > 0 && tooOld(v.tail.first, now.Wall, age)
+}
+
+// From returns v as a trim to start would leave it.
+func (v *View) From(start wire.Offset) *View {
+	trimmed := *v
+	trimmed.start = min(max(start, v.start), v.End())
+	return &trimmed
 }
 
 func sizeOf(pieces []piece) (n int64) {

@@ -110,9 +110,9 @@ func (w *Rewrite) write() error {
 // Copy appends the log's own batches from Next up to the batch boundary to.
 // Damage in between is a *CorruptRange.
 func (w *Rewrite) Copy(to wire.Offset) error {
-	s := w.view.scan(w.Next(), to)
+	s := w.view.Scan(w.Next(), to)
 	for {
-		b, err := s.next()
+		b, err := s.Next()
 		if err == nil {
 			err = w.Append(b)
 		}

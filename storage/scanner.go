@@ -7,27 +7,27 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A scanner reads whole, verified batches in order. It holds no file between
+// A Scanner reads whole, verified batches in order. It holds no file between
 // calls and needs no closing.
-type scanner struct {
+type Scanner struct {
 	view   View
 	at, to wire.Offset
 	buf    []byte
 	rest   []byte // the part of buf not yet returned
 }
 
-// scan returns a scanner from the batch that holds from to the last one that ends
+// Scan returns a Scanner from the batch that holds from to the last one that ends
 // at or before to. It also reads the trimmed part of the first segment.
-func (v *View) scan(from, to wire.Offset) *scanner {
-	s := &scanner{view: *v, at: from, to: to}
+func (v *View) Scan(from, to wire.Offset) *Scanner {
+	s := &Scanner{view: *v, at: from, to: to}
 	first, _ := v.picture(0)
 	s.view.start = min(v.start, first.base)
 	return s
 }
 
-// next returns the next batch, valid until the following call, or io.EOF. Damage
+// Next returns the next batch, valid until the following call, or io.EOF. Damage
 // is remembered and returned as a *CorruptRange.
-func (s *scanner) next() (wire.Batch, error) {
+func (s *Scanner) Next() (wire.Batch, error) {
 	if len(s.rest) == 0 {
 		if err := s.fill(); err != nil {
 			return nil, err
@@ -39,7 +39,7 @@ func (s *scanner) next() (wire.Batch, error) {
 	return b, nil
 }
 
-func (s *scanner) fill() error {
+func (s *Scanner) fill() error {
 	if s.at >= s.to {
 		return io.EOF
 	}

@@ -63,6 +63,10 @@ const (
 	APIAlterTopic      API = 45
 	APIAlterCluster    API = 46
 	APINodeStatus      API = 47 // peer listener
+
+	APICompact      API = 48 // both listeners
+	APIDescribeTier API = 49
+	APIRestoreTopic API = 50
 )
 
 // apis has one row per API.
@@ -125,6 +129,10 @@ var apis = [...]struct {
 	APIAlterTopic:      {"AlterTopic", 0, 0, fresh[AlterTopicRequest], fresh[AlterTopicResponse], 40},
 	APIAlterCluster:    {"AlterCluster", 0, 0, fresh[AlterClusterRequest], fresh[AlterClusterResponse], 8},
 	APINodeStatus:      {"NodeStatus", 0, 0, fresh[NodeStatusRequest], fresh[NodeStatusResponse], 4},
+
+	APICompact:      {"Compact", 0, 0, fresh[CompactRequest], fresh[CompactResponse], 1},
+	APIDescribeTier: {"DescribeTier", 0, 0, fresh[DescribeTierRequest], fresh[DescribeTierResponse], 2},
+	APIRestoreTopic: {"RestoreTopic", 0, 0, fresh[RestoreTopicRequest], fresh[RestoreTopicResponse], 40},
 }
 
 func fresh[T any, P interface {

@@ -1,0 +1,86 @@
+package tier
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// A janitor checks the store's settings at start, and on the controller purges
+// deleted topics. A pointer outlives its topic until the objects are gone.
+type janitor struct {
+	tier    *Tier
+	task    *work.Task
+	reached bool        // the store has answered
+	purged  wire.Offset // a metadata version that had nothing to purge
+}
+
+const purgeEvery = time.Second
+
+func (j *janitor) start(t *Tier) {
+	j.tier, j.task = t, t.admin.NewTask(j.run)
+	j.task.Wake()
+}
+
+func (j *janitor) run() {
+	t, pause := j.tier, purgeEvery
+	defer func() { j.task.WakeAt(t.Now().Mono + pause) }()
+	err := j.probe()
+	if image := t.Image(); err == nil && t.IsController() && image.Version() != j.purged {
+		err = j.purgeDeleted(image)
+	}
+	if err != nil {
+		pause = maxBackoff
+		t.fail(wire.PartitionID{}, err)
+	}
+}
+
+func (j *janitor) probe() error {
+	if j.reached {
+		return nil
+	}
+	for _, err := range j.tier.Store.List(j.tier.ctx, j.tier.dataPrefix(wire.PartitionID{})) {
+		if err != nil {
+			return err
+		}
+	}
+	j.reached = true
+	return nil
+}
+
+func (j *janitor) purgeDeleted(image *coord.Image) (err error) {
+	var put coord.Put
+	for item := range image.Items(table, "") {
+		var id wire.PartitionID
+		if _, err := fmt.Sscanf(item.Key, "%d-%d", &id.Topic, &id.Partition); err != nil || image.TopicByID(id.Topic) != nil {
+			continue
+		}
+		ptr, _ := lookup(image, id)
+		if err = j.tier.purge(ptr.topic, id); err != nil {
+			break
+		}
+		if put.Ops = append(put.Ops, coord.Op{Table: table, Key: item.Key, Delete: true}); len(put.Ops) == coord.MaxBatch {
+			break
+		}
+	}
+	if len(put.Ops) > 0 {
+		j.tier.Submit(put, func(coord.Result, error) {}) // the next run repeats it if need be
+	} else if err == nil {
+		j.purged = image.Version()
+	}
+	return err
+}
+
+// purge deletes all objects of a partition, the heads first, so that no restore
+// finds it half deleted.
+func (t *Tier) purge(topic string, id wire.PartitionID) error {
+	for _, prefix := range []string{t.headPrefix(topic, id), t.dataPrefix(id)} {
+		if err := t.deleteAll(prefix, func(string) bool { return true }, true); err != nil {
+			return fmt.Errorf("delete the objects of topic %s: %w", topic, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,79 @@
+package tier
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// table is the metadata table of pointers, keyed by PartitionID.String.
+const table = "tier"
+
+// A pointer is the committed state of a partition's remote data.
+type pointer struct {
+	topic      string
+	generation int64       // counts the manifests
+	start      wire.Offset // the log start; a trim may move it past end
+	end        wire.Offset // of the uploaded records
+	epoch      wire.Epoch  // of the last uploaded batch, if this cluster wrote it
+	manifest   ref
+	oldest     ref // the summary of the first data object, so that retention reads nothing
+}
+
+// next returns the offset at which uploads continue.
+func (p pointer) next() wire.Offset { return max(p.start, p.end) }
+
+func (p pointer) remoteRange() wire.RemoteRange {
+	return wire.RemoteRange{Start: p.start, End: p.next(), Bytes: p.manifest.bytes}
+}
+
+func (p pointer) encode() []byte {
+	b := appendVarints(nil, int64(p.start), int64(p.end), p.generation, int64(p.epoch))
+	return p.oldest.append(p.manifest.append(wire.AppendString(b, p.topic)))
+}
+
+func readPointer(in *wire.Reader) pointer {
+	return pointer{start: wire.Offset(in.Varint()), end: wire.Offset(in.Varint()), generation: in.Varint(),
+		epoch: wire.Epoch(in.Varint()), topic: in.String(), manifest: readRef(in), oldest: readRef(in)}
+}
+
+// lookup returns a partition's pointer and its version, or coord.Absent.
+func lookup(image *coord.Image, id wire.PartitionID) (pointer, int64) {
+	item, ok := image.Get(table, id.String())
+	if !ok {
+		return pointer{epoch: wire.NoEpoch}, coord.Absent
+	}
+	in := wire.NewReader(item.Value)
+	p := readPointer(in)
+	if err := in.Finish(); err != nil {
+		panic(fmt.Sprintf("BUG: tier pointer of partition %v: %v", id, err))
+	}
+	return p, item.Version
+}
+
+// Archived returns the offset up to which the store determines a partition's log,
+// and the leader epoch of the batch before it, if known.
+func Archived(image *coord.Image, id wire.PartitionID) (wire.Offset, wire.Epoch) {
+	p, _ := lookup(image, id)
+	if p.start > p.end {
+		return p.start, wire.NoEpoch
+	}
+	return p.end, p.epoch
+}
+
+// Describe returns what the store holds of each partition of a topic.
+func Describe(image *coord.Image, t *coord.Topic) []wire.RemoteRange {
+	ranges := make([]wire.RemoteRange, len(t.Partitions))
+	for n := range ranges {
+		p, _ := lookup(image, wire.PartitionID{Topic: t.ID, Partition: int32(n)})
+		ranges[n] = p.remoteRange()
+	}
+	return ranges
+}
+
+// dropped reports whether r, which an earlier pointer referred to, has left the tree.
+func (p pointer) dropped(r ref) bool {
+	return r.key != p.manifest.key && (p.manifest.key == "" || r.base < p.manifest.base || strings.HasSuffix(r.key, ".manifest"))
+}

@@ -1,0 +1,82 @@
+package tier
+
+import (
+	"math"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+// A retention says which of the oldest objects are dropped.
+type retention struct {
+	start  wire.Offset // those that end at or below it
+	before int64       // those last appended to by this time, in ms
+	excess int64       // and up to so many bytes
+}
+
+func (k *retention) expires(r ref) bool {
+	return r.end <= k.start || r.maxAppend <= k.before || r.bytes <= k.excess
+}
+
+// retention applies a topic's limits, counting each offset once.
+func (a *archiver) retention(v *repl.View, t *coord.Topic, ptr pointer, now mem.Now) retention {
+	k, c := retention{start: ptr.start, before: math.MinInt64}, &t.Config
+	wall := a.clock.read(now, max(ptr.manifest.maxAppend, v.Log.LastAppendTime()), c.RetentionAge)
+	if t.Trashed() {
+		return k
+	}
+	if c.RetentionAge > 0 {
+		k.before = wall - c.RetentionAge.Milliseconds()
+	}
+	if c.RetentionBytes > 0 {
+		k.excess = ptr.manifest.bytes + v.Log.Bytes() - v.Log.SealedBytes(0, ptr.next()) - c.RetentionBytes
+	}
+	return k
+}
+
+// expire returns list without its expired objects, and the oldest that stays.
+func (a *archiver) expire(list []ref, k *retention, generation int64) (rest []ref, oldest ref, err error) {
+	for ; len(list) > 0 && k.expires(list[0]); list = list[1:] {
+		k.start, k.excess = max(k.start, list[0].end), k.excess-list[0].bytes
+	}
+	if len(list) == 0 {
+		return nil, ref{}, nil
+	}
+	if list[0].kind == kindObject {
+		return list, list[0], nil
+	}
+	page, err := a.getNode(list[0])
+	if err != nil {
+		return nil, ref{}, err
+	}
+	switch rest, oldest, err = a.expire(page.children, k, generation); {
+	case err != nil:
+	case len(rest) == 0:
+		return a.expire(list[1:], k, generation)
+	case len(rest) < len(page.children):
+		list[0], err = a.putPage(rest, generation)
+	}
+	return list, oldest, err
+}
+
+// A clockGuard keeps a wall clock that has jumped ahead from deleting a backlog.
+// It believes a jump of over an hour only when it has lasted for the retention age,
+// at most a day. A new leader measures from the partition's last append.
+type clockGuard struct {
+	believed mem.Now
+}
+
+func (g *clockGuard) read(now mem.Now, lastAppend int64, age time.Duration) (wall int64) {
+	if g.believed.Wall <= 0 {
+		g.believed = mem.Now{Mono: now.Mono, Wall: lastAppend}
+	}
+	elapsed := now.Mono - g.believed.Mono
+	if wall = g.believed.Wall + elapsed.Milliseconds(); now.Wall > wall+time.Hour.Milliseconds() && elapsed < min(age, 24*time.Hour) {
+		return wall
+	}
+	g.believed = now
+	return now.Wall
+}

@@ -1,0 +1,135 @@
+package tier
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+)
+
+const (
+	sweepEvery = 2 * time.Second
+	// sweepObjects bounds the deletions between two uploads.
+	sweepObjects = 256
+)
+
+// A sweepState says when a partition's unreferenced objects are deleted next.
+type sweepState struct {
+	due    bool
+	full   bool // a failed upload may have left objects at any offset
+	failed bool
+	next   time.Duration
+}
+
+// sweep deletes what ptr, whose head is written, no longer needs. A failure does
+// not hold up the uploads.
+func (a *archiver) sweep(ptr pointer, now mem.Now) {
+	s := &a.sweeping
+	if !s.due || now.Mono < s.next {
+		return
+	}
+	more, undecided, err := a.sweepData(ptr)
+	if err == nil {
+		err = a.deleteAll(a.headPrefix(ptr.topic, a.id), func(key string) bool { return strings.HasSuffix(key, headSuffix) && key < a.headKey }, s.full)
+	}
+	switch {
+	case err != nil:
+		s.failed, s.next = true, now.Mono+maxBackoff
+		a.failing.Store(true)
+		a.fail(a.id, fmt.Errorf("delete old objects: %w", err))
+	case !more:
+		*s = sweepState{full: undecided, next: now.Mono + sweepEvery}
+	}
+}
+
+// sweepData deletes the data objects that neither ptr nor any later pointer refers
+// to. An object enters the tree with the generation in its name or never, and only
+// during the epoch in its name. So this is safe even on a deposed leader.
+func (a *archiver) sweepData(ptr pointer) (more, undecided bool, err error) {
+	decided := func(key string) bool {
+		n, ok := parseKey(key)
+		open := ok && n.generation > ptr.generation && n.epoch >= a.epoch
+		undecided = undecided || open
+		return ok && !open
+	}
+	tree, deleted := referenceCheck{Tier: a.Tier, root: ptr.manifest}, 0
+	for o, err := range a.Store.List(a.ctx, a.dataPrefix(a.id)) {
+		if err != nil {
+			return false, false, err
+		}
+		if n, _ := parseKey(o.Key); n.base > ptr.start && !a.sweeping.full {
+			break
+		}
+		if !decided(o.Key) {
+			continue
+		}
+		used, err := tree.refersTo(o.Key)
+		if err == nil && !used {
+			err = a.delete(o.Key)
+			deleted++
+		}
+		if err != nil || deleted == sweepObjects {
+			return true, false, err
+		}
+	}
+	if a.sweeping.full {
+		err = a.Store.AbortUploads(a.ctx, a.dataPrefix(a.id), decided)
+	}
+	return false, undecided, err
+}
+
+// A referenceCheck looks up keys in a tree. It keeps the last node of each level,
+// so ascending keys read each page once.
+type referenceCheck struct {
+	*Tier
+	root  ref
+	keys  [2]string
+	nodes [2]*node
+}
+
+func (c *referenceCheck) refersTo(key string) (bool, error) {
+	name, _ := parseKey(key)
+	r := c.root
+	for level := 0; r.key != key && r.kind == kindList; level++ {
+		if c.keys[level] != r.key {
+			n, err := c.getNode(r)
+			if err != nil {
+				return false, err
+			}
+			c.keys[level], c.nodes[level] = r.key, n
+		}
+		children := c.nodes[level].children
+		i := slices.IndexFunc(children, func(r ref) bool { return r.end > name.base })
+		if i < 0 {
+			return false, nil
+		}
+		r = children[i]
+	}
+	return r.key == key, nil
+}
+
+func (t *Tier) delete(key string) error {
+	err := t.Store.Delete(t.ctx, key)
+	if err == nil {
+		t.count.deleted.Add(1)
+	}
+	return err
+}
+
+// deleteAll deletes the dead objects under prefix, and optionally their unfinished uploads.
+func (t *Tier) deleteAll(prefix string, dead func(key string) bool, uploads bool) error {
+	for o, err := range t.Store.List(t.ctx, prefix) {
+		if err == nil && dead(o.Key) {
+			err = t.delete(o.Key)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if !uploads {
+		return nil
+	}
+	return t.Store.AbortUploads(t.ctx, prefix, dead)
+}

@@ -1,0 +1,160 @@
+package tier
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// nextManifest drops expired objects, uploads one new one, and returns the edit
+// that commits the result; nil if there is nothing to do.
+func (a *archiver) nextManifest(v *repl.View, ptr pointer, keep retention) (edit, error) {
+	from, to := max(ptr.next(), v.Start), min(v.Stable, v.Log.ActiveBase())
+	expires := ptr.manifest.key != "" && keep.expires(ptr.oldest)
+	if from >= to && !expires {
+		return nil, nil
+	}
+	root, err := a.getNode(ptr.manifest)
+	if err != nil {
+		return nil, err
+	}
+	next, list := ptr, root.children
+	next.generation++
+	if expires {
+		if list, next.oldest, err = a.expire(list, &keep, next.generation); err != nil {
+			return nil, err
+		}
+		next.start = keep.start
+	}
+	// Expiry is committed on its own every other time, so that it can free a full store.
+	if a.expiredAlone = expires && !a.expiredAlone; from < to && !a.expiredAlone {
+		object, err := a.putObject(v.Log, from, to, next.generation)
+		if err != nil {
+			return nil, fmt.Errorf("upload from offset %d: %w", from, err)
+		}
+		if len(list) == 0 {
+			next.oldest = object
+		}
+		if next.start >= next.end {
+			next.start = from
+		}
+		list, next.end, next.epoch = append(list, object), object.end, v.Log.EpochBefore(object.end)
+	}
+	next.oldest.key = ""
+	if next.manifest, err = a.putManifest(list, next.generation); err != nil {
+		return nil, err
+	}
+	return func(current *pointer) error {
+		if current.generation != ptr.generation {
+			return errOvertaken
+		}
+		next.start = max(next.start, current.start) // a trim may have come between
+		*current = next
+		return nil
+	}, nil
+}
+
+// putManifest stores a manifest, after moving its objects into a page if they fill one.
+func (a *archiver) putManifest(list []ref, generation int64) (ref, error) {
+	if len(list) == 0 {
+		return ref{}, nil
+	}
+	if i := slices.IndexFunc(list, func(r ref) bool { return r.kind == kindObject }); i >= 0 && len(list)-i >= a.pageObjects {
+		page, err := a.putPage(list[i:], generation)
+		if err != nil {
+			return ref{}, err
+		}
+		list = append(list[:i:i], page)
+	}
+	return a.putList(list, a.newKey(a.id, objectName{0, generation, a.epoch}, ".manifest"))
+}
+
+func (a *archiver) putPage(list []ref, generation int64) (ref, error) {
+	return a.putList(list, a.newKey(a.id, objectName{list[0].base, generation, a.epoch}, ".page"))
+}
+
+func (a *archiver) putList(list []ref, key string) (ref, error) {
+	b, r := (&node{children: list}).encode(kindList, key, 0)
+	if err := a.Store.Put(a.ctx, key, bytes.NewReader(b)); err != nil {
+		return r, err
+	}
+	n, err := a.getNode(r)
+	if err == nil {
+		a.nodes.add(a.id, r, n) // or readers would wait for each new manifest
+	}
+	return r, err
+}
+
+// putObject uploads the batches from offset from on, as many as make one object.
+// Put checks the checksum. Reading the index back also proves the object's length,
+// and that this broker may read it.
+func (a *archiver) putObject(v *storage.View, from, to wire.Offset, generation int64) (ref, error) {
+	o := &objectReader{limits: a.limits, view: v, scanner: v.Scan(from, to), key: a.newKey(a.id, objectName{from, generation, a.epoch}, ".log")}
+	if err := a.Store.Put(a.ctx, o.key, o); err != nil {
+		return ref{}, err
+	}
+	a.count.uploaded.Add(o.size)
+	_, err := a.getNode(o.ref)
+	return o.ref, err
+}
+
+// An objectReader streams a data object: verified batches, then their index.
+type objectReader struct {
+	limits
+	view    *storage.View
+	scanner *storage.Scanner
+	key     string
+
+	index node
+	size  int64 // of the batches so far
+	rest  []byte
+	ref   ref // set with the index
+}
+
+func (o *objectReader) Read(p []byte) (n int, err error) {
+	for n < len(p) && err == nil {
+		if len(o.rest) == 0 {
+			o.rest, err = o.next()
+		}
+		k := copy(p[n:], o.rest)
+		o.rest, n = o.rest[k:], n+k
+	}
+	return n, err
+}
+
+func (o *objectReader) next() ([]byte, error) {
+	if o.ref.key != "" {
+		return nil, io.EOF
+	}
+	if o.size < o.objectBytes {
+		b, err := o.scanner.Next()
+		if err == nil {
+			o.add(b)
+			return b, nil
+		}
+		if o.size == 0 { // otherwise the object ends here, and the next one meets the error
+			return nil, fmt.Errorf("read the local log: %w", err)
+		}
+	}
+	blocks := o.index.children
+	o.index.aborted = o.view.Aborted(nil, blocks[0].base, blocks[len(blocks)-1].end)
+	b, r := o.index.encode(kindObject, o.key, o.size)
+	o.ref = r
+	return b, nil
+}
+
+func (o *objectReader) add(b wire.Batch) {
+	blocks := o.index.children
+	if len(blocks) == 0 || blocks[len(blocks)-1].size+int64(len(b)) > o.blockBytes {
+		blocks = append(blocks, ref{kind: kindBlock, key: o.key, pos: o.size})
+	}
+	last := &blocks[len(blocks)-1]
+	last.extend(summarize(b))
+	last.size = last.bytes
+	o.index.children, o.size = blocks, o.size+int64(len(b))
+}

@@ -1,0 +1,66 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// Compacted says what CompactTopic did to one partition.
+type Compacted struct {
+	Partition int32
+	// Offset is how far the log is compacted. It is below End, the high watermark at
+	// the start, if a transaction was open or records were within compaction.lag.
+	Offset, End             wire.Offset
+	BytesBefore, BytesAfter int64 // on the leader
+}
+
+// CompactTopic rolls and compacts every partition of a compacted topic now, and
+// waits for all in-sync replicas. Only ctx bounds the wait; compaction continues
+// if it ends.
+func (c *Client) CompactTopic(ctx context.Context, name string) ([]Compacted, error) {
+	first, cancel := c.bounded(ctx)
+	defer cancel()
+	t, err := c.meta.topic(first, name, true)
+	if err != nil {
+		return nil, fmt.Errorf("compact %s: %w", name, err)
+	}
+	ask := func(partition int32, target wire.Offset) (resp wire.CompactResponse, err error) {
+		ctx, cancel := c.bounded(ctx)
+		defer cancel()
+		err = c.onLeader(ctx, name, partition, t.id, func(conn *wire.Conn, _ *topic) error {
+			return conn.Do(ctx, &wire.CompactRequest{ID: wire.PartitionID{Topic: t.id, Partition: partition}, Target: target}, &resp)
+		})
+		if err != nil {
+			err = fmt.Errorf("compact %s/%d: %w", name, partition, err)
+		}
+		return resp, err
+	}
+	var all []Compacted
+	for n := range int32(len(t.parts)) {
+		resp, err := ask(n, -1)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, Compacted{Partition: n, Offset: resp.Target, End: resp.End, BytesBefore: resp.Bytes})
+	}
+	for rest := all; len(rest) > 0; {
+		resp, err := ask(rest[0].Partition, rest[0].Offset)
+		if err != nil {
+			return nil, err
+		}
+		if resp.Done {
+			rest[0].Offset, rest[0].BytesAfter = resp.Target, resp.Bytes
+			rest = rest[1:]
+			continue
+		}
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-ctx.Done():
+			return nil, fmt.Errorf("compact %s: %w", name, ctx.Err())
+		}
+	}
+	return all, nil
+}
