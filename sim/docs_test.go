@@ -22,7 +22,8 @@ func TestGuaranteesNameTheirTests(t *testing.T) {
 		room, test := m[1], m[2]
 		if _, read := sources[room]; !read {
 			files, _ := filepath.Glob("../" + room + "/*_test.go")
-			for _, f := range files {
+			internal, _ := filepath.Glob("../" + room + "/internal/*/*_test.go")
+			for _, f := range append(files, internal...) {
 				b, err := os.ReadFile(f)
 				if err != nil {
 					t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/teralog/teralog/sim/internal/clustersim"
 	"github.com/teralog/teralog/sim/internal/raftsim"
+	"github.com/teralog/teralog/sim/internal/torture"
 	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/wire"
 )
@@ -31,7 +32,7 @@ const help = `Usage: teralog sim one|cluster|raft|kill|torture [flags]
   teralog sim raft -seed 42 -trace      print everything that happens in seed 42
   teralog sim raft -scenario FILE       play what a failing seed was shrunk to
   teralog sim kill -rounds 100          kill a real broker with SIGKILL, 100 times
-  teralog sim torture                   ten minutes of everything against a real broker
+  teralog sim torture --nodes 3         ten minutes of faults against real brokers
 
 A seed is always the same run. One that fails prints what went wrong, the last
 events, and how to run it again; of a Raft cluster also the shortest scenario
@@ -63,7 +64,7 @@ func Run(ctx context.Context, args []string, in io.Reader, out, notes io.Writer)
 	case "torture":
 		return Torture(ctx, args[1:], in, out, notes)
 	case "broker": // a child of these two
-		return serveTortured(ctx, args[1:], in, out, notes)
+		return torture.ServeBroker(ctx, args[1:], in, out, notes)
 	}
 	return usage{fmt.Errorf("unknown subcommand %q; see teralog sim --help", args[0])}
 }

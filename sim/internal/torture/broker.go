@@ -1,0 +1,132 @@
+package torture
+
+import (
+	"bufio"
+	"context"
+	"flag"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/sim/internal/faultfs"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// ServeBroker runs a broker as `serve` does, with injected faults. With -disk, each
+// line of in is a faultfs command, or "block ADDR…" with the peers it cannot reach.
+func ServeBroker(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	f := flag.NewFlagSet("sim broker", flag.ContinueOnError)
+	f.SetOutput(notes)
+	c := broker.DefaultConfig()
+	f.StringVar(&c.DataDirs[0], "data-dir", "", "")
+	f.StringVar(&c.Listen, "listen", "", "")
+	f.StringVar(&c.HTTP, "http", "", "")
+	f.Int64Var(&c.Reserve, "reserve", c.Reserve, "")
+	id := f.Int("node", int(c.Node), "")
+	f.Func("peer", "peer address of the next node, from node 1", func(addr string) error {
+		c.Peers = append(c.Peers, broker.PeerAddr{Node: wire.NodeID(len(c.Peers) + 1), Addr: addr})
+		return nil
+	})
+	crashAt := f.String("die", "", "POINT@NTH@MOMENT")
+	boot := f.String("boot", "", "boot id of the machine; empty: the real one")
+	journal := f.String("disk", "", "journal of the fault-injecting disk; empty: none")
+	power := f.Bool("power-cut", false, "the power was cut since the last process")
+	space := f.String("full", "", "BYTES seen|hidden: capacity of that disk")
+	seed := f.Uint64("seed", 0, "chooses what a power cut loses")
+	if err := f.Parse(args); err != nil {
+		return err
+	}
+	c.Node = wire.NodeID(*id)
+	env, err := broker.NewEnv(slog.New(slog.NewTextHandler(notes, nil)))
+	if err != nil {
+		return err
+	}
+	env.SnapshotEvery = 50 // often enough for a run of seconds
+	if *boot != "" {
+		env.Boot = *boot
+	}
+	if *crashAt != "" {
+		plan, err := parseCrashPlan(*crashAt)
+		if err != nil {
+			return err
+		}
+		env.FS = crashFS{storage.OS(), plan}
+	}
+	if *journal != "" {
+		disk, err := faultfs.Open(c.DataDirs[0], *journal, *power, rand.New(rand.NewPCG(*seed, 0xD15C)))
+		if err == nil && *space != "" {
+			err = disk.Command("full " + *space)
+		}
+		if err != nil {
+			return err
+		}
+		peers := &faultDialer{Dialer: env.Dial}
+		env.FS, env.Dial = disk.FS(), peers
+		go runCommands(in, disk, peers)
+	}
+	return broker.ServeIn(ctx, c, env, out)
+}
+
+func runCommands(in io.Reader, disk *faultfs.Disk, peers *faultDialer) {
+	for lines := bufio.NewScanner(in); lines.Scan(); {
+		if list, ok := strings.CutPrefix(lines.Text(), "block"); ok {
+			addrs := strings.Fields(list)
+			peers.blocked.Store(&addrs)
+		} else if err := disk.Command(lines.Text()); err != nil {
+			panic(err)
+		}
+	}
+}
+
+// A faultDialer holds back the bytes of connections to blocked addresses, as a
+// network that drops packets does. Connections in the other direction still work.
+type faultDialer struct {
+	wire.Dialer
+	blocked atomic.Pointer[[]string]
+}
+
+func (d *faultDialer) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
+	conn, err := d.Dialer.DialContext(ctx, network, addr)
+	if err != nil {
+		return nil, err
+	}
+	return &faultConn{Conn: conn, dialer: d, addr: addr}, nil
+}
+
+type faultConn struct {
+	net.Conn
+	dialer *faultDialer
+	addr   string
+	closed atomic.Bool
+}
+
+func (c *faultConn) wait() {
+	for !c.closed.Load() {
+		if blocked := c.dialer.blocked.Load(); blocked == nil || !slices.Contains(*blocked, c.addr) {
+			return
+		}
+		time.Sleep(pollInterval)
+	}
+}
+
+func (c *faultConn) Read(p []byte) (int, error) {
+	defer c.wait()
+	return c.Conn.Read(p)
+}
+
+func (c *faultConn) Write(p []byte) (int, error) {
+	c.wait()
+	return c.Conn.Write(p)
+}
+
+func (c *faultConn) Close() error {
+	c.closed.Store(true)
+	return c.Conn.Close()
+}

@@ -1,0 +1,104 @@
+package torture
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/teralog/teralog/client"
+)
+
+// A workload exercises one feature while faults are injected. Its topics need
+// flush=sync, because a run cuts the power of all brokers.
+type workload interface {
+	// setUp runs before the first fault.
+	setUp(ctx context.Context) error
+	// run works until ctx ends, after the last fault. An earlier error fails the run.
+	run(ctx context.Context) error
+	// verify checks the outcome on healthy brokers and summarizes it in one line.
+	verify(ctx context.Context) (summary string, err error)
+}
+
+// workloads has one row per feature. Each gets a client of its own, whose requests
+// outlast every fault and which is closed after verify.
+var workloads = []struct {
+	name string
+	make func(c *client.Client, seed uint64) workload
+}{}
+
+type runningWorkload struct {
+	workload
+	row    int
+	client *client.Client
+	cancel context.CancelFunc
+	ended  sync.WaitGroup
+}
+
+// selectWorkloads parses the value of --workloads.
+func selectWorkloads(list string) (selected []*runningWorkload, err error) {
+	names, known := strings.Split(list, ","), []string{"all", "none"}
+	for i, w := range workloads {
+		known = append(known, w.name)
+		if slices.Contains(names, "all") || slices.Contains(names, w.name) {
+			selected = append(selected, &runningWorkload{row: i})
+		}
+	}
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return nil, fmt.Errorf("unknown workload %q; choose from %s", name, strings.Join(known, ", "))
+		}
+	}
+	return selected, nil
+}
+
+func (t *torture) startWorkloads(ctx context.Context) (err error) {
+	for _, w := range t.extra {
+		if w.client, err = dial(addrs(t.nodes)...); err != nil {
+			return err
+		}
+		row := workloads[w.row]
+		running, cancel := context.WithCancel(ctx)
+		w.workload, w.cancel = row.make(w.client, t.seed), cancel
+		if err := w.setUp(ctx); err != nil {
+			return fmt.Errorf("%s: %w", row.name, err)
+		}
+		w.ended.Go(func() {
+			if err := w.run(running); err != nil && running.Err() == nil {
+				t.h.violate("%s: %v", row.name, err)
+			}
+		})
+	}
+	return nil
+}
+
+func (t *torture) verifyWorkloads(ctx context.Context) error {
+	defer t.closeWorkloads()
+	limited, cancel := context.WithTimeout(ctx, clientTimeout)
+	defer cancel()
+	t.result.Workloads = map[string]string{}
+	for _, w := range t.extra {
+		w.cancel()
+	}
+	for _, w := range t.extra {
+		w.ended.Wait()
+		name := workloads[w.row].name
+		summary, err := w.verify(limited)
+		if t.result.Workloads[name] = summary; err != nil {
+			t.h.violate("%s: %v", name, err)
+		}
+	}
+	return ctx.Err()
+}
+
+func (t *torture) closeWorkloads() {
+	for _, w := range t.extra {
+		if w.cancel != nil {
+			w.cancel()
+			w.client.Close()
+			w.ended.Wait()
+		}
+	}
+	t.extra = nil
+}
