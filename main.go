@@ -37,6 +37,8 @@ var commands = []command{
 	{"produce", "write records from stdin or a file", cli.Produce},
 	{"consume", "read records by offset or by time", cli.Consume},
 	{"offsets", "show where the partitions of a topic begin and end", cli.Offsets},
+	{"group", "inspect consumer groups and move their offsets", cli.Group},
+	{"dlq", "inspect and redrive dead letters", cli.DLQ},
 	{"cluster", "check health, rebalance and upgrade the cluster", cli.Cluster},
 	{"node", "list, drain and decommission brokers", cli.Node},
 	{"partition", "inspect and move partitions, and change their leaders", cli.Partition},

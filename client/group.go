@@ -84,12 +84,15 @@ func (g *GroupConsumer) Poll(ctx context.Context) ([]Message, error) {
 	defer func() { g.idleSince.Store(int64(g.c.now())) }()
 	g.processing = false
 	for {
-		records, err := g.step(ctx)
+		records, err := g.step(ctx, true)
 		if len(records) > 0 {
 			g.processing = true
 			return records, nil
 		}
-		if err == nil {
+		if err == ErrEnd && !g.rangesRead() {
+			err = g.await(ctx)
+		}
+		if err == nil || err == ErrEnd {
 			err = g.checkEnd(ctx)
 		}
 		if err != nil {
@@ -98,9 +101,10 @@ func (g *GroupConsumer) Poll(ctx context.Context) ([]Message, error) {
 	}
 }
 
-// step applies the coordinator's news, then waits for records or for wake. It may
-// return neither records nor an error.
-func (g *GroupConsumer) step(ctx context.Context) ([]Message, error) {
+// step applies the coordinator's news, then waits for wake or, with read, for
+// records. It may return neither records nor an error. Its ErrEnd only says that
+// the partitions being read are at their end.
+func (g *GroupConsumer) step(ctx context.Context, read bool) ([]Message, error) {
 	if g.closed.Load() {
 		return nil, ErrClosed
 	}
@@ -113,20 +117,19 @@ func (g *GroupConsumer) step(ctx context.Context) ([]Message, error) {
 	if g.commitDue.Swap(false) {
 		g.markProcessed()
 	}
-	if g.c.now() > time.Duration(g.session.lease.Load()) {
-		return nil, g.await(ctx) // another member may have the partitions by now
+	if !read || !g.leased() {
+		return nil, g.await(ctx)
 	}
 	records, err := g.x.Poll(ctx)
 	if fetchErr, ok := errors.AsType[*FetchError](err); ok {
 		return nil, g.recover(ctx, fetchErr)
 	}
-	if err == ErrEnd {
-		if g.finished.IsZero() && g.rangesRead() {
-			return nil, nil
-		}
-		return nil, g.await(ctx)
-	}
 	return records, err
+}
+
+// leased reports whether the coordinator cannot have expired the session yet.
+func (g *GroupConsumer) leased() bool {
+	return g.session != nil && g.session.ctx.Err() == nil && g.c.now() <= time.Duration(g.session.lease.Load())
 }
 
 // wake makes the current or next step return.
@@ -197,7 +200,7 @@ func (g *GroupConsumer) checkEnd(ctx context.Context) error {
 	defer g.wake() // the next step has nothing to wait for
 	waited := time.Since(g.finished)
 	d, err := g.c.DescribeGroup(ctx, g.o.Group)
-	if err != nil && !errors.Is(err, wire.CodeUnknownGroup) {
+	if err != nil && !judge(err).again && !errors.Is(err, wire.CodeUnknownGroup) {
 		return err
 	}
 	if err == nil && g.nothingToInherit(d, waited) {

@@ -247,16 +247,22 @@ func (g *GroupConsumer) resolveAll(ctx context.Context, claims []*claim, offsets
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	errs := make([]error, len(claims))
-	var lookups sync.WaitGroup
-	for first := range min(maxLookups, len(claims)) {
-		lookups.Go(func() {
-			for i := first; i < len(claims); i += maxLookups {
-				errs[i] = g.resolve(ctx, claims[i], offsets[i])
-			}
+	inParallel(len(claims), func(i int) { errs[i] = g.resolve(ctx, claims[i], offsets[i]) })
+	return errs
+}
+
+// inParallel calls f with 0 to n-1, maxLookups at a time.
+func inParallel(n int, f func(i int)) {
+	var calls sync.WaitGroup
+	slots := make(chan struct{}, maxLookups)
+	for i := range n {
+		slots <- struct{}{}
+		calls.Go(func() {
+			f(i)
+			<-slots
 		})
 	}
-	lookups.Wait()
-	return errs
+	calls.Wait()
 }
 
 // resolve sets k.start.

@@ -46,7 +46,7 @@ func (t *topic) crossing(c *cursor, epoch wire.Epoch) (growth int, known bool) {
 // hold reports whether c must wait before a batch of that epoch, and if so stops
 // it until passFences lets it go on. It runs inside Poll, with x.mu held.
 func (g *GroupConsumer) hold(c *cursor, epoch wire.Epoch) bool {
-	if growth, known := g.c.meta.cached(c.topic).crossing(c, epoch); known && growth < 0 {
+	if growth, known := g.c.meta.cached(c.topic).crossing(c, epoch); known && growth < 0 || wire.IsRetryTopic(c.topic) {
 		c.fence.horizon = epoch + 1
 		return false
 	}

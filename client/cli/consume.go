@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -38,7 +39,7 @@ type selection struct {
 
 // Consume is the command `teralog consume`.
 func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
-	f := newFlags(consumeHelp, out)
+	f := newFlags(consumeHelp+consumeGroupHelp, out)
 	f.notes.w = notes
 	var s selection
 	from := f.String("from", "start", "where to start, and optionally end; see above")
@@ -50,9 +51,9 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 	f.alias("from", "offset")
 	f.alias("p", "partition", "partitions")
 	f.alias("until-end", "e")
-	p := newPrinter(f)
+	p, group := newPrinter(f), newGroupFlags(f)
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
-		if err := p.open(ctx); err != nil {
+		if err := cmp.Or(group.check(), p.open(ctx)); err != nil {
 			return err
 		}
 		if s.window, err = parseWindow(*from, time.Now()); err != nil {
@@ -61,6 +62,9 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 		s.window.explain(f.notes, "--from", *from)
 		if s.clock, err = parseClock(*clock); err != nil {
 			return err
+		}
+		if group.active() {
+			return group.consume(ctx, c, args[0], &s, p)
 		}
 		x, err := c.NewConsumer(client.ConsumerOptions{ReadCommitted: s.readCommitted})
 		if err != nil {

@@ -36,6 +36,14 @@ var exitNames = map[int]string{
 }
 
 var exitCodes = map[wire.Code]int{
+	wire.CodeUnknownGroup:          exitNotFound,
+	wire.CodeInvalidSessionTimeout: exitUsage,
+	wire.CodeGroupNotEmpty:         exitConflict,
+	wire.CodeGroupSubscribed:       exitConflict,
+	wire.CodeInconsistentProtocol:  exitConflict,
+	wire.CodeFencedInstance:        exitConflict,
+	wire.CodeUnknownMember:         exitConflict,
+
 	wire.CodeInvalidName:       exitUsage,
 	wire.CodeInvalidSetting:    exitUsage,
 	wire.CodeInvalidRequest:    exitUsage,

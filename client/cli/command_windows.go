@@ -1,0 +1,14 @@
+package cli
+
+import (
+	"context"
+	"os/exec"
+	"syscall"
+)
+
+// shellCommand runs in a process group of its own, which Ctrl-C does not reach.
+func shellCommand(ctx context.Context, command string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "cmd")
+	cmd.SysProcAttr = &syscall.SysProcAttr{CmdLine: `cmd /S /C "` + command + `"`, CreationFlags: syscall.CREATE_NEW_PROCESS_GROUP}
+	return cmd
+}

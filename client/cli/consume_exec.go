@@ -1,0 +1,171 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	commandGrace   = 5 * time.Second // between asking a command to end and killing it
+	maxEnvKeyBytes = 16 << 10
+	stderrTail     = 512 // bytes of a failed command's stderr that go into the reason
+)
+
+var errLimitReached = errors.New("the record limit is reached")
+
+// execFlags are the flags of consume --exec.
+type execFlags struct {
+	f             *flags
+	command       string
+	options       client.HandlerOptions
+	mode          *string
+	permanentExit int
+}
+
+func newExecFlags(f *flags) *execFlags {
+	e := &execFlags{f: f}
+	f.StringVar(&e.command, "exec", "", "run this shell command for each record, with the value on stdin and the rest in TERALOG_RECORD_*; a non-zero exit is a failure")
+	f.Func("retries", "waits before each retry, such as 1s,10s,1m; end with 'forever' to repeat the last (default: no retries)", e.parseRetries)
+	e.mode = f.choice("retry-mode", "what waits for a retry: the partition, only the record's key, or nothing", "in-place", "ordered", "delayed")
+	f.IntVar(&e.options.Workers, "workers", 1, "commands that run at once; records with the same key stay in order")
+	f.DurationVar(&e.options.Timeout, "exec-timeout", 0, "end a command after this time, as a failure")
+	f.IntVar(&e.permanentExit, "permanent-exit", 0, "exit status that makes a dead letter without retries")
+	return e
+}
+
+func (e *execFlags) parseRetries(s string) error {
+	policy := &e.options.Retry
+	if *policy = (client.RetryPolicy{}); s == "" || s == "0" || s == "none" {
+		return nil
+	}
+	parts := strings.Split(s, ",")
+	for i, part := range parts {
+		if part = strings.TrimSpace(part); part == "forever" && i > 0 && i == len(parts)-1 {
+			policy.Forever = true
+			break
+		}
+		delay, err := wire.ParseDuration(part)
+		if err != nil {
+			return fmt.Errorf("%q is not a wait; list one per retry, such as 1s,10s,1m", part)
+		}
+		policy.Delays = append(policy.Delays, delay)
+	}
+	return nil
+}
+
+func (e *execFlags) check() error {
+	switch {
+	case !e.f.isSet("exec"):
+		return e.f.forbid("needs --exec", "retries", "retry-mode", "workers", "exec-timeout", "permanent-exit")
+	case strings.TrimSpace(e.command) == "":
+		return usageError("--exec is empty, which would commit every record unprocessed")
+	case e.options.Workers < 1 || e.options.Timeout < 0:
+		return usageError("--workers must be at least 1, and --exec-timeout cannot be negative")
+	case e.options.Workers > 1 && e.f.isSet("n"):
+		return usageError("-n cannot be used with several workers")
+	}
+	return e.f.forbid("cannot be used with --exec", "temporary", "f", "skip-corrupt")
+}
+
+func (e *execFlags) handle(parent context.Context, c *client.Client, group client.GroupOptions, p *printer) error {
+	ctx, stop := context.WithCancelCause(parent)
+	defer stop(nil)
+	var finished, dead atomic.Int64
+	finish := func() {
+		if finished.Add(1) == p.limit {
+			stop(errLimitReached)
+		}
+	}
+	o := e.options
+	o.GroupOptions = group
+	o.Retry.Mode = map[string]client.RetryMode{"ordered": client.RetryOrdered, "delayed": client.RetryDelayed}[*e.mode]
+	o.OnFailure = func(f client.Failure) {
+		next := fmt.Sprint("retry in ", f.RetryAfter)
+		if f.DeadLetter {
+			next = "it becomes a dead letter"
+			dead.Add(1)
+			finish()
+		}
+		fmt.Fprintf(e.f.notes, "%s/%d@%d: attempt %d failed (%s); %s\n", f.Topic, f.Partition, f.Offset, f.Attempt, printable(f.Err.Error()), next)
+	}
+	out := e.f.out
+	if _, isFile := out.(*os.File); !isFile {
+		out = &lockedWriter{w: out}
+	}
+	err := c.Handle(ctx, o, func(ctx context.Context, d client.Delivery) error {
+		if !p.matches(&client.Message{Record: wire.Record{Key: d.Key, Headers: d.Headers}}) {
+			return nil
+		}
+		started, err := e.run(ctx, d, out)
+		if err == nil {
+			finish()
+		} else if !started && ctx.Err() == nil { // not the record's fault
+			stop(fmt.Errorf("cannot start the command: %w", err))
+		}
+		return err
+	})
+	if n := dead.Load(); n > 0 {
+		fmt.Fprintf(e.f.notes, "dead letters: %d; `teralog dlq peek` shows them\n", n)
+	}
+	if err == errLimitReached {
+		return nil
+	}
+	return err
+}
+
+func (e *execFlags) run(ctx context.Context, d client.Delivery, out io.Writer) (started bool, err error) {
+	var tail tailBuffer
+	cmd := shellCommand(ctx, e.command)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(d.Value), out, io.MultiWriter(&tail, e.f.notes)
+	cmd.Env, cmd.WaitDelay = append(os.Environ(), recordEnv(d)...), commandGrace
+	if err := cmd.Start(); err != nil {
+		return false, err
+	}
+	switch err = cmd.Wait(); {
+	case err == nil || errors.Is(err, exec.ErrWaitDelay): // it succeeded and left a background process
+		return true, nil
+	case ctx.Err() == context.DeadlineExceeded:
+		err = fmt.Errorf("timed out after %v", e.options.Timeout)
+	case e.permanentExit != 0 && cmd.ProcessState.ExitCode() == e.permanentExit:
+		err = client.Permanent(err)
+	}
+	if text := bytes.TrimSpace(tail); len(text) > 0 {
+		err = fmt.Errorf("%w: %s", err, text)
+	}
+	return true, err
+}
+
+// recordEnv leaves the key empty if the environment cannot hold it.
+func recordEnv(d client.Delivery) []string {
+	if len(d.Key) > maxEnvKeyBytes || bytes.IndexByte(d.Key, 0) >= 0 {
+		d.Key = nil
+	}
+	return []string{
+		"TERALOG_RECORD_TOPIC=" + d.Topic,
+		fmt.Sprint("TERALOG_RECORD_PARTITION=", d.Partition),
+		fmt.Sprint("TERALOG_RECORD_OFFSET=", d.Offset),
+		fmt.Sprint("TERALOG_RECORD_TIME=", d.Time),
+		fmt.Sprint("TERALOG_RECORD_ATTEMPT=", d.Attempt),
+		"TERALOG_RECORD_KEY=" + string(d.Key),
+	}
+}
+
+// A tailBuffer keeps the last stderrTail bytes written to it.
+type tailBuffer []byte
+
+func (t *tailBuffer) Write(b []byte) (int, error) {
+	*t = append(*t, b...)
+	*t = (*t)[max(len(*t)-stderrTail, 0):]
+	return len(b), nil
+}

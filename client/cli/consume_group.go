@@ -1,0 +1,194 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+const consumeGroupHelp = `
+With -g, consumers share the topic's partitions and resume where the group
+stopped; --from only says where a new group starts. What was printed or filtered
+out is committed. --exec runs a command for each record instead; records that
+still fail after --retries become dead letters (see teralog dlq).
+
+  teralog consume orders -g billing
+  teralog consume orders -g replay --temporary --from @2001-01-10T10:00:00Z:+15m
+  teralog consume orders -g billing --exec ./charge --retries 1s,10s,1m
+`
+
+// pipeChunk is the most that Linux writes to a pipe as a whole or not at all.
+const pipeChunk = 4096
+
+// groupFlags are the flags of consume that concern consumer groups.
+type groupFlags struct {
+	f               *flags
+	options         client.GroupOptions
+	strategy, reset *string
+	exec            *execFlags
+}
+
+func newGroupFlags(f *flags) *groupFlags {
+	g := &groupFlags{f: f, exec: newExecFlags(f)}
+	o := &g.options
+	f.StringVar(&o.Group, "g", "", "consume as a member of this group")
+	f.BoolVar(&o.Temporary, "temporary", false, "delete the group when its last member ends")
+	f.StringVar(&o.Instance, "instance", "", "static member id: a restart within --session-timeout causes no rebalance")
+	f.DurationVar(&o.SessionTimeout, "session-timeout", 10*time.Second, "how long the group waits for this member after a crash")
+	f.DurationVar(&o.ProcessTimeout, "process-timeout", 5*time.Minute, "how long this member may be blocked before it loses its partitions")
+	g.strategy = f.choice("strategy", "how the group divides partitions", "sticky", "range", "round-robin")
+	g.reset = f.choice("reset", "where to continue if the group's offset is no longer in the log", "fail", "start", "end")
+	f.alias("g", "group")
+	return g
+}
+
+func (g *groupFlags) active() bool { return g.f.isSet("g") || g.options.Temporary }
+
+// check rejects flags that would be ignored.
+func (g *groupFlags) check() error {
+	if g.active() {
+		return cmp.Or(g.f.forbid("cannot be used with a group, which assigns the partitions", "p"), g.exec.check())
+	}
+	return cmp.Or(g.f.forbid("needs a group; add -g NAME", "exec", "instance", "session-timeout", "process-timeout", "strategy", "reset"), g.exec.check())
+}
+
+func (f *flags) forbid(why string, names ...string) error {
+	for _, name := range names {
+		if f.isSet(name) {
+			return usageError("%s%s %s", "--"[:min(len(name), 2)], name, why)
+		}
+	}
+	return nil
+}
+
+func (g *groupFlags) consume(ctx context.Context, c *client.Client, topic string, s *selection, p *printer) error {
+	if _, err := c.Partitions(ctx, topic); err != nil {
+		return err
+	}
+	o := g.groupOptions(c, topic, s)
+	run := func(ctx context.Context) error {
+		if g.f.isSet("exec") {
+			return g.exec.handle(ctx, c, o, p)
+		}
+		return p.runGroup(ctx, c, o)
+	}
+	var err error
+	if !s.endless() || p.limit > 0 {
+		err = giveUpAfter(ctx, g.f.requestTimeout, c.LastError, run)
+	} else if err = run(ctx); ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, context.Cause(ctx))) {
+		return nil // an interrupt is the normal end
+	}
+	if _, stopped := errors.AsType[*client.FetchError](err); stopped && (errors.Is(err, wire.CodeOutOfRange) || errors.Is(err, wire.CodeTruncated)) {
+		return fmt.Errorf("%w; continue with --reset start or --reset end, or use `teralog group seek`", err)
+	}
+	return err
+}
+
+func (g *groupFlags) groupOptions(c *client.Client, topic string, s *selection) client.GroupOptions {
+	o := g.options
+	o.Topics, o.Consumer.ReadCommitted = []string{topic}, s.readCommitted
+	o.Strategy = map[string]wire.Strategy{"range": wire.StrategyRange, "round-robin": wire.StrategyRoundRobin}[*g.strategy]
+	o.Consumer.Reset = map[string]client.Reset{"start": client.ResetStart, "end": client.ResetEnd}[*g.reset]
+	o.OnReset = func(cause *client.FetchError, to wire.Offset) {
+		fmt.Fprintf(g.f.notes, "reset to offset %d: %v\n", to, cause)
+	}
+	o.OnLost = func(lost []client.TopicPartition) {
+		fmt.Fprintf(g.f.notes, "lost %d partitions; records since the last commit will be delivered again\n", len(lost))
+	}
+	if !s.endless() {
+		o.Range.To = client.End()
+	}
+	o.RangeOf = func(ctx context.Context, p client.TopicPartition) (client.Range, error) {
+		r, err := s.window.resolve(ctx, c, topic, p.Partition, s.clock)
+		if err == nil && s.untilEnd {
+			r.To, err = s.soonest(ctx, c, topic, p.Partition, r.To)
+		}
+		if from := s.window.from; err == nil && (from.kind == atOffset || from.kind == atStart && from.n > 0) {
+			var start wire.Offset // a new group must not be left with an offset outside the log
+			start, _, err = s.locate(ctx, c, p)
+			r.From = client.At(start)
+		}
+		return r, err
+	}
+	return o
+}
+
+// runGroup is run for a group. However it ends, it commits exactly the records
+// that have reached the output.
+func (p *printer) runGroup(ctx context.Context, c *client.Client, o client.GroupOptions) error {
+	g, err := c.NewGroupConsumer(o)
+	if err != nil {
+		return err
+	}
+	defer p.progress.end()
+	chunk := p.out.Size()
+	if isPipe(p.f.out) {
+		chunk = pipeChunk
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a closed pipe must not kill us before the commit
+	}
+	var written []client.Message // of the last Poll
+	for err == nil && !p.done() {
+		if written, err = g.Poll(ctx); err != nil {
+			err = p.maybeSkip(ctx, err, g.Seek)
+		} else {
+			written, err = p.writeChunks(ctx, written, chunk)
+		}
+	}
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), o.SessionTimeout)
+	defer cancel()
+	var commitErr error
+	if len(written) > 0 {
+		commitErr = g.CommitRecords(last, written...)
+	}
+	if commitErr = cmp.Or(commitErr, g.Close()); commitErr != nil {
+		return &exitError{cmp.Or(exitCodes[wire.CodeOf(commitErr)], exitUnreachable), fmt.Errorf("the last records may be printed again: %v", commitErr)}
+	}
+	if errors.Is(err, client.ErrEnd) || errors.Is(err, syscall.EPIPE) {
+		return nil
+	}
+	return err
+}
+
+func isPipe(w any) bool {
+	file, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	stat, err := file.Stat()
+	return err == nil && stat.Mode()&os.ModeNamedPipe != 0
+}
+
+// writeChunks prints whole records, up to chunk bytes at a time, and returns those
+// that were written or filtered out.
+func (p *printer) writeChunks(ctx context.Context, records []client.Message, chunk int) ([]client.Message, error) {
+	var text []byte
+	flushed, n := 0, 0
+	for ; n < len(records) && !p.done(); n++ {
+		p.progress.add(1, 0)
+		if !p.matches(&records[n]) {
+			continue
+		}
+		if text = p.format(text[:0], &records[n]); p.out.Buffered()+len(text) > chunk {
+			if err := p.out.Flush(); err != nil {
+				return records[:flushed], err
+			}
+			if flushed = n; ctx.Err() != nil {
+				return records[:flushed], ctx.Err()
+			}
+		}
+		p.printed++
+		p.out.Write(text) // Flush returns the error
+	}
+	if err := p.out.Flush(); err != nil {
+		return records[:flushed], err
+	}
+	return records[:n], nil
+}

@@ -1,0 +1,191 @@
+package cli
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+// DLQ is the command `teralog dlq`.
+func DLQ(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	return dispatch(ctx, "dlq", []subcommand{
+		{"ls|list", "count the dead letters of each group", dlqList},
+		{"peek", "print a group's dead letters", dlqPeek},
+		{"redrive", "hand dead letters back to their group", dlqRedrive},
+		{"discard", "delete dead letters", dlqDiscard},
+	}, args, in, out, notes)
+}
+
+type deadLetterCount struct {
+	Group      string `json:"group"`
+	Topic      string `json:"topic"`
+	Records    int64  `json:"records"`
+	LastReason string `json:"last_reason"`
+}
+
+func dlqList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags("Usage: teralog dlq ls [flags]\n\nCounts the waiting dead letters of each group that has run a handler.\n", out)
+	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
+		return giveUpAfter(ctx, f.requestTimeout, c.LastError, func(ctx context.Context) error {
+			queues, err := deadLetterQueues(ctx, c)
+			if err != nil {
+				return err
+			}
+			t := newTable("GROUP", "TOPIC", "RECORDS", "LAST-REASON")
+			for _, q := range queues {
+				for l, err := range c.DeadLetters(ctx, q.Group) {
+					if err != nil {
+						return err
+					}
+					q.Records, q.LastReason = q.Records+1, l.Reason
+				}
+				t.row(q.Group, q.Topic, q.Records, fmt.Sprintf("%.80s", cmp.Or(q.LastReason, "-")))
+			}
+			return f.print(queues, t)
+		})
+	})
+}
+
+// deadLetterQueues goes by topics, since dead letters outlive their group.
+func deadLetterQueues(ctx context.Context, c *client.Client) ([]*deadLetterCount, error) {
+	topics, err := c.ListTopics(ctx)
+	if err != nil {
+		return nil, err
+	}
+	groups, err := c.ListGroups(ctx)
+	names, queues := map[string]string{}, []*deadLetterCount{}
+	for _, g := range groups {
+		names[wire.DeadLetterTopic(g.Name)] = g.Name
+	}
+	for _, t := range topics {
+		if _, suffix, _ := strings.Cut(t.Name, "."); wire.IsDeadLetterTopic(t.Name) && suffix != "" {
+			queues = append(queues, &deadLetterCount{Group: cmp.Or(names[t.Name], suffix), Topic: t.Name})
+		}
+	}
+	return queues, err
+}
+
+const dlqPeekHelp = `Usage: teralog dlq peek GROUP [flags]
+
+Prints the group's dead letters and leaves them in place. Topic, partition, offset
+and time are those of the original record.
+` + letterFilterHelp
+
+func dlqPeek(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags(dlqPeekHelp, out)
+	f.formats("text", "raw", "jsonl")
+	filter := newLetterFilter(f)
+	limit := f.Uint64("n", 0, "stop after this many")
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		w, left := bufio.NewWriter(&interruptibleWriter{ctx: ctx, w: out}), cmp.Or(*limit, math.MaxUint64)
+		err := giveUpAfter(ctx, f.requestTimeout, c.LastError, func(ctx context.Context) error {
+			for l, err := range c.DeadLetters(ctx, args[0]) {
+				if err == nil && filter.matches(l) {
+					_, err = w.Write(appendDeadLetter(w.AvailableBuffer(), l, f.format))
+					left--
+				}
+				if err != nil || left == 0 {
+					return err
+				}
+			}
+			return nil
+		})
+		return cmp.Or(err, w.Flush())
+	})
+}
+
+func appendDeadLetter(dst []byte, l *client.DeadLetter, format string) []byte {
+	m := client.Message{Topic: l.Topic, Partition: l.Partition, AppendTime: l.StoredAt, LeaderEpoch: wire.NoEpoch,
+		Record: wire.Record{Offset: l.Offset, Time: l.Time, Key: l.Key, Value: l.Value, Headers: l.Headers}}
+	switch format {
+	case "raw":
+		return appendRecord(dst, &m, format)
+	case "text":
+		dst = appendRecord(append(dst, l.Topic+"/"...), &m, format)
+		return fmt.Appendf(dst[:len(dst)-len("\n")], "\tattempts=%d redrives=%d reason=%s\n", l.Attempt, l.Redrives, printable(l.Reason))
+	}
+	dst = appendRecord(dst, &m, format)
+	dst = fmt.Appendf(dst[:len(dst)-len("}\n")], `,"attempts":%d,"redrives":%d,"reason":`, l.Attempt, l.Redrives)
+	return append(appendJSONBytes(dst, []byte(l.Reason)), "}\n"...)
+}
+
+const dlqRedriveHelp = `Usage: teralog dlq redrive GROUP [flags]
+
+Hands dead letters back to the group's handlers (consume --exec or Client.Handle).
+No other group sees them. After an interrupt, run it again to continue. A letter
+that fails again returns to the queue and is not redriven twice in one run.
+` + letterFilterHelp + `
+  teralog dlq redrive billing --filter reason~timeout --rate 100/s --yes
+`
+
+func dlqRedrive(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	f := newFlags(dlqRedriveHelp, out)
+	var o client.RedriveOptions
+	f.Func("rate", "the most letters per time, such as 100, 100/s or 30/m", func(s string) (err error) {
+		o.Rate, err = parseLetterRate(s)
+		return err
+	})
+	f.IntVar(&o.MaxRedrives, "max-redrives", 3, "hold back letters that were already redriven this often")
+	return moveDeadLetters(ctx, f, args, in, notes, &o, "redrive", "redriven")
+}
+
+func dlqDiscard(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	f := newFlags("Usage: teralog dlq discard GROUP [flags]\n\nDeletes dead letters for good.\n"+letterFilterHelp, out)
+	return moveDeadLetters(ctx, f, args, in, notes, &client.RedriveOptions{Discard: true}, "discard", "discarded")
+}
+
+func moveDeadLetters(ctx context.Context, f *flags, args []string, in io.Reader, notes io.Writer, o *client.RedriveOptions, verb, done string) error {
+	o.Filter = newLetterFilter(f).matches
+	f.BoolVar(&o.DryRun, "dry-run", false, "count the letters and change nothing")
+	yes := f.Bool("yes", false, "do not ask for confirmation")
+	f.alias("yes", "y")
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		if !o.Discard && o.MaxRedrives < 1 {
+			return usageError("--max-redrives must be at least 1")
+		}
+		if err := confirm(ctx, in, notes, *yes || o.DryRun, verb+" dead letters of group "+printable(args[0]), args[0]); err != nil {
+			return err
+		}
+		var r client.RedriveResult
+		err := giveUpAfter(ctx, f.requestTimeout, c.LastError, func(ctx context.Context) (err error) {
+			r, err = c.Redrive(ctx, args[0], *o)
+			return err
+		})
+		if err != nil {
+			if r.Moved > 0 {
+				fmt.Fprintf(notes, "%d %s so far; run the command again to continue\n", r.Moved, done)
+			}
+			return err
+		}
+		text := fmt.Sprintf("%d %s, %d left", r.Moved, done, r.Held+r.Unmatched)
+		if o.DryRun {
+			text = fmt.Sprintf("dry run: %d would be %s, %d left", r.Moved, done, r.Held+r.Unmatched)
+		}
+		if r.Held > 0 {
+			text += fmt.Sprintf("; %d held back at --max-redrives %d or for lack of an origin", r.Held, o.MaxRedrives)
+		}
+		return f.report(map[string]any{"group": args[0], "dry_run": o.DryRun, done: r.Moved, "held": r.Held, "unmatched": r.Unmatched}, "%s", text)
+	})
+}
+
+func parseLetterRate(s string) (perSecond float64, err error) {
+	count, unit, _ := strings.Cut(s, "/")
+	n, err := strconv.ParseFloat(strings.TrimSpace(count), 64)
+	per := time.Second
+	if err == nil && unit != "" {
+		per, err = wire.ParseDuration("1 " + strings.TrimSpace(unit))
+	}
+	if err != nil || !(n > 0) {
+		return 0, fmt.Errorf("%q is not a positive rate; write it like 100, 100/s or 30/m", s)
+	}
+	return n / per.Seconds(), nil
+}

@@ -1,0 +1,268 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+// Group is the command `teralog group`.
+func Group(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	return dispatch(ctx, "group", []subcommand{
+		{"ls|list", "list consumer groups with their lag", groupList},
+		{"describe", "show a group's members, offsets and lag", groupDescribe},
+		{"why", "name what holds a group up", groupWhy},
+		{"seek", "move a stopped group's offsets", groupSeek},
+		{"evict", "take a member's partitions away", groupEvict},
+		{"delete|rm", "delete a stopped group, or its offsets of one topic", groupDelete},
+	}, args, in, out, notes)
+}
+
+type lagJSON struct {
+	Records int64   `json:"lag"`
+	Bytes   int64   `json:"lag_bytes"`
+	Seconds float64 `json:"lag_seconds"`
+}
+
+func newLagJSON(l wire.Lag) lagJSON { return lagJSON{l.Records, l.Bytes, float64(l.Millis) / 1000} }
+
+type groupJSON struct {
+	Name        string      `json:"name"`
+	State       string      `json:"state"`
+	Protocol    string      `json:"protocol"`
+	Strategy    string      `json:"strategy"`
+	Generation  int32       `json:"generation"`
+	Coordinator wire.NodeID `json:"coordinator"`
+	Temporary   bool        `json:"temporary"`
+	MemberCount int32       `json:"member_count"`
+	lagJSON
+	LagComplete bool `json:"lag_complete"`
+
+	Members    []groupMemberJSON    `json:"members,omitzero"`
+	Partitions []groupPartitionJSON `json:"partitions,omitzero"`
+	Rebalances []groupRebalanceJSON `json:"rebalances,omitzero"`
+}
+
+type groupMemberJSON struct {
+	ID         string             `json:"id"`
+	Instance   string             `json:"instance"`
+	Client     string             `json:"client"`
+	Host       string             `json:"host"`
+	Partitions map[string][]int32 `json:"partitions"`
+}
+
+type groupPartitionJSON struct {
+	Topic     string      `json:"topic"`
+	Partition int32       `json:"partition"`
+	Member    string      `json:"member"`
+	Offset    wire.Offset `json:"offset"`
+	Start     wire.Offset `json:"start"`
+	End       wire.Offset `json:"end"`
+	lagJSON
+	Error string `json:"error,omitempty"`
+}
+
+type groupRebalanceJSON struct {
+	Time           int64  `json:"time"`
+	DurationMillis int64  `json:"duration_ms"`
+	Generation     int32  `json:"generation"`
+	Cause          string `json:"cause"`
+}
+
+func formatMillis(ms int64) string {
+	d := time.Duration(ms) * time.Millisecond
+	if d >= 10*time.Second {
+		d = d.Round(time.Second)
+	}
+	return d.String()
+}
+
+func formatOffset(o wire.Offset) string {
+	if o < 0 {
+		return "-"
+	}
+	return fmt.Sprint(o)
+}
+
+func newGroupTable() *table {
+	return newTable("GROUP", "STATE", "MEMBERS", "STRATEGY", "COORDINATOR", "LAG", "LAG-BYTES", "LAG-TIME")
+}
+
+// summarizeGroup adds the group to t and returns the same as JSON.
+func summarizeGroup(t *table, d *wire.GroupDescription) groupJSON {
+	lag, complete := d.Lag()
+	records := fmt.Sprint(lag.Records)
+	if !complete {
+		records = ">=" + records
+	}
+	t.row(d.Name, d.State, d.MemberCount, cmp.Or(d.Protocol, "-"), d.Coordinator, records, lag.Bytes, formatMillis(lag.Millis))
+	return groupJSON{Name: d.Name, State: d.State.String(), Protocol: d.ProtocolType, Strategy: d.Protocol, Generation: d.Generation,
+		Coordinator: d.Coordinator, Temporary: d.Temporary, MemberCount: d.MemberCount, lagJSON: newLagJSON(lag), LagComplete: complete}
+}
+
+func groupList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags("Usage: teralog group ls [flags]\n\nLists consumer groups with their total lag.\n", out)
+	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
+		groups, err := c.ListGroups(ctx)
+		if err != nil {
+			return err
+		}
+		t, all := newGroupTable(), []groupJSON{}
+		for _, g := range groups {
+			if wire.IsDeadLetterTopic(g.Name) { // the progress of redrives; see dlq ls
+				continue
+			}
+			if d, err := c.DescribeGroup(ctx, g.Name); err == nil {
+				all = append(all, summarizeGroup(t, d))
+			} else if !errors.Is(err, wire.CodeUnknownGroup) {
+				return err
+			}
+		}
+		return f.print(all, t)
+	})
+}
+
+const groupDescribeHelp = `Usage: teralog group describe GROUP [flags]
+
+Shows a group's state, its offset and lag in each partition, its members and its
+recent rebalances. With -o json, "lag" is the total in records.
+`
+
+func groupDescribe(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags(groupDescribeHelp, out)
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		d, err := c.DescribeGroup(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		tables := []*table{newGroupTable()}
+		g := summarizeGroup(tables[0], d)
+		for _, t := range []*table{g.addPartitions(d.Partitions), g.addMembers(d.Members), g.addRebalances(d.Rebalances)} {
+			if len(t.lines) > 1 {
+				tables = append(tables, t)
+			}
+		}
+		return f.print(g, tables...)
+	})
+}
+
+func (g *groupJSON) addPartitions(partitions []wire.GroupPartition) *table {
+	t := newTable("TOPIC", "PARTITION", "OFFSET", "END", "LAG", "LAG-BYTES", "LAG-TIME", "MEMBER")
+	g.Partitions = make([]groupPartitionJSON, len(partitions))
+	for i, p := range partitions {
+		row := groupPartitionJSON{p.Topic, p.ID.Partition, p.Member, p.Offset, p.Start, p.End, newLagJSON(p.Lag), ""}
+		if p.Code == wire.CodeOK {
+			t.row(p.Topic, row.Partition, formatOffset(p.Offset), p.End, p.Records, p.Bytes, formatMillis(p.Millis), cmp.Or(p.Member, "-"))
+		} else {
+			row.Start, row.End, row.Error = -1, -1, p.Code.Error()
+			t.row(p.Topic, row.Partition, formatOffset(p.Offset), p.Code, "-", "-", "-", cmp.Or(p.Member, "-"))
+		}
+		g.Partitions[i] = row
+	}
+	return t
+}
+
+func (g *groupJSON) addMembers(members []wire.MemberDescription) *table {
+	t := newTable("MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS")
+	g.Members = make([]groupMemberJSON, len(members))
+	for i, m := range members {
+		g.Members[i] = groupMemberJSON{m.ID, m.Instance, m.Client, m.Host, map[string][]int32{}}
+		n := 0
+		for _, topic := range m.Partitions {
+			g.Members[i].Partitions[topic.Name] = topic.Partitions
+			n += len(topic.Partitions)
+		}
+		t.row(m.ID, cmp.Or(m.Instance, "-"), m.Client, m.Host, n)
+	}
+	return t
+}
+
+func (g *groupJSON) addRebalances(rebalances []wire.GroupRebalance) *table {
+	t := newTable("REBALANCED", "TOOK", "CAUSE")
+	g.Rebalances = make([]groupRebalanceJSON, len(rebalances))
+	for i, r := range rebalances {
+		g.Rebalances[i] = groupRebalanceJSON(r)
+		t.row(formatTime(r.Time), formatMillis(r.DurationMillis), r.Cause)
+	}
+	return t
+}
+
+const groupDeleteHelp = `Usage: teralog group delete GROUP [flags]
+
+Deletes a group and its offsets. Its members must be stopped. Its retry and
+dead-letter topics stay.
+`
+
+func groupDelete(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	f := newFlags(groupDeleteHelp, out)
+	topic := f.String("topic", "", "delete only the offsets of this topic, which no member may subscribe to")
+	yes := f.Bool("yes", false, "do not ask for confirmation")
+	f.alias("yes", "y")
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		group, what := args[0], "group "+printable(args[0])
+		if f.isSet("topic") {
+			what = fmt.Sprintf("the offsets of %s in topic %s", what, printable(*topic))
+		}
+		d, err := c.DescribeGroup(ctx, group)
+		if err == nil {
+			err = confirm(ctx, in, notes, *yes, "delete "+what, group)
+		}
+		if err == nil && f.isSet("topic") {
+			err = c.DeleteGroupOffsets(ctx, group, *topic)
+		} else if err == nil {
+			err = c.DeleteGroup(ctx, group)
+		}
+		if err != nil {
+			return err
+		}
+		if retries := groupTopics(d, true); len(retries) > 0 && !f.isSet("topic") {
+			fmt.Fprintf(notes, "these topics of the group remain: %s %s\n", wire.DeadLetterTopic(group), strings.Join(retries, " "))
+		}
+		return f.report(map[string]any{"name": group, "topic": *topic, "deleted": true}, "deleted %s", what)
+	})
+}
+
+// groupTopics returns either the retry topics of a group or its other topics.
+func groupTopics(d *wire.GroupDescription, retry bool) (topics []string) {
+	for i, p := range d.Partitions {
+		if (i == 0 || p.Topic != d.Partitions[i-1].Topic) && wire.IsRetryTopic(p.Topic) == retry {
+			topics = append(topics, p.Topic)
+		}
+	}
+	return topics
+}
+
+const groupEvictHelp = `Usage: teralog group evict GROUP MEMBER [flags]
+
+Removes a member, given by its id or instance id, without waiting for its session
+to expire. A member that is still running joins again.
+`
+
+func groupEvict(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags(groupEvictHelp, out)
+	return f.run(ctx, args, 2, 2, func(c *client.Client, args []string) error {
+		d, err := c.DescribeGroup(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		id := args[1]
+		for _, m := range d.Members {
+			if m.Instance != "" && m.Instance == args[1] {
+				id = m.ID
+			}
+		}
+		if err := c.RemoveGroupMember(ctx, d.Name, id); errors.Is(err, wire.CodeUnknownMember) {
+			return &exitError{exitNotFound, err}
+		} else if err != nil {
+			return err
+		}
+		return f.report(map[string]string{"name": d.Name, "evicted": id}, "evicted member %s", printable(id))
+	})
+}

@@ -1,0 +1,142 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+const groupSeekHelp = `Usage: teralog group seek GROUP --to POSITION [flags]
+
+Moves the offsets of a group whose members are stopped, all at once. POSITION is:
+  start, end       the oldest record; only new records
+  N, +N, -N        offset N; N records after the start; the newest N
+  @TIME, -15m      the first record at or after a time
+A position outside a partition is moved to its nearer end, and the output says so.
+
+  teralog group seek billing --to -15m --dry-run
+  teralog group seek billing --to 4711 --topic orders -p 3 --yes
+`
+
+// A seekRow is the change of one offset.
+type seekRow struct {
+	Topic     string      `json:"topic"`
+	Partition int32       `json:"partition"`
+	From      wire.Offset `json:"from"`
+	To        wire.Offset `json:"to"`
+	Clamped   bool        `json:"clamped"`
+}
+
+func (r seekRow) effect() string {
+	effect := "none"
+	switch {
+	case r.From < 0:
+		effect = "sets the start"
+	case r.To < r.From:
+		effect = fmt.Sprintf("repeats %d", r.From-r.To)
+	case r.To > r.From:
+		effect = fmt.Sprintf("skips %d", r.To-r.From)
+	}
+	if r.Clamped {
+		effect += " (the position is outside the partition)"
+	}
+	return effect
+}
+
+func groupSeek(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	f := newFlags(groupSeekHelp, out)
+	var s selection
+	var topics list
+	to := f.String("to", "", "the new position; see above")
+	clock := f.String("clock", "event", "timestamp that times refer to: event or append")
+	f.Var(&topics, "topic", "only these topics, which may be new to the group; may be repeated")
+	f.Var(&s.partitions, "p", "only these partitions, separated by commas; may be repeated")
+	dryRun := f.Bool("dry-run", false, "show the new offsets and change nothing")
+	yes := f.Bool("yes", false, "do not ask for confirmation")
+	f.alias("topic", "topics", "t")
+	f.alias("p", "partition", "partitions")
+	f.alias("yes", "y")
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
+		if s.window, err = parseWindow(*to, time.Now()); err != nil || s.window.to.kind != never {
+			return usageError("--to %q: give one position, such as start, end, 42, -10, 2026-01-01 or -15m", *to)
+		}
+		s.window.explain(notes, "--to", *to)
+		if s.clock, err = parseClock(*clock); err != nil {
+			return err
+		}
+		group := args[0]
+		rows, err := s.planSeek(ctx, c, group, topics)
+		if err != nil {
+			return err
+		}
+		t := newTable("TOPIC", "PARTITION", "FROM", "TO", "EFFECT")
+		var offsets []client.GroupOffset
+		for _, r := range rows {
+			t.row(r.Topic, r.Partition, formatOffset(r.From), r.To, r.effect())
+			offsets = append(offsets, client.GroupOffset{TopicPartition: client.TopicPartition{Topic: r.Topic, Partition: r.Partition}, Offset: r.To})
+		}
+		if *dryRun {
+			fmt.Fprintln(notes, "dry run: nothing was changed")
+		} else if err := confirm(ctx, in, notes, *yes, fmt.Sprintf("move %d offsets of group %s", len(rows), printable(group)), group); err != nil {
+			return err
+		} else if err := c.SetGroupOffsets(ctx, group, offsets...); err != nil {
+			return err
+		}
+		return f.print(map[string]any{"name": group, "dry_run": *dryRun, "partitions": rows}, t)
+	})
+}
+
+func (s *selection) planSeek(ctx context.Context, c *client.Client, group string, topics []string) (rows []seekRow, err error) {
+	if len(topics) == 0 {
+		d, err := c.DescribeGroup(ctx, group)
+		if err != nil {
+			return nil, err
+		}
+		if topics = groupTopics(d, false); len(topics) == 0 {
+			return nil, usageError("group %s has no offsets; name a topic with --topic", printable(group))
+		}
+	}
+	for _, topic := range slices.Compact(slices.Sorted(strings.SplitSeq(strings.Join(topics, ","), ","))) {
+		partitions, err := choose(ctx, c, topic, s.partitions)
+		if err != nil {
+			return nil, err
+		}
+		current, err := c.GroupOffsets(ctx, group, topic)
+		if err != nil {
+			return nil, err
+		}
+		for _, o := range current {
+			if slices.Contains(partitions, o.Partition) {
+				row := seekRow{Topic: topic, Partition: o.Partition, From: o.Offset}
+				if row.To, row.Clamped, err = s.locate(ctx, c, o.TopicPartition); err != nil {
+					return nil, err
+				}
+				rows = append(rows, row)
+			}
+		}
+	}
+	return rows, nil
+}
+
+// locate turns the start of the window into an offset within the partition.
+func (s *selection) locate(ctx context.Context, c *client.Client, p client.TopicPartition) (offset wire.Offset, clamped bool, err error) {
+	position, err := s.window.from.resolve(ctx, c, p.Topic, p.Partition, s.clock)
+	lookUp := func(at client.Position) wire.Offset {
+		var found client.Found
+		if err == nil {
+			found, err = c.Offset(ctx, p.Topic, p.Partition, at)
+		}
+		return found.Offset
+	}
+	start, end, offset := lookUp(client.Start()), lookUp(client.End()), lookUp(position)
+	if offset < 0 || position == client.End() { // no record has reached that time
+		offset = end
+	}
+	return min(max(offset, start), end), offset < start || offset > end, err
+}

@@ -1,0 +1,143 @@
+package client
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+const maxReasonBytes = 1024
+
+// envelopeHeaders follow a record's own headers in retry and dead-letter topics.
+// They are found by position, so the record may use the same names.
+var envelopeHeaders = [...]string{
+	"teralog.topic", "teralog.partition", "teralog.offset", "teralog.time",
+	"teralog.attempts", "teralog.redrives", "teralog.reason", "teralog.due", "teralog.flags",
+}
+
+// Bits of teralog.flags.
+const (
+	flagDiverted = 1 << iota
+	flagPacked   // the record's headers were at their limit and now precede its value
+)
+
+// An envelope is a record with its history. Attempt counts the attempts made.
+type envelope struct {
+	Delivery
+	reason   string
+	due      int64 // no attempt before this, in milliseconds since the Unix epoch
+	diverted bool  // later records of its key wait for it
+}
+
+func reasonOf(err error) string {
+	reason := fmt.Sprint(err) // survives a nil pointer in err
+	return strings.ToValidUTF8(reason[:min(len(reason), maxReasonBytes)], "?")
+}
+
+func deliveryOf(m *Message) Delivery {
+	return Delivery{Topic: m.Topic, Partition: m.Partition, Offset: m.Offset, Time: m.Time, Key: m.Key, Value: m.Value, Headers: m.Headers}
+}
+
+// copyDelivery also returns the memory that the copy takes.
+func copyDelivery(m *Message) (Delivery, int) {
+	buf := make([]byte, 0, len(m.Key)+len(m.Value)+headerLength(m.Headers))
+	keep := func(b []byte) []byte {
+		if b == nil {
+			return nil
+		}
+		buf = append(buf, b...)
+		return slices.Clip(buf[len(buf)-len(b):])
+	}
+	d := deliveryOf(m)
+	d.Key, d.Value, d.Headers = keep(m.Key), keep(m.Value), nil
+	for _, h := range m.Headers {
+		d.Headers = append(d.Headers, wire.Header{Key: keep(h.Key), Value: keep(h.Value)})
+	}
+	return d, len(buf) + 48*cap(d.Headers)
+}
+
+func headerLength(headers []wire.Header) (n int) {
+	for _, h := range headers {
+		n += len(h.Key) + len(h.Value)
+	}
+	return n
+}
+
+func (d *Delivery) recordFor(to TopicPartition) Record {
+	return Record{Topic: to.Topic, Partition: to.Partition, Pinned: true, Key: d.Key, Value: d.Value, Headers: d.Headers, Time: time.UnixMilli(d.Time)}
+}
+
+// seal returns the record to write to a retry or dead-letter partition.
+func (e *envelope) seal(to TopicPartition) Record {
+	r, flags := e.recordFor(to), 0
+	if e.diverted {
+		flags = flagDiverted
+	}
+	r.Headers = slices.Concat(e.Headers, e.history(flags))
+	if len(r.Headers) > wire.MaxHeaders || headerLength(r.Headers) > wire.MaxHeaderBytes {
+		r.Headers, r.Value = e.history(flags|flagPacked), packHeaders(e.Headers, e.Value)
+	}
+	return r
+}
+
+func (e *envelope) history(flags int) []wire.Header {
+	headers := make([]wire.Header, len(envelopeHeaders))
+	for i, v := range []any{e.Topic, e.Partition, e.Offset, e.Time, e.Attempt, e.Redrives, e.reason, e.due, flags} {
+		headers[i] = wire.Header{Key: []byte(envelopeHeaders[i]), Value: fmt.Append([]byte{}, v)}
+	}
+	return headers
+}
+
+// openEnvelope undoes seal. Any other record comes back as it is, with false.
+func openEnvelope(d Delivery) (e envelope, ok bool) {
+	own := max(len(d.Headers)-len(envelopeHeaders), 0)
+	history := d.Headers[own:]
+	if ok = slices.EqualFunc(history, envelopeHeaders[:], func(h wire.Header, name string) bool { return string(h.Key) == name }); !ok {
+		return envelope{Delivery: d}, false
+	}
+	number := func(i, bits int) int64 {
+		n, err := strconv.ParseInt(string(history[i].Value), 10, bits)
+		ok = ok && err == nil
+		return n
+	}
+	flags := number(8, 8)
+	e = envelope{reason: string(history[6].Value), due: number(7, 64), diverted: flags&flagDiverted != 0 && d.Key != nil, Delivery: Delivery{
+		Topic: string(history[0].Value), Partition: int32(number(1, 32)), Offset: wire.Offset(number(2, 64)), Time: number(3, 64),
+		Key: d.Key, Value: d.Value, Headers: d.Headers[:own:own], Attempt: int(number(4, 32)), Redrives: int(number(5, 32))}}
+	if ok && flags&flagPacked != 0 {
+		e.Headers, e.Value, ok = unpackHeaders(d.Value)
+	}
+	if !ok || !wire.ValidName(e.Topic) || e.Partition < 0 || e.Attempt < 0 {
+		return envelope{Delivery: d}, false
+	}
+	return e, true
+}
+
+// packHeaders encodes a count, each header's key and value, and the value.
+func packHeaders(headers []wire.Header, value []byte) []byte {
+	b := wire.AppendCount(nil, len(headers))
+	for _, h := range headers {
+		b = appendNullable(appendNullable(b, h.Key), h.Value)
+	}
+	return appendNullable(b, value)
+}
+
+func appendNullable(dst, b []byte) []byte {
+	if b == nil {
+		return wire.AppendVarint(dst, -1)
+	}
+	return append(wire.AppendVarint(dst, int64(len(b))), b...)
+}
+
+func unpackHeaders(packed []byte) (headers []wire.Header, value []byte, ok bool) {
+	r := wire.NewReader(packed)
+	for range min(r.Count(2), wire.MaxHeaders) {
+		headers = append(headers, wire.Header{Key: r.NullBytes(), Value: r.NullBytes()})
+	}
+	value = r.NullBytes()
+	return headers, value, r.Finish() == nil
+}
