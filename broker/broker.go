@@ -167,6 +167,7 @@ func (b *Broker) openServer() {
 		MaxConns:    c.MaxConnections,
 		AcceptRate:  int64(c.AcceptRate),
 		Session:     newSession,
+		Closed:      closeSession,
 		MaxFile:     b.maxConnFile(),
 		IdleTimeout: c.IdleTimeout,
 		Paused:      b.paused,

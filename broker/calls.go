@@ -61,8 +61,9 @@ func handle[T any, R interface {
 // A session is the state of one client connection.
 type session struct {
 	listener
-	caller atomic.Pointer[admission.Caller] // set by the first request
-	stream dataplane.Stream
+	caller  atomic.Pointer[admission.Caller] // set by the first request
+	stream  dataplane.Stream
+	fetches *dataplane.Session // used only by the reader
 }
 
 // A listener says where a client connected. It is zero for the main listeners.
@@ -72,6 +73,8 @@ type listener struct {
 }
 
 func newSession(owner any) any { return &session{listener: owner.(listener)} }
+
+func closeSession(s any) { s.(*session).fetches.Close() }
 
 // session returns the session of c. Calls without a connection share one.
 func (b *Broker) session(c *wire.Call) *session {

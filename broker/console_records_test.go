@@ -290,7 +290,7 @@ func TestSearchAllPartitions(t *testing.T) {
 func TestSearchDamage(t *testing.T) {
 	r := newRig(t)
 	defer r.stop()
-	id := r.create("t", 1)
+	id := r.create("t", 1, wire.Setting{Key: "validate", Value: "header"})
 	r.write(id, 0, "a", "b")
 	bad := batchOf(t, wire.BuilderOptions{Topic: id, Codec: wire.Zstd}, strings.Repeat("long ", 1000), "x")
 	for i := range 8 {

@@ -1,11 +1,14 @@
 package broker
 
 import (
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -44,7 +47,30 @@ func (b *Broker) fetchAs(who *admission.Caller, c *wire.Call) {
 	if f.req.Plain {
 		f.Form = dataplane.Plain
 	}
+	f.Legacy = c.Version == 0 && hasKafkaListener(b.Image())
+	if f.resp.Session = f.req.Session > 0 && who != nil; f.resp.Session {
+		if err := b.fetchSession(c, f.req.Session).Attach(&f.Fetch, f.req.Session); err != nil {
+			b.refuse(c, err)
+			return
+		}
+	}
 	b.data.Fetch(&f.Fetch)
+}
+
+// fetchSession returns the connection's fetch session, or nil. Request 1 replaces it.
+func (b *Broker) fetchSession(c *wire.Call, sequence uint32) *dataplane.Session {
+	s := b.session(c)
+	if sequence == 1 {
+		s.fetches.Close()
+		s.fetches = b.data.NewSession()
+	}
+	return s.fetches
+}
+
+func hasKafkaListener(image *coord.Image) bool {
+	return slices.ContainsFunc(image.Brokers(), func(b *coord.Broker) bool {
+		return slices.ContainsFunc(b.Listeners, func(l coord.Listener) bool { return strings.HasPrefix(l.Name, coord.ListenerKafka) })
+	})
 }
 
 func (f *fetchCall) response() *wire.FetchResponse {
@@ -73,7 +99,7 @@ func (f *fetchCall) reply(err error) {
 func (f *fetchCall) recycle() {
 	f.Release()
 	if cap(f.Results) <= maxPooledParts {
-		f.call = nil
+		f.call, f.req.Partitions = nil, f.Positions
 		fetchCalls.Put(f)
 	}
 }

@@ -255,7 +255,7 @@ func TestFetchFull(t *testing.T) {
 // within the bounds of an answer and of memory.
 func TestFetchPlain(t *testing.T) {
 	r := newRig(t)
-	id := r.create("t", 2, wire.Setting{Key: "max.batch.bytes", Value: "4MiB"})
+	id := r.create("t", 2, wire.Setting{Key: "max.batch.bytes", Value: "4MiB"}, wire.Setting{Key: "validate", Value: "header"})
 	long := strings.Repeat("compressible ", 400_000) // 5 MB
 	for p := range int32(2) {
 		for _, codec := range []wire.Codec{wire.None, wire.Gzip, wire.Snappy, wire.Zstd} {

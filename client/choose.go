@@ -19,14 +19,13 @@ import (
 // is one, which the broker looks up once and sends by one call. It fills its answer in
 // the request's order, so who got records longest ago stands first.
 func (x *Consumer) choose(dst []asked, node wire.NodeID, now time.Duration) (_ []asked, wait time.Duration) {
-	unread := 0
-	for _, c := range x.cursors {
+	if x.backlogged(node) {
+		x.cramped = true
+		return dst, 0
+	}
+	for _, c := range x.active {
 		if c.leader != node {
 			continue
-		}
-		if unread += c.bytes; unread > x.o.RequestBytes {
-			x.cramped = true
-			return dst[:0], 0
 		}
 		switch ok, w := c.wants(now); {
 		case ok:
@@ -47,6 +46,17 @@ func (x *Consumer) choose(dst []asked, node wire.NodeID, now time.Duration) (_ [
 		named = append(named, a)
 	}
 	return named[:min(len(named), wire.MaxCount)], wait
+}
+
+// backlogged reports whether more than RequestBytes from a node wait for Poll.
+func (x *Consumer) backlogged(node wire.NodeID) bool {
+	unread := 0
+	for _, c := range x.active {
+		if c.leader == node {
+			unread += c.bytes
+		}
+	}
+	return unread > x.o.RequestBytes
 }
 
 // serve notes that c is about to get the records of r, if there are any. x.mu is held.

@@ -120,6 +120,8 @@ type Consumer struct {
 	mu          sync.Mutex
 	closed      bool
 	cursors     []*cursor
+	active      []*cursor // all but the cursors that only wait for a fetch session
+	byName      map[cursorName]*cursor
 	fetchers    map[wire.NodeID]*fetcher
 	flying      []*fetching // requests on their way
 	used        int64       // bytes fetched or asked for
@@ -189,8 +191,7 @@ func (x *Consumer) add(topic string, id wire.PartitionID, b bounds) (*cursor, er
 		return nil, ErrClosed
 	}
 	x.remove(topic, partition)
-	x.cursors = append(x.cursors, c)
-	x.aim(c)
+	x.insert(c)
 	x.notify()
 	return c, nil
 }
@@ -328,13 +329,22 @@ func (x *Consumer) Close() error {
 	return nil
 }
 
+type cursorName struct {
+	topic     string
+	partition int32
+}
+
 func (x *Consumer) find(topic string, partition int32) *cursor {
-	for _, c := range x.cursors {
-		if c.topic == topic && c.id.Partition == partition {
-			return c
-		}
+	return x.byName[cursorName{topic, partition}]
+}
+
+// insert assigns a partition that has no cursor yet.
+func (x *Consumer) insert(c *cursor) {
+	if x.byName == nil {
+		x.byName = map[cursorName]*cursor{}
 	}
-	return nil
+	x.cursors, x.byName[cursorName{c.topic, c.id.Partition}] = append(x.cursors, c), c
+	x.aim(c)
 }
 
 func (x *Consumer) remove(topic string, partition int32) bool {
@@ -345,6 +355,10 @@ func (x *Consumer) remove(topic string, partition int32) bool {
 	x.moved(c.forget())
 	i := slices.Index(x.cursors, c)
 	x.cursors = slices.Delete(x.cursors, i, i+1)
+	if i := slices.Index(x.active, c); i >= 0 {
+		x.active = slices.Delete(x.active, i, i+1)
+	}
+	delete(x.byName, cursorName{topic, partition})
 	return true
 }
 

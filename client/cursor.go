@@ -54,6 +54,8 @@ type cursor struct {
 	turn     uint64 // grows when fetched data and answers on their way lose their meaning
 	served   uint64 // when it last got records, by the consumer's count
 	asking   bool   // a request of this turn is on its way
+	watched  bool   // in a fetch session; implies asking
+	active   bool   // in Consumer.active
 	paused   bool
 	fence    fenceWait
 	err      *FetchError   // stops the cursor
@@ -105,7 +107,7 @@ func (c *cursor) rewind(o wire.Offset, e wire.Epoch) []chunk {
 	c.chunks, c.bytes = nil, 0
 	c.pos, c.seen, c.ask, c.last = o, e, o, e
 	c.turn++
-	c.asking = false
+	c.asking, c.watched = false, false
 	return old
 }
 

@@ -30,6 +30,7 @@ type fetcher struct {
 	node wire.NodeID
 	wake chan struct{} // capacity fetchersPerNode
 
+	session   fetchSession
 	recalling bool // recall is to come; guarded by x.mu
 }
 
@@ -46,6 +47,9 @@ func (f *fetcher) nudge() {
 
 // aim has a cursor that is new, or was moved, fetched for if it wants that; x.mu is held.
 func (x *Consumer) aim(c *cursor) {
+	if !c.watched {
+		x.activate(c)
+	}
 	if c.asking || !c.live() || x.closed {
 		return
 	}
@@ -78,12 +82,15 @@ func (f *fetcher) recall() {
 	f.recalling = false
 	polls := slices.DeleteFunc(slices.Clone(x.flying), func(g *fetching) bool { return g.node != f.node })
 	now := x.c.now()
-	waits := slices.ContainsFunc(x.cursors, func(c *cursor) bool {
+	waits := slices.ContainsFunc(x.active, func(c *cursor) bool {
 		ok, _ := c.wants(now)
 		return ok && c.leader == f.node
 	})
 	if waits && len(polls) > 0 && !slices.ContainsFunc(polls, func(g *fetching) bool { return !g.long }) {
 		g := polls[len(polls)-1]
+		if g.session != nil {
+			g = polls[0] // giving up the other one spares the session
+		}
 		g.recalled = true
 		g.cancel(nil)
 	}
@@ -96,6 +103,7 @@ type fetching struct {
 	req      wire.FetchRequest
 	resp     wire.FetchResponse
 	asked    []asked
+	session  *fetchSession // nil: an ordinary fetch
 	reserved int64
 	long     bool // the broker is not known to have anything for it
 	recalled bool // it was given up, through no fault of anybody
@@ -125,7 +133,7 @@ func (g *fetching) end() {
 
 // moot reports whether nobody wants the answer any more.
 func (g *fetching) moot() bool {
-	return !slices.ContainsFunc(g.asked, func(a asked) bool { return a.cursor.turn == a.turn })
+	return !slices.ContainsFunc(g.asked, func(a asked) bool { return a.cursor.turn == a.turn }) && !g.session.watching()
 }
 
 // asked is a cursor in a request, as it was then.
@@ -168,16 +176,28 @@ func (x *Consumer) plan(g *fetching) (ok bool, wait time.Duration) {
 	if x.closed {
 		return false, 0
 	}
+	x.pruneActive()
+	if g.session = x.sessionFor(g.node); g.session != nil {
+		x.absorbLongPoll(g.node, g.session)
+	}
 	g.asked, wait = x.choose(g.asked[:0], g.node, x.c.now())
-	memory, records := x.o.answerBytes(len(g.asked))
+	results := len(g.asked)
+	// With too much unread, the watched cursors wait like the others.
+	if g.session.watching() && !x.backlogged(g.node) {
+		results += min(len(g.session.watched), wire.MaxSessionResults)
+	}
+	memory, records := x.o.answerBytes(results)
 	g.reserved = min(int64(memory), x.o.BufferBytes)
-	if len(g.asked) == 0 || x.used+g.reserved > x.o.BufferBytes {
-		x.cramped = x.cramped || len(g.asked) > 0
+	if results == 0 || x.used+g.reserved > x.o.BufferBytes {
+		x.cramped = x.cramped || results > 0
 		return false, wait
 	}
 	x.used += g.reserved
 	g.req = wire.FetchRequest{Replica: wire.NoNode, MaxWaitMillis: uint32(x.o.MaxWait / time.Millisecond),
 		MinBytes: uint32(x.o.MinBytes), MaxBytes: uint32(records), Plain: x.o.Plain, ReadCommitted: x.o.ReadCommitted, Partitions: g.req.Partitions[:0]}
+	if g.session != nil {
+		g.session.begin(g)
+	}
 	g.long, g.recalled = true, false
 	for _, a := range g.asked {
 		g.req.Partitions = append(g.req.Partitions, a.cursor.request(x.o.PartitionBytes))
@@ -218,6 +238,9 @@ func (f *fetcher) fetch(g *fetching) (*mem.Buf, error) {
 func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	if g.session != nil {
+		x.landSession(g, err)
+	}
 	if n := len(g.resp.Partitions); err == nil && n != len(g.asked) {
 		err = fmt.Errorf("%w answer: %d results for %d partitions", wire.ErrCorrupt, n, len(g.asked))
 	}
@@ -231,7 +254,8 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 		if c.turn != a.turn {
 			continue // sought or paused since
 		}
-		if c.asking = false; err != nil && g.recalled {
+		x.activate(c)
+		if c.asking, c.watched = false, false; err != nil && g.recalled {
 			x.aim(c) // in a small buffer the other request may be in the way, too
 			continue
 		}
@@ -255,6 +279,8 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 				e = &wire.Error{Code: code, RetryAfter: g.resp.RetryAfter}
 			}
 			x.failed(c, e, r)
+		} else if g.session != nil && c.leader == g.node && r.CaughtUp(x.o.ReadCommitted) {
+			g.session.watch(a)
 		}
 	}
 	for i := range g.resp.Partitions {

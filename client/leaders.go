@@ -66,11 +66,15 @@ func (x *Consumer) redirect(c *cursor, t *topic) {
 	if t == nil || t.id != c.id.Topic || int(c.id.Partition) >= len(t.parts) {
 		if c.err == nil {
 			c.fail(wire.Errorf(wire.CodeTopicRecreated, "topic %q with id %d was deleted", c.topic, c.id.Topic), nil)
+			x.activate(c)
 		}
 		return
 	}
 	x.assignAdded(t)
 	p := t.parts[c.id.Partition]
+	if c.watched && p.leader != c.leader {
+		x.moved(c.forget()) // its entry in the old session goes stale
+	}
 	if p.leader != c.leader || p.epoch > c.current {
 		c.failures, c.rest, c.cause = 0, 0, nil
 		x.conns.clearBackoff(p.leader)
@@ -90,8 +94,7 @@ func (x *Consumer) assignAdded(t *topic) {
 		}
 		c := &cursor{topic: t.name, id: wire.PartitionID{Topic: t.id, Partition: n}, leader: t.parts[n].leader, current: t.parts[n].epoch, end: -1}
 		c.seek(unbounded(0))
-		x.cursors = append(x.cursors, c)
-		x.aim(c)
+		x.insert(c)
 	}
 }
 
@@ -104,6 +107,7 @@ func (x *Consumer) suspect(g *fetching) {
 	}
 	addr, _ := x.c.meta.addr(g.node)
 	cause := x.c.noResponse(cmp.Or(addr, "a fenced broker"))
+	g.session.setOverdue(cause)
 	for _, a := range g.asked {
 		a.cursor.cause = cause
 	}

@@ -98,9 +98,9 @@ func (x *Consumer) room() bool { return len(x.out) < x.o.MaxRecords && !x.open.d
 func (x *Consumer) openNext() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	n := len(x.cursors)
+	n := len(x.active)
 	for i := range n {
-		c := x.cursors[(x.first+i)%n]
+		c := x.active[(x.first+i)%n]
 		if c.paused {
 			continue
 		}
@@ -241,8 +241,8 @@ func (x *Consumer) release() {
 func (x *Consumer) trouble() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	stopped, end := true, ErrEnd
-	for _, c := range x.cursors {
+	stopped, end := len(x.active) == len(x.cursors), ErrEnd
+	for _, c := range x.active {
 		failed := c.err != nil && len(c.chunks) == 0 && !x.reset(c)
 		if failed && !c.told {
 			c.told = true
@@ -253,7 +253,7 @@ func (x *Consumer) trouble() error {
 		}
 		stopped = stopped && c.stopped()
 	}
-	if stopped && len(x.cursors) > 0 {
+	if stopped && len(x.active) > 0 {
 		return end
 	}
 	return nil

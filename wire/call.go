@@ -1,9 +1,11 @@
 package wire
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -66,6 +68,7 @@ type Call struct {
 	reply func([]byte, []FileRange) // of a socketless call
 	files []FileRange               // of the answer, kept here while they are sent
 
+	filter   func(Message)
 	reader   Reader
 	dropped  atomic.Bool // the body
 	answered atomic.Bool
@@ -175,6 +178,45 @@ func (c *Call) Remote() string {
 // Encrypted reports whether the request came by TLS.
 func (c *Call) Encrypted() bool { return c.conn != nil && c.conn.sock.tls != nil }
 
+// Local returns the address that the peer connected to, or nil without a connection.
+func (c *Call) Local() net.Addr {
+	if c.conn == nil {
+		return nil
+	}
+	return c.conn.sock.LocalAddr()
+}
+
+// TLS returns the state of an encrypted connection, otherwise nil.
+func (c *Call) TLS() *tls.ConnectionState {
+	if !c.Encrypted() {
+		return nil
+	}
+	state := c.conn.sock.tls.tls.ConnectionState()
+	return &state
+}
+
+// Identified completes the connection's handshake; see Server.Greet. Call it
+// before answering.
+func (c *Call) Identified() {
+	if c.conn != nil {
+		c.conn.server.identified(c.conn)
+	}
+}
+
+// Closer returns a function that ends the connection at once. It stays valid
+// after the call is answered.
+func (c *Call) Closer() func() {
+	conn := c.conn
+	return func() {
+		if conn != nil {
+			conn.cut(nil)
+		}
+	}
+}
+
+// FilterReply lets f edit the response message before it is encoded.
+func (c *Call) FilterReply(f func(Message)) { c.filter = f }
+
 // Cancelled is closed when the connection has ended, so that nobody waits for
 // the answer. It must be given nevertheless.
 func (c *Call) Cancelled() <-chan struct{} {
@@ -240,6 +282,9 @@ func (c *Call) ReplyFilled(m Message, n int, f Filler) bool {
 // encode returns a response that holds m, and has room for n bytes more if a
 // response like those of late has.
 func (c *Call) encode(m Message, n int) *mem.Buf {
+	if c.filter != nil {
+		c.filter(m)
+	}
 	if c.conn == nil {
 		b := socketless.Get(replyBuf)
 		b.B = m.AppendTo(b.B[:responseLen], c.Version)

@@ -19,7 +19,17 @@ type FetchRequest struct {
 	// ReadCommitted, from version 1, stops at the last stable offset and asks for
 	// the aborted transactions in what is returned.
 	ReadCommitted bool
+
+	// Session, from version 1, numbers the requests of the connection's fetch
+	// session: 1 starts a new one, and 0 is a fetch outside it. The broker keeps
+	// the position of each result that is CaughtUp, so later requests need not
+	// name it. When such a partition changes, its result follows those for the
+	// request's own partitions. After any error, start a new session.
+	Session uint32
 }
+
+// MaxSessionResults bounds the results that a session adds to one response.
+const MaxSessionResults = 256
 
 // A FetchPartition is the position of the reader in one partition.
 type FetchPartition struct {
@@ -35,6 +45,7 @@ type FetchPartition struct {
 // the wire the small fields of all of them come first, then the ranges.
 type FetchResponse struct {
 	Partitions []FetchResult
+	Session    bool // from version 1: the request was served in a session
 
 	RetryAfter time.Duration // of results that are refusals; from the frame's header
 }
@@ -65,6 +76,11 @@ type FetchResult struct {
 	Aborted []AbortedTxn // with ReadCommitted: those that overlap the range, ascending by Last
 }
 
+// CaughtUp reports whether r has no records because none is left to read.
+func (r *FetchResult) CaughtUp(readCommitted bool) bool {
+	return r.Code == CodeOK && r.Bytes == 0 && (r.Next >= r.Committed || readCommitted && r.Next >= r.Stable)
+}
+
 func (*FetchRequest) API() API { return APIFetch }
 
 func (m *FetchRequest) AppendTo(dst []byte, v Version) []byte {
@@ -74,7 +90,7 @@ func (m *FetchRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append32(dst, m.MaxBytes)
 	dst = AppendBool(dst, m.Plain)
 	if v >= 1 {
-		dst = AppendBool(dst, m.ReadCommitted)
+		dst = Append32(AppendBool(dst, m.ReadCommitted), m.Session)
 	}
 	return appendSlice(dst, m.Partitions)
 }
@@ -86,6 +102,9 @@ func (m *FetchRequest) Decode(r *Reader, v Version) {
 	m.MaxBytes = r.U32()
 	m.Plain = r.Bool()
 	m.ReadCommitted = v >= 1 && r.Bool()
+	if m.Session = 0; v >= 1 {
+		m.Session = r.U32()
+	}
 	m.Partitions = readSlice(r, m.Partitions)
 }
 
@@ -117,6 +136,9 @@ func (m *FetchResponse) AppendTo(dst []byte, v Version) []byte {
 		p := &m.Partitions[i]
 		dst = appendSlice(Append64(dst, p.Stable), p.Aborted)
 	}
+	if v >= 1 {
+		dst = AppendBool(dst, m.Session)
+	}
 	announced, carried := 0, 0
 	for i := range m.Partitions {
 		p := &m.Partitions[i]
@@ -135,6 +157,7 @@ func (m *FetchResponse) Decode(r *Reader, v Version) {
 		p := &m.Partitions[i]
 		p.Stable, p.Aborted = Offset(r.I64()), readSlice(r, p.Aborted)
 	}
+	m.Session = v >= 1 && r.Bool()
 	for i := range m.Partitions {
 		if p := &m.Partitions[i]; p.Bytes > 0 {
 			p.Data = r.Raw(int(p.Bytes))

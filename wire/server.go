@@ -52,6 +52,13 @@ type Server struct {
 	// Session makes what the calls of a new connection carry, see Call.Session;
 	// owner is what its listener was served for. Default: nothing.
 	Session func(owner any) any
+	// Greet, if set, sees a connection's first Hello; an error ends the
+	// connection. The limits on connections that have not said Hello then apply
+	// until Identified is called for any of its calls.
+	Greet func(hello *Call) error
+	// Closed receives the session of each connection that has ended. No further
+	// call begins on it, but some may be unanswered.
+	Closed func(session any)
 	// Refused hears of each refusal the server makes by itself. It must only
 	// note it.
 	Refused func(l Limit, remote string)
@@ -385,11 +392,13 @@ func (s *Server) refused(l Limit, remote string) {
 	}
 }
 
-// identified counts c as one that has said Hello.
+// identified stops counting c among the unidentified connections.
 func (s *Server) identified(c *serverConn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.unknown.leave(c.source, s.MaxUnidentifiedSource)
+	if !c.identified.Swap(true) {
+		s.unknown.leave(c.source, s.MaxUnidentifiedSource)
+	}
 }
 
 // descriptor returns the number of a connection's descriptor, -1 if it has none.
@@ -408,7 +417,7 @@ func descriptor(nc net.Conn) int {
 func (s *Server) closed(c *serverConn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !c.greeted {
+	if !c.identified.Swap(true) {
 		s.unknown.leave(c.source, s.MaxUnidentifiedSource)
 	}
 	delete(s.conns, c)

@@ -48,15 +48,17 @@ type serverConn struct {
 	source  netip.Addr
 	session any // the handler's, for all its calls
 
-	inFlight atomic.Int32 // calls whose answer has not been sent
-	waiting  atomic.Bool  // the reader waits for inFlight to fall
-	fell     sync.Cond    // on out.mu
-	draining bool         // guarded by out.mu
-	closed   bool         // guarded by out.mu
+	identified atomic.Bool  // the handshake, with any login, is complete
+	inFlight   atomic.Int32 // calls whose answer has not been sent
+	waiting    atomic.Bool  // the reader waits for inFlight to fall
+	fell       sync.Cond    // on out.mu
+	draining   bool         // guarded by out.mu
+	closed     bool         // guarded by out.mu
 
 	// The fields below belong to the reader.
 	in       frameReader
-	greeted  bool
+	sawHello bool
+	greeted  bool // the reader has seen identified
 	holding  bool // the outbox's turn
 	resting  bool // the deadline is that of a long silence
 	rested   bool // it has been so before
@@ -135,6 +137,9 @@ func (c *serverConn) serve(err error) {
 	c.cut(err)
 	c.in.drop()
 	c.discharge(int64(c.charged))
+	if s.Closed != nil {
+		s.Closed(c.session)
+	}
 	s.closed(c)
 }
 
@@ -203,6 +208,7 @@ const answerEvery = 48 << 10
 // step serves or refuses the frame at the front; more is false when it needs
 // bytes that have not arrived.
 func (c *serverConn) step() (need int, more bool, err error) {
+	c.promote()
 	n, known, err := c.in.frameLen(requestLen-sizeLen, c.maxFrame())
 	if err != nil {
 		return 0, false, c.notFrame(err)
@@ -309,7 +315,7 @@ func (c *serverConn) answer(call *Call) (err error) {
 		call.unref()
 	}()
 	switch err := checkVersion(call.API, call.Version); {
-	case !c.greeted && call.API != APIHello:
+	case !c.sawHello && call.API != APIHello:
 		call.ReplyError(Errorf(CodeHelloRequired, "the first request must be Hello, not %v", call.API))
 		return errNoHello
 	case err != nil:
@@ -350,13 +356,28 @@ func (c *serverConn) hello(call *Call) error {
 		call.ReplyError(err)
 		return errNoHello
 	}
+	if greet := c.server.Greet; greet == nil {
+		call.Identified()
+	} else if !c.sawHello {
+		if err := greet(call); err != nil {
+			call.ReplyError(err)
+			return errNoHello
+		}
+	}
+	c.sawHello = true
 	r := c.server.helloResponse()
 	call.Reply(&r)
-	if !c.greeted {
-		c.server.identified(c)
+	return nil
+}
+
+// promote lifts the limits of the handshake if it has just been completed, and
+// reports whether it did.
+func (c *serverConn) promote() bool {
+	if c.greeted || !c.identified.Load() {
+		return false
 	}
 	c.greeted, c.deadline = true, time.Time{}
-	return nil
+	return true
 }
 
 // holdOff sends what is ready and reads nothing for as long as a call asked for.
@@ -477,6 +498,8 @@ func (c *serverConn) waited(err error) error {
 	case c.isDraining():
 		c.starved = true
 		return errDraining
+	case c.promote():
+		return nil // the deadline was that of the handshake
 	case c.greeted && c.framed == 0 && c.inFlight.Load() > 0:
 		return nil // not idle: its calls take long
 	}

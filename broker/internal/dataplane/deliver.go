@@ -17,7 +17,7 @@ const (
 
 // deliver completes the fetch with the located spans.
 func (f *Fetch) deliver() {
-	if f.Inline != nil && f.total <= MaxInlineBytes && (f.Form == Files || f.total == 0) && f.Inline(int(f.total)) {
+	if f.Inline != nil && f.total <= MaxInlineBytes && (f.Form == Files && !f.Legacy || f.total == 0) && f.Inline(int(f.total)) {
 		return
 	}
 	for i := range f.spans {
@@ -48,7 +48,7 @@ func (f *Fetch) Fill(p []byte) bool {
 		}
 		p = p[s.Len:]
 	}
-	f.account()
+	f.commit()
 	return true
 }
 
@@ -93,6 +93,8 @@ func (f *Fetch) verifySpans() bool {
 // convert completes the fetch with verified spans in the requested form.
 func (f *Fetch) convert() {
 	switch {
+	case f.Form == Files && f.Legacy && f.total > 0:
+		f.continueOn(f.plane.cpu, nonBlocking, f.convertForLegacy)
 	case f.Form == Files || f.total == 0:
 		for i := range f.spans {
 			f.files = append(f.files, f.spans[i].FileRange)
@@ -108,8 +110,11 @@ func (f *Fetch) convert() {
 	}
 }
 
-// account charges the response to the quotas and records its metrics.
-func (f *Fetch) account() {
+// commit applies a response that is now certain to the session, quotas and metrics.
+func (f *Fetch) commit() {
+	if f.session != nil {
+		f.session.detach(f)
+	}
 	if len(f.spans) == 0 {
 		return
 	}

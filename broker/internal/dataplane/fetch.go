@@ -34,6 +34,7 @@ type Fetch struct {
 	MaxWait       time.Duration
 	ReadCommitted bool
 	Form          Form
+	Legacy        bool            // the client predates the Kafka codecs; Form may then turn Plain
 	Cancelled     <-chan struct{} // closed if the client has gone; may be nil
 
 	Timed   bool   // the request is sampled for latency metrics
@@ -47,10 +48,12 @@ type Fetch struct {
 	Results    []wire.FetchResult // one per position
 	RetryAfter time.Duration      // the longest wait that a refused partition asks for
 
-	plane    *Plane
-	deadline time.Duration
-	finished bool
-	allowed  blocking // what the current goroutine may wait for
+	plane        *Plane
+	deadline     time.Duration
+	finished     bool
+	allowed      blocking // what the current goroutine may wait for
+	session      *Session // appends to Positions,
+	maxPositions int      // up to this length
 	located
 	delay
 	files  []wire.FileRange
@@ -78,13 +81,17 @@ func (d *Plane) Fetch(f *Fetch) {
 // serve locates batches, then delivers them or waits for more.
 func (f *Fetch) serve() {
 	now := f.plane.Now()
+	mayWait := len(f.Positions) > 0
+	if f.session != nil {
+		mayWait = f.session.collect(f)
+	}
 	f.locate(now)
 	switch {
 	case f.needs > f.allowed:
 		f.continueOn(f.queue, f.needs, f.serve)
-	case f.overQuota():
+	case f.session == nil && f.overQuota():
 		f.finish(f.lastErr) // unlike a result's code, the error names the quota
-	case f.urgent || f.total >= f.MinBytes || f.deadline <= now.Mono || len(f.Positions) == 0 || f.cancelled():
+	case f.urgent || f.total >= f.MinBytes || f.deadline <= now.Mono || !mayWait || f.cancelled():
 		f.deliver()
 	default:
 		f.wait(now)
@@ -120,9 +127,11 @@ func (f *Fetch) refuse(err error) {
 
 func (f *Fetch) finish(err error) {
 	if err == nil {
-		f.account()
+		f.commit()
 		f.dropSpans()
 	} else {
+		f.session.Close()
+		f.session = nil
 		f.Release()
 	}
 	f.finished = true

@@ -149,6 +149,9 @@ func checkPosition(q *wire.FetchPartition, r *wire.FetchResult, v *repl.View) er
 	if q.Offset < v.Start || q.Offset > v.End {
 		return wire.CodeOutOfRange
 	}
+	if q.Offset > v.Committed && !v.Ready() {
+		return wire.CodeOffsetNotAvailable
+	}
 	return nil
 }
 

@@ -55,6 +55,10 @@ func (d *Plane) findOffset(q wire.OffsetQuery, readCommitted bool, r *wire.Offse
 	if err := checkEpoch(q.Epoch, v.Epoch); err != nil {
 		return err
 	}
+	// A new leader's high watermark may be below one that clients have seen.
+	if q.Kind != wire.Earliest && v.Err == nil && !v.Ready() {
+		return wire.CodeOffsetNotAvailable
+	}
 	switch bound := readBound(v, readCommitted); q.Kind {
 	case wire.Earliest:
 		r.Offset = v.Start

@@ -44,11 +44,13 @@ type Plane struct {
 	// Remote serves offsets that are no longer on the local disk.
 	Remote Remote
 
-	cpu      *work.Queue
-	disks    map[*storage.Dir]*disk
-	shards   []shard
-	verify   mem.Latency
-	delivery deliveryTimes
+	cpu        *work.Queue
+	validators *work.Queue
+	watches    *mem.Budget // of all fetch sessions
+	disks      map[*storage.Dir]*disk
+	shards     []shard
+	verify     mem.Latency
+	delivery   deliveryTimes
 }
 
 // Remote is the read side of tiered storage. The zero value holds nothing.
@@ -93,6 +95,8 @@ func New(c Config) *Plane {
 		s.woken, s.wheel = c.Work.NewQueue("a fetch", 1, c.MaxDelayed), c.Work.NewWheel()
 	}
 	d.cpu = c.Work.NewQueue("a worker", c.Parallelism, maxJobs)
+	d.validators = c.Work.NewQueue("a validator", c.Parallelism, maxValidations)
+	d.watches = mem.NewBudget(maxWatches)
 	for _, dir := range c.Dirs {
 		d.disks[dir] = &disk{c.Work.NewDetachedQueue("a disk read", c.IOWorkers, maxJobs), newThrottle(c.CatchUpRate)}
 	}

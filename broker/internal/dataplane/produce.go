@@ -44,21 +44,24 @@ type Produce struct {
 
 	Results []wire.ProduceResult // one per batch
 
-	plane   *Plane
-	shard   *shard
-	began   mem.Now
-	entries []*entry     // admitted batches; spare ones lie beyond the length
-	writes  []repl.Write // parallel to entries
-	charged int64        // bytes taken from the memory budget
-	pending atomic.Int32 // unfinished writes, plus one while they are dispatched
-	next    *Produce     // in Stream
-	ready   bool         // in Stream
+	plane      *Plane
+	shard      *shard
+	began      mem.Now
+	entries    []*entry     // admitted batches; spare ones lie beyond the length
+	writes     []repl.Write // parallel to entries
+	charged    int64        // bytes taken from the memory budget
+	pending    atomic.Int32 // unfinished writes, plus one while they are dispatched
+	decoder    wire.Decoder
+	onValidate func()   // bound once
+	next       *Produce // in Stream
+	ready      bool     // in Stream
 }
 
 // An entry is one admitted batch.
 type entry struct {
 	request        *Produce
-	index          int // in Batches and Results
+	index          int  // in Batches and Results
+	unchecked      bool // its compressed records await validation
 	partition      *repl.Partition
 	fence          routingFence
 	bytes, records int64                         // the batch may be freed before its ack
@@ -88,13 +91,16 @@ func (d *Plane) Produce(p *Produce) {
 		p.complete(errMemory)
 		return
 	}
-	if p.Stream.idle() {
+	if p.Stream.idle() && !p.needsWorker() {
 		p.dispatch(p.Defer)
 		return
 	}
 	p.retain()
+	if p.Stream == nil {
+		p.Stream = new(Stream)
+	}
 	p.Stream.add(p)
-	p.Stream.release(p)
+	p.validateLater()
 }
 
 // admit adds an entry for batch i, or returns a definite error.
@@ -128,19 +134,9 @@ func (p *Produce) admit(image *coord.Image, i int) error {
 	e := p.addEntry()
 	e.fence = fence
 	e.index, e.partition, e.bytes, e.records = i, partition, int64(len(batch)), int64(batch.Count())
+	e.unchecked = p.validates(topic) && compressed(batch)
 	p.charged += e.bytes
 	return nil
-}
-
-// verify checks the header and CRCs of a batch. topic is nil if it is unknown.
-func (p *Produce) verify(batch wire.Batch, topic *coord.Topic) error {
-	switch {
-	case p.Validated:
-		return nil
-	case topic == nil:
-		return batch.VerifyProduce(wire.BatchLimits{MaxBatch: wire.MaxBatchBytes})
-	}
-	return batch.VerifyProduce(wire.BatchLimits{MaxBatch: int(topic.Config.MaxBatchBytes), MaxRecords: wire.DefaultMaxRecords})
 }
 
 func (p *Produce) addEntry() *entry {

@@ -1,0 +1,89 @@
+package dataplane
+
+import (
+	"slices"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// maxValidations bounds the produce requests that wait for a validator.
+	maxValidations = 1 << 14
+	// validateSlice is how many decompressed bytes a request gets before it
+	// goes to the back of the queue.
+	validateSlice = 16 << 20
+)
+
+// verify checks a batch, except for compressed records, which are left to a
+// worker. topic is nil if it is unknown.
+func (p *Produce) verify(batch wire.Batch, topic *coord.Topic) error {
+	switch {
+	case p.Validated:
+		return nil
+	case topic == nil:
+		return batch.VerifyProduce(wire.BatchLimits{MaxBatch: wire.MaxBatchBytes})
+	}
+	err := batch.VerifyProduce(wire.BatchLimits{MaxBatch: int(topic.Config.MaxBatchBytes), MaxRecords: wire.DefaultMaxRecords})
+	if err == nil && p.validates(topic) && !compressed(batch) {
+		err = batch.Validate(&p.decoder)
+	}
+	return err
+}
+
+func (p *Produce) validates(t *coord.Topic) bool {
+	return !p.Validated && t.Config.Validate == coord.ValidateRecords
+}
+
+func compressed(b wire.Batch) bool { return b.Codec() != wire.None }
+
+func (p *Produce) needsWorker() bool {
+	return slices.ContainsFunc(p.entries, func(e *entry) bool { return e.unchecked })
+}
+
+// validateLater releases p in its stream once its compressed batches are checked.
+func (p *Produce) validateLater() {
+	if p.onValidate == nil {
+		p.onValidate = p.validate
+	}
+	switch {
+	case !p.needsWorker():
+	case p.plane.validators.Submit(p.onValidate, nil):
+		return
+	default:
+		p.rejectAll(errBusy)
+	}
+	p.Stream.release(p)
+}
+
+// validate runs on a worker.
+func (p *Produce) validate() {
+	if !p.plane.Work.Guard("record validation", p.validateSome) {
+		p.rejectAll(ErrPanic)
+	}
+	p.validateLater()
+}
+
+func (p *Produce) validateSome() {
+	defer p.decoder.Release()
+	for i, bytes := 0, 0; i < len(p.entries) && bytes < validateSlice; i++ {
+		e := p.entries[i]
+		if !e.unchecked {
+			continue
+		}
+		batch := p.Batches[e.index]
+		e.unchecked, bytes = false, bytes+batch.RecordsLength()
+		if err := batch.Validate(&p.decoder); err != nil {
+			p.reject(e.index, err)
+			p.entries = slices.Delete(p.entries, i, i+1)
+			i--
+		}
+	}
+}
+
+func (p *Produce) rejectAll(err error) {
+	for _, e := range p.entries {
+		p.reject(e.index, err)
+	}
+	p.entries = nil
+}
