@@ -100,6 +100,7 @@ func (b *Broker) advertiseConfigured() {
 	c := &b.config
 	b.advertise(coord.ListenerClient, cmp.Or(c.Advertise, c.Listen))
 	b.advertise(coord.ListenerTLS, cmp.Or(c.TLSAdvertise, c.TLSListen))
+	b.advertise(coord.ListenerKafka, cmp.Or(c.KafkaAdvertise, c.KafkaListen))
 	b.advertise(coord.ListenerHTTP, c.HTTP)
 	b.advertise(coord.ListenerPeer, cmp.Or(c.PeerAdvertise, c.listedAddr(c.Node), c.PeerListen))
 	b.advertise(coord.ListenerReplica, cmp.Or(c.ReplicaAdvertise, c.ReplicaListen))

@@ -63,6 +63,12 @@ type Config struct {
 	LockMemory       bool   // lock the executable in memory
 	LogLevel         string // debug, info, warn or error
 
+	KafkaListen     string // host:port for Kafka clients; empty: none
+	KafkaAdvertise  string // address given to them; empty: derived from KafkaListen
+	KafkaTLS        bool   // KafkaListen uses TLSCert, TLSKey and TLSClientCA
+	KafkaAutoCreate bool   // their metadata requests may create topics
+	KafkaPartitions int    // of a topic that they create without a count; 0: 1
+
 	// From says where settings come from, by key: the line of a file, a
 	// variable, a flag. Those that are missing are as the code that made the
 	// Config left them.
@@ -73,29 +79,30 @@ type Config struct {
 // It listens on loopback only, since logins are off.
 func DefaultConfig() Config {
 	return Config{
-		DataDirs:       []string{"teralog-data"},
-		Listen:         "127.0.0.1:7400",
-		HTTPRecords:    "local",
-		Node:           1,
-		MaxConnections: 20_000,
-		AcceptRate:     5_000,
-		Memory:         512 << 20,
-		ConnMemory:     64 << 20,
-		IdleTimeout:    10 * time.Minute,
-		GroupRetention: 30 * 24 * time.Hour,
-		DrainTimeout:   30 * time.Second,
-		Reserve:        64 << 20,
-		Flushers:       8,
-		FlushSlow:      time.Second,
-		FlushLost:      30 * time.Second,
-		DiskSlow:       5 * time.Second,
-		Disk:           Marks{Warn: 85, Refuse: 92, Protect: 97},
-		DirtyLimit:     2 << 30,
-		CatchUpRate:    512 << 20,
-		ScrubRate:      16 << 20,
-		ScrubEvery:     24 * time.Hour,
-		ReadWorkers:    defaultReadWorkers,
-		LogLevel:       "info",
+		DataDirs:        []string{"teralog-data"},
+		Listen:          "127.0.0.1:7400",
+		HTTPRecords:     "local",
+		Node:            1,
+		MaxConnections:  20_000,
+		AcceptRate:      5_000,
+		Memory:          512 << 20,
+		ConnMemory:      64 << 20,
+		IdleTimeout:     10 * time.Minute,
+		GroupRetention:  30 * 24 * time.Hour,
+		DrainTimeout:    30 * time.Second,
+		Reserve:         64 << 20,
+		Flushers:        8,
+		FlushSlow:       time.Second,
+		FlushLost:       30 * time.Second,
+		DiskSlow:        5 * time.Second,
+		Disk:            Marks{Warn: 85, Refuse: 92, Protect: 97},
+		DirtyLimit:      2 << 30,
+		CatchUpRate:     512 << 20,
+		ScrubRate:       16 << 20,
+		ScrubEvery:      24 * time.Hour,
+		ReadWorkers:     defaultReadWorkers,
+		KafkaPartitions: 1,
+		LogLevel:        "info",
 	}
 }
 
@@ -136,7 +143,11 @@ func (c *Config) checkListeners() error {
 		return fmt.Errorf("peer-ca without peers: a single broker has no peer connections")
 	case c.TLSListen+c.PeerCA != "" && (c.TLSCert == "" || c.TLSKey == ""):
 		return fmt.Errorf("tls-listen and peer-ca need tls-cert and tls-key")
-	case c.TLSListen == "" && c.TLSClientCA+c.TLSAdvertise != "", c.TLSListen+c.PeerCA == "" && c.TLSCert+c.TLSKey != "":
+	case c.KafkaListen == "" && (c.KafkaTLS || c.KafkaAdvertise != ""):
+		return fmt.Errorf("kafka-tls and kafka-advertise require kafka-listen")
+	case c.KafkaTLS && (c.TLSCert == "" || c.TLSKey == ""):
+		return fmt.Errorf("kafka-tls requires tls-cert and tls-key")
+	case c.TLSListen == "" && (c.TLSAdvertise != "" || c.TLSClientCA != "" && !c.KafkaTLS), !c.KafkaTLS && c.TLSListen+c.PeerCA == "" && c.TLSCert+c.TLSKey != "":
 		return fmt.Errorf("TLS settings without tls-listen: nothing would be encrypted")
 	}
 	return nil

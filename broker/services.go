@@ -28,6 +28,7 @@ func serviceTable() []func(*Broker) (service, error) {
 		(*Broker).adminService,
 		(*Broker).metricsService,
 		(*Broker).consoleService,
+		(*Broker).kafkaService, // last
 	}
 }
 
@@ -42,7 +43,7 @@ type features struct {
 }
 
 // A service connects one feature to the broker. Every field is optional. Only
-// routes, run and close may block.
+// routes, run, drain and close may block.
 type service struct {
 	calls   map[wire.API]func(*wire.Call) // handlers on the client listeners
 	peer    map[wire.API]func(*wire.Call) // handlers on the peer listener

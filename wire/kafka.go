@@ -122,13 +122,16 @@ func (b Batch) replaceKafkaHeader(id PartitionID) fault {
 // AppendKafkaHeader appends the header that makes the records of b a Kafka
 // record batch. It reads only the header of b, which dst must not overlap.
 func (b Batch) AppendKafkaHeader(dst []byte) []byte {
-	attr, maxTime, size := b.Attributes(), b.MaxTime(), uint32(b.Len()-HeaderSize)
+	attr, baseTime, maxTime, size := b.Attributes(), b.BaseTime(), b.MaxTime(), uint32(b.Len()-HeaderSize)
 	producer, epoch, sequence := b.Producer()
 	if b.Codec() == Xerial {
 		attr = attr&^codecMask | uint16(Snappy)
 	}
 	if b.AppendTimeType() {
 		maxTime = b.AppendTime()
+	}
+	if b.Count() == 0 { // compaction uses these fields for other things
+		baseTime, maxTime = -1, -1
 	}
 	if b.Control() {
 		sequence = -1
@@ -140,7 +143,7 @@ func (b Batch) AppendKafkaHeader(dst []byte) []byte {
 	dst = append(dst, kafkaFormat, 0, 0, 0, 0)
 	dst = be.AppendUint16(dst, attr&(codecMask|attrAppendTime|attrTransaction|attrControl))
 	dst = be.AppendUint32(dst, uint32(b.LastOffsetDelta()))
-	dst = be.AppendUint64(dst, uint64(b.BaseTime()))
+	dst = be.AppendUint64(dst, uint64(baseTime))
 	dst = be.AppendUint64(dst, uint64(maxTime))
 	dst = be.AppendUint64(dst, uint64(producer))
 	dst = be.AppendUint16(dst, uint16(epoch))

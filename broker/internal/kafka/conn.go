@@ -1,0 +1,223 @@
+package kafka
+
+import (
+	"bufio"
+	"crypto/tls"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net"
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	maxFrameBytes = 32 << 20
+	maxPipelined  = 64               // unanswered produce requests of a connection
+	ioTimeout     = 30 * time.Second // for a handshake, the rest of a frame, or a response
+
+	// headerGrowth is how much longer our batch header is than Kafka's.
+	headerGrowth = wire.HeaderSize - wire.KafkaHeaderSize
+)
+
+// A conn is one client connection. It belongs to the goroutine that reads
+// requests, which lends the encoder and the socket's write side to
+// respondToProduces while produce requests are unanswered.
+type conn struct {
+	*Server
+	socket  net.Conn
+	reader  *bufio.Reader
+	files   *fileSender // nil: no sendfile
+	caller  *admission.Caller
+	encoder protocol.Encoder
+
+	// The request being served.
+	frame     *mem.Buf // begins with headerGrowth spare bytes
+	charged   int64    // to Memory
+	header    protocol.Header
+	body      []byte
+	confirmed bool // it has passed a metadata barrier, or tried to
+	staleErr  error
+
+	produces      chan *produce
+	unanswered    sync.WaitGroup
+	inFlightBytes atomic.Int64 // 0 once every produce request is answered
+	stream        dataplane.Stream
+	sequences     firstSequences
+}
+
+func (s *Server) newConn(socket net.Conn) (*conn, error) {
+	secure, encrypted := socket.(*tls.Conn)
+	if encrypted {
+		socket.SetDeadline(time.Now().Add(ioTimeout))
+		if err := secure.HandshakeContext(s.draining); err == io.EOF {
+			return nil, err
+		} else if err != nil {
+			return nil, fmt.Errorf("%w: TLS handshake: %w", errProtocol, err)
+		}
+	}
+	if err := s.Image().Require(coord.Level2, "the Kafka listener"); err != nil {
+		return nil, fmt.Errorf("%w: %w", errProtocol, err)
+	}
+	return &conn{
+		Server: s, socket: socket, reader: bufio.NewReader(socket), files: newFileSender(socket),
+		caller:   s.Admission.NewCaller(admission.DefaultTenant, socket.RemoteAddr().String(), encrypted),
+		produces: make(chan *produce, maxPipelined),
+	}, nil
+}
+
+// serveRequest reads and serves one request. An error ends the connection.
+func (c *conn) serveRequest() (err error) {
+	defer c.releaseFrame()
+	defer func() {
+		if p := recover(); p != nil {
+			c.Log.Error("a Kafka request panicked", "panic", p, "stack", string(debug.Stack()))
+			err = dataplane.ErrPanic
+		}
+	}()
+	frame, err := c.readFrame(maxFrameBytes)
+	if err != nil {
+		return err
+	}
+	if c.header, c.body, err = protocol.ParseHeader(frame); err != nil {
+		return fmt.Errorf("%w: request header: %w", errProtocol, err)
+	}
+	key := c.header.Key
+	if key != protocol.Produce || c.inFlightBytes.Load() >= c.MaxInFlightBytes {
+		c.unanswered.Wait()
+	}
+	r := c.routes[key]
+	if r == nil || !c.header.Supported() {
+		return c.unsupported()
+	}
+	r.requests.Add(1)
+	if err := c.admit(len(frame), key == protocol.Produce || key == protocol.Fetch); err != nil {
+		return err
+	}
+	c.confirmed = false
+	return r.serve(c)
+}
+
+// unsupported does what Kafka does: only ApiVersions has a response that every
+// client can read, in version 0. Anything else closes the connection.
+func (c *conn) unsupported() error {
+	h := c.header
+	if h.Key != protocol.APIVersions {
+		return fmt.Errorf("%w: API key %d version %d of client %.64q is not supported", errProtocol, h.Key, h.Version, h.ClientID)
+	}
+	resp := c.apiVersions(nil)
+	resp.Code, h.Version = protocol.UnsupportedVersion, 0
+	return c.respond(h, resp)
+}
+
+// admit delays a request until its quotas allow it. Kafka clients expect to be
+// slowed down, not refused.
+func (c *conn) admit(bytes int, bulk bool) error {
+	for {
+		err := c.Admission.Admit(c.caller, bytes, bulk)
+		if err == nil {
+			return nil
+		}
+		c.Admission.Refused(c.caller, err)
+		if !c.pause(max(admission.RetryAfter(err), time.Millisecond)) {
+			return err
+		}
+	}
+}
+
+// readFrame returns the next frame, which is valid until releaseFrame.
+func (c *conn) readFrame(maxBytes int64) ([]byte, error) {
+	if err := c.readWithin(c.IdleTimeout); err != nil {
+		return nil, err
+	}
+	prefix, err := c.reader.Peek(4)
+	if err != nil {
+		return nil, err
+	}
+	size := int64(binary.BigEndian.Uint32(prefix))
+	c.reader.Discard(4)
+	if limit := min(maxBytes, c.Memory.Max()/2); size > limit {
+		return nil, fmt.Errorf("%w: a request of %d bytes exceeds the limit of %d; the client may expect TLS or another protocol", errProtocol, size, limit)
+	}
+	if err := c.charge(size); err != nil {
+		return nil, err
+	}
+	if int(size) > c.reader.Buffered() {
+		if err := c.readWithin(ioTimeout); err != nil {
+			return nil, err
+		}
+	}
+	c.frame = c.buffers.Get(headerGrowth + int(size))
+	frame := c.frame.B[headerGrowth:]
+	_, err = io.ReadFull(c.reader, frame)
+	return frame, err
+}
+
+// readWithin sets the read deadline; 0 means none. It checks for shutdown last,
+// since it may just have replaced the deadline that shutdown set.
+func (c *conn) readWithin(d time.Duration) error {
+	var deadline time.Time
+	if d > 0 {
+		deadline = time.Now().Add(d)
+	}
+	c.socket.SetReadDeadline(deadline)
+	return c.draining.Err()
+}
+
+var errMemory error = &wire.Error{Code: wire.CodeBusy, Message: "no memory for the request", RetryAfter: 20 * time.Millisecond, Limit: wire.LimitMemory}
+
+// charge waits until the memory budget has space for a frame.
+func (c *conn) charge(bytes int64) error {
+	for waited, step := time.Duration(0), admission.RetryAfter(errMemory); !c.tryCharge(bytes); waited += step {
+		if waited > ioTimeout || !c.pause(step) {
+			return errMemory
+		}
+	}
+	return nil
+}
+
+// tryCharge takes bytes from the memory budget until the request ends.
+func (c *conn) tryCharge(bytes int64) bool {
+	if !c.Memory.TryTake(bytes) {
+		c.Admission.Refused(c.caller, errMemory)
+		return false
+	}
+	c.charged += bytes
+	return true
+}
+
+func (c *conn) releaseFrame() {
+	if c.frame != nil {
+		c.frame.Release()
+	}
+	c.Memory.Give(c.charged)
+	c.frame, c.body, c.charged = nil, nil, 0
+}
+
+func (c *conn) decode(req any) error {
+	if err := protocol.Decode(c.body, req, c.header.Format()); err != nil {
+		return fmt.Errorf("%w: %s version %d: %w", errProtocol, protocol.APIs[c.header.Key].Name, c.header.Version, err)
+	}
+	return nil
+}
+
+// respond sends a response. records fill its Spliced fields, in order.
+func (c *conn) respond(h protocol.Header, resp any, records ...*recordSet) error {
+	const maxKeptBytes = 64 << 10
+	c.encoder.Response(h, resp)
+	c.socket.SetWriteDeadline(time.Now().Add(ioTimeout))
+	err := c.send(records)
+	if cap(c.encoder.Bytes) > maxKeptBytes {
+		c.encoder = protocol.Encoder{}
+	}
+	return err
+}

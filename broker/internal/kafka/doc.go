@@ -1,0 +1,8 @@
+// Package kafka serves Kafka's protocol over the broker's partitions and
+// coordinators. It translates and decides nothing: a handler decodes, calls
+// what the native listener calls, and encodes.
+//
+// Kafka requires responses in request order. A connection's goroutine therefore
+// handles one request at a time and waits for its result. Only produce requests
+// overlap, so that a producer does not pay a replication round trip for each.
+package kafka

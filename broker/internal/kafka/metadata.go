@@ -1,0 +1,140 @@
+package kafka
+
+import (
+	"encoding/base64"
+	"errors"
+	"math"
+	"net"
+	"strconv"
+
+	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// noOperations says that a response does not list authorized operations.
+const noOperations = math.MinInt32
+
+func (c *conn) clusterID() string { return base64.RawURLEncoding.EncodeToString(c.Cluster[:]) }
+
+// endpoint returns the Kafka listener of a broker, if it is live and has one.
+func endpoint(b *coord.Broker) (protocol.Broker, bool) {
+	if b == nil || b.Fenced {
+		return protocol.Broker{}, false
+	}
+	host, port, _ := net.SplitHostPort(b.Addr(coord.ListenerKafka))
+	n, err := strconv.ParseUint(port, 10, 16)
+	return protocol.Broker{Node: int32(b.Node), Host: host, Port: int32(n), Rack: b.Rack}, err == nil
+}
+
+// brokers lists the live brokers. Any of them takes admin requests, so the first
+// is named as the controller.
+func brokers(image *coord.Image) (all []protocol.Broker, controller int32) {
+	for _, b := range image.Brokers() {
+		if e, ok := endpoint(b); ok {
+			all = append(all, e)
+		}
+	}
+	if len(all) == 0 {
+		return nil, -1
+	}
+	return all, all[0].Node
+}
+
+func (c *conn) describeCluster(*protocol.DescribeClusterRequest) *protocol.DescribeClusterResponse {
+	all, controller := brokers(c.Image())
+	resp := &protocol.DescribeClusterResponse{ClusterID: c.clusterID(), Controller: controller, Operations: noOperations}
+	for _, b := range all {
+		resp.Brokers = append(resp.Brokers, protocol.ClusterBroker(b))
+	}
+	return resp
+}
+
+func (c *conn) metadata(req *protocol.MetadataRequest) *protocol.MetadataResponse {
+	resp := &protocol.MetadataResponse{ClusterID: c.clusterID(), Operations: noOperations}
+	var topics []*coord.Topic
+	if req.Topics == nil || len(req.Topics) == 0 && c.header.Version == 0 {
+		topics = c.Image().Topics()
+	}
+	seen := map[wire.TopicID]bool{} // repeats must not multiply the response
+	for _, q := range req.Topics {
+		if t, err := c.findOrCreate(q, c.AutoCreate && req.AutoCreate != 0); err != nil {
+			resp.Topics = append(resp.Topics, protocol.TopicMetadata{Code: metadataErrors.code(err), Name: q.Name, ID: q.ID, Operations: noOperations})
+		} else if !seen[t.ID] {
+			topics, seen[t.ID] = append(topics, t), true
+		}
+	}
+	resp.Brokers, resp.Controller = brokers(c.Image())
+	live := map[wire.NodeID]bool{}
+	for _, b := range resp.Brokers {
+		live[wire.NodeID(b.Node)] = true
+	}
+	for _, t := range topics {
+		resp.Topics = append(resp.Topics, topicMetadata(t, live))
+	}
+	return resp
+}
+
+func (c *conn) findOrCreate(q protocol.MetadataQuery, create bool) (*coord.Topic, error) {
+	name, err := c.topicName(q.Name, q.ID)
+	if err != nil {
+		return nil, err
+	}
+	if !wire.ValidName(name) {
+		return nil, wire.CodeInvalidName
+	}
+	t, err := c.topic(name)
+	if !create || !errors.Is(err, wire.CodeUnknownTopic) {
+		return t, err
+	}
+	if err := c.createTopic(&protocol.NewTopic{Name: name, Partitions: -1, Replicas: -1}, false); err != nil && !errors.Is(err, wire.CodeTopicExists) {
+		return nil, err
+	}
+	return c.topic(name)
+}
+
+func topicMetadata(t *coord.Topic, live map[wire.NodeID]bool) protocol.TopicMetadata {
+	partitions := make([]protocol.PartitionMetadata, len(t.States))
+	for n, p := range t.States {
+		m := &partitions[n]
+		m.Partition, m.Leader, m.LeaderEpoch = int32(n), int32(p.Leader), int32(p.LeaderEpoch)
+		if !live[p.Leader] {
+			m.Code, m.Leader = protocol.LeaderNotAvailable, -1
+		}
+		for _, node := range p.Replicas {
+			m.Replicas = append(m.Replicas, int32(node))
+			if p.InSync(node) {
+				m.ISR = append(m.ISR, int32(node))
+			}
+			if !live[node] {
+				m.Offline = append(m.Offline, int32(node))
+			}
+		}
+	}
+	return protocol.TopicMetadata{Name: t.Name, ID: topicUUID(t.ID), Partitions: partitions, Operations: noOperations}
+}
+
+func (c *conn) findCoordinator(req *protocol.FindCoordinatorRequest) *protocol.FindCoordinatorResponse {
+	e, err := c.coordinator(req)
+	if err != nil {
+		return &protocol.FindCoordinatorResponse{Code: findErrors.code(err), Message: message(err), Node: -1, Port: -1}
+	}
+	return &protocol.FindCoordinatorResponse{Node: e.Node, Host: e.Host, Port: e.Port}
+}
+
+func (c *conn) coordinator(req *protocol.FindCoordinatorRequest) (protocol.Broker, error) {
+	kind := wire.GroupCoordinator
+	if req.Type == 1 {
+		kind = wire.TxnCoordinator
+	} else if req.Type != 0 {
+		return protocol.Broker{}, errorf(protocol.InvalidRequest, "coordinator type %d is not supported", req.Type)
+	}
+	node, err := await(c, func(done func(wire.NodeID, error)) {
+		c.FindCoordinator(kind, req.Key, func(node wire.NodeID, _ int32, err error) { done(node, err) })
+	})
+	e, ok := endpoint(c.Image().Broker(node))
+	if err == nil && !ok {
+		err = errorf(protocol.CoordinatorNotAvailable, "node %d is down or runs without --kafka-listen", node)
+	}
+	return e, err
+}

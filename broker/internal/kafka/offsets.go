@@ -1,0 +1,123 @@
+package kafka
+
+import (
+	"sync/atomic"
+
+	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/wire"
+)
+
+// Times with a special meaning in ListOffsets.
+const (
+	timeLatest   = -1
+	timeEarliest = -2
+)
+
+func (c *conn) listOffsets(req *protocol.ListOffsetsRequest) *protocol.ListOffsetsResponse {
+	var queries []wire.OffsetQuery
+	var results []*protocol.OffsetResult
+	topics := eachPartition(req.Topics, func(topic string, q *protocol.OffsetQuery, r *protocol.OffsetResult) {
+		id, err := c.partition(topic, q.Partition)
+		query := wire.OffsetQuery{Topic: id.Topic, Partition: id.Partition, Epoch: leaderEpoch(q.LeaderEpoch), Kind: wire.AtEventTime, Time: q.Time}
+		switch {
+		case q.Time == timeLatest:
+			query.Kind = wire.Latest
+		case q.Time == timeEarliest:
+			query.Kind = wire.Earliest
+		case q.Time < 0:
+			err = errorf(protocol.UnsupportedVersion, "this query needs a newer version")
+		}
+		if *r = (protocol.OffsetResult{Partition: q.Partition, Code: readErrors.code(err), Time: -1, Offset: -1, LeaderEpoch: -1}); err == nil {
+			queries, results = append(queries, query), append(results, r)
+		}
+	})
+	found, err := await(c, func(done func([]wire.OffsetResult, error)) {
+		c.Data.ListOffsets(c.caller, queries, req.ReadCommitted, done)
+	})
+	for i, r := range results {
+		if err != nil {
+			r.Code = readErrors.code(err)
+			continue
+		}
+		r.Code, r.Time, r.Offset = readErrors.code(found[i].Code), found[i].Time, int64(found[i].Offset)
+		if queries[i].Kind == wire.Latest && r.Code == protocol.OK {
+			r.LeaderEpoch = int32(found[i].Epoch) // older offsets may belong to older epochs
+		}
+	}
+	return &protocol.ListOffsetsResponse{Topics: topics}
+}
+
+func (c *conn) offsetForLeaderEpoch(req *protocol.OffsetForLeaderEpochRequest) *protocol.OffsetForLeaderEpochResponse {
+	topics := eachPartition(req.Topics, func(topic string, q *protocol.EpochQuery, r *protocol.EpochResult) {
+		epoch, end, err := c.epochEnd(topic, q)
+		*r = protocol.EpochResult{Code: readErrors.code(err), Partition: q.Partition, Epoch: int32(epoch), End: int64(end)}
+	})
+	return &protocol.OffsetForLeaderEpochResponse{Topics: topics}
+}
+
+func (c *conn) epochEnd(topic string, q *protocol.EpochQuery) (wire.Epoch, wire.Offset, error) {
+	id, err := c.partition(topic, q.Partition)
+	if err != nil {
+		return -1, -1, err
+	}
+	v, _, err := c.Data.Reader(id)
+	current, asked := leaderEpoch(q.LeaderEpoch), leaderEpoch(q.Epoch)
+	switch {
+	case err != nil:
+		return -1, -1, err
+	case current > v.Epoch:
+		return -1, -1, wire.CodeUnknownEpoch
+	case current < v.Epoch && current != wire.NoEpoch:
+		return -1, -1, wire.CodeFencedEpoch
+	case asked == wire.NoEpoch || asked > v.Epoch:
+		return -1, -1, nil
+	}
+	epoch, end := v.Log.EpochEnd(asked)
+	if epoch == wire.NoEpoch { // older than the log; clients take -1 for data loss
+		epoch = asked
+	}
+	return epoch, end, nil
+}
+
+// deleteRecords starts all trims at once, since each waits for a checkpoint.
+func (c *conn) deleteRecords(req *protocol.DeleteRecordsRequest) *protocol.DeleteRecordsResponse {
+	var topics []protocol.Topic[protocol.DeleteRecordsResult]
+	err := c.wait(func(done func(error)) {
+		var pending atomic.Int32
+		finishOne := func() {
+			if pending.Add(-1) < 0 {
+				done(nil)
+			}
+		}
+		topics = eachPartition(req.Topics, func(topic string, q *protocol.PartitionOffset, r *protocol.DeleteRecordsResult) {
+			pending.Add(1)
+			c.trim(topic, q, func(start wire.Offset, err error) {
+				*r = protocol.DeleteRecordsResult{Partition: q.Partition, LogStart: int64(start), Code: readErrors.code(err)}
+				finishOne()
+			})
+		})
+		finishOne()
+	})
+	if err != nil { // the connection is being cut, and trims may still write their results
+		topics = nil
+	}
+	return &protocol.DeleteRecordsResponse{Topics: topics}
+}
+
+func (c *conn) trim(topic string, q *protocol.PartitionOffset, done func(wire.Offset, error)) {
+	id, err := c.partition(topic, q.Partition)
+	if err != nil {
+		done(-1, err)
+		return
+	}
+	switch v, _, err := c.Data.Reader(id); {
+	case err != nil:
+		done(-1, err)
+	case q.Offset == -1:
+		c.Data.Trim(c.caller, id, v.Committed, done)
+	case q.Offset < 0 || wire.Offset(q.Offset) > v.Committed:
+		done(-1, wire.CodeOutOfRange)
+	default:
+		c.Data.Trim(c.caller, id, wire.Offset(q.Offset), done)
+	}
+}

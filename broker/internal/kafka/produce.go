@@ -1,0 +1,190 @@
+package kafka
+
+import (
+	"errors"
+
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// A produce is a produce request that has not been answered yet.
+type produce struct {
+	dataplane.Produce
+	header      protocol.Header
+	bytes       int64
+	silent      bool // acks=0
+	AnySequence []bool
+	failed      bool
+	resp        protocol.ProduceResponse
+	accepted    []acceptedBatch // parallel to Batches
+	done        chan error
+}
+
+type acceptedBatch struct {
+	result     *protocol.ProduceResult
+	sequence   sequence
+	appendTime bool // the topic uses append times
+}
+
+func (c *conn) produce() error {
+	var req protocol.ProduceRequest
+	if err := c.decode(&req); err != nil {
+		return err
+	}
+	p := &produce{header: c.header, bytes: int64(len(c.frame.B)), silent: req.Acks == 0, done: make(chan error, 1)}
+	body, space := c.batchSpace(&req)
+	defer body.Release()
+	p.Produce = dataplane.Produce{
+		Caller: c.caller, Stream: &c.stream, Acks: int8(req.Acks), Timeout: millis(req.TimeoutMillis), Body: body,
+		TxnID: req.TransactionalID, TxnV1: true, Validated: true, Done: func(err error) { p.done <- err },
+	}
+	p.resp.Topics = eachPartition(req.Topics, func(topic string, q *protocol.ProducePartition, r *protocol.ProduceResult) {
+		*r = protocol.ProduceResult{Partition: q.Partition, BaseOffset: -1, AppendTime: -1, LogStart: -1}
+		size := headerGrowth + len(q.Records)
+		buf := space[:size:size]
+		space = space[size:]
+		seq, lenient := c.sequences.begin(topic, q.Partition, q.Records)
+		t, err := c.checkProduce(&req, topic, q)
+		if err == nil {
+			copy(buf[headerGrowth:], q.Records)
+			err = c.convert(buf, wire.PartitionID{Topic: t.ID, Partition: q.Partition})
+		}
+		if err != nil {
+			p.fail(r, err)
+			return
+		}
+		p.Batches, p.AnySequence = append(p.Batches, buf), append(p.AnySequence, lenient)
+		p.accepted = append(p.accepted, acceptedBatch{r, seq, t.Config.TimeType == coord.AppendTime})
+	})
+	c.releaseFrame() // the data plane charges the batches itself
+	if len(p.Batches) == 0 {
+		p.Done(nil)
+	} else {
+		c.Data.Produce(&p.Produce)
+	}
+	if len(p.done) > 0 && c.inFlightBytes.Load() == 0 {
+		return c.finishProduce(p)
+	}
+	c.unanswered.Add(1)
+	c.inFlightBytes.Add(p.bytes)
+	c.produces <- p
+	return nil
+}
+
+// batchSpace returns memory for a request's batches with their longer headers.
+// A single batch stays where it is, and its header grows over the decoded fields.
+func (c *conn) batchSpace(req *protocol.ProduceRequest) (*mem.Buf, []byte) {
+	var size int
+	var last []byte
+	for _, t := range req.Topics {
+		for _, q := range t.Partitions {
+			size, last = size+headerGrowth+len(q.Records), q.Records
+		}
+	}
+	if len(last) > 0 && size == headerGrowth+len(last) {
+		return c.frame.Retain(), c.frame.B[cap(c.frame.B)-cap(last)-headerGrowth:]
+	}
+	buf := c.buffers.Get(size)
+	return buf, buf.B
+}
+
+func (c *conn) checkProduce(req *protocol.ProduceRequest, topic string, q *protocol.ProducePartition) (*coord.Topic, error) {
+	switch {
+	case c.header.Version < 3:
+		return nil, errorf(protocol.UnsupportedVersion, "Produce before version 3 carries an old message format")
+	case req.Acks < -1 || req.Acks > 1:
+		return nil, errorf(protocol.InvalidRequiredAcks, "acks must be 0, 1 or all")
+	case q.Partition < 0:
+		return nil, wire.CodeUnknownPartition
+	}
+	t, err := c.topic(topic)
+	if err != nil {
+		return nil, err
+	}
+	if limit := min(t.Config.MaxBatchBytes, t.Config.SegmentBytes-headerGrowth); int64(len(q.Records)) > limit {
+		return nil, wire.Errorf(wire.CodeTooLarge, "the batch has %d bytes; the topic's max.message.bytes allows %d", len(q.Records), limit)
+	}
+	return t, nil
+}
+
+// convert turns buf into a validated native batch.
+func (c *conn) convert(buf []byte, id wire.PartitionID) error {
+	var d *wire.Decoder
+	if wire.KafkaCompressed(buf[headerGrowth:]) {
+		d = <-c.decoders
+		defer func() { c.decoders <- d }()
+	}
+	_, err := wire.FromKafka(buf, id, d)
+	return err
+}
+
+func (p *produce) fail(r *protocol.ProduceResult, err error) {
+	r.Code, r.Message, p.failed = produceErrors.code(err), message(err), true
+}
+
+// respondToProduces answers pipelined requests in order.
+func (c *conn) respondToProduces() {
+	for p := range c.produces {
+		if c.finishProduce(p) != nil {
+			c.socket.Close()
+		}
+		c.inFlightBytes.Add(-p.bytes)
+		c.unanswered.Done()
+	}
+}
+
+var (
+	// errUnacknowledged closes the connection, which makes the client refresh its metadata.
+	errUnacknowledged = errors.New("a write with acks=0 failed")
+
+	// errOldSequence is not DUPLICATE_SEQUENCE_NUMBER, which clients take for
+	// success. A producer may have started at any sequence, so an old one was not
+	// necessarily stored.
+	errOldSequence = wire.Errorf(wire.CodeOutOfOrderSequence, "the sequence is older than the producer's last five batches")
+)
+
+// finishProduce waits for the results of p and sends them.
+func (c *conn) finishProduce(p *produce) (err error) {
+	select {
+	case err = <-p.done:
+	case <-c.closed.Done():
+		return errClosed
+	}
+	for i, b := range p.accepted {
+		if err != nil {
+			p.fail(b.result, err)
+		} else {
+			c.setProduceResult(p, b, &p.Results[i])
+		}
+	}
+	switch {
+	case !p.silent:
+		return c.respond(p.header, &p.resp)
+	case p.failed:
+		return errUnacknowledged
+	}
+	return nil
+}
+
+func (c *conn) setProduceResult(p *produce, b acceptedBatch, r *wire.ProduceResult) {
+	switch {
+	case r.Code != wire.CodeOK:
+		p.fail(b.result, &wire.Error{Code: r.Code, Message: r.Message})
+		if r.Code == wire.CodeQuota {
+			p.resp.ThrottleMillis = max(p.resp.ThrottleMillis, int32(r.RetryAfterMillis))
+		} else if r.Code == wire.CodeSequenceReused {
+			c.stats.sequencesReused.Add(1)
+		}
+	case r.Base < 0:
+		p.fail(b.result, errOldSequence)
+	default:
+		c.sequences.stored(b.sequence)
+		b.result.BaseOffset, b.result.LogStart = int64(r.Base), int64(r.LogStart)
+		if b.appendTime {
+			b.result.AppendTime = r.AppendTime
+		}
+	}
+}

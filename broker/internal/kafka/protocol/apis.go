@@ -1,0 +1,129 @@
+package protocol
+
+import (
+	"math"
+	"reflect"
+)
+
+// A Key identifies an API.
+type Key int16
+
+// The keys that this package describes.
+const (
+	Produce                 Key = 0
+	Fetch                   Key = 1
+	ListOffsets             Key = 2
+	Metadata                Key = 3
+	OffsetCommit            Key = 8
+	OffsetFetch             Key = 9
+	FindCoordinator         Key = 10
+	JoinGroup               Key = 11
+	Heartbeat               Key = 12
+	LeaveGroup              Key = 13
+	SyncGroup               Key = 14
+	DescribeGroups          Key = 15
+	ListGroups              Key = 16
+	SASLHandshake           Key = 17
+	APIVersions             Key = 18
+	CreateTopics            Key = 19
+	DeleteTopics            Key = 20
+	DeleteRecords           Key = 21
+	InitProducerID          Key = 22
+	OffsetForLeaderEpoch    Key = 23
+	AddPartitionsToTxn      Key = 24
+	AddOffsetsToTxn         Key = 25
+	EndTxn                  Key = 26
+	TxnOffsetCommit         Key = 28
+	DescribeACLs            Key = 29
+	CreateACLs              Key = 30
+	DeleteACLs              Key = 31
+	DescribeConfigs         Key = 32
+	AlterConfigs            Key = 33
+	SASLAuthenticate        Key = 36
+	CreatePartitions        Key = 37
+	DeleteGroups            Key = 42
+	IncrementalAlterConfigs Key = 44
+	OffsetDelete            Key = 47
+	DescribeCluster         Key = 60
+)
+
+// An API is a kind of request with its range of versions, inclusive.
+type API struct {
+	Name                   string
+	MinVersion, MaxVersion int16
+	firstFlexible          int16
+}
+
+const never = math.MaxInt16
+
+// APIs describes each key. Clients derive features from the oldest versions:
+// librdkafka stops compressing without Produce 0, and needs version 0 of the
+// group APIs.
+var APIs = map[Key]API{
+	Produce:                 {"Produce", 0, 9, 9},
+	Fetch:                   {"Fetch", 4, 12, 12},
+	ListOffsets:             {"ListOffsets", 1, 6, 6},
+	Metadata:                {"Metadata", 0, 12, 9},
+	OffsetCommit:            {"OffsetCommit", 2, 8, 8},
+	OffsetFetch:             {"OffsetFetch", 1, 7, 6},
+	FindCoordinator:         {"FindCoordinator", 0, 3, 3},
+	JoinGroup:               {"JoinGroup", 0, 7, 6},
+	Heartbeat:               {"Heartbeat", 0, 4, 4},
+	LeaveGroup:              {"LeaveGroup", 0, 4, 4},
+	SyncGroup:               {"SyncGroup", 0, 5, 4},
+	DescribeGroups:          {"DescribeGroups", 0, 5, 5},
+	ListGroups:              {"ListGroups", 0, 4, 3},
+	SASLHandshake:           {"SASLHandshake", 0, 1, never},
+	APIVersions:             {"APIVersions", 0, 3, 3},
+	CreateTopics:            {"CreateTopics", 2, 7, 5},
+	DeleteTopics:            {"DeleteTopics", 1, 6, 4},
+	DeleteRecords:           {"DeleteRecords", 0, 2, 2},
+	InitProducerID:          {"InitProducerID", 0, 4, 2},
+	OffsetForLeaderEpoch:    {"OffsetForLeaderEpoch", 2, 4, 4},
+	AddPartitionsToTxn:      {"AddPartitionsToTxn", 0, 3, 3},
+	AddOffsetsToTxn:         {"AddOffsetsToTxn", 0, 3, 3},
+	EndTxn:                  {"EndTxn", 0, 3, 3},
+	TxnOffsetCommit:         {"TxnOffsetCommit", 0, 3, 3},
+	DescribeACLs:            {"DescribeACLs", 1, 3, 2},
+	CreateACLs:              {"CreateACLs", 1, 3, 2},
+	DeleteACLs:              {"DeleteACLs", 1, 3, 2},
+	DescribeConfigs:         {"DescribeConfigs", 1, 4, 4},
+	AlterConfigs:            {"AlterConfigs", 0, 2, 2},
+	SASLAuthenticate:        {"SASLAuthenticate", 0, 2, 2},
+	CreatePartitions:        {"CreatePartitions", 0, 3, 2},
+	DeleteGroups:            {"DeleteGroups", 0, 2, 2},
+	IncrementalAlterConfigs: {"IncrementalAlterConfigs", 0, 1, 1},
+	OffsetDelete:            {"OffsetDelete", 0, 0, never},
+	DescribeCluster:         {"DescribeCluster", 0, 0, 0},
+}
+
+// A Header starts every request.
+type Header struct {
+	Key           Key
+	Version       int16
+	CorrelationID int32
+	ClientID      string
+}
+
+// Supported reports whether this package describes the request.
+func (h Header) Supported() bool {
+	api, ok := APIs[h.Key]
+	return ok && api.MinVersion <= h.Version && h.Version <= api.MaxVersion
+}
+
+// Format returns the layout of a supported request and of its response.
+func (h Header) Format() Format {
+	return Format{Version: h.Version, Flexible: h.Version >= APIs[h.Key].firstFlexible}
+}
+
+// ParseHeader splits a request that comes without its length prefix. The body
+// is meaningful only if the request is Supported.
+func ParseHeader(frame []byte) (h Header, body []byte, err error) {
+	d := decoder{rest: frame} // the client id keeps its old encoding in flexible versions
+	d.value(reflect.ValueOf(&h).Elem(), schemaOf(reflect.TypeFor[Header]()))
+	if h.Supported() {
+		d.Format = h.Format()
+		d.skipTags()
+	}
+	return h, d.rest, d.err
+}

@@ -1,0 +1,13 @@
+// Package protocol encodes and decodes Kafka's requests and responses.
+//
+// Each message is one struct for all its versions. Fields are in wire order,
+// and a tag says what their type does not:
+//
+//	v:"3+", v:"2-4"   the versions that have the field; without it, all
+//	absent:"-1"       the decoded value in other versions; without it, zero
+//	null:"zero"       an empty string or nil slice is encoded as null
+//
+// Null decodes to the zero value, and an empty array to an empty slice that is
+// not nil. Where a null string differs from an empty one, the field is a
+// *string. Tagged fields are skipped when read and never written.
+package protocol

@@ -1,0 +1,61 @@
+package protocol
+
+import (
+	"bytes"
+	"encoding/binary"
+	"reflect"
+	"testing"
+)
+
+func TestDecode(t *testing.T) {
+	f := func(version int16, body string, want MetadataRequest, wantErr error) {
+		t.Helper()
+		var got MetadataRequest
+		err := Decode([]byte(body), &got, Header{Key: Metadata, Version: version}.Format())
+		if err != wantErr || err == nil && !reflect.DeepEqual(got, want) {
+			t.Fatalf("%#v, %v; want %#v, %v", got, err, want, wantErr)
+		}
+	}
+	one := []MetadataQuery{{Name: "t"}}
+
+	f(1, "\xff\xff\xff\xff", MetadataRequest{AutoCreate: 1}, nil)
+	f(1, "\x00\x00\x00\x00", MetadataRequest{Topics: []MetadataQuery{}, AutoCreate: 1}, nil)
+	f(4, "\x00\x00\x00\x01\x00\x01t\x00", MetadataRequest{Topics: one}, nil)
+	f(9, "\x02\x02t\x01\x07\x03tag\x00\x00\x01\x00", MetadataRequest{Topics: one, TopicOperations: true}, nil) // an unknown tag
+	f(4, "\x00\x00\x00\x01\x00\x01t", MetadataRequest{}, errTruncated)
+	f(1, "\x7f\xff\xff\xff", MetadataRequest{}, errLength)
+	f(1, "\xff\xff\xff\xfe", MetadataRequest{}, errLength)
+	f(1, string(binary.BigEndian.AppendUint32(nil, MaxElements+1))+string(make([]byte, 4*MaxElements)), MetadataRequest{}, errElements)
+}
+
+var requests = []any{
+	ProduceRequest{}, FetchRequest{}, ListOffsetsRequest{}, OffsetForLeaderEpochRequest{}, DeleteRecordsRequest{},
+	APIVersionsRequest{}, MetadataRequest{}, DescribeClusterRequest{}, FindCoordinatorRequest{},
+	JoinGroupRequest{}, SyncGroupRequest{}, HeartbeatRequest{}, LeaveGroupRequest{}, DescribeGroupsRequest{}, ListGroupsRequest{},
+	DeleteGroupsRequest{}, OffsetCommitRequest{}, OffsetFetchRequest{}, OffsetDeleteRequest{},
+	InitProducerIDRequest{}, AddPartitionsToTxnRequest{}, AddOffsetsToTxnRequest{}, EndTxnRequest{}, TxnOffsetCommitRequest{},
+	CreateTopicsRequest{}, DeleteTopicsRequest{}, CreatePartitionsRequest{}, DescribeConfigsRequest{},
+	AlterConfigsRequest[Config]{}, AlterConfigsRequest[ConfigChange]{},
+	SASLHandshakeRequest{}, SASLAuthenticateRequest{}, ACL{}, ACLsRequest{},
+}
+
+// FuzzRequests checks that whatever decodes has a stable encoding.
+func FuzzRequests(f *testing.F) {
+	for i := range requests {
+		var e Encoder
+		e.Request(Header{Key: Metadata, Version: int16(i % 13)}, reflect.New(reflect.TypeOf(requests[i])).Interface())
+		f.Add(uint8(i), e.Bytes[4:])
+	}
+	f.Fuzz(func(t *testing.T, kind uint8, frame []byte) {
+		h, body, err := ParseHeader(frame)
+		typ := reflect.TypeOf(requests[int(kind)%len(requests)])
+		first, second := reflect.New(typ).Interface(), reflect.New(typ).Interface()
+		if err != nil || Decode(body, first, h.Format()) != nil {
+			return
+		}
+		encoded := Marshal(first, h.Format())
+		if err := Decode(encoded, second, h.Format()); err != nil || !bytes.Equal(Marshal(second, h.Format()), encoded) {
+			t.Fatalf("%+v became %+v: %v", first, second, err)
+		}
+	})
+}

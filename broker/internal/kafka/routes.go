@@ -1,0 +1,74 @@
+package kafka
+
+import (
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+)
+
+// A route serves one API. An error closes the connection.
+type route struct {
+	serve    func(c *conn) error
+	requests atomic.Int64
+}
+
+func newRoutes() map[protocol.Key]*route {
+	return map[protocol.Key]*route{
+		protocol.APIVersions:     handle((*conn).apiVersions),
+		protocol.Metadata:        handle((*conn).metadata),
+		protocol.DescribeCluster: handle((*conn).describeCluster),
+		protocol.FindCoordinator: handle((*conn).findCoordinator),
+
+		protocol.Produce:              {serve: (*conn).produce},
+		protocol.Fetch:                {serve: (*conn).fetch},
+		protocol.ListOffsets:          handle((*conn).listOffsets),
+		protocol.OffsetForLeaderEpoch: handle((*conn).offsetForLeaderEpoch),
+		protocol.DeleteRecords:        handle((*conn).deleteRecords),
+
+		protocol.JoinGroup:      handle((*conn).joinGroup),
+		protocol.SyncGroup:      handle((*conn).syncGroup),
+		protocol.Heartbeat:      handle((*conn).heartbeat),
+		protocol.LeaveGroup:     handle((*conn).leaveGroup),
+		protocol.DescribeGroups: handle((*conn).describeGroups),
+		protocol.ListGroups:     handle((*conn).listGroups),
+		protocol.DeleteGroups:   handle((*conn).deleteGroups),
+		protocol.OffsetCommit:   handle((*conn).offsetCommit),
+		protocol.OffsetFetch:    handle((*conn).offsetFetch),
+		protocol.OffsetDelete:   handle((*conn).offsetDelete),
+
+		protocol.InitProducerID:     handle((*conn).initProducerID),
+		protocol.AddPartitionsToTxn: handle((*conn).addPartitionsToTxn),
+		protocol.AddOffsetsToTxn:    handle((*conn).addOffsetsToTxn),
+		protocol.TxnOffsetCommit:    handle((*conn).txnOffsetCommit),
+		protocol.EndTxn:             handle((*conn).endTxn),
+
+		protocol.CreateTopics:            handle((*conn).createTopics),
+		protocol.DeleteTopics:            handle((*conn).deleteTopics),
+		protocol.CreatePartitions:        handle((*conn).createPartitions),
+		protocol.DescribeConfigs:         handle((*conn).describeConfigs),
+		protocol.AlterConfigs:            handle((*conn).alterConfigs),
+		protocol.IncrementalAlterConfigs: handle((*conn).incrementalAlterConfigs),
+	}
+}
+
+// handle makes a route of a function from request to response.
+func handle[Request, Response any](f func(*conn, *Request) *Response) *route {
+	return &route{serve: func(c *conn) error {
+		req := new(Request)
+		if err := c.decode(req); err != nil {
+			return err
+		}
+		return c.respond(c.header, f(c, req))
+	}}
+}
+
+func (c *conn) apiVersions(*protocol.APIVersionsRequest) *protocol.APIVersionsResponse {
+	resp := new(protocol.APIVersionsResponse)
+	for _, key := range slices.Sorted(maps.Keys(c.routes)) {
+		api := protocol.APIs[key]
+		resp.APIs = append(resp.APIs, protocol.VersionRange{Key: key, Min: api.MinVersion, Max: api.MaxVersion})
+	}
+	return resp
+}

@@ -1,0 +1,100 @@
+package kafka
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"time"
+)
+
+// Serve accepts connections until Shutdown closes ln. secure returns the
+// current TLS configuration; nil means plaintext.
+func (s *Server) Serve(ln net.Listener, secure func() *tls.Config) {
+	defer context.AfterFunc(s.draining, func() { ln.Close() })()
+	for {
+		socket, err := ln.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		} else if err != nil { // out of descriptors, most likely
+			s.Log.Warn("cannot accept a Kafka connection", "err", err)
+			if !s.pause(time.Second) {
+				return
+			}
+			continue
+		}
+		if !s.register() {
+			s.stats.rejected.Add(1)
+			socket.Close()
+			continue
+		}
+		go func() {
+			defer s.unregister()
+			defer socket.Close()
+			defer context.AfterFunc(s.draining, func() { socket.SetReadDeadline(time.Now()) })()
+			defer context.AfterFunc(s.closed, func() { socket.Close() })()
+			if secure != nil {
+				s.serveConn(tls.Server(socket, secure()))
+			} else {
+				s.serveConn(socket)
+			}
+		}()
+	}
+}
+
+func (s *Server) serveConn(socket net.Conn) {
+	c, err := s.newConn(socket)
+	if err == nil {
+		go c.respondToProduces()
+		for err == nil {
+			err = c.serveRequest()
+		}
+		close(c.produces)
+		c.unanswered.Wait()
+	}
+	s.noteClose(socket.RemoteAddr(), err)
+}
+
+// register counts a connection, unless there are too many or the server stops.
+func (s *Server) register() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.draining.Err() != nil || s.MaxConnections > 0 && s.stats.connections.Load() >= int64(s.MaxConnections) {
+		return false
+	}
+	s.stats.connections.Add(1)
+	s.conns.Add(1)
+	return true
+}
+
+func (s *Server) unregister() {
+	s.stats.connections.Add(-1)
+	s.conns.Done()
+}
+
+// Shutdown stops reading requests and waits for the responses in progress. When
+// ctx ends, it cuts the remaining connections.
+func (s *Server) Shutdown(ctx context.Context) {
+	s.mu.Lock()
+	s.drain()
+	s.mu.Unlock()
+	go func() {
+		s.conns.Wait()
+		s.close()
+	}()
+	select {
+	case <-s.closed.Done():
+	case <-ctx.Done():
+		s.close()
+	}
+}
+
+// pause waits for d. It returns false if the server stops first.
+func (s *Server) pause(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-s.draining.Done():
+		return false
+	}
+}

@@ -1,0 +1,71 @@
+package kafka
+
+import (
+	"encoding/binary"
+	"math"
+	"sync"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// firstSequences decides which batches get Kafka's lenient rule, by which a
+// producer that the partition does not know may start at any sequence. Applied
+// to every batch, the rule would reorder records:
+//
+//	client  sends sequences 0 and 10 without waiting
+//	broker  refuses 0 because it is busy, then accepts 10 as the producer's first
+//
+// So a batch is lenient only if the connection has no earlier one of its
+// producer and partition that is unanswered or failed. If that one succeeds, the
+// producer is known anyway. It is safe for concurrent use.
+type firstSequences struct {
+	mu   sync.Mutex
+	open map[sequenceKey]int32
+}
+
+type sequenceKey struct {
+	topic     string
+	partition int32
+	producer  int64
+	epoch     int16
+}
+
+// A sequence identifies a batch of an idempotent producer.
+type sequence struct {
+	sequenceKey
+	first int32
+}
+
+// maxOpenSequences bounds firstSequences; failed batches that are never sent
+// again would stay forever.
+const maxOpenSequences = 1 << 16
+
+// begin notes a Kafka batch, which may be malformed.
+func (f *firstSequences) begin(topic string, partition int32, batch []byte) (s sequence, lenient bool) {
+	if len(batch) < wire.KafkaHeaderSize || len(topic) > wire.MaxName {
+		return s, false
+	}
+	const producerAt, epochAt, sequenceAt = 43, 51, 53
+	be := binary.BigEndian
+	s.sequenceKey = sequenceKey{topic, partition, int64(be.Uint64(batch[producerAt:])), int16(be.Uint16(batch[epochAt:]))}
+	if s.first = int32(be.Uint32(batch[sequenceAt:])); s.producer < 0 {
+		return s, false
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if first, ok := f.open[s.sequenceKey]; ok && (first-s.first)&math.MaxInt32 > math.MaxInt32/2 { // sequences wrap
+		return s, false
+	}
+	if f.open == nil || len(f.open) >= maxOpenSequences {
+		f.open = map[sequenceKey]int32{}
+	}
+	f.open[s.sequenceKey] = s.first
+	return s, true
+}
+
+// stored notes that the partition knows the producer of s.
+func (f *firstSequences) stored(s sequence) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.open, s.sequenceKey)
+}

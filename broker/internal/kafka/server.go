@@ -1,0 +1,129 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"net"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/group"
+	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/txn"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// Config connects a Server to its broker. Each callback runs once, on any goroutine.
+type Config struct {
+	Node      wire.NodeID
+	Cluster   wire.UUID
+	Data      *dataplane.Plane
+	Groups    *group.Coordinator
+	Txns      *txn.Coordinator
+	Admission *admission.Controller
+	Memory    *mem.Budget // shared with the other listeners
+	Log       *slog.Logger
+
+	Image            func() *coord.Image
+	Barrier          func(done func(error)) // afterwards Image holds all that was committed
+	Submit           func(who *admission.Caller, cmd coord.Command, done func(coord.Result, error))
+	AdmitPartitions  func(n int32, validateOnly bool) error
+	NewID            func() wire.UUID
+	NewProducer      func(done func(wire.ProducerID, error))
+	FindCoordinator  func(kind wire.CoordinatorKind, key string, done func(node wire.NodeID, shard int32, err error))
+	CommitTxnOffsets func(p txn.Producer, m wire.GroupMember, offsets []wire.GroupOffset, done func(error))
+
+	AutoCreate        bool  // Metadata requests may create topics
+	DefaultPartitions int32 // of topics created without a count
+	MaxConnections    int   // 0: unlimited
+	MaxInFlightBytes  int64 // of one connection's unanswered produce requests
+	IdleTimeout       time.Duration
+}
+
+// A Server is a broker's Kafka listener. It is safe for concurrent use.
+type Server struct {
+	Config
+
+	routes   map[protocol.Key]*route
+	buffers  *mem.Pool
+	decoders chan *wire.Decoder // bounds the batches being decompressed
+	stats    struct{ connections, rejected, violations, sequencesReused atomic.Int64 }
+	lastWarn atomic.Int64 // Unix seconds
+
+	mu               sync.Mutex // orders conns.Add before drain
+	conns            sync.WaitGroup
+	draining, closed context.Context
+	drain, close     context.CancelFunc
+}
+
+// NewServer returns a server that listens nowhere yet.
+func NewServer(c Config) *Server {
+	s := &Server{Config: c, routes: newRoutes(), buffers: mem.NewPool("kafka"), decoders: make(chan *wire.Decoder, runtime.GOMAXPROCS(0))}
+	for range cap(s.decoders) {
+		s.decoders <- &wire.Decoder{Pool: s.buffers}
+	}
+	s.draining, s.drain = context.WithCancel(context.Background())
+	s.closed, s.close = context.WithCancel(context.Background())
+	return s
+}
+
+// Metrics writes the listener's counters.
+func (s *Server) Metrics(w *metrics.Writer) {
+	w.Gauge("teralog_kafka_connections", "Open connections of Kafka clients.", float64(s.stats.connections.Load()))
+	w.Counter("teralog_kafka_connections_rejected_total", "Kafka connections closed because of max-connections.", float64(s.stats.rejected.Load()))
+	w.Counter("teralog_kafka_protocol_errors_total", "Kafka connections closed for a malformed or unsupported request.", float64(s.stats.violations.Load()))
+	w.Counter("teralog_kafka_sequences_reused_total", "Batches refused because a producer sent other records under a sequence it had used.", float64(s.stats.sequencesReused.Load()))
+	w.Family("teralog_kafka_requests_total", metrics.Counter, "Requests of Kafka clients.")
+	for _, key := range slices.Sorted(maps.Keys(s.routes)) {
+		w.Sample(float64(s.routes[key].requests.Load()), "api", protocol.APIs[key].Name)
+	}
+}
+
+// errProtocol is wrapped by the reasons for closing a connection that its
+// client cannot be told.
+var errProtocol = errors.New("protocol error")
+
+// noteClose logs protocol errors, one a second at most.
+func (s *Server) noteClose(remote net.Addr, err error) {
+	if !errors.Is(err, errProtocol) {
+		return
+	}
+	s.stats.violations.Add(1)
+	if now := time.Now().Unix(); s.lastWarn.Swap(now) != now {
+		s.Log.Warn("closed a Kafka connection", "remote", remote, "err", err)
+	}
+}
+
+var errClosed = wire.Errorf(wire.CodeTimeout, "the broker stopped before the request completed")
+
+// await starts an operation and waits for its callback.
+func await[T any](c *conn, start func(done func(T, error))) (T, error) {
+	type result struct {
+		value T
+		err   error
+	}
+	results := make(chan result, 1)
+	start(func(value T, err error) { results <- result{value, err} })
+	select {
+	case r := <-results:
+		return r.value, r.err
+	case <-c.closed.Done():
+		return *new(T), errClosed
+	}
+}
+
+// wait is await for an operation without a result.
+func (c *conn) wait(start func(done func(error))) error {
+	_, err := await(c, func(done func(struct{}, error)) { start(func(err error) { done(struct{}{}, err) }) })
+	return err
+}

@@ -1,0 +1,81 @@
+package kafka
+
+import (
+	"errors"
+
+	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/txn"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+func txnProducer(txnID string, id int64, epoch int16) txn.Producer {
+	return txn.Producer{TxnID: txnID, ID: wire.ProducerID(id), Epoch: epoch, Protocol: txn.V1}
+}
+
+// txnCode translates an error of the coordinator for an API that has
+// PRODUCER_FENCED from the given version on.
+func (c *conn) txnCode(err error, firstFencedVersion int16) protocol.Code {
+	if errors.Is(err, wire.CodeFencedProducer) && c.header.Version >= firstFencedVersion {
+		return protocol.ProducerFenced
+	}
+	return txnErrors.code(err)
+}
+
+func (c *conn) initProducerID(req *protocol.InitProducerIDRequest) *protocol.InitProducerIDResponse {
+	var p txn.Producer
+	var err error
+	if req.TransactionalID != nil {
+		p, err = await(c, func(done func(txn.Producer, error)) {
+			c.Txns.Init(txnProducer(*req.TransactionalID, req.ProducerID, req.ProducerEpoch), millis(req.TimeoutMillis), done)
+		})
+	} else if p.ID, err = await(c, c.NewProducer); wire.CodeOf(err).Retriable() {
+		err = wire.CodeCoordinatorLoading // there is no coordinator to look up again
+	}
+	if err != nil {
+		p.ID, p.Epoch = wire.NoProducer, -1
+	}
+	return &protocol.InitProducerIDResponse{Code: c.txnCode(err, 4), ProducerID: int64(p.ID), ProducerEpoch: p.Epoch}
+}
+
+func (c *conn) addToTxn(p txn.Producer, ids ...wire.PartitionID) protocol.Code {
+	_, err := await(c, func(done func(int64, error)) { c.Txns.Add(p, ids, done) })
+	return c.txnCode(err, 2)
+}
+
+func (c *conn) addPartitionsToTxn(req *protocol.AddPartitionsToTxnRequest) *protocol.TxnPartitionsResponse {
+	topics, ids, results, complete := c.resolve(req.Topics)
+	code := protocol.OperationNotAttempted
+	if complete {
+		code = c.addToTxn(txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch), ids...)
+	}
+	for _, r := range results {
+		r.Code = code
+	}
+	return &protocol.TxnPartitionsResponse{Topics: topics}
+}
+
+func (c *conn) addOffsetsToTxn(req *protocol.AddOffsetsToTxnRequest) *protocol.TxnResponse {
+	shard, err := await(c, func(done func(int32, error)) {
+		c.FindCoordinator(wire.GroupCoordinator, req.Group, func(_ wire.NodeID, shard int32, err error) { done(shard, err) })
+	})
+	if err != nil {
+		return &protocol.TxnResponse{Code: findErrors.code(err)}
+	}
+	p := txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
+	return &protocol.TxnResponse{Code: c.addToTxn(p, wire.PartitionID{Topic: coord.GroupsTopic, Partition: shard})}
+}
+
+func (c *conn) txnOffsetCommit(req *protocol.TxnOffsetCommitRequest) *protocol.TxnPartitionsResponse {
+	p := txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
+	member := wire.GroupMember{Group: req.Group, Member: req.Member, Instance: req.Instance, Generation: req.Generation}
+	topics := commit(c, req.Topics, func(offsets []wire.GroupOffset, done func(error)) { c.CommitTxnOffsets(p, member, offsets, done) })
+	return &protocol.TxnPartitionsResponse{Topics: topics}
+}
+
+func (c *conn) endTxn(req *protocol.EndTxnRequest) *protocol.TxnResponse {
+	_, err := await(c, func(done func(txn.Producer, error)) {
+		c.Txns.End(txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch), req.Commit, done)
+	})
+	return &protocol.TxnResponse{Code: c.txnCode(err, 2)}
+}

@@ -1,0 +1,7 @@
+// Package kafkaclients tests the Kafka listener with other people's clients,
+// against real broker processes. It is a module of its own, so that Teralog does
+// not depend on them.
+//
+// With -short only the Go clients run. The other tests need kcat, Java 17 and
+// Maven on the PATH, and are skipped without them.
+package kafkaclients

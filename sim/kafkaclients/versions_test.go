@@ -1,0 +1,207 @@
+package kafkaclients
+
+import (
+	"bytes"
+	encoding "encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// A session speaks to one broker through franz-go's codec, which is independent
+// of ours, in the served version nearest to its own.
+type session struct {
+	*cluster
+	conn    net.Conn
+	version int16
+	name    string // of its topic, group and transactional id
+	served  map[int16]kmsg.ApiVersionsResponseApiKey
+	used    map[[2]int16]bool // key and version
+}
+
+// call also checks that the response holds exactly the fields of its version.
+func call[R kmsg.Response](s *session, req kmsg.Request) R {
+	s.Helper()
+	api := s.served[req.Key()]
+	req.SetVersion(min(max(s.version, api.MinVersion), api.MaxVersion))
+	s.used[[2]int16{req.Key(), req.GetVersion()}] = true
+	_, err := s.conn.Write(new(kmsg.RequestFormatter).AppendRequest(nil, req, 7))
+	s.must(err)
+	var size uint32
+	s.must(encoding.Read(s.conn, encoding.BigEndian, &size))
+	body := make([]byte, size)
+	_, err = io.ReadFull(s.conn, body)
+	s.must(err)
+	if body = body[4:]; req.IsFlexible() && req.Key() != int16(kmsg.ApiVersions) {
+		body = body[1:]
+	}
+	resp := req.ResponseKind()
+	if err := resp.ReadFrom(body); err != nil || !bytes.Equal(resp.AppendTo(nil), body) {
+		s.Fatalf("%T version %d: %v\n%x\n%x", resp, req.GetVersion(), err, body, resp.AppendTo(nil))
+	}
+	return resp.(R)
+}
+
+// succeeds repeats a request while a coordinator loads or a transaction ends.
+func (s *session) succeeds(request func() (code int16)) {
+	s.Helper()
+	var code int16
+	s.eventually("the coordinator", func() bool {
+		code = request()
+		return code != 14 && code != 15 && code != 16 && code != 51 && code != 88
+	})
+	s.equal(s.name+": error code", code, 0)
+}
+
+func (c *cluster) newSession() *session {
+	conn, err := net.Dial("tcp", c.seeds[0])
+	c.must(err)
+	c.Cleanup(func() { conn.Close() })
+	conn.SetDeadline(time.Now().Add(patience))
+	s := &session{cluster: c, conn: conn, served: map[int16]kmsg.ApiVersionsResponseApiKey{}, used: map[[2]int16]bool{}}
+	for _, api := range call[*kmsg.ApiVersionsResponse](s, &kmsg.ApiVersionsRequest{}).ApiKeys {
+		s.served[api.ApiKey] = api
+	}
+	return s
+}
+
+func TestEveryVersion(t *testing.T) {
+	s := startCluster(t, 1).newSession()
+	for s.version = range 13 {
+		s.name = fmt.Sprint("v", s.version)
+		s.administer()
+		s.writeAndRead()
+		s.useGroup()
+		s.useTransaction()
+		s.cleanUp()
+	}
+	for key, api := range s.served {
+		for v := api.MinVersion; v <= api.MaxVersion; v++ {
+			if !s.used[[2]int16{key, v}] {
+				t.Errorf("%s version %d is advertised but not tested", kmsg.NameForKey(key), v)
+			}
+		}
+	}
+}
+
+func (s *session) administer() {
+	s.equal("APIs", len(call[*kmsg.ApiVersionsResponse](s, &kmsg.ApiVersionsRequest{}).ApiKeys), len(s.served))
+	s.equal("brokers", len(call[*kmsg.DescribeClusterResponse](s, &kmsg.DescribeClusterRequest{}).Brokers), 1)
+	call[*kmsg.CreateTopicsResponse](s, &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: s.name, NumPartitions: 1, ReplicationFactor: -1}}})
+	call[*kmsg.CreatePartitionsResponse](s, &kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: s.name, Count: 2}}})
+	m := call[*kmsg.MetadataResponse](s, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &s.name}}})
+	s.equal("ISR of the added partition", m.Topics[0].Partitions[1].ISR, []int{1})
+
+	const topic = kmsg.ConfigResourceTypeTopic
+	call[*kmsg.AlterConfigsResponse](s, &kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{
+		ResourceType: topic, ResourceName: s.name, Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "retention.ms", Value: new("-1")}}}}})
+	call[*kmsg.IncrementalAlterConfigsResponse](s, &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: topic, ResourceName: s.name, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "cleanup.policy", Op: kmsg.IncrementalAlterConfigOpAppend, Value: new("compact")}}}}})
+	configs := call[*kmsg.DescribeConfigsResponse](s, &kmsg.DescribeConfigsRequest{IncludeSynonyms: true, Resources: []kmsg.DescribeConfigsRequestResource{{
+		ResourceType: topic, ResourceName: s.name, ConfigNames: []string{"cleanup.policy", "retention.ms"}}}}).Resources[0].Configs
+	s.equal("settings", *configs[0].Value+" "+*configs[1].Value, "compact,delete -1")
+}
+
+func (s *session) produce(batch []byte) int16 {
+	return call[*kmsg.ProduceResponse](s, &kmsg.ProduceRequest{Acks: -1, Topics: []kmsg.ProduceRequestTopic{{
+		Topic: s.name, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}}).Topics[0].Partitions[0].ErrorCode
+}
+
+func (s *session) writeAndRead() {
+	record := (&kmsg.Record{Length: 8, Key: []byte("k"), Value: []byte("v")}).AppendTo(nil)
+	batch := (&kmsg.RecordBatch{
+		Length: int32(49 + len(record)), Magic: 2, FirstTimestamp: 500, MaxTimestamp: 500, ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, NumRecords: 1, Records: record,
+	}).AppendTo(nil)
+	encoding.BigEndian.PutUint32(batch[17:], crc32.Checksum(batch[21:], crc32.MakeTable(crc32.Castagnoli)))
+	if s.version < 3 {
+		s.equal("an old Produce", s.produce(batch), 35)
+	}
+	producer := *s
+	producer.version = max(s.version, 3)
+	s.equal("Produce", producer.produce(batch), 0)
+
+	fetched := call[*kmsg.FetchResponse](s, &kmsg.FetchRequest{ReplicaID: -1, MaxBytes: 1, Topics: []kmsg.FetchRequestTopic{{
+		Topic: s.name, Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()}}}}).Topics[0].Partitions[0]
+	s.equal("fetched", fetched.RecordBatches[16:], batch[16:])
+	found := call[*kmsg.ListOffsetsResponse](s, &kmsg.ListOffsetsRequest{Topics: []kmsg.ListOffsetsRequestTopic{{
+		Topic: s.name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: 400}}}}})
+	s.equal("time found", found.Topics[0].Partitions[0].Timestamp, 500)
+	epoch := int32(encoding.BigEndian.Uint32(fetched.RecordBatches[12:]))
+	end := call[*kmsg.OffsetForLeaderEpochResponse](s, &kmsg.OffsetForLeaderEpochRequest{Topics: []kmsg.OffsetForLeaderEpochRequestTopic{{
+		Topic: s.name, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{CurrentLeaderEpoch: epoch, LeaderEpoch: epoch}}}}})
+	s.equal("end of the epoch", end.Topics[0].Partitions[0].EndOffset, 1)
+	if s.version <= 2 { // each takes a checkpoint
+		trimmed := call[*kmsg.DeleteRecordsResponse](s, &kmsg.DeleteRecordsRequest{Topics: []kmsg.DeleteRecordsRequestTopic{{
+			Topic: s.name, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: -1}}}}})
+		s.equal("log start", trimmed.Topics[0].Partitions[0].LowWatermark, 1)
+	}
+}
+
+func (s *session) committed() int64 {
+	return call[*kmsg.OffsetFetchResponse](s, &kmsg.OffsetFetchRequest{Group: s.name, Topics: []kmsg.OffsetFetchRequestTopic{{
+		Topic: s.name, Partitions: []int32{0}}}}).Topics[0].Partitions[0].Offset
+}
+
+func (s *session) useGroup() {
+	s.succeeds(func() int16 {
+		return call[*kmsg.FindCoordinatorResponse](s, &kmsg.FindCoordinatorRequest{CoordinatorKey: s.name}).ErrorCode
+	})
+	var joined *kmsg.JoinGroupResponse
+	join := &kmsg.JoinGroupRequest{Group: s.name, InstanceID: &s.name, SessionTimeoutMillis: 60000, RebalanceTimeoutMillis: 60000,
+		ProtocolType: "custom", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "p", Metadata: []byte("meta")}}}
+	s.succeeds(func() int16 {
+		if joined = call[*kmsg.JoinGroupResponse](s, join); joined.ErrorCode == 79 {
+			join.MemberID = joined.MemberID
+			joined = call[*kmsg.JoinGroupResponse](s, join)
+		}
+		return joined.ErrorCode
+	})
+	member, generation := joined.MemberID, joined.Generation
+	s.equal("metadata", string(joined.Members[0].ProtocolMetadata), "meta")
+	synced := call[*kmsg.SyncGroupResponse](s, &kmsg.SyncGroupRequest{Group: s.name, Generation: generation, MemberID: member,
+		GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberID: member, MemberAssignment: []byte("mine")}}})
+	s.equal("assignment", string(synced.MemberAssignment), "mine")
+	s.equal("a stale heartbeat", call[*kmsg.HeartbeatResponse](s, &kmsg.HeartbeatRequest{Group: s.name, Generation: generation + 1, MemberID: member}).ErrorCode, 22)
+	s.equal("described", call[*kmsg.DescribeGroupsResponse](s, &kmsg.DescribeGroupsRequest{Groups: []string{s.name}}).Groups[0].Members[0].MemberID, member)
+	s.eventually("the listed group", func() bool { return len(call[*kmsg.ListGroupsResponse](s, &kmsg.ListGroupsRequest{}).Groups) == 1 })
+	call[*kmsg.OffsetCommitResponse](s, &kmsg.OffsetCommitRequest{Group: s.name, Generation: generation, MemberID: member, Topics: []kmsg.OffsetCommitRequestTopic{{
+		Topic: s.name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 5}, {Partition: 1}}}}})
+	s.equal("committed", s.committed(), 5)
+	call[*kmsg.LeaveGroupResponse](s, &kmsg.LeaveGroupRequest{Group: s.name, MemberID: member, Members: []kmsg.LeaveGroupRequestMember{{MemberID: member}}})
+}
+
+func (s *session) useTransaction() {
+	finder := *s
+	finder.version = max(s.version, 1)
+	call[*kmsg.FindCoordinatorResponse](&finder, &kmsg.FindCoordinatorRequest{CoordinatorKey: s.name, CoordinatorType: 1})
+	var p *kmsg.InitProducerIDResponse
+	s.succeeds(func() int16 {
+		p = call[*kmsg.InitProducerIDResponse](s, &kmsg.InitProducerIDRequest{TransactionalID: &s.name, TransactionTimeoutMillis: 60000, ProducerID: -1, ProducerEpoch: -1})
+		return p.ErrorCode
+	})
+	id, epoch := p.ProducerID, p.ProducerEpoch
+	added := call[*kmsg.AddPartitionsToTxnResponse](s, &kmsg.AddPartitionsToTxnRequest{TransactionalID: s.name, ProducerID: id, ProducerEpoch: epoch,
+		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: s.name, Partitions: []int32{0}}}})
+	s.equal("AddPartitionsToTxn", added.Topics[0].Partitions[0].ErrorCode, 0)
+	call[*kmsg.AddOffsetsToTxnResponse](s, &kmsg.AddOffsetsToTxnRequest{TransactionalID: s.name, ProducerID: id, ProducerEpoch: epoch, Group: s.name})
+	staged := call[*kmsg.TxnOffsetCommitResponse](s, &kmsg.TxnOffsetCommitRequest{TransactionalID: s.name, Group: s.name, ProducerID: id, ProducerEpoch: epoch, Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: s.name, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 9}}}}})
+	s.equal("TxnOffsetCommit", staged.Topics[0].Partitions[0].ErrorCode, 0)
+	s.equal("before the commit", s.committed(), 5)
+	s.equal("EndTxn", call[*kmsg.EndTxnResponse](s, &kmsg.EndTxnRequest{TransactionalID: s.name, ProducerID: id, ProducerEpoch: epoch, Commit: true}).ErrorCode, 0)
+	s.eventually("the transaction's offset", func() bool { return s.committed() == 9 })
+}
+
+func (s *session) cleanUp() {
+	call[*kmsg.OffsetDeleteResponse](s, &kmsg.OffsetDeleteRequest{Group: s.name, Topics: []kmsg.OffsetDeleteRequestTopic{{
+		Topic: s.name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}})
+	s.equal("a deleted offset", s.committed(), -1)
+	s.equal("DeleteGroups", call[*kmsg.DeleteGroupsResponse](s, &kmsg.DeleteGroupsRequest{Groups: []string{s.name}}).Groups[0].ErrorCode, 0)
+	call[*kmsg.DeleteTopicsResponse](s, &kmsg.DeleteTopicsRequest{TopicNames: []string{s.name}, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: &s.name}}})
+	s.equal("topics left", len(call[*kmsg.MetadataResponse](s, &kmsg.MetadataRequest{}).Topics), 0)
+}
