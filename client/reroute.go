@@ -86,7 +86,7 @@ func (p *Producer) reroute(old *batch) {
 			return
 		}
 	}
-	d := wire.Decoder{Pool: frames}
+	d := wire.Decoder{Pool: frames, MaxRecords: wire.MaxBatchBytes}
 	defer d.Release()
 	l, index, rest := old.lane, int32(0), old.done
 	err = wire.Batch(old.buf.B).Records(&d, func(stored *wire.Record) error {

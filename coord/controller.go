@@ -13,11 +13,13 @@ type env struct {
 	offset   wire.Offset // of the entry being built
 	position int         // of the command's change in that entry
 	members  raft.Members
+	term     raft.Term
 
 	dirs       []DirSpace // the controller's own; only for commands that create partitions
 	maxHosted  int        // partitions in dirs, at most; 0: no bound
 	space      func(wire.NodeID) ([]DirSpace, bool)
 	newTopicID func() wire.TopicID // random; any values, even known ones
+	random     func() uint64
 	authorize  func(*Image, string, Command) error
 }
 

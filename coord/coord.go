@@ -38,6 +38,10 @@ type Options struct {
 	// there are none.
 	Cluster *Cluster
 
+	// Random returns random numbers, by which producer ids skip ahead whenever a
+	// node becomes the controller. Without it, metadata that is restored from a
+	// backup issues ids again that producers still use.
+	Random func() uint64
 	// Level is the feature level of a cluster that this node founds; 0: Level1.
 	Level Level
 	// OnImage, if not nil, is told of each new image by the loop, and by Open,
@@ -279,7 +283,7 @@ func (c *Coord) handle(now mem.Now) (worked bool) {
 	}
 	p := proposal{image: c.Image(), block: c.loop.block}
 	e := env{now: now, node: c.o.Node, members: s.Members, maxHosted: c.o.MaxHosted,
-		space: c.reportedSpace, newTopicID: c.o.NewTopicID, authorize: c.o.Authorize}
+		term: s.Term, random: c.o.Random, space: c.reportedSpace, newTopicID: c.o.NewTopicID, authorize: c.o.Authorize}
 	tend := c.loop.upkeep.due(p.image, now.Mono) && len(c.queues[brokerPriority].waiting()) == 0 && !c.stops.Load()
 	if tend {
 		if c.maybeChangeVoters(e) {

@@ -71,11 +71,11 @@ func (c EndDirMove) decide(d *decision) error {
 		return err
 	}
 	d.needsEntry = true // as in LeaveISR
-	if p := d.image.Partition(c.ID); p == nil || p.PartitionEpoch != c.PartitionEpoch {
+	if d.image.Partition(c.ID) == nil {
 		return nil
 	}
 	x := d.begin(d.image.TopicByID(c.ID.Topic), int(c.ID.Partition))
-	if x.PartitionEpoch++; slices.Contains(x.dirMoves, dirMove{c.Node, c.Dir}) {
+	if x.PartitionEpoch++; x.old.PartitionEpoch == c.PartitionEpoch && slices.Contains(x.dirMoves, dirMove{c.Node, c.Dir}) {
 		if x.endDirMove(c.Node); !c.Failed {
 			x.Dirs = slices.Clone(x.Dirs)
 			x.Dirs[slices.Index(x.Replicas, c.Node)] = c.Dir

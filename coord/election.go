@@ -2,6 +2,7 @@ package coord
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/teralog/teralog/mem"
@@ -177,7 +178,20 @@ func (x *transition) elect() {
 func (x *transition) lead(node wire.NodeID) {
 	x.setISR(with(x.ISR, node))
 	x.Leader, x.LeaderEpoch = node, x.old.LeaderEpoch+1
+	if x.old.Leader == wire.NoNode {
+		x.LeaderEpoch = max(x.LeaderEpoch, epochFloor(x.d.now.Wall-x.topic().Created))
+	}
 	x.unclean, x.ends = false, nil
+}
+
+// epochFloor returns the lowest leader epoch for a partition that comes back
+// online when its topic is that many milliseconds old. It may have been restored
+// from a backup. If it then repeated an epoch, a reader could not tell the records
+// it saw from those that now have their offsets. The floor rises by one a second,
+// and faster at first, when restarts and elections come closer together.
+func epochFloor(age int64) wire.Epoch {
+	age = max(age, 0)
+	return wire.Epoch(min(age/1000+int64(math.Sqrt(float64(age))), math.MaxInt32/2))
 }
 
 // longestLog returns the winner of a last-known or unclean election, once every

@@ -122,7 +122,7 @@ func (c LeaveISR) decide(d *decision) error {
 // ISR for records that the replica no longer has.
 func (x *transition) resetProgress() {
 	if x.Leader != wire.NoNode {
-		x.LeaderEpoch = x.old.LeaderEpoch + 1
+		x.LeaderEpoch = max(x.LeaderEpoch, x.old.LeaderEpoch+1)
 	}
 }
 

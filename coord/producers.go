@@ -25,3 +25,19 @@ func (c AllocateProducers) decide(d *decision) error {
 	d.result.First, d.result.Count = first, c.Count
 	return nil
 }
+
+// skipProducers wastes a random number of producer ids. A restore from a backup
+// cannot be detected, so every new controller does this before it issues any. An
+// id issued twice would let a leader take new records for retries and drop them.
+type skipProducers struct{}
+
+// maxSkip leaves ids for two million controllers, and makes the chance of a
+// repeat one in 2^40 for each id issued since the backup.
+const maxSkip = 1 << 40
+
+func (skipProducers) decide(d *decision) error {
+	if first := d.image.nextProducer; first < wire.ReleaseProducer/2 {
+		d.emit(producersAllocated{first, 1 + int64(d.random()%maxSkip)})
+	}
+	return nil
+}

@@ -3,6 +3,7 @@ package coord
 import (
 	"fmt"
 
+	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -28,6 +29,8 @@ type producerBlock struct {
 	next   wire.ProducerID
 	left   int64
 	offset wire.Offset // of the entry
+
+	skipped raft.Term // in which this node last skipped ids
 }
 
 // producerBlockSize bounds what a stop loses and how often an id costs a flush.
@@ -45,6 +48,12 @@ func (p *proposal) add(e env, t task) {
 }
 
 func (p *proposal) apply(e env, cmd Command) (Result, error) {
+	if _, allocates := unwrap(cmd).(AllocateProducers); allocates && e.random != nil && p.block.skipped != e.term {
+		p.block.skipped = e.term
+		if _, err := p.apply(e, skipProducers{}); err != nil {
+			return Result{}, err
+		}
+	}
 	state := p.image
 	if p.draft != nil {
 		state = &p.draft.Image
@@ -80,7 +89,7 @@ func (p *proposal) giveProducer(e env) (Result, error) {
 		if err != nil {
 			return Result{}, err
 		}
-		p.block = producerBlock{r.First, r.Count, r.Offset}
+		p.block = producerBlock{r.First, r.Count, r.Offset, p.block.skipped}
 	}
 	id := p.block.next
 	p.block.next++

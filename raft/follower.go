@@ -46,7 +46,14 @@ func (f *follower) step(n *Node, m *Message) {
 	case AppendKind:
 		f.append(n, m)
 	case HeartbeatKind:
-		n.log.commitTo(min(m.Commit, n.log.last()))
+		if m.Commit > n.log.last() && n.damaged == 0 {
+			// The leader commits only what this node has acknowledged, so its disk
+			// has gone back in time, as after a restore from a backup.
+			n.damaged, n.loaded = m.Commit, n.vote.Term
+		}
+		if n.damaged == 0 {
+			n.log.commitTo(m.Commit)
+		}
 		n.reply(m, Message{Kind: HeartbeatReply, Round: m.Round, Index: n.log.last(), Damaged: n.damaged > 0})
 	case SnapshotKind:
 		f.chunk(n, m)

@@ -1,0 +1,12 @@
+package repl
+
+import "github.com/teralog/teralog/storage"
+
+// Relocate drops a replica and completes the copy of its log in another
+// directory. It blocks. The replica stays closed, also after an error.
+func (s *Set) Relocate(p *Partition, r *storage.Relocation) error {
+	if err := s.Drop(p.id); err != nil {
+		return err
+	}
+	return r.Finish(p.log.View(), p.cleanEnd)
+}
