@@ -1,0 +1,328 @@
+package coord
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/wire"
+)
+
+// A scene is a controller without Raft. Each command goes through its encoding,
+// and each entry is replayed on a second image, which must stay the same.
+type scene struct {
+	t *testing.T
+	*Image
+	env    env
+	upkeep upkeep
+	disks  map[wire.NodeID]byte // changes with each wipe
+	starts uint64
+}
+
+// p0 is partition 0 of the first topic.
+var p0 = wire.PartitionID{Topic: 2000}
+
+type nodes = []wire.NodeID
+
+func newScene(t *testing.T, brokers int) *scene {
+	s := &scene{t: t, Image: emptyImage, env: testEnv(), disks: map[wire.NodeID]byte{}}
+	s.env.node, s.env.members.Voters = 99, []raft.Peer{{ID: 1}}
+	s.do(RaiseLevel{Level2})
+	for n := range wire.NodeID(brokers) {
+		s.restart(n+1, true)
+	}
+	return s
+}
+
+// replicated returns a scene in which p0 is on nodes 1, 2 and 3, in that order.
+func replicated(t *testing.T, settings ...string) *scene {
+	s := newScene(t, 3)
+	s.do(CreateTopic{Name: "t", Partitions: 1, Settings: set(settings...)}, Reassign{Moves: []Move{{ID: p0, Replicas: nodes{1, 2, 3}}}})
+	return s
+}
+
+func (s *scene) try(cmd Command) error {
+	s.t.Helper()
+	var err error
+	if _, own := cmd.(*upkeep); !own {
+		if cmd, err = ReadCommand(AppendCommand(nil, cmd)); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	before, p := state(s.Image), proposal{image: s.Image}
+	if p.add(s.env, task{cmd: cmd}); !bytes.Equal(state(s.Image), before) {
+		s.t.Fatalf("%+v changed a published image", cmd)
+	}
+	if p.draft != nil {
+		follower := s.Image
+		if s.version >= 0 {
+			if follower, err = readImage(before); err != nil {
+				s.t.Fatal(err)
+			}
+		}
+		d := follower.edit()
+		s.Image = &p.draft.Image
+		if err := d.replayValue(s.version, joinEntry(p.count, p.changes)); err != nil || !bytes.Equal(state(&d.Image), state(s.Image)) ||
+			!slices.Equal(slices.Collect(d.loads.Values()), slices.Collect(s.loads.Values())) {
+			s.t.Fatalf("%+v replays to another state: %v", cmd, err)
+		}
+	}
+	return p.answers[0].err
+}
+
+func (s *scene) do(cmds ...Command) {
+	s.t.Helper()
+	for _, cmd := range cmds {
+		if err := s.try(cmd); err != nil {
+			s.t.Fatalf("%T: %v", cmd, err)
+		}
+	}
+}
+
+func (s *scene) refuses(cmd Command, why string) {
+	s.t.Helper()
+	before := s.Image
+	if err := s.try(cmd); err == nil || !strings.Contains(err.Error(), why) || s.Image != before {
+		s.t.Fatalf("%+v: %v, want %q and no change", cmd, err, why)
+	}
+}
+
+func (s *scene) epoch(n wire.NodeID) int64 {
+	if b := s.Broker(n); b != nil {
+		return b.Epoch
+	}
+	return 0
+}
+
+func (s *scene) dir(n wire.NodeID, which byte) wire.UUID {
+	return wire.UUID{byte(n), s.disks[n], which}
+}
+
+func (s *scene) registration(n wire.NodeID, trusted bool) RegisterBroker {
+	s.starts++
+	c := RegisterBroker{Previous: s.epoch(n), Registration: Registration{Node: n, Incarnation: wire.UUID{1, byte(s.starts), byte(s.starts >> 8)},
+		MaxLevel: MaxLevel, Rack: fmt.Sprint(n % 3), Dirs: []BrokerDir{{ID: s.dir(n, 0), Start: s.starts}, {ID: s.dir(n, 1)}}}}
+	if !trusted {
+		c.UntrustedDirs = []wire.UUID{s.dir(n, 0), s.dir(n, 1)}
+	}
+	return c
+}
+
+func (s *scene) restart(n wire.NodeID, trusted bool) {
+	s.do(s.registration(n, trusted))
+	s.do(UnfenceBroker{n, s.epoch(n)})
+}
+
+func (s *scene) fence(nodes ...wire.NodeID) {
+	for _, n := range nodes {
+		s.do(FenceBroker{Node: n, Epoch: s.epoch(n)})
+	}
+}
+
+func (s *scene) propose(id wire.PartitionID, isr ...wire.NodeID) AlterISR {
+	p := s.Partition(id)
+	c := ISRChange{id, p.LeaderEpoch, p.PartitionEpoch, nil}
+	for _, n := range isr {
+		c.ISR = append(c.ISR, Member{n, s.epoch(n)})
+	}
+	return AlterISR{p.Leader, s.epoch(p.Leader), []ISRChange{c}}
+}
+
+func (s *scene) logEnd(n wire.NodeID, last wire.Epoch, end wire.Offset) Command {
+	return ReportLogEnds{n, s.epoch(n), []LogEnd{{p0, s.Partition(p0).LeaderEpoch, last, end}}}
+}
+
+func (s *scene) pass(d time.Duration) {
+	s.do(&s.upkeep)
+	s.env.now.Mono += d
+	s.env.now.Wall += d.Milliseconds()
+	s.do(&s.upkeep)
+}
+
+// catchUp brings every running replica into its ISR.
+func (s *scene) catchUp() {
+	for c := range s.Changes(nil) {
+		if c.New.Leader != wire.NoNode {
+			s.do(s.propose(c.ID, filter(c.New.Replicas, func(n wire.NodeID) bool { return s.Broker(n).Active() })...))
+		}
+	}
+}
+
+// expect compares p0's leader, ISR, ELR and last-known ELR.
+func (s *scene) expect(want string) {
+	s.t.Helper()
+	p, sorted := s.Partition(p0), func(n nodes) nodes { return slices.Sorted(slices.Values(n)) }
+	if got := fmt.Sprint(p.Leader, sorted(p.ISR), sorted(p.ELR), sorted(p.LastKnown)); got != want {
+		s.t.Fatalf("the partition is %s, want %s", got, want)
+	}
+}
+
+func TestElectionFromISRAndELR(t *testing.T) {
+	s := replicated(t)
+	s.fence(1)
+	s.expect("2 [2 3] [] []")
+	s.fence(2, 3)
+	s.expect("-1 [] [2 3] []")
+	s.restart(1, true) // it missed commits
+	s.restart(3, false)
+	s.expect("-1 [] [2] [3]")
+	s.restart(2, true)
+	s.expect("2 [2] [] [3]")
+	s.catchUp()
+	s.expect("2 [1 2 3] [] []")
+}
+
+func TestRestoredDirectoryIsNotTrusted(t *testing.T) {
+	s := replicated(t)
+	s.fence(1, 2, 3)
+	restored := s.registration(2, true)
+	restored.Dirs = s.Broker(2).Dirs // with the same start number
+	s.do(restored)
+	s.expect("-1 [] [3] [2]")
+}
+
+func TestLastKnownElection(t *testing.T) {
+	s := replicated(t)
+	s.fence(1, 2, 3)
+	for n := range wire.NodeID(3) {
+		s.restart(n+1, false)
+	}
+	s.do(s.logEnd(2, 0, 90), s.logEnd(3, 1, 70))
+	s.restart(3, false) // voids its report
+	s.do(s.logEnd(1, 1, 60))
+	s.expect("-1 [] [] [2 3]")
+	s.do(s.logEnd(3, 1, 50))
+	s.expect("1 [1] [] [2 3]")
+	if p := s.Partition(p0); p.LossEpoch != p.LeaderEpoch || p.LossOffset != 60 {
+		t.Fatalf("the loss is not reported: %+v", p)
+	}
+}
+
+func TestUncleanElectionOnlyOnRequest(t *testing.T) {
+	s := replicated(t, "min.insync.replicas=1")
+	s.refuses(ElectUnclean{ID: p0}, "needs no election")
+	s.fence(1, 2, 3)
+	s.refuses(ElectUnclean{ID: p0}, "no replica of t/0 is running")
+	s.disks[3]++
+	s.restart(3, true)
+	s.restart(1, true)
+	s.do(s.logEnd(1, 0, 7))
+	s.pass(time.Hour)
+	s.expect("-1 [] [] [3]")
+	s.do(ElectUnclean{ID: p0})
+	s.expect("1 [1] [] []")
+	s.pass(0) // gives node 3 a directory
+	s.catchUp()
+	s.expect("1 [1 3] [] []")
+}
+
+func TestStaleCommands(t *testing.T) {
+	s := replicated(t)
+	s.do(s.propose(p0, 1, 2))
+	expand, register, fence := s.propose(p0, 1, 2, 3), s.registration(3, true), FenceBroker{Node: 3, Epoch: s.epoch(3)}
+	s.restart(3, false)
+	s.do(expand) // it caught up before the restart
+	s.refuses(register, "CONFLICT")
+	s.refuses(fence, "FENCED_EPOCH")
+	s.expect("1 [1 2] [] []")
+
+	expand = s.propose(p0, 1, 2, 3)
+	s.fence(3)
+	s.do(expand, UnfenceBroker{3, s.epoch(3)}, expand) // refused once, refused for good
+	s.expect("1 [1 2] [] []")
+
+	shrink := s.propose(p0, 1)
+	s.do(TransferLeader{ID: p0, To: 2}, shrink)
+	s.expect("2 [1 2] [] []")
+}
+
+func TestLastLeaderStays(t *testing.T) {
+	s := replicated(t)
+	s.do(StopBroker{1, s.epoch(1)}, SetFailedDirs{2, s.epoch(2), []wire.UUID{s.dir(2, 0)}})
+	s.expect("3 [3] [2] []")
+	s.do(LeaveISR{Node: 3, Epoch: s.epoch(3), Partitions: []wire.PartitionID{p0}}, DrainBroker{Node: 3}, StopBroker{3, s.epoch(3)})
+	s.expect("3 [3] [2] []")
+	s.do(AlterTopic{ID: p0.Topic, Set: set("min.insync.replicas=3")})
+	s.expect("3 [3] [] [2]")
+}
+
+func TestPreferredLeaderBacksOff(t *testing.T) {
+	s := replicated(t)
+	for _, delay := range []time.Duration{30 * time.Second, time.Minute, 2 * time.Minute} {
+		s.restart(1, true)
+		s.pass(0)
+		s.catchUp()
+		s.pass(delay - time.Second)
+		s.expect("2 [1 2 3] [] []")
+		s.pass(time.Second)
+		s.expect("1 [1 2 3] [] []")
+	}
+}
+
+// TestRandomCommands keeps a model of which replicas have every committed record.
+// No command in any order may make another one a candidate without reporting loss.
+func TestRandomCommands(t *testing.T) {
+	seeds := 60
+	if testing.Short() {
+		seeds = 6
+	}
+	for seed := range seeds {
+		s, rng := replicated(t), rand.New(rand.NewPCG(uint64(seed), 0))
+		s.restart(4, true)
+		s.restart(5, true)
+		complete := nodes{1, 2, 3}
+		for range 200 {
+			old, n := s.Partition(p0), wire.NodeID(1+rng.IntN(5))
+			cmd := s.randomCommand(rng, n)
+			err := s.try(cmd)
+			p := s.Partition(p0)
+			switch c := cmd.(type) {
+			case AlterISR:
+				complete = with(complete, without(p.ISR, old.ISR...)...)
+			case RegisterBroker:
+				if err == nil && len(c.UntrustedDirs) > 0 {
+					complete = without(complete, n)
+				}
+			}
+			if complete = filter(complete, p.HasReplica); p.LossEpoch != old.LossEpoch {
+				complete = nodes{p.Leader}
+			}
+			if !containsAll(complete, with(p.ISR, p.ELR...)) || p.LeaderEpoch < old.LeaderEpoch || p.Leader != old.Leader && p.Leader != wire.NoNode && p.LeaderEpoch == old.LeaderEpoch {
+				t.Fatalf("seed %d: %T%+v made\n%+v of\n%+v; complete are %v", seed, cmd, cmd, p, old, complete)
+			}
+			if int64(len(p.ISR)) >= s.TopicByID(p0.Topic).Config.MinISR {
+				complete = p.ISR // a record commits
+			}
+		}
+	}
+}
+
+func (s *scene) randomCommand(rng *rand.Rand, n wire.NodeID) Command {
+	p, epoch := s.Partition(p0), s.epoch(n)
+	var some nodes
+	for _, n := range rng.Perm(5)[:rng.IntN(5)] {
+		some = append(some, wire.NodeID(n+1))
+	}
+	if rng.IntN(60) == 0 {
+		s.disks[n]++
+		return s.registration(n, false)
+	}
+	s.env.now.Mono += time.Second
+	expand, unfence := s.propose(p0, with(p.ISR, n)...), UnfenceBroker{n, epoch}
+	cmds := []Command{
+		expand, expand, expand, expand, unfence, unfence, unfence, unfence, unfence, &s.upkeep, &s.upkeep, s.propose(p0, without(p.ISR, n)...),
+		s.registration(n, true), s.registration(n, false), FenceBroker{Node: n, Epoch: epoch}, StopBroker{n, epoch * int64(rng.IntN(2))},
+		SetFailedDirs{n, epoch, []wire.UUID{s.dir(n, byte(rng.IntN(6)))}}, LeaveISR{n, epoch, []wire.PartitionID{p0}, rng.IntN(4) == 0},
+		s.logEnd(n, 0, wire.Offset(rng.IntN(9))), s.logEnd(n, 0, 3), ElectUnclean{ID: p0}, TransferLeader{ID: p0, To: n},
+		Reassign{Moves: []Move{{ID: p0, Replicas: some}}}, Reassign{Moves: []Move{{ID: p0, Replicas: some}, {ID: p0, Dir: s.dir(n, 1)}, {ID: p0, Replicas: p.ISR}}},
+		EndDirMove{n, epoch, p0, p.PartitionEpoch, s.dir(n, 1), false}, DrainBroker{n, rng.IntN(4) > 0}, DecommissionBroker{Node: n + wire.NodeID(rng.IntN(9))},
+		AlterTopic{ID: p0.Topic, Replication: int16(len(some)), Set: set(fmt.Sprint("min.insync.replicas=", 1+rng.IntN(3)))},
+		AddPartitions{ID: p0.Topic, Total: 2}, SetVoters{Nodes: some},
+	}
+	return cmds[rng.IntN(len(cmds))]
+}
