@@ -31,8 +31,11 @@ func (b *Broker) adminService() (service, error) {
 			wire.APIAlterTopic:      handle(b, s.AlterTopic),
 			wire.APIAlterCluster:    handle(b, s.AlterCluster),
 		},
-		peer:    map[wire.API]func(*wire.Call){wire.APINodeStatus: status},
-		changed: func(image *coord.Image) { b.set.SetCatchUpRate(arrivals.Update(image)) },
+		peer: map[wire.API]func(*wire.Call){wire.APINodeStatus: status},
+		changed: func(image *coord.Image) {
+			b.set.SetCatchUpRate(arrivals.Update(image))
+			b.replicas.SetMoveRate(admin.Throttle(image))
+		},
 		metrics: func(w *metrics.Writer) {
 			w.Gauge("teralog_move_replicas_incoming", "Replicas that moves are adding to this broker.", float64(arrivals.Count()))
 			w.Gauge("teralog_move_throttle_bytes_per_second", "Rate at which a broker may copy for moves; 0 means no limit.", float64(admin.Throttle(b.Image())))
@@ -59,7 +62,7 @@ func (b *Broker) serveNodeStatus(c *wire.Call) {
 	}
 	var resp wire.NodeStatusResponse
 	for _, id := range req.Partitions {
-		r := wire.ReplicaStatus{Node: b.config.Node, End: -1, HighWatermark: -1, Bytes: -1}
+		r := wire.ReplicaStatus{Node: b.config.Node, End: -1, HighWatermark: -1, Bytes: -1, Copied: b.replicas.Copied(id)}
 		if p := b.set.Replica(id); p != nil {
 			v := p.View()
 			r.End, r.HighWatermark, r.Bytes = v.End, v.Committed, v.Log.Bytes()

@@ -70,7 +70,8 @@ func (b *Broker) openCoord() (err error) {
 		return err
 	}
 	o := coord.Options{
-		Node: b.config.Node, NewTopicID: b.newTopicID, Dirs: b.spaces, MaxHosted: b.maxHosted(), Clock: b.env.Clock, Log: b.log,
+		Random: func() uint64 { return uint64(b.newTopicID()) },
+		Node:   b.config.Node, NewTopicID: b.newTopicID, Dirs: b.spaces, MaxHosted: b.maxHosted(), Clock: b.env.Clock, Log: b.log,
 		SnapshotEvery: b.env.SnapshotEvery, Level: b.foundingLevel(),
 		OnImage: func(_, _ *coord.Image) {
 			if b.replicas != nil {

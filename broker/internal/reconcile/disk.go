@@ -92,7 +92,7 @@ func (r *Reconciler) startBatch(d *disk) {
 	}
 	d.running, d.deferred = true, idSet{}
 	batch, level := d.batch, r.image.Level()
-	d.queue.Submit(func() { // never full: it holds one batch and one sweep at most
+	d.queue.Submit(func() { // never full: it holds one batch, one sweep and one move at most
 		r.removeLogs(d.dir, batch)
 		r.parallel(len(batch), func(i int) {
 			if j := batch[i]; j.action != remove && j.err == nil {

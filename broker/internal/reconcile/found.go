@@ -33,6 +33,8 @@ func (r *Reconciler) sortFound(d *disk, image *coord.Image) error {
 		case found.Err == nil && image.Level() > coord.Level1 && state != nil && !state.HasReplica(r.self):
 			r.note("%s was moved to other brokers: removed", found.Path)
 			err = d.dir.Delete(found.ID)
+		case r.secondCopy(d, found, state):
+			r.keepSecondCopy(d, found)
 		case mem.Mutant("stray directory deleted"):
 			err = d.dir.FS().RemoveAll(found.Path)
 		default:
@@ -42,7 +44,7 @@ func (r *Reconciler) sortFound(d *disk, image *coord.Image) error {
 			return err
 		}
 	}
-	return nil
+	return d.dir.ClearRelocation()
 }
 
 // expected returns the topic whose partition belongs in folder, or nil.
@@ -51,9 +53,6 @@ func (r *Reconciler) expected(d *disk, image *coord.Image, folder string) (place
 	at := place{topic: path.Base(parent)}
 	if _, err := fmt.Sscanf(name, "partition-%d", &at.partition); err != nil || name != fmt.Sprintf("partition-%04d", at.partition) {
 		return at, nil
-	}
-	if path.Base(path.Dir(parent)) == "internal" {
-		at.topic = "@" + at.topic
 	}
 	t := image.AnyTopic(at.topic)
 	if t == nil || at.partition < 0 || int(at.partition) >= len(t.States) {

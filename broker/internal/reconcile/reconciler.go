@@ -91,6 +91,7 @@ type Reconciler struct {
 	contestEnds time.Duration
 	retryAt     time.Duration
 	nextSweep   time.Duration
+	mover       mover
 	senders     struct{ lifecycle, isr, replicas, dirs, deletions sender }
 }
 
@@ -120,9 +121,10 @@ func New(c Config) *Reconciler {
 		dirty: idSet{}, changing: idSet{}, reporting: idSet{},
 	}
 	r.applied.Store(-1)
+	r.initMover()
 	r.task = c.Work.NewQueue("reconcile", 1, 1).NewTask(r.pass)
 	for _, d := range c.Dirs {
-		r.disks = append(r.disks, &disk{dir: d, queue: c.Work.NewQueue("replicas", 1, 2), found: map[place]storage.FoundPartition{}})
+		r.disks = append(r.disks, &disk{dir: d, queue: c.Work.NewQueue("replicas", 1, 3), found: map[place]storage.FoundPartition{}})
 	}
 	return r
 }
@@ -239,6 +241,7 @@ func (r *Reconciler) pass() {
 	if r.assigns() {
 		r.applied.Store(int64(r.image.Version()))
 		r.report()
+		r.advanceMove()
 	}
 	r.advancePhase()
 	if r.hooks.Metadata != nil && r.announced != r.image {

@@ -50,6 +50,9 @@ func (r *Reconciler) reconcile(id wire.PartitionID) {
 		}
 	case rep.p != nil:
 		r.assign(rep, state)
+		if state.NextDir(r.self) != (wire.UUID{}) {
+			r.mover.wanted[id] = true
+		}
 	case rep.err == nil || rep.disk == nil:
 		r.open(d, rep)
 	case r.assigns() && replaceable(rep.err) && state.Leader != wire.NoNode && !state.InSync(r.self) && !slices.Contains(state.ELR, r.self):
