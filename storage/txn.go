@@ -64,7 +64,7 @@ func (x *producer) checkTxn(b wire.Batch, r Rules) error {
 		return errInTxn
 	case x.txn.open && epoch != x.epoch:
 		return errUnended // its marker was lost; going on would merge two transactions
-	case !x.txn.open && b.Transactional() && r.Txn <= x.txn.number && !mem.Mutant("write accepted after its marker"):
+	case !x.txn.open && b.Transactional() && r.Txn <= x.txn.number:
 		return errNotInTxn
 	}
 	return nil

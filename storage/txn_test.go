@@ -146,7 +146,7 @@ func TestTransactionIndex(t *testing.T) {
 				noError(t, l.Truncate(to))
 				point = mustPoint(t, l)
 			default:
-				fs = fs.Crash(CrashNone)
+				fs = fs.Crash(CrashPrefix)
 				if files := txnIndexNames(t, fs); n == 19 && len(files) > 0 {
 					putFile(t, fs, logDir+"/"+files[0], make([]byte, rnd.IntN(3)*7))
 				}

@@ -25,18 +25,22 @@ type DelayID struct {
 
 // String returns a short form that ParseDelayID reads.
 func (id DelayID) String() string {
-	return id.Target.String() + "-" + strconv.FormatInt(id.Due, 36) + "-" + strconv.FormatInt(id.Serial, 36)
+	var b []byte
+	for _, n := range [...]uint64{uint64(id.Target.Topic), uint64(id.Target.Partition), uint64(id.Due), uint64(id.Serial)} {
+		b = strconv.AppendUint(append(b, '-'), n, 36)
+	}
+	return string(b[1:])
 }
 
 // ParseDelayID reads the result of DelayID.String.
 func ParseDelayID(s string) (DelayID, error) {
-	var n [4]int64
+	var n [4]uint64
 	for i, part := range strings.SplitN(s, "-", len(n)) {
-		n[i], _ = strconv.ParseInt(part, [...]int{10, 10, 36, 36}[i], 64) // a bad number fails the comparison below
+		n[i], _ = strconv.ParseUint(part, 36, 64) // a bad number fails the comparison below
 	}
-	id := DelayID{PartitionID{TopicID(n[0]), int32(n[1])}, n[2], n[3]}
-	if id.Serial < 0 || !strings.EqualFold(id.String(), s) {
-		return DelayID{}, fmt.Errorf("%.80q is not the id of a delayed record, such as 1024-0-mywpiww0-cn4", s)
+	id := DelayID{PartitionID{TopicID(n[0]), int32(n[1])}, int64(n[2]), int64(n[3])}
+	if !strings.EqualFold(id.String(), s) {
+		return DelayID{}, fmt.Errorf("%.80q is not the id of a delayed record, such as 1u63xk0c9qz7o-0-mywpiww0-cn4", s)
 	}
 	return id, nil
 }

@@ -14,11 +14,11 @@ func delayMessages(b Batch) []Message {
 }
 
 func TestParseDelayID(t *testing.T) {
-	want := DelayID{PartitionID{4711, 2}, 1800000000000, 16384}
+	want := DelayID{PartitionID{1<<64 - 5, 2}, 1800000000000, 16384}
 	if got, err := ParseDelayID(want.String()); err != nil || got != want {
 		t.Errorf("read %v as %v, %v", want, got, err)
 	}
-	for _, s := range []string{"", "7", "1-2-3", "1-2-3-4-5", "1-2-3--4", "1-4294967296-3-4", "x-2-3-4", "1-2-3-zzzzzzzzzzzzzzz"} {
+	for _, s := range []string{"", "7", "1-2-3", "1-2-3-4-5", "1-2-3--4", "1-4294967296-3-4", "?-2-3-4", "1-2-3-zzzzzzzzzzzzzzz"} {
 		if id, err := ParseDelayID(s); err == nil {
 			t.Errorf("read %q as %v", s, id)
 		}

@@ -60,7 +60,7 @@ func (w *bank) partition(n int32) wire.PartitionID {
 }
 
 func (w *bank) startAudit() {
-	w.Reread()
+	w.c.expect(w.Reread())
 	w.audits++
 	for n := range int32(bankPartitions) {
 		w.positions[n] = 0

@@ -108,11 +108,16 @@ func (a *Attempt) checkVisible(p Posting) error {
 	return nil
 }
 
-// Reread forgets what was read, so that a new consumer can start over.
-func (b *Bank) Reread() {
+// Reread checks what was read against the outcomes known by now, and forgets it,
+// so that a new consumer can start over.
+func (b *Bank) Reread() (err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	for i := 0; i < len(b.seen) && err == nil; i++ {
+		err = b.attempts[b.seen[i].Attempt].checkVisible(b.seen[i])
+	}
 	b.seen = nil
+	return err
 }
 
 // Check judges the history once every transaction has ended and all output is
