@@ -64,6 +64,8 @@ var workloads = []workload{
 	{"replication", "CPU cost and latency of three replicas", benchReplication},
 	{"partitions", "CPU and memory of idle replicated partitions", benchPartitions},
 	{"stability", "leader changes under sustained load", benchStability},
+	{"txn", "cost and latency of transactions", benchTxn},
+	{"delay", "memory, rate and lateness of delayed records", benchDelay},
 	{"limits", "this machine's baselines for network, disk and CPU", benchLimits},
 	{"probe", "", benchProbe},
 	{"suite", "every workload against its baseline, as tables and a page", benchSuite},

@@ -22,7 +22,7 @@ func (b *Broker) ServeCall(c *wire.Call) {
 		return
 	}
 	e.requests.Add(1)
-	if err := b.admission.Admit(b.caller(c), c.Len(), c.API == wire.APIProduce || c.API == wire.APIFetch); err != nil {
+	if err := b.admission.Admit(b.caller(c), c.Len(), c.API == wire.APIProduce || c.API == wire.APISchedule || c.API == wire.APIFetch); err != nil {
 		c.HoldOff(min(admission.RetryAfter(err), maxHoldOff))
 		b.refuse(c, err)
 		return
@@ -91,4 +91,19 @@ func (b *Broker) caller(c *wire.Call) *admission.Caller {
 		s.caller.CompareAndSwap(nil, b.admission.NewCaller(cmp.Or(s.tenant, admission.DefaultTenant), c.Remote(), c.Encrypted()))
 	}
 	return s.caller.Load()
+}
+
+// handlePeer is handle for requests of other brokers.
+func handlePeer[T any, R interface {
+	*T
+	wire.Message
+}](serve func(req R, reply func(wire.Message, error))) func(*wire.Call) {
+	return func(c *wire.Call) {
+		req := R(new(T))
+		if err := c.Decode(req); err != nil {
+			c.ReplyError(err)
+			return
+		}
+		serve(req, func(resp wire.Message, err error) { replyData(c, resp, err) })
+	}
 }

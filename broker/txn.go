@@ -25,14 +25,12 @@ func (b *Broker) txnService() (service, error) {
 		},
 	})
 	b.participant = b.newParticipant()
-	b.data.Transactional = func(request *dataplane.Produce, p *repl.Partition, writes []repl.Write) {
+	b.data.Transactional = func(request *dataplane.Produce, p *repl.Partition, writes []repl.Write) bool {
 		protocol := txn.V2
 		if request.TxnV1 {
 			protocol = txn.V1
 		}
-		if !b.participant.Intercept(request.TxnID, protocol, p, writes) {
-			p.Submit(writes)
-		}
+		return b.participant.Intercept(request.TxnID, protocol, p, writes)
 	}
 	b.work.Every(b.work.NewQueue("txn", 1, 1), txn.SweepInterval, func() { b.participant.Sweep(b.partitionsInTxns) })
 	return service{
@@ -152,19 +150,4 @@ func (b *Broker) writeTxnMetrics(w *metrics.Writer) {
 	w.Counter("teralog_txn_commits_total", "Transactions committed.", float64(s.Commits))
 	w.Counter("teralog_txn_aborts_total", "Transactions aborted, for any reason.", float64(s.Aborts))
 	w.Counter("teralog_txn_timeouts_total", "Transactions aborted by their time-out.", float64(s.Timeouts))
-}
-
-// handlePeer is handle for requests of other brokers.
-func handlePeer[T any, R interface {
-	*T
-	wire.Message
-}](serve func(req R, reply func(wire.Message, error))) func(*wire.Call) {
-	return func(c *wire.Call) {
-		req := R(new(T))
-		if err := c.Decode(req); err != nil {
-			c.ReplyError(err)
-			return
-		}
-		serve(req, func(resp wire.Message, err error) { replyData(c, resp, err) })
-	}
 }

@@ -1,6 +1,7 @@
 package repl
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -62,6 +63,13 @@ func (l *leader) stage(w *Write, now mem.Now, slow bool) error {
 	dup, isDup, err := l.log.Producers().StageWith(w.Batch, l.next, now, w.Rules)
 	if err == wire.CodeBusy {
 		return errTooManyProducers
+	}
+	if conflict, ok := err.(*storage.Conflict); ok {
+		// It waits like a duplicate, until the end that it names is committed. Before
+		// that, a failover could still bring back an earlier attempt of this write.
+		done := w.Done
+		w.Done = func(at storage.Appended, err error) { done(at, cmp.Or(err, error(conflict))) }
+		dup, isDup, err = storage.Appended{First: -1, Last: -1}, true, nil
 	}
 	if err != nil {
 		return err

@@ -82,7 +82,7 @@ func (l *loading) finish(ctx context.Context, name string) (step, error) {
 // read calls f for every record of a range of a topic and returns the
 // measurements.
 func (d *demo) read(ctx context.Context, name, topic string, r client.Range, f func(*client.Message) error) (step, error) {
-	x, err := d.c.NewConsumer(client.ConsumerOptions{})
+	x, err := d.c.NewConsumer(client.ConsumerOptions{ReadCommitted: true})
 	if err != nil {
 		return step{}, err
 	}

@@ -1,8 +1,11 @@
 package demo
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"math"
 	"strconv"
 	"time"
 
@@ -90,17 +93,15 @@ func (d *demo) orders(ctx context.Context) error {
 			want++
 		}
 	}
-	// The first repairer dies half-way. The second learns from the log what is
-	// done already, so nobody is compensated twice.
-	if _, err := d.repair(ctx, want/2); err != nil {
+	// The first repairer dies half-way, inside a transaction. The second aborts that
+	// and resumes at the committed offsets, so no order is compensated twice.
+	if err := d.repair(ctx, want/2); err != nil {
 		return err
 	}
-	s, err := d.repair(ctx, want)
-	if err != nil {
+	if err := d.repair(ctx, math.MaxInt); err != nil {
 		return err
 	}
-	s.Name = "orders: faulty window replayed and compensated"
-	if err := d.checkRepair(ctx, s, want); err != nil {
+	if err := d.checkRepair(ctx, want); err != nil {
 		return err
 	}
 	return d.rejoin(ctx, "orders", ordersTopic, victim)
@@ -170,41 +171,47 @@ func eventType(m *client.Message) string {
 	return ""
 }
 
-// repair replays the faulty window and compensates what was not compensated
-// yet, most orders at most in all.
-func (d *demo) repair(ctx context.Context, most int) (step, error) {
-	done := map[string]bool{}
-	if _, err := d.read(ctx, "", compensationsTopic, client.Range{To: client.End()}, func(m *client.Message) error {
-		done[string(m.Key)] = true
-		return nil
-	}); err != nil {
-		return step{}, err
-	}
-	l, err := d.load()
-	if err != nil {
-		return step{}, err
-	}
+// repair replays the faulty window and compensates its orders in transactions. It
+// crashes with one open once it has written crashAfter compensations.
+func (d *demo) repair(ctx context.Context, crashAfter int) error {
+	const id = "order-repair"
+	errCrash := client.ErrClosed
 	window := client.Range{From: client.AtTime(client.EventTime, faultBegin.UnixMilli()), To: client.AtTime(client.EventTime, faultEnd.UnixMilli())}
-	if _, err := d.read(ctx, "", ordersTopic, window, func(m *client.Message) error {
-		id := string(m.Key)
-		if eventType(m) != stages[faultyStage] || done[id] || len(done) >= most {
-			return nil
+	o := client.ProcessOptions{TxnID: id, Group: client.GroupOptions{Group: id, Topics: []string{ordersTopic}, Range: window, Consumer: client.ConsumerOptions{MaxRecords: 500}}}
+	err := d.c.Process(ctx, o, func(ctx context.Context, tx *client.TxnProducer, events []client.Message) error {
+		for _, m := range events {
+			if eventType(&m) != stages[faultyStage] {
+				continue
+			}
+			r := client.Record{Topic: compensationsTopic, Key: m.Key, Value: []byte(`{"release":1}`), Time: time.UnixMilli(m.Time)}
+			if err := tx.ProduceAsync(ctx, r, nil); err != nil {
+				return err
+			}
+			if crashAfter--; crashAfter == 0 {
+				return cmp.Or(tx.Flush(ctx), tx.Close(), errCrash)
+			}
 		}
-		done[id] = true
-		return l.send(ctx, client.Record{Topic: compensationsTopic, Key: []byte(id), Value: []byte(`{"release":1}`), Time: time.UnixMilli(m.Time)}, nil)
-	}); err != nil {
-		return step{}, err
+		return nil
+	})
+	if crashAfter == 0 && errors.Is(err, errCrash) {
+		return nil
 	}
-	return l.finish(ctx, "")
+	for ending := true; ending && err == nil; time.Sleep(10 * time.Millisecond) { // until the last commit is visible
+		var txn wire.TxnDescription
+		txn, err = d.c.DescribeTxn(ctx, id)
+		ending = txn.State.Active()
+	}
+	return err
 }
 
 // checkRepair counts the compensations of every order.
-func (d *demo) checkRepair(ctx context.Context, s step, want int) error {
+func (d *demo) checkRepair(ctx context.Context, want int) error {
 	times := map[string]int{}
-	if _, err := d.read(ctx, "", compensationsTopic, client.Range{To: client.End()}, func(m *client.Message) error {
+	s, err := d.read(ctx, "orders: faulty window compensated in transactions", compensationsTopic, client.Range{To: client.End()}, func(m *client.Message) error {
 		times[string(m.Key)]++
 		return nil
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
 	once, wrong := 0, 0

@@ -38,9 +38,9 @@ type Config struct {
 type Plane struct {
 	Config
 
-	// Transactional takes over a request's writes to one partition if any of
+	// Transactional may take over a request's writes to one partition if any of
 	// them is transactional. Calls for one Stream come in order.
-	Transactional func(request *Produce, p *repl.Partition, writes []repl.Write)
+	Transactional func(request *Produce, p *repl.Partition, writes []repl.Write) (taken bool)
 	// Remote serves offsets that are no longer on the local disk.
 	Remote Remote
 

@@ -112,6 +112,9 @@ func (p *Produce) admit(image *coord.Image, i int) error {
 	if err := cmp.Or(p.verify(batch, topic), err); err != nil {
 		return err
 	}
+	if producer, _, _ := batch.Producer(); producer == wire.ReleaseProducer && p.Caller != nil {
+		return wire.Errorf(wire.CodeInvalidBatch, "producer id %d is reserved for delayed records", producer)
+	}
 	partition, err := d.Leader(id)
 	if err != nil {
 		return err
@@ -172,7 +175,7 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 	}
 	for _, e := range p.entries {
 		p.writes = append(p.writes, repl.Write{
-			Batch: p.Batches[e.index], Acks: p.Acks, Deadline: deadline, Since: p.began.Mono, Body: p.retain(), Done: e.done,
+			Batch: p.Batches[e.index], Acks: p.Acks, Rules: p.Rules, Deadline: deadline, Since: p.began.Mono, Body: p.retain(), Done: e.done,
 		})
 		e.fence.applyTo(&p.writes[len(p.writes)-1])
 	}
@@ -189,8 +192,8 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 
 func (p *Produce) append(partition *repl.Partition, writes []repl.Write, postpone func(wire.Later)) {
 	switch {
-	case p.plane.Transactional != nil && slices.ContainsFunc(writes, func(w repl.Write) bool { return w.Batch.Transactional() }):
-		p.plane.Transactional(p, partition, writes)
+	case p.plane.Transactional != nil && slices.ContainsFunc(writes, func(w repl.Write) bool { return w.Batch.Transactional() }) &&
+		p.plane.Transactional(p, partition, writes):
 	case !partition.Produce(writes):
 	case postpone != nil:
 		postpone(partition)

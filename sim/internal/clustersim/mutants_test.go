@@ -17,6 +17,15 @@ var mutants = []string{
 	"untrusted replica elected",
 	"unfenced ISR change",
 	"producer state lost on a follower",
+	"abort not indexed",
+	"stable offset ignores open transactions",
+	"retried marker aborts",
+	"old instance not fenced",
+	"delayed end reaches the next transaction",
+	"stale marker accepted",
+	"delayed record released early",
+	"release intent dropped at failover",
+	"release repeated under a new epoch",
 }
 
 // TestMutants runs seeds with each bug until one fails that passes without it.

@@ -26,7 +26,10 @@ type workload interface {
 var workloads = []struct {
 	name string
 	make func(c *client.Client, seed uint64) workload
-}{}
+}{
+	{"bank", newBank},
+	{"delays", newDelays},
+}
 
 type runningWorkload struct {
 	workload
