@@ -235,7 +235,7 @@ func TestSuiteReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, row := range rows.Rows {
-		for _, key := range []string{"workload", "baseline", "engine", "ratio", "spread", "floor", "target"} {
+		for _, key := range []string{"workload", "limit", "engine", "ratio", "spread", "floor", "aim"} {
 			if _, there := row[key]; !there {
 				t.Errorf("%v has no %s", row["workload"], key)
 			}
@@ -353,7 +353,7 @@ func TestNoSpace(t *testing.T) {
 	s := &suite{dir: t.TempDir(), quick: true, most: 1, cold: true, now: time.Now}
 	all := s.rounds(t.Context(), []trial{{engine: engine, stores: 1 << 62}, {engine: engine, caches: 1 << 62}, {engine: engine}}, time.Time{}, NewDisplay(io.Discard, true))
 	for i, x := range all[:2] {
-		if x.err == nil || !strings.Contains(x.err.Error(), "make room") {
+		if x.err == nil || !strings.Contains(x.err.Error(), "free some space") {
 			t.Errorf("trial %d: %v", i, x.err)
 		}
 	}

@@ -199,7 +199,7 @@ func TestVerifyCommand(t *testing.T) {
 	}
 	f("--records 0: expected 1 to", "--records", "0")
 	f("--size 23: expected 24 to 65536", "--size", "23")
-	f("--partitions 2000: it is", "--partitions", "2000")
+	f("--partitions 2000: expected", "--partitions", "2000")
 	f("did you mean --records?", "--recrods", "1")
 	f("unexpected argument", "now")
 	f("--kill-broker and --data-dir are for a broker started here", "--kill-broker", "--server", "127.0.0.1:1")

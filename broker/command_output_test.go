@@ -29,6 +29,7 @@ func TestOfflineCommandsPrintJSON(t *testing.T) {
 	var got struct {
 		Settings map[string]struct{ Value string }
 		Report   []string
+		Damaged  int
 	}
 	err := ConfigCommand(t.Context(), []string{"check", "-o", "json", file}, nil, &out, io.Discard)
 	if err != nil || json.Unmarshal(out.Bytes(), &got) != nil || got.Settings["node"].Value != "4" {
@@ -36,7 +37,7 @@ func TestOfflineCommandsPrintJSON(t *testing.T) {
 	}
 	out.Reset()
 	err = Log(t.Context(), []string{"verify", "../testdata/log/v1", "-ojson"}, nil, &out, io.Discard)
-	if err != nil || json.Unmarshal(out.Bytes(), &got) != nil || len(got.Report) == 0 {
+	if err == nil || json.Unmarshal(out.Bytes(), &got) != nil || len(got.Report) == 0 || got.Damaged != 1 { // the sample has a bad tail
 		t.Fatalf("log verify: %v: %s", err, &out)
 	}
 }

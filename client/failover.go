@@ -3,7 +3,9 @@ package client
 import (
 	"context"
 	"errors"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -86,7 +88,7 @@ func (m *metadata) fetch(ctx context.Context, req *wire.MetadataRequest, rotate 
 	err = m.c.retry(ctx, func(ctx context.Context) (err error) {
 		addrs := m.candidates()
 		if rotate {
-			addrs = append(addrs[1:], addrs[0])
+			addrs = m.rotate(addrs)
 		}
 		var addr string
 		resp, addr, err = hedge(ctx, addrs, func(ctx context.Context, addr string) (*wire.MetadataResponse, error) {
@@ -103,6 +105,16 @@ func (m *metadata) fetch(ctx context.Context, req *wire.MetadataRequest, rotate 
 		return err
 	})
 	return resp, err
+}
+
+// rotate starts addrs at the next live broker. It passes over bootstrap servers
+// that the cluster does not list, which may be the very broker that hangs.
+func (m *metadata) rotate(addrs []string) []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	live := slices.Collect(maps.Values(m.nodes))
+	next := 1 + slices.IndexFunc(addrs[1:], func(a string) bool { return slices.Contains(live, a) })
+	return slices.Concat(addrs[next:], addrs[:next])
 }
 
 // checkIndex rejects the response of a broker that lags behind the cache, in

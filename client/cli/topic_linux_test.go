@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -65,7 +66,7 @@ func TestTopic(t *testing.T) {
 		d.Partitions[1].End != 2 || d.Partitions[1].GreatestTime == nil || d.Partitions[2].GreatestTime != nil || d.Partitions[1].State != "OK" || d.Future != 1 {
 		t.Fatalf("%+v", d)
 	}
-	if out := s.run("topic describe orders", ""); !strings.Contains(out, "retention.age       2d") || !strings.Contains(out, "PARTITION  STATE") ||
+	if out := s.run("topic describe orders", ""); !regexp.MustCompile(`\nretention.age +2d\n`).MatchString(out) || !strings.Contains(out, "PARTITION  STATE") ||
 		!strings.Contains(out, "future timestamps: 1 of 3 partitions") {
 		t.Fatal(out)
 	}
