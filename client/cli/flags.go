@@ -55,16 +55,6 @@ func (f *flags) choice(name, doc string, choices ...string) *string {
 	return &value
 }
 
-// size defines a flag that takes a number of bytes.
-func (f *flags) size(name string, value int64, doc string) *int64 {
-	f.Func(name, doc, func(s string) (err error) {
-		value, err = wire.ParseSize(s)
-		return err
-	})
-	f.Lookup(name).DefValue = wire.FormatSize(value)
-	return &value
-}
-
 // isSet reports whether the flag, or an alias of it, was given.
 func (f *flags) isSet(name string) (set bool) {
 	f.Visit(func(g *flag.Flag) { set = set || g.Name == name })
