@@ -27,6 +27,7 @@ func serviceTable() []func(*Broker) (service, error) {
 		(*Broker).delayService,
 		(*Broker).adminService,
 		(*Broker).metricsService,
+		(*Broker).clusterStatusService,
 		(*Broker).consoleService,
 		(*Broker).kafkaService, // last
 	}

@@ -153,6 +153,9 @@ func (d *Dir) create(topic string, id wire.PartitionID, o Options, untrusted boo
 	if d.Known(id) {
 		return nil, fmt.Errorf("create partition %v: it has been in %s before, and is missing", id, d.path)
 	}
+	if err := d.forgetDeleted(); err != nil {
+		return nil, fmt.Errorf("create partition %v: %w", id, err)
+	}
 	dir := d.place(topic, id)
 	if err := d.clearLeftover(dir); err != nil {
 		return nil, fmt.Errorf("create partition %v: %w", id, err)
@@ -169,6 +172,18 @@ func (d *Dir) create(topic string, id wire.PartitionID, o Options, untrusted boo
 	defer d.mu.Unlock()
 	d.paths[id], d.open[id] = dir, true
 	return l, nil
+}
+
+// forgetDeleted takes deleted partitions out of the recovery points on disk. A
+// replica can be created again, and its old point would describe the new log.
+func (d *Dir) forgetDeleted() error {
+	d.mu.Lock()
+	stale := d.gone != d.saved
+	d.mu.Unlock()
+	if !stale {
+		return nil
+	}
+	return d.SavePoints(nil)
 }
 
 // clearLeftover removes what a Create left that was not done. Only a manifest

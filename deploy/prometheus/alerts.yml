@@ -130,3 +130,38 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "the certificate of {{ $labels.instance }} is good for {{ $value | humanizeDuration }} more"
+      - alert: TeralogBrokerFenced
+        expr: teralog_broker_up == 0 and on (instance, job) teralog_controller == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "node {{ $labels.node }} is out of service; see teralog node ls"
+      - alert: TeralogPartitionsLeaderless
+        expr: teralog_cluster_partitions_offline > 0 and on (instance, job) teralog_controller == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $value }} partitions have no leader; see teralog cluster health"
+      - alert: TeralogUnderMinISR
+        expr: teralog_cluster_partitions_under_min_isr > 0 and on (instance, job) teralog_controller == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $value }} partitions have too few in-sync replicas to commit records"
+      - alert: TeralogUnderReplicated
+        expr: teralog_cluster_partitions_under_replicated > 0 and on (instance, job) teralog_controller == 1
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value }} partitions have a replica that is out of sync"
+      - alert: TeralogISRFlapping
+        expr: increase(teralog_isr_shrinks_total[5m]) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "followers of {{ $labels.instance }} keep falling out of sync; see teralog_replica_lag_seconds"
+      - alert: TeralogPossibleLoss
+        expr: increase(teralog_events_total{kind="possible_loss"}[15m]) > 0 or teralog_events_total{kind="possible_loss"} > 0 unless teralog_events_total offset 15m
+        labels: {severity: page}
+        annotations:
+          summary: "a leader was elected that may lack committed records; /events on {{ $labels.instance }} has the offsets"

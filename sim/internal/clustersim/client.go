@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -136,35 +137,51 @@ func (c *cluster) readLog(id wire.PartitionID) []wire.Batch {
 	return c.readReplica(c.image.Partition(id).Leader, id)
 }
 
-func (c *cluster) readReplica(n wire.NodeID, id wire.PartitionID) (batches []wire.Batch) {
-	v := c.node(n).view(id)
-	for at := v.Log.Start(); at < v.Committed; {
-		r, err := v.Log.Find(at, v.Committed, 1<<20)
-		data := make([]byte, r.Len)
-		if err == nil {
-			_, err = io.ReadFull(io.NewSectionReader(r.R, r.Off, r.Len), data)
-			r.Done()
-		}
-		if err != nil {
-			c.Violate("read %s at %d on node %d: %v", c.name(id), at, n, err)
-			break
-		}
-		batches, at = append(batches, c.splitBatches(data)...), r.Next
+func (c *cluster) readReplica(n wire.NodeID, id wire.PartitionID) []wire.Batch {
+	batches, err := readView(c.node(n).view(id))
+	if err != nil {
+		c.Violate("read %s on node %d: %v", c.name(id), n, err)
 	}
 	return batches
 }
 
-// splitBatches splits and verifies what a broker has stored or sent.
-func (c *cluster) splitBatches(data []byte) (batches []wire.Batch) {
+func readView(v *repl.View) (batches []wire.Batch, _ error) {
+	for at := v.Log.Start(); at < v.Committed; {
+		r, err := v.Log.Find(at, v.Committed, 1<<20)
+		if err != nil {
+			return batches, err
+		}
+		data := make([]byte, r.Len)
+		_, err = io.ReadFull(io.NewSectionReader(r.R, r.Off, r.Len), data)
+		if r.Done(); err == nil {
+			batches, err = appendBatches(batches, data)
+		}
+		if err != nil {
+			return batches, err
+		}
+		at = r.Next
+	}
+	return batches, nil
+}
+
+func appendBatches(batches []wire.Batch, data []byte) ([]wire.Batch, error) {
 	for b, err := range wire.Batches(data) {
 		if err == nil {
 			err = b.Verify()
 		}
 		if err != nil {
-			c.Violate("damaged batch: %v", err)
-			break
+			return batches, err
 		}
 		batches = append(batches, b)
+	}
+	return batches, nil
+}
+
+// splitBatches splits and verifies what a broker has sent.
+func (c *cluster) splitBatches(data []byte) []wire.Batch {
+	batches, err := appendBatches(nil, data)
+	if err != nil {
+		c.Violate("damaged batch: %v", err)
 	}
 	return batches
 }

@@ -66,6 +66,9 @@ type cluster struct {
 	steadyClocks bool
 	// damaged is the broker that has lost data and is not yet back in every ISR.
 	damaged *node
+	// rotten is the broker with a corrupted segment. Nothing tells when it has
+	// found that, so no other broker loses data afterwards.
+	rotten *node
 
 	workloads []workload
 	// configure adjusts each broker before it starts. Workloads append to it in
@@ -206,6 +209,11 @@ func (c *cluster) lagging() string {
 		for _, n := range p.Replicas {
 			if v := c.node(n).view(id); leader == nil || v == nil || v.End != leader.End || v.Committed != v.End {
 				return fmt.Sprintf("%s has not caught up on node %d", c.name(id), n)
+			}
+			if c.node(n) == c.rotten {
+				if _, err := readView(c.rotten.view(id)); err != nil {
+					return fmt.Sprintf("%s is not repaired on node %d: %v", c.name(id), n, err)
+				}
 			}
 		}
 	}

@@ -1,6 +1,8 @@
 package clustersim
 
 import (
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -21,6 +23,8 @@ var faults = []struct {
 	{"blackout", 1, 4 * time.Second, (*cluster).blackOut},
 	{"wipe", 4, time.Second, (*cluster).wipe},
 	{"replica folder lost", 8, time.Second, (*cluster).loseFolder},
+	{"segment corrupted", 6, 2 * time.Second, (*cluster).corruptSegment},
+	{"full disk", 8, 2 * time.Second, (*cluster).fillDisk},
 	{"SIGTERM", 3, 1500 * time.Millisecond, (*cluster).terminate},
 	{"pause", 3, 2 * time.Second, (*cluster).freeze},
 	{"one-way partition", 3, 1500 * time.Millisecond, (*cluster).cutOneWay},
@@ -79,7 +83,7 @@ func (c *cluster) faultLength() time.Duration {
 // mayDamage reports whether the cluster must survive a loss of data on n, and if
 // so counts n as damaged.
 func (c *cluster) mayDamage(n *node) bool {
-	if d := c.damaged; c.blackouts || d != nil && d != n && (d.diskFaulty || c.unhealthy() != "") {
+	if d := c.damaged; c.blackouts || d != nil && d != n && (d.diskFaulty || d == c.rotten || c.unhealthy() != "") {
 		return false
 	}
 	c.damaged = n
@@ -150,6 +154,40 @@ func (c *cluster) loseFolder(n *node) bool {
 	folder := dataDir + "/topics/" + topics[c.Rand("folder").IntN(len(topics))].Name
 	c.Note("lose "+folder, int64(n.id))
 	return n.fs.RemoveAll(folder) == nil && n.fs.SyncDir(dataDir+"/topics") == nil
+}
+
+// corruptSegment flips a bit in a segment, or deletes it, while the broker is down.
+func (c *cluster) corruptSegment(n *node) bool {
+	const folder = dataDir + "/topics/records0/partition-0000"
+	entries, _ := n.fs.ReadDir(folder) // none if it has no such replica
+	entries = slices.DeleteFunc(entries, func(e storage.Entry) bool { return !strings.HasSuffix(e.Name, ".log") || e.Size == 0 })
+	if len(entries) == 0 || !c.mayDamage(n) {
+		return false
+	}
+	c.kill(n)
+	c.rotten = n
+	e := entries[c.Rand("corrupt").IntN(len(entries))]
+	if c.OneIn("corrupt", 3) {
+		c.Note("delete "+e.Name, int64(n.id))
+		return n.fs.Remove(folder+"/"+e.Name) == nil
+	}
+	at := c.Rand("corrupt").Int64N(e.Size)
+	c.Note("flip a bit in "+e.Name, int64(n.id), at, e.Size)
+	return n.fs.FlipBit(folder+"/"+e.Name, at, 3) == nil
+}
+
+func (c *cluster) fillDisk(n *node) bool {
+	total, free, err := n.fs.Space(dataDir)
+	if err != nil {
+		return false
+	}
+	c.Note("disk full", int64(n.id))
+	n.fs.SetCapacity(total - free)
+	c.After(c.faultLength(), func() {
+		c.Note("disk has space", int64(n.id))
+		n.fs.SetCapacity(0)
+	})
+	return true
 }
 
 func (c *cluster) terminate(n *node) bool {

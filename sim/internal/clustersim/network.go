@@ -191,7 +191,7 @@ func (k *conn) GoBuf(req, resp wire.Message, done func(*mem.Buf, error)) {
 		} else {
 			k.server.b.ServePeerCall(call)
 		}
-		k.server.wake()
+		k.server.received(api)
 	})
 	if r, ok := req.(*wire.RaftRequest); ok && !r.Answer {
 		done(nil, nil)
@@ -224,6 +224,8 @@ func (k *conn) finish(x *exchange, resp wire.Message, buf *mem.Buf) {
 	frame := buf.B
 	if k.owner == nil {
 		frame = bytes.Clone(frame) // so that workloads may keep their responses
+	} else {
+		k.owner.received(resp.API())
 	}
 	err := wire.DecodeResponse(frame, resp, resp.API().MaxVersion())
 	if errors.Is(err, wire.ErrCorrupt) {

@@ -18,8 +18,9 @@ const (
 	dataDir    = "data"
 	clientPort = 7400
 	peerPort   = 7401
-	// idlePoll is how often an idle broker's timers are looked at.
-	idlePoll = 10 * time.Millisecond
+	// idlePoll is how often an idle broker's timers are looked at: three times
+	// per tick of Raft and of the failure detector.
+	idlePoll = 17 * time.Millisecond
 )
 
 // A node is one machine.
@@ -49,11 +50,12 @@ type process struct {
 
 	ready, stopping, stopped, dead bool
 
-	failure   error // of the start
-	paused    bool
-	suspended time.Duration // missed by its monotonic clock
-	scheduled bool          // a step is
-	conns     []*conn
+	failure      error // of the start
+	paused       bool
+	suspended    time.Duration // missed by its monotonic clock
+	scheduled    bool          // a step is
+	metadataIdle bool          // nothing has happened that could give the metadata loop work
+	conns        []*conn
 }
 
 // addNode adds a machine and starts a broker on it. Those after the voters join.
@@ -73,6 +75,9 @@ func (n *node) config() broker.Config {
 	config := broker.DefaultConfig()
 	config.Node, config.DataDirs, config.Reserve = n.id, []string{dataDir}, 0
 	config.Listen, config.PeerListen = address(n.id, clientPort), address(n.id, peerPort)
+	if n == n.c.rotten {
+		config.ScrubEvery = time.Second
+	}
 	if int(n.id) > n.c.voters {
 		config.Join = address(1, peerPort)
 		return config
@@ -148,6 +153,13 @@ func (p *process) poll() {
 	}
 }
 
+// received follows the arrival of a message. Most carry records, and sparing the
+// metadata loop those makes a run much faster.
+func (p *process) received(api wire.API) {
+	p.metadataIdle = p.metadataIdle && (api == wire.APIProduce || api == wire.APIFetch || api == wire.APIReplicaFetch)
+	p.wake()
+}
+
 // wake schedules a step soon.
 func (p *process) wake() {
 	if p.scheduled {
@@ -172,10 +184,14 @@ func (p *process) step() {
 	for _, s := range c.steps {
 		switch {
 		case s.Kind == broker.StepSet && s.Set.Kind == repl.StepFlushStart && c.Now.Mono < p.stalledUntil:
-		case s.Kind != broker.StepCoord && r.IntN(8) == 0:
+		case s.Kind == broker.StepCoord:
+			p.metadataIdle = p.metadataIdle || !p.b.Step(s)
+			more = more || !p.metadataIdle
+		case r.IntN(8) == 0:
 			more = true
 		default:
-			more = p.b.Step(s) || more
+			p.b.Step(s)
+			more, p.metadataIdle = true, p.metadataIdle && s.Kind == broker.StepSet
 		}
 	}
 	if p.afterWork(); more {
@@ -188,6 +204,7 @@ func (p *process) afterWork() {
 	c := p.c
 	if !p.ready {
 		p.resume()
+		p.metadataIdle = false
 	} else {
 		p.failure = p.b.Fatal()
 	}
@@ -199,18 +216,19 @@ func (p *process) afterWork() {
 	case p.failure != nil && p.retired:
 		p.crash(false)
 	case p.failure != nil:
-		if !p.diskFaulty {
+		if !p.diskFaulty && (p.ready || !storage.Shortage(p.failure)) {
 			c.Violate("node %d gave up: %v", p.id, p.failure)
 		}
 		c.Count("broker gave up on its disk")
 		p.crash(false)
 		p.restartLater()
 	case p.stopped:
-		if err := p.b.Close(); err != nil && !p.diskFaulty {
+		err := p.b.Close()
+		if err != nil && !p.diskFaulty && c.Seen["full disk"] == 0 {
 			c.Violate("node %d did not stop cleanly: %v", p.id, err)
 		}
 		c.Count("clean stop")
-		p.crash(!p.diskFaulty && c.OneIn("power", 3))
+		p.crash(err == nil && !p.diskFaulty && c.OneIn("power", 3))
 		p.restartLater()
 	case p.b.Set() != nil:
 		c.observe(p.b.Image())

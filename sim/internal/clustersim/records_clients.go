@@ -166,7 +166,7 @@ func (r *consumer) take(res *wire.FetchResult) {
 	c := r.c
 	c.Note("fetched: "+res.Code.Error(), int64(r.id.Partition), int64(r.position), int64(res.Next), int64(res.Epoch))
 	switch {
-	case res.Code.Retriable():
+	case res.Code.Retriable(), res.Code == wire.CodeCorrupt && c.rotten != nil:
 	case res.Code == wire.CodeOK:
 		for _, b := range c.splitBatches(res.Data) {
 			if b.BaseOffset() != r.position {
