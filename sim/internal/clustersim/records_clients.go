@@ -16,7 +16,6 @@ type producer struct {
 	number   uint32
 	made     uint32 // batches
 	session  wire.ProducerID
-	epoch    wire.Epoch // the newest that acknowledged; older leaders may lack its batches
 	sequence int32
 	batches  []*pending // from the oldest unacknowledged one on
 	waiting  bool       // for a session, or before a retry
@@ -60,28 +59,41 @@ func (p *producer) pump() {
 		}
 		if !b.flying && !b.acked {
 			b.flying = true
-			p.produce(p.client, b.id, b.bytes, wire.AcksAll, func(r wire.ProduceResult) { p.settle(b, i == 0, r) })
+			var next bool
+			p.produce(p.client, b.id, b.bytes, wire.AcksAll, func(r wire.ProduceResult) { p.settle(b, next, r) })
+			next = i == 0 && p.leaderIsCurrent()
 		}
 	}
 }
 
-// settle takes the outcome of one attempt. oldest says that all batches before b
-// had been acknowledged when it was sent.
-func (p *producer) settle(b *pending, oldest bool, r wire.ProduceResult) {
+// leaderIsCurrent reports whether the last request went to a broker that has not
+// missed an election.
+func (p *producer) leaderIsCurrent() bool {
+	to, state := p.client.leaders[p.id].node, p.c.image.Partition(p.id)
+	if to == wire.NoNode {
+		return false
+	}
+	v := p.c.node(to).view(p.id)
+	return v != nil && v.Epoch == state.LeaderEpoch
+}
+
+// settle takes the outcome of one attempt. next says that its leader must have
+// had all batches before b.
+func (p *producer) settle(b *pending, next bool, r wire.ProduceResult) {
 	c := p.c
 	b.flying = false
 	gap := r.Code == wire.CodeUnknownProducer || r.Code == wire.CodeOutOfOrderSequence
 	switch {
 	case r.Code == wire.CodeOK:
-		b.acked, p.lastAck, p.epoch = true, c.Now.Mono, max(p.epoch, r.Epoch)
+		b.acked, p.lastAck = true, c.Now.Mono
 		for len(p.batches) > 0 && p.batches[0].acked {
 			p.batches = p.batches[1:]
 		}
 		return
-	case gap && oldest && c.mayHaveLost(p.id, 0):
+	case gap && next && c.mayHaveLost(p.id, 0):
 		c.Count("producer session lost in a blackout")
 		p.batches, p.session, p.number = nil, 0, p.number+1000
-	case gap && oldest && r.Epoch >= p.epoch:
+	case gap && next:
 		c.Violate("%s: the leader has lost the state of a producer: %v: %s", c.name(p.id), r.Code, r.Message)
 	case !gap && !r.Code.Retriable():
 		c.Violate("%s: produce: %v: %s", c.name(p.id), r.Code, r.Message)

@@ -131,7 +131,7 @@ func TestNoNeedlessFencing(t *testing.T) {
 
 	f(func(s scenario) { s.controller().process.pause(1200*time.Millisecond, false) })         // a controller change
 	f(func(s scenario) { s.cut(s.controller().id, s.after(s.leader(), 1).id, 3*time.Second) }) // a minority of witnesses
-	f(func(s scenario) { s.leader().skew = 10 * 365 * 24 * time.Hour.Milliseconds() })
+	f(func(s scenario) { s.leader().skew = -10 * 365 * 24 * time.Hour.Milliseconds() })
 	f(func(s scenario) {
 		for _, k := range s.leader().process.conns {
 			k.reset()
