@@ -24,6 +24,7 @@ type bank struct {
 	client  *client
 	topic   wire.TopicID
 	delayed bool // some postings are scheduled instead of produced
+	lossy   bool // blackouts may take postings and markers; only isolation and progress are checked
 	ready   bool
 	working int // tellers
 
@@ -32,7 +33,7 @@ type bank struct {
 }
 
 func newBank(c *cluster) workload {
-	return &bank{c: c, client: c.newClient(), delayed: c.OneIn("plan bank delays", 4)}
+	return &bank{c: c, client: c.newClient(), delayed: c.OneIn("plan bank delays", 4), lossy: c.blackouts && c.OneIn("plan bank loss", 2)}
 }
 
 func (w *bank) start() {
@@ -41,7 +42,9 @@ func (w *bank) start() {
 	if w.delayed {
 		kinds = append(kinds, wire.DelayCoordinator)
 	}
-	if c.OneIn("plan bank compaction", 3) { // every posting has its own key
+	if w.lossy {
+		settings = nil
+	} else if c.OneIn("plan bank compaction", 3) { // every posting has its own key
 		settings = append(settings, "cleanup.policy=compact")
 	}
 	c.createTopic("accounts", bankPartitions, settings, func(id wire.TopicID) {
@@ -82,10 +85,15 @@ func (w *bank) audit(n int32, round int, epoch wire.Epoch) {
 			return
 		}
 		r := resp.Partitions[0]
-		if r.Code != wire.CodeOK {
+		if r.Code != wire.CodeOK && w.lossy {
+			r.Next, epoch = 0, wire.NoEpoch
+		} else if r.Code != wire.CodeOK {
 			c.Violate("%s: the auditor at offset %d got %v", c.name(w.partition(n)), at.Offset, r.Code)
 		}
 		for _, b := range c.splitBatches(r.Data) {
+			if m, ok := b.Marker(); ok && m.Number == 0 {
+				w.sawRepair(b)
+			}
 			if epoch = b.LeaderEpoch(); !b.Control() && !slices.ContainsFunc(r.Aborted, func(a wire.AbortedTxn) bool { return a.Covers(b) }) {
 				c.expect(b.Records(new(wire.Decoder), func(r *wire.Record) error { return w.Read(r.Value) }))
 			}
@@ -93,6 +101,12 @@ func (w *bank) audit(n int32, round int, epoch wire.Epoch) {
 		w.positions[n] = r.Next
 		c.After(c.Between("audit", 0, 30*time.Millisecond), next)
 	})
+}
+
+func (w *bank) sawRepair(marker wire.Batch) {
+	if w.c.Count("lost marker replaced"); !w.lossy {
+		w.c.Violate("%s: no coordinator ended the transaction before offset %d", w.c.name(w.partition(marker.Partition())), marker.BaseOffset())
+	}
 }
 
 // committedOffset fetches how many transfers a teller's id has applied.
@@ -140,9 +154,10 @@ func (w *bank) check() {
 	if w.delayed {
 		w.client.awaitReleases(w.topic, bankPartitions)
 	}
-	c.settle(healTime, c.unsettled)
-	c.expect(w.Check(offsets))
-	w.startAudit() // a later reader must see the same
-	c.settle(healTime, c.unsettled)
-	c.expect(w.Check(offsets))
+	for range 2 { // a later reader must see the same
+		if c.settle(healTime, c.unsettled); !w.lossy {
+			c.expect(w.Check(offsets))
+		}
+		w.startAudit()
+	}
 }
