@@ -34,6 +34,9 @@ type Produce struct {
 	TxnID string        // of transactional batches
 	TxnV1 bool          // the client adds partitions to its transaction itself
 
+	// AnySequence, if not nil, sets that rule for each batch separately.
+	AnySequence []bool
+
 	Validated bool // the listener has already checked the batches, their sizes and their records
 	Timed     bool // the request is sampled for latency metrics
 	// Defer, if set, may postpone an append until the listener has submitted

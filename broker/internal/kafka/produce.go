@@ -13,14 +13,13 @@ import (
 // A produce is a produce request that has not been answered yet.
 type produce struct {
 	dataplane.Produce
-	header      protocol.Header
-	bytes       int64
-	silent      bool // acks=0
-	AnySequence []bool
-	failed      bool
-	resp        protocol.ProduceResponse
-	accepted    []acceptedBatch // parallel to Batches
-	done        chan error
+	header   protocol.Header
+	bytes    int64
+	silent   bool // acks=0
+	failed   bool
+	resp     protocol.ProduceResponse
+	accepted []acceptedBatch // parallel to Batches
+	done     chan error
 }
 
 type acceptedBatch struct {
