@@ -1,8 +1,6 @@
 package broker
 
 import (
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -47,7 +45,7 @@ func (b *Broker) fetchAs(who *admission.Caller, c *wire.Call) {
 	if f.req.Plain {
 		f.Form = dataplane.Plain
 	}
-	f.Legacy = c.Version == 0 && hasKafkaListener(b.Image())
+	f.Legacy = c.Version == 0 && b.Image().Level() >= coord.Level2 // Kafka's codecs outlive its listener
 	if f.resp.Session = f.req.Session > 0 && who != nil; f.resp.Session {
 		if err := b.fetchSession(c, f.req.Session).Attach(&f.Fetch, f.req.Session); err != nil {
 			b.refuse(c, err)
@@ -65,12 +63,6 @@ func (b *Broker) fetchSession(c *wire.Call, sequence uint32) *dataplane.Session 
 		s.fetches = b.data.NewSession()
 	}
 	return s.fetches
-}
-
-func hasKafkaListener(image *coord.Image) bool {
-	return slices.ContainsFunc(image.Brokers(), func(b *coord.Broker) bool {
-		return slices.ContainsFunc(b.Listeners, func(l coord.Listener) bool { return strings.HasPrefix(l.Name, coord.ListenerKafka) })
-	})
 }
 
 func (f *fetchCall) response() *wire.FetchResponse {

@@ -125,7 +125,7 @@ func TestCodecs(t *testing.T) {
 			}
 		}
 		n := strings.Count(want, "\n")
-		c.equal("native", c.teralog("", "consume t --from start --until-end"), want)
+		c.equal("native", c.teralog("", "consume t -o raw --from start --until-end"), want)
 		c.equal("franz-go", c.poll(c.franz(kgo.ConsumeTopics("t")), n), want)
 		c.equal("sarama", c.readWithSarama("t", "sarama", n), want)
 		c.equal("kafka-go", c.readWithKafkaGo("t", n), want)
@@ -136,9 +136,9 @@ func TestGroupOffsetsAreShared(t *testing.T) {
 	onClusters(t, func(c *cluster) {
 		c.teralog("", "topic create t -p 1")
 		c.teralog("a\nb\nc\nd\ne\nf\n", "produce t")
-		c.equal("native", c.teralog("", "consume t -g g --from start -n 2"), "a\nb\n")
+		c.equal("native", c.teralog("", "consume t -o raw -g g --from start -n 2"), "a\nb\n")
 		c.equal("sarama", c.readWithSarama("t", "g", 2), "c\nd\n")
-		c.equal("native again", c.teralog("", "consume t -g g --until-end"), "e\nf\n")
+		c.equal("native again", c.teralog("", "consume t -o raw -g g --until-end"), "e\nf\n")
 	})
 }
 

@@ -24,7 +24,7 @@ func TestKcat(t *testing.T) {
 			want += lines(codec, 1000)
 		}
 		c.equal("kcat", c.run("", "kcat", "-b", c.bootstrap, "-X", "check.crcs=true", "-X", "auto.offset.reset=earliest", "-e", "-G", "g", "t"), want)
-		c.equal("native", c.teralog("", "consume t --from start --until-end"), want)
+		c.equal("native", c.teralog("", "consume t -o raw --from start --until-end"), want)
 	})
 }
 
@@ -63,7 +63,7 @@ func TestJavaTools(t *testing.T) {
 		for _, codec := range []string{"snappy", "lz4", "zstd"} {
 			c.contains(c.tool("ProducerPerformance", "--topic t --num-records 5000 --record-size 100 --throughput -1 --command-property compression.type="+codec), "5000 records sent")
 		}
-		c.equal("bytes read natively", len(c.teralog("", "consume t --from start --until-end")), 15000*101)
+		c.equal("bytes read natively", len(c.teralog("", "consume t -o raw --from start --until-end")), 15000*101)
 		c.contains(c.tool("ConsumerPerformance", "--topic t --num-records 15000 --group g --timeout 100000"), ", 15000,")
 		c.tool(groups, "--group g --topic t --reset-offsets --to-offset 14000 --execute")
 		c.contains(c.tool(groups, "--group g --describe"), "g t 0 14000 15000 1000")

@@ -177,8 +177,12 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 		deadline = p.began.Mono + p.Timeout
 	}
 	for _, e := range p.entries {
+		rules := p.Rules
+		if p.AnySequence != nil {
+			rules.AnySequence = p.AnySequence[e.index]
+		}
 		p.writes = append(p.writes, repl.Write{
-			Batch: p.Batches[e.index], Acks: p.Acks, Rules: p.Rules, Deadline: deadline, Since: p.began.Mono, Body: p.retain(), Done: e.done,
+			Batch: p.Batches[e.index], Acks: p.Acks, Rules: rules, Deadline: deadline, Since: p.began.Mono, Body: p.retain(), Done: e.done,
 		})
 		e.fence.applyTo(&p.writes[len(p.writes)-1])
 	}

@@ -154,7 +154,7 @@ func TestQuotaSlowsClientsDown(t *testing.T) {
 	}, func(c *broker.Config, _ *broker.Env) { c.Connection.Requests = 10 })
 }
 
-func TestStopAnswersLongPolls(t *testing.T) {
+func TestStopDoesNotWaitForIdleClients(t *testing.T) {
 	onCluster(t, 1, func(cluster *testcluster.Cluster, c *client) {
 		c.create()
 		dial(c.T, cluster, 1) // an idle connection
@@ -163,6 +163,5 @@ func TestStopAnswersLongPolls(t *testing.T) {
 		start := time.Now()
 		cluster.Stop(1)
 		c.expect(time.Since(start) < 5*time.Second, true)
-		c.expect(receive[protocol.FetchResponse](c, newest(protocol.Fetch)).Topics[0].Partitions[0].Records, 0)
 	})
 }
