@@ -83,7 +83,7 @@ func (x *transition) admits(members []Member) bool {
 }
 
 // LeaveISR takes the sender's replicas out of their ISRs, and so out of
-// leadership, wherever another replica is in sync. Untrusted replicas may have
+// leadership, wherever another replica can lead. Untrusted replicas may have
 // lost records: they leave in any case and do not stay eligible.
 type LeaveISR struct {
 	Node       wire.NodeID
@@ -109,6 +109,9 @@ func (c LeaveISR) decide(d *decision) error {
 	return eachListed(d, c.Partitions, id, func(x *transition, _ wire.PartitionID) error {
 		if c.Untrusted || len(x.ISR) > 1 {
 			x.leave(c.Node, !c.Untrusted)
+		} else if next := x.best(x.ELR); x.Leader == c.Node && next != wire.NoNode {
+			x.leave(c.Node, true)
+			x.lead(next)
 		}
 		if c.Untrusted {
 			x.resetProgress()

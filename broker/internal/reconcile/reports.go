@@ -129,7 +129,7 @@ func (r *Reconciler) reportReplicas() {
 			}
 			ends = append(ends, end)
 		case rep.unfit || rep.broken() && state.InSync(r.self) && len(state.ISR)+len(state.ELR) > 1:
-			leave, rep.unfit = append(leave, id), false
+			leave = append(leave, id)
 		default:
 			delete(r.reporting, id)
 		}
@@ -143,6 +143,9 @@ func (r *Reconciler) reportReplicas() {
 			}
 			// If no other replica could take over, the next sweep tries again.
 			for _, id := range leave {
+				if rep := r.replicas[id]; rep != nil {
+					rep.unfit = false
+				}
 				delete(r.reporting, id)
 			}
 		})
