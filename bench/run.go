@@ -66,6 +66,8 @@ var workloads = []workload{
 	{"stability", "leader changes under sustained load", benchStability},
 	{"txn", "cost and latency of transactions", benchTxn},
 	{"delay", "memory, rate and lateness of delayed records", benchDelay},
+	{"compaction", "speed and memory of compacting 10 million keys", benchCompaction},
+	{"tier", "uploads and remote reads against plain PUT and GET", benchTier},
 	{"limits", "this machine's baselines for network, disk and CPU", benchLimits},
 	{"probe", "", benchProbe},
 	{"suite", "every workload against its baseline, as tables and a page", benchSuite},

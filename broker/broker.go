@@ -41,6 +41,8 @@ type Env struct {
 	Now   func() mem.Now   // the time
 	Clock *mem.Clock       // for the loops of the rooms below; a manual broker has none
 	Log   *slog.Logger
+	// TierFS holds a file:// object store; nil: FS.
+	TierFS storage.FS
 	// MaxFiles is how many descriptors the process may have; 0: no limit.
 	MaxFiles int
 	// Stalled is ignored.

@@ -73,6 +73,16 @@ type Config struct {
 	// variable, a flag. Those that are missing are as the code that made the
 	// Config left them.
 	From map[string]string
+
+	CompactionRate   int64 // bytes read and written per second and data directory; 0: unlimited
+	CompactionMemory int64 // for keys, per data directory; 0: 64 MiB
+
+	TierURL        string // the object store of tiered topics; "": none
+	TierEndpoint   string
+	TierRegion     string
+	TierAddressing string // auto, path or virtual
+	TierCache      int64  // bytes of memory for remote reads; 0: 128 MiB
+	TierUploads    int    // partitions that upload at once; 0: 4
 }
 
 // DefaultConfig is what `teralog serve` runs with when nothing is configured.
@@ -103,11 +113,20 @@ func DefaultConfig() Config {
 		ReadWorkers:     defaultReadWorkers,
 		KafkaPartitions: 1,
 		LogLevel:        "info",
+
+		CompactionRate:   256 << 20,
+		CompactionMemory: 64 << 20,
+		TierAddressing:   "auto",
+		TierCache:        defaultTierCache,
+		TierUploads:      defaultTierUploads,
 	}
 }
 
 // Check returns an error if settings that are each right do not fit together.
 func (c *Config) Check() error {
+	if _, err := c.tierStore(nil); err != nil {
+		return err
+	}
 	mine := slices.ContainsFunc(c.Peers, func(p PeerAddr) bool { return p.Node == c.Node })
 	switch {
 	case slices.Contains(c.DataDirs, c.MetadataDir):

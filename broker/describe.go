@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/peer"
+	"github.com/teralog/teralog/broker/internal/tier"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -120,8 +121,8 @@ func (b *Broker) describeReplica(image *coord.Image, id wire.PartitionID) wire.P
 	d := unknownPartition(image, id, wire.CodeOf(err))
 	if p := b.set.Replica(id); p != nil {
 		v := p.View()
-		d.Code, d.Directory = wire.CodeOf(cmp.Or(v.Err, err)), p.Dir().ID()
-		d.Start, d.Committed, d.End = v.Start, v.Committed, v.End
+		d.Code, d.Directory = wire.CodeOf(cmp.Or(v.Err, err, v.Log.Unreadable())), p.Dir().ID()
+		d.Start, d.Committed, d.End = tier.Start(b.Image(), id, v.Start), v.Committed, v.End
 		d.Bytes, d.GreatestTime, d.LastAppendTime = v.Log.Bytes(), v.Log.GreatestTime(), v.Log.LastAppendTime()
 	}
 	return d

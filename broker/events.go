@@ -40,6 +40,10 @@ const (
 	EventTxnResolved                             // topic, part, offset, committed, known: whether the coordinator knew the outcome
 	EventDelaysDropped                           // id (of the topic), part, records
 	EventDelaysLost                              // id (of the topic), part
+	EventCompactionFailed                        // topic, part, err
+	EventSegmentUnreadable                       // topic, part, err
+	EventTierFailed                              // err, and topic and part if one is concerned
+	EventTierRecovered                           // topic, part
 	endOfKinds
 )
 
@@ -79,6 +83,10 @@ var kinds = [endOfKinds]struct {
 	EventReplicaTruncated:   {"replica_truncated", slog.LevelWarn, "replica truncated to its leader's log", true},
 	EventReplicaRepaired:    {"replica_repaired", slog.LevelInfo, "replica repaired from another broker", true},
 	EventReplicationFailed:  {"replication_failed", slog.LevelWarn, "replication failed", true},
+	EventCompactionFailed:   {"compaction_failed", slog.LevelError, "compaction failed", true},
+	EventSegmentUnreadable:  {"segment_unreadable", slog.LevelError, "cannot open a segment", true},
+	EventTierFailed:         {"tier_failed", slog.LevelError, "tiered storage failed", true},
+	EventTierRecovered:      {"tier_recovered", slog.LevelInfo, "tiered storage works again", true},
 	EventTxnTimedOut:        {"txn_timed_out", slog.LevelWarn, "transaction aborted by its time-out", true},
 	EventTxnResolved:        {"txn_resolved", slog.LevelError, "ended a transaction whose marker was lost", true},
 	EventDelaysDropped:      {"delays_dropped", slog.LevelWarn, "discarded the delayed records of a deleted topic", true},

@@ -22,7 +22,7 @@ func (b *Broker) groupService() (service, error) {
 		},
 		OnExpire: func(name string) { b.log.Warn("group expired", slog.String("group", name)) },
 	})
-	backlogs := &group.Backlogs{Reader: b.data.Reader, Now: b.time, Queue: b.work.NewDetachedQueue("group lag", 2, 1024)}
+	backlogs := &group.Backlogs{Reader: b.data.Reader, Remote: b.tier.Backlog, Now: b.time, Queue: b.work.NewDetachedQueue("group lag", 2, 1024)}
 	return service{
 		calls: map[wire.API]func(*wire.Call){
 			wire.APIFindCoordinator: b.serveFindCoordinator,

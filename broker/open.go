@@ -58,7 +58,7 @@ func (b *Broker) open() error {
 		Flushers: b.config.Flushers, SlowAfter: b.config.FlushSlow, FailAfter: b.config.FlushLost, RefuseAfter: b.config.DiskSlow,
 		TidyEvery: b.env.TidyEvery, MaxHosted: b.maxHosted(), Log: b.log, OnEvent: b.hear,
 		DirtyLimit: b.config.DirtyLimit, ScrubRate: b.config.ScrubRate, ScrubEvery: b.config.ScrubEvery,
-		Call: b.callReplica, ProposeISR: b.proposeISR, Eligible: b.mayJoinISR,
+		Call: b.callReplica, ProposeISR: b.proposeISR, Eligible: b.mayJoinISR, Archived: b.archived,
 	})
 	b.replicas = b.newReconciler()
 	b.startCluster()

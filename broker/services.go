@@ -7,11 +7,13 @@ import (
 	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/compactor"
 	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/delay"
 	"github.com/teralog/teralog/broker/internal/group"
 	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/tier"
 	"github.com/teralog/teralog/broker/internal/txn"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -22,6 +24,9 @@ func serviceTable() []func(*Broker) (service, error) {
 	return []func(*Broker) (service, error){
 		(*Broker).dataService,
 		(*Broker).topicService,
+		(*Broker).compactionService,
+		(*Broker).tierService,
+		(*Broker).storageHealthService,
 		(*Broker).groupService,
 		(*Broker).txnService,
 		(*Broker).delayService,
@@ -37,6 +42,8 @@ func serviceTable() []func(*Broker) (service, error) {
 type features struct {
 	admission   *admission.Controller
 	data        *dataplane.Plane
+	compactor   *compactor.Compactor
+	tier        *tier.Tier
 	groups      *group.Coordinator
 	txns        *txn.Coordinator
 	participant *txn.Participant

@@ -59,6 +59,10 @@ const (
 // changeTopic is submit for a client's command on a topic. It also waits for
 // the topic's leaders, so that the client's next request finds them ready.
 func (b *Broker) changeTopic(cmd coord.Command, done func(coord.Result, error)) {
+	if err := b.checkTier(cmd); err != nil {
+		done(coord.Result{}, err)
+		return
+	}
 	if b.topicChanges.Add(1) > maxTopicChanges {
 		b.topicChanges.Add(-1)
 		done(coord.Result{}, errChanges)

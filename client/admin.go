@@ -163,6 +163,9 @@ func (c *Client) lookup(ctx context.Context, name string, partition int32, at Po
 			return fmt.Errorf("%d answers to one query: %w", len(resp.Results), wire.ErrCorrupt)
 		}
 		r := resp.Results[0]
+		if r.Code == wire.CodeCorrupt && r.Offset >= 0 {
+			return wire.Errorf(r.Code, "the search met damaged or malformed records at offsets %d to %d; reading can resume at offset %d", r.Offset, r.Time-1, r.Time)
+		}
 		if r.Code != wire.CodeOK {
 			return r.Code
 		}

@@ -291,7 +291,7 @@ func (d *inspector) learn(f File) {
 func (d *inspector) batch(f File, name string, pos int64, b wire.Batch) error {
 	id, epoch, seq := b.Producer()
 	base, last, at, stamp, leader := b.BaseOffset(), b.LastOffset(), eventTime(b), b.AppendTime(), b.LeaderEpoch()
-	if b.Count() == 0 {
+	if b.Count() == 0 || b.Control() {
 		at = stamp
 	}
 	d.show(line{

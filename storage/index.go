@@ -122,7 +122,7 @@ func crcOfLine(sum uint32, line []byte) uint32 {
 
 // eventTime returns the greatest event time in b as readers see it.
 func eventTime(b wire.Batch) int64 {
-	if b.Count() == 0 {
+	if b.Count() == 0 || b.Control() {
 		return math.MinInt64
 	}
 	if b.AppendTimeType() {

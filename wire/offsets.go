@@ -35,7 +35,8 @@ type ListOffsetsResponse struct {
 	Results []OffsetResult
 }
 
-// An OffsetResult answers one query.
+// An OffsetResult answers one query. With CORRUPT, Offset and Time are the start
+// and the exclusive end of the offsets in the way, or -1.
 type OffsetResult struct {
 	Code   Code
 	Offset Offset // -1: none yet

@@ -18,6 +18,8 @@ var topicCommands = []subcommand{
 	{"alter|alter-config", "change settings or the number of replicas", topicAlter},
 	{"add-partitions", "raise the number of partitions", topicAddPartitions},
 	{"trim", "delete the oldest records", topicTrim},
+	{"compact", "compact a topic now and wait", topicCompact},
+	{"restore", "rebuild a topic from tiered storage", topicRestore},
 	{"delete|rm", "delete a topic and its records", topicDelete},
 	{"trash", "list deleted topics that can be brought back", topicTrash},
 	{"undelete", "bring a topic back from the trash", topicUndelete},
@@ -105,8 +107,12 @@ func topicDescribe(ctx context.Context, args []string, _ io.Reader, out, _ io.Wr
 		if err != nil {
 			return err
 		}
+		remote, err := describeTier(ctx, c, t)
+		if err != nil {
+			return err
+		}
 		if f.json() {
-			return writeJSON(out, describedTopic(t))
+			return writeJSON(out, describedTopic(t, remote))
 		}
 		fmt.Fprintf(out, "topic %s, id %d, created %s\n\n", t.Name, t.ID, formatTime(t.Created))
 		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
@@ -117,6 +123,9 @@ func topicDescribe(ctx context.Context, args []string, _ io.Reader, out, _ io.Wr
 		fmt.Fprintln(w)
 		w.Flush()
 		if err := writePartitions(out, t); err != nil {
+			return err
+		}
+		if err := writeTier(out, t, remote); err != nil {
 			return err
 		}
 		if n := futureTimes(t); n > 0 {
@@ -185,7 +194,7 @@ func futureTimes(t wire.TopicDescription) (n int) {
 	return n
 }
 
-func describedTopic(t wire.TopicDescription) any {
+func describedTopic(t wire.TopicDescription, remote []wire.RemoteRange) any {
 	type partition struct {
 		Partition      int32         `json:"partition"`
 		State          string        `json:"state"`
@@ -200,6 +209,7 @@ func describedTopic(t wire.TopicDescription) any {
 		Directory      string        `json:"directory"`
 		Replicas       []wire.NodeID `json:"replicas"`
 		ISR            []wire.NodeID `json:"isr"`
+		*tierFigures
 	}
 	known := func(ms int64) *int64 {
 		if ms < -1<<60 {
@@ -225,7 +235,7 @@ func describedTopic(t wire.TopicDescription) any {
 		}
 		set := replicaSet(t, p)
 		d.Partitions = append(d.Partitions, partition{p.Partition, p.Code.Error(), p.Leader, p.Epoch, p.Start, p.Committed, p.End,
-			p.Bytes, known(p.GreatestTime), known(p.LastAppendTime), p.Directory.String(), jsonArray(set.Replicas), jsonArray(set.ISR)})
+			p.Bytes, known(p.GreatestTime), known(p.LastAppendTime), p.Directory.String(), jsonArray(set.Replicas), jsonArray(set.ISR), tierOf(p, remote)})
 	}
 	return d
 }

@@ -165,3 +165,27 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "a leader was elected that may lack committed records; /events on {{ $labels.instance }} has the offsets"
+      - alert: TeralogCompactionFails
+        expr: increase(teralog_compaction_failures_total[5m]) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "compaction keeps failing on {{ $labels.instance }}; see the event compaction_failed"
+      - alert: TeralogSegmentUnreadable
+        expr: teralog_partitions_unreadable > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} cannot open a segment; see the event segment_unreadable"
+      - alert: TeralogTierFailing
+        expr: teralog_tier_failing_partitions > 0 or increase(teralog_tier_errors_total[2m]) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "the object store fails for {{ $labels.instance }}, so its disks fill up; see the event tier_failed"
+      - alert: TeralogTierDamaged
+        expr: increase(teralog_tier_damaged_reads_total[15m]) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} met a missing or damaged object; the event tier_failed has the offsets"

@@ -133,7 +133,14 @@ func (f *Fetch) wait(now mem.Now) {
 	}
 	f.armWaiters()
 	f.dropSpans()
-	f.list.wheel.Set(&f.timer, f.deadline)
+	deadline := f.deadline
+	for _, download := range f.pending {
+		download.Notify(f.timer.F)
+	}
+	if len(f.pending) > 0 && deadline <= now.Mono {
+		deadline = f.began + minRemoteWait
+	}
+	f.list.wheel.Set(&f.timer, deadline)
 	if !f.state.CompareAndSwap(awake, asleep) {
 		f.list.woken.Submit(f.onResume, f.onPanic)
 	}

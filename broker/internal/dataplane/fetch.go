@@ -49,6 +49,7 @@ type Fetch struct {
 	RetryAfter time.Duration      // the longest wait that a refused partition asks for
 
 	plane        *Plane
+	began        time.Duration
 	deadline     time.Duration
 	finished     bool
 	allowed      blocking // what the current goroutine may wait for
@@ -66,13 +67,13 @@ type blocking uint8
 const (
 	nonBlocking blocking = iota
 	onDisk
-	onRemote
 )
 
 // Fetch reads from the positions of f, waiting up to MaxWait for MinBytes.
 func (d *Plane) Fetch(f *Fetch) {
 	f.plane, f.finished, f.allowed = d, false, nonBlocking
-	f.deadline = d.Now().Mono + min(f.MaxWait, maxFetchWait)
+	f.began = d.Now().Mono
+	f.deadline = f.began + min(f.MaxWait, maxFetchWait)
 	if !d.Work.Guard("a fetch", f.serve) {
 		f.abort()
 	}
@@ -91,6 +92,8 @@ func (f *Fetch) serve() {
 		f.continueOn(f.queue, f.needs, f.serve)
 	case f.session == nil && f.overQuota():
 		f.finish(f.lastErr) // unlike a result's code, the error names the quota
+	case len(f.pending) > 0 && f.total == 0 && mayWait && !f.urgent && now.Mono < f.began+minRemoteWait && !f.cancelled():
+		f.wait(now)
 	case f.urgent || f.total >= f.MinBytes || f.deadline <= now.Mono || !mayWait || f.cancelled():
 		f.deliver()
 	default:

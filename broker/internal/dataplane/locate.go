@@ -16,20 +16,22 @@ import (
 type located struct {
 	partitions []*repl.Partition // one per position; nil if it is not led here
 	spans      []span
-	total      int64       // bytes in spans
-	urgent     bool        // waiting is pointless: there is an error, or more than fits
-	lastErr    error       // of any partition
-	needs      blocking    // what a complete pass has to wait for,
-	queue      *work.Queue // and where it may
+	pending    []pendingRead // downloads that positions wait for
+	total      int64         // bytes in spans
+	urgent     bool          // waiting is pointless: there is an error, or more than fits
+	lastErr    error         // of any partition
+	needs      blocking      // what a complete pass has to wait for,
+	queue      *work.Queue   // and where it may
 }
 
 // A span is the batches located in one partition.
 type span struct {
 	storage.Range
-	index  int  // in Positions and Results
-	remote bool // the bytes are verified, and the methods of Range do not apply
-	topic  *coord.Topic
-	quota  *admission.Quota
+	index   int               // in Positions and Results
+	remote  bool              // the bytes are verified, and the methods of Range do not apply
+	aborted []wire.AbortedTxn // of a remote span
+	topic   *coord.Topic
+	quota   *admission.Quota
 }
 
 func (l *located) dropSpans() {
@@ -114,7 +116,11 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 		return err
 	}
 	maxBytes := s.quota.LimitResponse(min(int64(q.MaxBytes), max(space, 1)))
-	if err := f.find(&s, v, bound, int(maxBytes)); err != nil || s.Len == 0 {
+	err = f.find(&s, v, bound, int(maxBytes))
+	if errors.Is(err, wire.CodeOutOfRange) && f.plane.tiered(id.Topic) { // also if v's segment has just been deleted
+		err = f.findRemote(&s, bound, int(maxBytes))
+	}
+	if err != nil || s.Len == 0 {
 		return err
 	}
 	if f.total > 0 && s.Len > space {
@@ -124,7 +130,9 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 	}
 	f.urgent = f.urgent || s.Next < bound || v.Err != nil
 	r.Next, r.Bytes = s.Next, uint32(s.Len)
-	if f.ReadCommitted {
+	if f.ReadCommitted && s.remote {
+		r.Aborted = s.aborted
+	} else if f.ReadCommitted {
 		r.Aborted = v.Log.Aborted(nil, q.Offset, s.Next)
 	}
 	f.spans = append(f.spans, s)
@@ -159,15 +167,6 @@ func checkPosition(q *wire.FetchPartition, r *wire.FetchResult, v *repl.View) er
 // leaves s empty and notes where to repeat the pass.
 func (f *Fetch) find(s *span, v *repl.View, bound wire.Offset, maxBytes int) (err error) {
 	p, from := f.partitions[s.index], f.Positions[s.index].Offset
-	if remote := &f.plane.Remote; remote.Holds != nil && remote.Holds(v, from) {
-		if f.allowed < onRemote {
-			f.require(onRemote, remote.Queue)
-			return nil
-		}
-		s.remote, s.First = true, from
-		s.FileRange, s.Next, err = remote.Read(p, from, bound, maxBytes)
-		return err
-	}
 	if s.Range, err = v.Log.FindCached(from, bound, maxBytes); err != storage.ErrNotCached {
 		return err
 	}

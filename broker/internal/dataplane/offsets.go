@@ -1,22 +1,37 @@
 package dataplane
 
 import (
+	"errors"
+
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
 // ListOffsets answers each query, in order. queries must not change until done is called.
 func (d *Plane) ListOffsets(who *admission.Caller, queries []wire.OffsetQuery, readCommitted bool, done func([]wire.OffsetResult, error)) {
+	d.listOffsets(who, queries, readCommitted, make([]wire.OffsetResult, 0, len(queries)), done)
+}
+
+// listOffsets answers the queries that have no result yet.
+func (d *Plane) listOffsets(who *admission.Caller, queries []wire.OffsetQuery, readCommitted bool, results []wire.OffsetResult, done func([]wire.OffsetResult, error)) {
 	answer := func() {
-		results := make([]wire.OffsetResult, len(queries))
-		for i, q := range queries {
-			r := &results[i]
-			*r = wire.OffsetResult{Time: -1, Epoch: wire.NoEpoch}
-			if err := d.findOffset(q, readCommitted, r); err != nil || r.Offset < 0 {
+		for _, q := range queries[len(results):] {
+			r := wire.OffsetResult{Time: -1, Epoch: wire.NoEpoch}
+			err := d.findOffset(q, readCommitted, &r)
+			if download, ok := err.(pendingRead); ok {
+				download.Notify(func() { d.listOffsets(who, queries, readCommitted, results, done) })
+				return
+			}
+			if err != nil || r.Offset < 0 {
 				r.Code, r.Offset, r.Time = wire.CodeOf(err), -1, -1
 			}
+			if bad, ok := errors.AsType[*storage.CorruptRange](err); ok {
+				r.Offset, r.Time = bad.From, int64(bad.To)
+			}
+			results = append(results, r)
 		}
 		done(results, nil)
 	}
@@ -65,11 +80,14 @@ func (d *Plane) findOffset(q wire.OffsetQuery, readCommitted bool, r *wire.Offse
 	case wire.Latest:
 		r.Offset = bound
 	case wire.Greatest:
-		r.Offset, r.Time, err = v.Log.FindGreatest(bound, d.Memory)
+		r.Offset, r.Time, err = d.findGreatest(id, v, bound)
 	case wire.AtEventTime:
-		r.Offset, r.Time, err = v.Log.FindTime(storage.EventTime, q.Time, bound, d.Memory)
+		r.Offset, r.Time, err = d.findTime(id, v, storage.EventTime, q.Time, bound)
 	case wire.AtAppendTime:
-		r.Offset, r.Time, err = v.Log.FindTime(storage.AppendTime, q.Time, bound, d.Memory)
+		r.Offset, r.Time, err = d.findTime(id, v, storage.AppendTime, q.Time, bound)
+	}
+	if errors.Is(err, wire.CodeOutOfRange) && d.tiered(id.Topic) {
+		return wire.CodeOffsetNotAvailable // the segment has just moved to the store
 	}
 	return err
 }
@@ -85,7 +103,11 @@ func (d *Plane) Trim(who *admission.Caller, id wire.PartitionID, before wire.Off
 		done(-1, err)
 		return
 	}
-	p.Trim(before, func(start wire.Offset, err error) {
+	trim := (*repl.Partition).Trim
+	if d.tiered(id.Topic) {
+		trim = d.Remote.Trim
+	}
+	trim(p, before, func(start wire.Offset, err error) {
 		d.Admission.Refused(who, err)
 		done(start, err)
 	})

@@ -41,7 +41,7 @@ type Plane struct {
 	// Transactional may take over a request's writes to one partition if any of
 	// them is transactional. Calls for one Stream come in order.
 	Transactional func(request *Produce, p *repl.Partition, writes []repl.Write) (taken bool)
-	// Remote serves offsets that are no longer on the local disk.
+	// Remote serves offsets that are no longer on the local disk. It may be nil.
 	Remote Remote
 
 	cpu        *work.Queue
@@ -51,15 +51,6 @@ type Plane struct {
 	shards     []shard
 	verify     mem.Latency
 	delivery   deliveryTimes
-}
-
-// Remote is the read side of tiered storage. The zero value holds nothing.
-type Remote struct {
-	// Holds reports whether offset must be read remotely. It must not block.
-	Holds func(v *repl.View, offset wire.Offset) bool
-	// Read returns verified whole batches, like storage.View.Find. It runs on Queue.
-	Read  func(p *repl.Partition, from, bound wire.Offset, maxBytes int) (r wire.FileRange, next wire.Offset, err error)
-	Queue *work.Queue
 }
 
 type disk struct {
@@ -128,7 +119,7 @@ func (d *Plane) Reader(id wire.PartitionID) (*repl.View, *repl.Partition, error)
 	if err != nil {
 		return nil, nil, err
 	}
-	v := p.View()
+	v := d.View(p)
 	if v.Err != nil && v.Bound() <= v.Start {
 		return nil, nil, v.Err
 	}

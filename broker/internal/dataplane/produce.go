@@ -228,7 +228,7 @@ func (e *entry) finish(at storage.Appended, err error) {
 	if err != nil {
 		p.reject(e.index, err)
 	} else {
-		v, r := e.partition.View(), &p.Results[e.index]
+		v, r := p.plane.View(e.partition), &p.Results[e.index]
 		r.Base, r.AppendTime, r.LogStart, r.Epoch = at.First, at.Time, v.Start, v.Epoch
 		p.shard.batches.Add(1)
 		p.shard.bytes.Add(e.bytes)

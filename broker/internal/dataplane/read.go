@@ -7,11 +7,14 @@ import "github.com/teralog/teralog/wire"
 // cover, with an error those it located. Unlike Fetch, Read blocks
 // and checks neither access nor quotas.
 func (d *Plane) Read(id wire.PartitionID, from wire.Offset, maxBytes int, use func(batches []byte) error) (first, next wire.Offset, err error) {
-	f := &Fetch{plane: d, allowed: onRemote, MaxBytes: int64(maxBytes), Positions: []wire.FetchPartition{{
+	f := &Fetch{plane: d, allowed: onDisk, MaxBytes: int64(maxBytes), Positions: []wire.FetchPartition{{
 		Topic: id.Topic, Partition: id.Partition, Offset: from, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: uint32(maxBytes),
 	}}}
 	defer f.Release()
-	if f.locate(d.Now()); len(f.spans) == 0 {
+	for f.locate(d.Now()); len(f.pending) > 0; f.locate(d.Now()) {
+		await(f.pending[0])
+	}
+	if len(f.spans) == 0 {
 		return from, from, f.lastErr
 	}
 	var decoder wire.Decoder
@@ -29,5 +32,15 @@ func (d *Plane) Read(id wire.PartitionID, from wire.Offset, maxBytes int, use fu
 func (d *Plane) FindOffset(q wire.OffsetQuery) (wire.Offset, error) {
 	var r wire.OffsetResult
 	err := d.findOffset(q, false, &r)
+	if download, ok := err.(pendingRead); ok {
+		await(download)
+		return d.FindOffset(q)
+	}
 	return r.Offset, err
+}
+
+func await(download pendingRead) {
+	done := make(chan struct{})
+	download.Notify(func() { close(done) })
+	<-done
 }

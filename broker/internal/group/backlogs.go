@@ -4,12 +4,15 @@ import (
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
 // Backlogs measures lag in the partitions that this broker leads.
 type Backlogs struct {
 	Reader func(wire.PartitionID) (*repl.View, *repl.Partition, error)
+	// Remote estimates offsets that only tiered storage has.
+	Remote func(id wire.PartitionID, from, to wire.Offset) storage.Backlog
 	Now    func() mem.Now
 	Queue  *work.Queue // may wait for the disk
 }
@@ -41,9 +44,13 @@ func (b *Backlogs) measure(id wire.PartitionID, offset wire.Offset) wire.Partiti
 	if !v.Ready() {
 		return wire.PartitionLag{Code: wire.CodeOffsetNotAvailable}
 	}
-	backlog, err := v.Log.Backlog(max(offset, v.Start), v.Bound())
+	backlog, err := v.Log.Backlog(max(offset, v.Start, v.Log.Start()), v.Bound())
 	if err != nil {
 		return wire.PartitionLag{Code: wire.CodeOf(err)}
+	}
+	if from := max(offset, v.Start); from < v.Log.Start() {
+		remote := b.Remote(id, from, v.Log.Start())
+		backlog = storage.Backlog{Records: remote.Records + backlog.Records, Bytes: remote.Bytes + backlog.Bytes, Oldest: remote.Oldest}
 	}
 	p := wire.PartitionLag{Start: v.Start, Stable: v.Stable, End: v.Bound()}
 	if backlog.Records > 0 {

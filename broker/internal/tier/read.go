@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sort"
+	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/objstore"
 	"github.com/teralog/teralog/storage"
@@ -19,6 +20,10 @@ const prefetchBlocks = 4
 // the aborted transactions among them. The bytes are shared and must not be changed.
 func (t *Tier) Read(id wire.PartitionID, from, bound wire.Offset, maxBytes int) (batches []byte, next wire.Offset, aborted []wire.AbortedTxn, err error) {
 	ptr, _ := lookup(t.Image(), id)
+	return t.read(id, ptr, from, bound, maxBytes)
+}
+
+func (t *Tier) read(id wire.PartitionID, ptr pointer, from, bound wire.Offset, maxBytes int) (batches []byte, next wire.Offset, aborted []wire.AbortedTxn, err error) {
 	if from < ptr.start {
 		return nil, from, nil, wire.CodeOutOfRange
 	}
@@ -42,14 +47,20 @@ func (t *Tier) Read(id wire.PartitionID, from, bound wire.Offset, maxBytes int) 
 			aborted = append(aborted, a)
 		}
 	}
-	// A reader that enters a block at its start is probably sequential. A seek is not.
-	if from == r.base && from > ptr.start {
+	if from == r.base && t.frontier(id, from).Load() == int64(from)+1 {
 		t.prefetch(id, ptr.manifest, r.end)
 	}
 	if next == r.end {
+		t.frontier(id, next).Store(int64(next) + 1)
 		t.blocks.demote(id, r)
 	}
 	return batches, next, aborted, nil
+}
+
+// frontier returns the slot that holds at+1 if a reader has lately finished the block
+// before at. That tells a sequential read from a seek; a collision costs one prefetch.
+func (t *Tier) frontier(id wire.PartitionID, at wire.Offset) *atomic.Int64 {
+	return &t.frontiers[(uint64(id.Topic)+uint64(id.Partition)+uint64(at))%uint64(len(t.frontiers))]
 }
 
 // locate descends from r, which ends after the offset, to its block and that block's index.

@@ -62,6 +62,7 @@ type Tier struct {
 	uploads, admin *work.Queue
 	nodes          *cache[*node]
 	blocks         *cache[*block]
+	frontiers      [1021]atomic.Int64
 	janitor        janitor
 
 	mu        sync.Mutex
@@ -112,7 +113,12 @@ func (t *Tier) Holds(topic wire.TopicID) bool {
 // Start returns the log start of a partition whose local log starts at local.
 // The caller reads local first: the pointer then reaches at least that far.
 func (t *Tier) Start(id wire.PartitionID, local wire.Offset) wire.Offset {
-	item, _ := t.Image().Get(table, id.String())
+	return Start(t.Image(), id, local)
+}
+
+// Start is Tier.Start for a given image.
+func Start(image *coord.Image, id wire.PartitionID, local wire.Offset) wire.Offset {
+	item, _ := image.Get(table, id.String())
 	if len(item.Value) == 0 {
 		return local
 	}

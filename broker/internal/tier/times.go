@@ -11,6 +11,10 @@ import (
 // at, and that time; -1 if there is none. It may decompress batches.
 func (t *Tier) FindTime(id wire.PartitionID, c storage.Clock, at int64, bound wire.Offset) (offset wire.Offset, time int64, err error) {
 	ptr, _ := lookup(t.Image(), id)
+	return t.findTime(id, ptr, c, at, bound)
+}
+
+func (t *Tier) findTime(id wire.PartitionID, ptr pointer, c storage.Clock, at int64, bound wire.Offset) (offset wire.Offset, time int64, err error) {
 	offset = -1
 	s := search{Tier: t, id: id, clock: c, from: ptr.start, to: bound}
 	s.enter = func(r ref) bool { return offset < 0 && r.time(c) >= at }
@@ -26,6 +30,10 @@ func (t *Tier) FindTime(id wire.PartitionID, c storage.Clock, at int64, bound wi
 // FindGreatest is FindTime for the greatest event time below bound.
 func (t *Tier) FindGreatest(id wire.PartitionID, bound wire.Offset) (wire.Offset, int64, error) {
 	ptr, _ := lookup(t.Image(), id)
+	return t.findGreatest(id, ptr, bound)
+}
+
+func (t *Tier) findGreatest(id wire.PartitionID, ptr pointer, bound wire.Offset) (wire.Offset, int64, error) {
 	best := int64(math.MinInt64)
 	s := search{Tier: t, id: id, clock: storage.EventTime, from: ptr.start, to: bound}
 	s.enter = func(r ref) bool {
@@ -38,7 +46,7 @@ func (t *Tier) FindGreatest(id wire.PartitionID, bound wire.Offset) (wire.Offset
 	if err := s.walk(ptr.manifest); err != nil {
 		return -1, 0, err
 	}
-	return t.FindTime(id, storage.EventTime, best, bound)
+	return t.findTime(id, ptr, storage.EventTime, best, bound)
 }
 
 // A search visits, in order, the records in [from, to) under the refs that it enters.
@@ -79,7 +87,7 @@ func (s *search) walkBlock(r ref) error {
 		if b, at, err = k.find(at, r.end, 1); err != nil {
 			return err
 		}
-		if b.Control() || !s.wants(summarize(b)) {
+		if !s.wants(summarize(b)) {
 			continue
 		}
 		err = b.Records(&decoder, func(record *wire.Record) error {

@@ -28,6 +28,8 @@ type history struct {
 	retains bool // no record is ever due for deletion
 	facts   []fact
 	refused map[batchID]bool // every attempt failed for certain
+	// record, if set, gives the contents of a batch's records.
+	record func(id batchID, i int32) (key, value []byte)
 }
 
 // A batchID names a batch by its producer and its place in that one's order.
@@ -121,8 +123,13 @@ func (h *history) check() {
 	if h.retains && start > 0 {
 		c.Violate("%s starts at %d without retention", name, start)
 	}
+	h.checkLog(start, c.readLog(h.id))
+}
+
+func (h *history) checkLog(start wire.Offset, log []wire.Batch) {
+	c, name := h.c, h.c.name(h.id)
 	offsets, last := map[batchID]wire.Offset{}, map[uint32]uint32{}
-	for _, b := range c.readLog(h.id) {
+	for _, b := range log {
 		id := h.identify(b)
 		if at, twice := offsets[id]; twice {
 			c.Violate("%s: batch %v is at offsets %d and %d", name, id, at, b.BaseOffset())
@@ -151,8 +158,12 @@ func (id batchID) records() int32 { return 1 + int32(id.number%3) }
 func (h *history) encode(id batchID, producer wire.ProducerID, sequence int32) wire.Batch {
 	builder := wire.NewBuilder(wire.BuilderOptions{Topic: h.id.Topic, Partition: h.id.Partition, Producer: producer, BaseSequence: sequence, MaxBytes: 4096})
 	value := wire.Append32(wire.Append32(make([]byte, 0, 40), id.producer), id.number)[:40]
-	for range id.records() {
-		if ok, err := builder.Add(h.c.Now.Wall, nil, value, nil); !ok {
+	for i := range id.records() {
+		var key []byte
+		if h.record != nil {
+			key, value = h.record(id, i)
+		}
+		if ok, err := builder.Add(h.c.Now.Wall, key, value, nil); !ok {
 			panic(fmt.Sprintf("BUG: a record does not fit: %v", err))
 		}
 	}

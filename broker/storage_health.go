@@ -1,0 +1,42 @@
+package broker
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
+)
+
+// storageHealthService reports what storage works around: system calls it cannot
+// use, and segments it cannot open.
+func (b *Broker) storageHealthService() (service, error) {
+	logged, reported := 0, map[*repl.Partition]bool{}
+	b.work.Every(b.work.NewDetachedQueue("a storage check", 1, 1), time.Second, func() {
+		for _, f := range storage.Fallbacks()[logged:] {
+			b.log.Info("working without a system call", "call", f.Call, "cause", f.Cause, "effect", f.Effect)
+			logged++
+		}
+		failing := map[*repl.Partition]bool{}
+		for _, p := range b.unreadablePartitions() {
+			err := p.View().Log.RetryUnreadable()
+			if failing[p] = err != nil; failing[p] && !reported[p] {
+				b.event(EventSegmentUnreadable, slog.String("topic", p.Topic()), slog.Int("part", int(p.ID().Partition)), slog.Any("err", err))
+			}
+		}
+		reported = failing
+	})
+	return service{metrics: func(w *metrics.Writer) {
+		w.Gauge("teralog_partitions_unreadable", "Replicas with a segment file that cannot be opened.", float64(len(b.unreadablePartitions())))
+	}}, nil
+}
+
+func (b *Broker) unreadablePartitions() (all []*repl.Partition) {
+	for _, p := range b.set.Partitions() {
+		if p.View().Log.Unreadable() != nil {
+			all = append(all, p)
+		}
+	}
+	return all
+}

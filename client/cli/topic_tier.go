@@ -1,0 +1,90 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+func topicRestore(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
+	f := newFlags(`Usage: teralog topic restore NAME [flags]
+
+Creates a topic from what a lost cluster left in tiered storage. Start the brokers
+with that cluster's --tier-url. Records it had not uploaded are not restored.
+
+  teralog topic restore orders -c retention.age=none
+`, out)
+	source := f.String("source", "", "the stored topic to use if several have the name; the error lists them")
+	replicas := f.Int("r", 0, "replicas of each partition (default 3, or the number of brokers if fewer)")
+	var settings list
+	f.Var(&settings, "c", "a setting that overrides the stored one, key=value; may be repeated")
+	f.alias("r", "replicas", "replication-factor")
+	f.alias("c", "config")
+	type row struct {
+		Partition int         `json:"partition"`
+		Start     wire.Offset `json:"start"`
+		End       wire.Offset `json:"end"`
+		Bytes     int64       `json:"remote_bytes"`
+	}
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
+		if f.isSet("r") && (*replicas < 1 || *replicas > math.MaxInt16) {
+			return usageError("-r %d: a partition has at least one replica, and at most one per broker", *replicas)
+		}
+		o := client.RestoreOptions{Source: *source, Replication: int16(*replicas)}
+		if o.Settings, err = parseSettings(settings); err != nil {
+			return err
+		}
+		id, ranges, err := c.RestoreTopic(ctx, args[0], o)
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(notes, "restored topic %s, id %d; it reads the old cluster's objects, so keep them\n", args[0], id)
+		rows, text := []row{}, newTable("PARTITION", "START", "END", "REMOTE BYTES")
+		for n, r := range ranges {
+			rows = append(rows, row{n, r.Start, r.End, r.Bytes})
+			text.row(n, r.Start, r.End, r.Bytes)
+		}
+		return f.print(rows, text)
+	})
+}
+
+// describeTier returns nil for a topic that is not tiered.
+func describeTier(ctx context.Context, c *client.Client, t wire.TopicDescription) ([]wire.RemoteRange, error) {
+	if !slices.Contains(t.Settings, wire.Setting{Key: "tier", Value: "on"}) {
+		return nil, nil
+	}
+	return c.DescribeTier(ctx, t.Name)
+}
+
+// tierFigures are what topic describe adds for a partition of a tiered topic.
+type tierFigures struct {
+	LocalBytes  int64       `json:"local_bytes"`
+	RemoteBytes int64       `json:"remote_bytes"`
+	RemoteEnd   wire.Offset `json:"remote_end"`
+}
+
+func tierOf(p wire.PartitionDescription, remote []wire.RemoteRange) *tierFigures {
+	if n := int(p.Partition); 0 <= n && n < len(remote) {
+		return &tierFigures{p.Bytes, remote[n].Bytes, remote[n].End}
+	}
+	return nil
+}
+
+func writeTier(out io.Writer, t wire.TopicDescription, remote []wire.RemoteRange) error {
+	if remote == nil {
+		return nil
+	}
+	text := newTable("PARTITION", "LOCAL BYTES", "REMOTE BYTES", "REMOTE END")
+	for _, p := range t.Partitions {
+		if x := tierOf(p, remote); x != nil {
+			text.row(p.Partition, figure(x.LocalBytes), x.RemoteBytes, x.RemoteEnd)
+		}
+	}
+	fmt.Fprintln(out)
+	return text.write(out)
+}
