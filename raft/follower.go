@@ -51,7 +51,7 @@ func (f *follower) step(n *Node, m *Message) {
 			// has gone back in time, as after a restore from a backup.
 			n.damaged, n.loaded = m.Commit, n.vote.Term
 		}
-		if n.damaged == 0 {
+		if m.Commit <= n.log.last() {
 			n.log.commitTo(m.Commit)
 		}
 		n.reply(m, Message{Kind: HeartbeatReply, Round: m.Round, Index: n.log.last(), Damaged: n.damaged > 0})
