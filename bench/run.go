@@ -61,6 +61,8 @@ var workloads = []workload{
 	{"idle", "memory per idle connection", benchIdle},
 	{"backlog", "cold reads and their effect on producers", benchBacklog},
 	{"failover", "write stall after a leader is killed, suspended or stopped", benchFailover},
+	{"move", "rate of a move between brokers, with and without a throttle", benchMove},
+	{"drain", "time to move leadership off a broker", benchDrain},
 	{"replication", "CPU cost and latency of three replicas", benchReplication},
 	{"partitions", "CPU and memory of idle replicated partitions", benchPartitions},
 	{"stability", "leader changes under sustained load", benchStability},

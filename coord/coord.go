@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/coord/internal/raftstore"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
@@ -101,16 +102,16 @@ type ownEntry struct {
 	block   producerBlock
 }
 
-// A journal keeps the metadata log; see metalog.go.
+// A journal keeps the metadata log; see package raftstore.
 type journal interface {
 	raft.Store
-	// turn tells the time of what is done next.
-	turn(now mem.Now)
-	// room returns DISK_FULL if there is no room for an entry of n bytes.
-	room(n int) error
-	// lastFull returns why there was no room the last time, nil if there was.
-	lastFull() error
-	close() (storage.CleanEnd, error)
+	// SetNow tells the time of what is done next.
+	SetNow(now mem.Now)
+	// Reserve returns DISK_FULL if there is no room for an entry of n bytes.
+	Reserve(n int) error
+	// LastShortage returns why there was no room the last time, nil if there was.
+	LastShortage() error
+	Close() (storage.CleanEnd, error)
 }
 
 // A task is a command with the one who waits for its answer.
@@ -136,21 +137,21 @@ type answer struct {
 func Open(dir *storage.Dir, o Options, now mem.Now) (*Coord, error) {
 	o = o.filled()
 	self := raft.Peer{ID: raft.NodeID(o.Node), Incarnation: raft.UUID(dir.ID())}
-	m, err := openMetalog(dir, self, o.Cluster == nil, o.Log, now)
+	m, err := raftstore.Open(dir, self, o.Cluster == nil, o.Log, now)
 	if err != nil {
 		return nil, err
 	}
 	c := newCoord(levelGuard{m}, o)
-	c.found = m.log.Recovery()
+	c.found = m.Recovery()
 	for _, step := range []func() error{
 		func() error { return c.bootstrap(m, self) },
 		func() error { return c.foundLevel(m) },
 		func() error { return c.drive(self, raft.UUID(dir.Cluster()), now) },
 		func() error { return c.lead(self, now) },
-		m.checkpoint,
+		m.Checkpoint,
 	} {
 		if err := step(); err != nil {
-			return nil, m.giveUp(err)
+			return nil, m.Abort(err)
 		}
 	}
 	return c, nil
@@ -244,7 +245,7 @@ func (c *Coord) Turn(now mem.Now) (worked bool, err error) {
 		return false, c.loop.err
 	}
 	c.loop.now = now
-	c.loop.log.turn(now)
+	c.loop.log.SetNow(now)
 	posted := c.runPosted(false)
 	handled := c.handle(now)
 	worked, err = c.loop.driver.Turn()
@@ -301,7 +302,7 @@ func (c *Coord) handle(now mem.Now) (worked bool) {
 		return true
 	}
 	value := joinEntry(p.count, p.changes)
-	if err := c.loop.log.room(len(value)); err != nil {
+	if err := c.loop.log.Reserve(len(value)); err != nil {
 		refuse(p.answers, wire.CodeDiskFull, fmt.Sprintf("the metadata log has no room left: %v", err))
 		return true
 	}
@@ -447,7 +448,7 @@ func (c *Coord) Close() (storage.CleanEnd, error) {
 	c.loop.driver.Close()
 	c.closeRemote()
 	c.tellLost(wire.CodeTimeout, "the node stopped; the change may yet take effect")
-	end, err := c.loop.log.close()
+	end, err := c.loop.log.Close()
 	if c.loop.err != nil {
 		return storage.CleanEnd{}, errors.Join(c.loop.err, err)
 	}

@@ -49,7 +49,7 @@ func BenchmarkReplay(b *testing.B) {
 		}
 		entry := joinEntry(topics, value)
 		d.version = 0
-		kept := snapshotOf(&d.Image, 1)
+		kept := state(&d.Image)
 
 		b.Run(fmt.Sprintf("log/%dx%d", topics, partitions), func(b *testing.B) {
 			b.SetBytes(int64(len(entry)))
@@ -66,7 +66,7 @@ func BenchmarkReplay(b *testing.B) {
 		b.Run(fmt.Sprintf("snapshot/%dx%d", topics, partitions), func(b *testing.B) {
 			b.SetBytes(int64(len(kept)))
 			for b.Loop() {
-				if _, _, err := readSnapshotOf(kept); err != nil {
+				if _, err := readImage(kept); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -36,15 +36,15 @@ func newJournal() *memJournal {
 	return j
 }
 
-func (j *memJournal) turn(mem.Now) {}
+func (j *memJournal) SetNow(mem.Now) {}
 
-func (j *memJournal) room(int) error {
+func (j *memJournal) Reserve(int) error {
 	err := j.roomErr
 	j.roomErr = nil
 	return err
 }
 
-func (j *memJournal) lastFull() error { return nil }
+func (j *memJournal) LastShortage() error { return nil }
 
 func (j *memJournal) Append(entries []raft.Entry) error {
 	if err := j.appendErr; err != nil {
@@ -82,7 +82,7 @@ func (j *memJournal) SaveSnapshot(s raft.Snapshot, state []byte, keepAfter raft.
 	return j.MemStore.SaveSnapshot(s, state, keepAfter)
 }
 
-func (j *memJournal) close() (storage.CleanEnd, error) { return storage.CleanEnd{}, nil }
+func (j *memJournal) Close() (storage.CleanEnd, error) { return storage.CleanEnd{}, nil }
 
 // testCoord returns a Coord over j that no goroutine turns.
 func testCoord(j journal, o Options) *Coord {
@@ -473,7 +473,7 @@ func TestReplay(t *testing.T) {
 			t.Fatalf("seed %d: the replay differs", seed)
 		}
 		for n, i := range j.snapshots {
-			_, again, err := readSnapshotOf(snapshotOf(i, 1))
+			again, err := readImage(state(i))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -1,33 +1,22 @@
-// Package coord holds what the cluster knows of itself: topics, where their
-// partitions lie, leader epochs, blocks of producer ids.
+// Package coord is the cluster's metadata and its controller: brokers, topics, the
+// replicas and leaders of partitions, producer ids and small key-value tables.
 //
-// Handle, then replay. A command is handled against the newest state and
-// yields records or an error; it changes nothing. The records of all commands
-// that waited are proposed to Raft as one entry, and only replaying a committed
-// entry changes state. Live traffic, recovery and tests therefore run the same
-// code, and equal logs give equal state.
+// The controller is the Raft leader. It decides each Command against the newest
+// state, which yields records or an error and changes nothing. The records of all
+// waiting commands become one Raft entry, and only replaying entries changes
+// state. Equal logs therefore give equal state on every node.
 //
-//	Submit ─▶ mailbox ─▶ one Turn: handle ─▶ records ─▶ replay into a draft ─▶ propose ─▶ append, fsync
-//	                     the next: committed ─▶ the draft becomes the Image ─▶ answers
+//	Submit ─▶ queue ─▶ decide ─▶ records ─▶ draft ─▶ Raft commits ─▶ Image ─▶ callbacks
 //
-// Nothing is answered, and no reader sees anything, before it is committed. One
-// entry is under way at a time, so each is handled against the newest state.
+// One entry is in flight at a time, and nothing is visible before it commits.
+// Other nodes forward commands to the controller. Nodes without a vote pull the
+// committed entries from a voter. A single node is a cluster of one.
 //
-// The metadata log lies in metadata/ of the first data directory, in the format
-// of every partition log (topic id 1, partition 0). It is a raft.Store: an entry
-// is one batch of one record, its index is its offset plus 1, its term the
-// batch's leader epoch. A node alone is a cluster of one. Beside the log stand
+// The files, by job:
 //
-//	vote                term and vote, in two slots written in turn
-//	<index>.snapshot    the state up to that index; the newest two are kept
-//	damaged, restart    marks (mark.go)
-//
-// Nothing is appended while a flush runs, and each batch says how many before it
-// share its flush. So a good batch behind bad bytes proves whether those were
-// durable once: then they are damaged, else torn. With damage a node alone
-// refuses to start; one of several takes no part until a leader has replaced
-// what it lost.
-//
-// A snapshot that came from a leader decides by its rename: then the log is made
-// to begin at its end.
+//	state      image, draft, broker, partition, table, level, settings*
+//	decisions  controller, lifecycle, election, isr, placement, reassign, dirmove,
+//	           membership, topic_*, producers, upkeep
+//	formats    command, entry, records*, snapshot, codec
+//	the loop   coord, queue, proposal, machine, cluster, observer, start, run
 package coord

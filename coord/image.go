@@ -42,6 +42,9 @@ type Topic struct {
 	// chosenMinISR says that a user set min.insync.replicas. Otherwise the
 	// controller raises it when the topic has grown to three replicas.
 	chosenMinISR bool
+	// chosenReplicas says that a user set the replication factor of an internal
+	// topic. Otherwise the controller raises it as brokers join.
+	chosenReplicas bool
 }
 
 // Internal reports whether the topic belongs to the brokers rather than a user.

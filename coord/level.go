@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"github.com/teralog/teralog/coord/internal/raftstore"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 )
@@ -54,7 +55,7 @@ func (c RaiseLevel) decide(d *decision) error {
 // A levelGuard raises the data directory's feature level before the first entry
 // or snapshot of a higher level is stored, so that older builds refuse the
 // directory instead of misreading it.
-type levelGuard struct{ *metalog }
+type levelGuard struct{ *raftstore.Store }
 
 func (g levelGuard) Append(entries []raft.Entry) error {
 	for n := 0; n < len(entries) && g.Level() < int(MaxLevel); n++ {
@@ -62,7 +63,7 @@ func (g levelGuard) Append(entries []raft.Entry) error {
 			return err
 		}
 	}
-	return g.metalog.Append(entries)
+	return g.Store.Append(entries)
 }
 
 func (g levelGuard) Stage(s raft.Snapshot, offset uint64, data []byte) error {
@@ -71,7 +72,7 @@ func (g levelGuard) Stage(s raft.Snapshot, offset uint64, data []byte) error {
 			return err
 		}
 	}
-	return g.metalog.Stage(s, offset, data)
+	return g.Store.Stage(s, offset, data)
 }
 
 // levelOf returns the level that an entry raises the cluster to, or Level1.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
+	"github.com/teralog/teralog/coord/internal/raftstore"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 )
@@ -11,10 +12,10 @@ import (
 // A machine is a Coord as Raft sees it: what is committed changes its image.
 type machine struct{ *Coord }
 
-// Apply is of raft.Machine. The draft that the entry was made with, if it was
+// Apply implements raft.Machine. The draft that the entry was made with, if it was
 // made here, is what replaying it gives.
 func (m machine) Apply(e raft.Entry) {
-	c, at := m.Coord, offsetOf(e.Index)
+	c, at := m.Coord, raftstore.OffsetOf(e.Index)
 	if c.loop.err != nil {
 		return
 	}
@@ -60,7 +61,7 @@ func (c *Coord) show(i *Image) {
 	}
 }
 
-// Snapshot is of raft.Machine. The state is
+// Snapshot implements raft.Machine. The state is
 //
 //	| version i64 | as appendState lays it out |
 func (m machine) Snapshot() ([]byte, error) {
@@ -69,7 +70,7 @@ func (m machine) Snapshot() ([]byte, error) {
 	return appendState(wire.Append64(nil, i.version), i), nil
 }
 
-// Restore is of raft.Machine.
+// Restore implements raft.Machine.
 func (m machine) Restore(state []byte) error {
 	i, err := readImage(state)
 	if err != nil {

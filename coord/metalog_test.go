@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"math/rand/v2"
 	"path"
@@ -21,7 +22,19 @@ type node struct {
 	coord *Coord
 }
 
-const dataDir = "/data"
+// The layout on disk, which these tests damage and imitate.
+const (
+	dataDir            = "/data"
+	metadataName       = "metadata"
+	snapshotSuffix     = ".snapshot"
+	keptSnapshots      = 2
+	voteSize, voteSlot = 40, 4096
+)
+
+func voteBytes(sequence uint64, term, node int32, incarnation wire.UUID) []byte {
+	b := append(wire.Append32(wire.Append32(wire.Append64([]byte("TLV\x01"), sequence), term), node), incarnation[:]...)
+	return wire.Append32(b, crc32.Checksum(b, castagnoli))
+}
 
 // start opens the data directory and the metadata in it. boot names the run of
 // the machine.
@@ -83,7 +96,7 @@ func (n *node) do(cmd Command) (Result, error) {
 	return o.result, o.err
 }
 
-func (n *node) term() wire.Epoch { return n.coord.loop.log.(levelGuard).metalog.vote.kept.term }
+func (n *node) term() wire.Epoch { return wire.Epoch(n.coord.Status().Term) }
 
 // A world is what clients were told, and what they asked without an answer.
 type world struct {
@@ -362,21 +375,23 @@ func TestDamageBelowSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	m := n.coord.loop.log.(levelGuard).metalog
-	spoilt, err := m.log.View().Find(5, 6, 1)
-	if err != nil || len(m.snapshots) != 2 || m.snapshots[0].Index > 5 || m.snapshots[1].Index < 7 {
-		t.Fatalf("snapshots %v: %v", m.snapshots, err)
+	snapshots, log := metadataFiles(t, disk, snapshotSuffix), content(t, disk, metadataFiles(t, disk, ".log")[0])
+	if len(snapshots) != 2 || !strings.Contains(snapshots[0], "04.") || !strings.Contains(snapshots[1], "08.") {
+		t.Fatalf("snapshots %v", snapshots)
 	}
-	spoilt.Done()
+	var spoilt int64 // the position of offset 5, between the snapshots
+	for range 5 {
+		spoilt += int64(wire.Batch(log[spoilt:]).Len())
+	}
 	damaged := disk.Crash(storage.CrashNone)
-	if err := damaged.FlipBit(metadataFiles(t, disk, ".log")[0], spoilt.Off+100, 0); err != nil {
+	if err := damaged.FlipBit(metadataFiles(t, disk, ".log")[0], spoilt+100, 0); err != nil {
 		t.Fatal(err)
 	}
 	again, err := start(damaged.Clone(), "two", Options{})
 	if err != nil || len(again.coord.Image().Topics()) != 8 {
 		t.Fatalf("%v", err)
 	}
-	if err := damaged.FlipBit(m.snapshotPath(m.snapshots[1].Index), 40, 0); err != nil {
+	if err := damaged.FlipBit(snapshots[1], 40, 0); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := start(damaged, "two", Options{}); !errors.Is(err, ErrDamaged) {
@@ -445,7 +460,6 @@ func TestVoteFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	name := metadataFiles(t, disk, "vote")[0]
-	newest := int64(n.coord.loop.log.(levelGuard).metalog.vote.kept.sequence%2) * voteSlot
 
 	f := func(change func(*storage.MemFS) error, refused bool) {
 		t.Helper()
@@ -465,14 +479,14 @@ func TestVoteFile(t *testing.T) {
 	}
 
 	f(func(*storage.MemFS) error { return nil }, false)
-	f(flip(newest+10), false)          // the log knows the term as well
-	f(flip(voteSlot-newest+10), false) // the older slot
+	f(flip(10), false) // either slot may be lost
+	f(flip(voteSlot+10), false)
 	f(func(disk *storage.MemFS) error { return errors.Join(flip(10)(disk), flip(voteSlot+10)(disk)) }, true)
 	f(func(disk *storage.MemFS) error { return disk.Remove(name) }, true)
 	f(func(disk *storage.MemFS) error { // one of another disk
 		f, err := disk.Open(name, storage.ReadWrite)
 		if err == nil {
-			_, err = f.WriteAt(appendVote(nil, vote{99, 50, 7, wire.UUID{0xff}}), voteSlot)
+			_, err = f.WriteAt(voteBytes(99, 50, 7, wire.UUID{0xff}), voteSlot)
 		}
 		return err
 	}, true)
@@ -590,7 +604,7 @@ func TestOnDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		if at == 1 { // a kill: the files stay as they are, the lock goes
-			n.coord.loop.log.(levelGuard).metalog.abandon()
+			n.coord.loop.log.(levelGuard).Abandon()
 			err = n.dir.Abandon()
 		} else {
 			err = n.stop()

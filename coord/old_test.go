@@ -23,7 +23,7 @@ func putOld(t *testing.T, disk storage.FS, snapshot bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := dir.Create(metadataName, metadataID, storage.Options{Synced: true}, mem.Now{Wall: 1})
+	l, err := dir.Create(metadataName, wire.PartitionID{Topic: wire.MetadataTopic}, storage.Options{Synced: true}, mem.Now{Wall: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,8 +61,8 @@ func putOld(t *testing.T, disk storage.FS, snapshot bool) {
 			t.Fatal(err)
 		}
 	}
-	slots := append(appendVote(nil, vote{2, 2, 7, dir.ID()}), make([]byte, voteSlot-voteSize)...)
-	files := map[string][]byte{"vote": append(slots, appendVote(nil, vote{1, 1, 7, dir.ID()})...)}
+	slots := append(voteBytes(2, 2, 7, dir.ID()), make([]byte, voteSlot-voteSize)...)
+	files := map[string][]byte{"vote": append(slots, voteBytes(1, 1, 7, dir.ID())...)}
 	if snapshot {
 		d.version = 4
 		state := appendState(nil, &d.Image)

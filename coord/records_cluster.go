@@ -34,10 +34,10 @@ type (
 
 	// topicAltered replaces a topic's settings and its time in the trash.
 	topicAltered struct {
-		id           wire.TopicID
-		settings     []wire.Setting
-		chosenMinISR bool
-		purgeAt      int64
+		id                           wire.TopicID
+		settings                     []wire.Setting
+		chosenMinISR, chosenReplicas bool
+		purgeAt                      int64
 	}
 
 	// partitionSet replaces a partition or appends one to its topic. Replicas
@@ -164,6 +164,7 @@ func codeTopic(c *codec, ref **Topic) {
 	codeInt(c, &t.PurgeAt)
 	codeList(c, &t.Settings, codeSetting)
 	codeBool(c, &t.chosenMinISR)
+	codeBool(c, &t.chosenReplicas)
 	codeList(c, &t.Growths, codeGrowth)
 	codeList(c, &t.Holders, codeInt)
 	codeList(c, &t.States, codePartition)
@@ -195,13 +196,14 @@ func (t *Topic) configure(settings []wire.Setting) (err error) {
 }
 
 func alteration(t *Topic, purgeAt int64) topicAltered {
-	return topicAltered{t.ID, t.Settings, t.chosenMinISR, purgeAt}
+	return topicAltered{t.ID, t.Settings, t.chosenMinISR, t.chosenReplicas, purgeAt}
 }
 
 func (r topicAltered) code(c *codec) record {
 	codeInt(c, &r.id)
 	codeList(c, &r.settings, codeSetting)
 	codeBool(c, &r.chosenMinISR)
+	codeBool(c, &r.chosenReplicas)
 	codeInt(c, &r.purgeAt)
 	return r
 }
@@ -211,7 +213,7 @@ func (r topicAltered) replay(d *draft) error {
 	if t == nil {
 		return inconsistent("topic id %d is altered, but there is none", r.id)
 	}
-	t.PurgeAt, t.chosenMinISR = r.purgeAt, r.chosenMinISR
+	t.PurgeAt, t.chosenMinISR, t.chosenReplicas = r.purgeAt, r.chosenMinISR, r.chosenReplicas
 	d.putTopic(t.ID, t)
 	return t.configure(r.settings)
 }

@@ -2,10 +2,8 @@ package coord
 
 import (
 	"bytes"
-	"hash/crc32"
 	"testing"
 
-	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -42,86 +40,6 @@ func FuzzEntry(f *testing.F) {
 	})
 }
 
-// FuzzSnapshot gives the state a right CRC and expects what is read to be a
-// state that is written and read again as it was.
-func FuzzSnapshot(f *testing.F) {
-	d := emptyImage.edit()
-	e, _ := readEntry(seedEntry())
-	e[0].records = e[0].records[:2]
-	_ = d.replay(3, e)
-	whole := snapshotOf(&d.Image, 1)
-	f.Add(whole[:len(whole)-4])
-	f.Fuzz(func(t *testing.T, b []byte) {
-		_, _, _ = readSnapshot(b, seven) // as it came: damaged
-		sealed := wire.Append32(bytes.Clone(b), crc32.Checksum(b, castagnoli))
-		s, i, err := readSnapshotOf(sealed)
-		if err != nil {
-			return
-		}
-		// What says a thing twice, or in an order of its own, is taken and from then
-		// on written as we write it.
-		written := func(s snapshotFile, i *Image) []byte {
-			s.Size = uint64(len(state(i)))
-			return appendSnapshot(nil, s.Snapshot, state(i))
-		}
-		file := written(s, i)
-		again, j, err := readSnapshotOf(file)
-		if err != nil || again.Term != s.Term || again.Index != s.Index || !bytes.Equal(written(again, j), file) {
-			t.Fatalf("written again: %+v, %v", again, err)
-		}
-	})
-}
-
-// FuzzVote gives each slot a right CRC as well and expects what is read to be
-// written as it was.
-func FuzzVote(f *testing.F) {
-	b := appendVote(nil, vote{2, 1, 7, dirA})
-	f.Add(b[:voteSize-4], []byte(nil))
-	f.Add(b[:voteSize-4], appendVote(nil, vote{3, 2, -1, dirA})[:voteSize-4])
-	f.Fuzz(func(t *testing.T, first, second []byte) {
-		file := make([]byte, voteSlot+voteSize)
-		for at, slot := range [][]byte{first, second} {
-			copy(file[at*voteSlot:], wire.Append32(bytes.Clone(slot), crc32.Checksum(slot, castagnoli)))
-		}
-		_, _ = readVotes(first)
-		v, err := readVotes(file)
-		if err != nil {
-			return
-		}
-		if b := appendVote(nil, v); !bytes.HasPrefix(file, b) && !bytes.HasPrefix(file[voteSlot:], b) {
-			t.Fatalf("%+v is written as %x, which is in neither slot", v, b)
-		}
-	})
-}
-
-func FuzzMembers(f *testing.F) {
-	f.Add([]byte{1, 1, 7, 0, 0, 0})
-	f.Add(appendMembers(nil, raft.AppendMembers(nil, raft.Members{Voters: []raft.Peer{seven}})))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		members, err := readMembers(b, seven)
-		if err != nil {
-			return
-		}
-		if _, err := raft.DecodeMembers(members); err != nil {
-			t.Fatalf("read %x: %v", members, err)
-		}
-		if b[0] == membersVersion && !bytes.Equal(appendMembers(nil, members), b) {
-			t.Fatalf("%x is written otherwise", members)
-		}
-	})
-}
-
-func FuzzMark(f *testing.F) {
-	f.Add(appendMark(nil, 5))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		_, _ = readMark(b)
-		sealed := wire.Append32(bytes.Clone(b), crc32.Checksum(b, castagnoli))
-		if i, err := readMark(sealed); err == nil && !bytes.Equal(appendMark(nil, i), sealed) {
-			t.Fatalf("%d is written otherwise", i)
-		}
-	})
-}
-
 // someCommands has one of each command.
 func someCommands() []Command {
 	full := create("a", 3, "flush=sync", "retention=1d")
@@ -137,6 +55,24 @@ func FuzzCommand(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if cmd, err := ReadCommand(b); err == nil && !bytes.Equal(AppendCommand(nil, cmd), b) {
 			t.Fatalf("%+v is written otherwise", cmd)
+		}
+	})
+}
+
+// FuzzState expects a state that can be read to survive being written again.
+func FuzzState(f *testing.F) {
+	d := emptyImage.edit()
+	e, _ := readEntry(seedEntry())
+	e[0].records = e[0].records[:2]
+	_ = d.replay(3, e)
+	f.Add(state(&d.Image))
+	_ = d.replay(4, entry{{records: []record{levelRaised{Level2, nodes{7}}, itemSet{Op{Table: "t", Key: "k"}}}}})
+	f.Add(state(&d.Image))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if i, err := readImage(b); err == nil {
+			if again, err := readImage(state(i)); err != nil || !bytes.Equal(state(again), state(i)) {
+				t.Fatalf("written again: %v", err)
+			}
 		}
 	})
 }

@@ -30,21 +30,6 @@ func state(i *Image) []byte { return appendState(wire.Append64(nil, i.version), 
 // seven is the node that tests run.
 var seven = raft.Peer{ID: 7, Incarnation: raft.UUID(dirA)}
 
-// snapshotOf returns the file of a snapshot of i.
-func snapshotOf(i *Image, term raft.Term) []byte {
-	b := state(i)
-	return appendSnapshot(nil, raft.Snapshot{Index: indexOf(i.version), Term: term, Members: raft.Members{Voters: []raft.Peer{seven}}, Size: uint64(len(b))}, b)
-}
-
-func readSnapshotOf(b []byte) (snapshotFile, *Image, error) {
-	s, state, err := readSnapshot(b, seven)
-	if err != nil {
-		return s, nil, err
-	}
-	i, err := readImage(state)
-	return s, i, err
-}
-
 func TestRecords(t *testing.T) {
 	topic := someImage(t).Topic("a")
 	f := func(r record) {
@@ -142,7 +127,7 @@ func TestLeast(t *testing.T) {
 	if n := len(appendTopic(nil, i.Topic("a"))); n != leastTopic {
 		t.Fatalf("the smallest topic has %d bytes, not %d", n, leastTopic)
 	}
-	_, again, err := readSnapshotOf(snapshotOf(i, 1))
+	again, err := readImage(state(i))
 	if err != nil || !bytes.Equal(state(again), state(i)) {
 		t.Fatal(err)
 	}
@@ -150,87 +135,13 @@ func TestLeast(t *testing.T) {
 
 func TestSnapshot(t *testing.T) {
 	i := someImage(t)
-	b := snapshotOf(i, 5)
-	s, again, err := readSnapshotOf(b)
-	if err != nil || s.Term != 5 || len(s.Members.Voters) != 1 || s.Members.Voters[0] != seven || s.Index != indexOf(i.version) {
-		t.Fatalf("read back %+v, %v", s, err)
+	again, err := readImage(state(i))
+	if err != nil {
+		t.Fatal(err)
 	}
 	if !bytes.Equal(state(again), state(i)) || again.partitions != i.partitions || again.Hosted(dirA) != i.Hosted(dirA) ||
 		again.Topic("a").ID != 2000 || !again.Deleted(2002) {
 		t.Fatalf("state read back differs: %+v, was %+v", again, i)
 	}
-	for n := range b {
-		if _, _, err := readSnapshot(b[:n], seven); !errors.Is(err, wire.ErrCorrupt) {
-			t.Fatalf("cut to %d of %d bytes: %v", n, len(b), err)
-		}
-		for bit := range 8 {
-			b[n] ^= 1 << bit
-			if _, _, err := readSnapshot(b, seven); err == nil {
-				t.Fatalf("bit %d of byte %d flipped unseen", bit, n)
-			}
-			b[n] ^= 1 << bit
-		}
-	}
-}
 
-func TestSnapshotName(t *testing.T) {
-	f := func(name string, index raft.Index, want bool) {
-		t.Helper()
-		if got, ok := parseSnapshotName(name); ok != want || ok && got != index {
-			t.Fatalf("%s: %d, %v", name, got, ok)
-		}
-	}
-
-	f(snapshotName(0), 0, true)
-	f("00000000000000000042.snapshot", 42, true)
-	f(snapshotName(math.MaxInt64), math.MaxInt64, true)
-	f("42.snapshot", 0, false)
-	f("00000000000000000042.snapshot.tmp", 0, false)
-	f("-0000000000000000042.snapshot", 0, false)
-	f("00000000000000000042.log", 0, false)
-	f("99999999999999999999.snapshot", 0, false)
-}
-
-func TestVotes(t *testing.T) {
-	v := vote{3, 9, 7, dirA}
-	b := appendVote(nil, v)
-	if got, err := readVote(b); err != nil || got != v {
-		t.Fatalf("read back %+v, %v", got, err)
-	}
-	for n := range b {
-		if _, err := readVote(b[:n]); !errors.Is(err, wire.ErrCorrupt) {
-			t.Fatalf("cut to %d of %d bytes: %v", n, len(b), err)
-		}
-		b[n] ^= 0x10
-		if _, err := readVote(b); !errors.Is(err, wire.ErrCorrupt) {
-			t.Fatalf("byte %d damaged: %v", n, err)
-		}
-		b[n] ^= 0x10
-	}
-
-	f := func(first, second uint64, want uint64) {
-		t.Helper()
-		b := make([]byte, voteSlot+voteSize)
-		for at, sequence := range []uint64{first, second} {
-			if sequence > 0 {
-				copy(b[at*voteSlot:], appendVote(nil, vote{sequence, wire.Epoch(sequence), 7, dirA}))
-			}
-		}
-		got, err := readVotes(b)
-		if got.sequence != want || (err == nil) != (want > 0) {
-			t.Fatalf("slots of %d and %d: %+v, %v", first, second, got, err)
-		}
-	}
-
-	f(2, 1, 2)
-	f(2, 3, 3)
-	f(0, 3, 3) // the other slot was torn
-	f(4, 0, 4)
-	f(0, 0, 0)
-	if _, err := readVotes(nil); !errors.Is(err, wire.ErrCorrupt) {
-		t.Fatal("an empty file is a vote")
-	}
-	if v, err := readVotes(appendVote(nil, vote{2, 1, 7, dirA})); err != nil || v.term != 1 {
-		t.Fatalf("a file of one slot: %+v, %v", v, err)
-	}
 }

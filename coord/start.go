@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/coord/internal/raftstore"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 )
@@ -20,8 +21,8 @@ const (
 
 // bootstrap begins the metadata if there is none and this node is the one to do
 // it.
-func (c *Coord) bootstrap(m *metalog, self raft.Peer) (err error) {
-	if !m.fresh {
+func (c *Coord) bootstrap(m *raftstore.Store, self raft.Peer) (err error) {
+	if !m.Fresh() {
 		return nil
 	}
 	first := raft.Members{Voters: []raft.Peer{self}}
@@ -36,8 +37,8 @@ func (c *Coord) bootstrap(m *metalog, self raft.Peer) (err error) {
 // foundLevel writes the feature level of a new cluster as its second entry. Only
 // a founder is ever in term 1, so this also completes a founding that a crash
 // interrupted.
-func (c *Coord) foundLevel(m *metalog) error {
-	if c.o.Level < Level2 || m.vote.vote().Term != 1 {
+func (c *Coord) foundLevel(m *raftstore.Store) error {
+	if c.o.Level < Level2 || m.Term() != 1 {
 		return nil
 	}
 	s, err := m.Load()
@@ -92,7 +93,7 @@ func (c *Coord) lead(self raft.Peer, now mem.Now) error {
 			return err
 		}
 	}
-	if full := c.loop.log.lastFull(); full != nil {
+	if full := c.loop.log.LastShortage(); full != nil {
 		return full
 	}
 	return fmt.Errorf("no term is left after %d", raft.MaxTerm)
@@ -101,5 +102,5 @@ func (c *Coord) lead(self raft.Peer, now mem.Now) error {
 // nobody is the transport of a node alone.
 type nobody struct{}
 
-// Send is of raft.Transport.
+// Send implements raft.Transport.
 func (nobody) Send([]raft.Message) {}

@@ -82,6 +82,7 @@ func (c AlterTopic) altered(old *Topic) (*Topic, error) {
 	}
 	t, settings := *old, slices.Concat(kept, set)
 	replication := min(old.Replication(), cmp.Or(max(int(c.Replication), 0), MaxReplicas))
+	t.chosenReplicas = t.chosenReplicas || c.Replication != 0
 	t.chosenMinISR = hasSetting(set, keyMinISR) || old.chosenMinISR && hasSetting(kept, keyMinISR)
 	if !hasSetting(settings, keyMinISR) {
 		settings = withMinISR(settings, defaultMinISR(replication))

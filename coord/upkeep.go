@@ -118,7 +118,7 @@ func (u *upkeep) tendTopic(d *decision, t *Topic) bool {
 		}
 		u.next = min(u.next, d.now.Mono+left)
 	}
-	if t.Internal() && d.maybeGrow(t) {
+	if t.Internal() && !t.chosenReplicas && d.maybeGrow(t) {
 		return true
 	}
 	raise := !t.chosenMinISR && t.Config.MinISR < defaultMinISR(DefaultReplication) &&

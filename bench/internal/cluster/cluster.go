@@ -23,6 +23,8 @@ type Config struct {
 	Nodes int
 	Port  int                     // preferred client port of node 1, which the others follow; 0: any
 	Flags func(node int) []string // more flags of `teralog serve`; may be nil
+
+	Unchecked bool // Start does not wait for the brokers to list each other, which the first release cannot
 }
 
 // A Cluster is a set of running brokers. Calls for different nodes may run
@@ -56,7 +58,7 @@ func Start(ctx context.Context, config Config) (*Cluster, error) {
 		}
 		c.nodes, c.servers = append(c.nodes, n), append(c.servers, Address(config.Port, id))
 	}
-	if err = c.startAll(ctx); err == nil && config.Nodes > 1 {
+	if err = c.startAll(ctx); err == nil && config.Nodes > 1 && !config.Unchecked {
 		err = c.AwaitHealthy(ctx)
 	}
 	if err != nil {

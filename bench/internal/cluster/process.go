@@ -31,7 +31,15 @@ func serveArgs(dir, listen string, flags []string) []string {
 // logs to broker.log in dir.
 func Spawn(dir, listen string, flags ...string) (*Process, error) {
 	self, err := os.Executable()
-	if err = errors.Join(err, os.MkdirAll(dir, 0o755)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	return SpawnBinary(self, dir, listen, flags...)
+}
+
+// SpawnBinary is Spawn for another build of teralog.
+func SpawnBinary(binary, dir, listen string, flags ...string) (*Process, error) {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
 	log, err := os.OpenFile(filepath.Join(dir, "broker.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
@@ -39,7 +47,7 @@ func Spawn(dir, listen string, flags ...string) (*Process, error) {
 		return nil, err
 	}
 	defer log.Close()
-	child := exec.Command(self, serveArgs(dir, listen, flags)...)
+	child := exec.Command(binary, serveArgs(dir, listen, flags)...)
 	child.Stderr, child.SysProcAttr = log, host.ChildAttr()
 	stdout, err := child.StdoutPipe()
 	if err != nil {

@@ -1,4 +1,4 @@
-package coord
+package raftstore
 
 import (
 	"testing"
@@ -95,8 +95,8 @@ func stateBounds(t testing.TB, entries, stateBytes int) bounds {
 		}
 	}
 	disk.AfterOp(nil)
-	tail := int64(k.log.View().End()-offsetOf(d.Status().Snapshot)) * 210 // bytes of a batch of 100
-	k.abandon()
+	tail := int64(k.log.View().End()-OffsetOf(d.Status().Snapshot)) * 210 // bytes of a batch of 100
+	k.Abandon()
 	k.dir.Abandon()
 
 	disk = disk.Clone()
@@ -115,8 +115,8 @@ func stateBounds(t testing.TB, entries, stateBytes int) bounds {
 
 // newAlone returns the driver of a node alone that leads.
 func newAlone(t testing.TB, k *keeper, m raft.Machine) *raft.Driver {
-	k.turn(mem.Now{Wall: 1})
-	d, err := raft.NewDriver(raft.Config{Cluster: raft.UUID{1}, Self: k.self, MaxUncommitted: 64 << 20}, k, nobody{}, m, raft.Options{SnapshotBytes: snapshotBytes})
+	k.SetNow(mem.Now{Wall: 1})
+	d, err := raft.NewDriver(raft.Config{Cluster: raft.UUID{1}, Self: k.self, MaxUncommitted: 64 << 20}, k, new(clusterNode), m, raft.Options{SnapshotBytes: 4 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}

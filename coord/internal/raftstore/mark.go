@@ -1,4 +1,4 @@
-package coord
+package raftstore
 
 import (
 	"errors"
@@ -35,11 +35,11 @@ const (
 	markSize    = 4 + 8 + 4
 )
 
-// unknownIndex stands for more than there is.
+// unknownIndex is above every index.
 const unknownIndex raft.Index = math.MaxInt64
 
 // open reads the mark, and writes it again: its name may be in memory only. One
-// that cannot be read stands for more than there is.
+// that cannot be read is above every index.
 func (d *mark) open(disk storage.FS, dir, name string) error {
 	d.name = dir + "/" + name
 	f, err := disk.Open(d.name, storage.Read)

@@ -1,4 +1,4 @@
-package coord
+package raftstore
 
 import (
 	"bytes"
@@ -110,7 +110,7 @@ func (n *clusterNode) start() {
 
 // turn turns a node and hands its messages on, some of them.
 func (n *clusterNode) turn(healed bool) {
-	n.k.turn(mem.Now{Wall: n.c.wall(n)})
+	n.k.SetNow(mem.Now{Wall: n.c.wall(n)})
 	if _, err := n.driver.Turn(); err != nil {
 		n.c.t.Fatalf("node %d: %v", n.id, err)
 	}
@@ -128,7 +128,7 @@ func (n *clusterNode) turn(healed bool) {
 func (n *clusterNode) cut(damage bool) {
 	if n.c.rng.IntN(2) == 0 {
 		n.disk.StopAfter(n.c.rng.IntN(6))
-		n.k.turn(mem.Now{})
+		n.k.SetNow(mem.Now{})
 		n.driver.Tick()
 		_, _ = n.driver.Turn()
 	}

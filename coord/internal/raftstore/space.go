@@ -1,4 +1,4 @@
-package coord
+package raftstore
 
 import (
 	"errors"
@@ -16,7 +16,7 @@ import (
 // withReserve runs a step that undoes itself on a full disk, again after each
 // part of the reserve that it gets. Without any it is raft.ErrNoRoom, as without
 // a descriptor; any other error fails the directory.
-func (m *metalog) withReserve(step func() error) error {
+func (m *Store) withReserve(step func() error) error {
 	for {
 		err := step()
 		switch {
@@ -37,13 +37,13 @@ func (m *metalog) withReserve(step func() error) error {
 // the broker even if the disk has filled up and the reserve is gone.
 const startHeadroom = 16 << 10
 
-// room returns DISK_FULL if an entry of n bytes would find no room, though the
+// Reserve returns DISK_FULL if an entry of n bytes would find no space, though the
 // reserve is given for it. A new segment may still meet a full disk.
-func (m *metalog) room(n int) error {
+func (m *Store) Reserve(n int) error {
 	const plenty = 1 << 20
 	_, free, err := m.dir.FS().Space(m.path())
 	if err == nil && free >= int64(n)+plenty {
-		if m.Level() > int(Level1) {
+		if m.Level() > 1 {
 			m.log.Reserve(int64(n) + startHeadroom) // this entry does not depend on it
 		}
 		return nil
@@ -56,9 +56,9 @@ func (m *metalog) room(n int) error {
 	}
 }
 
-// noRoom says raft.ErrNoRoom for a full disk, and for too many open files; a
+// classify says raft.ErrNoRoom for a full disk, and for too many open files; a
 // failed fsync fails the directory.
-func (m *metalog) noRoom(err error) error {
+func (m *Store) classify(err error) error {
 	switch {
 	case errors.Is(err, storage.ErrSync):
 		m.dir.Fail(err)
@@ -69,9 +69,10 @@ func (m *metalog) noRoom(err error) error {
 	return err
 }
 
-func (m *metalog) lastFull() error { return m.full }
+// LastShortage returns why the store last answered raft.ErrNoRoom, or nil.
+func (m *Store) LastShortage() error { return m.full }
 
-// isFull reports whether the disk had no room. One that only an fsync tells of is
+// isFull reports whether the disk had no space. One that only an fsync tells of is
 // a failed fsync.
 func isFull(err error) bool {
 	return !errors.Is(err, storage.ErrSync) &&
@@ -84,9 +85,9 @@ func noFiles(err error) bool {
 }
 
 // Level returns the feature level of the data directory.
-func (m *metalog) Level() int { return m.dir.Level() }
+func (m *Store) Level() int { return m.dir.Level() }
 
 // RaiseLevel raises the feature level of the data directory.
-func (m *metalog) RaiseLevel(level int) error {
+func (m *Store) RaiseLevel(level int) error {
 	return m.withReserve(func() error { return m.dir.RaiseLevel(level) })
 }

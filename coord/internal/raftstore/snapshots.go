@@ -1,4 +1,4 @@
-package coord
+package raftstore
 
 import (
 	"errors"
@@ -17,7 +17,7 @@ const keptSnapshots = 2
 
 // findSnapshots notes which snapshots there are. Whether one is whole is seen
 // when it is read.
-func (m *metalog) findSnapshots() error {
+func (m *Store) findSnapshots() error {
 	entries, err := m.dir.FS().ReadDir(m.path())
 	for _, e := range entries {
 		if i, ok := parseSnapshotName(e.Name); ok {
@@ -27,17 +27,17 @@ func (m *metalog) findSnapshots() error {
 	return err // names sort as their numbers
 }
 
-func (m *metalog) snapshotPath(i raft.Index) string {
+func (m *Store) snapshotPath(i raft.Index) string {
 	return path.Join(m.path(), snapshotName(i))
 }
 
 // loadSnapshot reads the newest whole snapshot and keeps its state for State.
-func (m *metalog) loadSnapshot() (raft.Snapshot, error) {
+func (m *Store) loadSnapshot() (raft.Snapshot, error) {
 	for n := len(m.snapshots); n > 0; n-- {
 		s, state, err := m.readSnapshotFile(m.snapshots[n-1].Index)
 		switch {
 		case errors.Is(err, wire.ErrCorrupt):
-			m.say.Warn("a metadata snapshot is not whole; an older one and the log stand for it", "err", err)
+			m.logger.Warn("a metadata snapshot is not whole; an older one and the log stand for it", "err", err)
 			m.snapshots = m.snapshots[:n-1]
 			continue
 		case err != nil:
@@ -49,8 +49,8 @@ func (m *metalog) loadSnapshot() (raft.Snapshot, error) {
 	return raft.Snapshot{}, nil
 }
 
-// State is of raft.Store.
-func (m *metalog) State() ([]byte, error) {
+// State implements raft.Store.
+func (m *Store) State() ([]byte, error) {
 	if state := m.loaded; state != nil {
 		m.loaded = nil
 		return state, nil
@@ -63,9 +63,9 @@ func (m *metalog) State() ([]byte, error) {
 	return state, err
 }
 
-// Chunk is of raft.Store. Before the first one the whole file is verified: a
+// Chunk implements raft.Store. Before the first one the whole file is verified: a
 // receiver takes what it gets for good.
-func (m *metalog) Chunk(i raft.Index, offset uint64, max int) ([]byte, error) {
+func (m *Store) Chunk(i raft.Index, offset uint64, max int) ([]byte, error) {
 	at := slices.IndexFunc(m.snapshots, func(s snapshotFile) bool { return s.Index == i })
 	if at < 0 {
 		return nil, raft.ErrNoSnapshot
@@ -73,7 +73,7 @@ func (m *metalog) Chunk(i raft.Index, offset uint64, max int) ([]byte, error) {
 	if offset == 0 || m.snapshots[at].at == 0 {
 		s, _, err := m.readSnapshotFile(i)
 		if err != nil {
-			m.say.Warn("a metadata snapshot cannot be sent", "err", err)
+			m.logger.Warn("a metadata snapshot cannot be sent", "err", err)
 			return nil, fmt.Errorf("%w: %w", raft.ErrNoSnapshot, err)
 		}
 		m.snapshots[at] = s
@@ -94,9 +94,9 @@ func (m *metalog) Chunk(i raft.Index, offset uint64, max int) ([]byte, error) {
 	return b, nil
 }
 
-// SaveSnapshot is of raft.Store. The oldest one goes first, so that there are
+// SaveSnapshot implements raft.Store. The oldest one goes first, so that there are
 // never more than two, unless the newest one is written again.
-func (m *metalog) SaveSnapshot(s raft.Snapshot, state []byte, keepAfter raft.Index) error {
+func (m *Store) SaveSnapshot(s raft.Snapshot, state []byte, keepAfter raft.Index) error {
 	b := appendSnapshot(nil, s, state)
 	if len(b) > maxSnapshot {
 		panic(fmt.Sprintf("BUG: metadata snapshot of %d bytes, at most %d are read back", len(b), maxSnapshot))
@@ -107,27 +107,27 @@ func (m *metalog) SaveSnapshot(s raft.Snapshot, state []byte, keepAfter raft.Ind
 			return err
 		}
 	}
-	if err := m.noRoom(storage.ReplaceFile(m.dir.FS(), m.snapshotPath(s.Index), b)); err != nil {
+	if err := m.classify(storage.ReplaceFile(m.dir.FS(), m.snapshotPath(s.Index), b)); err != nil {
 		return err
 	}
 	if again {
 		m.snapshots = m.snapshots[:len(m.snapshots)-1]
 	}
 	m.addSnapshot(s)
-	if err := m.log.Trim(offsetOf(keepAfter + 1)); err != nil {
+	if err := m.log.Trim(OffsetOf(keepAfter + 1)); err != nil {
 		return err
 	}
-	return m.checkpoint()
+	return m.Checkpoint()
 }
 
-func (m *metalog) addSnapshot(s raft.Snapshot) {
+func (m *Store) addSnapshot(s raft.Snapshot) {
 	m.snapshots = append(m.snapshots, snapshotFile{Snapshot: s, version: snapshotMagic[3], at: int64(len(appendSnapshotHead(nil, s)))})
 	m.loaded = nil
 }
 
 // dropSnapshots removes all but the newest n. It need not be durable: one that
 // comes back is dropped the next time.
-func (m *metalog) dropSnapshots(n int) error {
+func (m *Store) dropSnapshots(n int) error {
 	entries, err := m.dir.FS().ReadDir(m.path())
 	if err != nil {
 		return err
@@ -144,17 +144,17 @@ func (m *metalog) dropSnapshots(n int) error {
 	return nil
 }
 
-// checkpoint makes the log known to the recovery points and unlinks what lies
-// before its start. Where there is no room for that the next one does it: a start
+// Checkpoint makes the log known to the recovery points and unlinks what lies
+// before its start. Where there is no space for that the next one does it: a start
 // then reads more, but is possible.
-func (m *metalog) checkpoint() error {
+func (m *Store) Checkpoint() error {
 	if err := m.tryCheckpoint(); !errors.Is(err, raft.ErrNoRoom) {
 		return err
 	}
 	return nil
 }
 
-func (m *metalog) tryCheckpoint() error {
+func (m *Store) tryCheckpoint() error {
 	c := m.log.Checkpoint(m.now)
 	if c == nil {
 		return nil
@@ -167,7 +167,7 @@ func (m *metalog) tryCheckpoint() error {
 		point, err = c.Run() // a start must do on a full disk
 	}
 	if err != nil {
-		return m.noRoom(err)
+		return m.classify(err)
 	}
 	if err := m.savePoint(point); err != nil {
 		return err
@@ -179,9 +179,9 @@ func (m *metalog) tryCheckpoint() error {
 }
 
 // savePoint makes a recovery point of the log durable.
-func (m *metalog) savePoint(p storage.Point) error {
+func (m *Store) savePoint(p storage.Point) error {
 	if err := m.dir.SavePoints([]storage.Point{p}); err != nil {
-		return m.noRoom(err)
+		return m.classify(err)
 	}
 	m.log.Checkpointed(p)
 	return nil

@@ -1,4 +1,4 @@
-package coord
+package raftstore
 
 import (
 	"fmt"
@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A snapshot file stands for all entries up to the index that names it.
+// A snapshot file replaces all entries up to the index that names it.
 //
 //	| magic "TLS" 0x02 | index u64 | term i32 | members: length u32, as raft.AppendMembers lays them out |
 //	| state: length u32, bytes | CRC u32 of what precedes |
@@ -45,7 +45,7 @@ func parseSnapshotName(name string) (i raft.Index, ok bool) {
 	return raft.Index(n), ok && err == nil && snapshotName(raft.Index(n)) == name
 }
 
-// appendSnapshotHead appends what stands before the state.
+// appendSnapshotHead appends what precedes the state.
 func appendSnapshotHead(dst []byte, s raft.Snapshot) []byte {
 	dst = append(dst, snapshotMagic...)
 	dst = wire.Append32(wire.Append64(dst, uint64(s.Index)), int32(s.Term))
@@ -105,14 +105,14 @@ func readSnapshot(b []byte, self raft.Peer) (s snapshotFile, state []byte, err e
 	}
 	s.at = int64(len(b) - 4 - len(state))
 	if s.version == 1 {
-		state = append(wire.Append64(nil, offsetOf(s.Index)), state...)
+		state = append(wire.Append64(nil, OffsetOf(s.Index)), state...)
 	}
 	s.Size = uint64(len(state))
 	return s, state, nil
 }
 
 // readSnapshotFile reads the snapshot at an index, whole.
-func (m *metalog) readSnapshotFile(i raft.Index) (s snapshotFile, state []byte, err error) {
+func (m *Store) readSnapshotFile(i raft.Index) (s snapshotFile, state []byte, err error) {
 	name := m.snapshotPath(i)
 	f, err := m.dir.FS().Open(name, storage.Read)
 	if err != nil {

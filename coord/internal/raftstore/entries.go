@@ -1,4 +1,4 @@
-package coord
+package raftstore
 
 import (
 	"bytes"
@@ -17,9 +17,9 @@ import (
 // readEntries returns the entries behind index after, up to the log's end, or
 // to the first one that is damaged, which bad says then. Each is verified again,
 // since recovery looks only at what lies above the recovery point.
-func (m *metalog) readEntries(after raft.Index) (entries []raft.Entry, bad, err error) {
+func (m *Store) readEntries(after raft.Index) (entries []raft.Entry, bad, err error) {
 	v := m.log.View()
-	for at := offsetOf(after + 1); at < v.End(); at = offsetOf(after) + 1 + wire.Offset(len(entries)) {
+	for at := OffsetOf(after + 1); at < v.End(); at = OffsetOf(after) + 1 + wire.Offset(len(entries)) {
 		r, err := v.Find(at, v.End(), 1<<20)
 		if err == nil && r.Len == 0 {
 			err = fmt.Errorf("%w: no entry at offset %d, the log ends at %d", wire.ErrCorrupt, at, v.End())
@@ -40,7 +40,7 @@ func (m *metalog) readEntries(after raft.Index) (entries []raft.Entry, bad, err 
 }
 
 // readRange appends the entries in r, which begins at offset at.
-func (m *metalog) readRange(entries []raft.Entry, at wire.Offset, r storage.Range) ([]raft.Entry, error) {
+func (m *Store) readRange(entries []raft.Entry, at wire.Offset, r storage.Range) ([]raft.Entry, error) {
 	defer r.Done()
 	b := make([]byte, r.Len)
 	if _, err := r.R.ReadAt(b, r.Off); err != nil {
@@ -68,7 +68,7 @@ func (m *metalog) readRange(entries []raft.Entry, at wire.Offset, r storage.Rang
 	return entries, nil
 }
 
-func (m *metalog) readRecord(e *raft.Entry, r *wire.Record) (err error) {
+func (m *Store) readRecord(e *raft.Entry, r *wire.Record) (err error) {
 	if len(r.Key) != 1 {
 		return fmt.Errorf("%w: key of %d bytes", wire.ErrCorrupt, len(r.Key))
 	}

@@ -1,4 +1,4 @@
-package coord
+package raftstore
 
 import (
 	"bytes"
@@ -16,9 +16,9 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A keeper is a metalog of one node of several, as Raft uses it.
+// A keeper is a Store of one node of several, as Raft uses it.
 type keeper struct {
-	*metalog
+	*Store
 	dir *storage.Dir
 }
 
@@ -35,7 +35,7 @@ func keepAs(disk storage.FS, boot string, id wire.NodeID, reserve int64) (*keepe
 		return nil, err
 	}
 	self := raft.Peer{ID: raft.NodeID(id), Incarnation: raft.UUID(dir.ID())}
-	m, err := openMetalog(dir, self, false, slog.New(slog.DiscardHandler), mem.Now{Wall: 1000})
+	m, err := Open(dir, self, false, slog.New(slog.DiscardHandler), mem.Now{Wall: 1000})
 	if err == nil {
 		err = dir.Recovered()
 	}
@@ -47,7 +47,7 @@ func keepAs(disk storage.FS, boot string, id wire.NodeID, reserve int64) (*keepe
 
 // stop is a clean stop.
 func (k *keeper) stop() error {
-	end, err := k.close()
+	end, err := k.Close()
 	if err != nil {
 		return errors.Join(err, k.dir.Abandon())
 	}
@@ -268,7 +268,7 @@ func (l *ledger) check(disk *storage.MemFS) error {
 			}
 			return k.stop()
 		}
-		k.abandon()
+		k.Abandon()
 		k.dir.Abandon()
 		disk = disk.Clone()
 	}
@@ -405,7 +405,7 @@ func TestStoreDamage(t *testing.T) {
 		torn = torn[:strings.LastIndexByte(torn, ' ')]
 	}
 	last := l.now.BaseIndex + raft.Index(len(l.now.Entries))
-	point, err := l.k.log.View().Find(offsetOf(22), offsetOf(23), 1) // all before it was durable at the last snapshot
+	point, err := l.k.log.View().Find(OffsetOf(22), OffsetOf(23), 1) // all before it was durable at the last snapshot
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -422,7 +422,7 @@ func TestStoreDamage(t *testing.T) {
 			outcomes["not opened"]++
 			return
 		}
-		defer func() { k.abandon(); k.dir.Abandon() }()
+		defer func() { k.Abandon(); k.dir.Abandon() }()
 		s, err := k.Load()
 		if err != nil {
 			outcomes["not loaded"]++
@@ -489,7 +489,7 @@ func TestStoreMends(t *testing.T) {
 	if err := l.run(disk); err != nil {
 		t.Fatal(err)
 	}
-	r, err := l.k.log.View().Find(offsetOf(23), offsetOf(24), 1)
+	r, err := l.k.log.View().Find(OffsetOf(23), OffsetOf(24), 1)
 	if err != nil {
 		t.Fatal(err)
 	}

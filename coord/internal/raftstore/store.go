@@ -1,8 +1,9 @@
-package coord
+package raftstore
 
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"slices"
 
@@ -13,7 +14,7 @@ import (
 )
 
 // ErrDamaged says that the metadata that was durable once cannot be read back
-// whole, and no other node can mend it. The node does not start, since it would
+// whole, and no other node can repair it. The node does not start, since it would
 // forget topics and take their records for orphans. Nothing is changed by
 // finding that out.
 var ErrDamaged = errors.New("the metadata is damaged")
@@ -28,18 +29,18 @@ var metadataID = wire.PartitionID{Topic: wire.MetadataTopic}
 const metadataName = "metadata"
 
 // segmentBytes is the size of a segment of the metadata log. Whole ones go once
-// two snapshots stand for what is in them.
+// two snapshots cover their entries.
 const segmentBytes = 4 << 20
 
-// A metalog keeps what Raft must not forget in metadata/ of a data directory:
+// A Store keeps what Raft must not forget in metadata/ of a data directory:
 // the log, an entry a batch, the vote, snapshots, and marks. It is used by one
 // goroutine; an fsync or a write that fails, fails the directory.
-type metalog struct {
-	dir   *storage.Dir
-	self  raft.Peer
-	alone bool // no other node can mend what is damaged here
-	fresh bool // there was nothing when it was opened
-	say   *slog.Logger
+type Store struct {
+	dir    *storage.Dir
+	self   raft.Peer
+	alone  bool // no other node can repair what is damaged here
+	fresh  bool // there was nothing when it was opened
+	logger *slog.Logger
 
 	log       *storage.Log
 	vote      *voteFile
@@ -51,35 +52,35 @@ type metalog struct {
 
 	builder *wire.Builder
 	now     mem.Now // of the turn
-	full    error   // why there was no room the last time
+	full    error   // why there was no space the last time
 }
 
-// openMetalog opens the metadata log in a data directory, or makes it if the
+// Open opens the metadata log in a data directory, or makes it if the
 // directory is empty.
-func openMetalog(dir *storage.Dir, self raft.Peer, alone bool, say *slog.Logger, now mem.Now) (*metalog, error) {
-	m := &metalog{dir: dir, self: self, alone: alone, say: say, now: now,
+func Open(dir *storage.Dir, self raft.Peer, alone bool, logger *slog.Logger, now mem.Now) (*Store, error) {
+	m := &Store{dir: dir, self: self, alone: alone, logger: logger, now: now,
 		builder: wire.NewBuilder(wire.BuilderOptions{Topic: wire.MetadataTopic, MaxBytes: wire.MaxBatchBytes})}
 	if err := m.open(); err != nil {
-		return nil, m.giveUp(err)
+		return nil, m.Abort(err)
 	}
 	return m, nil
 }
 
-// giveUp closes what is open, and says what err means for the node.
-func (m *metalog) giveUp(err error) error {
+// Abort closes what is open, and says what err means for the node.
+func (m *Store) Abort(err error) error {
 	if errors.Is(err, wire.ErrCorrupt) || errors.Is(err, raft.ErrState) {
 		err = fmt.Errorf("%w: %w; %s", ErrDamaged, err, remedy)
 	}
 	if errors.Is(err, storage.ErrSync) {
 		m.dir.Fail(err)
 	}
-	m.abandon()
+	m.Abandon()
 	return fmt.Errorf("open %s: %w", m.path(), err)
 }
 
-func (m *metalog) path() string { return m.dir.Path() + "/" + metadataName }
+func (m *Store) path() string { return m.dir.Path() + "/" + metadataName }
 
-func (m *metalog) open() error {
+func (m *Store) open() error {
 	if err := m.openLog(); err != nil {
 		return err
 	}
@@ -99,7 +100,7 @@ func (m *metalog) open() error {
 }
 
 // openLog opens the log, or makes it where there can have been none.
-func (m *metalog) openLog() (err error) {
+func (m *Store) openLog() (err error) {
 	o := storage.Options{SegmentBytes: segmentBytes, Synced: true}
 	at := slices.IndexFunc(m.dir.Partitions(), func(p storage.FoundPartition) bool { return p.Path == m.path() })
 	switch {
@@ -121,15 +122,15 @@ func (m *metalog) openLog() (err error) {
 	return err
 }
 
-// Load is of raft.Store. What it returns is durable, since opening the log and
+// Load implements raft.Store. What it returns is durable, since opening the log and
 // the vote made it so. It reads the newest whole snapshot and what follows it.
-func (m *metalog) Load() (raft.State, error) {
+func (m *Store) Load() (raft.State, error) {
 	s := raft.State{Vote: m.vote.vote()}
 	newest, err := m.loadSnapshot()
 	if err != nil {
 		return s, err
 	}
-	if err := m.meet(newest); err != nil {
+	if err := m.alignWith(newest); err != nil {
 		return s, err
 	}
 	s.Snapshot, s.BaseIndex, s.BaseTerm = newest, newest.Index, newest.Term
@@ -150,9 +151,9 @@ func (m *metalog) Load() (raft.State, error) {
 }
 
 // damaged notes that what the log held cannot all be read. If files are shorter
-// than they were, nobody knows how much they held.
-func (m *metalog) damaged(bad error) error {
-	m.say.Warn("metadata entries are damaged; a leader has to replace them", "err", bad)
+// than they were, how much they held is unknown.
+func (m *Store) damaged(bad error) error {
+	m.logger.Warn("metadata entries are damaged; a leader has to replace them", "err", bad)
 	until := raft.Index(m.log.View().End())
 	if m.log.Recovery().Lost > 0 {
 		until = unknownIndex
@@ -161,8 +162,8 @@ func (m *metalog) damaged(bad error) error {
 }
 
 // checkVote holds the vote against the log, a second witness of terms. Alone, a
-// node whose newest vote is lost has nobody to whom it could have given it.
-func (m *metalog) checkVote(s *raft.State) error {
+// node whose newest vote is lost cannot have given it to another.
+func (m *Store) checkVote(s *raft.State) error {
 	last := s.BaseTerm
 	if n := len(s.Entries); n > 0 {
 		last = s.Entries[n-1].Term
@@ -177,12 +178,12 @@ func (m *metalog) checkVote(s *raft.State) error {
 	return fmt.Errorf("%w: the vote is of term %d, the log ends in term %d", raft.ErrState, s.Vote.Term, last)
 }
 
-// meet makes the log one that goes on where the newest snapshot ends. It does
+// alignWith makes the log one that goes on where the newest snapshot ends. It does
 // not yet if the process died while it installed that one. What the log holds
 // before the snapshot's end is of no account, damaged or not.
-func (m *metalog) meet(s raft.Snapshot) error {
+func (m *Store) alignWith(s raft.Snapshot) error {
 	v := m.log.View()
-	switch at := offsetOf(s.Index + 1); {
+	switch at := OffsetOf(s.Index + 1); {
 	case m.renewal.index == s.Index && s.Index > 0:
 		return m.restart(s)
 	case m.renewal.index == unknownIndex && s.Index > 0: // it may have been for this one
@@ -200,9 +201,9 @@ func (m *metalog) meet(s raft.Snapshot) error {
 
 // restart drops all entries and makes the log begin where the snapshot ends. A
 // start finishes what is left of it.
-func (m *metalog) restart(s raft.Snapshot) error {
-	at := offsetOf(s.Index + 1)
-	if err := m.noRoom(m.renewal.set(m.dir.FS(), s.Index)); err != nil {
+func (m *Store) restart(s raft.Snapshot) error {
+	at := OffsetOf(s.Index + 1)
+	if err := m.classify(m.renewal.set(m.dir.FS(), s.Index)); err != nil {
 		return err
 	}
 	if err := m.savePoint(m.log.ResetPoint(at)); err != nil {
@@ -215,7 +216,7 @@ func (m *metalog) restart(s raft.Snapshot) error {
 }
 
 // renewed says that the log may be believed again.
-func (m *metalog) renewed() error {
+func (m *Store) renewed() error {
 	if err := m.renewal.remove(m.dir.FS(), m.path()); err != nil {
 		m.dir.Fail(err)
 		return err
@@ -224,7 +225,7 @@ func (m *metalog) renewed() error {
 }
 
 // truncate removes the entries from an offset on, durably.
-func (m *metalog) truncate(to wire.Offset) error {
+func (m *Store) truncate(to wire.Offset) error {
 	point := m.log.PointBelow(to)
 	if err := m.savePoint(point); err != nil {
 		return err
@@ -232,15 +233,15 @@ func (m *metalog) truncate(to wire.Offset) error {
 	return m.withReserve(func() error { return m.log.Truncate(to) })
 }
 
-// Sync is of raft.Store.
-func (m *metalog) Sync() error {
+// Sync implements raft.Store.
+func (m *Store) Sync() error {
 	if err := m.syncVote(); err != nil {
 		return err
 	}
 	return m.flush()
 }
 
-func (m *metalog) syncVote() error {
+func (m *Store) syncVote() error {
 	if err := m.vote.sync(); err != nil {
 		m.dir.Fail(err)
 		return err
@@ -248,7 +249,7 @@ func (m *metalog) syncVote() error {
 	return nil
 }
 
-func (m *metalog) flush() error {
+func (m *Store) flush() error {
 	switch durable, err := m.log.Flush(); {
 	case err != nil:
 		m.dir.Fail(err)
@@ -259,13 +260,13 @@ func (m *metalog) flush() error {
 	return nil
 }
 
-// SetVote is of raft.Store.
-func (m *metalog) SetVote(v raft.Vote) error {
+// SetVote implements raft.Store.
+func (m *Store) SetVote(v raft.Vote) error {
 	return m.withReserve(func() error { return m.vote.set(v) })
 }
 
-// Repaired is of raft.Store.
-func (m *metalog) Repaired() error {
+// Repaired implements raft.Store.
+func (m *Store) Repaired() error {
 	if err := m.damage.remove(m.dir.FS(), m.path()); err != nil {
 		m.dir.Fail(err)
 		return err
@@ -273,16 +274,18 @@ func (m *metalog) Repaired() error {
 	return nil
 }
 
-func (m *metalog) turn(now mem.Now) { m.now = now }
+// SetNow gives the time of the operations that follow.
+func (m *Store) SetNow(now mem.Now) { m.now = now }
 
-func (m *metalog) close() (storage.CleanEnd, error) {
+// Close closes the store and returns the end of its log for a clean stop.
+func (m *Store) Close() (storage.CleanEnd, error) {
 	m.staging.drop(m.dir.FS())
 	end, err := m.log.Close()
 	return end, errors.Join(err, m.vote.file.Close())
 }
 
-// abandon closes what is open, without a clean end.
-func (m *metalog) abandon() {
+// Abandon closes what is open, without a clean end.
+func (m *Store) Abandon() {
 	if m.log != nil {
 		m.log.Close()
 	}
@@ -291,8 +294,19 @@ func (m *metalog) abandon() {
 	}
 }
 
-// offsetOf returns where the entry at an index stands in the log.
-func offsetOf(i raft.Index) wire.Offset { return wire.Offset(i) - 1 }
+// OffsetOf returns the log offset of the entry at an index.
+func OffsetOf(i raft.Index) wire.Offset { return wire.Offset(i) - 1 }
 
 // indexOf returns the index of the entry at an offset.
 func indexOf(at wire.Offset) raft.Index { return raft.Index(at) + 1 }
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// Fresh reports whether the store was empty when it was opened.
+func (m *Store) Fresh() bool { return m.fresh }
+
+// Term returns the term of the stored vote.
+func (m *Store) Term() raft.Term { return m.vote.vote().Term }
+
+// Recovery returns what opening the log found.
+func (m *Store) Recovery() storage.RecoveryReport { return m.log.Recovery() }

@@ -1,4 +1,4 @@
-package coord
+package raftstore
 
 import (
 	"fmt"
@@ -18,18 +18,18 @@ const (
 	writeBytes   = 4 << 20
 )
 
-// Append is of raft.Store.
-func (m *metalog) Append(entries []raft.Entry) error {
+// Append implements raft.Store.
+func (m *Store) Append(entries []raft.Entry) error {
 	switch first, end := entries[0].Index, m.log.View().End(); {
-	case offsetOf(first) > end:
+	case OffsetOf(first) > end:
 		panic(fmt.Sprintf("BUG: entry %d after offset %d", first, end))
-	case offsetOf(first) == end:
+	case OffsetOf(first) == end:
 	case len(m.snapshots) > 0 && first == m.snapshots[len(m.snapshots)-1].Index+1: // damage may stand before it
 		if err := m.restart(m.snapshots[len(m.snapshots)-1].Snapshot); err != nil {
 			return err
 		}
 	default:
-		if err := m.truncate(offsetOf(first)); err != nil {
+		if err := m.truncate(OffsetOf(first)); err != nil {
 			return err
 		}
 	}
@@ -50,7 +50,7 @@ func (m *metalog) Append(entries []raft.Entry) error {
 
 // appendSome writes as many entries as go into one write and returns how many.
 // A large one is the first of its flush.
-func (m *metalog) appendSome(entries []raft.Entry) (n int, err error) {
+func (m *Store) appendSome(entries []raft.Entry) (n int, err error) {
 	v := m.log.View()
 	unsynced := int64(v.End() - m.log.Flushed())
 	stamp := max(m.now.Wall, v.LastAppendTime())
@@ -73,7 +73,7 @@ func (m *metalog) appendSome(entries []raft.Entry) (n int, err error) {
 		}
 		defer buf.Release()
 		b := wire.Batch(buf.B)
-		b.Stamp(offsetOf(e.Index), wire.Epoch(e.Term), stamp, false)
+		b.Stamp(OffsetOf(e.Index), wire.Epoch(e.Term), stamp, false)
 		batches = append(batches, b)
 		n, bytes, unsynced = n+1, bytes+len(b), unsynced+1
 	}
@@ -81,7 +81,7 @@ func (m *metalog) appendSome(entries []raft.Entry) (n int, err error) {
 }
 
 // encode returns the batch that an entry is.
-func (m *metalog) encode(e *raft.Entry, unsynced int64) (*mem.Buf, error) {
+func (m *Store) encode(e *raft.Entry, unsynced int64) (*mem.Buf, error) {
 	value := e.Data
 	if e.Kind == raft.Membership {
 		value = appendMembers(nil, e.Data)
@@ -97,7 +97,7 @@ func (m *metalog) encode(e *raft.Entry, unsynced int64) (*mem.Buf, error) {
 }
 
 // write appends batches, from the reserve if it must.
-func (m *metalog) write(bs []wire.Batch) error {
+func (m *Store) write(bs []wire.Batch) error {
 	return m.withReserve(func() error {
 		_, err := m.log.AppendStamped(bs)
 		return err

@@ -1,4 +1,4 @@
-package coord
+package raftstore
 
 import (
 	"fmt"
@@ -28,14 +28,14 @@ func (g *staging) drop(fs storage.FS) {
 	*g = staging{}
 }
 
-// Stage is of raft.Store.
-func (m *metalog) Stage(s raft.Snapshot, offset uint64, data []byte) error {
+// Stage implements raft.Store.
+func (m *Store) Stage(s raft.Snapshot, offset uint64, data []byte) error {
 	if s.Size > maxSnapshot {
 		return fmt.Errorf("%w: a leader sends a snapshot of %d bytes", wire.ErrCorrupt, s.Size)
 	}
 	g := &m.staging
 	if offset == 0 {
-		if err := m.noRoom(m.stage(s)); err != nil {
+		if err := m.classify(m.stage(s)); err != nil {
 			return err
 		}
 	}
@@ -43,7 +43,7 @@ func (m *metalog) Stage(s raft.Snapshot, offset uint64, data []byte) error {
 		panic(fmt.Sprintf("BUG: chunk at %d of snapshot %d; staged %d of snapshot %d", offset, s.Index, g.next, g.s.Index))
 	}
 	if _, err := g.file.WriteAt(data, g.at+int64(offset)); err != nil {
-		return m.noRoom(fmt.Errorf("write %s: %w", g.file.Name(), err))
+		return m.classify(fmt.Errorf("write %s: %w", g.file.Name(), err))
 	}
 	g.next += uint64(len(data))
 	g.crc = crc32.Update(g.crc, castagnoli, data)
@@ -51,7 +51,7 @@ func (m *metalog) Stage(s raft.Snapshot, offset uint64, data []byte) error {
 }
 
 // stage begins the file of a snapshot that comes in.
-func (m *metalog) stage(s raft.Snapshot) error {
+func (m *Store) stage(s raft.Snapshot) error {
 	m.staging.drop(m.dir.FS())
 	f, err := m.dir.FS().Open(path.Join(m.path(), stagedName), storage.Create)
 	if err != nil {
@@ -69,18 +69,18 @@ func (m *metalog) stage(s raft.Snapshot) error {
 	return nil
 }
 
-// Install is of raft.Store. The rename decides: a start that finds the new
+// Install implements raft.Store. The rename decides: a start that finds the new
 // snapshot finishes what is left to do.
-func (m *metalog) Install(s raft.Snapshot) error {
+func (m *Store) Install(s raft.Snapshot) error {
 	g := &m.staging
 	if len(m.snapshots) == 0 || m.snapshots[len(m.snapshots)-1].Index < s.Index {
 		if g.s.Index != s.Index || g.next != s.Size {
 			panic(fmt.Sprintf("BUG: install snapshot %d of %d bytes; staged %d of snapshot %d", s.Index, s.Size, g.next, g.s.Index))
 		}
-		if err := m.noRoom(m.renewal.set(m.dir.FS(), s.Index)); err != nil {
+		if err := m.classify(m.renewal.set(m.dir.FS(), s.Index)); err != nil {
 			return err
 		}
-		if err := m.noRoom(m.finish()); err != nil {
+		if err := m.classify(m.finish()); err != nil {
 			return err
 		}
 		m.addSnapshot(s)
@@ -91,11 +91,11 @@ func (m *metalog) Install(s raft.Snapshot) error {
 	if err := m.dropSnapshots(keptSnapshots); err != nil {
 		return err
 	}
-	return m.checkpoint()
+	return m.Checkpoint()
 }
 
 // finish makes the staged file the snapshot, durably.
-func (m *metalog) finish() error {
+func (m *Store) finish() error {
 	fs, g := m.dir.FS(), &m.staging
 	if _, err := g.file.WriteAt(wire.Append32(nil, g.crc), g.at+int64(g.next)); err != nil {
 		return fmt.Errorf("write %s: %w", g.file.Name(), err)

@@ -1,0 +1,83 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/bench/internal/cluster"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+// TestRollingUpgrade takes three real nodes from the binary in TERALOG_RELEASE,
+// which has only feature level 1, to this build. No write may fail or be lost.
+func TestRollingUpgrade(t *testing.T) {
+	release := os.Getenv("TERALOG_RELEASE")
+	if release == "" {
+		t.Skip("TERALOG_RELEASE does not name a released binary")
+	}
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	this, err := os.Executable()
+	must(err)
+	binary := release
+	nodes, err := cluster.Start(ctx, cluster.Config{Dir: t.TempDir(), Nodes: 3, Unchecked: true, Start: func(dir, listen string, flags ...string) (*cluster.Process, error) {
+		return cluster.SpawnBinary(binary, dir, listen, append(flags, "--reserve", "0")...)
+	}})
+	must(err)
+	defer nodes.KillAll()
+	restart := func(node int, with string) {
+		t.Helper()
+		binary = with
+		must(nodes.Stop(node))
+		must(nodes.Restart(node))
+	}
+	connect := func(servers ...string) *client.Client {
+		c, err := client.New(client.Options{Servers: servers})
+		must(err)
+		t.Cleanup(func() { c.Close() })
+		return c
+	}
+	l, admin := &load{topic: "orders", partitions: 2}, connect(nodes.Servers()[0])
+	_, err = admin.CreateTopic(ctx, client.TopicSpec{Name: l.topic, Partitions: 2})
+	must(err)
+	topics, err := admin.ListTopics(ctx)
+	must(err)
+	holder := int(topics[0].Partitions[0].Leader) // the release serves a topic only through that node
+	c := connect(nodes.Servers()[holder-1])
+
+	written, _, err := writeThrough(ctx, c, l, func() error {
+		restart(holder, this)
+		if err := c.UpgradeCluster(ctx, false); !errors.Is(err, wire.CodeUnsupported) {
+			t.Errorf("an upgrade with old nodes: %v", err)
+		}
+		restart(holder%3+1, this)
+		_, err := c.CreateTopic(ctx, client.TopicSpec{Name: "mixed", Settings: []wire.Setting{{Key: "retention", Value: "1.5d"}}})
+		must(err)
+		restart(holder, release)
+		restart(holder, this)
+		restart((holder+1)%3+1, this)
+		must(c.UpgradeCluster(ctx, false))
+		must(c.AlterTopic(ctx, l.topic, client.TopicChange{Replication: 3}))
+		for node := 1; node <= 3; node++ {
+			must(nodes.AwaitHealthy(ctx))
+			restart(node, this)
+		}
+		return nodes.AwaitHealthy(ctx)
+	})
+	must(err)
+	must(nodes.Kill(holder))
+	must(checkCounters(ctx, connect(nodes.Servers()...), l.topic, written))
+	if binary = release; nodes.Restart(holder) == nil {
+		t.Error("the release opened a directory of feature level 2")
+	}
+}
