@@ -124,6 +124,18 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "one produce request in a hundred on {{ $labels.instance }} takes longer than a second; teralog_stage_seconds says where"
+      - alert: TeralogTransactionOpenTooLong
+        expr: teralog_txn_oldest_open_seconds > 300
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "a transaction on {{ $labels.instance }} has held read_committed consumers back for {{ $value | humanizeDuration }}; see teralog txn ls --hanging"
+      - alert: TeralogDelayedRecordsOverdue
+        expr: teralog_delay_overdue_seconds > 60
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "delayed records on {{ $labels.instance }} are {{ $value | humanizeDuration }} overdue; see teralog delay ls --summary"
       - alert: TeralogCertificateExpires
         expr: teralog_tls_certificate_expires_seconds - time() < 14 * 24 * 3600
         for: 1h

@@ -35,6 +35,8 @@ func workloads() []workloadKind {
 	return []workloadKind{
 		{"records", 1, newRecords},
 		{"topics", 3, newTopics},
+		{"bank", 4, newBank},
+		{"delays", 5, newDelays},
 	}
 }
 
@@ -49,6 +51,7 @@ type workloadKind struct {
 var Rare = []string{
 	"blackout", "broker fenced", "clean stop", "crash inside a disk operation", "election from the ELR",
 	"follower truncated", "kill", "last-known election", "one-way partition", "pause", "power cut", "wipe",
+	"delayed record cancelled", "lost marker replaced", "teller fenced", "transaction committed", "transaction timed out",
 }
 
 // A cluster is the run of one seed.
