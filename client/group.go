@@ -33,9 +33,9 @@ type GroupConsumer struct {
 	commitDue atomic.Bool
 	idleSince atomic.Int64 // when Poll last returned, by Client.now; -1 inside Poll
 
-	polling    sync.Mutex // held by Poll and Close; guards the next two
-	processing bool       // the last Poll returned records
-	finished   time.Time  // since when all ranges are read
+	polling    chan struct{} // holds a token during Poll and Close, and guards the next two
+	processing bool          // the last Poll returned records
+	finished   time.Time     // since when all ranges are read
 
 	mu       sync.Mutex    // also guards the fields of sessions and claims
 	session  *groupSession // this and claims change only under both locks
@@ -56,7 +56,7 @@ func (c *Client) NewGroupConsumer(o GroupOptions) (*GroupConsumer, error) {
 		return nil, err
 	}
 	c.disown(x) // it must outlive the last commit
-	g := &GroupConsumer{c: c, o: o, x: x, conns: newConns(c), claims: map[TopicPartition]*claim{}}
+	g := &GroupConsumer{c: c, o: o, x: x, conns: newConns(c), polling: make(chan struct{}, 1), claims: map[TopicPartition]*claim{}}
 	if !o.UnorderedGrowth {
 		x.hold = g.hold
 	}
@@ -78,8 +78,8 @@ func (g *GroupConsumer) Group() string { return g.o.Group }
 // member has read its ranges and that live members hold all other partitions. If
 // the coordinator refuses the member for good, every Poll returns that error.
 func (g *GroupConsumer) Poll(ctx context.Context) ([]Message, error) {
-	g.polling.Lock()
-	defer g.polling.Unlock()
+	g.polling <- struct{}{}
+	defer func() { <-g.polling }()
 	g.idleSince.Store(-1)
 	defer func() { g.idleSince.Store(int64(g.c.now())) }()
 	g.processing = false
@@ -273,8 +273,8 @@ func (g *GroupConsumer) LastError() error { return g.x.LastError() }
 func (g *GroupConsumer) Close() error {
 	g.closed.Store(true)
 	g.wake()
-	g.polling.Lock()
-	defer g.polling.Unlock()
+	g.polling <- struct{}{}
+	defer func() { <-g.polling }()
 	var err error
 	if g.session != nil {
 		err = g.leave()

@@ -58,8 +58,8 @@ func (c *Client) newDispatcher(ctx context.Context, o HandlerOptions, h Handler)
 }
 
 func (d *dispatcher) run() error {
-	d.g.polling.Lock()
-	defer d.g.polling.Unlock()
+	d.g.polling <- struct{}{}
+	defer func() { <-d.g.polling }()
 	d.g.idleSince.Store(-1)
 	for d.ctx.Err() == nil {
 		d.advance()

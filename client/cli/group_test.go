@@ -1,0 +1,133 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/teralog/teralog/wire"
+)
+
+func init() { commands["group"], commands["dlq"] = Group, DLQ }
+
+func (s shell) wantLag(group string, want int) {
+	s.t.Helper()
+	d := struct{ Lag int }{-1}
+	if err := json.Unmarshal([]byte(s.run("group describe -o json "+group, "")), &d); err != nil || d.Lag != want {
+		s.t.Fatalf("lag %d (%v), want %d", d.Lag, err, want)
+	}
+}
+
+func (s shell) outputHas(line string, parts ...string) {
+	s.t.Helper()
+	out := s.run(line, "")
+	for _, part := range parts {
+		if !strings.Contains(out, part) {
+			s.t.Fatalf("%s prints\n%swithout %q", line, out, part)
+		}
+	}
+}
+
+func TestGroupCommands(t *testing.T) {
+	s := newShell(t)
+	s.prints("group ls -o json", "", "[]\n")
+	s.fails("group describe g", "", exitNotFound, "no group")
+	s.run("topic create t", "")
+	s.run("produce t", "a\nb\nc\nd\ne\n")
+	s.prints("consume t -g g --from 1 -n 2 -o raw", "", "b\nc\n")
+	s.wantLag("g", 2)
+	s.outputHas("group why g", "no members")
+	s.prints("consume t -g g --from start --until-end -o raw", "", "d\ne\n")
+	s.prints("consume t -g g --until-end -o raw", "", "")
+
+	s.outputHas("group seek g --to start --dry-run", "repeats 5")
+	s.fails("group seek g --to start", "", exitUsage, "--yes")
+	s.fails("group seek g --yes", "", exitUsage, "--to")
+	s.outputHas("group seek g --to 99 --yes", "outside")
+	s.wantLag("g", 0)
+	s.run("group seek g --to -1 --yes", "")
+	s.wantLag("g", 1)
+	s.prints("consume t -g replay --temporary --from 1:3 -o raw", "", "b\nc\n")
+	s.fails("consume t -g g --temporary", "", exitConflict, "already exists")
+	s.run("group delete g --yes", "")
+	s.prints("group ls -o json", "", "[]\n")
+
+	s.fails("consume none -g g", "", exitNotFound, "none")
+	for _, flags := range []string{"-g ''", "-g g -p 0", "--exec cat", "-g g --retries 1s", "-g g --exec ''", "-g g --exec cat --retries 3", "-g g --session-timeout 1ms"} {
+		s.fails("consume t "+flags, "", exitUsage, "")
+	}
+}
+
+// An interruptingWriter cancels its command during the first write.
+type interruptingWriter struct {
+	lines  int
+	cancel func()
+}
+
+func (w *interruptingWriter) Write(b []byte) (int, error) {
+	w.cancel()
+	w.lines += strings.Count(string(b), "\n")
+	return len(b), nil
+}
+
+func TestGroupInterruptCommitsWhatWasPrinted(t *testing.T) {
+	s := newShell(t)
+	s.run("topic create t -p 3", "")
+	s.run("produce t", strings.Repeat(strings.Repeat("x", 999)+"\n", 1000))
+	ctx, cancel := context.WithCancel(t.Context())
+	out := &interruptingWriter{cancel: cancel}
+	if err := Consume(ctx, split("t -g g -o raw"), nil, out, io.Discard); err != nil || out.lines == 1000 {
+		t.Fatalf("printed %d lines: %v", out.lines, err)
+	}
+	s.wantLag("g", 1000-out.lines)
+}
+
+func TestExecAndDeadLetterCommands(t *testing.T) {
+	s := newShell(t)
+	s.run("topic create t", "")
+	s.run("produce t", "ok $(exit 1); `x`\nbad\nworse\nok 2\n")
+	picky := "consume t -g g --exec 'grep ^ok || { echo no $TERALOG_RECORD_ATTEMPT >&2; exit 3; }' --retries 1ms,2ms "
+	s.prints(picky+"-n 2", "", "ok $(exit 1); `x`\n")
+	s.prints(picky+"--until-end --permanent-exit 3", "", "ok 2\n")
+	s.wantLag("g", 0)
+	s.outputHas("dlq ls -o json", `"group": "g"`, `"records": 2`)
+	s.outputHas("dlq peek g -o jsonl", `{"topic":"t","partition":0,"offset":1,`, `"value":"bad","headers":[],"attempts":3,"redrives":0,"reason":"exit status 3: no 3"}`, `"attempts":1`)
+	s.fails("dlq peek nobody", "", exitNotFound, "no group")
+	for _, flags := range []string{"", "--yes --filter colour=red", "--yes --filter ''", "--yes --rate 0", "--yes --rate 5/parsec"} {
+		s.fails("dlq redrive g "+flags, "", exitUsage, "")
+	}
+	s.prints("dlq redrive g --dry-run", "", "dry run: 2 would be redriven, 0 left\n")
+	s.prints("dlq redrive g --filter value=worse --rate 100/s --yes", "", "1 redriven, 1 left\n")
+	s.prints("consume t -g g --exec cat --until-end", "", "worse")
+	s.prints("dlq peek g -o raw", "", "bad\n")
+	s.prints("dlq discard g --yes", "", "1 discarded, 0 left\n")
+	s.prints("dlq peek g", "", "")
+}
+
+func TestGroupWhyNamesTheCause(t *testing.T) {
+	f := func(want string, change func(*wire.GroupPartition, *wire.MemberDescription)) {
+		t.Helper()
+		p := wire.GroupPartition{Topic: "t", Member: "m", Offset: 5, Pending: wire.NoProducer, PartitionLag: wire.PartitionLag{Stable: 9, End: 9, Lag: wire.Lag{Records: 4}}}
+		m := wire.MemberDescription{ID: "m"}
+		change(&p, &m)
+		d := groupDiagnosis{now: 100_000, txns: []wire.TxnDescription{{Producer: wire.TxnProducer{TxnID: "pay", ID: 7}, Partitions: []wire.PartitionID{p.ID}}},
+			GroupDescription: &wire.GroupDescription{GroupSummary: wire.GroupSummary{State: wire.GroupStable}, Partitions: []wire.GroupPartition{p}, Members: []wire.MemberDescription{m}}}
+		if d.diagnose(); len(d.reasons) != 1 || !strings.Contains(d.reasons[0].Message, want) {
+			t.Errorf("reasons %v, want one with %q", d.reasons, want)
+		}
+	}
+	type P = *wire.GroupPartition
+	type M = *wire.MemberDescription
+	f("nothing is blocked", func(P, M) {})
+	f(`transaction "pay"`, func(p P, _ M) { p.Stable = 5 })
+	f(`transaction "pay"`, func(p P, _ M) { p.Pending = 7 })
+	f("outside the log", func(p P, _ M) { p.Start = 6 })
+	f("OFFLINE", func(p P, _ M) { p.Code = wire.CodeOffline })
+	f("no member reads t/0", func(p P, _ M) { p.Member = "" })
+	f("has not committed t/0 for 1m0s", func(p P, _ M) { p.Millis = 60_000 })
+	f("no heartbeat", func(_ P, m M) { m.Overdue = true })
+	f("waits for member m", func(_ P, m M) { m.Blocking = true })
+	f("topic u does not exist", func(_ P, m M) { m.Topics = []string{"u"} })
+}
