@@ -23,7 +23,7 @@ Schedules a backlog of 100-byte records at random times within a year, and repor
 the largest broker heap. With the backlog in place it then schedules and consumes
 records at a fixed rate, and once more while a broker is killed. Lateness runs
 from the due time to the arrival at a consumer. A record that is early, repeated
-or missing fails the run.
+or missing fails the run. It also compares 64 handler workers with one.
 
   teralog bench delay --pending 10000000 --rate 200000
 `
@@ -65,9 +65,13 @@ func benchDelay(ctx context.Context, args []string, start Start, _ io.Reader, ou
 }
 
 func (b delayBench) measure(ctx context.Context, l *load, pending int64, d *Display) ([]score, error) {
+	workers, err := measureWorkers(ctx, b.c, b.p)
+	if err != nil {
+		return nil, err
+	}
 	d.Say("scheduling %s records", group(pending))
 	began := time.Now()
-	err := b.schedule(ctx, pending, 1000, func(int64) {}, func(int64) time.Time { return began.Add(24*time.Hour + rand.N(364*24*time.Hour)) })
+	err = b.schedule(ctx, pending, 1000, func(int64) {}, func(int64) time.Time { return began.Add(24*time.Hour + rand.N(364*24*time.Hour)) })
 	took := time.Since(began)
 	heap, _, heapErr := b.largestGauge(ctx, "go_heap_bytes")
 	if err := cmp.Or(err, heapErr); err != nil {
@@ -80,6 +84,7 @@ func (b delayBench) measure(ctx context.Context, l *load, pending int64, d *Disp
 	}
 	ms := func(ns int64) float64 { return float64(ns) / 1e6 }
 	scores := []score{
+		workers,
 		atMost("heap per broker", heap/(1<<20), 128, "MiB", group(pending)+" pending; garbage included"),
 		atLeast("scheduled", float64(pending)/took.Seconds(), 200_000, "records/s", "at full speed"),
 		atLeast("scheduled and released", rate, 0.99*float64(l.rate), "records/s", group(l.rate)+" requested"),

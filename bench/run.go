@@ -70,6 +70,7 @@ var workloads = []workload{
 	{"delay", "memory, rate and lateness of delayed records", benchDelay},
 	{"compaction", "speed and memory of compacting 10 million keys", benchCompaction},
 	{"tier", "uploads and remote reads against plain PUT and GET", benchTier},
+	{"group", "rebalances, rate and latency of consumer groups; handler workers", benchGroup},
 	{"limits", "this machine's baselines for network, disk and CPU", benchLimits},
 	{"probe", "", benchProbe},
 	{"suite", "every workload against its baseline, as tables and a page", benchSuite},

@@ -44,6 +44,8 @@ const (
 	EventSegmentUnreadable                       // topic, part, err
 	EventTierFailed                              // err, and topic and part if one is concerned
 	EventTierRecovered                           // topic, part
+	EventGroupRebalanced                         // group, cause, members, generation, took
+	EventGroupExpired                            // group
 	endOfKinds
 )
 
@@ -91,6 +93,8 @@ var kinds = [endOfKinds]struct {
 	EventTxnResolved:        {"txn_resolved", slog.LevelError, "ended a transaction whose marker was lost", true},
 	EventDelaysDropped:      {"delays_dropped", slog.LevelWarn, "discarded the delayed records of a deleted topic", true},
 	EventDelaysLost:         {"delays_lost", slog.LevelError, "a partition has lost delayed records after their delivery", true},
+	EventGroupRebalanced:    {"group_rebalanced", slog.LevelInfo, "group rebalanced", true},
+	EventGroupExpired:       {"group_expired", slog.LevelWarn, "unused group deleted with its offsets", true},
 }
 
 // String returns the name used in /events.

@@ -17,10 +17,10 @@ func (b *Broker) groupService() (service, error) {
 		Shard: b.shardConfig(wire.GroupCoordinator), Node: b.config.Node, Cluster: groupCluster{b},
 		NewID: b.env.NewID, Retention: b.config.GroupRetention,
 		OnRebalance: func(g wire.GroupSummary, r wire.GroupRebalance) {
-			b.log.Info("group rebalanced", slog.String("group", g.Name), slog.String("cause", r.Cause), slog.Int("members", int(g.MemberCount)),
+			b.event(EventGroupRebalanced, slog.String("group", g.Name), slog.String("cause", r.Cause), slog.Int("members", int(g.MemberCount)),
 				slog.Int("generation", int(r.Generation)), slog.Duration("took", time.Duration(r.DurationMillis)*time.Millisecond))
 		},
-		OnExpire: func(name string) { b.log.Warn("group expired", slog.String("group", name)) },
+		OnExpire: func(name string) { b.event(EventGroupExpired, slog.String("group", name)) },
 	})
 	backlogs := &group.Backlogs{Reader: b.data.Reader, Remote: b.tier.Backlog, Now: b.time, Queue: b.work.NewDetachedQueue("group lag", 2, 1024)}
 	return service{
@@ -38,6 +38,11 @@ func (b *Broker) groupService() (service, error) {
 		},
 		peer: map[wire.API]func(*wire.Call){
 			wire.APIPartitionLag: backlogs.Serve,
+			// For the console of another broker.
+			wire.APIListGroups: handlePeer(func(req *wire.ListGroupsRequest, reply func(wire.Message, error)) { b.listGroups(nil, req, reply) }),
+			wire.APIDescribeGroup: handlePeer(func(req *wire.DescribeGroupRequest, reply func(wire.Message, error)) {
+				b.describeGroup(nil, req, reply)
+			}),
 		},
 		metrics: b.groups.WriteMetrics,
 		changed: func(*coord.Image) { b.groups.Refresh() },

@@ -163,8 +163,8 @@ func TestGroupFromEndMissesNothingLater(t *testing.T) {
 
 func TestGroupLagCountsOnlyReadableRecords(t *testing.T) {
 	withGroupRig(t, 1, 1, func(r *groupRig) {
-		for range 40 {
-			r.produce(1, 1)
+		for range 20 {
+			r.produce(10, 1)
 		}
 		lagAt := func(offset wire.Offset) wire.Lag {
 			r.ok(r.c.SetGroupOffsets(r.ctx, "g", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "t"}, Offset: offset}))
@@ -174,7 +174,7 @@ func TestGroupLagCountsOnlyReadableRecords(t *testing.T) {
 		topics, err := r.c.DescribeTopics(r.ctx, "t")
 		r.ok(err)
 		all := lagAt(0)
-		r.equal("lag", []any{all.Records, all.Bytes, all.Millis >= 1000}, []any{40, topics[0].Partitions[0].Bytes, true})
+		r.equal("lag", []any{all.Records, all.Bytes, all.Millis >= 1000}, []any{200, topics[0].Partitions[0].Bytes, true})
 
 		txn, err := r.c.NewTxnProducer(r.ctx, "x", client.TxnOptions{})
 		r.ok(err)
@@ -186,7 +186,7 @@ func TestGroupLagCountsOnlyReadableRecords(t *testing.T) {
 			}), outcome)
 		}
 		time.Sleep(time.Second)
-		r.equal("lag before a committed record", lagAt(40).Records, 1)
-		r.equal("lag before markers and an aborted record", lagAt(41), wire.Lag{})
+		r.equal("lag before a committed record", lagAt(200).Records, 1)
+		r.equal("lag before markers and an aborted record", lagAt(201), wire.Lag{})
 	})
 }

@@ -6,12 +6,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// Backlog examines exactBatches batches, or up to maxSkipped while it has found
-// no readable record.
-const (
-	exactBatches = 32
-	maxSkipped   = 1 << 14
-)
+// maxSkipped bounds the batches that Backlog examines in search of a readable record.
+const maxSkipped = 1 << 14
 
 // A Backlog is what a consumer has yet to read.
 type Backlog struct {
@@ -21,10 +17,10 @@ type Backlog struct {
 }
 
 // Backlog measures the offsets in [from, bound). It is zero if they hold only
-// markers, aborted records and gaps left by compaction. Beyond the first few
-// batches every offset counts as a record, so the cost does not grow with the
+// markers, aborted records and gaps left by compaction. Beyond the first
+// exactBatches every offset counts as a record, so the cost does not grow with the
 // backlog. It may wait for the disk.
-func (v *View) Backlog(from, bound wire.Offset) (Backlog, error) {
+func (v *View) Backlog(from, bound wire.Offset, exactBatches int) (Backlog, error) {
 	var total Backlog
 	for n := 0; from < bound; n++ {
 		r, err := v.Find(from, bound, 1)

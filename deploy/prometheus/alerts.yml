@@ -201,3 +201,35 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} met a missing or damaged object; the event tier_failed has the offsets"
+
+  - name: teralog-groups
+    rules:
+      - alert: TeralogGroupLag
+        expr: max by (job, group, topic) (teralog_group_lag_seconds) > 600
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "group {{ $labels.group }} is {{ $value | humanizeDuration }} behind on {{ $labels.topic }}; see teralog group why"
+      - alert: TeralogGroupOvertaken
+        expr: teralog_group_overtaken_partitions > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "records were deleted before group {{ $labels.group }} consumed them"
+      - alert: TeralogGroupRebalanceStuck
+        expr: teralog_group_rebalancing == 1
+        for: 3m
+        labels: {severity: ticket}
+        annotations:
+          summary: "group {{ $labels.group }} keeps rebalancing; teralog group why names the member"
+      - alert: TeralogGroupHeartbeatTimeouts
+        expr: increase(teralog_group_heartbeat_timeouts_total[15m]) > 10
+        labels: {severity: ticket}
+        annotations:
+          summary: "members of groups on {{ $labels.instance }} keep timing out; the group_rebalanced events name them"
+      - alert: TeralogDeadLetters
+        expr: max by (job, group) (teralog_group_dead_letters) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "group {{ $labels.group }} has {{ $value }} dead letters; see teralog dlq peek"

@@ -19,6 +19,8 @@ var scenarios = []struct {
 }{
 	{"flights", (*demo).flights},
 	{"order centre", (*demo).orders},
+	{"services", (*demo).services},
+	{"payment outage", (*demo).outage},
 }
 
 type demo struct {

@@ -72,8 +72,10 @@ func (b *Broker) Routes() []Route {
 		routes = append(routes, handlerRoute("/debug/pprof/", pprof.Index),
 			handlerRoute("/debug/pprof/profile", pprof.Profile), handlerRoute("/debug/pprof/trace", pprof.Trace))
 	}
-	return append(routes, b.Features...)
+	return append(routes, b.featureRoutes()...)
 }
+
+func (b *Broker) featureRoutes() []Route { return append(b.groupRoutes(), b.Features...) }
 
 func handlerRoute(path string, h http.HandlerFunc) Route {
 	return Route{Path: path, Write: func(w http.ResponseWriter, q *Query) error {

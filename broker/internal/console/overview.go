@@ -130,7 +130,7 @@ func (b *Broker) overview(q *Query) (any, error) {
 	is := b.Readiness()
 	o.Ready, o.Reasons, o.Offline = is.Ready, is.Reasons, max(o.Partitions-s.InService, 0)
 	o.RecordsOff = b.recordsHidden(q.request)
-	for _, route := range b.Features {
+	for _, route := range b.featureRoutes() {
 		if route.Page != "" && !slices.Contains(o.Pages, route.Page) {
 			o.Pages = append(o.Pages, route.Page)
 		}

@@ -72,12 +72,21 @@ func (r *reader) batches(at wire.Offset, maxBytes int, use func([]byte) error) (
 	if r.leader == r.b.Node {
 		return r.b.Data.Read(r.id, at, maxBytes, use)
 	}
-	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: uint32(maxBytes), Plain: true, Partitions: []wire.FetchPartition{{
+	result, err := r.fetch(at, maxBytes, false)
+	if err != nil || len(result.Data) < wire.HeaderSize {
+		return at, at, err
+	}
+	return wire.Batch(result.Data).BaseOffset(), result.Next, use(result.Data)
+}
+
+// fetch asks the leader for uncompressed batches.
+func (r *reader) fetch(at wire.Offset, maxBytes int, readCommitted bool) (wire.FetchResult, error) {
+	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: uint32(maxBytes), Plain: true, ReadCommitted: readCommitted, Partitions: []wire.FetchPartition{{
 		Topic: r.id.Topic, Partition: r.id.Partition, Offset: at, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: uint32(maxBytes),
 	}}}
 	var resp wire.FetchResponse
 	result := wire.FetchResult{Code: wire.CodeInternal}
-	err = r.call(req, &resp, func() wire.Code {
+	err := r.call(req, &resp, func() wire.Code {
 		if len(resp.Partitions) == 1 {
 			result = resp.Partitions[0]
 			result.Data = slices.Clone(result.Data)
@@ -87,10 +96,7 @@ func (r *reader) batches(at wire.Offset, maxBytes int, use func([]byte) error) (
 	if result.Code == wire.CodeCorrupt && result.CorruptFrom >= 0 {
 		err = &storage.CorruptRange{From: result.CorruptFrom, To: result.CorruptTo}
 	}
-	if err != nil || len(result.Data) < wire.HeaderSize {
-		return at, at, err
-	}
-	return wire.Batch(result.Data).BaseOffset(), result.Next, use(result.Data)
+	return result, err
 }
 
 // eachRecord visits the records of uncompressed batches, except transaction markers.

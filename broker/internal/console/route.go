@@ -64,9 +64,10 @@ func statusOf(code wire.Code) int {
 		return http.StatusBadRequest
 	case wire.CodeUnsupported:
 		return http.StatusForbidden
-	case wire.CodeUnknownTopic, wire.CodeUnknownPartition, wire.CodeTopicRecreated, wire.CodeOutOfRange:
+	case wire.CodeUnknownTopic, wire.CodeUnknownPartition, wire.CodeTopicRecreated, wire.CodeOutOfRange, wire.CodeUnknownGroup:
 		return http.StatusNotFound
-	case wire.CodeBusy, wire.CodeNotLeader, wire.CodeShuttingDown, wire.CodeOffline:
+	case wire.CodeBusy, wire.CodeNotLeader, wire.CodeShuttingDown, wire.CodeOffline,
+		wire.CodeNotCoordinator, wire.CodeCoordinatorLoading, wire.CodeCoordinatorUnavailable:
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusInternalServerError

@@ -8,6 +8,14 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
+// Counting exactly takes a read per batch. It is worth it for small backlogs, and
+// in retry and dead-letter topics, where up to half the offsets are markers.
+const (
+	usualExactBatches = 8
+	maxExactBatches   = 2048
+	smallBacklog      = 128 // offsets
+)
+
 // Backlogs measures lag in the partitions that this broker leads.
 type Backlogs struct {
 	Reader func(wire.PartitionID) (*repl.View, *repl.Partition, error)
@@ -37,14 +45,18 @@ func (b *Backlogs) Serve(c *wire.Call) {
 }
 
 func (b *Backlogs) measure(id wire.PartitionID, offset wire.Offset) wire.PartitionLag {
-	v, _, err := b.Reader(id)
+	v, partition, err := b.Reader(id)
 	if err != nil {
 		return wire.PartitionLag{Code: wire.CodeOf(err)}
 	}
 	if !v.Ready() {
 		return wire.PartitionLag{Code: wire.CodeOffsetNotAvailable}
 	}
-	backlog, err := v.Log.Backlog(max(offset, v.Start, v.Log.Start()), v.Bound())
+	exact := usualExactBatches
+	if name := partition.Topic(); v.Bound()-offset <= smallBacklog || wire.IsRetryTopic(name) || wire.IsDeadLetterTopic(name) {
+		exact = maxExactBatches
+	}
+	backlog, err := v.Log.Backlog(max(offset, v.Start, v.Log.Start()), v.Bound(), exact)
 	if err != nil {
 		return wire.PartitionLag{Code: wire.CodeOf(err)}
 	}

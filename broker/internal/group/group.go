@@ -19,7 +19,8 @@ type group struct {
 	protocolType string
 	protocol     string
 	temporary    bool
-	lastUsed     int64 // when it last had a member or a commit, in stamp-clock milliseconds
+	lastUsed     int64         // when it last had a member or a commit, in stamp-clock milliseconds
+	overdue      time.Duration // for how long it has looked expired
 
 	members   map[string]*member
 	instances map[string]*member // static members by instance id
@@ -148,6 +149,11 @@ func (g *group) expire() {
 	}
 	inUse := len(g.members)+len(g.pending)+len(g.reservedIDs) > 0
 	if inUse || g.shard.Now().Wall-g.lastUsed < retention.Milliseconds() {
+		g.overdue = 0
+		return
+	}
+	// A wall clock that is wrong for a while must not cost the offsets.
+	if g.overdue += expiryInterval; g.overdue < retention/30 {
 		return
 	}
 	g.delete()

@@ -80,7 +80,8 @@ func (s *machine) finishQuery(q *lagQuery) {
 }
 
 func (s *machine) scheduleSampling(after time.Duration) {
-	s.NewTimer(func() { s.sample(sortedValues(s.groups)) }).Reset(after)
+	isRedrive := func(g *group) bool { return wire.IsDeadLetterTopic(g.name) }
+	s.NewTimer(func() { s.sample(slices.DeleteFunc(sortedValues(s.groups), isRedrive)) }).Reset(after)
 }
 
 // sample measures one group at a time, which bounds the load on the leaders.
@@ -91,7 +92,12 @@ func (s *machine) sample(groups []*group) {
 	}
 	g := groups[0]
 	d := wire.GroupDescription{Partitions: g.partitions(nil)}
-	s.queryLag(d.Partitions, func(err error) {
+	all := d.Partitions
+	if t := s.config.Cluster.Topic(wire.DeadLetterTopic(g.name)); t.ID != 0 { // a redrive trims what it has moved
+		all = append(all, wire.GroupPartition{ID: wire.PartitionID{Topic: t.ID}, Offset: -1})
+		d.Partitions = all[:len(all)-1]
+	}
+	s.queryLag(all, func(err error) {
 		if err != nil {
 			return
 		}
@@ -99,7 +105,7 @@ func (s *machine) sample(groups []*group) {
 			g.history = appendBounded(g.history, wire.LagSample{Time: s.Now().Wall, Lag: total}, keptSamples)
 		}
 		if g.state != wire.GroupDead {
-			s.stats.set(g.summary(), d.Partitions)
+			s.stats.set(g.summary(), d.Partitions, all[len(d.Partitions):])
 		}
 		s.sample(groups[1:])
 	})

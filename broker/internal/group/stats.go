@@ -21,9 +21,11 @@ type stats struct {
 // A status is the latest sample of a group.
 type status struct {
 	wire.GroupSummary
-	topics     []topicLag
-	unmeasured int // partitions whose leader did not respond
-	overtaken  int // partitions whose committed offset is below the log start
+	topics      []topicLag
+	retries     int64
+	deadLetters int64
+	unmeasured  int // partitions whose leader did not respond
+	overtaken   int // partitions whose committed offset is below the log start
 }
 
 type topicLag struct {
@@ -31,9 +33,15 @@ type topicLag struct {
 	wire.Lag
 }
 
-func (s *stats) set(group wire.GroupSummary, partitions []wire.GroupPartition) {
+func (s *stats) set(group wire.GroupSummary, partitions, deadLetters []wire.GroupPartition) {
 	st := status{GroupSummary: group}
+	for _, p := range deadLetters {
+		st.deadLetters += p.Records
+	}
 	for i, p := range partitions {
+		if wire.IsRetryTopic(p.Topic) {
+			st.retries += p.Records
+		}
 		if i == 0 || p.Topic != partitions[i-1].Topic {
 			st.topics = append(st.topics, topicLag{name: p.Topic})
 		}
@@ -84,6 +92,8 @@ func (c *Coordinator) WriteMetrics(w *metrics.Writer) {
 	})
 	byGroup("teralog_group_unmeasured_partitions", "Partitions missing from the group's lag.", func(g status) float64 { return float64(g.unmeasured) })
 	byGroup("teralog_group_overtaken_partitions", "Partitions that deleted records before the group consumed them.", func(g status) float64 { return float64(g.overtaken) })
+	byGroup("teralog_group_retry_records", "Records that wait in the group's retry topics.", func(g status) float64 { return float64(g.retries) })
+	byGroup("teralog_group_dead_letters", "Records that wait in the group's dead-letter topic.", func(g status) float64 { return float64(g.deadLetters) })
 
 	byTopic := func(name, help string, value func(wire.Lag) float64) {
 		w.Family(name, metrics.Gauge, help)

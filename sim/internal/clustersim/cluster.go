@@ -35,6 +35,7 @@ func workloads() []workloadKind {
 	return []workloadKind{
 		{"records", 1, newRecords},
 		{"topics", 3, newTopics},
+		{"groups", 3, newGroups},
 		{"bank", 4, newBank},
 		{"delays", 5, newDelays},
 	}
@@ -49,6 +50,7 @@ type workloadKind struct {
 // Rare lists what must happen in a few thousand seeds, or the simulation has
 // stopped reaching it.
 var Rare = []string{
+	"offset committed", "stale commit refused",
 	"blackout", "broker fenced", "clean stop", "crash inside a disk operation", "election from the ELR",
 	"follower truncated", "kill", "last-known election", "one-way partition", "pause", "power cut", "wipe",
 	"delayed record cancelled", "lost marker replaced", "teller fenced", "transaction committed", "transaction timed out",

@@ -27,6 +27,8 @@ var workloads = []struct {
 	name string
 	make func(c *client.Client, seed uint64) workload
 }{
+	{"groups", newGroupReaders},
+	{"handlers", newHandlers},
 	{"bank", newBank},
 	{"delays", newDelays},
 }

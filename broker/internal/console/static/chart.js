@@ -2,7 +2,6 @@
 import { h, s, say, clock } from "./dom.js";
 
 const left = 64, right = 12, top = 10, bottom = 24, height = 180;
-const apart = 5000; // ms: two samples farther from each other are not joined
 
 // ticks returns round numbers from 0 up to at least high, five steps at most.
 function ticks(high) {
@@ -27,7 +26,8 @@ const round = (text) => text.replace(/(\.\d*?)0+(?!\d)/, (_, kept) => (kept === 
 // values}: ms, and a value for each line, null for none known. The axis goes
 // back for span ms from the youngest. least is what the axis shows at least; the
 // axis of a logarithmic chart, whose values are above 0, begins there or lower.
-export function chart({ title, lines, write, span, least, logarithmic = false }) {
+// Samples more than apart ms from each other are not joined.
+export function chart({ title, lines, write, span, least, logarithmic = false, apart = 5000 }) {
   const svg = s("svg", { role: "img", tabindex: "0", height: String(height), "aria-label": title });
   const tip = h("div", { class: "tip", hidden: true });
   const values = lines.map(() => h("b"));

@@ -46,7 +46,7 @@ const pages = new Map([
 async function addPages(names) {
   for (const part of names.filter((n) => !pages.has(n))) {
     pages.set(part, (await import(`./${part}.js`)).default);
-    document.querySelector("nav").append(h("a", { href: `#/${part}`, "data-part": part }, part[0].toUpperCase() + part.slice(1)));
+    document.querySelector("nav").append(h("a", { href: `#/${part}`, "data-part": part }, part[0].toUpperCase() + part.slice(1).replaceAll("-", " ")));
     if (place().part === part) show();
   }
 }

@@ -1,0 +1,176 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"time"
+
+	"github.com/teralog/teralog/client"
+)
+
+const groupHelp = `Usage: teralog bench group [flags]
+
+Measures consumer groups:
+  rebalance  the longest delivery while a member joins and leaves a busy group
+  rate       a group's consume rate against an assigned consumer's
+  workers    64 handler workers on one partition against one
+  start      until members that start together have all partitions of a wide topic
+  latency    end-to-end P50 on the wide topic against a narrow one
+
+  teralog bench group
+  teralog bench group --only start --crowd 1000 --wide 10000
+`
+
+// A groupBench measures on one cluster.
+type groupBench struct {
+	*target
+	l                             *load
+	p                             *client.Producer
+	members, crowd, wide, records int
+}
+
+func benchGroup(ctx context.Context, args []string, start Start, _ io.Reader, out, notes io.Writer) error {
+	l, f := clusterLoad("group", groupHelp, 12)
+	b, only := &groupBench{l: l}, "all"
+	f.Var(oneOf(&only, "all", "rebalance", "rate", "workers", "start", "latency"), "only", "measure one figure; see above")
+	f.IntVar(&b.members, "members", 100, "members of the busy group, with two partitions each")
+	f.IntVar(&b.crowd, "crowd", 1000, "members that start together")
+	f.IntVar(&b.wide, "wide", 10_000, "partitions of the wide topic")
+	f.IntVar(&b.records, "records", 4_000_000, "100-byte records for the consume rate")
+	parts := []struct {
+		name    string
+		measure func(context.Context) ([]score, error)
+	}{{"rebalance", b.rebalance}, {"rate", b.rate}, {"workers", b.workers}, {"start", b.crowdStart}, {"latency", b.latency}}
+	return l.score(ctx, f, args, out, func() (scores []score, err error) {
+		if b.members < 1 || b.crowd < 1 || b.wide < b.crowd || b.records < 10_000 {
+			return nil, usage{errors.New("--members and --crowd must be at least 1, --wide at least --crowd, and --records at least 10000")}
+		}
+		display := NewDisplay(notes, l.quiet)
+		err = l.withTopic(ctx, start, func(t *target) error {
+			b.target = t
+			if b.p, err = t.c.NewProducer(client.ProducerOptions{}); err != nil {
+				return err
+			}
+			defer b.p.Close()
+			for _, part := range parts {
+				if only == "all" || only == part.name {
+					display.Say("measuring %s", part.name)
+					measured, err := part.measure(ctx)
+					if scores = append(scores, measured...); err != nil {
+						return fmt.Errorf("%s: %w", part.name, err)
+					}
+				}
+			}
+			return nil
+		})
+		return scores, err
+	})
+}
+
+// topicOf returns a topic with that many partitions, which it creates at first use.
+func (b *groupBench) topicOf(ctx context.Context, partitions int) (string, error) {
+	name := fmt.Sprintf("%s-%d", b.l.topic, partitions)
+	if _, err := b.c.Partitions(ctx, name); err == nil {
+		return name, nil
+	}
+	if _, err := b.c.CreateTopic(ctx, client.TopicSpec{Name: name, Partitions: int32(partitions), Replication: int16(b.l.replicas)}); err != nil {
+		return "", err
+	}
+	if _, err := b.c.GroupOffsets(ctx, "warm-up", name); err != nil { // creates the groups' internal topic
+		return "", err
+	}
+	_, err := b.c.Offsets(ctx, name, client.End()) // waits for every leader
+	return name, err
+}
+
+func (b *groupBench) rate(ctx context.Context) ([]score, error) {
+	const pairs = 7
+	record := client.Record{Topic: b.l.topic, Value: make([]byte, 100)}
+	for range b.records {
+		if err := b.p.ProduceAsync(ctx, record, nil); err != nil {
+			return nil, err
+		}
+	}
+	if err := b.p.Flush(ctx); err != nil {
+		return nil, err
+	}
+	var ratios, rates []float64
+	all := client.Range{To: client.End()}
+	for range pairs {
+		x, err := b.c.NewConsumer(client.ConsumerOptions{})
+		if err != nil {
+			return nil, err
+		}
+		g, err := b.c.NewGroupConsumer(client.GroupOptions{Temporary: true, Topics: []string{b.l.topic}, Range: all})
+		if err = cmp.Or(err, x.AssignTopic(ctx, b.l.topic, all)); err != nil {
+			return nil, err
+		}
+		assigned, assignedErr := b.readRate(ctx, x.Poll)
+		grouped, groupErr := b.readRate(ctx, g.Poll)
+		if err := cmp.Or(assignedErr, groupErr, x.Close(), g.Close()); err != nil {
+			return nil, err
+		}
+		ratios, rates = append(ratios, grouped/assigned), append(rates, grouped)
+	}
+	note := fmt.Sprintf("median of %d pairs; %s records/s in the group", pairs, group(int64(spreadOf(rates).Median)))
+	return []score{atLeast("group consume rate against assigned", spreadOf(ratios).Median, 0.95, "x", note)}, nil
+}
+
+// readRate returns records per second from the first Poll on, which leaves joining out.
+func (b *groupBench) readRate(ctx context.Context, poll func(context.Context) ([]client.Message, error)) (float64, error) {
+	records, err := poll(ctx)
+	began, timed := time.Now(), b.records-len(records)
+	for read := 0; read < timed && err == nil; read += len(records) {
+		records, err = poll(ctx)
+	}
+	return float64(timed) / time.Since(began).Seconds(), err
+}
+
+func (b *groupBench) workers(ctx context.Context) ([]score, error) {
+	s, err := measureWorkers(ctx, b.c, b.p)
+	return []score{s}, err
+}
+
+func (b *groupBench) latency(ctx context.Context) ([]score, error) {
+	narrow, err := b.medianLatency(ctx, b.l.partitions)
+	if err != nil {
+		return nil, err
+	}
+	wide, err := b.medianLatency(ctx, b.wide)
+	name := fmt.Sprintf("end-to-end P50 at %d partitions against %d", b.wide, b.l.partitions)
+	return []score{atMost(name, wide/narrow, 2, "x", fmt.Sprintf("%.3f ms against %.3f ms", wide, narrow))}, err
+}
+
+// medianLatency sends one record at a time to a random partition, for one member
+// that has them all. The result is in milliseconds.
+func (b *groupBench) medianLatency(ctx context.Context, partitions int) (float64, error) {
+	topic, err := b.topicOf(ctx, partitions)
+	if err != nil {
+		return 0, err
+	}
+	arrived := make(chan time.Time, 1)
+	f := b.newFleet(ctx, topic, partitions, func(*client.Message) { arrived <- time.Now() })
+	defer f.close()
+	f.add()
+	if err := f.awaitBalance(1); err != nil {
+		return 0, err
+	}
+	var times []float64
+	for end := time.Now().Add(2 * time.Second); time.Now().Before(end); {
+		sent := time.Now()
+		if _, err := b.p.Produce(ctx, client.Record{Topic: topic, Partition: rand.Int32N(int32(partitions)), Pinned: true, Value: make([]byte, 100)}); err != nil {
+			return 0, err
+		}
+		select {
+		case at := <-arrived:
+			times = append(times, at.Sub(sent).Seconds()*1e3)
+		case <-f.ctx.Done():
+			return 0, context.Cause(f.ctx)
+		}
+	}
+	return spreadOf(times).Median, nil
+}

@@ -1,0 +1,62 @@
+// Consumer groups, and the lag of one over time.
+import { h, say, amount, bytes, count, duration, moment } from "./dom.js";
+import { chart } from "./chart.js";
+import { table, refreshing } from "./live.js";
+
+const lagColumns = [
+  { title: "Lag", number: true, text: (r) => (r.status && r.status !== "OK" ? r.status : (r.lag_complete === false ? "≥ " : "") + count(r.lag)) },
+  { title: "Bytes", number: true, text: (r) => bytes(r.lag_bytes) },
+  { title: "Behind by", number: true, text: (r) => duration(r.lag_ms / 1000) },
+];
+
+function allGroups() {
+  const find = h("input", { type: "search", placeholder: "part of a name", "aria-label": "Find groups" }), summary = h("p");
+  const rows = table([
+    { title: "Group", text: (g) => g.name, link: (g) => `#/groups/${encodeURIComponent(g.name)}` },
+    { title: "State", text: (g) => g.state },
+    { title: "Members", number: true, text: (g) => count(g.member_count) },
+    ...lagColumns,
+  ], (g) => g.name, "No groups.");
+  const { notice, refresh, tick } = refreshing("/api/groups", () => ({ find: find.value }), (list) => {
+    rows.draw(list.groups);
+    say(summary, `${count(list.groups.length)} of ${count(list.total)} shown.${list.incomplete ? " A coordinator did not respond, so some may be missing." : ""}`);
+  });
+  find.addEventListener("input", refresh);
+  return { element: h("div", {}, h("div", { class: "head" }, h("h1", {}, "Groups"), find), notice, rows.element, summary), tick };
+}
+
+function oneGroup(name) {
+  const plot = (title, write, least, value) => ({ value, ...chart({ title, lines: [{ name: "lag" }], write, least, span: 600000, apart: 30000 }) });
+  const plots = [plot("Records", amount, 10, (s) => s.lag), plot("Bytes", bytes, 1000, (s) => s.lag_bytes), plot("Time behind", duration, 1, (s) => s.lag_ms / 1000)];
+  const tables = {
+    Partitions: table([
+      { title: "Partition", text: (p) => `${p.topic}/${p.partition}` },
+      { title: "Member", text: (p) => p.member || "–" },
+      { title: "Offset", number: true, text: (p) => (p.offset < 0 ? "–" : count(p.offset)) },
+      ...lagColumns,
+    ], (p) => `${p.topic}/${p.partition}`, "No offsets."),
+    Members: table([
+      { title: "Member", text: (m) => m.id },
+      { title: "Instance", text: (m) => m.instance || "–" },
+      { title: "Client", text: (m) => `${m.client} at ${m.host}` },
+      { title: "Status", text: (m) => (m.overdue ? "heartbeat overdue" : m.blocking ? "holds up the rebalance" : "active") },
+    ], (m) => m.id, "No members."),
+    Rebalances: table([
+      { title: "Ended", text: (r) => moment(r.time) },
+      { title: "Took", number: true, text: (r) => duration(r.duration_ms / 1000) },
+      { title: "Cause", text: (r) => r.cause },
+    ], (r) => `${r.time}/${r.generation}`, "None under this coordinator."),
+  };
+  const summary = h("p");
+  const { notice, tick } = refreshing("/api/group", () => ({ group: name }), (g) => {
+    const cut = g.partitions?.length < g.partition_count ? ` Of ${count(g.partition_count)} partitions, those that lag most are shown.` : "";
+    say(summary, `${g.state}, with a lag of ${lagColumns[0].text(g)} records. Broker ${g.coordinator} coordinates it.${cut}`);
+    for (const p of plots) p.draw((g.history ?? []).map((s) => ({ t: s.time, values: [p.value(s)] })));
+    for (const [title, t] of Object.entries(tables)) t.draw(g[title.toLowerCase()]);
+  });
+  const element = h("div", {}, h("div", { class: "head" }, h("h1", {}, name)), notice, summary, h("div", { class: "charts" }, plots.map((p) => p.element)),
+    Object.entries(tables).flatMap(([title, t]) => [h("p", {}, h("b", {}, title)), t.element]));
+  return { element, tick, end: () => plots.forEach((p) => p.end()) };
+}
+
+export default (name) => (name ? oneGroup(name) : allGroups());

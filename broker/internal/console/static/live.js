@@ -1,0 +1,36 @@
+// Building blocks for pages that show one response and refresh it.
+import { h, say, keyed, ask } from "./dom.js";
+
+// table returns an element and a function that draws rows into it. A column is
+// {title, text(row), link?(row), number?}.
+export function table(columns, key, empty) {
+  const body = h("tbody");
+  const cell = (tag, c, content) => h(tag, { class: c.number ? "n" : null, scope: tag === "th" ? "col" : null }, content);
+  const element = h("div", { class: "panel scroll" }, h("table", {}, h("thead", {}, h("tr", {}, columns.map((c) => cell("th", c, c.title)))), body));
+
+  function draw(rows = []) {
+    if (!rows.length) return body.replaceChildren(h("tr", {}, h("td", { class: "none", colspan: columns.length }, empty)));
+    keyed(body, rows, key, (r) => h("tr", {}, columns.map((c) => cell("td", c, c.link ? h("a", { href: c.link(r) }) : h("span")))),
+      (row, r) => columns.forEach((c, i) => say(row.children[i].firstChild, String(c.text(r)))));
+  }
+  return { element, draw };
+}
+
+// refreshing draws a route's response now and every few seconds. Errors go to notice.
+export function refreshing(address, parameters, draw) {
+  const notice = h("p", { class: "notice bad", hidden: true });
+  let latest = 0, due = 0;
+
+  async function refresh() {
+    const mine = ++latest;
+    due = Infinity;
+    const [response, error] = await ask(address, parameters()).then((r) => [r], (e) => [null, e]);
+    if (mine !== latest) return;
+    due = Date.now() + 2500;
+    notice.hidden = !error;
+    if (error) say(notice, error.message);
+    else draw(response);
+  }
+  refresh();
+  return { notice, refresh, tick: () => void (Date.now() >= due && refresh()) };
+}
