@@ -113,6 +113,7 @@ func (b *Broker) tellRecovery(r storage.RecoveryReport) {
 func (b *Broker) partitionSettings(t *coord.Topic) repl.Settings {
 	c := t.Config
 	s := repl.Settings{FlushBytes: c.FlushBytes, FlushEvery: c.FlushInterval, Log: c.Storage(), LagTime: c.ReplicaLagTime, LagRecords: c.ReplicaLagRecords}
+	s.Sealed, s.Mirrored = c.Mirror == coord.MirrorSealed, c.Mirror == coord.MirrorTarget
 	switch c.Flush {
 	case coord.FlushAsync:
 		s.Flush = repl.Async

@@ -83,6 +83,7 @@ var clusterCommands = [...]clusterCommand{
 	29: PurgeTopic{},
 	30: EndDirMove{},
 	31: RestoreTopic{},
+	32: MirrorTopic{},
 }
 
 const commandVersion = 1

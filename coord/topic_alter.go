@@ -92,6 +92,8 @@ func (c AlterTopic) altered(old *Topic) (*Topic, error) {
 		return nil, err
 	}
 	switch {
+	case (old.Config.Mirror == MirrorTarget) != (t.Config.Mirror == MirrorTarget):
+		return nil, errMirrorRole
 	case old.Config.Tiered && !t.Config.Tiered:
 		return nil, wire.Errorf(wire.CodeInvalidSetting, "tier cannot be turned off: older records of %s may exist only in the tier", t.Name)
 	case t.Config.MinISR > int64(replication) && t.Config.MinISR <= int64(c.Replication):

@@ -35,7 +35,9 @@ func (c CreateTopic) requestID() wire.UUID {
 	return c.Request
 }
 
-func (c CreateTopic) decide(d *decision) (err error) {
+func (c CreateTopic) decide(d *decision) error { return c.create(d, false) }
+
+func (c CreateTopic) create(d *decision, byMirror bool) (err error) {
 	switch {
 	case !wire.ValidName(c.Name):
 		return wire.Errorf(wire.CodeInvalidName, "%.60q cannot name a topic: 1 to %d characters of A-Z a-z 0-9 . _ - are allowed, and neither . nor ..", c.Name, wire.MaxName)
@@ -45,6 +47,9 @@ func (c CreateTopic) decide(d *decision) (err error) {
 	t := &Topic{Name: c.Name, ID: wire.FirstUserTopic, Created: d.now.Wall}
 	if t.Config, t.Settings, err = d.image.acceptSettings(c.Settings); err != nil {
 		return err
+	}
+	if t.Config.Mirror == MirrorTarget && !byMirror {
+		return errMirrorRole
 	}
 	if err := cmp.Or(d.checkNameFree(c.Name), d.checkCapacity(int(c.Partitions))); err != nil {
 		return err

@@ -193,7 +193,7 @@ func (p *Partition) restart(at wire.Offset, producers []byte) {
 // offline and keeps them.
 func (p *Partition) editLog(from wire.Offset, work func() error) {
 	o := p.offsets
-	if from < o.committed && p.role.UncleanEpoch <= p.log.View().EpochBefore(from+1) {
+	if from < o.committed && max(p.role.UncleanEpoch, p.role.RewindEpoch) <= p.log.View().EpochBefore(from+1) {
 		p.goOffline(fmt.Errorf("the leader, node %d in epoch %d, lacks committed offsets %d to %d; this replica keeps them",
 			p.role.Leader, p.role.LeaderEpoch, from, o.committed-1))
 		return

@@ -28,6 +28,9 @@ type Settings struct {
 	// or is more than LagRecords behind (0: no limit).
 	LagTime    time.Duration
 	LagRecords int64
+
+	Sealed   bool // only transaction markers are accepted
+	Mirrored bool // only AppendMirrored is
 }
 
 // A Partition is this node's replica of one partition.
@@ -132,7 +135,8 @@ type View struct {
 	EpochStart   wire.Offset // the log end when it began to
 	CleanedByAll wire.Offset // every assigned replica has compacted the log below
 
-	log storage.View
+	sealed bool
+	log    storage.View
 }
 
 // Ready reports whether this node leads and knows the high watermark. Before

@@ -21,6 +21,10 @@ type Assignment struct {
 	// committed records, 0 if there was none. Only committed records of older
 	// epochs may be truncated.
 	UncleanEpoch wire.Epoch
+	// Records from RewindOffset on that were written before RewindEpoch are void
+	// after a failback. Every replica moves them to quarantine. 0: none are.
+	RewindEpoch  wire.Epoch
+	RewindOffset wire.Offset
 }
 
 const defaultLagTime = 5 * time.Second
@@ -61,7 +65,7 @@ func (p *Partition) applyAssignment(now mem.Now) {
 		return
 	}
 	leads := a.Leader == p.set.config.Self
-	if leads && !p.continuesArchive() {
+	if !p.rewound(a) || leads && !p.continuesArchive() {
 		return
 	}
 	p.role, p.replicated = a, true

@@ -69,15 +69,18 @@ func (p *Partition) stage(now mem.Now) {
 		for len(t.writes) > 0 {
 			w := &t.writes[0]
 			err := p.refusal(w)
+			closed, answer := p.readOnly(w.Batch)
 			switch {
 			case err != nil:
+			case closed:
+				err = answer
 			case full:
 				err = errDirty
 			default:
 				err = p.leader.stage(w, now, p.dir.slow.Load())
 			}
 			t.writes = t.writes[1:]
-			if err != nil {
+			if err != nil || closed {
 				w.answer(storage.Appended{First: -1, Last: -1}, err)
 			}
 		}
@@ -174,7 +177,7 @@ func (p *Partition) wakeRest() {
 func (p *Partition) publish() {
 	o, v, old := p.offsets, p.next, p.view.Load()
 	if v == nil {
-		if old.Committed == o.committed && old.Flushed == o.flushed && old.Err == p.down &&
+		if old.Committed == o.committed && old.Flushed == o.flushed && old.Err == p.down && old.sealed == p.settings.Sealed &&
 			old.Stable == o.stable && old.Epoch == p.leader.epoch && old.Leading == p.leading && old.CleanedByAll == p.cleanedByAll {
 			return
 		}
@@ -185,6 +188,7 @@ func (p *Partition) publish() {
 	v.Oldest = p.leader.flush.oldest
 	v.Start, v.Stable, v.Committed, v.End, v.Flushed = o.start, o.stable, o.committed, o.end, o.flushed
 	v.Leading, v.EpochStart, v.CleanedByAll = p.leading, p.tracker.EpochStart, p.cleanedByAll
+	v.sealed = p.settings.Sealed
 	p.view.Store(v)
 	p.feeds.announce(old, v)
 }

@@ -24,7 +24,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-const help = `Usage: teralog sim one|cluster|raft|kill|torture [flags]
+const help = `Usage: teralog sim one|cluster|raft|kill|torture|site-loss [flags]
 
   teralog sim one -seed 1 -seeds 1000   run a simulated one-node broker from 1,000 seeds
   teralog sim cluster -seeds 1000       run 3 or 5 simulated brokers through failures
@@ -33,6 +33,7 @@ const help = `Usage: teralog sim one|cluster|raft|kill|torture [flags]
   teralog sim raft -scenario FILE       play what a failing seed was shrunk to
   teralog sim kill -rounds 100          kill a real broker with SIGKILL, 100 times
   teralog sim torture --nodes 3         ten minutes of faults against real brokers
+  teralog sim site-loss                 lose a real cluster, promote its mirror, fail back
 
 A seed is always the same run. One that fails prints what went wrong, the last
 events, and how to run it again; of a Raft cluster also the shortest scenario
@@ -63,7 +64,9 @@ func Run(ctx context.Context, args []string, in io.Reader, out, notes io.Writer)
 		return Kill(ctx, args[1:], in, out, notes)
 	case "torture":
 		return Torture(ctx, args[1:], in, out, notes)
-	case "broker": // a child of these two
+	case "site-loss":
+		return torture.SiteLoss(ctx, args[1:], in, out, notes)
+	case "broker": // a child of these three
 		return torture.ServeBroker(ctx, args[1:], in, out, notes)
 	}
 	return usage{fmt.Errorf("unknown subcommand %q; see teralog sim --help", args[0])}

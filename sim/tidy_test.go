@@ -46,6 +46,7 @@ var arrows = map[string][]string{
 var testArrows = map[string][]string{
 	"client":          {"broker", "storage"},
 	"client/cli":      {"broker", "storage"},
+	"broker":          {"client"},
 	"bench":           {"broker", "storage"},
 	"broker/pagetest": {"broker", "client", "wire"},
 	"sim":             {"golang.org/x/sys"}, // mounts

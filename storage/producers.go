@@ -368,6 +368,9 @@ func (p *Producers) replay(b wire.Batch) {
 	b = b.RestoreProducer()
 	id, epoch, _ := b.Producer()
 	if id == wire.NoProducer {
+		if _, ok := b.Fork(); ok {
+			p.forgetAll()
+		}
 		return
 	}
 	x := p.find(id, b.AppendTime())

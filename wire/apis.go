@@ -67,6 +67,11 @@ const (
 	APICompact      API = 48 // both listeners
 	APIDescribeTier API = 49
 	APIRestoreTopic API = 50
+
+	APIAlterMirror     API = 51
+	APIDescribeMirrors API = 52
+	APIMirrorFetch     API = 53
+	APIMirrorHold      API = 54
 )
 
 // apis has one row per API.
@@ -133,6 +138,11 @@ var apis = [...]struct {
 	APICompact:      {"Compact", 0, 0, fresh[CompactRequest], fresh[CompactResponse], 1},
 	APIDescribeTier: {"DescribeTier", 0, 0, fresh[DescribeTierRequest], fresh[DescribeTierResponse], 2},
 	APIRestoreTopic: {"RestoreTopic", 0, 0, fresh[RestoreTopicRequest], fresh[RestoreTopicResponse], 40},
+
+	APIAlterMirror:     {"AlterMirror", 0, 0, fresh[AlterMirrorRequest], fresh[AlterMirrorResponse], 40},
+	APIDescribeMirrors: {"DescribeMirrors", 0, 0, fresh[DescribeMirrorsRequest], fresh[DescribeMirrorsResponse], 2},
+	APIMirrorFetch:     {"MirrorFetch", 0, 0, fresh[MirrorFetchRequest], fresh[MirrorFetchResponse], 4},
+	APIMirrorHold:      {"MirrorHold", 0, 0, fresh[MirrorHoldRequest], fresh[MirrorHoldResponse], 4},
 }
 
 func fresh[T any, P interface {

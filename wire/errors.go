@@ -81,6 +81,9 @@ const (
 	CodeUnknownDelay                 Code = 61 // released, cancelled or never scheduled
 
 	CodeStaleRouting Code = 62 // the topic has more partitions than the keys were hashed over
+
+	CodeReadOnly      Code = 63 // the topic is a mirror, or sealed for a switch to one
+	CodeUnknownMirror Code = 64
 )
 
 const (
@@ -162,6 +165,9 @@ var codes = [...]struct {
 	CodeUnknownDelay:                 {"UNKNOWN_DELAY", definite, final},
 
 	CodeStaleRouting: {"STALE_ROUTING", definite, retriable},
+
+	CodeReadOnly:      {"READ_ONLY", definite, final},
+	CodeUnknownMirror: {"UNKNOWN_MIRROR", definite, final},
 }
 
 // Error returns the name of the code, such as NOT_LEADER; a number without a

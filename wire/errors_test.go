@@ -22,7 +22,7 @@ func TestCodes(t *testing.T) {
 		}
 		names[name] = c
 	}
-	if last := CodeUnknownDelay; int(last) != len(codes)-1 {
+	if last := CodeUnknownMirror; int(last) != len(codes)-1 {
 		t.Errorf("%d rows, the last code is %d", len(codes), last)
 	}
 

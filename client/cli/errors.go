@@ -56,6 +56,7 @@ var exitCodes = map[wire.Code]int{
 	wire.CodeInvalidTxnTimeout: exitUsage,
 	wire.CodeInvalidDelay:      exitUsage,
 	wire.CodeUnknownTxn:        exitNotFound,
+	wire.CodeUnknownMirror:     exitNotFound,
 	wire.CodeUnknownDelay:      exitNotFound,
 	wire.CodeInvalidTxnState:   exitConflict,
 	wire.CodeTxnAborted:        exitConflict,

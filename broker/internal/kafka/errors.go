@@ -55,6 +55,7 @@ func (m errorMap) code(err error) protocol.Code {
 
 var commonCodes = map[wire.Code]protocol.Code{
 	wire.CodeUnsupported:      protocol.InvalidRequest,
+	wire.CodeReadOnly:         protocol.InvalidRequest,
 	wire.CodeInvalidRequest:   protocol.InvalidRequest,
 	wire.CodeUnknownTopic:     protocol.UnknownTopicOrPartition,
 	wire.CodeUnknownPartition: protocol.UnknownTopicOrPartition,

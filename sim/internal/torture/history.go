@@ -1,9 +1,11 @@
 package torture
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/wire"
@@ -12,7 +14,8 @@ import (
 // A history feeds the checker with what clients saw, in the order in which they
 // saw it, and keeps what is wrong at once. It may be used from anywhere.
 type history struct {
-	run uint32
+	run       uint32
+	epochBase atomic.Int32 // is added to leader epochs, to tell clusters apart
 
 	mu      sync.Mutex
 	checker *bench.Checker
@@ -66,6 +69,16 @@ func (h *history) ownAll(p wire.PartitionID, reads []bench.Read) {
 }
 
 func (h *history) apply(e bench.Event) {
+	var reads []bench.Read
+	switch e := e.(type) {
+	case *bench.Polled:
+		reads = e.Reads
+	case *bench.Drained:
+		reads = e.Reads
+	}
+	for i := range reads {
+		reads[i].Epoch += wire.Epoch(h.epochBase.Load())
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.checker.Apply(e)
@@ -107,4 +120,18 @@ func (h *history) violations() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Clone(h.wrong)
+}
+
+// finish returns the number of anomalies of each kind, and everything that is wrong.
+func (h *history) finish() (counts map[string]int, errs []error) {
+	for _, w := range h.violations() {
+		errs = append(errs, errors.New(w))
+	}
+	found, counts := h.checker.Finish()
+	for i, a := range found {
+		if i == 0 || a.Kind != found[i-1].Kind {
+			errs = append(errs, fmt.Errorf("%d times %v", counts[a.Kind], a))
+		}
+	}
+	return counts, errs
 }

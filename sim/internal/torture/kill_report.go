@@ -15,16 +15,7 @@ import (
 
 // verify says whether all was well.
 func (k *killRun) verify() error {
-	var errs []error
-	for _, w := range k.h.violations() {
-		errs = append(errs, errors.New(w))
-	}
-	found, counts := k.h.checker.Finish()
-	for i, a := range found {
-		if i == 0 || a.Kind != found[i-1].Kind {
-			errs = append(errs, fmt.Errorf("%d times %v", counts[a.Kind], a))
-		}
-	}
+	_, errs := k.h.finish()
 	if k.h.counts.acked == 0 {
 		errs = append(errs, errors.New("no record was acknowledged"))
 	}

@@ -168,7 +168,7 @@ const (
 
 func (w *writer) decided(id bench.ID, part wire.PartitionID, size int, a client.Ack, err error) {
 	h := w.l.h
-	e := bench.Decided{ID: id, Offset: a.Offset, Epoch: a.Epoch}
+	e := bench.Decided{ID: id, Offset: a.Offset, Epoch: a.Epoch + wire.Epoch(h.epochBase.Load())}
 	if a.Offset < 0 {
 		e.Epoch = wire.NoEpoch
 	}

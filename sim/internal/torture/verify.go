@@ -280,17 +280,8 @@ func (t *torture) awaitIdle(ctx context.Context) error {
 
 // verify checks the history, the brokers' logs and their files.
 func (t *torture) verify() error {
-	var errs []error
-	for _, w := range t.h.violations() {
-		errs = append(errs, errors.New(w))
-	}
-	found, counts := t.h.checker.Finish()
+	counts, errs := t.h.finish()
 	t.result.Anomalies = counts
-	for i, a := range found {
-		if i == 0 || a.Kind != found[i-1].Kind {
-			errs = append(errs, fmt.Errorf("%d times %v", counts[a.Kind], a))
-		}
-	}
 	t.show.Bar("verifying the files", 1)
 	// A topic created on a full disk is offline until there is space.
 	excuses := []string{"no space left on device", "may lack committed records"}

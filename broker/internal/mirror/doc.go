@@ -1,0 +1,16 @@
+// Package mirror copies topics from another cluster, with their offsets, times and
+// transactions, and promotes the copies when that cluster is given up.
+//
+// The metadata holds a record for each mirror and a link for each of its topics.
+// Every broker has one runner per version of a record. The runner pulls the
+// partitions that the broker leads, as a consumer of the source, and appends their
+// batches under the local topic id and leader epoch. On the controller it also
+// manages the mirror: it follows topics, partitions and group offsets, and moves
+// the record through its states.
+//
+// No progress is stored apart from the log. A new leader fetches its own last batch
+// again and compares the two; from then on the source's leader epochs reveal a
+// truncation.
+//
+// All state belongs to one serial queue. Decompression and disk work run on a pool.
+package mirror

@@ -1,0 +1,214 @@
+package mirror
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	manageEvery  = 2 * time.Second  // between the rounds of a running mirror
+	refreshEvery = 30 * time.Second // for topic settings and holds
+	recopyEvery  = time.Hour        // unchanged group offsets, so that they do not expire
+)
+
+// A manager is what the controller's runner keeps between rounds.
+type manager struct {
+	busy                       bool
+	dueAt, refreshAt, recopyAt time.Duration
+	problem                    string
+	copied                     map[string][]wire.GroupOffset // by group
+}
+
+// A round is one pass of the manager. Its steps can be repeated, so a new
+// controller simply starts another one.
+type round struct {
+	*runner
+	dryRun  bool             // change nothing
+	refresh bool             // also copy settings and holds
+	topics  []wire.TopicMeta // of the source, that match or are linked
+	links   []link
+	status  wire.MirrorStatus
+	problem error // of a step that does not end the round
+}
+
+// errWait ends a round that must wait for the leaders.
+var errWait = errors.New("not finished")
+
+func (r *runner) manage() {
+	m, now := &r.manager, r.Now().Mono
+	if m.busy || now < m.dueAt {
+		return
+	}
+	if now >= m.recopyAt {
+		m.copied, m.recopyAt = map[string][]wire.GroupOffset{}, now+recopyEvery
+	}
+	x := &round{runner: r, refresh: now >= m.refreshAt || r.state == wire.MirrorDraining}
+	m.busy = true
+	chain(func(err error) {
+		m.busy, m.problem, m.dueAt = false, "", r.Now().Mono+manageEvery
+		switch err = cmp.Or(err, x.problem); {
+		case err == errWait:
+			m.dueAt = 0
+		case err != nil:
+			m.problem = err.Error()
+		case x.refresh:
+			m.refreshAt = now + refreshEvery
+		}
+	}, x.steps()...)
+}
+
+func (r *round) steps() []func(func(error)) {
+	type steps = []func(func(error))
+	switch r.state {
+	case wire.MirrorRunning:
+		return steps{r.confirm, r.observe, r.stopIfFatal, r.listSource, r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.renewHolds, r.collectGarbage}
+	case wire.MirrorDraining:
+		return steps{r.confirm, r.listSource, r.syncTopics, r.setSourceRole("sealed"), r.observe, r.awaitDrained,
+			r.listSource, r.syncTopics, r.observe, r.awaitDrained, r.syncGroups, r.releaseHolds, r.enter(wire.MirrorPromoting, "")}
+	case wire.MirrorResuming:
+		return steps{r.confirm, r.listSource, r.setSourceRole("none"), r.enter(wire.MirrorRunning, "")}
+	case wire.MirrorPromoting:
+		return steps{r.confirm, r.observe, r.promoteTopics, r.enter(wire.MirrorPromoted, "")}
+	case wire.MirrorDeleting:
+		return steps{r.confirm, r.observe, r.promoteTopics, r.tolerate(r.releaseHolds), r.confirm, r.forget}
+	}
+	return nil
+}
+
+func (r *round) tolerate(step func(func(error))) func(func(error)) {
+	return func(done func(error)) {
+		step(func(err error) {
+			r.problem = cmp.Or(r.problem, err)
+			done(nil)
+		})
+	}
+}
+
+// confirm keeps a deposed controller from acting on an old record.
+func (r *round) confirm(done func(error)) {
+	r.Barrier(r.then(func(err error) {
+		if item, _ := r.Image().Get(mirrorsTable, r.Name); err == nil && item.Version != r.version {
+			err = errWait
+		}
+		done(err)
+	}))
+}
+
+func (r *round) observe(done func(error)) {
+	image := r.Image()
+	r.links = linksOf(image, r.Name)
+	r.gather(image, r.record, func(status wire.MirrorStatus) {
+		r.status = status
+		done(nil)
+	})
+}
+
+// progressOf returns the observed partitions of a topic.
+func (r *round) progressOf(topic string) []wire.MirrorPartition {
+	all := r.status.Partitions
+	from, _ := slices.BinarySearchFunc(all, topic, func(p wire.MirrorPartition, name string) int { return cmp.Compare(p.Topic, name) })
+	to := from
+	for to < len(all) && all[to].Topic == topic {
+		to++
+	}
+	return all[from:to]
+}
+
+func (r *round) enter(state wire.MirrorState, failure string) func(func(error)) {
+	return func(done func(error)) {
+		next := r.record
+		next.state, next.failure = state, failure
+		r.submit(r.Submit, coord.Put{Ops: []coord.Op{next.op()}}, onSuccess(done, func() {
+			r.StateChanged(r.Name, state, failure)
+			done(errWait)
+		}))
+	}
+}
+
+func (r *round) stopIfFatal(done func(error)) {
+	for _, p := range r.status.Partitions {
+		if p.Fatal {
+			r.enter(wire.MirrorFailed, fmt.Sprintf("%s/%d: %s; to copy the topic afresh, delete it in this cluster and resume the mirror", p.Topic, p.ID.Partition, p.Error))(done)
+			return
+		}
+	}
+	done(nil)
+}
+
+// setSourceRole seals or unseals the source's topics.
+func (r *round) setSourceRole(role string) func(func(error)) {
+	return func(done func(error)) {
+		each(r.Service, r.topics, func(t wire.TopicMeta, done func(error)) {
+			r.sourceSettings(t, done, func(settings []wire.Setting) {
+				want := wire.Setting{Key: coord.KeyMirrorRole, Value: role}
+				if sealed := slices.Contains(settings, wire.Setting{Key: want.Key, Value: "sealed"}); sealed == (role == "sealed") {
+					done(nil)
+					return
+				}
+				r.source.ask(&wire.AlterTopicRequest{Name: t.Name, Set: []wire.Setting{want}}, new(wire.AlterTopicResponse), done)
+			})
+		}, done)
+	}
+}
+
+// awaitDrained waits for every partition. One that the source no longer shows may
+// only be hidden by an access rule, so an operator has to decide about it.
+func (r *round) awaitDrained(done func(error)) {
+	if slices.ContainsFunc(r.status.Partitions, func(p wire.MirrorPartition) bool { return !p.Drained }) {
+		done(errWait)
+		return
+	}
+	done(nil)
+}
+
+// promoteTopics makes each topic writable once all its partitions have forked.
+func (r *round) promoteTopics(done func(error)) {
+	each(r.Service, r.links, func(l link, done func(error)) {
+		if l.promoted() {
+			done(nil)
+			return
+		}
+		for _, p := range r.progressOf(l.topic.Name) {
+			if !p.Forked {
+				done(errWait)
+				return
+			}
+			l.forks = append(l.forks, p.End)
+		}
+		l.local = l.topic.ID
+		r.changeTopic(coord.MirrorTopic{ID: l.local, Promote: true, Link: l.op(l.topic.Name)}, done)
+	}, done)
+}
+
+func (r *round) changeTopic(cmd coord.MirrorTopic, done func(error)) {
+	cmd.If = coord.Op{Table: mirrorsTable, Key: r.Name, Expect: r.version}
+	r.submit(r.Submit, cmd, done)
+}
+
+func (r *round) collectGarbage(done func(error)) {
+	if !r.refresh {
+		done(nil)
+		return
+	}
+	r.putAll(r.Submit, garbage(r.Image()), done)
+}
+
+// forget deletes the links, and then the record.
+func (r *round) forget(done func(error)) {
+	var ops []coord.Op
+	image := r.Image()
+	for item := range image.Items(linksTable, "") {
+		if l, _ := readLink(image, item); l.mirror == r.Name {
+			ops = append(ops, coord.Op{Table: linksTable, Key: item.Key, Delete: true, Expect: item.Version})
+		}
+	}
+	r.putAll(r.Submit, ops, onSuccess(done, func() {
+		r.putAll(r.Submit, []coord.Op{{Table: mirrorsTable, Key: r.Name, Delete: true, Expect: r.version}}, done)
+	}))
+}

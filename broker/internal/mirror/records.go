@@ -1,0 +1,106 @@
+package mirror
+
+import (
+	"path"
+	"slices"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// Tables of the metadata.
+const (
+	mirrorsTable = "mirrors"       // records by mirror name
+	linksTable   = "mirror.topics" // links by topic name
+	holdsTable   = "mirror.holds"  // on a source: offsets by "topic id/mirror"
+)
+
+// A record is the stored state of a mirror.
+type record struct {
+	wire.MirrorSpec
+	id      wire.UUID // of the request that created it
+	cluster wire.UUID // the source
+	state   wire.MirrorState
+	forced  bool
+	failure string
+	version int64 // of the item
+}
+
+// op stores r unless it has changed since it was read.
+func (r record) op() coord.Op {
+	b := append(append(r.AppendTo(nil), r.id[:]...), r.cluster[:]...)
+	b = wire.AppendText(wire.AppendBool(wire.Append8(b, r.state), r.forced), r.failure)
+	return coord.Op{Table: mirrorsTable, Key: r.Name, Value: b, Expect: r.version}
+}
+
+func readRecord(item coord.Item) (rec record) {
+	r := wire.NewReader(item.Value)
+	rec.Decode(r)
+	rec.id, rec.cluster, rec.state, rec.forced, rec.failure = r.UUID(), r.UUID(), wire.MirrorState(r.U8()), r.Bool(), r.String()
+	rec.version = item.Version
+	return rec
+}
+
+func (r record) pulls() bool {
+	return r.state == wire.MirrorRunning || r.state == wire.MirrorDraining || r.state == wire.MirrorResuming
+}
+
+func (r record) forks() bool {
+	return r.state == wire.MirrorPromoting || r.state == wire.MirrorDeleting
+}
+
+// A link ties a local topic to the source topic of the same name.
+type link struct {
+	mirror string
+	source wire.TopicID
+	local  wire.TopicID  // set by the promotion, like forks
+	forks  []wire.Offset // by partition
+
+	topic *coord.Topic // not stored
+}
+
+func (l link) promoted() bool { return l.local != 0 }
+
+func (l link) op(topic string) coord.Op {
+	b := wire.Append64(wire.Append64(wire.AppendString(nil, l.mirror), l.source), l.local)
+	return coord.Op{Table: linksTable, Key: topic, Value: appendOffsets(b, l.forks)}
+}
+
+// readLink returns false if the link's topic has been deleted.
+func readLink(image *coord.Image, item coord.Item) (l link, ok bool) {
+	r := wire.NewReader(item.Value)
+	l = link{r.String(), wire.TopicID(r.U64()), wire.TopicID(r.U64()), readOffsets(r), image.Topic(item.Key)}
+	return l, l.topic != nil && (l.topic.ID == l.local || !l.promoted() && l.topic.Config.Mirror == coord.MirrorTarget)
+}
+
+// linksOf returns a mirror's topics by name.
+func linksOf(image *coord.Image, mirror string) (all []link) {
+	for item := range image.Items(linksTable, "") {
+		if l, ok := readLink(image, item); ok && l.mirror == mirror {
+			all = append(all, l)
+		}
+	}
+	return all
+}
+
+func appendOffsets(b []byte, offsets []wire.Offset) []byte {
+	for _, o := range offsets {
+		b = wire.AppendVarint(b, int64(o))
+	}
+	return b
+}
+
+func readOffsets(r *wire.Reader) (offsets []wire.Offset) {
+	for r.Err() == nil && r.Left() > 0 {
+		offsets = append(offsets, wire.Offset(r.Varint()))
+	}
+	return offsets
+}
+
+// matches reports whether a pattern matches name. "*" also matches names with slashes.
+func matches(patterns []string, name string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		ok, _ := path.Match(pattern, name) // checked when the mirror was created
+		return ok || pattern == "*"
+	})
+}

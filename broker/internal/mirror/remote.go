@@ -1,0 +1,196 @@
+package mirror
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/peer"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// A Dialer connects to a client listener without blocking, and calls done once.
+type Dialer func(addr string, o wire.DialOptions, done func(peer.Conn, error))
+
+// maxSilence is how long a source broker may send nothing while a request waits.
+const maxSilence = 15 * time.Second
+
+// A remote is the client of a source cluster. It belongs to the serial queue, on
+// which its callbacks run.
+type remote struct {
+	*Service
+	access  wire.MirrorAccess
+	seeds   []string
+	cluster wire.UUID // zero: that of the first connection
+	brokers []wire.NodeAddr
+	next    int // among seeds and brokers: the one to ask
+	conns   map[string]*connection
+}
+
+// A connection is being dialled while Conn is nil.
+type connection struct {
+	peer.Conn
+	waiting []func(error)
+}
+
+func newRemote(s *Service, rec record) *remote {
+	return &remote{Service: s, access: rec.Access, seeds: rec.Source, cluster: rec.cluster, conns: map[string]*connection{}}
+}
+
+func dialOptions(a wire.MirrorAccess) (o wire.DialOptions, err error) {
+	o = wire.DialOptions{Client: "mirror", Software: "teralog " + wire.Software, Silence: maxSilence}
+	if !a.TLS {
+		return o, nil
+	}
+	o.TLS = &tls.Config{ServerName: a.ServerName, MinVersion: tls.VersionTLS12}
+	if a.CA != "" {
+		if o.TLS.RootCAs = x509.NewCertPool(); !o.TLS.RootCAs.AppendCertsFromPEM([]byte(a.CA)) {
+			return o, errors.New("the source's CA holds no PEM certificate")
+		}
+	}
+	if a.Cert != "" || a.Key != "" {
+		o.TLS.Certificates = make([]tls.Certificate, 1)
+		o.TLS.Certificates[0], err = tls.X509KeyPair([]byte(a.Cert), []byte(a.Key))
+	}
+	return o, err
+}
+
+func (m *remote) close() {
+	for _, key := range slices.Sorted(maps.Keys(m.conns)) {
+		m.drop(key, m.conns[key])
+	}
+	m.conns = nil
+}
+
+func (m *remote) drop(key string, c *connection) {
+	if m.conns[key] == c {
+		delete(m.conns, key)
+	}
+	if c.Conn != nil {
+		c.Close()
+	}
+}
+
+// callBuf sends req on one of the connections to addr. Unless there is an error,
+// done must release the buffer that resp aliases.
+func (m *remote) callBuf(addr string, number int, req, resp wire.Message, done func(*mem.Buf, error)) {
+	if m.conns == nil {
+		m.post(func() { done(nil, net.ErrClosed) })
+		return
+	}
+	key := fmt.Sprint(addr, "#", number)
+	c := m.conns[key]
+	if c == nil {
+		c = m.connect(key, addr)
+	}
+	fail := func(err error) {
+		if errors.Is(err, wire.ErrConnLost) || errors.Is(err, wire.ErrNotSent) {
+			m.drop(key, c)
+		}
+		done(nil, fmt.Errorf("source %s: %w", addr, err))
+	}
+	send := onSuccess(fail, func() {
+		c.GoBuf(req, resp, func(buf *mem.Buf, err error) { m.then(onSuccess(fail, func() { done(buf, nil) }))(err) })
+	})
+	if c.Conn == nil {
+		c.waiting = append(c.waiting, send)
+		return
+	}
+	send(nil)
+}
+
+func (m *remote) connect(key, addr string) *connection {
+	c := new(connection)
+	m.conns[key] = c
+	dialled := func(conn peer.Conn, err error) {
+		m.post(func() {
+			if err == nil {
+				c.Conn, err = conn, m.admit(conn.Hello().Cluster)
+			}
+			if err != nil {
+				m.drop(key, c)
+			}
+			for _, send := range c.waiting {
+				send(err)
+			}
+			c.waiting = nil
+		})
+	}
+	if o, err := dialOptions(m.access); err != nil {
+		dialled(nil, err)
+	} else {
+		m.Dial(addr, o, dialled)
+	}
+	return c
+}
+
+func (m *remote) admit(cluster wire.UUID) error {
+	switch {
+	case m.conns == nil:
+		return net.ErrClosed
+	case cluster == m.Cluster:
+		return errors.New("it belongs to this cluster; run the command against the target")
+	case m.cluster != wire.UUID{} && cluster != m.cluster:
+		return fmt.Errorf("it belongs to cluster %v, but the mirror copies cluster %v", cluster, m.cluster)
+	}
+	m.cluster = cluster
+	return nil
+}
+
+// call is callBuf for a response without byte slices.
+func (m *remote) call(addr string, req, resp wire.Message, done func(error)) {
+	m.callBuf(addr, -1, req, resp, func(buf *mem.Buf, err error) {
+		if buf != nil {
+			buf.Release()
+		}
+		done(err)
+	})
+}
+
+// ask sends req to any broker, trying each once if others fail.
+func (m *remote) ask(req, resp wire.Message, done func(error)) {
+	addrs := slices.Clone(m.seeds)
+	for _, n := range m.brokers {
+		if !slices.Contains(addrs, n.Addr) {
+			addrs = append(addrs, n.Addr)
+		}
+	}
+	var try func(i, left int)
+	try = func(i, left int) {
+		m.next = i % len(addrs)
+		m.call(addrs[m.next], req, resp, func(err error) {
+			if code := wire.CodeOf(err); err == nil || left == 1 || code.Definite() && !code.Retriable() {
+				done(err)
+				return
+			}
+			try(i+1, left-1)
+		})
+	}
+	try(m.next, len(addrs))
+}
+
+// metadata returns the named topics, or all.
+func (m *remote) metadata(names []string, done func([]wire.TopicMeta, error)) {
+	var resp wire.MetadataResponse
+	m.next++ // a broker that is cut off from its cluster has stale metadata
+	m.ask(&wire.MetadataRequest{All: names == nil, Topics: names}, &resp, func(err error) {
+		if err == nil {
+			m.brokers = resp.Nodes
+		}
+		done(resp.Topics, err)
+	})
+}
+
+// addr returns "" if the broker is not known to be up.
+func (m *remote) addr(node wire.NodeID) string {
+	if i := slices.IndexFunc(m.brokers, func(n wire.NodeAddr) bool { return n.ID == node }); i >= 0 {
+		return m.brokers[i].Addr
+	}
+	return ""
+}

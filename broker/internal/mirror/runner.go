@@ -1,0 +1,155 @@
+package mirror
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	retryDelay    = 500 * time.Millisecond
+	locateEvery   = 10 * time.Second // without errors; a deposed source leader reports none
+	appendTimeout = 10 * time.Second
+)
+
+// A runner does this broker's work for one version of a mirror's record.
+type runner struct {
+	*Service
+	record
+	source  *remote
+	stopped bool
+
+	partitions []*partition // that this broker leads, by topic name and number
+	total      int          // partitions of the mirror
+	earlier    []*partition // of the previous runner, for their last known lag
+	fetching   map[route]bool
+	limit      *mem.Bucket // this broker's share of the rate; nil: none
+	share      int64
+	wake       mem.Timer
+	locating   bool
+	locatedAt  time.Duration
+	received   int64 // bytes
+
+	manager manager
+}
+
+func newRunner(s *Service, rec record, previous *runner) *runner {
+	r := &runner{Service: s, record: rec, source: newRemote(s, rec), fetching: map[route]bool{}, locatedAt: -locateEvery}
+	r.wake.F = func() { s.post(r.pull) }
+	if previous != nil {
+		r.earlier, r.received = previous.partitions, previous.received
+	}
+	return r
+}
+
+func (r *runner) close() {
+	r.stopped = true
+	r.source.close()
+}
+
+// assign finds the partitions that this broker leads.
+func (r *runner) assign() {
+	old := map[wire.PartitionID]*partition{}
+	for _, p := range slices.Concat(r.earlier, r.partitions) {
+		old[p.ID] = p
+	}
+	r.partitions, r.total = nil, 0
+	for _, l := range slices.DeleteFunc(linksOf(r.image, r.Name), link.promoted) {
+		r.total += len(l.topic.States)
+		for n, state := range l.topic.States {
+			if state.Leader != r.Node {
+				continue
+			}
+			p := &partition{MirrorPartition: l.unknownProgress(n), epoch: state.LeaderEpoch}
+			if was := old[p.ID]; was != nil && was.epoch == p.epoch && r.earlier == nil {
+				p = was
+			} else if was != nil {
+				p.SourceEnd, p.syncedAt = was.SourceEnd, was.syncedAt
+			}
+			r.partitions = append(r.partitions, p)
+		}
+	}
+	r.earlier = nil
+	if share := max(r.Rate*int64(len(r.partitions))/int64(max(r.total, 1)), 1); r.Rate > 0 && share != r.share {
+		r.share, r.limit = share, mem.NewBucket(share, max(share/4, 1))
+	}
+}
+
+func (r *runner) tick() {
+	now, lost := r.Now().Mono, false
+	for _, p := range r.partitions {
+		lost = lost || p.addr == "" && !p.Fatal
+		switch {
+		case !p.due(now):
+		case p.replica == nil:
+			r.load(p)
+		case r.forks() && !p.Forked:
+			r.fork(p)
+		}
+	}
+	if since := now - r.locatedAt; len(r.partitions) > 0 && !r.forks() && !r.locating && (since >= locateEvery || lost && since >= retryDelay) {
+		r.locate()
+	}
+	r.pull()
+	if r.Controller() == r.Node {
+		r.manage()
+	}
+}
+
+var errSourceGone = errors.New("the source does not have this partition; the copy is kept")
+
+// locate asks the source who leads the partitions.
+func (r *runner) locate() {
+	var names []string
+	for _, p := range r.partitions {
+		names = append(names, p.Topic)
+	}
+	r.locating = true
+	r.source.metadata(slices.Compact(names), func(topics []wire.TopicMeta, err error) {
+		r.locating, r.locatedAt = false, r.Now().Mono
+		byName := map[string]wire.TopicMeta{}
+		for _, t := range topics {
+			byName[t.Name] = t
+		}
+		for _, p := range r.partitions {
+			if t, asked := byName[p.Topic]; asked && err == nil {
+				r.route(p, t)
+			} else if err != nil && p.addr == "" {
+				r.fail(p, err)
+			}
+		}
+		r.pull()
+	})
+}
+
+func (r *runner) route(p *partition, t wire.TopicMeta) {
+	switch p.addr = ""; {
+	case t.Code == wire.CodeOK && t.ID != p.SourceTopic:
+		r.fail(p, fatalf("the source topic was deleted and created again"))
+	case t.Code == wire.CodeUnknownTopic, t.Code == wire.CodeOK && int(p.ID.Partition) >= len(t.Partitions):
+		r.fail(p, errSourceGone)
+	case t.Code != wire.CodeOK:
+		r.fail(p, fmt.Errorf("source: %w", t.Code))
+	default:
+		leader := t.Partitions[p.ID.Partition]
+		if p.addr, p.sourceEpoch = r.source.addr(leader.Leader), leader.Epoch; p.addr == "" {
+			r.fail(p, errors.New("the source partition has no leader"))
+		}
+	}
+}
+
+// A fatal error means that the copy cannot continue the source's log.
+type fatal struct{ error }
+
+func fatalf(format string, args ...any) error { return fatal{fmt.Errorf(format, args...)} }
+
+func (r *runner) fail(p *partition, err error) {
+	if !p.Fatal {
+		_, p.Fatal = errors.AsType[fatal](err)
+		p.Error, p.current, p.retryAt = err.Error(), false, r.Now().Mono+retryDelay
+	}
+}

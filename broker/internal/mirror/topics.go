@@ -1,0 +1,187 @@
+package mirror
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// These settings decide which records a topic keeps and accepts, so the copy
+// follows their changes.
+var followedSettings = []string{"cleanup.policy", "compaction.lag", "max.batch.bytes", "retention.age", "retention.bytes", "segment.bytes", "time.type", "tombstone.retention"}
+
+// These describe the source's brokers, and are never copied.
+var localSettings = []string{coord.KeyMirrorRole, "min.insync.replicas", "pool", "quota.bytes", "quota.requests"}
+
+// activeLink returns the link of a topic that this mirror writes.
+func (r *round) activeLink(name string) (link, bool) {
+	image := r.Image()
+	item, _ := image.Get(linksTable, name)
+	l, ok := readLink(image, item)
+	return l, ok && l.mirror == r.Name && !l.promoted()
+}
+
+func (r *round) listSource(done func(error)) {
+	r.source.metadata(nil, func(topics []wire.TopicMeta, err error) {
+		r.topics = slices.DeleteFunc(topics, func(t wire.TopicMeta) bool {
+			_, linked := r.activeLink(t.Name)
+			return t.Code != wire.CodeOK || !linked && !matches(r.Topics, t.Name)
+		})
+		done(err)
+	})
+}
+
+func (r *round) sourceSettings(t wire.TopicMeta, fail func(error), use func([]wire.Setting)) {
+	var resp wire.DescribeTopicsResponse
+	r.source.ask(&wire.DescribeTopicsRequest{Topics: []string{t.Name}}, &resp, onSuccess(fail, func() {
+		if len(resp.Topics) != 1 || resp.Topics[0].Code != wire.CodeOK || resp.Topics[0].ID != t.ID {
+			fail(errors.New("the source does not describe it"))
+			return
+		}
+		use(resp.Topics[0].Settings)
+	}))
+}
+
+// syncTopics gives each source topic a local one with the same partitions and settings.
+func (r *round) syncTopics(done func(error)) {
+	each(r.Service, r.topics, func(t wire.TopicMeta, done func(error)) {
+		r.syncTopic(t, func(err error) {
+			if err != nil {
+				err = fmt.Errorf("topic %s: %w", t.Name, err)
+			}
+			done(err)
+		})
+	}, done)
+}
+
+func (r *round) syncTopic(t wire.TopicMeta, done func(error)) {
+	l, linked := r.activeLink(t.Name)
+	switch local := r.Image().Topic(t.Name); {
+	case local == nil:
+		r.sourceSettings(t, done, func(settings []wire.Setting) { r.createTopic(t, settings, done) })
+	case !linked:
+		r.adoptTopic(t, local, done)
+	case r.dryRun || l.source != t.ID: // the leaders report a topic that was created again
+		done(nil)
+	case len(t.Partitions) > len(local.States):
+		r.submit(r.Submit, coord.AddPartitions{ID: local.ID, Total: int32(len(t.Partitions))}, done)
+	case r.refresh:
+		r.sourceSettings(t, done, func(settings []wire.Setting) { r.followSettings(local, settings, done) })
+	default:
+		done(nil)
+	}
+}
+
+func (r *round) createTopic(t wire.TopicMeta, settings []wire.Setting, done func(error)) {
+	known := coord.TopicSettings()
+	settings = slices.DeleteFunc(settings, func(s wire.Setting) bool {
+		differs := slices.ContainsFunc(known, func(k coord.TopicSetting) bool { return k.Key == s.Key && k.Default != s.Value })
+		return !differs || slices.Contains(localSettings, s.Key) || !r.Tiered && (s.Key == "tier" || strings.HasPrefix(s.Key, "local."))
+	})
+	n := int32(len(t.Partitions))
+	if r.dryRun {
+		r.submit(r.Submit, coord.CreateTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings, ValidateOnly: true}, done)
+		return
+	}
+	compacts := slices.ContainsFunc(settings, func(s wire.Setting) bool { return s.Key == "cleanup.policy" })
+	r.linkTopic(t, compacts, coord.MirrorTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings}, done)
+}
+
+// linkTopic starts to copy t, once the source keeps its tombstones.
+func (r *round) linkTopic(t wire.TopicMeta, compacts bool, cmd coord.MirrorTopic, done func(error)) {
+	cmd.Link = link{mirror: r.Name, source: t.ID}.op(t.Name)
+	if !compacts {
+		r.changeTopic(cmd, done)
+		return
+	}
+	r.hold(t.ID, []wire.Offset{0}, onSuccess(done, func() { r.changeTopic(cmd, done) }))
+}
+
+func (r *round) followSettings(local *coord.Topic, settings []wire.Setting, done func(error)) {
+	have := local.Config.Settings()
+	settings = slices.DeleteFunc(settings, func(s wire.Setting) bool {
+		return !slices.Contains(followedSettings, s.Key) || slices.Contains(have, s)
+	})
+	if len(settings) == 0 || r.stopped {
+		done(nil)
+		return
+	}
+	r.submit(r.Submit, coord.AlterTopic{ID: local.ID, Set: settings}, done)
+}
+
+// adoptTopic reverses an earlier mirror: the source's topic must have been
+// promoted from the local one.
+func (r *round) adoptTopic(t wire.TopicMeta, local *coord.Topic, done func(error)) {
+	if local.Config.Mirror == coord.MirrorTarget {
+		done(errors.New("another mirror writes it"))
+		return
+	}
+	var resp wire.DescribeMirrorsResponse
+	r.source.ask(&wire.DescribeMirrorsRequest{}, &resp, func(err error) {
+		var forks []wire.Offset
+		if err != nil {
+			err = fmt.Errorf("it exists in this cluster, and the source does not say where its own came from: %w", err)
+		} else {
+			forks, err = r.forksOf(resp.Mirrors, t.ID, local)
+		}
+		if err != nil || r.dryRun {
+			done(err)
+			return
+		}
+		r.linkTopic(t, local.Config.Cleanup.Compacts(), coord.MirrorTopic{ID: local.ID, Rewind: forks}, done)
+	})
+}
+
+// forksOf returns where each partition of local parts from the source's topic.
+func (r *round) forksOf(mirrors []wire.MirrorStatus, source wire.TopicID, local *coord.Topic) ([]wire.Offset, error) {
+	forks, found, forced := make([]wire.Offset, len(local.States)), false, false
+	for _, m := range mirrors {
+		for _, p := range m.Partitions {
+			if m.State == wire.MirrorPromoted && m.SourceCluster == r.Cluster && p.ID.Topic == source && p.SourceTopic == local.ID &&
+				uint(p.ID.Partition) < uint(len(forks)) && p.End >= 0 {
+				forks[p.ID.Partition], found, forced = p.End, true, m.Forced
+			}
+		}
+	}
+	switch {
+	case !found:
+		return nil, errors.New("it exists in this cluster, and the source's was not promoted from it; delete it or narrow --topics")
+	case !r.Failback && (forced || local.Config.Mirror != coord.MirrorSealed):
+		return nil, errors.New("it may have records that the source lacks; --failback moves them to quarantine")
+	}
+	for n, fork := range forks {
+		if r.Archived(wire.PartitionID{Topic: local.ID, Partition: int32(n)}) > fork {
+			return nil, fmt.Errorf("tiered storage holds records of partition %d beyond the fork at offset %d; save them, and delete the topic to copy it afresh", n, fork)
+		}
+	}
+	return forks, nil
+}
+
+func (r *round) hold(source wire.TopicID, offsets []wire.Offset, done func(error)) {
+	name := fmt.Sprintf("%s@%.8s", r.Name, r.Cluster)
+	r.source.ask(&wire.MirrorHoldRequest{Mirror: name, Topic: source, Offsets: offsets}, new(wire.MirrorHoldResponse), done)
+}
+
+// renewHolds tells the source how far its compacted topics have been copied.
+func (r *round) renewHolds(done func(error)) {
+	each(r.Service, r.links, func(l link, done func(error)) {
+		var offsets []wire.Offset
+		for _, p := range r.progressOf(l.topic.Name) {
+			offsets = append(offsets, max(p.End, 0))
+		}
+		if !r.refresh || !l.topic.Config.Cleanup.Compacts() {
+			done(nil)
+			return
+		}
+		r.hold(l.source, offsets, done)
+	}, done)
+}
+
+func (r *round) releaseHolds(done func(error)) {
+	compacted := slices.DeleteFunc(slices.Clone(r.links), func(l link) bool { return !l.topic.Config.Cleanup.Compacts() })
+	each(r.Service, compacted, func(l link, done func(error)) { r.hold(l.source, nil, done) }, done)
+}

@@ -1,0 +1,253 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+// Mirror is the command `teralog mirror`.
+func Mirror(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	return dispatch(ctx, "mirror", []subcommand{
+		{"create", "copy topics from another cluster into this one", mirrorCreate},
+		{"ls|list", "list mirrors and their lag", mirrorList},
+		{"status|describe", "show the progress of each partition", mirrorStatus},
+		{"alter", "change a mirror's source, topics, limit or credentials", mirrorAlter},
+		{"pause", "stop copying", mirrorPause},
+		{"resume", "continue copying", mirrorResume},
+		{"promote", "make the mirrored topics writable", mirrorPromote},
+		{"delete|rm", "remove a mirror and keep its topics", mirrorDelete},
+	}, args, in, out, notes)
+}
+
+func mirrorCreate(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags(`Usage: teralog mirror create NAME --source ADDRS --topics PATTERN [flags]
+
+Run it against the target. Its brokers copy the matching topics, present and
+future, with their offsets, times, transactions and group offsets. The copies are
+read-only until the mirror is promoted.
+
+  teralog mirror create dr --source east1:7400,east2:7400 --topics 'orders*' --rate 100MB
+`, out)
+	options := newMirrorFlags(f)
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		if !f.isSet("source") || !f.isSet("topics") {
+			return usageError("--source and --topics are required")
+		}
+		spec := wire.MirrorSpec{Name: args[0], Groups: []string{"*"}, Codec: wire.Snappy}
+		if _, err := options.apply(&spec); err != nil {
+			return err
+		}
+		if err := c.CreateMirror(ctx, spec); err != nil {
+			return err
+		}
+		return f.report(map[string]any{"name": spec.Name, "created": true}, "created mirror %s; see `teralog mirror status %[1]s`", spec.Name)
+	})
+}
+
+func mirrorAlter(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags("Usage: teralog mirror alter NAME [flags]\n\nChanges what the flags name. Any --source-* flag replaces all credentials and TLS\nsettings. Topics that are mirrored stay so until they are deleted.\n", out)
+	options := newMirrorFlags(f)
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		m, err := c.DescribeMirror(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		setAccess, err := options.apply(&m.Spec)
+		if err == nil {
+			err = c.UpdateMirror(ctx, m.Spec, setAccess)
+		}
+		if err != nil {
+			return err
+		}
+		return f.report(map[string]any{"name": args[0], "altered": true}, "altered mirror %s", args[0])
+	})
+}
+
+// Figures that are unknown are null.
+type mirrorJSON struct {
+	Name          string                `json:"name"`
+	State         string                `json:"state"`
+	Source        []string              `json:"source"`
+	SourceCluster string                `json:"source_cluster"`
+	Topics        []string              `json:"topics"`
+	Groups        []string              `json:"groups"`
+	Rate          int64                 `json:"rate"`
+	Compression   string                `json:"compression"`
+	Forced        bool                  `json:"forced"`
+	LagRecords    *int64                `json:"lag_records"`
+	LagSeconds    *float64              `json:"lag_seconds"`
+	Error         string                `json:"error,omitempty"`
+	Partitions    []mirrorPartitionJSON `json:"partitions"`
+}
+
+type mirrorPartitionJSON struct {
+	Topic      string   `json:"topic"`
+	Partition  int32    `json:"partition"`
+	End        *int64   `json:"end"`
+	SourceEnd  *int64   `json:"source_end"`
+	LagRecords *int64   `json:"lag_records"`
+	LagSeconds *float64 `json:"lag_seconds"`
+	Error      string   `json:"error,omitempty"`
+}
+
+func nonNegative[T int64 | float64](v T) *T {
+	if v < 0 {
+		return nil
+	}
+	return &v
+}
+
+func valueOrUnknown[T any](v *T) any {
+	if v == nil {
+		return "unknown"
+	}
+	return *v
+}
+
+func newMirrorTable() *table {
+	return newTable("MIRROR", "STATE", "SOURCE", "TOPICS", "PARTITIONS", "LAG", "LAG-SECONDS", "ERROR")
+}
+
+// formatMirror adds a row to summary, and returns the table of the partitions.
+func formatMirror(m *wire.MirrorStatus, summary *table) (mirrorJSON, *table) {
+	records, millis := m.Lag()
+	s := m.Spec
+	j := mirrorJSON{s.Name, m.State.String(), s.Source, m.SourceCluster.String(), s.Topics, s.Groups, s.Rate, s.Codec.String(), m.Forced,
+		nonNegative(records), nonNegative(float64(millis) / 1000), m.Problem(), []mirrorPartitionJSON{}}
+	summary.row(j.Name, j.State, cmp.Or(strings.Join(s.Source, ","), "-"), strings.Join(s.Topics, ","), len(m.Partitions),
+		valueOrUnknown(j.LagRecords), valueOrUnknown(j.LagSeconds), cmp.Or(j.Error, "-"))
+	progress, ends := newTable("TOPIC", "PARTITION", "END", "SOURCE-END", "LAG", "LAG-SECONDS", "ERROR"), newTable("TOPIC", "PARTITION", "END")
+	for _, p := range m.Partitions {
+		k := mirrorPartitionJSON{p.Topic, p.ID.Partition, nonNegative(int64(p.End)), nonNegative(int64(p.SourceEnd)), nil, nonNegative(float64(p.LagMillis) / 1000), p.Error}
+		if p.End >= 0 && p.SourceEnd >= 0 {
+			k.LagRecords = nonNegative(int64(max(p.SourceEnd-p.End, 0)))
+		}
+		j.Partitions = append(j.Partitions, k)
+		ends.row(k.Topic, k.Partition, valueOrUnknown(k.End))
+		progress.row(k.Topic, k.Partition, valueOrUnknown(k.End), valueOrUnknown(k.SourceEnd), valueOrUnknown(k.LagRecords), valueOrUnknown(k.LagSeconds), cmp.Or(k.Error, "-"))
+	}
+	if m.State >= wire.MirrorPromoted {
+		return j, ends
+	}
+	return j, progress
+}
+
+func mirrorList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags("Usage: teralog mirror ls [flags]\n\nLists this cluster's mirrors. Those in the state \"remote\" belong to other clusters\nand copy compacted topics from this one.\n", out)
+	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
+		mirrors, err := c.ListMirrors(ctx)
+		if err != nil {
+			return err
+		}
+		all, t := []mirrorJSON{}, newMirrorTable()
+		for i := range mirrors {
+			j, _ := formatMirror(&mirrors[i], t)
+			all = append(all, j)
+		}
+		return f.print(all, t)
+	})
+}
+
+func mirrorStatus(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags("Usage: teralog mirror status NAME [flags]\n\nShows how far each partition is copied or, after a promotion, where the source's\nrecords end.\n", out)
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		m, err := c.DescribeMirror(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		summary := newMirrorTable()
+		j, partitions := formatMirror(m, summary)
+		return f.print(j, summary, partitions)
+	})
+}
+
+func mirrorPause(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags("Usage: teralog mirror pause NAME [flags]\n\nStops copying. The source's retention goes on meanwhile.\n", out)
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		return reportMirror(f, args[0], "paused", c.PauseMirror(ctx, args[0]))
+	})
+}
+
+func mirrorResume(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags("Usage: teralog mirror resume NAME [flags]\n\nContinues a paused or failed mirror. For one that is draining, it cancels the\npromotion and makes the source writable again.\n", out)
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		return reportMirror(f, args[0], "resumed", c.ResumeMirror(ctx, args[0]))
+	})
+}
+
+func mirrorDelete(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	f := newFlags("Usage: teralog mirror delete NAME [flags]\n\nRemoves a mirror. Its topics stay and become writable. Failback needs the promoted\nmirror, so delete that only after the reverse mirror runs.\n", out)
+	yes := f.Bool("yes", false, "do not ask")
+	f.alias("yes", "y")
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		if _, err := c.DescribeMirror(ctx, args[0]); err != nil {
+			return err
+		}
+		if err := confirm(ctx, in, notes, *yes, "delete mirror "+args[0], args[0]); err != nil {
+			return err
+		}
+		return reportMirror(f, args[0], "deleted", c.DeleteMirror(ctx, args[0]))
+	})
+}
+
+func reportMirror(f *flags, name, did string, err error) error {
+	if err != nil {
+		return err
+	}
+	return f.report(map[string]any{"name": name, did: true}, "%s mirror %s", did, name)
+}
+
+func mirrorPromote(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	f := newFlags(`Usage: teralog mirror promote NAME --yes [--force] [flags]
+
+Seals the source's topics, waits for their transactions, copies the rest, and makes
+the copies writable. Nothing is lost. With --force it does not contact the source:
+records not yet copied stay behind, and open transactions are aborted. It prints
+where each partition ends. Restart the clients against this cluster afterwards.
+`, out)
+	yes, force := f.Bool("yes", false, "do not ask"), f.Bool("force", false, "promote without the source")
+	timeout := f.Duration("timeout", 10*time.Minute, "how long to wait; the promotion continues afterwards")
+	f.alias("yes", "y")
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		name := args[0]
+		if _, err := c.DescribeMirror(ctx, name); err != nil {
+			return err
+		}
+		if err := confirm(ctx, in, notes, *yes, "promote mirror "+name, name); err != nil {
+			return err
+		}
+		limited, cancel := context.WithTimeout(ctx, *timeout)
+		defer cancel()
+		var m *wire.MirrorStatus
+		err := supervise(notes, func() error { return mirrorProblem(limited, c, name) }, func() (err error) {
+			m, err = c.PromoteMirror(limited, name, *force)
+			return err
+		})
+		if err != nil && limited.Err() != nil {
+			err = fmt.Errorf("%w; the promotion may continue: see `teralog mirror status %s`, or cancel it with `teralog mirror resume %[2]s`", err, name)
+		}
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(notes, "promoted mirror %s; delayed records still pending in the source were not copied\n", name)
+		if m.Forced {
+			fmt.Fprintln(notes, "the source may have records beyond these ends; keep clients away from it")
+		}
+		return f.print(formatMirror(m, newMirrorTable()))
+	})
+}
+
+func mirrorProblem(ctx context.Context, c *client.Client, name string) error {
+	if m, err := c.DescribeMirror(ctx, name); err == nil && m.Problem() != "" {
+		return errors.New(m.Problem())
+	}
+	return nil
+}

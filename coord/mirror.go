@@ -1,0 +1,113 @@
+package coord
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// A MirrorRole says who may write a topic.
+type MirrorRole uint8
+
+// The roles. Users may switch between the first two; only MirrorTopic begins or
+// ends the third, because the logs must be prepared for that.
+const (
+	MirrorNone   MirrorRole = iota // clients
+	MirrorSealed                   // no one; open transactions still end
+	MirrorTarget                   // a mirror
+)
+
+// KeyMirrorRole is the topic setting that holds the role.
+const KeyMirrorRole = "mirror.role"
+
+var errMirrorRole = wire.Errorf(wire.CodeInvalidSetting, "mirror.role=target is set by `teralog mirror create` and ended by `teralog mirror promote`")
+
+// RewindTable holds the records that failback has voided, by "topic id/partition".
+const RewindTable = "mirror.rewinds"
+
+// MirrorTopic makes a topic the target of a mirror, or with Promote an ordinary
+// topic again. Every partition gets a new leader epoch.
+type MirrorTopic struct {
+	ID      wire.TopicID // 0: create the topic
+	Promote bool
+	Rewind  []wire.Offset // if not empty: each partition's records from there on are void
+
+	Name        string // these four as in CreateTopic
+	Partitions  int32
+	Replication int16
+	Settings    []wire.Setting
+
+	If   Op // the command fails with CONFLICT unless this item has the version Expect
+	Link Op // is applied in the same entry
+}
+
+func (c MirrorTopic) code(f *codec) Command {
+	codeInt(f, &c.ID)
+	codeBool(f, &c.Promote)
+	codeList(f, &c.Rewind, codeInt)
+	codeString(f, &c.Name)
+	codeInt(f, &c.Partitions)
+	codeInt(f, &c.Replication)
+	codeList(f, &c.Settings, codeSetting)
+	codeOp(f, &c.If)
+	codeOp(f, &c.Link)
+	return c
+}
+
+func (c MirrorTopic) decide(d *decision) error {
+	if item, ok := d.image.Get(c.If.Table, c.If.Key); !ok || item.Version != c.If.Expect {
+		return wire.Errorf(wire.CodeConflict, "mirror %s has changed", c.If.Key)
+	}
+	if err := d.put(c.Link); err != nil {
+		return err
+	}
+	if c.ID == 0 {
+		return CreateTopic{Name: c.Name, Partitions: c.Partitions, Replication: c.Replication, Settings: c.withRole(c.Settings)}.create(d, true)
+	}
+	old, err := d.liveTopic(c.ID)
+	switch {
+	case err != nil:
+		return err
+	case old.Internal() || c.Promote != (old.Config.Mirror == MirrorTarget) || len(c.Rewind) > 0 && len(c.Rewind) != len(old.States):
+		return wire.Errorf(wire.CodeConflict, "topic %s has changed", old.Name)
+	}
+	t := *old
+	if t.Config, t.Settings, err = readSettings(c.withRole(old.Settings)); err != nil {
+		return err
+	}
+	d.emit(alteration(&t, t.PurgeAt))
+	for n, offset := range c.Rewind {
+		value := wire.Append64(wire.Append32(nil, t.States[n].LeaderEpoch+1), offset)
+		if err := d.put(Op{Table: RewindTable, Key: rewindKey(t.partitionID(n)), Value: value}); err != nil {
+			return err
+		}
+	}
+	for n := range t.States {
+		x := d.begin(&t, n)
+		x.resetProgress()
+		x.finish()
+	}
+	d.result.Topic = t.ID
+	return nil
+}
+
+func (c MirrorTopic) withRole(settings []wire.Setting) []wire.Setting {
+	if settings = withoutSetting(settings, KeyMirrorRole); c.Promote {
+		return settings
+	}
+	return append(slices.Clip(settings), wire.Setting{Key: KeyMirrorRole, Value: "target"})
+}
+
+func rewindKey(id wire.PartitionID) string { return fmt.Sprintf("%d/%d", id.Topic, id.Partition) }
+
+// Rewind returns which records of a partition failback has voided: those from
+// offset on that were written before the leader epoch. The epoch is 0 if none are.
+func (i *Image) Rewind(id wire.PartitionID) (epoch wire.Epoch, offset wire.Offset) {
+	item, ok := i.Get(RewindTable, rewindKey(id))
+	if !ok {
+		return 0, 0
+	}
+	r := wire.NewReader(item.Value)
+	return wire.Epoch(r.I32()), wire.Offset(r.I64())
+}

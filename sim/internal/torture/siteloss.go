@@ -1,0 +1,223 @@
+package torture
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/bench"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+const siteLossHelp = `Usage: teralog sim site-loss [flags]
+
+Runs two clusters of three real brokers, one mirroring the other under load. It
+kills single brokers in both, then the whole source, and promotes the mirror by
+force. Clients move over, the old source returns and fails back, and a planned
+promotion moves the clients home. One history covers it all: only records beyond
+the ends that the forced promotion reported may be missing.
+
+Flags:
+  --seed S   draws the load and the brokers to kill (default 1)
+  --dir D    keep the files in D (default: temporary, kept on failure)
+`
+
+// A drill is one run of `teralog sim site-loss`. The history knows the topic by its
+// id in the first site.
+type drill struct {
+	seed  uint64
+	out   io.Writer
+	h     *history
+	topic loadTopic
+	load  *load
+}
+
+const (
+	drillGroup = "drill"
+	// siteEpochs separates the leader epochs of successive primaries in the history.
+	siteEpochs = 1 << 20
+)
+
+// SiteLoss is the command `teralog sim site-loss`.
+func SiteLoss(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := flag.NewFlagSet("sim site-loss", flag.ContinueOnError)
+	f.SetOutput(io.Discard)
+	seed, keep := f.Uint64("seed", 1, ""), f.String("dir", "", "")
+	switch rest, err := wire.ParseFlags(f, args); {
+	case errors.Is(err, flag.ErrHelp):
+		fmt.Fprint(out, siteLossHelp)
+		return nil
+	case err != nil || len(rest) > 0:
+		return usage{errors.Join(err, errors.New("see teralog sim site-loss --help"))}
+	}
+	dir, err := makeRunDir(*keep, "teralog-site-loss-")
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*clientTimeout)
+	defer cancel()
+	d := &drill{seed: *seed, out: out, h: newHistory(uint32(*seed)), topic: loadTopic{name: "orders", partitions: 6}}
+	d.h.owners = nil // offsets beyond the fork are used twice
+	return finishRunDir(dir, *keep != "", d.run(ctx, dir))
+}
+
+func (d *drill) run(ctx context.Context, dir string) (err error) {
+	east, west := &torture{size: 3}, &torture{size: 3}
+	for i, site := range []*torture{east, west} {
+		if site.nodes, err = newNodes(filepath.Join(dir, fmt.Sprint("site", i+1)), site.size, d.seed); err != nil {
+			return err
+		}
+		defer killAll(site.nodes)
+		if site.admin, err = dial(addrs(site.nodes)...); err != nil {
+			return err
+		}
+		defer site.admin.Close()
+		if err := site.startAll(ctx); err != nil {
+			return err
+		}
+	}
+	defer func() {
+		if d.load != nil {
+			d.load.abort()
+		}
+	}()
+	for _, step := range []func(context.Context, *torture, *torture) error{d.mirror, d.killBrokers, d.loseSite, d.failBack, d.killBrokers, d.switchBack, d.verify} {
+		if err := step(ctx, east, west); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// moveClients starts new clients against site and waits for their first records.
+func (d *drill) moveClients(ctx context.Context, site *torture) error {
+	c, err := dial(addrs(site.nodes)...)
+	if err != nil {
+		return err
+	}
+	d.h.epochBase.Add(siteEpochs)
+	d.load = &load{h: d.h, seed: d.seed, c: c, topics: []loadTopic{d.topic}, rate: 1000, most: 160}
+	if err := d.load.begin(); err != nil {
+		return err
+	}
+	return d.awaitRecords(ctx, site)
+}
+
+func (d *drill) awaitRecords(ctx context.Context, site *torture) error {
+	enough := d.h.acked() + 2000
+	return site.await(ctx, recoverLimit, "records to be acknowledged", func() bool { return d.h.acked() >= enough })
+}
+
+func drillSpec(source *torture) wire.MirrorSpec {
+	return wire.MirrorSpec{Name: "dr", Source: addrs(source.nodes), Topics: []string{"*"}, Groups: []string{"*"}, Codec: wire.Snappy, Failback: true}
+}
+
+func (d *drill) mirror(ctx context.Context, east, west *torture) (err error) {
+	if d.topic.id, err = east.admin.CreateTopic(ctx, client.TopicSpec{Name: d.topic.name, Partitions: d.topic.partitions}); err != nil {
+		return err
+	}
+	return errors.Join(d.moveClients(ctx, east), west.admin.CreateMirror(ctx, drillSpec(east)))
+}
+
+func (d *drill) killBrokers(ctx context.Context, east, west *torture) error {
+	for i := range uint64(3) {
+		n := (d.seed + i) % 3
+		if err := errors.Join(east.nodes[n].kill(), west.nodes[n].kill(), d.awaitRecords(ctx, east), east.startAll(ctx), west.startAll(ctx)); err != nil {
+			return err
+		}
+	}
+	fmt.Fprintln(d.out, "killed and restarted each broker of both sites")
+	return nil
+}
+
+// commitEnds sets the group's offsets to the current ends.
+func (d *drill) commitEnds(ctx context.Context, site *torture) (offsets []client.GroupOffset, err error) {
+	ends, err := site.admin.Offsets(ctx, d.topic.name, client.End())
+	if err != nil {
+		return nil, err
+	}
+	for p, end := range ends {
+		offsets = append(offsets, client.GroupOffset{TopicPartition: client.TopicPartition{Topic: d.topic.name, Partition: int32(p)}, Offset: end.Offset})
+	}
+	return offsets, site.admin.SetGroupOffsets(ctx, drillGroup, offsets...)
+}
+
+func (d *drill) checkOffsets(ctx context.Context, site *torture, want []client.GroupOffset) error {
+	got, err := site.admin.GroupOffsets(ctx, drillGroup, d.topic.name)
+	if err == nil && !slices.Equal(got, want) {
+		err = fmt.Errorf("the group resumes at %v, not %v", got, want)
+	}
+	return err
+}
+
+func (d *drill) loseSite(ctx context.Context, east, west *torture) error {
+	offsets, err := d.commitEnds(ctx, east)
+	if err == nil {
+		err = west.await(ctx, recoverLimit, "the group's offsets", func() bool { return d.checkOffsets(ctx, west, offsets) == nil })
+	}
+	// The pause stands for a link that fails first, and leaves a tail to lose.
+	if err := errors.Join(err, west.admin.PauseMirror(ctx, "dr"), d.awaitRecords(ctx, east), killAll(east.nodes)); err != nil {
+		return err
+	}
+	d.load.abort()
+	began := time.Now()
+	m, err := west.admin.PromoteMirror(ctx, "dr", true)
+	if err != nil {
+		return err
+	}
+	var kept wire.Offset
+	for n, p := range m.Partitions {
+		if kept += p.End; p.End < offsets[n].Offset {
+			return fmt.Errorf("partition %d ends at %d, but had been copied up to %d", n, p.End, offsets[n].Offset)
+		}
+		d.h.apply(&bench.Lossy{Partition: wire.PartitionID{Topic: d.topic.id, Partition: int32(n)}, Keep: p.End, Epoch: 2 * siteEpochs})
+	}
+	fmt.Fprintf(d.out, "lost the source; the forced promotion took %.1f s and kept %d of %d acknowledged records\n", time.Since(began).Seconds(), kept, d.h.acked())
+	return errors.Join(d.checkOffsets(ctx, west, offsets), d.moveClients(ctx, west))
+}
+
+func (d *drill) failBack(ctx context.Context, east, west *torture) error {
+	if err := east.startAll(ctx); err != nil {
+		return err
+	}
+	return east.admin.CreateMirror(ctx, drillSpec(west))
+}
+
+func (d *drill) switchBack(ctx context.Context, east, west *torture) error {
+	finished := d.load.finish(ctx)
+	d.load.abort()
+	offsets, err := d.commitEnds(ctx, west)
+	if err := errors.Join(finished, err); err != nil {
+		return err
+	}
+	began := time.Now()
+	if _, err := east.admin.PromoteMirror(ctx, "dr", false); err != nil {
+		return err
+	}
+	fmt.Fprintf(d.out, "failed back; the planned promotion took %.1f s\n", time.Since(began).Seconds())
+	return errors.Join(d.checkOffsets(ctx, east, offsets), d.moveClients(ctx, east))
+}
+
+func (d *drill) verify(ctx context.Context, east, west *torture) error {
+	errs, read := []error{d.load.finish(ctx)}, 0
+	for p := range d.topic.partitions {
+		all, err := d.load.drain(ctx, d.topic, p)
+		errs, read = append(errs, err), read+len(all)
+	}
+	for _, n := range slices.Concat(east.nodes, west.nodes) {
+		bad, err := logErrors(n.log())
+		errs = append(append(errs, bad...), err)
+	}
+	_, wrong := d.h.finish()
+	if err := errors.Join(append(errs, wrong...)...); err != nil {
+		return err
+	}
+	fmt.Fprintf(d.out, "read back %d records: no anomaly\n", read)
+	return nil
+}

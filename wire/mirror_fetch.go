@@ -1,0 +1,140 @@
+package wire
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/teralog/teralog/mem"
+)
+
+// MirrorFetchRequest is a consumer's fetch with a compressed response.
+type MirrorFetchRequest struct {
+	Codec         Codec
+	MaxWaitMillis uint32
+	MaxBytes      uint32 // before compression
+	Partitions    []FetchPartition
+}
+
+// MirrorFetchResponse carries a FetchResponse of version 0.
+type MirrorFetchResponse struct {
+	// Final has, for each partition of the request, the end of a log that is sealed,
+	// committed and without open transactions; else -1.
+	Final []Offset
+
+	Codec  Codec
+	Length uint32 // of Body before compression
+	Body   []byte // aliases the frame
+}
+
+const maxMirrorBody = 32 << 20
+
+// Pack sets the body to results, compressed if c shortens them. The caller
+// releases the buffer after encoding m.
+func (m *MirrorFetchResponse) Pack(results []FetchResult, c Codec) *mem.Buf {
+	size := binary.MaxVarintLen32
+	for i := range results {
+		size += results[i].least() + len(results[i].Data)
+	}
+	plain := sections.Get(size)
+	m.Body = (&FetchResponse{Partitions: results}).AppendTo(plain.B[:0], 0)
+	if m.Codec, m.Length = None, uint32(len(m.Body)); c == None {
+		return plain
+	}
+	packed := sections.Get(compressBound(len(m.Body)))
+	if n := c.compress(packed.B, m.Body); n > 0 {
+		m.Codec, m.Body = c, packed.B[:n]
+		plain, packed = packed, plain
+	}
+	packed.Release()
+	return plain
+}
+
+// Unpack returns the results, whose Data lies in a buffer that the caller releases.
+func (m *MirrorFetchResponse) Unpack() (_ []FetchResult, _ *mem.Buf, err error) {
+	if m.Length > maxMirrorBody || !m.Codec.Known() || m.Codec == None && int(m.Length) != len(m.Body) {
+		return nil, nil, fmt.Errorf("%w mirror response: %d bytes in codec %v", ErrCorrupt, m.Length, m.Codec)
+	}
+	buf := sections.Get(m.Codec.decompressRoom(int(m.Length)))
+	body := buf.B[:m.Length]
+	if m.Codec == None {
+		copy(body, m.Body)
+	} else {
+		err = m.Codec.decompress(body, m.Body)
+	}
+	var resp FetchResponse
+	if err == nil {
+		err = DecodeBody(new(Reader), &resp, 0, body)
+	}
+	if err != nil {
+		buf.Release()
+		return nil, nil, fmt.Errorf("%w mirror response: %v", ErrCorrupt, err)
+	}
+	return resp.Partitions, buf, nil
+}
+
+func (*MirrorFetchRequest) API() API { return APIMirrorFetch }
+
+func (m *MirrorFetchRequest) AppendTo(dst []byte, _ Version) []byte {
+	return appendSlice(Append32(Append32(Append8(dst, m.Codec), m.MaxWaitMillis), m.MaxBytes), m.Partitions)
+}
+
+func (m *MirrorFetchRequest) Decode(r *Reader, _ Version) {
+	if m.Codec, m.MaxWaitMillis, m.MaxBytes = Codec(r.U8()), r.U32(), r.U32(); !m.Codec.Known() {
+		r.Failf("codec %v", m.Codec)
+	}
+	m.Partitions = readSlice(r, m.Partitions)
+}
+
+func (*MirrorFetchResponse) API() API { return APIMirrorFetch }
+
+func (m *MirrorFetchResponse) AppendTo(dst []byte, _ Version) []byte {
+	return AppendBytes(Append32(Append8(appendMirrorOffsets(dst, m.Final), m.Codec), m.Length), m.Body)
+}
+
+func (m *MirrorFetchResponse) Decode(r *Reader, _ Version) {
+	m.Final, m.Codec, m.Length, m.Body = readMirrorOffsets(r, m.Final), Codec(r.U8()), r.U32(), r.Bytes()
+}
+
+// A Fork ends the mirrored part of a log. It is stored as a control batch outside
+// any transaction, at which replicas forget all producers: their ids came from
+// another cluster.
+//
+//	key    | version i16 = 0 | type i16 = 0x7f00 |
+//	value  | mirror 16 | offset i64 |
+type Fork struct {
+	Mirror UUID   // identifies the mirror that was promoted
+	Offset Offset // where the source's records end
+}
+
+const forkKey = "\x00\x00\x7f\x00"
+
+// Batch encodes f for one partition. time is in ms since the epoch.
+func (f Fork) Batch(id PartitionID, time int64) Batch {
+	builder := NewBuilder(BuilderOptions{Topic: id.Topic, Partition: id.Partition, MaxBytes: 256})
+	builder.Add(time, []byte(forkKey), Append64(f.Mirror[:], f.Offset), nil) // Build fails if it did not fit
+	buf, err := builder.Build()
+	if err != nil {
+		panic(fmt.Sprintf("BUG: encode fork %+v: %v", f, err))
+	}
+	defer buf.Release()
+	b := Batch(slices.Clone(buf.B))
+	binary.LittleEndian.PutUint16(b[atAttributes:], attrControl)
+	b.sealHeader()
+	return b
+}
+
+// Fork decodes the whole batch b. ok is false if it is no fork.
+func (b Batch) Fork() (f Fork, ok bool) {
+	if !b.Control() || b.Transactional() || b.Count() != 1 || len(b) != b.Len() {
+		return f, false
+	}
+	var d Decoder
+	defer d.Release()
+	err := b.Records(&d, func(record *Record) error {
+		r := NewReader(record.Value)
+		f, ok = Fork{r.UUID(), Offset(r.I64())}, string(record.Key) == forkKey
+		return r.Finish()
+	})
+	return f, ok && err == nil
+}
