@@ -1,7 +1,22 @@
-// Package repl leads partitions: it takes what clients produce into the log,
-// says what is committed, answers when the acknowledgement is earned, and wakes
-// the fetches that wait for more. Each partition has one replica so far, this
-// node's; the epochs, counted ends and watermarks are those that more need.
+// Package repl runs a node's replicas. A leader appends what clients produce,
+// advances the high watermark, acknowledges writes and wakes waiting fetches. A
+// follower copies its leader's log. Roles come from the metadata, through
+// Partition.Assign; the network and the controller are callbacks in SetConfig.
+//
+// # Replication
+//
+//	follower                              leader
+//	Partition ── position ──▶ fetcher ═══▶ session ──▶ feed ──▶ Partition, isr.Tracker
+//	          ◀── result ────         ◀═══         ◀── View
+//
+// Each position carries a token, and the leader answers a token at most once. The
+// follower issues the next one when it has applied the result. So a slow partition
+// holds up no other, and a late result cannot meet a log that has changed.
+// Sessions read only published Views, and messages are sent outside turns.
+//
+// Truncation needs fsyncs, so a job takes the log over from the turn once flushes
+// and checkpoints have drained (job.go). Repair builds a new segment beside the
+// running partition and swaps it in (repair.go).
 //
 // # The turn
 //

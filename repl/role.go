@@ -82,8 +82,10 @@ func (p *Partition) applyAssignment(now mem.Now) {
 	} else if leads && !slices.Equal(a.ISR, old.ISR) {
 		p.noteISR(old.ISR, a.ISR)
 	}
-	if leads {
+	if self := p.set.config.Self; leads {
 		p.assignFollowers(now)
+	} else if slices.Contains(old.ISR, self) && !slices.Contains(a.ISR, self) {
+		p.follower.near = false
 	}
 }
 

@@ -247,7 +247,7 @@ func (p *Partition) planFlush(now mem.Now) (flush bool, next time.Duration) {
 	waited := p.uncut || p.leader.acks.needsFlush(f, now) || p.leader.commits.needsFlush(f, now)
 	at, ok := f.due(waited)
 	switch at = max(at, f.retryAt); {
-	case !ok || p.follower.paused:
+	case !ok || p.job.waiting != nil || p.job.ownsLog:
 		return false, 0
 	case at > now.Mono:
 		return false, at

@@ -1,0 +1,72 @@
+package storage
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/teralog/teralog/wire"
+)
+
+func openTestReplica(t *testing.T, fs *MemFS) (*Dir, *Log) {
+	t.Helper()
+	d, err := OpenDir(fs, "data", DirOptions{Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	open := d.OpenReplica
+	if d.Start().Empty {
+		open = d.CreateReplica
+	}
+	l, err := open("orders", orders3, Options{}, true, at(1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d, l
+}
+
+func replicateEmpty(t *testing.T, l *Log, from, to wire.Offset, e wire.Epoch) {
+	t.Helper()
+	if _, err := l.AppendReplicated(wire.EmptyBatch(orders3, from, to, e, 1), e); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A range that is being sent must never show the batches that replace it.
+func TestTruncateLogContinuesInANewFile(t *testing.T) {
+	for cut := range wire.Offset(2) {
+		d, l := openTestReplica(t, NewMemFS(1))
+		replicateEmpty(t, l, 0, 1, 1)
+		replicateEmpty(t, l, 1, 2, 1)
+		r, err := l.View().Find(cut, 2, 1)
+		if err == nil {
+			err = d.TruncateLog(l, cut)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		replicateEmpty(t, l, cut, cut+1, 2)
+		sent := make([]byte, r.Len)
+		if r.R.ReadAt(sent, r.Off); bytes.Equal(sent, wire.EmptyBatch(orders3, cut, cut+1, 2, 1)) {
+			t.Errorf("cut at %d: the old range holds the new batch", cut)
+		}
+		r.Done()
+	}
+}
+
+func TestReplicaEpochsSurviveRestart(t *testing.T) {
+	const epochs = 6000
+	fs := NewMemFS(1)
+	d, l := openTestReplica(t, fs)
+	for e := range wire.Epoch(epochs) {
+		replicateEmpty(t, l, wire.Offset(e), wire.Offset(e+1), e)
+	}
+	l.NoteEpoch(epochs + 5) // it led without writing
+	if err := d.savePoint(l); err != nil {
+		t.Fatal(err)
+	}
+	replicateEmpty(t, l, epochs-1, epochs+3, epochs-1) // begins below the end, and is clipped
+	_, l = openTestReplica(t, fs.Clone())
+	if v := l.View(); v.End() != epochs+3 || v.EpochBefore(v.End()) != epochs-1 || v.EpochBefore(1) != 0 {
+		t.Fatalf("the log ends at %d in epoch %d", v.End(), v.EpochBefore(v.End()))
+	}
+}
