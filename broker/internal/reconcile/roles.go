@@ -45,7 +45,8 @@ func (r *Reconciler) reconcile(id wire.PartitionID) {
 		delete(r.replicas, id)
 		r.setFailure(id, nil)
 	case d == nil:
-		if rep.err == nil {
+		// The controller finds a new directory for a replica that it can copy.
+		if rep.err == nil && dir != (wire.UUID{}) && (len(state.Replicas) == 1 || r.registers(dir)) {
 			r.opened(rep, fmt.Errorf("data directory %v of %s/%d is not here", dir, rep.topic.Name, id.Partition))
 		}
 	case rep.p != nil:

@@ -70,11 +70,16 @@ func (r *Reconciler) holds(t *coord.Topic) bool {
 			if held, err := d.dir.Holds(t.ID); held || err != nil {
 				return true
 			}
-		} else if slices.ContainsFunc(r.Registration.Dirs, func(d coord.BrokerDir) bool { return d.ID == id }) {
+		} else if r.registers(id) {
 			return true
 		}
 	}
 	return false
+}
+
+// registers reports whether a directory is this broker's, open or not.
+func (r *Reconciler) registers(id wire.UUID) bool {
+	return slices.ContainsFunc(r.Registration.Dirs, func(d coord.BrokerDir) bool { return d.ID == id })
 }
 
 func (r *Reconciler) confirmDeleted(gone []wire.TopicID) {

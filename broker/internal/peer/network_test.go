@@ -1,0 +1,121 @@
+package peer
+
+import (
+	"errors"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// A fixture is node 1's network with hand-driven time, dials and connection.
+type fixture struct {
+	*Network
+	now      mem.Now
+	dials    []func(Conn, error)
+	hello    wire.HelloResponse
+	sent     []wire.NodeID // the number in each request, in order
+	pending  []func(*mem.Buf, error)
+	outcomes []error
+}
+
+func newFixture() *fixture {
+	f := &fixture{hello: wire.HelloResponse{Node: 2, MaxInFlight: 4}}
+	f.Network = New(Config{
+		Self: 1, Wheel: mem.NewWheel(), Now: func() mem.Now { return f.now },
+		Address: func(wire.NodeID, Channel) string { return "two" },
+		Dial:    func(_ wire.NodeID, _ string, done func(Conn, error)) { f.dials = append(f.dials, done) },
+	})
+	return f
+}
+
+type fakeConn struct{ f *fixture }
+
+func (c fakeConn) Hello() wire.HelloResponse { return c.f.hello }
+
+func (c fakeConn) GoBuf(req, _ wire.Message, done func(*mem.Buf, error)) {
+	c.f.sent, c.f.pending = append(c.f.sent, req.(*wire.IntroduceRequest).Node), append(c.f.pending, done)
+}
+
+func (c fakeConn) Close() {
+	for len(c.f.pending) > 0 {
+		c.f.answer(wire.ErrConnLost)
+	}
+}
+
+func (f *fixture) answer(err error) {
+	done := f.pending[0]
+	f.pending = f.pending[1:]
+	done(nil, err)
+}
+
+func (f *fixture) call(n wire.NodeID) {
+	for i := range n {
+		f.Call(2, Command, &wire.IntroduceRequest{Node: i}, nil, func(err error) { f.outcomes = append(f.outcomes, err) })
+	}
+}
+
+func (f *fixture) connect() { f.dials[len(f.dials)-1](fakeConn{f}, nil) }
+
+func (f *fixture) pass(d time.Duration) {
+	f.now.Mono += d
+	f.config.Wheel.Advance(f.now.Mono)
+}
+
+func TestOrderAndWindow(t *testing.T) {
+	f := newFixture()
+	f.call(4)
+	f.connect()
+	f.answer(wire.Errorf(wire.CodeConflict, "a refusal keeps the connection"))
+	if !slices.Equal(f.sent, []wire.NodeID{0, 1, 2}) || len(f.dials) != 1 || wire.CodeOf(f.outcomes[0]) != wire.CodeConflict {
+		t.Fatalf("sent %v after %d dials: %v", f.sent, len(f.dials), f.outcomes)
+	}
+}
+
+// TestEveryCallEnds makes three calls, of which a connection takes two.
+func TestEveryCallEnds(t *testing.T) {
+	check := func(wantUnknown int, fault func(*fixture)) {
+		t.Helper()
+		f, unknown := newFixture(), 0
+		f.call(3)
+		fault(f)
+		for _, err := range f.outcomes {
+			code := wire.CodeOf(err)
+			if !code.Retriable() || code.Definite() != errors.Is(err, wire.ErrNotSent) {
+				t.Errorf("%v has the code %v", err, code)
+			}
+			if !code.Definite() {
+				unknown++
+			}
+		}
+		if len(f.outcomes) != 3 || unknown != wantUnknown {
+			t.Errorf("%v; want three, %d of them unknown", f.outcomes, wantUnknown)
+		}
+	}
+
+	check(0, func(f *fixture) { f.dials[0](nil, syscall.ECONNREFUSED) })
+	check(0, func(f *fixture) { f.pass(timeouts[Command]) })
+	check(0, func(f *fixture) { f.hello.Node = 3; f.connect() })
+	check(0, func(f *fixture) { f.hello.Cluster[0] = 1; f.connect() })
+	check(0, func(f *fixture) { f.Close(); f.connect() })
+	check(2, func(f *fixture) { f.connect(); f.pass(timeouts[Command]) })
+	check(2, func(f *fixture) { f.connect(); f.answer(wire.ErrConnLost) })
+	check(2, func(f *fixture) { f.connect(); f.Reset(2, Command) })
+	check(2, func(f *fixture) { f.connect(); f.Close() })
+}
+
+func TestQueueAndRedialAreBounded(t *testing.T) {
+	f := newFixture()
+	if f.call(maxQueued + 1); len(f.outcomes) != 1 || !errors.Is(f.outcomes[0], errQueueFull) {
+		t.Fatalf("%v", f.outcomes)
+	}
+	f.dials[0](nil, syscall.ECONNREFUSED)
+	f.call(1)
+	early := len(f.dials)
+	if f.pass(dialGap); early != 1 || len(f.dials) != 2 {
+		t.Fatalf("%d dials at once, %d after the pause", early, len(f.dials))
+	}
+}

@@ -1,0 +1,125 @@
+package broker_test
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// openSample starts a cluster on the frozen data directories of a feature level.
+func openSample(t *testing.T, level, nodes int) clusterRig {
+	c := testcluster.New(t, nodes, func(c *broker.Config, _ *broker.Env) { c.PeerListen = "" })
+	r := connectTo(t, c, c.Addrs()...)
+	packed, err := os.ReadFile(fmt.Sprintf("../testdata/data/level%d-nodes%d.tar.gz", level, nodes))
+	r.ok(err)
+	unzipped, err := gzip.NewReader(bytes.NewReader(packed))
+	r.ok(err)
+	for archive := tar.NewReader(unzipped); ; {
+		h, err := archive.Next()
+		if err == io.EOF {
+			break
+		}
+		r.ok(err)
+		disk, name := c.Disk(int(h.Name[0]-'0')), path.Join("data", h.Name[1:])
+		if h.Typeflag == tar.TypeDir {
+			r.ok(disk.Mkdir(name))
+			continue
+		}
+		content, err := io.ReadAll(archive)
+		r.ok(err)
+		r.ok(storage.ReplaceFile(disk, name, content))
+	}
+	c.Restart()
+	return r
+}
+
+// expectSample checks the topics that every sample has.
+func (r clusterRig) expectSample(level coord.Level, rolled int) {
+	r.t.Helper()
+	r.expect("rolled", rolled)
+	r.expect("packed", 1000)
+	for n := 1; n <= len(r.Addrs()); n++ {
+		b := r.Broker(n)
+		orphans, err := r.Disk(n).ReadDir("data/orphans")
+		if image := b.Image(); image.Level() != level || image.Topic("gone") != nil || image.Topic("packed").Config.Flush != coord.FlushSync || len(orphans) > 0 || err != nil {
+			r.t.Fatalf("node %d: level %d, topics %v, orphans %v, %v", n, image.Level(), image.Topics(), orphans, err)
+		}
+		for _, p := range b.Set().Partitions() {
+			if p.Dir().Level() != int(level) {
+				r.t.Fatalf("node %d: its directory is at level %d", n, p.Dir().Level())
+			}
+		}
+	}
+}
+
+func TestUpgradeFromLevel1(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		testenv.Bubble(t, func(t *testing.T) {
+			r := openSample(t, 1, nodes)
+			holder := int(r.state(1, "rolled").Leader)
+			r = connectTo(t, r.Cluster, testcluster.Addr(holder))
+			r.write("rolled", 1000, 1005)
+			r.expectSample(coord.Level1, 1005)
+			change := client.TopicChange{Replication: int16(nodes)}
+			if err := r.client.AlterTopic(t.Context(), "rolled", change); !errors.Is(err, wire.CodeUnsupported) || !strings.Contains(err.Error(), "cluster upgrade") {
+				t.Fatalf("a new feature at level 1: %v", err)
+			}
+			if nodes > 1 {
+				r.Stop(holder%3 + 1)
+				if err := r.client.UpgradeCluster(t.Context(), false); !strings.Contains(fmt.Sprint(err), "every voter must be running") {
+					t.Fatalf("an upgrade while a voter is down: %v", err)
+				}
+				r.Restart()
+			}
+
+			var writing sync.WaitGroup
+			writing.Go(func() { r.write("rolled", 1005, 1050) })
+			time.Sleep(50 * time.Millisecond)
+			r.ok(r.client.UpgradeCluster(t.Context(), false))
+			writing.Wait()
+			r.ok(r.client.AlterTopic(t.Context(), "rolled", change))
+			r.awaitISR(holder, "rolled", nodes)
+			if r.state(holder, "rolled").LossEpoch != 0 {
+				t.Error("the upgrade reported a possible loss")
+			}
+			r.Kill(holder)
+			r.Restart()
+			r.expectSample(coord.Level2, 1050)
+		})
+	}
+}
+
+func TestLevel2Sample(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		r := openSample(t, 2, 3)
+		r.write("rolled", 1000, 1005)
+		r.expectSample(coord.Level2, 1005)
+		r.expect("atomic", 1000)
+		offsets, err := r.client.GroupOffsets(t.Context(), "readers", "rolled")
+		if err != nil || len(offsets) != 1 || offsets[0].Offset != 400 {
+			t.Errorf("group offsets: %+v, %v", offsets, err)
+		}
+		_, err = r.client.DescribeTxn(t.Context(), "writer")
+		r.ok(err)
+		if delays, err := r.client.ListDelays(t.Context(), "atomic", 10); err != nil || len(delays.Records) != 1 {
+			t.Errorf("delayed records: %+v, %v", delays, err)
+		}
+	})
+}
