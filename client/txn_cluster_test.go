@@ -175,6 +175,24 @@ func TestTxnErrorsSayWhatToDo(t *testing.T) {
 	})
 }
 
+func TestTxnWhileTopicsChange(t *testing.T) {
+	withTxnRig(t, 1, func(r txnRig) {
+		tx := r.claim("a", 0)
+		r.open(tx, "a", "b", "c")
+		r.is(errorOf(tx.Produce(r.ctx, client.Record{Topic: "in"})))
+		r.is(r.c.AddPartitions(r.ctx, "out", 8, false))
+		for _, v := range []string{"d", "e", "f", "g"} {
+			r.is(tx.ProduceAsync(r.ctx, client.Record{Topic: "out", Key: []byte(v), Value: []byte(v)}, nil))
+		}
+		r.is(tx.Flush(r.ctx))
+		r.is(r.c.DeleteTopic(r.ctx, r.Broker(1).Image().Topic("in").ID))
+		r.is(tx.Commit(r.ctx))
+		r.open(tx, "h")
+		r.is(tx.Commit(r.ctx))
+		r.sees(true, "a b c d e f g h")
+	})
+}
+
 func TestTxnOffsetsFollowTheOutcome(t *testing.T) {
 	withTxnRig(t, 1, func(r txnRig) {
 		r.is(errorOf(r.p.Produce(r.ctx, client.Record{Topic: "in"})))

@@ -11,7 +11,7 @@ import (
 
 // Bounds on the requests that wait for one id's transaction to complete.
 const (
-	maxParked     = MaxPartitions
+	maxParked     = 256 // few enough to leave room for markers on the connections they came by
 	maxParkedTime = 2 * time.Second
 )
 

@@ -50,6 +50,7 @@ func (w *bank) start() {
 	c.createTopic("accounts", bankPartitions, settings, func(id wire.TopicID) {
 		w.client.createCoordinators(kinds, func() {
 			w.topic, w.ready = id, true
+			c.repeatPeerCalls(wire.APIJoinTxn, wire.APIWriteMarkers)
 			for n := range int32(bankTellers) {
 				w.hire(n, nil)
 			}

@@ -2,6 +2,7 @@ package clustersim
 
 import (
 	"slices"
+	"time"
 
 	"github.com/teralog/teralog/wire"
 )
@@ -33,6 +34,27 @@ func (cl *client) askShard(topic wire.TopicID, key string, req, resp wire.Messag
 		}
 		done(err)
 	})
+}
+
+// repeatPeerCalls delivers some requests between brokers again later, as happens
+// to those left in a connection that their sender has given up.
+func (c *cluster) repeatPeerCalls(apis ...wire.API) {
+	hold := c.net.hold
+	c.net.hold = func(from, to wire.NodeID, req wire.Message) time.Duration {
+		if api := req.API(); slices.Contains(apis, api) && !c.healed && c.OneIn("late peer call", 4) {
+			body := req.AppendTo(nil, api.MaxVersion())
+			c.After(c.Between("late peer call", 0, 500*time.Millisecond), func() {
+				if n := c.node(to); n.serving() && !n.process.paused {
+					n.process.b.ServePeerCall(wire.NewCall(api, api.MaxVersion(), body, func([]byte, []wire.FileRange) {}))
+					n.process.received(api)
+				}
+			})
+		}
+		if hold == nil {
+			return 0
+		}
+		return hold(from, to, req)
+	}
 }
 
 // durableSettings returns topic settings under which this seed loses nothing.

@@ -26,6 +26,7 @@ func (w *delays) start() {
 	w.c.createTopic("reminders", delayPartitions, w.c.durableSettings(), func(id wire.TopicID) {
 		w.client.createCoordinators([]wire.CoordinatorKind{wire.DelayCoordinator}, func() {
 			w.topic = id
+			w.c.repeatPeerCalls(wire.APIRelease)
 			w.c.every("delays", 150*time.Millisecond, w.schedule)
 		})
 	})
