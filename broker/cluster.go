@@ -158,9 +158,6 @@ func (b *Broker) submit(cmd coord.Command, done func(coord.Result, error)) {
 // requireLevel2 returns UNSUPPORTED for a feature until the cluster is upgraded.
 func (b *Broker) requireLevel2(feature string) error { return b.Image().Require(coord.Level2, feature) }
 
-// brokerEpoch returns the epoch of this broker's registration, or 0.
-func (b *Broker) brokerEpoch() int64 { return b.replicas.Epoch() }
-
 // checkUpgrade asks every voter whether it supports a feature level.
 func (b *Broker) checkUpgrade(level coord.Level, done func(error)) {
 	var ask func(voters []wire.NodeID)

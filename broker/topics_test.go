@@ -59,8 +59,8 @@ func TestTopicSettings(t *testing.T) {
 			switch s.Key { // a batch must fit into a segment
 			case "segment.bytes":
 				settings = append(settings, wire.Setting{Key: "max.batch.bytes", Value: "1KiB"})
-			case "pool":
-				settings[0].Value = s.Default // this broker is in no other
+			case "pool", "tier", "protected", "trash.period":
+				settings[0].Value = s.Default // others need more than this broker, or hold up the delete
 			case "min.insync.replicas":
 				settings[0].Value = "1" // one broker cannot have more
 			case "retention.age", "segment.age", "retention.bytes":

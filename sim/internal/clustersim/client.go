@@ -152,7 +152,9 @@ func readView(v *repl.View) (batches []wire.Batch, _ error) {
 			return batches, err
 		}
 		data := make([]byte, r.Len)
-		_, err = io.ReadFull(io.NewSectionReader(r.R, r.Off, r.Len), data)
+		if err = r.Check(); err == nil { // which, like a scrub, tells the broker of damage
+			_, err = io.ReadFull(io.NewSectionReader(r.R, r.Off, r.Len), data)
+		}
 		if r.Done(); err == nil {
 			batches, err = appendBatches(batches, data)
 		}

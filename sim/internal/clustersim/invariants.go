@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -109,6 +110,12 @@ func (c *cluster) compareReplicas() {
 		}
 	}
 	for _, n := range c.nodes {
+		orphans, _ := n.fs.ReadDir(dataDir + "/orphans") // none on a disk that was never used
+		for _, e := range orphans {
+			if n != c.rotten && !strings.HasPrefix(e.Name, churnTopic) {
+				c.Violate("node %d has set the replica %s aside as an orphan", n.id, e.Name)
+			}
+		}
 		if n.serving() && n.process.b.Set().ReplicationStats().Truncations > 0 {
 			c.Count("follower truncated")
 		}

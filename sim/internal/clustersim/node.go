@@ -75,9 +75,6 @@ func (n *node) config() broker.Config {
 	config := broker.DefaultConfig()
 	config.Node, config.DataDirs, config.Reserve = n.id, []string{dataDir}, 0
 	config.Listen, config.PeerListen = address(n.id, clientPort), address(n.id, peerPort)
-	if n == n.c.rotten {
-		config.ScrubEvery = time.Second
-	}
 	if int(n.id) > n.c.voters {
 		config.Join = address(1, peerPort)
 		return config

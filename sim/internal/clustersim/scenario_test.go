@@ -82,6 +82,14 @@ func (s scenario) alter(action wire.ClusterAction, n wire.NodeID) {
 	})
 }
 
+func (s scenario) move(replicas ...wire.NodeID) {
+	s.await("a move", func(done func()) {
+		req := &wire.AlterClusterRequest{Action: wire.ClusterMove, Moves: []wire.PartitionMove{{ID: s.producer.id, Replicas: replicas}}}
+		s.newClient().insist(req, &wire.AlterClusterResponse{}, func(error) { done() })
+	})
+	s.within(10*time.Second, "the move ends", func() bool { return slices.Equal(s.state().Replicas, replicas) })
+}
+
 // lead makes n the leader and returns it.
 func (s scenario) lead(n *node) *node {
 	s.alter(wire.ClusterTransferLeader, n.id)
@@ -211,11 +219,7 @@ func TestRestoredDiskIsNotTrusted(t *testing.T) {
 	script(t, "sync", func(s scenario) {
 		n := s.addNode() // not a voter: Raft does not survive a rolled-back vote
 		s.within(5*time.Second, "it serves", n.serving)
-		s.await("a move", func(done func()) {
-			req := &wire.AlterClusterRequest{Action: wire.ClusterMove, Moves: []wire.PartitionMove{{ID: s.producer.id, Replicas: []wire.NodeID{n.id, 1}}}}
-			s.newClient().insist(req, &wire.AlterClusterResponse{}, func(error) { done() })
-		})
-		s.within(10*time.Second, "the move ends", func() bool { return len(s.state().Replicas) == 2 })
+		s.move(n.id, 1)
 		n.crash(false)
 		backup := n.fs.Clone()
 		n.start()
@@ -239,5 +243,30 @@ func TestRecreatedReplicaStartsEmpty(t *testing.T) {
 			s.within(5*time.Second, "the replica is open", func() bool { return n.view(s.producer.id) != nil })
 			s.within(0, "an empty log", func() bool { return n.view(s.producer.id).End == 0 })
 		}
+	})
+}
+
+func TestUncleanElectionOnlyOnRequest(t *testing.T) {
+	script(t, "async", func(s scenario) {
+		s.blackouts = true // so that a reported loss is legal
+		n := s.addNode()   // with two more brokers, the quorum outlives two replicas
+		m := s.addNode()
+		s.within(5*time.Second, "they serve", func() bool { return n.serving() && m.serving() })
+		s.move(n.id, m.id, 1)
+		stale := s.node(1)
+		stale.crash(false)
+		s.writesResume(3 * time.Second)
+		s.pass(time.Second)
+		n.crash(false)
+		m.crash(false)
+		stale.start()
+		s.pass(4 * time.Second)
+		s.within(0, "no leader", func() bool { return s.state().Leader == wire.NoNode })
+		committed := s.committed[s.producer.id].end
+		s.alter(wire.ClusterElectUnclean, wire.NoNode)
+		s.within(time.Second, "the stale replica leads, and the loss is reported", func() bool {
+			p := s.state()
+			return p.Leader == stale.id && p.LossEpoch == p.LeaderEpoch && p.LossOffset < committed
+		})
 	})
 }
