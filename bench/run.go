@@ -68,6 +68,7 @@ var workloads = []workload{
 	{"stability", "leader changes under sustained load", benchStability},
 	{"txn", "cost and latency of transactions", benchTxn},
 	{"delay", "memory, rate and lateness of delayed records", benchDelay},
+	{"mirror", "throughput of a mirror across a long link", benchMirror},
 	{"compaction", "speed and memory of compacting 10 million keys", benchCompaction},
 	{"tier", "uploads and remote reads against plain PUT and GET", benchTier},
 	{"group", "rebalances, rate and latency of consumer groups; handler workers", benchGroup},

@@ -46,6 +46,8 @@ const (
 	EventTierRecovered                           // topic, part
 	EventGroupRebalanced                         // group, cause, members, generation, took
 	EventGroupExpired                            // group
+	EventMirrorFailed                            // mirror, err
+	EventMirrorPromoted                          // mirror
 	endOfKinds
 )
 
@@ -95,6 +97,8 @@ var kinds = [endOfKinds]struct {
 	EventDelaysLost:         {"delays_lost", slog.LevelError, "a partition has lost delayed records after their delivery", true},
 	EventGroupRebalanced:    {"group_rebalanced", slog.LevelInfo, "group rebalanced", true},
 	EventGroupExpired:       {"group_expired", slog.LevelWarn, "unused group deleted with its offsets", true},
+	EventMirrorFailed:       {"mirror_failed", slog.LevelError, "mirror stopped", false},
+	EventMirrorPromoted:     {"mirror_promoted", slog.LevelWarn, "mirror promoted", false},
 }
 
 // String returns the name used in /events.

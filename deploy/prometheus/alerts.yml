@@ -233,3 +233,15 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "group {{ $labels.group }} has {{ $value }} dead letters; see teralog dlq peek"
+      - alert: TeralogMirrorFailed
+        expr: teralog_mirror_failed > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "mirror {{ $labels.mirror }} has stopped; teralog mirror status says why"
+      - alert: TeralogMirrorBehind
+        expr: teralog_mirror_lag_seconds > 300 or teralog_mirror_errors > 0
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: "mirror {{ $labels.mirror }} is behind or keeps retrying on {{ $labels.instance }}"

@@ -111,9 +111,11 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 		r.stepDown(rep)
 	}
 	rep.assigned = state
+	rewindEpoch, rewindOffset := r.image.Rewind(rep.id)
 	rep.p.Assign(repl.Assignment{
 		Leader: state.Leader, LeaderEpoch: state.LeaderEpoch, PartitionEpoch: state.PartitionEpoch,
 		Replicas: state.Replicas, ISR: state.ISR, MinISR: int(t.Config.MinISR), UncleanEpoch: state.LossEpoch,
+		RewindEpoch: rewindEpoch, RewindOffset: rewindOffset,
 	})
 	r.changing[rep.id] = true
 }
