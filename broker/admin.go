@@ -45,8 +45,8 @@ func (b *Broker) adminService() (service, error) {
 
 // submitAdmin submits an operator's command. Once that is committed it has
 // succeeded, even if a replica of the topic is offline.
-func (b *Broker) submitAdmin(_ *admission.Caller, cmd coord.Command, done func(coord.Result, error)) {
-	b.changeTopic(cmd, func(r coord.Result, err error) {
+func (b *Broker) submitAdmin(who *admission.Caller, cmd coord.Command, done func(coord.Result, error)) {
+	b.changeAs(who, cmd, func(r coord.Result, err error) {
 		if r.Topic != 0 {
 			err = nil
 		}

@@ -170,6 +170,7 @@ func (b *Broker) openServer() {
 		AcceptRate:  int64(c.AcceptRate),
 		Session:     newSession,
 		Closed:      closeSession,
+		Greet:       b.greet,
 		MaxFile:     b.maxConnFile(),
 		IdleTimeout: c.IdleTimeout,
 		Paused:      b.paused,

@@ -1,11 +1,11 @@
 package broker
 
 import (
-	"cmp"
 	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/auth"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/wire"
 )
@@ -22,12 +22,25 @@ func (b *Broker) ServeCall(c *wire.Call) {
 		return
 	}
 	e.requests.Add(1)
-	if err := b.admission.Admit(b.caller(c), c.Len(), c.API == wire.APIProduce || c.API == wire.APISchedule || c.API == wire.APIFetch); err != nil {
+	if c.API == wire.APIAuthenticate {
+		e.serve(c)
+		return
+	}
+	who, err := b.identify(c)
+	if err != nil {
+		c.ReplyError(err)
+		return
+	}
+	if err := b.admission.Admit(who, c.Len(), c.API == wire.APIProduce || c.API == wire.APISchedule || c.API == wire.APIFetch); err != nil {
 		c.HoldOff(min(admission.RetryAfter(err), maxHoldOff))
 		b.refuse(c, err)
 		return
 	}
-	e.serve(c)
+	if b.security.Trail.Enabled { // logins imply the audit trail
+		b.serveChecked(c, e.serve, false)
+	} else {
+		e.serve(c)
+	}
 }
 
 // refuse answers with an error, and counts it if a limit caused it.
@@ -61,7 +74,8 @@ func handle[T any, R interface {
 // A session is the state of one client connection.
 type session struct {
 	listener
-	caller  atomic.Pointer[admission.Caller] // set by the first request
+	login   *auth.Conn                       // set at Hello
+	caller  atomic.Pointer[admission.Caller] // of the latest request
 	stream  dataplane.Stream
 	fetches *dataplane.Session // used only by the reader
 }
@@ -74,7 +88,11 @@ type listener struct {
 
 func newSession(owner any) any { return &session{listener: owner.(listener)} }
 
-func closeSession(s any) { s.(*session).fetches.Close() }
+func closeSession(v any) {
+	s := v.(*session)
+	s.fetches.Close()
+	s.login.Close()
+}
 
 // session returns the session of c. Calls without a connection share one.
 func (b *Broker) session(c *wire.Call) *session {
@@ -85,13 +103,7 @@ func (b *Broker) session(c *wire.Call) *session {
 }
 
 // caller returns the client that sent c.
-func (b *Broker) caller(c *wire.Call) *admission.Caller {
-	s := b.session(c)
-	if s.caller.Load() == nil {
-		s.caller.CompareAndSwap(nil, b.admission.NewCaller(cmp.Or(s.tenant, admission.DefaultTenant), c.Remote(), c.Encrypted()))
-	}
-	return s.caller.Load()
-}
+func (b *Broker) caller(c *wire.Call) *admission.Caller { return b.session(c).caller.Load() }
 
 // handlePeer is handle for requests of other brokers.
 func handlePeer[T any, R interface {

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -69,6 +70,15 @@ type Config struct {
 	KafkaAutoCreate bool   // their metadata requests may create topics
 	KafkaPartitions int    // of a topic that they create without a count; 0: 1
 
+	Auth              string  // none (or empty), scram or cert
+	AdminPasswordFile string  // read only while the user admin does not exist
+	AllowInsecureAuth bool    // accept Auth with plaintext listeners
+	TLSPrincipal      string  // field of a client certificate that names its user: cn (or empty), dns, uri or none
+	HTTPTLS           bool    // serve HTTP over TLS
+	Audit             bool    // keep an audit trail even without Auth
+	TraceEndpoint     string  // OTLP/HTTP collector; empty: no tracing
+	TraceSample       float64 // share of requests traced
+
 	// From says where settings come from, by key: the line of a file, a
 	// variable, a flag. Those that are missing are as the code that made the
 	// Config left them.
@@ -112,6 +122,9 @@ func DefaultConfig() Config {
 		ScrubEvery:      24 * time.Hour,
 		ReadWorkers:     defaultReadWorkers,
 		KafkaPartitions: 1,
+		Auth:            "none",
+		TLSPrincipal:    "cn",
+		TraceSample:     0.01,
 		LogLevel:        "info",
 
 		CompactionRate:   256 << 20,
@@ -148,7 +161,7 @@ func (c *Config) Check() error {
 	case c.ConnMemory > c.Memory:
 		return fmt.Errorf("connection-memory %s is more than memory, %s", wire.FormatSize(c.ConnMemory), wire.FormatSize(c.Memory))
 	}
-	return c.checkListeners()
+	return cmp.Or(c.checkListeners(), c.checkSecurity())
 }
 
 // checkListeners sees that nobody believes in encryption that is not there.
@@ -166,7 +179,7 @@ func (c *Config) checkListeners() error {
 		return fmt.Errorf("kafka-tls and kafka-advertise require kafka-listen")
 	case c.KafkaTLS && (c.TLSCert == "" || c.TLSKey == ""):
 		return fmt.Errorf("kafka-tls requires tls-cert and tls-key")
-	case c.TLSListen == "" && (c.TLSAdvertise != "" || c.TLSClientCA != "" && !c.KafkaTLS), !c.KafkaTLS && c.TLSListen+c.PeerCA == "" && c.TLSCert+c.TLSKey != "":
+	case c.TLSListen == "" && (c.TLSAdvertise != "" || c.TLSClientCA != "" && !c.KafkaTLS), !c.KafkaTLS && !c.HTTPTLS && c.TLSListen+c.PeerCA == "" && c.TLSCert+c.TLSKey != "":
 		return fmt.Errorf("TLS settings without tls-listen: nothing would be encrypted")
 	}
 	return nil

@@ -1,10 +1,12 @@
 package broker
 
 import (
+	"fmt"
 	"strconv"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/config"
+	"github.com/teralog/teralog/broker/internal/trace"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -105,5 +107,13 @@ var Keys = []Key{
 	count("tier-uploads", "partitions that upload at once; each takes up to 32 MiB of memory", 1, 256, func(c *Config) *int { return &c.TierUploads }),
 	count("read-workers", "concurrent disk reads per data directory for records that are not cached; raise it for NVMe", 1, 256, func(c *Config) *int { return &c.ReadWorkers }),
 	toggle("lock-memory", "lock the executable in memory, so that page cache pressure cannot evict it; needs a sufficient RLIMIT_MEMLOCK", func(c *Config) *bool { return &c.LockMemory }),
+	choice("auth", "require logins and enforce ACLs: none, scram (passwords or client certificates) or cert (certificates only)", func(c *Config) *string { return &c.Auth }, "none", "scram", "cert"),
+	filePath("admin-password-file", "file with the first password of the superuser admin; ignored once that user exists", func(c *Config) *string { return &c.AdminPasswordFile }),
+	toggle("allow-insecure-auth", "start with auth although a listener is plaintext", func(c *Config) *bool { return &c.AllowInsecureAuth }),
+	choice("tls-principal", "field of a client certificate that names its user: cn, dns, uri or none", func(c *Config) *string { return &c.TLSPrincipal }, "cn", "dns", "uri", "none"),
+	toggle("http-tls", "serve the http address over HTTPS, with tls-cert", func(c *Config) *bool { return &c.HTTPTLS }),
+	toggle("audit", "keep the audit trail even without auth", func(c *Config) *bool { return &c.Audit }),
+	bind("trace-endpoint", "OTLP/HTTP collector for spans, such as http://127.0.0.1:4318; empty: off", func(c *Config) *string { return &c.TraceEndpoint }, trace.ParseEndpoint, verbatim),
+	bind("trace-sample", "share of produce and fetch requests to trace, such as 0.01 or 1%", func(c *Config) *float64 { return &c.TraceSample }, config.Share, func(v float64) string { return fmt.Sprint(v) }),
 	choice("log-level", "debug, info, warn or error", func(c *Config) *string { return &c.LogLevel }, "debug", "info", "warn", "error"),
 }

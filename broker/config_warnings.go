@@ -15,8 +15,10 @@ func (c *Config) warnings() (all []string) {
 			all = append(all, fmt.Sprintf("data directory %s is taken literally because %s already holds data; to use the intended path, stop the broker and move the data there", dir, full))
 		}
 	}
-	if len(c.Peers) > 0 && c.PeerCA == "" && (c.TLSClientCA != "" || !config.IsLoopback(c.peerListen())) {
-		all = append(all, fmt.Sprintf("the peer port %s is plaintext and unauthenticated, so anyone who reaches it can read and delete topics; set peer-ca, tls-cert and tls-key on every broker", c.peerListen()))
+	for _, addr := range []string{c.peerListen(), c.ReplicaListen} {
+		if addr != "" && c.PeerCA == "" && (c.TLSClientCA != "" || !config.IsLoopback(addr)) {
+			all = append(all, fmt.Sprintf("the peer port %s is plaintext and unauthenticated, so anyone who reaches it can read and delete topics; set peer-ca, tls-cert and tls-key on every broker", addr))
+		}
 	}
-	return all
+	return append(all, c.securityWarnings()...)
 }

@@ -3,7 +3,6 @@ package broker
 import (
 	"cmp"
 	"io"
-	"net/http"
 
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/console"
@@ -43,9 +42,7 @@ func (b *Broker) consoleView() *console.Broker {
 			})
 			return dirs
 		},
-		Authorize: func(r *http.Request, _ string) (*admission.Caller, error) {
-			return b.admission.NewCaller(admission.DefaultTenant, r.RemoteAddr, r.TLS != nil), nil
-		},
+		Authorize: b.authorizeHTTP,
 	}
 	for _, s := range b.services {
 		view.Features = append(view.Features, s.routes...)

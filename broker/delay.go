@@ -52,7 +52,7 @@ func (b *Broker) delayService() (service, error) {
 // schedule applies the target topic's rules now, so that the release cannot be refused for them.
 func (b *Broker) schedule(who *admission.Caller, req *wire.ScheduleRequest, reply func(wire.Message, error)) {
 	id := wire.PartitionID{Topic: req.Batch.Topic(), Partition: req.Batch.Partition()}
-	topic, err := b.data.Resolve(b.Image(), id)
+	topic, err := b.data.ResolveFor(who, wire.OpWrite, b.Image(), id)
 	err = cmp.Or(req.Batch.VerifyProduce(wire.BatchLimits{MaxBatch: wire.MaxScheduleBytes, MaxRecords: wire.MaxScheduleBytes}), err)
 	if err == nil {
 		err = b.admitDelayed(who, topic, id, int64(len(req.Batch)))
@@ -68,12 +68,13 @@ func (b *Broker) schedule(who *admission.Caller, req *wire.ScheduleRequest, repl
 // admitDelayed checks the topic's quota and the disk of the target's delay shard.
 func (b *Broker) admitDelayed(who *admission.Caller, topic *coord.Topic, target wire.PartitionID, bytes int64) error {
 	now, quota := b.env.Now(), b.admission.TopicQuota(who, topic)
-	err := quota.Check(now, true)
+	err := cmp.Or(b.admission.CheckPriority(who, topic, now), quota.Check(now, true))
 	if p := b.set.Replica(wire.PartitionID{Topic: coord.DelaysTopic, Partition: b.delays.Shard(target)}); p != nil && err == nil {
 		err = b.admission.CheckDisk(p.Dir(), admission.Refuse)
 	}
 	if err == nil {
 		quota.Charge(now, bytes, 1)
+		b.data.NoteAccess(who, wire.OpWrite, topic, bytes)
 	}
 	return err
 }

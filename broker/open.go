@@ -13,6 +13,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/broker/internal/reconcile"
+	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
@@ -72,7 +73,7 @@ func (b *Broker) openCoord() (err error) {
 	o := coord.Options{
 		Random: func() uint64 { return uint64(b.newTopicID()) },
 		Node:   b.config.Node, NewTopicID: b.newTopicID, Dirs: b.spaces, MaxHosted: b.maxHosted(), Clock: b.env.Clock, Log: b.log,
-		SnapshotEvery: b.env.SnapshotEvery, Level: b.foundingLevel(),
+		SnapshotEvery: b.env.SnapshotEvery, Level: b.foundingLevel(), Authorize: security.Recheck,
 		OnImage: func(_, _ *coord.Image) {
 			if b.replicas != nil {
 				b.replicas.Wake()

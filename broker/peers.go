@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/access"
 	"github.com/teralog/teralog/broker/internal/liveness"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/coord"
@@ -40,7 +41,7 @@ func (b *Broker) dialer(ctx context.Context) peer.Dialer {
 			done(nil, errors.New("this broker was started without peer-listen"))
 		}
 	}
-	return peer.NewDialer(ctx, b.env.Dial, b.config.Node, func(wire.NodeID) *tls.Config { return b.certs.Peers() })
+	return peer.NewDialer(ctx, b.env.Dial, b.config.Node, b.peerTLS)
 }
 
 // openPeers sets up the transport and the listeners for other brokers, which
@@ -56,7 +57,8 @@ func (b *Broker) openPeers(dial peer.Dialer) (err error) {
 	if b.env.Manual || !b.config.clustered() {
 		return nil
 	}
-	b.peerServer = &wire.Server{Handler: peerHandler{b}, Hello: b.hello, MaxInFlight: peer.MaxInFlight, Unfit: b.unfit, Log: b.log}
+	b.peerServer = &wire.Server{Handler: peerHandler{b}, Hello: b.hello, MaxInFlight: peer.MaxInFlight, Unfit: b.unfit, Log: b.log,
+		Session: func(any) any { return new(wire.NodeID) }, Greet: b.greetPeer}
 	if err := b.listenForPeers(coord.ListenerPeer, b.config.peerListen()); err != nil || b.config.ReplicaListen == "" {
 		return err
 	}
@@ -73,7 +75,9 @@ func (b *Broker) listenForPeers(name, addr string) error {
 	}
 	serve := b.peerServer.Serve
 	if b.certs.Peers() != nil {
-		serve = func(ln net.Listener) error { return b.peerServer.ServeTLS(ln, b.certs.Peers) }
+		serve = func(ln net.Listener) error {
+			return b.peerServer.ServeTLS(ln, func() *tls.Config { return b.peerTLS(wire.NoNode) })
+		}
 	}
 	go func() {
 		if err := serve(ln); err != nil {
@@ -85,7 +89,15 @@ func (b *Broker) listenForPeers(name, addr string) error {
 
 type peerHandler struct{ b *Broker }
 
-func (h peerHandler) ServeCall(c *wire.Call) { h.b.ServePeerCall(c) }
+func (h peerHandler) ServeCall(c *wire.Call) {
+	if h.b.config.bindsPeers() {
+		if err := access.Peer(*c.Session().(*wire.NodeID), c); err != nil {
+			c.ReplyError(err)
+			return
+		}
+	}
+	h.b.ServePeerCall(c)
+}
 
 // routePeerCalls publishes the peer handlers, with those of the services that
 // exist so far.

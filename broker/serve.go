@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/teralog/teralog/broker/internal/console"
@@ -109,6 +110,12 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 		return err
 	}
 	web := console.NewServer(log)
+	var running atomic.Pointer[Broker]
+	if c.HTTPTLS {
+		if l.http, err = listenHTTPS(l.http, c, &running); err != nil {
+			return err
+		}
+	}
 	if l.http != nil {
 		defer web.Start(l.http)()
 	}
@@ -116,6 +123,7 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+	running.Store(b)
 	web.Attach(b.consoleView())
 	for _, line := range b.Recovery() {
 		log.Info("recovery", "did", line)

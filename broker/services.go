@@ -7,12 +7,14 @@ import (
 	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/auth"
 	"github.com/teralog/teralog/broker/internal/compactor"
 	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/delay"
 	"github.com/teralog/teralog/broker/internal/group"
 	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/tier"
 	"github.com/teralog/teralog/broker/internal/txn"
 	"github.com/teralog/teralog/coord"
@@ -23,6 +25,9 @@ import (
 func serviceTable() []func(*Broker) (service, error) {
 	return []func(*Broker) (service, error){
 		(*Broker).dataService,
+		(*Broker).securityService,
+		(*Broker).traceService,
+		(*Broker).eventService,
 		(*Broker).topicService,
 		(*Broker).compactionService,
 		(*Broker).tierService,
@@ -42,6 +47,8 @@ func serviceTable() []func(*Broker) (service, error) {
 type features struct {
 	admission   *admission.Controller
 	data        *dataplane.Plane
+	logins      *auth.Logins
+	security    *security.Service
 	compactor   *compactor.Compactor
 	tier        *tier.Tier
 	groups      *group.Coordinator

@@ -2,16 +2,22 @@ package broker
 
 import (
 	"context"
+	"crypto/tls"
 	"log/slog"
 	"net"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/certs"
 )
 
 func (c *Config) keyFiles() certs.Files {
-	return certs.Files{Cert: c.TLSCert, Key: c.TLSKey, ClientCA: c.TLSClientCA, PeerCA: c.PeerCA, Credentials: os.Getenv("CREDENTIALS_DIRECTORY")}
+	f := certs.Files{Cert: c.TLSCert, Key: c.TLSKey, ClientCA: c.TLSClientCA, PeerCA: c.PeerCA, Credentials: os.Getenv("CREDENTIALS_DIRECTORY")}
+	if c.bindsPeers() {
+		f.Node = c.Node
+	}
+	return f
 }
 
 // openCerts returns nil if c configures no certificate.
@@ -58,4 +64,25 @@ func (b *Broker) reloadOn(ctx context.Context, signals <-chan os.Signal) {
 			return
 		}
 	}
+}
+
+// listenHTTPS encrypts ln. It reads the certificate itself, because health checks
+// are served before the broker exists, and then follows the broker's reloads.
+// Browsers and probes need no client certificate.
+func listenHTTPS(ln net.Listener, c Config, running *atomic.Pointer[Broker]) (net.Listener, error) {
+	first, err := openCerts(c)
+	if err != nil {
+		return nil, err
+	}
+	return tls.NewListener(ln, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		store := first
+		if b := running.Load(); b != nil {
+			store = b.certs
+		}
+		config := store.Clients().Clone()
+		if config.SessionTicketsDisabled = true; config.ClientCAs != nil {
+			config.ClientAuth = tls.VerifyClientCertIfGiven
+		}
+		return config, nil
+	}}), nil
 }

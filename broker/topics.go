@@ -40,7 +40,7 @@ func (b *Broker) deleteTopic(c *wire.Call) {
 // change has a command decided, makes its outcome true here and answers.
 func (b *Broker) change(c *wire.Call, cmd coord.Command, response func(coord.Result) wire.Message) {
 	c.DropBody()
-	b.changeTopic(cmd, func(r coord.Result, err error) {
+	b.changeAs(b.caller(c), cmd, func(r coord.Result, err error) {
 		if err != nil {
 			b.refuse(c, err)
 			return

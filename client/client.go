@@ -31,6 +31,13 @@ type Options struct {
 	// modified afterwards. See TLSFiles.
 	TLS *tls.Config
 
+	// Credentials log every connection in. If nil, they come from TERALOG_USER
+	// and TERALOG_PASSWORD_FILE where those are set; see Login.
+	Credentials *wire.Credentials
+
+	// Tracer carries trace context from producers to handlers; nil: none.
+	Tracer Tracer
+
 	// DialTimeout bounds one attempt to connect, Hello included. 0 is 10 s.
 	DialTimeout time.Duration
 
@@ -59,6 +66,12 @@ func (o *Options) fill() error {
 	}
 	if o.DialTimeout < 0 || o.RequestTimeout < 0 || o.BackoffMin < 0 || o.BackoffMax < 0 || o.MetadataMaxAge < 0 {
 		return errors.New("client: timeouts and intervals must not be negative")
+	}
+	if o.Credentials == nil {
+		var err error
+		if o.Credentials, err = LoginFromEnv().Credentials(); err != nil {
+			return fmt.Errorf("client: %w", err)
+		}
 	}
 	o.Servers = slices.Clone(o.Servers)
 	if o.Dialer == nil {

@@ -97,7 +97,7 @@ func (s *conns) dial(ctx context.Context, addr string, k *slot) (*wire.Conn, err
 	s.mu.Lock()
 	k.cancelDial = cancel
 	s.mu.Unlock()
-	conn, err := wire.Dial(bounded, s.c.o.Dialer, addr, wire.DialOptions{Client: s.c.o.Name, Software: wire.Software, Pool: frames, TLS: s.c.o.TLS})
+	conn, err := wire.Dial(bounded, s.c.o.Dialer, addr, wire.DialOptions{Client: s.c.o.Name, Software: wire.Software, Pool: frames, TLS: s.c.o.TLS, Credentials: s.c.o.Credentials})
 
 	s.mu.Lock()
 	defer s.mu.Unlock()

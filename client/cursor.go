@@ -289,6 +289,9 @@ func (b *bounds) hold(r *wire.Record, appended int64) bool {
 // stops reports whether an answer's error ends the reading of a partition
 // instead of delaying it.
 func stops(err error) bool {
+	if errors.Is(err, wire.CodeUnauthenticated) {
+		return true
+	}
 	if errors.Is(err, wire.ErrConnLost) || errors.Is(err, wire.ErrNotSent) {
 		return false
 	}

@@ -48,6 +48,7 @@ func (p *Producer) end() {
 // request that the caller is to carry: with acceptDirect, if alone says so, to
 // its answer, else to the network.
 func (p *Producer) accept(ctx context.Context, r *Record, done func(Ack, error), mode acceptMode) (f *flight, alone bool, err error) {
+	r.Headers = withTrace(r.Headers, p.c.traceHeaders(ctx))
 	n := cost(r)
 	p.begin()
 	defer p.end()
@@ -86,6 +87,7 @@ func (p *Producer) claimAlone(l *lane) *flight {
 
 // acceptAll is accept for many records, and returns how many it took.
 func (p *Producer) acceptAll(ctx context.Context, rs []Record, done Outcome, mode acceptMode) (int, error) {
+	rs = p.c.tracedRecords(ctx, rs)
 	for from := 0; from < len(rs); {
 		n, f, err := p.acceptSome(ctx, rs, from, done, mode)
 		f.carry()

@@ -56,6 +56,25 @@ const (
 	ValidateHeader                    // the header and the checksums
 )
 
+// A Priority says in which order an overloaded broker sheds topics.
+type Priority uint8
+
+// The values of the setting priority.
+const (
+	PriorityNormal Priority = iota
+	PriorityLow
+	PriorityHigh
+)
+
+// An AuditMode says which data access goes to the audit trail.
+type AuditMode uint8
+
+// The bits of the setting audit.
+const (
+	AuditReads AuditMode = 1 << iota
+	AuditWrites
+)
+
 // A TopicConfig is what a topic's settings mean, defaults filled in. Sizes are
 // in bytes.
 type TopicConfig struct {
@@ -86,6 +105,9 @@ type TopicConfig struct {
 	DirtyRatio         float64
 
 	Validate    Validation
+	Priority    Priority
+	Audit       AuditMode
+	Owner       string // the user whose partition quota the topic uses; "": none
 	Protected   bool
 	Mirror      MirrorRole
 	TrashPeriod time.Duration // 0: no trash
@@ -209,6 +231,17 @@ var level2Settings = []TopicSetting{
 		inside: func(*TopicConfig) bool { return true },
 		format: func(c *TopicConfig) string { return cmp.Or(c.Pool, none) },
 	},
+	choice("audit", []string{"off", "reads", "writes", "on"}, func(c *TopicConfig) *AuditMode { return &c.Audit },
+		"which access to the topic's records goes to the audit trail; on means both"),
+	choice("priority", []string{"normal", "low", "high"}, func(c *TopicConfig) *Priority { return &c.Priority },
+		"an overloaded broker refuses traffic to topics of low priority first, and of high priority last"),
+	{
+		Key: "owner", Default: none, Bounds: "user:NAME, " + none,
+		Doc:    "the user whose partition quota the topic uses; with logins, its creator by default",
+		parse:  parseOwner,
+		inside: func(*TopicConfig) bool { return true },
+		format: formatOwner,
+	},
 	toggle("protected", "false", "true", func(c *TopicConfig) *bool { return &c.Protected },
 		"refuse to delete the topic"),
 	limit(measure("replica.lag.records", none, 1, 1<<50, func(c *TopicConfig) *int64 { return &c.ReplicaLagRecords }, parseWhole, formatWhole,
@@ -265,6 +298,21 @@ func toggle(key, off, on string, field func(*TopicConfig) *bool, doc string) Top
 			return off
 		},
 	}
+}
+
+func parseOwner(c *TopicConfig, s string) error {
+	if c.Owner = ""; s == none {
+		return nil
+	}
+	c.Owner = strings.TrimPrefix(s, "user:")
+	return wire.CheckPrincipal(c.Owner)
+}
+
+func formatOwner(c *TopicConfig) string {
+	if c.Owner == "" {
+		return none
+	}
+	return "user:" + c.Owner
 }
 
 func parsePool(c *TopicConfig, s string) error {

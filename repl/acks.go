@@ -17,6 +17,7 @@ type ack struct {
 	done    func(storage.Appended, error) // nil once answered
 	within  time.Duration                 // when it is answered TIMEOUT, 0: never
 	since   time.Duration                 // when it was appended; 0: it is not timed
+	times   *WriteTimes                   // nil: not traced
 }
 
 // acks are the waiting answers, ascending by end: they fall due in the order in
@@ -27,6 +28,7 @@ type ack struct {
 // answered when it came, a retry would succeed that the original could not yet.
 type acks struct {
 	ring     *mem.Ring[ack]
+	traced   []ack         // copies of those in ring that have times
 	deadline time.Duration // no within is earlier; 0: there is none
 	waits    *mem.Latency  // of those that were not answered by the turn that appended them; nil: not kept
 }
@@ -48,6 +50,9 @@ func (q *acks) push(a ack) {
 	if !q.ring.Push(a) {
 		panic("BUG: a write was appended with no room for its ack")
 	}
+	if a.times != nil {
+		q.traced = append(q.traced, a)
+	}
 	if a.within > 0 && (q.deadline == 0 || a.within < q.deadline) {
 		q.deadline = a.within
 	}
@@ -55,6 +60,7 @@ func (q *acks) push(a ack) {
 
 // settle answers, in order, what the disk and the other replicas allow.
 func (q *acks) settle(f *flushState, committed wire.Offset, now mem.Now) {
+	q.stampTraced(f, committed, now)
 	for a := q.ring.Front(); a != nil; a = q.ring.Front() {
 		if a.all && a.end > committed || !f.mayAck(a.end, a.written, now) {
 			return
@@ -94,7 +100,7 @@ func (q *acks) expire(now mem.Now) {
 
 // fail answers everything with err.
 func (q *acks) fail(err error) {
-	q.deadline = 0
+	q.deadline, q.traced = 0, nil
 	for a, ok := q.ring.Pop(); ok; a, ok = q.ring.Pop() {
 		if a.done != nil {
 			a.done(storage.Appended{First: -1, Last: -1}, err)

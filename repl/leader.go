@@ -74,6 +74,9 @@ func (l *leader) stage(w *Write, now mem.Now, slow bool) error {
 	if err != nil {
 		return err
 	}
+	if w.Times != nil {
+		w.Times.Taken = l.clock()
+	}
 	s := staged{write: *w, at: dup, dup: isDup}
 	if isDup {
 		s.write.release()
@@ -142,6 +145,9 @@ func (l *leader) enter() {
 		if !s.dup {
 			written += s.at.Bytes
 		}
+		if s.write.Times != nil {
+			s.write.Times.Appended = l.clock()
+		}
 		end := s.at.Last + 1
 		if s.dup && s.at.First < 0 {
 			end = l.flush.end // where the original lies is forgotten: it is somewhere below
@@ -154,7 +160,7 @@ func (l *leader) enter() {
 		if all && l.followed {
 			q = &l.commits
 		}
-		q.push(ack{end: end, written: written, all: all, at: s.at, done: s.write.Done, within: s.write.Deadline, since: l.timed})
+		q.push(ack{end: end, written: written, all: all, at: s.at, done: s.write.Done, within: s.write.Deadline, since: l.timed, times: s.write.Times})
 	}
 	l.staged = emptied(l.staged)
 }

@@ -170,6 +170,8 @@ type Write struct {
 	Rules storage.Rules
 	// Since is when the write came, on the monotonic clock; 0: not known.
 	Since time.Duration
+	// Times, if not nil, is filled in by the partition. Only Done may read it.
+	Times *WriteTimes
 	// Body holds the memory of Batch, with a reference for this write that the
 	// partition gives up as soon as the batch is appended or refused. nil: none.
 	Body *mem.Buf

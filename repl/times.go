@@ -1,10 +1,12 @@
 package repl
 
 import (
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
 )
 
 // Times are how long the parts of writes take: those of one turn with writes in
@@ -58,4 +60,27 @@ func (l *leader) left(t *Times, ws []Write) {
 	if l.timed > 0 && len(ws) > 0 && ws[0].Since > 0 {
 		t.Queue.Record(l.timed - ws[0].Since)
 	}
+}
+
+// WriteTimes say when one write passed each stage, on the monotonic clock. They
+// are 0 for stages that it did not reach or wait for.
+type WriteTimes struct {
+	Taken, Appended time.Duration
+	Flushed         time.Duration // the flush mode allowed the ack
+	Replicated      time.Duration
+}
+
+// stampTraced notes the stages that traced writes have passed, and forgets those that are due.
+func (q *acks) stampTraced(f *flushState, committed wire.Offset, now mem.Now) {
+	q.traced = slices.DeleteFunc(q.traced, func(a ack) bool {
+		t := a.times
+		flushed, replicated := f.mayAck(a.end, a.written, now), a.all && a.end <= committed
+		if flushed && t.Flushed == 0 {
+			t.Flushed = max(now.Mono, t.Appended)
+		}
+		if replicated && t.Replicated == 0 {
+			t.Replicated = max(now.Mono, t.Appended)
+		}
+		return flushed && replicated == a.all
+	})
 }

@@ -72,6 +72,17 @@ const (
 	APIDescribeMirrors API = 52
 	APIMirrorFetch     API = 53
 	APIMirrorHold      API = 54
+
+	APIAuthenticate API = 55
+	APIAlterUser    API = 56
+	APIListUsers    API = 57
+	APIAlterACLs    API = 58
+	APIListACLs     API = 59
+	APICheckACL     API = 60
+	APISetQuota     API = 61
+	APIListQuotas   API = 62
+	APIReadAudit    API = 63 // both listeners
+	APIEvents       API = 64 // both listeners
 )
 
 // apis has one row per API.
@@ -143,6 +154,17 @@ var apis = [...]struct {
 	APIDescribeMirrors: {"DescribeMirrors", 0, 0, fresh[DescribeMirrorsRequest], fresh[DescribeMirrorsResponse], 2},
 	APIMirrorFetch:     {"MirrorFetch", 0, 0, fresh[MirrorFetchRequest], fresh[MirrorFetchResponse], 4},
 	APIMirrorHold:      {"MirrorHold", 0, 0, fresh[MirrorHoldRequest], fresh[MirrorHoldResponse], 4},
+
+	APIAuthenticate: {"Authenticate", 0, 0, fresh[AuthenticateRequest], fresh[AuthenticateResponse], 4},
+	APIAlterUser:    {"AlterUser", 0, 0, fresh[AlterUserRequest], fresh[AlterUserResponse], 40},
+	APIListUsers:    {"ListUsers", 0, 0, fresh[ListUsersRequest], fresh[ListUsersResponse], 4},
+	APIAlterACLs:    {"AlterACLs", 0, 0, fresh[AlterACLsRequest], fresh[AlterACLsResponse], 40},
+	APIListACLs:     {"ListACLs", 0, 0, fresh[ListACLsRequest], fresh[ListACLsResponse], 4},
+	APICheckACL:     {"CheckACL", 0, 0, fresh[CheckACLRequest], fresh[CheckACLResponse], 4},
+	APISetQuota:     {"SetQuota", 0, 0, fresh[SetQuotaRequest], fresh[SetQuotaResponse], 4},
+	APIListQuotas:   {"ListQuotas", 0, 0, fresh[ListQuotasRequest], fresh[ListQuotasResponse], 4},
+	APIReadAudit:    {"ReadAudit", 0, 0, fresh[ReadAuditRequest], fresh[ReadAuditResponse], 4},
+	APIEvents:       {"Events", 0, 0, fresh[EventsRequest], fresh[EventsResponse], 4},
 }
 
 func fresh[T any, P interface {

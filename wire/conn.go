@@ -43,6 +43,9 @@ type DialOptions struct {
 	// certificate must be the host dialled.
 	TLS *tls.Config
 
+	// Credentials log the connection in; nil does not.
+	Credentials *Credentials
+
 	Pool        *mem.Pool     // requests and responses; default a pool shared by all connections
 	MaxResponse int           // greatest response frame taken, inclusive, 64 MiB less 4
 	MaxInFlight int           // requests waiting for their response, 100, or less if the broker says so
@@ -143,6 +146,12 @@ func Dial(ctx context.Context, d Dialer, addr string, o DialOptions) (*Conn, err
 		c.slots = make(chan struct{}, n)
 	}
 	c.agree()
+	if o.Credentials != nil {
+		if err := c.login(ctx, o.Credentials); err != nil {
+			c.Close()
+			return nil, fmt.Errorf("log in as %.80q: %w: %w", o.Credentials.User, ErrNotSent, err)
+		}
+	}
 	return c, nil
 }
 

@@ -84,6 +84,12 @@ const (
 
 	CodeReadOnly      Code = 63 // the topic is a mirror, or sealed for a switch to one
 	CodeUnknownMirror Code = 64
+
+	CodeUnauthenticated Code = 65
+	CodeDenied          Code = 66
+	CodeUnknownUser     Code = 67
+	CodeUserExists      Code = 68
+	CodePartitionQuota  Code = 69
 )
 
 const (
@@ -168,6 +174,12 @@ var codes = [...]struct {
 
 	CodeReadOnly:      {"READ_ONLY", definite, final},
 	CodeUnknownMirror: {"UNKNOWN_MIRROR", definite, final},
+
+	CodeUnauthenticated: {"UNAUTHENTICATED", definite, final},
+	CodeDenied:          {"DENIED", definite, final},
+	CodeUnknownUser:     {"UNKNOWN_USER", definite, final},
+	CodeUserExists:      {"USER_EXISTS", definite, final},
+	CodePartitionQuota:  {"PARTITION_QUOTA", definite, final},
 }
 
 // Error returns the name of the code, such as NOT_LEADER; a number without a

@@ -94,6 +94,7 @@ func messages(t testing.TB) []Message {
 	all = append(all, delayMessages(batches[0])...)
 	all = append(all, adminMessages()...)
 	all = append(all, mirrorMessages()...)
+	all = append(all, securityMessages()...)
 	slices.SortStableFunc(all, func(a, b Message) int { return int(a.API()) - int(b.API()) })
 	return all
 }

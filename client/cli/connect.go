@@ -28,6 +28,7 @@ type connection struct {
 	servers        string
 	requestTimeout time.Duration
 	tls            client.TLSFiles
+	login          client.Login
 }
 
 func (n *connection) addFlags(set *flag.FlagSet) {
@@ -35,6 +36,10 @@ func (n *connection) addFlags(set *flag.FlagSet) {
 	wire.AliasFlag(set, "servers", "bootstrap-server")
 	set.DurationVar(&n.requestTimeout, "request-timeout", 30*time.Second, "how long to retry a failing request")
 	n.tls.Flags(set)
+	env := client.LoginFromEnv()
+	set.StringVar(&n.login.User, "auth-user", env.User, "user to log in as (TERALOG_USER)")
+	set.StringVar(&n.login.PasswordFile, "auth-password-file", env.PasswordFile, "file with that user's password (TERALOG_PASSWORD_FILE)")
+	set.StringVar(&n.login.Mechanism, "auth-mechanism", env.Mechanism, "scram-sha-256 (the default), scram-sha-512, or plain over TLS (TERALOG_MECHANISM)")
 }
 
 func (n *connection) options() (o client.Options, err error) {
@@ -44,6 +49,9 @@ func (n *connection) options() (o client.Options, err error) {
 	}
 	if n.requestTimeout <= 0 {
 		return o, usageError("--request-timeout must be positive")
+	}
+	if o.Credentials, err = n.login.Credentials(); err != nil {
+		return o, usageError("%w", err)
 	}
 	if o.TLS, err = n.tls.Config(); err != nil {
 		return o, usageError("TLS: %w", err)
@@ -74,20 +82,29 @@ func (f *flags) clientOptions() (client.Options, error) {
 // run parses args, connects, and calls do with least to most arguments.
 func (f *flags) run(ctx context.Context, args []string, least, most int, do func(c *client.Client, args []string) error) error {
 	return f.runLocal(ctx, args, least, most, func(args []string) error {
-		o, err := f.clientOptions()
-		if err != nil {
-			return err
-		}
-		c, err := client.New(o)
-		if err != nil {
-			return usageError("%w", err)
-		}
-		defer c.Close()
-		if err := reach(ctx, o); err != nil {
-			return f.advise(err)
-		}
-		return supervise(f.notes, c.LastError, func() error { return do(c, args) })
+		return f.connect(ctx, func(c *client.Client) error { return do(c, args) })
 	})
+}
+
+// connect calls do with a client of a cluster that responds.
+func (f *flags) connect(ctx context.Context, do func(*client.Client) error) error {
+	o, err := f.clientOptions()
+	if err != nil {
+		return err
+	}
+	c, err := client.New(o)
+	if err != nil {
+		return usageError("%w", err)
+	}
+	defer c.Close()
+	if err := reach(ctx, o); err != nil {
+		return f.advise(err)
+	}
+	err = supervise(f.notes, c.LastError, func() error { return do(c) })
+	if o.Credentials == nil && errors.Is(err, wire.CodeUnauthenticated) {
+		return fmt.Errorf("%w (set TERALOG_USER and TERALOG_PASSWORD_FILE)", err)
+	}
+	return err
 }
 
 // advise adds the flag that may be wrong to a failure to connect.
@@ -115,8 +132,11 @@ func reach(ctx context.Context, o client.Options) (err error) {
 		go func() { results <- handshake(ctx, o, addr) }()
 	}
 	for range o.Servers {
-		if err = <-results; err == nil {
+		if err = <-results; errors.Is(err, wire.CodeUnauthenticated) {
 			break
+		}
+		if err == nil || errors.Is(err, wire.CodeQuota) || errors.Is(err, wire.CodeBusy) {
+			return nil
 		}
 	}
 	return err
@@ -134,5 +154,5 @@ func handshake(ctx context.Context, o client.Options, addr string) error {
 }
 
 func dial(ctx context.Context, o client.Options, addr string) (*wire.Conn, error) {
-	return wire.Dial(ctx, &net.Dialer{}, addr, wire.DialOptions{Client: o.Name, Software: wire.Software, TLS: o.TLS})
+	return wire.Dial(ctx, &net.Dialer{}, addr, wire.DialOptions{Client: o.Name, Software: wire.Software, TLS: o.TLS, Credentials: o.Credentials})
 }

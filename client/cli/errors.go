@@ -36,6 +36,11 @@ var exitNames = map[int]string{
 }
 
 var exitCodes = map[wire.Code]int{
+	wire.CodeUnauthenticated: exitAuth,
+	wire.CodeDenied:          exitAuth,
+	wire.CodeUnknownUser:     exitNotFound,
+	wire.CodeUserExists:      exitExists,
+
 	wire.CodeUnknownGroup:          exitNotFound,
 	wire.CodeInvalidSessionTimeout: exitUsage,
 	wire.CodeGroupNotEmpty:         exitConflict,

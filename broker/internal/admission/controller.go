@@ -2,6 +2,7 @@ package admission
 
 import (
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -21,6 +22,8 @@ type Config struct {
 	Dirs                      []*storage.Dir
 
 	Now func() mem.Now
+	// Load returns the share of the broker's capacity in use, from 0 to 1.
+	Load func() float64
 	// OnRefusal reports count refusals, at most once a second for each limit.
 	OnRefusal func(l wire.Limit, addr string, count int64)
 	// OnWatermark reports that a disk has reached or left a watermark.
@@ -29,53 +32,28 @@ type Config struct {
 
 // A Controller is one broker's admission control. It is safe for concurrent use.
 type Controller struct {
-	config    Config
-	tenants   quotas[string]
-	topics    quotas[wire.TopicID]
-	creations *mem.Bucket // nil: unlimited
-	disks     map[*storage.Dir]*disk
-	refusals  [wire.NumLimits]refusals
+	config      Config
+	tenants     quotas[string]
+	users       quotas[string]
+	limits      atomic.Pointer[limits]
+	connections connections
+	shedder     shedder
+	topics      quotas[wire.TopicID]
+	creations   *mem.Bucket // nil: unlimited
+	disks       map[*storage.Dir]*disk
+	refusals    [wire.NumLimits]refusals
 }
 
 // New returns a controller whose quotas are unused.
 func New(config Config) *Controller {
 	c := &Controller{config: config, disks: map[*storage.Dir]*disk{}}
+	c.limits.Store(new(limits))
+	c.connections.open = map[owner]int64{}
 	c.creations = newBucket(int64(config.CreateRate))
 	for _, d := range config.Dirs {
 		c.disks[d] = new(disk)
 	}
 	return c
-}
-
-// A Caller is the client behind a connection. The nil Caller is the broker
-// itself, to which no quota or access rule applies.
-type Caller struct {
-	Principal string // empty until authenticated
-	Tenant    string
-	Addr      string // remote host:port
-	Encrypted bool
-
-	quotas []*Quota
-}
-
-// NewCaller returns the caller of a new connection.
-func (c *Controller) NewCaller(tenant, addr string, encrypted bool) *Caller {
-	who := &Caller{Tenant: tenant, Addr: addr, Encrypted: encrypted}
-	own := newQuota(connectionScope, "", c.config.Connection)
-	shared := c.tenants.get(tenant, tenantScope, tenant, c.config.Tenants[tenant].or(c.config.Tenant))
-	for _, q := range []*Quota{own, shared} {
-		if q != nil {
-			who.quotas = append(who.quotas, q)
-		}
-	}
-	return who
-}
-
-func (c *Controller) quotasOf(who *Caller) []*Quota {
-	if who == nil {
-		return nil
-	}
-	return who.quotas
 }
 
 // Admit charges a request to the caller's quotas, or refuses it. bulk marks
@@ -118,7 +96,7 @@ func (c *Controller) TopicQuota(who *Caller, t *coord.Topic) *Quota {
 	if who == nil {
 		return nil
 	}
-	rates := Rates{t.Config.QuotaBytes, int(t.Config.QuotaRequests)}
+	rates := c.limits.Load().rates(wire.QuotaTopic, t.Name).or(Rates{t.Config.QuotaBytes, int(t.Config.QuotaRequests)})
 	return c.topics.get(t.ID, topicScope, t.Name, rates.or(c.config.Topic))
 }
 

@@ -13,14 +13,17 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/teralog/teralog/wire"
 )
 
 // Files names PEM files by path, or systemd credentials as credential:NAME.
 type Files struct {
 	Cert, Key   string
-	ClientCA    string // empty: clients need no certificate
-	PeerCA      string // empty: peers use plaintext
-	Credentials string // the directory of systemd's credentials
+	ClientCA    string      // empty: clients need no certificate
+	PeerCA      string      // empty: peers use plaintext
+	Credentials string      // the directory of systemd's credentials
+	Node        wire.NodeID // if not 0, Cert must be bound to it
 }
 
 // Available reports whether this process can reach the files. Only a process
@@ -86,6 +89,9 @@ func (f Files) read(now time.Time) (*bundle, error) {
 		return nil, fmt.Errorf("tls-cert %s with tls-key %s: %w", f.Cert, f.Key, err)
 	}
 	expires, err := checkChain(pair.Certificate, now)
+	if err == nil && f.Node != 0 {
+		err = CheckNode(pair.Leaf, f.Node)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("tls-cert %s: %w", f.Cert, err)
 	}

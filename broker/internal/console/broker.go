@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/pprof"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -92,8 +93,8 @@ func TextRoute(path, contentType string, write func(io.Writer) error) Route {
 	})
 }
 
-// topic returns the topic that the query names.
-func (b *Broker) topic(q *Query) (*coord.Topic, error) {
+// topic returns the topic that the query names, if the caller may perform op on it.
+func (b *Broker) topic(q *Query, op wire.Op) (*coord.Topic, error) {
 	name := q.Text("topic")
 	if name == "" {
 		q.fail("topic is required")
@@ -101,8 +102,16 @@ func (b *Broker) topic(q *Query) (*coord.Topic, error) {
 	if q.err != nil {
 		return nil, q.err
 	}
+	if err := q.Caller.Authorize(op, wire.ResourceTopic, name); err != nil {
+		return nil, err
+	}
 	if t := b.Data.Image().Topic(name); t != nil {
 		return t, nil
 	}
 	return nil, wire.Errorf(wire.CodeUnknownTopic, "there is no topic %q", name)
+}
+
+// visibleTopics returns the topics that the caller may describe.
+func (b *Broker) visibleTopics(q *Query) []*coord.Topic {
+	return slices.DeleteFunc(slices.Clone(b.Data.Image().Topics()), func(t *coord.Topic) bool { return !q.Caller.May(wire.OpDescribe, wire.ResourceTopic, t.Name) })
 }

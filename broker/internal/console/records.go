@@ -66,10 +66,11 @@ func (b *Broker) withTopic(q *Query, read func(*coord.Topic) error) error {
 	if b.searches.Add(1) > maxSearches {
 		return errSearches
 	}
-	t, err := b.topic(q)
+	t, err := b.topic(q, wire.OpRead)
 	if err != nil {
 		return err
 	}
+	b.Data.NoteAccess(q.Caller, wire.OpRead, t, 0)
 	return read(t)
 }
 

@@ -55,6 +55,9 @@ func writeError(w http.ResponseWriter, err error) {
 			w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(e.RetryAfter.Seconds()))))
 		}
 	}
+	if code == wire.CodeUnauthenticated {
+		w.Header().Set("WWW-Authenticate", `Basic realm="Teralog", charset="UTF-8"`)
+	}
 	writeJSON(w, statusOf(code), map[string]any{"error": map[string]string{"code": code.Error(), "message": message}})
 }
 
@@ -62,7 +65,11 @@ func statusOf(code wire.Code) int {
 	switch code {
 	case wire.CodeInvalidRequest:
 		return http.StatusBadRequest
-	case wire.CodeUnsupported:
+	case wire.CodeUnauthenticated:
+		return http.StatusUnauthorized
+	case wire.CodeQuota:
+		return http.StatusTooManyRequests
+	case wire.CodeUnsupported, wire.CodeDenied:
 		return http.StatusForbidden
 	case wire.CodeUnknownTopic, wire.CodeUnknownPartition, wire.CodeTopicRecreated, wire.CodeOutOfRange, wire.CodeUnknownGroup:
 		return http.StatusNotFound

@@ -36,7 +36,7 @@ func NewServer(log *slog.Logger) *Server {
 	s := &Server{log: log, mux: http.NewServeMux()}
 	s.mux.HandleFunc("/healthz", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "ok\n") })
 	s.mux.HandleFunc("/readyz", s.serveReadiness)
-	s.mux.HandleFunc("/{$}", serveStatic)
+	s.mux.HandleFunc("/{$}", s.serveIndex)
 	s.mux.HandleFunc("/console/{file}", serveStatic)
 	s.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if s.broker.Load() != nil {
@@ -66,10 +66,24 @@ func (s *Server) Attach(b *Broker) {
 	s.broker.Store(b)
 }
 
-func (s *Server) serveReadiness(w http.ResponseWriter, _ *http.Request) {
+// serveIndex makes a browser ask for the login before the page loads.
+func (s *Server) serveIndex(w http.ResponseWriter, r *http.Request) {
+	if b := s.broker.Load(); b != nil {
+		if _, err := b.Authorize(r, "/api/overview"); err != nil {
+			writeError(w, err)
+			return
+		}
+	}
+	serveStatic(w, r)
+}
+
+func (s *Server) serveReadiness(w http.ResponseWriter, r *http.Request) {
 	state, status := Readiness{Reasons: []string{Starting}}, http.StatusServiceUnavailable
 	if b := s.broker.Load(); b != nil {
 		state = b.Readiness()
+		if _, err := b.Authorize(r, "/api/overview"); err != nil {
+			state.Reasons = []string{} // probes need no login, but the reasons name files
+		}
 	}
 	if state.Ready {
 		status = http.StatusOK

@@ -130,7 +130,7 @@ func (l *listing[T]) of(all []T) Rows[T] {
 
 func (b *Broker) listTopics(q *Query) (any, error) {
 	var topics []*coord.Topic
-	for _, t := range b.Data.Image().Topics() {
+	for _, t := range b.visibleTopics(q) {
 		if strings.Contains(t.Name, q.Text("find")) {
 			topics = append(topics, t)
 		}
@@ -168,9 +168,9 @@ func (b *Broker) topicRow(t *wire.TopicDescription) Topic {
 }
 
 func (b *Broker) listPartitions(q *Query) (any, error) {
-	topics, settings := b.Data.Image().Topics(), []Setting(nil)
+	topics, settings := b.visibleTopics(q), []Setting(nil)
 	if q.Text("topic") != "" {
-		t, err := b.topic(q)
+		t, err := b.topic(q, wire.OpDescribe)
 		if err != nil {
 			return nil, err
 		}

@@ -127,9 +127,13 @@ func (f *Fetch) commit() {
 		}
 		total += bytes
 		s.quota.Charge(now, bytes, 1)
+		d.NoteAccess(f.Caller, wire.OpRead, s.topic, bytes)
 		if f.Timed && s.Appended > 0 {
 			d.delivery.of(s.topic).Record(time.Duration(now.Wall-s.Appended) * time.Millisecond)
 		}
+	}
+	if d.Tracer.Sample() {
+		f.exportTrace(total, now)
 	}
 	d.Admission.ChargeResponse(f.Caller, total)
 	d.shards[d.pickShard()].fetched.Add(total)

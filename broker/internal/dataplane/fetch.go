@@ -51,6 +51,7 @@ type Fetch struct {
 	plane        *Plane
 	began        time.Duration
 	deadline     time.Duration
+	resumed      time.Duration // arrival, or the end of the last wait for records
 	finished     bool
 	allowed      blocking // what the current goroutine may wait for
 	session      *Session // appends to Positions,
@@ -82,6 +83,9 @@ func (d *Plane) Fetch(f *Fetch) {
 // serve locates batches, then delivers them or waits for more.
 func (f *Fetch) serve() {
 	now := f.plane.Now()
+	if f.allowed == nonBlocking {
+		f.resumed = now.Mono
+	}
 	mayWait := len(f.Positions) > 0
 	if f.session != nil {
 		mayWait = f.session.collect(f)

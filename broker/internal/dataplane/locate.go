@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/teralog/teralog/broker/internal/admission"
@@ -87,7 +88,7 @@ func (f *Fetch) reject(i int, err error) {
 func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) error {
 	q, r := &f.Positions[i], &f.Results[i]
 	id := wire.PartitionID{Topic: q.Topic, Partition: q.Partition}
-	topic, err := f.plane.Resolve(image, id)
+	topic, err := f.plane.ResolveFor(f.Caller, wire.OpRead, image, id)
 	if err != nil {
 		return err
 	}
@@ -112,7 +113,7 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 		return nil
 	}
 	s := span{index: i, topic: topic, quota: f.plane.Admission.TopicQuota(f.Caller, topic)}
-	if err := s.quota.Check(now, true); err != nil {
+	if err := cmp.Or(f.plane.Admission.CheckPriority(f.Caller, topic, now), s.quota.Check(now, true)); err != nil {
 		return err
 	}
 	maxBytes := s.quota.LimitResponse(min(int64(q.MaxBytes), max(space, 1)))

@@ -20,7 +20,7 @@ func (d *Plane) listOffsets(who *admission.Caller, queries []wire.OffsetQuery, r
 	answer := func() {
 		for _, q := range queries[len(results):] {
 			r := wire.OffsetResult{Time: -1, Epoch: wire.NoEpoch}
-			err := d.findOffset(q, readCommitted, &r)
+			err := d.findOffset(who, q, readCommitted, &r)
 			if download, ok := err.(pendingRead); ok {
 				download.Notify(func() { d.listOffsets(who, queries, readCommitted, results, done) })
 				return
@@ -57,9 +57,9 @@ func (d *Plane) offsetsQueue(queries []wire.OffsetQuery) (queue *work.Queue) {
 	return queue
 }
 
-func (d *Plane) findOffset(q wire.OffsetQuery, readCommitted bool, r *wire.OffsetResult) error {
+func (d *Plane) findOffset(who *admission.Caller, q wire.OffsetQuery, readCommitted bool, r *wire.OffsetResult) error {
 	id := wire.PartitionID{Topic: q.Topic, Partition: q.Partition}
-	if _, err := d.Resolve(d.Image(), id); err != nil {
+	if _, err := d.ResolveFor(who, wire.OpDescribe, d.Image(), id); err != nil {
 		return err
 	}
 	v, _, err := d.Reader(id)
@@ -94,7 +94,7 @@ func (d *Plane) findOffset(q wire.OffsetQuery, readCommitted bool, r *wire.Offse
 
 // Trim deletes the records below before. done receives the new log start once it is durable.
 func (d *Plane) Trim(who *admission.Caller, id wire.PartitionID, before wire.Offset, done func(start wire.Offset, err error)) {
-	if _, err := d.Resolve(d.Image(), id); err != nil {
+	if _, err := d.ResolveFor(who, wire.OpDelete, d.Image(), id); err != nil {
 		done(-1, err)
 		return
 	}

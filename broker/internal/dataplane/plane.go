@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/trace"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -41,6 +42,9 @@ type Plane struct {
 	// Transactional may take over a request's writes to one partition if any of
 	// them is transactional. Calls for one Stream come in order.
 	Transactional func(request *Produce, p *repl.Partition, writes []repl.Write) (taken bool)
+	// Audit receives the reads and writes of topics with the setting audit.
+	Audit  func(*admission.Caller, wire.AuditRecord)
+	Tracer *trace.Exporter
 	// Remote serves offsets that are no longer on the local disk. It may be nil.
 	Remote Remote
 

@@ -63,8 +63,10 @@ type Produce struct {
 // An entry is one admitted batch.
 type entry struct {
 	request        *Produce
-	index          int  // in Batches and Results
-	unchecked      bool // its compressed records await validation
+	index          int // in Batches and Results
+	topic          *coord.Topic
+	trace          *writeTrace // nil unless sampled
+	unchecked      bool        // its compressed records await validation
 	partition      *repl.Partition
 	fence          routingFence
 	bytes, records int64                         // the batch may be freed before its ack
@@ -110,7 +112,10 @@ func (d *Plane) Produce(p *Produce) {
 func (p *Produce) admit(image *coord.Image, i int) error {
 	d, batch := p.plane, p.Batches[i]
 	id := wire.PartitionID{Topic: batch.Topic(), Partition: batch.Partition()}
-	topic, err := d.Resolve(image, id)
+	topic, err := d.ResolveFor(p.Caller, wire.OpWrite, image, id)
+	if err == nil && batch.Transactional() {
+		err = p.Caller.Authorize(wire.OpWrite, wire.ResourceTxnID, p.TxnID)
+	}
 	// Damage is reported first: a batch damaged in transit may name any topic.
 	if err := cmp.Or(p.verify(batch, topic), err); err != nil {
 		return err
@@ -127,7 +132,7 @@ func (p *Produce) admit(image *coord.Image, i int) error {
 		return err
 	}
 	quota := d.Admission.TopicQuota(p.Caller, topic)
-	if err := quota.Check(p.began, true); err != nil {
+	if err := cmp.Or(d.Admission.CheckPriority(p.Caller, topic, p.began), quota.Check(p.began, true)); err != nil {
 		return err
 	}
 	if err := d.Admission.CheckDisk(partition.Dir(), admission.Refuse); err != nil {
@@ -140,7 +145,7 @@ func (p *Produce) admit(image *coord.Image, i int) error {
 	e := p.addEntry()
 	e.fence = fence
 	e.index, e.partition, e.bytes, e.records = i, partition, int64(len(batch)), int64(batch.Count())
-	e.unchecked = p.validates(topic) && compressed(batch)
+	e.topic, e.unchecked = topic, p.validates(topic) && compressed(batch)
 	p.charged += e.bytes
 	return nil
 }
@@ -186,6 +191,7 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 		})
 		e.fence.applyTo(&p.writes[len(p.writes)-1])
 	}
+	p.startTrace()
 	p.pending.Store(int32(len(p.entries)) + 1)
 	for from, to := 0, 0; from < len(p.entries); from = to {
 		partition := p.entries[from].partition
@@ -234,6 +240,12 @@ func (e *entry) finish(at storage.Appended, err error) {
 		p.shard.bytes.Add(e.bytes)
 		p.shard.records.Add(e.records)
 	}
+	if !wire.CodeOf(err).Definite() { // stored, or possibly so
+		p.plane.NoteAccess(p.Caller, wire.OpWrite, e.topic, e.bytes)
+	}
+	if e.trace != nil {
+		e.exportTrace()
+	}
 	p.finishOne()
 }
 
@@ -246,7 +258,7 @@ func (p *Produce) finishOne() {
 
 func (p *Produce) complete(err error) {
 	for _, e := range p.entries {
-		e.partition = nil
+		e.partition, e.topic, e.trace = nil, nil, nil
 	}
 	clear(p.writes)
 	p.entries, p.writes = p.entries[:0], p.writes[:0]

@@ -31,7 +31,7 @@ func (d *Plane) Read(id wire.PartitionID, from wire.Offset, maxBytes int, use fu
 // FindOffset is to ListOffsets what Read is to Fetch.
 func (d *Plane) FindOffset(q wire.OffsetQuery) (wire.Offset, error) {
 	var r wire.OffsetResult
-	err := d.findOffset(q, false, &r)
+	err := d.findOffset(nil, q, false, &r)
 	if download, ok := err.(pendingRead); ok {
 		await(download)
 		return d.FindOffset(q)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -94,4 +95,16 @@ func (d *deliveryTimes) each(visit func(topic string, l *mem.Latency)) {
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		visit(name, byName[name])
 	}
+}
+
+// Load returns the greatest share in use of the request memory and the worker queues.
+func (d *Plane) Load() float64 {
+	share := func(q *work.Queue) float64 { return float64(q.Len()) / float64(q.Cap()) }
+	load := max(float64(d.Memory.Used())/float64(d.Memory.Max()), share(d.cpu), share(d.validators))
+	for _, dir := range d.Dirs {
+		if dir.Failed() == nil {
+			load = max(load, share(d.IO(dir)))
+		}
+	}
+	return load
 }

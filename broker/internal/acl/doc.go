@@ -1,0 +1,2 @@
+// Package acl validates, stores and evaluates access control lists.
+package acl

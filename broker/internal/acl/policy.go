@@ -1,0 +1,131 @@
+package acl
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// A Policy is an immutable index of ACLs. A decision allocates nothing, and
+// its cost does not depend on the number of rules for other resources.
+type Policy struct{ indexes map[scope]*index }
+
+type scope struct {
+	principal string
+	resource  wire.ResourceType
+}
+
+type index struct {
+	everything        []rule
+	literal, prefixed map[string][]rule
+	prefixLengths     []int
+}
+
+type rule struct {
+	*wire.ACL
+	network netip.Prefix // zero: every host
+}
+
+// A Request is an operation to decide.
+type Request struct {
+	Principal string
+	Host      netip.Addr
+	Op        wire.Op
+	Type      wire.ResourceType
+	Name      string
+}
+
+// A Decision names the deciding rule. Without one, the request is denied.
+type Decision struct{ Rule *wire.ACL }
+
+// Allowed reports whether the request may proceed.
+func (d Decision) Allowed() bool { return d.Rule != nil && !d.Rule.Deny }
+
+func (d Decision) String() string {
+	if d.Rule == nil {
+		return "no rule allows it"
+	}
+	return "rule: " + d.Rule.String()
+}
+
+// NewPolicy indexes canonical ACLs and keeps the slice.
+func NewPolicy(acls []wire.ACL) *Policy {
+	p := &Policy{map[scope]*index{}}
+	for i := range acls {
+		s := scope{acls[i].Principal, acls[i].Type}
+		if p.indexes[s] == nil {
+			p.indexes[s] = &index{literal: map[string][]rule{}, prefixed: map[string][]rule{}}
+		}
+		p.indexes[s].add(&acls[i])
+	}
+	return p
+}
+
+func (x *index) add(a *wire.ACL) {
+	r := rule{ACL: a}
+	if a.Host != wire.Wildcard {
+		r.network = parseHost(a.Host)
+	}
+	switch {
+	case a.Prefixed:
+		x.prefixed[a.Name] = append(x.prefixed[a.Name], r)
+		if !slices.Contains(x.prefixLengths, len(a.Name)) {
+			x.prefixLengths = append(x.prefixLengths, len(a.Name))
+		}
+	case a.Name == wire.Wildcard:
+		x.everything = append(x.everything, r)
+	default:
+		x.literal[a.Name] = append(x.literal[a.Name], r)
+	}
+}
+
+// Decide returns a matching denial if there is one, else a matching allowance.
+// Create on the cluster covers the topics that have no rule for it.
+func (p *Policy) Decide(q Request) Decision {
+	d := p.match(q)
+	if d.Rule == nil && q.Op == wire.OpCreate && q.Type == wire.ResourceTopic {
+		q.Type, q.Name = wire.ResourceCluster, ""
+		return p.match(q)
+	}
+	return d
+}
+
+func (p *Policy) match(q Request) (d Decision) {
+	for _, principal := range [...]string{q.Principal, wire.Wildcard} {
+		x := p.indexes[scope{principal, q.Type}]
+		if x == nil {
+			continue
+		}
+		d.apply(x.literal[q.Name], &q)
+		for _, n := range x.prefixLengths {
+			if n <= len(q.Name) {
+				d.apply(x.prefixed[q.Name[:n]], &q)
+			}
+		}
+		d.apply(x.everything, &q)
+	}
+	return d
+}
+
+func (d *Decision) apply(rules []rule, q *Request) {
+	for _, r := range rules {
+		if r.covers(q.Op) && (!r.network.IsValid() || r.network.Contains(q.Host)) && (d.Rule == nil || r.Deny && !d.Rule.Deny) {
+			d.Rule = r.ACL
+		}
+	}
+}
+
+func (r rule) covers(op wire.Op) bool {
+	switch {
+	case r.Op == op || r.Op == wire.OpAll:
+		return true
+	case op == wire.OpAlterConfigs: // also for denials: settings are a part of alter
+		return r.Op == wire.OpAlter
+	case r.Deny:
+		return false
+	case op == wire.OpDescribe:
+		return r.Op == wire.OpRead || r.Op == wire.OpWrite || r.Op == wire.OpDelete || r.Op == wire.OpAlter
+	}
+	return op == wire.OpDescribeConfigs && (r.Op == wire.OpAlterConfigs || r.Op == wire.OpAlter)
+}

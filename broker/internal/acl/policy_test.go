@@ -1,0 +1,80 @@
+package acl
+
+import (
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// bruteForce is the definition of a decision.
+func bruteForce(acls []wire.ACL, q Request) (allowed bool) {
+	implied := map[wire.Op][]wire.Op{
+		wire.OpDescribe:        {wire.OpRead, wire.OpWrite, wire.OpDelete, wire.OpAlter},
+		wire.OpDescribeConfigs: {wire.OpAlterConfigs, wire.OpAlter},
+	}
+	for _, a := range acls {
+		host := a.Host == "*" || a.Host == q.Host.String() || a.Host == "10.0.0.0/8" && q.Host.As4()[0] == 10
+		name := a.Name == "*" || a.Name == q.Name || a.Prefixed && strings.HasPrefix(q.Name, a.Name)
+		if !host || !name || a.Type != q.Type || a.Principal != "*" && a.Principal != q.Principal {
+			continue
+		}
+		op := a.Op == q.Op || a.Op == wire.OpAll || a.Op == wire.OpAlter && q.Op == wire.OpAlterConfigs
+		if a.Deny && op {
+			return false
+		}
+		allowed = allowed || !a.Deny && (op || slices.Contains(implied[q.Op], a.Op))
+	}
+	if !allowed && q.Op == wire.OpCreate && q.Type == wire.ResourceTopic {
+		return bruteForce(acls, Request{q.Principal, q.Host, q.Op, wire.ResourceCluster, ""})
+	}
+	return allowed
+}
+
+func TestPolicyMatchesBruteForce(t *testing.T) {
+	outcomes := map[bool]int{}
+	for seed := range uint64(500) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		pick := func(s ...string) string { return s[rng.IntN(len(s))] }
+		draw := func() wire.ACL {
+			return wire.ACL{
+				Principal: pick("al", "alice", "*"), Host: pick("", "", "10.0.0.1", "10.1.2.3/8"), Name: pick("", "*", "a", "ab", "abc", "b"),
+				Type: wire.ResourceType(2 + rng.IntN(3)), Op: wire.Op(2 + rng.IntN(11)), Prefixed: rng.IntN(3) == 0, Deny: rng.IntN(4) == 0,
+			}
+		}
+		var acls, stored []wire.ACL
+		for range rng.IntN(150) {
+			if a, err := Canonical(draw()); err == nil {
+				acls, stored = append(acls, a), append(stored, fromKey(Key(a)))
+			}
+		}
+		p := NewPolicy(stored)
+		for range 100 {
+			a := draw()
+			q := Request{a.Principal, netip.MustParseAddr(pick("10.0.0.1", "10.0.0.2", "192.0.2.1")), a.Op, a.Type, a.Name}
+			d := p.Decide(q)
+			if outcomes[d.Allowed()]++; d.Allowed() != bruteForce(acls, q) {
+				t.Fatalf("seed %d: %+v: %v", seed, q, d)
+			}
+		}
+	}
+	if min(outcomes[true], outcomes[false]) < 5000 {
+		t.Fatalf("one-sided outcomes: %v", outcomes)
+	}
+}
+
+func TestInvalidNames(t *testing.T) {
+	for _, name := range []string{"", "*", "a*", "..", "a/b", "a\x00", "оrders", strings.Repeat("a", 250)} {
+		if _, err := Canonical(wire.ACL{Principal: "a", Type: wire.ResourceTopic, Name: name, Prefixed: true, Op: wire.OpRead}); err == nil {
+			t.Errorf("prefix %q was accepted", name)
+		}
+	}
+	for _, name := range []string{"", "a*", "@broker", "аdmin", " a", "a\n"} {
+		if _, err := Canonical(wire.ACL{Principal: name, Type: wire.ResourceCluster, Op: wire.OpAlter}); err == nil {
+			t.Errorf("principal %q was accepted", name)
+		}
+	}
+}

@@ -1,0 +1,57 @@
+package admission
+
+import (
+	"net/netip"
+	"sync/atomic"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// A Caller is the client behind a connection. The nil Caller is the broker
+// itself, to which no quota or access rule applies.
+type Caller struct {
+	Principal string // empty on a broker without logins
+	Superuser bool
+	Tenant    string     // empty for calls without a connection, which only topic quotas limit
+	Addr      string     // remote host:port
+	Host      netip.Addr // of Addr, if that is an IP address
+	Encrypted bool
+	Guard     Guard // nil: everything is allowed
+
+	revoked    atomic.Bool
+	connection *Quota
+	quotas     atomic.Pointer[callerQuotas]
+}
+
+// A Guard makes access decisions.
+type Guard interface {
+	Allows(who *Caller, op wire.Op, t wire.ResourceType, name string) bool
+	// Deny records a denial and returns its error.
+	Deny(who *Caller, op wire.Op, t wire.ResourceType, name string) error
+}
+
+// NewCaller returns an unauthenticated caller for a new connection.
+func (c *Controller) NewCaller(tenant, addr string, encrypted bool) *Caller {
+	remote, _ := netip.ParseAddrPort(addr)
+	return &Caller{
+		Tenant: tenant, Addr: addr, Host: remote.Addr().Unmap().WithZone(""), Encrypted: encrypted,
+		connection: newQuota(connectionScope, "", c.config.Connection),
+	}
+}
+
+// May reports whether the caller may perform an operation. Use it to filter
+// listings, and Authorize for everything else.
+func (who *Caller) May(op wire.Op, t wire.ResourceType, name string) bool {
+	return who == nil || who.Guard == nil || !who.revoked.Load() && (who.Superuser || who.Guard.Allows(who, op, t, name))
+}
+
+// Authorize returns DENIED, and has that audited, unless the caller may perform an operation.
+func (who *Caller) Authorize(op wire.Op, t wire.ResourceType, name string) error {
+	if who.May(op, t, name) {
+		return nil
+	}
+	return who.Guard.Deny(who, op, t, name)
+}
+
+// Revoke denies everything from now on, also to requests in progress.
+func (who *Caller) Revoke() { who.revoked.Store(true) }

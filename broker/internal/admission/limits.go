@@ -1,0 +1,124 @@
+package admission
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// QuotaTable is the metadata table of the quotas set at run time.
+const QuotaTable = "quotas"
+
+type owner struct {
+	scope wire.QuotaScope
+	name  string
+}
+
+// QuotaKey returns the key of a quota in QuotaTable.
+func QuotaKey(scope wire.QuotaScope, name string) string { return string(scope) + "/" + name }
+
+// EncodeQuota returns the value of q in QuotaTable.
+func EncodeQuota(q wire.Quota) (value []byte) {
+	for _, n := range []int64{q.Bytes, q.Requests, q.Connections, q.Partitions} {
+		value = wire.Append64(value, n)
+	}
+	return value
+}
+
+// DecodeQuota reads an item of QuotaTable. The zero item sets no limit.
+func DecodeQuota(item coord.Item) wire.Quota {
+	scope, name, _ := strings.Cut(item.Key, "/")
+	r := wire.NewReader(item.Value)
+	return wire.Quota{Scope: wire.QuotaScope(scope), Name: name, Bytes: r.I64(), Requests: r.I64(), Connections: r.I64(), Partitions: r.I64()}
+}
+
+// limits is one version of QuotaTable.
+type limits struct {
+	version int64
+	quotas  map[owner]wire.Quota
+}
+
+func (l *limits) rates(scope wire.QuotaScope, name string) Rates {
+	q := l.quotas[owner{scope, name}]
+	return Rates{q.Bytes, int(q.Requests)}
+}
+
+// Update applies the quotas in image, also to open connections. Calls must not overlap.
+func (c *Controller) Update(image *coord.Image) {
+	version := image.TableVersion(QuotaTable)
+	if version == c.limits.Load().version {
+		return
+	}
+	l := &limits{version, map[owner]wire.Quota{}}
+	for item := range image.Items(QuotaTable, "") {
+		q := DecodeQuota(item)
+		l.quotas[owner{q.Scope, q.Name}] = q
+	}
+	c.limits.Store(l)
+}
+
+// callerQuotas caches a caller's quotas for one version of the limits.
+type callerQuotas struct {
+	limits *limits
+	all    []*Quota
+}
+
+func (c *Controller) quotasOf(who *Caller) []*Quota {
+	if who == nil || who.Tenant == "" {
+		return nil
+	}
+	l := c.limits.Load()
+	if cached := who.quotas.Load(); cached != nil && cached.limits == l {
+		return cached.all
+	}
+	tenant := l.rates(wire.QuotaTenant, who.Tenant).or(c.config.Tenants[who.Tenant]).or(c.config.Tenant)
+	all := slices.DeleteFunc([]*Quota{
+		who.connection,
+		c.users.get(who.Principal, userScope, who.Principal, l.rates(wire.QuotaUser, who.Principal)),
+		c.tenants.get(who.Tenant, tenantScope, who.Tenant, tenant),
+	}, func(q *Quota) bool { return q == nil })
+	who.quotas.Store(&callerQuotas{l, all})
+	return all
+}
+
+// connections counts the open connections of each tenant and user.
+type connections struct {
+	mu   sync.Mutex
+	open map[owner]int64
+}
+
+func (who *Caller) owners() [2]owner {
+	return [...]owner{{wire.QuotaTenant, who.Tenant}, {wire.QuotaUser, who.Principal}}
+}
+
+// Connect counts a connection until Disconnect, or refuses it. Superusers are
+// never refused, so that they can always correct a quota.
+func (c *Controller) Connect(who *Caller) error {
+	c.connections.mu.Lock()
+	defer c.connections.mu.Unlock()
+	for _, o := range who.owners() {
+		if limit := c.limits.Load().quotas[o].Connections; limit > 0 && c.connections.open[o] >= limit && !who.Superuser {
+			c.CountRefusal(wire.LimitConnections, who.Addr)
+			return overQuota(wire.NoLimit, time.Second, "%s %s may have %d connections to each broker", o.scope, o.name, limit)
+		}
+	}
+	for _, o := range who.owners() {
+		c.connections.open[o]++
+	}
+	return nil
+}
+
+// Disconnect undoes Connect.
+func (c *Controller) Disconnect(who *Caller) {
+	c.connections.mu.Lock()
+	defer c.connections.mu.Unlock()
+	for _, o := range who.owners() {
+		if c.connections.open[o]--; c.connections.open[o] == 0 {
+			delete(c.connections.open, o)
+		}
+	}
+}

@@ -1,0 +1,8 @@
+// Package audit keeps the cluster's audit trail.
+//
+// Every record first enters the metadata log: that of an administrative change
+// in the same entry as the change, others in batches (recorder.go). The leader
+// of the audit topic then chains the records by hash, appends them, and removes
+// them from the metadata (appender.go). Each record names its metadata entry,
+// so a new leader knows where to resume, and none is lost or repeated.
+package audit

@@ -1,0 +1,31 @@
+package dataplane
+
+import (
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// ResolveFor returns the topic of a partition on which the caller may perform op.
+// Internal topics are only for the broker itself.
+func (d *Plane) ResolveFor(who *admission.Caller, op wire.Op, image *coord.Image, id wire.PartitionID) (*coord.Topic, error) {
+	t, err := d.Resolve(image, id)
+	if err != nil {
+		return nil, err
+	}
+	if who != nil && t.Internal() {
+		return nil, wire.Errorf(wire.CodeDenied, "clients cannot access the internal topic %s", t.Name)
+	}
+	if err := who.Authorize(op, wire.ResourceTopic, t.Name); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// NoteAccess reports a client's read or write, if the topic asks for an audit of it.
+func (d *Plane) NoteAccess(who *admission.Caller, op wire.Op, t *coord.Topic, bytes int64) {
+	mode := t.Config.Audit
+	if who != nil && (op == wire.OpRead && mode&coord.AuditReads != 0 || op == wire.OpWrite && mode&coord.AuditWrites != 0) {
+		d.Audit(who, wire.AuditRecord{Action: op.String(), ResourceType: "topic", Resource: t.Name, Outcome: "ok", Bytes: bytes})
+	}
+}

@@ -1,0 +1,125 @@
+package security
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/access"
+	"github.com/teralog/teralog/broker/internal/acl"
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/audit"
+	"github.com/teralog/teralog/broker/internal/auth"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// Prepare authorizes a caller's metadata command and attaches its principal and
+// its audit record. done receives the command to submit.
+func (s *Service) Prepare(who *admission.Caller, cmd coord.Command, done func(coord.Command, error)) {
+	if !s.Trail.Enabled {
+		if s.Image().Level() >= coord.Level2 {
+			cmd = s.Trail.Wrap(who, cmd) // for the topic's partition quota
+		}
+		done(cmd, nil)
+		return
+	}
+	s.withCurrent(func(err error) { done(nil, err) }, func(image *coord.Image) {
+		cmd := keepOwner(who, cmd)
+		if err := access.Needs(image, audit.Principal(who), cmd).Check(who); err != nil {
+			done(nil, err)
+			return
+		}
+		done(s.Trail.Wrap(who, cmd, access.Describe(image, cmd)), nil)
+	})
+}
+
+// keepOwner makes the caller the owner of a new topic unless it names another,
+// and keeps a reset of all settings from dropping the owner.
+func keepOwner(who *admission.Caller, cmd coord.Command) coord.Command {
+	if who == nil || who.Principal == "" {
+		return cmd
+	}
+	owner := access.Owner(who.Principal)
+	switch c := cmd.(type) {
+	case coord.CreateTopic:
+		c.Settings = slices.DeleteFunc(slices.Clone(c.Settings), func(s wire.Setting) bool {
+			return coord.CanonicalSettings([]wire.Setting{s})[0] == wire.Setting{Key: owner.Key, Value: "none"}
+		})
+		if !slices.ContainsFunc(coord.CanonicalSettings(c.Settings), func(s wire.Setting) bool { return s.Key == owner.Key }) {
+			c.Settings = append(c.Settings, owner)
+		}
+		return c
+	case coord.AlterTopic:
+		if len(c.Unset) > 1 {
+			c.Unset = slices.DeleteFunc(slices.Clone(c.Unset), func(key string) bool { return key == owner.Key })
+		}
+		return c
+	}
+	return cmd
+}
+
+// Recheck is the controller's check of a command, against the metadata that the
+// command will change. The client's address is known only to the broker that
+// checked it first, so rules for specific hosts count in the client's favour.
+func Recheck(image *coord.Image, principal string, cmd coord.Command) error {
+	if principal != audit.Broker && principal != audit.Anonymous {
+		rules := slices.DeleteFunc(acl.Of(image, principal), func(a wire.ACL) bool { return a.Deny && a.Host != wire.Wildcard })
+		for i := range rules {
+			rules[i].Host = wire.Wildcard
+		}
+		who := &admission.Caller{Principal: principal, Superuser: auth.Lookup(image, principal).Superuser, Guard: guard{acl.NewPolicy(rules)}}
+		if err := access.Needs(image, principal, cmd).Check(who); err != nil {
+			return err
+		}
+	}
+	switch c := cmd.(type) {
+	case coord.CreateTopic:
+		if image.AnyTopic(c.Name) != nil {
+			break // a repeat, or TOPIC_EXISTS
+		}
+		owner := ""
+		for _, s := range coord.CanonicalSettings(c.Settings) {
+			if s.Key == "owner" {
+				owner = strings.TrimPrefix(s.Value, "user:")
+			}
+		}
+		return checkPartitions(image, c.Name, owner, int64(c.Partitions))
+	case coord.AddPartitions:
+		if t := image.TopicByID(c.ID); t != nil && int(c.Total) > len(t.Partitions) {
+			return checkPartitions(image, t.Name, t.Config.Owner, int64(c.Total))
+		}
+	}
+	return nil
+}
+
+// checkPartitions applies the partition quotas to a topic that is to have total partitions.
+func checkPartitions(image *coord.Image, name, owner string, total int64) error {
+	check := func(scope wire.QuotaScope, of string, counts func(owner string) bool) error {
+		item, _ := image.Get(admission.QuotaTable, admission.QuotaKey(scope, of))
+		limit, used := admission.DecodeQuota(item).Partitions, total
+		if limit == 0 {
+			return nil
+		}
+		for t := range image.AllTopics() {
+			if t.Name != name && counts(t.Config.Owner) {
+				used += int64(len(t.Partitions))
+			}
+		}
+		if used > limit {
+			return wire.Errorf(wire.CodePartitionQuota, "%s %s would have %d partitions; its quota is %d", scope, of, used, limit)
+		}
+		return nil
+	}
+	tenants := map[string]string{"": ""}
+	tenantOf := func(user string) string {
+		if _, ok := tenants[user]; !ok {
+			tenants[user] = cmp.Or(auth.Lookup(image, user).Tenant, admission.DefaultTenant)
+		}
+		return tenants[user]
+	}
+	return cmp.Or(
+		check(wire.QuotaTopic, name, func(string) bool { return false }),
+		check(wire.QuotaUser, owner, func(other string) bool { return other == owner }),
+		check(wire.QuotaTenant, tenantOf(owner), func(other string) bool { return tenantOf(other) == tenantOf(owner) }))
+}

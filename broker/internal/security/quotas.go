@@ -1,0 +1,76 @@
+package security
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// ListQuotas lists the quotas set at run time.
+func (s *Service) ListQuotas(_ *admission.Caller, _ *wire.ListQuotasRequest, reply func(wire.Message, error)) {
+	s.answer(reply, func(image *coord.Image) (wire.Message, error) {
+		resp := new(wire.ListQuotasResponse)
+		for item := range image.Items(admission.QuotaTable, "") {
+			resp.Quotas = append(resp.Quotas, admission.DecodeQuota(item))
+		}
+		return resp, nil
+	})
+}
+
+// SetQuota changes a quota, and deletes it if no limit remains.
+func (s *Service) SetQuota(who *admission.Caller, req *wire.SetQuotaRequest, reply func(wire.Message, error)) {
+	done := func(err error) { reply(&wire.SetQuotaResponse{}, retryConflict(err)) }
+	s.withCurrent(done, func(image *coord.Image) {
+		key := admission.QuotaKey(req.Quota.Scope, req.Quota.Name)
+		item, exists := image.Get(admission.QuotaTable, key)
+		q := merge(admission.DecodeQuota(item), req.Quota)
+		err := checkQuota(q)
+		if err == nil && !exists {
+			err = checkCapacity(image, admission.QuotaTable, 1)
+		}
+		if err != nil {
+			done(err)
+			return
+		}
+		op := coord.Op{Table: admission.QuotaTable, Key: key, Expect: cmp.Or(item.Version, coord.Absent), Value: admission.EncodeQuota(q), Delete: q == wire.Quota{Scope: q.Scope, Name: q.Name}}
+		s.Publish(s.Trail.Wrap(who, coord.Put{Request: req.Request, Ops: []coord.Op{op}}, wire.AuditRecord{
+			Action: "quota.set", ResourceType: string(q.Scope), Resource: q.Name,
+			Detail: fmt.Sprintf("bytes=%d requests=%d connections=%d partitions=%d", q.Bytes, q.Requests, q.Connections, q.Partitions),
+		}), done)
+	})
+}
+
+func merge(old, q wire.Quota) wire.Quota {
+	keep := func(limit *int64, old int64) {
+		if *limit == wire.KeepQuota {
+			*limit = old
+		}
+	}
+	keep(&q.Bytes, old.Bytes)
+	keep(&q.Requests, old.Requests)
+	keep(&q.Connections, old.Connections)
+	keep(&q.Partitions, old.Partitions)
+	return q
+}
+
+func checkQuota(q wire.Quota) error {
+	switch {
+	case min(q.Bytes, q.Requests, q.Connections, q.Partitions) < 0 || q.Bytes > 1<<50 || q.Requests > math.MaxInt32:
+		return invalid("quotas must not be negative, above 1PiB or above %d requests a second", math.MaxInt32)
+	case q.Scope == wire.QuotaTenant:
+		return checkTenant(q.Name)
+	case q.Scope == wire.QuotaUser:
+		return wire.CheckPrincipal(q.Name)
+	case q.Scope != wire.QuotaTopic:
+		return invalid("unknown quota scope %.40q; expected tenant, user or topic", q.Scope)
+	case !wire.ValidName(q.Name):
+		return wire.Errorf(wire.CodeInvalidName, "%.80q is not a topic name", q.Name)
+	case q.Connections > 0:
+		return invalid("connection quotas apply to tenants and users, not topics")
+	}
+	return nil
+}

@@ -1,0 +1,115 @@
+package security
+
+import (
+	"cmp"
+	"sync/atomic"
+
+	"github.com/teralog/teralog/broker/internal/acl"
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/audit"
+	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// A Service is one broker's guard and security administration. It is safe for
+// concurrent use and never blocks; neither may the functions in its fields.
+type Service struct {
+	Enforced bool // the broker requires logins
+	Trail    *audit.Trail
+	Image    func() *coord.Image
+	Barrier  func(done func(error))
+	// Publish submits a command and waits until the live brokers have applied it.
+	Publish func(cmd coord.Command, done func(error))
+
+	policy  atomic.Pointer[acl.Policy]
+	version int64 // of the policy's table
+	denials atomic.Int64
+}
+
+// Update indexes the ACLs of image. Call it before the first request, and never concurrently.
+func (s *Service) Update(image *coord.Image) {
+	if version := image.TableVersion(acl.Table); version != s.version || s.policy.Load() == nil {
+		s.version = version
+		s.policy.Store(acl.NewPolicy(acl.All(image)))
+	}
+}
+
+// A guard decides by one policy and records nothing.
+type guard struct{ *acl.Policy }
+
+func (g guard) decide(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) acl.Decision {
+	return g.Decide(acl.Request{Principal: who.Principal, Host: who.Host, Op: op, Type: t, Name: name})
+}
+
+func (g guard) Allows(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) bool {
+	return g.decide(who, op, t, name).Allowed()
+}
+
+func (guard) Deny(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) error {
+	return wire.Errorf(wire.CodeDenied, "user %s lacks the %v permission on %s", who.Principal, op, t.Describe(name))
+}
+
+// Allows implements admission.Guard.
+func (s *Service) Allows(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) bool {
+	return guard{s.policy.Load()}.Allows(who, op, t, name)
+}
+
+// Deny implements admission.Guard.
+func (s *Service) Deny(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) error {
+	g, reason := guard{s.policy.Load()}, "the login was revoked"
+	if d := g.decide(who, op, t, name); !d.Allowed() {
+		reason = d.String()
+	}
+	s.denials.Add(1)
+	s.Trail.Observe(who, wire.AuditRecord{Action: op.String(), ResourceType: t.String(), Resource: name, Outcome: "denied", Detail: reason})
+	return g.Deny(who, op, t, name)
+}
+
+// Record audits a change outside the metadata. Make the change only if done receives nil.
+func (s *Service) Record(who *admission.Caller, action string, t wire.ResourceType, name, detail string, done func(error)) {
+	s.Trail.RecordIntent(who, wire.AuditRecord{Action: action, ResourceType: t.String(), Resource: name, Detail: detail}, done)
+}
+
+// WriteMetrics writes the number of denials.
+func (s *Service) WriteMetrics(w *metrics.Writer) {
+	w.Counter("teralog_access_denied_total", "Operations denied by ACLs.", float64(s.denials.Load()))
+}
+
+// withCurrent calls f with current metadata, or fail.
+func (s *Service) withCurrent(fail func(error), f func(*coord.Image)) {
+	s.Barrier(func(err error) {
+		image := s.Image()
+		if err = cmp.Or(err, image.Require(coord.Level2, "access control")); err != nil {
+			fail(err)
+			return
+		}
+		f(image)
+	})
+}
+
+// answer replies with what f makes of current metadata.
+func (s *Service) answer(reply func(wire.Message, error), f func(*coord.Image) (wire.Message, error)) {
+	s.withCurrent(func(err error) { reply(nil, err) }, func(image *coord.Image) { reply(f(image)) })
+}
+
+// maxItems bounds each of the users, ACLs and quotas, so that a listing fits one response.
+const maxItems = 50_000
+
+func checkCapacity(image *coord.Image, table string, adding int) error {
+	n := adding
+	for range image.Items(table, "") {
+		n++
+	}
+	if adding > 0 && n > maxItems {
+		return wire.Errorf(wire.CodeTooLarge, "a cluster holds at most %d %s", maxItems, table)
+	}
+	return nil
+}
+
+func invalid(format string, args ...any) error {
+	return wire.Errorf(wire.CodeInvalidRequest, format, args...)
+}
+
+// errRace makes the client repeat a read-modify-write that lost against another.
+var errRace = wire.Errorf(wire.CodeBusy, "another request changed the same entry")

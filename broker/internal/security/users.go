@@ -1,0 +1,98 @@
+package security
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/auth"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// ListUsers lists the users, without their verifiers.
+func (s *Service) ListUsers(_ *admission.Caller, _ *wire.ListUsersRequest, reply func(wire.Message, error)) {
+	s.answer(reply, func(image *coord.Image) (wire.Message, error) {
+		resp := new(wire.ListUsersResponse)
+		for item := range image.Items(auth.UserTable, "") {
+			u := auth.Lookup(image, item.Key)
+			resp.Users = append(resp.Users, wire.User{Name: item.Key, Tenant: u.Tenant, Superuser: u.Superuser, HasPassword: len(u.Verifiers) > 0})
+		}
+		return resp, nil
+	})
+}
+
+// AlterUser creates, changes or deletes a user.
+func (s *Service) AlterUser(who *admission.Caller, req *wire.AlterUserRequest, reply func(wire.Message, error)) {
+	done := func(err error) { reply(&wire.AlterUserResponse{}, err) }
+	s.withCurrent(done, func(image *coord.Image) {
+		if err := checkUserRequest(image, req); err != nil {
+			done(err)
+			return
+		}
+		s.Publish(s.UserCommand(who, image, req), func(err error) {
+			switch name := req.User.Name; {
+			case !errors.Is(err, wire.CodeConflict):
+			case req.Action == wire.UserCreate:
+				err = wire.Errorf(wire.CodeUserExists, "user %s already exists", name)
+			case auth.Lookup(image, name).Version == 0:
+				err = wire.Errorf(wire.CodeUnknownUser, "there is no user %s", name)
+			default:
+				err = errRace
+			}
+			done(err)
+		})
+	})
+}
+
+func checkTenant(name string) error {
+	if !wire.ValidName(name) || len(name) > 64 {
+		return wire.Errorf(wire.CodeInvalidName, "%.80q is not a tenant name: use up to 64 of A-Z a-z 0-9 . _ -", name)
+	}
+	return nil
+}
+
+func checkUserRequest(image *coord.Image, req *wire.AlterUserRequest) error {
+	u := req.User
+	switch err := cmp.Or(wire.CheckPrincipal(u.Name), checkTenant(cmp.Or(u.Tenant, admission.DefaultTenant))); {
+	case err != nil:
+		return err
+	case req.Action > wire.UserDelete:
+		return invalid("unknown action %d", req.Action)
+	case len(req.Verifiers) > 2 || slices.ContainsFunc(req.Verifiers, func(v wire.Verifier) bool { return !v.Valid() }):
+		return invalid("expected at most two SCRAM verifiers, with %d to %d iterations and a salt of at least %d bytes", wire.MinIterations, wire.MaxIterations, wire.SaltBytes)
+	case u.Name == auth.Admin && (req.Action == wire.UserDelete || req.Action == wire.UserAlter && !u.Superuser):
+		return invalid("the superuser %s cannot be deleted or demoted; change its password instead", auth.Admin)
+	case req.Action == wire.UserCreate:
+		return checkCapacity(image, auth.UserTable, 1)
+	}
+	return nil
+}
+
+// UserCommand returns the command for a valid request. It fails with CONFLICT
+// if the user is not as in image. That is left to the controller, which also
+// recognizes a repeat of a request that succeeded.
+func (s *Service) UserCommand(who *admission.Caller, image *coord.Image, req *wire.AlterUserRequest) coord.Command {
+	u := auth.Lookup(image, req.User.Name)
+	op := coord.Op{Table: auth.UserTable, Key: req.User.Name, Expect: cmp.Or(u.Version, math.MaxInt64)}
+	r := wire.AuditRecord{ResourceType: "user", Resource: op.Key}
+	attributes := fmt.Sprintf("tenant=%s superuser=%t", req.User.Tenant, req.User.Superuser)
+	switch req.Action {
+	case wire.UserCreate:
+		u = auth.User{Tenant: req.User.Tenant, Superuser: req.User.Superuser, Verifiers: req.Verifiers}
+		op.Expect, r.Action, r.Detail = coord.Absent, "user.create", attributes
+	case wire.UserSetPassword:
+		u.Verifiers, r.Action = req.Verifiers, "user.passwd"
+	case wire.UserAlter:
+		u.Tenant, u.Superuser, r.Action, r.Detail = req.User.Tenant, req.User.Superuser, "user.alter", attributes
+	case wire.UserDelete:
+		op.Delete, r.Action = true, "user.delete"
+	}
+	if !op.Delete {
+		op.Value = u.Encode()
+	}
+	return s.Trail.Wrap(who, coord.Put{Request: req.Request, Ops: []coord.Op{op}}, r)
+}

@@ -1,0 +1,5 @@
+// Package trace exports sampled request spans by OTLP/HTTP with JSON encoding.
+//
+// Requests only put spans in a bounded queue. If the collector is slow or down,
+// spans are dropped and counted.
+package trace

@@ -1,0 +1,159 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"strings"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+// User is the command `teralog user`.
+func User(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	return dispatch(ctx, "user", []subcommand{
+		{"create|add", "create a user", userCreate},
+		{"ls|list", "list the users", userLs},
+		{"passwd", "replace a user's password", userPasswd},
+		{"alter", "change a user's tenant or superuser status", userAlter},
+		{"delete|rm", "delete a user and end its connections", userDelete},
+	}, args, in, out, notes)
+}
+
+// principalName accepts Kafka's spelling too.
+func principalName(s string) string { return strings.TrimPrefix(strings.TrimSpace(s), "User:") }
+
+func (f *flags) passwordFlag() *string {
+	return f.String("password-file", "", "file with the new password on one line; - is standard input")
+}
+
+func readNewPassword(path string, in io.Reader) (password string, err error) {
+	switch path {
+	case "":
+		err = errors.New("--password-file is required; passwords are never taken from the command line")
+	case "-":
+		var text []byte
+		if text, err = io.ReadAll(io.LimitReader(in, 64<<10)); err == nil {
+			password, err = wire.ParsePasswordFile(text)
+		}
+	default:
+		password, err = client.ReadPasswordFile(path)
+	}
+	if err != nil {
+		return "", usageError("%w", err)
+	}
+	return password, nil
+}
+
+func (f *flags) userFlags() *wire.User {
+	u := new(wire.User)
+	f.StringVar(&u.Tenant, "tenant", "", "tenant whose quota the user shares; empty: that of the listener")
+	f.BoolVar(&u.Superuser, "superuser", false, "exempt the user from ACLs")
+	return u
+}
+
+func (f *flags) reportUser(err error, name, result string) error {
+	if err != nil {
+		return err
+	}
+	return f.report(map[string]any{"user": name, "result": result}, "%s user %s", result, name)
+}
+
+func userCreate(ctx context.Context, args []string, in io.Reader, out, _ io.Writer) error {
+	f := newFlags(`Usage: teralog user create NAME --password-file FILE [flags]
+
+A new user can do nothing until an ACL allows it.
+
+  teralog user create billing --password-file billing.password --tenant shop
+`, out)
+	file, u := f.passwordFlag(), f.userFlags()
+	noPassword := f.Bool("no-password", false, "the user logs in by client certificate only")
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
+		password := ""
+		if !*noPassword {
+			password, err = readNewPassword(*file, in)
+		} else if *file != "" {
+			err = usageError("--no-password and --password-file exclude each other")
+		}
+		if err != nil {
+			return err
+		}
+		u.Name = principalName(args[0])
+		return f.reportUser(c.CreateUser(ctx, *u, password), u.Name, "created")
+	})
+}
+
+func userPasswd(ctx context.Context, args []string, in io.Reader, out, _ io.Writer) error {
+	f := newFlags(`Usage: teralog user passwd NAME --password-file FILE [flags]
+
+Connections that logged in with the old password are closed.
+
+  teralog user passwd billing --password-file new.password
+`, out)
+	file := f.passwordFlag()
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		password, err := readNewPassword(*file, in)
+		if err != nil {
+			return err
+		}
+		name := principalName(args[0])
+		return f.reportUser(c.SetPassword(ctx, name, password), name, "updated")
+	})
+}
+
+func userAlter(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags("Usage: teralog user alter NAME [flags]\n\n  teralog user alter billing --tenant finance --superuser=false\n", out)
+	u := f.userFlags()
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		if !f.isSet("tenant") && !f.isSet("superuser") {
+			return usageError("give --tenant or --superuser")
+		}
+		users, err := c.ListUsers(ctx)
+		if err != nil {
+			return err
+		}
+		u.Name = principalName(args[0])
+		for _, old := range users {
+			if old.Name == u.Name && !f.isSet("tenant") {
+				u.Tenant = old.Tenant
+			}
+			if old.Name == u.Name && !f.isSet("superuser") {
+				u.Superuser = old.Superuser
+			}
+		}
+		return f.reportUser(c.AlterUser(ctx, *u), u.Name, "updated")
+	})
+}
+
+func userDelete(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags(`Usage: teralog user delete NAME [flags]
+
+The user's ACLs remain, and apply to any later user or certificate of that name.
+
+  teralog user delete billing
+  teralog acl delete --principal billing --yes
+`, out)
+	f.Bool("yes", false, "accepted for scripts; this command never asks")
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		name := principalName(args[0])
+		return f.reportUser(c.DeleteUser(ctx, name), name, "deleted")
+	})
+}
+
+func userLs(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags("Usage: teralog user ls [flags]\n\n  teralog user ls -o json\n", out)
+	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
+		users, err := c.ListUsers(ctx)
+		if err != nil {
+			return err
+		}
+		rows, t := []any{}, newTable("USER", "TENANT", "SUPERUSER", "PASSWORD")
+		for _, u := range users {
+			rows = append(rows, map[string]any{"name": u.Name, "tenant": u.Tenant, "superuser": u.Superuser, "has_password": u.HasPassword})
+			t.row(u.Name, cmp.Or(u.Tenant, "-"), u.Superuser, u.HasPassword)
+		}
+		return f.print(rows, t)
+	})
+}

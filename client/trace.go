@@ -1,0 +1,85 @@
+package client
+
+import (
+	"context"
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// A Tracer carries W3C trace context from producers to handlers, in the record
+// headers traceparent and tracestate. It must be safe for concurrent use.
+type Tracer interface {
+	// Inject returns the trace context for records produced under ctx. The zero
+	// value adds no headers. Records that have a traceparent keep it.
+	Inject(ctx context.Context) TraceContext
+	// StartHandler is called before each attempt of a Handler, with the record's
+	// trace context. It returns the handler's context and receives its outcome.
+	StartHandler(ctx context.Context, parent TraceContext, d Delivery) (_ context.Context, end func(error))
+}
+
+// A TraceContext holds the values of the headers traceparent and tracestate.
+type TraceContext struct{ Parent, State string }
+
+const (
+	traceParentHeader = "traceparent"
+	traceStateHeader  = "tracestate"
+)
+
+// TraceContextOf returns the trace context in a record's headers, for callers of Poll.
+func TraceContextOf(headers []wire.Header) (t TraceContext) {
+	for _, h := range headers {
+		switch string(h.Key) {
+		case traceParentHeader:
+			t.Parent = string(h.Value)
+		case traceStateHeader:
+			t.State = string(h.Value)
+		}
+	}
+	return t
+}
+
+// traceHeaders returns the headers to add to records produced under ctx.
+func (c *Client) traceHeaders(ctx context.Context) (headers []wire.Header) {
+	if c.o.Tracer == nil {
+		return nil
+	}
+	if t := c.o.Tracer.Inject(ctx); t.Parent != "" {
+		headers = append(headers, wire.Header{Key: []byte(traceParentHeader), Value: []byte(t.Parent)})
+		if t.State != "" {
+			headers = append(headers, wire.Header{Key: []byte(traceStateHeader), Value: []byte(t.State)})
+		}
+	}
+	return headers
+}
+
+// withTrace adds trace headers without changing the caller's slice.
+func withTrace(headers, trace []wire.Header) []wire.Header {
+	if trace == nil || TraceContextOf(headers).Parent != "" {
+		return headers
+	}
+	return append(slices.Clip(headers), trace...)
+}
+
+// tracedRecords returns rs, or a copy with trace headers.
+func (c *Client) tracedRecords(ctx context.Context, rs []Record) []Record {
+	if trace := c.traceHeaders(ctx); trace != nil {
+		rs = slices.Clone(rs)
+		for i := range rs {
+			rs[i].Headers = withTrace(rs[i].Headers, trace)
+		}
+	}
+	return rs
+}
+
+func (c *Client) tracedHandler(h Handler) Handler {
+	if c.o.Tracer == nil {
+		return h
+	}
+	return func(ctx context.Context, d Delivery) (err error) {
+		ctx, end := c.o.Tracer.StartHandler(ctx, TraceContextOf(d.Headers), d)
+		err = errHandlerExited // stays if h panics
+		defer func() { end(err) }()
+		return h(ctx, d)
+	}
+}

@@ -1,0 +1,165 @@
+package wire
+
+// AuthenticateRequest carries one SASL message. After an error the connection
+// is closed. UNSUPPORTED means that the broker has no logins.
+type AuthenticateRequest struct {
+	Mechanism Mechanism
+	Message   string
+}
+
+// AuthenticateResponse carries the broker's SASL message.
+type AuthenticateResponse struct {
+	Message string
+}
+
+// A User is a principal known to the cluster.
+type User struct {
+	Name        string
+	Tenant      string // empty: that of the listener
+	Superuser   bool   // bypasses ACLs
+	HasPassword bool   // only in listings
+}
+
+// A UserAction says what an AlterUserRequest does.
+type UserAction uint8
+
+// The actions on a user.
+const (
+	UserCreate UserAction = iota
+	UserSetPassword
+	UserAlter // sets Tenant and Superuser
+	UserDelete
+)
+
+// AlterUserRequest changes one user.
+type AlterUserRequest struct {
+	Request   UUID // a repeat with the same id is answered like the first
+	Action    UserAction
+	User      User
+	Verifiers []Verifier // empty: the user logs in by certificate only
+}
+
+// AlterUserResponse confirms the change.
+type AlterUserResponse struct{}
+
+// ListUsersRequest asks for all users.
+type ListUsersRequest struct{}
+
+// ListUsersResponse lists the users by name.
+type ListUsersResponse struct {
+	Users []User
+}
+
+// AlterACLsRequest adds and removes ACLs. Adding one that exists, or removing
+// one that does not, is not an error.
+type AlterACLsRequest struct {
+	Add    []ACL
+	Remove []ACL
+}
+
+// AlterACLsResponse confirms the change.
+type AlterACLsResponse struct{}
+
+// ListACLsRequest asks for all ACLs.
+type ListACLsRequest struct{}
+
+// ListACLsResponse lists the ACLs by principal.
+type ListACLsResponse struct {
+	ACLs []ACL
+}
+
+// CheckACLRequest asks how an operation would be decided.
+type CheckACLRequest struct {
+	Principal string
+	Host      string // an IP address; empty: rules for specific hosts do not apply
+	Type      ResourceType
+	Name      string
+	Op        Op
+}
+
+// CheckACLResponse is the decision.
+type CheckACLResponse struct {
+	Allowed  bool
+	Reason   string // the deciding rule, or why none is needed
+	Enforced bool   // the responding broker requires logins
+}
+
+// A QuotaScope says what a quota applies to.
+type QuotaScope string
+
+// The quota scopes.
+const (
+	QuotaTenant QuotaScope = "tenant"
+	QuotaUser   QuotaScope = "user"
+	QuotaTopic  QuotaScope = "topic"
+)
+
+// KeepQuota leaves one limit as it is in a SetQuotaRequest.
+const KeepQuota = -1
+
+// A Quota limits a tenant, a user or a topic. Zero fields are not set.
+type Quota struct {
+	Scope       QuotaScope
+	Name        string
+	Bytes       int64 // produced and fetched per second and broker
+	Requests    int64 // per second and broker
+	Connections int64 // per broker; not for topics
+	Partitions  int64 // in the cluster
+}
+
+// SetQuotaRequest changes a quota.
+type SetQuotaRequest struct {
+	Request UUID
+	Quota   Quota
+}
+
+// SetQuotaResponse confirms the change.
+type SetQuotaResponse struct{}
+
+// ListQuotasRequest asks for all quotas set at run time.
+type ListQuotasRequest struct{}
+
+// ListQuotasResponse lists the quotas by scope and name.
+type ListQuotasResponse struct {
+	Quotas []Quota
+}
+
+// ReadAuditRequest asks for a page of the audit trail. On the peer listener it
+// instead makes the broker commit the records that it is aggregating.
+type ReadAuditRequest struct {
+	From  Offset // the previous response's Next; -1 at first, which waits for recent records
+	Since int64  // with From -1: records older than this Unix millisecond may be skipped
+}
+
+// ReadAuditResponse is a page of the audit trail.
+type ReadAuditResponse struct {
+	Lines   []byte // sealed AuditRecords, each ended by a newline
+	Next    Offset
+	End     Offset
+	Enabled bool // the responding broker writes audit records
+}
+
+// An EventCursor is the last event seen of one broker.
+type EventCursor struct {
+	Node NodeID
+	Seq  uint64
+}
+
+// EventsRequest asks for the events of all live brokers after the given
+// cursors. On the peer listener it asks for that broker's alone.
+type EventsRequest struct {
+	After []EventCursor
+}
+
+// EventsResponse has an entry for each broker asked.
+type EventsResponse struct {
+	Nodes []NodeEvents
+}
+
+// NodeEvents are consecutive events of one broker.
+type NodeEvents struct {
+	Node  NodeID
+	Code  Code   // why the broker did not respond
+	Lost  uint64 // events missed before Lines
+	Lines []byte // JSON, each ended by a newline
+}
