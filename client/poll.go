@@ -168,7 +168,7 @@ func (r *reading) take(x *Consumer) (done bool, err error) {
 		if err := r.batch.Verify(); err != nil {
 			return false, err
 		}
-		if r.hidden {
+		if r.hidden || r.batch.Count() == 0 {
 			return true, nil
 		}
 		if err := r.decoder.Open(r.batch); err != nil {

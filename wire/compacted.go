@@ -7,8 +7,8 @@ import (
 )
 
 // Compaction leaves no gaps between batches: an empty batch stands for those it
-// removed whole. Such a batch has no times and no producer, so every client
-// accepts it. Where a replica still needs the producer's sequence numbers, they
+// removed whole. Such a batch has no times and no producer, so it is valid
+// in every version. Where a replica still needs the producer's sequence numbers, they
 // are kept in the two unused time fields, which are otherwise -1:
 //
 //	baseTime | producer id i64 |    maxTime | baseSequence i32 | epoch i16 | -1 i16 |
@@ -64,6 +64,9 @@ func (b Batch) ClipEmpty(from, to Offset) Batch {
 	p.Stamp(from, b.LeaderEpoch(), b.AppendTime(), false)
 	return p
 }
+
+// MarkControl sets the control bit of the empty batch b, so that readers skip it unread.
+func (b Batch) MarkControl() { b.setRecords(0, 0, attrControl) }
 
 // AppendCompacted appends b with only the records whose entry in keep is true, at
 // least one. d has just read all records of b without error. The result is not

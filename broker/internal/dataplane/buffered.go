@@ -97,6 +97,9 @@ func (f *Fetch) decompress() {
 		case err != nil && err != errMemory:
 			f.reject(s.index, err)
 		case plain.Buf != nil:
+			if f.Legacy {
+				hideEmpty(plain.B)
+			}
 			r.Bytes, r.Next = uint32(len(plain.B)), next
 			f.files = append(f.files, plain.file())
 			space -= int64(r.Bytes)

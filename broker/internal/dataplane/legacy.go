@@ -3,13 +3,13 @@ package dataplane
 import "github.com/teralog/teralog/wire"
 
 // convertForLegacy decompresses a response if it holds a batch in one of the
-// codecs that only Kafka producers write.
+// codecs that only Kafka producers write, or an empty one.
 func (f *Fetch) convertForLegacy() {
 	f.Legacy = false
 	window := Buffers.Get(4 << 10)
 	for i := range f.spans {
-		if f.spans[i].hasKafkaCodec(window.B) {
-			f.Form = Plain
+		if f.spans[i].needsConversion(window.B) {
+			f.Form, f.Legacy = Plain, true
 			break
 		}
 	}
@@ -17,9 +17,9 @@ func (f *Fetch) convertForLegacy() {
 	f.convert()
 }
 
-// hasKafkaCodec walks the batch headers of s, reading them through window. It
+// needsConversion walks the batch headers of s, reading them through window. It
 // returns true for unreadable bytes too, whose error decompress then reports.
-func (s *span) hasKafkaCodec(window []byte) bool {
+func (s *span) needsConversion(window []byte) bool {
 	var rest []byte
 	for at := int64(0); at < s.Len; {
 		if len(rest) < wire.HeaderSize {
@@ -27,10 +27,20 @@ func (s *span) hasKafkaCodec(window []byte) bool {
 			rest = window[:n]
 		}
 		header := wire.Batch(rest)
-		if len(header) < wire.HeaderSize || header.Len() < wire.HeaderSize || !header.Codec().Known() {
+		if len(header) < wire.HeaderSize || header.Len() < wire.HeaderSize || !header.Codec().Known() || header.Count() == 0 {
 			return true
 		}
 		at, rest = at+int64(header.Len()), rest[min(header.Len(), len(rest)):]
 	}
 	return false
+}
+
+// hideEmpty marks the empty batches that compaction leaves as control batches.
+// Version 0 clients skip those, but can loop for ever on an empty data batch.
+func hideEmpty(batches []byte) {
+	for b, err := range wire.Batches(batches) {
+		if err == nil && b.Count() == 0 {
+			b.MarkControl()
+		}
+	}
 }

@@ -74,7 +74,8 @@ func restoredSettings(stored, given []wire.Setting) ([]wire.Setting, error) {
 		return nil, wire.Errorf(wire.CodeInvalidSetting, "a restored topic keeps tier=on")
 	}
 	stored = slices.DeleteFunc(stored, func(s wire.Setting) bool {
-		return s.Key == "min.insync.replicas" || s.Key == "pool" || slices.ContainsFunc(given, func(g wire.Setting) bool { return g.Key == s.Key })
+		return s.Key == "min.insync.replicas" || s.Key == "pool" || s.Key == "mirror.role" ||
+			slices.ContainsFunc(given, func(g wire.Setting) bool { return g.Key == s.Key })
 	})
 	return append(stored, given...), nil
 }
