@@ -44,6 +44,7 @@ var commands = []command{
 	{"partition", "inspect and move partitions, and change their leaders", cli.Partition},
 	{"txn", "list, describe and abort transactions", cli.Txn},
 	{"delay", "list and cancel delayed records", cli.Delay},
+	{"mirror", "copy topics from another cluster, and promote the copies", cli.Mirror},
 	{"user", "create, list and delete users", cli.User},
 	{"acl", "allow, deny and check access", cli.ACL},
 	{"quota", "limit tenants, users and topics", cli.Quota},

@@ -36,6 +36,7 @@ func serviceTable() []func(*Broker) (service, error) {
 		(*Broker).txnService,
 		(*Broker).delayService,
 		(*Broker).adminService,
+		(*Broker).mirrorService,
 		(*Broker).metricsService,
 		(*Broker).clusterStatusService,
 		(*Broker).consoleService,

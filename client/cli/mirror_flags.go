@@ -98,7 +98,11 @@ func (m *mirrorFlags) access() (a wire.MirrorAccess, err error) {
 	}
 	t := m.sourceTLS
 	a = wire.MirrorAccess{User: m.user, TLS: t != client.TLSFiles{}, ServerName: t.ServerName, CA: read(t.CA), Cert: read(t.Cert), Key: read(t.Key)}
-	if a.Password, _, _ = strings.Cut(read(m.passwordFile), "\n"); m.passwordFile == "" && a.User != "" {
+	if text := read(m.passwordFile); text != "" && err == nil {
+		if a.Password, err = wire.ParsePasswordFile([]byte(text)); err != nil {
+			err = usageError("%s: %w", m.passwordFile, err)
+		}
+	} else if a.User != "" {
 		a.Password = os.Getenv("TERALOG_CLIENT_SOURCE_PASSWORD")
 	}
 	if err == nil && (a.User == "") != (a.Password == "") {

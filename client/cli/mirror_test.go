@@ -1,9 +1,16 @@
 package cli
 
 import (
+	"bufio"
+	"crypto/x509"
+	"io"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/sim/testca"
 )
 
 func init() { commands["mirror"] = Mirror }
@@ -36,4 +43,36 @@ func TestMirror(t *testing.T) {
 	s.run("produce orders", "three\n")
 	s.run("mirror delete dr --yes", "")
 	shows("mirror ls -o json", "[]")
+}
+
+func TestMirrorWithTLSAndLogin(t *testing.T) {
+	dir, ca := t.TempDir(), testca.New(t)
+	cert, key := ca.Issue(x509.Certificate{DNSNames: []string{"localhost"}}).Write(dir, "broker")
+	roots, password := testca.Write(t, dir, "ca.crt", ca.PEM(), 0o600), testca.Write(t, dir, "password", []byte("correct horse\r\n"), 0o600)
+	out, ready := io.Pipe()
+	ended := make(chan struct{})
+	t.Cleanup(func() { <-ended })
+	go func() {
+		defer close(ended)
+		ready.CloseWithError(broker.Serve(t.Context(), []string{"--data-dir", dir + "/data", "--reserve", "1MiB", "--listen", "", "--http", "", "--tls-listen", "127.0.0.1:0",
+			"--tls-cert", cert, "--tls-key", key, "--auth", "scram", "--admin-password-file", password}, nil, ready, io.Discard))
+	}()
+	line, err := bufio.NewReader(out).ReadString('\n')
+	if err != nil {
+		t.Fatal(err)
+	}
+	source := regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(line)
+	login := " --tls-server-name localhost --tls-ca " + roots + " --user admin --password-file " + password
+	s := newShell(t)
+	s.run("topic create orders --servers "+source+login, "")
+	s.run("produce orders --servers "+source+login, "one\n")
+	create := "mirror create dr --topics * --source " + source
+	s.fails(create+" --source-tls", "", exitUsage, "certificate")
+	create += strings.ReplaceAll(login, " --", " --source-")
+	s.fails(create+" --source-user other", "", exitUsage, "UNAUTHENTICATED")
+	s.run(create, "")
+	s.run("mirror alter dr --rate 1MB", "") // keeps the credentials
+	if out := strings.Fields(s.run("mirror promote dr --yes", "")); out[len(out)-1] != "1" {
+		t.Fatalf("the copy does not end at offset 1: %v", out)
+	}
 }

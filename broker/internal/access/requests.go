@@ -114,6 +114,11 @@ var requests = map[wire.API]rule{
 	wire.APICancelDelay:     on(func(c *check, r *wire.CancelDelayRequest) { c.needTopic(wire.OpWrite, r.ID.Target.Topic) }),
 	wire.APIListDelays:      on(listDelays),
 
+	wire.APIAlterMirror:     on(alterMirror),
+	wire.APIDescribeMirrors: onCluster(wire.OpDescribe),
+	wire.APIMirrorFetch:     byDataPlane,
+	wire.APIMirrorHold:      on(func(c *check, r *wire.MirrorHoldRequest) { c.needTopic(wire.OpRead, r.Topic) }),
+
 	wire.APIRecovery:        onCluster(wire.OpDescribe),
 	wire.APIDescribeCluster: onCluster(wire.OpDescribe),
 	wire.APIEvents:          onCluster(wire.OpDescribe),
@@ -158,4 +163,14 @@ func checkACL(c *check, r *wire.CheckACLRequest) {
 	if r.Principal != c.who.Principal {
 		c.need(wire.OpDescribe, cluster, "")
 	}
+}
+
+func alterMirror(c *check, r *wire.AlterMirrorRequest) {
+	c.need(wire.OpAlter, cluster, "")
+	action := [...]string{"create", "alter", "alter", "pause", "resume", "promote", "force-promote", "delete"}[r.Action]
+	detail := fmt.Sprintf("mirror %.249q", r.Spec.Name)
+	if r.Action <= wire.MirrorSetAccess {
+		detail += fmt.Sprintf(" source %.500s topics %.500s", fmt.Sprint(r.Spec.Source), fmt.Sprint(r.Spec.Topics))
+	}
+	c.intend("mirror."+action, cluster, "", detail)
 }

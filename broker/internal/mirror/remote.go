@@ -45,6 +45,9 @@ func newRemote(s *Service, rec record) *remote {
 
 func dialOptions(a wire.MirrorAccess) (o wire.DialOptions, err error) {
 	o = wire.DialOptions{Client: "mirror", Software: "teralog " + wire.Software, Silence: maxSilence}
+	if a.User != "" {
+		o.Credentials = &wire.Credentials{User: a.User, Password: a.Password}
+	}
 	if !a.TLS {
 		return o, nil
 	}

@@ -15,7 +15,7 @@ import (
 var followedSettings = []string{"cleanup.policy", "compaction.lag", "max.batch.bytes", "retention.age", "retention.bytes", "segment.bytes", "time.type", "tombstone.retention"}
 
 // These describe the source's brokers, and are never copied.
-var localSettings = []string{coord.KeyMirrorRole, "min.insync.replicas", "pool", "quota.bytes", "quota.requests"}
+var localSettings = []string{coord.KeyMirrorRole, "min.insync.replicas", "owner", "pool", "quota.bytes", "quota.requests"}
 
 // activeLink returns the link of a topic that this mirror writes.
 func (r *round) activeLink(name string) (link, bool) {
