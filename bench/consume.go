@@ -46,7 +46,7 @@ func benchConsume(ctx context.Context, args []string, start Start, _ io.Reader, 
 func (l *load) someConsumers() error {
 	switch {
 	case l.consumers == 0:
-		return usage{errors.New("--consumers 0: nobody reads")}
+		return usage{errors.New("--consumers 0: at least one consumer is required")}
 	case l.follow && l.server == "":
 		return usage{errors.New("--follow reads what others write: name their broker with --server")}
 	}

@@ -338,11 +338,11 @@ func TestBadCommands(t *testing.T) {
 	f("go with --server", "produce", "--broker-pid", "1")
 	f("cannot be used with --server", "produce", "--server", "127.0.0.1:1", "--dir", "/")
 	f("cannot be used with --server", "produce", "--server", "127.0.0.1:1", "--keep")
-	f("nobody reads", "consume", "--consumers", "0")
-	f("nobody waits", "e2e", "--consumers", "0")
-	f("in 16 bytes", "e2e", "--size", "15")
-	f("could not be told", "e2e", "--acks", "0")
-	f("--producers is 1", "e2e", "--producers", "2")
+	f("at least one consumer", "consume", "--consumers", "0")
+	f("at least one consumer", "e2e", "--consumers", "0")
+	f("needs 16 bytes", "e2e", "--size", "15")
+	f("no acknowledgement to time", "e2e", "--acks", "0")
+	f("--producers must be 1", "e2e", "--producers", "2")
 	f("a process may have", "idle", "--connections", "2G")
 }
 
