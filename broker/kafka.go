@@ -31,7 +31,7 @@ func (b *Broker) kafkaService() (service, error) {
 		Node: c.Node, Cluster: b.Cluster(), Data: b.data, Groups: b.groups, Txns: b.txns, Admission: b.admission, Memory: b.data.Memory, Log: b.log,
 		Image: b.Image, Barrier: b.barrier, NewID: b.env.NewID, NewProducer: b.coord.NextProducer,
 		FindCoordinator: b.findCoordinator, CommitTxnOffsets: b.commitTxnOffsets, AdmitPartitions: b.admitCreate,
-		Submit:     b.submitAdmin,
+		Logins: b.logins, Security: b.security, Submit: b.submitAdmin,
 		AutoCreate: c.KafkaAutoCreate, DefaultPartitions: int32(max(c.KafkaPartitions, 1)),
 		MaxConnections: c.MaxConnections, MaxInFlightBytes: c.ConnMemory, IdleTimeout: c.IdleTimeout,
 	})

@@ -30,12 +30,7 @@ func call[R kmsg.Response](s *session, req kmsg.Request) R {
 	api := s.served[req.Key()]
 	req.SetVersion(min(max(s.version, api.MinVersion), api.MaxVersion))
 	s.used[[2]int16{req.Key(), req.GetVersion()}] = true
-	_, err := s.conn.Write(new(kmsg.RequestFormatter).AppendRequest(nil, req, 7))
-	s.must(err)
-	var size uint32
-	s.must(encoding.Read(s.conn, encoding.BigEndian, &size))
-	body := make([]byte, size)
-	_, err = io.ReadFull(s.conn, body)
+	body, err := s.exchange(new(kmsg.RequestFormatter).AppendRequest(nil, req, 7)[4:])
 	s.must(err)
 	if body = body[4:]; req.IsFlexible() && req.Key() != int16(kmsg.ApiVersions) {
 		body = body[1:]
@@ -45,6 +40,18 @@ func call[R kmsg.Response](s *session, req kmsg.Request) R {
 		s.Fatalf("%T version %d: %v\n%x\n%x", resp, req.GetVersion(), err, body, resp.AppendTo(nil))
 	}
 	return resp.(R)
+}
+
+// exchange sends a frame and returns the next, both without their lengths.
+func (s *session) exchange(frame []byte) ([]byte, error) {
+	s.conn.Write(append(encoding.BigEndian.AppendUint32(nil, uint32(len(frame))), frame...)) // the read reports a failure
+	var size uint32
+	if err := encoding.Read(s.conn, encoding.BigEndian, &size); err != nil {
+		return nil, err
+	}
+	frame = make([]byte, size)
+	_, err := io.ReadFull(s.conn, frame)
+	return frame, err
 }
 
 // succeeds repeats a request while a coordinator loads or a transaction ends.
@@ -78,6 +85,7 @@ func TestEveryVersion(t *testing.T) {
 		s.writeAndRead()
 		s.useGroup()
 		s.useTransaction()
+		s.useSecurity()
 		s.cleanUp()
 	}
 	for key, api := range s.served {
@@ -195,6 +203,25 @@ func (s *session) useTransaction() {
 	s.equal("before the commit", s.committed(), 5)
 	s.equal("EndTxn", call[*kmsg.EndTxnResponse](s, &kmsg.EndTxnRequest{TransactionalID: s.name, ProducerID: id, ProducerEpoch: epoch, Commit: true}).ErrorCode, 0)
 	s.eventually("the transaction's offset", func() bool { return s.committed() == 9 })
+}
+
+func (s *session) useSecurity() {
+	s.equal("a handshake after other requests", call[*kmsg.SASLHandshakeResponse](s, &kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"}).ErrorCode, 34)
+	s.equal("a token without a handshake", call[*kmsg.SASLAuthenticateResponse](s, &kmsg.SASLAuthenticateRequest{}).ErrorCode, 34)
+	const anything = 1
+	created := call[*kmsg.CreateACLsResponse](s, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{{}, {
+		ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "v", ResourcePatternType: kmsg.ACLResourcePatternTypePrefixed,
+		Principal: "User:app", Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow}}})
+	s.equal("an empty ACL", created.Results[0].ErrorCode, 42)
+	applying := func(topic string) int {
+		return len(call[*kmsg.DescribeACLsResponse](s, &kmsg.DescribeACLsRequest{ResourceType: anything, ResourceName: &topic,
+			ResourcePatternType: kmsg.ACLResourcePatternTypeMatch, Operation: anything, PermissionType: anything}).Resources)
+	}
+	s.equal("ACLs of this topic and another", []int{applying(s.name), applying("other")}, []int{1, 0})
+	deleted := call[*kmsg.DeleteACLsResponse](s, &kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{{
+		ResourceType: anything, ResourcePatternType: anything, Operation: anything, PermissionType: anything}}})
+	s.equal("deleted", deleted.Results[0].MatchingACLs[0].Principal, "User:app")
+	s.equal("ACLs left", applying(s.name), 0)
 }
 
 func (s *session) cleanUp() {

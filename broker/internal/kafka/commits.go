@@ -2,6 +2,8 @@ package kafka
 
 import (
 	"errors"
+	"fmt"
+	"strings"
 
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/wire"
@@ -12,12 +14,29 @@ func (c *conn) offsetCommit(req *protocol.OffsetCommitRequest) *protocol.OffsetC
 	if req.Generation < 0 { // a consumer with assigned partitions, or a tool
 		member.Member, member.Instance = "", ""
 	}
-	topics := commit(c, req.Topics, func(offsets []wire.GroupOffset, done func(error)) { c.Groups.Commit(member, offsets, done) })
+	topics := commit(c, req.Topics, func(offsets []wire.GroupOffset) error {
+		if member.Member == "" {
+			if err := c.audit("group.seek", onGroup, req.Group, describeSeek(req.Topics)); err != nil {
+				return err
+			}
+		}
+		return c.waitOn(onGroup, req.Group, func(done func(error)) { c.Groups.Commit(member, offsets, done) })
+	})
 	return &protocol.OffsetCommitResponse{Topics: topics}
 }
 
+func describeSeek(topics []protocol.Topic[protocol.Commit]) string {
+	var moves []string
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			moves = append(moves, fmt.Sprintf("%.249s/%d to %d", t.Name, p.Partition, p.Offset))
+		}
+	}
+	return strings.Join(moves, ", ")
+}
+
 // commit passes the valid offsets to store, and refuses the others one by one.
-func commit[C protocol.Commit | protocol.TxnCommit](c *conn, topics []protocol.Topic[C], store func([]wire.GroupOffset, func(error))) []protocol.Topic[protocol.PartitionCode] {
+func commit[C protocol.Commit | protocol.TxnCommit](c *conn, topics []protocol.Topic[C], store func([]wire.GroupOffset) error) []protocol.Topic[protocol.PartitionCode] {
 	var offsets []wire.GroupOffset
 	var results []*protocol.PartitionCode
 	out := eachPartition(topics, func(topic string, p *C, r *protocol.PartitionCode) {
@@ -34,7 +53,7 @@ func commit[C protocol.Commit | protocol.TxnCommit](c *conn, topics []protocol.T
 	if len(offsets) == 0 {
 		return out
 	}
-	err := c.wait(func(done func(error)) { store(offsets, done) })
+	err := store(offsets)
 	if errors.Is(err, wire.CodeGroupNotEmpty) || errors.Is(err, wire.CodeUnknownGroup) {
 		err = wire.CodeUnknownMember
 	}
@@ -47,13 +66,15 @@ func commit[C protocol.Commit | protocol.TxnCommit](c *conn, topics []protocol.T
 func (c *conn) offsetFetch(req *protocol.OffsetFetchRequest) *protocol.OffsetFetchResponse {
 	var ids []wire.PartitionID
 	var results []*protocol.Committed
-	var err error
+	err := c.authorize(onGroup, req.Group)
 	topics := eachPartition(req.Topics, func(topic string, partition *int32, r *protocol.Committed) {
 		*r = protocol.Committed{Partition: *partition, Offset: -1, LeaderEpoch: -1}
 		switch id, e := c.partition(topic, *partition); groupErrors.code(e) {
 		case protocol.OK:
 			ids, results = append(ids, id), append(results, r)
 		case protocol.UnknownTopicOrPartition: // it has no offset
+		case protocol.TopicAuthorizationFailed:
+			r.Code = protocol.TopicAuthorizationFailed
 		default: // "no offset" would reset the consumer's position
 			r.Code, err = groupErrors.code(e), e
 		}
@@ -79,11 +100,11 @@ func committed(o wire.FetchedOffset) protocol.Committed {
 	return protocol.Committed{Partition: o.ID.Partition, Offset: int64(o.Offset), LeaderEpoch: int32(o.Epoch), Metadata: o.Metadata, Code: groupErrors.code(o.Code)}
 }
 
-// byTopic groups sorted offsets and leaves out those of deleted topics.
+// byTopic groups sorted offsets and leaves out those of deleted or hidden topics.
 func (c *conn) byTopic(offsets []wire.FetchedOffset) (topics []protocol.Topic[protocol.Committed]) {
 	for _, o := range offsets {
 		t := c.Image().TopicByID(o.ID.Topic)
-		if t == nil {
+		if t == nil || !c.visible(onTopic, t.Name) {
 			continue
 		}
 		if len(topics) == 0 || topics[len(topics)-1].Name != t.Name {
@@ -111,6 +132,9 @@ func (c *conn) resolve(topics []protocol.Topic[int32]) (out []protocol.Topic[pro
 }
 
 func (c *conn) offsetDelete(req *protocol.OffsetDeleteRequest) *protocol.OffsetDeleteResponse {
+	if err := c.audit("group.delete-offsets", onGroup, req.Group, fmt.Sprint(req.Topics)); err != nil {
+		return &protocol.OffsetDeleteResponse{Code: groupErrors.code(err)}
+	}
 	topics, ids, results, _ := c.resolve(req.Topics)
 	codes, err := await(c, func(done func([]wire.Code, error)) { c.Groups.DeleteOffsets(req.Group, ids, done) })
 	if err != nil {

@@ -69,6 +69,9 @@ func (c *conn) configsOf(q protocol.ConfigQuery) ([]protocol.ConfigEntry, error)
 	case q.Name != fmt.Sprint(c.Node):
 		return nil, errorf(protocol.InvalidRequest, "this is broker %d", c.Node)
 	}
+	if err := c.authorize(onCluster, ""); err != nil {
+		return nil, err
+	}
 	entry := func(name string, value any) protocol.ConfigEntry {
 		return protocol.ConfigEntry{Name: name, Value: fmt.Sprint(value), ReadOnly: true, Source: sourceBroker}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/auth"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/coord"
@@ -37,8 +38,13 @@ type conn struct {
 	socket  net.Conn
 	reader  *bufio.Reader
 	files   *fileSender // nil: no sendfile
-	caller  *admission.Caller
 	encoder protocol.Encoder
+
+	login      *auth.Conn
+	caller     *admission.Caller // nil until the client is identified
+	loginTimer *time.Timer       // set while a SASL login is owed
+	mechanism  string
+	bareTokens bool // the next frame is a SASL token, not a request
 
 	// The request being served.
 	frame     *mem.Buf // begins with headerGrowth spare bytes
@@ -56,21 +62,23 @@ type conn struct {
 }
 
 func (s *Server) newConn(socket net.Conn) (*conn, error) {
-	secure, encrypted := socket.(*tls.Conn)
-	if encrypted {
+	var state *tls.ConnectionState
+	transport := socket // closing it never blocks
+	if secure, ok := socket.(*tls.Conn); ok {
 		socket.SetDeadline(time.Now().Add(ioTimeout))
 		if err := secure.HandshakeContext(s.draining); err == io.EOF {
 			return nil, err
 		} else if err != nil {
 			return nil, fmt.Errorf("%w: TLS handshake: %w", errProtocol, err)
 		}
+		state, transport = new(secure.ConnectionState()), secure.NetConn()
 	}
 	if err := s.Image().Require(coord.Level2, "the Kafka listener"); err != nil {
 		return nil, fmt.Errorf("%w: %w", errProtocol, err)
 	}
 	return &conn{
 		Server: s, socket: socket, reader: bufio.NewReader(socket), files: newFileSender(socket),
-		caller:   s.Admission.NewCaller(admission.DefaultTenant, socket.RemoteAddr().String(), encrypted),
+		login:    s.Logins.Accept(admission.DefaultTenant, socket.RemoteAddr().String(), state, func() { transport.Close() }),
 		produces: make(chan *produce, maxPipelined),
 	}, nil
 }
@@ -84,9 +92,12 @@ func (c *conn) serveRequest() (err error) {
 			err = dataplane.ErrPanic
 		}
 	}()
-	frame, err := c.readFrame(maxFrameBytes)
+	frame, err := c.readFrame()
 	if err != nil {
 		return err
+	}
+	if c.bareTokens {
+		return c.serveBareToken(frame)
 	}
 	if c.header, c.body, err = protocol.ParseHeader(frame); err != nil {
 		return fmt.Errorf("%w: request header: %w", errProtocol, err)
@@ -100,6 +111,11 @@ func (c *conn) serveRequest() (err error) {
 		return c.unsupported()
 	}
 	r.requests.Add(1)
+	if !precedesLogin(key) {
+		if err := c.identify(); err != nil {
+			return err
+		}
+	}
 	if err := c.admit(len(frame), key == protocol.Produce || key == protocol.Fetch); err != nil {
 		return err
 	}
@@ -135,7 +151,7 @@ func (c *conn) admit(bytes int, bulk bool) error {
 }
 
 // readFrame returns the next frame, which is valid until releaseFrame.
-func (c *conn) readFrame(maxBytes int64) ([]byte, error) {
+func (c *conn) readFrame() ([]byte, error) {
 	if err := c.readWithin(c.IdleTimeout); err != nil {
 		return nil, err
 	}
@@ -145,7 +161,11 @@ func (c *conn) readFrame(maxBytes int64) ([]byte, error) {
 	}
 	size := int64(binary.BigEndian.Uint32(prefix))
 	c.reader.Discard(4)
-	if limit := min(maxBytes, c.Memory.Max()/2); size > limit {
+	limit := min(maxFrameBytes, c.Memory.Max()/2)
+	if c.loginTimer != nil {
+		limit = maxLoginBytes
+	}
+	if size > limit {
 		return nil, fmt.Errorf("%w: a request of %d bytes exceeds the limit of %d; the client may expect TLS or another protocol", errProtocol, size, limit)
 	}
 	if err := c.charge(size); err != nil {

@@ -60,6 +60,8 @@ var commonCodes = map[wire.Code]protocol.Code{
 	wire.CodeUnknownTopic:     protocol.UnknownTopicOrPartition,
 	wire.CodeUnknownPartition: protocol.UnknownTopicOrPartition,
 	wire.CodeTopicRecreated:   protocol.UnknownTopicOrPartition,
+	wire.CodeDenied:           protocol.TopicAuthorizationFailed,
+	wire.CodePartitionQuota:   protocol.PolicyViolation,
 	wire.CodeOutOfRange:       protocol.OffsetOutOfRange,
 
 	wire.CodeFencedProducer:    protocol.InvalidProducerEpoch,
@@ -138,3 +140,8 @@ var adminErrors = errorMap{retriable: protocol.RequestTimedOut, codes: map[wire.
 }}
 
 var findErrors = errorMap{retriable: protocol.CoordinatorNotAvailable}
+
+var aclErrors = errorMap{retriable: protocol.RequestTimedOut, codes: map[wire.Code]protocol.Code{
+	wire.CodeInvalidName: protocol.InvalidRequest,
+	wire.CodeDenied:      protocol.ClusterAuthorizationFailed,
+}}

@@ -25,7 +25,7 @@ func (c *conn) joinGroup(req *protocol.JoinGroupRequest) *protocol.JoinGroupResp
 	for _, p := range req.Protocols {
 		join.Protocols = append(join.Protocols, group.Protocol{Name: p.Name, Metadata: bytes.Clone(p.Metadata)})
 	}
-	j, err := await(c, func(done func(group.ClassicJoined, error)) { c.Groups.JoinClassic(join, done) })
+	j, err := awaitOn(c, onGroup, req.Group, func(done func(group.ClassicJoined, error)) { c.Groups.JoinClassic(join, done) })
 	if err != nil {
 		return &protocol.JoinGroupResponse{Code: groupErrors.code(err), Generation: -1, Member: j.Member}
 	}
@@ -44,7 +44,7 @@ func (c *conn) syncGroup(req *protocol.SyncGroupRequest) *protocol.SyncGroupResp
 	for _, a := range req.Assignments {
 		sync.Assignments[a.Member] = bytes.Clone(a.Assignment)
 	}
-	s, err := await(c, func(done func(group.ClassicSynced, error)) { c.Groups.SyncClassic(sync, done) })
+	s, err := awaitOn(c, onGroup, req.Group, func(done func(group.ClassicSynced, error)) { c.Groups.SyncClassic(sync, done) })
 	if errors.Is(err, wire.CodeCoordinatorLoading) { // clients do not expect this code here
 		err = wire.CodeRebalanceInProgress
 	}
@@ -53,7 +53,7 @@ func (c *conn) syncGroup(req *protocol.SyncGroupRequest) *protocol.SyncGroupResp
 
 func (c *conn) heartbeat(req *protocol.HeartbeatRequest) *protocol.HeartbeatResponse {
 	member := wire.GroupMember{Group: req.Group, Member: req.Member, Instance: req.Instance, Generation: req.Generation}
-	err := c.wait(func(done func(error)) { c.Groups.HeartbeatClassic(member, done) })
+	err := c.waitOn(onGroup, req.Group, func(done func(error)) { c.Groups.HeartbeatClassic(member, done) })
 	if errors.Is(err, wire.CodeCoordinatorLoading) { // sessions restart after loading
 		err = nil
 	}
@@ -62,7 +62,7 @@ func (c *conn) heartbeat(req *protocol.HeartbeatRequest) *protocol.HeartbeatResp
 
 func (c *conn) leaveGroup(req *protocol.LeaveGroupRequest) *protocol.LeaveGroupResponse {
 	leave := func(member, instance string) error {
-		return c.wait(func(done func(error)) {
+		return c.waitOn(onGroup, req.Group, func(done func(error)) {
 			c.Groups.Leave(wire.GroupMember{Group: req.Group, Member: member, Instance: instance}, done)
 		})
 	}
@@ -94,6 +94,9 @@ func (c *conn) listGroups(req *protocol.ListGroupsRequest) *protocol.ListGroupsR
 	groups, err := await(c, c.Groups.List)
 	resp := &protocol.ListGroupsResponse{Code: findErrors.code(err)}
 	for _, g := range groups {
+		if !c.visible(onGroup, g.Name) {
+			continue
+		}
 		state := g.State.String()
 		if len(req.States) == 0 || slices.ContainsFunc(req.States, func(s string) bool { return strings.EqualFold(s, state) }) {
 			resp.Groups = append(resp.Groups, protocol.ListedGroup{Group: g.Name, ProtocolType: protocolType(&g), State: state})
@@ -114,7 +117,7 @@ func (c *conn) describeGroups(req *protocol.DescribeGroupsRequest) *protocol.Des
 
 func (c *conn) describeGroup(name string) protocol.GroupDescription {
 	out := protocol.GroupDescription{Group: name, Operations: noOperations}
-	g, err := await(c, func(done func(*wire.GroupDescription, error)) { c.Groups.Describe(name, done) })
+	g, err := awaitOn(c, onGroup, name, func(done func(*wire.GroupDescription, error)) { c.Groups.Describe(name, done) })
 	if errors.Is(err, wire.CodeUnknownGroup) {
 		out.State = "Dead"
 		return out
@@ -146,7 +149,10 @@ func consumerProtocol(m *wire.MemberDescription) (subscription, assignment []byt
 func (c *conn) deleteGroups(req *protocol.DeleteGroupsRequest) *protocol.DeleteGroupsResponse {
 	resp := new(protocol.DeleteGroupsResponse)
 	for _, name := range req.Groups {
-		err := c.wait(func(done func(error)) { c.Groups.Delete(name, done) })
+		err := c.audit("group.delete", onGroup, name, "")
+		if err == nil {
+			err = c.wait(func(done func(error)) { c.Groups.Delete(name, done) })
+		}
 		resp.Results = append(resp.Results, protocol.GroupCode{Group: name, Code: groupErrors.code(err)})
 	}
 	return resp

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"net"
+	"slices"
 	"strconv"
 
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
@@ -54,7 +55,7 @@ func (c *conn) metadata(req *protocol.MetadataRequest) *protocol.MetadataRespons
 	resp := &protocol.MetadataResponse{ClusterID: c.clusterID(), Operations: noOperations}
 	var topics []*coord.Topic
 	if req.Topics == nil || len(req.Topics) == 0 && c.header.Version == 0 {
-		topics = c.Image().Topics()
+		topics = slices.DeleteFunc(slices.Clone(c.Image().Topics()), func(t *coord.Topic) bool { return !c.visible(onTopic, t.Name) })
 	}
 	seen := map[wire.TopicID]bool{} // repeats must not multiply the response
 	for _, q := range req.Topics {
@@ -123,13 +124,13 @@ func (c *conn) findCoordinator(req *protocol.FindCoordinatorRequest) *protocol.F
 }
 
 func (c *conn) coordinator(req *protocol.FindCoordinatorRequest) (protocol.Broker, error) {
-	kind := wire.GroupCoordinator
+	kind, resource := wire.GroupCoordinator, onGroup
 	if req.Type == 1 {
-		kind = wire.TxnCoordinator
+		kind, resource = wire.TxnCoordinator, onTxnID
 	} else if req.Type != 0 {
 		return protocol.Broker{}, errorf(protocol.InvalidRequest, "coordinator type %d is not supported", req.Type)
 	}
-	node, err := await(c, func(done func(wire.NodeID, error)) {
+	node, err := awaitOn(c, resource, req.Key, func(done func(wire.NodeID, error)) {
 		c.FindCoordinator(kind, req.Key, func(node wire.NodeID, _ int32, err error) { done(node, err) })
 	})
 	e, ok := endpoint(c.Image().Broker(node))

@@ -28,7 +28,11 @@ func (c *conn) confirm() error {
 	return c.staleErr
 }
 
+// topic authorizes the request for a topic, whether or not it exists, and returns it.
 func (c *conn) topic(name string) (*coord.Topic, error) {
+	if err := c.authorize(onTopic, name); err != nil {
+		return nil, err
+	}
 	if t := c.Image().Topic(name); t != nil {
 		return t, nil
 	}
@@ -52,7 +56,7 @@ func (c *conn) topicName(name string, id [16]byte) (string, error) {
 		return "", err
 	}
 	t := c.Image().TopicByID(wire.TopicID(binary.BigEndian.Uint64(id[len(uuidPrefix):])))
-	if t == nil || t.Internal() || topicUUID(t.ID) != id {
+	if t == nil || t.Internal() || !c.caller.May(wire.OpDescribe, onTopic, t.Name) || topicUUID(t.ID) != id {
 		return "", errUnknownID
 	}
 	return t.Name, nil

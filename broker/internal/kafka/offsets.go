@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"fmt"
 	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
@@ -106,6 +107,9 @@ func (c *conn) deleteRecords(req *protocol.DeleteRecordsRequest) *protocol.Delet
 
 func (c *conn) trim(topic string, q *protocol.PartitionOffset, done func(wire.Offset, error)) {
 	id, err := c.partition(topic, q.Partition)
+	if err == nil {
+		err = c.audit("topic.trim", onTopic, topic, fmt.Sprintf("partition %d before offset %d", q.Partition, q.Offset))
+	}
 	if err != nil {
 		done(-1, err)
 		return

@@ -98,6 +98,10 @@ func (c *conn) checkProduce(req *protocol.ProduceRequest, topic string, q *proto
 		return nil, errorf(protocol.InvalidRequiredAcks, "acks must be 0, 1 or all")
 	case q.Partition < 0:
 		return nil, wire.CodeUnknownPartition
+	case req.TransactionalID != "":
+		if err := c.authorize(onTxnID, req.TransactionalID); err != nil {
+			return nil, err
+		}
 	}
 	t, err := c.topic(topic)
 	if err != nil {

@@ -50,6 +50,12 @@ func newRoutes() map[protocol.Key]*route {
 		protocol.DescribeConfigs:         handle((*conn).describeConfigs),
 		protocol.AlterConfigs:            handle((*conn).alterConfigs),
 		protocol.IncrementalAlterConfigs: handle((*conn).incrementalAlterConfigs),
+
+		protocol.SASLHandshake:    handle((*conn).saslHandshake),
+		protocol.SASLAuthenticate: {serve: (*conn).saslAuthenticate},
+		protocol.DescribeACLs:     handle((*conn).describeACLs),
+		protocol.CreateACLs:       handle((*conn).createACLs),
+		protocol.DeleteACLs:       handle((*conn).deleteACLs),
 	}
 }
 

@@ -45,6 +45,11 @@ func (s *Server) Serve(ln net.Listener, secure func() *tls.Config) {
 func (s *Server) serveConn(socket net.Conn) {
 	c, err := s.newConn(socket)
 	if err == nil {
+		defer c.login.Close()
+		if c.login.NeedsLogin() {
+			c.loginTimer = time.AfterFunc(loginTimeout, func() { socket.Close() })
+			defer c.loginTimer.Stop()
+		}
 		go c.respondToProduces()
 		for err == nil {
 			err = c.serveRequest()

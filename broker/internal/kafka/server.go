@@ -13,10 +13,12 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/auth"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/group"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/txn"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -31,6 +33,8 @@ type Config struct {
 	Groups    *group.Coordinator
 	Txns      *txn.Coordinator
 	Admission *admission.Controller
+	Logins    *auth.Logins
+	Security  *security.Service
 	Memory    *mem.Budget // shared with the other listeners
 	Log       *slog.Logger
 

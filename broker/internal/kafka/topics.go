@@ -45,6 +45,9 @@ func (c *conn) createTopics(req *protocol.CreateTopicsRequest) *protocol.CreateT
 }
 
 func (c *conn) createTopic(q *protocol.NewTopic, validateOnly bool) error {
+	if err := c.caller.Authorize(wire.OpCreate, onTopic, q.Name); err != nil { // also for Metadata
+		return err
+	}
 	if q.Partitions == -1 {
 		q.Partitions = c.DefaultPartitions
 	}

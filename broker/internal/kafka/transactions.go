@@ -26,7 +26,7 @@ func (c *conn) initProducerID(req *protocol.InitProducerIDRequest) *protocol.Ini
 	var p txn.Producer
 	var err error
 	if req.TransactionalID != nil {
-		p, err = await(c, func(done func(txn.Producer, error)) {
+		p, err = awaitOn(c, onTxnID, *req.TransactionalID, func(done func(txn.Producer, error)) {
 			c.Txns.Init(txnProducer(*req.TransactionalID, req.ProducerID, req.ProducerEpoch), millis(req.TimeoutMillis), done)
 		})
 	} else if p.ID, err = await(c, c.NewProducer); wire.CodeOf(err).Retriable() {
@@ -39,7 +39,7 @@ func (c *conn) initProducerID(req *protocol.InitProducerIDRequest) *protocol.Ini
 }
 
 func (c *conn) addToTxn(p txn.Producer, ids ...wire.PartitionID) protocol.Code {
-	_, err := await(c, func(done func(int64, error)) { c.Txns.Add(p, ids, done) })
+	_, err := awaitOn(c, onTxnID, p.TxnID, func(done func(int64, error)) { c.Txns.Add(p, ids, done) })
 	return c.txnCode(err, 2)
 }
 
@@ -56,7 +56,7 @@ func (c *conn) addPartitionsToTxn(req *protocol.AddPartitionsToTxnRequest) *prot
 }
 
 func (c *conn) addOffsetsToTxn(req *protocol.AddOffsetsToTxnRequest) *protocol.TxnResponse {
-	shard, err := await(c, func(done func(int32, error)) {
+	shard, err := awaitOn(c, onGroup, req.Group, func(done func(int32, error)) {
 		c.FindCoordinator(wire.GroupCoordinator, req.Group, func(_ wire.NodeID, shard int32, err error) { done(shard, err) })
 	})
 	if err != nil {
@@ -69,12 +69,17 @@ func (c *conn) addOffsetsToTxn(req *protocol.AddOffsetsToTxnRequest) *protocol.T
 func (c *conn) txnOffsetCommit(req *protocol.TxnOffsetCommitRequest) *protocol.TxnPartitionsResponse {
 	p := txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	member := wire.GroupMember{Group: req.Group, Member: req.Member, Instance: req.Instance, Generation: req.Generation}
-	topics := commit(c, req.Topics, func(offsets []wire.GroupOffset, done func(error)) { c.CommitTxnOffsets(p, member, offsets, done) })
+	topics := commit(c, req.Topics, func(offsets []wire.GroupOffset) error {
+		if err := c.authorize(onTxnID, p.TxnID); err != nil {
+			return err
+		}
+		return c.waitOn(onGroup, req.Group, func(done func(error)) { c.CommitTxnOffsets(p, member, offsets, done) })
+	})
 	return &protocol.TxnPartitionsResponse{Topics: topics}
 }
 
 func (c *conn) endTxn(req *protocol.EndTxnRequest) *protocol.TxnResponse {
-	_, err := await(c, func(done func(txn.Producer, error)) {
+	_, err := awaitOn(c, onTxnID, req.TransactionalID, func(done func(txn.Producer, error)) {
 		c.Txns.End(txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch), req.Commit, done)
 	})
 	return &protocol.TxnResponse{Code: c.txnCode(err, 2)}

@@ -44,16 +44,13 @@ const (
 	InvalidRequest                     Code = 42
 	PolicyViolation                    Code = 44
 	OutOfOrderSequenceNumber           Code = 45
-	DuplicateSequenceNumber            Code = 46
 	InvalidProducerEpoch               Code = 47
 	InvalidTxnState                    Code = 48
 	InvalidProducerIDMapping           Code = 49
 	InvalidTransactionTimeout          Code = 50
 	ConcurrentTransactions             Code = 51
 	TransactionalIDAuthorizationFailed Code = 53
-	SecurityDisabled                   Code = 54
 	OperationNotAttempted              Code = 55
-	StorageError                       Code = 56
 	SASLAuthenticationFailed           Code = 58
 	UnknownProducerID                  Code = 59
 	NonEmptyGroup                      Code = 68
@@ -62,7 +59,6 @@ const (
 	FencedLeaderEpoch                  Code = 74
 	UnknownLeaderEpoch                 Code = 75
 	UnsupportedCompressionType         Code = 76
-	OffsetNotAvailable                 Code = 78
 	MemberIDRequired                   Code = 79
 	GroupMaxSizeReached                Code = 81
 	FencedInstanceID                   Code = 82

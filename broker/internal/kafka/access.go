@@ -1,0 +1,106 @@
+package kafka
+
+import (
+	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	onTopic   = wire.ResourceTopic
+	onGroup   = wire.ResourceGroup
+	onCluster = wire.ResourceCluster
+	onTxnID   = wire.ResourceTxnID
+)
+
+// A rule gives the operation that a request performs on each kind of resource
+// that it names. A kind that is missing is denied.
+type rule map[wire.ResourceType]wire.Op
+
+var rules = map[protocol.Key]rule{
+	protocol.APIVersions:      {},
+	protocol.SASLHandshake:    {},
+	protocol.SASLAuthenticate: {},
+	protocol.DescribeCluster:  {},
+	protocol.Metadata:         {onTopic: wire.OpDescribe},
+	protocol.FindCoordinator:  {onGroup: wire.OpDescribe, onTxnID: wire.OpDescribe},
+
+	protocol.Produce:              {onTopic: wire.OpWrite, onTxnID: wire.OpWrite},
+	protocol.Fetch:                {onTopic: wire.OpRead},
+	protocol.ListOffsets:          {onTopic: wire.OpDescribe},
+	protocol.OffsetForLeaderEpoch: {onTopic: wire.OpDescribe},
+	protocol.DeleteRecords:        {onTopic: wire.OpDelete},
+
+	protocol.JoinGroup:      {onGroup: wire.OpRead},
+	protocol.SyncGroup:      {onGroup: wire.OpRead},
+	protocol.Heartbeat:      {onGroup: wire.OpRead},
+	protocol.LeaveGroup:     {onGroup: wire.OpRead},
+	protocol.DescribeGroups: {onGroup: wire.OpDescribe},
+	protocol.ListGroups:     {onGroup: wire.OpDescribe},
+	protocol.DeleteGroups:   {onGroup: wire.OpDelete},
+	protocol.OffsetCommit:   {onGroup: wire.OpRead, onTopic: wire.OpRead},
+	protocol.OffsetFetch:    {onGroup: wire.OpDescribe, onTopic: wire.OpDescribe},
+	protocol.OffsetDelete:   {onGroup: wire.OpDelete, onTopic: wire.OpRead},
+
+	protocol.InitProducerID:     {onTxnID: wire.OpWrite},
+	protocol.AddPartitionsToTxn: {onTxnID: wire.OpWrite, onTopic: wire.OpWrite},
+	protocol.AddOffsetsToTxn:    {onTxnID: wire.OpWrite, onGroup: wire.OpRead},
+	protocol.TxnOffsetCommit:    {onTxnID: wire.OpWrite, onGroup: wire.OpRead, onTopic: wire.OpRead},
+	protocol.EndTxn:             {onTxnID: wire.OpWrite},
+
+	protocol.CreateTopics:            {onTopic: wire.OpCreate},
+	protocol.DeleteTopics:            {onTopic: wire.OpDelete},
+	protocol.CreatePartitions:        {onTopic: wire.OpAlter},
+	protocol.DescribeConfigs:         {onTopic: wire.OpDescribeConfigs, onCluster: wire.OpDescribeConfigs},
+	protocol.AlterConfigs:            {onTopic: wire.OpAlterConfigs},
+	protocol.IncrementalAlterConfigs: {onTopic: wire.OpAlterConfigs},
+
+	protocol.DescribeACLs: {onCluster: wire.OpDescribe},
+	protocol.CreateACLs:   {onCluster: wire.OpAlter},
+	protocol.DeleteACLs:   {onCluster: wire.OpAlter},
+}
+
+var denials = map[wire.ResourceType]protocol.Code{
+	onTopic:   protocol.TopicAuthorizationFailed,
+	onGroup:   protocol.GroupAuthorizationFailed,
+	onCluster: protocol.ClusterAuthorizationFailed,
+	onTxnID:   protocol.TransactionalIDAuthorizationFailed,
+}
+
+// authorize applies the current request's rule to a resource.
+func (c *conn) authorize(kind wire.ResourceType, name string) error {
+	op, ok := rules[c.header.Key][kind]
+	if !ok {
+		return errorf(denials[kind], "the request has no access rule for %s", kind.Describe(name))
+	}
+	if err := c.caller.Authorize(op, kind, name); err != nil {
+		return errorf(denials[kind], "%s", message(err))
+	}
+	return nil
+}
+
+// visible reports whether a listing may include a resource.
+func (c *conn) visible(kind wire.ResourceType, name string) bool {
+	return c.caller.May(rules[c.header.Key][kind], kind, name)
+}
+
+// awaitOn is await for an operation on a resource, which it authorizes first.
+func awaitOn[T any](c *conn, kind wire.ResourceType, name string, start func(done func(T, error))) (T, error) {
+	if err := c.authorize(kind, name); err != nil {
+		return *new(T), err
+	}
+	return await(c, start)
+}
+
+// waitOn is awaitOn for an operation without a result.
+func (c *conn) waitOn(kind wire.ResourceType, name string, start func(done func(error))) error {
+	if err := c.authorize(kind, name); err != nil {
+		return err
+	}
+	return c.wait(start)
+}
+
+// audit authorizes and records an administrative change outside the metadata,
+// which may be made only if it returns nil.
+func (c *conn) audit(action string, kind wire.ResourceType, name, detail string) error {
+	return c.waitOn(kind, name, func(done func(error)) { c.Security.Record(c.caller, action, kind, name, detail, done) })
+}

@@ -1,0 +1,134 @@
+package kafka
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/acl"
+	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/wire"
+)
+
+// Kafka's values in ACLs and filters. Operations and resource types have the
+// same numbers as ours.
+const (
+	matchAny        = 1 // in every numeric field of a filter
+	patternMatch    = 2 // selects the rules that apply to a name
+	patternLiteral  = 3
+	patternPrefixed = 4
+	permissionDeny  = 2
+	permissionAllow = 3
+
+	userPrefix  = "User:"
+	clusterName = "kafka-cluster"
+)
+
+func kafkaACL(a wire.ACL) protocol.ACL {
+	k := protocol.ACL{
+		ResourceType: int8(a.Type), Name: a.Name, PatternType: patternLiteral,
+		Principal: userPrefix + a.Principal, Host: a.Host, Operation: int8(a.Op), Permission: permissionAllow,
+	}
+	if a.Type == onCluster {
+		k.Name = clusterName
+	}
+	if a.Prefixed {
+		k.PatternType = patternPrefixed
+	}
+	if a.Deny {
+		k.Permission = permissionDeny
+	}
+	return k
+}
+
+func nativeACL(k protocol.ACL) (wire.ACL, error) {
+	a := wire.ACL{
+		Type: wire.ResourceType(k.ResourceType), Name: k.Name, Prefixed: k.PatternType == patternPrefixed,
+		Principal: strings.TrimPrefix(k.Principal, userPrefix), Host: k.Host, Op: wire.Op(k.Operation), Deny: k.Permission == permissionDeny,
+	}
+	if a.Type == onCluster {
+		a.Name = ""
+	}
+	if kafkaACL(a) != k {
+		return a, errorf(protocol.InvalidRequest, "an ACL allows or denies %sNAME an operation on a literal or prefixed name; the cluster's is %s", userPrefix, clusterName)
+	}
+	return acl.Canonical(a)
+}
+
+func matches(filter, k protocol.ACL) bool {
+	number := func(want, have int8) bool { return want == matchAny || want == have }
+	text := func(want, have string) bool { return want == "" || want == have }
+	resource := text(filter.Name, k.Name) && number(filter.PatternType, k.PatternType)
+	if filter.PatternType == patternMatch {
+		resource = text(filter.Name, k.Name) || k.Name == wire.Wildcard || k.PatternType == patternPrefixed && strings.HasPrefix(filter.Name, k.Name)
+	}
+	return resource && number(filter.ResourceType, k.ResourceType) && text(filter.Principal, k.Principal) &&
+		text(filter.Host, k.Host) && number(filter.Operation, k.Operation) && number(filter.Permission, k.Permission)
+}
+
+func (c *conn) findACLs(filter protocol.ACL) ([]wire.ACL, error) {
+	if err := c.authorize(onCluster, ""); err != nil {
+		return nil, err
+	}
+	if err := c.confirm(); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(c.Security.ACLs(), func(a wire.ACL) bool { return !matches(filter, kafkaACL(a)) }), nil
+}
+
+func (c *conn) alterACLs(add, remove []wire.ACL) error {
+	return c.waitOn(onCluster, "", func(done func(error)) { c.Security.AlterACLs(c.caller, add, remove, done) })
+}
+
+func (c *conn) describeACLs(filter *protocol.ACL) *protocol.DescribeACLsResponse {
+	found, err := c.findACLs(*filter)
+	resp := &protocol.DescribeACLsResponse{Code: aclErrors.code(err), Message: message(err)}
+	index := map[wire.ACL]int{} // of each resource in the response
+	for _, a := range found {
+		k, resource := kafkaACL(a), wire.ACL{Type: a.Type, Name: a.Name, Prefixed: a.Prefixed}
+		if _, ok := index[resource]; !ok {
+			index[resource] = len(resp.Resources)
+			resp.Resources = append(resp.Resources, protocol.ACLResource{ResourceType: k.ResourceType, Name: k.Name, PatternType: k.PatternType})
+		}
+		r := &resp.Resources[index[resource]]
+		r.Entries = append(r.Entries, protocol.ACLEntry{Principal: k.Principal, Host: k.Host, Operation: k.Operation, Permission: k.Permission})
+	}
+	return resp
+}
+
+func (c *conn) createACLs(req *protocol.ACLsRequest) *protocol.CreateACLsResponse {
+	var valid []wire.ACL
+	invalid := make([]error, len(req.ACLs))
+	for i, k := range req.ACLs {
+		var a wire.ACL
+		if a, invalid[i] = nativeACL(k); invalid[i] == nil {
+			valid = append(valid, a)
+		}
+	}
+	failure, resp := c.alterACLs(valid, nil), new(protocol.CreateACLsResponse)
+	for _, err := range invalid {
+		err = cmp.Or(failure, err)
+		resp.Results = append(resp.Results, protocol.ACLResult{Code: aclErrors.code(err), Message: message(err)})
+	}
+	return resp
+}
+
+func (c *conn) deleteACLs(req *protocol.ACLsRequest) *protocol.DeleteACLsResponse {
+	resp := new(protocol.DeleteACLsResponse)
+	for _, filter := range req.ACLs {
+		found, err := c.findACLs(filter)
+		if err == nil {
+			err = c.alterACLs(nil, found)
+		}
+		r := protocol.DeletedACLs{Code: aclErrors.code(err), Message: message(err)}
+		for _, a := range found {
+			k := kafkaACL(a)
+			r.ACLs = append(r.ACLs, protocol.DeletedACL{
+				Code: r.Code, ResourceType: k.ResourceType, Name: k.Name, PatternType: k.PatternType,
+				Principal: k.Principal, Host: k.Host, Operation: k.Operation, Permission: k.Permission,
+			})
+		}
+		resp.Results = append(resp.Results, r)
+	}
+	return resp
+}
