@@ -31,7 +31,7 @@ func TestRollingUpgrade(t *testing.T) {
 	must(err)
 	binary := release
 	nodes, err := cluster.Start(ctx, cluster.Config{Dir: t.TempDir(), Nodes: 3, Unchecked: true, Start: func(dir, listen string, flags ...string) (*cluster.Process, error) {
-		return cluster.SpawnBinary(binary, dir, listen, append(flags, "--reserve", "0")...)
+		return cluster.SpawnBinary(binary, dir, listen, flags...)
 	}})
 	must(err)
 	defer nodes.KillAll()

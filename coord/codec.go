@@ -28,7 +28,8 @@ func codeInt[T integer](c *codec, v *T) {
 		c.out = wire.AppendVarint(c.out, int64(*v))
 		return
 	}
-	n := c.in.Varint()
+	u := c.in.Uvarint() // unlike Varint, it accepts only the shortest form
+	n := int64(u>>1) ^ -int64(u&1)
 	*v = T(n)
 	c.require(int64(*v) == n, "integer")
 }

@@ -359,6 +359,7 @@ func (c *Coord) maybeChangeVoters(e env) bool {
 		return slices.Contains(e.members.Voters, p) && c.Image().Broker(wire.NodeID(p.ID)).Active()
 	})
 	if !slices.Contains(nodesOf(voters), c.o.Node) && successor >= 0 {
+		c.loop.upkeep.last += 2 * time.Second // commands wait during a handover, which may fail
 		c.loop.driver.Transfer(voters[successor], ignore)
 	} else {
 		c.o.Log.Info("changing the metadata voters", "from", nodesOf(e.members.Voters), "to", nodesOf(voters))

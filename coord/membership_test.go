@@ -21,6 +21,7 @@ func TestVotersGrowAndShrink(t *testing.T) {
 	r.awaitVoters(1, 2, 3)
 	r.do(5, SetVoters{Nodes: []wire.NodeID{3, 4, 5}})
 	r.awaitVoters(3, 4, 5)
+	r.join(6)                            // through observers
 	r.do(1, DecommissionBroker{Node: 4}) // node 1 goes on as an observer
 	r.await("the removal", func() bool { return r.coords[4].Image().Broker(4) == nil })
 	r.awaitVoters(1, 3, 5)

@@ -57,12 +57,14 @@ type placer struct {
 // A host is a broker as placement sees it.
 type host struct {
 	*Broker
-	rack    int  // numbers Broker.Rack
-	allowed bool // for the current topic
-	total   Load
-	topic   Load       // of the current topic
-	dirs    []DirSpace // that take new replicas
-	placed  map[wire.UUID]int
+	rack       int    // numbers Broker.Rack
+	allowed    bool   // for the current topic
+	limit      int    // of total.Replicas
+	reluctance uint64 // 1: draining; 2: cannot serve now
+	total      Load
+	topic      Load       // of the current topic
+	dirs       []DirSpace // that take new replicas
+	placed     map[wire.UUID]int
 }
 
 // placement returns the decision's placer, set up for replicas of t.
@@ -96,7 +98,14 @@ func newPlacer(d *decision) *placer {
 		if racks[b.Rack] == 0 {
 			racks[b.Rack] = len(racks) + 1
 		}
-		p.hosts = append(p.hosts, host{Broker: d.broker(b.Node), rack: racks[b.Rack], total: d.image.Load(b.Node), dirs: d.openDirs(b)})
+		h := host{Broker: d.broker(b.Node), rack: racks[b.Rack], total: d.image.Load(b.Node), dirs: d.openDirs(b)}
+		h.limit = min(cmp.Or(b.MaxHosted, MaxPartitions), MaxPartitions)
+		if !h.Active() || len(h.dirs) == 0 {
+			h.reluctance = 2
+		} else if h.Draining {
+			h.reluctance = 1
+		}
+		p.hosts = append(p.hosts, h)
 	}
 	return p
 }
@@ -143,35 +152,29 @@ func (p *placer) brokers() (count int) {
 	return count
 }
 
-func (h *host) limit() int { return min(cmp.Or(h.MaxHosted, MaxPartitions), MaxPartitions) }
-
 // reserve counts one more replica on node, if it has the capacity.
 func (p *placer) reserve(node wire.NodeID) bool {
 	h := p.host(node)
 	h.total.add(false)
-	return h.total.Replicas <= h.limit()
+	return h.total.Replicas <= h.limit
 }
 
 // score ranks a host for the next replica; lower is better. Brokers that can
 // serve come first, then racks that the partition does not use yet. The topic
 // is spread before the totals are, or a new broker would get all of it.
-func (h *host) score(racks []int) (s [5]int) {
-	switch {
-	case !h.Active() || len(h.dirs) == 0:
-		s[0] = 2
-	case h.Draining:
-		s[0] = 1
-	}
+func (h *host) score(racks []int) uint64 {
+	const topicBits, totalBits = 14, 17 // hold MaxTopicPartitions and MaxPartitions
+	var first int
 	if len(racks) == 0 {
-		s[1], s[2] = h.topic.Preferred, h.total.Preferred
+		first = h.topic.Preferred<<totalBits | h.total.Preferred
 	}
 	for _, rack := range racks {
 		if rack == h.rack {
-			s[1]++
+			first++
 		}
 	}
-	s[3], s[4] = h.topic.Replicas, h.total.Replicas
-	return s
+	const width = topicBits + totalBits
+	return (h.reluctance<<width|uint64(first))<<width | uint64(h.topic.Replicas<<totalBits|h.total.Replicas)
 }
 
 // extend adds brokers to replicas until there are count.
@@ -198,18 +201,19 @@ func (p *placer) pick(replicas []wire.NodeID, racks []int) (*host, error) {
 	// Equals are taken from a scattered starting point. Each broker then shares
 	// partitions with many others, which all take a part of its load if it fails.
 	p.turn++
-	start := int(uint32(p.turn) * 2654435761 >> 16)
+	start := int(uint32(p.turn)*2654435761>>16) % max(len(p.hosts), 1)
 	var best, full *host
-	var lowest [5]int
-	for n := range p.hosts {
-		h := &p.hosts[(start+n)%len(p.hosts)]
-		if !h.allowed || slices.Contains(replicas, h.Node) {
-			continue
-		}
-		if h.total.Replicas >= h.limit() {
-			full = h
-		} else if s := h.score(racks); best == nil || slices.Compare(s[:], lowest[:]) < 0 {
-			best, lowest = h, s
+	var lowest uint64
+	for _, hosts := range [...][]host{p.hosts[start:], p.hosts[:start]} {
+		for n := range hosts {
+			h := &hosts[n]
+			switch s := h.score(racks); {
+			case best != nil && s >= lowest || !h.allowed || slices.Contains(replicas, h.Node):
+			case h.total.Replicas >= h.limit:
+				full = h
+			default:
+				best, lowest = h, s
+			}
 		}
 	}
 	switch {
@@ -217,7 +221,7 @@ func (p *placer) pick(replicas []wire.NodeID, racks []int) (*host, error) {
 		return best, nil
 	case full != nil:
 		return nil, wire.Errorf(wire.CodeQuota, "node %d has %d partitions; the new ones would pass its limit of %d, half the files it may open (LimitNOFILE, ulimit -n)",
-			full.Node, p.d.image.Load(full.Node).Replicas, full.limit())
+			full.Node, p.d.image.Load(full.Node).Replicas, full.limit)
 	}
 	return nil, invalid("only %d nodes can hold replicas of %s", p.brokers(), p.topic.Name)
 }

@@ -15,7 +15,8 @@ import (
 // BenchmarkController runs three real voters against simulated brokers, which
 // register, pull every entry and propose ISR changes. One goroutine does the work
 // of all voters in turn. Disks are in memory and the network has no delay, so add
-// one fsync and two round trips to each time. Run it with -benchtime 1x.
+// one fsync and two round trips to each time. The rolling restart covers a tenth
+// of the brokers, at most 50. Run it with -benchtime 1x.
 func BenchmarkController(b *testing.B) {
 	for _, size := range []struct{ brokers, topics int }{{100, 200}, {1000, 2000}} {
 		b.Run(fmt.Sprintf("brokers=%d/partitions=%d", size.brokers, 100*size.topics), func(b *testing.B) {
@@ -99,13 +100,14 @@ func measureController(t testing.TB, brokers, topics int, partitions int32) map[
 	}
 	figures["broker-loss-worst-ms"] = f.loseBrokers(10)
 	f.pulled = nil // a thousand copies of each entry would dominate the rest
+	restarts := min(brokers/10, 50)
 	figures["rolling-restart-ms/broker"] = millis(func() {
-		for _, b := range f.image().Brokers() {
+		for _, b := range f.image().Brokers()[:restarts] {
 			before := f.image()
 			f.do(f.controller(), StopBroker{b.Node, b.Epoch})
 			f.rejoin(b.Node, before)
 		}
-	}) / float64(brokers)
+	}) / float64(restarts)
 	for c := range f.image().Changes(nil) {
 		if c.New.UnderReplicated() {
 			t.Fatalf("after the rolling restart, %v is %+v", c.ID, c.New)

@@ -11,7 +11,7 @@ import (
 // a member later. The caller carries requests and responses.
 
 var (
-	errNoSource    = errors.New("this node is not a member that knows a leader")
+	errNoSource    = errors.New("this node does not hear from a leader")
 	errNotObserver = errors.New("the requester is a member, or of another cluster")
 )
 
@@ -39,7 +39,11 @@ func (d *Driver) ServeObserver(request *Message) (m Message, news bool, err erro
 	n := d.node
 	leader, members := n.role.leader(n), &n.log.config().members
 	switch {
-	case d.err != nil || d.holds || leader == Peer{} || !members.contains(n.c.Self):
+	case d.err != nil || d.holds || leader == Peer{}:
+		return m, false, errNoSource
+	case !members.contains(n.c.Self) && request.Index >= n.log.commit:
+		// An observer can get a joining node started, but two of them must not keep
+		// each other believing in a leader.
 		return m, false, errNoSource
 	case request.Cluster != n.c.Cluster || members.contains(request.From) || leader == request.From:
 		return m, false, errNotObserver
