@@ -51,7 +51,6 @@ func benchDelay(ctx context.Context, args []string, start Start, _ io.Reader, ou
 		if l.rate < 1 || *pending < 1 || l.duration < 100*time.Millisecond {
 			return nil, usage{errors.New("--rate and --pending must be at least 1, and --duration at least 100ms")}
 		}
-		l.serve = append(l.serve, "--http", "127.0.0.1:0")
 		err = l.withTopic(ctx, start, func(t *target) error {
 			b := delayBench{target: t, topic: l.topic}
 			if b.p, err = t.c.NewProducer(client.ProducerOptions{}); err == nil {

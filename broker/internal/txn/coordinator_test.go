@@ -161,6 +161,23 @@ func TestFailoverAtEachStep(t *testing.T) {
 	}
 }
 
+func TestExpectedPartitions(t *testing.T) {
+	r := newRig(t)
+	p := r.claim(V2)
+	r.add(p, ok, a, b)
+	p = r.end(p, true, ok)
+	r.add(p, ok, a)
+	r.Hold()
+	r.add(p, ok, b) // without a write, and yet the successor knows
+	r.Elect()
+	p = r.end(p, true, ok)
+	r.wantOutcomes(b, true, true)
+
+	r.add(p, ok, a)
+	r.end(p, true, ok)
+	r.wantOutcomes(b, true, true)
+}
+
 func TestTimeoutAndExpiry(t *testing.T) {
 	r := newRig(t)
 	p := r.claim(V2)

@@ -7,7 +7,7 @@
 //     coordinator record the partition, and gets the transaction's number.
 //  2. End records the decision and responds once that is replicated.
 //  3. The coordinator sends each partition a numbered marker until all have it.
-//  4. It records completion. Only then may the next transaction begin.
+//  4. The transaction is complete. Only then may the next one begin.
 //
 // A partition opens a transaction only for a number above that of the producer's
 // last marker, so a write that is verified but late cannot be left without one.

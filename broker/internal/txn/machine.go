@@ -29,10 +29,15 @@ type entry struct {
 	name    string
 	indexed [2]wire.ProducerID // its keys in byProducer
 	began   time.Duration      // of the active transaction, on the monotonic clock
-	timer   *shard.Timer       // the time-out while open, the next round of markers while ending
+	timer   *shard.Timer       // see onTimer
 	round   *round             // the newest attempt to write markers
 	parked  []parked           // requests that wait for completion
 	joining []func(error)      // requests that wait for added partitions to be saved
+
+	// expected holds the partitions of the previous transaction, if this one follows
+	// it at once. They are saved as part of it from the start, so that joining them
+	// needs no further write. Only a successor sends markers to those left unused.
+	expected []wire.PartitionID
 }
 
 func newMachine(c *Coordinator, s *shard.Shard) *machine {
@@ -92,7 +97,11 @@ func (m *machine) spare() wire.ProducerID {
 
 func (m *machine) save(e *entry) {
 	e.updated = m.shard.Now().Wall
-	m.shard.Append(shard.Record{Key: []byte(e.name), Value: e.encode()})
+	s := e.state
+	if s.phase == wire.TxnOpen {
+		s.partitions = union(s.partitions, e.expected)
+	}
+	m.shard.Append(shard.Record{Key: []byte(e.name), Value: s.encode()})
 	m.index(e)
 }
 
@@ -122,11 +131,19 @@ func (m *machine) activate(e *entry) {
 }
 
 func (m *machine) onTimer(e *entry) {
-	if e.ending() {
+	switch {
+	case e.phase == wire.TxnOpen:
+		m.timeOut(e)
+	case e.ending():
 		m.expireParked(e)
 		m.sendMarkers(e)
-		return
+	default: // no transaction has followed, so completion needs a record of its own
+		e.expected = nil
+		m.save(e)
 	}
+}
+
+func (m *machine) timeOut(e *entry) {
 	m.decide(e, revoked)
 	m.shard.Commit(func(err error) {
 		if err == nil {
@@ -140,6 +157,9 @@ func (m *machine) expireIDs() {
 	for _, name := range m.names() {
 		if e := m.byName[name]; !e.phase.Active() && m.shard.Now().Wall-e.updated > IDRetention.Milliseconds() {
 			m.shard.Append(shard.Record{Key: []byte(name)})
+			if e.timer != nil {
+				e.timer.Stop()
+			}
 			m.unindex(e)
 			delete(m.byName, name)
 			m.c.ids.Add(-1)

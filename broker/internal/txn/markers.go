@@ -14,6 +14,11 @@ const (
 	minMarkerPause = 10 * time.Millisecond
 	maxMarkerPause = 250 * time.Millisecond
 	markerTimeout  = 2 * time.Second // for one round
+
+	// Completion is recorded after completionPause, unless the next transaction's
+	// first record has done that. A successor that misses it repeats the markers.
+	completionPause = 100 * time.Millisecond
+	maxExpected     = 256 // partitions
 )
 
 // A round is one attempt to give every remaining partition its marker.
@@ -27,6 +32,10 @@ type round struct {
 // that is replicated, since a successor could otherwise decide differently.
 func (m *machine) decide(e *entry, why cause) {
 	e.timer.Stop()
+	e.expected = nil
+	if e.protocol == V2 && why == committed && len(e.partitions) <= maxExpected {
+		e.expected = slices.Clone(e.partitions)
+	}
 	e.decide(why, m.spare())
 	m.save(e)
 	m.shard.Commit(func(err error) {
@@ -107,15 +116,12 @@ func (m *machine) marked(e *entry, r *round, done []wire.PartitionID, err error)
 }
 
 func (m *machine) complete(e *entry) {
-	e.timer.Stop()
+	e.timer.Reset(completionPause)
 	e.complete()
 	m.c.setActive(e, false)
 	waiting := e.parked
 	e.round, e.parked = nil, nil
 	for _, p := range waiting {
 		p.retry()
-	}
-	if len(e.joining) == 0 { // else the next transaction's first record says it all
-		m.save(e)
 	}
 }

@@ -96,7 +96,7 @@ func (m *machine) init(p Producer, timeout time.Duration, done func(Producer, er
 }
 
 func (m *machine) assign(e *entry, p Producer, timeout time.Duration, done func(Producer, error)) {
-	e.protocol, e.instance, e.timeout = p.Protocol, p.Instance, timeout
+	e.protocol, e.instance, e.timeout, e.expected = p.Protocol, p.Instance, timeout, nil
 	m.save(e)
 	m.grant(e.producer(), done)
 }
@@ -121,7 +121,8 @@ func (m *machine) add(p Producer, ids []wire.PartitionID, done func(int64, error
 	if changed && !wasOpen {
 		m.activate(e)
 	}
-	m.joined(e, changed || slices.ContainsFunc(ids, internal), done)
+	saved := !changed || wasOpen && len(ids) == 1 && slices.Contains(e.expected, ids[0])
+	m.joined(e, !saved || slices.ContainsFunc(ids, internal), done)
 }
 
 func (m *machine) verify(p Producer, id wire.PartitionID, done func(int64, error)) {

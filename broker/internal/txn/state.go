@@ -110,6 +110,12 @@ func comparePartitions(a, b wire.PartitionID) int {
 	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 }
 
+func union(a, b []wire.PartitionID) []wire.PartitionID {
+	all := slices.Concat(a, b)
+	slices.SortFunc(all, comparePartitions)
+	return slices.Compact(all)
+}
+
 func (s *state) includes(id wire.PartitionID) bool {
 	_, ok := slices.BinarySearchFunc(s.partitions, id, comparePartitions)
 	return ok
@@ -117,9 +123,8 @@ func (s *state) includes(id wire.PartitionID) bool {
 
 // add opens a transaction if none is open and adds partitions to it, all or none.
 func (s *state) add(ids []wire.PartitionID, now mem.Now) (changed bool, err error) {
-	all := slices.Concat(s.partitions, ids)
-	slices.SortFunc(all, comparePartitions)
-	if all = slices.Compact(all); len(all) > MaxPartitions {
+	all := union(s.partitions, ids)
+	if len(all) > max(MaxPartitions, len(s.partitions)) {
 		return false, wire.Errorf(wire.CodeTxnLimit, "a transaction may write to at most %d partitions", MaxPartitions)
 	}
 	if len(all) == len(s.partitions) {
