@@ -46,7 +46,7 @@ func TestFrozenLevel2(t *testing.T) {
 	}
 	for number, cmd := range clusterCommands {
 		if cmd != nil && !commands[byte(number)] {
-			t.Errorf("%T has no sample", cmd)
+			t.Errorf("%T has no sample; add a line such as: command %x", cmd, AppendCommand(nil, cmd))
 		}
 	}
 	for _, r := range clusterRecords {

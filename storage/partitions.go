@@ -260,7 +260,8 @@ func (d *Dir) Open(topic string, id wire.PartitionID, o Options, now mem.Now) (*
 	if err == nil && (m.id != id || m.topic != topic) {
 		err = fmt.Errorf("%s: the manifest is that of topic %q, partition %v", dir, m.topic, m.id)
 	}
-	if err == nil && d.Level() >= 2 {
+	// The metadata log has a restart file of its own, in another format.
+	if err == nil && d.Level() >= 2 && id.Topic != wire.MetadataTopic {
 		err = d.settle(d.resumeRestart(dir, id))
 	}
 	if err != nil {

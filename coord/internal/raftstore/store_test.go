@@ -29,7 +29,7 @@ func keep(disk storage.FS, boot string) (*keeper, error) {
 func keepAs(disk storage.FS, boot string, id wire.NodeID, reserve int64) (*keeper, error) {
 	n := byte(0)
 	dir, err := storage.OpenDir(disk, dataDir, storage.DirOptions{
-		Node: id, Boot: boot, Format: true, Reserve: reserve, NewID: func() wire.UUID { n++; return wire.UUID{byte(id), n} },
+		Node: id, Boot: boot, Format: true, Level: storage.MaxLevel, Reserve: reserve, NewID: func() wire.UUID { n++; return wire.UUID{byte(id), n} },
 	})
 	if err != nil {
 		return nil, err
