@@ -24,6 +24,12 @@ func noError(t testing.TB, err error) {
 // A flush starts after another caller has taken the kernel's only report of lost
 // pages, but before that caller has returned.
 func TestWriteErrorReportedOnce(t *testing.T) {
+	if got := falseFlushes(t); got != nil {
+		t.Errorf("a flush vouched for lost pages beside a failing %v", got)
+	}
+}
+
+func falseFlushes(t *testing.T) (beside []string) {
 	for name, first := range map[string]func(*Log){
 		"flush":      func(l *Log) { l.Flush() },
 		"checkpoint": func(l *Log) { l.Checkpoint(at(1)).Run() },
@@ -55,10 +61,11 @@ func TestWriteErrorReportedOnce(t *testing.T) {
 			synctest.Wait()
 			close(resume)
 			if err := <-flushed; !errors.Is(err, ErrSync) || l.Flushed() != 0 {
-				t.Errorf("beside a failing %s: flushed to %d, %v", name, l.Flushed(), err)
+				beside = append(beside, name)
 			}
 		})
 	}
+	return beside
 }
 
 func levelOptions(level int) DirOptions {

@@ -93,6 +93,7 @@ func messages(t testing.TB) []Message {
 	all = append(all, txnMessages()...)
 	all = append(all, delayMessages(batches[0])...)
 	all = append(all, adminMessages()...)
+	all = append(all, storageMessages()...)
 	all = append(all, mirrorMessages()...)
 	all = append(all, securityMessages()...)
 	slices.SortStableFunc(all, func(a, b Message) int { return int(a.API()) - int(b.API()) })

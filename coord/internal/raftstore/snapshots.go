@@ -130,7 +130,7 @@ func (m *Store) addSnapshot(s raft.Snapshot) {
 func (m *Store) dropSnapshots(n int) error {
 	entries, err := m.dir.FS().ReadDir(m.path())
 	if err != nil {
-		return err
+		return m.classify(err)
 	}
 	m.snapshots = slices.Clone(m.snapshots[max(0, len(m.snapshots)-n):])
 	for _, e := range entries {

@@ -35,6 +35,8 @@ func workloads() []workloadKind {
 	return []workloadKind{
 		{"records", 1, newRecords},
 		{"topics", 3, newTopics},
+		{"compaction", 4, newCompaction},
+		{"tiering", 4, newTiering},
 		{"groups", 3, newGroups},
 		{"bank", 4, newBank},
 		{"delays", 5, newDelays},

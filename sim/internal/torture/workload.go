@@ -31,6 +31,7 @@ var workloads = []struct {
 	{"handlers", newHandlers},
 	{"bank", newBank},
 	{"delays", newDelays},
+	{"compaction", newCompaction},
 }
 
 type runningWorkload struct {

@@ -1,0 +1,152 @@
+package clustersim
+
+import (
+	"fmt"
+	"path"
+	"regexp"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// tiering runs the clients of records on a topic that keeps almost nothing on the
+// brokers, over an object store that fails, loses writes and goes away.
+type tiering struct {
+	records
+	store     *storage.MemFS
+	downUntil time.Duration
+	seen      *coord.Image // by the last checkCommit
+}
+
+const tierDir = "/tier"
+
+func newTiering(c *cluster) workload {
+	w := &tiering{records: records{c: c, creating: 1}, store: storage.NewMemFS(c.Seed)}
+	c.steadyClocks = true
+	c.configure = append(c.configure, func(config *broker.Config, env *broker.Env) {
+		config.TierURL, config.TierCache, env.TierFS = "file://"+tierDir, 32<<10, w.store
+	})
+	w.store.BeforeOp(func(op storage.Op) error {
+		switch {
+		case c.healed:
+		case op.Kind == storage.OpRename && path.Ext(op.To) == ".manifest":
+			w.maybePauseUploader()
+		case op.Kind == storage.OpWrite && c.OneIn("store", 40):
+			return storage.ErrLostWrite
+		case op.Kind != storage.OpDropCache && (c.Now.Mono < w.downUntil || c.OneIn("store", 500)):
+			c.Count("object store failure")
+			return syscall.EIO
+		}
+		return nil
+	})
+	return w
+}
+
+func (w *tiering) start() {
+	c := w.c
+	settings := []string{"tier=on", "local.retention.bytes=1", "segment.bytes=4096", "segment.age=1s", "replica.lag.time=1s"}
+	c.createTopic("tiered", 1, settings, func(topic wire.TopicID) {
+		w.creating--
+		w.use(wire.PartitionID{Topic: topic}, true)
+		c.every("store", 4*time.Second, func() { w.downUntil = c.Now.Mono + c.Between("store", 0, time.Second) })
+		c.every("replay", 2*time.Second, func() {
+			reader := &consumer{history: w.logs[0], client: c.newClient(), epoch: wire.NoEpoch}
+			w.consumers = append(w.consumers, reader)
+			reader.fetch()
+		})
+		w.seen = c.image
+		c.every("commits", 5*time.Millisecond, w.checkCommit)
+	})
+}
+
+// maybePauseUploader freezes the leader between an upload and its commit for long
+// enough to be deposed. The store is down meanwhile, so its successor commits nothing.
+func (w *tiering) maybePauseUploader() {
+	c := w.c
+	if len(w.logs) == 0 || !c.OneIn("store", 12) {
+		return
+	}
+	if n := c.image.Partition(w.logs[0].id).Leader; n != wire.NoNode && c.node(n).serving() && !c.node(n).process.paused {
+		c.node(n).process.pause(2600*time.Millisecond, false)
+		c.After(time.Millisecond, func() { w.downUntil = c.Now.Mono + 3*time.Second })
+	}
+}
+
+var manifestEpoch = regexp.MustCompile(`-(\d+)-[0-9a-f]+\.manifest`)
+
+// checkCommit verifies that no manifest is committed after its uploader's epoch.
+func (w *tiering) checkCommit() {
+	id, old := w.logs[0].id, w.seen
+	w.seen = w.c.image
+	before, _ := old.Get("tier", id.String())
+	after, _ := w.seen.Get("tier", id.String())
+	if before.Version == after.Version {
+		return
+	}
+	if m := manifestEpoch.FindSubmatch(after.Value); m != nil {
+		w.c.Count("upload committed")
+		epoch, _ := strconv.Atoi(string(m[1]))
+		if p := old.Partition(id); wire.Epoch(epoch) < p.LeaderEpoch || wire.Epoch(epoch) == p.LeaderEpoch && p.Leader == wire.NoNode {
+			w.c.Violate("%s: an upload of epoch %d was committed after that epoch", w.c.name(id), epoch)
+		}
+	}
+}
+
+func (w *tiering) check() {
+	c, h := w.c, w.logs[0]
+	c.settle(healTime, func() string {
+		if what := c.unsettled(); what != "" {
+			return what
+		}
+		if v := c.node(c.image.Partition(h.id).Leader).view(h.id); v.Log.Bytes() > 2*4096 || w.count(tierDir, ".manifest") > 1 || w.count(tierDir, ".head") > 1 {
+			return fmt.Sprintf("%s has not been moved to the store, or old manifests remain", c.name(h.id))
+		}
+		return ""
+	})
+	h.checkLog(0, w.fetchAll(h.id))
+}
+
+// fetchAll reads the partition as a client does.
+func (w *tiering) fetchAll(id wire.PartitionID) (batches []wire.Batch) {
+	c, client := w.c, w.c.newClient()
+	var fetch func(from wire.Offset, done func())
+	fetch = func(from wire.Offset, done func()) {
+		at := wire.FetchPartition{Topic: id.Topic, Offset: from, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1 << 20}
+		resp := new(wire.FetchResponse)
+		client.callLeader(id, &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1 << 20, Partitions: []wire.FetchPartition{at}}, resp, func(err error) {
+			if err != nil || resp.Partitions[0].Code.Retriable() {
+				c.backOff(func() { fetch(from, done) })
+				return
+			}
+			switch r := resp.Partitions[0]; {
+			case r.Code != wire.CodeOK:
+				c.Violate("%s: read at offset %d: %v", c.name(id), from, r.Code)
+			case from == r.Committed:
+				done()
+			default:
+				batches = append(batches, c.splitBatches(r.Data)...)
+				fetch(r.Next, done)
+			}
+		})
+	}
+	c.await("the tiered topic is being read", func(done func()) { fetch(0, done) })
+	return batches
+}
+
+// count returns the number of objects with a suffix under dir.
+func (w *tiering) count(dir, suffix string) (n int) {
+	entries, _ := w.store.ReadDir(dir)
+	for _, e := range entries {
+		if e.Dir {
+			n += w.count(path.Join(dir, e.Name), suffix)
+		} else if path.Ext(e.Name) == suffix {
+			n++
+		}
+	}
+	return n
+}
