@@ -1,0 +1,93 @@
+package pagetest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+const markupGroup = "<i>a/b?"
+
+// failOneOfThree leaves a group with one dead letter, an aborted one, and a lag of two.
+func (n *node) failOneOfThree() {
+	ctx := n.t.Context()
+	ok := func(_ any, err error) {
+		if err != nil {
+			n.t.Fatal(err)
+		}
+	}
+	c, err := client.New(client.Options{Servers: []string{n.listen}})
+	ok(c, err)
+	defer c.Close()
+	ok(c.CreateTopic(ctx, client.TopicSpec{Name: "t"}))
+	txn, err := c.NewTxnProducer(ctx, "x", client.TxnOptions{})
+	ok(txn, err)
+	ok(nil, txn.Begin())
+	for range 3 {
+		ok(txn.Produce(ctx, client.Record{Topic: "t", Value: []byte("<i>value")}))
+	}
+	ok(nil, txn.Commit(ctx))
+	o := client.HandlerOptions{GroupOptions: client.GroupOptions{Group: markupGroup, Topics: []string{"t"}, Range: client.Range{To: client.At(1)}}}
+	ok(nil, c.Handle(ctx, o, func(context.Context, client.Delivery) error { return errors.New("<i>reason") }))
+	ok(nil, txn.Begin())
+	ok(txn.Produce(ctx, client.Record{Topic: wire.DeadLetterTopic(markupGroup), Value: []byte("aborted")}))
+	ok(nil, txn.Abort(ctx))
+}
+
+// awaitText returns the body of a path once it holds want.
+func (n *node) awaitText(path, want string) string {
+	n.t.Helper()
+	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
+		resp, err := http.Get("http://" + n.http + path)
+		if err != nil {
+			n.t.Fatal(err)
+		}
+		body, err := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		if strings.Contains(string(body), want) {
+			return string(body)
+		}
+		if time.Since(began) > time.Minute {
+			n.t.Fatalf("%s lacks %s (%v):\n%.2000s", path, want, err, body)
+		}
+	}
+}
+
+func TestGroupPages(t *testing.T) {
+	n := newNode(t)
+	n.failOneOfThree()
+	n.awaitText("/metrics", fmt.Sprintf("teralog_group_lag_records{group=%q,topic=\"t\"} 2\n", markupGroup))
+	n.awaitText("/metrics", fmt.Sprintf("teralog_group_dead_letters{group=%q} 1\n", markupGroup))
+	n.awaitText("/api/groups", `"lag":2,`)
+	n.awaitText("/api/group?group="+url.QueryEscape(markupGroup), `"history":[{`)
+	n.awaitText("/api/group?group=none", "UNKNOWN_GROUP")
+	n.awaitText("/api/dead-letter-topics", `"lag":1,`)
+	if body := n.awaitText("/api/dead-letters?topic="+wire.DeadLetterTopic(markupGroup), `"reason":"<i>reason"`); strings.Contains(body, "aborted") {
+		t.Errorf("an aborted letter is shown: %s", body)
+	}
+
+	t.Run("browser", func(t *testing.T) {
+		b := openTab(t, 1280, 900)
+		follow := func(page, link, then string) {
+			b.open("http://" + n.http + "/#/" + page)
+			b.await(fmt.Sprintf(`document.querySelector("tbody a")?.textContent === %q`, link))
+			var clicked bool
+			b.eval(`document.querySelector("tbody a").click(), true`, &clicked)
+			b.await(then)
+		}
+		follow("groups", markupGroup, fmt.Sprintf(`document.querySelector("main h1").textContent === %q && document.querySelectorAll("polyline").length === 3`, markupGroup))
+		follow("dead-letters", wire.DeadLetterTopic(markupGroup), `/t\/0@0.*<i>reason.*<i>value/.test(document.querySelector("tbody").textContent)`)
+		if complaints := b.complaints(); len(complaints) > 0 {
+			t.Error(complaints)
+		}
+	})
+}
