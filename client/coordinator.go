@@ -18,6 +18,9 @@ const (
 	coordinatorPatience = 500 * time.Millisecond
 	// maxCoordinatorBackoff keeps retries frequent enough to save a session.
 	maxCoordinatorBackoff = 250 * time.Millisecond
+	// After distrustAfter failures a lower epoch is accepted too, since the cluster
+	// may have been restored from a backup.
+	distrustAfter = 20
 )
 
 var errCoordinatorMoved = wire.Errorf(wire.CodeCoordinatorUnavailable, "the coordinator was replaced before it responded")
@@ -47,6 +50,13 @@ func (k *coordinators) merge(kind wire.CoordinatorKind, shards []wire.ShardLeade
 		}
 	}
 	k.shards[kind] = shards
+}
+
+func (k *coordinators) forgetEpoch(kind wire.CoordinatorKind, shard int32) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.shards[kind] = slices.Clone(k.shards[kind])
+	k.shards[kind][shard].Epoch = wire.NoEpoch
 }
 
 // shardCount returns the number of shards of a kind. Without create it is 0 if
@@ -113,6 +123,9 @@ func (s shardCall) do(ctx context.Context, req, resp wire.Message) error {
 		}
 		s.c.causes.set(&cause, fmt.Errorf("%s coordinator: %w", s.kind, err))
 		suspect := v.stale || code == wire.CodeNotCoordinator || code == wire.CodeCoordinatorUnavailable
+		if suspect && n%distrustAfter == 0 {
+			s.c.coordinators.forgetEpoch(s.kind, s.shard)
+		}
 		if suspect && ctx.Err() == nil && s.moved(ctx, leader) {
 			continue
 		}
@@ -169,7 +182,7 @@ func (s shardCall) moved(ctx context.Context, old wire.ShardLeader) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	var resp wire.FindCoordinatorResponse
-	if s.c.meta.exchange(ctx, addr, &wire.FindCoordinatorRequest{Kind: s.kind}, &resp) == nil {
+	if s.c.meta.exchange(ctx, addr, &wire.FindCoordinatorRequest{Kind: s.kind, Create: true}, &resp) == nil {
 		s.c.coordinators.merge(s.kind, resp.Shards)
 	}
 	return s.leader().Epoch > old.Epoch

@@ -154,7 +154,8 @@ func (g *GroupConsumer) recover(ctx context.Context, e *FetchError) error {
 	to := At(e.Start)
 	switch code := wire.CodeOf(e.Err); {
 	case code == wire.CodeTopicRecreated && g.claims[TopicPartition{e.Topic, e.Partition}] != nil:
-		return g.x.Unassign(e.Topic, e.Partition) // the coordinator is about to revoke it
+		// The coordinator is about to revoke it, unless the topic is restored first.
+		return g.x.change(e.Topic, e.Partition, func(c *cursor) { c.err, c.rest = nil, g.c.now()+time.Second })
 	case g.o.Consumer.Reset == ResetNever || code != wire.CodeOutOfRange && code != wire.CodeTruncated:
 		return e
 	case code == wire.CodeTruncated:
