@@ -71,7 +71,10 @@ func main() {
 	// The others end even if they are blocked where ctx does not reach.
 	if len(os.Args) > 1 && !slices.Contains([]string{"serve", "dev", "demo", "bench", "sim"}, os.Args[1]) {
 		context.AfterFunc(ctx, func() {
-			stop() // a second signal ends the process at once
+			// A later signal ends the process at once. One that follows immediately
+			// does not, because timeout(1) signals both its child and the process group.
+			time.Sleep(250 * time.Millisecond)
+			stop()
 			time.Sleep(8 * time.Second)
 			os.Exit(130)
 		})
