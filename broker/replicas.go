@@ -62,9 +62,8 @@ func (b *Broker) callReplica(to wire.NodeID, lane repl.Lane, req, resp wire.Mess
 func (b *Broker) proposeISR(c repl.ISRChange, done func(error)) { b.replicas.ProposeISR(c, done) }
 
 // mayJoinISR reports whether the controller would accept a broker into an ISR.
-func (b *Broker) mayJoinISR(node wire.NodeID, epoch int64) bool {
-	other := b.Image().Broker(node)
-	return other != nil && other.Epoch == epoch && !other.Fenced && !other.Stopping
+func (b *Broker) mayJoinISR(id wire.PartitionID, node wire.NodeID, epoch int64) bool {
+	return b.Image().MayJoinISR(id, coord.Member{Node: node, Epoch: epoch})
 }
 
 // ledPartition returns a partition that this broker leads, or why it does not.

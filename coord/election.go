@@ -102,9 +102,15 @@ func (x *transition) alive(node wire.NodeID) bool {
 }
 
 // healthy reports whether node's replica may join the ISR or be elected.
-func (x *transition) healthy(node wire.NodeID) bool {
-	b, dir := x.replica(node)
-	return dir != nil && !dir.Failed && b.Active()
+func (x *transition) healthy(node wire.NodeID) bool { return x.healthyOn(x.d.broker(node)) }
+
+func (p *Partition) healthyOn(b *Broker) bool {
+	if !b.Active() {
+		return false
+	}
+	id, ok := p.Dir(b.Node)
+	dir := b.dir(id)
+	return ok && dir != nil && !dir.Failed
 }
 
 func (x *transition) setISR(isr []wire.NodeID) {

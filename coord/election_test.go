@@ -241,6 +241,27 @@ func TestStaleCommands(t *testing.T) {
 	s.expect("2 [1 2] [] []")
 }
 
+func TestLeaderPredictsAdmission(t *testing.T) {
+	f := func(want bool, change func(*scene)) {
+		t.Helper()
+		s := replicated(t)
+		s.do(s.propose(p0, 1, 2))
+		expand, member := s.propose(p0, 1, 2, 3), Member{3, s.epoch(3)}
+		change(s)
+		predicted := s.MayJoinISR(p0, member)
+		s.do(expand)
+		if joined := s.Partition(p0).InSync(3); predicted != want || joined != want {
+			t.Fatalf("predicted %t, joined %t, want %t", predicted, joined, want)
+		}
+	}
+
+	f(true, func(s *scene) { s.do(SetFailedDirs{3, s.epoch(3), []wire.UUID{s.dir(3, 1)}}) }) // another disk
+	f(false, func(s *scene) { s.do(SetFailedDirs{3, s.epoch(3), []wire.UUID{s.dir(3, 0)}}) })
+	f(false, func(s *scene) { s.do(StopBroker{3, s.epoch(3)}) })
+	f(false, func(s *scene) { s.fence(3) })
+	f(false, func(s *scene) { s.restart(3, true) })
+}
+
 func TestLastLeaderStays(t *testing.T) {
 	s := replicated(t)
 	s.do(StopBroker{1, s.epoch(1)}, SetFailedDirs{2, s.epoch(2), []wire.UUID{s.dir(2, 0)}})

@@ -82,6 +82,13 @@ func (x *transition) admits(members []Member) bool {
 	})
 }
 
+// MayJoinISR reports whether AlterISR would admit m. Leaders check it first,
+// because one refused member voids the whole proposal, including its removals.
+func (i *Image) MayJoinISR(id wire.PartitionID, m Member) bool {
+	p, b := i.Partition(id), i.Broker(m.Node)
+	return p != nil && p.healthyOn(b) && b.Epoch == m.Epoch
+}
+
 // LeaveISR takes the sender's replicas out of their ISRs, and so out of
 // leadership, wherever another replica can lead. Untrusted replicas may have
 // lost records: they leave in any case and do not stay eligible.

@@ -69,6 +69,12 @@ func (p *Partition) AwaitsLogEnd(node wire.NodeID) bool {
 		!slices.ContainsFunc(p.ends, func(e replicaEnd) bool { return e.node == node })
 }
 
+// LacksLogEnd reports whether node has told the pending election that its log
+// cannot be opened. It must report again once the log is open.
+func (p *Partition) LacksLogEnd(node wire.NodeID) bool {
+	return p.comparesLogs() && slices.ContainsFunc(p.ends, func(e replicaEnd) bool { return e.node == node && e.end < 0 })
+}
+
 // UnderReplicated reports whether fewer replicas are in sync than the partition
 // has. Replicas that a reassignment is still adding are not expected to be.
 func (p *Partition) UnderReplicated() bool { return len(p.ISR) < len(p.Replicas)-len(p.Adding) }

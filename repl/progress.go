@@ -63,7 +63,7 @@ func (p *Partition) assignFollowers(now mem.Now) {
 	p.trackerMu.Lock()
 	defer p.trackerMu.Unlock()
 	a, c := p.role, &p.set.config
-	p.tracker.Eligible = c.Eligible
+	p.tracker.Eligible = func(n wire.NodeID, brokerEpoch int64) bool { return c.Eligible(p.id, n, brokerEpoch) }
 	p.tracker.Assign(c.Self, a.PartitionEpoch, a.Replicas, a.ISR, a.MinISR, now.Mono)
 	p.leader.followed = len(p.tracker.Followers) > 0
 	p.feeds.reported.Store(true)

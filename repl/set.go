@@ -54,8 +54,8 @@ type SetConfig struct {
 	// runs exactly once. The outcome arrives through Partition.Assign.
 	ProposeISR func(c ISRChange, done func(error))
 	// Eligible reports whether a broker is registered under brokerEpoch and may
-	// join an ISR; nil: every broker may.
-	Eligible func(n wire.NodeID, brokerEpoch int64) bool
+	// join the partition's ISR; nil: every broker may.
+	Eligible func(id wire.PartitionID, n wire.NodeID, brokerEpoch int64) bool
 	// Archived returns the end of what tiered storage holds of a partition, and the
 	// leader epoch before it or wire.NoEpoch. It may be nil and must not block.
 	Archived func(wire.PartitionID) (wire.Offset, wire.Epoch)
@@ -78,7 +78,7 @@ func (c SetConfig) filled() SetConfig {
 	c.TidyEvery = cmp.Or(c.TidyEvery, 10*time.Second)
 	c.ScrubEvery = cmp.Or(c.ScrubEvery, 24*time.Hour)
 	if c.Eligible == nil {
-		c.Eligible = func(wire.NodeID, int64) bool { return true }
+		c.Eligible = func(wire.PartitionID, wire.NodeID, int64) bool { return true }
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)

@@ -122,13 +122,13 @@ func (r *Reconciler) reportReplicas() {
 		case len(leave) == coord.MaxBatch || len(ends) == coord.MaxBatch || r.changing[id]:
 		case rep == nil || state == nil || rep.busy || rep.p == nil && rep.err == nil:
 			delete(r.reporting, id)
-		case state.AwaitsLogEnd(r.self):
+		case state.AwaitsLogEnd(r.self) || state.LacksLogEnd(r.self) && !rep.broken():
 			end := coord.LogEnd{ID: id, LeaderEpoch: state.LeaderEpoch, LastEpoch: wire.NoEpoch, End: -1}
 			if !rep.broken() {
 				end.LastEpoch, end.End = rep.p.IntactEnd()
 			}
 			ends = append(ends, end)
-		case rep.unfit || rep.broken() && state.InSync(r.self) && len(state.ISR)+len(state.ELR) > 1:
+		case rep.unfit || rep.broken() && state.InSync(r.self) && (len(state.ISR) > 1 || len(state.ELR) > 0 && !rep.resigned):
 			leave = append(leave, id)
 		default:
 			delete(r.reporting, id)
@@ -137,19 +137,21 @@ func (r *Reconciler) reportReplicas() {
 	if len(ends) > 0 {
 		r.send(&r.senders.replicas, coord.ReportLogEnds{Node: r.self, Epoch: r.Epoch(), Ends: ends}, nil)
 	} else if len(leave) > 0 {
-		r.send(&r.senders.replicas, coord.LeaveISR{Node: r.self, Epoch: r.Epoch(), Partitions: leave}, func(err error) {
-			if err != nil {
-				return
-			}
-			// If no other replica could take over, the next sweep tries again.
-			for _, id := range leave {
-				if rep := r.replicas[id]; rep != nil {
-					rep.unfit = false
-				}
-				delete(r.reporting, id)
-			}
-		})
+		r.leaveISR(leave)
 	}
+}
+
+// leaveISR asks to take replicas out of their ISRs. The last member asks once per
+// sweep: its successor may be broken too, and would hand leadership straight back.
+func (r *Reconciler) leaveISR(ids []wire.PartitionID) {
+	before := r.image
+	r.send(&r.senders.replicas, coord.LeaveISR{Node: r.self, Epoch: r.Epoch(), Partitions: ids}, func(err error) {
+		for _, id := range ids {
+			if rep := r.replicas[id]; rep != nil && err == nil {
+				rep.unfit, rep.resigned = false, rep.broken() && len(before.Partition(id).ISR) == 1
+			}
+		}
+	})
 }
 
 func (rep *replica) broken() bool { return rep.p == nil || rep.p.View().Err != nil }

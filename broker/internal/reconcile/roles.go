@@ -23,6 +23,7 @@ type replica struct {
 	leads    bool
 	ledEpoch wire.Epoch
 	unfit    bool // it leads, and asks to be relieved
+	resigned bool // since the last sweep it has asked to leave an ISR of one
 }
 
 // reconcile takes one replica a step towards what the image says.

@@ -18,7 +18,7 @@ func (r *Reconciler) sweep() {
 	r.nextSweep = now + sweepEvery
 	for id, rep := range r.replicas {
 		if !rep.busy && rep.broken() {
-			r.dirty[id] = true
+			r.dirty[id], rep.resigned = true, false
 			if storage.Shortage(rep.err) {
 				rep.err = nil
 			}
