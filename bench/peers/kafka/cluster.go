@@ -1,0 +1,198 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/teralog/teralog/bench/peers/measure"
+)
+
+const partitions = 6
+
+// A cluster is the brokers of one system, on loopback.
+type cluster struct {
+	options
+	name          string
+	seeds, native []string // Kafka and native addresses
+	brokers       []*exec.Cmd
+	admin         *kgo.Client
+	topics        int // created so far
+}
+
+func (o options) binary() string { return filepath.Join(o.dir, "teralog") }
+
+// jvm returns Java's arguments, with the heap and collector of Kafka's scripts.
+func (o options) jvm(class string, args ...string) []string {
+	return append([]string{"-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
+		"-XX:MaxInlineLevel=15", "-cp", o.dir + "/lib/*", class}, args...)
+}
+
+func (o options) install(ctx context.Context) error {
+	if _, _, err := measure.Drive(ctx, "go", "build", "-C", "../../..", "-o", o.binary(), "."); err != nil {
+		return err
+	}
+	_, _, err := measure.Drive(ctx, "mvn", "-B", "-q", "dependency:copy-dependencies", "-DoutputDirectory="+o.dir+"/lib")
+	return err
+}
+
+// cores returns CPU lists. A single broker and its clients get half the machine
+// each, as if they ran on two hosts.
+func (o options) cores() (clients, brokers string) {
+	n := runtime.NumCPU()
+	if all := fmt.Sprint("0-", n-1); o.replicas > 1 || n == 1 {
+		return all, all
+	}
+	return fmt.Sprint("0-", n/2-1), fmt.Sprint(n/2, "-", n-1)
+}
+
+func (o options) pinClients(ctx context.Context) error {
+	clients, _ := o.cores()
+	_, _, err := measure.Drive(ctx, "taskset", "-a", "-p", "-c", clients, fmt.Sprint(os.Getpid()))
+	return err
+}
+
+// chooseAddresses sets the client addresses and returns those of the quorum,
+// also in the form NODE@ADDRESS,… that both systems take.
+func (c *cluster) chooseAddresses() (peers []string, voters string, err error) {
+	for i := range c.replicas {
+		for _, list := range []*[]string{&c.seeds, &c.native, &peers} {
+			ln, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				return nil, "", err
+			}
+			defer ln.Close()
+			*list = append(*list, ln.Addr().String())
+		}
+		voters += fmt.Sprintf(",%d@%s", i+1, peers[i])
+	}
+	return peers, voters[1:], nil
+}
+
+func (c *cluster) dataDir(i int) string { return filepath.Join(c.dir, fmt.Sprint(c.name, i+1)) }
+
+func (c *cluster) startTeralog(ctx context.Context) error {
+	_, voters, err := c.chooseAddresses()
+	for i := 0; i < c.replicas && err == nil; i++ {
+		err = c.spawn(c.binary(), "serve", "--log-level", "error", "--node", fmt.Sprint(i+1), "--peers", voters,
+			"--data-dir", c.dataDir(i), "--listen", c.native[i], "--kafka-listen", c.seeds[i])
+	}
+	if err != nil {
+		return err
+	}
+	return c.awaitBrokers(ctx)
+}
+
+const kafkaSettings = `process.roles=broker,controller
+node.id=%d
+controller.quorum.voters=%s
+controller.listener.names=CONTROLLER
+listeners=PLAINTEXT://%s,CONTROLLER://%s
+log.dirs=%s
+offsets.topic.replication.factor=%d
+min.insync.replicas=%d
+log.segment.delete.delay.ms=100
+log.initial.task.delay.ms=100
+`
+
+func (c *cluster) startKafka(ctx context.Context) error {
+	peers, voters, err := c.chooseAddresses()
+	if err != nil {
+		return err
+	}
+	for i := range c.replicas {
+		file := c.dataDir(i) + ".properties"
+		if err := os.WriteFile(file, fmt.Appendf(nil, kafkaSettings, i+1, voters, c.seeds[i], peers[i], c.dataDir(i), c.replicas, min(c.replicas, 2)), 0o600); err != nil {
+			return err
+		}
+		if _, _, err := measure.Drive(ctx, "java", c.jvm("kafka.tools.StorageTool", "format", "-t", "dGVyYWxvZy1jb21wYXJlZA", "-c", file)...); err != nil {
+			return err
+		}
+		if err := c.spawn("java", c.jvm("kafka.Kafka", file)...); err != nil {
+			return err
+		}
+	}
+	return c.awaitBrokers(ctx)
+}
+
+func (c *cluster) spawn(program string, args ...string) error {
+	_, cores := c.cores()
+	cmd := exec.Command("taskset", append([]string{"-c", cores, program}, args...)...)
+	cmd.Stderr = os.Stderr
+	measure.Child(cmd)
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	c.brokers = append(c.brokers, cmd)
+	return nil
+}
+
+func (c *cluster) awaitBrokers(ctx context.Context) (err error) {
+	if c.admin, err = kgo.NewClient(kgo.SeedBrokers(c.seeds...)); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 4*time.Minute)
+	defer cancel()
+	for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
+		if m, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.admin); err == nil && len(m.Brokers) == c.replicas {
+			return nil
+		}
+	}
+	return fmt.Errorf("%s did not start at %s", c.name, strings.Join(c.seeds, ","))
+}
+
+func (c *cluster) stop() {
+	if c.admin != nil {
+		c.admin.Close()
+	}
+	for _, b := range c.brokers {
+		b.Process.Kill()
+		b.Wait()
+	}
+}
+
+// withTopic runs f on a new topic, which it deletes afterwards.
+func (c *cluster) withTopic(ctx context.Context, f func(topic string) error) error {
+	topic, err := c.newTopic(ctx)
+	if err == nil {
+		err = f(topic)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", c.name, err)
+	}
+	_, err = c.admin.Request(ctx, &kmsg.DeleteTopicsRequest{TimeoutMillis: 60_000, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: &topic}}})
+	return err
+}
+
+func (c *cluster) newTopic(ctx context.Context) (string, error) {
+	c.topics++
+	topic := kmsg.CreateTopicsRequestTopic{Topic: fmt.Sprint("load-", c.topics), NumPartitions: partitions, ReplicationFactor: int16(c.replicas)}
+	resp, err := (&kmsg.CreateTopicsRequest{TimeoutMillis: 60_000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}).RequestWith(ctx, c.admin)
+	if err != nil {
+		return "", err
+	}
+	time.Sleep(500 * time.Millisecond) // keeps opening this topic and deleting the last out of the run
+	return topic.Topic, kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+}
+
+// total sums a figure over the brokers' processes.
+func total[T ~int64](c *cluster, figure func(pid int) (T, error)) (sum T, err error) {
+	for _, b := range c.brokers {
+		n, err := figure(b.Process.Pid)
+		if err != nil {
+			return 0, err
+		}
+		sum += n
+	}
+	return sum, nil
+}

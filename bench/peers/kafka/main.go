@@ -1,0 +1,81 @@
+// Kafka measures Teralog beside Apache Kafka on one machine, with equal batches
+// and durability. It needs Java 17, Maven and taskset.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/teralog/teralog/bench/peers/measure"
+)
+
+type options struct {
+	dir                 string // holds the binary, the jars and the data
+	replicas, rounds    int
+	volumeMB, batchKiB  int
+	rate                int
+	java, json, failure bool
+}
+
+func main() {
+	var o options
+	flag.IntVar(&o.replicas, "replicas", 1, "brokers and replicas: 1 or 3")
+	flag.IntVar(&o.rounds, "rounds", 5, "alternating runs of each load")
+	flag.IntVar(&o.volumeMB, "volume", 1000, "MB of values in one run")
+	flag.IntVar(&o.batchKiB, "batch", 64, "KiB in one batch")
+	flag.IntVar(&o.rate, "rate", 50_000, "records per second at which latency is measured")
+	flag.BoolVar(&o.java, "java", false, "also drive Kafka with its own performance tools")
+	flag.BoolVar(&o.failure, "failover", true, "with three replicas, end by killing a broker of each system")
+	flag.BoolVar(&o.json, "json", false, "print every sample as JSON instead of Markdown tables")
+	flag.Parse()
+	if err := run(o); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(o options) (err error) {
+	if flag.NArg() > 0 || o.replicas != 1 && o.replicas != 3 || min(o.rounds, o.volumeMB, o.rate) < 1 || o.batchKiB < 2 || o.batchKiB > 1000 {
+		return errors.New("-replicas is 1 or 3, -batch is 2 to 1000, and other numbers are positive; see -help")
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Hour)
+	defer cancel()
+	if o.dir, err = os.MkdirTemp("", "teralog-kafka-"); err != nil {
+		return err
+	}
+	defer os.RemoveAll(o.dir)
+	r := report{Command: measure.CommandLine("go run .", os.Args[1:])}
+	if r.Machine, err = measure.Describe(o.dir); err != nil {
+		return err
+	}
+	if err := o.install(ctx); err != nil {
+		return err
+	}
+	kafka, teralog := &cluster{options: o, name: "Kafka"}, &cluster{options: o, name: "Teralog"}
+	defer kafka.stop()
+	defer teralog.stop()
+	if err := errors.Join(kafka.startKafka(ctx), teralog.startTeralog(ctx), o.pinClients(ctx)); err != nil {
+		return err
+	}
+	setups := []setup{{kafka, "franz-go", franz{kafka}}, {teralog, "franz-go", franz{teralog}}, {teralog, "native", native{teralog}}}
+	if o.java {
+		setups = append(setups, setup{kafka, "Java", javaTools{kafka}})
+	}
+	if err := r.measure(ctx, o, setups); err != nil {
+		return err
+	}
+	if o.json {
+		return json.NewEncoder(os.Stdout).Encode(r)
+	}
+	_, err = fmt.Print(r.markdown())
+	return err
+}

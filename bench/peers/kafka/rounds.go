@@ -1,0 +1,141 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/teralog/teralog/bench/peers/measure"
+)
+
+// A load is a number of records of one size in bytes.
+type load struct {
+	topic         string
+	records, size int
+	rate          int // per second; 0: unlimited
+}
+
+// An outcome is what a client saw. Latencies are set at a fixed rate only.
+type outcome struct {
+	rate              float64 // records per second
+	p50, p99, longest time.Duration
+}
+
+type driver interface {
+	produce(context.Context, load) (outcome, error)
+	consume(context.Context, load) (outcome, error)
+}
+
+// A setup is a system with one of its clients.
+type setup struct {
+	*cluster
+	client string
+	driver
+}
+
+func (s setup) String() string { return s.name + ", " + s.client }
+
+// measure runs every load on each setup in turn, so that changes of the machine
+// affect all alike. The first setup is Kafka's, and the second has the same client.
+func (r *report) measure(ctx context.Context, o options, setups []setup) error {
+	for _, size := range []int{1024, 100} {
+		l := load{records: o.volumeMB * 1e6 / size, size: size}
+		if err := r.warmUp(ctx, setups[0], l); err != nil {
+			return err
+		}
+		for i := range o.rounds * len(setups) {
+			if err := r.throughput(ctx, setups[i%len(setups)], l); err != nil {
+				return err
+			}
+		}
+	}
+	if err := new(report).latency(ctx, setups[0]); err != nil { // small requests warm other code
+		return err
+	}
+	for i := range o.rounds * len(setups) {
+		if err := r.latency(ctx, setups[i%len(setups)]); err != nil {
+			return err
+		}
+	}
+	return errors.Join(r.conclude(ctx, setups[0]), r.conclude(ctx, setups[1]))
+}
+
+// warmUp repeats a load until the JVM's compiler has stopped making it cheaper.
+func (r *report) warmUp(ctx context.Context, s setup, l load) error {
+	const maxRuns = 20
+	var runs report
+	for n := 1; n <= maxRuns; n++ {
+		if err := runs.throughput(ctx, s, l); err != nil {
+			return err
+		}
+		if steady(runs.samples(cpuFigure("produce", l), s.String())) && steady(runs.samples(cpuFigure("consume", l), s.String())) {
+			r.Notes = append(r.Notes, fmt.Sprintf("At %d B, Kafka's CPU per GB was steady after %d warm-up runs.", l.size, n))
+			return nil
+		}
+	}
+	r.Notes = append(r.Notes, fmt.Sprintf("At %d B, Kafka's CPU per GB was still falling after %d warm-up runs.", l.size, maxRuns))
+	return nil
+}
+
+// steady reports whether the last two costs stay within 5% of the best before
+// them, or above it.
+func steady(costs []float64) bool {
+	n := len(costs) - 2
+	return n > 0 && slices.Min(costs[n:]) >= 0.95*slices.Min(costs[:n])
+}
+
+func cpuFigure(verb string, l load) string {
+	return fmt.Sprintf("%s %d B, broker CPU s/GB", verb, l.size)
+}
+
+func (r *report) throughput(ctx context.Context, s setup, l load) error {
+	run := func(verb string, f func(context.Context, load) (outcome, error)) error {
+		before, err1 := total(s.cluster, measure.CPUTime)
+		o, err2 := f(ctx, l)
+		after, err3 := total(s.cluster, measure.CPUTime)
+		cost, rate := (after-before).Seconds()*1e9/float64(l.records*l.size), o.rate*float64(l.size)/1e6
+		r.add(cpuFigure(verb, l), s.String(), cost)
+		r.add(fmt.Sprintf("%s %d B, MB/s", verb, l.size), s.String(), rate)
+		log.Printf("%v: %s %d B: %.0f MB/s, %.3f s/GB", s, verb, l.size, rate, cost)
+		return errors.Join(err1, err2, err3)
+	}
+	return s.withTopic(ctx, func(topic string) error {
+		l.topic = topic
+		if err := run("produce", s.produce); err != nil {
+			return err
+		}
+		syscall.Sync() // or flushing would count as the cost of consuming
+		return run("consume", s.consume)
+	})
+}
+
+func (r *report) latency(ctx context.Context, s setup) error {
+	return s.withTopic(ctx, func(topic string) error {
+		o, err := s.produce(ctx, load{topic, 4 * s.rate, 100, s.rate})
+		r.add(fmt.Sprintf("ack P50 at %d/s, ms", s.rate), s.String(), o.p50.Seconds()*1e3)
+		r.add(fmt.Sprintf("ack P99 at %d/s, ms", s.rate), s.String(), o.p99.Seconds()*1e3)
+		return err
+	})
+}
+
+// conclude notes the memory used, then kills a broker that leads a third of the
+// partitions.
+func (r *report) conclude(ctx context.Context, s setup) error {
+	peak, err := total(s.cluster, measure.PeakBytes)
+	r.add("peak resident MB per broker", s.String(), float64(peak)/1e6/float64(s.replicas))
+	if err != nil || s.replicas == 1 || !s.failure {
+		return err
+	}
+	topic, err := s.newTopic(ctx)
+	if err != nil {
+		return err
+	}
+	defer time.AfterFunc(2*time.Second, func() { s.brokers[0].Process.Kill() }).Stop()
+	o, err := s.produce(ctx, load{topic, 4000, 100, 1000})
+	r.add("longest write after kill -9, ms", s.String(), o.longest.Seconds()*1e3)
+	return err
+}
