@@ -12,7 +12,7 @@ import (
 // replica that has the file completes the replacement.
 //
 //	| offset i64 | producer snapshot, if any |
-const restartName = "restart"
+const restartName = "log-restart" // the metadata log keeps a "restart" file of its own
 
 var restartFile = smallFile{magic: "TLre", version: 1, max: snapshotFile.max + 8}
 
