@@ -62,13 +62,13 @@ func TestMirrorWithTLSAndLogin(t *testing.T) {
 		t.Fatal(err)
 	}
 	source := regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(line)
-	login := " --tls-server-name localhost --tls-ca " + roots + " --user admin --password-file " + password
+	login := " --tls-server-name localhost --tls-ca " + roots + " --auth-user admin --auth-password-file " + password
 	s := newShell(t)
 	s.run("topic create orders --servers "+source+login, "")
 	s.run("produce orders --servers "+source+login, "one\n")
 	create := "mirror create dr --topics * --source " + source
 	s.fails(create+" --source-tls", "", exitUsage, "certificate")
-	create += strings.ReplaceAll(login, " --", " --source-")
+	create += strings.NewReplacer(" --auth-", " --source-", " --", " --source-").Replace(login)
 	s.fails(create+" --source-user other", "", exitUsage, "UNAUTHENTICATED")
 	s.run(create, "")
 	s.run("mirror alter dr --rate 1MB", "") // keeps the credentials

@@ -24,6 +24,7 @@ type site struct {
 	t     *testing.T
 	ctx   context.Context
 	addrs []string
+	codec wire.Codec // of its producers
 }
 
 // twoSites runs f with two clusters on one network. The first has the topic "orders".
@@ -36,18 +37,18 @@ func twoSites(t *testing.T, brokers int, f func(a, b *site)) {
 	})
 }
 
-func newSite(t *testing.T, network *wire.MemNet, name string, brokers int, options ...testcluster.Option) *site {
+func newSite(t *testing.T, network *wire.MemNet, name string, brokers int) *site {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
-	s := &site{t: t, ctx: ctx}
-	s.Cluster = testcluster.New(t, brokers, append(options, func(c *broker.Config, env *broker.Env) {
+	s := &site{t: t, ctx: ctx, codec: wire.Snappy}
+	s.Cluster = testcluster.New(t, brokers, func(c *broker.Config, env *broker.Env) {
 		c.Listen, c.PeerListen, c.Peers = name+c.Listen, name+c.PeerListen, slices.Clone(c.Peers)
 		for i := range c.Peers {
 			c.Peers[i].Addr = name + c.Peers[i].Addr
 		}
 		newID := env.NewID
 		env.NewID = func() wire.UUID { id := newID(); id[15] = name[0]; return id }
-	})...)
+	})
 	s.Net = network
 	s.Restart()
 	for _, addr := range s.Addrs() {
@@ -95,13 +96,16 @@ func (s *site) drop(topic string) {
 	s.must(s.DeleteTopic(s.ctx, value(s.DescribeTopics(s.ctx, topic))(s)[0].ID))
 }
 
+// key makes every batch compressible.
+var key = []byte(strings.Repeat("k", 1000))
+
 func record(topic, text string) client.Record {
-	return client.Record{Topic: topic, Pinned: true, Key: []byte("k"), Value: []byte(text)}
+	return client.Record{Topic: topic, Pinned: true, Key: key, Value: []byte(text)}
 }
 
 // write sends one batch per word to partition 0, with a new producer.
 func (s *site) write(topic, words string) error {
-	p := value(s.NewProducer(client.ProducerOptions{}))(s)
+	p := value(s.NewProducer(client.ProducerOptions{Codec: s.codec}))(s)
 	defer p.Close()
 	for word := range strings.FieldsSeq(words) {
 		if _, err := p.Produce(s.ctx, record(topic, word)); err != nil {
@@ -313,7 +317,8 @@ func TestStopsAtDivergence(t *testing.T) {
 		return func(a *site) {
 			a.Kill(1)
 			a.must(a.Disk(1).Remove("data/recovery-points"))
-			a.must(a.Disk(1).FlipBit("data/topics/orders/partition-0000/00000000000000000000.log", 150, 0))
+			const log = "data/topics/orders/partition-0000/00000000000000000000.log"
+			a.must(a.Disk(1).FlipBit(log, value(a.Disk(1).Stat(log))(a).Size-1, 0))
 			a.Restart()
 			a.must(a.write("orders", words))
 		}
@@ -327,7 +332,8 @@ func TestStopsAtDivergence(t *testing.T) {
 
 func TestRateLimitAndCompression(t *testing.T) {
 	twoSites(t, 1, func(a, b *site) {
-		a.must(a.write("orders", strings.Repeat(strings.Repeat("x", 10_000)+" ", 200)))
+		a.codec = wire.None
+		a.must(a.write("orders", strings.Repeat(strings.Repeat("x", 9000)+" ", 200)))
 		spec := a.spec("dr")
 		spec.Codec, spec.Rate = wire.None, 50_000
 		b.must(b.CreateMirror(b.ctx, spec))
@@ -351,7 +357,7 @@ func TestSourceKeepsTombstones(t *testing.T) {
 		b.must(b.PauseMirror(b.ctx, "dr"))
 		p := value(a.NewProducer(client.ProducerOptions{}))(a)
 		defer p.Close()
-		value(p.Produce(a.ctx, client.Record{Topic: "orders-state", Key: []byte("k")}))(a)
+		value(p.Produce(a.ctx, client.Record{Topic: "orders-state", Key: key}))(a)
 		time.Sleep(time.Minute)
 		a.holds("orders-state", "1:")
 		a.want("on the source", value(a.ListMirrors(a.ctx))(a)[0].State, "remote")

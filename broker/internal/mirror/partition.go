@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
@@ -42,8 +43,7 @@ func (r *runner) load(p *partition) {
 		return
 	}
 	p.busy = true
-	r.pool.Submit(func() {
-		last, err := r.lastBatch(p.ID, v)
+	r.lastBatch(p.ID, v, func(last wire.Batch, err error) {
 		r.post(func() {
 			if p.busy = false; err != nil {
 				r.fail(p, err)
@@ -58,24 +58,29 @@ func (r *runner) load(p *partition) {
 				}
 			}
 		})
-	}, nil)
+	})
 }
 
-// lastBatch returns the header of the last batch, all of it if it is a control
-// batch, or nil if the log is empty. It waits for the disk.
-func (s *Service) lastBatch(id wire.PartitionID, v *repl.View) (last wire.Batch, err error) {
-	if v.End == v.Start {
-		return nil, nil
-	}
-	_, _, err = s.Data.Read(id, v.End-1, 1, func(data []byte) error {
-		b, err := wire.ParseHeader(data)
-		if err == nil && !b.Control() {
-			b = b[:wire.HeaderSize]
+// lastBatch reads the stored header of the last batch, all of it if it is a control
+// batch, or nil if the log is empty. done runs on any goroutine.
+func (s *Service) lastBatch(id wire.PartitionID, v *repl.View, done func(wire.Batch, error)) {
+	f := &dataplane.Fetch{MaxBytes: 1, Form: dataplane.Bytes, Positions: []wire.FetchPartition{{
+		Topic: id.Topic, Partition: id.Partition, Offset: v.End - 1, Epoch: v.Epoch, LastEpoch: wire.NoEpoch, MaxBytes: 1}}}
+	f.Done = func(err error) {
+		defer f.Release()
+		var b wire.Batch
+		switch {
+		case err != nil, f.Results[0].Code == wire.CodeOutOfRange:
+		case f.Results[0].Code != wire.CodeOK:
+			err = f.Results[0].Code
+		default:
+			if b, err = wire.ParseHeader(f.Results[0].Data); err == nil && !b.Control() {
+				b = b[:wire.HeaderSize]
+			}
 		}
-		last = slices.Clone(b)
-		return err
-	})
-	return last, err
+		done(slices.Clone(b), err)
+	}
+	s.Data.Fetch(f)
 }
 
 // write appends stamped batches on the pool. After a failure the position is
