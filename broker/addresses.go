@@ -68,12 +68,26 @@ func (b *Broker) advertise(listener, addr string) {
 		return
 	}
 	if host, port, err := net.SplitHostPort(addr); err == nil && wildcard(host) {
-		addr = net.JoinHostPort(b.config.reachableHost(), port)
+		host = b.config.reachableHost()
+		if b.config.encrypts(listener) {
+			host = b.certs.CoveredHost(host)
+		}
+		addr = net.JoinHostPort(host, port)
 	}
 	b.advertised.Store(listener, addr)
 	if b.replicas != nil {
 		b.replicas.Advertise(listener, addr)
 	}
+}
+
+// encrypts reports whether a listener for clients uses TLS.
+func (c *Config) encrypts(listener string) bool {
+	for _, t := range c.Tenants {
+		if listener == coord.TenantListener(t.Name) {
+			return t.TLS
+		}
+	}
+	return listener == coord.ListenerTLS || listener == coord.ListenerKafka && c.KafkaTLS || listener == coord.ListenerHTTP && c.HTTPTLS
 }
 
 func wildcard(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }

@@ -86,6 +86,7 @@ func (p *Producer) schedule(ctx context.Context, txn wire.TxnProducer, rs []Dela
 	ctx, cancel := p.c.boundedBy(ctx, min(p.o.DeliveryTimeout, wire.DelaySessionRetention/2))
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
+	rs = p.c.tracedDelays(ctx, rs)
 	plans, err := p.planDelays(ctx, rs)
 	if err != nil {
 		return err

@@ -72,6 +72,16 @@ func (c *Client) tracedRecords(ctx context.Context, rs []Record) []Record {
 	return rs
 }
 
+func (c *Client) tracedDelays(ctx context.Context, rs []DelayedRecord) []DelayedRecord {
+	if trace := c.traceHeaders(ctx); trace != nil {
+		rs = slices.Clone(rs)
+		for i := range rs {
+			rs[i].Headers = withTrace(rs[i].Headers, trace)
+		}
+	}
+	return rs
+}
+
 func (c *Client) tracedHandler(h Handler) Handler {
 	if c.o.Tracer == nil {
 		return h

@@ -433,7 +433,7 @@ func readSettings(given []wire.Setting) (TopicConfig, []wire.Setting, error) {
 		if n > 0 && sorted[n-1].Key == kv.Key {
 			return c, nil, wire.Errorf(wire.CodeInvalidSetting, "%s is set twice", kv.Key)
 		}
-		if len(kv.Value) > maxSettingValue {
+		if len(kv.Value) > maxSettingValue && kv.Key != "owner" { // an owner is bounded as a principal
 			return c, nil, wire.Errorf(wire.CodeInvalidSetting, "the value of %s has %d bytes; at most %d are allowed", kv.Key, len(kv.Value), maxSettingValue)
 		}
 		if err := s.parse(&c, kv.Value); err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -177,14 +176,6 @@ func (c *Call) Remote() string {
 
 // Encrypted reports whether the request came by TLS.
 func (c *Call) Encrypted() bool { return c.conn != nil && c.conn.sock.tls != nil }
-
-// Local returns the address that the peer connected to, or nil without a connection.
-func (c *Call) Local() net.Addr {
-	if c.conn == nil {
-		return nil
-	}
-	return c.conn.sock.LocalAddr()
-}
 
 // TLS returns the state of an encrypted connection, otherwise nil.
 func (c *Call) TLS() *tls.ConnectionState {

@@ -2,7 +2,7 @@ package certs
 
 import (
 	"crypto/tls"
-	"crypto/x509"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -51,8 +51,18 @@ func (s *Store) Peers() *tls.Config {
 	return s.current.Load().peer
 }
 
-// Leaf returns the broker's own certificate.
-func (s *Store) Leaf() *x509.Certificate { return s.Clients().Certificates[0].Leaf }
+// CoveredHost returns host, unless the certificate is not valid for it and has
+// exactly one name. Several names may be those of several brokers.
+func (s *Store) CoveredHost(host string) string {
+	if s == nil {
+		return host
+	}
+	leaf := s.Clients().Certificates[0].Leaf
+	if len(leaf.DNSNames) == 1 && !strings.Contains(leaf.DNSNames[0], "*") && leaf.VerifyHostname(host) != nil {
+		return leaf.DNSNames[0]
+	}
+	return host
+}
 
 // Expires returns the earliest expiry in the certificate chain.
 func (s *Store) Expires() time.Time { return s.current.Load().expires }
