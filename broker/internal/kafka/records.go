@@ -69,6 +69,8 @@ func (c *conn) load(s *recordSet) error {
 	return s.convertRest()
 }
 
+// convertRest leaves out the batches that compaction emptied, which break some
+// clients. If there are no others, the last stays so that the reader advances.
 func (s *recordSet) convertRest() error {
 	out, header := s.rest.B[:0], make([]byte, 0, wire.KafkaHeaderSize)
 	for in := s.rest.B; len(in) > 0; {
@@ -76,7 +78,9 @@ func (s *recordSet) convertRest() error {
 		if err != nil {
 			return err
 		}
-		in = in[len(b):]
+		if in = in[len(b):]; b.Count() == 0 && (s.hasRecords || len(in) > 0) {
+			continue
+		}
 		out = append(append(out, b.AppendKafkaHeader(header)...), b[wire.HeaderSize:]...)
 	}
 	s.rest.B = out
