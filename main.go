@@ -50,6 +50,7 @@ var commands = []command{
 	{"quota", "limit tenants, users and topics", cli.Quota},
 	{"audit", "read and verify the audit trail", cli.Audit},
 	{"events", "show or follow the events of all brokers", cli.Events},
+	{"debug", "collect the cluster's state for a bug report", cli.Debug},
 	{"config", "validate a configuration file and show the effective settings", broker.ConfigCommand},
 	{"log", "inspect and verify the files of a stopped broker", broker.Log},
 	{"demo", "load real records into three brokers, kill a leader, check everything", demo},

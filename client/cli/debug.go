@@ -1,0 +1,156 @@
+package cli
+
+import (
+	"archive/zip"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/teralog/teralog/client"
+)
+
+// Debug is the command `teralog debug`.
+func Debug(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	return dispatch(ctx, "debug", []subcommand{{"bundle", "collect the cluster's state for a bug report", debugBundle}}, args, in, out, notes)
+}
+
+// A bundle holds only what these commands and pages show, which includes no
+// records or credentials.
+var (
+	bundleCommands = []struct {
+		line string
+		run  func(context.Context, []string, io.Reader, io.Writer, io.Writer) error
+	}{
+		{"ping", Ping}, {"cluster health", Cluster}, {"cluster moves", Cluster}, {"node ls", Node}, {"topic ls", Topic},
+		{"partition ls", Partition}, {"group ls", Group}, {"txn ls", Txn}, {"mirror ls", Mirror}, {"quota ls", Quota}, {"events", Events},
+	}
+	bundlePages = []string{"metrics", "config", "recovery", "readyz"}
+)
+
+const maxPageBytes = 64 << 20
+
+// A bundlePart is one file of a bundle. It may have both content and an error.
+type bundlePart struct {
+	name    string
+	collect func(context.Context, io.Writer) error
+	content bytes.Buffer
+	err     error
+}
+
+func debugBundle(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags(`Usage: teralog debug bundle [FILE] [flags]
+
+Writes a zip archive with the state and events of the cluster. It holds names and
+addresses, but no records, passwords or keys. Whatever cannot be read is listed
+in its errors.txt, so it also works during an outage.
+
+  teralog debug bundle --http a.example:7480,b.example:7480
+`, out)
+	consoles := f.String("http", "", "also collect metrics and settings from these HTTP addresses or URLs, separated by commas")
+	return f.runLocal(ctx, args, 0, 1, func(args []string) error {
+		parts, err := f.bundleParts(strings.Fields(strings.ReplaceAll(*consoles, ",", " ")))
+		if err != nil {
+			return err
+		}
+		name := cmp.Or(strings.Join(args, ""), time.Now().UTC().Format("teralog-debug-20060102-150405.zip"))
+		file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
+			return err
+		}
+		limited, cancel := context.WithTimeout(ctx, f.requestTimeout)
+		defer cancel()
+		problems, err := writeBundle(limited, file, parts)
+		if err := cmp.Or(err, file.Close(), ctx.Err()); err != nil {
+			return errors.Join(err, os.Remove(name))
+		}
+		return f.report(map[string]any{"file": name, "parts": len(parts), "errors": problems}, "wrote %s: %d parts, %d with errors", name, len(parts), problems)
+	})
+}
+
+func (f *flags) bundleParts(consoles []string) ([]*bundlePart, error) {
+	o, err := f.clientOptions()
+	if err != nil {
+		return nil, err
+	}
+	var shared []string
+	f.Visit(func(given *flag.Flag) {
+		if given.Name != "http" {
+			shared = append(shared, "--"+given.Name+"="+given.Value.String())
+		}
+	})
+	parts := []*bundlePart{{name: "version.txt", collect: func(ctx context.Context, w io.Writer) error { return Version(ctx, nil, nil, w, io.Discard) }}}
+	for _, c := range bundleCommands {
+		words := strings.Fields(c.line)
+		parts = append(parts, &bundlePart{name: strings.Join(words, "-") + ".json", collect: func(ctx context.Context, w io.Writer) error {
+			return c.run(ctx, append(append(words[1:], shared...), "-o=json"), nil, w, io.Discard)
+		}})
+	}
+	for _, addr := range consoles {
+		if !strings.Contains(addr, "://") {
+			addr = map[bool]string{false: "http://", true: "https://"}[o.TLS != nil] + addr
+		}
+		base, err := url.Parse(addr)
+		if err != nil || base.Host == "" || base.User != nil {
+			return nil, usageError("--http takes host:port or a URL without a login")
+		}
+		for _, page := range bundlePages {
+			parts = append(parts, &bundlePart{name: strings.ReplaceAll(base.Host, ":", "_") + "/" + page, collect: func(ctx context.Context, w io.Writer) error {
+				return getPage(ctx, o, base.JoinPath(page), w)
+			}})
+		}
+	}
+	return parts, nil
+}
+
+func getPage(ctx context.Context, o client.Options, page *url.URL, w io.Writer) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, page.String(), nil)
+	if err != nil {
+		return err
+	}
+	if o.Credentials != nil && page.Scheme == "https" { // the password travels as it is
+		req.SetBasicAuth(o.Credentials.User, o.Credentials.Password)
+	}
+	resp, err := (&http.Transport{TLSClientConfig: o.TLS, DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if _, err = io.Copy(w, http.MaxBytesReader(nil, resp.Body, maxPageBytes)); err == nil && resp.StatusCode != http.StatusOK {
+		err = errors.New(resp.Status)
+	}
+	return err
+}
+
+// writeBundle collects the parts at once, so that an outage costs one time-out.
+func writeBundle(ctx context.Context, w io.Writer, parts []*bundlePart) (problems int, _ error) {
+	var all sync.WaitGroup
+	for _, p := range parts {
+		all.Go(func() { p.err = p.collect(ctx, &p.content) })
+	}
+	all.Wait()
+	archive, failures := zip.NewWriter(w), &bundlePart{name: "errors.txt"}
+	for _, p := range append(parts, failures) {
+		if p.err != nil {
+			problems++
+			fmt.Fprintf(&failures.content, "%s: %v\n", p.name, p.err)
+		}
+		entry, err := archive.CreateHeader(&zip.FileHeader{Name: p.name, Method: zip.Deflate, Modified: time.Now()})
+		if err == nil {
+			_, err = p.content.WriteTo(entry)
+		}
+		if err != nil {
+			return problems, err
+		}
+	}
+	return problems, archive.Close()
+}
