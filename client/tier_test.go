@@ -143,6 +143,33 @@ func TestTierInterruptedUpload(t *testing.T) {
 	})
 }
 
+// A leader finishes its upload after its successor has begun one.
+func TestTierDeposedLeader(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		r, store := newTierRig(t, 3)
+		var uploads atomic.Int32
+		resume := []chan struct{}{make(chan struct{}), make(chan struct{})}
+		store.BeforeOp(func(op storage.Op) error {
+			if op.Kind == storage.OpRead && strings.HasSuffix(op.Name, ".manifest") {
+				<-resume[min(uploads.Add(1), 2)-1]
+			}
+			return nil
+		})
+		r.fill(0, 4)
+		r.Await("the leader has uploaded", func() bool { return uploads.Load() == 1 })
+		r.ok(r.c.TransferLeader(t.Context(), r.id, r.state().Leader%3+1))
+		r.Await("its successor has uploaded", func() bool { return uploads.Load() == 2 })
+		close(resume[0])
+		time.Sleep(time.Second)
+		if ranges, err := r.c.DescribeTier(t.Context(), "t"); err != nil || ranges[0].End != 0 {
+			t.Errorf("the deposed leader committed %v, %v", ranges, err)
+		}
+		close(resume[1])
+		r.evicted()
+		r.want(client.Start(), 0, 4)
+	})
+}
+
 func TestTierDamage(t *testing.T) {
 	for name, c := range map[string]struct {
 		harm     func(store *storage.MemFS, objects []string) error

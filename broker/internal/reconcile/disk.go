@@ -117,6 +117,12 @@ func (r *Reconciler) finishBatch(d *disk) {
 				d.undeleted = map[wire.TopicID]error{}
 			}
 			d.undeleted[j.id.Topic] = j.err
+		} else if storage.Shortage(d.undeleted[j.id.Topic]) {
+			delete(d.undeleted, j.id.Topic)
+		}
+		if storage.Shortage(j.err) && r.image.TopicByID(j.id.Topic) == nil {
+			rep.disk, rep.err = d, j.err // the next sweep tries again
+			delete(r.dirty, j.id)
 		}
 	}
 	maps.Copy(r.dirty, d.deferred)

@@ -73,7 +73,11 @@ func (a *archiver) run() {
 
 func (a *archiver) leads(image *coord.Image) bool {
 	p := image.Partition(a.id)
-	return a.ctx.Err() == nil && p != nil && p.LeaderEpoch == a.epoch && p.Leader != wire.NoNode
+	return a.ctx.Err() == nil && p != nil && a.inEpoch(p.Leader != wire.NoNode, p.LeaderEpoch)
+}
+
+func (a *archiver) inEpoch(led bool, epoch wire.Epoch) bool {
+	return led && epoch == a.epoch || mem.Mutant("upload by a deposed leader")
 }
 
 func (a *archiver) stop() {
@@ -117,7 +121,7 @@ func (a *archiver) step() (edit, error) {
 		return nil, nil
 	}
 	v, image, now := a.p.View(), a.Image(), a.Now()
-	if !a.leads(image) || v.Err != nil || !v.Leading || v.Epoch != a.epoch {
+	if !a.leads(image) || v.Err != nil || !a.inEpoch(v.Leading, v.Epoch) {
 		return nil, nil
 	}
 	topic := image.TopicByID(a.id.Topic)

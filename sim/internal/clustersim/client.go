@@ -148,7 +148,7 @@ func (c *cluster) readReplica(n wire.NodeID, id wire.PartitionID) []wire.Batch {
 func readView(v *repl.View) (batches []wire.Batch, _ error) {
 	for at := v.Log.Start(); at < v.Committed; {
 		r, err := v.Log.Find(at, v.Committed, 1<<20)
-		if err != nil {
+		if err != nil || r.Len == 0 { // a follower's high watermark can lie inside an empty batch
 			return batches, err
 		}
 		data := make([]byte, r.Len)

@@ -34,8 +34,6 @@ func newTiering(c *cluster) workload {
 	w.store.BeforeOp(func(op storage.Op) error {
 		switch {
 		case c.healed:
-		case op.Kind == storage.OpRename && path.Ext(op.To) == ".manifest":
-			w.maybePauseUploader()
 		case op.Kind == storage.OpWrite && c.OneIn("store", 40):
 			return storage.ErrLostWrite
 		case op.Kind != storage.OpDropCache && (c.Now.Mono < w.downUntil || c.OneIn("store", 500)):
@@ -62,19 +60,6 @@ func (w *tiering) start() {
 		w.seen = c.image
 		c.every("commits", 5*time.Millisecond, w.checkCommit)
 	})
-}
-
-// maybePauseUploader freezes the leader between an upload and its commit for long
-// enough to be deposed. The store is down meanwhile, so its successor commits nothing.
-func (w *tiering) maybePauseUploader() {
-	c := w.c
-	if len(w.logs) == 0 || !c.OneIn("store", 12) {
-		return
-	}
-	if n := c.image.Partition(w.logs[0].id).Leader; n != wire.NoNode && c.node(n).serving() && !c.node(n).process.paused {
-		c.node(n).process.pause(2600*time.Millisecond, false)
-		c.After(time.Millisecond, func() { w.downUntil = c.Now.Mono + 3*time.Second })
-	}
 }
 
 var manifestEpoch = regexp.MustCompile(`-(\d+)-[0-9a-f]+\.manifest`)
