@@ -347,3 +347,14 @@ func (s *scene) randomCommand(rng *rand.Rand, n wire.NodeID) Command {
 	}
 	return cmds[rng.IntN(len(cmds))]
 }
+
+func TestBrokenLeadersDoNotAlternate(t *testing.T) {
+	s := replicated(t, "min.insync.replicas=3")
+	s.do(s.propose(p0, 1))
+	for _, broken := range (nodes{1, 2}) {
+		s.do(LeaveISR{Node: broken, Epoch: s.epoch(broken), Partitions: []wire.PartitionID{p0}})
+	}
+	if p := s.Partition(p0); p.Leader != 3 {
+		t.Fatalf("the working replica does not lead: %+v", p)
+	}
+}

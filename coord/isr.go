@@ -116,9 +116,10 @@ func (c LeaveISR) decide(d *decision) error {
 	return eachListed(d, c.Partitions, id, func(x *transition, _ wire.PartitionID) error {
 		if c.Untrusted || len(x.ISR) > 1 {
 			x.leave(c.Node, !c.Untrusted)
-		} else if next := x.best(x.ELR); x.Leader == c.Node && next != wire.NoNode {
+		} else if eligible := filter(x.ELR, x.healthy); x.Leader == c.Node && len(eligible) > 0 {
+			// A replica enters the ELR at its end, so each gets a turn.
 			x.leave(c.Node, true)
-			x.lead(next)
+			x.lead(eligible[0])
 		}
 		if c.Untrusted {
 			x.resetProgress()

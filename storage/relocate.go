@@ -3,10 +3,12 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"path"
 	"slices"
 
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -36,7 +38,8 @@ type Relocation struct {
 type copiedFile struct {
 	segment      *segment
 	size, synced int64
-	sealed       bool // the segment was sealed, and all its files are copied
+	crc          uint32 // of the source from synced to size
+	sealed       bool   // the segment was sealed, and all its files are copied
 }
 
 // NewRelocation prepares to copy a log. It does not touch the disks.
@@ -137,7 +140,10 @@ func (r *Relocation) extend(name string, f *copiedFile, size int64, whole bool) 
 		return err
 	}
 	defer func() { err = errors.Join(err, dst.Close()) }()
-	for f.size = min(f.size, size); f.size < size; {
+	if f.size > size {
+		*f = copiedFile{segment: f.segment}
+	}
+	for f.size < size {
 		chunk := r.buf[:min(relocateChunk, size-f.size)]
 		if n, err := src.ReadAt(chunk, f.size); n < len(chunk) {
 			return err
@@ -145,7 +151,7 @@ func (r *Relocation) extend(name string, f *copiedFile, size int64, whole bool) 
 		if _, err := dst.WriteAt(chunk, f.size); err != nil {
 			return err
 		}
-		f.size += int64(len(chunk))
+		f.size, f.crc = f.size+int64(len(chunk)), crc32.Update(f.crc, castagnoli, chunk)
 	}
 	if !whole && size-f.synced < relocateSyncBytes {
 		return nil
@@ -153,15 +159,45 @@ func (r *Relocation) extend(name string, f *copiedFile, size int64, whole bool) 
 	if err := errors.Join(dst.Truncate(size), syncFile(dst)); err != nil {
 		return err
 	}
-	f.synced = size
+	return r.readBack(dst, f)
+}
+
+// readBack checks what the disk holds of the bytes that were just synced.
+func (r *Relocation) readBack(dst File, f *copiedFile) error {
 	dst.DropCache(0, 0) // only advice
+	defer dst.DropCache(0, 0)
+	sum := crc32.New(castagnoli)
+	if _, err := io.CopyBuffer(sum, io.NewSectionReader(dst, f.synced, f.size-f.synced), r.buf); err != nil {
+		return err
+	}
+	if sum.Sum32() != f.crc {
+		return fmt.Errorf("%w: bytes %d to %d of %s differ from what was written", wire.ErrCorrupt, f.synced, f.size, dst.Name())
+	}
+	f.synced, f.crc = f.size, 0
 	return nil
 }
 
-// Finish completes the copy of the closed log, whose last view is v, and durably
+// tryCopy recovers the copy of l and closes it again. It must be complete.
+func (r *Relocation) tryCopy(l *Log, now mem.Now) error {
+	copied, err := r.to.OpenReplica(r.topic, r.id, l.o, true, now)
+	if err != nil {
+		return err
+	}
+	whole, report := copied.Trusted() && copied.View().End() == l.View().End(), copied.Recovery()
+	end, err := copied.Close()
+	if err != nil {
+		return err
+	}
+	if !whole {
+		return fmt.Errorf("%w: the copy did not recover whole: %v", wire.ErrCorrupt, report)
+	}
+	return r.to.noteClosed(r.to.place(r.topic, r.id), end)
+}
+
+// Finish completes the copy of the closed log l, verifies it, and durably
 // makes it a partition of the target directory. Both directories then hold the
 // log, and the caller deletes one. Like Delete, it changes the target's names.
-func (r *Relocation) Finish(v *View, end CleanEnd) error {
+func (r *Relocation) Finish(l *Log, end CleanEnd, now mem.Now) error {
 	source, target := r.from.place(r.topic, r.id), r.to.place(r.topic, r.id)
 	if err := r.from.noteClosed(source, end); err != nil {
 		return err
@@ -169,10 +205,11 @@ func (r *Relocation) Finish(v *View, end CleanEnd) error {
 	for _, step := range []func() error{
 		r.to.usable,
 		func() error { return r.to.RaiseLevel(r.from.Level()) },
-		func() error { return r.copyRest(v, source) },
+		func() error { return r.copyRest(l.View(), source) },
 		func() error { return mkdirSynced(r.to.fs, path.Dir(target)) },
 		func() error { _, err := r.to.move(move{r.to.in(movingName), target}); return err },
 		func() error { return r.to.noteClosed(target, end) },
+		func() error { return r.tryCopy(l, now) },
 	} {
 		if err := step(); err != nil {
 			return r.to.settle(fmt.Errorf("copy %s to %s: %w", source, r.to.path, err))
@@ -198,7 +235,7 @@ func (r *Relocation) copyRest(v *View, source string) error {
 			continue
 		}
 		if path.Ext(e.Name) != logSuffix {
-			f.size = 0 // only segments are known to grow by appending
+			*f = copiedFile{} // only segments are known to grow by appending
 		}
 		if err := r.extend(e.Name, f, e.Size, true); err != nil {
 			return err

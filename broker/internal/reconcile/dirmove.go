@@ -47,6 +47,7 @@ type mover struct {
 	queue     *work.Queue
 	timer     *work.Task
 	wanted    idSet
+	reopened  idSet      // closed by a move, and without a role until their trust is settled
 	leftovers []*dirMove // copies whose move a restart interrupted
 	current   atomic.Pointer[dirMove]
 	busy      bool // a job runs for it
@@ -57,6 +58,7 @@ type mover struct {
 
 func (r *Reconciler) initMover() {
 	r.mover.queue, r.mover.wanted = r.Work.NewQueue("directory moves", 1, 2), idSet{}
+	r.mover.reopened = idSet{}
 	r.mover.timer = r.mover.queue.NewTask(r.Wake)
 }
 
@@ -101,6 +103,7 @@ func (r *Reconciler) nextDir(id wire.PartitionID) wire.UUID {
 
 // advanceMove takes the next step of the current move, or starts one.
 func (r *Reconciler) advanceMove() {
+	r.checkReopened()
 	if r.mover.busy || !r.free(&r.mover.sender) {
 		return
 	}
@@ -190,7 +193,7 @@ func (r *Reconciler) closeForMove(m *dirMove) {
 	r.stepDown(rep)
 	rep.busy, r.mover.busy, m.closed, m.phase = true, true, true, committing
 	m.p.Drain(drainTimeout, func() {
-		r.moveJob(m.to.queue, m, func() error { return r.Set.Relocate(m.p, m.copy) }, func(err error) { m.err = err })
+		r.moveJob(m.to.queue, m, func() error { return r.Set.Relocate(m.p, m.copy, r.Now()) }, func(err error) { m.err = err })
 	})
 }
 
@@ -211,7 +214,7 @@ func (r *Reconciler) commitMove(m *dirMove) {
 		if rep := r.replicas[m.id]; m.closed {
 			found := storage.FoundPartition{Topic: m.at.topic, ID: m.id}
 			rep.disk.found[m.at], m.to.found[m.at] = found, found
-			rep.p, rep.busy, r.dirty[m.id] = nil, false, true
+			rep.p, rep.busy, r.dirty[m.id], r.mover.reopened[m.id] = nil, false, true, true
 		}
 	})
 }
@@ -245,4 +248,24 @@ func (r *Reconciler) clearMove(m *dirMove) {
 func (r *Reconciler) openIn(m *dirMove) bool {
 	p := r.Set.Replica(m.id)
 	return p != nil && p.Dir() == m.to.dir
+}
+
+// checkReopened releases the replicas that have opened again after a move. One that
+// did not recover whole first leaves its ISR, as it would at a restart.
+func (r *Reconciler) checkReopened() {
+	for _, id := range sorted(r.mover.reopened) {
+		release := func(err error) {
+			if err == nil {
+				delete(r.mover.reopened, id)
+				r.dirty[id] = true
+				r.Wake()
+			}
+		}
+		switch rep := r.replicas[id]; {
+		case rep == nil || rep.p != nil && rep.p.Trusted():
+			release(nil)
+		case rep.p != nil && r.free(&r.mover.sender):
+			r.send(&r.mover.sender, coord.LeaveISR{Node: r.self, Epoch: r.Epoch(), Partitions: []wire.PartitionID{id}, Untrusted: true}, release)
+		}
+	}
 }
