@@ -110,11 +110,16 @@ func (f *feed) move(at wire.ReplicaPosition) {
 	f.session.urgent.push(f)
 }
 
+func (a *Assignment) rewritten() bool { return a.UncleanEpoch > 0 || a.RewindEpoch > 0 }
+
 // compare judges a follower's log, which ends at end with a batch of lastEpoch,
 // against the leader's. OK: it is a prefix. TRUNCATED: the logs agree at most up
 // to the returned end of the returned epoch. OUT_OF_RANGE: the leader no longer
 // has the records that would connect them.
-func compare(leader *storage.View, lastEpoch wire.Epoch, end wire.Offset) (wire.Code, wire.Epoch, wire.Offset) {
+//
+// An empty log may have no epoch. If committed offsets were ever rewritten, its
+// start may stem from the lost history, and would later trim the new records.
+func compare(leader *storage.View, lastEpoch wire.Epoch, end wire.Offset, rewritten bool) (wire.Code, wire.Epoch, wire.Offset) {
 	if lastEpoch != wire.NoEpoch {
 		epoch, epochEnd := leader.EpochEnd(lastEpoch)
 		if epoch == wire.NoEpoch && leader.Start() > 0 {
@@ -124,7 +129,7 @@ func compare(leader *storage.View, lastEpoch wire.Epoch, end wire.Offset) (wire.
 			return wire.CodeTruncated, epoch, epochEnd
 		}
 	}
-	if end < leader.FirstBase() || end > leader.End() {
+	if end < leader.FirstBase() || end > leader.End() || rewritten && lastEpoch == wire.NoEpoch && end > leader.Start() {
 		return wire.CodeOutOfRange, 0, 0
 	}
 	return wire.CodeOK, 0, 0
@@ -145,7 +150,7 @@ func (f *feed) serve(r *response, lazy bool) {
 		f.loaded = nil
 	}
 	res := wire.ReplicaResult{ID: at.ID, Token: at.Token, Start: v.Start, HighWatermark: v.Committed, CleanedByAll: v.CleanedByAll}
-	res.Code, res.Epoch, res.Offset = compare(v.Log, at.LastEpoch, at.End)
+	res.Code, res.Epoch, res.Offset = compare(v.Log, at.LastEpoch, at.End, v.rewritten)
 	switch {
 	case res.Code == wire.CodeTruncated:
 	case f.loaded != nil && f.loaded.Code != wire.CodeOK:

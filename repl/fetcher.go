@@ -22,7 +22,7 @@ const (
 const (
 	fetchWait       = 250 * time.Millisecond // long poll
 	maxFetchBytes   = 8 << 20                // of a response, unless one batch is larger
-	maxPendingBytes = 4 * maxFetchBytes      // fetched and not yet appended, per fetcher
+	maxPendingBytes = 4 * maxFetchBytes      // fetched and not yet appended, per fetcher and directory
 	maxPositions    = 10_000                 // in a request, and results in a response
 
 	minBackoff, maxBackoff = 10 * time.Millisecond, 250 * time.Millisecond
@@ -50,8 +50,8 @@ type fetcher struct {
 	epoch    int64   // broker epoch of the session
 	sequence uint64
 	inFlight int
-	holds    int // while positive no request starts
-	pending  int // bytes
+	holds    int                // while positive no request starts
+	pending  map[*directory]int // bytes
 	backoff  time.Duration
 }
 
@@ -85,7 +85,7 @@ func (s *Set) fetcherFor(leader wire.NodeID, lane Lane) *fetcher {
 	defer s.peersMu.Unlock()
 	r := route{leader, lane}
 	if s.fetchers[r] == nil {
-		f := &fetcher{set: s, route: r, links: map[wire.PartitionID]*link{}}
+		f := &fetcher{set: s, route: r, pending: map[*directory]int{}, links: map[wire.PartitionID]*link{}}
 		f.retry.F = f.release
 		s.fetchers[r] = f
 	}
@@ -194,7 +194,7 @@ func (f *fetcher) beginSession(brokerEpoch int64) {
 func (f *fetcher) allowance() (wait time.Duration, bytes int64) {
 	t := f.set.catchUp.Load()
 	switch {
-	case f.pending >= maxPendingBytes:
+	case slices.ContainsFunc(f.set.dirs, func(d *directory) bool { return f.pending[d] >= maxPendingBytes && !d.stalled() }):
 		return fetchWait, 0
 	case t == nil || f.lane == LaneSync:
 		return fetchWait, maxFetchBytes
@@ -204,6 +204,9 @@ func (f *fetcher) allowance() (wait time.Duration, bytes int64) {
 	}
 	return fetchWait, t.Burst()
 }
+
+// stalled reports whether an append or a flush is overdue.
+func (d *directory) stalled() bool { return time.Duration(d.delay.Load()) > d.set.config.SlowAfter }
 
 // failed ends the session: the leader may have missed a position or sent a result.
 func (f *fetcher) failed(session uint64, err error) {
@@ -222,7 +225,8 @@ func (f *fetcher) failed(session uint64, err error) {
 }
 
 // received hands the results to their partitions. Those of a small response are
-// appended here, so that a single request reports them all.
+// appended here, so that a single request reports them all, unless a disk that
+// hangs would then stop the replicas on other disks.
 func (f *fetcher) received(session uint64, results []wire.ReplicaResult, body *mem.Buf) {
 	bytes := 0
 	for i := range results {
@@ -237,7 +241,7 @@ func (f *fetcher) received(session uint64, results []wire.ReplicaResult, body *m
 	f.holds++
 	f.mu.Unlock()
 	for i := range results {
-		f.deliver(&results[i], body, bytes <= maxInline)
+		f.deliver(&results[i], body, bytes <= maxInline && len(f.set.dirs) == 1)
 	}
 	if body != nil {
 		body.Release()
@@ -261,10 +265,10 @@ func (f *fetcher) deliver(r *wire.ReplicaResult, body *mem.Buf, inline bool) {
 		body.Retain()
 	}
 	if !p.control.push(func(now mem.Now) {
-		defer f.consumed(r, body)
+		defer f.consumed(p, r, body)
 		p.fetched(r, now)
 	}) {
-		f.consumed(r, body)
+		f.consumed(p, r, body)
 		return
 	}
 	switch ok, mine := p.inbox.Push(task{}); {
@@ -277,7 +281,8 @@ func (f *fetcher) deliver(r *wire.ReplicaResult, body *mem.Buf, inline bool) {
 	}
 }
 
-// claim returns the partition that awaits r, or nil.
+// claim returns the partition that awaits r, or nil. A stalled directory with a full
+// backlog does not pause the fetcher; its partitions ask again later.
 func (f *fetcher) claim(r *wire.ReplicaResult) *Partition {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -285,15 +290,18 @@ func (f *fetcher) claim(r *wire.ReplicaResult) *Partition {
 	if l == nil || l.at.Token != r.Token {
 		return nil
 	}
-	f.pending += len(r.Data)
+	if d := l.p.dir; f.pending[d] >= maxPendingBytes && d.stalled() {
+		r.Code, r.Data = wire.CodeDiskSlow, nil
+	}
+	f.pending[l.p.dir] += len(r.Data)
 	return l.p
 }
 
-func (f *fetcher) consumed(r *wire.ReplicaResult, body *mem.Buf) {
+func (f *fetcher) consumed(p *Partition, r *wire.ReplicaResult, body *mem.Buf) {
 	if body != nil {
 		body.Release()
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.pending -= len(r.Data)
+	f.pending[p.dir] -= len(r.Data)
 }

@@ -135,8 +135,8 @@ type View struct {
 	EpochStart   wire.Offset // the log end when it began to
 	CleanedByAll wire.Offset // every assigned replica has compacted the log below
 
-	sealed bool
-	log    storage.View
+	sealed, rewritten bool
+	log               storage.View
 }
 
 // Ready reports whether this node leads and knows the high watermark. Before

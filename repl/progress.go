@@ -105,7 +105,7 @@ func (p *Partition) takeReports() {
 		if !ok || at.LeaderEpoch != p.leader.epoch || brokerEpoch < f.BrokerEpoch {
 			continue
 		}
-		if code, _, _ := compare(log, at.LastEpoch, at.End); code == wire.CodeOK {
+		if code, _, _ := compare(log, at.LastEpoch, at.End, p.role.rewritten()); code == wire.CodeOK {
 			f.Report(brokerEpoch, at, p.leader.flush.mode == Sync)
 		}
 	}

@@ -219,6 +219,40 @@ func TestOnlyUncleanElectionTruncatesCommitted(t *testing.T) {
 	}
 }
 
+func TestEmptyFollowerGivesUpTheStartOfALostHistory(t *testing.T) {
+	c := newCluster(t, Settings{})
+	c.write(1, acksAll, 2)
+	c.isolate(3)
+	c.setISR(1, 2)
+	c.write(1, acksAll, 3)
+	c.trim(5)
+	c.run(4000)
+	c.wipe(2)
+	c.start(2)
+	c.run(1000)
+	c.want("restarted at", c.view(2).Start, 5)
+	c.electUnclean(3)
+	c.write(3, acksOne, 6)
+	c.converge()
+	c.want("starts", []any{c.view(1).Start, c.view(2).Start}, "[0 0]")
+}
+
+func TestStalledDirectoryDoesNotPauseTheFetcher(t *testing.T) {
+	n := newCluster(t, Settings{}).nodes[2]
+	f, d := n.p.fetcher.Load(), n.p.dir
+	f.pending[d] = maxPendingBytes
+	for _, stalled := range []bool{false, true} {
+		if stalled {
+			d.delay.Store(int64(time.Minute))
+		}
+		r := &wire.ReplicaResult{ID: testID, Token: n.p.follower.token, Data: []byte{1}}
+		f.claim(r)
+		if _, allowed := f.allowance(); allowed > 0 != stalled || (r.Data == nil) != stalled {
+			t.Errorf("stalled %t: asks for %d bytes, keeps %d", stalled, allowed, len(r.Data))
+		}
+	}
+}
+
 func TestHighWatermarkSurvivesRestart(t *testing.T) {
 	c := newCluster(t, Settings{})
 	c.write(1, acksAll, 2)

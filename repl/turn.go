@@ -188,7 +188,7 @@ func (p *Partition) publish() {
 	v.Oldest = p.leader.flush.oldest
 	v.Start, v.Stable, v.Committed, v.End, v.Flushed = o.start, o.stable, o.committed, o.end, o.flushed
 	v.Leading, v.EpochStart, v.CleanedByAll = p.leading, p.tracker.EpochStart, p.cleanedByAll
-	v.sealed = p.settings.Sealed
+	v.sealed, v.rewritten = p.settings.Sealed, p.role.rewritten()
 	p.view.Store(v)
 	p.feeds.announce(old, v)
 }

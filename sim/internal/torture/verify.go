@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -92,32 +93,34 @@ func (t *torture) askEpochStarts(ctx context.Context, topic loadTopic, p int32) 
 		return nil, err
 	}
 	defer conn.Close()
-	f := epochStart{topic: topic, id: wire.PartitionID{Topic: topic.id, Partition: p}}
-	for f.epoch = t.losses.epochs[f.id] + 1; f.epoch <= d.Epoch; f.epoch++ {
-		if f.end, err = epochStartOffset(ctx, conn, f.id, f.epoch); err != nil {
+	id := wire.PartitionID{Topic: topic.id, Partition: p}
+	for epoch := d.Epoch; epoch > t.losses.epochs[id]; { // backwards, since elections skip numbers
+		f := epochStart{topic: topic, id: id, epoch: epoch}
+		if f.end, epoch, err = epochStartOffset(ctx, conn, id, epoch); err != nil {
 			return nil, err
 		}
 		all = append(all, f)
 	}
+	slices.Reverse(all)
 	return all, nil
 }
 
-// epochStartOffset returns where leader epoch e began. It fetches beyond the end of
-// the previous epoch, to which the leader responds with that end.
-func epochStartOffset(ctx context.Context, conn *wire.Conn, id wire.PartitionID, e wire.Epoch) (wire.Offset, error) {
+// epochStartOffset returns where leader epoch e began, and the epoch before it. It
+// fetches beyond that epoch's end, to which the leader responds with both.
+func epochStartOffset(ctx context.Context, conn *wire.Conn, id wire.PartitionID, e wire.Epoch) (wire.Offset, wire.Epoch, error) {
 	req := wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1, Partitions: []wire.FetchPartition{{
 		Topic: id.Topic, Partition: id.Partition, Offset: 1 << 60, Epoch: wire.NoEpoch, LastEpoch: e - 1, MaxBytes: 1}}}
 	var resp wire.FetchResponse
 	buf, err := conn.DoBuf(ctx, &req, &resp)
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	buf.Release()
 	r := resp.Partitions[0]
 	if r.Code != wire.CodeTruncated {
-		return 0, fmt.Errorf("a reader beyond the end of epoch %d gets %v", e-1, r.Code)
+		return 0, 0, fmt.Errorf("a reader beyond the end of epoch %d gets %v", e-1, r.Code)
 	}
-	return r.DivergeEnd, nil
+	return r.DivergeEnd, r.Diverge, nil
 }
 
 // checkLoss compares the acknowledged records that an epoch's leader lacked with what
