@@ -20,7 +20,7 @@ var (
 	ErrTxnRetry = errors.New("retry the call")
 	// ErrTxnAbort says that the transaction cannot commit. Call Abort; the
 	// producer can then begin another.
-	ErrTxnAbort = errors.New("abort the transaction")
+	ErrTxnAbort = errors.New("only an abort is possible")
 	// ErrTxnFatal says that the producer is fenced, closed or denied. Stop and Close it.
 	ErrTxnFatal = errors.New("stop the producer")
 	// ErrTxnMisuse says that the call was out of order, such as Commit without
