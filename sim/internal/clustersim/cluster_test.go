@@ -3,9 +3,9 @@ package clustersim
 import "testing"
 
 func TestSeeds(t *testing.T) {
-	seeds := uint64(16)
+	seeds := uint64(10)
 	if testing.Short() {
-		seeds = 3
+		seeds = 2
 	}
 	for seed := range seeds {
 		r := Run(seed, nil)

@@ -25,6 +25,7 @@ var faults = []struct {
 	{"replica folder lost", 8, time.Second, (*cluster).loseFolder},
 	{"segment corrupted", 6, 2 * time.Second, (*cluster).corruptSegment},
 	{"full disk", 8, 2 * time.Second, (*cluster).fillDisk},
+	{"stale ISR proposal", 4, 2 * time.Second, (*cluster).outdateProposal},
 	{"SIGTERM", 3, 1500 * time.Millisecond, (*cluster).terminate},
 	{"pause", 3, 2 * time.Second, (*cluster).freeze},
 	{"one-way partition", 3, 1500 * time.Millisecond, (*cluster).cutOneWay},
@@ -186,6 +187,35 @@ func (c *cluster) fillDisk(n *node) bool {
 	c.After(c.faultLength(), func() {
 		c.Note("disk has space", int64(n.id))
 		n.fs.SetCapacity(0)
+	})
+	return true
+}
+
+// outdateProposal restarts a broker, delays the proposals that would add it back
+// to the ISRs, and cuts its power meanwhile. Independent faults rarely line up so.
+func (c *cluster) outdateProposal(n *node) bool {
+	if c.unhealthy() != "" || !c.mayCutPower(n) {
+		return false
+	}
+	previous, release, cut := c.net.hold, c.Now.Mono+1500*time.Millisecond, false
+	c.net.hold = func(from, to wire.NodeID, req wire.Message) time.Duration {
+		switch left := release - c.Now.Mono; {
+		case left > 0 && from != n.id && req.API() == wire.APICommand:
+			return left
+		case left > 0 && cut && from == n.id && req.API() == wire.APIReplicaFetch:
+			return left + 100*time.Millisecond
+		case previous != nil:
+			return previous(from, to, req)
+		}
+		return 0
+	}
+	n.crash(false)
+	n.start()
+	c.After(700*time.Millisecond, func() {
+		if cut = !c.healed && !n.retired && c.mayCutPower(n); cut {
+			n.crash(true)
+			n.start()
+		}
 	})
 	return true
 }

@@ -270,3 +270,12 @@ func TestUncleanElectionOnlyOnRequest(t *testing.T) {
 		})
 	})
 }
+
+func TestStaleISRProposalIsRefused(t *testing.T) {
+	script(t, "async", func(s scenario) {
+		n := s.after(s.lead(s.after(s.controller(), 1)), 1)
+		s.within(0, "the fault strikes", func() bool { return s.outdateProposal(n) })
+		s.pass(1550 * time.Millisecond)
+		s.within(0, "it is back, but not in sync", func() bool { return n.registered() && !s.state().InSync(n.id) })
+	})
+}
