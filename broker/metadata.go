@@ -17,7 +17,10 @@ func (b *Broker) metadata(c *wire.Call) {
 		c.ReplyError(err)
 		return
 	}
-	if req.All || !lacksTopic(b.Image(), req.Topics) {
+	// Version 0 has no index by which a client could ignore a stale response, and
+	// it takes one with too few partitions for a recreated topic.
+	mayBeStale := c.Version == 0 && len(req.Topics) > 0 && b.Image().Level() > coord.Level1
+	if req.All || !mayBeStale && !lacksTopic(b.Image(), req.Topics) {
 		c.Reply(b.metadataFor(c, &req))
 		return
 	}

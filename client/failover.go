@@ -129,7 +129,7 @@ func (m *metadata) checkIndex(r *wire.MetadataResponse) error {
 	if m.oldSince.IsZero() {
 		m.oldSince = time.Now()
 	}
-	if time.Since(m.oldSince) < restoredAfter {
+	if time.Since(m.oldSince) < restoredAfter || r.Controller == wire.NoNode { // an isolated broker stays behind
 		return errOldMetadata
 	}
 	return nil

@@ -50,6 +50,7 @@ func (r *Reconciler) reconcile(id wire.PartitionID) {
 		if rep.err == nil && dir != (wire.UUID{}) && (len(state.Replicas) == 1 || r.registers(dir)) {
 			r.opened(rep, fmt.Errorf("data directory %v of %s/%d is not here", dir, rep.topic.Name, id.Partition))
 		}
+	case rep.p != nil && r.mover.reopened[id]: // see checkReopened
 	case rep.p != nil:
 		r.assign(rep, state)
 		if state.NextDir(r.self) != (wire.UUID{}) {
