@@ -159,7 +159,9 @@ trail is broken.
 	return f.runLocal(ctx, args, 0, 1, func(args []string) (err error) {
 		check.Seq = max(*start, 1) - 1
 		if path := cmp.Or(append(args, *file)...); path != "" {
-			err = check.readFile(path, in)
+			if err = check.readFile(path, in); err == nil && check.records == 0 {
+				err = fmt.Errorf("%s has no audit records; did the export fail?", path)
+			}
 		} else {
 			err = f.connect(ctx, func(c *client.Client) error { return c.ReadAudit(ctx, time.Time{}, check.next) })
 		}

@@ -40,6 +40,7 @@ func workloads() []workloadKind {
 		{"groups", 3, newGroups},
 		{"bank", 4, newBank},
 		{"delays", 5, newDelays},
+		{"audits", 5, newAudits},
 	}
 }
 

@@ -73,6 +73,7 @@ func address(id wire.NodeID, port int) string { return fmt.Sprintf("n%d:%d", id,
 
 func (n *node) config() broker.Config {
 	config := broker.DefaultConfig()
+	config.Audit = n.c.audited()
 	config.Node, config.DataDirs, config.Reserve = n.id, []string{dataDir}, 0
 	config.Listen, config.PeerListen = address(n.id, clientPort), address(n.id, peerPort)
 	if int(n.id) > n.c.voters {

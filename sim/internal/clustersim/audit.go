@@ -1,0 +1,87 @@
+package clustersim
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// audits sets one quota after another. In the end the audit trail must be an
+// intact chain that has each change exactly once, in order.
+type audits struct {
+	c       *cluster
+	client  *client
+	busy    bool
+	changes int
+}
+
+func newAudits(c *cluster) workload { return &audits{c: c, client: c.newClient()} }
+
+func (c *cluster) audited() bool {
+	return slices.ContainsFunc(c.workloads, func(w workload) bool { _, ok := w.(*audits); return ok })
+}
+
+func (w *audits) start() {
+	w.c.every("audits", 500*time.Millisecond, func() {
+		if w.busy {
+			return
+		}
+		w.busy = true
+		quota := wire.Quota{Scope: wire.QuotaUser, Name: fmt.Sprint("user", w.changes), Bytes: 1 << 20}
+		w.client.insist(&wire.SetQuotaRequest{Request: w.c.newID(), Quota: quota}, new(wire.SetQuotaResponse), func(err error) {
+			if err != nil {
+				w.c.Violate("set a quota: %v", err)
+			}
+			w.c.Count("audited change")
+			w.busy, w.changes = false, w.changes+1
+		})
+	})
+}
+
+func (w *audits) unsettled() string {
+	if w.busy {
+		return "a quota is being set"
+	}
+	return ""
+}
+
+func (w *audits) check() {
+	var chain wire.AuditChain
+	seen := 0
+	for line := range bytes.Lines(w.readTrail()) {
+		var r wire.AuditRecord
+		if err := errors.Join(chain.Next(bytes.TrimSpace(line)), json.Unmarshal(line, &r)); err != nil {
+			w.c.Violate("audit trail: %v", err)
+		}
+		if r.Action != "quota.set" {
+			continue
+		}
+		if r.Resource != fmt.Sprint("user", seen) {
+			w.c.Violate("audit record %d is for %s, expected user%d", r.Seq, r.Resource, seen)
+		}
+		seen++
+	}
+	if seen != w.changes {
+		w.c.Violate("the audit trail has %d of %d changes", seen, w.changes)
+	}
+}
+
+func (w *audits) readTrail() (lines []byte) {
+	for resp := (&wire.ReadAuditResponse{Next: -1}); resp.Next < resp.End && w.c.Violation == ""; {
+		pending := "the audit trail is being read"
+		w.client.insist(&wire.ReadAuditRequest{From: resp.Next}, resp, func(err error) {
+			if err != nil {
+				w.c.Violate("read the audit trail: %v", err)
+			}
+			pending, lines = "", append(lines, resp.Lines...)
+		})
+		w.c.settle(healTime, func() string { return cmp.Or(pending, w.c.lagging()) })
+	}
+	return lines
+}
