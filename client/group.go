@@ -164,6 +164,7 @@ func (g *GroupConsumer) recover(ctx context.Context, e *FetchError) error {
 		to = End()
 	}
 	if err := g.Seek(ctx, e.Topic, e.Partition, to); err != nil {
+		g.x.change(e.Topic, e.Partition, func(c *cursor) { c.told = false }) // the next Poll tries again
 		return err
 	}
 	next, _, err := g.x.Position(e.Topic, e.Partition)

@@ -142,13 +142,18 @@ func (g *GroupConsumer) markProcessed() {
 }
 
 // uncommitted returns what Commit would send, for a transaction to send instead.
-func (g *GroupConsumer) uncommitted() (wire.GroupMember, []wire.GroupOffset) {
+// It fails if the last Poll's records will be delivered again, because the
+// transaction would then commit their output without their offsets.
+func (g *GroupConsumer) uncommitted() (who wire.GroupMember, offsets []wire.GroupOffset, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.session == nil {
-		return wire.GroupMember{Group: g.o.Group}, nil
+	switch {
+	case g.session == nil:
+		return who, nil, wire.Errorf(wire.CodeInvalidRequest, "the consumer of group %q is closed or was never polled", g.o.Group)
+	case g.rewind:
+		return who, nil, wire.Errorf(wire.CodeInvalidRequest, "the consumer of group %q has returned to its committed offsets; call Poll first", g.o.Group)
 	}
-	return g.session.at(g.session.applied.Generation), slices.Collect(maps.Values(g.positions()))
+	return g.session.at(g.session.applied.Generation), slices.Collect(maps.Values(g.positions())), nil
 }
 
 // markCommitted notes offsets that a transaction has committed.

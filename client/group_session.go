@@ -84,6 +84,9 @@ func (s *groupSession) run() error {
 	if err == nil {
 		err = s.join(topics)
 	}
+	if err == nil {
+		g.loops.Go(s.watchCoordinator)
+	}
 	if err == nil && g.o.Pattern != nil {
 		g.loops.Go(func() { s.end(s.followPattern(topics)) })
 	}
@@ -94,6 +97,16 @@ func (s *groupSession) run() error {
 		err = s.heartbeat()
 	}
 	return err
+}
+
+// watchCoordinator asks other brokers who the coordinator is. One that is cut off
+// from its cluster keeps accepting heartbeats while its successor expires the session.
+func (s *groupSession) watchCoordinator() {
+	call := shardCall{c: s.g.c, kind: wire.GroupCoordinator}
+	call.shard = wire.ShardOf(s.who.Group, len(call.c.coordinators.get(call.kind)))
+	for sleep(s.ctx, s.g.o.SessionTimeout/3) {
+		call.moved(s.ctx, call.leader())
+	}
 }
 
 func (s *groupSession) newest() wire.GroupMember {
@@ -200,18 +213,25 @@ func (g *GroupConsumer) noteOriginalPartitions(ctx context.Context, topics []str
 	if err := g.c.meta.refresh(ctx, topics...); err != nil {
 		return err
 	}
-	counts := map[wire.TopicID]int32{}
+	counts, firstAdded := map[wire.TopicID]int32{}, map[wire.PartitionID]bool{}
 	for _, name := range topics {
 		if t := g.c.meta.cached(name); t != nil {
 			counts[t.id] = int32(len(t.parts))
+			for _, growth := range t.growths {
+				firstAdded[wire.PartitionID{Topic: t.id, Partition: int32(len(growth.Epochs))}] = true
+			}
 		}
 	}
-	offsets, err := g.offsetsOfLastRun(ctx)
+	committed, stopped, err := g.committedPartitions(ctx, len(firstAdded) > 0)
 	if err != nil {
 		return err
 	}
-	for _, o := range offsets { // ascending
-		counts[o.ID.Topic] = o.ID.Partition + 1
+	for id, n := range committed {
+		// Members that have stopped committed every partition that existed. Others may
+		// be starting or have crashed, so their offsets count only if they end at a growth.
+		if stopped || firstAdded[wire.PartitionID{Topic: id, Partition: n}] {
+			counts[id] = n
+		}
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -219,21 +239,27 @@ func (g *GroupConsumer) noteOriginalPartitions(ctx context.Context, topics []str
 	return nil
 }
 
-// offsetsOfLastRun returns the offsets of a group whose members have all stopped.
-// They committed every partition that existed then.
-func (g *GroupConsumer) offsetsOfLastRun(ctx context.Context) ([]wire.FetchedOffset, error) {
+// committedPartitions returns, by topic, the partition after the last one with an
+// offset. It skips a group that still has members, unless evenIfActive is set.
+func (g *GroupConsumer) committedPartitions(ctx context.Context, evenIfActive bool) (counts map[wire.TopicID]int32, stopped bool, err error) {
 	n, err := g.c.shardCount(ctx, wire.GroupCoordinator, true)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	var list wire.ListGroupsResponse
-	var stored wire.OffsetFetchResponse
 	shard := wire.ShardOf(g.o.Group, n)
 	err = g.c.askShard(ctx, wire.GroupCoordinator, shard, &wire.ListGroupsRequest{Shard: shard}, &list)
-	if slices.ContainsFunc(list.Groups, func(s wire.GroupSummary) bool {
-		return s.Name == g.o.Group && s.State == wire.GroupEmpty && s.ProtocolType == wire.NativeProtocol
-	}) {
+	i := slices.IndexFunc(list.Groups, func(s wire.GroupSummary) bool { return s.Name == g.o.Group && s.ProtocolType == wire.NativeProtocol })
+	if err != nil || i < 0 {
+		return nil, false, err
+	}
+	var stored wire.OffsetFetchResponse
+	if stopped = list.Groups[i].State == wire.GroupEmpty; stopped || evenIfActive {
 		err = g.c.askShard(ctx, wire.GroupCoordinator, shard, &wire.OffsetFetchRequest{Group: g.o.Group}, &stored)
 	}
-	return stored.Offsets, err
+	counts = map[wire.TopicID]int32{}
+	for _, o := range stored.Offsets { // ascending
+		counts[o.ID.Topic] = o.ID.Partition + 1
+	}
+	return counts, stopped, err
 }

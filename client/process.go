@@ -13,12 +13,16 @@ import (
 // transaction. g must have ManualCommit set, and must not be polled again before
 // the transaction ends. If that is aborted, g returns to its committed offsets.
 // Call CommitOffsets right after Begin, so that this holds whatever fails later.
+// After an abort, Poll again: until then CommitOffsets returns ErrTxnMisuse.
 func (t *TxnProducer) CommitOffsets(ctx context.Context, g *GroupConsumer) error {
 	if !g.o.ManualCommit {
 		return t.advise(ErrTxnMisuse, wire.Errorf(wire.CodeInvalidRequest, "group %q commits automatically; set ManualCommit", g.o.Group))
 	}
-	member, offsets := g.uncommitted()
-	err := t.onEnd(func(committed bool) {
+	member, offsets, err := g.uncommitted()
+	if err != nil {
+		return t.advise(ErrTxnMisuse, err)
+	}
+	err = t.onEnd(func(committed bool) {
 		if committed {
 			g.markCommitted(offsets)
 		} else {
