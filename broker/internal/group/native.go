@@ -93,6 +93,7 @@ func (g *group) joinNative(req *wire.JoinGroupRequest, joiner *member) (*member,
 	if m.id != joiner.id {
 		g.replace(m, joiner.id)
 		g.release(m, m.generation)
+		g.checkTopics() // it must not take an outdated assignment for a stable one
 	}
 	if resubscribed {
 		g.prepareRebalance(fmt.Sprintf("%s changed its subscription", m))
