@@ -35,6 +35,7 @@ func workloads() []workloadKind {
 	return []workloadKind{
 		{"records", 1, newRecords},
 		{"topics", 3, newTopics},
+		{"growth", 4, newGrowth},
 		{"compaction", 4, newCompaction},
 		{"tiering", 4, newTiering},
 		{"groups", 3, newGroups},
