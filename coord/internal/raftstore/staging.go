@@ -72,6 +72,10 @@ func (m *Store) stage(s raft.Snapshot) error {
 // Install implements raft.Store. The rename decides: a start that finds the new
 // snapshot finishes what is left to do.
 func (m *Store) Install(s raft.Snapshot) error {
+	// As in Append, the term goes first: a snapshot without a vote reads as damage.
+	if err := m.syncVote(); err != nil {
+		return err
+	}
 	g := &m.staging
 	if len(m.snapshots) == 0 || m.snapshots[len(m.snapshots)-1].Index < s.Index {
 		if g.s.Index != s.Index || g.next != s.Size {

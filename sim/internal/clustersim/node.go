@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -74,7 +76,7 @@ func address(id wire.NodeID, port int) string { return fmt.Sprintf("n%d:%d", id,
 func (n *node) config() broker.Config {
 	config := broker.DefaultConfig()
 	config.Audit = n.c.audited()
-	config.Node, config.DataDirs, config.Reserve = n.id, []string{dataDir}, 0
+	config.Node, config.DataDirs, config.Reserve = n.id, []string{dataDir}, 64<<10
 	config.Listen, config.PeerListen = address(n.id, clientPort), address(n.id, peerPort)
 	if int(n.id) > n.c.voters {
 		config.Join = address(1, peerPort)
@@ -214,7 +216,7 @@ func (p *process) afterWork() {
 	case p.failure != nil && p.retired:
 		p.crash(false)
 	case p.failure != nil:
-		if !p.diskFaulty && (p.ready || !storage.Shortage(p.failure)) {
+		if !p.diskFaulty && !p.outOfSpace() {
 			c.Violate("node %d gave up: %v", p.id, p.failure)
 		}
 		c.Count("broker gave up on its disk")
@@ -231,6 +233,13 @@ func (p *process) afterWork() {
 	case p.b.Set() != nil:
 		c.observe(p.b.Image())
 	}
+}
+
+// outOfSpace reports whether a full disk excuses the process's failure: during
+// the start, or once the reserve for truncations and metadata is used up.
+func (p *process) outOfSpace() bool {
+	reserve, _ := p.fs.Stat(dataDir + "/reserve") // empty if missing
+	return strings.Contains(p.failure.Error(), syscall.ENOSPC.Error()) && (!p.ready || reserve.Size == 0)
 }
 
 // diskStopped reports whether an armed crash has struck. From that moment on,

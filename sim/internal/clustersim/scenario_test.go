@@ -2,11 +2,13 @@ package clustersim
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -278,4 +280,34 @@ func TestStaleISRProposalIsRefused(t *testing.T) {
 		s.pass(1550 * time.Millisecond)
 		s.within(0, "it is back, but not in sync", func() bool { return n.registered() && !s.state().InSync(n.id) })
 	})
+}
+
+// TestPowerCutDuringFirstSnapshot restarts a wiped voter from what a power cut
+// leaves after each directory sync of the snapshot's installation.
+func TestPowerCutDuringFirstSnapshot(t *testing.T) {
+	for cutAt := 1; cutAt <= 3; cutAt++ {
+		script(t, "async", func(s scenario) {
+			for range 40 { // until the metadata log is compacted
+				s.lead(s.after(s.leader(), 1))
+			}
+			n := s.after(s.controller(), 1)
+			s.wipe(n)
+			var left *storage.MemFS
+			installing, syncs := false, 0
+			n.fs.AfterOp(func(op storage.Op) {
+				installing = installing || op.Kind == storage.OpWrite && strings.Contains(op.Name, "metadata/restart")
+				if installing && op.Kind == storage.OpSyncDir {
+					if syncs++; syncs == cutAt {
+						left = n.fs.Crash(storage.CrashNone)
+						n.diskFaulty = true
+						n.fs.StopAfter(0)
+					}
+				}
+			})
+			n.start()
+			s.within(10*time.Second, "a snapshot is installed", func() bool { return left != nil })
+			n.crash(true)
+			n.fs = left
+		})
+	}
 }
