@@ -109,6 +109,7 @@ func TestTopicQuota(t *testing.T) {
 	both := &wire.FetchRequest{Replica: wire.NoNode, MinBytes: 1, MaxBytes: 8 << 20,
 		Partitions: []wire.FetchPartition{position(slow, 0, 0), position(free, 0, 0)}}
 	p := r.begin(both, new(wire.FetchResponse))
+	r.settle()
 	res := p.resp.(*wire.FetchResponse).Partitions
 	if p.err != nil || res[0].Code != wire.CodeQuota || res[1].Code != wire.CodeOK || res[1].Bytes == 0 || p.after <= 14*time.Second {
 		t.Fatalf("%v, %+v, retry after %v", p.err, res, p.after)

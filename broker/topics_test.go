@@ -59,7 +59,7 @@ func TestTopicSettings(t *testing.T) {
 			switch s.Key { // a batch must fit into a segment
 			case "segment.bytes":
 				settings = append(settings, wire.Setting{Key: "max.batch.bytes", Value: "1KiB"})
-			case "pool", "tier", "protected", "trash.period":
+			case "mirror.role", "pool", "tier", "protected", "trash.period":
 				settings[0].Value = s.Default // others need more than this broker, or hold up the delete
 			case "min.insync.replicas":
 				settings[0].Value = "1" // one broker cannot have more
