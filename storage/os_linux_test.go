@@ -519,3 +519,6 @@ func TestBlindCachestat(t *testing.T) {
 		t.Fatalf("fallbacks: %v", got)
 	}
 }
+
+// needPageCache skips a test in the portable build only.
+func needPageCache(*testing.T) {}

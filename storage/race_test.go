@@ -127,6 +127,7 @@ func readOn(t *testing.T, v *View, at wire.Offset, reader int) wire.Offset {
 
 // TestResident asks about a range whose pages were dropped.
 func TestResident(t *testing.T) {
+	needPageCache(t)
 	l, err := createLog(OS(), t.TempDir(), "orders", orders3, Options{}, nil, at(1))
 	if err != nil {
 		t.Fatal(err)

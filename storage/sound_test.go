@@ -187,6 +187,7 @@ func TestSoundAfterAStart(t *testing.T) {
 // TestReadNow: the bytes of the active segment are at hand if this process wrote
 // or verified them and they are in memory.
 func TestReadNow(t *testing.T) {
+	needPageCache(t)
 	dir := t.TempDir()
 	o := Options{SegmentBytes: 5 * 3000}
 	l, err := createLog(OS(), dir, "orders", orders3, o, nil, at(1))
