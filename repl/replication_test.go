@@ -129,6 +129,24 @@ func TestFollowerJoinsUnderConstantLoad(t *testing.T) {
 	c.want("ISR", c.state.ISR, "[1 2 3]")
 }
 
+func TestTrimsDoNotOutrunAJoiningFollower(t *testing.T) {
+	c := newCluster(t, Settings{})
+	c.write(1, acksAll, 20)
+	c.isolate(3)
+	c.setISR(1, 2)
+	c.trim(5)
+	c.run(3000)
+	c.heal()
+	c.nodes[3].stuck = true // it has every record, but is one trim behind
+	c.run(500)
+	o := c.trim(10)
+	c.run(3000)
+	c.want("a trim waits for the joining follower", []any{o, c.state.ISR}, "[waiting [1 2]]")
+	c.nodes[3].stuck = false
+	c.converge()
+	c.want("trim", o, 10)
+}
+
 func TestDeposedLeader(t *testing.T) {
 	c := newCluster(t, Settings{})
 	c.write(1, acksAll, 2)

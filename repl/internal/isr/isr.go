@@ -30,6 +30,7 @@ type Follower struct {
 	counted  wire.Offset // replicated below
 	proposed bool        // may be in the ISR by a proposal in this partition epoch
 	joining  bool        // close enough to hold back the high watermark
+	near     bool        // caught up recently enough to join
 	current  bool        // had the whole log at the last Advance
 
 	// The follower has everything that the leader had at caughtUp. Reaching
@@ -128,7 +129,8 @@ func (t *Tracker) Advance(end wire.Offset, now time.Duration) wire.Offset {
 	for i := range t.Followers {
 		f := &t.Followers[i]
 		f.observe(end, now)
-		f.joining = !f.InSync && now-f.caughtUp < joinLag && t.candidate(f, end, now) && t.Eligible(f.Node, f.BrokerEpoch)
+		f.near = f.Connected && now-f.caughtUp <= t.LagTime/2
+		f.joining = !f.InSync && now-f.caughtUp < joinLag && t.candidate(f, end) && t.Eligible(f.Node, f.BrokerEpoch)
 		if mem.Mutant("HW over the wrong set") && !f.current {
 			continue
 		}
@@ -146,16 +148,16 @@ func (t *Tracker) Advance(end wire.Offset, now time.Duration) wire.Offset {
 // limits are half of those for leaving, so that a slow follower does not flap.
 // A position from an older partition epoch may describe a replica that has been
 // deleted since.
-func (t *Tracker) candidate(f *Follower, end wire.Offset, now time.Duration) bool {
-	return f.Connected && f.Position.PartitionEpoch >= t.partitionEpoch && !f.Position.Damaged &&
+func (t *Tracker) candidate(f *Follower, end wire.Offset) bool {
+	return f.near && f.Position.PartitionEpoch >= t.partitionEpoch && !f.Position.Damaged &&
 		f.counted >= t.EpochStart && f.Position.Start >= t.MinStart &&
-		now-f.caughtUp <= t.LagTime/2 && (t.LagRecords == 0 || int64(end-f.counted) <= t.LagRecords/2)
+		(t.LagRecords == 0 || int64(end-f.counted) <= t.LagRecords/2)
 }
 
 // belongs reports whether f should be in the ISR.
 func (t *Tracker) belongs(f *Follower, highWatermark, end wire.Offset, now time.Duration) bool {
 	if !f.InSync {
-		return f.counted >= highWatermark && t.candidate(f, end, now) && t.Eligible(f.Node, f.BrokerEpoch)
+		return f.counted >= highWatermark && t.candidate(f, end) && t.Eligible(f.Node, f.BrokerEpoch)
 	}
 	tooFar := t.LagRecords > 0 && f.counted >= 0 && int64(end-f.counted) > t.LagRecords
 	return now-f.caughtUp < t.LagTime && !tooFar
@@ -210,7 +212,7 @@ func (t *Tracker) Deadline(end wire.Offset, now time.Duration) (at time.Duration
 			sooner(f.caughtUp + t.LagTime)
 		case f.joining && !f.current:
 			sooner(f.caughtUp + joinLag)
-		case !f.InSync && !f.joining && t.candidate(f, end, now):
+		case !f.InSync && !f.joining && t.candidate(f, end):
 			sooner(now + retryDelay) // its broker may become eligible
 		}
 	}
@@ -218,9 +220,11 @@ func (t *Tracker) Deadline(end wire.Offset, now time.Duration) (at time.Duration
 }
 
 // Trimmed returns the lowest durable log start in the maximal ISR, given the leader's.
+// It includes followers about to join: frequent trims would otherwise keep raising
+// MinStart beyond their reach.
 func (t *Tracker) Trimmed(start wire.Offset) wire.Offset {
 	for i := range t.Followers {
-		if f := &t.Followers[i]; f.InSync || f.proposed {
+		if f := &t.Followers[i]; f.InSync || f.proposed || f.near {
 			start = min(start, f.Position.Start)
 		}
 	}
