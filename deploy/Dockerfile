@@ -1,0 +1,18 @@
+# From the repository's root:  docker build -f deploy/Dockerfile -t teralog .
+FROM golang:1.26 AS build
+WORKDIR /src
+COPY go.mod go.sum ./
+RUN go mod download
+COPY . .
+RUN CGO_ENABLED=0 go build -trimpath -o /out/teralog .
+
+FROM debian:stable-slim
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build /out/teralog /src/deploy/kubernetes/teralog-pod /usr/local/bin/
+RUN install -d -o 10001 -g 10001 /var/lib/teralog
+USER 10001:10001
+WORKDIR /var/lib/teralog
+VOLUME /var/lib/teralog
+EXPOSE 7400 7401 7480 9092
+ENTRYPOINT ["teralog"]
+CMD ["serve", "--data-dir", "data", "--listen", "0.0.0.0:7400"]

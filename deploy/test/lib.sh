@@ -1,0 +1,31 @@
+# Shared by the deployment tests. They need root, and run in network and mount
+# namespaces of their own.
+set -euo pipefail
+[[ -n ${ISOLATED:-} ]] || ISOLATED=1 exec unshare --net --mount bash "$0" "$@"
+ip link set lo up
+deploy=$(realpath "$(dirname "$0")/..")
+work=$(mktemp -d)
+export no_proxy='*' NO_PROXY='*'
+
+finish() {
+	local status=$?
+	((status == 0)) || tail -n 15 "$work"/*.log || true
+	jobs -p | xargs -r kill "-${stop_signal:-KILL}" || true
+	wait 2>/dev/null
+	rm -rf --one-file-system "$work"
+}
+trap finish EXIT
+
+fail() {
+	echo "FAIL: $*" >&2
+	exit 1
+}
+
+# await COMMAND... repeats a command until it succeeds.
+await() {
+	local deadline=$((SECONDS + 180))
+	until "$@" >"$work/await.log" 2>&1; do
+		((SECONDS < deadline)) || fail "timed out: $*"
+		sleep 0.5
+	done
+}

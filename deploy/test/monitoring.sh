@@ -1,0 +1,29 @@
+#!/usr/bin/env bash
+# Loads the alerts into a real Prometheus and expects data for every query of the
+# dashboard. Needs teralog, prometheus and jq on the PATH.
+source "$(dirname "$0")/lib.sh"
+stop_signal=TERM
+cd "$work"
+
+teralog dev --nodes 3 --data-dir cluster >cluster.log 2>&1 &
+cat >prometheus.yml <<END
+global: {scrape_interval: 1s, evaluation_interval: 2s}
+rule_files: ["$deploy/prometheus/alerts.yml"]
+scrape_configs:
+  - job_name: teralog
+    static_configs: [{targets: ["127.0.0.1:7480", "127.0.0.1:7481", "127.0.0.1:7482"]}]
+END
+prometheus --web.listen-address 127.0.0.1:9090 >prometheus.log 2>&1 &
+await teralog cluster health
+teralog topic create t -p 3
+for i in $(seq 2000); do echo "$i" && sleep 0.1; done | teralog produce t -q 2>producer.log &
+teralog consume t -g readers -n 1 >/dev/null
+
+api() { curl -fsS -G "http://127.0.0.1:9090/api/v1/$1" --data-urlencode "$2" | jq -e "$3"; }
+mapfile -t queries < <(jq -r '.panels[].targets[].expr' "$deploy/grafana/teralog.json" | sed 's/$job/teralog/g; s/$__rate_interval/1m/g')
+((${#queries[@]})) || fail "the dashboard has no queries"
+for query in "${queries[@]}"; do
+	await api query "query=$query" 'any(.data.result[]; .value[1] != "NaN")'
+done
+await api rules type=alert '[.data.groups[].rules[].health] | unique == ["ok"]'
+echo "ok: ${#queries[@]} queries return data, and every alert evaluates"
