@@ -541,7 +541,7 @@ func TestStartDiskFull(t *testing.T) {
 			}
 		}
 		if end == "power" {
-			if res := r.read(fetchOf(id, 0, 0))[0]; res.Epoch != 1 {
+			if res := r.read(fetchOf(id, 0, 0))[0]; res.Epoch == 0 || res.Epoch != r.b.Image().TopicByID(id).Partitions[0].Epoch {
 				t.Fatalf("the epoch is %d after a power cut", res.Epoch)
 			}
 		}

@@ -38,12 +38,15 @@ type ReplicaProgress struct {
 
 // Progress returns the state of every replica, the leader first, or nil if this
 // node does not lead the partition. Any goroutine may call it.
-func (p *Partition) Progress() []ReplicaProgress {
+func (p *Partition) Progress() []ReplicaProgress { return p.AppendProgress(nil) }
+
+// AppendProgress appends what Progress returns to all.
+func (p *Partition) AppendProgress(all []ReplicaProgress) []ReplicaProgress {
 	v, now := p.View(), p.set.mono()
 	if !v.Leading {
-		return nil
+		return all
 	}
-	all := []ReplicaProgress{{p.set.config.Self, true, v.Start, v.End, v.Flushed, v.Committed, v.Log.Cleaned(), 0}}
+	all = append(all, ReplicaProgress{p.set.config.Self, true, v.Start, v.End, v.Flushed, v.Committed, v.Log.Cleaned(), 0})
 	p.trackerMu.Lock()
 	defer p.trackerMu.Unlock()
 	for _, f := range p.tracker.Followers {

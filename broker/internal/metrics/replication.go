@@ -17,13 +17,15 @@ type Follower struct {
 // Followers returns the followers of the partitions led here, and how many
 // partitions those are.
 func Followers(set *repl.Set) (all []Follower, led int) {
+	var replicas []repl.ReplicaProgress
 	for _, p := range set.Partitions() {
 		v := p.View()
 		if !v.Leading {
 			continue
 		}
 		led++
-		for i, r := range p.Progress() {
+		replicas = p.AppendProgress(replicas[:0])
+		for i, r := range replicas {
 			f := Follower{r, p, -1}
 			if r.End >= 0 {
 				f.LagRecords = int64(max(v.End-r.End, 0))
