@@ -37,7 +37,7 @@ func benchBacklog(ctx context.Context, args []string, start Start, _ io.Reader, 
 	l.outputFlags(f)
 	f.Var(duration(&l.warmUp), "warm-up", "warm-up time, not measured")
 	f.Var(duration(&l.duration), "duration", "length of the first two phases")
-	f.IntVar(&l.consumers, "consumers", l.consumers, "consumers that read the backlog, each all of it")
+	f.IntVar(&l.consumers, "consumers", l.consumers, "number of consumers; each reads the whole backlog")
 	f.Var(size(&l.backlog), "backlog", "bytes of records to read")
 	l.refine = l.someConsumers
 	return l.execute(ctx, f, args, start, out, notes, measureBacklog)
@@ -112,7 +112,7 @@ func measureBacklog(ctx context.Context, t *target, l *load, d *Display) (*Resul
 	}
 	r.Backlog = b
 	if want := n * int64(l.consumers); err == nil && b.Records != want && !r.Interrupted && t.dir != "" {
-		err = fmt.Errorf("%d records of the backlog were read, and there were %d", b.Records, want)
+		err = fmt.Errorf("read %d backlog records, expected %d", b.Records, want)
 	}
 	if r.Latency != nil && calm.Latency != nil {
 		b.P99Ratio = ratio(r.Latency.P99, calm.Latency.P99)

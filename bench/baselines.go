@@ -107,7 +107,7 @@ func benchLimits(ctx context.Context, args []string, _ Start, _ io.Reader, out, 
 	f := newFlags(limitsHelp)
 	f.StringVar(&l.dir, "dir", os.TempDir(), "directory for temporary files")
 	only := f.String("only", "", "only baselines that match this regular expression, ignoring case")
-	f.IntVar(&l.rounds, "rounds", 0, "how often each is measured (by default up to 5 times, as long as all is done in 2 minutes)")
+	f.IntVar(&l.rounds, "rounds", 0, "repetitions per probe (default: up to 5, within 2 minutes in total)")
 	f.BoolVar(&l.quick, "quick", false, "one round of a tenth of the work, in less than 20 seconds")
 	f.Var(oneOf(&l.format, "table", "json"), "o", "table or json")
 	switch err := f.parse(args, out); {

@@ -49,7 +49,7 @@ var produceShapes = []produceShape{{16 << 10, 16}, {64 << 10, 8}, {1 << 20, 3}}
 func produceBaselines() (all []baselineCase) {
 	const bytes = 6e8
 	add := func(s produceShape, record int, recycled bool) {
-		one := baselineCase{group: "receive, check, one pwrite a read", numbers: rate, newBytes: 1.1 * bytes}
+		one := baselineCase{group: "receive, verify, one pwrite per read", numbers: rate, newBytes: 1.1 * bytes}
 		one.name = s.String()
 		switch {
 		case record > 0:
@@ -132,7 +132,7 @@ func processorBaselines() []baselineCase {
 		return baseline.CRC(ctx, false, scaled(2e9, scale))
 	}}, {group: "processor", name: "hand-off to a goroutine and back", numbers: median, run: func(ctx context.Context, _ string, scale float64) (baseline.Round, error) {
 		return baseline.HandOff(ctx, int(scaled(1e6, scale)))
-	}}, {group: "processor", name: "longest pause of a thread that only runs", numbers: longest, run: func(ctx context.Context, _ string, scale float64) (baseline.Round, error) {
+	}}, {group: "processor", name: "longest pause of a busy thread", numbers: longest, run: func(ctx context.Context, _ string, scale float64) (baseline.Round, error) {
 		return baseline.Pauses(ctx, time.Duration(scaled(2e9, scale)))
 	}}, {group: "processor", name: "round trip of 100 bytes", numbers: quantile, run: func(ctx context.Context, _ string, scale float64) (baseline.Round, error) {
 		return baseline.Ping(ctx, 100, int(scaled(20_000, scale)))

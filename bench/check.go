@@ -207,7 +207,7 @@ func (c *Checker) read(o *observed, r Read) {
 		c.anomaly("A3", o.id, "the value at offset %d is damaged", r.Offset)
 		return
 	case s == nil:
-		c.anomaly("A3", o.id, "offset %d holds %+v, which nobody sent", r.Offset, r.ID)
+		c.anomaly("A3", o.id, "offset %d holds %+v, which was never sent", r.Offset, r.ID)
 		return
 	case s.part != o:
 		c.anomaly("A3", o.id, "offset %d holds %+v, which was sent to %v", r.Offset, r.ID, s.part.id)
@@ -221,10 +221,10 @@ func (c *Checker) read(o *observed, r Read) {
 	}
 	c.place(o, r)
 	if s.seen >= 0 && s.seen != r.Offset && s.idem && !o.apart(s.seen, s.at, r.Offset, r.Epoch) {
-		c.anomaly("A2", o.id, "%+v lies at offset %d and at %d", r.ID, s.seen, r.Offset)
+		c.anomaly("A2", o.id, "%+v is duplicated at offsets %d and %d", r.ID, s.seen, r.Offset)
 	}
 	if s.outcome == OK && s.decided && s.offset >= 0 && s.offset != r.Offset && s.idem && !o.apart(s.offset, s.epoch, r.Offset, r.Epoch) {
-		c.anomaly("A2", o.id, "%+v was acknowledged at offset %d and lies at %d", r.ID, s.offset, r.Offset)
+		c.anomaly("A2", o.id, "%+v was acknowledged at offset %d but is stored at %d", r.ID, s.offset, r.Offset)
 	}
 	if s.seen < 0 || r.Epoch >= s.at {
 		s.seen, s.at = r.Offset, r.Epoch

@@ -36,9 +36,9 @@ func benchConsume(ctx context.Context, args []string, start Start, _ io.Reader, 
 	l.producerFlags(f)
 	l.timeFlags(f)
 	l.outputFlags(f)
-	f.IntVar(&l.consumers, "consumers", l.consumers, "consumers, each with a connection of its own")
-	f.Var(size(&l.backlog), "backlog", "bytes of records to write before, if the topic is empty")
-	f.BoolVar(&l.follow, "follow", false, "read what others write meanwhile, from the end on")
+	f.IntVar(&l.consumers, "consumers", l.consumers, "number of consumers, one connection each")
+	f.Var(size(&l.backlog), "backlog", "bytes to write first if the topic is empty")
+	f.BoolVar(&l.follow, "follow", false, "start at the end and read new records as they arrive")
 	l.refine = l.someConsumers
 	return l.execute(ctx, f, args, start, out, notes, measureConsume)
 }
@@ -48,7 +48,7 @@ func (l *load) someConsumers() error {
 	case l.consumers == 0:
 		return usage{errors.New("--consumers 0: at least one consumer is required")}
 	case l.follow && l.server == "":
-		return usage{errors.New("--follow reads what others write: name their broker with --server")}
+		return usage{errors.New("--follow needs --server: it reads records from other producers")}
 	}
 	return nil
 }

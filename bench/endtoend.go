@@ -36,7 +36,7 @@ func benchE2E(ctx context.Context, args []string, start Start, _ io.Reader, out,
 	l.rateFlag(f)
 	l.timeFlags(f)
 	l.outputFlags(f)
-	f.IntVar(&l.consumers, "consumers", l.consumers, "consumers that wait, each on a connection of its own; every one gets every record")
+	f.IntVar(&l.consumers, "consumers", l.consumers, "number of waiting consumers, one connection each; all receive every record")
 	l.refine = func() (err error) {
 		l.one = l.rate == 0
 		switch {
@@ -142,7 +142,7 @@ func measureE2E(ctx context.Context, t *target, l *load, d *Display) (*Result, e
 		defer cancel()
 		a.await(patient, want)
 		if missing := want - a.read.Load(); missing > 0 {
-			err = errors.Join(err, fmt.Errorf("%d of %d records did not come", missing, want-before))
+			err = errors.Join(err, fmt.Errorf("%d of %d records did not arrive", missing, want-before))
 		}
 		if failure := acks.failure(); failure != nil {
 			m.fail(failure)

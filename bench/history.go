@@ -54,7 +54,7 @@ func ParseValue(b []byte) (ID, error) {
 	le := binary.LittleEndian
 	switch {
 	case len(b) < valueSize:
-		return ID{}, fmt.Errorf("value of %d bytes, the least is %d", len(b), valueSize)
+		return ID{}, fmt.Errorf("value of %d bytes, the minimum is %d", len(b), valueSize)
 	case crc32.Checksum(b[4:], castagnoli) != le.Uint32(b):
 		return ID{}, errors.New("value with a wrong checksum")
 	case int(le.Uint32(b[12:])) != len(b):

@@ -42,7 +42,7 @@ func benchIdle(ctx context.Context, args []string, start Start, _ io.Reader, out
 	f.Var(duration(&l.duration), "duration", "how long they stay open")
 	l.refine = func() error {
 		if conns < 1 || conns > most {
-			return usage{fmt.Errorf("--connections %d: a process may have %d descriptors here, so it is 1 to %d (ulimit -n)", conns, limit, most)}
+			return usage{fmt.Errorf("--connections %d: with a limit of %d descriptors it must be 1 to %d (ulimit -n)", conns, limit, most)}
 		}
 		if l.server != "" && l.pid == 0 {
 			return usage{errors.New("--server without --broker-pid: the broker's memory cannot be measured")}
@@ -90,7 +90,7 @@ func measureIdle(ctx context.Context, t *target, l *load, d *Display) (*Result, 
 	if err != nil {
 		return nil, err
 	}
-	d.Say("%d connections are open and stay so for %v", len(conns), l.duration)
+	d.Say("holding %d connections open for %v", len(conns), l.duration)
 	select {
 	case <-time.After(l.duration):
 	case <-ctx.Done():

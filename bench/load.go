@@ -78,7 +78,7 @@ var (
 
 func (l *load) brokerFlags(f *flags) {
 	f.StringVar(&l.server, "server", "", "running brokers, host:port separated by commas (by default brokers are started)")
-	f.IntVar(&l.pid, "broker-pid", 0, "process of that broker, if it runs on this machine: its CPU and memory are reported")
+	f.IntVar(&l.pid, "broker-pid", 0, "pid of a local broker, to report its CPU and memory")
 	f.StringVar(&l.http, "broker-http", "", "host:port of that broker's metrics")
 	wire.AliasFlag(f.FlagSet, "server", "servers")
 	l.tlsFiles.Flags(f.FlagSet)
@@ -113,11 +113,11 @@ func (l *load) recordFlags(f *flags) {
 
 func (l *load) producerFlags(f *flags) {
 	l.recordFlags(f)
-	f.IntVar(&l.producers, "producers", l.producers, "producers, each with a connection of its own")
+	f.IntVar(&l.producers, "producers", l.producers, "number of producers, one connection each")
 	f.Var(oneOf(&l.acks, acksWords...), "acks", "acknowledgement to wait for: 0 (none), 1 (the leader) or all")
-	f.Var(value[wire.Codec]{&l.codec, wire.ParseCodec, wire.Codec.String}, "codec", "compression: none, gzip, snappy or zstd; with one, values are hexadecimal digits, of which about half can be saved")
-	f.Var(size(&l.batch), "batch", "bytes at which a batch is complete")
-	f.Var(size(&l.buffer), "window", "bytes of records a producer may have without acknowledgement (by default 8 batches, with keys 2 for each partition if that is more, up to 64 MiB; with a rate 64 MiB)")
+	f.Var(value[wire.Codec]{&l.codec, wire.ParseCodec, wire.Codec.String}, "codec", "compression: none, gzip, snappy or zstd; with a codec, values are hex digits that compress about 2:1")
+	f.Var(size(&l.batch), "batch", "target batch size in bytes")
+	f.Var(size(&l.buffer), "window", "unacknowledged bytes per producer (default: 8 batches, or with keys 2 per partition if more, up to 64 MiB; 64 MiB with --rate)")
 	f.IntVar(&l.inFlight, "in-flight", l.inFlight, "batches in flight per partition, 1 to 5")
 	f.Var(duration(&l.linger), "linger", "how long a batch waits for more records")
 }
@@ -143,8 +143,8 @@ func parseRateOrNone(s string) (int64, error) {
 
 func (l *load) outputFlags(f *flags) {
 	f.Var(oneOf(&l.format, "text", "json"), "o", "text or json")
-	f.StringVar(&l.html, "html", "", "write a page about the run to this file")
-	f.StringVar(&l.csv, "csv", "", "write a line for each second to this file")
+	f.StringVar(&l.html, "html", "", "write an HTML report to this file")
+	f.StringVar(&l.csv, "csv", "", "write per-second CSV to this file")
 	f.BoolVar(&l.quiet, "q", false, "show no progress")
 }
 
@@ -171,7 +171,7 @@ func (l *load) check() error {
 	var err error
 	switch {
 	case l.linger%time.Millisecond != 0:
-		err = fmt.Errorf("--linger %v: it is a number of whole milliseconds", l.linger)
+		err = fmt.Errorf("--linger %v: must be whole milliseconds", l.linger)
 	case l.rate > 0 && l.rate < int64(l.producers):
 		err = fmt.Errorf("--rate %d/s is less than one record a second for each of %d producers", l.rate, l.producers)
 	case l.records > 0 && l.records < int64(l.producers):

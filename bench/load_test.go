@@ -343,7 +343,7 @@ func TestBadCommands(t *testing.T) {
 	f("needs 16 bytes", "e2e", "--size", "15")
 	f("no acknowledgement to time", "e2e", "--acks", "0")
 	f("--producers must be 1", "e2e", "--producers", "2")
-	f("a process may have", "idle", "--connections", "2G")
+	f("descriptors it must be 1 to", "idle", "--connections", "2G")
 }
 
 // TestUnreachable says where nobody listens, and does not wait for long.

@@ -69,7 +69,7 @@ func (r *Result) figures() (fs []report.Figure) {
 		fs = append(fs, report.Figure{Title: "Latency over time", Text: "Of the records timed in each second.", Drawing: r.latencyOverTime()})
 	}
 	if len(r.Intervals) > 1 {
-		fs = append(fs, report.Figure{Title: "CPU over time", Text: "Cores in use, broker and client apart.", Drawing: r.overTime("cores in use over time", cores,
+		fs = append(fs, report.Figure{Title: "CPU over time", Text: "Cores used by the broker and by the client.", Drawing: r.overTime("cores in use over time", cores,
 			report.Line{Name: "broker", Points: r.points(func(i *Interval) float64 { return i.BrokerCPU })},
 			report.Line{Name: "client", Points: r.points(func(i *Interval) float64 { return i.ClientCPU })})})
 	}
@@ -179,7 +179,7 @@ func (r *Result) figured() (all []report.Fact) {
 	}
 	add("records", "%s in %.1f s", group(r.Records), r.Seconds)
 	if r.AskedRate != nil {
-		add("rate asked for", "%s records/s", group(*r.AskedRate))
+		add("target rate", "%s records/s", group(*r.AskedRate))
 	}
 	add("rate", "%s records/s, %.1f MB/s", group(int64(r.RecordsPerSecond)), r.MBPerSecond)
 	for _, l := range []struct {
@@ -192,20 +192,20 @@ func (r *Result) figured() (all []report.Fact) {
 		}
 	}
 	optional("broker CPU", "%.3f s/GB", r.BrokerCPUPerGB)
-	optional("broker CPU a million records", "%.3f s", r.BrokerCPUPerMillion)
-	optional("broker allocations a batch produced", "%.2f", r.BrokerAllocsPerBatch)
-	optional("broker allocations a MiB fetched", "%.2f", r.BrokerAllocsPerMiB)
-	optional("broker CPU that its garbage collector took", "%.2f %%", percent(r.BrokerGCShare))
+	optional("broker CPU per million records", "%.3f s", r.BrokerCPUPerMillion)
+	optional("broker allocations per batch produced", "%.2f", r.BrokerAllocsPerBatch)
+	optional("broker allocations per MiB fetched", "%.2f", r.BrokerAllocsPerMiB)
+	optional("broker CPU spent in garbage collection", "%.2f %%", percent(r.BrokerGCShare))
 	if r.BrokerResidentBytes != nil {
 		add("broker memory at the end", "%.1f MB", float64(*r.BrokerResidentBytes)/1e6)
 	}
 	add("client CPU", "%.3f s/GB", r.ClientCPUPerGB)
-	add("client CPU a million records", "%.3f s", r.ClientCPUPerMillion)
-	add("client allocations a record", "%.3f", r.ClientAllocsPerRecord)
-	add("client CPU that its garbage collector took", "%.2f %%", 100*r.ClientGCShare)
+	add("client CPU per million records", "%.3f s", r.ClientCPUPerMillion)
+	add("client allocations per record", "%.3f", r.ClientAllocsPerRecord)
+	add("client CPU spent in garbage collection", "%.2f %%", 100*r.ClientGCShare)
 	optional("time producers waited for window space", "%.1f %%", percent(r.WaitedShare))
 	if r.TailRecords > 0 || r.TailMissing > 0 {
-		add("records that consumers followed with", "%s, %s missing", group(r.TailRecords), group(r.TailMissing))
+		add("records read by tailing consumers", "%s, %s missing", group(r.TailRecords), group(r.TailMissing))
 	}
 	add("records not acknowledged", "%s", group(r.Errors))
 	return all

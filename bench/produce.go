@@ -33,7 +33,7 @@ func benchProduce(ctx context.Context, args []string, start Start, _ io.Reader, 
 	l.timeFlags(f)
 	l.outputFlags(f)
 	l.consumers = 0
-	f.IntVar(&l.consumers, "tails", 0, "consumers that read all of it meanwhile, each on a connection of its own")
+	f.IntVar(&l.consumers, "tails", 0, "number of concurrent consumers, one connection each; all read every record")
 	f.BoolVar(&l.one, "one", false, "send one record at a time")
 	return l.execute(ctx, f, args, start, out, notes, measureProduce)
 }

@@ -40,7 +40,7 @@ func TestAccount(t *testing.T) {
 	f("client s/million", &r.ClientCPUPerMillion, 0.5)
 	f("client cores", &r.ClientCores, 0.25)
 	f("client allocations a batch", r.ClientAllocsPerBatch, 2)
-	f("client allocations a record", &r.ClientAllocsPerRecord, 0.001)
+	f("client allocations per record", &r.ClientAllocsPerRecord, 0.001)
 	f("client collector", &r.ClientGCShare, 0.02)
 	if r.BrokerAllocsPerMiB != nil || *r.BrokerResidentBytes != 77 {
 		t.Fatal(r.BrokerAllocsPerMiB, *r.BrokerResidentBytes)

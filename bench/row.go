@@ -205,7 +205,7 @@ func between(document, begin, end, text string) (string, error) {
 	from += len(begin)
 	n := strings.Index(document[from:], end)
 	if n < 0 {
-		return "", fmt.Errorf("there is no line %s behind %s", end, begin)
+		return "", fmt.Errorf("there is no line %s after %s", end, begin)
 	}
 	return document[:from] + "\n" + text + document[from+n:], nil
 }

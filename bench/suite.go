@@ -66,14 +66,14 @@ func benchSuite(ctx context.Context, args []string, start Start, _ io.Reader, ou
 	f := newFlags(suiteHelp)
 	f.BoolVar(&s.long, "long", false, "the long workloads instead: open loop for minutes, cold backlog, past write-back, 10,000 partitions, soak")
 	f.BoolVar(&s.quick, "quick", false, "a smoke test")
-	f.StringVar(&s.only, "only", "", "only workloads whose section and name fit this pattern: words in order, * for anything between, letters of any case")
+	f.StringVar(&s.only, "only", "", "only workloads whose section and name match this case-insensitive pattern; * matches anything")
 	f.IntVar(&s.most, "pairs", s.most, "pairs of engine and baseline a workload, if time allows")
-	f.Var(duration(&s.budget), "time", "how long everything may take; then there are fewer pairs")
-	f.BoolVar(&s.cold, "cold-memory", false, "do not warm free memory for each pair: a virtual machine then pays its host for new pages")
+	f.Var(duration(&s.budget), "time", "total time budget; fewer pairs run when it is short")
+	f.BoolVar(&s.cold, "cold-memory", false, "do not pre-fault free memory before each pair; virtual machines then pay for first-touch page faults")
 	f.StringVar(&s.dir, "dir", "", "where the brokers' directories are made (by default the directory for temporary files)")
 	f.Var(oneOf(&s.format, "table", "json"), "o", "table or json")
 	f.StringVar(&s.json, "json", "", "write the rows to this file (by default bench-suite.json)")
-	f.StringVar(&s.html, "html", "", "write a page to this file (by default bench-suite.html)")
+	f.StringVar(&s.html, "html", "", "write an HTML report to this file (by default bench-suite.html)")
 	f.StringVar(&s.markdown, "markdown", "", "put the tables into this file, between its marker lines (by default BENCHMARKS.md, if there is one)")
 	quiet := f.Bool("q", false, "show no progress")
 	switch err := f.parse(args, out); {
@@ -149,7 +149,7 @@ func (s *suite) chosen() ([]trial, error) {
 		return s.quick && !s.long && !t.quick || s.only != "" && !fits(s.only, t.section+" "+t.name)
 	})
 	if len(all) == 0 {
-		return nil, usage{fmt.Errorf("no workload fits --only %q; teralog bench suite lists them in its report", s.only)}
+		return nil, usage{fmt.Errorf("no workload matches --only %q; teralog bench suite lists them in its report", s.only)}
 	}
 	return all, nil
 }
@@ -359,7 +359,7 @@ func (o *outcome) wrong() error {
 	case o.TailMissing != 0:
 		return fmt.Errorf("%d records did not reach the consumers", o.TailMissing)
 	case o.Records == 0 && o.Idle == nil:
-		return errors.New("not one record went through")
+		return errors.New("no record was transferred")
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ func TestWrong(t *testing.T) {
 	}
 	f(outcome{Result: Result{Records: 1}}, "")
 	f(outcome{Result: Result{Idle: &Idle{}}}, "")
-	f(outcome{}, "not one record")
+	f(outcome{}, "no record was transferred")
 	f(outcome{Result: Result{Records: 9, Errors: 1}}, "1 records were not acknowledged")
 	f(outcome{Result: Result{Records: 9, TailMissing: 2}}, "2 records did not reach")
 	f(outcome{Result: Result{Records: 9, TailMissing: -2}}, "did not reach") // more than there are is as wrong
@@ -263,7 +263,7 @@ func TestSuiteCommand(t *testing.T) {
 	}
 	f("did you mean --quick", "--quik")
 	f("--pairs 0", "--pairs", "0")
-	f("no workload fits", "--only", "nothing of this name")
+	f("no workload matches", "--only", "nothing of this name")
 	f("no such file", "--markdown", "NOTHING.md")
 	if err := os.WriteFile("BENCHMARKS.md", []byte("# No markers"), 0o644); err != nil {
 		t.Fatal(err)

@@ -195,7 +195,7 @@ func produceTrial(a shape) trial {
 		low, target, cpuTarget = 0.5, 0.7, 1.4
 	}
 	return trial{
-		section: sectionProduce, name: a.String(), against: "receive, check, one write a read, to disk behind it",
+		section: sectionProduce, name: a.String(), against: "receive, verify, one write per read, background flush",
 		baseline: func(ctx context.Context, s *suite) (*outcome, error) {
 			r, err := baseline.Produce(ctx, s.dir, int(a.batch), int(a.record), int(baselineWindow), 1, int64(a.partitions)*flushBytes, s.scaled(bytes))
 			return valuesOf(r, a.record, a.batch), err
@@ -321,7 +321,7 @@ func openLoop(f flow, lasts time.Duration) trial {
 	}
 	t := trial{
 		section: sectionLatency, name: name + ", 12 partitions, 1 tail, " + wire.FormatDuration(lasts),
-		against: "receive, check, one write a read, at the same rate, to disk behind it",
+		against: "receive, verify, one write per read, same rate, background flush",
 		baseline: func(ctx context.Context, s *suite) (*outcome, error) {
 			f := f
 			f.rate = s.slowed(f.rate)

@@ -102,11 +102,11 @@ func (v *verification) parse(args []string, out io.Writer) error {
 	f.Var(value[int64]{&v.records, parseCount, formatCount}, "records", "records to send")
 	f.Var(size(&v.size), "size", "bytes of a record's value, 24 to 64KiB")
 	f.IntVar(&v.partitions, "partitions", v.partitions, "partitions of the topic, 1 to 1024")
-	f.IntVar(&v.producers, "producers", v.producers, "producers, each with a connection of its own, 1 to 64")
-	f.IntVar(&v.consumers, "consumers", v.consumers, "consumers that follow, each reading every partition, 0 to 16")
+	f.IntVar(&v.producers, "producers", v.producers, "number of producers, one connection each, 1 to 64")
+	f.IntVar(&v.consumers, "consumers", v.consumers, "number of tailing consumers, each reading every partition, 0 to 16")
 	f.Var(value[wire.Codec]{&v.codec, wire.ParseCodec, wire.Codec.String}, "codec", "compression: none, gzip, snappy or zstd")
 	f.Var(oneOf(&v.flush, flushWords...), "flush", "when records are made durable: async, interval or sync")
-	f.StringVar(&v.server, "server", "", "host:port of a broker that runs already (by default one is started)")
+	f.StringVar(&v.server, "server", "", "host:port of a running broker (by default one is started)")
 	v.tlsFiles.Flags(f.FlagSet)
 	f.StringVar(&v.node.dir, "data-dir", "", "where the started broker keeps its files (by default they are removed)")
 	f.BoolVar(&v.kill, "kill-broker", false, "kill the started broker at random moments with SIGKILL and start it again")
@@ -141,7 +141,7 @@ func (v *verification) check() error {
 	case v.server == "" && v.tlsFiles != (client.TLSFiles{}):
 		err = errors.New("TLS flags require --server")
 	case v.killEvery < time.Millisecond:
-		err = errors.New("--kill-every is at least 1ms")
+		err = errors.New("--kill-every must be at least 1ms")
 	}
 	if err != nil {
 		return usage{err}

@@ -112,7 +112,7 @@ func TestVerifyFinds(t *testing.T) {
 	f("a copy", func(v *verification) error { return again(v, func(value []byte) []byte { return value }) }, "A2 in ")
 	f("a record nobody sent", func(v *verification) error {
 		return again(v, func([]byte) []byte { return AppendValue(nil, ID{v.ledger.run, 9, 0}, 100) })
-	}, "which nobody sent")
+	}, "which was never sent")
 	f("a damaged value", func(v *verification) error {
 		return again(v, func(value []byte) []byte { return append(value[:len(value)-1], value[len(value)-1]^1) })
 	}, "A3 in ")

@@ -254,7 +254,7 @@ func (b *Broker) Run(ctx context.Context, ln net.Listener, tenants ...net.Listen
 	defer cancel()
 	b.drainServices()
 	if err := b.server.Shutdown(drain); err != nil {
-		b.log.Warn("connections were cut with requests in flight", "err", err)
+		b.log.Warn("closed connections with requests in flight", "err", err)
 	}
 	stop()
 	err := b.end(drain)

@@ -38,7 +38,7 @@ func TestConfigRead(t *testing.T) {
 	f(strings.Repeat("x", 1<<21), "t.conf is larger than 1MiB")
 	f("advertise =\npeer-listen =\npeers =\nlisten =", "")
 	f("node", `t.conf:1: "node" is not of the form key = value`)
-	f("node = 0", `t.conf:1: node: "0" is not a node number; it is a whole number from 1 to 2147483647`)
+	f("node = 0", `t.conf:1: node: "0" is not a node number; use a whole number from 1 to 2147483647`)
 	f("listen = 7400", `t.conf:1: listen: "7400" is not an address; write it like 127.0.0.1:7400 or [::1]:7400`)
 	f("memory = 1MiB", "t.conf:1: memory: 1MiB is outside the range 32MiB to 1TiB")
 	f("flush-lost = 1ms", "t.conf:1: flush-lost: 1ms is below the minimum of 1s")
@@ -78,7 +78,7 @@ func TestConfigEnv(t *testing.T) {
 			t.Fatalf("%s gives %v, want %s", variable, err, want)
 		}
 	}
-	f("TERALOG_NODE=nonsense", `TERALOG_NODE: "nonsense" is not a node number; it is a whole number from 1 to 2147483647`)
+	f("TERALOG_NODE=nonsense", `TERALOG_NODE: "nonsense" is not a node number; use a whole number from 1 to 2147483647`)
 	f("TERALOG_LISEN=127.0.0.1:0", "TERALOG_LISEN is not a setting; did you mean TERALOG_LISTEN?")
 	f("TERALOG_DRAIN-TIMEOUT=1s", "TERALOG_DRAIN-TIMEOUT is not a setting; did you mean TERALOG_DRAIN_TIMEOUT?")
 	f("TERALOG_CONFG=x", "TERALOG_CONFG is not a setting; did you mean TERALOG_CONFIG?")

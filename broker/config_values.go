@@ -95,7 +95,7 @@ func parseUUIDs(s string) (ids []wire.UUID, _ error) {
 func setNode(c *Config, s string) error {
 	n, err := strconv.ParseInt(s, 10, 32)
 	if err != nil || n < 1 {
-		return fmt.Errorf("%q is not a node number; it is a whole number from 1 to %d", s, math.MaxInt32)
+		return fmt.Errorf("%q is not a node number; use a whole number from 1 to %d", s, math.MaxInt32)
 	}
 	c.Node = wire.NodeID(n)
 	return nil
@@ -122,7 +122,7 @@ func setPeers(c *Config, s string) error {
 		}
 	}
 	if len(peers) > raft.MaxMembers {
-		return fmt.Errorf("%d nodes; at most %d can keep the metadata", len(peers), raft.MaxMembers)
+		return fmt.Errorf("%d nodes; at most %d can be voters", len(peers), raft.MaxMembers)
 	}
 	c.Peers = peers
 	return nil

@@ -68,7 +68,7 @@ func (b *Broker) segmentFiles() int {
 // warnOfFiles warns if the process may not open as many files as it may need.
 func (b *Broker) warnOfFiles() {
 	if need := b.descriptors(); b.env.MaxFiles > 0 && b.env.MaxFiles < need {
-		b.log.Warn("too few files may be open at once: clients and partitions may be refused; raise LimitNOFILE or ulimit -n, or lower max-connections",
+		b.log.Warn("the open file limit is too low: clients and partitions may be refused; raise LimitNOFILE or ulimit -n, or lower max-connections",
 			"limit", b.env.MaxFiles, "need", need, "max-connections", b.config.MaxConnections)
 	}
 }

@@ -92,7 +92,7 @@ func (b *Broker) freshDirs(paths []string) (fresh []string, err error) {
 		}
 	}
 	if used != "" && slices.Contains(fresh, paths[0]) {
-		return nil, fmt.Errorf("%s: %w: it is to hold the metadata and is empty, but %s is in use; is its disk mounted? If not, name the directory with the metadata first, or put it back",
+		return nil, fmt.Errorf("%s: %w: the metadata directory is empty, but %s is in use; is its disk mounted? List the directory with the metadata first, or restore it",
 			paths[0], storage.ErrIdentity, used)
 	}
 	return fresh, nil
@@ -156,7 +156,7 @@ func diskTrouble(err error) bool {
 func (b *Broker) refuseUnmounted(fresh []string) (known []wire.UUID, err error) {
 	known, err = b.dirs[0].Siblings()
 	if err != nil && (len(fresh) > 0 || !errors.Is(err, wire.ErrCorrupt)) {
-		return nil, fmt.Errorf("which data directories this node has cannot be read: %w", err)
+		return nil, fmt.Errorf("cannot read this node's list of data directories: %w", err)
 	}
 	known = slices.DeleteFunc(known, func(id wire.UUID) bool { return slices.Contains(b.config.LostDirs, id) })
 	var missing []string
@@ -169,7 +169,7 @@ func (b *Broker) refuseUnmounted(fresh []string) (known []wire.UUID, err error) 
 		return known, nil
 	}
 	names := strings.Join(missing, ",")
-	return nil, fmt.Errorf("%s: %w: it is empty, and the data directory %s is missing. Is its disk mounted? Take an empty one out of data-dir to go on without it; if it is lost for good, say lost-dirs = %s",
+	return nil, fmt.Errorf("%s: %w: it is empty, and the data directory %s is missing. Is its disk mounted? Remove the empty directory from data-dir to start without it; if the disk is permanently lost, set lost-dirs = %s",
 		strings.Join(fresh, ", "), storage.ErrIdentity, names, names)
 }
 
@@ -204,7 +204,7 @@ func (b *Broker) refuseLost() error {
 	}
 	for _, d := range b.dirs[1:] {
 		if found := d.Partitions(); len(found) > 0 {
-			return fmt.Errorf("data directory %s holds partitions (%s), but %s, the place of the metadata, is empty; name the directory with the metadata first, or put it back",
+			return fmt.Errorf("data directory %s holds partitions (%s), but the metadata directory %s is empty; list the directory with the metadata first, or restore it",
 				d.Path(), found[0].Path, b.dirs[0].Path())
 		}
 	}

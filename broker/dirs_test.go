@@ -78,7 +78,7 @@ func TestUnmounted(t *testing.T) {
 	f(func() { r.lose("b") }, "b: not this node's data directory: it is empty, and the data directory "+gone.String()+" is missing")
 	f(func() { r.lose("b"); r.fs.Mkdir("b/lost+found") }, "is missing")
 	f(func() { r.config.DataDirs = []string{"a", "c"} }, "c: not this node's data directory: it is empty")
-	f(func() { r.lose("a") }, "a: not this node's data directory: it is to hold the metadata and is empty, but b is in use")
+	f(func() { r.lose("a") }, "a: not this node's data directory: the metadata directory is empty, but b is in use")
 	f(func() { r.lose("b"); r.config.LostDirs = []wire.UUID{{1}} }, "is missing")
 	f(func() { r.config.DataDirs = []string{"a", "b", "c"} }, "")
 	f(func() { r.config.DataDirs = []string{"a"} }, "") // taken out on purpose

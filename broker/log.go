@@ -36,14 +36,14 @@ Flags:
 // Log is the command `teralog log`.
 func Log(_ context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	if len(args) == 0 {
-		return &exitError{exitUsage, errors.New("dump or verify? see teralog log --help")}
+		return &exitError{exitUsage, errors.New("expected dump or verify; see teralog log --help")}
 	}
 	if args[0] == "-h" || args[0] == "--help" || args[0] == "help" {
 		fmt.Fprint(out, logHelp)
 		return nil
 	}
 	if args[0] != "dump" && args[0] != "verify" {
-		return &exitError{exitUsage, fmt.Errorf("unknown subcommand %q; it is dump or verify", args[0])}
+		return &exitError{exitUsage, fmt.Errorf("unknown subcommand %q; use dump or verify", args[0])}
 	}
 	f := flag.NewFlagSet("log", flag.ContinueOnError)
 	f.SetOutput(io.Discard)

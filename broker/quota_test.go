@@ -175,7 +175,7 @@ func TestCreateRate(t *testing.T) {
 		t.Fatalf("%d checked: %v", n, err)
 	}
 	n, err := made(4, false)
-	if n != 3 || wire.CodeOf(err) != wire.CodeQuota || !strings.Contains(err.Error(), "10 partitions a second") || admission.RetryAfter(err) != 200*time.Millisecond {
+	if n != 3 || wire.CodeOf(err) != wire.CodeQuota || !strings.Contains(err.Error(), "partition creation is limited to 10 per second") || admission.RetryAfter(err) != 200*time.Millisecond {
 		t.Fatalf("%d topics, %v", n, err)
 	}
 	r.pass(admission.RetryAfter(err))

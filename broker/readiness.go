@@ -34,7 +34,7 @@ func (b *Broker) readiness() console.Readiness {
 	}
 	leaderless := b.leaderless()
 	if leaderless {
-		no("no node leads the metadata")
+		no("no controller is elected")
 	}
 	b.eachDir(func(path string, d *storage.Dir) {
 		if err := dirError(d); err != nil {

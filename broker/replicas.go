@@ -105,7 +105,7 @@ func (b *Broker) tellRecovery(r storage.RecoveryReport) {
 		b.event(EventLogTruncated, topic, part, slog.Int64("offset", int64(r.CutAt)), slog.Int64("bytes", r.Cut), slog.String("err", r.Reason))
 	}
 	if r.Lost > 0 && len(r.Damaged) == 0 {
-		b.event(EventDamageFound, topic, part, slog.Int64("from", int64(r.End)), slog.Int64("to", int64(r.Lost)), slog.String("err", "these offsets were durable and are not there"))
+		b.event(EventDamageFound, topic, part, slog.Int64("from", int64(r.End)), slog.Int64("to", int64(r.Lost)), slog.String("err", "these offsets were durable but are missing"))
 	}
 }
 

@@ -160,7 +160,7 @@ func (c *Client) lookup(ctx context.Context, name string, partition int32, at Po
 			return err
 		}
 		if len(resp.Results) != 1 {
-			return fmt.Errorf("%d answers to one query: %w", len(resp.Results), wire.ErrCorrupt)
+			return fmt.Errorf("%d results for one query: %w", len(resp.Results), wire.ErrCorrupt)
 		}
 		r := resp.Results[0]
 		if r.Code == wire.CodeCorrupt && r.Offset >= 0 {

@@ -80,7 +80,7 @@ func (o *ConsumerOptions) fill() error {
 	case o.BufferBytes < 0 || o.PartitionBytes < 0 || o.RequestBytes < 0 || o.MinBytes < 0 || o.MaxRecords < 0 || o.MaxUncompressed < 0:
 		return errors.New("client: consumer sizes and counts must not be negative")
 	case o.PartitionBytes > maxFetch || o.RequestBytes > maxFetch:
-		return fmt.Errorf("client: %d bytes of a partition and %d of a request at a time, at most %d", o.PartitionBytes, o.RequestBytes, maxFetch)
+		return fmt.Errorf("client: fetch sizes of %d bytes per partition and %d per request; the maximum is %d", o.PartitionBytes, o.RequestBytes, maxFetch)
 	case o.MaxWait < time.Millisecond || o.MaxWait%time.Millisecond != 0:
 		return fmt.Errorf("client: wait of %v is not a number of whole milliseconds", o.MaxWait)
 	case o.Reset > ResetEnd:

@@ -156,7 +156,7 @@ func (c *cursor) answer(r *wire.FetchResult, f *frame) error {
 		return r.Code
 	}
 	if r.Topic != c.id.Topic || r.Partition != c.id.Partition || r.Next < c.ask || len(r.Data) > 0 && r.Next == c.ask {
-		return fmt.Errorf("%w answer: asked %s for offset %d, got %d bytes of %d-%d and %d to ask for next",
+		return fmt.Errorf("%w response: fetched %s at offset %d, got %d bytes of %d-%d and next offset %d",
 			wire.ErrCorrupt, c.id, c.ask, len(r.Data), r.Topic, r.Partition, r.Next)
 	}
 	last, err := c.check(r)
@@ -204,7 +204,7 @@ func (c *cursor) check(r *wire.FetchResult) (last wire.Epoch, err error) {
 		first := at == c.ask
 		if b.Topic() != c.id.Topic || b.Partition() != c.id.Partition ||
 			b.BaseOffset() < at && !first || b.NextOffset() <= at || b.NextOffset() > r.Next {
-			return 0, fmt.Errorf("%w answer: batch of %d-%d with offsets %d to %d, wanted %s from %d to %d", wire.ErrCorrupt,
+			return 0, fmt.Errorf("%w response: batch of %d-%d with offsets %d to %d, wanted %s from %d to %d", wire.ErrCorrupt,
 				b.Topic(), b.Partition(), b.BaseOffset(), b.LastOffset(), c.id, at, r.Next-1)
 		}
 		at, last = b.NextOffset(), b.LeaderEpoch()

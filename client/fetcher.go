@@ -242,7 +242,7 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 		x.landSession(g, err)
 	}
 	if n := len(g.resp.Partitions); err == nil && n != len(g.asked) {
-		err = fmt.Errorf("%w answer: %d results for %d partitions", wire.ErrCorrupt, n, len(g.asked))
+		err = fmt.Errorf("%w response: %d results for %d partitions", wire.ErrCorrupt, n, len(g.asked))
 	}
 	g.end()
 	g.overdue.Stop()

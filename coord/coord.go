@@ -221,10 +221,10 @@ func (c *Coord) push(t task) {
 		return
 	}
 	if c.stops.Load() {
-		t.done(Result{}, wire.Errorf(wire.CodeShuttingDown, "the node takes no more metadata changes"))
+		t.done(Result{}, wire.Errorf(wire.CodeShuttingDown, "the node no longer accepts metadata changes"))
 		return
 	}
-	t.done(Result{}, &wire.Error{Code: wire.CodeBusy, Message: "too many metadata changes wait", RetryAfter: 100 * time.Millisecond, Limit: wire.LimitMetadata})
+	t.done(Result{}, &wire.Error{Code: wire.CodeBusy, Message: "too many pending metadata changes", RetryAfter: 100 * time.Millisecond, Limit: wire.LimitMetadata})
 }
 
 // stop makes every later Submit fail.
@@ -256,7 +256,7 @@ func (c *Coord) Turn(now mem.Now) (worked bool, err error) {
 		return true, c.fail(err)
 	}
 	c.publish()
-	c.tellLost(wire.CodeTimeout, "another node leads the metadata now; the change may yet take effect")
+	c.tellLost(wire.CodeTimeout, "the controller changed; the change may still take effect")
 	c.report()
 	c.answerForwarded(false)
 	c.servePulls()
@@ -303,7 +303,7 @@ func (c *Coord) handle(now mem.Now) (worked bool) {
 	}
 	value := joinEntry(p.count, p.changes)
 	if err := c.loop.log.Reserve(len(value)); err != nil {
-		refuse(p.answers, wire.CodeDiskFull, fmt.Sprintf("the metadata log has no room left: %v", err))
+		refuse(p.answers, wire.CodeDiskFull, fmt.Sprintf("no disk space for the metadata log: %v", err))
 		return true
 	}
 	c.loop.own = &ownEntry{value, p.draft, p.answers, p.block}
@@ -386,9 +386,9 @@ func (c *Coord) forwardAll(s raft.Status) (worked bool) {
 
 func notLeading(s raft.Status) error {
 	if s.Leader == (raft.Peer{}) {
-		return wire.Errorf(wire.CodeNotLeader, "no node leads the metadata at the moment")
+		return wire.Errorf(wire.CodeNotLeader, "no controller is elected")
 	}
-	return wire.Errorf(wire.CodeNotLeader, "node %d leads the metadata", s.Leader.ID)
+	return wire.Errorf(wire.CodeNotLeader, "node %d is the controller", s.Leader.ID)
 }
 
 // settled is told what became of the entry proposed here.
@@ -442,7 +442,7 @@ func (c *Coord) refuseTasks(code wire.Code, why string) {
 // proposed is committed and answered, if it can be; what only waits is refused.
 func (c *Coord) Close() (storage.CleanEnd, error) {
 	c.stop()
-	c.refuseTasks(wire.CodeShuttingDown, "the node stops")
+	c.refuseTasks(wire.CodeShuttingDown, "the node is shutting down")
 	for worked := true; worked && c.loop.own != nil; {
 		worked, _ = c.Turn(c.loop.now) // an error stays in loop.err
 	}

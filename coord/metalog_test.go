@@ -334,7 +334,7 @@ func TestDamage(t *testing.T) {
 			}
 			before := content(t, damaged, log)
 			n, err := start(damaged, boot, Options{})
-			if (err != nil) != refused || refused && !(errors.Is(err, ErrDamaged) && strings.Contains(err.Error(), "put back metadata/")) {
+			if (err != nil) != refused || refused && !(errors.Is(err, ErrDamaged) && strings.Contains(err.Error(), "restore metadata/")) {
 				t.Fatalf("byte %d of %d flipped: %v", at, len(whole), err)
 			}
 			if refused && !bytes.Equal(content(t, damaged, log), before) {

@@ -282,4 +282,4 @@ func (p *placer) spreadPreferred(states []*Partition) {
 	}
 }
 
-var errNoDirs = wire.Errorf(wire.CodeOffline, "no data directory takes new partitions")
+var errNoDirs = wire.Errorf(wire.CodeOffline, "no data directory accepts new partitions")

@@ -190,7 +190,7 @@ var level1Settings = []TopicSetting{
 	duration("producer.retention", "1d", time.Minute, 3650*day, func(c *TopicConfig) *time.Duration { return &c.ProducerRetention },
 		"how long an idle idempotent producer is remembered; at least twice its delivery timeout"),
 	limit(size("quota.bytes", none, 1<<10, 1<<50, func(c *TopicConfig) *int64 { return &c.QuotaBytes },
-		"bytes a second that a node writes and reads of the topic, all clients together; the node's topic-bytes if none")),
+		"bytes per second produced and fetched on each broker, across all clients; none uses the broker's topic-bytes")),
 	limit(measure("quota.requests", none, 1, 1_000_000_000, func(c *TopicConfig) *int64 { return &c.QuotaRequests }, parseWhole, formatWhole,
 		"produced batches and fetch responses of the topic per second, on one node; the node's topic-requests if none")),
 	limit(duration("retention.age", "7d", time.Second, 36500*day, func(c *TopicConfig) *time.Duration { return &c.RetentionAge },
@@ -198,11 +198,11 @@ var level1Settings = []TopicSetting{
 	limit(size("retention.bytes", none, 1<<10, 1<<60, func(c *TopicConfig) *int64 { return &c.RetentionBytes },
 		"size of a partition above which its oldest segments are deleted")),
 	duration("segment.age", "7d", time.Second, 3650*day, func(c *TopicConfig) *time.Duration { return &c.SegmentAge },
-		"age of a segment at which a new one is begun"),
+		"age at which a segment rolls"),
 	size("segment.bytes", "1GiB", 4<<10, 2047<<20, func(c *TopicConfig) *int64 { return &c.SegmentBytes },
-		"size of a segment at which a new one is begun; at least max.batch.bytes"),
+		"size at which a segment rolls; at least max.batch.bytes"),
 	choice("time.type", []string{"event", "append"}, func(c *TopicConfig) *TimeType { return &c.TimeType },
-		"whose clock a record's time is from: the producer's, or the broker's at the append"),
+		"source of record timestamps: the producer's clock, or the broker's at append"),
 }
 
 const keyMinISR = "min.insync.replicas"
@@ -269,7 +269,7 @@ func choice[T ~uint8](key string, values []string, field func(*TopicConfig) *T, 
 		parse: func(c *TopicConfig, s string) error {
 			n := slices.Index(values, s)
 			if n < 0 {
-				return fmt.Errorf("%.40q is none of %s", s, strings.Join(values, ", "))
+				return fmt.Errorf("%.40q is not one of %s", s, strings.Join(values, ", "))
 			}
 			*field(c) = T(n)
 			return nil
@@ -413,7 +413,7 @@ func parseSettings(given []wire.Setting) (TopicConfig, []wire.Setting, error) {
 		return c, nil, wire.Errorf(wire.CodeInvalidSetting, "compaction.max.lag is below compaction.lag")
 	}
 	if c.MaxBatchBytes > c.SegmentBytes {
-		return c, nil, wire.Errorf(wire.CodeInvalidSetting, "max.batch.bytes=%s is above segment.bytes=%s: a batch lies in one segment",
+		return c, nil, wire.Errorf(wire.CodeInvalidSetting, "max.batch.bytes=%s is above segment.bytes=%s: a batch must fit in one segment",
 			wire.FormatSize(c.MaxBatchBytes), wire.FormatSize(c.SegmentBytes))
 	}
 	return c, sorted, nil
@@ -451,7 +451,7 @@ func unknownSetting(key string) error {
 	if near := wire.Nearest(key, known); near != "" {
 		return wire.Errorf(wire.CodeInvalidSetting, "unknown setting %.60q; did you mean %q?", key, near)
 	}
-	return wire.Errorf(wire.CodeInvalidSetting, "unknown setting %.60q; known are %s", key, strings.Join(known, ", "))
+	return wire.Errorf(wire.CodeInvalidSetting, "unknown setting %.60q; valid settings are %s", key, strings.Join(known, ", "))
 }
 
 // Storage returns what the partition logs are to be opened with.

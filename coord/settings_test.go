@@ -66,7 +66,7 @@ func TestSettingsRefused(t *testing.T) {
 	f(`did you mean "retention.age"?`, "retention.ago=7d")
 	f(`did you mean "flush.bytes"?`, "flush.byte=1MiB")
 	f("known are cache.bytes, cleanup.policy", "compaction=on")
-	f("known are", "=")
+	f("valid settings are", "=")
 	f("flush is set twice", "flush=sync", "time.type=event", "flush=sync")
 	f("none of async, interval, sync", "flush=always")
 	f("none of async, interval, sync", "flush=")
@@ -81,7 +81,7 @@ func TestSettingsRefused(t *testing.T) {
 	f("it takes 1s to 36500d, or none", "retention.age=1ms")
 	f("write none for no limit", "retention.age=0s")
 	f("write none for no limit", "retention.bytes=0")
-	f("a batch lies in one segment", "segment.bytes=64KiB")
+	f("a batch must fit in one segment", "segment.bytes=64KiB")
 	f("at most 64 are allowed", "flush.bytes="+strings.Repeat("1", 65))
 }
 

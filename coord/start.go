@@ -81,7 +81,7 @@ func (c *Coord) lead(self raft.Peer, now mem.Now) error {
 		if c.o.Cluster != nil {
 			return nil
 		}
-		return fmt.Errorf("the metadata log is kept by the nodes %v, this is node %v alone", m.Voters, self)
+		return fmt.Errorf("the metadata log belongs to nodes %v, but node %v was started without peers", m.Voters, self)
 	}
 	const turns = 100 // more than an election timeout, and what follows it
 	for range turns {

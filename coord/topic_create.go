@@ -86,7 +86,7 @@ func (d *decision) checkCapacity(more int) error {
 		limit = MaxPartitions
 	}
 	if d.image.partitions+more > limit {
-		return wire.Errorf(wire.CodeQuota, "%d partitions exist, those of deleted topics still on disk included; %d more would pass the limit of %d",
+		return wire.Errorf(wire.CodeQuota, "%d partitions exist, including deleted ones still on disk; %d more would exceed the limit of %d",
 			d.image.partitions, more, limit)
 	}
 	return nil
@@ -102,7 +102,7 @@ func (d *decision) placeLocally(t *Topic, partitions, replication int) error {
 	case replication != 0 && replication != 1:
 		return d.image.Require(Level2, "replication factor "+strconv.Itoa(replication))
 	case d.maxHosted > 0 && hosted+partitions > d.maxHosted:
-		return wire.Errorf(wire.CodeQuota, "node %d has %d partitions; %d more would pass its limit of %d, half the files it may open (LimitNOFILE, ulimit -n)",
+		return wire.Errorf(wire.CodeQuota, "node %d has %d partitions; %d more would exceed its limit of %d, half the open file limit (LimitNOFILE, ulimit -n)",
 			d.node, hosted, partitions, d.maxHosted)
 	case len(d.dirs) == 0:
 		return errNoDirs

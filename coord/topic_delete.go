@@ -10,7 +10,7 @@ import (
 func (d *decision) liveTopic(id wire.TopicID) (*Topic, error) {
 	t := d.image.TopicByID(id)
 	if t == nil || t.Trashed() {
-		return nil, wire.Errorf(wire.CodeTopicRecreated, "no topic has the id %d, or no longer", id)
+		return nil, wire.Errorf(wire.CodeTopicRecreated, "no topic has the id %d; it may have been deleted", id)
 	}
 	d.result.Topic = id
 	return t, nil

@@ -9,9 +9,9 @@ import (
 // Errors of decoding.
 var (
 	// ErrCodec says that bytes are not a message or membership.
-	ErrCodec = errors.New("not of the raft protocol")
+	ErrCodec = errors.New("malformed raft data")
 	// ErrVersion says that they are of a newer version.
-	ErrVersion = errors.New("of a newer version of the raft protocol")
+	ErrVersion = errors.New("unsupported raft protocol version")
 )
 
 // version is the first byte of each message and membership.

@@ -15,9 +15,9 @@ var (
 	ErrIndefinite = errors.New("it may or may not take effect")
 	// ErrReplaced says that another leader's entry took the place: the
 	// proposal will never be committed.
-	ErrReplaced = errors.New("another leader's entry took its place")
+	ErrReplaced = errors.New("overwritten by another leader's entry")
 	// ErrClosed says that the driver runs no more; nothing was proposed.
-	ErrClosed = errors.New("this node takes no part any more")
+	ErrClosed = errors.New("this node has stopped participating")
 )
 
 // A Transport sends messages. It does not block and may lose any of them. The

@@ -151,7 +151,7 @@ func (l *leader) transferTo(n *Node, to Peer) error {
 		to = l.fittest(n)
 	}
 	if l.followers[to] == nil || !n.log.config().members.voter(to) {
-		return fmt.Errorf("%w: %v is no other voter", ErrMembers, to)
+		return fmt.Errorf("%w: %v is not another voter", ErrMembers, to)
 	}
 	if l.transfer != (Peer{}) {
 		return ErrTransferring

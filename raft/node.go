@@ -9,9 +9,9 @@ import (
 
 // Why a node refuses. All of these are definite: nothing was proposed.
 var (
-	ErrNotLeader    = errors.New("this node does not lead")
-	ErrBusy         = errors.New("too much is waiting already")
-	ErrTooLarge     = errors.New("larger than an entry may be")
+	ErrNotLeader    = errors.New("this node is not the leader")
+	ErrBusy         = errors.New("too many pending requests")
+	ErrTooLarge     = errors.New("entry too large")
 	ErrTransferring = errors.New("leadership is being handed over")
 	ErrChanging     = errors.New("another membership change is under way")
 )

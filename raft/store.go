@@ -16,7 +16,7 @@ var (
 	ErrStopped = errors.New("the store has stopped")
 	// ErrNoRoom says that the disk is full for now. The store has done nothing
 	// of what was asked for, and goes on.
-	ErrNoRoom = errors.New("no room left on the disk")
+	ErrNoRoom = errors.New("no space left on the disk")
 )
 
 // A Vote is the newest term a node knows and whom it voted for in it.

@@ -245,7 +245,7 @@ func (d *directory) proves(p *Partition) bool {
 }
 
 // ErrHangs says that the disk of a data directory does not answer.
-var ErrHangs = errors.New("the disk hangs")
+var ErrHangs = errors.New("the disk is unresponsive")
 
 // watch looks for flushes that take too long, and for any other fsync in the
 // directory. One past SlowAfter makes the directory slow until it is back; one
@@ -271,7 +271,7 @@ func (d *directory) watch(now mem.Now) {
 		d.resumed.Store(int64(now.Mono))
 	}
 	if now.Mono-max(moved, time.Duration(d.resumed.Load())) > c.FailAfter {
-		d.fail(fmt.Errorf("%w: a flush has not come back for %v", ErrHangs, took))
+		d.fail(fmt.Errorf("%w: a flush has not returned for %v", ErrHangs, took))
 	}
 }
 

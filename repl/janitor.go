@@ -264,7 +264,7 @@ func (j *janitor) purge() {
 // failed judges an error of writing: all that may not pass end the directory.
 func (j *janitor) failed(err error) {
 	if passes(err) {
-		j.dir.set.config.Log.Warn("no room", "dir", j.dir.dir.Path(), "err", err)
+		j.dir.set.config.Log.Warn("out of disk space", "dir", j.dir.dir.Path(), "err", err)
 		return
 	}
 	j.dir.fail(err)

@@ -409,14 +409,14 @@ func (p *Partition) unable() error {
 
 var (
 	errQueueFull        = &wire.Error{Code: wire.CodeBusy, Message: "the partition's queue is full", RetryAfter: 50 * time.Millisecond, Limit: wire.LimitPartitionQueue}
-	errTooManyAcks      = &wire.Error{Code: wire.CodeBusy, Message: "too many writes of the partition wait for their acknowledgement", RetryAfter: 200 * time.Millisecond, Limit: wire.LimitPartitionAcks}
-	errDirty            = &wire.Error{Code: wire.CodeDiskSlow, Message: "as many bytes wait for the disk as may", RetryAfter: 50 * time.Millisecond, Limit: wire.LimitDirty}
-	errDiskSlow         = &wire.Error{Code: wire.CodeDiskSlow, Message: "the disk does not keep up", RetryAfter: time.Second, Limit: wire.LimitDiskSlow}
-	errTooManyParked    = &wire.Error{Code: wire.CodeBusy, Message: "too many fetches wait on the partition", RetryAfter: 200 * time.Millisecond, Limit: wire.LimitPartitionParked}
-	errTooManyProducers = &wire.Error{Code: wire.CodeBusy, Message: "the partition knows as many producers as it may", RetryAfter: time.Second, Limit: wire.LimitPartitionProducers}
-	errTooManyTrims     = &wire.Error{Code: wire.CodeBusy, Message: "too many trims of the partition wait", RetryAfter: time.Second, Limit: wire.LimitPartitionTrims}
-	errAckTimeout       = &wire.Error{Code: wire.CodeTimeout, Message: "the write is in the log, its acknowledgement did not come in time"}
-	errShutdown         = &wire.Error{Code: wire.CodeShuttingDown, Message: "the broker stops", RetryAfter: 200 * time.Millisecond}
+	errTooManyAcks      = &wire.Error{Code: wire.CodeBusy, Message: "too many writes to the partition are awaiting acknowledgement", RetryAfter: 200 * time.Millisecond, Limit: wire.LimitPartitionAcks}
+	errDirty            = &wire.Error{Code: wire.CodeDiskSlow, Message: "the limit on unflushed bytes is reached", RetryAfter: 50 * time.Millisecond, Limit: wire.LimitDirty}
+	errDiskSlow         = &wire.Error{Code: wire.CodeDiskSlow, Message: "the disk is too slow", RetryAfter: time.Second, Limit: wire.LimitDiskSlow}
+	errTooManyParked    = &wire.Error{Code: wire.CodeBusy, Message: "too many fetches are waiting on the partition", RetryAfter: 200 * time.Millisecond, Limit: wire.LimitPartitionParked}
+	errTooManyProducers = &wire.Error{Code: wire.CodeBusy, Message: "the partition has reached its producer limit", RetryAfter: time.Second, Limit: wire.LimitPartitionProducers}
+	errTooManyTrims     = &wire.Error{Code: wire.CodeBusy, Message: "too many pending trims on the partition", RetryAfter: time.Second, Limit: wire.LimitPartitionTrims}
+	errAckTimeout       = &wire.Error{Code: wire.CodeTimeout, Message: "the write is in the log, but its acknowledgement timed out"}
+	errShutdown         = &wire.Error{Code: wire.CodeShuttingDown, Message: "the broker is shutting down", RetryAfter: 200 * time.Millisecond}
 	errDropped          = &wire.Error{Code: wire.CodeNotLeader, Message: "the partition is not on this node any more"}
 )
 

@@ -384,7 +384,7 @@ func (s *Set) reserve(id wire.PartitionID) error {
 		panic(fmt.Sprintf("BUG: partition %v is hosted twice", id))
 	}
 	if limit := s.config.MaxHosted; s.hosts+len(s.opening) >= limit {
-		return wire.Errorf(wire.CodeOffline, "%d partitions are hosted here, and there is room for no more", limit)
+		return wire.Errorf(wire.CodeOffline, "this broker has reached its limit of %d partitions", limit)
 	}
 	s.opening[id] = true
 	return nil

@@ -23,7 +23,7 @@ func (p *Partition) trim(t trim) {
 	case t.before > p.offsets.committed && !p.ready:
 		t.done(-1, wire.Errorf(wire.CodeOffsetNotAvailable, "the new leader does not know the high watermark yet"))
 	case t.before > p.offsets.committed:
-		t.done(-1, wire.Errorf(wire.CodeOutOfRange, "trim before offset %d, committed is %d", t.before, p.offsets.committed))
+		t.done(-1, wire.Errorf(wire.CodeOutOfRange, "cannot trim before offset %d: the high watermark is %d", t.before, p.offsets.committed))
 	case t.before > p.offsets.stable:
 		t.done(-1, wire.Errorf(wire.CodeOutOfRange, "trim before offset %d, but a transaction is open from offset %d", t.before, p.offsets.stable))
 	case len(p.trims) >= maxTrims:

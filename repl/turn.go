@@ -336,7 +336,7 @@ func (p *Partition) flushLog() (to wire.Offset, err error) {
 	return to, err
 }
 
-var errPanic = errors.New("work for one partition went wrong")
+var errPanic = errors.New("internal error in a partition task")
 
 // bury answers everything after a panic. It returns false if it panicked too.
 func (p *Partition) bury(why error) (done bool) {

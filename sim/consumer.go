@@ -111,7 +111,7 @@ func (c *consumer) take(at *spot, r *wire.FetchResult) {
 			w.Violate("%v: offset %d is out of range of %d to %d", at.id, at.position, r.LogStart, r.End)
 		}
 		if at.position > r.End && at.epoch != wire.NoEpoch {
-			w.Violate("%v: a reader at %d of epoch %d hears of no truncation, the log ends at %d", at.id, at.position, at.epoch, r.End)
+			w.Violate("%v: a reader at %d of epoch %d was not told of a truncation; the log ends at %d", at.id, at.position, at.epoch, r.End)
 		}
 		w.Count("reader out of range")
 		c.seek(at, r.LogStart)
@@ -124,12 +124,12 @@ func (c *consumer) take(at *spot, r *wire.FetchResult) {
 		return
 	}
 	if at.seenIn == r.Epoch && r.Committed < at.committed {
-		w.Violate("%v: the committed offset fell from %d to %d within epoch %d", at.id, at.committed, r.Committed, r.Epoch)
+		w.Violate("%v: the high watermark fell from %d to %d within epoch %d", at.id, at.committed, r.Committed, r.Epoch)
 	}
 	at.seenIn, at.committed = r.Epoch, r.Committed
 	reads, epoch, err := readRange(r.Data, at.position)
 	if err != nil {
-		w.Violate("%v: a fetch at %d brought damage: %v", at.id, at.position, err)
+		w.Violate("%v: a fetch at %d returned corrupt data: %v", at.id, at.position, err)
 		return
 	}
 	if len(r.Data) == 0 {

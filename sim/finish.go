@@ -14,7 +14,7 @@ func (w *one) finish() {
 	w.Run(w.Now.Mono + 25*time.Second) // retention has seen the last records by then, and moves no start any more
 	w.Note("draining")
 	if w.plan.stray && w.planted && !w.found(dataDir) {
-		w.Violate("a folder that no metadata names was deleted")
+		w.Violate("an orphan directory was deleted")
 	}
 	for _, t := range w.topics {
 		for p := range t.partitions {
@@ -37,7 +37,7 @@ func (w *one) ask(req, resp wire.Message) error {
 		answered, outcome := false, error(nil)
 		l := w.connect()
 		if l == nil {
-			return fmt.Errorf("the node is down though nothing fails any more")
+			return fmt.Errorf("the node is still down after all faults ended")
 		}
 		l.call(req, resp, func(err error) { answered, outcome = true, err })
 		for limit := w.Now.Mono + 40*time.Second; !answered && w.Violation == "" && w.Now.Mono < limit; {
@@ -47,7 +47,7 @@ func (w *one) ask(req, resp wire.Message) error {
 			return outcome
 		}
 	}
-	return fmt.Errorf("no answer to %v", req.API())
+	return fmt.Errorf("no response to %v", req.API())
 }
 
 // A stored record, as the drain found it.
@@ -61,7 +61,7 @@ func (w *one) drain(t *topic, partition int32) {
 	id := wire.PartitionID{Topic: t.id, Partition: partition}
 	p, err := w.node.b.Set().Leader(id)
 	if err != nil {
-		w.Violate("%v is not led at the end: %v", id, err)
+		w.Violate("%v has no leader at the end: %v", id, err)
 		return
 	}
 	v := p.View()
@@ -87,7 +87,7 @@ func (w *one) drain(t *topic, partition int32) {
 			}
 		})
 		if len(reads) > 0 && r.Next <= at {
-			w.Violate("%v: the drain stands still at %d", id, at)
+			w.Violate("%v: the final read is stuck at %d", id, at)
 		}
 		e.Reads = append(e.Reads, reads...)
 		at = r.Next

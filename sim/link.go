@@ -160,7 +160,7 @@ func (l *link) take(x *exchange, frame []byte, resp wire.Message) {
 		return
 	}
 	if err := wire.DecodeBody(wire.NewReader(nil), resp, 0, frame[responseHeader:]); err != nil {
-		l.w.Violate("an answer that is none: %v", err)
+		l.w.Violate("malformed response: %v", err)
 		return
 	}
 	x.end(nil)

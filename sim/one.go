@@ -213,7 +213,7 @@ func (w *one) start() {
 	// What recovery kept and cut is durable before it is served. (A clean start
 	// reads nothing; a write that was undone before the stop may still be there.)
 	if logs := w.fs.Unsynced(".log"); len(logs) > 0 && !b.Clean() && !w.stoppedDisk() {
-		w.Violate("after a start a power cut could still take back what is served: %v is not synced", logs)
+		w.Violate("after a start, served data is not durable: %v is not synced", logs)
 	}
 	w.tellLosses()
 	w.work()

@@ -30,14 +30,13 @@ const help = `Usage: teralog sim one|cluster|raft|kill|torture|site-loss [flags]
   teralog sim cluster -seeds 1000       run 3 or 5 simulated brokers through failures
   teralog sim raft -seeds 1000          run a simulated Raft cluster from 1,000 seeds
   teralog sim raft -seed 42 -trace      print everything that happens in seed 42
-  teralog sim raft -scenario FILE       play what a failing seed was shrunk to
+  teralog sim raft -scenario FILE       replay a minimized failure
   teralog sim kill -rounds 100          kill a real broker with SIGKILL, 100 times
   teralog sim torture --nodes 3         ten minutes of faults against real brokers
   teralog sim site-loss                 lose a real cluster, promote its mirror, fail back
 
-A seed is always the same run. One that fails prints what went wrong, the last
-events, and how to run it again; of a Raft cluster also the shortest scenario
-that still fails in the same way.
+A seed always gives the same run. A failure prints the violation, the last events
+and the command that reproduces it; sim raft also prints a minimized scenario.
 `
 
 type usage struct{ error }

@@ -65,10 +65,10 @@ func (k smallFile) decode(b []byte) ([]byte, error) {
 	}
 	sum := crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, body)
 	if want := binary.LittleEndian.Uint32(b[12:]); sum != want {
-		return nil, fmt.Errorf("%w: %q has CRC %08x, its bytes %08x", wire.ErrCorrupt, k.magic, want, sum)
+		return nil, fmt.Errorf("%w: %q has CRC %08x, computed %08x", wire.ErrCorrupt, k.magic, want, sum)
 	}
 	if v := binary.LittleEndian.Uint16(b[4:]); v < 1 || v > k.version {
-		return nil, fmt.Errorf("%q has version %d, known is %d: %w", k.magic, v, k.version, ErrNewer)
+		return nil, fmt.Errorf("%q has version %d, this binary supports %d: %w", k.magic, v, k.version, ErrNewer)
 	}
 	return body, nil
 }

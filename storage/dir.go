@@ -129,7 +129,7 @@ func (d *Dir) load(o DirOptions) error {
 	d.start.Empty = len(d.found) == 0 && len(d.points) == 0
 	err = d.refill()
 	if isDiskFull(err) || errors.Is(err, errors.ErrUnsupported) {
-		d.say("the reserve is not whole: %v", err)
+		d.say("the disk reserve is incomplete: %v", err)
 		return nil
 	}
 	return err

@@ -135,7 +135,7 @@ func (d *inspector) inspect(name string) error {
 	}
 	if !e.Dir {
 		if !strings.HasSuffix(name, logSuffix) {
-			return fmt.Errorf("%s is neither a folder nor a .log file", name)
+			return fmt.Errorf("%s is neither a directory nor a .log file", name)
 		}
 		d.id, d.next = wire.PartitionID{}, -1
 		_, err := d.segment(name, e.Size)
@@ -181,7 +181,7 @@ func (d *inspector) partition(dir string, es []Entry) error {
 			continue
 		}
 		if d.next >= 0 && base != d.next {
-			d.damage(path.Join(dir, e.Name), 0, fmt.Sprintf("the segment before ends at offset %d", d.next))
+			d.damage(path.Join(dir, e.Name), 0, fmt.Sprintf("the previous segment ends at offset %d", d.next))
 		}
 		d.next = base
 		t, err := d.segment(path.Join(dir, e.Name), e.Size)
@@ -466,7 +466,7 @@ func (p textPrinter) print(l line) {
 	case "producers":
 		fmt.Fprintf(p.w, "  %s: %d producers\n", l.File, l.Count)
 	case "ahead":
-		fmt.Fprintf(p.w, "  %s: from byte %d on allocated ahead\n", l.File, *l.Position)
+		fmt.Fprintf(p.w, "  %s: preallocated from byte %d\n", l.File, *l.Position)
 	case "damage":
 		fmt.Fprintf(p.w, "%s: byte %d: DAMAGED: %s\n", l.File, *l.Position, l.Problem)
 	case "end":

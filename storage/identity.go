@@ -77,7 +77,7 @@ func (d *Dir) identify(o DirOptions) (formatted bool, err error) {
 		d.who, err = decodeIdentity(b)
 	}
 	if err != nil {
-		return false, fmt.Errorf("whose data directory %s is cannot be read: %w", d.path, err)
+		return false, fmt.Errorf("cannot read the identity of data directory %s: %w", d.path, err)
 	}
 	d.files.level.Store(int32(level))
 	switch i := d.who; {
@@ -111,7 +111,7 @@ func (d *Dir) refuseFormat(format bool) error {
 	ours := []string{topicsName, internalName, metadataName, runningName, cleanName, failedName, pointsName, quarantineName, orphansName, deletedName, siblingsName, scrubName}
 	for _, e := range es {
 		if slices.Contains(ours, e.Name) {
-			return fmt.Errorf("%s: %w: it has no identity, yet %q lies in it", d.path, ErrIdentity, e.Name)
+			return fmt.Errorf("%s: %w: it has no identity file but contains %q", d.path, ErrIdentity, e.Name)
 		}
 	}
 	if !format {

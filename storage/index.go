@@ -293,7 +293,7 @@ func (x indexFile) readTrailer(f File, id wire.PartitionID, base wire.Offset) (t
 	}
 	r, ok := parseTrailer(b[:])
 	if !ok || r.magic != x.magic || r.id != id || r.base != base || int64(r.count*x.width)+trailerSize != size {
-		return trailer{}, fmt.Errorf("%s: %w: its trailer is not one for this segment", f.Name(), wire.ErrCorrupt)
+		return trailer{}, fmt.Errorf("%s: %w: its trailer does not match this segment", f.Name(), wire.ErrCorrupt)
 	}
 	return r, nil
 }

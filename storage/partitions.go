@@ -101,7 +101,7 @@ func (d *Dir) examine(topic, dir string) error {
 		topic = m.topic
 		err = d.misplaced(m, dir)
 	case notExist(err) && !holdsBytes(es):
-		d.say("%s was not made to its end", dir)
+		d.say("%s was only partly created", dir)
 		return nil
 	}
 	d.found = append(d.found, FoundPartition{Topic: topic, ID: m.id, Path: dir, Err: err})
@@ -113,7 +113,7 @@ func (d *Dir) examine(topic, dir string) error {
 
 func (d *Dir) misplaced(m manifest, dir string) error {
 	if there, twice := d.paths[m.id]; twice {
-		return fmt.Errorf("%s: partition %v also lies in %s", dir, m.id, there)
+		return fmt.Errorf("%s: partition %v also exists in %s", dir, m.id, there)
 	}
 	if want := d.place(m.topic, m.id); want != dir {
 		return fmt.Errorf("%s: the manifest is that of topic %q, partition %v", dir, m.topic, m.id)
@@ -151,7 +151,7 @@ func (d *Dir) create(topic string, id wire.PartitionID, o Options, untrusted boo
 		return nil, wire.Errorf(wire.CodeInvalidName, "topic name %q", topic)
 	}
 	if d.Known(id) {
-		return nil, fmt.Errorf("create partition %v: it has been in %s before, and is missing", id, d.path)
+		return nil, fmt.Errorf("create partition %v: it previously existed in %s and is missing", id, d.path)
 	}
 	if err := d.forgetDeleted(); err != nil {
 		return nil, fmt.Errorf("create partition %v: %w", id, err)

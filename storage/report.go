@@ -45,18 +45,18 @@ func (r RecoveryReport) String() string {
 		fmt.Fprintf(&b, ", recovery point %d, %d bytes scanned and kept", r.Point, r.Scanned)
 	}
 	if r.Zeros > 0 {
-		fmt.Fprintf(&b, "; %d zero bytes behind the end removed", r.Zeros)
+		fmt.Fprintf(&b, "; %d trailing zero bytes removed", r.Zeros)
 	}
 	if r.Cut > 0 {
 		fmt.Fprintf(&b, "; cut %d bytes at offset %d (%s; %d good batches among them), ", r.Cut, r.CutAt, r.Reason, r.CutBatches)
 		if len(r.Kept) == 0 {
-			b.WriteString("dropped for want of room")
+			b.WriteString("discarded for lack of disk space")
 		} else {
 			fmt.Fprintf(&b, "kept in %s", strings.Join(r.Kept, ", "))
 		}
 	}
 	if r.Lost > 0 {
-		fmt.Fprintf(&b, "; LOST: offsets below %d were durable and are not there", r.Lost)
+		fmt.Fprintf(&b, "; LOST: offsets below %d were durable but are missing", r.Lost)
 	}
 	for _, d := range r.Damaged {
 		fmt.Fprintf(&b, "; DAMAGED: offsets %d to %d", d.From, d.To)

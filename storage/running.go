@@ -86,7 +86,7 @@ func (d *Dir) begin(formatted bool, boot string) error {
 		if !errors.Is(err, wire.ErrCorrupt) {
 			return err
 		}
-		d.say("%v; taken for an unclean stop", err)
+		d.say("%v; assuming an unclean stop", err)
 	}
 	failed := !notExist(failErr)
 	d.start.Number = max(last.start, stop.start, fail.start) + 1
@@ -259,7 +259,7 @@ func (d *Dir) writeStop(ends []CleanEnd) error {
 		return fmt.Errorf("%s: no clean stop: partition %v was not closed", d.path, id)
 	}
 	if d.isSuspect() {
-		return fmt.Errorf("%s: no clean stop: the recovery of start %d was not ended", d.path, d.start.Number)
+		return fmt.Errorf("%s: no clean stop: the recovery of start %d did not finish", d.path, d.start.Number)
 	}
 	if err := d.savePoints(points); err != nil {
 		return err

@@ -73,7 +73,7 @@ func (v *View) FindTime(c Clock, t int64, bound wire.Offset, memory *mem.Budget)
 			return v.home.latest.Load().FindTime(c, t, bound, memory)
 		}
 		if err == errGone {
-			return -1, 0, wire.Errorf(wire.CodeOutOfRange, "log starts later than offset %d by now", v.start)
+			return -1, 0, wire.Errorf(wire.CodeOutOfRange, "the log start has moved past offset %d", v.start)
 		}
 		if err != nil {
 			return -1, 0, err
@@ -206,7 +206,7 @@ var errFound = errors.New("found")
 
 // ErrMemory says that there was no memory for the batch that a look-up by time
 // has to look into.
-var ErrMemory error = &wire.Error{Code: wire.CodeBusy, Message: "no memory to look into a batch", RetryAfter: 100 * time.Millisecond, Limit: wire.LimitMemory}
+var ErrMemory error = &wire.Error{Code: wire.CodeBusy, Message: "no memory to decode a batch", RetryAfter: 100 * time.Millisecond, Limit: wire.LimitMemory}
 
 // FindGreatest returns the first offset below bound that has the greatest event
 // time of all from Start to bound, and that time; -1 if there is no record.

@@ -262,7 +262,7 @@ func (l *Log) dropSnapshots(end wire.Offset) error {
 // start it changes nothing, behind the end it is OUT_OF_RANGE.
 func (l *Log) Trim(before wire.Offset) error {
 	if before > l.tail.end {
-		return wire.Errorf(wire.CodeOutOfRange, "trim to %d behind the end %d", before, l.tail.end)
+		return wire.Errorf(wire.CodeOutOfRange, "trim to %d is past the log end %d", before, l.tail.end)
 	}
 	if before <= l.start {
 		return nil

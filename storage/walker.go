@@ -71,7 +71,7 @@ func (w *walker) header() (wire.Batch, error) {
 	case b.Topic() != w.id.Topic || b.Partition() != w.id.Partition:
 		return nil, fmt.Errorf("%w: batch of partition %d-%d", wire.ErrCorrupt, b.Topic(), b.Partition())
 	case b.BaseOffset() != w.next:
-		return nil, fmt.Errorf("%w: batch at offset %d where %d is due", wire.ErrCorrupt, b.BaseOffset(), w.next)
+		return nil, fmt.Errorf("%w: batch at offset %d, expected %d", wire.ErrCorrupt, b.BaseOffset(), w.next)
 	case b.NextOffset() <= w.next:
 		return nil, fmt.Errorf("%w: batch past offset 2^63-1", wire.ErrCorrupt)
 	case w.pos+int64(b.Len()) > w.size:

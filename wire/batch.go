@@ -281,7 +281,7 @@ func (b Batch) structureFault() fault {
 	case count*minRecord > records:
 		return fault{CodeInvalidBatch, "recordCount too great for recordsLength"}
 	case count == 0 && (n != HeaderSize || codec != None):
-		return fault{CodeInvalidBatch, "bytes behind the header of an empty batch"}
+		return fault{CodeInvalidBatch, "bytes after the header of an empty batch"}
 	case b.Topic() == 0:
 		return fault{CodeInvalidBatch, "topic id 0"}
 	case b.Partition() < 0:

@@ -353,7 +353,7 @@ func (c *Call) Fail() {
 	}
 	c.failed.Store(true)
 	if !c.answered.Load() {
-		c.ReplyError(Errorf(CodeInternal, "the request failed inside the broker; its log says how"))
+		c.ReplyError(Errorf(CodeInternal, "internal error; see the broker's log"))
 	}
 }
 

@@ -183,7 +183,7 @@ func (r *gzipReader) decode(dst, src []byte) (n int, err error) {
 	case err != io.EOF:
 		return 0, err
 	case r.src.Len() > 0:
-		return 0, fmt.Errorf("%d bytes behind the gzip member", r.src.Len())
+		return 0, fmt.Errorf("%d trailing bytes after the gzip member", r.src.Len())
 	}
 	return n, nil
 }

@@ -154,7 +154,7 @@ func (c *Conn) refuse(x *exchange, err error) error {
 func (c *Conn) encode(x *exchange, req Message) (parcel, error) {
 	v := c.versions[req.API()]
 	if v == noVersion {
-		return parcel{}, Errorf(CodeUnsupportedVersion, "the broker speaks no version of %v that we do", req.API())
+		return parcel{}, Errorf(CodeUnsupportedVersion, "the broker and this client share no version of %v", req.API())
 	}
 	if v == 0 && needsVersion1(req) {
 		return parcel{}, Errorf(CodeUnsupportedVersion, "the broker is too old for conditional appends and read_committed")
@@ -177,7 +177,7 @@ func (c *Conn) encode(x *exchange, req Message) (parcel, error) {
 	n := len(p.buf.B) - sizeLen + rest
 	if most := c.hello.MaxFrame; most > 0 && uint64(n) > uint64(most) {
 		p.release()
-		return parcel{}, Errorf(CodeTooLarge, "request of %d bytes, the broker takes %d", n, most)
+		return parcel{}, Errorf(CodeTooLarge, "request of %d bytes exceeds the broker's limit of %d", n, most)
 	}
 	putRequestHeader(p.buf.B, requestHeader{api: req.API(), version: x.version}, rest)
 	return p, nil

@@ -158,7 +158,7 @@ func (r *frameReader) frameLen(least, most int) (n int, ok bool, err error) {
 	}
 	size := binary.LittleEndian.Uint32(r.peek(sizeLen))
 	if uint64(size) < uint64(least) || uint64(size) > uint64(most) {
-		return 0, false, fmt.Errorf("%w: frame of %d bytes, allowed are %d to %d", ErrCorrupt, size, least, most)
+		return 0, false, fmt.Errorf("%w: frame of %d bytes, must be %d to %d", ErrCorrupt, size, least, most)
 	}
 	return sizeLen + int(size), true, nil
 }

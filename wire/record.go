@@ -272,7 +272,7 @@ func (d *Decoder) place(e *Entry) {
 func (d *Decoder) slow(e *Entry) error {
 	if d.read == d.count {
 		if err := d.r.Finish(); err != nil {
-			return fmt.Errorf("behind the last record: %w", err)
+			return fmt.Errorf("after the last record: %w", err)
 		}
 		return io.EOF
 	}

@@ -229,7 +229,7 @@ func checkVersion(a API, v Version) error {
 		return Errorf(CodeUnsupported, "there is no %v", a)
 	}
 	if v < apis[a].min || v > apis[a].max {
-		return Errorf(CodeUnsupportedVersion, "%v version %d, spoken are %d to %d", a, v, apis[a].min, apis[a].max)
+		return Errorf(CodeUnsupportedVersion, "%v version %d is unsupported; use %d to %d", a, v, apis[a].min, apis[a].max)
 	}
 	return nil
 }

@@ -281,8 +281,8 @@ func (c *serverConn) discharge(n int64) {
 
 // noMemory says which budget has too little left.
 var noMemory = map[Limit]string{
-	LimitMemory:           "no memory for the request: all connections together hold as many bytes of requests as they may",
-	LimitConnectionMemory: "no memory for the request: the connection holds as many bytes of requests as it may",
+	LimitMemory:           "no memory for the request: the broker's request memory is exhausted",
+	LimitConnectionMemory: "no memory for the request: the connection's request memory is exhausted",
 }
 
 // refuse answers BUSY to the frame at the front without taking more memory for

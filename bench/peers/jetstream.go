@@ -143,7 +143,7 @@ func parseNATS(text []byte) (driven, error) {
 		return driven{}, fmt.Errorf("nats bench: %w", err)
 	}
 	if cells["DurationSecs"] <= 0 {
-		return driven{}, errors.New("nats bench tells no DurationSecs")
+		return driven{}, errors.New("nats bench reported no DurationSecs")
 	}
 	return driven{
 		took: time.Duration(cells["DurationSecs"] * float64(time.Second)),

@@ -219,7 +219,7 @@ func (b *lab) run(ctx context.Context, s *server, w way, records int) (driven, m
 
 func (m meters) sample(d driven, l load) (sample, error) {
 	if d.records <= 0 || d.took <= 0 {
-		return sample{}, fmt.Errorf("the driver tells of %d records in %s", d.records, d.took)
+		return sample{}, fmt.Errorf("the driver reported %d records in %s", d.records, d.took)
 	}
 	seconds, bytes := d.took.Seconds(), float64(d.records)*float64(l.size)
 	return sample{

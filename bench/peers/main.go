@@ -31,7 +31,7 @@ func main() {
 const help = `Usage: go run . [flags]      (in bench/peers)
 
 Measures Teralog, NATS JetStream and Redis Streams in turn on this machine and
-prints a table. A peer that cannot be had is skipped, and the table says so.
+prints a table. An unavailable peer is skipped, and the table says so.
 Everything runs on loopback; its files are removed afterwards.
 
   go run . -quick
@@ -46,13 +46,13 @@ func run(ctx context.Context, args []string) error {
 		fmt.Fprint(f.Output(), help)
 		f.PrintDefaults()
 	}
-	rounds := f.Int("rounds", 5, "how often each load goes round all systems")
-	seconds := f.Float64("seconds", 3, "how long a run should take, besides its preparation")
-	quick := f.Bool("quick", false, "one round of short runs: to see that everything works, not to be quoted")
-	only := f.String("only", "", "only ways whose \"LOAD/SYSTEM\" matches this `regexp`, such as 'produce 100 B$|/redis'")
+	rounds := f.Int("rounds", 5, "rounds per workload")
+	seconds := f.Float64("seconds", 3, "target duration of a run, excluding setup")
+	quick := f.Bool("quick", false, "smoke test: one round of short runs")
+	only := f.String("only", "", "only variants whose \"LOAD/SYSTEM\" matches this `regexp`, such as 'produce 100 B$|/redis'")
 	dir := f.String("dir", "", "where the systems keep their files (by default the directory for temporary files)")
 	format := f.String("o", "text", "text, json or markdown")
-	within := f.Duration("within", time.Hour, "stop after this time with what there is")
+	within := f.Duration("within", time.Hour, "stop after this time and report partial results")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
@@ -62,11 +62,11 @@ func run(ctx context.Context, args []string) error {
 	case f.NArg() > 0:
 		return fmt.Errorf("unexpected argument %q", f.Arg(0))
 	case !known:
-		return fmt.Errorf("-o %q: it is text, json or markdown", *format)
+		return fmt.Errorf("-o %q: must be text, json or markdown", *format)
 	case err != nil:
 		return fmt.Errorf("-only: %w", err)
 	case *rounds < 1 || *seconds <= 0 || *seconds > 60:
-		return errors.New("-rounds is at least 1, -seconds more than 0 and at most 60")
+		return errors.New("-rounds must be at least 1, -seconds above 0 and at most 60")
 	}
 	less := 1
 	if *quick {

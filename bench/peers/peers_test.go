@@ -211,7 +211,7 @@ func TestFlags(t *testing.T) {
 	f(`unexpected argument "now"`, "now")
 	f(`-o "html"`, "-o", "html")
 	f("-only", "-only", "(")
-	f("-rounds is at least 1", "-rounds", "0")
+	f("-rounds must be at least 1", "-rounds", "0")
 	f("at most 60", "-seconds", "61")
 	if err := run(t.Context(), []string{"-help"}); !errors.Is(err, flag.ErrHelp) {
 		t.Fatal(err)

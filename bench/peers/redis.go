@@ -111,7 +111,7 @@ func parseRedis(text []byte, records int) (driven, error) {
 		return driven{}, fmt.Errorf("redis-benchmark: %w", err)
 	}
 	if cells["rps"] <= 0 {
-		return driven{}, errors.New("redis-benchmark tells no rps")
+		return driven{}, errors.New("redis-benchmark reported no rps")
 	}
 	const ms = 1e3
 	return driven{

@@ -101,7 +101,7 @@ func parseTeralog(text []byte, records int) (driven, error) {
 		return driven{}, fmt.Errorf("teralog bench: %w", err)
 	}
 	if r.RecordsPerSecond <= 0 {
-		return driven{}, errors.New("teralog bench tells no records_per_second")
+		return driven{}, errors.New("teralog bench reported no records_per_second")
 	}
 	return driven{records: records, took: time.Duration(float64(records) / r.RecordsPerSecond * float64(time.Second)), latency: r.Latency}, nil
 }

@@ -55,7 +55,7 @@ func newPrinter(f *flags) *printer {
 func (p *printer) open(ctx context.Context) (err error) {
 	switch {
 	case p.limit < 0:
-		return usageError("-n %d: a number of records is not negative", p.limit)
+		return usageError("-n %d: must not be negative", p.limit)
 	case p.template == "json": // as rpk spells it
 		p.f.format = "json"
 		fallthrough

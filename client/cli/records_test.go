@@ -181,7 +181,7 @@ func TestConsume(t *testing.T) {
 	bad("--from yesterday", 2, "not a position")
 	bad("--from 5:3", 2, "ends before it begins")
 	bad("--clock wall", 2, "event, append")
-	bad("-n -1", 2, "not negative")
+	bad("-n -1", 2, "must not be negative")
 	bad("-p 1", 2, "partitions 0 to 0")
 	bad("-p x", 2, "partitions 0 to 0")
 	bad("-o xml", 2, "text, raw, jsonl")

@@ -142,7 +142,7 @@ func describe(ctx context.Context, c *client.Client, name string) (wire.TopicDes
 		return wire.TopicDescription{}, err
 	}
 	if len(all) != 1 {
-		return wire.TopicDescription{}, fmt.Errorf("%d answers for one topic", len(all))
+		return wire.TopicDescription{}, fmt.Errorf("%d results for one topic", len(all))
 	}
 	if all[0].Code != wire.CodeOK {
 		return all[0], wire.Errorf(all[0].Code, "topic %q; `teralog topic ls` lists them", name)

@@ -22,7 +22,7 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("script.rewrite", false, "write what the commands say into the scripts, to be read before it is believed")
+var rewrite = flag.Bool("script.rewrite", false, "rewrite the scripts with the actual output; review the diff afterwards")
 
 // A Command is one line: a name, arguments, and arguments of the form key=value.
 type Command struct {

@@ -142,7 +142,7 @@ func (c *child) finish() (m measure, err error) {
 	case err != nil:
 		return m, fmt.Errorf("probe %s: %w", c.side, err)
 	case said != nil:
-		return m, fmt.Errorf("probe %s said nothing: %w", c.side, said)
+		return m, fmt.Errorf("probe %s produced no output: %w", c.side, said)
 	}
 	return m, nil
 }

@@ -224,7 +224,7 @@ func (c *consuming) readAnswer() (int, error) {
 	}
 	length := int(binary.LittleEndian.Uint32(c.buf))
 	if length <= 0 || length > c.fetch {
-		return 0, fmt.Errorf("answer of %d bytes, at most %d were asked for", length, c.fetch)
+		return 0, fmt.Errorf("response of %d bytes exceeds the requested %d", length, c.fetch)
 	}
 	c.end = copy(c.buf, c.buf[consumeHeader:c.end])
 	left := length // of the answer, what is in buf included
@@ -239,7 +239,7 @@ func (c *consuming) readAnswer() (int, error) {
 			return length, nil
 		}
 		if c.end >= left {
-			return 0, errors.New("the answer ends inside a batch")
+			return 0, errors.New("the response ends inside a batch")
 		}
 		// to the end of the answer and the next one's header
 		to := min(len(c.buf), left+consumeHeader)

@@ -27,7 +27,7 @@ const hugePage = 2 << 20
 func WarmMemory(ctx context.Context, bytes int64) (release func(), err error) {
 	var info unix.Sysinfo_t
 	if err := unix.Sysinfo(&info); err != nil {
-		return nil, fmt.Errorf("how much memory is free: %w", err)
+		return nil, fmt.Errorf("read free memory: %w", err)
 	}
 	bytes = min(bytes, int64(info.Freeram)*int64(info.Unit)/3*2) / hugePage * hugePage
 	if bytes == 0 {

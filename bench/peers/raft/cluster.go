@@ -36,7 +36,7 @@ func runCluster(ctx context.Context, args []string, out io.Writer) (err error) {
 	}
 	f := flag.NewFlagSet("cluster", flag.ContinueOnError)
 	var t task
-	f.IntVar(&t.InFlight, "in-flight", 1, "proposals on their way at once")
+	f.IntVar(&t.InFlight, "in-flight", 1, "proposals in flight")
 	f.Float64Var(&t.Seconds, "seconds", 3, "how long to propose")
 	f.IntVar(&t.Size, "size", 100, "bytes of a proposal")
 	dir := f.String("dir", "", "where the nodes keep their files")
@@ -156,7 +156,7 @@ func (c cluster) leader(ctx context.Context) (*process, error) {
 	case p := <-won:
 		return p, nil
 	case <-ctx.Done():
-		return nil, fmt.Errorf("no node leads after %v: %w", electWithin, ctx.Err())
+		return nil, fmt.Errorf("no leader after %v: %w", electWithin, ctx.Err())
 	}
 }
 

@@ -68,13 +68,13 @@ func compare(ctx context.Context, args []string) error {
 		fmt.Fprint(f.Output(), help)
 		f.PrintDefaults()
 	}
-	rounds := f.Int("rounds", 5, "how often each load goes round all contenders")
+	rounds := f.Int("rounds", 5, "rounds per workload")
 	seconds := f.Float64("seconds", 3, "how long a run proposes")
 	size := f.Int("size", 100, "bytes of a proposal")
-	quick := f.Bool("quick", false, "one round of short runs: to see that everything works, not to be quoted")
+	quick := f.Bool("quick", false, "smoke test: one round of short runs")
 	dir := f.String("dir", "", "where the nodes keep their files (by default the directory for temporary files)")
 	format := f.String("o", "text", "text, json or markdown")
-	within := f.Duration("within", time.Hour, "stop after this time with what there is")
+	within := f.Duration("within", time.Hour, "stop after this time and report partial results")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
@@ -83,9 +83,9 @@ func compare(ctx context.Context, args []string) error {
 	case f.NArg() > 0:
 		return fmt.Errorf("unexpected argument %q", f.Arg(0))
 	case !known:
-		return fmt.Errorf("-o %q: it is text, json or markdown", *format)
+		return fmt.Errorf("-o %q: must be text, json or markdown", *format)
 	case *rounds < 1:
-		return errors.New("-rounds is at least 1")
+		return errors.New("-rounds must be at least 1")
 	}
 	if *quick {
 		*rounds, *seconds = 1, 0.5

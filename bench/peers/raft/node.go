@@ -48,11 +48,11 @@ type task struct {
 func (t task) check() error {
 	switch {
 	case t.InFlight < 1 || t.InFlight > maxInFlight:
-		return fmt.Errorf("%d in flight: it is 1 to %d", t.InFlight, maxInFlight)
+		return fmt.Errorf("%d in flight: must be 1 to %d", t.InFlight, maxInFlight)
 	case t.Size < minSize || t.Size > maxSize:
-		return fmt.Errorf("a size of %d: it is %d to %d", t.Size, minSize, maxSize)
+		return fmt.Errorf("size %d: must be %d to %d", t.Size, minSize, maxSize)
 	case t.Seconds <= 0 || t.Seconds > maxSeconds:
-		return fmt.Errorf("%g seconds: it is more than 0 and at most %d", t.Seconds, maxSeconds)
+		return fmt.Errorf("%g seconds: must be above 0 and at most %d", t.Seconds, maxSeconds)
 	}
 	return nil
 }

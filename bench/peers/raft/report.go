@@ -138,7 +138,7 @@ func (r *row) cells() []string {
 		measure.Short(r.CPU), measure.Short(r.PerSync), measure.Short(r.P50Syncs), r.RateRatio.String(), r.CPURatio.String())
 }
 
-const legend = `Three processes on loopback, every write synced before it counts; proposals come from a closed loop in the leader's process and are done when applied there. Figures are medians over the runs, with the least and the most in brackets. CPU is that of all three processes, for 100,000 proposals. "Per fdatasync" is how many proposals are done in the time that one fdatasync after 4 KiB took just before the run. The last two columns divide round by round: Teralog's rate by the library's, and the library's CPU by Teralog's; below 1 Teralog loses.`
+const legend = `Three processes on loopback, every write synced before it counts; proposals come from a closed loop in the leader's process and are done when applied there. Figures are medians over the runs, with minimum and maximum in brackets. CPU is that of all three processes, for 100,000 proposals. "Per fdatasync" is how many proposals are done in the time that one fdatasync after 4 KiB took just before the run. The last two columns divide round by round: Teralog's rate by the library's, and the library's CPU by Teralog's; below 1 Teralog loses.`
 
 // head is the lines above the table.
 func (r *report) head() (lines []string) {

@@ -110,7 +110,7 @@ func (c *Controller) AdmitPartitions(n int32) error {
 	}
 	now := c.config.Now()
 	if wait := c.creations.Wait(now); wait > 0 {
-		return overQuota(wire.LimitPartitionsCreated, wait, "all clients together may make %d partitions a second", c.config.CreateRate)
+		return overQuota(wire.LimitPartitionsCreated, wait, "partition creation is limited to %d per second across all clients", c.config.CreateRate)
 	}
 	c.creations.Take(now, min(max(int64(n), 1), coord.MaxTopicPartitions))
 	return nil

@@ -55,7 +55,7 @@ type job struct {
 	err    error
 }
 
-var errPanic = wire.Errorf(wire.CodeInternal, "it failed inside the broker; its log says how")
+var errPanic = wire.Errorf(wire.CodeInternal, "internal error; see the broker's log")
 
 func (r *Reconciler) disk(id wire.UUID) *disk {
 	for _, d := range r.disks {

@@ -48,7 +48,7 @@ func (r *Reconciler) reconcile(id wire.PartitionID) {
 	case d == nil:
 		// The controller finds a new directory for a replica that it can copy.
 		if rep.err == nil && dir != (wire.UUID{}) && (len(state.Replicas) == 1 || r.registers(dir)) {
-			r.opened(rep, fmt.Errorf("data directory %v of %s/%d is not here", dir, rep.topic.Name, id.Partition))
+			r.opened(rep, fmt.Errorf("data directory %v of %s/%d is missing", dir, rep.topic.Name, id.Partition))
 		}
 	case rep.p != nil && r.mover.reopened[id]: // see checkReopened
 	case rep.p != nil:
@@ -74,7 +74,7 @@ func (r *Reconciler) open(d *disk, rep *replica) {
 		r.enqueue(d, rep, reopen)
 	case d.dir.Known(rep.id):
 		rep.disk = d
-		r.opened(rep, lostError{fmt.Errorf("the files of %s/%d are gone from %s, which its recovery points name", rep.topic.Name, rep.id.Partition, d.dir.Path())})
+		r.opened(rep, lostError{fmt.Errorf("the files of %s/%d are missing from %s, although it has a recovery point for them", rep.topic.Name, rep.id.Partition, d.dir.Path())})
 	case r.assigns() || r.image.Level() == coord.Level1:
 		// Not before registration has reported the log as missing: after another
 		// crash, an empty log would pass for a complete one.

@@ -135,7 +135,7 @@ func membersError(err error) error {
 // onlyMember returns the membership of one node, which has to be self.
 func onlyMember(nodes []wire.NodeID, self raft.Peer) (raft.Members, error) {
 	if len(nodes) != 1 || nodes[0] != wire.NodeID(self.ID) {
-		return raft.Members{}, fmt.Errorf("the metadata log is kept by the nodes %v, this is node %d", nodes, self.ID)
+		return raft.Members{}, fmt.Errorf("the metadata log belongs to nodes %v, but this is node %d", nodes, self.ID)
 	}
 	return raft.Members{Voters: []raft.Peer{self}}, nil
 }

@@ -53,7 +53,7 @@ func TestFrozen(t *testing.T) {
 		s, state, err := readSnapshot(frozen(t, name), seven)
 		f("snapshot2", appendSnapshot(nil, s.Snapshot, state), s.Term == 5, err)
 	}
-	if _, err := readMembers(frozen(t, "members"), seven); err == nil || !strings.Contains(err.Error(), "kept by the nodes [7 8]") {
+	if _, err := readMembers(frozen(t, "members"), seven); err == nil || !strings.Contains(err.Error(), "belongs to nodes [7 8]") {
 		t.Errorf("members of two nodes: %v", err)
 	}
 	members, err = readMembers([]byte{1, 1, 7, 0, 0, 0}, seven)

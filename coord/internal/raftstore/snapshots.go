@@ -37,7 +37,7 @@ func (m *Store) loadSnapshot() (raft.Snapshot, error) {
 		s, state, err := m.readSnapshotFile(m.snapshots[n-1].Index)
 		switch {
 		case errors.Is(err, wire.ErrCorrupt):
-			m.logger.Warn("a metadata snapshot is not whole; an older one and the log stand for it", "err", err)
+			m.logger.Warn("a metadata snapshot is incomplete; using an older snapshot and the log", "err", err)
 			m.snapshots = m.snapshots[:n-1]
 			continue
 		case err != nil:

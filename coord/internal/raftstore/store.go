@@ -20,7 +20,7 @@ import (
 var ErrDamaged = errors.New("the metadata is damaged")
 
 // remedy is what an operator can do about ErrDamaged.
-const remedy = "the data directories are untouched; put back metadata/ of the first data directory from a copy of this node, or a copy of all its data directories"
+const remedy = "the data directories are untouched; restore metadata/ in the first data directory, or all data directories, from a backup of this node"
 
 // metadataID is the partition that the metadata log is.
 var metadataID = wire.PartitionID{Topic: wire.MetadataTopic}
@@ -117,7 +117,7 @@ func (m *Store) openLog() (err error) {
 	case m.dir.Start().Empty:
 		m.log, err = m.dir.Create(metadataName, metadataID, o, m.now)
 	default:
-		err = fmt.Errorf("%w: it is missing, though partitions lie in %s", wire.ErrCorrupt, m.dir.Path())
+		err = fmt.Errorf("%w: it is missing, but %s holds partitions", wire.ErrCorrupt, m.dir.Path())
 	}
 	return err
 }

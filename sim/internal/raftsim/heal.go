@@ -82,7 +82,7 @@ func (q *quorum) heal() {
 func (q *quorum) owed() string {
 	l := q.leading()
 	if l == nil {
-		return "nobody leads"
+		return "no leader"
 	}
 	want := q.truth.healed + 10
 	if q.truth.last() < want {
@@ -109,7 +109,7 @@ func (q *quorum) finish() {
 		q.Count("not viable")
 		return
 	default:
-		q.Violate("NotViable: a cluster that can survive what befalls it\n%v", q)
+		q.Violate("NotViable: the cluster cannot survive the scenario's faults\n%v", q)
 	}
 	q.Count("viable")
 	if owed := q.owed(); owed != "" {

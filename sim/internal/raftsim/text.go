@@ -36,7 +36,7 @@ func (s *slots) Set(list string) error {
 	for word := range strings.SplitSeq(list, ",") {
 		n, err := strconv.Atoi(word)
 		if err != nil || n < 0 || n > 1000 {
-			return fmt.Errorf("%q is no number of this kind", word)
+			return fmt.Errorf("%q is not a valid number", word)
 		}
 		*s = append(*s, n)
 	}

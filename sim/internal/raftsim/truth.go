@@ -197,7 +197,7 @@ func (t *truth) lookLost() {
 		return last > d.base.index && d.term(last) != term
 	}
 	if decides(&t.config, lacks) {
-		t.q.Violate("CommittedLost: a majority has not entry %d of term %d", last, term)
+		t.q.Violate("CommittedLost: a majority lacks entry %d of term %d", last, term)
 	}
 }
 
@@ -276,7 +276,7 @@ func (l *ledger) Snapshot() ([]byte, error) {
 func (l *ledger) Restore(b []byte) error {
 	body := b[:len(b)-4]
 	if crc32.Checksum(body, crcTable) != binary.LittleEndian.Uint32(b[len(body):]) {
-		l.m.q.Violate("MixedSnapshot: %v restores a snapshot that nobody took", l.m.self)
+		l.m.q.Violate("MixedSnapshot: %v restores a snapshot that was never taken", l.m.self)
 		return nil
 	}
 	l.last = raft.Index(binary.LittleEndian.Uint64(b))

@@ -244,12 +244,12 @@ func (t *torture) exitOnFsync(ctx context.Context) error {
 	select {
 	case <-t.p.ended:
 	case <-late:
-		return fmt.Errorf("the broker goes on %v after an fsync in %s was to fail", recoverLimit, where)
+		return fmt.Errorf("the broker is still running %v after an injected fsync failure in %s", recoverLimit, where)
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	if code := t.p.cmd.ProcessState.ExitCode(); code != exitIO {
-		return fmt.Errorf("the broker should have ended with %d, not with %d: %w", exitIO, code, t.p.err)
+		return fmt.Errorf("the broker should have exited with %d, not %d: %w", exitIO, code, t.p.err)
 	}
 	// The errors in this log are expected.
 	return os.Rename(t.log(), fmt.Sprintf("%s.fsync-%d", t.log(), t.starts))

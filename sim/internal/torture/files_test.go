@@ -118,7 +118,7 @@ func TestTooFewFiles(t *testing.T) {
 	c := &crowded{t: t, dir: t.TempDir(), addr: "127.0.0.1:0", files: crowdedFiles}
 	c.start()
 	defer func() { c.p.kill() }()
-	c.said("too few files may be open at once")
+	c.said("the open file limit is too low")
 	c.said("limit=" + strconv.Itoa(crowdedFiles))
 	conn, err := dial(c.addr)
 	if err != nil {
@@ -207,6 +207,6 @@ func TestTooFewFiles(t *testing.T) {
 	// Fewer descriptors than before: some partitions are not served, all else is.
 	c.files -= 100
 	c.start()
-	c.said(fmt.Sprintf("%d partitions are hosted here, and there is room for no more", c.files/2))
+	c.said(fmt.Sprintf("this broker has reached its limit of %d partitions", c.files/2))
 	c.said(fmt.Sprintf("partitions=%d", c.files/2))
 }

@@ -18,22 +18,21 @@ import (
 
 const killHelp = `Usage: teralog sim kill [flags]
 
-Runs a broker in a process of its own under load and kills it with SIGKILL, again
-and again: every other time at a random moment, otherwise at a chosen disk
-operation, such as the making of a new segment. Producers, readers and topics
-that come and go stay at work all the while. At the end everything is read back:
-no acknowledged record is lost, none lies at two offsets, none that was not sent
-is there, and look-ups by time find what a walk finds.
+Runs a broker process under load and kills it repeatedly with SIGKILL,
+alternating between random moments and chosen disk operations such as a segment
+roll. Producers, consumers and topic changes continue throughout. It then reads
+everything back and checks that no record was lost, duplicated or invented, and
+that look-ups by time match a full scan.
 
   teralog sim kill -rounds 100
   teralog sim kill -rounds 20 -flush sync -seed 7 -v
 
 Flags:
-  -rounds N     how often it is killed (default 100)
+  -rounds N     number of kills (default 100)
   -flush MODE   async, interval, sync or all (default all)
-  -seed S       draws the moments (default 1); real processes differ all the same
+  -seed S       seed for the kill times (default 1); runs are not deterministic
   -dir D        keep the files in D (default: temporary, kept on failure)
-  -v            a line a round
+  -v            print one line per round
 `
 
 // A killRun is one run of `teralog sim kill`.

@@ -105,5 +105,5 @@ func (k *killRun) report(out io.Writer) {
 	c := &k.h.counts
 	fmt.Fprintf(out, "%.1f s; records: %d sent (%.0f MB), %d acknowledged, %d failed, %d in doubt; %d read by followers, %d jumps over what retention deleted\n",
 		k.took.Seconds(), c.sent, float64(c.bytes)/1e6, c.acked, c.failed, c.doubtful, c.read, c.outOfRange)
-	fmt.Fprintf(out, "topics: %d created, %d deleted; %d look-ups by time as a walk finds them\n", c.created, c.deleted, k.ups)
+	fmt.Fprintf(out, "topics: %d created, %d deleted; %d look-ups by time matched a full scan\n", c.created, c.deleted, k.ups)
 }

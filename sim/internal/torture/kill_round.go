@@ -91,7 +91,7 @@ func (k *killRun) visit(ctx context.Context, n int, v *visit) error {
 	met := p.dies(placeLimit)
 	switch {
 	case met && !p.killed():
-		return fmt.Errorf("%s: the broker ended by itself: %w", spec, p.err)
+		return fmt.Errorf("%s: the broker exited unexpectedly: %w", spec, p.err)
 	case met:
 		v.met++
 	default:
@@ -128,7 +128,7 @@ func (k *killRun) approach(ctx context.Context, w way) error {
 			return p.kill() // the load stands still; the place will be missed
 		}
 		if !p.killed() {
-			return fmt.Errorf("the broker ended by itself: %w", p.err)
+			return fmt.Errorf("the broker exited unexpectedly: %w", p.err)
 		}
 	case resuming:
 		p, err := k.serve(ctx, k.addr)

@@ -170,7 +170,7 @@ func (l *load) lookUps(ctx context.Context, t loadTopic, p int32, all []drained,
 			}
 		}
 		if got != want {
-			l.h.violate("%s/%d: the first record at or after %d (clock %d) lies at offset %d, the broker says %d", t.name, p, at, clock, want, got)
+			l.h.violate("%s/%d: the first record at or after %d (clock %d) is at offset %d, the broker returned %d", t.name, p, at, clock, want, got)
 		}
 		n++
 	}

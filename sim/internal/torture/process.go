@@ -136,7 +136,7 @@ func (p *process) kill() error {
 	}
 	<-p.ended
 	if !p.killed() {
-		return fmt.Errorf("the broker ended by itself: %w", p.err)
+		return fmt.Errorf("the broker exited unexpectedly: %w", p.err)
 	}
 	return nil
 }

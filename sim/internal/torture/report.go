@@ -66,7 +66,7 @@ func (r *Report) report(out io.Writer, format string, faults []*fault) error {
 	}
 	row("torture", "seed %d, %.1f s", r.Seed, r.Seconds)
 	row("records", "%d acknowledged of %d sent (%.0f MB), %d failed, %d in doubt", r.Acked, r.Sent, float64(r.Bytes)/1e6, r.Failed, r.Doubtful)
-	row("read", "%d while they came, %d of these from far behind; %d read back", r.Read, r.Behind, r.ReadBack)
+	row("read", "%d during the run, %d of them by lagging readers; %d read back", r.Read, r.Behind, r.ReadBack)
 	for _, k := range faults {
 		row(k.kind, "%d times, recovered after %.1f s at most", r.Faults[k.kind], r.Longest[k.kind])
 	}

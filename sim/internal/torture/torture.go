@@ -43,7 +43,7 @@ Flags:
   --minutes M   how long faults go on, 0.02 to 1440 (default 10)
   --records N   how many records are acknowledged at least, 1000 to 1000000000
                 (default 1000000 a minute); each takes some 130 bytes of memory here
-  --seed S      draws faults and loads (default 1); real processes differ all the same
+  --seed S      seed for faults and load (default 1); runs are not deterministic
   --dir D       keep the files in D (default: temporary, kept on failure)
   -o FORMAT     table or json (default table)
 `
@@ -102,13 +102,13 @@ func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) 
 	case len(rest) > 0:
 		return usage{fmt.Errorf("unexpected argument %q; see teralog sim torture --help", rest[0])}
 	case !(t.minutes >= 0.02 && t.minutes <= 1440):
-		return usage{fmt.Errorf("--minutes %v: it is 0.02 to 1440", t.minutes)}
+		return usage{fmt.Errorf("--minutes %v: must be 0.02 to 1440", t.minutes)}
 	case t.records < 1000 || t.records > 1_000_000_000:
-		return usage{fmt.Errorf("--records %d: it is 1000 to 1000000000", t.records)}
+		return usage{fmt.Errorf("--records %d: must be 1000 to 1000000000", t.records)}
 	case t.size < 1 || t.size == 2 || t.size > 9:
 		return usage{fmt.Errorf("--nodes %d: it is 1, or 3 to 9", t.size)}
 	case *format != "table" && *format != "json":
-		return usage{fmt.Errorf("-o %s: it is table or json", *format)}
+		return usage{fmt.Errorf("-o %s: must be table or json", *format)}
 	}
 	if t.extra, err = selectWorkloads(*names); err != nil {
 		return usage{err}

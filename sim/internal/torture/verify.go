@@ -258,7 +258,7 @@ func (t *torture) awaitIdle(ctx context.Context) error {
 	t.node = t.nodes[0]
 	before, peers := t.result.Before, (len(t.nodes)-1)*socketsPerPeer
 	before.Sockets, before.Descriptors, before.Goroutines = before.Sockets+peers, before.Descriptors+peers, before.Goroutines+2*peers
-	exceeds := "no look at it"
+	exceeds := "no sample available"
 	for range restLooks {
 		now, err := t.footprint(ctx)
 		if err != nil {
@@ -278,7 +278,7 @@ func (t *torture) awaitIdle(ctx context.Context) error {
 	t.p = nil
 	p.cmd.Process.Signal(syscall.SIGQUIT) // its last words are what its goroutines do
 	<-p.ended
-	return fmt.Errorf("the broker does not come to rest: %s", exceeds)
+	return fmt.Errorf("the broker does not become idle: %s", exceeds)
 }
 
 // verify checks the history, the brokers' logs and their files.
