@@ -229,7 +229,7 @@ func newPartition(s *Set, d *directory, topic string, id wire.PartitionID, l *st
 	if replicated {
 		p.restoreOffsets(l.Recovery().Committed)
 		p.untrusted.Store(!l.Trusted())
-		p.repair.missed = len(v.Damage()) > 0
+		p.repair.missed, p.repair.needReplay = len(v.Damage()) > 0, l.ReplayDue()
 		p.markedSync = l.MarkedSync()
 	} else {
 		p.restoreOffsets(v.End()) // recovery has fsynced everything

@@ -63,6 +63,7 @@ func (p *Partition) planRepair(now mem.Now) {
 	if r.running || p.follower.paused || len(p.role.Replicas) < 2 || p.closing.Load() != nil {
 		return
 	}
+	p.log.SettleReplay()
 	damage := retainedDamage(p.log.View())
 	news := r.epoch != p.role.PartitionEpoch || slices.ContainsFunc(damage, func(d storage.CorruptRange) bool { return !covers(r.pass, d) })
 	if r.retryAt != 0 && !news {

@@ -160,13 +160,17 @@ func (j *repairJob) end(err error) {
 // apply swaps the segment in, or moves the pass beyond what could not be repaired.
 func (j *repairJob) apply(err error) {
 	p, r := j.p, &j.p.repair
+	replay := err == nil && r.missed && j.segment.HasProducers()
+	if replay {
+		err = p.log.MarkReplay()
+	}
 	if err == nil {
 		err = p.log.Swap(j.segment.Rewrite)
 	}
 	switch r.next = j.damage.To; {
 	case err == nil:
 		_, r.next = j.segment.Span()
-		r.needReplay = r.needReplay || r.missed && j.segment.HasProducers()
+		r.needReplay = r.needReplay || replay
 		r.lost = nil
 		p.tellDamage()
 		for _, d := range j.restored {
@@ -177,6 +181,8 @@ func (j *repairJob) apply(err error) {
 		r.unsure = r.unsure || j.unsure || len(j.role.ISR) == 0
 		if j.request.From == j.damage.From {
 			r.next = j.lacking
+		} else if _, to := j.segment.Span(); to < r.next { // the damage goes on in other segments
+			r.next = to
 		}
 	default:
 		p.repairFailed(err)

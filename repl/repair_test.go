@@ -157,3 +157,60 @@ func TestFollowerSkipsLostRecordsUntilADonorReturns(t *testing.T) {
 	c.elect(3, 1, 2)
 	c.want("duplicate of a skipped batch", c.send(7, 0), 2)
 }
+
+// Adjacent damage forms one range, even across segments.
+func TestUnrepairableSegmentDoesNotBlockTheNext(t *testing.T) {
+	c := newCluster(t, smallSegments)
+	c.write(1, acksAll, 14) // segments begin at 0, 4, 8 and 12
+	c.run(4000)
+	for _, d := range [][2]int{{1, 2}, {2, 2}, {3, 2}, {3, 3}} {
+		c.flip(wire.NodeID(d[0]), wire.Offset(d[1]))
+	}
+	c.kill(3)
+	c.setISR(1, 2)
+	c.must(c.nodes[3].fs.Remove(segmentPath(4)))
+	c.start(3)
+	c.discover(3, 2)
+	c.discover(3, 3)
+	c.run(8000)
+	c.want("ISR, repaired", []any{c.state.ISR, c.ranges(3, LogRepaired)}, "[[1 2 3] 4-8]")
+}
+
+func TestProducerStateSurvivesCrashDuringRepair(t *testing.T) {
+	for steps := range 40 {
+		c := newCluster(t, smallSegments)
+		c.write(1, acksAll, 2)
+		c.send(7, 0)
+		c.write(1, acksAll, 5)
+		c.kill(2)
+		c.wipe(3)
+		c.setISR(1)
+		c.flip(1, 2)
+		c.start(3) // skips the producer's batch
+		c.run(8000)
+		c.start(2)
+		step := func() {
+			if all := c.actions(); len(all) > 0 {
+				all[0]()
+			} else {
+				c.ms += 500
+			}
+		}
+		for i := 0; i < 10_000 && c.ranges(3, LogRepaired) == ""; i++ {
+			step()
+		}
+		c.want("repaired", c.ranges(3, LogRepaired), "2-5")
+		for range steps {
+			step()
+		}
+		c.kill(3)
+		c.start(3)
+		c.converge()
+		_, err := c.nodes[3].fs.Stat(partitionPath + "/replay-due")
+		c.want("the marker is gone", err != nil, true)
+		c.kill(3)
+		c.start(3)
+		c.elect(3, 1, 2)
+		c.want(fmt.Sprintf("duplicate after a crash at step %d", steps), c.send(7, 0), 2)
+	}
+}

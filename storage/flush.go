@@ -264,6 +264,7 @@ func (l *Log) checkpoint(snapshot bool) *Checkpoint {
 		c.snapshot, c.point.Snapshot = l.producers.encode(l.home.id, l.tail.end), l.tail.end
 		l.unsnapped = 0
 	}
+	l.replayPhase.advance(replayInstalled)
 	c.takeEpochs(l)
 	c.names, l.home.newNames = l.home.newNames, false
 	l.dirty, l.unheard = false, true
@@ -454,6 +455,7 @@ func (c *Checkpoint) writeSmall() error {
 // whatever else is deleted; older ones go with the next Checkpoint.
 func (l *Log) Checkpointed(p Point) {
 	l.point, l.durableStart, l.unheard = p, p.Start, false
+	l.replayPhase.advance(replayCaptured)
 	l.epochs.trim(p.Start)
 	gone, _ := slices.BinarySearch(l.snapshots, wire.Offset(l.flush.removed.Swap(0)))
 	l.snapshots = l.snapshots[gone:]

@@ -112,8 +112,9 @@ type Log struct {
 	unheard      bool          // what became of the last one is not known
 	unsnapped    int64         // bytes appended since the last producer snapshot
 	snapshots    []wire.Offset // the producer snapshots on disk, ascending
-	point        Point         // the newest one made
-	durableStart wire.Offset   // the start that recovery-points names
+	replayPhase  replayPhase
+	point        Point       // the newest one made
+	durableStart wire.Offset // the start that recovery-points names
 
 	looked   mem.Now       // when Retain looked last, or the log was opened
 	careful  time.Duration // on the monotonic clock: until then age is not quite believed

@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"path"
 
 	"github.com/teralog/teralog/wire"
 )
@@ -118,6 +119,46 @@ func (r *Repair) Shorten() bool {
 // HasProducers reports whether the supplied batches bear on the producer state.
 func (r *Repair) HasProducers() bool { return r.producers }
 
+// replayName is an empty file that says that the producer state on disk lacks
+// repaired batches. Recovery cannot tell, since the damage is gone.
+const replayName = "replay-due"
+
+// A replayPhase tracks the result of a Replay on its way to the disk.
+type replayPhase uint8
+
+const (
+	replayNone      replayPhase = iota
+	replayDue                   // the marker exists
+	replayInstalled             // the state in memory is complete
+	replayCaptured              // by a Checkpoint
+	replaySaved                 // the marker may go
+)
+
+func (p *replayPhase) advance(from replayPhase) {
+	if *p == from {
+		*p++
+	}
+}
+
+// MarkReplay durably notes that a Replay is due. The owner calls it before it
+// swaps in batches that the producer state has missed.
+func (l *Log) MarkReplay() error {
+	l.replayPhase = replayDue
+	return l.home.setMarker(replayName, true)
+}
+
+// ReplayDue reports whether a Replay has yet to follow MarkReplay, also across restarts.
+func (l *Log) ReplayDue() bool { return l.replayPhase == replayDue }
+
+// SettleReplay removes the mark once a recovery point holds the result of the
+// Replay, and otherwise does nothing. The owner calls it.
+func (l *Log) SettleReplay() {
+	if l.replayPhase == replaySaved {
+		l.replayPhase = replayNone
+		l.home.fs.Remove(path.Join(l.home.path, replayName)) // else the next start replays again
+	}
+}
+
 // A Replay rebuilds producer and transaction state from the whole log, after the
 // repair of batches that the state has missed.
 type Replay struct {
@@ -150,6 +191,7 @@ func (r *Replay) Install() error {
 	*l.producers = *r.state
 	l.forgetAborted(l.cleaned.end())
 	l.dirty, l.unsnapped, l.home.newNames = true, l.o.SnapshotBytes, true
+	l.replayPhase.advance(replayDue)
 	l.publish()
 	return l.dropSnapshots(l.firstBase())
 }

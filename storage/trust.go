@@ -117,6 +117,9 @@ func (r *recovery) endsInsideBatch(size int64) bool {
 }
 
 func (r *recovery) judgeTrust() {
+	if _, due := r.has[replayName]; due {
+		r.replayPhase = replayDue
+	}
 	_, distrusted := r.has[distrustName]
 	_, r.replica.markedSync = r.has[syncModeName]
 	r.replica.trusted = !distrusted && r.report.Lost == 0 && r.home.damage.within(r.start, r.tail.end) == nil
