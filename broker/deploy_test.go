@@ -89,7 +89,7 @@ func TestUnitVerified(t *testing.T) {
 		t.Fatalf("security: %v\n%s", err, out)
 	}
 	if n, err := strconv.ParseFloat(string(score[1]), 64); err != nil || n > 1.5 {
-		t.Errorf("the exposure is %s of 10; docs/OPERATIONS.md says 1.4", score[1])
+		t.Errorf("the exposure is %s of 10; docs/operations.md says 1.4", score[1])
 	}
 }
 
@@ -147,7 +147,7 @@ func TestInstall(t *testing.T) {
 
 // TestOperationsNames holds the handbook to the metrics there are.
 func TestOperationsNames(t *testing.T) {
-	text, err := os.ReadFile("../docs/OPERATIONS.md")
+	text, err := os.ReadFile("../docs/operations.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,11 +158,11 @@ func TestOperationsNames(t *testing.T) {
 	names := regexp.MustCompile("`((?:process|go|teralog)_[a-z_]+)`").FindAllStringSubmatch(string(text), -1)
 	for _, m := range names {
 		if !served[m[1]] {
-			t.Errorf("docs/OPERATIONS.md names %s, which /metrics does not serve", m[1])
+			t.Errorf("docs/operations.md names %s, which /metrics does not serve", m[1])
 		}
 	}
 	if len(names) < 10 {
-		t.Errorf("docs/OPERATIONS.md names %d metrics", len(names))
+		t.Errorf("docs/operations.md names %d metrics", len(names))
 	}
 }
 

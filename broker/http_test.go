@@ -284,12 +284,16 @@ func TestServeHTTP(t *testing.T) {
 type metricFamily struct{ name, help, kind string }
 
 // metricFamilies returns the metrics that a new broker serves.
-func metricFamilies(t *testing.T) (all []metricFamily) {
+func metricFamilies(t *testing.T) []metricFamily {
 	r := newRig(t)
 	defer r.stop()
 	var text strings.Builder
 	r.b.writeMetrics(&text)
-	for _, m := range regexp.MustCompile(`# HELP (\S+) (.*)\n# TYPE \S+ (.*)`).FindAllStringSubmatch(text.String(), -1) {
+	return parseFamilies(text.String())
+}
+
+func parseFamilies(text string) (all []metricFamily) {
+	for _, m := range regexp.MustCompile(`# HELP (\S+) (.*)\n# TYPE \S+ (.*)`).FindAllStringSubmatch(text, -1) {
 		all = append(all, metricFamily{m[1], m[2], m[3]})
 	}
 	return all

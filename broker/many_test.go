@@ -13,7 +13,7 @@ import (
 // TestPartitionsAtStart has one broker host 10,000 partitions, the most there may be
 // if TERALOG_BOX is set, and lose its power or be killed: what it then asks of the
 // disk grows as they do and no faster, and neither they nor the start take more
-// memory than the 24 KiB each that BENCHMARKS.md promises.
+// memory than 24 KiB each.
 func TestPartitionsAtStart(t *testing.T) {
 	most := int32(10_000)
 	if os.Getenv("TERALOG_BOX") != "" {

@@ -65,7 +65,7 @@ func TestSettingsRefused(t *testing.T) {
 
 	f(`did you mean "retention.age"?`, "retention.ago=7d")
 	f(`did you mean "flush.bytes"?`, "flush.byte=1MiB")
-	f("known are cache.bytes, cleanup.policy", "compaction=on")
+	f("valid settings are audit, cache.bytes, cleanup.policy", "compaction=on")
 	f("valid settings are", "=")
 	f("flush is set twice", "flush=sync", "time.type=event", "flush=sync")
 	f("none of async, interval, sync", "flush=always")

@@ -1,10 +1,10 @@
 #!/bin/sh
-# Installs or upgrades Teralog as a service of systemd:
+# Installs or upgrades Teralog as a systemd service:
 #
 #   go build -o teralog . && sudo deploy/install.sh ./teralog
 #
-# It downloads nothing, starts nothing, and can be run again. A configuration
-# that is there is kept. With DESTDIR=DIR it only lays the files out below DIR.
+# It downloads nothing, starts nothing, and can be run again. An existing
+# configuration is kept. With DESTDIR=DIR it only stages the files under DIR.
 set -eu
 
 usage="usage: deploy/install.sh BINARY"
@@ -25,7 +25,7 @@ fail() {
 "$binary" version || fail "$binary does not run on this machine"
 [ -n "$root" ] || [ "$(id -u)" -eq 0 ] || fail "only root can install a service; DESTDIR=DIR lays the files out below DIR"
 
-# A user of its own, who cannot log in and owns nothing but the data.
+# A dedicated user that cannot log in and owns nothing but the data.
 if [ -z "$root" ] && ! getent passwd teralog >/dev/null; then
 	useradd --system --user-group --home-dir /var/lib/teralog --no-create-home --shell /usr/sbin/nologin teralog
 fi
@@ -35,18 +35,18 @@ for dir in usr/local/bin etc/teralog etc/systemd/system etc/sysctl.d; do
 	[ -d "$root/$dir" ] || install -d -m 0755 "$root/$dir"
 done
 
-# The configuration, for the broker to read and for root to change. A new binary
-# must like it before it takes the old one's place.
+# The broker can read the configuration; only root can change it. A new binary
+# must accept it before replacing the old one.
 [ -e "$config" ] || install -m 0640 "$from/teralog.conf" "$config"
 [ -n "$root" ] || chgrp teralog "$config"
 "$binary" config check "$config" >/dev/null
 
-# The binary, by a rename: a broker that runs keeps its old one.
+# Install by renaming, so that a running broker keeps its old binary.
 install -m 0755 "$binary" "$root/usr/local/bin/teralog.new"
 mv "$root/usr/local/bin/teralog.new" "$root/usr/local/bin/teralog"
 
-# The unit and the kernel's settings. Changes of your own belong into a drop-in
-# (systemctl edit teralog) and a file of your own.
+# These files are overwritten. Put local changes in a drop-in
+# (systemctl edit teralog) and a separate sysctl file.
 install -m 0644 "$from/systemd/teralog.service" "$root/etc/systemd/system/teralog.service"
 install -m 0644 "$from/systemd/sysctl.conf" "$root/etc/sysctl.d/90-teralog.conf"
 

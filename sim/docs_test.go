@@ -11,7 +11,7 @@ import (
 // TestGuaranteesNameTheirTests looks for every test that the document of
 // promises names, and for a test in each of its rows.
 func TestGuaranteesNameTheirTests(t *testing.T) {
-	text, err := os.ReadFile("../docs/GUARANTEES.md")
+	text, err := os.ReadFile("../docs/guarantees.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,17 +32,17 @@ func TestGuaranteesNameTheirTests(t *testing.T) {
 			}
 		}
 		if !strings.Contains(sources[room], "\nfunc "+test+"(t *testing.T)") {
-			t.Errorf("docs/GUARANTEES.md names %s.%s, which does not exist", room, test)
+			t.Errorf("docs/guarantees.md names %s.%s, which does not exist", room, test)
 		}
 		found++
 	}
 	if found < 40 {
-		t.Errorf("docs/GUARANTEES.md names %d tests", found)
+		t.Errorf("docs/guarantees.md names %d tests", found)
 	}
 	for n, line := range strings.Split(string(text), "\n") {
-		row := strings.HasPrefix(line, "| ") && !strings.Contains(line, "| test |")
+		row := strings.HasPrefix(line, "| ") && !strings.Contains(line, "| Tests |")
 		if row && !named.MatchString(line) {
-			t.Errorf("docs/GUARANTEES.md:%d: a promise without a test: %s", n+1, line)
+			t.Errorf("docs/guarantees.md:%d: a promise without a test: %s", n+1, line)
 		}
 	}
 }

@@ -11,6 +11,7 @@
 //	  00000000000000000000.timeindex  the same places, by two clocks
 //	  00000000000000838860.log …
 //	  00000000000000838860.producers  producer state at that offset
+//	  00000000000000838001.txnindex   aborted transactions, from that marker on
 //	  leader-epoch-checkpoint         each epoch and its first offset
 //	  compaction-checkpoint           how far the log is compacted, and since when
 //	  partition-manifest              what partition this is

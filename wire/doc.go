@@ -5,7 +5,7 @@
 // # Batches
 //
 // One form of a batch serves producer, leader, log file and consumer. The
-// leader stamps the header in place and never reads or rewrites the records.
+// leader stamps the header in place. It validates the records without changing them.
 //
 //	 0 magic "TLB\x01"      4 headerCRC u32          8 batchLength u32     12 recordsCRC u32
 //	16 baseOffset i64                               24 appendTime i64

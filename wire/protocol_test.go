@@ -7,16 +7,16 @@ import (
 	"testing"
 )
 
-// TestProtocolDocument holds the manual to the tables: every API and every
-// code with its number and what it promises.
+// TestProtocolDocument checks that the manual describes every API and version.
+// broker.TestReference checks the error codes.
 func TestProtocolDocument(t *testing.T) {
-	text, err := os.ReadFile("../docs/PROTOCOL.md")
+	text, err := os.ReadFile("../docs/protocol.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := func(line string) {
 		if !strings.Contains(string(text), "\n"+line+"\n") {
-			t.Errorf("docs/PROTOCOL.md lacks the line %q", line)
+			t.Errorf("docs/protocol.md lacks the line %q", line)
 		}
 	}
 	for _, r := range APIs() {
@@ -24,16 +24,7 @@ func TestProtocolDocument(t *testing.T) {
 		_, section, _ := strings.Cut(string(text), fmt.Sprintf("\n### %d ", r.API))
 		section, _, _ = strings.Cut(section, "\n#")
 		if r.Max > 0 && !strings.Contains(section, fmt.Sprintf("Version %d", r.Max)) {
-			t.Errorf("docs/PROTOCOL.md does not describe version %d of %s", r.Max, r.API)
+			t.Errorf("docs/protocol.md does not describe version %d of %s", r.Max, r.API)
 		}
-	}
-	yes := func(b bool) string {
-		if b {
-			return " yes "
-		}
-		return " "
-	}
-	for c := range Code(len(codes)) {
-		want(fmt.Sprintf("| %d | %s |%s|%s|", c, c.Error(), yes(c.Definite()), yes(c.Retriable())))
 	}
 }

@@ -6,8 +6,8 @@
 #     - job_name: teralog
 #       static_configs: [{targets: ["127.0.0.1:7480"]}]
 #
-# page: somebody must look now; ticket: within the day. What to do about each
-# stands in docs/OPERATIONS.md, under Watch and Recover.
+# Severity page needs action now, ticket within a day. See docs/operations.md and
+# docs/runbooks.md.
 #
 # Check it with: promtool check rules alerts.yml
 groups:
@@ -18,19 +18,19 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} answers no scrape"
+          summary: "{{ $labels.instance }} cannot be scraped"
       - alert: TeralogNotReady
         expr: teralog_ready == 0
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} serves nobody; /readyz says why"
+          summary: "{{ $labels.instance }} is not ready; /readyz says why"
       - alert: TeralogNoLeader
         expr: teralog_metadata_leader_known == 0
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} knows of no node that leads the metadata: nothing can be created or deleted"
+          summary: "{{ $labels.instance }} has no controller: failover and metadata changes have stopped"
       - alert: TeralogPartitionsOffline
         expr: teralog_partitions_expected - teralog_partitions_in_service > 0
         for: 1m
@@ -41,7 +41,7 @@ groups:
         expr: increase(teralog_request_panics_total[15m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} failed requests by a fault of its own; its log has the stack"
+          summary: "{{ $labels.instance }} failed requests because of a bug; its log has the stack"
 
   - name: teralog-disks
     rules:
@@ -73,19 +73,19 @@ groups:
         expr: teralog_flush_running_seconds > 5
         labels: {severity: page}
         annotations:
-          summary: "an fsync in {{ $labels.dir }} of {{ $labels.instance }} has run for {{ $value }} s; at flush-lost the directory is given up"
+          summary: "an fsync in {{ $labels.dir }} of {{ $labels.instance }} has run for {{ $value }} s; at flush-lost the directory goes offline"
       - alert: TeralogFlushSlow
         expr: histogram_quantile(0.99, sum by (instance, dir, le) (rate(teralog_flush_seconds_bucket[10m]))) > 1
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "one flush in a hundred in {{ $labels.dir }} of {{ $labels.instance }} takes longer than a second"
+          summary: "P99 flush time in {{ $labels.dir }} of {{ $labels.instance }} is above one second"
       - alert: TeralogUnflushedAge
         expr: teralog_unflushed_seconds > 30
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "records on {{ $labels.instance }} wait for the disk for {{ $value }} s already"
+          summary: "records on {{ $labels.instance }} have been unflushed for {{ $value }} s"
       - alert: TeralogDamage
         expr: teralog_damaged_ranges > 0
         labels: {severity: page}
@@ -96,7 +96,7 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: "the clock of {{ $labels.instance }} jumped, and retention waits for somebody to look"
+          summary: "the clock of {{ $labels.instance }} jumped, so retention by age is paused; check the clock"
 
   - name: teralog-limits
     rules:
@@ -111,7 +111,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} turns connections away"
+          summary: "{{ $labels.instance }} is refusing connections"
       - alert: TeralogDescriptors
         expr: process_open_fds / process_max_fds > 0.8 and on (instance, job) teralog_build
         for: 5m
@@ -123,7 +123,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "one produce request in a hundred on {{ $labels.instance }} takes longer than a second; teralog_stage_seconds says where"
+          summary: "P99 produce latency on {{ $labels.instance }} is above one second; teralog_stage_seconds says where"
       - alert: TeralogTransactionOpenTooLong
         expr: teralog_txn_oldest_open_seconds > 300
         for: 1m
@@ -141,7 +141,7 @@ groups:
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "the certificate of {{ $labels.instance }} is good for {{ $value | humanizeDuration }} more"
+          summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
       - alert: TeralogBrokerFenced
         expr: teralog_broker_up == 0 and on (instance, job) teralog_controller == 1
         for: 5m

@@ -1,0 +1,115 @@
+package broker
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/teralog/teralog/broker/internal/kafka"
+	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+var updateDocs = flag.Bool("update-docs", false, "rewrite the generated tables in docs/")
+
+const (
+	regenerateDocs  = "go test ./broker -run TestReference -update-docs"
+	generatedMarker = "<!-- Generated from here on: " + regenerateDocs + " -->\n\n"
+)
+
+// TestReference checks the manual's reference tables against the code.
+func TestReference(t *testing.T) {
+	f := func(page string, generate func(old string) string) {
+		t.Helper()
+		name := "../docs/" + page
+		text, err := os.ReadFile(name)
+		intro, old, found := strings.Cut(string(text), generatedMarker)
+		if !found {
+			t.Fatalf("%s lacks the marker %q (read error: %v)", name, generatedMarker, err)
+		}
+		if want := generate(old); *updateDocs {
+			if err := os.WriteFile(name, []byte(intro+generatedMarker+want), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		} else if old != want {
+			t.Errorf("%s is out of date; run %s", name, regenerateDocs)
+		}
+	}
+	f("configuration.md", func(string) string {
+		table := markdownHeader("Setting", "Default", "Meaning")
+		for _, k := range Keys {
+			table += markdownRow(markdownCode(k.Name), markdownCode(k.Default()), k.Doc)
+		}
+		return table
+	})
+	f("topic-settings.md", func(string) string {
+		table := markdownHeader("Setting", "Default", "Values", "Level", "Meaning")
+		for _, s := range coord.TopicSettings() {
+			table += markdownRow(markdownCode(s.Key), markdownCode(s.Default), s.Bounds, fmt.Sprint(s.Level), s.Doc)
+		}
+		return table
+	})
+	f("metrics.md", func(string) string {
+		var rows []string
+		for _, m := range append(metricFamilies(t), kafkaMetricFamilies(t)...) {
+			rows = append(rows, markdownRow(markdownCode(m.name), m.kind, m.help))
+		}
+		slices.Sort(rows)
+		return markdownHeader("Metric", "Type", "Meaning") + strings.Join(rows, "")
+	})
+	f("errors.md", func(old string) string { return errorCodeTable(t, old) })
+}
+
+// kafkaMetricFamilies returns the metrics that only a broker with kafka-listen serves.
+func kafkaMetricFamilies(t *testing.T) []metricFamily {
+	var text strings.Builder
+	w := metrics.NewWriter(&text)
+	kafka.NewServer(kafka.Config{}).Metrics(w)
+	if err := w.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	return parseFamilies(text.String())
+}
+
+// errorCodeTable lists every code. The last column is edited in the page and
+// carried over from old.
+func errorCodeTable(t *testing.T, old string) string {
+	meanings := map[string]string{}
+	for _, m := range regexp.MustCompile(`(?m)^\| (\d+) .*\| (.+) \|$`).FindAllStringSubmatch(old, -1) {
+		meanings[m[1]] = m[2]
+	}
+	yes := map[bool]string{true: "yes", false: "no"}
+	table := markdownHeader("Code", "Name", "Definite", "Retriable", "Meaning")
+	for c := wire.CodeOK + 1; !strings.HasPrefix(c.Error(), "CODE_"); c++ {
+		number := fmt.Sprint(int(c))
+		if meanings[number] == "" {
+			t.Errorf("docs/errors.md does not explain %v", c)
+		}
+		table += markdownRow(number, markdownCode(c.Error()), yes[c.Definite()], yes[c.Retriable()], meanings[number])
+	}
+	return table
+}
+
+func markdownHeader(names ...string) string {
+	return markdownRow(names...) + strings.Repeat("|---", len(names)) + "|\n"
+}
+
+func markdownRow(cells ...string) string {
+	row := "|"
+	for _, cell := range cells {
+		row += " " + strings.ReplaceAll(cell, "|", `\|`) + " |"
+	}
+	return row + "\n"
+}
+
+func markdownCode(s string) string {
+	if s == "" {
+		return ""
+	}
+	return "`" + s + "`"
+}

@@ -1,0 +1,64 @@
+package sim
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+var (
+	markdownFence   = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
+	markdownSpan    = regexp.MustCompile("`[^`]*`")
+	markdownLink    = regexp.MustCompile(`\]\(([^)#]*)#?([^)]*)\)`)
+	markdownHeading = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	notInAnchor     = regexp.MustCompile(`[^\w -]`)
+)
+
+func readPage(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// TestManualLinks checks every relative link and anchor, and that the README
+// lists every page.
+func TestManualLinks(t *testing.T) {
+	pages, _ := filepath.Glob("../docs/*.md")
+	readme := readPage(t, "../README.md")
+	for _, page := range pages {
+		if !strings.Contains(readme, "(docs/"+filepath.Base(page)+")") {
+			t.Errorf("README.md does not list %s", page)
+		}
+	}
+	for _, page := range append(pages, "../README.md", "../BENCHMARKS.md", "../CHANGELOG.md", "../bench/peers/README.md") {
+		prose := markdownSpan.ReplaceAllString(markdownFence.ReplaceAllString(readPage(t, page), ""), "")
+		for _, m := range markdownLink.FindAllStringSubmatch(prose, -1) {
+			if strings.Contains(m[1], "://") {
+				continue
+			}
+			target := page
+			if m[1] != "" {
+				target = filepath.Join(filepath.Dir(page), m[1])
+			}
+			if _, err := os.Stat(target); err != nil {
+				t.Errorf("%s: %v", page, err)
+			} else if m[2] != "" && !hasAnchor(readPage(t, target), m[2]) {
+				t.Errorf("%s: %s has no heading #%s", page, target, m[2])
+			}
+		}
+	}
+}
+
+func hasAnchor(text, anchor string) bool {
+	for _, m := range markdownHeading.FindAllStringSubmatch(markdownFence.ReplaceAllString(text, ""), -1) {
+		if strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-") == anchor {
+			return true
+		}
+	}
+	return false
+}
