@@ -21,6 +21,7 @@ var scenarios = []struct {
 	{"order centre", (*demo).orders},
 	{"services", (*demo).services},
 	{"payment outage", (*demo).outage},
+	{"hot tenant", (*demo).hotTenant},
 }
 
 type demo struct {
