@@ -61,6 +61,8 @@ type load struct {
 	profile           string
 	quiet             bool
 
+	login *wire.Credentials // nil: the broker is open
+
 	serve  []string     // flags for a broker of our own
 	refine func() error // of one workload: a further look at what was asked, or nil
 }

@@ -65,6 +65,7 @@ var workloads = []workload{
 	{"drain", "time to move leadership off a broker", benchDrain},
 	{"replication", "CPU cost and latency of three replicas", benchReplication},
 	{"partitions", "CPU and memory of idle replicated partitions", benchPartitions},
+	{"security", "throughput with logins, 10,000 ACLs and tracing", benchSecurity},
 	{"stability", "leader changes under sustained load", benchStability},
 	{"txn", "cost and latency of transactions", benchTxn},
 	{"delay", "memory, rate and lateness of delayed records", benchDelay},

@@ -46,7 +46,7 @@ func (l *load) open(start Start) (*target, error) {
 	} else if t.Addr, err = firstListening(t.servers); err != nil {
 		return nil, fmt.Errorf("no broker listens at %s: %w", l.server, err) // the client would keep trying
 	}
-	c, err := client.New(client.Options{Servers: t.servers, TLS: t.tls, Name: "teralog-bench"})
+	c, err := client.New(client.Options{Servers: t.servers, TLS: t.tls, Credentials: l.login, Name: "teralog-bench"})
 	if err != nil {
 		return nil, errors.Join(usage{err}, t.close())
 	}
@@ -94,7 +94,7 @@ const prepareTime = 5 * time.Minute
 // prepare makes the topic, or sees that the one there is fits. Partitions and
 // flush mode of the load are those of the topic from then on.
 func (t *target) prepare(ctx context.Context, l *load) error {
-	c, err := client.New(client.Options{Servers: []string{t.Addr}, TLS: t.tls, Name: "teralog-bench", RequestTimeout: prepareTime})
+	c, err := client.New(client.Options{Servers: []string{t.Addr}, TLS: t.tls, Credentials: l.login, Name: "teralog-bench", RequestTimeout: prepareTime})
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,125 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+const securityHelp = `Usage: teralog bench security [flags]
+
+Compares the produce throughput of an open broker with that of one that requires
+a login, holds many ACLs and traces 1 % of its requests. Neither uses TLS. The
+two take turns, and the result is the median ratio of the rounds.
+
+  teralog bench security --rounds 9 --batch 4KiB
+`
+
+func benchSecurity(ctx context.Context, args []string, start Start, _ io.Reader, out, notes io.Writer) error {
+	l, f := newLoad("security"), newFlags(securityHelp)
+	l.consumers, l.warmUp = 0, 0
+	volume := int64(1 << 30)
+	acls := f.Int("acls", 10_000, "ACLs of the producing user")
+	rounds := f.Int("rounds", 5, "runs of each broker")
+	f.Var(size(&volume), "volume", "bytes written in each run")
+	f.StringVar(&l.dir, "dir", "", "parent of the broker's temporary directory (default: the system's)")
+	f.Var(oneOf(&l.format, "text", "json"), "o", "text or json")
+	f.BoolVar(&l.quiet, "q", false, "show no progress")
+	l.topicFlags(f)
+	l.producerFlags(f)
+	return l.score(ctx, f, args, out, func() ([]score, error) {
+		if *acls < 1 || *rounds < 1 {
+			return nil, usage{errors.New("--acls and --rounds must be at least 1")}
+		}
+		l.records = max(volume/max(l.size, 1), 10)
+		l.warmBy = l.records / 10
+		return l.compareSecured(ctx, start, *acls, *rounds, NewDisplay(notes, l.quiet))
+	})
+}
+
+func (l *load) compareSecured(ctx context.Context, start Start, acls, rounds int, d *Display) ([]score, error) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, err
+	}
+	var exported atomic.Int64
+	collector := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		n, _ := io.Copy(io.Discard, r.Body)
+		exported.Add(n)
+	})}
+	go collector.Serve(ln)
+	defer collector.Close()
+	var ratios []float64
+	for range rounds {
+		open, err := l.produceOnce(ctx, start, d)
+		if err != nil {
+			return nil, err
+		}
+		secured, err := l.produceSecured(ctx, start, acls, "http://"+ln.Addr().String(), d)
+		if err != nil {
+			return nil, err
+		}
+		ratios = append(ratios, over(secured.RecordsPerSecond, open.RecordsPerSecond))
+	}
+	slices.Sort(ratios)
+	note := fmt.Sprintf("%.2f to %.2f in %s; %s, %s bytes of spans", ratios[0], ratios[rounds-1], few(rounds, "round"), few(acls, "ACL"), group(exported.Load()))
+	return []score{atLeast("throughput against an open broker", (ratios[(rounds-1)/2]+ratios[rounds/2])/2, 0.95, "times", note)}, nil
+}
+
+// produceSecured is produceOnce on a broker with logins, ACLs and tracing.
+func (l load) produceSecured(ctx context.Context, start Start, acls int, collector string, d *Display) (r *Result, err error) {
+	file, err := os.CreateTemp(l.dir, "teralog-password-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.Remove(file.Name())
+	l.login = &wire.Credentials{User: "admin", Password: rand.Text()}
+	_, err = file.WriteString(l.login.Password)
+	if err := cmp.Or(err, file.Close()); err != nil {
+		return nil, err
+	}
+	l.serve = []string{"--auth", "scram", "--allow-insecure-auth=true", "--admin-password-file", file.Name(), "--trace-endpoint", collector, "--trace-sample", "0.01"}
+	err = l.withTopic(ctx, start, func(t *target) (err error) {
+		t.HTTP = "" // the metrics need a login, and are not reported
+		if err = t.restrict(ctx, l.topic, acls); err == nil {
+			r, err = measureProduce(ctx, t, &l, d)
+		}
+		return cmp.Or(err, ctx.Err())
+	})
+	return r, err
+}
+
+// restrict replaces the superuser's client with that of a user who has n ACLs,
+// of which one allows the topic.
+func (t *target) restrict(ctx context.Context, topic string, n int) error {
+	login := &wire.Credentials{User: "bench", Password: rand.Text()}
+	if err := t.c.CreateUser(ctx, wire.User{Name: login.User}, login.Password); err != nil {
+		return err
+	}
+	acls := make([]wire.ACL, n)
+	for i := range acls {
+		acls[i] = wire.ACL{Principal: login.User, Type: wire.ResourceTopic, Name: fmt.Sprint("other-", i), Prefixed: i%2 == 1, Op: wire.OpWrite}
+	}
+	acls[0].Name = topic
+	for some := range slices.Chunk(acls, 250) {
+		if err := t.c.CreateACLs(ctx, some...); err != nil {
+			return err
+		}
+	}
+	t.c.Close()
+	c, err := client.New(client.Options{Servers: t.servers, Credentials: login, Name: "teralog-bench"})
+	t.c = c
+	return err
+}
