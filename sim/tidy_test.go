@@ -44,7 +44,7 @@ var arrows = map[string][]string{
 // testArrows says what the tests of a room may import beyond its own arrows.
 // Every test may import sim/script, sim/testca and sim/testenv.
 var testArrows = map[string][]string{
-	"client":          {"broker", "storage"},
+	"client":          {"broker", "storage", "coord"},
 	"client/cli":      {"broker", "storage"},
 	"broker":          {"client"},
 	"bench":           {"broker", "storage"},
