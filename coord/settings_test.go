@@ -68,8 +68,8 @@ func TestSettingsRefused(t *testing.T) {
 	f("valid settings are audit, cache.bytes, cleanup.policy", "compaction=on")
 	f("valid settings are", "=")
 	f("flush is set twice", "flush=sync", "time.type=event", "flush=sync")
-	f("none of async, interval, sync", "flush=always")
-	f("none of async, interval, sync", "flush=")
+	f("not one of async, interval, sync", "flush=always")
+	f("not one of async, interval, sync", "flush=")
 	f("not a size", "segment.bytes=1X")
 	f("not a size", "segment.bytes=-1")
 	f("not a size", "segment.bytes=none") // only limits can be none

@@ -296,7 +296,7 @@ func TestCancelledWhileSending(t *testing.T) {
 		b := c.pool.Get(requestBuf(req)) // would be the same memory
 		clear(b.B)
 		b.Release()
-		want := requestFrame(APIProduce, 0, c.last, req)
+		want := requestFrame(APIProduce, 1, c.last, req)
 		got := make([]byte, len(want))
 		if _, err := io.ReadFull(s, got); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("%v; what arrived is right: %v", err, bytes.Equal(got, want))
@@ -766,7 +766,7 @@ func wantArrives(t *testing.T, r io.Reader, want []byte) {
 func sendHeld(c *Conn, pool *mem.Pool, requests int) (want []byte) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	send := func(req *ProduceRequest) {
-		want = append(want, requestFrame(APIProduce, 0, c.last+1, req)...)
+		want = append(want, requestFrame(APIProduce, 1, c.last+1, req)...)
 		c.Go(req, &ProduceResponse{}, func(error) {})
 	}
 	for n := range requests {
@@ -909,7 +909,7 @@ func TestHeldAnsweredEarly(t *testing.T) {
 			return req
 		}
 		first := request()
-		want := requestFrame(APIProduce, 0, c.last, first)
+		want := requestFrame(APIProduce, 1, c.last, first)
 		refusal := make([]byte, responseLen, responseLen+9)
 		refusal = AppendText(refusal, "no room")
 		putResponseHeader(refusal, responseHeader{correlation: c.last, code: CodeBusy}, 0)

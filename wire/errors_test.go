@@ -22,7 +22,7 @@ func TestCodes(t *testing.T) {
 		}
 		names[name] = c
 	}
-	if last := CodeUnknownMirror; int(last) != len(codes)-1 {
+	if last := CodePartitionQuota; int(last) != len(codes)-1 {
 		t.Errorf("%d rows, the last code is %d", len(codes), last)
 	}
 

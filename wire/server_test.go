@@ -1067,7 +1067,7 @@ func TestAnswersUnderWay(t *testing.T) {
 				putRequestHeader(frame, requestHeader{api: APITrim, correlation: uint32(i)}, 0)
 				frames = append(frames, frame...)
 			}
-			c.greeted, c.in.buf = true, c.in.pool.Get(len(frames))
+			c.sawHello, c.greeted, c.in.buf = true, true, c.in.pool.Get(len(frames))
 			c.in.end = copy(c.in.buf.B, frames)
 			defer c.in.drop()
 			c.holding = c.out.take()

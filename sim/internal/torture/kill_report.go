@@ -30,7 +30,9 @@ func (k *killRun) verify() error {
 			errs = append(errs, fmt.Errorf("no broker died at %q, in %d tries", crashPoints[i].name, missed))
 		}
 	}
-	bad, err := logErrors(k.log())
+	// A kill can fall between the creation of a short-lived topic and that of its
+	// files. The next start cannot tell that from lost files, and says so.
+	bad, err := logErrors(k.log(), `may lack committed records" topic=passing-`)
 	if err != nil {
 		return err
 	}
