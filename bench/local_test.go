@@ -69,7 +69,8 @@ func TestDev(t *testing.T) {
 		written, _, err = writeThrough(t.Context(), c, &load{topic: "t", partitions: 3}, func() error {
 			return syscall.Kill(brokers[0].PID, syscall.SIGKILL)
 		})
-		if !notes.Scan() || !notes.Scan() || !strings.HasPrefix(notes.Text(), "broker 1 is running again") {
+		notes.Scan() // the exit
+		if !notes.Scan() || !strings.HasPrefix(notes.Text(), "broker 1 is running again") {
 			t.Errorf("after the kill: %q", notes.Text())
 		}
 		return err

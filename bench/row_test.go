@@ -98,7 +98,7 @@ func TestBetween(t *testing.T) {
 
 	f("a\n<b>\nold\n<e>\nz\n", "a\n<b>\nnew\n<e>\nz\n", "")
 	f("<b><e>", "<b>\nnew\n<e>", "")
-	f("a\n<e>\n<b>\n", "", "<e> behind <b>")
+	f("a\n<e>\n<b>\n", "", "<e> after <b>")
 	f("nothing", "", "no line <b>")
 }
 

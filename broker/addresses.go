@@ -145,11 +145,3 @@ func (b *Broker) nodeAddr(c *wire.Call, node wire.NodeID) string {
 	}
 	return b.listenerAddr(node, coord.ListenerClient)
 }
-
-// address returns this broker's address for plaintext or TLS clients.
-func (b *Broker) address(encrypted bool) string {
-	if encrypted {
-		return b.listenerAddr(b.config.Node, coord.ListenerTLS)
-	}
-	return b.listenerAddr(b.config.Node, coord.ListenerClient)
-}

@@ -235,6 +235,11 @@ func (i *Image) Changes(old *Image) iter.Seq[PartitionChange] {
 	}
 }
 
+// Applied reports whether one of the last MaxRequests commands had this request
+// id. A caller that derives its command from the image must check this first:
+// its retry would be a different command.
+func (i *Image) Applied(request wire.UUID) bool { return i.request(request) != nil }
+
 func (i *Image) request(id wire.UUID) *request {
 	if id == (wire.UUID{}) {
 		return nil

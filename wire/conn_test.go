@@ -813,7 +813,7 @@ func TestHeldSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := newConn(nc, DialOptions{Pool: dialPool, MaxInFlight: 100, SendTimeout: time.Minute, Silence: time.Minute, MaxResponse: 1 << 20})
-	c.versions[APIProduce] = 0
+	c.versions[APIProduce] = 1
 	pool := mem.NewPool("held")
 	wantArrives(t, s, sendHeld(c, pool, 10))
 	c.Close()

@@ -25,6 +25,10 @@ func (s *Service) ListQuotas(_ *admission.Caller, _ *wire.ListQuotasRequest, rep
 func (s *Service) SetQuota(who *admission.Caller, req *wire.SetQuotaRequest, reply func(wire.Message, error)) {
 	done := func(err error) { reply(&wire.SetQuotaResponse{}, retryConflict(err)) }
 	s.withCurrent(done, func(image *coord.Image) {
+		if image.Applied(req.Request) {
+			done(nil)
+			return
+		}
 		key := admission.QuotaKey(req.Quota.Scope, req.Quota.Name)
 		item, exists := image.Get(admission.QuotaTable, key)
 		q := merge(admission.DecodeQuota(item), req.Quota)

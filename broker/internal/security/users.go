@@ -29,6 +29,10 @@ func (s *Service) ListUsers(_ *admission.Caller, _ *wire.ListUsersRequest, reply
 func (s *Service) AlterUser(who *admission.Caller, req *wire.AlterUserRequest, reply func(wire.Message, error)) {
 	done := func(err error) { reply(&wire.AlterUserResponse{}, err) }
 	s.withCurrent(done, func(image *coord.Image) {
+		if image.Applied(req.Request) {
+			done(nil)
+			return
+		}
 		if err := checkUserRequest(image, req); err != nil {
 			done(err)
 			return

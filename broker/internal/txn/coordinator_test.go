@@ -216,7 +216,7 @@ func TestVersion1(t *testing.T) {
 	r.add(p, ok, a)
 	verify(a, ok)
 	verify(b, wire.CodeInvalidTxnState)
-	if r.end(p, true, ok) != p || r.end(p, true, ok) != p || r.markers[a][0].Epoch != p.Epoch {
+	if first, retry := r.end(p, true, ok), r.end(p, true, ok); first != p || retry != p || r.markers[a][0].Epoch != p.Epoch {
 		t.Fatal("a commit changed the epoch")
 	}
 	r.end(p, false, wire.CodeInvalidTxnState)
