@@ -65,6 +65,6 @@ func (b *Broker) requestMetrics(w *metrics.Writer) {
 	}
 	w.Family("teralog_request_seconds", metrics.Histogram, "Time from reading a request to its response, sampled one in seven. Excludes a fetch's wait for records.")
 	for _, api := range apis {
-		w.Histogram(&b.server.Times().Calls[api], "api", api.String())
+		w.Histogram(b.server.Times().Of(api), "api", api.String())
 	}
 }

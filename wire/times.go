@@ -16,10 +16,20 @@ type Times struct {
 	// Reply is from an answer, or the first of several small ones, until the
 	// socket has taken all of it.
 	Reply mem.Latency
-	// Calls are from the read that completed a request to its answer.
-	Calls [len(apis)]mem.Latency
+	// Calls are from the read that completed a request to its answer. The array's
+	// length is part of the released API; Of covers the newer APIs too.
+	Calls [APICommand + 1]mem.Latency
 
+	newer [API(len(apis)) - APICommand - 1]mem.Latency
 	since time.Time
+}
+
+// Of returns the latency of the calls of a known API.
+func (t *Times) Of(api API) *mem.Latency {
+	if api > APICommand {
+		return &t.newer[api-APICommand-1]
+	}
+	return &t.Calls[api]
 }
 
 // timedAfter is how many requests of a connection are not timed between some
@@ -74,8 +84,8 @@ func (c *Call) ended() time.Duration {
 	}
 	t := &c.conn.server.times
 	now := t.now()
-	if int(c.API) < len(t.Calls) { // what the peer says
-		t.Calls[c.API].Record(now - c.arrived)
+	if c.API.Known() { // what the peer says
+		t.Of(c.API).Record(now - c.arrived)
 	}
 	return now
 }
