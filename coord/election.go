@@ -184,7 +184,9 @@ func (x *transition) elect() {
 func (x *transition) lead(node wire.NodeID) {
 	x.setISR(with(x.ISR, node))
 	x.Leader, x.LeaderEpoch = node, x.old.LeaderEpoch+1
-	if x.old.Leader == wire.NoNode {
+	// After a restore the metadata may still name a leader, but every restarted
+	// broker has left the ISR.
+	if x.old.Leader == wire.NoNode || !x.old.InSync(node) {
 		x.LeaderEpoch = max(x.LeaderEpoch, epochFloor(x.d.now.Wall-x.topic().Created))
 	}
 	x.unclean, x.ends = false, nil

@@ -153,9 +153,9 @@ func TestLogins(t *testing.T) {
 		out, notes, _ := c.try("", "java", c.toolArgs(class, args+" --command-config "+settings)...)
 		return out + notes
 	}
-	c.contains(java("app", password, "TopicCommand", "--create --topic new"), "TopicAuthorizationException")
+	c.contains(java("app", password, "TopicCommand", "--create --topic new"), "lacks the create permission")
 	java("admin", password, "AclCommand", "--add --allow-principal User:app --operation Create --topic new")
 	c.contains(java("app", password, "TopicCommand", "--create --topic new"), "Created topic new")
-	c.contains(java("app", "wrong", "TopicCommand", "--list"), "SaslAuthenticationException")
+	c.contains(java("app", "wrong", "TopicCommand", "--list"), "wrong user name or password")
 	c.contains(kcat("SCRAM-SHA-256", "wrong", "-L"), "SASL authentication error")
 }
