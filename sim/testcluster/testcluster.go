@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -68,6 +69,10 @@ func New(t testing.TB, n int, adapt ...Option) *Cluster {
 			}
 		}
 		c.running.Wait()
+		// Pooled zstd coders hold channels of this bubble, which are fatal to use
+		// outside it. Two collections empty every sync.Pool.
+		runtime.GC()
+		runtime.GC()
 	})
 	return c
 }
