@@ -87,7 +87,7 @@ func (c *Client) ListTopics(ctx context.Context) ([]wire.TopicMeta, error) {
 }
 
 // Recovery returns the lines of the recovery report of the first server that
-// answers: what its last start found on its disks.
+// responds: what its last start found on its disks.
 func (c *Client) Recovery(ctx context.Context) ([]string, error) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()

@@ -24,6 +24,14 @@
 // *FetchError if its position is out of range, the log was truncated below it,
 // a batch is damaged, or the topic was deleted.
 //
+// # Groups, transactions and delays
+//
+// [Client.NewGroupConsumer] shares partitions among the members of a group and
+// commits their offsets. [Client.Handle] adds retries and dead letters.
+// [Client.NewTxnProducer] writes to several partitions atomically, and
+// [Client.Process] is an exactly-once consume-transform-produce loop.
+// [Producer.Schedule] delivers a record at a later time.
+//
 // # Failures
 //
 // The client retries and follows leader changes by itself. LastError returns the

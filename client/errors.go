@@ -9,9 +9,8 @@ import (
 
 var (
 	// ErrIndefinite is wrapped by the error of a record that may be in the
-	// log, or may still appear there, although it was never acknowledged. An
-	// error of Produce without it is a promise: the record is not in the log
-	// and will never be.
+	// log, or may still appear there, although it was never acknowledged. Any
+	// other error of Produce means that the record will never be in the log.
 	ErrIndefinite = errors.New("the outcome is not known: the record may be in the log or appear later")
 
 	// ErrUnanswered is wrapped by the error of an admin change that may have been
@@ -29,8 +28,8 @@ var (
 	// ErrClosed is returned by everything that is used after its Close.
 	ErrClosed = errors.New("closed")
 
-	// ErrEnd is returned by Poll once every assigned range was read to its
-	// end; with no end set it never is.
+	// ErrEnd is returned by Poll once every assigned range has been read. A
+	// range without an end never finishes.
 	ErrEnd = errors.New("end of the assigned ranges")
 
 	// ErrNotAssigned is returned for a partition that was never assigned.

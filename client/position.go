@@ -126,18 +126,15 @@ func (p Position) query(id wire.TopicID, partition int32, epoch wire.Epoch) wire
 	return q
 }
 
-// A Range is what to read of a partition. From is where to begin. To, unless
-// it is the zero value, is where to end:
+// A Range selects the part of a partition to read, starting at From. With a zero
+// To it has no end, and Poll waits for new records. Otherwise To is one of:
 //
-//   - End: what consumers can see at the time of the call is read, no more.
-//   - At: records below that offset.
-//   - AtTime: records whose time lies before it, as far as they are visible
-//     at the time of the call. If From is a time by the same clock, records
-//     before that are left out too, so the two are a window: event times need
-//     not ascend, hence all up to the end is read and what lies outside is
-//     dropped; append times do, and reading stops with the window.
-//
-// Without To the range has no end and Poll waits for what is yet to come.
+//   - End: stop at the end offset as of the assignment.
+//   - At: stop before that offset.
+//   - AtTime: read only records older than that time, up to the end offset as of
+//     the assignment. If From is a time on the same clock, the two form a window.
+//     Event times need not ascend, so the consumer reads to the end and drops
+//     records outside the window. With append times it stops at the window's end.
 type Range struct {
 	From, To Position
 }
