@@ -338,7 +338,7 @@ func (s *scene) randomCommand(rng *rand.Rand, n wire.NodeID) Command {
 	cmds := []Command{
 		expand, expand, expand, expand, unfence, unfence, unfence, unfence, unfence, &s.upkeep, &s.upkeep, s.propose(p0, without(p.ISR, n)...),
 		s.registration(n, true), s.registration(n, false), FenceBroker{Node: n, Epoch: epoch}, StopBroker{n, epoch * int64(rng.IntN(2))},
-		SetFailedDirs{n, epoch, []wire.UUID{s.dir(n, byte(rng.IntN(6)))}}, LeaveISR{n, epoch, []wire.PartitionID{p0}, rng.IntN(4) == 0},
+		SetFailedDirs{n, epoch, []wire.UUID{s.dir(n, byte(rng.IntN(6)))}}, LeaveISR{Node: n, Epoch: epoch, Partitions: []wire.PartitionID{p0}, Untrusted: rng.IntN(4) == 0},
 		s.logEnd(n, 0, wire.Offset(rng.IntN(9))), s.logEnd(n, 0, 3), ElectUnclean{ID: p0}, TransferLeader{ID: p0, To: n},
 		Reassign{Moves: []Move{{ID: p0, Replicas: some}}}, Reassign{Moves: []Move{{ID: p0, Replicas: some}, {ID: p0, Dir: s.dir(n, 1)}, {ID: p0, Replicas: p.ISR}}},
 		EndDirMove{n, epoch, p0, p.PartitionEpoch, s.dir(n, 1), false}, DrainBroker{n, rng.IntN(4) > 0}, DecommissionBroker{Node: n + wire.NodeID(rng.IntN(9))},
