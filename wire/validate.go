@@ -31,7 +31,10 @@ func (b Batch) scanRecords(section []byte) (maxTime int64, err error) {
 	baseTime, lastDelta := b.BaseTime(), int64(b.LastOffsetDelta())
 	previous, at := int64(-1), 0
 	for i := range b.Count() {
-		timeDelta, offsetDelta, end := scanRecord(section, at)
+		timeDelta, offsetDelta, end := scanSmallRecord(section, at)
+		if end == malformed {
+			timeDelta, offsetDelta, end = scanRecord(section, at)
+		}
 		if end == malformed || offsetDelta <= previous || offsetDelta > lastDelta {
 			return 0, Errorf(CodeInvalidBatch, "batch: record %d of %d is malformed", i+1, b.Count())
 		}
@@ -46,6 +49,54 @@ func (b Batch) scanRecords(section []byte) (maxTime int64, err error) {
 // malformed is a position beyond every section. The scanning functions pass it
 // on, so that a record needs one check at its end.
 const malformed = math.MaxInt32 - 1
+
+// scanSmallRecord is a faster scanRecord for records whose varints have one or
+// two bytes, which is where the cost per record matters. It answers malformed
+// for any other record and near the end of p.
+func scanSmallRecord(p []byte, at int) (timeDelta, offsetDelta int64, end int) {
+	const prefix = 9 // size, attributes, two deltas and the key's length
+	if at+prefix > len(p) {
+		return 0, 0, malformed
+	}
+	size, at := shortVarint(p, at)
+	if end = at + size>>1; size&1 != 0 || end+2 > len(p) || p[at] != 0 {
+		return 0, 0, malformed
+	}
+	time, at := shortVarint(p, at+1)
+	offset, at := shortVarint(p, at)
+	if at = skipShort(p, skipShort(p, at, end), end); at >= end {
+		return 0, 0, malformed
+	}
+	headers, at := shortVarint(p, at)
+	for headers < longVarint && headers > 0 && at < end && p[at]&1 == 0 {
+		at, headers = skipShort(p, skipShort(p, at, end), end), headers-2
+	}
+	if headers != 0 || at != end || size|time|offset >= longVarint {
+		return 0, 0, malformed
+	}
+	return int64(time>>1 ^ -(time & 1)), int64(offset>>1 ^ -(offset & 1)), end
+}
+
+// longVarint is the least that shortVarint returns for more than two bytes.
+const longVarint = 1 << 14
+
+// shortVarint reads up to two bytes of a varint and leaves it zigzag-encoded.
+func shortVarint(p []byte, at int) (u, next int) {
+	if u = int(p[at]); u < 0x80 {
+		return u, at + 1
+	}
+	return u&0x7f | int(p[at+1])<<7, at + 2
+}
+
+// skipShort skips a short length of at least -1, and that many bytes.
+func skipShort(p []byte, at, end int) int {
+	if at < end {
+		if u, next := shortVarint(p, at); u == 1 || u&(longVarint|1) == 0 {
+			return next + u>>1
+		}
+	}
+	return malformed
+}
 
 // scanRecord returns the deltas of the record at p[at:] and where it ends.
 func scanRecord(p []byte, at int) (timeDelta, offsetDelta int64, end int) {

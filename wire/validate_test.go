@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"math/rand/v2"
 	"slices"
 	"testing"
 )
@@ -30,6 +31,29 @@ func TestValidateAgreesWithDecoder(t *testing.T) {
 	}
 }
 
+// Whatever the fast scan accepts, the general one reads alike.
+func TestSmallRecordScan(t *testing.T) {
+	random, accepted := rand.New(rand.NewPCG(1, 1)), 0
+	values := []byte{0, 0, 0, 0, 0, 1, 1, 2, 2, 3, 4, 0x80, 0x81, 0x82}
+	buf := make([]byte, 20)
+	for range 200_000 {
+		p := buf[:1+random.IntN(len(buf))]
+		for i := range p {
+			p[i] = values[random.IntN(len(values))]
+		}
+		p[0] |= byte(random.IntN(32))
+		if time, offset, end := scanSmallRecord(p, 0); end != malformed {
+			accepted++
+			if wantTime, wantOffset, wantEnd := scanRecord(p, 0); time != wantTime || offset != wantOffset || end != wantEnd {
+				t.Fatalf("%x: got %d, %d, %d; want %d, %d, %d", p, time, offset, end, wantTime, wantOffset, wantEnd)
+			}
+		}
+	}
+	if accepted < 100 {
+		t.Fatalf("only %d records were accepted", accepted)
+	}
+}
+
 func FuzzValidate(f *testing.F) {
 	good := sample(f, BuilderOptions{})
 	f.Add([]byte(good[HeaderSize:]), uint8(good.Count()))
@@ -39,4 +63,25 @@ func FuzzValidate(f *testing.F) {
 	f.Fuzz(func(t *testing.T, section []byte, count uint8) {
 		checkValidate(t, edit(slices.Concat(good[:HeaderSize], section), put32(atRecordCount, uint32(count))))
 	})
+}
+
+func BenchmarkValidate(b *testing.B) {
+	builder := NewBuilder(BuilderOptions{Topic: 1024})
+	for range 140 {
+		if ok, err := builder.Add(1700000000000, nil, make([]byte, 100), nil); !ok || err != nil {
+			b.Fatal(ok, err)
+		}
+	}
+	buf, err := builder.Build()
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer buf.Release()
+	b.SetBytes(int64(len(buf.B)))
+	var d Decoder
+	for b.Loop() {
+		if err := Batch(buf.B).Validate(&d); err != nil {
+			b.Fatal(err)
+		}
+	}
 }
