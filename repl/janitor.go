@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -29,6 +30,11 @@ type janitor struct {
 	next   int           // whose checkpoint is made durable next
 	sweeps int           // whose old segments are next
 	proofs []proof       // to be written with the recovery points, and told
+
+	// These spare idle partitions a visit in every round.
+	schedule               schedule
+	anyDue                 bool        // a partition may have pointDue set
+	anyCaptured, anyDoomed atomic.Bool // a partition may have left a checkpoint, or old segments
 }
 
 // A proof is a recovery point whose bytes are durable.
@@ -72,32 +78,29 @@ func (j *janitor) turn(now mem.Now) {
 	c := &j.dir.set.config
 	last := j.last
 	j.last = now.Mono
-	all, room := j.dir.set.Partitions(), maxCaptured
-	for _, p := range all {
-		if p.dir != j.dir {
-			continue
-		}
-		at := placeOf(p.id)
-		if at.passed(last, now.Mono, c.TidyEvery) {
-			p.tellDamage()
-			p.ask(&chore{kind: choreTidy})
-		}
-		switch {
-		case p.captured.Load() != nil:
-			room--
-		case p.changed.Load() && at.passed(last-c.PointEvery/rounds, now.Mono-c.PointEvery/rounds, c.PointEvery):
-			p.pointDue = true // its flush came at the same place, and need not be repeated
+	all := j.dir.set.Partitions()
+	j.schedule.update(all, j.dir)
+	for p := range j.schedule.passed(last, now.Mono, c.TidyEvery) {
+		p.tellDamage()
+		p.ask(&chore{kind: choreTidy})
+	}
+	// One round after the partition's flush, which then need not be repeated.
+	for p := range j.schedule.passed(last-c.PointEvery/rounds, now.Mono-c.PointEvery/rounds, c.PointEvery) {
+		if p.changed.Load() && p.captured.Load() == nil {
+			p.pointDue, j.anyDue = true, true
 		}
 	}
-	j.capture(all, room)
+	if j.anyDue {
+		j.capture(all)
+	}
 	began := j.dir.set.mono()
-	j.each(all, &j.next, c.PointEvery/rounds/4, func(p *Partition) bool { return p.captured.Load() != nil }, j.prove)
+	j.each(all, &j.anyCaptured, &j.next, c.PointEvery/rounds/4, func(p *Partition) bool { return p.captured.Load() != nil }, j.prove)
 	// What recovery scanned is proved soon, else a node that dies young scans ever more.
 	if !j.saved || place(0).passed(last, now.Mono, c.PointEvery) {
 		j.save()
 	}
 	proved := j.dir.set.mono()
-	j.each(all, &j.sweeps, c.PointEvery/rounds/2, func(p *Partition) bool { return p.doomed.Load() != nil }, j.sweep)
+	j.each(all, &j.anyDoomed, &j.sweeps, c.PointEvery/rounds/2, func(p *Partition) bool { return p.doomed.Load() != nil }, j.sweep)
 	if place(0).passed(last, now.Mono, c.TidyEvery) {
 		j.purge()
 	}
@@ -111,9 +114,15 @@ func (j *janitor) turn(now mem.Now) {
 // makes its index files: for thousands of partitions at once that took a processor for seconds.
 const maxCaptured = 256
 
-// capture asks so many at most of the partitions that are due for a checkpoint, all in
-// their turn.
-func (j *janitor) capture(all []*Partition, room int) {
+// capture asks the partitions that are due for a checkpoint, round-robin, until
+// maxCaptured are waiting.
+func (j *janitor) capture(all []*Partition) {
+	room := maxCaptured
+	for _, p := range all {
+		if p.dir == j.dir && p.captured.Load() != nil {
+			room--
+		}
+	}
 	for n := len(all); n > 0 && room > 0; n-- {
 		j.asks = (j.asks + 1) % len(all)
 		if p := all[j.asks]; p.dir == j.dir && p.pointDue {
@@ -122,6 +131,7 @@ func (j *janitor) capture(all []*Partition, room int) {
 			room--
 		}
 	}
+	j.anyDue = room <= 0
 }
 
 // endOnPanic is deferred by work for no partition alone, of whom. It ends the
@@ -135,14 +145,21 @@ func (d *directory) endOnPanic(whom string) {
 
 // each calls f with the partitions of the directory that have left something, for
 // so long at most: the disk is there for the producers. The next round begins where
-// this one stopped, which is next.
-func (j *janitor) each(all []*Partition, next *int, long time.Duration, left func(*Partition) bool, f func(*Partition)) {
+// this one stopped, which is next. pending stays set while work may remain.
+func (j *janitor) each(all []*Partition, pending *atomic.Bool, next *int, long time.Duration, left func(*Partition) bool, f func(*Partition)) {
+	if !pending.Swap(false) {
+		return
+	}
 	until := j.dir.set.mono() + long
 	for range all {
 		*next = (*next + 1) % len(all)
 		if p := all[*next]; p.dir == j.dir && left(p) {
 			f(p)
-			if j.dir.set.mono() > until {
+			late := j.dir.set.mono() > until
+			if late || left(p) {
+				pending.Store(true)
+			}
+			if late {
 				return
 			}
 		}
@@ -251,6 +268,7 @@ func (p *Partition) leaveDoomed() {
 	if len(d) > 0 {
 		p.changed.Store(true) // likewise
 		p.doomed.Store(&d)
+		p.dir.janitor.anyDoomed.Store(true)
 	}
 }
 
@@ -315,6 +333,7 @@ func (p *Partition) do(c *chore, now mem.Now) {
 		p.changed.Store(false)
 		p.noteHighWatermark()
 		p.captured.Store(p.log.Checkpoint(now))
+		p.dir.janitor.anyCaptured.Store(true)
 	case choreProved:
 		if c.edits == p.edits.Load() {
 			p.proved(c.point)
