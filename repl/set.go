@@ -207,7 +207,7 @@ func (s *Set) Host(topic string, id wire.PartitionID, dir *storage.Dir, st Setti
 func (s *Set) Open(topic string, id wire.PartitionID, dir *storage.Dir, st Settings, create bool, now mem.Now) error {
 	return s.host(topic, id, dir, st, true, func() (*storage.Log, error) {
 		if create {
-			return dir.CreateReplica(topic, id, st.Log, s.brokerEpoch.Load() != 0, now)
+			return dir.CreateReplica(topic, id, st.Log, s.brokerEpoch.Load() != 0, st.Flush == Sync, now)
 		}
 		return dir.OpenReplica(topic, id, st.Log, st.Flush == Sync, now)
 	})

@@ -34,6 +34,17 @@ func (s *Set) Registered(brokerEpoch int64) error {
 	return errors.Join(errs...)
 }
 
+// SaveInventory must follow Open before a new replica is assigned a role; see
+// storage.Dir.SaveInventory. An error has failed the directory.
+func (s *Set) SaveInventory(dir *storage.Dir) error {
+	err := dir.SaveInventory()
+	if err != nil {
+		dir.Fail(err)
+		s.directory(dir).fail(err)
+	}
+	return err
+}
+
 // updateSyncMarker records on disk whether the log runs in sync mode, which lets
 // the replica stay trusted through a power cut.
 func (p *Partition) updateSyncMarker() {

@@ -35,7 +35,7 @@ type Dir struct {
 	start   DirStart
 	found   []FoundPartition
 	alive   int64         // the newest append time that the last start left, ms; 0: not known
-	saving  chan struct{} // holds a token while recovery-points or the identity is written
+	saving  chan struct{} // holds a token while recovery-points, the inventory or the identity is written
 	making  sync.Mutex    // held while the folder of a topic is made
 
 	mu      sync.Mutex // a leaf: never held during I/O
@@ -49,6 +49,8 @@ type Dir struct {
 	gone    int                           // those removed from the map since this start,
 	saved   int                           // of which so many are removed from the file
 	ends    map[wire.PartitionID]CleanEnd // of the last stop, until opened
+
+	inventory inventory // as on disk; nil: there is none
 }
 
 // DirOptions say whose a data directory is to be.
@@ -118,6 +120,9 @@ func (d *Dir) load(o DirOptions) error {
 		return err
 	}
 	if err := d.loadPoints(); err != nil {
+		return err
+	}
+	if err := d.loadInventory(); err != nil {
 		return err
 	}
 	if err := d.tidy(); err != nil {

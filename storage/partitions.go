@@ -136,10 +136,10 @@ func holdsBytes(es []Entry) bool {
 // and refuses an id that is Known: that partition is lost, not new. Several may
 // be made at once.
 func (d *Dir) Create(topic string, id wire.PartitionID, o Options, now mem.Now) (*Log, error) {
-	return d.create(topic, id, o, false, now)
+	return d.create(topic, id, o, nil, now)
 }
 
-func (d *Dir) create(topic string, id wire.PartitionID, o Options, untrusted bool, now mem.Now) (*Log, error) {
+func (d *Dir) create(topic string, id wire.PartitionID, o Options, markers []string, now mem.Now) (*Log, error) {
 	if err := d.usable(); err != nil {
 		return nil, err
 	}
@@ -162,7 +162,7 @@ func (d *Dir) create(topic string, id wire.PartitionID, o Options, untrusted boo
 	}
 	var l *Log
 	err := d.withReserve(func() (err error) {
-		l, err = d.make(dir, manifest{topic, id, now.Wall}, o, untrusted, now)
+		l, err = d.make(dir, manifest{topic, id, now.Wall}, o, markers, now)
 		return err
 	})
 	if err != nil {
@@ -204,7 +204,7 @@ func (d *Dir) clearLeftover(dir string) error {
 
 // make writes the manifest last: createLog has made the names durable that it
 // vouches for.
-func (d *Dir) make(dir string, m manifest, o Options, untrusted bool, now mem.Now) (l *Log, err error) {
+func (d *Dir) make(dir string, m manifest, o Options, markers []string, now mem.Now) (l *Log, err error) {
 	defer func() {
 		if err != nil {
 			d.fs.Remove(path.Join(dir, manifestName)) // this needs no descriptor
@@ -218,8 +218,8 @@ func (d *Dir) make(dir string, m manifest, o Options, untrusted bool, now mem.No
 	if err != nil {
 		return nil, err
 	}
-	if untrusted {
-		err = l.home.setMarker(distrustName, true)
+	for i := 0; i < len(markers) && err == nil; i++ {
+		err = l.home.setMarker(markers[i], true)
 	}
 	if err == nil {
 		err = writeManifest(d.fs, dir, m)

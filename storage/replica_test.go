@@ -13,11 +13,12 @@ func openTestReplica(t *testing.T, fs *MemFS) (*Dir, *Log) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	open := d.OpenReplica
+	var l *Log
 	if d.Start().Empty {
-		open = d.CreateReplica
+		l, err = d.CreateReplica("orders", orders3, Options{}, true, false, at(1))
+	} else {
+		l, err = d.OpenReplica("orders", orders3, Options{}, true, at(1))
 	}
-	l, err := open("orders", orders3, Options{}, true, at(1))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,14 +15,21 @@ const (
 )
 
 // CreateReplica is Create for a replicated partition. Unless trusted, the empty
-// log may stand in for one that was lost.
-func (d *Dir) CreateReplica(topic string, id wire.PartitionID, o Options, trusted bool, now mem.Now) (*Log, error) {
+// log may stand in for one that was lost. sync says whether it will run in sync mode.
+func (d *Dir) CreateReplica(topic string, id wire.PartitionID, o Options, trusted, sync bool, now mem.Now) (*Log, error) {
 	if err := d.RaiseLevel(2); err != nil {
 		return nil, err
 	}
-	l, err := d.create(topic, id, o, !trusted, now)
+	var markers []string
+	if !trusted {
+		markers = append(markers, distrustName)
+	}
+	if sync {
+		markers = append(markers, syncModeName)
+	}
+	l, err := d.create(topic, id, o, markers, now)
 	if err == nil {
-		l.replica = replicaState{on: true, trusted: trusted}
+		l.replica = replicaState{on: true, trusted: trusted, markedSync: sync}
 	}
 	return l, err
 }

@@ -99,8 +99,22 @@ func (r *Reconciler) startBatch(d *disk) {
 				j.err = r.onDisk(d.dir, func() error { return r.openLog(d.dir, j, level) })
 			}
 		})
+		r.saveInventory(d.dir, batch)
 		r.post(func() { r.finishBatch(d) })
 	}, nil)
+}
+
+// saveInventory records the logs that a batch has opened, before they get a role.
+// Until the registration, the old inventory is still needed to tell which are lost.
+func (r *Reconciler) saveInventory(dir *storage.Dir, batch []*job) {
+	opened := slices.DeleteFunc(slices.Clone(batch), func(j *job) bool { return j.action == remove || j.err != nil })
+	if len(opened) == 0 || r.Epoch() == 0 {
+		return
+	}
+	err := r.onDisk(dir, func() error { return r.Set.SaveInventory(dir) })
+	for _, j := range opened {
+		j.err = err
+	}
 }
 
 func (r *Reconciler) finishBatch(d *disk) {

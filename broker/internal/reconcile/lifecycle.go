@@ -102,7 +102,7 @@ func (r *Reconciler) register(previous *coord.Broker) {
 	}
 	upgrading := r.ready == nil // this process has led its logs all along
 	for _, id := range sorted(r.replicas) {
-		if p := r.replicas[id].p; p == nil || !upgrading && !p.Trusted() {
+		if p := r.replicas[id].p; p == nil && !r.neverCreated(id) || p != nil && !upgrading && !p.Trusted() {
 			cmd.Untrusted = append(cmd.Untrusted, id)
 		}
 	}
@@ -115,6 +115,18 @@ func (r *Reconciler) register(previous *coord.Broker) {
 	})
 }
 
+// neverCreated reports whether a replica has no log only because the previous process
+// ended before it had made one. Such a replica has lost nothing.
+func (r *Reconciler) neverCreated(id wire.PartitionID) bool {
+	state := r.image.Partition(id)
+	if state == nil || r.replicas[id].err != nil {
+		return false
+	}
+	dir, _ := state.Dir(r.self)
+	d := r.disk(dir)
+	return d != nil && d.dir.NeverUsed(id)
+}
+
 // registered clears the distrust that the controller now knows of. It waits for
 // the disks, which is harmless while the broker has no roles.
 func (r *Reconciler) registered(epoch int64) {
@@ -125,7 +137,7 @@ func (r *Reconciler) registered(epoch int64) {
 	if err := r.Set.Registered(epoch); err != nil {
 		r.Log.Warn("some replicas will be untrusted again after a restart", "err", err)
 	}
-	if !r.markRecovered() {
+	if !r.eachDir((*storage.Dir).SaveInventory) || !r.markRecovered() {
 		return
 	}
 	for id := range r.replicas {
