@@ -289,7 +289,7 @@ func TestHugeCounts(t *testing.T) {
 	many := func(n int) []byte { return append(AppendUvarint(nil, uint64(n)), make([]byte, 1<<20)...) }
 	tail := func(b []byte) []byte { return append(b[:MaxCount], 0xff, 0xff, 0xff, 0xff, 0x0f) }
 	fits(&MetadataRequest{}, append([]byte{0}, many(MaxCount)...), 4)             // left-over bytes
-	fits(&MetadataResponse{}, append([]byte{0, 0, 0, 0, 0}, many(80_000)...), 18) // the topics, 104 bytes each in memory, end before the bytes
+	fits(&MetadataResponse{}, append([]byte{0, 0, 0, 0, 0}, many(80_000)...), 10) // the topics, 104 bytes each in memory, end before the bytes
 	fits(&FetchResponse{}, many(12_000), 4)
 	fits(&ProduceResponse{}, many(29_000), 4)
 	fits(&MetadataRequest{}, append([]byte{0}, tail(many(MaxCount-1))...), 40) // the last name is too long

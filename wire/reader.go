@@ -337,16 +337,18 @@ func readStrings(r *Reader, s []string) []string {
 	return s
 }
 
-// extend appends a zero element to s, which is to hold n in the end. At first
-// it makes room for no more than the bytes left would take as memory, and
-// doubles that as elements come: a count whose elements then fail to come has
-// cost no more than the input itself, and one that holds at most twice what
-// the elements take.
+// extend appends a zero element to s, which is to hold n in the end. Capacities
+// follow the series …, n/64, n/8, n, so together they cost about 8/7 of the last.
+// The count alone is not trusted: a capacity needs as many bytes left in the
+// input as it takes in memory, or an eighth of its elements decoded.
 func extend[T any](s []T, n, left int) []T {
+	const growth = 8
 	var zero T
 	if len(s) == cap(s) {
-		room := max(len(s), left/int(unsafe.Sizeof(zero)), 1)
-		s = slices.Grow(s, min(room, n-len(s)))
+		for limit := max(growth*len(s), left/int(unsafe.Sizeof(zero)), 1); n > limit; {
+			n = (n + growth - 1) / growth
+		}
+		s = slices.Grow(s, n-len(s))
 	}
 	return append(s, zero)
 }
