@@ -14,7 +14,7 @@ import (
 func (b *Broker) adminService() (service, error) {
 	s := &admin.Service{
 		Cluster: b.Cluster(), Coord: b.coord, Peers: b.net,
-		Barrier: b.barrier, Submit: b.submitAdmin, CheckUpgrade: b.checkUpgrade, After: b.after,
+		Barrier: b.barrier, Submit: b.submitAdmin, AdmitPartitions: b.admitCreate, CheckUpgrade: b.checkUpgrade, After: b.after,
 	}
 	// A standalone broker measures free space on demand, which may block.
 	queue := b.work.NewDetachedQueue("the broker's status", 1, 256)

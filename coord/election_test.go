@@ -341,7 +341,7 @@ func (s *scene) randomCommand(rng *rand.Rand, n wire.NodeID) Command {
 		SetFailedDirs{n, epoch, []wire.UUID{s.dir(n, byte(rng.IntN(6)))}}, LeaveISR{Node: n, Epoch: epoch, Partitions: []wire.PartitionID{p0}, Untrusted: rng.IntN(4) == 0},
 		s.logEnd(n, 0, wire.Offset(rng.IntN(9))), s.logEnd(n, 0, 3), ElectUnclean{ID: p0}, TransferLeader{ID: p0, To: n},
 		Reassign{Moves: []Move{{ID: p0, Replicas: some}}}, Reassign{Moves: []Move{{ID: p0, Replicas: some}, {ID: p0, Dir: s.dir(n, 1)}, {ID: p0, Replicas: p.ISR}}},
-		EndDirMove{n, epoch, p0, p.PartitionEpoch, s.dir(n, 1), false}, DrainBroker{n, rng.IntN(4) > 0}, DecommissionBroker{Node: n + wire.NodeID(rng.IntN(9))},
+		EndDirMove{n, epoch, p0, p.PartitionEpoch, s.dir(n, 1), false}, DrainBroker{Node: n, Undo: rng.IntN(4) > 0}, DecommissionBroker{Node: n + wire.NodeID(rng.IntN(9))},
 		AlterTopic{ID: p0.Topic, Replication: int16(len(some)), Set: set(fmt.Sprint("min.insync.replicas=", 1+rng.IntN(3)))},
 		AddPartitions{ID: p0.Topic, Total: 2}, SetVoters{Nodes: some},
 	}

@@ -22,11 +22,15 @@ func (d *decision) member(node wire.NodeID) (Broker, error) {
 // in sync, and keeps it away, also across restarts. Undo reverses that, and
 // stops a decommission from starting further moves.
 type DrainBroker struct {
-	Node wire.NodeID
-	Undo bool
+	Request wire.UUID // as in CreateTopic
+	Node    wire.NodeID
+	Undo    bool
 }
 
+func (c DrainBroker) requestID() wire.UUID { return c.Request }
+
 func (c DrainBroker) code(f *codec) Command {
+	codeUUID(f, &c.Request)
 	codeInt(f, &c.Node)
 	codeBool(f, &c.Undo)
 	return c
@@ -119,11 +123,15 @@ func (d *decision) leaving(node wire.NodeID) bool {
 // when the change is complete. Without it, or after an empty list, the voters
 // stay as they are, except that fewer than three grow to three.
 type SetVoters struct {
+	Request      wire.UUID // as in CreateTopic
 	Nodes        []wire.NodeID
 	ValidateOnly bool
 }
 
+func (c SetVoters) requestID() wire.UUID { return c.Request }
+
 func (c SetVoters) code(f *codec) Command {
+	codeUUID(f, &c.Request)
 	codeList(f, &c.Nodes, codeInt)
 	codeBool(f, &c.ValidateOnly)
 	return c

@@ -11,6 +11,11 @@ import (
 // AlterTopic changes a topic.
 func (s *Service) AlterTopic(who *admission.Caller, req *wire.AlterTopicRequest, reply func(wire.Message, error)) {
 	s.change(who, &wire.AlterTopicResponse{}, reply, func(image *coord.Image) (coord.Command, error) {
+		if t := image.Topic(req.Name); t != nil && req.Action == wire.TopicAddPartitions && int(req.Partitions) > len(t.States) {
+			if err := s.AdmitPartitions(req.Partitions-int32(len(t.States)), req.ValidateOnly); err != nil {
+				return nil, err
+			}
+		}
 		return topicCommand(image, req)
 	})
 }
@@ -65,7 +70,7 @@ func topicCommand(image *coord.Image, req *wire.AlterTopicRequest) (coord.Comman
 func clusterCommand(req *wire.AlterClusterRequest) (coord.Command, error) {
 	switch req.Action {
 	case wire.ClusterSetVoters:
-		return coord.SetVoters{Nodes: req.Nodes, ValidateOnly: req.ValidateOnly}, nil
+		return coord.SetVoters{Request: req.Request, Nodes: req.Nodes, ValidateOnly: req.ValidateOnly}, nil
 	case wire.ClusterDecommission:
 		return coord.DecommissionBroker{Request: req.Request, Node: req.Node, ValidateOnly: req.ValidateOnly}, nil
 	case wire.ClusterElectUnclean:
@@ -82,7 +87,7 @@ func clusterCommand(req *wire.AlterClusterRequest) (coord.Command, error) {
 		case wire.ClusterSetThrottle:
 			return setThrottle(req.Request, req.Value)
 		case wire.ClusterDrain, wire.ClusterUndrain:
-			return coord.DrainBroker{Node: req.Node, Undo: req.Action == wire.ClusterUndrain}, nil
+			return coord.DrainBroker{Request: req.Request, Node: req.Node, Undo: req.Action == wire.ClusterUndrain}, nil
 		case wire.ClusterTransferLeader:
 			return coord.TransferLeader{Request: req.Request, ID: req.Partition, To: req.Node}, nil
 		}

@@ -22,6 +22,8 @@ type Service struct {
 	Barrier func(done func(error))
 	// Submit has a command decided on behalf of a caller.
 	Submit func(who *admission.Caller, cmd coord.Command, done func(coord.Result, error))
+	// AdmitPartitions returns an error unless n partitions may be created now.
+	AdmitPartitions func(n int32, validateOnly bool) error
 	// CheckUpgrade asks every voter whether it supports a feature level.
 	CheckUpgrade func(level coord.Level, done func(error))
 	// After calls f once d has passed.
