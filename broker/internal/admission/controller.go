@@ -57,10 +57,11 @@ func New(config Config) *Controller {
 }
 
 // Admit charges a request to the caller's quotas, or refuses it. bulk marks
-// produce and fetch requests; no others are refused because of bytes.
+// produce and fetch requests; no others are refused because of bytes. A
+// superuser's other requests are exempt, so that it can always correct a quota.
 func (c *Controller) Admit(who *Caller, bytes int, bulk bool) error {
 	quotas := c.quotasOf(who)
-	if len(quotas) == 0 {
+	if len(quotas) == 0 || who.Superuser && !bulk {
 		return nil
 	}
 	now := c.config.Now()
