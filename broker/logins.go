@@ -63,8 +63,13 @@ func (b *Broker) serveChecked(c *wire.Call, serve func(*wire.Call), current bool
 		c.ReplyError(v.Err)
 	case v.UnknownTopic && !current:
 		b.barrier(b.resumeCall(c, func() { b.serveChecked(c, serve, true) }))
+	case v.Gone != nil:
+		c.ReplyError(v.Gone)
 	case v.Intent != nil:
-		b.security.Trail.RecordIntent(b.caller(c), *v.Intent, b.resumeCall(c, func() { serve(c) }))
+		b.security.Trail.RecordIntent(b.caller(c), *v.Intent, func(succeeded func(), err error) {
+			c.FilterReply(func(wire.Message) { succeeded() })
+			b.resumeCall(c, func() { serve(c) })(err)
+		})
 	default:
 		serve(c)
 	}

@@ -1,25 +1,81 @@
 package broker
 
 import (
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"net/http"
+	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/access"
+	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/sim/testca"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
 )
 
 func TestSecurityRulesAreComplete(t *testing.T) {
-	for _, s := range newRig(t).b.services {
+	b := newRig(t).b
+	b.config.HTTPPprof = true
+	for _, s := range b.services {
 		for api := range s.calls {
 			if !access.HasRule(api) {
 				t.Errorf("%v has no access rule", api)
 			}
 		}
-		for _, route := range s.routes {
-			if !access.HasRouteRule(route.Path) {
-				t.Errorf("%s has no access rule", route.Path)
-			}
+	}
+	for _, route := range b.consoleView().Routes() {
+		if !access.HasRouteRule(route.Path) {
+			t.Errorf("%s has no access rule", route.Path)
 		}
 	}
+}
+
+func TestSecurityHTTP(t *testing.T) {
+	password := testca.Write(t, t.TempDir(), "password", []byte("canary"), 0o600)
+	ln, _ := wire.NewMemNet().Listen("broker:1")
+	b := open(t, storage.NewMemFS(1), "data", func(c *Config, _ *Env) {
+		c.Auth, c.AllowInsecureAuth, c.AdminPasswordFile, c.HTTP, c.HTTPPprof, c.HTTPRecords = "scram", true, password, "127.0.0.1:0", true, "on"
+	})
+	defer start(t, b, ln).stop()
+	server, view := console.NewServer(b.log), b.consoleView()
+	server.Attach(view)
+	// A request has the password of admin, or else a verified certificate.
+	get := func(target, password, commonName string, want int) {
+		t.Helper()
+		r, w := httptest.NewRequest("GET", target, nil), httptest.NewRecorder()
+		if password != "" {
+			r.SetBasicAuth("admin", password)
+		} else if commonName != "" {
+			subject := pkix.Name{Names: []pkix.AttributeTypeAndValue{{Type: []int{2, 5, 4, 3}, Value: commonName}}}
+			r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{Subject: subject, NotAfter: time.Now().Add(time.Hour)}}}}
+		}
+		if server.ServeHTTP(w, r); w.Code != want || strings.Contains(w.Body.String(), "canary") {
+			t.Errorf("%s with %q: %d %.200s, want %d", target, password+commonName, w.Code, w.Body, want)
+		}
+	}
+	for _, route := range view.Routes() {
+		target, want := route.Path, http.StatusForbidden
+		if slices.Contains(route.Params, "topic") {
+			target += "?topic=t"
+		}
+		switch route.Path {
+		case "/api/value":
+			target += "&partition=0&offset=0"
+		case "/api/topics":
+			want = http.StatusOK // a filtered listing
+		}
+		get(target, "", "", http.StatusUnauthorized)
+		get(target, "", "alice", want)
+	}
+	get("/healthz", "", "", http.StatusOK)
+	get("/config", "wrong", "", http.StatusUnauthorized)
+	get("/config", "canary", "", http.StatusOK)
+	get("/metrics", "", "admin", http.StatusOK)
 }
 
 func TestOpenPeerPortWarning(t *testing.T) {

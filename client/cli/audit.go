@@ -104,6 +104,9 @@ type auditCheck struct {
 }
 
 func (a *auditCheck) next(line []byte) error {
+	if a.records == 0 && a.Seq > 0 && a.precedesStart(line) {
+		return nil
+	}
 	if err := a.Next(line); err != nil {
 		return fmt.Errorf("the audit trail is broken: %w", err)
 	}
@@ -111,6 +114,19 @@ func (a *auditCheck) next(line []byte) error {
 		a.missingHead = ""
 	}
 	return nil
+}
+
+// precedesStart reports whether --start skips a line. It accepts a head that
+// the first record links to, as in an export that continues an earlier one.
+func (a *auditCheck) precedesStart(line []byte) bool {
+	var r wire.AuditRecord
+	if json.Unmarshal(line, &r) != nil {
+		return false
+	}
+	if r.Seq == a.Seq+1 && r.Prev == a.missingHead {
+		a.missingHead = ""
+	}
+	return r.Seq <= a.Seq
 }
 
 func (a *auditCheck) readFile(path string, in io.Reader) error {
@@ -155,7 +171,7 @@ trail is broken.
 		return nil
 	})
 	file := f.String("file", "", "the same as FILE; - is standard input")
-	start := f.Int64("start", 1, "number of the first record, if retention or --since removed earlier ones")
+	start := f.Int64("start", 1, "number of the first record to check, after retention, --since or a known gap")
 	return f.runLocal(ctx, args, 0, 1, func(args []string) (err error) {
 		check.Seq = max(*start, 1) - 1
 		if path := cmp.Or(append(args, *file)...); path != "" {
@@ -167,6 +183,9 @@ trail is broken.
 		}
 		if err != nil {
 			return err
+		}
+		if check.records == 0 && *start > 1 {
+			return fmt.Errorf("the audit trail has no record %d", *start)
 		}
 		if check.missingHead != "" {
 			return fmt.Errorf("the audit trail was truncated or rewritten: none of its %d records has the hash %s", check.records, check.missingHead)

@@ -19,8 +19,9 @@ const (
 type Verdict struct {
 	Err          error
 	UnknownTopic bool               // the image lacks a topic id; check again with current metadata
+	Gone         error              // the response if the topic is unknown even then, and nothing else authorizes the request
 	Filter       func(wire.Message) // removes from the response what the caller may not see
-	Intent       *wire.AuditRecord  // to be committed before the request runs
+	Intent       *wire.AuditRecord  // to be committed before the request runs; excludes Filter
 }
 
 // A check collects the verdict on one request.
@@ -45,6 +46,15 @@ func (c *check) needTopic(op wire.Op, id wire.TopicID) string {
 	}
 	c.need(op, topic, t.Name)
 	return t.Name
+}
+
+// needPartition is needTopic for a request that needs no other permission.
+func (c *check) needPartition(op wire.Op, id wire.PartitionID) string {
+	name := c.needTopic(op, id.Topic)
+	if c.UnknownTopic {
+		_, c.Gone = c.image.Resolve(id)
+	}
+	return name
 }
 
 func (c *check) hides(t wire.ResourceType, name string) bool {

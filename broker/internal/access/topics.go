@@ -51,12 +51,13 @@ func alterTopic(c *check, req *wire.AlterTopicRequest) {
 }
 
 func trim(c *check, req *wire.TrimRequest) {
-	c.intend("topic.trim", topic, c.needTopic(wire.OpDelete, req.Topic), fmt.Sprintf("partition %d before offset %d", req.Partition, req.Before))
+	name := c.needPartition(wire.OpDelete, wire.PartitionID{Topic: req.Topic, Partition: req.Partition})
+	c.intend("topic.trim", topic, name, fmt.Sprintf("partition %d before offset %d", req.Partition, req.Before))
 }
 
 func compact(c *check, req *wire.CompactRequest) {
 	// Later requests, with a target, poll the same compaction.
-	if name := c.needTopic(wire.OpAlter, req.ID.Topic); req.Target < 0 {
+	if name := c.needPartition(wire.OpAlter, req.ID); req.Target < 0 {
 		c.intend("topic.compact", topic, name, fmt.Sprintf("partition %d", req.ID.Partition))
 	}
 }

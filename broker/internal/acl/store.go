@@ -1,6 +1,7 @@
 package acl
 
 import (
+	"cmp"
 	"net/netip"
 	"strings"
 	"unicode"
@@ -24,17 +25,26 @@ func Canonical(a wire.ACL) (wire.ACL, error) {
 	if err := wire.CheckPrincipal(a.Principal); err != nil && a.Principal != wire.Wildcard {
 		return a, err
 	}
-	switch network := parseHost(a.Host); {
-	case a.Host == "" || a.Host == wire.Wildcard:
-		a.Host = wire.Wildcard
-	case !network.IsValid():
+	host := CanonicalHost(cmp.Or(a.Host, wire.Wildcard))
+	if host == "" {
 		return a, invalid("host %.80q is not an IP address, a network such as 10.0.0.0/8, or *", a.Host)
-	case network.IsSingleIP():
-		a.Host = network.Addr().String()
-	default:
-		a.Host = network.String()
 	}
+	a.Host = host
 	return a, checkResource(a)
+}
+
+// CanonicalHost returns the form in which a host is stored, or "" if it is invalid.
+func CanonicalHost(host string) string {
+	switch network := parseHost(host); {
+	case host == wire.Wildcard:
+		return host
+	case !network.IsValid():
+		return ""
+	case network.IsSingleIP():
+		return network.Addr().String()
+	default:
+		return network.String()
+	}
 }
 
 func checkResource(a wire.ACL) error {

@@ -56,10 +56,13 @@ func (t *Trail) drain() {
 		return
 	}
 	head, err := t.head(state)
+	if saved := savedHead(image); saved.Seq >= head.Seq {
+		head = saved
+	}
 	if err != nil {
 		t.stepDone(err)
 	} else if stored := storedItems(image, head.Entry); len(stored) > 0 {
-		t.submitStep(coord.Put{Ops: stored})
+		t.submitStep(coord.Put{Ops: append(stored, saveHead(head)), Fence: partition, FenceEpoch: state.Epoch})
 	} else {
 		t.appendAfter(head, image, state.Epoch)
 	}
@@ -98,6 +101,22 @@ func (t *Trail) head(state shard.State) (r wire.AuditRecord, _ error) {
 		err = json.Unmarshal(line, &r)
 	}
 	return r, err
+}
+
+// headTable holds the end of the chain as of the last deletion from the metadata.
+// The chain continues from it when the topic lacks that record: after retention
+// the next record still links to it, and after an unclean election the loss shows
+// as a gap.
+const headTable = "audit.head"
+
+func saveHead(r wire.AuditRecord) coord.Op {
+	return coord.Op{Table: headTable, Value: wire.AppendString(wire.AppendString(wire.Append64(nil, r.Seq), r.Hash), r.Entry)}
+}
+
+func savedHead(image *coord.Image) wire.AuditRecord {
+	item, _ := image.Get(headTable, "")
+	r := wire.NewReader(item.Value)
+	return wire.AuditRecord{Seq: r.I64(), Hash: r.String(), Entry: r.String()}
 }
 
 // linesOf returns the values of the records from an offset on, one per line.

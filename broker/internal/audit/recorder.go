@@ -56,7 +56,11 @@ func (t *Trail) Observe(who *admission.Caller, event wire.AuditRecord) {
 	i, ok := r.index[event]
 	if !ok && r.distinct[event.Outcome] >= limit {
 		r.overflow.Add(1)
-		event = wire.AuditRecord{Node: t.Node, Principal: wire.Wildcard, Action: event.Action, Outcome: event.Outcome, Detail: "too many distinct events to list"}
+		event = summary(event)
+		i, ok = r.index[event]
+	}
+	if !ok && r.distinct[event.Outcome] >= 2*limit {
+		event.Principal, event.Source = wire.Wildcard, ""
 		i, ok = r.index[event]
 	}
 	if !ok {
@@ -71,6 +75,16 @@ func (t *Trail) Observe(who *admission.Caller, event wire.AuditRecord) {
 		r.scheduled = true
 		r.task.WakeAt(r.nextFlush)
 	}
+}
+
+// summary drops the fields that a client can vary at will, so that a flood
+// still shows who sent it.
+func summary(event wire.AuditRecord) wire.AuditRecord {
+	event.Resource, event.Detail = "", "too many distinct events to list"
+	if event.Outcome == "failed" {
+		event.Principal = wire.Wildcard // only claimed
+	}
+	return event
 }
 
 // maxWaiters bounds the callers of Flush that wait.

@@ -2,9 +2,7 @@ package audit
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"encoding/json"
-	"fmt"
 	"log/slog"
 	"math"
 	"time"
@@ -116,22 +114,6 @@ func carrier(request wire.UUID, lines []byte) coord.Command {
 	return coord.As{Principal: Broker, Audit: lines, Command: coord.Put{Request: request, Ops: []coord.Op{{Table: "audit.carrier"}}}}
 }
 
-// retryWindow is the period within which equal requests count as retries.
-const retryWindow = 10 * time.Second
-
-// RecordIntent commits the record of a change outside the metadata. The change
-// may proceed only if done receives nil, so that none goes unrecorded.
-func (t *Trail) RecordIntent(who *admission.Caller, r wire.AuditRecord, done func(error)) {
-	if !t.Enabled {
-		done(nil)
-		return
-	}
-	r = t.attribute(who, r)
-	r.Time, r.Outcome = t.time(), "requested"
-	id := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q %q %d", r.Principal, r.Source, r.Action, r.Resource, r.Detail, r.Time.Truncate(retryWindow).Unix()))
-	t.Submit(carrier(wire.UUID(id[:]), appendLine(nil, r)), func(_ coord.Result, err error) { done(err) })
-}
-
 // backlog counts the metadata items that await the audit topic, up to limit.
 func backlog(image *coord.Image, limit int) (n int) {
 	for range image.Items(coord.AuditTable, "") {
@@ -146,5 +128,5 @@ func backlog(image *coord.Image, limit int) (n int) {
 func (t *Trail) WriteMetrics(w *metrics.Writer) {
 	w.Gauge("teralog_audit_pending", "Metadata entries whose audit records have not reached the audit topic.", float64(backlog(t.Image(), math.MaxInt)))
 	w.Counter("teralog_audit_records_total", "Audit records that this broker appended to the audit topic.", float64(t.appender.appended.Load()))
-	w.Counter("teralog_audit_overflow_total", "Events counted without their principal and resource because too many were waiting.", float64(t.recorder.overflow.Load()))
+	w.Counter("teralog_audit_overflow_total", "Events counted without their resource because too many were waiting.", float64(t.recorder.overflow.Load()))
 }

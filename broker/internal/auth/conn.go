@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/hex"
-	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -170,8 +169,7 @@ func (c *Conn) checkPassword(password string, done func(error)) {
 
 // attempt runs verify under the throttle.
 func (c *Conn) attempt(verify func() bool) error {
-	remote, _ := netip.ParseAddrPort(c.addr)
-	switch ok, wait := c.logins.throttle.attempt(remote.Addr().Unmap(), c.name, c.logins.Now(), verify); {
+	switch ok, wait := c.logins.throttle.attempt(Source(c.addr), c.name, c.logins.Now(), verify); {
 	case wait > 0:
 		return &wire.Error{Code: wire.CodeQuota, Message: "too many failed logins", RetryAfter: wait}
 	case !ok:

@@ -26,10 +26,17 @@ type throttle struct {
 	succeeded             [throttleSlots]uint64 // hashes of pairs
 }
 
-func (t *throttle) hash(source netip.Addr, user string) uint64 {
+// Source returns the address that limits on a remote host:port apply to.
+func Source(addr string) netip.Addr {
+	remote, _ := netip.ParseAddrPort(addr)
+	source := remote.Addr().Unmap()
 	if network, err := source.Prefix(64); err == nil { // one IPv6 host has a whole network
-		source = network.Addr()
+		return network.Addr()
 	}
+	return source
+}
+
+func (t *throttle) hash(source netip.Addr, user string) uint64 {
 	h := fnv.New64a()
 	fmt.Fprint(h, t.seed, source, user)
 	return h.Sum64() ^ h.Sum64()>>32

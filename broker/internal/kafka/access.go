@@ -99,8 +99,21 @@ func (c *conn) waitOn(kind wire.ResourceType, name string, start func(done func(
 	return c.wait(start)
 }
 
-// audit authorizes and records an administrative change outside the metadata,
-// which may be made only if it returns nil.
-func (c *conn) audit(action string, kind wire.ResourceType, name, detail string) error {
-	return c.waitOn(kind, name, func(done func(error)) { c.Security.Record(c.caller, action, kind, name, detail, done) })
+// intend authorizes and records an administrative change outside the metadata;
+// see audit.Trail.RecordIntent.
+func (c *conn) intend(action string, kind wire.ResourceType, name, detail string) (succeeded func(), _ error) {
+	r := wire.AuditRecord{Action: action, ResourceType: kind.String(), Resource: name, Detail: detail}
+	return awaitOn(c, kind, name, func(done func(func(), error)) { c.Security.Trail.RecordIntent(c.caller, r, done) })
+}
+
+// changeGroup authorizes, records and makes an administrative change to a group.
+func (c *conn) changeGroup(action, name, detail string, start func(done func(error))) error {
+	succeeded, err := c.intend(action, onGroup, name, detail)
+	if err == nil {
+		err = c.wait(start)
+	}
+	if err == nil {
+		succeeded()
+	}
+	return err
 }

@@ -52,26 +52,32 @@ func nativeACL(k protocol.ACL) (wire.ACL, error) {
 	if kafkaACL(a) != k {
 		return a, errorf(protocol.InvalidRequest, "an ACL allows or denies %sNAME an operation on a literal or prefixed name; the cluster's is %s", userPrefix, clusterName)
 	}
+	if k.Host == "" {
+		return a, errorf(protocol.InvalidRequest, "the ACL's host is empty; * stands for every host")
+	}
 	return acl.Canonical(a)
 }
 
-func matches(filter, k protocol.ACL) bool {
+func matches(filter protocol.ACLFilter, k protocol.ACL) bool {
 	number := func(want, have int8) bool { return want == matchAny || want == have }
-	text := func(want, have string) bool { return want == "" || want == have }
+	text := func(want *string, have string) bool { return want == nil || *want == have }
 	resource := text(filter.Name, k.Name) && number(filter.PatternType, k.PatternType)
 	if filter.PatternType == patternMatch {
-		resource = text(filter.Name, k.Name) || k.Name == wire.Wildcard || k.PatternType == patternPrefixed && strings.HasPrefix(filter.Name, k.Name)
+		resource = text(filter.Name, k.Name) || k.Name == wire.Wildcard || k.PatternType == patternPrefixed && strings.HasPrefix(*filter.Name, k.Name)
 	}
 	return resource && number(filter.ResourceType, k.ResourceType) && text(filter.Principal, k.Principal) &&
 		text(filter.Host, k.Host) && number(filter.Operation, k.Operation) && number(filter.Permission, k.Permission)
 }
 
-func (c *conn) findACLs(filter protocol.ACL) ([]wire.ACL, error) {
+func (c *conn) findACLs(filter protocol.ACLFilter) ([]wire.ACL, error) {
 	if err := c.authorize(onCluster, ""); err != nil {
 		return nil, err
 	}
 	if err := c.confirm(); err != nil {
 		return nil, err
+	}
+	if filter.Host != nil {
+		filter.Host = new(acl.CanonicalHost(*filter.Host))
 	}
 	return slices.DeleteFunc(c.Security.ACLs(), func(a wire.ACL) bool { return !matches(filter, kafkaACL(a)) }), nil
 }
@@ -80,7 +86,7 @@ func (c *conn) alterACLs(add, remove []wire.ACL) error {
 	return c.waitOn(onCluster, "", func(done func(error)) { c.Security.AlterACLs(c.caller, add, remove, done) })
 }
 
-func (c *conn) describeACLs(filter *protocol.ACL) *protocol.DescribeACLsResponse {
+func (c *conn) describeACLs(filter *protocol.ACLFilter) *protocol.DescribeACLsResponse {
 	found, err := c.findACLs(*filter)
 	resp := &protocol.DescribeACLsResponse{Code: aclErrors.code(err), Message: message(err)}
 	index := map[wire.ACL]int{} // of each resource in the response
@@ -96,7 +102,7 @@ func (c *conn) describeACLs(filter *protocol.ACL) *protocol.DescribeACLsResponse
 	return resp
 }
 
-func (c *conn) createACLs(req *protocol.ACLsRequest) *protocol.CreateACLsResponse {
+func (c *conn) createACLs(req *protocol.CreateACLsRequest) *protocol.CreateACLsResponse {
 	var valid []wire.ACL
 	invalid := make([]error, len(req.ACLs))
 	for i, k := range req.ACLs {
@@ -113,9 +119,9 @@ func (c *conn) createACLs(req *protocol.ACLsRequest) *protocol.CreateACLsRespons
 	return resp
 }
 
-func (c *conn) deleteACLs(req *protocol.ACLsRequest) *protocol.DeleteACLsResponse {
+func (c *conn) deleteACLs(req *protocol.DeleteACLsRequest) *protocol.DeleteACLsResponse {
 	resp := new(protocol.DeleteACLsResponse)
-	for _, filter := range req.ACLs {
+	for _, filter := range req.Filters {
 		found, err := c.findACLs(filter)
 		if err == nil {
 			err = c.alterACLs(nil, found)

@@ -15,12 +15,11 @@ func (c *conn) offsetCommit(req *protocol.OffsetCommitRequest) *protocol.OffsetC
 		member.Member, member.Instance = "", ""
 	}
 	topics := commit(c, req.Topics, func(offsets []wire.GroupOffset) error {
+		store := func(done func(error)) { c.Groups.Commit(member, offsets, done) }
 		if member.Member == "" {
-			if err := c.audit("group.seek", onGroup, req.Group, describeSeek(req.Topics)); err != nil {
-				return err
-			}
+			return c.changeGroup("group.seek", req.Group, describeSeek(req.Topics), store)
 		}
-		return c.waitOn(onGroup, req.Group, func(done func(error)) { c.Groups.Commit(member, offsets, done) })
+		return c.waitOn(onGroup, req.Group, store)
 	})
 	return &protocol.OffsetCommitResponse{Topics: topics}
 }
@@ -132,7 +131,8 @@ func (c *conn) resolve(topics []protocol.Topic[int32]) (out []protocol.Topic[pro
 }
 
 func (c *conn) offsetDelete(req *protocol.OffsetDeleteRequest) *protocol.OffsetDeleteResponse {
-	if err := c.audit("group.delete-offsets", onGroup, req.Group, fmt.Sprint(req.Topics)); err != nil {
+	succeeded, err := c.intend("group.delete-offsets", onGroup, req.Group, fmt.Sprint(req.Topics))
+	if err != nil {
 		return &protocol.OffsetDeleteResponse{Code: groupErrors.code(err)}
 	}
 	topics, ids, results, _ := c.resolve(req.Topics)
@@ -140,6 +140,7 @@ func (c *conn) offsetDelete(req *protocol.OffsetDeleteRequest) *protocol.OffsetD
 	if err != nil {
 		return &protocol.OffsetDeleteResponse{Code: groupErrors.code(err)}
 	}
+	succeeded()
 	for i, r := range results {
 		r.Code = groupErrors.code(codes[i])
 	}

@@ -24,7 +24,16 @@ import (
 const (
 	maxFrameBytes = 32 << 20
 	maxPipelined  = 64               // unanswered produce requests of a connection
-	ioTimeout     = 30 * time.Second // for a handshake, the rest of a frame, or a response
+	ioTimeout     = 30 * time.Second // for the rest of a frame, or for a response
+
+	// A frame gets memory for frameGrowth times the bytes that have arrived, or the
+	// connection's credit, which earlier frames earn. So a steady producer's
+	// requests are not copied.
+	frameGrowth    = 8
+	minFrameCredit = 64 << 10
+	maxFrameCredit = 2 << 20
+	// growthTimeout is short because partial frames may be waiting for each other's memory.
+	growthTimeout = 2 * time.Second
 
 	// headerGrowth is how much longer our batch header is than Kafka's.
 	headerGrowth = wire.HeaderSize - wire.KafkaHeaderSize
@@ -39,10 +48,11 @@ type conn struct {
 	reader  *bufio.Reader
 	files   *fileSender // nil: no sendfile
 	encoder protocol.Encoder
+	credit  int // bytes; see frameGrowth
 
 	login      *auth.Conn
 	caller     *admission.Caller // nil until the client is identified
-	loginTimer *time.Timer       // set while a SASL login is owed
+	endLogin   func()            // from beginLogin; set while a SASL login is owed
 	mechanism  string
 	bareTokens bool // the next frame is a SASL token, not a request
 
@@ -65,7 +75,7 @@ func (s *Server) newConn(socket net.Conn) (*conn, error) {
 	var state *tls.ConnectionState
 	transport := socket // closing it never blocks
 	if secure, ok := socket.(*tls.Conn); ok {
-		socket.SetDeadline(time.Now().Add(ioTimeout))
+		socket.SetDeadline(time.Now().Add(loginTimeout))
 		if err := secure.HandshakeContext(s.draining); err == io.EOF {
 			return nil, err
 		} else if err != nil {
@@ -162,24 +172,46 @@ func (c *conn) readFrame() ([]byte, error) {
 	size := int64(binary.BigEndian.Uint32(prefix))
 	c.reader.Discard(4)
 	limit := min(maxFrameBytes, c.Memory.Max()/2)
-	if c.loginTimer != nil {
+	if c.endLogin != nil {
 		limit = maxLoginBytes
 	}
 	if size > limit {
 		return nil, fmt.Errorf("%w: a request of %d bytes exceeds the limit of %d; the client may expect TLS or another protocol", errProtocol, size, limit)
 	}
-	if err := c.charge(size); err != nil {
-		return nil, err
-	}
 	if int(size) > c.reader.Buffered() {
 		if err := c.readWithin(ioTimeout); err != nil {
 			return nil, err
 		}
+		if _, err := c.reader.Peek(1); err != nil {
+			return nil, err
+		}
 	}
-	c.frame = c.buffers.Get(headerGrowth + int(size))
-	frame := c.frame.B[headerGrowth:]
-	_, err = io.ReadFull(c.reader, frame)
-	return frame, err
+	return c.readBody(int(size))
+}
+
+// readBody reads size bytes. Its memory follows what the client has sent, not
+// what it has announced.
+func (c *conn) readBody(size int) (frame []byte, err error) {
+	for wait := ioTimeout; len(frame) < size; wait = growthTimeout {
+		step := size
+		for step > max(minFrameCredit, c.credit, frameGrowth*len(frame)) {
+			step = (step + frameGrowth - 1) / frameGrowth
+		}
+		if err := c.charge(int64(step-len(frame)), wait); err != nil {
+			return nil, err
+		}
+		larger := c.buffers.Get(headerGrowth + step)
+		received := copy(larger.B[headerGrowth:], frame)
+		if c.frame != nil {
+			c.frame.Release()
+		}
+		c.frame, frame = larger, larger.B[headerGrowth:]
+		if _, err := io.ReadFull(c.reader, frame[received:]); err != nil {
+			return nil, err
+		}
+	}
+	c.credit = min(max(c.credit, frameGrowth*size), maxFrameCredit)
+	return frame, nil
 }
 
 // readWithin sets the read deadline; 0 means none. It checks for shutdown last,
@@ -196,9 +228,9 @@ func (c *conn) readWithin(d time.Duration) error {
 var errMemory error = &wire.Error{Code: wire.CodeBusy, Message: "no memory for the request", RetryAfter: 20 * time.Millisecond, Limit: wire.LimitMemory}
 
 // charge waits until the memory budget has space for a frame.
-func (c *conn) charge(bytes int64) error {
+func (c *conn) charge(bytes int64, timeout time.Duration) error {
 	for waited, step := time.Duration(0), admission.RetryAfter(errMemory); !c.tryCharge(bytes); waited += step {
-		if waited > ioTimeout || !c.pause(step) {
+		if waited > timeout || !c.pause(step) {
 			return errMemory
 		}
 	}

@@ -105,10 +105,17 @@ func (c *conn) deleteRecords(req *protocol.DeleteRecordsRequest) *protocol.Delet
 	return &protocol.DeleteRecordsResponse{Topics: topics}
 }
 
-func (c *conn) trim(topic string, q *protocol.PartitionOffset, done func(wire.Offset, error)) {
+func (c *conn) trim(topic string, q *protocol.PartitionOffset, reply func(wire.Offset, error)) {
+	var succeeded func()
+	done := func(start wire.Offset, err error) {
+		if err == nil {
+			succeeded()
+		}
+		reply(start, err)
+	}
 	id, err := c.partition(topic, q.Partition)
 	if err == nil {
-		err = c.audit("topic.trim", onTopic, topic, fmt.Sprintf("partition %d before offset %d", q.Partition, q.Offset))
+		succeeded, err = c.intend("topic.trim", onTopic, topic, fmt.Sprintf("partition %d before offset %d", q.Partition, q.Offset))
 	}
 	if err != nil {
 		done(-1, err)

@@ -43,12 +43,19 @@ func (s *Server) Serve(ln net.Listener, secure func() *tls.Config) {
 }
 
 func (s *Server) serveConn(socket net.Conn) {
+	endLogin, ok := s.beginLogin(socket)
+	if !ok {
+		s.stats.rejected.Add(1)
+		return
+	}
+	defer endLogin()
 	c, err := s.newConn(socket)
 	if err == nil {
 		defer c.login.Close()
 		if c.login.NeedsLogin() {
-			c.loginTimer = time.AfterFunc(loginTimeout, func() { socket.Close() })
-			defer c.loginTimer.Stop()
+			c.endLogin = endLogin
+		} else {
+			endLogin()
 		}
 		go c.respondToProduces()
 		for err == nil {

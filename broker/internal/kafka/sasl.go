@@ -2,18 +2,52 @@ package kafka
 
 import (
 	"encoding/binary"
+	"net"
 	"slices"
+	"sync"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/auth"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/wire"
 )
 
 // Limits of a connection that has yet to log in.
 const (
-	maxLoginBytes = 16 << 10 // of a frame
-	loginTimeout  = 30 * time.Second
+	maxLoginBytes    = 8 << 10 // of a frame
+	loginTimeout     = 10 * time.Second
+	maxPendingLogins = 4096 // or half of MaxConnections; one source gets a quarter of them
 )
+
+// beginLogin counts a connection as unidentified until end is called, and closes
+// it if that takes too long. It fails if too many others are unidentified.
+func (s *Server) beginLogin(socket net.Conn) (end func(), ok bool) {
+	if !s.Logins.Required {
+		return func() {}, true
+	}
+	limit := maxPendingLogins
+	if s.MaxConnections > 0 {
+		limit = min(limit, max(s.MaxConnections/2, 4))
+	}
+	source := auth.Source(socket.RemoteAddr().String())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.pending >= limit || s.pendingFrom[source] >= limit/4 {
+		return nil, false
+	}
+	s.pending++
+	s.pendingFrom[source]++
+	timer := time.AfterFunc(loginTimeout, func() { socket.Close() })
+	return sync.OnceFunc(func() {
+		timer.Stop()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.pending--
+		if s.pendingFrom[source]--; s.pendingFrom[source] == 0 {
+			delete(s.pendingFrom, source)
+		}
+	}), true
+}
 
 // precedesLogin reports whether an API is served to anyone.
 func precedesLogin(key protocol.Key) bool {
@@ -76,9 +110,9 @@ func (c *conn) loginStep(token []byte) ([]byte, error) {
 
 // identify sets the caller, which changes when its user does.
 func (c *conn) identify() (err error) {
-	if c.caller, err = c.login.Caller(); err == nil && c.loginTimer != nil {
-		c.loginTimer.Stop()
-		c.loginTimer = nil
+	if c.caller, err = c.login.Caller(); err == nil && c.endLogin != nil {
+		c.endLogin()
+		c.endLogin = nil
 	}
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"net/netip"
 	"runtime"
 	"slices"
 	"sync"
@@ -64,7 +65,9 @@ type Server struct {
 	stats    struct{ connections, rejected, violations, sequencesReused atomic.Int64 }
 	lastWarn atomic.Int64 // Unix seconds
 
-	mu               sync.Mutex // orders conns.Add before drain
+	mu               sync.Mutex         // orders conns.Add before drain, and guards the next two
+	pending          int                // connections that have yet to log in
+	pendingFrom      map[netip.Addr]int // by source
 	conns            sync.WaitGroup
 	draining, closed context.Context
 	drain, close     context.CancelFunc
@@ -76,6 +79,7 @@ func NewServer(c Config) *Server {
 	for range cap(s.decoders) {
 		s.decoders <- &wire.Decoder{Pool: s.buffers}
 	}
+	s.pendingFrom = map[netip.Addr]int{}
 	s.draining, s.drain = context.WithCancel(context.Background())
 	s.closed, s.close = context.WithCancel(context.Background())
 	return s
@@ -84,7 +88,7 @@ func NewServer(c Config) *Server {
 // Metrics writes the listener's counters.
 func (s *Server) Metrics(w *metrics.Writer) {
 	w.Gauge("teralog_kafka_connections", "Open connections of Kafka clients.", float64(s.stats.connections.Load()))
-	w.Counter("teralog_kafka_connections_rejected_total", "Kafka connections closed because of max-connections.", float64(s.stats.rejected.Load()))
+	w.Counter("teralog_kafka_connections_rejected_total", "Kafka connections closed because of max-connections or too many pending logins.", float64(s.stats.rejected.Load()))
 	w.Counter("teralog_kafka_protocol_errors_total", "Kafka connections closed for a malformed or unsupported request.", float64(s.stats.violations.Load()))
 	w.Counter("teralog_kafka_sequences_reused_total", "Batches refused because a producer sent other records under a sequence it had used.", float64(s.stats.sequencesReused.Load()))
 	w.Family("teralog_kafka_requests_total", metrics.Counter, "Requests of Kafka clients.")

@@ -66,11 +66,6 @@ func (s *Service) Deny(who *admission.Caller, op wire.Op, t wire.ResourceType, n
 	return g.Deny(who, op, t, name)
 }
 
-// Record audits a change outside the metadata. Make the change only if done receives nil.
-func (s *Service) Record(who *admission.Caller, action string, t wire.ResourceType, name, detail string, done func(error)) {
-	s.Trail.RecordIntent(who, wire.AuditRecord{Action: action, ResourceType: t.String(), Resource: name, Detail: detail}, done)
-}
-
 // WriteMetrics writes the number of denials.
 func (s *Service) WriteMetrics(w *metrics.Writer) {
 	w.Counter("teralog_access_denied_total", "Operations denied by ACLs.", float64(s.denials.Load()))

@@ -36,7 +36,7 @@ var requests = []any{
 	InitProducerIDRequest{}, AddPartitionsToTxnRequest{}, AddOffsetsToTxnRequest{}, EndTxnRequest{}, TxnOffsetCommitRequest{},
 	CreateTopicsRequest{}, DeleteTopicsRequest{}, CreatePartitionsRequest{}, DescribeConfigsRequest{},
 	AlterConfigsRequest[Config]{}, AlterConfigsRequest[ConfigChange]{},
-	SASLHandshakeRequest{}, SASLAuthenticateRequest{}, ACL{}, ACLsRequest{},
+	SASLHandshakeRequest{}, SASLAuthenticateRequest{}, ACLFilter{}, CreateACLsRequest{}, DeleteACLsRequest{},
 }
 
 // FuzzRequests checks that whatever decodes has a stable encoding.

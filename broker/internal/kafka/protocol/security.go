@@ -25,22 +25,34 @@ type (
 	}
 )
 
-// An ACL is an access rule, or a filter whose null strings match everything. A
-// filter is the whole DescribeACLs request.
+// An ACL is an access rule.
 type ACL struct {
 	ResourceType int8
-	Name         string `null:"zero"`
+	Name         string
 	PatternType  int8
-	Principal    string `null:"zero"`
-	Host         string `null:"zero"`
+	Principal    string
+	Host         string
 	Operation    int8
 	Permission   int8
 }
 
-// ACLsRequest holds the rules of CreateACLs or the filters of DeleteACLs.
-type ACLsRequest struct {
-	ACLs []ACL
+// An ACLFilter selects rules, and is the whole DescribeACLs request. A null
+// string matches everything; an empty one does not.
+type ACLFilter struct {
+	ResourceType int8
+	Name         *string
+	PatternType  int8
+	Principal    *string
+	Host         *string
+	Operation    int8
+	Permission   int8
 }
+
+// CreateACLsRequest adds rules.
+type CreateACLsRequest struct{ ACLs []ACL }
+
+// DeleteACLsRequest removes the rules that match any filter.
+type DeleteACLsRequest struct{ Filters []ACLFilter }
 
 // DescribeACLs returns rules grouped by resource.
 type (
