@@ -245,3 +245,34 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "mirror {{ $labels.mirror }} is behind or keeps retrying on {{ $labels.instance }}"
+  - name: teralog-security
+    rules:
+      - alert: TeralogAuditStalled
+        expr: max by (job) (teralog_audit_pending) > 0 unless sum by (job) (rate(teralog_audit_records_total[5m])) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "audit records do not reach the audit topic; see teralog cluster health"
+      - alert: TeralogAuditOverflow
+        expr: increase(teralog_audit_overflow_total[15m]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} had too many distinct events to audit each resource; see teralog audit ls --since 15m"
+      - alert: TeralogLoginsFailing
+        expr: sum without (outcome) (increase(teralog_logins_total{outcome!="ok"}[5m])) > 20
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "logins keep failing on {{ $labels.instance }}; see teralog audit ls --outcome failed"
+      - alert: TeralogAccessDenied
+        expr: increase(teralog_access_denied_total[5m]) > 20
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "ACLs keep denying requests on {{ $labels.instance }}; see teralog audit ls --outcome denied"
+      - alert: TeralogTracesDropped
+        expr: rate(teralog_traces_total{outcome="dropped"}[5m]) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} drops spans; check the collector or lower trace-sample"
