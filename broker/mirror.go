@@ -8,7 +8,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/broker/internal/mirror"
 	"github.com/teralog/teralog/broker/internal/peer"
-	"github.com/teralog/teralog/broker/internal/tier"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -20,10 +19,6 @@ func (b *Broker) mirrorService() (service, error) {
 		Node: b.config.Node, Cluster: b.Cluster(), Work: b.work, Wheel: b.wheel, Now: b.env.Now, Data: b.data, Net: b.net,
 		Dial: b.mirrorDialer(ctx), Image: b.Image, Controller: b.coord.Controller, Barrier: b.barrier, Submit: b.submit,
 		Commit: b.forwardCommit, Tiered: b.config.TierURL != "", StateChanged: b.mirrorChanged,
-		Archived: func(id wire.PartitionID) wire.Offset {
-			end, _ := tier.Archived(b.Image(), id)
-			return end
-		},
 	})
 	b.compactor.Hold = s.Held
 	return service{
@@ -72,6 +67,20 @@ func (b *Broker) mirrorDialer(ctx context.Context) mirror.Dialer {
 		}
 		b.env.Connect(addr, func(conn PeerConn, err error) { done(conn, err) })
 	}
+}
+
+// checkMirror refuses to give a mirrored topic partitions that have no source: a
+// planned promotion would wait for them forever.
+func (b *Broker) checkMirror(cmd coord.Command) error {
+	switch c := cmd.(type) {
+	case coord.As:
+		return b.checkMirror(c.Command)
+	case coord.AddPartitions:
+		if t := b.Image().TopicByID(c.ID); t != nil && t.Config.Mirror == coord.MirrorTarget {
+			return wire.Errorf(wire.CodeInvalidRequest, "topic %s is a mirror; add the partitions at its source", t.Name)
+		}
+	}
+	return nil
 }
 
 // forwardCommit sends a commit to its group's coordinator.

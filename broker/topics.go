@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/teralog/teralog/coord"
@@ -59,7 +60,7 @@ const (
 // changeTopic is submit for a client's command on a topic. It also waits for
 // the topic's leaders, so that the client's next request finds them ready.
 func (b *Broker) changeTopic(cmd coord.Command, done func(coord.Result, error)) {
-	if err := b.checkTier(cmd); err != nil {
+	if err := cmp.Or(b.checkTier(cmd), b.checkMirror(cmd)); err != nil {
 		done(coord.Result{}, err)
 		return
 	}

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -38,8 +39,8 @@ type MirrorTopic struct {
 	Replication int16
 	Settings    []wire.Setting
 
-	If   Op // the command fails with CONFLICT unless this item has the version Expect
-	Link Op // is applied in the same entry
+	If   []Op // the command fails with CONFLICT unless each item has the version Expect, or is Absent
+	Link Op   // is applied in the same entry
 }
 
 func (c MirrorTopic) code(f *codec) Command {
@@ -50,14 +51,16 @@ func (c MirrorTopic) code(f *codec) Command {
 	codeInt(f, &c.Partitions)
 	codeInt(f, &c.Replication)
 	codeList(f, &c.Settings, codeSetting)
-	codeOp(f, &c.If)
+	codeList(f, &c.If, codeOp)
 	codeOp(f, &c.Link)
 	return c
 }
 
 func (c MirrorTopic) decide(d *decision) error {
-	if item, ok := d.image.Get(c.If.Table, c.If.Key); !ok || item.Version != c.If.Expect {
-		return wire.Errorf(wire.CodeConflict, "mirror %s has changed", c.If.Key)
+	for _, op := range c.If {
+		if item, _ := d.image.Get(op.Table, op.Key); cmp.Or(item.Version, Absent) != op.Expect {
+			return wire.Errorf(wire.CodeConflict, "%s %.80q has changed", op.Table, op.Key)
+		}
 	}
 	if err := d.put(c.Link); err != nil {
 		return err

@@ -187,7 +187,7 @@ func (r *round) promoteTopics(done func(error)) {
 }
 
 func (r *round) changeTopic(cmd coord.MirrorTopic, done func(error)) {
-	cmd.If = coord.Op{Table: mirrorsTable, Key: r.Name, Expect: r.version}
+	cmd.If = append(cmd.If, coord.Op{Table: mirrorsTable, Key: r.Name, Expect: r.version})
 	r.submit(r.Submit, cmd, done)
 }
 

@@ -30,14 +30,14 @@ type site struct {
 // twoSites runs f with two clusters on one network. The first has the topic "orders".
 func twoSites(t *testing.T, brokers int, f func(a, b *site)) {
 	testenv.Bubble(t, func(t *testing.T) {
-		network := wire.NewMemNet()
-		a := newSite(t, network, "a", brokers)
+		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		a := newSite(t, network, store, "a", brokers)
 		a.create("orders", 2)
-		f(a, newSite(t, network, "b", brokers))
+		f(a, newSite(t, network, store, "b", brokers))
 	})
 }
 
-func newSite(t *testing.T, network *wire.MemNet, name string, brokers int) *site {
+func newSite(t *testing.T, network *wire.MemNet, store storage.FS, name string, brokers int) *site {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
 	s := &site{t: t, ctx: ctx, codec: wire.Snappy}
@@ -46,6 +46,7 @@ func newSite(t *testing.T, network *wire.MemNet, name string, brokers int) *site
 		for i := range c.Peers {
 			c.Peers[i].Addr = name + c.Peers[i].Addr
 		}
+		c.TierURL, env.TierFS = "file:///tier", store
 		newID := env.NewID
 		env.NewID = func() wire.UUID { id := newID(); id[15] = name[0]; return id }
 	})
@@ -190,6 +191,7 @@ func TestFollowsTheSource(t *testing.T) {
 		b.want("partitions", len(b.status("dr").Partitions), 4)
 		b.want("start", value(b.Offset(b.ctx, "orders", 0, client.Start()))(b).Offset, 1)
 		b.fails(b.write("orders", "x"), "the topic is a mirror")
+		b.fails(b.AddPartitions(b.ctx, "orders", 9, false), "is a mirror")
 		b.fails(b.AlterTopic(b.ctx, "orders", client.TopicChange{Unset: []string{"mirror.role"}}), "mirror promote")
 
 		b.must(b.PauseMirror(b.ctx, "dr"))

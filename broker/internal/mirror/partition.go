@@ -18,6 +18,8 @@ type partition struct {
 	epoch   wire.Epoch
 	replica *repl.Partition // nil: the position must be loaded from the log
 	position
+	sourceStart wire.Offset // when the topic was linked
+	aborts      int64       // markers that an interrupted fork has left at the end of the log
 
 	addr        string // of the source's leader; "": unknown
 	sourceEpoch wire.Epoch
@@ -49,16 +51,27 @@ func (r *runner) load(p *partition) {
 				r.fail(p, err)
 				return
 			}
-			p.replica, p.End, p.Error = replica, v.End, ""
-			p.position = position{end: v.End, from: v.End, lastEpoch: wire.NoEpoch}
-			if last != nil {
-				p.overlap, p.from, p.syncedAt = slices.Clone(last[:wire.HeaderSize]), v.End-1, max(p.syncedAt, last.AppendTime())
-				if fork, ok := last.Fork(); ok && fork.Mirror == r.id {
-					p.Forked, p.End = true, fork.Offset
-				}
-			}
+			p.replica, p.Error = replica, ""
+			p.resume(v.End, last, r.id)
 		})
 	})
+}
+
+// resume continues a log that ends with the batch last, or is empty.
+func (p *partition) resume(end wire.Offset, last wire.Batch, mirror wire.UUID) {
+	p.End, p.aborts, p.position = end, 0, position{end: end, from: end, lastEpoch: wire.NoEpoch}
+	if end == 0 || last != nil && isFiller(last) {
+		p.skipTo = p.sourceStart
+	}
+	if last == nil {
+		return
+	}
+	p.overlap, p.from, p.syncedAt = last[:wire.HeaderSize], end-1, max(p.syncedAt, last.AppendTime())
+	if fork, ok := last.Fork(); ok && fork.Mirror == mirror {
+		p.Forked, p.End = true, fork.Offset
+	} else if m, ok := last.Marker(); ok && m.Number < 0 {
+		p.aborts = -m.Number
+	}
 }
 
 // lastBatch reads the stored header of the last batch, all of it if it is a control
@@ -100,24 +113,29 @@ func (r *runner) write(p *partition, data []byte, done func(error)) {
 	r.pool.Submit(func() { replica.AppendMirrored(p.epoch, data, appendTimeout, finish) }, nil)
 }
 
-// fork ends the mirrored part of the log: it aborts the open transactions, whose
-// coordinators are in the other cluster, and appends a wire.Fork.
+// fork ends the mirrored part of the log.
 func (r *runner) fork(p *partition) {
+	p.busy, p.End = true, p.end-wire.Offset(p.aborts)
+	r.write(p, p.forkBatches(wire.Fork{Mirror: r.id, Offset: p.End}, r.Now().Wall), func(err error) {
+		if p.busy, p.Forked = false, err == nil; err != nil {
+			r.fail(p, err)
+		}
+	})
+}
+
+// forkBatches aborts the open transactions, whose coordinators are in the other
+// cluster, and ends with f. The markers have the numbers -1, -2 and so on, so that
+// a leader that inherits only some of them can tell where the source's records end.
+func (p *partition) forkBatches(f wire.Fork, now int64) (data []byte) {
 	log := p.replica.View().Log
-	end, now := p.end, max(r.Now().Wall, log.LastAppendTime())
-	var data []byte
+	end, now := p.end, max(now, log.LastAppendTime())
 	add := func(b wire.Batch) {
 		b.Stamp(end, p.epoch, now, false)
 		data, end = append(data, b...), b.NextOffset()
 	}
 	for _, t := range log.OpenTxns() {
-		add(wire.Marker{Producer: t.Producer, Epoch: t.Epoch}.Batch(p.ID, now))
+		add(wire.Marker{Producer: t.Producer, Epoch: t.Epoch, Number: int64(f.Offset - end - 1)}.Batch(p.ID, now))
 	}
-	add(wire.Fork{Mirror: r.id, Offset: p.end}.Batch(p.ID, now))
-	p.busy = true
-	r.write(p, data, func(err error) {
-		if p.busy, p.Forked = false, err == nil; err != nil {
-			r.fail(p, err)
-		}
-	})
+	add(f.Batch(p.ID, now))
+	return data
 }

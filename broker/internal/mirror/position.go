@@ -11,6 +11,7 @@ import (
 type position struct {
 	end       wire.Offset // of the copy
 	from      wire.Offset // to fetch next
+	skipTo    wire.Offset // the source may start here although the copy ends earlier
 	lastEpoch wire.Epoch  // the source's, of the batch before from; NoEpoch: unknown
 	overlap   wire.Batch  // header of the copy's last batch, until the source has shown the same
 }
@@ -31,7 +32,7 @@ func (at position) follow(r *wire.FetchResult, id wire.PartitionID, epoch wire.E
 		return nil, at, fmt.Errorf("source: offset %d: %w", at.from, r.Code)
 	case at.end > r.End:
 		return nil, at, fatalf("diverged: the source ends at offset %d, the copy at %d", r.End, at.end)
-	case r.LogStart > at.end && (at.end > 0 || r.LogStart > maxGap):
+	case r.LogStart > at.end && r.LogStart > min(at.skipTo, maxGap):
 		return nil, at, fatalf("the source deleted offsets %d to %d before they were copied", at.end, r.LogStart-1)
 	}
 	at.from, at.overlap = max(at.end, r.LogStart), nil
@@ -58,7 +59,7 @@ func (at position) restamp(r *wire.FetchResult, id wire.PartitionID, epoch wire.
 		b.SetTopic(id.Topic)
 		b.Stamp(b.BaseOffset(), epoch, b.AppendTime(), b.AppendTimeType())
 	}
-	if at.end > 0 || at.from == 0 {
+	if at.from <= at.end {
 		return data, next, nil
 	}
 	first, time := at.from, int64(0)
@@ -68,7 +69,7 @@ func (at position) restamp(r *wire.FetchResult, id wire.PartitionID, epoch wire.
 		return nil, at, nil // the source's start may lie inside a batch
 	}
 	next.end = next.from
-	return append(emptyBatches(id, first, epoch, time), data...), next, nil
+	return append(emptyBatches(id, at.end, first, epoch, time), data...), next, nil
 }
 
 // sameBatch compares the headers of two copies of a batch, as far as compaction
@@ -82,9 +83,12 @@ func sameBatch(a, b wire.Batch) bool {
 		(compacted || a.RecordsCRC() == b.RecordsCRC())
 }
 
-// emptyBatches covers the offsets below end.
-func emptyBatches(id wire.PartitionID, end wire.Offset, epoch wire.Epoch, time int64) (data []byte) {
-	for from := wire.Offset(0); from < end; from += math.MaxInt32 {
+// isFiller reports whether b has the form that emptyBatches gives.
+func isFiller(b wire.Batch) bool { return b.Count() == 0 && b.BaseOffset()%math.MaxInt32 == 0 }
+
+// emptyBatches covers the offsets in [from, end).
+func emptyBatches(id wire.PartitionID, from, end wire.Offset, epoch wire.Epoch, time int64) (data []byte) {
+	for ; from < end; from += math.MaxInt32 {
 		data = append(data, wire.EmptyBatch(id, from, min(from+math.MaxInt32, end), epoch, time)...)
 	}
 	return data

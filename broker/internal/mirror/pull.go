@@ -2,7 +2,6 @@ package mirror
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 	"time"
 
@@ -117,7 +116,7 @@ func unpack(resp *wire.MirrorFetchResponse, partitions []*partition, sent int64)
 	}
 	if len(results) != len(partitions) || len(resp.Final) != len(partitions) {
 		buf.Release()
-		return nil, nil, errors.New("the source answered for other partitions")
+		return nil, nil, errOtherPartitions
 	}
 	all := make([]fetched, len(partitions))
 	for i, p := range partitions {
@@ -162,7 +161,7 @@ func (r *runner) apply(f fetched, done func(error)) {
 		done(nil)
 	default:
 		r.write(f.partition, f.data, onSuccess(done, func() {
-			if f.end == 0 && f.from > 0 {
+			if f.end < f.from {
 				r.Data.Trim(nil, f.ID, f.from, func(wire.Offset, error) {}) // else retention removes the empty batches
 			}
 			f.servedAt, f.syncedAt = r.Now().Mono, max(f.syncedAt, f.replica.View().Log.LastAppendTime())
@@ -174,7 +173,7 @@ func (r *runner) apply(f fetched, done func(error)) {
 
 func (f fetched) advance() {
 	f.position, f.End = f.next, f.next.end
-	f.Drained = f.overlap == nil && f.End == f.final
+	f.Drained = f.overlap == nil && (f.End == f.final || mem.Mutant("mirror promoted before it has drained"))
 	f.noteContact()
 }
 

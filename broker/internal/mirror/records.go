@@ -53,6 +53,7 @@ func (r record) forks() bool {
 type link struct {
 	mirror string
 	source wire.TopicID
+	starts []wire.Offset // until the promotion: the source's first offsets when the link was made
 	local  wire.TopicID  // set by the promotion, like forks
 	forks  []wire.Offset // by partition
 
@@ -63,13 +64,22 @@ func (l link) promoted() bool { return l.local != 0 }
 
 func (l link) op(topic string) coord.Op {
 	b := wire.Append64(wire.Append64(wire.AppendString(nil, l.mirror), l.source), l.local)
-	return coord.Op{Table: linksTable, Key: topic, Value: appendOffsets(b, l.forks)}
+	offsets := l.starts
+	if l.promoted() {
+		offsets = l.forks
+	}
+	return coord.Op{Table: linksTable, Key: topic, Value: appendOffsets(b, offsets)}
 }
 
 // readLink returns false if the link's topic has been deleted.
 func readLink(image *coord.Image, item coord.Item) (l link, ok bool) {
 	r := wire.NewReader(item.Value)
-	l = link{r.String(), wire.TopicID(r.U64()), wire.TopicID(r.U64()), readOffsets(r), image.Topic(item.Key)}
+	l = link{mirror: r.String(), source: wire.TopicID(r.U64()), local: wire.TopicID(r.U64()), topic: image.Topic(item.Key)}
+	if l.promoted() {
+		l.forks = readOffsets(r)
+	} else {
+		l.starts = readOffsets(r)
+	}
 	return l, l.topic != nil && (l.topic.ID == l.local || !l.promoted() && l.topic.Config.Mirror == coord.MirrorTarget)
 }
 

@@ -190,6 +190,37 @@ func (m *remote) metadata(names []string, done func([]wire.TopicMeta, error)) {
 	})
 }
 
+// starts asks the leaders of a topic for the first offset of each partition.
+func (m *remote) starts(t wire.TopicMeta, fail func(error), use func([]wire.Offset)) {
+	starts, queries := make([]wire.Offset, len(t.Partitions)), map[string][]wire.OffsetQuery{}
+	for n, p := range t.Partitions {
+		addr := m.addr(p.Leader)
+		if addr == "" {
+			fail(fmt.Errorf("partition %d of the source has no leader", n))
+			return
+		}
+		queries[addr] = append(queries[addr], wire.OffsetQuery{Topic: t.ID, Partition: int32(n), Epoch: p.Epoch, Kind: wire.Earliest})
+	}
+	each(m.Service, slices.Sorted(maps.Keys(queries)), func(addr string, done func(error)) {
+		var resp wire.ListOffsetsResponse
+		m.call(addr, &wire.ListOffsetsRequest{Queries: queries[addr]}, &resp, onSuccess(done, func() {
+			if len(resp.Results) != len(queries[addr]) {
+				done(errOtherPartitions)
+				return
+			}
+			var err error
+			for i, q := range queries[addr] {
+				if starts[q.Partition] = resp.Results[i].Offset; resp.Results[i].Code != wire.CodeOK {
+					err = fmt.Errorf("partition %d of the source: %w", q.Partition, resp.Results[i].Code)
+				}
+			}
+			done(err)
+		}))
+	}, onSuccess(fail, func() { use(starts) }))
+}
+
+var errOtherPartitions = errors.New("the source answered for other partitions")
+
 // addr returns "" if the broker is not known to be up.
 func (m *remote) addr(node wire.NodeID) string {
 	if i := slices.IndexFunc(m.brokers, func(n wire.NodeAddr) bool { return n.ID == node }); i >= 0 {

@@ -65,6 +65,9 @@ func (r *runner) assign() {
 				continue
 			}
 			p := &partition{MirrorPartition: l.unknownProgress(n), epoch: state.LeaderEpoch}
+			if n < len(l.starts) {
+				p.sourceStart = l.starts[n]
+			}
 			if was := old[p.ID]; was != nil && was.epoch == p.epoch && r.earlier == nil {
 				p = was
 			} else if was != nil {

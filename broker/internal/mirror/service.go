@@ -34,9 +34,7 @@ type Config struct {
 	Submit     Submit
 	// Commit stores the offsets of a group without members, at its coordinator.
 	Commit func(req *wire.OffsetCommitRequest, done func(error))
-	// Archived returns the end of what tiered storage holds of a partition.
-	Archived func(wire.PartitionID) wire.Offset
-	Tiered   bool // the broker has an object store
+	Tiered bool // the broker has an object store
 	// StateChanged is called on the controller when it has moved a mirror to a new state.
 	StateChanged func(name string, state wire.MirrorState, failure string)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/tier"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -93,12 +94,14 @@ func (r *round) createTopic(t wire.TopicMeta, settings []wire.Setting, done func
 
 // linkTopic starts to copy t, once the source keeps its tombstones.
 func (r *round) linkTopic(t wire.TopicMeta, compacts bool, cmd coord.MirrorTopic, done func(error)) {
-	cmd.Link = link{mirror: r.Name, source: t.ID}.op(t.Name)
-	if !compacts {
-		r.changeTopic(cmd, done)
-		return
-	}
-	r.hold(t.ID, []wire.Offset{0}, onSuccess(done, func() { r.changeTopic(cmd, done) }))
+	r.source.starts(t, done, func(starts []wire.Offset) {
+		cmd.Link = link{mirror: r.Name, source: t.ID, starts: starts}.op(t.Name)
+		if !compacts {
+			r.changeTopic(cmd, done)
+			return
+		}
+		r.hold(t.ID, []wire.Offset{0}, onSuccess(done, func() { r.changeTopic(cmd, done) }))
+	})
 }
 
 func (r *round) followSettings(local *coord.Topic, settings []wire.Setting, done func(error)) {
@@ -128,11 +131,15 @@ func (r *round) adoptTopic(t wire.TopicMeta, local *coord.Topic, done func(error
 		} else {
 			forks, err = r.forksOf(resp.Mirrors, t.ID, local)
 		}
+		var cmd coord.MirrorTopic
+		if err == nil {
+			cmd, err = rewind(r.Image(), local.ID, forks)
+		}
 		if err != nil || r.dryRun {
 			done(err)
 			return
 		}
-		r.linkTopic(t, local.Config.Cleanup.Compacts(), coord.MirrorTopic{ID: local.ID, Rewind: forks}, done)
+		r.linkTopic(t, local.Config.Cleanup.Compacts(), cmd, done)
 	})
 }
 
@@ -153,12 +160,21 @@ func (r *round) forksOf(mirrors []wire.MirrorStatus, source wire.TopicID, local 
 	case !r.Failback && (forced || local.Config.Mirror != coord.MirrorSealed):
 		return nil, errors.New("it may have records that the source lacks; --failback moves them to quarantine")
 	}
-	for n, fork := range forks {
-		if r.Archived(wire.PartitionID{Topic: local.ID, Partition: int32(n)}) > fork {
-			return nil, fmt.Errorf("tiered storage holds records of partition %d beyond the fork at offset %d; save them, and delete the topic to copy it afresh", n, fork)
-		}
-	}
 	return forks, nil
+}
+
+// rewind returns the command that voids a topic's records from the forks on. It
+// fails if an upload is committed first; its new leader epochs fence later ones.
+func rewind(image *coord.Image, topic wire.TopicID, forks []wire.Offset) (coord.MirrorTopic, error) {
+	cmd := coord.MirrorTopic{ID: topic, Rewind: forks}
+	for n, fork := range forks {
+		id := wire.PartitionID{Topic: topic, Partition: int32(n)}
+		if end, _ := tier.Archived(image, id); end > fork {
+			return cmd, fmt.Errorf("tiered storage holds records of partition %d beyond the fork at offset %d; save them, and delete the topic to copy it afresh", n, fork)
+		}
+		cmd.If = append(cmd.If, tier.Unchanged(image, id))
+	}
+	return cmd, nil
 }
 
 func (r *round) hold(source wire.TopicID, offsets []wire.Offset, done func(error)) {

@@ -173,6 +173,18 @@ func TestMultipartFailures(t *testing.T) {
 	wantError(t, s.Put(t.Context(), "k", strings.NewReader("12345678")), "InvalidPart")
 }
 
+func TestTokenExpiresDuringUpload(t *testing.T) {
+	const begin = "POST /b/k?uploads= => 200 <InitiateMultipartUploadResult><UploadId>u</UploadId></InitiateMultipartUploadResult>"
+	const expired = " => 400 <Error><Code>ExpiredToken</Code><Message>hunter2</Message><Token-0>hunter2</Token-0></Error>"
+	s := scripted(t, begin, "PUT /b/k?partNumber=1&uploadId=u"+expired, "DELETE /b/k?uploadId=u"+expired,
+		begin, "PUT /b/k?partNumber=1&uploadId=u => 200", "POST /b/k?uploadId=u => 200 <CompleteMultipartUploadResult/>")
+	err := s.Put(t.Context(), "k", strings.NewReader("1234"))
+	if wantError(t, err, "has expired"); strings.Contains(err.Error(), "hunter2") || strings.Contains(err.Error(), "secret") {
+		t.Errorf("the error reveals a credential: %v", err)
+	}
+	noError(t, s.Put(t.Context(), "k", strings.NewReader("1234")))
+}
+
 func TestPagedListings(t *testing.T) {
 	s := scripted(t,
 		"GET /b/?list-type=2&prefix=a%2F => 200 <ListBucketResult><Contents><Key>a/1</Key></Contents><IsTruncated>true</IsTruncated><NextContinuationToken>t+ =</NextContinuationToken></ListBucketResult>",

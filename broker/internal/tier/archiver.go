@@ -31,6 +31,7 @@ type archiver struct {
 	clock        clockGuard
 	backoff      time.Duration
 
+	lost                      atomic.Pointer[storage.CorruptRange] // the last local damage that no replica could supply
 	maintaining, failing      atomic.Bool
 	remoteBytes, pendingBytes atomic.Int64
 }
@@ -145,6 +146,10 @@ func (a *archiver) step() (edit, error) {
 	}
 	a.sweep(ptr, now)
 	next, err := a.nextManifest(v, ptr, a.retention(v, topic, ptr, now))
+	if bad, ok := errors.AsType[*storage.CorruptRange](err); ok {
+		damage := storage.CorruptRange{From: max(bad.From, ptr.next(), v.Start), To: bad.To}
+		a.p.ConfirmLost(damage, image.Partition(a.id).Replicas, func(lost storage.CorruptRange) { a.lost.Store(&lost) })
+	}
 	if err == nil && !a.sweeping.failed {
 		a.recovered()
 	}

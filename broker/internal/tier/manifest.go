@@ -82,10 +82,11 @@ func readRef(in *wire.Reader) ref {
 
 // A node is a manifest, a page, or the index of a data object.
 //
-//	| "TLt" 1 | count | children | count | for each aborted: producer, first, last |
+//	| "TLt" 1 | count | children | count | for each aborted: producer, first, last | likewise the open ones, if any |
 type node struct {
 	children []ref             // ascending
-	aborted  []wire.AbortedTxn // of an index: all that overlap the object
+	aborted  []wire.AbortedTxn // of an index: all that overlap the object; of a manifest: those that a restore aborted
+	open     []wire.AbortedTxn // of a manifest: transactions whose markers are not uploaded yet; Last is unset
 }
 
 const nodeMagic = "TLt\x01"
@@ -98,9 +99,8 @@ func (n *node) encode(k kind, key string, pos int64) ([]byte, ref) {
 		b = child.append(b)
 		r.extend(child)
 	}
-	b = wire.AppendCount(b, len(n.aborted))
-	for _, a := range n.aborted {
-		b = appendVarints(b, int64(a.Producer), int64(a.First), int64(a.Last))
+	if b = appendTxns(b, n.aborted); len(n.open) > 0 {
+		b = appendTxns(b, n.open)
 	}
 	r.size, r.crc = int64(len(b)), crc32.ChecksumIEEE(b)
 	return b, r
@@ -114,8 +114,8 @@ func decodeNode(b []byte, r ref) (*node, error) {
 	for range in.Count(13) {
 		n.children = append(n.children, readRef(in))
 	}
-	for range in.Count(3) {
-		n.aborted = append(n.aborted, wire.AbortedTxn{Producer: wire.ProducerID(in.Varint()), First: wire.Offset(in.Varint()), Last: wire.Offset(in.Varint())})
+	if n.aborted = readTxns(in); in.Left() > 0 {
+		n.open = readTxns(in)
 	}
 	if err := in.Finish(); err != nil {
 		return nil, fmt.Errorf("%s: %w", r.key, err)

@@ -63,6 +63,12 @@ func Archived(image *coord.Image, id wire.PartitionID) (wire.Offset, wire.Epoch)
 	return p.end, p.epoch
 }
 
+// Unchanged returns the condition that a partition's pointer is still as in image.
+func Unchanged(image *coord.Image, id wire.PartitionID) coord.Op {
+	_, version := lookup(image, id)
+	return coord.Op{Table: table, Key: id.String(), Expect: version}
+}
+
 // Describe returns what the store holds of each partition of a topic.
 func Describe(image *coord.Image, t *coord.Topic) []wire.RemoteRange {
 	ranges := make([]wire.RemoteRange, len(t.Partitions))

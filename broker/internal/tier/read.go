@@ -30,6 +30,10 @@ func (t *Tier) read(id wire.PartitionID, ptr pointer, from, bound wire.Offset, m
 	if from >= ptr.manifest.end {
 		return nil, from, nil, wire.Errorf(wire.CodeStorageError, "offset %d is in neither the local log nor the manifest", from)
 	}
+	root, err := t.node(id, ptr.manifest)
+	if err != nil {
+		return nil, from, nil, err
+	}
 	r, index, err := t.locate(id, ptr.manifest, from)
 	if err != nil {
 		return nil, from, nil, err
@@ -42,11 +46,6 @@ func (t *Tier) read(id wire.PartitionID, ptr pointer, from, bound wire.Offset, m
 		t.count.damaged.Add(1)
 		return nil, from, nil, err
 	}
-	for _, a := range index.aborted {
-		if a.First < next && a.Last >= from {
-			aborted = append(aborted, a)
-		}
-	}
 	if from == r.base && t.frontier(id, from).Load() == int64(from)+1 {
 		t.prefetch(id, ptr.manifest, r.end)
 	}
@@ -54,7 +53,7 @@ func (t *Tier) read(id wire.PartitionID, ptr pointer, from, bound wire.Offset, m
 		t.frontier(id, next).Store(int64(next) + 1)
 		t.blocks.demote(id, r)
 	}
-	return batches, next, aborted, nil
+	return batches, next, abortedIn(root, index, from, next), nil
 }
 
 // frontier returns the slot that holds at+1 if a reader has lately finished the block

@@ -44,7 +44,7 @@ func (t *Tier) planRestore(req *wire.RestoreTopicRequest) (cmd coord.RestoreTopi
 	for _, n := range slices.Sorted(maps.Keys(objects)) {
 		h, err := t.getHead(objects[n])
 		if err == nil {
-			_, err = t.getNode(h.manifest)
+			h.pointer, err = t.abortOpen(h.pointer, int32(n))
 		}
 		if err != nil {
 			return cmd, err

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 
 	"github.com/teralog/teralog/repl"
@@ -33,7 +34,10 @@ func (a *archiver) nextManifest(v *repl.View, ptr pointer, keep retention) (edit
 	}
 	// Expiry is committed on its own every other time, so that it can free a full store.
 	if a.expiredAlone = expires && !a.expiredAlone; from < to && !a.expiredAlone {
-		object, err := a.putObject(v.Log, from, to, next.generation)
+		if from > ptr.end {
+			root.open = nil // their markers may have been trimmed
+		}
+		object, err := a.putObject(v.Log, root, from, to, next.generation)
 		if err != nil {
 			return nil, fmt.Errorf("upload from offset %d: %w", from, err)
 		}
@@ -46,7 +50,8 @@ func (a *archiver) nextManifest(v *repl.View, ptr pointer, keep retention) (edit
 		list, next.end, next.epoch = append(list, object), object.end, v.Log.EpochBefore(object.end)
 	}
 	next.oldest.key = ""
-	if next.manifest, err = a.putManifest(list, next.generation); err != nil {
+	root.children = list
+	if next.manifest, err = a.putManifest(root, next.generation); err != nil {
 		return nil, err
 	}
 	return func(current *pointer) error {
@@ -60,7 +65,8 @@ func (a *archiver) nextManifest(v *repl.View, ptr pointer, keep retention) (edit
 }
 
 // putManifest stores a manifest, after moving its objects into a page if they fill one.
-func (a *archiver) putManifest(list []ref, generation int64) (ref, error) {
+func (a *archiver) putManifest(root *node, generation int64) (ref, error) {
+	list := root.children
 	if len(list) == 0 {
 		return ref{}, nil
 	}
@@ -69,17 +75,17 @@ func (a *archiver) putManifest(list []ref, generation int64) (ref, error) {
 		if err != nil {
 			return ref{}, err
 		}
-		list = append(list[:i:i], page)
+		root.children = append(list[:i:i], page)
 	}
-	return a.putList(list, a.newKey(a.id, objectName{0, generation, a.epoch}, ".manifest"))
+	return a.putList(root, a.newKey(a.id, objectName{0, generation, a.epoch}, ".manifest"))
 }
 
 func (a *archiver) putPage(list []ref, generation int64) (ref, error) {
-	return a.putList(list, a.newKey(a.id, objectName{list[0].base, generation, a.epoch}, ".page"))
+	return a.putList(&node{children: list}, a.newKey(a.id, objectName{list[0].base, generation, a.epoch}, ".page"))
 }
 
-func (a *archiver) putList(list []ref, key string) (ref, error) {
-	b, r := (&node{children: list}).encode(kindList, key, 0)
+func (a *archiver) putList(list *node, key string) (ref, error) {
+	b, r := list.encode(kindList, key, 0)
 	if err := a.Store.Put(a.ctx, key, bytes.NewReader(b)); err != nil {
 		return r, err
 	}
@@ -92,9 +98,12 @@ func (a *archiver) putList(list []ref, key string) (ref, error) {
 
 // putObject uploads the batches from offset from on, as many as make one object.
 // Put checks the checksum. Reading the index back also proves the object's length,
-// and that this broker may read it.
-func (a *archiver) putObject(v *storage.View, from, to wire.Offset, generation int64) (ref, error) {
-	o := &objectReader{limits: a.limits, view: v, scanner: v.Scan(from, to), key: a.newKey(a.id, objectName{from, generation, a.epoch}, ".log")}
+// and that this broker may read it. The open transactions of root are updated.
+func (a *archiver) putObject(v *storage.View, root *node, from, to wire.Offset, generation int64) (ref, error) {
+	o := &objectReader{limits: a.limits, view: v, root: root, scanner: v.Scan(from, to), key: a.newKey(a.id, objectName{from, generation, a.epoch}, ".log")}
+	if lost := a.lost.Load(); lost != nil && lost.From <= from && from < lost.To {
+		o.addLost(from, min(lost.To, to), to)
+	}
 	if err := a.Store.Put(a.ctx, o.key, o); err != nil {
 		return ref{}, err
 	}
@@ -109,11 +118,13 @@ type objectReader struct {
 	view    *storage.View
 	scanner *storage.Scanner
 	key     string
+	root    *node
 
-	index node
-	size  int64 // of the batches so far
-	rest  []byte
-	ref   ref // set with the index
+	index     node
+	size      int64 // of the batches so far
+	lostBytes int64 // of the block that addLost wrote
+	rest      []byte
+	ref       ref // set with the index
 }
 
 func (o *objectReader) Read(p []byte) (n int, err error) {
@@ -135,6 +146,7 @@ func (o *objectReader) next() ([]byte, error) {
 		b, err := o.scanner.Next()
 		if err == nil {
 			o.add(b)
+			o.root.trackTxn(b)
 			return b, nil
 		}
 		if o.size == 0 { // otherwise the object ends here, and the next one meets the error
@@ -150,11 +162,26 @@ func (o *objectReader) next() ([]byte, error) {
 
 func (o *objectReader) add(b wire.Batch) {
 	blocks := o.index.children
-	if len(blocks) == 0 || blocks[len(blocks)-1].size+int64(len(b)) > o.blockBytes {
+	if o.size == o.lostBytes || blocks[len(blocks)-1].size+int64(len(b)) > o.blockBytes {
 		blocks = append(blocks, ref{kind: kindBlock, key: o.key, pos: o.size})
 	}
 	last := &blocks[len(blocks)-1]
 	last.extend(summarize(b))
 	last.size = last.bytes
 	o.index.children, o.size = blocks, o.size+int64(len(b))
+}
+
+// addLost begins the object with a block for the offsets in [from, to), which no
+// replica has, and continues up to end. The block holds no batch, so readers get
+// CORRUPT with that range, as they did from the local log. It takes the times of the
+// next batch, so that a search by time does not pass over it.
+func (o *objectReader) addLost(from, to, end wire.Offset) {
+	r := ref{maxTime: math.MinInt64, maxAppend: o.view.LastAppendTime()}
+	if b, err := o.view.Scan(to, o.view.End()).Next(); err == nil {
+		r = summarize(b)
+	}
+	o.rest = fmt.Appendf(nil, "offsets %d to %d were damaged on every replica\n", from, to-1)
+	o.size, o.lostBytes, o.scanner = int64(len(o.rest)), int64(len(o.rest)), o.view.Scan(to, end)
+	r.kind, r.key, r.base, r.end, r.size, r.bytes = kindBlock, o.key, from, to, o.size, o.size
+	o.index.children, o.root.open = []ref{r}, nil // the markers may be among the lost records
 }
