@@ -136,26 +136,30 @@ func (b *Broker) connectServices() error {
 	return b.await(func(done func(error)) { b.replicas.Await(0, 0, done) })
 }
 
-// bumpEpochs stands in for registration at feature level 1. After an unclean stop
-// it gives a directory's partitions a new leader epoch, so that a consumer that
-// saw lost records is told. Even a mere crash counts: it may have come between a
-// failed fsync and the note of that failure.
+// bumpEpochs stands in for registration at feature level 1. It gives each
+// directory's partitions a new leader epoch, so that a consumer that saw lost
+// records is told. A clean stop counts too, since a restored backup looks like one.
 func (b *Broker) bumpEpochs() error {
 	if !slices.Contains(b.coord.Voters(), b.config.Node) {
 		return &exitError{exitConfig, b.requireLevel2("a new or wiped node")}
 	}
 	for _, d := range b.dirs {
-		if d.Start().Clean || b.Image().Hosted(d.ID()) == 0 {
+		if b.Image().Hosted(d.ID()) == 0 {
 			continue
 		}
 		err := b.insist("new leader epochs", func(done func(error)) {
-			b.coord.Submit(coord.BumpEpochs{Dir: d.ID()}, func(_ coord.Result, err error) { done(err) })
+			b.coord.Submit(coord.BumpEpochs{Dir: d.ID()}, func(_ coord.Result, err error) {
+				if d.Start().Clean && errors.Is(err, wire.CodeDiskFull) {
+					err = nil // the broker must start so that space can be freed
+				}
+				done(err)
+			})
 		})
 		if errors.Is(err, wire.CodeDiskFull) {
 			err = fmt.Errorf("%w: %w", err, syscall.ENOSPC)
 		}
 		if err != nil && b.Image().Level() == coord.Level1 {
-			return fmt.Errorf("new leader epochs after an unclean stop: %w", err)
+			return fmt.Errorf("new leader epochs: %w", err)
 		}
 	}
 	return nil

@@ -97,6 +97,7 @@ type LeaveISR struct {
 	Epoch      int64 // broker epoch
 	Partitions []wire.PartitionID
 	Untrusted  bool
+	Reopened   bool // the replicas have lost their state in memory, so the leader epoch must end
 }
 
 func (c LeaveISR) code(f *codec) Command {
@@ -104,6 +105,7 @@ func (c LeaveISR) code(f *codec) Command {
 	codeInt(f, &c.Epoch)
 	codeList(f, &c.Partitions, codePartitionID)
 	codeBool(f, &c.Untrusted)
+	codeBool(f, &c.Reopened)
 	return c
 }
 
@@ -121,7 +123,7 @@ func (c LeaveISR) decide(d *decision) error {
 			x.leave(c.Node, true)
 			x.lead(eligible[0])
 		}
-		if c.Untrusted {
+		if c.Untrusted || c.Reopened {
 			x.resetProgress()
 		}
 		return nil
@@ -178,16 +180,4 @@ func (c ReportLogEnds) decide(d *decision) error {
 		}
 		return nil
 	})
-}
-
-// BumpEpochs gives every partition led from the data directory the next leader
-// epoch. At feature level 1 it is due before the first of them is led after a
-// crash; from level 2 on, registration has that effect.
-type BumpEpochs struct{ Dir wire.UUID }
-
-func (c BumpEpochs) decide(d *decision) error {
-	if d.image.Hosted(c.Dir) > 0 {
-		d.emit(epochsBumped{c.Dir})
-	}
-	return nil
 }

@@ -74,7 +74,7 @@ func TestRestoreFromBackup(t *testing.T) {
 				if m, err := r.read(client.At(8)); string(m.Value) != "survivor" {
 					r.t.Fatalf("offset 8 holds %q: %v", m.Value, err)
 				}
-				if m, err := r.read(client.AtEpoch(1, lost.Epoch)); c.level > coord.Level1 && !errors.Is(err, wire.CodeTruncated) {
+				if m, err := r.read(client.AtEpoch(1, lost.Epoch)); !errors.Is(err, wire.CodeTruncated) {
 					r.t.Fatalf("a reader of the lost record goes on with %q: %v", m.Value, err)
 				}
 			}, func(config *broker.Config, env *broker.Env) {
