@@ -49,8 +49,12 @@ func (p *Partition) busy() bool {
 	if d := p.doomed.Swap(nil); d != nil {
 		d.Leave()
 	}
-	return p.down == nil && (p.leader.flush.running || p.job.running || p.dir.proves(p))
+	return (p.down == nil || p.Interrupted()) && (p.leader.flush.running || p.job.running || p.dir.proves(p))
 }
+
+// Interrupted reports whether the replica is offline only because a change of its
+// log ran out of space or descriptors. Dropping and opening it recovers it.
+func (p *Partition) Interrupted() bool { return p.interrupted.Load() && p.dir.failure() == nil }
 
 var errUnclosed = errors.New("the log was not closed")
 
@@ -62,6 +66,9 @@ func (p *Partition) finish(now mem.Now) {
 	p.closeErr = errUnclosed
 	p.set.wheel.Stop(&p.timer)
 	if p.down != nil {
+		if p.Interrupted() {
+			p.log.Close() // only releases the files of a broken log
+		}
 		p.closeErr = p.down
 		return
 	}

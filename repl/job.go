@@ -30,7 +30,7 @@ type logEdit struct {
 const jobRetry = time.Second
 
 // startJob runs work on one of the directory's workers, then done in the turn.
-// An error that is not harmless fails the directory.
+// An error that is neither harmless nor an interruption fails the directory.
 func (p *Partition) startJob(name string, work func() error, done func(now mem.Now, err error)) {
 	p.job.running = true
 	p.dir.jobs.submit(p.set, func() {
@@ -38,7 +38,7 @@ func (p *Partition) startJob(name string, work func() error, done func(now mem.N
 		if err == nil {
 			err = p.aside(name, work)
 		}
-		if err != nil && !errors.Is(err, errPanic) && !harmless(err) {
+		if err != nil && !errors.Is(err, errPanic) && !errors.Is(err, storage.ErrInterrupted) && !harmless(err) {
 			p.dir.fail(fmt.Errorf("%s of %s %d: %w", name, p.topic, p.id.Partition, err))
 		}
 		p.post(func(now mem.Now) {
@@ -74,10 +74,7 @@ func (p *Partition) planJob(now mem.Now) {
 // under way: either would declare the removed bytes durable.
 func (p *Partition) startEdit() {
 	p.quiescing.Store(true)
-	if c := p.captured.Swap(nil); c != nil {
-		c.Discard()
-		p.changed.Store(true)
-	}
+	p.discardCheckpoint()
 	if p.leader.flush.running || p.doomed.Load() != nil || p.dir.proves(p) {
 		return
 	}
@@ -90,6 +87,14 @@ func (p *Partition) startEdit() {
 		p.dir.awaitSave()
 		return edit.work()
 	}, func(now mem.Now, err error) { p.endEdit(edit, now, err) })
+}
+
+// discardCheckpoint gives up a checkpoint that the janitor has not started.
+func (p *Partition) discardCheckpoint() {
+	if c := p.captured.Swap(nil); c != nil {
+		c.Discard()
+		p.changed.Store(true)
+	}
 }
 
 func (p *Partition) endEdit(edit *logEdit, now mem.Now, err error) {

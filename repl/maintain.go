@@ -20,7 +20,9 @@ func (p *Partition) Maintain(work func(*storage.Log, mem.Now) error, done func(e
 		}
 		base := p.log.View().ActiveBase()
 		err = p.aside("maintenance", func() error { return work(p.log, now) })
-		if errors.Is(err, storage.ErrSync) || errors.Is(err, storage.ErrBroken) {
+		if errors.Is(err, storage.ErrInterrupted) {
+			p.goOffline(err)
+		} else if errors.Is(err, storage.ErrSync) || errors.Is(err, storage.ErrBroken) {
 			p.dir.fail(fmt.Errorf("maintenance of %s %d: %w", p.topic, p.id.Partition, err))
 		}
 		if p.log.View().ActiveBase() != base {

@@ -62,15 +62,16 @@ type Partition struct {
 	rest     leftover                           // of them, still to be woken
 	audience Audience
 
-	assigned   atomic.Pointer[Assignment] // the newest; the turn makes it the role
-	configured atomic.Pointer[Settings]   // likewise
-	control    controlQueue
-	feeds      feeds
-	fetcher    atomic.Pointer[fetcher] // nil unless it follows; the holder stores
-	untrusted  atomic.Bool
-	quiescing  atomic.Bool  // a log edit waits for the janitor
-	edits      atomic.Int64 // log edits begun; each voids the earlier checkpoints
-	trackerMu  sync.Mutex   // held to change tracker.Followers, and to read them outside the turn
+	assigned    atomic.Pointer[Assignment] // the newest; the turn makes it the role
+	configured  atomic.Pointer[Settings]   // likewise
+	control     controlQueue
+	feeds       feeds
+	fetcher     atomic.Pointer[fetcher] // nil unless it follows; the holder stores
+	untrusted   atomic.Bool
+	interrupted atomic.Bool
+	quiescing   atomic.Bool  // a log edit waits for the janitor
+	edits       atomic.Int64 // log edits begun; each voids the earlier checkpoints
+	trackerMu   sync.Mutex   // held to change tracker.Followers, and to read them outside the turn
 
 	unheard  bool // the janitor's: a proof that the holder has not heard of
 	pointDue bool // the janitor's: it is to be asked for a checkpoint
@@ -135,13 +136,14 @@ type View struct {
 	EpochStart   wire.Offset // the log end when it began to
 	CleanedByAll wire.Offset // every assigned replica has compacted the log below
 
-	sealed, rewritten bool
-	log               storage.View
+	sealed, rewritten, incomplete bool
+	log                           storage.View
 }
 
 // Ready reports whether this node leads and knows the high watermark. Before
-// that, the previous leader may have shown consumers more than Committed.
-func (v *View) Ready() bool { return v.Leading && v.Committed >= v.EpochStart }
+// that, the previous leader may have shown consumers more than Committed. A leader
+// is not ready either while its producer state awaits a repair.
+func (v *View) Ready() bool { return v.Leading && v.Committed >= v.EpochStart && !v.incomplete }
 
 // Bound returns the offset below which consumers may read: Committed, while the
 // partition is in service. Of one that is offline for a disk that cannot be
@@ -227,9 +229,9 @@ func newPartition(s *Set, d *directory, topic string, id wire.PartitionID, l *st
 		clock:   s.mono,
 	}
 	if replicated {
-		p.restoreOffsets(l.Recovery().Committed)
 		p.untrusted.Store(!l.Trusted())
 		p.repair.missed, p.repair.needReplay = len(v.Damage()) > 0, l.ReplayDue()
+		p.restoreOffsets(l.Recovery().Committed)
 		p.markedSync = l.MarkedSync()
 	} else {
 		p.restoreOffsets(v.End()) // recovery has fsynced everything
@@ -248,7 +250,7 @@ func newPartition(s *Set, d *directory, topic string, id wire.PartitionID, l *st
 func (p *Partition) restoreOffsets(highWatermark wire.Offset) {
 	v := p.log.View()
 	p.offsets = offsets{}.after(v.Start(), v.End(), v.End(), min(max(highWatermark, v.Start()), v.End()))
-	p.offsets.stable = p.log.Stable(p.offsets.committed)
+	p.offsets.stable = p.stableOffset()
 	p.volume.written = p.leader.flush.written
 }
 

@@ -120,10 +120,11 @@ func (p *Partition) lead(now mem.Now) {
 		p.leader.commits.fail(errMinISRAfter)
 		p.failTrims(errMinISRAfter)
 	}
-	if !p.ready && p.offsets.committed >= p.tracker.EpochStart {
-		p.ready = true
+	was := p.ready
+	if p.ready = p.View().Ready(); p.ready && !was {
 		p.emit(Event{Kind: LeaderReady})
 	}
+	p.maybeResign()
 	p.answerTrims()
 	p.checkDrain(now)
 	if p.leader.followed && p.closing.Load() == nil {

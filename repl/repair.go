@@ -32,6 +32,7 @@ type repairState struct {
 
 	missed     bool // the producer state was built without some damaged batches
 	needReplay bool // and such batches were repaired
+	replayed   *finishedReplay
 }
 
 func covers(ranges []storage.CorruptRange, r storage.CorruptRange) bool {
@@ -60,10 +61,16 @@ func (p *Partition) planRepair(now mem.Now) {
 	if r.retryAt <= now.Mono {
 		r.retryAt = 0
 	}
-	if r.running || p.follower.paused || len(p.role.Replicas) < 2 || p.closing.Load() != nil {
+	p.updateReplayMarker()
+	if r.running || p.follower.paused || p.closing.Load() != nil || !p.installReplay(now) {
 		return
 	}
-	p.log.SettleReplay()
+	if len(p.role.Replicas) < 2 { // there is no donor
+		if r.needReplay && r.retryAt == 0 {
+			p.startReplay()
+		}
+		return
+	}
 	damage := retainedDamage(p.log.View())
 	news := r.epoch != p.role.PartitionEpoch || slices.ContainsFunc(damage, func(d storage.CorruptRange) bool { return !covers(r.pass, d) })
 	if r.retryAt != 0 && !news {
@@ -118,32 +125,13 @@ func (p *Partition) startRepair(damage storage.CorruptRange, now mem.Now) {
 func (p *Partition) repairFailed(err error) {
 	p.repair.unsure = true
 	switch {
+	case errors.Is(err, storage.ErrInterrupted):
+		p.goOffline(err)
 	case errors.Is(err, storage.ErrSync), errors.Is(err, storage.ErrBroken):
 		p.dir.fail(fmt.Errorf("repair of %s %d: %w", p.topic, p.id.Partition, err))
 	case !errors.Is(err, storage.ErrStale):
 		p.set.config.Log.Warn("repair failed and will be retried", "topic", p.topic, "part", p.id.Partition, "err", err)
 	}
-}
-
-func (p *Partition) startReplay() {
-	r, replay, edits := &p.repair, p.log.Replay(), p.edits.Load()
-	r.running = true
-	p.dir.repairs.submit(p.set, func() {
-		err := p.aside("repair", replay.Run)
-		p.withLog(func(now mem.Now, down error) {
-			if r.running = false; down != nil || edits != p.edits.Load() {
-				return
-			}
-			if err == nil {
-				err = replay.Install()
-			}
-			if r.needReplay = err != nil; err != nil {
-				p.repairFailed(err)
-				r.backOff(now)
-			}
-			p.changed.Store(true)
-		})
-	})
 }
 
 // skippable returns how far a follower at offset from, which is damaged on this

@@ -529,3 +529,25 @@ func (h *randomRun) check() {
 		}
 	}
 }
+
+func TestElectedRightAfterRestartingItsLog(t *testing.T) {
+	c := newCluster(t, smallSegments)
+	c.isolate(3)
+	c.setISR(1, 2)
+	c.write(1, acksAll, 9)
+	c.trim(9)
+	c.run(4000)
+	for c.heal(); c.view(3).Start == 0 && c.ms < 10_000; {
+		if all := c.actions(); len(all) > 0 {
+			all[0]()
+		} else {
+			c.ms += 50
+		}
+	}
+	c.isolate(3)
+	c.elect(3, 1, 2)
+	c.run(0)
+	v := c.view(3)
+	c.want("start, high watermark, end", []any{v.Start, v.Committed, v.End, v.Ready()}, "[9 9 9 true]")
+	c.converge()
+}

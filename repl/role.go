@@ -137,6 +137,8 @@ func (p *Partition) refusal(w *Write) error {
 		return errNotLeader
 	case p.drain.on:
 		return errDraining
+	case p.stateIncomplete():
+		return errRepairing
 	case w.Acks == wire.AcksAll && p.tracker.BelowMinimum():
 		return errMinISR
 	}

@@ -46,7 +46,7 @@ func (p *Partition) lookAround(now mem.Now) {
 		p.leader.count.flushes.Add(1)
 		p.changed.Store(true)
 	}
-	if landed && passes(err) {
+	if landed && (passes(err) || p.down != nil) {
 		p.leader.flush.running, p.leader.flush.retryAt = false, now.Mono+flushRetry
 	}
 	why := p.dir.failure()
@@ -146,7 +146,7 @@ func (p *Partition) moveOffsets(now mem.Now) {
 	committed := max(old, p.commitBound(now))
 	p.applyTrims(committed)
 	p.offsets = p.offsets.after(p.log.View().Start(), f.flushed, f.end, committed)
-	p.offsets.stable = p.log.Stable(committed)
+	p.offsets.stable = p.stableOffset()
 	if p.leading {
 		p.cleanedByAll = p.tracker.Cleaned(p.log.View().Cleaned())
 	}
@@ -178,6 +178,7 @@ func (p *Partition) publish() {
 	o, v, old := p.offsets, p.next, p.view.Load()
 	if v == nil {
 		if old.Committed == o.committed && old.Flushed == o.flushed && old.Err == p.down && old.sealed == p.settings.Sealed &&
+			old.incomplete == p.stateIncomplete() &&
 			old.Stable == o.stable && old.Epoch == p.leader.epoch && old.Leading == p.leading && old.CleanedByAll == p.cleanedByAll {
 			return
 		}
@@ -188,7 +189,7 @@ func (p *Partition) publish() {
 	v.Oldest = p.leader.flush.oldest
 	v.Start, v.Stable, v.Committed, v.End, v.Flushed = o.start, o.stable, o.committed, o.end, o.flushed
 	v.Leading, v.EpochStart, v.CleanedByAll = p.leading, p.tracker.EpochStart, p.cleanedByAll
-	v.sealed, v.rewritten = p.settings.Sealed, p.role.rewritten()
+	v.sealed, v.rewritten, v.incomplete = p.settings.Sealed, p.role.rewritten(), p.stateIncomplete()
 	p.view.Store(v)
 	p.feeds.announce(old, v)
 }
@@ -275,6 +276,7 @@ func (p *Partition) goOffline(why error) {
 func (p *Partition) condemn(why error) {
 	p.down = wire.Errorf(wire.CodeOffline, "the partition is offline: %v", why)
 	p.dir.back.cleaned(p, p.dirt.written.Load()) // nothing is appended any more that others would have to wait for
+	p.interrupted.Store(errors.Is(why, storage.ErrInterrupted))
 	p.reads = p.dir.failure() != nil && !errors.Is(why, ErrHangs)
 	p.publish()
 	p.set.event(Event{Kind: PartitionOffline, Dir: p.dir.dir, ID: p.id, Err: why})

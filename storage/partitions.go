@@ -285,7 +285,7 @@ func (d *Dir) Open(topic string, id wire.PartitionID, o Options, now mem.Now) (*
 func (d *Dir) openState(id wire.PartitionID) openState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	s := openState{Warm: d.start.warm, Alive: d.alive, Quarantine: d.in(quarantineName), Files: d.files}
+	s := openState{Warm: d.start.warm || d.open[id], Reopened: d.open[id], Alive: d.alive, Quarantine: d.in(quarantineName), Files: d.files}
 	s.Replica, s.WithReserve = d.files.level.Load() >= 2 && id.Topic != wire.MetadataTopic, d.withReserve
 	if p, ok := d.points[id]; ok {
 		s.Point = &p

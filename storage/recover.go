@@ -18,6 +18,7 @@ type openState struct {
 	Point      *Point    // its entry in recovery-points; nil: none
 	Clean      *CleanEnd // where it ended; nil unless the last stop was clean
 	Warm       bool      // the machine has run since: its cache may show what the disk has not
+	Reopened   bool      // this process had it open, and may have left names unsynced
 	Alive      int64     // the newest append time in the data directory, ms; 0: not known
 	Quarantine string    // folder for cut bytes
 	Files      *openFiles
@@ -49,7 +50,7 @@ type foundLog struct {
 // same log again, wherever it is interrupted. An error that wraps ErrSync, or
 // that the disk returned, ends the data directory.
 func openLog(fs FS, path, topic string, id wire.PartitionID, o Options, in openState, now mem.Now) (*Log, error) {
-	r := &recovery{Log: newLog(fs, path, topic, id, o, in.Files), in: in, last: wire.NoEpoch, has: map[string]int64{}}
+	r := &recovery{Log: newLog(fs, path, topic, id, o, in.Files), in: in, names: in.Reopened, last: wire.NoEpoch, has: map[string]int64{}}
 	if err := r.run(now); err != nil {
 		r.release()
 		return nil, fmt.Errorf("recover %s: %w", path, err)

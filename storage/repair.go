@@ -150,6 +150,13 @@ func (l *Log) MarkReplay() error {
 // ReplayDue reports whether a Replay has yet to follow MarkReplay, also across restarts.
 func (l *Log) ReplayDue() bool { return l.replayPhase == replayDue }
 
+// CancelReplay accepts the state in memory as complete. The mark goes once a
+// recovery point holds that state. The owner calls it.
+func (l *Log) CancelReplay() {
+	l.dirty, l.unsnapped, l.home.newNames = true, l.o.SnapshotBytes, true
+	l.replayPhase.advance(replayDue)
+}
+
 // SettleReplay removes the mark once a recovery point holds the result of the
 // Replay, and otherwise does nothing. The owner calls it.
 func (l *Log) SettleReplay() {
@@ -183,15 +190,19 @@ func (r *Replay) Run() error {
 
 // Install reads the rest and replaces the log's state, and the snapshots that
 // were taken of it. The owner calls it, unless the log was truncated meanwhile.
+// No Checkpoint may be running, and no earlier one may run or be reported later.
 func (r *Replay) Install() error {
 	l := r.log
 	if err := r.Run(); err != nil {
 		return err
 	}
+	first := l.View().FirstBase()
+	if err := l.ensureSnapshot(first); err != nil {
+		return err
+	}
 	*l.producers = *r.state
 	l.forgetAborted(l.cleaned.end())
-	l.dirty, l.unsnapped, l.home.newNames = true, l.o.SnapshotBytes, true
-	l.replayPhase.advance(replayDue)
+	l.CancelReplay()
 	l.publish()
-	return l.dropSnapshots(l.firstBase())
+	return l.dropSnapshots(first)
 }

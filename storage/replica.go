@@ -131,7 +131,7 @@ func (l *Log) producersBefore(at wire.Offset) *Producers {
 //
 // The caller owns l. No Flush or Checkpoint may run, and no earlier Checkpoint
 // may be saved later. After a Shortage nothing has changed; after any other error
-// the directory must fail.
+// but ErrInterrupted the directory must fail.
 func (d *Dir) TruncateLog(l *Log, to wire.Offset) error {
 	if to < l.start || to > l.tail.end {
 		return wire.Errorf(wire.CodeOutOfRange, "truncate to %d outside %d to %d", to, l.start, l.tail.end)
@@ -287,8 +287,12 @@ func (d *Dir) savePoint(l *Log) error {
 
 // breakOn marks the log as broken if a change failed halfway.
 func (l *Log) breakOn(err error, what string, at wire.Offset) error {
+	kind := ErrBroken
+	if Shortage(err) {
+		kind = ErrInterrupted
+	}
 	if err != nil {
-		l.broken = fmt.Errorf("%s: %w: %s offset %d: %w", l.home.path, ErrBroken, what, at, err)
+		l.broken = fmt.Errorf("%s: %w: %s offset %d: %w", l.home.path, kind, what, at, err)
 	}
 	return l.broken
 }

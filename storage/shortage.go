@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"fmt"
 	"syscall"
 )
 
@@ -11,6 +12,11 @@ import (
 func Shortage(err error) bool {
 	return !errors.Is(err, ErrBroken) && (isDiskFull(err) || noDescriptors(err))
 }
+
+// ErrInterrupted says that a shortage stopped a change of a log halfway. It wraps
+// ErrBroken, but the data directory is healthy: closing and opening the log
+// recovers it, as after a crash.
+var ErrInterrupted = fmt.Errorf("%w until it is reopened", ErrBroken)
 
 func noDescriptors(err error) bool {
 	return !errors.Is(err, ErrSync) && (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE))

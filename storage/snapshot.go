@@ -167,6 +167,9 @@ func (l *Log) restoreProducers(from wire.Offset) error {
 			state, from = p, at
 			break
 		}
+		if noDescriptors(err) { // the snapshot may be good, and the only record of a producer
+			return err
+		}
 		l.report.Rebuilt = append(l.report.Rebuilt, path.Base(segmentName("", at, snapshotSuffix)))
 	}
 	l.unsnapped = 0

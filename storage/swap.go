@@ -35,7 +35,7 @@ func (l *Log) Roll() error {
 // Swap durably puts a finished Rewrite in place and forgets the damage in its
 // span. The saved recovery point must lie in a later segment, or the error is
 // ErrStale. After ErrStale or a Shortage nothing has changed; after any other
-// error the data directory must fail. The owner calls it.
+// error but ErrInterrupted the data directory must fail. The owner calls it.
 func (l *Log) Swap(w *Rewrite) error {
 	if w.maps == nil {
 		panic("BUG: swap of an unfinished rewrite")
@@ -73,8 +73,7 @@ func (l *Log) Swap(w *Rewrite) error {
 		err = syncDir(h.fs, h.path)
 	}
 	if err != nil {
-		l.broken = fmt.Errorf("swap %s: %w: %w", name, ErrBroken, err)
-		return l.broken
+		return l.breakOn(err, "swap at", w.from)
 	}
 	h.files.unpin(s)
 	return nil

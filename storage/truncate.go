@@ -64,7 +64,7 @@ func (l *Log) Reset(to wire.Offset) error {
 	if err := l.begin(to); err != nil {
 		return fmt.Errorf("reset to offset %d: %w", to, noRoom(err))
 	}
-	if err := l.home.fs.SyncDir(l.home.path); err != nil {
+	if err := syncDir(l.home.fs, l.home.path); err != nil {
 		return fmt.Errorf("reset to offset %d: %w", to, err)
 	}
 	l.active.named.Store(true)
@@ -130,7 +130,7 @@ func (l *Log) cut(to wire.Offset, ours bool) error {
 	if err := l.dropSnapshots(l.tail.end); err != nil {
 		return err
 	}
-	if err := l.home.fs.SyncDir(l.home.path); err != nil {
+	if err := syncDir(l.home.fs, l.home.path); err != nil {
 		return err
 	}
 	l.resum()
@@ -167,7 +167,7 @@ func (l *Log) cutActive(to wire.Offset) error {
 	if err := f.Truncate(t.size); err != nil {
 		return err
 	}
-	return f.Sync()
+	return syncFile(f)
 }
 
 // until returns the picture of s up to the last batch boundary at or before to,

@@ -47,7 +47,7 @@ type mover struct {
 	queue     *work.Queue
 	timer     *work.Task
 	wanted    idSet
-	reopened  idSet      // closed by a move, and without a role until their trust is settled
+	reopened  idSet      // closed by a move or a shortage, and without a role until their trust is settled
 	leftovers []*dirMove // copies whose move a restart interrupted
 	current   atomic.Pointer[dirMove]
 	busy      bool // a job runs for it
@@ -248,24 +248,4 @@ func (r *Reconciler) clearMove(m *dirMove) {
 func (r *Reconciler) openIn(m *dirMove) bool {
 	p := r.Set.Replica(m.id)
 	return p != nil && p.Dir() == m.to.dir
-}
-
-// checkReopened releases the replicas that have opened again after a move. One that
-// did not recover whole first leaves its ISR, as it would at a restart.
-func (r *Reconciler) checkReopened() {
-	for _, id := range sorted(r.mover.reopened) {
-		release := func(err error) {
-			if err == nil {
-				delete(r.mover.reopened, id)
-				r.dirty[id] = true
-				r.Wake()
-			}
-		}
-		switch rep := r.replicas[id]; {
-		case rep == nil || rep.p != nil && rep.p.Trusted():
-			release(nil)
-		case rep.p != nil && r.free(&r.mover.sender):
-			r.send(&r.mover.sender, coord.LeaveISR{Node: r.self, Epoch: r.Epoch(), Partitions: []wire.PartitionID{id}, Untrusted: true}, release)
-		}
-	}
 }

@@ -156,6 +156,9 @@ func (r *Reconciler) onDisk(dir *storage.Dir, f func() error) (err error) {
 }
 
 func (r *Reconciler) openLog(dir *storage.Dir, j *job, level coord.Level) error {
+	if r.Set.Replica(j.id) != nil {
+		r.Set.Drop(j.id) // an interrupted replica, whose error is already reported
+	}
 	if err := r.MayOpen(); err != nil {
 		return err
 	}

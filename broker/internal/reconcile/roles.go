@@ -24,6 +24,8 @@ type replica struct {
 	ledEpoch wire.Epoch
 	unfit    bool // it leads, and asks to be relieved
 	resigned bool // since the last sweep it has asked to leave an ISR of one
+
+	interrupted bool // closed after a shortage, which the controller has yet to learn
 }
 
 // reconcile takes one replica a step towards what the image says.

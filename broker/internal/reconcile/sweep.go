@@ -16,13 +16,19 @@ func (r *Reconciler) sweep() {
 		return
 	}
 	r.nextSweep = now + sweepEvery
+	interrupted := map[wire.PartitionID]*replica{}
 	for id, rep := range r.replicas {
 		if !rep.busy && rep.broken() {
 			r.dirty[id], rep.resigned = true, false
 			if storage.Shortage(rep.err) {
 				rep.err = nil
+			} else if rep.p != nil && rep.p.Interrupted() {
+				interrupted[id] = rep
 			}
 		}
+	}
+	for _, id := range sorted(interrupted) {
+		r.reopenInterrupted(interrupted[id])
 	}
 	s, image := &r.senders.deletions, r.image
 	topics := slices.DeleteFunc(slices.Clone(image.DeletedTopics()), func(t *coord.Topic) bool { return !r.mayConfirm(t) })

@@ -25,6 +25,7 @@ var faults = []struct {
 	{"replica folder lost", 8, time.Second, (*cluster).loseFolder},
 	{"segment corrupted", 6, 2 * time.Second, (*cluster).corruptSegment},
 	{"full disk", 8, 2 * time.Second, (*cluster).fillDisk},
+	{"no descriptors", 8, time.Second, (*cluster).exhaustDescriptors},
 	{"stale ISR proposal", 4, 2 * time.Second, (*cluster).outdateProposal},
 	{"SIGTERM", 3, 1500 * time.Millisecond, (*cluster).terminate},
 	{"pause", 3, 2 * time.Second, (*cluster).freeze},
@@ -187,6 +188,21 @@ func (c *cluster) fillDisk(n *node) bool {
 	c.After(c.faultLength(), func() {
 		c.Note("disk has space", int64(n.id))
 		n.fs.SetCapacity(0)
+	})
+	return true
+}
+
+// exhaustDescriptors fails, for a while, some or all of the calls on replicas'
+// files that need a descriptor.
+func (c *cluster) exhaustDescriptors(n *node) bool {
+	until, oneIn := c.Now.Mono+c.faultLength(), 1+c.Rand("descriptors").IntN(8)
+	c.Note("no descriptors", int64(n.id), until.Milliseconds())
+	n.fs.BeforeOp(func(op storage.Op) error {
+		opens := op.Kind == storage.OpOpen || op.Kind == storage.OpSyncDir || op.Kind == storage.OpReadDir
+		if opens && c.Now.Mono < until && !c.healed && n.serving() && strings.Contains(op.Name, "/partition-") && c.OneIn("descriptors", oneIn) {
+			return syscall.EMFILE
+		}
+		return nil
 	})
 	return true
 }

@@ -224,7 +224,7 @@ func (p *process) afterWork() {
 		p.restartLater()
 	case p.stopped:
 		err := p.b.Close()
-		if err != nil && !p.diskFaulty && c.Seen["full disk"] == 0 {
+		if err != nil && !p.diskFaulty && c.Seen["full disk"]+c.Seen["no descriptors"] == 0 {
 			c.Violate("node %d did not stop cleanly: %v", p.id, err)
 		}
 		c.Count("clean stop")
@@ -235,11 +235,9 @@ func (p *process) afterWork() {
 	}
 }
 
-// outOfSpace reports whether a full disk excuses the process's failure: during
-// the start, or once the reserve for truncations and metadata is used up.
+// outOfSpace reports whether a full disk kept the process from starting.
 func (p *process) outOfSpace() bool {
-	reserve, _ := p.fs.Stat(dataDir + "/reserve") // empty if missing
-	return strings.Contains(p.failure.Error(), syscall.ENOSPC.Error()) && (!p.ready || reserve.Size == 0)
+	return !p.ready && strings.Contains(p.failure.Error(), syscall.ENOSPC.Error())
 }
 
 // diskStopped reports whether an armed crash has struck. From that moment on,

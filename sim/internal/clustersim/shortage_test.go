@@ -1,10 +1,12 @@
 package clustersim
 
 import (
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -42,5 +44,22 @@ func TestElectionResumesWhenLogsOpen(t *testing.T) {
 			n.fs.Heal()
 		}
 		s.writesResume(15 * time.Second)
+	})
+}
+
+func TestInterruptedTruncationIsResumed(t *testing.T) {
+	script(t, "async", func(s scenario) {
+		n := s.leader()
+		process := n.process
+		n.fs.AfterOp(func(op storage.Op) {
+			if op.Kind == storage.OpTruncate && strings.Contains(op.Name, "topics/") && s.state().Leader != n.id {
+				n.fs.AfterOp(nil)
+				n.fs.Fail("syncdir:topics/", 0, syscall.EMFILE)
+			}
+		})
+		s.isolateFor(n, 3*time.Second)
+		s.within(8*time.Second, "the truncation fails", process.b.Set().Replica(s.producer.id).Interrupted)
+		n.fs.Heal()
+		s.within(15*time.Second, "it rejoins without a restart", func() bool { return s.state().InSync(n.id) && n.process == process })
 	})
 }

@@ -1,0 +1,111 @@
+package repl
+
+import (
+	"path"
+	"testing"
+
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// missedBatch restarts node 3, cut off from the others, with a damaged header in
+// the only batch of producer 7. That batch is at offset 3, and in no snapshot.
+func missedBatch(t *testing.T) *cluster {
+	c := newCluster(t, smallSegments)
+	c.send(8, 0)
+	c.send(7, 0)
+	c.write(1, acksAll, 9)
+	c.run(4000)
+	r, err := c.view(3).Log.Find(3, 6, 1)
+	c.must(err)
+	r.Done()
+	c.kill(3)
+	c.must(c.nodes[3].fs.FlipBit(segmentPath(0), r.Off+20, 1))
+	files, err := c.nodes[3].fs.ReadDir(partitionPath)
+	c.must(err)
+	for _, f := range files {
+		if path.Ext(f.Name) == ".producers" {
+			c.must(c.nodes[3].fs.Remove(path.Join(partitionPath, f.Name)))
+		}
+	}
+	c.isolate(3)
+	c.start(3)
+	c.want("damage", c.view(3).Log.Damage(), "[{3 6}]")
+	return c
+}
+
+func TestLeaderWaitsForItsProducerState(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		c := missedBatch(t)
+		if n := c.nodes[3]; restart { // from a snapshot, so recovery does not see the damage
+			c.run(0)
+			c.must(n.dir.Close(n.set.Close()[n.dir]))
+			c.start(3)
+		}
+		c.elect(3, 1, 2)
+		retry := c.send(7, 0)
+		c.want("retry, ready, stable", []any{retry, c.view(3).Ready(), c.view(3).Stable}, "[NOT_LEADER false 0]")
+		c.converge()
+		c.want("after the repair", []any{c.send(7, 0), c.view(3).Ready(), c.view(3).Stable}, "[3 true 15]")
+	}
+}
+
+func TestIncompleteLeaderResigns(t *testing.T) {
+	for want, isr := range map[string][]wire.NodeID{"0-0": {3, 1, 2}, "": {3, 1}} {
+		c := missedBatch(t)
+		c.nodes[3].fs.Fail(storage.OpRename, 0, storage.ErrDiskFull) // the repair cannot end
+		c.frozen = true
+		c.heal()
+		c.elect(isr...)
+		c.run(2000)
+		c.want("requests for another leader", c.ranges(3, LeaderUnfit), want)
+	}
+}
+
+func TestLeaderServesOnceDamageIsLost(t *testing.T) {
+	c := missedBatch(t)
+	c.flip(1, 3)
+	c.flip(2, 3)
+	c.heal()
+	c.elect(3, 1, 2)
+	c.run(3000)
+	c.want("write", c.write(3, acksAll, 1), 15)
+}
+
+// A snapshot of the old state must not outlive the replay, whichever stage its
+// checkpoint has reached. A truncation would go back to it.
+func TestCheckpointAcrossReplay(t *testing.T) {
+	for _, stage := range []string{"captured", "running", "written"} {
+		c := missedBatch(t)
+		n := c.nodes[3]
+		n.stuck = true
+		c.run(0)
+		n.p.log.Checkpoint(at(c.ms)).Discard() // the next one takes a snapshot
+		n.p.captured.Store(n.p.log.Checkpoint(at(c.ms)))
+		var running *storage.Checkpoint
+		switch stage {
+		case "running":
+			running = n.p.dir.beginProof(n.p, at(c.ms).Mono)
+		case "written":
+			n.p.dir.janitor.prove(n.p)
+		}
+		c.heal()
+		c.run(500)
+		c.want("repaired", c.ranges(3, LogRepaired), "3-6")
+		if running != nil {
+			_, err := running.Run()
+			c.must(err)
+			n.p.dir.endProof()
+			c.run(100)
+		}
+		c.isolate(3)
+		c.elect(3, 1, 2)
+		c.want("divergent write", c.write(3, acksOne, 1), 15)
+		n.stuck = false
+		c.run(4000)
+		c.elect(1, 2)
+		c.converge()
+		c.elect(3, 1, 2)
+		c.want("duplicate, "+stage, c.send(7, 0), 3)
+	}
+}
