@@ -72,11 +72,11 @@ func (c *Compaction) mapBatch() error {
 		return err
 	}
 	if f.latest == nil {
-		keys := int(min(c.scanner.to-f.from, wire.Offset(c.mapBytes/keymap.BytesPerKey)))
-		if b != nil {
-			keys = max(keys, b.Count()) // every pass makes progress
+		if c.allocateKeys(b); f.seen != nil { // the filter needs the keys of the whole log
+			first, _ := c.view.picture(c.view.holds(c.view.start))
+			c.scanner = c.view.Scan(first.base, c.scanner.to)
+			return nil
 		}
-		f.latest = keymap.New(keys)
 	}
 	c.stats.ReadBytes += int64(len(b))
 	if b != nil && f.learn(b) {
@@ -90,6 +90,25 @@ func (c *Compaction) mapBatch() error {
 	i, j := overlapping(c.view.sealed, c.view.start, f.to)
 	c.mapping, c.scanner, c.todo = false, nil, c.view.sealed[i:j]
 	return nil
+}
+
+// minFilterBytes is the least memory worth spending on a filter.
+const minFilterBytes = 64 << 10
+
+// allocateKeys makes the tables of a pass whose first batch is b, or nil. If the keys
+// may not fit the map, a quarter of the memory filters out those that occur once.
+// That takes another read of the compacted part, so that part must be the smaller.
+func (c *Compaction) allocateKeys(b wire.Batch) {
+	f, v, bytes, to := c.filter, c.view, c.mapBytes, c.scanner.to
+	if to-f.from > wire.Offset(bytes/keymap.BytesPerKey) && bytes/4 >= minFilterBytes && v.SealedBytes(v.start, f.from) <= v.SealedBytes(f.from, to) {
+		f.seen = keymap.NewFilter(bytes / 4)
+		bytes -= bytes / 4
+	}
+	keys := int(min(to-f.from, wire.Offset(bytes/keymap.BytesPerKey)))
+	if b != nil {
+		keys = max(keys, b.Count()) // every pass makes progress
+	}
+	f.latest = keymap.New(keys)
 }
 
 // startGroup picks the next segments to merge, or reports that none are left.
@@ -195,7 +214,14 @@ func (c *Compaction) Apply(now mem.Now) (done bool, err error) {
 // Close releases the files and buffers of the pass.
 func (c *Compaction) Close() {
 	c.closeRewrite()
-	c.filter.decoder.Release()
+	f := c.filter
+	f.decoder.Release()
+	if f.latest != nil {
+		f.latest.Close()
+	}
+	if f.seen != nil {
+		f.seen.Close()
+	}
 }
 
 func (c *Compaction) closeRewrite() {

@@ -17,9 +17,10 @@ import (
 type recordFilter struct {
 	view          *View
 	latest        *keymap.Map
-	from, to      wire.Offset // the offsets whose keys are in latest
-	horizon       wire.Offset // tombstones below it have expired
-	markerHorizon wire.Offset // at most horizon
+	seen          *keymap.Filter // if not nil, latest holds only the keys that occur twice
+	from, to      wire.Offset    // the offsets whose keys are in latest
+	horizon       wire.Offset    // tombstones below it have expired
+	markerHorizon wire.Offset    // at most horizon
 	producers     map[wire.ProducerID]retainedProducer
 
 	expiring wire.Offset // the first tombstone or marker kept for being at or above horizon
@@ -41,10 +42,20 @@ type keyedRecord struct {
 
 // learn adds the keys of the next batch, or returns false if they may not fit.
 func (f *recordFilter) learn(b wire.Batch) bool {
+	if b.NextOffset() <= f.from { // compacted already, so it supersedes nothing
+		if !b.Control() && f.decode(b) {
+			f.seen.Repeated(f.keys)
+		}
+		return true
+	}
 	if b.Count() > f.latest.Free() || b.NextOffset()-f.from >= math.MaxUint32 {
 		return false
 	}
 	if !b.Control() && !f.isAborted(b) && f.decode(b) {
+		if f.seen != nil {
+			f.keys = f.seen.Repeated(f.keys)
+		}
+		f.latest.Prefetch(f.keys)
 		for _, k := range f.keys {
 			f.latest.Put(k)
 		}
@@ -73,7 +84,6 @@ func (f *recordFilter) decode(b wire.Batch) bool {
 		index++
 		return nil
 	})
-	f.latest.Prefetch(f.keys)
 	return err == nil
 }
 
@@ -112,6 +122,7 @@ func (f *recordFilter) choose(b wire.Batch) int {
 	if !f.decode(b) {
 		return kept
 	}
+	f.latest.Prefetch(f.keys)
 	for i, r := range f.keyed {
 		if f.latest.Superseded(f.keys[i]) || r.tombstone && f.hasExpired(b.BaseOffset()+wire.Offset(r.delta)) {
 			f.keep[r.index] = false

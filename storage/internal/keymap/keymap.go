@@ -19,15 +19,24 @@ type Key struct {
 
 // A Map is a hash table with linear probing. It belongs to one goroutine.
 type Map struct {
-	slots []Key
-	free  int
-	seeds [2]maphash.Seed
-	sink  uint32 // keeps the loads of Prefetch from being optimized away
+	slots   []Key
+	free    int
+	release func()
+	seeds   [2]maphash.Seed
+	sink    uint32 // keeps the loads of Prefetch from being optimized away
 }
 
-// New returns a Map with room for n keys.
+// New returns a Map with room for n keys, which must be closed.
 func New(n int) *Map {
-	return &Map{slots: make([]Key, n+n/4+1), free: n, seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}}
+	m := &Map{free: n, seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}}
+	m.slots, m.release = allocate[Key](n + n/4 + 1)
+	return m
+}
+
+// Close frees the memory.
+func (m *Map) Close() {
+	m.slots = nil
+	m.release()
 }
 
 // Free returns how many more keys fit.

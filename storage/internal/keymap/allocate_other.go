@@ -1,0 +1,5 @@
+//go:build !linux
+
+package keymap
+
+func allocate[T Key | uint64](n int) (table []T, release func()) { return make([]T, n), func() {} }
