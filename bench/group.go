@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
 )
 
 const groupHelp = `Usage: teralog bench group [flags]
@@ -21,6 +22,8 @@ Measures consumer groups:
   start      until members that start together have all partitions of a wide topic
   latency    end-to-end P50 on the wide topic against a narrow one
 
+The last two use fewer replicas, and say so, if ulimit -n is too low for the wide topic.
+
   teralog bench group
   teralog bench group --only start --crowd 1000 --wide 10000
 `
@@ -31,6 +34,7 @@ type groupBench struct {
 	l                             *load
 	p                             *client.Producer
 	members, crowd, wide, records int
+	replicas                      int // of new topics
 }
 
 func benchGroup(ctx context.Context, args []string, start Start, _ io.Reader, out, notes io.Writer) error {
@@ -51,7 +55,7 @@ func benchGroup(ctx context.Context, args []string, start Start, _ io.Reader, ou
 		}
 		display := NewDisplay(notes, l.quiet)
 		err = l.withTopic(ctx, start, func(t *target) error {
-			b.target = t
+			b.target, b.replicas = t, cmp.Or(max(l.replicas, 0), min(l.nodes, 3))
 			if b.p, err = t.c.NewProducer(client.ProducerOptions{}); err != nil {
 				return err
 			}
@@ -73,11 +77,11 @@ func benchGroup(ctx context.Context, args []string, start Start, _ io.Reader, ou
 
 // topicOf returns a topic with that many partitions, which it creates at first use.
 func (b *groupBench) topicOf(ctx context.Context, partitions int) (string, error) {
-	name := fmt.Sprintf("%s-%d", b.l.topic, partitions)
+	name := fmt.Sprintf("%s-%d-%d", b.l.topic, partitions, b.replicas)
 	if _, err := b.c.Partitions(ctx, name); err == nil {
 		return name, nil
 	}
-	if _, err := b.c.CreateTopic(ctx, client.TopicSpec{Name: name, Partitions: int32(partitions), Replication: int16(b.l.replicas)}); err != nil {
+	if _, err := b.c.CreateTopic(ctx, client.TopicSpec{Name: name, Partitions: int32(partitions), Replication: int16(b.replicas)}); err != nil {
 		return "", err
 	}
 	if _, err := b.c.GroupOffsets(ctx, "warm-up", name); err != nil { // creates the groups' internal topic
@@ -85,6 +89,15 @@ func (b *groupBench) topicOf(ctx context.Context, partitions int) (string, error
 	}
 	_, err := b.c.Offsets(ctx, name, client.End()) // waits for every leader
 	return name, err
+}
+
+// wideTopic lowers b.replicas until the brokers' limit on open files allows the topic.
+func (b *groupBench) wideTopic(ctx context.Context) (string, error) {
+	for ; ; b.replicas-- {
+		if name, err := b.topicOf(ctx, b.wide); !errors.Is(err, wire.CodeQuota) || b.replicas == 1 {
+			return name, err
+		}
+	}
 }
 
 func (b *groupBench) rate(ctx context.Context) ([]score, error) {
@@ -136,13 +149,16 @@ func (b *groupBench) workers(ctx context.Context) ([]score, error) {
 }
 
 func (b *groupBench) latency(ctx context.Context) ([]score, error) {
+	if _, err := b.wideTopic(ctx); err != nil { // first, so that both topics have the same replicas
+		return nil, err
+	}
 	narrow, err := b.medianLatency(ctx, b.l.partitions)
 	if err != nil {
 		return nil, err
 	}
 	wide, err := b.medianLatency(ctx, b.wide)
 	name := fmt.Sprintf("end-to-end P50 at %d partitions against %d", b.wide, b.l.partitions)
-	return []score{atMost(name, wide/narrow, 2, "x", fmt.Sprintf("%.3f ms against %.3f ms", wide, narrow))}, err
+	return []score{atMost(name, wide/narrow, 2, "x", fmt.Sprintf("%.3f ms against %.3f ms; %s", wide, narrow, few(b.replicas, "replica")))}, err
 }
 
 // medianLatency sends one record at a time to a random partition, for one member

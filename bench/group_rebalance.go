@@ -112,7 +112,7 @@ func (f *fleet) balanced(members int) bool {
 }
 
 func (b *groupBench) crowdStart(ctx context.Context) ([]score, error) {
-	topic, err := b.topicOf(ctx, b.wide)
+	topic, err := b.wideTopic(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +123,7 @@ func (b *groupBench) crowdStart(ctx context.Context) ([]score, error) {
 	}
 	err = f.awaitBalance(b.crowd)
 	name := fmt.Sprintf("%d members stable on %d partitions", b.crowd, b.wide)
-	return []score{atMost(name, time.Since(began).Seconds(), 5, "s", "from the first start until each has its share and its offsets")}, err
+	return []score{atMost(name, time.Since(began).Seconds(), 5, "s", "from the first start until each has its share and its offsets; "+few(b.replicas, "replica"))}, err
 }
 
 // pulse is the time between the records of one partition during the rebalances.

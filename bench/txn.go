@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/client"
 )
 
@@ -45,6 +46,12 @@ func benchTxn(ctx context.Context, args []string, start Start, _ io.Reader, out,
 		}
 		b.chunk = slices.Repeat([]client.Record{{Topic: l.topic, Value: make([]byte, l.size)}}, int(max(256<<10/l.size, 1)))
 		b.topic, b.chunks = l.topic, int(max(volume/l.size/int64(len(b.chunk)), 1))
+		// Otherwise a virtual machine charges some runs for fresh page cache and not others.
+		release, err := host.WarmMemory(ctx, 2*volume*int64(l.nodes))
+		if err != nil {
+			return nil, err
+		}
+		defer release()
 		err = l.withTopic(ctx, start, func(t *target) error {
 			b.c = t.c
 			scores, err = b.measure(ctx, *rounds, *commits, NewDisplay(notes, l.quiet))
