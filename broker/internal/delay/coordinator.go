@@ -46,6 +46,7 @@ type Coordinator struct {
 // NewCoordinator returns a coordinator that loads nothing before Refresh.
 func NewCoordinator(config Config) *Coordinator {
 	c := &Coordinator{config: config}
+	config.Shards.Standby = true // the log holds the records themselves, so it can be large
 	c.shards = shard.New(config.Shards, func(s *shard.Shard) *machine { return newMachine(c, s) })
 	return c
 }

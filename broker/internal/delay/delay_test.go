@@ -289,3 +289,28 @@ func TestRefusalsAndDeletion(t *testing.T) {
 		t.Fatalf("%d log records outlive the topic: %+v", live, r.c.Stats())
 	}
 }
+
+// A cancellation or a merge replaces the page from which an open intent was taken.
+func TestIntentOutlivesItsPages(t *testing.T) {
+	for _, merges := range []int{0, mergeWidth} {
+		r, rec := newRig(t), wire.Record{Value: []byte("v")}
+		ids := r.schedule(wire.CodeOK, 0, rec, 10, 10, 60_000, 60_000)
+		r.schedule(wire.CodeOK, 0, rec, 10)
+		r.targets[0].dropReplies = true
+		r.Advance(time.Second)
+		r.Elect()
+		for range merges {
+			r.schedule(wire.CodeOK, 0, rec, 60_000)
+		}
+		r.session.Sequence++
+		r.expect(wire.CodeOK, func(done func(error)) { r.c.Cancel(wire.CancelDelayRequest{Session: r.session, ID: ids[3]}, done) })
+		r.Compact()
+		r.Elect()
+		r.targets[0].dropReplies = false
+		r.Advance(2 * time.Minute)
+		// The records of the target and the session stay.
+		if got, live := len(r.targets[0].records), r.Compact(); got != 4+merges || live != 2 || r.c.Stats().Pending != 0 {
+			t.Errorf("%d of %d records delivered, %d keys left, %+v", got, 4+merges, live, r.c.Stats())
+		}
+	}
+}

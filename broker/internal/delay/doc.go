@@ -11,11 +11,11 @@
 // A release takes three steps:
 //
 //  1. One atomic append moves due records from their pages into the target's
-//     intent, which is a finished batch with its producer epoch and sequence.
-//  2. Once that is replicated, the batch goes to the target's leader.
+//     intent, which names them and fixes their producer epoch and sequence.
+//  2. Once that is replicated, their batch goes to the target's leader.
 //  3. The next intent, or an empty one, replaces it.
 //
-// A successor sends the stored intent again, and the target's duplicate detection
+// A successor sends the same batch again, and the target's duplicate detection
 // makes that harmless. Compaction removes spent pages one by one, so a distant
 // record keeps nothing but its own page on disk.
 package delay

@@ -53,7 +53,7 @@ type target struct {
 	epoch       int16
 	sequence    int32      // of the intent, or of the next one
 	leaderEpoch wire.Epoch // of the leader that acknowledged the last
-	intent      intent
+	intent      *intent    // nil: none
 
 	timer   *shard.Timer // the next due time or, with an intent, the next attempt
 	attempt int          // counts calls to the leader
@@ -102,7 +102,9 @@ func (m *machine) Start() {
 		if p.moved {
 			txn = transaction{}
 		}
-		m.place(p, txn)
+		if p.count > 0 { // else only an intent needs it
+			m.place(p, txn)
+		}
 	}
 	m.replayedTxns = nil
 	for _, t := range m.targets {
@@ -146,7 +148,7 @@ func (m *machine) tick() {
 
 // nextDue requires pending records.
 func (t *target) nextDue() int64 {
-	if t.intent.batch != nil {
+	if t.intent != nil {
 		return t.intent.firstDue
 	}
 	return t.pages[0].head.due
@@ -214,6 +216,7 @@ func (m *machine) drop(t *target) {
 		m.write()
 	}
 	m.clearIntent(t)
-	m.shard.Append(shard.Record{Key: t.key()})
+	m.log(shard.Record{Key: t.key()})
+	m.write()
 	m.forget(t)
 }

@@ -68,6 +68,7 @@ type page struct {
 
 	tier   uint8
 	moved  bool // the log holds a cursor record for it
+	pinned bool // its target's intent has records from it
 	index  int  // in its target's heap
 	target *target
 

@@ -1,7 +1,6 @@
 package delay
 
 import (
-	"bytes"
 	"cmp"
 
 	"github.com/teralog/teralog/broker/internal/shard"
@@ -12,7 +11,7 @@ import (
 //
 //	p offset i64   | target | producer i64 | number i64 | tier u8 | cursor | last due, serial | min, max serial | entries |
 //	c offset i64   | due i64 | serial i64 | position i32 | count i32 |
-//	t target       | producer epoch i16 | sequence i32 | leader epoch i32 | first, last due | intent batch |
+//	t target       | producer epoch i16 | sequence i32 | leader epoch i32 | first, last due | per source: page i64, position i32, count i32 |
 //	s session id   | sequence i64 | now i64 | first serial i64 |
 //
 // A page with a producer belongs to a transaction, and counts as committed once
@@ -68,7 +67,12 @@ func (t *target) key() []byte { return appendPartition([]byte{targetKind}, t.id)
 
 func (t *target) record() shard.Record {
 	b := wire.Append32(wire.Append32(wire.Append16(nil, t.epoch), t.sequence), t.leaderEpoch)
-	return shard.Record{Key: t.key(), Value: append(appendInts(b, t.intent.firstDue, t.intent.lastDue), t.intent.batch...)}
+	i := cmp.Or(t.intent, &intent{})
+	b = appendInts(b, i.firstDue, i.lastDue)
+	for _, s := range i.sources {
+		b = wire.Append32(wire.Append32(wire.Append64(b, s.page), s.position), s.count)
+	}
+	return shard.Record{Key: t.key(), Value: b}
 }
 
 func sessionKey(id wire.UUID) []byte { return append([]byte{sessionKind}, id[:]...) }
@@ -118,7 +122,10 @@ func (m *machine) replayTarget(id wire.PartitionID, r *wire.Reader) {
 		return
 	}
 	t.epoch, t.sequence, t.leaderEpoch = r.I16(), r.I32(), wire.Epoch(r.I32())
-	if t.intent = (intent{firstDue: r.I64(), lastDue: r.I64()}); r.Left() > 0 {
-		t.intent.batch = bytes.Clone(r.Raw(max(r.Left(), wire.HeaderSize)))
+	if t.intent = (&intent{firstDue: r.I64(), lastDue: r.I64()}); r.Left() == 0 {
+		t.intent = nil
+	}
+	for r.Left() > 0 && r.Err() == nil {
+		t.intent.sources = append(t.intent.sources, source{wire.Offset(r.I64()), r.I32(), r.I32()})
 	}
 }

@@ -95,13 +95,18 @@ func (m *machine) remove(p *page) {
 	m.erase(p)
 }
 
+// erase deletes a page, or marks it as spent while an intent needs it.
 func (m *machine) erase(p *page) {
+	if m.evict(p); p.pinned {
+		p.count = 0
+		m.log(p.cursorRecord())
+		return
+	}
 	m.log(shard.Record{Key: p.key(pageKind)})
 	if p.moved {
 		m.log(shard.Record{Key: p.key(cursorKind)})
 	}
 	delete(m.pages, p.offset)
-	m.evict(p)
 }
 
 // merge merges the full tiers of a target.

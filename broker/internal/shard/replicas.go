@@ -23,8 +23,14 @@ type Replicas struct {
 	Now   func() mem.Now
 }
 
-func (r *Replicas) leader(partition int32) (*repl.Partition, error) {
-	return r.Set.Leader(wire.PartitionID{Topic: r.ID, Partition: partition})
+// view returns the state of the local replica, or nil if there is none in service.
+func (r *Replicas) view(partition int32) *repl.View {
+	if p := r.Set.Replica(wire.PartitionID{Topic: r.ID, Partition: partition}); p != nil {
+		if v := p.View(); v.Err == nil {
+			return v
+		}
+	}
+	return nil
 }
 
 // Partitions implements Topic.
@@ -39,24 +45,20 @@ func (r *Replicas) Partitions() int {
 func (r *Replicas) State(partition int32) State {
 	place := r.Image().TopicByID(r.ID).Partitions[partition]
 	st := State{Leader: place.Leader == r.Node, Epoch: place.Epoch}
-	if !st.Leader {
-		return st
-	}
-	if p, err := r.leader(partition); err == nil {
-		v := p.View()
-		st.Start, st.End = v.Start, v.End
-		st.Ready = v.Err == nil && v.Ready() && v.Epoch == st.Epoch && v.Committed == v.End
+	if v := r.view(partition); v != nil {
+		st.Start, st.End, st.Committed, st.EpochBefore = v.Start, v.End, v.Committed, v.Log.EpochBefore
+		st.Ready = st.Leader && v.Ready() && v.Epoch == st.Epoch && v.Committed == v.End
 	}
 	return st
 }
 
 // Read implements Topic.
 func (r *Replicas) Read(partition int32, from, bound wire.Offset, maxBytes int) ([]byte, wire.Offset, error) {
-	p, err := r.leader(partition)
-	if err != nil {
-		return nil, from, err
+	v := r.view(partition)
+	if v == nil {
+		return nil, from, wire.CodeOffline
 	}
-	found, err := p.View().Log.Find(from, bound, maxBytes)
+	found, err := v.Log.Find(from, bound, maxBytes)
 	if err != nil {
 		return nil, from, err
 	}
@@ -76,7 +78,7 @@ func (r *Replicas) Read(partition int32, from, bound wire.Offset, maxBytes int) 
 
 // Append implements Topic.
 func (r *Replicas) Append(partition int32, epoch wire.Epoch, b wire.Batch, done func(wire.Offset, error)) {
-	p, err := r.leader(partition)
+	p, err := r.Set.Leader(wire.PartitionID{Topic: r.ID, Partition: partition})
 	if err != nil {
 		done(-1, err)
 		return

@@ -40,11 +40,15 @@ type Topic interface {
 
 // A State describes a local replica.
 type State struct {
-	Leader bool // by the metadata
-	Epoch  wire.Epoch
-	Ready  bool // the replica leads in Epoch, and its whole log is committed
-	Start  wire.Offset
-	End    wire.Offset
+	Leader    bool // by the metadata
+	Epoch     wire.Epoch
+	Ready     bool // the replica leads in Epoch, and its whole log is committed
+	Start     wire.Offset
+	End       wire.Offset
+	Committed wire.Offset // the high watermark
+	// EpochBefore returns the leader epoch of the record before an offset. It may
+	// be nil if the replica is empty or missing.
+	EpochBefore func(wire.Offset) wire.Epoch
 }
 
 // A Config connects a Runtime to its broker.
@@ -55,6 +59,9 @@ type Config struct {
 	Now     func() mem.Now
 	Wheel   *mem.Wheel
 	Log     *slog.Logger
+	// Standby makes followers replay the log as it grows, so that the time of a
+	// failover does not depend on its size. They need the memory of a leader.
+	Standby bool
 	// NewTask returns a function that schedules f without blocking. f may wait
 	// for the disk and never runs concurrently with itself.
 	NewTask func(f func()) (wake func())
@@ -85,7 +92,11 @@ func (r *Runtime[M]) all() []*slot {
 	for p := range slots {
 		slots[p] = newSlot(&r.config, int32(p), &r.closed, func(s *Shard) Machine { return r.newMachine(s) })
 	}
-	r.slots.CompareAndSwap(nil, &slots)
+	if r.slots.CompareAndSwap(nil, &slots) && r.config.Standby {
+		for _, s := range slots {
+			s.wake()
+		}
+	}
 	return *r.slots.Load()
 }
 

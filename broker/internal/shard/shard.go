@@ -23,6 +23,9 @@ const (
 	// than replaying the log.
 	retryPause = 100 * time.Millisecond
 	maxRetries = 50
+
+	// A leader that can commit nothing for cutOffAfter has probably been replaced.
+	cutOffAfter = 2500 * time.Millisecond
 )
 
 // confirmKey marks the records that Confirm writes. Compaction keeps one.
@@ -46,6 +49,9 @@ type Shard struct {
 	sending     bool // queue[0] is in flight or awaits a retry
 	waiters     []waiter
 	timers      map[*Timer]struct{} // those that are set
+
+	probedAt time.Duration // see CutOff
+	probing  bool
 }
 
 type batch struct {
@@ -113,6 +119,21 @@ func (s *Shard) Confirm(done func(error)) {
 		s.Append(Record{Key: confirmKey, Value: []byte{}})
 	}
 	s.Commit(done)
+}
+
+// CutOff reports, without waiting, whether this broker seems to have lost its
+// followers. While it is being called, it writes a record now and then to find out.
+func (s *Shard) CutOff() bool {
+	now := s.Now().Mono
+	if now-s.probedAt < cutOffAfter {
+		return false
+	}
+	if s.probing {
+		return true
+	}
+	s.probedAt, s.probing = now, true
+	s.Confirm(func(error) { s.probing = false })
+	return false
 }
 
 func (s *Shard) hasUnsent() bool { return len(s.queue) > 1 || len(s.queue) == 1 && !s.sending }

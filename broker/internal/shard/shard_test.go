@@ -121,3 +121,31 @@ func TestPanicDiscardsTheMachine(t *testing.T) {
 	r.Advance(2 * time.Second)
 	r.want("a")
 }
+
+func TestStandbyTakesOver(t *testing.T) {
+	// The last record extends the log, or replaces some after an unclean election.
+	for at, want := range []string{"c", "ac", "abc"} {
+		r, machines := &rig{Host: shardtest.New(1), t: t}, []*journal{}
+		config := r.Config()
+		config.Standby, r.Following = true, true
+		r.runtime = shard.New(config, func(s *shard.Shard) *journal {
+			machines = append(machines, &journal{Shard: s})
+			return machines[len(machines)-1]
+		})
+		r.want("", wire.CodeNotCoordinator)
+		for i, key := range []string{"a", "b"} {
+			r.Replicate(0, wire.Offset(i), shard.Record{Key: []byte(key)})
+			r.Advance(2 * time.Second)
+		}
+		replayed := machines[0].keys
+		r.Elect()
+		r.Replicate(0, wire.Offset(at), shard.Record{Key: []byte("c")})
+		r.Following = false
+		r.Elect()
+		r.put("d")
+		r.want(want+"d", wire.CodeOK)
+		if reused := len(machines) == 1; replayed != "ab" || reused != (at == 2) {
+			t.Errorf("log %q: the standby had replayed %q, and %d machines were made", want, replayed, len(machines))
+		}
+	}
+}

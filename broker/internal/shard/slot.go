@@ -20,6 +20,7 @@ const (
 var (
 	errNotCoordinator = wire.Errorf(wire.CodeNotCoordinator, "this broker does not lead the coordinator shard")
 	errLoading        = wire.Errorf(wire.CodeCoordinatorLoading, "the coordinator is replaying its log")
+	errUncommitted    = wire.Errorf(wire.CodeCoordinatorUnavailable, "the coordinator cannot commit or load its log")
 	errBusy           = &wire.Error{Code: wire.CodeBusy, Message: "the coordinator's queue is full", RetryAfter: 100 * time.Millisecond}
 )
 
@@ -44,11 +45,13 @@ type slot struct {
 	mailbox []message
 
 	// These belong to turn.
-	taken     []message
-	shard     *Shard // nil: not leading, or waiting for the log to be committed
-	loadTimer mem.Timer
-	loadPause time.Duration
-	loadAfter time.Duration
+	taken        []message
+	shard        *Shard // nil: not leading, or waiting for the log to be committed
+	loadTimer    mem.Timer
+	loadPause    time.Duration
+	loadAfter    time.Duration
+	waitingSince time.Duration // for a committed log, while loadPause is not 0
+	standby      standby
 }
 
 func newSlot(c *Config, partition int32, closed *atomic.Bool, newMachine func(*Shard) Machine) *slot {
@@ -115,6 +118,8 @@ func (s *slot) followLeadership() (leading bool) {
 		s.unload(errors.New("leadership moved"))
 	}
 	if term == wire.NoEpoch {
+		s.loadPause = 0
+		s.followLog()
 		return false
 	}
 	if s.shard == nil {
@@ -134,6 +139,8 @@ func (s *slot) deliver(m message, leading bool) {
 		}
 	case !leading:
 		m.fail(errNotCoordinator)
+	case s.shard == nil && s.loadPause > 0 && s.Now().Mono-s.waitingSince >= cutOffAfter:
+		m.fail(errUncommitted) // clients should look for another coordinator
 	case s.shard == nil || !s.shard.started:
 		m.fail(errLoading)
 	case s.shard.congested():
@@ -149,30 +156,37 @@ func (s *slot) beginLoad(term wire.Epoch) {
 	idle, now := !s.appending.Load(), s.Now().Mono
 	st := s.Topic.State(s.partition)
 	if !idle || !st.Ready || st.Epoch != term || now < s.loadAfter {
+		if s.loadPause == 0 {
+			s.waitingSince = now
+		}
 		s.loadPause = min(2*s.loadPause+time.Millisecond, maxLoadPause)
 		s.Wheel.Set(&s.loadTimer, now+s.loadPause)
 		return
 	}
 	s.loadPause = 0
-	shard := &Shard{slot: s, epoch: term, replayed: st.Start, committed: st.End, end: st.End, timers: map[*Timer]struct{}{}}
-	shard.machine = s.newMachine(shard)
-	s.shard = shard
+	s.shard = s.takeStandby(st)
+	s.shard.epoch, s.shard.committed, s.shard.end = term, st.End, st.End
+}
+
+// replayChunk passes the next committed records to the machine.
+func (s *Shard) replayChunk() (err error) {
+	var replayErr error
+	s.replayed, err = s.Read(s.replayed, loadChunkBytes, func(offset wire.Offset, r Record) bool {
+		replayErr = s.machine.Replay(offset, r)
+		return replayErr == nil
+	})
+	return errors.Join(err, replayErr)
 }
 
 func (s *slot) continueLoad() {
 	shard := s.shard
-	var replayErr error
-	next, err := shard.Read(shard.replayed, loadChunkBytes, func(offset wire.Offset, r Record) bool {
-		replayErr = shard.machine.Replay(offset, r)
-		return replayErr == nil
-	})
-	if err = errors.Join(err, replayErr); err != nil {
-		s.Log.Error("cannot load a coordinator shard", "kind", s.Kind, "part", s.partition, "offset", next, "err", err)
+	if err := shard.replayChunk(); err != nil {
+		s.Log.Error("cannot load a coordinator shard", "kind", s.Kind, "part", s.partition, "offset", shard.replayed, "err", err)
 		s.loadAfter = s.Now().Mono + loadRetryPause
 		s.unload(err)
 		return
 	}
-	if shard.replayed = next; next < shard.committed {
+	if shard.replayed < shard.committed {
 		s.wake()
 		return
 	}

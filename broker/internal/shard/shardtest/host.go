@@ -18,6 +18,9 @@ const topicID = 2
 type Host struct {
 	// Refuse, if set, fails appends before they reach the log.
 	Refuse error
+	// Following makes the host a follower, and Uncommitted keeps a new leader from
+	// committing its log. Call Elect after changing them.
+	Following, Uncommitted bool
 
 	now     mem.Now
 	wheel   *mem.Wheel
@@ -31,6 +34,7 @@ type Host struct {
 
 type entry struct {
 	offset wire.Offset
+	epoch  wire.Epoch
 	shard.Record
 }
 
@@ -122,14 +126,24 @@ func (h *Host) Compact() (live int) {
 	return live
 }
 
+// Replicate stores another leader's record at an offset, and drops those after it.
+func (h *Host) Replicate(p int32, offset wire.Offset, r shard.Record) {
+	kept := slices.DeleteFunc(h.logs[p], func(e entry) bool { return e.offset >= offset })
+	h.logs[p] = append(kept, entry{offset, h.epoch, r})
+}
+
 // Partitions implements shard.Topic.
 func (h *Host) Partitions() int { return len(h.logs) }
 
 // State implements shard.Topic.
 func (h *Host) State(p int32) shard.State {
-	st := shard.State{Leader: true, Epoch: h.epoch, Ready: true}
+	st := shard.State{Leader: !h.Following, Epoch: h.epoch, Ready: !h.Uncommitted}
 	if log := h.logs[p]; len(log) > 0 {
 		st.End = log[len(log)-1].offset + 1
+		st.Committed = st.End
+		st.EpochBefore = func(end wire.Offset) wire.Epoch {
+			return log[slices.IndexFunc(log, func(e entry) bool { return e.offset >= end-1 })].epoch
+		}
 	}
 	return st
 }
@@ -163,7 +177,7 @@ func (h *Host) Append(p int32, epoch wire.Epoch, b wire.Batch, done func(wire.Of
 		if err == nil {
 			b.Stamp(first, epoch, h.now.Wall, false)
 			err = b.Records(new(wire.Decoder), func(r *wire.Record) error {
-				h.logs[p] = append(h.logs[p], entry{r.Offset, shard.Record{Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}})
+				h.logs[p] = append(h.logs[p], entry{r.Offset, epoch, shard.Record{Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}})
 				return nil
 			})
 		}

@@ -1,0 +1,175 @@
+package delay
+
+import (
+	"bytes"
+	"container/heap"
+	"fmt"
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// An intent has up to releaseBytes. While a shard's intents exceed
+// maxIntentBytes, because many targets fail, new ones are small.
+const (
+	releaseBytes      = wire.DefaultMaxBatch - 1<<10
+	smallReleaseBytes = 8 << 10
+	maxIntentBytes    = 4 << 20
+)
+
+// An intent is a batch that will be in its target exactly once. The log holds only
+// where its records are, and keeps those pages until the target has them.
+type intent struct {
+	firstDue, lastDue int64
+	sources           []source
+
+	// These are nil until a successor has rebuilt them.
+	batch wire.Batch // never changed in place
+	dues  []int64    // of each record
+}
+
+// A source is consecutive entries of one page.
+type source struct {
+	page            wire.Offset
+	position, count int32
+}
+
+func (i *intent) count() (n int64) {
+	for _, s := range i.sources {
+		n += int64(s.count)
+	}
+	return n
+}
+
+// An intentBuilder must encode the same entries to the same bytes in every
+// version, or the target would not recognize a repeated batch.
+type intentBuilder struct {
+	*wire.Builder
+	record wire.Record
+	dues   []int64
+}
+
+func (t *target) newIntentBuilder() *intentBuilder {
+	return &intentBuilder{Builder: wire.NewBuilder(wire.BuilderOptions{Topic: t.id.Topic, Partition: t.id.Partition,
+		Producer: wire.ReleaseProducer, ProducerEpoch: t.epoch, BaseSequence: t.sequence, MaxBytes: wire.MaxBatchBytes})}
+}
+
+func (b *intentBuilder) add(e entry) {
+	r := &b.record
+	e.decode(r)
+	if ok, err := b.Add(r.Time, r.Key, r.Value, r.Headers); !ok {
+		panic(fmt.Sprintf("BUG: the scheduled record %v of %d bytes fits no batch: %v", e.rank, len(e.body), err))
+	}
+	b.dues = append(b.dues, e.due)
+}
+
+// setBatch completes i from a builder that is not empty.
+func (m *machine) setBatch(i *intent, b *intentBuilder) {
+	buf, err := b.Build()
+	if err != nil {
+		panic(fmt.Sprintf("BUG: build a release of %d records: %v", len(b.dues), err))
+	}
+	defer buf.Release()
+	i.batch, i.dues, i.firstDue, i.lastDue = slices.Clone(buf.B), b.dues, b.dues[0], b.dues[len(b.dues)-1]
+	m.intentBytes += len(i.batch)
+}
+
+// takeDue moves due records from t's pages into a new intent and logs the changes
+// to the pages. If none is due it sets the timer instead.
+func (m *machine) takeDue(t *target) bool {
+	limit, horizon := releaseBytes, m.horizon()
+	if m.intentBytes > maxIntentBytes {
+		limit = smallReleaseBytes
+	}
+	i, builder := new(intent), t.newIntentBuilder()
+	for t.blocked = nil; len(t.pages) > 0 && t.pages[0].head.due <= horizon; {
+		p := t.pages[0]
+		if t.blocked = m.load(p); t.blocked != nil {
+			break // the next tick tries again
+		}
+		e, next := p.peek()
+		if len(i.sources) > 0 && builder.Len()+len(e.body) > limit {
+			break
+		}
+		builder.add(e)
+		if !p.pinned {
+			p.pinned, i.sources = true, append(i.sources, source{p.offset, p.position, p.count})
+		}
+		m.advance(p, next)
+	}
+	if len(i.sources) == 0 {
+		if t.blocked == nil {
+			m.arm(t)
+		}
+		return false
+	}
+	for n, s := range i.sources {
+		if p := m.pages[s.page]; p.count > 0 {
+			i.sources[n].count -= p.count
+			m.log(p.cursorRecord())
+		}
+	}
+	t.intent = i
+	m.count(t, i.count())
+	m.setBatch(i, builder)
+	return true
+}
+
+// advance takes one record off a page.
+func (m *machine) advance(p *page, next cursor) {
+	if next.count == 0 {
+		m.remove(p)
+		return
+	}
+	p.cursor = next
+	m.count(p.target, -1)
+	heap.Fix(&p.target.pages, p.index)
+}
+
+// rebuild makes the batch of a replayed intent from its pages.
+func (m *machine) rebuild(t *target) error {
+	var es []entry
+	for _, s := range t.intent.sources {
+		p := m.pages[s.page]
+		if p == nil {
+			return wire.Errorf(wire.CodeCorrupt, "the page at offset %d of delay shard %d is missing", s.page, m.shard.Partition())
+		}
+		if err := m.load(p); err != nil {
+			return err
+		}
+		r := wire.NewReader(p.entries[s.position:])
+		for range s.count {
+			e := readEntry(r)
+			es = append(es, entry{e.rank, bytes.Clone(e.body)})
+		}
+	}
+	slices.SortFunc(es, func(a, b entry) int { return a.compare(b.rank) })
+	builder := t.newIntentBuilder()
+	for _, e := range es {
+		builder.add(e)
+	}
+	m.setBatch(t.intent, builder)
+	return nil
+}
+
+// clearIntent logs the deletion of the pages that only the intent has kept, and
+// voids the calls that are in flight.
+func (m *machine) clearIntent(t *target) {
+	if i := t.intent; i != nil {
+		m.intentBytes -= len(i.batch)
+		m.count(t, -i.count())
+		m.pin(i, false)
+	}
+	t.timer.Stop()
+	t.intent, t.pause = nil, 0
+}
+
+func (m *machine) pin(i *intent, pinned bool) {
+	for _, s := range i.sources {
+		if p := m.pages[s.page]; p != nil {
+			if p.pinned = pinned; !pinned && p.count == 0 {
+				m.erase(p)
+			}
+		}
+	}
+}
