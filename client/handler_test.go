@@ -233,3 +233,20 @@ func TestRedriveResumes(t *testing.T) {
 		r.equal("redriven, distinct, left, other group", []int{len(seen.all()), len(seen.firsts()), len(r.deadLetters()), len(other.all())}, "[20 20 20 40]")
 	})
 }
+
+func TestLargestRecordBecomesADeadLetter(t *testing.T) {
+	if testing.Short() {
+		t.Skip("moves 16 MiB records")
+	}
+	withGroupRig(t, 2, 1, func(r *groupRig) {
+		r.ok(r.c.AlterTopic(r.ctx, "t", client.TopicChange{Set: []wire.Setting{{Key: "max.batch.bytes", Value: fmt.Sprint(wire.MaxBatchBytes)}}}))
+		time.Sleep(time.Second) // for every broker to hear of it
+		value := bytes.Repeat([]byte{7}, wire.MaxBatchBytes-wire.HeaderSize-12)
+		r.fails(errorOf(r.producer.Produce(r.ctx, client.Record{Topic: "t", Value: value})), wire.CodeTooLarge)
+		r.ok(errorOf(r.producer.Produce(r.ctx, client.Record{Topic: "t", Value: value[1:]})))
+		o := client.HandlerOptions{GroupOptions: untilEnd(), Retry: client.RetryPolicy{Mode: client.RetryDelayed, Delays: []time.Duration{time.Millisecond}}}
+		r.ok(r.c.Handle(r.ctx, o, func(context.Context, client.Delivery) error { return fmt.Errorf("%2000s", "a long reason") }))
+		letters := r.deadLetters()
+		r.equal("letters, attempts, intact", []any{len(letters), letters[0].Attempt, bytes.Equal(letters[0].Value, value[1:])}, "[1 2 true]")
+	})
+}

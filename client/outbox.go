@@ -533,7 +533,7 @@ func (p *Producer) placeFirst(l *lane, r *Record, n, at int64) (*batch, error) {
 	_, err := b.builder.Add(at, r.Key, r.Value, r.Headers)
 	if wire.CodeOf(err) == wire.CodeTooLarge {
 		l.keep(b.builder)
-		b.alone, b.builder = true, newBuilder(l.id, p.o, wire.MaxBatchBytes)
+		b.alone, b.builder = true, newBuilder(l.id, p.o, wire.LargestBatch(r.Topic, p.o.txnID != ""))
 		_, err = b.builder.Add(at, r.Key, r.Value, r.Headers)
 	}
 	if err != nil {

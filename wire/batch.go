@@ -20,6 +20,10 @@ const Magic = "TLB\x01"
 // a frame less 64 KiB for what surrounds the batch in it.
 const MaxBatchBytes = 16<<20 - 64<<10
 
+// MaxMovedBatchBytes is the greatest length of a batch in a retry or dead-letter
+// topic. It holds the largest record of any other topic, and that record's history.
+const MaxMovedBatchBytes = MaxBatchBytes + 4<<10
+
 // MaxRecordsBytes is the greatest length of a records section once
 // uncompressed that any setting can allow: the largest buffer of a pool.
 const MaxRecordsBytes = mem.MaxBuf
@@ -268,7 +272,7 @@ func (b Batch) structureFault() fault {
 		return fault{CodeUnsupported, "unknown codec"}
 	case n < HeaderSize:
 		return fault{CodeInvalidBatch, "batchLength below the header's size"}
-	case n > MaxBatchBytes:
+	case n > MaxMovedBatchBytes:
 		return fault{CodeTooLarge, "batchLength above the limit of every topic"}
 	case records > MaxRecordsBytes:
 		return fault{CodeTooLarge, "recordsLength above the limit of every setting"}

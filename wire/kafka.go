@@ -35,6 +35,9 @@ const kafkaFormat = 2
 // is CORRUPT_BATCH, INVALID_BATCH, TOO_LARGE or UNSUPPORTED.
 func FromKafka(buf []byte, id PartitionID, d *Decoder) (Batch, error) {
 	b := Batch(buf)
+	if len(b) > MaxBatchBytes {
+		return nil, Errorf(CodeTooLarge, "batch: %d bytes as stored; the limit is %d", len(b), MaxBatchBytes)
+	}
 	if f := b.replaceKafkaHeader(id); f.code != CodeOK {
 		return nil, Errorf(f.code, "batch: %s", f.reason)
 	}

@@ -32,6 +32,15 @@ func IsRetryTopic(name string) bool { return strings.HasPrefix(name, retryPrefix
 // IsDeadLetterTopic reports whether name has the prefix of dead-letter topics.
 func IsDeadLetterTopic(name string) bool { return strings.HasPrefix(name, deadLetterPrefix) }
 
+// LargestBatch returns the greatest length of a batch for a topic whose
+// max.batch.bytes is at its maximum. Records move only in transactions.
+func LargestBatch(topic string, transactional bool) int {
+	if transactional && (IsRetryTopic(topic) || IsDeadLetterTopic(topic)) {
+		return MaxMovedBatchBytes
+	}
+	return MaxBatchBytes
+}
+
 func topicSafe(group string) string {
 	return fmt.Sprintf("%.100s", strings.Map(func(r rune) rune {
 		if ValidName("_" + string(r)) {

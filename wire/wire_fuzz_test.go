@@ -121,7 +121,7 @@ func FuzzHeader(f *testing.F) {
 }
 
 func checkHeader(t *testing.T, p Batch, given int) {
-	if len(p) > given || len(p) > p.Len() || p.Len() > MaxBatchBytes || p.RecordsLength() > MaxRecordsBytes {
+	if len(p) > given || len(p) > p.Len() || p.Len() > MaxMovedBatchBytes || p.RecordsLength() > MaxRecordsBytes {
 		t.Fatalf("%d bytes of %d, length %d, records %d", len(p), given, p.Len(), p.RecordsLength())
 	}
 	if p.BaseOffset() < 0 || p.NextOffset() <= p.BaseOffset() || p.Count() < 0 || p.Count() > int(p.NextOffset()-p.BaseOffset()) {

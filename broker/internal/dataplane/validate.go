@@ -22,9 +22,13 @@ func (p *Produce) verify(batch wire.Batch, topic *coord.Topic) error {
 	case p.Validated:
 		return nil
 	case topic == nil:
-		return batch.VerifyProduce(wire.BatchLimits{MaxBatch: wire.MaxBatchBytes})
+		return batch.VerifyProduce(wire.BatchLimits{MaxBatch: wire.MaxMovedBatchBytes})
 	}
-	err := batch.VerifyProduce(wire.BatchLimits{MaxBatch: int(topic.Config.MaxBatchBytes), MaxRecords: wire.DefaultMaxRecords})
+	limit := int(topic.Config.MaxBatchBytes)
+	if limit == wire.MaxBatchBytes && len(batch) > limit && int64(len(batch)) <= topic.Config.SegmentBytes {
+		limit = wire.LargestBatch(topic.Name, batch.Transactional())
+	}
+	err := batch.VerifyProduce(wire.BatchLimits{MaxBatch: limit, MaxRecords: wire.DefaultMaxRecords})
 	if err == nil && p.validates(topic) && !compressed(batch) {
 		err = batch.Validate(&p.decoder)
 	}
