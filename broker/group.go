@@ -97,17 +97,19 @@ func (b *Broker) syncGroup(_ *admission.Caller, req *wire.SyncGroupRequest, repl
 }
 
 func (b *Broker) groupHeartbeat(_ *admission.Caller, req *wire.GroupHeartbeatRequest, reply func(wire.Message, error)) {
+	b.groups.CountRetries(req.GroupMember, req.Retries)
 	b.groups.Heartbeat(req.GroupMember, time.Duration(req.MaxWaitMillis)*time.Millisecond, func(a wire.GroupAssignment, err error) {
 		reply(&wire.GroupHeartbeatResponse{GroupAssignment: a}, err)
 	})
 }
 
 func (b *Broker) leaveGroup(_ *admission.Caller, req *wire.LeaveGroupRequest, reply func(wire.Message, error)) {
+	b.groups.CountRetries(req.GroupMember, req.Retries)
 	b.groups.Leave(req.GroupMember, func(err error) { reply(&wire.LeaveGroupResponse{}, err) })
 }
 
 func (b *Broker) commitOffsets(_ *admission.Caller, req *wire.OffsetCommitRequest, reply func(wire.Message, error)) {
-	b.groups.Commit(req.GroupMember, req.Offsets, func(err error) { reply(&wire.OffsetCommitResponse{}, err) })
+	b.groups.CommitInOrder(req.GroupMember, req.Offsets, req.Order, func(err error) { reply(&wire.OffsetCommitResponse{}, err) })
 }
 
 func (b *Broker) fetchOffsets(_ *admission.Caller, req *wire.OffsetFetchRequest, reply func(wire.Message, error)) {

@@ -45,7 +45,13 @@ func (b *Broker) newParticipant() *txn.Participant {
 	return &txn.Participant{
 		Net: b.net, Now: b.env.Now, Leader: b.ledPartition, Shards: b.txnShards,
 		Coordinator: b.txnCoordinator,
-		Internal:    map[wire.TopicID]txn.EndFunc{coord.GroupsTopic: b.groups.EndTxn},
+		LossEpoch: func(id wire.PartitionID) wire.Epoch {
+			if p := b.Image().Partition(id); p != nil {
+				return p.LossEpoch
+			}
+			return wire.NoEpoch
+		},
+		Internal: map[wire.TopicID]txn.EndFunc{coord.GroupsTopic: b.groups.EndTxn},
 		Resolved: func(p *repl.Partition, t storage.OpenTxn, outcome wire.TxnState) {
 			b.event(EventTxnResolved, slog.String("topic", p.Topic()), slog.Int("part", int(p.ID().Partition)), slog.Int64("offset", int64(t.First)),
 				slog.Bool("committed", outcome == wire.TxnCommitted), slog.Bool("known", outcome != wire.TxnEmpty))
@@ -97,7 +103,8 @@ func (b *Broker) txnCalls() map[wire.API]func(*wire.Call) {
 			b.txns.End(txn.Native(req.Producer), req.Commit, func(next txn.Producer, err error) { reply(&wire.EndTxnResponse{Next: next.Wire()}, err) })
 		}),
 		wire.APITxnOffsetCommit: handle(b, func(_ *admission.Caller, req *wire.TxnOffsetCommitRequest, reply func(wire.Message, error)) {
-			b.commitTxnOffsets(txn.Native(req.Producer), req.Member, req.Offsets, func(err error) { reply(&wire.TxnOffsetCommitResponse{}, err) })
+			commit := group.TxnCommit{GroupMember: req.Member, Offsets: req.Offsets, Order: req.Order}
+			b.stageOffsets(txn.Native(req.Producer), commit, func(err error) { reply(&wire.TxnOffsetCommitResponse{}, err) })
 		}),
 		wire.APIListTxns: handle(b, func(_ *admission.Caller, req *wire.ListTxnsRequest, reply func(wire.Message, error)) {
 			b.txns.List(*req, func(resp *wire.ListTxnsResponse, err error) { reply(resp, err) })
@@ -117,7 +124,7 @@ func (b *Broker) txnPeerCalls() map[wire.API]func(*wire.Call) {
 			b.participant.WriteMarkers(req.Marker, req.Partitions, func(marked []wire.PartitionID) { reply(&wire.WriteMarkersResponse{Done: marked}, nil) })
 		}),
 		wire.APIResolveTxn: handlePeer(func(req *wire.ResolveTxnRequest, reply func(wire.Message, error)) {
-			b.txns.Resolve(*req, func(state wire.TxnState, err error) { reply(&wire.ResolveTxnResponse{State: state}, err) })
+			b.txns.Resolve(*req, func(resp wire.ResolveTxnResponse, err error) { reply(&resp, err) })
 		}),
 		wire.APIListTxns: handlePeer(func(req *wire.ListTxnsRequest, reply func(wire.Message, error)) {
 			b.txns.List(*req, func(resp *wire.ListTxnsResponse, err error) { reply(resp, err) })
@@ -127,9 +134,14 @@ func (b *Broker) txnPeerCalls() map[wire.API]func(*wire.Call) {
 
 // commitTxnOffsets makes a group's offsets part of p's transaction.
 func (b *Broker) commitTxnOffsets(p txn.Producer, member wire.GroupMember, offsets []wire.GroupOffset, done func(error)) {
-	b.groups.CommitTxn(group.TxnCommit{GroupMember: member, Offsets: offsets, Producer: p.ID, Verify: func(shard int32, done func(int64, error)) {
+	b.stageOffsets(p, group.TxnCommit{GroupMember: member, Offsets: offsets}, done)
+}
+
+func (b *Broker) stageOffsets(p txn.Producer, commit group.TxnCommit, done func(error)) {
+	commit.Producer, commit.Verify = p.ID, func(shard int32, done func(int64, error)) {
 		b.participant.Verify(p, wire.PartitionID{Topic: coord.GroupsTopic, Partition: shard}, done)
-	}}, done)
+	}
+	b.groups.CommitTxn(commit, done)
 }
 
 func (b *Broker) writeTxnMetrics(w *metrics.Writer) {

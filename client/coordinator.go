@@ -25,10 +25,21 @@ const (
 
 var errCoordinatorMoved = wire.Errorf(wire.CodeCoordinatorUnavailable, "the coordinator was replaced before it responded")
 
-// coordinators caches the leaders of the coordinator shards.
+// coordinators caches the leaders of the coordinator shards, and numbers the
+// offset commits sent to them.
 type coordinators struct {
 	mu     sync.Mutex
 	shards [wire.DelayCoordinator + 1][]wire.ShardLeader // each is immutable
+	commit wire.CommitOrder                              // the latest
+}
+
+func (k *coordinators) nextCommit() wire.CommitOrder {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.commit.Sequence++; k.commit.Sender == 0 {
+		k.commit.Sender = rand.Uint64() | 1
+	}
+	return k.commit
 }
 
 func (k *coordinators) get(kind wire.CoordinatorKind) []wire.ShardLeader {

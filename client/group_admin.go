@@ -104,7 +104,7 @@ func (c *Client) GroupOffsets(ctx context.Context, group, topic string) ([]Group
 func (c *Client) SetGroupOffsets(ctx context.Context, group string, offsets ...GroupOffset) error {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
-	req := wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: group}}
+	req := wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: group}, Order: c.coordinators.nextCommit()}
 	refreshed := map[string]bool{}
 	for _, o := range offsets {
 		t, err := c.meta.topic(ctx, o.Topic, !refreshed[o.Topic])

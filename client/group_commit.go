@@ -237,7 +237,7 @@ func (s *groupSession) commit(ctx context.Context, who wire.GroupMember, offsets
 	if err := context.Cause(s.ctx); err != nil {
 		return err
 	}
-	if err := s.ask(ctx, 0, &wire.OffsetCommitRequest{GroupMember: who, Offsets: offsets}, new(wire.OffsetCommitResponse)); err != nil {
+	if err := s.sendOffsets(ctx, who, offsets); err != nil {
 		return err
 	}
 	s.g.mu.Lock()
@@ -248,4 +248,9 @@ func (s *groupSession) commit(ctx context.Context, who wire.GroupMember, offsets
 		}
 	}
 	return nil
+}
+
+func (s *groupSession) sendOffsets(ctx context.Context, who wire.GroupMember, offsets []wire.GroupOffset) error {
+	req := wire.OffsetCommitRequest{GroupMember: who, Offsets: offsets, Order: s.g.c.coordinators.nextCommit()}
+	return s.ask(ctx, 0, &req, new(wire.OffsetCommitResponse))
 }

@@ -31,6 +31,7 @@ type groupSession struct {
 	left    chan struct{}      // closed after the end, once the coordinator was told
 	abandon context.CancelFunc // stops telling it
 	lease   atomic.Int64       // until when, by Client.now, the coordinator keeps the member
+	retries atomic.Uint64      // begun by handlers
 
 	flushWanted chan struct{}
 	flushing    chan struct{} // holds a token during a flush, and guards synced
@@ -132,7 +133,8 @@ func (s *groupSession) heartbeat() error {
 	// A lease that is nearly or already over is renewed without a long wait.
 	wait := max(min((time.Duration(s.lease.Load())-sent)/3, maxHeartbeatWait), 0)
 	var resp wire.GroupHeartbeatResponse
-	err := s.ask(s.ctx, wait, &wire.GroupHeartbeatRequest{GroupMember: s.newest(), MaxWaitMillis: uint32(wait.Milliseconds())}, &resp)
+	req := wire.GroupHeartbeatRequest{GroupMember: s.newest(), MaxWaitMillis: uint32(wait.Milliseconds()), Retries: s.retries.Load()}
+	err := s.ask(s.ctx, wait, &req, &resp)
 	if err == nil {
 		s.receive(resp.GroupAssignment, sent)
 	}
@@ -164,7 +166,7 @@ func (s *groupSession) leave(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(g.o.SessionTimeout, 3*time.Second))
 	defer cancel()
-	s.ask(ctx, 0, &wire.LeaveGroupRequest{GroupMember: s.who}, new(wire.LeaveGroupResponse))
+	s.ask(ctx, 0, &wire.LeaveGroupRequest{GroupMember: s.who, Retries: s.retries.Load()}, new(wire.LeaveGroupResponse))
 }
 
 // subscription returns the named topics and those that match the pattern now.

@@ -129,7 +129,7 @@ func (h *handlerCommitter) commit(ctx context.Context, s *groupSession, who wire
 		return err
 	}
 	if len(moves) == 0 {
-		return s.ask(ctx, 0, &wire.OffsetCommitRequest{GroupMember: who, Offsets: offsets}, new(wire.OffsetCommitResponse))
+		return s.sendOffsets(ctx, who, offsets)
 	}
 	err := h.c.retry(ctx, h.connect)
 	if err == nil {

@@ -173,7 +173,9 @@ func (d *dispatcher) admit(j *job) {
 
 func (d *dispatcher) start(j *job) {
 	p := j.window.owner
-	j.Attempt++
+	if j.Attempt++; j.Attempt > 1 {
+		d.g.session.retries.Add(1)
+	}
 	d.running++
 	p.running++
 	d.tasks.Go(func() {

@@ -231,7 +231,7 @@ func (t *TxnProducer) ProduceAll(ctx context.Context, rs []Record, done Outcome)
 // sendOffsets makes a group's offsets part of the open transaction.
 func (t *TxnProducer) sendOffsets(ctx context.Context, m wire.GroupMember, offsets []wire.GroupOffset) error {
 	return t.write(func() error {
-		req := wire.TxnOffsetCommitRequest{Producer: t.identity, Member: m, Offsets: offsets}
+		req := wire.TxnOffsetCommitRequest{Producer: t.identity, Member: m, Offsets: offsets, Order: t.c.coordinators.nextCommit()}
 		return t.ask(ctx, wire.GroupCoordinator, m.Group, &req, new(wire.TxnOffsetCommitResponse))
 	})
 }

@@ -97,6 +97,7 @@ type SyncGroupResponse struct{}
 type GroupHeartbeatRequest struct {
 	GroupMember
 	MaxWaitMillis uint32 // capped at a third of the session timeout
+	Retries       uint64 // that the member's handlers have begun so far, for metrics
 }
 
 // GroupHeartbeatResponse carries a newer assignment, or generation 0 if there is none.
@@ -108,6 +109,7 @@ type GroupHeartbeatResponse struct {
 // static member that has the instance id.
 type LeaveGroupRequest struct {
 	GroupMember
+	Retries uint64 // as in a heartbeat
 }
 
 // LeaveGroupResponse is empty.
@@ -199,12 +201,13 @@ func (*GroupHeartbeatRequest) API() API { return APIGroupHeartbeat }
 
 func (m *GroupHeartbeatRequest) AppendTo(dst []byte, _ Version) []byte {
 	dst = m.GroupMember.append(dst)
-	return Append32(dst, m.MaxWaitMillis)
+	return Append64(Append32(dst, m.MaxWaitMillis), m.Retries)
 }
 
 func (m *GroupHeartbeatRequest) Decode(r *Reader, _ Version) {
 	m.GroupMember.decode(r)
 	m.MaxWaitMillis = r.U32()
+	m.Retries = r.U64()
 }
 
 func (*GroupHeartbeatResponse) API() API { return APIGroupHeartbeat }
@@ -217,9 +220,14 @@ func (m *GroupHeartbeatResponse) Decode(r *Reader, _ Version) { m.GroupAssignmen
 
 func (*LeaveGroupRequest) API() API { return APILeaveGroup }
 
-func (m *LeaveGroupRequest) AppendTo(dst []byte, _ Version) []byte { return m.GroupMember.append(dst) }
+func (m *LeaveGroupRequest) AppendTo(dst []byte, _ Version) []byte {
+	return Append64(m.GroupMember.append(dst), m.Retries)
+}
 
-func (m *LeaveGroupRequest) Decode(r *Reader, _ Version) { m.GroupMember.decode(r) }
+func (m *LeaveGroupRequest) Decode(r *Reader, _ Version) {
+	m.GroupMember.decode(r)
+	m.Retries = r.U64()
+}
 
 func (*LeaveGroupResponse) API() API { return APILeaveGroup }
 

@@ -8,11 +8,26 @@ type GroupOffset struct {
 	Metadata string
 }
 
+// A CommitOrder places a commit among the others of its sender, so that a delayed
+// one cannot overwrite a later one. The zero value is in no order.
+type CommitOrder struct {
+	Sender   uint64 // random
+	Sequence uint64 // rises with each commit, and stays in a retry
+}
+
+// Before reports whether the same sender made o earlier than other.
+func (o CommitOrder) Before(other CommitOrder) bool {
+	return o.Sender == other.Sender && o.Sequence < other.Sequence
+}
+
+func (o CommitOrder) append(dst []byte) []byte { return Append64(Append64(dst, o.Sender), o.Sequence) }
+
 // OffsetCommitRequest stores all of its offsets or none. Without a member id the
 // group must be empty.
 type OffsetCommitRequest struct {
 	GroupMember
 	Offsets []GroupOffset
+	Order   CommitOrder
 }
 
 // OffsetCommitResponse is empty. It is sent once the offsets are replicated.
@@ -88,12 +103,13 @@ func (*OffsetCommitRequest) API() API { return APIOffsetCommit }
 
 func (m *OffsetCommitRequest) AppendTo(dst []byte, _ Version) []byte {
 	dst = m.GroupMember.append(dst)
-	return appendSlice(dst, m.Offsets)
+	return m.Order.append(appendSlice(dst, m.Offsets))
 }
 
 func (m *OffsetCommitRequest) Decode(r *Reader, _ Version) {
 	m.GroupMember.decode(r)
 	m.Offsets = readSlice(r, m.Offsets)
+	m.Order = CommitOrder{r.U64(), r.U64()}
 }
 
 func (*OffsetCommitResponse) API() API { return APIOffsetCommit }

@@ -91,6 +91,7 @@ type TxnOffsetCommitRequest struct {
 	Producer TxnProducer
 	Member   GroupMember
 	Offsets  []GroupOffset
+	Order    CommitOrder
 }
 
 // TxnOffsetCommitResponse confirms that the offsets are part of the transaction.
@@ -100,13 +101,14 @@ func (*TxnOffsetCommitRequest) API() API  { return APITxnOffsetCommit }
 func (*TxnOffsetCommitResponse) API() API { return APITxnOffsetCommit }
 
 func (m *TxnOffsetCommitRequest) AppendTo(dst []byte, _ Version) []byte {
-	return appendSlice(m.Member.append(m.Producer.append(dst)), m.Offsets)
+	return m.Order.append(appendSlice(m.Member.append(m.Producer.append(dst)), m.Offsets))
 }
 
 func (m *TxnOffsetCommitRequest) Decode(r *Reader, _ Version) {
 	m.Producer.decode(r)
 	m.Member.decode(r)
 	m.Offsets = readSlice(r, m.Offsets)
+	m.Order = CommitOrder{r.U64(), r.U64()}
 }
 
 func (*TxnOffsetCommitResponse) AppendTo(dst []byte, _ Version) []byte { return dst }

@@ -66,23 +66,35 @@ type ResolveTxnRequest struct {
 	Epoch     int16
 	Previous  int64 // number of the producer's last marker in the partition
 	Partition PartitionID
+	AfterLoss bool // the partition may have lost records since the transaction began
 }
 
 // ResolveTxnResponse is TxnOpen if a marker is still to come, TxnCommitted or
 // TxnAborted if the partition has lost it, and TxnEmpty if the outcome is unknown.
-type ResolveTxnResponse struct{ State TxnState }
+type ResolveTxnResponse struct {
+	State TxnState
+	// These are for the marker, and 0 unless the transaction's number is known.
+	Number           int64
+	CoordinatorEpoch Epoch
+}
 
 func (*ResolveTxnRequest) API() API  { return APIResolveTxn }
 func (*ResolveTxnResponse) API() API { return APIResolveTxn }
 
 func (m *ResolveTxnRequest) AppendTo(dst []byte, _ Version) []byte {
-	return m.Partition.append(Append64(Append16(Append64(dst, m.Producer), m.Epoch), m.Previous))
+	return AppendBool(m.Partition.append(Append64(Append16(Append64(dst, m.Producer), m.Epoch), m.Previous)), m.AfterLoss)
 }
 
 func (m *ResolveTxnRequest) Decode(r *Reader, _ Version) {
 	m.Producer, m.Epoch, m.Previous = ProducerID(r.I64()), r.I16(), r.I64()
 	m.Partition.decode(r)
+	m.AfterLoss = r.Bool()
 }
 
-func (m *ResolveTxnResponse) AppendTo(dst []byte, _ Version) []byte { return Append8(dst, m.State) }
-func (m *ResolveTxnResponse) Decode(r *Reader, _ Version)           { m.State = TxnState(r.U8()) }
+func (m *ResolveTxnResponse) AppendTo(dst []byte, _ Version) []byte {
+	return Append32(Append64(Append8(dst, m.State), m.Number), m.CoordinatorEpoch)
+}
+
+func (m *ResolveTxnResponse) Decode(r *Reader, _ Version) {
+	m.State, m.Number, m.CoordinatorEpoch = TxnState(r.U8()), r.I64(), Epoch(r.I32())
+}

@@ -10,12 +10,12 @@ func txnMessages() []Message {
 	return []Message{
 		&InitTxnRequest{Producer: p, Instance: UUID{1, 2}, TimeoutMillis: 60000}, &InitTxnResponse{p},
 		&EndTxnRequest{p, true}, &EndTxnResponse{p},
-		&TxnOffsetCommitRequest{p, GroupMember{Group: "g", Member: "m", Generation: 4}, []GroupOffset{{ID: id, Offset: 9, Epoch: 1}}}, &TxnOffsetCommitResponse{},
+		&TxnOffsetCommitRequest{p, GroupMember{Group: "g", Member: "m", Generation: 4}, []GroupOffset{{ID: id, Offset: 9, Epoch: 1}}, CommitOrder{7, 8}}, &TxnOffsetCommitResponse{},
 		&ListTxnsRequest{3, "billing-1", true, "a"}, &ListTxnsResponse{[]TxnDescription{{p, TxnOpen, 60000, 250, []PartitionID{id}}}, "billing-1"},
 		&AbortTxnRequest{p}, &AbortTxnResponse{},
 		&JoinTxnRequest{p, id, true}, &JoinTxnResponse{7},
 		&WriteMarkersRequest{Marker{p.ID, 4, true, 2, 7}, []PartitionID{id}}, &WriteMarkersResponse{[]PartitionID{id}},
-		&ResolveTxnRequest{p.ID, 3, 6, id}, &ResolveTxnResponse{TxnCommitted},
+		&ResolveTxnRequest{p.ID, 3, 6, id, true}, &ResolveTxnResponse{TxnCommitted, 7, 2},
 	}
 }
 

@@ -41,6 +41,7 @@ type Option func(*broker.Config, *broker.Env)
 type node struct {
 	disk    *storage.MemFS
 	process *process // nil while down
+	boots   int
 }
 
 // Start founds a cluster of n brokers and waits until all are serving. The first
@@ -149,7 +150,7 @@ func (c *Cluster) launch(n int) <-chan error {
 	c.nodes[n-1].process = p
 	clock := mem.NewClock()
 	env := broker.Env{
-		FS: c.Disk(n), Boot: "boot", Now: clock.Now, Clock: clock, NewID: c.newID,
+		FS: c.Disk(n), Boot: fmt.Sprint("boot", c.nodes[n-1].boots), Now: clock.Now, Clock: clock, NewID: c.newID,
 		Log: slog.New(slog.DiscardHandler), Listen: p.listen, Dial: p, Stop: ctx.Done(),
 	}
 	if os.Getenv("TERALOG_TEST_LOG") != "" {
@@ -201,6 +202,14 @@ func (c *Cluster) Kill(n int) {
 	node.disk = node.disk.Clone()
 	node.process.stop()
 	node.process = nil
+}
+
+// CutPower is Kill that also loses what the broker has not flushed.
+func (c *Cluster) CutPower(n int) {
+	node := c.nodes[n-1]
+	disk := node.disk.Crash(storage.CrashNone)
+	c.Kill(n)
+	node.disk, node.boots = disk, node.boots+1
 }
 
 // Wipe gives broker n, which is down, an empty disk.

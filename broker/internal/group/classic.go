@@ -54,7 +54,10 @@ type ClassicSynced struct {
 	Assignment             []byte
 }
 
-var errRebalancing = wire.Errorf(wire.CodeRebalanceInProgress, "the group is rebalancing; join again")
+var (
+	errCutOff      = wire.Errorf(wire.CodeCoordinatorUnavailable, "the coordinator cannot reach its replicas")
+	errRebalancing = wire.Errorf(wire.CodeRebalanceInProgress, "the group is rebalancing; join again")
+)
 
 // JoinClassic responds once every member has joined and the generation is committed.
 func (c *Coordinator) JoinClassic(req ClassicJoin, done func(ClassicJoined, error)) {
@@ -205,6 +208,9 @@ func (c *Coordinator) HeartbeatClassic(who wire.GroupMember, done func(error)) {
 			return errGeneration(who.Generation, g.generation)
 		}
 		g.renew(m)
+		if g.shard.CutOff() { // a successor may be about to expire the member
+			return errCutOff
+		}
 		if g.state == wire.GroupPreparingRebalance {
 			return errRebalancing
 		}

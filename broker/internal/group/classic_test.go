@@ -105,3 +105,25 @@ func TestClassicStaticLeaderRestarts(t *testing.T) {
 	r.leave(wire.GroupMember{Group: "g", Instance: "pod"}).ok()
 	equal(t, "state", r.describe().ok().State, wire.GroupEmpty)
 }
+
+func TestIsolatedCoordinatorSendsClassicMembersAway(t *testing.T) {
+	r := newRig(t, 2)
+	joined := r.newClassic("range")
+	r.Advance(time.Second)
+	r.syncClassic(joined.ok()).ok()
+	heartbeats := func(codes ...wire.Code) {
+		t.Helper()
+		for _, code := range codes {
+			r.Advance(3 * time.Second)
+			r.heartbeat(joined.ok().who()).want(code)
+		}
+	}
+	const ok, away = wire.CodeOK, wire.CodeCoordinatorUnavailable
+	r.Hold()
+	heartbeats(ok, away, away, away, away)
+	r.Release() // it was only slow, and has kept the session
+	heartbeats(ok, ok)
+	r.Uncommitted = true // as after an append that timed out
+	r.Elect()
+	heartbeats(away)
+}

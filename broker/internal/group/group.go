@@ -33,9 +33,10 @@ type group struct {
 	history    []wire.LagSample
 
 	// Native groups.
-	topics map[string]Topic             // subscribed, as of the last assignment
-	owners map[wire.PartitionID]*member // granted and not yet released
-	heirs  map[wire.PartitionID]*member // next owner of each revoked partition; nil: none
+	retries uint64                       // by handlers, under this coordinator
+	topics  map[string]Topic             // subscribed, as of the last assignment
+	owners  map[wire.PartitionID]*member // granted and not yet released
+	heirs   map[wire.PartitionID]*member // next owner of each revoked partition; nil: none
 
 	// Classic groups.
 	leader      string

@@ -24,7 +24,7 @@ const (
 
 	// Memory beyond the variable-length fields, for maxShardBytes.
 	memberOverhead = 1 << 10
-	offsetOverhead = 96
+	offsetOverhead = 112
 )
 
 // checkJoin validates what joins of both kinds have in common.

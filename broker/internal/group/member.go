@@ -43,6 +43,8 @@ type member struct {
 	releaseTimer *shard.Timer
 	poll         func(wire.GroupAssignment, error) // a waiting heartbeat
 	pollTimer    *shard.Timer
+	retries      uint64 // as last reported
+	inherited    bool   // it has not reported to this coordinator yet
 
 	// Classic members.
 	assignment []byte
@@ -150,7 +152,7 @@ func (g *group) replace(m *member, id string) {
 	if g.leader == m.id {
 		g.leader = id
 	}
-	m.id = id
+	m.id, m.retries, m.inherited = id, 0, false
 	g.attach(m)
 	g.shard.Append(tombstone, g.memberRecord(m), g.record())
 }

@@ -235,3 +235,19 @@ func TestUnequalSubscriptions(t *testing.T) {
 		equal(t, "the second assignment", fmt.Sprint(l), first)
 	}
 }
+
+func TestRetriesAreCountedOnce(t *testing.T) {
+	r := newRig(t, 1)
+	a := r.join("a")
+	report := func(want uint64, totals ...uint64) {
+		t.Helper()
+		for _, total := range totals {
+			r.c.CountRetries(a.GroupMember, total)
+		}
+		r.Advance(10 * time.Second)
+		equal(t, "retries", r.c.stats.sampled()[0].retried, want)
+	}
+	report(5, 3, 5, 3, 5)
+	r.Elect()
+	report(2, 5, 7)
+}

@@ -15,6 +15,7 @@ type offset struct {
 	epoch    wire.Epoch
 	time     int64 // of the commit, in stamp-clock milliseconds
 	metadata string
+	order    wire.CommitOrder
 }
 
 func (o offset) size() int { return offsetOverhead + len(o.metadata) }
@@ -22,6 +23,12 @@ func (o offset) size() int { return offsetOverhead + len(o.metadata) }
 // Commit stores all of the offsets or none, and responds once they are
 // replicated. Without a member id the group must be empty.
 func (c *Coordinator) Commit(who wire.GroupMember, offsets []wire.GroupOffset, done func(error)) {
+	c.CommitInOrder(who, offsets, wire.CommitOrder{}, done)
+}
+
+// CommitInOrder is Commit that leaves the sender's later commits in place, as if
+// it had arrived before them.
+func (c *Coordinator) CommitInOrder(who wire.GroupMember, offsets []wire.GroupOffset, order wire.CommitOrder, done func(error)) {
 	c.inShard(who.Group, done, func(s *machine) error {
 		g, err := s.checkCommit(who, offsets, false)
 		if err != nil {
@@ -29,9 +36,12 @@ func (c *Coordinator) Commit(who wire.GroupMember, offsets []wire.GroupOffset, d
 		}
 		var records, superseded []shard.Record
 		for _, o := range offsets {
+			if order.Before(g.offsets[o.ID].order) {
+				continue
+			}
 			g.create()
-			records = append(records, g.commit(o.ID, offset{o.Offset, o.Epoch, s.Now().Wall, o.Metadata}))
-			superseded = append(superseded, g.dropPending(o.ID, 0, len(g.pending[o.ID]))...)
+			records = append(records, g.commit(o.ID, offset{o.Offset, o.Epoch, s.Now().Wall, o.Metadata, order}))
+			superseded = append(superseded, g.dropPending(o.ID, 0, g.pendingBefore(o.ID, order))...)
 		}
 		s.appendAll(append(records, superseded...))
 		if mem.Mutant("commit acknowledged before replication") {

@@ -11,7 +11,9 @@ import (
 
 func (r *rig) stage(who wire.GroupMember, producer wire.ProducerID, number int64, offset wire.Offset) *reply[struct{}] {
 	verify := func(_ int32, done func(int64, error)) { done(number, nil) }
-	return r.do(func(done func(error)) { r.c.CommitTxn(TxnCommit{who, at(0, offset), producer, verify}, done) })
+	return r.do(func(done func(error)) {
+		r.c.CommitTxn(TxnCommit{who, at(0, offset), wire.CommitOrder{}, producer, verify}, done)
+	})
 }
 
 func (r *rig) endTxn(producer wire.ProducerID, number int64, commit bool) {
@@ -81,7 +83,7 @@ func TestTransactionalOffsets(t *testing.T) {
 
 	var verified func(int64, error)
 	late := r.do(func(done func(error)) {
-		r.c.CommitTxn(TxnCommit{nobody, at(0, 70), 1, func(_ int32, done func(int64, error)) { verified = done }}, done)
+		r.c.CommitTxn(TxnCommit{nobody, at(0, 70), wire.CommitOrder{}, 1, func(_ int32, done func(int64, error)) { verified = done }}, done)
 	})
 	r.endTxn(1, 5, false)
 	verified(5, nil)
@@ -105,4 +107,43 @@ func TestCommitLimits(t *testing.T) {
 	r.commit(wire.GroupMember{Group: "7"}, at(0, 2)).ok()
 	r.do(func(done func(error)) { r.c.Delete("7", done) }).ok()
 	r.commit(nobody, at(0, 1)).ok()
+}
+
+func TestDelayedCommitOverwritesNothing(t *testing.T) {
+	r := newRig(t, 1)
+	commit := func(sender, n uint64) {
+		r.do(func(done func(error)) {
+			r.c.CommitInOrder(nobody, at(0, wire.Offset(n)), wire.CommitOrder{Sender: sender, Sequence: n}, done)
+		}).ok()
+	}
+	stage := func(number int64, n uint64) {
+		verify := func(_ int32, done func(int64, error)) { done(number, nil) }
+		req := TxnCommit{nobody, at(0, wire.Offset(n)), wire.CommitOrder{Sender: 1, Sequence: n}, 1, verify}
+		r.do(func(done func(error)) { r.c.CommitTxn(req, done) }).ok()
+	}
+	commit(1, 2)
+	r.Elect()
+	commit(1, 1)
+	r.wantOffset(2, wire.CodeOK)
+
+	stage(1, 5)
+	r.Elect()
+	stage(1, 4)
+	commit(1, 3)
+	r.wantOffset(-1, wire.CodeUnstableOffset)
+	r.endTxn(1, 1, true)
+	commit(1, 3)
+	r.wantOffset(5, wire.CodeOK)
+
+	stage(2, 7)
+	commit(1, 6) // it counts, since the later one aborts
+	r.endTxn(1, 2, false)
+	r.wantOffset(6, wire.CodeOK)
+
+	commit(1, 9)
+	stage(3, 8)
+	r.endTxn(1, 3, true)
+	r.wantOffset(9, wire.CodeOK)
+	commit(2, 1)
+	r.wantOffset(1, wire.CodeOK)
 }

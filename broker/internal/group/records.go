@@ -104,7 +104,7 @@ func (g *group) memberRecord(m *member) shard.Record {
 }
 
 func decodeMember(id string, r *wire.Reader) *member {
-	m := &member{id: id, grants: map[wire.PartitionID]grant{}}
+	m := &member{id: id, inherited: true, grants: map[wire.PartitionID]grant{}}
 	m.instance, m.client, m.host = r.String(), r.String(), r.String()
 	m.sessionTimeout, m.rebalanceTimeout = time.Duration(r.I64()), time.Duration(r.I64())
 	for range r.Count(1) {
@@ -124,13 +124,34 @@ func decodeMember(id string, r *wire.Reader) *member {
 	return m
 }
 
-func (o offset) encode() []byte {
-	b := make([]byte, 0, 32+len(o.metadata))
+func (o offset) encode() []byte { return appendOrder(o.position(), o.order) }
+
+func (p pendingOffset) encode() []byte {
+	return appendOrder(wire.Append64(p.position(), p.number), p.order)
+}
+
+func (o offset) position() []byte {
+	b := make([]byte, 0, 48+len(o.metadata))
 	return wire.AppendString(wire.Append64(wire.Append32(wire.Append64(b, o.next), o.epoch), o.time), o.metadata)
 }
 
-func decodeOffset(r *wire.Reader) offset {
-	return offset{wire.Offset(r.I64()), wire.Epoch(r.I32()), r.I64(), r.String()}
+func decodePosition(r *wire.Reader) offset {
+	return offset{next: wire.Offset(r.I64()), epoch: wire.Epoch(r.I32()), time: r.I64(), metadata: r.String()}
+}
+
+// appendOrder ends an offset's record with its order, if it has one.
+func appendOrder(b []byte, order wire.CommitOrder) []byte {
+	if order == (wire.CommitOrder{}) {
+		return b
+	}
+	return wire.Append64(wire.Append64(b, order.Sender), order.Sequence)
+}
+
+func decodeOrder(r *wire.Reader) (order wire.CommitOrder) {
+	if r.Left() > 0 {
+		order.Sender, order.Sequence = r.U64(), r.U64()
+	}
+	return order
 }
 
 func decodePartitionID(r *wire.Reader) wire.PartitionID {
@@ -159,9 +180,14 @@ func (s *machine) Replay(_ wire.Offset, record shard.Record) error {
 		id := key.String()
 		g.members[id] = decodeMember(id, value)
 	case offsetRecord:
-		g.setOffset(decodePartitionID(key), decodeOffset(value))
+		o := decodePosition(value)
+		o.order = decodeOrder(value)
+		g.setOffset(decodePartitionID(key), o)
 	case pendingRecord:
-		g.setPending(decodePartitionID(key), pendingOffset{decodeOffset(value), wire.ProducerID(key.I64()), value.I64()})
+		id := decodePartitionID(key)
+		p := pendingOffset{decodePosition(value), wire.ProducerID(key.I64()), value.I64()}
+		p.order = decodeOrder(value)
+		g.setPending(id, p)
 	default:
 		key.Failf("unknown group record type %d", kind)
 	}

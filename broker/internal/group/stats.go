@@ -22,7 +22,8 @@ type stats struct {
 type status struct {
 	wire.GroupSummary
 	topics      []topicLag
-	retries     int64
+	retries     int64 // waiting
+	retried     uint64
 	deadLetters int64
 	unmeasured  int // partitions whose leader did not respond
 	overtaken   int // partitions whose committed offset is below the log start
@@ -33,8 +34,8 @@ type topicLag struct {
 	wire.Lag
 }
 
-func (s *stats) set(group wire.GroupSummary, partitions, deadLetters []wire.GroupPartition) {
-	st := status{GroupSummary: group}
+func (s *stats) set(group wire.GroupSummary, retried uint64, partitions, deadLetters []wire.GroupPartition) {
+	st := status{GroupSummary: group, retried: retried}
 	for _, p := range deadLetters {
 		st.deadLetters += p.Records
 	}
@@ -70,6 +71,18 @@ func (s *stats) sampled() []status {
 	return sortedValues(s.groups)
 }
 
+// CountRetries takes a member's total of handler retries. Its first report after
+// a failover only sets the baseline.
+func (c *Coordinator) CountRetries(who wire.GroupMember, total uint64) {
+	c.asMember(who, true, func(error) {}, func(g *group, m *member) error {
+		if total > m.retries && !m.inherited {
+			g.retries += total - m.retries
+		}
+		m.retries, m.inherited = max(m.retries, total), false
+		return nil
+	})
+}
+
 // WriteMetrics writes the metrics of the groups coordinated here.
 func (c *Coordinator) WriteMetrics(w *metrics.Writer) {
 	s, groups := &c.stats, c.stats.sampled()
@@ -94,6 +107,10 @@ func (c *Coordinator) WriteMetrics(w *metrics.Writer) {
 	byGroup("teralog_group_overtaken_partitions", "Partitions that deleted records before the group consumed them.", func(g status) float64 { return float64(g.overtaken) })
 	byGroup("teralog_group_retry_records", "Records that wait in the group's retry topics.", func(g status) float64 { return float64(g.retries) })
 	byGroup("teralog_group_dead_letters", "Records that wait in the group's dead-letter topic.", func(g status) float64 { return float64(g.deadLetters) })
+	w.Family("teralog_group_retries_total", metrics.Counter, "Repeated attempts of the group's handlers, in every retry mode.")
+	for _, g := range groups {
+		w.Sample(float64(g.retried), "group", g.Name)
+	}
 
 	byTopic := func(name, help string, value func(wire.Lag) float64) {
 		w.Family(name, metrics.Gauge, help)

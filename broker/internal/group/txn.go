@@ -15,6 +15,7 @@ const maxVerifying = 64
 type TxnCommit struct {
 	wire.GroupMember
 	Offsets  []wire.GroupOffset
+	Order    wire.CommitOrder
 	Producer wire.ProducerID
 	// Verify makes sure that the transaction includes this partition of the group
 	// topic, and reports the transaction's number, on any goroutine.
@@ -89,10 +90,14 @@ func (s *machine) stage(req *TxnCommit, number int64) error {
 	}
 	var records []shard.Record
 	for _, o := range req.Offsets {
+		i := g.pendingIndex(o.ID, req.Producer)
+		if req.Order.Before(g.offsets[o.ID].order) || i >= 0 && req.Order.Before(g.pending[o.ID][i].order) {
+			continue
+		}
 		g.create()
-		p := pendingOffset{offset{o.Offset, o.Epoch, s.Now().Wall, o.Metadata}, req.Producer, number}
+		p := pendingOffset{offset{o.Offset, o.Epoch, s.Now().Wall, o.Metadata, req.Order}, req.Producer, number}
 		g.setPending(o.ID, p)
-		records = append(records, shard.Record{Key: g.pendingKey(o.ID, p.producer), Value: wire.Append64(p.encode(), number)})
+		records = append(records, shard.Record{Key: g.pendingKey(o.ID, p.producer), Value: p.encode()})
 	}
 	s.Append(records...)
 	return nil
@@ -100,6 +105,14 @@ func (s *machine) stage(req *TxnCommit, number int64) error {
 
 func (g *group) pendingIndex(id wire.PartitionID, producer wire.ProducerID) int {
 	return slices.IndexFunc(g.pending[id], func(p pendingOffset) bool { return p.producer == producer })
+}
+
+// pendingBefore returns how many pending offsets precede a commit that arrives now.
+func (g *group) pendingBefore(id wire.PartitionID, order wire.CommitOrder) int {
+	if i := slices.IndexFunc(g.pending[id], func(p pendingOffset) bool { return order.Before(p.order) }); i >= 0 {
+		return i
+	}
+	return len(g.pending[id])
 }
 
 func (g *group) setPending(id wire.PartitionID, p pendingOffset) {

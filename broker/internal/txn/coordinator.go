@@ -144,8 +144,8 @@ func (c *Coordinator) Abort(p wire.TxnProducer, done func(error)) {
 }
 
 // Resolve serves a Participant.
-func (c *Coordinator) Resolve(q wire.ResolveTxnRequest, done func(wire.TxnState, error)) {
-	c.shards.DoAt(shardOf(q.Producer), func(m *machine) { m.resolve(q, done) }, func(err error) { done(0, err) })
+func (c *Coordinator) Resolve(q wire.ResolveTxnRequest, done func(wire.ResolveTxnResponse, error)) {
+	c.shards.DoAt(shardOf(q.Producer), func(m *machine) { m.resolve(q, done) }, func(err error) { done(wire.ResolveTxnResponse{}, err) })
 }
 
 // List describes the transactional ids of one shard.

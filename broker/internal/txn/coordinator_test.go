@@ -268,7 +268,7 @@ func TestResolve(t *testing.T) {
 	r.add(p, ok, a)
 	for epoch, want := range []wire.TxnState{wire.TxnCommitted, wire.TxnAborted, wire.TxnOpen, wire.TxnEmpty} {
 		q := wire.ResolveTxnRequest{Producer: p.ID, Epoch: int16(epoch), Partition: a}
-		if got := ask(r, ok, func(done func(wire.TxnState, error)) { r.c.Resolve(q, done) }); got != want {
+		if got := ask(r, ok, func(done func(wire.ResolveTxnResponse, error)) { r.c.Resolve(q, done) }).State; got != want {
 			t.Errorf("epoch %d is %v, want %v", epoch, got, want)
 		}
 	}
@@ -292,4 +292,38 @@ func TestLimitsChangeNothing(t *testing.T) {
 	r.end(p, true, ok)
 	r.wantOutcomes(a, true)
 	r.wantOutcomes(b)
+}
+
+func TestResolveVersion1AfterLoss(t *testing.T) {
+	r := newRig(t)
+	p := r.claim(V1)
+	run := func(commit bool, id wire.PartitionID) {
+		r.add(p, ok, id)
+		r.end(p, commit, ok)
+	}
+	f := func(id wire.PartitionID, previous int64, want wire.TxnState, number int64) {
+		t.Helper()
+		q := wire.ResolveTxnRequest{Producer: p.ID, Epoch: p.Epoch, Previous: previous, Partition: id, AfterLoss: true}
+		if got := ask(r, ok, func(done func(wire.ResolveTxnResponse, error)) { r.c.Resolve(q, done) }); got.State != want || got.Number != number {
+			t.Fatalf("after marker %d: %+v, want %v with number %d", previous, got, want, number)
+		}
+	}
+	run(true, a)
+	run(true, b)
+	run(false, a)
+	run(true, a)
+	r.add(p, ok, a, b)
+	r.Compact()
+	r.Elect()
+	f(a, 1, wire.TxnAborted, 3)
+	f(a, 3, wire.TxnCommitted, 4)
+	f(a, 4, wire.TxnOpen, 5)
+	f(b, 2, wire.TxnOpen, 0)
+	for range historyLength {
+		run(true, a)
+	}
+	f(b, 4, wire.TxnCommitted, 5)
+	r.add(p, ok, b)
+	f(b, 2, wire.TxnEmpty, 0)
+	r.end(p, true, wire.CodeTxnAborted) // the records might have been its own
 }

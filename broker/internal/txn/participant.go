@@ -34,6 +34,9 @@ type Participant struct {
 	Coordinator func(shard int32) wire.NodeID
 	// Leader returns a partition that this broker leads.
 	Leader func(wire.PartitionID) (*repl.Partition, error)
+	// LossEpoch returns the newest leader epoch of a partition that may have begun
+	// without some committed records.
+	LossEpoch func(wire.PartitionID) wire.Epoch
 	// Internal holds the coordinators that take part in transactions, by their
 	// topic. They are told the outcome instead of getting a marker.
 	Internal map[wire.TopicID]EndFunc
@@ -101,7 +104,7 @@ func (a *Participant) Intercept(txnID string, protocol Protocol, partition *repl
 	case ahead < 0:
 		return false
 	case ahead == 0:
-		a.verifyFirst(key, w.producer)
+		a.verifyFirst(key, w)
 	case ahead >= maxWaitingWrites:
 		w.finish(0, errVerifying)
 	}
@@ -115,8 +118,9 @@ func (w pendingWrite) foreign(write repl.Write) bool {
 
 // enqueue returns how many requests are ahead of w, or -1 if it need not wait.
 func (a *Participant) enqueue(key stream, w pendingWrite) (ahead int) {
-	open := slices.ContainsFunc(w.partition.View().Log.OpenTxns(), func(t storage.OpenTxn) bool {
-		return w.producer.identity() == identity{t.Producer, t.Epoch}
+	view := w.partition.View()
+	open := slices.ContainsFunc(view.Log.OpenTxns(), func(t storage.OpenTxn) bool {
+		return w.producer.identity() == identity{t.Producer, t.Epoch} && !a.afterLoss(key.partition, view, t)
 	})
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -133,17 +137,25 @@ func (a *Participant) enqueue(key stream, w pendingWrite) (ahead int) {
 	return len(queue)
 }
 
-// verifyFirst verifies p, the sender of the stream's first request, and applies
-// the result to the requests of p that follow it.
-func (a *Participant) verifyFirst(key stream, p Producer) {
-	a.Verify(p, key.partition, func(number int64, err error) {
+// verifyFirst verifies the sender of the stream's first request, and applies
+// the result to the requests of that sender which follow it.
+func (a *Participant) verifyFirst(key stream, first pendingWrite) {
+	p := first.producer
+	verified := func(number int64, err error) {
 		w, ok := a.advance(key, 0)
 		for ; ok && w.producer == p; w, ok = a.advance(key, 1) {
 			w.finish(number, err)
 		}
 		if ok {
-			a.verifyFirst(key, w.producer)
+			a.verifyFirst(key, w)
 		}
+	}
+	a.settle(first.partition, p.ID, func(err error) {
+		if err != nil {
+			verified(0, wire.Errorf(wire.CodeConcurrentTxn, "an earlier transaction may still be open: %v", err))
+			return
+		}
+		a.Verify(p, key.partition, verified)
 	})
 }
 
@@ -220,7 +232,13 @@ func (a *Participant) writeMarker(m wire.Marker, id wire.PartitionID, done func(
 		}
 		done(err)
 	}
-	partition.Submit([]repl.Write{w})
+	a.settle(partition, m.Producer, func(err error) {
+		if err != nil {
+			done(err)
+			return
+		}
+		partition.Submit([]repl.Write{w})
+	})
 }
 
 func (a *Participant) markerWrite(m wire.Marker, id wire.PartitionID) repl.Write {

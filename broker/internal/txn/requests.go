@@ -212,14 +212,24 @@ func (m *machine) abort(p Producer, done func(error)) {
 	}
 }
 
-func (m *machine) resolve(q wire.ResolveTxnRequest, done func(wire.TxnState, error)) {
-	outcome := wire.TxnEmpty
-	if e := m.byProducer[q.Producer]; e != nil {
-		outcome = e.resolve(q)
+func (m *machine) resolve(q wire.ResolveTxnRequest, done func(wire.ResolveTxnResponse, error)) {
+	resp := wire.ResolveTxnResponse{State: wire.TxnEmpty}
+	switch e := m.byProducer[q.Producer]; {
+	case e == nil:
+	case e.protocol == V1 && q.AfterLoss:
+		if resp.State, resp.Number = e.identify(q); resp.Number > 0 {
+			resp.CoordinatorEpoch = m.shard.Epoch()
+		}
+		// The leader will abort records that may be part of the open transaction.
+		if resp.State == wire.TxnEmpty && e.phase == wire.TxnOpen && e.resolve(q) == wire.TxnOpen {
+			m.decide(e, revoked)
+		}
+	default:
+		resp.State = e.resolve(q)
 	}
-	if outcome == wire.TxnOpen {
-		done(outcome, nil)
+	if resp.State == wire.TxnOpen && !q.AfterLoss {
+		done(resp, nil) // the leader does nothing with it, so it may be stale
 		return
 	}
-	m.shard.Confirm(func(err error) { done(outcome, err) })
+	m.shard.Confirm(func(err error) { done(resp, err) })
 }

@@ -47,8 +47,9 @@ type state struct {
 
 	current  identity
 	previous identity
-	cause    cause  // of previous
-	commits  uint64 // bit i: epoch current.epoch-1-i ended in a commit
+	cause    cause   // of previous
+	commits  uint64  // bit i: epoch current.epoch-1-i ended in a commit
+	history  history // V1 only
 
 	// The latest transaction.
 	phase       wire.TxnState
@@ -145,6 +146,11 @@ func (s *state) decide(why cause, spare wire.ProducerID) {
 	if why == committed {
 		s.phase = wire.TxnCommitting
 	}
+	if s.protocol == V1 {
+		s.history = s.history.with(s.partitions, why == committed)
+	} else {
+		s.history = history{}
+	}
 	if s.protocol == V2 || why == replaced || why == revoked {
 		s.markerEpoch++
 		s.retire(why, spare)
@@ -190,7 +196,7 @@ func (s *state) encode() []byte {
 	for _, id := range s.partitions {
 		b = wire.Append32(wire.Append64(b, id.Topic), id.Partition)
 	}
-	return b
+	return s.history.append(b)
 }
 
 func decodeState(b []byte) (s state, err error) {
@@ -207,5 +213,6 @@ func decodeState(b []byte) (s state, err error) {
 	for range r.Count(12) {
 		s.partitions = append(s.partitions, wire.PartitionID{Topic: wire.TopicID(r.U64()), Partition: r.I32()})
 	}
+	s.history = decodeHistory(r)
 	return s, r.Finish()
 }

@@ -28,7 +28,7 @@ func (a *Participant) Sweep(led iter.Seq[*repl.Partition]) {
 		for _, t := range view.Log.OpenTxns() {
 			key := stream{t.Producer, partition.ID()}
 			if first, ok := a.swept[key]; ok && first == t.First {
-				overdue = append(overdue, func() { a.resolve(partition, view.Epoch, t) })
+				overdue = append(overdue, func() { a.resolve(partition, view, t, func(error) {}) }) // the next sweep retries
 			}
 			seen[key] = t.First
 		}
@@ -40,25 +40,48 @@ func (a *Participant) Sweep(led iter.Seq[*repl.Partition]) {
 	}
 }
 
-// resolve leaves failures to the next sweep.
-func (a *Participant) resolve(partition *repl.Partition, epoch wire.Epoch, t storage.OpenTxn) {
+// afterLoss reports whether the partition may have lost t's marker.
+func (a *Participant) afterLoss(id wire.PartitionID, view *repl.View, t storage.OpenTxn) bool {
+	return view.Log.EpochBefore(t.First+1) < a.LossEpoch(id)
+}
+
+// settle ends a producer's open transaction if its marker was lost, so that the
+// writes or the marker of a later one cannot take it over.
+func (a *Participant) settle(partition *repl.Partition, producer wire.ProducerID, done func(error)) {
+	view := partition.View()
+	for _, t := range view.Log.OpenTxns() {
+		if t.Producer == producer && a.afterLoss(partition.ID(), view, t) {
+			a.resolve(partition, view, t, done)
+			return
+		}
+	}
+	done(nil)
+}
+
+// resolve ends t, unless its coordinator is going to.
+func (a *Participant) resolve(partition *repl.Partition, view *repl.View, t storage.OpenTxn, done func(error)) {
 	node := a.Coordinator(shardOf(t.Producer))
 	if node == wire.NoNode {
+		done(errNoCoordinator)
 		return
 	}
-	req := &wire.ResolveTxnRequest{Producer: t.Producer, Epoch: t.Epoch, Previous: t.Previous, Partition: partition.ID()}
+	req := &wire.ResolveTxnRequest{Producer: t.Producer, Epoch: t.Epoch, Previous: t.Previous, Partition: partition.ID(),
+		AfterLoss: a.afterLoss(partition.ID(), view, t)}
 	var resp wire.ResolveTxnResponse
 	a.Net.Call(node, peer.Service, req, &resp, func(err error) {
 		if err != nil || resp.State.Active() {
+			done(err)
 			return
 		}
 		// If the real marker has arrived meanwhile, this one has no effect.
-		w := a.markerWrite(wire.Marker{Producer: t.Producer, Epoch: t.Epoch, Commit: resp.State == wire.TxnCommitted}, partition.ID())
-		w.Fenced, w.Epoch, w.Rules.Offset = true, epoch, t.First
+		w := a.markerWrite(wire.Marker{Producer: t.Producer, Epoch: t.Epoch, Commit: resp.State == wire.TxnCommitted,
+			Number: resp.Number, CoordinatorEpoch: resp.CoordinatorEpoch}, partition.ID())
+		w.Fenced, w.Epoch, w.Rules.Offset = true, view.Epoch, t.First
 		w.Done = func(at storage.Appended, err error) {
 			if err == nil && at.First >= 0 {
 				a.Resolved(partition, t, resp.State)
 			}
+			done(err)
 		}
 		partition.Submit([]repl.Write{w})
 	})

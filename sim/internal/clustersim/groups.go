@@ -32,7 +32,7 @@ type groups struct {
 }
 
 // A storedOffset is the history of one group's offset in one partition. Each
-// commit is sent once, with the next number.
+// commit has the next number.
 type storedOffset struct {
 	group    string
 	id       wire.PartitionID
@@ -79,15 +79,27 @@ func (w *groups) commit(cl *client, who wire.GroupMember, o *storedOffset, done 
 	n := wire.Offset(len(o.outcomes))
 	o.outcomes = append(o.outcomes, wire.CodeTimeout)
 	w.calls++
-	req := &wire.OffsetCommitRequest{GroupMember: who, Offsets: []wire.GroupOffset{{ID: o.id, Offset: n}}}
+	req := &wire.OffsetCommitRequest{GroupMember: who, Offsets: []wire.GroupOffset{{ID: o.id, Offset: n}},
+		Order: wire.CommitOrder{Sender: 1, Sequence: uint64(n)}}
 	cl.callLeader(w.c.shardOf(coord.GroupsTopic, o.group), req, new(wire.OffsetCommitResponse), func(err error) {
 		w.calls--
 		if o.outcomes[n] = wire.CodeOf(err); err == nil {
 			o.acked = max(o.acked, n)
 			w.c.Count("offset committed")
+			w.maybeRepeat(req)
 		}
 		done(err)
 	})
+}
+
+// maybeRepeat delivers an accepted commit again after later ones, like an attempt
+// left in a connection that the client has given up.
+func (w *groups) maybeRepeat(req *wire.OffsetCommitRequest) {
+	if w.c.OneIn("late commit", 4) {
+		w.c.After(w.c.Between("late commit", 0, 2*time.Second), func() {
+			w.client.callLeader(w.c.shardOf(coord.GroupsTopic, req.Group), req, new(wire.OffsetCommitResponse), func(error) {})
+		})
+	}
 }
 
 // ask repeats a request until the coordinator gives a final response.
@@ -105,9 +117,8 @@ func (w *groups) fetch(o *storedOffset) {
 		if w.c.expect(err); err != nil {
 			return
 		}
-		// A commit with an unknown outcome may take effect after later ones.
 		switch n := resp.Offsets[0].Offset; {
-		case n < acked && (n < 0 || o.outcomes[n] == wire.CodeOK):
+		case n < acked:
 			w.c.Violate("group %s has offset %d in partition %d, but %d was acknowledged", o.group, n, o.id.Partition, acked)
 		case n >= 0 && o.outcomes[n].Definite():
 			w.c.Violate("group %s has offset %d, which was refused with %v", o.group, n, o.outcomes[n])

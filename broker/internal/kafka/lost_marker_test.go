@@ -1,0 +1,86 @@
+package kafka_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/wire"
+)
+
+// A txnClient is a transactional producer for the topic "t".
+type txnClient struct {
+	*client
+	id       int64
+	epoch    int16
+	sequence int32
+}
+
+func newTxnClient(c *client) *txnClient {
+	call[protocol.FindCoordinatorResponse](c, protocol.FindCoordinator, &protocol.FindCoordinatorRequest{Key: "x", Type: 1})
+	time.Sleep(time.Second)
+	p := call[protocol.InitProducerIDResponse](c, protocol.InitProducerID,
+		&protocol.InitProducerIDRequest{TransactionalID: new("x"), TimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1})
+	c.expect(p.Code, protocol.OK)
+	return &txnClient{client: c, id: p.ProducerID, epoch: p.ProducerEpoch}
+}
+
+func (c *txnClient) begin() {
+	c.Helper()
+	req := &protocol.AddPartitionsToTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Topics: inTopic(int32(0))}
+	c.expect(call[protocol.TxnPartitionsResponse](c.client, protocol.AddPartitionsToTxn, req).Topics[0].Partitions[0].Code, protocol.OK)
+}
+
+func (c *txnClient) write(offset int) {
+	c.Helper()
+	builder := wire.NewBuilder(wire.BuilderOptions{Topic: wire.FirstUserTopic, Producer: wire.ProducerID(c.id), ProducerEpoch: c.epoch, BaseSequence: c.sequence, Transactional: true})
+	builder.Add(1000, nil, []byte("v"), nil)
+	buf, _ := builder.Build()
+	records := append(wire.Batch(buf.B).AppendKafkaHeader(nil), buf.B[wire.HeaderSize:]...)
+	c.send(newest(protocol.Produce), &protocol.ProduceRequest{TransactionalID: "x", Acks: -1, Topics: inTopic(protocol.ProducePartition{Records: records})})
+	c.expectAck(protocol.OK, offset)
+	c.sequence++
+}
+
+func (c *txnClient) end(commit bool) {
+	c.Helper()
+	req := &protocol.EndTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Commit: commit}
+	c.expect(call[protocol.TxnResponse](c.client, protocol.EndTxn, req).Code, protocol.OK)
+}
+
+func TestLostMarkerMergesNoTransactions(t *testing.T) {
+	f := func(commit, nextWrites bool, aborted int64) {
+		onCluster(t, 1, func(cluster *testcluster.Cluster, plain *client) {
+			plain.create()
+			c := newTxnClient(plain)
+			c.begin()
+			c.write(0)
+			c.end(true)
+			c.begin()
+			c.write(2)
+			time.Sleep(30 * time.Second) // the record is flushed, and its marker will not be
+			c.end(commit)
+			c.begin()
+			cluster.CutPower(1)
+			cluster.Restart(1)
+			time.Sleep(time.Second)
+			c.client = dial(c.T, cluster, 1)
+			c.expect(c.fetch(0).HighWatermark, 3)
+
+			if nextWrites {
+				c.write(4)
+			}
+			c.end(!commit)
+			time.Sleep(time.Second)
+			req := fetchFrom(0)
+			req.ReadCommitted = true
+			r := call[protocol.FetchResponse](c.client, protocol.Fetch, req).Topics[0].Partitions[0]
+			c.expect(r.LastStable, r.HighWatermark)
+			c.expect(r.Aborted, []protocol.AbortedTxn{{ProducerID: c.id, FirstOffset: aborted}})
+		})
+	}
+	f(false, true, 2)
+	f(false, false, 2)
+	f(true, true, 4)
+}
