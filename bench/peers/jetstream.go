@@ -14,7 +14,7 @@ import (
 	"github.com/teralog/teralog/bench/peers/measure"
 )
 
-// jetStream is NATS JetStream with one stream of one replica in files, driven
+// jetStream is NATS JetStream with one stream in files, driven
 // by `nats bench`. Server and tool are built from the versions in go.mod.
 func jetStream(ctx context.Context, bin string) (system, error) {
 	if _, _, err := measure.Drive(ctx, "go", "build", "-o", bin, "github.com/nats-io/nats-server/v2", "github.com/nats-io/natscli/nats"); err != nil {
@@ -45,29 +45,40 @@ type jet struct{ server, tool string }
 
 const stream = "peers"
 
-func (j *jet) start(ctx context.Context, dir string, sync bool) (*server, error) {
-	addr, err := freeAddr()
-	if err != nil {
-		return nil, err
-	}
+func (j *jet) start(ctx context.Context, dir string, l load) (*server, error) {
 	interval := "2m" // the default
-	if sync {
+	if l.sync {
 		interval = "always"
 	}
-	conf := filepath.Join(dir, "nats.conf")
-	text := fmt.Sprintf("listen: %q\njetstream { store_dir: %q, sync_interval: %s }\n", addr, filepath.Join(dir, "data"), interval)
-	if err := os.WriteFile(conf, []byte(text), 0o644); err != nil {
-		return nil, err
-	}
-	s, err := start(ctx, addr, filepath.Join(dir, "log"), j.server, "-c", conf)
+	s, err := startCluster(l.replicas(), func(i int, addr string, peers []string) (*server, error) {
+		base := filepath.Join(dir, strconv.Itoa(i))
+		text := fmt.Sprintf("server_name: %q\nlisten: %q\njetstream { store_dir: %q, sync_interval: %s }\n", fmt.Sprint("n", i), addr, base, interval)
+		if l.replicated {
+			text += fmt.Sprintf(`cluster { name: peers, listen: %q, routes: ["nats://%s"] }`, peers[i], strings.Join(peers, `", "nats://`))
+		}
+		if err := os.WriteFile(base+".conf", []byte(text), 0o644); err != nil {
+			return nil, err
+		}
+		return start(ctx, addr, base+".log", j.server, "-c", base+".conf")
+	})
 	if err != nil {
 		return nil, err
 	}
-	if _, _, err := j.nats(ctx, s, "stream", "add", stream, "--subjects", stream, "--storage", "file", "--replicas", "1",
-		"--allow-batch", "--allow-fast", "--defaults"); err != nil {
-		return nil, errors.Join(err, s.stop())
-	}
-	return s, nil
+	return s.prepare(ctx, func() error {
+		_, _, err := j.nats(ctx, s, "stream", "add", stream, "--subjects", stream, "--storage", "file", "--replicas", strconv.Itoa(l.replicas()),
+			"--allow-batch", "--allow-fast", "--defaults", "--timeout", "1s")
+		if err != nil || !l.replicated {
+			return err
+		}
+		// Clients connect to the stream's leader, which saves JetStream a hop.
+		state, err := j.describe(ctx, s)
+		for i, other := range s.others {
+			if state.Cluster.Leader == fmt.Sprint("n", i+1) {
+				s.addr = other.addr
+			}
+		}
+		return err
+	})
 }
 
 func (j *jet) nats(ctx context.Context, s *server, args ...string) (out []byte, cpu time.Duration, err error) {
@@ -79,6 +90,9 @@ func (j *jet) ways(l load) []way {
 	if l.sync {
 		ack = "fsynced (sync_interval always)"
 	}
+	if l.replicated {
+		ack = "in the Raft log of two of three servers; fsync every 2 minutes"
+	}
 	produce := func(how, latency string, first int, args ...string) way {
 		return way{
 			how: "nats bench js pub " + how, ack: ack, latency: latency, first: first,
@@ -88,10 +102,12 @@ func (j *jet) ways(l load) []way {
 	}
 	fast := produce("fast, an ack every 5,000, 2 outstanding", "", 50_000, "fast", "--batch", "5000", "--max-outstanding-acks", "2")
 	switch {
+	case l.crowd:
+		return nil
 	case l.consume:
 		return []way{{
 			how: "nats bench js consume: callback, no acks, pulls of 5,000", ack: "read from the server's cache or the page cache",
-			first: min(1_000_000, maxBytes/4/l.size), once: true,
+			first: min(1_000_000, maxBytes/4/l.size) / l.replicas(), once: true,
 			fill: func(ctx context.Context, s *server, records int) error {
 				_, err := fast.drive(ctx, s, records)
 				return err
@@ -155,17 +171,22 @@ func parseNATS(text []byte) (driven, error) {
 }
 
 func (j *jet) held(ctx context.Context, s *server) (int, error) {
+	d, err := j.describe(ctx, s)
+	return d.State.Messages, err
+}
+
+type streamDescription struct {
+	State   struct{ Messages int }
+	Cluster struct{ Leader string }
+}
+
+func (j *jet) describe(ctx context.Context, s *server) (d streamDescription, err error) {
 	text, _, err := j.nats(ctx, s, "stream", "info", stream, "--json")
 	if err != nil {
-		return 0, err
+		return d, err
 	}
-	var answer struct {
-		State struct {
-			Messages int `json:"messages"`
-		} `json:"state"`
+	if err := json.Unmarshal(text, &d); err != nil {
+		return d, fmt.Errorf("nats stream info: %w", err)
 	}
-	if err := json.Unmarshal(text, &answer); err != nil {
-		return 0, fmt.Errorf("nats stream info: %w", err)
-	}
-	return answer.State.Messages, nil
+	return d, nil
 }

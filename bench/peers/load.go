@@ -17,11 +17,22 @@ import (
 
 // A load is one question, put to every system in the same words.
 type load struct {
-	name    string
-	consume bool
-	size    int  // bytes of a record, which are those of its value
-	sync    bool // an acknowledgement waits for fsync
-	single  bool // one record in flight
+	name       string
+	consume    bool
+	size       int  // bytes of a record, which are those of its value
+	sync       bool // an acknowledgement waits for fsync
+	single     bool // one record in flight per connection
+	crowd      bool // crowdSize connections
+	replicated bool // three servers, each with a copy
+}
+
+const crowdSize = 1000
+
+func (l load) replicas() int {
+	if l.replicated {
+		return 3
+	}
+	return 1
 }
 
 var loads = []load{
@@ -33,15 +44,20 @@ var loads = []load{
 	{name: "produce 100 B, synced", size: 100, sync: true},
 	{name: "produce 1 KiB, synced", size: 1024, sync: true},
 	{name: "produce 100 B, synced, one in flight", size: 100, sync: true, single: true},
+	{name: "produce 100 B, 1,000 connections with one in flight", size: 100, single: true, crowd: true},
+	{name: "produce 100 B, 3 replicas", size: 100, replicated: true},
+	{name: "produce 1 KiB, 3 replicas", size: 1024, replicated: true},
+	{name: "consume 100 B, 3 replicas", size: 100, consume: true, replicated: true},
+	{name: "consume 1 KiB, 3 replicas", size: 1024, consume: true, replicated: true},
+	{name: "produce 100 B, 3 replicas, one in flight", size: 100, single: true, replicated: true},
 }
 
 // A system is a log, ours or another.
 type system struct {
 	name    string
 	version string
-	// start runs a server on the files in dir; with sync every
-	// acknowledgement waits for fsync.
-	start func(ctx context.Context, dir string, sync bool) (*server, error)
+	// start runs the servers for a load on the files in dir.
+	start func(ctx context.Context, dir string, l load) (*server, error)
 	ways  func(l load) []way // from the best documented one down
 }
 
@@ -125,6 +141,8 @@ type lab struct {
 	dir     string
 	seconds float64 // how long a run should take
 	less    int     // warm-ups and backlogs are divided by it
+
+	firstOnly bool // of the ways of each system
 }
 
 // measure makes one run of a way: a new server on new files, a warm-up or a
@@ -140,11 +158,18 @@ func (b *lab) measure(ctx context.Context, sys system, l load, w way) (_ sample,
 	if dir, err = filepath.Abs(dir); err != nil {
 		return sample{}, err
 	}
-	s, err := sys.start(ctx, dir, l.sync)
+	serverCPUs, clientCPUs := divideCPUs(l)
+	if err := pin(ctx, serverCPUs); err != nil {
+		return sample{}, err
+	}
+	s, err := sys.start(ctx, dir, l)
 	if err != nil {
 		return sample{}, fmt.Errorf("start: %w", err)
 	}
 	defer func() { err = errors.Join(err, s.stop()) }()
+	if err := pin(ctx, clientCPUs); err != nil {
+		return sample{}, err
+	}
 
 	first := w.first / b.less
 	stored := first
@@ -189,6 +214,9 @@ type meters struct {
 func (b *lab) run(ctx context.Context, s *server, w way, records int) (driven, meters, error) {
 	read := func(sign time.Duration, m *meters) error {
 		pids, at := []int{s.cmd.Process.Pid, os.Getpid()}, []*time.Duration{&m.broker, &m.client}
+		for _, other := range s.others {
+			pids, at = append(pids, other.cmd.Process.Pid), append(at, &m.broker)
+		}
 		for i, pid := range pids {
 			t, err := measure.CPUTime(pid)
 			if err != nil {
@@ -213,8 +241,14 @@ func (b *lab) run(ctx context.Context, s *server, w way, records int) (driven, m
 		return driven{}, m, err
 	}
 	m.client += d.cpu
-	m.peak, err = measure.PeakBytes(s.cmd.Process.Pid)
-	return d, m, err
+	for _, one := range append([]*server{s}, s.others...) {
+		peak, err := measure.PeakBytes(one.cmd.Process.Pid)
+		if err != nil {
+			return driven{}, m, err
+		}
+		m.peak += peak
+	}
+	return d, m, nil
 }
 
 func (m meters) sample(d driven, l load) (sample, error) {

@@ -12,6 +12,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -52,6 +53,8 @@ func run(ctx context.Context, args []string) error {
 	only := f.String("only", "", "only variants whose \"LOAD/SYSTEM\" matches this `regexp`, such as 'produce 100 B$|/redis'")
 	dir := f.String("dir", "", "where the systems keep their files (by default the directory for temporary files)")
 	format := f.String("o", "text", "text, json or markdown")
+	binary := f.String("teralog", "", "the teralog binary (by default it is built from this tree)")
+	first := f.Bool("first", false, "measure only the first variant of each system")
 	within := f.Duration("within", time.Hour, "stop after this time and report partial results")
 	if err := f.Parse(args); err != nil {
 		return err
@@ -88,7 +91,7 @@ func run(ctx context.Context, args []string) error {
 	if r.Machine, err = measure.Describe(home); err != nil {
 		return err
 	}
-	r.measure(ctx, lab{home, *seconds, less}, *rounds, match, r.ready(ctx, bin))
+	r.measure(ctx, lab{home, *seconds, less, *first}, *rounds, match, r.ready(ctx, bin, tera(*binary), match))
 	if len(r.Rows) == 0 {
 		return fmt.Errorf("nothing was measured; skipped: %q", r.Skipped)
 	}
@@ -106,11 +109,14 @@ func commit(ctx context.Context) string {
 }
 
 // ready builds or finds the systems. Those that cannot be had are skipped.
-func (r *report) ready(ctx context.Context, bin string) (systems []system) {
+func (r *report) ready(ctx context.Context, bin string, teralog tera, only *regexp.Regexp) (systems []system) {
 	for _, s := range []struct {
 		name string
 		get  func(context.Context, string) (system, error)
-	}{{"teralog", teralog}, {"jetstream", jetStream}, {"redis", redisStreams}} {
+	}{{"teralog", teralog.system}, {"jetstream", jetStream}, {"redis", redisStreams}} {
+		if !slices.ContainsFunc(loads, func(l load) bool { return only.MatchString(l.name + "/" + s.name) }) {
+			continue
+		}
 		fmt.Fprintf(os.Stderr, "%s: making ready\n", s.name)
 		sys, err := s.get(ctx, bin)
 		if err != nil {
@@ -143,6 +149,9 @@ func (r *report) measure(ctx context.Context, b lab, rounds int, only *regexp.Re
 					size: l.size, single: l.single, Failures: []string{},
 				})
 				turn = append(turn, func(to *row) { b.round(ctx, sys, l, w, to) })
+				if b.firstOnly {
+					break
+				}
 			}
 		}
 		for n := range rounds {

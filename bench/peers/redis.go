@@ -40,14 +40,14 @@ func redisStreams(ctx context.Context, _ string) (system, error) {
 	return system{name: "redis", version: version, start: startRedis, ways: redisWays}, nil
 }
 
-func startRedis(ctx context.Context, dir string, sync bool) (*server, error) {
+func startRedis(ctx context.Context, dir string, l load) (*server, error) {
 	addr, err := freeAddr()
 	if err != nil {
 		return nil, err
 	}
 	_, port, _ := net.SplitHostPort(addr)
 	policy := "everysec"
-	if sync {
+	if l.sync {
 		policy = "always"
 	}
 	return start(ctx, addr, filepath.Join(dir, "log"), "redis-server", "--bind", "127.0.0.1", "--port", port, "--dir", dir,
@@ -64,12 +64,18 @@ func redisWays(l load) []way {
 			how: fmt.Sprintf("redis-benchmark XADD, %d clients, pipelines of %d", clients, pipeline), latency: "a pipeline",
 			ack: ack, first: first, drive: xadd(l.size, clients, pipeline), held: xlen,
 		}
-		if pipeline == 1 {
+		if l.crowd {
+			w.how, w.latency = "redis-benchmark XADD, 1,000 clients, no pipeline", "a record"
+		} else if pipeline == 1 {
 			w.how, w.latency = "redis-benchmark XADD, 1 client, no pipeline", "a record"
 		}
 		return w
 	}
 	switch {
+	case l.replicated:
+		return nil // XADD does not wait for replicas
+	case l.crowd:
+		return []way{produce(crowdSize, 1, 30_000)}
 	case l.consume:
 		return []way{{
 			how: "XREAD COUNT 1000, 1 client", ack: "read from the server's memory",

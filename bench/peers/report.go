@@ -179,7 +179,7 @@ func (r *row) cells() []string {
 
 var columns = []string{"system", "how", "records/s", "MB/s", "P50", "P99", "broker s/GB", "s/million", "peak MiB", "Teralog's rate", "CPU it saves"}
 
-const legend = `Each system is driven by its own tool, as a process of its own on the same cores, with a new server on new files for every run. Figures are medians over the runs, with minimum and maximum in brackets. MB are 10^6 bytes of record values; s/GB and s/million are CPU seconds of the broker's process per 10^9 of them and per 10^6 records. The last two columns divide round by round: Teralog's records/s (its first variant) by the peer's, and the peer's CPU per GB by Teralog's.`
+const legend = `Each system is driven by its own tool, with new servers on new files for every run. One server and its client get half of the cores each; three share all, and their CPU and memory are summed. Figures are medians over the runs, with minimum and maximum in brackets. MB are 10^6 bytes of record values; s/GB and s/million are CPU seconds of the broker's process per 10^9 of them and per 10^6 records. The last two columns divide round by round: Teralog's records/s (its first variant) by the peer's, and the peer's CPU per GB by Teralog's.`
 
 // loads returns the report's loads in order.
 func (r *report) loads() (names []string) {

@@ -7,7 +7,9 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -26,6 +28,8 @@ type server struct {
 	cmd  *exec.Cmd
 	log  string // file
 	done chan struct{}
+
+	others []*server // the rest of its cluster
 }
 
 // start runs a server with its output in the file log, and returns once it
@@ -64,14 +68,68 @@ func start(ctx context.Context, addr, log, name string, args ...string) (*server
 	}
 }
 
-// stop ends the process, cleanly if it does so within stopWithin.
+// startCluster starts n servers together, since one may not listen without a
+// quorum. node receives the client address of server i and the peer addresses of all.
+func startCluster(n int, node func(i int, addr string, peers []string) (*server, error)) (*server, error) {
+	var addrs []string
+	for len(addrs) < 2*n {
+		addr, err := freeAddr()
+		if err != nil {
+			return nil, err
+		}
+		if !slices.Contains(addrs, addr) {
+			addrs = append(addrs, addr)
+		}
+	}
+	servers, errs := make([]*server, n), make([]error, n)
+	var starting sync.WaitGroup
+	for i := range n {
+		starting.Go(func() { servers[i], errs[i] = node(i, addrs[i], addrs[n:]) })
+	}
+	starting.Wait()
+	if err := errors.Join(errs...); err != nil {
+		for _, s := range servers {
+			if s != nil {
+				s.end(syscall.SIGKILL)
+			}
+		}
+		return nil, err
+	}
+	servers[0].others = servers[1:]
+	return servers[0], nil
+}
+
+// prepare repeats create until the cluster has formed. If it never succeeds, the servers are stopped.
+func (s *server) prepare(ctx context.Context, create func() error) (*server, error) {
+	for deadline := time.Now().Add(3 * readyWithin); ; time.Sleep(100 * time.Millisecond) {
+		if err := create(); err == nil {
+			return s, nil
+		} else if ctx.Err() != nil || time.Now().After(deadline) {
+			return nil, errors.Join(err, s.stop())
+		}
+	}
+}
+
+// stop ends a single server cleanly. A cluster is killed: its last server could hand nothing over.
 func (s *server) stop() error {
+	if len(s.others) == 0 {
+		return s.end(syscall.SIGTERM)
+	}
+	err := s.end(syscall.SIGKILL)
+	for _, other := range s.others {
+		err = errors.Join(err, other.end(syscall.SIGKILL))
+	}
+	return err
+}
+
+// end signals the process, and kills it after stopWithin.
+func (s *server) end(signal syscall.Signal) error {
 	select {
 	case <-s.done:
 		return fmt.Errorf("the server ended by itself (%s): %s", s.cmd.ProcessState, s.lastWords())
 	default:
 	}
-	s.cmd.Process.Signal(syscall.SIGTERM) // fails only if it has just ended
+	s.cmd.Process.Signal(signal) // fails only if it has just ended
 	select {
 	case <-s.done:
 	case <-time.After(stopWithin):

@@ -16,11 +16,13 @@ import (
 // root is where Teralog's own module lies, seen from this one.
 const root = "../.."
 
-// teralog is Teralog as it is in this tree, driven by `teralog bench`.
-func teralog(ctx context.Context, bin string) (system, error) {
-	t := tera(filepath.Join(bin, "teralog"))
-	if _, _, err := measure.Drive(ctx, "go", "build", "-C", root, "-o", string(t), "."); err != nil {
-		return system{}, err
+// system is Teralog driven by `teralog bench`. Without a path it is built from this tree.
+func (t tera) system(ctx context.Context, bin string) (system, error) {
+	if t == "" {
+		t = tera(filepath.Join(bin, "teralog"))
+		if _, _, err := measure.Drive(ctx, "go", "build", "-C", root, "-o", string(t), "."); err != nil {
+			return system{}, err
+		}
 	}
 	text, _, err := measure.Drive(ctx, string(t), "version")
 	if err != nil {
@@ -36,12 +38,22 @@ func teralog(ctx context.Context, bin string) (system, error) {
 // tera is the path of the binary.
 type tera string
 
-func (t tera) start(ctx context.Context, dir string, _ bool) (*server, error) {
-	addr, err := freeAddr()
-	if err != nil {
-		return nil, err
+func (t tera) start(ctx context.Context, dir string, l load) (*server, error) {
+	s, err := startCluster(l.replicas(), func(i int, addr string, peers []string) (*server, error) {
+		base := filepath.Join(dir, strconv.Itoa(i))
+		args := []string{"serve", "--data-dir", base, "--listen", addr, "--http", "127.0.0.1:0"}
+		if l.replicated {
+			args = append(args, "--node", strconv.Itoa(i+1), "--peers", fmt.Sprintf("1@%s,2@%s,3@%s", peers[0], peers[1], peers[2]))
+		}
+		return start(ctx, addr, base+".log", string(t), args...)
+	})
+	if err != nil || !l.replicated {
+		return s, err
 	}
-	return start(ctx, addr, filepath.Join(dir, "log"), string(t), "serve", "--data-dir", filepath.Join(dir, "data"), "--listen", addr)
+	return s.prepare(ctx, func() error {
+		_, err := t.bench("produce", "--replicas", "3", "--size", strconv.Itoa(l.size))(ctx, s, 1)
+		return err
+	})
 }
 
 func (t tera) ways(l load) []way {
@@ -49,10 +61,14 @@ func (t tera) ways(l load) []way {
 	if l.sync {
 		ack, flush = "fsynced (acks=1, flush=sync)", "sync"
 	}
-	args := []string{"--acks", "1", "--flush", flush, "--size", strconv.Itoa(l.size)}
+	acks := "1"
+	if l.replicated {
+		ack, acks = "in the page cache of all three brokers (acks=all, flush=async)", "all"
+	}
+	args := []string{"--acks", acks, "--flush", flush, "--size", strconv.Itoa(l.size)}
 	produce := func(how string, first int, more ...string) way {
 		return way{
-			how: "teralog bench produce: 1 producer, 1 partition, " + how, ack: ack, latency: "a record", first: first,
+			how: "teralog bench produce: 1 partition, " + how, ack: ack, latency: "a record", first: first,
 			drive: t.bench("produce", append(more, args...)...), held: t.held,
 		}
 	}
@@ -69,6 +85,8 @@ func (t tera) ways(l load) []way {
 			},
 			drive: t.bench("consume", args...), held: t.held,
 		}}
+	case l.crowd:
+		return []way{produce("1,000 producers, one record at a time", 30_000, "--one", "--producers", strconv.Itoa(crowdSize))}
 	case l.single && l.sync:
 		return []way{produce("one record at a time", 300, "--one")}
 	case l.single:
