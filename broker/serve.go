@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -92,6 +93,9 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 	manager, err := sdnotify.Open(os.LookupEnv, os.Getpid(), log)
 	if err != nil {
 		log.Warn("systemd notifications are disabled", "err", err)
+	}
+	if c.HTTPPprof {
+		runtime.SetMutexProfileFraction(10)
 	}
 	if c.LockMemory {
 		if err := mem.LockProgram(); err != nil {
