@@ -4,7 +4,6 @@ package bench
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -25,7 +24,8 @@ const limitsHelp = `Usage: teralog bench limits [flags]
 
 Measures this machine's baselines: minimal programs that do only the work a broker
 and client cannot avoid. Each row gives the median, minimum and maximum over the
-rounds, and the CPU seconds per GB of the server and client processes.
+rounds, and the CPU seconds per GB of the server and client processes. Server and
+client get half of the cores each; the three servers of "three copies" share all.
 
   teralog bench limits
   teralog bench limits --only 'receive|fdatasync' --rounds 5 --dir /var/lib -o json
@@ -146,9 +146,7 @@ func benchLimits(ctx context.Context, args []string, _ Start, _ io.Reader, out, 
 		report.Limits = append(report.Limits, c.rows(measured[i])...)
 	}
 	if l.format == "json" {
-		e := json.NewEncoder(out)
-		e.SetIndent("", "  ")
-		return e.Encode(report)
+		return writeJSON(out, report)
 	}
 	return report.table(out)
 }

@@ -14,7 +14,7 @@ import (
 // baselines returns all cases in the order of the report.
 func baselines() []baselineCase {
 	var all []baselineCase
-	for _, add := range [][]baselineCase{streamBaselines(), produceBaselines(), consumeBaselines(), syncBaselines(), diskBaselines(), processorBaselines()} {
+	for _, add := range [][]baselineCase{streamBaselines(), produceBaselines(), replicatedBaselines(), consumeBaselines(), syncBaselines(), diskBaselines(), processorBaselines()} {
 		all = append(all, add...)
 	}
 	return all
@@ -75,6 +75,18 @@ func produceBaselines() (all []baselineCase) {
 		for _, s := range produceShapes {
 			add(s, record, false)
 		}
+	}
+	return all
+}
+
+func replicatedBaselines() (all []baselineCase) {
+	const bytes = 3e8
+	s := produceShape{64 << 10, 24}
+	for _, record := range []int{100, 1 << 10} {
+		all = append(all, baselineCase{group: "three copies", name: fmt.Sprintf("%v, records of %s", s, sized(record)), numbers: rate, newBytes: 3.4 * bytes,
+			run: func(ctx context.Context, dir string, scale float64) (baseline.Round, error) {
+				return baseline.ThreeCopies(ctx, baseline.Task{Dir: dir, Batch: s.batch, Record: record, Window: s.window, Bytes: scaled(bytes, scale)})
+			}})
 	}
 	return all
 }

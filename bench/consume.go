@@ -243,32 +243,53 @@ func readAll(ctx context.Context, rs []*reader, m *meter, s span) error {
 type following struct {
 	read   atomic.Int64
 	cancel context.CancelFunc
-	done   chan struct{}
+	done   <-chan struct{}
 	wake   chan struct{} // capacity 1: something was read
 }
 
 // follow lets readers read until stop.
 func follow(ctx context.Context, rs []*reader) *following {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	g := &following{cancel: cancel, done: make(chan struct{}), wake: make(chan struct{}, 1)}
+	done := make(chan struct{})
+	g := &following{cancel: cancel, done: done, wake: make(chan struct{}, 1)}
 	var running sync.WaitGroup
 	for _, r := range rs {
 		running.Go(func() {
 			r.each(ctx, func(records, _ int64) bool { // an error shows as records that are missing
-				g.read.Add(records)
-				select {
-				case g.wake <- struct{}{}:
-				default:
-				}
+				g.add(records)
 				return true
 			})
 		})
 	}
 	go func() {
 		running.Wait()
-		close(g.done)
+		close(done)
 	}()
 	return g
+}
+
+// followInGroup is follow for the members of one group. It returns once they
+// have their partitions.
+func followInGroup(ctx context.Context, t *target, l *load) (*following, error) {
+	g := &following{wake: make(chan struct{}, 1)}
+	members := (&groupBench{target: t}).newFleet(ctx, l.topic, l.partitions, func(*client.Message) { g.add(1) })
+	g.cancel, g.done = members.close, members.ctx.Done()
+	for range l.members {
+		members.add()
+	}
+	if err := members.awaitBalance(min(l.members, l.partitions)); err != nil {
+		members.close()
+		return nil, err
+	}
+	return g, nil
+}
+
+func (g *following) add(records int64) {
+	g.read.Add(records)
+	select {
+	case g.wake <- struct{}{}:
+	default:
+	}
 }
 
 // stop waits until want records were read, as long as more come, and returns

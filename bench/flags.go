@@ -17,15 +17,17 @@ import (
 type flags struct {
 	*flag.FlagSet
 	help string
+
+	operands *[]string // receives the arguments that are not flags; nil: none are allowed
 }
 
 func newFlags(help string) *flags {
-	f := &flags{flag.NewFlagSet("", flag.ContinueOnError), help}
+	f := &flags{FlagSet: flag.NewFlagSet("", flag.ContinueOnError), help: help}
 	f.SetOutput(io.Discard)
 	return f
 }
 
-// parse reads args, which are flags only. If help was asked for it is printed
+// parse reads args. If help was asked for it is printed
 // to out and the error is flag.ErrHelp.
 func (f *flags) parse(args []string, out io.Writer) error {
 	if f.Lookup("o") != nil && f.Lookup("output") == nil {
@@ -38,6 +40,8 @@ func (f *flags) parse(args []string, out io.Writer) error {
 		return err
 	case err != nil:
 		return usage{err}
+	case f.operands != nil:
+		*f.operands = rest
 	case len(rest) > 0:
 		return usage{fmt.Errorf("unexpected argument %q; --help lists the flags", rest[0])}
 	}

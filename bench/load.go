@@ -29,6 +29,8 @@ type load struct {
 	keep     bool            // its files stay
 	dir      string          // where our own broker's directory is made
 
+	sharedCores bool // even a single broker runs on the client's cores
+
 	nodes      int // brokers to start
 	replicas   int // 0: the default, or what the topic has
 	topic      string
@@ -40,6 +42,7 @@ type load struct {
 	headers    bool // records have orderHeaders
 	producers  int
 	consumers  int
+	members    int // of a group that reads along
 	acks       string
 	codec      wire.Codec
 	batch      int64
@@ -69,7 +72,7 @@ type load struct {
 
 // newLoad returns the defaults of a workload.
 func newLoad(workload string) *load {
-	return &load{workload: workload, topic: "bench", nodes: 1, size: 1 << 10, producers: 1, consumers: 1, acks: "all",
+	return &load{workload: workload, topic: "bench", sharedCores: true, nodes: 1, size: 1 << 10, producers: 1, consumers: 1, acks: "all",
 		batch: 64 << 10, inFlight: 5, warmUp: 2 * time.Second, duration: 10 * time.Second, format: "text"}
 }
 
@@ -85,6 +88,7 @@ func (l *load) brokerFlags(f *flags) {
 	wire.AliasFlag(f.FlagSet, "server", "servers")
 	l.tlsFiles.Flags(f.FlagSet)
 	f.BoolVar(&l.keep, "keep", false, "keep the started brokers' directory and print its path")
+	f.BoolVar(&l.sharedCores, "shared-cores", false, "let the client and a single started broker share all cores (by default each gets half)")
 	l.clusterFlags(f)
 }
 
@@ -163,6 +167,7 @@ func (l *load) check() error {
 		{"keys", l.keys, 0, 10_000_000},
 		{"producers", int64(l.producers), 1, 10_000},
 		{"consumers", int64(l.consumers), 0, 10_000},
+		{"group", int64(l.members), 0, 10_000},
 		{"batch", l.batch, 1 << 10, wire.MaxBatchBytes},
 		{"in-flight", int64(l.inFlight), 1, 5},
 	} {

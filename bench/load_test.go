@@ -110,8 +110,8 @@ func TestProduce(t *testing.T) {
 	f((20_000 + every - 1) / every)
 	f(20_000, "--rate", "100k/s", "--partitions", "3", "--keys", "1k", "--acks", "1", "--producers", "2")
 	f(20_000, "--one", "--rate", "1M", "--flush", "interval", "--partitions", "2")
-	r := f((20_000+every-1)/every, "--tails", "2", "--codec", "zstd", "--batch", "64KiB", "-c", "segment.bytes=1MiB")
-	if r.TailRecords != 40_000 || r.TailMissing != 0 {
+	r := f((20_000+every-1)/every, "--tails", "2", "--group", "2", "--codec", "zstd", "--batch", "64KiB", "-c", "segment.bytes=1MiB")
+	if r.TailRecords != 60_000 || r.TailMissing != 0 {
 		t.Fatalf("the tails read %d, missing %d", r.TailRecords, r.TailMissing)
 	}
 	if r.Bytes != 20_000*100 || r.Asked.Codec != "zstd" || r.BrokerCores == nil {

@@ -16,6 +16,7 @@ producer. With --nodes, CPU time and memory are summed over all brokers.
 
   teralog bench produce --size 100 --partitions 12 --acks 1
   teralog bench produce --rate 250k/s --size 1KiB --partitions 12 --tails 1
+  teralog bench produce --nodes 3 --rate 1M/s --size 100 --keys 100k --headers --partitions 12 --group 1
   teralog bench produce --one --size 100 --records 50k
 
 The run is marked generator-bound if the producers' windows were full less than
@@ -34,6 +35,7 @@ func benchProduce(ctx context.Context, args []string, start Start, _ io.Reader, 
 	l.outputFlags(f)
 	l.consumers = 0
 	f.IntVar(&l.consumers, "tails", 0, "number of concurrent consumers, one connection each; all read every record")
+	f.IntVar(&l.members, "group", 0, "members of a consumer group that reads and commits concurrently")
 	f.BoolVar(&l.one, "one", false, "send one record at a time")
 	return l.execute(ctx, f, args, start, out, notes, measureProduce)
 }
@@ -53,12 +55,23 @@ func measureProduce(ctx context.Context, t *target, l *load, d *Display) (*Resul
 		return nil, err
 	}
 	defer ps.close()
+	var members *following
+	if l.members > 0 {
+		if members, err = followInGroup(ctx, t, l); err != nil {
+			return nil, err
+		}
+		defer members.cancel()
+	}
 	following := follow(ctx, tails)
 	r, err := t.measure(ctx, l, d, ps.run)
 	if r != nil {
 		r.bound(ps.verdict(l, r))
 		r.TailRecords = following.stop(ctx, ps.given()*int64(len(tails)))
 		r.TailMissing = ps.given()*int64(len(tails)) - r.TailRecords
+		if members != nil {
+			read := members.stop(ctx, ps.given())
+			r.TailRecords, r.TailMissing = r.TailRecords+read, r.TailMissing+ps.given()-read
+		}
 	}
 	return r, err
 }

@@ -80,6 +80,9 @@ type Asked struct {
 	LingerMS    int64  `json:"linger_ms"`
 	Nodes       int    `json:"nodes"` // brokers whose cost is summed
 	Replicas    int    `json:"replicas"`
+
+	GroupMembers  int  `json:"group_members"`
+	SeparateCores bool `json:"separate_cores"` // for client and broker
 }
 
 // Latency is in microseconds.
@@ -148,6 +151,7 @@ func (l *load) result(t *target) *Result {
 	r := &Result{Workload: l.workload, Command: l.command, Started: time.Now().UTC().Format(time.RFC3339), Machine: machine, Commit: machine.Commit}
 	r.Asked = Asked{RecordBytes: l.size, Keys: l.keys, Headers: len(l.recordHeaders()), Partitions: l.partitions, Producers: l.producers, Consumers: l.consumers, Acks: l.acks,
 		Flush: l.flush, Codec: l.codec.String(), BatchBytes: l.batch, WindowBytes: l.window(), InFlight: l.inFlight, Nodes: l.nodes, Replicas: l.replicas, LingerMS: l.linger.Milliseconds()}
+	r.Asked.GroupMembers, r.Asked.SeparateCores = l.members, t.separate
 	if l.rate > 0 {
 		r.AskedRate = &l.rate
 	}
@@ -207,9 +211,7 @@ func ratio(a, b float64) *float64 {
 func (r *Result) write(l *load, out io.Writer) error {
 	var err error
 	if l.format == "json" {
-		e := json.NewEncoder(out)
-		e.SetIndent("", "  ")
-		err = e.Encode(r)
+		err = writeJSON(out, r)
 	} else {
 		_, err = io.WriteString(out, r.text())
 	}
@@ -220,4 +222,10 @@ func (r *Result) write(l *load, out io.Writer) error {
 		err = errors.Join(err, writeFile(l.html, func(w io.Writer) error { return writePage(w, r) }))
 	}
 	return err
+}
+
+func writeJSON(out io.Writer, v any) error {
+	e := json.NewEncoder(out)
+	e.SetIndent("", "  ")
+	return e.Encode(v)
 }

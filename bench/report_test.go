@@ -260,6 +260,7 @@ asked.batch_bytes
 asked.codec
 asked.consumers
 asked.flush
+asked.group_members
 asked.headers
 asked.in_flight
 asked.keys
@@ -269,6 +270,7 @@ asked.partitions
 asked.producers
 asked.record_bytes
 asked.replicas
+asked.separate_cores
 asked.window_bytes
 asked_rate
 backlog

@@ -76,6 +76,8 @@ var workloads = []workload{
 	{"limits", "this machine's baselines for network, disk and CPU", benchLimits},
 	{"probe", "", benchProbe},
 	{"suite", "every workload against its baseline, as tables and a page", benchSuite},
+	{"compare", "changes between two JSON results that exceed their spread", benchCompare},
+	{"plan", "the cluster that a workload needs, from costs measured here", benchPlan},
 	{"verify", "check every record of a load: none lost, duplicated or reordered", verify},
 }
 

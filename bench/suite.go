@@ -31,10 +31,10 @@ the median of their ratios. When time is short, extra pairs go to workloads whos
 results lie on both sides of their floor.
 
   teralog bench suite
-  teralog bench suite --only 'produce.*1MiB'
+  teralog bench suite --only 'produce*1 MiB|three replicas'
   teralog bench suite --long
 
-It takes about 15 minutes, --long about 50, and --quick less than one. --quick
+It takes about 20 minutes, --long about 50, and --quick less than one. --quick
 checks results at a small scale and does not judge speed. With --only or --quick,
 only explicitly named files are written. Most workloads need 3 to 8 GiB of disk,
 those of --long up to 40; one that does not fit is skipped, with exit status 1.
@@ -62,11 +62,11 @@ const (
 
 // benchSuite is the command `teralog bench suite`.
 func benchSuite(ctx context.Context, args []string, start Start, _ io.Reader, out, notes io.Writer) error {
-	s := &suite{start: start, most: 5, budget: 15 * time.Minute, format: "table", now: time.Now}
+	s := &suite{start: start, most: 5, budget: 20 * time.Minute, format: "table", now: time.Now}
 	f := newFlags(suiteHelp)
 	f.BoolVar(&s.long, "long", false, "the long workloads instead: open loop for minutes, cold backlog, past write-back, 10,000 partitions, soak")
 	f.BoolVar(&s.quick, "quick", false, "a smoke test")
-	f.StringVar(&s.only, "only", "", "only workloads whose section and name match this case-insensitive pattern; * matches anything")
+	f.StringVar(&s.only, "only", "", "only workloads whose section and name match this case-insensitive pattern; * matches anything, | separates alternatives")
 	f.IntVar(&s.most, "pairs", s.most, "pairs of engine and baseline a workload, if time allows")
 	f.Var(duration(&s.budget), "time", "total time budget; fewer pairs run when it is short")
 	f.BoolVar(&s.cold, "cold-memory", false, "do not pre-fault free memory before each pair; virtual machines then pay for first-touch page faults")
@@ -90,7 +90,7 @@ func benchSuite(ctx context.Context, args []string, start Start, _ io.Reader, ou
 	}
 	s.fileNames()
 	if s.markdown != "" {
-		if _, err := s.document(""); err != nil { // before a quarter of an hour has passed
+		if _, err := s.document(""); err != nil { // before the long run
 			return usage{fmt.Errorf("--markdown %s: %w", s.markdown, err)}
 		}
 	}
@@ -155,8 +155,11 @@ func (s *suite) chosen() ([]trial, error) {
 }
 
 // fits reports whether the parts of a pattern between its stars stand in a
-// text, in their order.
+// text, in their order. A bar separates alternative patterns.
 func fits(pattern, text string) bool {
+	if first, rest, ok := strings.Cut(pattern, "|"); ok {
+		return fits(first, text) || fits(rest, text)
+	}
 	text = strings.ToLower(text)
 	for part := range strings.SplitSeq(strings.ToLower(pattern), "*") {
 		at := strings.Index(text, part)

@@ -4,7 +4,6 @@ package bench
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"html/template"
@@ -66,11 +65,7 @@ func (r *suiteReport) err() error {
 
 // write prints the report and writes the files that were asked for.
 func (s *suite) write(r *suiteReport, out io.Writer) error {
-	encode := func(w io.Writer) error {
-		e := json.NewEncoder(w)
-		e.SetIndent("", "  ")
-		return e.Encode(r)
-	}
+	encode := func(w io.Writer) error { return writeJSON(w, r) }
 	var errs []error
 	if s.format == "json" {
 		errs = append(errs, encode(out))

@@ -56,7 +56,7 @@ func TestTrials(t *testing.T) {
 		}
 	}
 
-	f(trials(), 15*time.Minute)
+	f(trials(), 20*time.Minute)
 	f(longTrials(), time.Hour)
 }
 
@@ -74,6 +74,8 @@ func TestFits(t *testing.T) {
 	f("100*prod", "Produce 100 B", false)
 	f("*b*", "Produce 100 B", true)
 	f("produce 1 KiB", "Produce 100 B", false)
+	f("consume|100*b", "Produce 100 B", true)
+	f("consume|1 KiB", "Produce 100 B", false)
 	f("o*o", "one", false) // a letter counts once
 }
 

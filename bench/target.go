@@ -7,12 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
 )
@@ -26,6 +28,8 @@ type target struct {
 	tls     *tls.Config // nil: plaintext
 	dir     string      // its files, if it is our own child
 	keep    bool
+
+	separate bool // this process is pinned to other cores than the broker
 }
 
 // dialTime is how long the broker that was named may take to be there.
@@ -39,7 +43,7 @@ func (l *load) open(start Start) (*target, error) {
 		return nil, usage{fmt.Errorf("TLS: %w", err)}
 	}
 	if l.server == "" {
-		if t.local, err = startCluster(context.Background(), start, l.dir, max(l.nodes, 1), l.serve...); err != nil {
+		if err = t.startLocal(l, start); err != nil {
 			return nil, err
 		}
 		t.Broker, t.servers, t.dir, t.keep = (*Broker)(t.local.Process(1)), t.local.Servers(), t.local.dir, l.keep
@@ -54,8 +58,22 @@ func (l *load) open(start Start) (*target, error) {
 	return t, nil
 }
 
+func (t *target) startLocal(l *load, start Start) (err error) {
+	launch := func() { t.local, err = startCluster(context.Background(), start, l.dir, max(l.nodes, 1), l.serve...) }
+	if l.sharedCores || l.nodes > 1 {
+		launch()
+	} else if t.separate = host.Separate(launch); err != nil || t.local.Process(1).PID == os.Getpid() {
+		t.separate = false
+		host.Rejoin()
+	}
+	return err
+}
+
 // close stops a broker of our own and removes its files, unless they are to stay.
 func (t *target) close() (err error) {
+	if t.separate {
+		host.Rejoin()
+	}
 	if t.c != nil {
 		t.c.Close()
 	}

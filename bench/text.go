@@ -132,6 +132,12 @@ func (a *Asked) text() string {
 	if a.Consumers > 0 {
 		text += ", " + few(a.Consumers, "consumer")
 	}
+	if a.GroupMembers > 0 {
+		text += ", a group of " + few(a.GroupMembers, "member")
+	}
+	if a.SeparateCores {
+		text += ", client and broker on separate cores"
+	}
 	return text
 }
 

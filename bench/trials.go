@@ -56,6 +56,15 @@ func brokerCPU(floor, target float64) figureOf {
 	return figureOf{name: "broker CPU", unit: "s/GB", floor: floor, target: target, of: func(r *outcome) *float64 { return r.BrokerCPUPerGB }}
 }
 
+func sentRate() figureOf {
+	return figureOf{name: "sent rate", unit: "of asked", higher: true, floor: 0.999, target: 0.999, absolute: true, of: func(r *outcome) *float64 {
+		if r.AskedRate == nil {
+			return nil
+		}
+		return ratio(r.RecordsPerSecond, float64(*r.AskedRate))
+	}}
+}
+
 func latencyAt(name string, floor, target float64, of func(*Latency) float64) figureOf {
 	return figureOf{name: name, unit: "µs", floor: floor, target: target, of: func(r *outcome) *float64 {
 		if r.Latency == nil {
@@ -120,6 +129,7 @@ func trials() []trial {
 			ts = append(ts, consumeTrial(record, consumers))
 		}
 	}
+	ts = append(ts, replicatedTrial(shape{100, 64 << 10, 12}), replicatedTrial(shape{1 << 10, 64 << 10, 12}), orderCentreTrial())
 	ts = append(ts, latencyTrials()...)
 	ts = append(ts, openLoops(30*time.Second)...)
 	ts = append(ts, syncTrials()...)
@@ -333,12 +343,7 @@ func openLoop(f flow, lasts time.Duration) trial {
 				"-c", "segment.bytes=64MiB", "-c", "retention.bytes=256MiB", "--warm-up", "2s", "--duration", s.lasting(lasts))...)
 		},
 		figures: []figureOf{
-			{name: "sent rate", unit: "of asked", higher: true, floor: 0.999, target: 0.999, absolute: true, of: func(r *outcome) *float64 {
-				if r.AskedRate == nil {
-					return nil
-				}
-				return ratio(r.RecordsPerSecond, float64(*r.AskedRate))
-			}},
+			sentRate(),
 			latencyAt("ack P99", 10, 5, p99).inMillis().itself(), latencyAt("ack P99.9", 50, 20, p999).inMillis().itself()},
 		takes: lasts + baselineLasts + 10*time.Second, pairs: 1, caches: 8 << 30, quick: f.linger == 0 && lasts < time.Minute,
 	}

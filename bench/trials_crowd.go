@@ -39,7 +39,7 @@ func crowdTrials() []trial {
 		}
 	}
 	conns := idleConnections()
-	return []trial{parkedTrial(sectionCrowd, 1000, 4*time.Second), {
+	return []trial{manyProducersTrial(), parkedTrial(sectionCrowd, 1000, 4*time.Second), {
 		section: sectionCrowd, name: "1,000 records/s while 100 readers read a cached backlog of 256 MiB", against: "the same with none",
 		baseline: reading(0), engine: reading(100),
 		figures: []figureOf{latencyAt("ack P99", 3, 1.5, p99)}, takes: 18 * time.Second, pairs: 3,
@@ -132,7 +132,11 @@ type company struct {
 
 // beside runs a workload in that company, on a broker of their own.
 func (c company) beside(ctx context.Context, s *suite, own []string) (r *outcome, err error) {
-	b, dir, err := s.broker(c.serve...)
+	var b *Broker
+	var dir string
+	if host.Separate(func() { b, dir, err = s.broker(c.serve...) }) {
+		defer host.Rejoin()
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/teralog/teralog/bench/internal/host"
 )
 
 // A Round is what one run of a probe measured.
@@ -44,6 +46,8 @@ type Task struct {
 
 	Linger time.Duration `json:"linger,omitempty"` // at a rate, a batch is sent so long after it is due
 
+	Followers [2]string `json:"followers,omitzero"` // addresses; a leader's task only
+
 	Recycled  bool `json:"recycled,omitempty"`  // the server writes over the same pages of its file again and again
 	Unchecked bool `json:"unchecked,omitempty"` // the client does not look at what it reads
 }
@@ -68,6 +72,7 @@ var sides = map[string]func(t Task, ready func(addr string)) (measure, error){
 	"stream client":           streamClient,
 	"produce server":          produceServer,
 	"produce server, synced":  syncProduceServer,
+	"produce leader":          produceLeader,
 	"produce client":          produceClient,
 	"consume server":          consumeServer,
 	"consume server, copying": copyingConsumeServer,
@@ -161,11 +166,18 @@ func alone(ctx context.Context, t Task) (measure, error) {
 }
 
 // pair runs a server and then its client. If one fails, the other ends, and the
-// error tells of both unless one was only ended for the other's sake.
+// error tells of both unless one was only ended for the other's sake. A
+// server without followers gets its own cores.
 func pair(ctx context.Context, server, client Task) (s, c measure, err error) {
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
-	first, err := begin(inner, server)
+	var first *child
+	startServer := func() { first, err = begin(inner, server) }
+	if server.Followers[0] != "" {
+		startServer()
+	} else if host.Separate(startServer) {
+		defer host.Rejoin()
+	}
 	if err != nil {
 		return s, c, err
 	}

@@ -50,6 +50,19 @@ type sink struct {
 	much  chan struct{} // there are so many
 }
 
+func newSink(t Task) (*sink, error) {
+	f, err := tempFile(t.Dir)
+	if err != nil {
+		return nil, err
+	}
+	k := &sink{f: f, flush: t.Flush, much: make(chan struct{}, 1)}
+	if err = Reserve(f, t.perConn()+sendChunk+int64(t.Batch)); err == nil && t.Recycled {
+		k.ring = min(recycledBytes, t.Bytes)
+		_, err = fillFile(f, k.ring)
+	}
+	return k, err
+}
+
 func (k *sink) append(p []byte) error {
 	n := int64(len(p))
 	at := k.end.Add(n) - n
@@ -111,19 +124,9 @@ const readChunk = 256 << 10 // of small batches: fits the second-level cache, an
 func produceServer(t Task, ready func(string)) (measure, error) {
 	sinks := make([]*sink, t.Conns)
 	for i := range sinks {
-		f, err := tempFile(t.Dir)
-		if err != nil {
+		var err error
+		if sinks[i], err = newSink(t); err != nil {
 			return measure{}, err
-		}
-		sinks[i] = &sink{f: f, flush: t.Flush, much: make(chan struct{}, 1)}
-		if err := Reserve(f, t.perConn()+sendChunk+int64(t.Batch)); err != nil {
-			return measure{}, err
-		}
-		if t.Recycled {
-			sinks[i].ring = min(recycledBytes, t.Bytes)
-			if _, err := fillFile(f, sinks[i].ring); err != nil {
-				return measure{}, err
-			}
 		}
 	}
 	socks, err := listen(t.Conns, ready)

@@ -49,6 +49,7 @@ type producing struct {
 	g      *gauge
 	acks   *mem.Hist
 	buf    []byte
+	in     [512]byte
 	batch  int
 	value  []byte // nil: one batch is built, and sent again and again
 	ready  []byte // that batch
@@ -139,17 +140,10 @@ func (p *producing) send(free int) (n int, err error) {
 
 // await takes the acknowledgements that have arrived, at least one.
 func (p *producing) await() error {
-	var in [512]byte
-	n, err := p.s.read(in[:], 0)
-	for n%8 != 0 && err == nil {
-		var more int
-		more, err = p.s.read(in[n:(n+7)/8*8], 0)
-		n += more
-	}
+	upTo, err := p.s.readAck(&p.in)
 	if err != nil {
 		return fmt.Errorf("acknowledgement: %w", err)
 	}
-	upTo := int64(binary.LittleEndian.Uint64(in[n-8:]))
 	if upTo < p.acked || upTo > p.sent {
 		return fmt.Errorf("batch %d acknowledged, %d were sent and %d acknowledged before", upTo, p.sent, p.acked)
 	}
@@ -160,4 +154,18 @@ func (p *producing) await() error {
 		}
 	}
 	return nil
+}
+
+// readAck waits for acknowledgements and returns the last.
+func (s *sock) readAck(in *[512]byte) (int64, error) {
+	n, err := s.read(in[:], 0)
+	for n%8 != 0 && err == nil {
+		var more int
+		more, err = s.read(in[n:(n+7)/8*8], 0)
+		n += more
+	}
+	if err != nil {
+		return 0, err
+	}
+	return int64(binary.LittleEndian.Uint64(in[n-8:])), nil
 }

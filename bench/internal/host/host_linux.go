@@ -33,12 +33,6 @@ func Suspend(pid int) error { return unix.Kill(pid, unix.SIGSTOP) }
 // Resume sends SIGCONT, unless the process has ended.
 func Resume(p *os.Process) { p.Signal(unix.SIGCONT) }
 
-// Sleep is more precise than time.Sleep, but a signal may cut it short.
-func Sleep(d time.Duration) {
-	ts := unix.NsecToTimespec(int64(max(d, 0)))
-	unix.Nanosleep(&ts, nil)
-}
-
 // MaxOpenFiles returns this process's limit on file descriptors.
 func MaxOpenFiles() (int64, error) {
 	var limit unix.Rlimit

@@ -28,3 +28,10 @@ func PeakMemory() int64                                { return 0 }
 func Sync()                                            {}
 func EvictFile(string, int64) (int64, error)           { return 0, errLinuxOnly }
 func ResidentTail(string, int64) (int64, int64, error) { return 0, 0, errLinuxOnly }
+
+func Separate(startServer func()) bool {
+	startServer()
+	return false
+}
+
+func Rejoin() {}

@@ -2,21 +2,15 @@ package host
 
 import (
 	"context"
-	"runtime"
 	"time"
 )
 
 // Pause sleeps for d, or until ctx ends. Timers of the runtime are good to a
 // millisecond when nothing else happens, the kernel's to a twentieth of that.
-//
-// That sleep holds a runtime processor, so a goroutine that the caller has just
-// woken runs first.
 func Pause(ctx context.Context, d time.Duration) {
 	const coarse = 5 * time.Millisecond
 	until := time.Now().Add(d) // what a timer is late must not count as latency
-	if d <= coarse {
-		runtime.Gosched()
-	} else {
+	if d > coarse {
 		t := time.NewTimer(d - coarse/2)
 		defer t.Stop()
 		select {

@@ -1,0 +1,2 @@
+// Package plan sizes a cluster by scaling measured costs linearly.
+package plan

@@ -1,0 +1,47 @@
+//go:build linux
+
+package bench
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+)
+
+func TestPlan(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts seven brokers")
+	}
+	var out bytes.Buffer
+	args := strings.Fields("plan --messages-per-day 1e12 --size 1KiB --replicas 3 --retention 7d --check --rate 2k --duration 50ms --disk-rate 2GB -o json --dir")
+	if err := Run(t.Context(), append(args, t.TempDir()), StartChild, nil, &out, io.Discard); err != nil {
+		t.Fatal(err)
+	}
+	var r planReport
+	if err := json.Unmarshal(out.Bytes(), &r); err != nil {
+		t.Fatal(err)
+	}
+	// A week is 7e12 records of 1,024 bytes and their framing.
+	if stored := r.Cluster.ObjectBytes / 7e12; stored < 1024 || stored > 1200 || r.Measured.Produce <= 0 || r.Check.Measured <= 0 || r.Cluster.Brokers < 50 {
+		t.Fatal(out.String())
+	}
+	r.write(&out, "text")
+	for _, want := range []string{"2000 MB/s per broker", "Measured on", "predicted", "Extrapolated to 23148148 records/s"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("no %q in\n%s", want, &out)
+		}
+	}
+}
+
+func TestPlanUsage(t *testing.T) {
+	for _, bad := range []string{"messages-per-day=0", "messages-per-day=NaN", "messages-per-day=1,5", "peak=0.5", "utilization=70",
+		"replicas=0", "readers=-1", "retention=0s", "cores=0", "disk=0", "size=0", "rounds=0", "network=Inf", "duration=0s"} {
+		err := Run(t.Context(), []string{"plan", "--messages-per-day=2T", "--" + bad}, nil, nil, io.Discard, io.Discard)
+		if name, _, _ := strings.Cut(bad, "="); !errors.As(err, new(usage)) || !strings.Contains(err.Error(), name) {
+			t.Errorf("--%s: %v", bad, err)
+		}
+	}
+}
