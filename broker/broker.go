@@ -164,7 +164,7 @@ func (b *Broker) openServer() {
 		Requests:    mem.NewPool("requests"),
 		Replies:     mem.NewPool("replies"),
 		Hello:       b.hello,
-		Budget:      mem.NewBudget(c.Memory),
+		Budget:      mem.NewSharedBudget(c.Memory),
 		ConnBudget:  c.ConnMemory,
 		MaxConns:    c.MaxConnections,
 		AcceptRate:  int64(c.AcceptRate),

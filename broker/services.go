@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/auth"
@@ -18,6 +17,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/tier"
 	"github.com/teralog/teralog/broker/internal/txn"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -79,7 +79,7 @@ type service struct {
 // An endpoint is the handler of one API on the client listeners.
 type endpoint struct {
 	serve    func(*wire.Call)
-	requests atomic.Int64
+	requests mem.Counter
 }
 
 func (b *Broker) openServices() error {

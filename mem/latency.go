@@ -1,6 +1,7 @@
 package mem
 
 import (
+	"cmp"
 	"sync/atomic"
 	"time"
 )
@@ -18,10 +19,15 @@ var LatencyBounds = [...]time.Duration{
 }
 
 // A Latency counts durations for those who watch a process. It is a Hist with
-// few buckets: 192 bytes, so that there may be many, and 22 lines when it is
+// few buckets: 192 bytes until cores contend for it, and 22 lines when it is
 // shown. Its zero value is empty and ready; it must not be copied. All methods
 // may be called from any goroutine and take no lock.
 type Latency struct {
+	shared latencyCounts
+	shards shards[latencyCounts]
+}
+
+type latencyCounts struct {
 	counts [len(LatencyBounds) + 1]atomic.Int64
 	sum    atomic.Int64 // ns
 }
@@ -33,15 +39,25 @@ func (l *Latency) Record(d time.Duration) {
 	for i < len(LatencyBounds) && d > LatencyBounds[i] {
 		i++
 	}
-	l.counts[i].Add(1)
-	l.sum.Add(int64(d))
+	c := cmp.Or(l.shards.local(), &l.shared)
+	c.counts[i].Add(1)
+	if addContended(&c.sum, int64(d)) {
+		l.shards.split()
+	}
 }
 
 // Read returns how many durations fell into each bucket, and their sum. What is
 // recorded meanwhile may be in it or not.
 func (l *Latency) Read() (counts [len(LatencyBounds) + 1]int64, sum time.Duration) {
-	for i := range counts {
-		counts[i] = l.counts[i].Load()
+	add := func(c *latencyCounts) {
+		for i := range counts {
+			counts[i] += c.counts[i].Load()
+		}
+		sum += time.Duration(c.sum.Load())
 	}
-	return counts, time.Duration(l.sum.Load())
+	add(&l.shared)
+	for c := range l.shards.all {
+		add(c)
+	}
+	return counts, sum
 }

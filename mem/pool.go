@@ -18,6 +18,10 @@ const (
 	keepBytes = 4 << 20  // a class keeps free buffers up to this many bytes,
 	keepBufs  = 1024     // up to this many of them,
 	keepOne   = 16 << 20 // and one at least, if it has up to this size
+
+	cachedClasses = 13        // a core caches buffers of up to 256 KiB,
+	cacheBytes    = 512 << 10 // up to this many bytes of each class,
+	cacheBufs     = 64        // and up to this many of them
 )
 
 // A Pool gives out reference-counted buffers in size classes, powers of two
@@ -28,22 +32,29 @@ const (
 // beyond that goes to a bytebufferpool, from where the next burst takes it
 // again unless the garbage collector was first.
 //
+// Once cores contend for the pool, each also caches up to 3.5 MiB of small buffers.
+//
 // All methods may be called from any goroutine.
 type Pool struct {
 	name    string
 	classes [classes]class
+	caches  shards[[cachedClasses]freeList]
 }
 
 // A class holds the free buffers of one size.
 type class struct {
+	freeList
+	spill bytebufferpool.Pool
+}
+
+// A freeList counts the gets and releases that it serves. Only sums over a pool's lists have meaning.
+type freeList struct {
 	mu     sync.Mutex
 	free   []*Buf // the last one released is the first one given out
 	unused int    // so many of them, the first, have lain there since the last Trim
 	live   int64
 	gets   uint64
 	misses uint64
-
-	spill bytebufferpool.Pool
 }
 
 // NewPool returns an empty pool; name tells it from others in Stats.
@@ -58,7 +69,7 @@ func (p *Pool) Get(n int) *Buf {
 		panic(fmt.Sprintf("BUG: buffer of %d bytes asked of pool %q, which has 0 to %d", n, p.name, MaxBuf))
 	}
 	i := classOf(n)
-	b := p.classes[i].pop()
+	b := p.take(i)
 	switch {
 	case b == nil:
 		b = &Buf{pool: p, memory: p.classes[i].unspill(sizeOf(i))}
@@ -77,51 +88,107 @@ func (p *Pool) put(b *Buf) {
 		b = b.bury()
 	}
 	b.B = nil
-	if !p.classes[i].push(b, keep(i)) {
-		p.classes[i].spill.Put(b.memory)
+	if c := p.cache(i); c != nil {
+		c.mu.Lock()
+		kept := c.push(b, min(cacheBytes/minBuf>>i, cacheBufs))
+		c.mu.Unlock()
+		if kept {
+			return
+		}
+	}
+	c := p.lockClass(i)
+	defer c.mu.Unlock()
+	if !c.push(b, keep(i)) {
+		c.live--
+		c.spill.Put(b.memory)
 	}
 }
 
-// pop counts a Get and returns the free buffer released last, nil if none.
-func (c *class) pop() *Buf {
-	c.mu.Lock()
+// take counts a Get and returns a free buffer of class i, or nil.
+func (p *Pool) take(i int) *Buf {
+	if c := p.cache(i); c != nil {
+		c.mu.Lock()
+		b := c.pop()
+		c.mu.Unlock()
+		if b != nil {
+			return b
+		}
+	}
+	c := p.lockClass(i)
 	defer c.mu.Unlock()
-	c.gets++
-	c.live++
+	b := c.pop()
+	if b == nil {
+		c.gets, c.live, c.misses = c.gets+1, c.live+1, c.misses+1
+	}
+	return b
+}
+
+// cache returns the calling core's list for class i, or nil.
+func (p *Pool) cache(i int) *freeList {
+	if lists := p.caches.local(); lists != nil && i < cachedClasses {
+		return &lists[i]
+	}
+	return nil
+}
+
+func (p *Pool) lockClass(i int) *class {
+	c := &p.classes[i]
+	if !c.mu.TryLock() {
+		p.caches.split()
+		c.mu.Lock()
+	}
+	return c
+}
+
+// pop returns the buffer released last, or nil.
+func (c *freeList) pop() *Buf {
 	n := len(c.free)
 	if n == 0 {
-		c.misses++
 		return nil
 	}
+	c.gets++
+	c.live++
 	b := c.free[n-1]
 	c.free[n-1] = nil
 	c.free, c.unused = c.free[:n-1], min(c.unused, n-1)
 	return b
 }
 
-// push counts a release and keeps b if there is room among keep free buffers.
-func (c *class) push(b *Buf, keep int) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.live--
-	if len(c.free) >= keep {
+// push keeps b unless the list already holds limit buffers.
+func (c *freeList) push(b *Buf, limit int) bool {
+	if len(c.free) >= limit {
 		return false
 	}
+	c.live--
 	c.free = append(c.free, b)
 	return true
+}
+
+// eachList calls f with every list, locked, and the size of its buffers.
+func (p *Pool) eachList(f func(c *freeList, size int)) {
+	visit := func(c *freeList, i int) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		f(c, sizeOf(i))
+	}
+	for i := range p.classes {
+		visit(&p.classes[i].freeList, i)
+	}
+	for lists := range p.caches.all {
+		for i := range lists {
+			visit(&lists[i], i)
+		}
+	}
 }
 
 // Trim leaves to the garbage collector the free buffers that nobody has needed since the
 // call before. So a pool holds what its load takes now, not what the worst moment did:
 // behind a stall requests come in every size.
 func (p *Pool) Trim() {
-	for i := range p.classes {
-		c := &p.classes[i]
-		c.mu.Lock()
+	p.eachList(func(c *freeList, _ int) {
 		c.free = slices.Delete(c.free, 0, c.unused)
 		c.unused = len(c.free)
-		c.mu.Unlock()
-	}
+	})
 }
 
 // unspill returns memory of the given size from past bursts or, if the
@@ -180,15 +247,13 @@ type PoolStats struct {
 // Stats returns the pool's counters, each class at a moment of its own.
 func (p *Pool) Stats() PoolStats {
 	s := PoolStats{Name: p.name}
-	for i := range p.classes {
-		c := &p.classes[i]
-		c.mu.Lock()
+	p.eachList(func(c *freeList, size int) {
 		s.Live += c.live
-		s.LiveBytes += c.live * int64(sizeOf(i))
-		s.KeptBytes += int64(len(c.free) * sizeOf(i))
+		s.LiveBytes += c.live * int64(size)
+		s.KeptBytes += int64(len(c.free) * size)
 		s.Gets += c.gets
 		s.Misses += c.misses
-		c.mu.Unlock()
-	}
+	})
+	s.Live, s.LiveBytes = max(s.Live, 0), max(s.LiveBytes, 0) // a release may be seen without its get
 	return s
 }

@@ -1,6 +1,10 @@
 package repl
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/teralog/teralog/mem"
+)
 
 // Stats are counts of one partition since it was hosted, and what waits in it.
 type Stats struct {
@@ -43,7 +47,7 @@ type ReplicationStats struct {
 }
 
 type replicationCounters struct {
-	bytesIn, bytesOut, fetches, shrinks, expands, truncations, repairs, corruptFetches atomic.Int64
+	bytesIn, bytesOut, fetches, shrinks, expands, truncations, repairs, corruptFetches mem.Counter
 }
 
 // ReplicationStats returns the counters. Any goroutine may call it.

@@ -20,7 +20,8 @@ import (
 // gets at the disk. Above the limit produce is refused.
 type writeBack struct {
 	limit int64 // 0: none
-	dirty atomic.Int64
+	dirty mem.Counter
+	level atomic.Int64 // dirty, with each log's offsets rounded down, so that small appends rarely write it
 	told  atomic.Int64 // bytes the disk was told to write
 
 	mu   sync.Mutex
@@ -62,13 +63,24 @@ func (b *writeBack) init(limit int64) {
 }
 
 // full reports whether the limit is passed.
-func (b *writeBack) full() bool { return b.limit > 0 && b.dirty.Load() > b.limit }
+func (b *writeBack) full() bool { return b.limit > 0 && b.level.Load() > b.limit }
 
 // dirtied notes n bytes appended to p's log. In p's turn.
 func (b *writeBack) dirtied(p *Partition, n int64) {
-	piece, x := b.piece(b.dirty.Add(n)), &p.dirt
-	if x.written.Add(n)-max(x.clean.Load(), x.told.Load()) >= piece && !p.set.config.Manual && x.lined.CompareAndSwap(false, true) {
+	x := &p.dirt
+	written := x.written.Add(n)
+	b.account(written-n, written)
+	if written-max(x.clean.Load(), x.told.Load()) >= b.piece(b.level.Load()) && !p.set.config.Manual && x.lined.CompareAndSwap(false, true) {
 		b.push(p)
+	}
+}
+
+// account adds the distance between two byte offsets of a log to the dirty bytes.
+func (b *writeBack) account(from, to int64) {
+	b.dirty.Add(to - from)
+	step := max(b.limit>>17, 1) // 16 KiB at the default limit
+	if n := (to/step - from/step) * step; n != 0 && b.limit > 0 {
+		b.level.Add(n)
 	}
 }
 
@@ -97,7 +109,7 @@ func (b *writeBack) cleaned(p *Partition, n int64) {
 			return
 		}
 		if p.dirt.clean.CompareAndSwap(was, n) {
-			b.dirty.Add(was - n)
+			b.account(n, was)
 			return
 		}
 	}

@@ -24,12 +24,13 @@ type openFiles struct {
 
 // A slot is what openFiles knows of one segment.
 type slot struct {
-	log        File // nil if not open
-	maps       *indexMaps
-	refs       int
-	pinned     bool // not to be closed: being written, or not yet durable
-	gone       bool // deleted
-	idle       bool // in the idle list
+	log        File                 // nil if not open
+	shared     atomic.Pointer[File] // log, for holders to read without the mutex
+	maps       atomic.Pointer[indexMaps]
+	refs       atomic.Int32 // holders, plus one if pinned; reaches and leaves 0 only under the mutex
+	pinned     bool         // not to be closed: being written, or not yet durable
+	gone       bool         // deleted
+	idle       bool         // in the idle list
 	prev, next *segment
 }
 
@@ -62,18 +63,11 @@ func newOpenFiles(max int) *openFiles {
 // take returns the log file of s, opened for reading if need be, and holds s
 // until give. A deleted segment can be taken as long as somebody holds it.
 func (o *openFiles) take(s *segment) (File, error) {
-	o.mu.Lock()
-	c := &s.slot
-	if c.gone && c.refs == 0 {
-		o.mu.Unlock()
+	if !s.slot.addShared(1) && !o.takeIdle(s) {
 		return nil, errGone
 	}
-	c.refs++
-	o.remove(s)
-	f := c.log
-	o.mu.Unlock()
-	if f != nil {
-		return f, nil
+	if f := s.slot.shared.Load(); f != nil {
+		return *f, nil
 	}
 	f, err := s.home.fs.Open(s.name(logSuffix), Read)
 	if err != nil && o.isGone(s) {
@@ -93,6 +87,28 @@ func (o *openFiles) take(s *segment) (File, error) {
 	return o.keepLog(s, f), nil
 }
 
+// addShared changes refs unless it is or would become 0. So readers of a segment
+// that is being written never take the directory's mutex.
+func (c *slot) addShared(delta int32) bool {
+	for n := c.refs.Load(); n > 0 && n+delta > 0; n = c.refs.Load() {
+		if c.refs.CompareAndSwap(n, n+delta) {
+			return true
+		}
+	}
+	return false
+}
+
+func (o *openFiles) takeIdle(s *segment) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if s.slot.gone && s.slot.refs.Load() == 0 {
+		return false
+	}
+	s.slot.refs.Add(1)
+	o.remove(s)
+	return true
+}
+
 func (o *openFiles) isGone(s *segment) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -105,6 +121,7 @@ func (o *openFiles) keepLog(s *segment, f File) File {
 	had := s.slot.log
 	if had == nil {
 		s.slot.log = f
+		s.slot.shared.Store(&f)
 	}
 	o.mu.Unlock()
 	if had == nil {
@@ -115,31 +132,23 @@ func (o *openFiles) keepLog(s *segment, f File) File {
 }
 
 // maps returns the maps of s, which the caller holds; nil if there are none.
-func (o *openFiles) maps(s *segment) *indexMaps {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return s.slot.maps
-}
+func (o *openFiles) maps(s *segment) *indexMaps { return s.slot.maps.Load() }
 
 // keepMaps is keepLog for maps.
 func (o *openFiles) keepMaps(s *segment, m *indexMaps) *indexMaps {
-	o.mu.Lock()
-	had := s.slot.maps
-	if had == nil {
-		s.slot.maps = m
+	if !s.slot.maps.CompareAndSwap(nil, m) {
+		m.close()
 	}
-	o.mu.Unlock()
-	if had == nil {
-		return m
-	}
-	m.close()
-	return had
+	return s.slot.maps.Load()
 }
 
 // give ends one take. The last one of a deleted segment closes its files.
 func (o *openFiles) give(s *segment) {
+	if s.slot.addShared(-1) {
+		return
+	}
 	o.mu.Lock()
-	s.slot.refs--
+	s.slot.refs.Add(-1)
 	closed := o.settle(s)
 	o.mu.Unlock()
 	closed.close()
@@ -150,6 +159,8 @@ func (o *openFiles) pin(s *segment, f File) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s.slot.log = f
+	s.slot.shared.Store(&f)
+	o.remove(s)
 	o.hold(s, true)
 }
 
@@ -160,8 +171,10 @@ func (o *openFiles) hold(s *segment, pinned bool) {
 		return
 	case pinned:
 		o.pinned++
+		s.slot.refs.Add(1)
 	default:
 		o.pinned--
+		s.slot.refs.Add(-1)
 	}
 	s.slot.pinned = pinned
 }
@@ -198,12 +211,12 @@ func (o *openFiles) forget(s *segment) {
 func (o *openFiles) settle(s *segment) closing {
 	c := &s.slot
 	switch {
-	case c.refs > 0 || c.pinned:
+	case c.refs.Load() > 0:
 		return closing{}
 	case c.gone:
 		o.remove(s)
 		return c.empty()
-	case c.log == nil && c.maps == nil:
+	case c.log == nil && c.maps.Load() == nil:
 		return closing{}
 	}
 	o.remove(s)
@@ -254,8 +267,9 @@ type closing struct {
 }
 
 func (c *slot) empty() closing {
-	x := closing{c.log, c.maps}
-	c.log, c.maps = nil, nil
+	x := closing{c.log, c.maps.Swap(nil)}
+	c.log = nil
+	c.shared.Store(nil)
 	return x
 }
 

@@ -298,10 +298,11 @@ type replySize struct{ atomic.Int32 }
 
 func (s *replySize) next() int { return int(max(replyBuf, s.Load())) }
 
-// saw notes the length of a response. What was seen before fades.
+// saw notes the length of a response. What was seen before fades. Small responses
+// write nothing, since all connections share s.
 func (s *replySize) saw(n int) {
 	old := s.Load()
-	if v := int32(min(max(n, int(old-old/8)), maxReplyBuf)); v != old {
+	if v := int32(min(max(n, int(old-old/8), replyBuf), maxReplyBuf)); v != old {
 		s.Store(v)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"io"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -109,7 +108,7 @@ type outbox struct {
 
 // traffic counts the bytes that went out, by how, and the goroutines it took.
 type traffic struct {
-	plain, file, copied, writers atomic.Int64
+	plain, file, copied, writers mem.Counter
 }
 
 func (o *outbox) init(s *socket, p *mem.Pool, owner sender, count *traffic) {

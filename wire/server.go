@@ -93,8 +93,10 @@ type Server struct {
 	traffic traffic
 	times   Times
 	count   struct {
-		accepted, refused, failed, requests, badFrames, busy, panics, timeouts atomic.Int64
-		handshakes, badHandshakes, spokeTLS                                    atomic.Int64
+		requests mem.Counter
+
+		accepted, refused, failed, badFrames, busy, panics, timeouts atomic.Int64
+		handshakes, badHandshakes, spokeTLS                          atomic.Int64
 	}
 }
 
@@ -159,7 +161,7 @@ func (s *Server) init() {
 			s.replies = mem.NewPool("replies")
 		}
 		if s.Budget == nil {
-			s.Budget = mem.NewBudget(256 << 20)
+			s.Budget = mem.NewSharedBudget(256 << 20)
 		}
 		if s.Log == nil {
 			s.Log = slog.New(slog.DiscardHandler)

@@ -136,5 +136,5 @@ func (f *Fetch) commit() {
 		f.exportTrace(total, now)
 	}
 	d.Admission.ChargeResponse(f.Caller, total)
-	d.shards[d.pickShard()].fetched.Add(total)
+	d.count.fetched.Add(total)
 }

@@ -1,7 +1,6 @@
 package dataplane
 
 import (
-	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/admission"
@@ -53,6 +52,7 @@ type Plane struct {
 	watches    *mem.Budget // of all fetch sessions
 	disks      map[*storage.Dir]*disk
 	shards     []shard
+	count      struct{ batches, bytes, records, fetched mem.Counter }
 	verify     mem.Latency
 	delivery   deliveryTimes
 }
@@ -62,12 +62,11 @@ type disk struct {
 	throttle *throttle
 }
 
-// A shard holds the state that every request writes. Requests pick one at
+// A shard holds a share of the waiting fetches. Fetches pick one at
 // random, so that cores rarely contend.
 type shard struct {
-	delayed                          delayedFetches
-	batches, bytes, records, fetched atomic.Int64
-	_                                [64]byte // keeps shards on separate cache lines
+	delayed delayedFetches
+	_       [64]byte // keeps shards on separate cache lines
 }
 
 // maxJobs bounds the CPU queue and each I/O queue.

@@ -48,7 +48,6 @@ type Produce struct {
 	Results []wire.ProduceResult // one per batch
 
 	plane      *Plane
-	shard      *shard
 	began      mem.Now
 	entries    []*entry     // admitted batches; spare ones lie beyond the length
 	writes     []repl.Write // parallel to entries
@@ -80,7 +79,7 @@ func (d *Plane) Produce(p *Produce) {
 		p.Done(wire.Errorf(wire.CodeInvalidRequest, "%d batches; a request holds 1 to %d", n, maxBatches))
 		return
 	}
-	p.plane, p.shard, p.began, p.charged = d, &d.shards[d.pickShard()], d.Now(), 0
+	p.plane, p.began, p.charged = d, d.Now(), 0
 	p.Results = slices.Grow(p.Results[:0], n)[:n]
 	image := d.Image()
 	for i := range p.Batches {
@@ -236,9 +235,9 @@ func (e *entry) finish(at storage.Appended, err error) {
 	} else {
 		v, r := p.plane.View(e.partition), &p.Results[e.index]
 		r.Base, r.AppendTime, r.LogStart, r.Epoch = at.First, at.Time, v.Start, v.Epoch
-		p.shard.batches.Add(1)
-		p.shard.bytes.Add(e.bytes)
-		p.shard.records.Add(e.records)
+		p.plane.count.batches.Add(1)
+		p.plane.count.bytes.Add(e.bytes)
+		p.plane.count.records.Add(e.records)
 	}
 	if !wire.CodeOf(err).Definite() { // stored, or possibly so
 		p.plane.NoteAccess(p.Caller, wire.OpWrite, e.topic, e.bytes)

@@ -21,15 +21,9 @@ type Stats struct {
 }
 
 // Stats returns the current totals.
-func (d *Plane) Stats() (sum Stats) {
-	for i := range d.shards {
-		s := &d.shards[i]
-		sum.Batches += s.batches.Load()
-		sum.Bytes += s.bytes.Load()
-		sum.Records += s.records.Load()
-		sum.FetchedBytes += s.fetched.Load()
-	}
-	return sum
+func (d *Plane) Stats() Stats {
+	c := &d.count
+	return Stats{c.batches.Load(), c.bytes.Load(), c.records.Load(), c.fetched.Load()}
 }
 
 func (d *Plane) pickShard() int { return rand.IntN(len(d.shards)) }

@@ -3,15 +3,15 @@ package kafka
 import (
 	"maps"
 	"slices"
-	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/mem"
 )
 
 // A route serves one API. An error closes the connection.
 type route struct {
 	serve    func(c *conn) error
-	requests atomic.Int64
+	requests mem.Counter
 }
 
 func newRoutes() map[protocol.Key]*route {

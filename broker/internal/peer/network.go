@@ -70,6 +70,7 @@ type Config struct {
 // concurrent use.
 type Network struct {
 	config Config
+	open   sync.Map // a copy of links until Close, read without mu
 
 	mu     sync.Mutex
 	links  map[wire.NodeID]*[channels]link
@@ -115,6 +116,9 @@ func (n *Network) CallBuf(to wire.NodeID, ch Channel, req, resp wire.Message, do
 
 // linksTo returns nil after Close.
 func (n *Network) linksTo(to wire.NodeID) *[channels]link {
+	if links, ok := n.open.Load(to); ok {
+		return links.(*[channels]link)
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
@@ -127,6 +131,7 @@ func (n *Network) linksTo(to wire.NodeID) *[channels]link {
 			links[ch].init(&n.config, to, ch)
 		}
 		n.links[to] = links
+		n.open.Store(to, links)
 	}
 	return links
 }
@@ -144,6 +149,7 @@ func (n *Network) Reset(to wire.NodeID, ch Channel) {
 func (n *Network) Close() {
 	n.mu.Lock()
 	n.closed = true // from here on the map does not change
+	n.open.Clear()
 	n.mu.Unlock()
 	for _, to := range slices.Sorted(maps.Keys(n.links)) {
 		for ch := range channels {
