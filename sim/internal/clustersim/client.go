@@ -138,7 +138,9 @@ func (c *cluster) readLog(id wire.PartitionID) []wire.Batch {
 }
 
 func (c *cluster) readReplica(n wire.NodeID, id wire.PartitionID) []wire.Batch {
+	c.inspecting = true
 	batches, err := readView(c.node(n).view(id))
+	c.inspecting = false
 	if err != nil {
 		c.Violate("read %s on node %d: %v", c.name(id), n, err)
 	}

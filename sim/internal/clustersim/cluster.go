@@ -68,6 +68,8 @@ type cluster struct {
 	net    network
 	image  *coord.Image // the newest that any broker has applied
 	healed bool
+	// inspecting says that a check is reading a disk, which no shortage may fail.
+	inspecting bool
 
 	// blackouts says that topics without flush=sync may lose acknowledged records.
 	blackouts bool

@@ -199,7 +199,7 @@ func (c *cluster) exhaustDescriptors(n *node) bool {
 	c.Note("no descriptors", int64(n.id), until.Milliseconds())
 	n.fs.BeforeOp(func(op storage.Op) error {
 		opens := op.Kind == storage.OpOpen || op.Kind == storage.OpSyncDir || op.Kind == storage.OpReadDir
-		if opens && c.Now.Mono < until && !c.healed && n.serving() && strings.Contains(op.Name, "/partition-") && c.OneIn("descriptors", oneIn) {
+		if opens && c.Now.Mono < until && !c.healed && !c.inspecting && n.serving() && strings.Contains(op.Name, "/partition-") && c.OneIn("descriptors", oneIn) {
 			return syscall.EMFILE
 		}
 		return nil
