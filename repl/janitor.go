@@ -28,6 +28,7 @@ type janitor struct {
 	saved  bool          // recovery points were written
 	asks   int           // who is asked for a checkpoint next, in the list of partitions
 	next   int           // whose checkpoint is made durable next
+	urgent int           // likewise, among the trimmed partitions
 	sweeps int           // whose old segments are next
 	proofs []proof       // to be written with the recovery points, and told
 
@@ -86,7 +87,12 @@ func (j *janitor) turn(now mem.Now) {
 	}
 	// One round after the partition's flush, which then need not be repeated.
 	for p := range j.schedule.passed(last-c.PointEvery/rounds, now.Mono-c.PointEvery/rounds, c.PointEvery) {
-		if p.changed.Load() && p.captured.Load() == nil {
+		switch {
+		case !p.changed.Load() || p.captured.Load() != nil:
+		case p.trimmed.Load(): // see proveTrimmed
+			p.pointDue = false
+			p.ask(&chore{kind: chorePoint})
+		default:
 			p.pointDue, j.anyDue = true, true
 		}
 	}
@@ -94,6 +100,7 @@ func (j *janitor) turn(now mem.Now) {
 		j.capture(all)
 	}
 	began := j.dir.set.mono()
+	j.proveTrimmed(all)
 	j.each(all, &j.anyCaptured, &j.next, c.PointEvery/rounds/4, func(p *Partition) bool { return p.captured.Load() != nil }, j.prove)
 	// What recovery scanned is proved soon, else a node that dies young scans ever more.
 	if !j.saved || place(0).passed(last, now.Mono, c.PointEvery) {
@@ -109,6 +116,15 @@ func (j *janitor) turn(now mem.Now) {
 	j.round = end + max(c.PointEvery/rounds, 3*(proved-began), end-proved)
 }
 
+// proveTrimmed lets partitions with a new log start go first. A trim is answered, and
+// a follower joins the ISR, only once that start is durable, while one pass over all
+// busy partitions can take minutes.
+func (j *janitor) proveTrimmed(all []*Partition) {
+	var pending atomic.Bool
+	pending.Store(j.anyCaptured.Load())
+	j.each(all, &pending, &j.urgent, j.dir.set.config.PointEvery/4, func(p *Partition) bool { return p.trimmed.Load() && p.captured.Load() != nil }, j.prove)
+}
+
 // maxCaptured is how many checkpoints may wait for the janitor, who proves some hundred a
 // second. More would be old by the time he comes, and to capture the first of a segment
 // makes its index files: for thousands of partitions at once that took a processor for seconds.
@@ -119,7 +135,7 @@ const maxCaptured = 256
 func (j *janitor) capture(all []*Partition) {
 	room := maxCaptured
 	for _, p := range all {
-		if p.dir == j.dir && p.captured.Load() != nil {
+		if p.dir == j.dir && p.captured.Load() != nil && !p.trimmed.Load() {
 			room--
 		}
 	}
@@ -382,5 +398,6 @@ func (p *Partition) tidy(now mem.Now) {
 func (p *Partition) proved(point storage.Point) {
 	p.log.Checkpointed(point)
 	p.provedStart = point.Start
+	p.trimmed.Store(point.Start < p.log.View().Start())
 	p.leaveDoomed()
 }

@@ -110,6 +110,7 @@ func (p *Partition) endEdit(edit *logEdit, now mem.Now, err error) {
 		p.dir.back.cleaned(p, f.written)
 		p.next = &View{Log: v}
 		p.provedStart = min(p.provedStart, v.Start())
+		p.trimmed.Store(p.provedStart < v.Start())
 		p.follower.highWatermark = 0
 		p.repair.missed = len(v.Damage()) > 0
 		p.restoreOffsets(p.offsets.committed)

@@ -68,6 +68,7 @@ type Partition struct {
 	feeds       feeds
 	fetcher     atomic.Pointer[fetcher] // nil unless it follows; the holder stores
 	untrusted   atomic.Bool
+	trimmed     atomic.Bool // the log start is ahead of the recovery point's
 	interrupted atomic.Bool
 	quiescing   atomic.Bool  // a log edit waits for the janitor
 	edits       atomic.Int64 // log edits begun; each voids the earlier checkpoints

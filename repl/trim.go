@@ -54,6 +54,7 @@ func (p *Partition) trimLog(before wire.Offset) {
 			panic(fmt.Sprintf("BUG: trim before offset %d: %v", before, err))
 		}
 		p.changed.Store(true)
+		p.trimmed.Store(true)
 	}
 }
 
