@@ -9,15 +9,14 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"maps"
 	"runtime"
 	"runtime/debug"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/sim/internal/clustersim"
+	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/sim/internal/raftsim"
 	"github.com/teralog/teralog/sim/internal/torture"
 	"github.com/teralog/teralog/sim/internal/world"
@@ -37,6 +36,7 @@ const help = `Usage: teralog sim one|cluster|raft|kill|torture|site-loss [flags]
 
 A seed always gives the same run. A failure prints the violation, the last events
 and the command that reproduces it; sim raft also prints a minimized scenario.
+With -o json every subcommand prints one JSON object, and a trace goes to stderr.
 `
 
 type usage struct{ error }
@@ -48,7 +48,7 @@ func Run(ctx context.Context, args []string, in io.Reader, out, notes io.Writer)
 	if len(args) == 0 || args[0] == "-h" || args[0] == "--help" || args[0] == "help" {
 		fmt.Fprint(notes, help)
 		if len(args) == 0 {
-			return usage{errors.New("one, cluster, raft, kill or torture?")}
+			return usage{errors.New("one, cluster, raft, kill, torture or site-loss?")}
 		}
 		return nil
 	}
@@ -89,7 +89,7 @@ func (s simulation) command(ctx context.Context, args []string, out, notes io.Wr
 	seed := f.Uint64("seed", 1, "the first seed")
 	seeds := f.Uint64("seeds", 1, "how many")
 	trace := f.Bool("trace", false, "print every event")
-	file := new(string)
+	asJSON, file := output.Flag(f), new(string)
 	if s.play != nil {
 		f.StringVar(file, "scenario", "", "play a scenario")
 	}
@@ -100,23 +100,37 @@ func (s simulation) command(ctx context.Context, args []string, out, notes io.Wr
 		return nil
 	case err != nil || len(rest) > 0:
 		return usage{errors.Join(err, errors.New("see teralog sim --help"))}
-	case *file != "":
-		return s.play(*file, out)
-	case *trace:
-		return s.run(*seed, out).err()
 	}
-	return s.many(ctx, *seed, *seeds, out)
+	sum, events, started := &summary{Simulation: s.name, Seed: *seed, Seen: map[string]int{}}, out, time.Now()
+	if *asJSON {
+		events = notes
+	}
+	switch {
+	case *file != "":
+		sum.Seed, err = 0, s.play(*file, events)
+	case *trace:
+		r := s.run(*seed, events)
+		sum.add(r)
+		err = r.err()
+	default:
+		err = s.many(ctx, *seed, *seeds, sum)
+	}
+	sum.Seconds, sum.Verdict = time.Since(started).Seconds(), output.Verdict(err)
+	if *asJSON {
+		return errors.Join(err, output.JSON(out, sum))
+	}
+	if *file == "" && !*trace {
+		sum.print(out)
+	}
+	return err
 }
 
-// many runs seeds on all processors, one in a hundred twice, and prints what
-// they add up to. It stops at the first that fails.
-func (s simulation) many(ctx context.Context, from, n uint64, out io.Writer) error {
-	var next, done, steps atomic.Uint64
+// many runs seeds on all processors, one in a hundred twice, and adds them to
+// sum. It stops at the first that fails.
+func (s simulation) many(ctx context.Context, from, n uint64, sum *summary) error {
+	var next atomic.Uint64
 	var mu sync.Mutex
-	var bad *Report
-	seen := map[string]int{}
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // little lives long
-	started := time.Now()
 	var workers sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
@@ -131,14 +145,8 @@ func (s simulation) many(ctx context.Context, from, n uint64, out io.Writer) err
 						r.Violation = fmt.Sprintf("two runs differ: hash %x and %x", r.Hash, again.Hash)
 					}
 				}
-				done.Add(1)
-				steps.Add(uint64(r.Steps))
 				mu.Lock()
-				for what, times := range r.Seen {
-					seen[what] += min(times, 1)
-				}
-				if r.Violation != "" && (bad == nil || r.Seed < bad.Seed) {
-					bad = &r
+				if sum.add(r); sum.Failure != nil {
 					next.Store(n)
 				}
 				mu.Unlock()
@@ -146,22 +154,15 @@ func (s simulation) many(ctx context.Context, from, n uint64, out io.Writer) err
 		})
 	}
 	workers.Wait()
-	if bad != nil {
-		fmt.Fprintf(out, "%s\nseed %d: %s\nrun it again: teralog sim %s -seed %d -trace\n", bad.Last, bad.Seed, bad.Violation, s.name, bad.Seed)
+	if f := sum.Failure; f != nil {
 		if s.smaller != nil {
-			fmt.Fprintf(out, "it fails in the same way in this scenario (teralog sim %s -scenario FILE):\n%v", s.name, s.smaller(bad.Seed))
+			f.Scenario = fmt.Sprint(s.smaller(f.Seed))
 		}
-		return bad.err()
-	}
-	took := time.Since(started)
-	n = done.Load() // fewer if it was interrupted
-	fmt.Fprintf(out, "%d seeds from %d: no violation, %d events, %.0f seeds a minute\n", n, from, steps.Load(), float64(n)/took.Minutes())
-	for _, what := range slices.Sorted(maps.Keys(seen)) {
-		fmt.Fprintf(out, "  %6d seeds: %s\n", seen[what], what)
+		return Report{Seed: f.Seed, Violation: f.Violation}.err()
 	}
 	for _, what := range s.rare {
-		if n >= manySeeds && seen[what] == 0 {
-			return fmt.Errorf("%q never happened in %d seeds: the simulation no longer reaches it", what, n)
+		if sum.Seeds >= manySeeds && sum.Seen[what] == 0 {
+			return fmt.Errorf("%q never happened in %d seeds: the simulation no longer reaches it", what, sum.Seeds)
 		}
 	}
 	return ctx.Err()

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -8,6 +10,42 @@ import (
 	"testing"
 	"time"
 )
+
+// TestJSON expects one object and nothing else on standard output, also when the run fails.
+func TestJSON(t *testing.T) {
+	s := simulation{name: "raft",
+		run: func(seed uint64, trace io.Writer) Report {
+			if trace != nil {
+				fmt.Fprintln(trace, "an event")
+			}
+			return Report{Seed: seed, Steps: 2, Violation: map[uint64]string{9: "two leaders"}[seed]}
+		},
+		play: func(_ string, trace io.Writer) error {
+			fmt.Fprintln(trace, "an event")
+			return errors.New("no leader")
+		}}
+	f := func(args string, events int, verdict, trace string) {
+		t.Helper()
+		var out, notes strings.Builder
+		var got summary
+		err := s.command(t.Context(), strings.Fields(args+" -o json"), &out, &notes)
+		if json.Unmarshal([]byte(out.String()), &got) != nil || got.Events != events || got.Verdict != verdict ||
+			(err == nil) != (verdict == "nothing wrong") || (got.Failure != nil) != (got.Seed == 9) || notes.String() != trace {
+			t.Errorf("%s: %v\n%s%s", args, err, &out, &notes)
+		}
+	}
+	f("-seeds 5", 10, "nothing wrong", "")
+	f("-seed 9", 2, "seed 9: two leaders", "")
+	f("-seed 9 -trace", 2, "seed 9: two leaders", "an event\n")
+	f("-scenario file", 0, "no leader", "an event\n")
+
+	for _, command := range []string{"one", "cluster", "raft", "kill", "torture", "site-loss"} {
+		err := Run(t.Context(), []string{command, "-o", "xml"}, nil, io.Discard, io.Discard)
+		if coded, ok := err.(interface{ ExitCode() int }); !ok || coded.ExitCode() != 2 || !strings.Contains(err.Error(), "table or json") {
+			t.Errorf("%s -o xml: %v", command, err)
+		}
+	}
+}
 
 // TestMany runs simulations that do not do as they should: seeds that fail, runs
 // that are not the same twice, and something rare that does not happen any more.

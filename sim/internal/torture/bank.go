@@ -31,7 +31,7 @@ type bank struct {
 	c    *client.Client
 	seed uint64
 
-	commits, aborts, crashes atomic.Int64
+	commits, aborts, crashes, audited atomic.Int64
 }
 
 func newBank(c *client.Client, seed uint64) workload { return &bank{c: c, seed: seed} }
@@ -73,14 +73,19 @@ func (b *bank) feed(ctx context.Context) error {
 	defer p.Close()
 	for n := int32(0); err == nil; n++ {
 		_, err = p.Produce(ctx, client.Record{Topic: bankInput, Partition: n % bankPartitions, Pinned: true})
-		time.Sleep(20 * time.Millisecond)
+		time.Sleep(40 * time.Millisecond)
 	}
 	return err
 }
 
 func (b *bank) audit(ctx context.Context, r client.Range) error {
-	return readCommitted(ctx, b.c, bankOutput, r, func(m *client.Message) error { return b.Read(m.Value) })
+	return readCommitted(ctx, b.c, bankOutput, r, func(m *client.Message) error {
+		b.audited.Add(1)
+		return b.Read(m.Value)
+	})
 }
+
+func (b *bank) progress() int64 { return b.audited.Load() }
 
 // readCommitted passes a range of a topic to f.
 func readCommitted(ctx context.Context, c *client.Client, topic string, r client.Range, f func(*client.Message) error) error {

@@ -167,10 +167,7 @@ func (b *box) readBack(t *testing.T) {
 	for _, w := range b.h.violations() {
 		t.Error(w)
 	}
-	bad, err := logErrors(b.log())
-	for _, line := range bad {
-		t.Error(line)
-	}
+	_, err := checkLog(b.log(), 0)
 	var said strings.Builder
 	damaged, verr := storage.VerifyPath(&said, storage.OS(), b.data())
 	if err != nil || verr != nil || damaged > 0 {

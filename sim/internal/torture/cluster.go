@@ -18,18 +18,18 @@ import (
 // Each fault of a cluster starts with every replica in sync. Only the last may
 // lose acknowledged records.
 var clusterFaults = []*fault{
-	{"kill", 2, takeDown(func(t *torture, _ context.Context) error { return t.kill() })},
-	{"restart", 0.5, takeDown(func(t *torture, _ context.Context) error { return t.stop() })},
-	{"power cut", 1, takeDown(func(t *torture, _ context.Context) error { return t.powerOffNodes(t.node) })},
-	{"failed fsync", 0.3, takeDown((*torture).exitOnFsync)},
-	{"wiped disk", 0.3, takeDown((*torture).wipeDisk)},
-	{"flipped bit", 0.3, (*torture).flipBit},
-	{"pause", 1, (*torture).pauseNode},
-	{"network partition", 1, (*torture).partition},
-	{"full disk", 0.3, (*torture).fillNodeDisk},
-	{"leader transfers", 0.3, (*torture).transferLeaders},
-	{"kill of all", 0.3, (*torture).killCluster},
-	{"power cut of all", 0.3, (*torture).powerOffCluster},
+	{"kill", 2, "", takeDown(func(t *torture, _ context.Context) error { return t.kill() })},
+	{"restart", 0.5, "", takeDown(func(t *torture, _ context.Context) error { return t.stop() })},
+	{"power cut", 1, "", takeDown(func(t *torture, _ context.Context) error { return t.powerOffNodes(t.node) })},
+	{"failed fsync", 0.3, "", takeDown((*torture).exitOnFsync)},
+	{"wiped disk", 0.3, "", takeDown((*torture).wipeDisk)},
+	{"flipped bit", 0.3, logDamage, (*torture).flipBit},
+	{"pause", 1, "", (*torture).pauseNode},
+	{"network partition", 1, "", (*torture).partition},
+	{"full disk", 0.3, logDiskFull, (*torture).fillNodeDisk},
+	{"leader transfers", 0.3, "", (*torture).transferLeaders},
+	{"kill of all", 0.3, "", (*torture).killCluster},
+	{"power cut of all", 0.3, logPossibleLoss, (*torture).powerOffCluster},
 }
 
 func (t *torture) clustered() bool { return t.size > 1 }
@@ -48,7 +48,9 @@ func (t *torture) startAll(ctx context.Context) error {
 	}
 	var problem error
 	if err := t.await(ctx, 2*recoverLimit, "a healthy cluster", func() bool {
-		problem = t.health(ctx)
+		if problem = t.health(ctx); problem != nil {
+			time.Sleep(10 * pollInterval) // each request involves every broker
+		}
 		return problem == nil
 	}); err != nil {
 		return errors.Join(err, problem)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/client"
@@ -18,7 +19,7 @@ type compaction struct {
 	rand   *rand.Rand
 	want   map[string]string
 	unsure string // the key of a write whose outcome is unknown
-	writes int
+	writes atomic.Int64
 }
 
 const compactedTopic = "torture-compacted"
@@ -40,19 +41,21 @@ func (w *compaction) run(ctx context.Context) error {
 		return err
 	}
 	defer p.Close()
-	for ; ; time.Sleep(5 * time.Millisecond) {
-		w.unsure = fmt.Sprint(w.writes/4 + w.rand.IntN(100))
+	for ; ; time.Sleep(20 * time.Millisecond) {
+		w.unsure = fmt.Sprint(w.progress()/4 + w.rand.Int64N(100))
 		r := client.Record{Topic: compactedTopic, Key: []byte(w.unsure)}
 		if w.rand.IntN(3) > 0 {
-			r.Value = fmt.Append(nil, w.writes)
+			r.Value = fmt.Append(nil, w.progress())
 		}
 		if _, err := p.Produce(ctx, r); err != nil {
 			return err
 		}
 		setOrDelete(w.want, r.Key, r.Value)
-		w.writes++
+		w.writes.Add(1)
 	}
 }
+
+func (w *compaction) progress() int64 { return w.writes.Load() }
 
 func setOrDelete(table map[string]string, key, value []byte) {
 	if table[string(key)] = string(value); value == nil {
@@ -79,7 +82,7 @@ func (w *compaction) verify(ctx context.Context) (string, error) {
 			return "", fmt.Errorf("node %d: %w", node, err)
 		}
 	}
-	return fmt.Sprintf("%d writes compacted to %d keys on %d replicas", w.writes, len(w.want), len(replicas)), nil
+	return fmt.Sprintf("%d writes compacted to %d keys on %d replicas", w.progress(), len(w.want), len(replicas)), nil
 }
 
 func (w *compaction) compare(ctx context.Context) error {

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/client"
@@ -21,6 +23,7 @@ type delays struct {
 	c                    *client.Client
 	rnd                  *rand.Rand
 	scheduled, cancelled int
+	released             atomic.Int64
 }
 
 func newDelays(c *client.Client, seed uint64) workload {
@@ -29,14 +32,31 @@ func newDelays(c *client.Client, seed uint64) workload {
 
 func (w *delays) setUp(ctx context.Context) error { return createSyncTopic(ctx, w.c, delayTopic, 4) }
 
-func (w *delays) run(ctx context.Context) error {
+func (w *delays) run(parent context.Context) error {
+	ctx, fail := context.WithCancelCause(parent)
+	defer fail(nil)
+	var all sync.WaitGroup
+	all.Go(func() { fail(w.feed(ctx)) })
+	all.Go(func() {
+		fail(readCommitted(ctx, w.c, delayTopic, client.Range{}, func(*client.Message) error {
+			w.released.Add(1)
+			return nil
+		}))
+	})
+	all.Wait()
+	return context.Cause(ctx)
+}
+
+func (w *delays) progress() int64 { return w.released.Load() }
+
+func (w *delays) feed(ctx context.Context) error {
 	p, err := w.c.NewProducer(client.ProducerOptions{DeliveryTimeout: clientTimeout})
 	if err != nil {
 		return err
 	}
 	defer p.Close()
 	for err == nil {
-		time.Sleep(30 * time.Millisecond)
+		time.Sleep(100 * time.Millisecond)
 		err = w.schedule(ctx, p)
 	}
 	return err

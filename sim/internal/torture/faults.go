@@ -3,6 +3,7 @@ package torture
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -18,15 +19,16 @@ import (
 type fault struct {
 	kind      string
 	perMinute float64
+	logs      string // the error that brokers may log because of it, if any
 	inject    func(*torture, context.Context) error
 }
 
 var singleFaults = []*fault{
-	{"kill", 6, (*torture).killBroker},
-	{"pause", 2, (*torture).pauseBroker},
-	{"full disk", 0.5, (*torture).fillDisk},
-	{"failed fsync", 0.3, (*torture).failFsync},
-	{"power cut", 0.5, (*torture).cutPower},
+	{"kill", 6, "", (*torture).killBroker},
+	{"pause", 2, "", (*torture).pauseBroker},
+	{"full disk", 0.5, logDiskFull, (*torture).fillDisk},
+	{"failed fsync", 0.3, logPossibleLoss, (*torture).failFsync},
+	{"power cut", 0.5, logPossibleLoss, (*torture).cutPower},
 }
 
 // A scheduledFault is due at a time into the run, or when the previous one ends.
@@ -56,7 +58,11 @@ func (t *torture) inject(ctx context.Context, by *fault) error {
 	if t.clustered() {
 		t.node = t.nodes[t.rnd.IntN(len(t.nodes))]
 	}
-	if err := by.inject(t, ctx); err != nil {
+	err := by.inject(t, ctx)
+	if err == nil {
+		err = errors.Join(t.awaitWorkloads(ctx), t.checkLogs(by.logs))
+	}
+	if err != nil {
 		return fmt.Errorf("%s after %.1f s: %w", by.kind, time.Since(t.begun).Seconds(), err)
 	}
 	t.result.Faults[by.kind]++
@@ -252,6 +258,7 @@ func (t *torture) exitOnFsync(ctx context.Context) error {
 		return fmt.Errorf("the broker should have exited with %d, not %d: %w", exitIO, code, t.p.err)
 	}
 	// The errors in this log are expected.
+	t.logChecked = 0
 	return os.Rename(t.log(), fmt.Sprintf("%s.fsync-%d", t.log(), t.starts))
 }
 

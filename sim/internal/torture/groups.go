@@ -43,6 +43,17 @@ func (t *counterTopic) fail(err error) {
 	t.violation = cmp.Or(t.violation, err)
 }
 
+// slowest returns the fewest records that any group has seen.
+func (t *counterTopic) slowest(seen []map[int]bool) int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := len(seen[0])
+	for _, records := range seen {
+		n = min(n, len(records))
+	}
+	return int64(n)
+}
+
 func (t *counterTopic) options(group string) client.GroupOptions {
 	return client.GroupOptions{Group: group, Topics: []string{t.name}, SessionTimeout: 2 * time.Second, CommitInterval: 200 * time.Millisecond}
 }
@@ -74,7 +85,7 @@ func (t *counterTopic) churn(ctx context.Context, n int, member func(context.Con
 		if _, err := p.Produce(ctx, client.Record{Topic: t.name, Key: fmt.Append(nil, t.written%counterKeys), Value: fmt.Append(nil, t.written)}); err != nil {
 			return err
 		}
-		time.Sleep(10 * time.Millisecond)
+		time.Sleep(40 * time.Millisecond)
 	}
 }
 
@@ -98,6 +109,8 @@ func newGroupReaders(c *client.Client, seed uint64) workload {
 func (w *groupReaders) run(ctx context.Context) error {
 	return w.churn(ctx, 2*tortureGroups, func(ctx context.Context, i int) error { return w.member(ctx, i%tortureGroups, client.Range{}) })
 }
+
+func (w *groupReaders) progress() int64 { return w.slowest(w.read[:]) }
 
 // member commits after each Poll in odd groups, and automatically in the others.
 func (w *groupReaders) member(ctx context.Context, group int, r client.Range) error {

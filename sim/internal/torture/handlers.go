@@ -33,6 +33,8 @@ func (w *handlers) run(ctx context.Context) error {
 	return w.churn(ctx, 2*len(retryModes), func(ctx context.Context, i int) error { return w.member(ctx, i%len(retryModes), client.Range{}) })
 }
 
+func (w *handlers) progress() int64 { return w.slowest(w.handled[:]) }
+
 func (w *handlers) member(ctx context.Context, mode int, r client.Range) error {
 	o := client.HandlerOptions{GroupOptions: w.options(retryModes[mode]), Workers: 4,
 		Retry: client.RetryPolicy{Mode: client.RetryMode(mode), Delays: []time.Duration{10 * time.Millisecond, 50 * time.Millisecond}}}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -33,6 +34,7 @@ Flags:
   -seed S       seed for the kill times (default 1); runs are not deterministic
   -dir D        keep the files in D (default: temporary, kept on failure)
   -v            print one line per round
+  -o FORMAT     table or json (default table)
 `
 
 // A killRun is one run of `teralog sim kill`.
@@ -72,24 +74,25 @@ func Kill(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer)
 	f.StringVar(&k.dir, "dir", "", "")
 	f.BoolVar(&k.verbose, "v", false, "")
 	mode := f.String("flush", "all", "")
+	asJSON := output.Flag(f)
 	rest, err := wire.ParseFlags(f, args)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(notes, killHelp)
 		return nil
 	case err != nil:
-		return err
+		return usage{err}
 	}
 	if k.modes = []string{*mode}; *mode == "all" {
 		k.modes = []string{"async", "interval", "sync"}
 	}
 	if k.rounds < 1 || len(rest) > 0 || !slices.Contains([]string{"all", "async", "interval", "sync"}, *mode) {
-		return errors.New("see teralog sim kill -h")
+		return usage{errors.New("see teralog sim kill -h")}
 	}
-	return k.main(ctx, out)
+	return k.main(ctx, *asJSON, out)
 }
 
-func (k *killRun) main(ctx context.Context, out io.Writer) error {
+func (k *killRun) main(ctx context.Context, asJSON bool, out io.Writer) error {
 	keep := k.dir != ""
 	dir, err := makeRunDir(k.dir, "teralog-kill-")
 	if err != nil {
@@ -99,7 +102,11 @@ func (k *killRun) main(ctx context.Context, out io.Writer) error {
 	started := time.Now()
 	err = k.run(ctx)
 	k.took = time.Since(started)
-	k.report(out)
+	if r := k.summarize(err); asJSON {
+		err = errors.Join(err, output.JSON(out, r))
+	} else {
+		r.print(out)
+	}
 	return finishRunDir(dir, keep, err)
 }
 

@@ -1,15 +1,13 @@
 package torture
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"slices"
 	"strings"
 	"text/tabwriter"
 
+	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/storage"
 )
 
@@ -30,13 +28,8 @@ func (k *killRun) verify() error {
 			errs = append(errs, fmt.Errorf("no broker died at %q, in %d tries", crashPoints[i].name, missed))
 		}
 	}
-	// A kill can fall between the creation of a short-lived topic and that of its
-	// files. The next start cannot tell that from lost files, and says so.
-	bad, err := logErrors(k.log(), `may lack committed records" topic=passing-`)
-	if err != nil {
-		return err
-	}
-	errs = append(errs, bad...)
+	_, err := checkLog(k.log(), 0)
+	errs = append(errs, err)
 	var said strings.Builder
 	damaged, err := storage.VerifyPath(&said, storage.OS(), k.data())
 	if damaged > 0 {
@@ -56,56 +49,66 @@ func (k *killRun) visits(p *crashPoint) (met, missed int) {
 	return met, missed
 }
 
-// logErrors returns the lines of a broker's log that speak of a fault of the
-// program or of a partition that was not served, the first few. Those that hold
-// one of the excuses are not among them.
-func logErrors(log string, excuses ...string) (found []error, err error) {
-	f, err := os.Open(log)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	lines := bufio.NewScanner(f)
-	lines.Buffer(nil, 1<<20)
-	for lines.Scan() && len(found) < 8 {
-		text := lines.Text()
-		holds := func(part string) bool { return strings.Contains(text, part) }
-		if slices.ContainsFunc([]string{"BUG", "panic", "DATA RACE", "level=ERROR", "orphan"}, holds) && !slices.ContainsFunc(excuses, holds) {
-			found = append(found, fmt.Errorf("the broker's log: %s", text))
-		}
-	}
-	return found, lines.Err()
+// A killReport is the outcome of `teralog sim kill`.
+type killReport struct {
+	Seed        uint64         `json:"seed"`
+	Seconds     float64        `json:"seconds"`
+	CrashPoints []crashCounts  `json:"crash_points"`
+	Kills       map[string]int `json:"random_kills"` // by what the broker was doing
+	Sent        int64          `json:"sent"`
+	Acked       int64          `json:"acknowledged"`
+	Failed      int64          `json:"failed"`
+	Doubtful    int64          `json:"in_doubt"`
+	Bytes       int64          `json:"bytes"`
+	Read        int64          `json:"read"`
+	OutOfRange  int64          `json:"retention_jumps"`
+	Created     int64          `json:"topics_created"`
+	Deleted     int64          `json:"topics_deleted"`
+	LookUps     int            `json:"time_lookups"`
+	Verdict     string         `json:"verdict"`
 }
 
-func (k *killRun) report(out io.Writer) {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "KILLED\tBEFORE\tAMID\tAFTER\tMISSED")
-	for i := range crashPoints {
-		counts := map[string]int{}
-		missed := 0
-		for _, v := range k.all {
-			if v.crashPoint == &crashPoints[i] {
-				counts[v.moment] += v.met
-				missed += v.missed
-			}
-		}
-		amid := "-"
-		if crashPoints[i].op == "write" {
-			amid = fmt.Sprint(counts["amid"])
-		}
-		fmt.Fprintf(w, "%s\t%d\t%s\t%d\t%d\n", crashPoints[i].name, counts["before"], amid, counts["after"], missed)
-	}
-	w.Flush()
-	for _, at := range []string{"at work", "at its start", "at its stop", "not: it stopped in time"} {
-		fmt.Fprintf(out, "killed %s: %d\n", at, k.kills[at])
-	}
-	if k.h == nil {
-		return
-	}
+type crashCounts struct {
+	Name   string         `json:"name"`
+	Kills  map[string]int `json:"kills"` // by moment
+	Missed int            `json:"missed"`
+}
+
+func (k *killRun) summarize(err error) *killReport {
 	k.h.mu.Lock()
 	defer k.h.mu.Unlock()
 	c := &k.h.counts
+	r := &killReport{Seed: k.seed, Seconds: k.took.Seconds(), Kills: k.kills,
+		Sent: c.sent, Acked: c.acked, Failed: c.failed, Doubtful: c.doubtful, Bytes: c.bytes, Read: c.read,
+		OutOfRange: c.outOfRange, Created: c.created, Deleted: c.deleted, LookUps: k.ups, Verdict: output.Verdict(err)}
+	for i := range crashPoints {
+		counts := crashCounts{Name: crashPoints[i].name, Kills: map[string]int{}}
+		for _, v := range k.all {
+			if v.crashPoint == &crashPoints[i] {
+				counts.Kills[v.moment] += v.met
+				counts.Missed += v.missed
+			}
+		}
+		r.CrashPoints = append(r.CrashPoints, counts)
+	}
+	return r
+}
+
+func (r *killReport) print(out io.Writer) {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "KILLED\tBEFORE\tAMID\tAFTER\tMISSED")
+	for _, c := range r.CrashPoints {
+		amid := "-"
+		if n, possible := c.Kills["amid"]; possible {
+			amid = fmt.Sprint(n)
+		}
+		fmt.Fprintf(w, "%s\t%d\t%s\t%d\t%d\n", c.Name, c.Kills["before"], amid, c.Kills["after"], c.Missed)
+	}
+	w.Flush()
+	for _, at := range []string{"at work", "at its start", "at its stop", "not: it stopped in time"} {
+		fmt.Fprintf(out, "killed %s: %d\n", at, r.Kills[at])
+	}
 	fmt.Fprintf(out, "%.1f s; records: %d sent (%.0f MB), %d acknowledged, %d failed, %d in doubt; %d read by followers, %d jumps over what retention deleted\n",
-		k.took.Seconds(), c.sent, float64(c.bytes)/1e6, c.acked, c.failed, c.doubtful, c.read, c.outOfRange)
-	fmt.Fprintf(out, "topics: %d created, %d deleted; %d look-ups by time matched a full scan\n", c.created, c.deleted, k.ups)
+		r.Seconds, r.Sent, float64(r.Bytes)/1e6, r.Acked, r.Failed, r.Doubtful, r.Read, r.OutOfRange)
+	fmt.Fprintf(out, "topics: %d created, %d deleted; %d look-ups by time matched a full scan\n", r.Created, r.Deleted, r.LookUps)
 }

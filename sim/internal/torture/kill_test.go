@@ -2,6 +2,7 @@ package torture
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -44,11 +45,15 @@ func TestKill(t *testing.T) {
 		t.Skip("kills real processes for some seconds")
 	}
 	var out strings.Builder
-	err := Kill(t.Context(), []string{"-rounds", "4", "-dir", t.TempDir()}, nil, &out, os.Stderr)
+	err := Kill(t.Context(), []string{"-rounds", "4", "-dir", t.TempDir(), "-o", "json"}, nil, &out, os.Stderr)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, &out)
 	}
-	if !strings.Contains(out.String(), " acknowledged") {
+	var r killReport
+	if err := json.Unmarshal([]byte(out.String()), &r); err != nil || r.Acked == 0 || len(r.CrashPoints) != len(crashPoints) {
+		t.Fatalf("%v\n%s", err, &out)
+	}
+	if r.print(&out); !strings.Contains(out.String(), fmt.Sprint(r.Acked, " acknowledged")) {
 		t.Fatalf("no report:\n%s", &out)
 	}
 }

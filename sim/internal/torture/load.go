@@ -31,6 +31,7 @@ type load struct {
 	most       int      // bytes of a value; 0: 1500, and now and then 40 KiB
 	churnModes []string // flush modes of the topics that come and go; none: there are no such
 	prefix     string   // of their names
+	gentle     bool     // sends fewer and larger batches, and pauses between topics
 
 	ctx       context.Context // ends when nothing new is to be begun
 	cancel    context.CancelFunc
@@ -214,7 +215,8 @@ const (
 	burst = 12
 	pause = 8 * time.Millisecond
 
-	longBurst = 4096 // of a producer with a rate
+	gentlePause = 40 * time.Millisecond
+	longBurst   = 4096 // of a producer with a rate
 )
 
 // produce sends to a topic until the load ends.
@@ -227,6 +229,9 @@ func (l *load) produce(t loadTopic, o client.ProducerOptions) error {
 	l.run(func() {
 		tick := time.NewTicker(pause)
 		defer tick.Stop()
+		if l.gentle {
+			tick.Reset(gentlePause)
+		}
 		for begun := time.Now(); ; {
 			n := burst
 			if l.rate > 0 { // what a fault held up is made up for

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"time"
 
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/client"
@@ -24,6 +25,9 @@ func (l *load) churn() {
 				l.h.violate("topic %s: %v", t.name, err)
 			}
 			return
+		}
+		if l.gentle {
+			time.Sleep(time.Duration(rnd.Int64N(int64(time.Second))))
 		}
 	}
 }

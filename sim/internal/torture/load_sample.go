@@ -13,8 +13,12 @@ import (
 // catchUp reads random stretches of a topic for as long as the load lasts.
 func (l *load) catchUp(t loadTopic, seed uint64) {
 	rnd := rand.New(rand.NewPCG(seed, 0xCA7))
+	most := 20_000
+	if l.gentle {
+		most = 2000
+	}
 	for l.ctx.Err() == nil {
-		err := l.sample(l.ctx, t, rnd.Int32N(t.partitions), rnd.Float64(), 20_000)
+		err := l.sample(l.ctx, t, rnd.Int32N(t.partitions), rnd.Float64(), most)
 		if err != nil && l.ctx.Err() == nil {
 			l.h.violate("reading %s: %v", t.name, err)
 			return

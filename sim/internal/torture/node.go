@@ -26,6 +26,7 @@ type node struct {
 	flags      []string // of the next start only
 	boots      int
 	starts     uint64
+	logChecked int64    // bytes
 	p          *process // nil while the broker is meant to be down
 }
 

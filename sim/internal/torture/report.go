@@ -2,7 +2,6 @@ package torture
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
@@ -10,6 +9,8 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"github.com/teralog/teralog/sim/internal/output"
 )
 
 // A Report is what came of a run of `teralog sim torture`.
@@ -48,17 +49,13 @@ func (t *torture) summarize(err error) {
 	r.Seed, r.Seconds, r.Lost, r.Hostile = t.seed, time.Since(t.begun).Seconds(), t.losses.gone, t.hostile.counts()
 	r.Sent, r.Acked, r.Failed, r.Doubtful, r.Bytes = c.sent, c.acked, c.failed, c.doubtful, c.bytes
 	r.Read, r.Behind, r.Created, r.Deleted = c.read, c.behind, c.created, c.deleted
-	if r.Verdict = "nothing wrong"; err != nil {
-		r.Verdict = err.Error()
-	}
+	r.Verdict = output.Verdict(err)
 	t.show.Clear()
 }
 
-func (r *Report) report(out io.Writer, format string, faults []*fault) error {
-	if format == "json" {
-		e := json.NewEncoder(out)
-		e.SetIndent("", "  ")
-		return e.Encode(r)
+func (r *Report) report(out io.Writer, asJSON bool, faults []*fault) error {
+	if asJSON {
+		return output.JSON(out, r)
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	row := func(name, format string, args ...any) {

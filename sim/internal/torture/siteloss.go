@@ -12,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -26,16 +27,32 @@ the ends that the forced promotion reported may be missing.
 Flags:
   --seed S   draws the load and the brokers to kill (default 1)
   --dir D    keep the files in D (default: temporary, kept on failure)
+  -o FORMAT  table or json (default table)
 `
 
 // A drill is one run of `teralog sim site-loss`. The history knows the topic by its
 // id in the first site.
 type drill struct {
-	seed  uint64
-	out   io.Writer
-	h     *history
-	topic loadTopic
-	load  *load
+	seed   uint64
+	out    io.Writer
+	h      *history
+	topic  loadTopic
+	load   *load
+	result drillReport
+}
+
+// A drillReport is the outcome of `teralog sim site-loss`.
+type drillReport struct {
+	Seed        uint64         `json:"seed"`
+	Seconds     float64        `json:"seconds"`
+	Acked       int64          `json:"acknowledged"`
+	AckedAtLoss int64          `json:"acknowledged_before_loss"`
+	Kept        wire.Offset    `json:"kept"` // records that the forced promotion found
+	Forced      float64        `json:"forced_promotion_seconds"`
+	Planned     float64        `json:"planned_promotion_seconds"`
+	ReadBack    int            `json:"read_back"`
+	Anomalies   map[string]int `json:"anomalies"`
+	Verdict     string         `json:"verdict"`
 }
 
 const (
@@ -45,10 +62,11 @@ const (
 )
 
 // SiteLoss is the command `teralog sim site-loss`.
-func SiteLoss(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+func SiteLoss(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
 	f := flag.NewFlagSet("sim site-loss", flag.ContinueOnError)
 	f.SetOutput(io.Discard)
 	seed, keep := f.Uint64("seed", 1, ""), f.String("dir", "", "")
+	asJSON := output.Flag(f)
 	switch rest, err := wire.ParseFlags(f, args); {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(out, siteLossHelp)
@@ -64,7 +82,15 @@ func SiteLoss(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer)
 	defer cancel()
 	d := &drill{seed: *seed, out: out, h: newHistory(uint32(*seed)), topic: loadTopic{name: "orders", partitions: 6}}
 	d.h.owners = nil // offsets beyond the fork are used twice
-	return finishRunDir(dir, *keep != "", d.run(ctx, dir))
+	if *asJSON {
+		d.out = notes
+	}
+	began, r := time.Now(), &d.result
+	if err = d.run(ctx, dir); *asJSON {
+		r.Seed, r.Seconds, r.Acked, r.Verdict = d.seed, time.Since(began).Seconds(), d.h.acked(), output.Verdict(err)
+		err = errors.Join(err, output.JSON(out, r))
+	}
+	return finishRunDir(dir, *keep != "", err)
 }
 
 func (d *drill) run(ctx context.Context, dir string) (err error) {
@@ -178,7 +204,9 @@ func (d *drill) loseSite(ctx context.Context, east, west *torture) error {
 		}
 		d.h.apply(&bench.Lossy{Partition: wire.PartitionID{Topic: d.topic.id, Partition: int32(n)}, Keep: p.End, Epoch: 2 * siteEpochs})
 	}
-	fmt.Fprintf(d.out, "lost the source; the forced promotion took %.1f s and kept %d of %d acknowledged records\n", time.Since(began).Seconds(), kept, d.h.acked())
+	r := &d.result
+	r.Forced, r.Kept, r.AckedAtLoss = time.Since(began).Seconds(), kept, d.h.acked()
+	fmt.Fprintf(d.out, "lost the source; the forced promotion took %.1f s and kept %d of %d acknowledged records\n", r.Forced, r.Kept, r.AckedAtLoss)
 	return errors.Join(d.checkOffsets(ctx, west, offsets), d.moveClients(ctx, west))
 }
 
@@ -200,7 +228,8 @@ func (d *drill) switchBack(ctx context.Context, east, west *torture) error {
 	if _, err := east.admin.PromoteMirror(ctx, "dr", false); err != nil {
 		return err
 	}
-	fmt.Fprintf(d.out, "failed back; the planned promotion took %.1f s\n", time.Since(began).Seconds())
+	d.result.Planned = time.Since(began).Seconds()
+	fmt.Fprintf(d.out, "failed back; the planned promotion took %.1f s\n", d.result.Planned)
 	return errors.Join(d.checkOffsets(ctx, east, offsets), d.moveClients(ctx, east))
 }
 
@@ -211,10 +240,11 @@ func (d *drill) verify(ctx context.Context, east, west *torture) error {
 		errs, read = append(errs, err), read+len(all)
 	}
 	for _, n := range slices.Concat(east.nodes, west.nodes) {
-		bad, err := logErrors(n.log())
-		errs = append(append(errs, bad...), err)
+		_, err := checkLog(n.log(), 0)
+		errs = append(errs, err)
 	}
-	_, wrong := d.h.finish()
+	counts, wrong := d.h.finish()
+	d.result.ReadBack, d.result.Anomalies = read, counts
 	if err := errors.Join(append(errs, wrong...)...); err != nil {
 		return err
 	}

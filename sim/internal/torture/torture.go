@@ -15,6 +15,7 @@ import (
 
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -28,10 +29,10 @@ and topic changes run meanwhile, as do clients that send garbage or hardly read.
 
 At the end every record is read back and checked. No fault may lose a record
 acknowledged with flush=sync. Only a power cut or failed fsync on all replicas may
-lose the tail of other topics, with flush=interval within its bounds. Writes must
-resume within 30 s of each fault, replicas must be identical, and memory, descriptors
-and goroutines must return to idle levels. Otherwise it exits with 1 and keeps the
-files. Root is not needed: faults are injected inside the brokers.
+lose the tail of other topics, with flush=interval within its bounds. Writes and every
+workload must resume after each fault, replicas must be identical, and memory,
+descriptors and goroutines must return to idle levels. Otherwise it exits with 1 and
+keeps the files. Root is not needed: faults are injected inside the brokers.
 
   teralog sim torture
   teralog sim torture --nodes 3
@@ -39,10 +40,13 @@ files. Root is not needed: faults are injected inside the brokers.
 
 Flags:
   --nodes N     brokers: 1, or 3 to 9 with three replicas of each partition (default 1)
-  --workloads W additional workloads: all, none, or names with commas (default all)
-  --minutes M   how long faults go on, 0.02 to 1440 (default 10)
+  --workloads W additional workloads: all (default), none, or a list from
+                groups,handlers,bank,delays,compaction
+  --minutes M   how long faults go on, 0.02 to 1440 (default 10); longer if a kind
+                of fault has not had its turn
   --records N   how many records are acknowledged at least, 1000 to 1000000000
-                (default 1000000 a minute); each takes some 130 bytes of memory here
+                (default 1000000 a minute, 100000 with a cluster); each takes some
+                130 bytes of memory here
   --seed S      seed for faults and load (default 1); runs are not deterministic
   --dir D       keep the files in D (default: temporary, kept on failure)
   -o FORMAT     table or json (default table)
@@ -73,6 +77,8 @@ type torture struct {
 	begun   time.Time
 	doing   atomic.Pointer[string] // the fault at hand
 	result  Report
+
+	lastExpected string // see checkLogs
 }
 
 // Run is the command `teralog sim torture`.
@@ -86,7 +92,7 @@ func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) 
 	f.StringVar(&t.dir, "dir", "", "")
 	f.IntVar(&t.size, "nodes", 1, "")
 	names := f.String("workloads", "all", "")
-	format := f.String("o", "table", "")
+	asJSON := output.Flag(f)
 	rest, err := wire.ParseFlags(f, args)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
@@ -96,7 +102,7 @@ func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) 
 		return usage{fmt.Errorf("%w; see teralog sim torture --help", err)}
 	}
 	if t.records == 0 {
-		t.records = max(1000, int64(t.minutes*1e6))
+		t.records = max(1000, int64(t.minutes*t.recordsPerMinute()))
 	}
 	switch {
 	case len(rest) > 0:
@@ -107,16 +113,23 @@ func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) 
 		return usage{fmt.Errorf("--records %d: must be 1000 to 1000000000", t.records)}
 	case t.size < 1 || t.size == 2 || t.size > 9:
 		return usage{fmt.Errorf("--nodes %d: it is 1, or 3 to 9", t.size)}
-	case *format != "table" && *format != "json":
-		return usage{fmt.Errorf("-o %s: must be table or json", *format)}
 	}
 	if t.extra, err = selectWorkloads(*names); err != nil {
 		return usage{err}
 	}
-	return t.main(ctx, *format, out)
+	return t.main(ctx, *asJSON, out)
 }
 
-func (t *torture) main(ctx context.Context, format string, out io.Writer) error {
+// recordsPerMinute is the default load. A cluster shares one machine, and needs
+// processor time left over to recover from its faults.
+func (t *torture) recordsPerMinute() float64 {
+	if t.clustered() {
+		return 100_000
+	}
+	return 1_000_000
+}
+
+func (t *torture) main(ctx context.Context, asJSON bool, out io.Writer) error {
 	keep := t.dir != ""
 	dir, err := makeRunDir(t.dir, "teralog-torture-")
 	if err != nil {
@@ -131,7 +144,7 @@ func (t *torture) main(ctx context.Context, format string, out io.Writer) error 
 	t.result.Faults, t.result.Longest = map[string]int{}, map[string]float64{}
 	err = t.run(ctx)
 	t.summarize(err)
-	if err := t.result.report(out, format, t.faults()); err != nil {
+	if err := t.result.report(out, asJSON, t.faults()); err != nil {
 		return err
 	}
 	return finishRunDir(dir, keep, err)
@@ -192,6 +205,9 @@ func (t *torture) injectFaults(ctx context.Context) error {
 	beside.Go(func() { t.progress(ctx) })
 	beside.Go(func() { t.hostile.run(ctx, t.nodes[0].addr, t.l.topics[0].id, t.seed) })
 	for _, f := range t.schedule() {
+		if time.Since(t.begun).Minutes() > t.minutes && t.result.Faults[f.by.kind] > 0 {
+			continue // slow recoveries have used up the time
+		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -252,6 +268,7 @@ func (t *torture) begin(ctx context.Context) error {
 		return err
 	}
 	t.l.rate = float64(t.records) / (loadShare * t.minutes * 60) / float64(len(t.l.topics)*producersPerTopic)
+	t.l.gentle = t.clustered()
 	if err := t.l.begin(); err != nil {
 		return err
 	}

@@ -286,15 +286,12 @@ func (t *torture) verify() error {
 	counts, errs := t.h.finish()
 	t.result.Anomalies = counts
 	t.show.Bar("verifying the files", 1)
-	// A topic created on a full disk is offline until there is space.
-	excuses := []string{"no space left on device", "may lack committed records"}
+	errs = append(errs, t.checkLogs(""))
 	if t.clustered() {
-		excuses = append(excuses, "damage found")
 		errs = append(errs, t.compareReplicas())
 	}
 	for _, n := range t.nodes {
-		bad, err := logErrors(n.log(), excuses...)
-		errs = append(append(errs, bad...), err, n.verifyFiles())
+		errs = append(errs, n.verifyFiles())
 	}
 	return errors.Join(errs...)
 }

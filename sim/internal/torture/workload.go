@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/teralog/teralog/client"
 )
@@ -17,6 +18,8 @@ type workload interface {
 	setUp(ctx context.Context) error
 	// run works until ctx ends, after the last fault. An earlier error fails the run.
 	run(ctx context.Context) error
+	// progress counts the work completed end to end. It is called while run works.
+	progress() int64
 	// verify checks the outcome on healthy brokers and summarizes it in one line.
 	verify(ctx context.Context) (summary string, err error)
 }
@@ -79,6 +82,23 @@ func (t *torture) startWorkloads(ctx context.Context) (err error) {
 	return nil
 }
 
+// awaitWorkloads waits until every workload has made new progress, or one has failed.
+func (t *torture) awaitWorkloads(ctx context.Context) error {
+	before := make([]int64, len(t.extra))
+	for i, w := range t.extra {
+		before[i] = w.progress()
+	}
+	for i, w := range t.extra {
+		what, doing := "progress of the workload "+workloads[w.row].name, t.doing.Load()
+		t.doing.Store(new(*doing + "; waiting for " + what))
+		if err := t.await(ctx, 2*recoverLimit, what, func() bool { return w.progress() > before[i] || len(t.h.violations()) > 0 }); err != nil {
+			return err
+		}
+		t.doing.Store(doing)
+	}
+	return nil
+}
+
 func (t *torture) verifyWorkloads(ctx context.Context) error {
 	defer t.closeWorkloads()
 	limited, cancel := context.WithTimeout(ctx, clientTimeout)
@@ -90,6 +110,7 @@ func (t *torture) verifyWorkloads(ctx context.Context) error {
 	for _, w := range t.extra {
 		w.ended.Wait()
 		name := workloads[w.row].name
+		t.show.Say("%6.1f s verifying %s", time.Since(t.begun).Seconds(), name)
 		summary, err := w.verify(limited)
 		if t.result.Workloads[name] = summary; err != nil {
 			t.h.violate("%s: %v", name, err)

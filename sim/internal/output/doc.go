@@ -1,0 +1,2 @@
+// Package output implements the -o flag that the sim commands share.
+package output
