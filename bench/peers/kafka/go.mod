@@ -11,7 +11,10 @@ require (
 require (
 	github.com/klauspost/compress v1.20.5 // indirect
 	github.com/pierrec/lz4/v4 v4.1.34 // indirect
+	github.com/teralog/teralog v0.0.0
 	golang.org/x/sys v0.50.0 // indirect
 )
 
 replace github.com/teralog/teralog/bench/peers => ../
+
+replace github.com/teralog/teralog => ../../..

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/bench/peers/measure"
 )
 
@@ -70,6 +71,12 @@ func run(o options) (err error) {
 	if o.java {
 		setups = append(setups, setup{kafka, "Java", javaTools{kafka}})
 	}
+	// First-touch faults of a virtual machine would hide the brokers' own cost.
+	release, err := host.WarmMemory(ctx, int64(o.volumeMB*o.replicas)*4e6)
+	if err != nil {
+		return err
+	}
+	defer release()
 	if err := r.measure(ctx, o, setups); err != nil {
 		return err
 	}
