@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -15,6 +16,7 @@ import (
 // it can be described as it was asked for, listed, written to, restarted,
 // deleted and created again.
 func TestTopicSettings(t *testing.T) {
+	testenv.Sequential(t)
 	r := newRig(t)
 	f := func(settings ...wire.Setting) {
 		t.Helper()

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -51,7 +52,7 @@ func TestNothingForgotten(t *testing.T) {
 			}
 		})
 	}
-	for seed := range uint64(30) {
+	for seed := range testenv.Runs(uint64(30)) {
 		f(seed)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -90,7 +91,7 @@ func TestWhileWritten(t *testing.T) {
 func TestGiveWhileEnding(t *testing.T) {
 	f := func(name string, end func(p *Producer)) {
 		t.Run(name, func(t *testing.T) {
-			for range 30 {
+			for range testenv.Runs(30) {
 				bubble(t, map[string]int{"t": 2}, func(t *testing.T, b *fake) {
 					p := newProducer(t, b.client(t), ProducerOptions{})
 					if _, err := p.Produce(t.Context(), Record{Topic: "t"}); err != nil {

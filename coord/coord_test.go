@@ -318,6 +318,7 @@ func TestSnapshotsAreTaken(t *testing.T) {
 
 // TestSnapshotsBySize takes few entries, but large ones.
 func TestSnapshotsBySize(t *testing.T) {
+	testenv.Sequential(t)
 	j := newJournal()
 	c := testCoord(j, Options{})
 	bytes := 0
@@ -450,7 +451,8 @@ func replayAll(t *testing.T, i *Image, entries [][]byte) *Image {
 // turns the image that served them, the replay of the log and the replay of its
 // tail over a snapshot are equal to the byte, and as a plain model says.
 func TestReplay(t *testing.T) {
-	for seed := range uint64(60) {
+	testenv.Sequential(t)
+	for seed := range testenv.Runs(uint64(60)) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		j := newJournal()
 		c := testCoord(j, Options{SnapshotEvery: 1 + rng.IntN(20)})

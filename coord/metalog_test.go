@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -230,6 +231,7 @@ func holds(i *Image, cmd Command, id wire.TopicID) error {
 // TestCrash stops the script after every disk operation, leaves every kind of
 // disk that a power cut may, and expects all that was answered to hold.
 func TestCrash(t *testing.T) {
+	testenv.Sequential(t)
 	stops, crashes := 0, 0
 	for finished := false; !finished; stops++ {
 		disk, w := storage.NewMemFS(uint64(stops)), newWorld()
@@ -251,7 +253,8 @@ func TestCrash(t *testing.T) {
 
 // TestCrashTwice cuts the power again while the node recovers from a power cut.
 func TestCrashTwice(t *testing.T) {
-	for seed := range uint64(150) {
+	testenv.Sequential(t)
+	for seed := range testenv.Runs(uint64(150)) {
 		rng := rand.New(rand.NewPCG(seed, 3))
 		disk, w := storage.NewMemFS(seed), newWorld()
 		disk.StopAfter(20 + rng.IntN(250))
@@ -304,6 +307,7 @@ func content(t *testing.T, disk *storage.MemFS, name string) []byte {
 // acknowledged entry after it proves to be damage, not a torn write, keeps the
 // node from starting and leaves the log as it was.
 func TestDamage(t *testing.T) {
+	testenv.Sequential(t)
 	disk := storage.NewMemFS(1)
 	n := mustStart(t, disk, "one", Options{})
 	for _, name := range []string{"a", "b", "c"} {
@@ -533,6 +537,7 @@ func TestMissing(t *testing.T) {
 // TestFailures lets each disk operation of a running node fail. Whatever was
 // answered holds at the next start.
 func TestFailures(t *testing.T) {
+	testenv.Sequential(t)
 	eio := errors.New("I/O error")
 	for _, kind := range []string{storage.OpWrite, storage.OpSync, storage.OpSyncDir, storage.OpRename, storage.OpRead} {
 		for nth := 1; ; nth++ {
@@ -651,6 +656,7 @@ func TestScale(t *testing.T) {
 // TestLogIsBounded expects a start to unlink the segments that two snapshots
 // stand for.
 func TestLogIsBounded(t *testing.T) {
+	testenv.Sequential(t)
 	disk := storage.NewMemFS(1)
 	most := 0
 	for range 4 {

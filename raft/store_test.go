@@ -5,12 +5,14 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // TestMemStorePower writes at random, cuts the power and looks: what Sync had
 // promised is there, and nothing is that was never written.
 func TestMemStorePower(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range testenv.Runs(uint64(300)) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		s := NewMemStore()
 		var all, synced []Entry

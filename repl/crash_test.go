@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -47,6 +48,7 @@ type history struct {
 // syncs and full disks, and compares what is left with what was promised: N1 to
 // N5, I1, I2.
 func TestCrash(t *testing.T) {
+	testenv.Sequential(t)
 	modes := []Settings{
 		{Flush: Async, FlushEvery: 50 * time.Millisecond},
 		{Flush: Interval, FlushBytes: 600, FlushEvery: 40 * time.Millisecond},

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -177,6 +178,7 @@ func TestUnrepairableSegmentDoesNotBlockTheNext(t *testing.T) {
 }
 
 func TestProducerStateSurvivesCrashDuringRepair(t *testing.T) {
+	testenv.Sequential(t)
 	for steps := range 40 {
 		c := newCluster(t, smallSegments)
 		c.write(1, acksAll, 2)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -405,6 +406,7 @@ func TestTrust(t *testing.T) {
 // TestPowerCutDuringLogEdit cuts the power after every disk operation of a
 // truncation and of a restart from the leader's log start.
 func TestPowerCutDuringLogEdit(t *testing.T) {
+	testenv.Sequential(t)
 	for _, trim := range []wire.Offset{0, 9} {
 		c := newCluster(t, smallSegments)
 		c.send(7, 0)
@@ -445,6 +447,7 @@ func TestPowerCutDuringLogEdit(t *testing.T) {
 // random schedule. After every step, each replica's committed records must be
 // those first committed at their offsets, and every ISR member must have them all.
 func TestRandomHistories(t *testing.T) {
+	testenv.Sequential(t)
 	seeds := 150
 	if testing.Short() {
 		seeds = 15

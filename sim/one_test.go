@@ -1,6 +1,10 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/teralog/teralog/sim/testenv"
+)
 
 // TestOne runs a few seeds of the simulated node; .ci/run runs many.
 func TestOne(t *testing.T) {
@@ -17,6 +21,7 @@ func TestOne(t *testing.T) {
 
 // TestOneIsTheSameTwice holds the simulator to its word: a seed is a run.
 func TestOneIsTheSameTwice(t *testing.T) {
+	testenv.Sequential(t)
 	for seed := range uint64(4) {
 		a, b := One(seed, nil), One(seed, nil)
 		if a.Hash != b.Hash || a.Steps != b.Steps {

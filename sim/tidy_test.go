@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 const module = "github.com/teralog/teralog"
@@ -148,6 +150,7 @@ func allowed(room, imp string, test bool) bool {
 
 // TestTidy holds the whole module to the arrows and to the clock rule.
 func TestTidy(t *testing.T) {
+	testenv.Sequential(t)
 	files := 0
 	err := filepath.WalkDir("..", func(p string, d fs.DirEntry, err error) error {
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -63,6 +64,7 @@ func (g *growing) slow() {
 // again as it holds, taken with few calls, and hardly any once it is sealed or closed. A disk
 // without room for a step takes writes to its last page.
 func TestAllocatesAhead(t *testing.T) {
+	testenv.Sequential(t)
 	g := newGrowing(t)
 	l := g.l
 	g.slow()
@@ -132,6 +134,7 @@ func TestAllocatesAhead(t *testing.T) {
 // a flush beside it, so that a roll asks for none. One that grows slowly, or on a
 // disk with little room, has none.
 func TestSuccessor(t *testing.T) {
+	testenv.Sequential(t)
 	const segment = growParts * growStep
 	g := newGrowing(t)
 	g.grow(2 * growStep)
@@ -208,6 +211,7 @@ func TestSuccessor(t *testing.T) {
 // what it has, whatever batch up to the usual limit did not fit; one that is far from full
 // gives it back.
 func TestRollFreesNothing(t *testing.T) {
+	testenv.Sequential(t)
 	for _, value := range []int{50_000, 600_000, 1_040_000} {
 		g := newGrowing(t)
 		for len(g.l.sealed) == 0 {

@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -266,8 +267,9 @@ func (l *dirLife) close() {
 // TestDirLives runs directories through deaths, power cuts, failed fsyncs, clean
 // stops and interrupted starts, by seed.
 func TestDirLives(t *testing.T) {
+	testenv.Sequential(t)
 	ends := map[string]int{}
-	for seed := range uint64(200) {
+	for seed := range testenv.Runs(uint64(200)) {
 		l := &dirLife{t: t, r: &random{seed: seed}, fs: NewMemFS(seed),
 			history: map[wire.PartitionID]*lifeLog{}, deleted: map[wire.PartitionID]bool{}}
 		l.note("seed %d:", seed)

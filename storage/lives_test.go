@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -35,9 +36,10 @@ type life struct {
 // TestRandomLives: whatever happens, in whatever order, the log holds a prefix of
 // what was appended, all that was flushed, and its look-ups agree with it.
 func TestRandomLives(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	restarts := 0
-	for seed := range uint64(80) {
+	for seed := range testenv.Runs(uint64(80)) {
 		x := newLife(t, seed)
 		for range 60 {
 			x.step()

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -348,6 +349,7 @@ func (r *crashRun) calmScript() {
 // TestEveryPowerCut is TestPowerCuts by another script: every subset of what was
 // not fsynced, after every operation, without exception.
 func TestEveryPowerCut(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	r := newCrashRun(t, crashOptions)
 	r.calm = true
@@ -365,6 +367,7 @@ func TestEveryPowerCut(t *testing.T) {
 // recovered outlives the next power cut, and what is appended then stands behind
 // it. Subsets that leave equal disks are judged once.
 func TestPowerCuts(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	r := newCrashRun(t, crashOptions)
 	r.run(r.judge)

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestAppendAndReopen(t *testing.T) {
+	testenv.Sequential(t)
 	f := func(o Options, batches, size int) {
 		t.Helper()
 		fs := NewMemFS(1)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -375,6 +376,7 @@ func TestRecoverSmallFiles(t *testing.T) {
 // TestRecoverNested cuts the power during recovery, at every operation, three
 // times nested: the end is that of one undisturbed recovery.
 func TestRecoverNested(t *testing.T) {
+	testenv.Sequential(t)
 	o := Options{SegmentBytes: 600, IndexInterval: 100}
 	fs, l, bs := golden(t, o, 6)
 	p := mustPoint(t, l)

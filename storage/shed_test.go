@@ -4,11 +4,14 @@ import (
 	"math/rand/v2"
 	"syscall"
 	"testing"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // TestShed appends and flushes by chance, alone or as one of many. After each flush the newest bytes
 // are in memory and may be sent unread, and those more than a folio before them are neither.
 func TestShed(t *testing.T) {
+	testenv.Sequential(t)
 	f := func(segment, keep int64) {
 		t.Helper()
 		m, l := cachedLog(t, Options{SegmentBytes: segment, CacheBytes: keep})

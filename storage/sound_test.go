@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -249,6 +250,7 @@ func TestReadNow(t *testing.T) {
 // first, which the kernel goes on behind, brings back the second one's, and yet
 // they do not go out unread.
 func TestBroughtBack(t *testing.T) {
+	testenv.Sequential(t)
 	const batch, second = 1 << 20, doubtBytes>>20 + 4
 	fs := NewMemFS(1)
 	fs.KeepCache()

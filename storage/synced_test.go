@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -36,6 +37,7 @@ func together(t testing.TB, n, mark, size int) []wire.Batch {
 // log wait for one flush, whatever pages of them the disk kept: what is bad is a
 // torn tail, never damage, and all that was flushed before is there.
 func TestSyncedTogether(t *testing.T) {
+	testenv.Sequential(t)
 	for _, o := range []Options{{Synced: true}, {Synced: true, SegmentBytes: 16000}} {
 		disk := NewMemFS(1)
 		l := newTestLog(t, disk, o)

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -87,7 +88,8 @@ func TestFindTimeDisorder(t *testing.T) {
 // TestFindTimeRandom compares FindTime and FindGreatest with a look at every
 // record, over logs of random times, sizes, rolls, trims and restarts.
 func TestFindTimeRandom(t *testing.T) {
-	for seed := range uint64(60) {
+	testenv.Sequential(t)
+	for seed := range testenv.Runs(uint64(60)) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		o := Options{SegmentBytes: 300 + rnd.Int64N(3000), IndexInterval: 1 + rnd.IntN(600), AppendTime: seed%7 == 6}
 		fs := NewMemFS(seed)

@@ -9,12 +9,14 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 // TestFindWhole asks for every offset, bound and size: whole batches from the
 // one that holds the offset, below the bound, the first one whatever its size.
 func TestFindWhole(t *testing.T) {
+	testenv.Sequential(t)
 	for _, o := range []Options{{}, {SegmentBytes: 900, IndexInterval: 1}, {SegmentBytes: 2500, IndexInterval: 700}} {
 		fs := NewMemFS(1)
 		l := newTestLog(t, fs, o)
@@ -142,6 +144,7 @@ func TestNewestWithoutDisk(t *testing.T) {
 // TestLookupCost: among 1,000 segments a look-up reads a logarithm of index
 // entries, one index interval of headers, and one batch.
 func TestLookupCost(t *testing.T) {
+	testenv.Sequential(t)
 	fs := NewMemFS(1)
 	o := Options{SegmentBytes: 8000, IndexInterval: 1000}
 	l := newTestLog(t, fs, o)

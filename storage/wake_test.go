@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -202,6 +203,7 @@ func TestCatchUp(t *testing.T) {
 // TestLead: what a reader of the disk asks for next is in memory by then, and is verified
 // like the rest, also if it was sound before it left.
 func TestLead(t *testing.T) {
+	testenv.Sequential(t)
 	for _, most := range []int{64 << 10, maxLead, 3 * maxLead} {
 		m, l := coldLog(t)
 		v := l.View()

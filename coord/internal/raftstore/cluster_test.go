@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -192,8 +193,9 @@ func newCluster(t *testing.T, seed uint64, seen map[string]int) *cluster {
 // lost messages and a damaged log, from seeds: all nodes apply the same, nothing
 // that was acknowledged is lost, and once all is well they agree.
 func TestClusterOnDisk(t *testing.T) {
+	testenv.Sequential(t)
 	seen := map[string]int{}
-	for seed := range uint64(30) {
+	for seed := range testenv.Runs(uint64(30)) {
 		c := newCluster(t, seed, seen)
 		for number := range 3000 {
 			c.step(false, number, seed%2 == 0)
@@ -242,6 +244,7 @@ func TestClusterOnDisk(t *testing.T) {
 // jump by up to an hour either way. All goes as it does with clocks that stand
 // still, event for event: they are for stamps only.
 func TestWallClocks(t *testing.T) {
+	testenv.Sequential(t)
 	const hour = 3_600_000
 	f := func(seed uint64, wall func(n *clusterNode) int64) (trail []string) {
 		t.Helper()

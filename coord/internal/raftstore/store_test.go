@@ -12,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -278,6 +279,7 @@ func (l *ledger) check(disk *storage.MemFS) error {
 // TestStoreCrash stops after every disk operation and leaves every kind of disk
 // that a power cut may.
 func TestStoreCrash(t *testing.T) {
+	testenv.Sequential(t)
 	stops, crashes := 0, 0
 	for finished := false; !finished; stops++ {
 		disk := storage.NewMemFS(uint64(stops))
@@ -300,6 +302,7 @@ func TestStoreCrash(t *testing.T) {
 
 // TestStoreFailures lets every disk operation fail once.
 func TestStoreFailures(t *testing.T) {
+	testenv.Sequential(t)
 	eio := errors.New("I/O error")
 	for _, kind := range []string{storage.OpWrite, storage.OpSync, storage.OpSyncDir, storage.OpRename, storage.OpRead, storage.OpOpen, storage.OpTruncate, storage.OpRemove} {
 		for nth := 1; ; nth++ {
@@ -394,6 +397,7 @@ func TestStoreFull(t *testing.T) {
 // damaged, or does not open; only what came with the last flush may be taken for
 // torn.
 func TestStoreDamage(t *testing.T) {
+	testenv.Sequential(t)
 	whole := storage.NewMemFS(1)
 	var l ledger
 	if err := l.run(whole); err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/sim/internal/world"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // TestRaftPartialNetworks breaks the network in each shape that leaves a
@@ -14,6 +15,7 @@ import (
 // commits within a second, ten of the shortest election timeouts, and goes on;
 // once there is one, none has to be elected again.
 func TestRaftPartialNetworks(t *testing.T) {
+	testenv.Sequential(t)
 	seeds := 2
 	if testing.Short() {
 		seeds = 1

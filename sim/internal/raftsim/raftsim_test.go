@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/sim/internal/world"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // TestRaft runs a few seeds of the simulated cluster; .ci/run runs many.
@@ -31,6 +32,7 @@ func TestRaft(t *testing.T) {
 // TestRaftIsTheSameTwice holds the simulator to its word: a seed is a run, and
 // so is what is written of it.
 func TestRaftIsTheSameTwice(t *testing.T) {
+	testenv.Sequential(t)
 	for seed := range uint64(12) {
 		a, b := Run(seed, nil), Run(seed, nil)
 		if a.Hash != b.Hash || a.Steps != b.Steps {
