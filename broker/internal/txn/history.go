@@ -74,9 +74,6 @@ func (s *state) identify(q wire.ResolveTxnRequest) (outcome wire.TxnState, numbe
 
 // append adds nothing if the history is empty.
 func (h history) append(b []byte) []byte {
-	if h.length == 0 {
-		return b
-	}
 	b = wire.AppendCount(wire.Append64(append(b, h.length), h.commits), len(h.partitions))
 	for _, id := range h.partitions {
 		b = wire.Append64(wire.Append32(wire.Append64(b, id.Topic), id.Partition), h.uses[id])

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -27,12 +28,13 @@ type machine struct {
 type entry struct {
 	state
 	name    string
-	indexed [2]wire.ProducerID // its keys in byProducer
-	began   time.Duration      // of the active transaction, on the monotonic clock
-	timer   *shard.Timer       // see onTimer
-	round   *round             // the newest attempt to write markers
-	parked  []parked           // requests that wait for completion
-	joining []func(error)      // requests that wait for added partitions to be saved
+	loaded  bool              // its producer id was issued by an earlier coordinator
+	indexed []wire.ProducerID // its keys in byProducer
+	began   time.Duration     // of the active transaction, on the monotonic clock
+	timer   *shard.Timer      // see onTimer
+	round   *round            // the newest attempt to write markers
+	parked  []parked          // requests that wait for completion
+	joining []func(error)     // requests that wait for added partitions to be saved
 
 	// expected holds the partitions of the previous transaction, if this one follows
 	// it at once. They are saved as part of it from the start, so that joining them
@@ -51,7 +53,7 @@ func (m *machine) Replay(_ wire.Offset, r shard.Record) error {
 		return nil
 	}
 	s, err := decodeState(r.Value)
-	m.byName[name] = &entry{state: s, name: name}
+	m.byName[name] = &entry{state: s, name: name, loaded: true}
 	return err
 }
 
@@ -90,9 +92,17 @@ func (m *machine) Close(err error) {
 	}
 }
 
-// spare returns a producer id that is unique once the next record is appended.
+// spare returns a random producer id that no entry has. A counter or a log offset
+// would repeat after a restore from a backup.
 func (m *machine) spare() wire.ProducerID {
-	return wire.FirstTxnProducer | wire.ProducerID(m.shard.Partition())<<shardShift | wire.ProducerID(m.shard.Append())
+	now := m.shard.Now()
+	source := rand.NewPCG(uint64(now.Wall)<<20^uint64(now.Mono), uint64(m.shard.Append()))
+	for {
+		id := wire.FirstTxnProducer | wire.ProducerID(m.shard.Partition())<<shardShift | wire.ProducerID(source.Uint64()>>(64-shardShift))
+		if m.byProducer[id] == nil {
+			return id
+		}
+	}
 }
 
 func (m *machine) save(e *entry) {
@@ -107,7 +117,10 @@ func (m *machine) save(e *entry) {
 
 func (m *machine) index(e *entry) {
 	m.unindex(e)
-	e.indexed = [2]wire.ProducerID{e.current.id, e.writer.id}
+	e.indexed = append(e.indexed[:0], e.current.id, e.writer.id)
+	for _, f := range e.former {
+		e.indexed = append(e.indexed, f.id)
+	}
 	for _, id := range e.indexed {
 		m.byProducer[id] = e
 	}

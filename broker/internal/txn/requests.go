@@ -91,6 +91,10 @@ func (m *machine) init(p Producer, timeout time.Duration, done func(Producer, er
 		m.init(p, timeout, done)
 	default:
 		e.retire(why, m.spare())
+		if e.loaded && why == replaced && p.Protocol == V2 {
+			e.loaded = false
+			e.changeID(m.spare())
+		}
 		m.assign(e, p, timeout, done)
 	}
 }

@@ -47,9 +47,10 @@ type state struct {
 
 	current  identity
 	previous identity
-	cause    cause   // of previous
-	commits  uint64  // bit i: epoch current.epoch-1-i ended in a commit
-	history  history // V1 only
+	cause    cause      // of previous
+	commits  uint64     // bit i: epoch current.epoch-1-i ended in a commit
+	former   []identity // the last of each earlier producer id within commits, oldest first
+	history  history    // V1 only
 
 	// The latest transaction.
 	phase       wire.TxnState
@@ -89,15 +90,37 @@ func (s *state) retire(why cause, spare wire.ProducerID) {
 		s.commits |= 1
 	}
 	if s.current.epoch++; s.current.epoch == wire.MarkerEpoch {
-		s.current, s.commits = identity{id: spare}, 0
+		s.current, s.commits, s.former = identity{id: spare}, 0, nil
 	}
+	for len(s.former) > 0 && s.current.epoch-s.former[0].epoch > historyEpochs {
+		s.former = s.former[1:]
+	}
+}
+
+// changeID follows retire, and continues the epochs under another producer id. If
+// the state comes from a backup, a running producer may hold any later epoch of
+// the old id, and would share it with the new instance.
+func (s *state) changeID(id wire.ProducerID) {
+	if s.current.id == s.previous.id {
+		s.former, s.current.id = append(s.former, s.previous), id
+	}
+}
+
+// idAt returns the producer id that had a recent epoch.
+func (s *state) idAt(epoch int16) wire.ProducerID {
+	for _, f := range s.former {
+		if epoch <= f.epoch {
+			return f.id
+		}
+	}
+	return s.current.id
 }
 
 // outcome returns how the transaction of a retired V2 identity ended, or TxnEmpty
 // if that is forgotten.
 func (s *state) outcome(id identity) wire.TxnState {
 	age := int(s.current.epoch) - int(id.epoch) - 1
-	inHistory := id.id == s.current.id && 0 <= age && age < historyEpochs
+	inHistory := id.id == s.idAt(id.epoch) && 0 <= age && age < historyEpochs
 	switch {
 	case id == s.previous && s.cause == committed, inHistory && s.commits>>age&1 == 1:
 		return wire.TxnCommitted
@@ -196,7 +219,14 @@ func (s *state) encode() []byte {
 	for _, id := range s.partitions {
 		b = wire.Append32(wire.Append64(b, id.Topic), id.Partition)
 	}
-	return s.history.append(b)
+	if s.history.length == 0 && len(s.former) == 0 {
+		return b
+	}
+	b = wire.AppendCount(s.history.append(b), len(s.former))
+	for _, f := range s.former {
+		b = wire.Append16(wire.Append64(b, f.id), f.epoch)
+	}
+	return b
 }
 
 func decodeState(b []byte) (s state, err error) {
@@ -214,5 +244,10 @@ func decodeState(b []byte) (s state, err error) {
 		s.partitions = append(s.partitions, wire.PartitionID{Topic: wire.TopicID(r.U64()), Partition: r.I32()})
 	}
 	s.history = decodeHistory(r)
+	if r.Left() > 0 {
+		for range r.Count(10) {
+			s.former = append(s.former, identity{wire.ProducerID(r.I64()), r.I16()})
+		}
+	}
 	return s, r.Finish()
 }
