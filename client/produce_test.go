@@ -117,7 +117,7 @@ func TestIDArrivesWithARecord(t *testing.T) {
 // then, and expects each record once and in order, and each acknowledged
 // offset to hold it; then reads them back through the same network.
 func TestProduceLossy(t *testing.T) {
-	total := testenv.Runs(100_000)
+	total := 100_000
 	if *long {
 		total = 1_000_000
 	}

@@ -212,8 +212,9 @@ func byTickAndID(a, b *listed) int { return cmp.Or(byTick(a, b), cmp.Compare(a.i
 // TestWheelList compares the wheel with a sorted list under random sets, stops
 // and advances, from a nanosecond to years.
 func TestWheelList(t *testing.T) {
+	testenv.Sequential(t)
 	calls := 0
-	for seed := range testenv.Runs(uint64(300)) {
+	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		some := func() time.Duration { return time.Duration(r.Int64N(1 << (1 + r.IntN(56)))) }
 		w := NewWheel()

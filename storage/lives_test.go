@@ -39,7 +39,7 @@ func TestRandomLives(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
 	restarts := 0
-	for seed := range testenv.Runs(uint64(80)) {
+	for seed := range uint64(80) {
 		x := newLife(t, seed)
 		for range 60 {
 			x.step()
