@@ -31,6 +31,6 @@ func Demo(ctx context.Context, args []string, flights fs.FS, start Start, out, n
 		notes = io.Discard
 	}
 	return f.run(ctx, args, out, func() error {
-		return runCluster(ctx, config, func(c *cluster.Cluster) error { return demo.Run(ctx, c, flights, format, out, notes) })
+		return runCluster(ctx, config, func(c *cluster.Cluster) error { return demo.Run(ctx, c, start.process, flights, format, out, notes) })
 	})
 }

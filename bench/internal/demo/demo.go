@@ -21,10 +21,14 @@ var scenarios = []struct {
 	{"order centre", (*demo).orders},
 	{"services", (*demo).services},
 	{"payment outage", (*demo).outage},
-	{"hot tenant", (*demo).hotTenant},
+	{"hot tenant", (*demo).isolateTenants},
 }
 
+// Start starts a broker outside the cluster.
+type Start func(dir, listen string, flags ...string) (*cluster.Process, error)
+
 type demo struct {
+	start    Start
 	cluster  *cluster.Cluster
 	c        *client.Client
 	data     fs.FS
@@ -34,13 +38,13 @@ type demo struct {
 
 // Run runs all scenarios and prints their checks to out, as a table or json.
 // data holds the flights. progress is a terminal or io.Discard.
-func Run(ctx context.Context, brokers *cluster.Cluster, data fs.FS, format string, out, progress io.Writer) error {
+func Run(ctx context.Context, brokers *cluster.Cluster, start Start, data fs.FS, format string, out, progress io.Writer) error {
 	c, err := client.New(client.Options{Servers: brokers.Servers(), Name: "teralog-demo"})
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	d := &demo{cluster: brokers, c: c, data: data, progress: progress}
+	d := &demo{start: start, cluster: brokers, c: c, data: data, progress: progress}
 	for _, s := range scenarios {
 		if err = brokers.AwaitHealthy(ctx); err == nil {
 			err = s.run(d, ctx)

@@ -26,9 +26,11 @@ type loading struct {
 	bytes   int64
 }
 
-func (d *demo) load() (*loading, error) {
+func (d *demo) load() (*loading, error) { return newLoading(d.c) }
+
+func newLoading(c *client.Client) (*loading, error) {
 	// A small buffer: what waits in it would count as the broker's latency.
-	p, err := d.c.NewProducer(client.ProducerOptions{BufferBytes: 2 << 20})
+	p, err := c.NewProducer(client.ProducerOptions{BufferBytes: 2 << 20})
 	if err != nil {
 		return nil, err
 	}

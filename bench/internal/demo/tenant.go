@@ -3,40 +3,84 @@ package demo
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
 )
 
-// A tenant imports its catalogue as fast as it can while orders keep arriving.
-// The demo has no logins, so the quota is set on the tenant's topic.
+// Two users of one tenant import catalogues as fast as they can, while another
+// tenant's orders keep arriving at the same broker.
 const (
-	importTopic  = "tenant_import"
+	hotTenant    = "marketplace"
 	coreTopic    = "order_core"
 	importQuota  = 256 << 10 // bytes per second
 	importRecord = 32 << 10
 	importBytes  = 3 * importQuota
 )
 
-func (d *demo) hotTenant(ctx context.Context) error {
+var importTopics = []string{"import_books", "import_toys"}
+
+// isolateTenants runs on a broker of its own, because tenants follow from logins.
+func (d *demo) isolateTenants(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, scenarioTime)
 	defer cancel()
 	d.say("hot tenant: importing under a quota")
-	// The quota comes first, so that a broker that knows the topic knows its quota.
-	if err := d.c.SetQuota(ctx, wire.Quota{Scope: wire.QuotaTopic, Name: importTopic, Bytes: importQuota}); err != nil {
+	dir, err := os.MkdirTemp("", "teralog-tenants-")
+	if err != nil {
 		return err
 	}
-	if err := cmp.Or(d.topic(ctx, importTopic, 1), d.topic(ctx, coreTopic, ordersPartitions)); err != nil {
+	defer os.RemoveAll(dir)
+	password, file := rand.Text(), filepath.Join(dir, "password")
+	if err := os.WriteFile(file, []byte(password), 0o600); err != nil {
 		return err
 	}
-	orders, err := d.load()
+	broker, err := d.start(dir, "127.0.0.1:0", "--auth", "scram", "--allow-insecure-auth=true", "--admin-password-file", file)
+	if err != nil {
+		return err
+	}
+	defer broker.Kill()
+	users := map[string]*client.Client{}
+	for _, name := range append([]string{"admin", coreTopic}, importTopics...) {
+		users[name], err = client.New(client.Options{Servers: []string{broker.Addr}, Credentials: &wire.Credentials{User: name, Password: password}})
+		if err != nil {
+			return err
+		}
+		defer users[name].Close()
+	}
+	if err := createTenants(ctx, users["admin"], password); err != nil {
+		return err
+	}
+	return d.orderDuringImport(ctx, users)
+}
+
+// createTenants gives each topic a user of the same name, who may write only there.
+func createTenants(ctx context.Context, admin *client.Client, password string) error {
+	users := []wire.User{{Name: coreTopic, Tenant: "core"}}
+	for _, name := range importTopics {
+		users = append(users, wire.User{Name: name, Tenant: hotTenant})
+	}
+	for _, u := range users {
+		_, err := admin.CreateTopic(ctx, client.TopicSpec{Name: u.Name, Partitions: 1})
+		rule := wire.ACL{Principal: u.Name, Type: wire.ResourceTopic, Name: u.Name, Op: wire.OpWrite}
+		if err := cmp.Or(err, admin.CreateUser(ctx, u, password), admin.CreateACLs(ctx, rule)); err != nil {
+			return err
+		}
+	}
+	return admin.SetQuota(ctx, wire.Quota{Scope: wire.QuotaTenant, Name: hotTenant, Bytes: importQuota})
+}
+
+func (d *demo) orderDuringImport(ctx context.Context, users map[string]*client.Client) error {
+	orders, err := newLoading(users[coreTopic])
 	if err != nil {
 		return err
 	}
 	imported := make(chan error, 1)
-	go func() { imported <- d.importCatalogue(ctx) }()
+	go func() { imported <- d.importCatalogues(ctx, users) }()
 	sent := 0
 	for ; err == nil && len(imported) == 0; sent++ {
 		err = orders.send(ctx, client.Record{Topic: coreTopic, Key: []byte(orderID(sent)), Value: []byte("placed")}, nil)
@@ -50,18 +94,29 @@ func (d *demo) hotTenant(ctx context.Context) error {
 	return nil
 }
 
-func (d *demo) importCatalogue(ctx context.Context) error {
-	l, err := d.load()
-	if err != nil {
-		return err
+// importCatalogues checks that the users, who take turns, share one quota.
+func (d *demo) importCatalogues(ctx context.Context, users map[string]*client.Client) error {
+	var producers []*client.Producer
+	for _, name := range importTopics {
+		p, err := users[name].NewProducer(client.ProducerOptions{})
+		if err != nil {
+			return err
+		}
+		defer p.Close()
+		producers = append(producers, p)
 	}
-	for err == nil && l.bytes < importBytes {
-		err = cmp.Or(l.send(ctx, client.Record{Topic: importTopic, Value: make([]byte, importRecord)}, nil), l.p.Flush(ctx))
+	s, started := step{Name: "hot tenant: its two users share 256 KiB/s"}, time.Now()
+	for ; s.Bytes < importBytes; s.Records++ {
+		i := int(s.Records) % len(producers)
+		if _, err := producers[i].Produce(ctx, client.Record{Topic: importTopics[i], Value: make([]byte, importRecord)}); err != nil {
+			return err
+		}
+		s.Bytes += importRecord
 	}
-	s, flushErr := l.finish(ctx, "hot tenant: its topic throttled to 256 KiB/s")
+	s.Seconds = time.Since(started).Seconds()
 	// A quota allows a burst of one second, and a debt of one request.
 	excess := max(0, s.Bytes-int64((s.Seconds+1)*importQuota)-2*importRecord)
 	const text = "%d KiB, %d over quota"
 	d.add(s, fmt.Sprintf(text, importBytes>>10, 0), fmt.Sprintf(text, s.Records*importRecord>>10, excess>>10))
-	return cmp.Or(err, flushErr)
+	return nil
 }
