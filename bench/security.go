@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
 )
@@ -30,9 +31,9 @@ two take turns, and the result is the median ratio of the rounds.
 func benchSecurity(ctx context.Context, args []string, start Start, _ io.Reader, out, notes io.Writer) error {
 	l, f := newLoad("security"), newFlags(securityHelp)
 	l.consumers, l.warmUp = 0, 0
-	volume := int64(1 << 30)
+	volume := int64(512 << 20)
 	acls := f.Int("acls", 10_000, "ACLs of the producing user")
-	rounds := f.Int("rounds", 5, "runs of each broker")
+	rounds := f.Int("rounds", 10, "runs of each broker")
 	f.Var(size(&volume), "volume", "bytes written in each run")
 	f.StringVar(&l.dir, "dir", "", "parent of the broker's temporary directory (default: the system's)")
 	f.Var(oneOf(&l.format, "text", "json"), "o", "text or json")
@@ -61,17 +62,24 @@ func (l *load) compareSecured(ctx context.Context, start Start, acls, rounds int
 	})}
 	go collector.Serve(ln)
 	defer collector.Close()
+	release, err := host.WarmMemory(ctx, 4*l.records*l.size)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	runs := [...]func() (*Result, error){
+		func() (*Result, error) { return l.produceOnce(ctx, start, d) },
+		func() (*Result, error) { return l.produceSecured(ctx, start, acls, "http://"+ln.Addr().String(), d) },
+	}
 	var ratios []float64
-	for range rounds {
-		open, err := l.produceOnce(ctx, start, d)
-		if err != nil {
-			return nil, err
+	for round := range rounds {
+		var results [len(runs)]*Result
+		for _, i := range []int{round % 2, 1 - round%2} { // so that drift favours neither
+			if results[i], err = runs[i](); err != nil {
+				return nil, err
+			}
 		}
-		secured, err := l.produceSecured(ctx, start, acls, "http://"+ln.Addr().String(), d)
-		if err != nil {
-			return nil, err
-		}
-		ratios = append(ratios, over(secured.RecordsPerSecond, open.RecordsPerSecond))
+		ratios = append(ratios, over(results[1].RecordsPerSecond, results[0].RecordsPerSecond))
 	}
 	slices.Sort(ratios)
 	note := fmt.Sprintf("%.2f to %.2f in %s; %s, %s bytes of spans", ratios[0], ratios[rounds-1], few(rounds, "round"), few(acls, "ACL"), group(exported.Load()))
