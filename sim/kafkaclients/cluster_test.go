@@ -26,10 +26,13 @@ func TestMain(m *testing.M) {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(workDir)
-	binary = filepath.Join(workDir, "teralog")
-	if out, err := exec.Command("go", "build", "-C", "../..", "-o", binary, ".").CombinedOutput(); err != nil {
-		log.Panicf("%v: %s", err, out)
+	if binary = os.Getenv("TERALOG_TEST_BINARY"); binary == "" {
+		binary = filepath.Join(workDir, "teralog")
+		if out, err := exec.Command("go", "build", "-C", "../..", "-o", binary, ".").CombinedOutput(); err != nil {
+			log.Panicf("%v: %s", err, out)
+		}
 	}
+	os.Unsetenv("TERALOG_TEST_BINARY") // brokers refuse variables that are not settings
 	m.Run()
 }
 
@@ -75,7 +78,7 @@ func onClusters(t *testing.T, f func(*cluster)) {
 // background runs cmd until the test ends.
 func (c *cluster) background(cmd *exec.Cmd) {
 	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
+	cmd.Stderr, cmd.SysProcAttr = &stderr, endWithParent()
 	if cmd.Stdout == nil {
 		cmd.Stdout = &stderr
 	}
@@ -103,6 +106,7 @@ func (c *cluster) try(stdin, program string, args ...string) (stdout, stderr str
 	var out, notes bytes.Buffer
 	cmd := exec.CommandContext(c.ctx, program, args...)
 	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = c.env, strings.NewReader(stdin), &out, &notes, time.Second
+	cmd.SysProcAttr = endWithParent()
 	err = cmd.Run()
 	return out.String(), notes.String(), err
 }

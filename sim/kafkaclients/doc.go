@@ -3,5 +3,7 @@
 // not depend on them.
 //
 // With -short only the Go clients run. The other tests need kcat, Java 17 and
-// Maven on the PATH, and are skipped without them.
+// Maven on the PATH, and are skipped without them. TERALOG_TEST_BINARY names a
+// teralog to use instead of building one, and KAFKA_JARS a directory with
+// Kafka's jars to use instead of downloading them.
 package kafkaclients

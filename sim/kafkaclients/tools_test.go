@@ -34,10 +34,14 @@ var fetchJars = sync.OnceValues(func() ([]byte, error) {
 
 // java returns the arguments that run a class or source file with Kafka's jars.
 func (c *cluster) java(main string, args ...string) []string {
-	if out, err := fetchJars(); err != nil {
-		c.Fatalf("%v: %s", err, out)
+	jars := os.Getenv("KAFKA_JARS")
+	if jars == "" {
+		if out, err := fetchJars(); err != nil {
+			c.Fatalf("%v: %s", err, out)
+		}
+		jars = workDir
 	}
-	return append([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", workDir + "/*", main}, args...)
+	return append([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", jars + "/*", main}, args...)
 }
 
 func (c *cluster) toolArgs(class, args string) []string {
