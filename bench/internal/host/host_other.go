@@ -3,6 +3,7 @@
 package host
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -35,3 +36,5 @@ func Separate(startServer func()) bool {
 }
 
 func Rejoin() {}
+
+func WarmMemory(context.Context, int64) (release func(), err error) { return func() {}, nil }
