@@ -39,7 +39,6 @@ spec:
     matchLabels: {app: teralog}
   ingress:
     - ports: [{port: client}, {port: kafka}, {port: http}]
-    # The peer port is plaintext, and whoever reaches it controls the cluster.
     - ports: [{port: peer}]
       from:
         - podSelector:
@@ -91,6 +90,11 @@ spec:
               value: "1@teralog-1.$(POD_DOMAIN):7401,2@teralog-2.$(POD_DOMAIN):7401,3@teralog-3.$(POD_DOMAIN):7401"
             - {name: TERALOG_LISTEN, value: "$(POD_IP):7400"}
             - {name: TERALOG_PEER_LISTEN, value: "$(POD_IP):7401"}
+            - {name: TERALOG_PEER_CA, value: /run/teralog/ca.crt}
+            - {name: TERALOG_TLS_CERT, value: "/run/teralog/$(POD_NAME).crt"}
+            - {name: TERALOG_TLS_KEY, value: "credential:$(POD_NAME).key"}
+            # fsGroup makes the key group-readable, which is accepted only of a credential.
+            - {name: CREDENTIALS_DIRECTORY, value: /run/teralog}
             - {name: TERALOG_HTTP, value: "$(POD_IP):7480"}
             - {name: TERALOG_KAFKA_LISTEN, value: "$(POD_IP):9092"}
             - {name: TERALOG_SERVERS, value: "$(POD_IP):7400"}
@@ -124,6 +128,10 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/teralog}
+            - {name: tls, mountPath: /run/teralog, readOnly: true}
+      volumes:
+        - name: tls
+          secret: {secretName: teralog-tls, defaultMode: 0440}
   volumeClaimTemplates:
     - metadata:
         name: data

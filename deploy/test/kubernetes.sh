@@ -6,7 +6,8 @@ source "$(dirname "$0")/lib.sh"
 PATH=$deploy/kubernetes:$PATH
 cd "$work"
 
-etcd --data-dir etcd >etcd.log 2>&1 &
+etcd --data-dir etcd --listen-peer-urls http://127.0.0.1:2380 \
+	--listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 >etcd.log 2>&1 &
 openssl genrsa -out accounts.key 2048
 echo 'test,admin,1,system:masters' >tokens.csv
 kube-apiserver --etcd-servers http://127.0.0.1:2379 --bind-address 127.0.0.1 --advertise-address 127.0.0.1 \
@@ -15,9 +16,13 @@ kube-apiserver --etcd-servers http://127.0.0.1:2379 --bind-address 127.0.0.1 --a
 kube() { kubectl --kubeconfig /dev/null --cache-dir cache -s https://127.0.0.1:6443 --insecure-skip-tls-verify --token test "$@"; }
 await kube get --raw /readyz
 await kube label namespace default pod-security.kubernetes.io/warn=restricted
+peer-certificates tls default 4 2>certificates.log
+kube create secret generic teralog-tls --from-file tls/secret
 kube apply --validate=strict --warnings-as-errors -f "$deploy/kubernetes/teralog.yaml"
 kube get statefulset teralog -o json | jq '.spec.template.spec.containers[0]' >container.json
 
+mount -t tmpfs tmpfs /run
+install -D -m 0440 -t "$(jq -r '.volumeMounts[] | select(.name == "tls").mountPath' container.json)" tls/secret/*
 touch hosts
 echo 'hosts: files' >nsswitch.conf
 mount --bind hosts /etc/hosts

@@ -10,8 +10,9 @@ export no_proxy='*' NO_PROXY='*'
 finish() {
 	local status=$?
 	((status == 0)) || tail -n 15 "$work"/*.log || true
+	exec 2>/dev/null # the shell would report each killed job
 	jobs -p | xargs -r kill "-${stop_signal:-KILL}" || true
-	wait 2>/dev/null
+	wait
 	rm -rf --one-file-system "$work"
 }
 trap finish EXIT

@@ -2,7 +2,7 @@
 # Installs the package in a booted Debian container, and tries the demo and the
 # unit. Needs systemd-nspawn and a root file system, which it copies:
 #
-#   debootstrap --variant=minbase --include=systemd,procps stable ROOT
+#   debootstrap --variant=minbase --include=systemd,procps bookworm ROOT
 #   deploy/test/systemd.sh ROOT PACKAGE
 source "$(dirname "$0")/lib.sh"
 stop_signal=TERM
@@ -11,7 +11,7 @@ cp -a "${1:?root file system}" "$root"
 cp "${2:?package}" "$root/teralog.deb"
 cd "$work"
 
-systemd-nspawn --directory "$root" --boot --register=no --keep-unit --console=pipe </dev/null >container.log 2>&1 &
+systemd-nspawn --directory "$root" --boot --register=no --keep-unit --link-journal=no --resolv-conf=off --console=pipe </dev/null >container.log 2>&1 &
 nspawn=$!
 await pgrep -P $nspawn -x systemd
 init=$(pgrep -P $nspawn -x systemd)
