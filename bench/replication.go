@@ -17,6 +17,7 @@ func clusterLoad(name, help string, partitions int) (*load, *flags) {
 	l.nodes, l.partitions, l.consumers = 3, partitions, 0
 	l.clusterFlags(f)
 	l.topicFlags(f)
+	f.Lookup("partitions").Usage = "partitions of the topic"
 	f.Var(oneOf(&l.format, "text", "json"), "o", "text or json")
 	f.BoolVar(&l.quiet, "q", false, "show no progress")
 	return l, f

@@ -214,6 +214,11 @@ five the loss of two. A change that would leave no majority running is refused.
 		} else if err := chosen.Set(strings.Join(args, ",")); err != nil {
 			return err
 		}
+		for _, n := range remove {
+			if nodeIn(d, n) == nil {
+				return unknownNode(n)
+			}
+		}
 		voters := slices.DeleteFunc(slices.Concat[[]wire.NodeID](chosen, add), func(n wire.NodeID) bool { return slices.Contains(remove, n) })
 		slices.Sort(voters)
 		if voters = slices.Compact(voters); len(voters) == 0 {

@@ -29,7 +29,7 @@ compdef _teralog teralog
 	set -e words[1]
 	teralog completion --words $words "$current" 2>/dev/null
 end
-complete -c teralog -a '(__teralog_complete)'
+complete -c teralog -n '__teralog_complete | string length -q' -f -a '(__teralog_complete)'
 `,
 }
 
@@ -65,6 +65,7 @@ func Completion(args []string, out io.Writer, help func(path []string) string) (
 var (
 	helpCommands = regexp.MustCompile(`(?m)^(?:Commands|Workloads):\n(?:  .*\n)+`)
 	helpCommand  = regexp.MustCompile(`(?m)^  ([a-z][\w-]*)`)
+	helpUsage    = regexp.MustCompile(`^Usage: teralog ([a-z]+) ([a-z|-]+) `)
 	helpFlags    = regexp.MustCompile(`(?m)^ +(--?\w[\w.-]*(?:, --?[\w.-]+)*)`)
 )
 
@@ -80,6 +81,9 @@ func complete(words []string, help func([]string) string) []string {
 	for depth := 0; ; depth++ {
 		text := help(slices.Clip(words[:depth]))
 		found := listed(helpCommand, helpCommands.FindString(text))
+		if m := helpUsage.FindStringSubmatch(text); m != nil && depth == 1 && found == nil && m[1] == words[0] {
+			found = strings.Split(m[2], "|")
+		}
 		switch more := depth < len(words)-1; {
 		case more && slices.Contains(found, words[depth]):
 			continue

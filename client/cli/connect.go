@@ -38,7 +38,7 @@ func (n *connection) addFlags(set *flag.FlagSet) {
 	n.tls.Flags(set)
 	env := client.LoginFromEnv()
 	set.StringVar(&n.login.User, "auth-user", env.User, "user to log in as (TERALOG_USER)")
-	set.StringVar(&n.login.PasswordFile, "auth-password-file", env.PasswordFile, "file with that user's password (TERALOG_PASSWORD_FILE)")
+	set.StringVar(&n.login.PasswordFile, "auth-password-file", env.PasswordFile, "file with the password of --auth-user (TERALOG_PASSWORD_FILE)")
 	set.StringVar(&n.login.Mechanism, "auth-mechanism", env.Mechanism, "scram-sha-256 (the default), scram-sha-512, or plain over TLS (TERALOG_MECHANISM)")
 }
 

@@ -51,7 +51,7 @@ func (f *flags) alias(name string, aliases ...string) { wire.AliasFlag(f.FlagSet
 // choice defines a flag that takes one of the choices, by default the first.
 func (f *flags) choice(name, doc string, choices ...string) *string {
 	value := choices[0]
-	f.Var(&enum{&value, choices}, name, doc)
+	f.Var(&enum{&value, choices}, name, doc+"; one of "+strings.Join(choices, ", "))
 	return &value
 }
 

@@ -169,6 +169,15 @@ func TestProfiles(t *testing.T) {
 	s.fails("profile add x", "", exitUsage, "line 2")
 }
 
+func TestCompleteFromUsageLine(t *testing.T) {
+	help := func(path []string) string {
+		return []string{"Commands:\n  sim  simulate\n", "Usage: teralog sim one|site-loss [flags]\n"}[len(path)]
+	}
+	if got := strings.Join(complete([]string{"sim", ""}, help), " "); got != "one site-loss" {
+		t.Errorf("sim completes to %q", got)
+	}
+}
+
 func TestComplete(t *testing.T) {
 	help := func(path []string) string { return shell{t}.run("topic "+strings.Join(path, " ")+" --help", "") }
 	for line, want := range map[string]string{"de": "describe delete", "create t --part": "--partitions", "create t x": "", "nonsense de": ""} {

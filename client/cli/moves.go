@@ -181,6 +181,8 @@ func (l *moveList) add(p wire.PartitionStatus, to []wire.NodeID, dir wire.UUID, 
 	row, target := moveRow{p.Topic, p.ID.Partition, from, to, "", jsonFigure(bytes)}, formatNodes(to...)
 	if len(to) == 0 {
 		row.To, row.Directory, target = from, dir.String(), "directory "+dir.String()
+	} else if slices.Equal(from, to) && p.Leader != to[0] {
+		target += " (leader only)"
 	}
 	l.rows, l.bytes = append(l.rows, row), addFigures(l.bytes, bytes)
 	l.table.row(p.Topic, p.ID.Partition, formatNodes(from...), target, roughSize(bytes))

@@ -125,7 +125,11 @@ func findNode(ctx context.Context, c *client.Client, arg string) (*wire.NodeDesc
 	if n := nodeIn(d, id); n != nil {
 		return n, nil
 	}
-	return nil, &exitError{exitNotFound, fmt.Errorf("the cluster has no node %d; `teralog node ls` lists them", id)}
+	return nil, unknownNode(id)
+}
+
+func unknownNode(id wire.NodeID) error {
+	return &exitError{exitNotFound, fmt.Errorf("the cluster has no node %d; `teralog node ls` lists them", id)}
 }
 
 func nodeDrain(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
