@@ -92,10 +92,12 @@ func (c DecommissionBroker) decide(d *decision) error {
 			if !slices.Contains(p.Assigned(), c.Node) {
 				continue
 			}
-			if p.Leader == wire.NoNode {
+			switch _, err := d.replaceLeaving(t, p); {
+			case t.Trashed() && (err != nil || p.Leader == wire.NoNode):
+				return invalid("node %d has a replica of the deleted topic %s that cannot be moved; run `teralog topic purge %[2]s` or undelete it first", c.Node, t.Name)
+			case p.Leader == wire.NoNode:
 				return invalid("%s/%d is offline, so its replica on node %d cannot be moved; restore a leader or delete the topic first", t.Name, n, c.Node)
-			}
-			if _, err := d.replaceLeaving(t, p); err != nil {
+			case err != nil:
 				return invalid("node %d cannot be decommissioned: %s/%d has %d replicas and no other node can take one; add a node, or lower the count with `teralog topic alter %s -r N`",
 					c.Node, t.Name, n, len(p.Assigned()), t.Name)
 			}
@@ -142,11 +144,14 @@ func (c SetVoters) decide(d *decision) error {
 	if len(nodes) > raft.MaxMembers {
 		return invalid("%d voters; the limit is %d", len(nodes), raft.MaxMembers)
 	}
+	if leaving := filter(nodes, d.leaving); len(leaving) > 0 {
+		return invalid("node %d is being decommissioned and cannot be a voter", leaving[0])
+	}
 	for _, node := range without(nodes, nodesOf(d.members.Voters)...) {
 		if b, err := d.member(node); err != nil {
 			return err
-		} else if !b.Active() || b.Leaving {
-			return invalid("node %d is down or being decommissioned, and cannot become a voter", node)
+		} else if !b.Active() {
+			return invalid("node %d is down and cannot become a voter", node)
 		}
 	}
 	if len(nodes) > 0 {
@@ -162,6 +167,9 @@ func (c SetVoters) decide(d *decision) error {
 
 func (d *decision) checkQuorum(voters []wire.NodeID) error {
 	up := filter(voters, func(n wire.NodeID) bool { return d.broker(n).Active() })
+	if len(voters) == 0 {
+		return invalid("the metadata would lose its quorum: no running node is left to be a voter")
+	}
 	if len(up) <= len(voters)/2 {
 		return invalid("the metadata would lose its quorum: %d of the %d remaining voters %v are up", len(up), len(voters), voters)
 	}
