@@ -22,6 +22,9 @@ type follower struct {
 	corrupt int                  // consecutive results that failed their CRC
 
 	highWatermark, leaderStart wire.Offset // from the leader, at most the log end
+
+	caughtUp bool        // near has been true under this leader
+	backlog  wire.Offset // the log end when it first was
 }
 
 // fetchRetry is the pause after a result that brought no progress.
@@ -77,8 +80,16 @@ func (p *Partition) position() wire.ReplicaPosition {
 		ID: p.id, Token: max(f.token, f.sent.Token), LeaderEpoch: p.role.LeaderEpoch, PartitionEpoch: p.role.PartitionEpoch,
 		LastEpoch: log.EpochBefore(o.end), Start: p.provedStart, End: o.end, Flushed: o.flushed, Cleaned: log.Cleaned(),
 		HighWatermark: o.committed, LeaderStart: f.leaderStart, CleanedByAll: p.cleanedByAll,
-		Sync: p.leader.flush.mode == Sync, Verify: f.corrupt > 0, Damaged: p.awaitsRepair(),
+		Sync: p.leader.flush.mode == Sync || p.backlogAtRisk(), Verify: f.corrupt > 0, Damaged: p.awaitsRepair(),
 	}
+}
+
+// backlogAtRisk reports whether a move is adding this replica and the copy is not
+// durable yet. Until it is, only flushed records count: the move deletes a durable
+// replica, and a power cut could then lose records of any age.
+func (p *Partition) backlogAtRisk() bool {
+	f := &p.follower
+	return p.role.Adding && !slices.Contains(p.role.ISR, p.set.config.Self) && (!f.caughtUp || p.offsets.flushed < f.backlog)
 }
 
 // unfollow forgets the leader and whatever it asked for.
@@ -137,6 +148,9 @@ func (p *Partition) replicate(r *wire.ReplicaResult, now mem.Now) {
 	}
 	end := p.leader.flush.end
 	f.highWatermark, f.leaderStart, f.near = min(r.HighWatermark, end), r.Start, end >= r.HighWatermark
+	if f.near && !f.caughtUp {
+		f.caughtUp, f.backlog = true, end
+	}
 	p.cleanedByAll = r.CleanedByAll
 	if !f.near && p.dir.back.full() {
 		f.retryAt = max(f.retryAt, now.Mono+fetchRetry)

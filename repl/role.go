@@ -25,6 +25,9 @@ type Assignment struct {
 	// after a failback. Every replica moves them to quarantine. 0: none are.
 	RewindEpoch  wire.Epoch
 	RewindOffset wire.Offset
+	// Adding says that a move is adding this replica, and may delete another as
+	// soon as this one is in sync.
+	Adding bool
 }
 
 const defaultLagTime = 5 * time.Second

@@ -245,7 +245,8 @@ func (p *Partition) plan(now mem.Now) (flush bool) {
 // planFlush starts a flush, or returns when the next one is due; 0: none is.
 func (p *Partition) planFlush(now mem.Now) (flush bool, next time.Duration) {
 	f := &p.leader.flush
-	waited := p.uncut || p.leader.acks.needsFlush(f, now) || p.leader.commits.needsFlush(f, now)
+	waited := p.uncut || p.leader.acks.needsFlush(f, now) || p.leader.commits.needsFlush(f, now) ||
+		p.follower.caughtUp && p.backlogAtRisk()
 	at, ok := f.due(waited)
 	switch at = max(at, f.retryAt); {
 	case !ok || p.job.waiting != nil || p.job.ownsLog:

@@ -119,7 +119,7 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 	rep.p.Assign(repl.Assignment{
 		Leader: state.Leader, LeaderEpoch: state.LeaderEpoch, PartitionEpoch: state.PartitionEpoch,
 		Replicas: state.Replicas, ISR: state.ISR, MinISR: int(t.Config.MinISR), UncleanEpoch: state.LossEpoch,
-		RewindEpoch: rewindEpoch, RewindOffset: rewindOffset,
+		RewindEpoch: rewindEpoch, RewindOffset: rewindOffset, Adding: slices.Contains(state.Adding, r.self),
 	})
 	r.changing[rep.id] = true
 }
