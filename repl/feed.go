@@ -15,6 +15,10 @@ import (
 // maxFeedBytes bounds one partition's share of a response.
 const maxFeedBytes = 4 << 20
 
+// maxPrefetchFeeds is the largest session that reads ahead. In a larger one, the
+// reads and appends of different partitions overlap anyway.
+const maxPrefetchFeeds = 4
+
 // A feed is one partition of a session. The session's mutex guards it.
 type feed struct {
 	session *session
@@ -191,7 +195,41 @@ func (f *feed) attach(r *response, v *View, res *wire.ReplicaResult) bool {
 	}
 	res.Bytes = uint32(found.Len)
 	r.files = append(r.files, found.FileRange)
+	if s := f.session; s.lane == LaneCatchUp && found.Next < v.End && len(s.feeds) <= maxPrefetchFeeds {
+		f.prefetch(v, found.Next, limit)
+	}
 	return true
+}
+
+// prefetch reads and verifies the next batches while the follower appends the
+// previous ones. The fetch that needs them reports any error.
+func (f *feed) prefetch(v *View, from wire.Offset, maxBytes int) {
+	p := f.p
+	f.loading = true
+	p.dir.reads.submit(p.set, func() {
+		p.aside("replica fetch", func() error {
+			found, err := v.Log.Find(from, v.End, maxBytes)
+			if err != nil || found.Len == 0 {
+				return err
+			}
+			if !found.Sound() {
+				err = found.Check()
+			}
+			found.Done()
+			return err
+		})
+		f.resume(nil)
+	})
+}
+
+// resume queues the feed again after a worker has prepared loaded, which may be nil.
+func (f *feed) resume(loaded *wire.ReplicaResult) {
+	s := f.session
+	s.mu.Lock()
+	f.loading, f.loaded = false, loaded
+	s.mu.Unlock()
+	s.urgent.push(f)
+	s.respond()
 }
 
 // locate returns batches that can be sent without waiting for the disk. The
@@ -206,7 +244,8 @@ func (f *feed) locate(v *View, maxBytes int) (storage.Range, bool) {
 		return found, false
 	}
 	tail := f.session.lane == LaneSync && found.Next == v.End
-	if found.First > f.at.End || f.loaded == nil && (f.at.Verify || !tail && !found.Sound()) {
+	verified := tail || found.Sound() // Sound also holds off drop-behind until Done
+	if found.First > f.at.End || f.loaded == nil && (f.at.Verify || !verified) {
 		found.Done()
 		return found, false
 	}
@@ -215,15 +254,9 @@ func (f *feed) locate(v *View, maxBytes int) (storage.Range, bool) {
 
 // load prepares res on a worker and queues the feed again.
 func (f *feed) load(v *View, res wire.ReplicaResult, maxBytes int) {
-	p, s, end := f.p, f.session, f.at.End
+	p, end := f.p, f.at.End
 	f.loading = true
-	done := func() {
-		s.mu.Lock()
-		f.loading, f.loaded = false, &res
-		s.mu.Unlock()
-		s.urgent.push(f)
-		s.respond()
-	}
+	done := func() { f.resume(&res) }
 	p.dir.reads.submit(p.set, func() {
 		if err := p.aside("replica fetch", func() error { return p.readAhead(v, end, maxBytes, &res) }); err != nil {
 			res.Code = wire.CodeStorageError
@@ -271,6 +304,7 @@ func (p *Partition) readAhead(v *View, end wire.Offset, maxBytes int, res *wire.
 	}
 	found, err := v.Log.Find(from, v.End, maxBytes)
 	if err == nil && found.Len > 0 {
+		found.Sound() // or drop-behind would evict the range before it is sent
 		defer found.Done()
 		err = found.Check()
 	}
