@@ -54,7 +54,8 @@ export function chart({ title, lines, write, span, least, logarithmic = false, a
       parts.push(s("line", { class: "grid", x1: left, x2: width - right, y1: up(m), y2: up(m) }));
       parts.push(s("text", { "text-anchor": "end", x: left - 8, y: up(m) + 4 }, round(write(m))));
     }
-    const minutes = span / 60000, every = width < 480 ? 2 : 1;
+    const minutes = span / 60000, perMinute = (width - left - right) / minutes;
+    const every = [1, 2, 5].find((n) => n * perMinute >= 80) ?? minutes; // so that labels do not overlap
     for (let n = 0; n <= minutes; n += every) {
       const x = left + (width - left - right) * (1 - n / minutes);
       parts.push(s("text", { "text-anchor": n === 0 ? "end" : n === minutes ? "start" : "middle", x, y: height - 6 }, n === 0 ? "now" : `−${n} min`));

@@ -1,15 +1,14 @@
 // Dead-letter topics, and the letters that wait in one.
 import { h, bytes, count, duration, moment } from "./dom.js";
-import { table, refreshing } from "./live.js";
+import { heading, table, refreshing } from "./live.js";
 
 const address = (topic) => `#/dead-letters/${encodeURIComponent(topic)}`;
 const brief = (text) => (text.length > 120 ? `${text.slice(0, 120)}…` : text);
 const shown = (b) => (b === null ? "(null)" : b.size === 0 ? "(empty)" : brief(b.text ?? `0x${b.hex}`));
-const heading = (text) => h("div", { class: "head" }, h("h1", {}, text));
 
 function allTopics() {
   const rows = table([
-    { title: "Topic", text: (t) => t.topic, link: (t) => address(t.topic) },
+    { title: "Topic", wrap: true, text: (t) => t.topic, link: (t) => address(t.topic) },
     { title: "Waiting", number: true, text: (t) => (t.status === "OK" ? count(t.lag) : t.status) },
     { title: "Bytes", number: true, text: (t) => bytes(t.lag_bytes) },
     { title: "Oldest", number: true, text: (t) => (t.lag ? duration(t.lag_ms / 1000) : "–") },
@@ -25,9 +24,9 @@ function oneTopic(topic, query) {
     { title: "Time", text: (l) => (l.history.time ? moment(Number(l.history.time)) : "–") },
     { title: "Attempts", number: true, text: (l) => l.history.attempts ?? "–" },
     { title: "Redrives", number: true, text: (l) => l.history.redrives ?? "–" },
-    { title: "Reason", text: (l) => brief(l.history.reason ?? "–") },
-    { title: "Key", text: (l) => shown(l.key) },
-    { title: "Value", text: (l) => shown(l.value) },
+    { title: "Reason", wrap: true, text: (l) => brief(l.history.reason ?? "–") },
+    { title: "Key", wrap: true, text: (l) => shown(l.key) },
+    { title: "Value", wrap: true, text: (l) => shown(l.value) },
   ], (l) => l.offset, "No dead letters.");
   const next = h("a", { hidden: true }, "Next →");
   const { notice, tick } = refreshing("/api/dead-letters", () => ({ topic, offset: query.get("offset") }), (page) => {
@@ -35,7 +34,7 @@ function oneTopic(topic, query) {
     next.hidden = !page.more;
     next.href = `${address(topic)}?offset=${page.next}`;
   });
-  const hint = h("p", {}, "To hand them back to their group, run ", h("code", {}, "teralog dlq redrive GROUP"), ".");
+  const hint = h("p", { class: "summary" }, "To hand them back to their group, run ", h("code", {}, "teralog dlq redrive GROUP"), ".");
   return { element: h("div", {}, heading(topic), notice, hint, rows.element, h("div", { class: "pager" }, next)), tick };
 }
 

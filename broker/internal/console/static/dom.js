@@ -76,7 +76,7 @@ export async function ask(address, parameters = {}) {
     response = await fetch(text ? `${address}?${text}` : address, { signal: given.signal, cache: "no-store" });
     body = await response.text();
   } catch {
-    throw new Error("The broker did not answer.");
+    throw new Error("The broker did not respond.");
   } finally {
     clearTimeout(up);
   }

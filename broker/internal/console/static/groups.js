@@ -1,7 +1,7 @@
 // Consumer groups, and the lag of one over time.
 import { h, say, amount, bytes, count, duration, moment } from "./dom.js";
 import { chart } from "./chart.js";
-import { table, refreshing } from "./live.js";
+import { heading, sections, table, refreshing } from "./live.js";
 
 const lagColumns = [
   { title: "Lag", number: true, text: (r) => (r.status && r.status !== "OK" ? r.status : (r.lag_complete === false ? "≥ " : "") + count(r.lag)) },
@@ -10,9 +10,9 @@ const lagColumns = [
 ];
 
 function allGroups() {
-  const find = h("input", { type: "search", placeholder: "part of a name", "aria-label": "Find groups" }), summary = h("p");
+  const find = h("input", { type: "search", placeholder: "part of a name", "aria-label": "Find groups" }), summary = h("p", { class: "summary" });
   const rows = table([
-    { title: "Group", text: (g) => g.name, link: (g) => `#/groups/${encodeURIComponent(g.name)}` },
+    { title: "Group", wrap: true, text: (g) => g.name, link: (g) => `#/groups/${encodeURIComponent(g.name)}` },
     { title: "State", text: (g) => g.state },
     { title: "Members", number: true, text: (g) => count(g.member_count) },
     ...lagColumns,
@@ -22,7 +22,7 @@ function allGroups() {
     say(summary, `${count(list.groups.length)} of ${count(list.total)} shown.${list.incomplete ? " A coordinator did not respond, so some may be missing." : ""}`);
   });
   find.addEventListener("input", refresh);
-  return { element: h("div", {}, h("div", { class: "head" }, h("h1", {}, "Groups"), find), notice, rows.element, summary), tick };
+  return { element: h("div", {}, heading("Groups", find), notice, rows.element, summary), tick };
 }
 
 function oneGroup(name) {
@@ -44,18 +44,18 @@ function oneGroup(name) {
     Rebalances: table([
       { title: "Ended", text: (r) => moment(r.time) },
       { title: "Took", number: true, text: (r) => duration(r.duration_ms / 1000) },
-      { title: "Cause", text: (r) => r.cause },
+      { title: "Cause", wrap: true, text: (r) => r.cause },
     ], (r) => `${r.time}/${r.generation}`, "None under this coordinator."),
   };
-  const summary = h("p");
+  const summary = h("p", { class: "summary" });
   const { notice, tick } = refreshing("/api/group", () => ({ group: name }), (g) => {
     const cut = g.partitions?.length < g.partition_count ? ` Of ${count(g.partition_count)} partitions, those that lag most are shown.` : "";
-    say(summary, `${g.state}, with a lag of ${lagColumns[0].text(g)} records. Broker ${g.coordinator} coordinates it.${cut}`);
+    say(summary, `State: ${g.state}. Lag in records: ${lagColumns[0].text(g)}. Coordinator: broker ${g.coordinator}.${cut}`);
     for (const p of plots) p.draw((g.history ?? []).map((s) => ({ t: s.time, values: [p.value(s)] })));
     for (const [title, t] of Object.entries(tables)) t.draw(g[title.toLowerCase()]);
   });
-  const element = h("div", {}, h("div", { class: "head" }, h("h1", {}, name)), notice, summary, h("div", { class: "charts" }, plots.map((p) => p.element)),
-    Object.entries(tables).flatMap(([title, t]) => [h("p", {}, h("b", {}, title)), t.element]));
+  const element = h("div", {}, heading(name), notice, summary, h("div", { class: "charts" }, plots.map((p) => p.element)),
+    sections(tables));
   return { element, tick, end: () => plots.forEach((p) => p.end()) };
 }
 

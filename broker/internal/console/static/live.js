@@ -1,17 +1,25 @@
 // Building blocks for pages that show one response and refresh it.
 import { h, say, keyed, ask } from "./dom.js";
 
+export const heading = (text, ...controls) => h("div", { class: "head" }, h("h1", {}, text), controls);
+
+// sections puts each table of an object under its key as a title.
+export const sections = (tables) => Object.entries(tables).map(([title, t]) => h("section", { class: "titled" }, h("h2", {}, title), t.element));
+
 // table returns an element and a function that draws rows into it. A column is
-// {title, text(row), link?(row), number?}.
+// {title, text(row), link?(row), bad?(row), number?, wrap?}.
 export function table(columns, key, empty) {
   const body = h("tbody");
-  const cell = (tag, c, content) => h(tag, { class: c.number ? "n" : null, scope: tag === "th" ? "col" : null }, content);
+  const cell = (tag, c, content) => h(tag, { class: c.number ? "n" : c.wrap ? "wrap" : null, scope: tag === "th" ? "col" : null }, content);
   const element = h("div", { class: "panel scroll" }, h("table", {}, h("thead", {}, h("tr", {}, columns.map((c) => cell("th", c, c.title)))), body));
 
-  function draw(rows = []) {
-    if (!rows.length) return body.replaceChildren(h("tr", {}, h("td", { class: "none", colspan: columns.length }, empty)));
+  function draw(rows) {
+    if (!rows?.length) return body.replaceChildren(h("tr", {}, h("td", { class: "none", colspan: columns.length }, empty)));
     keyed(body, rows, key, (r) => h("tr", {}, columns.map((c) => cell("td", c, c.link ? h("a", { href: c.link(r) }) : h("span")))),
-      (row, r) => columns.forEach((c, i) => say(row.children[i].firstChild, String(c.text(r)))));
+      (row, r) => columns.forEach((c, i) => {
+        say(row.children[i].firstChild, String(c.text(r)));
+        row.children[i].classList.toggle("bad", Boolean(c.bad?.(r)));
+      }));
   }
   return { element, draw };
 }

@@ -1,36 +1,17 @@
 // The mirrors that copy other clusters' topics into this one.
-import { h, say, keyed, ask, count, duration } from "./dom.js";
+import { h, count, duration } from "./dom.js";
+import { heading, table, refreshing } from "./live.js";
 
-const columns = [
-  ["Mirror", (m) => m.name],
-  ["State", (m) => m.state],
-  ["Source", (m) => (m.source ?? ["this cluster"]).join(", ")],
-  ["Topics", (m) => m.topics.join(", ")],
-  ["Partitions", (m) => count(m.partitions)],
-  ["Lag", (m) => (m.lag_records < 0 ? "unknown" : `${count(m.lag_records)} records, ${duration(m.lag_ms / 1000)}`)],
-  ["Error", (m) => m.error],
-];
-
-export default function mirrors() {
-  const summary = h("p"), body = h("tbody");
-  const head = h("thead", {}, h("tr", {}, columns.map(([title]) => h("th", { scope: "col" }, title))));
-  let asking = false;
-
-  async function tick() {
-    if (asking) return;
-    asking = true;
-    try {
-      const all = await ask("/api/mirrors");
-      say(summary, all.length ? "" : "There is no mirror. Create one with teralog mirror create.");
-      keyed(body, all, (m) => m.name, () => h("tr", {}, columns.map(() => h("td"))),
-        (row, m) => columns.forEach(([, show], i) => say(row.children[i], show(m))));
-    } catch (e) {
-      say(summary, e.message);
-    }
-    asking = false;
-  }
-
-  tick();
-  const element = h("div", {}, h("div", { class: "head" }, h("h1", {}, "Mirrors")), summary, h("div", { class: "panel scroll" }, h("table", {}, head, body)));
-  return { element, tick };
+export default function () {
+  const rows = table([
+    { title: "Mirror", wrap: true, text: (m) => m.name },
+    { title: "State", text: (m) => m.state, bad: (m) => m.state === "failed" },
+    { title: "Source", text: (m) => (m.source ?? ["this cluster"]).join(", ") },
+    { title: "Topics", wrap: true, text: (m) => (m.topics ?? []).join(", ") },
+    { title: "Partitions", number: true, text: (m) => count(m.partitions) },
+    { title: "Lag", number: true, text: (m) => (m.lag_records < 0 ? "unknown" : `${count(m.lag_records)} records, ${duration(m.lag_ms / 1000)}`) },
+    { title: "Error", wrap: true, text: (m) => m.error || "–", bad: (m) => m.error },
+  ], (m) => m.name, "No mirrors. Create one with teralog mirror create.");
+  const { notice, tick } = refreshing("/api/mirrors", () => ({}), rows.draw);
+  return { element: h("div", {}, heading("Mirrors"), notice, rows.element), tick };
 }

@@ -119,6 +119,7 @@ function showDirectory(element, d) {
 
 function startText(o) {
   const started = o.started ? `${moment(o.started)} (${ago(o.started, o.wall)}), ` : "";
+  if (o.start === 1) return `Start 1: ${started}with new data directories.`;
   const unclean = o.directories.filter((d) => !d.clean);
   return `Start ${count(o.start)}: ${started}${unclean.length ? `after an unclean shutdown of ${unclean.length === o.directories.length ? "all directories" : unclean.map((d) => d.path).join(", ")}` : "after a clean stop, so nothing had to be scanned"}.`;
 }
