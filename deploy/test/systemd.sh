@@ -62,7 +62,7 @@ producer=$!
 sleep 1
 inside systemctl stop teralog
 property Result success || fail "the stop was not clean"
-logged 'leader_changed' >/dev/null || fail "the broker did not see its successors elected"
+logged 'leader changed.* from=1 ' >/dev/null || fail "the broker did not see its successors elected"
 wait $producer
 [[ $(teralog consume t --until-end | wc -l) == 200 ]] || fail "records are missing"
 
