@@ -87,8 +87,17 @@ func (b *groupBench) topicOf(ctx context.Context, partitions int) (string, error
 	if _, err := b.c.GroupOffsets(ctx, "warm-up", name); err != nil { // creates the groups' internal topic
 		return "", err
 	}
-	_, err := b.c.Offsets(ctx, name, client.End()) // waits for every leader
-	return name, err
+	return name, b.awaitLeaders(ctx, name, partitions)
+}
+
+// awaitLeaders waits for every leader, which on a slow disk takes longer than one request may.
+func (b *groupBench) awaitLeaders(ctx context.Context, topic string, partitions int) error {
+	for p := range int32(partitions) {
+		if _, err := b.c.Offset(ctx, topic, p, client.End()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // wideTopic lowers b.replicas until the brokers' limit on open files allows the topic.
