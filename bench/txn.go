@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/teralog/teralog/bench/internal/host"
@@ -104,13 +105,16 @@ func (b *txnBench) measure(ctx context.Context, rounds, commits int, d *Display)
 	}, nil
 }
 
-// empty trims the topic.
+// empty trims all partitions together, since each trim waits for the replicas.
 func (b *txnBench) empty(ctx context.Context) error {
 	ends, err := b.c.Offsets(ctx, b.topic, client.End().Stable())
-	for i := 0; i < len(ends) && err == nil; i++ {
-		_, err = b.c.Trim(ctx, b.topic, int32(i), ends[i].Offset)
+	var trims sync.WaitGroup
+	errs := make([]error, len(ends))
+	for i, end := range ends {
+		trims.Go(func() { _, errs[i] = b.c.Trim(ctx, b.topic, end.Partition, end.Offset) })
 	}
-	return err
+	trims.Wait()
+	return cmp.Or(err, cmp.Or(errs...))
 }
 
 func (b *txnBench) produceIdempotent(ctx context.Context) error {
