@@ -105,7 +105,8 @@ func (v *View) IntactEnd() wire.Offset {
 // began earlier have ended, and replay finds their remaining batches. The owner
 // calls it.
 func (l *Log) ProducersBefore(at wire.Offset) []byte {
-	if state := l.producersBefore(at); !state.empty() {
+	state := l.producersBefore(at)
+	if state.inheritMarkers(l.producers); !state.empty() {
 		return state.encode(l.home.id, at)
 	}
 	return nil

@@ -145,7 +145,7 @@ func (p *Producers) readTxns(r *wire.Reader) {
 		x.txn.open, x.txn.first = true, o.First
 		v.open = append(v.open, o)
 	})
-	each(func() { t.ended = append(t.ended, endedTxn{offset(), offset()}) })
+	each(func() { t.ended = append(t.ended, endedTxn{offset(), offset(), wire.NoProducer}) })
 	v.floor = offset()
 	each(func() {
 		c := indexChunk{offset(), offset(), int(r.U16())}

@@ -112,7 +112,10 @@ type OpenTxn struct {
 }
 
 // An endedTxn is a transaction whose marker may not be replicated yet.
-type endedTxn struct{ first, marker wire.Offset }
+type endedTxn struct {
+	first, marker wire.Offset
+	producer      wire.ProducerID // NoProducer if read from a snapshot
+}
 
 // transactions follows the batches that are in the log; unlike producerTxn it
 // never reflects staged ones. It belongs to the log's owner.
@@ -164,9 +167,29 @@ func (t *transactions) end(i int, marker wire.Offset, commit bool) {
 	v := t.edit()
 	o := v.open[i]
 	v.open = slices.Concat(v.open[:i], v.open[i+1:])
-	t.ended = append(t.ended, endedTxn{o.First, marker})
+	t.ended = append(t.ended, endedTxn{o.First, marker, o.Producer})
 	if !commit && !mem.Mutant("abort not indexed") {
 		v.aborted = append(v.aborted, abortedEntry{wire.AbortedTxn{Producer: o.Producer, First: o.First, Last: marker}, v.firstOpen(marker + 1)})
+	}
+}
+
+// inheritMarkers gives p, the state at an earlier offset, the epochs and numbers of
+// the replicated markers that current knows. Without them a late copy of a marker
+// would end its producer's next transaction.
+func (p *Producers) inheritMarkers(current *Producers) {
+	for x := current.oldest; x != nil; x = x.newer {
+		unreplicated := func(e endedTxn) bool { return e.producer == x.id || e.producer == wire.NoProducer }
+		old := p.byID[x.id]
+		if old != nil {
+			p.remove(old) // and insert it again, to keep the order of last appends
+		}
+		if x.txn.number > 0 && !slices.ContainsFunc(current.txns.ended, unreplicated) {
+			old = cmp.Or(old, &producer{id: x.id, epoch: x.epoch, lastAppend: x.lastAppend})
+			old.txn = producerTxn{coordinator: x.txn.coordinator, number: x.txn.number}
+		}
+		if old != nil {
+			p.insert(old)
+		}
 	}
 }
 
