@@ -5,9 +5,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net/http"
-	"net/url"
-	"strconv"
 	"sync"
 	"time"
 )
@@ -33,29 +30,24 @@ func (s *s3Store) do(ctx context.Context, r *request) error {
 }
 
 // putParts uploads body and the rest of r, several parts at a time.
-func (s *s3Store) putParts(ctx context.Context, key, upload string, body []byte, r io.Reader) (parts []*uploadedPart, err error) {
+func (s *s3Store) putParts(ctx context.Context, upload *multipartUpload, body []byte, r io.Reader) (parts []*uploadedPart, err error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	var running sync.WaitGroup
 	slots := make(chan struct{}, partsInFlight)
 	for len(body) > 0 && ctx.Err() == nil {
 		if len(parts) == maxParts {
-			fail(fmt.Errorf("%s needs more than %d parts", key, maxParts))
+			fail(fmt.Errorf("%s needs more than %d parts", upload.key, maxParts))
 			break
 		}
-		part := &uploadedPart{PartNumber: len(parts) + 1}
+		part, data := &uploadedPart{PartNumber: len(parts) + 1}, body
 		parts = append(parts, part)
-		req := &request{method: http.MethodPut, key: key, body: body,
-			query: url.Values{"uploadId": {upload}, "partNumber": {strconv.Itoa(part.PartNumber)}}}
 		slots <- struct{}{}
 		running.Go(func() {
 			defer func() { <-slots }()
-			if err := s.do(ctx, req); err != nil {
+			if err := s.putPart(ctx, upload, part, data); err != nil {
 				fail(err)
-				return
 			}
-			part.ETag = req.etag
-			releasePart(req.body)
 		})
 		if body, err = s.readPart(r); err != nil {
 			fail(err)

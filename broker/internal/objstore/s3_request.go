@@ -8,6 +8,7 @@ import (
 	"encoding/xml"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -41,11 +42,13 @@ type request struct {
 	key    string // "" addresses the bucket
 	query  url.Values
 	body   []byte
+	header http.Header
 
 	off    int64
 	into   []byte // receives the object's bytes from off on
 	result any    // receives the XML response
-	etag   string // of the response
+	status int    // of the response
+	answer http.Header
 }
 
 func (s *s3Store) url(r *request) string {
@@ -71,13 +74,19 @@ func (s *s3Store) attempt(ctx context.Context, r *request, now time.Time) (retry
 	if r.into != nil {
 		req.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", r.off, r.off+int64(len(r.into))-1))
 	}
-	sign(req, sha256.Sum256(r.body), c, s.region, now)
+	maps.Copy(req.Header, r.header)
+	bodyHash := "UNSIGNED-PAYLOAD"
+	if r.header.Get(checksumHeader) == "" {
+		bodyHash = fmt.Sprintf("%x", sha256.Sum256(r.body))
+	}
+	sign(req, bodyHash, c, s.region, now)
 	resp, err := s.client.Do(req)
 	if err != nil {
 		timeout, ok := err.(net.Error) // the caller has waited long enough to be told
 		return !ok || !timeout.Timeout(), err
 	}
 	defer resp.Body.Close()
+	r.status, r.answer = resp.StatusCode, resp.Header
 	ok := resp.StatusCode/100 == 2
 	if ok && r.into != nil {
 		return r.readRange(resp)
@@ -91,7 +100,7 @@ func (s *s3Store) attempt(ctx context.Context, r *request, now time.Time) (retry
 	if xml.Unmarshal(body, &e) == nil || !ok {
 		return e.temporary(resp.StatusCode), s.explain(e, resp, c)
 	}
-	if r.etag = resp.Header.Get("ETag"); r.result == nil {
+	if r.result == nil {
 		return false, nil
 	}
 	if err := xml.Unmarshal(body, r.result); err != nil {
@@ -118,7 +127,7 @@ type serviceError struct {
 
 func (e serviceError) temporary(status int) bool {
 	switch e.Code {
-	case "InternalError", "SlowDown", "ServiceUnavailable", "RequestTimeout", "XAmzContentSHA256Mismatch":
+	case "InternalError", "SlowDown", "ServiceUnavailable", "RequestTimeout", "XAmzContentSHA256Mismatch", "BadDigest", "XAmzContentChecksumMismatch":
 		return true
 	}
 	return status >= 500 && status != http.StatusNotImplemented || status == http.StatusTooManyRequests

@@ -2,10 +2,15 @@ package objstore
 
 import (
 	"context"
+	"encoding/base64"
+	"encoding/binary"
 	"encoding/xml"
+	"fmt"
+	"hash/crc32"
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -53,19 +58,56 @@ func (s *s3Store) Put(ctx context.Context, key string, r io.Reader) error {
 }
 
 type uploadedPart struct {
-	PartNumber int
-	ETag       string
+	PartNumber    int
+	ETag          string
+	ChecksumCRC32 string `xml:",omitempty"`
+}
+
+const algorithmHeader, checksumHeader = "X-Amz-Checksum-Algorithm", "X-Amz-Checksum-Crc32"
+
+type multipartUpload struct {
+	XMLName struct{} `xml:"InitiateMultipartUploadResult"`
+	ID      string   `xml:"UploadId"`
+
+	key string
+	crc bool // the store has agreed to verify parts by CRC32, which costs far less than SHA-256
+}
+
+func (s *s3Store) beginUpload(ctx context.Context, key string) (*multipartUpload, error) {
+	upload := &multipartUpload{key: key}
+	req := &request{method: http.MethodPost, key: key, query: url.Values{"uploads": {""}}, header: http.Header{algorithmHeader: {"CRC32"}}, result: upload}
+	err := s.do(ctx, req)
+	if req.status == http.StatusBadRequest || req.status == http.StatusNotImplemented {
+		req.header = nil
+		err = s.do(ctx, req)
+	}
+	upload.crc = req.answer.Get(algorithmHeader) == "CRC32"
+	return upload, err
+}
+
+func (s *s3Store) putPart(ctx context.Context, upload *multipartUpload, part *uploadedPart, body []byte) error {
+	req := &request{method: http.MethodPut, key: upload.key, body: body, query: url.Values{"uploadId": {upload.ID}, "partNumber": {strconv.Itoa(part.PartNumber)}}}
+	if upload.crc {
+		part.ChecksumCRC32 = base64.StdEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, crc32.ChecksumIEEE(body)))
+		req.header = http.Header{checksumHeader: {part.ChecksumCRC32}}
+	}
+	if err := s.do(ctx, req); err != nil {
+		return err
+	}
+	if upload.crc && req.answer.Get(checksumHeader) != part.ChecksumCRC32 {
+		return fmt.Errorf("the store did not confirm the checksum of part %d of %s", part.PartNumber, upload.key)
+	}
+	part.ETag = req.answer.Get("ETag")
+	releasePart(body)
+	return nil
 }
 
 func (s *s3Store) putMultipart(ctx context.Context, key string, first []byte, rest io.Reader) error {
-	var upload struct {
-		XMLName struct{} `xml:"InitiateMultipartUploadResult"`
-		ID      string   `xml:"UploadId"`
-	}
-	if err := s.do(ctx, &request{method: http.MethodPost, key: key, query: url.Values{"uploads": {""}}, result: &upload}); err != nil {
+	upload, err := s.beginUpload(ctx, key)
+	if err != nil {
 		return err
 	}
-	parts, err := s.putParts(ctx, key, upload.ID, first, rest)
+	parts, err := s.putParts(ctx, upload, first, rest)
 	if err == nil {
 		err = s.complete(ctx, key, upload.ID, parts)
 	}

@@ -14,11 +14,11 @@ import (
 
 // sign adds AWS Signature Version 4 to r, over its host and all its headers. The
 // URL must be in canonical encoding. The service refuses a body that does not
-// match bodyHash, which is what verifies an upload.
-func sign(r *http.Request, bodyHash [sha256.Size]byte, c credentials, region string, now time.Time) {
+// match bodyHash, a SHA-256 in hex, unless that is "UNSIGNED-PAYLOAD".
+func sign(r *http.Request, bodyHash string, c credentials, region string, now time.Time) {
 	stamp := now.UTC().Format("20060102T150405Z")
 	r.Header.Set("X-Amz-Date", stamp)
-	r.Header.Set("X-Amz-Content-Sha256", fmt.Sprintf("%x", bodyHash))
+	r.Header.Set("X-Amz-Content-Sha256", bodyHash)
 	if c.token != "" {
 		r.Header.Set("X-Amz-Security-Token", c.token)
 	}
@@ -34,7 +34,7 @@ func sign(r *http.Request, bodyHash [sha256.Size]byte, c credentials, region str
 	for _, name := range names {
 		fmt.Fprintf(canonical, "%s:%s\n", name, headers[name])
 	}
-	fmt.Fprintf(canonical, "\n%s\n%x", signed, bodyHash)
+	fmt.Fprintf(canonical, "\n%s\n%s", signed, bodyHash)
 
 	parts := []string{stamp[:8], region, "s3", "aws4_request"}
 	scope := strings.Join(parts, "/")

@@ -106,7 +106,7 @@ func TestMinIO(t *testing.T) {
 func TestSign(t *testing.T) {
 	r := httptest.NewRequest("GET", "https://examplebucket.s3.amazonaws.com/test.txt", nil)
 	r.Header.Set("Range", "bytes=0-9")
-	sign(r, sha256.Sum256(nil), credentials{id: "id", secret: "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"}, "us-east-1", time.Date(2013, 5, 24, 0, 0, 0, 0, time.UTC))
+	sign(r, fmt.Sprintf("%x", sha256.Sum256(nil)), credentials{id: "id", secret: "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"}, "us-east-1", time.Date(2013, 5, 24, 0, 0, 0, 0, time.UTC))
 	if got := r.Header.Get("Authorization"); !strings.HasSuffix(got, "=f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41") {
 		t.Fatal(got)
 	}
@@ -183,6 +183,39 @@ func TestTokenExpiresDuringUpload(t *testing.T) {
 		t.Errorf("the error reveals a credential: %v", err)
 	}
 	noError(t, s.Put(t.Context(), "k", strings.NewReader("1234")))
+}
+
+// Every part is verified, whatever the store makes of CRC32 checksums.
+func TestPartChecksums(t *testing.T) {
+	for _, mode := range []string{"supported", "ignored", "refused", "unconfirmed"} {
+		agrees := mode == "supported" || mode == "unconfirmed"
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body)
+			const crc = "y/Q5Jg==" // 0xcbf43926, the check value of CRC-32
+			switch {
+			case mode == "refused" && r.Header.Get(algorithmHeader) != "":
+				w.WriteHeader(http.StatusNotImplemented)
+			case r.URL.Query().Has("uploads"):
+				if agrees {
+					w.Header().Set(algorithmHeader, r.Header.Get(algorithmHeader))
+				}
+				io.WriteString(w, "<InitiateMultipartUploadResult/>")
+			case r.Method == http.MethodPost && strings.Contains(string(body), crc) == agrees:
+				io.WriteString(w, "<CompleteMultipartUploadResult/>")
+			case mode == "supported":
+				w.Header().Set(checksumHeader, crc)
+			case !agrees && r.Header.Get("X-Amz-Content-Sha256") != fmt.Sprintf("%x", sha256.Sum256(body)):
+				t.Errorf("%s: a part has no SHA-256", mode)
+			}
+		}))
+		s, err := Open(Config{URL: "s3://b", Endpoint: server.URL, Getenv: environment("AWS_ACCESS_KEY_ID", "id", "AWS_SECRET_ACCESS_KEY", "secret")})
+		noError(t, err)
+		s.(*s3Store).partBytes = 9
+		if err := s.Put(t.Context(), "k", strings.NewReader("123456789")); (err != nil) != (mode == "unconfirmed") {
+			t.Errorf("%s: %v", mode, err)
+		}
+		server.Close()
+	}
 }
 
 func TestPagedListings(t *testing.T) {
