@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"crypto/rand"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -49,6 +50,7 @@ func TestTierLifecycle(t *testing.T) {
 			r.ok(err)
 		}
 		r.ok(tx.Abort(ctx))
+		r.Await("the marker is written", func() bool { return r.state().End == 16 })
 		r.fill(10, 30)
 		remote := r.evicted()
 
@@ -202,16 +204,22 @@ func TestTierDamage(t *testing.T) {
 
 func TestTierRestore(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
-		old, store := newTierRig(t, 1)
+		old, store := newTierRig(t, 3)
 		for i := 0; i < 12; i += 4 { // in several leader epochs
 			old.fill(i, i+4)
 			old.Kill(1)
 			old.Restart(1)
 		}
 		end := int(old.evicted().End)
-		old.Kill(1)
+		time.Sleep(time.Second)
+		for n := 1; n <= 3; n++ {
+			old.Kill(n)
+		}
 
-		r := newLogRig(t, 3, tierOn(store))
+		// The same peer addresses give the new cluster the id of the old one.
+		r := newLogRig(t, 3, tierOn(store), func(_ *broker.Config, env *broker.Env) {
+			env.NewID = func() (id wire.UUID) { rand.Read(id[:]); return id }
+		})
 		if _, _, err := r.c.RestoreTopic(t.Context(), "other", client.RestoreOptions{}); wire.CodeOf(err) != wire.CodeInvalidRequest {
 			t.Fatalf("restoring an unknown topic: %v", err)
 		}

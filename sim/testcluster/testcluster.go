@@ -199,6 +199,7 @@ func (c *Cluster) Stop(n int) {
 func (c *Cluster) Kill(n int) {
 	node := c.nodes[n-1]
 	node.process.disconnect()
+	node.disk.StopAfter(0) // or it could commit metadata, and act on that in a shared object store
 	node.disk = node.disk.Clone()
 	node.process.stop()
 	node.process = nil

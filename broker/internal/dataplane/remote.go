@@ -1,7 +1,6 @@
 package dataplane
 
 import (
-	"bytes"
 	"errors"
 	"time"
 
@@ -15,7 +14,7 @@ import (
 type Remote interface {
 	Holds(wire.TopicID) bool
 	Start(id wire.PartitionID, local wire.Offset) wire.Offset
-	Read(id wire.PartitionID, from, bound wire.Offset, maxBytes int) (batches []byte, next wire.Offset, aborted []wire.AbortedTxn, err error)
+	Read(id wire.PartitionID, from, bound wire.Offset, maxBytes int) (batches wire.FileRange, first, next wire.Offset, aborted []wire.AbortedTxn, err error)
 	FindTime(id wire.PartitionID, c storage.Clock, at int64, bound wire.Offset) (wire.Offset, int64, error)
 	FindGreatest(id wire.PartitionID, bound wire.Offset) (wire.Offset, int64, error)
 	Trim(p *repl.Partition, before wire.Offset, done func(start wire.Offset, err error))
@@ -47,14 +46,14 @@ func (d *Plane) View(p *repl.Partition) *repl.View {
 
 // findRemote is find for an offset that has left the local log.
 func (f *Fetch) findRemote(s *span, bound wire.Offset, maxBytes int) error {
-	batches, next, aborted, err := f.plane.Remote.Read(f.partitions[s.index].ID(), f.Positions[s.index].Offset, bound, maxBytes)
+	batches, first, next, aborted, err := f.plane.Remote.Read(f.partitions[s.index].ID(), f.Positions[s.index].Offset, bound, maxBytes)
 	if pending, ok := errors.AsType[pendingRead](err); ok {
 		f.pending = append(f.pending, pending)
 		return nil
 	}
-	if len(batches) > 0 {
-		s.remote, s.aborted, s.First, s.Next = true, aborted, wire.Batch(batches).BaseOffset(), next
-		s.FileRange = wire.FileRange{R: bytes.NewReader(batches), Len: int64(len(batches))}
+	if batches.Len > 0 {
+		s.remote, s.aborted, s.First, s.Next = true, aborted, first, next
+		s.FileRange = batches
 	}
 	return err
 }

@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	// One TCP connection rarely fills a long link, so partitions share several.
-	connectionsPerBroker = 4
+	// One TCP connection rarely fills a long link, and a connection is idle while its
+	// batches are committed, so partitions share several.
+	connectionsPerBroker = 16
 	fetchWait            = 500 * time.Millisecond
 	maxFetchBytes        = 15 << 20
 	maxInFlightBytes     = 128 << 20 // of one mirror on one broker

@@ -137,8 +137,6 @@ func (m *remote) admit(cluster wire.UUID) error {
 	switch {
 	case m.conns == nil:
 		return net.ErrClosed
-	case cluster == m.Cluster:
-		return errors.New("it belongs to this cluster; run the command against the target")
 	case m.cluster != wire.UUID{} && cluster != m.cluster:
 		return fmt.Errorf("it belongs to cluster %v, but the mirror copies cluster %v", cluster, m.cluster)
 	}

@@ -78,7 +78,10 @@ func (r *runner) assign() {
 	}
 	r.earlier = nil
 	if share := max(r.Rate*int64(len(r.partitions))/int64(max(r.total, 1)), 1); r.Rate > 0 && share != r.share {
-		r.share, r.limit = share, mem.NewBucket(share, max(share/4, 1))
+		// Bytes are paid for when they arrive, so the bucket must hold what accrues during
+		// a fetch. It starts empty, or every change of leaders would grant a burst.
+		r.share, r.limit = share, mem.NewBucket(share, share)
+		r.limit.Take(r.Now(), share)
 	}
 }
 

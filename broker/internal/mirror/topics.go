@@ -28,6 +28,11 @@ func (r *round) activeLink(name string) (link, bool) {
 
 func (r *round) listSource(done func(error)) {
 	r.source.metadata(nil, func(topics []wire.TopicMeta, err error) {
+		// Two clusters with the same peer addresses have the same id, but no topic id in common.
+		foreign := func(t wire.TopicMeta) bool { return t.Code == wire.CodeOK && r.Image().TopicByID(t.ID) == nil }
+		if err == nil && r.dryRun && r.source.cluster == r.Cluster && !slices.ContainsFunc(topics, foreign) {
+			err = errors.New("the source belongs to this cluster; run the command against the target (if it is another cluster with the same peer addresses, create a topic there first)")
+		}
 		r.topics = slices.DeleteFunc(topics, func(t wire.TopicMeta) bool {
 			_, linked := r.activeLink(t.Name)
 			return t.Code != wire.CodeOK || !linked && !matches(r.Topics, t.Name)

@@ -5,14 +5,28 @@ import (
 	"sort"
 	"strings"
 
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
 // A block is downloaded batches whose CRCs have been checked.
 type block struct {
-	data   []byte
+	buf    *mem.Buf
 	bounds []batchBound // where each batch begins, then where the last ends
+}
+
+// retain and release count the references to the buffer. k may be nil.
+func (k *block) retain() {
+	if k != nil {
+		k.buf.Retain()
+	}
+}
+
+func (k *block) release() {
+	if k != nil {
+		k.buf.Release()
+	}
 }
 
 type batchBound struct {
@@ -24,12 +38,14 @@ type batchBound struct {
 // getBlock downloads a block. If some batches are damaged it returns both the
 // block and an error.
 func (t *Tier) getBlock(id wire.PartitionID, r ref) (*block, error) {
-	data, err := t.get(r)
+	buf := t.buffers.Get(int(r.size))
+	data, err := buf.B, t.getInto(r, buf.B)
 	if err != nil {
+		buf.Release()
 		return nil, err
 	}
 	restored := !strings.HasPrefix(r.key, t.dataPrefix(id))
-	k, owner := &block{data: data}, id
+	k, owner := &block{buf: buf}, id
 	for at := (batchBound{offset: r.base}); at.offset < r.end; {
 		b, bad := wire.ParseHeader(data[at.pos:])
 		if bad == nil && restored && at.pos == 0 && strings.Contains(r.key, fmt.Sprintf("-%d/", b.Topic())) {
@@ -65,5 +81,5 @@ func (k *block) find(from, bound wire.Offset, maxBytes int) (batches []byte, nex
 		}
 		j++
 	}
-	return k.data[first.pos:k.bounds[j].pos], max(from, k.bounds[j].offset), nil
+	return k.buf.B[first.pos:k.bounds[j].pos], max(from, k.bounds[j].offset), nil
 }

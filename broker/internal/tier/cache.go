@@ -29,6 +29,9 @@ type cache[V any] struct {
 	queue    *work.Queue
 	now      func() mem.Now
 	judge    func(id wire.PartitionID, r ref, err error, done func(error))
+	// retain and release, if set, count references: the cache has one to each value,
+	// and get returns another.
+	retain, release func(V)
 
 	mu      sync.Mutex
 	entries map[cacheKey]*list.Element
@@ -114,7 +117,9 @@ func (c *cache[V]) use(at *list.Element, prefetch bool) (V, error) {
 	}
 	switch {
 	case !e.loading:
-		e.used = e.used || !prefetch
+		if e.used = e.used || !prefetch; c.retain != nil {
+			c.retain(e.value)
+		}
 		return e.value, e.err
 	case len(e.waiters) >= maxWaiters:
 		return e.value, errBusy
@@ -173,7 +178,9 @@ func (c *cache[V]) insert(e *entry[V]) {
 
 func (c *cache[V]) remove(at *list.Element) {
 	e := c.order.Remove(at).(*entry[V])
-	delete(c.entries, e.key)
+	if delete(c.entries, e.key); c.release != nil {
+		c.release(e.value)
+	}
 	if c.size -= e.size; e.prefetched {
 		c.ahead -= e.size
 	}

@@ -125,16 +125,20 @@ func decodeNode(b []byte, r ref) (*node, error) {
 
 // get reads the bytes of r from the store.
 func (t *Tier) get(r ref) ([]byte, error) {
+	b := make([]byte, r.size)
+	return b, t.getInto(r, b)
+}
+
+func (t *Tier) getInto(r ref, b []byte) error {
 	if t.Store == nil {
-		return nil, ErrNoStore
+		return ErrNoStore
 	}
 	t.count.gets.Add(1)
-	b := make([]byte, r.size)
-	if err := t.Store.Get(t.ctx, r.key, r.pos, b); err != nil {
-		return nil, err
+	err := t.Store.Get(t.ctx, r.key, r.pos, b)
+	if err == nil {
+		t.count.downloaded.Add(r.size)
 	}
-	t.count.downloaded.Add(r.size)
-	return b, nil
+	return err
 }
 
 // getNode reads a node from the store. The zero ref is an empty one.

@@ -1,8 +1,10 @@
 package tier
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"math/bits"
 	"sort"
 	"sync/atomic"
 
@@ -16,35 +18,36 @@ import (
 
 const prefetchBlocks = 4
 
-// Read returns verified batches like storage.View.Find, the offset after them, and
-// the aborted transactions among them. The bytes are shared and must not be changed.
-func (t *Tier) Read(id wire.PartitionID, from, bound wire.Offset, maxBytes int) (batches []byte, next wire.Offset, aborted []wire.AbortedTxn, err error) {
+// Read returns verified batches like storage.View.Find, their offsets, and
+// the aborted transactions among them. Unless the range is empty, its Done must be called.
+func (t *Tier) Read(id wire.PartitionID, from, bound wire.Offset, maxBytes int) (_ wire.FileRange, first, next wire.Offset, aborted []wire.AbortedTxn, err error) {
 	ptr, _ := lookup(t.Image(), id)
 	return t.read(id, ptr, from, bound, maxBytes)
 }
 
-func (t *Tier) read(id wire.PartitionID, ptr pointer, from, bound wire.Offset, maxBytes int) (batches []byte, next wire.Offset, aborted []wire.AbortedTxn, err error) {
+func (t *Tier) read(id wire.PartitionID, ptr pointer, from, bound wire.Offset, maxBytes int) (_ wire.FileRange, first, next wire.Offset, aborted []wire.AbortedTxn, err error) {
 	if from < ptr.start {
-		return nil, from, nil, wire.CodeOutOfRange
+		return wire.FileRange{}, from, from, nil, wire.CodeOutOfRange
 	}
 	if from >= ptr.manifest.end {
-		return nil, from, nil, wire.Errorf(wire.CodeStorageError, "offset %d is in neither the local log nor the manifest", from)
+		return wire.FileRange{}, from, from, nil, wire.Errorf(wire.CodeStorageError, "offset %d is in neither the local log nor the manifest", from)
 	}
 	root, err := t.node(id, ptr.manifest)
 	if err != nil {
-		return nil, from, nil, err
+		return wire.FileRange{}, from, from, nil, err
 	}
 	r, index, err := t.locate(id, ptr.manifest, from)
 	if err != nil {
-		return nil, from, nil, err
+		return wire.FileRange{}, from, from, nil, err
 	}
 	k, err := t.block(id, r, false)
 	if k == nil {
-		return nil, from, nil, err
+		return wire.FileRange{}, from, from, nil, err
 	}
-	if batches, next, err = k.find(from, bound, maxBytes); err != nil {
-		t.count.damaged.Add(1)
-		return nil, from, nil, err
+	batches, next, err := k.find(from, bound, maxBytes)
+	if len(batches) == 0 {
+		k.release()
+		return wire.FileRange{}, from, from, nil, t.countDamage(err)
 	}
 	if from == r.base && t.frontier(id, from).Load() == int64(from)+1 {
 		t.prefetch(id, ptr.manifest, r.end)
@@ -53,7 +56,8 @@ func (t *Tier) read(id wire.PartitionID, ptr pointer, from, bound wire.Offset, m
 		t.frontier(id, next).Store(int64(next) + 1)
 		t.blocks.demote(id, r)
 	}
-	return batches, next, abortedIn(root, index, from, next), nil
+	data := wire.FileRange{R: bytes.NewReader(batches), Len: int64(len(batches)), Done: k.release}
+	return data, wire.Batch(batches).BaseOffset(), next, abortedIn(root, index, from, next), nil
 }
 
 // frontier returns the slot that holds at+1 if a reader has lately finished the block
@@ -82,7 +86,8 @@ func (t *Tier) prefetch(id wire.PartitionID, root ref, from wire.Offset) {
 		if err != nil {
 			return
 		}
-		t.block(id, r, true)
+		k, _ := t.block(id, r, true)
+		k.release()
 		from = r.end
 	}
 }
@@ -93,8 +98,11 @@ func (t *Tier) node(id wire.PartitionID, r ref) (*node, error) {
 }
 
 // block returns nil only with an error. A block's own damage is left to its find.
+// The caller releases the block.
 func (t *Tier) block(id wire.PartitionID, r ref, prefetch bool) (*block, error) {
-	k, err := t.blocks.get(id, r, prefetch, func() (*block, error) { return t.getBlock(id, r) })
+	charged := r
+	charged.size = 1 << bits.Len64(uint64(r.size-1)) // the size of its buffer
+	k, err := t.blocks.get(id, charged, prefetch, func() (*block, error) { return t.getBlock(id, r) })
 	if k != nil {
 		return k, nil
 	}

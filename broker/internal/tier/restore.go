@@ -80,6 +80,16 @@ func restoredSettings(stored, given []wire.Setting) ([]wire.Setting, error) {
 	return append(stored, given...), nil
 }
 
+// owns reports whether a source is a topic of this cluster, possibly a deleted one.
+// The cluster id does not tell: a cluster rebuilt with the same peers has the same.
+func (t *Tier) owns(source string) bool {
+	topic, ok := strings.CutPrefix(source, t.Cluster.String()+"-")
+	for range t.Image().Items(table, topic+"-") {
+		return ok
+	}
+	return false
+}
+
 // findHeads returns the newest head of each partition of the one matching source.
 func (t *Tier) findHeads(name, source string) (map[int]objstore.Object, error) {
 	found := map[string]map[int]objstore.Object{}
@@ -88,7 +98,7 @@ func (t *Tier) findHeads(name, source string) (map[int]objstore.Object, error) {
 			return nil, err
 		}
 		parts := strings.Split(strings.TrimPrefix(o.Key, topicPrefix(name)), "/")
-		if len(parts) != 3 || !strings.HasSuffix(o.Key, headSuffix) || !strings.HasPrefix(parts[0], source) || strings.HasPrefix(parts[0], t.Cluster.String()) {
+		if len(parts) != 3 || !strings.HasSuffix(o.Key, headSuffix) || !strings.HasPrefix(parts[0], source) || t.owns(parts[0]) {
 			continue
 		}
 		if n, err := strconv.Atoi(parts[1]); err == nil && o.Key > found[parts[0]][n].Key {

@@ -62,6 +62,7 @@ type Tier struct {
 	uploads, admin *work.Queue
 	nodes          *cache[*node]
 	blocks         *cache[*block]
+	buffers        *mem.Pool // of blocks
 	frontiers      [1021]atomic.Int64
 	janitor        janitor
 
@@ -74,7 +75,7 @@ type Tier struct {
 // New returns a Tier that runs on c.Work.
 func New(c Config) *Tier {
 	t := &Tier{Config: c, limits: limits{objectBytes: 128 << 20, blockBytes: 4 << 20, pageObjects: 256},
-		archivers: map[wire.PartitionID]*archiver{}}
+		buffers: mem.NewPool("tier"), archivers: map[wire.PartitionID]*archiver{}}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	readers := readWorkers
 	if c.Store == nil {
@@ -85,6 +86,7 @@ func New(c Config) *Tier {
 	reads := c.Work.NewDetachedQueue("a remote read", readers, 1024)
 	t.nodes = newCache[*node](c.CacheBytes/8, reads, c.Now, t.judge)
 	t.blocks = newCache[*block](c.CacheBytes-c.CacheBytes/8, reads, c.Now, t.judge)
+	t.blocks.retain, t.blocks.release = (*block).retain, (*block).release
 	if c.Store != nil {
 		t.janitor.start(t)
 	}

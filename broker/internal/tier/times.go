@@ -80,6 +80,7 @@ func (s *search) walkBlock(r ref) error {
 	if err != nil {
 		return err
 	}
+	defer k.release()
 	decoder := wire.Decoder{MaxRecords: wire.MaxRecordsBytes}
 	defer decoder.Release()
 	for at := max(r.base, s.from); at < min(r.end, s.to) && s.enter(r); {

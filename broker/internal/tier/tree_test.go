@@ -107,8 +107,14 @@ func TestTreeAgreesWithLog(t *testing.T) {
 			t.Fatalf("start %d: %d objects stored, %d used, the oldest is %+v", start, stored, used, r.ptr.oldest)
 		}
 		for at := start; at < 600; at++ {
-			var got []byte
-			r.finish(func() (err error) { got, _, _, err = r.read(r.id, r.ptr, at, 600, 1); return err })
+			var data wire.FileRange
+			r.finish(func() (err error) { data, _, _, _, err = r.read(r.id, r.ptr, at, 600, 1); return err })
+			got := make([]byte, data.Len)
+			data.R.ReadAt(got, 0)
+			r.Work.Drain()
+			if data.Done(); r.buffers.Stats().Live != int64(len(r.blocks.entries)) {
+				t.Fatalf("%+v for %d cached blocks", r.buffers.Stats(), len(r.blocks.entries))
+			}
 			if want, _ := r.log.Scan(at, 600).Next(); !bytes.Equal(got, want) || r.blocks.used()+r.nodes.used() > r.CacheBytes {
 				t.Fatalf("start %d: wrong batch at %d, or the cache has outgrown its limit", start, at)
 			}
@@ -133,7 +139,7 @@ func TestSeekAndPrefetch(t *testing.T) {
 	f := func(at wire.Offset, want int64) {
 		t.Helper()
 		before := r.count.gets.Load()
-		r.finish(func() error { _, _, _, err := r.read(r.id, r.ptr, at, 600, 1<<20); return err })
+		r.finish(func() error { _, _, _, _, err := r.read(r.id, r.ptr, at, 600, 1<<20); return err })
 		if r.Work.Drain(); r.count.gets.Load()-before != want {
 			t.Errorf("a read at %d took %d requests, want %d", at, r.count.gets.Load()-before, want)
 		}
