@@ -298,7 +298,10 @@ func (c *Coord) handle(now mem.Now) (worked bool) {
 	}
 	if p.draft == nil {
 		c.loop.block = p.block
-		tell(p.answers)
+		if tend {
+			p.answers = p.answers[1:]
+		}
+		c.tellUnwritten(p.answers, s.Members)
 		return true
 	}
 	value := joinEntry(p.count, p.changes)
@@ -331,6 +334,24 @@ func (c *Coord) fill(p *proposal, e env) {
 			p.urgent = p.urgent || n == brokerPriority
 		}
 	}
+}
+
+// tellUnwritten gives answers that no entry backs. It first confirms that this node
+// still leads: a deposed controller would refuse, or find nothing to do, by an old
+// image. Producer ids come from a committed block and need not wait.
+func (c *Coord) tellUnwritten(answers []answer, m raft.Members) {
+	alone := len(m.Voters)+len(m.Outgoing) == 1
+	if alone || !slices.ContainsFunc(answers, func(a answer) bool { return a.result.Count == 0 }) {
+		tell(answers)
+		return
+	}
+	c.confirm(task{done: func(_ Result, err error) {
+		if err != nil {
+			refuse(answers, wire.CodeNotLeader, "the controller may have changed")
+			return
+		}
+		tell(answers)
+	}})
 }
 
 // confirm answers a Barrier after a round of heartbeats, without writing.

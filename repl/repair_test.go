@@ -216,3 +216,16 @@ func TestProducerStateSurvivesCrashDuringRepair(t *testing.T) {
 		c.want(fmt.Sprintf("duplicate after a crash at step %d", steps), c.send(7, 0), 2)
 	}
 }
+
+func TestLostSegmentAboveTheRecoveryPoint(t *testing.T) {
+	for _, base := range []wire.Offset{0, 4} {
+		c := newCluster(t, smallSegments)
+		c.write(1, acksAll, int(base)+2)
+		c.kill(2)
+		c.must(c.nodes[2].fs.Remove(segmentPath(base)))
+		c.want("trusted", c.open(2).p.Trusted(), false)
+		c.kill(2)
+		c.want("after another crash", c.start(2), false)
+		c.converge()
+	}
+}

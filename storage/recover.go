@@ -60,7 +60,7 @@ func openLog(fs FS, path, topic string, id wire.PartitionID, o Options, in openS
 
 func (r *recovery) run(now mem.Now) error {
 	for _, step := range [...]func() error{
-		r.list, r.choosePoint, r.loadEpochs, r.dropBelowStart, r.adopt, r.scan, r.settle, r.finishEpochs, r.finishProducers, r.loadCleaned, r.makeDurable,
+		r.list, r.checkLastSegment, r.choosePoint, r.loadEpochs, r.dropBelowStart, r.adopt, r.scan, r.settle, r.finishEpochs, r.finishProducers, r.loadCleaned, r.makeDurable,
 	} {
 		if err := step(); err != nil {
 			return err

@@ -109,6 +109,26 @@ func (r *recovery) distrust() error {
 	return r.in.WithReserve(func() error { return r.home.setMarker(distrustName, true) })
 }
 
+// checkLastSegment distrusts a replica whose newest segment file is gone, even if no
+// recovery point names it. A segment is sealed only after the next one exists, so
+// the last file is not a sealed one. A power cut can break that order, and so can
+// an interrupted truncation, after which distrust is merely cautious.
+func (r *recovery) checkLastSegment() error {
+	if !r.in.Replica || r.in.Reopened {
+		return nil
+	}
+	if n := len(r.found); n > 0 {
+		if !r.in.Warm || r.in.Clean != nil {
+			return nil
+		}
+		last := r.found[n-1]
+		if _, sealed := r.readTrailers(newSegment(r.home, last.base), last.size); !sealed {
+			return nil
+		}
+	}
+	return r.distrust()
+}
+
 // endsInsideBatch reports whether the active file, of size bytes, ends within the
 // batch that follows the tail, as an interrupted append leaves it.
 func (r *recovery) endsInsideBatch(size int64) bool {

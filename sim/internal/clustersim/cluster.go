@@ -86,7 +86,9 @@ type cluster struct {
 	// their constructors.
 	configure []func(*broker.Config, *broker.Env)
 	committed map[wire.PartitionID]commit
-	steps     []broker.Step // scratch
+	dropped   map[replicaID]wire.UUID // the directory that a moved replica has left
+	misplaced map[replicaID]bool      // it was then moved back, into another directory
+	steps     []broker.Step           // scratch
 }
 
 // Run runs one seed. The trace, if not nil, gets every event.
@@ -107,7 +109,8 @@ func Run(seed uint64, trace io.Writer) world.Report {
 }
 
 func newCluster(seed uint64, trace io.Writer) *cluster {
-	return &cluster{World: world.New(seed, trace), committed: map[wire.PartitionID]commit{}}
+	return &cluster{World: world.New(seed, trace), committed: map[wire.PartitionID]commit{},
+		dropped: map[replicaID]wire.UUID{}, misplaced: map[replicaID]bool{}}
 }
 
 // play runs a script, then heals the cluster and checks the outcome.

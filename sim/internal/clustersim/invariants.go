@@ -35,6 +35,7 @@ func (c *cluster) observe(image *coord.Image) {
 		if p := change.New; p != nil {
 			c.Note(fmt.Sprintf("%s: leader %d in epoch %d, ISR %v, ELR %v, last known %v", c.name(change.ID), p.Leader, p.LeaderEpoch, p.ISR, p.ELR, p.LastKnown))
 			c.checkTransition(change.ID, cmp.Or(change.Old, p), p)
+			c.noteMoves(change.ID, cmp.Or(change.Old, p), p)
 		}
 	}
 	for id, p := range c.partitions {
@@ -61,6 +62,36 @@ func (c *cluster) checkTransition(id wire.PartitionID, old, p *coord.Partition) 
 	case led && slices.Contains(old.ELR, p.Leader):
 		c.Count("election from the ELR")
 	}
+}
+
+type replicaID struct {
+	wire.PartitionID
+	node wire.NodeID
+}
+
+func (c *cluster) noteMoves(id wire.PartitionID, old, p *coord.Partition) {
+	for i, n := range old.Replicas {
+		if !p.HasReplica(n) {
+			c.dropped[replicaID{id, n}] = old.Dirs[i]
+		}
+	}
+	for i, n := range p.Replicas {
+		if dir, ok := c.dropped[replicaID{id, n}]; ok && dir != p.Dirs[i] {
+			c.misplaced[replicaID{id, n}] = true
+		}
+	}
+}
+
+// mayOrphan reports whether a replica was moved off a broker and back into another
+// directory. A broker that was down meanwhile cannot tell that the folder it finds
+// was given up, and must keep it.
+func (c *cluster) mayOrphan(n wire.NodeID, folder string) bool {
+	for r := range c.misplaced {
+		if r.node == n && strings.Contains(folder, "."+r.String()) {
+			return true
+		}
+	}
+	return false
 }
 
 // mayHaveLost reports whether committed records of a leader epoch may be gone:
@@ -112,7 +143,7 @@ func (c *cluster) compareReplicas() {
 	for _, n := range c.nodes {
 		orphans, _ := n.fs.ReadDir(dataDir + "/orphans") // none on a disk that was never used
 		for _, e := range orphans {
-			if n != c.rotten && !strings.HasPrefix(e.Name, churnTopic) {
+			if n != c.rotten && !strings.HasPrefix(e.Name, churnTopic) && !c.mayOrphan(n.id, e.Name) {
 				c.Violate("node %d has set the replica %s aside as an orphan", n.id, e.Name)
 			}
 		}

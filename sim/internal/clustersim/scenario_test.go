@@ -311,3 +311,18 @@ func TestPowerCutDuringFirstSnapshot(t *testing.T) {
 		})
 	}
 }
+
+func TestDeposedControllerRefusesNothing(t *testing.T) {
+	script(t, "async", func(s scenario) {
+		n := s.controller()
+		s.isolateFor(n, 3*time.Second)
+		s.await("a response", func(done func()) {
+			req := &wire.DeleteTopicRequest{Request: s.newID(), ID: wire.FirstUserTopic} // a successor may have created it
+			s.newClient().call(n.id, req, &wire.DeleteTopicResponse{}, func(err error) {
+				if done(); !wire.CodeOf(err).Retriable() {
+					s.Violate("a controller without a quorum gave the final answer %v", err)
+				}
+			})
+		})
+	})
+}
