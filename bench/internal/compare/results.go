@@ -27,7 +27,7 @@ type figure struct {
 
 type machine struct {
 	CPU   string
-	Cores int
+	Cores float64 // some tools rewrite 2 as 2.0
 }
 
 // A report is the JSON output of any benchmark. Values that were not measured are nil.
