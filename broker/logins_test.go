@@ -100,3 +100,13 @@ func TestWildcardIsNotAdvertised(t *testing.T) {
 		}
 	}
 }
+
+func TestSecurityRequiresTLS(t *testing.T) {
+	for _, c := range []Config{{Listen: ":1"}, {KafkaListen: ":1"}, {PeerListen: ":1"}, {HTTP: ":1"}, {Tenants: []Tenant{{Name: "shop"}}}} {
+		c.Auth = "scram"
+		refused := c.checkSecurity()
+		if c.AllowInsecureAuth = true; refused == nil || c.checkSecurity() != nil || len(c.securityWarnings()) != 1 {
+			t.Errorf("%q: %v, then %v with warnings %q", c.plaintextListeners(), refused, c.checkSecurity(), c.securityWarnings())
+		}
+	}
+}

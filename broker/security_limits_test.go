@@ -140,3 +140,35 @@ func serveListeners(t *testing.T, config broker.Config, log *slog.Logger) *wire.
 	t.Cleanup(func() { <-ended })
 	return network
 }
+
+func TestSecurityRefusesWeakVerifiers(t *testing.T) {
+	withLogins(t, 1, func(_ context.Context, s *secured) {
+		for _, weaken := range []func(*wire.Verifier){
+			func(v *wire.Verifier) { v.Iterations = wire.MinIterations - 1 },
+			func(v *wire.Verifier) { v.Salt = v.Salt[1:] },
+			func(v *wire.Verifier) { v.StoredKey = nil },
+		} {
+			verifiers, err := wire.NewVerifiers(canary)
+			s.want(nil, err)
+			weaken(&verifiers[0])
+			s.want(wire.CodeInvalidRequest, s.callAsAdmin(1, &wire.AlterUserRequest{User: wire.User{Name: "bob"}, Verifiers: verifiers}))
+		}
+	})
+}
+
+func TestSecurityPoolsIsolateTopics(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		c := testcluster.Start(t, 3, func(c *broker.Config, _ *broker.Env) { c.Pool = map[wire.NodeID]string{3: "hot"}[c.Node] })
+		for _, pool := range []string{"hot", "none"} {
+			req := &wire.CreateTopicRequest{Name: pool, Partitions: 3, Replication: 1, Settings: []wire.Setting{{Key: "pool", Value: pool}}}
+			if err := c.Call(1, req, &wire.CreateTopicResponse{}); err != nil {
+				t.Fatal(err)
+			}
+			for _, p := range c.Broker(1).Image().Topic(pool).States {
+				if p.HasReplica(3) != (pool == "hot") {
+					t.Errorf("pool %s: replicas %v", pool, p.Replicas)
+				}
+			}
+		}
+	})
+}
