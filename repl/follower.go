@@ -142,8 +142,7 @@ func (p *Partition) replicate(r *wire.ReplicaResult, now mem.Now) {
 	case definite(err) != nil:
 		f.retryAt = now.Mono + jobRetry
 	default:
-		p.dir.fail(fmt.Errorf("append to %s %d: %w", p.topic, p.id.Partition, err))
-		p.goOffline(err)
+		p.appendFailed(err)
 		return
 	}
 	end := p.leader.flush.end

@@ -2,7 +2,6 @@ package repl
 
 import (
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -64,8 +63,7 @@ func (p *Partition) appendMirrored(epoch wire.Epoch, data []byte, now mem.Now) e
 	}
 	err := p.appendFetched(data, now)
 	if err != nil && !errors.Is(err, wire.ErrCorrupt) && definite(err) == nil {
-		p.dir.fail(fmt.Errorf("append to %s %d: %w", p.topic, p.id.Partition, err))
-		p.goOffline(err)
+		p.appendFailed(err)
 	}
 	return err
 }

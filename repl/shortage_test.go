@@ -93,3 +93,28 @@ func TestShortageDuringSwap(t *testing.T) {
 		}
 	})
 }
+
+// The disk fills up in the second segment of an append that begins a new epoch.
+func TestShortageWhileUndoingAnAppend(t *testing.T) {
+	for _, noDescriptors := range []bool{false, true} {
+		c := newCluster(t, smallSegments)
+		c.write(1, acksAll, 2)
+		c.isolate(1)
+		c.elect(2, 3)
+		c.write(2, acksAll, 6)
+		n := c.nodes[1]
+		n.fs.Fail("write:"+segmentPath(4), 0, syscall.ENOSPC)
+		n.fs.Fail("write:leader-epoch", 0, syscall.ENOSPC)
+		if noDescriptors {
+			n.fs.Fail("open:"+segmentPath(0), 0, syscall.EMFILE)
+		}
+		data := c.read(2, 2, 8)
+		n.p.withLog(func(now mem.Now, _ error) { n.p.replicate(&wire.ReplicaResult{Data: data}, now) })
+		c.run(0)
+		c.must(n.p.dir.failure())
+		c.want("interrupted", n.p.Interrupted(), noDescriptors)
+		if n.fs.Heal(); !noDescriptors {
+			c.converge()
+		}
+	}
+}

@@ -111,7 +111,15 @@ func (p *Partition) write(now mem.Now) {
 		p.leader.failStaged(answer)
 		return
 	}
-	p.dir.fail(fmt.Errorf("append to %s %d: %w", p.topic, p.id.Partition, err))
+	p.appendFailed(err)
+}
+
+// appendFailed takes the partition offline after an append with an unknown
+// outcome, and the directory too unless a shortage was the cause.
+func (p *Partition) appendFailed(err error) {
+	if !errors.Is(err, storage.ErrInterrupted) {
+		p.dir.fail(fmt.Errorf("append to %s %d: %w", p.topic, p.id.Partition, err))
+	}
 	p.goOffline(err)
 }
 

@@ -457,7 +457,7 @@ func (l *Log) undo(to wire.Offset, err error) error {
 	}
 	if l.broken == nil && l.tail.end > to {
 		if cut := l.cut(to, true); cut != nil {
-			l.broken = fmt.Errorf("%s: %w: an append failed (%w) and so did undoing it: %w", l.home.path, ErrBroken, err, cut)
+			l.broken = fmt.Errorf("%s: %w: an append failed (%w) and so did undoing it: %w", l.home.path, breakage(cut), err, cut)
 		}
 	}
 	if l.broken != nil {

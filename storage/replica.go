@@ -288,12 +288,8 @@ func (d *Dir) savePoint(l *Log) error {
 
 // breakOn marks the log as broken if a change failed halfway.
 func (l *Log) breakOn(err error, what string, at wire.Offset) error {
-	kind := ErrBroken
-	if Shortage(err) {
-		kind = ErrInterrupted
-	}
 	if err != nil {
-		l.broken = fmt.Errorf("%s: %w: %s offset %d: %w", l.home.path, kind, what, at, err)
+		l.broken = fmt.Errorf("%s: %w: %s offset %d: %w", l.home.path, breakage(err), what, at, err)
 	}
 	return l.broken
 }

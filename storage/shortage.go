@@ -18,6 +18,14 @@ func Shortage(err error) bool {
 // recovers it, as after a crash.
 var ErrInterrupted = fmt.Errorf("%w until it is reopened", ErrBroken)
 
+// breakage returns the state of a log whose change stopped halfway with err.
+func breakage(err error) error {
+	if Shortage(err) {
+		return ErrInterrupted
+	}
+	return ErrBroken
+}
+
 func noDescriptors(err error) bool {
 	return !errors.Is(err, ErrSync) && (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE))
 }

@@ -137,7 +137,10 @@ func (l *Log) cut(to wire.Offset, ours bool) error {
 	if !l.epochs.dirty {
 		return nil
 	}
-	return l.epochs.save()
+	if err := l.epochs.save(); !ours || !Shortage(err) {
+		return err
+	}
+	return nil // the file has no epoch of the undone append; a Checkpoint writes the rest
 }
 
 // cutActive shortens the last segment. It gets a new segment value and new

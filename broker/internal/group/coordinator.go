@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/shard"
@@ -77,7 +78,11 @@ func (c *Coordinator) inShard(group string, fail func(error), f func(*machine) e
 		return
 	}
 	c.runtime.Do(group, func(s *machine) {
-		if err := f(s); err != nil {
+		switch err := f(s).(type) {
+		case nil:
+		case laterGeneration:
+			s.Confirm(func(deposed error) { fail(cmp.Or(deposed, err.error)) })
+		default:
 			fail(err)
 		}
 	}, fail)

@@ -135,6 +135,16 @@ func (c *Coordinator) Sync(who wire.GroupMember, done func(error)) {
 	})
 }
 
+// A laterGeneration refuses a generation that this coordinator has not reached. A
+// successor may have issued it, so the refusal holds only if this one still leads.
+type laterGeneration struct{ error }
+
+func (e laterGeneration) Unwrap() error { return e.error }
+
 func errGeneration(got, current int32) error {
-	return wire.Errorf(wire.CodeIllegalGeneration, "generation %d is not the current one, %d", got, current)
+	err := wire.Errorf(wire.CodeIllegalGeneration, "generation %d is not the current one, %d", got, current)
+	if got > current {
+		return laterGeneration{err}
+	}
+	return err
 }

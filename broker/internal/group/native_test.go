@@ -251,3 +251,15 @@ func TestRetriesAreCountedOnce(t *testing.T) {
 	r.Elect()
 	report(2, 5, 7)
 }
+
+func TestDeposedCoordinatorRefusesNoLaterGeneration(t *testing.T) {
+	r := newRig(t, 1)
+	a := r.join("a")
+	r.Advance(time.Second)
+	who := a.GroupMember
+	who.Generation += 2
+	r.commit(who, at(0, 5)).want(wire.CodeIllegalGeneration)
+	r.Hold()
+	commit, sync := r.commit(who, at(0, 5)), r.do(func(done func(error)) { r.c.Sync(who, done) })
+	equal(t, "refused without a confirmation", commit.arrived || sync.arrived, false)
+}

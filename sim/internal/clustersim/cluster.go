@@ -192,7 +192,10 @@ func (c *cluster) unsettled() string {
 			return cmp.Or(c.unhealthy(), what)
 		}
 	}
-	return cmp.Or(c.unhealthy(), c.lagging())
+	if what := c.unhealthy(); what != "" {
+		return what
+	}
+	return c.lagging()
 }
 
 // unhealthy names a broker or partition that is not in full service.
