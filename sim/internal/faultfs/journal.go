@@ -24,6 +24,8 @@ import (
 // too, and the crash tests of storage do the rest.
 type journal struct {
 	file  *os.File
+	name  string
+	added int                   // lines since begin
 	files map[string]*fileState // of files that may not be as durable as they look
 }
 
@@ -88,6 +90,7 @@ func openJournal(name string) (*journal, error) {
 
 // begin replaces the journal file by the current state.
 func (l *journal) begin(name string) (err error) {
+	l.name, l.added = name, 0
 	if l.file, err = os.Create(name + ".new"); err != nil {
 		return err
 	}
@@ -119,12 +122,19 @@ func (n line) text() []byte {
 	return append(b, '\n')
 }
 
+// maxAdded bounds what the next process has to replay before its broker starts.
+const maxAdded = 2000
+
 // note takes a step. Without its journal a run proves nothing, so it ends.
 func (l *journal) note(n line) {
-	if _, err := l.file.Write(n.text()); err != nil {
+	_, err := l.file.Write(n.text())
+	l.apply(n)
+	if l.added++; err == nil && l.added > maxAdded+len(l.files) {
+		err = errors.Join(l.file.Close(), l.begin(l.name))
+	}
+	if err != nil {
 		panic(fmt.Sprintf("the journal of the disk cannot be written: %v", err))
 	}
-	l.apply(n)
 }
 
 func (l *journal) apply(n line) {

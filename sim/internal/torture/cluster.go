@@ -35,6 +35,9 @@ var clusterFaults = []*fault{
 func (t *torture) clustered() bool { return t.size > 1 }
 
 func (t *torture) faults() []*fault {
+	if t.selected != nil {
+		return t.selected
+	}
 	if t.clustered() {
 		return clusterFaults
 	}

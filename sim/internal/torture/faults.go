@@ -8,6 +8,8 @@ import (
 	"io"
 	"math"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/teralog/teralog/client"
@@ -29,6 +31,23 @@ var singleFaults = []*fault{
 	{"full disk", 0.5, logDiskFull, (*torture).fillDisk},
 	{"failed fsync", 0.3, logPossibleLoss, (*torture).failFsync},
 	{"power cut", 0.5, logPossibleLoss, (*torture).cutPower},
+}
+
+// selectFaults parses the value of --faults.
+func selectFaults(list string, from []*fault) (selected []*fault, err error) {
+	names, known := strings.Split(list, ","), []string{"all"}
+	for _, f := range from {
+		name := strings.ReplaceAll(f.kind, " ", "-")
+		if known = append(known, name); slices.Contains(names, "all") || slices.Contains(names, name) {
+			selected = append(selected, f)
+		}
+	}
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return nil, fmt.Errorf("unknown fault %q; with this number of nodes, choose from %s", name, strings.Join(known, ", "))
+		}
+	}
+	return selected, nil
 }
 
 // A scheduledFault is due at a time into the run, or when the previous one ends.

@@ -44,7 +44,7 @@ func (t *counterTopic) fail(err error) {
 }
 
 // slowest returns the fewest records that any group has seen.
-func (t *counterTopic) slowest(seen []map[int]bool) int64 {
+func (t *counterTopic) slowest(seen ...map[int]bool) int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n := len(seen[0])
@@ -58,8 +58,26 @@ func (t *counterTopic) options(group string) client.GroupOptions {
 	return client.GroupOptions{Group: group, Topics: []string{t.name}, SessionTimeout: 2 * time.Second, CommitInterval: 200 * time.Millisecond}
 }
 
-// churn writes until ctx ends, and meanwhile runs n members for a few seconds at a time.
-func (t *counterTopic) churn(ctx context.Context, n int, member func(context.Context, int) error) error {
+// endLife ends a member after least, but not before its group has seen a new record.
+// On a slow machine, members would otherwise all end before they have started work.
+func (t *counterTopic) endLife(life context.Context, end func(), least time.Duration, seen map[int]bool) {
+	defer end()
+	before := t.slowest(seen)
+	for {
+		select {
+		case <-life.Done():
+			return
+		case <-time.After(least):
+		}
+		if t.slowest(seen) > before {
+			return
+		}
+	}
+}
+
+// churn writes until ctx ends, and meanwhile runs two members of each group for a few
+// seconds at a time. seen has the records that each group has processed.
+func (t *counterTopic) churn(ctx context.Context, seen []map[int]bool, member func(context.Context, int, client.Range) error) error {
 	p, err := t.c.NewProducer(client.ProducerOptions{DeliveryTimeout: clientTimeout})
 	if err != nil {
 		return err
@@ -69,11 +87,14 @@ func (t *counterTopic) churn(ctx context.Context, n int, member func(context.Con
 	defer members.Wait()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	for i := range n {
+	for i := range 2 * len(seen) {
+		group := i % len(seen)
 		members.Go(func() {
 			for random := rand.New(rand.NewPCG(t.seed, uint64(i))); ctx.Err() == nil; {
-				life, cancel := context.WithTimeout(ctx, time.Duration(500+random.IntN(6000))*time.Millisecond)
-				if err := member(life, i); life.Err() == nil {
+				life, cancel := context.WithCancel(ctx)
+				least := time.Duration(500+random.IntN(6000)) * time.Millisecond
+				members.Go(func() { t.endLife(life, cancel, least, seen[group]) })
+				if err := member(life, group, client.Range{}); life.Err() == nil {
 					t.fail(fmt.Errorf("a member stopped: %w", err))
 					stop()
 				}
@@ -107,10 +128,10 @@ func newGroupReaders(c *client.Client, seed uint64) workload {
 }
 
 func (w *groupReaders) run(ctx context.Context) error {
-	return w.churn(ctx, 2*tortureGroups, func(ctx context.Context, i int) error { return w.member(ctx, i%tortureGroups, client.Range{}) })
+	return w.churn(ctx, w.read[:], w.member)
 }
 
-func (w *groupReaders) progress() int64 { return w.slowest(w.read[:]) }
+func (w *groupReaders) progress() int64 { return w.slowest(w.read[:]...) }
 
 // member commits after each Poll in odd groups, and automatically in the others.
 func (w *groupReaders) member(ctx context.Context, group int, r client.Range) error {

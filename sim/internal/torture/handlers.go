@@ -30,10 +30,10 @@ func newHandlers(c *client.Client, seed uint64) workload {
 func poisoned(n int) bool { return n%23 == 5 }
 
 func (w *handlers) run(ctx context.Context) error {
-	return w.churn(ctx, 2*len(retryModes), func(ctx context.Context, i int) error { return w.member(ctx, i%len(retryModes), client.Range{}) })
+	return w.churn(ctx, w.handled[:], w.member)
 }
 
-func (w *handlers) progress() int64 { return w.slowest(w.handled[:]) }
+func (w *handlers) progress() int64 { return w.slowest(w.handled[:]...) }
 
 func (w *handlers) member(ctx context.Context, mode int, r client.Range) error {
 	o := client.HandlerOptions{GroupOptions: w.options(retryModes[mode]), Workers: 4,

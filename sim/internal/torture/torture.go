@@ -42,6 +42,7 @@ Flags:
   --nodes N     brokers: 1, or 3 to 9 with three replicas of each partition (default 1)
   --workloads W additional workloads: all (default), none, or a list from
                 groups,handlers,bank,delays,compaction
+  --faults F    all (default), or a list such as kill,full-disk,power-cut
   --minutes M   how long faults go on, 0.02 to 1440 (default 10); longer if a kind
                 of fault has not had its turn
   --records N   how many records are acknowledged at least, 1000 to 1000000000
@@ -78,7 +79,8 @@ type torture struct {
 	doing   atomic.Pointer[string] // the fault at hand
 	result  Report
 
-	lastExpected string // see checkLogs
+	selected     []*fault // nil: all
+	lastExpected string   // see checkLogs
 }
 
 // Run is the command `teralog sim torture`.
@@ -92,6 +94,7 @@ func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) 
 	f.StringVar(&t.dir, "dir", "", "")
 	f.IntVar(&t.size, "nodes", 1, "")
 	names := f.String("workloads", "all", "")
+	kinds := f.String("faults", "all", "")
 	asJSON := output.Flag(f)
 	rest, err := wire.ParseFlags(f, args)
 	switch {
@@ -115,6 +118,9 @@ func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) 
 		return usage{fmt.Errorf("--nodes %d: it is 1, or 3 to 9", t.size)}
 	}
 	if t.extra, err = selectWorkloads(*names); err != nil {
+		return usage{err}
+	}
+	if t.selected, err = selectFaults(*kinds, t.faults()); err != nil {
 		return usage{err}
 	}
 	return t.main(ctx, *asJSON, out)

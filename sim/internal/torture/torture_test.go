@@ -60,6 +60,8 @@ func TestTortureFlags(t *testing.T) {
 	f("minutes", "--minutes", "1441")
 	f("nodes", "--nodes", "2")
 	f("workload", "--workloads", "nothing")
+	f("unknown fault", "--faults", "kill,wiped-disk") // needs a cluster
+	f("unknown fault", "--faults", "")
 	f("records", "--records", "999")
 	f("-o", "-o", "xml")
 	f("help", "--minuets", "1")

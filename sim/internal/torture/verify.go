@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -159,6 +161,12 @@ func (t *torture) checkLoss(f epochStart, lossy bool) error {
 func (t *torture) settle(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, max(settleLimit, time.Duration(t.minutes*float64(time.Minute))))
 	defer cancel()
+	for _, w := range t.extra {
+		w.cancel()
+	}
+	t.show.Say("%6.1f s reading back", time.Since(t.begun).Seconds())
+	var lookUps sync.WaitGroup // they mostly wait for round trips
+	defer lookUps.Wait()
 	if err := t.l.finish(ctx); err != nil {
 		return err
 	}
@@ -170,9 +178,12 @@ func (t *torture) settle(ctx context.Context) error {
 				return fmt.Errorf("read back %s/%d: %w", topic.name, p, err)
 			}
 			t.result.ReadBack += int64(len(all))
-			if _, err := t.l.lookUps(ctx, topic, p, all, t.rnd); err != nil {
-				return fmt.Errorf("look up times in %s/%d: %w", topic.name, p, err)
-			}
+			rnd := rand.New(rand.NewPCG(t.seed, t.rnd.Uint64()))
+			lookUps.Go(func() {
+				if _, err := t.l.lookUps(ctx, topic, p, all, rnd); err != nil {
+					t.h.violate("look up times in %s/%d: %v", topic.name, p, err)
+				}
+			})
 		}
 	}
 	return nil

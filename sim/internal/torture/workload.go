@@ -105,9 +105,6 @@ func (t *torture) verifyWorkloads(ctx context.Context) error {
 	defer cancel()
 	t.result.Workloads = map[string]string{}
 	for _, w := range t.extra {
-		w.cancel()
-	}
-	for _, w := range t.extra {
 		w.ended.Wait()
 		name := workloads[w.row].name
 		t.show.Say("%6.1f s verifying %s", time.Since(t.begun).Seconds(), name)
