@@ -17,6 +17,10 @@ const (
 	maxIntentBytes    = 4 << 20
 )
 
+// maxSources bounds the pages of an intent. Each adds about 160 bytes to one atomic
+// append, however small its records are.
+const maxSources = 1 << 12
+
 // An intent is a batch that will be in its target exactly once. The log holds only
 // where its records are, and keeps those pages until the target has them.
 type intent struct {
@@ -88,7 +92,7 @@ func (m *machine) takeDue(t *target) bool {
 			break // the next tick tries again
 		}
 		e, next := p.peek()
-		if len(i.sources) > 0 && builder.Len()+len(e.body) > limit {
+		if len(i.sources) > 0 && builder.Len()+len(e.body) > limit || len(i.sources) == maxSources {
 			break
 		}
 		builder.add(e)
