@@ -16,6 +16,8 @@ type openFiles struct {
 	cache cacheCounts
 	level atomic.Int32 // feature level of the directory
 
+	rewrites atomic.Uint64 // numbers the temporary files of the directory
+
 	mu         sync.Mutex // a leaf: never held across a call to the disk
 	count      int        // segments in the idle list
 	pinned     int        // segments that may not be closed

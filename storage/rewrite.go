@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync/atomic"
 
 	"github.com/teralog/teralog/wire"
 )
@@ -29,9 +28,6 @@ const (
 	maxHeld       = 8 // descriptors that a Rewrite spends on old segments
 )
 
-// rewrites numbers temporary files.
-var rewrites atomic.Uint64
-
 // Rewrite starts a replacement for the offsets in [from, to), widened to whole
 // segments. They lie below ActiveBase; their files may be missing.
 func (v *View) Rewrite(from, to wire.Offset) (*Rewrite, error) {
@@ -47,7 +43,7 @@ func (v *View) Rewrite(from, to wire.Offset) (*Rewrite, error) {
 		from, to = min(from, v.sealed[i].base), max(to, v.sealed[j-1].final.end)
 	}
 	w := &Rewrite{view: v, from: from, to: to, old: v.sealed[i:j], tail: newTail(from),
-		temp: fmt.Sprintf("%s/rewrite-%020d", h.path, rewrites.Add(1))}
+		temp: fmt.Sprintf("%s/rewrite-%020d", h.path, h.files.rewrites.Add(1))}
 	f, err := h.fs.Open(w.name(logSuffix), CreateNew)
 	if err != nil {
 		return nil, noRoom(err)
