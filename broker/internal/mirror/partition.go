@@ -19,7 +19,6 @@ type partition struct {
 	replica *repl.Partition // nil: the position must be loaded from the log
 	position
 	sourceStart wire.Offset // when the topic was linked
-	aborts      int64       // markers that an interrupted fork has left at the end of the log
 
 	addr        string // of the source's leader; "": unknown
 	sourceEpoch wire.Epoch
@@ -59,7 +58,7 @@ func (r *runner) load(p *partition) {
 
 // resume continues a log that ends with the batch last, or is empty.
 func (p *partition) resume(end wire.Offset, last wire.Batch, mirror wire.UUID) {
-	p.End, p.aborts, p.position = end, 0, position{end: end, from: end, lastEpoch: wire.NoEpoch}
+	p.End, p.position = end, position{end: end, from: end, lastEpoch: wire.NoEpoch}
 	if end == 0 || last != nil && isFiller(last) {
 		p.skipTo = p.sourceStart
 	}

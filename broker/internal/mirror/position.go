@@ -14,6 +14,7 @@ type position struct {
 	skipTo    wire.Offset // the source may start here although the copy ends earlier
 	lastEpoch wire.Epoch  // the source's, of the batch before from; NoEpoch: unknown
 	overlap   wire.Batch  // header of the copy's last batch, until the source has shown the same
+	aborts    int64       // markers of an interrupted fork at the end of the copy, likewise
 }
 
 // maxGap bounds the first offset of a source, below which the copy is filled with
