@@ -42,6 +42,7 @@ func workloads() []workloadKind {
 		{"bank", 4, newBank},
 		{"delays", 5, newDelays},
 		{"audits", 5, newAudits},
+		{"mirroring", 8, newMirroring},
 	}
 }
 

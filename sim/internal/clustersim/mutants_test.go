@@ -23,6 +23,7 @@ var mutants = []string{
 	"tombstone dropped early",
 	"local delete before commit",
 	"upload by a deposed leader",
+	"mirror promoted before it has drained",
 	"abort not indexed",
 	"stable offset ignores open transactions",
 	"retried marker aborts",

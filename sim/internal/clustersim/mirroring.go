@@ -1,0 +1,180 @@
+package clustersim
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// mirroring copies a topic from a second cluster while both suffer faults, promotes
+// the copy, and fails back. Up to the reported fork the logs must be equal, a
+// planned promotion must leave nothing behind, and failback must reunite them.
+type mirroring struct {
+	c, source *cluster
+	id        wire.PartitionID // in the source
+	forced    bool
+	fork      wire.Offset // -1 until the promotion has ended
+	promoting bool
+	produced  wire.Offset // the last acknowledged offset
+	consumed  wire.Offset // the group's commit, if it was acknowledged before the promotion
+}
+
+const mirroredTopic, mirroredGroup = "mirrored", "mirrored"
+
+func newMirroring(c *cluster) workload {
+	return &mirroring{c: c, source: c.newSite(), forced: c.OneIn("mirroring", 2), fork: -1}
+}
+
+func (w *mirroring) start() {
+	c, source := w.c, w.source
+	source.settle(healTime, source.unhealthy)
+	source.createTopic(mirroredTopic, 1, append(c.durableSettings(), "replica.lag.time=1s"), func(topic wire.TopicID) {
+		w.id.Topic = topic
+		w.startClients()
+		c.createMirror(func() {
+			source.scheduleFaults()
+			c.After(c.Between("mirroring", time.Second, 4*time.Second), w.promote)
+		})
+	})
+}
+
+// promote often pauses the mirror first, so that it has a backlog.
+func (w *mirroring) promote() {
+	c, action := w.c, wire.MirrorResume
+	if c.OneIn("mirroring", 2) {
+		action = wire.MirrorPause
+	}
+	c.newClient().callAny(&wire.AlterMirrorRequest{Action: action, Spec: wire.MirrorSpec{Name: mirroredTopic}}, new(wire.AlterMirrorResponse), func(error) {
+		c.After(c.Between("mirroring", 0, time.Second), func() {
+			w.promoting = true
+			c.promoteMirror(w.forced, func(fork wire.Offset) { w.fork = fork })
+		})
+	})
+}
+
+// steerMirror repeats a request until the mirror's status satisfies reached.
+func (c *cluster) steerMirror(req *wire.AlterMirrorRequest, reached func(*wire.MirrorStatus) bool, done func(*wire.MirrorStatus)) {
+	client := c.newClient()
+	var try func()
+	try = func() {
+		client.callAny(req, new(wire.AlterMirrorResponse), func(refusal error) {
+			c.Note(fmt.Sprintf("alter mirror: %v", refusal), int64(req.Action))
+			resp := new(wire.DescribeMirrorsResponse)
+			client.callAny(&wire.DescribeMirrorsRequest{Name: mirroredTopic}, resp, func(err error) {
+				if err == nil {
+					m := &resp.Mirrors[0]
+					c.Note("mirror "+m.State.String()+": "+m.Problem())
+					if m.State == wire.MirrorFailed || slices.ContainsFunc(m.Partitions, func(p wire.MirrorPartition) bool { return p.Fatal }) {
+						c.Violate("the mirror has failed: %s", m.Problem())
+					}
+					if reached(m) {
+						done(m)
+						return
+					}
+				}
+				c.After(200*time.Millisecond, try)
+			})
+		})
+	}
+	try()
+}
+
+// createMirror calls done once the mirror of the other site has its topic.
+func (c *cluster) createMirror(done func()) {
+	spec := wire.MirrorSpec{Name: mirroredTopic, Source: []string{address(1, clientPort), address(2, clientPort), address(3, clientPort)},
+		Topics: []string{mirroredTopic}, Groups: []string{mirroredGroup}, Replication: 3, Failback: true}
+	c.steerMirror(&wire.AlterMirrorRequest{Request: c.newID(), Action: wire.MirrorCreate, Spec: spec},
+		func(m *wire.MirrorStatus) bool { return len(m.Partitions) > 0 }, func(*wire.MirrorStatus) { done() })
+}
+
+func (c *cluster) promoteMirror(forced bool, done func(fork wire.Offset)) {
+	req := &wire.AlterMirrorRequest{Action: wire.MirrorPromote, Spec: wire.MirrorSpec{Name: mirroredTopic}}
+	if forced {
+		req.Action = wire.MirrorForcePromote
+	}
+	c.steerMirror(req, func(m *wire.MirrorStatus) bool { return m.State == wire.MirrorPromoted }, func(m *wire.MirrorStatus) { done(m.Partitions[0].End) })
+}
+
+func (w *mirroring) unsettled() string {
+	if !w.source.healed {
+		w.source.heal()
+	}
+	if w.fork < 0 {
+		return "the mirror is not promoted"
+	}
+	return w.source.unsettled()
+}
+
+func (w *mirroring) check() {
+	c, source := w.c, w.source
+	if checkPromotion(source, c, w.fork, w.forced); !w.forced && w.consumed > 0 {
+		w.checkGroup()
+	}
+	if c.Violation != "" {
+		return
+	}
+	back := wire.Offset(-1)
+	source.createMirror(func() { source.promoteMirror(false, func(fork wire.Offset) { back = fork }) })
+	source.healed = false
+	source.scheduleFaults()
+	c.Run(c.Now.Mono + 1500*time.Millisecond)
+	source.heal()
+	c.settle(healTime, func() string {
+		if back < 0 {
+			return "failback has not ended"
+		}
+		return c.unsettled()
+	})
+	if c.Violation == "" {
+		checkPromotion(c, source, back, false)
+		source.compareReplicas()
+	}
+}
+
+func (c *cluster) mirroredPartition() wire.PartitionID {
+	return wire.PartitionID{Topic: c.image.Topic(mirroredTopic).ID}
+}
+
+// checkPromotion compares the logs of two sites, whose batches hold one record each.
+func checkPromotion(source, target *cluster, fork wire.Offset, forced bool) {
+	id := target.mirroredPartition()
+	original, copied := source.readLog(source.mirroredPartition()), target.readLog(id)
+	// A sealed log still takes the marker of a transaction that wrote nothing to it.
+	hasRecords := func(b wire.Batch) bool { return !b.Control() }
+	if len(original) < int(fork) || len(copied) <= int(fork) || !forced && slices.ContainsFunc(original[fork:], hasRecords) {
+		target.Violate("a promotion (forced: %v) forked at offset %d; the source ends at %d, the copy at %d", forced, fork, len(original), len(copied))
+		return
+	}
+	for i, b := range original[:fork] {
+		b.SetTopic(id.Topic)
+		if b.Stamp(b.BaseOffset(), copied[i].LeaderEpoch(), b.AppendTime(), b.AppendTimeType()); !bytes.Equal(b, copied[i]) {
+			target.Violate("the copy differs from the source at offset %d, below the fork at %d", i, fork)
+		}
+	}
+	for _, b := range copied[fork : len(copied)-1] {
+		target.Count("promotion aborted a transaction")
+		if m, ok := b.Marker(); !ok || m.Commit || !forced {
+			target.Violate("the copy has an unexpected batch at offset %d, after the fork at %d", b.BaseOffset(), fork)
+		}
+	}
+	v := target.node(target.image.Partition(id).Leader).view(id)
+	if f, ok := copied[len(copied)-1].Fork(); !ok || f.Offset != fork || v.Stable != v.End {
+		target.Violate("the copy was promoted at offset %d, but ends with %+v and is stable up to %d of %d", fork, f, v.Stable, v.End)
+	}
+}
+
+func (w *mirroring) checkGroup() {
+	c, resp := w.c, new(wire.OffsetFetchResponse)
+	req := &wire.OffsetFetchRequest{Group: mirroredGroup, Partitions: []wire.PartitionID{c.mirroredPartition()}}
+	c.await("the mirrored group's offset is being read", func(done func()) {
+		c.newClient().askShard(coord.GroupsTopic, mirroredGroup, req, resp, func(err error) {
+			if done(); err != nil || resp.Offsets[0].Offset < w.consumed || resp.Offsets[0].Offset > w.fork {
+				c.Violate("the group committed offset %d in the source, but resumes at %+v, %v", w.consumed, resp.Offsets, err)
+			}
+		})
+	})
+}
