@@ -21,7 +21,7 @@ func (r *recovery) cutAt(i int, why error) error {
 	if err != nil {
 		return err
 	}
-	if i+1 < len(r.found) || !r.endsInsideBatch(size) {
+	if !r.onlyPrepared(i+1) || !r.endsInsideBatch(size) {
 		if err := r.distrust(); err != nil {
 			return err
 		}
@@ -48,8 +48,10 @@ func (r *recovery) cutAt(i int, why error) error {
 func (r *recovery) cutFrom(i int, why string) error {
 	r.report.Reason, r.report.CutAt = why, r.due
 	r.report.Clean = false
-	if err := r.distrust(); err != nil {
-		return err
+	if !r.onlyPrepared(i) {
+		if err := r.distrust(); err != nil {
+			return err
+		}
 	}
 	return r.cutFiles(i)
 }

@@ -3,6 +3,7 @@ package storage
 import (
 	"fmt"
 	"path"
+	"slices"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -127,6 +128,20 @@ func (r *recovery) checkLastSegment() error {
 		}
 	}
 	return r.distrust()
+}
+
+// onlyPrepared reports whether the files from number i on, if any, are what an
+// interrupted append created for its rolls: empty, and after an unsealed segment.
+func (r *recovery) onlyPrepared(i int) bool {
+	if i == len(r.found) {
+		return true
+	}
+	if i == 0 || slices.ContainsFunc(r.found[i:], func(f foundLog) bool { return f.size > 0 }) {
+		return false
+	}
+	before := r.found[i-1]
+	_, sealed := r.readTrailers(newSegment(r.home, before.base), before.size)
+	return !sealed
 }
 
 // endsInsideBatch reports whether the active file, of size bytes, ends within the
