@@ -102,7 +102,12 @@ func (a *archiver) putList(list *node, key string) (ref, error) {
 func (a *archiver) putObject(v *storage.View, root *node, from, to wire.Offset, generation int64) (ref, error) {
 	o := &objectReader{limits: a.limits, view: v, root: root, scanner: v.Scan(from, to), key: a.newKey(a.id, objectName{from, generation, a.epoch}, ".log")}
 	if lost := a.lost.Load(); lost != nil && lost.From <= from && from < lost.To {
-		o.addLost(from, min(lost.To, to), to)
+		for _, d := range v.Damage() { // a repair may have succeeded since
+			if d.From <= from && from < d.To {
+				o.addLost(from, min(lost.To, d.To, to), to)
+				break
+			}
+		}
 	}
 	if err := a.Store.Put(a.ctx, o.key, o); err != nil {
 		return ref{}, err
