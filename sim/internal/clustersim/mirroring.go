@@ -67,7 +67,7 @@ func (c *cluster) steerMirror(req *wire.AlterMirrorRequest, reached func(*wire.M
 			client.callAny(&wire.DescribeMirrorsRequest{Name: mirroredTopic}, resp, func(err error) {
 				if err == nil {
 					m := &resp.Mirrors[0]
-					c.Note("mirror "+m.State.String()+": "+m.Problem())
+					c.Note("mirror " + m.State.String() + ": " + m.Problem())
 					if m.State == wire.MirrorFailed || slices.ContainsFunc(m.Partitions, func(p wire.MirrorPartition) bool { return p.Fatal }) {
 						c.Violate("the mirror has failed: %s", m.Problem())
 					}
