@@ -3,6 +3,7 @@ package mirror_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -123,4 +124,22 @@ func TestRestoreInsideTransaction(t *testing.T) {
 			c.holds("orders", want)
 		})
 	}
+}
+
+// Requests that check the source run beside the mirror, which is creating the same topics.
+func TestRequestsWhileTopicsAreCreated(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		for round := range 10 {
+			spec := a.spec(fmt.Sprint("dr", round))
+			spec.Topics = []string{spec.Name + "-*"}
+			for n := range 4 {
+				a.create(fmt.Sprint(spec.Name, "-", n), 1)
+			}
+			b.must(b.CreateMirror(b.ctx, spec))
+			if round%2 == 0 {
+				b.must(b.UpdateMirror(b.ctx, spec, round%4 == 0))
+			}
+			b.want("promoted partitions", len(value(b.PromoteMirror(b.ctx, spec.Name, false))(b).Partitions), 4)
+		}
+	})
 }

@@ -65,8 +65,10 @@ func (r *round) syncTopics(done func(error)) {
 }
 
 func (r *round) syncTopic(t wire.TopicMeta, done func(error)) {
+	// A topic and its link appear together, possibly between these two reads.
+	local := r.Image().Topic(t.Name)
 	l, linked := r.activeLink(t.Name)
-	switch local := r.Image().Topic(t.Name); {
+	switch {
 	case local == nil:
 		r.sourceSettings(t, done, func(settings []wire.Setting) { r.createTopic(t, settings, done) })
 	case !linked:
@@ -90,11 +92,28 @@ func (r *round) createTopic(t wire.TopicMeta, settings []wire.Setting, done func
 	})
 	n := int32(len(t.Partitions))
 	if r.dryRun {
-		r.submit(r.Submit, coord.CreateTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings, ValidateOnly: true}, done)
+		r.validateTopic(coord.CreateTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings, ValidateOnly: true}, done)
 		return
 	}
 	compacts := slices.ContainsFunc(settings, func(s wire.Setting) bool { return s.Key == "cleanup.policy" })
 	r.linkTopic(t, compacts, coord.MirrorTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings}, done)
+}
+
+// validateTopic checks that the mirror can create a topic. The running mirror may
+// do so during the check.
+func (r *round) validateTopic(cmd coord.CreateTopic, done func(error)) {
+	r.submit(r.Submit, cmd, func(err error) {
+		if err == nil {
+			done(nil)
+			return
+		}
+		r.Barrier(r.then(onSuccess(done, func() {
+			if _, linked := r.activeLink(cmd.Name); linked {
+				err = nil
+			}
+			done(err)
+		})))
+	})
 }
 
 // linkTopic starts to copy t, once the source keeps its tombstones.
