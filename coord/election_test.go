@@ -358,3 +358,20 @@ func TestBrokenLeadersDoNotAlternate(t *testing.T) {
 		t.Fatalf("the working replica does not lead: %+v", p)
 	}
 }
+
+// A partition that was never able to commit survives the loss of its first leader.
+func TestPartitionsCreatedWhileBrokersAreDown(t *testing.T) {
+	for minISR, want := range map[string]wire.NodeID{"1": wire.NoNode, "2": 2} {
+		s := newScene(t, 3)
+		s.fence(2, 3)
+		s.do(CreateTopic{Name: "t", Partitions: 1, Replication: 3, Settings: set(keyMinISR + "=" + minISR)})
+		s.do(AddPartitions{ID: p0.Topic, Total: 2})
+		s.fence(1)
+		s.restart(2, true)
+		for n, p := range s.Topic("t").States {
+			if p.Leader != want {
+				t.Errorf("min.insync.replicas=%s: partition %d has leader %d, want %d", minISR, n, p.Leader, want)
+			}
+		}
+	}
+}

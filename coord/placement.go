@@ -245,7 +245,8 @@ func (p *placer) dir(node wire.NodeID) wire.UUID {
 }
 
 // partitions places count new partitions. Replicas on brokers that are down
-// start outside the ISR.
+// start outside the ISR. While it is too small to commit, they miss no committed
+// record, and are therefore eligible to lead.
 func (p *placer) partitions(count, replication int) ([]*Partition, error) {
 	states := make([]*Partition, count)
 	for n := range states {
@@ -260,6 +261,9 @@ func (p *placer) partitions(count, replication int) ([]*Partition, error) {
 		s.ISR = filter(replicas, func(n wire.NodeID) bool { return p.host(n).Active() && len(p.host(n).dirs) > 0 })
 		if len(s.ISR) == 0 {
 			return nil, errNoDirs
+		}
+		if len(s.ISR) < int(p.topic.Config.MinISR) {
+			s.ELR = without(replicas, s.ISR...)
 		}
 		s.Leader, states[n] = s.ISR[0], s
 	}
