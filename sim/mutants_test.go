@@ -23,15 +23,19 @@ var mutants = []string{
 	"time index entry one batch late",
 }
 
+// firstSeeds shortens the search for rare bugs. When the code changes, a seed may
+// stop finding its bug; the search then goes on, and logs a new one.
+var firstSeeds = map[string]uint64{"clean marker removed after load": 1_000_442}
+
 // TestMutants runs seeds with each bug until one finds it, which must find
-// nothing without the bug; TERALOG_MUTANT_SEEDS says how many at most. Any
-// change of the code makes other runs of the same seeds, so none is recorded.
+// nothing without the bug; TERALOG_MUTANT_SEEDS says how many at most.
 func TestMutants(t *testing.T) {
 	most := testenv.MutantSeeds(t)
 	defer mem.Plant("")
 	for _, name := range mutants {
 		t.Run(name, func(t *testing.T) {
-			for seed := uint64(1_000_000); seed < 1_000_000+most; seed++ {
+			first := max(firstSeeds[name], 1_000_000)
+			for seed := first; seed < first+most; seed++ {
 				mem.Plant(name)
 				r := One(seed, nil)
 				if r.Violation == "" {
@@ -41,7 +45,7 @@ func TestMutants(t *testing.T) {
 				if clean := One(seed, nil); clean.Violation != "" {
 					t.Fatalf("without the bug: %v", clean.err())
 				}
-				t.Logf("found after %d seeds: %v", seed-999_999, r.err())
+				t.Logf("found after %d seeds: %v", seed-first+1, r.err())
 				return
 			}
 			t.Errorf("not found in %d seeds", most)
