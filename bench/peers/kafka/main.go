@@ -77,12 +77,13 @@ func run(o options) (err error) {
 		return err
 	}
 	defer release()
-	if err := r.measure(ctx, o, setups); err != nil {
-		return err
+	failure := r.measure(ctx, o, setups)
+	if failure != nil { // the samples so far took long to get
+		r.Notes = append(r.Notes, "The run is incomplete.")
 	}
 	if o.json {
-		return json.NewEncoder(os.Stdout).Encode(r)
+		return errors.Join(failure, json.NewEncoder(os.Stdout).Encode(r))
 	}
 	_, err = fmt.Print(r.markdown())
-	return err
+	return errors.Join(failure, err)
 }

@@ -53,6 +53,8 @@ func (r *report) measure(ctx context.Context, o options, setups []setup) error {
 			}
 		}
 	}
+	// The Java tools would spend a latency run compiling themselves.
+	setups = slices.DeleteFunc(slices.Clone(setups), func(s setup) bool { return s.client == "Java" })
 	if err := new(report).latency(ctx, setups[0]); err != nil { // small requests warm other code
 		return err
 	}

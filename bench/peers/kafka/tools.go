@@ -47,45 +47,26 @@ func (n native) bench(ctx context.Context, l load, args string) (outcome, error)
 type javaTools struct{ *cluster }
 
 func (j javaTools) produce(ctx context.Context, l load) (outcome, error) {
-	args := fmt.Sprintf("--record-size %d --command-property batch.size=%d", l.size, j.batchKiB<<10)
-	if l.rate > 0 {
-		args += fmt.Sprint(" linger.ms=0 --throughput ", l.rate)
-	} else {
-		args += " --throughput -1"
-	}
-	n, err := j.run(ctx, l, "ProducerPerformance", args, `(?m)^%d records sent, ([\d.]+) records/sec.* (\d+) ms 50th.* (\d+) ms 99th`)
-	if err != nil {
-		return outcome{}, err
-	}
-	return outcome{rate: n[0], p50: time.Duration(n[1]) * time.Millisecond, p99: time.Duration(n[2]) * time.Millisecond}, nil
+	args := fmt.Sprintf("--record-size %d --throughput -1 --command-property batch.size=%d", l.size, j.batchKiB<<10)
+	return j.run(ctx, l, "ProducerPerformance", args, `(?m)^%d records sent, ([\d.]+) records/sec.* 99th`)
 }
 
 func (j javaTools) consume(ctx context.Context, l load) (outcome, error) {
-	n, err := j.run(ctx, l, "ConsumerPerformance", "--timeout 60000", `(?m), %d, .*, ([\d.]+)$`)
-	if err != nil {
-		return outcome{}, err
-	}
-	return outcome{rate: n[0]}, nil
+	return j.run(ctx, l, "ConsumerPerformance", "--timeout 60000", `(?m), %d, .*, ([\d.]+)$`)
 }
 
-// run returns the numbers that pattern, given the record count, finds in the
-// tool's output.
-func (j javaTools) run(ctx context.Context, l load, class, args, pattern string) (numbers []float64, err error) {
+// run returns the rate that pattern, given the record count, finds in the tool's
+// output.
+func (j javaTools) run(ctx context.Context, l load, class, args, pattern string) (o outcome, err error) {
 	args = fmt.Sprintf("--bootstrap-server %s --topic %s --num-records %d %s", j.seeds[0], l.topic, l.records, args)
 	text, _, err := measure.Drive(ctx, "java", j.jvm("org.apache.kafka.tools."+class, strings.Fields(args)...)...)
 	if err != nil {
-		return nil, err
+		return o, err
 	}
 	match := regexp.MustCompile(fmt.Sprintf(pattern, l.records)).FindStringSubmatch(string(text))
 	if match == nil {
-		return nil, fmt.Errorf("%s did not report %d records: %s", class, l.records, text)
+		return o, fmt.Errorf("%s did not report %d records: %s", class, l.records, text)
 	}
-	for _, field := range match[1:] {
-		n, err := strconv.ParseFloat(field, 64)
-		if err != nil {
-			return nil, err
-		}
-		numbers = append(numbers, n)
-	}
-	return numbers, nil
+	o.rate, err = strconv.ParseFloat(match[1], 64)
+	return o, err
 }
