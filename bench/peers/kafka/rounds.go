@@ -42,11 +42,13 @@ func (s setup) String() string { return s.name + ", " + s.client }
 // measure runs every load on each setup in turn, so that changes of the machine
 // affect all alike. The first setup is Kafka's, and the second has the same client.
 func (r *report) measure(ctx context.Context, o options, setups []setup) error {
+	minRuns := warmUpMB / o.volumeMB
 	for _, size := range []int{1024, 100} {
 		l := load{records: o.volumeMB * 1e6 / size, size: size}
-		if err := r.warmUp(ctx, setups[0], l); err != nil {
+		if err := r.warmUp(ctx, setups[0], l, minRuns); err != nil {
 			return err
 		}
+		minRuns = 0
 		for i := range o.rounds * len(setups) {
 			if err := r.throughput(ctx, setups[i%len(setups)], l); err != nil {
 				return err
@@ -66,15 +68,19 @@ func (r *report) measure(ctx context.Context, o options, setups []setup) error {
 	return errors.Join(r.conclude(ctx, setups[0]), r.conclude(ctx, setups[1]))
 }
 
+// warmUpMB is the least volume that a new JVM gets. Its cost falls in steps, and
+// an early plateau looks steady at twice the final cost.
+const warmUpMB = 10_000
+
 // warmUp repeats a load until the JVM's compiler has stopped making it cheaper.
-func (r *report) warmUp(ctx context.Context, s setup, l load) error {
-	const maxRuns = 20
+func (r *report) warmUp(ctx context.Context, s setup, l load, minRuns int) error {
+	maxRuns := minRuns + 20
 	var runs report
 	for n := 1; n <= maxRuns; n++ {
 		if err := runs.throughput(ctx, s, l); err != nil {
 			return err
 		}
-		if steady(runs.samples(cpuFigure("produce", l), s.String())) && steady(runs.samples(cpuFigure("consume", l), s.String())) {
+		if n >= minRuns && steady(runs.samples(cpuFigure("produce", l), s.String())) && steady(runs.samples(cpuFigure("consume", l), s.String())) {
 			r.Notes = append(r.Notes, fmt.Sprintf("At %d B, Kafka's CPU per GB was steady after %d warm-up runs.", l.size, n))
 			return nil
 		}
