@@ -346,9 +346,11 @@ func (t *torture) restartAfterLoss(ctx context.Context, before func() error) err
 	held := func() error {
 		t.h.mu.Lock()
 		defer t.h.mu.Unlock()
+		launches := t.starts
 		if err := before(); err != nil {
 			return err
 		}
+		cutAgain := t.starts > launches
 		if err := t.startAll(ctx); err != nil {
 			return err
 		}
@@ -357,6 +359,9 @@ func (t *torture) restartAfterLoss(ctx context.Context, before func() error) err
 			return err
 		}
 		for _, f := range all {
+			if !cutAgain {
+				f.skipped = 0
+			}
 			if err := t.checkLoss(f, true); err != nil {
 				return err
 			}

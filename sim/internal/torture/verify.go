@@ -60,6 +60,9 @@ type epochStart struct {
 	id    wire.PartitionID
 	end   wire.Offset
 	epoch wire.Epoch // that began with this start
+	// The numbers just below epoch that the log does not know. A broker that lost
+	// power again soon after its start may have acknowledged records under one.
+	skipped wire.Epoch
 }
 
 // epochStarts asks the leaders for the epochs that began since the last check.
@@ -101,6 +104,7 @@ func (t *torture) askEpochStarts(ctx context.Context, topic loadTopic, p int32) 
 		if f.end, epoch, err = epochStartOffset(ctx, conn, id, epoch); err != nil {
 			return nil, err
 		}
+		f.skipped = f.epoch - 1 - max(epoch, t.losses.epochs[id])
 		all = append(all, f)
 	}
 	slices.Reverse(all)
@@ -151,8 +155,8 @@ func (t *torture) checkLoss(f epochStart, lossy bool) error {
 		return fmt.Errorf("%s/%d: %d B of acknowledged records are gone, over %d ms; the bounds are %d B and %d ms",
 			f.topic.name, f.id.Partition, bytes, last-first, tortureFlushBytes, tortureFlushEvery)
 	}
-	if lossy {
-		t.h.checker.Apply(&bench.Lossy{Partition: f.id, Keep: f.end, Epoch: f.epoch})
+	for epoch := f.epoch - f.skipped; lossy && epoch <= f.epoch; epoch++ {
+		t.h.checker.Apply(&bench.Lossy{Partition: f.id, Keep: f.end, Epoch: epoch})
 	}
 	return nil
 }

@@ -1,0 +1,39 @@
+package torture
+
+import (
+	"testing"
+
+	"github.com/teralog/teralog/bench"
+	"github.com/teralog/teralog/wire"
+)
+
+// Two power cuts in a row erase the epoch between them, in which offsets were reused.
+func TestOffsetsReusedInAnErasedEpoch(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		flush         string
+		first, second wire.Epoch
+		offset        wire.Offset // of both records
+		want          int
+	}{
+		{"one erased epoch", "async", 1, 4, 20, 0},
+		{"two erased epochs", "async", 4, 6, 20, 0},
+		{"within an epoch", "async", 4, 4, 20, 1},
+		{"below the cut", "async", 1, 4, 8, 1},
+		{"nothing may be lost", "sync", 1, 4, 20, 1},
+	} {
+		run := &torture{h: newHistory(1)}
+		run.losses = losses{acked: map[wire.PartitionID][]ackedRecord{}, epochs: map[wire.PartitionID]wire.Epoch{}, gone: map[string]int64{}}
+		if err := run.checkLoss(epochStart{topic: loadTopic{flush: c.flush}, end: 10, epoch: 9, skipped: 7}, true); err != nil {
+			t.Fatal(err)
+		}
+		for n, ack := range []bench.Decided{{Offset: c.offset, Epoch: c.first}, {Offset: c.offset, Epoch: c.second}} {
+			ack.ID = bench.ID{Run: 1, Counter: uint64(n)}
+			run.h.apply(&bench.Sent{ID: ack.ID, Idempotent: true})
+			run.h.apply(&ack)
+		}
+		if counts, _ := run.h.finish(); counts["A9"] != c.want {
+			t.Errorf("%s: %v, want %d reordered", c.name, counts, c.want)
+		}
+	}
+}
