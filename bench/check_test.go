@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -324,6 +325,7 @@ func TestForgottenPlace(t *testing.T) {
 }
 
 func TestHistoryFile(t *testing.T) {
+	testenv.Sequential(t)
 	w := newWorld(3)
 	w.live(500)
 	w.add(&Lossy{w.parts[0], 3, 2})

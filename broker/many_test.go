@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -15,6 +16,9 @@ import (
 // disk grows as they do and no faster, and neither they nor the start take more
 // memory than 24 KiB each.
 func TestPartitionsAtStart(t *testing.T) {
+	if testenv.Race && testing.Short() {
+		t.Skip("measures scaling, which takes over a minute with the race detector")
+	}
 	most := int32(10_000)
 	if os.Getenv("TERALOG_BOX") != "" {
 		most = 100_000
