@@ -145,12 +145,14 @@ func (d *Dir) TruncateLog(l *Log, to wire.Offset) error {
 	if cut == to && point.Offset < l.start {
 		return d.RestartLog(l, 0, nil) // the start lies in a batch that goes
 	}
+	rewound := l.rewoundProducers(point.Offset)
 	if err := d.prepareCut(l, point, cut < to); err != nil {
 		return err
 	}
 	err = d.withReserve(func() error { return l.cut(cut, false) })
 	if err == nil {
 		err = l.restoreProducers(l.firstBase())
+		l.keepRewound(rewound)
 	}
 	if err == nil && cut < to {
 		l.epochs.list, l.epochs.dirty = history, true
