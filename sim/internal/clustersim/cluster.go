@@ -89,6 +89,7 @@ type cluster struct {
 	committed map[wire.PartitionID]commit
 	dropped   map[replicaID]wire.UUID // the directory that a moved replica has left
 	misplaced map[replicaID]bool      // it was then moved back, into another directory
+	relocated []replicaID             // moved between the directories of their broker
 	steps     []broker.Step           // scratch
 }
 

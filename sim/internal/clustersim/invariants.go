@@ -71,20 +71,24 @@ type replicaID struct {
 
 func (c *cluster) noteMoves(id wire.PartitionID, old, p *coord.Partition) {
 	for i, n := range old.Replicas {
-		if !p.HasReplica(n) {
+		if dir, ok := p.Dir(n); !ok {
 			c.dropped[replicaID{id, n}] = old.Dirs[i]
+		} else if dir != old.Dirs[i] && dir == old.NextDir(n) {
+			c.relocated = append(c.relocated, replicaID{id, n})
 		}
 	}
 	for i, n := range p.Replicas {
-		if dir, ok := c.dropped[replicaID{id, n}]; ok && dir != p.Dirs[i] {
-			c.misplaced[replicaID{id, n}] = true
+		r := replicaID{id, n}
+		if dir, ok := c.dropped[r]; ok && dir != p.Dirs[i] || p.LossEpoch != 0 && slices.Contains(c.relocated, r) {
+			c.misplaced[r] = true
 		}
 	}
 }
 
 // mayOrphan reports whether a replica was moved off a broker and back into another
 // directory. A broker that was down meanwhile cannot tell that the folder it finds
-// was given up, and must keep it.
+// was given up, and must keep it. After an election with loss, it also keeps the
+// source of a move between its directories.
 func (c *cluster) mayOrphan(n wire.NodeID, folder string) bool {
 	for r := range c.misplaced {
 		if r.node == n && strings.Contains(folder, "."+r.String()) {
