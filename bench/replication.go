@@ -25,10 +25,17 @@ func clusterLoad(name, help string, partitions int) (*load, *flags) {
 
 // score parses args, calls measure and prints its scores.
 func (l *load) score(ctx context.Context, f *flags, args []string, out io.Writer, measure func() ([]score, error)) error {
+	var warm int64
+	f.Var(size(&warm), "warm-memory", "free memory to touch first, for a virtual machine whose host reclaims it")
 	return f.run(ctx, args, out, func() error {
 		if err := l.check(); err != nil {
 			return err
 		}
+		release, err := host.WarmMemory(ctx, warm)
+		if err != nil {
+			return err
+		}
+		defer release()
 		scores, err := measure()
 		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return err
