@@ -2,6 +2,7 @@ package repl
 
 import (
 	"errors"
+	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -662,4 +663,21 @@ func TestEpochFromTheReserve(t *testing.T) {
 		clock 3000; tidy; turn; clock 4000; tidy; turn |
 		clock 5000; tidy; turn; clock 6000; tidy; turn | trimmed=2,OK
 	`)
+}
+
+// A partition counts once against the limit at each stage of its opening.
+func TestOpeningCountsOnce(t *testing.T) {
+	r := newRig(t, Settings{}, SetConfig{MaxHosted: 3})
+	id := func(n int32) wire.PartitionID { return wire.PartitionID{Topic: testID.Topic, Partition: 100 + n} }
+	r.set.peersMu.Lock() // holds Host after it has published the partition
+	done := make(chan error, 1)
+	go func() { done <- r.set.Host("t", id(0), r.p.dir.dir, Settings{}, 0, true, r.now()) }()
+	for r.set.get(id(0)) == nil && len(done) == 0 {
+		runtime.Gosched()
+	}
+	last, beyond := r.set.reserve(id(1)), r.set.reserve(id(2))
+	r.set.peersMu.Unlock()
+	if err := <-done; err != nil || last != nil || !errors.Is(beyond, wire.CodeOffline) {
+		t.Errorf("opening: %v; the last place: %v; beyond the limit: %v", err, last, beyond)
+	}
 }

@@ -415,6 +415,7 @@ func (s *Set) put(p *Partition) bool {
 	if !s.closed {
 		s.change(p.id, func(m shard) { m[p.id] = p })
 		s.hosts++
+		delete(s.opening, p.id) // or it would count twice against the limit
 	}
 	return !s.closed
 }
