@@ -71,3 +71,27 @@ func TestReplicaEpochsSurviveRestart(t *testing.T) {
 		t.Fatalf("the log ends at %d in epoch %d", v.End(), v.EpochBefore(v.End()))
 	}
 }
+
+// A reader that took its view before a truncation must not lose its position.
+func TestViewFromBeforeATruncation(t *testing.T) {
+	d, l := openTestReplica(t, NewMemFS(1))
+	for offset := range wire.Offset(3) {
+		b := maker{}.batch(t)
+		b.Stamp(offset, 1, 1, false)
+		if _, err := l.AppendReplicated(b, 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	old := l.View()
+	if err := d.TruncateLog(l, 2); err != nil {
+		t.Fatal(err)
+	}
+	_, byOffset := old.Find(0, 2, 1)
+	_, cached := old.FindCached(1, 2, 1)
+	_, _, byTime := old.FindTime(EventTime, 1000, 2, nil)
+	for _, err := range []error{byOffset, cached, byTime} {
+		if !wire.CodeOf(err).Retriable() {
+			t.Errorf("got %v, want a retriable error", err)
+		}
+	}
+}

@@ -37,6 +37,7 @@ type segment struct {
 	aged     int64 // stamp clock when this node sealed or opened it, ms
 
 	replaced   atomic.Bool                  // by a swap: its file names may belong to another segment
+	shortened  atomic.Bool                  // by a truncation; newer views have another segment for its file
 	named      atomic.Bool                  // its name in the directory is durable
 	synced     atomic.Bool                  // sealed, and every byte of .log is durable
 	written    atomic.Int64                 // up to where the last sync had the disk write .log

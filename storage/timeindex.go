@@ -72,6 +72,9 @@ func (v *View) FindTime(c Clock, t int64, bound wire.Offset, memory *mem.Budget)
 		if err != nil && s.replaced.Load() {
 			return v.home.latest.Load().FindTime(c, t, bound, memory)
 		}
+		if err == errGone && s.shortened.Load() {
+			return -1, 0, errShortened
+		}
 		if err == errGone {
 			return -1, 0, wire.Errorf(wire.CodeOutOfRange, "the log start has moved past offset %d", v.start)
 		}
@@ -243,6 +246,9 @@ func (v *View) FindGreatest(bound wire.Offset, memory *mem.Budget) (wire.Offset,
 // bound. What lies before an index entry is known from it, if all that counts.
 func (v *View) greatestIn(s *segment, x *tail, bound wire.Offset, memory *mem.Budget) (int64, error) {
 	f, err := v.home.files.take(s)
+	if err == errGone && s.shortened.Load() {
+		return 0, errShortened
+	}
 	if err == errGone {
 		return math.MinInt64, nil
 	}

@@ -162,6 +162,7 @@ func (l *Log) cutActive(to wire.Offset) error {
 			return err
 		}
 	}
+	old.shortened.Store(true)
 	l.home.files.forget(old)
 	s := newSegment(l.home, old.base)
 	s.sound.set(t.size)

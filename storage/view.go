@@ -135,6 +135,10 @@ func (v *View) Find(from, bound wire.Offset, maxBytes int) (Range, error) {
 // ErrNotCached says that the disk would have to be read first.
 var ErrNotCached = errors.New("not in memory")
 
+// errShortened makes the reader of an outdated view try again. OUT_OF_RANGE would
+// make it give up a position that may still be in the log.
+var errShortened = &wire.Error{Code: wire.CodeOffsetNotAvailable, Message: "the log was truncated during the read"}
+
 // FindCached is Find for who must not wait for the disk: where it would have to
 // be read to find anything, the error is ErrNotCached. What is found may still
 // have to be read.
@@ -164,6 +168,9 @@ func (v *View) seek(from, bound wire.Offset, maxBytes int, cached bool) (Range, 
 	f, err := v.home.files.take(s)
 	if err == errGone && s.replaced.Load() {
 		return v.home.latest.Load().seek(from, bound, maxBytes, cached)
+	}
+	if err == errGone && s.shortened.Load() {
+		return Range{}, errShortened
 	}
 	if err == errGone {
 		return Range{}, v.outside(from)

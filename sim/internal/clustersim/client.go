@@ -147,6 +147,17 @@ func (c *cluster) readReplica(n wire.NodeID, id wire.PartitionID) []wire.Batch {
 	return batches
 }
 
+// truncating reports whether readers must wait for the view that follows v.
+func (c *cluster) truncating(v *repl.View) bool {
+	c.inspecting = true
+	defer func() { c.inspecting = false }()
+	r, err := v.Log.Find(v.Committed-1, v.Committed, 1)
+	if err == nil && r.Len > 0 {
+		r.Done()
+	}
+	return wire.CodeOf(err) == wire.CodeOffsetNotAvailable
+}
+
 func readView(v *repl.View) (batches []wire.Batch, _ error) {
 	for at := v.Log.Start(); at < v.Committed; {
 		r, err := v.Log.Find(at, v.Committed, 1<<20)
