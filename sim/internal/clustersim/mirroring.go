@@ -143,6 +143,13 @@ func (c *cluster) mirroredPartition() wire.PartitionID {
 func checkPromotion(source, target *cluster, fork wire.Offset, forced bool) {
 	id := target.mirroredPartition()
 	original, copied := source.readLog(source.mirroredPartition()), target.readLog(id)
+	// After failback, the site's own coordinators may still end transactions from before the loss.
+	for len(copied) > 0 {
+		if m, ok := copied[len(copied)-1].Marker(); !ok || m.Number < 0 {
+			break
+		}
+		copied = copied[:len(copied)-1]
+	}
 	// A sealed log still takes the marker of a transaction that wrote nothing to it.
 	hasRecords := func(b wire.Batch) bool { return !b.Control() }
 	if len(original) < int(fork) || len(copied) <= int(fork) || !forced && slices.ContainsFunc(original[fork:], hasRecords) {
