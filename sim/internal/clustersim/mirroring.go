@@ -111,7 +111,7 @@ func (w *mirroring) unsettled() string {
 
 func (w *mirroring) check() {
 	c, source := w.c, w.source
-	if checkPromotion(source, c, w.fork, w.forced); !w.forced && w.consumed > 0 {
+	if w.checkPromotion(source, c, w.fork, w.forced); !w.forced && w.consumed > 0 {
 		w.checkGroup()
 	}
 	if c.Violation != "" {
@@ -130,7 +130,7 @@ func (w *mirroring) check() {
 		return c.unsettled()
 	})
 	if c.Violation == "" {
-		checkPromotion(c, source, back, false)
+		w.checkPromotion(c, source, back, false)
 		source.compareReplicas()
 	}
 }
@@ -140,14 +140,11 @@ func (c *cluster) mirroredPartition() wire.PartitionID {
 }
 
 // checkPromotion compares the logs of two sites, whose batches hold one record each.
-func checkPromotion(source, target *cluster, fork wire.Offset, forced bool) {
+func (w *mirroring) checkPromotion(source, target *cluster, fork wire.Offset, forced bool) {
 	id := target.mirroredPartition()
 	original, copied := source.readLog(source.mirroredPartition()), target.readLog(id)
-	// After failback, the site's own coordinators may still end transactions from before the loss.
-	for len(copied) > 0 {
-		if m, ok := copied[len(copied)-1].Marker(); !ok || m.Number < 0 {
-			break
-		}
+	// After failback, delayed requests of the site's clients succeed in later epochs.
+	for target == w.source && len(copied) > int(fork) && copied[len(copied)-1].LeaderEpoch() > copied[fork].LeaderEpoch() {
 		copied = copied[:len(copied)-1]
 	}
 	// A sealed log still takes the marker of a transaction that wrote nothing to it.
@@ -169,7 +166,7 @@ func checkPromotion(source, target *cluster, fork wire.Offset, forced bool) {
 		}
 	}
 	v := target.node(target.image.Partition(id).Leader).view(id)
-	if f, ok := copied[len(copied)-1].Fork(); !ok || f.Offset != fork || v.Stable != v.End {
+	if f, ok := copied[len(copied)-1].Fork(); !ok || f.Offset != fork || int(v.Stable) < len(copied) {
 		target.Violate("the copy was promoted at offset %d, but ends with %+v and is stable up to %d of %d", fork, f, v.Stable, v.End)
 	}
 }
