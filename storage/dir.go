@@ -38,17 +38,18 @@ type Dir struct {
 	saving  chan struct{} // holds a token while recovery-points, the inventory or the identity is written
 	making  sync.Mutex    // held while the folder of a topic is made
 
-	mu      sync.Mutex // a leaf: never held during I/O
-	report  []string
-	failed  error
-	closed  bool
-	suspect bool // Recovered is owed
-	paths   map[wire.PartitionID]string
-	open    map[wire.PartitionID]bool     // opened or created by this start
-	points  map[wire.PartitionID]Point    // as recovery-points has them, but for
-	gone    int                           // those removed from the map since this start,
-	saved   int                           // of which so many are removed from the file
-	ends    map[wire.PartitionID]CleanEnd // of the last stop, until opened
+	mu       sync.Mutex // a leaf: never held during I/O
+	report   []string
+	failed   error
+	closed   bool
+	suspect  bool // Recovered is owed
+	paths    map[wire.PartitionID]string
+	open     map[wire.PartitionID]bool     // opened or created by this start
+	points   map[wire.PartitionID]Point    // as recovery-points has them, but for
+	noPoints bool                          // the start found no usable recovery points
+	gone     int                           // those removed from the map since this start,
+	saved    int                           // of which so many are removed from the file
+	ends     map[wire.PartitionID]CleanEnd // of the last stop, until opened
 
 	inventory inventory // as on disk; nil: there is none
 }
@@ -151,7 +152,7 @@ func (d *Dir) loadPoints() error {
 		d.say("%v; without recovery points logs are scanned from their start", err)
 	}
 	if points == nil {
-		points = map[wire.PartitionID]Point{}
+		points, d.noPoints = map[wire.PartitionID]Point{}, true
 	}
 	for id, e := range d.ends {
 		points[id] = e.Point

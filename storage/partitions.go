@@ -290,6 +290,7 @@ func (d *Dir) openState(id wire.PartitionID) openState {
 	if p, ok := d.points[id]; ok {
 		s.Point = &p
 	}
+	s.Untrimmed = s.Replica && s.Point == nil && !d.noPoints
 	if e, ok := d.ends[id]; ok {
 		s.Clean = &e
 		delete(d.ends, id)

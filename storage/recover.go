@@ -24,6 +24,7 @@ type openState struct {
 	Files      *openFiles
 
 	Replica     bool                     // a cut is recorded for the decision on trust
+	Untrimmed   bool                     // it has never saved a recovery point, which precedes any deletion
 	WithReserve func(func() error) error // retries on a full disk; set with Replica
 }
 
@@ -127,9 +128,15 @@ func (r *recovery) choosePoint() error {
 		r.point = *r.in.Point
 	default:
 		r.point = Point{ID: r.home.id, GreatestTime: math.MinInt64, AppendTime: math.MinInt64}
-		if len(r.found) > 0 {
+		// A repair needs the leader epochs. Without them, the scan cuts at the gap.
+		if _, hasEpochs := r.has[epochsName]; len(r.found) > 0 && (hasEpochs || !r.in.Untrimmed) {
 			at := r.found[0].base
 			r.point.Start, r.point.Offset, r.point.SegmentBase, r.point.Snapshot = at, at, at, at
+		}
+		if r.in.Untrimmed {
+			// Missing first segments are damage. As a leader's log start, their end
+			// would make the other replicas delete their copies.
+			r.point.Start = 0
 		}
 	}
 	r.start, r.durableStart = r.point.Start, r.point.Start

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"errors"
 	"testing"
 
 	"github.com/teralog/teralog/wire"
@@ -92,6 +93,33 @@ func TestViewFromBeforeATruncation(t *testing.T) {
 	for _, err := range []error{byOffset, cached, byTime} {
 		if !wire.CodeOf(err).Retriable() {
 			t.Errorf("got %v, want a retriable error", err)
+		}
+	}
+}
+
+// Segments that vanish before a log's first recovery point must not pass for a trim.
+func TestFirstSegmentsLostBeforeAnyRecoveryPoint(t *testing.T) {
+	for lost := range wire.Offset(3) {
+		fs := NewMemFS(1)
+		d, l := openTestReplica(t, fs)
+		other, err := d.CreateReplica("other", wire.PartitionID{Topic: orders3.Topic + 1}, Options{}, true, false, at(1))
+		if err == nil {
+			err = d.SavePoints([]Point{other.ResetPoint(5)})
+		}
+		for offset := range wire.Offset(3) {
+			replicateEmpty(t, l, offset, offset+1, 1)
+			err = errors.Join(err, l.Roll())
+		}
+		fs = fs.Clone()
+		for base := range lost {
+			err = errors.Join(err, fs.Remove(segmentName(l.home.path, base, logSuffix)))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, l = openTestReplica(t, fs)
+		if v := l.View(); v.Start() != 0 || (v.End() == 3 && len(v.Damage()) == 0) != (lost == 0) || lost > 0 && l.Trusted() {
+			t.Errorf("%d lost: the log is %d to %d, damage %v, trusted %v", lost, v.Start(), v.End(), v.Damage(), l.Trusted())
 		}
 	}
 }
