@@ -70,6 +70,10 @@ func (d *Plane) findOffset(who *admission.Caller, q wire.OffsetQuery, readCommit
 	if err := checkEpoch(q.Epoch, v.Epoch); err != nil {
 		return err
 	}
+	// A failed disk serves only flushed records; the next leader knows the real end.
+	if state := d.Image().Partition(id); q.Kind != wire.Earliest && v.Err != nil && state != nil && len(state.Replicas) > 1 {
+		return v.Err
+	}
 	// A new leader's high watermark may be below one that clients have seen.
 	if q.Kind != wire.Earliest && v.Err == nil && !v.Ready() {
 		return wire.CodeOffsetNotAvailable

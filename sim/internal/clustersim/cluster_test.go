@@ -18,6 +18,23 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
+// These seeds reached rare states when they were recorded. Changes to the
+// simulator may lead them elsewhere.
+func TestRareSeeds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long")
+	}
+	for state, seed := range map[string]uint64{
+		"truncation of a producer's last batches": 102939,
+		"latest offset on a failed disk":          300858,
+		"first segment lost before a checkpoint":  302146,
+	} {
+		if r := Run(seed, nil); r.Violation != "" {
+			t.Errorf("%s, seed %d: %s", state, seed, r.Violation)
+		}
+	}
+}
+
 func BenchmarkSeed(b *testing.B) {
 	b.ReportAllocs()
 	for seed := uint64(0); b.Loop(); seed++ {
