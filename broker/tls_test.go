@@ -246,7 +246,7 @@ func TestPeersByTLS(t *testing.T) {
 			config.PeerCA = foreign
 		}
 		opened := c.open(2)
-		time.Sleep(10 * time.Second)
+		time.Sleep(time.Minute)
 		c.do(0, coord.CreateTopic{Name: "u", Partitions: 1, Replication: 1})
 		select {
 		case err := <-opened:

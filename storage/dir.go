@@ -43,10 +43,10 @@ type Dir struct {
 	failed   error
 	closed   bool
 	suspect  bool // Recovered is owed
+	noPoints bool // the start found no usable recovery points
 	paths    map[wire.PartitionID]string
 	open     map[wire.PartitionID]bool     // opened or created by this start
 	points   map[wire.PartitionID]Point    // as recovery-points has them, but for
-	noPoints bool                          // the start found no usable recovery points
 	gone     int                           // those removed from the map since this start,
 	saved    int                           // of which so many are removed from the file
 	ends     map[wire.PartitionID]CleanEnd // of the last stop, until opened

@@ -16,7 +16,7 @@ const keptBatches = 5
 
 // A sent is one batch that a producer got into the log.
 type sent struct {
-	seq, delta int32 // base sequence, lastOffsetDelta
+	seq, delta int32 // base sequence, lastOffsetDelta; delta -1: see rewoundProducers
 	base       wire.Offset
 	sum        uint32 // recordsCRC, or anySum
 }

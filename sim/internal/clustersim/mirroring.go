@@ -144,8 +144,9 @@ func (w *mirroring) checkPromotion(source, target *cluster, fork wire.Offset, fo
 	id := target.mirroredPartition()
 	original, copied := source.readLog(source.mirroredPartition()), target.readLog(id)
 	// After failback, delayed requests of the site's clients succeed in later epochs.
+	written := false
 	for target == w.source && len(copied) > int(fork) && copied[len(copied)-1].LeaderEpoch() > copied[fork].LeaderEpoch() {
-		copied = copied[:len(copied)-1]
+		copied, written = copied[:len(copied)-1], true
 	}
 	// A sealed log still takes the marker of a transaction that wrote nothing to it.
 	hasRecords := func(b wire.Batch) bool { return !b.Control() }
@@ -166,7 +167,7 @@ func (w *mirroring) checkPromotion(source, target *cluster, fork wire.Offset, fo
 		}
 	}
 	v := target.node(target.image.Partition(id).Leader).view(id)
-	if f, ok := copied[len(copied)-1].Fork(); !ok || f.Offset != fork || int(v.Stable) < len(copied) {
+	if f, ok := copied[len(copied)-1].Fork(); !ok || f.Offset != fork || int(v.Stable) < len(copied) || !written && v.Stable != v.End {
 		target.Violate("the copy was promoted at offset %d, but ends with %+v and is stable up to %d of %d", fork, f, v.Stable, v.End)
 	}
 }
