@@ -14,12 +14,13 @@ import (
 // A follower is the state of a replica that copies its leader's log. It belongs
 // to the holder of the turn.
 type follower struct {
-	sent    wire.ReplicaPosition // last given to the fetcher
-	token   uint64               // whose result is awaited; 0: none
-	paused  bool                 // a log edit is pending
-	retryAt time.Duration        // no new token before then
-	near    bool                 // the last result reached the leader's high watermark
-	corrupt int                  // consecutive results that failed their CRC
+	sent             wire.ReplicaPosition // last given to the fetcher
+	token            uint64               // whose result is awaited; 0: none
+	issued, reserved uint64               // the newest token, and the last one of its block
+	paused           bool                 // a log edit is pending
+	retryAt          time.Duration        // no new token before then
+	near             bool                 // the last result reached the leader's high watermark
+	corrupt          int                  // consecutive results that failed their CRC
 
 	highWatermark, leaderStart wire.Offset // from the leader, at most the log end
 
@@ -29,6 +30,18 @@ type follower struct {
 
 // fetchRetry is the pause after a result that brought no progress.
 const fetchRetry = 100 * time.Millisecond
+
+// newToken returns a token above all earlier ones of the partition. They are
+// reserved in blocks, so that fetches do not share a counter.
+func (f *follower) newToken(s *Set) uint64 {
+	const block = 256
+	if f.issued == f.reserved {
+		f.reserved = s.tokens.Add(block)
+		f.issued = f.reserved - block
+	}
+	f.issued++
+	return f.issued
+}
 
 // follow gives the fetcher the replica's position if it changed.
 func (p *Partition) follow(now mem.Now) {
@@ -53,7 +66,7 @@ func (p *Partition) follow(now mem.Now) {
 		p.fetcher.Store(to)
 	}
 	if f.token == 0 && f.retryAt == 0 {
-		f.token = p.set.tokens.Add(1)
+		f.token = f.newToken(p.set)
 	}
 	at := p.position()
 	if at == f.sent {

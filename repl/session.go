@@ -32,6 +32,7 @@ type session struct {
 	id          uint64
 	timer       mem.Timer
 	waiting     atomic.Bool // a request waits and may get results
+	collecting  atomic.Bool // see respond
 
 	urgent feedQueue // worth a response
 	lazy   feedQueue // only watermarks changed
@@ -46,6 +47,9 @@ type session struct {
 	lazyAt   time.Duration
 	closed   bool
 }
+
+// A sessionTable is copied on write, so that a request finds its session without a lock.
+type sessionTable map[route]*session
 
 // PeerAPIs returns the APIs that ServePeer handles.
 func PeerAPIs() []wire.API { return []wire.API{wire.APIReplicaFetch, wire.APIReplicaRead} }
@@ -95,25 +99,31 @@ func (s *Set) sessionFor(req *wire.ReplicaFetchRequest) (ses, replaced *session,
 	if req.CatchUp {
 		r.lane = LaneCatchUp
 	}
+	if ses := (*s.sessions.Load())[r]; ses != nil && ses.brokerEpoch == req.BrokerEpoch && ses.id == req.Session {
+		return ses, nil, nil
+	}
 	s.peersMu.Lock()
 	defer s.peersMu.Unlock()
-	old, order := s.sessions[r], 1
+	all := *s.sessions.Load()
+	old, order := all[r], 1
 	if old != nil {
 		order = cmp.Or(cmp.Compare(req.BrokerEpoch, old.brokerEpoch), cmp.Compare(req.Session, old.id))
 	}
 	switch {
-	case s.sessions == nil:
+	case all == nil:
 		return nil, nil, errShutdown
 	case order == 0:
 		return old, nil, nil
 	case order < 0 || req.Sequence != 0:
 		return nil, nil, errNoSession
-	case old == nil && len(s.sessions) >= maxSessions:
+	case old == nil && len(all) >= maxSessions:
 		return nil, nil, errTooManySessions
 	}
 	ses = &session{set: s, route: r, brokerEpoch: req.BrokerEpoch, id: req.Session, feeds: map[wire.PartitionID]*feed{}}
 	ses.timer.F, ses.lazy.slot = ses.tick, 1
-	s.sessions[r] = ses
+	all = maps.Clone(all)
+	all[r] = ses
+	s.sessions.Store(&all)
 	return ses, old, nil
 }
 
@@ -121,11 +131,11 @@ func (s *Set) sessionFor(req *wire.ReplicaFetchRequest) (ses, replaced *session,
 func (s *Set) allSessions(last bool) []*session {
 	s.peersMu.Lock()
 	defer s.peersMu.Unlock()
-	all := slices.SortedFunc(maps.Values(s.sessions), func(a, b *session) int {
+	all := slices.SortedFunc(maps.Values(*s.sessions.Load()), func(a, b *session) int {
 		return cmp.Or(cmp.Compare(a.node, b.node), cmp.Compare(a.lane, b.lane))
 	})
 	if last {
-		s.sessions = nil
+		s.sessions.Store(new(sessionTable))
 	}
 	return all
 }
@@ -204,14 +214,22 @@ func (s *session) tick() {
 }
 
 // respond answers the waiting request if there is news. It is called outside turns.
+// Partitions do not queue for the session's mutex: while one collects, the others
+// leave their news to it, and it looks again afterwards.
 func (s *session) respond() {
-	if s.waiting.Load() && s.urgent.length.Load() > 0 {
-		s.reply()
+	collect := func() (*wire.Call, response) {
+		defer s.collecting.Store(false)
+		return s.collect()
+	}
+	for s.waiting.Load() && s.urgent.length.Load() > 0 && s.collecting.CompareAndSwap(false, true) {
+		s.send(collect())
 	}
 }
 
-func (s *session) reply() {
-	if c, r := s.collect(); c != nil {
+func (s *session) reply() { s.send(s.collect()) }
+
+func (s *session) send(c *wire.Call, r response) {
+	if c != nil {
 		s.set.count.bytesOut.Add(int64(r.bytes))
 		c.ReplyFiles(&wire.ReplicaFetchResponse{Results: r.results}, r.files)
 	}
@@ -256,8 +274,10 @@ func (s *session) collect() (c *wire.Call, r response) {
 // close ends the session. Its partitions start counting the follower's lag.
 func (s *session) close() {
 	s.set.peersMu.Lock()
-	if s.set.sessions[s.route] == s {
-		delete(s.set.sessions, s.route)
+	if all := *s.set.sessions.Load(); all[s.route] == s {
+		all = maps.Clone(all)
+		delete(all, s.route)
+		s.set.sessions.Store(&all)
 	}
 	s.set.peersMu.Unlock()
 
@@ -271,6 +291,7 @@ func (s *session) close() {
 	}
 	c := s.call
 	s.call, s.feeds, s.closed = nil, nil, true
+	s.waiting.Store(false)
 	s.set.wheel.Stop(&s.timer)
 	s.mu.Unlock()
 

@@ -150,9 +150,9 @@ type Set struct {
 	catchUp     atomic.Pointer[throttle]
 	donations   *mem.Budget
 	count       replicationCounters
-	peersMu     sync.Mutex
+	peersMu     sync.Mutex // guards fetchers and the writers of sessions
 	fetchers    map[route]*fetcher
-	sessions    map[route]*session // nil once the set is closed
+	sessions    atomic.Pointer[sessionTable] // the table is nil once the set is closed
 
 	// Of a manual set: the time it was last told, and what would run on a
 	// goroutine of its own.
@@ -173,7 +173,8 @@ type shard map[wire.PartitionID]*Partition
 // NewSet returns a set over the directories of c that hosts nothing yet.
 func NewSet(c SetConfig) *Set {
 	s := &Set{config: c.filled(), wheel: mem.NewWheel(), opening: map[wire.PartitionID]bool{}, quit: make(chan struct{}),
-		donations: mem.NewBudget(maxDonations), fetchers: map[route]*fetcher{}, sessions: map[route]*session{}}
+		donations: mem.NewBudget(maxDonations), fetchers: map[route]*fetcher{}}
+	s.sessions.Store(&sessionTable{})
 	if !c.Manual && c.Clock == nil {
 		panic("BUG: a set with loops needs a clock")
 	}
