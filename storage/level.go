@@ -1,6 +1,10 @@
 package storage
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/teralog/teralog/wire"
+)
 
 // MaxLevel is the newest feature level whose files this package understands.
 const MaxLevel = 2
@@ -37,3 +41,8 @@ func (d *Dir) writeIdentity(level int) error {
 
 // level returns the feature level that limits the formats a log may write.
 func (h *home) level() int { return int(h.files.level.Load()) }
+
+// replicated reports whether the log of id has the files of a replica.
+func (o *openFiles) replicated(id wire.PartitionID) bool {
+	return o.level.Load() >= 2 && id.Topic != wire.MetadataTopic
+}

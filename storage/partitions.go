@@ -157,11 +157,11 @@ func (d *Dir) create(topic string, id wire.PartitionID, o Options, markers []str
 		return nil, fmt.Errorf("create partition %v: %w", id, err)
 	}
 	dir := d.place(topic, id)
-	if err := d.clearLeftover(dir); err != nil {
-		return nil, fmt.Errorf("create partition %v: %w", id, err)
-	}
 	var l *Log
 	err := d.withReserve(func() (err error) {
+		if err := d.clearLeftover(dir); err != nil { // also that of the attempt without the reserve
+			return err
+		}
 		l, err = d.make(dir, manifest{topic, id, now.Wall}, o, markers, now)
 		return err
 	})
@@ -286,7 +286,7 @@ func (d *Dir) openState(id wire.PartitionID) openState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := openState{Warm: d.start.warm || d.open[id], Reopened: d.open[id], Alive: d.alive, Quarantine: d.in(quarantineName), Files: d.files}
-	s.Replica, s.WithReserve = d.files.level.Load() >= 2 && id.Topic != wire.MetadataTopic, d.withReserve
+	s.Replica, s.WithReserve = d.files.replicated(id), d.withReserve
 	if p, ok := d.points[id]; ok {
 		s.Point = &p
 	}

@@ -39,6 +39,8 @@ type recovery struct {
 	last  wire.Epoch       // of the newest batch scanned
 	cut   bool             // bytes of the active file were cut
 	names bool             // names in the directory may not be durable
+
+	deletedBelow wire.Offset // from the log-start file
 }
 
 // A foundLog is one .log file on disk.
@@ -61,7 +63,8 @@ func openLog(fs FS, path, topic string, id wire.PartitionID, o Options, in openS
 
 func (r *recovery) run(now mem.Now) error {
 	for _, step := range [...]func() error{
-		r.list, r.checkLastSegment, r.choosePoint, r.loadEpochs, r.dropBelowStart, r.adopt, r.scan, r.settle, r.finishEpochs, r.finishProducers, r.loadCleaned, r.makeDurable,
+		r.list, r.checkLastSegment, r.loadLogStart, r.choosePoint, r.updateLogStart, r.loadEpochs, r.dropBelowStart,
+		r.adopt, r.scan, r.settle, r.finishEpochs, r.finishProducers, r.loadCleaned, r.makeDurable,
 	} {
 		if err := step(); err != nil {
 			return err
@@ -129,14 +132,12 @@ func (r *recovery) choosePoint() error {
 	default:
 		r.point = Point{ID: r.home.id, GreatestTime: math.MinInt64, AppendTime: math.MinInt64}
 		// A repair needs the leader epochs. Without them, the scan cuts at the gap.
-		if _, hasEpochs := r.has[epochsName]; len(r.found) > 0 && (hasEpochs || !r.in.Untrimmed) {
+		if _, hasEpochs := r.has[epochsName]; len(r.found) > 0 && (hasEpochs || !r.in.Untrimmed || r.deletedBelow > 0) {
 			at := r.found[0].base
 			r.point.Start, r.point.Offset, r.point.SegmentBase, r.point.Snapshot = at, at, at, at
 		}
-		if r.in.Untrimmed {
-			// Missing first segments are damage. As a leader's log start, their end
-			// would make the other replicas delete their copies.
-			r.point.Start = 0
+		if r.in.Replica { // other missing segments are damage
+			r.point.Start = min(r.point.Start, r.deletedBelow)
 		}
 	}
 	r.start, r.durableStart = r.point.Start, r.point.Start

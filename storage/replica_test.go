@@ -3,6 +3,7 @@ package storage
 import (
 	"bytes"
 	"errors"
+	"syscall"
 	"testing"
 
 	"github.com/teralog/teralog/wire"
@@ -120,6 +121,66 @@ func TestFirstSegmentsLostBeforeAnyRecoveryPoint(t *testing.T) {
 		_, l = openTestReplica(t, fs)
 		if v := l.View(); v.Start() != 0 || (v.End() == 3 && len(v.Damage()) == 0) != (lost == 0) || lost > 0 && l.Trusted() {
 			t.Errorf("%d lost: the log is %d to %d, damage %v, trusted %v", lost, v.Start(), v.End(), v.Damage(), l.Trusted())
+		}
+	}
+}
+
+// However a log got its start, recovery tells that from a loss without recovery points.
+func TestFirstSegmentsLostWithTheRecoveryPoints(t *testing.T) {
+	for how, start := range map[string]wire.Offset{"new": 0, "trim": 2, "interrupted trim": 2, "restart": 2} {
+		for lost := range wire.Offset(3) {
+			fs := NewMemFS(1)
+			d, l := openTestReplica(t, fs)
+			var err error
+			if how == "restart" {
+				err = d.RestartLog(l, start, nil)
+			}
+			for offset := l.View().End(); offset < 5; offset++ {
+				replicateEmpty(t, l, offset, offset+1, 1)
+				err = errors.Join(err, l.Roll())
+			}
+			l.SetHighWatermark(5)
+			_, flushErr := l.Flush()
+			err = errors.Join(err, flushErr, l.Trim(start), d.savePoint(l))
+			if how == "interrupted trim" {
+				fs = fs.Clone()
+				openTestReplica(t, fs)
+			} else if err == nil {
+				_, err = l.Reclaim()
+			}
+			fs = fs.Clone()
+			for n := range lost {
+				err = errors.Join(err, fs.Remove(segmentName(l.home.path, start+n, logSuffix)))
+			}
+			if err = errors.Join(err, fs.Remove(d.in(pointsName))); err != nil {
+				t.Fatal(err)
+			}
+			_, l = openTestReplica(t, fs)
+			if v := l.View(); v.Start() != start || v.End() != 5 || (len(v.Damage()) == 0) != (lost == 0) {
+				t.Errorf("%s, %d lost: the log is %d to %d, damage %v", how, lost, v.Start(), v.End(), v.Damage())
+			}
+		}
+	}
+}
+
+// A full disk at any step, and then no descriptor to clean up, is still only a shortage.
+func TestCreateUnderTwoShortages(t *testing.T) {
+	for step := 1; step <= 30; step++ {
+		fs := NewMemFS(1)
+		d, err := OpenDir(fs, "data", DirOptions{Format: true, Level: 2, Reserve: 1 << 20, NewID: func() wire.UUID { return wire.UUID{1} }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		fs.Fail([]string{OpOpen, OpWrite, OpRename}[step%3], (step+2)/3, syscall.ENOSPC)
+		for nth := 1; nth <= 4; nth++ {
+			fs.Fail(OpRemove+":partition-", nth, syscall.EMFILE)
+		}
+		_, err = d.CreateReplica("orders", orders3, Options{}, true, true, at(1))
+		if fs.Heal(); Shortage(err) {
+			_, err = d.CreateReplica("orders", orders3, Options{}, true, true, at(1))
+		}
+		if err != nil {
+			t.Errorf("step %d: %v", step, err)
 		}
 	}
 }

@@ -94,6 +94,9 @@ func (d *Dir) completeRestart(dir string, id wire.PartitionID, at wire.Offset, p
 	} else {
 		err = syncDir(d.fs, dir)
 	}
+	if err == nil && at > 0 {
+		err = saveLogStart(d.fs, dir, at)
+	}
 	if err == nil {
 		err = d.SavePoints([]Point{p})
 	}

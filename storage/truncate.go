@@ -331,6 +331,15 @@ func (d Doomed) Leave() {
 // Unlink removes the files and returns how many segments are gone. What an error
 // leaves goes at the next start.
 func (d Doomed) Unlink() (n int, err error) {
+	if len(d) == 0 {
+		return 0, nil
+	}
+	if last := d[len(d)-1]; last.home.files.replicated(last.home.id) {
+		if err := saveLogStart(last.home.fs, last.home.path, last.final.end); err != nil {
+			d.Leave()
+			return 0, err
+		}
+	}
 	for _, s := range d {
 		if err := s.unlink(); err != nil {
 			return n, fmt.Errorf("reclaim %s: %w", path.Base(s.name(logSuffix)), err)
