@@ -19,7 +19,7 @@ import (
 // txnService coordinates transactions, and takes part in them as a leader.
 func (b *Broker) txnService() (service, error) {
 	b.txns = txn.NewCoordinator(txn.Config{
-		Shards: b.shardConfig(wire.TxnCoordinator), Net: b.net, Leader: b.partitionLeader, Barrier: b.barrier,
+		Shards: b.shardConfig(wire.TxnCoordinator), Net: b.net, Leader: b.partitionLeader, LossEpoch: b.lossEpoch, Barrier: b.barrier,
 		TimedOut: func(id string, timeout time.Duration) {
 			b.event(EventTxnTimedOut, slog.String("txn", id), slog.Duration("timeout", timeout))
 		},
@@ -44,19 +44,20 @@ func (b *Broker) txnService() (service, error) {
 func (b *Broker) newParticipant() *txn.Participant {
 	return &txn.Participant{
 		Net: b.net, Now: b.env.Now, Leader: b.ledPartition, Shards: b.txnShards,
-		Coordinator: b.txnCoordinator,
-		LossEpoch: func(id wire.PartitionID) wire.Epoch {
-			if p := b.Image().Partition(id); p != nil {
-				return p.LossEpoch
-			}
-			return wire.NoEpoch
-		},
+		Coordinator: b.txnCoordinator, LossEpoch: b.lossEpoch,
 		Internal: map[wire.TopicID]txn.EndFunc{coord.GroupsTopic: b.groups.EndTxn},
 		Resolved: func(p *repl.Partition, t storage.OpenTxn, outcome wire.TxnState) {
 			b.event(EventTxnResolved, slog.String("topic", p.Topic()), slog.Int("part", int(p.ID().Partition)), slog.Int64("offset", int64(t.First)),
 				slog.Bool("committed", outcome == wire.TxnCommitted), slog.Bool("known", outcome != wire.TxnEmpty))
 		},
 	}
+}
+
+func (b *Broker) lossEpoch(id wire.PartitionID) wire.Epoch {
+	if p := b.Image().Partition(id); p != nil {
+		return p.LossEpoch
+	}
+	return wire.NoEpoch
 }
 
 func (b *Broker) txnShards() int {

@@ -293,3 +293,26 @@ func TestScheduleThroughFailover(t *testing.T) {
 		}
 	})
 }
+
+func TestTxnAcrossARestore(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		withTxnRig(t, nodes, func(r txnRig) {
+			open, idle := r.claim("open", 10*time.Minute), r.claim("idle", 10*time.Minute)
+			r.open(open, "saved")
+			restore := r.Backup()
+			r.is(errorOf(open.Produce(r.ctx, outRecord(1, "undone"))))
+			r.open(idle, "undone")
+			restore()
+
+			r.is(open.Commit(r.ctx), client.ErrTxnFatal, wire.CodeFencedProducer)
+			r.is(errorOf(idle.Produce(r.ctx, outRecord(1, "later"))), wire.CodeFencedProducer)
+			r.is(idle.Abort(r.ctx), client.ErrTxnFatal)
+
+			next := r.claim("idle", 10*time.Minute)
+			r.open(next, "new")
+			r.Backup() // a mere restart fences nobody
+			r.is(next.Commit(r.ctx))
+			r.sees(true, "new")
+		})
+	}
+}

@@ -38,6 +38,9 @@ type Dir struct {
 	saving  chan struct{} // holds a token while recovery-points, the inventory or the identity is written
 	making  sync.Mutex    // held while the folder of a topic is made
 
+	births   birthTimes // nil: the FS has none
+	restored bool
+
 	mu       sync.Mutex // a leaf: never held during I/O
 	report   []string
 	failed   error
@@ -72,8 +75,9 @@ type DirOptions struct {
 func OpenDir(fsys FS, name string, o DirOptions) (*Dir, error) {
 	w := &waits{}
 	files := newOpenFiles(o.Files)
+	births, _ := fsys.(birthTimes)
 	fsys = watchedFS{evictingFS{fsys, files}, w}
-	d := &Dir{fs: fsys, waits: w, path: path.Clean(name), files: files, saving: make(chan struct{}, 1),
+	d := &Dir{fs: fsys, births: births, waits: w, path: path.Clean(name), files: files, saving: make(chan struct{}, 1),
 		paths: map[wire.PartitionID]string{}, open: map[wire.PartitionID]bool{}}
 	if o.Reserve == 0 {
 		o.Reserve = reserveBytes
@@ -124,6 +128,9 @@ func (d *Dir) load(o DirOptions) error {
 		return err
 	}
 	if err := d.loadInventory(); err != nil {
+		return err
+	}
+	if err := d.loadOrigin(); err != nil {
 		return err
 	}
 	if err := d.tidy(); err != nil {

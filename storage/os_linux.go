@@ -153,3 +153,9 @@ func fallBack(call, cause, effect string) {
 		fallbacks.list = append(fallbacks.list, Fallback{call, cause, effect})
 	}
 }
+
+func (osFS) birthTime(name string) (ns int64, ok bool) {
+	var st unix.Statx_t
+	err := retry(func() error { return unix.Statx(unix.AT_FDCWD, name, 0, unix.STATX_BTIME, &st) })
+	return st.Btime.Sec*1e9 + int64(st.Btime.Nsec), err == nil && st.Mask&unix.STATX_BTIME != 0
+}

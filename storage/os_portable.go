@@ -32,3 +32,5 @@ func (osFile) resident(off, n int64) bool       { return true }
 func (osFile) absent(off, n int64) []span       { return nil }
 func (osFile) prefetch(off, n int64)            {}
 func (osFile) readNow(p []byte, off int64) bool { return false }
+
+func (osFS) birthTime(string) (ns int64, ok bool) { return 0, false }

@@ -216,6 +216,27 @@ func (c *Cluster) CutPower(n int) {
 // Wipe gives broker n, which is down, an empty disk.
 func (c *Cluster) Wipe(n int) { c.nodes[n-1].disk = storage.NewMemFS(c.ids.Add(1)) }
 
+// Backup stops every broker, copies the disks and starts the brokers again. The
+// function it returns restores those copies, as the manual describes for snapshots.
+func (c *Cluster) Backup() (restore func()) {
+	var copies []*storage.MemFS
+	for i := range c.nodes {
+		c.Stop(i + 1)
+		copies = append(copies, c.nodes[i].disk.Clone())
+	}
+	c.Restart()
+	return func() {
+		for i := range c.nodes {
+			c.Stop(i + 1)
+			c.nodes[i].disk = copies[i].Clone()
+			if err := storage.ReplaceFile(c.nodes[i].disk, "data/restored", nil); err != nil {
+				c.t.Fatal(err)
+			}
+		}
+		c.Restart()
+	}
+}
+
 // Await waits until a condition holds, and fails the test after two minutes.
 func (c *Cluster) Await(what string, holds func() bool) {
 	c.t.Helper()

@@ -102,7 +102,7 @@ func (r *Reconciler) register(previous *coord.Broker) {
 	}
 	upgrading := r.ready == nil // this process has led its logs all along
 	for _, id := range sorted(r.replicas) {
-		if p := r.replicas[id].p; p == nil && !r.neverCreated(id) || p != nil && !upgrading && !p.Trusted() {
+		if p := r.replicas[id].p; p == nil && !r.neverCreated(id) || p != nil && !upgrading && (!p.Trusted() || r.rewindsTransactions(id)) {
 			cmd.Untrusted = append(cmd.Untrusted, id)
 		}
 	}
@@ -127,6 +127,13 @@ func (r *Reconciler) neverCreated(id wire.PartitionID) bool {
 	return d != nil && d.dir.NeverUsed(id)
 }
 
+// rewindsTransactions reports whether a replica is a transaction coordinator's log from
+// a backup. If all replicas of that log are, its next election reports a possible
+// loss, and the coordinator fences its producers.
+func (r *Reconciler) rewindsTransactions(id wire.PartitionID) bool {
+	return id.Topic == coord.TransactionsTopic && slices.ContainsFunc(r.Dirs, (*storage.Dir).Restored)
+}
+
 // registered clears the distrust that the controller now knows of. It waits for
 // the disks, which is harmless while the broker has no roles.
 func (r *Reconciler) registered(epoch int64) {
@@ -137,7 +144,7 @@ func (r *Reconciler) registered(epoch int64) {
 	if err := r.Set.Registered(epoch); err != nil {
 		r.Log.Warn("some replicas will be untrusted again after a restart", "err", err)
 	}
-	if !r.eachDir((*storage.Dir).SaveInventory) || !r.markRecovered() {
+	if !r.eachDir((*storage.Dir).SaveInventory) || !r.eachDir((*storage.Dir).SaveOrigin) || !r.markRecovered() {
 		return
 	}
 	for id := range r.replicas {

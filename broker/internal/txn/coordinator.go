@@ -51,11 +51,10 @@ func (p Producer) Wire() wire.TxnProducer {
 
 func (p Producer) identity() identity { return identity{p.ID, p.Epoch} }
 
-// A transactional producer id holds its shard and the offset of the record that
-// introduced it. That makes it unique without asking the controller, and lets a
-// leader find the coordinator of a batch.
+// A transactional producer id holds its shard, which lets a leader find the
+// coordinator of a batch.
 //
-//	| 0 | 1 | shard: 14 bits | offset: 48 bits |
+//	| 0 | 1 | shard: 14 bits | random: 48 bits |
 const shardShift = 48
 
 func shardOf(id wire.ProducerID) int32 { return int32((id - wire.FirstTxnProducer) >> shardShift) }
@@ -66,6 +65,8 @@ type Config struct {
 	Net    peer.Caller
 	// Leader looks a partition up in the local metadata.
 	Leader func(wire.PartitionID) (node wire.NodeID, exists bool)
+	// LossEpoch is that of Participant.
+	LossEpoch func(wire.PartitionID) wire.Epoch
 	// Barrier calls done once the local metadata is up to date.
 	Barrier func(done func(error))
 	// TimedOut reports a transaction that was aborted by its time-out.

@@ -21,13 +21,15 @@ type rig struct {
 	markers map[wire.PartitionID][]wire.Marker
 	down    wire.NodeID
 	deleted wire.TopicID
+	loss    wire.Epoch
 	lagging bool // the topic only seems deleted, until a barrier
 }
 
 func newRig(t *testing.T) *rig {
 	r := &rig{Host: shardtest.New(2), t: t, markers: map[wire.PartitionID][]wire.Marker{}}
 	r.c = NewCoordinator(Config{Shards: r.Config(), Net: r, TimedOut: func(string, time.Duration) {},
-		Leader: func(id wire.PartitionID) (wire.NodeID, bool) { return wire.NodeID(id.Partition), id.Topic != r.deleted },
+		Leader:    func(id wire.PartitionID) (wire.NodeID, bool) { return wire.NodeID(id.Partition), id.Topic != r.deleted },
+		LossEpoch: func(wire.PartitionID) wire.Epoch { return r.loss },
 		Barrier: func(done func(error)) {
 			if r.lagging {
 				r.deleted = 0

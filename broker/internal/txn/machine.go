@@ -22,6 +22,7 @@ type machine struct {
 	byName     map[string]*entry
 	byProducer map[wire.ProducerID]*entry
 	expiry     *shard.Timer // nil before Start
+	lossEpoch  wire.Epoch   // the newest that may have begun without some of the shard's records
 }
 
 // An entry is a state and the work in progress on it.
@@ -61,14 +62,24 @@ func (m *machine) names() []string { return slices.Sorted(maps.Keys(m.byName)) }
 
 func (m *machine) Start() {
 	m.c.ids.Add(int64(len(m.byName)))
+	m.lossEpoch = max(m.c.config.LossEpoch(wire.PartitionID{Topic: m.c.config.Shards.TopicID, Partition: m.shard.Partition()}), 0)
 	for _, name := range m.names() {
 		e := m.byName[name]
 		m.index(e)
+		if e.lossEpoch < m.lossEpoch {
+			e.fence(m.spare())
+			m.save(e)
+		}
 		if e.phase.Active() {
 			m.activate(e)
 		}
 		if e.ending() {
-			m.sendMarkers(e)
+			e.timer.Stop() // no marker before the decision is replicated
+			m.shard.Commit(func(err error) {
+				if err == nil {
+					m.sendMarkers(e)
+				}
+			})
 		}
 	}
 	m.expiry = m.shard.NewTimer(m.expireIDs)
@@ -106,7 +117,7 @@ func (m *machine) spare() wire.ProducerID {
 }
 
 func (m *machine) save(e *entry) {
-	e.updated = m.shard.Now().Wall
+	e.updated, e.lossEpoch = m.shard.Now().Wall, m.lossEpoch
 	s := e.state
 	if s.phase == wire.TxnOpen {
 		s.partitions = union(s.partitions, e.expected)

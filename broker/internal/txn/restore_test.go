@@ -44,3 +44,29 @@ func TestOutcomesOutliveTheProducerID(t *testing.T) {
 		r.end(unused, true, wire.CodeFencedProducer)
 	}
 }
+
+// A decision that survives the loss stands, and any other transaction aborts.
+func TestLossOfCoordinatorRecordsFencesOnce(t *testing.T) {
+	for _, protocol := range []Protocol{V1, V2} {
+		for _, decided := range []bool{false, true} {
+			r := newRig(t)
+			old := r.claim(protocol)
+			r.add(old, ok, a)
+			if r.down = 1; decided {
+				old = r.end(old, true, ok)
+			}
+			r.down, r.loss = 0, 1
+			r.Elect()
+			r.wantOutcomes(a, decided)
+			r.add(old, wire.CodeFencedProducer, b)
+			r.end(old, true, wire.CodeFencedProducer)
+			r.init(old, wire.CodeFencedProducer)
+
+			p := r.claim(protocol)
+			r.add(p, ok, b)
+			r.Elect()
+			r.end(p, true, ok)
+			r.wantOutcomes(b, true)
+		}
+	}
+}

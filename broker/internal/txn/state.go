@@ -10,7 +10,7 @@ import (
 )
 
 var (
-	errFenced   = wire.Errorf(wire.CodeFencedProducer, "another producer has taken over the transactional id")
+	errFenced   = wire.Errorf(wire.CodeFencedProducer, "another producer has taken over the transactional id, or the cluster was restored from a backup")
 	errAborted  = wire.Errorf(wire.CodeTxnAborted, "the transaction timed out or an operator aborted it")
 	errEnded    = wire.Errorf(wire.CodeInvalidTxnState, "the transaction has already ended")
 	errNotOpen  = wire.Errorf(wire.CodeInvalidTxnState, "no transaction is open")
@@ -51,6 +51,8 @@ type state struct {
 	commits  uint64     // bit i: epoch current.epoch-1-i ended in a commit
 	former   []identity // the last of each earlier producer id within commits, oldest first
 	history  history    // V1 only
+
+	lossEpoch wire.Epoch // of the shard, when this was saved
 
 	// The latest transaction.
 	phase       wire.TxnState
@@ -104,6 +106,20 @@ func (s *state) changeID(id wire.ProducerID) {
 	if s.current.id == s.previous.id {
 		s.former, s.current.id = append(s.former, s.previous), id
 	}
+}
+
+// fence aborts the open transaction, and leaves the id without a holder. It is for
+// a state that has gone back in time. Even an idle producer may have written since,
+// and would commit without those records; and as the outcome of its last request
+// is unknown, it cannot be told to abort and go on.
+func (s *state) fence(spare wire.ProducerID) {
+	if s.phase == wire.TxnOpen {
+		s.decide(replaced, spare)
+	} else {
+		s.retire(replaced, spare)
+	}
+	s.changeID(spare)
+	s.instance = wire.UUID{}
 }
 
 // idAt returns the producer id that had a recent epoch.
@@ -219,14 +235,14 @@ func (s *state) encode() []byte {
 	for _, id := range s.partitions {
 		b = wire.Append32(wire.Append64(b, id.Topic), id.Partition)
 	}
-	if s.history.length == 0 && len(s.former) == 0 {
+	if s.history.length == 0 && len(s.former) == 0 && s.lossEpoch == 0 {
 		return b
 	}
 	b = wire.AppendCount(s.history.append(b), len(s.former))
 	for _, f := range s.former {
 		b = wire.Append16(wire.Append64(b, f.id), f.epoch)
 	}
-	return b
+	return wire.Append32(b, s.lossEpoch)
 }
 
 func decodeState(b []byte) (s state, err error) {
@@ -248,6 +264,9 @@ func decodeState(b []byte) (s state, err error) {
 		for range r.Count(10) {
 			s.former = append(s.former, identity{wire.ProducerID(r.I64()), r.I16()})
 		}
+	}
+	if r.Left() > 0 {
+		s.lossEpoch = wire.Epoch(r.I32())
 	}
 	return s, r.Finish()
 }

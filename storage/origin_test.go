@@ -1,0 +1,55 @@
+package storage
+
+import (
+	"errors"
+	"os"
+	"testing"
+
+	"github.com/teralog/teralog/wire"
+)
+
+func TestCopiesOfADirectoryCountAsRestored(t *testing.T) {
+	root := t.TempDir()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	now := func() int64 { // creation times have a coarse clock
+		ns, ok := osFS{}.birthTime(t.TempDir())
+		if !ok {
+			t.Skip("the file system has no creation times")
+		}
+		return ns
+	}
+	start := func(name string, register, want bool) {
+		t.Helper()
+		d, err := OpenDir(OS(), root+name, DirOptions{Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
+		must(err)
+		if d.Restored() != want {
+			t.Fatalf("restored is %v, want %v", !want, want)
+		}
+		if register {
+			must(d.SaveOrigin())
+		}
+		must(errors.Join(d.Recovered(), d.Close(nil)))
+		for before := now(); now() == before; {
+		}
+	}
+	start("/data", true, false)
+	must(os.CopyFS(root+"/copy", os.DirFS(root+"/data")))
+	old, err := os.ReadFile(root + "/data/origin")
+	must(err)
+	start("/copy", false, true)
+	start("/copy", true, true)
+	start("/copy", true, false)
+
+	must(errors.Join(os.Chmod(root+"/data/origin", 0o600), os.Rename(root+"/data", root+"/moved")))
+	start("/moved", true, false)
+	for file, content := range map[string][]byte{originName: old, restoredName: nil} {
+		must(os.WriteFile(root+"/moved/"+file, content, 0o600))
+		start("/moved", true, true)
+		start("/moved", true, false)
+	}
+}
