@@ -32,12 +32,15 @@ func (c *Config) peerListen() string { return cmp.Or(c.PeerListen, c.listedAddr(
 // peerAddr returns where to dial a node. The configuration overrides the
 // metadata, so that an operator can move voters that are down.
 func (b *Broker) peerAddr(node wire.NodeID, ch peer.Channel) string {
+	if node == b.config.Node {
+		return b.listenerAddr(node, coord.ListenerPeer)
+	}
 	if ch == peer.Replication || ch == peer.CatchUp {
 		if addr := b.listenerAddr(node, coord.ListenerReplica); addr != "" {
 			return addr
 		}
 	}
-	if addr := b.config.listedAddr(node); addr != "" {
+	if addr := cmp.Or(b.config.listedAddr(node), b.book.Heard(node, b.env.Now().Mono)); addr != "" {
 		return addr
 	}
 	known := []string{b.listenerAddr(node, coord.ListenerPeer), b.book.Address(node)}

@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
@@ -104,7 +105,7 @@ func (h peerHandler) ServeCall(c *wire.Call) {
 func (b *Broker) routePeerCalls() {
 	handlers := map[wire.API]func(*wire.Call){
 		wire.APIIntroduce:        b.serveIntroduce,
-		wire.APIRaft:             func(c *wire.Call) { peer.ServeRaft(c, b.coord.Deliver) },
+		wire.APIRaft:             func(c *wire.Call) { peer.ServeRaft(c, b.deliverRaft) },
 		wire.APICommand:          b.serveCommand,
 		wire.APIPullMetadata:     b.servePull,
 		wire.APIBrokerHeartbeat:  b.serveHeartbeat,
@@ -129,6 +130,13 @@ func (b *Broker) ServePeerCall(c *wire.Call) {
 	} else {
 		c.ReplyError(wire.Errorf(wire.CodeUnsupported, "%v is not served to peers", c.API))
 	}
+}
+
+func (b *Broker) deliverRaft(m raft.Message, replyTo string) {
+	if replyTo != "" && wire.UUID(m.Cluster) == b.Cluster() {
+		b.book.Hear(wire.NodeID(m.From.ID), replyTo, b.env.Now().Mono)
+	}
+	b.coord.Deliver(m)
 }
 
 func (b *Broker) serveIntroduce(c *wire.Call) {

@@ -104,7 +104,7 @@ var apis = [...]struct {
 	APITrim:           {"Trim", 0, 0, fresh[TrimRequest], fresh[TrimResponse], 1},
 	APIRecovery:       {"Recovery", 0, 0, fresh[RecoveryRequest], fresh[RecoveryResponse], 1},
 	APIIntroduce:      {"Introduce", 0, 0, fresh[IntroduceRequest], fresh[IntroduceResponse], 1},
-	APIRaft:           {"Raft", 0, 0, fresh[RaftRequest], fresh[RaftResponse], 40},
+	APIRaft:           {"Raft", 0, 1, fresh[RaftRequest], fresh[RaftResponse], 40},
 	APICommand:        {"Command", 0, 0, fresh[CommandRequest], fresh[CommandResponse], 1},
 
 	APIBrokerHeartbeat:  {"BrokerHeartbeat", 0, 0, fresh[BrokerHeartbeatRequest], fresh[BrokerHeartbeatResponse], 1},

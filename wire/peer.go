@@ -38,6 +38,7 @@ func (m *IntroduceResponse) Decode(r *Reader, _ Version) {
 type RaftRequest struct {
 	Answer   bool // a response is wanted: without, there is none
 	Messages [][]byte
+	ReplyTo  string // from version 1: the sender's peer listener, or empty
 }
 
 // RaftResponse says that the messages were taken, and all before them.
@@ -45,20 +46,26 @@ type RaftResponse struct{}
 
 func (*RaftRequest) API() API { return APIRaft }
 
-func (m *RaftRequest) AppendTo(dst []byte, _ Version) []byte {
+func (m *RaftRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendCount(AppendBool(dst, m.Answer), len(m.Messages))
 	for _, b := range m.Messages {
 		dst = AppendBytes(dst, b)
 	}
+	if v >= 1 {
+		dst = AppendString(dst, m.ReplyTo)
+	}
 	return dst
 }
 
-func (m *RaftRequest) Decode(r *Reader, _ Version) {
+func (m *RaftRequest) Decode(r *Reader, v Version) {
 	m.Answer = r.Bool()
 	n := r.Count(1)
 	m.Messages = m.Messages[:0]
 	for range n {
 		m.Messages = append(m.Messages, r.Bytes())
+	}
+	if m.ReplyTo = ""; v >= 1 {
+		m.ReplyTo = r.String()
 	}
 }
 

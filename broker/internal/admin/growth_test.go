@@ -296,3 +296,40 @@ func TestThrottle(t *testing.T) {
 		}
 	}, func(c *broker.Config, _ *broker.Env) { c.DataDirs = append(c.DataDirs, "second") })
 }
+
+// A voter must be able to reply to a controller that joined, or changed its
+// address, while the voter was down.
+func TestVoterReturnsToAnUnknownController(t *testing.T) {
+	port := 7401
+	run(t, 3, func(r *rig) {
+		returnUnder4 := func() {
+			for range 40 {
+				time.Sleep(3 * time.Second)
+				if n := int(r.Broker(4).Quorum().Leader.ID); n != 4 {
+					r.Kill(n)
+					time.Sleep(3 * time.Second)
+					r.Restart(n)
+					continue
+				}
+				r.Restart(3)
+				return
+			}
+			r.t.Fatal("node 4 never became the controller")
+		}
+		r.Stop(3)
+		r.Join()
+		r.Join()
+		r.must(r.c.SetVoters(r.ctx, []wire.NodeID{1, 2, 3, 4, 5}, false))
+		returnUnder4()
+
+		r.Stop(3)
+		r.Stop(4)
+		port++
+		r.Restart(4)
+		returnUnder4()
+	}, func(config *broker.Config, _ *broker.Env) {
+		if config.Node == 4 {
+			config.PeerListen = fmt.Sprint("node4:", port)
+		}
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -17,6 +18,9 @@ import (
 const (
 	bookName     = "peer-addresses"
 	maxBookBytes = 1 << 20
+	maxHeard     = 256 // far more than a Raft group has members
+	maxAddrBytes = 512
+	heardFor     = 5 * time.Second
 )
 
 // A Book holds the peer addresses that a broker needs before it has current
@@ -27,12 +31,18 @@ type Book struct {
 
 	mu    sync.Mutex
 	addrs map[wire.NodeID]string
+	heard map[wire.NodeID]heardAddr // not saved
+}
+
+type heardAddr struct {
+	addr  string
+	until time.Duration
 }
 
 // OpenBook reads the book of a directory: a text file with a node id and an
 // address on each line. Other lines are ignored.
 func OpenBook(dir *storage.Dir) (*Book, error) {
-	b := &Book{dir: dir, addrs: map[wire.NodeID]string{}}
+	b := &Book{dir: dir, addrs: map[wire.NodeID]string{}, heard: map[wire.NodeID]heardAddr{}}
 	f, err := dir.FS().Open(b.path(), storage.Read)
 	if errors.Is(err, fs.ErrNotExist) {
 		return b, nil
@@ -62,6 +72,30 @@ func (b *Book) Address(node wire.NodeID) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.addrs[node]
+}
+
+// Hear notes the address that a node gave in a Raft request. The metadata cannot
+// tell it if the sender has just moved, or joined while this node was down: it
+// only gets up to date through replies to that address.
+func (b *Book) Hear(node wire.NodeID, addr string, now time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.heard) >= maxHeard {
+		clear(b.heard) // senders repeat their addresses
+	}
+	if len(addr) <= maxAddrBytes {
+		b.heard[node] = heardAddr{addr, now + heardFor}
+	}
+}
+
+// Heard returns the address that a node gave in the last few seconds, or "".
+func (b *Book) Heard(node wire.NodeID, now time.Duration) string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if h := b.heard[node]; now < h.until {
+		return h.addr
+	}
+	return ""
 }
 
 // Nodes returns the listed nodes in ascending order.

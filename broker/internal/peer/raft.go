@@ -74,6 +74,7 @@ func (t *RaftTransport) flush(to *raftTarget) {
 	req := &wire.RaftRequest{Answer: now >= to.nextProbe, Messages: to.batch}
 	if req.Answer {
 		to.nextProbe = now + raftProbeEvery
+		req.ReplyTo = t.net.config.Address(t.net.config.Self, Raft)
 	}
 	to.batch, to.bytes = nil, 0
 	to.backlog.Add(size)
@@ -81,7 +82,8 @@ func (t *RaftTransport) flush(to *raftTarget) {
 }
 
 // ServeRaft passes the messages of a RaftRequest to deliver and ends the call.
-func ServeRaft(c *wire.Call, deliver func(raft.Message)) {
+// replyTo is the sender's address, if the request has it.
+func ServeRaft(c *wire.Call, deliver func(m raft.Message, replyTo string)) {
 	var req wire.RaftRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)
@@ -93,7 +95,7 @@ func ServeRaft(c *wire.Call, deliver func(raft.Message)) {
 			c.ReplyError(wire.Errorf(wire.CodeInvalidRequest, "%v", err))
 			return
 		}
-		deliver(m)
+		deliver(m, req.ReplyTo)
 	}
 	if req.Answer {
 		c.Reply(&wire.RaftResponse{})

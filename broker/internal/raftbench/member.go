@@ -121,7 +121,7 @@ func (n *member) ServeCall(c *wire.Call) {
 		c.ReplyError(wire.Errorf(wire.CodeUnsupported, "%v is not served here", c.API))
 		return
 	}
-	peer.ServeRaft(c, n.driver.Deliver)
+	peer.ServeRaft(c, func(m raft.Message, _ string) { n.driver.Deliver(m) })
 }
 
 func (n *member) printf(format string, args ...any) {
