@@ -127,7 +127,7 @@ func TestFirstSegmentsLostBeforeAnyRecoveryPoint(t *testing.T) {
 
 // However a log got its start, recovery tells that from a loss without recovery points.
 func TestFirstSegmentsLostWithTheRecoveryPoints(t *testing.T) {
-	for how, start := range map[string]wire.Offset{"new": 0, "trim": 2, "interrupted trim": 2, "restart": 2} {
+	for how, start := range map[string]wire.Offset{"new": 0, "swap": 0, "trim": 2, "interrupted trim": 2, "restart": 2} {
 		for lost := range wire.Offset(3) {
 			fs := NewMemFS(1)
 			d, l := openTestReplica(t, fs)
@@ -142,6 +142,12 @@ func TestFirstSegmentsLostWithTheRecoveryPoints(t *testing.T) {
 			l.SetHighWatermark(5)
 			_, flushErr := l.Flush()
 			err = errors.Join(err, flushErr, l.Trim(start), d.savePoint(l))
+			if how == "swap" {
+				w, err := l.View().Rewrite(3, 4)
+				noError(t, err)
+				noError(t, errors.Join(w.Copy(4), w.Finish(), l.Swap(w)))
+				w.Close()
+			}
 			if how == "interrupted trim" {
 				fs = fs.Clone()
 				openTestReplica(t, fs)

@@ -101,8 +101,10 @@ func (h *home) completeSwap(name string, s *segment, old []*segment) error {
 	if err := syncDir(h.fs, h.path); err != nil {
 		return err
 	}
-	if _, err := Doomed(old).Unlink(); err != nil {
-		return err
+	for _, s := range old {
+		if err := s.unlink(); err != nil {
+			return err
+		}
 	}
 	if err := syncDir(h.fs, h.path); err != nil {
 		return err
