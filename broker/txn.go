@@ -20,6 +20,8 @@ import (
 func (b *Broker) txnService() (service, error) {
 	b.txns = txn.NewCoordinator(txn.Config{
 		Shards: b.shardConfig(wire.TxnCoordinator), Net: b.net, Leader: b.partitionLeader, LossEpoch: b.lossEpoch, Barrier: b.barrier,
+		Rewinds: func() int64 { return b.Image().TableVersion(coord.RewindTable) },
+		Rewound: func(ids []wire.PartitionID, since int64) bool { return b.Image().RewoundSince(ids, since) },
 		TimedOut: func(id string, timeout time.Duration) {
 			b.event(EventTxnTimedOut, slog.String("txn", id), slog.Duration("timeout", timeout))
 		},

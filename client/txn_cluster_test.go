@@ -302,11 +302,14 @@ func TestTxnAcrossARestore(t *testing.T) {
 			restore := r.Backup()
 			r.is(errorOf(open.Produce(r.ctx, outRecord(1, "undone"))))
 			r.open(idle, "undone")
+			unsaved := r.claim("unsaved", 10*time.Minute)
+			r.open(unsaved, "undone")
 			restore()
 
 			r.is(open.Commit(r.ctx), client.ErrTxnFatal, wire.CodeFencedProducer)
 			r.is(errorOf(idle.Produce(r.ctx, outRecord(1, "later"))), wire.CodeFencedProducer)
 			r.is(idle.Abort(r.ctx), client.ErrTxnFatal)
+			r.is(unsaved.Abort(r.ctx), client.ErrTxnFatal)
 
 			next := r.claim("idle", 10*time.Minute)
 			r.open(next, "new")

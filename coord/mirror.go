@@ -114,3 +114,12 @@ func (i *Image) Rewind(id wire.PartitionID) (epoch wire.Epoch, offset wire.Offse
 	r := wire.NewReader(item.Value)
 	return wire.Epoch(r.I32()), wire.Offset(r.I64())
 }
+
+// RewoundSince reports whether a failback after the given version of RewindTable
+// has rewound any of the partitions.
+func (i *Image) RewoundSince(ids []wire.PartitionID, version int64) bool {
+	return slices.ContainsFunc(ids, func(id wire.PartitionID) bool {
+		item, ok := i.Get(RewindTable, rewindKey(id))
+		return ok && item.Version > version
+	})
+}

@@ -34,12 +34,16 @@ func (c *txnClient) begin() {
 
 func (c *txnClient) write(offset int) {
 	c.Helper()
+	c.sendRecord()
+	c.expectAck(protocol.OK, offset)
+}
+
+func (c *txnClient) sendRecord() {
 	builder := wire.NewBuilder(wire.BuilderOptions{Topic: wire.FirstUserTopic, Producer: wire.ProducerID(c.id), ProducerEpoch: c.epoch, BaseSequence: c.sequence, Transactional: true})
 	builder.Add(1000, nil, []byte("v"), nil)
 	buf, _ := builder.Build()
 	records := append(wire.Batch(buf.B).AppendKafkaHeader(nil), buf.B[wire.HeaderSize:]...)
 	c.send(newest(protocol.Produce), &protocol.ProduceRequest{TransactionalID: "x", Acks: -1, Topics: inTopic(protocol.ProducePartition{Records: records})})
-	c.expectAck(protocol.OK, offset)
 	c.sequence++
 }
 

@@ -5,7 +5,10 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
 )
 
 func TestRestoreFencesEveryInstance(t *testing.T) {
@@ -29,5 +32,44 @@ func TestRestoreFencesEveryInstance(t *testing.T) {
 			earlier = append(earlier, c)
 			restore()
 		}
+	})
+}
+
+// The backup lacks the marker of a committed transaction, and the producer has
+// gone on to its next one, whose record must not get that marker.
+func TestRestoreMergesNoTransactions(t *testing.T) {
+	onCluster(t, 3, func(cluster *testcluster.Cluster, plain *client) {
+		call[protocol.CreateTopicsResponse](plain, protocol.CreateTopics, &protocol.CreateTopicsRequest{Topics: []protocol.NewTopic{{Name: "t", Partitions: 1, Replicas: 1}}})
+		call[protocol.FindCoordinatorResponse](plain, protocol.FindCoordinator, &protocol.FindCoordinatorRequest{Key: "x", Type: 1})
+		time.Sleep(2 * time.Second)
+		leader := int(plain.describe().Partitions[0].Leader)
+		second, third := leader%3+1, (leader+1)%3+1
+		coordinator := func() *client {
+			time.Sleep(2 * time.Second)
+			shards := cluster.Broker(second).Image().TopicByID(coord.TransactionsTopic).States
+			return dial(plain.T, cluster, int(shards[wire.ShardOf("x", len(shards))].Leader))
+		}
+		c := newTxnClient(coordinator())
+		c.begin()
+		c.client = dial(plain.T, cluster, leader)
+		c.write(0)
+		cluster.Stop(leader)
+		c.client = coordinator()
+		c.end(true)
+		cluster.Stop(second)
+		cluster.Stop(third)
+		for n := range 3 {
+			c.expect(storage.ReplaceFile(cluster.Disk(n+1), "data/restored", nil), nil)
+		}
+
+		cluster.Restart(leader, second) // the coordinator's election waits for the third
+		time.Sleep(2 * time.Second)
+		c.client = dial(plain.T, cluster, leader)
+		c.sendRecord()
+		time.Sleep(time.Second)
+		cluster.Restart()
+		time.Sleep(5 * time.Second)
+		r := dial(plain.T, cluster, leader).fetch(0)
+		c.expect(r.HighWatermark, 2) // one record and its marker
 	})
 }

@@ -394,3 +394,35 @@ func TestCreateRefuses(t *testing.T) {
 		b.fails(b.PauseMirror(b.ctx, "dr"), "UNKNOWN_MIRROR")
 	})
 }
+
+// The forced promotion aborts the transaction's record, or the failback removes it.
+func TestTransactionCannotCommitAcrossFailback(t *testing.T) {
+	for _, copied := range []bool{true, false} {
+		twoSites(t, 1, func(a, b *site) {
+			b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+			p := value(a.NewTxnProducer(a.ctx, "x", client.TxnOptions{Timeout: 10 * time.Minute}))(a)
+			defer p.Close()
+			write := func() error {
+				_, err := p.Produce(a.ctx, record("orders", "debit"))
+				return err
+			}
+			if a.must(p.Begin()); copied {
+				a.must(write())
+			}
+			b.settle("dr")
+			if value(b.PromoteMirror(b.ctx, "dr", true))(b); !copied {
+				a.must(write())
+			}
+			back := b.spec("back")
+			back.Failback = true
+			a.must(a.CreateMirror(a.ctx, back))
+			a.settle("back")
+			value(a.PromoteMirror(a.ctx, "back", false))(a)
+			if err := p.Commit(a.ctx); !errors.Is(err, client.ErrTxnAbort) {
+				t.Errorf("copied %v: the commit returned %v", copied, err)
+			}
+			a.must(p.Abort(a.ctx))
+			a.must(p.Transact(a.ctx, write))
+		})
+	}
+}

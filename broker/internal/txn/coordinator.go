@@ -67,6 +67,10 @@ type Config struct {
 	Leader func(wire.PartitionID) (node wire.NodeID, exists bool)
 	// LossEpoch is that of Participant.
 	LossEpoch func(wire.PartitionID) wire.Epoch
+	// Rewinds returns a number that rises with each failback, and Rewound whether
+	// a failback since then has voided records in any of the partitions.
+	Rewinds func() int64
+	Rewound func(ids []wire.PartitionID, since int64) bool
 	// Barrier calls done once the local metadata is up to date.
 	Barrier func(done func(error))
 	// TimedOut reports a transaction that was aborted by its time-out.

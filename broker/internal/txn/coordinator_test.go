@@ -30,6 +30,8 @@ func newRig(t *testing.T) *rig {
 	r.c = NewCoordinator(Config{Shards: r.Config(), Net: r, TimedOut: func(string, time.Duration) {},
 		Leader:    func(id wire.PartitionID) (wire.NodeID, bool) { return wire.NodeID(id.Partition), id.Topic != r.deleted },
 		LossEpoch: func(wire.PartitionID) wire.Epoch { return r.loss },
+		Rewinds:   func() int64 { return 0 },
+		Rewound:   func([]wire.PartitionID, int64) bool { return false },
 		Barrier: func(done func(error)) {
 			if r.lagging {
 				r.deleted = 0

@@ -72,7 +72,6 @@ func (s *state) identify(q wire.ResolveTxnRequest) (outcome wire.TxnState, numbe
 	return wire.TxnAborted, decided - int64(age)
 }
 
-// append adds nothing if the history is empty.
 func (h history) append(b []byte) []byte {
 	b = wire.AppendCount(wire.Append64(append(b, h.length), h.commits), len(h.partitions))
 	for _, id := range h.partitions {

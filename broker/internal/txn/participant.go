@@ -120,7 +120,12 @@ func (w pendingWrite) foreign(write repl.Write) bool {
 func (a *Participant) enqueue(key stream, w pendingWrite) (ahead int) {
 	view := w.partition.View()
 	open := slices.ContainsFunc(view.Log.OpenTxns(), func(t storage.OpenTxn) bool {
-		return w.producer.identity() == identity{t.Producer, t.Epoch} && !a.afterLoss(key.partition, view, t)
+		if w.producer.identity() != (identity{t.Producer, t.Epoch}) {
+			return false
+		}
+		// A restore may have undone t's marker, and nothing in a V1 write shows that it
+		// belongs to the next transaction. So t is believed only in its own leader epoch.
+		return !a.afterLoss(key.partition, view, t) && (w.producer.Protocol == V2 || view.Log.EpochBefore(t.First+1) == view.Epoch)
 	})
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -18,6 +18,7 @@ const (
 var (
 	errUnknown    = wire.Errorf(wire.CodeUnknownTxn, "the transactional id was never initialized, or has expired")
 	errConcurrent = wire.Errorf(wire.CodeConcurrentTxn, "the previous transaction's markers are still being written")
+	errRewound    = wire.Errorf(wire.CodeTxnAborted, "a failback has voided records of the transaction")
 	errTooManyIDs = wire.Errorf(wire.CodeTxnLimit, "the coordinator shard holds %d transactional ids; reuse ids across restarts", MaxIDsPerShard)
 )
 
@@ -70,6 +71,8 @@ func (m *machine) init(p Producer, timeout time.Duration, done func(Producer, er
 		why, err = replaced, nil
 	}
 	switch {
+	case e == nil && why == revoked && m.lossEpoch > 0:
+		m.refuse(fail, errFenced) // the lost records may have named a successor
 	case e == nil && len(m.byName) >= MaxIDsPerShard:
 		fail(errTooManyIDs)
 	case e == nil:
@@ -123,6 +126,7 @@ func (m *machine) add(p Producer, ids []wire.PartitionID, done func(int64, error
 		return
 	}
 	if changed && !wasOpen {
+		e.rewinds = m.c.config.Rewinds()
 		m.activate(e)
 	}
 	saved := !changed || wasOpen && len(ids) == 1 && slices.Contains(e.expected, ids[0])
@@ -185,6 +189,9 @@ func (m *machine) end(p Producer, commit bool, done func(Producer, error)) {
 		m.grant(p, done) // the retry of a commit that preceded the fencing
 	case err != nil:
 		m.refuse(fail, err)
+	case e.phase == wire.TxnOpen && commit && m.c.config.Rewound(e.partitions, e.rewinds):
+		m.decide(e, revoked)
+		m.refuse(fail, errRewound)
 	case e.phase == wire.TxnOpen:
 		m.decide(e, why)
 		m.grant(e.producer(), done)

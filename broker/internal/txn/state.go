@@ -60,6 +60,7 @@ type state struct {
 	writer      identity
 	markerEpoch int16
 	started     int64              // ms
+	rewinds     int64              // Config.Rewinds at that time
 	partitions  []wire.PartitionID // sorted; once decided, those that lack the marker
 }
 
@@ -235,14 +236,11 @@ func (s *state) encode() []byte {
 	for _, id := range s.partitions {
 		b = wire.Append32(wire.Append64(b, id.Topic), id.Partition)
 	}
-	if s.history.length == 0 && len(s.former) == 0 && s.lossEpoch == 0 {
-		return b
-	}
 	b = wire.AppendCount(s.history.append(b), len(s.former))
 	for _, f := range s.former {
 		b = wire.Append16(wire.Append64(b, f.id), f.epoch)
 	}
-	return wire.Append32(b, s.lossEpoch)
+	return wire.Append64(wire.Append32(b, s.lossEpoch), s.rewinds)
 }
 
 func decodeState(b []byte) (s state, err error) {
@@ -266,7 +264,7 @@ func decodeState(b []byte) (s state, err error) {
 		}
 	}
 	if r.Left() > 0 {
-		s.lossEpoch = wire.Epoch(r.I32())
+		s.lossEpoch, s.rewinds = wire.Epoch(r.I32()), r.I64()
 	}
 	return s, r.Finish()
 }
