@@ -30,7 +30,7 @@ func jetStream(ctx context.Context, bin string) (system, error) {
 		return system{}, err
 	}
 	version := fmt.Sprintf("%s, nats %s", strings.TrimPrefix(lastWord(server), "v"), lastWord(tool))
-	return system{name: "jetstream", version: version, start: j.start, ways: j.ways}, nil
+	return system{name: "jetstream", version: version, start: j.start, ways: j.ways, connect: j.connect}, nil
 }
 
 func lastWord(out []byte) string {

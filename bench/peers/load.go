@@ -59,6 +59,8 @@ type system struct {
 	// start runs the servers for a load on the files in dir.
 	start func(ctx context.Context, dir string, l load) (*server, error)
 	ways  func(l load) []way // from the best documented one down
+	// connect returns a client that writes value; nil if the system has no paced runs.
+	connect func(ctx context.Context, s *server, value []byte) (writer, error)
 }
 
 // A way is how a system takes a load.

@@ -55,6 +55,7 @@ func run(ctx context.Context, args []string) error {
 	format := f.String("o", "text", "text, json or markdown")
 	binary := f.String("teralog", "", "the teralog binary (by default it is built from this tree)")
 	first := f.Bool("first", false, "measure only the first variant of each system")
+	rate := f.Int("rate", 0, "instead measure latency at this many records per second, and failover time; prints Markdown")
 	within := f.Duration("within", time.Hour, "stop after this time and report partial results")
 	if err := f.Parse(args); err != nil {
 		return err
@@ -68,6 +69,8 @@ func run(ctx context.Context, args []string) error {
 		return fmt.Errorf("-o %q: must be text, json or markdown", *format)
 	case err != nil:
 		return fmt.Errorf("-only: %w", err)
+	case *rate < 0 || *rate > 1e6:
+		return errors.New("-rate must be 0 to 1000000")
 	case *rounds < 1 || *seconds <= 0 || *seconds > 60:
 		return errors.New("-rounds must be at least 1, -seconds above 0 and at most 60")
 	}
@@ -91,7 +94,11 @@ func run(ctx context.Context, args []string) error {
 	if r.Machine, err = measure.Describe(home); err != nil {
 		return err
 	}
-	r.measure(ctx, lab{home, *seconds, less, *first}, *rounds, match, r.ready(ctx, bin, tera(*binary), match))
+	b, systems := lab{home, *seconds, less, *first}, r.ready(ctx, bin, tera(*binary), match)
+	if *rate > 0 {
+		return b.comparePaced(ctx, os.Stdout, slices.DeleteFunc(systems, func(s system) bool { return s.connect == nil }), *rounds, *rate)
+	}
+	r.measure(ctx, b, *rounds, match, systems)
 	if len(r.Rows) == 0 {
 		return fmt.Errorf("nothing was measured; skipped: %q", r.Skipped)
 	}

@@ -32,7 +32,7 @@ func (t tera) system(ctx context.Context, bin string) (system, error) {
 	if words := strings.Fields(string(text)); len(words) > 1 {
 		version = words[1]
 	}
-	return system{name: "teralog", version: version, start: t.start, ways: t.ways}, nil
+	return system{name: "teralog", version: version, start: t.start, ways: t.ways, connect: connectTeralog}, nil
 }
 
 // tera is the path of the binary.

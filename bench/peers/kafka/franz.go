@@ -3,10 +3,11 @@ package main
 import (
 	"context"
 	"crypto/rand"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/teralog/teralog/bench/peers/measure"
 )
 
 // franz drives either system with franz-go: idempotent, acks=all, uncompressed.
@@ -23,9 +24,8 @@ func (f franz) produce(ctx context.Context, l load) (outcome, error) {
 		kgo.DefaultProduceTopic(l.topic), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(int32(f.batchKiB << 10)),
 		kgo.MaxBufferedRecords(8 << 20 / l.size), kgo.RecordPartitioner(kgo.StickyPartitioner()),
 	}
-	var latencies []time.Duration
 	if l.rate > 0 {
-		options, latencies = append(options, kgo.ProducerLinger(0)), make([]time.Duration, l.records)
+		options = append(options, kgo.ProducerLinger(0))
 	}
 	client, err := f.client(options...)
 	if err != nil {
@@ -41,30 +41,21 @@ func (f franz) produce(ctx context.Context, l load) (outcome, error) {
 	}
 	value := make([]byte, l.size)
 	rand.Read(value)
+	if l.rate > 0 {
+		latencies, err := measure.Pace(ctx, l.records, l.rate, func(done func(error)) {
+			client.Produce(ctx, &kgo.Record{Value: value}, func(_ *kgo.Record, err error) { done(err) })
+		})
+		if err != nil {
+			return outcome{}, err
+		}
+		return outcome{p50: latencies.Percentile(50), p99: latencies.Percentile(99), longest: latencies.Percentile(100)}, nil
+	}
 	start := time.Now()
 	for i := 0; i < l.records && ctx.Err() == nil; i++ {
-		done := check
-		if l.rate > 0 { // latency counts from when the record was due
-			due := start.Add(time.Duration(i) * time.Second / time.Duration(l.rate))
-			time.Sleep(time.Until(due))
-			done = func(r *kgo.Record, err error) {
-				latencies[i] = time.Since(due)
-				check(r, err)
-			}
-		}
-		client.Produce(ctx, &kgo.Record{Value: value}, done)
+		client.Produce(ctx, &kgo.Record{Value: value}, check)
 	}
-	if client.Flush(ctx); ctx.Err() != nil {
-		return outcome{}, context.Cause(ctx)
-	}
-	o := outcome{rate: float64(l.records) / time.Since(start).Seconds()}
-	if l.rate > 0 {
-		latencies = latencies[l.rate:] // the first second connects
-		slices.Sort(latencies)
-		n := len(latencies)
-		o.p50, o.p99, o.longest = latencies[n/2], latencies[n*99/100], latencies[n-1]
-	}
-	return o, nil
+	client.Flush(ctx)
+	return outcome{rate: float64(l.records) / time.Since(start).Seconds()}, context.Cause(ctx)
 }
 
 func (f franz) consume(ctx context.Context, l load) (outcome, error) {

@@ -1,5 +1,5 @@
 // Kafka measures Teralog beside Apache Kafka on one machine, with equal batches
-// and durability. It needs Java 17, Maven and taskset.
+// and durability. It needs JDK 17, Maven and taskset.
 package main
 
 import (
@@ -33,7 +33,7 @@ func main() {
 	flag.IntVar(&o.volumeMB, "volume", 1000, "MB of values in one run")
 	flag.IntVar(&o.batchKiB, "batch", 64, "KiB in one batch")
 	flag.IntVar(&o.rate, "rate", 50_000, "records per second at which latency is measured")
-	flag.BoolVar(&o.java, "java", false, "also drive Kafka with its own performance tools")
+	flag.BoolVar(&o.java, "java", true, "also drive Kafka with its Java client")
 	flag.BoolVar(&o.failure, "failover", true, "with three replicas, end by killing a broker of each system")
 	flag.BoolVar(&o.json, "json", false, "print every sample as JSON instead of Markdown tables")
 	flag.Parse()
@@ -69,7 +69,11 @@ func run(o options) (err error) {
 	}
 	setups := []setup{{kafka, "franz-go", franz{kafka}}, {teralog, "franz-go", franz{teralog}}, {teralog, "native", native{teralog}}}
 	if o.java {
-		setups = append(setups, setup{kafka, "Java", javaTools{kafka}})
+		client, err := startJava(ctx, kafka)
+		if err != nil {
+			return err
+		}
+		setups = append(setups, setup{kafka, "Java", client})
 	}
 	// First-touch faults of a virtual machine would hide the brokers' own cost.
 	release, err := host.WarmMemory(ctx, int64(o.volumeMB*o.replicas)*4e6)

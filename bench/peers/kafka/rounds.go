@@ -42,11 +42,14 @@ func (s setup) String() string { return s.name + ", " + s.client }
 // measure runs every load on each setup in turn, so that changes of the machine
 // affect all alike. The first setup is Kafka's, and the second has the same client.
 func (r *report) measure(ctx context.Context, o options, setups []setup) error {
-	minRuns := warmUpMB / o.volumeMB
+	kafkas := slices.DeleteFunc(slices.Clone(setups), func(s setup) bool { return s.cluster != setups[0].cluster })
+	minRuns := (warmUpMB/o.volumeMB + len(kafkas) - 1) / len(kafkas)
 	for _, size := range []int{1024, 100} {
 		l := load{records: o.volumeMB * 1e6 / size, size: size}
-		if err := r.warmUp(ctx, setups[0], l, minRuns); err != nil {
-			return err
+		for _, s := range kafkas {
+			if err := r.warmUp(ctx, s, l, minRuns); err != nil {
+				return err
+			}
 		}
 		minRuns = 0
 		for i := range o.rounds * len(setups) {
@@ -55,10 +58,10 @@ func (r *report) measure(ctx context.Context, o options, setups []setup) error {
 			}
 		}
 	}
-	// The Java tools would spend a latency run compiling themselves.
-	setups = slices.DeleteFunc(slices.Clone(setups), func(s setup) bool { return s.client == "Java" })
-	if err := new(report).latency(ctx, setups[0]); err != nil { // small requests warm other code
-		return err
+	for _, s := range slices.Repeat(kafkas, 3) { // small requests warm other code
+		if err := new(report).latency(ctx, s); err != nil {
+			return err
+		}
 	}
 	for i := range o.rounds * len(setups) {
 		if err := r.latency(ctx, setups[i%len(setups)]); err != nil {
@@ -81,11 +84,11 @@ func (r *report) warmUp(ctx context.Context, s setup, l load, minRuns int) error
 			return err
 		}
 		if n >= minRuns && steady(runs.samples(cpuFigure("produce", l), s.String())) && steady(runs.samples(cpuFigure("consume", l), s.String())) {
-			r.Notes = append(r.Notes, fmt.Sprintf("At %d B, Kafka's CPU per GB was steady after %d warm-up runs.", l.size, n))
+			r.Notes = append(r.Notes, fmt.Sprintf("At %d B, Kafka's CPU per GB was steady after %d warm-up runs with %s.", l.size, n, s.client))
 			return nil
 		}
 	}
-	r.Notes = append(r.Notes, fmt.Sprintf("At %d B, Kafka's CPU per GB was still falling after %d warm-up runs.", l.size, maxRuns))
+	r.Notes = append(r.Notes, fmt.Sprintf("At %d B, Kafka's CPU per GB was still falling after %d warm-up runs with %s.", l.size, maxRuns, s.client))
 	return nil
 }
 
