@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/teralog/teralog/raft"
@@ -230,7 +231,7 @@ func (d *decision) inRack(nodes []wire.NodeID, rack string) (count int) {
 // A new voter, or the new disk of a wiped one, must be an active broker. It has
 // then followed the log as an observer, so it does not hold up commits.
 func (d *decision) voterChange() []raft.Peer {
-	nodes := d.wantedVoters()
+	nodes := d.keepUnreplaced(d.wantedVoters())
 	if len(d.members.Outgoing) > 0 || d.checkQuorum(nodes) != nil {
 		return nil
 	}
@@ -250,6 +251,20 @@ func (d *decision) voterChange() []raft.Peer {
 		return nil
 	}
 	return voters
+}
+
+// keepUnreplaced adds the leaving voters whose only possible successors are down.
+// Going on without them could leave two voters, and the loss of either disk would
+// then end the cluster.
+func (d *decision) keepUnreplaced(wanted []wire.NodeID) []wire.NodeID {
+	current := nodesOf(d.members.Voters)
+	leaving := filter(current, d.leaving)
+	if len(leaving) == 0 {
+		return wanted
+	}
+	staying := filter(d.image.Brokers(), func(b *Broker) bool { return !b.Leaving })
+	missing := min(cmp.Or(len(d.image.voters), len(current)), len(staying)) - len(wanted)
+	return slices.Sorted(slices.Values(with(wanted, leaving[:min(max(missing, 0), len(leaving))]...)))
 }
 
 func nodesOf(peers []raft.Peer) []wire.NodeID {

@@ -105,3 +105,27 @@ func TestFencingPassesAFullQueue(t *testing.T) {
 		t.Fatalf("first write %+v, third %+v, fencing %+v", os[0], os[2], os[3])
 	}
 }
+
+func TestLeavingVoterWaitsForItsSuccessor(t *testing.T) {
+	for _, returns := range []bool{true, false} {
+		r := newRig(t, 3, Options{})
+		r.join(4)
+		r.awaitVoters(1, 2, 3)
+		r.do(1, FenceBroker{Node: 4, Epoch: r.coords[1].Image().Broker(4).Epoch})
+		r.do(1, DecommissionBroker{Node: 3})
+		until := r.now.Mono + 10*time.Second
+		r.await("ten seconds", func() bool { return r.now.Mono >= until })
+		if voters := r.coords[1].Voters(); len(voters) != 3 {
+			t.Fatalf("the voters are %v", voters)
+		}
+		r.join(2) // so a lost disk is survived
+		if returns {
+			r.join(4)
+			r.awaitVoters(1, 2, 4)
+		} else {
+			r.do(1, DecommissionBroker{Node: 4})
+			r.awaitVoters(1, 2)
+		}
+		r.await("the removal", func() bool { return r.coords[1].Image().Broker(3) == nil })
+	}
+}
