@@ -12,6 +12,8 @@ const (
 	maxDonations   = 16      // requests served at once
 )
 
+var errNewerEpoch = wire.Errorf(wire.CodeTruncated, "this replica has a newer leader epoch at that offset")
+
 // serveRead gives another replica batches for a repair.
 func (s *Set) serveRead(c *wire.Call) error {
 	var req wire.ReplicaReadRequest
@@ -49,6 +51,8 @@ func (p *Partition) donate(req *wire.ReplicaReadRequest) (resp wire.ReplicaReadR
 		return resp, v.Err
 	case req.From < v.Start:
 		return wire.ReplicaReadResponse{Next: min(v.Start, req.To)}, nil
+	case req.From < v.End && v.Log.EpochBefore(req.From+1) > req.Epoch:
+		return resp, errNewerEpoch
 	case req.From >= v.End || v.Log.EpochBefore(req.From+1) != req.Epoch:
 		return wire.ReplicaReadResponse{Next: req.To}, nil
 	case v.Log.Cleaned() < req.Cleaned:

@@ -23,6 +23,7 @@ type repairJob struct {
 	donors   []wire.NodeID // not yet asked for request
 	lacking  wire.Offset   // the donors asked so far have nothing below
 	unsure   bool          // an in-sync one of them did not answer
+	newer    bool          // the leader has a newer epoch there
 	restored []storage.CorruptRange
 }
 
@@ -61,7 +62,7 @@ func (j *repairJob) advance() error {
 	if cleaned := j.view.Cleaned(); cleaned > missing.From {
 		j.request.Cleaned = cleaned
 	}
-	j.donors, j.lacking, j.unsure = nil, missing.To, false
+	j.donors, j.lacking, j.unsure, j.newer = nil, missing.To, false, false
 	for _, n := range slices.Concat(j.role.ISR, j.role.Replicas) {
 		if n != j.p.set.config.Self && !slices.Contains(j.donors, n) {
 			j.donors = append(j.donors, n)
@@ -118,6 +119,8 @@ func (j *repairJob) received(donor wire.NodeID, resp *wire.ReplicaReadResponse, 
 	}
 	if err == nil {
 		j.lacking = min(j.lacking, max(resp.Next, j.request.From+1))
+	} else if wire.CodeOf(err) == wire.CodeTruncated {
+		j.newer = j.newer || donor == j.role.Leader
 	} else if slices.Contains(j.role.ISR, donor) {
 		j.unsure = true
 	}
@@ -177,6 +180,8 @@ func (j *repairJob) apply(err error) {
 			p.set.count.repairs.Add(1)
 			p.emit(Event{Kind: LogRepaired, From: d.From, To: d.To})
 		}
+	case err == errNoDonor && j.newer && !p.log.Trusted() && !slices.Contains(p.role.ISR, p.set.config.Self):
+		p.fetchAgain(j.request.From)
 	case err == errNoDonor:
 		r.unsure = r.unsure || j.unsure || len(j.role.ISR) == 0
 		if j.request.From == j.damage.From {

@@ -229,3 +229,23 @@ func TestLostSegmentAboveTheRecoveryPoint(t *testing.T) {
 		c.converge()
 	}
 }
+
+// The only record of where an epoch begins may be in the segment that is lost.
+func TestRepairOfALostEpochStart(t *testing.T) {
+	for before := 1; before <= 7; before++ {
+		c := newCluster(t, smallSegments)
+		c.write(1, acksAll, before)
+		c.elect(1, 2, 3)
+		c.write(1, acksAll, 14-before)
+		c.run(4000)
+		c.kill(3)
+		c.setISR(1, 2)
+		c.must(c.nodes[3].fs.Remove(segmentPath(wire.Offset(before / 4 * 4))))
+		c.must(c.nodes[3].fs.Remove(partitionPath + "/leader-epoch-checkpoint"))
+		c.start(3)
+		c.converge()
+		for end := range wire.Offset(15) {
+			c.want("epoch", c.view(3).Log.EpochBefore(end), c.view(1).Log.EpochBefore(end))
+		}
+	}
+}

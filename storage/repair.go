@@ -50,6 +50,9 @@ func (r *Repair) Missing() (CorruptRange, wire.Epoch, error) {
 		if bad.To > v.start {
 			from := max(r.Next(), v.start)
 			epoch, end := v.EpochEnd(epochAt(v.epochs, from))
+			if epoch == wire.NoEpoch { // the history was rebuilt without these batches
+				end = bad.To
+			}
 			r.missing = CorruptRange{from, min(bad.To, r.to, end)}
 			return r.missing, epoch, nil
 		}
