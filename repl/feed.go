@@ -154,7 +154,7 @@ func (f *feed) serve(r *response, lazy bool) {
 		f.loaded = nil
 	}
 	res := wire.ReplicaResult{ID: at.ID, Token: at.Token, Start: v.Start, HighWatermark: v.Committed, CleanedByAll: v.CleanedByAll}
-	res.Code, res.Epoch, res.Offset = compare(v.Log, at.LastEpoch, at.End, v.rewritten)
+	res.Code, res.Epoch, res.Offset = compare(v.Log, at.LastEpoch, at.End, v.rewriteEpoch > 0)
 	switch {
 	case res.Code == wire.CodeTruncated:
 	case f.loaded != nil && f.loaded.Code != wire.CodeOK:

@@ -137,7 +137,8 @@ type View struct {
 	EpochStart   wire.Offset // the log end when it began to
 	CleanedByAll wire.Offset // every assigned replica has compacted the log below
 
-	sealed, rewritten, incomplete bool
+	sealed, contested, incomplete bool
+	rewriteEpoch                  wire.Epoch // the newest that gave up committed records; 0: none
 	log                           storage.View
 }
 
@@ -145,6 +146,11 @@ type View struct {
 // that, the previous leader may have shown consumers more than Committed. A leader
 // is not ready either while its producer state awaits a repair.
 func (v *View) Ready() bool { return v.Leading && v.Committed >= v.EpochStart && !v.incomplete }
+
+// MayLack reports whether committed records of an earlier epoch may exist that this
+// leader does not have. A successor can commit them if this leader was deposed
+// before its followers had truncated their logs.
+func (v *View) MayLack(e wire.Epoch) bool { return v.contested && v.rewriteEpoch <= e && e < v.Epoch }
 
 // Bound returns the offset below which consumers may read: Committed, while the
 // partition is in service. Of one that is offline for a disk that cannot be

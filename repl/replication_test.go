@@ -554,3 +554,23 @@ func TestElectedRightAfterRestartingItsLog(t *testing.T) {
 	c.want("start, high watermark, end", []any{v.Start, v.Committed, v.End, v.Ready()}, "[9 9 9 true]")
 	c.converge()
 }
+
+// Node 1 keeps a tail that it could commit, were it elected before it truncates.
+func TestNewLeaderDoesNotRuleOutALongerLog(t *testing.T) {
+	for _, isr := range [][]wire.NodeID{{2, 1, 3}, {2}, nil} {
+		c := newCluster(t, Settings{})
+		c.write(1, acksAll, 1)
+		c.isolate(1, 3)
+		c.write(1, acksAll, 2)
+		old := c.view(1).Epoch
+		if isr == nil {
+			c.electUnclean(2)
+		} else {
+			c.elect(isr...)
+		}
+		c.run(10)
+		c.want("before the followers match", c.view(2).MayLack(old), isr != nil)
+		c.converge()
+		c.want("afterwards", c.view(2).MayLack(old), false)
+	}
+}

@@ -186,7 +186,7 @@ func (p *Partition) publish() {
 	o, v, old := p.offsets, p.next, p.view.Load()
 	if v == nil {
 		if old.Committed == o.committed && old.Flushed == o.flushed && old.Err == p.down && old.sealed == p.settings.Sealed &&
-			old.incomplete == p.stateIncomplete() &&
+			old.incomplete == p.stateIncomplete() && old.contested == p.contested() &&
 			old.Stable == o.stable && old.Epoch == p.leader.epoch && old.Leading == p.leading && old.CleanedByAll == p.cleanedByAll {
 			return
 		}
@@ -197,9 +197,16 @@ func (p *Partition) publish() {
 	v.Oldest = p.leader.flush.oldest
 	v.Start, v.Stable, v.Committed, v.End, v.Flushed = o.start, o.stable, o.committed, o.end, o.flushed
 	v.Leading, v.EpochStart, v.CleanedByAll = p.leading, p.tracker.EpochStart, p.cleanedByAll
-	v.sealed, v.rewritten, v.incomplete = p.settings.Sealed, p.role.rewritten(), p.stateIncomplete()
+	v.sealed, v.contested, v.incomplete = p.settings.Sealed, p.contested(), p.stateIncomplete()
+	v.rewriteEpoch = max(p.role.UncleanEpoch, p.role.RewindEpoch)
 	p.view.Store(v)
 	p.feeds.announce(old, v)
+}
+
+// contested reports whether an electable replica may still hold records of earlier
+// epochs that this leader lacks.
+func (p *Partition) contested() bool {
+	return p.leading && len(p.role.Replicas) > 1 && !p.tracker.Matched()
 }
 
 // placeView gives the log the place in the next View for its own.

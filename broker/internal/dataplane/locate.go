@@ -151,6 +151,9 @@ func checkPosition(q *wire.FetchPartition, r *wire.FetchResult, v *repl.View) er
 		// An epoch older than all known ones ended at or before the log start.
 		epoch, end := v.Log.EpochEnd(q.LastEpoch)
 		if end < q.Offset || epoch != q.LastEpoch && epoch != wire.NoEpoch {
+			if v.MayLack(q.LastEpoch) {
+				return wire.CodeOffsetNotAvailable
+			}
 			r.Diverge, r.DivergeEnd = epoch, end
 			return wire.CodeTruncated
 		}

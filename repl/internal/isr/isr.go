@@ -86,6 +86,7 @@ type Tracker struct {
 
 	partitionEpoch int32
 	short          bool // the committed ISR is below the minimum
+	matched        bool
 	inFlight       bool
 	retryAt        time.Duration
 }
@@ -141,8 +142,13 @@ func (t *Tracker) Advance(end wire.Offset, now time.Duration) wire.Offset {
 	if t.short {
 		return -1 // the eligible leader replicas must keep every committed record
 	}
+	t.matched = t.matched || bound >= 0
 	return bound
 }
+
+// Matched reports whether all of an ISR of at least the minimum size have, at some
+// time, had logs that match the leader's.
+func (t *Tracker) Matched() bool { return t.matched }
 
 // candidate reports whether f may join once it reaches the high watermark. The
 // limits are half of those for leaving, so that a slow follower does not flap.

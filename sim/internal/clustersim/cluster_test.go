@@ -28,6 +28,8 @@ func TestRareSeeds(t *testing.T) {
 		"truncation of a producer's last batches": 102939,
 		"latest offset on a failed disk":          300858,
 		"first segment lost before a checkpoint":  302146,
+		"epoch start lost with its segment":       416868,
+		"reader ahead of a deposed leader":        418238,
 	} {
 		if r := Run(seed, nil); r.Violation != "" {
 			t.Errorf("%s, seed %d: %s", state, seed, r.Violation)
