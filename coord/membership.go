@@ -262,6 +262,7 @@ func (d *decision) keepUnreplaced(wanted []wire.NodeID) []wire.NodeID {
 	if len(leaving) == 0 {
 		return wanted
 	}
+	leaving = with(filter(leaving, func(n wire.NodeID) bool { return d.broker(n).Active() }), leaving...) // running ones first
 	staying := filter(d.image.Brokers(), func(b *Broker) bool { return !b.Leaving })
 	missing := min(cmp.Or(len(d.image.voters), len(current)), len(staying)) - len(wanted)
 	return slices.Sorted(slices.Values(with(wanted, leaving[:min(max(missing, 0), len(leaving))]...)))

@@ -129,3 +129,21 @@ func TestLeavingVoterWaitsForItsSuccessor(t *testing.T) {
 		r.await("the removal", func() bool { return r.coords[1].Image().Broker(3) == nil })
 	}
 }
+
+func TestTwoVotersLeaveWithOneSuccessorUp(t *testing.T) {
+	r := newRig(t, 3, Options{})
+	r.join(4)
+	r.join(5)
+	r.do(3, SetVoters{Nodes: []wire.NodeID{1, 2, 3}})
+	for _, n := range []wire.NodeID{4, 5} {
+		r.do(3, FenceBroker{Node: n, Epoch: r.coords[3].Image().Broker(n).Epoch})
+	}
+	r.do(3, DecommissionBroker{Node: 1})
+	r.do(3, DecommissionBroker{Node: 2})
+	r.do(3, FenceBroker{Node: 1, Epoch: r.coords[3].Image().Broker(1).Epoch})
+	r.join(4)
+	r.await("the removal", func() bool { return r.coords[3].Image().Broker(1) == nil })
+	r.awaitVoters(2, 3, 4)
+	r.join(5)
+	r.awaitVoters(3, 4, 5)
+}

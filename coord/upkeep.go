@@ -90,7 +90,7 @@ func (d *decision) removeDecommissioned() (leaving []wire.NodeID) {
 			leaving = append(leaving, b.Node)
 		default:
 			if slices.Contains(d.image.voters, b.Node) {
-				d.emit(votersSet{d.wantedVoters()})
+				d.emit(votersSet{d.keepUnreplaced(d.wantedVoters())})
 			}
 			d.emit(brokerRemoved{b.Node})
 		}
