@@ -12,8 +12,6 @@ const (
 	maxDonations   = 16      // requests served at once
 )
 
-var errNewerEpoch = wire.Errorf(wire.CodeTruncated, "this replica has a newer leader epoch at that offset")
-
 // serveRead gives another replica batches for a repair.
 func (s *Set) serveRead(c *wire.Call) error {
 	var req wire.ReplicaReadRequest
@@ -51,14 +49,12 @@ func (p *Partition) donate(req *wire.ReplicaReadRequest) (resp wire.ReplicaReadR
 		return resp, v.Err
 	case req.From < v.Start:
 		return wire.ReplicaReadResponse{Next: min(v.Start, req.To)}, nil
-	case req.From < v.End && v.Log.EpochBefore(req.From+1) > req.Epoch:
-		return resp, errNewerEpoch
-	case req.From >= v.End || v.Log.EpochBefore(req.From+1) != req.Epoch:
+	case req.From >= v.End || v.Log.EpochBefore(req.From+1) < req.Epoch:
 		return wire.ReplicaReadResponse{Next: req.To}, nil
 	case v.Log.Cleaned() < req.Cleaned:
 		return resp, wire.Errorf(wire.CodeBusy, "this replica has not compacted up to offset %d yet", req.Cleaned)
 	}
-	_, epochEnd := v.Log.EpochEnd(req.Epoch)
+	_, epochEnd := v.Log.EpochEnd(v.Log.EpochBefore(req.From + 1))
 	for {
 		resp.Data, resp.Next, err = readVerified(v.Log, req.From, min(req.To, epochEnd))
 		var bad *storage.CorruptRange

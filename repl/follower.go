@@ -90,7 +90,7 @@ func (p *Partition) truncateToHighWatermark() bool {
 func (p *Partition) position() wire.ReplicaPosition {
 	f, o, log := &p.follower, p.offsets, p.log.View()
 	if p.repair.unsure && !f.caughtUp {
-		o.committed = max(o.committed-1, 0) // makes an idle leader respond; see fetchAgain
+		o.committed = max(o.committed-1, 0) // makes an idle leader respond; see repairJob.apply
 	}
 	return wire.ReplicaPosition{
 		ID: p.id, Token: max(f.token, f.sent.Token), LeaderEpoch: p.role.LeaderEpoch, PartitionEpoch: p.role.PartitionEpoch,
@@ -227,11 +227,6 @@ func (p *Partition) editLog(from wire.Offset, work func() error) {
 			p.role.Leader, p.role.LeaderEpoch, from, o.committed-1))
 		return
 	}
-	p.scheduleEdit(from, work)
-}
-
-func (p *Partition) scheduleEdit(from wire.Offset, work func() error) {
-	o := p.offsets
 	p.follower.paused = true
 	p.job.waiting = &logEdit{work: work, done: func() {
 		if from < o.end {

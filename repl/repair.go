@@ -113,23 +113,12 @@ func (p *Partition) startRepair(damage storage.CorruptRange, now mem.Now) {
 		}
 		p.changed.Store(true)
 	}
-	if damage.From >= p.log.CheckpointedBase() {
+	if damage.From >= p.log.CheckpointedBase() || !p.log.EpochsCheckpointed() {
 		return
 	}
 	p.repair.running = true
 	job := &repairJob{p: p, role: p.role, view: p.log.View(), edits: p.edits.Load(), damage: damage}
 	job.step(job.begin)
-}
-
-// fetchAgain gives up the log from offset from on, where the start of a leader epoch
-// was lost with the batches, so that the epoch history is wrong. It waits until
-// the follower has caught up, which proves that the leader has the same log.
-func (p *Partition) fetchAgain(from wire.Offset) {
-	p.repair.unsure = true // and so stays out of the ISR
-	if f := &p.follower; f.caughtUp && !f.paused && p.repair.lost == nil && from >= p.offsets.start {
-		f.token = 0 // voids the fetch in flight
-		p.scheduleEdit(from, func() error { return p.dir.dir.TruncateLog(p.log, from) })
-	}
 }
 
 // repairFailed fails the directory if err leaves its state unknown.

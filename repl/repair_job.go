@@ -23,7 +23,7 @@ type repairJob struct {
 	donors   []wire.NodeID // not yet asked for request
 	lacking  wire.Offset   // the donors asked so far have nothing below
 	unsure   bool          // an in-sync one of them did not answer
-	newer    bool          // the leader has a newer epoch there
+	newer    wire.Epoch    // the leader's there, if above the request's
 	restored []storage.CorruptRange
 }
 
@@ -62,7 +62,7 @@ func (j *repairJob) advance() error {
 	if cleaned := j.view.Cleaned(); cleaned > missing.From {
 		j.request.Cleaned = cleaned
 	}
-	j.donors, j.lacking, j.unsure, j.newer = nil, missing.To, false, false
+	j.donors, j.lacking, j.unsure, j.newer = nil, missing.To, false, wire.NoEpoch
 	for _, n := range slices.Concat(j.role.ISR, j.role.Replicas) {
 		if n != j.p.set.config.Self && !slices.Contains(j.donors, n) {
 			j.donors = append(j.donors, n)
@@ -109,6 +109,12 @@ func (s *Set) afterThrottle(f func()) {
 
 func (j *repairJob) received(donor wire.NodeID, resp *wire.ReplicaReadResponse, err error) error {
 	if err == nil && len(resp.Data) > 0 {
+		if b, err := wire.ParseHeader(resp.Data); err == nil && b.LeaderEpoch() > j.request.Epoch {
+			if donor == j.role.Leader {
+				j.newer = b.LeaderEpoch()
+			}
+			return j.ask()
+		}
 		if err = j.segment.Supply(resp.Data); err != nil && !errors.Is(err, wire.ErrCorrupt) {
 			return err
 		}
@@ -119,8 +125,6 @@ func (j *repairJob) received(donor wire.NodeID, resp *wire.ReplicaReadResponse, 
 	}
 	if err == nil {
 		j.lacking = min(j.lacking, max(resp.Next, j.request.From+1))
-	} else if wire.CodeOf(err) == wire.CodeTruncated {
-		j.newer = j.newer || donor == j.role.Leader
 	} else if slices.Contains(j.role.ISR, donor) {
 		j.unsure = true
 	}
@@ -180,8 +184,14 @@ func (j *repairJob) apply(err error) {
 			p.set.count.repairs.Add(1)
 			p.emit(Event{Kind: LogRepaired, From: d.From, To: d.To})
 		}
-	case err == errNoDonor && j.newer && !p.log.Trusted() && !slices.Contains(p.role.ISR, p.set.config.Self):
-		p.fetchAgain(j.request.From)
+	case err == errNoDonor && j.newer != wire.NoEpoch:
+		// Once the follower has caught up, it is known to have the leader's log. The
+		// start of that epoch was then lost with the batches.
+		if r.unsure = true; p.follower.caughtUp && p.role.LeaderEpoch == j.role.LeaderEpoch {
+			p.log.CorrectEpoch(j.newer, j.request.From)
+			p.changed.Store(true)
+			r.pause = 0
+		}
 	case err == errNoDonor:
 		r.unsure = r.unsure || j.unsure || len(j.role.ISR) == 0
 		if j.request.From == j.damage.From {

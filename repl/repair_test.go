@@ -242,8 +242,15 @@ func TestRepairOfALostEpochStart(t *testing.T) {
 		c.setISR(1, 2)
 		c.must(c.nodes[3].fs.Remove(segmentPath(wire.Offset(before / 4 * 4))))
 		c.must(c.nodes[3].fs.Remove(partitionPath + "/leader-epoch-checkpoint"))
+		c.flip(1, 12) // node 3 has the only intact copy
+		c.flip(2, 12)
 		c.start(3)
+		c.run(8000)
+		c.discover(1, 12)
+		c.discover(2, 12)
 		c.converge()
+		c.kill(3)
+		c.start(3)
 		for end := range wire.Offset(15) {
 			c.want("epoch", c.view(3).Log.EpochBefore(end), c.view(1).Log.EpochBefore(end))
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"slices"
 	"sort"
 
 	"github.com/teralog/teralog/wire"
@@ -26,6 +27,8 @@ type epochs struct {
 	idle    bool  // the newest epoch has written nothing, so the file need not have it yet
 	asked   int64 // how often a Checkpoint has found it dirty
 	trimmed bool  // the file has older epochs than list, no more
+
+	corrected int64 // the first value of asked that includes the last CorrectEpoch
 }
 
 const epochsName = "leader-epoch-checkpoint"
@@ -111,7 +114,7 @@ func (h *epochs) save() error {
 	if err := saveEpochs(h.home, h.list); err != nil {
 		return err
 	}
-	h.dirty, h.trimmed = false, false
+	h.dirty, h.trimmed, h.corrected = false, false, 0
 	return nil
 }
 
@@ -180,6 +183,24 @@ func (l *Log) SetEpoch(e wire.Epoch) error {
 	l.publish()
 	return nil
 }
+
+// CorrectEpoch records that leader epoch e begins at offset at, where the history
+// has an older one because it was rebuilt without some damaged batches. The owner
+// calls it, and swaps in no repair before EpochsCheckpointed: a restart would bring
+// back the old history, and no damage to reveal it.
+func (l *Log) CorrectEpoch(e wire.Epoch, at wire.Offset) {
+	h := &l.epochs
+	before := sort.Search(len(h.list), func(i int) bool { return h.list[i].start > at })
+	after := sort.Search(len(h.list), func(i int) bool { return h.list[i].epoch > e })
+	if epochAt(h.list, at) < e {
+		h.list = slices.Concat(h.list[:before], []epochStart{{e, at}}, h.list[after:])
+		h.dirty, h.corrected, l.dirty = true, h.asked+1, true
+		l.publish()
+	}
+}
+
+// EpochsCheckpointed reports whether the last CorrectEpoch is durable. The owner calls it.
+func (l *Log) EpochsCheckpointed() bool { return l.flush.epochs.Load() >= l.epochs.corrected }
 
 // NoteEpoch is SetEpoch without the disk, for a caller who has e durable elsewhere. It
 // is recorded with the first recovery point behind a batch of it. If the power goes
