@@ -23,6 +23,7 @@ func (f franz) produce(ctx context.Context, l load) (outcome, error) {
 	options := []kgo.Opt{
 		kgo.DefaultProduceTopic(l.topic), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(int32(f.batchKiB << 10)),
 		kgo.MaxBufferedRecords(8 << 20 / l.size), kgo.RecordPartitioner(kgo.StickyPartitioner()),
+		kgo.UnknownTopicRetries(200), // a busy broker learns of a new topic late
 	}
 	if l.rate > 0 {
 		options = append(options, kgo.ProducerLinger(0))
