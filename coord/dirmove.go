@@ -42,6 +42,15 @@ func (x *transition) endDirMove(node wire.NodeID) {
 	x.dirMoves = filter(x.dirMoves, func(m dirMove) bool { return m.node != node })
 }
 
+// dropVoidDirMoves ends the moves that no broker would: those to a directory that
+// is gone, as after a wipe, or that already has the replica.
+func (x *transition) dropVoidDirMoves() {
+	x.dirMoves = filter(x.dirMoves, func(m dirMove) bool {
+		dir, ok := x.Dir(m.node)
+		return ok && dir != m.to && x.d.broker(m.node).dir(m.to) != nil
+	})
+}
+
 // EndDirMove ends the move of the sender's replica to Dir. Unless it failed, the
 // log is closed and Dir has a durable copy of it.
 //

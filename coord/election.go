@@ -73,6 +73,7 @@ func eachListed[T any](d *decision, items []T, id func(T) wire.PartitionID, chan
 func (x *transition) finish() {
 	x.dropUnhealthy()
 	x.maybeCompleteMove()
+	x.dropVoidDirMoves()
 	x.elect()
 	if x.equal(x.old) {
 		return

@@ -375,3 +375,20 @@ func TestPartitionsCreatedWhileBrokersAreDown(t *testing.T) {
 		}
 	}
 }
+
+func TestDirectoryMoveEndsWithItsTarget(t *testing.T) {
+	for _, lost := range []string{"", "target", "both"} {
+		s := replicated(t)
+		target := slices.IndexFunc(s.Broker(2).Dirs, func(d BrokerDir) bool { return !slices.Contains(s.Partition(p0).Dirs, d.ID) })
+		s.do(Reassign{Moves: []Move{{ID: p0, Dir: s.Broker(2).Dirs[target].ID}}})
+		restart := s.registration(2, true)
+		for n := range restart.Dirs {
+			if lost == "both" || lost == "target" && n == target {
+				restart.Dirs[n].ID = wire.UUID{0xff, byte(n)}
+			}
+		}
+		if s.do(restart); s.Partition(p0).Moving() != (lost == "") {
+			t.Errorf("lost %q: %+v", lost, *s.Partition(p0))
+		}
+	}
+}
