@@ -158,8 +158,15 @@ func (b *Broker) submit(cmd coord.Command, done func(coord.Result, error)) {
 // requireLevel2 returns UNSUPPORTED for a feature until the cluster is upgraded.
 func (b *Broker) requireLevel2(feature string) error { return b.Image().Require(coord.Level2, feature) }
 
-// checkUpgrade asks every voter whether it supports a feature level.
+// checkUpgrade checks that every broker supports a feature level. It asks the
+// voters, which do not register at level 1.
 func (b *Broker) checkUpgrade(level coord.Level, done func(error)) {
+	for _, other := range b.Image().Brokers() {
+		if other.Epoch != 0 && other.MaxLevel < level {
+			done(olderBinary(other.Node, other.MaxLevel))
+			return
+		}
+	}
 	var ask func(voters []wire.NodeID)
 	ask = func(voters []wire.NodeID) {
 		if len(voters) == 0 {
@@ -171,13 +178,17 @@ func (b *Broker) checkUpgrade(level coord.Level, done func(error)) {
 			case err != nil:
 				done(wire.Errorf(wire.CodeConflict, "every voter must be running for an upgrade: %v", err))
 			case supported < level:
-				done(wire.Errorf(wire.CodeUnsupported, "node %d supports feature level %d at most; upgrade its binary first", voters[0], supported))
+				done(olderBinary(voters[0], supported))
 			default:
 				ask(voters[1:])
 			}
 		})
 	}
 	ask(b.coord.Voters())
+}
+
+func olderBinary(node wire.NodeID, supported coord.Level) error {
+	return wire.Errorf(wire.CodeUnsupported, "node %d supports feature level %d at most; upgrade its binary first", node, supported)
 }
 
 // askLevel finds the highest feature level that a node supports.

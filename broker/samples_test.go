@@ -101,7 +101,7 @@ func TestUpgradeFromLevel1(t *testing.T) {
 			}
 			r.Kill(holder)
 			r.Restart()
-			r.expectSample(coord.Level2, 1050)
+			r.expectSample(coord.MaxLevel, 1050)
 		})
 	}
 }

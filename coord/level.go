@@ -15,8 +15,9 @@ type Level uint16
 const (
 	Level1 Level = 1 // one replica for each partition; brokers do not register
 	Level2 Level = 2 // replication and everything built on it
+	Level3 Level = 3 // brokers act on partial failures
 
-	MaxLevel = Level2
+	MaxLevel = Level3
 )
 
 // Level returns the committed feature level.
@@ -46,9 +47,19 @@ func (c RaiseLevel) decide(d *decision) error {
 		return wire.Errorf(wire.CodeUnsupported, "the controller supports feature levels up to %d, not %d", MaxLevel, c.Level)
 	case c.Level < d.image.level:
 		return invalid("the feature level is %d and cannot be lowered", d.image.level)
-	case c.Level > d.image.level:
-		d.emit(levelRaised{c.Level, nodesOf(d.members.Voters)})
+	case c.Level == d.image.level:
+		return nil
 	}
+	for b := range d.image.brokers.Values() {
+		if b.Epoch != 0 && b.MaxLevel < c.Level {
+			return wire.Errorf(wire.CodeUnsupported, "node %d supports feature level %d at most; upgrade its binary first", b.Node, b.MaxLevel)
+		}
+	}
+	raised := levelRaised{level: c.Level}
+	if d.image.level == Level1 {
+		raised.founders = nodesOf(d.members.Voters)
+	}
+	d.emit(raised)
 	return nil
 }
 

@@ -7,7 +7,7 @@ import (
 )
 
 // MaxLevel is the newest feature level whose files this package understands.
-const MaxLevel = 2
+const MaxLevel = 3
 
 // Level returns the feature level of the directory. Binaries that do not know
 // that level refuse to open it.
