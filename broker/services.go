@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/delay"
 	"github.com/teralog/teralog/broker/internal/group"
+	"github.com/teralog/teralog/broker/internal/health"
 	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/tier"
@@ -64,6 +65,7 @@ type service struct {
 	calls   map[wire.API]func(*wire.Call) // handlers on the client listeners
 	peer    map[wire.API]func(*wire.Call) // handlers on the peer listener
 	metrics func(*metrics.Writer)
+	health  func(*health.Report) // adds what keeps the feature from serving; called concurrently
 	routes  []console.Route
 
 	// changed is called serially with each image, once the local replicas reflect it.

@@ -84,6 +84,7 @@ var clusterCommands = [...]clusterCommand{
 	30: EndDirMove{},
 	31: RestoreTopic{},
 	32: MirrorTopic{},
+	34: DeclareLoss{},
 }
 
 const commandVersion = 1

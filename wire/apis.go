@@ -83,6 +83,9 @@ const (
 	APIListQuotas   API = 62
 	APIReadAudit    API = 63 // both listeners
 	APIEvents       API = 64 // both listeners
+
+	APIHealth     API = 65 // both listeners
+	APISkipDamage API = 66
 )
 
 // apis has one row per API.
@@ -165,6 +168,9 @@ var apis = [...]struct {
 	APIListQuotas:   {"ListQuotas", 0, 0, fresh[ListQuotasRequest], fresh[ListQuotasResponse], 4},
 	APIReadAudit:    {"ReadAudit", 0, 0, fresh[ReadAuditRequest], fresh[ReadAuditResponse], 4},
 	APIEvents:       {"Events", 0, 0, fresh[EventsRequest], fresh[EventsResponse], 4},
+
+	APIHealth:     {"Health", 0, 0, fresh[HealthRequest], fresh[HealthResponse], 1},
+	APISkipDamage: {"SkipDamage", 0, 0, fresh[SkipDamageRequest], fresh[SkipDamageResponse], 1},
 }
 
 func fresh[T any, P interface {

@@ -22,6 +22,8 @@ func securityMessages() []Message {
 		&ListQuotasRequest{}, &ListQuotasResponse{[]Quota{quota}},
 		&ReadAuditRequest{-1, 5}, &ReadAuditResponse{[]byte("{}\n"), 1, 2, true},
 		&EventsRequest{[]EventCursor{{1, 2}}}, &EventsResponse{[]NodeEvents{{1, CodeTimeout, 3, []byte("{}\n")}}},
+		&HealthRequest{}, &HealthResponse{Findings: []Finding{{"disk_full", SeverityProblem, 2, "cause", "command"}}},
+		&SkipDamageRequest{TxnCoordinator, 3, true}, &SkipDamageResponse{[]OffsetRange{{4, 6}}},
 	}
 }
 
