@@ -245,6 +245,12 @@ func (c *memConn) Ended() bool {
 	return len(c.in.parts) == 0 && !c.in.stalled && (c.in.ended || c.in.err != nil)
 }
 
+func (c *memConn) peerClosed() bool {
+	c.in.mu.Lock()
+	defer c.in.mu.Unlock()
+	return c.in.noReader || !c.in.stalled && (c.in.ended || c.in.err != nil)
+}
+
 func (c *memConn) LocalAddr() net.Addr  { return c.local }
 func (c *memConn) RemoteAddr() net.Addr { return c.remote }
 

@@ -58,6 +58,7 @@ type serverConn struct {
 	// The fields below belong to the reader.
 	in       frameReader
 	sawHello bool
+	peerGone bool // the peer closed the connection while its requests waited
 	greeted  bool // the reader has seen identified
 	holding  bool // the outbox's turn
 	resting  bool // the deadline is that of a long silence
@@ -324,6 +325,8 @@ func (c *serverConn) answer(call *Call) (err error) {
 		return c.hello(call)
 	case c.isDraining():
 		call.ReplyError(CodeShuttingDown)
+	case c.peerGone && expectsResponse(call):
+		call.NoReply() // the client may have repeated it on another connection
 	default:
 		if call.API != c.laterOf {
 			c.catchUp()
@@ -334,6 +337,12 @@ func (c *serverConn) answer(call *Call) (err error) {
 		c.server.Handler.ServeCall(call)
 	}
 	return nil
+}
+
+// expectsResponse is false for a write with acks=0, whose sender may leave at once.
+func expectsResponse(call *Call) bool {
+	var req ProduceRequest
+	return call.API != APIProduce || call.Decode(&req) != nil || req.Acks != AcksNone
 }
 
 // catchUp does what handlers have put off.
@@ -391,7 +400,7 @@ func (c *serverConn) holdOff() {
 	case <-timer.C:
 	case <-c.gone:
 	}
-	c.holding = c.out.take()
+	c.holding, c.peerGone = c.out.take(), PeerClosed(c.sock.Conn)
 }
 
 // awaitRoom waits while too many calls are in flight.
@@ -402,7 +411,7 @@ func (c *serverConn) awaitRoom() error {
 	c.catchUp()
 	c.flush()
 	ok := c.awaitInFlight(c.server.MaxInFlight - 1)
-	c.holding = c.out.take()
+	c.holding, c.peerGone = c.out.take(), PeerClosed(c.sock.Conn)
 	if !ok {
 		return net.ErrClosed
 	}

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"crypto/tls"
 	"io"
 	"net"
 	"os"
@@ -162,4 +163,20 @@ func (s *socket) linger(d time.Duration) {
 			return
 		}
 	}
+}
+
+// PeerClosed reports, without blocking, whether the peer has closed or reset c,
+// even if bytes remain to be read. It works for TCP on Linux and for a MemNet;
+// for other connections it returns false.
+func PeerClosed(c net.Conn) bool {
+	switch c := c.(type) {
+	case *tlsConn:
+		return PeerClosed(c.Conn)
+	case *tls.Conn:
+		return PeerClosed(c.NetConn())
+	case *memConn:
+		return c.peerClosed()
+	}
+	raw := systemSocket(c)
+	return raw != nil && hungUp(raw)
 }

@@ -126,3 +126,13 @@ func (s *socket) readNow(p []byte) (n int, err error) {
 	}
 	return n, nil
 }
+
+// hungUp reports whether the socket has received a FIN or a reset, or is closed.
+func hungUp(raw syscall.RawConn) bool {
+	poll := [1]unix.PollFd{{Events: unix.POLLRDHUP}} // POLLHUP and POLLERR are implied
+	err := raw.Control(func(fd uintptr) {
+		poll[0].Fd = int32(fd)
+		unix.Poll(poll[:], 0) // a failure reports no events
+	})
+	return err != nil || poll[0].Revents != 0
+}

@@ -21,3 +21,5 @@ func (s *socket) tryWrite(uintptr) bool { return true }
 func (s *socket) ended() bool { return s.plainEnded() }
 
 func (s *socket) readNow(p []byte) (int, error) { return s.plainReadNow(p) }
+
+func hungUp(syscall.RawConn) bool { return false }

@@ -60,8 +60,8 @@ func New(config Config) *Controller {
 // produce and fetch requests; no others are refused because of bytes. A
 // superuser's other requests are exempt, so that it can always correct a quota.
 func (c *Controller) Admit(who *Caller, bytes int, bulk bool) error {
-	quotas := c.quotasOf(who)
-	if len(quotas) == 0 || who.Superuser && !bulk {
+	quotas := c.quotasFor(who, bulk)
+	if len(quotas) == 0 {
 		return nil
 	}
 	now := c.config.Now()
@@ -74,6 +74,32 @@ func (c *Controller) Admit(who *Caller, bytes int, bulk bool) error {
 		q.Charge(now, int64(bytes), 1)
 	}
 	return nil
+}
+
+// Charge is Admit for a listener that serves first and throttles afterwards: it
+// charges the request whatever the debt.
+func (c *Controller) Charge(who *Caller, bytes int, bulk bool) {
+	for _, q := range c.quotasFor(who, bulk) {
+		q.Charge(c.config.Now(), int64(bytes), 1)
+	}
+}
+
+// Debt returns the QUOTA error with the longest wait among the caller's quotas,
+// or nil if Admit would accept a request.
+func (c *Controller) Debt(who *Caller, bulk bool) (longest error) {
+	for _, q := range c.quotasFor(who, bulk) {
+		if err := q.Check(c.config.Now(), bulk); RetryAfter(err) > RetryAfter(longest) {
+			longest = err
+		}
+	}
+	return longest
+}
+
+func (c *Controller) quotasFor(who *Caller, bulk bool) []*Quota {
+	if who != nil && who.Superuser && !bulk {
+		return nil
+	}
+	return c.quotasOf(who)
 }
 
 // LimitResponse lowers a response size to what the caller's quotas allow.

@@ -62,13 +62,21 @@ func newBucket(rate int64) *mem.Bucket {
 // Check returns a QUOTA error while q is in debt. A debt of bytes counts only
 // for bulk requests.
 func (q *Quota) Check(now mem.Now, bulk bool) error {
-	switch {
-	case q == nil:
+	if q == nil {
 		return nil
-	case q.requests != nil && q.requests.Wait(now) > 0:
-		return overQuota(q.scope.requests, q.requests.Wait(now), "%s may make %d requests a second", q.owner, q.rates.Requests)
-	case bulk && q.bytes != nil && q.bytes.Wait(now) > 0:
-		return overQuota(q.scope.bytes, q.bytes.Wait(now), "%s may use %s a second", q.owner, wire.FormatSize(q.rates.Bytes))
+	}
+	var requests, bytes time.Duration
+	if q.requests != nil {
+		requests = q.requests.Wait(now)
+	}
+	if q.bytes != nil && bulk {
+		bytes = q.bytes.Wait(now)
+	}
+	switch {
+	case bytes > requests:
+		return overQuota(q.scope.bytes, bytes, "%s may use %s a second", q.owner, wire.FormatSize(q.rates.Bytes))
+	case requests > 0:
+		return overQuota(q.scope.requests, requests, "%s may make %d requests a second", q.owner, q.rates.Requests)
 	}
 	return nil
 }

@@ -49,6 +49,9 @@ type conn struct {
 	files   *fileSender // nil: no sendfile
 	encoder protocol.Encoder
 	credit  int // bytes; see frameGrowth
+	quota   throttling
+
+	sentAhead int // zero bytes of the next response; lent with the encoder
 
 	login      *auth.Conn
 	caller     *admission.Caller // nil until the client is identified
@@ -102,6 +105,7 @@ func (c *conn) serveRequest() (err error) {
 			err = dataplane.ErrPanic
 		}
 	}()
+	c.awaitQuota()
 	frame, err := c.readFrame()
 	if err != nil {
 		return err
@@ -126,8 +130,11 @@ func (c *conn) serveRequest() (err error) {
 			return err
 		}
 	}
-	if err := c.admit(len(frame), key == protocol.Produce || key == protocol.Fetch); err != nil {
-		return err
+	if key != protocol.Produce { // which knows whether its client awaits a response
+		if wire.PeerClosed(c.socket) {
+			return nil // writes with acks=0 may follow
+		}
+		c.chargeQuotas(len(frame))
 	}
 	c.confirmed = false
 	return r.serve(c)
@@ -143,21 +150,6 @@ func (c *conn) unsupported() error {
 	resp := c.apiVersions(nil)
 	resp.Code, h.Version = protocol.UnsupportedVersion, 0
 	return c.respond(h, resp)
-}
-
-// admit delays a request until its quotas allow it. Kafka clients expect to be
-// slowed down, not refused.
-func (c *conn) admit(bytes int, bulk bool) error {
-	for {
-		err := c.Admission.Admit(c.caller, bytes, bulk)
-		if err == nil {
-			return nil
-		}
-		c.Admission.Refused(c.caller, err)
-		if !c.pause(max(admission.RetryAfter(err), time.Millisecond)) {
-			return err
-		}
-	}
 }
 
 // readFrame returns the next frame, which is valid until releaseFrame.
@@ -266,6 +258,9 @@ func (c *conn) decode(req any) error {
 func (c *conn) respond(h protocol.Header, resp any, records ...*recordSet) error {
 	const maxKeptBytes = 64 << 10
 	c.encoder.Response(h, resp)
+	if c.sentAhead > 0 && c.encoder.Bytes[0] != 0 {
+		return errBadProbe
+	}
 	c.socket.SetWriteDeadline(time.Now().Add(ioTimeout))
 	err := c.send(records)
 	if cap(c.encoder.Bytes) > maxKeptBytes {

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -30,6 +31,7 @@ func (c *conn) fetch() error {
 	var resp protocol.FetchResponse // session id 0 declines incremental fetches
 	if req.SessionID != 0 && req.SessionEpoch > 0 {
 		resp.Code = protocol.FetchSessionIDNotFound
+		c.throttle(&resp)
 		return c.respond(c.header, &resp)
 	}
 	f := &dataplane.Fetch{
@@ -40,7 +42,7 @@ func (c *conn) fetch() error {
 	resp.Topics = eachPartition(req.Topics, func(topic string, q *protocol.FetchPartition, r *protocol.FetchResult) {
 		*r = protocol.FetchResult{Partition: q.Partition, HighWatermark: -1, LastStable: -1, LogStart: -1, PreferredReplica: -1}
 		id, err := c.partition(topic, q.Partition)
-		if err != nil {
+		if err = cmp.Or(err, c.quota.refusal); err != nil {
 			r.Code, f.MaxWait = readErrors.code(err), 0
 			return
 		}
@@ -66,6 +68,7 @@ func (c *conn) fetch() error {
 	if len(sets) == 0 && retryAfter > 0 {
 		c.pause(min(retryAfter, time.Second))
 	}
+	c.throttle(&resp)
 	return c.respond(c.header, &resp, sets...)
 }
 

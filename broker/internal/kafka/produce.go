@@ -33,7 +33,12 @@ func (c *conn) produce() error {
 	if err := c.decode(&req); err != nil {
 		return err
 	}
+	if req.Acks != 0 && c.producerGone() {
+		return nil // it may have repeated the request on another connection
+	}
+	c.chargeQuotas(len(c.frame.B) - headerGrowth)
 	p := &produce{header: c.header, bytes: int64(len(c.frame.B)), silent: req.Acks == 0, done: make(chan error, 1)}
+	c.throttle(&p.resp)
 	body, space := c.batchSpace(&req)
 	defer body.Release()
 	p.Produce = dataplane.Produce{
@@ -96,6 +101,8 @@ func (c *conn) checkProduce(req *protocol.ProduceRequest, topic string, q *proto
 		return nil, errorf(protocol.UnsupportedVersion, "Produce before version 3 carries an old message format")
 	case req.Acks < -1 || req.Acks > 1:
 		return nil, errorf(protocol.InvalidRequiredAcks, "acks must be 0, 1 or all")
+	case c.quota.refusal != nil:
+		return nil, c.quota.refusal
 	case q.Partition < 0:
 		return nil, wire.CodeUnknownPartition
 	case req.TransactionalID != "":

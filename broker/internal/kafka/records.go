@@ -123,7 +123,8 @@ func (c *conn) send(sets []*recordSet) error {
 		defer c.files.cork(false)
 	}
 	var queued net.Buffers
-	from := 0
+	from := c.sentAhead
+	c.sentAhead = 0
 	for i, at := range c.encoder.Splices {
 		s := sets[i]
 		queued, from = append(queued, c.encoder.Bytes[from:at]), at

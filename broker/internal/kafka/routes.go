@@ -66,7 +66,9 @@ func handle[Request, Response any](f func(*conn, *Request) *Response) *route {
 		if err := c.decode(req); err != nil {
 			return err
 		}
-		return c.respond(c.header, f(c, req))
+		resp := f(c, req)
+		c.throttle(resp)
+		return c.respond(c.header, resp)
 	}}
 }
 

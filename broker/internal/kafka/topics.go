@@ -22,7 +22,7 @@ func (c *conn) submit(cmd coord.Command) error {
 // admitPartitions waits until n more partitions may be created.
 func (c *conn) admitPartitions(n int32, validateOnly bool) error {
 	for {
-		if err := c.AdmitPartitions(n, validateOnly); !errors.Is(err, wire.CodeQuota) || !c.pause(admission.RetryAfter(err)) {
+		if err := c.AdmitPartitions(n, validateOnly); !errors.Is(err, wire.CodeQuota) || !c.pauseWhileConnected(admission.RetryAfter(err)) {
 			return err
 		}
 	}
