@@ -24,20 +24,29 @@ const (
 	OpIdempotentWrite
 )
 
+// OpAlterOnly is Kafka's ALTER: in an ACL, it is OpAlter without alter-configs and
+// describe-configs. It needs feature level 3, and its number is not Kafka's.
+const OpAlterOnly Op = 128
+
 var opNames = []string{OpAll: "all", "read", "write", "create", "delete", "alter", "describe", "cluster-action", "describe-configs", "alter-configs", "idempotent-write"}
 
 // String returns the name of o, or "" if it is unknown.
-func (o Op) String() string { return enumName(opNames, o) }
+func (o Op) String() string {
+	if o == OpAlterOnly {
+		return "alter-only"
+	}
+	return enumName(opNames, o)
+}
 
 // ParseOp accepts the names of operations in any case, also as Kafka spells them.
 func ParseOp(s string) (Op, error) {
 	letters := strings.NewReplacer("-", "", "_", "", " ", "").Replace
-	for o := OpAll; int(o) < len(opNames); o++ {
-		if strings.EqualFold(letters(s), letters(o.String())) {
+	for o := OpAll; o <= OpAlterOnly; o++ {
+		if o.String() != "" && strings.EqualFold(letters(s), letters(o.String())) {
 			return o, nil
 		}
 	}
-	return 0, fmt.Errorf("unknown operation %.40q; expected one of %s", s, strings.Join(opNames[OpAll:], ", "))
+	return 0, fmt.Errorf("unknown operation %.40q; expected one of %s, %v", s, strings.Join(opNames[OpAll:], ", "), OpAlterOnly)
 }
 
 func enumName[T ~uint8](names []string, v T) string {

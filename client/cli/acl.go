@@ -47,7 +47,7 @@ func (f *flags) aclFlags() *aclSelection {
 	}
 	f.BoolVar(&s.cluster, "cluster", false, "the cluster itself")
 	f.BoolVar(&s.prefixed, "prefix", false, "take the names as prefixes")
-	f.Func("op", "read, write, create, delete, alter, describe, describe-configs, alter-configs or all; separated by commas", s.addOps)
+	f.Func("op", "read, write, create, delete, alter, alter-only, describe, describe-configs, alter-configs or all; separated by commas", s.addOps)
 	f.StringVar(&s.host, "host", "", "client IP address or network, such as 10.0.0.0/8")
 	f.alias("transactional-id", "txn", "txn-id")
 	f.alias("prefix", "prefixed")

@@ -120,6 +120,8 @@ func (r rule) covers(op wire.Op) bool {
 	switch {
 	case r.Op == op || r.Op == wire.OpAll:
 		return true
+	case r.Op == wire.OpAlterOnly:
+		return op == wire.OpAlter || op == wire.OpDescribe && !r.Deny
 	case op == wire.OpAlterConfigs: // also for denials: settings are a part of alter
 		return r.Op == wire.OpAlter
 	case r.Deny:

@@ -24,6 +24,7 @@ type ClassicJoin struct {
 	Protocols                        []Protocol // in order of preference
 	SessionTimeout, RebalanceTimeout time.Duration
 	RequireMemberID                  bool // the client understands MEMBER_ID_REQUIRED
+	CanSkipAssignment                bool // the client understands SkipAssignment
 }
 
 // A ClassicJoined is the response to a ClassicJoin.
@@ -33,6 +34,7 @@ type ClassicJoined struct {
 	Leader                 string
 	Member                 string          // also set with MEMBER_ID_REQUIRED
 	Members                []ClassicMember // for the leader only
+	SkipAssignment         bool            // the leader keeps the assignments of its predecessor
 }
 
 // A ClassicMember is a member with its metadata for the chosen protocol.
@@ -84,7 +86,7 @@ func (c *Coordinator) JoinClassic(req ClassicJoin, done func(ClassicJoined, erro
 		g.releaseID(joiner.id)
 		switch {
 		case m != nil:
-			g.rejoinClassic(m, joiner, done)
+			g.rejoinClassic(m, joiner, req.CanSkipAssignment, done)
 		case req.Member == "" && req.Instance == "" && req.RequireMemberID:
 			g.reserveID(joiner)
 			done(ClassicJoined{Generation: -1, Member: joiner.id}, wire.CodeMemberIDRequired)
@@ -148,7 +150,7 @@ func (g *group) releaseID(id string) (wasReserved bool) {
 }
 
 // rejoinClassic handles a join by m, or by a new process with its instance id.
-func (g *group) rejoinClassic(m, joiner *member, done func(ClassicJoined, error)) {
+func (g *group) rejoinClassic(m, joiner *member, canSkip bool, done func(ClassicJoined, error)) {
 	old, leader, restarted := m.profile, g.leader, m.id != joiner.id
 	m.profile = joiner.profile
 	g.charge(m, m.size())
@@ -163,8 +165,14 @@ func (g *group) rejoinClassic(m, joiner *member, done func(ClassicJoined, error)
 		current = g.state == wire.GroupStable && slices.Equal(old.topics, m.topics) && g.electProtocol() == g.protocol
 	}
 	if current {
-		// A restarted leader sees its old id as the leader's, so it assigns nothing.
-		g.shard.Commit(result(done, g.joinResponse(m, leader)))
+		// A restarted leader must assign nothing, but has to know that it leads: only
+		// the leader watches for added partitions. Older clients are shown its old id.
+		r := g.joinResponse(m, leader)
+		if restarted && canSkip && m.id == g.leader {
+			r = g.joinResponse(m, m.id)
+			r.SkipAssignment = true
+		}
+		g.shard.Commit(result(done, r))
 		return
 	}
 	m.failWaiting(errRebalancing)

@@ -7,11 +7,12 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/acl"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
 // Kafka's values in ACLs and filters. Operations and resource types have the
-// same numbers as ours.
+// same numbers as ours, but ALTER means wire.OpAlterOnly.
 const (
 	matchAny        = 1 // in every numeric field of a filter
 	patternMatch    = 2 // selects the rules that apply to a name
@@ -31,6 +32,9 @@ func kafkaACL(a wire.ACL) protocol.ACL {
 	}
 	if a.Type == onCluster {
 		k.Name = clusterName
+	}
+	if a.Op == wire.OpAlterOnly {
+		k.Operation = int8(wire.OpAlter)
 	}
 	if a.Prefixed {
 		k.PatternType = patternPrefixed
@@ -102,12 +106,24 @@ func (c *conn) describeACLs(filter *protocol.ACLFilter) *protocol.DescribeACLsRe
 	return resp
 }
 
+// alterOp returns the operation that is stored for Kafka's ALTER. Below level 3 it
+// is the wider one, since older brokers would ignore a rule with the other.
+func (c *conn) alterOp() (wire.Op, error) {
+	if err := c.confirm(); err != nil || c.Image().Level() >= coord.Level3 {
+		return wire.OpAlterOnly, err
+	}
+	return wire.OpAlter, nil
+}
+
 func (c *conn) createACLs(req *protocol.CreateACLsRequest) *protocol.CreateACLsResponse {
 	var valid []wire.ACL
 	invalid := make([]error, len(req.ACLs))
 	for i, k := range req.ACLs {
 		var a wire.ACL
-		if a, invalid[i] = nativeACL(k); invalid[i] == nil {
+		if a, invalid[i] = nativeACL(k); invalid[i] == nil && a.Op == wire.OpAlter {
+			a.Op, invalid[i] = c.alterOp()
+		}
+		if invalid[i] == nil {
 			valid = append(valid, a)
 		}
 	}

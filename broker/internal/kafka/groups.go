@@ -17,7 +17,7 @@ func (c *conn) joinGroup(req *protocol.JoinGroupRequest) *protocol.JoinGroupResp
 	join := group.ClassicJoin{
 		Group: req.Group, Member: req.Member, Instance: req.Instance, Client: c.header.ClientID, Host: host, ProtocolType: req.ProtocolType,
 		SessionTimeout: millis(req.SessionTimeoutMillis), RebalanceTimeout: millis(req.RebalanceTimeoutMillis),
-		RequireMemberID: c.header.Version >= 4,
+		RequireMemberID: c.header.Version >= 4, CanSkipAssignment: c.header.Version >= 9,
 	}
 	if join.RebalanceTimeout < 0 {
 		join.RebalanceTimeout = join.SessionTimeout
@@ -30,6 +30,7 @@ func (c *conn) joinGroup(req *protocol.JoinGroupRequest) *protocol.JoinGroupResp
 		return &protocol.JoinGroupResponse{Code: groupErrors.code(err), Generation: -1, Member: j.Member}
 	}
 	resp := &protocol.JoinGroupResponse{Generation: j.Generation, ProtocolType: j.ProtocolType, Protocol: j.Protocol, Leader: j.Leader, Member: j.Member}
+	resp.SkipAssignment = j.SkipAssignment
 	for _, m := range j.Members {
 		resp.Members = append(resp.Members, protocol.JoinedMember{Member: m.ID, Instance: m.Instance, Metadata: m.Metadata})
 	}

@@ -70,8 +70,12 @@ func (c *conn) epochEnd(topic string, q *protocol.EpochQuery) (wire.Epoch, wire.
 		return -1, -1, wire.CodeUnknownEpoch
 	case current < v.Epoch && current != wire.NoEpoch:
 		return -1, -1, wire.CodeFencedEpoch
+	case asked > v.Epoch && len(c.Image().Brokers()) > 1:
+		return -1, -1, wire.CodeUnknownEpoch // the client has seen a later leader, so this one is deposed
 	case asked == wire.NoEpoch || asked > v.Epoch:
 		return -1, -1, nil
+	case v.MayLack(asked):
+		return -1, -1, wire.CodeOffsetNotAvailable
 	}
 	epoch, end := v.Log.EpochEnd(asked)
 	if epoch == wire.NoEpoch { // older than the log; clients take -1 for data loss
@@ -114,6 +118,9 @@ func (c *conn) trim(topic string, q *protocol.PartitionOffset, reply func(wire.O
 		reply(start, err)
 	}
 	id, err := c.partition(topic, q.Partition)
+	if t := c.Image().TopicByID(id.Topic); err == nil && t != nil && !t.Config.Cleanup.Deletes() {
+		err = errorf(protocol.PolicyViolation, "the topic's cleanup.policy does not include delete")
+	}
 	if err == nil {
 		succeeded, err = c.intend("topic.trim", onTopic, topic, fmt.Sprintf("partition %d before offset %d", q.Partition, q.Offset))
 	}

@@ -37,6 +37,9 @@ func (s *Service) CheckACL(_ *admission.Caller, req *wire.CheckACLRequest, reply
 			return &wire.CheckACLResponse{Allowed: true, Reason: req.Principal + " is a superuser", Enforced: s.Enforced}, nil
 		}
 		g, who := guard{acl.NewPolicy(acl.Of(image, req.Principal))}, &admission.Caller{Principal: req.Principal, Host: host.Unmap().WithZone("")}
+		if req.Op == wire.OpAlterOnly { // no request needs it under that name
+			req.Op = wire.OpAlter
+		}
 		d := g.decide(who, req.Op, req.Type, req.Name)
 		return &wire.CheckACLResponse{Allowed: d.Allowed(), Reason: d.String(), Enforced: s.Enforced}, nil
 	})
@@ -71,6 +74,9 @@ func aclChanges(image *coord.Image, add, remove []wire.ACL) ([]aclChange, error)
 	seen, adding := map[wire.ACL]bool{}, 0
 	for i, given := range slices.Concat(add, remove) {
 		a, err := acl.Canonical(given)
+		if err == nil && a.Op == wire.OpAlterOnly {
+			err = image.Require(coord.Level3, "the operation alter-only")
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -67,7 +67,7 @@ var APIs = map[Key]API{
 	OffsetCommit:            {"OffsetCommit", 2, 8, 8},
 	OffsetFetch:             {"OffsetFetch", 1, 7, 6},
 	FindCoordinator:         {"FindCoordinator", 0, 3, 3},
-	JoinGroup:               {"JoinGroup", 0, 7, 6},
+	JoinGroup:               {"JoinGroup", 0, 9, 6},
 	Heartbeat:               {"Heartbeat", 0, 4, 4},
 	LeaveGroup:              {"LeaveGroup", 0, 4, 4},
 	SyncGroup:               {"SyncGroup", 0, 5, 4},

@@ -10,6 +10,7 @@ type (
 		Instance               string `v:"5+" null:"zero"`
 		ProtocolType           string
 		Protocols              []GroupProtocol
+		Reason                 string `v:"8+" null:"zero"`
 	}
 	GroupProtocol struct {
 		Name     string
@@ -22,6 +23,7 @@ type (
 		ProtocolType   string `v:"7+" null:"zero"`
 		Protocol       string
 		Leader         string
+		SkipAssignment bool `v:"9+"`
 		Member         string
 		Members        []JoinedMember
 	}
