@@ -3,9 +3,11 @@ package broker
 import (
 	"cmp"
 	"fmt"
+	"log/slog"
 	"net"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/host"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -71,7 +73,7 @@ func (b *Broker) advertise(listener, addr string) {
 		return
 	}
 	if host, port, err := net.SplitHostPort(addr); err == nil && wildcard(host) {
-		host = b.config.reachableHost()
+		host = b.config.reachableHost(b.log)
 		if b.config.encrypts(listener) {
 			host = b.certs.CoveredHost(host)
 		}
@@ -96,19 +98,13 @@ func (c *Config) encrypts(listener string) bool {
 func wildcard(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
 
 // reachableHost returns the host by which others know this broker.
-func (c *Config) reachableHost() string {
+func (c *Config) reachableHost(log *slog.Logger) string {
 	for _, addr := range []string{c.PeerAdvertise, c.listedAddr(c.Node), c.PeerListen, c.Advertise, c.TLSAdvertise} {
 		if host, _, err := net.SplitHostPort(addr); err == nil && !wildcard(host) {
 			return host
 		}
 	}
-	addrs, _ := net.InterfaceAddrs() // without any, only this machine can connect
-	for _, a := range addrs {
-		if n, ok := a.(*net.IPNet); ok && n.IP.IsGlobalUnicast() {
-			return n.IP.String()
-		}
-	}
-	return "127.0.0.1"
+	return host.Address(log)
 }
 
 // advertiseConfigured publishes the configured addresses. Those with port 0 are

@@ -22,6 +22,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/certs"
 	"github.com/teralog/teralog/broker/internal/events"
+	"github.com/teralog/teralog/broker/internal/host"
 	"github.com/teralog/teralog/broker/internal/reconcile"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
@@ -36,7 +37,7 @@ import (
 // chance. NewEnv gives the real one; the simulator makes its own.
 type Env struct {
 	FS    storage.FS
-	Boot  string           // changes with every start of the machine
+	Boot  string           // changes with every start of the machine; "": unknown
 	NewID func() wire.UUID // random
 	Now   func() mem.Now   // the time
 	Clock *mem.Clock       // for the loops of the rooms below; a manual broker has none
@@ -73,10 +74,9 @@ type Env struct {
 
 // NewEnv returns the real world.
 func NewEnv(log *slog.Logger) (Env, error) {
-	boot, err := bootID()
-	if err != nil {
-		return Env{}, err
-	}
+	notes := cmp.Or(log, slog.New(slog.DiscardHandler))
+	boot := host.BootID(notes)
+	host.CheckMetrics(notes)
 	clock := mem.NewClock()
 	return Env{FS: storage.OS(), Boot: boot, NewID: randomID, Now: clock.Now, Clock: clock, Log: log, MaxFiles: descriptorLimit(),
 		Listen: listenTCP, Dial: &net.Dialer{}}, nil

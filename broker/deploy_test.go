@@ -51,6 +51,7 @@ func TestUnit(t *testing.T) {
 
 	f("Type", "notify")
 	f("RestartPreventExitStatus", strconv.Itoa(exitIO)+" "+strconv.Itoa(exitConfig))
+	f("RestrictAddressFamilies", "AF_INET AF_INET6 AF_UNIX AF_NETLINK") // net.InterfaceAddrs needs the last
 	f("UMask", "0077")
 	f("LimitCORE", "0")
 	f("CapabilityBoundingSet", "")
@@ -89,7 +90,7 @@ func TestUnitVerified(t *testing.T) {
 		t.Fatalf("security: %v\n%s", err, out)
 	}
 	if n, err := strconv.ParseFloat(string(score[1]), 64); err != nil || n > 1.5 {
-		t.Errorf("the exposure is %s of 10; docs/operations.md says 1.4", score[1])
+		t.Errorf("the exposure is %s of 10; docs/operations.md says 1.5", score[1])
 	}
 }
 
@@ -198,7 +199,7 @@ func TestUnitAllowsOurCalls(t *testing.T) {
 		names, deny := strings.CutPrefix(filter, "~")
 		set(strings.Fields(names), !deny)
 	}
-	out, err := exec.Command("grep", "-rhoE", "--include=*.go", "--exclude=*_test.go", `\b(unix|syscall)\.\w+`,
+	out, err := exec.Command("grep", "-rhoE", "--include=*.go", "--exclude=*_test.go", "--exclude=*_darwin.go", `\b(unix|syscall)\.\w+`,
 		".", "../storage", "../repl", "../coord", "../wire", "../mem").Output()
 	if err != nil || !strings.Contains(string(out), "unix.Fdatasync") {
 		t.Fatalf("searching the source: %v", err)

@@ -108,6 +108,10 @@ func (b *Broker) openDir(path string, cluster wire.UUID) error {
 	if err != nil {
 		return err
 	}
+	if d.Restored() {
+		b.log.Warn("the data directory is a copy or is marked as restored", "dir", path, "effect", "transactional producers are fenced unless other brokers have current replicas",
+			"fix", "none after a restore; when moving a directory, delete the file origin in the copy before the start")
+	}
 	b.dirs = append(b.dirs, d)
 	return nil
 }

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -216,13 +214,4 @@ func (b *Broker) await(op func(done func(error))) error {
 // lost is why the process has to end: the metadata's own directory failed.
 func lost(err error) error {
 	return &exitError{exitIO, fmt.Errorf("the data directory with the metadata failed: %w", err)}
-}
-
-// bootID returns what the kernel calls this start of the machine.
-func bootID() (string, error) {
-	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
-		return "", fmt.Errorf("boot id: %w", err)
-	}
-	return strings.TrimSpace(string(b)), nil
 }

@@ -15,7 +15,7 @@ func (b *Broker) storageHealthService() (service, error) {
 	logged, reported := 0, map[*repl.Partition]bool{}
 	b.work.Every(b.work.NewDetachedQueue("a storage check", 1, 1), time.Second, func() {
 		for _, f := range storage.Fallbacks()[logged:] {
-			b.log.Info("working without a system call", "call", f.Call, "cause", f.Cause, "effect", f.Effect)
+			b.log.Info("working without a system call", "call", f.Call, "cause", f.Cause, "effect", f.Effect, "fix", f.Fix)
 			logged++
 		}
 		failing := map[*repl.Partition]bool{}

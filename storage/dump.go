@@ -314,7 +314,7 @@ func (d *inspector) batch(f File, name string, pos int64, b wire.Batch) error {
 			return nil
 		})
 	}
-	if err := wire.Batch(buf.B).Validate(dec); err != nil {
+	if err := wire.Batch(buf.B).Validate(dec); err != nil && err != wire.ErrTimeOverflow { // older brokers stored such times
 		d.damageAt(name, pos, base, fmt.Errorf("malformed records at offsets %d to %d; readers can resume at %d: %w", base, last, last+1, err))
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 // Nothing in the bytes of a backup tells it from a directory that was merely
 // stopped. The origin file therefore holds its own creation time, which no copy
 // preserves. Each start creates it anew, so a copy written over it differs too.
+// An operator deletes it to declare that a copy is current.
 //
 //	| creation time, ns i64 |
 const originName = "origin"

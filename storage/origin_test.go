@@ -45,11 +45,33 @@ func TestCopiesOfADirectoryCountAsRestored(t *testing.T) {
 	start("/copy", true, true)
 	start("/copy", true, false)
 
+	// The manual's way to move a directory to another disk.
+	must(errors.Join(os.CopyFS(root+"/disk2", os.DirFS(root+"/copy")), os.Remove(root+"/disk2/origin")))
+	start("/disk2", true, false)
+	must(os.CopyFS(root+"/backup", os.DirFS(root+"/disk2")))
+	start("/backup", true, true)
+
 	must(errors.Join(os.Chmod(root+"/data/origin", 0o600), os.Rename(root+"/data", root+"/moved")))
 	start("/moved", true, false)
 	for file, content := range map[string][]byte{originName: old, restoredName: nil} {
 		must(os.WriteFile(root+"/moved/"+file, content, 0o600))
 		start("/moved", true, true)
 		start("/moved", true, false)
+	}
+}
+
+func TestUnknownBootIDTrustsNeitherDiskNorCache(t *testing.T) {
+	fs := NewMemFS(1)
+	for i, boot := range []string{"a", "", "", "a"} {
+		d, err := OpenDir(fs, "data", DirOptions{Format: true, Boot: boot, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if s := d.Start(); i > 0 && (s.SameBoot || !s.warm) {
+			t.Errorf("start %d: %+v", i, s)
+		}
+		if err := errors.Join(d.Recovered(), d.Abandon()); err != nil {
+			t.Fatal(err)
+		}
 	}
 }

@@ -109,7 +109,7 @@ func (f osFile) Size() (int64, error) {
 }
 
 // A Fallback names a system call that storage has found unusable.
-type Fallback struct{ Call, Cause, Effect string }
+type Fallback struct{ Call, Cause, Effect, Fix string }
 
 var fallbacks struct {
 	sync.Mutex
@@ -122,4 +122,17 @@ func Fallbacks() []Fallback {
 	fallbacks.Lock()
 	defer fallbacks.Unlock()
 	return slices.Clone(fallbacks.list)
+}
+
+// fallBack records, once per call, that storage works without it.
+func fallBack(call, cause, effect, fix string) {
+	fallbacks.Lock()
+	defer fallbacks.Unlock()
+	if !slices.ContainsFunc(fallbacks.list, func(f Fallback) bool { return f.Call == call }) {
+		fallbacks.list = append(fallbacks.list, Fallback{call, cause, effect, fix})
+	}
+}
+
+func noBirthTimes(cause string) {
+	fallBack("statx", cause, "a restored backup is not recognized", "run touch DIR/restored after each restore")
 }

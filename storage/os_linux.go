@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"runtime"
-	"slices"
 	"sync"
 	"unsafe"
 
@@ -24,7 +23,7 @@ func (osFS) Volume(name string) (Volume, error) {
 		return nil, &fs.PathError{Op: "statfs", Path: name, Err: err}
 	}
 	if unix.Uname(&u) != nil || !reliableSyncfs(unix.ByteSliceToString(u.Release[:]), uint32(st.Type)) {
-		fallBack("syncfs", "it requires Linux 5.17 and ext4, XFS or btrfs", "each log is flushed separately")
+		fallBack("syncfs", "it requires Linux 5.17 and ext4, XFS or btrfs", "each log is flushed separately", "use such a kernel and file system")
 		return nil, errors.ErrUnsupported
 	}
 	f, err := openFile(name, os.O_RDONLY, 0)
@@ -141,21 +140,15 @@ func optional(call string, err error, effect string) error {
 	if !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, unix.EPERM) {
 		return err
 	}
-	fallBack(call, err.Error(), effect)
+	fallBack(call, err.Error(), effect, "allow the call in the system call filter, or use a current kernel with ext4 or XFS")
 	return errors.ErrUnsupported
-}
-
-// fallBack records, once per call, that storage works without it.
-func fallBack(call, cause, effect string) {
-	fallbacks.Lock()
-	defer fallbacks.Unlock()
-	if !slices.ContainsFunc(fallbacks.list, func(f Fallback) bool { return f.Call == call }) {
-		fallbacks.list = append(fallbacks.list, Fallback{call, cause, effect})
-	}
 }
 
 func (osFS) birthTime(name string) (ns int64, ok bool) {
 	var st unix.Statx_t
 	err := retry(func() error { return unix.Statx(unix.AT_FDCWD, name, 0, unix.STATX_BTIME, &st) })
-	return st.Btime.Sec*1e9 + int64(st.Btime.Nsec), err == nil && st.Mask&unix.STATX_BTIME != 0
+	if ok = err == nil && st.Mask&unix.STATX_BTIME != 0; !ok && !notExist(err) {
+		noBirthTimes("it reports no creation times here")
+	}
+	return st.Btime.Sec*1e9 + int64(st.Btime.Nsec), ok
 }

@@ -8,7 +8,12 @@ import "errors"
 // "portable" selects them on Linux too. Durability rests on os.File.Sync, which
 // is F_FULLFSYNC on macOS. There is no preallocation and no page cache control.
 
-func (osFS) Volume(string) (Volume, error) { return nil, errors.ErrUnsupported }
+const portableBuild = "this is the portable build"
+
+func (osFS) Volume(string) (Volume, error) {
+	fallBack("syncfs, fallocate, fadvise, sync_file_range", portableBuild, "no shared flushes, preallocation or page cache control", "use the Linux build in production")
+	return nil, errors.ErrUnsupported
+}
 
 func (f osFile) WriteParts(parts [][]byte, off int64) (n int, err error) {
 	for _, p := range parts {
@@ -33,4 +38,7 @@ func (osFile) absent(off, n int64) []span       { return nil }
 func (osFile) prefetch(off, n int64)            {}
 func (osFile) readNow(p []byte, off int64) bool { return false }
 
-func (osFS) birthTime(string) (ns int64, ok bool) { return 0, false }
+func (osFS) birthTime(string) (ns int64, ok bool) {
+	noBirthTimes(portableBuild)
+	return 0, false
+}

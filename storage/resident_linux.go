@@ -65,7 +65,7 @@ func countedBy(stat func(fd uintptr, off, n int64) (int64, error), fd uintptr, o
 		return false, nil
 	}
 	if again, _ := count(); again == 0 {
-		fallBack("cachestat", "it sees no pages on this file system", "mincore is used instead")
+		fallBack("cachestat", "it sees no pages on this file system", "mincore is used instead", "put the data on ext4 or XFS")
 	}
 	return true, nil
 }

@@ -23,7 +23,7 @@ type DirStart struct {
 
 	Empty bool // no partition lies here, and none is missing
 
-	warm bool // the machine has run on since, whatever failed: its cache may show what the disk has not
+	warm bool // the machine may have run on since, whatever failed: its cache may show what the disk has not
 }
 
 // A running file tells of a start whose end no clean file tells of.
@@ -91,8 +91,10 @@ func (d *Dir) begin(formatted bool, boot string) error {
 	failed := !notExist(failErr)
 	d.start.Number = max(last.start, stop.start, fail.start) + 1
 	d.start.Clean = formatted || lastErr == nil && stopErr == nil && stop.start == last.start && !failed
-	d.start.warm = lastErr == nil && boot != "" && last.boot == boot
-	d.start.SameBoot = d.start.warm && !last.suspect && !failed
+	// Without a boot id, both are assumed: unsynced bytes are lost, and the cache hides it.
+	known := boot != "" && last.boot != ""
+	d.start.warm = lastErr == nil && (!known || last.boot == boot)
+	d.start.SameBoot = known && d.start.warm && !last.suspect && !failed
 	d.boot = boot
 	if d.start.Clean {
 		d.ends = stop.ends

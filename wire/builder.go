@@ -63,7 +63,8 @@ func (b *Builder) Len() int {
 func (b *Builder) Count() int { return b.count }
 
 // Add appends a record and copies what it is given. Nil key and value are
-// null. It returns false, nil if the batch would pass MaxBytes: build it and
+// null. It returns false, nil if the batch would pass MaxBytes, or if the
+// distance of time from the first record's overflows: build it and
 // add the record to the next one. An error means that the record fits into no
 // batch, TOO_LARGE, or that its headers pass MaxHeaders or MaxHeaderBytes,
 // INVALID_REQUEST. In both cases the batch is as before.
@@ -209,7 +210,10 @@ func (b *Builder) addAny(time int64, key, value []byte, hs []Header) (ok bool, e
 	if b.count == 0 {
 		b.baseTime, b.maxTime = time, time
 	}
-	delta := time - b.baseTime // may wrap around; the reader's sum wraps back
+	delta := time - b.baseTime
+	if sumOverflows(b.baseTime, delta) {
+		return false, nil
+	}
 	body := 1 + varintLen(delta) + varintLen(int64(b.count)) + bytesLen(key) + bytesLen(value) + headersLen(hs)
 	size := varintLen(int64(body)) + body
 	used := HeaderSize
@@ -243,6 +247,9 @@ func (b *Builder) addAny(time int64, key, value []byte, hs []Header) (ok bool, e
 			b.sum()
 		}
 		b.calm = min(b.calm, b.summed+sumEvery)
+	}
+	if b.baseTime > math.MaxInt64/2 || b.baseTime < math.MinInt64/2 {
+		b.calm = 0 // the fast paths do not check their deltas for overflow
 	}
 	b.count++
 	b.maxTime = max(b.maxTime, time)

@@ -274,8 +274,29 @@ func TestBuilderTimes(t *testing.T) {
 
 	f(5)
 	f(-5, 5, 0)
-	f(math.MinInt64, math.MaxInt64)
-	f(math.MaxInt64, math.MinInt64, 0)
+	f(math.MinInt64, -1)
+	f(math.MaxInt64, -1, 0)
+}
+
+func TestTimeOverflow(t *testing.T) {
+	for base, delta := range map[int64]int64{math.MaxInt64: 1, math.MinInt64: -1, 1000: math.MaxInt64} {
+		b := NewBuilder(BuilderOptions{Topic: 1024})
+		b.Add(base, nil, nil, nil)
+		if ok, err := b.Add(base+delta, nil, nil, nil); ok || err != nil || b.AddValues(base+delta, [][]byte{{1}}) != 0 {
+			t.Errorf("times %d and %d share a batch: %v", base, base+delta, err)
+		}
+
+		b = NewBuilder(BuilderOptions{Topic: 1024})
+		b.Add(0, nil, nil, nil)
+		b.Add(delta, nil, nil, nil)
+		buf, _ := b.Build()
+		bad := edit(edit(buf.B, put64(atBaseTime, uint64(base))), put64(atMaxTime, math.MaxInt64))
+		kafka := append(bad.AppendKafkaHeader(make([]byte, HeaderSize-KafkaHeaderSize)), bad[HeaderSize:]...)
+		_, kafkaErr := FromKafka(kafka, PartitionID{Topic: 1024}, nil)
+		if err := bad.Validate(new(Decoder)); err != ErrTimeOverflow || kafkaErr != ErrTimeOverflow {
+			t.Errorf("%d%+d: %v; from Kafka: %v", base, delta, err, kafkaErr)
+		}
+	}
 }
 
 func TestSetProducer(t *testing.T) {

@@ -5,6 +5,12 @@ import (
 	"math"
 )
 
+// ErrTimeOverflow refuses a batch in which the base time plus a record's delta
+// does not fit 64 bits. Such a batch is still readable; the sum wraps around.
+var ErrTimeOverflow = Errorf(CodeInvalidBatch, "batch: a record's timestamp overflows 64 bits")
+
+func sumOverflows(base, delta int64) bool { return (base+delta < base) != (delta < 0) }
+
 // Validate checks what Verify leaves out: that every record of b can be read,
 // and that none is newer than MaxTime, which would hide it from look-ups by
 // time. b must be verified. A compressed batch is decompressed through d. The
@@ -29,7 +35,7 @@ func (b Batch) Validate(d *Decoder) error {
 func (b Batch) scanRecords(section []byte) (maxTime int64, err error) {
 	maxTime = math.MinInt64
 	baseTime, lastDelta := b.BaseTime(), int64(b.LastOffsetDelta())
-	previous, at := int64(-1), 0
+	previous, at, overflow := int64(-1), 0, false
 	for i := range b.Count() {
 		timeDelta, offsetDelta, end := scanSmallRecord(section, at)
 		if end == malformed {
@@ -39,9 +45,13 @@ func (b Batch) scanRecords(section []byte) (maxTime int64, err error) {
 			return 0, Errorf(CodeInvalidBatch, "batch: record %d of %d is malformed", i+1, b.Count())
 		}
 		maxTime, previous, at = max(maxTime, baseTime+timeDelta), offsetDelta, end
+		overflow = overflow || sumOverflows(baseTime, timeDelta)
 	}
 	if at != len(section) {
 		return 0, Errorf(CodeInvalidBatch, "batch: %d bytes follow the last record", len(section)-at)
+	}
+	if overflow {
+		return 0, ErrTimeOverflow
 	}
 	return maxTime, nil
 }

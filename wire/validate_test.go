@@ -7,11 +7,11 @@ import (
 )
 
 // checkValidate fails unless Validate accepts exactly what a Decoder reads with
-// no record newer than MaxTime.
+// no record newer than MaxTime, and no time that overflows.
 func checkValidate(t *testing.T, b Batch) {
 	var d Decoder
 	records, err := collect(&d, b)
-	want := err == nil && !slices.ContainsFunc(records, func(r Record) bool { return r.Time > b.MaxTime() })
+	want := err == nil && !slices.ContainsFunc(records, func(r Record) bool { return r.Time > b.MaxTime() || sumOverflows(b.BaseTime(), r.Time-b.BaseTime()) })
 	if got := b.Validate(&d); (got == nil) != want {
 		t.Fatalf("%x: Validate: %v; Decoder: %v", b[HeaderSize:], got, err)
 	}

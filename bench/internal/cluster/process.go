@@ -31,6 +31,9 @@ func serveArgs(dir, listen string, flags []string) []string {
 // logs to broker.log in dir.
 func Spawn(dir, listen string, flags ...string) (*Process, error) {
 	self, err := os.Executable()
+	if err != nil { // it reads /proc on Linux
+		self, err = exec.LookPath(os.Args[0])
+	}
 	if err != nil {
 		return nil, err
 	}
