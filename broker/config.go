@@ -87,12 +87,13 @@ type Config struct {
 	CompactionRate   int64 // bytes read and written per second and data directory; 0: unlimited
 	CompactionMemory int64 // for keys, per data directory; 0: 64 MiB
 
-	TierURL        string // the object store of tiered topics; "": none
-	TierEndpoint   string
-	TierRegion     string
-	TierAddressing string // auto, path or virtual
-	TierCache      int64  // bytes of memory for remote reads; 0: 128 MiB
-	TierUploads    int    // partitions that upload at once; 0: 4
+	TierURL         string // the object store of tiered topics; "": none
+	TierEndpoint    string
+	TierRegion      string
+	TierAddressing  string // auto, path or virtual
+	TierCredentials string // auto, container or instance
+	TierCache       int64  // bytes of memory for remote reads; 0: 128 MiB
+	TierUploads     int    // partitions that upload at once; 0: 4
 }
 
 // DefaultConfig is what `teralog serve` runs with when nothing is configured.
@@ -130,6 +131,7 @@ func DefaultConfig() Config {
 		CompactionRate:   256 << 20,
 		CompactionMemory: 64 << 20,
 		TierAddressing:   "auto",
+		TierCredentials:  "auto",
 		TierCache:        defaultTierCache,
 		TierUploads:      defaultTierUploads,
 	}

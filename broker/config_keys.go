@@ -103,6 +103,7 @@ var Keys = []Key{
 	text("tier-endpoint", "URL of an S3-compatible service; empty: AWS_ENDPOINT_URL, or else AWS", func(c *Config) *string { return &c.TierEndpoint }),
 	text("tier-region", "region of the bucket; empty: AWS_REGION, or else us-east-1", func(c *Config) *string { return &c.TierRegion }),
 	choice("tier-addressing", "where requests name the bucket: path, virtual (in the host name), or auto (virtual for AWS only)", func(c *Config) *string { return &c.TierAddressing }, "auto", "path", "virtual"),
+	choice("tier-credentials", "source of S3 credentials: auto (AWS variables and files, web identity, credential_process), container (ECS, EKS Pod Identity) or instance (EC2)", func(c *Config) *string { return &c.TierCredentials }, "auto", "container", "instance"),
 	size("tier-cache", "memory for data read from the object store", 1<<20, 1<<40, func(c *Config) *int64 { return &c.TierCache }),
 	count("tier-uploads", "partitions that upload at once; each takes up to 32 MiB of memory", 1, 256, func(c *Config) *int { return &c.TierUploads }),
 	count("read-workers", "concurrent disk reads per data directory for records that are not cached; raise it for NVMe", 1, 256, func(c *Config) *int { return &c.ReadWorkers }),

@@ -23,7 +23,7 @@ func (c *Config) tierStore(fs storage.FS) (objstore.Store, error) {
 	if c.TierURL == "" && c.TierEndpoint == "" {
 		return nil, nil
 	}
-	return objstore.Open(objstore.Config{URL: c.TierURL, Endpoint: c.TierEndpoint, Region: c.TierRegion, Addressing: c.TierAddressing, FS: fs})
+	return objstore.Open(objstore.Config{URL: c.TierURL, Endpoint: c.TierEndpoint, Region: c.TierRegion, Addressing: c.TierAddressing, Credentials: c.TierCredentials, FS: fs})
 }
 
 // tierService runs also without a store, so that remote records are reported as

@@ -1,5 +1,6 @@
 // Package objstore stores immutable objects in an S3 bucket or a directory.
 //
-// The S3 client takes credentials from the standard AWS variables or the shared
-// credentials file. It never contacts an instance metadata service.
+// The S3 client takes credentials from the standard AWS variables and files. It
+// contacts a container's or an instance's metadata service only if
+// Config.Credentials names it.
 package objstore

@@ -14,7 +14,7 @@ const maxAttempts = 5
 // do sends r, and retries temporary failures with exponential back-off and jitter.
 func (s *s3Store) do(ctx context.Context, r *request) error {
 	for attempt, pause := 1, s.backoff; ; attempt, pause = attempt+1, 2*pause {
-		retry, err := s.attempt(ctx, r, time.Now())
+		retry, err := s.attempt(ctx, r)
 		if err == nil {
 			return nil
 		}

@@ -18,7 +18,7 @@ type s3Store struct {
 	base           url.URL // of the bucket, without a trailing slash
 	bucket, prefix string  // the prefix is empty or ends in a slash
 	region         string
-	getenv         func(string) string
+	keys           *keychain
 	partBytes      int
 	backoff        time.Duration // before the first retry, at most
 }
@@ -43,7 +43,7 @@ func newS3(c Config, bucket, prefix string) (Store, error) {
 		prefix += "/"
 	}
 	return &s3Store{client: newHTTPClient(), base: *base, bucket: bucket, prefix: prefix, region: region,
-		getenv: c.Getenv, partBytes: partBytes, backoff: 100 * time.Millisecond}, nil
+		keys: newKeychain(c, region), partBytes: partBytes, backoff: 100 * time.Millisecond}, nil
 }
 
 func (s *s3Store) Get(ctx context.Context, key string, off int64, p []byte) error {

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/md5"
 	"crypto/sha256"
+	"encoding/base64"
 	"encoding/xml"
 	"fmt"
 	"io"
@@ -62,8 +64,8 @@ func (s *s3Store) url(r *request) string {
 }
 
 // attempt sends r once. With an error it reports whether a retry may help.
-func (s *s3Store) attempt(ctx context.Context, r *request, now time.Time) (retry bool, err error) {
-	c, err := loadCredentials(s.getenv)
+func (s *s3Store) attempt(ctx context.Context, r *request) (retry bool, err error) {
+	c, err := s.keys.get(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -78,8 +80,13 @@ func (s *s3Store) attempt(ctx context.Context, r *request, now time.Time) (retry
 	bodyHash := "UNSIGNED-PAYLOAD"
 	if r.header.Get(checksumHeader) == "" {
 		bodyHash = fmt.Sprintf("%x", sha256.Sum256(r.body))
+		if r.method == http.MethodPut {
+			// Object Lock requires a checksum besides the signed hash, and every store knows this one.
+			sum := md5.Sum(r.body)
+			req.Header.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum[:]))
+		}
 	}
-	sign(req, bodyHash, c, s.region, now)
+	sign(req, bodyHash, c, s.region, time.Now())
 	resp, err := s.client.Do(req)
 	if err != nil {
 		timeout, ok := err.(net.Error) // the caller has waited long enough to be told
@@ -98,7 +105,7 @@ func (s *s3Store) attempt(ctx context.Context, r *request, now time.Time) (retry
 	// CompleteMultipartUpload sends its status before it knows the outcome.
 	var e serviceError
 	if xml.Unmarshal(body, &e) == nil || !ok {
-		return e.temporary(resp.StatusCode), s.explain(e, resp, c)
+		return e.temporary(resp.StatusCode) || e.staleKey() && s.keys.refused(c, time.Now()), s.explain(e, resp, c)
 	}
 	if r.result == nil {
 		return false, nil
@@ -131,6 +138,14 @@ func (e serviceError) temporary(status int) bool {
 		return true
 	}
 	return status >= 500 && status != http.StatusNotImplemented || status == http.StatusTooManyRequests
+}
+
+func (e serviceError) staleKey() bool {
+	switch e.Code {
+	case "ExpiredToken", "InvalidToken", "InvalidTokenId", "TokenRefreshRequired", "InvalidAccessKeyId":
+		return true
+	}
+	return false
 }
 
 // explain turns a refusal into an error that names the setting at fault.

@@ -47,6 +47,9 @@ type Config struct {
 	// Addressing is "path" or "virtual". Anything else means virtual for AWS and
 	// path for other endpoints.
 	Addressing string
+	// Credentials is "container" or "instance" for that metadata service. Anything
+	// else means the AWS variables and files.
+	Credentials string
 
 	FS     storage.FS          // for file URLs
 	Getenv func(string) string // default os.Getenv

@@ -185,13 +185,16 @@ func TestTokenExpiresDuringUpload(t *testing.T) {
 	noError(t, s.Put(t.Context(), "k", strings.NewReader("1234")))
 }
 
-// Every part is verified, whatever the store makes of CRC32 checksums.
+// Every upload is verified, whatever the store makes of CRC32 checksums.
 func TestPartChecksums(t *testing.T) {
 	for _, mode := range []string{"supported", "ignored", "refused", "unconfirmed"} {
 		agrees := mode == "supported" || mode == "unconfirmed"
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
 			const crc = "y/Q5Jg==" // 0xcbf43926, the check value of CRC-32
+			if r.Method == http.MethodPut && r.Header.Get(checksumHeader) != crc && r.Header.Get("Content-Md5") != "JfnnlDI7RTiF9RgfG2JNCw==" {
+				t.Errorf("%s: %s has no checksum, which Object Lock requires", mode, r.URL)
+			}
 			switch {
 			case mode == "refused" && r.Header.Get(algorithmHeader) != "":
 				w.WriteHeader(http.StatusNotImplemented)
@@ -210,6 +213,7 @@ func TestPartChecksums(t *testing.T) {
 		}))
 		s, err := Open(Config{URL: "s3://b", Endpoint: server.URL, Getenv: environment("AWS_ACCESS_KEY_ID", "id", "AWS_SECRET_ACCESS_KEY", "secret")})
 		noError(t, err)
+		noError(t, s.Put(t.Context(), "small", strings.NewReader("123456789")))
 		s.(*s3Store).partBytes = 9
 		if err := s.Put(t.Context(), "k", strings.NewReader("123456789")); (err != nil) != (mode == "unconfirmed") {
 			t.Errorf("%s: %v", mode, err)
@@ -249,15 +253,16 @@ func TestRefusals(t *testing.T) {
 
 func TestCredentialsFile(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "credentials")
-	env := environment("AWS_SHARED_CREDENTIALS_FILE", name, "AWS_PROFILE", "tier")
-	_, err := loadCredentials(env)
+	env := environment("AWS_SHARED_CREDENTIALS_FILE", name, "AWS_PROFILE", "tier", "HOME", t.TempDir())
+	k := newKeychain(Config{Getenv: env}, "")
+	_, err := k.get(t.Context())
 	wantError(t, err, "no credentials")
 	for text, want := range map[string]credentials{
 		"[tier]\naws_access_key_id=a\naws_secret_access_key=b\n[default]\naws_session_token=x":                                   {"a", "b", ""},
 		"\ufeff[ tier ] # new\r\nAWS_ACCESS_KEY_ID = \"c\"\r\n aws_secret_access_key: d#1 ; note\r\naws_session_token = e==\r\n": {"c", "d#1", "e=="},
 	} {
 		noError(t, os.WriteFile(name, []byte(text), 0o600))
-		if got, err := loadCredentials(env); got != want || err != nil {
+		if got, err := k.get(t.Context()); got != want || err != nil {
 			t.Errorf("%q: %v, %v", text, got, err)
 		}
 	}
