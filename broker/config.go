@@ -77,6 +77,7 @@ type Config struct {
 	HTTPTLS           bool    // serve HTTP over TLS
 	Audit             bool    // keep an audit trail even without Auth
 	TraceEndpoint     string  // OTLP/HTTP collector; empty: no tracing
+	TraceHeadersFile  string  // HTTP headers for the collector
 	TraceSample       float64 // share of requests traced
 
 	// From says where settings come from, by key: the line of a file, a

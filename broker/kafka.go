@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/kafka"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
 )
 
 // kafkaService opens the Kafka listener. Its drain waits for requests in
@@ -32,6 +33,7 @@ func (b *Broker) kafkaService() (service, error) {
 		Image: b.Image, Barrier: b.barrier, NewID: b.env.NewID, NewProducer: b.coord.NextProducer,
 		FindCoordinator: b.findCoordinator, CommitTxnOffsets: b.commitTxnOffsets, AdmitPartitions: b.admitCreate,
 		Logins: b.logins, Security: b.security, Submit: b.submitAdmin,
+		Times: b.server.Times(), CountRequest: func(api wire.API) { b.endpoints[api].requests.Add(1) },
 		AutoCreate: c.KafkaAutoCreate, DefaultPartitions: int32(max(c.KafkaPartitions, 1)),
 		MaxConnections: c.MaxConnections, MaxInFlightBytes: c.ConnMemory, IdleTimeout: c.IdleTimeout,
 	})

@@ -57,13 +57,13 @@ func (b *Broker) statusMetrics(w *metrics.Writer) {
 
 func (b *Broker) requestMetrics(w *metrics.Writer) {
 	apis := slices.Sorted(maps.Keys(b.endpoints))
-	w.Family("teralog_requests_total", metrics.Counter, "Requests by API.")
+	w.Family("teralog_requests_total", metrics.Counter, "Requests by API. A Kafka request counts under its native counterpart, if it has one.")
 	for _, api := range apis {
 		if n := b.endpoints[api].requests.Load(); n > 0 {
 			w.Sample(float64(n), "api", api.String())
 		}
 	}
-	w.Family("teralog_request_seconds", metrics.Histogram, "Time from reading a request to its response, sampled one in seven. Excludes a fetch's wait for records.")
+	w.Family("teralog_request_seconds", metrics.Histogram, "Time from reading a native or Kafka request to its response, sampled one in seven. Excludes a fetch's wait for records.")
 	for _, api := range apis {
 		w.Histogram(b.server.Times().Of(api), "api", api.String())
 	}

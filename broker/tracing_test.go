@@ -27,6 +27,7 @@ func tracedBroker(t *testing.T, collector http.HandlerFunc, sample float64) (*wi
 	l := start(t, open(t, storage.OS(), t.TempDir(), func(c *Config, _ *Env) {
 		c.Auth, c.AllowInsecureAuth, c.AdminPasswordFile = "scram", true, testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
 		c.TraceEndpoint, c.TraceSample = server.URL, sample
+		c.TraceHeadersFile = testca.Write(t, t.TempDir(), "headers", []byte("X-Key: opensesame"), 0o600)
 	}), ln)
 	t.Cleanup(func() { l.stop() })
 	login := func(user string) *wire.Conn {
@@ -50,14 +51,14 @@ func TestTracingWithStuckCollector(t *testing.T) {
 	c, req := tracedBroker(t, func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		select {
-		case bodies <- string(body):
+		case bodies <- r.Header.Get("X-Key") + string(body):
 			<-t.Context().Done()
 		case <-t.Context().Done():
 		}
 	}, 1)
 	do(t, c, req, new(wire.ProduceResponse))
 	body := <-bodies
-	for word, want := range map[string]bool{"produce": true, "admission": true, "queue": true, "append": true, "private": false} {
+	for word, want := range map[string]bool{"opensesame": true, "produce": true, "admission": true, "queue": true, "append": true, "private": false} {
 		if strings.Contains(body, word) != want {
 			t.Errorf("%q in the export: want %t\n%s", word, want, body)
 		}

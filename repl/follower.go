@@ -182,6 +182,7 @@ func (p *Partition) appendFetched(data []byte, now mem.Now) error {
 	if err != nil {
 		return err
 	}
+	p.set.count.recordsIn.Add(int64(at.Last + 1 - at.First))
 	p.leader.flush.appended(at.Last+1, at.Bytes, now)
 	p.dir.back.dirtied(p, at.Bytes)
 	if at.Rolled {

@@ -44,15 +44,16 @@ type ReplicationStats struct {
 	Truncations       int64
 	Repairs           int64 // damaged ranges restored from other replicas
 	CorruptFetches    int64 // results that failed verification
+	RecordsIn         int64 // offsets appended as a follower or by a mirror
 }
 
 type replicationCounters struct {
-	bytesIn, bytesOut, fetches, shrinks, expands, truncations, repairs, corruptFetches mem.Counter
+	bytesIn, bytesOut, fetches, shrinks, expands, truncations, repairs, corruptFetches, recordsIn mem.Counter
 }
 
 // ReplicationStats returns the counters. Any goroutine may call it.
 func (s *Set) ReplicationStats() ReplicationStats {
 	c := &s.count
 	return ReplicationStats{c.bytesIn.Load(), c.bytesOut.Load(), c.fetches.Load(), c.shrinks.Load(), c.expands.Load(),
-		c.truncations.Load(), c.repairs.Load(), c.corruptFetches.Load()}
+		c.truncations.Load(), c.repairs.Load(), c.corruptFetches.Load(), c.recordsIn.Load()}
 }

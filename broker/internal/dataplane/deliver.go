@@ -126,6 +126,7 @@ func (f *Fetch) commit() {
 			continue
 		}
 		total += bytes
+		d.count.fetchedRecords.Add(int64(f.Results[s.index].Next - f.Positions[s.index].Offset))
 		s.quota.Charge(now, bytes, 1)
 		d.NoteAccess(f.Caller, wire.OpRead, s.topic, bytes)
 		if f.Timed && s.Appended > 0 {

@@ -52,7 +52,7 @@ type Plane struct {
 	watches    *mem.Budget // of all fetch sessions
 	disks      map[*storage.Dir]*disk
 	shards     []shard
-	count      struct{ batches, bytes, records, fetched mem.Counter }
+	count      struct{ batches, bytes, records, fetched, fetchedRecords mem.Counter }
 	verify     mem.Latency
 	delivery   deliveryTimes
 }

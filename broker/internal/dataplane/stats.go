@@ -38,6 +38,7 @@ func (d *Plane) WriteMetrics(w *metrics.Writer) {
 	w.Counter("teralog_produce_bytes_total", "Bytes of produced batches, as stored.", float64(s.Bytes))
 	w.Counter("teralog_produce_records_total", "Records in produced batches.", float64(s.Records))
 	w.Counter("teralog_fetch_bytes_total", "Bytes of batches in fetch responses.", float64(s.FetchedBytes))
+	w.Counter("teralog_fetch_records_total", "Records in fetch responses, counted by their offsets, so including transaction markers and compacted gaps.", float64(d.count.fetchedRecords.Load()))
 	w.Gauge("teralog_parked_fetches", "Fetches waiting for records.", float64(d.Delayed()))
 	w.Gauge("teralog_fetch_session_partitions", "Partition slots reserved by consumer fetch sessions.", float64(d.watches.Used()))
 	w.Counter("teralog_cold_pause_seconds_total", "Deprecated and always 0: CPU pressure does not pause readers.", 0)

@@ -50,6 +50,7 @@ type conn struct {
 	encoder protocol.Encoder
 	credit  int // bytes; see frameGrowth
 	quota   throttling
+	untimed int // requests since one was timed
 
 	sentAhead int // zero bytes of the next response; lent with the encoder
 
@@ -66,6 +67,7 @@ type conn struct {
 	body      []byte
 	confirmed bool // it has passed a metadata barrier, or tried to
 	staleErr  error
+	watch     stopwatch
 
 	produces      chan *produce
 	unanswered    sync.WaitGroup
@@ -92,7 +94,7 @@ func (s *Server) newConn(socket net.Conn) (*conn, error) {
 	return &conn{
 		Server: s, socket: socket, reader: bufio.NewReader(socket), files: newFileSender(socket),
 		login:    s.Logins.Accept(admission.DefaultTenant, socket.RemoteAddr().String(), state, func() { transport.Close() }),
-		produces: make(chan *produce, maxPipelined),
+		produces: make(chan *produce, maxPipelined), untimed: firstTimed(),
 	}, nil
 }
 
@@ -117,6 +119,7 @@ func (c *conn) serveRequest() (err error) {
 		return fmt.Errorf("%w: request header: %w", errProtocol, err)
 	}
 	key := c.header.Key
+	c.watch = c.observe()
 	if key != protocol.Produce || c.inFlightBytes.Load() >= c.MaxInFlightBytes {
 		c.unanswered.Wait()
 	}
@@ -137,6 +140,7 @@ func (c *conn) serveRequest() (err error) {
 		c.chargeQuotas(len(frame))
 	}
 	c.confirmed = false
+	c.watch.admitted()
 	return r.serve(c)
 }
 

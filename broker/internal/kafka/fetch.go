@@ -31,8 +31,7 @@ func (c *conn) fetch() error {
 	var resp protocol.FetchResponse // session id 0 declines incremental fetches
 	if req.SessionID != 0 && req.SessionEpoch > 0 {
 		resp.Code = protocol.FetchSessionIDNotFound
-		c.throttle(&resp)
-		return c.respond(c.header, &resp)
+		return c.finish(&resp)
 	}
 	f := &dataplane.Fetch{
 		MinBytes: int64(req.MinBytes), MaxBytes: min(int64(req.MaxBytes), maxFetchBytes),
@@ -67,18 +66,23 @@ func (c *conn) fetch() error {
 	}
 	if len(sets) == 0 && retryAfter > 0 {
 		c.pause(min(retryAfter, time.Second))
+		c.watch.restart()
 	}
-	c.throttle(&resp)
-	return c.respond(c.header, &resp, sets...)
+	return c.finish(&resp, sets...)
 }
 
 // read runs f and returns one read per position, whose records the caller releases.
 func (c *conn) read(f *dataplane.Fetch) (reads []read, retryAfter time.Duration) {
 	f.Caller, f.Cancelled = c.caller, c.draining.Done()
+	watch := c.watch // a copy, since the fetch may outlive a connection that is cut
+	f.Timed, f.Resumed = watch.running(), watch.restart
 	err := c.wait(func(done func(error)) {
 		f.Done = done
 		c.Data.Fetch(f)
 	})
+	if err != errClosed {
+		c.watch = watch
+	}
 	if err != nil {
 		return slices.Repeat([]read{{err: err}}, len(f.Positions)), admission.RetryAfter(err)
 	}

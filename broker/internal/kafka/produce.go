@@ -14,6 +14,7 @@ import (
 type produce struct {
 	dataplane.Produce
 	header   protocol.Header
+	watch    stopwatch
 	bytes    int64
 	silent   bool // acks=0
 	failed   bool
@@ -37,13 +38,13 @@ func (c *conn) produce() error {
 		return nil // it may have repeated the request on another connection
 	}
 	c.chargeQuotas(len(c.frame.B) - headerGrowth)
-	p := &produce{header: c.header, bytes: int64(len(c.frame.B)), silent: req.Acks == 0, done: make(chan error, 1)}
+	p := &produce{header: c.header, watch: c.watch, bytes: int64(len(c.frame.B)), silent: req.Acks == 0, done: make(chan error, 1)}
 	c.throttle(&p.resp)
 	body, space := c.batchSpace(&req)
 	defer body.Release()
 	p.Produce = dataplane.Produce{
 		Caller: c.caller, Stream: &c.stream, Acks: int8(req.Acks), Timeout: millis(req.TimeoutMillis), Body: body,
-		TxnID: req.TransactionalID, TxnV1: true, Validated: true, Done: func(err error) { p.done <- err },
+		TxnID: req.TransactionalID, TxnV1: true, Validated: true, Timed: c.watch.running(), Done: func(err error) { p.done <- err },
 	}
 	p.resp.Topics = eachPartition(req.Topics, func(topic string, q *protocol.ProducePartition, r *protocol.ProduceResult) {
 		*r = protocol.ProduceResult{Partition: q.Partition, BaseOffset: -1, AppendTime: -1, LogStart: -1}
@@ -170,8 +171,10 @@ func (c *conn) finishProduce(p *produce) (err error) {
 			c.setProduceResult(p, b, &p.Results[i])
 		}
 	}
+	p.watch.served()
 	switch {
 	case !p.silent:
+		defer p.watch.sent()
 		return c.respond(p.header, &p.resp)
 	case p.failed:
 		return errUnacknowledged

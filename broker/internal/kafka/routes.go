@@ -66,9 +66,7 @@ func handle[Request, Response any](f func(*conn, *Request) *Response) *route {
 		if err := c.decode(req); err != nil {
 			return err
 		}
-		resp := f(c, req)
-		c.throttle(resp)
-		return c.respond(c.header, resp)
+		return c.finish(f(c, req))
 	}}
 }
 

@@ -37,12 +37,14 @@ type Config struct {
 	Logins    *auth.Logins
 	Security  *security.Service
 	Memory    *mem.Budget // shared with the other listeners
+	Times     *wire.Times // likewise
 	Log       *slog.Logger
 
 	Image            func() *coord.Image
 	Barrier          func(done func(error)) // afterwards Image holds all that was committed
 	Submit           func(who *admission.Caller, cmd coord.Command, done func(coord.Result, error))
 	AdmitPartitions  func(n int32, validateOnly bool) error
+	CountRequest     func(wire.API)
 	NewID            func() wire.UUID
 	NewProducer      func(done func(wire.ProducerID, error))
 	FindCoordinator  func(kind wire.CoordinatorKind, key string, done func(node wire.NodeID, shard int32, err error))

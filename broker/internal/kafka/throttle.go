@@ -98,6 +98,7 @@ func (c *conn) producerGone() bool {
 		}
 		c.sentAhead = 1
 		c.pause(min(c.quota.paused/10, maxProbeWait))
+		c.watch.restart()
 	}
 	return wire.PeerClosed(c.socket)
 }

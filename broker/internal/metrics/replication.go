@@ -42,6 +42,7 @@ func Followers(set *repl.Set) (all []Follower, led int) {
 func Replication(w *Writer, set *repl.Set) {
 	s := set.ReplicationStats()
 	w.Counter("teralog_replication_received_bytes_total", "Bytes copied from other brokers.", float64(s.BytesIn))
+	w.Counter("teralog_replication_received_records_total", "Records appended as a follower or by a mirror, counted by their offsets.", float64(s.RecordsIn))
 	w.Counter("teralog_replication_sent_bytes_total", "Bytes sent to other brokers' replicas.", float64(s.BytesOut))
 	w.Counter("teralog_replication_fetches_total", "Replica fetch requests served.", float64(s.Fetches))
 	w.Counter("teralog_replication_corrupt_fetches_total", "Replica fetch results that failed verification.", float64(s.CorruptFetches))

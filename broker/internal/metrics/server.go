@@ -10,7 +10,7 @@ import (
 func Server(w *Writer, server *wire.Server) {
 	s := server.Stats()
 	count := func(name, help string, n int64) { w.Counter(name, help, float64(n)) }
-	w.Gauge("teralog_connections", "Open client connections.", float64(s.Conns))
+	w.Gauge("teralog_connections", "Open connections of native clients.", float64(s.Conns))
 	count("teralog_connections_accepted_total", "Connections accepted, including those then refused.", s.Accepted)
 	count("teralog_connections_refused_total", "Connections closed at once because of a limit or a shutdown.", s.Refused)
 	count("teralog_accept_failures_total", "Failed accept calls, usually for lack of file descriptors.", s.Failed)
@@ -43,11 +43,12 @@ func Server(w *Writer, server *wire.Server) {
 // Stages writes where requests spend their time.
 func Stages(w *Writer, server *wire.Times, verify *mem.Latency, set *repl.Times) {
 	w.Family("teralog_stage_seconds", Histogram, "Time per request stage, sampled one in seven. admission: until the handler starts. "+
-		"verify: checking batches. queue: waiting for the partition. append: writing the log. flush: waiting for the disk. reply: sending the response.")
+		"verify: checking batches. queue: waiting for the partition. append: writing the log. flush: waiting for the disk. replication: waiting for the followers. reply: sending the response.")
 	w.Histogram(&server.Admission, "stage", "admission")
 	w.Histogram(verify, "stage", "verify")
 	w.Histogram(&set.Queue, "stage", "queue")
 	w.Histogram(&set.Append, "stage", "append")
 	w.Histogram(&set.Flush, "stage", "flush")
+	w.Histogram(&set.Replication, "stage", "replication")
 	w.Histogram(&server.Reply, "stage", "reply")
 }

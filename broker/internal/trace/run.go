@@ -1,12 +1,8 @@
 package trace
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
@@ -25,13 +21,16 @@ const (
 	maxBatch       = 512
 	exportInterval = 250 * time.Millisecond
 	exportTimeout  = 5 * time.Second
+	firstBackoff   = time.Second
+	maxAttempts    = 6
 	stopTimeout    = 200 * time.Millisecond
 )
 
 // Config describes an Exporter.
 type Config struct {
-	Endpoint string  // from ParseEndpoint
-	Rate     float64 // share of requests to trace
+	Endpoint string      // from ParseEndpoint
+	Headers  http.Header // from ParseHeaders
+	Rate     float64     // share of requests to trace
 	Node     wire.NodeID
 	Now      func() mem.Now
 	Log      *slog.Logger
@@ -40,9 +39,20 @@ type Config struct {
 // An Exporter sends spans to a collector. The nil Exporter samples nothing.
 type Exporter struct {
 	Config
-	queue             chan *Span
-	exported, dropped atomic.Int64
-	failing           bool
+	queue                       chan *Span
+	exported, rejected, dropped atomic.Int64
+
+	// These belong to Run.
+	client                 *http.Client
+	batch                  *batch // being sent, or awaiting a retry
+	notBefore, nextWarning time.Time
+}
+
+// A batch is the content of one export request.
+type batch struct {
+	spans    []object
+	traces   int64
+	attempts int // that have failed
 }
 
 // ParseEndpoint completes a collector's address to the URL for traces.
@@ -68,7 +78,9 @@ func NewExporter(c Config) *Exporter {
 	if c.Endpoint == "" {
 		return nil
 	}
-	return &Exporter{Config: c, queue: make(chan *Span, maxQueued)}
+	client := &http.Client{Transport: &http.Transport{}, Timeout: exportTimeout,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }} // the headers are for one host
+	return &Exporter{Config: c, client: client, queue: make(chan *Span, maxQueued)}
 }
 
 // Sample decides whether to trace a request.
@@ -88,73 +100,70 @@ func (e *Exporter) Run(ctx context.Context) {
 	if e == nil {
 		return
 	}
-	client := &http.Client{Transport: &http.Transport{}, Timeout: exportTimeout,
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	defer client.CloseIdleConnections()
+	defer e.client.CloseIdleConnections()
 	for {
 		select {
-		case <-time.After(exportInterval):
-			e.sendQueued(ctx, client)
+		case <-time.After(max(exportInterval, time.Until(e.notBefore))):
+			e.sendQueued(ctx)
 		case <-ctx.Done():
 			last, cancel := context.WithTimeout(context.Background(), stopTimeout)
-			e.sendQueued(last, client)
+			e.sendQueued(last)
 			cancel()
 			return
 		}
 	}
 }
 
-func (e *Exporter) sendQueued(ctx context.Context, client *http.Client) {
-	for left := len(e.queue); left > 0; left -= maxBatch {
-		var spans []object
-		n, epoch := min(left, maxBatch), time.Now().Add(-e.Now().Mono)
-		for range n {
-			spans = (<-e.queue).appendOTLP(spans, epoch)
+// sendQueued sends until the queue is nearly empty or the collector needs a pause.
+func (e *Exporter) sendQueued(ctx context.Context) {
+	for more := e.batch != nil || len(e.queue) > 0; more && !time.Now().Before(e.notBefore); more = len(e.queue) >= maxBatch {
+		if e.batch == nil {
+			e.batch = &batch{traces: int64(min(len(e.queue), maxBatch))}
+			epoch := time.Now().Add(-e.Now().Mono)
+			for range e.batch.traces {
+				e.batch.spans = (<-e.queue).appendOTLP(e.batch.spans, epoch)
+			}
 		}
-		err := e.post(ctx, client, spans)
-		if err != nil && !e.failing {
-			e.Log.Warn("cannot export traces; dropping spans until the collector responds", "err", err)
-		}
-		if e.failing = err != nil; e.failing {
-			e.dropped.Add(int64(n))
+		r := e.post(ctx, e.batch.spans)
+		if r.err != nil && ctx.Err() != nil {
 			return
 		}
-		e.exported.Add(int64(n))
+		e.settle(r, time.Now())
 	}
 }
 
-func (e *Exporter) post(ctx context.Context, client *http.Client, spans []object) error {
-	body, err := json.Marshal(object{"resourceSpans": []object{{
-		"resource": object{"attributes": []object{
-			stringAttribute("service.name", "teralog"), stringAttribute("service.version", wire.Software), stringAttribute("service.instance.id", fmt.Sprint(e.Node)),
-		}},
-		"scopeSpans": []object{{"scope": object{"name": "teralog"}, "spans": spans}},
-	}}})
-	if err != nil {
-		return err
+// settle counts the current batch, or keeps it for a retry.
+func (e *Exporter) settle(r result, now time.Time) {
+	b := e.batch
+	if r.err != nil && !now.Before(e.nextWarning) {
+		e.Log.Warn("problem exporting traces", "err", r.err)
+		e.nextWarning = now.Add(time.Minute)
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.Endpoint, bytes.NewReader(body))
-	if err != nil {
-		return err
+	if r.retry {
+		backoff := firstBackoff << b.attempts
+		e.notBefore = now.Add(max(r.retryAfter, backoff/2+rand.N(backoff/2)))
+		if b.attempts++; b.attempts < maxAttempts {
+			return
+		}
 	}
-	req.Header.Set("Content-Type", "application/json")
-	resp, err := client.Do(req)
-	if err != nil {
-		return err
+	e.batch = nil
+	if !r.delivered {
+		e.dropped.Add(b.traces)
+		return
 	}
-	defer resp.Body.Close()
-	io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10)) // lets the connection be reused
-	if resp.StatusCode/100 != 2 {
-		return fmt.Errorf("%s responded %s", e.Endpoint, resp.Status)
-	}
-	return nil
+	// The collector does not say which spans it rejected, so traces count in proportion.
+	spans := int64(len(b.spans))
+	rejected := (min(r.rejected, spans)*b.traces + spans - 1) / spans
+	e.rejected.Add(rejected)
+	e.exported.Add(b.traces - rejected)
 }
 
 // WriteMetrics writes the exporter's counters.
 func (e *Exporter) WriteMetrics(w *metrics.Writer) {
-	w.Family("teralog_traces_total", metrics.Counter, "Sampled requests by the fate of their spans.")
+	w.Family("teralog_traces_total", metrics.Counter, "Sampled requests by the fate of their spans: exported, rejected by the collector, or dropped.")
 	if e != nil {
 		w.Sample(float64(e.exported.Load()), "outcome", "exported")
+		w.Sample(float64(e.rejected.Load()), "outcome", "rejected")
 		w.Sample(float64(e.dropped.Load()), "outcome", "dropped")
 	}
 }

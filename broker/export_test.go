@@ -1,0 +1,9 @@
+package broker
+
+import "testing"
+
+// Metric returns one sample of a broker's metrics.
+func Metric(t *testing.T, b *Broker, name, labels string) float64 {
+	t.Helper()
+	return valueOf(t, scraped(t, b), name, labels)
+}
