@@ -37,7 +37,7 @@ func (b *Broker) peerAddr(node wire.NodeID, ch peer.Channel) string {
 	if node == b.config.Node {
 		return b.listenerAddr(node, coord.ListenerPeer)
 	}
-	if ch == peer.Replication || ch == peer.CatchUp {
+	if ch == peer.Replication || ch == peer.CatchUp || ch == peer.ReplicaProbe {
 		if addr := b.listenerAddr(node, coord.ListenerReplica); addr != "" {
 			return addr
 		}

@@ -64,6 +64,9 @@ type Env struct {
 	// Connect replaces Listen and Dial in a manual broker. It calls done once and
 	// does not block. The requests of other nodes go to ServePeerCall.
 	Connect func(addr string, done func(PeerConn, error))
+	// Probe checks for a manual broker that a client port accepts connections. It calls
+	// done once and does not block. If it is nil, no port is checked.
+	Probe func(addr string, done func(error))
 	// Yield is called while the New of a manual broker waits. It lets the world and
 	// b take steps, and returns false to abort the start. Without it New takes the
 	// steps itself, which suffices for a single node.

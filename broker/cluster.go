@@ -22,7 +22,8 @@ type cluster struct {
 	control     *work.Set // apart from the services' jobs and timers, which must not delay it
 	net         *peer.Network
 	book        *peer.Book
-	seed        PeerAddr // the node that --join reached
+	prober      peer.Prober // nil: client ports are not checked
+	seed        PeerAddr    // the node that --join reached
 	replicas    *reconcile.Reconciler
 	detector    *liveness.Detector
 	barriers    *reconcile.Barriers
@@ -66,7 +67,7 @@ func background(f func(context.Context)) (stop func()) {
 // startCluster starts the metadata loop and, given peers, the failure detector.
 func (b *Broker) startCluster() {
 	b.barriers = reconcile.NewBarriers(b.coord, b.control.Wheel(), b.env.Now, b.config.clustered())
-	b.detector = liveness.New(b.config.Node, b.coord, b.net)
+	b.detector = liveness.New(b.config.Node, b.coord, b.net, b.prober)
 	b.routePeerCalls()
 	if !b.env.Manual {
 		b.stopCoord = background(func(ctx context.Context) { b.report(b.coord.Run(ctx)) })

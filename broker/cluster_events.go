@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/liveness"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -41,6 +42,16 @@ func (b *Broker) brokersChanged(old, image *coord.Image) {
 			b.event(EventBrokerFenced, node, slog.Int64("epoch", was.Epoch))
 			for _, ch := range []peer.Channel{peer.Replication, peer.CatchUp, peer.Service} {
 				b.net.Reset(now.Node, ch) // or calls to a hung broker would wait out their timeouts
+			}
+		}
+		switch m := image.Demotion(now.Node); {
+		case m.Equal(old.Demotion(now.Node)):
+		case m.IsZero():
+			b.event(EventBrokerRestored, node)
+		default:
+			b.event(EventBrokerDemoted, node, slog.String("reason", liveness.Explain(now, m)))
+			if slices.Contains(m.Peers, b.config.Node) {
+				b.net.Reset(now.Node, peer.Service)
 			}
 		}
 		if !now.Fenced && (!wasUp || now.Epoch != was.Epoch) {

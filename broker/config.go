@@ -61,6 +61,7 @@ type Config struct {
 	DiskSlow         time.Duration // while an append or flush takes longer nothing is produced to its directory
 	Disk             Marks
 	ReadWorkers      int    // concurrent disk reads per data directory; 0: 2
+	SkipClientProbes bool   // do not check that other brokers' client ports accept connections
 	LockMemory       bool   // lock the executable in memory
 	LogLevel         string // debug, info, warn or error
 

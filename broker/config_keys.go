@@ -107,6 +107,7 @@ var Keys = []Key{
 	size("tier-cache", "memory for data read from the object store", 1<<20, 1<<40, func(c *Config) *int64 { return &c.TierCache }),
 	count("tier-uploads", "partitions that upload at once; each takes up to 32 MiB of memory", 1, 256, func(c *Config) *int { return &c.TierUploads }),
 	count("read-workers", "concurrent disk reads per data directory for records that are not cached; raise it for NVMe", 1, 256, func(c *Config) *int { return &c.ReadWorkers }),
+	toggle("skip-client-probes", "do not dial the client ports of other brokers; set it on every voter if some of those addresses are meant to be unreachable", func(c *Config) *bool { return &c.SkipClientProbes }),
 	toggle("lock-memory", "lock the executable in memory, so that page cache pressure cannot evict it; needs a sufficient RLIMIT_MEMLOCK", func(c *Config) *bool { return &c.LockMemory }),
 	choice("auth", "require logins and enforce ACLs: none, scram (passwords or client certificates) or cert (certificates only)", func(c *Config) *string { return &c.Auth }, "none", "scram", "cert"),
 	filePath("admin-password-file", "file with the first password of the superuser admin; ignored once that user exists", func(c *Config) *string { return &c.AdminPasswordFile }),

@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/shard"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -54,11 +55,20 @@ func (b *Broker) findCoordinator(kind wire.CoordinatorKind, key string, done fun
 			return
 		}
 		p := wire.ShardOf(key, len(t.Partitions))
-		if t.Partitions[p].Leader == wire.NoNode {
+		leader := shardLeader(b.set, t, p)
+		if leader == wire.NoNode {
 			err = wire.Errorf(wire.CodeCoordinatorUnavailable, "%s coordinator %d has no leader", kind, p)
 		}
-		done(t.Partitions[p].Leader, p, err)
+		done(leader, p, err)
 	})
+}
+
+// shardLeader returns the leader of a shard, unless that is this broker and suspended.
+func shardLeader(set *repl.Set, t *coord.Topic, shard int32) wire.NodeID {
+	if set.Suspended(wire.PartitionID{Topic: t.ID, Partition: shard}) {
+		return wire.NoNode
+	}
+	return t.Partitions[shard].Leader
 }
 
 func (b *Broker) serveFindCoordinator(c *wire.Call) {
@@ -74,8 +84,8 @@ func (b *Broker) serveFindCoordinator(c *wire.Call) {
 		}
 		var resp wire.FindCoordinatorResponse
 		for i := 0; t != nil && i < len(t.Partitions); i++ {
-			p := t.Partitions[i]
-			resp.Shards = append(resp.Shards, wire.ShardLeader{Node: p.Leader, Epoch: p.Epoch, Addr: b.nodeAddr(c, p.Leader)})
+			leader := shardLeader(b.set, t, int32(i))
+			resp.Shards = append(resp.Shards, wire.ShardLeader{Node: leader, Epoch: t.Partitions[i].Epoch, Addr: b.nodeAddr(c, leader)})
 		}
 		c.Reply(&resp)
 	})

@@ -48,6 +48,10 @@ const (
 	EventGroupExpired                            // group
 	EventMirrorFailed                            // mirror, err
 	EventMirrorPromoted                          // mirror
+	EventBrokerDemoted                           // node, reason
+	EventBrokerRestored                          // node
+	EventMetadataStale                           // offset: of this broker's metadata
+	EventMetadataCurrent                         // offset
 	endOfKinds
 )
 
@@ -80,6 +84,10 @@ var kinds = [endOfKinds]struct {
 	EventControllerChanged:  {"controller_changed", slog.LevelInfo, "controller changed", false},
 	EventBrokerFenced:       {"broker_fenced", slog.LevelWarn, "broker fenced", false},
 	EventBrokerUnfenced:     {"broker_unfenced", slog.LevelInfo, "broker in service", false},
+	EventBrokerDemoted:      {"broker_demoted", slog.LevelWarn, "broker demoted: others take over its leaderships", false},
+	EventBrokerRestored:     {"broker_restored", slog.LevelInfo, "broker may lead again", false},
+	EventMetadataStale:      {"metadata_stale", slog.LevelWarn, "no metadata from the controller; leaders without followers are suspended", false},
+	EventMetadataCurrent:    {"metadata_current", slog.LevelInfo, "in contact with the controller again", false},
 	EventLevelRaised:        {"level_raised", slog.LevelInfo, "feature level raised", false},
 	EventLeaderChanged:      {"leader_changed", slog.LevelInfo, "leader changed", true},
 	EventISRChanged:         {"isr_changed", slog.LevelInfo, "in-sync replicas changed", true},

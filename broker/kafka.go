@@ -30,7 +30,7 @@ func (b *Broker) kafkaService() (service, error) {
 	}
 	server := kafka.NewServer(kafka.Config{
 		Node: c.Node, Cluster: b.Cluster(), Data: b.data, Groups: b.groups, Txns: b.txns, Admission: b.admission, Memory: b.data.Memory, Log: b.log,
-		Image: b.Image, Barrier: b.barrier, NewID: b.env.NewID, NewProducer: b.coord.NextProducer,
+		Image: b.Image, Replicas: b.set, Barrier: b.barrier, NewID: b.env.NewID, NewProducer: b.coord.NextProducer,
 		FindCoordinator: b.findCoordinator, CommitTxnOffsets: b.commitTxnOffsets, AdmitPartitions: b.admitCreate,
 		Logins: b.logins, Security: b.security, Submit: b.submitAdmin,
 		Times: b.server.Times(), CountRequest: func(api wire.API) { b.endpoints[api].requests.Add(1) },

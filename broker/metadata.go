@@ -34,8 +34,11 @@ func lacksTopic(image *coord.Image, names []string) bool {
 func (b *Broker) metadataFor(c *wire.Call, req *wire.MetadataRequest) *wire.MetadataResponse {
 	image := b.Image()
 	resp := &wire.MetadataResponse{Controller: b.coord.Controller(), Index: image.Version()}
+	if b.detector.Stale() {
+		resp.Controller = wire.NoNode // so that clients prefer another broker's response
+	}
 	for _, node := range b.liveNodes(image) {
-		if addr := b.nodeAddr(c, node); addr != "" {
+		if addr := b.nodeAddr(c, node); addr != "" && (node == b.config.Node || image.Listed(image.Broker(node))) {
 			resp.Nodes = append(resp.Nodes, wire.NodeAddr{ID: node, Addr: addr})
 		}
 	}

@@ -46,6 +46,7 @@ func (b *Broker) open() error {
 	}
 	b.measureDirs()
 	b.advertiseConfigured()
+	b.prober = clientPortProber(dials, &b.config, &b.env)
 	if err := b.openPeers(b.dialer(dials)); err != nil {
 		return err
 	}

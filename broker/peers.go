@@ -151,10 +151,11 @@ func (b *Broker) serveHeartbeat(c *wire.Call) {
 	}
 	c.DropBody()
 	b.after(min(time.Duration(req.WaitMillis)*time.Millisecond, liveness.HeartbeatInterval), func() {
-		c.Reply(&wire.BrokerHeartbeatResponse{
-			Incarnation: b.incarnation, Applied: b.replicas.Applied(), MaxLevel: uint16(coord.MaxLevel),
-			Silent: b.detector.Silent(), Dirs: *b.dirReports.Load(),
-		})
+		resp := &wire.BrokerHeartbeatResponse{
+			Incarnation: b.incarnation, Applied: b.replicas.Applied(), MaxLevel: uint16(coord.MaxLevel), Dirs: *b.dirReports.Load(),
+		}
+		b.detector.Report(resp)
+		c.Reply(resp)
 	})
 }
 

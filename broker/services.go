@@ -36,6 +36,7 @@ func serviceTable() []func(*Broker) (service, error) {
 		(*Broker).groupService,
 		(*Broker).txnService,
 		(*Broker).delayService,
+		isolationService,
 		(*Broker).adminService,
 		(*Broker).mirrorService,
 		(*Broker).metricsService,

@@ -279,7 +279,7 @@ func TestJudge(t *testing.T) {
 	f(fmt.Errorf("dial: %w", wire.ErrNotSent), verdict{definite: true, again: true, stale: true})
 	f(fmt.Errorf("%w: %w", wire.ErrNotSent, wire.CodeTimeout), verdict{definite: true, again: true, stale: true})
 	f(wire.CodeTimeout, verdict{again: true, stale: true})
-	f(wire.CodeStorageError, verdict{again: true})
+	f(wire.CodeStorageError, verdict{again: true, stale: true})
 	f(wire.CodeInternal, verdict{})
 	f(wire.CodeNotLeader, verdict{definite: true, again: true, stale: true})
 	f(wire.CodeTooLarge, verdict{definite: true})

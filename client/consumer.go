@@ -132,8 +132,10 @@ type Consumer struct {
 	offsetBytes float64     // what an offset took of the last of them
 	doubtful    bool        // the metadata is to be refreshed
 	refreshing  bool
+	index       wire.Offset      // of the metadata before the last refresh
 	futile      int              // refreshes in a row that helped nothing
 	refreshAt   time.Duration    // a fetch begun after this triggers a refresh
+	verifyAt    time.Duration    // a long poll begun after this triggers verifyLeaders
 	followed    map[string]int32 // by topic: partitions from this one on are assigned when they appear
 
 	polling sync.Mutex // guards what follows
@@ -152,6 +154,7 @@ func (c *Client) NewConsumer(o ConsumerOptions) (*Consumer, error) {
 	}
 	x := &Consumer{c: c, o: o, conns: newConns(c), news: make(chan struct{}, 1), fetchers: map[wire.NodeID]*fetcher{}}
 	x.refreshAt, x.followed = c.now()+c.o.MetadataMaxAge, map[string]int32{}
+	x.verifyAt = c.now() + verifyEvery
 	x.open.decoder = wire.Decoder{MaxRecords: o.MaxUncompressed, Pool: frames}
 	x.ctx, x.cancel = context.WithCancel(c.ctx)
 	if err := c.adopt(x); err != nil {

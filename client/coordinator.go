@@ -21,6 +21,8 @@ const (
 	// After distrustAfter failures a lower epoch is accepted too, since the cluster
 	// may have been restored from a backup.
 	distrustAfter = 20
+	// After verifyAfter failures of any kind another broker is asked who coordinates.
+	verifyAfter = 5
 )
 
 var errCoordinatorMoved = wire.Errorf(wire.CodeCoordinatorUnavailable, "the coordinator was replaced before it responded")
@@ -137,7 +139,7 @@ func (s shardCall) do(ctx context.Context, req, resp wire.Message) error {
 		if suspect && n%distrustAfter == 0 {
 			s.c.coordinators.forgetEpoch(s.kind, s.shard)
 		}
-		if suspect && ctx.Err() == nil && s.moved(ctx, leader) {
+		if (suspect || n%verifyAfter == 0) && ctx.Err() == nil && s.moved(ctx, leader) {
 			continue
 		}
 		if !sleep(ctx, back.after(n, v.wait, rand.Float64())) {

@@ -21,6 +21,9 @@ const (
 	pollInterval = 200 * time.Millisecond
 	fastPolls    = 100 // an outage longer than this many polls is no election: back off fully
 
+	// verifyEvery is how often a consumer that waits for records asks a second broker.
+	verifyEvery = 3 * time.Second
+
 	// hedgeAfter is how long a broker has to respond before the next is also asked.
 	hedgeAfter = 100 * time.Millisecond
 
@@ -105,6 +108,13 @@ func (m *metadata) fetch(ctx context.Context, req *wire.MetadataRequest, rotate 
 		return err
 	})
 	return resp, err
+}
+
+// version returns the metadata index of the cache and its number of brokers.
+func (m *metadata) version() (index wire.Offset, brokers int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.index, len(m.nodes)
 }
 
 // rotate starts addrs at the next live broker. It passes over bootstrap servers

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -210,6 +211,9 @@ func (x *Consumer) plan(g *fetching) (ok bool, wait time.Duration) {
 	g.overdue.Reset(x.o.MaxWait + overdueAfter)
 	if x.c.now() >= x.refreshAt {
 		x.refresh()
+	} else if g.long && x.c.now() >= x.verifyAt {
+		x.verifyAt = math.MaxInt64
+		x.loops.Go(x.verifyLeaders)
 	}
 	x.flying = append(x.flying, g)
 	return true, 0

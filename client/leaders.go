@@ -30,10 +30,12 @@ func (x *Consumer) refresh() {
 func (x *Consumer) refreshNow(names []string) {
 	defer x.loops.Done()
 	ctx, cancel := x.c.bounded(x.ctx)
+	index, _ := x.c.meta.version()
 	err := x.c.meta.poll(ctx, names...)
 	cancel()
 
 	x.mu.Lock()
+	x.index = index
 	x.futile++
 	lost := err != nil
 	for _, c := range x.cursors {
@@ -57,6 +59,23 @@ func (x *Consumer) refreshNow(names []string) {
 		x.refresh()
 	}
 	x.mu.Unlock()
+}
+
+// verifyLeaders asks another broker whether the metadata has changed. To a consumer, a
+// leader that has missed its own replacement looks like one without new records.
+func (x *Consumer) verifyLeaders() {
+	_, brokers := x.c.meta.version()
+	if brokers > 1 {
+		ctx, cancel := x.c.bounded(x.ctx)
+		_ = x.c.meta.poll(ctx) // the next round asks again
+		cancel()
+	}
+	index, _ := x.c.meta.version()
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.verifyAt = x.c.now() + verifyEvery; brokers > 1 && index != x.index {
+		x.refresh()
+	}
 }
 
 // redirect takes what the cluster says now about a cursor's topic; nil: that

@@ -55,7 +55,9 @@ func judge(err error) verdict {
 	switch code {
 	case wire.CodeNotLeader, wire.CodeFencedEpoch, wire.CodeUnknownEpoch,
 		wire.CodeUnknownTopic, wire.CodeUnknownPartition, wire.CodeTopicRecreated,
-		wire.CodeOffline, wire.CodeShuttingDown, wire.CodeStaleRouting, wire.CodeTimeout:
+		wire.CodeOffline, wire.CodeShuttingDown, wire.CodeStaleRouting, wire.CodeTimeout,
+		// A broker in these states may have been replaced without being able to learn of it.
+		wire.CodeDiskFull, wire.CodeDiskSlow, wire.CodeStorageError, wire.CodeNotEnoughReplicas, wire.CodeNotEnoughReplicasAfterAppend:
 		v.stale = true
 	}
 	return v

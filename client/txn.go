@@ -68,6 +68,7 @@ type TxnProducer struct {
 	identity wire.TxnProducer
 	p        *Producer
 	hooks    []func(committed bool) // for the end of the open transaction
+	hooksMu  sync.Mutex             // guards hooks while mu is shared
 }
 
 // NewTxnProducer claims the transactional id: it fences the previous producer
@@ -164,10 +165,12 @@ func (t *TxnProducer) Begin() error {
 
 // onEnd has f called when the open transaction ends.
 func (t *TxnProducer) onEnd(f func(committed bool)) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	t.mu.RLock() // it must not wait for a slow write
+	defer t.mu.RUnlock()
 	err := t.expect(txnOpen)
 	if err == nil {
+		t.hooksMu.Lock()
+		defer t.hooksMu.Unlock()
 		t.hooks = append(t.hooks, f)
 	}
 	return err

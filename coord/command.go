@@ -84,6 +84,7 @@ var clusterCommands = [...]clusterCommand{
 	30: EndDirMove{},
 	31: RestoreTopic{},
 	32: MirrorTopic{},
+	33: DemoteBroker{}, // the controller submits it to itself, so no older build receives it
 	34: DeclareLoss{},
 }
 

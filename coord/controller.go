@@ -28,8 +28,9 @@ type env struct {
 type decision struct {
 	env
 	image      *Image
-	changed    *Broker // overrides the image's broker of the same id
-	placer     *placer // nil until it is needed
+	changed    *Broker       // overrides the image's broker of the same id
+	demoted    *DemoteBroker // overrides the image's demotion of that broker
+	placer     *placer       // nil until it is needed
 	records    []record
 	result     Result
 	needsEntry bool // an entry must be committed even without records

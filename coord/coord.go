@@ -86,6 +86,7 @@ type Coord struct {
 		held      []heldPull
 		puller    puller
 		upkeep    upkeep
+		resignAt  time.Duration // before which a full disk causes no further resignation
 		leaves    bool          // leadership was offered to others
 		block     producerBlock // ids to give out
 		err       error         // final
@@ -264,6 +265,9 @@ func (c *Coord) Turn(now mem.Now) (worked bool, err error) {
 	return worked || handled || posted, nil
 }
 
+// resignEvery keeps voters whose disks are all full from passing the role around at full speed.
+const resignEvery = 2 * time.Second
+
 // maxEntry is the size in bytes at which an entry takes no further change. The
 // largest change, the fencing of a full broker, comes on top of it.
 const maxEntry = 512 << 10
@@ -307,6 +311,10 @@ func (c *Coord) handle(now mem.Now) (worked bool) {
 	value := joinEntry(p.count, p.changes)
 	if err := c.loop.log.Reserve(len(value)); err != nil {
 		refuse(p.answers, wire.CodeDiskFull, fmt.Sprintf("no disk space for the metadata log: %v", err))
+		if len(s.Members.Voters) > 1 && now.Mono >= c.loop.resignAt {
+			c.loop.resignAt = now.Mono + resignEvery
+			c.Resign() // or no failover could be recorded
+		}
 		return true
 	}
 	c.loop.own = &ownEntry{value, p.draft, p.answers, p.block}

@@ -15,8 +15,8 @@
 // The files, by job:
 //
 //	state      image, draft, broker, partition, table, level, settings*
-//	decisions  controller, lifecycle, election, isr, placement, reassign, dirmove,
-//	           membership, topic_*, producers, upkeep
+//	decisions  controller, lifecycle, election, isr, demotion, placement, reassign,
+//	           dirmove, membership, topic_*, producers, upkeep
 //	formats    command, entry, records*, snapshot, codec
 //	the loop   coord, queue, proposal, machine, cluster, observer, start, run
 package coord

@@ -75,6 +75,7 @@ func (x *transition) finish() {
 	x.maybeCompleteMove()
 	x.dropVoidDirMoves()
 	x.elect()
+	x.dropExcluded()
 	if x.equal(x.old) {
 		return
 	}
@@ -145,26 +146,20 @@ func (x *transition) leave(node wire.NodeID, trusted bool) {
 }
 
 // best returns the healthy candidate that should lead, or NoNode: the first in
-// replica order, with draining brokers last.
+// replica order among the fittest.
 func (x *transition) best(candidates []wire.NodeID) wire.NodeID {
-	fallback := wire.NoNode
+	best := wire.NoNode
 	for _, node := range x.Replicas {
-		switch {
-		case !slices.Contains(candidates, node) || !x.healthy(node):
-		case x.d.broker(node).willing():
-			return node
-		case fallback == wire.NoNode:
-			fallback = node
+		if slices.Contains(candidates, node) && x.healthy(node) && (best == wire.NoNode || x.fitness(node) > x.fitness(best)) {
+			best = node
 		}
 	}
-	return fallback
+	return best
 }
 
 func (x *transition) elect() {
 	if x.Leader != wire.NoNode {
-		if next := x.best(x.ISR); !x.d.broker(x.Leader).willing() && x.d.broker(next).willing() {
-			x.lead(next)
-		}
+		x.replaceLeader()
 		return
 	}
 	for _, candidates := range [][]wire.NodeID{x.ISR, x.ELR} {
@@ -269,6 +264,8 @@ func (c TransferLeader) decide(d *decision) error {
 		return invalid("node %d is not an in-sync replica of %s/%d; in sync are %v", to, t.Name, c.ID.Partition, x.ISR)
 	case !d.broker(to).willing():
 		return invalid("node %d is drained; run `teralog node undrain %d` first", to, to)
+	case x.fitness(to) == unfit:
+		return invalid("node %d is demoted; `teralog cluster health` shows why", to)
 	}
 	x.keepReplicas(with([]wire.NodeID{to}, x.Replicas...))
 	if x.Leader != to {

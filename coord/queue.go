@@ -13,7 +13,7 @@ const (
 
 func priority(cmd Command) int {
 	switch cmd.(type) {
-	case RegisterBroker, UnfenceBroker, FenceBroker, StopBroker, SetFailedDirs:
+	case RegisterBroker, UnfenceBroker, FenceBroker, StopBroker, SetFailedDirs, DemoteBroker:
 		return brokerPriority
 	case AlterISR, LeaveISR, EndDirMove, ReportLogEnds:
 		return isrPriority

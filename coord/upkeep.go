@@ -55,12 +55,13 @@ func (u *upkeep) decide(d *decision) error {
 	waiting := u.inSyncSince
 	u.inSyncSince = map[wire.PartitionID]time.Duration{}
 	leaving := d.removeDecommissioned()
+	anyDemoted := d.image.table(demotionTable).items.Len() > 0 // new partitions start without regard to that
 	for t := range d.image.AllTopics() {
 		if len(d.records) < MaxBatch && u.tendTopic(d, t) {
 			continue
 		}
 		for n, p := range t.States {
-			settled := p.Leader == p.Replicas[0] && len(p.ISR) == len(p.Replicas)
+			settled := p.Leader == p.Replicas[0] && len(p.ISR) == len(p.Replicas) && !anyDemoted
 			evacuate := slices.ContainsFunc(leaving, func(n wire.NodeID) bool { return slices.Contains(p.Assigned(), n) })
 			if p.Leader == wire.NoNode || settled && !evacuate {
 				continue
@@ -91,6 +92,9 @@ func (d *decision) removeDecommissioned() (leaving []wire.NodeID) {
 		default:
 			if slices.Contains(d.image.voters, b.Node) {
 				d.emit(votersSet{d.keepUnreplaced(d.wantedVoters())})
+			}
+			if !d.demotion(b.Node).IsZero() {
+				d.storeDemotion(b.Node, Demotion{})
 			}
 			d.emit(brokerRemoved{b.Node})
 		}
@@ -152,7 +156,7 @@ func (u *upkeep) noteRelapses(d *decision) {
 		switch p := d.image.Partition(c.of); {
 		case d.broker(node) == nil || c.at != never && d.now.Mono-c.at > relapseWindow:
 			delete(u.returns, node)
-		case c.at != never && p != nil && !p.InSync(node):
+		case c.at != never && p != nil && (!p.InSync(node) || d.demotion(node).NoClients || d.impaired(p, node)):
 			u.returns[node] = comeback{at: never, relapses: min(c.relapses+1, maxRelapses)}
 		}
 	}

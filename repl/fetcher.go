@@ -25,6 +25,11 @@ const (
 	maxPendingBytes = 4 * maxFetchBytes      // fetched and not yet appended, per fetcher and directory
 	maxPositions    = 10_000                 // in a request, and results in a response
 
+	// A silent leader is probed for up to maxProbing after its last partition has
+	// moved away, so that leadership does not return to it.
+	maxProbing     = time.Hour
+	probePositions = 100
+
 	minBackoff, maxBackoff = 10 * time.Millisecond, 250 * time.Millisecond
 )
 
@@ -42,17 +47,19 @@ type fetcher struct {
 	route
 	retry mem.Timer
 
-	mu       sync.Mutex
-	links    map[wire.PartitionID]*link
-	changed  []*link // positions that the leader does not have, oldest first
-	urgent   bool    // worth a second request
-	session  uint64  // 0: none
-	epoch    int64   // broker epoch of the session
-	sequence uint64
-	inFlight int
-	holds    int                // while positive no request starts
-	pending  map[*directory]int // bytes
-	backoff  time.Duration
+	mu          sync.Mutex
+	links       map[wire.PartitionID]*link
+	changed     []*link // positions that the leader does not have, oldest first
+	urgent      bool    // worth a second request
+	session     uint64  // 0: none
+	epoch       int64   // broker epoch of the session
+	sequence    uint64
+	inFlight    int
+	holds       int                // while positive no request starts
+	pending     map[*directory]int // bytes
+	backoff     time.Duration
+	limit       fetchLimit
+	silentSince time.Duration // when a request timed out, unless the leader has responded since; else 0
 }
 
 // A link is one partition of a fetcher.
@@ -92,6 +99,23 @@ func (s *Set) fetcherFor(leader wire.NodeID, lane Lane) *fetcher {
 	return s.fetchers[r]
 }
 
+// SilentLeaders returns, in order, the brokers that have not responded for a session
+// timeout even to fetches that ask for no records.
+func (s *Set) SilentLeaders() (nodes []wire.NodeID) {
+	s.peersMu.Lock()
+	fetchers := slices.Collect(maps.Values(s.fetchers))
+	s.peersMu.Unlock()
+	for _, f := range fetchers {
+		f.mu.Lock()
+		if f.silentSince != 0 && s.mono()-f.silentSince >= sessionTimeout {
+			nodes = append(nodes, f.node)
+		}
+		f.mu.Unlock()
+	}
+	slices.Sort(nodes)
+	return nodes
+}
+
 // update records p's position for the next request.
 func (f *fetcher) update(p *Partition, at wire.ReplicaPosition, urgent bool) {
 	f.mu.Lock()
@@ -127,13 +151,13 @@ func (f *fetcher) enqueue(l *link) {
 // send starts the requests that are due. It is called outside turns.
 func (f *fetcher) send() {
 	for req := f.nextRequest(); req != nil; req = f.nextRequest() {
-		resp, session := new(wire.ReplicaFetchResponse), req.Session
+		resp, session, sent := new(wire.ReplicaFetchResponse), req.Session, f.set.mono()
 		f.set.config.Call(f.node, f.lane, req, resp, func(body *mem.Buf, err error) {
 			if err != nil {
-				f.failed(session, err)
+				f.failed(session, f.set.mono()-sent, err)
 				return
 			}
-			f.received(session, resp.Results, body)
+			f.received(session, f.set.mono()-sent, resp.Results, body)
 		})
 		f.mu.Lock()
 		f.holds--
@@ -154,21 +178,24 @@ func (f *fetcher) release() {
 func (f *fetcher) nextRequest() *wire.ReplicaFetchRequest {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.holds > 0 || f.inFlight > 1 || f.inFlight == 1 && !f.urgent {
+	if f.holds > 0 || f.inFlight > 1 || f.inFlight == 1 && (!f.urgent || f.silentSince != 0) {
 		return nil
 	}
 	if epoch := f.set.brokerEpoch.Load(); f.session == 0 || f.epoch != epoch {
 		f.beginSession(epoch)
 	}
-	if len(f.links)+len(f.changed) == 0 {
-		f.session = 0
+	if len(f.links)+len(f.changed) == 0 && (f.silentSince == 0 || f.set.mono()-f.silentSince > maxProbing) {
+		f.session, f.silentSince = 0, 0
 		return nil
 	}
 	wait, bytes := f.allowance()
 	n := min(len(f.changed), maxPositions)
+	if f.silentSince != 0 { // a small exchange tells a broken link from a slow one
+		wait, bytes, n = 0, 0, min(n, probePositions)
+	}
 	req := &wire.ReplicaFetchRequest{
 		Replica: f.set.config.Self, BrokerEpoch: f.epoch, CatchUp: f.lane == LaneCatchUp, Session: f.session, Sequence: f.sequence,
-		MaxWaitMillis: uint32(wait.Milliseconds()), MaxBytes: uint32(bytes), Positions: make([]wire.ReplicaPosition, n),
+		MaxWaitMillis: uint32(wait.Milliseconds()), MaxBytes: uint32(min(int(bytes), f.limit.bytes())), Positions: make([]wire.ReplicaPosition, n),
 	}
 	for i, l := range f.changed[:n] {
 		req.Positions[i], l.queued = l.at, false
@@ -209,7 +236,7 @@ func (f *fetcher) allowance() (wait time.Duration, bytes int64) {
 func (d *directory) stalled() bool { return time.Duration(d.delay.Load()) > d.set.config.SlowAfter }
 
 // failed ends the session: the leader may have missed a position or sent a result.
-func (f *fetcher) failed(session uint64, err error) {
+func (f *fetcher) failed(session uint64, took time.Duration, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if session != f.session {
@@ -219,6 +246,12 @@ func (f *fetcher) failed(session uint64, err error) {
 		f.set.config.Log.Debug("replica fetch failed", "leader", f.node, "err", err)
 	}
 	f.session, f.inFlight = 0, 0
+	f.limit.failed(took)
+	if _, responded := err.(*wire.Error); responded {
+		f.silentSince = 0
+	} else if f.silentSince == 0 && took > slowFetch && f.lane == LaneSync {
+		f.silentSince = f.set.mono()
+	}
 	f.backoff = min(max(2*f.backoff, minBackoff), maxBackoff)
 	f.holds++
 	f.set.wheel.Set(&f.retry, f.set.mono()+f.backoff)
@@ -227,7 +260,7 @@ func (f *fetcher) failed(session uint64, err error) {
 // received hands the results to their partitions. Those of a small response are
 // appended here, so that a single request reports them all, unless a disk that
 // hangs would then stop the replicas on other disks.
-func (f *fetcher) received(session uint64, results []wire.ReplicaResult, body *mem.Buf) {
+func (f *fetcher) received(session uint64, took time.Duration, results []wire.ReplicaResult, body *mem.Buf) {
 	bytes := 0
 	for i := range results {
 		bytes += len(results[i].Data)
@@ -236,8 +269,9 @@ func (f *fetcher) received(session uint64, results []wire.ReplicaResult, body *m
 	f.mu.Lock()
 	if session == f.session {
 		f.inFlight--
-		f.backoff = 0
+		f.backoff, f.silentSince = 0, 0
 	}
+	f.limit.received(bytes, took)
 	f.holds++
 	f.mu.Unlock()
 	for i := range results {

@@ -31,6 +31,7 @@ type directory struct {
 	repairs workerPool
 	saving  chan struct{} // holds a token while the janitor writes recovery points
 
+	fullUntil     atomic.Int64          // mono; see Set.Full
 	slow          atomic.Bool           // a flush is late
 	delay         atomic.Int64          // what the flush or append that runs longest has taken, when watch last looked
 	looked        atomic.Int64          // when watch last looked, mono

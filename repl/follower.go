@@ -156,6 +156,7 @@ func (p *Partition) replicate(r *wire.ReplicaResult, now mem.Now) {
 	case errors.Is(err, wire.ErrCorrupt):
 		p.refetch(err, now)
 	case definite(err) != nil:
+		p.dir.noteFull(err, now)
 		f.retryAt = now.Mono + jobRetry
 	default:
 		p.appendFailed(err)

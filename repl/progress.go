@@ -1,7 +1,6 @@
 package repl
 
 import (
-	"errors"
 	"slices"
 	"time"
 
@@ -120,6 +119,11 @@ func (p *Partition) lead(now mem.Now) {
 		p.leader.commits.fail(errMinISRAfter)
 		p.failTrims(errMinISRAfter)
 	}
+	if p.suspended() {
+		p.leader.commits.fail(errSuspendedLate)
+		p.failTrims(errSuspendedLate)
+		p.waiters.wakeAll()
+	}
 	was := p.ready
 	if p.ready = p.View().Ready(); p.ready && !was {
 		p.emit(Event{Kind: LeaderReady})
@@ -140,17 +144,12 @@ func (p *Partition) reportUnfit(why error) {
 	}
 }
 
-var errIsolated = errors.New("no follower keeps up with this leader")
-
 func (p *Partition) proposeISR(now mem.Now) {
 	p.trackerMu.Lock()
 	members, ok := p.tracker.Propose(p.offsets.committed, p.offsets.end, now.Mono)
 	p.trackerMu.Unlock()
 	if !ok {
 		return
-	}
-	if len(members) == 0 && len(p.role.ISR) > 1 && len(p.role.Replicas) > 2 {
-		p.reportUnfit(errIsolated)
 	}
 	c := ISRChange{p.id, p.leader.epoch, p.role.PartitionEpoch, []Member{{p.set.config.Self, p.set.brokerEpoch.Load()}}}
 	for _, f := range members {

@@ -87,7 +87,7 @@ func TestMinISR(t *testing.T) {
 	c.want("retried", c.send(7, 0), "NOT_ENOUGH_REPLICAS")
 	c.want("acks=1", c.write(1, acksOne, 1), 3)
 	c.want("high watermark", c.view(1).Committed, 0)
-	c.want("requests for another leader", c.ranges(1, LeaderUnfit), "0-0")
+	c.want("requests for another leader", c.ranges(1, LeaderUnfit), "")
 	c.converge()
 	c.want("retried again", []any{c.send(7, 0), c.view(1).End}, "[0 4]")
 }

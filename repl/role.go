@@ -138,6 +138,8 @@ func (p *Partition) refusal(w *Write) error {
 		return p.down
 	case !p.leading, w.Fenced && w.Epoch != p.leader.epoch:
 		return errNotLeader
+	case p.suspended():
+		return errSuspended
 	case p.drain.on:
 		return errDraining
 	case p.stateIncomplete():

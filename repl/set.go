@@ -146,6 +146,7 @@ type Set struct {
 	quit    chan struct{} // closed then
 
 	brokerEpoch atomic.Int64
+	stale       atomic.Bool   // see SetStale
 	tokens      atomic.Uint64 // numbers fetch sessions and tokens
 	catchUp     atomic.Pointer[throttle]
 	donations   *mem.Budget
@@ -316,6 +317,9 @@ func (s *Set) Close() map[*storage.Dir][]storage.CleanEnd {
 // Leader returns the partition if this node leads it. The error is NOT_LEADER.
 func (s *Set) Leader(id wire.PartitionID) (*Partition, error) {
 	if p := s.get(id); p != nil && p.assigned.Load().Leader == s.config.Self {
+		if p.suspended() {
+			return nil, errSuspended
+		}
 		return p, nil
 	}
 	return nil, wire.CodeNotLeader
@@ -358,6 +362,17 @@ func (s *Set) watch(now mem.Now) {
 
 // Slow reports whether a flush in dir takes longer than SlowAfter. Any goroutine.
 func (s *Set) Slow(dir *storage.Dir) bool { return s.directory(dir).slow.Load() }
+
+// Full reports whether a replica in dir has recently run out of space. Any goroutine.
+func (s *Set) Full(dir *storage.Dir) bool { return int64(s.mono()) < s.directory(dir).fullUntil.Load() }
+
+// noteFull records err if it says that the disk is full. The mark outlasts the pause
+// between a follower's attempts.
+func (d *directory) noteFull(err error, now mem.Now) {
+	if full(err) {
+		d.fullUntil.Store(int64(now.Mono + 2*jobRetry))
+	}
+}
 
 func (s *Set) event(e Event) {
 	if s.config.OnEvent != nil {

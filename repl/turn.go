@@ -47,6 +47,7 @@ func (p *Partition) lookAround(now mem.Now) {
 		p.changed.Store(true)
 	}
 	if landed && (passes(err) || p.down != nil) {
+		p.dir.noteFull(err, now)
 		p.leader.flush.running, p.leader.flush.retryAt = false, now.Mono+flushRetry
 	}
 	why := p.dir.failure()
@@ -108,6 +109,7 @@ func (p *Partition) write(now mem.Now) {
 		return
 	}
 	if answer := definite(err); answer != nil {
+		p.dir.noteFull(err, now)
 		p.leader.failStaged(answer)
 		return
 	}

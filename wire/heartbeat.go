@@ -1,7 +1,7 @@
 package wire
 
-// BrokerHeartbeatRequest is a voter's long poll of a broker. One is always
-// outstanding, so the voter notices at once when the broker's process ends.
+// BrokerHeartbeatRequest is one broker's long poll of another. One is always
+// outstanding, so the sender notices at once when the other's process ends.
 type BrokerHeartbeatRequest struct {
 	WaitMillis uint32 // how long the broker holds the response back
 }
@@ -11,8 +11,13 @@ type BrokerHeartbeatResponse struct {
 	Incarnation UUID        // of the process
 	Applied     Offset      // the newest metadata entry its replicas reflect
 	MaxLevel    uint16      // the highest feature level it supports
-	Silent      []NodeID    // from a voter: the brokers it has not heard for a session timeout
+	Silent      []NodeID    // the brokers it has not heard for a session timeout
 	Dirs        []DirReport // the data directories that accept new replicas
+
+	// From version 1:
+	NoReplicaPort []NodeID // the brokers from which it cannot fetch replicas
+	NoClientPort  []NodeID // from a voter: the brokers with a client port that it cannot reach
+	Unwritable    []UUID   // its full or stalled data directories
 }
 
 // A DirReport is the capacity of one data directory, in bytes.
@@ -31,16 +36,30 @@ func (m *BrokerHeartbeatRequest) Decode(r *Reader, _ Version) { m.WaitMillis = r
 
 func (*BrokerHeartbeatResponse) API() API { return APIBrokerHeartbeat }
 
-func (m *BrokerHeartbeatResponse) AppendTo(dst []byte, _ Version) []byte {
+func (m *BrokerHeartbeatResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = append(dst, m.Incarnation[:]...)
 	dst = Append16(Append64(dst, m.Applied), m.MaxLevel)
-	return appendSlice(appendSlice(dst, m.Silent), m.Dirs)
+	dst = appendSlice(appendSlice(dst, m.Silent), m.Dirs)
+	if v >= 1 {
+		dst = AppendCount(appendSlice(appendSlice(dst, m.NoReplicaPort), m.NoClientPort), len(m.Unwritable))
+		for _, id := range m.Unwritable {
+			dst = append(dst, id[:]...)
+		}
+	}
+	return dst
 }
 
-func (m *BrokerHeartbeatResponse) Decode(r *Reader, _ Version) {
+func (m *BrokerHeartbeatResponse) Decode(r *Reader, v Version) {
 	m.Incarnation, m.Applied, m.MaxLevel = r.UUID(), Offset(r.I64()), r.U16()
 	m.Silent = readSlice(r, m.Silent)
 	m.Dirs = readSlice(r, m.Dirs)
+	if m.NoReplicaPort, m.NoClientPort, m.Unwritable = nil, nil, nil; v >= 1 {
+		m.NoReplicaPort = readSlice(r, m.NoReplicaPort)
+		m.NoClientPort = readSlice(r, m.NoClientPort)
+		for range r.Count(len(UUID{})) {
+			m.Unwritable = append(m.Unwritable, r.UUID())
+		}
+	}
 }
 
 func (*DirReport) least() int { return 32 }

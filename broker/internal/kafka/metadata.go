@@ -28,11 +28,11 @@ func endpoint(b *coord.Broker) (protocol.Broker, bool) {
 	return protocol.Broker{Node: int32(b.Node), Host: host, Port: int32(n), Rack: b.Rack}, err == nil
 }
 
-// brokers lists the live brokers. Any of them takes admin requests, so the first
-// is named as the controller.
-func brokers(image *coord.Image) (all []protocol.Broker, controller int32) {
+// brokers lists the live brokers other than except. Any of them takes admin requests,
+// so the first is named as the controller.
+func brokers(image *coord.Image, except wire.NodeID) (all []protocol.Broker, controller int32) {
 	for _, b := range image.Brokers() {
-		if e, ok := endpoint(b); ok {
+		if e, ok := endpoint(b); ok && b.Node != except && image.Listed(b) {
 			all = append(all, e)
 		}
 	}
@@ -42,8 +42,31 @@ func brokers(image *coord.Image) (all []protocol.Broker, controller int32) {
 	return all, all[0].Node
 }
 
+// hidden returns this broker if a client of the topics should leave it, else NoNode.
+// Kafka's metadata cannot be marked as stale, and clients keep asking a broker that
+// responds for as long as it lists itself.
+func (c *conn) hidden(topics []*coord.Topic) wire.NodeID {
+	if !c.Replicas.Isolated() {
+		return wire.NoNode
+	}
+	if others, _ := brokers(c.Image(), c.Node); len(others) == 0 {
+		return wire.NoNode
+	}
+	hidden := c.Node
+	for _, t := range topics {
+		for n, p := range t.States {
+			if c.Replicas.Suspended(wire.PartitionID{Topic: t.ID, Partition: int32(n)}) {
+				return c.Node
+			} else if p.Leader == c.Node {
+				hidden = wire.NoNode // no other broker can serve it
+			}
+		}
+	}
+	return hidden
+}
+
 func (c *conn) describeCluster(*protocol.DescribeClusterRequest) *protocol.DescribeClusterResponse {
-	all, controller := brokers(c.Image())
+	all, controller := brokers(c.Image(), c.hidden(nil))
 	resp := &protocol.DescribeClusterResponse{ClusterID: c.clusterID(), Controller: controller, Operations: noOperations}
 	for _, b := range all {
 		resp.Brokers = append(resp.Brokers, protocol.ClusterBroker(b))
@@ -65,13 +88,13 @@ func (c *conn) metadata(req *protocol.MetadataRequest) *protocol.MetadataRespons
 			topics, seen[t.ID] = append(topics, t), true
 		}
 	}
-	resp.Brokers, resp.Controller = brokers(c.Image())
+	resp.Brokers, resp.Controller = brokers(c.Image(), c.hidden(topics))
 	live := map[wire.NodeID]bool{}
 	for _, b := range resp.Brokers {
 		live[wire.NodeID(b.Node)] = true
 	}
 	for _, t := range topics {
-		resp.Topics = append(resp.Topics, topicMetadata(t, live))
+		resp.Topics = append(resp.Topics, c.topicMetadata(t, live))
 	}
 	return resp
 }
@@ -94,12 +117,12 @@ func (c *conn) findOrCreate(q protocol.MetadataQuery, create bool) (*coord.Topic
 	return c.topic(name)
 }
 
-func topicMetadata(t *coord.Topic, live map[wire.NodeID]bool) protocol.TopicMetadata {
+func (c *conn) topicMetadata(t *coord.Topic, live map[wire.NodeID]bool) protocol.TopicMetadata {
 	partitions := make([]protocol.PartitionMetadata, len(t.States))
 	for n, p := range t.States {
 		m := &partitions[n]
 		m.Partition, m.Leader, m.LeaderEpoch = int32(n), int32(p.Leader), int32(p.LeaderEpoch)
-		if !live[p.Leader] {
+		if !live[p.Leader] || c.Replicas.Suspended(wire.PartitionID{Topic: t.ID, Partition: int32(n)}) {
 			m.Code, m.Leader = protocol.LeaderNotAvailable, -1
 		}
 		for _, node := range p.Replicas {

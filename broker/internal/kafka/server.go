@@ -23,6 +23,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/txn"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -41,6 +42,7 @@ type Config struct {
 	Log       *slog.Logger
 
 	Image            func() *coord.Image
+	Replicas         *repl.Set
 	Barrier          func(done func(error)) // afterwards Image holds all that was committed
 	Submit           func(who *admission.Caller, cmd coord.Command, done func(coord.Result, error))
 	AdmitPartitions  func(n int32, validateOnly bool) error

@@ -1,10 +1,9 @@
 package liveness
 
 import (
-	"errors"
 	"slices"
 	"sync"
-	"syscall"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/peer"
@@ -17,60 +16,45 @@ const (
 	TickInterval = 50 * time.Millisecond
 	// HeartbeatInterval is how long a broker holds back a heartbeat response.
 	HeartbeatInterval = 250 * time.Millisecond
-
-	sessionTicks = int(2 * time.Second / TickInterval)
-	stallTicks   = int(10 * time.Second / TickInterval)
-	recentTicks  = int(2 * HeartbeatInterval / TickInterval)
-	maxRefusals  = 2
 )
 
-// A Detector is one voter's view of all brokers. It is safe for concurrent use.
+// A Detector is one broker's watch on all brokers. It is safe for concurrent use.
 type Detector struct {
-	self     wire.NodeID
 	metadata *coord.Coord
-	peers    peer.Caller
+	peers    *peer.Network
+	dial     peer.Prober
+	stale    atomic.Bool
 
-	mu       sync.Mutex
-	sessions []*session // ascending by node
+	mu   sync.Mutex
+	view view
 }
 
-// A session is the evidence on one registration of a broker.
-type session struct {
-	node        wire.NodeID
-	epoch       int64
-	incarnation wire.UUID
-
-	polling  bool
-	deciding bool // a command about it is in flight
-	heard    bool // the last poll succeeded
-	replaced bool // another process responded
-	refusals int  // consecutive
-	silence  int  // ticks since the last response
-
-	applied wire.Offset
-	stalled int           // ticks for which applied has been behind and unchanged
-	misses  []wire.NodeID // the brokers that this one, a voter, does not hear
+// New returns the detector of node self. If dial is nil, it checks no client ports.
+func New(self wire.NodeID, metadata *coord.Coord, peers *peer.Network, dial peer.Prober) *Detector {
+	return &Detector{metadata: metadata, peers: peers, dial: dial, view: view{self: self}}
 }
 
-// New returns the detector of node self.
-func New(self wire.NodeID, metadata *coord.Coord, peers peer.Caller) *Detector {
-	return &Detector{self: self, metadata: metadata, peers: peers}
-}
+// Stale reports whether this broker has lost contact with the controller, or stopped
+// receiving metadata that others have.
+func (d *Detector) Stale() bool { return d.stale.Load() }
 
-// Silent returns the brokers that this voter has not heard for a session timeout.
-func (d *Detector) Silent() (nodes []wire.NodeID) {
+// Observe replaces this broker's full or stalled directories, and the leaders that do
+// not respond to its fetches. It keeps the slices.
+func (d *Detector) Observe(unwritable []wire.UUID, silentLeaders []wire.NodeID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, s := range d.sessions {
-		if s.silence >= sessionTicks {
-			nodes = append(nodes, s.node)
-		}
-	}
-	return nodes
+	d.view.unwritable, d.view.silentLeaders = unwritable, silentLeaders
+}
+
+// Report adds to a heartbeat response what this broker cannot reach or write.
+func (d *Detector) Report(resp *wire.BrokerHeartbeatResponse) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.view.report(resp)
 }
 
 // Tick ages the evidence and restarts failed polls. On the controller it also
-// fences and unfences brokers.
+// submits the verdicts.
 func (d *Detector) Tick() {
 	for _, action := range d.tick() {
 		action()
@@ -79,137 +63,103 @@ func (d *Detector) Tick() {
 
 // tick returns what to do once the mutex is released.
 func (d *Detector) tick() (actions []func()) {
-	image, voters := d.metadata.Image(), d.metadata.Voters()
-	brokers := image.Brokers()
-	if !slices.Contains(voters, d.self) {
-		brokers = nil
-	}
+	image, v := d.metadata.Image(), &d.view
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.track(brokers)
-	for _, s := range d.sessions {
-		s.silence++
-		if s.applied < image.Version() {
-			s.stalled++
-		}
-		if !s.polling {
-			s.polling = true
-			actions = append(actions, func() { d.poll(s, 0) })
-		}
+	v.controller, v.voters = d.metadata.Controller(), d.metadata.Voters()
+	v.tick(image.Brokers(), image.Version())
+	d.stale.Store(v.stale())
+	for _, s := range v.sessions {
+		actions = d.appendPolls(actions, s)
 	}
-	if d.metadata.Controller() != d.self {
+	commands, resign := v.decide(image)
+	for _, c := range commands {
+		actions = append(actions, func() { d.submit(c) })
+	}
+	if resign {
+		actions = append(actions, d.metadata.Resign)
+	}
+	return actions
+}
+
+// appendPolls adds the checks of a broker that are due.
+func (d *Detector) appendPolls(actions []func(), s *session) []func() {
+	node, v := s.Node, &d.view
+	if !s.heartbeat.busy {
+		s.heartbeat.busy = true
+		actions = append(actions, func() { d.poll(s, node, 0) })
+	}
+	if node == v.self {
 		return actions
 	}
-	for i, s := range d.sessions {
-		if cmd := d.verdict(s, brokers[i], voters); cmd != nil && !s.deciding {
-			s.deciding = true
-			actions = append(actions, func() { d.submit(s, cmd) })
+	if s.heartbeat.silence == sessionTicks { // or its calls would wait out their long timeout
+		actions = append(actions, func() { d.peers.Reset(node, peer.Service) })
+	}
+	if !s.replicaPort.busy && s.Addr(coord.ListenerReplica) != "" {
+		s.replicaPort.busy = true
+		actions = append(actions, func() { d.pollReplicaPort(s, node) })
+	}
+	if d.dial == nil || !slices.Contains(v.voters, v.self) || !s.Active() {
+		s.clientPorts = nil
+		return actions
+	}
+	s.trackClientPorts()
+	for _, p := range s.clientPorts {
+		if !p.busy && p.pause <= 0 {
+			p.busy, p.pause = true, clientDialTicks
+			actions = append(actions, func() { d.dialClientPort(p) })
 		}
 	}
 	return actions
 }
 
-// track makes sessions parallel to brokers. A new registration starts afresh.
-func (d *Detector) track(brokers []*coord.Broker) {
-	same := func(s *session, b *coord.Broker) bool { return s.node == b.Node && s.epoch == b.Epoch }
-	if slices.EqualFunc(d.sessions, brokers, same) {
-		return
-	}
-	var next []*session
-	for _, b := range brokers {
-		if i := slices.IndexFunc(d.sessions, func(s *session) bool { return same(s, b) }); i >= 0 {
-			next = append(next, d.sessions[i])
-		} else {
-			next = append(next, &session{node: b.Node, epoch: b.Epoch, incarnation: b.Incarnation, applied: -1})
-		}
-	}
-	d.sessions = next
-}
-
-func (d *Detector) verdict(s *session, b *coord.Broker, voters []wire.NodeID) coord.Command {
-	reason := d.failure(s, voters)
-	switch {
-	case b.Epoch == 0:
-	case !b.Fenced && reason != "":
-		return coord.FenceBroker{Node: b.Node, Epoch: b.Epoch, Reason: reason}
-	case b.Fenced && reason == "" && !b.Stopping && s.heard && s.applied >= 0 && s.silence <= recentTicks && s.stalled <= recentTicks:
-		return coord.UnfenceBroker{Node: b.Node, Epoch: b.Epoch}
-	}
-	return nil
-}
-
-// failure returns why a broker counts as failed, or "".
-func (d *Detector) failure(s *session, voters []wire.NodeID) string {
-	switch {
-	case s.refusals >= maxRefusals:
-		return "it refuses connections"
-	case s.replaced:
-		return "its process has restarted"
-	case s.silence >= sessionTicks && d.witnesses(s.node, voters) > len(voters)/2:
-		return "it sends no heartbeats"
-	case s.silence >= stallTicks:
-		return "the controller cannot reach it"
-	case s.stalled >= stallTicks:
-		return "it has stopped applying metadata"
-	}
-	return ""
-}
-
-// witnesses counts this voter and the others that recently reported node silent.
-func (d *Detector) witnesses(node wire.NodeID, voters []wire.NodeID) int {
-	n := 1
-	for _, s := range d.sessions {
-		if s.node != d.self && s.silence <= recentTicks && slices.Contains(voters, s.node) && slices.Contains(s.misses, node) {
-			n++
-		}
-	}
-	return n
-}
-
-func (d *Detector) submit(s *session, cmd coord.Command) {
-	d.metadata.SubmitHere(cmd, func(coord.Result, error) { // after an error the next tick decides again
+func (d *Detector) submit(c verdict) {
+	d.metadata.SubmitHere(c.command, func(coord.Result, error) { // after an error the next tick decides again
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		s.deciding = false
+		c.on.deciding = false
 	})
 }
 
-func (d *Detector) poll(s *session, wait time.Duration) {
+func heartbeat(wait time.Duration) *wire.BrokerHeartbeatRequest {
+	return &wire.BrokerHeartbeatRequest{WaitMillis: uint32(wait.Milliseconds())}
+}
+
+func (d *Detector) poll(s *session, node wire.NodeID, wait time.Duration) {
 	resp := new(wire.BrokerHeartbeatResponse)
-	d.peers.Call(s.node, peer.Heartbeat, &wire.BrokerHeartbeatRequest{WaitMillis: uint32(wait.Milliseconds())}, resp, func(err error) {
-		again, down := d.record(s, resp, err)
+	d.peers.Call(node, peer.Heartbeat, heartbeat(wait), resp, func(err error) {
+		d.mu.Lock()
+		s.heartbeat.busy = s.record(resp, err) && d.view.session(node) == s
+		again, down := s.heartbeat.busy, s.refusals == maxRefusals && slices.Contains(d.view.voters, d.view.self)
+		d.mu.Unlock()
 		if down {
-			d.metadata.PeerDown(s.node)
+			d.metadata.PeerDown(node)
 		}
 		if err == nil {
 			spaces := make([]coord.DirSpace, len(resp.Dirs))
 			for i, dir := range resp.Dirs {
 				spaces[i] = coord.DirSpace{ID: dir.ID, Free: dir.Free}
 			}
-			d.metadata.ReportSpace(s.node, spaces)
+			d.metadata.ReportSpace(node, spaces)
 		}
 		if again {
-			d.poll(s, HeartbeatInterval)
+			d.poll(s, node, HeartbeatInterval)
 		}
 	})
 }
 
-// record notes the outcome of a poll. It returns whether to poll again at once,
-// and whether this outcome shows that the process has ended.
-func (d *Detector) record(s *session, resp *wire.BrokerHeartbeatResponse, err error) (again, down bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	again = err == nil || s.heard // dial at once when a working connection breaks
-	s.heard = err == nil
-	if s.refusals++; !errors.Is(err, syscall.ECONNREFUSED) {
-		s.refusals = 0
-	}
-	if err == nil {
-		s.silence, s.misses, s.replaced = 0, resp.Silent, resp.Incarnation != s.incarnation
-		if resp.Applied != s.applied {
-			s.applied, s.stalled = resp.Applied, 0
-		}
-	}
-	s.polling = again && slices.Contains(d.sessions, s)
-	return s.polling, s.refusals == maxRefusals
+func (d *Detector) pollReplicaPort(s *session, node wire.NodeID) {
+	d.peers.Call(node, peer.ReplicaProbe, heartbeat(HeartbeatInterval), new(wire.BrokerHeartbeatResponse), func(err error) {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		s.replicaPort.finish(err)
+	})
+}
+
+func (d *Detector) dialClientPort(p *clientPort) {
+	d.dial(p.Addr, func(err error) {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		p.finish(err)
+	})
 }

@@ -1,15 +1,27 @@
-// Package liveness decides which brokers are alive.
+// Package liveness decides which brokers are alive, and which of them cannot do
+// all of their work.
 //
-// Every voter keeps one heartbeat request outstanding to every broker, and the
-// responses of voters list the brokers they no longer hear. A new controller
-// therefore has the evidence already and needs no grace period. It fences a
-// broker when
+// Every broker keeps one heartbeat request outstanding to every broker. A response
+// lists what its sender cannot reach or write, so a new controller has the evidence
+// already and needs no grace period. The controller fences a broker when
 //
 //   - two dials in a row are refused, or another process responds;
 //   - a majority of the voters, itself included, heard nothing for 2 s;
-//   - the broker applied no metadata, or could not be heard by the controller,
-//     for 10 s.
+//   - the link between the two has been broken for 3.5 s;
+//   - the broker applied no metadata for 10 s.
 //
-// Time is counted in the ticks that the detector actually ran, so a voter that
+// It demotes one end of any other broken link, a broker whose client port no other
+// voter reaches, and one with a full or stalled disk. It resigns if another voter
+// has better links. Each broker also judges whether its own metadata is stale.
+//
+// Time is counted in the ticks that the detector actually ran, so a broker that
 // was paused does not blame the others. Safety never depends on these verdicts.
+//
+// The files, by job:
+//
+//	detector  the loop: sends polls and submits commands
+//	session   the evidence on one broker
+//	verdict   fencing, resignation and staleness
+//	demotion  broken links, ports and disks
+//	health    what operators are told
 package liveness

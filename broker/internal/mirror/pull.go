@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -25,6 +26,24 @@ type route struct {
 	number int
 }
 
+// A flight is the fetch in progress on a route.
+type flight struct {
+	sent       time.Duration
+	partitions []*partition
+}
+
+// abandonDeposed fails the overdue fetches from brokers that no longer lead one of
+// their partitions. A hung broker would hold them for maxSilence.
+func (r *runner) abandonDeposed() {
+	byName := func(a, b route) int { return cmp.Or(cmp.Compare(a.addr, b.addr), cmp.Compare(a.number, b.number)) }
+	for _, to := range slices.SortedFunc(maps.Keys(r.fetching), byName) {
+		moved := func(p *partition) bool { return p.addr != "" && p.addr != to.addr }
+		if f := r.fetching[to]; r.Now().Mono-f.sent >= overdueAfter && slices.ContainsFunc(f.partitions, moved) {
+			r.source.disconnect(to)
+		}
+	}
+}
+
 // pull starts a fetch on each idle route.
 func (r *runner) pull() {
 	now := r.Now()
@@ -40,7 +59,7 @@ func (r *runner) pull() {
 	for _, p := range r.partitions {
 		to := route{p.addr, count[p.addr] % connectionsPerBroker}
 		count[p.addr]++
-		if p.addr != "" && p.replica != nil && p.due(now.Mono) && !r.fetching[to] {
+		if p.addr != "" && p.replica != nil && p.due(now.Mono) && r.fetching[to] == nil {
 			if due[to] = append(due[to], p); len(due[to]) == 1 {
 				routes = append(routes, to)
 			}
@@ -70,7 +89,7 @@ func (r *runner) fetch(to route, partitions []*partition, maxBytes int64) {
 		}
 		req.Partitions = append(req.Partitions, q)
 	}
-	r.fetching[to] = true
+	r.fetching[to] = &flight{r.Now().Mono, partitions}
 	finish := func(err error) {
 		for _, p := range partitions {
 			if p.busy = false; err != nil {

@@ -80,6 +80,15 @@ func (m *remote) drop(key string, c *connection) {
 	}
 }
 
+func (r route) key() string { return fmt.Sprint(r.addr, "#", r.number) }
+
+// disconnect fails the requests on an established connection.
+func (m *remote) disconnect(r route) {
+	if c := m.conns[r.key()]; c != nil && c.Conn != nil {
+		m.drop(r.key(), c)
+	}
+}
+
 // callBuf sends req on one of the connections to addr. Unless there is an error,
 // done must release the buffer that resp aliases.
 func (m *remote) callBuf(addr string, number int, req, resp wire.Message, done func(*mem.Buf, error)) {
@@ -87,7 +96,7 @@ func (m *remote) callBuf(addr string, number int, req, resp wire.Message, done f
 		m.post(func() { done(nil, net.ErrClosed) })
 		return
 	}
-	key := fmt.Sprint(addr, "#", number)
+	key := route{addr, number}.key()
 	c := m.conns[key]
 	if c == nil {
 		c = m.connect(key, addr)

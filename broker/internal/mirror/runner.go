@@ -12,8 +12,10 @@ import (
 
 const (
 	retryDelay    = 500 * time.Millisecond
-	locateEvery   = 10 * time.Second // without errors; a deposed source leader reports none
+	locateEvery   = 10 * time.Second        // without errors; a deposed source leader reports none
+	overdueAfter  = fetchWait + time.Second // then another source broker is asked who leads
 	appendTimeout = 10 * time.Second
+	maxLocating   = 8
 )
 
 // A runner does this broker's work for one version of a mirror's record.
@@ -26,19 +28,19 @@ type runner struct {
 	partitions []*partition // that this broker leads, by topic name and number
 	total      int          // partitions of the mirror
 	earlier    []*partition // of the previous runner, for their last known lag
-	fetching   map[route]bool
+	fetching   map[route]*flight
 	limit      *mem.Bucket // this broker's share of the rate; nil: none
 	share      int64
 	wake       mem.Timer
-	locating   bool
-	locatedAt  time.Duration
-	received   int64 // bytes
+	locating   int           // requests in flight
+	locatedAt  time.Duration // when one last began or ended
+	received   int64         // bytes
 
 	manager manager
 }
 
 func newRunner(s *Service, rec record, previous *runner) *runner {
-	r := &runner{Service: s, record: rec, source: newRemote(s, rec), fetching: map[route]bool{}, locatedAt: -locateEvery}
+	r := &runner{Service: s, record: rec, source: newRemote(s, rec), fetching: map[route]*flight{}, locatedAt: -locateEvery}
 	r.wake.F = func() { s.post(r.pull) }
 	if previous != nil {
 		r.earlier, r.received = previous.partitions, previous.received
@@ -97,7 +99,12 @@ func (r *runner) tick() {
 			r.fork(p)
 		}
 	}
-	if since := now - r.locatedAt; len(r.partitions) > 0 && !r.forks() && !r.locating && (since >= locateEvery || lost && since >= retryDelay) {
+	for _, f := range r.fetching {
+		lost = lost || now-f.sent >= overdueAfter
+	}
+	since := now - r.locatedAt
+	free := r.locating == 0 || r.locating < maxLocating && since >= overdueAfter // the broker that was asked may hang too
+	if len(r.partitions) > 0 && !r.forks() && free && (since >= locateEvery || lost && since >= retryDelay) {
 		r.locate()
 	}
 	r.pull()
@@ -114,9 +121,9 @@ func (r *runner) locate() {
 	for _, p := range r.partitions {
 		names = append(names, p.Topic)
 	}
-	r.locating = true
+	r.locating, r.locatedAt = r.locating+1, r.Now().Mono
 	r.source.metadata(slices.Compact(names), func(topics []wire.TopicMeta, err error) {
-		r.locating, r.locatedAt = false, r.Now().Mono
+		r.locating, r.locatedAt = r.locating-1, r.Now().Mono
 		byName := map[string]wire.TopicMeta{}
 		for _, t := range topics {
 			byName[t.Name] = t
@@ -128,6 +135,7 @@ func (r *runner) locate() {
 				r.fail(p, err)
 			}
 		}
+		r.abandonDeposed()
 		r.pull()
 	})
 }

@@ -18,24 +18,26 @@ type Channel uint8
 
 // The channels.
 const (
-	Raft        Channel = iota // the metadata log
-	Heartbeat                  // failure detection
-	Command                    // requests to the controller
-	Replication                // fetches of in-sync replicas
-	CatchUp                    // fetches of lagging replicas, and repair
-	Service                    // coordinators and everything else
+	Raft         Channel = iota // the metadata log
+	Heartbeat                   // failure detection
+	Command                     // requests to the controller
+	Replication                 // fetches of in-sync replicas
+	CatchUp                     // fetches of lagging replicas, and repair
+	Service                     // coordinators and everything else
+	ReplicaProbe                // failure detection on a separate replica port
 	channels
 )
 
 // timeouts bound a call from its start to its response. When one expires, the
 // connection is dropped with all its calls.
 var timeouts = [channels]time.Duration{
-	Raft:        2 * time.Second,
-	Heartbeat:   2 * time.Second,
-	Command:     10 * time.Second,
-	Replication: 5 * time.Second,
-	CatchUp:     30 * time.Second,
-	Service:     30 * time.Second,
+	Raft:         2 * time.Second,
+	Heartbeat:    2 * time.Second,
+	Command:      10 * time.Second,
+	Replication:  5 * time.Second,
+	CatchUp:      30 * time.Second,
+	Service:      30 * time.Second,
+	ReplicaProbe: 2 * time.Second,
 }
 
 // A Caller sends requests to brokers. See Network.Call.
@@ -52,6 +54,10 @@ type Conn interface {
 
 // A Dialer connects to a node at addr without blocking, and calls done once.
 type Dialer func(to wire.NodeID, addr string, done func(Conn, error))
+
+// A Prober checks, without blocking, that a port accepts connections. It calls done
+// once, within about a second.
+type Prober func(addr string, done func(error))
 
 // Config holds what a Network needs. All fields are required.
 type Config struct {

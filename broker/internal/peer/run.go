@@ -31,3 +31,19 @@ func NewDialer(ctx context.Context, d wire.Dialer, self wire.NodeID, tlsFor func
 		}()
 	}
 }
+
+// NewProber returns a Prober for real ports. It sends nothing, like the health check
+// of a load balancer, so it needs neither credentials nor the port's protocol.
+func NewProber(ctx context.Context, d wire.Dialer) Prober {
+	return func(addr string, done func(error)) {
+		go func() {
+			ctx, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			conn, err := d.DialContext(ctx, "tcp", addr)
+			if err == nil {
+				conn.Close()
+			}
+			done(err)
+		}()
+	}
+}

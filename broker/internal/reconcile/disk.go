@@ -7,6 +7,7 @@ import (
 	"maps"
 	"runtime/debug"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/work"
@@ -19,6 +20,8 @@ import (
 // time, removals first, so that a new topic can reuse a deleted topic's name.
 // Only the reconciler's task changes its fields.
 type disk struct {
+	unreported atomic.Bool // see FailureUnreported
+
 	dir       *storage.Dir
 	queue     *work.Queue
 	found     map[place]storage.FoundPartition // folders that predate this start

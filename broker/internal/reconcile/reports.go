@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -101,12 +102,19 @@ func (r *Reconciler) reportDirs() {
 		if failed {
 			cmd.Dirs = append(cmd.Dirs, dir.ID)
 		}
+		if d != nil {
+			d.unreported.Store(failed && !dir.Failed)
+		}
 		differs = differs || failed != dir.Failed
 	}
 	if differs && r.free(&r.senders.dirs) {
 		r.send(&r.senders.dirs, cmd, nil)
 	}
 }
+
+// FailureUnreported reports whether a directory has failed or stalled, and the metadata
+// does not show that yet. It never will if the metadata log is on the same disk.
+func (r *Reconciler) FailureUnreported(d *storage.Dir) bool { return r.disk(d.ID()).unreported.Load() }
 
 // reportReplicas takes broken replicas out of their ISR, and gives the log ends
 // that an election is waiting for.

@@ -44,7 +44,8 @@ func (r *Replicas) Partitions() int {
 // State implements Topic.
 func (r *Replicas) State(partition int32) State {
 	place := r.Image().TopicByID(r.ID).Partitions[partition]
-	st := State{Leader: place.Leader == r.Node, Epoch: place.Epoch}
+	suspended := r.Set.Suspended(wire.PartitionID{Topic: r.ID, Partition: partition})
+	st := State{Leader: place.Leader == r.Node && !suspended, Epoch: place.Epoch}
 	if v := r.view(partition); v != nil {
 		st.Start, st.End, st.Committed, st.EpochBefore = v.Start, v.End, v.Committed, v.Log.EpochBefore
 		st.Ready = st.Leader && v.Ready() && v.Epoch == st.Epoch && v.Committed == v.End

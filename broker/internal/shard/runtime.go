@@ -40,7 +40,7 @@ type Topic interface {
 
 // A State describes a local replica.
 type State struct {
-	Leader    bool // by the metadata
+	Leader    bool // by the metadata, and not suspended
 	Epoch     wire.Epoch
 	Ready     bool // the replica leads in Epoch, and its whole log is committed
 	Start     wire.Offset

@@ -19,10 +19,11 @@ import (
 // Each call ends exactly once, in a later event. A failure of the network has a
 // retriable code: NOT_LEADER if nothing was sent, TIMEOUT otherwise.
 type client struct {
-	c       *cluster
-	timeout time.Duration // after which a call's connection is given up
-	conns   [maxNodes + 1]*conn
-	leaders map[wire.PartitionID]route
+	c         *cluster
+	timeout   time.Duration // after which a call's connection is given up
+	routeTime time.Duration // for which it keeps a route
+	conns     [maxNodes + 1]*conn
+	leaders   map[wire.PartitionID]route
 }
 
 // A route is a client's belief about a leader.
@@ -32,7 +33,7 @@ type route struct {
 }
 
 func (c *cluster) newClient() *client {
-	return &client{c: c, timeout: 3 * time.Second, leaders: map[wire.PartitionID]route{}}
+	return &client{c: c, timeout: 3 * time.Second, routeTime: 100 * time.Millisecond, leaders: map[wire.PartitionID]route{}}
 }
 
 // call sends a request to one broker.
@@ -61,7 +62,7 @@ func (cl *client) connect(to wire.NodeID) *conn {
 		return nil
 	}
 	if k := cl.conns[to]; k == nil || k.closed {
-		if cl.conns[to] = cl.c.newConn(nil, clientHost, to); !cl.conns[to].accept() {
+		if cl.conns[to] = cl.c.newConn(nil, dial{clientHost, to, clientPort}); !cl.conns[to].accept() {
 			cl.conns[to] = nil
 		}
 	}
@@ -80,10 +81,10 @@ func (cl *client) callLeader(id wire.PartitionID, req, resp wire.Message, done f
 	c, r := cl.c, cl.leaders[id]
 	if c.Now.Mono >= r.expires {
 		image := c.image
-		if n := c.anyNode("bootstrap"); n.serving() && !n.retired {
+		if n := c.anyNode("bootstrap"); n.serving() && !n.retired && (!c.lasting || !n.process.paused) {
 			image = n.process.b.Image()
 		}
-		r = route{wire.NoNode, c.Now.Mono + 100*time.Millisecond}
+		r = route{wire.NoNode, c.Now.Mono + cl.routeTime}
 		if p := image.Partition(id); p != nil {
 			r.node = p.Leader
 		}

@@ -74,6 +74,10 @@ type cluster struct {
 
 	// blackouts says that topics without flush=sync may lose acknowledged records.
 	blackouts bool
+	// lasting says that the run has a single fault, which stays; see runLasting.
+	lasting bool
+	// siteTimeout, if not 0, is how long the other site's brokers wait for a response.
+	siteTimeout time.Duration
 	// steadyClocks, set by a workload, rules out jumps of the wall clocks.
 	steadyClocks bool
 	// damaged is the broker that has lost data and is not yet back in every ISR.
@@ -97,12 +101,17 @@ type cluster struct {
 func Run(seed uint64, trace io.Writer) world.Report {
 	c := newCluster(seed, trace)
 	size := []struct{ nodes, voters int }{{3, 3}, {3, 3}, {3, 3}, {3, 3}, {5, 3}, {5, 5}}[c.Rand("plan").IntN(6)]
-	c.blackouts = c.OneIn("plan", 4)
+	c.lasting = c.OneIn("plan lasting", 8)
+	c.blackouts = c.OneIn("plan", 4) && !c.lasting
 	return c.play(func() {
 		for _, kind := range workloads() {
-			if c.OneIn("plan "+kind.name, kind.oneIn) {
+			if c.OneIn("plan "+kind.name, kind.oneIn) && !(c.lasting && kind.bringsFaults()) {
 				c.workloads = append(c.workloads, kind.make(c))
 			}
+		}
+		if c.lasting {
+			c.runLasting(size.nodes, size.voters, lastingFaults[c.Rand("plan lasting").IntN(len(lastingFaults))])
+			return
 		}
 		c.found(size.nodes, size.voters)
 		c.scheduleFaults()

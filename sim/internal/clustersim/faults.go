@@ -35,6 +35,7 @@ var faults = []struct {
 	{"armed crash", 4, time.Second, (*cluster).armCrash},
 	{"failed fsync", 8, 2 * time.Second, (*cluster).failSync},
 	{"slow disk", 3, time.Second, (*cluster).stallDisk},
+	{"limited bandwidth", 6, 3 * time.Second, (*cluster).limitBandwidth},
 	{"clock jump", 6, 2 * time.Second, (*cluster).jumpClock},
 }
 

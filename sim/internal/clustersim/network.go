@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -25,15 +26,27 @@ type network struct {
 	cuts    [maxNodes + 1][maxNodes + 1]int // from, to: how many faults block it
 	blocked []*pipe
 	jitter  bool // some messages take much longer
+	// blocks picks the connections that a firewall drops. May be nil.
+	blocks func(dial) bool
+	// bandwidth limits each connection that carries replicas, in bytes per second; 0: none.
+	bandwidth int
 	// hold delays the requests that it picks, and those behind them. May be nil.
 	hold func(from, to wire.NodeID, req wire.Message) time.Duration
 }
 
+// A dial is what a firewall sees of a connection.
+type dial struct {
+	from, to wire.NodeID
+	port     int
+}
+
 // A pipe is one direction of a connection.
 type pipe struct {
-	c        *cluster
-	from, to wire.NodeID
-	queue    []packet // if not empty, a delivery is scheduled or the pipe is blocked
+	c         *cluster
+	from, to  wire.NodeID
+	dial      dial          // zero for a timer
+	busyUntil time.Duration // under a limit on bandwidth
+	queue     []packet      // if not empty, a delivery is scheduled or the pipe is blocked
 }
 
 type packet struct {
@@ -52,9 +65,18 @@ func (p *pipe) send(extra time.Duration, arrive func()) {
 	}
 }
 
+// transmit returns how long n bytes of records wait for the bandwidth.
+func (p *pipe) transmit(n int) time.Duration {
+	if p.c.net.bandwidth == 0 {
+		return 0
+	}
+	p.busyUntil = max(p.busyUntil, p.c.Now.Mono) + time.Duration(n)*time.Second/time.Duration(p.c.net.bandwidth)
+	return p.busyUntil - p.c.Now.Mono
+}
+
 func (p *pipe) deliver() {
 	c := p.c
-	if !c.reaches(p.from, p.to) {
+	if !c.reaches(p.from, p.to) || c.net.blocks != nil && p.dial.port != 0 && c.net.blocks(p.dial) {
 		c.net.blocked = append(c.net.blocked, p)
 		return
 	}
@@ -109,8 +131,8 @@ type exchange struct{ done func(*mem.Buf, error) }
 
 var errRefused = fmt.Errorf("%w: %w", wire.ErrNotSent, syscall.ECONNREFUSED)
 
-func (c *cluster) newConn(owner *process, from, to wire.NodeID) *conn {
-	return &conn{owner: owner, up: pipe{c: c, from: from, to: to}, down: pipe{c: c, from: to, to: from}}
+func (c *cluster) newConn(owner *process, d dial) *conn {
+	return &conn{owner: owner, up: pipe{c: c, from: d.from, to: d.to, dial: d}, down: pipe{c: c, from: d.to, to: d.from, dial: d}}
 }
 
 // accept attaches the connection to the process that listens now, if any.
@@ -126,7 +148,8 @@ func (k *conn) accept() bool {
 
 // connect is the broker's Env.Connect.
 func (p *process) connect(addr string, done func(broker.PeerConn, error)) {
-	k := p.c.newConn(p, p.id, wire.NodeID(addr[1]-'0'))
+	port, _ := strconv.Atoi(addr[len("n1:"):])
+	k := p.c.newConn(p, dial{p.id, wire.NodeID(addr[1] - '0'), port})
 	finish := func(err error) {
 		if f := done; f != nil {
 			done = nil
@@ -142,6 +165,14 @@ func (p *process) connect(addr string, done func(broker.PeerConn, error)) {
 	})
 	timer := &pipe{c: p.c, from: p.id, to: p.id} // so that it waits out a pause
 	timer.send(dialTimeout, func() { finish(fmt.Errorf("%w: %w", wire.ErrNotSent, syscall.ETIMEDOUT)) })
+}
+
+// probe is the broker's Env.Probe.
+func (p *process) probe(addr string, done func(error)) {
+	p.connect(addr, func(k broker.PeerConn, err error) {
+		k.Close()
+		done(err)
+	})
 }
 
 // asOwner runs a callback of the side that dialed, unless that has died.
@@ -212,7 +243,11 @@ func (k *conn) respond(x *exchange, resp wire.Message, frame []byte, files []wir
 		k.reset()
 		return
 	}
-	k.down.send(0, func() {
+	var delay time.Duration
+	if api := resp.API(); api == wire.APIReplicaFetch || api == wire.APIReplicaRead {
+		delay = k.down.transmit(len(buf.B))
+	}
+	k.down.send(delay, func() {
 		if i := slices.Index(k.calls, x); i >= 0 {
 			k.calls = slices.Delete(k.calls, i, i+1)
 			k.asOwner(func() { k.finish(x, resp, buf) })

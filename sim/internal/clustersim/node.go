@@ -17,9 +17,10 @@ import (
 )
 
 const (
-	dataDir    = "data"
-	clientPort = 7400
-	peerPort   = 7401
+	dataDir     = "data"
+	clientPort  = 7400
+	peerPort    = 7401
+	replicaPort = 7402
 	// idlePoll is how often an idle broker's timers are looked at: three times
 	// per tick of Raft and of the failure detector.
 	idlePoll = 17 * time.Millisecond
@@ -99,7 +100,7 @@ func (n *node) start() {
 	c.resumeNetwork()
 	config, env := n.config(), broker.Env{
 		FS: n.fs, Boot: fmt.Sprint(n.boot), Manual: true, Log: c.Logger(fmt.Sprintf("n%d ", n.id)),
-		NewID: p.newID, Now: p.now, Connect: p.connect, SnapshotEvery: 8 << (c.Seed % 5), TidyEvery: time.Second,
+		NewID: p.newID, Now: p.now, Connect: p.connect, Probe: p.probe, SnapshotEvery: 8 << (c.Seed % 5), TidyEvery: time.Second,
 	}
 	for _, f := range c.configure {
 		f(&config, &env)

@@ -49,9 +49,16 @@ func (w *topics) delete(id wire.TopicID) {
 	})
 }
 
-func (w *topics) unsettled() string {
+func (w *topics) clientsWaiting() string {
 	if w.busy {
 		return "a topic is being created or deleted"
+	}
+	return ""
+}
+
+func (w *topics) unsettled() string {
+	if w.busy {
+		return w.clientsWaiting()
 	}
 	for _, n := range w.c.nodes {
 		if _, err := n.fs.Stat(dataDir + "/topics/" + churnTopic + "/partition-0000/partition-manifest"); err == nil && !n.retired {

@@ -1,0 +1,141 @@
+package liveness
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// restoreTicks is how long a demoted broker must be free of faults.
+	restoreTicks = int(3 * time.Second / TickInterval)
+	// clientDialTicks separates the dials of a client port, and a port that has been
+	// silent for clientPortTicks has missed at least two.
+	clientDialTicks = int(time.Second / TickInterval)
+	clientPortTicks = int(3 * time.Second / TickInterval)
+)
+
+// roles is what the choice of demotions needs of a *coord.Image.
+type roles interface {
+	Demotion(wire.NodeID) coord.Demotion
+	Load(wire.NodeID) coord.Load
+}
+
+// ageLinks counts for how long s has not reached brokers that are otherwise fine. A
+// broken link to this broker's peer port is a matter for fencing.
+func (v *view) ageLinks(s *session) {
+	old := s.broken
+	if s.broken = nil; !s.serving() || s.cut() {
+		return
+	}
+	for _, node := range slices.Concat(s.report.Silent, s.report.NoReplicaPort) {
+		if other := v.session(node); other != nil && other != s && other.serving() && !other.cut() {
+			if s.broken == nil {
+				s.broken = map[wire.NodeID]int{}
+			}
+			s.broken[node] = old[node] + 1
+		}
+	}
+}
+
+// ageClientPorts takes silence for a fault only if the same listener of another broker
+// is open, since brokers need not have a route to the clients' network.
+func (v *view) ageClientPorts(s *session) {
+	for _, p := range s.clientPorts {
+		p.pause--
+		p.silence++
+		p.blocked = p.silence >= clientPortTicks && (p.blocked || slices.ContainsFunc(v.sessions, func(other *session) bool {
+			q := other.clientPort(p.Name)
+			return q != nil && q.open && !q.silent()
+		}))
+	}
+}
+
+// lacksClients reports whether no other voter reaches one of s's client ports.
+func (v *view) lacksClients(s *session) bool {
+	reports := 0
+	for _, node := range v.voters {
+		if voter := v.session(node); voter != nil && voter != s && voter.serving() {
+			if !slices.Contains(voter.report.NoClientPort, s.Node) {
+				return false
+			}
+			reports++
+		}
+	}
+	return reports > 0
+}
+
+// A link is a direction in which one broker cannot connect to another.
+type link struct{ from, to wire.NodeID }
+
+// brokenLinks returns all reported links, once the oldest report has settled.
+func (v *view) brokenLinks() (links []link) {
+	settled := false
+	for _, s := range v.sessions {
+		for to, ticks := range s.broken {
+			links, settled = append(links, link{s.Node, to}), settled || ticks >= settleTicks
+		}
+	}
+	if !settled {
+		return nil
+	}
+	return links
+}
+
+// blame picks one end of every link, and returns the other ends by the brokers it
+// picked. Any leader may need any coordinator, so two brokers without a link cannot
+// both lead. The result does not depend on the order of links, which it overwrites.
+func blame(links []link, r roles) (peers map[wire.NodeID][]wire.NodeID) {
+	for len(links) > 0 {
+		total, inbound := map[wire.NodeID]int{}, map[wire.NodeID]int{}
+		for _, l := range links {
+			total[l.from]++
+			total[l.to]++
+			inbound[l.to]++
+		}
+		node := links[0].to
+		for n := range total {
+			if cmp.Or(
+				cmp.Compare(total[n], total[node]),
+				cmp.Compare(len(r.Demotion(n).Peers), len(r.Demotion(node).Peers)),   // keep an earlier choice
+				cmp.Compare(min(r.Load(node).Leaders, 1), min(r.Load(n).Leaders, 1)), // move no leader
+				cmp.Compare(inbound[n], inbound[node]),                               // a broker that cannot be dialled can still follow
+				cmp.Compare(r.Load(node).Leaders, r.Load(n).Leaders),
+				cmp.Compare(n, node),
+			) > 0 {
+				node = n
+			}
+		}
+		var others []wire.NodeID
+		links = slices.DeleteFunc(links, func(l link) bool {
+			if l.from == node {
+				others = append(others, l.to)
+			} else if l.to == node {
+				others = append(others, l.from)
+			}
+			return l.from == node || l.to == node
+		})
+		if slices.Sort(others); peers == nil {
+			peers = map[wire.NodeID][]wire.NodeID{}
+		}
+		peers[node] = slices.Compact(others)
+	}
+	return peers
+}
+
+// demotion returns the command that demotes or restores a broker, or nil. peers are
+// the other ends of the links that it is blamed for. Call it once per tick.
+func (v *view) demotion(s *session, peers []wire.NodeID, current coord.Demotion) coord.Command {
+	var want coord.Demotion
+	if s.serving() {
+		want = coord.Demotion{Peers: peers, NoClients: v.lacksClients(s), Dirs: s.report.Unwritable}
+	}
+	count(&s.recovered, want.IsZero() && !current.IsZero())
+	if want.Equal(current) || want.IsZero() && s.recovered < restoreTicks {
+		return nil
+	}
+	return coord.DemoteBroker{Node: s.Node, Epoch: s.Epoch, Demotion: want}
+}

@@ -1,0 +1,196 @@
+package liveness
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	sessionTicks = int(2 * time.Second / TickInterval)
+	stallTicks   = int(10 * time.Second / TickInterval)
+	recentTicks  = int(2 * HeartbeatInterval / TickInterval)
+	// settleTicks lets the reports of all brokers arrive, and those on a fault that
+	// has just ended be withdrawn.
+	settleTicks = int(3 * HeartbeatInterval / TickInterval)
+	// staleTicks is longer than an election of the controller.
+	staleTicks = int(1500 * time.Millisecond / TickInterval)
+	// resignTicks is longer than a restarted voter takes to notice a dead broker.
+	resignTicks = int(4 * time.Second / TickInterval)
+	maxRefusals = 2
+)
+
+// A view is one broker's evidence on the cluster. It does no I/O.
+type view struct {
+	self, controller wire.NodeID
+	voters           []wire.NodeID
+	version          wire.Offset // of this broker's metadata
+	sessions         []*session  // ascending by node; this broker has one too
+
+	unwritable    []wire.UUID // see Detector.Observe
+	silentLeaders []wire.NodeID
+
+	adrift    int // ticks for which this broker may have missed metadata
+	outranked int // ticks for which another voter has had better links
+}
+
+func (v *view) session(node wire.NodeID) *session {
+	if i, ok := slices.BinarySearchFunc(v.sessions, node, func(s *session, n wire.NodeID) int { return cmp.Compare(s.Node, n) }); ok {
+		return v.sessions[i]
+	}
+	return nil
+}
+
+// tick takes in the metadata and ages the evidence. A new registration starts afresh.
+func (v *view) tick(brokers []*coord.Broker, version wire.Offset) {
+	if !slices.EqualFunc(v.sessions, brokers, func(s *session, b *coord.Broker) bool { return s.Broker == b }) {
+		var next []*session
+		for _, b := range brokers {
+			s := v.session(b.Node)
+			if s == nil || s.Epoch != b.Epoch {
+				s = newSession(b)
+			}
+			s.Broker, next = b, append(next, s)
+		}
+		v.sessions = next
+	}
+	for _, s := range v.sessions {
+		s.heartbeat.silence++
+		count(&s.replicaPort.silence, s.Node != v.self && s.Addr(coord.ListenerReplica) != "")
+		if s.report.Applied < version {
+			s.stalled++
+		}
+		count(&s.deaf, s.recent() && s.Node != v.self && s.misses(v.self))
+		v.ageLinks(s)
+		v.ageClientPorts(s)
+	}
+	count(&v.adrift, !v.hearsController() || version == v.version && v.behind())
+	count(&v.outranked, v.controller == v.self && v.hasBetterVoter())
+	v.version = version
+}
+
+func (v *view) hearsController() bool {
+	s := v.session(v.controller)
+	return v.controller != wire.NoNode && (s == nil || !s.heartbeat.silent())
+}
+
+// behind reports whether another broker has newer metadata. Nothing else reveals
+// that this one's metadata loop waits for a full or hung disk.
+func (v *view) behind() bool {
+	return slices.ContainsFunc(v.sessions, func(s *session) bool { return s.recent() && s.report.Applied > v.version })
+}
+
+func (v *view) stale() bool { return v.adrift >= staleTicks }
+
+func (v *view) report(resp *wire.BrokerHeartbeatResponse) {
+	resp.Unwritable = v.unwritable
+	for _, s := range v.sessions {
+		if s.heartbeat.silent() {
+			resp.Silent = append(resp.Silent, s.Node)
+		}
+		if s.replicaPort.silent() || slices.Contains(v.silentLeaders, s.Node) {
+			resp.NoReplicaPort = append(resp.NoReplicaPort, s.Node)
+		}
+		if slices.ContainsFunc(s.clientPorts, func(p *clientPort) bool { return p.blocked }) {
+			resp.NoClientPort = append(resp.NoClientPort, s.Node)
+		}
+	}
+}
+
+// A verdict is a command about a broker. Its submitter clears on.deciding afterwards.
+type verdict struct {
+	on      *session
+	command coord.Command
+}
+
+// decide follows each tick. Only the controller has verdicts.
+func (v *view) decide(r roles) (verdicts []verdict, resign bool) {
+	if v.controller != v.self {
+		return nil, false
+	}
+	blamed := blame(v.brokenLinks(), r)
+	for _, s := range v.sessions {
+		command := v.fencing(s)
+		if demotion := v.demotion(s, blamed[s.Node], r.Demotion(s.Node)); command == nil {
+			command = demotion
+		}
+		if command != nil && s.Epoch != 0 && !s.deciding {
+			s.deciding, verdicts = true, append(verdicts, verdict{s, command})
+		}
+	}
+	return verdicts, v.outranked > 0 && v.outranked%resignTicks == 0
+}
+
+// fencing returns the command that fences or unfences a broker, or nil.
+func (v *view) fencing(s *session) coord.Command {
+	reason := v.failure(s)
+	switch {
+	case !s.Fenced && reason != "":
+		return coord.FenceBroker{Node: s.Node, Epoch: s.Epoch, Reason: reason}
+	case s.Fenced && reason == "" && !s.Stopping && s.recent() && s.deaf == 0 && s.report.Applied >= 0 && s.stalled <= recentTicks:
+		return coord.UnfenceBroker{Node: s.Node, Epoch: s.Epoch}
+	}
+	return nil
+}
+
+// failure returns why a broker counts as failed, or "".
+func (v *view) failure(s *session) string {
+	switch {
+	case s.refusals >= maxRefusals:
+		return "it refuses connections"
+	case s.report.Incarnation != s.Incarnation:
+		return "its process has restarted"
+	case s.heartbeat.silent() && v.witnesses(s.Node) > len(v.voters)/2:
+		return "it sends no heartbeats"
+	case s.heartbeat.silent() && s.heartbeat.silence-sessionTicks >= v.patience():
+		return "the controller cannot reach it"
+	case s.deaf > 0 && s.deaf >= v.patience():
+		return "it cannot reach the controller"
+	case s.stalled >= stallTicks:
+		return "it has stopped applying metadata"
+	}
+	return ""
+}
+
+// cut reports whether the link between this broker and s is broken in either direction.
+func (s *session) cut() bool { return s.heartbeat.silent() || s.deaf > 0 }
+
+// patience returns how many ticks a broken link to the controller is tolerated. With
+// several, the fault is probably the controller's, which then has time to resign.
+func (v *view) patience() int {
+	if v.countSessions(func(s *session) bool { return !s.Fenced && s.cut() }) > 1 {
+		return stallTicks - sessionTicks
+	}
+	return 2 * settleTicks // fencing costs more than a demotion
+}
+
+// witnesses counts this voter and the others that recently reported node silent.
+func (v *view) witnesses(node wire.NodeID) int {
+	return 1 + v.countSessions(func(s *session) bool { return s.Node != v.self && v.votes(s) && s.recent() && s.misses(node) })
+}
+
+func (v *view) votes(s *session) bool { return slices.Contains(v.voters, s.Node) }
+
+func (v *view) countSessions(match func(*session) bool) (n int) {
+	for _, s := range v.sessions {
+		if match(s) {
+			n++
+		}
+	}
+	return n
+}
+
+// hasBetterVoter reports whether another voter is in contact with more brokers than
+// this one. Under that controller they would be demoted at worst, and not fenced.
+func (v *view) hasBetterVoter() bool {
+	own := v.countSessions((*session).cut)
+	return own > 0 && slices.ContainsFunc(v.sessions, func(voter *session) bool {
+		if voter.Node == v.self || !v.votes(voter) || !voter.serving() || voter.cut() || voter.stalled > recentTicks {
+			return false
+		}
+		return v.countSessions(func(s *session) bool { return voter.misses(s.Node) || s.recent() && s.misses(voter.Node) }) < own
+	})
+}

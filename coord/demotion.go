@@ -1,0 +1,146 @@
+package coord
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// demotionTable holds the demotions by node. A table, unlike a field of Broker,
+// can be stored at feature level 2.
+const demotionTable = "demotions"
+
+// A Demotion says what is wrong with a broker that runs but cannot do all of its
+// work. The affected replicas lead only where no other can. Unlike a fenced broker,
+// it keeps serving the partitions that have no other copy.
+type Demotion struct {
+	Peers     []wire.NodeID // the brokers with which it has a broken link
+	NoClients bool          // one of its client ports is unreachable
+	Dirs      []wire.UUID   // its full or stalled data directories
+}
+
+// IsZero reports whether nothing is wrong.
+func (m Demotion) IsZero() bool { return m.Equal(Demotion{}) }
+
+// Equal reports whether both name the same faults in the same order.
+func (m Demotion) Equal(o Demotion) bool {
+	return slices.Equal(m.Peers, o.Peers) && m.NoClients == o.NoClients && slices.Equal(m.Dirs, o.Dirs)
+}
+
+func codeDemotion(c *codec, m *Demotion) {
+	codeList(c, &m.Peers, codeInt)
+	codeBool(c, &m.NoClients)
+	codeList(c, &m.Dirs, codeUUID)
+}
+
+// Demotion returns the faults for which a broker is demoted, if any.
+func (i *Image) Demotion(node wire.NodeID) Demotion {
+	item, ok := i.Get(demotionTable, strconv.Itoa(int(node)))
+	if !ok {
+		return Demotion{}
+	}
+	var m Demotion
+	codeDemotion(&codec{in: wire.NewReader(item.Value)}, &m)
+	return m
+}
+
+// Listed reports whether clients should be told of a broker. b may be nil.
+func (i *Image) Listed(b *Broker) bool {
+	return b != nil && !b.Fenced && (!i.Demotion(b.Node).NoClients || i.Load(b.Node).Leaders > 0)
+}
+
+// DemoteBroker replaces a broker's demotion, and in the same entry moves the
+// leaderships that it affects. The zero Demotion restores the broker.
+type DemoteBroker struct {
+	Node     wire.NodeID
+	Epoch    int64 // broker epoch
+	Demotion Demotion
+}
+
+func (c DemoteBroker) code(f *codec) Command {
+	codeInt(f, &c.Node)
+	codeInt(f, &c.Epoch)
+	codeDemotion(f, &c.Demotion)
+	return c
+}
+
+func (c DemoteBroker) decide(d *decision) error {
+	if _, err := d.incarnation(c.Node, c.Epoch); err != nil || c.Demotion.Equal(d.demotion(c.Node)) {
+		return err
+	}
+	d.demoted = &c
+	d.storeDemotion(c.Node, c.Demotion)
+	d.eachReplica(c.Node, nil)
+	return nil
+}
+
+func (d *decision) storeDemotion(node wire.NodeID, m Demotion) {
+	var value codec
+	codeDemotion(&value, &m)
+	d.emit(itemSet{Op{Table: demotionTable, Key: strconv.Itoa(int(node)), Value: value.out, Delete: m.IsZero()}})
+}
+
+func (d *decision) demotion(node wire.NodeID) Demotion {
+	if d.demoted != nil && d.demoted.Node == node {
+		return d.demoted.Demotion
+	}
+	return d.image.Demotion(node)
+}
+
+// impaired reports whether node's replica of p cannot be relied on to replicate.
+func (d *decision) impaired(p *Partition, node wire.NodeID) bool {
+	m := d.demotion(node)
+	dir, _ := p.Dir(node)
+	return len(m.Peers) > 0 || slices.Contains(m.Dirs, dir)
+}
+
+// excludes reports whether node's replica stays out of the ISR, where it would hold
+// up writes for replica.lag.time. That never costs the ISR its minimum size or its
+// second copy. Below level 3 a leader may not know this rule, and would propose the
+// replica again and again.
+func (d *decision) excludes(p *Partition, minISR int, node wire.NodeID) bool {
+	if d.image.level < Level3 || node == p.Leader || !d.impaired(p, node) {
+		return false
+	}
+	return len(filter(p.ISR, func(n wire.NodeID) bool { return !d.impaired(p, n) })) >= max(minISR, 2)
+}
+
+// A fitness ranks the candidates for leadership.
+type fitness uint8
+
+const (
+	unfit   fitness = iota // demoted: some requests would fail
+	drained                // it works, but its broker is to be relieved
+	fit
+)
+
+func (x *transition) fitness(node wire.NodeID) fitness {
+	switch {
+	case x.d.demotion(node).NoClients || x.d.impaired(&x.Partition, node):
+		return unfit
+	case !x.d.broker(node).willing():
+		return drained
+	}
+	return fit
+}
+
+// replaceLeader gives the partition a fitter leader, if there is one.
+func (x *transition) replaceLeader() {
+	if next := x.best(x.ISR); next != wire.NoNode && x.fitness(next) > x.fitness(x.Leader) {
+		x.lead(next)
+		return
+	}
+	// Followers that cannot reach their leader never return to its ISR.
+	cutOff := filter(x.ELR, func(n wire.NodeID) bool { return slices.Contains(x.d.demotion(x.Leader).Peers, n) })
+	if next := x.best(cutOff); next != wire.NoNode && x.fitness(next) > unfit {
+		x.leave(x.Leader, true)
+		x.lead(next)
+	}
+}
+
+func (x *transition) dropExcluded() {
+	if isr := filter(x.ISR, func(n wire.NodeID) bool { return !x.d.excludes(&x.Partition, x.minISR, n) }); len(isr) < len(x.ISR) {
+		x.setISR(isr)
+	}
+}

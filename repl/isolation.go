@@ -1,0 +1,50 @@
+package repl
+
+import (
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+var (
+	errSuspended     = &wire.Error{Code: wire.CodeNotLeader, Message: "this broker hears neither the controller nor a follower, so it may have been replaced"}
+	errSuspendedLate = &wire.Error{Code: wire.CodeTimeout, Message: "the leader lost contact with the cluster while the request waited; it may still take effect"}
+)
+
+// SetStale says whether this node may be missing changes of the metadata. While it
+// is, each leader that no follower fetches from is suspended: it responds with
+// NOT_LEADER and ends its waiting requests. It keeps its epoch, and serves again as
+// soon as either contact returns. Safety does not depend on this.
+func (s *Set) SetStale(stale bool) {
+	if s.stale.Swap(stale) || !stale {
+		return
+	}
+	for _, p := range s.Partitions() {
+		if p.suspended() {
+			p.nudge()
+		}
+	}
+}
+
+// Suspended reports whether this node's replica is a suspended leader; see SetStale.
+func (s *Set) Suspended(id wire.PartitionID) bool {
+	p := s.get(id)
+	return p != nil && p.suspended()
+}
+
+// Isolated reports whether this node's metadata is stale and no follower has a
+// fetch session with it.
+func (s *Set) Isolated() bool { return s.stale.Load() && len(*s.sessions.Load()) == 0 }
+
+// suspended reads no state of the appender, which may be stuck on a hung disk.
+func (p *Partition) suspended() bool {
+	if !p.set.stale.Load() {
+		return false
+	}
+	a := p.assigned.Load()
+	irreplaceable := len(a.Replicas) <= 1 || len(a.ISR) == 1 && a.MinISR <= 1
+	return a.Leader == p.set.config.Self && !irreplaceable && !slices.ContainsFunc(a.Replicas, func(n wire.NodeID) bool {
+		_, at, ok := p.feeds.newest(n)
+		return ok && at.LeaderEpoch == a.LeaderEpoch
+	})
+}
