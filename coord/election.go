@@ -1,7 +1,6 @@
 package coord
 
 import (
-	"cmp"
 	"math"
 	"slices"
 
@@ -169,11 +168,12 @@ func (x *transition) elect() {
 		}
 	}
 	if e, ok := x.longestLog(); ok {
+		lossOffset := x.lossOffset(e)
 		if x.unclean {
 			x.ELR, x.LastKnown = nil, nil
 		}
 		x.lead(e.node)
-		x.LossEpoch, x.LossOffset = x.LeaderEpoch, e.end
+		x.LossEpoch, x.LossOffset = x.LeaderEpoch, lossOffset
 	}
 }
 
@@ -196,39 +196,6 @@ func (x *transition) lead(node wire.NodeID) {
 func epochFloor(age int64) wire.Epoch {
 	age = max(age, 0)
 	return wire.Epoch(min(age/1000+int64(math.Sqrt(float64(age))), math.MaxInt32/2))
-}
-
-// longestLog returns the winner of a last-known or unclean election, once every
-// replica that must be heard has reported.
-func (x *transition) longestLog() (replicaEnd, bool) {
-	if !x.comparesLogs() {
-		return replicaEnd{}, false
-	}
-	if len(x.Replicas) == 1 {
-		return replicaEnd{node: x.Replicas[0], end: -1}, x.healthy(x.Replicas[0])
-	}
-	ends := filter(x.ends, func(e replicaEnd) bool { return e.end >= 0 && x.healthy(e.node) })
-	silent := slices.ContainsFunc(x.Replicas, func(n wire.NodeID) bool { return x.healthy(n) && x.AwaitsLogEnd(n) })
-	if len(ends) == 0 || silent || !x.unclean && !x.heardLastKnown(ends) {
-		return replicaEnd{}, false
-	}
-	return slices.MaxFunc(ends, func(a, b replicaEnd) int {
-		return cmp.Or(cmp.Compare(a.epoch, b.epoch), cmp.Compare(a.end, b.end),
-			cmp.Compare(slices.Index(x.Replicas, b.node), slices.Index(x.Replicas, a.node)))
-	}), true
-}
-
-// heardLastKnown reports whether each last-known replica is among ends or came
-// back without its disk, and at least one is among them.
-func (x *transition) heardLastKnown(ends []replicaEnd) (heard bool) {
-	for _, node := range x.LastKnown {
-		if slices.ContainsFunc(ends, func(e replicaEnd) bool { return e.node == node }) {
-			heard = true
-		} else if b, dir := x.replica(node); dir != nil || !b.Active() {
-			return false
-		}
-	}
-	return heard
 }
 
 // TransferLeader makes an in-sync replica the leader and the preferred leader.

@@ -198,7 +198,7 @@ func TestLastKnownElection(t *testing.T) {
 	s.expect("-1 [] [] [2 3]")
 	s.do(s.logEnd(3, 1, 50))
 	s.expect("1 [1] [] [2 3]")
-	if p := s.Partition(p0); p.LossEpoch != p.LeaderEpoch || p.LossOffset != 60 {
+	if p := s.Partition(p0); p.LossEpoch != p.LeaderEpoch || p.LossOffset != 50 { // epoch 2 may have replaced the rest
 		t.Fatalf("the loss is not reported: %+v", p)
 	}
 }

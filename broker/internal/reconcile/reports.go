@@ -131,11 +131,9 @@ func (r *Reconciler) reportReplicas() {
 		case rep == nil || state == nil || rep.busy || rep.p == nil && rep.err == nil:
 			delete(r.reporting, id)
 		case state.AwaitsLogEnd(r.self) || state.LacksLogEnd(r.self) && !rep.broken():
-			end := coord.LogEnd{ID: id, LeaderEpoch: state.LeaderEpoch, LastEpoch: wire.NoEpoch, End: -1}
-			if !rep.broken() {
-				end.LastEpoch, end.End = rep.p.IntactEnd()
+			if end, ok := r.logEnd(id, rep); ok {
+				ends = append(ends, end)
 			}
-			ends = append(ends, end)
 		case rep.unfit || rep.broken() && state.InSync(r.self) && (len(state.ISR) > 1 || len(state.ELR) > 0 && !rep.resigned):
 			leave = append(leave, id)
 		default:
