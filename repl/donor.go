@@ -2,6 +2,8 @@ package repl
 
 import (
 	"errors"
+	"slices"
+	"sync/atomic"
 
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -51,12 +53,13 @@ func (p *Partition) donate(req *wire.ReplicaReadRequest) (resp wire.ReplicaReadR
 		return wire.ReplicaReadResponse{Next: min(v.Start, req.To)}, nil
 	case req.From >= v.End || v.Log.EpochBefore(req.From+1) < req.Epoch:
 		return wire.ReplicaReadResponse{Next: req.To}, nil
-	case v.Log.Cleaned() < req.Cleaned:
-		return resp, wire.Errorf(wire.CodeBusy, "this replica has not compacted up to offset %d yet", req.Cleaned)
 	}
 	_, epochEnd := v.Log.EpochEnd(v.Log.EpochBefore(req.From + 1))
 	for {
 		resp.Data, resp.Next, err = readVerified(v.Log, req.From, min(req.To, epochEnd))
+		if len(resp.Data) > 0 && v.Log.Cleaned() < req.Cleaned {
+			return wire.ReplicaReadResponse{}, p.wanted.request(v, req.Cleaned)
+		}
 		var bad *storage.CorruptRange
 		if !errors.As(err, &bad) {
 			return resp, err
@@ -67,6 +70,34 @@ func (p *Partition) donate(req *wire.ReplicaReadRequest) (resp wire.ReplicaReadR
 		}
 		epochEnd = bad.From
 	}
+}
+
+// A wantedCompaction is how far a donor must compact for another replica's repair.
+// That replica has forgotten the aborted transactions in what it has compacted, and
+// would never again look for superseded records there.
+type wantedCompaction struct{ end atomic.Int64 }
+
+// request asks for compaction up to end and returns the refusal for the repair.
+// BUSY means that waiting will help.
+func (w *wantedCompaction) request(v *View, end wire.Offset) error {
+	if r, err := v.Log.Find(end-1, v.End, 1); err == nil && r.Len > 0 {
+		end = r.Next // a pass cannot end inside a batch
+		r.Done()
+	}
+	w.end.Store(int64(end))
+	if v.End < end || slices.ContainsFunc(retainedDamage(v.Log), func(d storage.CorruptRange) bool { return d.From < end }) {
+		return wire.Errorf(wire.CodeOffsetNotAvailable, "this replica lacks records that it needs to compact up to offset %d", end)
+	}
+	return wire.Errorf(wire.CodeBusy, "this replica has not compacted up to offset %d yet", end)
+}
+
+// WantedCompaction returns the offset up to which this replica must be compacted
+// before it can serve another one's repair, or -1. Any goroutine may call it.
+func (p *Partition) WantedCompaction() wire.Offset {
+	if v, end := p.View(), wire.Offset(p.wanted.end.Load()); end > v.Start && end > v.Log.Cleaned() {
+		return end
+	}
+	return -1
 }
 
 // readVerified returns the batch that holds from and following ones that end by to.

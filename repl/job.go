@@ -112,6 +112,7 @@ func (p *Partition) endEdit(edit *logEdit, now mem.Now, err error) {
 		p.provedStart = min(p.provedStart, v.Start())
 		p.trimmed.Store(p.provedStart < v.Start())
 		p.follower.highWatermark = 0
+		p.wanted.end.Store(0)
 		p.repair.missed = len(v.Damage()) > 0
 		p.restoreOffsets(p.offsets.committed)
 		p.publish()

@@ -58,8 +58,9 @@ type Partition struct {
 	pressure mem.Breaker                        // refuses while the inbox is nearly full
 	dirt     dirt                               // what of the log is in memory only
 	damage   told                               // what of it is damaged, and reported
-	waiters  waiters                            // anyone parks, the holder wakes
-	rest     leftover                           // of them, still to be woken
+	wanted   wantedCompaction
+	waiters  waiters  // anyone parks, the holder wakes
+	rest     leftover // of them, still to be woken
 	audience Audience
 
 	assigned    atomic.Pointer[Assignment] // the newest; the turn makes it the role

@@ -22,7 +22,7 @@ type repairState struct {
 	pass    []storage.CorruptRange // the damage when the last pass began
 	epoch   int32                  // the partition epoch then
 	next    wire.Offset            // where the pass continues
-	unsure  bool                   // in this pass an in-sync replica did not answer
+	unsure  bool                   // in this pass a donor was busy, or was in sync and did not answer
 	retryAt time.Duration
 	pause   time.Duration
 

@@ -22,7 +22,7 @@ type repairJob struct {
 	request  wire.ReplicaReadRequest
 	donors   []wire.NodeID // not yet asked for request
 	lacking  wire.Offset   // the donors asked so far have nothing below
-	unsure   bool          // an in-sync one of them did not answer
+	unsure   bool          // one of them is busy, or is in sync and did not answer
 	newer    wire.Epoch    // the leader's there, if above the request's
 	restored []storage.CorruptRange
 }
@@ -125,7 +125,7 @@ func (j *repairJob) received(donor wire.NodeID, resp *wire.ReplicaReadResponse, 
 	}
 	if err == nil {
 		j.lacking = min(j.lacking, max(resp.Next, j.request.From+1))
-	} else if slices.Contains(j.role.ISR, donor) {
+	} else if slices.Contains(j.role.ISR, donor) || wire.CodeOf(err) == wire.CodeBusy {
 		j.unsure = true
 	}
 	return j.ask()

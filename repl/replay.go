@@ -16,6 +16,7 @@ const installRetry = 10 * time.Millisecond
 
 var (
 	errIncomplete = errors.New("the producer state is incomplete until damaged records are repaired")
+	errDamaged    = errors.New("damaged records could not be repaired at once")
 	errRepairing  = &wire.Error{Code: wire.CodeNotLeader, Message: "the leader is repairing its producer state", RetryAfter: 100 * time.Millisecond}
 )
 
@@ -43,12 +44,21 @@ func (p *Partition) stableOffset() wire.Offset {
 	return stable
 }
 
-// maybeResign asks for another leader if this one's state is incomplete, and the
-// ISR has an undamaged follower and can spare a member.
+// maybeResign asks for another leader if this one's state is incomplete or its
+// repair has to wait, and the ISR has an undamaged follower and can spare a member.
 func (p *Partition) maybeResign() {
+	var why error
+	switch {
+	case p.stateIncomplete():
+		why = errIncomplete
+	case p.repair.pause > 0 && p.awaitsRepair():
+		why = errDamaged
+	default:
+		return
+	}
 	intact := func(f isr.Follower) bool { return f.InSync && f.Connected && !f.Position.Damaged }
-	if p.stateIncomplete() && len(p.role.ISR) > p.role.MinISR && slices.ContainsFunc(p.tracker.Followers, intact) {
-		p.reportUnfit(errIncomplete)
+	if len(p.role.ISR) > p.role.MinISR && slices.ContainsFunc(p.tracker.Followers, intact) {
+		p.reportUnfit(why)
 	}
 }
 

@@ -57,9 +57,10 @@ func (c *Compactor) Close() {
 	}
 }
 
-// settings returns the settings of p's topic, or nil if it is not compacted.
+// settings returns the settings of p's topic, or nil if it is not compacted. A
+// repair can need one more pass after compaction was turned off.
 func (c *Compactor) settings(p *repl.Partition) *coord.TopicConfig {
-	if t := c.Image().TopicByID(p.ID().Topic); t != nil && t.Config.Cleanup.Compacts() && !t.Trashed() {
+	if t := c.Image().TopicByID(p.ID().Topic); t != nil && (t.Config.Cleanup.Compacts() || p.WantedCompaction() >= 0) && !t.Trashed() {
 		return &t.Config
 	}
 	return nil
@@ -76,9 +77,9 @@ func (c *Compactor) plan(p *repl.Partition, l *storage.Log, now mem.Now) (*stora
 	if c.Hold != nil {
 		o.CleanedByAll = min(o.CleanedByAll, c.Hold(p.ID()))
 	}
-	target := c.requests.target(p)
+	target := max(c.requests.target(p), p.WantedCompaction())
 	if max(l.View().Cleaned(), v.Start) < target {
-		o.Stable, o.MinLag, o.DirtyRatio = min(o.Stable, target), 0, 0 // the leader has applied the lag
+		o.Stable, o.MinLag, o.DirtyRatio = min(o.Stable, target), 0, 0 // the replica that chose target has applied the lag
 	}
 	if l.View().ActiveBase() < target && target <= v.End || l.View().ActiveOlder(s.MaxCompactionLag, now) {
 		if err := l.Roll(); err != nil {

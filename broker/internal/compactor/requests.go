@@ -74,7 +74,7 @@ func (rs *requests) expire(now mem.Now) {
 func (c *Compactor) Request(p *repl.Partition, target wire.Offset, done func(*wire.CompactResponse, error)) {
 	s, v := c.settings(p), p.View()
 	switch {
-	case s == nil:
+	case s == nil || !s.Cleanup.Compacts():
 		done(nil, wire.Errorf(wire.CodeInvalidRequest, "topic %[1]s is not compacted; run `teralog topic alter %[1]s -c cleanup.policy=compact` first", p.Topic()))
 		return
 	case !v.Ready():

@@ -104,7 +104,8 @@ func (w *worker) mayBeDue(p *repl.Partition, now mem.Now) bool {
 	if p.Dir() != w.dir || s == nil || v.Err != nil {
 		return false
 	}
-	return w.requests.target(p) >= 0 || w.retryAt[p] == 0 && (v.Log.ActiveBase() > v.Start || v.Log.ActiveOlder(s.MaxCompactionLag, now))
+	due := p.WantedCompaction() >= 0 || v.Log.ActiveBase() > v.Start || v.Log.ActiveOlder(s.MaxCompactionLag, now)
+	return w.requests.target(p) >= 0 || w.retryAt[p] == 0 && due
 }
 
 var errPanic = errors.New("compaction panicked")
