@@ -31,7 +31,7 @@ func (b *Broker) delayService() (service, error) {
 			b.event(EventDelaysLost, slog.Uint64("id", uint64(id.Topic)), slog.Int("part", int(id.Partition)))
 		},
 	})
-	b.participant.Internal[coord.DelaysTopic] = b.delays.EndTxn
+	b.joinTxns(coord.DelaysTopic, b.delays.EndTxn, b.delays.ListStaged)
 	return service{
 		calls: map[wire.API]func(*wire.Call){
 			wire.APISchedule: handle(b, b.schedule),

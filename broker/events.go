@@ -37,7 +37,7 @@ const (
 	EventReplicaRepaired                         // topic, part, epoch, from, to (exclusive)
 	EventReplicationFailed                       // topic, part, epoch, err
 	EventTxnTimedOut                             // txn, timeout
-	EventTxnResolved                             // topic, part, offset, committed, known: whether the coordinator knew the outcome
+	EventTxnResolved                             // topic, part, offset (not in a coordinator), committed, known: whether the coordinator knew the outcome
 	EventDelaysDropped                           // id (of the topic), part, records
 	EventDelaysLost                              // id (of the topic), part
 	EventCompactionFailed                        // topic, part, err

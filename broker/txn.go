@@ -35,6 +35,7 @@ func (b *Broker) txnService() (service, error) {
 		return b.participant.Intercept(request.TxnID, protocol, p, writes)
 	}
 	b.work.Every(b.work.NewQueue("txn", 1, 1), txn.SweepInterval, func() { b.participant.Sweep(b.partitionsInTxns) })
+	b.joinTxns(coord.GroupsTopic, b.groups.EndTxn, b.groups.ListStaged)
 	return service{
 		calls: b.txnCalls(), peer: b.txnPeerCalls(), metrics: b.writeTxnMetrics,
 		routes:  []console.Route{{Path: "/api/transactions", Page: "transactions", Serve: b.serveTxns}},
@@ -47,12 +48,26 @@ func (b *Broker) newParticipant() *txn.Participant {
 	return &txn.Participant{
 		Net: b.net, Now: b.env.Now, Leader: b.ledPartition, Shards: b.txnShards,
 		Coordinator: b.txnCoordinator, LossEpoch: b.lossEpoch,
-		Internal: map[wire.TopicID]txn.EndFunc{coord.GroupsTopic: b.groups.EndTxn},
+		Internal: map[wire.TopicID]txn.EndFunc{},
 		Resolved: func(p *repl.Partition, t storage.OpenTxn, outcome wire.TxnState) {
 			b.event(EventTxnResolved, slog.String("topic", p.Topic()), slog.Int("part", int(p.ID().Partition)), slog.Int64("offset", int64(t.First)),
 				slog.Bool("committed", outcome == wire.TxnCommitted), slog.Bool("known", outcome != wire.TxnEmpty))
 		},
 	}
+}
+
+// joinTxns lets the coordinator of an internal topic take part in transactions.
+func (b *Broker) joinTxns(topic wire.TopicID, end txn.EndFunc, list txn.ListFunc) {
+	b.participant.Internal[topic] = end
+	sweep := &txn.StagedSweep{Participant: b.participant, Topic: topic, List: list, Resolved: func(shard int32, outcome wire.TxnState) {
+		b.event(EventTxnResolved, slog.String("topic", b.Image().TopicByID(topic).Name), slog.Int("part", int(shard)),
+			slog.Bool("committed", outcome == wire.TxnCommitted), slog.Bool("known", outcome != wire.TxnEmpty))
+	}}
+	b.work.Every(b.work.NewQueue("staged txn", 1, 1), txn.SweepInterval, func() {
+		if b.txnShards() > 0 && b.Image().Level() >= coord.Level3 {
+			sweep.Run()
+		}
+	})
 }
 
 func (b *Broker) lossEpoch(id wire.PartitionID) wire.Epoch {

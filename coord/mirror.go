@@ -86,13 +86,23 @@ func (c MirrorTopic) decide(d *decision) error {
 			return err
 		}
 	}
-	for n := range t.States {
-		x := d.begin(&t, n)
-		x.resetProgress()
-		x.finish()
+	d.renewEpochs(&t)
+	if txns := d.image.TopicByID(TransactionsTopic); txns != nil && len(c.Rewind) > 0 {
+		// A coordinator that has not heard of the rewind would commit voided records.
+		// It fails to confirm its leadership as soon as one of its followers has.
+		d.renewEpochs(txns)
 	}
 	d.result.Topic = t.ID
 	return nil
+}
+
+// renewEpochs starts a new leader epoch in each partition of t that has a leader.
+func (d *decision) renewEpochs(t *Topic) {
+	for n := range t.States {
+		x := d.begin(t, n)
+		x.resetProgress()
+		x.finish()
+	}
 }
 
 func (c MirrorTopic) withRole(settings []wire.Setting) []wire.Setting {

@@ -1,6 +1,7 @@
 package delay
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/teralog/teralog/wire"
@@ -49,6 +50,17 @@ func (m *machine) scheduleInTxn(s Schedule, done func(wire.ScheduleResponse, err
 			}
 		})
 	})
+}
+
+// ListStaged is a txn.ListFunc for the staged pages.
+func (c *Coordinator) ListStaged(visit func(shard int32, producer wire.ProducerID, number int64), done func()) {
+	c.shards.Each(func(m *machine) {
+		for _, producer := range slices.Sorted(maps.Keys(m.staged)) {
+			for _, p := range m.staged[producer] {
+				visit(m.shard.Partition(), producer, p.number)
+			}
+		}
+	}, func(error) { done() })
 }
 
 // endTxn need not be atomic, because the transaction coordinator repeats it until

@@ -153,6 +153,25 @@ func (g *group) dropPending(id wire.PartitionID, from, to int) (tombstones []sha
 	return tombstones
 }
 
+// ListStaged is a txn.ListFunc for the pending offsets.
+func (c *Coordinator) ListStaged(visit func(shard int32, producer wire.ProducerID, number int64), done func()) {
+	c.runtime.Each(func(s *machine) {
+		groups := map[string]*group{}
+		for _, names := range s.txnGroups {
+			for name := range names {
+				groups[name] = s.groups[name]
+			}
+		}
+		for _, g := range sortedValues(groups) {
+			for _, id := range sortedIDs(g.pending) {
+				for _, p := range g.pending[id] {
+					visit(s.Partition(), p.producer, p.number)
+				}
+			}
+		}
+	}, func(error) { done() })
+}
+
 // EndTxn commits or aborts the offsets that a transaction staged in one shard. It
 // takes the place of a marker. It is safe to repeat, and a late call cannot touch
 // a transaction with a higher number.

@@ -140,7 +140,7 @@ func (c *Coordinator) Join(q wire.JoinTxnRequest, done func(number int64, err er
 
 // End decides p's transaction and returns the identity for the next one.
 func (c *Coordinator) End(p Producer, commit bool, done func(next Producer, err error)) {
-	c.do(p.TxnID, func(m *machine) { m.end(p, commit, done) }, func(err error) { done(p, err) })
+	c.do(p.TxnID, func(m *machine) { m.confirmAndEnd(p, commit, done) }, func(err error) { done(p, err) })
 }
 
 // Abort aborts p's open transaction on an operator's behalf.

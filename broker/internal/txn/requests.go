@@ -172,6 +172,32 @@ func (m *machine) joined(e *entry, save bool, done func(int64, error)) {
 	})
 }
 
+// confirmAfter is the age from which a transaction's commit takes one more round of
+// replication. The record that opened a younger one has just confirmed the leadership.
+const confirmAfter = 100 * time.Millisecond
+
+// confirmAndEnd keeps a coordinator with old metadata from committing records that
+// a failback has voided. A failback ends the shard's leader epoch, but a decision
+// that is already in the log would be replicated in the next one.
+func (m *machine) confirmAndEnd(p Producer, commit bool, done func(Producer, error)) {
+	e, err := m.holder(p)
+	if err != nil || !commit || e.phase != wire.TxnOpen || m.shard.Now().Mono-e.began < confirmAfter {
+		m.end(p, commit, done)
+		return
+	}
+	number := e.number
+	m.shard.Confirm(func(err error) {
+		if err == nil && e.number != number { // a V1 request would end the next transaction
+			err = errConcurrent
+		}
+		if err != nil {
+			done(p, err)
+			return
+		}
+		m.end(p, commit, done)
+	})
+}
+
 func (m *machine) end(p Producer, commit bool, done func(Producer, error)) {
 	fail := func(err error) { done(p, err) }
 	why := aborted
@@ -227,6 +253,8 @@ func (m *machine) resolve(q wire.ResolveTxnRequest, done func(wire.ResolveTxnRes
 	resp := wire.ResolveTxnResponse{State: wire.TxnEmpty}
 	switch e := m.byProducer[q.Producer]; {
 	case e == nil:
+	case internal(q.Partition):
+		resp.State = e.resolveStaged(q.Producer, q.Previous+1)
 	case e.protocol == V1 && q.AfterLoss:
 		if resp.State, resp.Number = e.identify(q); resp.Number > 0 {
 			resp.CoordinatorEpoch = m.shard.Epoch()
