@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/teralog/teralog/wire"
@@ -22,10 +21,6 @@ type audits struct {
 }
 
 func newAudits(c *cluster) workload { return &audits{c: c, client: c.newClient()} }
-
-func (c *cluster) audited() bool {
-	return slices.ContainsFunc(c.workloads, func(w workload) bool { _, ok := w.(*audits); return ok })
-}
 
 func (w *audits) start() {
 	w.c.every("audits", 500*time.Millisecond, func() {

@@ -24,7 +24,8 @@ type bank struct {
 	client  *client
 	topic   wire.TopicID
 	delayed bool // some postings are scheduled instead of produced
-	lossy   bool // blackouts may take postings and markers; only isolation and progress are checked
+	async   bool // blackouts may take postings and markers
+	tiered  bool
 	ready   bool
 	working int // tellers
 
@@ -33,8 +34,25 @@ type bank struct {
 }
 
 func newBank(c *cluster) workload {
-	return &bank{c: c, client: c.newClient(), delayed: c.OneIn("plan bank delays", 4), lossy: c.blackouts && c.OneIn("plan bank loss", 2)}
+	w := &bank{c: c, client: c.newClient(), delayed: c.OneIn("plan bank delays", 4), async: c.blackouts && c.OneIn("plan bank loss", 2)}
+	if w.tiered = !runs[*tiering](c) && c.OneIn("plan bank tier", 3); w.tiered {
+		c.addObjectStore()
+	}
+	return w
 }
+
+// lost reports whether an election may have cost a topic committed records.
+func (w *bank) lost(topic wire.TopicID) bool {
+	for id := range w.c.losses.elections {
+		if id.Topic == topic {
+			return true
+		}
+	}
+	return false
+}
+
+// lossy reports whether only isolation and progress can be checked.
+func (w *bank) lossy() bool { return w.lost(w.topic) || w.lost(coord.TransactionsTopic) }
 
 func (w *bank) start() {
 	c := w.c
@@ -42,8 +60,12 @@ func (w *bank) start() {
 	if w.delayed {
 		kinds = append(kinds, wire.DelayCoordinator)
 	}
-	if w.lossy {
+	c.expendable = append(c.expendable, "accounts", "@transactions")
+	if w.async {
 		settings = nil
+	}
+	if w.tiered {
+		settings = append(settings, tierSettings...)
 	} else if c.OneIn("plan bank compaction", 3) { // every posting has its own key
 		settings = append(settings, "cleanup.policy=compact")
 	}
@@ -81,12 +103,12 @@ func (w *bank) audit(n int32, round int, epoch wire.Epoch) {
 			return
 		}
 		next := func() { w.audit(n, round, epoch) }
-		if err != nil || resp.Partitions[0].Code.Retriable() {
+		if err != nil || resp.Partitions[0].Code.Retriable() || resp.Partitions[0].Code == wire.CodeCorrupt && c.rotten != nil {
 			c.backOff(next)
 			return
 		}
 		r := resp.Partitions[0]
-		if r.Code != wire.CodeOK && w.lossy {
+		if r.Code == wire.CodeTruncated && c.mayHaveLost(w.partition(n), commit{at.Offset, epoch}) {
 			r.Next, epoch = 0, wire.NoEpoch
 		} else if r.Code != wire.CodeOK {
 			c.Violate("%s: the auditor at offset %d got %v", c.name(w.partition(n)), at.Offset, r.Code)
@@ -105,7 +127,7 @@ func (w *bank) audit(n int32, round int, epoch wire.Epoch) {
 }
 
 func (w *bank) sawRepair(marker wire.Batch) {
-	if w.c.Count("lost marker replaced"); !w.lossy {
+	if w.c.Count("lost marker replaced"); !w.lossy() {
 		w.c.Violate("%s: no coordinator ended the transaction before offset %d", w.c.name(w.partition(marker.Partition())), marker.BaseOffset())
 	}
 }
@@ -156,7 +178,7 @@ func (w *bank) check() {
 		w.client.awaitReleases(w.topic, bankPartitions)
 	}
 	for range 2 { // a later reader must see the same
-		if c.settle(healTime, c.unsettled); !w.lossy {
+		if c.settle(healTime, c.unsettled); !w.lossy() {
 			c.expect(w.Check(offsets))
 		}
 		w.startAudit()

@@ -141,7 +141,9 @@ func (t *teller) decide(a *ledger.Attempt, end int64, failure error) {
 	case wire.CodeOK, wire.CodeTxnAborted, wire.CodeFencedProducer, wire.CodeInvalidTxnState:
 	case wire.CodeUnknownProducer, wire.CodeOutOfOrderSequence: // from a deposed leader
 	default:
-		c.Violate("a transactional write failed: %v", failure)
+		if !t.forgotten(failure) {
+			c.Violate("a transactional write failed: %v", failure)
+		}
 	}
 	pause := c.Between("teller", 0, 100*time.Millisecond)
 	switch c.Rand("teller").IntN(24) {
@@ -158,6 +160,13 @@ func (t *teller) decide(a *ledger.Attempt, end int64, failure error) {
 	c.After(pause, func() { t.end(a, end, failure == nil && !c.OneIn("teller", 6)) })
 }
 
+// forgotten reports whether err may come from a coordinator that has lost the
+// teller's state. An earlier attempt to commit may then have succeeded.
+func (t *teller) forgotten(err error) bool {
+	code := wire.CodeOf(err)
+	return (code == wire.CodeUnknownTxn || code == wire.CodeFencedProducer) && t.lost(coord.TransactionsTopic)
+}
+
 func (t *teller) end(a *ledger.Attempt, end int64, commit bool) {
 	if commit {
 		t.Committing(a)
@@ -165,12 +174,14 @@ func (t *teller) end(a *ledger.Attempt, end int64, commit bool) {
 	c, resp := t.c, new(wire.EndTxnResponse)
 	t.ask(coord.TransactionsTopic, t.producer.TxnID, &wire.EndTxnRequest{Producer: t.producer, Commit: commit}, resp, func(err error) {
 		c.Note(fmt.Sprintf("teller commit=%v: %v", commit, wire.CodeOf(err)), int64(t.number), int64(t.producer.Epoch), int64(a.Postings[0].Attempt))
-		t.Ended(a, commit && err == nil)
+		if !commit || !t.forgotten(err) {
+			t.Ended(a, commit && err == nil)
+		}
 		switch code := wire.CodeOf(err); {
 		case code == wire.CodeTxnAborted && commit:
 			c.Count("transaction timed out")
 			t.end(a, end, false)
-		case code == wire.CodeFencedProducer, err == nil && resp.Next == t.producer:
+		case code == wire.CodeFencedProducer, t.forgotten(err), err == nil && resp.Next == t.producer:
 			c.Count("teller fenced")
 			t.working--
 			t.replace()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -43,6 +44,7 @@ func workloads() []workloadKind {
 		{"delays", 5, newDelays},
 		{"audits", 5, newAudits},
 		{"mirroring", 8, newMirroring},
+		{"operator", 2, newOperator},
 	}
 }
 
@@ -52,12 +54,19 @@ type workloadKind struct {
 	make  func(*cluster) workload
 }
 
+// runs reports whether a workload of type W takes part.
+func runs[W workload](c *cluster) bool {
+	return slices.ContainsFunc(c.workloads, func(w workload) bool { _, ok := w.(W); return ok })
+}
+
 // Rare lists what must happen in a few thousand seeds, or the simulation has
 // stopped reaching it.
 var Rare = []string{
 	"offset committed", "stale commit refused",
 	"blackout", "broker fenced", "clean stop", "crash inside a disk operation", "election from the ELR",
 	"follower truncated", "kill", "last-known election", "one-way partition", "pause", "power cut", "wipe",
+	"unclean election", "damage with a blackout", "damage in a compacted log", "damage in an internal log", "coordinator log compacted",
+	"group offsets deleted", "commit after a failback",
 	"delayed record cancelled", "lost marker replaced", "teller fenced", "transaction committed", "transaction timed out",
 }
 
@@ -85,6 +94,11 @@ type cluster struct {
 	// rotten is the broker with a corrupted segment. Nothing tells when it has
 	// found that, so no other broker loses data afterwards.
 	rotten *node
+	// expendable names the topics whose workloads can cope with an unclean election,
+	// and forfeited is the one that the operator has given up on.
+	expendable []string
+	forfeited  wire.TopicID
+	losses     losses
 
 	workloads []workload
 	// configure adjusts each broker before it starts. Workloads append to it in
@@ -121,7 +135,7 @@ func Run(seed uint64, trace io.Writer) world.Report {
 
 func newCluster(seed uint64, trace io.Writer) *cluster {
 	return &cluster{World: world.New(seed, trace), committed: map[wire.PartitionID]commit{},
-		dropped: map[replicaID]wire.UUID{}, misplaced: map[replicaID]bool{}}
+		dropped: map[replicaID]wire.UUID{}, misplaced: map[replicaID]bool{}, losses: newLosses()}
 }
 
 // play runs a script, then heals the cluster and checks the outcome.
@@ -238,14 +252,9 @@ func (c *cluster) lagging() string {
 			if v := c.node(n).view(id); leader == nil || v == nil || v.End != leader.End || v.Committed != v.End {
 				return fmt.Sprintf("%s has not caught up on node %d", c.name(id), n)
 			}
-			if c.node(n) == c.rotten {
-				if _, err := readView(c.rotten.view(id)); err != nil {
-					return fmt.Sprintf("%s is not repaired on node %d: %v", c.name(id), n, err)
-				}
-			}
 		}
 	}
-	return ""
+	return c.scrub()
 }
 
 // partitions yields every partition of the newest image.

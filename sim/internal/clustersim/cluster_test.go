@@ -1,18 +1,23 @@
 package clustersim
 
-import "testing"
+import (
+	"flag"
+	"testing"
+)
+
+var seedCount = flag.Uint64("seeds", 10, "how many seeds TestSeeds runs")
 
 func TestSeeds(t *testing.T) {
-	seeds := uint64(10)
+	seeds := *seedCount
 	if testing.Short() {
 		seeds = 2
 	}
 	for seed := range seeds {
 		r := Run(seed, nil)
 		if r.Violation != "" {
-			t.Fatalf("%s\nrun it again: teralog sim cluster -seed %d -trace", r.Last, seed)
+			t.Errorf("%s\nrun it again: teralog sim cluster -seed %d -trace", r.Last, seed)
 		}
-		if seed%4 == 0 && Run(seed, nil).Hash != r.Hash {
+		if seed < 10 && seed%4 == 0 && Run(seed, nil).Hash != r.Hash {
 			t.Fatalf("seed %d gives two different runs", seed)
 		}
 	}

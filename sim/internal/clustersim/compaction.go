@@ -70,7 +70,7 @@ func (w *compaction) checkTombstones() {
 	latest, cleaned := map[wire.NodeID]map[string]string{}, map[wire.NodeID]wire.Offset{}
 	var up []wire.NodeID
 	for _, n := range c.image.Partition(id).Replicas {
-		if v := c.node(n).view(id); v != nil && !c.node(n).diskFaulty && len(v.Log.Damage()) == 0 && v.Committed >= v.Log.Cleaned() && !c.truncating(v) {
+		if v := c.node(n).view(id); v != nil && !c.node(n).diskFaulty && c.intact(n, v) && v.Committed >= v.Log.Cleaned() && !c.truncating(v) {
 			up, cleaned[n] = append(up, n), v.Log.Cleaned()
 			latest[n], _ = w.contents(n)
 		}

@@ -1,7 +1,6 @@
 package clustersim
 
 import (
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -23,7 +22,9 @@ var faults = []struct {
 	{"blackout", 1, 4 * time.Second, (*cluster).blackOut},
 	{"wipe", 4, time.Second, (*cluster).wipe},
 	{"replica folder lost", 8, time.Second, (*cluster).loseFolder},
-	{"segment corrupted", 6, 2 * time.Second, (*cluster).corruptSegment},
+	{"segment corrupted", 3, time.Second, (*cluster).corruptSegments},
+	{"compacted ahead", 5, time.Second, (*cluster).corruptAfterCompaction},
+	{"in-sync replicas lost", 4, 500 * time.Millisecond, (*cluster).loseISR},
 	{"full disk", 8, 2 * time.Second, (*cluster).fillDisk},
 	{"no descriptors", 8, time.Second, (*cluster).exhaustDescriptors},
 	{"stale ISR proposal", 4, 2 * time.Second, (*cluster).outdateProposal},
@@ -159,26 +160,6 @@ func (c *cluster) loseFolder(n *node) bool {
 	return n.fs.RemoveAll(folder) == nil && n.fs.SyncDir(dataDir+"/topics") == nil
 }
 
-// corruptSegment flips a bit in a segment, or deletes it, while the broker is down.
-func (c *cluster) corruptSegment(n *node) bool {
-	const folder = dataDir + "/topics/records0/partition-0000"
-	entries, _ := n.fs.ReadDir(folder) // none if it has no such replica
-	entries = slices.DeleteFunc(entries, func(e storage.Entry) bool { return !strings.HasSuffix(e.Name, ".log") || e.Size == 0 })
-	if len(entries) == 0 || !c.mayDamage(n) {
-		return false
-	}
-	c.kill(n)
-	c.rotten = n
-	e := entries[c.Rand("corrupt").IntN(len(entries))]
-	if c.OneIn("corrupt", 3) {
-		c.Note("delete "+e.Name, int64(n.id))
-		return n.fs.Remove(folder+"/"+e.Name) == nil
-	}
-	at := c.Rand("corrupt").Int64N(e.Size)
-	c.Note("flip a bit in "+e.Name, int64(n.id), at, e.Size)
-	return n.fs.FlipBit(folder+"/"+e.Name, at, 3) == nil
-}
-
 func (c *cluster) fillDisk(n *node) bool {
 	total, free, err := n.fs.Space(dataDir)
 	if err != nil {
@@ -186,7 +167,9 @@ func (c *cluster) fillDisk(n *node) bool {
 	}
 	c.Note("disk full", int64(n.id))
 	n.fs.SetCapacity(total - free)
-	c.After(c.faultLength(), func() {
+	d := c.faultLength()
+	c.disturb(n.id, d)
+	c.After(d, func() {
 		c.Note("disk has space", int64(n.id))
 		n.fs.SetCapacity(0)
 	})
@@ -198,6 +181,7 @@ func (c *cluster) fillDisk(n *node) bool {
 func (c *cluster) exhaustDescriptors(n *node) bool {
 	until, oneIn := c.Now.Mono+c.faultLength(), 1+c.Rand("descriptors").IntN(8)
 	c.Note("no descriptors", int64(n.id), until.Milliseconds())
+	c.disturb(n.id, until-c.Now.Mono)
 	n.fs.BeforeOp(func(op storage.Op) error {
 		opens := op.Kind == storage.OpOpen || op.Kind == storage.OpSyncDir || op.Kind == storage.OpReadDir
 		if opens && c.Now.Mono < until && !c.healed && !c.inspecting && n.serving() && strings.Contains(op.Name, "/partition-") && c.OneIn("descriptors", oneIn) {

@@ -28,6 +28,7 @@ type groups struct {
 	members  []*groupMember
 	owners   [sharedPartitions]wire.GroupMember // the newest that a member has heard of
 	offsets  []*storedOffset                    // memberGroup's first, by partition
+	deleted  []string                           // groups whose offsets were deleted
 	calls    int                                // in flight, other than heartbeats
 }
 
@@ -63,6 +64,7 @@ func (w *groups) run() {
 	for range 3 {
 		w.addMember()
 	}
+	w.c.every("group lives", 600*time.Millisecond, w.runShortLived)
 	random := w.c.Rand("groups")
 	w.c.every("group members", 700*time.Millisecond, func() { w.members[random.IntN(len(w.members))].disturb() })
 	w.c.every("group fetches", 100*time.Millisecond, func() { w.fetch(w.offsets[random.IntN(len(w.offsets))]) })
@@ -145,6 +147,9 @@ func (w *groups) unsettled() string {
 func (w *groups) check() {
 	for _, o := range w.offsets {
 		w.fetch(o)
+	}
+	for _, group := range w.deleted {
+		w.checkDeleted(group)
 	}
 	w.c.settle(healTime, w.c.unsettled)
 }

@@ -35,6 +35,7 @@ func (c *cluster) observe(image *coord.Image) {
 		if p := change.New; p != nil {
 			c.Note(fmt.Sprintf("%s: leader %d in epoch %d, ISR %v, ELR %v, last known %v", c.name(change.ID), p.Leader, p.LeaderEpoch, p.ISR, p.ELR, p.LastKnown))
 			c.checkTransition(change.ID, cmp.Or(change.Old, p), p)
+			c.noteLeaderChange(change.ID, cmp.Or(change.Old, p), p)
 			c.noteMoves(change.ID, cmp.Or(change.Old, p), p)
 		}
 	}
@@ -58,7 +59,7 @@ func (c *cluster) checkTransition(id wire.PartitionID, old, p *coord.Partition) 
 	case led && !p.InSync(p.Leader):
 		c.Violate("%s: the leader is not in the ISR", c.name(id))
 	case p.LossEpoch != old.LossEpoch:
-		c.Count("last-known election")
+		c.noteLoss(id, p)
 	case led && slices.Contains(old.ELR, p.Leader):
 		c.Count("election from the ELR")
 	}
@@ -98,16 +99,9 @@ func (c *cluster) mayOrphan(n wire.NodeID, folder string) bool {
 	return false
 }
 
-// mayHaveLost reports whether committed records of a leader epoch may be gone:
-// the faults allow it, and the cluster has reported it.
-func (c *cluster) mayHaveLost(id wire.PartitionID, epoch wire.Epoch) bool {
-	t := c.image.TopicByID(id.Topic)
-	return t == nil || c.blackouts && t.Config.Flush != coord.FlushSync && epoch < c.image.Partition(id).LossEpoch
-}
-
 // noteCommitted records that a client saw the offsets below end committed.
 func (c *cluster) noteCommitted(id wire.PartitionID, end wire.Offset, epoch wire.Epoch) {
-	if old := c.committed[id]; end > old.end || c.mayHaveLost(id, old.epoch) {
+	if old := c.committed[id]; end > old.end || c.mayHaveLost(id, old) {
 		c.committed[id] = commit{end, epoch}
 		c.checkCandidates(id)
 	}
@@ -117,7 +111,7 @@ func (c *cluster) noteCommitted(id wire.PartitionID, end wire.Offset, epoch wire
 // committed records. This finds a bug without the failover that would expose it.
 func (c *cluster) checkCandidates(id wire.PartitionID) {
 	want := c.committed[id]
-	if want.end == 0 || c.mayHaveLost(id, want.epoch) {
+	if want.end == 0 || c.mayHaveLost(id, want) {
 		return
 	}
 	p := c.image.Partition(id)

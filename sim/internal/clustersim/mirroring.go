@@ -19,14 +19,15 @@ type mirroring struct {
 	forced    bool
 	fork      wire.Offset // -1 until the promotion has ended
 	promoting bool
-	produced  wire.Offset // the last acknowledged offset
-	consumed  wire.Offset // the group's commit, if it was acknowledged before the promotion
+	produced  wire.Offset                   // the last acknowledged offset
+	consumed  wire.Offset                   // the group's commit, if it was acknowledged before the promotion
+	writes    map[string]wire.ProduceResult // by key; TIMEOUT while unknown
 }
 
 const mirroredTopic, mirroredGroup = "mirrored", "mirrored"
 
 func newMirroring(c *cluster) workload {
-	return &mirroring{c: c, source: c.newSite(), forced: c.OneIn("mirroring", 2), fork: -1}
+	return &mirroring{c: c, source: c.newSite(), forced: c.OneIn("mirroring", 2), fork: -1, writes: map[string]wire.ProduceResult{}}
 }
 
 func (w *mirroring) start() {
@@ -118,14 +119,22 @@ func (w *mirroring) check() {
 		return
 	}
 	back := wire.Offset(-1)
-	source.createMirror(func() { source.promoteMirror(false, func(fork wire.Offset) { back = fork }) })
+	stranded := w.strandTxn()
+	source.createMirror(func() {
+		w.commitStranded(stranded)
+		source.promoteMirror(false, func(fork wire.Offset) { back = fork })
+	})
 	source.healed = false
 	source.scheduleFaults()
+	w.outdateCoordinator(stranded)
 	c.Run(c.Now.Mono + 1500*time.Millisecond)
 	source.heal()
 	c.settle(healTime, func() string {
 		if back < 0 {
 			return "failback has not ended"
+		}
+		if v := source.leaderOf(source.image.Partition(w.id)).view(w.id); v == nil || v.Stable < v.End {
+			return "a transaction is open after the failback"
 		}
 		return c.unsettled()
 	})
@@ -144,9 +153,9 @@ func (w *mirroring) checkPromotion(source, target *cluster, fork wire.Offset, fo
 	id := target.mirroredPartition()
 	original, copied := source.readLog(source.mirroredPartition()), target.readLog(id)
 	// After failback, delayed requests of the site's clients succeed in later epochs.
-	written := false
 	for target == w.source && len(copied) > int(fork) && copied[len(copied)-1].LeaderEpoch() > copied[fork].LeaderEpoch() {
-		copied, written = copied[:len(copied)-1], true
+		w.checkLateWrite(copied[len(copied)-1])
+		copied = copied[:len(copied)-1]
 	}
 	// A sealed log still takes the marker of a transaction that wrote nothing to it.
 	hasRecords := func(b wire.Batch) bool { return !b.Control() }
@@ -167,7 +176,7 @@ func (w *mirroring) checkPromotion(source, target *cluster, fork wire.Offset, fo
 		}
 	}
 	v := target.node(target.image.Partition(id).Leader).view(id)
-	if f, ok := copied[len(copied)-1].Fork(); !ok || f.Offset != fork || int(v.Stable) < len(copied) || !written && v.Stable != v.End {
+	if f, ok := copied[len(copied)-1].Fork(); !ok || f.Offset != fork || v.Stable != v.End {
 		target.Violate("the copy was promoted at offset %d, but ends with %+v and is stable up to %d of %d", fork, f, v.Stable, v.End)
 	}
 }

@@ -20,10 +20,15 @@ func (w *mirroring) startClients() {
 
 // write makes one attempt, in p's transaction if it has one.
 func (w *mirroring) write(client *client, p wire.TxnProducer, done func()) {
+	key := w.c.newID().String()
+	w.writes[key] = wire.ProduceResult{Code: wire.CodeTimeout}
 	o := wire.BuilderOptions{Topic: w.id.Topic, Producer: p.ID, ProducerEpoch: p.Epoch, Transactional: p.TxnID != ""}
-	req := &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 1000, TxnID: p.TxnID, Batches: []wire.Batch{w.c.keyedBatch(o, fmt.Append(nil, w.c.newID()))}}
+	req := &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 1000, TxnID: p.TxnID, Batches: []wire.Batch{w.c.keyedBatch(o, []byte(key))}}
 	resp := new(wire.ProduceResponse)
 	client.callLeader(w.id, req, resp, func(err error) {
+		if err == nil {
+			w.writes[key] = resp.Results[0]
+		}
 		if err == nil && resp.Results[0].Code == wire.CodeOK {
 			w.produced = max(w.produced, resp.Results[0].Base)
 		}

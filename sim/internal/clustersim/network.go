@@ -109,6 +109,10 @@ func (c *cluster) resumeNetwork() {
 // cut blocks one direction between two machines for d.
 func (c *cluster) cut(from, to wire.NodeID, d time.Duration) {
 	c.Note("cut", int64(from), int64(to), d.Milliseconds())
+	if from != clientHost && to != clientHost {
+		c.disturb(from, d)
+		c.disturb(to, d)
+	}
 	c.net.cuts[from][to]++
 	c.After(d, func() {
 		c.net.cuts[from][to]--

@@ -38,8 +38,9 @@ type node struct {
 	rate    int64    // of its monotonic clock, in percent
 	skew    int64    // of its wall clock, ms
 
-	stalledUntil time.Duration // no flush completes before
-	diskFaulty   bool          // a disk fault is armed, so the process may give up
+	stalledUntil   time.Duration // no flush completes before
+	disturbedUntil time.Duration // see cluster.disturb
+	diskFaulty     bool          // a disk fault is armed, so the process may give up
 }
 
 // A process is one run of a broker.
@@ -76,7 +77,7 @@ func address(id wire.NodeID, port int) string { return fmt.Sprintf("n%d:%d", id,
 
 func (n *node) config() broker.Config {
 	config := broker.DefaultConfig()
-	config.Audit = n.c.audited()
+	config.Audit = runs[*audits](n.c)
 	config.Node, config.DataDirs, config.Reserve = n.id, []string{dataDir}, 64<<10
 	config.Listen, config.PeerListen = address(n.id, clientPort), address(n.id, peerPort)
 	if int(n.id) > n.c.voters {
@@ -261,6 +262,8 @@ func (p *process) stop() {
 
 // crash ends the process, and with power the machine.
 func (n *node) crash(power bool) {
+	n.c.noteDurable(n)
+	n.c.disturb(n.id, 0)
 	if power {
 		n.c.Note("power cut", int64(n.id))
 		n.fs, n.boot, n.off = n.fs.Crash(storage.CrashAny), n.boot+1, true
@@ -293,6 +296,7 @@ func (n *node) restartLater() {
 // clock stands still too, as in a suspended virtual machine.
 func (p *process) pause(d time.Duration, suspend bool) {
 	p.c.Note("pause", int64(p.id), d.Milliseconds())
+	p.c.disturb(p.id, d)
 	p.paused = true
 	p.c.After(d, func() {
 		if p.paused = false; suspend {

@@ -23,11 +23,12 @@ type records struct {
 
 // A history is what clients have learned about one partition.
 type history struct {
-	c       *cluster
-	id      wire.PartitionID
-	retains bool // no record is ever due for deletion
-	facts   []fact
-	refused map[batchID]bool // every attempt failed for certain
+	c          *cluster
+	id         wire.PartitionID
+	retains    bool // no record is ever due for deletion
+	facts      []fact
+	leaderAcks []fact           // of batches with acks=1
+	refused    map[batchID]bool // every attempt failed for certain
 	// record, if set, gives the contents of a batch's records.
 	record func(id batchID, i int32) (key, value []byte)
 }
@@ -40,6 +41,14 @@ type fact struct {
 	batch batchID
 	base  wire.Offset // -1 if the broker did not say
 	epoch wire.Epoch
+}
+
+// commit returns the point at which the batch ends.
+func (f fact) commit() commit {
+	if f.base < 0 {
+		return commit{unknownEnd, f.epoch}
+	}
+	return commit{f.base + wire.Offset(f.batch.records()), f.epoch}
 }
 
 func newRecords(c *cluster) workload {
@@ -61,6 +70,7 @@ func newRecords(c *cluster) workload {
 func (w *records) start() {
 	for i, settings := range w.topics {
 		w.creating++
+		w.c.expendable = append(w.c.expendable, fmt.Sprint("records", i))
 		w.c.Note(fmt.Sprint("records", i, settings))
 		w.c.createTopic(fmt.Sprint("records", i), w.partitions, settings, func(topic wire.TopicID) {
 			w.creating--
@@ -97,7 +107,7 @@ func (w *records) unsettled() string {
 		}
 	}
 	for _, r := range w.consumers {
-		if want := w.c.committed[r.id]; r.position < want.end && !w.c.mayHaveLost(r.id, want.epoch) {
+		if want := w.c.committed[r.id]; r.position < want.end && !w.c.mayHaveLost(r.id, want) {
 			return fmt.Sprintf("%s: the consumer is at %d of %d", w.c.name(r.id), r.position, want.end)
 		}
 	}
@@ -140,12 +150,20 @@ func (h *history) checkLog(start wire.Offset, log []wire.Batch) {
 		}
 		offsets[id], last[id.producer] = b.BaseOffset(), id.number
 	}
-	for _, f := range h.facts {
+	kept := func(f fact) bool {
 		at, found := offsets[f.batch]
+		return found && (at == f.base || f.base < 0) || !found && start > 0 && f.base < start
+	}
+	for _, f := range h.leaderAcks {
+		if !kept(f) && !c.mayHaveDropped(h.id, f.epoch) && !c.mayHaveLost(h.id, f.commit()) {
+			c.Violate("%s: batch %v got acks=1 at offset %d in epoch %d, and no fault explains its loss", name, f.batch, f.base, f.epoch)
+		}
+	}
+	for _, f := range h.facts {
 		switch {
-		case found && (at == f.base || f.base < 0), !found && start > 0 && f.base < start:
-		case c.mayHaveLost(h.id, f.epoch):
-			c.Count("reported loss after a blackout")
+		case kept(f):
+		case c.mayHaveLost(h.id, f.commit()):
+			c.Count("reported loss")
 		default:
 			c.Violate("%s: batch %v was committed at offset %d in epoch %d, but is not there", name, f.batch, f.base, f.epoch)
 		}

@@ -1,6 +1,7 @@
 package clustersim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/wire"
@@ -20,6 +21,7 @@ type producer struct {
 	batches  []*pending // from the oldest unacknowledged one on
 	waiting  bool       // for a session, or before a retry
 	lastAck  time.Duration
+	acked    []commit // where its acknowledged batches end
 }
 
 type pending struct {
@@ -86,12 +88,13 @@ func (p *producer) settle(b *pending, next bool, r wire.ProduceResult) {
 	switch {
 	case r.Code == wire.CodeOK:
 		b.acked, p.lastAck = true, c.Now.Mono
+		p.acked = append(p.acked, fact{b.id, r.Base, r.Epoch}.commit())
 		for len(p.batches) > 0 && p.batches[0].acked {
 			p.batches = p.batches[1:]
 		}
 		return
-	case gap && next && c.mayHaveLost(p.id, 0):
-		c.Count("producer session lost in a blackout")
+	case gap && next && slices.ContainsFunc(p.acked, func(at commit) bool { return c.mayHaveLost(p.id, at) }):
+		c.Count("producer session lost with its records")
 		p.batches, p.session, p.number = nil, 0, p.number+1000
 	case gap && next:
 		c.Violate("%s: the leader has lost the state of a producer: %v: %s", c.name(p.id), r.Code, r.Message)
@@ -107,7 +110,7 @@ func (p *producer) settle(b *pending, next bool, r wire.ProduceResult) {
 	}
 }
 
-// produce makes one attempt, and records an acknowledgement with acks=all.
+// produce makes one attempt, and records an acknowledgement.
 func (h *history) produce(cl *client, id batchID, b wire.Batch, acks int8, done func(wire.ProduceResult)) {
 	resp := new(wire.ProduceResponse)
 	cl.callLeader(h.id, &wire.ProduceRequest{Acks: acks, TimeoutMillis: 1000, Batches: []wire.Batch{b}}, resp, func(err error) {
@@ -118,6 +121,8 @@ func (h *history) produce(cl *client, id batchID, b wire.Batch, acks int8, done 
 		h.c.Note("produced: "+r.Code.Error(), int64(id.producer), int64(id.number), int64(r.Base), int64(r.Epoch))
 		if r.Code == wire.CodeOK && acks == wire.AcksAll {
 			h.learn(fact{id, r.Base, r.Epoch})
+		} else if r.Code == wire.CodeOK {
+			h.leaderAcks = append(h.leaderAcks, fact{id, r.Base, r.Epoch})
 		}
 		done(r)
 	})
@@ -147,6 +152,7 @@ type consumer struct {
 	client   *client
 	position wire.Offset
 	epoch    wire.Epoch // of the last batch read
+	resetBy  wire.Epoch // of the leader whose log start it last moved to
 }
 
 func (r *consumer) fetch() {
@@ -168,7 +174,7 @@ func (r *consumer) askLatest() {
 	req := &wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{{Topic: r.id.Topic, Partition: r.id.Partition, Epoch: epoch, Kind: wire.Latest}}}
 	resp := new(wire.ListOffsetsResponse)
 	r.client.callLeader(r.id, req, resp, func(err error) {
-		if err == nil && resp.Results[0].Code == wire.CodeOK && resp.Results[0].Offset < want.end && !c.mayHaveLost(r.id, want.epoch) {
+		if err == nil && resp.Results[0].Code == wire.CodeOK && resp.Results[0].Offset < want.end && !c.mayHaveLost(r.id, want) {
 			c.Violate("%s: the latest offset fell from %d to %d", c.name(r.id), want.end, resp.Results[0].Offset)
 		}
 	})
@@ -188,9 +194,12 @@ func (r *consumer) take(res *wire.FetchResult) {
 			r.position, r.epoch = b.BaseOffset()+wire.Offset(b.Count()), b.LeaderEpoch()
 		}
 	case res.Code == wire.CodeOutOfRange && !r.retains && r.position < res.LogStart:
-		r.position, r.epoch = res.LogStart, wire.NoEpoch
-	case res.Code == wire.CodeTruncated && c.mayHaveLost(r.id, r.epoch), res.Code == wire.CodeOutOfRange && r.epoch == wire.NoEpoch && r.position > 0:
-		r.position, r.epoch = 0, wire.NoEpoch // without an epoch, a deposed leader cannot tell that it is behind
+		r.position, r.epoch, r.resetBy = res.LogStart, wire.NoEpoch, res.Epoch
+	case res.Code == wire.CodeOutOfRange && r.epoch == wire.NoEpoch && res.Epoch < r.resetBy:
+		// Without an epoch in the request, a deposed leader cannot tell that it is behind.
+	case res.Code == wire.CodeTruncated && c.mayHaveLost(r.id, commit{r.position, r.epoch}),
+		res.Code == wire.CodeOutOfRange && r.epoch == wire.NoEpoch && c.mayHaveLost(r.id, commit{r.position, r.resetBy}):
+		r.position, r.epoch = 0, wire.NoEpoch
 	default:
 		c.Violate("%s: a consumer at %d of epoch %d got %v from the log %d to %d of epoch %d", c.name(r.id), r.position, r.epoch, res.Code, res.LogStart, res.End, res.Epoch)
 	}

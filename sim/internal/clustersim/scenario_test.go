@@ -182,6 +182,7 @@ func TestLastReplicaStandingLosesPower(t *testing.T) {
 func holdReplication(leader *node, d time.Duration) func(from, to wire.NodeID, req wire.Message) time.Duration {
 	return func(_, to wire.NodeID, req wire.Message) time.Duration {
 		if to == leader.id && slices.Contains(repl.PeerAPIs(), req.API()) {
+			leader.c.disturb(to, d)
 			return d
 		}
 		return 0
@@ -250,8 +251,8 @@ func TestRecreatedReplicaStartsEmpty(t *testing.T) {
 
 func TestUncleanElectionOnlyOnRequest(t *testing.T) {
 	script(t, "async", func(s scenario) {
-		s.blackouts = true // so that a reported loss is legal
-		n := s.addNode()   // with two more brokers, the quorum outlives two replicas
+		s.forfeited = s.producer.id.Topic
+		n := s.addNode() // with two more brokers, the quorum outlives two replicas
 		m := s.addNode()
 		s.within(5*time.Second, "they serve", func() bool { return n.serving() && m.serving() })
 		s.move(n.id, m.id, 1)

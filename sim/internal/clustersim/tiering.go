@@ -18,15 +18,27 @@ import (
 // brokers, over an object store that fails, loses writes and goes away.
 type tiering struct {
 	records
+	*objectStore
+	seen *coord.Image // by the last checkCommit
+}
+
+// An objectStore is the tier of a cluster.
+type objectStore struct {
 	store     *storage.MemFS
 	downUntil time.Duration
-	seen      *coord.Image // by the last checkCommit
 }
+
+var tierSettings = []string{"tier=on", "local.retention.bytes=1", "segment.age=1s", "replica.lag.time=1s"}
 
 const tierDir = "/tier"
 
 func newTiering(c *cluster) workload {
-	w := &tiering{records: records{c: c, creating: 1}, store: storage.NewMemFS(c.Seed)}
+	return &tiering{records: records{c: c, creating: 1}, objectStore: c.addObjectStore()}
+}
+
+// addObjectStore is for the constructor of at most one workload.
+func (c *cluster) addObjectStore() *objectStore {
+	w := &objectStore{store: storage.NewMemFS(c.Seed)}
 	c.steadyClocks = true
 	c.configure = append(c.configure, func(config *broker.Config, env *broker.Env) {
 		config.TierURL, config.TierCache, env.TierFS = "file://"+tierDir, 32<<10, w.store
@@ -47,8 +59,8 @@ func newTiering(c *cluster) workload {
 
 func (w *tiering) start() {
 	c := w.c
-	settings := []string{"tier=on", "local.retention.bytes=1", "segment.bytes=4096", "segment.age=1s", "replica.lag.time=1s"}
-	c.createTopic("tiered", 1, settings, func(topic wire.TopicID) {
+	c.expendable = append(c.expendable, "tiered")
+	c.createTopic("tiered", 1, tierSettings, func(topic wire.TopicID) {
 		w.creating--
 		w.use(wire.PartitionID{Topic: topic}, true)
 		c.every("store", 4*time.Second, func() { w.downUntil = c.Now.Mono + c.Between("store", 0, time.Second) })
