@@ -16,6 +16,7 @@ func (b *Broker) adminService() (service, error) {
 		Cluster: b.Cluster(), Coord: b.coord, Peers: b.net,
 		Barrier: b.barrier, Submit: b.submitAdmin, AdmitPartitions: b.admitCreate, CheckUpgrade: b.checkUpgrade, After: b.after,
 	}
+	b.admin = s
 	// A standalone broker measures free space on demand, which may block.
 	queue := b.work.NewDetachedQueue("the broker's status", 1, 256)
 	status := func(c *wire.Call) {

@@ -27,6 +27,13 @@ func TestClusterStatus(t *testing.T) {
 			len(page.Degraded) != 3 || len(page.Followers) != 2*up.Leaders {
 			t.Errorf("%+v, %+v, %+v", page, up, down)
 		}
+		if h := asked[console.Health](t, b, "/api/health"); h.Healthy || h.Findings[0].Kind != "broker_down" {
+			t.Errorf("%+v", h)
+		}
+		controller := c.members[page.Controller-1].b
+		if n := valueOf(t, scraped(t, controller), "teralog_health_findings", `kind="broker_down",severity="problem"`); n != 1 {
+			t.Errorf("the controller counts %v brokers as down", n)
+		}
 		samples := scraped(t, b)
 		f := func(name, labels string, want float64) {
 			t.Helper()

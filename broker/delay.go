@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/delay"
 	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/shard"
 	"github.com/teralog/teralog/broker/internal/txn"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -39,10 +40,11 @@ func (b *Broker) delayService() (service, error) {
 				b.delays.Cancel(*req, func(err error) { reply(&wire.CancelDelayResponse{}, err) })
 			}),
 			wire.APIListDelays: handle(b, func(_ *admission.Caller, req *wire.ListDelaysRequest, reply func(wire.Message, error)) {
-				b.delays.List(*req, func(resp *wire.ListDelaysResponse, err error) { reply(resp, err) })
+				b.delays.List(*req, func(resp *wire.ListDelaysResponse, err error) { reply(resp, shard.ListingError(err)) })
 			}),
 		},
 		peer:    map[wire.API]func(*wire.Call){wire.APIRelease: handlePeer(b.releaseDelayed)},
+		health:  b.delays.Health,
 		metrics: b.writeDelayMetrics,
 		changed: func(*coord.Image) { b.delays.Refresh() },
 		drain:   b.delays.Close,

@@ -52,6 +52,7 @@ const (
 	EventBrokerRestored                          // node
 	EventMetadataStale                           // offset: of this broker's metadata
 	EventMetadataCurrent                         // offset
+	EventDamageSkipped                           // topic, part, from, to (exclusive)
 	endOfKinds
 )
 
@@ -72,6 +73,7 @@ var kinds = [endOfKinds]struct {
 	EventLogTrimmed:         {"log_trimmed", slog.LevelInfo, "log trimmed", true},
 	EventPartitionOffline:   {"partition_offline", slog.LevelError, "partition is offline", true},
 	EventDamageFound:        {"damage_found", slog.LevelError, "damage found", true},
+	EventDamageSkipped:      {"damage_skipped", slog.LevelError, "gave up damaged records of a coordinator", false},
 	EventFlushLate:          {"flush_late", slog.LevelWarn, "flush is late", false},
 	EventDirectorySlow:      {"directory_slow", slog.LevelWarn, "data directory is slow", false},
 	EventDirectoryOffline:   {"directory_offline", slog.LevelError, "data directory failed", false},

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/group"
 	"github.com/teralog/teralog/broker/internal/peer"
+	"github.com/teralog/teralog/broker/internal/shard"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -44,6 +45,7 @@ func (b *Broker) groupService() (service, error) {
 				b.describeGroup(nil, req, reply)
 			}),
 		},
+		health:  b.groups.Health,
 		metrics: b.groups.WriteMetrics,
 		changed: func(*coord.Image) { b.groups.Refresh() },
 		drain:   b.groups.Close,
@@ -119,7 +121,9 @@ func (b *Broker) fetchOffsets(_ *admission.Caller, req *wire.OffsetFetchRequest,
 }
 
 func (b *Broker) listGroups(_ *admission.Caller, req *wire.ListGroupsRequest, reply func(wire.Message, error)) {
-	b.groups.ListShard(req.Shard, func(groups []wire.GroupSummary, err error) { reply(&wire.ListGroupsResponse{Groups: groups}, err) })
+	b.groups.ListShard(req.Shard, func(groups []wire.GroupSummary, err error) {
+		reply(&wire.ListGroupsResponse{Groups: groups}, shard.ListingError(err))
+	})
 }
 
 func (b *Broker) describeGroup(_ *admission.Caller, req *wire.DescribeGroupRequest, reply func(wire.Message, error)) {

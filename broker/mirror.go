@@ -32,6 +32,7 @@ func (b *Broker) mirrorService() (service, error) {
 			}),
 		},
 		routes:  []console.Route{{Path: "/api/mirrors", Page: "mirrors", Serve: s.ServePage}},
+		health:  s.Health,
 		metrics: s.WriteMetrics, changed: func(*coord.Image) { s.Refresh() }, drain: s.Close, close: cancel,
 	}, nil
 }

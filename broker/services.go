@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/admin"
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/auth"
 	"github.com/teralog/teralog/broker/internal/compactor"
@@ -37,7 +38,9 @@ func serviceTable() []func(*Broker) (service, error) {
 		(*Broker).txnService,
 		(*Broker).delayService,
 		isolationService,
+		salvageService,
 		(*Broker).adminService,
+		healthService,
 		(*Broker).mirrorService,
 		(*Broker).metricsService,
 		(*Broker).clusterStatusService,
@@ -58,6 +61,7 @@ type features struct {
 	txns        *txn.Coordinator
 	participant *txn.Participant
 	delays      *delay.Coordinator
+	admin       *admin.Service
 }
 
 // A service connects one feature to the broker. Every field is optional. Only

@@ -58,6 +58,7 @@ func (b *Broker) tierService() (service, error) {
 			}
 			last = image
 		},
+		health:  b.tier.Health,
 		metrics: b.tier.Metrics,
 		close:   b.tier.Close,
 	}, nil

@@ -8,7 +8,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/group"
+	"github.com/teralog/teralog/broker/internal/health"
 	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/shard"
 	"github.com/teralog/teralog/broker/internal/txn"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
@@ -38,6 +40,10 @@ func (b *Broker) txnService() (service, error) {
 	b.joinTxns(coord.GroupsTopic, b.groups.EndTxn, b.groups.ListStaged)
 	return service{
 		calls: b.txnCalls(), peer: b.txnPeerCalls(), metrics: b.writeTxnMetrics,
+		health: func(r *health.Report) {
+			b.txns.Health(r)
+			txn.PartitionHealth(r, b.partitionsInTxns)
+		},
 		routes:  []console.Route{{Path: "/api/transactions", Page: "transactions", Serve: b.serveTxns}},
 		changed: func(*coord.Image) { b.txns.Refresh() },
 		drain:   b.txns.Close,
@@ -125,7 +131,7 @@ func (b *Broker) txnCalls() map[wire.API]func(*wire.Call) {
 			b.stageOffsets(txn.Native(req.Producer), commit, func(err error) { reply(&wire.TxnOffsetCommitResponse{}, err) })
 		}),
 		wire.APIListTxns: handle(b, func(_ *admission.Caller, req *wire.ListTxnsRequest, reply func(wire.Message, error)) {
-			b.txns.List(*req, func(resp *wire.ListTxnsResponse, err error) { reply(resp, err) })
+			b.txns.List(*req, func(resp *wire.ListTxnsResponse, err error) { reply(resp, shard.ListingError(err)) })
 		}),
 		wire.APIAbortTxn: handle(b, func(_ *admission.Caller, req *wire.AbortTxnRequest, reply func(wire.Message, error)) {
 			b.txns.Abort(req.Producer, func(err error) { reply(&wire.AbortTxnResponse{}, err) })

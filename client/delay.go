@@ -233,6 +233,7 @@ func (c *Client) CancelDelay(ctx context.Context, id DelayID) error {
 
 // ListDelays returns the pending counts by partition, and up to limit records in
 // the order they are due. An empty topic means all topics.
+// If some shards fail, it returns the rest with an *IncompleteError.
 func (c *Client) ListDelays(ctx context.Context, topic string, limit int) (all wire.ListDelaysResponse, err error) {
 	if limit < 0 || limit > wire.MaxListedDelays {
 		return all, wire.Errorf(wire.CodeInvalidRequest, "a list of %d delayed records; want 0 to %d", limit, wire.MaxListedDelays)
@@ -247,19 +248,20 @@ func (c *Client) ListDelays(ctx context.Context, topic string, limit int) (all w
 		}
 		req.Topic = t.id
 	}
-	n, err := c.shardCount(ctx, wire.DelayCoordinator, false)
-	for ; err == nil && int(req.Shard) < n; req.Shard++ {
-		var resp wire.ListDelaysResponse
-		err = c.askShard(ctx, wire.DelayCoordinator, req.Shard, &req, &resp)
-		all.Targets, all.Records = append(all.Targets, resp.Targets...), append(all.Records, resp.Records...)
-	}
+	shards, err := listShards(ctx, c, wire.DelayCoordinator, func(shard int32) (resp wire.ListDelaysResponse, err error) {
+		err = c.askShard(ctx, wire.DelayCoordinator, shard, &wire.ListDelaysRequest{Shard: shard, Topic: req.Topic, Limit: req.Limit}, &resp)
+		return resp, err
+	})
 	if err != nil {
-		return wire.ListDelaysResponse{}, fmt.Errorf("list delayed records: %w", err)
+		err = fmt.Errorf("list delayed records: %w", err)
+	}
+	for _, resp := range shards {
+		all.Targets, all.Records = append(all.Targets, resp.Targets...), append(all.Records, resp.Records...)
 	}
 	slices.SortFunc(all.Targets, func(a, b wire.DelayTarget) int {
 		return cmp.Or(cmp.Compare(a.ID.Topic, b.ID.Topic), cmp.Compare(a.ID.Partition, b.ID.Partition))
 	})
 	slices.SortStableFunc(all.Records, func(a, b wire.PendingRecord) int { return cmp.Compare(a.ID.Due, b.ID.Due) })
 	all.Records = all.Records[:min(len(all.Records), limit)]
-	return all, nil
+	return all, err
 }

@@ -10,21 +10,21 @@ import (
 )
 
 // ListGroups lists the cluster's consumer groups in order of name.
+// If some shards fail, it returns the rest with an *IncompleteError.
 func (c *Client) ListGroups(ctx context.Context) ([]wire.GroupSummary, error) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
-	var groups []wire.GroupSummary
-	n, err := c.shardCount(ctx, wire.GroupCoordinator, false)
-	for shard := int32(0); int(shard) < n && err == nil; shard++ {
+	shards, err := listShards(ctx, c, wire.GroupCoordinator, func(shard int32) ([]wire.GroupSummary, error) {
 		var resp wire.ListGroupsResponse
-		err = c.askShard(ctx, wire.GroupCoordinator, shard, &wire.ListGroupsRequest{Shard: shard}, &resp)
-		groups = append(groups, resp.Groups...)
-	}
+		err := c.askShard(ctx, wire.GroupCoordinator, shard, &wire.ListGroupsRequest{Shard: shard}, &resp)
+		return resp.Groups, err
+	})
 	if err != nil {
-		return nil, fmt.Errorf("list groups: %w", err)
+		err = fmt.Errorf("list groups: %w", err)
 	}
+	groups := slices.Concat(shards...)
 	slices.SortFunc(groups, func(a, b wire.GroupSummary) int { return cmp.Compare(a.Name, b.Name) })
-	return groups, nil
+	return groups, err
 }
 
 // askGroup sends an admin request about an existing group.

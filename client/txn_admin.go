@@ -11,24 +11,25 @@ import (
 
 // ListTxns describes the cluster's transactional ids, in order. With activeOnly
 // it returns those whose transaction is open or still ending.
+// If some shards fail, it returns the rest with an *IncompleteError.
 func (c *Client) ListTxns(ctx context.Context, activeOnly bool) ([]wire.TxnDescription, error) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
-	n, err := c.shardCount(ctx, wire.TxnCoordinator, false)
-	var all []wire.TxnDescription
-	for req := (wire.ListTxnsRequest{ActiveOnly: activeOnly}); err == nil && int(req.Shard) < n; {
-		var resp wire.ListTxnsResponse
-		err = c.askShard(ctx, wire.TxnCoordinator, req.Shard, &req, &resp)
-		all = append(all, resp.Txns...)
-		if req.After = resp.Next; req.After == "" {
-			req.Shard++
+	shards, err := listShards(ctx, c, wire.TxnCoordinator, func(shard int32) (txns []wire.TxnDescription, err error) {
+		for req := (wire.ListTxnsRequest{Shard: shard, ActiveOnly: activeOnly}); ; {
+			var resp wire.ListTxnsResponse
+			err = c.askShard(ctx, wire.TxnCoordinator, shard, &req, &resp)
+			if txns, req.After = append(txns, resp.Txns...), resp.Next; err != nil || req.After == "" {
+				return txns, err
+			}
 		}
-	}
+	})
 	if err != nil {
-		return nil, fmt.Errorf("list transactions: %w", err)
+		err = fmt.Errorf("list transactions: %w", err)
 	}
+	all := slices.Concat(shards...)
 	slices.SortFunc(all, func(a, b wire.TxnDescription) int { return cmp.Compare(a.Producer.TxnID, b.Producer.TxnID) })
-	return all, nil
+	return all, err
 }
 
 // DescribeTxn describes one transactional id, or fails with UNKNOWN_TXN.

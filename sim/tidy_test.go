@@ -29,8 +29,8 @@ var arrows = map[string][]string{
 	"storage":     {"wire", "mem", "golang.org/x/sys"},
 	"repl":        {"storage", "wire", "mem"},
 	"coord":       {"raft", "storage", "wire", "mem"},
-	"broker":      {"coord", "repl", "raft", "storage", "wire", "mem"},
-	"client":      {"wire", "mem"},
+	"broker":      {"coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth"},
+	"client":      {"wire", "mem", "internal/clusterhealth"},
 	"client/cli":  {"client", "wire"},
 	"bench":       {"client", "wire", "mem", "golang.org/x/sys"},
 	"sim":         {"broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench"},
@@ -39,6 +39,8 @@ var arrows = map[string][]string{
 	"sim/testenv": {},
 
 	"sim/testcluster": {"broker", "storage", "wire", "mem"},
+
+	"internal/clusterhealth": {"wire"},
 
 	"broker/pagetest": {}, // tests only
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -17,7 +16,7 @@ import (
 // Cluster is the command `teralog cluster`.
 func Cluster(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	return dispatch(ctx, "cluster", []subcommand{
-		{"health|status|info", "show whether all brokers are up and all replicas in sync", clusterHealth},
+		{"health|status|info", "show what keeps the cluster from serving, and what helps", clusterHealth},
 		{"rebalance", "even out bytes and leaders", clusterRebalance},
 		{"moves", "show, await or cancel the moves in progress", clusterMoves},
 		{"throttle", "show or change the rate limit of moves", clusterThrottle},
@@ -41,29 +40,45 @@ type healthReport struct {
 	Moving          int32         `json:"moving_partitions"`
 	Problems        []string      `json:"problems"`
 	Warnings        []string      `json:"warnings"`
+	Findings        []findingJSON `json:"findings"`
 }
 
-func judgeHealth(d *wire.DescribeClusterResponse) healthReport {
+type findingJSON struct {
+	Kind     string      `json:"kind"`
+	Severity string      `json:"severity"`
+	Node     wire.NodeID `json:"node"`
+	Cause    string      `json:"cause"`
+	Command  string      `json:"command"`
+}
+
+func (f findingJSON) text() string {
+	if f.Node == wire.NoNode {
+		return f.Cause
+	}
+	return fmt.Sprintf("node %d: %s", f.Node, f.Cause)
+}
+
+// newHealthReport turns the problems of the ignored kinds into warnings.
+func newHealthReport(resp *wire.HealthResponse, ignored []string) healthReport {
+	d := &resp.Cluster
 	h := healthReport{
 		Cluster: d.Cluster.String(), Controller: d.Controller, Level: d.Level, Nodes: len(d.Nodes), Down: []wire.NodeID{},
 		Partitions: d.Partitions, Offline: d.Offline, UnderReplicated: d.UnderReplicated, UnderMinISR: d.UnderMinISR, Moving: d.Moving,
-		Problems: []string{}, Warnings: jsonArray(d.Warnings),
+		Problems: []string{}, Warnings: []string{}, Findings: []findingJSON{},
 	}
-	problem := func(yes bool, format string, args ...any) {
-		if yes {
-			h.Problems = append(h.Problems, fmt.Sprintf(format, args...))
-		}
-	}
-	problem(d.Controller == wire.NoNode, "there is no controller; a majority of the voters must be running")
 	for _, n := range d.Nodes {
-		if problem(!n.Up, "node %d is down: %s", n.ID, n.Reason); !n.Up {
+		if !n.Up {
 			h.Down = append(h.Down, n.ID)
 		}
-		for _, dir := range n.Dirs {
-			problem(dir.Failed, "directory %s of node %d has failed", cmp.Or(dir.Path, dir.ID.String()), n.ID)
-		}
 	}
-	problem(d.Offline+d.UnderReplicated > 0, "partitions are offline or under-replicated; see `teralog partition ls --unhealthy`")
+	for _, f := range resp.Findings {
+		texts := &h.Problems
+		if f.Severity == wire.SeverityWarning || slices.Contains(ignored, f.Kind) {
+			f.Severity, texts = wire.SeverityWarning, &h.Warnings
+		}
+		j := findingJSON{f.Kind, f.Severity.String(), f.Node, f.Cause, f.Command}
+		h.Findings, *texts = append(h.Findings, j), append(*texts, j.text())
+	}
 	h.Healthy = len(h.Problems) == 0
 	return h
 }
@@ -79,11 +94,11 @@ func (h healthReport) table() *table {
 	t.row("nodes", fmt.Sprintf("%d of %d up", h.Nodes-len(h.Down), h.Nodes))
 	t.row("partitions", fmt.Sprintf("%d (%d offline, %d under-replicated, %d below min.insync.replicas, %d moving)",
 		h.Partitions, h.Offline, h.UnderReplicated, h.UnderMinISR, h.Moving))
-	for _, p := range h.Problems {
-		t.row("problem", p)
-	}
-	for _, w := range h.Warnings {
-		t.row("warning", w)
+	for _, f := range h.Findings {
+		t.row(f.Severity, fmt.Sprintf("%s [%s]", f.text(), f.Kind))
+		if f.Command != "" {
+			t.row("  run", f.Command)
+		}
 	}
 	return t
 }
@@ -91,21 +106,23 @@ func (h healthReport) table() *table {
 func clusterHealth(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
 	f := newFlags(`Usage: teralog cluster health [flags]
 
-Exits with 0, or with 10 while a broker or a data directory is down, a partition
-is offline or under-replicated, or there is no controller.
+Checks brokers, disks, partitions, coordinators, tiered storage and mirrors.
+Exits with 10 while there is a problem; warnings do not change the exit code.
 
   teralog cluster health --watch
   teralog cluster health --exit-when-healthy    # between the steps of a rolling restart
 `, out)
 	watch := f.Bool("watch", false, "keep running and print each change")
 	until := f.Bool("exit-when-healthy", false, "watch until the cluster is healthy")
+	var ignored list
+	f.Var(&ignored, "ignore", "kinds of problems that count only as warnings, such as mirror_failed")
 	f.alias("watch", "w")
 	f.alias("exit-when-healthy", "wait")
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
 		var shown healthReport
 		watching := *watch || *until
 		return pollUntil(ctx, func() (bool, error) {
-			d, err := c.DescribeCluster(ctx)
+			resp, err := c.Health(ctx)
 			if err != nil && *watch && ctx.Err() == nil {
 				fmt.Fprintln(notes, err)
 				shown = healthReport{}
@@ -113,7 +130,7 @@ is offline or under-replicated, or there is no controller.
 			} else if err != nil {
 				return false, err
 			}
-			if h := judgeHealth(d); !reflect.DeepEqual(h, shown) {
+			if h := newHealthReport(resp, strings.Split(strings.Join(ignored, ","), ",")); !reflect.DeepEqual(h, shown) {
 				if watching && !f.json() {
 					fmt.Fprintf(out, "--- %s\n", time.Now().UTC().Format(time.RFC3339))
 				}

@@ -104,6 +104,8 @@ func TestClusterCommands(t *testing.T) {
 	if out := s.fails("cluster health", "", exitUnhealthy, ""); !strings.Contains(out, "node 3 is down") || !strings.Contains(out, "1 offline") {
 		t.Fatalf("health prints\n%s", out)
 	}
+	s.shows("cluster health --ignore broker_down,partitions_offline --ignore under_min_isr,under_replicated", "run teralog node ls")
+	s.fails("partition skip-damage t/0 --yes", "", exitUsage, "not a coordinator's log")
 	s.shows("partition ls --unhealthy", "t 0 under-replicated")
 	s.shows("topic describe lone", "unknown unknown unknown unknown unknown unknown 3")
 	s.shows("topic delete lone --dry-run", "unknown records")

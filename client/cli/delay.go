@@ -47,16 +47,16 @@ func delayList(ctx context.Context, args []string, _ io.Reader, out, notes io.Wr
 		if *summary {
 			*limit = 0
 		}
-		pending, err := c.ListDelays(ctx, cmp.Or(args...), *limit)
-		if err != nil {
-			return err
+		pending, missing := c.ListDelays(ctx, cmp.Or(args...), *limit)
+		if missing != nil && !incomplete(missing) {
+			return missing
 		}
 		names, err := listTopicsByID(ctx, c)
 		if err != nil {
 			return err
 		}
 		if *summary {
-			return f.print(formatDelayTargets(pending.Targets, names))
+			return cmp.Or(f.print(formatDelayTargets(pending.Targets, names)), missing)
 		}
 		all, t := []delayJSON{}, newTable("ID", "TOPIC", "PARTITION", "DELIVER-AT", "BYTES", "KEY")
 		for _, r := range pending.Records {
@@ -71,7 +71,7 @@ func delayList(ctx context.Context, args []string, _ io.Reader, out, notes io.Wr
 		if total > int64(len(all)) {
 			defer fmt.Fprintf(notes, "listed %d of %d pending records; see -n and --summary\n", len(all), total)
 		}
-		return f.print(all, t)
+		return cmp.Or(f.print(all, t), missing)
 	})
 }
 

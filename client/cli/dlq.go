@@ -62,6 +62,9 @@ func deadLetterQueues(ctx context.Context, c *client.Client) ([]*deadLetterCount
 		return nil, err
 	}
 	groups, err := c.ListGroups(ctx)
+	if incomplete(err) { // the topics of the missing groups name them too
+		err = nil
+	}
 	names, queues := map[string]string{}, []*deadLetterCount{}
 	for _, g := range groups {
 		names[wire.DeadLetterTopic(g.Name)] = g.Name

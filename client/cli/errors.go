@@ -99,6 +99,8 @@ func coded(ctx context.Context, err error) error {
 		return err
 	case ctx.Err() != nil:
 		return &exitError{exitInterrupted, errors.New("interrupted")}
+	case incomplete(err):
+		return &exitError{exitPartly, err}
 	case exitCodes[code] != 0:
 		return &exitError{exitCodes[code], err}
 	case errors.As(err, &dial) || errors.Is(err, wire.ErrNotSent) && code == wire.CodeInternal || errors.As(err, &cert) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, client.ErrTimeout):
@@ -158,3 +160,6 @@ func writeJSONError(w io.Writer, e jsonError, err error) {
 	}
 	json.NewEncoder(w).Encode(map[string]jsonError{"error": e})
 }
+
+// incomplete reports whether a listing has results to print despite err.
+func incomplete(err error) bool { return errors.As(err, new(*client.IncompleteError)) }

@@ -110,9 +110,9 @@ func summarizeGroup(t *table, d *wire.GroupDescription) groupJSON {
 func groupList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags("Usage: teralog group ls [flags]\n\nLists consumer groups with their total lag.\n", out)
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
-		groups, err := c.ListGroups(ctx)
-		if err != nil {
-			return err
+		groups, missing := c.ListGroups(ctx)
+		if missing != nil && !incomplete(missing) {
+			return missing
 		}
 		t, all := newGroupTable(), []groupJSON{}
 		for _, g := range groups {
@@ -125,7 +125,7 @@ func groupList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer
 				return err
 			}
 		}
-		return f.print(all, t)
+		return cmp.Or(f.print(all, t), missing)
 	})
 }
 

@@ -22,6 +22,7 @@ func Partition(ctx context.Context, args []string, in io.Reader, out, notes io.W
 		{"transfer-leader", "make another in-sync replica the leader", partitionTransfer},
 		{"move", "move a partition to other brokers or disks", partitionMove},
 		{"recover", "elect a leader for an offline partition, accepting data loss", partitionRecover},
+		{"skip-damage", "give up the damaged records of a coordinator's log", partitionSkipDamage},
 	}, args, in, out, notes)
 }
 

@@ -74,16 +74,16 @@ func txnList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) 
 	age := f.Duration("older-than", 2*time.Second, "the age from which a transaction counts as hanging; implies --hanging")
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
 		*hanging = *hanging || f.isSet("older-than")
-		txns, err := c.ListTxns(ctx, *hanging)
-		if err != nil {
-			return err
+		txns, missing := c.ListTxns(ctx, *hanging)
+		if missing != nil && !incomplete(missing) {
+			return missing
 		}
 		names, err := listTopicsByID(ctx, c)
 		if err != nil {
 			return err
 		}
 		txns = slices.DeleteFunc(txns, func(d wire.TxnDescription) bool { return *hanging && d.AgeMillis < age.Milliseconds() })
-		return f.print(formatTxns(txns, names))
+		return cmp.Or(f.print(formatTxns(txns, names)), missing)
 	})
 }
 

@@ -19,6 +19,20 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped"
+      # These two report what `teralog cluster health` does. Lost redundancy alone
+      # pages no one: TeralogBrokerFenced and TeralogUnderReplicated cover it.
+      - alert: TeralogUnhealthy
+        expr: sum by (job, kind) (teralog_health_findings{severity="problem", kind!~"broker_down|under_replicated"}) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "the cluster has the problem {{ $labels.kind }}; teralog cluster health gives the cause and the command that helps"
+      - alert: TeralogHealthWarning
+        expr: sum by (job, kind) (teralog_health_findings{severity="warning", kind!="configuration"}) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "the cluster has the warning {{ $labels.kind }}; teralog cluster health gives the cause and the command that helps"
       - alert: TeralogNotReady
         expr: teralog_ready == 0
         for: 5m

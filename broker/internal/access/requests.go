@@ -131,6 +131,8 @@ var requests = map[wire.API]rule{
 
 	wire.APIRecovery:        onCluster(wire.OpDescribe),
 	wire.APIDescribeCluster: onCluster(wire.OpDescribe),
+	wire.APIHealth:          onCluster(wire.OpDescribe),
+	wire.APISkipDamage:      on(skipDamage),
 	wire.APIEvents:          onCluster(wire.OpDescribe),
 	wire.APIListUsers:       onCluster(wire.OpDescribe),
 	wire.APIListACLs:        onCluster(wire.OpDescribe),
@@ -183,4 +185,11 @@ func alterMirror(c *check, r *wire.AlterMirrorRequest) {
 		detail += fmt.Sprintf(" source %.500s topics %.500s", fmt.Sprint(r.Spec.Source), fmt.Sprint(r.Spec.Topics))
 	}
 	c.intend("mirror."+action, cluster, "", detail)
+}
+
+func skipDamage(c *check, r *wire.SkipDamageRequest) {
+	c.need(wire.OpAlter, cluster, "")
+	if !r.ValidateOnly {
+		c.intend("partition.skip-damage", cluster, "", fmt.Sprintf("%s coordinator %d", r.Kind, r.Shard))
+	}
 }

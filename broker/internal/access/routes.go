@@ -15,6 +15,7 @@ var routes = map[string]wire.Op{
 	"/recovery":               wire.OpDescribe,
 	"/config":                 wire.OpDescribeConfigs,
 	"/api/overview":           wire.OpDescribe,
+	"/api/health":             wire.OpDescribe,
 	"/api/cluster":            wire.OpDescribe,
 	"/api/groups":             wire.OpDescribe,
 	"/api/transactions":       wire.OpDescribe,

@@ -17,32 +17,48 @@ const maxTrash = 10_000
 // DescribeCluster describes brokers and health. It also answers without a
 // quorum, since that is when an operator needs it most.
 func (s *Service) DescribeCluster(_ *admission.Caller, _ *wire.DescribeClusterRequest, reply func(wire.Message, error)) {
+	s.describe(false, func(d *wire.DescribeClusterResponse, _ []*query) { reply(d, nil) })
+}
+
+// describe passes done the description, and the queries parallel to its nodes.
+func (s *Service) describe(withFindings bool, done func(*wire.DescribeClusterResponse, []*query)) {
 	s.Barrier(func(err error) {
-		image, voters := s.Coord.Image(), s.Coord.Voters()
-		resp := &wire.DescribeClusterResponse{
-			Cluster: s.Cluster, Controller: wire.NoNode, Level: int16(image.Level()), MaxLevel: int16(coord.MaxLevel), Throttle: Throttle(image),
-		}
+		image, controller := s.Coord.Image(), wire.NoNode
 		if err == nil {
-			resp.Controller = s.Coord.Controller()
+			controller = s.Coord.Controller()
 		}
-		nodes := slices.Clone(voters) // all there are at feature level 1
-		for _, b := range image.Brokers() {
-			nodes = append(nodes, b.Node)
+		queries := s.nodeQueries(image)
+		for _, q := range queries {
+			q.withFindings = withFindings
 		}
-		slices.Sort(nodes)
-		var queries []*query
-		for _, node := range slices.Compact(nodes) {
-			queries = append(queries, &query{node: node})
-		}
-		s.gather(image, queries, func() {
-			countPartitions(resp, image)
-			resp.Warnings = warnings(image, voters)
-			for _, q := range queries {
-				addNode(resp, image, q, slices.Contains(voters, q.node))
-			}
-			reply(resp, nil)
-		})
+		s.gather(image, queries, func() { done(s.description(image, controller, queries), queries) })
 	})
+}
+
+// nodeQueries returns a query for each broker, ascending by id.
+func (s *Service) nodeQueries(image *coord.Image) (queries []*query) {
+	nodes := slices.Clone(s.Coord.Voters()) // all there are at feature level 1
+	for _, b := range image.Brokers() {
+		nodes = append(nodes, b.Node)
+	}
+	slices.Sort(nodes)
+	for _, node := range slices.Compact(nodes) {
+		queries = append(queries, &query{node: node})
+	}
+	return queries
+}
+
+func (s *Service) description(image *coord.Image, controller wire.NodeID, queries []*query) *wire.DescribeClusterResponse {
+	voters := s.Coord.Voters()
+	resp := &wire.DescribeClusterResponse{
+		Cluster: s.Cluster, Controller: controller, Level: int16(image.Level()), MaxLevel: int16(coord.MaxLevel), Throttle: Throttle(image),
+		Warnings: warnings(image, voters),
+	}
+	countPartitions(resp, image)
+	for _, q := range queries {
+		addNode(resp, image, q, slices.Contains(voters, q.node))
+	}
+	return resp
 }
 
 func countPartitions(resp *wire.DescribeClusterResponse, image *coord.Image) {

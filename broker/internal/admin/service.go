@@ -39,6 +39,10 @@ type query struct {
 	request  wire.NodeStatusRequest
 	response wire.NodeStatusResponse
 	err      error
+
+	withFindings bool
+	findings     []wire.Finding
+	findingsErr  error
 }
 
 // gather runs the queries in parallel and calls done when each has an outcome.
@@ -52,26 +56,38 @@ func (s *Service) gather(image *coord.Image, queries []*query, done func()) {
 	}
 	defer finished()
 	for _, q := range queries {
-		var once sync.Once
-		response := new(wire.NodeStatusResponse)
-		end := func(err error) {
-			once.Do(func() {
-				if q.err = err; err == nil {
-					q.response = *response
+		if q.withFindings {
+			left.Add(1)
+			health := new(wire.HealthResponse)
+			s.ask(image, q.node, &wire.HealthRequest{}, health, func(err error) {
+				if q.findingsErr = err; err == nil {
+					q.findings = health.Findings
 				}
 				finished()
 			})
 		}
-		if b := image.Broker(q.node); b != nil && b.Fenced {
-			end(wire.CodeOffline)
-			continue
-		}
-		cancel := s.After(statusTimeout, func() { end(wire.CodeTimeout) })
-		s.Peers.Call(q.node, peer.Service, &q.request, response, func(err error) {
-			cancel()
-			end(err)
+		status := new(wire.NodeStatusResponse)
+		s.ask(image, q.node, &q.request, status, func(err error) {
+			if q.err = err; err == nil {
+				q.response = *status
+			}
+			finished()
 		})
 	}
+}
+
+// ask calls done once, within statusTimeout. After an error, resp may still change.
+func (s *Service) ask(image *coord.Image, node wire.NodeID, req, resp wire.Message, done func(error)) {
+	if b := image.Broker(node); b != nil && b.Fenced {
+		done(wire.CodeOffline)
+		return
+	}
+	var once sync.Once
+	cancel := s.After(statusTimeout, func() { once.Do(func() { done(wire.CodeTimeout) }) })
+	s.Peers.Call(node, peer.Service, req, resp, func(err error) {
+		cancel()
+		once.Do(func() { done(err) })
+	})
 }
 
 func unknownTopic(name string) error {

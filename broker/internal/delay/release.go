@@ -1,6 +1,7 @@
 package delay
 
 import (
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/peer"
@@ -64,9 +65,14 @@ func (m *machine) resume(t *target) {
 	if t.intent == nil {
 		return
 	}
+	// An operator may have skipped damage that held some of its pages.
+	sources := len(t.intent.sources)
+	t.intent.sources = slices.DeleteFunc(t.intent.sources, func(s source) bool { return m.pages[s.page] == nil })
 	m.count(t, t.intent.count())
 	m.pin(t.intent, true)
 	switch {
+	case len(t.intent.sources) < sources:
+		m.resumeRemainder(t)
 	case mem.Mutant("release intent dropped at failover"):
 		m.released(t, t.leaderEpoch)
 	case mem.Mutant("release repeated under a new epoch"):
@@ -74,6 +80,18 @@ func (m *machine) resume(t *target) {
 	default:
 		m.send(t)
 	}
+}
+
+// resumeRemainder continues with what is left of an intent. That takes a new
+// producer epoch, because the target may have the whole batch.
+func (m *machine) resumeRemainder(t *target) {
+	if t.epoch < wire.MarkerEpoch {
+		t.epoch, t.sequence = t.epoch+1, 0
+	}
+	if len(t.intent.sources) == 0 {
+		m.clearIntent(t)
+	}
+	m.saveIntent(t)
 }
 
 // saveIntent writes t's state with whatever was logged, then sends the intent.

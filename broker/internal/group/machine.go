@@ -60,6 +60,7 @@ func (s *machine) Start() {
 
 // Close implements shard.Machine.
 func (s *machine) Close(err error) {
+	s.stats.blocked.Delete(s)
 	for _, g := range sortedValues(s.groups) {
 		s.stats.remove(g.name)
 		for _, m := range g.sortedMembers() {
@@ -82,6 +83,7 @@ func (s *machine) startTicking() {
 		return
 	}
 	s.ticking = true
+	s.checkBlocked()
 	s.everyGroup(topicCheckInterval, (*group).checkTopics)
 	s.everyGroup(expiryInterval, (*group).expire)
 	s.scheduleSampling(time.Second)

@@ -13,6 +13,7 @@ import (
 type stats struct {
 	rebalances, timeouts, commits atomic.Int64
 	rebalanceTime                 mem.Latency
+	blocked                       sync.Map // *machine to the result of its checkBlocked
 
 	mu     sync.Mutex
 	groups map[string]status

@@ -309,6 +309,7 @@ func TestStopsAtDivergence(t *testing.T) {
 			b.want("state", m.State, "failed")
 			b.fails(errors.New(m.Error), want)
 			b.holds("orders", "0:one 1:two")
+			b.want("finding", value(b.Health(b.ctx))(b).Findings[0].Kind, "mirror_failed")
 			b.drop("orders")
 			b.must(b.ResumeMirror(b.ctx, "dr"))
 			b.settle("dr")
@@ -425,4 +426,14 @@ func TestTransactionCannotCommitAcrossFailback(t *testing.T) {
 			a.must(p.Transact(a.ctx, write))
 		})
 	}
+}
+
+func TestHealthReportsLostSource(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		a.Kill(1)
+		time.Sleep(40 * time.Second)
+		b.want("finding", value(b.Health(b.ctx))(b).Findings[0].Kind, "mirror_stalled")
+	})
 }

@@ -37,6 +37,7 @@ type runner struct {
 	received   int64         // bytes
 
 	manager manager
+	trouble trouble
 }
 
 func newRunner(s *Service, rec record, previous *runner) *runner {

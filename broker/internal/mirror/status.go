@@ -107,10 +107,11 @@ func (s *Service) gather(image *coord.Image, rec record, done func(wire.MirrorSt
 type stats struct {
 	name                                             string
 	received, lagRecords, lagSeconds, errors, failed float64
+	trouble                                          trouble
 }
 
 func (r *runner) stats() stats {
-	s := stats{name: r.Name, received: float64(r.received), failed: metrics.Bool(r.state == wire.MirrorFailed),
+	s := stats{name: r.Name, trouble: r.updateTrouble(), received: float64(r.received), failed: metrics.Bool(r.state == wire.MirrorFailed),
 		errors: metrics.Bool(r.manager.problem != "" && r.Controller() == r.Node)}
 	now := r.Now().Wall
 	for _, p := range r.partitions {

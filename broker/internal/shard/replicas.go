@@ -48,6 +48,7 @@ func (r *Replicas) State(partition int32) State {
 	st := State{Leader: place.Leader == r.Node && !suspended, Epoch: place.Epoch}
 	if v := r.view(partition); v != nil {
 		st.Start, st.End, st.Committed, st.EpochBefore = v.Start, v.End, v.Committed, v.Log.EpochBefore
+		st.Damaged = len(v.Log.Damage()) > 0
 		st.Ready = st.Leader && v.Ready() && v.Epoch == st.Epoch && v.Committed == v.End
 	}
 	return st
@@ -74,7 +75,19 @@ func (r *Replicas) Read(partition int32, from, bound wire.Offset, maxBytes int) 
 	}
 	batches := make([]byte, found.Len)
 	_, err = found.R.ReadAt(batches, found.Off)
+	if err == nil && !intact(batches) { // damaged since they were checked
+		err = found.Check()
+	}
 	return batches, found.Next, err
+}
+
+func intact(batches []byte) bool {
+	for b, err := range wire.Batches(batches) {
+		if err != nil || b.Verify() != nil {
+			return false
+		}
+	}
+	return true
 }
 
 // Append implements Topic.

@@ -43,6 +43,7 @@ type State struct {
 	Leader    bool // by the metadata, and not suspended
 	Epoch     wire.Epoch
 	Ready     bool // the replica leads in Epoch, and its whole log is committed
+	Damaged   bool // the log has known damage
 	Start     wire.Offset
 	End       wire.Offset
 	Committed wire.Offset // the high watermark
@@ -142,7 +143,8 @@ func (r *Runtime[M]) DoAt(partition int32, f func(M), fail func(error)) {
 }
 
 // Each runs f in every machine led here, one after the other, and then calls
-// done. The error is that of a shard that was skipped as loading or busy.
+// done. The error is that of a shard that was skipped as loading or busy. One
+// with lasting damage is skipped without an error, since retries would not help.
 func (r *Runtime[M]) Each(f func(M), done func(error)) { r.each(0, f, done, nil) }
 
 func (r *Runtime[M]) each(p int32, f func(M), done func(error), skipped error) {
@@ -154,7 +156,7 @@ func (r *Runtime[M]) each(p int32, f func(M), done func(error), skipped error) {
 		f(m)
 		r.each(p+1, f, done, skipped)
 	}, func(err error) {
-		if err == errNotCoordinator {
+		if _, damaged := err.(lastingDamage); damaged || err == errNotCoordinator {
 			err = skipped
 		}
 		r.each(p+1, f, done, err)

@@ -38,8 +38,9 @@ type slot struct {
 	newMachine func(*Shard) Machine
 	closed     *atomic.Bool
 	wake       func()
-	seenTerm   atomic.Int32 // term() in the last turn
-	appending  atomic.Bool  // a batch is in flight, perhaps of a discarded machine
+	seenTerm   atomic.Int32           // term() in the last turn
+	appending  atomic.Bool            // a batch is in flight, perhaps of a discarded machine
+	outage     atomic.Pointer[outage] // nil while serving or following
 
 	mu      sync.Mutex
 	mailbox []message
@@ -119,10 +120,12 @@ func (s *slot) followLeadership() (leading bool) {
 	}
 	if term == wire.NoEpoch {
 		s.loadPause = 0
+		s.outage.Store(nil)
 		s.followLog()
 		return false
 	}
 	if s.shard == nil {
+		s.outage.CompareAndSwap(nil, &outage{since: s.Now().Mono})
 		s.beginLoad(term)
 	}
 	if s.shard != nil && !s.shard.started {
@@ -132,13 +135,15 @@ func (s *slot) followLeadership() (leading bool) {
 }
 
 func (s *slot) deliver(m message, leading bool) {
-	switch {
+	switch o := s.outage.Load(); {
 	case m.shard != nil:
 		if m.shard == s.shard {
 			m.run(s.shard.machine)
 		}
 	case !leading:
 		m.fail(errNotCoordinator)
+	case o != nil && o.err != nil:
+		m.fail(s.refusal(o))
 	case s.shard == nil && s.loadPause > 0 && s.Now().Mono-s.waitingSince >= cutOffAfter:
 		m.fail(errUncommitted) // clients should look for another coordinator
 	case s.shard == nil || !s.shard.started:
@@ -155,6 +160,10 @@ func (s *slot) deliver(m message, leading bool) {
 func (s *slot) beginLoad(term wire.Epoch) {
 	idle, now := !s.appending.Load(), s.Now().Mono
 	st := s.Topic.State(s.partition)
+	if o := s.outage.Load(); o.damaged() && !st.Damaged { // repaired or skipped
+		s.loadAfter = 0
+		s.outage.Store(&outage{since: now})
+	}
 	if !idle || !st.Ready || st.Epoch != term || now < s.loadAfter {
 		if s.loadPause == 0 {
 			s.waitingSince = now
@@ -183,6 +192,7 @@ func (s *slot) continueLoad() {
 	if err := shard.replayChunk(); err != nil {
 		s.Log.Error("cannot load a coordinator shard", "kind", s.Kind, "part", s.partition, "offset", shard.replayed, "err", err)
 		s.loadAfter = s.Now().Mono + loadRetryPause
+		s.outage.Store(&outage{s.outage.Load().since, err})
 		s.unload(err)
 		return
 	}
@@ -192,6 +202,7 @@ func (s *slot) continueLoad() {
 	}
 	shard.started = true
 	shard.machine.Start()
+	s.outage.Store(nil)
 }
 
 // unload discards the machine. The next turn loads another if this broker still leads.

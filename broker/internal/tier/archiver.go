@@ -32,6 +32,7 @@ type archiver struct {
 	backoff      time.Duration
 
 	lost                      atomic.Pointer[storage.CorruptRange] // the last local damage that no replica could supply
+	failure                   atomic.Pointer[error]                // the latest; valid while failing
 	maintaining, failing      atomic.Bool
 	remoteBytes, pendingBytes atomic.Int64
 }
@@ -103,6 +104,7 @@ func (a *archiver) pause(err error) {
 		a.backoff = min(2*max(a.backoff, pollEvery), maxBackoff)
 		a.sweeping.due, a.sweeping.full = true, true
 		if a.leads(a.Image()) && err != errOvertaken && !errors.Is(err, wire.CodeFencedEpoch) && !errors.Is(err, wire.CodeOutOfRange) {
+			a.failure.Store(&err)
 			a.failing.Store(true)
 			a.fail(a.id, err)
 		}

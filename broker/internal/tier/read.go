@@ -121,6 +121,7 @@ func (t *Tier) countDamage(err error) error {
 // readers start from that pointer, so only those that still need it see the damage.
 func (t *Tier) judge(id wire.PartitionID, r ref, err error, done func(error)) {
 	if err == nil {
+		t.monitor.noteRead(id, r, false)
 		done(nil)
 		return
 	}
@@ -137,6 +138,7 @@ func (t *Tier) judge(id wire.PartitionID, r ref, err error, done func(error)) {
 			return
 		}
 		t.fail(id, err)
+		t.monitor.noteRead(id, r, true)
 		done(&storage.CorruptRange{From: r.base, To: r.end})
 	})
 }

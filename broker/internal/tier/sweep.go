@@ -37,6 +37,7 @@ func (a *archiver) sweep(ptr pointer, now mem.Now) {
 	switch {
 	case err != nil:
 		s.failed, s.next = true, now.Mono+maxBackoff
+		a.failure.Store(&err)
 		a.failing.Store(true)
 		a.fail(a.id, fmt.Errorf("delete old objects: %w", err))
 	case !more:

@@ -65,6 +65,7 @@ type Tier struct {
 	buffers        *mem.Pool // of blocks
 	frontiers      [1021]atomic.Int64
 	janitor        janitor
+	monitor        monitor
 
 	mu        sync.Mutex
 	archivers map[wire.PartitionID]*archiver
@@ -90,6 +91,7 @@ func New(c Config) *Tier {
 	if c.Store != nil {
 		t.janitor.start(t)
 	}
+	t.monitor.start(t)
 	return t
 }
 

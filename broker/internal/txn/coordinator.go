@@ -87,12 +87,18 @@ type Coordinator struct {
 	ids, commits, aborts, timeouts atomic.Int64
 
 	mu     sync.Mutex
-	active map[*entry]time.Duration // when each began, on the monotonic clock
+	active map[*entry]activity
+}
+
+// An activity is what other goroutines may know of an active transaction.
+type activity struct {
+	began   time.Duration // on the monotonic clock
+	timeout time.Duration
 }
 
 // NewCoordinator returns a coordinator that loads nothing before Refresh.
 func NewCoordinator(config Config) *Coordinator {
-	c := &Coordinator{config: config, active: map[*entry]time.Duration{}}
+	c := &Coordinator{config: config, active: map[*entry]activity{}}
 	c.shards = shard.New(config.Shards, func(s *shard.Shard) *machine { return newMachine(c, s) })
 	return c
 }
@@ -173,8 +179,8 @@ func (c *Coordinator) Stats(now mem.Now) Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := Stats{IDs: c.ids.Load(), Active: int64(len(c.active)), Commits: c.commits.Load(), Aborts: c.aborts.Load(), Timeouts: c.timeouts.Load()}
-	for _, began := range c.active {
-		s.Oldest = max(s.Oldest, now.Mono-began)
+	for _, a := range c.active {
+		s.Oldest = max(s.Oldest, now.Mono-a.began)
 	}
 	return s
 }
@@ -183,7 +189,7 @@ func (c *Coordinator) setActive(e *entry, active bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if active {
-		c.active[e] = e.began
+		c.active[e] = activity{e.began, e.timeout}
 	} else {
 		delete(c.active, e)
 	}

@@ -1,6 +1,7 @@
 // The page as a whole: which part is shown, whether the broker answers, and the
 // overview, which is asked for every second whatever is shown.
 import { h, ask, say, clock, Refusal } from "./dom.js";
+import { problems, watchHealth } from "./health.js";
 import { overview } from "./overview.js";
 import { topics, partitions } from "./topics.js";
 import { records } from "./records.js";
@@ -100,8 +101,10 @@ function latencies(before, after) {
 }
 
 function frame(o) {
-  say(standing, o.ready ? (o.reasons.length ? "ready, with warnings" : "ready") : "not ready");
-  standing.className = `pill ${o.ready ? (o.reasons.length ? "fair" : "good") : "bad"}`;
+  const ready = o.reasons.length ? ["ready, with warnings", "fair"] : ["ready", "good"];
+  const [word, colour] = !o.ready ? ["not ready", "bad"] : problems() ? ["cluster unhealthy", "bad"] : ready;
+  say(standing, word);
+  standing.className = `pill ${colour}`;
   standing.title = o.reasons.join("\n");
   say(document.getElementById("who"), `Node ${o.node} of cluster ${o.cluster}, Teralog ${o.version}${o.address ? `, clients at ${o.address}` : ""}.`);
   say(document.getElementById("seen"), o.records_off ? `Note: ${o.records_off}.` : "");
@@ -138,4 +141,5 @@ addEventListener("hashchange", () => {
   scrollTo(0, 0);
 });
 show();
+watchHealth();
 turn();

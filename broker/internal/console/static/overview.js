@@ -1,6 +1,7 @@
 // The overview: is it well, what does it do, how full is it, what happened.
 import { h, say, keyed, bytes, byteRate, amount, count, duration, moment, clock, ago, utc } from "./dom.js";
 import { chart } from "./chart.js";
+import { findings, problems, showFindings } from "./health.js";
 
 const span = 5 * 60 * 1000; // ms that the charts show
 
@@ -37,7 +38,7 @@ const write = (v, unit) => (unit === "bytes" ? bytes(v) : count(v));
 
 export function overview(history) {
   const tiles = { well: tile("State"), in: tile("Produced"), out: tile("Fetched"), latency: tile("Produce P99"), hosted: tile("Topics", "#/topics") };
-  const reasons = h("ul", { class: "notice reasons", hidden: true });
+  const [reasons, problemList, warningList] = ["bad", "bad", "fair"].map((colour) => h("ul", { class: `notice reasons ${colour}`, hidden: true }));
   const throughput = chart({ title: "Throughput", lines: [{ name: "produced" }, { name: "fetched" }], write: byteRate, span, least: 1000 });
   const latency = chart({ title: "Produce latency", lines: [{ name: "P50", colour: 3 }, { name: "P99", colour: 2 }], write: duration, span, least: 0.0001, logarithmic: true });
   const rates = chart({ title: "Records produced, requests", lines: [{ name: "records" }, { name: "requests", colour: 3 }], write: (v) => `${amount(v)}/s`, span, least: 10 });
@@ -48,7 +49,7 @@ export function overview(history) {
   eventsPanel.classList.add("fill");
   const element = h("div", { class: "overview" },
     h("h1", { class: "hidden" }, "Overview"),
-    reasons,
+    reasons, problemList, warningList,
     h("div", { class: "tiles" }, Object.values(tiles).map((t) => t.element)),
     h("div", { class: "charts" }, throughput.element, latency.element, rates.element),
     h("div", { class: "panels" },
@@ -65,8 +66,9 @@ export function overview(history) {
   function tick(o) {
     const now = history[history.length - 1] ?? {};
     state(tiles.well, o);
-    reasons.hidden = o.reasons.length === 0;
-    reasons.className = `notice reasons ${o.ready ? "fair" : "bad"}`;
+    showFindings(problemList, "problem");
+    showFindings(warningList, "warning");
+    reasons.hidden = o.ready;
     keyed(reasons, o.reasons, (r) => r, (r) => h("li", {}, r));
     say(tiles.in.value, now.in === null ? "–" : byteRate(now.in));
     say(tiles.in.note, now.records === null ? " " : `${amount(now.records)} records/s`);
@@ -98,11 +100,19 @@ export function overview(history) {
   return { element, tick, end: () => [throughput, latency, rates].forEach((c) => c.end()) };
 }
 
+function verdict(o) {
+  const counted = (n, noun) => `${count(n)} ${noun}${n === 1 ? "" : "s"}, above`;
+  if (!o.ready) return ["not ready", "bad", counted(o.reasons.length, "reason")];
+  if (!findings) return ["checking", "", "asking the brokers"];
+  if (problems()) return ["unhealthy", "bad", counted(problems(), "problem")];
+  return findings.length ? ["healthy", "fair", counted(findings.length, "warning")] : ["healthy", "good", "the whole cluster serves"];
+}
+
 function state(t, o) {
-  const [word, colour] = !o.ready ? ["not ready", "bad"] : o.reasons.length ? ["warning", "fair"] : ["healthy", "good"];
+  const [word, colour, note] = verdict(o);
   say(t.value, word);
   t.element.className = `tile ${colour}`;
-  say(t.note, o.reasons.length ? `${count(o.reasons.length)} ${o.reasons.length === 1 ? "reason" : "reasons"}, above` : "ready to serve");
+  say(t.note, note);
 }
 
 const mark = (percent) => (percent < 100 ? percent / 100 : 2); // 100: never

@@ -132,6 +132,11 @@ func (h *Host) Replicate(p int32, offset wire.Offset, r shard.Record) {
 	h.logs[p] = append(kept, entry{offset, h.epoch, r})
 }
 
+// Lose drops the records in [from, to), as skipping damage does. Later ones must exist.
+func (h *Host) Lose(p int32, from, to wire.Offset) {
+	h.logs[p] = slices.DeleteFunc(h.logs[p], func(e entry) bool { return from <= e.offset && e.offset < to })
+}
+
 // Partitions implements shard.Topic.
 func (h *Host) Partitions() int { return len(h.logs) }
 

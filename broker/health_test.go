@@ -1,0 +1,166 @@
+package broker_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// A healthRig is a cluster with a client and the topic t.
+type healthRig struct {
+	*testcluster.Cluster
+	t   *testing.T
+	ctx context.Context
+	c   *client.Client
+}
+
+func withHealthRig(t *testing.T, nodes int, f func(*healthRig), options ...testcluster.Option) {
+	testenv.Bubble(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
+		defer cancel()
+		r := &healthRig{Cluster: testcluster.Start(t, nodes, options...), t: t, ctx: ctx}
+		r.connect()
+		defer func() { r.c.Close() }()
+		r.ok(r.c.CreateTopic(ctx, client.TopicSpec{Name: "t"}))
+		r.reports("")
+		f(r)
+	})
+}
+
+func (r *healthRig) connect() {
+	if r.c != nil {
+		r.c.Close()
+	}
+	c, err := client.New(client.Options{Servers: r.Addrs(), Dialer: r.Net})
+	r.must(err)
+	r.c = c
+}
+
+func (r *healthRig) must(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *healthRig) ok(_ any, err error) {
+	r.t.Helper()
+	r.must(err)
+}
+
+// reports waits until the problems are of exactly these kinds, sorted by name. It
+// ignores a demotion, which may follow from them.
+func (r *healthRig) reports(want string) {
+	r.t.Helper()
+	for deadline := time.Now().Add(90 * time.Second); ; time.Sleep(500 * time.Millisecond) {
+		h, err := r.c.Health(r.ctx)
+		r.must(err)
+		var kinds []string
+		for _, f := range h.Findings {
+			if f.Severity == wire.SeverityProblem && f.Kind != "broker_demoted" && f.Cause != "" && f.Command != "" {
+				kinds = append(kinds, f.Kind)
+			}
+		}
+		if slices.Sort(kinds); strings.Join(slices.Compact(kinds), " ") == want {
+			return
+		}
+		if time.Now().After(deadline) {
+			r.t.Fatalf("findings %+v, want %q", h.Findings, want)
+		}
+	}
+}
+
+func (r *healthRig) produce(bytes int) error {
+	p, err := r.c.NewProducer(client.ProducerOptions{DeliveryTimeout: 3 * time.Second})
+	r.must(err)
+	defer p.Close()
+	_, err = p.Produce(r.ctx, client.Record{Topic: "t", Value: make([]byte, bytes)})
+	return err
+}
+
+func (r *healthRig) readFirst() error {
+	x, err := r.c.NewConsumer(client.ConsumerOptions{})
+	r.must(err)
+	defer x.Close()
+	r.must(x.AssignTopic(r.ctx, "t", client.Range{}))
+	_, err = x.Poll(r.ctx)
+	return err
+}
+
+func TestHealthOfBrokers(t *testing.T) {
+	withHealthRig(t, 3, func(r *healthRig) {
+		r.ok(r.c.CreateTopic(r.ctx, client.TopicSpec{Name: "lone", Partitions: 3, Replication: 1}))
+		r.Stop(3)
+		r.reports("broker_down partitions_offline under_min_isr under_replicated")
+		r.Restart()
+		r.reports("")
+	})
+}
+
+func TestHealthOfFullDisk(t *testing.T) {
+	f := func(watermarks bool) {
+		withHealthRig(t, 1, func(r *healthRig) {
+			total, _, _ := r.Disk(1).Space("data")
+			r.Disk(1).SetCapacity(4096) // full even without the reserve
+			for !watermarks && r.produce(900<<10) == nil {
+			}
+			r.reports("disk_full")
+			r.Disk(1).SetCapacity(total)
+			r.reports("")
+		}, func(c *broker.Config, _ *broker.Env) {
+			if !watermarks {
+				c.Disk.Warn, c.Disk.Refuse, c.Disk.Protect = 100, 100, 100
+			}
+		})
+	}
+	f(true)
+	f(false)
+}
+
+func TestHealthOfDamagedTopic(t *testing.T) {
+	withHealthRig(t, 1, func(r *healthRig) {
+		r.must(r.produce(100))
+		r.Stop(1)
+		r.Disk(1).KeepCache() // else reads are not verified
+		r.must(r.Disk(1).FlipBit("data/topics/t/partition-0000/00000000000000000000.log", 150, 0))
+		r.Restart()
+		if err := r.readFirst(); !errors.Is(err, wire.CodeCorrupt) {
+			r.t.Fatal(err)
+		}
+		r.reports("offsets_unreadable")
+	})
+}
+
+func TestHealthOfWrongTierURL(t *testing.T) {
+	store, url := storage.NewMemFS(9), "file:///right"
+	withHealthRig(t, 1, func(r *healthRig) {
+		r.must(r.c.AlterTopic(r.ctx, "t", client.TopicChange{Set: []wire.Setting{{Key: "tier", Value: "on"}, {Key: "segment.bytes", Value: "1MiB"}}}))
+		for range 3 {
+			r.must(r.produce(900 << 10))
+		}
+		time.Sleep(5 * time.Second)
+		restart := func(with string) {
+			r.Stop(1)
+			url = with
+			r.Restart()
+			time.Sleep(5 * time.Second)
+		}
+		restart("file:///wrong")
+		r.reports("tier_unavailable")
+		restart("file:///right")
+		r.reports("")
+		store.SetCapacity(4096)
+		r.must(errors.Join(r.produce(900<<10), r.produce(900<<10)))
+		r.reports("tier_failing")
+	}, func(c *broker.Config, env *broker.Env) { c.TierURL, env.TierFS = url, store })
+}

@@ -1,0 +1,2 @@
+// Package healthtest checks health probes in tests.
+package healthtest

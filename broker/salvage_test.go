@@ -1,0 +1,98 @@
+package broker_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+// useCoordinators passes a delayed record to a group that commits in a transaction.
+func (r *healthRig) useCoordinators(name string) {
+	r.t.Helper()
+	p, err := r.c.NewProducer(client.ProducerOptions{})
+	r.must(err)
+	defer p.Close()
+	value := time.Now().String()
+	r.ok(p.ScheduleAll(r.ctx, []client.DelayedRecord{{Record: client.Record{Topic: "t", Value: []byte(value)}, After: time.Millisecond}}))
+	tx, err := r.c.NewTxnProducer(r.ctx, name, client.TxnOptions{})
+	r.must(err)
+	defer tx.Close()
+	g, err := r.c.NewGroupConsumer(client.GroupOptions{Group: name, Topics: []string{"t"}, ManualCommit: true, SessionTimeout: 2 * time.Second,
+		Consumer: client.ConsumerOptions{ReadCommitted: true}})
+	r.must(err)
+	defer g.Close()
+	for seen := false; !seen; {
+		records, err := g.Poll(r.ctx)
+		r.must(err)
+		seen = slices.ContainsFunc(records, func(m client.Message) bool { return string(m.Value) == value })
+	}
+	r.must(tx.Transact(r.ctx, func() error {
+		return errors.Join(tx.ProduceAsync(r.ctx, client.Record{Topic: "t"}, nil), tx.CommitOffsets(r.ctx, g))
+	}))
+	time.Sleep(100 * time.Millisecond) // for the markers
+}
+
+// shardLog returns the shard that useCoordinators("a") uses, and its first segment.
+func (r *healthRig) shardLog(kind wire.CoordinatorKind) (shard int32, file string) {
+	topic, key := [...]string{"@groups", "@transactions", "@delays"}[kind], "a"
+	if kind == wire.DelayCoordinator {
+		key = wire.PartitionID{Topic: r.Broker(1).Image().Topic("t").ID}.String()
+	}
+	all, err := r.c.ListPartitions(r.ctx, topic, wire.AnyPartition)
+	r.must(err)
+	shard = wire.ShardOf(key, len(all))
+	return shard, fmt.Sprintf("data/internal/%s/partition-%04d/%020d.log", topic, shard, 0)
+}
+
+func TestListingsGoPastDamagedShards(t *testing.T) {
+	withHealthRig(t, 1, func(r *healthRig) {
+		r.useCoordinators("a")
+		r.useCoordinators("b")
+		var shards [3]int32
+		var files [3]string
+		for kind := range wire.DelayCoordinator + 1 {
+			shards[kind], files[kind] = r.shardLog(kind)
+		}
+		r.Stop(1)
+		for _, file := range files {
+			r.must(r.Disk(1).FlipBit(file, 100, 0))
+		}
+		r.Restart()
+		groups, groupErr := r.c.ListGroups(r.ctx)
+		txns, txnErr := r.c.ListTxns(r.ctx, false)
+		_, delayErr := r.c.ListDelays(r.ctx, "", 0)
+		if len(groups) != 1 || groups[0].Name != "b" || len(txns) != 1 {
+			r.t.Errorf("listed %v and %v", groups, txns)
+		}
+		for kind, err := range []error{groupErr, txnErr, delayErr} {
+			if e, ok := errors.AsType[*client.IncompleteError](err); !ok || !slices.Equal(e.Shards, shards[kind:kind+1]) || !errors.Is(err, wire.CodeCorrupt) {
+				r.t.Errorf("shard %d: %v", shards[kind], err)
+			}
+		}
+	})
+}
+
+func TestSkipDamageAsksEveryReplica(t *testing.T) {
+	withHealthRig(t, 3, func(r *healthRig) {
+		r.useCoordinators("a")
+		shard, file := r.shardLog(wire.GroupCoordinator)
+		for n := 3; n >= 1; n-- {
+			r.Stop(n)
+			r.must(r.Disk(n).FlipBit(file, 100, 0))
+		}
+		r.Restart(1, 2)
+		if lost, err := r.c.SkipDamage(r.ctx, wire.GroupCoordinator, shard, false); !errors.Is(err, wire.CodeConflict) {
+			r.t.Fatalf("without node 3: lost %v, %v", lost, err)
+		}
+		r.Restart()
+		r.reports("offsets_unreadable repair_stuck shard_failed")
+		r.ok(r.c.SkipDamage(r.ctx, wire.GroupCoordinator, shard, false))
+		r.useCoordinators("a")
+		r.reports("")
+	})
+}

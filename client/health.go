@@ -1,0 +1,54 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/teralog/teralog/internal/clusterhealth"
+	"github.com/teralog/teralog/wire"
+)
+
+// Health returns the cluster's description and what is wrong with it. The cluster
+// is healthy if every finding is a warning.
+func (c *Client) Health(ctx context.Context) (*wire.HealthResponse, error) {
+	resp := new(wire.HealthResponse)
+	err := c.administer(ctx, &wire.HealthRequest{}, resp)
+	if errors.Is(err, wire.CodeUnsupportedVersion) {
+		err = c.administer(ctx, &wire.DescribeClusterRequest{}, &resp.Cluster)
+		resp.Findings = append(clusterhealth.Findings(&resp.Cluster), wire.Finding{Kind: "not_checked", Severity: wire.SeverityWarning, Node: wire.NoNode,
+			Cause: "the responding broker runs an older version that checks only brokers and replicas"})
+	}
+	if err != nil {
+		return nil, fmt.Errorf("check the cluster's health: %w", err)
+	}
+	return resp, nil
+}
+
+// skipDamageWait is how long the coordinator may take to read and rewrite its log.
+const skipDamageWait = 10 * time.Minute
+
+// SkipDamage gives up the damaged records of a coordinator shard so that it can
+// load again, and returns their offsets. With validateOnly it only returns them.
+// It fails with CONFLICT while another replica may have the records.
+func (c *Client) SkipDamage(ctx context.Context, kind wire.CoordinatorKind, shard int32, validateOnly bool) ([]wire.OffsetRange, error) {
+	if kind > wire.DelayCoordinator {
+		return nil, wire.Errorf(wire.CodeInvalidRequest, "there is no coordinator of %s", kind)
+	}
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
+	n, err := c.shardCount(ctx, kind, false)
+	if err == nil && (shard < 0 || int(shard) >= n) {
+		err = wire.Errorf(wire.CodeUnknownPartition, "there are %d shards", n)
+	}
+	var resp wire.SkipDamageResponse
+	if err == nil {
+		call := shardCall{c: c, conns: c.conns, kind: kind, shard: shard, longPoll: skipDamageWait}
+		err = call.do(ctx, &wire.SkipDamageRequest{Kind: kind, Shard: shard, ValidateOnly: validateOnly}, &resp)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("skip the damage of %s coordinator %d: %w", kind, shard, err)
+	}
+	return resp.Lost, nil
+}
