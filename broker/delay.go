@@ -28,7 +28,10 @@ func (b *Broker) delayService() (service, error) {
 		Dropped: func(id wire.PartitionID, records int64) {
 			b.event(EventDelaysDropped, slog.Uint64("id", uint64(id.Topic)), slog.Int("part", int(id.Partition)), slog.Int64("records", records))
 		},
-		Lost: func(id wire.PartitionID) {
+		Lost: func(id wire.PartitionID, acknowledged wire.Epoch) {
+			if failback, _ := b.Image().Rewind(id); failback > max(acknowledged, 0) && b.lossEpoch(id) <= acknowledged {
+				return // a promotion makes the log forget its producers
+			}
 			b.event(EventDelaysLost, slog.Uint64("id", uint64(id.Topic)), slog.Int("part", int(id.Partition)))
 		},
 	})

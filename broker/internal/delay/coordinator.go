@@ -24,7 +24,8 @@ type Config struct {
 	// Dropped reports records that are discarded because their topic was deleted.
 	Dropped func(target wire.PartitionID, records int64)
 	// Lost reports that a target no longer holds all that was released into it.
-	Lost func(target wire.PartitionID)
+	// acknowledged is the leader epoch of the last release.
+	Lost func(target wire.PartitionID, acknowledged wire.Epoch)
 }
 
 // A Coordinator serves the delay shards that this broker leads. Its methods may

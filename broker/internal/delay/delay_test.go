@@ -48,7 +48,7 @@ func newRig(t *testing.T) *rig {
 			r.verify()
 			done(int64(p.Epoch), nil)
 		},
-		Dropped: func(wire.PartitionID, int64) {}, Lost: func(wire.PartitionID) { r.lost++ }})
+		Dropped: func(wire.PartitionID, int64) {}, Lost: func(wire.PartitionID, wire.Epoch) { r.lost++ }})
 	r.c.Refresh()
 	r.Settle()
 	return r

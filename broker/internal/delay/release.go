@@ -173,9 +173,10 @@ func (m *machine) restart(t *target) {
 	m.intentBytes -= len(t.intent.batch)
 	t.intent = &intent{firstDue: t.intent.firstDue, lastDue: t.intent.lastDue, sources: t.intent.sources}
 	m.saveIntent(t)
+	acknowledged := t.leaderEpoch
 	m.shard.Commit(func(err error) {
 		if err == nil {
-			m.c.config.Lost(t.id)
+			m.c.config.Lost(t.id, acknowledged)
 		}
 	})
 }

@@ -20,16 +20,20 @@ type partition struct {
 	position
 	sourceStart wire.Offset // when the topic was linked
 
-	addr        string // of the source's leader; "": unknown
-	sourceEpoch wire.Epoch
-	busy        bool
-	retryAt     time.Duration
-	servedAt    time.Duration // when it last got batches
-	current     bool          // the last fetch reached the source's high watermark
-	syncedAt    int64         // the copy has all that the source had committed then, in ms; 0: unknown
+	addr         string // of the source's leader; "": unknown
+	sourceEpoch  wire.Epoch
+	fetchedEpoch wire.Epoch // of the source leader that responded last
+	suspicion    error      // fatal, but unconfirmed
+	busy         bool
+	retryAt      time.Duration
+	servedAt     time.Duration // when it last got batches
+	current      bool          // the last fetch reached the source's high watermark
+	syncedAt     int64         // the copy has all that the source had committed then, in ms; 0: unknown
 }
 
-func (p *partition) due(now time.Duration) bool { return !p.busy && !p.Fatal && p.retryAt <= now }
+func (p *partition) due(now time.Duration) bool {
+	return !p.busy && !p.Fatal && p.suspicion == nil && p.retryAt <= now
+}
 
 // load reads the position from the log, once all of it is committed.
 func (r *runner) load(p *partition) {

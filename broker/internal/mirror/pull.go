@@ -163,6 +163,7 @@ func (r *runner) applyAll(all []fetched, done func()) {
 }
 
 func (r *runner) apply(f fetched, done func(error)) {
+	f.fetchedEpoch = f.result.Epoch
 	if code := f.result.Code; code == wire.CodeOK || code == wire.CodeOutOfRange {
 		f.SourceEnd = f.result.Committed
 	} else {

@@ -165,6 +165,10 @@ func (m *remote) call(addr string, req, resp wire.Message, done func(error)) {
 
 // ask sends req to any broker, trying each once if others fail.
 func (m *remote) ask(req, resp wire.Message, done func(error)) {
+	m.tryBrokers(func(addr string, done func(error)) { m.call(addr, req, resp, done) }, done)
+}
+
+func (m *remote) tryBrokers(attempt func(addr string, done func(error)), done func(error)) {
 	addrs := slices.Clone(m.seeds)
 	for _, n := range m.brokers {
 		if !slices.Contains(addrs, n.Addr) {
@@ -174,7 +178,7 @@ func (m *remote) ask(req, resp wire.Message, done func(error)) {
 	var try func(i, left int)
 	try = func(i, left int) {
 		m.next = i % len(addrs)
-		m.call(addrs[m.next], req, resp, func(err error) {
+		attempt(addrs[m.next], func(err error) {
 			if code := wire.CodeOf(err); err == nil || left == 1 || code.Definite() && !code.Retriable() {
 				done(err)
 				return
@@ -190,6 +194,27 @@ func (m *remote) metadata(names []string, done func([]wire.TopicMeta, error)) {
 	var resp wire.MetadataResponse
 	m.next++ // a broker that is cut off from its cluster has stale metadata
 	m.ask(&wire.MetadataRequest{All: names == nil, Topics: names}, &resp, func(err error) {
+		if err == nil {
+			m.brokers = resp.Nodes
+		}
+		done(resp.Topics, err)
+	})
+}
+
+// currentMetadata is metadata from a broker that has just caught up with its
+// controller. Of the requests that need only describe on some topic, a listing of
+// its moves is the one that fails otherwise.
+func (m *remote) currentMetadata(someTopic string, names []string, done func([]wire.TopicMeta, error)) {
+	var resp wire.MetadataResponse
+	m.tryBrokers(func(addr string, done func(error)) {
+		m.call(addr, &wire.ListPartitionsRequest{Topic: someTopic, Filter: wire.MovingPartition}, new(wire.ListPartitionsResponse), func(err error) {
+			if err != nil && !errors.Is(err, wire.CodeUnknownTopic) {
+				done(err)
+				return
+			}
+			m.call(addr, &wire.MetadataRequest{All: names == nil, Topics: names}, &resp, done)
+		})
+	}, func(err error) {
 		if err == nil {
 			m.brokers = resp.Nodes
 		}

@@ -35,6 +35,7 @@ type runner struct {
 	locating   int           // requests in flight
 	locatedAt  time.Duration // when one last began or ended
 	received   int64         // bytes
+	confirming bool
 
 	manager manager
 	trouble trouble
@@ -108,6 +109,7 @@ func (r *runner) tick() {
 	if len(r.partitions) > 0 && !r.forks() && free && (since >= locateEvery || lost && since >= retryDelay) {
 		r.locate()
 	}
+	r.confirmVerdicts()
 	r.pull()
 	if r.Controller() == r.Node {
 		r.manage()
@@ -144,7 +146,7 @@ func (r *runner) locate() {
 func (r *runner) route(p *partition, t wire.TopicMeta) {
 	switch p.addr = ""; {
 	case t.Code == wire.CodeOK && t.ID != p.SourceTopic:
-		r.fail(p, fatalf("the source topic was deleted and created again"))
+		r.fail(p, errRecreated)
 	case t.Code == wire.CodeUnknownTopic, t.Code == wire.CodeOK && int(p.ID.Partition) >= len(t.Partitions):
 		r.fail(p, errSourceGone)
 	case t.Code != wire.CodeOK:
@@ -154,17 +156,5 @@ func (r *runner) route(p *partition, t wire.TopicMeta) {
 		if p.addr, p.sourceEpoch = r.source.addr(leader.Leader), leader.Epoch; p.addr == "" {
 			r.fail(p, errors.New("the source partition has no leader"))
 		}
-	}
-}
-
-// A fatal error means that the copy cannot continue the source's log.
-type fatal struct{ error }
-
-func fatalf(format string, args ...any) error { return fatal{fmt.Errorf(format, args...)} }
-
-func (r *runner) fail(p *partition, err error) {
-	if !p.Fatal {
-		_, p.Fatal = errors.AsType[fatal](err)
-		p.Error, p.current, p.retryAt = err.Error(), false, r.Now().Mono+retryDelay
 	}
 }

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -27,7 +28,7 @@ func (r *round) activeLink(name string) (link, bool) {
 }
 
 func (r *round) listSource(done func(error)) {
-	r.source.metadata(nil, func(topics []wire.TopicMeta, err error) {
+	listed := func(topics []wire.TopicMeta, err error) {
 		// Two clusters with the same peer addresses have the same id, but no topic id in common.
 		foreign := func(t wire.TopicMeta) bool { return t.Code == wire.CodeOK && r.Image().TopicByID(t.ID) == nil }
 		if err == nil && r.dryRun && r.source.cluster == r.Cluster && !slices.ContainsFunc(topics, foreign) {
@@ -38,7 +39,12 @@ func (r *round) listSource(done func(error)) {
 			return t.Code != wire.CodeOK || !linked && !matches(r.Topics, t.Name)
 		})
 		done(err)
-	})
+	}
+	if r.state == wire.MirrorDraining && len(r.links) > 0 { // a topic that the last listing lacks is left behind
+		r.source.currentMetadata(r.links[0].topic.Name, nil, listed)
+	} else {
+		r.source.metadata(nil, listed)
+	}
 }
 
 func (r *round) sourceSettings(t wire.TopicMeta, fail func(error), use func([]wire.Setting)) {
@@ -118,13 +124,20 @@ func (r *round) validateTopic(cmd coord.CreateTopic, done func(error)) {
 
 // linkTopic starts to copy t, once the source keeps its tombstones.
 func (r *round) linkTopic(t wire.TopicMeta, compacts bool, cmd coord.MirrorTopic, done func(error)) {
-	r.source.starts(t, done, func(starts []wire.Offset) {
+	start := func(starts []wire.Offset) {
 		cmd.Link = link{mirror: r.Name, source: t.ID, starts: starts}.op(t.Name)
 		if !compacts {
 			r.changeTopic(cmd, done)
 			return
 		}
 		r.hold(t.ID, []wire.Offset{0}, onSuccess(done, func() { r.changeTopic(cmd, done) }))
+	}
+	r.source.currentMetadata(t.Name, []string{t.Name}, func(topics []wire.TopicMeta, err error) {
+		if err != nil || len(topics) != 1 || topics[0].ID != t.ID {
+			done(cmp.Or(err, errors.New("a source broker showed a topic that has been deleted")))
+			return
+		}
+		r.source.starts(topics[0], done, start)
 	})
 }
 
