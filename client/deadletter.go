@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"time"
 
 	"github.com/teralog/teralog/wire"
@@ -28,6 +29,7 @@ type DeadLetter struct {
 
 	stored Delivery // as it is in the topic
 	sealed bool     // a Handler wrote it
+	target int32    // the retry partition of a redrive; -1: its topic is gone
 }
 
 // A deadLetterQueue is the part of a dead-letter topic that still waits. Redrives
@@ -69,7 +71,7 @@ func (q *deadLetterQueue) letters(ctx context.Context) iter.Seq2[*DeadLetter, er
 			if err == nil {
 				stored, _ := copyDelivery(m)
 				e, sealed := openEnvelope(stored)
-				l = &DeadLetter{e.Delivery, e.reason, m.Offset, m.AppendTime, stored, sealed}
+				l = &DeadLetter{e.Delivery, e.reason, m.Offset, m.AppendTime, stored, sealed, e.Partition}
 			}
 			if !yield(l, err) {
 				return
@@ -107,7 +109,7 @@ type RedriveOptions struct {
 // A RedriveResult counts dead letters.
 type RedriveResult struct {
 	Moved     int64 // redriven or discarded
-	Held      int64 // selected, but at MaxRedrives or not written by a Handler
+	Held      int64 // selected, but at MaxRedrives, not written by a Handler, or of a deleted topic
 	Unmatched int64
 }
 
@@ -116,7 +118,7 @@ func (r *RedriveResult) count(l *DeadLetter, o *RedriveOptions) bool {
 	switch {
 	case o.Filter != nil && !o.Filter(l):
 		r.Unmatched++
-	case !o.Discard && (!l.sealed || l.Redrives >= o.MaxRedrives):
+	case !o.Discard && (!l.sealed || l.target < 0 || l.Redrives >= o.MaxRedrives):
 		r.Held++
 	default:
 		r.Moved++
@@ -137,7 +139,11 @@ func (c *Client) Redrive(ctx context.Context, group string, o RedriveOptions) (R
 		return RedriveResult{}, wire.Errorf(wire.CodeInvalidRequest, "the rate and the redrive limit cannot be negative")
 	}
 	var preview RedriveResult
+	r := redrive{o: o, group: group, ready: map[string]int32{}, sources: map[string]int32{}}
 	for l, err := range c.DeadLetters(ctx, group) {
+		if err == nil {
+			err = r.place(ctx, c, l)
+		}
 		if err != nil {
 			return RedriveResult{}, err
 		}
@@ -153,7 +159,7 @@ func (c *Client) Redrive(ctx context.Context, group string, o RedriveOptions) (R
 		return RedriveResult{}, err
 	}
 	defer txn.Close()
-	r := redrive{o: o, group: group, txn: txn, ready: map[string]int32{}}
+	r.txn = txn
 	if r.deadLetterQueue, err = c.openDeadLetters(ctx, group); err == nil { // now that earlier redrives are fenced
 		err = cmp.Or(r.run(ctx), r.trim(ctx))
 	}
@@ -162,10 +168,11 @@ func (c *Client) Redrive(ctx context.Context, group string, o RedriveOptions) (R
 
 type redrive struct {
 	*deadLetterQueue
-	o     RedriveOptions
-	group string
-	txn   *TxnProducer
-	ready map[string]int32 // partitions known to exist, by retry topic
+	o       RedriveOptions
+	group   string
+	txn     *TxnProducer
+	ready   map[string]int32 // partitions known to exist, by retry topic
+	sources map[string]int32 // partition counts of the letters' topics
 
 	batch      []DelayedRecord
 	batchBytes int64
@@ -200,13 +207,40 @@ func (r *redrive) batchTime() time.Duration {
 	return time.Duration(min(float64(r.seen.Moved-r.done.Moved)/r.o.Rate, 1e6) * float64(time.Second))
 }
 
+// place sets the target of l. Handlers read only the retry partitions that its topic
+// has now, which are fewer if that was recreated smaller.
+func (r *redrive) place(ctx context.Context, c *Client, l *DeadLetter) error {
+	if r.o.Discard || !l.sealed {
+		return nil
+	}
+	n, known := r.sources[l.Topic]
+	if !known {
+		ctx, cancel := c.bounded(ctx)
+		defer cancel()
+		ids, err := c.partitionIDs(ctx, l.Topic)
+		if n = int32(len(ids)); errors.Is(err, wire.CodeDenied) {
+			n = math.MaxInt32 // a redrive needs no right on the topic
+		} else if err != nil && !errors.Is(err, wire.CodeUnknownTopic) {
+			return err
+		}
+		r.sources[l.Topic] = n
+	}
+	if l.target = -1; n > 0 {
+		l.target = l.Partition % n
+	}
+	return nil
+}
+
 func (r *redrive) add(ctx context.Context, l *DeadLetter) error {
+	if err := r.place(ctx, r.c, l); err != nil {
+		return err
+	}
 	record := l.stored.recordFor(r.TopicPartition)
 	if r.seen.count(l, &r.o) {
 		if r.o.Discard {
 			return nil
 		}
-		to := TopicPartition{wire.RetryTopic(r.group, l.Topic), l.Partition}
+		to := TopicPartition{wire.RetryTopic(r.group, l.Topic), l.target}
 		if to.Partition >= r.ready[to.Topic] {
 			if _, err := r.c.ensureHandlerTopic(ctx, to.Topic, to.Partition+1); err != nil {
 				return err

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,7 +32,8 @@ type GroupConsumer struct {
 
 	closed    atomic.Bool
 	commitDue atomic.Bool
-	idleSince atomic.Int64 // when Poll last returned, by Client.now; -1 inside Poll
+	missing   atomic.Pointer[error] // see watchTopics
+	idleSince atomic.Int64          // when Poll last returned, by Client.now; -1 inside Poll
 
 	polling    chan struct{} // holds a token during Poll and Close, and guards the next two
 	processing bool          // the last Poll returned records
@@ -96,7 +98,7 @@ func (g *GroupConsumer) Poll(ctx context.Context) ([]Message, error) {
 			err = g.checkEnd(ctx)
 		}
 		if err != nil {
-			return nil, withCause(err, g.c.causes.last())
+			return nil, withCause(err, cmp.Or(g.c.causes.last(), g.missingTopic()))
 		}
 	}
 }
@@ -263,9 +265,9 @@ func (g *GroupConsumer) Rewind() {
 	g.wake()
 }
 
-// LastError returns why a partition cannot be fetched at present, or nil.
-// Client.LastError also covers the coordinator.
-func (g *GroupConsumer) LastError() error { return g.x.LastError() }
+// LastError returns why a partition cannot be fetched at present, or which of
+// GroupOptions.Topics does not exist, or nil. Client.LastError also covers the coordinator.
+func (g *GroupConsumer) LastError() error { return cmp.Or(g.x.LastError(), g.missingTopic()) }
 
 // Close calls OnRevoked, commits what is processed and leaves the group. It waits
 // at most SessionTimeout for the coordinator. An error says that the commit failed.

@@ -87,6 +87,7 @@ func (s *groupSession) run() error {
 	}
 	if err == nil {
 		g.loops.Go(s.watchCoordinator)
+		g.loops.Go(s.watchTopics)
 	}
 	if err == nil && g.o.Pattern != nil {
 		g.loops.Go(func() { s.end(s.followPattern(topics)) })

@@ -174,7 +174,7 @@ func moveDeadLetters(ctx context.Context, f *flags, args []string, in io.Reader,
 			text = fmt.Sprintf("dry run: %d would be %s, %d left", r.Moved, done, r.Held+r.Unmatched)
 		}
 		if r.Held > 0 {
-			text += fmt.Sprintf("; %d held back at --max-redrives %d or for lack of an origin", r.Held, o.MaxRedrives)
+			text += fmt.Sprintf("; %d held back at --max-redrives %d, for lack of an origin, or because their topic is gone", r.Held, o.MaxRedrives)
 		}
 		return f.report(map[string]any{"group": args[0], "dry_run": o.DryRun, done: r.Moved, "held": r.Held, "unmatched": r.Unmatched}, "%s", text)
 	})
