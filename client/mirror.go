@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,7 +49,7 @@ func (c *Client) PromoteMirror(ctx context.Context, name string, force bool) (*w
 	}
 	status, err := c.awaitMirror(ctx, name, func(s wire.MirrorState) bool { return s != wire.MirrorDraining && s != wire.MirrorPromoting })
 	if err == nil && status.State != wire.MirrorPromoted {
-		return nil, fmt.Errorf("mirror %s: the promotion was cancelled; it is %v", name, status.State)
+		return nil, fmt.Errorf("mirror %s: %s; it is %v", name, cmp.Or(status.Error, "the promotion was cancelled"), status.State)
 	}
 	return status, err
 }

@@ -36,6 +36,9 @@ func (c AlterTopic) decide(d *decision) error {
 	if err != nil {
 		return err
 	}
+	if c, err = c.noteOverrides(d, old); err != nil {
+		return err
+	}
 	t, err := c.altered(old)
 	if err != nil {
 		return err

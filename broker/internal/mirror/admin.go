@@ -83,9 +83,9 @@ func altered(image *coord.Image, req *wire.AlterMirrorRequest) (rec record, chan
 	case !exists:
 		return rec, false, errUnknown(req.Spec.Name)
 	case req.Action > wire.MirrorSetAccess:
-		was := rec.state
+		was := rec
 		err = rec.apply(req.Action)
-		return rec, rec.state != was, err
+		return rec, rec.state != was.state || rec.failure != was.failure, err
 	case rec.state >= wire.MirrorPromoting:
 		return rec, false, invalid("mirror %s is %v and cannot be changed", rec.Name, rec.state)
 	}
@@ -158,20 +158,24 @@ func checkSpec(spec wire.MirrorSpec) error {
 }
 
 // checkSource makes sure that the source answers and that each matching topic can
-// be mirrored, and notes the source's cluster id in rec.
+// be mirrored or, for a promotion, sealed. It notes the source's cluster id in rec.
 func (s *Service) checkSource(rec *record, done func(error)) {
 	r := &round{runner: newRunner(s, *rec, nil), dryRun: true}
+	steps := []func(func(error)){r.listSource, r.syncTopics}
+	if rec.state == wire.MirrorDraining {
+		steps = append(steps, r.setSourceRole("sealed"))
+	}
 	chain(func(err error) {
 		r.close()
 		rec.cluster = r.source.cluster
-		if err != nil && rec.state == wire.MirrorDraining {
+		if err != nil && rec.state == wire.MirrorDraining && !errors.Is(err, wire.CodeDenied) {
 			err = errors.Join(err, errors.New("if the source is gone, promote with --force"))
 		}
 		if err != nil {
 			err = invalid("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
 		}
 		done(err)
-	}, r.listSource, r.syncTopics)
+	}, steps...)
 }
 
 func (s *Service) dropHolds(image *coord.Image, name string, submit Submit, done func(error)) {

@@ -69,10 +69,10 @@ func (r *round) steps() []func(func(error)) {
 	case wire.MirrorRunning:
 		return steps{r.confirm, r.observe, r.stopIfFatal, r.listSource, r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.renewHolds, r.collectGarbage}
 	case wire.MirrorDraining:
-		return steps{r.confirm, r.listSource, r.syncTopics, r.setSourceRole("sealed"), r.observe, r.awaitDrained,
-			r.listSource, r.syncTopics, r.observe, r.awaitDrained, r.syncGroups, r.releaseHolds, r.enter(wire.MirrorPromoting, "")}
+		return steps{r.confirm, r.cancelIfDenied(r.listSource, r.syncTopics, r.setSourceRole("sealed"), r.observe, r.awaitDrained,
+			r.listSource, r.syncTopics, r.observe, r.awaitDrained, r.syncGroups, r.releaseHolds), r.enter(wire.MirrorPromoting, "")}
 	case wire.MirrorResuming:
-		return steps{r.confirm, r.listSource, r.setSourceRole("none"), r.enter(wire.MirrorRunning, "")}
+		return steps{r.confirm, r.listSource, r.setSourceRole("none"), r.enter(wire.MirrorRunning, r.failure)}
 	case wire.MirrorPromoting:
 		return steps{r.confirm, r.observe, r.promoteTopics, r.enter(wire.MirrorPromoted, "")}
 	case wire.MirrorDeleting:
@@ -87,6 +87,20 @@ func (r *round) tolerate(step func(func(error))) func(func(error)) {
 			r.problem = cmp.Or(r.problem, err)
 			done(nil)
 		})
+	}
+}
+
+// cancelIfDenied runs the steps of a drain. Retrying a denial would only keep the
+// source sealed.
+func (r *round) cancelIfDenied(steps ...func(func(error))) func(func(error)) {
+	return func(done func(error)) {
+		chain(func(err error) {
+			if !errors.Is(err, wire.CodeDenied) {
+				done(err)
+				return
+			}
+			r.enter(wire.MirrorResuming, "the source refused the promotion: "+err.Error())(done)
+		}, steps...)
 	}
 }
 
@@ -151,7 +165,7 @@ func (r *round) setSourceRole(role string) func(func(error)) {
 					done(nil)
 					return
 				}
-				r.source.ask(&wire.AlterTopicRequest{Name: t.Name, Set: []wire.Setting{want}}, new(wire.AlterTopicResponse), done)
+				r.source.ask(&wire.AlterTopicRequest{Name: t.Name, Set: []wire.Setting{want}, ValidateOnly: r.dryRun}, new(wire.AlterTopicResponse), done)
 			})
 		}, done)
 	}

@@ -37,16 +37,23 @@ func twoSites(t *testing.T, brokers int, f func(a, b *site)) {
 	})
 }
 
-func newSite(t *testing.T, network *wire.MemNet, store storage.FS, name string, brokers int) *site {
+func newSite(t *testing.T, network *wire.MemNet, store storage.FS, name string, brokers int, options ...testcluster.Option) *site {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
 	s := &site{t: t, ctx: ctx, codec: wire.Snappy}
+	var credentials *wire.Credentials
 	s.Cluster = testcluster.New(t, brokers, func(c *broker.Config, env *broker.Env) {
 		c.Listen, c.PeerListen, c.Peers = name+c.Listen, name+c.PeerListen, slices.Clone(c.Peers)
 		for i := range c.Peers {
 			c.Peers[i].Addr = name + c.Peers[i].Addr
 		}
 		c.TierURL, env.TierFS = "file:///tier", store
+		for _, option := range options {
+			option(c, env)
+		}
+		if c.Auth == "scram" {
+			credentials = &wire.Credentials{User: "admin", Password: "secret"}
+		}
 		newID := env.NewID
 		env.NewID = func() wire.UUID { id := newID(); id[15] = name[0]; return id }
 	})
@@ -55,7 +62,7 @@ func newSite(t *testing.T, network *wire.MemNet, store storage.FS, name string, 
 	for _, addr := range s.Addrs() {
 		s.addrs = append(s.addrs, name+addr)
 	}
-	s.Client = value(client.New(client.Options{Servers: s.addrs, Dialer: network}))(s)
+	s.Client = value(client.New(client.Options{Servers: s.addrs, Dialer: network, Credentials: credentials}))(s)
 	t.Cleanup(func() { s.Close() })
 	return s
 }

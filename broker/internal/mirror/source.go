@@ -60,7 +60,7 @@ func (s *Service) finalEnd(r *wire.FetchResult) wire.Offset {
 
 func holdPrefix(topic wire.TopicID) string { return fmt.Sprint(uint64(topic), "/") }
 
-// splitKey splits a key of holdsTable or coord.RewindTable.
+// splitKey splits a key of a table whose keys begin with a topic id.
 func splitKey(key string) (wire.TopicID, string) {
 	first, rest, _ := strings.Cut(key, "/")
 	id, _ := strconv.ParseUint(first, 10, 64) // 0 is no topic
@@ -132,7 +132,7 @@ func garbage(image *coord.Image) (ops []coord.Op) {
 	for _, t := range slices.AppendSeq(image.DeletedTopics(), image.AllTopics()) {
 		ids[t.ID], names[t.Name] = true, true
 	}
-	for _, table := range []string{holdsTable, coord.RewindTable, linksTable} {
+	for _, table := range []string{holdsTable, coord.RewindTable, coord.OverridesTable, linksTable} {
 		for item := range image.Items(table, "") {
 			id, _ := splitKey(item.Key)
 			if live := table == linksTable && names[item.Key] || table != linksTable && ids[id]; !live && len(ops) < maxDeletes {

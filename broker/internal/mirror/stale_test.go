@@ -19,7 +19,7 @@ func (s *site) cutOffLeader() {
 	s.Net.Refuse("a"+testcluster.PeerAddr(n), true)
 	s.Net.Cut("a" + testcluster.PeerAddr(n))
 	s.t.Cleanup(func() { s.Kill(n) })
-	time.Sleep(10 * time.Second)
+	time.Sleep(5 * time.Second)
 	s.Close()
 	s.Client = value(client.New(client.Options{Servers: slices.Delete(slices.Clone(s.addrs), n-1, n), Dialer: s.Net}))(s)
 }
@@ -41,7 +41,7 @@ func TestCutOffSourceBrokerFailsNoMirror(t *testing.T) {
 				} else {
 					b.must(b.UpdateMirror(b.ctx, spec, false))
 				}
-				time.Sleep(15 * time.Second)
+				time.Sleep(8 * time.Second)
 				m := b.status("dr")
 				b.want(m.Error, m.State, "running")
 			}

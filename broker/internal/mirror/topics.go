@@ -12,10 +12,6 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// These settings decide which records a topic keeps and accepts, so the copy
-// follows their changes.
-var followedSettings = []string{"cleanup.policy", "compaction.lag", "max.batch.bytes", "retention.age", "retention.bytes", "segment.bytes", "time.type", "tombstone.retention"}
-
 // These describe the source's brokers, and are never copied.
 var localSettings = []string{coord.KeyMirrorRole, "min.insync.replicas", "owner", "pool", "quota.bytes", "quota.requests"}
 
@@ -144,7 +140,7 @@ func (r *round) linkTopic(t wire.TopicMeta, compacts bool, cmd coord.MirrorTopic
 func (r *round) followSettings(local *coord.Topic, settings []wire.Setting, done func(error)) {
 	have := local.Config.Settings()
 	settings = slices.DeleteFunc(settings, func(s wire.Setting) bool {
-		return !slices.Contains(followedSettings, s.Key) || slices.Contains(have, s)
+		return !r.Image().FollowsSource(local.ID, s.Key) || slices.Contains(have, s)
 	})
 	if len(settings) == 0 || r.stopped {
 		done(nil)

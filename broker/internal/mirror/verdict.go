@@ -27,6 +27,7 @@ func (r *runner) fail(p *partition, err error) {
 	if _, ok := errors.AsType[fatal](err); ok {
 		p.suspicion, err = err, errUnconfirmed
 	}
+	p.Fatal = r.state == wire.MirrorDraining && errors.Is(err, wire.CodeDenied) // tells the waiting client
 	p.Error, p.current, p.retryAt = err.Error(), false, r.Now().Mono+retryDelay
 }
 
