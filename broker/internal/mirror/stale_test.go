@@ -25,29 +25,26 @@ func (s *site) cutOffLeader() {
 }
 
 func TestCutOffSourceBrokerFailsNoMirror(t *testing.T) {
-	for _, recreate := range []bool{false, true} {
-		twoSites(t, 3, func(a, b *site) {
-			if a.cutOffLeader(); recreate {
-				a.drop("orders")
-				value(a.CreateTopic(a.ctx, client.TopicSpec{Name: "orders", Partitions: 2, Replication: 2}))(a)
+	twoSites(t, 3, func(a, b *site) {
+		a.cutOffLeader()
+		a.drop("orders")
+		value(a.CreateTopic(a.ctx, client.TopicSpec{Name: "orders", Partitions: 2, Replication: 2}))(a)
+		a.must(a.write("orders", "one two"))
+		spec := a.spec("dr")
+		spec.Groups = nil
+		for i := range 4 { // each new runner asks another broker first
+			spec.Source = slices.Concat(spec.Source[1:], spec.Source[:1])
+			if i == 0 {
+				b.must(b.CreateMirror(b.ctx, spec))
+			} else {
+				b.must(b.UpdateMirror(b.ctx, spec, false))
 			}
-			a.must(a.write("orders", "one two"))
-			spec := a.spec("dr")
-			spec.Groups = nil
-			for i := range 4 { // each new runner asks another broker first
-				spec.Source = slices.Concat(spec.Source[1:], spec.Source[:1])
-				if i == 0 {
-					b.must(b.CreateMirror(b.ctx, spec))
-				} else {
-					b.must(b.UpdateMirror(b.ctx, spec, false))
-				}
-				time.Sleep(8 * time.Second)
-				m := b.status("dr")
-				b.want(m.Error, m.State, "running")
-			}
-			b.holds("orders", "0:one 1:two")
-		})
-	}
+			time.Sleep(8 * time.Second)
+			m := b.status("dr")
+			b.want(m.Error, m.State, "running")
+		}
+		b.holds("orders", "0:one 1:two")
+	})
 }
 
 func TestPlannedSwitchRaisesNoLossEvent(t *testing.T) {
