@@ -52,13 +52,21 @@ func (w *bank) lost(topic wire.TopicID) bool {
 }
 
 // lossy reports whether only isolation and progress can be checked.
-func (w *bank) lossy() bool { return w.lost(w.topic) || w.lost(coord.TransactionsTopic) }
+func (w *bank) lossy() bool {
+	return w.lost(w.topic) || w.c.forfeited < wire.FirstUserTopic && w.lost(w.c.forfeited)
+}
 
 func (w *bank) start() {
 	c := w.c
 	kinds, settings := []wire.CoordinatorKind{wire.GroupCoordinator, wire.TxnCoordinator}, c.durableSettings()
 	if w.delayed {
 		kinds = append(kinds, wire.DelayCoordinator)
+	}
+	if !runs[*groups](c) && !runs[*mirroring](c) {
+		c.expendable = append(c.expendable, "@groups")
+	}
+	if w.delayed && !runs[*delays](c) {
+		c.expendable = append(c.expendable, "@delays")
 	}
 	c.expendable = append(c.expendable, "accounts", "@transactions")
 	if w.async {
