@@ -85,6 +85,9 @@ func (c *cluster) runLasting(nodes, voters int, fault lastingFault) time.Duratio
 		c.expectSteadyLeaders(2*reactionTime, func() {})
 		return 0
 	}
+	for _, v := range victims[:2] {
+		c.disturb(c.nodes[v].id, flapTime+maxStall)
+	}
 	c.settle(healTime, func() string { return w.waiting(began + reactionTime) })
 	if c.OneIn("plan flapping", 10) {
 		c.settle(healTime, func() string { return w.waiting(began + maxStall) })

@@ -61,7 +61,7 @@ func (w *operator) inspect(id wire.PartitionID) {
 	case coord.TransactionsTopic:
 		list := new(wire.ListTxnsResponse)
 		w.ask(id, &wire.ListTxnsRequest{Shard: id.Partition, ActiveOnly: true}, list, func() {
-			if len(list.Txns) > 0 && w.c.OneIn("operator", 2) {
+			if len(list.Txns) > 0 && !w.c.lasting && w.c.OneIn("operator", 2) { // canaries expect to commit
 				w.ask(id, &wire.AbortTxnRequest{Producer: list.Txns[0].Producer}, new(wire.AbortTxnResponse), func() { w.c.Count("operator aborted a transaction") })
 			}
 		})

@@ -65,6 +65,9 @@ func (w *tiering) start() {
 		w.use(wire.PartitionID{Topic: topic}, true)
 		c.every("store", 4*time.Second, func() { w.downUntil = c.Now.Mono + c.Between("store", 0, time.Second) })
 		c.every("replay", 2*time.Second, func() {
+			if len(w.consumers) > 4 { // more would overload the small cache in a long run
+				return
+			}
 			reader := &consumer{history: w.logs[0], client: c.newClient(), epoch: wire.NoEpoch}
 			w.consumers = append(w.consumers, reader)
 			reader.fetch()
