@@ -19,6 +19,8 @@ import (
 func TestSlowOpenFencesNoBroker(t *testing.T) {
 	withCluster(t, 3, func(r clusterRig) {
 		r.create("old", 1, 3)
+		// Until then a broker may not have opened this log, and would do so in one batch with the slow one.
+		r.write("old", 0, 1)
 		before, opens := r.state(1, "old").PartitionEpoch, time.Now().Add(4*time.Second)
 		for n := 1; n <= 3; n++ {
 			r.Disk(n).BeforeOp(func(op storage.Op) error {
@@ -34,7 +36,7 @@ func TestSlowOpenFencesNoBroker(t *testing.T) {
 			r.create("new", 1, 3)
 		}()
 		time.Sleep(time.Second)
-		if stall := r.write("old", 0, 5); stall > time.Second {
+		if stall := r.write("old", 1, 5); stall > time.Second {
 			r.t.Errorf("another topic stalled for %v", stall)
 		}
 		if r.write("new", 0, 1); time.Now().Before(opens) {
