@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/audit"
 	"github.com/teralog/teralog/broker/internal/auth"
+	"github.com/teralog/teralog/broker/internal/health"
 	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/shard"
@@ -24,7 +25,9 @@ func (b *Broker) securityService() (service, error) {
 		Topic: &shard.Replicas{ID: coord.AuditTopic, Node: c.Node, Image: b.Image, Set: b.set, Now: b.time},
 		Image: b.Image, Submit: b.coord.Submit, Barrier: b.barrier, Broadcast: b.notifyAll, Now: b.env.Now, NewID: b.env.NewID,
 	})
-	s := &security.Service{Enforced: c.requiresLogin(), Trail: trail, Image: b.Image, Barrier: b.barrier, Publish: b.publish}
+	s := &security.Service{Enforced: c.requiresLogin(), Trail: trail, Image: b.Image, Barrier: b.barrier, Publish: b.publish,
+		ChangeTopic: b.changeTopic, AdmitPartitions: b.admitCreate}
+	s.Update(b.Image())
 	b.security, b.data.Audit = s, trail.Observe
 	b.logins = auth.New(auth.Config{
 		Required: s.Enforced, Passwords: c.Auth == "scram", CertificateField: cmp.Or(c.TLSPrincipal, "cn"),
@@ -44,6 +47,8 @@ func (b *Broker) securityService() (service, error) {
 			wire.APISetQuota:     handle(b, s.SetQuota),
 			wire.APIListQuotas:   handle(b, s.ListQuotas),
 			wire.APIReadAudit:    handle(b, trail.Read),
+
+			wire.APIPrepareHandler: handle(b, s.PrepareHandler),
 		},
 		peer: map[wire.API]func(*wire.Call){
 			wire.APIReadAudit: func(c *wire.Call) { trail.Flush(func() { c.Reply(&wire.ReadAuditResponse{}) }) },
@@ -58,6 +63,11 @@ func (b *Broker) securityService() (service, error) {
 			b.logins.WriteMetrics(w)
 			s.WriteMetrics(w)
 			trail.WriteMetrics(w)
+		},
+		health: func(r *health.Report) {
+			if b.coord.Controller() == c.Node {
+				s.Probe(r)
+			}
 		},
 		close: b.flushAudit,
 	}, b.bootstrapSecurity()

@@ -3,6 +3,8 @@ package broker_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -34,7 +36,7 @@ func TestSecurityDelays(t *testing.T) {
 	})
 }
 
-// The rules are those that docs/security.md lists for handlers.
+// The rules are those that docs/security.md lists for older clients.
 func TestSecurityHandlersAndRedrives(t *testing.T) {
 	withLogins(t, 1, func(ctx context.Context, s *secured) {
 		s.allow(wire.OpRead)
@@ -57,6 +59,78 @@ func TestSecurityHandlersAndRedrives(t *testing.T) {
 		s.want(wire.CodeDenied, err)
 		if r, err := s.alice.Redrive(ctx, "g", client.RedriveOptions{}); err != nil || r.Moved != 1 {
 			s.t.Errorf("redrive: %+v, %v; Handle returned %v", r, err, ended)
+		}
+	})
+}
+
+// failAll runs a handler until every record of the topic is a dead letter.
+func failAll(ctx context.Context, c *client.Client, group, topic string) error {
+	return c.Handle(ctx, client.HandlerOptions{
+		GroupOptions: client.GroupOptions{Group: group, Topics: []string{topic}, Range: client.Range{To: client.End()}},
+		Retry:        client.RetryPolicy{Mode: client.RetryDelayed, Delays: []time.Duration{time.Second}},
+	}, func(context.Context, client.Delivery) error { return errors.New("down") })
+}
+
+func TestHandlerRightsFollowTheGroup(t *testing.T) {
+	withLogins(t, 3, func(ctx context.Context, s *secured) {
+		s.allow(wire.OpRead)
+		s.want(nil, s.produce(s.admin, 1))
+		for _, group := range []string{"pay", "team/pay", strings.Repeat("g", wire.MaxGroupName)} {
+			s.want(nil, s.admin.CreateACLs(ctx, wire.ACL{Principal: "alice", Op: wire.OpRead, Type: wire.ResourceGroup, Name: group}))
+			s.want(nil, failAll(ctx, s.alice, group, "orders"))
+			if r, err := s.alice.Redrive(ctx, group, client.RedriveOptions{}); err != nil || r.Moved != 1 {
+				s.t.Errorf("redrive %s: %+v, %v", group, r, err)
+			}
+		}
+		s.want(nil, s.admin.AddPartitions(ctx, "orders", 4, false))
+		s.want(nil, failAll(ctx, s.alice, "pay", "orders"))
+
+		s.want(nil, failAll(ctx, s.admin, "pay.eu", "orders"))
+		for _, topic := range []string{"_dlq.pay.eu", wire.RetryTopic("pay.eu", "orders")} {
+			_, err := s.alice.Offset(ctx, topic, 0, client.End())
+			s.want(wire.CodeDenied, err)
+		}
+
+		// An older client of the same group consumes a topic that she may not read.
+		_, err := s.admin.CreateTopic(ctx, client.TopicSpec{Name: wire.RetryTopic("pay", "salaries")})
+		s.want(nil, err)
+		time.Sleep(time.Second)
+		_, err = s.alice.Redrive(ctx, "pay", client.RedriveOptions{})
+		s.want(wire.CodeDenied, err)
+	})
+}
+
+func TestGroupCannotClaimAGeneratedName(t *testing.T) {
+	withLogins(t, 1, func(ctx context.Context, s *secured) {
+		topic := wire.DeadLetterTopic("team/pay")
+		_, err := s.admin.CreateTopic(ctx, client.TopicSpec{Name: topic}) // as an older client or a mirror does
+		s.want(nil, err)
+		for _, c := range []struct {
+			group string
+			want  error
+		}{{strings.TrimPrefix(topic, "_dlq."), wire.CodeDenied}, {"team/pay", nil}} {
+			s.want(nil, s.admin.CreateACLs(ctx, wire.ACL{Principal: "alice", Op: wire.OpRead, Type: wire.ResourceGroup, Name: c.group}))
+			_, err = s.alice.Redrive(ctx, c.group, client.RedriveOptions{})
+			s.want(c.want, err)
+		}
+	})
+}
+
+func TestHealthWarnsOfGrantsThatReachAnotherGroup(t *testing.T) {
+	withLogins(t, 1, func(ctx context.Context, s *secured) {
+		s.want(nil, s.admin.CreateACLs(ctx,
+			wire.ACL{Principal: "alice", Op: wire.OpRead, Type: wire.ResourceGroup, Name: "pay"},
+			wire.ACL{Principal: "alice", Op: wire.OpAll, Type: wire.ResourceTopic, Name: "_retry.pay.", Prefixed: true},
+			wire.ACL{Principal: "alice", Op: wire.OpAll, Type: wire.ResourceGroup, Name: "_dlq.pay", Prefixed: true}))
+		for want, group := range []string{"pay", "payroll", "pay.eu"} {
+			for _, name := range []string{wire.DeadLetterTopic(group), wire.RetryTopic(group, "orders")} {
+				_, err := s.admin.CreateTopic(ctx, client.TopicSpec{Name: name})
+				s.want(nil, err)
+			}
+			d, err := s.admin.Health(ctx)
+			if s.want(nil, err); strings.Count(fmt.Sprint(d), "acl_overreach") != want {
+				s.t.Errorf("with the group %s: %+v", group, d)
+			}
 		}
 	})
 }

@@ -130,7 +130,7 @@ func TestSecurityDeniesByDefault(t *testing.T) {
 		for _, api := range []wire.API{
 			wire.APICreateTopic, wire.APIDescribeTier, wire.APIRestoreTopic, wire.APIJoinGroup, wire.APISyncGroup, wire.APIGroupHeartbeat,
 			wire.APILeaveGroup, wire.APIOffsetCommit, wire.APIOffsetFetch, wire.APIDescribeGroup, wire.APIDeleteGroup, wire.APIInitTxn,
-			wire.APIEndTxn, wire.APITxnOffsetCommit, wire.APIAbortTxn, wire.APIRecovery, wire.APIDescribeCluster, wire.APIAlterCluster,
+			wire.APIPrepareHandler, wire.APIEndTxn, wire.APITxnOffsetCommit, wire.APIAbortTxn, wire.APIRecovery, wire.APIDescribeCluster, wire.APIAlterCluster,
 			wire.APIEvents, wire.APIListUsers, wire.APIListACLs, wire.APIListQuotas, wire.APICheckACL, wire.APIReadAudit,
 			wire.APIAlterUser, wire.APIAlterACLs, wire.APISetQuota, wire.APIAlterMirror, wire.APIDescribeMirrors, wire.APIHealth, wire.APISkipDamage,
 		} {

@@ -49,6 +49,11 @@ func (c *Client) openDeadLetters(ctx context.Context, group string) (*deadLetter
 	defer cancel()
 	q := &deadLetterQueue{c: c, TopicPartition: TopicPartition{Topic: wire.DeadLetterTopic(group)}}
 	ids, err := c.partitionIDs(ctx, q.Topic)
+	if errors.Is(err, wire.CodeDenied) { // no handler of this version may have run here yet
+		if err = prepareHandler(ctx, c, group, ""); err == nil {
+			ids, err = c.partitionIDs(ctx, q.Topic)
+		}
+	}
 	if errors.Is(err, wire.CodeUnknownTopic) {
 		_, err = c.DescribeGroup(ctx, group) // without a handler it has no such topic
 		return q, err
@@ -242,6 +247,9 @@ func (r *redrive) add(ctx context.Context, l *DeadLetter) error {
 		}
 		to := TopicPartition{wire.RetryTopic(r.group, l.Topic), l.target}
 		if to.Partition >= r.ready[to.Topic] {
+			if err := prepareHandler(ctx, r.c, r.group, l.Topic); err != nil {
+				return err
+			}
 			if _, err := r.c.ensureHandlerTopic(ctx, to.Topic, to.Partition+1); err != nil {
 				return err
 			}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/teralog/teralog/internal/handlertopic"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -143,7 +144,7 @@ func (h *handlerCommitter) commit(ctx context.Context, s *groupSession, who wire
 
 func (h *handlerCommitter) connect(ctx context.Context) (err error) {
 	if h.txn == nil {
-		id := fmt.Sprintf("%.200s.%s", wire.DeadLetterTopic(h.group), randomName())
+		id := handlertopic.NewTxnID(h.group)
 		h.txn, err = h.c.NewTxnProducer(ctx, id, TxnOptions{Timeout: min(max(h.timeout, 10*time.Second), time.Minute)})
 	}
 	return err

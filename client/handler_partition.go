@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -94,6 +95,9 @@ func (d *dispatcher) openAll(partitions []*handledPartition) error {
 	count := last.source.Partition + 1
 	if t := d.c.meta.cached(last.source.Topic); t != nil {
 		count = max(count, int32(len(t.parts)))
+	}
+	if err := prepareHandler(d.ctx, d.c, d.o.Group, last.source.Topic); err != nil && !errors.Is(err, wire.CodeUnknownTopic) {
+		return err
 	}
 	if _, err := d.c.ensureHandlerTopic(d.ctx, wire.DeadLetterTopic(d.o.Group), 1); err != nil {
 		return err

@@ -4,19 +4,24 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 
+	"github.com/teralog/teralog/internal/handlertopic"
 	"github.com/teralog/teralog/wire"
 )
 
-// handlerTopicSettings suit retry and dead-letter topics. These hold the only copy
-// that the group will read, and it is larger than the original.
-var handlerTopicSettings = []wire.Setting{
-	{Key: "flush", Value: "sync"},
-	{Key: "max.batch.bytes", Value: fmt.Sprint(wire.MaxBatchBytes)},
-	{Key: "retention.age", Value: "none"},
-	{Key: "segment.bytes", Value: "64MiB"},
+// prepareHandler has the cluster make a group's topics for a source, which gives the
+// caller its rights on them. Where the cluster will not, ensureHandlerTopic does it
+// with the caller's own rights.
+func prepareHandler(ctx context.Context, c *Client, group, source string) error {
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
+	err := c.meta.ask(ctx, &wire.PrepareHandlerRequest{Group: group, Topic: source}, new(wire.PrepareHandlerResponse))
+	switch wire.CodeOf(err) {
+	case wire.CodeUnsupported, wire.CodeUnsupportedVersion, wire.CodeDenied:
+		return nil
+	}
+	return err
 }
 
 // ensureHandlerTopic creates or grows a retry or dead-letter topic as necessary.
@@ -24,7 +29,7 @@ func (c *Client) ensureHandlerTopic(ctx context.Context, name string, partitions
 	t, err := c.meta.topic(ctx, name, true)
 	switch {
 	case errors.Is(err, wire.CodeUnknownTopic):
-		_, err = c.CreateTopic(ctx, TopicSpec{Name: name, Partitions: partitions, Settings: handlerTopicSettings})
+		_, err = c.CreateTopic(ctx, TopicSpec{Name: name, Partitions: partitions, Settings: handlertopic.Settings()})
 	case err != nil:
 		return 0, err
 	case len(t.parts) < int(partitions):

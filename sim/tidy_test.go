@@ -29,14 +29,16 @@ var arrows = map[string][]string{
 	"storage":     {"wire", "mem", "golang.org/x/sys"},
 	"repl":        {"storage", "wire", "mem"},
 	"coord":       {"raft", "storage", "wire", "mem"},
-	"broker":      {"coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth"},
-	"client":      {"wire", "mem", "internal/clusterhealth"},
+	"broker":      {"coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic"},
+	"client":      {"wire", "mem", "internal/clusterhealth", "internal/handlertopic"},
 	"client/cli":  {"client", "wire"},
 	"bench":       {"client", "wire", "mem", "golang.org/x/sys"},
 	"sim":         {"broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench"},
 	"sim/script":  {},
 	"sim/testca":  {},
 	"sim/testenv": {},
+
+	"internal/handlertopic": {"wire"},
 
 	"sim/testcluster": {"broker", "storage", "wire", "mem"},
 

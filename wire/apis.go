@@ -86,6 +86,8 @@ const (
 
 	APIHealth     API = 65 // both listeners
 	APISkipDamage API = 66
+
+	APIPrepareHandler API = 67
 )
 
 // apis has one row per API.
@@ -171,6 +173,8 @@ var apis = [...]struct {
 
 	APIHealth:     {"Health", 0, 0, fresh[HealthRequest], fresh[HealthResponse], 1},
 	APISkipDamage: {"SkipDamage", 0, 0, fresh[SkipDamageRequest], fresh[SkipDamageResponse], 1},
+
+	APIPrepareHandler: {"PrepareHandler", 0, 0, fresh[PrepareHandlerRequest], fresh[PrepareHandlerResponse], 2},
 }
 
 func fresh[T any, P interface {

@@ -15,6 +15,12 @@ func joinGroup(c *check, req *wire.JoinGroupRequest) {
 	}
 }
 
+func prepareHandler(c *check, req *wire.PrepareHandlerRequest) {
+	if c.need(wire.OpRead, group, req.Group); req.Topic != "" {
+		c.need(wire.OpRead, topic, req.Topic)
+	}
+}
+
 func (c *check) needCommit(name string, offsets []wire.GroupOffset) {
 	c.need(wire.OpRead, group, name)
 	for _, o := range offsets {

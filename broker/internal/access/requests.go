@@ -114,6 +114,7 @@ var requests = map[wire.API]rule{
 	wire.APIListGroups:     on(listGroups),
 	wire.APIDescribeGroup:  on(describeGroup),
 	wire.APIDeleteGroup:    on(deleteGroup),
+	wire.APIPrepareHandler: on(prepareHandler),
 
 	wire.APIInitTxn:         on(func(c *check, r *wire.InitTxnRequest) { c.need(wire.OpWrite, txnID, r.Producer.TxnID) }),
 	wire.APIEndTxn:          on(func(c *check, r *wire.EndTxnRequest) { c.need(wire.OpWrite, txnID, r.Producer.TxnID) }),

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/acl"
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/auth"
+	"github.com/teralog/teralog/broker/internal/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -36,7 +37,7 @@ func (s *Service) CheckACL(_ *admission.Caller, req *wire.CheckACLRequest, reply
 		if auth.Lookup(image, req.Principal).Superuser {
 			return &wire.CheckACLResponse{Allowed: true, Reason: req.Principal + " is a superuser", Enforced: s.Enforced}, nil
 		}
-		g, who := guard{acl.NewPolicy(acl.Of(image, req.Principal))}, &admission.Caller{Principal: req.Principal, Host: host.Unmap().WithZone("")}
+		g, who := guard{acl.NewPolicy(acl.Of(image, req.Principal)), ownership.NewIndex(image, s.guard.Load().owners)}, &admission.Caller{Principal: req.Principal, Host: host.Unmap().WithZone("")}
 		if req.Op == wire.OpAlterOnly { // no request needs it under that name
 			req.Op = wire.OpAlter
 		}

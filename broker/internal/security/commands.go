@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/audit"
 	"github.com/teralog/teralog/broker/internal/auth"
+	"github.com/teralog/teralog/broker/internal/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -68,7 +69,11 @@ func Recheck(image *coord.Image, principal string, cmd coord.Command) error {
 		for i := range rules {
 			rules[i].Host = wire.Wildcard
 		}
-		who := &admission.Caller{Principal: principal, Superuser: auth.Lookup(image, principal).Superuser, Guard: guard{acl.NewPolicy(rules)}}
+		g := guard{policy: acl.NewPolicy(rules)}
+		if slices.ContainsFunc(access.Needs(image, principal, cmd), mayBeDerived) {
+			g.owners = ownership.NewIndex(image, nil)
+		}
+		who := &admission.Caller{Principal: principal, Superuser: auth.Lookup(image, principal).Superuser, Guard: g}
 		if err := access.Needs(image, principal, cmd).Check(who); err != nil {
 			return err
 		}
@@ -91,6 +96,10 @@ func Recheck(image *coord.Image, principal string, cmd coord.Command) error {
 		}
 	}
 	return nil
+}
+
+func mayBeDerived(p access.Permission) bool {
+	return p.Op == wire.OpDelete && (wire.IsRetryTopic(p.Name) || wire.IsDeadLetterTopic(p.Name))
 }
 
 // checkPartitions applies the partition quotas to a topic that is to have total partitions.

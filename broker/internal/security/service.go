@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/audit"
 	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -21,25 +22,35 @@ type Service struct {
 	Barrier  func(done func(error))
 	// Publish submits a command and waits until the live brokers have applied it.
 	Publish func(cmd coord.Command, done func(error))
+	// ChangeTopic submits a command and waits until the leaders of its topic serve.
+	ChangeTopic     func(cmd coord.Command, done func(coord.Result, error))
+	AdmitPartitions func(n int32, dryRun bool) error
 
-	policy  atomic.Pointer[acl.Policy]
+	guard   atomic.Pointer[guard]
 	version int64 // of the policy's table
 	denials atomic.Int64
 }
 
 // Update indexes the ACLs of image. Call it before the first request, and never concurrently.
 func (s *Service) Update(image *coord.Image) {
-	if version := image.TableVersion(acl.Table); version != s.version || s.policy.Load() == nil {
-		s.version = version
-		s.policy.Store(acl.NewPolicy(acl.All(image)))
+	g := *cmp.Or(s.guard.Load(), new(guard))
+	if version := image.TableVersion(acl.Table); version != s.version || g.policy == nil {
+		s.version, g.policy = version, acl.NewPolicy(acl.All(image))
 	}
+	if s.Enforced {
+		g.owners = ownership.NewIndex(image, g.owners)
+	}
+	s.guard.Store(&g)
 }
 
 // A guard decides by one policy and records nothing.
-type guard struct{ *acl.Policy }
+type guard struct {
+	policy *acl.Policy
+	owners *ownership.Index // may be nil
+}
 
 func (g guard) decide(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) acl.Decision {
-	return g.Decide(acl.Request{Principal: who.Principal, Host: who.Host, Op: op, Type: t, Name: name})
+	return g.owners.Decide(g.policy, acl.Request{Principal: who.Principal, Host: who.Host, Op: op, Type: t, Name: name})
 }
 
 func (g guard) Allows(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) bool {
@@ -52,12 +63,12 @@ func (guard) Deny(who *admission.Caller, op wire.Op, t wire.ResourceType, name s
 
 // Allows implements admission.Guard.
 func (s *Service) Allows(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) bool {
-	return guard{s.policy.Load()}.Allows(who, op, t, name)
+	return s.guard.Load().Allows(who, op, t, name)
 }
 
 // Deny implements admission.Guard.
 func (s *Service) Deny(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) error {
-	g, reason := guard{s.policy.Load()}, "the login was revoked"
+	g, reason := s.guard.Load(), "the login was revoked"
 	if d := g.decide(who, op, t, name); !d.Allowed() {
 		reason = d.String()
 	}

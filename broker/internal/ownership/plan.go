@@ -1,0 +1,68 @@
+package ownership
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/handlertopic"
+	"github.com/teralog/teralog/wire"
+)
+
+// hashed matches the groups whose dead-letter topic has a name that another group, with
+// a name that is not valid in a topic, could have generated.
+var hashed = regexp.MustCompile(`\.[0-9a-f]{12}$`)
+
+const maxOps = 1000 // in one command
+
+// Next returns the next command towards a group having and owning its dead-letter topic
+// and the retry topic of source, or nil if there is none. Without a source it only
+// records the topics that exist.
+func Next(image *coord.Image, group, source string) (coord.Command, error) {
+	deadLetters, retries := wire.DeadLetterTopic(group), wire.RetryTopic(group, source)
+	if hashed.MatchString(group) {
+		return nil, wire.Errorf(wire.CodeUnsupported, "the name of group %q ends like a generated one, so its handlers need ACLs on their topics", group)
+	}
+	if image.AnyTopic(deadLetters) == nil {
+		if ops := garbage(image); len(ops) > 0 { // first, or the new topic would inherit old sources
+			return coord.Put{Ops: ops}, nil
+		}
+	}
+	if item, ok := image.Get(Table, deadLetters+"/"); ok && string(item.Value) != group {
+		return nil, wire.Errorf(wire.CodeDenied, "topic %s belongs to another group", deadLetters)
+	}
+	from, retry := image.Topic(source), image.Topic(retries)
+	switch {
+	case source == "" && image.Topic(deadLetters) == nil:
+		return nil, wire.Errorf(wire.CodeUnknownTopic, "there is no topic %q", deadLetters)
+	case source == "":
+	case from == nil:
+		return nil, wire.Errorf(wire.CodeUnknownTopic, "there is no topic %q", source)
+	case image.Topic(deadLetters) == nil:
+		return coord.CreateTopic{Name: deadLetters, Partitions: 1, Settings: handlertopic.Settings()}, nil
+	case retry == nil:
+		return coord.CreateTopic{Name: retries, Partitions: int32(len(from.States)), Settings: handlertopic.Settings()}, nil
+	case len(retry.States) < len(from.States):
+		return coord.AddPartitions{ID: retry.ID, Total: int32(len(from.States))}, nil
+	}
+	var put coord.Put
+	for _, source := range append([]string{""}, topicNames(image.Topics()).sourcesOf(group)...) {
+		if _, ok := image.Get(Table, deadLetters+"/"+source); !ok && len(put.Ops) < maxOps {
+			put.Ops = append(put.Ops, coord.Op{Table: Table, Key: deadLetters + "/" + source, Value: []byte(group), Expect: coord.Absent})
+		}
+	}
+	if len(put.Ops) == 0 {
+		return nil, nil
+	}
+	return put, nil
+}
+
+// garbage returns deletions of the records whose dead-letter topic is gone.
+func garbage(image *coord.Image) (ops []coord.Op) {
+	for item := range image.Items(Table, "") {
+		if name, _, _ := strings.Cut(item.Key, "/"); image.AnyTopic(name) == nil && len(ops) < maxOps {
+			ops = append(ops, coord.Op{Table: Table, Key: item.Key, Delete: true, Expect: item.Version})
+		}
+	}
+	return ops
+}

@@ -1,0 +1,87 @@
+package security
+
+import (
+	"cmp"
+	"fmt"
+	"reflect"
+
+	"github.com/teralog/teralog/broker/internal/access"
+	"github.com/teralog/teralog/broker/internal/acl"
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/audit"
+	"github.com/teralog/teralog/broker/internal/health"
+	"github.com/teralog/teralog/broker/internal/ownership"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// PrepareHandler creates a group's retry and dead-letter topics, and records that it owns
+// them. The request's access rule has been checked. The caller needs no right to create
+// topics, since it chooses neither their size nor their settings.
+func (s *Service) PrepareHandler(who *admission.Caller, req *wire.PrepareHandlerRequest, reply func(wire.Message, error)) {
+	done := func(err error) { reply(&wire.PrepareHandlerResponse{}, err) }
+	s.withCurrent(done, func(image *coord.Image) {
+		var wrapped coord.Command
+		cmd, err := ownership.Next(image, req.Group, req.Topic)
+		if err = cmp.Or(image.Require(coord.Level3, "the ownership of retry topics"), wire.CheckGroupName(req.Group), err); err == nil && cmd != nil {
+			wrapped, err = s.onBehalfOf(who, image, cmd, req.Group)
+		}
+		switch {
+		case err != nil, cmd == nil && !s.Enforced:
+			done(err)
+		case cmd == nil: // the handler's next request may go to any broker
+			s.Publish(coord.Barrier{}, done)
+		default:
+			s.ChangeTopic(wrapped, func(_ coord.Result, err error) {
+				s.withCurrent(done, func(image *coord.Image) {
+					// After a failure, go on only if another member has taken the same step.
+					if next, _ := ownership.Next(image, req.Group, req.Topic); err != nil && reflect.DeepEqual(next, cmd) {
+						done(err)
+						return
+					}
+					s.PrepareHandler(who, req, reply)
+				})
+			})
+		}
+	})
+}
+
+// onBehalfOf gives a command the broker's rights. Denials, the partition quota and the
+// audit record remain the caller's.
+func (s *Service) onBehalfOf(who *admission.Caller, image *coord.Image, cmd coord.Command, group string) (coord.Command, error) {
+	cmd = keepOwner(who, cmd)
+	record := access.Describe(image, cmd)
+	var err error
+	switch c := cmd.(type) {
+	case coord.CreateTopic:
+		err = cmp.Or(s.unlessDenied(who, wire.OpCreate, c.Name), s.AdmitPartitions(c.Partitions, false))
+	case coord.AddPartitions:
+		t := image.TopicByID(c.ID)
+		err = cmp.Or(s.unlessDenied(who, wire.OpAlter, t.Name), s.AdmitPartitions(c.Total-int32(len(t.States)), false))
+	default:
+		record.Action, record.ResourceType, record.Resource = "group.own", "group", group
+	}
+	as := s.Trail.Wrap(who, cmd, record).(coord.As)
+	as.Principal = audit.Broker
+	return as, err
+}
+
+func (s *Service) unlessDenied(who *admission.Caller, op wire.Op, topic string) error {
+	if s.guard.Load().decide(who, op, wire.ResourceTopic, topic).Rule == nil {
+		return nil
+	}
+	return who.Authorize(op, wire.ResourceTopic, topic)
+}
+
+// Probe warns of ACLs that reach the retries or dead letters of another group. Every
+// broker would find the same, so only the controller calls it.
+func (s *Service) Probe(r *health.Report) {
+	g := s.guard.Load()
+	if g == nil || g.owners == nil {
+		return
+	}
+	for _, o := range g.owners.Overreaches(acl.All(s.Image())) {
+		r.Warning("acl_overreach", fmt.Sprintf("the rule %q also matches %s of group %q, which %s may not read; handlers of this version need no such rule",
+			o.Rule.String(), o.Resource, o.Group, o.Rule.Principal), "teralog acl ls")
+	}
+}
