@@ -15,6 +15,7 @@ Starts three brokers, loads 231,083 real flights and kills a leader with SIGKILL
 half-way. It prints the failover time, reads everything back by offset and by
 time, and checks it. Then it runs an order centre: a faulty quarter of an hour
 is found by time and replayed, and each of its orders is compensated once.
+Orders are still billed exactly once while a broker is cut off from its peers.
 
   teralog demo
   teralog demo --data-dir ./demo-data -o json

@@ -32,6 +32,7 @@ type Config struct {
 type Cluster struct {
 	servers []string
 	nodes   []node
+	relays  []*relay // see RelayPeers
 	start   func(dir, listen string, flags ...string) (*Process, error)
 }
 
@@ -135,10 +136,16 @@ func (c *Cluster) end(id int, how func(*Process) error) error {
 }
 
 // Close stops all nodes cleanly. Their files stay.
-func (c *Cluster) Close() error { return c.each(c.Stop) }
+func (c *Cluster) Close() error {
+	defer c.closeRelays()
+	return c.each(c.Stop)
+}
 
 // KillAll is the quick way to end a cluster whose files will be removed.
-func (c *Cluster) KillAll() error { return c.each(c.Kill) }
+func (c *Cluster) KillAll() error {
+	defer c.closeRelays()
+	return c.each(c.Kill)
+}
 
 func (c *Cluster) each(f func(id int) error) error {
 	errs := make([]error, len(c.nodes))

@@ -21,6 +21,7 @@ var scenarios = []struct {
 	{"order centre", (*demo).orders},
 	{"services", (*demo).services},
 	{"payment outage", (*demo).outage},
+	{"cut-off broker", (*demo).cutOff},
 	{"hot tenant", (*demo).isolateTenants},
 }
 
@@ -75,6 +76,11 @@ func (d *demo) rejoin(ctx context.Context, name, topic string, node int) error {
 	if err := d.cluster.Restart(node); err != nil {
 		return err
 	}
+	return d.checkInSync(ctx, fmt.Sprintf("%s: broker %d restarted", name, node), topic)
+}
+
+// checkInSync checks that all replicas of a topic come back in sync.
+func (d *demo) checkInSync(ctx context.Context, name, topic string) error {
 	if err := d.cluster.AwaitHealthy(ctx); err != nil {
 		return err
 	}
@@ -87,7 +93,7 @@ func (d *demo) rejoin(ctx context.Context, name, topic string, node int) error {
 		inSync += len(r.ISR)
 	}
 	const text = "%d replicas in sync"
-	d.add(step{Name: fmt.Sprintf("%s: broker %d restarted", name, node)}, fmt.Sprintf(text, len(ts[0].Partitions)*len(d.cluster.Servers())), fmt.Sprintf(text, inSync))
+	d.add(step{Name: name}, fmt.Sprintf(text, len(ts[0].Partitions)*len(d.cluster.Servers())), fmt.Sprintf(text, inSync))
 	return nil
 }
 

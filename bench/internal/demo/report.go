@@ -21,6 +21,8 @@ type step struct {
 
 	// Failover is the longest wait for an acknowledgement after a leader was killed.
 	Failover int64 `json:"failover_ms,omitempty"`
+	// Stall is the time that orders took from end to end when a broker was cut off.
+	Stall int64 `json:"stall_ms,omitempty"`
 }
 
 // add notes a row; expected and found are compared as text.
@@ -78,6 +80,9 @@ func (d *demo) table(out io.Writer) {
 	for _, s := range d.steps {
 		if s.Failover > 0 {
 			fmt.Fprintf(out, "failover time: %d ms, the longest wait for an acknowledgement (%s)\n", s.Failover, s.Name)
+		}
+		if s.Stall > 0 {
+			fmt.Fprintf(out, "stall: %d ms, until all orders were served without the broker (%s)\n", s.Stall, s.Name)
 		}
 	}
 }
