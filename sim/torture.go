@@ -38,6 +38,9 @@ type TortureReport struct {
 
 	Workloads map[string]string `json:"workloads,omitempty"` // what each additional workload did
 
+	// Stalls has the longest time without service, by lasting fault and workload.
+	Stalls map[string]map[string]float64 `json:"longest_stall_seconds,omitempty"`
+
 	Before    Footprint      `json:"before"`
 	After     Footprint      `json:"after"`
 	Anomalies map[string]int `json:"anomalies"` // that the checker found, by kind

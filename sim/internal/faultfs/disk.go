@@ -20,6 +20,7 @@ type Disk struct {
 	journal *journal
 
 	stall    sync.RWMutex           // locked while the disk is slow: no fsync begins
+	hang     sync.RWMutex           // likewise, and no write either
 	failNext atomic.Pointer[string] // the next fsync of a file whose name holds this fails; nil: none
 	space    space
 }
@@ -45,6 +46,7 @@ func (d *Disk) FS() storage.FS { return fileSystem{storage.OS(), d} }
 //	full BYTES seen|hidden  the folder may hold so much; hidden: and the file system will not tell
 //	room                    there is enough again
 //	stall, go               no fsync begins in between
+//	hang, resume            no write or fsync begins in between
 //	fail PART               the next fsync of a file fails whose name holds PART
 func (d *Disk) Command(command string) error {
 	word, rest, _ := strings.Cut(command, " ")
@@ -59,6 +61,10 @@ func (d *Disk) Command(command string) error {
 		d.stall.Lock()
 	case "go":
 		d.stall.Unlock()
+	case "hang":
+		d.hang.Lock()
+	case "resume":
+		d.hang.Unlock()
 	case "fail":
 		d.failNext.Store(&rest)
 	default:
@@ -183,8 +189,15 @@ func (v fileSystem) RemoveAll(name string) error {
 	return v.d.space.freeing(name, func() error { return v.FS.RemoveAll(name) })
 }
 
+// awaitWritable waits for as long as the disk hangs.
+func (d *Disk) awaitWritable() {
+	d.hang.RLock()
+	defer d.hang.RUnlock()
+}
+
 // awaitDisk waits for as long as the disk stalls.
 func (d *Disk) awaitDisk() {
+	d.awaitWritable()
 	d.stall.RLock()
 	defer d.stall.RUnlock()
 }
@@ -223,6 +236,7 @@ func (f *faultFile) WriteAt(p []byte, off int64) (int, error) {
 }
 
 func (f *faultFile) WriteParts(parts [][]byte, off int64) (int, error) {
+	f.d.awaitWritable()
 	size := 0
 	for _, p := range parts {
 		size += len(p)

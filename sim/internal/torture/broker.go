@@ -28,6 +28,8 @@ func ServeBroker(ctx context.Context, args []string, in io.Reader, out, notes io
 	f.StringVar(&c.DataDirs[0], "data-dir", "", "")
 	f.StringVar(&c.Listen, "listen", "", "")
 	f.StringVar(&c.HTTP, "http", "", "")
+	f.StringVar(&c.ReplicaListen, "replica-listen", "", "")
+	f.StringVar(&c.KafkaListen, "kafka-listen", "", "")
 	f.Int64Var(&c.Reserve, "reserve", c.Reserve, "")
 	id := f.Int("node", int(c.Node), "")
 	f.Func("peer", "peer address of the next node, from node 1", func(addr string) error {
@@ -77,8 +79,7 @@ func ServeBroker(ctx context.Context, args []string, in io.Reader, out, notes io
 func runCommands(in io.Reader, disk *faultfs.Disk, peers *faultDialer) {
 	for lines := bufio.NewScanner(in); lines.Scan(); {
 		if list, ok := strings.CutPrefix(lines.Text(), "block"); ok {
-			addrs := strings.Fields(list)
-			peers.blocked.Store(&addrs)
+			peers.block(strings.Fields(list))
 		} else if err := disk.Command(lines.Text()); err != nil {
 			panic(err)
 		}
@@ -92,7 +93,18 @@ type faultDialer struct {
 	blocked atomic.Pointer[[]string]
 }
 
+// block replaces the blocked addresses.
+func (d *faultDialer) block(addrs []string) { d.blocked.Store(&addrs) }
+
+func (d *faultDialer) blocks(addr string) bool {
+	blocked := d.blocked.Load()
+	return blocked != nil && slices.Contains(*blocked, addr)
+}
+
 func (d *faultDialer) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
+	for d.blocks(addr) && ctx.Err() == nil {
+		time.Sleep(pollInterval)
+	}
 	conn, err := d.Dialer.DialContext(ctx, network, addr)
 	if err != nil {
 		return nil, err
@@ -108,10 +120,7 @@ type faultConn struct {
 }
 
 func (c *faultConn) wait() {
-	for !c.closed.Load() {
-		if blocked := c.dialer.blocked.Load(); blocked == nil || !slices.Contains(*blocked, c.addr) {
-			return
-		}
+	for !c.closed.Load() && c.dialer.blocks(c.addr) {
 		time.Sleep(pollInterval)
 	}
 }

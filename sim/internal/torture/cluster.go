@@ -11,13 +11,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/sim/internal/faultfs"
 	"github.com/teralog/teralog/wire"
 )
 
-// Each fault of a cluster starts with every replica in sync. Only the last may
-// lose acknowledged records.
-var clusterFaults = []*fault{
+// Each fault of a cluster starts with every replica in sync. Only the power cut of
+// all may lose acknowledged records.
+var clusterFaults = append([]*fault{
 	{"kill", 2, "", takeDown(func(t *torture, _ context.Context) error { return t.kill() })},
 	{"restart", 0.5, "", takeDown(func(t *torture, _ context.Context) error { return t.stop() })},
 	{"power cut", 1, "", takeDown(func(t *torture, _ context.Context) error { return t.powerOffNodes(t.node) })},
@@ -26,11 +25,10 @@ var clusterFaults = []*fault{
 	{"flipped bit", 0.3, logDamage, (*torture).flipBit},
 	{"pause", 1, "", (*torture).pauseNode},
 	{"network partition", 1, "", (*torture).partition},
-	{"full disk", 0.3, logDiskFull, (*torture).fillNodeDisk},
 	{"leader transfers", 0.3, "", (*torture).transferLeaders},
 	{"kill of all", 0.3, "", (*torture).killCluster},
 	{"power cut of all", 0.3, logPossibleLoss, (*torture).powerOffCluster},
-}
+}, lastingFaults...)
 
 func (t *torture) clustered() bool { return t.size > 1 }
 
@@ -62,14 +60,15 @@ func (t *torture) startAll(ctx context.Context) error {
 }
 
 func (t *torture) health(ctx context.Context) error {
-	d, err := t.admin.DescribeCluster(ctx)
-	switch {
-	case err != nil:
+	h, err := t.admin.Health(ctx)
+	if err != nil {
 		return err
+	}
+	switch d := h.Cluster; {
 	case d.Controller == wire.NoNode, len(d.Nodes) < t.size, slices.ContainsFunc(d.Nodes, func(n wire.NodeDescription) bool { return !n.Up || !n.Voter }):
 		return fmt.Errorf("controller %d, brokers %+v", d.Controller, d.Nodes)
-	case d.Offline+d.UnderReplicated > 0:
-		return fmt.Errorf("%d partitions are offline, %d under-replicated", d.Offline, d.UnderReplicated)
+	case len(h.Findings) > 0 && h.Findings[0].Severity == wire.SeverityProblem:
+		return fmt.Errorf("findings %+v", h.Findings)
 	}
 	return nil
 }
@@ -158,36 +157,14 @@ func (t *torture) pauseNode(ctx context.Context) error {
 // they open to it, or both. Clients still reach it.
 func (t *torture) partition(ctx context.Context) (err error) {
 	direction := t.rnd.IntN(3)
-	var others []string
-	for _, n := range t.nodes {
-		if n == t.node {
-			continue
-		}
-		others = append(others, n.peer)
-		if direction != 0 {
-			err = errors.Join(err, n.tell("block %s", t.peer))
-		}
+	if direction != 0 {
+		err = t.blockInbound(ports(t.node))
 	}
 	if direction != 1 {
-		err = errors.Join(err, t.tell("block %s", strings.Join(others, " ")))
+		err = errors.Join(err, t.block(ports(t.others()...)...))
 	}
-	err = errors.Join(err, t.awaitFailover(ctx))
-	for _, n := range t.nodes {
-		err = errors.Join(err, n.tell("block"))
-	}
-	if err != nil {
+	if err := errors.Join(err, t.awaitFailover(ctx), t.heal(injection{})); err != nil {
 		return fmt.Errorf("blocked %s: %w", [...]string{"outbound", "inbound", "both ways"}[direction], err)
-	}
-	return t.restart(ctx)
-}
-
-func (t *torture) fillNodeDisk(ctx context.Context) error {
-	if err := t.tell("full %d hidden", faultfs.Usage(t.data())); err != nil {
-		return err
-	}
-	time.Sleep(time.Second + t.upTo(6*time.Second))
-	if err := t.tell("room"); err != nil {
-		return err
 	}
 	return t.restart(ctx)
 }

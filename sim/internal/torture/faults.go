@@ -36,9 +36,13 @@ var singleFaults = []*fault{
 // selectFaults parses the value of --faults.
 func selectFaults(list string, from []*fault) (selected []*fault, err error) {
 	names, known := strings.Split(list, ","), []string{"all"}
+	if slices.Contains(from, lastingFaults[0]) {
+		known = append(known, "lasting")
+	}
 	for _, f := range from {
+		inGroup := slices.Contains(names, "all") || slices.Contains(names, "lasting") && slices.Contains(lastingFaults, f)
 		name := strings.ReplaceAll(f.kind, " ", "-")
-		if known = append(known, name); slices.Contains(names, "all") || slices.Contains(names, name) {
+		if known = append(known, name); inGroup || slices.Contains(names, name) {
 			selected = append(selected, f)
 		}
 	}

@@ -18,21 +18,22 @@ import (
 
 // A node is one machine, which keeps its addresses and files across broker processes.
 type node struct {
-	id         wire.NodeID
-	dir        string
-	addr, peer string
-	seed       uint64
-	args       []string // of every start
-	flags      []string // of the next start only
-	boots      int
-	starts     uint64
-	logChecked int64    // bytes
-	p          *process // nil while the broker is meant to be down
+	id             wire.NodeID
+	dir            string
+	addr, peer     string
+	replica, kafka string // only in a cluster
+	seed           uint64
+	args           []string // of every start
+	flags          []string // of the next start only
+	boots          int
+	starts         uint64
+	logChecked     int64    // bytes
+	p              *process // nil while the broker is meant to be down
 }
 
 // newNodes prepares size nodes, numbered from 1, with their files under dir.
 func newNodes(dir string, size int, seed uint64) ([]*node, error) {
-	free, err := freeAddrs(2 * size)
+	free, err := freeAddrs(4 * size)
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +42,9 @@ func newNodes(dir string, size int, seed uint64) ([]*node, error) {
 		n := &node{id: wire.NodeID(i + 1), dir: dir, addr: free[i], peer: free[size+i], seed: seed + uint64(i)<<24}
 		if size > 1 {
 			n.dir = filepath.Join(dir, fmt.Sprint("node", n.id))
-			for _, peer := range free[size:] {
+			n.replica, n.kafka = free[2*size+i], free[3*size+i]
+			n.args = []string{"-replica-listen", n.replica, "-kafka-listen", n.kafka}
+			for _, peer := range free[size : 2*size] {
 				n.args = append(n.args, "-peer", peer)
 			}
 		}

@@ -34,6 +34,9 @@ type Report struct {
 
 	Workloads map[string]string `json:"workloads,omitempty"` // what each additional workload did
 
+	// Stalls has the longest time without service, by lasting fault and workload.
+	Stalls map[string]map[string]float64 `json:"longest_stall_seconds,omitempty"`
+
 	Before    Footprint      `json:"before"`
 	After     Footprint      `json:"after"`
 	Anomalies map[string]int `json:"anomalies"` // that the checker found, by kind
@@ -82,7 +85,40 @@ func (r *Report) report(out io.Writer, asJSON bool, faults []*fault) error {
 	row("  goroutines", "%d\t%d", r.Before.Goroutines, r.After.Goroutines)
 	row("  resident", "%d MB\t%d MB", r.Before.Resident/1e6, r.After.Resident/1e6)
 	row("verdict", "%s", r.Verdict)
+	r.writeStalls(w)
 	return w.Flush()
+}
+
+func (r *Report) addStalls(fault string, stalls map[string]time.Duration) {
+	if r.Stalls == nil {
+		r.Stalls = map[string]map[string]float64{}
+	}
+	if r.Stalls[fault] == nil {
+		r.Stalls[fault] = map[string]float64{}
+	}
+	for workload, stall := range stalls {
+		r.Stalls[fault][workload] = max(r.Stalls[fault][workload], stall.Seconds())
+	}
+}
+
+// writeStalls writes a row for each lasting fault, with a column for each workload.
+func (r *Report) writeStalls(w io.Writer) {
+	var columns []string
+	for _, f := range lastingFaults {
+		stalls := r.Stalls[f.kind]
+		if len(stalls) == 0 {
+			continue
+		}
+		if columns == nil {
+			columns = slices.Sorted(maps.Keys(stalls))
+			fmt.Fprintf(w, "\nlongest stall (s)\t%s\n", strings.Join(columns, "\t"))
+		}
+		fmt.Fprint(w, f.kind)
+		for _, workload := range columns {
+			fmt.Fprintf(w, "\t%.1f", stalls[workload])
+		}
+		fmt.Fprintln(w)
+	}
 }
 
 // progress tells a person each second how far it is.

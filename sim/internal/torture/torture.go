@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net"
 	"os"
+	"os/exec"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -27,6 +29,10 @@ cuts. A cluster also gets restarts, wiped disks, flipped bits, network partition
 storms of leader transfers, and the loss of all brokers at once. Producers, consumers
 and topic changes run meanwhile, as do clients that send garbage or hardly read.
 
+A cluster's lasting faults (cut links, closed ports, and full, failed or hung disks)
+stay in place until every client is served again, which may take 15 s. The report
+has each workload's longest stall.
+
 At the end every record is read back and checked. No fault may lose a record
 acknowledged with flush=sync. Only a power cut or failed fsync on all replicas may
 lose the tail of other topics, with flush=interval within its bounds. Writes and every
@@ -42,7 +48,10 @@ Flags:
   --nodes N     brokers: 1, or 3 to 9 with three replicas of each partition (default 1)
   --workloads W additional workloads: all (default), none, or a list from
                 groups,handlers,bank,delays,compaction
-  --faults F    all (default), or a list such as kill,full-disk,power-cut
+  --faults F    all (default), lasting, or a list such as kill,full-disk,power-cut
+  --kafka-load P
+                also run Kafka clients during lasting faults; P is the program
+                built from sim/kafkaclients/load
   --minutes M   how long faults go on, 0.02 to 1440 (default 10); longer if a kind
                 of fault has not had its turn
   --records N   how many records are acknowledged at least, 1000 to 1000000000
@@ -79,6 +88,10 @@ type torture struct {
 	doing   atomic.Pointer[string] // the fault at hand
 	result  Report
 
+	clients   *faultDialer // of the probes
+	kafkaLoad kafkaLoad
+	probeRuns int
+
 	selected     []*fault // nil: all
 	lastExpected string   // see checkLogs
 }
@@ -93,6 +106,10 @@ func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) 
 	f.Uint64Var(&t.seed, "seed", 1, "")
 	f.StringVar(&t.dir, "dir", "", "")
 	f.IntVar(&t.size, "nodes", 1, "")
+	f.Func("kafka-load", "", func(name string) (err error) {
+		t.kafkaLoad.program, err = exec.LookPath(name)
+		return err
+	})
 	names := f.String("workloads", "all", "")
 	kinds := f.String("faults", "all", "")
 	asJSON := output.Flag(f)
@@ -116,6 +133,8 @@ func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) 
 		return usage{fmt.Errorf("--records %d: must be 1000 to 1000000000", t.records)}
 	case t.size < 1 || t.size == 2 || t.size > 9:
 		return usage{fmt.Errorf("--nodes %d: it is 1, or 3 to 9", t.size)}
+	case t.kafkaLoad.program != "" && !t.clustered():
+		return usage{errors.New("--kafka-load needs --nodes 3 or more")}
 	}
 	if t.extra, err = selectWorkloads(*names); err != nil {
 		return usage{err}
@@ -164,7 +183,7 @@ func (t *torture) run(ctx context.Context) (err error) {
 	if t.nodes, err = newNodes(t.dir, t.size, t.seed); err != nil {
 		return err
 	}
-	t.node = t.nodes[0]
+	t.node, t.clients = t.nodes[0], &faultDialer{Dialer: new(net.Dialer)}
 	defer killAll(t.nodes)
 	if t.admin, err = dial(addrs(t.nodes)...); err != nil {
 		return err
