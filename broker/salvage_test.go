@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -47,6 +48,54 @@ func (r *healthRig) shardLog(kind wire.CoordinatorKind) (shard int32, file strin
 	r.must(err)
 	shard = wire.ShardOf(key, len(all))
 	return shard, fmt.Sprintf("data/internal/%s/partition-%04d/%020d.log", topic, shard, 0)
+}
+
+func (r *healthRig) fileBytes(name string) []byte {
+	f, err := r.Disk(1).Open(name, storage.Read)
+	r.must(err)
+	defer f.Close()
+	size, _ := f.Size()
+	b := make([]byte, size)
+	r.ok(f.ReadAt(b, 0))
+	return b
+}
+
+// TestSkipDamage flips a bit in each batch of each coordinator's log in turn.
+func TestSkipDamage(t *testing.T) {
+	for kind := range wire.DelayCoordinator + 1 {
+		withHealthRig(t, 1, func(r *healthRig) {
+			r.useCoordinators("a")
+			shard, file := r.shardLog(kind)
+			restore, position, inHeader := r.Backup(), 0, true
+			for b, err := range wire.Batches(r.fileBytes(file)) {
+				r.must(err)
+				r.t.Logf("%s: offset %d, in the header: %t", file, b.BaseOffset(), inHeader)
+				at := position + len(b) - 1
+				if inHeader {
+					at = position + 20
+				}
+				position, inHeader = position+len(b), !inHeader
+				restore()
+				r.Stop(1)
+				r.must(r.Disk(1).FlipBit(file, int64(at), 0))
+				r.Restart()
+				r.connect()
+				for _, dryRun := range []bool{true, false} {
+					r.reports("offsets_unreadable shard_failed")
+					lost, err := r.c.SkipDamage(r.ctx, kind, shard, dryRun)
+					if want := []wire.OffsetRange{{From: b.BaseOffset(), To: b.NextOffset()}}; err != nil || !slices.Equal(lost, want) {
+						r.t.Fatalf("lost %v, %v; want %v", lost, err, want)
+					}
+				}
+				if !inHeader {
+					r.CutPower(1)
+					r.Restart()
+				}
+				r.useCoordinators("a")
+				r.reports("")
+			}
+		})
+	}
 }
 
 func TestListingsGoPastDamagedShards(t *testing.T) {

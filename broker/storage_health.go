@@ -32,10 +32,13 @@ func (b *Broker) storageHealthService() (service, error) {
 		replicas.Observe(b.set.Partitions(), b.env.Now().Mono)
 	})
 	probe := func(r *health.Report) {
-		b.admission.Health(r)
 		replicas.Check(r, b.Image(), b.set.Partitions())
 		for _, d := range b.dirs {
-			if d.Failed() == nil && b.set.Slow(d) {
+			if d.Failed() != nil {
+				continue
+			}
+			b.admission.DiskHealth(r, d, b.set.Full(d))
+			if b.set.Slow(d) {
 				r.Warning("disk_slow", fmt.Sprintf("a flush in %s takes longer than flush-slow", d.Path()), fmt.Sprintf("teralog node drain %d", r.Node))
 			}
 		}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -21,10 +23,11 @@ type node struct {
 	listen, http string
 	stop         func()
 	producer     *client.Producer
+	flags        []string
 }
 
-func newNode(t *testing.T) *node {
-	n := &node{t: t, dir: t.TempDir(), listen: "127.0.0.1:0", http: "127.0.0.1:0"}
+func newNode(t *testing.T, flags ...string) *node {
+	n := &node{t: t, flags: flags, dir: t.TempDir(), listen: "127.0.0.1:0", http: "127.0.0.1:0"}
 	n.start()
 	t.Cleanup(func() { n.stop() })
 	return n
@@ -38,7 +41,7 @@ func (n *node) start() {
 	go func() {
 		args := []string{"--data-dir", n.dir, "--listen", n.listen, "--http", n.http, "--reserve", "1MiB",
 			"--disk-warn", "100", "--disk-refuse", "100", "--disk-protect", "100"} // however full the machine's disk is
-		err := broker.Serve(ctx, args, nil, w, io.Discard)
+		err := broker.Serve(ctx, append(args, n.flags...), nil, w, io.Discard)
 		w.CloseWithError(io.EOF)
 		ended <- err
 	}()
@@ -128,6 +131,21 @@ const helpers = `
 	head = (name) => [...document.querySelectorAll("th button")].find((b) => b.textContent.startsWith(name));
 	first = () => document.querySelector("tbody tr td").textContent;
 `
+
+func TestOverviewShowsFindings(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a browser takes some seconds")
+	}
+	b := openTab(t, 1280, 900)
+	store := filepath.Join(t.TempDir(), "<b>file")
+	if err := os.WriteFile(store, nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	b.open("http://" + newNode(t, "--tier-url", "file://"+store).http + "/")
+	b.await(`document.getElementById("standing").textContent === "cluster unhealthy"`)
+	b.eval(helpers, nil)
+	b.await(`tile("State") === "unhealthy" && /<b>file.*teralog events/.test(document.querySelector("[title=tier_unavailable]").textContent)`)
+}
 
 // TestConsole opens the console and looks at it as a person does.
 func TestConsole(t *testing.T) {

@@ -42,8 +42,6 @@ type Controller struct {
 	creations   *mem.Bucket // nil: unlimited
 	disks       map[*storage.Dir]*disk
 	refusals    [wire.NumLimits]refusals
-
-	fullUntil atomic.Int64 // monotonic; see fullFor
 }
 
 // New returns a controller whose quotas are unused.

@@ -18,9 +18,6 @@ type refusals struct {
 
 // CountRefusal records that a client at addr met a limit.
 func (c *Controller) CountRefusal(l wire.Limit, addr string) {
-	if l == wire.LimitDiskFull {
-		c.fullUntil.Store(int64(c.config.Now().Mono + fullFor))
-	}
 	r := &c.refusals[l]
 	n := r.total.Add(1)
 	now, next := c.config.Now().Mono, r.nextReport.Load()

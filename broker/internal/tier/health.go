@@ -46,7 +46,9 @@ func (m *monitor) run() {
 	if m.err = err; err == nil {
 		m.failures = 0
 	} else {
-		m.failures++
+		if m.failures++; m.failures == minFailures {
+			m.tier.fail(wire.PartitionID{}, err)
+		}
 		pause = min(time.Duration(m.failures)*time.Second, maxBackoff)
 	}
 	m.task.WakeAt(m.tier.Now().Mono + pause)
