@@ -7,11 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
-	"net"
-	"slices"
 	"strings"
-	"sync/atomic"
-	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/sim/internal/faultfs"
@@ -84,58 +80,4 @@ func runCommands(in io.Reader, disk *faultfs.Disk, peers *faultDialer) {
 			panic(err)
 		}
 	}
-}
-
-// A faultDialer holds back the bytes of connections to blocked addresses, as a
-// network that drops packets does. Connections in the other direction still work.
-type faultDialer struct {
-	wire.Dialer
-	blocked atomic.Pointer[[]string]
-}
-
-// block replaces the blocked addresses.
-func (d *faultDialer) block(addrs []string) { d.blocked.Store(&addrs) }
-
-func (d *faultDialer) blocks(addr string) bool {
-	blocked := d.blocked.Load()
-	return blocked != nil && slices.Contains(*blocked, addr)
-}
-
-func (d *faultDialer) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
-	for d.blocks(addr) && ctx.Err() == nil {
-		time.Sleep(pollInterval)
-	}
-	conn, err := d.Dialer.DialContext(ctx, network, addr)
-	if err != nil {
-		return nil, err
-	}
-	return &faultConn{Conn: conn, dialer: d, addr: addr}, nil
-}
-
-type faultConn struct {
-	net.Conn
-	dialer *faultDialer
-	addr   string
-	closed atomic.Bool
-}
-
-func (c *faultConn) wait() {
-	for !c.closed.Load() && c.dialer.blocks(c.addr) {
-		time.Sleep(pollInterval)
-	}
-}
-
-func (c *faultConn) Read(p []byte) (int, error) {
-	defer c.wait()
-	return c.Conn.Read(p)
-}
-
-func (c *faultConn) Write(p []byte) (int, error) {
-	c.wait()
-	return c.Conn.Write(p)
-}
-
-func (c *faultConn) Close() error {
-	c.closed.Store(true)
-	return c.Conn.Close()
 }
