@@ -180,6 +180,9 @@ func TestCredentialProcess(t *testing.T) {
 	}
 	fails("cat DIR/hunter2", "", "exit status 1")
 	fails(`cat "hunter2`, "", "within quotes")
+	fails(`"cat hunter2"`, "", "outside the quotes")
+	fails(cat, `{"Expiration": "2001-01-01 00:00:00+0530",`+output[1:], "expired at 2001-01-01T00:00:00+05:30")
+	fails(cat, `{"Expiration": "2001-01-01T00:00:00",`+output[1:], "with a zone")
 	fails(cat, "hunter2", "not a credentials document")
 	fails(cat, `{"Version": 2}`, "Version 2")
 	fails(cat, `{"Version": 1}`, "lacks AccessKeyId")

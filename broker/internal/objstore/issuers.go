@@ -31,14 +31,24 @@ type issued struct {
 const maxIssuedBytes = 1 << 20
 
 // errMalformed stands for a parser's error, which might quote a secret.
-var errMalformed = errors.New("the response is not a credentials document with an RFC 3339 Expiration")
+var errMalformed = errors.New("the response is not a credentials document in AWS's format")
 
-func parseIssued(body []byte) (got issued, _ error) {
+func parseIssued(body []byte) (issued, error) {
+	var got struct {
+		issued
+		Expiration string
+	}
 	lines, err := wire.TextLines(body)
 	if err != nil || json.Unmarshal([]byte(strings.Join(lines, "\n")), &got) != nil {
-		return got, errMalformed
+		return issued{}, errMalformed
 	}
-	return got, nil
+	// Scripts also write a space for the T, or an offset without a colon.
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05Z0700"} {
+		if got.issued.Expiration, err = time.Parse(layout, strings.Replace(got.Expiration, " ", "T", 1)); err == nil || got.Expiration == "" {
+			return got.issued, nil
+		}
+	}
+	return issued{}, errors.New("its Expiration is not a time with a zone, such as 2030-01-02T15:04:05Z")
 }
 
 // ask returns the body of a response, also with the error for a status other than 200.

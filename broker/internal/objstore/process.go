@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"strings"
 	"time"
 	"unicode"
 )
@@ -16,6 +17,9 @@ func runProcess(ctx context.Context, command string) (issued, error) {
 	args, err := splitCommand(command)
 	if err != nil {
 		return issued{}, err
+	}
+	if _, err := exec.LookPath(args[0]); err != nil && strings.Contains(args[0], " ") {
+		return issued{}, errors.New("the quoted program cannot be run; put its arguments outside the quotes")
 	}
 	var out processOutput
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
