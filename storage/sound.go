@@ -135,7 +135,7 @@ func (s *segment) touch(f File, x *tail, off, n int64) {
 func (r *Range) Sound() bool {
 	c, ok := r.R.(cacheFile)
 	if !ok {
-		return true // a disk in memory
+		return r.s.sound.holds(r.Off, r.Off+r.Len) // a disk in memory evicts nothing
 	}
 	absent := !c.resident(r.Off, r.Len)
 	if absent {
@@ -158,7 +158,7 @@ func (r *Range) ReadNow(p []byte) bool {
 	c, ok := r.R.(cacheFile)
 	if !ok {
 		n, _ := r.R.ReadAt(p, r.Off)
-		return n == len(p)
+		return n == len(p) && r.Sound()
 	}
 	return r.s.sound.holds(r.Off, r.Off+r.Len) && c.readNow(p, r.Off)
 }
