@@ -77,6 +77,9 @@ func (p *Partition) planRepair(now mem.Now) {
 		return
 	}
 	if r.next == 0 {
+		if news { // a donor may be ready only a moment after the change
+			r.pause = 0
+		}
 		r.pass, r.epoch, r.unsure, r.retryAt = damage, p.role.PartitionEpoch, false, 0
 	}
 	switch i := slices.IndexFunc(damage, func(d storage.CorruptRange) bool { return d.To > r.next }); {

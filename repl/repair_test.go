@@ -256,3 +256,21 @@ func TestRepairOfALostEpochStart(t *testing.T) {
 		}
 	}
 }
+
+func TestRepairRetriesSoonAfterAChange(t *testing.T) {
+	c := newCluster(t, smallSegments)
+	c.write(1, acksAll, 10)
+	c.run(4000)
+	c.kill(3)
+	c.setISR(1, 2)
+	c.flip(1, 1)
+	c.flip(2, 1)
+	c.discover(2, 1)
+	c.run(70_000)
+	c.elect(1, 2)
+	c.run(500)
+	c.frozen = true
+	c.start(3)
+	c.run(4000)
+	c.want("repaired", c.ranges(2, LogRepaired), "1-2")
+}
