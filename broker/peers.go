@@ -196,5 +196,9 @@ func (b *Broker) servePull(c *wire.Call) {
 		c.ReplyError(err)
 		return
 	}
+	if b.detector.Stale() { // it may hear the controller and yet get no entries
+		c.ReplyError(wire.Errorf(wire.CodeNotLeader, "node %d has no current metadata", b.config.Node))
+		return
+	}
 	b.coord.ServePull(req.Body, func(body []byte, err error) { replyData(c, &wire.PullMetadataResponse{Body: body}, err) })
 }

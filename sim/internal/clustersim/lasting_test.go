@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/teralog/teralog/wire"
 )
 
 var lastingSeeds = flag.Int("lasting-seeds", 1, "seeds for each lasting fault")
@@ -23,5 +25,28 @@ func TestLastingFaults(t *testing.T) {
 		}
 		slices.Sort(stalls)
 		t.Logf("%s: longest stall %.1f s, median of the runs %.1f s", fault.name, slices.Max(stalls).Seconds(), stalls[len(stalls)/2].Seconds())
+	}
+}
+
+// A voter that cannot dial still hears the controller, but gets no entries.
+func TestObserversLeaveAStaleVoter(t *testing.T) {
+	for voter := range wire.NodeID(3) {
+		c := newCluster(1, nil)
+		r := c.play(func() {
+			c.found(5, 3)
+			c.net.blocks = func(d dial) bool { return d.from == voter+1 }
+			defer c.endLasting()
+			c.Run(c.Now.Mono + reactionTime)
+			for range 2 {
+				c.await("a topic", func(done func()) { c.createTopic(c.newID().String(), 1, nil, func(wire.TopicID) { done() }) })
+			}
+			version := c.image.Version()
+			scenario{cluster: c}.within(reactionTime, "the observers have the topics", func() bool {
+				return min(c.node(4).process.b.Image().Version(), c.node(5).process.b.Image().Version()) >= version
+			})
+		})
+		if r.Violation != "" {
+			t.Fatalf("voter %d: %s", voter+1, r.Last)
+		}
 	}
 }

@@ -42,6 +42,9 @@ func (c *cluster) addObjectStore() *objectStore {
 	c.steadyClocks = true
 	c.configure = append(c.configure, func(config *broker.Config, env *broker.Env) {
 		config.TierURL, config.TierCache, env.TierFS = "file://"+tierDir, 32<<10, w.store
+		if c.lasting { // the manifest of a long run needs the minimum of tier-cache
+			config.TierCache = 1 << 20
+		}
 	})
 	w.store.BeforeOp(func(op storage.Op) error {
 		switch {
@@ -65,7 +68,7 @@ func (w *tiering) start() {
 		w.use(wire.PartitionID{Topic: topic}, true)
 		c.every("store", 4*time.Second, func() { w.downUntil = c.Now.Mono + c.Between("store", 0, time.Second) })
 		c.every("replay", 2*time.Second, func() {
-			if len(w.consumers) > 4 { // more would overload the small cache in a long run
+			if len(w.consumers) > 4 {
 				return
 			}
 			reader := &consumer{history: w.logs[0], client: c.newClient(), epoch: wire.NoEpoch}
