@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -143,5 +144,19 @@ func TestSkipDamageAsksEveryReplica(t *testing.T) {
 		r.ok(r.c.SkipDamage(r.ctx, wire.GroupCoordinator, shard, false))
 		r.useCoordinators("a")
 		r.reports("")
+	})
+}
+
+func TestSkipDamageIsAudited(t *testing.T) {
+	withLogins(t, 1, func(ctx context.Context, s *secured) {
+		tx, err := s.admin.NewTxnProducer(ctx, "a", client.TxnOptions{})
+		s.want(nil, err)
+		defer tx.Close()
+		for _, dryRun := range []bool{true, false} {
+			_, err = s.admin.SkipDamage(ctx, wire.TxnCoordinator, 0, dryRun)
+			if s.want(nil, err); (len(s.trail()["partition.skip-damage "]) == 0) != dryRun {
+				s.t.Errorf("dry run %t: the trail is %v", dryRun, s.trail())
+			}
+		}
 	})
 }

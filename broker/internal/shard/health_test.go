@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/health/healthtest"
+	"github.com/teralog/teralog/wire"
 )
 
 func TestHealthReportsLongLoad(t *testing.T) {
@@ -18,5 +19,20 @@ func TestHealthReportsLongLoad(t *testing.T) {
 	healthtest.Want(t, r.runtime.Health, r.Now(), "shard_loading")
 	r.Following = true
 	r.Elect()
+	healthtest.Want(t, r.runtime.Health, r.Now())
+}
+
+func TestEachSkipsLastingDamage(t *testing.T) {
+	r := newRig(t)
+	r.put("a")
+	r.Damaged = true
+	r.Elect()
+	for range 2 { // at first a repair may still come
+		r.runtime.Each(func(*journal) { t.Error("a damaged shard was listed") }, r.done)
+		r.Advance(11 * time.Second)
+	}
+	healthtest.Want(t, r.runtime.Health, r.Now(), "shard_failed")
+	r.Damaged = false
+	r.want("a", wire.CodeOK, wire.CodeCoordinatorUnavailable, wire.CodeOK)
 	healthtest.Want(t, r.runtime.Health, r.Now())
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/shard"
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,6 +19,8 @@ const topicID = 2
 type Host struct {
 	// Refuse, if set, fails appends before they reach the log.
 	Refuse error
+	// Damaged fails every read.
+	Damaged bool
 	// Following makes the host a follower, and Uncommitted keeps a new leader from
 	// committing its log. Call Elect after changing them.
 	Following, Uncommitted bool
@@ -142,7 +145,7 @@ func (h *Host) Partitions() int { return len(h.logs) }
 
 // State implements shard.Topic.
 func (h *Host) State(p int32) shard.State {
-	st := shard.State{Leader: !h.Following, Epoch: h.epoch, Ready: !h.Uncommitted}
+	st := shard.State{Damaged: h.Damaged, Leader: !h.Following, Epoch: h.epoch, Ready: !h.Uncommitted}
 	if log := h.logs[p]; len(log) > 0 {
 		st.End = log[len(log)-1].offset + 1
 		st.Committed = st.End
@@ -155,6 +158,9 @@ func (h *Host) State(p int32) shard.State {
 
 // Read implements shard.Topic.
 func (h *Host) Read(p int32, from, bound wire.Offset, maxBytes int) (batches []byte, next wire.Offset, err error) {
+	if h.Damaged {
+		return nil, from, &storage.CorruptRange{From: from, To: bound}
+	}
 	b := wire.NewBuilder(wire.BuilderOptions{Topic: topicID, Partition: p, MaxBytes: wire.MaxBatchBytes})
 	at, _ := slices.BinarySearchFunc(h.logs[p], from, func(e entry, o wire.Offset) int { return int(e.offset - o) })
 	for _, e := range h.logs[p][at:] {
