@@ -14,7 +14,7 @@ import (
 func (b *Broker) compactionService() (service, error) {
 	b.compactor = compactor.New(compactor.Config{
 		Set: b.set, Dirs: b.dirs, Image: b.Image, Work: b.work, Now: b.env.Now,
-		Rate: b.config.CompactionRate, MapBytes: int(b.config.CompactionMemory),
+		Rate: b.config.CompactionRate, MapBytes: int(b.config.CompactionMemory), MaxDelaysLag: b.config.purgeInterval(),
 		Failed: func(p *repl.Partition, err error) {
 			b.event(EventCompactionFailed, slog.String("topic", p.Topic()), slog.Int("part", int(p.ID().Partition)), slog.Any("err", err))
 		},

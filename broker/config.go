@@ -86,8 +86,9 @@ type Config struct {
 	// Config left them.
 	From map[string]string
 
-	CompactionRate   int64 // bytes read and written per second and data directory; 0: unlimited
-	CompactionMemory int64 // for keys, per data directory; 0: 64 MiB
+	PurgeWithin      time.Duration // in which deleted records leave the files; 0: only on request
+	CompactionRate   int64         // bytes read and written per second and data directory; 0: unlimited
+	CompactionMemory int64         // for keys, per data directory; 0: 64 MiB
 
 	TierURL         string // the object store of tiered topics; "": none
 	TierEndpoint    string
@@ -130,6 +131,7 @@ func DefaultConfig() Config {
 		TraceSample:     0.01,
 		LogLevel:        "info",
 
+		PurgeWithin:      10 * time.Minute,
 		CompactionRate:   256 << 20,
 		CompactionMemory: 64 << 20,
 		TierAddressing:   "auto",

@@ -97,6 +97,7 @@ var Keys = []Key{
 	size("scrub-rate", "bytes per second that the background CRC check reads from each data directory; 0: off", 0, 1<<50,
 		func(c *Config) *int64 { return &c.ScrubRate }),
 	duration("scrub-every", "minimum time between the starts of two scrub passes", time.Minute, func(c *Config) *time.Duration { return &c.ScrubEvery }),
+	duration("purge-within", "time in which trimmed records, cancelled delays and old versions of deleted objects leave the disks and the bucket; 0: only with --purge", 0, func(c *Config) *time.Duration { return &c.PurgeWithin }),
 	size("compaction-rate", "bytes per second that compaction reads and writes in each data directory; 0: unlimited", 0, 1<<50, func(c *Config) *int64 { return &c.CompactionRate }),
 	size("compaction-memory", "memory for the keys of a compaction pass, 20 bytes each, per data directory; more keys take more passes", 1<<20, 1<<36, func(c *Config) *int64 { return &c.CompactionMemory }),
 	text("tier-url", "object store for topics with tier=on, the same on all brokers: s3://bucket/prefix or file:///dir", func(c *Config) *string { return &c.TierURL }),

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/group"
 	"github.com/teralog/teralog/broker/internal/health"
 	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/purge"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/tier"
 	"github.com/teralog/teralog/broker/internal/txn"
@@ -32,6 +33,7 @@ func serviceTable() []func(*Broker) (service, error) {
 		(*Broker).eventService,
 		(*Broker).topicService,
 		(*Broker).compactionService,
+		purgeService,
 		(*Broker).tierService,
 		(*Broker).storageHealthService,
 		(*Broker).groupService,
@@ -56,6 +58,7 @@ type features struct {
 	logins      *auth.Logins
 	security    *security.Service
 	compactor   *compactor.Compactor
+	purger      *purge.Service
 	tier        *tier.Tier
 	groups      *group.Coordinator
 	txns        *txn.Coordinator

@@ -40,6 +40,7 @@ func (b *Broker) tierService() (service, error) {
 	b.tier = tier.New(tier.Config{
 		Store: store, Cluster: b.dirs[0].Cluster(), Work: b.work, Now: b.env.Now, NewID: b.env.NewID,
 		Image: b.Image, Replica: b.set.Replica, Submit: b.submit, Barrier: b.barrier, Report: b.reportTier,
+		PurgeDue: b.purger.Due, PurgeInterval: b.config.purgeInterval(),
 		IsController: func() bool { return b.coord.Controller() == b.config.Node },
 		CacheBytes:   cmp.Or(b.config.TierCache, defaultTierCache), Uploads: cmp.Or(b.config.TierUploads, defaultTierUploads),
 	})

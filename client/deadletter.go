@@ -156,8 +156,15 @@ func (c *Client) Redrive(ctx context.Context, group string, o RedriveOptions) (R
 			break
 		}
 	}
-	if o.DryRun || preview.Moved == 0 {
+	if o.DryRun || preview.Moved == 0 && !o.Discard {
 		return preview, nil
+	}
+	if preview.Moved == 0 { // an earlier run may have crashed before its trim
+		var err error
+		if r.deadLetterQueue, err = c.openDeadLetters(ctx, group); err == nil && r.from > 0 {
+			err = r.trim(ctx)
+		}
+		return preview, err
 	}
 	txn, err := c.NewTxnProducer(ctx, wire.DeadLetterTopic(group), TxnOptions{Timeout: 10 * time.Second})
 	if err != nil {

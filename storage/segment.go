@@ -37,6 +37,7 @@ type segment struct {
 	aged     int64 // stamp clock when this node sealed or opened it, ms
 
 	replaced   atomic.Bool                  // by a swap: its file names may belong to another segment
+	purged     atomic.Int64                 // it is known to hold no record below this offset
 	shortened  atomic.Bool                  // by a truncation; newer views have another segment for its file
 	named      atomic.Bool                  // its name in the directory is durable
 	synced     atomic.Bool                  // sealed, and every byte of .log is durable

@@ -88,6 +88,7 @@ const (
 	APISkipDamage API = 66
 
 	APIPrepareHandler API = 67
+	APIPurge          API = 68 // both listeners
 )
 
 // apis has one row per API.
@@ -175,6 +176,7 @@ var apis = [...]struct {
 	APISkipDamage: {"SkipDamage", 0, 0, fresh[SkipDamageRequest], fresh[SkipDamageResponse], 1},
 
 	APIPrepareHandler: {"PrepareHandler", 0, 0, fresh[PrepareHandlerRequest], fresh[PrepareHandlerResponse], 2},
+	APIPurge:          {"Purge", 0, 0, fresh[PurgeRequest], fresh[PurgeResponse], 1},
 }
 
 func fresh[T any, P interface {

@@ -73,8 +73,11 @@ func (b Batch) MarkControl() { b.setRecords(0, 0, attrControl) }
 // transactional: compaction keeps only committed records. The error is TOO_LARGE
 // if the records no longer compress into a batch.
 func (b Batch) AppendCompacted(dst []byte, d *Decoder, keep []bool) ([]byte, error) {
+	return b.appendSubset(dst, d, keep, b.Attributes()&^attrTransaction)
+}
+
+func (b Batch) appendSubset(dst []byte, d *Decoder, keep []bool, attr uint16) ([]byte, error) {
 	at := len(dst)
-	attr := b.Attributes() &^ attrTransaction
 	if !slices.Contains(keep, false) {
 		dst = append(dst, b...)
 		Batch(dst[at:]).setRecords(b.Count(), b.RecordsLength(), attr)

@@ -23,6 +23,7 @@ func securityMessages() []Message {
 		&ReadAuditRequest{-1, 5}, &ReadAuditResponse{[]byte("{}\n"), 1, 2, true},
 		&EventsRequest{[]EventCursor{{1, 2}}}, &EventsResponse{[]NodeEvents{{1, CodeTimeout, 3, []byte("{}\n")}}},
 		&HealthRequest{}, &HealthResponse{Findings: []Finding{{"disk_full", SeverityProblem, 2, "cause", "command"}}},
+		&PurgeRequest{PartitionID{2000, 3}, 41}, &PurgeResponse{41, "node 2", true},
 		&PrepareHandlerRequest{"pay/eu", "orders"}, &PrepareHandlerResponse{},
 		&SkipDamageRequest{TxnCoordinator, 3, true}, &SkipDamageResponse{[]OffsetRange{{4, 6}}},
 	}

@@ -151,7 +151,14 @@ func moveDeadLetters(ctx context.Context, f *flags, args []string, in io.Reader,
 	f.BoolVar(&o.DryRun, "dry-run", false, "count the letters and change nothing")
 	yes := f.Bool("yes", false, "do not ask for confirmation")
 	f.alias("yes", "y")
+	var purge purgeFlags
+	if o.Discard {
+		purge.register(f)
+	}
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		if err := purge.check(); err != nil {
+			return err
+		}
 		if !o.Discard && o.MaxRedrives < 1 {
 			return usageError("--max-redrives must be at least 1")
 		}
@@ -168,6 +175,12 @@ func moveDeadLetters(ctx context.Context, f *flags, args []string, in io.Reader,
 				fmt.Fprintf(notes, "%d %s so far; run the command again to continue\n", r.Moved, done)
 			}
 			return err
+		}
+		if !o.DryRun {
+			// A group that never ran a handler has no such topic.
+			if err := purge.run(ctx, c, notes, wire.DeadLetterTopic(args[0]), 0); err != nil && wire.CodeOf(err) != wire.CodeUnknownTopic {
+				return err
+			}
 		}
 		text := fmt.Sprintf("%d %s, %d left", r.Moved, done, r.Held+r.Unmatched)
 		if o.DryRun {

@@ -103,6 +103,7 @@ func TestExecAndDeadLetterCommands(t *testing.T) {
 	s.prints("consume t -g g --exec cat --until-end", "", "worse")
 	s.prints("dlq peek g -o raw", "", "bad\n")
 	s.prints("dlq discard g --yes", "", "1 discarded, 0 left\n")
+	s.shows("dlq discard g --purge --wait --yes", "0 discarded")
 	s.prints("dlq peek g", "", "")
 }
 

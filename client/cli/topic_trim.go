@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -25,17 +26,19 @@ Deletes the oldest records on every replica. A time is that of the append.
 
   teralog topic trim orders -p 3 --before 1000 --yes
   teralog topic trim orders --before 2026-01-01 --dry-run
-  teralog topic trim orders --before end --yes
+  teralog topic trim orders --before end --purge --wait --yes
 `, out)
 	before := f.String("before", "", "the first offset to keep, a time such as 2026-01-01 or -7d, or end")
 	partition := f.Int("p", 0, "trim only this partition (default: all)")
 	yes := f.Bool("yes", false, "do not ask for confirmation")
 	dry := f.Bool("dry-run", false, "only show what would be deleted")
+	var purge purgeFlags
+	purge.register(f)
 	f.alias("before", "offset", "to")
 	f.alias("p", "partition")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		at, err := parseTrimPoint(strings.TrimSpace(*before), notes)
-		if err != nil {
+		if err = cmp.Or(err, purge.check()); err != nil {
 			return err
 		}
 		t, err := describe(ctx, c, args[0])
@@ -56,6 +59,7 @@ Deletes the oldest records on every replica. A time is that of the append.
 			return err
 		}
 		text := newTable("PARTITION", "OLD START", "NEW START")
+		var partitions []int32
 		for n := range rows {
 			r := &rows[n]
 			if !*dry && r.Start > r.OldStart {
@@ -64,6 +68,12 @@ Deletes the oldest records on every replica. A time is that of the append.
 				}
 			}
 			text.row(r.Partition, r.OldStart, r.Start)
+			partitions = append(partitions, r.Partition)
+		}
+		if !*dry {
+			if err := purge.run(ctx, c, notes, t.Name, partitions...); err != nil {
+				return err
+			}
 		}
 		return f.print(map[string]any{"name": t.Name, "partitions": rows, "records": records, "result": tense(*dry, "dry_run", "trimmed")},
 			text, newTable(fmt.Sprintf("%s %d records", tense(*dry, "would delete", "deleted"), records)))

@@ -104,6 +104,7 @@ var requests = map[wire.API]rule{
 	wire.APIAlterTopic:     on(alterTopic),
 	wire.APITrim:           on(trim),
 	wire.APICompact:        on(compact),
+	wire.APIPurge:          on(purge),
 
 	wire.APIJoinGroup:      on(joinGroup),
 	wire.APISyncGroup:      on(func(c *check, r *wire.SyncGroupRequest) { c.need(wire.OpRead, group, r.Group) }),

@@ -61,3 +61,10 @@ func compact(c *check, req *wire.CompactRequest) {
 		c.intend("topic.compact", topic, name, fmt.Sprintf("partition %d", req.ID.Partition))
 	}
 }
+
+func purge(c *check, req *wire.PurgeRequest) {
+	// Later requests, with an offset, poll the same purge.
+	if name := c.needPartition(wire.OpDelete, req.ID); req.Before < 0 {
+		c.intend("topic.purge-trimmed", topic, name, fmt.Sprintf("partition %d", req.ID.Partition))
+	}
+}

@@ -1,7 +1,9 @@
 package compactor
 
 import (
+	"cmp"
 	"sync/atomic"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/broker/internal/work"
@@ -24,6 +26,9 @@ type Config struct {
 
 	Rate     int64 // bytes read and written per second and directory; 0: unlimited
 	MapBytes int   // memory for keys, per directory
+	// MaxDelaysLag is the compaction.max.lag of the delay topic, which keeps a cancelled
+	// record until it is compacted; 0: none.
+	MaxDelaysLag time.Duration
 }
 
 // A Compactor runs one pass at a time in each data directory. It is safe for
@@ -61,6 +66,11 @@ func (c *Compactor) Close() {
 // repair can need one more pass after compaction was turned off.
 func (c *Compactor) settings(p *repl.Partition) *coord.TopicConfig {
 	if t := c.Image().TopicByID(p.ID().Topic); t != nil && (t.Config.Cleanup.Compacts() || p.WantedCompaction() >= 0) && !t.Trashed() {
+		if t.ID == coord.DelaysTopic && c.MaxDelaysLag > 0 {
+			s := t.Config
+			s.MaxCompactionLag = min(cmp.Or(s.MaxCompactionLag, c.MaxDelaysLag), c.MaxDelaysLag)
+			return &s
+		}
 		return &t.Config
 	}
 	return nil

@@ -113,6 +113,10 @@ func (d *Plane) Trim(who *admission.Caller, id wire.PartitionID, before wire.Off
 	}
 	trim(p, before, func(start wire.Offset, err error) {
 		d.Admission.Refused(who, err)
-		done(start, err)
+		if err != nil || who == nil || d.Trimmed == nil {
+			done(start, err)
+			return
+		}
+		d.Trimmed(id, min(before, start), func() { done(start, nil) })
 	})
 }

@@ -37,6 +37,8 @@ type Config struct {
 // The exported fields must not change once it serves requests.
 type Plane struct {
 	Config
+	// Trimmed, if set before the broker serves, is told of a client's trim before the response.
+	Trimmed func(id wire.PartitionID, before wire.Offset, done func())
 
 	// Transactional may take over a request's writes to one partition if any of
 	// them is transactional. Calls for one Stream come in order.

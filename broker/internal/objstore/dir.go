@@ -131,3 +131,5 @@ func (s *dirStore) walk(prefix string, yield func(Object, error) bool) (more boo
 	}
 	return true
 }
+
+func (*dirStore) DeleteVersions(context.Context, string, func(string) bool) error { return nil }

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -21,6 +22,8 @@ type s3Store struct {
 	keys           *keychain
 	partBytes      int
 	backoff        time.Duration // before the first retry, at most
+	versioned      atomic.Bool   // a response has shown that the bucket has versions
+	deleted        atomic.Bool   // a deletion has succeeded, whose response would have shown it
 }
 
 func newS3(c Config, bucket, prefix string) (Store, error) {
@@ -51,7 +54,11 @@ func (s *s3Store) Get(ctx context.Context, key string, off int64, p []byte) erro
 }
 
 func (s *s3Store) Delete(ctx context.Context, key string) error {
-	return ignoreMissing(s.do(ctx, &request{method: http.MethodDelete, key: key}))
+	err := s.do(ctx, &request{method: http.MethodDelete, key: key})
+	if err == nil {
+		s.deleted.Store(true)
+	}
+	return ignoreMissing(err)
 }
 
 func ignoreMissing(err error) error {

@@ -94,6 +94,9 @@ func (s *s3Store) attempt(ctx context.Context, r *request) (retry bool, err erro
 	}
 	defer resp.Body.Close()
 	r.status, r.answer = resp.StatusCode, resp.Header
+	if id := resp.Header.Get("X-Amz-Version-Id"); id != "" && id != "null" || resp.Header.Get("X-Amz-Delete-Marker") == "true" {
+		s.versioned.Store(true)
+	}
 	ok := resp.StatusCode/100 == 2
 	if ok && r.into != nil {
 		return r.readRange(resp)

@@ -17,6 +17,9 @@ import (
 // ErrMissing says that the store works, but lacks an object or the requested part of it.
 var ErrMissing = errors.New("the object is missing or truncated")
 
+// ErrRetained says that a store refuses to remove what it keeps of deleted objects.
+var ErrRetained = errors.New("the bucket keeps old versions of deleted objects, by Object Lock or for lack of s3:ListBucketVersions and s3:DeleteObjectVersion")
+
 // A Store holds objects under slash-separated keys. Its methods block and are
 // safe for concurrent use. A prefix ends in a slash.
 type Store interface {
@@ -27,6 +30,9 @@ type Store interface {
 	Get(ctx context.Context, key string, off int64, p []byte) error
 	// Delete succeeds if the object is already gone.
 	Delete(ctx context.Context, key string) error
+	// DeleteVersions removes what a versioned bucket keeps of the deleted objects under
+	// prefix that dead selects. It leaves current objects alone.
+	DeleteVersions(ctx context.Context, prefix string, dead func(key string) bool) error
 	// List yields the objects under prefix. Those of one directory ascend by key.
 	List(ctx context.Context, prefix string) iter.Seq2[Object, error]
 	// AbortUploads discards the unfinished uploads under prefix that dead selects.

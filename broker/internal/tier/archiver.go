@@ -28,6 +28,7 @@ type archiver struct {
 	headKey      string // its key
 	expiredAlone bool   // the last manifest only dropped objects
 	sweeping     sweepState
+	purging      purgeState
 	clock        clockGuard
 	backoff      time.Duration
 
@@ -147,6 +148,9 @@ func (a *archiver) step() (edit, error) {
 		return nil, err
 	}
 	a.sweep(ptr, now)
+	if next := a.purgeTrimmed(v, ptr, now); next != nil {
+		return next, nil
+	}
 	next, err := a.nextManifest(v, ptr, a.retention(v, topic, ptr, now))
 	if bad, ok := errors.AsType[*storage.CorruptRange](err); ok {
 		damage := storage.CorruptRange{From: max(bad.From, ptr.next(), v.Start), To: bad.To}

@@ -119,9 +119,16 @@ func (m *monitor) report(r *health.Report, image *coord.Image) {
 func (t *Tier) Health(r *health.Report) {
 	image := t.Image()
 	t.monitor.report(r, image)
+	if err := t.janitor.retained.Load(); err != nil && t.IsController() {
+		r.Warning("purge_overdue", (*err).Error(), "")
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id, a := range t.archivers {
+		if topic, err := image.TopicByID(id.Topic), a.purging.failure.Load(); topic != nil && err != nil {
+			r.Warning("purge_overdue", fmt.Sprintf("the object store still holds deleted data of %s/%d: %v", topic.Name, id.Partition, *err),
+				"teralog topic trim --before 0 --purge --wait "+health.Quote(topic.Name))
+		}
 		if topic, err := image.TopicByID(id.Topic), a.failure.Load(); topic != nil && err != nil && a.failing.Load() {
 			r.Problem("tier_failing", fmt.Sprintf("%s/%d cannot update the object store: %v", topic.Name, id.Partition, *err), "teralog topic describe "+health.Quote(topic.Name))
 		}

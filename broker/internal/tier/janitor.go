@@ -1,9 +1,12 @@
 package tier
 
 import (
+	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/objstore"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -16,6 +19,9 @@ type janitor struct {
 	task    *work.Task
 	reached bool        // the store has answered
 	purged  wire.Offset // a metadata version that had nothing to purge
+
+	retained atomic.Pointer[error]              // why the bucket keeps objects of a deleted topic; nil if it does not
+	retryAt  map[wire.PartitionID]time.Duration // for those
 }
 
 const purgeEvery = time.Second
@@ -53,13 +59,23 @@ func (j *janitor) probe() error {
 
 func (j *janitor) purgeDeleted(image *coord.Image) (err error) {
 	var put coord.Put
+	now, waiting := j.tier.Now().Mono, j.retryAt
+	j.retryAt = map[wire.PartitionID]time.Duration{}
 	for item := range image.Items(table, "") {
 		var id wire.PartitionID
 		if _, err := fmt.Sscanf(item.Key, "%d-%d", &id.Topic, &id.Partition); err != nil || image.TopicByID(id.Topic) != nil {
 			continue
 		}
 		ptr, _ := lookup(image, id)
-		if err = j.tier.purge(ptr.topic, id); err != nil {
+		if at := waiting[id]; now < at {
+			j.retryAt[id] = at
+			continue
+		}
+		if failure := j.tier.purge(ptr.topic, id); errors.Is(failure, objstore.ErrRetained) {
+			j.retryAt[id] = now + j.tier.PurgeInterval // a lock may last for years, and must not hold up other topics
+			j.retained.Store(&failure)
+			continue
+		} else if err = failure; err != nil {
 			break
 		}
 		if put.Ops = append(put.Ops, coord.Op{Table: table, Key: item.Key, Delete: true}); len(put.Ops) == coord.MaxBatch {
@@ -68,7 +84,8 @@ func (j *janitor) purgeDeleted(image *coord.Image) (err error) {
 	}
 	if len(put.Ops) > 0 {
 		j.tier.Submit(put, func(coord.Result, error) {}) // the next run repeats it if need be
-	} else if err == nil {
+	} else if err == nil && len(j.retryAt) == 0 {
+		j.retained.Store(nil)
 		j.purged = image.Version()
 	}
 	return err
@@ -77,9 +94,15 @@ func (j *janitor) purgeDeleted(image *coord.Image) (err error) {
 // purge deletes all objects of a partition, the heads first, so that no restore
 // finds it half deleted.
 func (t *Tier) purge(topic string, id wire.PartitionID) error {
-	for _, prefix := range []string{t.headPrefix(topic, id), t.dataPrefix(id)} {
-		if err := t.deleteAll(prefix, func(string) bool { return true }, true); err != nil {
+	prefixes, all := []string{t.headPrefix(topic, id), t.dataPrefix(id)}, func(string) bool { return true }
+	for _, prefix := range prefixes {
+		if err := t.deleteAll(prefix, all, true); err != nil {
 			return fmt.Errorf("delete the objects of topic %s: %w", topic, err)
+		}
+	}
+	for i := 0; t.PurgeInterval > 0 && i < len(prefixes); i++ {
+		if err := t.Store.DeleteVersions(t.ctx, prefixes[i], all); err != nil {
+			return fmt.Errorf("the deleted topic %s: %w", topic, err)
 		}
 	}
 	return nil

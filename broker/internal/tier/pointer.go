@@ -19,7 +19,7 @@ type pointer struct {
 	end        wire.Offset // of the uploaded records
 	epoch      wire.Epoch  // of the last uploaded batch, if this cluster wrote it
 	manifest   ref
-	oldest     ref // the summary of the first data object, so that retention reads nothing
+	oldest     ref // the summary of the first data object, so that retention reads nothing; it has a key only after a rewrite
 }
 
 // next returns the offset at which uploads continue.
@@ -81,5 +81,8 @@ func Describe(image *coord.Image, t *coord.Topic) []wire.RemoteRange {
 
 // dropped reports whether r, which an earlier pointer referred to, has left the tree.
 func (p pointer) dropped(r ref) bool {
-	return r.key != p.manifest.key && (p.manifest.key == "" || r.base < p.manifest.base || strings.HasSuffix(r.key, ".manifest"))
+	name, _ := parseKey(r.key)
+	oldest, _ := parseKey(p.oldest.key)
+	rewritten := r.base < p.oldest.end && name.generation < oldest.generation
+	return r.key != p.manifest.key && (p.manifest.key == "" || rewritten || r.base < p.manifest.base || strings.HasSuffix(r.key, ".manifest"))
 }

@@ -36,6 +36,11 @@ type Config struct {
 	// id is zero if no partition is concerned.
 	Report func(id wire.PartitionID, err error)
 
+	// PurgeDue returns the offset below which trimmed records must leave the store now.
+	PurgeDue func(wire.PartitionID) wire.Offset
+	// PurgeInterval separates the deletions of old object versions; 0: only for PurgeDue.
+	PurgeInterval time.Duration
+
 	CacheBytes int64
 	Uploads    int // partitions that upload at once
 }

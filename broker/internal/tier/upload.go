@@ -49,11 +49,18 @@ func (a *archiver) nextManifest(v *repl.View, ptr pointer, keep retention) (edit
 		}
 		list, next.end, next.epoch = append(list, object), object.end, v.Log.EpochBefore(object.end)
 	}
-	next.oldest.key = ""
+	if next.oldest != ptr.oldest {
+		next.oldest.key = ""
+	}
 	root.children = list
 	if next.manifest, err = a.putManifest(root, next.generation); err != nil {
 		return nil, err
 	}
+	return replacePointer(ptr, next), nil
+}
+
+// replacePointer returns the edit that commits next, which was derived from ptr.
+func replacePointer(ptr, next pointer) edit {
 	return func(current *pointer) error {
 		if current.generation != ptr.generation {
 			return errOvertaken
@@ -61,7 +68,7 @@ func (a *archiver) nextManifest(v *repl.View, ptr pointer, keep retention) (edit
 		next.start = max(next.start, current.start) // a trim may have come between
 		*current = next
 		return nil
-	}, nil
+	}
 }
 
 // putManifest stores a manifest, after moving its objects into a page if they fill one.
@@ -109,7 +116,7 @@ func (a *archiver) putObject(v *storage.View, root *node, from, to wire.Offset, 
 			}
 		}
 	}
-	if err := a.Store.Put(a.ctx, o.key, o); err != nil {
+	if err := a.Store.Put(a.ctx, o.key, &chunkReader{rest: o.lost, next: o.next}); err != nil {
 		return ref{}, err
 	}
 	a.count.uploaded.Add(o.size)
@@ -125,14 +132,19 @@ type objectReader struct {
 	key     string
 	root    *node
 
-	index     node
-	size      int64 // of the batches so far
-	lostBytes int64 // of the block that addLost wrote
-	rest      []byte
-	ref       ref // set with the index
+	index node
+	size  int64  // of the batches so far
+	lost  []byte // the block that addLost made
+	ref   ref    // set with the index
 }
 
-func (o *objectReader) Read(p []byte) (n int, err error) {
+// A chunkReader reads rest, and then what next returns, until that fails.
+type chunkReader struct {
+	rest []byte
+	next func() ([]byte, error)
+}
+
+func (o *chunkReader) Read(p []byte) (n int, err error) {
 	for n < len(p) && err == nil {
 		if len(o.rest) == 0 {
 			o.rest, err = o.next()
@@ -167,13 +179,17 @@ func (o *objectReader) next() ([]byte, error) {
 
 func (o *objectReader) add(b wire.Batch) {
 	blocks := o.index.children
-	if o.size == o.lostBytes || blocks[len(blocks)-1].size+int64(len(b)) > o.blockBytes {
+	if o.size == int64(len(o.lost)) || blocks[len(blocks)-1].size+int64(len(b)) > o.blockBytes {
 		blocks = append(blocks, ref{kind: kindBlock, key: o.key, pos: o.size})
 	}
 	last := &blocks[len(blocks)-1]
 	last.extend(summarize(b))
 	last.size = last.bytes
 	o.index.children, o.size = blocks, o.size+int64(len(b))
+}
+
+func lostBlock(from, to wire.Offset) []byte {
+	return fmt.Appendf(nil, "offsets %d to %d were damaged on every replica\n", from, to-1)
 }
 
 // addLost begins the object with a block for the offsets in [from, to), which no
@@ -185,8 +201,8 @@ func (o *objectReader) addLost(from, to, end wire.Offset) {
 	if b, err := o.view.Scan(to, o.view.End()).Next(); err == nil {
 		r = summarize(b)
 	}
-	o.rest = fmt.Appendf(nil, "offsets %d to %d were damaged on every replica\n", from, to-1)
-	o.size, o.lostBytes, o.scanner = int64(len(o.rest)), int64(len(o.rest)), o.view.Scan(to, end)
+	o.lost = lostBlock(from, to)
+	o.size, o.scanner = int64(len(o.lost)), o.view.Scan(to, end)
 	r.kind, r.key, r.base, r.end, r.size, r.bytes = kindBlock, o.key, from, to, o.size, o.size
 	o.index.children, o.root.open = []ref{r}, nil // the markers may be among the lost records
 }

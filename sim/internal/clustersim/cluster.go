@@ -38,6 +38,7 @@ func workloads() []workloadKind {
 		{"topics", 3, newTopics},
 		{"growth", 4, newGrowth},
 		{"compaction", 4, newCompaction},
+		{"purges", 6, newPurges},
 		{"tiering", 4, newTiering},
 		{"groups", 3, newGroups},
 		{"bank", 4, newBank},

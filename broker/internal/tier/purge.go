@@ -1,0 +1,203 @@
+package tier
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+// purgeRetry is the pause after a failure.
+const purgeRetry = 15 * time.Second
+
+// A purgeState tracks the removal of deleted bytes that whole-object deletion leaves
+// behind: trimmed records in the oldest object, and old versions in a versioned bucket.
+type purgeState struct {
+	before  atomic.Int64          // the store holds no record below this offset
+	failure atomic.Pointer[error] // nil if the last attempt succeeded
+
+	swept   int64 // the generation after which old versions were last deleted, plus 1
+	next    time.Duration
+	retryAt time.Duration
+}
+
+// Purged reports whether the store holds no more records below an offset, of a
+// partition that this broker leads, or why they cannot be removed.
+func (t *Tier) Purged(id wire.PartitionID, before wire.Offset) (bool, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	a := t.archivers[id]
+	switch {
+	case a == nil:
+		return false, nil
+	case a.purging.before.Load() >= int64(before):
+		return true, nil
+	case a.failing.Load():
+		return false, *a.failure.Load()
+	}
+	if err := a.purging.failure.Load(); err != nil {
+		return false, *err
+	}
+	return false, nil
+}
+
+// purgeTrimmed takes the next step of a purge, and returns what to commit, if anything.
+// A failure does not hold up the uploads.
+func (a *archiver) purgeTrimmed(v *repl.View, ptr pointer, now mem.Now) (next edit) {
+	s, before := &a.purging, min(a.PurgeDue(a.id), ptr.start)
+	// Until the local log is purged, an upload could bring the records back.
+	wanted := int64(before) > s.before.Load() && !v.Log.Unpurged(before)
+	periodic := a.PurgeInterval > 0 && now.Mono >= s.next && s.swept <= ptr.generation
+	var err error
+	switch {
+	case now.Mono < s.retryAt || !wanted && !periodic:
+		return nil
+	case ptr.manifest.key != "" && ptr.oldest.end <= ptr.start: // whole objects expire first
+		return nil
+	case wanted && ptr.holdsRecordsBelow(before):
+		next, err = a.rewriteOldest(ptr)
+	case a.sweeping.due:
+		return nil
+	default:
+		if err = a.deleteVersions(ptr); err == nil {
+			if s.swept, s.next = ptr.generation+1, now.Mono+a.PurgeInterval; wanted {
+				s.before.Store(int64(before))
+			}
+		}
+	}
+	if err != nil {
+		s.retryAt = now.Mono + purgeRetry
+		s.failure.Store(&err)
+	} else {
+		s.failure.Store(nil)
+	}
+	return next
+}
+
+// holdsRecordsBelow reports whether the oldest object may have records below an offset.
+// A rewritten one is named after the log start at that time.
+func (p pointer) holdsRecordsBelow(before wire.Offset) bool {
+	name, _ := parseKey(p.oldest.key)
+	return p.manifest.key != "" && max(p.oldest.base, name.base) < before
+}
+
+// deleteVersions spares the objects that are in use: if someone has deleted one of
+// those, its old version is the only copy.
+func (a *archiver) deleteVersions(ptr pointer) error {
+	tree := referenceCheck{Tier: a.Tier, root: ptr.manifest}
+	var failure error
+	err := a.Store.DeleteVersions(a.ctx, a.dataPrefix(a.id), func(key string) bool {
+		name, ok := parseKey(key)
+		if !ok || name.generation > ptr.generation || failure != nil {
+			return false
+		}
+		var used bool
+		used, failure = tree.refersTo(key)
+		return !used && failure == nil
+	})
+	if err = errors.Join(err, failure); err != nil {
+		return err
+	}
+	return a.Store.DeleteVersions(a.ctx, a.headPrefix(ptr.topic, a.id), func(key string) bool { return key < a.headKey })
+}
+
+// rewriteOldest replaces the oldest object by one without its trimmed records.
+func (a *archiver) rewriteOldest(ptr pointer) (edit, error) {
+	root, err := a.getNode(ptr.manifest)
+	if err != nil {
+		return nil, err
+	}
+	next, parent := ptr, root
+	next.generation++
+	if root.children[0].kind == kindList {
+		if parent, err = a.getNode(root.children[0]); err != nil {
+			return nil, err
+		}
+	}
+	if next.oldest, err = a.putTrimmed(parent.children[0], ptr.start, next.generation); err != nil {
+		return nil, err
+	}
+	if parent.children[0] = next.oldest; parent != root {
+		if root.children[0], err = a.putPage(parent.children, next.generation); err != nil {
+			return nil, err
+		}
+	}
+	if next.manifest, err = a.putManifest(root, next.generation); err != nil {
+		return nil, err
+	}
+	return replacePointer(ptr, next), nil
+}
+
+func (a *archiver) putTrimmed(old ref, start wire.Offset, generation int64) (ref, error) {
+	if !strings.HasPrefix(old.key, a.dataPrefix(a.id)) {
+		return ref{}, fmt.Errorf("%s belongs to the cluster from which the topic was restored, and is never changed", old.key)
+	}
+	index, err := a.getNode(old)
+	if err != nil {
+		return ref{}, err
+	}
+	index.children = slices.DeleteFunc(index.children, func(block ref) bool { return block.end <= start })
+	o := &trimmedObject{tier: a.Tier, index: index, start: start, key: a.newKey(a.id, objectName{start, generation, a.epoch}, ".log")}
+	if err := a.Store.Put(a.ctx, o.key, &chunkReader{next: o.next}); err != nil {
+		return ref{}, err
+	}
+	a.count.uploaded.Add(o.size)
+	_, err = a.getNode(o.ref)
+	return o.ref, err
+}
+
+// A trimmedObject streams the blocks of an index from start on, and then the index.
+type trimmedObject struct {
+	tier  *Tier
+	index *node
+	start wire.Offset
+	key   string
+
+	copied int // blocks
+	size   int64
+	ref    ref // set with the index
+}
+
+func (o *trimmedObject) next() (data []byte, err error) {
+	switch {
+	case o.ref.key != "":
+		return nil, io.EOF
+	case o.copied == len(o.index.children):
+		data, o.ref = o.index.encode(kindObject, o.key, o.size)
+		return data, nil
+	}
+	block := &o.index.children[o.copied]
+	if data, err = o.tier.get(*block); err == nil && !bytes.Equal(data, lostBlock(block.base, block.end)) {
+		data, err = trimBlock(block, data, o.start)
+	}
+	block.key, block.pos, block.size = o.key, o.size, int64(len(data))
+	o.copied, o.size = o.copied+1, o.size+block.size
+	return data, err
+}
+
+// trimBlock verifies a block's batches, drops the records below start, and updates r.
+func trimBlock(r *ref, data []byte, start wire.Offset) (kept []byte, _ error) {
+	r.bytes = 0
+	for b, err := range wire.Batches(data) {
+		if err == nil {
+			err = b.Verify()
+		}
+		if at := len(kept); err == nil && b.NextOffset() > start {
+			if kept, err = b.AppendTrimmed(kept, start); err == nil {
+				r.extend(summarize(kept[at:]))
+			}
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", r.key, err)
+		}
+	}
+	return kept, nil
+}
