@@ -17,9 +17,11 @@ func (w *groups) runShortLived() {
 	group := "brief-" + c.newID().String()
 	first := wire.GroupMember{Group: group, Member: "first", Instance: "host", Generation: 1}
 	second := wire.GroupMember{Group: group, Member: "second", Instance: "host"}
-	join := func(who wire.GroupMember) groupStep {
+	ahead := first
+	ahead.Generation = 100
+	join := func(who wire.GroupMember, topic string) groupStep {
 		who.Generation = 0
-		return groupStep{req: &wire.JoinGroupRequest{GroupMember: who, Topics: []string{sharedTopic}, SessionMillis: 60_000, RebalanceMillis: 60_000}}
+		return groupStep{req: &wire.JoinGroupRequest{GroupMember: who, Topics: []string{topic}, SessionMillis: 60_000, RebalanceMillis: 60_000}}
 	}
 	commit := func(who wire.GroupMember) wire.Message {
 		return &wire.OffsetCommitRequest{GroupMember: who, Offsets: []wire.GroupOffset{{ID: id, Offset: 1}}}
@@ -30,11 +32,14 @@ func (w *groups) runShortLived() {
 	}
 	w.takeSteps(group, []groupStep{
 		{req: commit(wire.GroupMember{Group: group})},
-		join(first),
-		join(second),
+		join(first, sharedTopic),
+		join(first, "records0"),
+		{&wire.SyncGroupRequest{GroupMember: ahead}, "a future generation was accepted"},
+		join(second, sharedTopic),
 		{commit(first), "a replaced static member committed"},
 		{remove, "offsets in use were deleted"},
-		{req: &wire.LeaveGroupRequest{GroupMember: second}},
+		{commit(wire.GroupMember{Group: group}), "a non-member committed for an active group"},
+		{req: &wire.LeaveGroupRequest{GroupMember: wire.GroupMember{Group: group, Instance: "host"}}},
 		{req: remove},
 	})
 }
