@@ -14,6 +14,10 @@ import (
 // Passes over damage that no replica could supply are repeated at doubling intervals.
 const minRepairPause, maxRepairPause = time.Second, 10 * time.Minute
 
+// successorPause is the interval, reached after about as much time, at which the last
+// in-sync replica stops waiting for an eligible one to take over; see skippable.
+const successorPause = 30 * time.Second
+
 // A repairState walks over a replica's damaged ranges in passes and repairs one
 // segment at a time, while the partition stays in service. It belongs to the
 // holder of the turn.
@@ -93,7 +97,9 @@ func (p *Partition) planRepair(now mem.Now) {
 		if !r.unsure {
 			r.lost = slices.DeleteFunc(damage, func(d storage.CorruptRange) bool { return !covers(r.pass, d) })
 		}
-		r.backOff(now)
+		if r.backOff(now); len(p.role.ISR) == 1 {
+			p.unfitIn = nil // an eligible replica may have returned
+		}
 	}
 }
 
@@ -147,7 +153,7 @@ func (p *Partition) skippable(from wire.Offset) (epoch wire.Epoch, to wire.Offse
 	}
 	lost, log := p.repair.lost[i], p.log.View()
 	if lost.To > p.offsets.committed {
-		if len(p.role.ISR) > 1 {
+		if len(p.role.ISR) > 1 || p.role.MinISR > 1 && p.repair.pause < successorPause {
 			p.reportUnfit(&lost)
 			return 0, 0, false
 		}
