@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"strings"
 	"sync/atomic"
@@ -12,12 +13,13 @@ import (
 
 // kafkaTimeout is the request time-out of the Kafka clients. They notice a silent
 // broker only by it, so it is added to their stall limit.
-const kafkaTimeout = 10 * time.Second
+const kafkaTimeout = 5 * time.Second
 
 // A kafkaLoad runs sim/kafkaclients/load as a child, because the main module
 // depends on no Kafka client. That program describes the lines they exchange.
 type kafkaLoad struct {
 	program  string    // empty: none runs
+	log      string    // the file for its standard error
 	commands io.Writer // of the latest child
 }
 
@@ -39,9 +41,13 @@ func (k *kafkaLoad) start(p *probes, nodes []*node) error {
 			add("transact", client, partition)
 		}
 	}
-	var failure strings.Builder
+	log, err := os.Create(k.log)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
 	child := exec.CommandContext(p.ctx, k.program, args...)
-	child.Stderr = &failure
+	child.Stderr = log
 	progress, err := child.StdoutPipe()
 	if err == nil {
 		k.commands, err = child.StdinPipe()
@@ -58,8 +64,7 @@ func (k *kafkaLoad) start(p *probes, nodes []*node) error {
 				n.Add(1)
 			}
 		}
-		err := child.Wait()
-		p.fail(fmt.Errorf("the Kafka load ended (%v): %s", err, strings.TrimSpace(failure.String())))
+		p.fail(fmt.Errorf("the Kafka load ended (%v); see %s", child.Wait(), k.log))
 	})
 	return nil
 }

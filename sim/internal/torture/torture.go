@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -160,7 +161,7 @@ func (t *torture) main(ctx context.Context, asJSON bool, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	t.dir = dir
+	t.dir, t.kafkaLoad.log = dir, filepath.Join(dir, "kafka-load.log")
 	// The checker's memory lives to the end; collecting at twice its size would
 	// double it.
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(256<<20 + 80*t.records))

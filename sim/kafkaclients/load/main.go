@@ -16,7 +16,7 @@ const recordEvery = 200 * time.Millisecond
 
 var (
 	prefix  = flag.String("prefix", "", "of topics, groups and transactional ids")
-	timeout = flag.Duration("timeout", 10*time.Second, "of a request")
+	timeout = flag.Duration("timeout", 5*time.Second, "of a request")
 )
 
 func main() {
@@ -48,15 +48,16 @@ type clients struct {
 
 // options splits the time-out, since franz-go adds an overhead to the time for which
 // the broker may hold a request.
-func (c clients) options(more ...kgo.Opt) []kgo.Opt {
+func (c clients) options(name string, more ...kgo.Opt) []kgo.Opt {
 	half := *timeout / 2
-	return append(more, kgo.SeedBrokers(c.broker), kgo.Dialer(c.network.dial),
+	label := func() string { return fmt.Sprintf("%s %s %d ", time.Now().Format(time.StampMilli), name, c.number) }
+	return append(more, kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, label)), kgo.SeedBrokers(c.broker), kgo.Dialer(c.network.dial),
 		kgo.RequestTimeoutOverhead(half), kgo.ProduceRequestTimeout(half), kgo.FetchMaxWait(half), kgo.RebalanceTimeout(half),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 }
 
 func (c clients) produce(ctx context.Context) error {
-	k, err := kgo.NewClient(c.options()...)
+	k, err := kgo.NewClient(c.options("produce")...)
 	if err != nil {
 		return err
 	}
@@ -71,7 +72,7 @@ func (c clients) produce(ctx context.Context) error {
 
 // read expects the records with a key to count up from 0 in each partition.
 func (c clients) read(ctx context.Context, workload, topic, key string) error {
-	k, err := kgo.NewClient(c.options(kgo.ConsumeTopics(*prefix + topic))...)
+	k, err := kgo.NewClient(c.options(workload, kgo.ConsumeTopics(*prefix+topic))...)
 	if err != nil {
 		return err
 	}
@@ -90,7 +91,7 @@ func (c clients) read(ctx context.Context, workload, topic, key string) error {
 }
 
 func (c clients) copy(ctx context.Context, name string) error {
-	s, err := kgo.NewGroupTransactSession(c.options(kgo.TransactionalID(name), kgo.ConsumerGroup(name), kgo.ConsumeTopics(*prefix+"in"))...)
+	s, err := kgo.NewGroupTransactSession(c.options("copy", kgo.TransactionalID(name), kgo.ConsumerGroup(name), kgo.ConsumeTopics(*prefix+"in"))...)
 	if err != nil {
 		return err
 	}

@@ -4,12 +4,22 @@ import (
 	"context"
 	"net"
 	"sync"
+	"time"
 )
+
+// dialTimeout is short because franz-go looks for another coordinator only after a
+// failed dial, not after a request that timed out.
+const dialTimeout = time.Second
 
 // A network drops the bytes to and from blocked addresses, as a firewall does.
 type network struct{ blocked sync.Map }
 
 func (n *network) dial(ctx context.Context, protocol, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	if _, blocked := n.blocked.Load(addr); blocked {
+		<-ctx.Done()
+	}
 	c, err := new(net.Dialer).DialContext(ctx, protocol, addr)
 	if err != nil {
 		return nil, err
