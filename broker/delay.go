@@ -20,8 +20,9 @@ const releaseAckTimeout = 10 * time.Second
 
 // delayService holds delayed records and releases them.
 func (b *Broker) delayService() (service, error) {
+	moves := delayMoves{b}
 	b.delays = delay.NewCoordinator(delay.Config{
-		Shards: b.shardConfig(wire.DelayCoordinator), Net: b.net, Leader: b.partitionLeader, Barrier: b.barrier,
+		Shards: b.shardConfig(wire.DelayCoordinator), Net: b.net, Leader: b.partitionLeader, Barrier: b.barrier, Mirroring: moves.mirroring,
 		Verify: func(p wire.TxnProducer, shard int32, done func(int64, error)) {
 			b.participant.Verify(txn.Native(p), wire.PartitionID{Topic: coord.DelaysTopic, Partition: shard}, done)
 		},
@@ -38,15 +39,18 @@ func (b *Broker) delayService() (service, error) {
 	b.joinTxns(coord.DelaysTopic, b.delays.EndTxn, b.delays.ListStaged)
 	return service{
 		calls: map[wire.API]func(*wire.Call){
-			wire.APISchedule: handle(b, b.schedule),
-			wire.APICancelDelay: handle(b, func(_ *admission.Caller, req *wire.CancelDelayRequest, reply func(wire.Message, error)) {
-				b.delays.Cancel(*req, func(err error) { reply(&wire.CancelDelayResponse{}, err) })
-			}),
+			wire.APISchedule:     handle(b, b.schedule),
+			wire.APICancelDelay:  handle(b, moves.serveCancel),
+			wire.APIExportDelays: handle(b, moves.serveExport),
 			wire.APIListDelays: handle(b, func(_ *admission.Caller, req *wire.ListDelaysRequest, reply func(wire.Message, error)) {
 				b.delays.List(*req, func(resp *wire.ListDelaysResponse, err error) { reply(resp, shard.ListingError(err)) })
 			}),
 		},
-		peer:    map[wire.API]func(*wire.Call){wire.APIRelease: handlePeer(b.releaseDelayed)},
+		peer: map[wire.API]func(*wire.Call){
+			wire.APIRelease:      handlePeer(b.releaseDelayed),
+			wire.APIImportDelays: handlePeer(moves.serveImport),
+			wire.APICancelDelay:  handlePeer(moves.cancelHere),
+		},
 		health:  b.delays.Health,
 		metrics: b.writeDelayMetrics,
 		changed: func(*coord.Image) { b.delays.Refresh() },
@@ -88,7 +92,7 @@ func (b *Broker) admitDelayed(who *admission.Caller, topic *coord.Topic, target 
 func (b *Broker) releaseDelayed(req *wire.ReleaseRequest, reply func(wire.Message, error)) {
 	partition, err := b.ledPartition(wire.PartitionID{Topic: req.Batch.Topic(), Partition: req.Batch.Partition()})
 	if err == nil {
-		err = cmp.Or(req.Batch.Verify(), delay.CheckRelease(req, partition.View().Epoch, b.env.Now()))
+		err = cmp.Or(req.Batch.Verify(), delay.CheckRelease(req, partition.View().Epoch, b.env.Now()), delayMoves{b}.checkRelease(partition.ID(), req))
 	}
 	if err != nil {
 		reply(nil, err)
@@ -99,6 +103,8 @@ func (b *Broker) releaseDelayed(req *wire.ReleaseRequest, reply func(wire.Messag
 		switch r := p.Results[0]; {
 		case err != nil:
 			reply(nil, err)
+		case r.Code == wire.CodeReadOnly:
+			delayMoves{b}.settleRelease(partition, req.Batch, r.Message, reply)
 		case r.Code != wire.CodeOK:
 			reply(nil, &wire.Error{Code: r.Code, Message: r.Message})
 		case r.Base < 0: // a live coordinator repeats only its latest batch

@@ -18,7 +18,7 @@ func (b *Broker) mirrorService() (service, error) {
 	s := mirror.New(mirror.Config{
 		Node: b.config.Node, Cluster: b.Cluster(), Work: b.work, Wheel: b.wheel, Now: b.env.Now, Data: b.data, Net: b.net,
 		Dial: b.mirrorDialer(ctx), Image: b.Image, Controller: b.coord.Controller, Barrier: b.barrier, Submit: b.submit,
-		Commit: b.forwardCommit, Tiered: b.config.TierURL != "", StateChanged: b.mirrorChanged,
+		CallCoordinator: b.callCoordinator, Tiered: b.config.TierURL != "", StateChanged: b.mirrorChanged,
 	})
 	b.compactor.Hold = s.Held
 	return service{
@@ -84,14 +84,14 @@ func (b *Broker) checkMirror(cmd coord.Command) error {
 	return nil
 }
 
-// forwardCommit sends a commit to its group's coordinator.
-func (b *Broker) forwardCommit(req *wire.OffsetCommitRequest, done func(error)) {
-	b.findCoordinator(wire.GroupCoordinator, req.Group, func(node wire.NodeID, _ int32, err error) {
+// callCoordinator sends a request with an empty response to the coordinator of key.
+func (b *Broker) callCoordinator(kind wire.CoordinatorKind, key string, req wire.Message, done func(error)) {
+	b.findCoordinator(kind, key, func(node wire.NodeID, _ int32, err error) {
 		if err != nil {
 			done(err)
 			return
 		}
-		b.net.Call(node, peer.Service, req, new(wire.OffsetCommitResponse), done)
+		b.net.Call(node, peer.Service, req, req.API().NewResponse(), done)
 	})
 }
 

@@ -126,7 +126,8 @@ func TestSecurityLogins(t *testing.T) {
 func TestSecurityDeniesByDefault(t *testing.T) {
 	withLogins(t, 1, func(ctx context.Context, s *secured) {
 		conn := s.aliceConn()
-		requests := []wire.Message{&wire.DeleteTopicRequest{ID: s.orders}, &wire.TrimRequest{Topic: s.orders}, &wire.PurgeRequest{ID: wire.PartitionID{Topic: s.orders}}, &wire.ListDelaysRequest{Topic: s.orders}, &wire.MirrorHoldRequest{Topic: s.orders}}
+		requests := []wire.Message{&wire.DeleteTopicRequest{ID: s.orders}, &wire.TrimRequest{Topic: s.orders}, &wire.PurgeRequest{ID: wire.PartitionID{Topic: s.orders}}, &wire.ListDelaysRequest{Topic: s.orders}, &wire.MirrorHoldRequest{Topic: s.orders},
+			&wire.ExportDelaysRequest{Target: wire.PartitionID{Topic: s.orders}}}
 		for _, api := range []wire.API{
 			wire.APICreateTopic, wire.APIDescribeTier, wire.APIRestoreTopic, wire.APIJoinGroup, wire.APISyncGroup, wire.APIGroupHeartbeat,
 			wire.APILeaveGroup, wire.APIOffsetCommit, wire.APIOffsetFetch, wire.APIDescribeGroup, wire.APIDeleteGroup, wire.APIInitTxn,

@@ -32,6 +32,21 @@ func (p *Partition) readOnly(b wire.Batch) (bool, error) {
 // has no open transaction.
 func (v *View) Final() bool { return v.sealed && v.Err == nil && v.Ready() && v.Stable == v.End }
 
+// Holds calls done with a view, and whether b is among its producer's last batches
+// in the log. The view is nil if the replica cannot tell.
+func (p *Partition) Holds(b wire.Batch, done func(v *View, held bool)) {
+	accepted := p.withLog(func(_ mem.Now, err error) {
+		if err != nil {
+			done(nil, false)
+			return
+		}
+		done(p.View(), p.log.Producers().Holds(b))
+	})
+	if !accepted {
+		done(nil, false)
+	}
+}
+
 // AppendMirrored appends batches that already have their offsets and times, and
 // the leader epoch epoch, to a Mirrored partition. They must continue the log.
 // done is called once, as for a write with acks=all, and data is kept until then.

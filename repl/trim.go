@@ -24,7 +24,7 @@ func (p *Partition) trim(t trim) {
 		t.done(-1, wire.Errorf(wire.CodeOffsetNotAvailable, "the new leader does not know the high watermark yet"))
 	case t.before > p.offsets.committed:
 		t.done(-1, wire.Errorf(wire.CodeOutOfRange, "cannot trim before offset %d: the high watermark is %d", t.before, p.offsets.committed))
-	case t.before > p.offsets.stable:
+	case t.before > p.offsets.stable && !p.configured.Load().Mirrored: // a mirror may have skipped the marker
 		t.done(-1, wire.Errorf(wire.CodeOutOfRange, "trim before offset %d, but a transaction is open from offset %d", t.before, p.offsets.stable))
 	case len(p.trims) >= maxTrims:
 		t.done(-1, errTooManyTrims)

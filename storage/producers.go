@@ -78,6 +78,17 @@ func (p *Producers) empty() bool { return len(p.byID) == 0 && len(p.txns.view.ab
 // Len returns how many producers are known.
 func (p *Producers) Len() int { return len(p.byID) }
 
+// Holds reports whether b is among its producer's last batches.
+func (p *Producers) Holds(b wire.Batch) bool {
+	id, epoch, seq := b.Producer()
+	x := p.byID[id]
+	if x == nil {
+		return false
+	}
+	s, isDup := x.duplicate(epoch, seq, b.LastOffsetDelta(), b.RecordsCRC())
+	return isDup && s.base >= 0
+}
+
 // Stage judges the batch b, which would get offset at. A batch without producer
 // always passes.
 //

@@ -89,6 +89,9 @@ const (
 
 	APIPrepareHandler API = 67
 	APIPurge          API = 68 // both listeners
+
+	APIExportDelays API = 69
+	APIImportDelays API = 70 // peer listener
 )
 
 // apis has one row per API.
@@ -177,6 +180,9 @@ var apis = [...]struct {
 
 	APIPrepareHandler: {"PrepareHandler", 0, 0, fresh[PrepareHandlerRequest], fresh[PrepareHandlerResponse], 2},
 	APIPurge:          {"Purge", 0, 0, fresh[PurgeRequest], fresh[PurgeResponse], 1},
+
+	APIExportDelays: {"ExportDelays", 0, 0, fresh[ExportDelaysRequest], fresh[ExportDelaysResponse], 8},
+	APIImportDelays: {"ImportDelays", 0, 0, fresh[ImportDelaysRequest], fresh[ImportDelaysResponse], 8},
 }
 
 func fresh[T any, P interface {

@@ -31,8 +31,8 @@ func mirrorCreate(ctx context.Context, args []string, _ io.Reader, out, _ io.Wri
 	f := newFlags(`Usage: teralog mirror create NAME --source ADDRS --topics PATTERN [flags]
 
 Run it against the target. Its brokers copy the matching topics, present and
-future, with their offsets, times, transactions and group offsets. The copies are
-read-only until the mirror is promoted.
+future, with their offsets, times, transactions and group offsets, and the retries
+and dead letters of their groups. The copies are read-only until a promotion.
 
   teralog mirror create dr --source east1:7400,east2:7400 --topics 'orders*' --rate 100MB
 `, out)
@@ -208,9 +208,10 @@ func reportMirror(f *flags, name, did string, err error) error {
 func mirrorPromote(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	f := newFlags(`Usage: teralog mirror promote NAME --yes [--force] [flags]
 
-Seals the source's topics, waits for their transactions, copies the rest, and makes
-the copies writable. Nothing is lost. With --force it does not contact the source:
-records not yet copied stay behind, and open transactions are aborted. It prints
+Seals the source's topics, waits for their transactions, copies the rest, moves
+their delayed records, and makes the copies writable. It refuses if something
+cannot follow. With --force it does not contact the source: records not yet copied
+and all delayed records stay behind, and open transactions are aborted. It prints
 where each partition ends. Restart the clients against this cluster afterwards.
 `, out)
 	yes, force := f.Bool("yes", false, "do not ask"), f.Bool("force", false, "promote without the source")
@@ -237,9 +238,9 @@ where each partition ends. Restart the clients against this cluster afterwards.
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(notes, "promoted mirror %s; delayed records still pending in the source were not copied\n", name)
+		fmt.Fprintf(notes, "promoted mirror %s\n", name)
 		if m.Forced {
-			fmt.Fprintln(notes, "the source may have records beyond these ends; keep clients away from it")
+			fmt.Fprintln(notes, "the source may have records beyond these ends, and its pending delayed records and delayed retries stay there; keep clients away from it")
 		}
 		return f.print(formatMirror(m, newMirrorTable()))
 	})

@@ -129,6 +129,7 @@ var requests = map[wire.API]rule{
 	wire.APIAlterMirror:     on(alterMirror),
 	wire.APIDescribeMirrors: onCluster(wire.OpDescribe),
 	wire.APIMirrorFetch:     byDataPlane,
+	wire.APIExportDelays:    on(exportDelays),
 	wire.APIMirrorHold:      on(func(c *check, r *wire.MirrorHoldRequest) { c.needTopic(wire.OpRead, r.Topic) }),
 
 	wire.APIRecovery:        onCluster(wire.OpDescribe),
@@ -187,6 +188,15 @@ func alterMirror(c *check, r *wire.AlterMirrorRequest) {
 		detail += fmt.Sprintf(" source %.500s topics %.500s", fmt.Sprint(r.Spec.Source), fmt.Sprint(r.Spec.Topics))
 	}
 	c.intend("mirror."+action, cluster, "", detail)
+}
+
+// exportDelays needs the rights to copy a topic and to seal it.
+func exportDelays(c *check, r *wire.ExportDelaysRequest) {
+	c.needPartition(wire.OpRead, r.Target)
+	name := c.needPartition(wire.OpAlterConfigs, r.Target)
+	if len(r.Remove) > 0 {
+		c.intend("mirror.move-delays", topic, name, fmt.Sprintf("partition %d, %d records", r.Target.Partition, len(r.Remove)))
+	}
 }
 
 func skipDamage(c *check, r *wire.SkipDamageRequest) {

@@ -17,6 +17,8 @@ type Config struct {
 	Net    peer.Caller
 	// Leader looks a partition up in the local metadata.
 	Leader func(wire.PartitionID) (node wire.NodeID, exists bool)
+	// Mirroring looks a partition's part in mirrors up in the local metadata.
+	Mirroring func(wire.PartitionID) Mirroring
 	// Barrier calls done once the local metadata is up to date.
 	Barrier func(done func(error))
 	// Verify adds a shard to p's transaction and returns that transaction's number.

@@ -28,6 +28,8 @@ type rig struct {
 	verify  func() // runs during a verification
 	deleted bool
 	lost    int
+
+	mirroring Mirroring
 }
 
 type fakeTarget struct {
@@ -42,8 +44,9 @@ func newRig(t *testing.T) *rig {
 	shards := r.Config()
 	shards.Now = r.now
 	r.c = NewCoordinator(Config{Shards: shards, Net: r,
-		Leader:  func(wire.PartitionID) (wire.NodeID, bool) { return 1, !r.deleted },
-		Barrier: func(done func(error)) { done(nil) },
+		Leader:    func(wire.PartitionID) (wire.NodeID, bool) { return 1, !r.deleted },
+		Mirroring: func(wire.PartitionID) Mirroring { return r.mirroring },
+		Barrier:   func(done func(error)) { done(nil) },
 		Verify: func(p wire.TxnProducer, _ int32, done func(int64, error)) {
 			r.verify()
 			done(int64(p.Epoch), nil)

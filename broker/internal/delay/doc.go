@@ -18,4 +18,7 @@
 // A successor sends the same batch again, and the target's duplicate detection
 // makes that harmless. Compaction removes spent pages one by one, so a distant
 // record keeps nothing but its own page on disk.
+//
+// The records of a sealed or mirrored topic are frozen: none is added, cancelled or
+// released. A promotion exports them from the one and imports them into the other.
 package delay

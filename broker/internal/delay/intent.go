@@ -26,6 +26,7 @@ const maxSources = 1 << 12
 type intent struct {
 	firstDue, lastDue int64
 	sources           []source
+	recalled          bool // an export waits for the outcome; not stored
 
 	// These are nil until a successor has rebuilt them.
 	batch wire.Batch // never changed in place
@@ -86,7 +87,7 @@ func (m *machine) takeDue(t *target) bool {
 		limit = smallReleaseBytes
 	}
 	i, builder := new(intent), t.newIntentBuilder()
-	for t.blocked = nil; len(t.pages) > 0 && t.pages[0].head.due <= horizon; {
+	for t.blocked = m.frozen(t.id); t.blocked == nil && len(t.pages) > 0 && t.pages[0].head.due <= horizon; {
 		p := t.pages[0]
 		if t.blocked = m.load(p); t.blocked != nil {
 			break // the next tick tries again
@@ -130,22 +131,30 @@ func (m *machine) advance(p *page, next cursor) {
 	heap.Fix(&p.target.pages, p.index)
 }
 
-// rebuild makes the batch of a replayed intent from its pages.
-func (m *machine) rebuild(t *target) error {
-	var es []entry
-	for _, s := range t.intent.sources {
+// intentEntries reads an intent's records from its pages.
+func (m *machine) intentEntries(i *intent) (es []entry, err error) {
+	for _, s := range i.sources {
 		p := m.pages[s.page]
 		if p == nil {
-			return wire.Errorf(wire.CodeCorrupt, "the page at offset %d of delay shard %d is missing", s.page, m.shard.Partition())
+			return nil, wire.Errorf(wire.CodeCorrupt, "the page at offset %d of delay shard %d is missing", s.page, m.shard.Partition())
 		}
 		if err := m.load(p); err != nil {
-			return err
+			return nil, err
 		}
 		r := wire.NewReader(p.entries[s.position:])
 		for range s.count {
 			e := readEntry(r)
 			es = append(es, entry{e.rank, bytes.Clone(e.body)})
 		}
+	}
+	return es, nil
+}
+
+// rebuild makes the batch of a replayed intent.
+func (m *machine) rebuild(t *target) error {
+	es, err := m.intentEntries(t.intent)
+	if err != nil {
+		return err
 	}
 	slices.SortFunc(es, func(a, b entry) int { return a.compare(b.rank) })
 	builder := t.newIntentBuilder()

@@ -122,14 +122,17 @@ func (m *machine) send(t *target) {
 	t.attempt++
 	t.timer.Reset(releaseTimeout)
 	attempt, i := t.attempt, t.intent
+	recalled, minEpoch := i.recalled, max(t.leaderEpoch, m.c.config.Mirroring(t.id).Failback)
 	var resp wire.ReleaseResponse
-	m.c.config.Net.Call(node, peer.Service, &wire.ReleaseRequest{MinEpoch: t.leaderEpoch, Due: i.lastDue, Batch: i.batch}, &resp, func(err error) {
+	m.c.config.Net.Call(node, peer.Service, &wire.ReleaseRequest{MinEpoch: minEpoch, Due: i.lastDue, Batch: i.batch}, &resp, func(err error) {
 		m.shard.Post(func() {
 			switch {
 			case t.intent != i:
 			case err == nil:
 				m.released(t, resp.Epoch)
 			case attempt != t.attempt:
+			case recalled && wire.CodeOf(err) == wire.CodeReadOnly:
+				m.withdraw(t)
 			case lostSequence(err) && t.epoch < wire.MarkerEpoch:
 				m.restart(t)
 			default:

@@ -49,6 +49,11 @@ func (m *machine) schedule(s Schedule, txn transaction, done func(wire.ScheduleR
 	if !m.admit(s.Session, done) {
 		return
 	}
+	if why := m.frozen(s.target()); why != nil {
+		// A successor may have accepted an earlier attempt.
+		m.shard.Confirm(func(err error) { done(wire.ScheduleResponse{}, cmp.Or(err, why)) })
+		return
+	}
 	// The clock rounds down, so delays count from the next millisecond.
 	result := wire.ScheduleResponse{Now: m.shard.Now().Wall + 1, First: int64(m.nextOffset()) * wire.MaxScheduleRecords}
 	es, err := s.entries(result)
@@ -112,8 +117,8 @@ func (m *machine) cancel(req wire.CancelDelayRequest, done func(error)) {
 	if !m.admit(req.Session, func(_ wire.ScheduleResponse, err error) { done(err) }) {
 		return
 	}
-	p, others, why := m.find(req.ID)
-	if why != nil {
+	p, others, why := m.findReturned(req.ID)
+	if why = cmp.Or(m.frozen(req.ID.Target), why); why != nil {
 		m.shard.Confirm(func(err error) { done(cmp.Or(err, why)) })
 		return
 	}

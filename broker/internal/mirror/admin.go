@@ -85,7 +85,7 @@ func altered(image *coord.Image, req *wire.AlterMirrorRequest) (rec record, chan
 	case req.Action > wire.MirrorSetAccess:
 		was := rec
 		err = rec.apply(req.Action)
-		return rec, rec.state != was.state || rec.failure != was.failure, err
+		return rec, rec.state != was.state || rec.failure != was.failure || rec.forced != was.forced, err
 	case rec.state >= wire.MirrorPromoting:
 		return rec, false, invalid("mirror %s is %v and cannot be changed", rec.Name, rec.state)
 	}
@@ -101,11 +101,13 @@ func (r *record) apply(action wire.MirrorAction) error {
 	from := r.state
 	sealing, final := from == wire.MirrorDraining || from == wire.MirrorResuming, from >= wire.MirrorPromoting
 	switch promotes := action == wire.MirrorPromote || action == wire.MirrorForcePromote; {
+	case action == wire.MirrorForcePromote && r.movesDelays:
+		r.forced, r.movesDelays = true, false
 	case promotes && final:
 	case action == wire.MirrorForcePromote:
 		r.state, r.forced = wire.MirrorPromoting, true
-	case promotes && from == wire.MirrorFailed:
-		return invalid("mirror %s has failed, so only --force promotes it: %s", r.Name, r.failure)
+	case promotes && r.hasFailed():
+		return invalid("a topic of mirror %s has failed, so only --force promotes it: %s", r.Name, r.failure)
 	case promotes:
 		r.state = wire.MirrorDraining
 	case sealing && action == wire.MirrorResume:
@@ -113,15 +115,17 @@ func (r *record) apply(action wire.MirrorAction) error {
 	case sealing:
 		return invalid("mirror %s is %v; finish with `teralog mirror promote`, or cancel with `teralog mirror resume`", r.Name, from)
 	case action == wire.MirrorDelete:
-		r.state = wire.MirrorDeleting
+		r.state, r.movesDelays = wire.MirrorDeleting, false
 	case final:
 		return invalid("mirror %s is %v and copies nothing any more", r.Name, from)
 	case action == wire.MirrorPause:
-		r.state = wire.MirrorPaused
+		if r.state = wire.MirrorPaused; len(r.failed) > 0 {
+			return nil
+		}
 	default:
 		r.state = wire.MirrorRunning
 	}
-	r.failure = ""
+	r.failure, r.failed = "", nil
 	return nil
 }
 
@@ -141,12 +145,10 @@ func checkSpec(spec wire.MirrorSpec) error {
 			return invalid("source %.60q is not host:port", addr)
 		}
 	}
-	for _, pattern := range slices.Concat(spec.Topics, spec.Groups) {
+	for _, pattern := range spec.Topics {
 		if _, err := path.Match(pattern, ""); err != nil {
 			return invalid("pattern %.60q is malformed", pattern)
 		}
-	}
-	for _, pattern := range spec.Topics {
 		if pattern == ".*" || !wire.ValidName(strings.NewReplacer("*", "x", "?", "x", "[", "x", "]", "x").Replace(pattern)) {
 			return invalid("%.60q is not a topic pattern: use names with the wildcards * and ?, such as 'orders*'", pattern)
 		}

@@ -12,5 +12,8 @@
 // again and compares the two; from then on the source's leader epochs reveal a
 // truncation.
 //
+// A planned promotion seals the source and drains it. Once it can no longer be
+// cancelled it moves the delayed records, and only then makes the copies writable.
+//
 // All state belongs to one serial queue. Decompression and disk work run on a pool.
 package mirror

@@ -72,10 +72,14 @@ func (s *site) awaitUpload(end wire.Offset) {
 
 // submit sends a command to the controller, as another broker does.
 func (s *site) submit(cmd coord.Command) error {
-	answer, version := make(chan error, 1), wire.APICommand.MaxVersion()
-	body := (&wire.CommandRequest{Command: coord.AppendCommand(nil, cmd)}).AppendTo(nil, version)
-	s.Broker(int(s.Broker(1).Quorum().Leader.ID)).ServePeerCall(wire.NewCall(wire.APICommand, version, body, func(frame []byte, _ []wire.FileRange) {
-		answer <- wire.DecodeResponse(frame, new(wire.CommandResponse), version)
+	return s.callPeer(&wire.CommandRequest{Command: coord.AppendCommand(nil, cmd)})
+}
+
+func (s *site) callPeer(req wire.Message) error {
+	answer, version := make(chan error, 1), req.API().MaxVersion()
+	body := req.AppendTo(nil, version)
+	s.Broker(int(s.Broker(1).Quorum().Leader.ID)).ServePeerCall(wire.NewCall(req.API(), version, body, func(frame []byte, _ []wire.FileRange) {
+		answer <- wire.DecodeResponse(frame, req.API().NewResponse(), version)
 	}))
 	return <-answer
 }

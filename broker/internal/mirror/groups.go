@@ -18,16 +18,13 @@ func (r *round) syncGroups(done func(error)) {
 	}
 	bySource := map[wire.PartitionID]wire.MirrorPartition{}
 	for _, p := range r.status.Partitions {
-		bySource[wire.PartitionID{Topic: p.SourceTopic, Partition: p.ID.Partition}] = p
+		if r.failureOf(p.ID.Topic) == nil { // else the offsets count other records
+			bySource[wire.PartitionID{Topic: p.SourceTopic, Partition: p.ID.Partition}] = p
+		}
 	}
 	r.listGroups(done, func(groups []sourceGroup) {
 		each(r.Service, groups, func(g sourceGroup, done func(error)) {
-			r.syncGroup(g, bySource, func(err error) {
-				if err != nil {
-					err = fmt.Errorf("offsets of group %q: %w", g.name, err)
-				}
-				done(err)
-			})
+			r.syncGroup(g, bySource, about(fmt.Sprintf("offsets of group %q", g.name), done))
 		}, done)
 	})
 }
@@ -49,7 +46,8 @@ func (r *round) listGroups(fail func(error), use func([]sourceGroup)) {
 			}
 			r.source.call(addr, &req, &resp, onSuccess(done, func() {
 				for _, g := range resp.Groups {
-					if !g.Temporary && matches(r.Groups, g.Name) {
+					_, linked := r.activeLink(g.Name) // redrives keep their progress under the topic's name
+					if !g.Temporary && (r.matchesGroup(g.Name) || linked && wire.IsDeadLetterTopic(g.Name)) {
 						groups = append(groups, sourceGroup{g.Name, addr})
 					}
 				}
@@ -79,7 +77,7 @@ func (r *round) syncGroup(g sourceGroup, bySource map[wire.PartitionID]wire.Mirr
 			done(nil)
 			return
 		}
-		r.Commit(req, r.then(func(err error) {
+		r.CallCoordinator(wire.GroupCoordinator, g.name, req, r.then(func(err error) {
 			if err == nil || wire.CodeOf(err) == wire.CodeGroupNotEmpty { // local members keep their own offsets
 				r.manager.copied[g.name], err = req.Offsets, nil
 			}

@@ -3,7 +3,6 @@ package mirror
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -35,6 +34,8 @@ type round struct {
 	links   []link
 	status  wire.MirrorStatus
 	problem error // of a step that does not end the round
+
+	hasDelays bool // the sealed source has delayed records
 }
 
 // errWait ends a round that must wait for the leaders.
@@ -56,7 +57,9 @@ func (r *runner) manage() {
 		case err == errWait:
 			m.dueAt = 0
 		case err != nil:
-			m.problem = err.Error()
+			if m.problem = err.Error(); r.movesDelays || r.state == wire.MirrorDraining { // clients are waiting
+				m.dueAt = r.Now().Mono + retryDelay
+			}
 		case x.refresh:
 			m.refreshAt = now + refreshEvery
 		}
@@ -67,13 +70,16 @@ func (r *round) steps() []func(func(error)) {
 	type steps = []func(func(error))
 	switch r.state {
 	case wire.MirrorRunning:
-		return steps{r.confirm, r.observe, r.stopIfFatal, r.listSource, r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.renewHolds, r.collectGarbage}
+		return steps{r.confirm, r.observe, r.recordFailures, r.listSource, r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.renewHolds, r.collectGarbage}
 	case wire.MirrorDraining:
-		return steps{r.confirm, r.cancelIfDenied(r.listSource, r.syncTopics, r.setSourceRole("sealed"), r.observe, r.awaitDrained,
-			r.listSource, r.syncTopics, r.observe, r.awaitDrained, r.syncGroups, r.releaseHolds), r.enter(wire.MirrorPromoting, "")}
+		return steps{r.confirm, r.cancelIfRefused(r.listSource, r.syncTopics, r.setSourceRole("sealed"), r.observe, r.awaitDrained,
+			r.listSource, r.syncTopics, r.observe, r.awaitDrained, r.checkDelays, r.syncGroups, r.releaseHolds), r.enter(wire.MirrorPromoting, "")}
 	case wire.MirrorResuming:
 		return steps{r.confirm, r.listSource, r.setSourceRole("none"), r.enter(wire.MirrorRunning, r.failure)}
 	case wire.MirrorPromoting:
+		if r.movesDelays { // the next version of the record fences late imports
+			return steps{r.confirm, r.observe, r.moveDelays, r.enter(wire.MirrorPromoting, "")}
+		}
 		return steps{r.confirm, r.observe, r.promoteTopics, r.enter(wire.MirrorPromoted, "")}
 	case wire.MirrorDeleting:
 		return steps{r.confirm, r.observe, r.promoteTopics, r.tolerate(r.releaseHolds), r.confirm, r.forget}
@@ -90,16 +96,22 @@ func (r *round) tolerate(step func(func(error))) func(func(error)) {
 	}
 }
 
-// cancelIfDenied runs the steps of a drain. Retrying a denial would only keep the
+// A refusal says what a planned promotion would leave behind.
+type refusal struct{ error }
+
+// cancelIfRefused runs the steps of a drain. Retrying a refusal would only keep the
 // source sealed.
-func (r *round) cancelIfDenied(steps ...func(func(error))) func(func(error)) {
+func (r *round) cancelIfRefused(steps ...func(func(error))) func(func(error)) {
 	return func(done func(error)) {
 		chain(func(err error) {
-			if !errors.Is(err, wire.CodeDenied) {
+			switch _, refused := errors.AsType[refusal](err); {
+			case refused:
+				r.enter(wire.MirrorResuming, err.Error())(done)
+			case errors.Is(err, wire.CodeDenied):
+				r.enter(wire.MirrorResuming, "the source refused the promotion: "+err.Error())(done)
+			default:
 				done(err)
-				return
 			}
-			r.enter(wire.MirrorResuming, "the source refused the promotion: "+err.Error())(done)
 		}, steps...)
 	}
 }
@@ -137,28 +149,24 @@ func (r *round) progressOf(topic string) []wire.MirrorPartition {
 func (r *round) enter(state wire.MirrorState, failure string) func(func(error)) {
 	return func(done func(error)) {
 		next := r.record
-		next.state, next.failure = state, failure
-		r.submit(r.Submit, coord.Put{Ops: []coord.Op{next.op()}}, onSuccess(done, func() {
-			r.StateChanged(r.Name, state, failure)
-			done(errWait)
-		}))
+		next.state, next.failure, next.movesDelays = state, failure, state == wire.MirrorPromoting && r.hasDelays
+		r.store(next, done, func() { r.StateChanged(r.Name, state, failure) })
 	}
 }
 
-func (r *round) stopIfFatal(done func(error)) {
-	for _, p := range r.status.Partitions {
-		if p.Fatal {
-			r.enter(wire.MirrorFailed, fmt.Sprintf("%s/%d: %s; to copy the topic afresh, delete it in this cluster and resume the mirror", p.Topic, p.ID.Partition, p.Error))(done)
-			return
-		}
-	}
-	done(nil)
+// store replaces the record, which ends the round.
+func (r *round) store(next record, done func(error), stored func()) {
+	r.submit(r.Submit, coord.Put{Ops: []coord.Op{next.op()}}, onSuccess(done, func() {
+		stored()
+		done(errWait)
+	}))
 }
 
 // setSourceRole seals or unseals the source's topics.
 func (r *round) setSourceRole(role string) func(func(error)) {
 	return func(done func(error)) {
 		each(r.Service, r.topics, func(t wire.TopicMeta, done func(error)) {
+			done = about("topic "+t.Name, done)
 			r.sourceSettings(t, done, func(settings []wire.Setting) {
 				want := wire.Setting{Key: coord.KeyMirrorRole, Value: role}
 				if sealed := slices.Contains(settings, wire.Setting{Key: want.Key, Value: "sealed"}); sealed == (role == "sealed") {

@@ -55,7 +55,7 @@ func newSite(t *testing.T, network *wire.MemNet, store storage.FS, name string, 
 			credentials = &wire.Credentials{User: "admin", Password: "secret"}
 		}
 		newID := env.NewID
-		env.NewID = func() wire.UUID { id := newID(); id[15] = name[0]; return id }
+		env.NewID = func() wire.UUID { id := newID(); id[1], id[15] = name[0], name[0]; return id }
 	})
 	s.Net = network
 	s.Restart()

@@ -25,6 +25,7 @@ type partition struct {
 	fetchedEpoch wire.Epoch // of the source leader that responded last
 	suspicion    error      // fatal, but unconfirmed
 	busy         bool
+	trimming     bool
 	retryAt      time.Duration
 	servedAt     time.Duration // when it last got batches
 	current      bool          // the last fetch reached the source's high watermark

@@ -15,6 +15,7 @@ type position struct {
 	lastEpoch wire.Epoch  // the source's, of the batch before from; NoEpoch: unknown
 	overlap   wire.Batch  // header of the copy's last batch, until the source has shown the same
 	aborts    int64       // markers of an interrupted fork at the end of the copy, likewise
+	lastTime  int64       // the copy's latest append time
 }
 
 // maxGap bounds the first offset of a source, below which the copy is filled with
@@ -35,6 +36,9 @@ func (at position) follow(r *wire.FetchResult, id wire.PartitionID, epoch wire.E
 		return nil, at, fatalf("diverged: the source ends at offset %d, the copy at %d", r.End, at.end)
 	case r.LogStart > at.end && r.LogStart > min(at.skipTo, maxGap):
 		return nil, at, fatalf("the source deleted offsets %d to %d before they were copied", at.end, r.LogStart-1)
+	}
+	if r.LogStart > at.end {
+		at.lastEpoch = wire.NoEpoch
 	}
 	at.from, at.overlap = max(at.end, r.LogStart), nil
 	return nil, at, nil
@@ -63,7 +67,7 @@ func (at position) restamp(r *wire.FetchResult, id wire.PartitionID, epoch wire.
 	if at.from <= at.end {
 		return data, next, nil
 	}
-	first, time := at.from, int64(0)
+	first, time := at.from, at.lastTime
 	if len(data) > 0 {
 		first, time = min(first, wire.Batch(data).BaseOffset()), wire.Batch(data).AppendTime()
 	} else if at.from < r.End {

@@ -84,7 +84,7 @@ func (r *runner) fetch(to route, partitions []*partition, maxBytes int64) {
 	req := &wire.MirrorFetchRequest{Codec: r.Codec, MaxWaitMillis: uint32(fetchWait.Milliseconds()), MaxBytes: uint32(maxBytes)}
 	for _, p := range partitions {
 		q := wire.FetchPartition{Topic: p.SourceTopic, Partition: p.ID.Partition, Offset: p.from, Epoch: p.sourceEpoch, LastEpoch: p.lastEpoch, MaxBytes: req.MaxBytes}
-		if p.busy = true; !r.pulls() {
+		if p.busy = true; !r.copies(p) {
 			q.Offset = -1 // refused, with the source's offsets
 		}
 		req.Partitions = append(req.Partitions, q)
@@ -141,7 +141,11 @@ func unpack(resp *wire.MirrorFetchResponse, partitions []*partition, sent int64)
 	all := make([]fetched, len(partitions))
 	for i, p := range partitions {
 		f := fetched{partition: p, result: &results[i], final: resp.Final[i], sent: sent}
-		f.data, f.next, f.err = p.follow(f.result, p.ID, p.epoch)
+		at := p.position
+		if at.lastTime = p.replica.View().Log.LastAppendTime(); isHandlerTopic(p.Topic) {
+			at.skipTo = maxGap
+		}
+		f.data, f.next, f.err = at.follow(f.result, p.ID, p.epoch)
 		all[i] = f
 	}
 	return all, buf, nil
@@ -170,7 +174,7 @@ func (r *runner) apply(f fetched, done func(error)) {
 		f.addr = ""
 	}
 	switch {
-	case r.stopped || !r.pulls():
+	case r.stopped || !r.copies(f.partition):
 		if f.retryAt = r.Now().Mono + pollEvery; f.addr != "" {
 			f.noteContact()
 		}
@@ -179,6 +183,7 @@ func (r *runner) apply(f fetched, done func(error)) {
 		done(f.err)
 	case len(f.data) == 0:
 		f.advance()
+		r.followTrim(f)
 		done(nil)
 	default:
 		r.write(f.partition, f.data, onSuccess(done, func() {
@@ -187,8 +192,19 @@ func (r *runner) apply(f fetched, done func(error)) {
 			}
 			f.servedAt, f.syncedAt = r.Now().Mono, max(f.syncedAt, f.replica.View().Log.LastAppendTime())
 			f.advance()
+			r.followTrim(f)
 			done(nil)
 		}))
+	}
+}
+
+// followTrim deletes the retries and dead letters that the source has finished with.
+// Their topics have no retention.
+func (r *runner) followTrim(f fetched) {
+	v := f.replica.View()
+	if start := min(f.result.LogStart, v.Committed); isHandlerTopic(f.Topic) && start > v.Log.Start() && !f.trimming {
+		f.trimming = true
+		r.Data.Trim(nil, f.ID, start, func(wire.Offset, error) { r.post(func() { f.trimming = false }) }) // the next fetch tries again
 	}
 }
 

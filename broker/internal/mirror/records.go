@@ -1,9 +1,6 @@
 package mirror
 
 import (
-	"path"
-	"slices"
-
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -24,12 +21,20 @@ type record struct {
 	forced  bool
 	failure string
 	version int64 // of the item
+
+	// These end the item, where brokers of level 2 do not read.
+	movesDelays bool // the promotion has yet to move delayed records
+	failed      []failedTopic
 }
 
 // op stores r unless it has changed since it was read.
 func (r record) op() coord.Op {
 	b := append(append(r.AppendTo(nil), r.id[:]...), r.cluster[:]...)
 	b = wire.AppendText(wire.AppendBool(wire.Append8(b, r.state), r.forced), r.failure)
+	b = wire.AppendBool(b, r.movesDelays)
+	for _, f := range r.failed {
+		b = wire.AppendText(wire.Append32(wire.Append64(b, f.id), f.partition), f.reason)
+	}
 	return coord.Op{Table: mirrorsTable, Key: r.Name, Value: b, Expect: r.version}
 }
 
@@ -37,6 +42,10 @@ func readRecord(item coord.Item) (rec record) {
 	r := wire.NewReader(item.Value)
 	rec.Decode(r)
 	rec.id, rec.cluster, rec.state, rec.forced, rec.failure = r.UUID(), r.UUID(), wire.MirrorState(r.U8()), r.Bool(), r.String()
+	rec.movesDelays = r.Left() > 0 && r.Bool()
+	for r.Err() == nil && r.Left() > 0 {
+		rec.failed = append(rec.failed, failedTopic{wire.TopicID(r.U64()), r.I32(), r.String()})
+	}
 	rec.version = item.Version
 	return rec
 }
@@ -105,12 +114,4 @@ func readOffsets(r *wire.Reader) (offsets []wire.Offset) {
 		offsets = append(offsets, wire.Offset(r.Varint()))
 	}
 	return offsets
-}
-
-// matches reports whether a pattern matches name. "*" also matches names with slashes.
-func matches(patterns []string, name string) bool {
-	return slices.ContainsFunc(patterns, func(pattern string) bool {
-		ok, _ := path.Match(pattern, name) // checked when the mirror was created
-		return ok || pattern == "*"
-	})
 }

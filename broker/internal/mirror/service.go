@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"math"
 	"runtime"
@@ -32,10 +33,11 @@ type Config struct {
 	Controller func() wire.NodeID
 	Barrier    func(done func(error))
 	Submit     Submit
-	// Commit stores the offsets of a group without members, at its coordinator.
-	Commit func(req *wire.OffsetCommitRequest, done func(error))
-	Tiered bool // the broker has an object store
-	// StateChanged is called on the controller when it has moved a mirror to a new state.
+	// CallCoordinator sends a request with an empty response to the local coordinator of key.
+	CallCoordinator func(kind wire.CoordinatorKind, key string, req wire.Message, done func(error))
+	Tiered          bool // the broker has an object store
+	// StateChanged is called on the controller when it has moved a mirror to a new state,
+	// and with MirrorFailed for each topic that fails.
 	StateChanged func(name string, state wire.MirrorState, failure string)
 }
 
@@ -165,6 +167,16 @@ func chain(done func(error), steps ...func(done func(error))) {
 		return
 	}
 	steps[0](onSuccess(done, func() { chain(done, steps[1:]...) }))
+}
+
+// about returns a callback that passes its error to done with a subject.
+func about(subject string, done func(error)) func(error) {
+	return func(err error) {
+		if err != nil {
+			err = fmt.Errorf("%s: %w", subject, err)
+		}
+		done(err)
+	}
 }
 
 // onSuccess returns a callback that passes an error to fail, and otherwise calls f.

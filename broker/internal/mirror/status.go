@@ -100,7 +100,10 @@ func (s *Service) gather(image *coord.Image, rec record, done func(wire.MirrorSt
 				}
 			}
 		}))
-	}, func(error) { done(status) })
+	}, func(error) {
+		rec.markFailed(status.Partitions)
+		done(status)
+	})
 }
 
 // stats are the metrics of one mirror on this broker.
@@ -111,7 +114,7 @@ type stats struct {
 }
 
 func (r *runner) stats() stats {
-	s := stats{name: r.Name, trouble: r.updateTrouble(), received: float64(r.received), failed: metrics.Bool(r.state == wire.MirrorFailed),
+	s := stats{name: r.Name, trouble: r.updateTrouble(), received: float64(r.received), failed: metrics.Bool(r.hasFailed()),
 		errors: metrics.Bool(r.manager.problem != "" && r.Controller() == r.Node)}
 	now := r.Now().Wall
 	for _, p := range r.partitions {
@@ -137,5 +140,5 @@ func (s *Service) WriteMetrics(w *metrics.Writer) {
 	family("teralog_mirror_lag_records", metrics.Gauge, "Records that the partitions led here lacked at the last contact with the source.", func(m stats) float64 { return m.lagRecords })
 	family("teralog_mirror_lag_seconds", metrics.Gauge, "Time since the slowest of those partitions was last known to be complete.", func(m stats) float64 { return m.lagSeconds })
 	family("teralog_mirror_errors", metrics.Gauge, "Partitions and management steps whose last attempt failed.", func(m stats) float64 { return m.errors })
-	family("teralog_mirror_failed", metrics.Gauge, "1 if an error has stopped the mirror.", func(m stats) float64 { return m.failed })
+	family("teralog_mirror_failed", metrics.Gauge, "1 if an error has stopped the mirror or one of its topics.", func(m stats) float64 { return m.failed })
 }

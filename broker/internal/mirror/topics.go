@@ -30,11 +30,11 @@ func (r *round) listSource(done func(error)) {
 		if err == nil && r.dryRun && r.source.cluster == r.Cluster && !slices.ContainsFunc(topics, foreign) {
 			err = errors.New("the source belongs to this cluster; run the command against the target (if it is another cluster with the same peer addresses, create a topic there first)")
 		}
-		r.topics = slices.DeleteFunc(topics, func(t wire.TopicMeta) bool {
-			_, linked := r.activeLink(t.Name)
-			return t.Code != wire.CodeOK || !linked && !matches(r.Topics, t.Name)
-		})
-		done(err)
+		if err != nil {
+			done(err)
+			return
+		}
+		r.selectTopics(slices.DeleteFunc(topics, func(t wire.TopicMeta) bool { return t.Code != wire.CodeOK }), done)
 	}
 	if r.state == wire.MirrorDraining && len(r.links) > 0 { // a topic that the last listing lacks is left behind
 		r.source.currentMetadata(r.links[0].topic.Name, nil, listed)
@@ -57,12 +57,7 @@ func (r *round) sourceSettings(t wire.TopicMeta, fail func(error), use func([]wi
 // syncTopics gives each source topic a local one with the same partitions and settings.
 func (r *round) syncTopics(done func(error)) {
 	each(r.Service, r.topics, func(t wire.TopicMeta, done func(error)) {
-		r.syncTopic(t, func(err error) {
-			if err != nil {
-				err = fmt.Errorf("topic %s: %w", t.Name, err)
-			}
-			done(err)
-		})
+		r.syncTopic(t, about("topic "+t.Name, done))
 	}, done)
 }
 
@@ -189,7 +184,7 @@ func (r *round) forksOf(mirrors []wire.MirrorStatus, source wire.TopicID, local 
 	}
 	switch {
 	case !found:
-		return nil, errors.New("it exists in this cluster, and the source's was not promoted from it; delete it or narrow --topics")
+		return nil, errors.New("it exists in this cluster, and the source's was not promoted from it; delete it or narrow --topics or --groups")
 	case !r.Failback && (forced || local.Config.Mirror != coord.MirrorSealed):
 		return nil, errors.New("it may have records that the source lacks; --failback moves them to quarantine")
 	}

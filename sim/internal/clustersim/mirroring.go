@@ -22,6 +22,7 @@ type mirroring struct {
 	produced  wire.Offset                   // the last acknowledged offset
 	consumed  wire.Offset                   // the group's commit, if it was acknowledged before the promotion
 	writes    map[string]wire.ProduceResult // by key; TIMEOUT while unknown
+	delays    movedDelays                   // unused if forced
 }
 
 const mirroredTopic, mirroredGroup = "mirrored", "mirrored"
@@ -31,8 +32,16 @@ func newMirroring(c *cluster) workload {
 }
 
 func (w *mirroring) start() {
+	if w.source.settle(healTime, w.source.unhealthy); w.forced {
+		w.startMirror()
+		return
+	}
+	w.delays.source, w.delays.target = w.source, w.c
+	w.delays.start(w.startMirror)
+}
+
+func (w *mirroring) startMirror() {
 	c, source := w.c, w.source
-	source.settle(healTime, source.unhealthy)
 	source.createTopic(mirroredTopic, 1, append(c.durableSettings(), "replica.lag.time=1s"), func(topic wire.TopicID) {
 		w.id.Topic = topic
 		w.startClients()
@@ -87,9 +96,11 @@ func (c *cluster) steerMirror(req *wire.AlterMirrorRequest, reached func(*wire.M
 // createMirror calls done once the mirror of the other site has its topic.
 func (c *cluster) createMirror(done func()) {
 	spec := wire.MirrorSpec{Name: mirroredTopic, Source: []string{address(1, clientPort), address(2, clientPort), address(3, clientPort)},
-		Topics: []string{mirroredTopic}, Groups: []string{mirroredGroup}, Replication: 3, Failback: true}
+		Topics: []string{mirroredTopic, movedTopic}, Groups: []string{mirroredGroup}, Replication: 3, Failback: true}
 	c.steerMirror(&wire.AlterMirrorRequest{Request: c.newID(), Action: wire.MirrorCreate, Spec: spec},
-		func(m *wire.MirrorStatus) bool { return len(m.Partitions) > 0 }, func(*wire.MirrorStatus) { done() })
+		func(m *wire.MirrorStatus) bool {
+			return len(m.Partitions) > 0 && m.Partitions[0].Topic == mirroredTopic
+		}, func(*wire.MirrorStatus) { done() })
 }
 
 func (c *cluster) promoteMirror(forced bool, done func(fork wire.Offset)) {
@@ -115,7 +126,7 @@ func (w *mirroring) check() {
 	if w.checkPromotion(source, c, w.fork, w.forced); !w.forced && w.consumed > 0 {
 		w.checkGroup()
 	}
-	if c.Violation != "" {
+	if w.delays.cancel(c, len(w.delays.distant)/2); c.Violation != "" {
 		return
 	}
 	back := wire.Offset(-1)
@@ -141,6 +152,9 @@ func (w *mirroring) check() {
 	if c.Violation == "" {
 		w.checkPromotion(c, source, back, false)
 		source.compareReplicas()
+	}
+	if c.Violation == "" && !w.forced {
+		w.delays.check()
 	}
 }
 

@@ -1,0 +1,224 @@
+package delay
+
+import (
+	"bytes"
+	"cmp"
+	"container/heap"
+	"slices"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// MoveShift is subtracted from a record's serial when it moves to another cluster.
+// That keeps it apart from, and ahead of, the records scheduled there.
+const MoveShift = 1 << 54
+
+// An export has one record, or stays within both limits.
+const (
+	maxExportRecords = 1 << 12
+	maxExportBytes   = 1 << 20
+)
+
+var (
+	errSealed    = wire.Errorf(wire.CodeReadOnly, "the topic is sealed (mirror.role=sealed); use the cluster that was promoted")
+	errMirrored  = wire.Errorf(wire.CodeReadOnly, "the topic is a mirror; use its source, or run `teralog mirror promote`")
+	errNotSealed = wire.Errorf(wire.CodeBusy, "the topic is not sealed")
+	errStaged    = wire.Errorf(wire.CodeBusy, "a transaction that scheduled records is still open")
+	errReleasing = wire.Errorf(wire.CodeBusy, "the outcome of a delivery is not known yet")
+)
+
+// A Mirroring is the part that a target plays in mirrors.
+type Mirroring struct {
+	Role     coord.MirrorRole
+	Failback wire.Epoch // the leader epoch that began the latest one; 0: none
+}
+
+// frozen returns why only a move may change a target's records, or nil. Once it is
+// not nil, a successor agrees, since it is elected in later metadata.
+func (m *machine) frozen(id wire.PartitionID) error {
+	switch m.c.config.Mirroring(id).Role {
+	case coord.MirrorSealed:
+		return errSealed
+	case coord.MirrorTarget:
+		return errMirrored
+	}
+	return nil
+}
+
+// Export deletes the records of a sealed target that have moved, and returns the next.
+func (c *Coordinator) Export(req *wire.ExportDelaysRequest, done func(*wire.ExportDelaysResponse, error)) {
+	c.shards.DoAt(c.Shard(req.Target), func(m *machine) {
+		resp, why := m.export(req)
+		m.shard.Confirm(func(err error) { done(&resp, cmp.Or(err, why)) })
+	}, func(err error) { done(nil, err) })
+}
+
+func (m *machine) export(req *wire.ExportDelaysRequest) (resp wire.ExportDelaysResponse, err error) {
+	i, known := m.search(req.Target)
+	switch {
+	case len(req.Remove) > maxExportRecords:
+		return resp, wire.Errorf(wire.CodeInvalidRequest, "%d records to remove; the limit is %d", len(req.Remove), maxExportRecords)
+	case m.frozen(req.Target) != errSealed:
+		return resp, errNotSealed
+	case !known:
+		return resp, nil
+	}
+	t := m.targets[i]
+	switch {
+	case t.staged > 0:
+		err = errStaged
+	case req.CountOnly:
+	case t.intent != nil:
+		t.intent.recalled, err = true, errReleasing
+	default:
+		if err = m.removeFirst(t, req.Remove); err == nil {
+			resp.Records, err = m.first(t)
+		}
+	}
+	resp.Pending = t.pending
+	return resp, err
+}
+
+// withdraw makes the records of an intent pending again. Their target is sealed for
+// good and does not have them.
+func (m *machine) withdraw(t *target) {
+	es, err := m.intentEntries(t.intent)
+	if err != nil {
+		m.retry(t, err)
+		return
+	}
+	m.clearIntent(t)
+	m.log(t.record())
+	m.store(t, es, finalTier, transaction{})
+}
+
+// removeFirst deletes those of an earlier export's records that are still pending.
+func (m *machine) removeFirst(t *target, records []wire.MovedDelay) (err error) {
+	var changed []*page
+	for _, r := range records {
+		if len(t.pages) == 0 || t.pages[0].head != (rank{r.Due, r.Serial}) {
+			continue
+		}
+		p := t.pages[0]
+		if err = m.load(p); err != nil {
+			break
+		}
+		_, next := p.peek()
+		if m.advance(p, next); !slices.Contains(changed, p) {
+			changed = append(changed, p)
+		}
+	}
+	for _, p := range changed {
+		if m.pages[p.offset] == p {
+			m.log(p.cursorRecord())
+		}
+	}
+	m.write()
+	return err
+}
+
+// first returns t's first records and leaves them pending.
+func (m *machine) first(t *target) (records []wire.MovedDelay, err error) {
+	var readers pageHeap // copies of the pages that may hold the next record
+	open := func(i int) {
+		if i < len(t.pages) {
+			heap.Push(&readers, &page{offset: t.pages[i].offset, cursor: t.pages[i].cursor})
+		}
+	}
+	open(0)
+	for size := 0; len(readers) > 0 && len(records) < maxExportRecords; {
+		reader := heap.Pop(&readers).(*page)
+		p := m.pages[reader.offset]
+		if err := m.load(p); err != nil {
+			return nil, err
+		}
+		if reader.cursor == p.cursor { // its children in t's heap begin no earlier
+			open(2*p.index + 1)
+			open(2*p.index + 2)
+		}
+		e, next := (&page{cursor: reader.cursor, entries: p.entries}).peek()
+		if size += len(e.body); size > maxExportBytes && len(records) > 0 {
+			break
+		}
+		records = append(records, wire.MovedDelay{Due: e.due, Serial: e.serial, Body: bytes.Clone(e.body)})
+		if reader.cursor = next; next.count > 0 {
+			heap.Push(&readers, reader)
+		}
+	}
+	return records, nil
+}
+
+// Import stores the records of an export that the target lacks. That is exact only
+// while the target is frozen, so fence must fail from before it thaws.
+func (c *Coordinator) Import(req *wire.ImportDelaysRequest, fence func() error, done func(error)) {
+	c.shards.DoAt(c.Shard(req.Target), func(m *machine) {
+		es, err := movedEntries(req.Records)
+		if err = cmp.Or(err, fence()); err == nil {
+			err = m.addMissing(m.target(req.Target), es)
+		}
+		if err != nil {
+			done(err)
+			return
+		}
+		m.shard.Commit(done)
+	}, done)
+}
+
+// movedEntries checks another cluster's records as strictly as a client's.
+func movedEntries(records []wire.MovedDelay) (es []entry, err error) {
+	var rec wire.Record
+	size := 0
+	for _, r := range records {
+		e := entry{rank{r.Due, r.Serial - MoveShift}, r.Body}
+		if e.decode(&rec); !bytes.Equal(appendBody(nil, &rec), e.body) {
+			return nil, wire.Errorf(wire.CodeInvalidRequest, "a moved record is malformed")
+		}
+		if err := (Schedule{MaxBatchBytes: wire.MaxScheduleBytes + maxExportBytes}).checkSize(&rec, len(e.body)); err != nil {
+			return nil, err
+		}
+		es, size = append(es, e), size+len(e.body)
+	}
+	if len(es) == 0 || len(es) > maxExportRecords || len(es) > 1 && size > maxExportBytes {
+		return nil, wire.Errorf(wire.CodeInvalidRequest, "%d records of %d bytes are not one export", len(es), size)
+	}
+	return es, nil
+}
+
+// addMissing requires sorted entries.
+func (m *machine) addMissing(t *target, es []entry) error {
+	stored := map[rank]bool{}
+	for _, p := range t.pages {
+		if p.last.compare(es[0].rank) < 0 || p.head.compare(es[len(es)-1].rank) > 0 {
+			continue
+		}
+		if err := m.load(p); err != nil {
+			return err
+		}
+		for _, e := range p.pending(nil) {
+			if i, ok := slices.BinarySearchFunc(es, e.rank, entry.compare); ok && bytes.Equal(es[i].body, e.body) {
+				stored[e.rank] = true
+			}
+		}
+	}
+	if es = slices.DeleteFunc(es, func(e entry) bool { return stored[e.rank] }); len(es) > 0 && len(m.pages) >= maxPages {
+		return errFull
+	}
+	m.store(t, es, finalTier, transaction{})
+	m.added(t)
+	return nil
+}
+
+// maxRoundTrips bounds how often a record can leave and return and keep its id.
+const maxRoundTrips = 16
+
+// findReturned is find for a record that may have been to another cluster and back.
+func (m *machine) findReturned(id wire.DelayID) (*page, []entry, error) {
+	for trips := 0; ; trips++ {
+		p, others, err := m.find(id)
+		if err != errUnknown || trips == maxRoundTrips || m.c.config.Mirroring(id.Target).Failback == 0 {
+			return p, others, err
+		}
+		id.Serial -= 2 * MoveShift
+	}
+}

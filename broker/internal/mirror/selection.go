@@ -1,0 +1,139 @@
+package mirror
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+func (r record) matchesTopic(name string) bool {
+	return slices.ContainsFunc(r.Topics, func(pattern string) bool {
+		ok, _ := path.Match(pattern, name) // checked when the mirror was created
+		return ok
+	})
+}
+
+func (r record) matchesGroup(name string) bool {
+	return slices.ContainsFunc(r.Groups, func(pattern string) bool { return matchWildcards([]rune(pattern), []rune(name)) })
+}
+
+// matchWildcards gives only * and ? a meaning, since a group's name may hold any character.
+func matchWildcards(pattern, name []rune) bool {
+	p, afterStar, starEnd := 0, -1, 0
+	for n := 0; n < len(name); {
+		switch {
+		case p < len(pattern) && pattern[p] == '*':
+			p, afterStar, starEnd = p+1, p+1, n
+		case p < len(pattern) && (pattern[p] == '?' || pattern[p] == name[n]):
+			p, n = p+1, n+1
+		case afterStar >= 0:
+			p, n, starEnd = afterStar, starEnd+1, starEnd+1
+		default:
+			return false
+		}
+	}
+	return strings.Trim(string(pattern[p:]), "*") == ""
+}
+
+// isHandlerTopic reports whether a topic's own consumer trims what it has finished.
+func isHandlerTopic(name string) bool { return wire.IsRetryTopic(name) || wire.IsDeadLetterTopic(name) }
+
+// selectTopics sets r.topics to those of all that match or are linked, and the retry
+// and dead-letter topics that mirrored groups have for them.
+func (r *round) selectTopics(all []wire.TopicMeta, done func(error)) {
+	var groups []string
+	r.topics = nil
+	others := map[string]wire.TopicMeta{}
+	for _, t := range all {
+		if _, linked := r.activeLink(t.Name); linked || r.matchesTopic(t.Name) {
+			r.topics = append(r.topics, t)
+		} else if isHandlerTopic(t.Name) {
+			others[t.Name] = t
+		}
+		if group, ok := strings.CutPrefix(t.Name, wire.DeadLetterTopic("")); ok && r.matchesGroup(group) {
+			groups = append(groups, group) // its letters outlive its offsets
+		}
+	}
+	retries := slices.ContainsFunc(all, func(t wire.TopicMeta) bool { return wire.IsRetryTopic(t.Name) })
+	if !retries || len(r.Groups) == 0 || r.state == wire.MirrorResuming || len(others) == 0 && r.state != wire.MirrorDraining {
+		done(nil)
+		return
+	}
+	r.listGroups(func(err error) {
+		if r.state != wire.MirrorDraining { // the other topics need not wait
+			r.problem, err = cmp.Or(r.problem, err), nil
+		}
+		done(err)
+	}, func(listed []sourceGroup) {
+		for _, g := range listed {
+			groups = append(groups, g.name)
+		}
+		slices.Sort(groups)
+		r.checkVisible(r.addHandlerTopics(slices.Compact(groups), all, others), done)
+	})
+}
+
+// addHandlerTopics moves the groups' topics from others to r.topics, and returns their
+// dead-letter topics that all lacks. The hash in a retry topic's name proves whose it is.
+func (r *round) addHandlerTopics(groups []string, all []wire.TopicMeta, others map[string]wire.TopicMeta) (missing []string) {
+	listed, prefixes := map[string]bool{}, map[string]bool{}
+	for _, t := range all {
+		listed[t.Name] = true
+		for i, c := range t.Name {
+			if c == '.' && wire.IsRetryTopic(t.Name) {
+				prefixes[t.Name[:i+1]] = true
+			}
+		}
+	}
+	groups = slices.DeleteFunc(groups, func(group string) bool { // saves a hash for each topic
+		name := wire.RetryTopic(group, "")
+		return !prefixes[name[:strings.LastIndexByte(name, '.')]]
+	})
+	for i := 0; i < len(r.topics); i++ { // it grows, and a handler may consume dead letters
+		for _, group := range groups {
+			retries := wire.RetryTopic(group, r.topics[i].Name)
+			if !listed[retries] {
+				continue
+			}
+			for _, name := range []string{retries, wire.DeadLetterTopic(group)} {
+				if t, ok := others[name]; ok && !r.copiedElsewhere(t) {
+					r.topics = append(r.topics, t)
+				} else if !listed[name] && !slices.Contains(missing, name) {
+					missing = append(missing, name)
+				}
+				delete(others, name)
+			}
+		}
+	}
+	return missing
+}
+
+// copiedElsewhere reports whether t is left to another mirror, which has other topics
+// of the same group. A sealed copy has been handed back since.
+func (r *round) copiedElsewhere(t wire.TopicMeta) bool {
+	image := r.Image()
+	item, _ := image.Get(linksTable, t.Name)
+	l, ok := readLink(image, item)
+	return ok && l.mirror != r.Name && l.source == t.ID && l.topic.Config.Mirror != coord.MirrorSealed
+}
+
+// checkVisible keeps a promotion from leaving topics behind that an access rule hides.
+func (r *round) checkVisible(names []string, done func(error)) {
+	if len(names) == 0 || r.state != wire.MirrorDraining {
+		done(nil)
+		return
+	}
+	r.source.metadata(names, func(topics []wire.TopicMeta, err error) {
+		for _, t := range topics {
+			if t.Code == wire.CodeDenied {
+				err = fmt.Errorf("the dead letters in %s would stay in the source: %w", t.Name, t.Code)
+			}
+		}
+		done(err)
+	})
+}

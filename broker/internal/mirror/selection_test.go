@@ -1,0 +1,18 @@
+package mirror
+
+import "testing"
+
+func TestMatchWildcards(t *testing.T) {
+	f := func(pattern, name string, want bool) {
+		t.Helper()
+		if got := matchWildcards([]rune(pattern), []rune(name)); got != want {
+			t.Errorf("%q matches %q: %v", pattern, name, got)
+		}
+	}
+	f("a*bc", "a/b/bc", true)
+	f("a*b", "a/bc", false)
+	f("??**", "é/", true)
+	f("??", "é", false)
+	f("a[1]", "a1", false)
+	f("", "a", false)
+}

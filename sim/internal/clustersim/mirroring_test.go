@@ -1,0 +1,25 @@
+package clustersim
+
+import (
+	"flag"
+	"testing"
+	"time"
+)
+
+var switchSeeds = flag.Uint64("switch-seeds", 1, "how many seeds TestPlannedSwitchMovesDelays runs")
+
+func TestPlannedSwitchMovesDelays(t *testing.T) {
+	moved := false
+	for seed := range *switchSeeds {
+		c := newCluster(seed, nil)
+		w := newMirroring(c).(*mirroring)
+		w.forced, c.workloads = false, []workload{w}
+		if r := c.play(func() { c.found(3, 3); c.scheduleFaults(); c.Run(c.Now.Mono + 6*time.Second) }); r.Violation != "" {
+			t.Errorf("seed %d: %s", seed, r.Violation)
+		}
+		moved = moved || c.Seen["delayed record moved"] > 0
+	}
+	if !moved {
+		t.Error("no record moved")
+	}
+}
