@@ -25,7 +25,7 @@ func (b *Broker) describe(_ *admission.Caller, req *wire.DescribeTopicsRequest, 
 			return
 		}
 		b.describeTopics(image, req.Topics, func(topics []wire.TopicDescription) {
-			reply(&wire.DescribeTopicsResponse{Topics: topics}, nil)
+			reply(&wire.DescribeTopicsResponse{Topics: topics, Stale: err != nil}, nil)
 		})
 	})
 }

@@ -315,3 +315,22 @@ func TestUnreachableClientPortsThatAreNoFault(t *testing.T) {
 	f(false, ":7400") // the brokers have no route to the clients' network
 	f(true, testcluster.Addr(2))
 }
+
+func TestDescribePrefersCurrentMetadata(t *testing.T) {
+	withFirewall(t, 3, func(r firewalledRig) {
+		ctx := r.t.Context()
+		id, err := r.client.CreateTopic(ctx, client.TopicSpec{Name: "t"})
+		r.ok(err)
+		describe := func(want wire.Code, servers ...string) {
+			if all, err := r.connect(servers...).DescribeTopics(ctx, "t"); err != nil || all[0].Code != want {
+				r.t.Errorf("by way of %v: %+v, %v; want %v", servers, all, err, want)
+			}
+		}
+		r.isolate(1)
+		r.ok(r.connect(testcluster.Addr(2)).DeleteTopic(ctx, id))
+		describe(wire.CodeUnknownTopic, testcluster.Addr(1))
+		r.Kill(2)
+		r.Kill(3)
+		describe(wire.CodeOK, testcluster.Addr(1)) // better than nothing without a quorum
+	})
+}

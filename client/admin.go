@@ -71,6 +71,11 @@ func (c *Client) DescribeTopics(ctx context.Context, names ...string) ([]wire.To
 	if err := c.meta.ask(ctx, &req, &resp); err != nil {
 		return nil, fmt.Errorf("describe topics: %w", err)
 	}
+	if resp.Stale {
+		if current, err := c.meta.describeCurrent(ctx, &req); err == nil {
+			return current, nil
+		}
+	}
 	return resp.Topics, nil
 }
 

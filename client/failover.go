@@ -27,6 +27,9 @@ const (
 	// hedgeAfter is how long a broker has to respond before the next is also asked.
 	hedgeAfter = 100 * time.Millisecond
 
+	// describePatience covers a broker's waits for the controller and for a silent leader.
+	describePatience = 3 * time.Second
+
 	// restoredAfter is how long every broker must serve metadata older than the
 	// cache before the client concludes that the cluster went back in time.
 	restoredAfter = 5 * time.Second
@@ -108,6 +111,31 @@ func (m *metadata) fetch(ctx context.Context, req *wire.MetadataRequest, rotate 
 		return err
 	})
 	return resp, err
+}
+
+// describeCurrent briefly looks for a broker that is in contact with the controller.
+func (m *metadata) describeCurrent(ctx context.Context, req *wire.DescribeTopicsRequest) ([]wire.TopicDescription, error) {
+	ctx, cancel := context.WithTimeout(ctx, describePatience)
+	defer cancel()
+	if err := m.poll(ctx); err != nil { // for the addresses of the others
+		return nil, err
+	}
+	addrs := m.candidates()
+	results := make(chan *wire.DescribeTopicsResponse, len(addrs))
+	var calls sync.WaitGroup
+	for _, addr := range addrs {
+		calls.Go(func() {
+			if r := new(wire.DescribeTopicsResponse); m.exchange(ctx, addr, req, r) == nil && !r.Stale {
+				m.answered(addr)
+				results <- r
+				cancel()
+			}
+		})
+	}
+	if calls.Wait(); len(results) == 0 {
+		return nil, errOldMetadata
+	}
+	return (<-results).Topics, nil
 }
 
 // version returns the metadata index of the cache and its number of brokers.

@@ -40,6 +40,7 @@ type DescribeTopicsRequest struct {
 // all by name.
 type DescribeTopicsResponse struct {
 	Topics []TopicDescription
+	Stale  bool // no controller confirmed that the broker's metadata is current; since version 2
 }
 
 // A TopicDescription is one topic. Unless Code is CodeOK only Name is set.
@@ -166,6 +167,9 @@ func (m *DescribeTopicsResponse) AppendTo(dst []byte, v Version) []byte {
 	for i := range m.Topics {
 		dst = appendSlice(dst, m.Topics[i].Replicas)
 	}
+	if v >= 2 {
+		dst = AppendBool(dst, m.Stale)
+	}
 	return dst
 }
 
@@ -175,6 +179,7 @@ func (m *DescribeTopicsResponse) Decode(r *Reader, v Version) {
 		t := &m.Topics[i]
 		t.Replicas = readReplicaSets(r, v, t.Replicas, len(t.Partitions))
 	}
+	m.Stale = v >= 2 && r.Bool()
 }
 
 func (*TopicDescription) least() int { return 21 }
