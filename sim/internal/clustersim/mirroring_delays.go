@@ -57,7 +57,13 @@ func (w *movedDelays) schedule(client *client) {
 
 // cancel cancels n of the distant records at a site, by their first ids.
 func (w *movedDelays) cancel(site *cluster, n int) {
+	if n == 0 {
+		return
+	}
 	client := site.newClient()
+	if site.image.TopicByID(coord.DelaysTopic) == nil {
+		site.Violate("no delayed record has followed the promotion")
+	}
 	for ; n > 0 && site.Violation == ""; n-- {
 		req := &wire.CancelDelayRequest{Session: wire.DelaySession{ID: site.newID()}, ID: w.distant[0]}
 		w.distant = w.distant[1:]
