@@ -189,15 +189,19 @@ func TestFailbackFencesOutdatedCoordinator(t *testing.T) {
 
 // Skipping the record instead would leave a hole in every replica.
 func TestLastReplicaWithDamagedTailHandsOver(t *testing.T) {
-	quiet(t, nil, func(s scenario) {
+	quiet(t, []string{"flush=sync"}, func(s scenario) {
 		n, id := s.leader(), s.producer.id
 		s.after(n, 1).crash(false)
 		s.within(5*time.Second, "an ISR of two", func() bool { return len(s.state().ISR) == 2 })
 		s.after(n, 2).process.stop()
 		s.within(5*time.Second, "an ISR of one", func() bool { return len(s.state().ISR) == 1 })
-		s.isolateFor(s.after(n, 2), 6*time.Second) // the eligible replica returns last
+		s.isolateFor(s.after(n, 2), 12*time.Second) // the eligible replica returns last
 		s.write(1, wire.AcksLeader)
 		at, _ := s.pickSpot(n, id)
+		s.write(2, wire.AcksLeader)
+		s.pass(3 * time.Second) // for a recovery point beyond the damage
+		n.crash(false)          // in the next epoch, a follower needs the record to join the ISR
+		n.start()
 		s.expect(n.fs.FlipBit(at.file, at.off+at.size-1, 0))
 		s.rotten = n
 		s.after(n, 1).start()
