@@ -106,20 +106,49 @@ func TestUpgradeFromLevel1(t *testing.T) {
 	}
 }
 
+// expectCoordinators checks what the samples have from level 2 on.
+func (r clusterRig) expectCoordinators() {
+	r.expect("atomic", 1000)
+	offsets, err := r.client.GroupOffsets(r.t.Context(), "readers", "rolled")
+	if err != nil || len(offsets) != 1 || offsets[0].Offset != 400 {
+		r.t.Errorf("group offsets: %+v, %v", offsets, err)
+	}
+	_, err = r.client.DescribeTxn(r.t.Context(), "writer")
+	r.ok(err)
+	if delays, err := r.client.ListDelays(r.t.Context(), "atomic", 10); err != nil || len(delays.Records) != 1 {
+		r.t.Errorf("delayed records: %+v, %v", delays, err)
+	}
+}
+
 func TestLevel2Sample(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		r := openSample(t, 2, 3)
 		r.write("rolled", 1000, 1005)
 		r.expectSample(coord.Level2, 1005)
-		r.expect("atomic", 1000)
-		offsets, err := r.client.GroupOffsets(t.Context(), "readers", "rolled")
-		if err != nil || len(offsets) != 1 || offsets[0].Offset != 400 {
-			t.Errorf("group offsets: %+v, %v", offsets, err)
+		r.expectCoordinators()
+
+		r.ok(r.client.UpgradeCluster(t.Context(), false))
+		r.write("rolled", 1005, 1010)
+		r.expectSample(coord.MaxLevel, 1010)
+		r.expectCoordinators()
+	})
+}
+
+func TestLevel3Sample(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		r := openSample(t, 3, 3)
+		r.write("rolled", 1000, 1005)
+		r.expectSample(coord.Level3, 1005)
+		r.expectCoordinators()
+		r.expect("purged", 1000)
+		f := func(op wire.Op, topic string, want bool) {
+			got, err := r.client.CheckACL(t.Context(), wire.CheckACLRequest{Principal: "alice", Op: op, Type: wire.ResourceTopic, Name: topic})
+			if err != nil || got.Allowed != want {
+				t.Errorf("%v on %s: %+v, %v", op, topic, got, err)
+			}
 		}
-		_, err = r.client.DescribeTxn(t.Context(), "writer")
-		r.ok(err)
-		if delays, err := r.client.ListDelays(t.Context(), "atomic", 10); err != nil || len(delays.Records) != 1 {
-			t.Errorf("delayed records: %+v, %v", delays, err)
-		}
+		f(wire.OpRead, wire.DeadLetterTopic("team/jobs"), true)
+		f(wire.OpAlter, "jobs", true)
+		f(wire.OpAlterConfigs, "jobs", false)
 	})
 }

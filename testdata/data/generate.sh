@@ -46,6 +46,19 @@ if ((level >= 2)); then
 	echo later | "$bin" produce atomic --delay 24h -q
 fi
 
+if ((level >= 3)); then
+	"$bin" topic create purged
+	seq -5 999 | "$bin" produce purged --txn purger -q
+	sleep 1 # for the marker
+	"$bin" topic trim purged --before 5 --purge --wait --yes
+	"$bin" topic create jobs
+	echo bad | "$bin" produce jobs -q
+	"$bin" consume jobs --group team/jobs --until-end --exec false
+	"$bin" acl allow --principal alice --group team/jobs --op read
+	"$bin" acl allow --principal alice --topic jobs --op read
+	"$bin" acl allow --principal alice --topic jobs --op alter-only
+fi
+
 # The first of several nodes crashes, so that the sample also needs recovery.
 if ((nodes > 1)); then kill -9 "${pids[1]}"; fi
 kill "${pids[@]}" 2>/dev/null || true
