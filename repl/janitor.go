@@ -113,7 +113,16 @@ func (j *janitor) turn(now mem.Now) {
 	}
 	end := j.dir.set.mono()
 	// The disk is there for the producers.
-	j.round = end + max(c.PointEvery/rounds, 3*(proved-began), end-proved)
+	j.round = end + roundPause(c.PointEvery, proved-began, end-proved)
+}
+
+// maxRoundPause keeps a disk that hung from being idle for three times as long
+// afterwards. Trims, and followers that rejoin a trimmed log, wait for the next round.
+const maxRoundPause = 5 * time.Second
+
+// roundPause returns the pause after a round that took so long for its two parts.
+func roundPause(pointEvery, checkpoints, deletions time.Duration) time.Duration {
+	return max(pointEvery/rounds, min(max(3*checkpoints, deletions), maxRoundPause))
 }
 
 // proveTrimmed lets partitions with a new log start go first. A trim is answered, and
