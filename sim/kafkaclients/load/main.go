@@ -53,6 +53,7 @@ func (c clients) options(name string, more ...kgo.Opt) []kgo.Opt {
 	label := func() string { return fmt.Sprintf("%s %s %d ", time.Now().Format(time.StampMilli), name, c.number) }
 	return append(more, kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, label)), kgo.SeedBrokers(c.broker), kgo.Dialer(c.network.dial),
 		kgo.RequestTimeoutOverhead(half), kgo.ProduceRequestTimeout(half), kgo.FetchMaxWait(half), kgo.RebalanceTimeout(half),
+		kgo.MetadataMinAge(time.Second), // the wait after asking a broker that knows no leader
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 }
 
