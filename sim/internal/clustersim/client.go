@@ -24,6 +24,7 @@ type client struct {
 	routeTime time.Duration // for which it keeps a route
 	conns     [maxNodes + 1]*conn
 	leaders   map[wire.PartitionID]route
+	silent    wire.NodeID // where callAny last timed out
 }
 
 // A route is a client's belief about a leader.
@@ -71,7 +72,16 @@ func (cl *client) connect(to wire.NodeID) *conn {
 
 // callAny sends a request to a random broker.
 func (cl *client) callAny(req, resp wire.Message, done func(error)) {
-	cl.call(cl.c.anyNode("bootstrap").id, req, resp, done)
+	to := cl.c.anyNode("bootstrap").id
+	if cl.c.lasting && to == cl.silent { // else bad luck alone could exceed maxStall
+		to = to%wire.NodeID(len(cl.c.nodes)) + 1
+	}
+	cl.call(to, req, resp, func(err error) {
+		if wire.CodeOf(err) == wire.CodeTimeout {
+			cl.silent = to
+		}
+		done(err)
+	})
 }
 
 // callLeader sends a request to the broker that the client takes for the leader
