@@ -105,6 +105,9 @@ func TestGroupCannotClaimAGeneratedName(t *testing.T) {
 		topic := wire.DeadLetterTopic("team/pay")
 		_, err := s.admin.CreateTopic(ctx, client.TopicSpec{Name: topic}) // as an older client or a mirror does
 		s.want(nil, err)
+		_, err = s.admin.CreateTopic(ctx, client.TopicSpec{Name: wire.RetryTopic("team/pay", "orders")})
+		s.want(nil, err)
+		s.allow(wire.OpRead)
 		for _, c := range []struct {
 			group string
 			want  error
@@ -113,6 +116,23 @@ func TestGroupCannotClaimAGeneratedName(t *testing.T) {
 			_, err = s.alice.Redrive(ctx, c.group, client.RedriveOptions{})
 			s.want(c.want, err)
 		}
+	})
+}
+
+func TestGroupCannotClaimLettersOfUnknownOrigin(t *testing.T) {
+	withLogins(t, 1, func(ctx context.Context, s *secured) {
+		_, err := s.admin.CreateTopic(ctx, client.TopicSpec{Name: "_dlq.salaries"})
+		s.want(nil, err)
+		s.allow(wire.OpRead)
+		s.want(nil, s.produce(s.admin, 1))
+		s.want(nil, s.admin.CreateACLs(ctx, wire.ACL{Principal: "alice", Op: wire.OpRead, Type: wire.ResourceGroup, Name: "*"}))
+		_, err = s.alice.Redrive(ctx, "salaries", client.RedriveOptions{Discard: true})
+		s.want(wire.CodeDenied, err)
+		s.want(wire.CodeDenied, failAll(ctx, s.alice, "salaries", "orders"))
+
+		s.want(nil, failAll(ctx, s.admin, "salaries", "orders"))
+		_, err = s.alice.Redrive(ctx, "salaries", client.RedriveOptions{})
+		s.want(nil, err)
 	})
 }
 

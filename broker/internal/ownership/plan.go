@@ -28,8 +28,11 @@ func Next(image *coord.Image, group, source string) (coord.Command, error) {
 			return coord.Put{Ops: ops}, nil
 		}
 	}
+	sources := topicNames(image.Topics()).sourcesOf(group)
 	if item, ok := image.Get(Table, deadLetters+"/"); ok && string(item.Value) != group {
 		return nil, wire.Errorf(wire.CodeDenied, "topic %s belongs to another group", deadLetters)
+	} else if !ok && len(sources) == 0 && image.AnyTopic(deadLetters) != nil {
+		return nil, wire.Errorf(wire.CodeDenied, "no retry topic shows whose records topic %s holds, so it needs ACLs of its own", deadLetters)
 	}
 	from, retry := image.Topic(source), image.Topic(retries)
 	switch {
@@ -38,15 +41,15 @@ func Next(image *coord.Image, group, source string) (coord.Command, error) {
 	case source == "":
 	case from == nil:
 		return nil, wire.Errorf(wire.CodeUnknownTopic, "there is no topic %q", source)
+	case retry == nil: // first, since it proves the claim to the other
+		return coord.CreateTopic{Name: retries, Partitions: int32(len(from.States)), Settings: handlertopic.Settings()}, nil
 	case image.Topic(deadLetters) == nil:
 		return coord.CreateTopic{Name: deadLetters, Partitions: 1, Settings: handlertopic.Settings()}, nil
-	case retry == nil:
-		return coord.CreateTopic{Name: retries, Partitions: int32(len(from.States)), Settings: handlertopic.Settings()}, nil
 	case len(retry.States) < len(from.States):
 		return coord.AddPartitions{ID: retry.ID, Total: int32(len(from.States))}, nil
 	}
 	var put coord.Put
-	for _, source := range append([]string{""}, topicNames(image.Topics()).sourcesOf(group)...) {
+	for _, source := range append([]string{""}, sources...) {
 		if _, ok := image.Get(Table, deadLetters+"/"+source); !ok && len(put.Ops) < maxOps {
 			put.Ops = append(put.Ops, coord.Op{Table: Table, Key: deadLetters + "/" + source, Value: []byte(group), Expect: coord.Absent})
 		}
