@@ -153,6 +153,44 @@ func TestPromotionNeedsRightsOnHandlerTopics(t *testing.T) {
 	})
 }
 
+// Copying offsets needs only describe on a group, which also reveals its handlers' topics.
+func TestUnreadableHandlerTopicsAreLeftOut(t *testing.T) {
+	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
+	testenv.Bubble(t, func(t *testing.T) {
+		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		a := newSite(t, network, store, "a", 1, func(c *broker.Config, _ *broker.Env) {
+			c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
+		})
+		b := newSite(t, network, store, "b", 1)
+		grant := func(op wire.Op, kind wire.ResourceType, name string) {
+			a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "dr", Type: kind, Name: name, Op: op}))
+		}
+		expect := func(partitions, warnings int) {
+			t.Helper()
+			time.Sleep(28 * time.Second)
+			b.holds("orders", "0:bad")
+			b.want("offset", b.committed(), 1)
+			b.settle("dr")
+			b.want("partitions", len(b.status("dr").Partitions), partitions)
+			b.want("warnings", strings.Count(fmt.Sprint(value(b.Health(b.ctx))(b).Findings), "mirror_incomplete"), warnings)
+		}
+		a.create("orders", 1)
+		a.must(a.CreateUser(a.ctx, wire.User{Name: "dr"}, "secret"))
+		grant(wire.OpDescribe, wire.ResourceGroup, "*")
+		grant(wire.OpRead, wire.ResourceTopic, "orders")
+		spec := a.spec("dr")
+		spec.Access = wire.MirrorAccess{User: "dr", Password: "secret"}
+		b.must(b.CreateMirror(b.ctx, spec))
+		a.must(a.write("orders", "bad"))
+		a.handle("billing", "orders", client.RetryOrdered, 6*time.Second, true)
+		expect(1, 1)
+		b.must(b.UpdateMirror(b.ctx, spec, false))
+		b.refusesPromotion("may not read it")
+		grant(wire.OpRead, wire.ResourceGroup, "billing")
+		expect(3, 0)
+	})
+}
+
 func TestFailureStopsOnlyItsTopic(t *testing.T) {
 	twoSites(t, 1, func(a, b *site) {
 		a.create("orders-eu", 1)

@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/health"
@@ -17,6 +18,7 @@ type trouble struct {
 	failure string        // of a topic that is no longer retried
 	cause   string        // of retries
 	since   time.Duration // of cause; monotonic
+	leftOut string        // one of the manager's unreadable topics
 }
 
 // updateTrouble leaves what concerns the whole mirror to the controller.
@@ -31,6 +33,9 @@ func (r *runner) updateTrouble() trouble {
 		t.failure, t.cause = r.failure, r.manager.problem
 	default:
 		t.cause = cmp.Or(r.failure, r.manager.problem)
+	}
+	if r.Controller() == r.Node && len(r.manager.unreadable) > 0 {
+		t.leftOut = slices.Min(r.manager.unreadable)
 	}
 	for _, p := range r.partitions {
 		if t.cause == "" && p.Error != "" && r.state != wire.MirrorFailed && r.failureOf(p.ID.Topic) == nil {
@@ -47,6 +52,9 @@ func (s *Service) Health(r *health.Report) {
 		t, command := m.trouble, "teralog mirror status "+health.Quote(m.name)
 		if t.failure != "" {
 			r.Problem("mirror_failed", fmt.Sprintf("mirror %q has stopped copying %s", m.name, t.failure), command)
+		}
+		if t.leftOut != "" {
+			r.Warning("mirror_incomplete", fmt.Sprintf("mirror %q leaves out retries or dead letters, such as %s: in the source, its user needs read on their group and on the group's topics", m.name, t.leftOut), command)
 		}
 		if t.cause != "" && r.Now.Mono-t.since > stalledAfter {
 			r.Problem("mirror_stalled", fmt.Sprintf("mirror %q has been retrying for over %v: %s", m.name, stalledAfter, t.cause), command)

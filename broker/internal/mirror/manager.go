@@ -22,6 +22,7 @@ type manager struct {
 	dueAt, refreshAt, recopyAt time.Duration
 	problem                    string
 	copied                     map[string][]wire.GroupOffset // by group
+	unreadable                 []string                      // the handlers' topics that are left out
 }
 
 // A round is one pass of the manager. Its steps can be repeated, so a new

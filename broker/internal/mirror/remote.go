@@ -251,6 +251,37 @@ func (m *remote) starts(t wire.TopicMeta, fail func(error), use func([]wire.Offs
 	}, onSuccess(fail, func() { use(starts) }))
 }
 
+// deniesReading finds out by a fetch that returns no records.
+func (m *remote) deniesReading(t wire.TopicMeta, fail func(error), use func(denied bool)) {
+	if len(t.Partitions) == 0 || m.addr(t.Partitions[0].Leader) == "" {
+		fail(errors.New("partition 0 of the source has no leader"))
+		return
+	}
+	p, resp := t.Partitions[0], new(wire.MirrorFetchResponse)
+	req := &wire.MirrorFetchRequest{MaxBytes: 1, Partitions: []wire.FetchPartition{{Topic: t.ID, Offset: -1, Epoch: p.Epoch, LastEpoch: wire.NoEpoch, MaxBytes: 1}}}
+	m.callBuf(m.addr(p.Leader), -1, req, resp, func(frame *mem.Buf, err error) {
+		if err != nil {
+			fail(err)
+			return
+		}
+		defer frame.Release()
+		results, buf, err := resp.Unpack()
+		if err != nil {
+			fail(err)
+			return
+		}
+		defer buf.Release()
+		switch {
+		case len(results) != 1:
+			fail(errOtherPartitions)
+		case results[0].Code == wire.CodeUnknownTopic: // its rules were not checked
+			fail(results[0].Code)
+		default:
+			use(results[0].Code == wire.CodeDenied)
+		}
+	})
+}
+
 var errOtherPartitions = errors.New("the source answered for other partitions")
 
 // addr returns "" if the broker is not known to be up.

@@ -18,8 +18,12 @@ func (r record) matchesTopic(name string) bool {
 	})
 }
 
+// matchesGroup also honours the classes and escapes that stored patterns may have.
 func (r record) matchesGroup(name string) bool {
-	return slices.ContainsFunc(r.Groups, func(pattern string) bool { return matchWildcards([]rune(pattern), []rune(name)) })
+	return slices.ContainsFunc(r.Groups, func(pattern string) bool {
+		ok, _ := path.Match(pattern, name) // a malformed class stands for itself
+		return ok || matchWildcards([]rune(pattern), []rune(name))
+	})
 }
 
 // matchWildcards gives only * and ? a meaning, since a group's name may hold any character.
@@ -135,5 +139,28 @@ func (r *round) checkVisible(names []string, done func(error)) {
 			}
 		}
 		done(err)
+	})
+}
+
+// ifReadable calls link unless the source denies reading t, a handler's topic that no
+// pattern names. An empty copy would hide the lag of the whole mirror, and after a forced
+// promotion a failback would quarantine all records of the original.
+func (r *round) ifReadable(t wire.TopicMeta, done func(error), link func()) {
+	m := &r.manager
+	if !r.refresh && slices.Contains(m.unreadable, t.Name) { // the source audits denials
+		done(nil)
+		return
+	}
+	r.source.deniesReading(t, done, func(denied bool) {
+		m.unreadable = slices.DeleteFunc(m.unreadable, func(name string) bool { return name == t.Name })
+		switch {
+		case !denied:
+			link()
+		case r.state == wire.MirrorDraining:
+			done(fmt.Errorf("it would stay in the source, since the mirror's user may not read it: %w", wire.CodeDenied))
+		default:
+			m.unreadable = append(m.unreadable, t.Name)
+			done(nil)
+		}
 	})
 }

@@ -16,3 +16,13 @@ func TestMatchWildcards(t *testing.T) {
 	f("a[1]", "a1", false)
 	f("", "a", false)
 }
+
+func TestGroupPatternsKeepClassesAndEscapes(t *testing.T) {
+	var r record
+	r.Groups = []string{"pay-[ab]", `a\[1\]`, "b["}
+	for name, want := range map[string]bool{"pay-a": true, "pay-[ab]": true, "pay-c": false, "a[1]": true, "a1": false, "b[": true} {
+		if got := r.matchesGroup(name); got != want {
+			t.Errorf("%q matches: %v", name, got)
+		}
+	}
+}

@@ -56,8 +56,17 @@ func (r *round) sourceSettings(t wire.TopicMeta, fail func(error), use func([]wi
 
 // syncTopics gives each source topic a local one with the same partitions and settings.
 func (r *round) syncTopics(done func(error)) {
+	r.manager.unreadable = slices.DeleteFunc(r.manager.unreadable, func(name string) bool {
+		_, linked := r.activeLink(name)
+		return linked || !slices.ContainsFunc(r.topics, func(t wire.TopicMeta) bool { return t.Name == name })
+	})
 	each(r.Service, r.topics, func(t wire.TopicMeta, done func(error)) {
-		r.syncTopic(t, about("topic "+t.Name, done))
+		done = about("topic "+t.Name, done)
+		if _, linked := r.activeLink(t.Name); linked || r.matchesTopic(t.Name) {
+			r.syncTopic(t, done)
+			return
+		}
+		r.ifReadable(t, done, func() { r.syncTopic(t, done) })
 	}, done)
 }
 
