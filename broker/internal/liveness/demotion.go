@@ -130,7 +130,7 @@ func blame(links []link, r roles) (peers map[wire.NodeID][]wire.NodeID) {
 // the other ends of the links that it is blamed for. Call it once per tick.
 func (v *view) demotion(s *session, peers []wire.NodeID, current coord.Demotion) coord.Command {
 	var want coord.Demotion
-	if s.serving() {
+	if s.serving() && len(v.sessions) > 1 { // a lone broker has no successor
 		want = coord.Demotion{Peers: peers, NoClients: v.lacksClients(s), Dirs: s.report.Unwritable}
 	}
 	count(&s.recovered, want.IsZero() && !current.IsZero())

@@ -175,3 +175,11 @@ func TestBrokerThatAppliesNothingIsFenced(t *testing.T) {
 	m.versions[2] = 1
 	m.expect(time.Second, "unfence 3")
 }
+
+func TestFullDiskDemotesNoLoneBroker(t *testing.T) {
+	for size, want := range map[int]string{1: "", 3: "demote 1 []"} {
+		m := newModel(t, size)
+		m.views[0].unwritable = []wire.UUID{{1}}
+		m.expect(time.Second, want)
+	}
+}
