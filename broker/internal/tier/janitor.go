@@ -100,7 +100,7 @@ func (t *Tier) purge(topic string, id wire.PartitionID) error {
 			return fmt.Errorf("delete the objects of topic %s: %w", topic, err)
 		}
 	}
-	for i := 0; t.PurgeInterval > 0 && i < len(prefixes); i++ {
+	for i := 0; t.deletesVersions() && i < len(prefixes); i++ {
 		if err := t.Store.DeleteVersions(t.ctx, prefixes[i], all); err != nil {
 			return fmt.Errorf("the deleted topic %s: %w", topic, err)
 		}

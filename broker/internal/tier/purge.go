@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -49,13 +50,19 @@ func (t *Tier) Purged(id wire.PartitionID, before wire.Offset) (bool, error) {
 	return false, nil
 }
 
+// deletesVersions reports whether old object versions go without a request. That cannot
+// be undone, so it waits until the upgrade cannot be either.
+func (t *Tier) deletesVersions() bool {
+	return t.PurgeInterval > 0 && t.Image().Level() >= coord.Level3
+}
+
 // purgeTrimmed takes the next step of a purge, and returns what to commit, if anything.
 // A failure does not hold up the uploads.
 func (a *archiver) purgeTrimmed(v *repl.View, ptr pointer, now mem.Now) (next edit) {
 	s, before := &a.purging, min(a.PurgeDue(a.id), ptr.start)
 	// Until the local log is purged, an upload could bring the records back.
 	wanted := int64(before) > s.before.Load() && !v.Log.Unpurged(before)
-	periodic := a.PurgeInterval > 0 && now.Mono >= s.next && s.swept <= ptr.generation
+	periodic := a.deletesVersions() && now.Mono >= s.next && s.swept <= ptr.generation
 	var err error
 	switch {
 	case now.Mono < s.retryAt || !wanted && !periodic:
