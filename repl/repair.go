@@ -14,9 +14,16 @@ import (
 // Passes over damage that no replica could supply are repeated at doubling intervals.
 const minRepairPause, maxRepairPause = time.Second, 10 * time.Minute
 
-// successorPause is the interval, reached after about as much time, at which the last
-// in-sync replica stops waiting for an eligible one to take over; see skippable.
-const successorPause = 30 * time.Second
+// The last in-sync replica asks this often, and at this interval, for an eligible one
+// to take over before it gives up uncommitted records.
+const maxSuccessorRequests, successorInterval = 10, 3 * time.Second
+
+// A successorWait counts those requests.
+type successorWait struct {
+	committed wire.Offset // the high watermark, which stands still during one wait
+	requests  int
+	nextAt    time.Duration
+}
 
 // A repairState walks over a replica's damaged ranges in passes and repairs one
 // segment at a time, while the partition stays in service. It belongs to the
@@ -32,7 +39,8 @@ type repairState struct {
 
 	// lost is damage that no in-sync replica could supply. Followers skip it and it
 	// keeps no replica out of the ISR; repair still tries.
-	lost []storage.CorruptRange
+	lost      []storage.CorruptRange
+	successor successorWait
 
 	missed     bool // the producer state was built without some damaged batches
 	needReplay bool // and such batches were repaired
@@ -97,9 +105,7 @@ func (p *Partition) planRepair(now mem.Now) {
 		if !r.unsure {
 			r.lost = slices.DeleteFunc(damage, func(d storage.CorruptRange) bool { return !covers(r.pass, d) })
 		}
-		if r.backOff(now); len(p.role.ISR) == 1 {
-			p.unfitIn = nil // an eligible replica may have returned
-		}
+		r.backOff(now)
 	}
 }
 
@@ -153,7 +159,7 @@ func (p *Partition) skippable(from wire.Offset) (epoch wire.Epoch, to wire.Offse
 	}
 	lost, log := p.repair.lost[i], p.log.View()
 	if lost.To > p.offsets.committed {
-		if len(p.role.ISR) > 1 || p.role.MinISR > 1 && p.repair.pause < successorPause {
+		if len(p.role.ISR) > 1 || p.role.MinISR > 1 && p.awaitSuccessor() {
 			p.reportUnfit(&lost)
 			return 0, 0, false
 		}
@@ -161,6 +167,20 @@ func (p *Partition) skippable(from wire.Offset) (epoch wire.Epoch, to wire.Offse
 	}
 	epoch, end := log.EpochEnd(log.EpochBefore(from + 1))
 	return epoch, min(end, lost.To), true
+}
+
+// awaitSuccessor reports whether the wait for another leader goes on. It advances
+// only while a follower asks for the damaged records: until then it delays no one.
+func (p *Partition) awaitSuccessor() bool {
+	w, now := &p.repair.successor, p.set.mono()
+	if w.committed != p.offsets.committed {
+		*w = successorWait{committed: p.offsets.committed}
+	}
+	if now >= w.nextAt && w.requests < maxSuccessorRequests {
+		w.requests, w.nextAt = w.requests+1, now+successorInterval
+		p.unfitIn = nil // an eligible replica may have returned
+	}
+	return now < w.nextAt
 }
 
 // skip moves a follower's log end past records that the leader has lost.

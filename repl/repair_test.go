@@ -274,3 +274,36 @@ func TestRepairRetriesSoonAfterAChange(t *testing.T) {
 	c.run(4000)
 	c.want("repaired", c.ranges(2, LogRepaired), "1-2")
 }
+
+func TestDamagedTailWaitsForASuccessor(t *testing.T) {
+	f := func(name string, before, everySecond func(*cluster)) {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, smallSegments)
+			c.write(1, acksAll, 2)
+			c.kill(2)
+			c.kill(3)
+			c.setISR(1)
+			c.write(1, wire.AcksLeader, 1)
+			c.flip(1, 2)
+			c.discover(1, 2)
+			before(c)
+			c.start(2)
+			run := func(seconds int) {
+				for range seconds {
+					c.run(1000)
+					everySecond(c)
+				}
+			}
+			run(22)
+			asked := c.ranges(1, LeaderUnfit)
+			run(5)
+			c.want("follower's end, still asking", []any{c.view(2).End, c.ranges(1, LeaderUnfit) != asked}, "[2 true]")
+			run(13)
+			c.want("follower's end after the wait", c.view(2).End, 3)
+		})
+	}
+	idle := func(*cluster) {}
+	f("new damage", idle, idle)
+	f("old damage", func(c *cluster) { c.run(40_000) }, idle)
+	f("changing metadata", idle, func(c *cluster) { c.setISR(c.state.ISR...) })
+}
