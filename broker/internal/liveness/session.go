@@ -6,6 +6,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/teralog/teralog/broker/internal/config"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -85,10 +86,16 @@ func (s *session) trackClientPorts() {
 	s.clientPorts = slices.DeleteFunc(s.clientPorts, func(p *clientPort) bool { return s.Addr(p.Name) != p.Addr })
 	for _, l := range s.Listeners {
 		forClients := l.Name != coord.ListenerPeer && l.Name != coord.ListenerReplica && l.Name != coord.ListenerHTTP
-		if forClients && !strings.HasSuffix(l.Addr, ":0") && s.clientPort(l.Name) == nil {
+		if forClients && s.clientPort(l.Name) == nil && s.dialable(l.Addr) {
 			s.clientPorts = append(s.clientPorts, &clientPort{Listener: l})
 		}
 	}
+}
+
+// dialable reports whether a dial of addr says anything about the broker. A container
+// that publishes its port on localhost has an address that leads others to themselves.
+func (s *session) dialable(addr string) bool {
+	return !strings.HasSuffix(addr, ":0") && (!config.IsLoopback(addr) || config.IsLoopback(s.Addr(coord.ListenerPeer)))
 }
 
 func (s *session) clientPort(name string) *clientPort {

@@ -35,6 +35,7 @@ type view struct {
 
 	adrift    int // ticks for which this broker may have missed metadata
 	outranked int // ticks for which another voter has had better links
+	grace     int // ticks for which broken links still count as this broker's own fault
 }
 
 func (v *view) session(node wire.NodeID) *session {
@@ -69,6 +70,10 @@ func (v *view) tick(brokers []*coord.Broker, version wire.Offset) {
 	}
 	count(&v.adrift, !v.hearsController() || version == v.version && v.behind())
 	count(&v.outranked, v.controller == v.self && v.hasBetterVoter())
+	v.grace = max(v.grace-1, 0)
+	if v.countSessions(func(s *session) bool { return !s.Fenced && s.cut() }) > 1 {
+		v.grace = sessionTicks // links return one by one, as each is dialled again
+	}
 	v.version = version
 }
 
@@ -161,7 +166,7 @@ func (s *session) cut() bool { return s.heartbeat.silent() || s.deaf > 0 }
 // patience returns how many ticks a broken link to the controller is tolerated. With
 // several, the fault is probably the controller's, which then has time to resign.
 func (v *view) patience() int {
-	if v.countSessions(func(s *session) bool { return !s.Fenced && s.cut() }) > 1 {
+	if v.grace > 0 {
 		return stallTicks - sessionTicks
 	}
 	return 2 * settleTicks // fencing costs more than a demotion

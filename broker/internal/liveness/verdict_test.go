@@ -183,3 +183,36 @@ func TestFullDiskDemotesNoLoneBroker(t *testing.T) {
 		m.expect(time.Second, want)
 	}
 }
+
+func TestControllerLinksNeedNotReturnTogether(t *testing.T) {
+	f := func(remaining []link, want string) {
+		t.Helper()
+		m := newModel(t, 5)
+		m.cut = slices.Concat(both(1, 4), both(1, 5))
+		m.expect(4*time.Second, "")
+		m.cut = both(1, 5)
+		m.expect(time.Second, "")
+		m.cut = remaining
+		m.expect(2500*time.Millisecond, want)
+	}
+
+	f(nil, "")
+	f(both(1, 5), "resign; fence 5: the controller cannot reach it")
+}
+
+func TestLoopbackPortOfAnotherHostIsNotProbed(t *testing.T) {
+	f := func(peer, client string, want int) {
+		t.Helper()
+		s := newSession(&coord.Broker{Registration: coord.Registration{Listeners: []coord.Listener{
+			{Name: coord.ListenerPeer, Addr: peer}, {Name: coord.ListenerClient, Addr: client},
+		}}})
+		if s.trackClientPorts(); len(s.clientPorts) != want {
+			t.Errorf("peer address %s: %d probes of %s, want %d", peer, len(s.clientPorts), client, want)
+		}
+	}
+
+	f("node2:7401", "node2:7400", 1)
+	f("127.0.0.1:7411", "localhost:7410", 1)
+	f("node2:7401", "localhost:7410", 0)
+	f("node2:7401", "[::1]:7410", 0)
+}
