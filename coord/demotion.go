@@ -47,7 +47,13 @@ func (i *Image) Demotion(node wire.NodeID) Demotion {
 
 // Listed reports whether clients should be told of a broker. b may be nil.
 func (i *Image) Listed(b *Broker) bool {
-	return b != nil && !b.Fenced && (!i.Demotion(b.Node).NoClients || i.Load(b.Node).Leaders > 0)
+	return b != nil && !b.Fenced && (!i.Demotion(b.Node).NoClients || i.Load(b.Node).Leaders > 0 || !i.allKnowDemotions())
+}
+
+// allKnowDemotions reports whether every possible controller would end a demotion
+// when its fault ends. A build from before level 3 leaves it in the table.
+func (i *Image) allKnowDemotions() bool {
+	return !slices.ContainsFunc(i.Brokers(), func(b *Broker) bool { return b.Epoch != 0 && b.MaxLevel < Level3 })
 }
 
 // DemoteBroker replaces a broker's demotion, and in the same entry moves the

@@ -107,3 +107,16 @@ func TestDemotionKeepsTheISRBelowLevel3(t *testing.T) {
 	s.fill(1)
 	s.expectRoles("2 sss")
 }
+
+func TestDemotionHidesNoBrokerAfterARollback(t *testing.T) {
+	s := replicated(t)
+	s.demote(1, Demotion{NoClients: true})
+	if s.Listed(s.Broker(1)) {
+		t.Fatal("node 1 is listed")
+	}
+	older := s.Broker(3).Registration
+	older.Incarnation, older.MaxLevel = wire.UUID{0xff}, Level2
+	if s.do(RegisterBroker{Registration: older, Previous: s.epoch(3)}); !s.Listed(s.Broker(1)) {
+		t.Fatal("node 1 is hidden by a demotion that node 3, as the controller, would never end")
+	}
+}
