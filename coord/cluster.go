@@ -95,6 +95,15 @@ func (c *Coord) PeerDown(node wire.NodeID) { c.loop.driver.PeerDown(raft.NodeID(
 // Resign offers the role of controller to another voter, if this node has it.
 func (c *Coord) Resign() { c.loop.driver.Transfer(raft.Peer{}, func(raft.Index, error) {}) }
 
+// ResignTo is Resign with a chosen successor. It does nothing unless node is another voter.
+func (c *Coord) ResignTo(node wire.NodeID) {
+	for _, voter := range c.Status().Members.Voters {
+		if wire.NodeID(voter.ID) == node {
+			c.loop.driver.Transfer(voter, func(raft.Index, error) {})
+		}
+	}
+}
+
 // Controller returns the node that leads the metadata, or wire.NoNode.
 func (c *Coord) Controller() wire.NodeID {
 	if leader := c.Status().Leader; leader != (raft.Peer{}) {

@@ -77,7 +77,8 @@ func (d *Detector) tick() (actions []func()) {
 		actions = append(actions, func() { d.submit(c) })
 	}
 	if resign {
-		actions = append(actions, d.metadata.Resign)
+		successor := v.betterVoter() // Raft's own choice may have the same broken links, and hand the role back
+		actions = append(actions, func() { d.metadata.ResignTo(successor) })
 	}
 	return actions
 }

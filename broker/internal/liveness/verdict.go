@@ -69,7 +69,7 @@ func (v *view) tick(brokers []*coord.Broker, version wire.Offset) {
 		v.ageClientPorts(s)
 	}
 	count(&v.adrift, !v.hearsController() || version == v.version && v.behind())
-	count(&v.outranked, v.controller == v.self && v.hasBetterVoter())
+	count(&v.outranked, v.controller == v.self && v.betterVoter() != wire.NoNode)
 	v.grace = max(v.grace-1, 0)
 	if v.countSessions(func(s *session) bool { return !s.Fenced && s.cut() }) > 1 {
 		v.grace = sessionTicks // links return one by one, as each is dialled again
@@ -188,14 +188,17 @@ func (v *view) countSessions(match func(*session) bool) (n int) {
 	return n
 }
 
-// hasBetterVoter reports whether another voter is in contact with more brokers than
-// this one. Under that controller they would be demoted at worst, and not fenced.
-func (v *view) hasBetterVoter() bool {
-	own := v.countSessions((*session).cut)
-	return own > 0 && slices.ContainsFunc(v.sessions, func(voter *session) bool {
-		if voter.Node == v.self || !v.votes(voter) || !voter.serving() || voter.cut() || voter.stalled > recentTicks {
-			return false
+// betterVoter returns the voter in contact with the most brokers, or wire.NoNode if none
+// beats this one. Under that controller they would be demoted at worst, and not fenced.
+func (v *view) betterVoter() wire.NodeID {
+	best, fewest := wire.NoNode, v.countSessions((*session).cut)
+	for _, voter := range v.sessions {
+		if fewest == 0 || voter.Node == v.self || !v.votes(voter) || !voter.serving() || voter.cut() || voter.stalled > recentTicks {
+			continue
 		}
-		return v.countSessions(func(s *session) bool { return voter.misses(s.Node) || s.recent() && s.misses(voter.Node) }) < own
-	})
+		if n := v.countSessions(func(s *session) bool { return voter.misses(s.Node) || s.recent() && s.misses(voter.Node) }); n < fewest {
+			best, fewest = voter.Node, n
+		}
+	}
+	return best
 }

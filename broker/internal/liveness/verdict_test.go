@@ -216,3 +216,12 @@ func TestLoopbackPortOfAnotherHostIsNotProbed(t *testing.T) {
 	f("node2:7401", "localhost:7410", 0)
 	f("node2:7401", "[::1]:7410", 0)
 }
+
+func TestSuccessorHasBetterLinks(t *testing.T) {
+	m := newModel(t, 5)
+	m.cut = slices.Concat(both(1, 4), both(2, 4))
+	m.expect(7*time.Second, "fence 4: it sends no heartbeats; resign")
+	if got := m.views[0].betterVoter(); got != 3 {
+		t.Fatalf("the successor is node %d, want 3", got)
+	}
+}
