@@ -66,6 +66,7 @@ func TestRoomOtherwise(t *testing.T) {
 				}
 			}
 			b.net.Stall(fakeAddr, true)
+			synctest.Wait() // responses that arrived before the stall still free buffer space
 			fill()
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
