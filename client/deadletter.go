@@ -159,7 +159,7 @@ func (c *Client) Redrive(ctx context.Context, group string, o RedriveOptions) (R
 	if o.DryRun || preview.Moved == 0 && !o.Discard {
 		return preview, nil
 	}
-	if preview.Moved == 0 { // an earlier run may have crashed before its trim
+	if preview.Moved == 0 { // a crash between commit and trim leaves discarded letters in the log
 		var err error
 		if r.deadLetterQueue, err = c.openDeadLetters(ctx, group); err == nil && r.from > 0 {
 			err = r.trim(ctx)

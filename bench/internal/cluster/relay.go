@@ -4,18 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
-	"sync/atomic"
-	"time"
+
+	"github.com/teralog/teralog/bench/internal/longlink"
 )
 
 // A relay carries the connections that one broker opens to another.
 type relay struct {
 	from, to int
-	listener net.Listener
-	cut      atomic.Bool
+	link     *longlink.Link
 }
 
 // RelayPeers restarts the brokers so that they reach each other through this
@@ -34,15 +32,14 @@ func (c *Cluster) RelayPeers(ctx context.Context) error {
 			if to == from {
 				continue
 			}
-			ln, err := net.Listen("tcp", "127.0.0.1:0")
+			link, err := longlink.Listen()
 			if err != nil {
 				return err
 			}
-			r := &relay{from: from + 1, to: to + 1, listener: ln}
-			c.relays = append(c.relays, r)
+			c.relays = append(c.relays, &relay{from: from + 1, to: to + 1, link: link})
 			id, addr, _ := strings.Cut(peer, "@")
-			go r.forward(addr)
-			peers[to] = fmt.Sprintf("%s@%s", id, ln.Addr())
+			link.Forward(addr)
+			peers[to] = fmt.Sprintf("%s@%s", id, link.Addr())
 		}
 		*list = strings.Join(peers, ",")
 	}
@@ -55,7 +52,7 @@ func (c *Cluster) RelayPeers(ctx context.Context) error {
 // Isolate cuts a node off from its peers, but not from clients. It needs RelayPeers.
 func (c *Cluster) Isolate(id int) {
 	for _, r := range c.relays {
-		r.cut.Store(r.from == id || r.to == id)
+		r.link.SetCut(r.from == id || r.to == id)
 	}
 }
 
@@ -66,37 +63,6 @@ func (c *Cluster) Reconnect() { c.Isolate(0) }
 func (c *Cluster) closeRelays() {
 	c.Reconnect()
 	for _, r := range c.relays {
-		r.listener.Close()
-	}
-}
-
-func (r *relay) forward(addr string) {
-	for {
-		near, err := r.listener.Accept()
-		if err != nil {
-			return
-		}
-		far, err := net.Dial("tcp", addr)
-		if err != nil {
-			near.Close()
-			continue
-		}
-		go r.carry(near, far)
-		go r.carry(far, near)
-	}
-}
-
-// carry holds back bytes and the end of the stream while the relay is cut, so the
-// brokers see silence and no error, as when packets are dropped.
-func (r *relay) carry(from, to net.Conn) {
-	defer to.Close()
-	for buf := make([]byte, 64<<10); ; {
-		n, readErr := from.Read(buf)
-		for r.cut.Load() {
-			time.Sleep(20 * time.Millisecond)
-		}
-		if _, err := to.Write(buf[:n]); err != nil || readErr != nil {
-			return
-		}
+		r.link.Close()
 	}
 }

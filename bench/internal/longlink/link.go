@@ -15,6 +15,7 @@ const (
 type Link struct {
 	listener net.Listener
 	oneWay   atomic.Int64
+	cut      atomic.Bool
 }
 
 // Listen returns a link without delay on a free port.
@@ -31,6 +32,10 @@ func (l *Link) Close() { l.listener.Close() }
 
 // SetRoundTrip changes the delay of all connections.
 func (l *Link) SetRoundTrip(d time.Duration) { l.oneWay.Store(int64(d / 2)) }
+
+// SetCut holds back bytes and the end of each stream, or releases them. Both sides
+// of a cut link see silence and no error, as when packets are dropped.
+func (l *Link) SetCut(cut bool) { l.cut.Store(cut) }
 
 // Forward starts to connect callers to addr.
 func (l *Link) Forward(addr string) {
@@ -77,6 +82,9 @@ func (l *Link) carry(from, to net.Conn) {
 	for c := range free {
 		time.Sleep(time.Until(c.due))
 		n, err := from.Read(c.bytes)
+		for l.cut.Load() {
+			time.Sleep(20 * time.Millisecond)
+		}
 		if err != nil {
 			return
 		}
