@@ -86,6 +86,7 @@ var clusterCommands = [...]clusterCommand{
 	32: MirrorTopic{},
 	33: DemoteBroker{}, // the controller submits it to itself, so no older build receives it
 	34: DeclareLoss{},
+	35: CopyFence{},
 }
 
 const commandVersion = 1

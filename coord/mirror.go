@@ -86,6 +86,7 @@ func (c MirrorTopic) decide(d *decision) error {
 			return err
 		}
 	}
+	d.setPendingFences(&t)
 	d.renewEpochs(&t)
 	if txns := d.image.TopicByID(TransactionsTopic); txns != nil && len(c.Rewind) > 0 {
 		// A coordinator that has not heard of the rewind would commit voided records.
@@ -99,10 +100,14 @@ func (c MirrorTopic) decide(d *decision) error {
 // renewEpochs starts a new leader epoch in each partition of t that has a leader.
 func (d *decision) renewEpochs(t *Topic) {
 	for n := range t.States {
-		x := d.begin(t, n)
-		x.resetProgress()
-		x.finish()
+		d.renewEpoch(t, n)
 	}
+}
+
+func (d *decision) renewEpoch(t *Topic, n int) {
+	x := d.begin(t, n)
+	x.resetProgress()
+	x.finish()
 }
 
 func (c MirrorTopic) withRole(settings []wire.Setting) []wire.Setting {

@@ -8,7 +8,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A clusterRecord is a record of feature level 2.
+// A clusterRecord is a record of feature level 2 or above.
 type clusterRecord interface {
 	record
 	// code encodes the record, or decodes one and returns it.
@@ -83,7 +83,7 @@ func (topicGrown) kind() recordKind        { return 16 }
 
 var clusterRecords = []clusterRecord{
 	levelRaised{}, brokerSet{}, brokerRemoved{}, topicAdded{}, topicAltered{},
-	partitionSet{}, deletionConfirmed{}, itemSet{}, votersSet{}, actedAs{}, topicGrown{},
+	partitionSet{}, deletionConfirmed{}, itemSet{}, votersSet{}, actedAs{}, topicGrown{}, fenceCopied{},
 }
 
 func inconsistent(format string, args ...any) error {

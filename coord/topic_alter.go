@@ -189,12 +189,12 @@ func (c AddPartitions) decide(d *decision) error {
 	if err != nil || c.ValidateOnly {
 		return err
 	}
-	var growth wire.Growth
-	for n, p := range t.States {
-		growth.Epochs = append(growth.Epochs, p.LeaderEpoch+1) // or that of its next leader
-		x := d.begin(t, n)
-		x.resetProgress()
-		x.finish()
+	growth := pendingGrowth(len(t.States))
+	if t.Config.Mirror != MirrorTarget || d.image.level < Level3 { // else see CopyFence
+		for n, p := range t.States {
+			growth.Epochs[n] = p.LeaderEpoch + 1 // or that of its next leader
+		}
+		d.renewEpochs(t)
 	}
 	d.emit(topicGrown{t.ID, growth})
 	for n, p := range states {

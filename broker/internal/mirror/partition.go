@@ -22,8 +22,10 @@ type partition struct {
 
 	addr         string // of the source's leader; "": unknown
 	sourceEpoch  wire.Epoch
-	fetchedEpoch wire.Epoch // of the source leader that responded last
-	suspicion    error      // fatal, but unconfirmed
+	sourceMeta   wire.TopicMeta // from which sourceEpoch was taken
+	fence        fence          // at which the current fetch is cut
+	fetchedEpoch wire.Epoch     // of the source leader that responded last
+	suspicion    error          // fatal, but unconfirmed
 	busy         bool
 	trimming     bool
 	retryAt      time.Duration

@@ -84,6 +84,7 @@ func (r *runner) fetch(to route, partitions []*partition, maxBytes int64) {
 	req := &wire.MirrorFetchRequest{Codec: r.Codec, MaxWaitMillis: uint32(fetchWait.Milliseconds()), MaxBytes: uint32(maxBytes)}
 	for _, p := range partitions {
 		q := wire.FetchPartition{Topic: p.SourceTopic, Partition: p.ID.Partition, Offset: p.from, Epoch: p.sourceEpoch, LastEpoch: p.lastEpoch, MaxBytes: req.MaxBytes}
+		p.fence = nextFence(r.image, p.ID, p.sourceMeta)
 		if p.busy = true; !r.copies(p) {
 			q.Offset = -1 // refused, with the source's offsets
 		}
@@ -120,12 +121,13 @@ func (r *runner) fetch(to route, partitions []*partition, maxBytes int64) {
 // A fetched holds the outcome of a fetch for one partition.
 type fetched struct {
 	*partition
-	result *wire.FetchResult
-	final  wire.Offset
-	sent   int64 // when the request left, in ms
-	data   []byte
-	next   position
-	err    error
+	result  *wire.FetchResult
+	final   wire.Offset
+	sent    int64 // when the request left, in ms
+	data    []byte
+	next    position
+	atFence bool // once data is appended
+	err     error
 }
 
 // unpack runs on the pool. The positions of busy partitions do not change.
@@ -145,6 +147,7 @@ func unpack(resp *wire.MirrorFetchResponse, partitions []*partition, sent int64)
 		if at.lastTime = p.replica.View().Log.LastAppendTime(); isHandlerTopic(p.Topic) {
 			at.skipTo = maxGap
 		}
+		f.atFence = p.fence.cut(f.result, at.end)
 		f.data, f.next, f.err = at.follow(f.result, p.ID, p.epoch)
 		all[i] = f
 	}
@@ -182,20 +185,27 @@ func (r *runner) apply(f fetched, done func(error)) {
 	case f.err != nil:
 		done(f.err)
 	case len(f.data) == 0:
-		f.advance()
-		r.followTrim(f)
-		done(nil)
+		r.appended(f, done)
 	default:
 		r.write(f.partition, f.data, onSuccess(done, func() {
 			if f.end < f.from {
 				r.Data.Trim(nil, f.ID, f.from, func(wire.Offset, error) {}) // else retention removes the empty batches
 			}
 			f.servedAt, f.syncedAt = r.Now().Mono, max(f.syncedAt, f.replica.View().Log.LastAppendTime())
-			f.advance()
-			r.followTrim(f)
-			done(nil)
+			r.appended(f, done)
 		}))
 	}
+}
+
+// appended follows the commit of a fetch's batches.
+func (r *runner) appended(f fetched, done func(error)) {
+	f.advance()
+	r.followTrim(f)
+	if f.atFence {
+		r.copyFence(f.partition, done)
+		return
+	}
+	done(nil)
 }
 
 // followTrim deletes the retries and dead letters that the source has finished with.

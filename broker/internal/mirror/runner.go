@@ -153,6 +153,7 @@ func (r *runner) route(p *partition, t wire.TopicMeta) {
 		r.fail(p, fmt.Errorf("source: %w", t.Code))
 	default:
 		leader := t.Partitions[p.ID.Partition]
+		p.sourceMeta = t
 		if p.addr, p.sourceEpoch = r.source.addr(leader.Leader), leader.Epoch; p.addr == "" {
 			r.fail(p, errors.New("the source partition has no leader"))
 		}

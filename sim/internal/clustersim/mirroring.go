@@ -47,7 +47,7 @@ func (w *mirroring) startMirror() {
 		w.startClients()
 		c.createMirror(func() {
 			source.scheduleFaults()
-			c.After(c.Between("mirroring", time.Second, 4*time.Second), w.promote)
+			c.After(c.Between("mirroring", time.Second, 4*time.Second), func() { w.maybeGrow(w.promote) })
 		})
 	})
 }
@@ -178,6 +178,9 @@ func (w *mirroring) checkPromotion(source, target *cluster, fork wire.Offset, fo
 		return
 	}
 	for i, b := range original[:fork] {
+		if source.followsGrowth(b) != target.followsGrowth(copied[i]) {
+			target.Violate("offset %d is on different sides of the topic's growth in the source and the copy", i)
+		}
 		b.SetTopic(id.Topic)
 		if b.Stamp(b.BaseOffset(), copied[i].LeaderEpoch(), b.AppendTime(), b.AppendTimeType()); !bytes.Equal(b, copied[i]) {
 			target.Violate("the copy differs from the source at offset %d, below the fork at %d", i, fork)

@@ -107,11 +107,6 @@ func (r *run) flow() {
 
 	commit := r.produce(s, 1)
 	r.disturb(s, commit)
-	if r.has(mirroring) && r.has(addedPartitions) { // as docs/scaling.md asks
-		stop := r.consume(s)
-		s.Await("the group has passed the growth", func() bool { return r.lacks(2, 2) == "" })
-		stop()
-	}
 	if r.has(mirroring) {
 		_, err := last.admin.PromoteMirror(r.ctx, "dr", false)
 		r.ok(err)
