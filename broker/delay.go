@@ -67,7 +67,7 @@ func (b *Broker) schedule(who *admission.Caller, req *wire.ScheduleRequest, repl
 		err = b.admitDelayed(who, topic, id, int64(len(req.Batch)))
 	}
 	if err != nil {
-		reply(nil, err)
+		b.barriers.Confirm(id, err, func(err error) { reply(nil, err) })
 		return
 	}
 	s := delay.Schedule{ScheduleRequest: req, MaxBatchBytes: int(topic.Config.MaxBatchBytes)}

@@ -334,3 +334,31 @@ func TestDescribePrefersCurrentMetadata(t *testing.T) {
 		describe(wire.CodeOK, testcluster.Addr(1)) // better than nothing without a quorum
 	})
 }
+
+func TestTrashIsConfirmedBeforeItIsFinal(t *testing.T) {
+	withFirewall(t, 3, func(r firewalledRig) {
+		ctx, c := r.t.Context(), r.connect(testcluster.Addr(2))
+		id, err := c.CreateTopic(ctx, client.TopicSpec{Name: "t", Settings: []wire.Setting{{Key: "trash.period", Value: "1h"}}})
+		r.ok(err)
+		p, err := r.client.NewProducer(client.ProducerOptions{})
+		r.ok(err)
+		write := func(want wire.Code) {
+			_, scheduled := p.Schedule(ctx, client.Record{Topic: "t"}, time.Now())
+			if _, err := p.Produce(ctx, client.Record{Topic: "t"}); wire.CodeOf(err) != want || wire.CodeOf(scheduled) != want {
+				r.t.Fatalf("produce: %v; schedule: %v; want %v", err, scheduled, want)
+			}
+		}
+		write(wire.CodeOK)
+		r.ok(c.DeleteTopic(ctx, id))
+		time.Sleep(time.Second)
+		write(wire.CodeTopicRecreated)
+
+		r.isolate(1)
+		r.ok(c.UndeleteTopic(ctx, "t"))
+		var resp wire.ListOffsetsResponse
+		r.ok(r.Call(1, &wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{{Topic: id, Epoch: wire.NoEpoch, Kind: wire.Earliest}}}, &resp))
+		if code := resp.Results[0].Code; !code.Retriable() {
+			r.t.Errorf("a broker that has missed the undelete responds with %v", code)
+		}
+	})
+}

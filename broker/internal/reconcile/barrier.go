@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,6 +19,7 @@ const (
 var (
 	errNoBarrier   = wire.Errorf(wire.CodeTimeout, "the controller did not confirm in time that this broker's metadata is current")
 	errUnconfirmed = wire.Errorf(wire.CodeNotLeader, "this broker does not know the topic id yet")
+	errTrashed     = wire.Errorf(wire.CodeNotLeader, "the topic is in the trash, as far as this broker knows")
 )
 
 // Barriers brings a broker's metadata up to date on demand. Concurrent callers
@@ -87,13 +89,33 @@ func (b *Barriers) startNext() {
 
 // Resolve is Image.Resolve for a client's request. Clients take TOPIC_RECREATED
 // as final, so it is given only once stale metadata is ruled out. Until then the
-// error is NOT_LEADER.
+// error is NOT_LEADER. A topic in the trash can return at any moment, so its
+// clients learn of the deletion from the metadata request that this error causes.
 func (b *Barriers) Resolve(image *coord.Image, id wire.PartitionID) (*coord.Topic, error) {
 	t, err := image.Resolve(id)
-	if err == nil || !b.clustered || image.TopicByID(id.Topic) != nil || image.Deleted(id.Topic) || b.confirmAbsent(id.Topic) {
+	if err == nil || !b.clustered {
 		return t, err
 	}
+	switch t = image.TopicByID(id.Topic); {
+	case t != nil && t.Trashed():
+		return nil, errTrashed
+	case t != nil || image.Deleted(id.Topic) || b.confirmAbsent(id.Topic):
+		return nil, err
+	}
 	return nil, errUnconfirmed
+}
+
+// Confirm passes done an error of Resolve, made final if the topic is still in the
+// trash. It serves requests that a client repeats without asking for metadata.
+func (b *Barriers) Confirm(id wire.PartitionID, err error, done func(error)) {
+	if err != errTrashed {
+		done(err)
+		return
+	}
+	b.Wait(func(failed error) {
+		_, gone := b.metadata.Image().Resolve(id)
+		done(cmp.Or(failed, gone, err))
+	})
 }
 
 // confirmAbsent reports whether a barrier has shown that a topic does not exist,
