@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// restoreTicks is how long a demoted broker must be free of faults.
+	// restoreTicks is how long a demoted broker must be free of a fault.
 	restoreTicks = int(3 * time.Second / TickInterval)
 	// clientDialTicks separates the dials of a client port, and a port that has been
 	// silent for clientPortTicks has missed at least two.
@@ -71,16 +71,22 @@ func (v *view) lacksClients(s *session) bool {
 // A link is a direction in which one broker cannot connect to another.
 type link struct{ from, to wire.NodeID }
 
-// brokenLinks returns all reported links, once the oldest report has settled.
-func (v *view) brokenLinks() (links []link) {
+// brokenLinks returns the reported links that a demotion names already, and all others
+// once the oldest of their reports has settled.
+func (v *view) brokenLinks(r roles) (links []link) {
+	var fresh []link
 	settled := false
 	for _, s := range v.sessions {
 		for to, ticks := range s.broken {
-			links, settled = append(links, link{s.Node, to}), settled || ticks >= settleTicks
+			if slices.Contains(r.Demotion(s.Node).Peers, to) || slices.Contains(r.Demotion(to).Peers, s.Node) {
+				links = append(links, link{s.Node, to})
+			} else {
+				fresh, settled = append(fresh, link{s.Node, to}), settled || ticks >= settleTicks
+			}
 		}
 	}
-	if !settled {
-		return nil
+	if settled {
+		links = append(links, fresh...)
 	}
 	return links
 }
@@ -133,9 +139,15 @@ func (v *view) demotion(s *session, peers []wire.NodeID, current coord.Demotion)
 	if s.serving() && len(v.sessions) > 1 { // a lone broker has no successor
 		want = coord.Demotion{Peers: peers, NoClients: v.lacksClients(s), Dirs: s.report.Unwritable}
 	}
-	count(&s.recovered, want.IsZero() && !current.IsZero())
-	if want.Equal(current) || want.IsZero() && s.recovered < restoreTicks {
+	noNewFault := subset(want.Peers, current.Peers) && subset(want.Dirs, current.Dirs) && (current.NoClients || !want.NoClients)
+	count(&s.recovered, noNewFault && !want.Equal(current))
+	if noNewFault && s.recovered < restoreTicks {
 		return nil
 	}
+	s.recovered = 0
 	return coord.DemoteBroker{Node: s.Node, Epoch: s.Epoch, Demotion: want}
+}
+
+func subset[T comparable](some, all []T) bool {
+	return !slices.ContainsFunc(some, func(x T) bool { return !slices.Contains(all, x) })
 }

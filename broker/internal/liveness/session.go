@@ -25,7 +25,7 @@ type session struct {
 
 	deaf      int                 // for which it has reported that it does not hear this broker
 	broken    map[wire.NodeID]int // for which it has reported a live broker as unreachable
-	recovered int                 // for which it has had no fault that demotes
+	recovered int                 // for which it has had fewer faults than its demotion names
 	deciding  bool                // a command about it is in flight
 }
 

@@ -116,7 +116,7 @@ func (v *view) decide(r roles) (verdicts []verdict, resign bool) {
 	if v.controller != v.self {
 		return nil, false
 	}
-	blamed := blame(v.brokenLinks(), r)
+	blamed := blame(v.brokenLinks(r), r)
 	for _, s := range v.sessions {
 		command := v.fencing(s)
 		if demotion := v.demotion(s, blamed[s.Node], r.Demotion(s.Node)); command == nil {

@@ -225,3 +225,21 @@ func TestSuccessorHasBetterLinks(t *testing.T) {
 		t.Fatalf("the successor is node %d, want 3", got)
 	}
 }
+
+func TestSecondFaultSettlesToo(t *testing.T) {
+	m := newModel(t, 5)
+	m.cut = both(2, 3)
+	m.expect(time.Minute, "demote 3 [2]")
+	m.views[3].silentLeaders = []wire.NodeID{5}
+	m.expect(HeartbeatInterval, "")
+	m.views[3].silentLeaders = nil
+	m.expect(time.Minute, "")
+
+	for _, want := range []string{"demote 3 [2]", "", ""} { // a disk that keeps filling up is recorded once
+		m.views[2].unwritable = []wire.UUID{{1}}
+		m.expect(time.Second, want)
+		m.views[2].unwritable = nil
+		m.expect(time.Second, "")
+	}
+	m.expect(time.Minute, "demote 3 [2]")
+}
