@@ -30,8 +30,7 @@ type disk struct {
 	deferred  idSet                  // to reconcile after the running batch
 	undeleted map[wire.TopicID]error // topics whose files could not be removed
 
-	waiting      uint64 // the oldest call that waits for the disk, see Dir.Waiting
-	waitingSince time.Duration
+	stall stallWatch
 }
 
 // A place identifies a folder by its path, since its manifest may be damaged.
@@ -209,14 +208,8 @@ func (r *Reconciler) removeLogs(dir *storage.Dir, batch []*job) {
 	}
 }
 
-// stalledAfter is how long a disk may hold up one call before its replicas give
-// up leadership.
-const stalledAfter = 5 * time.Second
-
 // unhealthy reports whether the directory has failed or is stalled.
 func (d *disk) unhealthy(now time.Duration) bool {
-	if oldest, _ := d.dir.Waiting(); oldest == 0 || oldest != d.waiting {
-		d.waiting, d.waitingSince = oldest, now
-	}
-	return d.dir.Failed() != nil || now-d.waitingSince >= stalledAfter
+	oldest, completed := d.dir.Waiting()
+	return d.stall.observe(oldest, completed, now) || d.dir.Failed() != nil
 }
