@@ -160,3 +160,27 @@ func TestSkipDamageIsAudited(t *testing.T) {
 		}
 	})
 }
+
+// Each replica lacks the first batch, and one of the next two as well.
+func TestSkipDamageKeepsWhatAnyReplicaHas(t *testing.T) {
+	withHealthRig(t, 3, func(r *healthRig) {
+		r.useCoordinators("a")
+		shard, file := r.shardLog(wire.TxnCoordinator)
+		data, ends := r.fileBytes(file), []int64{0}
+		for b := range wire.Batches(data) {
+			ends = append(ends, ends[len(ends)-1]+int64(len(b)))
+		}
+		for n := 3; n >= 1; n-- {
+			r.Stop(n)
+			r.must(errors.Join(r.Disk(n).FlipBit(file, ends[1]-1, 0), r.Disk(n).FlipBit(file, ends[2+n%2]-1, 0)))
+		}
+		r.Restart()
+		r.reports("offsets_unreadable repair_stuck shard_failed")
+		lost, err := r.c.SkipDamage(r.ctx, wire.TxnCoordinator, shard, false)
+		if want := []wire.OffsetRange{{To: wire.Batch(data).NextOffset()}}; err != nil || !slices.Equal(lost, want) {
+			r.t.Fatalf("lost %v, %v; want %v", lost, err, want)
+		}
+		r.useCoordinators("a")
+		r.reports("")
+	})
+}

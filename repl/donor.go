@@ -57,6 +57,9 @@ func (p *Partition) donate(req *wire.ReplicaReadRequest) (resp wire.ReplicaReadR
 	_, epochEnd := v.Log.EpochEnd(v.Log.EpochBefore(req.From + 1))
 	for {
 		resp.Data, resp.Next, err = readVerified(v.Log, req.From, min(req.To, epochEnd))
+		if bad, ok := errors.AsType[*storage.CorruptRange](err); ok && req.Salvage && bad.From <= req.From {
+			resp.Data, resp.Next, err = v.Log.IntactBatch(req.From, min(req.To, epochEnd, bad.To))
+		}
 		if len(resp.Data) > 0 && v.Log.Cleaned() < req.Cleaned {
 			return wire.ReplicaReadResponse{}, p.wanted.request(v, req.Cleaned)
 		}

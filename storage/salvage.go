@@ -8,18 +8,34 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// Salvage replaces Missing and Supply when no other replica can help. It keeps
-// every intact batch, also inside a range that readers are refused, and covers
-// the rest with empty batches as compaction would. It returns the offsets lost.
-func (r *Repair) Salvage() (lost []CorruptRange, err error) {
-	skipTo := func(to wire.Offset) error {
+// Salvage replaces Missing and Supply when some records are on no replica. It keeps
+// every intact batch, also inside a range that readers are refused, and fills the gaps
+// from copies: verified batches of other replicas, in ascending order. It covers the rest
+// with empty batches as compaction would, and returns those offsets.
+func (r *Repair) Salvage(copies []wire.Batch) (lost []CorruptRange, err error) {
+	giveUp := func(to wire.Offset) error {
 		if from := max(r.Next(), r.view.start); from < to {
 			lost = append(lost, CorruptRange{from, to})
 		}
 		return r.appendEmpty(to)
 	}
+	skipTo := func(to wire.Offset) error {
+		for ; len(copies) > 0 && copies[0].NextOffset() <= to; copies = copies[1:] {
+			b := copies[0]
+			if b.BaseOffset() < r.Next() || b.LeaderEpoch() != r.view.EpochBefore(b.NextOffset()) {
+				continue
+			}
+			if err := giveUp(b.BaseOffset()); err != nil {
+				return err
+			}
+			if err := r.Append(b); err != nil {
+				return err
+			}
+		}
+		return giveUp(to)
+	}
 	for _, s := range r.old {
-		if err := s.eachIntact(r.to, func(b wire.Batch) error {
+		if err := s.eachIntact(0, s.final.size, r.to, func(b wire.Batch) error {
 			if err := skipTo(b.BaseOffset()); err != nil {
 				return err
 			}
@@ -46,15 +62,36 @@ func (r *Repair) appendEmpty(to wire.Offset) error {
 	return nil
 }
 
-// eachIntact passes keep the batches of a sealed segment, below end, that have
-// valid checksums.
-func (s *segment) eachIntact(end wire.Offset, keep func(wire.Batch) error) error {
+// IntactBatch returns the batch that holds from, which lies in [Start, End), if its
+// checksums are valid, even inside a range that readers are refused. next is the offset
+// after it, or else the first below to at which one may be intact. It may read a whole segment.
+func (v *View) IntactBatch(from, to wire.Offset) (batch []byte, next wire.Offset, err error) {
+	s, x := v.picture(v.holds(from))
+	next = min(to, v.nextBase(s))
+	err = s.eachIntact(from, x.size, x.end, func(b wire.Batch) error {
+		if next = min(next, b.BaseOffset()); next <= from {
+			batch, next = b, b.NextOffset()
+		}
+		return io.EOF
+	})
+	if err != nil && err != io.EOF {
+		return nil, 0, storageError(err)
+	}
+	if s.replaced.Load() || s.shortened.Load() {
+		return nil, 0, errShortened
+	}
+	return batch, next, nil
+}
+
+// eachIntact passes keep the batches that have valid checksums, from the one that holds
+// from up to the segment's given size and end.
+func (s *segment) eachIntact(from wire.Offset, size int64, end wire.Offset, keep func(wire.Batch) error) error {
 	f, err := s.home.fs.Open(s.name(logSuffix), Read)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	w := newWalker(f, s.home.id, 0, s.base, s.final.size, scanBytes)
+	w := newWalker(f, s.home.id, 0, s.base, size, scanBytes)
 	defer w.close()
 	var b wire.Batch
 	for {
@@ -66,6 +103,9 @@ func (s *segment) eachIntact(end wire.Offset, keep func(wire.Batch) error) error
 			return nil
 		case err != nil:
 			return err
+		case header.NextOffset() <= from:
+			w.skip(header)
+			continue
 		}
 		b = slices.Grow(b[:0], header.Len())[:header.Len()]
 		n, err := f.ReadAt(b, w.pos)

@@ -133,7 +133,7 @@ var apis = [...]struct {
 	APIPartitionLag:    {"PartitionLag", 0, 0, fresh[PartitionLagRequest], fresh[PartitionLagResponse], 8},
 
 	APIReplicaFetch: {"ReplicaFetch", 0, 0, fresh[ReplicaFetchRequest], fresh[ReplicaFetchResponse], 4},
-	APIReplicaRead:  {"ReplicaRead", 0, 0, fresh[ReplicaReadRequest], fresh[ReplicaReadResponse], 1},
+	APIReplicaRead:  {"ReplicaRead", 0, 1, fresh[ReplicaReadRequest], fresh[ReplicaReadResponse], 1},
 
 	APIInitTxn:         {"InitTxn", 0, 0, fresh[InitTxnRequest], fresh[InitTxnResponse], 2},
 	APIEndTxn:          {"EndTxn", 0, 0, fresh[EndTxnRequest], fresh[EndTxnResponse], 2},

@@ -79,6 +79,7 @@ type ReplicaReadRequest struct {
 	From, To Offset // To is exclusive; the range lies within Epoch
 	Epoch    Epoch
 	Cleaned  Offset // the donor must have compacted at least so far
+	Salvage  bool   // from version 1: also look for intact batches inside a damaged range
 }
 
 // ReplicaReadResponse holds whole batches, starting with the one that contains
@@ -160,14 +161,19 @@ func (p *ReplicaResult) decode(r *Reader) {
 
 func (*ReplicaReadRequest) API() API { return APIReplicaRead }
 
-func (m *ReplicaReadRequest) AppendTo(dst []byte, _ Version) []byte {
+func (m *ReplicaReadRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append32(Append64(dst, m.ID.Topic), m.ID.Partition)
-	return Append64(Append32(Append64(Append64(dst, m.From), m.To), m.Epoch), m.Cleaned)
+	dst = Append64(Append32(Append64(Append64(dst, m.From), m.To), m.Epoch), m.Cleaned)
+	if v >= 1 {
+		dst = AppendBool(dst, m.Salvage)
+	}
+	return dst
 }
 
-func (m *ReplicaReadRequest) Decode(r *Reader, _ Version) {
+func (m *ReplicaReadRequest) Decode(r *Reader, v Version) {
 	m.ID = PartitionID{TopicID(r.U64()), r.I32()}
 	m.From, m.To, m.Epoch, m.Cleaned = Offset(r.I64()), Offset(r.I64()), Epoch(r.I32()), Offset(r.I64())
+	m.Salvage = v >= 1 && r.Bool()
 }
 
 func (*ReplicaReadResponse) API() API { return APIReplicaRead }

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	maxSegments    = 64 // per request; each holds descriptors until the swap
+	maxSegments    = 64        // per request; each holds descriptors until the swap
+	maxCopyBytes   = 256 << 20 // from other replicas, per request
 	sealPoll       = 100 * time.Millisecond
 	sealTimeout    = 30 * time.Second
 	confirmTimeout = 5 * time.Second
@@ -50,6 +51,10 @@ type job struct {
 	sealBy   time.Duration
 	segments []segment
 	lost     []storage.CorruptRange // of all segments
+
+	copies    []wire.Batch // of damaged batches, from other replicas; ascending
+	copyBytes int
+	merged    bool // the segments were written again, with the copies
 }
 
 // A segment is a finished rewrite and the offsets that it lacks.
@@ -143,7 +148,7 @@ func (j *job) rewrite(v *storage.View, damage []storage.CorruptRange) error {
 			if err != nil {
 				return err
 			}
-			lost, err := r.Salvage()
+			lost, err := r.Salvage(j.copies)
 			j.segments, j.lost = append(j.segments, segment{r, lost}), append(j.lost, lost...)
 			if err == nil {
 				err = r.Finish()
@@ -157,28 +162,56 @@ func (j *job) rewrite(v *storage.View, damage []storage.CorruptRange) error {
 	return j.confirm(slices.Clone(j.lost))
 }
 
-// confirm makes sure that every other replica lacks the ranges too.
+// confirm collects what other replicas have of the ranges, and makes sure that all
+// of them lack the rest.
 func (j *job) confirm(ranges []storage.CorruptRange) error {
 	if len(ranges) == 0 {
-		return j.declare()
+		return j.merge()
 	}
 	var once sync.Once
 	asked, resume := ranges[0], j.then(func() error { return j.confirm(ranges) })
-	cancel := j.Wheel.At(j.Now().Mono+confirmTimeout, func() {
-		once.Do(func() {
-			resume(wire.Errorf(wire.CodeConflict, "another replica may have offsets %d to %d; start all of the nodes %v and wait for the repair", asked.From, asked.To-1, j.state.Replicas))
-		})
-	})
-	j.p.ConfirmLost(asked, j.state.Replicas, func(lost storage.CorruptRange) {
+	refusal := wire.Errorf(wire.CodeConflict, "another replica may have offsets %d to %d; start all of the nodes %v and wait for the repair", asked.From, asked.To-1, j.state.Replicas)
+	cancel := j.Wheel.At(j.Now().Mono+confirmTimeout, func() { once.Do(func() { resume(refusal) }) })
+	j.p.AskReplicas(asked, j.state.Replicas, true, func(found []byte, lost storage.CorruptRange) {
 		cancel()
 		once.Do(func() {
-			if ranges[0].From = lost.To; lost.To >= asked.To {
+			next := max(lost.To, j.keep(found))
+			if next <= asked.From {
+				resume(refusal)
+				return
+			}
+			if ranges[0].From = next; next >= asked.To {
 				ranges = ranges[1:]
 			}
 			resume(nil)
 		})
 	})
 	return nil
+}
+
+// keep adds batches to the copies, and returns the offset after the last that it took.
+// After the merge it takes none: a batch that is found again did not fit the log.
+func (j *job) keep(found []byte) (next wire.Offset) {
+	for b, err := range wire.Batches(found) {
+		if err != nil || j.merged || j.copyBytes > maxCopyBytes || b.Verify() != nil {
+			break
+		}
+		j.copies, j.copyBytes, next = append(j.copies, b), j.copyBytes+len(b), b.NextOffset()
+	}
+	return next
+}
+
+// merge writes the segments again if other replicas had copies. Peer repair cannot
+// fetch those, since it replaces only whole segments.
+func (j *job) merge() error {
+	if j.merged || len(j.copies) == 0 {
+		return j.declare()
+	}
+	for _, s := range j.segments {
+		s.Close()
+	}
+	j.segments, j.lost, j.merged, j.sealBy = nil, nil, true, j.Now().Mono+sealTimeout
+	return j.seal()
 }
 
 func (j *job) declare() error {

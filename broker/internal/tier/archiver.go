@@ -154,7 +154,11 @@ func (a *archiver) step() (edit, error) {
 	next, err := a.nextManifest(v, ptr, a.retention(v, topic, ptr, now))
 	if bad, ok := errors.AsType[*storage.CorruptRange](err); ok {
 		damage := storage.CorruptRange{From: max(bad.From, ptr.next(), v.Start), To: bad.To}
-		a.p.ConfirmLost(damage, image.Partition(a.id).Replicas, func(lost storage.CorruptRange) { a.lost.Store(&lost) })
+		a.p.AskReplicas(damage, image.Partition(a.id).Replicas, false, func(found []byte, lost storage.CorruptRange) {
+			if found == nil {
+				a.lost.Store(&lost)
+			}
+		})
 	}
 	if err == nil && !a.sweeping.failed {
 		a.recovered()
