@@ -16,10 +16,12 @@ type losses struct {
 	durable map[replicaID]commit
 	// deposed holds the leader epochs that ended although no fault explains it.
 	deposed map[wire.PartitionID][]wire.Epoch
+	// renewed holds the leader epochs after which an undisturbed leader continued.
+	renewed map[wire.PartitionID][]wire.Epoch
 }
 
 func newLosses() losses {
-	return losses{map[wire.PartitionID][]loss{}, map[replicaID]commit{}, map[wire.PartitionID][]wire.Epoch{}}
+	return losses{map[wire.PartitionID][]loss{}, map[replicaID]commit{}, map[wire.PartitionID][]wire.Epoch{}, map[wire.PartitionID][]wire.Epoch{}}
 }
 
 // A loss is an election that may have dropped records of older epochs from an offset on.
@@ -99,13 +101,19 @@ func (c *cluster) disturb(id wire.NodeID, d time.Duration) {
 // noteLeaderChange judges the end of a leadership. A planned transfer, a fault of
 // the leader, or faults that cut it off from all its followers explain it.
 func (c *cluster) noteLeaderChange(id wire.PartitionID, old, p *coord.Partition) {
-	if old.Leader == wire.NoNode || p.InSync(old.Leader) || !p.HasReplica(old.Leader) || old.Moving() {
+	if old.Leader == wire.NoNode {
 		return
 	}
 	calm := func(n *node) bool {
 		return n.serving() && !n.diskFaulty && n != c.rotten && c.Now.Mono >= n.disturbedUntil
 	}
 	leader := c.node(old.Leader)
+	if p.Leader == old.Leader && p.LeaderEpoch == old.LeaderEpoch+1 && calm(leader) {
+		c.losses.renewed[id] = append(c.losses.renewed[id], old.LeaderEpoch)
+	}
+	if p.InSync(old.Leader) || !p.HasReplica(old.Leader) || old.Moving() {
+		return
+	}
 	slow := leader.stalledUntil > 0 && c.Now.Mono < leader.stalledUntil+faultEcho
 	if calm(leader) && !slow && slices.ContainsFunc(old.ISR, func(n wire.NodeID) bool { return n != leader.id && calm(c.node(n)) }) {
 		c.losses.deposed[id] = append(c.losses.deposed[id], old.LeaderEpoch)
@@ -113,8 +121,11 @@ func (c *cluster) noteLeaderChange(id wire.PartitionID, old, p *coord.Partition)
 }
 
 // mayHaveDropped reports whether a record that was acknowledged with acks=1 in a
-// leader epoch may be gone: that epoch has ended, and not without a reason.
+// leader epoch may be gone: that leadership has ended, and not without a reason.
 func (c *cluster) mayHaveDropped(id wire.PartitionID, epoch wire.Epoch) bool {
+	for slices.Contains(c.losses.renewed[id], epoch) {
+		epoch++
+	}
 	p := c.image.Partition(id)
 	return p == nil || p.LeaderEpoch > epoch && !slices.Contains(c.losses.deposed[id], epoch)
 }
