@@ -13,6 +13,7 @@ type summary struct {
 	Seed       uint64         `json:"seed"`  // the first
 	Seeds      uint64         `json:"seeds"` // that ran; 0 for a scenario
 	Events     int            `json:"events"`
+	Hash       uint64         `json:"hash,string"` // the sum of the runs' hashes
 	Seconds    float64        `json:"seconds"`
 	Seen       map[string]int `json:"seen"` // in how many seeds each situation arose
 	Failure    *seedFailure   `json:"failure,omitempty"`
@@ -30,6 +31,7 @@ type seedFailure struct {
 
 func (s *summary) add(r Report) {
 	s.Seeds++
+	s.Hash += r.Hash
 	s.Events += r.Steps
 	for what, times := range r.Seen {
 		s.Seen[what] += min(times, 1)
@@ -48,7 +50,7 @@ func (s *summary) print(out io.Writer) {
 		}
 		return
 	}
-	fmt.Fprintf(out, "%d seeds from %d: no violation, %d events, %.0f seeds a minute\n", s.Seeds, s.Seed, s.Events, 60*float64(s.Seeds)/s.Seconds)
+	fmt.Fprintf(out, "%d seeds from %d: no violation, %d events, %.0f seeds a minute, hash %016x\n", s.Seeds, s.Seed, s.Events, 60*float64(s.Seeds)/s.Seconds, s.Hash)
 	for _, what := range slices.Sorted(maps.Keys(s.Seen)) {
 		fmt.Fprintf(out, "  %6d seeds: %s\n", s.Seen[what], what)
 	}
