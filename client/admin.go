@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -227,13 +228,13 @@ func (c *Client) onLeader(ctx context.Context, name string, partition int32, wan
 		}
 		switch {
 		case err != nil && wire.CodeOf(err) == wire.CodeUnknownTopic:
-			return final{err} // just asked: waiting would not bring it about
+			return retry.Final(err) // just asked: waiting would not bring it about
 		case err != nil:
 			return err
 		case want != 0 && t.id != want:
 			return wire.Errorf(wire.CodeTopicRecreated, "topic %q had id %d, now %d", name, want, t.id)
 		case partition < 0 || int(partition) >= len(t.parts):
-			return final{wire.Errorf(wire.CodeUnknownPartition, "topic %q has partitions 0 to %d", name, len(t.parts)-1)}
+			return retry.Final(wire.Errorf(wire.CodeUnknownPartition, "topic %q has partitions 0 to %d", name, len(t.parts)-1))
 		}
 		stale := !fresh
 		fresh = true

@@ -104,3 +104,38 @@ func TestCallbacksGive(t *testing.T) {
 		}
 	}
 }
+
+// Callbacks run in order, and never inside a call that waits for buffer space.
+func TestCallbacksWithFullBuffer(t *testing.T) {
+	bubble(t, map[string]int{"t": 2}, func(t *testing.T, b *fake) {
+		b.net.SetDelay(100 * time.Microsecond)
+		p := newProducer(t, b.client(t), ProducerOptions{BufferBytes: 8 << 10, BatchBytes: 1 << 10})
+		const records = 1000
+		told, here := 0, 0
+		rs := []Record{*pinned(0, 300), *pinned(0, 300), *pinned(0, 300)}
+		for range records / len(rs) {
+			n, err := p.ProduceAll(t.Context(), rs, func(from, to int, a Ack, err error) {
+				if err != nil || a.Offset >= 0 && int(a.Offset) != told {
+					t.Errorf("offset %d after %d records: %v", a.Offset, told, err)
+				}
+				told += to - from
+				if onStack("ProduceAll") {
+					here += to - from
+				}
+			})
+			if n != len(rs) || err != nil {
+				t.Fatal(n, err)
+			}
+		}
+		before := time.Now()
+		if err := p.Flush(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(before); took > time.Millisecond {
+			t.Errorf("Flush took %v", took)
+		}
+		if told != records/len(rs)*len(rs) || here > 0 {
+			t.Errorf("%d records told, %d of them inside ProduceAll", told, here)
+		}
+	})
+}

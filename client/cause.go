@@ -1,29 +1,17 @@
 package client
 
 import (
-	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"sync"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
-var errNoLeader = wire.Errorf(wire.CodeOffline, "the partition has no leader")
-
 func (c *Client) noResponse(addr string) error {
 	return fmt.Errorf("no response from %s", c.meta.describeAddr(addr))
-}
-
-// withCause adds the last cause, if any, to a timeout. Other errors are returned
-// as they are.
-func withCause(err, cause error) error {
-	if cause == nil || err != context.DeadlineExceeded && err != ErrTimeout {
-		return err
-	}
-	return fmt.Errorf("%w: %w", err, cause)
 }
 
 // causes holds the latest failure of each admin call in progress.
@@ -74,39 +62,6 @@ func (c *Client) LastError() error {
 	return c.causes.last()
 }
 
-// LastError returns why buffered records are not being delivered, or nil if
-// nothing delays them. The producer keeps retrying until DeliveryTimeout.
-func (p *Producer) LastError() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.lastError()
-}
-
-func (p *Producer) lastError() error {
-	for _, l := range p.lanes {
-		if err := p.cause(l); err != nil {
-			return fmt.Errorf("produce to %s/%d: %w", l.topic.name, l.id.Partition, err)
-		}
-	}
-	return nil
-}
-
-// cause returns what delays the oldest batch of a lane, if anything does.
-func (p *Producer) cause(l *lane) error {
-	switch b := l.head(); {
-	case b == nil:
-		return nil
-	case l.link == nil:
-		return errNoLeader
-	case l.link.overdue:
-		return p.c.noResponse(l.link.addr)
-	case b.err == nil && l.needsID():
-		return cmp.Or(p.supplyErr, p.c.causes.last())
-	default:
-		return b.err
-	}
-}
-
 // LastError returns why an assigned partition cannot be fetched at present, or
 // nil if all can. The consumer keeps retrying; errors that it does not retry are
 // returned by Poll.
@@ -116,7 +71,7 @@ func (x *Consumer) LastError() error {
 	for _, c := range x.cursors {
 		err := c.cause
 		if c.leader == wire.NoNode {
-			err = errNoLeader
+			err = retry.ErrNoLeader
 		}
 		if err != nil && c.live() {
 			return fmt.Errorf("read %s/%d at offset %d: %w", c.topic, c.id.Partition, c.ask, err)

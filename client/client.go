@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -103,7 +104,7 @@ var frames = mem.NewPool("client")
 type Client struct {
 	o      Options
 	start  time.Time
-	back   backoff
+	back   retry.Backoff
 	conns  *conns
 	meta   *metadata
 	causes causes
@@ -125,7 +126,7 @@ func New(o Options) (*Client, error) {
 	if err := o.fill(); err != nil {
 		return nil, err
 	}
-	c := &Client{o: o, start: time.Now(), back: backoff{o.BackoffMin, o.BackoffMax},
+	c := &Client{o: o, start: time.Now(), back: retry.Backoff{Min: o.BackoffMin, Max: o.BackoffMax},
 		users: map[interface{ Close() error }]struct{}{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.conns = newConns(c)
@@ -181,16 +182,4 @@ func (c *Client) boundedBy(ctx context.Context, most time.Duration) (context.Con
 	ctx, cancel := context.WithTimeout(ctx, most)
 	stop := context.AfterFunc(c.ctx, cancel)
 	return ctx, func() { stop(); cancel() }
-}
-
-// sleep waits for d or until ctx ends, and reports whether it slept d whole.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/client/internal/balance"
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,7 +19,7 @@ func (c *Client) administer(ctx context.Context, req, resp wire.Message) error {
 		err := c.meta.askAt(ctx, addr, req, resp)
 		if e, ok := errors.AsType[*wire.Error](err); ok && e.RetryAfter == 0 &&
 			(e.Code == wire.CodeUnknownTopic || e.Code == wire.CodeUnknownPartition || e.Code == wire.CodeQuota) {
-			return final{err} // judged against current metadata, so a retry would not help
+			return retry.Final(err) // judged against current metadata, so a retry would not help
 		}
 		return err
 	})
@@ -28,7 +29,7 @@ func (c *Client) administer(ctx context.Context, req, resp wire.Message) error {
 // there is an error, the error wraps ErrUnanswered.
 func (c *Client) alter(ctx context.Context, req wire.Message) error {
 	err := c.administer(ctx, req, req.API().NewResponse())
-	if v := judge(err); err != nil && (v.again || !v.definite) {
+	if v := retry.Judge(err); err != nil && (v.Again || !v.Definite) {
 		return fmt.Errorf("%w; %w", ErrUnanswered, err)
 	}
 	return err

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/client/internal/sender"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -74,10 +76,10 @@ func (p *Producer) appendAt(ctx context.Context, expected wire.Offset, records [
 	if err != nil {
 		return result, err
 	}
-	builder := newBuilder(wire.PartitionID{Topic: t.id, Partition: log.Partition}, p.o, wire.MaxBatchBytes)
+	builder := wire.NewBuilder(wire.BuilderOptions{Topic: t.id, Partition: log.Partition, Codec: p.o.Codec, MaxBytes: wire.MaxBatchBytes, Pool: frames})
 	defer builder.Reset()
 	for _, r := range records {
-		if ok, err := builder.Add(r.millis(), r.Key, r.Value, r.Headers); err != nil {
+		if ok, err := builder.Add(r.internal().Millis(), r.Key, r.Value, r.Headers); err != nil {
 			return result, err
 		} else if !ok {
 			return result, wire.Errorf(wire.CodeTooLarge, "%d records do not fit one batch", len(records))
@@ -104,10 +106,10 @@ func (p *Producer) appendAt(ctx context.Context, expected wire.Offset, records [
 		}
 		if err == nil {
 			result = resp.Results[0]
-			err = new(batch).take(&result)
+			err = sender.ResultError(&result)
 		}
 		log.Attempts++
-		log.Indefinite = log.Indefinite || err != nil && !judge(err).definite
+		log.Indefinite = log.Indefinite || err != nil && !retry.Judge(err).Definite
 		return err
 	})
 	return result, err

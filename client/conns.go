@@ -114,7 +114,7 @@ func (s *conns) dial(ctx context.Context, addr string, k *slot) (*wire.Conn, err
 		return nil, fmt.Errorf("%w: connect to %s: %w", wire.ErrNotSent, s.c.meta.describeAddr(addr), ctx.Err())
 	}
 	k.failures++
-	k.until = s.c.now() + s.c.back.after(k.failures, 0, rand.Float64())
+	k.until = s.c.now() + s.c.back.After(k.failures, 0, rand.Float64())
 	k.err = fmt.Errorf("connect to %s: %w", s.c.meta.describeAddr(addr), err) // err wraps wire.ErrNotSent
 	return nil, k.err
 }

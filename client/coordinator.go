@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -121,7 +122,7 @@ func (s shardCall) byKey(ctx context.Context, key string, req, resp wire.Message
 func (s shardCall) leader() wire.ShardLeader { return s.c.coordinators.get(s.kind)[s.shard] }
 
 func (s shardCall) do(ctx context.Context, req, resp wire.Message) error {
-	back := backoff{s.c.back.min, min(s.c.back.max, maxCoordinatorBackoff)}
+	back := retry.Backoff{s.c.back.Min, min(s.c.back.Max, maxCoordinatorBackoff)}
 	var cause error
 	defer s.c.causes.set(&cause, nil)
 	for n := 1; ; n++ {
@@ -130,19 +131,19 @@ func (s shardCall) do(ctx context.Context, req, resp wire.Message) error {
 		if err == nil {
 			return nil
 		}
-		v, code := judge(err), wire.CodeOf(err)
-		if !v.again || errors.Is(err, ErrClosed) {
+		v, code := retry.Judge(err), wire.CodeOf(err)
+		if !v.Again || errors.Is(err, ErrClosed) {
 			return err
 		}
 		s.c.causes.set(&cause, fmt.Errorf("%s coordinator: %w", s.kind, err))
-		suspect := v.stale || code == wire.CodeNotCoordinator || code == wire.CodeCoordinatorUnavailable
+		suspect := v.Stale || code == wire.CodeNotCoordinator || code == wire.CodeCoordinatorUnavailable
 		if suspect && n%distrustAfter == 0 {
 			s.c.coordinators.forgetEpoch(s.kind, s.shard)
 		}
 		if (suspect || n%verifyAfter == 0) && ctx.Err() == nil && s.moved(ctx, leader) {
 			continue
 		}
-		if !sleep(ctx, back.after(n, v.wait, rand.Float64())) {
+		if !retry.Sleep(ctx, back.After(n, v.Wait, rand.Float64())) {
 			return fmt.Errorf("%w (last: %w)", context.Cause(ctx), err)
 		}
 	}
@@ -158,7 +159,7 @@ func (s shardCall) attempt(parent context.Context, leader wire.ShardLeader, req,
 		cause := s.c.noResponse(leader.Addr)
 		s.c.causes.set(&cause, cause)
 		defer s.c.causes.set(&cause, nil)
-		for !s.moved(ctx, leader) && sleep(ctx, maxCoordinatorBackoff) {
+		for !s.moved(ctx, leader) && retry.Sleep(ctx, maxCoordinatorBackoff) {
 		}
 		cancel()
 	})

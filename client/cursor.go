@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -295,5 +296,5 @@ func stops(err error) bool {
 	if errors.Is(err, wire.ErrConnLost) || errors.Is(err, wire.ErrNotSent) {
 		return false
 	}
-	return errors.Is(err, wire.ErrCorrupt) || !judge(err).again
+	return errors.Is(err, wire.ErrCorrupt) || !retry.Judge(err).Again
 }

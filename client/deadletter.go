@@ -9,6 +9,8 @@ import (
 	"math"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/client/internal/sender"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -266,12 +268,12 @@ func (r *redrive) add(ctx context.Context, l *DeadLetter) error {
 		e.Attempt, e.Redrives = 0, l.Redrives+1
 		record = e.seal(to)
 	}
-	r.batch, r.batchBytes = append(r.batch, DelayedRecord{Record: record}), r.batchBytes+cost(&record)
+	r.batch, r.batchBytes = append(r.batch, DelayedRecord{Record: record}), r.batchBytes+sender.Cost(record.internal())
 	return nil
 }
 
 func (r *redrive) commit(ctx context.Context, next wire.Offset) error {
-	if !sleep(ctx, time.Until(r.notBefore)) {
+	if !retry.Sleep(ctx, time.Until(r.notBefore)) {
 		return ctx.Err()
 	}
 	r.notBefore = time.Now().Add(r.batchTime())

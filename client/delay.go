@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/client/internal/sender"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -104,7 +106,7 @@ func (p *Producer) schedule(ctx context.Context, txn wire.TxnProducer, rs []Dela
 	}
 	senders.Wait()
 	for _, err := range errs {
-		if err != nil && judge(err).again {
+		if err != nil && retry.Judge(err).Again {
 			return fmt.Errorf("%w; %w", err, ErrIndefinite)
 		}
 	}
@@ -126,9 +128,9 @@ func (p *Producer) planDelays(ctx context.Context, rs []DelayedRecord) (plans []
 			return nil, err
 		}
 		id, n := wire.PartitionID{Topic: t.id, Partition: r.Partition}, int32(len(t.parts))
-		if r.anywhere() {
+		if r.internal().Keyless() {
 			id.Partition = int32(anywhere / int64(p.o.BatchBytes) % int64(n))
-			anywhere += cost(&r.Record)
+			anywhere += sender.Cost(r.internal())
 		} else if !r.Pinned {
 			id.Partition = PartitionOf(r.Key, n)
 		} else if id.Partition < 0 || id.Partition >= n {
@@ -158,21 +160,21 @@ func (p *Producer) delayTopic(ctx context.Context, name string) (*topic, error) 
 
 // scheduleBatch sends the first records of the plan and removes them from it.
 func (p *Producer) scheduleBatch(ctx context.Context, txn wire.TxnProducer, plan *delayPlan, rs []DelayedRecord, ids []DelayID) error {
-	builder := newBuilder(plan.target, ProducerOptions{Codec: p.o.Codec}, wire.MaxScheduleBytes)
+	builder := wire.NewBuilder(wire.BuilderOptions{Topic: plan.target.Topic, Partition: plan.target.Partition, Codec: p.o.Codec, MaxBytes: wire.MaxScheduleBytes, Pool: frames})
 	defer builder.Reset()
 	for _, i := range plan.indexes[:min(len(plan.indexes), wire.MaxScheduleRecords)] {
 		r := &rs[i].Record
-		if builder.Count() > 0 && builder.Len()+int(cost(r)) > min(p.o.BatchBytes, wire.DefaultMaxBatch) {
+		if builder.Count() > 0 && builder.Len()+int(sender.Cost(r.internal())) > min(p.o.BatchBytes, wire.DefaultMaxBatch) {
 			break
 		}
-		if _, err := builder.Add(r.millis(), r.Key, r.Value, r.Headers); err != nil {
+		if _, err := builder.Add(r.internal().Millis(), r.Key, r.Value, r.Headers); err != nil {
 			return err
 		}
 	}
 	n, name := builder.Count(), rs[plan.indexes[0]].Topic
 	buf, err := builder.Build()
 	if err != nil {
-		return final{err}
+		return retry.Final(err)
 	}
 	defer buf.Release()
 	req := wire.ScheduleRequest{Session: p.c.delaySessions.take(), Txn: txn, Times: plan.times[:n], Batch: buf.B}
@@ -225,7 +227,7 @@ func (c *Client) CancelDelay(ctx context.Context, id DelayID) error {
 	switch {
 	case err == nil:
 		return nil
-	case judge(err).again:
+	case retry.Judge(err).Again:
 		return fmt.Errorf("cancel %s: %w; %w", id, err, ErrUnanswered)
 	}
 	return fmt.Errorf("cancel %s: %w", id, err)

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/client/internal/sender"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,14 +21,14 @@ var (
 	ErrUnanswered = errors.New("the outcome is not known: the change may have been made or be under way")
 
 	// ErrTimeout says that the delivery timeout of a record passed.
-	ErrTimeout = errors.New("delivery timeout")
+	ErrTimeout = retry.ErrTimeout
 
 	// ErrBufferFull is what TryProduce returns when the record does not fit
 	// into the buffer now.
-	ErrBufferFull = errors.New("the producer's buffer is full")
+	ErrBufferFull = sender.ErrBufferFull
 
 	// ErrClosed is returned by everything that is used after its Close.
-	ErrClosed = errors.New("closed")
+	ErrClosed = sender.ErrClosed
 
 	// ErrEnd is returned by Poll once every assigned range has been read. A
 	// range without an end never finishes.

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,10 +17,6 @@ import (
 // leader, it polls their metadata, and abandons the attempt once the leader has
 // changed.
 const (
-	overdueAfter = 500 * time.Millisecond
-	pollInterval = 200 * time.Millisecond
-	fastPolls    = 100 // an outage longer than this many polls is no election: back off fully
-
 	// verifyEvery is how often a consumer that waits for records asks a second broker.
 	verifyEvery = 3 * time.Second
 
@@ -36,16 +32,6 @@ const (
 )
 
 var errOldMetadata = errors.New("the broker's metadata is out of date")
-
-// pollPause returns the wait after n polls in a row that solved nothing. It
-// starts short, because a planned handover takes milliseconds.
-func (c *Client) pollPause(n int) time.Duration {
-	b := c.back
-	if n < fastPolls {
-		b.max = min(b.max, max(pollInterval, b.min))
-	}
-	return b.after(n/3+1, 0, rand.Float64())
-}
 
 // hedge calls f for one address after another until a call succeeds or fails
 // for good. A slow call keeps running beside the later ones.
@@ -71,11 +57,11 @@ func hedge[T any](ctx context.Context, addrs []string, f func(context.Context, s
 			})
 			slow = time.After(hedgeAfter)
 		} else if errors.Is(err, errOldMetadata) {
-			again = time.After(overdueAfter) // that broker catches up sooner than a hung one responds
+			again = time.After(retry.OverdueAfter) // that broker catches up sooner than a hung one responds
 		}
 		select {
 		case r := <-results:
-			if r.err == nil || !judge(r.err).again {
+			if r.err == nil || !retry.Judge(r.err).Again {
 				return r.value, r.addr, r.err
 			}
 			ended, err = ended+1, r.err
@@ -178,7 +164,7 @@ func (m *metadata) checkIndex(r *wire.MetadataResponse) error {
 // replaced, which may be nil, reports that another broker has taken over.
 func (c *Client) watch(ctx context.Context, addr string, replaced func(context.Context) bool) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	timer := time.AfterFunc(overdueAfter, func() {
+	timer := time.AfterFunc(retry.OverdueAfter, func() {
 		cause := c.noResponse(addr)
 		c.causes.set(&cause, cause)
 		defer c.causes.set(&cause, nil)
@@ -187,7 +173,7 @@ func (c *Client) watch(ctx context.Context, addr string, replaced func(context.C
 				c.conns.drop(addr)
 				return
 			}
-			sleep(ctx, pollInterval)
+			retry.Sleep(ctx, retry.PollInterval)
 		}
 	})
 	return func() { timer.Stop(); cancel() }

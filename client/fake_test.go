@@ -4,9 +4,12 @@ import (
 	"context"
 	"encoding/binary"
 	"reflect"
+	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/wire"
@@ -457,4 +460,27 @@ func wantCounters(t *testing.T, got []uint64, n int) {
 			t.Fatalf("record %d is %d", i, v)
 		}
 	}
+}
+
+// pinned returns a record of size bytes for a partition of topic t.
+func pinned(part int32, size int) *Record {
+	return &Record{Topic: "t", Partition: part, Pinned: true, Value: make([]byte, size)}
+}
+
+// warm has p know its topic, its producer id and its broker.
+func warm(t *testing.T, p *Producer) {
+	t.Helper()
+	if err := p.ProduceAsync(t.Context(), *pinned(1, 1), nil); err != nil {
+		t.Fatal(err)
+	}
+	if err := p.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	synctest.Wait()
+}
+
+// onStack reports whether the caller's stack has a frame of that method.
+func onStack(method string) bool {
+	buf := make([]byte, 16<<10)
+	return strings.Contains(string(buf[:runtime.Stack(buf, false)]), method+"(")
 }

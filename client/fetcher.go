@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -208,7 +209,7 @@ func (x *Consumer) plan(g *fetching) (ok bool, wait time.Duration) {
 	if g.overdue == nil {
 		g.overdue = time.AfterFunc(time.Hour, func() { x.suspect(g) })
 	}
-	g.overdue.Reset(x.o.MaxWait + overdueAfter)
+	g.overdue.Reset(x.o.MaxWait + retry.OverdueAfter)
 	if x.c.now() >= x.refreshAt {
 		x.refresh()
 	} else if g.long && x.c.now() >= x.verifyAt {
@@ -305,10 +306,10 @@ func (x *Consumer) failed(c *cursor, err error, r *wire.FetchResult) {
 		c.fail(err, r)
 		return
 	}
-	v := judge(err)
+	v := retry.Judge(err)
 	c.cause = err
-	c.retry(x.c.now(), x.wait, v.wait)
-	if v.stale {
+	c.retry(x.c.now(), x.wait, v.Wait)
+	if v.Stale {
 		x.refresh()
 	}
 }
@@ -337,7 +338,7 @@ func (x *Consumer) reset(c *cursor) bool {
 }
 
 func (x *Consumer) wait(n int, hint time.Duration) time.Duration {
-	return x.c.back.after(n, hint, rand.Float64())
+	return x.c.back.After(n, hint, rand.Float64())
 }
 
 // drop gives up a chunk's share of its memory. Behind an answer's last one it is time

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -98,7 +99,7 @@ func (g *GroupConsumer) Poll(ctx context.Context) ([]Message, error) {
 			err = g.checkEnd(ctx)
 		}
 		if err != nil {
-			return nil, withCause(err, cmp.Or(g.c.causes.last(), g.missingTopic()))
+			return nil, retry.WithCause(err, cmp.Or(g.c.causes.last(), g.missingTopic()))
 		}
 	}
 }
@@ -204,13 +205,13 @@ func (g *GroupConsumer) checkEnd(ctx context.Context) error {
 	defer g.wake() // the next step has nothing to wait for
 	waited := time.Since(g.finished)
 	d, err := g.c.DescribeGroup(ctx, g.o.Group)
-	if err != nil && !judge(err).again && !errors.Is(err, wire.CodeUnknownGroup) {
+	if err != nil && !retry.Judge(err).Again && !errors.Is(err, wire.CodeUnknownGroup) {
 		return err
 	}
 	if err == nil && g.nothingToInherit(d, waited) {
 		return ErrEnd
 	}
-	sleep(ctx, min(waited+10*time.Millisecond, endCheckInterval))
+	retry.Sleep(ctx, min(waited+10*time.Millisecond, endCheckInterval))
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -142,7 +143,7 @@ func (c *Client) fetchOffsets(ctx context.Context, conns *conns, group string, i
 	req := wire.OffsetFetchRequest{Group: group, Partitions: ids, Stable: true}
 	err := shardCall{c: c, conns: conns, kind: wire.GroupCoordinator}.byKey(ctx, group, &req, &resp)
 	if err == nil && len(resp.Offsets) != len(ids) {
-		err = final{fmt.Errorf("%w response: %d offsets for %d partitions", wire.ErrCorrupt, len(resp.Offsets), len(ids))}
+		err = retry.Final(fmt.Errorf("%w response: %d offsets for %d partitions", wire.ErrCorrupt, len(resp.Offsets), len(ids)))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("fetch offsets: %w", err)

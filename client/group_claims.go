@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -180,7 +181,7 @@ func (s *groupSession) startLoad(claims []*claim) {
 			if claims, err = s.load(claims, round); err != nil {
 				s.end(err)
 			}
-			if len(claims) > 0 && !sleep(s.ctx, s.g.c.pollPause(round)) {
+			if len(claims) > 0 && !retry.Sleep(s.ctx, s.g.c.back.PollPause(round)) {
 				return
 			}
 		}
@@ -206,7 +207,7 @@ func (s *groupSession) load(claims []*claim, round int) (waiting []*claim, err e
 			if offsets[i].Offset < 0 { // otherwise the next owner would start at a later "end"
 				s.marks[k.id] = wire.GroupOffset{ID: k.id, Offset: k.start.from, Epoch: wire.NoEpoch}
 			}
-		case code == wire.CodeTopicRecreated || code.Retriable() || judge(errs[i]).again:
+		case code == wire.CodeTopicRecreated || code.Retriable() || retry.Judge(errs[i]).Again:
 			waiting = append(waiting, k)
 		default:
 			err = errs[i]

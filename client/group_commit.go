@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -202,7 +203,7 @@ func (s *groupSession) flush(ctx context.Context) (err error) {
 		err = s.send(ctx)
 		<-s.flushing
 	case <-ctx.Done():
-		err = withCause(ctx.Err(), s.g.c.causes.last())
+		err = retry.WithCause(ctx.Err(), s.g.c.causes.last())
 	}
 	if err == nil {
 		return nil

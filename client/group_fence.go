@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -92,7 +93,7 @@ func (s *groupSession) passFences() {
 		if s.g.c.causes.set(&cause, err); err == nil {
 			pause = time.Millisecond
 		}
-		if !sleep(s.ctx, pause) {
+		if !retry.Sleep(s.ctx, pause) {
 			return
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -106,7 +107,7 @@ func (s *groupSession) run() error {
 func (s *groupSession) watchCoordinator() {
 	call := shardCall{c: s.g.c, kind: wire.GroupCoordinator}
 	call.shard = wire.ShardOf(s.who.Group, len(call.c.coordinators.get(call.kind)))
-	for sleep(s.ctx, s.g.o.SessionTimeout/3) {
+	for retry.Sleep(s.ctx, s.g.o.SessionTimeout/3) {
 		call.moved(s.ctx, call.leader())
 	}
 }
@@ -191,7 +192,7 @@ func (g *GroupConsumer) subscription(ctx context.Context) ([]string, error) {
 }
 
 func (s *groupSession) followPattern(current []string) error {
-	for sleep(s.ctx, patternInterval) {
+	for retry.Sleep(s.ctx, patternInterval) {
 		topics, err := s.g.subscription(s.ctx)
 		if err == nil && !slices.Equal(topics, current) {
 			current, err = topics, s.join(topics)

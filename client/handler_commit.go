@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/internal/handlertopic"
 	"github.com/teralog/teralog/wire"
 )
@@ -31,7 +32,7 @@ func (d *dispatcher) commit() {
 		ctx, cancel := context.WithCancel(s.ctx)
 		defer cancel()
 		defer context.AfterFunc(d.ctx, func() { // a stop waits for it, but not for ever
-			sleep(ctx, d.o.SessionTimeout)
+			retry.Sleep(ctx, d.o.SessionTimeout)
 			cancel()
 		})()
 		err := d.committer.commit(ctx, s, who, offsets, jobs)
@@ -176,7 +177,7 @@ func (t *TxnProducer) move(ctx context.Context, who wire.GroupMember, offsets []
 	}
 	for n := 1; ; n++ {
 		err := t.Transact(ctx, write)
-		if !worthRepeating(err) || membershipLost(err) || !sleep(ctx, t.c.pollPause(n)) {
+		if !worthRepeating(err) || membershipLost(err) || !retry.Sleep(ctx, t.c.back.PollPause(n)) {
 			return err
 		}
 	}

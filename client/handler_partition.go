@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -230,7 +231,7 @@ func (d *dispatcher) checkEnd() error {
 	}
 	d.nextCheck = d.c.now() + endCheckInterval/2
 	for topic := range retryTopics {
-		if pending, err := d.retriesPending(topic); err != nil && !judge(err).again {
+		if pending, err := d.retriesPending(topic); err != nil && !retry.Judge(err).Again {
 			return fmt.Errorf("look for pending retries: %w", err)
 		} else if err != nil || pending {
 			return nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -42,17 +43,17 @@ func (x *Consumer) refreshNow(names []string) {
 		if slices.Contains(names, c.topic) {
 			x.redirect(c, x.c.meta.cached(c.topic))
 		}
-		lost = lost || c.leader == wire.NoNode || c.live() && c.cause != nil && judge(c.cause).stale
+		lost = lost || c.leader == wire.NoNode || c.live() && c.cause != nil && retry.Judge(c.cause).Stale
 	}
 	x.recallDeposed()
 	if !lost {
 		x.futile = 0
 	}
-	pause := x.c.pollPause(x.futile)
+	pause := x.c.back.PollPause(x.futile)
 	x.notify()
 	x.mu.Unlock()
 
-	sleep(x.ctx, pause)
+	retry.Sleep(x.ctx, pause)
 	x.mu.Lock()
 	x.refreshing = false
 	if x.doubtful || lost {

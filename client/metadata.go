@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -109,7 +110,7 @@ func (m *metadata) update(ctx context.Context, names []string, rotate bool) erro
 	select {
 	case <-m.turn:
 	case <-ctx.Done():
-		return withCause(ctx.Err(), m.c.causes.last())
+		return retry.WithCause(ctx.Err(), m.c.causes.last())
 	}
 	defer func() { m.turn <- struct{}{} }()
 	if len(names) > 0 && m.answeredSince(since, names) {
@@ -239,7 +240,7 @@ func (m *metadata) try(ctx context.Context, f func(ctx context.Context, addr str
 				m.answered(addr)
 				return nil
 			}
-			if !judge(err).again || ctx.Err() != nil {
+			if !retry.Judge(err).Again || ctx.Err() != nil {
 				return err
 			}
 		}
@@ -285,9 +286,9 @@ func (m *metadata) askController(ctx context.Context, req, resp wire.Message) er
 		err := m.askAt(ctx, addr, req, resp)
 		var e *wire.Error
 		if errors.As(err, &e) && e.Code == wire.CodeQuota && e.RetryAfter == 0 {
-			err = final{err} // no rate but a limit: time does not lift it
+			err = retry.Final(err) // no rate but a limit: time does not lift it
 		}
-		unsure = unsure || err != nil && !judge(err).definite
+		unsure = unsure || err != nil && !retry.Judge(err).Definite
 		return err
 	}
 	m.mu.Lock()
@@ -297,12 +298,12 @@ func (m *metadata) askController(ctx context.Context, req, resp wire.Message) er
 	if known {
 		err = attempt(ctx, addr)
 	}
-	if !known || err != nil && judge(err).again && ctx.Err() == nil {
+	if !known || err != nil && retry.Judge(err).Again && ctx.Err() == nil {
 		err = m.try(ctx, attempt)
 	}
 	// Whoever refuses a request for good has seen its identity, and would have
 	// repeated the answer of an attempt that was carried out.
-	if v := judge(err); err != nil && unsure && (v.again || !v.definite) {
+	if v := retry.Judge(err); err != nil && unsure && (v.Again || !v.Definite) {
 		return fmt.Errorf("%w; %w", ErrUnanswered, err)
 	}
 	return err
@@ -318,16 +319,16 @@ func (c *Client) retry(ctx context.Context, f func(ctx context.Context) error) e
 		if err == nil {
 			return nil
 		}
-		v := judge(err)
-		wait := c.back.after(n, v.wait, rand.Float64())
-		if v.stale && v.wait == 0 {
-			wait = c.pollPause(n)
+		v := retry.Judge(err)
+		wait := c.back.After(n, v.Wait, rand.Float64())
+		if v.Stale && v.Wait == 0 {
+			wait = c.back.PollPause(n)
 		}
 		c.causes.set(&cause, err)
 		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= wait {
 			wait += time.Second // an attempt at the very end could come to nothing but doubt
 		}
-		if !v.again || !sleep(ctx, wait) {
+		if !v.Again || !retry.Sleep(ctx, wait) {
 			if ctx.Err() != nil {
 				return fmt.Errorf("%w (last: %w)", context.Cause(ctx), err)
 			}

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/sender"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -456,7 +457,7 @@ func TestProduceAllTimes(t *testing.T) {
 // room, wherever in a batch that is.
 func TestProduceAllRoom(t *testing.T) {
 	const size = 68
-	cost := cost(pinned(0, size))
+	cost := sender.Cost(pinned(0, size).internal())
 	rs := make([]Record, 100)
 	for i := range rs {
 		rs[i] = *pinned(0, size)

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -64,7 +65,7 @@ func (x *Consumer) Poll(ctx context.Context) ([]Message, error) {
 		select {
 		case <-x.news:
 		case <-ctx.Done():
-			return nil, withCause(ctx.Err(), x.LastError())
+			return nil, retry.WithCause(ctx.Err(), x.LastError())
 		case <-x.ctx.Done():
 		}
 	}

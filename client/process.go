@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math/rand/v2"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -93,7 +94,7 @@ func (c *Client) Process(ctx context.Context, o ProcessOptions, transform func(c
 			o.OnRetry(err)
 		}
 		failures++
-		sleep(ctx, c.back.after(failures, 0, rand.Float64()))
+		retry.Sleep(ctx, c.back.After(failures, 0, rand.Float64()))
 	}
 }
 
@@ -111,5 +112,5 @@ func worthRepeating(err error) bool {
 	case wire.CodeUnknownTopic, wire.CodeUnknownPartition:
 		return false
 	}
-	return judge(err).again
+	return retry.Judge(err).Again
 }

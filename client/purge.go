@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -54,7 +55,7 @@ func (p *Purge) Wait(ctx context.Context, waiting func(reason string)) error {
 			waiting(reason)
 		}
 		told = reason
-		sleep(ctx, 250*time.Millisecond)
+		retry.Sleep(ctx, 250*time.Millisecond)
 		if err := p.poll(ctx); err != nil {
 			return fmt.Errorf("%w; last progress: %s", err, p.progress.Pending)
 		}

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -159,7 +160,7 @@ func (t *TxnProducer) Begin() error {
 	}
 	t.phase = txnOpen
 	t.written.Store(false)
-	t.p.assume(t.identity)
+	t.p.sender.BeginTxn(t.identity)
 	return nil
 }
 
@@ -183,13 +184,13 @@ func (t *TxnProducer) write(f func() error) error {
 	if err := t.expect(txnOpen); err != nil {
 		return err
 	}
-	if t.p.failure.Load() == nil {
+	if t.p.sender.TxnError() == nil {
 		t.written.Store(true)
 		err := f()
 		if err == nil {
 			return nil
 		}
-		t.p.noteFailure(err)
+		t.p.sender.FailTxn(err)
 	}
 	return t.failure()
 }
@@ -197,8 +198,8 @@ func (t *TxnProducer) write(f func() error) error {
 // failure returns why the open transaction cannot commit. A partition also says
 // FENCED_PRODUCER after a time-out; only the coordinator, asked by Abort, knows.
 func (t *TxnProducer) failure() error {
-	if err := t.p.failure.Load(); err != nil {
-		return t.advise(ErrTxnAbort, *err)
+	if err := t.p.sender.TxnError(); err != nil {
+		return t.advise(ErrTxnAbort, err)
 	}
 	return nil
 }
@@ -250,7 +251,7 @@ func (t *TxnProducer) Flush(ctx context.Context) error {
 }
 
 func (t *TxnProducer) flush(ctx context.Context) error {
-	if t.p.failure.Load() == nil {
+	if t.p.sender.TxnError() == nil {
 		if err := t.p.Flush(ctx); err != nil {
 			return t.advise(ErrTxnRetry, err)
 		}
@@ -273,7 +274,7 @@ func (t *TxnProducer) Commit(ctx context.Context) error {
 	err := t.end(ctx, true)
 	if code := wire.CodeOf(err); code == wire.CodeTxnAborted || code == wire.CodeInvalidTxnState {
 		t.phase = txnOpen
-		t.p.noteFailure(err)
+		t.p.sender.FailTxn(err)
 		return t.failure()
 	}
 	return t.ended(true, err)
@@ -288,7 +289,7 @@ func (t *TxnProducer) Abort(ctx context.Context) error {
 		return err
 	}
 	t.phase = txnAborting
-	if t.p.Buffered() > 0 || t.p.failure.Load() != nil {
+	if t.p.Buffered() > 0 || t.p.sender.TxnError() != nil {
 		t.p.Close()
 		if err := t.newProducer(); err != nil {
 			return t.advise(ErrTxnFatal, err)
@@ -320,7 +321,7 @@ func (t *TxnProducer) end(ctx context.Context, commit bool) error {
 func (t *TxnProducer) ended(committed bool, err error) error {
 	switch {
 	case err == nil:
-	case judge(err).again:
+	case retry.Judge(err).Again:
 		return t.advise(ErrTxnRetry, err)
 	default:
 		return t.advise(ErrTxnFatal, err)
@@ -378,34 +379,4 @@ func (t *TxnProducer) Close() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.p.Close()
-}
-
-// assume gives an idle producer the identity of its next transaction.
-func (p *Producer) assume(id wire.TxnProducer) {
-	p.begin()
-	defer p.end()
-	p.producer, p.epoch = id.ID, id.Epoch
-	for _, t := range p.topics {
-		for _, l := range t.lanes {
-			l.adopt(id.ID, id.Epoch)
-		}
-	}
-}
-
-// noteFailure keeps the first error of a transaction.
-func (p *Producer) noteFailure(err error) {
-	if err != nil && p.o.txnID != "" {
-		first := err
-		p.failure.CompareAndSwap(nil, &first)
-	}
-}
-
-// failLane fails what waits in a lane whose sequence is broken. Within a
-// transaction the identity cannot change, so nothing can follow.
-func (p *Producer) failLane(l *lane) {
-	for _, b := range l.batches {
-		p.noteFailure(b.err)
-	}
-	p.noteFailure(wire.Errorf(wire.CodeOutOfOrderSequence, "an earlier write failed or its topic was deleted"))
-	l.kill(*p.failure.Load())
 }

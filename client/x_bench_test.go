@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"net"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -256,27 +255,6 @@ func BenchmarkTake(b *testing.B) {
 						b.Fatal(err)
 					}
 				}
-			}
-		})
-	}
-}
-
-// BenchmarkWrite is one of many records given together on its way into a batch,
-// its share of the batch's CRC included.
-func BenchmarkWrite(b *testing.B) {
-	for name, r := range shapes {
-		b.Run(name, func(b *testing.B) {
-			rs := slices.Repeat([]Record{r}, 256)
-			l := &lane{topic: &outTopic{name: "t"}}
-			l.topic.lanes = []*lane{l}
-			to := &batch{lane: l, builder: wire.NewBuilder(wire.BuilderOptions{Topic: 2000})}
-			for given := 0; given < b.N; given += len(rs) - 1 {
-				w := writing{b: to, rs: rs, at: 1, room: 1 << 20, most: 1 << 20}
-				if err := w.write(); err != nil || w.at != len(rs) {
-					b.Fatal(w.at, err)
-				}
-				buf, _ := to.builder.Build()
-				buf.Release()
 			}
 		})
 	}

@@ -1,4 +1,4 @@
-package client
+package sender
 
 import "testing"
 
@@ -39,7 +39,7 @@ func TestSticky(t *testing.T) {
 	if again := s.partition(3); again != first {
 		t.Fatalf("moved from %d to %d without a reason", first, again)
 	}
-	s.moved((first+1)%3, 3)
+	s.advance((first+1)%3, 3)
 	if again := s.partition(3); again != first {
 		t.Fatalf("a batch of another partition moved it from %d to %d", first, again)
 	}
@@ -47,9 +47,28 @@ func TestSticky(t *testing.T) {
 	for range 3 {
 		p := s.partition(3)
 		seen[p] = true
-		s.moved(p, 3)
+		s.advance(p, 3)
 	}
 	if len(seen) != 3 {
 		t.Fatalf("three batches reached partitions %v of 3", seen)
+	}
+}
+
+func TestStickyCountsOnlyItsPartition(t *testing.T) {
+	s := sticky{current: 1, chosen: true}
+	s.add(0, 3, 500)
+	s.add(1, 3, 70)
+	if s.filled != 70 {
+		t.Fatalf("filled %d", s.filled)
+	}
+	if s.advance(0, 3); s.current != 1 {
+		t.Fatal("moved by another partition")
+	}
+	if s.advance(1, 3); s.current != 2 || s.filled != 0 {
+		t.Fatalf("%+v", s)
+	}
+	fresh := sticky{}
+	if fresh.add(0, 3, 500); fresh.filled != 0 {
+		t.Fatal("filled before it began")
 	}
 }

@@ -1,0 +1,71 @@
+package sender
+
+import (
+	"encoding/binary"
+	"math/rand/v2"
+)
+
+// murmur2 is the hash of Kafka's default partitioner. It must never change, or producers
+// would disagree on the partition of a key.
+func murmur2(key []byte) uint32 {
+	const (
+		seed = 0x9747b28c
+		m    = 0x5bd1e995
+		r    = 24
+	)
+	h := seed ^ uint32(len(key))
+	for ; len(key) >= 4; key = key[4:] {
+		k := binary.LittleEndian.Uint32(key) * m
+		k ^= k >> r
+		h = h*m ^ k*m
+	}
+	switch len(key) {
+	case 3:
+		h ^= uint32(key[2]) << 16
+		fallthrough
+	case 2:
+		h ^= uint32(key[1]) << 8
+		fallthrough
+	case 1:
+		h = (h ^ uint32(key[0])) * m
+	}
+	h = (h ^ h>>13) * m
+	return h ^ h>>15
+}
+
+// PartitionOf returns the partition of a key among n partitions.
+func PartitionOf(key []byte, n int32) int32 {
+	return int32(murmur2(key)&0x7fffffff) % n
+}
+
+// sticky sends keyless records to one partition after another, so that batches fill.
+// The first is random, or all producers would start with the same.
+type sticky struct {
+	current int32
+	chosen  bool
+	filled  int // bytes of the batches closed there since the last advance
+}
+
+func (s *sticky) partition(n int32) int32 {
+	if !s.chosen {
+		s.current, s.chosen = rand.Int32N(n), true
+	}
+	return s.current % n
+}
+
+// is reports whether p is the current one of n partitions.
+func (s *sticky) is(p, n int32) bool { return s.chosen && s.current%n == p }
+
+// add counts a closed batch of partition p.
+func (s *sticky) add(p, n int32, bytes int) {
+	if s.is(p, n) {
+		s.filled += bytes
+	}
+}
+
+// advance moves on if p is the current partition.
+func (s *sticky) advance(p, n int32) {
+	if s.is(p, n) {
+		s.current, s.filled = (p+1)%n, 0
+	}
+}
