@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -25,8 +26,8 @@ func TestAppendIsOneWrite(t *testing.T) {
 	if n, all := fs.Count(OpWrite), ops(fs); n != 1 || all != 1 {
 		t.Fatalf("64 batches: %d writes, %d operations, want one", n, all)
 	}
-	if l.tail.entries() < 15 {
-		t.Fatalf("%d index entries over %d bytes", l.tail.entries(), a.Bytes)
+	if l.tail.Len() < 15 {
+		t.Fatalf("%d index entries over %d bytes", l.tail.Len(), a.Bytes)
 	}
 	if a.First != 0 || a.Last != 63 || l.View().End() != 64 {
 		t.Fatalf("%+v", a)
@@ -84,11 +85,11 @@ func TestIndexInterval(t *testing.T) {
 		mustAppend(t, one, 5, maker{mark: i, value: 900}.batch(t))
 	}
 	a := mustAppend(t, many, 5, bs...)
-	if n := many.tail.entries(); n < int(a.Bytes)/5200 || n > int(a.Bytes)/4096+1 {
+	if n := many.tail.Len(); n < int(a.Bytes)/5200 || n > int(a.Bytes)/4096+1 {
 		t.Fatalf("%d entries over %d bytes", n, a.Bytes)
 	}
-	if one.tail.sumOff != many.tail.sumOff || one.tail.sumTime != many.tail.sumTime || one.tail.entries() != many.tail.entries() {
-		t.Fatalf("indexes differ: %d and %d entries", one.tail.entries(), many.tail.entries())
+	if one.tail.CRC(index.Offsets) != many.tail.CRC(index.Offsets) || one.tail.CRC(index.Times) != many.tail.CRC(index.Times) || one.tail.Len() != many.tail.Len() {
+		t.Fatalf("indexes differ: %d and %d entries", one.tail.Len(), many.tail.Len())
 	}
 }
 
@@ -109,7 +110,7 @@ func TestAppendAllocations(t *testing.T) {
 	turn := func() {
 		bs[0].SetProducer(5, 0, seq)
 		seq++
-		if _, dup, err := l.producers.Stage(bs[0], l.View().End(), at(1)); dup || err != nil {
+		if _, dup, err := l.Producers().Stage(bs[0], l.View().End(), at(1)); dup || err != nil {
 			t.Fatal(dup, err)
 		}
 		if _, err := l.Append(bs, 0, at(1)); err != nil {
@@ -152,8 +153,8 @@ func TestRollBeforeOverflow(t *testing.T) {
 	f := func(base wire.Offset, delta int32, wantRoll bool) {
 		t.Helper()
 		l := newTestLog(t, NewMemFS(1), Options{})
-		l.active.base, l.tail.end, l.start = 0, base, base // as if batches of compaction covered what is below
-		l.tail.size = 1
+		l.active.base, l.start = 0, base // as if batches of compaction covered what is below
+		l.tail.SkipTo(1, base)
 		b := wideBatch(t, delta)
 		n, _ := l.fit(l.fill(), []wire.Batch{stampedAt(b, base)})
 		if (n == 0) != wantRoll {
@@ -169,7 +170,7 @@ func TestRollBeforeOverflow(t *testing.T) {
 	g := func(size int64, wantRoll bool) {
 		t.Helper()
 		l := newTestLog(t, NewMemFS(1), Options{SegmentBytes: 1 << 40})
-		l.tail.size = size
+		l.tail.SkipTo(size, l.tail.End())
 		n, _ := l.fit(l.fill(), []wire.Batch{stampedAt(maker{}.sized(t, 200), 0)})
 		if (n == 0) != wantRoll {
 			t.Fatalf("batch at position %d rolls: %v, want %v", size, n == 0, wantRoll)

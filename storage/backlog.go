@@ -87,7 +87,7 @@ func (r *Range) bytesToEnd() int64 {
 	bytes := -r.Off
 	for i := r.v.holds(r.First); i <= len(r.v.sealed); i++ {
 		_, x := r.v.picture(i)
-		bytes += x.size
+		bytes += x.Size()
 	}
 	return bytes
 }

@@ -1,195 +1,272 @@
 package storage
 
 import (
-	"encoding/binary"
-	"errors"
 	"fmt"
-	"hash/crc32"
-	"path"
-	"strings"
+	"slices"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/internal/producer"
 	"github.com/teralog/teralog/wire"
 )
 
-// ErrSync says that an fsync failed. What it was to make durable may be on the
-// disk or not, no later fsync can tell, and the data directory must fail.
-var ErrSync = errors.New("fsync failed")
-
-// ErrNewer says that a file was written by a newer version of this program.
-var ErrNewer = errors.New("written by a newer version")
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// A smallFile is one kind of file that is replaced whole:
-//
-//	| magic 4 | version u16 | 0 u16 | length u32 | CRC u32 | body |
-//	                                               \_ over all other bytes
-//
-// One that is not exactly so is not believed in any part.
-type smallFile struct {
-	magic   string // 4 bytes
-	version uint16 // the one written; all from 1 up to it are read
-	max     int64  // bytes, header included
+// A Checkpoint is what the owner saw of the log when it asked for a recovery
+// point. It is run once, beside the owner's work.
+type Checkpoint struct {
+	log      *Log
+	point    Point
+	pages    []indexPage
+	finished []*segment            // sealed ones whose index files are to be synced
+	snapshot []byte                // nil: none is due
+	txnIndex producer.AbortedIndex // what the snapshot refers to
+	older    wire.Offset           // what Point.Snapshot is if the disk has no room for it
+	needed   bool                  // batches that an older one was to be followed by are given up
+	stale    []wire.Offset         // snapshots that two newer ones have followed
+	epochs   []epochStart
+	asked    int64 // epochs.asked of that list
+	spare    bool  // the epochs on disk will do
+	names    bool  // files were made since the last one
 }
 
-const (
-	smallHeader = 16
-	tempSuffix  = ".tmp"
-)
-
-// at returns the same kind of file in an older version.
-func (k smallFile) at(version uint16) smallFile {
-	k.version = version
-	return k
+// An indexPage is the part of an index file that exists only in memory.
+type indexPage struct {
+	kind    index.Kind
+	name    string
+	entries index.Pending
 }
 
-func (k smallFile) encode(body []byte) []byte {
-	b := make([]byte, 0, smallHeader+len(body))
-	b = append(b, k.magic...)
-	b = wire.Append16(b, k.version)
-	b = wire.Append16(b, uint16(0))
-	b = wire.Append32(b, uint32(len(body)))
-	sum := crc32.Update(crc32.Checksum(b, castagnoli), castagnoli, body)
-	return append(wire.Append32(b, sum), body...)
+// Checkpoint captures what a recovery point at the log's end needs; nil if
+// nothing changed since the last one. It is cheap. The owner calls it between
+// turns, and does not truncate until the point is saved.
+func (l *Log) Checkpoint(now mem.Now) *Checkpoint {
+	if l.flush.again.Swap(false) {
+		l.dirty, l.unsnapped = true, l.o.SnapshotBytes
+	}
+	if !l.dirty || l.broken != nil {
+		return nil
+	}
+	return l.checkpoint(l.unsnapped >= l.o.SnapshotBytes)
 }
 
-// decode returns the body, which aliases b.
-func (k smallFile) decode(b []byte) ([]byte, error) {
-	if len(b) < smallHeader || string(b[:4]) != k.magic {
-		return nil, fmt.Errorf("%w: no %q header in %d bytes", wire.ErrCorrupt, k.magic, len(b))
-	}
-	head, body := b[:12], b[smallHeader:]
-	if n := binary.LittleEndian.Uint32(b[8:]); int64(n) != int64(len(body)) {
-		return nil, fmt.Errorf("%w: %q says %d bytes follow its header, %d do", wire.ErrCorrupt, k.magic, n, len(body))
-	}
-	sum := crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, body)
-	if want := binary.LittleEndian.Uint32(b[12:]); sum != want {
-		return nil, fmt.Errorf("%w: %q has CRC %08x, computed %08x", wire.ErrCorrupt, k.magic, want, sum)
-	}
-	if v := binary.LittleEndian.Uint16(b[4:]); v < 1 || v > k.version {
-		return nil, fmt.Errorf("%q has version %d, this binary supports %d: %w", k.magic, v, k.version, ErrNewer)
-	}
-	return body, nil
-}
-
-// write is ReplaceFile with a header before the body.
-func (k smallFile) write(fs FS, name string, body []byte) error {
-	if n := int64(smallHeader + len(body)); n > k.max {
-		return fmt.Errorf("%s would have %d bytes, the limit is %d", name, n, k.max)
-	}
-	return ReplaceFile(fs, name, k.encode(body))
-}
-
-// overwrite writes over the file in place, which takes no new space. A crash may
-// leave what read calls damaged.
-func (k smallFile) overwrite(fs FS, name string, body []byte) error {
-	return writeSynced(fs, name, ReadWrite, k.encode(body))
-}
-
-// ReplaceFile makes b the whole content of the file name, which may be absent.
-// When it returns nil that is durable; else the old content stands, or either
-// one if the error wraps ErrSync or ErrNoFiles. What a crash leaves under name and ".tmp" the
-// next start of the data directory removes.
-//
-// The temporary is synced before the rename, since a name may reach the disk
-// before the bytes it names; the directory after it, since the name may not
-// reach it at all.
-func ReplaceFile(fs FS, name string, b []byte) error {
-	temp := name + tempSuffix
-	if err := writeSynced(fs, temp, Create, b); err != nil {
-		fs.Remove(temp) // the next write and the next start do not need this to work
-		return err
-	}
-	if err := fs.Rename(temp, name); err != nil {
-		fs.Remove(temp)
-		return err
-	}
-	return syncDir(fs, path.Dir(name))
-}
-
-func writeSynced(fs FS, name string, m Mode, b []byte) (err error) {
-	f, err := fs.Open(name, m)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if e := f.Close(); err == nil {
-			err = e
+func (l *Log) checkpoint(snapshot bool) *Checkpoint {
+	c := &Checkpoint{log: l, point: Point{
+		ID: l.home.id, Start: l.start, Offset: l.tail.End(), Committed: l.committed(),
+		SegmentBase: l.active.base, Position: l.tail.Size(),
+		GreatestTime: l.tail.MaxTime(), AppendTime: l.tail.MaxAppend(),
+		Snapshot: l.replayFrom(),
+	}}
+	c.takePages(l)
+	c.stale = l.staleSnapshots()
+	for _, s := range l.sealed {
+		s.short = s.short && s.finishIndexes(&s.final) != nil
+		if s.loose.Load() {
+			c.finished = append(c.finished, s)
 		}
-	}()
-	if _, err := f.WriteAt(b, 0); err != nil {
-		return err
 	}
-	if err := f.Truncate(int64(len(b))); err != nil { // a longer one may have lain there
-		return err
+	c.needed = l.newestSnapshot() < l.firstBase()
+	if (snapshot || c.needed) && !l.producers.Empty() {
+		l.forgetAborted(min(l.durableStart, l.firstBase()))
+		c.txnIndex = l.producers.AbortedIndex()
+		c.older = c.point.Snapshot
+		c.snapshot, c.point.Snapshot = l.producers.Encode(l.home.id, l.tail.End()), l.tail.End()
+		l.unsnapped = 0
 	}
-	return syncFile(f)
+	l.replayPhase.advance(replayInstalled)
+	c.takeEpochs(l)
+	c.names, l.home.newNames = l.home.newNames, false
+	l.dirty, l.unheard = false, true
+	return c
 }
 
-func syncFile(f File) error {
-	err := f.Sync()
-	if err != nil && mem.Mutant("fsync retried") {
-		err = f.Sync()
+// takeEpochs captures the epochs if the file lacks some. It does until a Checkpoint has
+// succeeded with them: no batch below a recovery point is read again to tell of its epoch.
+func (c *Checkpoint) takeEpochs(l *Log) {
+	h := &l.epochs
+	if h.dirty {
+		h.asked++
 	}
+	if owed := h.asked > l.flush.epochs.Load(); owed || h.trimmed {
+		c.epochs, c.asked, c.spare = h.list, h.asked, !owed
+	}
+	h.dirty, h.trimmed = false, false
+}
+
+// replayFrom returns the offset from which recovery has to replay batches to
+// know the producers: that of the newest snapshot, the log's first without
+// one; -1 says that there is no producer to know.
+func (l *Log) replayFrom() wire.Offset {
+	if l.producers.Empty() {
+		return -1
+	}
+	return max(l.newestSnapshot(), l.firstBase())
+}
+
+// newestSnapshot returns the offset of the newest producer snapshot, 0 without
+// one: before the first record there was no producer.
+func (l *Log) newestSnapshot() wire.Offset {
+	if n := len(l.snapshots); n > 0 {
+		return l.snapshots[n-1]
+	}
+	return 0
+}
+
+// takePages captures the entries that stand in the heap. Without index files
+// the recovery point vouches for no entry, and recovery walks the segment. They
+// are made here, not in Run, which may come after the segment was deleted.
+func (c *Checkpoint) takePages(l *Log) {
+	if l.tail.Len() == 0 || l.active.makeIndexes() != nil {
+		return
+	}
+	for _, x := range index.Kinds {
+		c.pages = append(c.pages, indexPage{x, l.active.name(x.Suffix()), l.tail.Pending()})
+	}
+	n := uint32(l.tail.Len())
+	c.point.IndexCount, c.point.TimeCount = n, n
+	c.point.IndexCRC, c.point.TimeCRC = l.tail.CRC(index.Offsets), l.tail.CRC(index.Times)
+}
+
+// Run makes everything durable that the point vouches for, and returns it. Its
+// Committed is the value of SetHighWatermark, or without one the point
+// itself. After an error that wraps ErrSync the data
+// directory must fail. On a full disk the point vouches for less, or, after an
+// error, a later Checkpoint tries again.
+func (c *Checkpoint) Run() (p Point, err error) {
+	l := c.log
+	defer func() { l.flush.again.Store(err != nil) }()
+	c.removeStale()
+	pages, err := c.writePages()
+	defer closeAll(pages)
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrSync, err)
+		c.point.vouchNoIndex()
+	}
+	if _, err := l.Flush(); err != nil {
+		return Point{}, err
+	}
+	if err := c.syncIndexes(pages); err != nil {
+		return Point{}, fmt.Errorf("recovery point of %s: %w", l.home.path, err)
+	}
+	// A snapshot must never speak of batches that a power cut can take back, so
+	// it comes after the log's fsync.
+	if err := c.writeSmall(); err != nil {
+		return Point{}, fmt.Errorf("recovery point of %s: %w", l.home.path, err)
+	}
+	if c.names {
+		if err := syncDir(l.home.fs, l.home.path); err != nil {
+			return Point{}, fmt.Errorf("recovery point of %s: %w", l.home.path, err)
+		}
+	}
+	return c.point, nil
+}
+
+// removeStale removes old producer snapshots. To free their blocks can wait for the
+// disk, so the owner does not do it. One that stays is tried again next time.
+func (c *Checkpoint) removeStale() {
+	h := c.log.home
+	for _, at := range c.stale {
+		if err := h.fs.Remove(segmentName(h.path, at, snapshotSuffix)); err != nil && !notExist(err) {
+			return
+		}
+		c.log.flush.removed.Store(int64(at) + 1)
+	}
+}
+
+func (p *Point) vouchNoIndex() {
+	p.IndexCount, p.TimeCount, p.IndexCRC, p.TimeCRC = 0, 0, 0, 0
+}
+
+// writePages writes the captured entries and returns the files, to be synced
+// and closed. It opens them itself: the owner may close its own.
+func (c *Checkpoint) writePages() (files []File, err error) {
+	for _, p := range c.pages {
+		f, err := c.log.home.fs.Open(p.name, ReadWrite)
+		if err != nil {
+			return files, err
+		}
+		files = append(files, f)
+		if err := p.entries.Write(f, p.kind, nil, buffers); err != nil {
+			return files, err
+		}
+	}
+	return files, nil
+}
+
+func closeAll(files []File) {
+	for _, f := range files {
+		f.Close()
+	}
+}
+
+func (c *Checkpoint) syncIndexes(pages []File) error {
+	for _, f := range pages {
+		if err := syncFile(f); err != nil {
+			return err
+		}
+	}
+	for _, s := range c.finished {
+		if err := s.syncIndexes(); err != nil {
+			return err
+		}
+		s.loose.Store(false)
 	}
 	return nil
 }
 
-// syncDir fsyncs a directory. If it could not be opened no fsync has failed,
-// and the error wraps ErrNoFiles instead of ErrSync.
-func syncDir(fs FS, name string) error {
-	err := fs.SyncDir(name)
-	if err == nil || noDescriptors(err) {
-		return noRoom(err)
-	}
-	return fmt.Errorf("%w: %w", ErrSync, err)
-}
-
-// read returns the body of the file name. The error wraps fs.ErrNotExist,
-// wire.ErrCorrupt or ErrNewer, or is the disk's.
-func (k smallFile) read(fs FS, name string) ([]byte, error) {
-	body, _, err := k.readVersion(fs, name)
-	return body, err
-}
-
-// readVersion is read, and also returns the version the file was written in.
-func (k smallFile) readVersion(fs FS, name string) ([]byte, uint16, error) {
-	f, err := fs.Open(name, Read)
-	if err != nil {
-		return nil, 0, err
-	}
-	defer f.Close()
-	n, err := f.Size()
-	if err != nil {
-		return nil, 0, err
-	}
-	if n > k.max {
-		return nil, 0, fmt.Errorf("%s: %w: %d bytes, the limit is %d", name, wire.ErrCorrupt, n, k.max)
-	}
-	b := make([]byte, n)
-	if _, err := f.ReadAt(b, 0); err != nil {
-		return nil, 0, fmt.Errorf("read %s: %w", name, err)
-	}
-	body, err := k.decode(b)
-	if err != nil {
-		return nil, 0, fmt.Errorf("%s: %w", name, err)
-	}
-	return body, binary.LittleEndian.Uint16(b[4:]), nil
-}
-
-// removeTemps removes what an interrupted write left among the entries of dir.
-// It need not be durable: a temporary that comes back is removed again.
-func removeTemps(fs FS, dir string, es []Entry) error {
-	for _, e := range es {
-		if e.Dir || !strings.HasSuffix(e.Name, tempSuffix) {
+// syncIndexes makes the index files of a sealed segment durable, unless it
+// was deleted meanwhile.
+func (s *segment) syncIndexes() error {
+	for _, x := range index.Kinds {
+		f, err := s.home.fs.Open(s.name(x.Suffix()), ReadWrite)
+		if notExist(err) {
 			continue
 		}
-		if err := fs.Remove(path.Join(dir, e.Name)); err != nil && !notExist(err) {
+		if err != nil {
+			return err
+		}
+		err = syncFile(f)
+		f.Close()
+		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// writeSmall writes the producer snapshot and the epochs, if they are due.
+func (c *Checkpoint) writeSmall() error {
+	h := c.log.home
+	if c.snapshot != nil {
+		name := segmentName(h.path, c.point.Offset, snapshotSuffix)
+		err := h.writeSnapshot(name, c.snapshot, c.txnIndex)
+		if isDiskFull(err) && !c.needed {
+			c.point.Snapshot, err = c.older, nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if c.epochs == nil {
+		return nil
+	}
+	err := saveEpochs(h, c.epochs)
+	switch {
+	case err == nil:
+		c.log.flush.epochs.Store(c.asked)
+	case c.spare && isDiskFull(err):
+		return nil
+	}
+	return err
+}
+
+// Checkpointed tells the owner that p stands in recovery-points, durably. It does
+// not call the disk. The newest two producer snapshots at or below the point stay,
+// whatever else is deleted; older ones go with the next Checkpoint.
+func (l *Log) Checkpointed(p Point) {
+	l.point, l.durableStart, l.unheard = p, p.Start, false
+	l.replayPhase.advance(replayCaptured)
+	l.epochs.trim(p.Start)
+	gone, _ := slices.BinarySearch(l.snapshots, wire.Offset(l.flush.removed.Swap(0)))
+	l.snapshots = l.snapshots[gone:]
+	if p.Snapshot == p.Offset && (len(l.snapshots) == 0 || l.snapshots[len(l.snapshots)-1] < p.Snapshot) {
+		l.snapshots = append(l.snapshots, p.Snapshot)
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"path"
 	"slices"
 
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -27,8 +28,6 @@ const (
 	cleanedName = "compaction-checkpoint"
 	maxPasses   = 32
 )
-
-var cleanedFile = smallFile{magic: "TLcc", version: 1, max: 4 << 10}
 
 // Cleaned returns the durable offset below which the log holds at most one record
 // of each key, and no aborted ones.
@@ -81,7 +80,7 @@ func (l *Log) saveCleaned(s cleanedState) error {
 	for _, p := range s.passes {
 		b = wire.Append64(wire.Append64(b, p.end), p.time)
 	}
-	if err := cleanedFile.write(h.fs, path.Join(h.path, cleanedName), b); err != nil {
+	if err := writeState(statefile.CleanedFile, h.fs, path.Join(h.path, cleanedName), b); err != nil {
 		return noRoom(err)
 	}
 	l.cleaned = s
@@ -91,12 +90,12 @@ func (l *Log) saveCleaned(s cleanedState) error {
 }
 
 func readCleaned(h *home) (cleanedState, error) {
-	b, err := cleanedFile.read(h.fs, path.Join(h.path, cleanedName))
+	b, err := readState(statefile.CleanedFile, h.fs, path.Join(h.path, cleanedName))
 	if err != nil {
 		return cleanedState{}, err
 	}
 	r := wire.NewReader(b)
-	if id := readPartition(r); id != h.id {
+	if id := statefile.ReadPartition(r); id != h.id {
 		r.Failf("compaction checkpoint of partition %v, not %v", id, h.id)
 	}
 	s := cleanedState{expiring: wire.Offset(r.I64())}
@@ -119,8 +118,8 @@ func (r *recovery) loadCleaned() error {
 		return err
 	}
 	r.cleaned = s
-	r.forgetAborted(min(s.end(), r.tail.end))
-	return r.limitCleaned(r.tail.end)
+	r.forgetAborted(min(s.end(), r.tail.End()))
+	return r.limitCleaned(r.tail.End())
 }
 
 // limitCleaned drops the progress if it covers offsets from end on, which are

@@ -119,7 +119,7 @@ func (c *Compaction) startGroup() (done bool, err error) {
 	}
 	n := mergeable(c.todo, c.options)
 	c.group, c.todo = c.todo[:n], c.todo[n:]
-	c.scanner = c.view.Scan(c.group[0].base, c.group[n-1].final.end)
+	c.scanner = c.view.Scan(c.group[0].base, c.group[n-1].final.End())
 	if n > 1 {
 		err = c.startRewrite(c.group[0].base)
 	}
@@ -138,8 +138,8 @@ func (c *Compaction) startRewrite(at wire.Offset) (err error) {
 		return err
 	}
 	err = c.out.Copy(at)
-	c.stats.ReadBytes += c.out.tail.size
-	c.stats.WrittenBytes += c.out.tail.size
+	c.stats.ReadBytes += c.out.tail.Size()
+	c.stats.WrittenBytes += c.out.tail.Size()
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/storage/internal/keymap"
+	"github.com/teralog/teralog/storage/internal/producer"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -21,7 +22,7 @@ type recordFilter struct {
 	from, to      wire.Offset    // the offsets whose keys are in latest
 	horizon       wire.Offset    // tombstones below it have expired
 	markerHorizon wire.Offset    // at most horizon
-	producers     map[wire.ProducerID]retainedProducer
+	producers     map[wire.ProducerID]producer.Retained
 
 	expiring wire.Offset // the first tombstone or marker kept for being at or above horizon
 	removed  int64       // records
@@ -102,7 +103,7 @@ func (f *recordFilter) apply(b wire.Batch) (wire.Batch, error) {
 	case kept == 0:
 		id, _, _ := b.RestoreProducer().Producer()
 		p, live := f.producers[id]
-		f.out = b.AppendEmpty(f.out[:0], live && !b.Control() && b.BaseOffset() >= p.batchesFrom)
+		f.out = b.AppendEmpty(f.out[:0], live && !b.Control() && b.BaseOffset() >= p.BatchesFrom)
 	case kept == b.Count() && !b.Transactional():
 		return b, nil
 	default:
@@ -134,7 +135,7 @@ func (f *recordFilter) choose(b wire.Batch) int {
 
 func (f *recordFilter) keepsControl(b wire.Batch) bool {
 	m, ok := b.Marker()
-	if p, live := f.producers[m.Producer]; !ok || live && (m.Number >= p.marker || m.Number == 0) {
+	if p, live := f.producers[m.Producer]; !ok || live && (m.Number >= p.Marker || m.Number == 0) {
 		return true
 	}
 	return !f.hasExpired(b.BaseOffset()) || b.BaseOffset() >= f.markerHorizon

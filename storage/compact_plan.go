@@ -27,7 +27,7 @@ type CompactOptions struct {
 // CompactableEnd returns the end of the sealed segments that are at least minLag old.
 func (v *View) CompactableEnd(minLag time.Duration, now mem.Now) wire.Offset {
 	for _, s := range v.sealed {
-		last := piece{last: s.final.maxAppend, aged: s.aged}.age(now.Wall)
+		last := piece{last: s.final.MaxAppend(), aged: s.aged}.age(now.Wall)
 		if minLag > 0 && last > now.Wall-minLag.Milliseconds() {
 			return s.base
 		}
@@ -38,8 +38,8 @@ func (v *View) CompactableEnd(minLag time.Duration, now mem.Now) wire.Offset {
 // SealedBytes estimates the size of the offsets [from, to) in sealed segments.
 func (v *View) SealedBytes(from, to wire.Offset) (n int64) {
 	for _, s := range v.sealed {
-		if part := min(to, s.final.end) - max(from, s.base); part > 0 {
-			n += int64(float64(s.final.size) * float64(part) / float64(s.final.end-s.base))
+		if part := min(to, s.final.End()) - max(from, s.base); part > 0 {
+			n += int64(float64(s.final.Size()) * float64(part) / float64(s.final.End()-s.base))
 		}
 	}
 	return n
@@ -62,7 +62,7 @@ func (l *Log) PlanCompaction(o CompactOptions, now mem.Now) *Compaction {
 		return nil
 	}
 	f := &recordFilter{view: v, from: from, to: from, horizon: horizon, markerHorizon: horizon,
-		expiring: math.MaxInt64, producers: l.producers.retained(now.Wall), decoder: wire.Decoder{MaxRecords: maxRelative}}
+		expiring: math.MaxInt64, producers: l.producers.Retained(now.Wall), decoder: wire.Decoder{MaxRecords: maxRelative}}
 	if len(l.snapshots) > 0 { // replay from a snapshot must find the end of its open transactions
 		f.markerHorizon = min(horizon, l.snapshots[0])
 	}
@@ -77,30 +77,8 @@ func (v *View) dirtyEnough(from, to wire.Offset, o CompactOptions, now mem.Now) 
 	}
 	// The first append time is not known after a restart; the minimum counts as overdue.
 	_, oldest := v.picture(v.holds(from))
-	overdue := o.MaxLag > 0 && oldest.first <= now.Wall-o.MaxLag.Milliseconds()
+	overdue := o.MaxLag > 0 && oldest.FirstAppend() <= now.Wall-o.MaxLag.Milliseconds()
 	return overdue || float64(v.SealedBytes(from, to)) >= o.DirtyRatio*float64(v.SealedBytes(v.start, to))
-}
-
-// A retainedProducer says what a replica that replays the compacted log must still
-// find of a live producer: its last batches and its last marker.
-type retainedProducer struct {
-	batchesFrom wire.Offset
-	marker      int64 // its number
-}
-
-func (p *Producers) retained(wall int64) map[wire.ProducerID]retainedProducer {
-	live := make(map[wire.ProducerID]retainedProducer, len(p.byID))
-	for id, x := range p.byID {
-		if p.expired(x, wall) && !x.pinned() {
-			continue
-		}
-		r := retainedProducer{math.MaxInt64, x.txn.number}
-		if x.kept > 0 {
-			r.batchesFrom = x.batches[0].base
-		}
-		live[id] = r
-	}
-	return live
 }
 
 // mergeable returns how many of the segments, at least one, become one segment.
@@ -109,10 +87,10 @@ func mergeable(segments []*segment, o Options) int {
 	// Retention deletes a segment by its newest batch. Merging across time without
 	// limit would keep the oldest records for ever.
 	period := min(o.RetentionAge/4, o.SegmentAge).Milliseconds()
-	size := first.final.size
+	size := first.final.Size()
 	for n, s := range segments[1:] {
-		size += s.final.size
-		if size > o.SegmentBytes || s.final.end-first.base > maxRelative || period > 0 && s.final.maxAppend/period != first.final.maxAppend/period {
+		size += s.final.Size()
+		if size > o.SegmentBytes || s.final.End()-first.base > maxRelative || period > 0 && s.final.MaxAppend()/period != first.final.MaxAppend()/period {
 			return n + 1
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,7 +18,7 @@ import (
 // batch, and all later files.
 func (r *recovery) cutAt(i int, why error) error {
 	size := r.found[i].size
-	zeros, err := onlyZeros(r.file, r.tail.size, size)
+	zeros, err := onlyZeros(r.file, r.tail.Size(), size)
 	if err != nil {
 		return err
 	}
@@ -29,11 +30,11 @@ func (r *recovery) cutAt(i int, why error) error {
 	switch {
 	case zeros && i+1 == len(r.found) && r.o.Synced: // it was allocated ahead
 	case zeros && i+1 == len(r.found):
-		r.report.Reason, r.report.Zeros = why.Error(), size-r.tail.size
+		r.report.Reason, r.report.Zeros = why.Error(), size-r.tail.Size()
 	default:
 		r.report.Reason = why.Error()
-		r.report.CutAt = r.tail.end
-		if err := r.quarantine(r.file, r.tail.size, size, r.tail.end); err != nil {
+		r.report.CutAt = r.tail.End()
+		if err := r.quarantine(r.file, r.tail.Size(), size, r.tail.End()); err != nil {
 			return err
 		}
 		if err := r.cutFiles(i + 1); err != nil {
@@ -41,7 +42,7 @@ func (r *recovery) cutAt(i int, why error) error {
 		}
 	}
 	r.cut = true
-	return r.file.Truncate(r.tail.size)
+	return r.file.Truncate(r.tail.Size())
 }
 
 // cutFrom cuts all files found from number i on.
@@ -224,15 +225,15 @@ func (r *recovery) settle() error {
 func (r *recovery) settleIndex() error {
 	s, t := r.active, &r.tail
 	same := true
-	for _, x := range indexFiles {
-		size := r.has[path.Base(s.name(x.suffix))]
-		same = same && size == int64(t.entries()*x.width)
+	for _, x := range index.Kinds {
+		size := r.has[path.Base(s.name(x.Suffix()))]
+		same = same && size == int64(t.Len()*x.Width())
 	}
 	switch {
 	case same && r.report.Scanned == 0 && len(r.report.Rebuilt) == 0:
-	case t.entries() == 0:
-		for _, x := range indexFiles {
-			if err := r.home.fs.Remove(s.name(x.suffix)); err != nil && !notExist(err) {
+	case t.Len() == 0:
+		for _, x := range index.Kinds {
+			if err := r.home.fs.Remove(s.name(x.Suffix())); err != nil && !notExist(err) {
 				return err
 			}
 		}
@@ -245,8 +246,7 @@ func (r *recovery) settleIndex() error {
 			return nil // no room: they stay in the heap
 		}
 	}
-	t.filed = len(t.heap) - len(t.heap)%pageEntries
-	t.heap = slices.Clone(t.heap[t.filed:])
+	t.MarkPagesWritten(0)
 	return nil
 }
 
@@ -254,15 +254,15 @@ func (r *recovery) settleIndex() error {
 // the batches, those behind the end move to it.
 func (r *recovery) finishEpochs() error {
 	h := &r.epochs
-	if r.tail.end > r.firstBase() && (len(h.list) == 0 || h.list[0].start > r.start) {
+	if r.tail.End() > r.firstBase() && (len(h.list) == 0 || h.list[0].start > r.start) {
 		if err := r.rebuildEpochs(); err != nil {
 			return err
 		}
 	}
 	if r.o.Synced {
-		h.truncate(r.tail.end) // who appends here keeps his terms elsewhere, and may go back
+		h.truncate(r.tail.End()) // who appends here keeps his terms elsewhere, and may go back
 	}
-	h.clamp(r.tail.end)
+	h.clamp(r.tail.End())
 	return nil
 }
 
@@ -272,7 +272,7 @@ func (r *recovery) rebuildEpochs() error {
 	}
 	filed := r.epochs.list
 	r.epochs.list, r.epochs.dirty = nil, true
-	err := r.eachBatch(r.firstBase(), func(b wire.Batch) { r.epochs.note(b.LeaderEpoch(), b.BaseOffset()) })
+	err := r.View().eachBatch(r.firstBase(), func(b wire.Batch) { r.epochs.note(b.LeaderEpoch(), b.BaseOffset()) })
 	if err != nil {
 		return err
 	}
@@ -293,7 +293,7 @@ func (r *recovery) rebuildEpochs() error {
 // longer there go first.
 func (r *recovery) finishProducers() error {
 	n := len(r.snapshots)
-	if err := r.dropSnapshots(r.tail.end); err != nil {
+	if err := r.dropSnapshots(r.tail.End()); err != nil {
 		return err
 	}
 	r.names = r.names || len(r.snapshots) < n
@@ -330,13 +330,13 @@ func (r *recovery) makeDurable() error {
 
 func (r *recovery) finish() {
 	r.active.named.Store(true)
-	r.active.sound.set(r.tail.size)
-	r.flush.flushed.Store(int64(r.tail.end))
+	r.active.verified.Reset(r.tail.Size())
+	r.flush.flushed.Store(int64(r.tail.End()))
 	r.dirty = !r.report.Clean || len(r.report.Rebuilt) > 0 || r.epochs.dirty
 	r.Log.point = r.point
 	r.report.ID, r.report.Topic = r.home.id, r.topic
-	r.report.Start, r.report.End, r.report.Point = r.start, r.tail.end, r.point.Offset
-	r.report.Committed = min(r.point.Committed, r.tail.end)
+	r.report.Start, r.report.End, r.report.Point = r.start, r.tail.End(), r.point.Offset
+	r.report.Committed = min(r.point.Committed, r.tail.End())
 	r.report.Damaged = r.home.damage.all()
 	r.judgeTrust()
 	r.publish()

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -22,24 +23,22 @@ import (
 // An fsync that fails is final: the method that meets it calls Fail, and every
 // later change returns that error.
 type Dir struct {
-	who     identity
-	fs      FS // watched
-	waits   *waits
-	path    string
-	boot    string
-	lock    io.Closer
-	volume  Volume      // nil: its Sync cannot be believed
-	doubted atomic.Bool // it said once that a file had failed, and not which
-	reserve reserve
-	files   *openFiles
-	start   DirStart
-	found   []FoundPartition
-	alive   int64         // the newest append time that the last start left, ms; 0: not known
-	saving  chan struct{} // holds a token while recovery-points, the inventory or the identity is written
-	making  sync.Mutex    // held while the folder of a topic is made
-
-	births   birthTimes // nil: the FS has none
-	restored bool
+	identity statefile.Identity
+	fs       FS // watched
+	waits    *waits
+	path     string
+	boot     string
+	lock     io.Closer
+	volume   Volume      // nil: its Sync cannot be believed
+	doubted  atomic.Bool // it said once that a file had failed, and not which
+	reserve  reserve
+	files    *openFiles
+	start    DirStart
+	found    []FoundPartition
+	alive    int64         // the newest append time that the last start left, ms; 0: not known
+	saving   chan struct{} // holds a token while recovery-points, the inventory or the identity is written
+	making   sync.Mutex    // held while the folder of a topic is made
+	origin   origin
 
 	mu       sync.Mutex // a leaf: never held during I/O
 	report   []string
@@ -48,13 +47,13 @@ type Dir struct {
 	suspect  bool // Recovered is owed
 	noPoints bool // the start found no usable recovery points
 	paths    map[wire.PartitionID]string
-	open     map[wire.PartitionID]bool     // opened or created by this start
-	points   map[wire.PartitionID]Point    // as recovery-points has them, but for
-	gone     int                           // those removed from the map since this start,
-	saved    int                           // of which so many are removed from the file
-	ends     map[wire.PartitionID]CleanEnd // of the last stop, until opened
+	open     map[wire.PartitionID]bool               // opened or created by this start
+	points   map[wire.PartitionID]statefile.Point    // as recovery-points has them, but for
+	gone     int                                     // those removed from the map since this start,
+	saved    int                                     // of which so many are removed from the file
+	ends     map[wire.PartitionID]statefile.CleanEnd // of the last stop, until opened
 
-	inventory inventory // as on disk; nil: there is none
+	inventory statefile.Inventory // as on disk; nil: there is none
 }
 
 // DirOptions say whose a data directory is to be.
@@ -77,13 +76,14 @@ func OpenDir(fsys FS, name string, o DirOptions) (*Dir, error) {
 	files := newOpenFiles(o.Files)
 	births, _ := fsys.(birthTimes)
 	fsys = watchedFS{evictingFS{fsys, files}, w}
-	d := &Dir{fs: fsys, births: births, waits: w, path: path.Clean(name), files: files, saving: make(chan struct{}, 1),
-		paths: map[wire.PartitionID]string{}, open: map[wire.PartitionID]bool{}}
+	d := &Dir{fs: fsys, waits: w, path: path.Clean(name), files: files, saving: make(chan struct{}, 1),
+		open: map[wire.PartitionID]bool{}}
 	if o.Reserve == 0 {
 		o.Reserve = reserveBytes
 	}
+	d.origin = origin{fs: fsys, births: births, dir: d.path}
 	d.reserve = reserve{fsys, d.in(reserveName), o.Reserve}
-	if err := d.prepare(o.Format); err != nil {
+	if err := prepareDir(fsys, d.path, o.Format); err != nil {
 		return nil, err
 	}
 	lock, err := fsys.Lock(d.in(lockName))
@@ -100,22 +100,6 @@ func OpenDir(fsys FS, name string, o DirOptions) (*Dir, error) {
 	return d, nil
 }
 
-// prepare makes the directory if it may. One that must not be formatted is not
-// touched before it has shown an identity.
-func (d *Dir) prepare(format bool) error {
-	if _, err := d.fs.Stat(d.in(identityName)); !notExist(err) {
-		return err
-	}
-	if err := d.refuseFormat(format); err != nil {
-		return err
-	}
-	err := mkdirSynced(d.fs, d.path)
-	if _, absent := d.fs.Stat(d.path); absent == nil && errors.Is(err, fs.ErrPermission) {
-		return nil // it lies in a folder that others made and this user may not open
-	}
-	return err
-}
-
 func (d *Dir) load(o DirOptions) error {
 	formatted, err := d.identify(o)
 	if err != nil {
@@ -130,17 +114,22 @@ func (d *Dir) load(o DirOptions) error {
 	if err := d.loadInventory(); err != nil {
 		return err
 	}
-	if err := d.loadOrigin(); err != nil {
+	if err := d.origin.load(); err != nil {
 		return err
 	}
-	if err := d.tidy(); err != nil {
+	if err := tidyDir(d.fs, d.path); err != nil {
 		return err
 	}
-	if err := d.scan(); err != nil {
+	scan := dirScan{fs: d.fs, root: d.path, paths: map[wire.PartitionID]string{}}
+	if err := scan.run(); err != nil {
 		return err
+	}
+	d.found, d.paths = scan.found, scan.paths
+	for _, dir := range scan.partial {
+		d.say("%s was only partly created", dir)
 	}
 	d.start.Empty = len(d.found) == 0 && len(d.points) == 0
-	err = d.refill()
+	err = d.reserve.fill()
 	if isDiskFull(err) || errors.Is(err, errors.ErrUnsupported) {
 		d.say("the disk reserve is incomplete: %v", err)
 		return nil
@@ -151,7 +140,7 @@ func (d *Dir) load(o DirOptions) error {
 // loadPoints reads the recovery points. After a clean stop the ends say them
 // too. Without them every log is scanned from its start, which is slow and safe.
 func (d *Dir) loadPoints() error {
-	points, err := readSmall(d, pointsFile, pointsName, decodePoints)
+	points, err := loadState(d, statefile.PointsFile, pointsName, statefile.DecodePoints)
 	if err != nil && !notExist(err) {
 		if !errors.Is(err, wire.ErrCorrupt) {
 			return err
@@ -159,7 +148,7 @@ func (d *Dir) loadPoints() error {
 		d.say("%v; without recovery points logs are scanned from their start", err)
 	}
 	if points == nil {
-		points, d.noPoints = map[wire.PartitionID]Point{}, true
+		points, d.noPoints = map[wire.PartitionID]statefile.Point{}, true
 	}
 	for id, e := range d.ends {
 		points[id] = e.Point
@@ -171,37 +160,16 @@ func (d *Dir) loadPoints() error {
 	return nil
 }
 
-// tidy makes the folders that a data directory has and removes temporaries. The
-// folders are fsynced: a process that died in a move may have left the new name
-// in memory only, and the scan that follows removes what the old one stood in.
-func (d *Dir) tidy() error {
-	for _, name := range []string{topicsName, quarantineName, orphansName, deletedName} {
-		if err := d.fs.Mkdir(d.in(name)); err != nil {
-			return err
-		}
-	}
-	for _, name := range []string{"", topicsName, quarantineName, orphansName, deletedName} {
-		if err := syncDir(d.fs, path.Join(d.path, name)); err != nil {
-			return err
-		}
-	}
-	es, err := d.fs.ReadDir(d.path)
-	if err != nil {
-		return err
-	}
-	return removeTemps(d.fs, d.path, es)
-}
-
 func (d *Dir) in(name string) string { return d.path + "/" + name }
 
 // ID returns the directory's own id.
-func (d *Dir) ID() wire.UUID { return d.who.directory }
+func (d *Dir) ID() wire.UUID { return d.identity.Directory }
 
 // Cluster returns the id of the cluster that the directory belongs to.
-func (d *Dir) Cluster() wire.UUID { return d.who.cluster }
+func (d *Dir) Cluster() wire.UUID { return d.identity.Cluster }
 
 // Node returns the node that the directory belongs to.
-func (d *Dir) Node() wire.NodeID { return d.who.node }
+func (d *Dir) Node() wire.NodeID { return d.identity.Node }
 
 // Path returns the name that the directory was opened by.
 func (d *Dir) Path() string { return d.path }
@@ -243,10 +211,10 @@ func (d *Dir) settle(err error) error {
 	return err
 }
 
-// writeSmall replaces one of the directory's own files, from the reserve if it
+// writeState replaces one of the directory's own files, from the reserve if it
 // must.
-func (d *Dir) writeSmall(kind smallFile, name string, body []byte) error {
-	return d.withReserve(func() error { return kind.write(d.fs, d.in(name), body) })
+func (d *Dir) writeState(kind statefile.Format, name string, body []byte) error {
+	return d.withReserve(func() error { return writeState(kind, d.fs, d.in(name), body) })
 }
 
 // Known says whether recovery-points, or the last clean stop, names a partition:
@@ -276,14 +244,14 @@ func (d *Dir) savePoints(ps []Point) error {
 	if next == nil {
 		return nil
 	}
-	if err := d.writeSmall(pointsFile, pointsName, encodePoints(next)); err != nil {
+	if err := d.writeState(statefile.PointsFile, pointsName, statefile.EncodePoints(next)); err != nil {
 		return err
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, p := range ps {
 		if _, here := d.paths[p.ID]; here {
-			d.points[p.ID] = p
+			d.points[p.ID] = statefile.Point(p)
 		}
 	}
 	d.saved = gone
@@ -292,13 +260,14 @@ func (d *Dir) savePoints(ps []Point) error {
 
 // changedPoints returns all points with ps among them, nil if the file says the
 // same, and how many were removed until now.
-func (d *Dir) changedPoints(ps []Point) (next map[wire.PartitionID]Point, gone int) {
+func (d *Dir) changedPoints(ps []Point) (next map[wire.PartitionID]statefile.Point, gone int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	next = maps.Clone(d.points)
 	changed := d.gone != d.saved
 	for _, p := range ps {
-		if !p.plausible() {
+		p := statefile.Point(p)
+		if !p.Valid() {
 			panic(fmt.Sprintf("BUG: impossible recovery point %+v", p))
 		}
 		if _, here := d.paths[p.ID]; here && d.points[p.ID] != p {

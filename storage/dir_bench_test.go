@@ -3,6 +3,7 @@ package storage
 import (
 	"testing"
 
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -70,7 +71,7 @@ func BenchmarkSavePoints(b *testing.B) {
 	const n = 10_000
 	for i := range int32(n) {
 		p := somePoint(5000, i)
-		d.paths[p.ID], d.points[p.ID] = "", p
+		d.paths[p.ID], d.points[p.ID] = "", statefile.Point(p)
 	}
 	p := somePoint(5000, 7)
 	for b.Loop() {
@@ -79,7 +80,7 @@ func BenchmarkSavePoints(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	b.ReportMetric(n*pointSize, "B/file")
+	b.ReportMetric(n*statefile.PointSize, "B/file")
 }
 
 // BenchmarkMemFS appends, syncs and reads back small records on a MemFS, as a

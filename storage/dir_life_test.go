@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -154,7 +155,7 @@ func (l *dirLife) check(id wire.PartitionID, log *Log, how string) {
 // step does one thing that a broker does. An error ends this use of the
 // directory.
 func (l *dirLife) step() error {
-	ids := sortedPartitions(l.logs)
+	ids := statefile.SortedPartitions(l.logs)
 	if len(ids) == 0 || l.r.below(12) == 0 {
 		id := wire.PartitionID{Topic: wire.TopicID(5000 + l.r.below(1000)), Partition: int32(l.r.below(3))}
 		if l.history[id] != nil || l.deleted[id] {
@@ -252,7 +253,7 @@ func (l *dirLife) end(err error) (how string) {
 func (l *dirLife) close() {
 	l.t.Helper()
 	var ends []CleanEnd
-	for _, id := range sortedPartitions(l.logs) {
+	for _, id := range statefile.SortedPartitions(l.logs) {
 		e, err := l.logs[id].Close()
 		if err != nil {
 			l.fatalf("close %v: %v", id, err)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -177,8 +178,12 @@ func TestCleanMarkMustFit(t *testing.T) {
 		}
 	}
 	f("as it was left", func(d *Dir) error { return nil }, true)
-	f("of another start", func(d *Dir) error { return d.writeSmall(cleanFile, cleanName, cleanStop{start: 7}.encode()) }, false)
-	f("beside a failed note", func(d *Dir) error { return d.writeSmall(failedFile, failedName, failedNote{1, "x"}.encode()) }, false)
+	f("of another start", func(d *Dir) error {
+		return d.writeState(statefile.CleanFile, cleanName, statefile.CleanStop{Start: 7}.Encode())
+	}, false)
+	f("beside a failed note", func(d *Dir) error {
+		return d.writeState(statefile.FailedFile, failedName, statefile.Failure{1, "x"}.Encode())
+	}, false)
 	f("beside a damaged failed note", func(d *Dir) error { return writeSynced(d.fs, "/data/failed", Create, []byte("torn")) }, false)
 	f("damaged", func(d *Dir) error { return d.fs.(*MemFS).FlipBit("/data/clean", 17, 0) }, false)
 	f("of a newer start than running", func(d *Dir) error { return d.fs.Remove("/data/running") }, false)
@@ -364,7 +369,7 @@ func TestDeleteOrphanPurge(t *testing.T) {
 	if err := d.SavePoints(nil); err != nil { // takes the deleted one out of the file
 		t.Fatal(err)
 	}
-	if points, err := readSmall(d, pointsFile, pointsName, decodePoints); err != nil || len(points) != 0 {
+	if points, err := loadState(d, statefile.PointsFile, pointsName, statefile.DecodePoints); err != nil || len(points) != 0 {
 		t.Fatalf("recovery-points: %v, %v", points, err)
 	}
 

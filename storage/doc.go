@@ -1,129 +1,127 @@
-// Package storage keeps partitions on disk: segments, their indexes, recovery
-// and retention of one log, and the data directory that holds many. It knows
-// offsets and epochs, not leaders or watermarks: how far a reader may see is an
-// argument.
+// Package storage keeps partitions on disk: the segments, recovery and retention of
+// one Log, and the data directory, Dir, that holds many.
 //
-// # Layout
+// It does not replicate or compute a high watermark, and each read takes its upper
+// bound as an argument. It does store the value given to Log.SetHighWatermark: each
+// recovery point records it, and a producer snapshot at or below it is kept for
+// truncations. Log.Stable derives the last stable offset from a high watermark.
 //
-//	<data>/topics/<topic>/partition-0003/
-//	  00000000000000000000.log        batches back to back, named by base offset
-//	  00000000000000000000.index      an entry every 4 KiB of log
-//	  00000000000000000000.timeindex  the same places, by two clocks
-//	  00000000000000838860.log …
-//	  00000000000000838860.producers  producer state at that offset
-//	  00000000000000838001.txnindex   aborted transactions, from that marker on
-//	  leader-epoch-checkpoint         each epoch and its first offset
-//	  compaction-checkpoint           how far the log is compacted, and since when
-//	  partition-manifest              what partition this is
-//	  next-segment.tmp                a file made for the next segment before its offset is known
-//	<data>/internal/<topic>/…         the same for topics with reserved ids
-//	<data>/  lock identity siblings running clean failed reserve recovery-points scrub
-//	         quarantine/ orphans/ deleted/
+// This package does the I/O and orders it. The packages under internal hold state
+// and rules, and open no file:
 //
-// The last segment is the active one; all others are sealed: never written
-// again, only removed or replaced whole (swap.go). No file is reused.
+//	index      offset and time indexes
+//	producer   sequences, transactions and their snapshots
+//	pagecache  verified ranges, drop-behind, eviction and preallocation
+//	statefile  encodings of the small state files; how the last run ended
+//	keymap     the newest offset of each key, for compaction
 //
-// # A data directory
+// # Files of a data directory
 //
-//	identity         whose it is: node, cluster, its own id; its version is the feature level
-//	siblings         in the node's first directory: the ids of all it has used
-//	running          this start's number and the kernel's boot id
-//	clean            a stop in order: the running start's number, every log's end
-//	failed           an fsync failed: the page cache is not to be believed
-//	recovery-points  every log's recovery point, sorted by partition
-//	scrub            how far the scrub has come; without it a pass begins anew
-//	reserve          64 MiB for metadata, starts, deletes and trims on a full disk
-//	deleted/         partitions to be unlinked; orphans/ those nobody names
-//	quarantine/      bytes that recovery cut
-//	events.jsonl     the broker's, in the first directory; nothing depends on it
+//	lock              held by the process that uses the directory
+//	identity        * node, cluster and directory id; its version is the feature level
+//	siblings        * in the node's first directory: the ids of all that it has used
+//	origin          * its own creation time, which reveals a copied directory
+//	restored          created by an operator after restoring a snapshot
+//	running         * this start's number and the kernel's boot id
+//	clean           * a clean shutdown: the start's number and every log's end
+//	failed          * an fsync failed, so the page cache cannot be trusted
+//	recovery-points * every log's recovery point and high watermark
+//	inventory       * the logs that may have taken records
+//	scrub           * the scrub's progress
+//	reserve           64 MiB for metadata, starts, deletes and trims on a full disk
+//	topics/           <topic>/partition-0003/ for each partition
+//	internal/         the same for topics with reserved ids
+//	metadata/         the metadata log
+//	moving/           partitions being copied from another directory
+//	deleted/          partitions waiting to be unlinked
+//	orphans/          partitions that the metadata does not list
+//	quarantine/       bytes that recovery or a rewind cut off
 //
-// Each of the first seven, a manifest and leader-epoch-checkpoint is replaced
-// whole: temporary, fsync, rename, fsync of the folder (checkpoint.go). Magic,
-// version, length and CRC stand before the body; one that does not fit them all
-// is not believed in any part. What that costs: an identity, the start; a
-// manifest, that partition; clean or running, the stop counts as unclean and the
-// machine as rebooted; recovery-points, logs are scanned from their start.
+// # Files of a partition
 //
-//	running  clean of that start  failed  boot id   means
-//	yes      yes                  no      any       clean: logs are where it says
-//	yes      no                   no      equal     a process died: unsynced bytes live
-//	yes      else                         else      unsynced bytes may be lost
+//	<offset>.log              batches, named by base offset in 20 digits
+//	<offset>.index            an entry for every 4 KiB of log
+//	<offset>.timeindex        the same entries, by event time and append time
+//	<offset>.producers      * the producer state at that offset
+//	<offset>.txnindex       * aborted transactions, from that marker on
+//	partition-manifest      * which partition this is
+//	leader-epoch-checkpoint * each leader epoch and its first offset
+//	compaction-checkpoint   * how far the log is compacted, and since when
+//	log-start               * how far a replica has deleted segments on purpose
+//	log-restart             * an unfinished replacement of the log by an empty one
+//	untrusted                 records may be missing, and the controller does not know
+//	sync-mode                 only flushed records were counted as replicated
+//	replay-due                the producer state lacks repaired batches
+//	next-segment.tmp          the preallocated file of the next segment
+//	….swap                    a rewritten segment that is replacing others (swap.go)
 //
-// The last case stands in running until Recovered, so that a death during
+// Other packages keep files here too, such as the broker's events.jsonl and Raft's
+// vote. Files that end in .tmp are removed at the next start.
+//
+// Only the last segment, the active one, is appended to. The others are sealed, and
+// are only removed, replaced whole, or cut by a truncation.
+//
+// Files marked * have a checksum and are replaced atomically by ReplaceFile. A damaged
+// identity prevents the start, and a damaged manifest the use of that partition. If
+// clean or running is damaged, the shutdown counts as unclean. Without
+// recovery-points, logs are scanned from their start.
+//
+//	running  clean of that start  failed  boot id   meaning
+//	yes      yes                  no      any       clean: logs end where it says
+//	yes      no                   no      equal     process crash: unsynced bytes survive
+//	any other combination                           unsynced bytes may be lost
+//
+// The last case stays recorded in running until Dir.Recovered, so that a crash during
 // recovery does not look like the second one.
 //
-// The manifest is the last file of a new partition and the folder's name in
-// topics/<topic> is durable before it, so there is a partition or there is none.
-// Delete and Orphan are one rename, the new parent synced before the old one.
+// Index entries are written in whole pages, and the rest at each recovery point, roll
+// and shutdown. Index files are mapped read-only on first use. They are never
+// shortened, since readers may have them mapped: a truncation creates new ones.
 //
-// # Indexes
+// # Concurrency
 //
-//	.index      | rel u32 | pos u32 |
-//	.timeindex  | maxTime i64 | maxAppend i64 | rel u32 | 0 u32 |
-//	            \_ greatest among the batches BEFORE the one named
+// A Log has one owner, which appends, publishes an immutable View after each append,
+// and decides on rolls, truncation and retention. Readers need only a View. Flush,
+// WriteBack and Checkpoint.Run work beside the owner. A segment's files stay open
+// until the last Range over them is done, even if the segment is deleted.
 //
-// Both have an entry for the same batches: the first of the segment, then each
-// that starts at least an interval behind the last one named. rel is the offset
-// less the segment's base, pos the position in .log. A look-up takes the last
-// entry at or before its target and walks batch headers from there.
+// # Order of durability
 //
-// An append makes no system call for an entry. Entries gather in the heap, in
-// the tail of the view; every 512th, whole pages of both files are written, the
-// rest at each recovery point, at the seal and at a stop. Sealed, both files end
-// in a trailer that ties them to the .log beside them (see trailer in index.go).
-// The files are mapped for reading only, at full length, when first looked at. None
-// is ever shortened or overwritten: where the log is cut they are made anew
-// under another inode. An index is always replaceable by a walk over the
-// headers, so a full disk, a fault in a mapped page or a CRC that does not fit
-// costs time, never an answer.
-//
-// # Who may do what
-//
-// A Log has one owner. It appends, publishes an immutable View after each
-// append, and decides on rolls, truncation and retention. Readers load the view
-// and need nothing else. Flush and Checkpoint.Run fsync beside the owner's work.
-// A segment's files close when the last Range over them is done, even after the
-// segment was deleted.
-//
-// # Order of what becomes durable
-//
-//   - A flush: .log files oldest first, then the folder if a name in it is new.
-//   - A recovery point: index pages, then a flush, fsync of the indexes, the
-//     producer snapshot, the epochs, the folder; then recovery-points itself.
-//     A snapshot comes after the log, else it could speak of lost batches.
+//   - Create: the folder's name, the first segment, and last the manifest.
+//   - Delete and Orphan: one rename, then the new parent, then the old one.
+//   - Flush: .log files, oldest first, then the folder if a name in it is new.
+//   - Recovery point: a flush, the indexes, the transaction index, the producer
+//     snapshot, the epochs, the folder, then recovery-points. The snapshot follows
+//     the log so that it never describes lost batches.
 //   - Trim and retention: the new start in recovery-points, then the unlink.
-//   - Truncation: later segments, last one first, then the cut, then fsyncs;
-//     only then is a new batch written where the old ones were.
+//   - Truncation: later segments, last one first, then the cut, then fsyncs. Only
+//     then is a new batch written at those offsets.
 //
 // # Recovery
 //
-// The recovery point is the offset below which every byte was fsynced before
-// the point was written.
+// Every byte below a recovery point was fsynced before the point was written.
 //
-//  1. Lock the directory; refuse another node's or cluster's, and an empty one
-//     where partitions lie (dir.go).
-//  2. Read clean and running, write a new running, remove clean, fsync (dir.go).
-//  3. Remove temporaries, indexes without a log, and segments below the start.
-//     Segments below the recovery point are adopted by their trailers, without a
-//     look at their batches. After a clean stop the last batch's header is
-//     compared and that is all; another one in its place is damage. Else fsync
-//     what reaches above the point, drop it from memory, and read it batch by
-//     batch: header, CRC, partition, offset order, epoch order.
-//  4. Bad bytes above the point are a torn tail: copied into quarantine, later
-//     segments removed, last one first, the file cut, fsynced. Zeros at the end
-//     are removed and not kept; in an always-synced log they are space that was
-//     allocated ahead. In an always-synced log bad bytes are damage
-//     instead, if a good batch behind them was appended after a flush that
-//     covered them (synced.go).
-//  5. Bad or missing bytes below the point are damage. Nothing is cut: the range
-//     is marked, the rest is served, its offsets are never given out again.
-//  6. Indexes that trailer or recovery point vouch for stay; any other is made
-//     again from the headers of its segment, which is the only reading below the
-//     point besides the batches behind the newest producer snapshot. Epochs
-//     behind the end move to it; producers are replayed from the snapshot on.
-//  7. Fsync what was kept, cut and made again. What is served from then on
-//     outlives the next power cut.
-//  8. RecoveryReport says what was done (dir.go collects them).
+//  1. Lock the directory. Refuse one of another node or cluster, and one that has
+//     partitions but no identity (dir.go, identity.go).
+//  2. Read clean and running, write a new running, remove clean, fsync (running.go).
+//  3. Finish interrupted swaps. Remove temporaries, indexes without a log, and
+//     segments below the start. Adopt the segments below the recovery point by their
+//     index trailers. After a clean shutdown only compare the last batch's header; a
+//     different one is damage. Otherwise fsync what lies above the point, drop it from
+//     the page cache, and check each batch's header, CRC, partition, offset and epoch
+//     (recover.go).
+//  4. Bad bytes above the point are a torn tail: copy them to quarantine, remove later
+//     segments, last one first, and cut the file (cut.go). Trailing zeros are not
+//     kept. In an always-synced log, bad bytes are damage instead if a later batch was
+//     appended after a flush that covered them (synced.go).
+//  5. Bad or missing bytes below the point are damage. Nothing is cut: the range is
+//     marked, the rest is served, and its offsets are never reused.
+//  6. Keep the indexes that match their trailer or the recovery point, and rebuild the
+//     others from batch headers. Move epochs beyond the log end to it. Replay the
+//     producer state from the newest snapshot (snapshot.go).
+//  7. Fsync what was kept, cut and rebuilt, so that whatever is served from now on
+//     survives the next power cut.
+//  8. Describe the result in a RecoveryReport.
 //
-// Each step leaves a log from which the same recovery gives the same result.
+// Recovery can be interrupted at any step and gives the same result when repeated.
 package storage

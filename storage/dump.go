@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -166,8 +167,8 @@ func (d *inspector) partition(dir string, es []Entry) error {
 	m, err := readManifest(d.fs, dir)
 	switch {
 	case err == nil:
-		d.id = m.id
-		d.show(line{Kind: "partition", File: dir, Topic: m.topic, TopicID: m.id.Topic, Partition: &m.id.Partition})
+		d.id = m.ID
+		d.show(line{Kind: "partition", File: dir, Topic: m.Topic, TopicID: m.ID.Topic, Partition: &m.ID.Partition})
 	case notExist(err):
 	case errors.Is(err, wire.ErrCorrupt) || errors.Is(err, ErrNewer):
 		d.damage(dir, 0, err.Error())
@@ -189,7 +190,7 @@ func (d *inspector) partition(dir string, es []Entry) error {
 			return err
 		}
 		bytes += e.Size
-		if err := d.indexes(dir, base, &t, e.Size); err != nil {
+		if err := d.indexes(dir, base, t, e.Size); err != nil {
 			return err
 		}
 	}
@@ -207,17 +208,18 @@ func (d *inspector) partition(dir string, es []Entry) error {
 	return nil
 }
 
-// segment goes through one .log file and returns what its index should say.
-func (d *inspector) segment(name string, size int64) (tail, error) {
+// segment goes through one .log file and returns what its index should say, or
+// nil if damage makes that unknown.
+func (d *inspector) segment(name string, size int64) (*index.Index, error) {
 	f, err := d.fs.Open(name, Read)
 	if err != nil {
-		return tail{}, err
+		return nil, err
 	}
 	defer f.Close()
 	d.show(line{Kind: "segment", File: name, Bytes: size})
 	d.learn(f)
 	base := max(d.next, 0)
-	t := newTail(base)
+	t := index.New(base)
 	w := newWalker(f, d.id, 0, base, size, scanBytes)
 	defer w.close()
 	for whole := true; ; {
@@ -229,23 +231,22 @@ func (d *inspector) segment(name string, size int64) (tail, error) {
 		case err == io.EOF:
 			d.next = w.next
 			if !whole {
-				t.size = -1 // the index knows what stands there no more
+				return nil, nil
 			}
-			return t, nil
+			return &t, nil
 		case errors.Is(err, wire.ErrCorrupt):
 			d.damageAt(name, w.pos, w.next, err)
 			whole = false
 			if !w.resync(math.MaxInt64) {
-				d.next, t.size = w.next, -1
-				return t, nil
+				d.next = w.next
+				return nil, nil
 			}
 		case err != nil:
-			return tail{}, err
+			return nil, err
 		default:
-			t.size = w.pos
-			t.add(base, b, 1)
+			t.AddAt(w.pos, base, b, 1)
 			if err := d.batch(f, name, w.pos, b); err != nil {
-				return tail{}, err
+				return nil, err
 			}
 			w.skip(b)
 		}
@@ -290,7 +291,7 @@ func (d *inspector) learn(f File) {
 
 func (d *inspector) batch(f File, name string, pos int64, b wire.Batch) error {
 	id, epoch, seq := b.Producer()
-	base, last, at, stamp, leader := b.BaseOffset(), b.LastOffset(), eventTime(b), b.AppendTime(), b.LeaderEpoch()
+	base, last, at, stamp, leader := b.BaseOffset(), b.LastOffset(), index.MaxEventTime(b), b.AppendTime(), b.LeaderEpoch()
 	if b.Count() == 0 || b.Control() {
 		at = stamp
 	}
@@ -332,9 +333,9 @@ func (d *inspector) record(r *wire.Record, stamp int64, leader wire.Epoch) {
 
 // indexes checks the index files of a segment against t, which has an entry for
 // every batch. Files of the active segment have no trailer.
-func (d *inspector) indexes(dir string, base wire.Offset, t *tail, size int64) error {
-	for _, x := range indexFiles {
-		name := segmentName(dir, base, x.suffix)
+func (d *inspector) indexes(dir string, base wire.Offset, t *index.Index, size int64) error {
+	for _, x := range index.Kinds {
+		name := segmentName(dir, base, x.Suffix())
 		f, err := d.fs.Open(name, Read)
 		if notExist(err) {
 			continue
@@ -351,62 +352,41 @@ func (d *inspector) indexes(dir string, base wire.Offset, t *tail, size int64) e
 	return nil
 }
 
-func (d *inspector) index(f File, x indexFile, name string, base wire.Offset, t *tail, size int64) error {
+func (d *inspector) index(f File, x index.Kind, name string, base wire.Offset, t *index.Index, size int64) error {
 	n, err := f.Size()
 	if err != nil {
 		return err
 	}
-	r, err := x.readTrailer(f, d.id, base)
+	r, err := x.ReadTrailer(f, d.id, base)
 	sealed := err == nil
-	count := int(n / int64(x.width))
+	count := int(n / int64(x.Width()))
 	if sealed {
-		count = r.count
-		if r.length != size || t.size >= 0 && r.end != t.end {
-			d.damage(name, n-trailerSize, fmt.Sprintf("trailer of a segment of %d bytes that ends at offset %d", r.length, r.end))
+		count = r.Count
+		if r.Length != size || t != nil && r.End != t.End() {
+			d.damage(name, n-index.TrailerSize, fmt.Sprintf("trailer of a segment of %d bytes that ends at offset %d", r.Length, r.End))
 		}
 	}
 	var sum uint32
-	err = eachChunk(f, 0, int64(count*x.width), func(_ int64, p []byte) error { sum = crc32.Update(sum, castagnoli, p); return nil })
+	err = eachChunk(f, 0, int64(count*x.Width()), func(_ int64, p []byte) error { sum = crc32.Update(sum, castagnoli, p); return nil })
 	if err != nil {
 		return err
 	}
-	bad, err := x.firstLie(f, count, t)
-	if err != nil {
-		return err
+	bad := -1
+	if t != nil {
+		if bad, err = t.FirstMismatch(f, x, count); err != nil {
+			return err
+		}
 	}
 	state := "good"
 	if sealed {
 		state = "good, sealed"
 	}
-	if bad >= 0 || sealed && sum != r.sum {
+	if bad >= 0 || sealed && sum != r.CRC {
 		state = "bad"
-		d.damage(name, int64(max(bad, 0)*x.width), "entries that do not fit the segment")
+		d.damage(name, int64(max(bad, 0)*x.Width()), "entries that do not fit the segment")
 	}
 	d.show(line{Kind: "index", File: path.Base(name), Count: count, Problem: state})
 	return nil
-}
-
-// firstLie returns the first of count entries that is not one of t's, -1 if
-// there is none.
-func (x indexFile) firstLie(f File, count int, t *tail) (int, error) {
-	if t.size < 0 {
-		return -1, nil
-	}
-	buf := buffers.Get(x.width)
-	defer buf.Release()
-	at := 0
-	for i := range count {
-		if _, err := f.ReadAt(buf.B, int64(i*x.width)); err != nil && err != io.EOF {
-			return 0, err
-		}
-		for at < len(t.heap) && string(x.line(t.heap[at], nil)) != string(buf.B) {
-			at++
-		}
-		if at == len(t.heap) {
-			return i, nil
-		}
-	}
-	return -1, nil
 }
 
 func (d *inspector) epochs(dir string) error {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -32,9 +33,6 @@ type epochs struct {
 }
 
 const epochsName = "leader-epoch-checkpoint"
-
-// 16 MiB holds 1.4 million changes of leader. A compacted log keeps them all.
-var epochsFile = smallFile{magic: "TLle", version: 1, max: 16 << 20}
 
 func (h *epochs) last() wire.Epoch {
 	if len(h.list) == 0 {
@@ -128,13 +126,13 @@ func saveEpochs(h *home, list []epochStart) error {
 		b = wire.Append32(b, x.epoch)
 		b = wire.Append64(b, x.start)
 	}
-	return epochsFile.write(h.fs, path.Join(h.path, epochsName), b)
+	return writeState(statefile.EpochsFile, h.fs, path.Join(h.path, epochsName), b)
 }
 
 // load reads the file. One that is absent is empty; ErrCorrupt means that list
 // is empty and must be made again from the batches.
 func (h *epochs) load() error {
-	b, err := epochsFile.read(h.home.fs, path.Join(h.home.path, epochsName))
+	b, err := readState(statefile.EpochsFile, h.home.fs, path.Join(h.home.path, epochsName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -147,7 +145,7 @@ func (h *epochs) load() error {
 
 func decodeEpochs(b []byte, want wire.PartitionID) ([]epochStart, error) {
 	r := wire.NewReader(b)
-	if id := readPartition(r); r.Err() == nil && id != want {
+	if id := statefile.ReadPartition(r); r.Err() == nil && id != want {
 		r.Failf("epochs of partition %v, not %v", id, want)
 	}
 	list := make([]epochStart, 0, len(b)/12)
@@ -173,7 +171,7 @@ func (l *Log) SetEpoch(e wire.Epoch) error {
 	if e < last {
 		return wire.Errorf(wire.CodeFencedEpoch, "leader epoch %d after %d", e, last)
 	}
-	if l.epochs.note(e, l.tail.end); !l.epochs.dirty {
+	if l.epochs.note(e, l.tail.End()); !l.epochs.dirty {
 		return nil
 	}
 	l.epochs.trim(l.durableStart)
@@ -207,6 +205,6 @@ func (l *Log) EpochsCheckpointed() bool { return l.flush.epochs.Load() >= l.epoc
 // before that, its batches tell of it at the next start, and if none is left, the epoch
 // before it ends where it would have begun. An e that is not new changes nothing.
 func (l *Log) NoteEpoch(e wire.Epoch) {
-	l.epochs.begin(e, l.tail.end)
+	l.epochs.begin(e, l.tail.End())
 	l.publish()
 }

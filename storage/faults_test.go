@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/internal/pagecache"
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -211,7 +213,7 @@ func TestScrubDropsLargePages(t *testing.T) {
 	m := NewMemFS(1)
 	f, err := m.Open("f", Create)
 	noError(t, err)
-	dropRead(f, []span{{0, 1 << 20}}, 70_000, 64<<10)
+	dropRead(f, []pagecache.Span{{To: 1 << 20}}, 70_000, 64<<10)
 	if got := m.CountBytes(OpDropCache); got != 128<<10 {
 		t.Errorf("dropped %d bytes, want two pages of 64 KiB", got)
 	}
@@ -221,7 +223,10 @@ func TestLevelAndInternalTopics(t *testing.T) {
 	m := NewMemFS(1)
 	d, err := OpenDir(m, "data", levelOptions(0))
 	noError(t, err)
-	released := func(m *MemFS) error { _, err := identityFile.at(1).read(m, "data/identity"); return err }
+	released := func(m *MemFS) error {
+		_, err := readState(statefile.IdentityFile.WithVersion(1), m, "data/identity")
+		return err
+	}
 	noError(t, released(m))
 	if _, err := d.Create("@groups", orders3, Options{}, at(1)); wire.CodeOf(err) != wire.CodeInvalidName {
 		t.Fatalf("an internal name with a user's id: %v", err)

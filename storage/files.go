@@ -3,6 +3,8 @@ package storage
 import (
 	"sync"
 	"sync/atomic"
+
+	"github.com/teralog/teralog/storage/internal/index"
 )
 
 // defaultOpenFiles is how many sealed segments a data directory keeps open.
@@ -45,7 +47,7 @@ func (m *indexMaps) findable(n int) bool {
 		return false
 	}
 	c, ok := m[0].(interface{ resident(n int) bool })
-	return !ok || c.resident(n*indexFiles[0].width)
+	return !ok || c.resident(n*index.Kinds[0].Width())
 }
 
 func (m *indexMaps) close() {

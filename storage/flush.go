@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/internal/pagecache"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -51,7 +52,7 @@ func (l *Log) Flush() (wire.Offset, error) {
 	if l.Flushed() >= v.End() && v.active.named.Load() {
 		return l.Flushed(), nil
 	}
-	l.succeed(v)
+	l.next.preallocate(v)
 	if err := v.sync(); noDescriptors(err) {
 		return l.Flushed(), fmt.Errorf("flush %s: %w", l.home.path, noRoom(err))
 	} else if err != nil {
@@ -60,7 +61,7 @@ func (l *Log) Flush() (wire.Offset, error) {
 		return l.Flushed(), err
 	}
 	l.flush.raise(v.End(), cuts)
-	l.shed(v)
+	v.evictOld()
 	return v.End(), nil
 }
 
@@ -96,7 +97,7 @@ func (d *Dir) FlushLogs(logs []*Log) (ends []wire.Offset, ok bool) {
 		if l.flush.err() == nil {
 			views[i].synced(views[i].unsynced())
 			l.flush.raise(views[i].End(), cuts[i])
-			l.shed(views[i])
+			views[i].evictOld()
 			ends[i] = views[i].End()
 		}
 	}
@@ -177,9 +178,9 @@ func (s *segment) writeAhead(f File) (size int64, err error) {
 		if size-from <= aheadFrom {
 			return size, nil
 		}
-		for begun := (span{from, from}); begun.from < size; {
+		for begun := (pagecache.Span{From: from, To: from}); begun.From < size; {
 			last := begun
-			begun = span{last.to, min(last.to+pieceBytes, size)}
+			begun = pagecache.Span{From: last.To, To: min(last.To+pieceBytes, size)}
 			err := writeRange(f, begun, false) // the next, while the disk writes the last
 			if err == nil {
 				err = writeRange(f, last, true)
@@ -200,305 +201,5 @@ func (s *segment) writeAhead(f File) (size int64, err error) {
 func (s *segment) hasWritten(size int64) {
 	for was := s.written.Load(); was < size && !s.written.CompareAndSwap(was, size); {
 		was = s.written.Load()
-	}
-}
-
-// A Checkpoint is what the owner saw of the log when it asked for a recovery
-// point. It is run once, beside the owner's work.
-type Checkpoint struct {
-	log      *Log
-	point    Point
-	pages    []indexPage
-	finished []*segment    // sealed ones whose index files are to be synced
-	snapshot []byte        // nil: none is due
-	txnIndex indexCapture  // what the snapshot refers to
-	older    wire.Offset   // what Point.Snapshot is if the disk has no room for it
-	needed   bool          // batches that an older one was to be followed by are given up
-	stale    []wire.Offset // snapshots that two newer ones have followed
-	epochs   []epochStart
-	asked    int64 // epochs.asked of that list
-	spare    bool  // the epochs on disk will do
-	names    bool  // files were made since the last one
-}
-
-// An indexPage is the part of an index that only the heap has.
-type indexPage struct {
-	kind indexFile
-	name string
-	at   int
-	es   []entry
-}
-
-// Checkpoint captures what a recovery point at the log's end needs; nil if
-// nothing changed since the last one. It is cheap. The owner calls it between
-// turns, and does not truncate until the point is saved.
-func (l *Log) Checkpoint(now mem.Now) *Checkpoint {
-	if l.flush.again.Swap(false) {
-		l.dirty, l.unsnapped = true, l.o.SnapshotBytes
-	}
-	if !l.dirty || l.broken != nil {
-		return nil
-	}
-	return l.checkpoint(l.unsnapped >= l.o.SnapshotBytes)
-}
-
-func (l *Log) checkpoint(snapshot bool) *Checkpoint {
-	c := &Checkpoint{log: l, point: Point{
-		ID: l.home.id, Start: l.start, Offset: l.tail.end, Committed: l.committed(),
-		SegmentBase: l.active.base, Position: l.tail.size,
-		GreatestTime: l.tail.maxTime, AppendTime: l.tail.maxAppend,
-		Snapshot: l.replayFrom(),
-	}}
-	c.takePages(l)
-	c.stale = l.staleSnapshots()
-	for _, s := range l.sealed {
-		s.short = s.short && s.finishIndexes(&s.final) != nil
-		if s.loose.Load() {
-			c.finished = append(c.finished, s)
-		}
-	}
-	c.needed = l.newestSnapshot() < l.firstBase()
-	if (snapshot || c.needed) && !l.producers.empty() {
-		c.txnIndex = l.captureIndex()
-		c.older = c.point.Snapshot
-		c.snapshot, c.point.Snapshot = l.producers.encode(l.home.id, l.tail.end), l.tail.end
-		l.unsnapped = 0
-	}
-	l.replayPhase.advance(replayInstalled)
-	c.takeEpochs(l)
-	c.names, l.home.newNames = l.home.newNames, false
-	l.dirty, l.unheard = false, true
-	return c
-}
-
-// takeEpochs captures the epochs if the file lacks some. It does until a Checkpoint has
-// succeeded with them: no batch below a recovery point is read again to tell of its epoch.
-func (c *Checkpoint) takeEpochs(l *Log) {
-	h := &l.epochs
-	if h.dirty {
-		h.asked++
-	}
-	if owed := h.asked > l.flush.epochs.Load(); owed || h.trimmed {
-		c.epochs, c.asked, c.spare = h.list, h.asked, !owed
-	}
-	h.dirty, h.trimmed = false, false
-}
-
-// replayFrom returns the offset from which recovery has to replay batches to
-// know the producers: that of the newest snapshot, the log's first without
-// one; -1 says that there is no producer to know.
-func (l *Log) replayFrom() wire.Offset {
-	if l.producers.empty() {
-		return -1
-	}
-	return max(l.newestSnapshot(), l.firstBase())
-}
-
-// newestSnapshot returns the offset of the newest producer snapshot, 0 without
-// one: before the first record there was no producer.
-func (l *Log) newestSnapshot() wire.Offset {
-	if n := len(l.snapshots); n > 0 {
-		return l.snapshots[n-1]
-	}
-	return 0
-}
-
-// takePages captures the entries that stand in the heap. Without index files
-// the recovery point vouches for no entry, and recovery walks the segment. They
-// are made here, not in Run, which may come after the segment was deleted.
-func (c *Checkpoint) takePages(l *Log) {
-	if l.tail.entries() == 0 || l.active.makeIndexes() != nil {
-		return
-	}
-	for _, x := range indexFiles {
-		c.pages = append(c.pages, indexPage{x, l.active.name(x.suffix), l.tail.filed, l.tail.heap})
-	}
-	n := uint32(l.tail.entries())
-	c.point.IndexCount, c.point.TimeCount = n, n
-	c.point.IndexCRC, c.point.TimeCRC = l.tail.sumOff, l.tail.sumTime
-}
-
-// Run makes everything durable that the point vouches for, and returns it. Its
-// Committed is the value of SetHighWatermark, or without one the point
-// itself. After an error that wraps ErrSync the data
-// directory must fail. On a full disk the point vouches for less, or, after an
-// error, a later Checkpoint tries again.
-func (c *Checkpoint) Run() (p Point, err error) {
-	l := c.log
-	defer func() { l.flush.again.Store(err != nil) }()
-	c.removeStale()
-	pages, err := c.writePages()
-	defer closeAll(pages)
-	if err != nil {
-		c.point.vouchNoIndex()
-	}
-	if _, err := l.Flush(); err != nil {
-		return Point{}, err
-	}
-	if err := c.syncIndexes(pages); err != nil {
-		return Point{}, fmt.Errorf("recovery point of %s: %w", l.home.path, err)
-	}
-	// A snapshot must never speak of batches that a power cut can take back, so
-	// it comes after the log's fsync.
-	if err := c.writeSmall(); err != nil {
-		return Point{}, fmt.Errorf("recovery point of %s: %w", l.home.path, err)
-	}
-	if c.names {
-		if err := syncDir(l.home.fs, l.home.path); err != nil {
-			return Point{}, fmt.Errorf("recovery point of %s: %w", l.home.path, err)
-		}
-	}
-	return c.point, nil
-}
-
-// removeStale removes old producer snapshots. To free their blocks can wait for the
-// disk, so the owner does not do it. One that stays is tried again next time.
-func (c *Checkpoint) removeStale() {
-	h := c.log.home
-	for _, at := range c.stale {
-		if err := h.fs.Remove(segmentName(h.path, at, snapshotSuffix)); err != nil && !notExist(err) {
-			return
-		}
-		c.log.flush.removed.Store(int64(at) + 1)
-	}
-}
-
-func (p *Point) vouchNoIndex() {
-	p.IndexCount, p.TimeCount, p.IndexCRC, p.TimeCRC = 0, 0, 0, 0
-}
-
-// writePages writes the captured entries and returns the files, to be synced
-// and closed. It opens them itself: the owner may close its own.
-func (c *Checkpoint) writePages() (files []File, err error) {
-	for _, p := range c.pages {
-		f, err := c.log.home.fs.Open(p.name, ReadWrite)
-		if err != nil {
-			return files, err
-		}
-		files = append(files, f)
-		if err := p.kind.writeEntries(f, p.at, p.es, nil); err != nil {
-			return files, err
-		}
-	}
-	return files, nil
-}
-
-func closeAll(files []File) {
-	for _, f := range files {
-		f.Close()
-	}
-}
-
-func (c *Checkpoint) syncIndexes(pages []File) error {
-	for _, f := range pages {
-		if err := syncFile(f); err != nil {
-			return err
-		}
-	}
-	for _, s := range c.finished {
-		if err := s.syncIndexes(); err != nil {
-			return err
-		}
-		s.loose.Store(false)
-	}
-	return nil
-}
-
-// syncIndexes makes the index files of a sealed segment durable, unless it
-// was deleted meanwhile.
-func (s *segment) syncIndexes() error {
-	for _, x := range indexFiles {
-		f, err := s.home.fs.Open(s.name(x.suffix), ReadWrite)
-		if notExist(err) {
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		err = syncFile(f)
-		f.Close()
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// writeSmall writes the producer snapshot and the epochs, if they are due.
-func (c *Checkpoint) writeSmall() error {
-	h := c.log.home
-	if c.snapshot != nil {
-		name := segmentName(h.path, c.point.Offset, snapshotSuffix)
-		err := c.txnIndex.writeWith(h, name, c.snapshot)
-		if isDiskFull(err) && !c.needed {
-			c.point.Snapshot, err = c.older, nil
-		}
-		if err != nil {
-			return err
-		}
-	}
-	if c.epochs == nil {
-		return nil
-	}
-	err := saveEpochs(h, c.epochs)
-	switch {
-	case err == nil:
-		c.log.flush.epochs.Store(c.asked)
-	case c.spare && isDiskFull(err):
-		return nil
-	}
-	return err
-}
-
-// Checkpointed tells the owner that p stands in recovery-points, durably. It does
-// not call the disk. The newest two producer snapshots at or below the point stay,
-// whatever else is deleted; older ones go with the next Checkpoint.
-func (l *Log) Checkpointed(p Point) {
-	l.point, l.durableStart, l.unheard = p, p.Start, false
-	l.replayPhase.advance(replayCaptured)
-	l.epochs.trim(p.Start)
-	gone, _ := slices.BinarySearch(l.snapshots, wire.Offset(l.flush.removed.Swap(0)))
-	l.snapshots = l.snapshots[gone:]
-	if p.Snapshot == p.Offset && (len(l.snapshots) == 0 || l.snapshots[len(l.snapshots)-1] < p.Snapshot) {
-		l.snapshots = append(l.snapshots, p.Snapshot)
-	}
-}
-
-// Close flushes everything, closes the files and returns where the log ends.
-// The log is not used again; readers that hold a Range may finish. A log that
-// failed returns an error and has no clean end.
-func (l *Log) Close() (CleanEnd, error) {
-	defer l.release()
-	if l.broken != nil {
-		return CleanEnd{}, l.broken
-	}
-	l.forgo()
-	l.next.state.CompareAndSwap(noSuccessor, takesSuccessor) // nor does the last flush make one
-	if err := l.giveBack(); err != nil {
-		return CleanEnd{}, err
-	}
-	p := l.point
-	if l.dirty || l.unheard || p.Offset != l.tail.end {
-		var err error
-		if p, err = l.checkpoint(l.unsnapped > 0).Run(); err != nil {
-			return CleanEnd{}, err
-		}
-	}
-	return CleanEnd{Point: p, Position: l.tail.lastPos, HeaderCRC: l.tail.lastCRC}, nil
-}
-
-// release closes what the log has open. A recovery that failed early has no
-// active segment.
-func (l *Log) release() {
-	open := slices.Clone(l.sealed)
-	if l.active != nil {
-		open = append(open, l.active)
-	}
-	for _, s := range open {
-		s.closeIndexes()
-		l.home.files.forget(s)
-	}
-	for _, s := range l.doomed {
-		l.home.files.forget(s)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/teralog/teralog/storage/internal/pagecache"
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -67,7 +69,7 @@ func TestFrozen(t *testing.T) {
 		t.Fatal("recovery changed a sealed segment")
 	}
 	m, err := readManifest(disk, logDir)
-	if err != nil || m.id != orders3 || m.topic != "orders" {
+	if err != nil || m.ID != orders3 || m.Topic != "orders" {
 		t.Fatalf("manifest %+v: %v", m, err)
 	}
 }
@@ -76,14 +78,14 @@ func TestFrozen(t *testing.T) {
 func writeFrozen(t *testing.T) {
 	disk := NewMemFS(1)
 	l := newTestLog(t, disk, frozenOptions)
-	if err := writeManifest(disk, logDir, manifest{topic: "orders", id: orders3, created: 1_000_000_000_000}); err != nil {
+	if err := writeManifest(disk, logDir, statefile.Manifest{Topic: "orders", ID: orders3, Created: 1_000_000_000_000}); err != nil {
 		t.Fatal(err)
 	}
 	l.SetEpoch(0)
 	now := int64(1_000_000_000_000)
 	add := func(b wire.Batch) {
 		now += 1000
-		if _, _, err := l.producers.Stage(b, l.View().End(), at(now)); err != nil {
+		if _, _, err := l.Producers().Stage(b, l.View().End(), at(now)); err != nil {
 			t.Fatal(err)
 		}
 		mustAppend(t, l, now, b)
@@ -143,11 +145,11 @@ func writeFrozen(t *testing.T) {
 // TestVerifyPath: a good log has no problem, and each flipped bit is one.
 func TestVerifyPath(t *testing.T) {
 	fs, l, _ := golden(t, Options{SegmentBytes: 1000, IndexInterval: 200, SnapshotBytes: 1}, 20)
-	if err := writeManifest(fs, logDir, manifest{topic: "orders", id: orders3}); err != nil {
+	if err := writeManifest(fs, logDir, statefile.Manifest{Topic: "orders", ID: orders3}); err != nil {
 		t.Fatal(err)
 	}
 	b := maker{producer: 4}.batch(t)
-	l.producers.Stage(b, l.View().End(), at(100))
+	l.Producers().Stage(b, l.View().End(), at(100))
 	mustAppend(t, l, 100, b)
 	l.producers.Commit()
 	mustPoint(t, l)
@@ -185,7 +187,7 @@ func TestVerifyAhead(t *testing.T) {
 		if err := fs.Mkdir(logDir); err != nil {
 			t.Fatal(err)
 		}
-		l, err := createLog(fs, logDir, "log", id, Options{Synced: true, SegmentBytes: aheadParts * 100}, nil, at(1))
+		l, err := createLog(fs, logDir, "log", id, Options{Synced: true, SegmentBytes: pagecache.StepsPerSegment * 100}, nil, at(1))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -198,17 +200,17 @@ func TestVerifyAhead(t *testing.T) {
 			}
 			mustAppend(t, l, 1, wire.Batch(buf.B))
 		}
-		if err := writeManifest(fs, logDir, manifest{topic: "__metadata", id: id}); err != nil {
+		if err := writeManifest(fs, logDir, statefile.Manifest{Topic: "__metadata", ID: id}); err != nil {
 			t.Fatal(err)
 		}
 		file, err := fs.Open(logName(0), ReadWrite)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if size, _ := file.Size(); size <= l.tail.size {
+		if size, _ := file.Size(); size <= l.tail.Size() {
 			t.Fatal("nothing lies ahead")
 		}
-		if _, err := file.WriteAt([]byte(behind), l.tail.size+50); err != nil {
+		if _, err := file.WriteAt([]byte(behind), l.tail.Size()+50); err != nil {
 			t.Fatal(err)
 		}
 		var said bytes.Buffer

@@ -3,9 +3,11 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"slices"
 
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -32,30 +34,6 @@ const (
 	scrubName      = "scrub"
 )
 
-// An identity says whose a data directory is. It is first written before
-// anything else in there but the lock.
-type identity struct {
-	node      wire.NodeID
-	cluster   wire.UUID
-	directory wire.UUID
-}
-
-// The version of the identity file is the feature level of the directory.
-var identityFile = smallFile{magic: "TLid", version: MaxLevel, max: 4 << 10}
-
-// encode lays an identity out: | node i32 | cluster 16 | directory 16 |.
-func (i identity) encode() []byte {
-	b := wire.Append32(nil, i.node)
-	b = append(b, i.cluster[:]...)
-	return append(b, i.directory[:]...)
-}
-
-func decodeIdentity(b []byte) (identity, error) {
-	r := wire.NewReader(b)
-	i := identity{node: wire.NodeID(r.I32()), cluster: r.UUID(), directory: r.UUID()}
-	return i, r.Finish()
-}
-
 // Formatted reports whether the directory name has an identity. The error says
 // that nobody can tell.
 func Formatted(fs FS, name string) (bool, error) {
@@ -69,55 +47,35 @@ func Formatted(fs FS, name string) (bool, error) {
 // identify reads whose the directory is, or makes it this node's where it is
 // empty and o.Format allows that. It returns whether it did.
 func (d *Dir) identify(o DirOptions) (formatted bool, err error) {
-	b, level, err := identityFile.readVersion(d.fs, d.in(identityName))
+	b, level, err := readStateVersion(statefile.IdentityFile, d.fs, d.in(identityName))
 	if notExist(err) {
 		return true, d.format(o)
 	}
 	if err == nil {
-		d.who, err = decodeIdentity(b)
+		d.identity, err = statefile.DecodeIdentity(b)
 	}
 	if err != nil {
 		return false, fmt.Errorf("cannot read the identity of data directory %s: %w", d.path, err)
 	}
 	d.files.level.Store(int32(level))
-	switch i := d.who; {
-	case i.node != o.Node:
-		return false, fmt.Errorf("%s: %w: it belongs to node %d, this is node %d", d.path, ErrIdentity, i.node, o.Node)
-	case o.Cluster != wire.UUID{} && i.cluster != o.Cluster:
-		return false, fmt.Errorf("%s: %w: it belongs to cluster %v, this node to %v", d.path, ErrIdentity, i.cluster, o.Cluster)
+	switch i := d.identity; {
+	case i.Node != o.Node:
+		return false, fmt.Errorf("%s: %w: it belongs to node %d, this is node %d", d.path, ErrIdentity, i.Node, o.Node)
+	case o.Cluster != wire.UUID{} && i.Cluster != o.Cluster:
+		return false, fmt.Errorf("%s: %w: it belongs to cluster %v, this node to %v", d.path, ErrIdentity, i.Cluster, o.Cluster)
 	}
 	return false, nil
 }
 
 func (d *Dir) format(o DirOptions) error {
-	if err := d.refuseFormat(o.Format); err != nil {
+	if err := refuseFormat(d.fs, d.path, o.Format); err != nil {
 		return err
 	}
-	d.who = identity{node: o.Node, cluster: o.Cluster, directory: o.NewID()}
-	if d.who.cluster == (wire.UUID{}) {
-		d.who.cluster = o.NewID()
+	d.identity = statefile.Identity{Node: o.Node, Cluster: o.Cluster, Directory: o.NewID()}
+	if d.identity.Cluster == (wire.UUID{}) {
+		d.identity.Cluster = o.NewID()
 	}
 	return d.writeIdentity(max(o.Level, 1))
-}
-
-// refuseFormat says why the directory, which has no identity, must not be
-// given one: it may be the place where a disk is not mounted, or a data
-// directory that lost its identity.
-func (d *Dir) refuseFormat(format bool) error {
-	es, err := d.fs.ReadDir(d.path)
-	if err != nil && !notExist(err) {
-		return err
-	}
-	ours := []string{topicsName, internalName, metadataName, runningName, cleanName, failedName, pointsName, quarantineName, orphansName, deletedName, siblingsName, scrubName}
-	for _, e := range es {
-		if slices.Contains(ours, e.Name) {
-			return fmt.Errorf("%s: %w: it has no identity file but contains %q", d.path, ErrIdentity, e.Name)
-		}
-	}
-	if !format {
-		return fmt.Errorf("%s: %w: it is empty; is its disk mounted?", d.path, ErrIdentity)
-	}
-	return nil
 }
 
 // mkdirSynced makes a directory whose name, and those of the parents it had to
@@ -133,4 +91,40 @@ func mkdirSynced(fs FS, name string) error {
 		return err
 	}
 	return syncDir(fs, parent) // also if it was there: its maker may have died before this
+}
+
+// prepareDir makes the directory if it may. One that must not be formatted is not
+// touched before it has shown an identity.
+func prepareDir(fsys FS, dir string, format bool) error {
+	if _, err := fsys.Stat(dir + "/" + identityName); !notExist(err) {
+		return err
+	}
+	if err := refuseFormat(fsys, dir, format); err != nil {
+		return err
+	}
+	err := mkdirSynced(fsys, dir)
+	if _, absent := fsys.Stat(dir); absent == nil && errors.Is(err, fs.ErrPermission) {
+		return nil // it lies in a folder that others made and this user may not open
+	}
+	return err
+}
+
+// refuseFormat says why the directory, which has no identity, must not be
+// given one: it may be the place where a disk is not mounted, or a data
+// directory that lost its identity.
+func refuseFormat(fsys FS, dir string, format bool) error {
+	es, err := fsys.ReadDir(dir)
+	if err != nil && !notExist(err) {
+		return err
+	}
+	ours := []string{topicsName, internalName, metadataName, runningName, cleanName, failedName, pointsName, quarantineName, orphansName, deletedName, siblingsName, scrubName}
+	for _, e := range es {
+		if slices.Contains(ours, e.Name) {
+			return fmt.Errorf("%s: %w: it has no identity file but contains %q", dir, ErrIdentity, e.Name)
+		}
+	}
+	if !format {
+		return fmt.Errorf("%s: %w: it is empty; is its disk mounted?", dir, ErrIdentity)
+	}
+	return nil
 }

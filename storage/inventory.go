@@ -3,37 +3,14 @@ package storage
 import (
 	"errors"
 
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
-// The inventory lists the logs of a directory that may have taken records. It tells
-// a log whose creation a crash interrupted from one whose files were lost. Without
-// the file, every missing log counts as lost. Its entries are sorted:
-//
-//	| topicID u64 | partition u32 |
-type inventory map[wire.PartitionID]bool
-
 const inventoryName = "inventory"
 
-var inventoryFile = smallFile{magic: "TLin", version: 1, max: 64 << 20}
-
-func (v inventory) encode() (b []byte) {
-	for _, id := range sortedPartitions(v) {
-		b = wire.Append32(wire.Append64(b, uint64(id.Topic)), id.Partition)
-	}
-	return b
-}
-
-func decodeInventory(b []byte) (inventory, error) {
-	v, r := inventory{}, wire.NewReader(b)
-	for r.Left() > 0 && r.Err() == nil {
-		v[readPartition(r)] = true
-	}
-	return v, r.Finish()
-}
-
 func (d *Dir) loadInventory() (err error) {
-	d.inventory, err = readSmall(d, inventoryFile, inventoryName, decodeInventory)
+	d.inventory, err = loadState(d, statefile.InventoryFile, inventoryName, statefile.DecodeInventory)
 	if errors.Is(err, wire.ErrCorrupt) {
 		d.say("%v; any missing log counts as lost", err)
 	} else if !notExist(err) {
@@ -65,10 +42,10 @@ func (d *Dir) SaveInventory() error {
 	if !grown {
 		return nil
 	}
-	err := inventoryFile.write(d.fs, d.in(inventoryName), next.encode())
+	err := writeState(statefile.InventoryFile, d.fs, d.in(inventoryName), next.Encode())
 	if Shortage(err) {
 		// An outdated list would hide a loss; no list only risks a false alarm.
-		if next, err = nil, d.removeSynced(inventoryName); Shortage(err) {
+		if next, err = nil, removeSynced(d.fs, d.path, inventoryName); Shortage(err) {
 			err = nil // the next save of recovery points syncs the removal
 		}
 	}
@@ -79,10 +56,10 @@ func (d *Dir) SaveInventory() error {
 }
 
 // nextInventory lists the existing logs, and reports whether the file lacks any.
-func (d *Dir) nextInventory() (next inventory, grown bool) {
+func (d *Dir) nextInventory() (next statefile.Inventory, grown bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	next, grown = make(inventory, len(d.paths)), d.inventory == nil
+	next, grown = make(statefile.Inventory, len(d.paths)), d.inventory == nil
 	for id := range d.paths {
 		next[id], grown = true, grown || !d.inventory[id]
 	}

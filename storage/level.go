@@ -3,11 +3,12 @@ package storage
 import (
 	"fmt"
 
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
 // MaxLevel is the newest feature level whose files this package understands.
-const MaxLevel = 3
+const MaxLevel = statefile.MaxLevel
 
 // Level returns the feature level of the directory. Binaries that do not know
 // that level refuse to open it.
@@ -32,7 +33,7 @@ func (d *Dir) writeIdentity(level int) error {
 	if level > MaxLevel {
 		return fmt.Errorf("feature level %d is above %d: %w", level, MaxLevel, ErrNewer)
 	}
-	if err := d.writeSmall(identityFile.at(uint16(level)), identityName, d.who.encode()); err != nil {
+	if err := d.writeState(statefile.IdentityFile.WithVersion(uint16(level)), identityName, d.identity.Encode()); err != nil {
 		return err
 	}
 	d.files.level.Store(int32(level))

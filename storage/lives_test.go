@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/internal/producer"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -122,7 +123,7 @@ func (x *life) append(fail error) {
 			m.seq, seqs[m.producer] = seq, seq+int32(len(m.times))
 		}
 		b := m.batch(x.t)
-		if _, dup, err := x.l.producers.Stage(b, end, at(x.now)); dup || err != nil {
+		if _, dup, err := x.l.Producers().Stage(b, end, at(x.now)); dup || err != nil {
 			x.fatal("stage: %v, %v", dup, err)
 		}
 		end += wire.Offset(len(m.times))
@@ -251,15 +252,15 @@ func (x *life) look() {
 
 // judgeProducers compares the recovered state with one made from all batches.
 func (x *life) judgeProducers() {
-	want := newProducers(x.o.filled())
+	want := producer.New(x.o.filled().producerLimits())
 	clear(x.seqs)
 	for _, b := range x.batches {
-		want.replay(b)
+		want.Replay(b)
 		if id, _, _ := b.Producer(); id != wire.NoProducer {
 			x.seqs[id] = wire.NextSequence(b.LastSequence(), 1)
 		}
 	}
-	if got, want := x.l.producers.encode(orders3, 0), want.encode(orders3, 0); !bytes.Equal(got, want) {
+	if got, want := x.l.producers.Encode(orders3, 0), want.Encode(orders3, 0); !bytes.Equal(got, want) {
 		x.fatal("producers\n%x, want\n%x", got, want)
 	}
 }

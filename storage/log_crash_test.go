@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/internal/producer"
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -72,7 +74,7 @@ func (r *crashRun) append(n, size int) {
 	for range n {
 		r.marks++
 		b := maker{mark: r.marks, times: []int64{int64(r.marks)}, producer: 9, seq: int32(r.marks - 1)}.sized(r.t, size)
-		if _, dup, err := r.l.producers.Stage(b, end, at(now)); dup || err != nil {
+		if _, dup, err := r.l.Producers().Stage(b, end, at(now)); dup || err != nil {
 			r.t.Fatalf("stage: %v", err)
 		}
 		end++
@@ -104,7 +106,7 @@ func (r *crashRun) checkpoint() {
 		r.t.Fatal(err)
 	}
 	r.floor = p.Offset
-	if err := pointsFile.write(r.fs, crashPoints, encodePoints(map[wire.PartitionID]Point{p.ID: p})); err != nil {
+	if err := writeState(statefile.PointsFile, r.fs, crashPoints, statefile.EncodePoints(map[wire.PartitionID]statefile.Point{p.ID: statefile.Point(p)})); err != nil {
 		r.t.Fatal(err)
 	}
 	r.l.Checkpointed(p)
@@ -234,15 +236,15 @@ func (r *crashRun) open(disk FS, sameBoot bool) (*Log, error) {
 	if err := disk.SyncDir("."); err != nil { // as step 2 of a start does
 		return nil, err
 	}
-	b, err := pointsFile.read(disk, crashPoints)
+	b, err := readState(statefile.PointsFile, disk, crashPoints)
 	switch {
 	case err == nil:
-		ps, err := decodePoints(b)
+		ps, err := statefile.DecodePoints(b)
 		if err != nil {
 			return nil, err
 		}
 		if p, ok := ps[orders3]; ok {
-			in.Point = &p
+			in.Point = (*Point)(&p)
 		}
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
@@ -292,13 +294,13 @@ func between(bs []wire.Batch, start, end wire.Offset) (all []byte, at wire.Offse
 
 // checkProducers compares the recovered state with that of the batches.
 func (r *crashRun) checkProducers(l *Log, branch []wire.Batch) error {
-	want := newProducers(r.o.filled())
+	want := producer.New(r.o.filled().producerLimits())
 	for _, b := range branch {
 		if b.NextOffset() <= l.View().End() {
-			want.replay(b)
+			want.Replay(b)
 		}
 	}
-	if got, want := l.producers.encode(orders3, 0), want.encode(orders3, 0); !bytes.Equal(got, want) {
+	if got, want := l.producers.Encode(orders3, 0), want.Encode(orders3, 0); !bytes.Equal(got, want) {
 		return fmt.Errorf("producers are\n%x, want\n%x", got, want)
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"path"
 
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -15,12 +16,10 @@ import (
 //	| offset i64 |
 const logStartName = "log-start"
 
-var logStartFile = smallFile{magic: "TLls", version: 1, max: 64}
-
 // saveLogStart precedes the deletion of segments. It ignores a Shortage, which
 // the deletion may be about to end.
 func saveLogStart(fs FS, dir string, start wire.Offset) error {
-	err := logStartFile.write(fs, path.Join(dir, logStartName), wire.Append64(nil, start))
+	err := writeState(statefile.LogStartFile, fs, path.Join(dir, logStartName), wire.Append64(nil, start))
 	if Shortage(err) || notExist(err) { // the partition may have been deleted
 		return nil
 	}
@@ -32,7 +31,7 @@ func (r *recovery) loadLogStart() error {
 	if _, exists := r.has[logStartName]; !exists {
 		return nil
 	}
-	b, err := logStartFile.read(r.home.fs, path.Join(r.home.path, logStartName))
+	b, err := readState(statefile.LogStartFile, r.home.fs, path.Join(r.home.path, logStartName))
 	if err == nil {
 		r.deletedBelow = max(wire.Offset(wire.NewReader(b).I64()), 0)
 	} else if !errors.Is(err, wire.ErrCorrupt) {

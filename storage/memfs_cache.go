@@ -1,5 +1,9 @@
 package storage
 
+import (
+	"github.com/teralog/teralog/storage/internal/pagecache"
+)
+
 // KeepCache has the files that are opened from now on tell what of them is in
 // memory, as those of a real disk do: all that was read or written and not
 // dropped since. It is called before anybody uses the disk.
@@ -10,13 +14,13 @@ type memCacheFile struct{ *memFile }
 
 func (f memCacheFile) resident(off, n int64) bool { return !f.cold(off, n) }
 
-func (f memCacheFile) absent(off, n int64) []span {
+func (f memCacheFile) absent(off, n int64) []pagecache.Span {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	var spans []span
+	var spans []pagecache.Span
 	for i := off / pageSize; i < pagesOf(off+n); i++ {
 		if f.node.out[i] {
-			spans = addSpan(spans, span{i * pageSize, (i + 1) * pageSize})
+			spans = pagecache.AppendSpan(spans, pagecache.Span{From: i * pageSize, To: (i + 1) * pageSize})
 		}
 	}
 	return spans

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,8 +19,6 @@ const originName = "origin"
 // An operator creates this file where creation times go back too, as in a snapshot.
 const restoredName = "restored"
 
-var originFile = smallFile{magic: "TLor", version: 1, max: 64}
-
 // birthTimes is implemented by an FS that may know when a file was created.
 type birthTimes interface {
 	birthTime(name string) (ns int64, ok bool)
@@ -27,34 +26,7 @@ type birthTimes interface {
 
 // Restored reports whether the directory, when it was opened, was a copy or was
 // marked as restored. It may then lack a period that clients have seen.
-func (d *Dir) Restored() bool { return d.restored }
-
-// origin returns the content due in the origin file of that name; nil if it is unknown.
-func (d *Dir) origin(name string) []byte {
-	if d.births == nil {
-		return nil
-	}
-	if ns, ok := d.births.birthTime(name); ok {
-		return wire.Append64(nil, ns)
-	}
-	return nil
-}
-
-func (d *Dir) loadOrigin() error {
-	if _, err := d.fs.Stat(d.in(restoredName)); !notExist(err) {
-		d.restored = true
-		return err
-	}
-	saved, err := originFile.read(d.fs, d.in(originName))
-	if notExist(err) {
-		return nil
-	}
-	if err != nil && !errors.Is(err, wire.ErrCorrupt) {
-		return err
-	}
-	d.restored = err != nil || !bytes.Equal(saved, d.origin(d.in(originName)))
-	return nil
-}
+func (d *Dir) Restored() bool { return d.origin.restored }
 
 // SaveOrigin makes Restored false for the next start, and true for copies. It is
 // called once per start, after the controller has been told. During a Shortage
@@ -63,9 +35,9 @@ func (d *Dir) SaveOrigin() error {
 	if err := d.usable(); err != nil {
 		return err
 	}
-	err := d.writeOrigin()
-	if err == nil && d.restored {
-		err = d.removeSynced(restoredName)
+	err := d.origin.write()
+	if err == nil && d.origin.restored {
+		err = removeSynced(d.fs, d.path, restoredName)
 	}
 	if Shortage(err) {
 		return nil
@@ -73,21 +45,56 @@ func (d *Dir) SaveOrigin() error {
 	return d.settle(err)
 }
 
-func (d *Dir) writeOrigin() error {
-	name := d.in(originName)
-	if d.origin(d.in(identityName)) == nil {
-		if d.restored { // it may come from another kind of file system
-			return d.removeSynced(originName)
+// An origin detects that a data directory is a copy. It does not change after load.
+type origin struct {
+	fs       FS
+	births   birthTimes // nil: the FS has none
+	dir      string
+	restored bool // the result of load
+}
+
+// content returns the content due in the origin file of that name; nil if it is unknown.
+func (o *origin) content(name string) []byte {
+	if o.births == nil {
+		return nil
+	}
+	if ns, ok := o.births.birthTime(name); ok {
+		return wire.Append64(nil, ns)
+	}
+	return nil
+}
+
+func (o *origin) load() error {
+	if _, err := o.fs.Stat(o.dir + "/" + restoredName); !notExist(err) {
+		o.restored = true
+		return err
+	}
+	saved, err := readState(statefile.OriginFile, o.fs, o.dir+"/"+originName)
+	if notExist(err) {
+		return nil
+	}
+	if err != nil && !errors.Is(err, wire.ErrCorrupt) {
+		return err
+	}
+	o.restored = err != nil || !bytes.Equal(saved, o.content(o.dir+"/"+originName))
+	return nil
+}
+
+func (o *origin) write() error {
+	name := o.dir + "/" + originName
+	if o.content(o.dir+"/"+identityName) == nil {
+		if o.restored { // it may come from another kind of file system
+			return removeSynced(o.fs, o.dir, originName)
 		}
 		return nil
 	}
 	// ReplaceFile goes on to use this temporary, and a rename keeps its creation time.
-	f, err := d.fs.Open(name+tempSuffix, Create)
+	f, err := o.fs.Open(name+tempSuffix, Create)
 	if err != nil {
 		return err
 	}
 	if err := f.Close(); err != nil {
 		return err
 	}
-	return originFile.write(d.fs, name, d.origin(name+tempSuffix))
+	return writeState(statefile.OriginFile, o.fs, name, o.content(name+tempSuffix))
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"unsafe"
 
+	"github.com/teralog/teralog/storage/internal/pagecache"
 	"golang.org/x/sys/unix"
 )
 
@@ -26,7 +27,7 @@ func evict(t *testing.T, f osFile, n int64) {
 		if err := errors.Join(f.Sync(), f.DropCache(0, 0)); err != nil {
 			t.Fatal(err)
 		}
-		if out := f.absent(0, n); len(out) == 1 && out[0] == (span{0, pagesOf(n) * pageSize}) {
+		if out := f.absent(0, n); len(out) == 1 && out[0] == (pagecache.Span{From: 0, To: pagesOf(n) * pageSize}) {
 			return
 		}
 	}
@@ -93,7 +94,7 @@ func TestResidentPages(t *testing.T) {
 	for range 5000 {
 		off := r.Int64N(pages * pageSize)
 		n := 1 + r.Int64N(min(6*pageSize, pages*pageSize-off))
-		want := !slices.ContainsFunc(out, func(s span) bool { return s.from < off+n && off < s.to })
+		want := !slices.ContainsFunc(out, func(s pagecache.Span) bool { return s.From < off+n && off < s.To })
 		if got := f.resident(off, n); got != want {
 			t.Fatalf("%d bytes at %d: resident %v; not in memory %v", n, off, got, out)
 		}

@@ -2,7 +2,11 @@
 
 package storage
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/teralog/teralog/storage/internal/pagecache"
+)
 
 // These are the file calls for systems other than Linux; the build tag
 // "portable" selects them on Linux too. Durability rests on os.File.Sync, which
@@ -33,10 +37,10 @@ func (osFile) WriteBack(off, n int64, wait bool) error { return errors.ErrUnsupp
 
 // Every page counts as cached, so bytes from an earlier run are verified once.
 
-func (osFile) resident(off, n int64) bool       { return true }
-func (osFile) absent(off, n int64) []span       { return nil }
-func (osFile) prefetch(off, n int64)            {}
-func (osFile) readNow(p []byte, off int64) bool { return false }
+func (osFile) resident(off, n int64) bool           { return true }
+func (osFile) absent(off, n int64) []pagecache.Span { return nil }
+func (osFile) prefetch(off, n int64)                {}
+func (osFile) readNow(p []byte, off int64) bool     { return false }
 
 func (osFS) birthTime(string) (ns int64, ok bool) {
 	noBirthTimes(portableBuild)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -25,112 +26,6 @@ type FoundPartition struct {
 // left behind before it was done are not among them.
 func (d *Dir) Partitions() []FoundPartition { return d.found }
 
-// place returns where a partition's folder belongs.
-func (d *Dir) place(topic string, id wire.PartitionID) string {
-	if id.Topic == wire.MetadataTopic {
-		return d.in(metadataName)
-	}
-	root := topicsName
-	if isInternal(topic, id.Topic) {
-		root = internalName
-	}
-	return fmt.Sprintf("%s/%s/partition-%04d", d.in(root), topic, id.Partition)
-}
-
-// isInternal reports whether a topic is one of the broker's own: it has a reserved
-// id, and a name that no user can choose.
-func isInternal(topic string, id wire.TopicID) bool {
-	name, marked := strings.CutPrefix(topic, "@")
-	return marked && wire.ValidName(name) && id < wire.FirstUserTopic
-}
-
-// scan finds the partitions. Folders of topics without any are removed.
-func (d *Dir) scan() error {
-	if err := d.scanTopics(d.in(internalName)); err != nil && !notExist(err) {
-		return err
-	}
-	if err := d.examine("", d.in(metadataName)); err != nil && !notExist(err) {
-		return err
-	}
-	return d.scanTopics(d.in(topicsName))
-}
-
-func (d *Dir) scanTopics(root string) error {
-	topics, err := d.fs.ReadDir(root)
-	if err != nil {
-		return err
-	}
-	for _, t := range topics {
-		if !t.Dir {
-			continue
-		}
-		dir := path.Join(root, t.Name)
-		es, err := d.fs.ReadDir(dir)
-		if err != nil {
-			return err
-		}
-		if len(es) == 0 {
-			if err := d.fs.Remove(dir); err != nil {
-				return err
-			}
-		}
-		for _, e := range es {
-			if !e.Dir {
-				continue
-			}
-			if err := d.examine(t.Name, path.Join(dir, e.Name)); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// examine looks at one folder that may be a partition.
-func (d *Dir) examine(topic, dir string) error {
-	es, err := d.fs.ReadDir(dir)
-	if err != nil {
-		return err
-	}
-	if err := removeTemps(d.fs, dir, es); err != nil {
-		return err
-	}
-	m, err := readManifest(d.fs, dir)
-	switch {
-	case err == nil:
-		topic = m.topic
-		err = d.misplaced(m, dir)
-	case notExist(err) && !holdsBytes(es):
-		d.say("%s was only partly created", dir)
-		return nil
-	}
-	d.found = append(d.found, FoundPartition{Topic: topic, ID: m.id, Path: dir, Err: err})
-	if err == nil {
-		d.paths[m.id] = dir
-	}
-	return nil
-}
-
-func (d *Dir) misplaced(m manifest, dir string) error {
-	if there, twice := d.paths[m.id]; twice {
-		return fmt.Errorf("%s: partition %v also exists in %s", dir, m.id, there)
-	}
-	if want := d.place(m.topic, m.id); want != dir {
-		return fmt.Errorf("%s: the manifest is that of topic %q, partition %v", dir, m.topic, m.id)
-	}
-	return nil
-}
-
-// holdsBytes says whether there are log bytes among the entries of a folder.
-func holdsBytes(es []Entry) bool {
-	for _, e := range es {
-		if strings.HasSuffix(e.Name, logSuffix) && e.Size > 0 {
-			return true
-		}
-	}
-	return false
-}
-
 // Create makes an empty partition, durable when it returns. It wraps
 // fs.ErrExist if there is one, or anything else of its name that holds bytes,
 // and refuses an id that is Known: that partition is lost, not new. Several may
@@ -143,7 +38,7 @@ func (d *Dir) create(topic string, id wire.PartitionID, o Options, markers []str
 	if err := d.usable(); err != nil {
 		return nil, err
 	}
-	if isInternal(topic, id.Topic) {
+	if statefile.IsInternal(topic, id.Topic) {
 		if err := d.RaiseLevel(2); err != nil {
 			return nil, err
 		}
@@ -156,13 +51,13 @@ func (d *Dir) create(topic string, id wire.PartitionID, o Options, markers []str
 	if err := d.forgetDeleted(); err != nil {
 		return nil, fmt.Errorf("create partition %v: %w", id, err)
 	}
-	dir := d.place(topic, id)
+	dir := partitionPath(d.path, topic, id)
 	var l *Log
 	err := d.withReserve(func() (err error) {
 		if err := d.clearLeftover(dir); err != nil { // also that of the attempt without the reserve
 			return err
 		}
-		l, err = d.make(dir, manifest{topic, id, now.Wall}, o, markers, now)
+		l, err = d.make(dir, statefile.Manifest{Topic: topic, ID: id, Created: now.Wall}, o, markers, now)
 		return err
 	})
 	if err != nil {
@@ -204,7 +99,7 @@ func (d *Dir) clearLeftover(dir string) error {
 
 // make writes the manifest last: createLog has made the names durable that it
 // vouches for.
-func (d *Dir) make(dir string, m manifest, o Options, markers []string, now mem.Now) (l *Log, err error) {
+func (d *Dir) make(dir string, m statefile.Manifest, o Options, markers []string, now mem.Now) (l *Log, err error) {
 	defer func() {
 		if err != nil {
 			d.fs.Remove(path.Join(dir, manifestName)) // this needs no descriptor
@@ -214,7 +109,7 @@ func (d *Dir) make(dir string, m manifest, o Options, markers []string, now mem.
 	if err := d.makeFolder(dir); err != nil {
 		return nil, err
 	}
-	l, err = createLog(d.fs, dir, m.topic, m.id, o, d.files, now)
+	l, err = createLog(d.fs, dir, m.Topic, m.ID, o, d.files, now)
 	if err != nil {
 		return nil, err
 	}
@@ -255,10 +150,10 @@ func (d *Dir) Open(topic string, id wire.PartitionID, o Options, now mem.Now) (*
 	if err := d.usable(); err != nil {
 		return nil, err
 	}
-	dir := d.place(topic, id)
+	dir := partitionPath(d.path, topic, id)
 	m, err := readManifest(d.fs, dir)
-	if err == nil && (m.id != id || m.topic != topic) {
-		err = fmt.Errorf("%s: the manifest is that of topic %q, partition %v", dir, m.topic, m.id)
+	if err == nil && (m.ID != id || m.Topic != topic) {
+		err = fmt.Errorf("%s: the manifest is that of topic %q, partition %v", dir, m.Topic, m.ID)
 	}
 	// The metadata log has a restart file of its own, in another format.
 	if err == nil && d.Level() >= 2 && id.Topic != wire.MetadataTopic {
@@ -288,11 +183,11 @@ func (d *Dir) openState(id wire.PartitionID) openState {
 	s := openState{Warm: d.start.warm || d.open[id], Reopened: d.open[id], Alive: d.alive, Quarantine: d.in(quarantineName), Files: d.files}
 	s.Replica, s.WithReserve = d.files.replicated(id), d.withReserve
 	if p, ok := d.points[id]; ok {
-		s.Point = &p
+		s.Point = (*Point)(&p)
 	}
 	s.Untrimmed = s.Replica && s.Point == nil && !d.noPoints
 	if e, ok := d.ends[id]; ok {
-		s.Clean = &e
+		s.Clean = &CleanEnd{Point(e.Point), e.Position, e.HeaderCRC}
 		delete(d.ends, id)
 	}
 	return s
@@ -435,7 +330,7 @@ func (d *Dir) Orphan(dir string) error {
 	name := strings.ReplaceAll(strings.TrimPrefix(dir, d.in(topicsName)+"/"), "/", ".")
 	m, err := readManifest(d.fs, dir)
 	if err == nil {
-		name = fmt.Sprintf("%s.%v", m.topic, m.id)
+		name = fmt.Sprintf("%s.%v", m.Topic, m.ID)
 	}
 	to, err := d.unused(path.Join(d.in(orphansName), name))
 	if err == nil {
@@ -446,10 +341,10 @@ func (d *Dir) Orphan(dir string) error {
 	}
 	d.say("%s is an orphan: moved to %s", dir, to)
 	d.mu.Lock()
-	here := d.paths[m.id] == dir
+	here := d.paths[m.ID] == dir
 	d.mu.Unlock()
 	if here {
-		d.forget(m.id)
+		d.forget(m.ID)
 	}
 	return nil
 }
@@ -487,7 +382,7 @@ func (d *Dir) Purge() (n int, err error) {
 		}
 		n++
 	}
-	if err := d.refill(); errors.Is(err, ErrSync) {
+	if err := d.reserve.fill(); errors.Is(err, ErrSync) {
 		return n, d.settle(err)
 	}
 	return n, nil // any other way the reserve grows back later

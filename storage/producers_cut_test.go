@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/teralog/teralog/storage/internal/producer"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -11,7 +12,7 @@ import (
 func TestTruncationKeepsTheNextSequence(t *testing.T) {
 	const start = 10
 	batch := func(seq int32) wire.Batch { return maker{producer: 7, seq: seq, times: []int64{1, 1}}.batch(t) }
-	for batches := int32(1); batches <= keptBatches+1; batches++ {
+	for batches := int32(1); batches <= producer.MaxBatches+1; batches++ {
 		for _, after := range []string{"one cut", "two cuts", "restart", "damage"} {
 			fs := NewMemFS(1)
 			d, l := openTestReplica(t, fs)
@@ -38,7 +39,7 @@ func TestTruncationKeepsTheNextSequence(t *testing.T) {
 				t.Fatal(err)
 			}
 			for seq, want := range map[int32]wire.Code{start - 2: wire.CodeOK, start: wire.CodeOK, start + 2: wire.CodeOutOfOrderSequence} {
-				if batches > keptBatches || after == "damage" {
+				if batches > producer.MaxBatches || after == "damage" {
 					want = wire.CodeUnknownProducer
 				}
 				_, isDup, err := l.Producers().Stage(batch(seq), l.View().End(), at(1))

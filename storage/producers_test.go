@@ -3,169 +3,14 @@ package storage
 import (
 	"bytes"
 	"errors"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
-	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/internal/producer"
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
-
-// A sender stages batches of one record by hand.
-type sender struct {
-	t    *testing.T
-	p    *Producers
-	next wire.Offset
-	now  mem.Now
-}
-
-func newSender(t *testing.T, o Options) *sender {
-	return &sender{t: t, p: newProducers(o.filled()), now: at(1000)}
-}
-
-// send stages a batch of n records and expects it at offset want with code; -1
-// stands for a duplicate that is no longer known.
-func (s *sender) send(id wire.ProducerID, epoch int16, seq int32, n int, mark int, code wire.Code, want wire.Offset) {
-	s.t.Helper()
-	b := maker{producer: id, epoch: epoch, seq: seq, mark: mark, times: make([]int64, n)}.batch(s.t)
-	dup, isDup, err := s.p.Stage(b, s.next, s.now)
-	if wire.CodeOf(err) != code {
-		s.t.Fatalf("producer %d epoch %d sequence %d: %v, want %v", id, epoch, seq, err, code)
-	}
-	if err != nil {
-		return
-	}
-	got := s.next
-	if isDup {
-		got = dup.First
-	} else {
-		s.next += wire.Offset(n)
-	}
-	if got != want {
-		s.t.Fatalf("producer %d epoch %d sequence %d: offset %d, want %d", id, epoch, seq, got, want)
-	}
-}
-
-func TestProducers(t *testing.T) {
-	const ok = wire.CodeOK
-	s := newSender(t, Options{})
-	s.send(-1, -1, -1, 2, 0, ok, 0) // no producer: no order asked
-	s.send(7, 0, 1, 1, 0, wire.CodeUnknownProducer, 0)
-	s.send(7, 0, 0, 3, 0, ok, 2)
-	s.send(7, 0, 3, 2, 1, ok, 5)                          // merged in the same turn
-	s.send(7, 0, 0, 3, 0, ok, 2)                          // both again, before the commit
-	s.send(7, 0, 3, 2, 1, ok, 5)                          //
-	s.send(7, 0, 3, 2, 9, wire.CodeSequenceReused, 0)     // other records under the same sequences
-	s.send(7, 0, 3, 1, 1, wire.CodeSequenceReused, 0)     // a part of them
-	s.send(7, 0, 4, 5, 1, wire.CodeSequenceReused, 0)     // running into what is due
-	s.send(7, 0, 6, 1, 1, wire.CodeOutOfOrderSequence, 0) // 5 is due
-	s.p.Commit()
-	for i := range int32(4) {
-		s.send(7, 0, 5+i, 1, 2, ok, wire.Offset(7+i))
-	}
-	s.p.Commit()
-	s.send(7, 0, 3, 2, 1, ok, 5)                          // the oldest of five
-	s.send(7, 0, 0, 3, 0, ok, -1)                         // older: it was there, who knows where
-	s.send(7, 1, 1, 1, 0, wire.CodeOutOfOrderSequence, 0) // a new epoch begins at 0
-	s.send(7, 1, 0, 1, 0, ok, 11)
-	s.send(7, 0, 9, 1, 0, wire.CodeFencedProducer, 0)
-	s.send(7, 1, 0, 1, 0, ok, 11)
-
-	// A dropped turn leaves no trace: neither of the old producer nor of the new.
-	s.p.Commit()
-	before := s.p.encode(orders3, 0)
-	s.send(7, 1, 1, 1, 5, ok, 12)
-	s.send(7, 2, 0, 1, 5, ok, 13)
-	s.send(8, 0, 0, 1, 5, ok, 14)
-	s.send(8, 0, 1, 1, 5, ok, 15)
-	s.p.Drop()
-	if !bytes.Equal(s.p.encode(orders3, 0), before) || s.p.Len() != 1 {
-		t.Fatal("a dropped turn changed the state")
-	}
-}
-
-// TestFirstProduceOutOfOrder: the batch that failed and is still to come must
-// not be overtaken by the one sent after it.
-func TestFirstProduceOutOfOrder(t *testing.T) {
-	s := newSender(t, Options{})
-	s.send(7, 0, 17, 5, 1, wire.CodeUnknownProducer, 0)
-	s.send(7, 0, 0, 17, 0, wire.CodeOK, 0)
-	s.send(7, 0, 17, 5, 1, wire.CodeOK, 17)
-}
-
-func TestSequenceWrap(t *testing.T) {
-	s := newSender(t, Options{})
-	s.send(7, 0, 0, 1, 0, wire.CodeOK, 0)
-	s.p.Commit()
-	x := s.p.byID[7]
-	x.batches[0].seq = math.MaxInt32 - 2 // as if two thousand million records had gone
-	s.send(7, 0, math.MaxInt32-1, 4, 1, wire.CodeOK, 1)
-	s.send(7, 0, math.MaxInt32-1, 4, 1, wire.CodeOK, 1)
-	s.send(7, 0, 3, 1, 2, wire.CodeOutOfOrderSequence, 0)
-	s.send(7, 0, 2, 1, 2, wire.CodeOK, 5)
-	s.send(7, 0, math.MaxInt32, 1, 3, wire.CodeSequenceReused, 0)
-	s.send(7, 0, math.MaxInt32-10, 2, 3, wire.CodeOK, -1)
-}
-
-// TestProducerEpochs: the greatest epoch leaves no higher one; a lower one is
-// fenced for good, so a producer that used them all needs a new id.
-func TestProducerEpochs(t *testing.T) {
-	s := newSender(t, Options{})
-	s.send(7, math.MaxInt16, 0, 1, 0, wire.CodeOK, 0)
-	s.send(7, 0, 0, 1, 0, wire.CodeFencedProducer, 0)
-	s.send(8, 0, 0, 1, 0, wire.CodeOK, 1)
-}
-
-func TestProducerRetention(t *testing.T) {
-	s := newSender(t, Options{ProducerRetention: time.Second})
-	s.send(7, 0, 0, 1, 0, wire.CodeOK, 0)
-	s.send(7, 0, 1, 1, 1, wire.CodeOK, 1)
-	s.p.Commit()
-	s.now = at(2000) // exactly the retention: still known
-	s.send(7, 0, 1, 1, 1, wire.CodeOK, 1)
-	s.p.Commit()
-	s.now = at(2001)
-	s.send(7, 0, 1, 1, 1, wire.CodeUnknownProducer, 0) // no silent second copy
-	s.send(7, 0, 2, 1, 2, wire.CodeUnknownProducer, 0)
-	if s.p.Len() != 0 {
-		t.Fatalf("%d producers known", s.p.Len())
-	}
-}
-
-// TestProducerBound: a hundred thousand ids on one partition. Nobody is
-// forgotten within the retention, those who come too late are told to wait.
-func TestProducerBound(t *testing.T) {
-	const most = 1000
-	s := newSender(t, Options{MaxProducers: most, ProducerRetention: time.Second})
-	b := maker{producer: 1}.batch(t)
-	refused := 0
-	for id := range wire.ProducerID(100_000) {
-		b.SetProducer(id+1, 0, 0)
-		s.now = at(1000 + int64(id)/100) // 100 new ones a ms, 1,000 kept for a second
-		_, _, err := s.p.Stage(b, wire.Offset(id), s.now)
-		switch {
-		case err == wire.CodeBusy:
-			refused++
-		case err != nil:
-			t.Fatal(err)
-		}
-		s.p.Commit()
-		if s.p.Len() > most {
-			t.Fatalf("%d producers known, at most %d may be", s.p.Len(), most)
-		}
-	}
-	if refused != 100_000-most {
-		t.Fatalf("%d refused, want all but %d", refused, most)
-	}
-	b.SetProducer(1, 0, 0)
-	if dup, isDup, err := s.p.Stage(b, 5, s.now); !isDup || dup.First != 0 || err != nil {
-		t.Fatalf("the first one is forgotten within its retention: %+v, %v, %v", dup, isDup, err)
-	}
-	s.now = at(10_000)
-	s.send(500_000, 0, 0, 1, 0, wire.CodeOK, s.next)
-}
 
 // TestProducersAfterRetention: a producer's batches are deleted, its state is not.
 func TestProducersAfterRetention(t *testing.T) {
@@ -174,7 +19,7 @@ func TestProducersAfterRetention(t *testing.T) {
 	l := newTestLog(t, fs, o)
 	send := func(l *Log, seq int32, mark int) (Appended, bool, error) {
 		b := maker{producer: 7, seq: seq, mark: mark}.batch(t)
-		dup, isDup, err := l.producers.Stage(b, l.View().End(), at(1000))
+		dup, isDup, err := l.Producers().Stage(b, l.View().End(), at(1000))
 		if err != nil || isDup {
 			return dup, isDup, err
 		}
@@ -225,7 +70,7 @@ func TestProducerSnapshots(t *testing.T) {
 		id := wire.ProducerID(1 + rnd.IntN(4))
 		b := maker{producer: id, seq: seqs[id], mark: i}.batch(t)
 		seqs[id]++
-		if _, dup, err := l.producers.Stage(b, l.View().End(), at(int64(i))); dup || err != nil {
+		if _, dup, err := l.Producers().Stage(b, l.View().End(), at(int64(i))); dup || err != nil {
 			t.Fatal(dup, err)
 		}
 		mustAppend(t, l, int64(i), b)
@@ -235,7 +80,7 @@ func TestProducerSnapshots(t *testing.T) {
 		}
 	}
 	l.Flush()
-	want := l.producers.encode(orders3, 0)
+	want := l.producers.Encode(orders3, 0)
 	if len(l.snapshots) != 3 {
 		t.Fatalf("snapshots %v are kept, want two and one for the next checkpoint to remove", l.snapshots)
 	}
@@ -247,7 +92,7 @@ func TestProducerSnapshots(t *testing.T) {
 				spoil(disk, segmentName(logDir, at, snapshotSuffix))
 			}
 			again := reopen(t, disk, o, &p)
-			if got := again.producers.encode(orders3, 0); !bytes.Equal(got, want) {
+			if got := again.producers.Encode(orders3, 0); !bytes.Equal(got, want) {
 				t.Fatalf("%s: state\n%x, want\n%x", how, got, want)
 			}
 		}
@@ -265,28 +110,12 @@ func TestProducerSnapshots(t *testing.T) {
 	f("of another partition", func(disk *MemFS, name string) {
 		for _, at := range l.snapshots {
 			if name == segmentName(logDir, at, snapshotSuffix) {
-				putFile(t, disk, name, snapshotFile.encode(newProducers(o).encode(wire.PartitionID{Topic: 4243}, at)))
+				putFile(t, disk, name, statefile.SnapshotFile.Encode(producer.New(o.producerLimits()).Encode(wire.PartitionID{Topic: 4243}, at)))
 			}
 		}
 	})
 	f("newer than the end", func(disk *MemFS, _ string) {
-		putFile(t, disk, segmentName(logDir, 1000, snapshotSuffix), snapshotFile.encode(newProducers(o).encode(orders3, 1000)))
-	})
-}
-
-func FuzzProducers(f *testing.F) {
-	p := newProducers(Options{}.filled())
-	f.Add([]byte(nil))
-	f.Add(p.encode(orders3, 5))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		p, _, at, err := decodeProducers(b, Options{}.filled())
-		if err != nil {
-			return
-		}
-		again, _, of, err := decodeProducers(p.encode(orders3, at), Options{}.filled())
-		if err != nil || of != at || again.Len() != p.Len() {
-			t.Fatalf("encoded again: %v", err)
-		}
+		putFile(t, disk, segmentName(logDir, 1000, snapshotSuffix), statefile.SnapshotFile.Encode(producer.New(o.producerLimits()).Encode(orders3, 1000)))
 	})
 }
 
@@ -296,7 +125,7 @@ func TestSnapshotBeforeDeletion(t *testing.T) {
 	fs := NewMemFS(1)
 	l := newTestLog(t, fs, Options{})
 	b := maker{producer: 7, mark: 1}.batch(t)
-	if _, _, err := l.producers.Stage(b, 0, at(1)); err != nil {
+	if _, _, err := l.Producers().Stage(b, 0, at(1)); err != nil {
 		t.Fatal(err)
 	}
 	mustAppend(t, l, 1, b)
@@ -317,7 +146,7 @@ func TestSnapshotBeforeDeletion(t *testing.T) {
 	}
 	l = reopen(t, fs.Crash(CrashNone), Options{}, &p)
 	again := maker{producer: 7, mark: 1}.batch(t)
-	if dup, isDup, err := l.producers.Stage(again, 2, at(3)); !isDup || dup.First != 0 || err != nil {
+	if dup, isDup, err := l.Producers().Stage(again, 2, at(3)); !isDup || dup.First != 0 || err != nil {
 		t.Fatalf("the batch was let in twice: %+v, %v, %v", dup, isDup, err)
 	}
 }
@@ -329,7 +158,7 @@ func TestStaleSnapshots(t *testing.T) {
 	l := newTestLog(t, fs, Options{SnapshotBytes: 1})
 	for i, want := range []int{1, 2, 3, 3, 4, 5, 3, 3} {
 		b := maker{producer: 1, seq: int32(i)}.batch(t)
-		if _, _, err := l.producers.Stage(b, l.View().End(), at(1)); err != nil {
+		if _, _, err := l.Producers().Stage(b, l.View().End(), at(1)); err != nil {
 			t.Fatal(err)
 		}
 		mustAppend(t, l, 1, b)

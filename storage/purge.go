@@ -57,10 +57,10 @@ func (l *Log) PlanPurge(before wire.Offset) (*Purge, error) {
 		return nil, l.Roll()
 	}
 	s := l.sealed[0]
-	if s.final.end <= l.start || s.final.end > l.point.SegmentBase {
+	if s.final.End() <= l.start || s.final.End() > l.point.SegmentBase {
 		return nil, nil
 	}
-	return &Purge{log: l, view: v, segment: s, before: before, scanner: v.Scan(s.base, s.final.end)}, nil
+	return &Purge{log: l, view: v, segment: s, before: before, scanner: v.Scan(s.base, s.final.End())}, nil
 }
 
 // Step reads about n bytes and reports whether Apply is due. Errors are as in Compaction.Step.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -180,8 +181,8 @@ func TestMappedFileFaults(t *testing.T) {
 	}
 	find(4000)
 	for _, s := range append(v.sealed[:1:1], v.active) {
-		for _, x := range indexFiles {
-			if err := os.Truncate(s.name(x.suffix), 0); err != nil {
+		for _, x := range index.Kinds {
+			if err := os.Truncate(s.name(x.Suffix()), 0); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -211,10 +212,10 @@ func TestIndexLies(t *testing.T) {
 		disk := fs.Clone()
 		name := segmentName(logDir, 0, offsetSuffix)
 		b := fileBytes(t, disk, name)
-		for i := 0; i+offsetEntry+trailerSize <= len(b); i += offsetEntry {
+		for i := 0; i+index.OffsetEntrySize+index.TrailerSize <= len(b); i += index.OffsetEntrySize {
 			spoil(b[i:])
 		}
-		n := len(b) - trailerSize // a trailer that vouches for the lie
+		n := len(b) - index.TrailerSize // a trailer that vouches for the lie
 		binary.LittleEndian.PutUint32(b[n+72:], crcOf(b[:n]))
 		binary.LittleEndian.PutUint32(b[n+76:], crcOf(b[n:n+76]))
 		putFile(t, disk, name, b)

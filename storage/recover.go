@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -97,10 +98,10 @@ func (r *recovery) list() error {
 		}
 	}
 	for _, e := range es {
-		for _, x := range indexFiles {
-			base, ok := parseName(e, x.suffix)
+		for _, x := range index.Kinds {
+			base, ok := parseName(e, x.Suffix())
 			if ok && !slices.ContainsFunc(r.found, func(f foundLog) bool { return f.base == base }) {
-				if err := h.fs.Remove(segmentName(h.path, base, x.suffix)); err != nil {
+				if err := h.fs.Remove(segmentName(h.path, base, x.Suffix())); err != nil {
 					return err
 				}
 			}
@@ -197,17 +198,17 @@ func (r *recovery) adopt() error {
 func (r *recovery) keep(s *segment) {
 	s.named.Store(true)
 	s.synced.Store(true)
-	s.shed.Store(s.final.size)
+	s.evicted.Skip(s.final.Size())
 	r.sealed = append(r.sealed, s)
-	r.newest = max(r.newest, s.final.maxAppend)
+	r.newest = max(r.newest, s.final.MaxAppend())
 }
 
 // adoptOne makes the final picture of s from the trailers of its index files,
 // or, if they do not fit the segment, from its headers.
 func (r *recovery) adoptOne(s *segment, size int64, end wire.Offset) error {
 	if t, ok := r.readTrailers(s, size); ok {
-		if t.end < end {
-			r.home.damage.add(t.end, end)
+		if t.End() < end {
+			r.home.damage.add(t.End(), end)
 		}
 		s.final = t
 		return nil
@@ -215,25 +216,20 @@ func (r *recovery) adoptOne(s *segment, size int64, end wire.Offset) error {
 	return r.readopt(s, size, end)
 }
 
-func (r *recovery) readTrailers(s *segment, size int64) (t tail, ok bool) {
-	var got [2]trailer
-	for i, x := range indexFiles {
-		f, err := r.home.fs.Open(s.name(x.suffix), Read)
+func (r *recovery) readTrailers(s *segment, size int64) (t index.Index, ok bool) {
+	var got [2]index.Trailer
+	for i, x := range index.Kinds {
+		f, err := r.home.fs.Open(s.name(x.Suffix()), Read)
 		if err != nil {
 			return t, false
 		}
-		got[i], err = x.readTrailer(f, r.home.id, s.base)
+		got[i], err = x.ReadTrailer(f, r.home.id, s.base)
 		f.Close()
-		if err != nil || got[i].length != size {
+		if err != nil || got[i].Length != size {
 			return t, false
 		}
 	}
-	a, b := got[0], got[1]
-	t = newTail(s.base)
-	t.size, t.end, t.maxTime, t.maxAppend, t.filed = a.length, a.end, a.maxTime, a.maxAppend, a.count
-	t.sumOff, t.sumTime = a.sum, b.sum
-	a.magic, a.sum = b.magic, b.sum
-	return t, a == b && t.end > s.base
+	return index.FromTrailers(got[0], got[1])
 }
 
 // readopt makes picture and index of a sealed segment from its headers. Damage
@@ -244,27 +240,26 @@ func (r *recovery) readopt(s *segment, size int64, end wire.Offset) error {
 		return err
 	}
 	defer s.done()
-	t := newTail(s.base)
+	t := index.New(s.base)
 	err = s.walk(f, 0, s.base, size, end, func(b wire.Batch, pos int64) {
-		t.size = pos
-		t.add(s.base, b, r.home.every)
+		t.AddAt(pos, s.base, b, r.home.every)
 	})
 	if err != nil {
 		return err
 	}
-	t.old, t.new = nil, nil
+	t.TakeRecent()
 	s.final = t
 	return r.remakeIndexes(s, &s.final)
 }
 
 // remakeIndexes files the entries of a sealed segment. Without room they stay
 // in the heap.
-func (r *recovery) remakeIndexes(s *segment, t *tail) error {
+func (r *recovery) remakeIndexes(s *segment, t *index.Index) error {
 	r.report.Rebuilt = append(r.report.Rebuilt, s.name(offsetSuffix)[len(r.home.path)+1:])
 	r.names = true
 	switch err := s.replaceIndexes(t, true); {
 	case err == nil:
-		t.filed, t.heap = t.entries(), nil
+		t.MarkWritten()
 	case errors.Is(err, ErrSync):
 		return err
 	}
@@ -295,7 +290,7 @@ func (r *recovery) scan() error {
 		if err != nil {
 			return err
 		}
-		r.due = r.tail.end
+		r.due = r.tail.End()
 		if bad != nil && !(r.o.Synced && r.proven(i+1, r.due)) {
 			return r.cutAt(i, bad)
 		}
@@ -314,7 +309,7 @@ func (r *recovery) push(f foundLog) error {
 		return err
 	}
 	r.home.files.pin(s, file)
-	r.active, r.file, r.tail = s, file, newTail(f.base)
+	r.active, r.file, r.tail = s, file, index.New(f.base)
 	if err := r.releaseSpace(f); err != nil {
 		return err
 	}
@@ -332,9 +327,9 @@ func (r *recovery) pop() error {
 		return nil
 	}
 	s, t := r.active, r.tail
-	t.old, t.new = nil, nil
-	if had, ok := r.readTrailers(s, t.size); ok && t.filed == 0 && had.sumOff == t.sumOff && had.sumTime == t.sumTime {
-		t.filed, t.heap = t.entries(), nil
+	t.TakeRecent()
+	if had, ok := r.readTrailers(s, t.Size()); ok && t.Written() == 0 && had.CRC(index.Offsets) == t.CRC(index.Offsets) && had.CRC(index.Times) == t.CRC(index.Times) {
+		t.MarkWritten()
 		s.final = t
 	} else {
 		s.final = t
@@ -357,14 +352,14 @@ func (r *recovery) pop() error {
 // the machine has run since, a truncation may stand in memory only.
 func (r *recovery) scanActive(i int) (bad, err error) {
 	size := r.found[i].size
-	if size == r.tail.size && !r.in.Warm {
+	if size == r.tail.Size() && !r.in.Warm {
 		return nil, nil
 	}
 	if err := syncFile(r.file); err != nil {
 		return nil, err
 	}
 	r.file.DropCache(0, 0) // advice: the pages are clean now
-	w := newWalker(r.file, r.home.id, r.tail.size, r.tail.end, size, scanBytes)
+	w := newWalker(r.file, r.home.id, r.tail.Size(), r.tail.End(), size, scanBytes)
 	defer w.close()
 	for {
 		b, err := w.batch()
@@ -389,7 +384,7 @@ func (r *recovery) scanActive(i int) (bad, err error) {
 func (r *recovery) take(b wire.Batch) {
 	r.last = b.LeaderEpoch()
 	r.report.Scanned += int64(b.Len())
-	r.tail.add(r.active.base, b, r.home.every)
+	r.tail.Add(r.active.base, b, r.home.every)
 	r.epochs.note(b.LeaderEpoch(), b.BaseOffset())
 	r.newest = max(r.newest, b.AppendTime())
 }
@@ -409,8 +404,7 @@ func (r *recovery) step(w *walker, i int) bool {
 		}
 		w.pos, w.next = pos, next
 		r.home.damage.add(from, next)
-		r.tail.size, r.tail.end = pos, next
-		r.tail.old, r.tail.new = nil, nil // places follow each other without a gap
+		r.tail.SkipTo(pos, next)
 		return true
 	}
 	w.pos, w.next = at, from

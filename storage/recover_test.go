@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -388,11 +389,11 @@ func TestRecoverNested(t *testing.T) {
 	l.Flush()
 	// The batch at offset 16 is torn; good segments follow.
 	s, x := l.View().picture(l.View().holds(16))
-	at0, err := s.find(x, probe{rel: clamp(int64(16 - s.base)), pos: 1 << 30})
+	at0, err := s.find(x, index.Query{Rel: clamp(int64(16 - s.base)), Pos: 1 << 30})
 	if err != nil {
 		t.Fatal(err)
 	}
-	fs.FlipBit(s.name(logSuffix), int64(at0.pos)+30, 1)
+	fs.FlipBit(s.name(logSuffix), int64(at0.Pos)+30, 1)
 	open := func(disk FS) (*Log, error) {
 		return openLog(disk, logDir, "orders", orders3, o, openState{Point: &p, Quarantine: testQuarantine}, at(1))
 	}
@@ -664,7 +665,7 @@ func FuzzRecover(f *testing.F) {
 	fs, l, bs := golden(f, Options{SegmentBytes: 700, IndexInterval: 100}, 12)
 	closeLog(f, l)
 	read := func(name string) []byte { return fileBytes(f, fs, logDir+"/"+name) }
-	base := l.sealed[0].final.end
+	base := l.sealed[0].final.End()
 	options := []Options{{SegmentBytes: 700}, {Synced: true}}
 	points := []*Point{nil, {ID: orders3, Offset: base, SegmentBase: base, Snapshot: -1}, {ID: orders3, Offset: 5, Position: 300, IndexCount: 2, TimeCount: 2}}
 	for way := range len(options) * len(points) {

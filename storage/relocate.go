@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -84,9 +85,9 @@ func (r *Relocation) Step(v *View, limit int64) (copied, left int64, err error) 
 		return 0, 0, r.to.settle(err)
 	}
 	for _, s := range segments {
-		size := v.tail.size
+		size := v.tail.Size()
 		if s != v.active {
-			size = s.final.size
+			size = s.final.Size()
 		}
 		name := path.Base(s.name(logSuffix))
 		f := r.file(name, s)
@@ -130,7 +131,7 @@ func (r *Relocation) copyIndexes(s *segment) error {
 
 // extend copies a file up to size. If whole, the copy then ends there and is durable.
 func (r *Relocation) extend(name string, f *copiedFile, size int64, whole bool) (err error) {
-	src, err := r.from.fs.Open(path.Join(r.from.place(r.topic, r.id), name), Read)
+	src, err := r.from.fs.Open(path.Join(partitionPath(r.from.path, r.topic, r.id), name), Read)
 	if err != nil {
 		return err
 	}
@@ -191,14 +192,14 @@ func (r *Relocation) tryCopy(l *Log, now mem.Now) error {
 	if !whole {
 		return fmt.Errorf("%w: the copy did not recover whole: %v", wire.ErrCorrupt, report)
 	}
-	return r.to.noteClosed(r.to.place(r.topic, r.id), end)
+	return r.to.noteClosed(partitionPath(r.to.path, r.topic, r.id), end)
 }
 
 // Finish completes the copy of the closed log l, verifies it, and durably
 // makes it a partition of the target directory. Both directories then hold the
 // log, and the caller deletes one. Like Delete, it changes the target's names.
 func (r *Relocation) Finish(l *Log, end CleanEnd, now mem.Now) error {
-	source, target := r.from.place(r.topic, r.id), r.to.place(r.topic, r.id)
+	source, target := partitionPath(r.from.path, r.topic, r.id), partitionPath(r.to.path, r.topic, r.id)
 	if err := r.from.noteClosed(source, end); err != nil {
 		return err
 	}
@@ -257,9 +258,9 @@ func (d *Dir) noteClosed(folder string, end CleanEnd) error {
 	id := end.Point.ID
 	d.mu.Lock()
 	if d.ends == nil {
-		d.ends = map[wire.PartitionID]CleanEnd{}
+		d.ends = map[wire.PartitionID]statefile.CleanEnd{}
 	}
-	d.paths[id], d.ends[id] = folder, end
+	d.paths[id], d.ends[id] = folder, end.stored()
 	delete(d.open, id)
 	d.mu.Unlock()
 	return d.SavePoints([]Point{end.Point})

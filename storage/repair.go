@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"path"
 
+	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/internal/producer"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -22,7 +24,7 @@ func (v *View) Repair(at wire.Offset) (*Repair, error) {
 	to := at + 1
 	if s, x := v.picture(v.holds(at)); at < s.base { // no file holds it
 		to = s.base
-	} else if at >= x.end {
+	} else if at >= x.End() {
 		to = v.nextBase(s)
 	}
 	w, err := v.Rewrite(at, to)
@@ -36,7 +38,7 @@ func (v *View) Repair(at wire.Offset) (*Repair, error) {
 // it that lies in one leader epoch. An empty range means that the segment is whole.
 func (r *Repair) Missing() (CorruptRange, wire.Epoch, error) {
 	v := r.view
-	if r.tail.size >= v.home.options.Load().SegmentBytes/2 {
+	if r.tail.Size() >= v.home.options.Load().SegmentBytes/2 {
 		r.Shorten()
 	}
 	for {
@@ -65,7 +67,7 @@ func (r *Repair) Missing() (CorruptRange, wire.Epoch, error) {
 // skipTrimmed covers damaged offsets below the log start with an empty batch.
 // Other replicas may have deleted those records.
 func (r *Repair) skipTrimmed(to wire.Offset) error {
-	return r.Append(wire.EmptyBatch(r.view.home.id, r.Next(), to, epochAt(r.view.epochs, r.Next()), max(r.tail.maxAppend, 0)))
+	return r.Append(wire.EmptyBatch(r.view.home.id, r.Next(), to, epochAt(r.view.epochs, r.Next()), max(r.tail.MaxAppend(), 0)))
 }
 
 // Supply appends another replica's batches for the start of the range that
@@ -103,8 +105,8 @@ func (r *Repair) alignStart(base wire.Offset) error {
 	case base > start || base == r.Next():
 	case base > r.Next():
 		return r.skipTrimmed(base)
-	case len(r.old) == 0 && r.tail.size == 0 && r.from == start:
-		r.from, r.tail = base, newTail(base)
+	case len(r.old) == 0 && r.tail.Size() == 0 && r.from == start:
+		r.from, r.tail = base, index.New(base)
 	}
 	return nil
 }
@@ -112,7 +114,7 @@ func (r *Repair) alignStart(base wire.Offset) error {
 // Shorten ends the new segment at Next and reports whether it did. That is
 // possible if it holds batches and replaces no file.
 func (r *Repair) Shorten() bool {
-	ok := len(r.old) == 0 && r.tail.size > 0
+	ok := len(r.old) == 0 && r.tail.Size() > 0
 	if ok {
 		r.to = r.Next()
 	}
@@ -174,19 +176,19 @@ func (l *Log) SettleReplay() {
 type Replay struct {
 	log   *Log
 	next  wire.Offset
-	state *Producers
+	state *producer.State
 }
 
 // Replay starts one. The owner calls it.
 func (l *Log) Replay() *Replay {
 	first := l.View().FirstBase()
-	return &Replay{l, first, l.producersBefore(first)}
+	return &Replay{l, first, l.producers.Before(first)}
 }
 
 // Run reads the log up to its end. It may run beside the owner.
 func (r *Replay) Run() error {
-	return r.log.eachBatch(r.next, func(b wire.Batch) {
-		r.state.replay(b)
+	return r.log.View().eachBatch(r.next, func(b wire.Batch) {
+		r.state.Replay(b)
 		r.next = b.NextOffset()
 	})
 }
@@ -203,7 +205,7 @@ func (r *Replay) Install() error {
 	if err := l.ensureSnapshot(first); err != nil {
 		return err
 	}
-	*l.producers = *r.state
+	l.producers.Replace(r.state)
 	l.forgetAborted(l.cleaned.end())
 	l.CancelReplay()
 	l.publish()

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/internal/producer"
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,7 +19,7 @@ var ErrMisaligned = fmt.Errorf("%w: batches do not continue the log", wire.ErrCo
 // wraps wire.ErrCorrupt nothing was appended; otherwise it is like Append.
 func (l *Log) AppendReplicated(data []byte, leader wire.Epoch) (Appended, error) {
 	bs := make([]wire.Batch, 0, 16)
-	at, epoch := l.tail.end, epochAt(l.epochs.list, l.tail.end-1)
+	at, epoch := l.tail.End(), epochAt(l.epochs.list, l.tail.End()-1)
 	for b, err := range wire.Batches(data) {
 		if err == nil {
 			err = b.Verify()
@@ -40,7 +42,7 @@ func (l *Log) AppendReplicated(data []byte, leader wire.Epoch) (Appended, error)
 	}
 	a, err := l.append(bs, bs[0].AppendTime())
 	if mem.Mutant("producer state lost on a follower") {
-		*l.producers = *newProducers(l.o)
+		l.producers.Replace(producer.New(l.o.producerLimits()))
 	}
 	return a, err
 }
@@ -62,9 +64,9 @@ func (l *Log) SetHighWatermark(at wire.Offset) {
 
 func (l *Log) committed() wire.Offset {
 	if l.replica.on {
-		return min(l.replica.highWatermark, l.tail.end)
+		return min(l.replica.highWatermark, l.tail.End())
 	}
-	return l.tail.end
+	return l.tail.End()
 }
 
 // staleSnapshots returns the producer snapshots that may go. The newest two
@@ -105,25 +107,11 @@ func (v *View) IntactEnd() wire.Offset {
 // began earlier have ended, and replay finds their remaining batches. The owner
 // calls it.
 func (l *Log) ProducersBefore(at wire.Offset) []byte {
-	state := l.producersBefore(at)
-	if state.inheritMarkers(l.producers); !state.empty() {
-		return state.encode(l.home.id, at)
+	state := l.producers.Before(at)
+	if state.InheritMarkers(l.producers); !state.Empty() {
+		return state.Encode(l.home.id, at)
 	}
 	return nil
-}
-
-func (l *Log) producersBefore(at wire.Offset) *Producers {
-	state := newProducers(l.o)
-	for x := l.producers.oldest; x != nil; x = x.newer {
-		old := &producer{id: x.id, epoch: x.epoch, lastAppend: x.lastAppend, batches: x.batches}
-		for old.kept < x.kept && x.batches[old.kept].base < at {
-			old.kept++
-		}
-		if old.kept > 0 {
-			state.insert(old)
-		}
-	}
-	return state
 }
 
 // TruncateLog durably removes the records from to on, and lowers the saved
@@ -134,8 +122,8 @@ func (l *Log) producersBefore(at wire.Offset) *Producers {
 // may be saved later. After a Shortage nothing has changed; after any other error
 // but ErrInterrupted the directory must fail.
 func (d *Dir) TruncateLog(l *Log, to wire.Offset) error {
-	if to < l.start || to > l.tail.end {
-		return wire.Errorf(wire.CodeOutOfRange, "truncate to %d outside %d to %d", to, l.start, l.tail.end)
+	if to < l.start || to > l.tail.End() {
+		return wire.Errorf(wire.CodeOutOfRange, "truncate to %d outside %d to %d", to, l.start, l.tail.End())
 	}
 	cut, history := l.intactBefore(to), l.epochs.list
 	point, err := l.pointAt(cut)
@@ -145,21 +133,23 @@ func (d *Dir) TruncateLog(l *Log, to wire.Offset) error {
 	if cut == to && point.Offset < l.start {
 		return d.RestartLog(l, 0, nil) // the start lies in a batch that goes
 	}
-	rewound := l.rewoundProducers(point.Offset)
+	rewound := l.rewindProducers(point.Offset)
 	if err := d.prepareCut(l, point, cut < to); err != nil {
 		return err
 	}
 	err = d.withReserve(func() error { return l.cut(cut, false) })
 	if err == nil {
 		err = l.restoreProducers(l.firstBase())
-		l.keepRewound(rewound)
+		if l.producers.KeepRewound(rewound) {
+			l.unsnapped = l.o.SnapshotBytes // the next checkpoint saves them
+		}
 	}
 	if err == nil && cut < to {
 		l.epochs.list, l.epochs.dirty = history, true
 		l.epochs.truncate(to)
 		err = d.SkipLog(l, to, l.epochs.last())
 	} else if err == nil {
-		err = l.continueAt(l.tail.end)
+		err = l.continueAt(l.tail.End())
 	}
 	return l.breakOn(err, "truncate to", to)
 }
@@ -184,7 +174,7 @@ func (l *Log) pointAt(to wire.Offset) (Point, error) {
 		if err != nil {
 			return p, err
 		}
-		p.Offset, p.SegmentBase, p.Position, p.GreatestTime, p.AppendTime = t.end, s.base, t.size, t.maxTime, t.maxAppend
+		p.Offset, p.SegmentBase, p.Position, p.GreatestTime, p.AppendTime = t.End(), s.base, t.Size(), t.MaxTime(), t.MaxAppend()
 	}
 	return p, nil
 }
@@ -234,8 +224,8 @@ func (l *Log) ensureSnapshot(to wire.Offset) error {
 		return nil
 	}
 	// Retention has removed the batches after the last usable snapshot.
-	state := l.producersBefore(first).encode(h.id, first)
-	if err := snapshotFile.write(h.fs, segmentName(h.path, first, snapshotSuffix), state); err != nil {
+	state := l.producers.Before(first).Encode(h.id, first)
+	if err := writeState(statefile.SnapshotFile, h.fs, segmentName(h.path, first, snapshotSuffix), state); err != nil {
 		return err
 	}
 	l.snapshots = slices.Insert(l.snapshots, i, first)
@@ -265,10 +255,10 @@ func (l *Log) continueAt(at wire.Offset) error {
 // The conditions are those of TruncateLog.
 func (d *Dir) SkipLog(l *Log, to wire.Offset, e wire.Epoch) error {
 	if e != l.epochs.last() {
-		l.epochs.note(e, l.tail.end)
+		l.epochs.note(e, l.tail.End())
 	}
 	l.epochs.dirty = true
-	l.home.damage.add(l.tail.end, to)
+	l.home.damage.add(l.tail.End(), to)
 	err := l.continueAt(to)
 	if err == nil { // above the recovery point a gap would count as a torn tail
 		err = d.withReserve(func() error { return d.savePoint(l) })

@@ -3,6 +3,7 @@ package storage
 import (
 	"testing"
 
+	"github.com/teralog/teralog/storage/internal/producer"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -15,11 +16,11 @@ func TestNewReplicaInheritsMarkers(t *testing.T) {
 		lead(t, leader, 1, txnBatch(t, 7, 0, 0), Rules{Txn: 1})
 		lead(t, leader, 1, wire.Marker{Producer: 7, Epoch: 1, Number: 1}.Batch(orders3, 1), Rules{})
 		if snapshot := leader.ProducersBefore(leader.Stable(highWatermark)); snapshot != nil {
-			state, _, _, err := decodeProducers(snapshot, replica.o)
+			state, _, _, err := producer.Decode(snapshot, replica.o.producerLimits())
 			if err != nil {
 				t.Fatal(err)
 			}
-			*replica.producers = *state
+			replica.producers.Replace(state)
 		}
 		if got := lead(t, replica, 1, b, Rules{Txn: 1}); got != want {
 			t.Errorf("got %s, want %s", got, want)

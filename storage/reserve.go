@@ -22,6 +22,9 @@ const (
 // fill makes it whole again, unless that would leave less than as much again
 // for records: else it would shrink and grow without end on a full disk.
 func (r reserve) fill() error {
+	if r.size <= 0 {
+		return nil // no reserve is wanted
+	}
 	f, err := r.fs.Open(r.name, Create)
 	if err != nil {
 		return err
@@ -87,14 +90,6 @@ func (d *Dir) Reserved() (int64, error) {
 		return 0, nil
 	}
 	return e.Size, err
-}
-
-// refill lets the reserve grow back, if one is wanted.
-func (d *Dir) refill() error {
-	if d.reserve.size <= 0 {
-		return nil
-	}
-	return d.reserve.fill()
 }
 
 // withReserve runs a step that may take of the reserve, again after each part

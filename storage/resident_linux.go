@@ -6,6 +6,7 @@ import (
 	"os"
 	"unsafe"
 
+	"github.com/teralog/teralog/storage/internal/pagecache"
 	"golang.org/x/sys/unix"
 )
 
@@ -133,7 +134,7 @@ func readNoWait(fd uintptr, p []byte, off int64) (int, unix.Errno) {
 
 // absent returns the pages of the range that are not in memory, as spans of
 // bytes. It brings none in. Where the kernel cannot tell there are none.
-func (f osFile) absent(off, n int64) (spans []span) {
+func (f osFile) absent(off, n int64) (spans []pagecache.Span) {
 	f.control("mincore", func(fd int) (err error) {
 		spans, err = missingPages(fd, off, n)
 		return err
@@ -141,7 +142,7 @@ func (f osFile) absent(off, n int64) (spans []span) {
 	return spans
 }
 
-func missingPages(fd int, off, n int64) (spans []span, err error) {
+func missingPages(fd int, off, n int64) (spans []pagecache.Span, err error) {
 	page := int64(os.Getpagesize())
 	from := off / page * page
 	b, err := unix.Mmap(fd, from, int(off+n-from), unix.PROT_READ, unix.MAP_SHARED)
@@ -150,7 +151,7 @@ func missingPages(fd int, off, n int64) (spans []span, err error) {
 	}
 	defer unix.Munmap(b)
 	err = mincore(b, int(page), func(at int) bool {
-		spans = addSpan(spans, span{from + int64(at), from + int64(at) + page})
+		spans = pagecache.AppendSpan(spans, pagecache.Span{From: from + int64(at), To: from + int64(at) + page})
 		return true
 	})
 	return spans, err

@@ -5,6 +5,8 @@ import (
 	"math"
 	"path"
 
+	"github.com/teralog/teralog/storage/internal/producer"
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -14,8 +16,6 @@ import (
 //	| offset i64 | producer snapshot, if any |
 const restartName = "log-restart" // the metadata log keeps a "restart" file of its own
 
-var restartFile = smallFile{magic: "TLre", version: 1, max: snapshotFile.max + 8}
-
 // RestartLog atomically replaces the log by an empty one that begins at offset
 // at, with the producer state of a snapshot from ProducersBefore (nil: none).
 // The conditions are those of TruncateLog, but an invalid snapshot, which is
@@ -23,13 +23,15 @@ var restartFile = smallFile{magic: "TLre", version: 1, max: snapshotFile.max + 8
 func (d *Dir) RestartLog(l *Log, at wire.Offset, producers []byte) error {
 	h := l.home
 	if len(producers) > 0 {
-		if _, id, of, err := decodeProducers(producers, l.o); err != nil || id != h.id || of != at {
+		if _, id, of, err := producer.Decode(producers, l.o.producerLimits()); err != nil || id != h.id || of != at {
 			return fmt.Errorf("%w: not the producer state of partition %v at offset %d", wire.ErrCorrupt, h.id, at)
 		}
 	}
-	l.forgo()
+	l.next.discard()
 	name := path.Join(h.path, restartName)
-	err := d.withReserve(func() error { return restartFile.write(h.fs, name, append(wire.Append64(nil, at), producers...)) })
+	err := d.withReserve(func() error {
+		return writeState(statefile.RestartFile, h.fs, name, append(wire.Append64(nil, at), producers...))
+	})
 	if _, absent := h.fs.Stat(name); err != nil && notExist(absent) {
 		return err
 	}
@@ -55,7 +57,7 @@ func (d *Dir) restartOpen(l *Log, at wire.Offset, producers []byte) error {
 
 // resumeRestart completes a restart that a crash interrupted.
 func (d *Dir) resumeRestart(dir string, id wire.PartitionID) error {
-	b, err := restartFile.read(d.fs, path.Join(dir, restartName))
+	b, err := readState(statefile.RestartFile, d.fs, path.Join(dir, restartName))
 	if notExist(err) {
 		return nil
 	}
@@ -90,7 +92,9 @@ func (d *Dir) completeRestart(dir string, id wire.PartitionID, at wire.Offset, p
 	}
 	if len(producers) > 0 {
 		p.Snapshot = at
-		err = d.withReserve(func() error { return snapshotFile.write(d.fs, segmentName(dir, at, snapshotSuffix), producers) })
+		err = d.withReserve(func() error {
+			return writeState(statefile.SnapshotFile, d.fs, segmentName(dir, at, snapshotSuffix), producers)
+		})
 	} else {
 		err = syncDir(d.fs, dir)
 	}

@@ -80,23 +80,23 @@ func (l *Log) Retain(now mem.Now, bound wire.Offset) (trimmed bool) {
 		return false
 	}
 	pieces := piecesOf(l.sealed)
-	n := expired(pieces, l.tail.size, now.Wall, bound, l.o.RetentionBytes, l.o.RetentionAge)
+	n := expired(pieces, l.tail.Size(), now.Wall, bound, l.o.RetentionBytes, l.o.RetentionAge)
 	if now.Mono < l.careful {
-		if old := sizeOf(pieces[:n]); old > (sizeOf(pieces)+l.tail.size)/2 {
-			n = expired(pieces, l.tail.size, now.Wall, bound, l.o.RetentionBytes, 0)
+		if old := sizeOf(pieces[:n]); old > (sizeOf(pieces)+l.tail.Size())/2 {
+			n = expired(pieces, l.tail.Size(), now.Wall, bound, l.o.RetentionBytes, 0)
 			l.withheld = old - sizeOf(pieces[:n])
 		}
 	}
-	if n == 0 || l.sealed[n-1].final.end <= l.start {
+	if n == 0 || l.sealed[n-1].final.End() <= l.start {
 		return false
 	}
-	return l.Trim(l.sealed[n-1].final.end) == nil
+	return l.Trim(l.sealed[n-1].final.End()) == nil
 }
 
 func piecesOf(sealed []*segment) []piece {
 	pieces := make([]piece, len(sealed))
 	for i, s := range sealed {
-		pieces[i] = piece{s.final.end, s.final.size, s.final.maxAppend, s.aged}
+		pieces[i] = piece{s.final.End(), s.final.Size(), s.final.MaxAppend(), s.aged}
 	}
 	return pieces
 }
@@ -104,8 +104,8 @@ func piecesOf(sealed []*segment) []piece {
 // Expired returns the start that retention by these limits would give the log,
 // at most bound. A zero limit is none.
 func (v *View) Expired(now mem.Now, bound wire.Offset, maxBytes int64, maxAge time.Duration) wire.Offset {
-	if n := expired(piecesOf(v.sealed), v.tail.size, now.Wall, bound, maxBytes, maxAge); n > 0 {
-		return max(v.start, v.sealed[n-1].final.end)
+	if n := expired(piecesOf(v.sealed), v.tail.Size(), now.Wall, bound, maxBytes, maxAge); n > 0 {
+		return max(v.start, v.sealed[n-1].final.End())
 	}
 	return v.start
 }
@@ -113,7 +113,7 @@ func (v *View) Expired(now mem.Now, bound wire.Offset, maxBytes int64, maxAge ti
 // ActiveOlder reports whether age is positive and the first batch of the active
 // segment is at least so old.
 func (v *View) ActiveOlder(age time.Duration, now mem.Now) bool {
-	return age > 0 && tooOld(v.tail.first, now.Wall, age)
+	return age > 0 && tooOld(v.tail.FirstAppend(), now.Wall, age)
 }
 
 // From returns v as a trim to start would leave it.
@@ -138,12 +138,12 @@ func (l *Log) Withheld() int64 { return l.withheld }
 // once all of it is old enough for retention, so that it does not stay only
 // because nothing more is written.
 func (l *Log) RollIdle(now mem.Now) (rolled bool, err error) {
-	if l.broken != nil || l.tail.size == 0 {
+	if l.broken != nil || l.tail.Size() == 0 {
 		return false, l.broken
 	}
-	last := piece{last: l.tail.maxAppend, aged: l.active.aged}.age(now.Wall)
+	last := piece{last: l.tail.MaxAppend(), aged: l.active.aged}.age(now.Wall)
 	stale := l.o.RetentionAge > 0 && last != math.MinInt64 && now.Wall-last >= l.o.RetentionAge.Milliseconds()
-	if !stale && !tooOld(l.tail.first, now.Wall, l.o.SegmentAge) {
+	if !stale && !tooOld(l.tail.FirstAppend(), now.Wall, l.o.SegmentAge) {
 		return false, nil
 	}
 	if err := l.roll(); err != nil {

@@ -148,7 +148,7 @@ func TestRetentionAfterAJump(t *testing.T) {
 	f(0, 60*hour, 0, true)
 
 	fill() // size does not depend on clocks
-	l.o.RetentionBytes = 4 * l.sealed[0].final.size
+	l.o.RetentionBytes = 4 * l.sealed[0].final.Size()
 	f(0, 10*365*24*hour, 12, true)
 
 	// A start: a short absence is no jump, a long one may be one.

@@ -46,9 +46,3 @@ func (d *Dir) quarantineFrom(v *View, from wire.Offset) error {
 	}
 	return syncDir(d.fs, dir)
 }
-
-// forgetAll follows a wire.Fork, before which every transaction has ended.
-func (p *Producers) forgetAll() {
-	clear(p.byID)
-	p.oldest, p.newest = nil, nil
-}

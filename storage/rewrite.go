@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/internal/pagecache"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,7 +21,7 @@ type Rewrite struct {
 	temp     string     // prefix of the temporary names
 	file     File       // nil once the log has it
 	maps     *indexMaps // set by Finish
-	tail     tail
+	tail     index.Index
 	pending  []byte // appended, not yet written
 }
 
@@ -40,9 +42,9 @@ func (v *View) Rewrite(from, to wire.Offset) (*Rewrite, error) {
 	}
 	i, j := overlapping(v.sealed, from, to)
 	if i < j {
-		from, to = min(from, v.sealed[i].base), max(to, v.sealed[j-1].final.end)
+		from, to = min(from, v.sealed[i].base), max(to, v.sealed[j-1].final.End())
 	}
-	w := &Rewrite{view: v, from: from, to: to, old: v.sealed[i:j], tail: newTail(from),
+	w := &Rewrite{view: v, from: from, to: to, old: v.sealed[i:j], tail: index.New(from),
 		temp: fmt.Sprintf("%s/rewrite-%020d", h.path, h.files.rewrites.Add(1))}
 	f, err := h.fs.Open(w.name(logSuffix), CreateNew)
 	if err != nil {
@@ -54,7 +56,7 @@ func (v *View) Rewrite(from, to wire.Offset) (*Rewrite, error) {
 
 // overlapping returns the run of segments that begin in or reach into [from, to).
 func overlapping(sealed []*segment, from, to wire.Offset) (i, j int) {
-	for i < len(sealed) && sealed[i].base < from && sealed[i].final.end <= from {
+	for i < len(sealed) && sealed[i].base < from && sealed[i].final.End() <= from {
 		i++
 	}
 	for j = i; j < len(sealed) && sealed[j].base < to; {
@@ -69,7 +71,7 @@ func (w *Rewrite) name(suffix string) string { return w.temp + suffix + tempSuff
 func (w *Rewrite) Span() (from, to wire.Offset) { return w.from, w.to }
 
 // Next returns the base offset of the batch to append next.
-func (w *Rewrite) Next() wire.Offset { return w.tail.end }
+func (w *Rewrite) Next() wire.Offset { return w.tail.End() }
 
 // Append verifies b and adds a copy of it.
 func (w *Rewrite) Append(b wire.Batch) error {
@@ -80,10 +82,10 @@ func (w *Rewrite) Append(b wire.Batch) error {
 	switch id := (wire.PartitionID{Topic: b.Topic(), Partition: b.Partition()}); {
 	case id != h.id || b.BaseOffset() != w.Next() || b.NextOffset() > w.to:
 		return fmt.Errorf("rewrite %s: offsets %d to %d of partition %v do not fit %d to %d", h.path, b.BaseOffset(), b.NextOffset(), id, w.Next(), w.to)
-	case w.tail.size+int64(len(b)) > maxRelative || b.LastOffset()-w.from > maxRelative:
+	case w.tail.Size()+int64(len(b)) > maxRelative || b.LastOffset()-w.from > maxRelative:
 		return wire.Errorf(wire.CodeTooLarge, "offsets %d to %d do not fit one segment", w.from, w.to)
 	}
-	w.tail.add(w.from, b, h.every)
+	w.tail.Add(w.from, b, h.every)
 	if w.pending = append(w.pending, b...); len(w.pending) < rewriteBuffer {
 		return nil
 	}
@@ -91,8 +93,8 @@ func (w *Rewrite) Append(b wire.Batch) error {
 }
 
 func (w *Rewrite) write() error {
-	x := span{w.tail.size - int64(len(w.pending)), w.tail.size}
-	if _, err := w.file.WriteAt(w.pending, x.from); err != nil {
+	x := pagecache.Span{From: w.tail.Size() - int64(len(w.pending)), To: w.tail.Size()}
+	if _, err := w.file.WriteAt(w.pending, x.From); err != nil {
 		return noRoom(err)
 	}
 	w.pending = w.pending[:0]
@@ -134,17 +136,17 @@ func (w *Rewrite) Finish() error {
 		return err
 	}
 	maps := new(indexMaps)
-	off, time := w.tail.trailers(h.id, w.from)
-	for i, r := range [...]trailer{off, time} {
-		m, err := w.writeIndex(indexFiles[i], r)
+	for _, k := range index.Kinds {
+		m, err := w.writeIndex(k)
 		if err != nil {
 			maps.close()
 			return noRoom(err)
 		}
-		maps[i] = m
+		maps[k] = m
 	}
 	w.maps = maps
-	w.tail.filed, w.tail.heap, w.tail.old, w.tail.new = w.tail.entries(), nil, nil, nil
+	w.tail.MarkWritten()
+	w.tail.TakeRecent()
 	for _, s := range w.old[:min(len(w.old), maxHeld)] {
 		if _, err := h.files.take(s); err == nil {
 			w.held = append(w.held, s)
@@ -153,19 +155,19 @@ func (w *Rewrite) Finish() error {
 	return nil
 }
 
-func (w *Rewrite) writeIndex(x indexFile, r trailer) (Mapping, error) {
-	f, err := w.view.home.fs.Open(w.name(x.suffix), CreateNew)
+func (w *Rewrite) writeIndex(x index.Kind) (Mapping, error) {
+	f, err := w.view.home.fs.Open(w.name(x.Suffix()), CreateNew)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	if err := x.writeEntries(f, 0, w.tail.heap, r.append(nil)); err != nil {
+	if err := w.tail.Pending().Write(f, x, w.tail.Trailer(x, w.view.home.id, w.from), buffers); err != nil {
 		return nil, err
 	}
 	if err := syncFile(f); err != nil {
 		return nil, err
 	}
-	return f.Map(int64(r.count * x.width))
+	return f.Map(int64(w.tail.Len() * x.Width()))
 }
 
 // Close releases the old segments, and removes the new files unless they were

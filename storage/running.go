@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -26,59 +27,14 @@ type DirStart struct {
 	warm bool // the machine may have run on since, whatever failed: its cache may show what the disk has not
 }
 
-// A running file tells of a start whose end no clean file tells of.
-type running struct {
-	start uint64
-	// suspect: when this start began, unsynced bytes might have been lost, and
-	// nobody has called Recovered since. A death before that must not make it
-	// look like the death of a process in good health.
-	suspect bool
-	boot    string
-}
-
-var runningFile = smallFile{magic: "TLru", version: 1, max: 4 << 10}
-
-// encode lays it out: | start u64 | suspect u8 | boot length uvarint | boot id |.
-func (r running) encode() []byte {
-	b := wire.Append64(nil, r.start)
-	b = wire.AppendBool(b, r.suspect)
-	return wire.AppendString(b, r.boot)
-}
-
-func decodeRunning(b []byte) (running, error) {
-	r := wire.NewReader(b)
-	v := running{start: r.U64(), suspect: r.Bool(), boot: r.String()}
-	return v, r.Finish()
-}
-
-// A failedNote says that an fsync failed in a start, so that the page cache may
-// show what the disk does not hold.
-type failedNote struct {
-	start  uint64
-	reason string
-}
-
-var failedFile = smallFile{magic: "TLfa", version: 1, max: 64 << 10}
-
-// encode lays it out: | start u64 | reason length uvarint | reason |.
-func (f failedNote) encode() []byte {
-	return wire.AppendText(wire.Append64(nil, f.start), f.reason)
-}
-
-func decodeFailedNote(b []byte) (failedNote, error) {
-	r := wire.NewReader(b)
-	f := failedNote{start: r.U64(), reason: r.String()}
-	return f, r.Finish()
-}
-
 // begin is step 2 of recovery: it reads how the last start ended and makes it
 // durable that this one runs. A clean file counts only for the start that
 // running names, so a power cut among these steps leaves either the old pair or
 // an unclean stop.
 func (d *Dir) begin(formatted bool, boot string) error {
-	last, lastErr := readSmall(d, runningFile, runningName, decodeRunning)
-	stop, stopErr := readSmall(d, cleanFile, cleanName, decodeCleanStop)
-	fail, failErr := readSmall(d, failedFile, failedName, decodeFailedNote)
+	last, lastErr := loadState(d, statefile.RunningFile, runningName, statefile.DecodeRunning)
+	stop, stopErr := loadState(d, statefile.CleanFile, cleanName, statefile.DecodeCleanStop)
+	fail, failErr := loadState(d, statefile.FailedFile, failedName, statefile.DecodeFailure)
 	for _, err := range []error{lastErr, stopErr, failErr} {
 		if err == nil || notExist(err) {
 			continue
@@ -89,21 +45,26 @@ func (d *Dir) begin(formatted bool, boot string) error {
 		d.say("%v; assuming an unclean stop", err)
 	}
 	failed := !notExist(failErr)
-	d.start.Number = max(last.start, stop.start, fail.start) + 1
-	d.start.Clean = formatted || lastErr == nil && stopErr == nil && stop.start == last.start && !failed
-	// Without a boot id, both are assumed: unsynced bytes are lost, and the cache hides it.
-	known := boot != "" && last.boot != ""
-	d.start.warm = lastErr == nil && (!known || last.boot == boot)
-	d.start.SameBoot = known && d.start.warm && !last.suspect && !failed
+	d.start.Number = max(last.Start, stop.Start, fail.Start) + 1
+	markers := statefile.Markers{Failed: failed}
+	if lastErr == nil {
+		markers.Running = &last
+	}
+	if stopErr == nil {
+		markers.Stop = &stop
+	}
+	shutdown := markers.Shutdown(boot)
+	d.start.Clean = formatted || shutdown.Clean
+	d.start.SameBoot, d.start.warm = shutdown.SameBoot, shutdown.Warm
 	d.boot = boot
 	if d.start.Clean {
-		d.ends = stop.ends
+		d.ends = stop.Ends
 	}
 	if failed {
-		d.say("start %d failed: %s", fail.start, fail.reason)
+		d.say("start %d failed: %s", fail.Start, fail.Reason)
 	}
 	if !formatted {
-		d.say("start %d follows %s of start %d", d.start.Number, d.start.lastStop(), last.start)
+		d.say("start %d follows %s of start %d", d.start.Number, d.start.lastStop(), last.Start)
 	}
 
 	d.suspect = !d.start.Clean && !d.start.SameBoot
@@ -113,7 +74,7 @@ func (d *Dir) begin(formatted bool, boot string) error {
 	if err := d.writeRunning(d.suspect); err != nil {
 		return err
 	}
-	return d.removeSynced(cleanName, failedName)
+	return removeSynced(d.fs, d.path, cleanName, failedName)
 }
 
 func (s DirStart) lastStop() string {
@@ -126,9 +87,9 @@ func (s DirStart) lastStop() string {
 	return "the unclean stop, with unsynced bytes possibly lost,"
 }
 
-// readSmall reads one of the directory's own files; zero with any error.
-func readSmall[T any](d *Dir, kind smallFile, name string, decode func([]byte) (T, error)) (v T, err error) {
-	b, err := kind.read(d.fs, d.in(name))
+// loadState reads one of the directory's own files; zero with any error.
+func loadState[T any](d *Dir, kind statefile.Format, name string, decode func([]byte) (T, error)) (v T, err error) {
+	b, err := readState(kind, d.fs, d.in(name))
 	if err != nil {
 		return v, err
 	}
@@ -143,23 +104,14 @@ func readSmall[T any](d *Dir, kind smallFile, name string, decode func([]byte) (
 // used up, it overwrites the old file: a start must be possible there. Should a
 // crash tear that, the next start takes it for an unclean stop.
 func (d *Dir) writeRunning(suspect bool) error {
-	body := running{start: d.start.Number, suspect: suspect, boot: d.boot}.encode()
-	err := d.writeSmall(runningFile, runningName, body)
+	body := statefile.Running{Start: d.start.Number, Suspect: suspect, Boot: d.boot}.Encode()
+	err := d.writeState(statefile.RunningFile, runningName, body)
 	if isDiskFull(err) {
-		if e := runningFile.overwrite(d.fs, d.in(runningName), body); !notExist(e) {
+		if e := overwriteState(statefile.RunningFile, d.fs, d.in(runningName), body); !notExist(e) {
 			return e
 		}
 	}
 	return err
-}
-
-func (d *Dir) removeSynced(names ...string) error {
-	for _, name := range names {
-		if err := d.fs.Remove(d.in(name)); err != nil && !notExist(err) {
-			return err
-		}
-	}
-	return syncDir(d.fs, d.path)
 }
 
 // Recovered says that every partition has been recovered and synced, and, after
@@ -205,8 +157,8 @@ func (d *Dir) Condemn(err error) (note func()) {
 	}
 	d.failed = err
 	return func() {
-		note := failedNote{start: d.start.Number, reason: err.Error()}
-		d.writeSmall(failedFile, failedName, note.encode()) // a disk this ill may refuse
+		note := statefile.Failure{Start: d.start.Number, Reason: err.Error()}
+		d.writeState(statefile.FailedFile, failedName, note.Encode()) // a disk this ill may refuse
 	}
 }
 
@@ -251,13 +203,13 @@ func (d *Dir) letGo() error {
 // writeStop writes the clean file last, since it vouches for all that came
 // before.
 func (d *Dir) writeStop(ends []CleanEnd) error {
-	stop := cleanStop{start: d.start.Number, ends: map[wire.PartitionID]CleanEnd{}}
+	stop := statefile.CleanStop{Start: d.start.Number, Ends: map[wire.PartitionID]statefile.CleanEnd{}}
 	points := make([]Point, 0, len(ends))
 	for _, e := range ends {
-		stop.ends[e.Point.ID] = e
+		stop.Ends[e.Point.ID] = e.stored()
 		points = append(points, e.Point)
 	}
-	if id, missing := d.stillOpen(stop.ends); missing {
+	if id, missing := d.stillOpen(stop.Ends); missing {
 		return fmt.Errorf("%s: no clean stop: partition %v was not closed", d.path, id)
 	}
 	if d.isSuspect() {
@@ -266,13 +218,13 @@ func (d *Dir) writeStop(ends []CleanEnd) error {
 	if err := d.savePoints(points); err != nil {
 		return err
 	}
-	return d.writeSmall(cleanFile, cleanName, stop.encode())
+	return d.writeState(statefile.CleanFile, cleanName, stop.Encode())
 }
 
-func (d *Dir) stillOpen(ends map[wire.PartitionID]CleanEnd) (id wire.PartitionID, missing bool) {
+func (d *Dir) stillOpen(ends map[wire.PartitionID]statefile.CleanEnd) (id wire.PartitionID, missing bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, id := range sortedPartitions(d.open) {
+	for _, id := range statefile.SortedPartitions(d.open) {
 		if _, ok := ends[id]; !ok {
 			return id, true
 		}

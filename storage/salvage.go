@@ -35,7 +35,7 @@ func (r *Repair) Salvage(copies []wire.Batch) (lost []CorruptRange, err error) {
 		return giveUp(to)
 	}
 	for _, s := range r.old {
-		if err := s.eachIntact(0, s.final.size, r.to, func(b wire.Batch) error {
+		if err := s.eachIntact(0, s.final.Size(), r.to, func(b wire.Batch) error {
 			if err := skipTo(b.BaseOffset()); err != nil {
 				return err
 			}
@@ -55,7 +55,7 @@ func (r *Repair) appendEmpty(to wire.Offset) error {
 		if epoch == wire.NoEpoch || end <= r.Next() { // the history was rebuilt without these batches
 			end = to
 		}
-		if err := r.Append(wire.EmptyBatch(v.home.id, r.Next(), min(end, to), max(epoch, 0), max(r.tail.maxAppend, 0))); err != nil {
+		if err := r.Append(wire.EmptyBatch(v.home.id, r.Next(), min(end, to), max(epoch, 0), max(r.tail.MaxAppend(), 0))); err != nil {
 			return err
 		}
 	}
@@ -68,7 +68,7 @@ func (r *Repair) appendEmpty(to wire.Offset) error {
 func (v *View) IntactBatch(from, to wire.Offset) (batch []byte, next wire.Offset, err error) {
 	s, x := v.picture(v.holds(from))
 	next = min(to, v.nextBase(s))
-	err = s.eachIntact(from, x.size, x.end, func(b wire.Batch) error {
+	err = s.eachIntact(from, x.Size(), x.End(), func(b wire.Batch) error {
 		if next = min(next, b.BaseOffset()); next <= from {
 			batch, next = b, b.NextOffset()
 		}

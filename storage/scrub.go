@@ -8,6 +8,9 @@ import (
 	"os"
 	"slices"
 
+	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/internal/pagecache"
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,17 +37,17 @@ func (v *View) Scrub(from wire.Offset, n int64) (Scrubbed, error) {
 	}
 	s := v.sealed[i]
 	x := &s.final
-	if bad, _ := v.home.damage.ahead(from, x.end); bad != nil {
+	if bad, _ := v.home.damage.ahead(from, x.End()); bad != nil {
 		return Scrubbed{Next: bad.To}, nil
 	}
-	if from >= x.end {
-		return v.scrubbed(v.home.damage.all(), v.home.damage.add(x.end, v.nextBase(s))), nil
+	if from >= x.End() {
+		return v.scrubbed(v.home.damage.all(), v.home.damage.add(x.End(), v.nextBase(s))), nil
 	}
 	if _, err := v.home.files.take(s); err != nil {
 		if err == errGone {
 			err = nil
 		}
-		return Scrubbed{Next: x.end}, storageError(err)
+		return Scrubbed{Next: x.End()}, storageError(err)
 	}
 	defer s.done()
 	f, err := s.home.fs.Open(s.name(logSuffix), Read) // not the readers' file: theirs reads ahead
@@ -52,32 +55,32 @@ func (v *View) Scrub(from wire.Offset, n int64) (Scrubbed, error) {
 		if notExist(err) {
 			err = nil // deleted
 		}
-		return Scrubbed{Next: x.end}, storageError(err)
+		return Scrubbed{Next: x.End()}, storageError(err)
 	}
 	defer f.Close()
 	if s.replaced.Load() {
-		return Scrubbed{Next: x.end}, nil
+		return Scrubbed{Next: x.End()}, nil
 	}
 	f.Scattered() // what reads ahead all the same only costs memory
 	return v.scrubIn(f, s, x, from, n)
 }
 
 // scrubIn is Scrub within s, whose picture is x, through f.
-func (v *View) scrubIn(f File, s *segment, x *tail, from wire.Offset, n int64) (Scrubbed, error) {
-	p := probe{rel: clamp(int64(from - s.base)), pos: math.MaxUint32}
+func (v *View) scrubIn(f File, s *segment, x *index.Index, from wire.Offset, n int64) (Scrubbed, error) {
+	p := index.Query{Rel: clamp(int64(from - s.base)), Pos: math.MaxUint32}
 	at, err := s.find(x, p)
 	if err != nil {
-		return Scrubbed{Next: x.end}, storageError(err)
+		return Scrubbed{Next: x.End()}, storageError(err)
 	}
-	start := int64(at.pos)
-	var absent []span
+	start := int64(at.Pos)
+	var absent []pagecache.Span
 	if c, ok := f.(cacheFile); ok {
-		absent = c.absent(start, min(n+wire.MaxBatchBytes, x.size-start))
+		absent = c.absent(start, min(n+wire.MaxBatchBytes, x.Size()-start))
 	}
-	w := newWalker(f, v.home.id, start, s.base+wire.Offset(at.rel), x.size, scanBytes)
+	w := newWalker(f, v.home.id, start, s.base+wire.Offset(at.Rel), x.Size(), scanBytes)
 	defer w.close()
 	defer func() { dropRead(f, absent, max(w.pos, w.lo+int64(len(w.window))), int64(os.Getpagesize())) }()
-	for err == nil && w.next < x.end && w.pos-start < n {
+	for err == nil && w.next < x.End() && w.pos-start < n {
 		var b wire.Batch
 		if b, err = w.batch(); err == nil {
 			w.skip(b)
@@ -98,22 +101,21 @@ func (v *View) scrubIn(f File, s *segment, x *tail, from wire.Offset, n int64) (
 		}
 	}
 	at, found := s.behind(x, w.pos)
-	done.Next = x.end
+	done.Next = x.End()
 	if found {
-		done.Next = s.base + wire.Offset(at.rel)
+		done.Next = s.base + wire.Offset(at.Rel)
 	}
 	return done, storageError(fmt.Errorf("scrub %s at byte %d: %w", s.name(logSuffix), w.pos, err))
 }
 
 // behind returns the first index entry behind pos.
-func (s *segment) behind(x *tail, pos int64) (at entry, ok bool) {
+func (s *segment) behind(x *index.Index, pos int64) (at index.Entry, ok bool) {
 	e, err := s.entries(x)
 	if err != nil {
 		return at, false
 	}
-	to := wire.Offset(0)
-	guard(func() { to = e.after(0, pos, -1) })
-	return entry{rel: uint32(max(to, 0))}, to > 0
+	rel, ok := e.After(pos)
+	return index.Entry{Rel: rel}, ok && rel > 0
 }
 
 // scrubbed is Scrub's answer when it met bad and known was known before.
@@ -127,10 +129,10 @@ func (v *View) scrubbed(known []CorruptRange, bad *CorruptRange) Scrubbed {
 
 // dropRead drops what of absent was read, up to the end of the page that holds end:
 // the kernel drops whole pages only.
-func dropRead(f File, absent []span, end, page int64) {
+func dropRead(f File, absent []pagecache.Span, end, page int64) {
 	for _, x := range absent {
-		if x.from < end {
-			f.DropCache(x.from, min(x.to, (end+page-1)/page*page)-x.from)
+		if x.From < end {
+			f.DropCache(x.From, min(x.To, (end+page-1)/page*page)-x.From)
 		}
 	}
 }
@@ -149,12 +151,10 @@ type ScrubMark struct {
 	Bytes int64            // it has read
 }
 
-var scrubFile = smallFile{magic: "TLsc", version: 1, max: 4 << 10}
-
 // ScrubMark returns the mark saved last; zero if there is none, or none that can
 // be read: then the pass begins anew.
 func (d *Dir) ScrubMark() ScrubMark {
-	m, err := readSmall(d, scrubFile, scrubName, decodeScrubMark)
+	m, err := loadState(d, statefile.ScrubFile, scrubName, decodeScrubMark)
 	if err != nil {
 		return ScrubMark{}
 	}
@@ -166,7 +166,7 @@ func (d *Dir) SaveScrubMark(m ScrubMark) error {
 	if err := d.usable(); err != nil {
 		return err
 	}
-	return d.settle(scrubFile.write(d.fs, d.in(scrubName), m.encode()))
+	return d.settle(writeState(statefile.ScrubFile, d.fs, d.in(scrubName), m.encode()))
 }
 
 // encode lays a mark out:

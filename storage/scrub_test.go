@@ -37,7 +37,7 @@ func TestScrub(t *testing.T) {
 	const size = 64 << 10 // of a batch
 	m, l := coldLog(t)
 	v := l.View()
-	sealed := v.sealed[0].final.size + v.sealed[1].final.size + v.sealed[2].final.size
+	sealed := v.sealed[0].final.Size() + v.sealed[1].final.Size() + v.sealed[2].final.Size()
 	hot, err := m.Open(v.sealed[0].name(logSuffix), Read)
 	if err != nil {
 		t.Fatal(err)
@@ -118,7 +118,7 @@ func TestScrubDeleted(t *testing.T) {
 	if _, err := l.Reclaim(); err != nil {
 		t.Fatal(err)
 	}
-	if bytes, found, failed := scrubAll(t, v, 1<<20); bytes != v.sealed[2].final.size || len(found)+failed > 0 {
+	if bytes, found, failed := scrubAll(t, v, 1<<20); bytes != v.sealed[2].final.Size() || len(found)+failed > 0 {
 		t.Errorf("%d bytes, found %v, %d errors", bytes, found, failed)
 	}
 }

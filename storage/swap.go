@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -26,7 +27,7 @@ var ErrStale = errors.New("the log has changed meanwhile")
 
 // Roll seals the active segment unless it is empty. The owner calls it.
 func (l *Log) Roll() error {
-	if l.broken != nil || l.tail.size == 0 {
+	if l.broken != nil || l.tail.Size() == 0 {
 		return l.broken
 	}
 	return l.roll()
@@ -64,9 +65,9 @@ func (l *Log) Swap(w *Rewrite) error {
 	}
 	h.damage.remove(w.from, w.to)
 	err := h.completeSwap(name, s, w.old)
-	for _, x := range indexFiles {
+	for _, x := range index.Kinds {
 		if err == nil {
-			err = h.fs.Rename(w.name(x.suffix), s.name(x.suffix))
+			err = h.fs.Rename(w.name(x.Suffix()), s.name(x.Suffix()))
 		}
 	}
 	if err == nil {
@@ -83,13 +84,13 @@ func (l *Log) Swap(w *Rewrite) error {
 func (w *Rewrite) segment() *segment {
 	h := w.view.home
 	s := newSegment(h, w.from)
-	s.final, s.aged = w.tail, w.tail.maxAppend
+	s.final, s.aged = w.tail, w.tail.MaxAppend()
 	if n := len(w.old); n > 0 {
 		s.aged = w.old[n-1].aged
 	}
 	s.named.Store(true)
 	s.synced.Store(true)
-	s.shed.Store(s.final.size)
+	s.evicted.Skip(s.final.Size())
 	h.files.pin(s, w.file)
 	h.files.keepMaps(s, w.maps)
 	w.file, w.maps = nil, nil

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/internal/pagecache"
+	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -71,7 +73,7 @@ func TestSyncedTogether(t *testing.T) {
 // is neither damage nor torn, and a sealed or closed file ends with its batches.
 func TestSyncedAhead(t *testing.T) {
 	const step = 4 * pageSize
-	o := Options{Synced: true, SegmentBytes: aheadParts * step, SegmentAge: time.Hour}
+	o := Options{Synced: true, SegmentBytes: pagecache.StepsPerSegment * step, SegmentAge: time.Hour}
 	disk := NewMemFS(1)
 	l := newTestLog(t, disk, o)
 	if err := l.SetEpoch(0); err != nil {
@@ -103,8 +105,8 @@ func TestSyncedAhead(t *testing.T) {
 			for name, crashed := range disk.Crashes(200) {
 				again := reopen(t, crashed, o, nil)
 				r := again.Recovery()
-				if r.Zeros > 0 || len(r.Damaged) > 0 || r.End != wire.Offset(n+1) && r.End != wire.Offset(n+2) || size(crashed, first) != again.tail.size {
-					t.Fatalf("%s after %d batches: %v; a file of %d bytes, a log of %d", name, n+1, r, size(crashed, first), again.tail.size)
+				if r.Zeros > 0 || len(r.Damaged) > 0 || r.End != wire.Offset(n+1) && r.End != wire.Offset(n+2) || size(crashed, first) != again.tail.Size() {
+					t.Fatalf("%s after %d batches: %v; a file of %d bytes, a log of %d", name, n+1, r, size(crashed, first), again.tail.Size())
 				}
 			}
 			if err := l.Truncate(wire.Offset(n + 1)); err != nil {
@@ -112,15 +114,15 @@ func TestSyncedAhead(t *testing.T) {
 			}
 		}
 	}
-	most := int(l.tail.size)/step + 1 + step/500 + 2*3 // steps, the first one without, and what the cuts undid
+	most := int(l.tail.Size())/step + 1 + step/500 + 2*3 // steps, the first one without, and what the cuts undid
 	if lengths > most {
-		t.Fatalf("%d lengths for %d bytes; at most %d", lengths, l.tail.size, most)
+		t.Fatalf("%d lengths for %d bytes; at most %d", lengths, l.tail.Size(), most)
 	}
-	if size(disk, first) == l.tail.size {
+	if size(disk, first) == l.tail.Size() {
 		t.Fatal("nothing lies ahead")
 	}
 
-	whole := l.tail.size
+	whole := l.tail.Size()
 	one(2 * time.Hour.Milliseconds())
 	for name, crashed := range disk.Crashes(200) {
 		if n := size(crashed, first); n != whole {
@@ -130,10 +132,10 @@ func TestSyncedAhead(t *testing.T) {
 			t.Fatalf("%s: %v", name, r)
 		}
 	}
-	for l.tail.size < 2*step {
+	for l.tail.Size() < 2*step {
 		one(2 * time.Hour.Milliseconds())
 	}
-	whole = l.tail.size
+	whole = l.tail.Size()
 	end := closeLog(t, l)
 	for name, crashed := range disk.Crashes(200) {
 		r := reopenClean(t, crashed, o, end).Recovery()
@@ -319,7 +321,7 @@ func TestPointBelow(t *testing.T) {
 	}
 	for to := range wire.Offset(20) {
 		p := l.PointBelow(to)
-		if p.Offset > to || p.Offset != p.SegmentBase || p.Position != 0 || !p.plausible() {
+		if p.Offset > to || p.Offset != p.SegmentBase || p.Position != 0 || !statefile.Point(p).Valid() {
 			t.Fatalf("below %d: %+v", to, p)
 		}
 		disk := disk.Clone()

@@ -7,6 +7,8 @@ import (
 	"path"
 	"slices"
 
+	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/internal/producer"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -15,8 +17,8 @@ import (
 // the data directory must fail. The recovery point on disk must be at or below
 // to already, and no Checkpoint may be under way.
 func (l *Log) Truncate(to wire.Offset) error {
-	if to < l.start || to > l.tail.end {
-		return wire.Errorf(wire.CodeOutOfRange, "truncate to %d outside %d to %d", to, l.start, l.tail.end)
+	if to < l.start || to > l.tail.End() {
+		return wire.Errorf(wire.CodeOutOfRange, "truncate to %d outside %d to %d", to, l.start, l.tail.End())
 	}
 	if err := l.cut(to, false); err != nil {
 		return fmt.Errorf("truncate to offset %d: %w", to, err)
@@ -58,7 +60,7 @@ func (l *Log) Reset(to wire.Offset) error {
 		}
 	}
 	l.sealed, l.doomed, l.snapshots = nil, nil, nil
-	*l.producers = *newProducers(l.o)
+	l.producers.Replace(producer.New(l.o.producerLimits()))
 	l.home.damage.drop(0)
 	l.epochs.truncate(0)
 	if err := l.begin(to); err != nil {
@@ -116,18 +118,18 @@ func (l *Log) cut(to wire.Offset, ours bool) error {
 		}
 		l.active, l.tail, l.sealed = l.sealed[n], l.sealed[n].final, l.sealed[:n:n]
 	}
-	if l.tail.end > to || reopen {
+	if l.tail.End() > to || reopen {
 		if err := l.cutActive(to); err != nil {
 			return err
 		}
 	}
-	l.home.damage.drop(l.tail.end)
+	l.home.damage.drop(l.tail.End())
 	if ours {
-		l.epochs.truncate(l.tail.end + 1)
+		l.epochs.truncate(l.tail.End() + 1)
 	} else {
-		l.epochs.truncate(l.tail.end)
+		l.epochs.truncate(l.tail.End())
 	}
-	if err := l.dropSnapshots(l.tail.end); err != nil {
+	if err := l.dropSnapshots(l.tail.End()); err != nil {
 		return err
 	}
 	if err := syncDir(l.home.fs, l.home.path); err != nil {
@@ -156,8 +158,8 @@ func (l *Log) cutActive(to wire.Offset) error {
 		return err
 	}
 	old.closeIndexes()
-	for _, x := range indexFiles {
-		if err := l.home.fs.Remove(old.name(x.suffix)); err != nil && !notExist(err) {
+	for _, x := range index.Kinds {
+		if err := l.home.fs.Remove(old.name(x.Suffix())); err != nil && !notExist(err) {
 			f.Close()
 			return err
 		}
@@ -165,10 +167,11 @@ func (l *Log) cutActive(to wire.Offset) error {
 	old.shortened.Store(true)
 	l.home.files.forget(old)
 	s := newSegment(l.home, old.base)
-	s.sound.set(t.size)
+	s.verified.Reset(t.Size())
 	l.home.files.pin(s, f)
-	l.active, l.file, l.tail, l.ahead, l.rested = s, f, t, 0, 0
-	if err := f.Truncate(t.size); err != nil {
+	l.active, l.file, l.tail = s, f, t
+	l.space.Reset(0)
+	if err := f.Truncate(t.Size()); err != nil {
 		return err
 	}
 	return syncFile(f)
@@ -176,76 +179,56 @@ func (l *Log) cutActive(to wire.Offset) error {
 
 // until returns the picture of s up to the last batch boundary at or before to,
 // all entries in the heap.
-func (s *segment) until(x *tail, to wire.Offset) (tail, error) {
+func (s *segment) until(x *index.Index, to wire.Offset) (index.Index, error) {
 	f, err := s.home.files.take(s)
 	if err != nil {
-		return tail{}, err
+		return index.Index{}, err
 	}
 	defer s.done()
-	t := newTail(s.base)
-	if to == s.base || x.size == 0 {
-		return t, nil
+	if to == s.base || x.Size() == 0 {
+		return index.New(s.base), nil
 	}
-	t.first = x.first
-	e, err := s.prefix(&t, x, clamp(int64(to-s.base-1)))
+	t, err := s.prefix(x, clamp(int64(to-s.base-1)))
 	if err != nil {
-		return tail{}, err
+		return index.Index{}, err
 	}
-	t.size, t.maxTime, t.maxAppend = int64(e.pos), e.maxTime, e.maxAppend
-	w := newWalker(f, s.home.id, t.size, s.base+wire.Offset(e.rel), x.size, int(s.home.every)+wire.HeaderSize)
+	w := newWalker(f, s.home.id, t.Size(), t.End(), x.Size(), int(s.home.every)+wire.HeaderSize)
 	defer w.close()
-	for w.pos < x.size && w.next < to { // what stands behind may be damaged: it goes
+	for w.pos < x.Size() && w.next < to { // what stands behind may be damaged: it goes
 		b, err := w.header()
 		if from := w.next; errors.Is(err, wire.ErrCorrupt) && w.resync(to) {
 			s.home.damage.add(from, w.next)
-			t.size = w.pos
-			t.old, t.new = nil, nil // places follow each other without a gap
+			t.SkipTo(w.pos, w.next)
 			continue
 		}
 		if err != nil {
-			return tail{}, err
+			return index.Index{}, err
 		}
 		if b.NextOffset() > to {
 			break
 		}
-		t.add(s.base, b, s.home.every)
+		t.Add(s.base, b, s.home.every)
 		w.skip(b)
 	}
-	t.end = w.next
 	return t, nil
 }
 
-// prefix enters into t the entries of x before the one that holds rel, and
-// returns that one.
-func (s *segment) prefix(t, x *tail, rel uint32) (entry, error) {
+// prefix is x.Prefix, after rebuilding the index if its files are unusable.
+func (s *segment) prefix(x *index.Index, rel uint32) (index.Index, error) {
 	all, err := s.entries(x)
 	if err == nil {
-		if e, ok := all.copyTo(t, rel); ok {
-			return e, nil
+		if t, ok := x.Prefix(&all, s.base, rel); ok {
+			return t, nil
 		}
-		*t = tail{end: t.end, maxTime: math.MinInt64, maxAppend: math.MinInt64, first: t.first, last: -1, lastPos: -1}
 	}
 	if err := s.rebuild(x); err != nil {
-		return entry{}, err
+		return index.Index{}, err
 	}
 	if all, err = s.entries(x); err != nil {
-		return entry{}, err
+		return index.Index{}, err
 	}
-	e, _ := all.copyTo(t, rel)
-	return e, nil
-}
-
-// copyTo enters the entries before the one that holds rel into t; ok is false
-// if the mapped file faults.
-func (x *entries) copyTo(t *tail, rel uint32) (e entry, ok bool) {
-	ok = guard(func() {
-		e = x.at(0)
-		for i := 1; i < x.len() && x.place(i).rel <= rel; i++ {
-			t.enter(e)
-			e = x.at(i)
-		}
-	})
-	return e, ok
+	t, _ := x.Prefix(&all, s.base, rel)
+	return t, nil
 }
 
 // dropSnapshots removes producer snapshots of offsets behind end. Had one come
@@ -265,8 +248,8 @@ func (l *Log) dropSnapshots(end wire.Offset) error {
 // that it is committed. Whole segments below go with the next Reclaim. Before
 // start it changes nothing, behind the end it is OUT_OF_RANGE.
 func (l *Log) Trim(before wire.Offset) error {
-	if before > l.tail.end {
-		return wire.Errorf(wire.CodeOutOfRange, "trim to %d is past the log end %d", before, l.tail.end)
+	if before > l.tail.End() {
+		return wire.Errorf(wire.CodeOutOfRange, "trim to %d is past the log end %d", before, l.tail.End())
 	}
 	if before <= l.start {
 		return nil
@@ -284,7 +267,7 @@ func (l *Log) Trim(before wire.Offset) error {
 // end in that segment's hole.
 func (l *Log) doom() bool {
 	n := 0
-	for n < len(l.sealed) && l.sealed[n].final.end <= l.start && l.sealed[n].synced.Load() {
+	for n < len(l.sealed) && l.sealed[n].final.End() <= l.start && l.sealed[n].synced.Load() {
 		n++
 	}
 	if n == 0 {
@@ -311,8 +294,8 @@ type Doomed []*segment
 func (l *Log) TakeDoomed(most int64) Doomed {
 	l.doom()
 	n := 0
-	for n < len(l.doomed) && (n == 0 || most >= l.doomed[n].final.size) && l.doomed[n].final.end <= l.durableStart {
-		most -= l.doomed[n].final.size
+	for n < len(l.doomed) && (n == 0 || most >= l.doomed[n].final.Size()) && l.doomed[n].final.End() <= l.durableStart {
+		most -= l.doomed[n].final.Size()
 		n++
 	}
 	taken := Doomed(l.doomed[:n:n])
@@ -335,7 +318,7 @@ func (d Doomed) Unlink() (n int, err error) {
 		return 0, nil
 	}
 	if last := d[len(d)-1]; last.home.files.replicated(last.home.id) {
-		if err := saveLogStart(last.home.fs, last.home.path, last.final.end); err != nil {
+		if err := saveLogStart(last.home.fs, last.home.path, last.final.End()); err != nil {
 			d.Leave()
 			return 0, err
 		}

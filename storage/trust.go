@@ -148,14 +148,14 @@ func (r *recovery) onlyPrepared(i int) bool {
 // batch that follows the tail, as an interrupted append leaves it.
 func (r *recovery) endsInsideBatch(size int64) bool {
 	var head [wire.HeaderSize]byte
-	if size-r.tail.size < wire.HeaderSize {
+	if size-r.tail.Size() < wire.HeaderSize {
 		return true
 	}
-	if n, _ := r.file.ReadAt(head[:], r.tail.size); n < len(head) {
+	if n, _ := r.file.ReadAt(head[:], r.tail.Size()); n < len(head) {
 		return false
 	}
 	b, err := wire.ParseHeader(head[:])
-	return err == nil && b.BaseOffset() == r.tail.end && int64(b.Len()) > size-r.tail.size
+	return err == nil && b.BaseOffset() == r.tail.End() && int64(b.Len()) > size-r.tail.Size()
 }
 
 func (r *recovery) judgeTrust() {
@@ -164,5 +164,5 @@ func (r *recovery) judgeTrust() {
 	}
 	_, distrusted := r.has[distrustName]
 	_, r.replica.markedSync = r.has[syncModeName]
-	r.replica.trusted = !distrusted && r.report.Lost == 0 && r.home.damage.within(r.start, r.tail.end) == nil
+	r.replica.trusted = !distrusted && r.report.Lost == 0 && r.home.damage.within(r.start, r.tail.End()) == nil
 }

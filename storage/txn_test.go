@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/storage/internal/producer"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -165,7 +166,7 @@ func TestTransactionIndex(t *testing.T) {
 }
 
 func TestTransactionIndexFollowsRetention(t *testing.T) {
-	const n = txnIndexEntries + 500
+	const n = producer.ChunkEntries + 500
 	fs, o := NewMemFS(1), Options{SegmentBytes: 16 << 10, SnapshotBytes: 1}
 	l := newTestLog(t, fs, o)
 	abort := func(number int64) {

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/internal/producer"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,9 +22,9 @@ type View struct {
 	home   *home
 	sealed []*segment
 	active *segment
-	tail   tail // of active
+	tail   index.Index // of active
 	epochs []epochStart
-	txns   *txnView
+	txns   *producer.TxnView
 
 	start      wire.Offset
 	cleaned    wire.Offset
@@ -35,7 +37,7 @@ type View struct {
 func (v *View) Start() wire.Offset { return v.start }
 
 // End returns the offset the next record will get.
-func (v *View) End() wire.Offset { return v.tail.end }
+func (v *View) End() wire.Offset { return v.tail.End() }
 
 // ActiveBase returns the first offset of the segment that is written to.
 func (v *View) ActiveBase() wire.Offset { return v.active.base }
@@ -88,7 +90,7 @@ type Range struct {
 
 	v       *View
 	s       *segment
-	follows bool // its Done tells the wake it belongs to
+	tracked bool // its Done reports to drop-behind
 }
 
 // AppendedBy reports whether the first batch of r, which is not empty, is known to have been
@@ -107,7 +109,7 @@ func (c *CorruptRange) Error() string {
 func (c *CorruptRange) Unwrap() []error { return []error{wire.CodeCorrupt, wire.ErrCorrupt} }
 
 // picture returns segment i, counted from the oldest, and its picture.
-func (v *View) picture(i int) (*segment, *tail) {
+func (v *View) picture(i int) (*segment, *index.Index) {
 	if i == len(v.sealed) {
 		return v.active, &v.tail
 	}
@@ -159,11 +161,11 @@ func (v *View) seek(from, bound wire.Offset, maxBytes int, cached bool) (Range, 
 		return Range{First: from, Next: from}, nil
 	}
 	s, x := v.picture(v.holds(from))
-	if s.replaced.Load() || (from < s.base || from >= x.end) && v.outdated() {
+	if s.replaced.Load() || (from < s.base || from >= x.End()) && v.outdated() {
 		return v.home.latest.Load().seek(from, bound, maxBytes, cached)
 	}
-	if from >= x.end { // segments that follow each other leave no gap but by damage
-		return Range{}, v.home.damage.add(x.end, v.nextBase(s))
+	if from >= x.End() { // segments that follow each other leave no gap but by damage
+		return Range{}, v.home.damage.add(x.End(), v.nextBase(s))
 	}
 	f, err := v.home.files.take(s)
 	if err == errGone && s.replaced.Load() {
@@ -209,24 +211,24 @@ func (v *View) nextBase(s *segment) wire.Offset {
 }
 
 // findable reports whether what findIn needs for from is in memory.
-func (s *segment) findable(f File, x *tail, from wire.Offset) bool {
+func (s *segment) findable(f File, x *index.Index, from wire.Offset) bool {
 	c, ok := f.(cacheFile)
-	if _, recent := s.findRecent(x, from, x.end, 1); recent || !ok {
+	if _, recent := s.findRecent(x, from, x.End(), 1); recent || !ok {
 		return true
 	}
-	if r := s.rebuilt.Load(); x.filed > 0 && (r == nil || r.size < x.size) && !s.home.files.maps(s).findable(x.filed) {
+	if r := s.rebuilt.Load(); x.Written() > 0 && (r == nil || r.Size() < x.Size()) && !s.home.files.maps(s).findable(x.Written()) {
 		return false
 	}
-	at, err := s.find(x, probe{rel: clamp(int64(from - s.base)), pos: math.MaxUint32})
-	return err != nil || c.resident(int64(at.pos), min(s.home.every+wire.HeaderSize, x.size-int64(at.pos)))
+	at, err := s.find(x, index.Query{Rel: clamp(int64(from - s.base)), Pos: math.MaxUint32})
+	return err != nil || c.resident(int64(at.Pos), min(s.home.every+wire.HeaderSize, x.Size()-int64(at.Pos)))
 }
 
 // findIn is Find within the picture x of s, which is taken.
-func (v *View) findIn(f File, s *segment, x *tail, from, bound wire.Offset, maxBytes int64) (Range, error) {
+func (v *View) findIn(f File, s *segment, x *index.Index, from, bound wire.Offset, maxBytes int64) (Range, error) {
 	if r, ok := s.findRecent(x, from, bound, maxBytes); ok {
 		return r, nil
 	}
-	w, _, err := s.walkFrom(f, x, probe{rel: clamp(int64(from - s.base)), pos: math.MaxUint32})
+	w, _, err := s.walkFrom(f, x, index.Query{Rel: clamp(int64(from - s.base)), Pos: math.MaxUint32})
 	if err != nil {
 		return Range{}, err
 	}
@@ -259,18 +261,18 @@ func (v *View) findIn(f File, s *segment, x *tail, from, bound wire.Offset, maxB
 
 // extend takes more batches into r, which ends where w stands, up to limit in
 // the file. It goes by index entries where it can and then reads no header.
-func (v *View) extend(r *Range, s *segment, x *tail, w *walker, bound wire.Offset, limit int64) error {
+func (v *View) extend(r *Range, s *segment, x *index.Index, w *walker, bound wire.Offset, limit int64) error {
 	var end int64
 	var next wire.Offset
-	if x.end <= bound && x.size <= limit {
-		end, next = x.size, x.end
+	if x.End() <= bound && x.Size() <= limit {
+		end, next = x.Size(), x.End()
 	} else {
-		p, err := s.find(x, probe{rel: clamp(int64(bound - s.base)), pos: clamp(limit)})
+		p, err := s.find(x, index.Query{Rel: clamp(int64(bound - s.base)), Pos: clamp(limit)})
 		if err != nil {
 			return storageError(err)
 		}
-		if int64(p.pos) > w.pos {
-			end, next = int64(p.pos), s.base+wire.Offset(p.rel)
+		if int64(p.Pos) > w.pos {
+			end, next = int64(p.Pos), s.base+wire.Offset(p.Rel)
 		} else {
 			for w.pos+wire.HeaderSize <= limit && w.next < bound {
 				b, err := w.header()
@@ -286,57 +288,18 @@ func (v *View) extend(r *Range, s *segment, x *tail, w *walker, bound wire.Offse
 	return nil
 }
 
-// findRecent is findIn from what the picture holds in memory.
-func (s *segment) findRecent(x *tail, from, bound wire.Offset, maxBytes int64) (Range, bool) {
-	two := [2][]place{x.old, x.new}
-	if r := s.recent.Load(); r != nil && len(x.new) == 0 {
-		two = *r
-	}
-	at := func(i int) (int64, wire.Offset) {
-		switch n := len(two[0]); {
-		case i < n:
-			return int64(two[0][i].pos), s.base + wire.Offset(two[0][i].rel)
-		case i < n+len(two[1]):
-			p := two[1][i-n]
-			return int64(p.pos), s.base + wire.Offset(p.rel)
-		}
-		return x.size, x.end
-	}
-	n := len(two[0]) + len(two[1])
-	if n == 0 {
-		return Range{}, false
-	}
-	pos, first := at(0)
-	if from < first {
-		return Range{}, false
-	}
-	i := sort.Search(n, func(i int) bool { _, o := at(i); return o > from }) - 1
-	pos, first = at(i)
-	r := Range{First: first, Next: from}
-	if _, next := at(i + 1); next > bound {
-		return r, true
-	}
-	k := sort.Search(n-i-1, func(k int) bool { p, o := at(i + 2 + k); return o > bound || p-pos > maxBytes })
-	end, next := at(i + 1 + k)
-	r.Off, r.Len, r.Next = pos, end-pos, next
-	if next == x.end {
-		r.Appended = x.maxAppend
-	}
-	return r, true
-}
-
 // walkFrom returns a walker at the batch that p names in s, and the entry that
 // says so. That a batch header stands there is proved, or the index is made
 // anew first. The walker reads an index interval at once.
-func (s *segment) walkFrom(f File, x *tail, p probe) (walker, entry, error) {
+func (s *segment) walkFrom(f File, x *index.Index, p index.Query) (walker, index.Entry, error) {
 	for again := false; ; again = true {
 		at, err := s.find(x, p)
 		if err != nil {
 			return walker{}, at, storageError(err)
 		}
 		window := int(s.home.every) + wire.HeaderSize
-		s.touch(f, x, int64(at.pos), int64(window))
-		w := newWalker(f, s.home.id, int64(at.pos), s.base+wire.Offset(at.rel), x.size, window)
+		s.checkResident(f, x, int64(at.Pos), int64(window))
+		w := newWalker(f, s.home.id, int64(at.Pos), s.base+wire.Offset(at.Rel), x.Size(), window)
 		_, err = w.header()
 		if err == nil || again || err != io.EOF && !errors.Is(err, wire.ErrCorrupt) {
 			return w, at, nil
@@ -350,27 +313,20 @@ func (s *segment) walkFrom(f File, x *tail, p probe) (walker, entry, error) {
 
 // damaged says what became of a walk through s that err ended. Bad bytes are
 // remembered, up to the next batch the index knows.
-func (v *View) damaged(s *segment, x *tail, w *walker, err error) error {
+func (v *View) damaged(s *segment, x *index.Index, w *walker, err error) error {
 	if err != io.EOF && !errors.Is(err, wire.ErrCorrupt) {
 		return storageError(err)
 	}
 	if v.home.files.isGone(s) { // a truncation may have shortened the file under this reader
 		return wire.Errorf(wire.CodeStorageError, "the segment at offset %d changed during the read", s.base)
 	}
-	to := x.end
+	to := x.End()
 	if e, err := s.entries(x); err == nil {
-		guard(func() { to = e.after(s.base, w.pos, x.end) })
+		if rel, ok := e.After(w.pos); ok {
+			to = s.base + wire.Offset(rel)
+		}
 	}
 	return v.home.damage.add(w.next, to)
-}
-
-// after returns the offset of the first entry behind pos, end if there is none.
-func (x *entries) after(base wire.Offset, pos int64, end wire.Offset) wire.Offset {
-	n := sort.Search(x.len(), func(i int) bool { return int64(x.place(i).pos) > pos })
-	if n == x.len() {
-		return end
-	}
-	return base + wire.Offset(x.place(n).rel)
 }
 
 // Check reads and verifies every batch of r before its Done. A bad one is
@@ -382,9 +338,9 @@ func (x *entries) after(base wire.Offset, pos int64, end wire.Offset) wire.Offse
 func (r *Range) Check() error {
 	_, x := r.v.picture(r.v.holds(r.s.base))
 	end := r.Off + r.Len
-	lead := min(r.Len, maxLead, x.size-end)
+	lead := min(r.Len, maxLead, x.Size()-end)
 	if f, ok := r.R.(File); ok {
-		r.s.touch(f, x, r.Off, r.Len+lead+readAheadBytes)
+		r.s.checkResident(f, x, r.Off, r.Len+lead+readAheadBytes)
 	}
 	w := newWalker(r.R, r.v.home.id, r.Off, r.First, end, scanBytes)
 	defer w.close()
@@ -392,11 +348,11 @@ func (r *Range) Check() error {
 		b, err := w.batch()
 		switch {
 		case err == io.EOF:
-			r.s.sound.verified(r.Off, end)
+			r.s.verified.Add(r.Off, end)
 			if c, ok := r.R.(cacheFile); ok {
 				c.prefetch(end, lead)
 			}
-			r.v.home.dropBehind()
+			r.v.home.dropBehindReaders()
 			return nil
 		case errors.Is(err, wire.ErrCorrupt):
 			return r.v.damaged(r.s, x, &w, err)
@@ -496,4 +452,12 @@ func (d *damages) within(from, to wire.Offset) error {
 		}
 	}
 	return nil
+}
+
+// findRecent is findIn without I/O, for the newest batches.
+func (s *segment) findRecent(x *index.Index, from, bound wire.Offset, maxBytes int64) (Range, bool) {
+	run, ok := x.FindRecent(s.recent.Load(), s.base, from, bound, maxBytes)
+	r := Range{First: run.First, Next: run.Next, Appended: run.Appended}
+	r.Off, r.Len = run.Off, run.Len
+	return r, ok
 }

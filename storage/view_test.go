@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -44,7 +45,7 @@ func TestFindWhole(t *testing.T) {
 // TestAppendedBy: no range is taken for older than it is, and only the newest of a log, whose
 // headers are not read, for younger.
 func TestAppendedBy(t *testing.T) {
-	const batches = 3 * places
+	const batches = 3 * index.RecentBatches
 	l := newTestLog(t, NewMemFS(1), Options{})
 	for i := range batches {
 		mustAppend(t, l, int64(1+i), maker{mark: i, times: make([]int64, 1)}.batch(t))
@@ -54,7 +55,7 @@ func TestAppendedBy(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if wall := int64(1 + at); r.AppendedBy(wall-1) || !r.AppendedBy(batches) || at < places && !r.AppendedBy(wall) {
+		if wall := int64(1 + at); r.AppendedBy(wall-1) || !r.AppendedBy(batches) || at < index.RecentBatches && !r.AppendedBy(wall) {
 			t.Errorf("batch %d: by %d %v, by %d %v, by the last %v", at, wall-1, r.AppendedBy(wall-1), wall, r.AppendedBy(wall), r.AppendedBy(batches))
 		}
 		r.Done()
@@ -188,8 +189,8 @@ func TestLookupCost(t *testing.T) {
 		}
 		before := v.home.probes.Load()
 		warm()
-		if n := v.home.probes.Load() - before; n > 10 || e.len() < 7 {
-			t.Fatalf("%d probes into %d index entries", n, e.len())
+		if n := v.home.probes.Load() - before; n > 10 || e.Len() < 7 {
+			t.Fatalf("%d probes into %d index entries", n, e.Len())
 		}
 	}
 }
@@ -448,7 +449,7 @@ func judgeDamage(t *testing.T, l *Log, bs []wire.Batch, hit wire.Offset) {
 func TestEpochEnd(t *testing.T) {
 	f := func(list []epochStart, start wire.Offset, e, want wire.Epoch, wantEnd wire.Offset) {
 		t.Helper()
-		v := &View{epochs: list, start: start, tail: tail{end: 100}}
+		v := &View{epochs: list, start: start, tail: index.New(100)}
 		if got, end := v.EpochEnd(e); got != want || end != wantEnd {
 			t.Fatalf("EpochEnd(%d) in %v = %d, %d; want %d, %d", e, list, got, end, want, wantEnd)
 		}

@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -15,7 +16,7 @@ func (r *recovery) vouched(size int64) error {
 		return r.lost(size)
 	}
 	t := &r.tail
-	t.size, t.end, t.maxTime, t.maxAppend = p.Position, p.Offset, p.GreatestTime, p.AppendTime
+	*t = index.Resume(p.Position, p.Offset, p.GreatestTime, p.AppendTime)
 	r.due = p.Offset
 	if p.Position > 0 {
 		if err := r.vouchedEntries(); err != nil {
@@ -23,11 +24,11 @@ func (r *recovery) vouched(size int64) error {
 		}
 	}
 	c := r.in.Clean
-	if c != nil && size == p.Position && t.lastPos == c.Position && t.lastCRC == c.HeaderCRC {
+	if c != nil && size == p.Position && t.LastPos() == c.Position && t.LastCRC() == c.HeaderCRC {
 		return nil
 	}
 	r.report.Clean = false
-	if c != nil && t.lastPos >= 0 && t.lastPos == c.Position && t.lastCRC != c.HeaderCRC {
+	if c != nil && t.LastPos() >= 0 && t.LastPos() == c.Position && t.LastCRC() != c.HeaderCRC {
 		return r.otherEnd()
 	}
 	return nil
@@ -38,10 +39,10 @@ func (r *recovery) vouched(size int64) error {
 // for another one's.
 func (r *recovery) otherEnd() error {
 	var head [wire.HeaderSize]byte
-	if _, err := r.file.ReadAt(head[:], r.tail.lastPos); err != nil {
+	if _, err := r.file.ReadAt(head[:], r.tail.LastPos()); err != nil {
 		return err
 	}
-	r.home.damage.add(wire.Batch(head[:]).BaseOffset(), r.tail.end)
+	r.home.damage.add(wire.Batch(head[:]).BaseOffset(), r.tail.End())
 	return nil
 }
 
@@ -66,13 +67,11 @@ func (r *recovery) vouchedEntries() error {
 		return r.readEnds()
 	}
 	r.report.Rebuilt = append(r.report.Rebuilt, s.name(offsetSuffix)[len(r.home.path)+1:])
-	t := newTail(s.base)
+	t := index.New(s.base)
 	err := s.walk(r.file, 0, s.base, p.Position, p.Offset, func(b wire.Batch, pos int64) {
-		t.size = pos
-		t.add(s.base, b, r.home.every)
+		t.AddAt(pos, s.base, b, r.home.every)
 	})
-	t.size, t.end = p.Position, p.Offset
-	t.old, t.new = nil, nil // they may not reach the end
+	t.SkipTo(p.Position, p.Offset) // the last batches may be damaged
 	r.tail = t
 	return err
 }
@@ -84,12 +83,12 @@ func (r *recovery) loadEntries(n int) bool {
 		return false
 	}
 	var raw [2]*mem.Buf
-	for i, x := range indexFiles {
-		f, err := r.home.fs.Open(r.active.name(x.suffix), Read)
+	for i, x := range index.Kinds {
+		f, err := r.home.fs.Open(r.active.name(x.Suffix()), Read)
 		if err != nil {
 			return false
 		}
-		raw[i] = buffers.Get(n * x.width)
+		raw[i] = buffers.Get(n * x.Width())
 		defer raw[i].Release()
 		got, _ := f.ReadAt(raw[i].B, 0)
 		f.Close()
@@ -97,29 +96,21 @@ func (r *recovery) loadEntries(n int) bool {
 			return false
 		}
 	}
-	x := entries{filed: n, offs: raw[0].B, times: raw[1].B}
-	r.tail.heap = make([]entry, n)
-	for i := range r.tail.heap {
-		r.tail.heap[i] = x.at(i)
-	}
-	r.tail.sumOff, r.tail.sumTime = p.IndexCRC, p.TimeCRC
-	r.tail.last = int64(r.tail.heap[n-1].pos)
+	r.tail.LoadEntries(raw[0].B, raw[1].B, [2]uint32{p.IndexCRC, p.TimeCRC})
 	return true
 }
 
 // readEnds reads the headers of the first and the last batch below the point.
 func (r *recovery) readEnds() error {
 	s, t := r.active, &r.tail
-	w := newWalker(r.file, r.home.id, 0, s.base, t.size, wire.HeaderSize)
+	w := newWalker(r.file, r.home.id, 0, s.base, t.Size(), wire.HeaderSize)
 	defer w.close()
 	switch b, err := w.header(); {
 	case err == nil:
-		t.first = b.AppendTime()
+		t.SetFirstBatch(b)
 	case !errors.Is(err, wire.ErrCorrupt):
 		return err
 	}
-	e := t.heap[len(t.heap)-1]
-	return s.walk(r.file, int64(e.pos), s.base+wire.Offset(e.rel), t.size, t.end, func(b wire.Batch, pos int64) {
-		t.lastPos, t.lastCRC = pos, b.HeaderCRC()
-	})
+	e := t.LastEntry()
+	return s.walk(r.file, int64(e.Pos), s.base+wire.Offset(e.Rel), t.Size(), t.End(), t.SetLastBatch)
 }

@@ -6,14 +6,15 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/teralog/teralog/storage/internal/pagecache"
 	"github.com/teralog/teralog/wire"
 )
 
-// A writeBack is how far the disk was told to write a log, beside flushes.
+// A writeBack tracks how far WriteBack has got. It belongs to WriteBack's caller.
 type writeBack struct {
-	base  wire.Offset // segment and
-	pos   int64       // place in its file up to which it was
-	asked []stretch   // by the last call
+	base  wire.Offset // the active segment at the last call
+	pos   int64       // its size then
+	asked []extent    // started by the last call, and awaited by the next
 }
 
 // WriteBack tells the disk to write what was appended since the last call, then
@@ -29,15 +30,15 @@ func (l *Log) WriteBack() (int64, error) {
 	fresh := b.since(l.View())
 	n := int64(0)
 	for _, x := range fresh {
-		if err := l.writeBack(x, false); err != nil {
+		if err := l.home.writeBack(x, false); err != nil {
 			return n, err
 		}
-		n += x.to - x.from
+		n += x.To - x.From
 	}
 	before := b.asked
 	b.asked = fresh
 	for _, x := range before {
-		if err := l.writeBack(x, true); err != nil {
+		if err := l.home.writeBack(x, true); err != nil {
 			return n, err
 		}
 	}
@@ -45,40 +46,40 @@ func (l *Log) WriteBack() (int64, error) {
 }
 
 // since returns what v has behind the last call, oldest first, and moves on.
-func (b *writeBack) since(v *View) []stretch {
-	var fresh []stretch
+func (b *writeBack) since(v *View) []extent {
+	var fresh []extent
 	take := func(s *segment, size int64) {
 		from := int64(0)
 		if s.base == b.base {
 			from = b.pos
 		}
 		if s.base >= b.base && size > from {
-			fresh = append(fresh, stretch{s, span{from, size}})
+			fresh = append(fresh, s.extent(from, size))
 		}
 	}
 	for _, s := range slices.Backward(v.sealed) {
 		if s.base < b.base || s.synced.Load() {
 			break
 		}
-		take(s, s.final.size)
+		take(s, s.final.Size())
 	}
 	slices.Reverse(fresh)
-	take(v.active, v.tail.size)
-	b.base, b.pos = v.active.base, v.tail.size
+	take(v.active, v.tail.Size())
+	b.base, b.pos = v.active.base, v.tail.Size()
 	return fresh
 }
 
-func (l *Log) writeBack(x stretch, wait bool) error {
-	f, err := l.home.files.take(x.s)
+func (h *home) writeBack(x extent, wait bool) error {
+	f, err := h.files.take(x.Segment)
 	if err == errGone {
 		return nil
 	}
 	if err == nil {
-		defer x.s.done()
-		err = l.home.syncs.writeBack(f, x.span, wait)
+		defer x.Segment.done()
+		err = h.syncs.writeBack(f, x.Span, wait)
 	}
 	if err != nil {
-		return fmt.Errorf("write back %s: %w", l.home.path, err)
+		return fmt.Errorf("write back %s: %w", h.path, err)
 	}
 	return nil
 }
@@ -93,15 +94,15 @@ const (
 
 // writeBack starts the write-back of a range of f, or waits for it. The error is
 // errors.ErrUnsupported if there is no such call, else it wraps ErrSync.
-func (g syncGuard) writeBack(f File, x span, wait bool) error {
+func (g syncGuard) writeBack(f File, x pagecache.Span, wait bool) error {
 	if !wait { // this consumes no error, so it need not hold up a flush
 		if err := writeRange(f, x, false); err != nil {
 			return g.do(func() error { return err })
 		}
 		return nil
 	}
-	for ; x.from < x.to; x.from += pieceBytes {
-		piece := span{x.from, min(x.from+pieceBytes, x.to)}
+	for ; x.From < x.To; x.From += pieceBytes {
+		piece := pagecache.Span{From: x.From, To: min(x.From+pieceBytes, x.To)}
 		if err := g.do(func() error { return writeRange(f, piece, true) }); err != nil {
 			return err
 		}
@@ -109,11 +110,11 @@ func (g syncGuard) writeBack(f File, x span, wait bool) error {
 	return nil
 }
 
-func writeRange(f File, x span, wait bool) error {
-	if x.from >= x.to {
+func writeRange(f File, x pagecache.Span, wait bool) error {
+	if x.From >= x.To {
 		return nil
 	}
-	switch err := f.WriteBack(x.from, x.to-x.from, wait); {
+	switch err := f.WriteBack(x.From, x.To-x.From, wait); {
 	case errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.ESPIPE):
 		return errors.ErrUnsupported
 	case err != nil:

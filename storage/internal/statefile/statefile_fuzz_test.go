@@ -1,4 +1,4 @@
-package storage
+package statefile
 
 import (
 	"bytes"
@@ -29,36 +29,36 @@ func fuzzDecoder[T any](f *testing.F, decode func([]byte) (T, error), encode fun
 	})
 }
 
-func FuzzSmallFile(f *testing.F) {
-	fuzzDecoder(f, testFile.decode, testFile.encode, nil, []byte("body"))
+func FuzzEnvelope(f *testing.F) {
+	fuzzDecoder(f, testFile.Decode, testFile.Encode, nil, []byte("body"))
 }
 
 func FuzzManifest(f *testing.F) {
-	fuzzDecoder(f, decodeManifest, manifest.encode, manifest{"orders", wire.PartitionID{Topic: 5000, Partition: 3}, 1})
+	fuzzDecoder(f, DecodeManifest, Manifest.Encode, Manifest{"orders", wire.PartitionID{Topic: 5000, Partition: 3}, 1})
 }
 
 func FuzzPoints(f *testing.F) {
 	p := somePoint(1000, 0)
-	fuzzDecoder(f, decodePoints, encodePoints, map[wire.PartitionID]Point{p.ID: p})
+	fuzzDecoder(f, DecodePoints, EncodePoints, map[wire.PartitionID]Point{p.ID: p})
 }
 
 func FuzzCleanStop(f *testing.F) {
 	p := somePoint(1000, 0)
-	fuzzDecoder(f, decodeCleanStop, cleanStop.encode, cleanStop{3, map[wire.PartitionID]CleanEnd{p.ID: {p, 7, 8}}})
+	fuzzDecoder(f, DecodeCleanStop, CleanStop.Encode, CleanStop{3, map[wire.PartitionID]CleanEnd{p.ID: {p, 7, 8}}})
 }
 
 func FuzzIdentity(f *testing.F) {
-	fuzzDecoder(f, decodeIdentity, identity.encode, identity{node: 1, cluster: wire.UUID{1}, directory: wire.UUID{2}})
+	fuzzDecoder(f, DecodeIdentity, Identity.Encode, Identity{Node: 1, Cluster: wire.UUID{1}, Directory: wire.UUID{2}})
 }
 
 func FuzzRunning(f *testing.F) {
-	fuzzDecoder(f, decodeRunning, running.encode, running{3, true, "boot"})
+	fuzzDecoder(f, DecodeRunning, Running.Encode, Running{3, true, "boot"})
 }
 
-func FuzzFailedNote(f *testing.F) {
-	fuzzDecoder(f, decodeFailedNote, failedNote.encode, failedNote{3, "fsync failed"})
+func FuzzFailure(f *testing.F) {
+	fuzzDecoder(f, DecodeFailure, Failure.Encode, Failure{3, "fsync failed"})
 }
 
 func FuzzSiblings(f *testing.F) {
-	fuzzDecoder(f, decodeSiblings, encodeSiblings, []wire.UUID{}, []wire.UUID{{1}, {2}})
+	fuzzDecoder(f, DecodeSiblings, EncodeSiblings, []wire.UUID{}, []wire.UUID{{1}, {2}})
 }

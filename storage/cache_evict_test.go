@@ -6,11 +6,12 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/internal/pagecache"
 )
 
-// TestShed appends and flushes by chance, alone or as one of many. After each flush the newest bytes
+// TestEvictOld appends and flushes by chance, alone or as one of many. After each flush the newest bytes
 // are in memory and may be sent unread, and those more than a folio before them are neither.
-func TestShed(t *testing.T) {
+func TestEvictOld(t *testing.T) {
 	testenv.Sequential(t)
 	f := func(segment, keep int64) {
 		t.Helper()
@@ -38,17 +39,17 @@ func TestShed(t *testing.T) {
 			v, gone := l.View(), int64(0)
 			for i, at := 0, int64(0); i <= len(v.sealed); i++ {
 				s, x := v.picture(i)
-				n := max(x.size-cachedBelow(t, m, s, x.size), 0)
-				if n > 0 && (gone < at || s.sound.meets(0, n)) || n < x.size && !s.sound.holds(s.shed.Load(), x.size) {
-					t.Fatalf("segment %d: %d of its %d bytes are gone, %d of the %d before it; sound from %d on", i, n, x.size, gone, at, s.sound.own)
+				n := max(x.Size()-cachedBelow(t, m, s, x.Size()), 0)
+				if n > 0 && (gone < at || s.verified.Overlaps(0, n)) || n < x.Size() && !s.verified.Contains(s.evicted.Pos(), x.Size()) {
+					t.Fatalf("segment %d: %d of its %d bytes are gone, %d of the %d before it", i, n, x.Size(), gone, at)
 				}
-				gone, at = gone+n, at+x.size
+				gone, at = gone+n, at+x.Size()
 			}
 			want := v.Bytes()
 			if keep > 0 {
 				want = min(want, keep)
 			}
-			if kept := v.Bytes() - gone; kept < want || kept >= want+folioBytes+pageSize || dropped >= gone+pageSize {
+			if kept := v.Bytes() - gone; kept < want || kept >= want+pagecache.FolioBytes+pageSize || dropped >= gone+pageSize {
 				t.Fatalf("%d of %d bytes are in memory, want %d; %d were dropped", kept, v.Bytes(), want, dropped)
 			}
 		}
@@ -61,9 +62,9 @@ func TestShed(t *testing.T) {
 	}
 }
 
-// TestShedSpares: what a failed fsync has left may be in memory only, and what is there
+// TestEvictOldSpares: what a failed fsync has left may be in memory only, and what is there
 // of older segments is their readers'.
-func TestShedSpares(t *testing.T) {
+func TestEvictOldSpares(t *testing.T) {
 	m, l := coldLog(t)
 	l.o.CacheBytes = 1 << 20
 	var fails error

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -71,8 +72,8 @@ func TestFindTimeDisorder(t *testing.T) {
 		check(fmt.Sprintf("boundary %d, restarted", boundary), reopenClean(t, fs, Options{IndexInterval: 1}, end))
 		es, _ := fs.ReadDir(logDir)
 		for _, e := range es {
-			for _, x := range indexFiles {
-				if _, ok := parseName(e, x.suffix); ok {
+			for _, x := range index.Kinds {
+				if _, ok := parseName(e, x.Suffix()); ok {
 					fs.Remove(logDir + "/" + e.Name)
 				}
 			}
@@ -192,16 +193,16 @@ func TestFindTimeLies(t *testing.T) {
 		return b
 	})
 	f("every entry greatest", func(_ string, b []byte) []byte {
-		for i := 0; i+timeEntry+trailerSize <= len(b); i += timeEntry {
+		for i := 0; i+index.TimeEntrySize+index.TrailerSize <= len(b); i += index.TimeEntrySize {
 			copy(b[i:], "\xff\xff\xff\xff\xff\xff\xff\x7f")
 		}
 		return b
 	})
 	f("every entry least", func(_ string, b []byte) []byte {
-		for i := 0; i+timeEntry+trailerSize <= len(b); i += timeEntry {
+		for i := 0; i+index.TimeEntrySize+index.TrailerSize <= len(b); i += index.TimeEntrySize {
 			copy(b[i:], "\x00\x00\x00\x00\x00\x00\x00\x80")
 		}
 		return b
 	})
-	f("one entry more", func(_ string, b []byte) []byte { return append(b[:timeEntry:timeEntry], b...) })
+	f("one entry more", func(_ string, b []byte) []byte { return append(b[:index.TimeEntrySize:index.TimeEntrySize], b...) })
 }

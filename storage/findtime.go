@@ -4,11 +4,11 @@ import (
 	"errors"
 	"io"
 	"math"
-	"sort"
 	"sync"
 	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,32 +20,12 @@ const (
 	AppendTime              // the leader's stamp clock at the append
 )
 
-// before returns the number of the last entry before which no batch of the
-// segment reaches t, 0 if there is none.
-func (x *entries) before(c Clock, t int64) int {
-	n := sort.Search(x.len(), func(i int) bool {
-		x.probes++
-		return x.time(i, c) >= t
-	})
-	if mem.Mutant("time index entry one batch late") {
-		return min(n, x.len()-1)
-	}
-	return max(n-1, 0)
-}
-
-func (t *tail) max(c Clock) int64 {
-	if c == AppendTime {
-		return t.maxAppend
-	}
-	return t.maxTime
-}
-
 // batchTime returns the greatest time of b by c.
 func batchTime(c Clock, b wire.Batch) int64 {
 	if c == AppendTime {
 		return b.AppendTime()
 	}
-	return eventTime(b)
+	return index.MaxEventTime(b)
 }
 
 // FindTime returns the first offset whose time by c is at or after t, and that
@@ -65,7 +45,7 @@ func (v *View) FindTime(c Clock, t int64, bound wire.Offset, memory *mem.Budget)
 		if s.base >= bound {
 			break
 		}
-		if x.size == 0 || x.max(c) < t {
+		if x.Size() == 0 || x.Max(index.Clock(c)) < t {
 			continue
 		}
 		at, time, err := v.findTimeIn(s, x, c, t, memory)
@@ -92,13 +72,13 @@ func (v *View) FindTime(c Clock, t int64, bound wire.Offset, memory *mem.Budget)
 }
 
 // findTimeIn is FindTime within one segment.
-func (v *View) findTimeIn(s *segment, x *tail, c Clock, t int64, memory *mem.Budget) (wire.Offset, int64, error) {
+func (v *View) findTimeIn(s *segment, x *index.Index, c Clock, t int64, memory *mem.Budget) (wire.Offset, int64, error) {
 	f, err := v.home.files.take(s)
 	if err != nil {
 		return -1, 0, err
 	}
 	defer s.done()
-	w, _, err := s.walkFrom(f, x, probe{byTime: true, clock: c, t: t})
+	w, _, err := s.walkFrom(f, x, index.Query{ByTime: true, Clock: index.Clock(c), Time: t})
 	if err != nil {
 		return -1, 0, err
 	}
@@ -223,8 +203,8 @@ func (v *View) FindGreatest(bound wire.Offset, memory *mem.Budget) (wire.Offset,
 		if s.base >= bound {
 			break
 		}
-		greatest := x.maxTime
-		if s.base < v.start || x.end > bound {
+		greatest := x.MaxTime()
+		if s.base < v.start || x.End() > bound {
 			var err error
 			greatest, err = v.greatestIn(s, x, bound, memory)
 			if s.replaced.Load() {
@@ -244,7 +224,7 @@ func (v *View) FindGreatest(bound wire.Offset, memory *mem.Budget) (wire.Offset,
 
 // greatestIn returns the greatest event time in s from the view's start to
 // bound. What lies before an index entry is known from it, if all that counts.
-func (v *View) greatestIn(s *segment, x *tail, bound wire.Offset, memory *mem.Budget) (int64, error) {
+func (v *View) greatestIn(s *segment, x *index.Index, bound wire.Offset, memory *mem.Budget) (int64, error) {
 	f, err := v.home.files.take(s)
 	if err == errGone && s.shortened.Load() {
 		return 0, errShortened
@@ -256,16 +236,16 @@ func (v *View) greatestIn(s *segment, x *tail, bound wire.Offset, memory *mem.Bu
 		return 0, storageError(err)
 	}
 	defer s.done()
-	p := probe{rel: clamp(int64(bound - s.base)), pos: math.MaxUint32, times: true}
+	p := index.Query{Rel: clamp(int64(bound - s.base)), Pos: math.MaxUint32, WithTimes: true}
 	if s.base < v.start {
-		p.rel = clamp(int64(v.start - s.base))
+		p.Rel = clamp(int64(v.start - s.base))
 	}
 	w, e, err := s.walkFrom(f, x, p)
 	if err != nil {
 		return 0, err
 	}
 	defer w.close()
-	greatest := e.maxTime
+	greatest := e.MaxTime
 	if s.base < v.start {
 		greatest = math.MinInt64
 	}
@@ -277,7 +257,7 @@ func (v *View) greatestIn(s *segment, x *tail, bound wire.Offset, memory *mem.Bu
 		if err != nil {
 			return 0, v.damaged(s, x, &w, err)
 		}
-		t := eventTime(b)
+		t := index.MaxEventTime(b)
 		if b.BaseOffset() < v.start || b.NextOffset() > bound {
 			if t, err = v.greatestOf(f, &w, b, bound, memory); err != nil {
 				return 0, err

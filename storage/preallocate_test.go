@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/internal/pagecache"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -43,7 +44,7 @@ func (g *growing) unused() int64 { return g.used() - g.l.View().Bytes() }
 
 // hasNext reports whether the next segment's file is there.
 func (g *growing) hasNext() bool {
-	_, err := g.fs.Stat(logDir + "/" + successorName)
+	_, err := g.fs.Stat(logDir + "/" + nextSegmentName)
 	return err == nil
 }
 
@@ -60,26 +61,26 @@ func (g *growing) slow() {
 	g.now += 3_600_000
 }
 
-// TestAllocatesAhead: a file that grows has disk space ahead of it, up to as much
+// TestPreallocation: a file that grows has disk space ahead of it, up to as much
 // again as it holds, taken with few calls, and hardly any once it is sealed or closed. A disk
 // without room for a step takes writes to its last page.
-func TestAllocatesAhead(t *testing.T) {
+func TestPreallocation(t *testing.T) {
 	testenv.Sequential(t)
 	g := newGrowing(t)
 	l := g.l
 	g.slow()
 	g.grow(growStep - 100_000)
 	if n := g.fs.Count(OpAllocate); n != 0 || g.unused() > g.idle+pageSize {
-		t.Fatalf("a file of %d bytes: %d allocations, %d bytes beside its own", l.tail.size, n, g.unused())
+		t.Fatalf("a file of %d bytes: %d allocations, %d bytes beside its own", l.tail.Size(), n, g.unused())
 	}
-	for l.tail.size < (growParts-1)*growStep {
+	for l.tail.Size() < (growParts-1)*growStep {
 		g.grow(1)
-		if g.unused() < g.idle || g.unused() > g.idle+l.tail.size+growStep/8 {
-			t.Fatalf("at %d bytes of log %d more are taken", l.tail.size, g.unused())
+		if g.unused() < g.idle || g.unused() > g.idle+l.tail.Size()+growStep/8 {
+			t.Fatalf("at %d bytes of log %d more are taken", l.tail.Size(), g.unused())
 		}
 	}
 	if n := g.fs.Count(OpAllocate); n != 3 { // for 8 more MiB, 16, and 32
-		t.Fatalf("%d allocations for %d bytes", n, l.tail.size)
+		t.Fatalf("%d allocations for %d bytes", n, l.tail.Size())
 	}
 	for _, step := range []int64{0, 14_000} { // ms for the first of nine
 		fast := newGrowing(t)
@@ -87,7 +88,7 @@ func TestAllocatesAhead(t *testing.T) {
 		fast.now += step
 		fast.grow((growParts - 1) * growStep)
 		if n := fast.fs.Count(OpAllocate); n != 1 {
-			t.Fatalf("%d allocations for %d bytes of a log that grows by a step in %d ms", n, fast.l.tail.size, step)
+			t.Fatalf("%d allocations for %d bytes of a log that grows by a step in %d ms", n, fast.l.tail.Size(), step)
 		}
 	}
 	for len(l.sealed) == 0 {
@@ -125,15 +126,15 @@ func TestAllocatesAhead(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if l.tail.size < 39*pageSize {
-		t.Fatalf("full after %d bytes with room for %d", l.tail.size, 40*pageSize)
+	if l.tail.Size() < 39*pageSize {
+		t.Fatalf("full after %d bytes with room for %d", l.tail.Size(), 40*pageSize)
 	}
 }
 
-// TestSuccessor: a log that will soon roll finds the next file made and its space taken, by
+// TestNextSegmentFile: a log that will soon roll finds the next file made and its space taken, by
 // a flush beside it, so that a roll asks for none. One that grows slowly, or on a
 // disk with little room, has none.
-func TestSuccessor(t *testing.T) {
+func TestNextSegmentFile(t *testing.T) {
 	testenv.Sequential(t)
 	const segment = growParts * growStep
 	g := newGrowing(t)
@@ -178,7 +179,7 @@ func TestSuccessor(t *testing.T) {
 	g = newGrowing(t)
 	g.grow(2 * growStep)
 	mustFlush(t, g.l)
-	if err := g.fs.Remove(logDir + "/" + successorName); err != nil {
+	if err := g.fs.Remove(logDir + "/" + nextSegmentName); err != nil {
 		t.Fatal(err)
 	}
 	g.grow(growParts * growStep) // a roll finds nothing
@@ -202,7 +203,7 @@ func TestSuccessor(t *testing.T) {
 	g.fs.SetCapacity(g.used() + 16*segment)
 	g.grow(2 * growStep)
 	mustFlush(t, g.l)
-	if _, err := g.fs.Stat(logDir + "/" + successorName); err != nil {
+	if _, err := g.fs.Stat(logDir + "/" + nextSegmentName); err != nil {
 		t.Errorf("on a disk of 16 segments: %v", err)
 	}
 }
@@ -228,9 +229,6 @@ func TestRollFreesNothing(t *testing.T) {
 	}
 	if got := g.unused() - g.idle; got > growStep/8 {
 		t.Errorf("a segment sealed early keeps %d bytes", got)
-	}
-	if got := little(1 << 30); got != 4<<20 {
-		t.Errorf("a segment of 1 GiB may keep %d bytes", got)
 	}
 }
 
@@ -263,9 +261,9 @@ func TestRest(t *testing.T) {
 	}
 }
 
-// TestAheadOfMany: however many logs take what one may take ahead, a quarter of the disk
+// TestPreallocationOfManyLogs: however many logs take what one may take ahead, a quarter of the disk
 // stays free.
-func TestAheadOfMany(t *testing.T) {
+func TestPreallocationOfManyLogs(t *testing.T) {
 	g := newGrowing(t)
 	g.fs.SetCapacity(1 << 40)
 	f, err := g.fs.Open("taken", Create)
@@ -275,7 +273,7 @@ func TestAheadOfMany(t *testing.T) {
 	defer f.Close()
 	size := int64(0)
 	for range 1000 {
-		if n := g.l.home.spare(); n > 0 {
+		if n := pagecache.Spare(g.l.home); n > 0 {
 			if err := f.Allocate(size, n); err != nil {
 				t.Fatal(err)
 			}

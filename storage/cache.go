@@ -1,0 +1,140 @@
+package storage
+
+import (
+	"sync/atomic"
+
+	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/internal/pagecache"
+)
+
+// This file applies the page-cache policies of package pagecache to segments.
+
+// A cacheFile is a File that can report which of its pages are cached.
+type cacheFile interface {
+	readNow(p []byte, off int64) bool     // fills p only if that needs no disk read
+	resident(off, n int64) bool           // whether the whole range is cached
+	absent(off, n int64) []pagecache.Span // the parts that are not
+	prefetch(off, n int64)                // starts read-ahead from off, without waiting
+}
+
+// An extent is a byte range of a segment's file.
+type extent = pagecache.Extent[*segment]
+
+func (s *segment) extent(from, to int64) extent {
+	return extent{Segment: s, Span: pagecache.Span{From: from, To: to}}
+}
+
+// checkResident precedes a read of n bytes at off. If verified bytes among them
+// were evicted, it records that before the read loads them again.
+func (s *segment) checkResident(f File, x *index.Index, off, n int64) {
+	n = min(n, x.Size()-off)
+	if c, ok := f.(cacheFile); ok && s.verified.Overlaps(off, off+n) && !c.resident(off, n) {
+		s.verified.Evicted(off, off+n, x.Size())
+	}
+}
+
+// Sound reports whether the range may be sent without a CRC check. If not, the
+// caller calls Check first.
+func (r *Range) Sound() bool {
+	c, ok := r.R.(cacheFile)
+	if !ok {
+		return r.s.verified.Contains(r.Off, r.Off+r.Len) // an in-memory disk evicts nothing
+	}
+	absent := !c.resident(r.Off, r.Len)
+	if absent {
+		_, x := r.v.picture(r.v.holds(r.s.base))
+		r.s.verified.Evicted(r.Off, r.Off+r.Len, x.Size())
+	}
+	verified := r.s.verified.Contains(r.Off, r.Off+r.Len)
+	r.track(verified, absent)
+	return verified
+}
+
+// ReadNow reads the range into p, of the same length, if it is verified and cached.
+// For a small range that is one system call instead of a residency check and a
+// sendfile. If it returns false, the content of p is undefined.
+func (r *Range) ReadNow(p []byte) bool {
+	if r.s != r.v.active {
+		return false // reads of sealed segments go through drop-behind
+	}
+	c, ok := r.R.(cacheFile)
+	if !ok {
+		n, _ := r.R.ReadAt(p, r.Off)
+		return n == len(p) && r.Sound()
+	}
+	return r.s.verified.Contains(r.Off, r.Off+r.Len) && c.readNow(p, r.Off)
+}
+
+// track registers r for drop-behind, unless it lies in the active segment.
+func (r *Range) track(verified, absent bool) {
+	if r.tracked || r.s == r.v.active {
+		return
+	}
+	w, of := &r.v.home.dropBehind, r.s.extent(r.Off, r.Off+r.Len)
+	tracked, loaded := w.Begin(of, r.s.final.Size(), verified, absent)
+	r.v.home.files.cache.cold.Add(loaded)
+	if r.tracked = tracked; tracked {
+		give := r.Done
+		r.Done = func() {
+			w.End(of)
+			give()
+		}
+	}
+}
+
+// dropBehindReaders drops the pages that readers of cold data have passed. It may
+// wait for the disk.
+func (h *home) dropBehindReaders() {
+	for _, gone := range h.dropBehind.Due() {
+		if h.drop(gone) {
+			h.files.cache.dropped.Add(gone.To - gone.From)
+		}
+	}
+}
+
+// evictOld drops all but the newest Options.CacheBytes of v, all of which must be
+// durable, from the page cache. Calls may run concurrently.
+func (v *View) evictOld() {
+	keep := v.home.options.Load().CacheBytes
+	if keep <= 0 {
+		return
+	}
+	for i := len(v.sealed); i >= 0; i-- {
+		s, x := v.picture(i)
+		old, done := s.evicted.Advance(x.Size(), keep)
+		if done {
+			return
+		}
+		keep -= x.Size()
+		if old.From < old.To {
+			s.verified.Evicted(old.From, old.To, old.To)
+			v.home.drop(s.extent(old.From, old.To))
+		}
+	}
+}
+
+// drop removes x from the page cache and reports whether it did.
+func (h *home) drop(x extent) bool {
+	f, err := h.files.take(x.Segment)
+	if err != nil {
+		return false // deleted or unreadable, so its pages will not stay long
+	}
+	defer x.Segment.done()
+	return f.DropCache(x.From, x.To-x.From) == nil
+}
+
+// cacheCounts are the counters behind CacheStats.
+type cacheCounts struct{ cold, dropped, scrubbed atomic.Int64 }
+
+// CacheStats are the counters of a data directory, in bytes since it was opened.
+type CacheStats struct {
+	Cold     int64 // loaded for readers of cold data
+	Dropped  int64 // dropped behind those readers
+	Scrubbed int64 // read by Scrub
+}
+
+// CacheStats returns the directory's counters. Any goroutine.
+func (d *Dir) CacheStats() CacheStats {
+	c := &d.files.cache
+	return CacheStats{Cold: c.cold.Load(), Dropped: c.dropped.Load(), Scrubbed: c.scrubbed.Load()}
+}

@@ -1,0 +1,186 @@
+package producer
+
+import (
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// Limits bound a State.
+type Limits struct {
+	Retention time.Duration // how long an idle producer is remembered
+	Max       int           // producers remembered at once
+}
+
+// A State is the producer state of one log.
+type State struct {
+	retention int64 // ms
+	max       int
+
+	byID           map[wire.ProducerID]*producer
+	oldest, newest *producer    // ends of a list of the same producers, by last append
+	undo           []undoRecord // one for each staged batch, in order
+	txns           transactions
+}
+
+// New returns an empty State.
+func New(limits Limits) *State {
+	p := &State{
+		byID: map[wire.ProducerID]*producer{},
+		txns: transactions{view: noTxns, index: indexProgress{saved: new(atomic.Int64)}},
+	}
+	p.SetLimits(limits)
+	return p
+}
+
+// SetLimits changes the limits for later calls.
+func (p *State) SetLimits(limits Limits) {
+	p.retention, p.max = limits.Retention.Milliseconds(), limits.Max
+}
+
+// Replace moves the content of other, which must not be used again, into p.
+func (p *State) Replace(other *State) { *p = *other }
+
+// Empty reports whether there is nothing to put in a snapshot.
+func (p *State) Empty() bool { return len(p.byID) == 0 && len(p.txns.view.aborted) == 0 }
+
+// Len returns how many producers are known.
+func (p *State) Len() int { return len(p.byID) }
+
+// Holds reports whether b is among its producer's last batches.
+func (p *State) Holds(b wire.Batch) bool {
+	id, epoch, seq := b.Producer()
+	x := p.byID[id]
+	if x == nil {
+		return false
+	}
+	s, isDup := x.duplicate(epoch, seq, b.LastOffsetDelta(), b.RecordsCRC())
+	return isDup && s.base >= 0
+}
+
+// Replay applies a batch that is already in the log. A leader has accepted it, so it
+// is not checked; at the limit, another producer is evicted. The header suffices,
+// except for a control batch.
+func (p *State) Replay(b wire.Batch) {
+	b = b.RestoreProducer()
+	id, epoch, _ := b.Producer()
+	if id == wire.NoProducer {
+		if _, ok := b.Fork(); ok {
+			p.forgetAll()
+		}
+		return
+	}
+	x := p.find(id, b.AppendTime())
+	if x == nil {
+		if !p.makeRoom(b.AppendTime()) && !b.Control() && id != wire.ReleaseProducer {
+			p.evict()
+		}
+		x = &producer{id: id, epoch: epoch, lastAppend: b.AppendTime()}
+		p.insert(x)
+	}
+	if b.Transactional() {
+		p.txns.apply(b, x.txn.number)
+	}
+	x.apply(b, b.BaseOffset(), b.AppendTime())
+	p.unlink(x)
+	p.link(x)
+}
+
+// A Retained says what a replica that replays the compacted log must still
+// find of a live producer: its last batches and its last marker.
+type Retained struct {
+	BatchesFrom wire.Offset
+	Marker      int64 // its number
+}
+
+// Retained returns what compaction must keep of each producer that is live at wall, in ms.
+func (p *State) Retained(wall int64) map[wire.ProducerID]Retained {
+	live := make(map[wire.ProducerID]Retained, len(p.byID))
+	for id, x := range p.byID {
+		if p.expired(x, wall) && !x.pinned() {
+			continue
+		}
+		r := Retained{math.MaxInt64, x.txn.number}
+		if x.kept > 0 {
+			r.BatchesFrom = x.batches[0].base
+		}
+		live[id] = r
+	}
+	return live
+}
+
+// find returns a producer, or nil. It removes one that has expired.
+func (p *State) find(id wire.ProducerID, wall int64) *producer {
+	x := p.byID[id]
+	if x != nil && p.expired(x, wall) && !x.pinned() && !p.staged(x) {
+		p.remove(x)
+		return nil
+	}
+	return x
+}
+
+func (p *State) expired(x *producer, wall int64) bool {
+	return wall > x.lastAppend && wall-x.lastAppend > p.retention
+}
+
+// makeRoom removes expired producers and reports whether a new one fits.
+func (p *State) makeRoom(wall int64) bool {
+	for x := p.oldest; x != nil && p.expired(x, wall) && !p.staged(x); x = x.newer {
+		if !x.pinned() {
+			p.remove(x)
+		}
+	}
+	return len(p.byID) < p.max
+}
+
+// evict forgets the longest idle producer that is not pinned.
+func (p *State) evict() {
+	for x := p.oldest; x != nil; x = x.newer {
+		if !x.pinned() {
+			p.remove(x)
+			return
+		}
+	}
+}
+
+// forgetAll follows a wire.Fork, before which every transaction has ended.
+func (p *State) forgetAll() {
+	clear(p.byID)
+	p.oldest, p.newest = nil, nil
+}
+
+func (p *State) insert(x *producer) {
+	p.byID[x.id] = x
+	p.link(x)
+}
+
+func (p *State) remove(x *producer) {
+	delete(p.byID, x.id)
+	p.unlink(x)
+}
+
+// link makes x the newest.
+func (p *State) link(x *producer) {
+	x.older, x.newer = p.newest, nil
+	if p.newest != nil {
+		p.newest.newer = x
+	} else {
+		p.oldest = x
+	}
+	p.newest = x
+}
+
+func (p *State) unlink(x *producer) {
+	if x.older != nil {
+		x.older.newer = x.newer
+	} else {
+		p.oldest = x.newer
+	}
+	if x.newer != nil {
+		x.newer.older = x.older
+	} else {
+		p.newest = x.older
+	}
+}
