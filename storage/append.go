@@ -181,8 +181,8 @@ func (l *Log) write(bs []wire.Batch, size int64) error {
 	return nil
 }
 
-// put writes bs behind the log's end. Small ones are joined first: the kernel
-// takes longer over a part than it takes to copy that much.
+// put writes bs at the log end. Small batches are copied into one buffer first, which
+// is cheaper than the kernel's handling of separate parts.
 func (l *Log) put(bs []wire.Batch, size int64) (err error) {
 	switch {
 	case len(bs) == 1:

@@ -13,19 +13,19 @@ import (
 // A Checkpoint is what the owner saw of the log when it asked for a recovery
 // point. It is run once, beside the owner's work.
 type Checkpoint struct {
-	log      *Log
-	point    Point
-	pages    []indexPage
-	finished []*segment            // sealed ones whose index files are to be synced
-	snapshot []byte                // nil: none is due
-	txnIndex producer.AbortedIndex // what the snapshot refers to
-	older    wire.Offset           // what Point.Snapshot is if the disk has no room for it
-	needed   bool                  // batches that an older one was to be followed by are given up
-	stale    []wire.Offset         // snapshots that two newer ones have followed
-	epochs   []epochStart
-	asked    int64 // epochs.asked of that list
-	spare    bool  // the epochs on disk will do
-	names    bool  // files were made since the last one
+	log              *Log
+	point            Point
+	pages            []indexPage
+	finished         []*segment            // sealed ones whose index files are to be synced
+	snapshot         []byte                // nil: none is due
+	txnIndex         producer.AbortedIndex // what the snapshot refers to
+	fallbackSnapshot wire.Offset           // Point.Snapshot if the disk is full
+	snapshotRequired bool                  // batches after the previous snapshot are about to be deleted
+	stale            []wire.Offset         // snapshots that two newer ones have followed
+	epochs           []epochStart
+	asked            int64 // epochs.asked of that list
+	epochsOptional   bool  // the file only has surplus old epochs
+	syncNames        bool  // files were created since the last Checkpoint
 }
 
 // An indexPage is the part of an index file that exists only in memory.
@@ -35,9 +35,9 @@ type indexPage struct {
 	entries index.Pending
 }
 
-// Checkpoint captures what a recovery point at the log's end needs; nil if
-// nothing changed since the last one. It is cheap. The owner calls it between
-// turns, and does not truncate until the point is saved.
+// Checkpoint captures what a recovery point at the log end needs, or returns nil if
+// nothing changed since the last one. It is cheap. The owner calls it while no batch
+// is staged, and does not truncate until the point is saved.
 func (l *Log) Checkpoint(now mem.Now) *Checkpoint {
 	if l.flush.again.Swap(false) {
 		l.dirty, l.unsnapped = true, l.o.SnapshotBytes
@@ -63,37 +63,38 @@ func (l *Log) checkpoint(snapshot bool) *Checkpoint {
 			c.finished = append(c.finished, s)
 		}
 	}
-	c.needed = l.newestSnapshot() < l.firstBase()
-	if (snapshot || c.needed) && !l.producers.Empty() {
+	c.snapshotRequired = l.newestSnapshot() < l.firstBase()
+	if (snapshot || c.snapshotRequired) && !l.producers.Empty() {
 		l.forgetAborted(min(l.durableStart, l.firstBase()))
 		c.txnIndex = l.producers.AbortedIndex()
-		c.older = c.point.Snapshot
+		c.fallbackSnapshot = c.point.Snapshot
 		c.snapshot, c.point.Snapshot = l.producers.Encode(l.home.id, l.tail.End()), l.tail.End()
 		l.unsnapped = 0
 	}
 	l.replayPhase.advance(replayInstalled)
 	c.takeEpochs(l)
-	c.names, l.home.newNames = l.home.newNames, false
+	c.syncNames, l.home.newNames = l.home.newNames, false
 	l.dirty, l.unheard = false, true
 	return c
 }
 
-// takeEpochs captures the epochs if the file lacks some. It does until a Checkpoint has
-// succeeded with them: no batch below a recovery point is read again to tell of its epoch.
+// takeEpochs captures the leader epochs until a Checkpoint has saved them all.
+// Recovery does not read the batches below a recovery point, so it could not find
+// their epochs.
 func (c *Checkpoint) takeEpochs(l *Log) {
 	h := &l.epochs
 	if h.dirty {
 		h.asked++
 	}
 	if owed := h.asked > l.flush.epochs.Load(); owed || h.trimmed {
-		c.epochs, c.asked, c.spare = h.list, h.asked, !owed
+		c.epochs, c.asked, c.epochsOptional = h.list, h.asked, !owed
 	}
 	h.dirty, h.trimmed = false, false
 }
 
-// replayFrom returns the offset from which recovery has to replay batches to
-// know the producers: that of the newest snapshot, the log's first without
-// one; -1 says that there is no producer to know.
+// replayFrom returns the offset from which recovery must replay batches to rebuild the
+// producer state: the newest snapshot's, or else the log's first. It is -1 if there is
+// no such state.
 func (l *Log) replayFrom() wire.Offset {
 	if l.producers.Empty() {
 		return -1
@@ -110,9 +111,9 @@ func (l *Log) newestSnapshot() wire.Offset {
 	return 0
 }
 
-// takePages captures the entries that stand in the heap. Without index files
-// the recovery point vouches for no entry, and recovery walks the segment. They
-// are made here, not in Run, which may come after the segment was deleted.
+// takePages captures the index entries that exist only in memory. It creates the index
+// files, because Run may come after the segment was deleted. If that fails, the
+// recovery point covers no entry and recovery rebuilds the index.
 func (c *Checkpoint) takePages(l *Log) {
 	if l.tail.Len() == 0 || l.active.makeIndexes() != nil {
 		return
@@ -125,11 +126,10 @@ func (c *Checkpoint) takePages(l *Log) {
 	c.point.IndexCRC, c.point.TimeCRC = l.tail.CRC(index.Offsets), l.tail.CRC(index.Times)
 }
 
-// Run makes everything durable that the point vouches for, and returns it. Its
-// Committed is the value of SetHighWatermark, or without one the point
-// itself. After an error that wraps ErrSync the data
-// directory must fail. On a full disk the point vouches for less, or, after an
-// error, a later Checkpoint tries again.
+// Run makes everything that the point covers durable, and returns the point. Its
+// Committed is the value of SetHighWatermark, or without one the point's offset. After
+// an error that wraps ErrSync the data directory must fail. On a full disk the point
+// covers less or, after an error, a later Checkpoint tries again.
 func (c *Checkpoint) Run() (p Point, err error) {
 	l := c.log
 	defer func() { l.flush.again.Store(err != nil) }()
@@ -137,7 +137,7 @@ func (c *Checkpoint) Run() (p Point, err error) {
 	pages, err := c.writePages()
 	defer closeAll(pages)
 	if err != nil {
-		c.point.vouchNoIndex()
+		c.point.clearIndex()
 	}
 	if _, err := l.Flush(); err != nil {
 		return Point{}, err
@@ -145,12 +145,12 @@ func (c *Checkpoint) Run() (p Point, err error) {
 	if err := c.syncIndexes(pages); err != nil {
 		return Point{}, fmt.Errorf("recovery point of %s: %w", l.home.path, err)
 	}
-	// A snapshot must never speak of batches that a power cut can take back, so
+	// A snapshot must never describe batches that a power cut can lose, so
 	// it comes after the log's fsync.
-	if err := c.writeSmall(); err != nil {
+	if err := c.writeStateFiles(); err != nil {
 		return Point{}, fmt.Errorf("recovery point of %s: %w", l.home.path, err)
 	}
-	if c.names {
+	if c.syncNames {
 		if err := syncDir(l.home.fs, l.home.path); err != nil {
 			return Point{}, fmt.Errorf("recovery point of %s: %w", l.home.path, err)
 		}
@@ -170,7 +170,7 @@ func (c *Checkpoint) removeStale() {
 	}
 }
 
-func (p *Point) vouchNoIndex() {
+func (p *Point) clearIndex() {
 	p.IndexCount, p.TimeCount, p.IndexCRC, p.TimeCRC = 0, 0, 0, 0
 }
 
@@ -231,14 +231,14 @@ func (s *segment) syncIndexes() error {
 	return nil
 }
 
-// writeSmall writes the producer snapshot and the epochs, if they are due.
-func (c *Checkpoint) writeSmall() error {
+// writeStateFiles writes the producer snapshot and the epochs, if they are due.
+func (c *Checkpoint) writeStateFiles() error {
 	h := c.log.home
 	if c.snapshot != nil {
 		name := segmentName(h.path, c.point.Offset, snapshotSuffix)
 		err := h.writeSnapshot(name, c.snapshot, c.txnIndex)
-		if isDiskFull(err) && !c.needed {
-			c.point.Snapshot, err = c.older, nil
+		if isDiskFull(err) && !c.snapshotRequired {
+			c.point.Snapshot, err = c.fallbackSnapshot, nil
 		}
 		if err != nil {
 			return err
@@ -251,7 +251,7 @@ func (c *Checkpoint) writeSmall() error {
 	switch {
 	case err == nil:
 		c.log.flush.epochs.Store(c.asked)
-	case c.spare && isDiskFull(err):
+	case c.epochsOptional && isDiskFull(err):
 		return nil
 	}
 	return err

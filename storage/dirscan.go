@@ -119,9 +119,9 @@ func partitionPath(dir, topic string, id wire.PartitionID) string {
 	return fmt.Sprintf("%s/%s/%s/partition-%04d", dir, root, topic, id.Partition)
 }
 
-// tidyDir makes the folders that a data directory has and removes temporaries. The
-// folders are fsynced: a process that died in a move may have left the new name
-// in memory only, and the scan that follows removes what the old one stood in.
+// tidyDir creates the folders of a data directory and removes temporaries. It fsyncs
+// the folders: a crash during a rename may have left the new name only in memory, and
+// the scan that follows removes the old name's parent.
 func tidyDir(fsys FS, dir string) error {
 	for _, name := range []string{topicsName, quarantineName, orphansName, deletedName} {
 		if err := fsys.Mkdir(dir + "/" + name); err != nil {

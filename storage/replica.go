@@ -80,7 +80,7 @@ func (l *Log) staleSnapshots() []wire.Offset {
 // The log's owner calls it.
 func (c *Checkpoint) Discard() {
 	c.log.flush.again.Store(true)
-	c.log.home.newNames = c.log.home.newNames || c.names
+	c.log.home.newNames = c.log.home.newNames || c.syncNames
 }
 
 // CheckpointedBase returns the base of the segment that holds the saved recovery

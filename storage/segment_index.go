@@ -32,7 +32,7 @@ func (s *segment) makeIndexes() error {
 	if s.made {
 		return nil
 	}
-	defer s.spareIndexes()
+	defer s.closeIndexesIfCrowded()
 	return s.openIndexes()
 }
 
@@ -43,7 +43,7 @@ func (s *segment) writeIndexPages(t *index.Index) {
 	if pages.Len() == 0 || s.openIndexes() != nil {
 		return
 	}
-	defer s.spareIndexes()
+	defer s.closeIndexesIfCrowded()
 	for _, k := range index.Kinds {
 		if pages.Write(s.idx[k], k, nil, buffers) != nil {
 			return
@@ -67,18 +67,18 @@ func (s *segment) finishIndexes(t *index.Index) error {
 	return nil
 }
 
-// spareIndexes closes the index files until the next page is full, if so many
-// logs are open that descriptors are worth more than the calls: one in 2 MiB of
-// log by default.
-func (s *segment) spareIndexes() {
+// closeIndexesIfCrowded closes the index files if so many logs are open that
+// descriptors are scarce. They are reopened for each full page: by default once per 2
+// MiB of log.
+func (s *segment) closeIndexesIfCrowded() {
 	if s.home.files.crowded() {
 		s.closeIndexes()
 	}
 }
 
-// replaceIndexes writes both index files anew beside the old ones, which
-// readers may have mapped, and renames them into place. A sealed segment's end
-// in trailers.
+// replaceIndexes writes new index files and renames them into place, since readers may
+// have the old ones mapped. All entries of t must be pending. With sealed, the files
+// get trailers.
 func (s *segment) replaceIndexes(t *index.Index, sealed bool) error {
 	s.closeIndexes()
 	for _, k := range index.Kinds {

@@ -13,9 +13,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// restoreProducers makes the producer state at the log's end again: from the
-// newest snapshot that holds, then from the batches behind it. from is where
-// to begin without one.
+// restoreProducers rebuilds the producer state at the log end from the newest valid
+// snapshot and the batches after it. Without a snapshot it replays from offset from.
 func (l *Log) restoreProducers(from wire.Offset) error {
 	state := producer.New(l.o.producerLimits())
 	for _, at := range slices.Backward(l.snapshots) {
@@ -61,8 +60,8 @@ func readProducers(h *home, at wire.Offset, o Options) (*producer.State, error) 
 	return p, err
 }
 
-// eachBatch calls note with the header of each batch at or behind from, and with
-// the whole of a control batch.
+// eachBatch calls note with the header of each batch at or after from, and with the
+// whole of a control batch.
 func (v *View) eachBatch(from wire.Offset, note func(wire.Batch)) error {
 	for i := v.holds(from); i <= len(v.sealed); i++ {
 		s, x := v.picture(i)

@@ -12,19 +12,17 @@ import (
 
 // A writeBack tracks how far WriteBack has got. It belongs to WriteBack's caller.
 type writeBack struct {
-	base  wire.Offset // the active segment at the last call
-	pos   int64       // its size then
-	asked []extent    // started by the last call, and awaited by the next
+	base    wire.Offset // the active segment at the last call
+	pos     int64       // its size then
+	started []extent    // started by the last call, and awaited by the next
 }
 
-// WriteBack tells the disk to write what was appended since the last call, then
-// waits until it has written what it was told to by that one. So a flush that
-// comes later has little left to wait for, and dirty bytes do not pile up. It
-// makes nothing durable. It returns how many bytes it told the disk of.
-//
-// One goroutine at a time calls it, beside Flush and appends. An error that wraps
-// ErrSync is final: what the disk would not write, no later fsync can vouch for.
-// errors.ErrUnsupported says that the file system has no such call.
+// WriteBack starts writing to disk what was appended since the last call, then waits
+// for what that call started. This bounds dirty pages and shortens the next flush, but
+// makes nothing durable. It returns the number of bytes started. One goroutine at a
+// time calls it, beside Flush and appends. An error that wraps ErrSync is final, since
+// a later fsync may not report it again. errors.ErrUnsupported means that the file
+// system has no such call.
 func (l *Log) WriteBack() (int64, error) {
 	b := &l.back
 	fresh := b.since(l.View())
@@ -35,8 +33,8 @@ func (l *Log) WriteBack() (int64, error) {
 		}
 		n += x.To - x.From
 	}
-	before := b.asked
-	b.asked = fresh
+	before := b.started
+	b.started = fresh
 	for _, x := range before {
 		if err := l.home.writeBack(x, true); err != nil {
 			return n, err
@@ -45,7 +43,7 @@ func (l *Log) WriteBack() (int64, error) {
 	return n, nil
 }
 
-// since returns what v has behind the last call, oldest first, and moves on.
+// since returns what was appended since the last call, oldest first, and advances.
 func (b *writeBack) since(v *View) []extent {
 	var fresh []extent
 	take := func(s *segment, size int64) {
@@ -84,9 +82,9 @@ func (h *home) writeBack(x extent, wait bool) error {
 	return nil
 }
 
-// pieceBytes is how much of what the disk was told to write is waited for by one
-// call, and aheadFrom from how much on a sync has that done before it. Who watches
-// sees a disk that is slow go from one call to the next, and one that hangs not.
+// pieceBytes is how much write-back one call waits for, and aheadFrom the dirty bytes
+// from which an fsync is preceded by such calls. Short calls let Dir.Waiting tell a
+// slow disk from a hung one.
 const (
 	pieceBytes = 4 << 20
 	aheadFrom  = 4 * pieceBytes
