@@ -25,7 +25,7 @@ var arrows = map[string][]string{
 	".":           {"broker", "bench", "client/cli", "sim", "storage", "wire"},
 	"mem":         {"github.com/valyala/bytebufferpool"},
 	"raft":        {},
-	"wire":        {"mem", "github.com/klauspost/compress", "golang.org/x/sys"},
+	"wire":        {"mem", "internal/transport", "github.com/klauspost/compress"},
 	"storage":     {"wire", "mem", "golang.org/x/sys"},
 	"repl":        {"storage", "wire", "mem"},
 	"coord":       {"raft", "storage", "wire", "mem"},
@@ -39,6 +39,7 @@ var arrows = map[string][]string{
 	"sim/testenv": {},
 
 	"internal/handlertopic": {"wire"},
+	"internal/transport":    {"mem", "golang.org/x/sys"},
 
 	"sim/testcluster": {"broker", "storage", "wire", "mem"},
 

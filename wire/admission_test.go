@@ -2,12 +2,12 @@ package wire
 
 import (
 	"context"
-	"net/netip"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
 )
@@ -46,7 +46,7 @@ func TestHalfFrames(t *testing.T) {
 			slow = append(slow, p)
 		}
 		synctest.Wait()
-		if n := b.server.Budget.Used(); n != 40*firstPiece {
+		if n := b.server.Budget.Used(); n != 40*transport.InitialFrameBytes {
 			t.Fatalf("%d bytes of the budget taken by claims", n)
 		}
 		p := b.helloPeer()
@@ -135,65 +135,6 @@ func TestUnidentified(t *testing.T) {
 			b.helloPeer()
 		}
 	})
-}
-
-// TestUnidentifiedSource bounds them by source: a crowd that comes at once is let
-// in as far as it leaves room for others, one that stays silent is not.
-func TestUnidentifiedSource(t *testing.T) {
-	one, two := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")
-	s := strangers{from: map[netip.Addr]source{}}
-	const most, mostOfSource = 40, 3
-	f := func(from netip.Addr, now time.Duration, want Limit) {
-		t.Helper()
-		if got := s.enter(from, now, most, mostOfSource); got != want {
-			t.Fatalf("%v at %v: %v, want %v; %+v", from, now, got, want, s)
-		}
-	}
-	leave := func(from netip.Addr, n int) {
-		for range n {
-			s.leave(from, mostOfSource)
-		}
-	}
-	for range 10 {
-		f(one, 1, NoLimit)
-	}
-	f(one, 1, LimitUnidentifiedSource) // a quarter of all
-	f(two, 1, NoLimit)
-	leave(one, 5)
-	f(one, time.Second, NoLimit)
-	f(one, time.Second+1, LimitUnidentifiedSource) // it has had three or more for a second
-	f(two, time.Second+1, NoLimit)
-	leave(one, 4)
-	f(one, time.Second+2, NoLimit) // it had fewer, and has time again
-	f(one, 2*time.Second+1, NoLimit)
-	f(one, 2*time.Second+2, LimitUnidentifiedSource)
-	for range 40 {
-		s.enter(netip.Addr{}, 1, most, mostOfSource) // of no source, only all of them count
-	}
-	f(netip.MustParseAddr("10.0.0.3"), 1, LimitUnidentified)
-	leave(one, 4)
-	leave(two, 2)
-	leave(netip.Addr{}, 34)
-	if s.all != 0 || len(s.from) != 0 {
-		t.Fatalf("%+v", s)
-	}
-}
-
-func TestSourceOf(t *testing.T) {
-	f := func(addr, want string) {
-		t.Helper()
-		if got := sourceOf(memAddr(addr)); got.String() != want {
-			t.Fatalf("%s is of %v, want %s", addr, got, want)
-		}
-	}
-	f("10.0.0.1:77", "10.0.0.1")
-	f("[::ffff:10.0.0.1]:77", "10.0.0.1")
-	f("[2001:db8:1:2:3:4:5:6]:77", "2001:db8:1:2::")
-	f("[2001:db8:1:2::9%eth0]:77", "2001:db8:1:2::")
-	f("@", "invalid IP")
-	if sourceOf(nil).IsValid() {
-		t.Fatal("no address is somebody's")
-	}
 }
 
 // TestAcceptRate connects many at once: they are accepted at the rate, none is

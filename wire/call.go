@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 )
 
@@ -65,7 +66,7 @@ type Call struct {
 
 	conn  *serverConn               // nil: socketless
 	reply func([]byte, []FileRange) // of a socketless call
-	files []FileRange               // of the answer, kept here while they are sent
+	files []transport.FileRange     // of the answer, kept here while they are sent
 
 	filter   func(Message)
 	reader   Reader
@@ -175,14 +176,14 @@ func (c *Call) Remote() string {
 }
 
 // Encrypted reports whether the request came by TLS.
-func (c *Call) Encrypted() bool { return c.conn != nil && c.conn.sock.tls != nil }
+func (c *Call) Encrypted() bool { return c.conn != nil && c.conn.sock.TLS() != nil }
 
 // TLS returns the state of an encrypted connection, otherwise nil.
 func (c *Call) TLS() *tls.ConnectionState {
 	if !c.Encrypted() {
 		return nil
 	}
-	state := c.conn.sock.tls.tls.ConnectionState()
+	state := c.conn.sock.TLS().State()
 	return &state
 }
 
@@ -400,11 +401,9 @@ func (c *Call) send(b *mem.Buf, h responseHeader, fs []FileRange, now bool) {
 		b.Release()
 		return
 	}
-	p := parcel{buf: b, calls: 1, given: c.ended()}
+	p := transport.Message{Head: b, Responses: 1, ReadyAt: c.ended()}
 	if len(fs) > 0 {
-		c.files = append(c.files[:0], fs...)
-		p.files, p.answer = c.files, c
-		c.refs.Add(1)
+		c.attachFiles(&p, fs)
 	}
 	c.conn.send(p, now)
 	c.unref()

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync"
 	"time"
 
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 )
 
@@ -66,10 +68,9 @@ const maxConnResponse = mem.MaxBuf - sizeLen
 //
 // # Who reads and who writes
 //
-// A Conn has no goroutine while nothing is in flight. Writing follows the
-// outbox's turn: who finds it free sends, on his own goroutine, what the
-// socket takes at once, and a goroutine that lives until all is sent does the
-// rest. Reading follows a turn of its own:
+// A Conn has no goroutine while nothing is in flight. A caller that finds the send
+// queue without a writer sends what the socket takes at once, and a temporary
+// goroutine sends the rest. One goroutine at a time holds the reading turn:
 //
 //   - Do takes the reading turn if it is free and then reads on the caller's
 //     goroutine until its own response has come, delivering others on the way.
@@ -87,19 +88,20 @@ const maxConnResponse = mem.MaxBuf - sizeLen
 // call whose context ended stays registered, as an orphan, until its response
 // has come and was thrown away.
 type Conn struct {
-	sock    *socket
+	sock    *transport.Socket
 	pool    *mem.Pool
 	limit   int // of a response frame's size
 	silence time.Duration
 	hello   HelloResponse
 	slots   chan struct{} // one per request in flight
-	traffic traffic
-	out     outbox
+	traffic transport.Stats
+	out     transport.SendQueue
 	reader  func() // readAll, made once
 
 	versions [len(apis)]int32 // the agreed one of each API
 
-	// Guarded by out.mu.
+	// mu guards the fields below, and is shared with out.
+	mu      sync.Mutex
 	calls   map[uint32]*exchange // by correlation; nil: the connection has ended
 	last    uint32               // correlation of the newest request
 	silent  bool                 // requests that get no response have been sent
@@ -111,7 +113,7 @@ type Conn struct {
 	watch   watch
 
 	// The fields below belong to the holder of the reading turn.
-	in       frameReader
+	in       transport.FrameReader
 	deadline time.Time
 }
 
@@ -157,7 +159,7 @@ func Dial(ctx context.Context, d Dialer, addr string, o DialOptions) (*Conn, err
 
 func newConn(nc net.Conn, o DialOptions) *Conn {
 	c := &Conn{
-		sock:    newSocket(nc, o.SendTimeout),
+		sock:    transport.NewSocket(nc, o.SendTimeout),
 		pool:    o.Pool,
 		limit:   min(o.MaxResponse, maxConnResponse),
 		silence: o.Silence,
@@ -169,8 +171,8 @@ func newConn(nc net.Conn, o DialOptions) *Conn {
 		c.versions[a] = noVersion
 	}
 	c.versions[APIHello] = 0
-	c.out.init(c.sock, c.pool, c, &c.traffic)
-	c.in.init(c.sock, c.pool)
+	c.out.Init(c.sock, &c.mu, c.pool, (*connObserver)(c), &c.traffic)
+	c.in.Init(c.sock, c.pool)
 	return c
 }
 
@@ -194,9 +196,9 @@ func (c *Conn) Hello() HelloResponse { return c.hello }
 
 // Err returns why the connection ended, nil while it has not.
 func (c *Conn) Err() error {
-	c.out.mu.Lock()
-	defer c.out.mu.Unlock()
-	return c.out.err
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.out.ErrLocked()
 }
 
 // Close ends the connection. Calls in flight fail with net.ErrClosed, and with

@@ -17,6 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
 )
@@ -100,7 +101,7 @@ func TestLoneDo(t *testing.T) {
 				t.Fatalf("%d goroutines during a lone Do, %d before", seen, before)
 			}
 		}
-		if n := c.traffic.writers.Load() + b.server.Stats().Writers; n != 0 {
+		if n := c.traffic.Writers.Load() + b.server.Stats().Writers; n != 0 {
 			t.Errorf("%d writer goroutines", n)
 		}
 	})
@@ -268,11 +269,11 @@ func TestCancelledInQueue(t *testing.T) {
 		if !errors.Is(queued.err, ErrNotSent) || !errors.Is(queued.err, context.DeadlineExceeded) {
 			t.Error(queued.err)
 		}
-		c.out.mu.Lock()
-		if n := len(c.out.queue); n != 0 {
+		c.mu.Lock()
+		if n := c.out.LenLocked(); n != 0 {
 			t.Errorf("%d requests still queued", n)
 		}
-		c.out.mu.Unlock()
+		c.mu.Unlock()
 		s.Close()
 		<-big.done
 	})
@@ -771,7 +772,7 @@ func sendHeld(c *Conn, pool *mem.Pool, requests int) (want []byte) {
 	}
 	for n := range requests {
 		req := &ProduceRequest{Acks: 1, TimeoutMillis: uint32(n)}
-		for range 1 + rnd.IntN(2*maxParts) {
+		for range 1 + rnd.IntN(2*transport.MaxParts) {
 			b := pool.Get(HeaderSize + rnd.IntN(memWindow/4))
 			for i := range b.B {
 				b.B[i] = byte(rnd.Uint32())

@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/teralog/teralog/internal/transport"
 )
 
 // ErrCorrupt is the base of every error that says: these bytes are damaged,
 // or were never what they claim to be. Test for it with errors.Is.
-var ErrCorrupt = errors.New("corrupt")
+var ErrCorrupt = transport.ErrCorrupt
 
 // A Code is the outcome of a request, or of one part of it, as the protocol
 // numbers it. It is an error; numbers never change their meaning.

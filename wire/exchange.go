@@ -3,6 +3,7 @@ package wire
 import (
 	"fmt"
 
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 )
 
@@ -15,12 +16,11 @@ type exchange struct {
 	doneBuf func(*mem.Buf, error) // of GoBuf
 	wake    chan struct{}         // of Do: signalled once if waits
 
-	// Guarded by the Conn's out.mu until ended; then they stay as they are.
-	id     uint32
-	left   bool // some of its bytes may have left
-	waits  bool // a Do waits for wake
-	orphan bool // nobody wants the response any more
-	ended  bool // the result is there:
+	// Guarded by the Conn's mu until ended; then they stay as they are.
+	ticket transport.Ticket // its correlation, and whether it may have been sent
+	waits  bool             // a Do waits for wake
+	orphan bool             // nobody wants the response any more
+	ended  bool             // the result is there:
 	err    error
 	head   responseHeader
 	body   []byte // in buf
@@ -32,8 +32,8 @@ type exchange struct {
 // newExchange returns an exchange for resp. A Conn keeps its own free ones: a
 // channel may not leave the test bubble it was made in.
 func (c *Conn) newExchange(resp Message) *exchange {
-	c.out.mu.Lock()
-	defer c.out.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	var x *exchange
 	if n := len(c.free); n > 0 {
 		x, c.free = c.free[n-1], c.free[:n-1]
@@ -49,8 +49,8 @@ func (x *exchange) release() {
 	x.resp, x.done, x.doneBuf = nil, nil, nil
 	x.decoder.Reset(nil)
 	c := x.conn
-	c.out.mu.Lock()
-	defer c.out.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	x.err, x.body, x.buf = nil, nil, nil
 	if !mem.Checked && len(c.free) < cap(c.slots) {
 		c.free = append(c.free, x)
@@ -116,25 +116,26 @@ func (c *Conn) begin(x *exchange, req Message) (read bool, err error) {
 	if err != nil {
 		return false, c.refuse(x, err)
 	}
-	c.out.mu.Lock()
-	if err := c.out.err; err != nil {
-		c.out.mu.Unlock()
-		p.release()
+	c.mu.Lock()
+	if err := c.out.ErrLocked(); err != nil {
+		c.mu.Unlock()
+		p.Release()
 		return false, c.refuse(x, err)
 	}
-	p.id = c.nextID(p.silent)
-	x.id, x.left, x.waits, x.orphan, x.ended = p.id, false, false, false, false
-	c.calls[x.id] = x
-	putCorrelation(p.buf.B, x.id)
-	silent := p.silent
-	send := c.out.pushLocked(p)
+	p.ID = c.nextID(p.OneWay)
+	x.ticket.Reset(p.ID)
+	x.waits, x.orphan, x.ended = false, false, false
+	c.calls[x.ticket.ID()] = x
+	putCorrelation(p.Head.B, x.ticket.ID())
+	silent := p.OneWay
+	send := c.out.PushLocked(p)
 	if x.isGo() && !silent && !c.reading {
 		c.takeReading()
 		read = true
 	}
-	c.out.mu.Unlock()
+	c.mu.Unlock()
 	if send {
-		c.out.flush()
+		c.out.Flush()
 	}
 	return read, nil
 }
@@ -151,35 +152,35 @@ func (c *Conn) refuse(x *exchange, err error) error {
 }
 
 // encode returns the request frame, its correlation not yet filled in.
-func (c *Conn) encode(x *exchange, req Message) (parcel, error) {
+func (c *Conn) encode(x *exchange, req Message) (transport.Message, error) {
 	v := c.versions[req.API()]
 	if v == noVersion {
-		return parcel{}, Errorf(CodeUnsupportedVersion, "the broker and this client share no version of %v", req.API())
+		return transport.Message{}, Errorf(CodeUnsupportedVersion, "the broker and this client share no version of %v", req.API())
 	}
 	if v == 0 && needsVersion1(req) {
-		return parcel{}, Errorf(CodeUnsupportedVersion, "the broker is too old for conditional appends and read_committed")
+		return transport.Message{}, Errorf(CodeUnsupportedVersion, "the broker is too old for conditional appends and read_committed")
 	}
 	x.version = Version(v)
-	p := parcel{request: x, silent: unanswered(req)}
+	p := transport.Message{Ticket: &x.ticket, OneWay: unanswered(req)}
 	rest := 0
 	if m, ok := req.(*ProduceRequest); ok && len(m.Held) > 0 {
-		p.buf = c.pool.Get(requestLen + m.headLen())
-		p.buf.B = m.appendHead(p.buf.B[:requestLen], x.version)
-		p.tail = make([]*mem.Buf, 0, len(m.Held))
+		p.Head = c.pool.Get(requestLen + m.headLen())
+		p.Head.B = m.appendHead(p.Head.B[:requestLen], x.version)
+		p.Tail = make([]*mem.Buf, 0, len(m.Held))
 		for _, b := range m.Held {
 			rest += len(b.B)
-			p.tail = append(p.tail, b.Retain())
+			p.Tail = append(p.Tail, b.Retain())
 		}
 	} else {
-		p.buf = c.pool.Get(requestBuf(req))
-		p.buf.B = req.AppendTo(p.buf.B[:requestLen], x.version)
+		p.Head = c.pool.Get(requestBuf(req))
+		p.Head.B = req.AppendTo(p.Head.B[:requestLen], x.version)
 	}
-	n := len(p.buf.B) - sizeLen + rest
+	n := len(p.Head.B) - sizeLen + rest
 	if most := c.hello.MaxFrame; most > 0 && uint64(n) > uint64(most) {
-		p.release()
-		return parcel{}, Errorf(CodeTooLarge, "request of %d bytes exceeds the broker's limit of %d", n, most)
+		p.Release()
+		return transport.Message{}, Errorf(CodeTooLarge, "request of %d bytes exceeds the broker's limit of %d", n, most)
 	}
-	putRequestHeader(p.buf.B, requestHeader{api: req.API(), version: x.version}, rest)
+	putRequestHeader(p.Head.B, requestHeader{api: req.API(), version: x.version}, rest)
 	return p, nil
 }
 
@@ -206,7 +207,7 @@ func unanswered(req Message) bool {
 	return false
 }
 
-// nextID returns a correlation number not in use; out.mu is held.
+// nextID returns a correlation number not in use; c.mu is held.
 func (c *Conn) nextID(silent bool) uint32 {
 	for {
 		c.last = (c.last + 1) &^ oneWay

@@ -74,7 +74,7 @@ func (c *Conn) login(ctx context.Context, who *Credentials) (err error) {
 		err = scramLogin(m, who, rand.Text(), exchange)
 	case m != SASLPlain:
 		err = Errorf(CodeUnauthenticated, "unknown mechanism %q; use %s, %s or %s", m, SCRAMSHA256, SCRAMSHA512, SASLPlain)
-	case c.sock.tls == nil:
+	case c.sock.TLS() == nil:
 		err = Errorf(CodeUnauthenticated, "PLAIN would send the password unencrypted; use TLS or SCRAM")
 	default:
 		_, err = exchange("\x00" + who.User + "\x00" + who.Password)

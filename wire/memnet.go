@@ -245,7 +245,7 @@ func (c *memConn) Ended() bool {
 	return len(c.in.parts) == 0 && !c.in.stalled && (c.in.ended || c.in.err != nil)
 }
 
-func (c *memConn) peerClosed() bool {
+func (c *memConn) PeerClosed() bool {
 	c.in.mu.Lock()
 	defer c.in.mu.Unlock()
 	return c.in.noReader || !c.in.stalled && (c.in.ended || c.in.err != nil)

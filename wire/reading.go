@@ -11,7 +11,7 @@ import (
 // This file is the reading side of a Conn: the turn, as Conn's comment
 // describes it, and what becomes of calls when a response or a failure comes.
 
-// takeReading takes the reading turn, which is free; out.mu is held.
+// takeReading takes the reading turn, which is free; c.mu is held.
 func (c *Conn) takeReading() {
 	c.reading = true
 	c.turn++
@@ -20,14 +20,14 @@ func (c *Conn) takeReading() {
 // await waits until x has ended. If ctx is over first, ended is false, err says
 // so, and x belongs to the Conn.
 func (c *Conn) await(ctx context.Context, x *exchange) (ended bool, err error) {
-	c.out.mu.Lock()
+	c.mu.Lock()
 	if x.ended {
-		c.out.mu.Unlock()
+		c.mu.Unlock()
 		return true, nil
 	}
-	if c.reading || x.id&oneWay != 0 {
+	if c.reading || x.ticket.ID()&oneWay != 0 {
 		x.waits = true
-		c.out.mu.Unlock()
+		c.mu.Unlock()
 		select {
 		case <-x.wake:
 			return true, nil
@@ -36,36 +36,36 @@ func (c *Conn) await(ctx context.Context, x *exchange) (ended bool, err error) {
 		}
 	}
 	c.takeReading()
-	c.out.mu.Unlock()
+	c.mu.Unlock()
 	return c.readFor(ctx, x)
 }
 
 // abandon makes x an orphan, unless it has ended after all. A request still
 // queued is taken back.
 func (c *Conn) abandon(x *exchange, cause error) (ended bool, err error) {
-	c.out.mu.Lock()
+	c.mu.Lock()
 	if x.ended {
 		waits := x.waits
-		c.out.mu.Unlock()
+		c.mu.Unlock()
 		if waits {
 			<-x.wake
 		}
 		return true, nil
 	}
-	if x.left {
+	if x.ticket.Started() {
 		x.orphan = true
-		c.out.mu.Unlock()
+		c.mu.Unlock()
 		return false, fmt.Errorf("%w: %w", CodeTimeout, cause)
 	}
-	p, ok := c.out.unqueue(x)
+	p, ok := c.out.CancelLocked(&x.ticket)
 	if !ok { // the connection fails just now, and x with it
 		x.orphan = true
-		c.out.mu.Unlock()
+		c.mu.Unlock()
 		return false, fmt.Errorf("%w: %w", ErrNotSent, cause)
 	}
-	delete(c.calls, x.id)
-	c.out.mu.Unlock()
-	p.release()
+	delete(c.calls, x.ticket.ID())
+	c.mu.Unlock()
+	p.Release()
 	return false, c.refuse(x, cause)
 }
 
@@ -73,9 +73,9 @@ func (c *Conn) abandon(x *exchange, cause error) (ended bool, err error) {
 func (c *Conn) readFor(ctx context.Context, x *exchange) (ended bool, err error) {
 	c.stopWith(ctx)
 	for {
-		c.out.mu.Lock()
+		c.mu.Lock()
 		over := x.ended || c.stopped
-		c.out.mu.Unlock()
+		c.mu.Unlock()
 		if over || !c.receive() {
 			break
 		}
@@ -84,7 +84,7 @@ func (c *Conn) readFor(ctx context.Context, x *exchange) (ended bool, err error)
 	return c.abandon(x, ctx.Err())
 }
 
-// stopLocked makes the holder of the reading turn look at what he waits for; out.mu is held.
+// stopLocked makes the holder of the reading turn look at what he waits for; c.mu is held.
 func (c *Conn) stopLocked() {
 	c.stopped = true
 	c.sock.SetReadDeadline(time.Unix(1, 0))
@@ -97,25 +97,25 @@ const probeAfter = time.Second
 // nobody reads. A request sent there would be lost with an outcome that is not
 // known; seen in time, it is known not to have left.
 func (c *Conn) probe() {
-	c.out.mu.Lock()
+	c.mu.Lock()
 	if c.reading || c.calls == nil || time.Since(c.used) < probeAfter {
-		c.out.mu.Unlock()
+		c.mu.Unlock()
 		return
 	}
 	c.takeReading()
-	c.out.mu.Unlock()
-	if c.sock.ended() {
-		c.fail(c.sock.lastWord())
+	c.mu.Unlock()
+	if c.sock.Ended() {
+		c.fail(c.sock.EndReason())
 	}
 	c.leaveReading()
 }
 
 // leaveReading gives the reading turn to a goroutine if calls wait, else frees it.
 func (c *Conn) leaveReading() {
-	if c.in.have() == 0 {
-		c.in.drop()
+	if c.in.Buffered() == 0 {
+		c.in.Release()
 	}
-	c.out.mu.Lock()
+	c.mu.Lock()
 	c.turn++ // a stop that comes too late finds another turn
 	if !c.watch.again {
 		c.watch.end()
@@ -126,16 +126,16 @@ func (c *Conn) leaveReading() {
 	waiting, failed := c.answersDue(), c.calls == nil
 	c.reading = waiting || failed
 	c.used = time.Now()
-	c.out.mu.Unlock()
+	c.mu.Unlock()
 	switch {
 	case failed:
-		c.in.drop()
+		c.in.Release()
 	case waiting:
 		go c.reader()
 	}
 }
 
-// answersDue reports whether a response is to come; out.mu is held.
+// answersDue reports whether a response is to come; c.mu is held.
 func (c *Conn) answersDue() bool {
 	if !c.silent {
 		return len(c.calls) > 0
@@ -151,19 +151,19 @@ func (c *Conn) answersDue() bool {
 // readAll is the reading goroutine: it reads while responses are due.
 func (c *Conn) readAll() {
 	for {
-		idle := c.in.have() == 0
+		idle := c.in.Buffered() == 0
 		if idle {
-			c.in.drop()
+			c.in.Release()
 		}
-		c.out.mu.Lock()
+		c.mu.Lock()
 		if idle && !c.answersDue() && c.calls != nil {
 			c.reading = false
 			c.turn++
 			c.used = time.Now()
-			c.out.mu.Unlock()
+			c.mu.Unlock()
 			return
 		}
-		c.out.mu.Unlock()
+		c.mu.Unlock()
 		if !c.receive() {
 			c.leaveReading()
 			return
@@ -178,7 +178,7 @@ func (c *Conn) receive() bool {
 	need, n, err := c.deliverBuffered()
 	if err == nil && n == 0 {
 		if err = c.renewDeadline(); err == nil {
-			err = c.in.fill(need)
+			err = c.in.Fill(need)
 		}
 	}
 	if err == nil {
@@ -195,8 +195,8 @@ func (c *Conn) receive() bool {
 }
 
 func (c *Conn) wasStopped() bool {
-	c.out.mu.Lock()
-	defer c.out.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	return c.stopped
 }
 
@@ -208,8 +208,8 @@ func (c *Conn) renewDeadline() error {
 		return nil
 	}
 	c.deadline = now.Add(c.silence + c.silence/8)
-	c.out.mu.Lock()
-	defer c.out.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if c.stopped {
 		return os.ErrDeadlineExceeded
 	}
@@ -220,15 +220,15 @@ func (c *Conn) renewDeadline() error {
 // not arrived whole, as far as it is known.
 func (c *Conn) deliverBuffered() (need, n int, err error) {
 	for ; ; n++ {
-		need, known, err := c.in.frameLen(responseLen-sizeLen, c.limit)
+		need, known, err := c.in.FrameLen(responseLen-sizeLen, c.limit)
 		if err != nil {
 			return 0, n, err
 		}
-		if !known || c.in.have() < need {
-			c.in.reserve(max(need, responseLen))
+		if !known || c.in.Buffered() < need {
+			c.in.Reserve(max(need, responseLen))
 			return need, n, nil
 		}
-		if err := c.deliver(c.in.take(need)); err != nil {
+		if err := c.deliver(c.in.Take(need)); err != nil {
 			return 0, n, err
 		}
 	}
@@ -237,23 +237,23 @@ func (c *Conn) deliverBuffered() (need, n int, err error) {
 // deliver ends the call that a response belongs to.
 func (c *Conn) deliver(frame []byte) error {
 	h := parseResponseHeader(frame)
-	c.out.mu.Lock()
+	c.mu.Lock()
 	if h.correlation&oneWay != 0 && c.silent {
-		c.out.mu.Unlock()
+		c.mu.Unlock()
 		return nil // refused on the way, which its sender did not want to know
 	}
 	x := c.calls[h.correlation]
-	if x == nil || !x.left || h.correlation&oneWay != 0 {
-		c.out.mu.Unlock()
+	if x == nil || !x.ticket.Started() || h.correlation&oneWay != 0 {
+		c.mu.Unlock()
 		return fmt.Errorf("%w: response to request %d, which was not sent", ErrCorrupt, h.correlation)
 	}
-	delete(c.calls, x.id)
+	delete(c.calls, x.ticket.ID())
 	x.ended, x.head = true, h
 	if !x.orphan {
-		x.body, x.buf = frame[responseLen:], c.in.buf.Retain()
+		x.body, x.buf = frame[responseLen:], c.in.Buffer().Retain()
 	}
 	due := x.due()
-	c.out.mu.Unlock()
+	c.mu.Unlock()
 	c.settle(due)
 	return nil
 }
@@ -272,7 +272,7 @@ const (
 	forget
 )
 
-// due returns the notice for x, which has just ended; out.mu is held.
+// due returns the notice for x, which has just ended; c.mu is held.
 func (x *exchange) due() notice {
 	switch {
 	case x.orphan:
@@ -300,30 +300,25 @@ func (c *Conn) settle(n notice) {
 	}
 }
 
-// parcelSent ends a call that gets no response.
-func (c *Conn) parcelSent(p *parcel) {
-	if !p.silent {
-		return
-	}
-	c.out.mu.Lock()
-	x := c.calls[p.id]
+// endOneWay ends a call that gets no response, once its request is sent.
+func (c *Conn) endOneWay(id uint32) {
+	c.mu.Lock()
+	x := c.calls[id]
 	if x == nil {
-		c.out.mu.Unlock()
+		c.mu.Unlock()
 		return
 	}
-	delete(c.calls, p.id)
+	delete(c.calls, id)
 	x.ended = true
 	due := x.due()
-	c.out.mu.Unlock()
+	c.mu.Unlock()
 	c.settle(due)
 }
 
-func (c *Conn) sendFailed(err error) { c.fail(err) }
-
 // fail ends the connection and all its calls.
 func (c *Conn) fail(err error) {
-	c.out.close(err)
-	c.out.mu.Lock()
+	c.out.Close(err)
+	c.mu.Lock()
 	calls := c.calls
 	c.calls = nil
 	c.watch.end()
@@ -331,17 +326,17 @@ func (c *Conn) fail(err error) {
 	for _, x := range calls {
 		x.ended = true
 		x.err = fmt.Errorf("%w: %w", ErrNotSent, err)
-		if x.left {
+		if x.ticket.Started() {
 			x.err = fmt.Errorf("%w: %w", ErrConnLost, err)
 		}
 		notices = append(notices, x.due())
 	}
 	drop := calls != nil && !c.reading
 	c.reading = true
-	c.out.mu.Unlock()
+	c.mu.Unlock()
 	c.sock.Close()
 	if drop {
-		c.in.drop()
+		c.in.Release()
 	}
 	for _, n := range notices {
 		c.settle(n)

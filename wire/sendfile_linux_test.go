@@ -18,8 +18,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
-	"golang.org/x/sys/unix"
 )
 
 // sysReader is a file that names its descriptor.
@@ -232,7 +232,7 @@ func TestReplyFilled(t *testing.T) {
 // TestInlineRange: who answers with a small range sends it himself, as far as the
 // socket takes it; a large one goes by a goroutine.
 func TestInlineRange(t *testing.T) {
-	f, data := randomFile(t, 4*maxInline)
+	f, data := randomFile(t, 4*transport.MaxInline)
 	var open sync.WaitGroup
 	h := serveRanges(sysReader{f}, &open)
 	l := newLoop(t, handlerFunc(func(c *Call) {
@@ -247,9 +247,11 @@ func TestInlineRange(t *testing.T) {
 	out := &l.server.snapshot()[0].out
 	l.server.mu.Unlock()
 	sending := func() bool {
-		out.mu.Lock()
-		defer out.mu.Unlock()
-		return out.turn
+		if !out.TryAcquire() {
+			return true
+		}
+		out.Flush()
+		return false
 	}
 	check := func(lens ...int) {
 		t.Helper()
@@ -264,13 +266,13 @@ func TestInlineRange(t *testing.T) {
 	}
 	for range 20 {
 		check(1)
-		check(maxInline)
+		check(transport.MaxInline)
 		check(100, 0, 3000)
 	}
 	if n := l.server.Stats().Writers; n != 0 {
 		t.Errorf("%d goroutines for small ranges", n)
 	}
-	check(maxInline + 1)
+	check(transport.MaxInline + 1)
 	if n := l.server.Stats().Writers; n != 1 {
 		t.Errorf("%d goroutines for a large range", n)
 	}
@@ -289,14 +291,14 @@ func TestInlineRange(t *testing.T) {
 	open.Add(many * ranges)
 	for i := range many {
 		r := new(FetchResponse)
-		q := slices.Repeat([][2]int{{i, maxInline}}, ranges)
+		q := slices.Repeat([][2]int{{i, transport.MaxInline}}, ranges)
 		c.GoBuf(fetchRanges(q...), r, func(b *mem.Buf, err error) {
 			if err == nil {
 				if i == 0 {
 					err = full() // keeps the connection's reader
 				}
 				for _, p := range r.Partitions {
-					if !bytes.Equal(p.Data, data[i:i+maxInline]) {
+					if !bytes.Equal(p.Data, data[i:i+transport.MaxInline]) {
 						err = errors.New("wrong bytes")
 					}
 				}
@@ -347,7 +349,7 @@ func TestFlushEnds(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n, writers := last.Load()+1, l.server.Stats().Writers; n != maxLoads || writers != 1 {
+	if n, writers := last.Load()+1, l.server.Stats().Writers; n != transport.MaxFlushRounds || writers != 1 {
 		t.Errorf("one caller sent %d answers, %d goroutines the others", n, writers)
 	}
 }
@@ -382,7 +384,7 @@ func (r brokenReader) ReadAt(p []byte, off int64) (int, error) {
 // short of the promise: whatever filled it up would pass for data.
 func TestShortRange(t *testing.T) {
 	f, _ := randomFile(t, 100_000)
-	for _, r := range []io.ReaderAt{sysReader{f}, bytes.NewReader(make([]byte, 100_000)), brokenReader{copyBuf}} {
+	for _, r := range []io.ReaderAt{sysReader{f}, bytes.NewReader(make([]byte, 100_000)), brokenReader{transport.CopyBytes}} {
 		var open sync.WaitGroup
 		l := newLoop(t, serveRanges(r, &open))
 		c := l.dial(t)
@@ -438,65 +440,6 @@ func TestPartialSends(t *testing.T) {
 type iotestSips struct{ io.Reader }
 
 func (r iotestSips) Read(p []byte) (int, error) { return r.Reader.Read(p[:min(len(p), 5000)]) }
-
-func lowWaterMark(t *testing.T, fd uintptr) int {
-	mark, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT)
-	if err != nil {
-		t.Error(err)
-	}
-	return mark
-}
-
-// TestLowWaterMark watches the socket's low-water mark through a large
-// response: up inside it, never above what is missing, and down again.
-func TestLowWaterMark(t *testing.T) {
-	f, data := randomFile(t, 4<<20)
-	var open sync.WaitGroup
-	open.Add(2)
-	l := newLoop(t, serveRanges(sysReader{f}, &open))
-	c := l.dial(t)
-	var marks []int
-	inner := c.in.onRead
-	c.in.onRead = func(fd uintptr) bool {
-		done := inner(fd)
-		marks = append(marks, lowWaterMark(t, fd))
-		return done
-	}
-	checkFetch(t, c, data, [2]int{0, 3 << 20})
-	if high := max(marks[0], marks[len(marks)/2]); high != maxLowat {
-		t.Errorf("marks %v: never raised to %d", marks, maxLowat)
-	}
-	marks = nil
-	checkFetch(t, c, data, [2]int{0, 100})
-	for _, m := range marks {
-		if m != 1 {
-			t.Errorf("marks %v in a small response", marks)
-		}
-	}
-}
-
-// TestAim gives the low-water mark for what is missing.
-func TestAim(t *testing.T) {
-	f := func(lowat, missing, want int) {
-		t.Helper()
-		r := frameReader{lowat: lowat}
-		r.aim(missing)
-		if r.wantLowat != want {
-			t.Errorf("mark %d with %d bytes missing became %d, want %d", lowat, missing, r.wantLowat, want)
-		}
-	}
-
-	f(1, 0, 1)
-	f(1, -5, 1)
-	f(1, minLowat, 1)
-	f(1, minLowat+1, minLowat+1)
-	f(1, 10<<20, maxLowat)
-	f(maxLowat, 9<<20, maxLowat)
-	f(maxLowat, maxLowat, maxLowat)
-	f(maxLowat, maxLowat-1, maxLowat-1) // never above what is certain to come
-	f(maxLowat, 1000, 1)
-	f(100_000, 200_000, 100_000) // still right, no need to tell the socket
-}
 
 func TestStormTCP(t *testing.T) {
 	both(t, func(t *testing.T, k kind) {
@@ -617,47 +560,4 @@ func TestTransient(t *testing.T) {
 	f(&net.OpError{Op: "accept", Err: os.NewSyscallError("accept4", syscall.ECONNABORTED)}, true)
 	f(net.ErrClosed, false)
 	f(&net.OpError{Op: "accept", Err: os.NewSyscallError("accept4", syscall.EINVAL)}, false)
-}
-
-// tcpPair returns both ends of a connection, closed when the test ends.
-func tcpPair(t *testing.T) (near, far net.Conn) {
-	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	if near, err = net.Dial("tcp", ln.Addr().String()); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { near.Close() })
-	if far, err = ln.Accept(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { far.Close() })
-	return near, far
-}
-
-func TestSocketEnded(t *testing.T) {
-	near, far := tcpPair(t)
-	s := newSocket(near, time.Second)
-	near.SetReadDeadline(time.Unix(1, 0)) // a deadline that is over changes nothing
-	f := func(want bool) {
-		t.Helper()
-		if s.ended() != want {
-			t.Errorf("ended() = %v", !want)
-		}
-	}
-
-	f(false)
-	far.Write([]byte{1})
-	f(false)
-	far.Close()
-	f(false) // a byte is left
-	near.SetReadDeadline(time.Time{})
-	io.ReadFull(near, make([]byte, 1))
-	near.Read(make([]byte, 1)) // waits for the end to arrive
-	f(true)
-	near.Close()
-	f(true)
 }

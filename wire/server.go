@@ -5,13 +5,13 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"net/netip"
 	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 )
 
@@ -77,12 +77,12 @@ type Server struct {
 	requests *mem.Pool
 	replies  *mem.Pool
 
-	mu        sync.Mutex
-	listeners map[net.Listener]struct{}
-	conns     map[*serverConn]struct{}
-	unknown   strangers
-	draining  bool
-	empty     chan struct{} // closed when draining and the last connection has ended
+	mu           sync.Mutex
+	listeners    map[net.Listener]struct{}
+	conns        map[*serverConn]struct{}
+	preHandshake *transport.PreHandshake
+	draining     bool
+	empty        chan struct{} // closed when draining and the last connection has ended
 
 	replySizes [len(apis)]replySize
 
@@ -90,7 +90,7 @@ type Server struct {
 	born       time.Time
 	handshakes chan struct{} // full of those that compute: they, too, leave a processor for all others
 
-	traffic traffic
+	traffic transport.Stats
 	times   Times
 	count   struct {
 		requests mem.Counter
@@ -139,13 +139,13 @@ func (s *Server) Stats() ServerStats {
 		Busy:          s.count.busy.Load(),
 		Panics:        s.count.panics.Load(),
 		Timeouts:      s.count.timeouts.Load(),
-		Writers:       s.traffic.writers.Load(),
+		Writers:       s.traffic.Writers.Load(),
 		Handshakes:    s.count.handshakes.Load(),
 		BadHandshakes: s.count.badHandshakes.Load(),
 		SpokeTLS:      s.count.spokeTLS.Load(),
-		SentBytes:     s.traffic.plain.Load(),
-		SentFileBytes: s.traffic.file.Load(),
-		SentCopyBytes: s.traffic.copied.Load(),
+		SentBytes:     s.traffic.BufferBytes.Load(),
+		SentFileBytes: s.traffic.SendfileBytes.Load(),
+		SentCopyBytes: s.traffic.CopiedBytes.Load(),
 	}
 }
 
@@ -185,7 +185,7 @@ func (s *Server) init() {
 		orDefault(&s.SendTimeout, 30*time.Second)
 		s.listeners = map[net.Listener]struct{}{}
 		s.conns = map[*serverConn]struct{}{}
-		s.unknown.from = map[netip.Addr]source{}
+		s.preHandshake = transport.NewPreHandshake(s.MaxUnidentified, s.MaxUnidentifiedSource)
 		s.born = time.Now()
 		if s.AcceptRate > 0 {
 			s.accept = mem.NewBucket(s.AcceptRate, max(s.AcceptRate/10, 1))
@@ -312,7 +312,7 @@ func (s *Server) mono() time.Duration { return time.Since(s.born) }
 // fewer of those who all come at once have to be refused.
 func (s *Server) pace() {
 	s.mu.Lock()
-	crowded := s.unknown.all > s.MaxUnidentifiedSource
+	crowded := s.preHandshake.Len() > s.MaxUnidentifiedSource
 	s.mu.Unlock()
 	if crowded {
 		time.Sleep(crowdedPause)
@@ -380,8 +380,11 @@ func (s *Server) enter(c *serverConn, file int) (ok bool, hit Limit) {
 	case s.MaxFile > 0 && file > s.MaxFile:
 		return false, LimitFiles
 	}
-	if hit := s.unknown.enter(c.source, s.mono(), s.MaxUnidentified, s.MaxUnidentifiedSource); hit != NoLimit {
-		return false, hit
+	switch s.preHandshake.Admit(c.source, s.mono()) {
+	case transport.ErrTooMany:
+		return false, LimitUnidentified
+	case transport.ErrTooManyFromSource:
+		return false, LimitUnidentifiedSource
 	}
 	s.conns[c] = struct{}{}
 	return true, NoLimit
@@ -399,7 +402,7 @@ func (s *Server) identified(c *serverConn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !c.identified.Swap(true) {
-		s.unknown.leave(c.source, s.MaxUnidentifiedSource)
+		s.preHandshake.Remove(c.source)
 	}
 }
 
@@ -420,7 +423,7 @@ func (s *Server) closed(c *serverConn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !c.identified.Swap(true) {
-		s.unknown.leave(c.source, s.MaxUnidentifiedSource)
+		s.preHandshake.Remove(c.source)
 	}
 	delete(s.conns, c)
 	if s.draining && len(s.conns) == 0 {

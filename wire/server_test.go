@@ -19,6 +19,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
 )
@@ -300,10 +301,10 @@ func TestClaimGetsLittle(t *testing.T) {
 		p := b.helloPeer()
 		p.send(claim(MaxFrame, APIProduce, 2))
 		synctest.Wait()
-		if s := b.pool.Stats(); s.LiveBytes > firstPiece {
+		if s := b.pool.Stats(); s.LiveBytes > transport.InitialFrameBytes {
 			t.Fatalf("a bare claim got %d bytes", s.LiveBytes)
 		}
-		if n := b.server.Budget.Used(); n != firstPiece {
+		if n := b.server.Budget.Used(); n != transport.InitialFrameBytes {
 			t.Fatalf("%d bytes of the budget taken for it", n)
 		}
 
@@ -451,7 +452,7 @@ func TestNoBudget(t *testing.T) {
 			p.send(trimFrame(1, 0))
 			p.send(big[:200_000])
 			synctest.Wait() // it waits for the rest, with what it skips into at hand
-			if s := b.pool.Stats(); s.Live != 1 || s.LiveBytes > skipChunk {
+			if s := b.pool.Stats(); s.Live != 1 || s.LiveBytes > transport.SkipChunk {
 				t.Errorf("skipping holds %d buffers of %d bytes", s.Live, s.LiveBytes)
 			}
 			p.send(big[200_000:])
@@ -550,12 +551,12 @@ func TestRest(t *testing.T) {
 		p := b.helloPeer()
 		rested := func() {
 			t.Helper()
-			time.Sleep(3 * restAfter)
+			time.Sleep(3 * parkAfter)
 			synctest.Wait()
 			b.server.mu.Lock()
 			defer b.server.mu.Unlock()
 			for c := range b.server.conns {
-				if !c.resting {
+				if !c.parked {
 					t.Error("it does not rest")
 				}
 			}
@@ -572,7 +573,7 @@ func TestRest(t *testing.T) {
 		before := bubbleGoroutines()
 		p.send(trimFrame(2, 0))
 		synctest.Wait()
-		time.Sleep(3 * restAfter) // with a call in flight
+		time.Sleep(3 * parkAfter) // with a call in flight
 		p.send(trimFrame(3, 0))
 		f(3)
 		parked.Reply(&TrimResponse{})
@@ -580,7 +581,7 @@ func TestRest(t *testing.T) {
 		rested()
 		half := trimFrame(4, 0)
 		p.send(half[:9])
-		time.Sleep(3 * restAfter)
+		time.Sleep(3 * parkAfter)
 		p.send(half[9:])
 		f(4)
 		p.send(append(trimFrame(5, 0), half[:9]...))
@@ -1067,10 +1068,10 @@ func TestAnswersUnderWay(t *testing.T) {
 				putRequestHeader(frame, requestHeader{api: APITrim, correlation: uint32(i)}, 0)
 				frames = append(frames, frame...)
 			}
-			c.sawHello, c.greeted, c.in.buf = true, true, c.in.pool.Get(len(frames))
-			c.in.end = copy(c.in.buf.B, frames)
-			defer c.in.drop()
-			c.holding = c.out.take()
+			c.sawHello, c.greeted = true, true
+			preload(t, &c.in, frames)
+			defer c.in.Release()
+			c.isWriter = c.out.TryAcquire()
 			if _, err := c.serveBuffered(); err != nil || log != want {
 				t.Errorf("%v: %q, %v; want %q", sizes, log, err, want)
 			}
@@ -1136,4 +1137,15 @@ func TestRangesNoWait(t *testing.T) {
 			t.Errorf("%d of %d ranges were let go of", n, many)
 		}
 	})
+}
+
+// preload makes r hold data, as if one read had returned all of it.
+func preload(t *testing.T, r *transport.FrameReader, data []byte) {
+	r.Init(transport.NewSocket(&scriptConn{data, len(data)}, 0), dialPool)
+	for r.Buffered() < len(data) {
+		r.Reserve(len(data))
+		if err := r.Fill(len(data)); err != nil {
+			t.Fatal(err)
+		}
+	}
 }

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 )
 
@@ -22,26 +23,19 @@ var (
 	errNoHello  = errors.New("no valid hello")
 )
 
-// errResting ends a reader's goroutine but not its connection.
-var errResting = errors.New("connection rests")
-
-// restAfter is how long a connection must have been quiet for its reader to go
-// on waiting as a new goroutine, on the small stack that one begins with.
-const restAfter = time.Second
-
 // lingerTime is how long a connection that we end waits for the peer to read
 // our last answers and close.
 const lingerTime = time.Second
 
 // A serverConn is one accepted connection.
 //
-// Its reader runs the handler and, when it is about to wait for more requests,
-// sends the answers that are ready. Answers given while it waits, and those
-// the socket does not take at once, are sent by the outbox's goroutine.
+// One goroutine, the reader, works in rounds: it becomes the send queue's writer if
+// there is none, runs the handler for the buffered requests, flushes the responses
+// that are ready, and reads again. See send for responses that come later.
 type serverConn struct {
 	server *Server
-	sock   *socket
-	out    outbox
+	sock   *transport.Socket
+	out    transport.SendQueue
 	budget *mem.Budget   // of this connection
 	gone   chan struct{} // closed when the connection has ended
 
@@ -51,39 +45,40 @@ type serverConn struct {
 	identified atomic.Bool  // the handshake, with any login, is complete
 	inFlight   atomic.Int32 // calls whose answer has not been sent
 	waiting    atomic.Bool  // the reader waits for inFlight to fall
-	fell       sync.Cond    // on out.mu
-	draining   bool         // guarded by out.mu
-	closed     bool         // guarded by out.mu
+	mu         sync.Mutex   // shared with out
+	fell       sync.Cond    // on mu
+	draining   bool         // guarded by mu
+	closed     bool         // guarded by mu
 
 	// The fields below belong to the reader.
-	in       frameReader
-	sawHello bool
-	peerGone bool // the peer closed the connection while its requests waited
-	greeted  bool // the reader has seen identified
-	holding  bool // the outbox's turn
-	resting  bool // the deadline is that of a long silence
-	rested   bool // it has been so before
-	later    []Later
-	entered  int           // of later, those that Enter was called of
-	laterOf  API           // whose requests put it off
-	charged  int           // bytes from the budgets for the frame at the front
-	pause    time.Duration // not read for that long
-	deadline time.Time
-	framed   int           // length of the frame the deadline was made for, 0: an idle one
-	starved  bool          // it was waiting for the peer when the drain began
-	untimed  int           // calls since one was timed
-	arrived  time.Duration // when what the last read brought came; 0: its calls are not timed
+	in         transport.FrameReader
+	sawHello   bool
+	peerGone   bool // the peer closed the connection while its requests waited
+	greeted    bool // the reader has seen identified
+	isWriter   bool // the reader is out's writer, until flush
+	parked     bool // the reader waits on a fresh stack, under the idle timeout
+	everParked bool // parked has been true before
+	later      []Later
+	entered    int           // of later, those that Enter was called of
+	laterOf    API           // whose requests put it off
+	charged    int           // bytes from the budgets for the frame at the front
+	pause      time.Duration // not read for that long
+	deadline   time.Time
+	framed     int           // length of the frame the deadline was made for, 0: an idle one
+	starved    bool          // it was waiting for the peer when the drain began
+	untimed    int           // calls since one was timed
+	arrived    time.Duration // when what the last read brought came; 0: its calls are not timed
 }
 
 func newServerConn(s *Server, nc net.Conn) *serverConn {
 	c := &serverConn{server: s, budget: mem.NewBudget(s.ConnBudget), gone: make(chan struct{})}
 	c.untimed = int(s.count.accepted.Load() % (timedAfter + 1)) // else of connections that ask little none would be timed
-	c.sock = newSocket(nc, s.SendTimeout)
+	c.sock = transport.NewSocket(nc, s.SendTimeout)
 	c.deadline = time.Now().Add(s.HelloTimeout)
-	c.fell.L = &c.out.mu
-	c.out.init(c.sock, s.replies, c, &s.traffic)
-	c.in.init(c.sock, s.requests)
-	c.source = sourceOf(nc.RemoteAddr())
+	c.fell.L = &c.mu
+	c.out.Init(c.sock, &c.mu, s.replies, c, &s.traffic)
+	c.in.Init(c.sock, s.requests)
+	c.source = transport.SourceOf(nc.RemoteAddr())
 	return c
 }
 
@@ -101,10 +96,10 @@ func (c *serverConn) remote() string {
 func (c *serverConn) run() {
 	var err error
 	switch {
-	case c.resting:
-		err = c.in.fill(0)
-	case c.sock.tls != nil:
-		err = c.shake()
+	case c.parked:
+		err = c.in.Fill(0)
+	case c.sock.TLS() != nil:
+		err = c.handshakeTLS()
 	}
 	c.serve(err)
 }
@@ -112,14 +107,14 @@ func (c *serverConn) run() {
 // serve works off what the peer sends, after a first fill that returned err,
 // and ends the connection.
 func (c *serverConn) serve(err error) {
-	if c.resting {
-		c.resting = false
-		err = c.waited(err)
+	if c.parked {
+		c.parked = false
+		err = c.classifyTimeout(err)
 	}
 	if err == nil {
 		err = c.read()
 	}
-	if err == errResting {
+	if err == errParked {
 		go c.run()
 		return
 	}
@@ -128,7 +123,7 @@ func (c *serverConn) serve(err error) {
 	case errors.Is(err, errDraining) || errors.Is(err, errNoHello):
 		c.finish(lingerTime)
 	case errors.Is(err, errSpokeTLS):
-		c.finish(mismatchTime)
+		c.finish(transport.MismatchTimeout)
 	case errors.Is(err, ErrCorrupt):
 		s.count.badFrames.Add(1)
 	case errors.Is(err, os.ErrDeadlineExceeded):
@@ -136,7 +131,7 @@ func (c *serverConn) serve(err error) {
 	}
 	s.Log.Debug("connection ended", "remote", c.remote(), "err", err)
 	c.cut(err)
-	c.in.drop()
+	c.in.Release()
 	c.discharge(int64(c.charged))
 	if s.Closed != nil {
 		s.Closed(c.session)
@@ -152,7 +147,7 @@ func (c *serverConn) read() error {
 		}
 	}
 	for {
-		c.holding = c.out.take()
+		c.isWriter = c.out.TryAcquire()
 		c.stamp()
 		need, err := c.serveBuffered()
 		c.catchUp()
@@ -166,36 +161,22 @@ func (c *serverConn) read() error {
 	}
 }
 
-// flush sends what is ready and gives up the outbox's turn. What was put off has
-// been caught up with.
-func (c *serverConn) flush() {
-	if c.holding {
-		c.holding = false
-		c.out.flush()
-	}
-	for _, w := range c.later {
-		w.Leave()
-	}
-	clear(c.later)
-	c.later, c.entered = c.later[:0], 0
-}
-
 // serveBuffered serves all requests that have arrived whole. need is the
 // length of the one that has not, as far as it is known.
 func (c *serverConn) serveBuffered() (need int, err error) {
-	for from := c.in.have(); ; {
+	for from := c.in.Buffered(); ; {
 		need, more, err := c.step()
 		if err != nil || !more {
 			return need, err
 		}
-		switch left := c.in.have(); {
+		switch left := c.in.Buffered(); {
 		case c.pause > 0:
 			c.holdOff()
 		case from-left >= answerEvery && left >= answerEvery:
 			from = left
 			c.catchUp()
 			c.flush()
-			c.holding = c.out.take()
+			c.isWriter = c.out.TryAcquire()
 		}
 	}
 }
@@ -210,30 +191,30 @@ const answerEvery = 48 << 10
 // bytes that have not arrived.
 func (c *serverConn) step() (need int, more bool, err error) {
 	c.promote()
-	n, known, err := c.in.frameLen(requestLen-sizeLen, c.maxFrame())
+	n, known, err := c.in.FrameLen(requestLen-sizeLen, c.maxFrame())
 	if err != nil {
 		return 0, false, c.notFrame(err)
 	}
-	if !known || c.in.have() < requestLen {
-		c.in.reserve(requestLen)
+	if !known || c.in.Buffered() < requestLen {
+		c.in.Reserve(requestLen)
 		return n, false, nil
 	}
-	if err := c.awaitRoom(); err != nil {
+	if err := c.awaitCapacity(); err != nil {
 		return 0, false, err
 	}
-	h := parseRequestHeader(c.in.peek(requestLen))
-	if hit := c.charge(c.in.claim(n)); hit != NoLimit {
+	h := parseRequestHeader(c.in.Peek(requestLen))
+	if hit := c.charge(c.in.Cost(n)); hit != NoLimit {
 		c.refuse(h, n, hit)
 		return 0, true, nil
 	}
-	if c.in.have() < n {
-		c.in.reserve(n)
+	if c.in.Buffered() < n {
+		c.in.Reserve(n)
 		return n, false, nil
 	}
-	frame := c.in.take(n)
+	frame := c.in.Take(n)
 	c.charged, c.framed = 0, 0
 	c.inFlight.Add(1)
-	call := newCall(c, h, frame, c.in.buf, int64(n))
+	call := newCall(c, h, frame, c.in.Buffer(), int64(n))
 	c.time(call)
 	return 0, true, c.answer(call)
 }
@@ -248,7 +229,7 @@ func (c *serverConn) maxFrame() int {
 // notFrame says what to make of bytes that are no frame. Who begins with those of
 // TLS gets an answer that no handshake begins with.
 func (c *serverConn) notFrame(err error) error {
-	if yes, _ := beginsTLS(c.in.peek(sizeLen)); c.greeted || !yes || c.sock.tls != nil {
+	if yes, _ := transport.BeginsTLS(c.in.Peek(sizeLen)); c.greeted || !yes || c.sock.TLS() != nil {
 		return err
 	}
 	c.server.count.spokeTLS.Add(1)
@@ -293,7 +274,7 @@ func (c *serverConn) refuse(h requestHeader, n int, hit Limit) {
 	c.server.refused(hit, c.remote())
 	c.discharge(int64(c.charged))
 	c.charged = 0
-	c.in.skip(n)
+	c.in.Skip(n)
 	c.refuseFrame(responseHeader{correlation: h.correlation, code: CodeBusy, throttle: retryBusy}, noMemory[hit])
 }
 
@@ -303,7 +284,7 @@ func (c *serverConn) refuseFrame(h responseHeader, message string) {
 	b := c.server.replies.Get(replyBuf)
 	b.B = AppendText(b.B[:responseLen], message)
 	putResponseHeader(b.B, h, 0)
-	c.send(parcel{buf: b, calls: 1}, false)
+	c.send(transport.Message{Head: b, Responses: 1}, false)
 }
 
 // answer has one call answered.
@@ -400,173 +381,20 @@ func (c *serverConn) holdOff() {
 	case <-timer.C:
 	case <-c.gone:
 	}
-	c.holding, c.peerGone = c.out.take(), PeerClosed(c.sock.Conn)
-}
-
-// awaitRoom waits while too many calls are in flight.
-func (c *serverConn) awaitRoom() error {
-	if int(c.inFlight.Load()) < c.server.MaxInFlight {
-		return nil
-	}
-	c.catchUp()
-	c.flush()
-	ok := c.awaitInFlight(c.server.MaxInFlight - 1)
-	c.holding, c.peerGone = c.out.take(), PeerClosed(c.sock.Conn)
-	if !ok {
-		return net.ErrClosed
-	}
-	return nil
-}
-
-// awaitInFlight waits until at most n calls are in flight; false: the
-// connection was cut first.
-func (c *serverConn) awaitInFlight(n int) bool {
-	c.out.mu.Lock()
-	defer c.out.mu.Unlock()
-	c.waiting.Store(true)
-	defer c.waiting.Store(false)
-	for int(c.inFlight.Load()) > n && !c.closed {
-		c.fell.Wait()
-	}
-	return !c.closed
-}
-
-// ended counts n calls out.
-//
-// The counter is read by a waiting reader after it has set waiting, and waiting
-// is read here after the counter fell: one of the two sees the other.
-func (c *serverConn) ended(n int) {
-	c.inFlight.Add(-int32(n))
-	if c.waiting.Load() {
-		c.out.mu.Lock()
-		c.fell.Broadcast()
-		c.out.mu.Unlock()
-	}
-}
-
-// send queues an answer. Unless somebody sends already, or the reader will, it is
-// sent: by the caller as far as that needs no waiting, if now says that he has the
-// time, else by a goroutine. He may be within a partition's turn, with many behind it.
-func (c *serverConn) send(p parcel, now bool) {
-	switch mine, _ := c.out.push(p); {
-	case mine && now:
-		c.out.flush()
-	case mine:
-		c.out.start()
-	}
-}
-
-func (c *serverConn) parcelSent(p *parcel) {
-	c.server.times.sent(p.given)
-	c.ended(p.calls)
-}
-
-func (c *serverConn) sendFailed(err error) {
-	if errors.Is(err, os.ErrDeadlineExceeded) {
-		c.server.count.timeouts.Add(1)
-	}
-	c.cut(err)
-}
-
-// fill reads once, within the time the peer has. It does not when the
-// connection is to rest: after a silence, and at once behind Hello, so that the
-// stacks of many that come together are not all grown at the same time.
-func (c *serverConn) fill(need int) error {
-	if c.greeted && !c.rested && c.in.have() == 0 && c.in.skipping == 0 {
-		return c.rest(0)
-	}
-	if err := c.renewDeadline(need); err != nil {
-		return err
-	}
-	err := c.in.fill(need)
-	if c.greeted && c.framed == 0 && errors.Is(err, os.ErrDeadlineExceeded) && !c.isDraining() {
-		return c.rest(c.server.restAfter())
-	}
-	return c.waited(err)
-}
-
-// rest makes everything ready for a long wait of a peer that has been quiet for
-// a while already.
-func (c *serverConn) rest(quiet time.Duration) error {
-	c.in.drop()
-	c.later = nil
-	c.framed, c.resting, c.rested = 0, true, true
-	c.deadline = time.Now().Add(c.server.IdleTimeout - quiet)
-	if err := c.setDeadline(); err != nil {
-		return err
-	}
-	return errResting
-}
-
-// waited says what to make of the end of a wait for the peer.
-func (c *serverConn) waited(err error) error {
-	if !errors.Is(err, os.ErrDeadlineExceeded) {
-		return err
-	}
-	switch {
-	case c.isDraining():
-		c.starved = true
-		return errDraining
-	case c.promote():
-		return nil // the deadline was that of the handshake
-	case c.greeted && c.framed == 0 && c.inFlight.Load() > 0:
-		return nil // not idle: its calls take long
-	}
-	return err
-}
-
-// restAfter is how long a connection is quiet before it rests.
-func (s *Server) restAfter() time.Duration { return min(restAfter, s.IdleTimeout/4) }
-
-// renewDeadline sets the time by which the peer must send something: a frame
-// that has begun must come to its end, a connection without any rests after a
-// while and must not do so for ever. The deadline of rest lies an eighth too
-// late and is left alone until it comes closer than it should, so that most
-// reads change no timer.
-func (c *serverConn) renewDeadline(need int) error {
-	if !c.greeted {
-		return c.setDeadline() // that of Hello
-	}
-	s, now := c.server, time.Now()
-	switch began := c.in.have() > 0 || c.in.skipping > 0; {
-	case began && c.framed >= max(need, 1) && !c.deadline.IsZero():
-		return nil
-	case began:
-		c.framed = max(need, 1)
-		c.deadline = now.Add(s.FrameTimeout + time.Duration(max(need, c.in.skipping)>>16)*time.Second)
-	default:
-		rest, left := s.restAfter(), c.deadline.Sub(now)
-		if c.framed == 0 && left >= rest && left <= rest+rest/8 {
-			return nil
-		}
-		c.framed = 0
-		c.deadline = now.Add(rest + rest/8)
-	}
-	return c.setDeadline()
-}
-
-// setDeadline tells the socket the reader's deadline, unless a drain has set
-// one that is over.
-func (c *serverConn) setDeadline() error {
-	c.out.mu.Lock()
-	defer c.out.mu.Unlock()
-	if c.draining {
-		return errDraining
-	}
-	return c.sock.SetReadDeadline(c.deadline)
+	c.isWriter, c.peerGone = c.out.TryAcquire(), PeerClosed(c.sock.Conn)
 }
 
 // drain makes the reader stop reading.
 func (c *serverConn) drain() {
-	c.out.mu.Lock()
-	defer c.out.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.draining = true
 	c.sock.SetReadDeadline(time.Unix(1, 0))
 }
 
 func (c *serverConn) isDraining() bool {
-	c.out.mu.Lock()
-	defer c.out.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	return c.draining
 }
 
@@ -574,11 +402,11 @@ func (c *serverConn) isDraining() bool {
 // gets no time to read, since it waits for nothing. One whose requests were
 // just worked on may have sent more, and to close on those would be a reset.
 func (c *serverConn) finish(patience time.Duration) {
-	idle := c.greeted && c.starved && c.inFlight.Load() == 0 && c.in.have() == 0
-	c.in.drop()
+	idle := c.greeted && c.starved && c.inFlight.Load() == 0 && c.in.Buffered() == 0
+	c.in.Release()
 	if c.awaitInFlight(0) && !idle {
-		c.sock.closeWrite()
-		c.sock.linger(patience)
+		c.sock.CloseWrite()
+		c.sock.Linger(patience)
 	}
 }
 
@@ -587,12 +415,12 @@ func (c *serverConn) cut(err error) {
 	if err == nil {
 		err = net.ErrClosed
 	}
-	c.out.close(err)
-	c.out.mu.Lock()
+	c.out.Close(err)
+	c.mu.Lock()
 	first := !c.closed
 	c.closed = true
 	c.fell.Broadcast()
-	c.out.mu.Unlock()
+	c.mu.Unlock()
 	if first {
 		close(c.gone)
 		c.sock.Close()

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/teralog/teralog/internal/transport"
 )
 
 // A wireTap is a connection to a loop as a client without our transport has it.
@@ -75,10 +77,10 @@ func TestSameBytes(t *testing.T) {
 	f([2]int{5, 1})
 	f([2]int{size - 1, 1})
 	f([2]int{0, 16 << 10}, [2]int{0, 0}, [2]int{1, 16<<10 + 1})
-	f([2]int{3, sealPiece - 1})
-	f([2]int{3, sealPiece})
-	f([2]int{3, sealPiece + 1})
-	f([2]int{9, maxInline}, [2]int{9, maxInline + 1})
+	f([2]int{3, transport.TLSChunk - 1})
+	f([2]int{3, transport.TLSChunk})
+	f([2]int{3, transport.TLSChunk + 1})
+	f([2]int{9, transport.MaxInline}, [2]int{9, transport.MaxInline + 1})
 	f([2]int{0, 3 << 20}, [2]int{77, size - 77})
 	f([2]int{0, size})
 	if a, b := plain.server.Stats(), tapped.server.Stats(); a.SentFileBytes != sent || a.SentCopyBytes != 0 || b.SentFileBytes != 0 || b.SentCopyBytes != sent {

@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"io"
-	"net"
 	"sort"
 	"strings"
 	"sync"
@@ -16,28 +15,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testenv"
 )
-
-// TestBeginsTLS gives first bytes one by one.
-func TestBeginsTLS(t *testing.T) {
-	f := func(p string, yes, known bool) {
-		t.Helper()
-		if y, k := beginsTLS([]byte(p)); y != yes || k != known {
-			t.Errorf("beginsTLS(%q) = %v, %v", p, y, k)
-		}
-	}
-
-	f("", false, false)
-	f("\x16", false, false)
-	f("\x16\x03", false, false)
-	f("\x16\x03\x01", true, true)
-	f("\x16\x03\x03\x02", true, true)
-	f("\x16\x03\x00\x00", false, true) // a frame of 790 bytes
-	f("\x16\x00", false, true)         // one of 22
-	f("G", false, true)
-}
 
 // FuzzBeginsTLS expects a verdict that more bytes do not change, and none of TLS on
 // what may be a first frame.
@@ -45,22 +26,20 @@ func FuzzBeginsTLS(f *testing.F) {
 	f.Add([]byte("\x16\x03\x01\x02\x00"))
 	f.Add(requestFrame(APIHello, 0, 1, &HelloRequest{Client: strings.Repeat("x", 700)}))
 	f.Fuzz(func(t *testing.T, p []byte) {
-		yes, known := beginsTLS(p)
+		yes, known := transport.BeginsTLS(p)
 		if yes && !known || !known && len(p) > 2 {
 			t.Fatalf("%q: %v, %v", p, yes, known)
 		}
-		if more, still := beginsTLS(append(bytes.Clone(p), 1)); known && (more != yes || !still) {
+		if more, still := transport.BeginsTLS(append(bytes.Clone(p), 1)); known && (more != yes || !still) {
 			t.Fatalf("%q: %v, with one more byte %v", p, yes, more)
 		}
 		if len(p) >= sizeLen && yes {
-			r := frameReader{}
-			r.init(nil, dialPool)
-			r.buf, r.end = dialPool.Get(len(p)), len(p)
-			copy(r.buf.B, p)
-			if _, _, err := r.frameLen(requestLen-sizeLen, maxHelloFrame); err == nil {
+			r := transport.FrameReader{}
+			preload(t, &r, p)
+			if _, _, err := r.FrameLen(requestLen-sizeLen, maxHelloFrame); err == nil {
 				t.Fatalf("%q may be a frame", p)
 			}
-			r.drop()
+			r.Release()
 		}
 	})
 }
@@ -377,7 +356,7 @@ func TestNewConfig(t *testing.T) {
 				return false, err
 			}
 			defer c.Close()
-			return c.sock.tls.tls.ConnectionState().DidResume, nil
+			return c.sock.TLS().State().DidResume, nil
 		}
 		dial := func(config *tls.Config) *Conn {
 			t.Helper()
@@ -456,13 +435,13 @@ func TestLastWords(t *testing.T) {
 		ask(context.Background(), c, 3, false).wantOK(t, 3)
 		time.Sleep(30 * time.Second)
 		for range 2 { // the first look may have read something
-			if c.sock.ended() {
+			if c.sock.Ended() {
 				t.Error("the connection is taken for ended")
 			}
 		}
 		ask(context.Background(), c, 4, false).wantOK(t, 4)
 		time.Sleep(2 * time.Minute)
-		if !c.sock.ended() {
+		if !c.sock.Ended() {
 			t.Error("the end is not seen")
 		}
 		call := ask(context.Background(), c, 5, false)
@@ -506,7 +485,7 @@ func TestFarewell(t *testing.T) {
 		near, far := tlsPair(t)
 		far.Close()
 		var record [64]byte
-		if n, err := near.below.readNow(record[:]); n < 20 || record[0] != 23 {
+		if n, err := near.Conn.(*memConn).TryRead(record[:]); n < 20 || record[0] != 23 {
 			t.Errorf("%d bytes, %v, before the end", n, err)
 		}
 	})
@@ -583,7 +562,7 @@ func TestPieceOfSeveral(t *testing.T) {
 }
 
 // tlsPair returns both ends of an encrypted connection in memory.
-func tlsPair(t *testing.T) (client, server *tlsConn) {
+func tlsPair(t *testing.T) (client, server *transport.TLSConn) {
 	t.Helper()
 	network, ca := NewMemNet(), testca.New(t)
 	ln, err := network.Listen(testAddr)
@@ -598,12 +577,12 @@ func tlsPair(t *testing.T) (client, server *tlsConn) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server = newTLSConn(at, tls.Server, &tls.Config{Certificates: []tls.Certificate{ca.Issue(x509.Certificate{}).TLS()}}, dialPool, time.Minute, &handshake{left: maxHandshake})
+	server = transport.ServerTLS(at, &tls.Config{Certificates: []tls.Certificate{ca.Issue(x509.Certificate{}).TLS()}}, dialPool, time.Minute, nil)
 	shaken := make(chan error, 1)
 	go func() {
-		first, err := firstBytes(at)
+		first, err := server.ReadPreamble()
 		if err == nil {
-			err = server.accept(first)
+			err = server.Accept(first)
 		}
 		shaken <- err
 	}()
@@ -613,26 +592,4 @@ func tlsPair(t *testing.T) (client, server *tlsConn) {
 	}
 	t.Cleanup(func() { client.Close(); server.Close(); ln.Close() })
 	return client, server
-}
-
-// TestSealedBound has TLS answer by itself without anybody sending: what it says
-// waits, up to a bound.
-func TestSealedBound(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
-		c, _ := tlsPair(t)
-		r := records{c.Conn, c}
-		n := 0
-		for ; n <= maxSealed; n += 1000 {
-			if _, err := r.Write(make([]byte, 1000)); err != nil {
-				break
-			}
-		}
-		if n <= maxSealed-1000 || n > maxSealed {
-			t.Errorf("%d bytes wait", n)
-		}
-		c.Close()
-		if _, err := r.Write([]byte{1}); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("written after the end: %v", err)
-		}
-	})
 }

@@ -27,8 +27,8 @@ func (c *Conn) stopWith(ctx context.Context) {
 	if done == nil {
 		return
 	}
-	c.out.mu.Lock()
-	defer c.out.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	w.done, w.turn, w.again = done, c.turn, done == w.done
 	switch {
 	case ctx.Err() != nil || c.calls == nil: // a watch that stayed may have run between two turns
@@ -42,8 +42,8 @@ func (c *Conn) stopWith(ctx context.Context) {
 
 // contextEnded stops the holder of the reading turn, if done is his.
 func (c *Conn) contextEnded(done <-chan struct{}) {
-	c.out.mu.Lock()
-	defer c.out.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if c.watch.done == done && c.watch.turn == c.turn {
 		c.stopLocked()
 	}

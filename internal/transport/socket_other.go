@@ -1,6 +1,6 @@
 //go:build !linux
 
-package wire
+package transport
 
 import (
 	"errors"
@@ -14,12 +14,13 @@ var errWouldBlock = errors.New("would block")
 // systemSocket returns nil: every connection goes through Read and Write.
 func systemSocket(net.Conn) syscall.RawConn { return nil }
 
-func (r *frameReader) tryRead(uintptr) bool { return true }
+func (r *FrameReader) tryRead(uintptr) bool { return true }
 
-func (s *socket) tryWrite(uintptr) bool { return true }
+func (s *Socket) tryWrite(uintptr) bool { return true }
 
-func (s *socket) ended() bool { return s.plainEnded() }
+// Ended reports whether the peer has closed and nothing is left to read.
+func (s *Socket) Ended() bool { return s.plainEnded() }
 
-func (s *socket) readNow(p []byte) (int, error) { return s.plainReadNow(p) }
+func (s *Socket) readNow(p []byte) (int, error) { return s.plainReadNow(p) }
 
 func hungUp(syscall.RawConn) bool { return false }

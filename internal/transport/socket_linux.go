@@ -1,4 +1,4 @@
-package wire
+package transport
 
 import (
 	"io"
@@ -26,9 +26,9 @@ func systemSocket(c net.Conn) syscall.RawConn {
 	return nil
 }
 
-// tryRead reads once without blocking. While there is nothing to read it holds
-// no buffer that is empty.
-func (r *frameReader) tryRead(fd uintptr) (done bool) {
+// tryRead reads once without blocking. If nothing has arrived it releases an
+// empty buffer, so that idle connections hold none.
+func (r *FrameReader) tryRead(fd uintptr) (done bool) {
 	r.setLowat(fd, r.wantLowat)
 	for {
 		n, err := unix.Read(int(fd), r.space())
@@ -36,8 +36,8 @@ func (r *frameReader) tryRead(fd uintptr) (done bool) {
 		case err == unix.EINTR:
 			continue
 		case err == unix.EAGAIN:
-			if r.have() == 0 {
-				r.drop()
+			if r.Buffered() == 0 {
+				r.Release()
 			}
 			return false
 		case err != nil:
@@ -51,9 +51,8 @@ func (r *frameReader) tryRead(fd uintptr) (done bool) {
 	}
 }
 
-// setLowat tells the socket its low-water mark, unless it has that one. One that cannot be
-// told is read in smaller pieces, no worse.
-func (r *frameReader) setLowat(fd uintptr, n int) {
+// setLowat sets SO_RCVLOWAT if it differs. A failure only means smaller reads.
+func (r *FrameReader) setLowat(fd uintptr, n int) {
 	if n != r.lowat {
 		unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT, n)
 		r.lowat = n
@@ -61,7 +60,7 @@ func (r *frameReader) setLowat(fd uintptr, n int) {
 }
 
 // tryWrite writes or sends once, without blocking unless s.w.block.
-func (s *socket) tryWrite(fd uintptr) (done bool) {
+func (s *Socket) tryWrite(fd uintptr) (done bool) {
 	w := &s.w
 	for {
 		switch {
@@ -87,16 +86,16 @@ func (s *socket) tryWrite(fd uintptr) (done bool) {
 	return w.err != unix.EAGAIN || !w.block
 }
 
-// ended reports whether the peer has ended the connection and nothing is left
+// Ended reports whether the peer has ended the connection and nothing is left
 // to read. It does not block.
-func (s *socket) ended() bool {
+func (s *Socket) Ended() bool {
 	if s.raw == nil {
 		return s.plainEnded()
 	}
 	var n int
 	var err error
 	var one [1]byte
-	// Control, unlike Read, pays no heed to a deadline that is over.
+	// Control, unlike Read, ignores an expired deadline.
 	if s.raw.Control(func(fd uintptr) {
 		n, _, err = unix.Recvfrom(int(fd), one[:], unix.MSG_PEEK|unix.MSG_DONTWAIT)
 	}) != nil {
@@ -105,9 +104,9 @@ func (s *socket) ended() bool {
 	return n <= 0 && err != unix.EAGAIN && err != unix.EINTR
 }
 
-// readNow reads what is there and does not block: with nothing the error is
-// os.ErrDeadlineExceeded, as of a read that has no time.
-func (s *socket) readNow(p []byte) (n int, err error) {
+// readNow reads without blocking. If nothing has arrived, the error is
+// os.ErrDeadlineExceeded.
+func (s *Socket) readNow(p []byte) (n int, err error) {
 	if s.raw == nil {
 		return s.plainReadNow(p)
 	}

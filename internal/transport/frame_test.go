@@ -1,4 +1,4 @@
-package wire
+package transport
 
 import (
 	"bytes"
@@ -12,27 +12,27 @@ import (
 )
 
 // newTestReader returns a reader of script, which arrives step bytes at a time.
-func newTestReader(script []byte, step int) *frameReader {
-	r := &frameReader{}
-	r.init(newSocket(&scriptConn{script, step}, 0), mem.NewPool("frames"))
+func newTestReader(script []byte, step int) *FrameReader {
+	r := &FrameReader{}
+	r.Init(NewSocket(&scriptConn{script: script, step: step}, 0), mem.NewPool("frames"))
 	return r
 }
 
 // readFrames cuts everything into frames of at most most bytes, as a
 // connection does.
-func readFrames(r *frameReader, most int, f func(frame []byte)) error {
+func readFrames(r *FrameReader, most int, f func(frame []byte)) error {
 	for {
-		n, known, err := r.frameLen(0, most)
+		n, known, err := r.FrameLen(0, most)
 		if err != nil {
 			return err
 		}
-		if known && r.have() >= n {
-			f(r.take(n))
+		if known && r.Buffered() >= n {
+			f(r.Take(n))
 			continue
 		}
-		r.reserve(max(n, sizeLen))
-		if err := r.fill(n); err != nil {
-			r.drop()
+		r.Reserve(max(n, SizeLen))
+		if err := r.Fill(n); err != nil {
+			r.Release()
 			return err
 		}
 	}
@@ -45,7 +45,7 @@ func frameOf(n int, fill byte) []byte {
 // TestFrames cuts frames of all sizes out of reads of all sizes.
 func TestFrames(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
-	sizes := []int{0, 1, 12, 100, minChunk - sizeLen, minChunk, 20_000, midFrame, firstPiece + 1, 300_000, 1 << 20}
+	sizes := []int{0, 1, 12, 100, minChunk - SizeLen, minChunk, 20_000, midFrame, InitialFrameBytes + 1, 300_000, 1 << 20}
 	for _, step := range []int{1, 7, 1000, minChunk, 100_000, 1 << 20} {
 		var want [][]byte
 		var script []byte
@@ -111,7 +111,7 @@ func TestFrameLimit(t *testing.T) {
 		if gets := r.pool.Stats().Gets; gets != 1 {
 			t.Errorf("size %d took %d buffers", size, gets)
 		}
-		r.drop()
+		r.Release()
 	}
 }
 
@@ -127,28 +127,28 @@ func TestFirstLargeFrame(t *testing.T) {
 		}
 	}
 	for frames := 0; frames < 2; {
-		size, known, err := r.frameLen(0, n)
+		size, known, err := r.FrameLen(0, n)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if known && r.have() >= size {
-			r.take(size)
+		if known && r.Buffered() >= size {
+			r.Take(size)
 			frames++
 			continue
 		}
-		r.reserve(max(size, sizeLen))
+		r.Reserve(max(size, SizeLen))
 		if r.buf != nil {
 			see()
 		}
-		if err := r.fill(size); err != nil {
+		if err := r.Fill(size); err != nil {
 			t.Fatal(err)
 		}
-		if most := 2*r.have() + firstPiece; frames == 0 && len(r.buf.B) > most {
-			t.Fatalf("%d bytes of memory for %d received", len(r.buf.B), r.have())
+		if most := 2*r.Buffered() + InitialFrameBytes; frames == 0 && len(r.buf.B) > most {
+			t.Fatalf("%d bytes of memory for %d received", len(r.buf.B), r.Buffered())
 		}
 	}
-	want := []int{minChunk, 64 << 10, 128 << 10, 256 << 10, 512 << 10, n + sizeLen, n + sizeLen}
-	if last := got[len(got)-1]; last != n+sizeLen {
+	want := []int{minChunk, 64 << 10, 128 << 10, 256 << 10, 512 << 10, n + SizeLen, n + SizeLen}
+	if last := got[len(got)-1]; last != n+SizeLen {
 		t.Errorf("pieces of %v, want %v", got, want)
 	}
 	for i, size := range want[1:5] {
@@ -156,7 +156,7 @@ func TestFirstLargeFrame(t *testing.T) {
 			t.Errorf("pieces of %v, want %v", got, want)
 		}
 	}
-	r.drop()
+	r.Release()
 }
 
 // TestChunks expects read buffers to grow while small frames fill them and to
@@ -172,9 +172,31 @@ func TestChunks(t *testing.T) {
 		t.Errorf("buffers of %d bytes under load, want %d", r.chunk, maxChunk)
 	}
 	// In steps of 16 bytes every frame ends with a read, so each gets a buffer.
-	r.sock.Conn = &scriptConn{script[:640], 16}
+	r.sock.Conn = &scriptConn{script: script[:640], step: 16}
 	readFrames(r, 100, func([]byte) {})
 	if r.chunk != minChunk {
 		t.Errorf("buffers of %d bytes for lone frames, want %d", r.chunk, minChunk)
 	}
+}
+
+func TestChooseLowat(t *testing.T) {
+	f := func(lowat, missing, want int) {
+		t.Helper()
+		r := FrameReader{lowat: lowat}
+		r.chooseLowat(missing)
+		if r.wantLowat != want {
+			t.Errorf("mark %d with %d bytes missing became %d, want %d", lowat, missing, r.wantLowat, want)
+		}
+	}
+
+	f(1, 0, 1)
+	f(1, -5, 1)
+	f(1, minLowat, 1)
+	f(1, minLowat+1, minLowat+1)
+	f(1, 10<<20, maxLowat)
+	f(maxLowat, 9<<20, maxLowat)
+	f(maxLowat, maxLowat, maxLowat)
+	f(maxLowat, maxLowat-1, maxLowat-1) // never above what is certain to come
+	f(maxLowat, 1000, 1)
+	f(100_000, 200_000, 100_000) // still right, no need to tell the socket
 }

@@ -1,4 +1,4 @@
-package wire
+package transport
 
 import (
 	"errors"
@@ -11,16 +11,15 @@ import (
 // A sysFile is a FileRange's reader that is a file of the system.
 type sysFile interface{ SysFd() uintptr }
 
-// sendFile sends at most n bytes of f, from the byte at done on, from the page
-// cache to the socket. The offset is explicit: a descriptor is shared by many
-// connections and its position is nobody's. ok is false if f or the socket
-// cannot do that; then nothing was sent. wait says that nothing was since that
-// would have had to wait for the peer, which it does only with block.
+// sendFile sends up to n bytes of f, after the first done, from the page cache. It
+// passes an explicit offset because connections share the descriptor. ok is false,
+// and nothing is sent, if f or the socket does not support sendfile. wait means that
+// nothing was sent because it would block and block is false.
 //
 // The descriptor comes from an open file that f.R keeps open until f.Done;
 // f.R must stay reachable meanwhile, else the collector may close the file
 // while its number is in use.
-func (s *socket) sendFile(f *FileRange, done int64, n int, block bool) (sent int, ok, wait bool, err error) {
+func (s *Socket) sendFile(f *FileRange, done int64, n int, block bool) (sent int, ok, wait bool, err error) {
 	file, isFile := f.R.(sysFile)
 	if s.raw == nil || !isFile {
 		return 0, false, false, nil

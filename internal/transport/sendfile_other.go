@@ -1,8 +1,8 @@
 //go:build !linux
 
-package wire
+package transport
 
 // sendFile is not offered by this system: every range is copied.
-func (s *socket) sendFile(*FileRange, int64, int, bool) (sent int, ok, wait bool, err error) {
+func (s *Socket) sendFile(*FileRange, int64, int, bool) (sent int, ok, wait bool, err error) {
 	return 0, false, false, nil
 }

@@ -1,0 +1,52 @@
+// Package transport moves length-prefixed frames over one connection. It knows
+// nothing of their content: headers, Hello, correlation, read deadlines and memory
+// budgets belong to package wire, whose Conn and Server are built on it.
+//
+//	FrameReader    cuts the incoming bytes into frames
+//	SendQueue      sends buffers and file ranges in order
+//	Socket         non-blocking system calls, or a fallback to net.Conn
+//	TLSConn        TLS whose writes need not block
+//	PreHandshake   limits the connections that have not identified themselves
+//
+// # Who reads
+//
+// A connection has at most one reader at a time, chosen by package wire. Only the
+// reader uses the FrameReader and calls Socket.Ended and Socket.Linger. After the TLS
+// handshake, FrameReader.Fill is the only call that waits for a frame. A partial
+// frame stays in the FrameReader, so the role can move between goroutines.
+//
+//	server  the connection's goroutine (wire/serverconn.go)
+//	client  a caller waiting in Do, or else a goroutine that runs while responses
+//	        are due (wire/reading.go)
+//
+// # Who writes
+//
+// Any goroutine may push to the SendQueue, but only its writer sends. Push and
+// TryAcquire make their caller the writer if there is none. The writer must then
+// call Flush or FlushAsync, once:
+//
+//	         Push, TryAcquire            FlushAsync, or Flush would block
+//	no writer ───────────────▶ caller ───────────────────────────────▶ background goroutine
+//	    ▲                         │ Flush emptied the queue                  │ queue empty
+//	    └─────────────────────────┴──────────────────────────────────────────┘
+//
+// FlushAsync holds this package's only go statement, and only that goroutine waits
+// for a peer to accept frames. Package wire uses the queue in three ways:
+//
+//	client request               Push, Flush
+//	response while the server's  the reader calls TryAcquire before a round of requests
+//	reader handles requests      and Flush after it, so their responses share writes
+//	later response               Push, then Flush if the responder can afford a system
+//	                             call, and otherwise FlushAsync
+//
+// # Invariants
+//
+//   - A queue that is not empty has a writer: the writer finds the queue empty and
+//     gives up its role in one step under the mutex.
+//   - Messages are sent in the order pushed and never interleave. Each is released
+//     exactly once, sent or not. The connection's limit on requests in flight bounds
+//     the queue.
+//   - No byte of a request has been sent unless its Ticket is Started.
+//   - A FrameReader that waits between frames holds no buffer, and an empty SendQueue
+//     has no goroutine.
+package transport

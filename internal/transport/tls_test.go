@@ -1,0 +1,104 @@
+package transport
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testca"
+	"github.com/teralog/teralog/sim/testenv"
+)
+
+// TestBeginsTLS gives first bytes one by one.
+func TestBeginsTLS(t *testing.T) {
+	f := func(p string, yes, known bool) {
+		t.Helper()
+		if y, k := BeginsTLS([]byte(p)); y != yes || k != known {
+			t.Errorf("beginsTLS(%q) = %v, %v", p, y, k)
+		}
+	}
+
+	f("", false, false)
+	f("\x16", false, false)
+	f("\x16\x03", false, false)
+	f("\x16\x03\x01", true, true)
+	f("\x16\x03\x03\x02", true, true)
+	f("\x16\x03\x00\x00", false, true) // a frame of 790 bytes
+	f("\x16\x00", false, true)         // one of 22
+	f("G", false, true)
+}
+
+// tlsPair returns both ends of an encrypted connection in memory.
+func tlsPair(t *testing.T) (client, server *TLSConn) {
+	t.Helper()
+	near, far := net.Pipe()
+	ca, pool := testca.New(t), mem.NewPool("test")
+	config := &tls.Config{
+		Certificates:           []tls.Certificate{ca.Issue(x509.Certificate{DNSNames: []string{"broker"}}).TLS()},
+		SessionTicketsDisabled: true, // a pipe has no buffer for them
+	}
+	server = ServerTLS(far, config, pool, time.Minute, nil)
+	accepted := make(chan error, 1)
+	go func() {
+		first, err := server.ReadPreamble()
+		if err == nil {
+			err = server.Accept(first)
+		}
+		accepted <- err
+	}()
+	client, err := ClientTLS(t.Context(), near, "broker:1", &tls.Config{RootCAs: ca.Pool()}, pool, time.Minute)
+	if err := errors.Join(err, <-accepted); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		client.Close()
+		server.Close()
+	})
+	return client, server
+}
+
+// TestTLSFlushDoesNotBlock flushes before the peer reads. The background writer must
+// not encrypt the same bytes again.
+func TestTLSFlushDoesNotBlock(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		client, server := tlsPair(t)
+		q := newTestQueue(t, server)
+		file := strings.Repeat("xyz", TLSChunk)
+		q.Push(Message{Head: q.buf("a")})
+		q.Flush()
+		q.Push(Message{Head: q.buf("b"), Files: []FileRange{{R: strings.NewReader(file), Len: int64(len(file))}}})
+		got := make([]byte, 2+len(file))
+		if _, err := io.ReadFull(client, got); err != nil || string(got) != "ab"+file {
+			t.Errorf("read %.10q: %v", got, err)
+		}
+		synctest.Wait()
+	})
+}
+
+// TestCiphertextBound queues TLS's own replies while there is no writer.
+func TestCiphertextBound(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		c, _ := tlsPair(t)
+		r := recordConn{c.Conn, c}
+		n := 0
+		for ; n <= maxCiphertext; n += 1000 {
+			if _, err := r.Write(make([]byte, 1000)); err != nil {
+				break
+			}
+		}
+		if n <= maxCiphertext-1000 || n > maxCiphertext {
+			t.Errorf("%d bytes wait", n)
+		}
+		c.Close()
+		if _, err := r.Write([]byte{1}); !errors.Is(err, net.ErrClosed) {
+			t.Errorf("written after the end: %v", err)
+		}
+	})
+}
