@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"github.com/teralog/teralog/broker/internal/config"
+	"github.com/teralog/teralog/broker/internal/exitcode"
 )
 
 // Set gives the named setting a value. The error for an unknown name or an
@@ -45,13 +46,13 @@ func readServe(args, environ []string) (Config, error) {
 	l := c.loader()
 	flags, err := l.ParseFlags(args)
 	if err != nil {
-		return c, &exitError{exitUsage, fmt.Errorf("%w (teralog serve --help lists the flags)", err)}
+		return c, exitcode.With(exitcode.Usage, fmt.Errorf("%w (teralog serve --help lists the flags)", err))
 	}
 	if err = l.Load(flags, environ); err == nil {
 		err = c.Check()
 	}
 	if err != nil {
-		return c, &exitError{exitConfig, err}
+		return c, exitcode.With(exitcode.Config, err)
 	}
 	return c, nil
 }

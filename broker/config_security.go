@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/config"
+	"github.com/teralog/teralog/broker/internal/exitcode"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -48,15 +49,15 @@ func (c *Config) checkSecurity() error {
 
 func (c *Config) adminVerifiers() ([]wire.Verifier, error) {
 	if c.AdminPasswordFile == "" {
-		return nil, &exitError{exitConfig, errors.New("auth = scram needs admin-password-file at the first start, or nobody could log in")}
+		return nil, exitcode.With(exitcode.Config, errors.New("auth = scram needs admin-password-file at the first start, or nobody could log in"))
 	}
 	text, err := c.keyFiles().ReadFile("admin-password-file", c.AdminPasswordFile, false)
 	if err != nil {
-		return nil, &exitError{exitConfig, err}
+		return nil, exitcode.With(exitcode.Config, err)
 	}
 	password, err := wire.ParsePasswordFile(text)
 	if err != nil {
-		return nil, &exitError{exitConfig, fmt.Errorf("admin-password-file %s: %w", c.AdminPasswordFile, err)}
+		return nil, exitcode.With(exitcode.Config, fmt.Errorf("admin-password-file %s: %w", c.AdminPasswordFile, err))
 	}
 	return wire.NewVerifiers(password)
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/config"
+	"github.com/teralog/teralog/broker/internal/exitcode"
 )
 
 // A Setting is a key as it is in force. The value of a secret is hidden.
@@ -76,13 +77,13 @@ func ConfigCommand(_ context.Context, args []string, _ io.Reader, out, notes io.
 	format, args := cutOutputFlag(args)
 	switch {
 	case format != "text" && format != "json":
-		return &exitError{exitUsage, fmt.Errorf("-o %q: expected one of text, json", format)}
+		return exitcode.With(exitcode.Usage, fmt.Errorf("-o %q: expected one of text, json", format))
 	case len(args) == 0:
-		return &exitError{exitUsage, errors.New("missing subcommand; see teralog config --help")}
+		return exitcode.With(exitcode.Usage, errors.New("missing subcommand; see teralog config --help"))
 	case args[0] != "check":
-		return &exitError{exitUsage, fmt.Errorf("unknown subcommand %q; expected check", args[0])}
+		return exitcode.With(exitcode.Usage, fmt.Errorf("unknown subcommand %q; expected check", args[0]))
 	case len(args) == 1 || args[1] == "" || args[1][0] == '-':
-		return &exitError{exitUsage, errors.New("missing file; see teralog config --help")}
+		return exitcode.With(exitcode.Usage, errors.New("missing file; see teralog config --help"))
 	}
 	c, err := readServe(append([]string{"--config", args[1]}, args[2:]...), os.Environ())
 	if err == nil && c.keyFiles().Available() {

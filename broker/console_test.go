@@ -244,7 +244,7 @@ func TestOverview(t *testing.T) {
 	r.fs.SetCapacity(1 << 20)
 	r.b.config.Disk = Marks{Warn: 1, Refuse: 1, Protect: 1}
 	r.b.openAdmission()
-	for _, d := range r.b.dirs {
+	for _, d := range r.b.node.Dirs().Open() {
 		r.b.admission.PollDisk(d)
 	}
 	o = asked[console.Overview](t, r.b, "/api/overview")
@@ -253,7 +253,7 @@ func TestOverview(t *testing.T) {
 	}
 
 	placed := o.Directories[1].Partitions
-	r.b.directory(r.b.dirs[1].ID()).Fail(http.ErrBodyNotAllowed) // any error
+	r.b.node.Dirs().ByID(r.b.node.Dirs().Open()[1].ID()).Fail(http.ErrBodyNotAllowed) // any error
 	r.settle()
 	r.pass(2e9)
 	o = asked[console.Overview](t, r.b, "/api/overview")

@@ -95,7 +95,7 @@ func TestListPartitions(t *testing.T) {
 	refused(t, r.b, "/api/partitions?topic=none", 404, "UNKNOWN_TOPIC", `no topic "none"`)
 	refused(t, r.b, "/api/partitions?topic=t&limit=501", 400, "INVALID_REQUEST", "from 1 to 500")
 
-	r.b.dirs[0].Fail(wire.CodeBusy) // any error
+	r.b.node.Dirs().Open()[0].Fail(wire.CodeBusy) // any error
 	r.settle()
 	if p := asked[console.Rows[console.Partition]](t, r.b, "/api/partitions?topic=t").Rows[3]; p.State != "OFFLINE" {
 		t.Fatalf("%+v", p)

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/teralog/teralog/broker/internal/exitcode"
 )
 
 const unitFile = "../deploy/systemd/teralog.service"
@@ -50,7 +52,7 @@ func TestUnit(t *testing.T) {
 	}
 
 	f("Type", "notify")
-	f("RestartPreventExitStatus", strconv.Itoa(exitIO)+" "+strconv.Itoa(exitConfig))
+	f("RestartPreventExitStatus", strconv.Itoa(exitcode.IO)+" "+strconv.Itoa(exitcode.Config))
 	f("RestrictAddressFamilies", "AF_INET AF_INET6 AF_UNIX AF_NETLINK") // net.InterfaceAddrs needs the last
 	f("UMask", "0077")
 	f("LimitCORE", "0")

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/teralog/teralog/broker/internal/exitcode"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -62,7 +63,7 @@ func TestUnmounted(t *testing.T) {
 			}
 			return
 		}
-		if err == nil || !strings.Contains(err.Error(), want) || exitCode(coded(err)) != exitConfig {
+		if err == nil || !strings.Contains(err.Error(), want) || exitCode(withExitCode(err)) != exitcode.Config {
 			t.Fatalf("started: %v, want %q", err, want)
 		}
 		for _, dir := range []string{"a", "b", "c"} {
@@ -73,7 +74,7 @@ func TestUnmounted(t *testing.T) {
 			}
 		}
 	}
-	gone := r.b.dirs[1].ID()
+	gone := r.b.node.Dirs().Open()[1].ID()
 
 	f(func() { r.lose("b") }, "b: not this node's data directory: it is empty, and the data directory "+gone.String()+" is missing")
 	f(func() { r.lose("b"); r.fs.Mkdir("b/lost+found") }, "is missing")
@@ -93,7 +94,7 @@ func TestUnmounted(t *testing.T) {
 	if got := r.served(id); len(got) != 2 {
 		t.Fatalf("with b lost, %v are served", got)
 	}
-	fresh := r.b.dirs[1].ID()
+	fresh := r.b.node.Dirs().Open()[1].ID()
 	r.delete(id)
 	r.pass(60e9)
 	r.stop()
@@ -194,7 +195,7 @@ func TestMetadataDir(t *testing.T) {
 			r.send(batchOf(t, wire.BuilderOptions{Topic: id, Partition: p}, "w"))
 		}
 		r.pass(5e9)
-		if err := r.b.Fatal(); (err != nil) != (i == 1) || err != nil && exitCode(err) != exitIO {
+		if err := r.b.Fatal(); (err != nil) != (i == 1) || err != nil && exitCode(err) != exitcode.IO {
 			t.Fatalf("%d directories failed: %v", i+1, err)
 		}
 		if got := r.served(id); len(got) == 0 {
@@ -209,7 +210,7 @@ func TestMetadataDir(t *testing.T) {
 		for _, dir := range []string{"one", "two"} {
 			r.fs.Fail(kind+":"+dir+"/", nth, syscall.EIO)
 		}
-		if err := r.tryStart(); exitCode(err) != exitIO || !strings.Contains(err.Error(), want) {
+		if err := r.tryStart(); exitCode(err) != exitcode.IO || !strings.Contains(err.Error(), want) {
 			t.Fatalf("a start in which %s number %d fails on both disks: %v", kind, nth, err)
 		}
 	}
@@ -235,7 +236,7 @@ func TestFailedDirectory(t *testing.T) {
 			r.write(sync, p, "v")
 		}
 		r.pass(5e9) // the async one is flushed, too
-		bad := r.b.dirs[1]
+		bad := r.b.node.Dirs().Open()[1]
 		in := func(id wire.TopicID, p int32) bool {
 			return r.b.Image().TopicByID(id).Partitions[p].Dir == bad.ID()
 		}

@@ -43,7 +43,7 @@ func TestWhatIsNoted(t *testing.T) {
 	id := r.create("t", 2)
 	made := `"kind":"topic_created","fields":{"topic":"t","id":"` + fmt.Sprint(id) + `","partitions":2}`
 	f(start, made)
-	r.b.replicas.Wake() // again: nothing new
+	r.b.node.Reconciler().Wake() // again: nothing new
 	f(start, made)
 	r.write(id, 0, "a")
 	r.write(id, 0, "b")

@@ -18,7 +18,7 @@ func TestFull(t *testing.T) {
 	r.fs.SetCapacity(capacity)
 	old, kept := r.create("old", 1), r.create("kept", 1)
 	r.write(kept, 0, "v")
-	dir := r.b.dirs[0]
+	dir := r.b.node.Dirs().Open()[0]
 	look := func() admission.Level { r.settle(); r.b.admission.PollDisk(dir); return r.b.admission.DiskLevel(dir) }
 	count := func(kind, limit string) (n int) {
 		found, _, _ := r.b.events.After(0, events.Capacity)
@@ -101,7 +101,7 @@ func TestDiskSlow(t *testing.T) {
 		image := l.b.Image()
 		on := map[string]int32{}
 		for n, place := range image.TopicByID(id).Partitions {
-			on[l.b.directory(place.Dir).Path()] = int32(n)
+			on[l.b.node.Dirs().ByID(place.Dir).Path()] = int32(n)
 		}
 		if len(on) != 2 {
 			t.Fatal(on)

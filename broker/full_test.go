@@ -90,7 +90,7 @@ func (l *fullLife) live() {
 		l.tried("delete", l.ask(&wire.DeleteTopicRequest{ID: t.ID}, &wire.DeleteTopicResponse{}))
 	}
 	l.pass(12 * time.Second)
-	for _, d := range l.b.dirs {
+	for _, d := range l.b.node.Dirs().Open() {
 		if d.Failed() != nil {
 			l.t.Fatalf("a full disk ended %s: %v", d.Path(), d.Failed())
 		}

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/broker/internal/node"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -130,7 +131,7 @@ func TestReady(t *testing.T) {
 	}
 	f := func(want bool, reasons ...string) {
 		t.Helper()
-		is := r.b.readiness()
+		is := r.b.consoleView().Readiness()
 		if is.Ready != want || len(is.Reasons) != len(reasons) {
 			t.Fatalf("%+v", is)
 		}
@@ -142,17 +143,17 @@ func TestReady(t *testing.T) {
 	}
 
 	f(true)
-	r.b.state.Store(begins)
+	r.b.node.SetState(node.Starting)
 	f(false, "starting")
-	r.b.state.Store(serves)
-	r.b.dirs[1].Fail(errors.New("it burns"))
+	r.b.node.SetState(node.Serving)
+	r.b.node.Dirs().Open()[1].Fail(errors.New("it burns"))
 	r.pass(5 * 1e9)
-	lost := len(r.b.offline())
+	lost := len(r.b.node.Offline())
 	if lost == 0 {
 		t.Fatal("no partition lay there")
 	}
 	f(true, "data directory more is offline: it burns", fmt.Sprintf("%d of 8 partitions", lost))
-	r.b.state.Store(ends)
+	r.b.node.SetState(node.Stopping)
 	f(false, "stopping", "more", "partitions")
 }
 

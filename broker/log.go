@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/exitcode"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -36,14 +37,14 @@ Flags:
 // Log is the command `teralog log`.
 func Log(_ context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	if len(args) == 0 {
-		return &exitError{exitUsage, errors.New("expected dump or verify; see teralog log --help")}
+		return exitcode.With(exitcode.Usage, errors.New("expected dump or verify; see teralog log --help"))
 	}
 	if args[0] == "-h" || args[0] == "--help" || args[0] == "help" {
 		fmt.Fprint(out, logHelp)
 		return nil
 	}
 	if args[0] != "dump" && args[0] != "verify" {
-		return &exitError{exitUsage, fmt.Errorf("unknown subcommand %q; use dump or verify", args[0])}
+		return exitcode.With(exitcode.Usage, fmt.Errorf("unknown subcommand %q; use dump or verify", args[0]))
 	}
 	f := flag.NewFlagSet("log", flag.ContinueOnError)
 	f.SetOutput(io.Discard)
@@ -56,13 +57,13 @@ func Log(_ context.Context, args []string, _ io.Reader, out, _ io.Writer) error 
 		fmt.Fprint(out, logHelp)
 		return nil
 	case err != nil:
-		return &exitError{exitUsage, err}
+		return exitcode.With(exitcode.Usage, err)
 	case len(paths) == 0:
-		return &exitError{exitUsage, errors.New("missing path; see teralog log --help")}
+		return exitcode.With(exitcode.Usage, errors.New("missing path; see teralog log --help"))
 	case len(paths) > 1:
-		return &exitError{exitUsage, fmt.Errorf("expected one path but found two paths or more: %q", paths)}
+		return exitcode.With(exitcode.Usage, fmt.Errorf("expected one path but found two paths or more: %q", paths))
 	case !slices.Contains([]string{"text", "json", "jsonl"}, *format):
-		return &exitError{exitUsage, fmt.Errorf("-o %q: expected one of text, json, jsonl; see teralog log --help", *format)}
+		return exitcode.With(exitcode.Usage, fmt.Errorf("-o %q: expected one of text, json, jsonl; see teralog log --help", *format))
 	case args[0] == "dump":
 		return storage.Dump(out, storage.OS(), paths[0], storage.DumpOptions{Records: *records, JSON: *format != "text"})
 	}

@@ -21,13 +21,6 @@ import (
 func TestSecurityRulesAreComplete(t *testing.T) {
 	b := newRig(t).b
 	b.config.HTTPPprof = true
-	for _, s := range b.services {
-		for api := range s.calls {
-			if !access.HasRule(api) {
-				t.Errorf("%v has no access rule", api)
-			}
-		}
-	}
 	for _, route := range b.consoleView().Routes() {
 		if !access.HasRouteRule(route.Path) {
 			t.Errorf("%s has no access rule", route.Path)
@@ -92,11 +85,13 @@ func TestOpenPeerPortWarning(t *testing.T) {
 }
 
 func TestWildcardIsNotAdvertised(t *testing.T) {
-	b := &Broker{config: Config{PeerAdvertise: "log1:1", Listen: ":2", TLSListen: "0.0.0.0:3", KafkaListen: "[::]:4", HTTP: ":5", ReplicaListen: ":6"}}
-	b.advertiseConfigured()
-	for listener, addr := range b.advertised.Range {
-		if !strings.HasPrefix(addr.(string), "log1:") {
-			t.Errorf("%v is advertised as %v", listener, addr)
+	b := newRig(t, func(c *Config) {
+		c.PeerAdvertise, c.Listen, c.HTTP, c.ReplicaListen = "log1:1", ":2", ":5", ":6"
+		c.TLSAdvertise, c.KafkaAdvertise = "0.0.0.0:3", "[::]:4"
+	}).b
+	for _, l := range b.config.advertised() {
+		if addr := b.Image().Broker(1).Addr(l.Name); !strings.HasPrefix(addr, "log1:") {
+			t.Errorf("%s is advertised as %q", l.Name, addr)
 		}
 	}
 }

@@ -183,7 +183,7 @@ func TestWatchdogStuck(t *testing.T) {
 	guarded(t, "data", func(w *ward, _ *storage.MemFS, _ *wire.MemNet) {
 		w.after(3 * beatEvery)
 		free := make(chan struct{})
-		w.b.wheel.At(0, func() { <-free })
+		w.b.work.Wheel().At(0, func() { <-free })
 		w.after(2 * beatEvery) // the last beats
 		if n := w.after(100 * beatEvery); n != 0 {
 			w.t.Fatalf("%d beats with a loop stuck", n)
@@ -217,10 +217,10 @@ func TestWatchdogDisk(t *testing.T) {
 			sendOn(w.t, c, batchOf(w.t, wire.BuilderOptions{Topic: id, Partition: p}, "v"))
 		}
 		c.Close()
-		if n := w.after(2 * janitorPatience); n < int(2*janitorPatience/beatEvery)-1 {
+		if n := w.after(2 * checkpointerTimeout); n < int(2*checkpointerTimeout/beatEvery)-1 {
 			w.t.Errorf("%d beats", n)
 		}
-		if failed := w.b.dirs[1].Failed(); failed == nil || hangs.Load() == 0 {
+		if failed := w.b.node.Dirs().Open()[1].Failed(); failed == nil || hangs.Load() == 0 {
 			w.t.Errorf("%d flushes hang; the directory: %v", hangs.Load(), failed)
 		}
 		if err := w.stop(); err == nil {

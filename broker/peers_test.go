@@ -113,7 +113,7 @@ func (c *trio) do(i int, cmd coord.Command) coord.Result {
 			err error
 		}
 		told := make(chan outcome, 1)
-		c.members[i].b.submit(cmd, func(r coord.Result, err error) { told <- outcome{r, err} })
+		c.members[i].b.node.Submit(cmd, func(r coord.Result, err error) { told <- outcome{r, err} })
 		switch o := <-told; {
 		case o.err == nil:
 			return o.r
@@ -133,7 +133,7 @@ func (c *trio) leader() int {
 		var said []raft.NodeID
 		for _, m := range c.members {
 			if m != nil {
-				said = append(said, m.b.coord.Status().Leader.ID)
+				said = append(said, m.b.node.Coord().Status().Leader.ID)
 			}
 		}
 		if at := int(said[0]) - 1; said[0] != 0 && len(slices.Compact(said)) == 1 && c.members[at] != nil {
@@ -182,7 +182,7 @@ func TestHandOver(t *testing.T) {
 			c.stop(first)
 			synctest.Wait()
 			for i, m := range c.members {
-				if m != nil && m.b.coord.Status().Leader.ID == 0 {
+				if m != nil && m.b.node.Coord().Status().Leader.ID == 0 {
 					t.Fatalf("node %d left, and node %d knows no leader", first+1, i+1)
 				}
 			}
@@ -198,7 +198,7 @@ func TestHandOver(t *testing.T) {
 				c.stop(i)
 			}
 		}
-		if c.members[last].b.coord.Status().Leads {
+		if c.members[last].b.node.Coord().Status().Leads {
 			began := time.Now()
 			c.stop(last)
 			if took := time.Since(began); took > 2*shortest {
@@ -236,7 +236,7 @@ func TestPeerListener(t *testing.T) {
 		f("node1:7401", &wire.CommandRequest{Command: []byte{1, 99}}, &wire.CommandResponse{}, wire.CodeInvalidRequest)
 		var who wire.IntroduceResponse
 		f("node1:7401", &wire.IntroduceRequest{}, &who, wire.CodeOK)
-		if who.Fresh || who.Incarnation != c.members[0].b.dirs[0].ID() {
+		if who.Fresh || who.Incarnation != c.members[0].b.node.Dirs().Open()[0].ID() {
 			t.Fatalf("%+v", who)
 		}
 		for i := range 3 {

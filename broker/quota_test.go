@@ -15,6 +15,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/native"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -333,7 +334,7 @@ func TestGreedyConnection(t *testing.T) {
 			if took < (share-2)*time.Second || took > (share+1)*time.Second {
 				t.Fatalf("%d bytes at %d a second took %v", backlog*batch, quota, took)
 			}
-			if most := int(took/maxHoldOff) + backlog; greedy.refused == 0 || greedy.refused > most {
+			if most := int(took/native.MaxHoldOff) + backlog; greedy.refused == 0 || greedy.refused > most {
 				t.Fatalf("%d refusals in %v", greedy.refused, took)
 			}
 			greedy.c.Close()

@@ -5,6 +5,8 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"github.com/teralog/teralog/broker/internal/exitcode"
 )
 
 func TestRaftLoadFlags(t *testing.T) {
@@ -18,10 +20,10 @@ func TestRaftLoadFlags(t *testing.T) {
 	}
 
 	f("--help", 0)
-	f("--in-flight 0", exitUsage)
-	f("--in-flight 16 --seconds 0", exitUsage)
-	f("--size 0", exitUsage)
-	f("--kills -1", exitUsage)
-	f("-o xml", exitUsage)
-	f("--nonsense", exitUsage)
+	f("--in-flight 0", exitcode.Usage)
+	f("--in-flight 16 --seconds 0", exitcode.Usage)
+	f("--size 0", exitcode.Usage)
+	f("--kills -1", exitcode.Usage)
+	f("-o xml", exitcode.Usage)
+	f("--nonsense", exitcode.Usage)
 }

@@ -18,6 +18,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/exitcode"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
@@ -210,7 +211,7 @@ func TestStop(t *testing.T) {
 			t.Fatal(err)
 		}
 		again := run(t, fs, "data", ln)
-		if s := again.b.dirs[0].Start(); !s.Clean {
+		if s := again.b.node.Dirs().Open()[0].Start(); !s.Clean {
 			t.Fatalf("the next start: %+v", s)
 		}
 		if lines := again.b.Recovery(); len(lines) != 1 || !strings.Contains(lines[0], "clean stop") {
@@ -300,7 +301,7 @@ func TestMetadataHangs(t *testing.T) {
 				err = <-l.ended
 			}
 			var exit interface{ ExitCode() int }
-			if !errors.Is(err, repl.ErrHangs) || !errors.As(err, &exit) || exit.ExitCode() != exitIO {
+			if !errors.Is(err, repl.ErrHangs) || !errors.As(err, &exit) || exit.ExitCode() != exitcode.IO {
 				t.Errorf("hangs at %s: the broker ended with %v", hangs, err)
 			}
 			if took := time.Since(began); took > l.b.config.FlushLost+2*l.b.config.DrainTimeout {

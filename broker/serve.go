@@ -16,29 +16,13 @@ import (
 	"syscall"
 
 	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/broker/internal/exitcode"
 	"github.com/teralog/teralog/broker/internal/sdnotify"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
-
-// How a broker's process ends, besides 0 after a stop in order and 1.
-const (
-	exitUsage  = 2  // the command line; a panic ends with 2 too
-	exitIO     = 74 // a disk that cannot be trusted; do not restart blindly
-	exitConfig = 78 // a bad setting, or a data directory of another node or cluster
-)
-
-// An exitError is an error that says how the process ends.
-type exitError struct {
-	code int
-	err  error
-}
-
-func (e *exitError) Error() string { return e.err.Error() }
-func (e *exitError) Unwrap() error { return e.err }
-func (e *exitError) ExitCode() int { return e.code }
 
 const serveHelp = `Usage: teralog serve [flags]
 
@@ -70,7 +54,7 @@ func Serve(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer
 	if err != nil {
 		return err
 	}
-	return coded(serve(ctx, c, out, newLog(notes, c.LogLevel)))
+	return withExitCode(serve(ctx, c, out, newLog(notes, c.LogLevel)))
 }
 
 func serve(ctx context.Context, c Config, out io.Writer, log *slog.Logger) error {
@@ -81,10 +65,10 @@ func serve(ctx context.Context, c Config, out io.Writer, log *slog.Logger) error
 	return serveIn(ctx, c, env, out)
 }
 
-// ServeIn does what the command does, in a world that may differ from the one
+// ServeIn does what the command does, in an environment that may differ from the one
 // that NewEnv gives. Its error may have an ExitCode.
 func ServeIn(ctx context.Context, c Config, env Env, out io.Writer) error {
-	return coded(serveIn(ctx, c, env, out))
+	return withExitCode(serveIn(ctx, c, env, out))
 }
 
 func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
@@ -105,9 +89,9 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 	for _, w := range c.warnings() {
 		log.Warn(w)
 	}
-	hung := make(chan os.Signal, 1)
-	signal.Notify(hung, syscall.SIGHUP) // from here on it does not end the process
-	defer signal.Stop(hung)
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP) // from here on it does not end the process
+	defer signal.Stop(hangups)
 	l, err := openListeners(c)
 	defer l.close()
 	if err != nil {
@@ -132,7 +116,7 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 	for _, line := range b.Recovery() {
 		log.Info("recovery", "did", line)
 	}
-	b.warnOfFiles()
+	b.node.CheckFileLimit(c.MaxConnections)
 	if l.tls != nil {
 		b.ServeTLS(l.tls)
 	}
@@ -140,15 +124,15 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 		wire.Software, l, strings.Join(c.Dirs(), ","), c.Node, b.Cluster(), len(b.Image().Topics()))
 	serving, end := context.WithCancel(ctx)
 	defer end()
-	go b.reloadOn(serving, hung)
+	go b.reloadOn(serving, hangups)
 	return b.Run(ctx, b.notifyReady(manager, l.plain, l.String()), l.tenants...)
 }
 
-// listeners are where a broker is heard; nil: not there.
+// listeners holds the sockets that Serve opens; nil: not configured.
 type listeners struct {
 	plain, tls, http net.Listener
 	tenants          []net.Listener // in the order of the configuration
-	names            []string       // of them
+	names            []string       // of the tenants
 }
 
 // openListeners opens those that c names. After an error some may be open.
@@ -201,15 +185,15 @@ func (l listeners) String() string {
 	return strings.Join(all, ", ")
 }
 
-// coded gives an error after which a restart would be no help its exit code: a
-// disk that cannot be trusted any more, a directory that is somebody else's.
-func coded(err error) error {
+// withExitCode adds an exit code to the errors that a restart would not cure: a failed disk,
+// or a directory of another node or cluster.
+func withExitCode(err error) error {
 	if errors.Is(err, storage.ErrIdentity) {
-		return &exitError{exitConfig, err}
+		return exitcode.With(exitcode.Config, err)
 	}
 	for _, e := range []error{coord.ErrFailed, coord.ErrDamaged, storage.ErrSync} {
 		if errors.Is(err, e) {
-			return &exitError{exitIO, err}
+			return exitcode.With(exitcode.IO, err)
 		}
 	}
 	return err

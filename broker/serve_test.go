@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/exitcode"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -166,7 +167,7 @@ func TestServe(t *testing.T) {
 	}
 
 	// Another node's directory is refused, with nothing changed.
-	if err := Serve(t.Context(), []string{"--data-dir", dir, "--listen", "127.0.0.1:0", "--node", "9"}, nil, io.Discard, io.Discard); exitCode(err) != exitConfig {
+	if err := Serve(t.Context(), []string{"--data-dir", dir, "--listen", "127.0.0.1:0", "--node", "9"}, nil, io.Discard, io.Discard); exitCode(err) != exitcode.Config {
 		t.Fatalf("another node: %v", err)
 	}
 	// Damaged metadata is not started over.
@@ -179,7 +180,7 @@ func TestServe(t *testing.T) {
 	if err := os.WriteFile(log, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := Serve(t.Context(), []string{"--data-dir", dir, "--listen", "127.0.0.1:0"}, nil, io.Discard, io.Discard); exitCode(err) != exitIO {
+	if err := Serve(t.Context(), []string{"--data-dir", dir, "--listen", "127.0.0.1:0"}, nil, io.Discard, io.Discard); exitCode(err) != exitcode.IO {
 		t.Fatalf("damaged metadata ends with %d: %v", exitCode(err), err)
 	}
 }

@@ -2,140 +2,137 @@ package broker
 
 import (
 	"context"
-	"fmt"
+	"io"
 	"slices"
+	"sync"
 
 	"github.com/teralog/teralog/broker/internal/admin"
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/auth"
 	"github.com/teralog/teralog/broker/internal/compactor"
 	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/broker/internal/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane"
-	"github.com/teralog/teralog/broker/internal/delay"
-	"github.com/teralog/teralog/broker/internal/group"
 	"github.com/teralog/teralog/broker/internal/health"
 	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/mirror"
+	"github.com/teralog/teralog/broker/internal/native"
+	"github.com/teralog/teralog/broker/internal/node"
 	"github.com/teralog/teralog/broker/internal/purge"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/tier"
-	"github.com/teralog/teralog/broker/internal/txn"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/wire"
 )
 
-// serviceTable lists the constructors of the broker's features, in start order.
-func serviceTable() []func(*Broker) (service, error) {
-	return []func(*Broker) (service, error){
-		(*Broker).dataService,
-		(*Broker).securityService,
-		(*Broker).traceService,
-		(*Broker).eventService,
-		(*Broker).topicService,
-		(*Broker).compactionService,
-		purgeService,
-		(*Broker).tierService,
-		(*Broker).storageHealthService,
-		(*Broker).groupService,
-		(*Broker).txnService,
-		(*Broker).delayService,
-		isolationService,
-		salvageService,
-		(*Broker).adminService,
-		healthService,
-		(*Broker).mirrorService,
-		(*Broker).metricsService,
-		(*Broker).clusterStatusService,
-		(*Broker).consoleService,
-		(*Broker).kafkaService, // last
+// openServices builds the features on the open node. Each may use those before it.
+// Their requests are listed in internal/native/routes.go.
+func (b *Broker) openServices() error {
+	for _, open := range []func() (service, error){
+		b.dataService,
+		b.securityService,
+		b.traceService,
+		b.compactionService,
+		b.purgeService,
+		b.tierService,
+		b.storageMonitorService,
+		b.coordinatorService,
+		b.isolationService,
+		b.adminService,
+		b.mirrorService,
+		b.nativeService,
+		b.statusService,
+		b.kafkaService, // last
+	} {
+		s, err := open()
+		if err != nil {
+			return err
+		}
+		b.services = append(b.services, s)
 	}
+	return b.node.Attach(node.Subscriber{TopicDeleted: b.data.Forget, Changed: b.services.changed}, b.native.PeerHandlers())
 }
 
-// features holds what the constructors in serviceTable create.
+// features holds what the constructors in openServices create for later ones.
 type features struct {
-	admission   *admission.Controller
-	data        *dataplane.Plane
-	logins      *auth.Logins
-	security    *security.Service
-	compactor   *compactor.Compactor
-	purger      *purge.Service
-	tier        *tier.Tier
-	groups      *group.Coordinator
-	txns        *txn.Coordinator
-	participant *txn.Participant
-	delays      *delay.Coordinator
-	admin       *admin.Service
+	admission    *admission.Controller
+	data         *dataplane.Plane
+	logins       *auth.Logins
+	security     *security.Service
+	topics       *admin.Topics
+	compactor    *compactor.Compactor
+	purger       *purge.Service
+	tier         *tier.Tier
+	coordinators *coordinators.Set
+	damage       *coordinators.Damage
+	admin        *admin.Service
+	local        *admin.Local
+	mirrors      *mirror.Service
+	native       *native.Server
 }
 
 // A service connects one feature to the broker. Every field is optional. Only
 // routes, run, drain and close may block.
 type service struct {
-	calls   map[wire.API]func(*wire.Call) // handlers on the client listeners
-	peer    map[wire.API]func(*wire.Call) // handlers on the peer listener
 	metrics func(*metrics.Writer)
 	health  func(*health.Report) // adds what keeps the feature from serving; called concurrently
 	routes  []console.Route
 
 	// changed is called serially with each image, once the local replicas reflect it.
 	changed func(*coord.Image)
-	// leadership is called serially when this broker begins or ceases to lead a partition.
-	leadership func(id wire.PartitionID, epoch wire.Epoch, leads bool)
 
 	run   func(context.Context) // gets a goroutine, except in a manual broker
-	drain func()                // shutdown has begun: answer long polls
+	drain func()                // shutdown has begun: complete long polls
 	close func()                // called in reverse order, before the logs close
 }
 
-// An endpoint is the handler of one API on the client listeners.
-type endpoint struct {
-	serve    func(*wire.Call)
-	requests mem.Counter
-}
+// A serviceList calls the hooks of its services.
+type serviceList []service
 
-func (b *Broker) openServices() error {
-	b.endpoints = map[wire.API]*endpoint{}
-	for _, open := range serviceTable() {
-		s, err := open(b)
-		if err != nil {
-			return err
+func (l serviceList) run(ctx context.Context, loops *sync.WaitGroup) {
+	for _, s := range l {
+		if s.run != nil {
+			loops.Go(func() { s.run(ctx) })
 		}
-		for api, serve := range s.calls {
-			if b.endpoints[api] != nil {
-				panic(fmt.Sprintf("BUG: two services handle %v", api))
-			}
-			b.endpoints[api] = &endpoint{serve: serve}
-		}
-		b.services = append(b.services, s)
 	}
-	return nil
 }
 
-func (b *Broker) metadataChanged(image *coord.Image) {
-	for _, s := range b.services {
+func (l serviceList) health(r *health.Report) {
+	for _, s := range l {
+		if s.health != nil {
+			s.health(r)
+		}
+	}
+}
+
+func (l serviceList) changed(image *coord.Image) {
+	for _, s := range l {
 		if s.changed != nil {
 			s.changed(image)
 		}
 	}
 }
 
-func (b *Broker) runServices(ctx context.Context) {
-	for _, s := range b.services {
-		if s.run != nil {
-			b.loop(func() { s.run(ctx) })
+// writeMetrics writes the metrics of all services.
+func (l serviceList) writeMetrics(out io.Writer) error {
+	w := metrics.NewWriter(out)
+	for _, s := range l {
+		if s.metrics != nil {
+			s.metrics(w)
 		}
 	}
+	return w.Flush()
 }
 
-func (b *Broker) drainServices() {
-	for _, s := range b.services {
+func (l serviceList) drain() {
+	for _, s := range l {
 		if s.drain != nil {
 			s.drain()
 		}
 	}
 }
 
-func (b *Broker) closeServices() {
-	for _, s := range slices.Backward(b.services) {
+func (l serviceList) close() {
+	for _, s := range slices.Backward(l) {
 		if s.close != nil {
 			s.close()
 		}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/exitcode"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -570,7 +571,7 @@ func TestStartSyncFails(t *testing.T) {
 			break // the start needs no more of them
 		}
 		var exit interface{ ExitCode() int }
-		if err == nil || !errors.As(coded(err), &exit) || exit.ExitCode() != exitIO {
+		if err == nil || !errors.As(withExitCode(err), &exit) || exit.ExitCode() != exitcode.IO {
 			t.Fatalf("fsync %d failed: %v", nth, err)
 		}
 		failures++
@@ -598,7 +599,7 @@ func TestMetadataFails(t *testing.T) {
 	}
 	err := r.b.Fatal()
 	var exit interface{ ExitCode() int }
-	if !errors.Is(err, coord.ErrFailed) || !errors.As(coded(err), &exit) || exit.ExitCode() != exitIO {
+	if !errors.Is(err, coord.ErrFailed) || !errors.As(withExitCode(err), &exit) || exit.ExitCode() != exitcode.IO {
 		t.Fatalf("the broker goes on: %v", err)
 	}
 }

@@ -1,6 +1,12 @@
 package broker
 
-import "github.com/teralog/teralog/repl"
+import (
+	"fmt"
+	"syscall"
+
+	"github.com/teralog/teralog/broker/internal/node"
+	"github.com/teralog/teralog/repl"
+)
 
 // A Step is one thing that may happen next in a manual broker. A simulator
 // draws one from Steps; in production they happen at once, on goroutines.
@@ -15,8 +21,8 @@ type StepKind uint8
 
 // The kinds of steps.
 const (
-	StepCoord StepKind = iota // the metadata: decide and append, or make durable and answer
-	StepSet                   // a partition, a flush, or a directory's janitor
+	StepCoord StepKind = iota // the metadata: decide and append, or make durable and respond
+	StepSet                   // a partition, a flush, or a directory's checkpointer
 	StepHosts                 // one job of reconciling replicas or watching other brokers
 	StepReady                 // never returned; woken fetches are StepWork
 	StepWork                  // one job of a background queue
@@ -26,12 +32,12 @@ const (
 // Steps appends to dst what may happen now, in an order that depends on
 // nothing but the broker's history. StepCoord may turn out to do nothing.
 func (b *Broker) Steps(dst []Step) []Step {
-	now := b.time()
+	now := b.env.Now()
 	queues := b.work.Pending()
-	control := b.control.Pending()
-	if b.set != nil { // nil while New yields early in the start
+	control := b.node.Control().Pending()
+	if b.node.Set() != nil { // nil while New yields early in the start
 		dst = append(dst, Step{Kind: StepCoord})
-		for _, s := range b.set.Steps(nil, now) {
+		for _, s := range b.node.Set().Steps(nil, now) {
 			dst = append(dst, Step{Kind: StepSet, Set: s})
 		}
 	}
@@ -47,18 +53,37 @@ func (b *Broker) Steps(dst []Step) []Step {
 // Step lets s happen, which Steps returned at the same time. It returns whether
 // there was anything to do.
 func (b *Broker) Step(s Step) (worked bool) {
-	now := b.time()
+	now := b.env.Now()
 	switch s.Kind {
 	case StepCoord:
-		worked, err := b.coord.Turn(now)
-		b.report(err)
-		return worked
+		return b.node.StepMetadata(now)
 	case StepSet:
-		b.set.Step(s.Set, now)
+		b.node.Set().Step(s.Set, now)
 	case StepHosts:
-		b.control.Step(s.Queue)
+		b.node.Control().Step(s.Queue)
 	case StepWork:
 		b.work.Step(s.Queue)
 	}
 	return true
+}
+
+// Turn does all waiting work once, for a caller that does not choose the order. It
+// reports whether there was any.
+func (b *Broker) Turn() (worked bool) {
+	for _, s := range b.Steps(nil) {
+		worked = b.Step(s) || worked
+	}
+	return worked
+}
+
+// yield makes progress while the start of a manual broker waits.
+func (b *Broker) yield() error {
+	if b.env.Yield != nil {
+		if !b.env.Yield(b) {
+			return node.ErrStopped
+		}
+	} else if !b.Turn() {
+		return fmt.Errorf("the metadata log is waiting for disk space: %w", syscall.ENOSPC)
+	}
+	return nil
 }

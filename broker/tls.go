@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/certs"
+	"github.com/teralog/teralog/broker/internal/events"
+	"github.com/teralog/teralog/broker/internal/exitcode"
 )
 
 func (c *Config) keyFiles() certs.Files {
@@ -27,7 +29,7 @@ func openCerts(c Config) (*certs.Store, error) {
 	}
 	s, err := certs.Open(c.keyFiles(), time.Now())
 	if err != nil {
-		return nil, &exitError{exitConfig, err}
+		return nil, exitcode.With(exitcode.Config, err)
 	}
 	return s, nil
 }
@@ -36,11 +38,6 @@ func openCerts(c Config) (*certs.Store, error) {
 // Call it before Run.
 func (b *Broker) ServeTLS(ln net.Listener) { b.tlsListener = ln }
 
-// unfit reports a connection that failed its handshake.
-func (b *Broker) unfit(reason, remote string, err error) {
-	b.event(EventClientRefused, slog.String("reason", reason), slog.String("remote", remote), slog.Any("err", err))
-}
-
 // reload rereads the certificates. Open connections are not affected.
 func (b *Broker) reload() {
 	if b.certs == nil {
@@ -48,10 +45,10 @@ func (b *Broker) reload() {
 		return
 	}
 	if err := b.certs.Reload(time.Now()); err != nil {
-		b.event(EventCertificateRefused, slog.Any("err", err))
+		b.events.Record(events.CertificateRefused, slog.Any("err", err))
 		return
 	}
-	b.event(EventCertificateLoaded, slog.String("cert", b.config.TLSCert), slog.String("expires", b.certs.Expires().UTC().Format(time.RFC3339)))
+	b.events.Record(events.CertificateLoaded, slog.String("cert", b.config.TLSCert), slog.String("expires", b.certs.Expires().UTC().Format(time.RFC3339)))
 }
 
 // reloadOn reloads at every signal until ctx is done.

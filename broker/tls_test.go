@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/exitcode"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testenv"
@@ -28,7 +29,7 @@ func TestTLSSettings(t *testing.T) {
 	f := func(want string, args ...string) {
 		t.Helper()
 		_, err := readServe(args, nil)
-		if want == "" && err != nil || want != "" && (exitCode(err) != exitConfig || !strings.Contains(err.Error(), want)) {
+		if want == "" && err != nil || want != "" && (exitCode(err) != exitcode.Config || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%q: %v, want %q", args, err, want)
 		}
 	}
@@ -54,14 +55,14 @@ func TestServeBadKeys(t *testing.T) {
 	dir := t.TempDir()
 	cert, key := testca.New(t).Issue(x509.Certificate{NotAfter: time.Now().Add(-time.Hour)}).Write(dir, "tls")
 	args := []string{"--data-dir", filepath.Join(dir, "data"), "--listen", "", "--tls-listen", "127.0.0.1:0", "--tls-cert", cert, "--tls-key", key}
-	if err := Serve(t.Context(), args, nil, io.Discard, io.Discard); exitCode(err) != exitConfig || !strings.Contains(err.Error(), "expired at") {
+	if err := Serve(t.Context(), args, nil, io.Discard, io.Discard); exitCode(err) != exitcode.Config || !strings.Contains(err.Error(), "expired at") {
 		t.Errorf("serve ends with %d, %v", exitCode(err), err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "data")); err == nil {
 		t.Error("a data directory was made all the same")
 	}
 	file := testca.Write(t, dir, "teralog.conf", fmt.Appendf(nil, "tls-listen = :7443\ntls-cert = %s\ntls-key = %s\n", cert, key), 0o600)
-	if err := ConfigCommand(t.Context(), []string{"check", file}, nil, io.Discard, io.Discard); exitCode(err) != exitConfig {
+	if err := ConfigCommand(t.Context(), []string{"check", file}, nil, io.Discard, io.Discard); exitCode(err) != exitcode.Config {
 		t.Errorf("config check ends with %d, %v", exitCode(err), err)
 	}
 	t.Setenv("CREDENTIALS_DIRECTORY", "")

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/admin"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
@@ -32,7 +33,7 @@ func TestTopicSettings(t *testing.T) {
 					t.Fatalf("%v is described as %v", s, got.Settings)
 				}
 			}
-			if p := got.Partitions[0]; got.ID != id || p.Code != wire.CodeOK || p.Start != 0 || p.End != 0 || p.Directory != r.b.dirs[0].ID() {
+			if p := got.Partitions[0]; got.ID != id || p.Code != wire.CodeOK || p.Start != 0 || p.End != 0 || p.Directory != r.b.node.Dirs().Open()[0].ID() {
 				t.Fatalf("%v: %+v", settings, got)
 			}
 			var m wire.MetadataResponse
@@ -121,7 +122,7 @@ func TestTopicRefusals(t *testing.T) {
 	// More at once than there are places is BUSY, and the places come back.
 	var all []*pending
 	busy := 0
-	for i := range maxTopicChanges + 10 {
+	for i := range admin.MaxChanges + 10 {
 		all = append(all, r.begin(&wire.CreateTopicRequest{Name: fmt.Sprint("many-", i), Partitions: 1}, &wire.CreateTopicResponse{}))
 	}
 	r.settle()
@@ -135,9 +136,10 @@ func TestTopicRefusals(t *testing.T) {
 			t.Fatal(p.err)
 		}
 	}
-	if busy != 10 || r.b.topicChanges.Load() != 0 {
-		t.Fatalf("%d were refused, %d places are taken", busy, r.b.topicChanges.Load())
+	if busy != 10 {
+		t.Fatalf("%d were refused", busy)
 	}
+	r.create("one-more", 1)
 }
 
 // TestTopicAgain deletes a topic and creates one of its name while requests
@@ -253,7 +255,7 @@ func TestOffsets(t *testing.T) {
 	f(wire.AtEventTime, 1003, -1, -1)
 	f(wire.AtAppendTime, began+1, 3, r.now.Wall)
 
-	for r.b.data.IO(r.b.dirs[0]).Submit(func() {}, func() {}) {
+	for r.b.data.IO(r.b.node.Dirs().Open()[0]).Submit(func() {}, func() {}) {
 	}
 	p := r.begin(&wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{{Topic: id, Epoch: wire.NoEpoch, Kind: wire.Greatest}}}, new(wire.ListOffsetsResponse))
 	if p.answers != 1 || wire.CodeOf(p.err) != wire.CodeBusy || p.after == 0 {

@@ -12,7 +12,7 @@ import (
 func (s *Service) AlterTopic(who *admission.Caller, req *wire.AlterTopicRequest, reply func(wire.Message, error)) {
 	s.change(who, &wire.AlterTopicResponse{}, reply, func(image *coord.Image) (coord.Command, error) {
 		if t := image.Topic(req.Name); t != nil && req.Action == wire.TopicAddPartitions && int(req.Partitions) > len(t.States) {
-			if err := s.AdmitPartitions(req.Partitions-int32(len(t.States)), req.ValidateOnly); err != nil {
+			if err := s.Topics.AdmitPartitions(req.Partitions-int32(len(t.States)), req.ValidateOnly); err != nil {
 				return nil, err
 			}
 		}
@@ -35,14 +35,14 @@ func (s *Service) AlterCluster(who *admission.Caller, req *wire.AlterClusterRequ
 // feature level is checked here because an older controller could not say why
 // it refuses.
 func (s *Service) change(who *admission.Caller, resp wire.Message, reply func(wire.Message, error), build func(*coord.Image) (coord.Command, error)) {
-	s.Barrier(func(stale error) {
-		image := s.Coord.Image()
+	s.Node.Barrier(func(stale error) {
+		image := s.Node.Image()
 		cmd, err := build(image)
 		if err = cmp.Or(stale, image.Require(coord.Level2, "this operation"), err); err != nil {
 			reply(nil, err)
 			return
 		}
-		s.Submit(who, cmd, func(_ coord.Result, err error) { reply(resp, err) })
+		s.Topics.Submit(who, cmd, func(_ coord.Result, err error) { reply(resp, err) })
 	})
 }
 
@@ -96,19 +96,19 @@ func clusterCommand(req *wire.AlterClusterRequest) (coord.Command, error) {
 }
 
 func (s *Service) upgrade(who *admission.Caller, req *wire.AlterClusterRequest, done func(error)) {
-	wanted, current := cmp.Or(req.Value, int64(coord.MaxLevel)), int64(s.Coord.Image().Level())
+	wanted, current := cmp.Or(req.Value, int64(coord.MaxLevel)), int64(s.Node.Image().Level())
 	switch {
 	case wanted == current:
 		done(nil)
 	case wanted < current || wanted > int64(coord.MaxLevel):
 		done(wire.Errorf(wire.CodeInvalidRequest, "feature level %d is not possible: the cluster is at %d and this build supports up to %d", wanted, current, coord.MaxLevel))
 	default:
-		s.CheckUpgrade(coord.Level(wanted), func(err error) {
+		s.checkUpgrade(coord.Level(wanted), func(err error) {
 			if err != nil || req.ValidateOnly {
 				done(err)
 				return
 			}
-			s.Submit(who, coord.RaiseLevel{Level: coord.Level(wanted)}, func(_ coord.Result, err error) { done(err) })
+			s.Topics.Submit(who, coord.RaiseLevel{Level: coord.Level(wanted)}, func(_ coord.Result, err error) { done(err) })
 		})
 	}
 }

@@ -22,10 +22,10 @@ func (s *Service) DescribeCluster(_ *admission.Caller, _ *wire.DescribeClusterRe
 
 // describe passes done the description, and the queries parallel to its nodes.
 func (s *Service) describe(withFindings bool, done func(*wire.DescribeClusterResponse, []*query)) {
-	s.Barrier(func(err error) {
-		image, controller := s.Coord.Image(), wire.NoNode
+	s.Node.Barrier(func(err error) {
+		image, controller := s.Node.Image(), wire.NoNode
 		if err == nil {
-			controller = s.Coord.Controller()
+			controller = s.Node.Coord().Controller()
 		}
 		queries := s.nodeQueries(image)
 		for _, q := range queries {
@@ -37,7 +37,7 @@ func (s *Service) describe(withFindings bool, done func(*wire.DescribeClusterRes
 
 // nodeQueries returns a query for each broker, ascending by id.
 func (s *Service) nodeQueries(image *coord.Image) (queries []*query) {
-	nodes := slices.Clone(s.Coord.Voters()) // all there are at feature level 1
+	nodes := slices.Clone(s.Node.Coord().Voters()) // all there are at feature level 1
 	for _, b := range image.Brokers() {
 		nodes = append(nodes, b.Node)
 	}
@@ -49,9 +49,9 @@ func (s *Service) nodeQueries(image *coord.Image) (queries []*query) {
 }
 
 func (s *Service) description(image *coord.Image, controller wire.NodeID, queries []*query) *wire.DescribeClusterResponse {
-	voters := s.Coord.Voters()
+	voters := s.Node.Coord().Voters()
 	resp := &wire.DescribeClusterResponse{
-		Cluster: s.Cluster, Controller: controller, Level: int16(image.Level()), MaxLevel: int16(coord.MaxLevel), Throttle: Throttle(image),
+		Cluster: s.Node.Cluster(), Controller: controller, Level: int16(image.Level()), MaxLevel: int16(coord.MaxLevel), Throttle: Throttle(image),
 		Warnings: warnings(image, voters),
 	}
 	countPartitions(resp, image)

@@ -39,8 +39,8 @@ func unchecked(node wire.NodeID, err error) wire.Finding {
 // AddClusterFindings adds the findings about the cluster that need no request to
 // another broker. It leaves them to the controller, if there is one.
 func (s *Service) AddClusterFindings(r *health.Report) {
-	if controller := s.Coord.Controller(); controller == r.Node || controller == wire.NoNode {
-		image := s.Coord.Image()
+	if controller := s.Node.Coord().Controller(); controller == r.Node || controller == wire.NoNode {
+		image := s.Node.Image()
 		for _, f := range clusterhealth.Findings(s.description(image, controller, s.nodeQueries(image))) {
 			r.Add(f)
 		}

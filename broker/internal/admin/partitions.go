@@ -17,8 +17,8 @@ func (s *Service) ListPartitions(_ *admission.Caller, req *wire.ListPartitionsRe
 		reply(nil, wire.Errorf(wire.CodeInvalidRequest, "unknown partition filter %d", req.Filter))
 		return
 	}
-	s.Barrier(func(err error) {
-		image := s.Coord.Image()
+	s.Node.Barrier(func(err error) {
+		image := s.Node.Image()
 		switch {
 		case req.Topic != "" && image.AnyTopic(req.Topic) == nil:
 			reply(nil, cmp.Or(err, unknownTopic(req.Topic)))

@@ -5,29 +5,17 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/node"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
-// A Service answers administrative requests. Its methods are safe for concurrent
-// use and never block; neither may the functions in its fields.
+// A Service serves the requests about brokers and placement. Its methods are safe for
+// concurrent use and never block.
 type Service struct {
-	Cluster wire.UUID
-	Coord   *coord.Coord
-	Peers   peer.Caller
-
-	// Barrier calls done once the image holds all that was committed before.
-	Barrier func(done func(error))
-	// Submit has a command decided on behalf of a caller.
-	Submit func(who *admission.Caller, cmd coord.Command, done func(coord.Result, error))
-	// AdmitPartitions returns an error unless n partitions may be created now.
-	AdmitPartitions func(n int32, validateOnly bool) error
-	// CheckUpgrade asks every voter whether it supports a feature level.
-	CheckUpgrade func(level coord.Level, done func(error))
-	// After calls f once d has passed.
-	After func(d time.Duration, f func()) (cancel func())
+	Node   *node.Node
+	Topics *Topics
 }
 
 // statusTimeout bounds the wait for a broker's figures.
@@ -83,8 +71,8 @@ func (s *Service) ask(image *coord.Image, node wire.NodeID, req, resp wire.Messa
 		return
 	}
 	var once sync.Once
-	cancel := s.After(statusTimeout, func() { once.Do(func() { done(wire.CodeTimeout) }) })
-	s.Peers.Call(node, peer.Service, req, resp, func(err error) {
+	cancel := s.Node.After(statusTimeout, func() { once.Do(func() { done(wire.CodeTimeout) }) })
+	s.Node.Net().Call(node, peer.Service, req, resp, func(err error) {
 		cancel()
 		once.Do(func() { done(err) })
 	})

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"io"
 	"net/http"
 	"net/http/pprof"
@@ -8,13 +9,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/admin"
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/events"
+	"github.com/teralog/teralog/broker/internal/node"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
-	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -28,21 +30,15 @@ type Broker struct {
 	Watermarks admission.Watermarks
 	ScrubRate  int64
 
+	Member *node.Node
+	Topics *admin.Topics
+	Peers  peer.Caller
 	Data   *dataplane.Plane
 	Set    *repl.Set
 	Server *wire.Server
 	Events *events.Buffer
 
-	Address   func() string // advertised to clients
 	Readiness func() Readiness
-	Dirs      func() []Dir
-	Assigned  func() int // partitions that belong on this broker
-	Offline   func() []OfflinePartition
-	Recovery  func() []string // what the last start did
-	Notes     func() []string // the part of Recovery about stray files
-	// Describe returns the topics' partitions as their leaders report them.
-	Describe func([]*coord.Topic) []wire.TopicDescription
-	Peers    peer.Caller
 	// Authorize identifies the caller of a route and checks its access.
 	Authorize func(r *http.Request, route string) (*admission.Caller, error)
 
@@ -51,11 +47,23 @@ type Broker struct {
 	searches atomic.Int32
 }
 
-// A Dir is one configured data directory.
-type Dir struct {
-	Path string
-	Open *storage.Dir // nil if it could not be opened
-	Err  error        // why it is offline
+// address returns the address advertised to clients.
+func (b *Broker) address() string {
+	return cmp.Or(b.Member.ListenerAddr(b.Node, coord.ListenerClient), b.Member.ListenerAddr(b.Node, coord.ListenerTLS))
+}
+
+// describeTopics returns the topics' partitions as their leaders report them.
+func (b *Broker) describeTopics(topics []*coord.Topic) []wire.TopicDescription {
+	if len(topics) == 0 {
+		return nil
+	}
+	var names []string
+	for _, t := range topics {
+		names = append(names, t.Name)
+	}
+	done := make(chan []wire.TopicDescription, 1)
+	b.Topics.DescribeIn(b.Member.Image(), names, func(all []wire.TopicDescription) { done <- all })
+	return <-done
 }
 
 // Routes returns every route that needs a broker.
@@ -76,7 +84,10 @@ func (b *Broker) Routes() []Route {
 	return append(routes, b.featureRoutes()...)
 }
 
-func (b *Broker) featureRoutes() []Route { return append(b.groupRoutes(), b.Features...) }
+func (b *Broker) featureRoutes() []Route {
+	txns := Route{Path: "/api/transactions", Page: "transactions", Serve: b.listTxns}
+	return slices.Concat(b.groupRoutes(), []Route{txns}, b.Features)
+}
 
 func handlerRoute(path string, h http.HandlerFunc) Route {
 	return Route{Path: path, Write: func(w http.ResponseWriter, q *Query) error {

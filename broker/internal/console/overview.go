@@ -105,14 +105,14 @@ func (b *Broker) overview(q *Query) (any, error) {
 	now, s := b.Data.Now(), metrics.Summarize(b.Set.Partitions(), b.Data.Now())
 	o := &Overview{
 		Now: now.Mono.Milliseconds(), Wall: now.Wall,
-		Node: int32(b.Node), Cluster: b.Cluster.String(), Version: wire.Software, Address: b.Address(),
-		Start: b.Dirs()[0].Open.Start().Number, Started: now.Wall - now.Mono.Milliseconds(), Events: []json.RawMessage{},
-		Topics: len(b.Data.Image().Topics()), Partitions: b.Assigned(), Queued: s.Queued,
+		Node: int32(b.Node), Cluster: b.Cluster.String(), Version: wire.Software, Address: b.address(),
+		Start: b.Member.Dirs().Metadata().Start().Number, Started: now.Wall - now.Mono.Milliseconds(), Events: []json.RawMessage{},
+		Topics: len(b.Data.Image().Topics()), Partitions: b.Member.Assigned(), Queued: s.Queued,
 		Counters: counters{
 			Records: b.Data.Stats().Records, BytesIn: b.Data.Stats().Bytes, BytesOut: b.Data.Stats().FetchedBytes, Requests: b.Server.Stats().Requests,
 		},
 		Latency: newLatency(&b.Server.Times().Calls[wire.APIProduce]),
-		Limits:  []usage{}, Refused: refusals(b), Directories: b.directories(), Reasons: []string{}, Recovery: append([]string{}, b.Recovery()...),
+		Limits:  []usage{}, Refused: refusals(b), Directories: b.directories(), Reasons: []string{}, Recovery: append([]string{}, b.Member.Recovery()...),
 	}
 	if over := len(o.Recovery) - maxRecoveryLines; over > 0 {
 		o.Recovery = o.Recovery[over:]
@@ -163,7 +163,7 @@ func refusals(b *Broker) []refusal {
 }
 
 func (b *Broker) directories() (all []directory) {
-	for _, dir := range b.Dirs() {
+	for _, dir := range b.Member.Dirs().Status() {
 		path, d := dir.Path, dir.Open
 		if d == nil {
 			all = append(all, directory{Path: path, Error: dir.Err.Error()})

@@ -70,10 +70,10 @@ type OfflinePartition struct {
 }
 
 func (b *Broker) recovery(q *Query) (any, error) {
-	p := &Recovery{Took: b.StartTook.String(), Partitions: []RecoveredLog{}, Damage: []damagedRange{}, Offline: b.Offline(), Scrubs: b.scrubs(), Notes: b.Notes()}
+	p := &Recovery{Took: b.StartTook.String(), Partitions: []RecoveredLog{}, Damage: []damagedRange{}, Offline: b.offline(), Scrubs: b.scrubs(), Notes: b.Member.Reconciler().Notes()}
 	p.Offline = p.Offline[:min(len(p.Offline), maxRecovered)]
 	p.Notes = append([]string{}, p.Notes[:min(len(p.Notes), maxRecovered)]...)
-	for _, dir := range b.Dirs() {
+	for _, dir := range b.Member.Dirs().Status() {
 		path, d := dir.Path, dir.Open
 		row := recoveredDir{Path: path}
 		if err := dir.Err; err != nil {
@@ -129,6 +129,14 @@ func (b *Broker) scrubs() []scrubReport {
 	for _, d := range b.Set.DirStats() {
 		all = append(all, scrubReport{Dir: d.Dir.Path(), Rate: b.ScrubRate, Began: d.Scrub.Began, Ended: d.Scrub.Ended,
 			Read: d.Scrub.Bytes, Passes: d.ScrubPasses, Unreadable: d.ScrubFailed})
+	}
+	return all
+}
+
+func (b *Broker) offline() []OfflinePartition {
+	all := []OfflinePartition{}
+	for _, r := range b.Member.Offline() {
+		all = append(all, OfflinePartition(r))
 	}
 	return all
 }

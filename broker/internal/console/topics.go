@@ -136,7 +136,7 @@ func (b *Broker) listTopics(q *Query) (any, error) {
 		}
 	}
 	all := []Topic{}
-	for _, t := range b.Describe(topics) {
+	for _, t := range b.describeTopics(topics) {
 		all = append(all, b.topicRow(&t))
 	}
 	list := parseListing(q, topicColumns)
@@ -180,7 +180,7 @@ func (b *Broker) listPartitions(q *Query) (any, error) {
 		}
 	}
 	all := []Partition{}
-	for _, t := range b.Describe(topics) {
+	for _, t := range b.describeTopics(topics) {
 		for n := range t.Partitions {
 			all = append(all, b.partitionRow(&t, n))
 		}

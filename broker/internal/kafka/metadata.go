@@ -154,7 +154,7 @@ func (c *conn) coordinator(req *protocol.FindCoordinatorRequest) (protocol.Broke
 		return protocol.Broker{}, errorf(protocol.InvalidRequest, "coordinator type %d is not supported", req.Type)
 	}
 	node, err := awaitOn(c, resource, req.Key, func(done func(wire.NodeID, error)) {
-		c.FindCoordinator(kind, req.Key, func(node wire.NodeID, _ int32, err error) { done(node, err) })
+		c.Locator.Find(kind, req.Key, func(node wire.NodeID, _ int32, err error) { done(node, err) })
 	})
 	e, ok := endpoint(c.Image().Broker(node))
 	if err == nil && !ok {

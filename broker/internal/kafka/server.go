@@ -13,14 +13,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/admin"
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/auth"
+	"github.com/teralog/teralog/broker/internal/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/group"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/broker/internal/security"
-	"github.com/teralog/teralog/broker/internal/txn"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
@@ -32,8 +33,10 @@ type Config struct {
 	Node      wire.NodeID
 	Cluster   wire.UUID
 	Data      *dataplane.Plane
+	Admin     *admin.Topics
+	Locator   coordinators.Locator
 	Groups    *group.Coordinator
-	Txns      *txn.Coordinator
+	Txns      *coordinators.Txns
 	Admission *admission.Controller
 	Logins    *auth.Logins
 	Security  *security.Service
@@ -41,16 +44,12 @@ type Config struct {
 	Times     *wire.Times // likewise
 	Log       *slog.Logger
 
-	Image            func() *coord.Image
-	Replicas         *repl.Set
-	Barrier          func(done func(error)) // afterwards Image holds all that was committed
-	Submit           func(who *admission.Caller, cmd coord.Command, done func(coord.Result, error))
-	AdmitPartitions  func(n int32, validateOnly bool) error
-	CountRequest     func(wire.API)
-	NewID            func() wire.UUID
-	NewProducer      func(done func(wire.ProducerID, error))
-	FindCoordinator  func(kind wire.CoordinatorKind, key string, done func(node wire.NodeID, shard int32, err error))
-	CommitTxnOffsets func(p txn.Producer, m wire.GroupMember, offsets []wire.GroupOffset, done func(error))
+	Image        func() *coord.Image
+	Replicas     *repl.Set
+	Barrier      func(done func(error)) // afterwards Image holds all that was committed
+	CountRequest func(wire.API)
+	NewID        func() wire.UUID
+	NewProducer  func(done func(wire.ProducerID, error))
 
 	AutoCreate        bool  // Metadata requests may create topics
 	DefaultPartitions int32 // of topics created without a count

@@ -12,7 +12,7 @@ import (
 var errAssignment = errorf(protocol.InvalidReplicaAssignment, "the controller places replicas; move them afterwards with `teralog partition move`")
 
 func (c *conn) submit(cmd coord.Command) error {
-	_, err := await(c, func(done func(coord.Result, error)) { c.Submit(c.caller, cmd, done) })
+	_, err := await(c, func(done func(coord.Result, error)) { c.Admin.Submit(c.caller, cmd, done) })
 	if errors.Is(err, wire.CodeNotLeader) { // an election; nothing was changed
 		return errorf(protocol.NotController, "%s", message(err))
 	}
@@ -22,7 +22,7 @@ func (c *conn) submit(cmd coord.Command) error {
 // admitPartitions waits until n more partitions may be created.
 func (c *conn) admitPartitions(n int32, validateOnly bool) error {
 	for {
-		if err := c.AdmitPartitions(n, validateOnly); !errors.Is(err, wire.CodeQuota) || !c.pauseWhileConnected(admission.RetryAfter(err)) {
+		if err := c.Admin.AdmitPartitions(n, validateOnly); !errors.Is(err, wire.CodeQuota) || !c.pauseWhileConnected(admission.RetryAfter(err)) {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@ package kafka
 import (
 	"errors"
 
+	"github.com/teralog/teralog/broker/internal/group"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/txn"
 	"github.com/teralog/teralog/coord"
@@ -57,7 +58,7 @@ func (c *conn) addPartitionsToTxn(req *protocol.AddPartitionsToTxnRequest) *prot
 
 func (c *conn) addOffsetsToTxn(req *protocol.AddOffsetsToTxnRequest) *protocol.TxnResponse {
 	shard, err := awaitOn(c, onGroup, req.Group, func(done func(int32, error)) {
-		c.FindCoordinator(wire.GroupCoordinator, req.Group, func(_ wire.NodeID, shard int32, err error) { done(shard, err) })
+		c.Locator.Find(wire.GroupCoordinator, req.Group, func(_ wire.NodeID, shard int32, err error) { done(shard, err) })
 	})
 	if err != nil {
 		return &protocol.TxnResponse{Code: findErrors.code(err)}
@@ -73,7 +74,9 @@ func (c *conn) txnOffsetCommit(req *protocol.TxnOffsetCommitRequest) *protocol.T
 		if err := c.authorize(onTxnID, p.TxnID); err != nil {
 			return err
 		}
-		return c.waitOn(onGroup, req.Group, func(done func(error)) { c.CommitTxnOffsets(p, member, offsets, done) })
+		return c.waitOn(onGroup, req.Group, func(done func(error)) {
+			c.Txns.StageOffsets(p, group.TxnCommit{GroupMember: member, Offsets: offsets}, done)
+		})
 	})
 	return &protocol.TxnPartitionsResponse{Topics: topics}
 }

@@ -6,7 +6,9 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/node/nodetest"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -69,5 +71,24 @@ func TestMarkIsRetriedAndNeverFalls(t *testing.T) {
 	h.Settle()
 	if item, _ := s.Image().Get(table, p.ID().String()); markOf(item) != 2 {
 		t.Fatalf("the mark is %d", markOf(item))
+	}
+}
+
+func TestRequestWaitsForTheUnlinkOfWholeSegments(t *testing.T) {
+	h, p := trimmed(t)
+	s, req := newService(h, 0), &wire.PurgeRequest{ID: p.ID(), Before: 2}
+	h.BlockRemovals()
+	p.Maintain(func(l *storage.Log, _ mem.Now) error { return l.Roll() }, h.Must)
+	p.Trim(2, func(_ wire.Offset, err error) { h.Must(err) })
+	h.Settle()
+	s.Local(req)
+	if h.Advance(time.Minute); s.Local(req).Pending == "" {
+		t.Fatal("done while the segment remains")
+	}
+	h.Restart(h.FS.Clone()) // storage repeats a failed unlink only then
+	s = newService(h, 0)
+	s.Local(req)
+	if h.Advance(2 * time.Minute); s.Local(req).Pending != "" || h.Stored("secret") {
+		t.Fatalf("progress %+v", s.Local(req))
 	}
 }

@@ -44,15 +44,6 @@ type Config struct {
 	Fatal func(error)
 }
 
-// Hooks are called one at a time, from the reconciler's task.
-type Hooks struct {
-	// Metadata follows each change. old is nil in the first call.
-	Metadata func(old, image *coord.Image)
-	// Leadership is called when this broker starts to lead a partition in an
-	// epoch, and when it stops.
-	Leadership func(id wire.PartitionID, epoch wire.Epoch, leads bool)
-}
-
 const (
 	maxWaiters = 4096
 	checkEvery = time.Second      // looks for stalled directories
@@ -77,8 +68,8 @@ type Reconciler struct {
 	// The task owns the rest.
 	phase       phase
 	image       *coord.Image
-	announced   *coord.Image // last passed to hooks.Metadata
-	hooks       Hooks
+	announced   *coord.Image                  // last passed to subscriber
+	subscriber  func(old, image *coord.Image) // nil before Subscribe
 	disks       []*disk
 	replicas    map[wire.PartitionID]*replica
 	dirty       idSet // to reconcile in this pass
@@ -146,16 +137,9 @@ func (r *Reconciler) Start(ready func()) error {
 	return nil
 }
 
-// Subscribe installs hooks and replays the current state to them.
-func (r *Reconciler) Subscribe(h Hooks) {
-	r.post(func() {
-		r.hooks = h
-		for _, id := range sorted(r.replicas) {
-			if rep := r.replicas[id]; rep.leads {
-				h.Leadership(id, rep.ledEpoch, true)
-			}
-		}
-	})
+// Subscribe has the task call f after each metadata change, and first with a nil old.
+func (r *Reconciler) Subscribe(f func(old, image *coord.Image)) {
+	r.post(func() { r.subscriber = f })
 }
 
 // Wake schedules a pass. Call it for each new image.
@@ -244,8 +228,8 @@ func (r *Reconciler) pass() {
 		r.advanceMove()
 	}
 	r.advancePhase()
-	if r.hooks.Metadata != nil && r.announced != r.image {
-		r.hooks.Metadata(r.announced, r.image)
+	if r.subscriber != nil && r.announced != r.image {
+		r.subscriber(r.announced, r.image)
 		r.announced = r.image
 	}
 	r.releaseWaiters()

@@ -2,6 +2,7 @@ package reconcile_test
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"syscall"
@@ -39,14 +40,17 @@ func TestAwaitReturnsOnceTheReplicaLeads(t *testing.T) {
 	}))
 }
 
-func TestLeadershipIsAnnouncedOnce(t *testing.T) {
+func TestSubscriberSeesConsecutiveImages(t *testing.T) {
 	h := nodetest.New(t)
-	p := h.Create("t")
-	var got []bool
-	h.Reconciler.Subscribe(reconcile.Hooks{Leadership: func(_ wire.PartitionID, _ wire.Epoch, leads bool) { got = append(got, leads) }})
-	h.Must(h.Submit(coord.AlterTopic{ID: p.ID().Topic, Set: nodetest.Settings("flush=async")}))
-	if deleteTopic(h, p); !slices.Equal(got, []bool{true, false}) {
-		t.Fatalf("announcements %v", got)
+	var last *coord.Image
+	h.Reconciler.Subscribe(func(old, image *coord.Image) {
+		if old != last || old == image {
+			t.Error("a change was skipped or repeated")
+		}
+		last = image
+	})
+	if deleteTopic(h, h.Create("t")); last != h.Coord.Image() {
+		t.Fatal("the last change was not announced")
 	}
 }
 
@@ -54,7 +58,12 @@ func TestDeletionIsConfirmedAfterTheFilesAreGone(t *testing.T) {
 	h := nodetest.New(t)
 	p := h.Create("t")
 	h.Append(p, "k=payload")
+	unblock := h.BlockRemovals()
 	deleteTopic(h, p)
+	if h.Advance(time.Minute); len(h.Coord.Image().DeletedTopics()) == 0 {
+		t.Fatal("confirmed while the files remain")
+	}
+	unblock()
 	for i := 0; len(h.Coord.Image().DeletedTopics()) > 0; i++ {
 		if h.Advance(time.Second); i > 600 {
 			t.Fatal("the deletion was never confirmed")
@@ -84,7 +93,9 @@ func TestMisplacedLogIsNeitherDeletedNorReplaced(t *testing.T) {
 	h.Must(fs.Rename(topics+"t", topics+"stray"))
 	h.Restart(fs)
 	h.Advance(time.Minute)
-	h.Want(wire.CodeOffline, await(h, p.ID().Topic))
+	if err := await(h, p.ID().Topic); !strings.Contains(fmt.Sprint(err), "the files of t/0 are missing") {
+		t.Fatalf("error %v", err)
+	}
 	if name, _ := h.Find(p.Dir().Path(), "payload"); !strings.Contains(name, "orphan") {
 		t.Fatalf("the records are in %q", name)
 	}
@@ -142,7 +153,7 @@ func TestAnotherRegistrationEndsTheProcess(t *testing.T) {
 	other := h.Reconciler.Registration
 	other.Incarnation = h.NewID()
 	h.Must(h.Submit(coord.RegisterBroker{Registration: other, Previous: h.Reconciler.Epoch()}))
-	if h.Fatal() == nil {
+	if len(h.Node.Fatal()) == 0 {
 		t.Fatal("two processes serve as node 1")
 	}
 }

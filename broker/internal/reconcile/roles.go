@@ -135,24 +135,13 @@ func (r *Reconciler) confirmRoles() {
 		delete(r.changing, id)
 		if leads && v.Err == nil && !rep.leads {
 			rep.leads, rep.ledEpoch = true, v.Epoch
-			r.announce(rep)
 		}
 	}
 }
 
 func (r *Reconciler) stepDown(rep *replica) {
 	delete(r.changing, rep.id)
-	rep.assigned, rep.unfit = nil, false
-	if rep.leads {
-		rep.leads = false
-		r.announce(rep)
-	}
-}
-
-func (r *Reconciler) announce(rep *replica) {
-	if r.hooks.Leadership != nil {
-		r.hooks.Leadership(rep.id, rep.ledEpoch, rep.leads)
-	}
+	rep.assigned, rep.unfit, rep.leads = nil, false, false
 }
 
 // Observe takes the events of the replica set.

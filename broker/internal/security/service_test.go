@@ -36,7 +36,8 @@ func (r rig) alterACLs(who *admission.Caller, add, remove []wire.ACL) error {
 }
 
 func serve[R any](r rig, handler func(*admission.Caller, R, func(wire.Message, error)), req R) error {
-	return r.Wait(func(done func(error)) { handler(nil, req, func(_ wire.Message, err error) { done(err) }) })
+	_, err := nodetest.Serve(r.Host, nil, handler, req)
+	return err
 }
 
 func createRule(topic, host string, deny bool) wire.ACL {

@@ -71,6 +71,7 @@ type Tier struct {
 	frontiers      [1021]atomic.Int64
 	janitor        janitor
 	monitor        monitor
+	seen           *coord.Image // by Changed
 
 	mu        sync.Mutex
 	archivers map[wire.PartitionID]*archiver
@@ -102,6 +103,17 @@ func New(c Config) *Tier {
 
 // Close cancels the requests in flight.
 func (t *Tier) Close() { t.cancel() }
+
+// Changed starts the uploads of the tiered partitions that node self has come to lead.
+// Call it with each image, never concurrently.
+func (t *Tier) Changed(self wire.NodeID, image *coord.Image) {
+	for c := range image.Changes(t.seen) {
+		if c.New != nil && c.Topic.Config.Tiered && c.New.Leader == self {
+			t.Lead(c.ID, c.New.LeaderEpoch)
+		}
+	}
+	t.seen = image
+}
 
 // Lead starts the uploads of a partition that this broker leads in epoch, unless
 // they are running. They end by themselves with the epoch.

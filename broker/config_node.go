@@ -1,0 +1,91 @@
+package broker
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/access"
+	"github.com/teralog/teralog/broker/internal/certs"
+	"github.com/teralog/teralog/broker/internal/node"
+	"github.com/teralog/teralog/broker/internal/security"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+// A PeerAddr is a founding voter and the address of its peer listener.
+type PeerAddr struct {
+	Node wire.NodeID
+	Addr string // host:port
+}
+
+func (p PeerAddr) String() string { return fmt.Sprintf("%d@%s", p.Node, p.Addr) }
+
+// Dirs returns the paths of all data directories, that of the metadata first.
+func (c *Config) Dirs() []string {
+	var paths []string
+	if c.MetadataDir != "" {
+		paths = append(paths, path.Clean(c.MetadataDir))
+	}
+	for _, p := range c.DataDirs {
+		paths = append(paths, path.Clean(p))
+	}
+	return paths
+}
+
+// clustered reports whether the broker can have peers.
+func (c *Config) clustered() bool { return len(c.Peers) > 0 || c.PeerListen != "" }
+
+// listedAddr returns the address that Peers gives for a node, or "".
+func (c *Config) listedAddr(node wire.NodeID) string {
+	if i := slices.IndexFunc(c.Peers, func(p PeerAddr) bool { return p.Node == node }); i >= 0 {
+		return c.Peers[i].Addr
+	}
+	return ""
+}
+
+func (c *Config) peerListen() string { return cmp.Or(c.PeerListen, c.listedAddr(c.Node)) }
+
+// bindsPeers reports whether peer certificates must name their node.
+func (c *Config) bindsPeers() bool { return c.requiresLogin() && c.PeerCA != "" }
+
+// nodeConfig selects the settings of the node.
+func (c *Config) nodeConfig(e *Env, store *certs.Store) node.Config {
+	nc := node.Config{
+		ID: c.Node, Rack: c.Rack, Pool: c.Pool,
+		Dirs: c.Dirs(), MetadataOnly: c.MetadataDir != "", LostDirs: c.LostDirs, Reserve: c.Reserve, MaxFiles: node.FileLimit(e.MaxFiles),
+		Join: c.Join, PeerListen: c.peerListen(), ReplicaListen: c.ReplicaListen, SkipClientProbes: c.SkipClientProbes,
+		Listeners: c.advertised(), Certs: store,
+		HostHints: []string{c.PeerAdvertise, c.listedAddr(c.Node), c.PeerListen, c.Advertise, c.TLSAdvertise},
+		Level:     cmp.Or(e.Level, coord.MaxLevel), SnapshotEvery: e.SnapshotEvery, AuthorizeCommand: security.Recheck,
+		Replicas: repl.SetConfig{
+			Flushers: c.Flushers, SlowAfter: c.FlushSlow, FailAfter: c.FlushLost, RefuseAfter: c.DiskSlow,
+			DirtyLimit: c.DirtyLimit, ScrubRate: c.ScrubRate, ScrubEvery: c.ScrubEvery, TidyEvery: e.TidyEvery,
+		},
+	}
+	for _, p := range c.Peers {
+		nc.Founders = append(nc.Founders, node.Peer(p))
+	}
+	if c.bindsPeers() {
+		nc.AuthorizePeer = access.Peer
+	}
+	return nc
+}
+
+// advertised returns the address that others are to use for each listener.
+func (c *Config) advertised() []node.Listener {
+	all := []node.Listener{
+		{Name: coord.ListenerClient, Addr: cmp.Or(c.Advertise, c.Listen)},
+		{Name: coord.ListenerTLS, Addr: cmp.Or(c.TLSAdvertise, c.TLSListen), TLS: true},
+		{Name: coord.ListenerKafka, Addr: cmp.Or(c.KafkaAdvertise, c.KafkaListen), TLS: c.KafkaTLS},
+		{Name: coord.ListenerHTTP, Addr: c.HTTP, TLS: c.HTTPTLS},
+		{Name: coord.ListenerPeer, Addr: cmp.Or(c.PeerAdvertise, c.listedAddr(c.Node), c.PeerListen)},
+		{Name: coord.ListenerReplica, Addr: cmp.Or(c.ReplicaAdvertise, c.ReplicaListen)},
+	}
+	for _, t := range c.Tenants {
+		all = append(all, node.Listener{Name: coord.TenantListener(t.Name), Addr: cmp.Or(t.Advertise, t.Listen), TLS: t.TLS})
+	}
+	return all
+}

@@ -1,0 +1,108 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/host"
+	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/mirror"
+	"github.com/teralog/teralog/broker/internal/peer"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// An Env is a broker's access to the disk, the network, time and randomness. NewEnv
+// returns the real one; the simulator makes its own.
+type Env struct {
+	FS    storage.FS
+	Boot  string           // changes with every start of the machine; "": unknown
+	NewID func() wire.UUID // random
+	Now   func() mem.Now
+	Clock *mem.Clock // drives the loops of coord and repl; nil in a manual broker
+	Log   *slog.Logger
+	// TierFS holds a file:// object store; nil: FS.
+	TierFS storage.FS
+	// MaxFiles is how many descriptors the process may have; 0: no limit.
+	MaxFiles int
+	// Stalled is ignored.
+	//
+	// Deprecated: CPU pressure does not pause readers.
+	Stalled func() time.Duration
+	// SnapshotEvery is the number of metadata entries between snapshots, and TidyEvery
+	// the interval of retention checks; 0: the defaults.
+	SnapshotEvery int
+	TidyEvery     time.Duration
+	// Listen and Dial connect the broker with other nodes. Closing Stop aborts a New
+	// that waits for them.
+	Listen func(addr string) (net.Listener, error)
+	Dial   wire.Dialer
+	Stop   <-chan struct{}
+	// Manual starts no goroutine: work happens only in Turn and Step.
+	Manual bool
+	// Connect replaces Listen and Dial in a manual broker. It calls done once and
+	// does not block. The requests of other nodes go to ServePeerCall.
+	Connect func(addr string, done func(PeerConn, error))
+	// Probe checks for a manual broker that a client port accepts connections. It calls
+	// done once and does not block. If it is nil, no port is checked.
+	Probe func(addr string, done func(error))
+	// Yield is called while the New of a manual broker waits. It lets the simulation and
+	// b take steps, and returns false to abort the start. Without it New takes the
+	// steps itself, which suffices for a single node.
+	Yield func(b *Broker) bool
+	// Level is the feature level of a cluster that this broker founds; 0: the newest.
+	Level coord.Level
+}
+
+// A PeerConn is a connection to another broker, with the contract of *wire.Conn.
+type PeerConn interface {
+	GoBuf(req, resp wire.Message, done func(*mem.Buf, error))
+	Hello() wire.HelloResponse
+	Close()
+}
+
+// NewEnv returns the environment of the running process.
+func NewEnv(log *slog.Logger) (Env, error) {
+	notes := cmp.Or(log, slog.New(slog.DiscardHandler))
+	boot := host.BootID(notes)
+	host.CheckMetrics(notes)
+	clock := mem.NewClock()
+	return Env{FS: storage.OS(), Boot: boot, NewID: randomID, Now: clock.Now, Clock: clock, Log: log, MaxFiles: descriptorLimit(),
+		Listen: listenTCP, Dial: &net.Dialer{}}, nil
+}
+
+func randomID() (id wire.UUID) {
+	rand.Read(id[:]) // it never fails
+	return id
+}
+
+func listenTCP(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
+
+// descriptorLimit returns how many files the process may have open; 0: not known. The
+// runtime has raised the soft limit to the hard one.
+func descriptorLimit() int {
+	if n := metrics.MaxFiles(); n > 0 {
+		return int(min(n, 1<<30))
+	}
+	return 0
+}
+
+// mirrorDialer returns the means to connect to other clusters until ctx is done.
+func (e *Env) mirrorDialer(ctx context.Context) mirror.Dialer {
+	if !e.Manual && e.Dial != nil {
+		return mirror.NewDialer(ctx, e.Dial)
+	}
+	return func(addr string, _ wire.DialOptions, done func(peer.Conn, error)) {
+		if e.Connect == nil {
+			done(nil, wire.Errorf(wire.CodeUnsupported, "this broker has no dialer"))
+			return
+		}
+		e.Connect(addr, func(conn PeerConn, err error) { done(conn, err) })
+	}
+}

@@ -1,0 +1,125 @@
+package coordinators
+
+import (
+	"cmp"
+	"log/slog"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/delay"
+	"github.com/teralog/teralog/broker/internal/events"
+	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/node"
+	"github.com/teralog/teralog/broker/internal/shard"
+	"github.com/teralog/teralog/broker/internal/txn"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// releaseAckTimeout bounds how long a leader holds a release that is not replicated.
+const releaseAckTimeout = 10 * time.Second
+
+// Delays takes delayed records into their coordinator, and from there into their partitions.
+type Delays struct {
+	coordinator *delay.Coordinator
+	node        *node.Node
+	data        *dataplane.Plane
+}
+
+func newDelays(c Config, txns *Txns) *Delays {
+	n, l := c.Node, Locator{c.Node}
+	d := &Delays{node: n, data: c.Data}
+	d.coordinator = delay.NewCoordinator(delay.Config{
+		Shards: c.shardConfig(wire.DelayCoordinator), Net: n.Net(), Leader: l.partitionLeader, Barrier: n.Barrier, Mirroring: d.mirroring,
+		Verify: func(p wire.TxnProducer, shard int32, done func(int64, error)) {
+			txns.Participant.Verify(txn.Native(p), wire.PartitionID{Topic: coord.DelaysTopic, Partition: shard}, done)
+		},
+		Dropped: func(id wire.PartitionID, records int64) {
+			c.Events.Record(events.DelaysDropped, slog.Uint64("id", uint64(id.Topic)), slog.Int("part", int(id.Partition)), slog.Int64("records", records))
+		},
+		Lost: func(id wire.PartitionID, acknowledged wire.Epoch) {
+			if failback, _ := n.Image().Rewind(id); failback > max(acknowledged, 0) && l.lossEpoch(id) <= acknowledged {
+				return // a promotion makes the log forget its producers
+			}
+			c.Events.Record(events.DelaysLost, slog.Uint64("id", uint64(id.Topic)), slog.Int("part", int(id.Partition)))
+		},
+	})
+	txns.enlist(c, coord.DelaysTopic, d.coordinator.EndTxn, d.coordinator.ListStaged)
+	return d
+}
+
+// Schedule stores records until they are due. It applies the target topic's rules now,
+// so that the release cannot be refused for them.
+func (d *Delays) Schedule(who *admission.Caller, req *wire.ScheduleRequest, reply func(wire.Message, error)) {
+	id := wire.PartitionID{Topic: req.Batch.Topic(), Partition: req.Batch.Partition()}
+	topic, err := d.data.ResolveFor(who, wire.OpWrite, d.node.Image(), id)
+	err = cmp.Or(req.Batch.VerifyProduce(wire.BatchLimits{MaxBatch: wire.MaxScheduleBytes, MaxRecords: wire.MaxScheduleBytes}), err)
+	if err == nil {
+		err = d.admit(who, topic, id, int64(len(req.Batch)))
+	}
+	if err != nil {
+		d.node.Barriers().Confirm(id, err, func(err error) { reply(nil, err) })
+		return
+	}
+	s := delay.Schedule{ScheduleRequest: req, MaxBatchBytes: int(topic.Config.MaxBatchBytes)}
+	d.coordinator.Schedule(s, func(resp wire.ScheduleResponse, err error) { reply(&resp, err) })
+}
+
+// admit checks the topic's quota and the disk of the target's delay shard.
+func (d *Delays) admit(who *admission.Caller, topic *coord.Topic, target wire.PartitionID, bytes int64) error {
+	now, quota := d.node.Now(), d.data.Admission.TopicQuota(who, topic)
+	err := cmp.Or(d.data.Admission.CheckPriority(who, topic, now), quota.Check(now, true))
+	if p := d.node.Set().Replica(wire.PartitionID{Topic: coord.DelaysTopic, Partition: d.coordinator.Shard(target)}); p != nil && err == nil {
+		err = d.data.Admission.CheckDisk(p.Dir(), admission.Refuse)
+	}
+	if err == nil {
+		quota.Charge(now, bytes, 1)
+		d.data.NoteAccess(who, wire.OpWrite, topic, bytes)
+	}
+	return err
+}
+
+// List describes what is pending in one shard.
+func (d *Delays) List(_ *admission.Caller, req *wire.ListDelaysRequest, reply func(wire.Message, error)) {
+	d.coordinator.List(*req, func(resp *wire.ListDelaysResponse, err error) { reply(resp, shard.ListingError(err)) })
+}
+
+// Release appends due records to a partition that this broker leads.
+func (d *Delays) Release(req *wire.ReleaseRequest, reply func(wire.Message, error)) {
+	partition, err := d.node.Leader(wire.PartitionID{Topic: req.Batch.Topic(), Partition: req.Batch.Partition()})
+	if err == nil {
+		err = cmp.Or(req.Batch.Verify(), delay.CheckRelease(req, partition.View().Epoch, d.node.Now()), d.checkRelease(partition.ID(), req))
+	}
+	if err != nil {
+		reply(nil, err)
+		return
+	}
+	p := &dataplane.Produce{Acks: wire.AcksAll, Timeout: releaseAckTimeout, Batches: []wire.Batch{req.Batch}, Validated: true}
+	p.Done = func(err error) {
+		switch r := p.Results[0]; {
+		case err != nil:
+			reply(nil, err)
+		case r.Code == wire.CodeReadOnly:
+			d.settleRelease(partition, req.Batch, r.Message, reply)
+		case r.Code != wire.CodeOK:
+			reply(nil, &wire.Error{Code: r.Code, Message: r.Message})
+		case r.Base < 0: // a live coordinator repeats only its latest batch
+			reply(nil, wire.CodeSequenceReused)
+		default:
+			reply(&wire.ReleaseResponse{Epoch: r.Epoch}, nil)
+		}
+	}
+	d.data.Produce(p)
+}
+
+func (d *Delays) writeMetrics(w *metrics.Writer) {
+	s := d.coordinator.Stats()
+	w.Gauge("teralog_delay_pending_records", "Delayed records that this broker coordinates and has not delivered.", float64(s.Pending))
+	w.Gauge("teralog_delay_overdue_seconds", "How long the most overdue of them has been due.", s.Overdue.Seconds())
+	w.Counter("teralog_delay_scheduled_total", "Delayed records accepted.", float64(s.Scheduled))
+	w.Counter("teralog_delay_released_total", "Delayed records delivered.", float64(s.Released))
+	w.Counter("teralog_delay_cancelled_total", "Delayed records cancelled.", float64(s.Cancelled))
+	w.Family("teralog_delay_lateness_seconds", metrics.Histogram, "Time from a record's due time to its acknowledged delivery.")
+	w.Histogram(&d.coordinator.Lateness)
+}

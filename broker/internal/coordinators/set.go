@@ -1,0 +1,89 @@
+package coordinators
+
+import (
+	"log/slog"
+	"runtime"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/events"
+	"github.com/teralog/teralog/broker/internal/health"
+	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/node"
+	"github.com/teralog/teralog/broker/internal/shard"
+	"github.com/teralog/teralog/broker/internal/tier"
+	"github.com/teralog/teralog/broker/internal/txn"
+	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/wire"
+)
+
+// Config holds what the coordinators need.
+type Config struct {
+	Node   *node.Node
+	Data   *dataplane.Plane
+	Tier   *tier.Tier
+	Work   *work.Set
+	Events *events.Recorder
+	Log    *slog.Logger
+	NewID  func() wire.UUID
+
+	GroupRetention time.Duration // 0: group.DefaultRetention
+}
+
+// A Set is the coordinators of one broker.
+type Set struct {
+	Locator Locator
+	Groups  *Groups
+	Txns    *Txns
+	Delays  *Delays
+}
+
+// New returns coordinators that load their shards at the first Refresh. It makes
+// c.Data verify transactional writes.
+func New(c Config) *Set {
+	s := &Set{Locator: Locator{c.Node}}
+	s.Groups = newGroups(c)
+	s.Txns = newTxns(c, s.Groups.Coordinator)
+	s.Delays = newDelays(c, s.Txns)
+	return s
+}
+
+// shardConfig connects a coordinator runtime to its internal topic.
+func (c Config) shardConfig(kind wire.CoordinatorKind) shard.Config {
+	id, n := topicIDs[kind], c.Node
+	queue := c.Work.NewDetachedQueue(kind.String()+" coordinator", min(max(runtime.GOMAXPROCS(0), 4), 16), 0)
+	return shard.Config{
+		Kind: kind, TopicID: id, Now: n.Now, Wheel: c.Work.Wheel(), Log: c.Log,
+		Topic:   &shard.Replicas{ID: id, Node: n.ID(), Image: n.Image, Set: n.Set(), Now: n.Now},
+		NewTask: func(f func()) func() { return queue.NewTask(f).Wake },
+	}
+}
+
+// Refresh loads and unloads shards after a change of leadership.
+func (s *Set) Refresh() {
+	s.Groups.Refresh()
+	s.Txns.Refresh()
+	s.Delays.coordinator.Refresh()
+}
+
+// Close fails waiting requests and refuses new ones.
+func (s *Set) Close() {
+	s.Groups.Close()
+	s.Txns.Close()
+	s.Delays.coordinator.Close()
+}
+
+// Health reports shards that are not served, and work that is stuck.
+func (s *Set) Health(r *health.Report) {
+	s.Groups.Health(r)
+	s.Txns.Health(r)
+	txn.PartitionHealth(r, s.Txns.openPartitions)
+	s.Delays.coordinator.Health(r)
+}
+
+// WriteMetrics writes the metrics of all three.
+func (s *Set) WriteMetrics(w *metrics.Writer) {
+	s.Groups.WriteMetrics(w)
+	s.Txns.writeMetrics(w)
+	s.Delays.writeMetrics(w)
+}

@@ -1,0 +1,13 @@
+// Package native serves Teralog's own protocol, as package kafka serves Kafka's.
+//
+// A client's request is authenticated, admitted, authorized and, if it changes something
+// outside the metadata, audited, in that order (server.go). Its handler (routes.go) then
+// decodes it, makes one call and encodes the outcome. Rules belong to the package called.
+//
+// Handlers run on the connection's reader, so they never block. Each request gets exactly
+// one response, from whichever goroutine completes it. Produce and fetch reuse their
+// state from pools, and must not touch it after the response.
+//
+// The services' requests between brokers use the same encoding and are routed here too,
+// but only on the peer listener, where no quota or ACL applies.
+package native

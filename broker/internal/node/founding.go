@@ -1,0 +1,162 @@
+package node
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/exitcode"
+	"github.com/teralog/teralog/broker/internal/peer"
+	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// clusterID derives the id of a new cluster from its founders, so that all of them
+// format their directories alike.
+func clusterID(nodes []Peer) (id wire.UUID) {
+	sum := sha256.Sum256(fmt.Append(nil, nodes))
+	copy(id[:], sum[:])
+	return id
+}
+
+// findCluster returns the cluster id for the first data directory; zero means the id
+// that it has, or a new one. seed is the member at the join address, if that was asked.
+func findCluster(c *Config, fs storage.FS, ctl *control, dial peer.Dialer) (id wire.UUID, seed Peer, err error) {
+	formatted, err := storage.Formatted(fs, c.Dirs[0])
+	if err != nil {
+		return id, seed, err
+	}
+	if c.Join == "" {
+		if !formatted && len(c.Founders) > 0 {
+			id = clusterID(c.Founders)
+		}
+		return id, seed, nil
+	}
+	if formatted && peer.HasBook(fs, c.Dirs[0]) {
+		return id, seed, nil // a member does not depend on that one node
+	}
+	var hello wire.HelloResponse
+	if err := ctl.retry("the node to join", func(done func(error)) { greetSeed(c, dial, &hello, done) }); err != nil {
+		return id, seed, err
+	}
+	return hello.Cluster, Peer{hello.Node, c.Join}, nil
+}
+
+// greetSeed fills hello from the join address, and checks that it is another node's
+// peer listener.
+func greetSeed(c *Config, dial peer.Dialer, hello *wire.HelloResponse, done func(error)) {
+	dial(wire.NoNode, c.Join, func(conn peer.Conn, err error) {
+		if err != nil {
+			done(wire.Errorf(wire.CodeTimeout, "join %s: %v", c.Join, err))
+			return
+		}
+		*hello = conn.Hello()
+		conn.GoBuf(&wire.IntroduceRequest{Node: c.ID}, &wire.IntroduceResponse{}, func(buf *mem.Buf, err error) {
+			if buf != nil {
+				buf.Release()
+			}
+			conn.Close()
+			done(c.checkSeed(hello.Node, err))
+		})
+	})
+}
+
+// A founder decides whether a node without metadata starts a new cluster.
+type founder struct {
+	config  *Config
+	control *control
+	net     peer.Caller
+	log     *slog.Logger
+	disk    wire.UUID // the id of the metadata's directory, which identifies a voter
+}
+
+// firstVoters returns the voters of a new cluster, or none if this node is not
+// to found one. The lowest-numbered peer founds it, once all the others have
+// said that they hold no metadata. If one does, this node has lost its disk.
+func (f *founder) firstVoters() (raft.Members, error) {
+	c := f.config
+	outranked := slices.ContainsFunc(c.Founders, func(p Peer) bool { return p.Node < c.ID })
+	if c.Join != "" || outranked || len(c.Founders) > 0 && c.founderAddr(c.ID) == "" {
+		return raft.Members{}, nil
+	}
+	members := raft.Members{Voters: []raft.Peer{{ID: raft.NodeID(c.ID), Incarnation: raft.UUID(f.disk)}}}
+	responses := make([]*wire.IntroduceResponse, len(c.Founders))
+	if err := f.control.retry("the other nodes of the new cluster", func(done func(error)) { f.introduce(responses, done) }); err != nil {
+		return raft.Members{}, err
+	}
+	for i, r := range responses {
+		if r == nil {
+			continue
+		}
+		if !r.Fresh {
+			f.log.Warn("another node holds metadata already; this one rejoins its cluster", "node", c.Founders[i].Node)
+			return raft.Members{}, nil
+		}
+		members.Voters = append(members.Voters, raft.Peer{ID: raft.NodeID(c.Founders[i].Node), Incarnation: raft.UUID(r.Incarnation)})
+	}
+	return members, nil
+}
+
+// introduce fills responses, which is parallel to the founders. It succeeds if one of
+// them holds metadata, or if all can found a cluster at this level.
+func (f *founder) introduce(responses []*wire.IntroduceResponse, done func(error)) {
+	errs := make([]error, len(responses))
+	responded := work.Countdown(len(responses)+1, func() {
+		if slices.ContainsFunc(responses, func(r *wire.IntroduceResponse) bool { return r != nil && !r.Fresh }) {
+			errs = nil
+		}
+		done(errors.Join(errs...))
+	})
+	defer responded()
+	for i, p := range f.config.Founders {
+		if p.Node == f.config.ID {
+			responded()
+			continue
+		}
+		r := new(wire.IntroduceResponse)
+		f.net.Call(p.Node, peer.Raft, &wire.IntroduceRequest{Node: f.config.ID, Incarnation: f.disk}, r, func(err error) {
+			if errs[i] = err; err != nil {
+				responded()
+				return
+			}
+			responses[i] = r
+			AskLevel(f.net, p.Node, func(level coord.Level, err error) {
+				if errs[i] = err; err == nil && level < f.config.Level {
+					errs[i] = wire.Errorf(wire.CodeBusy, "node %d runs an older version; found a cluster with the same binary on all nodes", p.Node)
+				}
+				responded()
+			})
+		})
+	}
+}
+
+// checkSeed judges the response to an introduction at the join address.
+func (c *Config) checkSeed(node wire.NodeID, err error) error {
+	switch {
+	case errors.Is(err, wire.CodeUnsupported):
+		return exitcode.With(exitcode.Config, fmt.Errorf("join: %s serves clients; give the node's peer-listen address", c.Join))
+	case err != nil:
+		return wire.Errorf(wire.CodeTimeout, "join %s: %v", c.Join, err)
+	case node == c.ID:
+		return exitcode.With(exitcode.Config, fmt.Errorf("join: %s is node %d too; choose another number with --node", c.Join, node))
+	}
+	return nil
+}
+
+// AskLevel finds the highest feature level that a node supports.
+func AskLevel(peers peer.Caller, node wire.NodeID, done func(coord.Level, error)) {
+	resp := new(wire.BrokerHeartbeatResponse)
+	peers.Call(node, peer.Heartbeat, &wire.BrokerHeartbeatRequest{}, resp, func(err error) {
+		if errors.Is(err, wire.CodeUnsupportedVersion) { // heartbeats came with level 2
+			done(coord.Level1, nil)
+			return
+		}
+		done(coord.Level(resp.MaxLevel), err)
+	})
+}

@@ -1,0 +1,156 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"runtime"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/broker/internal/coordinators"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/events"
+	"github.com/teralog/teralog/broker/internal/exitcode"
+	"github.com/teralog/teralog/broker/internal/mirror"
+	"github.com/teralog/teralog/broker/internal/monitor"
+	"github.com/teralog/teralog/broker/internal/trace"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	maxDelayedFetches = 1 << 14
+	// defaultReadWorkers lets one worker verify while another waits for the disk.
+	defaultReadWorkers = 2
+)
+
+// dataService serves produce, fetch, offset and trim requests.
+func (b *Broker) dataService() (service, error) {
+	b.openAdmission()
+	c := dataplane.Config{
+		Image: b.node.Image, Resolve: b.node.Barriers().Resolve, Partition: b.node.Leader, Dirs: b.node.Dirs().Open(), Admission: b.admission, Memory: b.server.Budget, Work: b.work, Now: b.env.Now,
+		Parallelism: 1, IOWorkers: cmp.Or(b.config.ReadWorkers, defaultReadWorkers), MaxDelayed: maxDelayedFetches, CatchUpRate: b.config.CatchUpRate,
+	}
+	if !b.env.Manual {
+		c.Parallelism, c.Sleep = runtime.GOMAXPROCS(0), time.Sleep
+	}
+	b.data = dataplane.New(c)
+	return service{
+		metrics: b.data.WriteMetrics,
+		run: func(ctx context.Context) {
+			mem.TrimPools(ctx, []*mem.Pool{b.server.Requests, b.server.Replies, dataplane.Buffers})
+		},
+		drain: b.data.Drain,
+	}, nil
+}
+
+func (b *Broker) openAdmission() {
+	c := &b.config
+	tenants := map[string]admission.Rates{}
+	for _, t := range c.Tenants {
+		tenants[t.Name] = admission.Rates(t.Rates)
+	}
+	b.admission = admission.New(admission.Config{
+		Connection: admission.Rates(c.Connection), Tenant: admission.Rates(c.Tenant), Topic: admission.Rates(c.Topic), Tenants: tenants,
+		CreateRate: c.CreateRate, Watermarks: admission.Watermarks(c.Disk), Dirs: b.node.Dirs().Open(), Now: b.env.Now, Load: b.load,
+		OnRefusal: func(l wire.Limit, addr string, count int64) {
+			b.events.Record(events.ClientRefused, slog.String("reason", l.String()), slog.String("remote", addr), slog.Int64("count", count))
+		},
+		OnWatermark: func(reached bool, fields ...slog.Attr) {
+			if reached {
+				b.events.Record(events.LimitReached, fields...)
+			} else {
+				b.events.Record(events.LimitLeft, fields...)
+			}
+		},
+	})
+	if b.env.Manual {
+		return // simulated disks are meant to fill to the last byte
+	}
+	for _, d := range b.node.Dirs().Open() {
+		b.work.Every(b.work.NewDetachedQueue("a disk poll", 1, 1), time.Second, func() { b.admission.PollDisk(d) }).Wake()
+	}
+}
+
+// load returns the share in use of the broker's scarcest resource.
+func (b *Broker) load() float64 {
+	load := max(b.data.Load(), monitor.DiskLoad(b.node.Set(), b.config.DirtyLimit))
+	if b.env.Manual {
+		return load
+	}
+	return max(load, monitor.CPULoad())
+}
+
+// traceService exports sampled spans of the data path.
+func (b *Broker) traceService() (service, error) {
+	endpoint, err := trace.ParseEndpoint(b.config.TraceEndpoint)
+	if err != nil {
+		return service{}, exitcode.With(exitcode.Config, fmt.Errorf("trace-endpoint: %w", err))
+	}
+	headers, err := b.config.traceHeaders()
+	if err != nil {
+		return service{}, exitcode.With(exitcode.Config, err)
+	}
+	e := trace.NewExporter(trace.Config{Endpoint: endpoint, Headers: headers, Rate: b.config.TraceSample, Node: b.config.Node, Now: b.env.Now, Log: b.log})
+	b.data.Tracer = e
+	return service{run: e.Run, metrics: e.WriteMetrics}, nil
+}
+
+func (c *Config) traceHeaders() (http.Header, error) {
+	if c.TraceHeadersFile == "" {
+		return nil, nil
+	}
+	text, err := c.keyFiles().ReadFile("trace-headers-file", c.TraceHeadersFile, false)
+	if err != nil {
+		return nil, err
+	}
+	headers, err := trace.ParseHeaders(text)
+	if err != nil {
+		return nil, fmt.Errorf("trace-headers-file %s: %w", c.TraceHeadersFile, err)
+	}
+	return headers, nil
+}
+
+// coordinatorService runs groups, transactions and delayed records.
+func (b *Broker) coordinatorService() (service, error) {
+	s := coordinators.New(coordinators.Config{
+		Node: b.node, Data: b.data, Tier: b.tier, Work: b.work, Events: &b.events, Log: b.log,
+		NewID: b.env.NewID, GroupRetention: b.config.GroupRetention,
+	})
+	b.coordinators = s
+	return service{health: s.Health, metrics: s.WriteMetrics, changed: func(*coord.Image) { s.Refresh() }, drain: s.Close}, nil
+}
+
+// mirrorService copies topics from other clusters, and serves their mirrors.
+func (b *Broker) mirrorService() (service, error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	n := b.node
+	s := mirror.New(mirror.Config{
+		Node: n.ID(), Cluster: n.Cluster(), Work: b.work, Wheel: b.work.Wheel(), Now: b.env.Now, Data: b.data, Net: n.Net(),
+		Dial: b.env.mirrorDialer(ctx), Image: n.Image, Controller: n.Coord().Controller, Barrier: n.Barrier, Submit: n.Submit,
+		CallCoordinator: b.coordinators.Locator.Call, Tiered: b.config.TierURL != "", StateChanged: b.reportMirror,
+	})
+	b.mirrors, b.compactor.Hold = s, s.Held
+	return service{
+		routes:  []console.Route{{Path: "/api/mirrors", Page: "mirrors", Serve: s.ServePage}},
+		health:  s.Health,
+		metrics: s.WriteMetrics,
+		changed: func(*coord.Image) { s.Refresh() },
+		drain:   s.Close,
+		close:   cancel,
+	}, nil
+}
+
+func (b *Broker) reportMirror(name string, state wire.MirrorState, failure string) {
+	switch state {
+	case wire.MirrorFailed:
+		b.events.Record(events.MirrorFailed, slog.String("mirror", name), slog.String("err", failure))
+	case wire.MirrorPromoted:
+		b.events.Record(events.MirrorPromoted, slog.String("mirror", name))
+	}
+}

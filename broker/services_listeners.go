@@ -1,0 +1,125 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"net/http"
+
+	"github.com/teralog/teralog/broker/internal/access"
+	"github.com/teralog/teralog/broker/internal/admin"
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/broker/internal/events"
+	"github.com/teralog/teralog/broker/internal/kafka"
+	"github.com/teralog/teralog/broker/internal/monitor"
+	"github.com/teralog/teralog/broker/internal/native"
+	"github.com/teralog/teralog/broker/internal/node"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// newServer sets the limits of native connections. It precedes the services, which
+// share its memory budget.
+func (b *Broker) newServer() *wire.Server {
+	c := &b.config
+	return &wire.Server{
+		Requests:    mem.NewPool("requests"),
+		Replies:     mem.NewPool("replies"),
+		Hello:       b.node.Hello,
+		Budget:      mem.NewSharedBudget(c.Memory),
+		ConnBudget:  c.ConnMemory,
+		MaxConns:    c.MaxConnections,
+		AcceptRate:  int64(c.AcceptRate),
+		MaxFile:     node.FileLimit(b.env.MaxFiles).MaxClientFile(),
+		IdleTimeout: c.IdleTimeout,
+		Paused:      b.reportAccept,
+		Unfit:       b.events.HandshakeFailed,
+		Log:         b.log,
+	}
+}
+
+// reportAccept records why no client can be accepted for now, or with nil that this has ended.
+func (b *Broker) reportAccept(err error) {
+	if err == nil {
+		b.events.Record(events.LimitLeft, slog.String("limit", "accept"))
+		return
+	}
+	b.events.Record(events.LimitReached, slog.String("limit", "accept"), slog.Any("err", err))
+}
+
+// nativeService routes native requests to the services. Run gives it its listeners.
+func (b *Broker) nativeService() (service, error) {
+	b.native = native.NewServer(native.Config{
+		Node: b.node, Admission: b.admission, Logins: b.logins, Security: b.security,
+		Data: b.data, Coordinators: b.coordinators, Damage: b.damage, Mirrors: b.mirrors,
+		Topics: b.topics, Cluster: b.admin, Local: b.local,
+		Logs: &admin.Logs{Node: b.node, Topics: b.topics, Data: b.data, Compactor: b.compactor, Purger: b.purger, Tier: b.tier},
+	}, b.server)
+	return service{}, nil
+}
+
+// kafkaService opens the Kafka listener. Its drain waits for requests in
+// progress, so it must follow the services that complete long polls.
+func (b *Broker) kafkaService() (service, error) {
+	c := &b.config
+	if c.KafkaListen == "" {
+		return service{}, nil
+	}
+	ln, err := b.env.Listen(c.KafkaListen)
+	if err != nil {
+		return service{}, fmt.Errorf("kafka-listen: %w", err)
+	}
+	b.node.Advertise(coord.ListenerKafka, cmp.Or(c.KafkaAdvertise, ln.Addr().String()))
+	b.log.Info("listening for Kafka clients", "addr", ln.Addr(), "advertised", b.node.ListenerAddr(c.Node, coord.ListenerKafka), "tls", c.KafkaTLS)
+	var secure func() *tls.Config
+	if c.KafkaTLS {
+		secure = b.certs.Clients
+	}
+	server := kafka.NewServer(kafka.Config{
+		Node: c.Node, Cluster: b.node.Cluster(), Data: b.data, Admission: b.admission, Memory: b.data.Memory, Log: b.log,
+		Image: b.node.Image, Replicas: b.node.Set(), Barrier: b.node.Barrier, NewID: b.env.NewID, NewProducer: b.node.Coord().NextProducer,
+		Groups: b.coordinators.Groups.Coordinator, Txns: b.coordinators.Txns, Locator: b.coordinators.Locator,
+		Logins: b.logins, Security: b.security, Admin: b.topics,
+		Times: b.server.Times(), CountRequest: b.native.CountRequest,
+		AutoCreate: c.KafkaAutoCreate, DefaultPartitions: int32(max(c.KafkaPartitions, 1)),
+		MaxConnections: c.MaxConnections, MaxInFlightBytes: c.ConnMemory, IdleTimeout: c.IdleTimeout,
+	})
+	return service{
+		metrics: server.Metrics,
+		run:     func(context.Context) { server.Serve(ln, secure) },
+		drain: func() {
+			ctx, cancel := context.WithTimeout(context.Background(), c.DrainTimeout)
+			defer cancel()
+			server.Shutdown(ctx)
+		},
+		close: func() { ln.Close() },
+	}, nil
+}
+
+// consoleView returns what the HTTP server may see of b.
+func (b *Broker) consoleView() *console.Broker {
+	c := &b.config
+	view := &console.Broker{
+		Node: c.Node, Cluster: b.Cluster(), StartTook: b.startTook, Records: c.HTTPRecords, Profiles: c.HTTPPprof,
+		Watermarks: admission.Watermarks(c.Disk), ScrubRate: c.ScrubRate,
+		Member: b.node, Topics: b.topics, Data: b.data, Set: b.node.Set(), Server: b.server, Events: &b.events.Buffer, Peers: b.node.Net(),
+		Readiness: func() console.Readiness { return monitor.Readiness(b.node, b.admission) },
+		Authorize: b.authorizeHTTP,
+	}
+	for _, s := range b.services {
+		view.Features = append(view.Features, s.routes...)
+	}
+	return view
+}
+
+func (b *Broker) authorizeHTTP(r *http.Request, route string) (*admission.Caller, error) {
+	who, err := b.logins.HTTP(r)
+	if err != nil {
+		return nil, err
+	}
+	return who, access.Route(who, route)
+}

@@ -1,0 +1,113 @@
+package broker
+
+import (
+	"io"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/admin"
+	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/broker/internal/coordinators"
+	"github.com/teralog/teralog/broker/internal/health"
+	"github.com/teralog/teralog/broker/internal/liveness"
+	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/monitor"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// storageMonitorService watches the disks and the replicas.
+func (b *Broker) storageMonitorService() (service, error) {
+	m := &monitor.Storage{Node: b.node, Admission: b.admission, Events: &b.events, Log: b.log}
+	b.work.Every(b.work.NewDetachedQueue("a storage check", 1, 1), time.Second, m.Check)
+	return service{health: m.Health, metrics: m.WriteMetrics}, nil
+}
+
+// isolationService watches the contact with the cluster.
+func (b *Broker) isolationService() (service, error) {
+	m := &monitor.Isolation{Node: b.node, Admission: b.admission, Events: &b.events, Coordinators: b.coordinators}
+	if b.config.clustered() {
+		b.work.Every(b.work.NewQueue("the isolation check", 1, 1), liveness.HeartbeatInterval, m.Check)
+	}
+	return service{health: b.node.Detector().Probe, metrics: m.WriteMetrics}, nil
+}
+
+// adminService provides the administration of the cluster, and gathers the health
+// findings of all services.
+func (b *Broker) adminService() (service, error) {
+	b.damage = coordinators.NewDamage(b.node, b.work, &b.events)
+	b.admin = &admin.Service{Node: b.node, Topics: b.topics}
+	b.local = &admin.Local{
+		Node: b.node, Recorder: &b.events, Warnings: b.config.warnings(), Probe: b.probeHealth,
+		StatusQueue: b.work.NewDetachedQueue("the broker's status", 1, 256),
+		HealthQueue: b.work.NewDetachedQueue("a health check", 1, 256),
+	}
+	arrivals := &admin.Arrivals{Node: b.config.Node}
+	return service{
+		routes: []console.Route{console.HealthRoute(b.admin)},
+		changed: func(image *coord.Image) {
+			b.node.Set().SetCatchUpRate(arrivals.Update(image))
+			b.node.Reconciler().SetMoveRate(admin.Throttle(image))
+		},
+		metrics: func(w *metrics.Writer) {
+			w.Gauge("teralog_move_replicas_incoming", "Replicas that moves are adding to this broker.", float64(arrivals.Count()))
+			w.Gauge("teralog_move_throttle_bytes_per_second", "Rate at which a broker may copy for moves; 0 means no limit.", float64(admin.Throttle(b.Image())))
+			r := b.probeHealth()
+			b.admin.AddClusterFindings(r)
+			r.WriteMetrics(w)
+		},
+	}, nil
+}
+
+func (b *Broker) probeHealth() *health.Report {
+	r := &health.Report{Node: b.config.Node, Now: b.env.Now()}
+	b.services.health(r)
+	return r
+}
+
+// statusService provides the metrics and routes that belong to no single feature.
+func (b *Broker) statusService() (service, error) {
+	n, set := b.node, b.node.Set()
+	return service{
+		metrics: func(w *metrics.Writer) {
+			b.statusMetrics(w)
+			b.native.WriteMetrics(w)
+			b.admission.WriteMetrics(w)
+			metrics.Process(w)
+			metrics.Server(w, b.server)
+			metrics.Stages(w, b.server.Times(), b.data.VerifyTime(), set.Times())
+			metrics.Directories(w, set, n.Now())
+			metrics.Partitions(w, set.Partitions(), n.Now())
+			metrics.Cluster(w, n.ID(), n.Coord())
+			metrics.Replication(w, set)
+		},
+		routes: []console.Route{
+			console.ClusterRoute(n.ID(), n.Coord(), set, n.Now),
+			console.TextRoute("/metrics", "text/plain; version=0.0.4; charset=utf-8", b.writeMetrics),
+			console.TextRoute("/config", "text/plain; charset=utf-8", func(w io.Writer) error { return writeSettings(w, b.config.InForce()) }),
+		},
+	}, nil
+}
+
+func (b *Broker) writeMetrics(out io.Writer) error { return b.services.writeMetrics(out) }
+
+func (b *Broker) statusMetrics(w *metrics.Writer) {
+	w.Family("teralog_build", metrics.Gauge, "Always 1; the label holds the software version.")
+	w.Sample(1, "version", wire.Software)
+	w.Gauge("teralog_ready", "1 while /readyz reports ready.", metrics.Bool(monitor.Readiness(b.node, b.admission).Ready))
+	w.Gauge("teralog_metadata_leader_known", "1 while this broker knows the controller.", metrics.Bool(!b.node.Leaderless()))
+	w.Gauge("teralog_topics", "Topics in the cluster.", float64(len(b.node.Image().Topics())))
+	w.Gauge("teralog_partitions_expected", "Partitions assigned to this broker, online or not.", float64(b.node.Assigned()))
+	w.Family("teralog_directory_up", metrics.Gauge, "1 while the data directory is online.")
+	for _, d := range b.node.Dirs().Status() {
+		w.Sample(metrics.Bool(d.Err == nil), "dir", d.Path)
+	}
+	w.Family("teralog_tls_certificate_expires_seconds", metrics.Gauge, "Unix time of the earliest expiry in the certificate chain.")
+	if b.certs != nil {
+		w.Sample(float64(b.certs.Expires().Unix()))
+	}
+	w.Family("teralog_events_total", metrics.Counter, "Events by kind, including suppressed ones.")
+	for k := EventStart; k < endOfKinds; k++ {
+		w.Sample(float64(b.events.Count(k.String())), "kind", k.String())
+	}
+	w.Counter("teralog_events_kept_total", "Sequence number of the newest event.", float64(b.events.Last()))
+}

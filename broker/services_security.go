@@ -1,0 +1,95 @@
+package broker
+
+import (
+	"cmp"
+	"fmt"
+	"sync"
+
+	"github.com/teralog/teralog/broker/internal/admin"
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/audit"
+	"github.com/teralog/teralog/broker/internal/auth"
+	"github.com/teralog/teralog/broker/internal/exitcode"
+	"github.com/teralog/teralog/broker/internal/health"
+	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/node"
+	"github.com/teralog/teralog/broker/internal/security"
+	"github.com/teralog/teralog/broker/internal/shard"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// securityService provides logins, ACLs, run-time quotas and the audit trail.
+func (b *Broker) securityService() (service, error) {
+	c := &b.config
+	trail := audit.New(audit.Config{
+		Enabled: c.Audit || c.requiresLogin(), Node: c.Node, Peers: b.node.Net(), Work: b.work, Log: b.log,
+		Topic: &shard.Replicas{ID: coord.AuditTopic, Node: c.Node, Image: b.node.Image, Set: b.node.Set(), Now: b.node.Now},
+		Image: b.node.Image, Submit: b.node.Coord().Submit, Barrier: b.node.Barrier, Broadcast: b.node.NotifyAll, Now: b.env.Now, NewID: b.env.NewID,
+	})
+	b.topics = &admin.Topics{Node: b.node, Admission: b.admission, HasStore: c.TierURL != ""}
+	s := &security.Service{Enforced: c.requiresLogin(), Trail: trail, Image: b.node.Image, Barrier: b.node.Barrier, Publish: b.node.Publish,
+		ChangeTopic: b.topics.Change, AdmitPartitions: b.topics.AdmitPartitions}
+	s.Update(b.node.Image())
+	b.security, b.topics.Security, b.data.Audit = s, s, trail.Observe
+	b.logins = auth.New(auth.Config{
+		Required: s.Enforced, Passwords: c.Auth == "scram", CertificateField: cmp.Or(c.TLSPrincipal, "cn"),
+		Image: b.node.Image, Admission: b.admission, Guard: s, Work: b.work, Now: b.env.Now, NewID: b.env.NewID,
+		OnFailure: func(who *admission.Caller, reason string) {
+			trail.Observe(who, wire.AuditRecord{Action: "login", Outcome: "failed", Detail: reason})
+		},
+	})
+	return service{
+		changed: func(image *coord.Image) {
+			s.Update(image)
+			b.admission.Update(image)
+			b.logins.Refresh(image)
+			trail.Changed(image)
+		},
+		metrics: func(w *metrics.Writer) {
+			b.logins.WriteMetrics(w)
+			s.WriteMetrics(w)
+			trail.WriteMetrics(w)
+		},
+		health: func(r *health.Report) {
+			if b.node.Coord().Controller() == c.Node {
+				s.Probe(r)
+			}
+		},
+		close: b.flushAudit,
+	}, b.bootstrapSecurity()
+}
+
+// bootstrapSecurity creates the login secret and the superuser, unless they exist.
+func (b *Broker) bootstrapSecurity() error {
+	if err := b.Image().Require(coord.Level2, "auth or audit"); err != nil && b.security.Trail.Enabled {
+		return exitcode.With(exitcode.Config, fmt.Errorf("%w; start without these settings to upgrade", err))
+	}
+	if !b.logins.Passwords {
+		return nil
+	}
+	if err := security.CreateSecret(b.node, b.env.NewID()); err != nil || auth.Lookup(b.Image(), auth.Admin).Version != 0 {
+		return err
+	}
+	if b.config.AdminPasswordFile == "" && (b.config.clustered() || b.config.TLSClientCA != "") {
+		b.log.Warn("the user admin has no password yet; set admin-password-file on at least one broker")
+		return nil
+	}
+	verifiers, err := b.config.adminVerifiers()
+	if err != nil {
+		return err
+	}
+	return b.security.CreateAdmin(b.node, verifiers)
+}
+
+// flushAudit gives aggregated records a moment to commit before the broker closes.
+func (b *Broker) flushAudit() {
+	if b.env.Manual {
+		return
+	}
+	done := make(chan struct{})
+	finish := sync.OnceFunc(func() { close(done) })
+	defer b.node.After(node.BroadcastTimeout, finish)()
+	b.security.Trail.Flush(finish)
+	<-done
+}
