@@ -182,7 +182,7 @@ func TestCleanMarkMustFit(t *testing.T) {
 		return d.writeState(statefile.CleanFile, cleanName, statefile.CleanStop{Start: 7}.Encode())
 	}, false)
 	f("beside a failed note", func(d *Dir) error {
-		return d.writeState(statefile.FailedFile, failedName, statefile.Failure{1, "x"}.Encode())
+		return d.writeState(statefile.FailedFile, failedName, statefile.Failure{Start: 1, Reason: "x"}.Encode())
 	}, false)
 	f("beside a damaged failed note", func(d *Dir) error { return writeSynced(d.fs, "/data/failed", Create, []byte("torn")) }, false)
 	f("damaged", func(d *Dir) error { return d.fs.(*MemFS).FlipBit("/data/clean", 17, 0) }, false)
