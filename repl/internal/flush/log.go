@@ -1,0 +1,113 @@
+package flush
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/sched"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// retryDelay is the pause after a flush ran out of space or descriptors.
+const retryDelay = 100 * time.Millisecond
+
+// A Loop is the event loop that owns a Log.
+type Loop interface {
+	// TryIterate makes the loop run, on the calling goroutine if it is idle. It
+	// reports whether that planned a flush, which the caller must then start.
+	TryIterate() (flushDue bool)
+	// AfterIteration does the work that an iteration left for outside the loop.
+	AfterIteration()
+}
+
+// A Log is one log as its directory's scheduler sees it. Only the event loop may
+// call its methods, except those that start a planned flush.
+type Log struct {
+	State
+
+	id        wire.PartitionID
+	log       *storage.Log
+	scheduler *Scheduler
+	guard     *sched.Guard
+	loop      Loop
+	dirty     dirtyBytes
+
+	// The flush goroutine writes result and then sets finished; Collect clears it.
+	finished atomic.Bool
+	result   result
+}
+
+// A result is the outcome of one flush.
+type result struct {
+	to  wire.Offset // durable below, unless err is set
+	err error
+}
+
+// NewLog returns the Log for log, which must be durable up to its end.
+func (s *Scheduler) NewLog(id wire.PartitionID, log *storage.Log, p Policy, guard *sched.Guard, loop Loop) *Log {
+	state := NewState(p, sched.PhaseOf(id), log.View().End())
+	return &Log{State: state, id: id, log: log, scheduler: s, guard: guard, loop: loop}
+}
+
+// Appended records an append of n bytes that moved the log end to end.
+func (l *Log) Appended(end wire.Offset, n int64, now mem.Now) {
+	l.appended(end, n, now)
+	l.scheduler.writeBack.dirtied(l, n)
+}
+
+// Collect takes the result of a finished flush, if there is one, and reports
+// whether it made records durable. For an offline partition it never does.
+func (l *Log) Collect(offline bool, now mem.Now) bool {
+	if !l.finished.Load() {
+		return false
+	}
+	r := l.result
+	l.finished.Store(false)
+	switch {
+	case offline || storage.Shortage(r.err):
+		l.scheduler.disk.NoteFull(r.err, now)
+		l.running, l.retryAt = false, now.Mono+retryDelay
+	case r.err == nil:
+		l.done(r.to)
+		l.scheduler.writeBack.cleaned(l, l.durable)
+		return true
+	}
+	return false
+}
+
+// Reset records that a close or a log edit left the log durable up to its end.
+func (l *Log) Reset(end wire.Offset) {
+	l.running = false
+	l.end, l.flushed, l.durable = end, end, l.written
+	l.scheduler.writeBack.cleaned(l, l.written)
+}
+
+// Abandon stops counting an offline log's bytes against the directory's dirty limit.
+func (l *Log) Abandon() { l.scheduler.writeBack.cleaned(l, l.dirty.written.Load()) }
+
+// sync flushes the log. It blocks.
+func (l *Log) sync() (r result) {
+	r.err = l.guard.Run("flush", func() (err error) {
+		r.to, err = l.log.Flush()
+		return err
+	})
+	return r
+}
+
+// complete hands r to the event loop, and reports whether the caller must start
+// the next flush.
+func (l *Log) complete(r result) (flushDue bool) {
+	if r.err != nil && !errors.Is(r.err, sched.ErrPanic) && !storage.Shortage(r.err) {
+		l.scheduler.disk.Fail(r.err)
+	}
+	if l.finished.Load() {
+		panic(fmt.Sprintf("BUG: the flush to offset %d finished before the one to %d was collected", r.to, l.result.to))
+	}
+	l.result = r
+	l.finished.Store(true)
+	return l.loop.TryIterate()
+}

@@ -1,0 +1,81 @@
+package flush
+
+import (
+	"context"
+	"runtime"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+)
+
+// Start runs the planned flush on another goroutine, or queues it.
+func (l *Log) Start() {
+	if s := l.scheduler; s.acquire(l, s.rt.Mono()) {
+		go s.runSlot(l)
+	}
+}
+
+// StartInline runs the planned flush on the calling goroutine, or queues it. The
+// caller must call Loop.AfterIteration afterwards.
+func (l *Log) StartInline(now mem.Now) {
+	if s := l.scheduler; s.acquire(l, now.Mono) && s.flush(l) {
+		l.Start() // the next flush serves other writers
+	}
+}
+
+// runSlot flushes l, which has a slot, and continues while another flush is due
+// and gets one. Under load, one goroutine commits group after group.
+func (s *Scheduler) runSlot(l *Log) {
+	for again := true; again; {
+		again = s.flush(l) && s.acquire(l, s.rt.Mono())
+		l.loop.AfterIteration()
+	}
+}
+
+// flush flushes l once, passes its slot on, and reports whether another flush is due.
+func (s *Scheduler) flush(l *Log) (flushDue bool) {
+	// The producers acknowledged by the last flush are about to append again. Let
+	// them run, or the first gets a flush to itself while the others wait for the
+	// next. On an idle broker this costs 100 ns.
+	runtime.Gosched()
+	r := l.sync()
+	if next := s.release(l, s.rt.Mono()); next != nil {
+		go s.runSlot(next)
+	}
+	return l.complete(r)
+}
+
+// runMerged calls flushMerged periodically until merging ends.
+func (s *Scheduler) runMerged() {
+	defer s.disk.FailOnPanic("flush of many logs")
+	pause := time.NewTimer(mergeEvery)
+	defer pause.Stop()
+	for {
+		select {
+		case <-pause.C:
+		case <-s.rt.Stopped():
+		case <-s.disk.Failed():
+		}
+		took, again := s.flushMerged()
+		if !again {
+			return
+		}
+		pause.Reset(mergeEvery - took)
+	}
+}
+
+// RunWriteBack writes dirty bytes early until ctx, the runtime or the directory ends.
+func (s *Scheduler) RunWriteBack(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.rt.Stopped():
+			return
+		case <-s.disk.Failed():
+			return
+		case <-s.writeBack.wake:
+			s.writeBack.drain(s.disk)
+		}
+	}
+}

@@ -1,0 +1,95 @@
+package flush
+
+import (
+	"fmt"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/logtest"
+	"github.com/teralog/teralog/repl/internal/sched"
+	"github.com/teralog/teralog/storage"
+)
+
+var want = logtest.Want
+
+// dirtyLog returns a log in sync mode with one unflushed record, whose flush is planned.
+func dirtyLog(t *testing.T) (*logtest.Fixture, *Log) {
+	f := logtest.New(t)
+	l := NewScheduler(f.Runtime, f.Disk, 1, 10).NewLog(logtest.Name.ID, f.Log, Policy{Mode: Sync}, f.Guard, f)
+	l.Appended(1, f.Append(0).Bytes, at(0))
+	due, _ := l.Plan(false, at(0))
+	want(t, "due", due, true)
+	return f, l
+}
+
+func TestFlushCountsOnceCollected(t *testing.T) {
+	f, l := dirtyLog(t)
+	l.Start()
+	l.StepStart()
+	want(t, "collected early", l.Collect(false, at(0)), false)
+	later := f.Append(0).Bytes
+	l.Appended(2, later, at(0))
+	l.StepDone()
+	want(t, "counted early", l.Counted(), 0)
+	want(t, "collected", l.Collect(false, at(0)), true)
+	want(t, "counted", l.Counted(), 1)
+	want(t, "dirty bytes", l.scheduler.DirtyBytes(), later)
+}
+
+func TestFailedFsyncIsFinal(t *testing.T) {
+	for _, err := range []error{syscall.EIO, syscall.ENOSPC} {
+		f, l := dirtyLog(t)
+		f.FS.Fail(storage.OpSync, 1, err)
+		l.Start()
+		l.StepStart()
+		l.StepDone()
+		want(t, "collected", l.Collect(false, at(0)), false)
+		want(t, "events", f.Events, "[failed]")
+		want(t, "plan", fmt.Sprint(l.Plan(true, at(5000))), "false 0s")
+	}
+}
+
+func TestShortageIsRetried(t *testing.T) {
+	f, l := dirtyLog(t)
+	l.complete(result{err: syscall.EMFILE})
+	want(t, "collected", l.Collect(false, at(0)), false)
+	want(t, "directory", f.Disk.Err(), nil)
+	want(t, "plan", fmt.Sprint(l.Plan(true, at(99))), "false 100ms")
+	want(t, "plan", fmt.Sprint(l.Plan(true, at(100))), "true 0s")
+}
+
+func TestOfflineLogFreesDirtyLimit(t *testing.T) {
+	_, l := dirtyLog(t)
+	want(t, "over the limit", l.scheduler.OverDirtyLimit(), true)
+	l.Abandon()
+	want(t, "over the limit", l.scheduler.OverDirtyLimit(), false)
+}
+
+func TestSlotAlternatesBetweenQueues(t *testing.T) {
+	s := NewScheduler(sched.NewRuntime(new(mem.Clock), nil), nil, 1, 0)
+	logs := make([]Log, 5)
+	for i := range logs {
+		logs[i].id.Partition, logs[i].background = int32(i), i < 3
+		want(t, "acquired", s.acquire(&logs[i], 0), i == 0)
+	}
+	var order []int32
+	for l := &logs[0]; l != nil; l = s.release(l, 0) {
+		order = append(order, l.id.Partition)
+	}
+	want(t, "order", order, "[0 3 1 4 2]")
+}
+
+func TestMergingNeedsABurst(t *testing.T) {
+	f := func(m merger, gap time.Duration, merged bool) {
+		t.Helper()
+		for i := range time.Duration(minMerged) {
+			want(t, "accepted", m.offer(nil, i*gap), merged && i == minMerged-1)
+		}
+	}
+
+	f(merger{}, time.Millisecond, true)
+	f(merger{}, 10*time.Millisecond, false)
+	f(merger{pausedUntil: time.Second}, time.Millisecond, false)
+}

@@ -1,0 +1,60 @@
+package flush
+
+import (
+	"github.com/teralog/teralog/wire"
+)
+
+// With a manual runtime, Start only queues a flush. The simulator then runs it
+// in two steps, so that anything can happen in between.
+
+// Steps visits the logs that are ready for StepStart, then those ready for StepDone.
+func (s *Scheduler) Steps(visit func(id wire.PartitionID, started bool)) {
+	if len(s.running) < s.slots {
+		for i := range s.queue.Len() {
+			visit((*s.queue.At(i)).id, false)
+		}
+	}
+	for i := range s.running {
+		visit(s.running[i].log.id, true)
+	}
+}
+
+// StepStart flushes a queued log if a slot is free, and withholds the result.
+func (l *Log) StepStart() {
+	s := l.scheduler
+	if len(s.running) < s.slots && s.dequeue(l) {
+		started := slot{log: l, since: s.rt.Mono(), simulated: l.sync()}
+		s.running = append(s.running, started)
+	}
+}
+
+// StepDone delivers the result of StepStart, if there is one.
+func (l *Log) StepDone() {
+	s := l.scheduler
+	if i := s.slotOf(l); i >= 0 {
+		r := s.running[i].simulated
+		s.release(l, s.rt.Mono())
+		l.complete(r)
+	}
+}
+
+// StepCancel withdraws the log's flush before the log is closed.
+func (l *Log) StepCancel() {
+	s := l.scheduler
+	s.dequeue(l)
+	if s.slotOf(l) >= 0 {
+		s.release(l, s.rt.Mono())
+	}
+}
+
+func (s *Scheduler) dequeue(l *Log) (found bool) {
+	for range s.queue.Len() {
+		q, _ := s.queue.Pop()
+		if q == l && !found {
+			found = true
+			continue
+		}
+		s.queue.Push(q)
+	}
+	return found
+}
