@@ -1,0 +1,187 @@
+package checkpoint
+
+import (
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/disk"
+	"github.com/teralog/teralog/repl/internal/sched"
+)
+
+const (
+	// rounds is the number of rounds per PointEvery. Each serves the logs whose
+	// phase has passed since the last.
+	rounds = 8
+	// maxRoundPause keeps a disk that hung from being idle for three times as long
+	// afterwards. Trims, and followers that rejoin a trimmed log, wait for the next round.
+	maxRoundPause = 5 * time.Second
+	// MaxCaptured bounds the waiting checkpoints, of which a few hundred are fsynced
+	// per second. More would be stale by then. Also, a segment's first checkpoint
+	// creates its index files, which takes seconds of CPU time for thousands of logs.
+	MaxCaptured = 256
+)
+
+// A Config sets up a Checkpointer or a Scrubber.
+type Config struct {
+	Runtime *sched.Runtime
+	Disk    *disk.Monitor
+	// Logs returns the logs of all directories, ordered by ID. It returns the same
+	// slice until they change.
+	Logs func() []*Log
+
+	PointEvery  time.Duration // between a log's recovery points
+	RetainEvery time.Duration // between its Retain messages
+	ScrubEvery  time.Duration // between the starts of scrub passes
+	ScrubRate   int64         // bytes per second; 0: no scrub
+}
+
+// A Checkpointer serves the logs of one directory in rounds.
+type Checkpointer struct {
+	config Config
+	probes chan struct{} // Run receives from it between rounds
+
+	// Owned by the goroutine that calls Round.
+	nextRound time.Duration
+	lastRound time.Duration // long ago before the first
+	schedule  schedule
+	points    []point // fsynced and not yet delivered
+	savedOnce bool    // recovery points have been written since the start
+	anyDue    bool    // some Log.due may be set
+	// Where each round-robin scan of Config.Logs continues.
+	captureCursor, trimCursor, syncCursor, unlinkCursor int
+
+	// Event loops set these when they leave work, so that idle logs need no scan.
+	anyCaptured, anyObsolete atomic.Bool
+
+	saving chan struct{} // holds a token while recovery points are written
+
+	// Work is taken from a Log under mu, so that it is always visible there or here.
+	mu        sync.Mutex
+	syncing   *Log          // whose checkpoint is being fsynced, or nil
+	syncStart time.Duration // since when
+	unlinking *Log          // whose segments are being unlinked, or nil
+}
+
+// New returns a checkpointer whose first round is due.
+func New(c Config) *Checkpointer {
+	return &Checkpointer{config: c, lastRound: math.MinInt64 / 2, probes: make(chan struct{}), saving: make(chan struct{}, 1)}
+}
+
+// Due reports whether Round would do anything.
+func (c *Checkpointer) Due(now mem.Now) bool {
+	return now.Mono >= c.nextRound && c.config.Disk.Err() == nil
+}
+
+// Round makes one round if it is due. A panic outside the work for a single log
+// would stop all recovery points, so it fails the directory.
+func (c *Checkpointer) Round(now mem.Now) {
+	if !c.Due(now) {
+		return
+	}
+	defer c.config.Disk.FailOnPanic("checkpointer")
+	rt, every, last := c.config.Runtime, c.config.PointEvery, c.lastRound
+	c.lastRound = now.Mono
+	all := c.config.Logs()
+	c.sendDue(all, last, now.Mono)
+
+	began := rt.Mono()
+	c.syncTrimmed(all)
+	c.scan(all, &c.anyCaptured, &c.syncCursor, every/rounds/4, (*Log).Captured, c.sync)
+	// Save early after a start, or a node that keeps crashing has ever more to recover.
+	if !c.savedOnce || sched.Phase(0).Passed(last, now.Mono, every) {
+		c.save()
+	}
+
+	saved := rt.Mono()
+	c.scan(all, &c.anyObsolete, &c.unlinkCursor, every/rounds/2, (*Log).hasObsolete, c.unlink)
+	if sched.Phase(0).Passed(last, now.Mono, c.config.RetainEvery) {
+		c.purge()
+	}
+	end := rt.Mono()
+	c.nextRound = end + roundPause(every, saved-began, end-saved)
+}
+
+// roundPause returns the pause after a round, given the durations of its two parts.
+// It leaves most of the disk's time to producers.
+func roundPause(pointEvery, checkpoints, deletions time.Duration) time.Duration {
+	return max(pointEvery/rounds, min(max(3*checkpoints, deletions), maxRoundPause))
+}
+
+// sendDue sends Retain and Capture to the logs whose phase lies in (last, now].
+func (c *Checkpointer) sendDue(all []*Log, last, now time.Duration) {
+	c.schedule.update(all, c)
+	for l := range c.schedule.passed(last, now, c.config.RetainEvery) {
+		l.publisher.ReportDamage()
+		l.loop.Send(Message{Kind: Retain})
+	}
+	// Stay one round behind the log's flush, which then need not be repeated.
+	lag := c.config.PointEvery / rounds
+	for l := range c.schedule.passed(last-lag, now-lag, c.config.PointEvery) {
+		switch {
+		case !l.changed.Load() || l.Captured():
+		case l.trimmed.Load(): // see syncTrimmed
+			l.due = false
+			l.loop.Send(Message{Kind: Capture})
+		default:
+			l.due, c.anyDue = true, true
+		}
+	}
+	if c.anyDue {
+		c.requestCaptures(all)
+	}
+}
+
+// requestCaptures asks the partitions that are due for a checkpoint, round-robin, until
+// MaxCaptured are waiting.
+func (c *Checkpointer) requestCaptures(all []*Log) {
+	free := MaxCaptured
+	for _, l := range all {
+		if l.owner == c && l.Captured() && !l.trimmed.Load() {
+			free--
+		}
+	}
+	for n := len(all); n > 0 && free > 0; n-- {
+		c.captureCursor = (c.captureCursor + 1) % len(all)
+		if l := all[c.captureCursor]; l.owner == c && l.due {
+			l.due = false
+			l.loop.Send(Message{Kind: Capture})
+			free--
+		}
+	}
+	c.anyDue = free <= 0
+}
+
+// syncTrimmed lets logs with a new start go first. A trim completes, and a follower
+// joins the ISR, only once that start is durable, while one pass over all busy
+// logs can take minutes.
+func (c *Checkpointer) syncTrimmed(all []*Log) {
+	var pending atomic.Bool
+	pending.Store(c.anyCaptured.Load())
+	urgent := func(l *Log) bool { return l.trimmed.Load() && l.Captured() }
+	c.scan(all, &pending, &c.trimCursor, c.config.PointEvery/4, urgent, c.sync)
+}
+
+// scan calls work for the directory's logs that have some, from cursor on, until the
+// time budget is spent. pending stays set while work may remain.
+func (c *Checkpointer) scan(all []*Log, pending *atomic.Bool, cursor *int, budget time.Duration, hasWork func(*Log) bool, work func(*Log)) {
+	if !pending.Swap(false) {
+		return
+	}
+	until := c.config.Runtime.Mono() + budget
+	for range all {
+		*cursor = (*cursor + 1) % len(all)
+		if l := all[*cursor]; l.owner == c && hasWork(l) {
+			work(l)
+			late := c.config.Runtime.Mono() > until
+			if late || hasWork(l) {
+				pending.Store(true)
+			}
+			if late {
+				return
+			}
+		}
+	}
+}

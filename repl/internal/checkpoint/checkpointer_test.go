@@ -1,0 +1,115 @@
+package checkpoint
+
+import (
+	"errors"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/repl/internal/logtest"
+	"github.com/teralog/teralog/storage"
+)
+
+var want = logtest.Want
+
+// A rig is a log with two flushed segments, trimmed to the second.
+type rig struct {
+	*logtest.Fixture
+	c         *Checkpointer
+	l         *Log
+	queueFull bool
+}
+
+func newRig(t *testing.T) *rig {
+	r := &rig{Fixture: logtest.New(t)}
+	var logs []*Log
+	r.c = New(Config{Runtime: r.Runtime, Disk: r.Disk, Logs: func() []*Log { return logs }, PointEvery: time.Second, RetainEvery: time.Hour})
+	r.l = r.c.NewLog(logtest.Name, r.Log, r.Guard, r, r)
+	logs = append(logs, r.l)
+	r.Append(0)
+	want(t, "roll", r.Log.Roll(), nil)
+	r.Append(0)
+	_, err := r.Log.Flush()
+	want(t, "flush and trim", errors.Join(err, r.Log.Trim(1)), nil)
+	r.l.MarkTrimmed()
+	r.FS.ResetCounts()
+	return r
+}
+
+func (r *rig) Send(m Message) bool {
+	switch {
+	case r.queueFull:
+		return false
+	case m.Kind == Capture && r.l.AcceptCapture(false):
+		r.l.Capture(r.Runtime.Now())
+	case m.Kind == Saved:
+		r.l.Saved(m)
+	}
+	return true
+}
+
+func (r *rig) round() { r.c.Round(r.Pass(time.Second)) }
+
+func (r *rig) hasFirstSegment() bool {
+	f, err := r.FS.Open("data/topics/t/partition-0000/00000000000000000000.log", storage.ReadWrite)
+	if err == nil {
+		f.Close()
+	}
+	return err == nil
+}
+
+func TestUnlinkWaitsForRecoveryPoint(t *testing.T) {
+	r := newRig(t)
+	r.l.Capture(r.Pass(0))
+	r.queueFull = true
+	r.round()
+	want(t, "durable start before delivery", r.l.DurableStart(), 0)
+	want(t, "first segment kept", r.hasFirstSegment(), true)
+	r.queueFull = false
+	r.round()
+	want(t, "durable start", r.l.DurableStart(), 1)
+	want(t, "first segment kept", r.hasFirstSegment(), false)
+
+	r.round()
+	r.FS.ResetCounts()
+	r.round()
+	want(t, "fsyncs of an unchanged log", r.FS.Count(storage.OpSync), 0)
+}
+
+func TestInvalidatedPointIsNotSaved(t *testing.T) {
+	r := newRig(t)
+	r.l.Capture(r.Pass(0))
+	r.c.sync(r.l)
+	r.l.Invalidate()
+	r.c.save()
+	want(t, "saved", r.c.savedOnce, false)
+	want(t, "durable start", r.l.DurableStart(), 0)
+}
+
+func TestQuiesceWaitsForRunningCheckpoint(t *testing.T) {
+	r := newRig(t)
+	r.l.Capture(r.Pass(0))
+	running := r.c.BeginSync(r.l)
+	want(t, "quiet while running", r.l.Quiesce(), false)
+	want(t, "busy since", r.c.BusySince(time.Minute), "0s")
+	r.c.FinishSync(r.l, running)
+	want(t, "wake-ups", r.Wakes, 1)
+	r.l.Capture(r.Pass(0))
+	want(t, "quiet with one not started", r.l.Quiesce(), true)
+	want(t, "still captured", r.l.Captured(), false)
+}
+
+func TestCaptureIsPostponedOnlyOnce(t *testing.T) {
+	r := newRig(t)
+	want(t, "first", r.l.AcceptCapture(true), false)
+	want(t, "second", r.l.AcceptCapture(true), true)
+}
+
+func TestFailedFsyncFailsDirectory(t *testing.T) {
+	r := newRig(t)
+	r.FS.Fail(storage.OpSync, 1, syscall.EIO)
+	r.round()
+	want(t, "events", r.Events, "[failed]")
+	want(t, "durable start", r.l.DurableStart(), 0)
+	want(t, "further rounds", r.c.Due(r.Pass(time.Hour)), false)
+}

@@ -1,0 +1,175 @@
+package checkpoint
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/repl/internal/disk"
+	"github.com/teralog/teralog/repl/internal/sched"
+	"github.com/teralog/teralog/storage"
+)
+
+// A point is a recovery point whose records are durable.
+type point struct {
+	storage.Point
+	log        *Log
+	generation int64 // of log, when the point was made
+	saved      bool  // it is in the directory's file
+}
+
+// sync fsyncs l's captured checkpoint, unless its last point is undelivered.
+func (c *Checkpointer) sync(l *Log) {
+	if l.undelivered {
+		return
+	}
+	if captured := c.BeginSync(l); captured != nil {
+		c.FinishSync(l, captured)
+	}
+}
+
+// BeginSync takes l's checkpoint and marks l as in use, or returns nil. It is a
+// part of Round, exported so that tests can stop a checkpoint halfway.
+func (c *Checkpointer) BeginSync(l *Log) *storage.Checkpoint {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	captured := l.captured.Swap(nil)
+	if captured != nil {
+		c.syncing, c.syncStart = l, c.config.Runtime.Mono()
+	}
+	return captured
+}
+
+// FinishSync fsyncs what BeginSync returned, and keeps its recovery point for saving.
+func (c *Checkpointer) FinishSync(l *Log, captured *storage.Checkpoint) {
+	p := point{log: l}
+	err := l.guard.Run("recovery point", func() (err error) {
+		p.Point, err = captured.Run()
+		return err
+	})
+	p.generation = l.Generation() // before release lets an edit start
+	c.release(l)
+	switch {
+	case err == nil:
+		l.undelivered = true
+		c.points = append(c.points, p)
+	case !errors.Is(err, sched.ErrPanic):
+		l.MarkChanged() // after a shortage, a later checkpoint may succeed
+		if disk.IsFull(err) {
+			c.config.Disk.Dir().Relieve() // without a recovery point, no segment can be deleted
+		}
+		c.writeFailed(fmt.Errorf("recovery point of %v: %w", l.name, err))
+	}
+}
+
+// takeObsolete returns l's old segments and marks l as in use, or returns nil.
+func (c *Checkpointer) takeObsolete(l *Log) *storage.Doomed {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	segments := l.obsolete.Swap(nil)
+	if segments != nil {
+		c.unlinking = l
+	}
+	return segments
+}
+
+// release ends the use of l, and resumes a close or an edit that waits for that.
+func (c *Checkpointer) release(l *Log) {
+	c.mu.Lock()
+	c.syncing, c.unlinking = nil, nil
+	c.mu.Unlock()
+	l.loop.WakeClosing()
+	if l.quiescing.Load() {
+		l.loop.Wake()
+	}
+}
+
+// BusySince returns when the running checkpoint began, or now. Unlinking does not
+// count, since no request waits for it. Any goroutine may call it.
+func (c *Checkpointer) BusySince(now time.Duration) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.syncing == nil {
+		return now
+	}
+	return min(now, c.syncStart)
+}
+
+// save writes all recovery points to one file and notifies their loops. The next
+// call retries what a full disk or a full queue prevented.
+func (c *Checkpointer) save() {
+	if err := c.writePoints(); err != nil {
+		c.writeFailed(fmt.Errorf("recovery points: %w", err))
+		return
+	}
+	c.points = slices.DeleteFunc(c.points, point.deliver)
+	for i := range c.points {
+		c.points[i].saved = true
+	}
+}
+
+func (c *Checkpointer) writePoints() error {
+	c.saving <- struct{}{}
+	defer func() { <-c.saving }()
+	var points []storage.Point
+	for _, p := range c.points {
+		if !p.saved && p.generation == p.log.Generation() {
+			points = append(points, p.Point)
+		}
+	}
+	if len(points) == 0 {
+		return nil
+	}
+	err := c.config.Disk.Dir().SavePoints(points)
+	c.savedOnce = c.savedOnce || err == nil
+	return err
+}
+
+// deliver sends the Saved message. It returns false if the loop's queue is full.
+func (p point) deliver() bool {
+	loop := p.log.loop
+	if !loop.Send(Message{Kind: Saved, point: p.Point, generation: p.generation}) && !loop.Closing() {
+		return false
+	}
+	p.log.undelivered = false
+	return true
+}
+
+// unlink removes l's old segments. Dropping a segment's pages takes 10 ms of CPU
+// time or more, which is too long for an event loop.
+func (c *Checkpointer) unlink(l *Log) {
+	segments := c.takeObsolete(l)
+	if segments == nil {
+		return
+	}
+	defer c.release(l)
+	if _, err := segments.Unlink(); err != nil {
+		c.deleteFailed(err)
+	}
+}
+
+// purge unlinks the files of deleted partitions.
+func (c *Checkpointer) purge() {
+	if _, err := c.config.Disk.Dir().Purge(); err != nil {
+		c.deleteFailed(fmt.Errorf("purge: %w", err))
+	}
+}
+
+// writeFailed fails the directory unless err is a shortage.
+func (c *Checkpointer) writeFailed(err error) {
+	if storage.Shortage(err) {
+		c.config.Runtime.Log.Warn("out of disk space", "dir", c.config.Disk.Dir().Path(), "err", err)
+		return
+	}
+	c.config.Disk.Fail(err)
+}
+
+// deleteFailed fails the directory only if an fsync failed. Other errors just waste space.
+func (c *Checkpointer) deleteFailed(err error) {
+	if errors.Is(err, storage.ErrSync) {
+		c.config.Disk.Fail(err)
+		return
+	}
+	c.config.Runtime.Log.Warn("delete", "dir", c.config.Disk.Dir().Path(), "err", err)
+}

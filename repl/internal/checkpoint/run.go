@@ -1,0 +1,63 @@
+package checkpoint
+
+import (
+	"context"
+	"time"
+)
+
+// Run makes rounds until ctx or the runtime ends. Each directory has its own
+// goroutine, so that a hung disk does not stop the others.
+func (c *Checkpointer) Run(ctx context.Context) {
+	rt, minPause := c.config.Runtime, c.config.PointEvery/rounds
+	timer := time.NewTimer(minPause)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-rt.Stopped():
+			return
+		case <-c.probes:
+		case <-timer.C:
+			c.Round(rt.Now())
+			timer.Reset(max(c.nextRound-rt.Mono(), minPause))
+		}
+	}
+}
+
+// Probe waits until Run is between rounds, the directory has failed or the runtime
+// has stopped. It returns an error only if ctx ends first.
+func (c *Checkpointer) Probe(ctx context.Context) error {
+	select {
+	case c.probes <- struct{}{}:
+	case <-c.config.Disk.Failed():
+	case <-c.config.Runtime.Stopped():
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return nil
+}
+
+// Run scrubs until ctx, the runtime or the directory ends.
+func (s *Scrubber) Run(ctx context.Context) {
+	if s.throttle == nil {
+		return
+	}
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			s.Save()
+			return
+		case <-s.config.Runtime.Stopped():
+			s.Save()
+			return
+		case <-s.config.Disk.Failed():
+			return
+		case <-timer.C:
+			now := s.config.Runtime.Now()
+			timer.Reset(max(s.Step(now)-now.Mono, 0))
+		}
+	}
+}
