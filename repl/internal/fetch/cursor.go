@@ -1,0 +1,116 @@
+package fetch
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/disk"
+	"github.com/teralog/teralog/wire"
+)
+
+// A Follower applies the results for one partition.
+type Follower interface {
+	// Deliver runs apply in the partition's event loop, or returns false if that is
+	// closed. apply appends so many bytes; only with inline may it do so on the
+	// calling goroutine.
+	Deliver(apply func(mem.Now), bytes int, inline bool) bool
+	// Apply is called in the loop with the result for the current position.
+	// r is valid only during the call.
+	Apply(r *wire.ReplicaResult, now mem.Now)
+}
+
+// A Cursor is one partition's place in a fetcher. Its methods are for the
+// partition's event loop, except Send.
+type Cursor struct {
+	client   *Client
+	id       wire.PartitionID
+	disk     *disk.Monitor
+	follower Follower
+	fetcher  atomic.Pointer[fetcher] // nil while stopped; the loop stores, Send loads
+
+	// Owned by the event loop, and zero while stopped.
+	reported         wire.ReplicaPosition // last given to the fetcher
+	token            uint64               // whose result is awaited; 0: none
+	issued, reserved uint64               // the newest token, and the last of its block
+	retryAt          time.Duration        // no new token before then
+}
+
+// NewCursor returns a stopped cursor for a partition on disk d.
+func (c *Client) NewCursor(id wire.PartitionID, d *disk.Monitor, f Follower) *Cursor {
+	return &Cursor{client: c, id: id, disk: d, follower: f}
+}
+
+// Report queues the position for the leader if it has changed, and asks for the
+// next result unless one is awaited. The cursor sets at.Token. A change of leader
+// requires a Stop first.
+func (c *Cursor) Report(leader wire.NodeID, lane Lane, at wire.ReplicaPosition, now mem.Now) {
+	f := c.fetcher.Load()
+	if f == nil || f.lane != lane {
+		c.leaveFetcher()
+		f = c.client.fetcherFor(leader, lane)
+		c.token, c.retryAt = 0, 0
+		c.fetcher.Store(f)
+	}
+	if c.token == 0 && c.retryAt <= now.Mono {
+		c.token = c.newToken()
+	}
+	at.Token = max(c.token, c.reported.Token)
+	if at == c.reported {
+		return
+	}
+	c.reported.Flushed = at.Flushed
+	urgent := at.Sync || at != c.reported // a background flush can wait for the next request
+	c.reported = at
+	f.update(c, at, urgent)
+}
+
+// newToken returns a token above all earlier ones of the partition. They are
+// reserved in blocks, so that fetches do not share a counter.
+func (c *Cursor) newToken() uint64 {
+	const block = 256
+	if c.issued == c.reserved {
+		c.reserved = c.client.tokens.Add(block)
+		c.issued = c.reserved - block
+	}
+	c.issued++
+	return c.issued
+}
+
+// Send sends the requests that are due. Any goroutine may call it outside event loops.
+func (c *Cursor) Send() {
+	if f := c.fetcher.Load(); f != nil {
+		f.send()
+	}
+}
+
+// apply passes r to the follower. A result for an older token was computed for
+// another position or leader, and is dropped.
+func (c *Cursor) apply(r *wire.ReplicaResult, now mem.Now) {
+	if r.Token == c.token {
+		c.token = 0
+		c.follower.Apply(r, now)
+	}
+}
+
+// Delay asks for no further result before the given time.
+func (c *Cursor) Delay(until time.Duration) { c.retryAt = max(c.retryAt, until) }
+
+// Deadline returns the end of the last Delay, when Report must be called again.
+func (c *Cursor) Deadline() time.Duration { return c.retryAt }
+
+// Started reports whether a position was reported since the last Stop.
+func (c *Cursor) Started() bool { return c.reported.Token != 0 }
+
+// Stop leaves the session and drops any result still on its way.
+func (c *Cursor) Stop() {
+	c.leaveFetcher()
+	c.reported, c.retryAt = wire.ReplicaPosition{}, 0
+	c.token, c.issued, c.reserved = 0, 0, 0
+}
+
+func (c *Cursor) leaveFetcher() {
+	if old := c.fetcher.Swap(nil); old != nil {
+		old.remove(c)
+	}
+}

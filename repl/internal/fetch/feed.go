@@ -1,0 +1,160 @@
+package fetch
+
+import (
+	"sync/atomic"
+
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// maxFeedBytes bounds one partition's share of a response.
+const maxFeedBytes = 4 << 20
+
+// maxPrefetchFeeds is the largest session that reads ahead. In a larger one, the
+// reads and appends of different partitions overlap anyway.
+const maxPrefetchFeeds = 4
+
+// A feed is one partition of a session.
+type feed struct {
+	session *session
+
+	// For the session's two queues, by feedQueue.slot.
+	queued [2]atomic.Bool
+	next   [2]*feed // guarded by the queue's mutex
+
+	// Guarded by the session's mutex.
+	source  *Source              // nil: the partition is not hosted
+	at      wire.ReplicaPosition // written under source.mu too, for the event loop to read
+	served  uint64               // the last token that got a result
+	loading bool                 // a worker is preparing the result
+	loaded  *wire.ReplicaResult  // by that worker; with CodeOK, the batches below Offset are in memory
+}
+
+// bind connects the feed to src, which may be nil.
+func (f *feed) bind(src *Source) {
+	if f.source != nil {
+		f.source.set(f, false)
+	}
+	if f.source = src; src != nil {
+		src.set(f, true)
+		f.session.urgent.push(f)
+	}
+}
+
+// move records the follower's new position and queues the feed.
+func (f *feed) move(at wire.ReplicaPosition) {
+	if f.source == nil {
+		f.at = at
+		return
+	}
+	f.source.mu.Lock()
+	f.at = at
+	f.source.mu.Unlock()
+	f.source.MarkChanged()
+	f.session.urgent.push(f)
+}
+
+// Compare judges a follower's log, which ends at end with a batch of lastEpoch,
+// against the leader's. OK: it is a prefix. TRUNCATED: the logs agree at most up
+// to the returned end of the returned epoch. OUT_OF_RANGE: the leader no longer
+// has the records that would connect them.
+//
+// An empty log may have no epoch. If committed offsets were ever rewritten, its
+// start may stem from the lost history, and would later trim the new records.
+func Compare(leader *storage.View, lastEpoch wire.Epoch, end wire.Offset, rewritten bool) (wire.Code, wire.Epoch, wire.Offset) {
+	if lastEpoch != wire.NoEpoch {
+		epoch, epochEnd := leader.EpochEnd(lastEpoch)
+		if epoch == wire.NoEpoch && leader.Start() > 0 {
+			return wire.CodeOutOfRange, 0, 0
+		}
+		if epoch != lastEpoch || epochEnd < end {
+			return wire.CodeTruncated, epoch, epochEnd
+		}
+	}
+	if end < leader.FirstBase() || end > leader.End() || rewritten && lastEpoch == wire.NoEpoch && end > leader.Start() {
+		return wire.CodeOutOfRange, 0, 0
+	}
+	return wire.CodeOK, 0, 0
+}
+
+// serve adds the feed's result to r, if it has one. Changed watermarks alone make
+// a result only with lazy. A follower in another leader epoch gets none: one of
+// the two is about to get newer metadata.
+func (f *feed) serve(r *response, lazy bool) {
+	if f.source == nil || f.loading || f.served == f.at.Token {
+		return
+	}
+	v, at := f.source.publisher.FetchView(), &f.at
+	if !v.Leading || v.Err != nil || v.Epoch != at.LeaderEpoch {
+		return
+	}
+	if f.loaded != nil && f.loaded.Token != at.Token {
+		f.loaded = nil
+	}
+	res := wire.ReplicaResult{ID: at.ID, Token: at.Token, Start: v.Start, HighWatermark: v.HighWatermark, CleanedByAll: v.CleanedByAll}
+	res.Code, res.Epoch, res.Offset = Compare(v.Log, at.LastEpoch, at.End, v.Rewritten)
+	switch {
+	case res.Code == wire.CodeTruncated:
+	case f.loaded != nil && f.loaded.Code != wire.CodeOK:
+		res = *f.loaded
+	case res.Code == wire.CodeOutOfRange:
+		f.load(v, res, 0)
+		return
+	case at.End < v.End:
+		if !f.attach(r, v, &res) {
+			return
+		}
+	case at.LeaderStart < v.Start:
+	case at.HighWatermark >= v.HighWatermark && at.CleanedByAll == v.CleanedByAll:
+		return
+	case !lazy:
+		f.session.lazy.push(f)
+		return
+	}
+	f.served, f.loaded = at.Token, nil
+	r.results = append(r.results, res)
+	r.bytes += int(res.Bytes) + len(res.State)
+}
+
+// attach adds the batches at the follower's log end to r. It returns false if
+// they must be read from disk first, or wait for the next response.
+func (f *feed) attach(r *response, v View, res *wire.ReplicaResult) bool {
+	limit := min(r.maxBytes, maxFeedBytes)
+	found, ok := f.locate(v, min(limit, r.maxBytes-r.bytes))
+	switch {
+	case !ok:
+		f.load(v, *res, limit)
+		return false
+	case r.bytes > 0 && r.bytes+int(found.Len) > r.maxBytes:
+		found.Done()
+		f.session.urgent.push(f)
+		r.maxBytes = r.bytes
+		return false
+	}
+	res.Bytes = uint32(found.Len)
+	r.files = append(r.files, found.FileRange)
+	if s := f.session; s.lane == LaneCatchUp && found.Next < v.End && len(s.feeds) <= maxPrefetchFeeds {
+		f.prefetch(v, found.Next, limit)
+	}
+	return true
+}
+
+// locate returns batches that can be sent without waiting for the disk. The
+// follower checks their CRCs, so the tail of the log goes out unexamined.
+func (f *feed) locate(v View, maxBytes int) (storage.Range, bool) {
+	from, find, bound := max(f.at.End, v.Start), v.Log.FindCached, v.End
+	if f.loaded != nil {
+		find, bound = v.Log.Find, f.loaded.Offset
+	}
+	found, err := find(from, bound, maxBytes)
+	if err != nil || found.Len == 0 {
+		return found, false
+	}
+	tail := f.session.lane == LaneSync && found.Next == v.End
+	verified := tail || found.Sound() // Sound also holds off drop-behind until Done
+	if found.First > f.at.End || f.loaded == nil && (f.at.Verify || !verified) {
+		found.Done()
+		return found, false
+	}
+	return found, true
+}

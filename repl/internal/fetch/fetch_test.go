@@ -1,0 +1,184 @@
+package fetch
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/disk"
+	"github.com/teralog/teralog/repl/internal/logtest"
+	"github.com/teralog/teralog/repl/internal/sched"
+	"github.com/teralog/teralog/wire"
+)
+
+var want = logtest.Want
+
+// A pair connects a Client and a Server for one partition. The leader has a real
+// log with one record; the follower only records its results.
+type pair struct {
+	*logtest.Fixture
+	server   *Server
+	source   *Source
+	cursor   *Cursor
+	epoch    wire.Epoch // the leader's
+	network  []func()
+	requests []*wire.ReplicaFetchRequest
+	results  []wire.Code
+}
+
+func newPair(t *testing.T) *pair {
+	p := &pair{Fixture: logtest.New(t)}
+	p.source = NewSource(p, p, nil, p.Guard, sched.NewPool(p.Runtime))
+	p.server = NewServer(p.Runtime, func(wire.PartitionID) *Source { return p.source })
+	p.cursor = NewClient(p.Runtime, 2, p, []*disk.Monitor{p.Disk}).NewCursor(logtest.Name.ID, p.Disk, p)
+	p.Append(0)
+	return p
+}
+
+func (p *pair) FetchView() View {
+	v := p.Log.View()
+	return View{Log: v, End: v.End(), Epoch: p.epoch, Leading: true}
+}
+
+func (p *pair) Call(_ wire.NodeID, _ Lane, req, resp wire.Message, done func(*mem.Buf, error)) {
+	serve := func(c *wire.Call) {
+		if err := p.server.Serve(c); err != nil {
+			c.ReplyError(err)
+		}
+	}
+	p.requests = append(p.requests, req.(*wire.ReplicaFetchRequest))
+	p.network = append(p.network, func() { wire.CallLocal(serve, req, resp, done) })
+}
+
+func (p *pair) Deliver(apply func(mem.Now), _ int, _ bool) bool { return p.Post(apply) }
+
+func (p *pair) Apply(r *wire.ReplicaResult, _ mem.Now) { p.results = append(p.results, r.Code) }
+
+func (p *pair) report(end wire.Offset) {
+	p.cursor.Report(1, LaneSync, wire.ReplicaPosition{ID: logtest.Name.ID, End: end}, p.Runtime.Now())
+	p.cursor.Send()
+}
+
+// run lets d pass and delivers all requests.
+func (p *pair) run(d time.Duration) {
+	for p.Pass(d); len(p.network) > 0; p.Pass(0) {
+		deliver := p.network[0]
+		p.network = p.network[1:]
+		deliver()
+	}
+}
+
+func (p *pair) produce() {
+	old := p.FetchView()
+	p.Append(0)
+	p.source.Announce(old, p.FetchView())
+	p.source.Respond()
+	p.run(0)
+}
+
+func TestOneResultPerToken(t *testing.T) {
+	p := newPair(t)
+	p.report(1)
+	p.run(0)
+	want(t, "results at the log end", p.results, "[]")
+	p.produce()
+	p.produce()
+	want(t, "results", p.results, "[OK]")
+	p.report(2)
+	p.run(0)
+	want(t, "results", p.results, "[OK OK]")
+	_, at, _ := p.source.Position(2)
+	want(t, "reported end", at.End, 2)
+}
+
+func TestStaleResultIsDropped(t *testing.T) {
+	p := newPair(t)
+	p.report(0)
+	stale := &wire.ReplicaResult{Token: p.cursor.token}
+	p.cursor.Stop()
+	p.report(0)
+	p.cursor.apply(stale, p.Pass(0))
+	want(t, "results", p.results, "[]")
+}
+
+func TestOtherEpochGetsNoResult(t *testing.T) {
+	p := newPair(t)
+	p.epoch = 1
+	p.report(0)
+	p.run(0)
+	want(t, "results", p.results, "[]")
+}
+
+func TestDelayWithholdsToken(t *testing.T) {
+	p := newPair(t)
+	p.report(0)
+	p.run(0)
+	p.cursor.Delay(fetchWait)
+	p.report(0)
+	p.run(fetchWait)
+	want(t, "results during the delay", p.results, "[OK]")
+	p.report(0)
+	p.run(0)
+	want(t, "results", p.results, "[OK OK]")
+}
+
+func TestExpiredSessionIsRebuilt(t *testing.T) {
+	p := newPair(t)
+	p.report(1)
+	p.run(0)
+	p.Pass(fetchWait)
+	want(t, "positions in an idle request", len(p.requests[1].Positions), 0)
+	p.run(sessionTimeout) // that request arrives too late
+	want(t, "fetched after the timeout", p.source.Fetched(), false)
+	p.run(maxBackoff)
+	p.produce()
+	want(t, "results", p.results, "[OK]")
+}
+
+func TestStalledDirectoryDoesNotPauseTheFetcher(t *testing.T) {
+	p := newPair(t)
+	p.report(0)
+	f := p.cursor.fetcher.Load()
+	f.pending[p.Disk] = maxPendingBytes
+	for _, stalled := range []bool{false, true} {
+		if stalled {
+			p.Disk.Check(p.Pass(0), 0, time.Minute)
+		}
+		r := &wire.ReplicaResult{ID: logtest.Name.ID, Token: p.cursor.token, Data: []byte{1}}
+		f.claim(r)
+		if _, allowed := f.allowance(); allowed > 0 != stalled || (r.Data == nil) != stalled {
+			t.Errorf("stalled %t: asks for %d bytes, keeps %d", stalled, allowed, len(r.Data))
+		}
+	}
+}
+
+func TestCompare(t *testing.T) {
+	leader := logtest.New(t)
+	for _, epoch := range []wire.Epoch{0, 0, 2} {
+		leader.Append(epoch)
+	}
+	f := func(last wire.Epoch, end wire.Offset, rewritten bool, result string) {
+		t.Helper()
+		want(t, "code, epoch, offset", fmt.Sprint(Compare(leader.Log.View(), last, end, rewritten)), result)
+	}
+
+	f(0, 2, false, "OK 0 0")
+	f(2, 3, false, "OK 0 0")
+	f(0, 3, false, "TRUNCATED 0 2") // the follower has more of an old epoch
+	f(1, 2, false, "TRUNCATED 0 2") // or an epoch that the leader never saw
+	f(wire.NoEpoch, 1, false, "OK 0 0")
+	f(wire.NoEpoch, 1, true, "OUT_OF_RANGE 0 0") // its start may stem from a lost history
+	f(wire.NoEpoch, 4, false, "OUT_OF_RANGE 0 0")
+}
+
+func TestLimitFollowsBandwidth(t *testing.T) {
+	var l fetchLimit
+	l.received(4<<20, 4*slowFetch)
+	want(t, "after a slow response", l.bytes(), 1<<20)
+	l.failed(2 * slowFetch)
+	l.failed(2 * slowFetch)
+	want(t, "after timeouts", l.bytes(), minFetchBytes)
+	l.received(1, 0)
+	want(t, "after a fast response", l.bytes(), 2*minFetchBytes)
+}

@@ -1,0 +1,271 @@
+package fetch
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/disk"
+	"github.com/teralog/teralog/repl/internal/sched"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	fetchWait       = 250 * time.Millisecond // long poll
+	maxPendingBytes = 4 * maxFetchBytes      // fetched and not yet appended, per fetcher and directory
+	maxInlineBytes  = 1 << 20                // of a response that the receiving goroutine appends itself
+
+	// A silent leader is probed for up to maxProbing after its last partition has
+	// moved away, so that leadership does not return to it.
+	maxProbing     = time.Hour
+	probePositions = 100
+
+	minBackoff, maxBackoff = 10 * time.Millisecond, 250 * time.Millisecond
+)
+
+// A fetcher is the follower's end of a fetch session. It keeps one request
+// waiting at the leader. To report progress meanwhile it sends a second one,
+// which makes the leader respond to the first.
+type fetcher struct {
+	client *Client
+	route
+	retry mem.Timer // ends the hold after a failure
+
+	mu          sync.Mutex
+	links       map[wire.PartitionID]*link
+	changed     []*link               // positions that the leader does not have, oldest first
+	urgent      bool                  // one of them is worth a second request
+	session     uint64                // its ID; 0: none
+	epoch       int64                 // the broker epoch of the session
+	sequence    uint64                // of the next request
+	inFlight    int                   // requests of this session, at most 2
+	holds       int                   // sends, deliveries and backoffs in progress; no request starts meanwhile
+	pending     map[*disk.Monitor]int // bytes delivered and not yet appended
+	backoff     time.Duration         // after the last failure; 0 after a success
+	limit       fetchLimit
+	silentSince time.Duration // when a request timed out, unless the leader has responded since; else 0
+}
+
+// A link is one partition of a fetcher, whose mutex guards it.
+type link struct {
+	cursor *Cursor              // nil once removed
+	at     wire.ReplicaPosition // the newest; token 0 tells the leader of the removal
+	queued bool                 // in changed
+}
+
+// update records c's position for the next request.
+func (f *fetcher) update(c *Cursor, at wire.ReplicaPosition, urgent bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	l := f.links[c.id]
+	if l == nil {
+		l = new(link)
+		f.links[c.id] = l
+	}
+	l.cursor, l.at = c, at
+	f.urgent = f.urgent || urgent
+	f.enqueue(l)
+}
+
+// remove takes c out of the session with the next request.
+func (f *fetcher) remove(c *Cursor) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if l := f.links[c.id]; l != nil && l.cursor == c {
+		delete(f.links, c.id)
+		l.cursor, l.at.Token = nil, 0
+		f.enqueue(l)
+	}
+}
+
+func (f *fetcher) enqueue(l *link) {
+	if !l.queued {
+		l.queued = true
+		f.changed = append(f.changed, l)
+	}
+}
+
+// send starts the requests that are due. It is called outside event loops.
+func (f *fetcher) send() {
+	for req := f.nextRequest(); req != nil; req = f.nextRequest() {
+		resp, session, sent := new(wire.ReplicaFetchResponse), req.Session, f.client.rt.Mono()
+		f.client.transport.Call(f.node, f.lane, req, resp, func(body *mem.Buf, err error) {
+			if err != nil {
+				f.failed(session, f.client.rt.Mono()-sent, err)
+				return
+			}
+			f.received(session, f.client.rt.Mono()-sent, resp.Results, body)
+		})
+		f.mu.Lock()
+		f.holds--
+		f.mu.Unlock()
+	}
+}
+
+// release ends a hold.
+func (f *fetcher) release() {
+	f.mu.Lock()
+	f.holds--
+	f.mu.Unlock()
+	f.send()
+}
+
+// nextRequest returns nil if no request is due. Otherwise it takes a hold, so
+// that requests reach the transport in sequence.
+func (f *fetcher) nextRequest() *wire.ReplicaFetchRequest {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.holds > 0 || f.inFlight > 1 || f.inFlight == 1 && (!f.urgent || f.silentSince != 0) {
+		return nil
+	}
+	if epoch := f.client.brokerEpoch.Load(); f.session == 0 || f.epoch != epoch {
+		f.beginSession(epoch)
+	}
+	if len(f.links)+len(f.changed) == 0 && (f.silentSince == 0 || f.client.rt.Mono()-f.silentSince > maxProbing) {
+		f.session, f.silentSince = 0, 0
+		return nil
+	}
+	wait, bytes := f.allowance()
+	n := min(len(f.changed), maxPositions)
+	if f.silentSince != 0 { // a small exchange tells a broken link from a slow one
+		wait, bytes, n = 0, 0, min(n, probePositions)
+	}
+	req := &wire.ReplicaFetchRequest{
+		Replica:       f.client.self,
+		BrokerEpoch:   f.epoch,
+		CatchUp:       f.lane == LaneCatchUp,
+		Session:       f.session,
+		Sequence:      f.sequence,
+		MaxWaitMillis: uint32(wait.Milliseconds()),
+		MaxBytes:      uint32(min(int(bytes), f.limit.bytes())),
+		Positions:     make([]wire.ReplicaPosition, n),
+	}
+	for i, l := range f.changed[:n] {
+		req.Positions[i], l.queued = l.at, false
+	}
+	f.changed = slices.Delete(f.changed, 0, n)
+	f.urgent = len(f.changed) > 0
+	f.sequence++
+	f.inFlight++
+	f.holds++
+	return req
+}
+
+// beginSession starts a session and queues every position for it.
+func (f *fetcher) beginSession(brokerEpoch int64) {
+	f.session, f.epoch, f.sequence, f.inFlight = f.client.tokens.Add(1), brokerEpoch, 0, 0
+	f.changed = slices.SortedFunc(maps.Values(f.links), func(a, b *link) int { return sched.CompareIDs(a.at.ID, b.at.ID) })
+	for _, l := range f.changed {
+		l.queued = true
+	}
+}
+
+// allowance returns the limits of the next request. A fetcher that must pause
+// asks for no bytes, which keeps its session alive.
+func (f *fetcher) allowance() (wait time.Duration, bytes int64) {
+	t := f.client.catchUp.Load()
+	switch {
+	case slices.ContainsFunc(f.client.disks, func(d *disk.Monitor) bool { return f.pending[d] >= maxPendingBytes && !d.Stalled() }):
+		return fetchWait, 0
+	case t == nil || f.lane == LaneSync:
+		return fetchWait, maxFetchBytes
+	}
+	if debt := t.Wait(mem.Now{Mono: f.client.rt.Mono()}); debt > 0 {
+		return min(debt+time.Millisecond, fetchWait), 0
+	}
+	return fetchWait, t.Burst()
+}
+
+// failed ends the session: the leader may have missed a position or sent a result.
+func (f *fetcher) failed(session uint64, took time.Duration, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if session != f.session {
+		return
+	}
+	if f.backoff == 0 {
+		f.client.rt.Log.Debug("replica fetch failed", "leader", f.node, "err", err)
+	}
+	f.session, f.inFlight = 0, 0
+	f.limit.failed(took)
+	if _, responded := err.(*wire.Error); responded {
+		f.silentSince = 0
+	} else if f.silentSince == 0 && took > slowFetch && f.lane == LaneSync {
+		f.silentSince = f.client.rt.Mono()
+	}
+	f.backoff = min(max(2*f.backoff, minBackoff), maxBackoff)
+	f.holds++
+	f.client.rt.Wheel.Set(&f.retry, f.client.rt.Mono()+f.backoff)
+}
+
+// received hands the results to their partitions. Those of a small response are
+// appended here, so that a single request reports them all, unless a disk that
+// hangs would then stop the replicas on other disks.
+func (f *fetcher) received(session uint64, took time.Duration, results []wire.ReplicaResult, body *mem.Buf) {
+	bytes := 0
+	for i := range results {
+		bytes += len(results[i].Data)
+	}
+	f.client.Charge(f.lane, bytes)
+	f.mu.Lock()
+	if session == f.session {
+		f.inFlight--
+		f.backoff, f.silentSince = 0, 0
+	}
+	f.limit.received(bytes, took)
+	f.holds++
+	f.mu.Unlock()
+	for i := range results {
+		f.deliver(&results[i], body, bytes <= maxInlineBytes && len(f.client.disks) == 1)
+	}
+	if body != nil {
+		body.Release()
+	}
+	f.release()
+}
+
+// deliver sends r to its partition's event loop, and keeps body until it is applied.
+func (f *fetcher) deliver(r *wire.ReplicaResult, body *mem.Buf, inline bool) {
+	c := f.claim(r)
+	if c == nil {
+		return
+	}
+	if body != nil {
+		body.Retain()
+	}
+	apply := func(now mem.Now) {
+		defer f.consumed(c, r, body)
+		c.apply(r, now)
+	}
+	if !c.follower.Deliver(apply, len(r.Data), inline) {
+		f.consumed(c, r, body)
+	}
+}
+
+// claim returns the partition that awaits r, or nil. A stalled directory with a full
+// backlog does not pause the fetcher; its partitions ask again later.
+func (f *fetcher) claim(r *wire.ReplicaResult) *Cursor {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	l := f.links[r.ID]
+	if l == nil || l.at.Token != r.Token {
+		return nil
+	}
+	if d := l.cursor.disk; f.pending[d] >= maxPendingBytes && d.Stalled() {
+		r.Code, r.Data = wire.CodeDiskSlow, nil
+	}
+	f.pending[l.cursor.disk] += len(r.Data)
+	return l.cursor
+}
+
+// consumed releases what deliver and claim took for r.
+func (f *fetcher) consumed(c *Cursor, r *wire.ReplicaResult, body *mem.Buf) {
+	if body != nil {
+		body.Release()
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.pending[c.disk] -= len(r.Data)
+}

@@ -1,0 +1,151 @@
+package fetch
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/sched"
+	"github.com/teralog/teralog/wire"
+)
+
+const maxSessions = 8192
+
+var (
+	errNoSession       = &wire.Error{Code: wire.CodeConflict, Message: "unknown fetch session or sequence; start a new session"}
+	errTooManySessions = &wire.Error{Code: wire.CodeBusy, Message: "too many replica fetch sessions or partitions"}
+)
+
+// A Server is a node's leader side. It is safe for concurrent use.
+type Server struct {
+	rt                 *sched.Runtime
+	source             func(wire.PartitionID) *Source
+	requests, bytesOut mem.Counter
+
+	mu       sync.Mutex
+	sessions atomic.Pointer[sessionTable] // stored under mu
+	closed   error                        // refuses new sessions once set
+}
+
+// A sessionTable is copied on write, so that a request finds its session without a lock.
+type sessionTable map[route]*session
+
+// NewServer returns a server. source finds a partition, or returns nil if it is not
+// hosted; every change of its result must be followed by Rebind.
+func NewServer(rt *sched.Runtime, source func(wire.PartitionID) *Source) *Server {
+	s := &Server{rt: rt, source: source}
+	s.sessions.Store(&sessionTable{})
+	return s
+}
+
+// Requests returns the total of requests received.
+func (s *Server) Requests() int64 { return s.requests.Load() }
+
+// BytesOut returns the total of record bytes sent.
+func (s *Server) BytesOut() int64 { return s.bytesOut.Load() }
+
+// Sessions returns the number of open sessions.
+func (s *Server) Sessions() int { return len(*s.sessions.Load()) }
+
+// Serve handles a ReplicaFetch request without blocking. If it returns an error,
+// the caller must respond with it.
+func (s *Server) Serve(c *wire.Call) error {
+	var req wire.ReplicaFetchRequest
+	if err := c.Decode(&req); err != nil {
+		return err
+	}
+	c.DropBody()
+	s.requests.Add(1)
+	ses, replaced, err := s.sessionFor(&req)
+	if err != nil {
+		return err
+	}
+	superseded, reported, err := ses.accept(c, &req)
+	if replaced != nil {
+		replaced.close()
+	}
+	if err != nil {
+		return err
+	}
+	if superseded != nil {
+		superseded.Reply(&wire.ReplicaFetchResponse{})
+	}
+	for _, src := range reported {
+		src.loop.Poll()
+	}
+	ses.respond()
+	return nil
+}
+
+// sessionFor returns the request's session, and the older one if it starts a new one.
+func (s *Server) sessionFor(req *wire.ReplicaFetchRequest) (ses, replaced *session, err error) {
+	r := route{req.Replica, LaneSync}
+	if req.CatchUp {
+		r.lane = LaneCatchUp
+	}
+	if ses := (*s.sessions.Load())[r]; ses != nil && ses.brokerEpoch == req.BrokerEpoch && ses.id == req.Session {
+		return ses, nil, nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := *s.sessions.Load()
+	old, order := all[r], 1
+	if old != nil {
+		order = cmp.Or(cmp.Compare(req.BrokerEpoch, old.brokerEpoch), cmp.Compare(req.Session, old.id))
+	}
+	switch {
+	case s.closed != nil:
+		return nil, nil, s.closed
+	case order == 0:
+		return old, nil, nil
+	case order < 0 || req.Sequence != 0:
+		return nil, nil, errNoSession
+	case old == nil && len(all) >= maxSessions:
+		return nil, nil, errTooManySessions
+	}
+	ses = &session{server: s, route: r, brokerEpoch: req.BrokerEpoch, id: req.Session, feeds: map[wire.PartitionID]*feed{}}
+	ses.timer.F, ses.lazy.slot = ses.tick, 1
+	all = maps.Clone(all)
+	all[r] = ses
+	s.sessions.Store(&all)
+	return ses, old, nil
+}
+
+// remove forgets ses, unless a newer session has replaced it.
+func (s *Server) remove(ses *session) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if all := *s.sessions.Load(); all[ses.route] == ses {
+		all = maps.Clone(all)
+		delete(all, ses.route)
+		s.sessions.Store(&all)
+	}
+}
+
+// Rebind tells the sessions that a partition was opened or dropped.
+func (s *Server) Rebind(id wire.PartitionID) {
+	for _, ses := range s.sessions.Load().sorted() {
+		ses.rebind(id)
+	}
+}
+
+// Close ends all sessions and refuses new ones with why.
+func (s *Server) Close(why error) {
+	s.mu.Lock()
+	s.closed = why
+	all := s.sessions.Swap(new(sessionTable))
+	s.mu.Unlock()
+	for _, ses := range all.sorted() {
+		ses.close()
+	}
+}
+
+// sorted returns the sessions in a fixed order, which keeps simulations repeatable.
+func (t sessionTable) sorted() []*session {
+	return slices.SortedFunc(maps.Values(t), func(a, b *session) int {
+		return cmp.Or(cmp.Compare(a.node, b.node), cmp.Compare(a.lane, b.lane))
+	})
+}

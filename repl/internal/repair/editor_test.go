@@ -1,0 +1,42 @@
+package repair
+
+import (
+	"syscall"
+	"testing"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/disk"
+	"github.com/teralog/teralog/storage"
+)
+
+func TestEditOwnsTheLog(t *testing.T) {
+	r := newReplica(t)
+	var order []string
+	note := func(s string) { order = append(order, s) }
+	r.editor.Schedule(Edit{Work: func() error { note("work"); return nil }, Done: func() { note("done") }})
+	want(t, "may start during a flush", r.editor.Quiesce(true), false)
+	want(t, "may start", r.editor.Quiesce(false), true)
+	r.editor.StartEdit(func(bool) { note("returned") })
+	want(t, "generation", r.checkpoints.Generation(), 1)
+	r.editor.WithLog(func(mem.Now, error) { note("deferred") })
+	r.Pass(0)
+	want(t, "order", order, "[work returned done deferred]")
+}
+
+func TestFailedEdit(t *testing.T) {
+	f := func(work func() error, offline, diskFailed bool) {
+		t.Helper()
+		r := newReplica(t)
+		r.editor.Schedule(Edit{Work: work, Done: func() { t.Error("Done after a failure") }})
+		r.editor.StartEdit(func(edited bool) { want(t, "edited", edited, false) })
+		want(t, "ready at once", r.editor.Ready(r.Pass(0)), false)
+		want(t, "ready later", r.editor.Ready(r.Pass(disk.ShortageRetry)), true)
+		want(t, "offline", r.Err() != nil, offline)
+		want(t, "directory failed", r.Disk.Err() != nil, diskFailed)
+	}
+
+	f(func() error { return syscall.ENOSPC }, false, false)
+	f(func() error { return storage.ErrInterrupted }, true, false)
+	f(func() error { panic("in the edit") }, true, false)
+	f(func() error { return syscall.EIO }, true, true)
+}
