@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// TestAdmitQueue fills a mailbox nobody works on: it refuses before it is full,
+// TestAdmitQueue fills a queue nobody works on: it refuses before it is full,
 // stays closed for its time although it was emptied, and then opens bit by bit.
 func TestAdmitQueue(t *testing.T) {
 	r := newRig(t, Settings{}, SetConfig{QueueLimit: 10})

@@ -3,133 +3,142 @@ package repl
 import (
 	"errors"
 	"fmt"
-	"slices"
+	"sync"
+	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/disk"
+	"github.com/teralog/teralog/repl/internal/sched"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
-// beginClose refuses what comes from now on and lets the rest run dry.
-func (p *Partition) beginClose(why *wire.Error) {
-	p.closing.CompareAndSwap(nil, why)
-	p.inbox.Close()
-	if !p.set.config.Manual {
-		p.startAppender()
-	}
-}
+var errUnclosed = errors.New("the log was not closed")
 
-// close ends the partition and returns once nothing of it runs any more. The
-// exception is a log that hangs in its own close: its directory is given up
-// then, and so is the wait.
+// close ends the partition and waits until none of its work runs. If closing the
+// log hangs, it waits only until the directory fails.
 func (p *Partition) close(why *wire.Error) error {
-	p.beginClose(why)
-	if p.set.config.Manual {
+	p.loop.beginClose(why)
+	if p.set.rt.Manual() {
 		p.closeManual()
 		return p.closeErr
 	}
 	select {
-	case <-p.stopped:
+	case <-p.loop.stopped:
 		return p.closeErr
-	case <-p.dir.dead:
+	case <-p.dir.disk.Failed():
 	}
-	if p.dir.closes(p) {
-		return p.dir.failure()
+	if p.dir.closeSlots.heldBy(p.log.storage) {
+		return p.dir.disk.Err()
 	}
-	<-p.stopped
+	<-p.loop.stopped
 	return p.closeErr
 }
 
-// busy reports whether a flush or the janitor still works on the log. It is for
-// the end only, when the inbox is closed and drained.
-func (p *Partition) busy() bool {
-	// First take what the janitor has not, then ask whether it has taken it.
-	if c := p.captured.Swap(nil); c != nil {
-		p.unproved = c
+// quiesce reports whether the log may be closed. The loop calls it once its queue
+// is closed and drained. A failed log is not touched again, so it need not wait.
+func (p *Partition) quiesce() (idle bool) {
+	p.log.checkpoints.Reclaim()
+	if p.loop.Err() != nil && !p.Interrupted() {
+		return true
 	}
-	if d := p.doomed.Swap(nil); d != nil {
-		d.Leave()
-	}
-	return (p.down == nil || p.Interrupted()) && (p.leader.flush.running || p.job.running || p.dir.proves(p))
+	return !p.log.flush.Running() && !p.log.editor.Running() && !p.log.checkpoints.InUse()
 }
 
-// Interrupted reports whether the replica is offline only because a change of its
-// log ran out of space or descriptors. Dropping and opening it recovers it.
-func (p *Partition) Interrupted() bool { return p.interrupted.Load() && p.dir.failure() == nil }
+// shutDown is the last work of the loop's goroutine.
+func (p *Partition) shutDown() {
+	rt, slots := p.set.rt, p.dir.closeSlots
+	acquired := slots.acquire(p.log.storage)
+	p.iterate(nil, rt.Now()) // the directory may have failed during the wait
+	p.closeLog(rt.Now())
+	if acquired {
+		slots.release(p.log.storage)
+	}
+}
 
-var errUnclosed = errors.New("the log was not closed")
-
-// finish closes the log, with which all of it is durable, and answers what
-// waited for that. It is the last thing the turn does.
-func (p *Partition) finish(now mem.Now) {
-	defer p.isolate()
-	defer p.control.close(now)
+// closeLog closes the log, which makes all of it durable, and completes every
+// request that still waits.
+func (p *Partition) closeLog(now mem.Now) {
+	defer p.recoverPanic()
+	defer p.loop.completions.close(now)
 	p.closeErr = errUnclosed
-	p.set.wheel.Stop(&p.timer)
-	if p.down != nil {
+	p.loop.stopTimer()
+	if offline := p.loop.Err(); offline != nil {
 		if p.Interrupted() {
-			p.log.Close() // only releases the files of a broken log
+			p.log.storage.Close() // only releases the files of a broken log
 		}
-		p.closeErr = p.down
+		p.closeErr = offline
 		return
 	}
-	if err := p.closeLog(); err != nil {
-		p.closeErr = fmt.Errorf("close %s %d: %w", p.topic, p.id.Partition, err)
-		if !passes(err) {
-			p.dir.fail(p.closeErr)
+	var err error
+	if p.cleanEnd, err = p.log.close(p.role.replicated); err != nil {
+		p.closeErr = fmt.Errorf("close %v: %w", p.name, err)
+		if !storage.Shortage(err) {
+			p.dir.disk.Fail(p.closeErr)
 		}
 		p.goOffline(p.closeErr)
 		return
 	}
-	p.leader.flush.closed()
-	p.dir.back.cleaned(p, p.leader.flush.written)
 	p.advance(now)
-	p.down = p.closing.Load()
+	p.loop.err = p.loop.closing.Load()
 	p.publish()
-	p.answerAll(wire.Errorf(wire.CodeStorageError, "not known to be durable: %v", p.down))
+	p.failWaiting(wire.Errorf(wire.CodeStorageError, "not known to be durable: %v", p.loop.Err()))
 	p.closeErr = nil
 }
 
-func (p *Partition) closeLog() (err error) {
-	if p.unproved != nil {
-		if _, err := p.unproved.Run(); err != nil && !passes(err) {
-			return err
-		}
-	}
-	p.noteHighWatermark()
-	p.cleanEnd, err = p.log.Close()
-	return err
+// closeSlots limit how many logs of a directory are closed at once: a stopping
+// node must not fsync ten thousand together. They are safe for concurrent use.
+type closeSlots struct {
+	rt     *sched.Runtime
+	disk   *disk.Monitor
+	tokens chan struct{} // holds one per slot in use
+
+	mu    sync.Mutex
+	since map[*storage.Log]time.Duration // the holders; none is added after the directory has failed
 }
 
-// enterClose waits for one of a few places to close p's log in: a node that
-// stops must not fsync ten thousand logs at once. It returns false if the
-// directory failed, and its logs are not to be touched.
-func (d *directory) enterClose(p *Partition) bool {
+func newCloseSlots(rt *sched.Runtime, d *disk.Monitor, n int) *closeSlots {
+	return &closeSlots{rt: rt, disk: d, tokens: make(chan struct{}, n), since: map[*storage.Log]time.Duration{}}
+}
+
+// acquire waits for a slot. It returns false if the directory has failed.
+func (c *closeSlots) acquire(log *storage.Log) bool {
 	select {
-	case d.closers <- struct{}{}:
-	case <-d.dead:
+	case c.tokens <- struct{}{}:
+	case <-c.disk.Failed():
 		return false
 	}
-	now := d.set.mono()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.failure() != nil {
-		<-d.closers
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.disk.Err() != nil {
+		<-c.tokens
 		return false
 	}
-	d.closing = append(d.closing, flight{p: p, since: now})
+	c.since[log] = c.rt.Mono()
 	return true
 }
 
-func (d *directory) leaveClose(p *Partition) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.closing = slices.DeleteFunc(d.closing, func(f flight) bool { return f.p == p })
-	<-d.closers
+func (c *closeSlots) release(log *storage.Log) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.since, log)
+	<-c.tokens
 }
 
-// closes reports whether p's log is being closed.
-func (d *directory) closes(p *Partition) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return slices.ContainsFunc(d.closing, func(f flight) bool { return f.p == p })
+func (c *closeSlots) heldBy(log *storage.Log) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, held := c.since[log]
+	return held
+}
+
+// busySince returns when the oldest running close began, or now.
+func (c *closeSlots) busySince(now time.Duration) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	oldest := now
+	for _, at := range c.since {
+		oldest = min(oldest, at)
+	}
+	return oldest
 }

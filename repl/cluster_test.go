@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/repair"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -108,7 +109,7 @@ func (c *cluster) call(from, to *node, req, resp wire.Message, done func(*mem.Bu
 			done(body, err)
 		}
 	}
-	cancel := caller.wheel.At(at(c.ms+1000).Mono, func() { end(nil, wire.CodeTimeout) })
+	cancel := caller.rt.Wheel.At(at(c.ms+1000).Mono, func() { end(nil, wire.CodeTimeout) })
 	if r, ok := req.(*wire.ReplicaFetchRequest); ok {
 		c.positions += len(r.Positions)
 	}
@@ -134,7 +135,7 @@ func (c *cluster) propose(change ISRChange, done func(error)) {
 		}
 		var isr []wire.NodeID
 		for _, m := range change.ISR {
-			if s := c.nodes[m.Node].set; !slices.Contains(c.state.ISR, m.Node) && (s == nil || s.brokerEpoch.Load() != m.BrokerEpoch) {
+			if s := c.nodes[m.Node].set; !slices.Contains(c.state.ISR, m.Node) && (s == nil || s.fetchClient.BrokerEpoch() != m.BrokerEpoch) {
 				return
 			}
 			isr = append(isr, m.Node)
@@ -297,7 +298,7 @@ func (c *cluster) ranges(id wire.NodeID, kind EventKind) string {
 func (c *cluster) read(id wire.NodeID, from, to wire.Offset) (all []byte) {
 	c.Helper()
 	for from < to {
-		data, next, err := readVerified(c.view(id).Log, from, to)
+		data, next, err := repair.ReadVerified(c.view(id).Log, from, to)
 		if err != nil || len(data) == 0 {
 			c.Fatalf("node %d at offset %d: %d bytes, %v", id, from, len(data), err)
 		}

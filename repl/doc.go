@@ -3,89 +3,66 @@
 // follower copies its leader's log. Roles come from the metadata, through
 // Partition.Assign; the network and the controller are callbacks in SetConfig.
 //
-// # Replication
+// # The event loop
 //
-//	follower                              leader
-//	Partition ── position ──▶ fetcher ═══▶ session ──▶ feed ──▶ Partition, isr.Tracker
-//	          ◀── result ────         ◀═══         ◀── View
+// Each partition has an event loop, which one goroutine runs at a time. A goroutine
+// that queues work for an idle partition becomes the loop's owner. It either runs one
+// iteration itself, which saves a hand-off, or passes the loop to the partition's
+// own goroutine. No caller waits for a loop, and none runs two at once.
 //
-// Each position carries a token, and the leader answers a token at most once. The
-// follower issues the next one when it has applied the result. So a slow partition
-// holds up no other, and a late result cannot meet a log that has changed.
-// Sessions read only published Views, and messages are sent outside turns.
+// An iteration (iterate.go) does this, in order:
 //
-// Truncation needs fsyncs, so a job takes the log over from the turn once flushes
-// and checkpoints have drained (job.go). Repair builds a new segment beside the
-// running partition and swaps it in (repair.go).
+//  1. Collect the results of background work, and any new role or settings.
+//  2. Check all queued writes and append them with one call (writer.go).
+//  3. Advance the high watermark and publish a View, which is all that readers see.
+//  4. Acknowledge writes, do the role's work (leader.go, follower.go), wake fetches.
+//  5. Plan the next flush, log edit and timer.
 //
-// # The turn
+// Step 3 precedes step 4, so a client that learns of an offset can also read it.
+// Flushes and messages to other replicas start after the iteration.
 //
-// A partition is worked on by one goroutine at a time, the holder of its
-// mailbox's turn. Whoever pushes a task into an idle partition gets the turn.
-// It may do the work itself (a connection's reader, a flush that lands) or give
-// it to the partition's own goroutine, the appender. Nobody ever waits for a turn,
-// and nobody takes a second one while holding one. A fetch parks without it.
+// Slow work belongs to internal packages. None of them sees a Partition; they send
+// their results to its loop.
 //
-//	          push                    turn                              after the turn
-//	Produce ────────▶ ┌─────────┐   ┌──────────────────────────────┐
-//	                  │ mailbox │──▶│ stage, one Append, publish,  │──▶ flush, if one is due
-//	Trim    ────────▶ └─────────┘   │ settle acks, wake            │
-//	news: a flush landed, the       └──────────────────────────────┘
-//	directory failed, a timer
+//	flush       flush policy, each directory's fsync slots, the dirty limit
+//	pending     writes, fetches and trims that wait
+//	isr         followers' progress and ISR proposals
+//	fetch       both ends of the replica fetch protocol
+//	checkpoint  recovery points, unlinking of old segments, scrub
+//	repair      truncation, repair from other replicas, producer replay
+//	disk        whether a directory is slow, full or failed
+//	sched       clock, timers, workers, panic isolation
 //
-// All writes that wait when a turn begins are appended by one call. The View is
-// published before anybody is answered or woken, so that whoever hears of an
-// offset can also see it.
-//
-// # Flushes
-//
-// A turn never calls fsync. When its flush falls due (flushState says when) it
-// notes so, and the holder asks the directory for one of a few slots once it
-// has given the turn away. The flush covers what was appended before it
-// started; its result lands in the partition, whose next turn answers the acks
-// it covers. In sync mode this is group commit: what comes in during one flush
-// is covered by the next.
-//
-// If the flushes of many async partitions fall due by age at once, one sync of
-// the file system stands for all of them, and they may wait for it a moment.
+// # Durability
 //
 //	mode      an ack waits for
-//	async     the write
-//	interval  the write, and a flush if more than FlushBytes or FlushEvery
-//	          would be acknowledged and not flushed
+//	async     the append
+//	interval  the append, and a flush if more than FlushBytes or FlushEvery
+//	          would otherwise be acknowledged and unflushed
 //	sync      a flush that covers it
 //
-// What counts towards the commit, for acks=1 and for consumers is the flushed
-// offset in sync mode, the end otherwise.
+// With acks=all it also waits for the high watermark. A replica counts towards that
+// with its flushed offset in sync mode, and otherwise with its log end. Appends
+// continue during a flush and share the next one: that is the group commit.
 //
-// # Trouble
+// # Failures
 //
-// A write that finds no room (mailbox, byte budget, list of acks) is refused at
-// once and definitely. A full disk is a definite error too, and service resumes
-// by itself. Any other failure of a write, and every failed or lost flush, ends
-// the data directory for good: each of its partitions goes offline in its own
-// turn, what was appended and waits gets STORAGE_ERROR, since it may or may not
-// survive, and what comes later gets OFFLINE. A flush is never tried again,
-// since after a failure the kernel may call pages clean that never reached the
-// disk. So does any other fsync in the directory that does not come back in time,
-// whoever waits for it. A write whose deadline passes while it waits is answered
-// TIMEOUT and stays in the log.
+// A write that meets a full queue or a full disk gets a definite error, and service
+// resumes by itself. A write whose deadline passes gets TIMEOUT and stays in the log.
 //
-// A panic in a turn, in a flush, or in a recovery point takes that one partition
-// offline; one in a flush of many or the janitor's other work ends the directory.
+// A flush that could not open a file for lack of descriptors is retried
+// after 100 ms. A failed fsync is never retried, not even for ENOSPC, because the
+// kernel may have marked the lost pages clean. It fails the directory until the
+// next start, as do other I/O errors in writing and an fsync that hangs for FailAfter.
+// The directory's partitions go offline: waiting writes get STORAGE_ERROR, since
+// they may or may not survive, and later ones get OFFLINE.
 //
-// # The janitor
+// A panic in work for one partition takes only that partition offline, and so does
+// a shortage that interrupts a change halfway (Partition.Interrupted). A panic in a
+// syncfs or in the checkpointer's shared work fails the directory.
 //
-// Each directory has one. Once a second it lets each partition that changed
-// leave a checkpoint, makes that durable, writes them as recovery points, and
-// tells the partitions, which then answer trims and unlink what no crash can
-// bring back. A trim takes effect in the log only below the flushed offset.
+// # Simulation
 //
-// Flushes by age, checkpoints and retention are spread: each partition has its
-// place in the second, and its checkpoint comes right behind its flush. See place.
-//
-// # The simulator
-//
-// A manual set has no goroutine: a push frees the turn, and Steps lists what
-// may happen next. Only run.go starts goroutines or reads the clock.
+// A manual set has no goroutines: Steps lists what may happen next, and Step does
+// it. Only files named run.go start goroutines or read the clock.
 package repl

@@ -7,233 +7,230 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/disk"
+	"github.com/teralog/teralog/repl/internal/fetch"
+	"github.com/teralog/teralog/repl/internal/repair"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
-// A follower is the state of a replica that copies its leader's log. It belongs
-// to the holder of the turn.
+// A follower copies the leader's log: it reports its position and applies each
+// result. The event loop owns it.
 type follower struct {
-	sent             wire.ReplicaPosition // last given to the fetcher
-	token            uint64               // whose result is awaited; 0: none
-	issued, reserved uint64               // the newest token, and the last one of its block
-	paused           bool                 // a log edit is pending
-	retryAt          time.Duration        // no new token before then
-	near             bool                 // the last result reached the leader's high watermark
-	corrupt          int                  // consecutive results that failed their CRC
+	// Constant.
+	loop     *eventLoop
+	role     *role
+	events   *publisher
+	count    *replicationCounters
+	log      *localLog
+	repairer *repair.Repairer
+	cursor   *fetch.Cursor
 
-	highWatermark, leaderStart wire.Offset // from the leader, at most the log end
+	followerState
+}
 
-	caughtUp bool        // near has been true under this leader
-	backlog  wire.Offset // the log end when it first was
+// followerState is what a follower has learned in one leader epoch.
+type followerState struct {
+	highWatermark wire.Offset // the leader's, capped at the local log end
+	leaderStart   wire.Offset // the leader's log start
+	near          bool        // the last result reached the leader's high watermark
+	caughtUp      bool        // near has been true
+	backlog       wire.Offset // the log end when it first was
+	corrupt       int         // consecutive results that failed their CRC
+	paused        bool        // a log edit is scheduled or running; no position is reported
 }
 
 // fetchRetry is the pause after a result that brought no progress.
 const fetchRetry = 100 * time.Millisecond
 
-// newToken returns a token above all earlier ones of the partition. They are
-// reserved in blocks, so that fetches do not share a counter.
-func (f *follower) newToken(s *Set) uint64 {
-	const block = 256
-	if f.issued == f.reserved {
-		f.reserved = s.tokens.Add(block)
-		f.issued = f.reserved - block
-	}
-	f.issued++
-	return f.issued
+// CaughtUp implements repair.Follower.
+func (f *follower) CaughtUp() bool { return f.caughtUp }
+
+// stop forgets the leader, and any edit that has not started.
+func (f *follower) stop() {
+	f.cursor.Stop()
+	f.log.editor.Cancel()
+	f.followerState = followerState{}
 }
 
-// follow gives the fetcher the replica's position if it changed.
-func (p *Partition) follow(now mem.Now) {
-	f := &p.follower
-	if f.retryAt <= now.Mono {
-		f.retryAt = 0
-	}
-	if p.role.Leader == wire.NoNode || f.paused {
+// leftISR moves the follower to the catch-up lane.
+func (f *follower) leftISR() { f.near = false }
+
+// report queues the replica's position for the leader.
+func (f *follower) report(now mem.Now) {
+	leader := f.role.current.Leader
+	if leader == wire.NoNode || f.paused {
 		return
 	}
-	lane := LaneCatchUp
-	if f.near || slices.Contains(p.role.ISR, p.set.config.Self) {
-		lane = LaneSync
-	}
-	if f.sent.Token == 0 && p.truncateToHighWatermark() {
+	if o := &f.log.offsets; !f.cursor.Started() && mem.Mutant("truncate to HW") && o.highWatermark < o.end {
+		f.truncate(o.highWatermark)
 		return
 	}
-	to := p.fetcher.Load()
-	if to == nil || to.lane != lane {
-		p.leaveFetcher()
-		to, f.token, f.retryAt = p.set.fetcherFor(p.role.Leader, lane), 0, 0
-		p.fetcher.Store(to)
+	lane := fetch.LaneCatchUp
+	if f.near || f.role.inSync() {
+		lane = fetch.LaneSync
 	}
-	if f.token == 0 && f.retryAt == 0 {
-		f.token = f.newToken(p.set)
-	}
-	at := p.position()
-	if at == f.sent {
-		return
-	}
-	f.sent.Flushed = at.Flushed
-	urgent := at.Sync || at != f.sent // a background flush can wait for the next request
-	f.sent = at
-	to.update(p, at, urgent)
+	f.cursor.Report(leader, lane, f.position(), now)
 }
 
-// truncateToHighWatermark is a planted bug for the simulator.
-func (p *Partition) truncateToHighWatermark() bool {
-	planted := mem.Mutant("truncate to HW") && p.offsets.committed < p.offsets.end
-	if planted {
-		p.truncate(p.offsets.committed)
-	}
-	return planted
-}
-
-func (p *Partition) position() wire.ReplicaPosition {
-	f, o, log := &p.follower, p.offsets, p.log.View()
-	if p.repair.unsure && !f.caughtUp {
-		o.committed = max(o.committed-1, 0) // makes an idle leader respond; see repairJob.apply
+func (f *follower) position() wire.ReplicaPosition {
+	o, log := f.log.offsets, f.log.view()
+	if f.repairer.Inconclusive() && !f.caughtUp {
+		o.highWatermark = max(o.highWatermark-1, 0) // makes an idle leader respond; the repair may need CaughtUp
 	}
 	return wire.ReplicaPosition{
-		ID: p.id, Token: max(f.token, f.sent.Token), LeaderEpoch: p.role.LeaderEpoch, PartitionEpoch: p.role.PartitionEpoch,
-		LastEpoch: log.EpochBefore(o.end), Start: p.provedStart, End: o.end, Flushed: o.flushed, Cleaned: log.Cleaned(),
-		HighWatermark: o.committed, LeaderStart: f.leaderStart, CleanedByAll: p.cleanedByAll,
-		Sync: p.leader.flush.mode == Sync || p.backlogAtRisk(), Verify: f.corrupt > 0, Damaged: p.awaitsRepair(),
+		ID:             f.log.name.ID,
+		LeaderEpoch:    f.role.current.LeaderEpoch,
+		PartitionEpoch: f.role.current.PartitionEpoch,
+		LastEpoch:      log.EpochBefore(o.end),
+		Start:          f.log.checkpoints.DurableStart(),
+		End:            o.end,
+		Flushed:        o.flushed,
+		Cleaned:        log.Cleaned(),
+		HighWatermark:  o.highWatermark,
+		LeaderStart:    f.leaderStart,
+		CleanedByAll:   f.log.cleanedByAll,
+		Sync:           f.log.flush.SyncMode() || f.backlogAtRisk(),
+		Verify:         f.corrupt > 0,
+		Damaged:        f.repairer.Pending(),
 	}
 }
 
 // backlogAtRisk reports whether a move is adding this replica and the copy is not
 // durable yet. Until it is, only flushed records count: the move deletes a durable
 // replica, and a power cut could then lose records of any age.
-func (p *Partition) backlogAtRisk() bool {
-	f := &p.follower
-	return p.role.Adding && !slices.Contains(p.role.ISR, p.set.config.Self) && (!f.caughtUp || p.offsets.flushed < f.backlog)
+func (f *follower) backlogAtRisk() bool {
+	return f.role.current.Adding && !f.role.inSync() && (!f.caughtUp || f.log.offsets.flushed < f.backlog)
 }
 
-// unfollow forgets the leader and whatever it asked for.
-func (p *Partition) unfollow() {
-	p.leaveFetcher()
-	p.follower, p.job.waiting = follower{}, nil
-	p.quiescing.Store(false)
-}
+// needsFlush reports whether only a flush keeps the replica from joining the ISR.
+func (f *follower) needsFlush() bool { return f.caughtUp && f.backlogAtRisk() }
 
-func (p *Partition) leaveFetcher() {
-	if old := p.fetcher.Swap(nil); old != nil {
-		old.remove(p)
+// Deliver implements fetch.Follower. Any goroutine may call it.
+func (f *follower) Deliver(apply func(mem.Now), bytes int, inline bool) bool {
+	if !f.loop.completions.push(apply) {
+		return false
 	}
+	switch owner := f.loop.signal(); {
+	case !owner:
+	case bytes == 0 || inline && f.log.canAppendInline(int64(bytes)):
+		f.loop.runInline()
+	default:
+		f.loop.handOff()
+	}
+	return true
 }
 
-// fetched applies the leader's result. One for an older token was computed for
-// another position or leader, and is dropped.
-func (p *Partition) fetched(r *wire.ReplicaResult, now mem.Now) {
-	f := &p.follower
-	if p.down != nil || r.Token != f.token {
+// Apply acts on the leader's result for the last reported position.
+func (f *follower) Apply(r *wire.ReplicaResult, now mem.Now) {
+	if f.loop.Err() != nil {
 		return
 	}
-	f.token = 0
 	switch r.Code {
 	case wire.CodeOK:
-		p.replicate(r, now)
+		f.replicate(r, now)
 	case wire.CodeTruncated:
-		_, end := p.log.View().EpochEnd(r.Epoch)
-		p.truncate(min(end, r.Offset))
+		_, end := f.log.view().EpochEnd(r.Epoch)
+		f.truncate(min(end, r.Offset))
 	case wire.CodeOutOfRange:
-		p.restart(r.Offset, slices.Clone(r.State))
+		f.restart(r.Offset, slices.Clone(r.State))
 	case wire.CodeCorrupt:
-		p.skip(r.Offset, r.Epoch)
+		f.skip(r.Offset, r.Epoch)
 	default:
-		f.retryAt = now.Mono + fetchRetry
+		f.cursor.Delay(now.Mono + fetchRetry)
 	}
 }
 
 // replicate appends the result's batches and adopts its watermarks.
-func (p *Partition) replicate(r *wire.ReplicaResult, now mem.Now) {
-	f := &p.follower
-	switch err := p.appendFetched(r.Data, now); {
+func (f *follower) replicate(r *wire.ReplicaResult, now mem.Now) {
+	switch err := f.log.appendReplicated(r.Data, f.role.epoch, now); {
 	case err == nil:
 		f.corrupt = 0
-	case errors.Is(err, storage.ErrMisaligned) && p.offsets.start == p.offsets.end:
-		p.truncate(-1) // an empty log has no epoch to reveal that its history was replaced
+	case errors.Is(err, storage.ErrMisaligned) && f.log.offsets.start == f.log.offsets.end:
+		f.truncate(-1) // an empty log has no epoch to reveal that its history was replaced
 		return
 	case errors.Is(err, wire.ErrCorrupt):
-		p.refetch(err, now)
-	case definite(err) != nil:
-		p.dir.noteFull(err, now)
-		f.retryAt = now.Mono + jobRetry
+		f.refetch(err, now)
 	default:
-		p.appendFailed(err)
-		return
+		if refusal := f.log.appendFailed(err, now); refusal == nil {
+			return // offline
+		}
+		f.cursor.Delay(now.Mono + disk.ShortageRetry)
 	}
-	end := p.leader.flush.end
-	f.highWatermark, f.leaderStart, f.near = min(r.HighWatermark, end), r.Start, end >= r.HighWatermark
+	end := f.log.flush.End()
+	f.highWatermark = min(r.HighWatermark, end)
+	f.leaderStart = r.Start
+	f.log.cleanedByAll = r.CleanedByAll
+	f.near = end >= r.HighWatermark
 	if f.near && !f.caughtUp {
 		f.caughtUp, f.backlog = true, end
 	}
-	p.cleanedByAll = r.CleanedByAll
-	if !f.near && p.dir.back.full() {
-		f.retryAt = max(f.retryAt, now.Mono+fetchRetry)
+	if !f.near && f.log.dir.flusher.OverDirtyLimit() {
+		f.cursor.Delay(now.Mono + fetchRetry)
 	}
-}
-
-func (p *Partition) appendFetched(data []byte, now mem.Now) error {
-	if len(data) == 0 {
-		return nil
-	}
-	p.writing.Store(max(int64(now.Mono), 1))
-	at, err := p.log.AppendReplicated(data, p.leader.epoch)
-	p.writing.Store(0)
-	if err != nil {
-		return err
-	}
-	p.set.count.recordsIn.Add(int64(at.Last + 1 - at.First))
-	p.leader.flush.appended(at.Last+1, at.Bytes, now)
-	p.dir.back.dirtied(p, at.Bytes)
-	if at.Rolled {
-		p.tellRolled()
-	}
-	return nil
 }
 
 // refetch handles batches that failed verification. The network may have
 // changed them, so only the second failure is reported.
-func (p *Partition) refetch(err error, now mem.Now) {
-	f := &p.follower
-	p.set.count.corruptFetches.Add(1)
+func (f *follower) refetch(err error, now mem.Now) {
+	f.count.corruptFetches.Add(1)
 	if f.corrupt++; f.corrupt == 2 {
-		p.emit(Event{Kind: ReplicaFailed, From: p.offsets.end, Err: fmt.Errorf("fetch from node %d: %w", p.role.Leader, err)})
+		f.events.emitInEpoch(Event{Kind: ReplicaFailed, From: f.log.offsets.end, Err: fmt.Errorf("fetch from node %d: %w", f.role.current.Leader, err)})
 	}
 	if f.corrupt >= 2 {
-		f.retryAt = now.Mono + jobRetry
+		f.cursor.Delay(now.Mono + disk.ShortageRetry)
 	}
 }
 
 // truncate removes the records from to on, which the leader does not have.
-func (p *Partition) truncate(to wire.Offset) {
-	if to < p.offsets.start {
-		p.editLog(p.offsets.start, func() error { return p.dir.dir.RestartLog(p.log, 0, nil) })
+func (f *follower) truncate(to wire.Offset) {
+	if to < f.log.offsets.start {
+		f.editLog(f.log.offsets.start, func() error { return f.log.dir.storage.RestartLog(f.log.storage, 0, nil) })
 		return
 	}
-	p.editLog(to, func() error { return p.dir.dir.TruncateLog(p.log, to) })
+	f.editLog(to, func() error { return f.log.dir.storage.TruncateLog(f.log.storage, to) })
 }
 
 // restart replaces the log by an empty one at the leader's first batch.
-func (p *Partition) restart(at wire.Offset, producers []byte) {
-	p.editLog(max(at, p.offsets.start), func() error { return p.dir.dir.RestartLog(p.log, at, producers) })
+func (f *follower) restart(at wire.Offset, producers []byte) {
+	f.editLog(max(at, f.log.offsets.start), func() error { return f.log.dir.storage.RestartLog(f.log.storage, at, producers) })
+}
+
+// skip moves a follower's log end past records that the leader has lost.
+func (f *follower) skip(to wire.Offset, epoch wire.Epoch) {
+	if to > f.log.offsets.end {
+		f.editLog(to, func() error { return f.log.dir.storage.SkipLog(f.log.storage, to, epoch) })
+	}
 }
 
 // editLog schedules work, which removes the records from offset from on. If that
 // would lose committed records without an unclean election, the replica goes
 // offline and keeps them.
-func (p *Partition) editLog(from wire.Offset, work func() error) {
-	o := p.offsets
-	if from < o.committed && max(p.role.UncleanEpoch, p.role.RewindEpoch) <= p.log.View().EpochBefore(from+1) {
-		p.goOffline(fmt.Errorf("the leader, node %d in epoch %d, lacks committed offsets %d to %d; this replica keeps them",
-			p.role.Leader, p.role.LeaderEpoch, from, o.committed-1))
+func (f *follower) editLog(from wire.Offset, work func() error) {
+	o := f.log.offsets
+	if from < o.highWatermark && f.role.current.rewriteEpoch() <= f.log.view().EpochBefore(from+1) {
+		f.loop.Abort(fmt.Errorf("the leader, node %d in epoch %d, lacks committed offsets %d to %d; this replica keeps them",
+			f.role.current.Leader, f.role.current.LeaderEpoch, from, o.highWatermark-1))
 		return
 	}
-	p.follower.paused = true
-	p.job.waiting = &logEdit{work: work, done: func() {
+	f.pauseFor(repair.Edit{Work: work, Done: func() {
 		if from < o.end {
-			p.set.count.truncations.Add(1)
-			p.emit(Event{Kind: LogTruncated, From: from, To: o.end})
+			f.count.truncations.Add(1)
+			f.events.emitInEpoch(Event{Kind: LogTruncated, From: from, To: o.end})
 		}
-	}}
+	}})
+}
+
+// pauseFor schedules edit, and stops fetching until resume.
+func (f *follower) pauseFor(edit repair.Edit) {
+	f.paused = true
+	f.log.editor.Schedule(edit)
+}
+
+// resume follows the end of an edit.
+func (f *follower) resume(edited bool) {
+	f.paused = false
+	if edited {
+		f.highWatermark = 0 // it may lie beyond the new log end
+	}
 }

@@ -20,8 +20,8 @@ func (s *Set) SetStale(stale bool) {
 		return
 	}
 	for _, p := range s.Partitions() {
-		if p.suspended() {
-			p.nudge()
+		if p.leader.suspended() {
+			p.loop.Wake()
 		}
 	}
 }
@@ -29,22 +29,23 @@ func (s *Set) SetStale(stale bool) {
 // Suspended reports whether this node's replica is a suspended leader; see SetStale.
 func (s *Set) Suspended(id wire.PartitionID) bool {
 	p := s.get(id)
-	return p != nil && p.suspended()
+	return p != nil && p.leader.suspended()
 }
 
 // Isolated reports whether this node's metadata is stale and no follower has a
 // fetch session with it.
-func (s *Set) Isolated() bool { return s.stale.Load() && len(*s.sessions.Load()) == 0 }
+func (s *Set) Isolated() bool { return s.stale.Load() && s.fetchServer.Sessions() == 0 }
 
-// suspended reads no state of the appender, which may be stuck on a hung disk.
-func (p *Partition) suspended() bool {
-	if !p.set.stale.Load() {
+// suspended may be called from any goroutine. It reads no state of the event loop,
+// which may be stuck on a hung disk.
+func (l *leader) suspended() bool {
+	if !l.set.stale.Load() {
 		return false
 	}
-	a := p.assigned.Load()
+	a := l.role.newest.Load()
 	irreplaceable := len(a.Replicas) <= 1 || len(a.ISR) == 1 && a.MinISR <= 1
-	return a.Leader == p.set.config.Self && !irreplaceable && !slices.ContainsFunc(a.Replicas, func(n wire.NodeID) bool {
-		_, at, ok := p.feeds.newest(n)
+	return a.Leader == l.set.config.Self && !irreplaceable && !slices.ContainsFunc(a.Replicas, func(n wire.NodeID) bool {
+		_, at, ok := l.source.Position(n)
 		return ok && at.LeaderEpoch == a.LeaderEpoch
 	})
 }

@@ -1,232 +1,175 @@
 package repl
 
 import (
-	"cmp"
-	"errors"
-	"fmt"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/repl/internal/fetch"
+	"github.com/teralog/teralog/repl/internal/isr"
+	"github.com/teralog/teralog/repl/internal/pending"
+	"github.com/teralog/teralog/repl/internal/repair"
 	"github.com/teralog/teralog/wire"
 )
 
-// A leader appends what clients produce and answers them when enough copies
-// count. It belongs to the holder of its partition's turn.
+// A leader decides which writes are allowed, how far the high watermark may rise,
+// and which ISR to propose. The event loop owns it.
 type leader struct {
-	log   *storage.Log
-	epoch wire.Epoch
-	flush flushState
-	count counters
-	times *Times
+	// Constant.
+	set      *Set // for the controller's callbacks and the state of the node
+	loop     *eventLoop
+	role     *role
+	events   *publisher
+	log      *localLog
+	writer   *writer
+	source   *fetch.Source
+	repairer *repair.Repairer
 
-	// Writes that wait for followers have their own queue, so that they do not
-	// delay those with acks=1.
-	acks, commits acks
-	followed      bool // the partition has other replicas
+	mu      sync.Mutex  // held to change tracker.Followers, and to read them outside the loop
+	tracker isr.Tracker // of this leader epoch; zero unless leading
 
-	// Of the turn that runs: what goes into the log together, and the
-	// duplicates that came between.
-	staged  []staged
-	batches []wire.Batch
-	next    wire.Offset // of the batch staged next, once there is one
-
-	turns uint32        // that had writes
-	timed time.Duration // when the turn that runs began; 0: it is not timed
-	clock func() time.Duration
-
-	rolled bool // by the last write
+	ready   bool          // View.Ready at the last advance
+	trims   pending.Trims // empty unless leading
+	drain   drain         // ends with the leader epoch
+	unfitIn *Assignment   // under which LeaderUnfit was last reported
 }
 
-func (l *leader) unacked() int { return l.acks.ring.Len() + l.commits.ring.Len() }
-
-// A staged write has passed the checks of its producer.
-type staged struct {
-	write Write
-	at    storage.Appended // where it will lie, or where its original does
-	dup   bool
+// reset begins a leader epoch with t, or ends one with the zero Tracker.
+func (l *leader) reset(t isr.Tracker) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.tracker, l.ready = t, false
 }
 
-// stage checks w against what its producer sent before, this turn's writes
-// included, and notes it for write. An error is definite and the caller's to
-// answer.
-func (l *leader) stage(w *Write, now mem.Now, slow bool) error {
-	if l.unacked()+len(l.staged) >= l.acks.ring.Cap() {
-		if slow {
-			return errDiskSlow
-		}
-		return errTooManyAcks
-	}
-	if len(l.batches) == 0 {
-		l.next = l.flush.end
-	}
-	dup, isDup, err := l.log.Producers().StageWith(w.Batch, l.next, now, w.Rules)
-	if err == wire.CodeBusy {
-		return errTooManyProducers
-	}
-	if conflict, ok := err.(*storage.Conflict); ok {
-		// It waits like a duplicate, until the end that it names is committed. Before
-		// that, a failover could still bring back an earlier attempt of this write.
-		done := w.Done
-		w.Done = func(at storage.Appended, err error) { done(at, cmp.Or(err, error(conflict))) }
-		dup, isDup, err = storage.Appended{First: -1, Last: -1}, true, nil
-	}
-	if err != nil {
-		return err
-	}
-	if w.Times != nil {
-		w.Times.Taken = l.clock()
-	}
-	s := staged{write: *w, at: dup, dup: isDup}
-	if isDup {
-		s.write.release()
-	} else {
-		s.at = storage.Appended{First: l.next, Last: l.next + wire.Offset(w.Batch.LastOffsetDelta()), Bytes: int64(len(w.Batch))}
-		l.next = s.at.Last + 1
-		l.batches = append(l.batches, w.Batch)
-	}
-	l.staged = append(l.staged, s)
-	return nil
+func (l *leader) hasFollowers() bool { return len(l.tracker.Followers) > 0 }
+
+// assignFollowers gives the tracker the current assignment.
+func (l *leader) assignFollowers(now mem.Now) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	a, c := l.role.current, &l.set.config
+	l.tracker.Eligible = func(n wire.NodeID, brokerEpoch int64) bool { return c.Eligible(l.log.name.ID, n, brokerEpoch) }
+	l.tracker.Assign(c.Self, a.PartitionEpoch, a.Replicas, a.ISR, a.MinISR, now.Mono)
+	l.source.MarkChanged()
 }
 
-// write appends all staged batches, of which there is one at least, with one
-// call. After an error none of them is in the log, unless the disk did not do as
-// told.
-func (l *leader) write(now mem.Now) error {
-	n := int64(len(l.batches))
-	at, err := l.append(now)
-	clear(l.batches)
-	l.batches = emptied(l.batches)
-	if err != nil {
-		l.log.Producers().Drop()
-		return err
-	}
-	l.log.Producers().Commit()
-	if at.First != l.flush.end || at.Last+1 != l.next {
-		panic(fmt.Sprintf("BUG: appended offsets %d to %d, staged %d to %d", at.First, at.Last, l.flush.end, l.next-1))
-	}
-	l.flush.appended(l.next, at.Bytes, now)
-	l.count.writes.Add(1)
-	l.count.batches.Add(n)
-	l.count.bytes.Add(at.Bytes)
-	l.rolled = l.rolled || at.Rolled
-	for i := range l.staged {
-		if s := &l.staged[i]; !s.dup {
-			s.at.Time = at.Time
-			s.write.release()
-		}
+// refusal returns why the partition's role forbids w, or nil.
+func (l *leader) refusal(w *Write) error {
+	switch {
+	case l.loop.Err() != nil:
+		return l.loop.Err()
+	case !l.role.leading, w.Fenced && w.Epoch != l.role.epoch:
+		return errNotLeader
+	case l.suspended():
+		return errSuspended
+	case l.drain.on:
+		return errDraining
+	case l.repairer.Incomplete():
+		return errRepairing
+	case w.Acks == wire.AcksAll && l.tracker.BelowMinimum():
+		return errMinISR
 	}
 	return nil
 }
 
-// append is the log's, timed.
-func (l *leader) append(now mem.Now) (storage.Appended, error) {
-	if l.timed == 0 {
-		return l.log.Append(l.batches, l.epoch, now)
-	}
-	began := l.clock()
-	at, err := l.log.Append(l.batches, l.epoch, now)
-	l.times.Append.Record(l.clock() - began)
-	return at, err
+// contested reports whether an electable replica may still hold records of earlier
+// epochs that this leader lacks.
+func (l *leader) contested() bool {
+	return l.role.leading && len(l.role.current.Replicas) > 1 && !l.tracker.Matched()
 }
 
-// enter hands what was staged to the acks. A write that wants none is answered
-// here.
-func (l *leader) enter() {
-	written := l.flush.written
-	for i := range l.staged {
-		if s := &l.staged[i]; !s.dup {
-			written -= s.at.Bytes
-		}
+// commitBound returns the offset up to which the high watermark may rise.
+func (l *leader) commitBound(now mem.Now) wire.Offset {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.source.TakeChanged() {
+		l.readPositions()
 	}
-	for i := range l.staged {
-		s := l.staged[i]
-		l.staged[i] = staged{} // so that no panic answers it again
-		if !s.dup {
-			written += s.at.Bytes
-		}
-		if s.write.Times != nil {
-			s.write.Times.Appended = l.clock()
-		}
-		end := s.at.Last + 1
-		if s.dup && s.at.First < 0 {
-			end = l.flush.end // where the original lies is forgotten: it is somewhere below
-		}
-		if s.write.Acks == wire.AcksNone || s.dup && mem.Mutant("duplicate answered before its original is durable") {
-			s.write.Done(s.at, nil)
+	return min(l.log.flush.Counted(), l.tracker.Advance(l.log.flush.End(), now.Mono))
+}
+
+// readPositions gives the tracker the followers' newest positions. One from
+// another leader epoch or a diverging log is no progress.
+func (l *leader) readPositions() {
+	t, log := &l.tracker, l.log.view()
+	t.LagTime, t.LagRecords = l.log.settings.lagTime(), l.log.settings.LagRecords
+	for i := range t.Followers {
+		f := &t.Followers[i]
+		f.Connected = false
+		brokerEpoch, at, ok := l.source.Position(f.Node)
+		if !ok || at.LeaderEpoch != l.role.epoch || brokerEpoch < f.BrokerEpoch {
 			continue
 		}
-		q, all := &l.acks, s.write.Acks == wire.AcksAll && !mem.Mutant("ack before the ISR has the batch")
-		if all && l.followed {
-			q = &l.commits
+		if code, _, _ := fetch.Compare(log, at.LastEpoch, at.End, l.role.current.rewriteEpoch() > 0); code == wire.CodeOK {
+			f.Report(brokerEpoch, at, l.log.flush.SyncMode())
 		}
-		q.push(ack{end: end, written: written, all: all, at: s.at, done: s.write.Done, within: s.write.Deadline, since: l.timed, times: s.write.Times})
-	}
-	l.staged = emptied(l.staged)
-}
-
-// failStaged answers what depends on an append that did not happen. Duplicates
-// of batches that are in the log do not.
-func (l *leader) failStaged(err error) {
-	kept := l.staged[:0]
-	for i := range l.staged {
-		s := l.staged[i]
-		l.staged[i] = staged{}
-		if s.dup && s.at.First >= 0 && s.at.First < l.flush.end {
-			kept = append(kept, s)
-			continue
-		}
-		s.answer(err)
-	}
-	l.staged = kept
-}
-
-// fail answers everything with err.
-func (l *leader) fail(err error) {
-	l.acks.fail(err)
-	l.commits.fail(err)
-	for i := range l.staged {
-		s := l.staged[i]
-		l.staged[i] = staged{}
-		s.answer(err)
-	}
-	clear(l.batches)
-	l.staged, l.batches = l.staged[:0], l.batches[:0]
-}
-
-// answer fails a staged write; one that was answered is left alone.
-func (s *staged) answer(err error) {
-	if s.write.Done != nil {
-		s.write.answer(storage.Appended{First: -1, Last: -1}, err)
 	}
 }
 
-// definite returns the answer to an append that failed without touching the
-// log, so that the partition goes on; nil if the disk is not to be trusted any
-// more.
-func definite(err error) error {
-	code := wire.CodeOf(err)
-	if !code.Definite() || errors.Is(err, storage.ErrBroken) {
-		return nil
+// failUnreachable fails the requests that wait for followers if too few are left.
+// It reports whether the leader is suspended.
+func (l *leader) failUnreachable() (suspended bool) {
+	if l.tracker.BelowMinimum() {
+		l.writer.replicated.Fail(errMinISRAfter)
+		l.trims.Fail(errMinISRAfter)
 	}
-	answer := &wire.Error{Code: code, Message: err.Error()}
-	switch code {
-	case wire.CodeDiskFull:
-		answer.RetryAfter, answer.Limit = time.Second, wire.LimitDiskFull
-	case wire.CodeBusy:
-		answer.RetryAfter, answer.Limit = time.Second, wire.LimitFiles
+	if !l.suspended() {
+		return false
 	}
-	return answer
+	l.writer.replicated.Fail(errSuspendedLate)
+	l.trims.Fail(errSuspendedLate)
+	return true
 }
 
-// keep is how many elements of working memory a partition keeps for ever.
-const keep = 64
-
-// emptied returns s without its elements, which the caller has zeroed, and
-// without its memory once a burst is over: a node has thousands of partitions.
-func emptied[T any](s []T) []T {
-	if cap(s) > keep && len(s) < cap(s)/4 {
-		return nil
+// advance does the work that follows the publication of a View, given its Ready.
+func (l *leader) advance(ready bool, now mem.Now) {
+	if ready && !l.ready {
+		l.events.emitInEpoch(Event{Kind: LeaderReady})
 	}
-	return s[:0]
+	l.ready = ready
+	l.maybeResign()
+	l.completeTrims()
+	l.checkDrain(now)
+	if l.hasFollowers() && !l.loop.Closing() {
+		l.proposeISR(now)
+	}
+}
+
+// deadline returns when advance must run again, or 0.
+func (l *leader) deadline(now mem.Now) time.Duration {
+	return earliest(now, l.drain.deadline, l.tracker.Deadline(l.log.offsets.end, now.Mono))
+}
+
+// proposeISR asks the controller for the change that the tracker wants, if any.
+func (l *leader) proposeISR(now mem.Now) {
+	l.mu.Lock()
+	members, ok := l.tracker.Propose(l.log.offsets.highWatermark, l.log.offsets.end, now.Mono)
+	l.mu.Unlock()
+	if !ok {
+		return
+	}
+	c := ISRChange{
+		ID:             l.log.name.ID,
+		LeaderEpoch:    l.role.epoch,
+		PartitionEpoch: l.role.current.PartitionEpoch,
+		ISR:            []Member{{l.set.config.Self, l.set.fetchClient.BrokerEpoch()}},
+	}
+	for _, f := range members {
+		c.ISR = append(c.ISR, Member{f.Node, f.BrokerEpoch})
+	}
+	l.set.config.ProposeISR(c, func(error) {
+		l.loop.Post(func(now mem.Now) { l.tracker.Answered(c.PartitionEpoch, now.Mono) })
+	})
+}
+
+// reportISR counts and reports a committed change of the ISR.
+func (l *leader) reportISR(old, isr []wire.NodeID) {
+	if slices.ContainsFunc(old, func(n wire.NodeID) bool { return !slices.Contains(isr, n) }) {
+		l.set.count.shrinks.Add(1)
+	}
+	if slices.ContainsFunc(isr, func(n wire.NodeID) bool { return !slices.Contains(old, n) }) {
+		l.set.count.expands.Add(1)
+	}
+	l.events.emitInEpoch(Event{Kind: ISRChanged})
 }

@@ -2,11 +2,11 @@ package repl
 
 import (
 	"errors"
-	"runtime"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -362,7 +362,7 @@ func TestPanic(t *testing.T) {
 		r := newRig(t, st, SetConfig{})
 		other := testID
 		other.Partition++
-		if err := r.set.Host("t", other, r.p.dir.dir, st, 0, true, r.now()); err != nil {
+		if err := r.set.Host("t", other, r.p.dir.storage, st, 0, true, r.now()); err != nil {
 			t.Fatal(err)
 		}
 		r.play(story)
@@ -518,7 +518,7 @@ func TestRetention(t *testing.T) {
 	`)
 }
 
-// TestRetentionAtRoll does not wait for the janitor, but for the disk.
+// TestRetentionAtRoll does not wait for the checkpointer, but for the disk.
 func TestRetentionAtRoll(t *testing.T) {
 	st := Settings{FlushEvery: time.Second, Log: storage.Options{SegmentBytes: 500, RetentionBytes: 500}}
 	newRig(t, st, SetConfig{TidyEvery: time.Hour}).play(`
@@ -531,9 +531,9 @@ func TestRetentionAtRoll(t *testing.T) {
 	`)
 }
 
-// TestFullMailboxDelaysProof keeps what a partition has to hear of its recovery
-// point until there is room in its mailbox.
-func TestFullMailboxDelaysProof(t *testing.T) {
+// TestFullQueueDelaysRecoveryPoint keeps what a partition has to hear of its recovery
+// point until there is room in its queue.
+func TestFullQueueDelaysRecoveryPoint(t *testing.T) {
 	newRig(t, Settings{FlushEvery: time.Hour}, SetConfig{QueueLimit: 1, TidyEvery: 5003 * time.Second}).play(`
 		tidy; turn                              |
 		produce a b c; turn; trim 1; turn       | a=0 b=1 c=2 0≤3≤3,0
@@ -569,7 +569,7 @@ func TestReplay(t *testing.T) {
 // TestHost opens what it may open.
 func TestHost(t *testing.T) {
 	r := newRig(t, Settings{}, SetConfig{MaxHosted: 2})
-	d, other := r.p.dir.dir, wire.PartitionID{Topic: testID.Topic, Partition: 9}
+	d, other := r.p.dir.storage, wire.PartitionID{Topic: testID.Topic, Partition: 9}
 	f := func(id wire.PartitionID, epoch wire.Epoch, create bool, want wire.Code) {
 		t.Helper()
 		err := r.set.Host("t", id, d, Settings{}, epoch, create, r.now())
@@ -599,7 +599,7 @@ func TestHost(t *testing.T) {
 	if err := r.set.Drop(wire.PartitionID{Topic: 1}); !errors.Is(err, wire.CodeNotLeader) {
 		t.Fatal(err)
 	}
-	r.p.dir.fail(errors.New("ill"))
+	r.p.dir.disk.Fail(errors.New("ill"))
 	f(wire.PartitionID{Topic: testID.Topic, Partition: 10}, 0, true, wire.CodeOffline)
 }
 
@@ -610,14 +610,14 @@ func TestHostTwice(t *testing.T) {
 		}
 	}()
 	r := newRig(t, Settings{}, SetConfig{})
-	r.set.Host("t", testID, r.p.dir.dir, Settings{}, 0, false, r.now())
+	r.set.Host("t", testID, r.p.dir.storage, Settings{}, 0, false, r.now())
 }
 
 // TestEpochOnAFullDisk: a disk without a byte and without a reserve does not keep
 // a partition from being led, and read.
 func TestEpochOnAFullDisk(t *testing.T) {
 	r := newRig(t, Settings{}, SetConfig{})
-	dir, log := r.set.dirs[0].dir, r.p.log
+	dir, log := r.set.dirs[0].storage, r.p.log.storage
 	for dir.Relieve() {
 	}
 	r.fs.SetCapacity(4096) // less than is taken
@@ -634,7 +634,7 @@ func TestEpochOfANewPartition(t *testing.T) {
 	r := newRig(t, Settings{}, SetConfig{})
 	for files, create := range []bool{false, true} {
 		r.fs.ResetCounts()
-		if err := setEpoch(r.p.log, wire.Epoch(1+files), create); err != nil || r.fs.Count(storage.OpRename) != files {
+		if err := setEpoch(r.p.log.storage, wire.Epoch(1+files), create); err != nil || r.fs.Count(storage.OpRename) != files {
 			t.Fatalf("new %t: %d files replaced, %v", create, r.fs.Count(storage.OpRename), err)
 		}
 	}
@@ -648,7 +648,7 @@ func TestEpochFromTheReserve(t *testing.T) {
 		produce a; all; clock 1000; all | a=0 0≤1≤1,1
 		clock 2000; all; drop           |
 	`)
-	if err := r.set.Host("t", testID, r.p.dir.dir, Settings{Flush: Sync}, 1, false, r.now()); err != nil {
+	if err := r.set.Host("t", testID, r.p.dir.storage, Settings{Flush: Sync}, 1, false, r.now()); err != nil {
 		t.Fatal(err)
 	}
 	r.p, _ = r.set.Leader(testID)
@@ -669,15 +669,10 @@ func TestEpochFromTheReserve(t *testing.T) {
 func TestOpeningCountsOnce(t *testing.T) {
 	r := newRig(t, Settings{}, SetConfig{MaxHosted: 3})
 	id := func(n int32) wire.PartitionID { return wire.PartitionID{Topic: testID.Topic, Partition: 100 + n} }
-	r.set.peersMu.Lock() // holds Host after it has published the partition
-	done := make(chan error, 1)
-	go func() { done <- r.set.Host("t", id(0), r.p.dir.dir, Settings{}, 0, true, r.now()) }()
-	for r.set.get(id(0)) == nil && len(done) == 0 {
-		runtime.Gosched()
-	}
+	err := r.set.reserve(id(0))
+	r.set.put(&Partition{name: sched.Name{ID: id(0)}}) // as Host does before it ends the reservation
 	last, beyond := r.set.reserve(id(1)), r.set.reserve(id(2))
-	r.set.peersMu.Unlock()
-	if err := <-done; err != nil || last != nil || !errors.Is(beyond, wire.CodeOffline) {
+	if err != nil || last != nil || !errors.Is(beyond, wire.CodeOffline) {
 		t.Errorf("opening: %v; the last place: %v; beyond the limit: %v", err, last, beyond)
 	}
 }

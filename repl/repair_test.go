@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/teralog/teralog/repl/internal/repair"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -32,9 +33,9 @@ func (c *cluster) shorten(id wire.NodeID, base wire.Offset, size int64) {
 // discover reads a damaged batch, as a consumer or the scrub would.
 func (c *cluster) discover(id wire.NodeID, offset wire.Offset) {
 	c.Helper()
-	_, _, err := readVerified(c.view(id).Log, offset, offset+1)
+	_, _, err := repair.ReadVerified(c.view(id).Log, offset, offset+1)
 	c.want("read", wire.CodeOf(err), "CORRUPT")
-	c.nodes[id].p.tellDamage()
+	c.nodes[id].p.publisher.ReportDamage()
 }
 
 func TestBitFlipInTransit(t *testing.T) {

@@ -80,22 +80,23 @@ func TestCheckpointAcrossReplay(t *testing.T) {
 		n := c.nodes[3]
 		n.stuck = true
 		c.run(0)
-		n.p.log.Checkpoint(at(c.ms)).Discard() // the next one takes a snapshot
-		n.p.captured.Store(n.p.log.Checkpoint(at(c.ms)))
+		n.p.log.storage.Checkpoint(at(c.ms)).Discard() // the next one takes a snapshot
+		checkpointer, log := n.p.dir.checkpointer, n.p.log.checkpoints
+		log.Capture(at(c.ms))
+		log.MarkChanged()
 		var running *storage.Checkpoint
 		switch stage {
 		case "running":
-			running = n.p.dir.beginProof(n.p, at(c.ms).Mono)
+			running = checkpointer.BeginSync(log)
 		case "written":
-			n.p.dir.janitor.prove(n.p)
+			checkpointer.FinishSync(log, checkpointer.BeginSync(log))
 		}
 		c.heal()
 		c.run(500)
 		c.want("repaired", c.ranges(3, LogRepaired), "3-6")
 		if running != nil {
-			_, err := running.Run()
-			c.must(err)
-			n.p.dir.endProof()
+			checkpointer.FinishSync(log, running)
+			c.must(n.p.dir.disk.Err())
 			c.run(100)
 		}
 		c.isolate(3)

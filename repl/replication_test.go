@@ -256,22 +256,6 @@ func TestEmptyFollowerGivesUpTheStartOfALostHistory(t *testing.T) {
 	c.want("starts", []any{c.view(1).Start, c.view(2).Start}, "[0 0]")
 }
 
-func TestStalledDirectoryDoesNotPauseTheFetcher(t *testing.T) {
-	n := newCluster(t, Settings{}).nodes[2]
-	f, d := n.p.fetcher.Load(), n.p.dir
-	f.pending[d] = maxPendingBytes
-	for _, stalled := range []bool{false, true} {
-		if stalled {
-			d.delay.Store(int64(time.Minute))
-		}
-		r := &wire.ReplicaResult{ID: testID, Token: n.p.follower.token, Data: []byte{1}}
-		f.claim(r)
-		if _, allowed := f.allowance(); allowed > 0 != stalled || (r.Data == nil) != stalled {
-			t.Errorf("stalled %t: asks for %d bytes, keeps %d", stalled, allowed, len(r.Data))
-		}
-	}
-}
-
 func TestHighWatermarkSurvivesRestart(t *testing.T) {
 	c := newCluster(t, Settings{})
 	c.write(1, acksAll, 2)
@@ -362,7 +346,7 @@ func TestIdlePartitionCostsNothing(t *testing.T) {
 	c.converge()
 	positions, epoch := c.positions, c.state.PartitionEpoch
 	c.run(60_000)
-	c.want("positions sent, partition epoch, timer", []any{c.positions, c.state.PartitionEpoch, c.nodes[1].p.armed}, []any{positions, epoch, "0s"})
+	c.want("positions sent, partition epoch, timer", []any{c.positions, c.state.PartitionEpoch, c.nodes[1].p.loop.timerAt}, []any{positions, epoch, "0s"})
 	c.want("progress", c.nodes[1].p.Progress()[2], ReplicaProgress{Node: 3, InSync: true, End: 1, Flushed: 1, HighWatermark: 1})
 }
 
@@ -422,7 +406,7 @@ func TestPowerCutDuringLogEdit(t *testing.T) {
 		var disks []*storage.MemFS
 		fs := c.nodes[1].fs
 		fs.AfterOp(func(storage.Op) {
-			if c.nodes[1].p.job.ownsLog && fs.Pending() > 0 {
+			if c.nodes[1].p.log.editor.OwnsLog() && fs.Pending() > 0 {
 				disks = append(disks, fs.Crash(storage.CrashAny))
 			}
 		})
@@ -516,7 +500,7 @@ func (h *randomRun) check() {
 	for _, n := range h.nodes[1:] {
 		v := n.p.View()
 		h.must(v.Err)
-		if n.p.job.ownsLog {
+		if n.p.log.editor.OwnsLog() {
 			continue
 		}
 		for o := max(h.checked[n.id], v.Start); o < v.Committed; o++ {

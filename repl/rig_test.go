@@ -11,11 +11,26 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
 var testID = wire.PartitionID{Topic: 5000, Partition: 3}
+
+// Constants of the internal packages, as these tests expect them.
+const (
+	asyncEvery      = time.Second
+	mergeEvery      = 250 * time.Millisecond
+	minMerged       = 64
+	mergePause      = 30 * time.Second
+	largeFlushBytes = 1 << 20
+	chunkBytes      = 8 << 20
+	scrubBytes      = 1 << 20
+)
+
+// at is the moment ms milliseconds after the start.
+func at(ms int) mem.Now { return logtest.At(ms) }
 
 // testDir formats a data directory on fs.
 func testDir(t testing.TB, fs storage.FS, path string) *storage.Dir {
@@ -89,7 +104,7 @@ func (r *rig) play(story string) {
 		v := r.p.View()
 		if o := (offsets{v.Start, v.Stable, v.Committed, v.Flushed, v.End}); o != r.last {
 			r.last = o
-			r.note("%d≤%d≤%d,%d", o.start, o.committed, o.end, o.flushed)
+			r.note("%d≤%d≤%d,%d", o.start, o.highWatermark, o.end, o.flushed)
 		}
 		if got := strings.Join(r.seen, " "); got != strings.Join(strings.Fields(want), " ") {
 			r.t.Fatalf("%s: got %q, want %q\nof%s", command, got, strings.TrimSpace(want), story)
@@ -163,14 +178,14 @@ func (r *rig) do(args []string) {
 			}
 			return nil
 		})
-	case "bug": // the next turn ends in a panic, after its append
-		r.p.leader.flush.flushed = 1 << 40
+	case "bug": // the next iteration panics after its append
+		r.p.leader.source = nil
 	case "drop":
 		if err := r.set.Drop(testID); err != nil {
 			r.note("%v", err)
 		}
 	case "close":
-		r.note("ends=%d", len(r.set.Close()[r.p.dir.dir]))
+		r.note("ends=%d", len(r.set.Close()[r.p.dir.storage]))
 	default:
 		r.t.Fatalf("unknown command %q", args)
 	}
@@ -258,6 +273,6 @@ func produce(p *Partition, ws []Write, inline bool) {
 		p.Enter(true)
 		p.Leave()
 	default:
-		p.leave()
+		p.loop.handOff()
 	}
 }

@@ -1,12 +1,12 @@
 package repl
 
 import (
-	"cmp"
 	"slices"
-	"time"
+	"sync/atomic"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/isr"
+	"github.com/teralog/teralog/repl/internal/repair"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -30,174 +30,156 @@ type Assignment struct {
 	Adding bool
 }
 
-const defaultLagTime = 5 * time.Second
+// rewriteEpoch returns the newest epoch that may have given up committed records, or 0.
+func (a *Assignment) rewriteEpoch() wire.Epoch { return max(a.UncleanEpoch, a.RewindEpoch) }
 
+// A replica has one of these assignments while an edit prepares its log for the real one.
 var (
-	errNotLeader   = &wire.Error{Code: wire.CodeNotLeader, Message: "this broker does not lead the partition"}
-	errDraining    = &wire.Error{Code: wire.CodeNotLeader, Message: "leadership of the partition is moving to another broker"}
-	errSteppedDown = &wire.Error{Code: wire.CodeTimeout, Message: "the leader changed while the request waited; it may still take effect"}
-	errMinISR      = &wire.Error{Code: wire.CodeNotEnoughReplicas, Message: "fewer replicas are in sync than min.insync.replicas", RetryAfter: 100 * time.Millisecond}
-	errMinISRAfter = &wire.Error{Code: wire.CodeNotEnoughReplicasAfterAppend, Message: "the in-sync replicas fell below min.insync.replicas while the request waited; it may still take effect"}
+	rewinding  = &Assignment{Leader: wire.NoNode, LeaderEpoch: wire.NoEpoch} // see ensureRewound
+	restarting = &Assignment{Leader: wire.NoNode, LeaderEpoch: wire.NoEpoch} // see ensureContinuesArchive
 )
+
+// A role says whether a replica leads or follows. Once the partition is open, only
+// the functions of this file change it.
+type role struct {
+	self   wire.NodeID                // this node; constant
+	newest atomic.Pointer[Assignment] // from Assign; any goroutine may load it
+
+	// Owned by the event loop.
+	current    *Assignment // in effect; lags behind newest during a log edit
+	epoch      wire.Epoch  // the leader epoch of the last real assignment
+	leading    bool        // this node leads in epoch
+	replicated bool        // roles come from Assign, and the high watermark is persisted
+}
+
+func (r *role) leadsIn(epoch wire.Epoch) bool { return r.leading && r.epoch == epoch }
+
+func (r *role) inSync() bool { return slices.Contains(r.current.ISR, r.self) }
 
 // Assign gives the replica its role. Calls must come in metadata order; the
 // latest one wins. The partition keeps a's slices and does not change them.
 func (p *Partition) Assign(a Assignment) {
-	p.assigned.Store(&a)
-	p.poke()
+	p.role.newest.Store(&a)
+	p.loop.Poll()
 }
 
-// Configure changes the settings of a running partition.
-func (p *Partition) Configure(st Settings) {
-	p.configured.Store(&st)
-	p.poke()
-}
-
-// IntactEnd returns the end of the log without any damaged tail, and the leader
-// epoch of the batch before it. Elections among untrusted replicas compare them.
-func (p *Partition) IntactEnd() (wire.Epoch, wire.Offset) {
-	v := p.View().Log
-	end := v.IntactEnd()
-	return v.EpochBefore(end), end
-}
-
-// applyAssignment changes the role to the newest assignment, unless a job owns the log.
+// applyAssignment puts the newest assignment into effect, once the log is fit for it.
 func (p *Partition) applyAssignment(now mem.Now) {
-	a, old := p.assigned.Load(), p.role
-	if a == old || p.down != nil || p.job.ownsLog {
+	a, old := p.role.newest.Load(), p.role.current
+	if a == old || !p.log.usable() {
 		return
 	}
-	leads := a.Leader == p.set.config.Self
-	if !p.rewound(a) || leads && !p.continuesArchive() {
+	leads, wasInSync := a.Leader == p.role.self, p.role.inSync()
+	if !p.ensureRewound(a) || leads && !p.ensureContinuesArchive() {
 		return
 	}
-	p.role, p.replicated = a, true
+	p.setRole(a)
+	p.role.replicated = true
 	if a.Leader != old.Leader || a.LeaderEpoch != old.LeaderEpoch {
-		p.unfollow()
-		p.endDrain()
-		p.leader.epoch = a.LeaderEpoch
+		p.follower.stop()
+		p.leader.drain.end()
+		p.role.epoch = a.LeaderEpoch
 		switch {
 		case leads:
 			p.becomeLeader()
-		case p.leading:
+		case p.role.leading:
 			p.stepDown(old.LeaderEpoch)
 		}
 	} else if leads && !slices.Equal(a.ISR, old.ISR) {
-		p.noteISR(old.ISR, a.ISR)
+		p.leader.reportISR(old.ISR, a.ISR)
 	}
-	if self := p.set.config.Self; leads {
-		p.assignFollowers(now)
-	} else if slices.Contains(old.ISR, self) && !slices.Contains(a.ISR, self) {
-		p.follower.near = false
+	if leads {
+		p.leader.assignFollowers(now)
+	} else if wasInSync && !p.role.inSync() {
+		p.follower.leftISR()
 	}
+}
+
+// setRole makes a the current assignment.
+func (p *Partition) setRole(a *Assignment) {
+	p.role.current = a
+	p.repairer.Assign(repair.Assignment{
+		Self:           p.role.self,
+		Leader:         a.Leader,
+		LeaderEpoch:    a.LeaderEpoch,
+		PartitionEpoch: a.PartitionEpoch,
+		Replicas:       a.Replicas,
+		ISR:            a.ISR,
+	})
 }
 
 // becomeLeader begins a leader epoch. It needs no fsync: the metadata holds the
 // epoch, and a restarted broker never resumes one.
 func (p *Partition) becomeLeader() {
-	p.log.NoteEpoch(p.leader.epoch)
-	v := p.log.View()
-	_, start := v.EpochEnd(p.leader.epoch - 1)
-	p.leading, p.ready = true, false
-	p.setTracker(isr.Tracker{EpochStart: start, MinStart: v.Start()})
+	p.log.storage.NoteEpoch(p.role.epoch)
+	v := p.log.view()
+	_, start := v.EpochEnd(p.role.epoch - 1)
+	p.role.leading = true
+	p.leader.reset(isr.Tracker{EpochStart: start, MinStart: v.Start()})
 	p.publish()
-	p.emit(Event{Kind: BecameLeader, From: start})
+	p.publisher.emitInEpoch(Event{Kind: BecameLeader, From: start})
 }
 
-// stepDown answers the waiting requests with an indefinite code, because the
-// next leader may have their records.
+// stepDown fails the waiting requests with an indefinite code, because the next
+// leader may have their records.
 func (p *Partition) stepDown(epoch wire.Epoch) {
-	p.leading, p.ready, p.leader.followed = false, false, false
-	p.setTracker(isr.Tracker{})
+	p.role.leading = false
+	p.leader.reset(isr.Tracker{})
 	p.publish()
-	p.leader.fail(errSteppedDown)
-	p.failTrims(errSteppedDown)
-	p.waiters.wakeAll()
-	p.set.event(Event{Kind: SteppedDown, Dir: p.dir.dir, ID: p.id, Epoch: epoch})
+	p.writer.fail(errSteppedDown)
+	p.leader.trims.Fail(errSteppedDown)
+	p.fetches.WakeAll()
+	p.publisher.emit(Event{Kind: SteppedDown, Epoch: epoch})
 }
 
-// applySettings takes in the newest settings. Leaving sync mode has to wait
-// until the disk no longer promises that every counted record is flushed.
-func (p *Partition) applySettings() {
-	st := p.configured.Load()
-	if st == p.settings || p.down != nil || p.job.running || p.markedSync && st.Flush != Sync {
-		return
+// ensureRewound reports whether the log has none of the records that a voids. If it
+// has, the replica gives up its role until they are in quarantine.
+func (p *Partition) ensureRewound(a *Assignment) bool {
+	v, to := p.log.view(), a.RewindOffset
+	if last := v.EpochBefore(v.End()); v.End() <= to || last == wire.NoEpoch || last >= a.RewindEpoch {
+		return true
 	}
-	p.settings = st
-	p.log.SetOptions(st.Log)
-	p.leader.flush.configure(*st)
-	p.feeds.reported.Store(true)
-}
-
-func (s *Settings) lagTime() time.Duration { return cmp.Or(s.LagTime, defaultLagTime) }
-
-// refusal returns why the partition's role forbids w, or nil.
-func (p *Partition) refusal(w *Write) error {
-	switch {
-	case p.down != nil:
-		return p.down
-	case !p.leading, w.Fenced && w.Epoch != p.leader.epoch:
-		return errNotLeader
-	case p.suspended():
-		return errSuspended
-	case p.drain.on:
-		return errDraining
-	case p.stateIncomplete():
-		return errRepairing
-	case w.Acks == wire.AcksAll && p.tracker.BelowMinimum():
-		return errMinISR
+	if p.role.current == rewinding && p.log.editor.Scheduled() {
+		return false
 	}
-	return nil
-}
-
-// A drain stops writes so that leadership can move without failing any.
-type drain struct {
-	on       bool
-	deadline time.Duration
-	done     func() // nil once called
-}
-
-// Drain makes the leader refuse new writes with NOT_LEADER until the next leader
-// epoch or Resume. done is called once, when everything appended is committed
-// and acknowledged, after timeout, or when that cannot happen. It must not block.
-func (p *Partition) Drain(timeout time.Duration, done func()) {
-	accepted := p.post(func(now mem.Now) {
-		p.endDrain()
-		if !p.leading || p.down != nil {
-			done()
-			return
-		}
-		p.drain = drain{on: true, deadline: now.Mono + timeout, done: done}
+	p.follower.stop()
+	p.leader.drain.end()
+	if p.role.leading {
+		p.stepDown(p.role.epoch)
+	}
+	p.setRole(rewinding)
+	p.follower.pauseFor(repair.Edit{
+		Work: func() error { return p.dir.storage.RewindLog(p.log.storage, to) },
+		Done: func() { p.publisher.emitInEpoch(Event{Kind: LogTruncated, From: to, To: v.End()}) },
 	})
-	if !accepted {
-		done()
+	return false
+}
+
+// ensureContinuesArchive reports whether the log continues what tiered storage holds.
+// If not, as after an election that lost records, it schedules a restart at the
+// archive's end: those offsets must not be assigned again.
+func (p *Partition) ensureContinuesArchive() bool {
+	if p.role.leading || p.set.config.Archived == nil {
+		return true
 	}
-}
-
-// Resume ends a Drain after which leadership did not move.
-func (p *Partition) Resume() { p.post(func(mem.Now) { p.endDrain() }) }
-
-func (p *Partition) endDrain() {
-	p.drain.on = false
-	p.drain.finish()
-}
-
-func (d *drain) finish() {
-	if done := d.done; done != nil {
-		d.done, d.deadline = nil, 0
-		done()
+	end, epoch := p.set.config.Archived(p.name.ID)
+	v := p.log.view()
+	if v.Start() >= end || v.End() >= end && (epoch == wire.NoEpoch || v.EpochBefore(end) == epoch) {
+		return true
 	}
-}
-
-func (p *Partition) checkDrain(now mem.Now) {
-	drained := p.offsets.committed == p.offsets.end && p.leader.unacked() == 0
-	if drained || now.Mono >= p.drain.deadline || p.tracker.BelowMinimum() {
-		p.drain.finish()
+	if p.role.current == restarting && p.log.editor.Scheduled() {
+		return false
 	}
-}
-
-// emit reports an event of this partition in its current leader epoch.
-func (p *Partition) emit(e Event) {
-	e.Dir, e.ID, e.Epoch = p.dir.dir, p.id, p.leader.epoch
-	p.set.event(e)
+	p.follower.stop()
+	p.setRole(restarting)
+	p.role.replicated = true
+	p.log.editor.Schedule(repair.Edit{
+		Work: func() error { return p.dir.storage.RestartLog(p.log.storage, end, nil) },
+		Done: func() {
+			if v.End() > end {
+				p.publisher.emitInEpoch(Event{Kind: LogTruncated, From: end, To: v.End()})
+			}
+		},
+	})
+	return false
 }

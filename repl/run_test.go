@@ -147,7 +147,7 @@ func TestInlineLimits(t *testing.T) {
 			var ws []Write
 			for range batches {
 				ws = append(ws, Write{Batch: testBatch(t, 0, 0, 1, bytes, "v"), Acks: wire.AcksAll, Done: func(storage.Appended, error) {
-					onTheSpot.Store(strings.Contains(string(debug.Stack()), ".(*Partition).inline("))
+					onTheSpot.Store(strings.Contains(string(debug.Stack()), ".(*eventLoop).iterateInline("))
 				}})
 			}
 			produce(s.leader(0), ws, true)
@@ -398,7 +398,7 @@ func TestFlushesThatMayWait(t *testing.T) {
 			defer s.stop()
 			defer s.set.Close()
 			synced := wire.PartitionID{Topic: 77}
-			if err := s.set.Host("u", synced, s.set.dirs[0].dir, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
+			if err := s.set.Host("u", synced, s.set.dirs[0].storage, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
 				t.Fatal(err)
 			}
 			g := shut(s.disks[0])
@@ -457,7 +457,7 @@ func TestFlushTurns(t *testing.T) {
 		synctest.Wait()
 		for i := range n {
 			id := wire.PartitionID{Topic: 77, Partition: int32(i)}
-			if err := s.set.Host("synced", id, s.set.dirs[0].dir, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
+			if err := s.set.Host("synced", id, s.set.dirs[0].storage, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
 				t.Fatal(err)
 			}
 			p, err := s.set.Leader(id)
@@ -520,7 +520,7 @@ func TestFlushNeverReturns(t *testing.T) {
 
 		s.stop()
 		ends := s.set.Close()
-		if len(ends) != 1 || len(ends[s.leader(1).dir.dir]) != 2 {
+		if len(ends) != 1 || len(ends[s.leader(1).dir.storage]) != 2 {
 			t.Fatalf("clean ends %v", ends)
 		}
 	})
@@ -559,9 +559,9 @@ func TestOwnFileHangs(t *testing.T) {
 	})
 }
 
-// TestPanicAside has a flush panic on a goroutine of its own: only its partition
+// TestPanicInBackground has a flush panic on a goroutine of its own: only its partition
 // ends, and the stop that follows is a clean one for nobody in its directory.
-func TestPanicAside(t *testing.T) {
+func TestPanicInBackground(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, 3, Settings{Flush: Sync}, SetConfig{Flushers: 1})
 		s.disks[0].BeforeOp(func(op storage.Op) error {
@@ -582,7 +582,7 @@ func TestPanicAside(t *testing.T) {
 		s.settled(2).want(t, wire.CodeOK, 1)
 
 		s.stop()
-		if ends := s.set.Close(); len(ends[s.leader(0).dir.dir]) != 2 {
+		if ends := s.set.Close(); len(ends[s.leader(0).dir.storage]) != 2 {
 			t.Fatalf("clean ends %v", ends)
 		}
 	})
@@ -606,9 +606,9 @@ func TestCloseHangs(t *testing.T) {
 	})
 }
 
-// TestDropWaitsForJanitor does not close a log whose checkpoint the janitor
+// TestDropWaitsForCheckpointer does not close a log whose checkpoint the checkpointer
 // makes durable.
-func TestDropWaitsForJanitor(t *testing.T) {
+func TestDropWaitsForCheckpointer(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, 1, Settings{FlushEvery: time.Hour}, SetConfig{})
 		defer s.stop()
@@ -623,7 +623,7 @@ func TestDropWaitsForJanitor(t *testing.T) {
 		go func() { dropped <- s.set.Drop(s.id(0)) }()
 		synctest.Wait()
 		if g.now != 1 || len(dropped) != 0 {
-			t.Fatalf("%d syncs while the janitor has the log, dropped %d", g.now, len(dropped))
+			t.Fatalf("%d syncs while the checkpointer has the log, dropped %d", g.now, len(dropped))
 		}
 		g.lift()
 		if err := <-dropped; err != nil {
@@ -632,8 +632,8 @@ func TestDropWaitsForJanitor(t *testing.T) {
 	})
 }
 
-// TestJanitorHangs has a disk hang while nobody but the janitor uses it.
-func TestJanitorHangs(t *testing.T) {
+// TestCheckpointerHangs has a disk hang while nobody but the checkpointer uses it.
+func TestCheckpointerHangs(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 2, 2, Settings{FlushEvery: time.Hour}, SetConfig{})
 		defer s.stop()
@@ -683,8 +683,8 @@ func TestWriteFailsOffline(t *testing.T) {
 				all[i].want(t, wire.CodeOK, 0)
 			}
 		}
-		if p := s.leader(0); !errors.Is(p.View().Err, wire.CodeOffline) || p.dir.dir.Failed() == nil {
-			t.Fatalf("%v, %v", p.View().Err, p.dir.dir.Failed())
+		if p := s.leader(0); !errors.Is(p.View().Err, wire.CodeOffline) || p.dir.storage.Failed() == nil {
+			t.Fatalf("%v, %v", p.View().Err, p.dir.storage.Failed())
 		}
 		if ends := s.set.Close(); len(ends) != 1 {
 			t.Fatalf("clean ends of %d directories", len(ends))
@@ -692,7 +692,7 @@ func TestWriteFailsOffline(t *testing.T) {
 	})
 }
 
-// TestRecoveryPoints lets the janitor work, and the next start believe it.
+// TestRecoveryPoints lets the checkpointer work, and the next start believe it.
 func TestRecoveryPoints(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, 3, Settings{Log: storage.Options{SegmentBytes: 2000, RetentionBytes: 4000}}, SetConfig{})
@@ -749,9 +749,9 @@ func TestRecoveryPoints(t *testing.T) {
 	})
 }
 
-// TestJanitorIsBounded has more to prove than the disk does in a second: each
+// TestCheckpointerIsBounded has more to prove than the disk does in a second: each
 // partition gets its turn, and producers keep most of the disk.
-func TestJanitorIsBounded(t *testing.T) {
+func TestCheckpointerIsBounded(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, 20, Settings{FlushEvery: time.Hour}, SetConfig{})
 		defer s.stop()
@@ -928,7 +928,7 @@ func TestLoopsTurn(t *testing.T) {
 				t.Fatalf("timers: %v", err)
 			}
 			if err := within(s.set.JanitorsTurn); !errors.Is(err, want) {
-				t.Fatalf("janitors: %v, want %v", err, want)
+				t.Fatalf("checkpointers: %v, want %v", err, want)
 			}
 		}
 

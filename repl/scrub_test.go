@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/repl/internal/checkpoint"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -51,7 +52,7 @@ func newScrubRig(t *testing.T, c SetConfig) *scrubRig {
 			}}}, false)
 			p.Turn(x.now())
 		}
-		x.sealed += 6 * p.log.View().Bytes() / 8
+		x.sealed += 6 * p.log.storage.View().Bytes() / 8
 	}
 	return x
 }
@@ -61,12 +62,12 @@ func (x *scrubRig) file(partition, base int) string {
 }
 
 // scrub turns s for so long and returns how many bytes it read meanwhile.
-func (x *scrubRig) scrub(s *scrubber, took time.Duration) int64 {
+func (x *scrubRig) scrub(s *checkpoint.Scrubber, took time.Duration) int64 {
 	x.t.Helper()
 	before := x.dir.CacheStats().Scrubbed
 	end := x.ms + int(took/time.Millisecond)
 	for x.ms < end {
-		next := s.turn(x.now())
+		next := s.Step(x.now())
 		if next <= x.now().Mono {
 			x.ms++ // at most a piece a millisecond
 			continue
@@ -82,21 +83,21 @@ func TestScrubPass(t *testing.T) {
 	const rate = 1 << 20
 	c := SetConfig{ScrubRate: rate, ScrubEvery: time.Hour}
 	x := newScrubRig(t, c)
-	s := &x.set.dirs[0].scrub
+	s := x.set.dirs[0].scrubber
 	const some = 5 * time.Second
 	if got, most := x.scrub(s, some), int64(some/time.Second)*rate+3*scrubBytes; got < int64(some/time.Second)*rate/2 || got > most {
 		t.Errorf("read %d bytes in %v at %d a second", got, some, rate)
 	}
-	s.save()
+	s.Save()
 
-	again := new(scrubber)
-	again.init(x.set.dirs[0])
+	again := checkpoint.NewScrubber(x.set.dirs[0].checkpointConfig())
 	if got := x.scrub(again, time.Minute); got >= x.sealed || got < x.sealed/2 {
 		t.Errorf("after a start %d of %d bytes were read", got, x.sealed)
 	}
 	d := x.set.DirStats()[0]
-	if all := d.Cache.Scrubbed; all != x.sealed || again.passes.Load() != 1 || again.mark.Bytes != all || again.mark.Ended == 0 {
-		t.Errorf("a pass read %d of %d bytes, mark %+v", all, x.sealed, again.mark)
+	mark, passes, _ := again.Stats()
+	if all := d.Cache.Scrubbed; all != x.sealed || passes != 1 || mark.Bytes != all || mark.Ended == 0 {
+		t.Errorf("a pass read %d of %d bytes, mark %+v", all, x.sealed, mark)
 	}
 	if got := x.scrub(again, 58*time.Minute); got != 0 {
 		t.Errorf("the next pass began within the hour, %d bytes", got)
@@ -118,11 +119,11 @@ func TestScrubFinds(t *testing.T) {
 	if err := x.fs.FlipBit(x.file(1, 3), 950<<10, 2); err != nil { // of the batch at offset 4
 		t.Fatal(err)
 	}
-	x.scrub(&x.set.dirs[0].scrub, 2*time.Hour)
+	x.scrub(x.set.dirs[0].scrubber, 2*time.Hour)
 	if want := []string{"damaged 1 4-5"}; !slices.Equal(x.found, want) {
 		t.Fatalf("told %q, want %q", x.found, want)
 	}
-	if n := x.set.dirs[0].scrub.passes.Load(); n < 2 {
+	if n := x.set.DirStats()[0].ScrubPasses; n < 2 {
 		t.Fatalf("%d passes", n)
 	}
 	now := p.View()
@@ -145,12 +146,12 @@ func TestScrubFinds(t *testing.T) {
 	if err := x.fs.FlipBit(x.file(1, 0), 100, 2); err != nil {
 		t.Fatal(err)
 	}
-	x.scrub(&x.set.dirs[0].scrub, 2*time.Hour)
+	x.scrub(x.set.dirs[0].scrubber, 2*time.Hour)
 	if want := []string{"damaged 1 4-5", "damaged 1 0-1"}; !slices.Equal(x.found, want) {
 		t.Fatalf("told %q, want %q", x.found, want)
 	}
 
-	// A reader's find is told too, by the janitor.
+	// A reader's find is told too, by the checkpointer.
 	if err := x.fs.FlipBit(x.file(2, 0), 100, 2); err != nil {
 		t.Fatal(err)
 	}
@@ -180,12 +181,12 @@ func TestScrubClosing(t *testing.T) {
 	}
 	x.fs.BeforeOp(func(op storage.Op) error {
 		if op.Kind == storage.OpRead && op.Name == x.file(1, 3) {
-			p.closing.Store(&wire.Error{Code: wire.CodeNotLeader})
+			p.loop.closing.Store(&wire.Error{Code: wire.CodeNotLeader})
 		}
 		return nil
 	})
-	x.scrub(&x.set.dirs[0].scrub, 2*time.Hour)
-	if p.closing.Load() == nil || len(x.found) > 0 {
+	x.scrub(x.set.dirs[0].scrubber, 2*time.Hour)
+	if p.loop.closing.Load() == nil || len(x.found) > 0 {
 		t.Fatalf("told %q", x.found)
 	}
 }

@@ -38,7 +38,7 @@ func atEveryShortage(t *testing.T, setUp func(*cluster) (start func())) {
 			start()
 			c.run(500)
 			n.fs.BeforeOp(nil)
-			c.must(n.p.dir.failure())
+			c.must(n.p.dir.disk.Err())
 			if reached = calls > nth; n.p.Interrupted() {
 				interrupted++
 				n.set.Drop(testID)
@@ -109,9 +109,9 @@ func TestShortageWhileUndoingAnAppend(t *testing.T) {
 			n.fs.Fail("open:"+segmentPath(0), 0, syscall.EMFILE)
 		}
 		data := c.read(2, 2, 8)
-		n.p.withLog(func(now mem.Now, _ error) { n.p.replicate(&wire.ReplicaResult{Data: data}, now) })
+		n.p.log.editor.WithLog(func(now mem.Now, _ error) { n.p.follower.replicate(&wire.ReplicaResult{Data: data}, now) })
 		c.run(0)
-		c.must(n.p.dir.failure())
+		c.must(n.p.dir.disk.Err())
 		c.want("interrupted", n.p.Interrupted(), noDescriptors)
 		if n.fs.Heal(); !noDescriptors {
 			c.converge()

@@ -2,8 +2,10 @@ package repl
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage"
 )
 
 // Stats are counts of one partition since it was hosted, and what waits in it.
@@ -11,28 +13,31 @@ type Stats struct {
 	Batches int64 // appended
 	Bytes   int64 // of them
 	Writes  int64 // calls that appended them: Batches/Writes says how well they are merged
-	Flushes int64 // fdatasyncs that landed
+	Flushes int64 // fdatasyncs that finished
 
-	Queued      int   // tasks in the mailbox
+	Queued      int   // tasks in the event loop's queue
 	QueuedBytes int64 // of the batches in it
 
 	Withheld int64 // bytes that are kept though they seem old enough, since the clock jumped
 }
 
-// counters are what Stats takes from the holder of the turn.
-type counters struct {
+// logCounters are written by the event loop and read by Stats.
+type logCounters struct {
 	batches, bytes, writes, flushes, withheld atomic.Int64
 }
 
 // Stats returns the partition's counts. Any goroutine; the fields are read one
 // after the other.
 func (p *Partition) Stats() Stats {
-	c := &p.leader.count
+	c := &p.log.stats
 	return Stats{
-		Batches: c.batches.Load(), Bytes: c.bytes.Load(), Writes: c.writes.Load(),
-		Flushes: c.flushes.Load(),
-		Queued:  p.inbox.Len(), QueuedBytes: p.queued.Used(),
-		Withheld: c.withheld.Load(),
+		Batches:     c.batches.Load(),
+		Bytes:       c.bytes.Load(),
+		Writes:      c.writes.Load(),
+		Flushes:     c.flushes.Load(),
+		Queued:      p.loop.queue.Len(),
+		QueuedBytes: p.loop.queuedBytes.Used(),
+		Withheld:    c.withheld.Load(),
 	}
 }
 
@@ -48,12 +53,58 @@ type ReplicationStats struct {
 }
 
 type replicationCounters struct {
-	bytesIn, bytesOut, fetches, shrinks, expands, truncations, repairs, corruptFetches, recordsIn mem.Counter
+	shrinks, expands, truncations, repairs, corruptFetches, recordsIn mem.Counter
 }
 
 // ReplicationStats returns the counters. Any goroutine may call it.
 func (s *Set) ReplicationStats() ReplicationStats {
 	c := &s.count
-	return ReplicationStats{c.bytesIn.Load(), c.bytesOut.Load(), c.fetches.Load(), c.shrinks.Load(), c.expands.Load(),
-		c.truncations.Load(), c.repairs.Load(), c.corruptFetches.Load(), c.recordsIn.Load()}
+	return ReplicationStats{
+		BytesIn:        s.fetchClient.BytesIn(),
+		BytesOut:       s.fetchServer.BytesOut() + s.repairServer.BytesOut(),
+		Fetches:        s.fetchServer.Requests(),
+		Shrinks:        c.shrinks.Load(),
+		Expands:        c.expands.Load(),
+		Truncations:    c.truncations.Load(),
+		Repairs:        c.repairs.Load(),
+		CorruptFetches: c.corruptFetches.Load(),
+		RecordsIn:      c.recordsIn.Load(),
+	}
+}
+
+// A FlushState describes a directory's fdatasyncs.
+type FlushState struct {
+	Took    *mem.Latency  // of the finished flushes of logs
+	Running time.Duration // the age of the oldest running fsync of any file; 0: none
+	Waiting int           // logs queued for a flush
+}
+
+// Flushes returns the state of a directory's fdatasyncs.
+func (s *Set) Flushes(dir *storage.Dir, now mem.Now) FlushState {
+	d := s.directory(dir)
+	since, _ := d.disk.OldestSync(now, d.busySince(now))
+	return FlushState{Took: d.flusher.Latency(), Running: max(now.Mono-since, 0), Waiting: d.flusher.Waiting()}
+}
+
+// DirStats describe the background work on one directory. Totals count from the start.
+type DirStats struct {
+	Dir   *storage.Dir
+	Dirty int64 // bytes appended and not known to be on the disk
+	Told  int64 // bytes written back before a flush was due
+	Cache storage.CacheStats
+
+	Scrub       storage.ScrubMark // zero until the first pass began, or if there is none
+	ScrubPasses int64             // finished
+	ScrubFailed int64             // reads that failed
+}
+
+// DirStats returns the counters of each directory. Any goroutine may call it.
+func (s *Set) DirStats() []DirStats {
+	all := make([]DirStats, len(s.dirs))
+	for i, d := range s.dirs {
+		st := DirStats{Dir: d.storage, Dirty: d.flusher.DirtyBytes(), Told: d.flusher.WrittenBack(), Cache: d.storage.CacheStats()}
+		st.Scrub, st.ScrubPasses, st.ScrubFailed = d.scrubber.Stats()
+		all[i] = st
+	}
+	return all
 }

@@ -1,8 +1,6 @@
 package repl
 
 import (
-	"fmt"
-
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -18,14 +16,14 @@ type Step struct {
 // A StepKind says what a Step does.
 type StepKind uint8
 
-// The kinds of steps. A flush is two: it takes effect with the first, for all
-// that is appended by then, and the partition hears of it with the second. A
-// flush that never lands is a disk that hangs.
+// The kinds of steps. A flush takes two: the first makes the appended records
+// durable, and the second notifies the partition. Withholding the second simulates
+// a hung disk.
 const (
-	StepTurn       StepKind = iota + 1 // a partition does what waits in its mailbox
+	StepTurn       StepKind = iota + 1 // a partition runs one iteration of its event loop
 	StepFlushStart                     // a log that wants a flush has got a slot
-	StepFlushDone                      // a flush lands
-	StepTidy                           // a directory's janitor makes its round
+	StepFlushDone                      // a flush finishes
+	StepTidy                           // a directory's checkpointer makes a round
 )
 
 // String returns the name used in traces.
@@ -38,20 +36,19 @@ func (k StepKind) String() string {
 func (s *Set) Steps(dst []Step, now mem.Now) []Step {
 	s.advance(now)
 	for _, p := range s.Partitions() {
-		if p.inbox.Len() > 0 {
-			dst = append(dst, Step{Kind: StepTurn, ID: p.id})
+		if p.loop.queue.Len() > 0 {
+			dst = append(dst, Step{Kind: StepTurn, ID: p.name.ID})
 		}
 	}
 	for i, d := range s.dirs {
-		if len(d.running) < s.config.Flushers {
-			for i := range d.line.Len() {
-				dst = append(dst, Step{Kind: StepFlushStart, ID: (*d.line.At(i)).id})
+		d.flusher.Steps(func(id wire.PartitionID, started bool) {
+			kind := StepFlushStart
+			if started {
+				kind = StepFlushDone
 			}
-		}
-		for i := range d.running {
-			dst = append(dst, Step{Kind: StepFlushDone, ID: d.running[i].p.id})
-		}
-		if d.janitor.due(now) {
+			dst = append(dst, Step{Kind: kind, ID: id})
+		})
+		if d.checkpointer.Due(now) {
 			dst = append(dst, Step{Kind: StepTidy, Dir: i})
 		}
 	}
@@ -64,19 +61,19 @@ func (s *Set) Step(st Step, now mem.Now) {
 	p := s.get(st.ID)
 	switch {
 	case st.Kind == StepTidy:
-		s.dirs[st.Dir].janitor.turn(now)
+		s.dirs[st.Dir].checkpointer.Round(now)
 	case p == nil:
 	case st.Kind == StepTurn:
 		p.Turn(now)
 	case st.Kind == StepFlushStart:
-		p.dir.startManual(p, now)
+		p.log.flush.StepStart()
 	case st.Kind == StepFlushDone:
-		p.dir.landManual(p)
+		p.log.flush.StepDone()
 	}
 }
 
-// Turn lets everything happen once that can: mailboxes, flushes from start to
-// end, janitors. It reports whether there was anything.
+// Turn takes every possible step once, and finishes the flushes that it starts.
+// It reports whether there was any.
 func (s *Set) Turn(now mem.Now) (worked bool) {
 	steps := s.Steps(nil, now)
 	for _, st := range steps {
@@ -88,99 +85,51 @@ func (s *Set) Turn(now mem.Now) (worked bool) {
 	return len(steps) > 0
 }
 
-// Turn does what waits in the partition's mailbox. Manual sets only.
-func (p *Partition) Turn(now mem.Now) (worked bool) {
-	if !p.inbox.Take() {
-		panic(fmt.Sprintf("BUG: the turn of %v is held", p.id))
-	}
-	p.spare = p.inbox.PopOrFree(p.spare)
-	if len(p.spare) == 0 {
+// advance brings a manual set to now.
+func (s *Set) advance(now mem.Now) {
+	s.rt.Advance(now)
+	s.checkDisks(now)
+	s.rt.RunSpawned()
+}
+
+// Turn runs one iteration of the event loop if tasks are queued. Manual sets only.
+func (p *Partition) Turn(now mem.Now) (worked bool) { return p.loop.step(now) }
+
+func (l *eventLoop) step(now mem.Now) (worked bool) {
+	l.mustOwn()
+	l.scratch = l.queue.PopOrFree(l.scratch)
+	if len(l.scratch) == 0 {
 		return false
 	}
-	if p.turn(p.spare, now) {
-		p.dir.begin(p, now.Mono)
+	if l.handler.iterate(l.scratch, now) {
+		l.flush.Start()
 	}
-	p.spare = emptied(p.spare)
-	p.inbox.Free()
-	p.wakeRest()
+	l.scratch = emptied(l.scratch)
+	l.queue.Free()
+	l.AfterIteration()
 	return true
 }
 
-// advance brings a manual set to now.
-func (s *Set) advance(now mem.Now) {
-	if !s.config.Manual {
-		panic("BUG: a set with loops is stepped")
-	}
-	s.now = now
-	s.wheel.Advance(now.Mono)
-	s.watch(now)
-	s.runSpawned()
-}
-
-func (s *Set) runSpawned() {
-	for len(s.later) > 0 {
-		f := s.later[0]
-		s.later = s.later[1:]
-		f()
+// mustOwn makes the caller the owner of a manual set's loop.
+func (l *eventLoop) mustOwn() {
+	if !l.queue.Take() {
+		panic("BUG: an event loop is stepped from within itself")
 	}
 }
 
-// startManual takes p out of the line and flushes it, to be told later.
-func (d *directory) startManual(p *Partition, now mem.Now) {
-	if len(d.running) >= d.set.config.Flushers || !d.unline(p) {
-		return
-	}
-	f := flight{p: p, since: now.Mono}
-	f.to, f.err = p.flushLog()
-	d.running = append(d.running, f)
-}
-
-// landManual tells p how its flush ended.
-func (d *directory) landManual(p *Partition) {
-	for i := range d.running {
-		if f := d.running[i]; f.p == p {
-			d.end(p, d.set.now.Mono)
-			p.land(f.to, f.err)
-			return
-		}
-	}
-}
-
-// unline takes p out of the line.
-func (d *directory) unline(p *Partition) (found bool) {
-	for range d.line.Len() {
-		q, _ := d.line.Pop()
-		if q == p && !found {
-			found = true
-			continue
-		}
-		d.line.Push(q)
-	}
-	return found
-}
-
-// closeManual ends a partition of a manual set: a flush under way is overtaken
-// by the one that closes the log.
+// closeManual ends a partition of a manual set. Closing the log supersedes a
+// running flush.
 func (p *Partition) closeManual() {
-	if !p.inbox.Take() {
-		panic(fmt.Sprintf("BUG: the turn of %v is held", p.id))
+	p.loop.mustOwn()
+	now := p.set.rt.Now()
+	if p.log.editor.Running() {
+		p.set.rt.RunSpawned()
 	}
-	d, now := p.dir, p.set.now
-	if p.job.running {
-		p.set.runSpawned()
+	p.log.flush.StepCancel()
+	if tasks := p.loop.queue.PopOrFree(nil); len(tasks) > 0 || p.log.editor.Running() {
+		p.iterate(tasks, now)
 	}
-	d.unline(p)
-	for i := range d.running {
-		if d.running[i].p == p {
-			d.end(p, now.Mono)
-			break
-		}
-	}
-	if tasks := p.inbox.PopOrFree(nil); len(tasks) > 0 || p.job.running {
-		p.turn(tasks, now)
-	}
-	p.leader.flush.running = false
-	p.busy()
-	p.finish(now)
-	p.wakeRest()
+	p.log.checkpoints.Reclaim()
+	p.closeLog(now)
+	p.afterIteration()
 }

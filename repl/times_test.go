@@ -23,12 +23,12 @@ func wantTimes(t *testing.T, name string, l *mem.Latency, count int64, sum time.
 }
 
 // TestTimes has every write wait 5 ms for its turn and 20 ms for the disk, and
-// expects that of one turn in timedEvery, once for all it took together.
+// expects that of one turn in sampleEvery, once for all it took together.
 func TestTimes(t *testing.T) {
 	r := newRig(t, Settings{Flush: Sync}, SetConfig{})
 	times := r.set.Times()
 	const timed = 3
-	for range timed * timedEvery {
+	for range timed * sampleEvery {
 		for range 2 {
 			b := testBatch(t, 0, 0, 1, 0, "v")
 			r.p.Produce([]Write{{Batch: b, Acks: wire.AcksAll, Since: r.now().Mono, Done: func(storage.Appended, error) {}}})
@@ -51,7 +51,7 @@ func TestTimes(t *testing.T) {
 // TestTimesAsync answers at once: nobody waits for the disk.
 func TestTimesAsync(t *testing.T) {
 	r := newRig(t, Settings{}, SetConfig{})
-	for range timedEvery {
+	for range sampleEvery {
 		r.do([]string{"produce", "a"})
 		r.ms++
 		r.p.Turn(r.now())

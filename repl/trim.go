@@ -2,80 +2,82 @@ package repl
 
 import (
 	"fmt"
-	"slices"
 
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/pending"
 	"github.com/teralog/teralog/wire"
 )
 
-// A trim waits for its new start offset to be durable on every in-sync replica.
-type trim struct {
-	before wire.Offset
-	done   func(start wire.Offset, err error)
+// Trim drops the records below before, at most View.Committed. done is called
+// once, when the new start offset is durable on every in-sync replica,
+// with that start; or with an error.
+func (p *Partition) Trim(before wire.Offset, done func(start wire.Offset, err error)) {
+	if !p.loop.submit(&request{trim: &pending.Trim{Before: before, Done: done}}) {
+		done(-1, p.unavailable())
+	}
 }
 
-// maxTrims bounds the waiting trims of a partition.
-const maxTrims = 1024
-
-func (p *Partition) trim(t trim) {
-	switch err := p.refusal(&Write{Acks: wire.AcksAll}); {
+// addTrim checks t and queues it.
+func (l *leader) addTrim(t pending.Trim, mirrored bool) {
+	o := l.log.offsets
+	switch err := l.refusal(&Write{Acks: wire.AcksAll}); {
 	case err != nil:
-		t.done(-1, err)
-	case t.before > p.offsets.committed && !p.ready:
-		t.done(-1, wire.Errorf(wire.CodeOffsetNotAvailable, "the new leader does not know the high watermark yet"))
-	case t.before > p.offsets.committed:
-		t.done(-1, wire.Errorf(wire.CodeOutOfRange, "cannot trim before offset %d: the high watermark is %d", t.before, p.offsets.committed))
-	case t.before > p.offsets.stable && !p.configured.Load().Mirrored: // a mirror may have skipped the marker
-		t.done(-1, wire.Errorf(wire.CodeOutOfRange, "trim before offset %d, but a transaction is open from offset %d", t.before, p.offsets.stable))
-	case len(p.trims) >= maxTrims:
-		t.done(-1, errTooManyTrims)
+		t.Done(-1, err)
+	case t.Before > o.highWatermark && !l.ready:
+		t.Done(-1, wire.Errorf(wire.CodeOffsetNotAvailable, "the new leader does not know the high watermark yet"))
+	case t.Before > o.highWatermark:
+		t.Done(-1, wire.Errorf(wire.CodeOutOfRange, "cannot trim before offset %d: the high watermark is %d", t.Before, o.highWatermark))
+	case t.Before > o.stable && !mirrored: // a mirror may have skipped the marker
+		t.Done(-1, wire.Errorf(wire.CodeOutOfRange, "trim before offset %d, but a transaction is open from offset %d", t.Before, o.stable))
 	default:
-		p.trims = append(p.trims, t)
+		l.trims.Add(t)
 	}
 }
 
-// applyTrims moves the log start for the waiting trims, or to the leader's.
-func (p *Partition) applyTrims(committed wire.Offset) {
-	p.uncut = false
-	p.trimLog(min(p.follower.leaderStart, committed))
-	for _, t := range p.trims {
-		p.trimLog(t.before)
+// completeTrims completes the trims that no crash or clean election can undo.
+func (l *leader) completeTrims() {
+	if len(l.trims.All()) == 0 {
+		return
+	}
+	start := l.tracker.Trimmed(l.log.checkpoints.DurableStart())
+	if l.trims.Complete(start) {
+		l.tracker.MinStart = max(l.tracker.MinStart, start)
 	}
 }
 
-// trimLog trims only flushed records. Until the new start is durable a power cut
+// applyTrims moves the log start to the leader's, or for the waiting trims.
+func (l *localLog) applyTrims(leaderStart wire.Offset, trims []pending.Trim) {
+	l.trimNeedsFlush = false
+	l.trim(leaderStart)
+	for _, t := range trims {
+		l.trim(t.Before)
+	}
+}
+
+// trim drops only flushed records. Until the new start is durable a power cut
 // restores the old one, and a hole below the new one would end the log.
-func (p *Partition) trimLog(before wire.Offset) {
+func (l *localLog) trim(before wire.Offset) {
 	switch {
-	case before <= p.offsets.start:
-	case before > p.leader.flush.flushed:
-		p.uncut = true
+	case before <= l.offsets.start:
+	case before > l.flush.Flushed():
+		l.trimNeedsFlush = true
 	default:
-		if err := p.log.Trim(before); err != nil {
+		if err := l.storage.Trim(before); err != nil {
 			panic(fmt.Sprintf("BUG: trim before offset %d: %v", before, err))
 		}
-		p.changed.Store(true)
-		p.trimmed.Store(true)
+		l.checkpoints.MarkTrimmed()
 	}
 }
 
-// answerTrims completes the trims that no crash or clean election can undo.
-func (p *Partition) answerTrims() {
-	for i := 0; i < len(p.trims); {
-		t, start := p.trims[i], p.tracker.Trimmed(p.provedStart)
-		if t.before > start {
-			i++
-			continue
-		}
-		p.trims = slices.Delete(p.trims, i, i+1)
-		p.tracker.MinStart = max(p.tracker.MinStart, start)
-		t.done(start, nil)
-	}
-}
+// retentionBound returns the offset below which records may be dropped; see trim.
+func (l *localLog) retentionBound() wire.Offset { return min(l.offsets.stable, l.flush.Flushed()) }
 
-func (p *Partition) failTrims(err error) {
-	for len(p.trims) > 0 {
-		t := p.trims[0]
-		p.trims = p.trims[1:]
-		t.done(-1, err)
+// applyRetention drops the segments that exceed the topic's limits.
+func (l *localLog) applyRetention(now mem.Now) {
+	if l.storage.Retain(now, l.retentionBound()) {
+		l.checkpoints.MarkChanged()
+	}
+	if held := l.storage.Withheld(); l.stats.withheld.Swap(held) == 0 && held > 0 {
+		l.events.emit(Event{Kind: RetentionHeld, Bytes: held})
 	}
 }

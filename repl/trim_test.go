@@ -4,15 +4,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/repl/internal/checkpoint"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
 // TestTrimOvertakesOtherCheckpoints trims on a slow disk, while more partitions
-// wait for a recovery point than the janitor captures at once.
+// wait for a recovery point than the checkpointer captures at once.
 func TestTrimOvertakesOtherCheckpoints(t *testing.T) {
-	const n = maxCaptured + 50
+	const n = checkpoint.MaxCaptured + 50
 	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, n, Settings{}, SetConfig{})
 		defer s.stop()

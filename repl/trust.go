@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 )
 
@@ -18,17 +17,17 @@ func (p *Partition) Trusted() bool { return !p.untrusted.Load() }
 // the disk; a replica whose record of distrust cannot be removed is untrusted
 // again at the next start.
 func (s *Set) Registered(brokerEpoch int64) error {
-	s.brokerEpoch.Store(brokerEpoch)
+	s.fetchClient.SetBrokerEpoch(brokerEpoch)
 	var errs []error
 	for _, p := range s.Partitions() {
-		if !p.untrusted.Swap(false) || p.dir.failure() != nil {
+		if !p.untrusted.Swap(false) || p.dir.disk.Err() != nil {
 			continue
 		}
-		if err := s.OrFailed(p.dir.dir, p.log.ClearDistrust); err != nil {
+		if err := s.OrFailed(p.dir.storage, p.log.storage.ClearDistrust); err != nil {
 			if errors.Is(err, storage.ErrSync) {
-				p.dir.fail(err)
+				p.dir.disk.Fail(err)
 			}
-			errs = append(errs, fmt.Errorf("%s %d: %w", p.topic, p.id.Partition, err))
+			errs = append(errs, fmt.Errorf("%v: %w", p.name, err))
 		}
 	}
 	return errors.Join(errs...)
@@ -40,21 +39,7 @@ func (s *Set) SaveInventory(dir *storage.Dir) error {
 	err := dir.SaveInventory()
 	if err != nil {
 		dir.Fail(err)
-		s.directory(dir).fail(err)
+		s.directory(dir).disk.Fail(err)
 	}
 	return err
-}
-
-// updateSyncMarker records on disk whether the log runs in sync mode, which lets
-// the replica stay trusted through a power cut.
-func (p *Partition) updateSyncMarker() {
-	want := p.settings.Flush == Sync && p.configured.Load().Flush == Sync
-	if want == p.markedSync {
-		return
-	}
-	p.startJob("change of flush mode", func() error { return p.log.MarkSync(want) }, func(_ mem.Now, err error) {
-		if err == nil {
-			p.markedSync = want
-		}
-	})
 }

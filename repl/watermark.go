@@ -7,31 +7,29 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// offsets are the watermarks of one partition. All are exclusive upper bounds
-// but start, the first offset kept.
+// offsets are the watermarks of one partition. All but start are exclusive upper bounds.
 type offsets struct {
-	start     wire.Offset
-	stable    wire.Offset // below it no transaction is open (elsewhere: LSO)
-	committed wire.Offset // below it every replica that counts has a copy (HW)
-	flushed   wire.Offset // below it this node's disk has everything
-	end       wire.Offset // of the log here (LEO)
+	start         wire.Offset // the first offset kept
+	stable        wire.Offset // no transaction is open below
+	highWatermark wire.Offset // every in-sync replica has the records below
+	flushed       wire.Offset // this node's disk has the records below
+	end           wire.Offset // of the local log
 }
 
-// check panics if the marks are out of order. It is called wherever one moves.
+// check panics if the offsets are out of order. It is called wherever one moves.
 func (o offsets) check() {
-	if o.start > o.stable || o.stable > o.committed || o.committed > o.end || o.flushed > o.end {
-		panic(fmt.Sprintf("BUG: want start %d ≤ stable %d ≤ committed %d ≤ end %d and flushed %d ≤ end",
-			o.start, o.stable, o.committed, o.end, o.flushed))
+	if o.start > o.stable || o.stable > o.highWatermark || o.highWatermark > o.end || o.flushed > o.end {
+		panic(fmt.Sprintf("BUG: want start %d ≤ stable %d ≤ high watermark %d ≤ end %d and flushed %d ≤ end",
+			o.start, o.stable, o.highWatermark, o.end, o.flushed))
 	}
 }
 
-// after returns the marks that follow o once the log reaches from start to
-// end, flushed is durable and the replicas in sync count for so much each.
-// The caller lowers stable for open transactions.
+// after returns the offsets that follow o, given the local log and the offsets that
+// count for the in-sync replicas. The caller lowers stable for open transactions.
 func (o offsets) after(start, flushed, end wire.Offset, counted ...wire.Offset) offsets {
 	next := offsets{start: start, flushed: flushed, end: end}
-	next.committed = committed(o.committed, counted)
-	next.stable = next.committed
+	next.highWatermark = committed(o.highWatermark, counted)
+	next.stable = next.highWatermark
 	next.check()
 	return next
 }
@@ -50,12 +48,12 @@ func committed(old wire.Offset, counted []wire.Offset) wire.Offset {
 // for a minimum. It is exact whenever the whole log is committed.
 type volume struct {
 	committed int64 // rises with every rise of the high watermark
-	written   int64 // the part of flushState.written that is counted
+	written   int64 // the part of flush.State.Written that is counted
 }
 
 // advance notes that the high watermark rose from old, assuming records of equal size.
 func (v *volume) advance(old wire.Offset, o offsets, written int64) {
-	n := int64(float64(written-v.written) * (float64(o.committed-old) / float64(o.end-old)))
+	n := int64(float64(written-v.written) * (float64(o.highWatermark-old) / float64(o.end-old)))
 	v.written += n
 	v.committed += max(n, 1)
 }

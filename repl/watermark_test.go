@@ -49,7 +49,7 @@ func TestOffsetsOutOfOrder(t *testing.T) {
 	}
 
 	f(offsets{start: 1})
-	f(offsets{stable: 2, committed: 1, end: 2})
-	f(offsets{committed: 3, end: 2})
+	f(offsets{stable: 2, highWatermark: 1, end: 2})
+	f(offsets{highWatermark: 3, end: 2})
 	f(offsets{flushed: 3, end: 2})
 }

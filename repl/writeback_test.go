@@ -141,7 +141,7 @@ func TestSlowDisk(t *testing.T) {
 				}
 				time.Sleep(10 * time.Millisecond)
 			}
-			if err := s.set.dirs[0].failure(); err != nil {
+			if err := s.set.dirs[0].disk.Err(); err != nil {
 				t.Fatalf("%v: %v", mode, err)
 			}
 			if wrote := int(rate * lasts / time.Second); took < wrote/2 || took > wrote+limit+2*batch || refused == 0 {
@@ -176,7 +176,7 @@ func TestWriteBackPace(t *testing.T) {
 			case op.Wait:
 				waited += op.N
 			default:
-				least, most := int64(pieceBytes), int64(pieceBytes+2*batch)
+				least, most := int64(chunkBytes), int64(chunkBytes+2*batch)
 				if told == 0 {
 					least, most = limit/2, limit/2+2*batch
 				}
@@ -195,10 +195,10 @@ func TestWriteBackPace(t *testing.T) {
 			}
 		}
 		d := s.set.DirStats()[0]
-		if told < 40<<20 || d.Told != told || waited < told-pieceBytes-2*batch {
+		if told < 40<<20 || d.Told != told || waited < told-chunkBytes-2*batch {
 			t.Errorf("the disk was told of %d bytes, %d counted, %d waited for", told, d.Told, waited)
 		}
-		if d.Dirty > limit/2+pieceBytes+2*batch {
+		if d.Dirty > limit/2+chunkBytes+2*batch {
 			t.Errorf("%d bytes are dirty", d.Dirty)
 		}
 		s.disks[0].BeforeOp(nil)
@@ -213,11 +213,11 @@ func TestWriteBackFails(t *testing.T) {
 	f := func(err error, want wire.Code) {
 		t.Helper()
 		testenv.Bubble(t, func(t *testing.T) {
-			s := openShop(t, 1, 1, Settings{FlushBytes: 1 << 40, FlushEvery: time.Hour}, SetConfig{DirtyLimit: 4 * pieceBytes})
+			s := openShop(t, 1, 1, Settings{FlushBytes: 1 << 40, FlushEvery: time.Hour}, SetConfig{DirtyLimit: 4 * chunkBytes})
 			defer s.stop()
 			defer s.set.Close()
 			s.disks[0].Fail(storage.OpWriteBack, 0, err)
-			for range 3 * pieceBytes >> 20 {
+			for range 3 * chunkBytes >> 20 {
 				s.produceBytes(0, 1000<<10)
 			}
 			if a := s.produceBytes(0, 10); wire.CodeOf(a.err) != want {
@@ -253,7 +253,7 @@ func TestRollsTogether(t *testing.T) {
 			for i := range partitions {
 				a := s.produceBytes(i, batch-200)
 				a.want(t, wire.CodeOK, a.at.First)
-				if a.at.First > 0 && s.leader(i).log.Stats().Segments > 1 {
+				if a.at.First > 0 && s.leader(i).log.storage.Stats().Segments > 1 {
 					rolled++
 				}
 			}

@@ -13,39 +13,6 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// TestPlaces: however many partitions a topic has, no part of a second has many more
-// of their places than another, and each comes up once in a period, whatever the steps.
-func TestPlaces(t *testing.T) {
-	const parts = 8
-	for _, n := range []int{1, 2, 3, 8, 12, 50, 1000} {
-		for topic := range wire.TopicID(20) {
-			var in [parts]int
-			for i := range n {
-				at := placeOf(wire.PartitionID{Topic: topic << 20, Partition: int32(i)})
-				in[at.last(time.Second-1, time.Second)*parts/time.Second]++
-			}
-			for _, got := range in {
-				if got > n/parts+2 {
-					t.Fatalf("%d partitions of topic %d: %v", n, topic<<20, in)
-				}
-			}
-		}
-	}
-	for i := range 50 {
-		at, times, now := placeOf(wire.PartitionID{Partition: int32(i)}), 0, time.Duration(0)
-		for now < 100*time.Second {
-			step := time.Duration(i+1) * 7 * time.Millisecond
-			if at.passed(now, now+step, time.Second) {
-				times++
-			}
-			now += step
-		}
-		if times < 99 || times > 101 {
-			t.Fatalf("partition %d came up %d times in %v", i, times, now)
-		}
-	}
-}
-
 // TestFlushesAreSpread: the disk has something to do in each part of a second while
 // partitions are written to alike, and much in none.
 func TestFlushesAreSpread(t *testing.T) {
@@ -60,7 +27,7 @@ func TestFlushesAreSpread(t *testing.T) {
 			in[i] = map[string]bool{}
 		}
 		begun := time.Now()
-		var mu sync.Mutex // flushes and the janitor run beside each other
+		var mu sync.Mutex // flushes and the checkpointer run beside each other
 		s.disks[0].BeforeOp(func(op storage.Op) error {
 			if op.Kind != storage.OpSync {
 				return nil
@@ -99,7 +66,7 @@ func TestFlushesAreSpread(t *testing.T) {
 	})
 }
 
-// TestPointsAreNotPutOffForever: a log that is dirty whenever the janitor comes gets its
+// TestPointsAreNotPutOffForever: a log that is dirty whenever the checkpointer comes gets its
 // recovery points all the same, and with them what waits for those.
 func TestPointsAreNotPutOffForever(t *testing.T) {
 	for part := range time.Duration(8) {
@@ -110,8 +77,8 @@ func TestPointsAreNotPutOffForever(t *testing.T) {
 			time.Sleep(part * time.Second / 8)
 			done := make(chan error, 1)
 			for second := range 8 {
-				s.produceBytes(0, much*3/4)
-				s.produceBytes(0, much*3/4)
+				s.produceBytes(0, largeFlushBytes*3/4)
+				s.produceBytes(0, largeFlushBytes*3/4)
 				if second == 2 {
 					s.leader(0).Trim(1, func(_ wire.Offset, err error) { done <- err })
 				}

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/repl/internal/checkpoint"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -17,24 +18,24 @@ func (s *shop) gather(n int) {
 	for i := range n {
 		s.produce(i, true, wire.AcksAll)
 	}
-	time.Sleep(asyncEvery + manyEvery/2)
+	time.Sleep(asyncEvery + mergeEvery/2)
 	synctest.Wait()
-	if !s.set.dirs[0].many.running {
-		s.t.Fatal("it does not run")
+	if s.set.dirs[0].flusher.Waiting() == 0 {
+		s.t.Fatal("no flushes wait to be merged")
 	}
 }
 
-// TestFlushMany writes to hundreds of async partitions: their background flush is
+// TestMergedFlush writes to hundreds of async partitions: their background flush is
 // one sync of the file system. Partitions whose acks wait are flushed one by one
 // beside it, and few are as ever.
-func TestFlushMany(t *testing.T) {
+func TestMergedFlush(t *testing.T) {
 	const n = 400
 	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, n, Settings{}, SetConfig{PointEvery: time.Hour})
 		defer s.stop()
 		defer s.set.Close()
 		synced := wire.PartitionID{Topic: 77}
-		if err := s.set.Host("u", synced, s.set.dirs[0].dir, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
+		if err := s.set.Host("u", synced, s.set.dirs[0].storage, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
 			t.Fatal(err)
 		}
 		// writes produces once to so many, and returns what their flushes took once
@@ -48,7 +49,7 @@ func TestFlushMany(t *testing.T) {
 				ends[i] = s.leader(i).View().End + 1
 				s.produce(i, true, wire.AcksAll).want(t, wire.CodeOK, ends[i]-1)
 			}
-			time.Sleep(asyncEvery + 2*manyEvery + time.Millisecond)
+			time.Sleep(asyncEvery + 2*mergeEvery + time.Millisecond)
 			synctest.Wait()
 			for i := range many {
 				if v := s.leader(i).View(); v.Flushed != ends[i] {
@@ -58,11 +59,11 @@ func TestFlushMany(t *testing.T) {
 			return s.disks[0].Count(storage.OpSync), s.disks[0].Count(storage.OpSyncVolume)
 		}
 
-		if files, volume := writes(manyFrom - 1); files != manyFrom-1 || volume != 0 {
+		if files, volume := writes(minMerged - 1); files != minMerged-1 || volume != 0 {
 			t.Fatalf("few: %d syncs of files, %d of the file system", files, volume)
 		}
 		time.Sleep(time.Second)
-		if files, volume := writes(n); files != manyFrom-1 || volume != 1 {
+		if files, volume := writes(n); files != minMerged-1 || volume != 1 {
 			t.Fatalf("many: %d syncs of files, %d of the file system", files, volume)
 		}
 		time.Sleep(time.Second) // by now it has found too few
@@ -106,15 +107,15 @@ func TestFlushMany(t *testing.T) {
 			s.disks[0].BeforeOp(nil)
 		}
 		slow(1160 * time.Millisecond) // for 337 logs
-		if files, volume := writes(n); files != manyFrom-1 || volume != 1 {
+		if files, volume := writes(n); files != minMerged-1 || volume != 1 {
 			t.Fatalf("after one that its logs made slow: %d syncs of files, %d of the file system", files, volume)
 		}
 		slow(1170 * time.Millisecond)
 		if files, volume := writes(n); files != n || volume != 0 {
 			t.Fatalf("after a slow one: %d syncs of files, %d of the file system", files, volume)
 		}
-		time.Sleep(manyRest)
-		if files, volume := writes(n); files != manyFrom-1 || volume != 1 {
+		time.Sleep(mergePause)
+		if files, volume := writes(n); files != minMerged-1 || volume != 1 {
 			t.Fatalf("a while after it: %d syncs of files, %d of the file system", files, volume)
 		}
 
@@ -134,20 +135,20 @@ func TestFlushMany(t *testing.T) {
 			t.Fatalf("soon after it: %d syncs of files, %d of the file system", files, volume)
 		}
 		s.disks[0].BeforeOp(nil)
-		time.Sleep(2 * manyRest)
+		time.Sleep(2 * mergePause)
 		if files, volume := writes(n); files != n || volume != 0 {
 			t.Fatalf("long after it: %d syncs of files, %d of the file system", files, volume)
 		}
-		if err := s.set.dirs[0].failure(); err != nil {
+		if err := s.set.dirs[0].disk.Err(); err != nil {
 			t.Fatal(err)
 		}
 	})
 }
 
-// TestCheckpointsInTurn has more partitions written to all along than the janitor can
-// keep up with: few of them are asked ahead of him, and none is passed over.
-func TestCheckpointsInTurn(t *testing.T) {
-	const n = 10 * maxCaptured
+// TestCheckpointsRoundRobin has more partitions written to all along than the checkpointer can
+// keep up with: few of them are asked ahead of it, and none is passed over.
+func TestCheckpointsRoundRobin(t *testing.T) {
+	const n = 10 * checkpoint.MaxCaptured
 	for _, sync := range []time.Duration{0, time.Millisecond} {
 		testenv.Bubble(t, func(t *testing.T) {
 			s := openShop(t, 1, n, Settings{FlushEvery: time.Second / 2}, SetConfig{})
@@ -164,18 +165,18 @@ func TestCheckpointsInTurn(t *testing.T) {
 				captured := 0
 				for i := range n {
 					s.produce(i, true, wire.AcksAll)
-					if s.leader(i).captured.Load() != nil {
+					if s.leader(i).log.checkpoints.Captured() {
 						captured++
 					}
 				}
-				if captured > maxCaptured {
+				if captured > checkpoint.MaxCaptured {
 					t.Fatalf("%d checkpoints wait", captured)
 				}
 				time.Sleep(time.Second)
 				synctest.Wait()
 			}
 			for i := range n {
-				if sync == 0 && !s.set.dirs[0].dir.Known(s.id(i)) {
+				if sync == 0 && !s.set.dirs[0].storage.Known(s.id(i)) {
 					t.Fatalf("partition %d has no recovery point", i)
 				}
 			}
@@ -183,9 +184,9 @@ func TestCheckpointsInTurn(t *testing.T) {
 	}
 }
 
-// TestFlushManyOfAnIllDisk: what a failed write-back lost shows when each is
+// TestMergedFlushFails: what a failed write-back lost shows when each is
 // flushed by itself, and ends the directory.
-func TestFlushManyOfAnIllDisk(t *testing.T) {
+func TestMergedFlushFails(t *testing.T) {
 	const n = 300
 	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, n, Settings{}, SetConfig{PointEvery: time.Hour})
@@ -195,17 +196,17 @@ func TestFlushManyOfAnIllDisk(t *testing.T) {
 		for i := range n {
 			s.produce(i, true, wire.AcksAll)
 		}
-		time.Sleep(asyncEvery + 2*manyEvery)
+		time.Sleep(asyncEvery + 2*mergeEvery)
 		synctest.Wait()
-		if s.set.dirs[0].failure() == nil {
+		if s.set.dirs[0].disk.Err() == nil {
 			t.Fatal("the directory serves on")
 		}
 	})
 }
 
-// TestCloseWhileMany closes a set, and a partition of one, whose logs wait to be
+// TestCloseDuringMergedFlush closes a set, and a partition of one, whose logs wait to be
 // flushed together.
-func TestCloseWhileMany(t *testing.T) {
+func TestCloseDuringMergedFlush(t *testing.T) {
 	const n = 300
 	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, n, Settings{}, SetConfig{PointEvery: time.Hour})
@@ -217,7 +218,7 @@ func TestCloseWhileMany(t *testing.T) {
 				t.Fatalf("%d logs closed", len(ends))
 			}
 		}
-		if took := time.Since(began); took > manyEvery {
+		if took := time.Since(began); took > mergeEvery {
 			t.Fatalf("it took %v", took)
 		}
 	})

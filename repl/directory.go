@@ -1,0 +1,129 @@
+package repl
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/checkpoint"
+	"github.com/teralog/teralog/repl/internal/disk"
+	"github.com/teralog/teralog/repl/internal/flush"
+	"github.com/teralog/teralog/repl/internal/sched"
+	"github.com/teralog/teralog/storage"
+)
+
+// A directory holds the services that the partitions of one data directory share.
+// It is safe for concurrent use.
+type directory struct {
+	set          *Set
+	storage      *storage.Dir
+	disk         *disk.Monitor
+	flusher      *flush.Scheduler
+	checkpointer *checkpoint.Checkpointer
+	scrubber     *checkpoint.Scrubber
+	closeSlots   *closeSlots
+
+	editWorkers   *sched.Pool // log edits and sync markers
+	readWorkers   *sched.Pool // reads for other replicas
+	repairWorkers *sched.Pool // repairs and producer replays
+
+	loops      sync.WaitGroup // the goroutines of checkpointer, write-back and scrubber
+	slowWrites mem.Breaker    // refuses writes while disk.Delay is too long
+
+	// The cached result of oldestAppend, and when it was computed.
+	appendAge, appendAgeAt atomic.Int64
+}
+
+func newDirectory(s *Set, dir *storage.Dir) *directory {
+	c := &s.config
+	d := &directory{
+		set:           s,
+		storage:       dir,
+		editWorkers:   sched.NewPool(s.rt),
+		readWorkers:   sched.NewPool(s.rt),
+		repairWorkers: sched.NewPool(s.rt),
+	}
+	d.disk = disk.NewMonitor(s.rt, dir, disk.Limits{SlowAfter: c.SlowAfter, FailAfter: c.FailAfter}, d)
+	d.flusher = flush.NewScheduler(s.rt, d.disk, c.Flushers, c.DirtyLimit)
+	d.closeSlots = newCloseSlots(s.rt, d.disk, c.Flushers)
+	d.checkpointer = checkpoint.New(d.checkpointConfig())
+	d.scrubber = checkpoint.NewScrubber(d.checkpointConfig())
+	return d
+}
+
+func (d *directory) checkpointConfig() checkpoint.Config {
+	c := &d.set.config
+	return checkpoint.Config{
+		Runtime:     d.set.rt,
+		Disk:        d.disk,
+		Logs:        func() []*checkpoint.Log { return d.set.list().logs },
+		PointEvery:  c.PointEvery,
+		RetainEvery: c.TidyEvery,
+		ScrubEvery:  c.ScrubEvery,
+		ScrubRate:   c.ScrubRate,
+	}
+}
+
+func (s *Set) directory(dir *storage.Dir) *directory {
+	for _, d := range s.dirs {
+		if d.storage == dir {
+			return d
+		}
+	}
+	panic("BUG: a data directory that is not the set's")
+}
+
+// Slow reports whether a flush in dir takes longer than SlowAfter. Any goroutine.
+func (s *Set) Slow(dir *storage.Dir) bool { return s.directory(dir).disk.Slow() }
+
+// Full reports whether a replica in dir has recently run out of space. Any goroutine.
+func (s *Set) Full(dir *storage.Dir) bool { return s.directory(dir).disk.Full() }
+
+// checkDisks looks for slow and hung disks.
+func (s *Set) checkDisks(now mem.Now) {
+	for _, d := range s.dirs {
+		d.disk.Check(now, d.busySince(now), d.oldestAppend(now))
+	}
+}
+
+// busySince returns when the oldest running flush, checkpoint or close began, or now.
+func (d *directory) busySince(now mem.Now) time.Duration {
+	return min(d.flusher.BusySince(now.Mono), d.checkpointer.BusySince(now.Mono), d.closeSlots.busySince(now.Mono))
+}
+
+// oldestAppend returns the age of the oldest running append, which reveals a slow
+// disk as well as a flush does. It scans all partitions and may be called a thousand
+// times a second, so the result is cached for a sixteenth of RefuseAfter.
+func (d *directory) oldestAppend(now mem.Now) time.Duration {
+	if now.Mono-time.Duration(d.appendAgeAt.Load()) < d.set.config.RefuseAfter/16 {
+		return time.Duration(d.appendAge.Load())
+	}
+	var age time.Duration
+	for _, p := range d.set.Partitions() {
+		if start := time.Duration(p.log.appendStart.Load()); start != 0 && p.dir == d {
+			age = max(age, now.Mono-start)
+		}
+	}
+	d.appendAgeAt.Store(int64(now.Mono))
+	d.appendAge.Store(int64(age))
+	return age
+}
+
+// DiskSlow implements disk.Observer.
+func (d *directory) DiskSlow(took time.Duration) {
+	d.set.config.emit(Event{Kind: DirectorySlow, Dir: d.storage, Took: took})
+}
+
+// DiskFailed implements disk.Observer. Each partition goes offline in its own event loop.
+func (d *directory) DiskFailed(err error, writeNote func()) {
+	for _, p := range d.set.Partitions() {
+		if p.dir == d {
+			p.loop.Wake()
+		}
+	}
+	d.set.rt.Spawn(func() {
+		d.tryWriteNote(writeNote)
+		d.set.config.emit(Event{Kind: DirectoryFailed, Dir: d.storage, Err: err})
+	})
+}

@@ -1,0 +1,83 @@
+package repl
+
+import (
+	"slices"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/fetch"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// A Lane is one of the two connections from a follower to a leader.
+type Lane uint8
+
+// Catch-up has a connection of its own, so that it never delays acks=all.
+const (
+	LaneSync    Lane = iota // replicas in or close to the ISR; never throttled
+	LaneCatchUp             // other replicas, and repair
+)
+
+// A transport is SetConfig.Call as a fetch.Transport.
+type transport struct{ config *SetConfig }
+
+func (t transport) Call(to wire.NodeID, lane fetch.Lane, req, resp wire.Message, done func(*mem.Buf, error)) {
+	t.config.Call(to, Lane(lane), req, resp, done)
+}
+
+// PeerAPIs returns the APIs that ServePeer handles.
+func PeerAPIs() []wire.API { return []wire.API{wire.APIReplicaFetch, wire.APIReplicaRead} }
+
+// ServePeer handles another replica's request. It does not wait for the disk.
+func (s *Set) ServePeer(c *wire.Call) {
+	serve := s.fetchServer.Serve
+	if c.API == wire.APIReplicaRead {
+		serve = s.serveRead
+	}
+	if err := serve(c); err != nil {
+		c.ReplyError(err)
+	}
+}
+
+// serveRead gives another replica batches for a repair.
+func (s *Set) serveRead(c *wire.Call) error {
+	var req wire.ReplicaReadRequest
+	if err := c.Decode(&req); err != nil {
+		return err
+	}
+	p := s.get(req.ID)
+	if p == nil {
+		return errDropped
+	}
+	return s.repairServer.Serve(c, &req, p.donor)
+}
+
+// source returns what fetch sessions see of a partition, or nil if it is not hosted.
+func (s *Set) source(id wire.PartitionID) *fetch.Source {
+	if p := s.get(id); p != nil {
+		return p.source
+	}
+	return nil
+}
+
+// SetCatchUpRate limits the bytes per second that this node fetches for replicas
+// outside the ISR and for repair; 0 removes the limit. It takes effect with the
+// next request.
+func (s *Set) SetCatchUpRate(rate int64) { s.fetchClient.SetCatchUpRate(rate) }
+
+// SilentLeaders returns, in order, the brokers that have not responded for a session
+// timeout even to fetches that ask for no records.
+func (s *Set) SilentLeaders() (nodes []wire.NodeID) { return s.fetchClient.SilentLeaders() }
+
+// WantedCompaction returns the offset up to which this replica must be compacted
+// before it can serve another one's repair, or -1. Any goroutine may call it.
+func (p *Partition) WantedCompaction() wire.Offset { return p.donor.WantedCompaction() }
+
+// AskReplicas asks every other replica, in sync or not, for records that are damaged on
+// this one. done gets the first batches from a replica that has them, or else the leading
+// part of the range that none has. It is not called if a replica fails to respond.
+// With salvage the replicas also search their own damaged ranges.
+func (p *Partition) AskReplicas(damage storage.CorruptRange, replicas []wire.NodeID, salvage bool, done func(found []byte, lost storage.CorruptRange)) {
+	donors := slices.DeleteFunc(slices.Clone(replicas), func(n wire.NodeID) bool { return n == p.role.self })
+	p.repairer.Search(damage, donors, salvage, done)
+}

@@ -1,0 +1,127 @@
+package repl
+
+import (
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// A Write is one batch on its way into the log.
+type Write struct {
+	// Batch was verified, is for this partition, and is stamped in place.
+	Batch wire.Batch
+	// Acks is 0, 1, or -1 for all.
+	Acks int8
+	// Fenced refuses the write with NOT_LEADER unless this node leads in Epoch.
+	Fenced bool
+	Epoch  wire.Epoch
+	// Rules adjust the checks of producer and transaction state.
+	Rules storage.Rules
+	// Since is when the write arrived, on the monotonic clock; 0: not known.
+	Since time.Duration
+	// Times, if not nil, is filled in by the partition. Only Done may read it.
+	Times *WriteTimes
+	// Body holds the memory of Batch, with a reference for this write that the
+	// partition releases as soon as the batch is appended or refused. nil: none.
+	Body *mem.Buf
+	// Deadline is when a write that still waits fails with TIMEOUT, on the
+	// monotonic clock; it stays in the log. 0: never.
+	Deadline time.Duration
+	// Done is called exactly once, on any goroutine, from within the
+	// event loop: it must be quick and must not wait for the partition. It
+	// may call Submit, but not Enter.
+	// On success at says where the batch lies, at.First = -1 for a duplicate so
+	// old that this is not known any more. An error has a wire.Code that says
+	// whether the write may still become visible.
+	Done func(at storage.Appended, err error)
+}
+
+// refuse completes a write that has no place in the log.
+func (w *Write) refuse(err error) {
+	w.release()
+	w.Done(storage.Appended{First: -1, Last: -1}, err)
+}
+
+func (w *Write) release() {
+	if w.Body != nil {
+		w.Body.Release()
+		w.Body = nil
+	}
+}
+
+// refuseAll refuses writes that were never queued.
+func refuseAll(ws []Write, err error) {
+	for _, w := range ws {
+		w.refuse(err)
+	}
+}
+
+// Produce queues all of ws in order, or none. ws and what it points to belong to
+// the partition until the last Done is called. That happens before Produce returns
+// if the queue is full (BUSY, with a time to retry after) or the partition is gone.
+//
+// If mine is true, the partition was idle and the caller now owns its event loop.
+// It may queue more writes, but must then call Enter without waiting for anything.
+func (p *Partition) Produce(ws []Write) (mine bool) {
+	if len(ws) == 0 {
+		return false
+	}
+	t := task{writes: ws}
+	for i := range ws {
+		t.bytes += int64(len(ws[i].Batch))
+	}
+	if !p.loop.queuedBytes.TryTake(t.bytes) {
+		refuseAll(ws, errQueueFull)
+		return false
+	}
+	ok, mine := p.loop.push(t)
+	if !ok {
+		p.loop.queuedBytes.Give(t.bytes)
+		refuseAll(ws, p.unavailable())
+	}
+	return mine
+}
+
+// Submit is Produce for writers inside the broker: the partition's own goroutine
+// does the work. It may be called from Write.Done.
+func (p *Partition) Submit(ws []Write) {
+	if p.Produce(ws) {
+		p.loop.handOff()
+	}
+}
+
+const (
+	// maxInlineAppend is how many bytes a connection's goroutine may append itself.
+	// More would delay the connection for too long.
+	maxInlineAppend = 1 << 20
+	// maxInlineFlush is how many it may also flush. A single small write is unlikely
+	// to have other requests behind it.
+	maxInlineFlush = 16 << 10
+)
+
+// Enter runs the event loop that Produce gave the caller, or hands it off if the
+// append may take long. alone says that the caller has no other partition to enter;
+// in sync mode Enter may then block for one flush. Afterwards the caller sends its
+// responses and calls Leave.
+func (p *Partition) Enter(alone bool) {
+	n := p.loop.queuedBytes.Used()
+	if !p.log.canAppendInline(n) {
+		p.loop.handOff()
+		return
+	}
+	// Followers get the records only in Leave, which a flush must not delay.
+	flushInline := alone && n <= maxInlineFlush && p.log.flush.SyncMode() && !p.leader.hasFollowers()
+	now := p.set.rt.Now()
+	switch flushDue := p.loop.iterateInline(now); {
+	case flushDue && flushInline:
+		p.log.flush.StartInline(now)
+	case flushDue:
+		p.log.flush.Start()
+	}
+}
+
+// Leave follows Enter. It sends the new records to the followers and wakes the
+// remaining fetches.
+func (p *Partition) Leave() { p.afterIteration() }
