@@ -13,7 +13,7 @@ import (
 
 var at = logtest.At
 
-// TestState runs scripts on one log. Each step is a word and a number:
+// TestFlushState runs scripts on one log. Each step is a word and a number:
 //
 //	write@5=100   at 5 ms, one record of 100 bytes is appended
 //	start  done=n the flush begins; it finished and covers offsets below n
@@ -21,7 +21,7 @@ var at = logtest.At
 //	due=…         when the next flush must start, in ms; "now" is anything past
 //	due!=…        the same with an ack that waits
 //	large=…       is it better to wait for that flush than to ask for one?
-func TestState(t *testing.T) {
+func TestFlushState(t *testing.T) {
 	f := func(s Policy, script string) {
 		t.Helper()
 		f := NewState(s, 0, 0)
@@ -120,7 +120,7 @@ func TestState(t *testing.T) {
 	f(Policy{Mode: Interval}, "write@1=1 ack@101=1,1 wait@102=1,1")                                 // 100 ms
 }
 
-func TestStateBugs(t *testing.T) {
+func TestFlushStateBugs(t *testing.T) {
 	f := func(what string, do func(*State)) {
 		t.Helper()
 		defer func() {
