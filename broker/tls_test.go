@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -197,9 +198,14 @@ func TestServeTLS(t *testing.T) {
 // TestHangUpWithoutTLS has nothing to read again, and goes on.
 func TestHangUpWithoutTLS(t *testing.T) {
 	line, stop := serving(t, t.TempDir())
+	// Delivery is asynchronous, and one after the broker has stopped would end the process.
+	delivered := make(chan os.Signal, 1)
+	signal.Notify(delivered, syscall.SIGHUP)
+	defer signal.Stop(delivered)
 	if err := syscall.Kill(os.Getpid(), syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
+	<-delivered
 	c := dial(t, &net.Dialer{}, said(t, line, "ready: listen"))
 	do(t, c, &wire.MetadataRequest{}, &wire.MetadataResponse{})
 	c.Close()
