@@ -52,10 +52,14 @@ func (p *Partition) awaits(node wire.NodeID, b *Broker) bool {
 // Where it is longer than every last-known replica, it may hold a tail that a
 // later leader had replaced.
 func (x *transition) lossOffset(winner replicaEnd) wire.Offset {
+	offset := winner.end
 	if known, ok := x.longestOf(x.LastKnown, x.d.broker); ok && !x.unclean && winner.epoch != x.LeaderEpoch {
-		return min(known.end, winner.end)
+		offset = min(offset, known.end)
 	}
-	return winner.end
+	if x.unclean && x.LossEpoch > max(winner.epoch, 0) && x.LossOffset >= 0 {
+		offset = min(offset, x.LossOffset) // it has missed the previous loss, and the records written in their place
+	}
+	return offset
 }
 
 // ElectionBaseline returns the end of the log that node's replica must contain to

@@ -32,3 +32,18 @@ func TestOtherReplicasReportAfterTheLastKnown(t *testing.T) {
 	s.do(ElectUnclean{ID: p0})
 	f(1, "0 70 true")
 }
+
+func TestSecondUncleanElectionReportsWhereHistoriesPart(t *testing.T) {
+	s := replicated(t)
+	s.fence(1, 2, 3)
+	s.restart(3, false)
+	s.do(ElectUnclean{ID: p0})
+	s.do(s.logEnd(3, 0, 10))
+	s.fence(3)
+	s.restart(1, false)
+	s.do(ElectUnclean{ID: p0})
+	s.do(s.logEnd(1, 0, 24))
+	if p := s.Partition(p0); p.Leader != 1 || p.LossOffset != 10 {
+		t.Fatalf("%+v, want leader 1 and a loss from offset 10", p)
+	}
+}
