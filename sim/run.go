@@ -168,6 +168,17 @@ func (s simulation) many(ctx context.Context, from, n uint64, sum *summary) erro
 	return ctx.Err()
 }
 
+// A Report is the outcome of a run.
+type Report struct {
+	Seed      uint64
+	Hash      uint64 // equal for equal runs
+	Steps     int
+	Violation string
+	End       time.Duration  // of simulated time
+	Last      string         // the newest lines of the trace, if there is a violation
+	Seen      map[string]int // how often each rare thing happened
+}
+
 func (r Report) err() error { return world.Report(r).Err() }
 
 // Raft runs one seed of the Raft simulation. The trace, if not nil, gets every event.
@@ -175,3 +186,6 @@ func Raft(seed uint64, trace io.Writer) Report { return Report(raftsim.Run(seed,
 
 // Cluster runs one seed of the cluster simulation. The trace, if not nil, gets every event.
 func Cluster(seed uint64, trace io.Writer) Report { return Report(clustersim.Run(seed, trace)) }
+
+// One runs one seed of the cluster simulation with a single broker. The trace, if not nil, gets every event.
+func One(seed uint64, trace io.Writer) Report { return Report(clustersim.RunOne(seed, trace)) }

@@ -121,7 +121,7 @@ func (c *cluster) backOff(f func()) {
 
 func (c *cluster) anyNode(purpose string) *node { return c.nodes[c.Rand(purpose).IntN(len(c.nodes))] }
 
-// createTopic creates a topic with three replicas and small segments. Each
+// createTopic creates a topic with up to three replicas and small segments. Each
 // setting is "key=value".
 func (c *cluster) createTopic(name string, partitions int32, settings []string, done func(wire.TopicID)) {
 	values := map[string]string{"segment.bytes": "4096", "max.batch.bytes": "4096"}
@@ -129,7 +129,7 @@ func (c *cluster) createTopic(name string, partitions int32, settings []string, 
 		key, value, _ := strings.Cut(s, "=")
 		values[key] = value
 	}
-	req, resp := &wire.CreateTopicRequest{Request: c.newID(), Name: name, Partitions: partitions, Replication: 3}, new(wire.CreateTopicResponse)
+	req, resp := &wire.CreateTopicRequest{Request: c.newID(), Name: name, Partitions: partitions, Replication: int16(min(len(c.nodes), 3))}, new(wire.CreateTopicResponse)
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		req.Settings = append(req.Settings, wire.Setting{Key: key, Value: values[key]})
 	}

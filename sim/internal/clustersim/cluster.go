@@ -67,7 +67,7 @@ var Rare = []string{
 	"blackout", "broker fenced", "clean stop", "crash inside a disk operation", "election from the ELR",
 	"follower truncated", "kill", "last-known election", "one-way partition", "pause", "power cut", "wipe",
 	"unclean election", "damage with a blackout", "damage in a compacted log", "damage in an internal log", "coordinator log compacted",
-	"group offsets deleted", "commit after a failback",
+	"group offsets deleted", "commit after a failback", "mirrored topic grown", "lookup by time checked",
 	"delayed record cancelled", "lost marker replaced", "teller fenced", "transaction committed", "transaction timed out",
 }
 
@@ -100,6 +100,7 @@ type cluster struct {
 	expendable []string
 	forfeited  wire.TopicID
 	losses     losses
+	durability *durability // nil unless the broker is standalone
 
 	workloads []workload
 	// configure adjusts each broker before it starts. Workloads append to it in
@@ -119,11 +120,7 @@ func Run(seed uint64, trace io.Writer) world.Report {
 	c.lasting = c.OneIn("plan lasting", 8)
 	c.blackouts = c.OneIn("plan", 4) && !c.lasting
 	return c.play(func() {
-		for _, kind := range workloads() {
-			if c.OneIn("plan "+kind.name, kind.oneIn) && !(c.lasting && kind.bringsFaults()) {
-				c.workloads = append(c.workloads, kind.make(c))
-			}
-		}
+		c.chooseWorkloads(func(k workloadKind) bool { return !c.lasting || !k.bringsFaults() })
 		if c.lasting {
 			c.runLasting(size.nodes, size.voters, lastingFaults[c.Rand("plan lasting").IntN(len(lastingFaults))])
 			return
@@ -132,6 +129,14 @@ func Run(seed uint64, trace io.Writer) world.Report {
 		c.scheduleFaults()
 		c.Run(c.Now.Mono + faultTime)
 	})
+}
+
+func (c *cluster) chooseWorkloads(allowed func(workloadKind) bool) {
+	for _, kind := range workloads() {
+		if c.OneIn("plan "+kind.name, kind.oneIn) && allowed(kind) {
+			c.workloads = append(c.workloads, kind.make(c))
+		}
+	}
 }
 
 func newCluster(seed uint64, trace io.Writer) *cluster {

@@ -2,22 +2,28 @@ package clustersim
 
 import (
 	"flag"
+	"io"
 	"testing"
+
+	"github.com/teralog/teralog/sim/internal/world"
 )
 
-var seedCount = flag.Uint64("seeds", 10, "how many seeds TestSeeds runs")
+var seedCount = flag.Uint64("seeds", 10, "how many seeds TestSeeds and TestOne run")
 
-func TestSeeds(t *testing.T) {
+func TestSeeds(t *testing.T) { runSeeds(t, "cluster", Run) }
+func TestOne(t *testing.T)   { runSeeds(t, "one", RunOne) }
+
+func runSeeds(t *testing.T, command string, run func(uint64, io.Writer) world.Report) {
 	seeds := *seedCount
 	if testing.Short() {
 		seeds = 2
 	}
 	for seed := range seeds {
-		r := Run(seed, nil)
+		r := run(seed, nil)
 		if r.Violation != "" {
-			t.Errorf("%s\nrun it again: teralog sim cluster -seed %d -trace", r.Last, seed)
+			t.Errorf("%s\nrun it again: teralog sim %s -seed %d -trace", r.Last, command, seed)
 		}
-		if seed < 10 && seed%4 == 0 && Run(seed, nil).Hash != r.Hash {
+		if seed < 10 && seed%4 == 0 && run(seed, nil).Hash != r.Hash {
 			t.Fatalf("seed %d gives two different runs", seed)
 		}
 	}

@@ -9,14 +9,16 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// faults lists what can go wrong. A seed enables each kind with a chance of one
-// in oneIn, since some bugs show only when other faults stay away.
-var faults = []struct {
+// A fault is something that can go wrong. A seed enables each kind with a chance of
+// one in oneIn, since some bugs show only when other faults stay away.
+type fault struct {
 	name   string
 	oneIn  int
 	every  time.Duration
 	inject func(c *cluster, n *node) (happened bool)
-}{
+}
+
+var clusterFaults = []fault{
 	{"kill", 2, 1500 * time.Millisecond, (*cluster).kill},
 	{"power cut", 2, time.Second, (*cluster).cutPower},
 	{"blackout", 1, 4 * time.Second, (*cluster).blackOut},
@@ -50,6 +52,10 @@ func (c *cluster) scheduleFaults() {
 			return c.Between("late commands", 0, 1500*time.Millisecond)
 		}
 	}
+	faults := clusterFaults
+	if c.standalone() {
+		faults = standaloneFaults
+	}
 	for _, f := range faults {
 		if !c.OneIn("plan "+f.name, f.oneIn) {
 			continue
@@ -78,7 +84,7 @@ func (c *cluster) heal() {
 
 // faultLength draws a duration that may or may not outlast a broker's session.
 func (c *cluster) faultLength() time.Duration {
-	if c.OneIn("fault length", 2) {
+	if !c.standalone() && c.OneIn("fault length", 2) {
 		return c.Between("fault length", 2*time.Second, 4*time.Second)
 	}
 	return c.Between("fault length", 20*time.Millisecond, time.Second)
@@ -166,7 +172,7 @@ func (c *cluster) fillDisk(n *node) bool {
 		return false
 	}
 	c.Note("disk full", int64(n.id))
-	n.fs.SetCapacity(total - free)
+	n.fs.SetCapacity(total - free + max(c.Rand("full disk").Int64N(32)-16, 0)<<12)
 	d := c.faultLength()
 	c.disturb(n.id, d)
 	c.After(d, func() {
@@ -281,7 +287,7 @@ func (c *cluster) armCrash(n *node) bool {
 }
 
 func (c *cluster) failSync(n *node) bool {
-	if n.diskFaulty || !c.mayDamage(n) {
+	if n.diskFaulty || !c.standalone() && !c.mayDamage(n) {
 		return false
 	}
 	c.Note("an fsync will fail", int64(n.id))

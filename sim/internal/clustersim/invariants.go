@@ -141,9 +141,12 @@ func (c *cluster) compareReplicas() {
 	for _, n := range c.nodes {
 		orphans, _ := n.fs.ReadDir(dataDir + "/orphans") // none on a disk that was never used
 		for _, e := range orphans {
-			if n != c.rotten && !strings.HasPrefix(e.Name, churnTopic) && !c.mayOrphan(n.id, e.Name) {
+			if n != c.rotten && !strings.HasPrefix(e.Name, churnTopic) && !strings.HasPrefix(e.Name, strayTopic) && !c.mayOrphan(n.id, e.Name) {
 				c.Violate("node %d has set the replica %s aside as an orphan", n.id, e.Name)
 			}
+		}
+		if n.hasStray && !holdsStray(n.fs, dataDir) {
+			c.Violate("node %d has deleted a stray folder", n.id)
 		}
 		if n.serving() && n.process.b.Set().ReplicationStats().Truncations > 0 {
 			c.Count("follower truncated")

@@ -24,7 +24,7 @@ func newLosses() losses {
 	return losses{map[wire.PartitionID][]loss{}, map[replicaID]commit{}, map[wire.PartitionID][]wire.Epoch{}, map[wire.PartitionID][]wire.Epoch{}}
 }
 
-// A loss is an election that may have dropped records of older epochs from an offset on.
+// A loss is an election or a crash that may have dropped records of older epochs from an offset on.
 type loss struct {
 	epoch wire.Epoch
 	from  wire.Offset
@@ -62,6 +62,8 @@ func (c *cluster) noteDurable(n *node) {
 func (c *cluster) noteLoss(id wire.PartitionID, p *coord.Partition) {
 	l := loss{p.LossEpoch, p.LossOffset}
 	switch {
+	case c.standalone(): // durability knows better
+		return
 	case id.Topic == c.forfeited:
 		c.Count("unclean election")
 		l.from = 0

@@ -3,9 +3,11 @@
 package clustersim
 
 import (
+	"io"
 	"testing"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/sim/testenv"
 )
 
@@ -35,18 +37,34 @@ var mutants = []string{
 	"release repeated under a new epoch",
 }
 
-// TestMutants runs seeds with each bug until one fails that passes without it.
-func TestMutants(t *testing.T) {
+// standaloneMutants break durability, which replicas would hide.
+var standaloneMutants = []string{
+	"ack before fsync",
+	"no directory fsync on roll",
+	"no fsync after a recovery cut",
+	"fsync retried",
+	"clean marker removed after load",
+	"unknown producer accepted",
+	"duplicate answered before its original is durable",
+	"stray directory deleted",
+	"time index entry one batch late",
+}
+
+func TestMutants(t *testing.T)           { findMutants(t, mutants, Run) }
+func TestStandaloneMutants(t *testing.T) { findMutants(t, standaloneMutants, RunOne) }
+
+// findMutants runs seeds with each bug until one fails that passes without it.
+func findMutants(t *testing.T, mutants []string, run func(uint64, io.Writer) world.Report) {
 	defer mem.Plant("")
 	for _, name := range mutants {
 		t.Run(name, func(t *testing.T) {
 			for seed := range testenv.MutantSeeds(t) {
 				mem.Plant(name)
-				found := Run(seed, nil).Err()
+				found := run(seed, nil).Err()
 				if mem.Plant(""); found == nil {
 					continue
 				}
-				if err := Run(seed, nil).Err(); err != nil {
+				if err := run(seed, nil).Err(); err != nil {
 					t.Fatalf("without the bug: %v", err)
 				}
 				t.Log(found)

@@ -220,7 +220,12 @@ func (k *conn) GoBuf(req, resp wire.Message, done func(*mem.Buf, error)) {
 		if k.broken {
 			return
 		}
-		call := wire.NewCall(api, api.MaxVersion(), body, func(frame []byte, files []wire.FileRange) { k.respond(x, resp, frame, files) })
+		call := wire.NewCall(api, api.MaxVersion(), body, func(frame []byte, files []wire.FileRange) {
+			if r, ok := req.(*wire.ProduceRequest); ok && k.up.c.standalone() {
+				k.up.c.durability.acknowledging(k.server, r, frame)
+			}
+			k.respond(x, resp, frame, files)
+		})
 		if k.owner == nil {
 			k.server.b.ServeCall(call)
 		} else {

@@ -41,6 +41,7 @@ type node struct {
 	stalledUntil   time.Duration // no flush completes before
 	disturbedUntil time.Duration // see cluster.disturb
 	diskFaulty     bool          // a disk fault is armed, so the process may give up
+	hasStray       bool          // see plantStray
 }
 
 // A process is one run of a broker.
@@ -80,6 +81,10 @@ func (n *node) config() broker.Config {
 	config.Audit = runs[*audits](n.c)
 	config.Node, config.DataDirs, config.Reserve = n.id, []string{dataDir}, 64<<10
 	config.Listen, config.PeerListen = address(n.id, clientPort), address(n.id, peerPort)
+	if n.c.standalone() {
+		config.PeerListen = ""
+		return config
+	}
 	if int(n.id) > n.c.voters {
 		config.Join = address(1, peerPort)
 		return config
@@ -99,6 +104,9 @@ func (n *node) start() {
 	c.Note("start", int64(n.id))
 	n.process, n.off = p, false
 	c.resumeNetwork()
+	if c.standalone() {
+		c.durability.beforeStart(n)
+	}
 	config, env := n.config(), broker.Env{
 		FS: n.fs, Boot: fmt.Sprint(n.boot), Manual: true, Log: c.Logger(fmt.Sprintf("n%d ", n.id)),
 		NewID: p.newID, Now: p.now, Connect: p.connect, Probe: p.probe, SnapshotEvery: 8 << (c.Seed % 5), TidyEvery: time.Second,
@@ -111,8 +119,11 @@ func (n *node) start() {
 			p.b = b
 			return yield(struct{}{})
 		}
-		_, p.failure = broker.New(config, env)
-		p.ready = p.failure == nil
+		b, err := broker.New(config, env)
+		p.b, p.failure, p.ready = cmp.Or(b, p.b), err, err == nil
+		if p.ready && c.standalone() {
+			c.durability.afterStart(p)
+		}
 	})
 	p.afterWork()
 	p.poll()
@@ -262,7 +273,11 @@ func (p *process) stop() {
 
 // crash ends the process, and with power the machine.
 func (n *node) crash(power bool) {
-	n.c.noteDurable(n)
+	if n.c.standalone() {
+		n.c.durability.beforeCrash(n, power)
+	} else {
+		n.c.noteDurable(n)
+	}
 	n.c.disturb(n.id, 0)
 	if power {
 		n.c.Note("power cut", int64(n.id))
@@ -289,6 +304,9 @@ func (p *process) end() {
 // restartLater starts the broker again, before or after its session expires.
 func (n *node) restartLater() {
 	longest := []time.Duration{20 * time.Millisecond, 300 * time.Millisecond, 3 * time.Second}[n.c.Rand("restart").IntN(3)]
+	if n.c.standalone() {
+		longest = 100 * time.Millisecond
+	}
 	n.c.After(n.c.Between("restart", time.Millisecond, longest), n.start)
 }
 

@@ -26,9 +26,11 @@ type history struct {
 	c          *cluster
 	id         wire.PartitionID
 	retains    bool // no record is ever due for deletion
+	codec      wire.Codec
+	disordered bool // event times do not follow the clock
 	facts      []fact
 	leaderAcks []fact           // of batches with acks=1
-	refused    map[batchID]bool // every attempt failed for certain
+	refused    map[batchID]bool // every attempt failed for certain; nil if the workload does not check that
 	// record, if set, gives the contents of a batch's records.
 	record func(id batchID, i int32) (key, value []byte)
 }
@@ -58,6 +60,13 @@ func newRecords(c *cluster) workload {
 		settings := []string{
 			"flush=" + []string{"async", "async", "interval", "sync"}[r.IntN(4)],
 			"replica.lag.time=" + []string{"1s", "1s", "5s"}[r.IntN(3)],
+			fmt.Sprint("index.interval=", 128<<r.IntN(6)),
+		}
+		if c.standalone() {
+			settings = append(settings, fmt.Sprint("segment.bytes=", 4096<<r.IntN(3)))
+			if settings[0] = "flush=" + []string{"async", "interval", "sync"}[r.IntN(3)]; settings[0] != "flush=sync" {
+				settings = append(settings, fmt.Sprint("flush.bytes=", 4096<<r.IntN(4)), fmt.Sprintf("flush.interval=%dms", 20<<r.IntN(5)))
+			}
 		}
 		if r.IntN(5) == 0 {
 			settings = append(settings, "retention.bytes=4096")
@@ -84,11 +93,20 @@ func (w *records) start() {
 // use starts the clients of one partition.
 func (w *records) use(id wire.PartitionID, retains bool) {
 	c := w.c
-	h := &history{c: c, id: id, retains: retains, refused: map[batchID]bool{}}
+	h := &history{c: c, id: id, retains: retains, disordered: true, refused: map[batchID]bool{}}
+	if c.OneIn("codec", 4) {
+		h.codec = []wire.Codec{wire.Gzip, wire.Snappy, wire.Zstd}[c.Rand("codec").IntN(3)]
+	}
 	w.logs = append(w.logs, h)
-	p := &producer{history: h, client: c.newClient(), number: uint32(len(w.producers) + 1)}
-	w.producers = append(w.producers, p)
-	c.every("produce", 100*time.Millisecond, p.burst)
+	producers, interval := 1, 100*time.Millisecond
+	if c.standalone() {
+		producers, interval = 3, 25*time.Millisecond
+	}
+	for i := range producers {
+		p := &producer{history: h, client: c.newClient(), number: uint32(len(w.producers) + 1), leaderAck: i == 1}
+		w.producers = append(w.producers, p)
+		c.every("produce", interval, p.burst)
+	}
 	plain := &plainProducer{history: h, client: c.newClient()}
 	c.every("produce", 300*time.Millisecond, plain.send)
 	reader := &consumer{history: h, client: c.newClient(), epoch: wire.NoEpoch}
@@ -133,7 +151,9 @@ func (h *history) check() {
 	if h.retains && start > 0 {
 		c.Violate("%s starts at %d without retention", name, start)
 	}
-	h.checkLog(start, c.readLog(h.id))
+	log := c.readLog(h.id)
+	h.checkLog(start, log)
+	h.checkTimes(log)
 }
 
 func (h *history) checkLog(start wire.Offset, log []wire.Batch) {
@@ -172,16 +192,24 @@ func (h *history) checkLog(start wire.Offset, log []wire.Batch) {
 
 func (id batchID) records() int32 { return 1 + int32(id.number%3) }
 
+// value returns the contents of record i, which start with id.
+func (id batchID) value(i int32) []byte {
+	return append(wire.Append32(wire.Append32(nil, id.producer), id.number), bytes.Repeat([]byte{byte(i)}, 16+int(id.number*7%32))...)
+}
+
 // encode builds a batch whose records all carry id.
 func (h *history) encode(id batchID, producer wire.ProducerID, sequence int32) wire.Batch {
-	builder := wire.NewBuilder(wire.BuilderOptions{Topic: h.id.Topic, Partition: h.id.Partition, Producer: producer, BaseSequence: sequence, MaxBytes: 4096})
-	value := wire.Append32(wire.Append32(make([]byte, 0, 40), id.producer), id.number)[:40]
+	builder := wire.NewBuilder(wire.BuilderOptions{Topic: h.id.Topic, Partition: h.id.Partition, Codec: h.codec, Producer: producer, BaseSequence: sequence, MaxBytes: 4096})
 	for i := range id.records() {
-		var key []byte
+		key, value := []byte(nil), id.value(i)
 		if h.record != nil {
 			key, value = h.record(id, i)
 		}
-		if ok, err := builder.Add(h.c.Now.Wall, key, value, nil); !ok {
+		at := h.c.Now.Wall
+		if h.disordered {
+			at = h.c.eventTime()
+		}
+		if ok, err := builder.Add(at, key, value, nil); !ok {
 			panic(fmt.Sprintf("BUG: a record does not fit: %v", err))
 		}
 	}
@@ -199,6 +227,9 @@ func (h *history) identify(b wire.Batch) (id batchID) {
 	err := b.Records(&d, func(r *wire.Record) error {
 		in := wire.NewReader(r.Value)
 		id = batchID{in.U32(), in.U32()}
+		if h.record == nil && !bytes.Equal(r.Value, id.value(int32(r.Offset-b.BaseOffset()))) {
+			return wire.ErrCorrupt
+		}
 		return in.Err()
 	})
 	if err != nil || int32(b.Count()) != id.records() {

@@ -9,25 +9,27 @@ import (
 
 const maxInFlight = 5
 
-// A producer writes idempotently with acks=all, and retries until each batch is
-// acknowledged.
+// A producer writes idempotently. It retries until each batch is acknowledged, but
+// sometimes gives up on one that was refused.
 type producer struct {
 	*history
-	client   *client
-	number   uint32
-	made     uint32 // batches
-	session  wire.ProducerID
-	sequence int32
-	batches  []*pending // from the oldest unacknowledged one on
-	waiting  bool       // for a session, or before a retry
-	lastAck  time.Duration
-	acked    []commit // where its acknowledged batches end
+	client    *client
+	number    uint32
+	leaderAck bool   // acks=1, which on a standalone broker promises as much as acks=all
+	made      uint32 // batches
+	session   wire.ProducerID
+	sequence  int32
+	batches   []*pending // from the oldest unacknowledged one on
+	waiting   bool       // for a session, or before a retry
+	lastAck   time.Duration
+	acked     []commit // where its acknowledged batches end
 }
 
 type pending struct {
 	id            batchID
 	bytes         wire.Batch
 	flying, acked bool
+	inDoubt       bool // an attempt may have been appended
 }
 
 func (p *producer) burst() {
@@ -54,6 +56,10 @@ func (p *producer) pump() {
 		})
 		return
 	}
+	acks := wire.AcksAll
+	if p.leaderAck {
+		acks = wire.AcksLeader
+	}
 	for i, b := range p.batches {
 		if b.bytes == nil {
 			b.bytes = p.encode(b.id, p.session, p.sequence)
@@ -62,7 +68,7 @@ func (p *producer) pump() {
 		if !b.flying && !b.acked {
 			b.flying = true
 			var next bool
-			p.produce(p.client, b.id, b.bytes, wire.AcksAll, func(r wire.ProduceResult) { p.settle(b, next, r) })
+			p.produce(p.client, b.id, b.bytes, acks, func(r wire.ProduceResult) { p.settle(b, next, r) })
 			next = i == 0 && p.leaderIsCurrent()
 		}
 	}
@@ -72,7 +78,7 @@ func (p *producer) pump() {
 // missed an election.
 func (p *producer) leaderIsCurrent() bool {
 	to, state := p.client.leaders[p.id].node, p.c.image.Partition(p.id)
-	if to == wire.NoNode {
+	if to <= 0 {
 		return false
 	}
 	v := p.c.node(to).view(p.id)
@@ -83,7 +89,7 @@ func (p *producer) leaderIsCurrent() bool {
 // had all batches before b.
 func (p *producer) settle(b *pending, next bool, r wire.ProduceResult) {
 	c := p.c
-	b.flying = false
+	b.flying, b.inDoubt = false, b.inDoubt || !r.Code.Definite()
 	gap := r.Code == wire.CodeUnknownProducer || r.Code == wire.CodeOutOfOrderSequence
 	switch {
 	case r.Code == wire.CodeOK:
@@ -100,6 +106,9 @@ func (p *producer) settle(b *pending, next bool, r wire.ProduceResult) {
 		c.Violate("%s: the leader has lost the state of a producer: %v: %s", c.name(p.id), r.Code, r.Message)
 	case !gap && !r.Code.Retriable():
 		c.Violate("%s: produce: %v: %s", c.name(p.id), r.Code, r.Message)
+	case p.refused != nil && !b.inDoubt && len(p.batches) > 0 && b == p.batches[len(p.batches)-1] && c.OneIn("give up", 20):
+		c.Count("refused batch given up") // the next one reuses its sequence
+		p.batches, p.sequence, p.refused[b.id] = p.batches[:len(p.batches)-1], p.sequence-b.id.records(), true
 	}
 	if !p.waiting {
 		p.waiting = true
@@ -112,6 +121,10 @@ func (p *producer) settle(b *pending, next bool, r wire.ProduceResult) {
 
 // produce makes one attempt, and records an acknowledgement.
 func (h *history) produce(cl *client, id batchID, b wire.Batch, acks int8, done func(wire.ProduceResult)) {
+	if h.c.net.jitter && h.c.OneIn("busy", 60) { // as from a full queue, while later batches pass
+		h.c.After(time.Millisecond, func() { done(wire.ProduceResult{Code: wire.CodeBusy}) })
+		return
+	}
 	resp := new(wire.ProduceResponse)
 	cl.callLeader(h.id, &wire.ProduceRequest{Acks: acks, TimeoutMillis: 1000, Batches: []wire.Batch{b}}, resp, func(err error) {
 		r := wire.ProduceResult{Code: wire.CodeOf(err)}
@@ -119,7 +132,7 @@ func (h *history) produce(cl *client, id batchID, b wire.Batch, acks int8, done 
 			r = resp.Results[0]
 		}
 		h.c.Note("produced: "+r.Code.Error(), int64(id.producer), int64(id.number), int64(r.Base), int64(r.Epoch))
-		if r.Code == wire.CodeOK && acks == wire.AcksAll {
+		if r.Code == wire.CodeOK && (acks == wire.AcksAll || h.c.standalone()) {
 			h.learn(fact{id, r.Base, r.Epoch})
 		} else if r.Code == wire.CodeOK {
 			h.leaderAcks = append(h.leaderAcks, fact{id, r.Base, r.Epoch})
@@ -149,21 +162,28 @@ func (p *plainProducer) send() {
 // A consumer reads a partition from its start.
 type consumer struct {
 	*history
-	client   *client
-	position wire.Offset
-	epoch    wire.Epoch // of the last batch read
-	resetBy  wire.Epoch // of the leader whose log start it last moved to
+	client    *client
+	position  wire.Offset
+	epoch     wire.Epoch // of the last batch read
+	resetBy   wire.Epoch // of the leader whose log start it last moved to
+	watermark commit     // the last high watermark, and the epoch of the leader that sent it
 }
 
 func (r *consumer) fetch() {
-	at := wire.FetchPartition{Topic: r.id.Topic, Partition: r.id.Partition, Offset: r.position, Epoch: wire.NoEpoch, LastEpoch: r.epoch, MaxBytes: 4096}
-	req := &wire.FetchRequest{Replica: wire.NoNode, MaxWaitMillis: 300, MinBytes: 1, MaxBytes: 4096, Partitions: []wire.FetchPartition{at}}
+	rnd := r.c.Rand("fetch")
+	at := wire.FetchPartition{Topic: r.id.Topic, Partition: r.id.Partition, Offset: r.position, Epoch: wire.NoEpoch, LastEpoch: r.epoch, MaxBytes: 1 + rnd.Uint32N(8192)}
+	req := &wire.FetchRequest{Replica: wire.NoNode, MaxWaitMillis: 300, MinBytes: 1 + rnd.Uint32N(300), MaxBytes: 1 + rnd.Uint32N(8192),
+		Plain: rnd.IntN(3) == 0, Partitions: []wire.FetchPartition{at}}
 	resp := new(wire.FetchResponse)
 	r.client.callLeader(r.id, req, resp, func(err error) {
 		if err == nil {
 			r.take(&resp.Partitions[0])
 		}
-		r.c.After(r.c.Between("consume", 0, 300*time.Millisecond), r.fetch)
+		pause := 300 * time.Millisecond
+		if r.c.standalone() {
+			pause /= 10
+		}
+		r.c.After(r.c.Between("consume", 0, pause), r.fetch)
 	})
 }
 
@@ -186,6 +206,10 @@ func (r *consumer) take(res *wire.FetchResult) {
 	switch {
 	case res.Code.Retriable(), res.Code == wire.CodeCorrupt && c.rotten != nil:
 	case res.Code == wire.CodeOK:
+		if res.Epoch == r.watermark.epoch && res.Committed < r.watermark.end {
+			c.Violate("%s: the high watermark fell from %d to %d within epoch %d", c.name(r.id), r.watermark.end, res.Committed, res.Epoch)
+		}
+		r.watermark = commit{res.Committed, res.Epoch}
 		for _, b := range c.splitBatches(res.Data) {
 			if b.BaseOffset() != r.position {
 				c.Violate("%s: a consumer at %d got the batch at %d", c.name(r.id), r.position, b.BaseOffset())
@@ -197,8 +221,13 @@ func (r *consumer) take(res *wire.FetchResult) {
 		r.position, r.epoch, r.resetBy = res.LogStart, wire.NoEpoch, res.Epoch
 	case res.Code == wire.CodeOutOfRange && r.epoch == wire.NoEpoch && res.Epoch < r.resetBy:
 		// Without an epoch in the request, a deposed leader cannot tell that it is behind.
-	case res.Code == wire.CodeTruncated && c.mayHaveLost(r.id, commit{r.position, r.epoch}),
-		res.Code == wire.CodeOutOfRange && r.epoch == wire.NoEpoch && c.mayHaveLost(r.id, commit{r.position, r.resetBy}):
+	case res.Code == wire.CodeTruncated && res.DivergeEnd <= r.position && c.mayHaveLost(r.id, commit{r.position, r.epoch}):
+		c.Count("consumer told of a truncation")
+		r.position, r.epoch = 0, wire.NoEpoch
+		if c.standalone() { // among replicas, the next leader may be a deposed one that never had this position
+			r.position, r.epoch = max(res.DivergeEnd, 0), res.Diverge
+		}
+	case res.Code == wire.CodeOutOfRange && r.epoch == wire.NoEpoch && c.mayHaveLost(r.id, commit{r.position, r.resetBy}):
 		r.position, r.epoch = 0, wire.NoEpoch
 	default:
 		c.Violate("%s: a consumer at %d of epoch %d got %v from the log %d to %d of epoch %d", c.name(r.id), r.position, r.epoch, res.Code, res.LogStart, res.End, res.Epoch)
