@@ -2,6 +2,7 @@ package coord
 
 import (
 	"github.com/teralog/teralog/coord/internal/raftstore"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 )
@@ -17,7 +18,7 @@ const (
 	Level2 Level = 2 // replication and everything built on it
 	Level3 Level = 3 // brokers act on partial failures
 
-	MaxLevel = Level3
+	MaxLevel Level = build.MaxLevel
 )
 
 // Level returns the committed feature level.

@@ -9,7 +9,8 @@ out=$(realpath "$1")
 shift
 (($#)) || set -- amd64 arm64
 cd "$(dirname "$0")/.."
-version=$(sed -n 's/^const Software = "\(.*\)"/\1/p' wire/version.go)
+# An untagged commit must sort after the packages of 0.1.0, which Go's pseudo-version does not.
+version=$(go run -buildvcs=true . version | sed -E 's/^teralog ([^ ]+).*/\1/; s/^0\.0\.0-/0.1.0+/; s/^devel/0.1.0+0devel/; s/-/~/g')
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 

@@ -46,3 +46,16 @@ func TestGuaranteesNameTheirTests(t *testing.T) {
 		}
 	}
 }
+
+func TestEveryAlertHasAdvice(t *testing.T) {
+	page := readPage(t, "../docs/alerts.md")
+	alerts := regexp.MustCompile(`- alert: Teralog(\w+)`).FindAllStringSubmatch(readPage(t, "../deploy/prometheus/alerts.yml"), -1)
+	for _, m := range alerts {
+		if !strings.Contains(page, "`"+m[1]+"`") {
+			t.Errorf("docs/alerts.md lacks %s", m[1])
+		}
+	}
+	if len(alerts) == 0 {
+		t.Error("found no alerts")
+	}
+}

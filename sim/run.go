@@ -34,6 +34,11 @@ const help = `Usage: teralog sim one|cluster|raft|kill|torture|site-loss [flags]
   teralog sim torture --nodes 3         ten minutes of faults against real brokers
   teralog sim site-loss                 lose a real cluster, promote its mirror, fail back
 
+Flags of one, cluster and raft:
+  -seed N   the first seed (default 1)
+  -seeds N  how many to run (default 1)
+  -trace    print every event of one seed
+
 A seed always gives the same run. A failure prints the violation, the last events
 and the command that reproduces it; sim raft also prints a minimized scenario.
 With -o json every subcommand prints one JSON object, and a trace goes to stderr.

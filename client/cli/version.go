@@ -1,27 +1,22 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"runtime"
-	"runtime/debug"
+	"strconv"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/build"
 )
 
 // Version is the command `teralog version`.
 func Version(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags("Usage: teralog version [-o json]\n", out)
-	revision := "unknown revision"
-	if b, ok := debug.ReadBuildInfo(); ok {
-		for _, s := range b.Settings {
-			if s.Key == "vcs.revision" {
-				revision = s.Value
-			}
-		}
-	}
 	return f.runLocal(ctx, args, 0, 0, func([]string) error {
-		v := map[string]string{"version": wire.Software, "revision": revision, "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH}
-		return f.report(v, "teralog %s (%s, %s, %s/%s)", wire.Software, revision, runtime.Version(), runtime.GOOS, runtime.GOARCH)
+		revision := cmp.Or(build.Revision(), "unknown revision")
+		v := map[string]string{"version": build.Version(), "revision": revision, "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,
+			"min_feature_level": "1", "max_feature_level": strconv.Itoa(build.MaxLevel)}
+		return f.report(v, "teralog %s (%s, %s, %s/%s), feature levels 1 to %d", build.Version(), revision, runtime.Version(), runtime.GOOS, runtime.GOARCH, build.MaxLevel)
 	})
 }

@@ -17,7 +17,6 @@ import (
 type World struct {
 	Seed      uint64
 	Now       mem.Now
-	Skew      int64          // offset of the wall clock, ms
 	Hash      uint64         // of everything noted
 	Steps     int            // events run
 	Trace     io.Writer      // gets every note; may be nil
@@ -167,13 +166,13 @@ func (w *World) Run(until time.Duration) {
 	for len(w.events) > 0 && w.Violation == "" && w.events[0].at <= until {
 		e := w.events.pop()
 		w.Now.Mono = e.at
-		w.Now.Wall = WallBegin + e.at.Milliseconds() + w.Skew
+		w.Now.Wall = WallBegin + e.at.Milliseconds()
 		w.Steps++
 		e.do()
 	}
 	if w.Violation == "" && w.Now.Mono < until {
 		w.Now.Mono = until
-		w.Now.Wall = WallBegin + until.Milliseconds() + w.Skew
+		w.Now.Wall = WallBegin + until.Milliseconds()
 	}
 }
 
