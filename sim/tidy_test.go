@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"go/ast"
 	"go/parser"
@@ -40,6 +41,7 @@ var arrows = map[string][]string{
 
 	"internal/handlertopic": {"wire"},
 	"internal/transport":    {"mem", "golang.org/x/sys"},
+	"internal/build":        {}, // any package may import it
 
 	"sim/testcluster": {"broker", "storage", "wire", "mem"},
 
@@ -140,7 +142,7 @@ func allowed(room, imp string, test bool) bool {
 		return imp != "net/http" && imp != "net/http/pprof" || test || slices.Contains(httpRooms, room)
 	}
 	if target, ours := strings.CutPrefix(imp, module+"/"); ours {
-		if imp = parent(target); imp == room {
+		if imp = parent(target); imp == room || imp == "internal/build" {
 			return true
 		}
 	}
@@ -224,4 +226,64 @@ func TestUntidy(t *testing.T) {
 	f("repl/internal/isr", "a.go", `func f() { go f() }`, 1)
 	f("repl", "a.go", `import "`+module+`/repl/internal/isr"`, 0)
 	f("mem", "a.go", `import "example.org/other"`, 1)
+}
+
+// Limits on the size of types, whose counts include the members of embedded types. When one
+// is reached, give the new work a type of its own.
+const maxMethods = 110
+
+var (
+	maxMethodsOf = map[string]int{"broker.Broker": 70, "repl.Partition": 70}
+	maxFieldsOf  = map[string]int{"repl.Partition": 30}
+)
+
+// maxUntestedLines is the size above which an internal package needs its own tests.
+const maxUntestedLines = 200
+
+func TestTypeSizes(t *testing.T) {
+	all := declaredTypes(sources(t))
+	for name := range maxMethodsOf {
+		if all[name] == nil {
+			t.Errorf("there is no type %s", name)
+		}
+	}
+	for name := range all {
+		methods, fields := all.size(name)
+		if limit := cmp.Or(maxMethodsOf[name], maxMethods); methods > limit {
+			t.Errorf("%s has %d methods, more than %d", name, methods, limit)
+		}
+		if limit, ok := maxFieldsOf[name]; ok && fields > limit {
+			t.Errorf("%s has %d fields, more than %d", name, fields, limit)
+		}
+	}
+}
+
+func TestNestingHidesNoMembers(t *testing.T) {
+	all := declaredTypes([]source{parseSource(t, "p", "a.go", `package p
+		type T struct { a, b int; c struct { d, e int }; *inner; named inner }
+		type inner struct { f, g int }
+		func (*T) one() {}
+		func (inner) two() {}`)})
+	if methods, fields := all.size("p.T"); methods != 2 || fields != 7 {
+		t.Fatalf("%d methods and %d fields", methods, fields)
+	}
+}
+
+func TestInternalPackagesHaveTests(t *testing.T) {
+	lines, tested := map[string]int{}, map[string]bool{}
+	for _, s := range sources(t) {
+		if s.test() {
+			tested[s.pkg] = tested[s.pkg] || slices.ContainsFunc(s.Decls, func(d ast.Decl) bool {
+				f, ok := d.(*ast.FuncDecl)
+				return ok && strings.HasPrefix(f.Name.Name, "Test")
+			})
+		} else if s.internal() {
+			lines[s.pkg] += s.lines.LineCount()
+		}
+	}
+	for pkg, n := range lines {
+		if n > maxUntestedLines && !tested[pkg] {
+			t.Errorf("%s has %d lines and no tests", pkg, n)
+		}
+	}
 }
