@@ -153,7 +153,22 @@ func (r *recovery) loadEpochs() error {
 		r.epochs.dirty = true
 		return nil
 	}
+	r.dropUnconfirmedEpoch()
 	return err
+}
+
+// dropUnconfirmedEpoch forgets the newest epoch if it starts in a missing segment and
+// there is no recovery point. It may have written nothing, and older batches may have
+// been fetched since the file was saved. The scan or a repair restores a real one.
+func (r *recovery) dropUnconfirmedEpoch() {
+	h := &r.epochs
+	if !r.in.Replica || r.in.Point != nil || r.in.Clean != nil || len(h.list) < 2 {
+		return
+	}
+	if at := h.list[len(h.list)-1].start; r.start <= at && at < r.point.SegmentBase {
+		i := slices.IndexFunc(h.list, func(e epochStart) bool { return e.start == at })
+		h.list, h.dirty = h.list[:max(i, 1)], true
+	}
 }
 
 // dropBelowStart finishes what a Reclaim began.

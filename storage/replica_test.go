@@ -190,3 +190,25 @@ func TestCreateUnderTwoShortages(t *testing.T) {
 		}
 	}
 }
+
+// A repair asks for the epochs that the history names, and no donor has one that is too new.
+func TestMissingSegmentKeepsNoUnconfirmedEpoch(t *testing.T) {
+	fs := NewMemFS(1)
+	_, l := openTestReplica(t, fs)
+	replicateEmpty(t, l, 0, 3, 0)
+	if err := l.SetEpoch(1); err != nil { // it led without writing
+		t.Fatal(err)
+	}
+	replicateEmpty(t, l, 3, 7, 0)
+	if err := l.Roll(); err != nil {
+		t.Fatal(err)
+	}
+	fs = fs.Clone()
+	if err := fs.Remove(segmentName(l.home.path, 0, logSuffix)); err != nil {
+		t.Fatal(err)
+	}
+	_, l = openTestReplica(t, fs)
+	if v := l.View(); v.End() != 7 || v.EpochBefore(7) != 0 {
+		t.Fatalf("the log ends at %d in epoch %d, want 7 and 0", v.End(), v.EpochBefore(v.End()))
+	}
+}
