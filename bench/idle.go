@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench/internal/host"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -127,7 +128,7 @@ func dialAll(ctx context.Context, t *target, n int, m *meter) ([]*wire.Conn, err
 		running.Go(func() {
 			for i := int(next.Add(1)) - 1; i < n && ctx.Err() == nil; i = int(next.Add(1)) - 1 {
 				began := time.Now()
-				c, err := wire.Dial(ctx, dialerFor(t.Addr, i), t.Addr, wire.DialOptions{Client: "teralog-bench", Software: wire.Software, TLS: t.tls})
+				c, err := wire.Dial(ctx, dialerFor(t.Addr, i), t.Addr, wire.DialOptions{Client: "teralog-bench", Software: build.Version(), TLS: t.tls})
 				if err != nil {
 					cancel(fmt.Errorf("connection %d: %w", i+1, err))
 					return

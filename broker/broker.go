@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -62,7 +63,7 @@ func New(c Config, e Env) (*Broker, error) {
 	if e.Manual {
 		b.node.SetState(node.Serving)
 	}
-	b.events.Record(events.Start, slog.String("version", wire.Software), slog.Bool("clean", b.Clean()), slog.Int("topics", len(b.Image().Topics())),
+	b.events.Record(events.Start, slog.String("version", build.Version()), slog.Bool("clean", b.Clean()), slog.Int("topics", len(b.Image().Topics())),
 		slog.Int("partitions", len(b.Set().Partitions())), slog.Duration("took", b.startTook))
 	return b, nil
 }

@@ -7,27 +7,27 @@ import (
 // An EventKind says what happened.
 type EventKind uint8
 
-// What happens to a broker, with the fields that come with it.
+// The kinds of events. Each comment lists the fields, and is copied into docs/events.md.
 const (
 	EventStart              EventKind = iota + 1 // version, clean, topics, partitions, took
 	EventStop                                    // why
 	EventClockJumped                             // by
 	EventTopicCreated                            // topic, id, partitions
 	EventTopicDeleted                            // topic, id, partitions
-	EventSegmentRolled                           // topic, part, offset: the first of the new segment
-	EventLogTrimmed                              // topic, part, from, to: the offsets dropped at its beginning, to exclusive
-	EventLogTruncated                            // topic, part, offset, bytes: cut off behind its end by a start, and err, why
+	EventSegmentRolled                           // topic, part, offset (the first of the new segment)
+	EventLogTrimmed                              // topic, part, from, to (exclusive)
+	EventLogTruncated                            // topic, part, offset, bytes (cut off by recovery), err
 	EventPartitionOffline                        // topic, part, err
-	EventDamageFound                             // topic, part, from, to: offsets, to exclusive
+	EventDamageFound                             // topic, part, from, to (exclusive)
 	EventFlushLate                               // dir, took
 	EventDirectorySlow                           // dir, why
 	EventDirectoryOffline                        // dir, err
-	EventLimitReached                            // limit, and what it met
-	EventLimitLeft                               // limit: there is room again
-	EventClientRefused                           // reason, remote, and what was asked for
-	EventRetentionHeld                           // topic, part, bytes: kept though old by a clock that jumped
+	EventLimitReached                            // limit, and details of the refused request
+	EventLimitLeft                               // limit
+	EventClientRefused                           // reason, remote, and details of the request
+	EventRetentionHeld                           // topic, part, bytes
 	EventCertificateLoaded                       // cert, expires
-	EventCertificateRefused                      // err: the old one stays
+	EventCertificateRefused                      // err
 	EventControllerChanged                       // node
 	EventBrokerFenced                            // node, epoch
 	EventBrokerUnfenced                          // node, epoch

@@ -3,6 +3,7 @@ package broker
 import (
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"regexp"
 	"slices"
@@ -54,26 +55,39 @@ func TestReference(t *testing.T) {
 		}
 		return table
 	})
-	f("metrics.md", func(string) string {
-		var rows []string
-		for _, m := range append(metricFamilies(t), kafkaMetricFamilies(t)...) {
-			rows = append(rows, markdownRow(markdownCode(m.name), m.kind, m.help))
-		}
-		slices.Sort(rows)
-		return markdownHeader("Metric", "Type", "Meaning") + strings.Join(rows, "")
-	})
+	f("metrics.md", func(string) string { return metricTable(t) })
+	f("events.md", func(string) string { return eventTable(t) })
 	f("errors.md", func(old string) string { return errorCodeTable(t, old) })
 }
 
-// kafkaMetricFamilies returns the metrics that only a broker with kafka-listen serves.
-func kafkaMetricFamilies(t *testing.T) []metricFamily {
-	var text strings.Builder
-	w := metrics.NewWriter(&text)
-	kafka.NewServer(kafka.Config{}).Metrics(w)
-	if err := w.Flush(); err != nil {
-		t.Fatal(err)
+func metricTable(t *testing.T) string {
+	r := newRig(t)
+	defer r.stop()
+	var rows []string
+	w := metrics.NewWriter(io.Discard)
+	w.Declared = func(name string, kind metrics.Kind, help string, labels []string) {
+		rows = append(rows, markdownRow(markdownCode(name), string(kind), markdownCode(strings.Join(labels, "`, `")), help))
 	}
-	return parseFamilies(text.String())
+	r.b.services.writeMetrics(w)
+	kafka.NewServer(kafka.Config{}).Metrics(w)
+	slices.Sort(rows)
+	return markdownHeader("Metric", "Type", "Labels", "Meaning") + strings.Join(rows, "")
+}
+
+// eventTable takes the fields from the comments on the EventKind constants.
+func eventTable(t *testing.T) string {
+	source, err := os.ReadFile("events.go")
+	comments := regexp.MustCompile(`(?m)^\tEvent\w+ .*// (.*)`).FindAllStringSubmatch(string(source), -1)
+	if len(comments) != len(kinds)-1 {
+		t.Fatalf("%d comments for %d kinds: %v", len(comments), len(kinds)-1, err)
+	}
+	var rows []string
+	for i, k := range kinds[1:] {
+		limited := map[bool]string{true: "yes"}[k.Throttled]
+		rows = append(rows, markdownRow(markdownCode(k.Name), strings.ToLower(k.Level.String()), limited, k.Message, comments[i][1]))
+	}
+	slices.Sort(rows)
+	return markdownHeader("Kind", "Level", "Limited", "Log message", "Fields") + strings.Join(rows, "")
 }
 
 // errorCodeTable lists every code. The last column is edited in the page and

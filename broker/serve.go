@@ -19,9 +19,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/exitcode"
 	"github.com/teralog/teralog/broker/internal/sdnotify"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
-	"github.com/teralog/teralog/wire"
 )
 
 const serveHelp = `Usage: teralog serve [flags]
@@ -121,7 +121,7 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 		b.ServeTLS(l.tls)
 	}
 	fmt.Fprintf(out, "teralog %s ready: %v, data %s, node %d, cluster %v, %d topics\n",
-		wire.Software, l, strings.Join(c.Dirs(), ","), c.Node, b.Cluster(), len(b.Image().Topics()))
+		build.Version(), l, strings.Join(c.Dirs(), ","), c.Node, b.Cluster(), len(b.Image().Topics()))
 	serving, end := context.WithCancel(ctx)
 	defer end()
 	go b.reloadOn(serving, hangups)

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"io"
 	"slices"
 	"sync"
 
@@ -113,8 +112,7 @@ func (l serviceList) changed(image *coord.Image) {
 }
 
 // writeMetrics writes the metrics of all services.
-func (l serviceList) writeMetrics(out io.Writer) error {
-	w := metrics.NewWriter(out)
+func (l serviceList) writeMetrics(w *metrics.Writer) error {
 	for _, s := range l {
 		if s.metrics != nil {
 			s.metrics(w)

@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/broker/internal/monitor"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/build"
 )
 
 // storageMonitorService watches the disks and the replicas.
@@ -88,26 +88,28 @@ func (b *Broker) statusService() (service, error) {
 	}, nil
 }
 
-func (b *Broker) writeMetrics(out io.Writer) error { return b.services.writeMetrics(out) }
+func (b *Broker) writeMetrics(out io.Writer) error {
+	return b.services.writeMetrics(metrics.NewWriter(out))
+}
 
 func (b *Broker) statusMetrics(w *metrics.Writer) {
-	w.Family("teralog_build", metrics.Gauge, "Always 1; the label holds the software version.")
-	w.Sample(1, "version", wire.Software)
+	w.Family("teralog_build", metrics.Gauge, "Always 1; the label holds the software version.", "version")
+	w.Sample(1, build.Version())
 	w.Gauge("teralog_ready", "1 while /readyz reports ready.", metrics.Bool(monitor.Readiness(b.node, b.admission).Ready))
 	w.Gauge("teralog_metadata_leader_known", "1 while this broker knows the controller.", metrics.Bool(!b.node.Leaderless()))
 	w.Gauge("teralog_topics", "Topics in the cluster.", float64(len(b.node.Image().Topics())))
 	w.Gauge("teralog_partitions_expected", "Partitions assigned to this broker, online or not.", float64(b.node.Assigned()))
-	w.Family("teralog_directory_up", metrics.Gauge, "1 while the data directory is online.")
+	w.Family("teralog_directory_up", metrics.Gauge, "1 while the data directory is online.", "dir")
 	for _, d := range b.node.Dirs().Status() {
-		w.Sample(metrics.Bool(d.Err == nil), "dir", d.Path)
+		w.Sample(metrics.Bool(d.Err == nil), d.Path)
 	}
 	w.Family("teralog_tls_certificate_expires_seconds", metrics.Gauge, "Unix time of the earliest expiry in the certificate chain.")
 	if b.certs != nil {
 		w.Sample(float64(b.certs.Expires().Unix()))
 	}
-	w.Family("teralog_events_total", metrics.Counter, "Events by kind, including suppressed ones.")
+	w.Family("teralog_events_total", metrics.Counter, "Events by kind, including suppressed ones.", "kind")
 	for k := EventStart; k < endOfKinds; k++ {
-		w.Sample(float64(b.events.Count(k.String())), "kind", k.String())
+		w.Sample(float64(b.events.Count(k.String())), k.String())
 	}
 	w.Counter("teralog_events_kept_total", "Sequence number of the newest event.", float64(b.events.Last()))
 }

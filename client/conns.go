@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -97,7 +98,7 @@ func (s *conns) dial(ctx context.Context, addr string, k *slot) (*wire.Conn, err
 	s.mu.Lock()
 	k.cancelDial = cancel
 	s.mu.Unlock()
-	conn, err := wire.Dial(bounded, s.c.o.Dialer, addr, wire.DialOptions{Client: s.c.o.Name, Software: wire.Software, Pool: frames, TLS: s.c.o.TLS, Credentials: s.c.o.Credentials})
+	conn, err := wire.Dial(bounded, s.c.o.Dialer, addr, wire.DialOptions{Client: s.c.o.Name, Software: build.Version(), Pool: frames, TLS: s.c.o.TLS, Credentials: s.c.o.Credentials})
 
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,4 +1,6 @@
 package wire
 
-// Software is the version of this build, as Hello and the command line tell it.
+// Software is the version of the first release.
+//
+// Deprecated: use HelloResponse.Software for a broker, or debug.ReadBuildInfo.
 const Software = "0.1.0"

@@ -14,6 +14,7 @@ import (
 	"unicode"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -154,5 +155,5 @@ func handshake(ctx context.Context, o client.Options, addr string) error {
 }
 
 func dial(ctx context.Context, o client.Options, addr string) (*wire.Conn, error) {
-	return wire.Dial(ctx, &net.Dialer{}, addr, wire.DialOptions{Client: o.Name, Software: wire.Software, TLS: o.TLS, Credentials: o.Credentials})
+	return wire.Dial(ctx, &net.Dialer{}, addr, wire.DialOptions{Client: o.Name, Software: build.Version(), TLS: o.TLS, Credentials: o.Credentials})
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -161,7 +162,7 @@ func (c *Cluster) each(f func(id int) error) error {
 func (c *Cluster) Metadata(ctx context.Context, id int) (*wire.MetadataResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	conn, err := wire.Dial(ctx, &net.Dialer{}, c.servers[id-1], wire.DialOptions{Client: "teralog-local", Software: wire.Software})
+	conn, err := wire.Dial(ctx, &net.Dialer{}, c.servers[id-1], wire.DialOptions{Client: "teralog-local", Software: build.Version()})
 	if err != nil {
 		return nil, err
 	}

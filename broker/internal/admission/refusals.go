@@ -51,13 +51,13 @@ func RetryAfter(err error) time.Duration {
 
 // WriteMetrics writes the refusal counts and disk levels.
 func (c *Controller) WriteMetrics(w *metrics.Writer) {
-	w.Family("teralog_refused_total", metrics.Counter, "Refused connections, requests and parts of requests, by limit.")
+	w.Family("teralog_refused_total", metrics.Counter, "Refused connections, requests and parts of requests, by limit.", "reason")
 	for l := wire.NoLimit + 1; l < wire.NumLimits; l++ {
-		w.Sample(float64(c.Refusals(l)), "reason", l.String())
+		w.Sample(float64(c.Refusals(l)), l.String())
 	}
 	w.Counter("teralog_shed_total", "Batches and partition reads refused in favour of topics of higher priority.", float64(c.shedder.shed.Load()))
-	w.Family("teralog_directory_mark", metrics.Gauge, "Disk watermark reached: 0 none, 1 disk-warn, 2 disk-refuse, 3 disk-protect.")
+	w.Family("teralog_directory_mark", metrics.Gauge, "Disk watermark reached: 0 none, 1 disk-warn, 2 disk-refuse, 3 disk-protect.", "dir")
 	for _, d := range c.config.Dirs {
-		w.Sample(float64(c.DiskLevel(d)), "dir", d.Path())
+		w.Sample(float64(c.DiskLevel(d)), d.Path())
 	}
 }

@@ -115,9 +115,9 @@ func (l *Logins) HTTP(r *http.Request) (*admission.Caller, error) {
 
 // WriteMetrics writes the login counters.
 func (l *Logins) WriteMetrics(w *metrics.Writer) {
-	w.Family("teralog_logins_total", metrics.Counter, "Login attempts by outcome.")
-	w.Sample(float64(l.succeeded.Load()), "outcome", "ok")
-	w.Sample(float64(l.failed.Load()), "outcome", "failed")
-	w.Sample(float64(l.throttled.Load()), "outcome", "throttled")
+	w.Family("teralog_logins_total", metrics.Counter, "Login attempts by outcome.", "outcome")
+	w.Sample(float64(l.succeeded.Load()), "ok")
+	w.Sample(float64(l.failed.Load()), "failed")
+	w.Sample(float64(l.throttled.Load()), "throttled")
 	w.Counter("teralog_connections_revoked_total", "Connections closed because their login ceased to be valid.", float64(l.revoked.Load()))
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -105,7 +106,7 @@ func (b *Broker) overview(q *Query) (any, error) {
 	now, s := b.Data.Now(), metrics.Summarize(b.Set.Partitions(), b.Data.Now())
 	o := &Overview{
 		Now: now.Mono.Milliseconds(), Wall: now.Wall,
-		Node: int32(b.Node), Cluster: b.Cluster.String(), Version: wire.Software, Address: b.address(),
+		Node: int32(b.Node), Cluster: b.Cluster.String(), Version: build.Version(), Address: b.address(),
 		Start: b.Member.Dirs().Metadata().Start().Number, Started: now.Wall - now.Mono.Milliseconds(), Events: []json.RawMessage{},
 		Topics: len(b.Data.Image().Topics()), Partitions: b.Member.Assigned(), Queued: s.Queued,
 		Counters: counters{

@@ -42,8 +42,8 @@ func (d *Plane) WriteMetrics(w *metrics.Writer) {
 	w.Gauge("teralog_parked_fetches", "Fetches waiting for records.", float64(d.Delayed()))
 	w.Gauge("teralog_fetch_session_partitions", "Partition slots reserved by consumer fetch sessions.", float64(d.watches.Used()))
 	w.Counter("teralog_cold_pause_seconds_total", "Deprecated and always 0: CPU pressure does not pause readers.", 0)
-	w.Family("teralog_handover_seconds", metrics.Histogram, "Time from append to delivery to a consumer, sampled one in seven. Topics beyond the first 100 share the empty name.")
-	d.delivery.each(func(topic string, l *mem.Latency) { w.Histogram(l, "topic", topic) })
+	w.Family("teralog_handover_seconds", metrics.Histogram, "Time from append to delivery to a consumer, sampled one in seven. Topics beyond the first 100 share the empty name.", "topic")
+	d.delivery.each(func(topic string, l *mem.Latency) { w.Histogram(l, topic) })
 }
 
 // maxTimedTopics bounds the topics with a delivery histogram of their own.

@@ -95,9 +95,9 @@ func (c *Coordinator) WriteMetrics(w *metrics.Writer) {
 	w.Histogram(&s.rebalanceTime)
 
 	byGroup := func(name, help string, value func(status) float64) {
-		w.Family(name, metrics.Gauge, help)
+		w.Family(name, metrics.Gauge, help, "group")
 		for _, g := range groups {
-			w.Sample(value(g), "group", g.Name)
+			w.Sample(value(g), g.Name)
 		}
 	}
 	byGroup("teralog_group_members", "Members of the group.", func(g status) float64 { return float64(g.MemberCount) })
@@ -108,16 +108,16 @@ func (c *Coordinator) WriteMetrics(w *metrics.Writer) {
 	byGroup("teralog_group_overtaken_partitions", "Partitions that deleted records before the group consumed them.", func(g status) float64 { return float64(g.overtaken) })
 	byGroup("teralog_group_retry_records", "Records that wait in the group's retry topics.", func(g status) float64 { return float64(g.retries) })
 	byGroup("teralog_group_dead_letters", "Records that wait in the group's dead-letter topic.", func(g status) float64 { return float64(g.deadLetters) })
-	w.Family("teralog_group_retries_total", metrics.Counter, "Repeated attempts of the group's handlers, in every retry mode.")
+	w.Family("teralog_group_retries_total", metrics.Counter, "Repeated attempts of the group's handlers, in every retry mode.", "group")
 	for _, g := range groups {
-		w.Sample(float64(g.retried), "group", g.Name)
+		w.Sample(float64(g.retried), g.Name)
 	}
 
 	byTopic := func(name, help string, value func(wire.Lag) float64) {
-		w.Family(name, metrics.Gauge, help)
+		w.Family(name, metrics.Gauge, help, "group", "topic")
 		for _, g := range groups {
 			for _, t := range g.topics {
-				w.Sample(value(t.Lag), "group", g.Name, "topic", t.name)
+				w.Sample(value(t.Lag), g.Name, t.name)
 			}
 		}
 	}

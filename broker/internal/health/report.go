@@ -72,9 +72,9 @@ func (r *Report) Findings() (all []wire.Finding) {
 
 // WriteMetrics writes the number of findings by kind and severity.
 func (r *Report) WriteMetrics(w *metrics.Writer) {
-	w.Family("teralog_health_findings", metrics.Gauge, "This broker's findings in cluster health, by kind and severity. The controller adds those about the cluster.")
+	w.Family("teralog_health_findings", metrics.Gauge, "This broker's findings in cluster health, by kind and severity. The controller adds those about the cluster.", "kind", "severity")
 	for _, c := range r.classes {
-		w.Sample(float64(c.count), "kind", c.kind, "severity", c.severity.String())
+		w.Sample(float64(c.count), c.kind, c.severity.String())
 	}
 }
 

@@ -94,9 +94,9 @@ func (s *Server) Metrics(w *metrics.Writer) {
 	w.Counter("teralog_kafka_connections_rejected_total", "Kafka connections closed because of max-connections or too many pending logins.", float64(s.stats.rejected.Load()))
 	w.Counter("teralog_kafka_protocol_errors_total", "Kafka connections closed for a malformed or unsupported request.", float64(s.stats.violations.Load()))
 	w.Counter("teralog_kafka_sequences_reused_total", "Batches refused because a producer sent other records under a sequence it had used.", float64(s.stats.sequencesReused.Load()))
-	w.Family("teralog_kafka_requests_total", metrics.Counter, "Requests of Kafka clients.")
+	w.Family("teralog_kafka_requests_total", metrics.Counter, "Requests of Kafka clients.", "api")
 	for _, key := range slices.Sorted(maps.Keys(s.routes)) {
-		w.Sample(float64(s.routes[key].requests.Load()), "api", protocol.APIs[key].Name)
+		w.Sample(float64(s.routes[key].requests.Load()), protocol.APIs[key].Name)
 	}
 }
 

@@ -48,9 +48,9 @@ func Cluster(w *Writer, self wire.NodeID, metadata *coord.Coord) {
 	w.Gauge("teralog_feature_level", "Feature level of the cluster.", float64(image.Level()))
 	w.Gauge("teralog_metadata_index", "Newest metadata entry that this broker has applied.", float64(image.Version()))
 	w.Gauge("teralog_controller", "1 on the broker that is the controller.", Bool(metadata.Controller() == self))
-	w.Family("teralog_broker_up", Gauge, "1 for each broker of the cluster that is not fenced.")
+	w.Family("teralog_broker_up", Gauge, "1 for each broker of the cluster that is not fenced.", "node")
 	for _, b := range image.Brokers() {
-		w.Sample(Bool(!b.Fenced), "node", strconv.Itoa(int(b.Node)))
+		w.Sample(Bool(!b.Fenced), strconv.Itoa(int(b.Node)))
 	}
 	w.Gauge("teralog_cluster_partitions_offline", "Partitions of the cluster without a leader.", float64(h.Offline))
 	w.Gauge("teralog_cluster_partitions_under_min_isr", "Partitions of the cluster with fewer in-sync replicas than min.insync.replicas.", float64(h.UnderMinISR))

@@ -13,10 +13,10 @@ func Directories(w *Writer, set *repl.Set, now mem.Now) {
 	dirs := set.DirStats()
 	// A failed disk is not queried, since it might hang.
 	online := func(name, help string, value func(*storage.Dir) float64) {
-		w.Family(name, Gauge, help)
+		w.Family(name, Gauge, help, "dir")
 		for _, d := range dirs {
 			if d.Dir.Failed() == nil {
-				w.Sample(value(d.Dir), "dir", d.Dir.Path())
+				w.Sample(value(d.Dir), d.Dir.Path())
 			}
 		}
 	}
@@ -33,18 +33,18 @@ func Directories(w *Writer, set *repl.Set, now mem.Now) {
 	online("teralog_directory_disk_queue", "I/O requests in progress on the directory's block device.", diskQueue)
 	online("teralog_flush_running_seconds", "Age of the oldest running fsync, or 0.", func(d *storage.Dir) float64 { return set.Flushes(d, now).Running.Seconds() })
 	online("teralog_flush_waiting", "Logs waiting for a flush.", func(d *storage.Dir) float64 { return float64(set.Flushes(d, now).Waiting) })
-	w.Family("teralog_flush_seconds", Histogram, "Duration of fdatasync calls on logs.")
+	w.Family("teralog_flush_seconds", Histogram, "Duration of fdatasync calls on logs.", "dir")
 	for _, d := range dirs {
-		w.Histogram(set.Flushes(d.Dir, now).Took, "dir", d.Dir.Path())
+		w.Histogram(set.Flushes(d.Dir, now).Took, d.Dir.Path())
 	}
 	backgroundIO(w, dirs)
 }
 
 func backgroundIO(w *Writer, dirs []repl.DirStats) {
 	each := func(name string, kind Kind, help string, value func(repl.DirStats) int64) {
-		w.Family(name, kind, help)
+		w.Family(name, kind, help, "dir")
 		for _, d := range dirs {
-			w.Sample(float64(value(d)), "dir", d.Dir.Path())
+			w.Sample(float64(value(d)), d.Dir.Path())
 		}
 	}
 	each("teralog_dirty_bytes", Gauge, "Appended bytes not yet on disk, bounded by dirty-limit.", func(d repl.DirStats) int64 { return d.Dirty })

@@ -67,20 +67,20 @@ func Partitions(w *Writer, all []*repl.Partition, now mem.Now) {
 }
 
 func perPartition(w *Writer, all []*repl.Partition, name, help string, value func(*repl.Partition) int64) {
-	w.Family(name, Gauge, help)
+	w.Family(name, Gauge, help, "topic", "partition")
 	var digits [10]byte // strconv.Itoa would allocate for every partition
 	for _, p := range all {
-		w.Sample(float64(value(p)), "topic", p.Topic(), "partition", string(strconv.AppendInt(digits[:0], int64(p.ID().Partition), 10)))
+		w.Sample(float64(value(p)), p.Topic(), string(strconv.AppendInt(digits[:0], int64(p.ID().Partition), 10)))
 	}
 }
 
 func perTopic(w *Writer, all []*repl.Partition, name, help string, value func(repl.Stats) int64) {
-	w.Family(name, Counter, help)
+	w.Family(name, Counter, help, "topic")
 	sum := int64(0)
 	for i, p := range all {
 		sum += value(p.Stats())
 		if i+1 == len(all) || all[i+1].ID().Topic != p.ID().Topic {
-			w.Sample(float64(sum), "topic", p.Topic())
+			w.Sample(float64(sum), p.Topic())
 			sum = 0
 		}
 	}

@@ -69,11 +69,11 @@ func Replication(w *Writer, set *repl.Set) {
 
 // perFollower leaves out negative values, which stand for unknown.
 func perFollower(w *Writer, all []Follower, name, help string, value func(*Follower) float64) {
-	w.Family(name, Gauge, help)
+	w.Family(name, Gauge, help, "topic", "partition", "replica")
 	for i := range all {
 		f := &all[i]
 		if v := value(f); v >= 0 {
-			w.Sample(v, "topic", f.Partition.Topic(), "partition", strconv.Itoa(int(f.Partition.ID().Partition)), "replica", strconv.Itoa(int(f.Node)))
+			w.Sample(v, f.Partition.Topic(), strconv.Itoa(int(f.Partition.ID().Partition)), strconv.Itoa(int(f.Node)))
 		}
 	}
 }

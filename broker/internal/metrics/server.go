@@ -29,9 +29,9 @@ func Server(w *Writer, server *wire.Server) {
 
 	pools := []mem.PoolStats{server.Requests.Stats(), server.Replies.Stats()}
 	perPool := func(name string, kind Kind, help string, value func(mem.PoolStats) float64) {
-		w.Family(name, kind, help)
+		w.Family(name, kind, help, "pool")
 		for _, p := range pools {
-			w.Sample(value(p), "pool", p.Name)
+			w.Sample(value(p), p.Name)
 		}
 	}
 	perPool("teralog_pool_live_bytes", Gauge, "Memory of the buffers in use.", func(p mem.PoolStats) float64 { return float64(p.LiveBytes) })
@@ -43,12 +43,12 @@ func Server(w *Writer, server *wire.Server) {
 // Stages writes where requests spend their time.
 func Stages(w *Writer, server *wire.Times, verify *mem.Latency, set *repl.Times) {
 	w.Family("teralog_stage_seconds", Histogram, "Time per request stage, sampled one in seven. admission: until the handler starts. "+
-		"verify: checking batches. queue: waiting for the partition. append: writing the log. flush: waiting for the disk. replication: waiting for the followers. reply: sending the response.")
-	w.Histogram(&server.Admission, "stage", "admission")
-	w.Histogram(verify, "stage", "verify")
-	w.Histogram(&set.Queue, "stage", "queue")
-	w.Histogram(&set.Append, "stage", "append")
-	w.Histogram(&set.Flush, "stage", "flush")
-	w.Histogram(&set.Replication, "stage", "replication")
-	w.Histogram(&server.Reply, "stage", "reply")
+		"verify: checking batches. queue: waiting for the partition. append: writing the log. flush: waiting for the disk. replication: waiting for the followers. reply: sending the response.", "stage")
+	w.Histogram(&server.Admission, "admission")
+	w.Histogram(verify, "verify")
+	w.Histogram(&set.Queue, "queue")
+	w.Histogram(&set.Append, "append")
+	w.Histogram(&set.Flush, "flush")
+	w.Histogram(&set.Replication, "replication")
+	w.Histogram(&server.Reply, "reply")
 }

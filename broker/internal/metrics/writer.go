@@ -25,13 +25,16 @@ const (
 // megabytes of metrics.
 const ChunkBytes = 32 << 10
 
-// A Writer streams metrics in the Prometheus text format 0.0.4. Labels are
-// passed as alternating names and values.
+// A Writer streams metrics in the Prometheus text format 0.0.4.
 type Writer struct {
+	// Declared, if set, is called for each metric. The manual is generated that way.
+	Declared func(name string, kind Kind, help string, labels []string)
+
 	out    io.Writer
 	buf    []byte
 	family string
-	err    error // the first write error; nothing is written after it
+	labels []string // names, of the current family
+	err    error    // the first write error; nothing is written after it
 }
 
 // NewWriter returns a writer to out. The caller must call Flush at the end.
@@ -51,16 +54,22 @@ func (w *Writer) Gauge(name, help string, v float64) {
 	w.Sample(v)
 }
 
-// Family begins a metric, to which the following samples belong. Write it even
-// if there are no samples: the manual is generated from the output.
-func (w *Writer) Family(name string, kind Kind, help string) {
-	w.family = name
+// Family begins a metric, to which the following samples belong, and names its
+// labels. Call it even if there are no samples.
+func (w *Writer) Family(name string, kind Kind, help string, labels ...string) {
+	if w.Declared != nil {
+		w.Declared(name, kind, help, labels)
+	}
+	w.family, w.labels = name, append(w.labels[:0], labels...)
+	if kind == Histogram {
+		w.labels = append(w.labels, "le")
+	}
 	w.text("# HELP ", name, " ")
 	w.escape(help, false)
 	w.text("\n# TYPE ", name, " ", string(kind), "\n")
 }
 
-// Sample writes one sample. NaN means unknown and is omitted.
+// Sample writes one sample with a value for each label. NaN means unknown and is omitted.
 func (w *Writer) Sample(v float64, labels ...string) {
 	if !math.IsNaN(v) {
 		w.line("", v, labels)
@@ -70,7 +79,7 @@ func (w *Writer) Sample(v float64, labels ...string) {
 // Histogram writes the buckets, sum and count of l, in seconds.
 func (w *Writer) Histogram(l *mem.Latency, labels ...string) {
 	counts, sum := l.Read()
-	bucket := append(slices.Clip(labels), "le", "")
+	bucket := append(slices.Clip(labels), "")
 	total := int64(0)
 	for i, n := range counts {
 		total += n
@@ -108,9 +117,9 @@ func Bool(b bool) float64 {
 func (w *Writer) line(suffix string, v float64, labels []string) {
 	w.text(w.family, suffix)
 	before, after := "{", " "
-	for i := 0; i < len(labels); i += 2 {
-		w.text(before, labels[i], `="`)
-		w.escape(labels[i+1], true)
+	for i, value := range labels {
+		w.text(before, w.labels[i], `="`)
+		w.escape(value, true)
 		before, after = `",`, `"} `
 	}
 	w.text(after)

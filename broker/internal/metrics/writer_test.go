@@ -14,8 +14,8 @@ func TestWriter(t *testing.T) {
 	var out strings.Builder
 	w := NewWriter(&out)
 	w.Gauge("unknown", "a\\b\n\"c\"", math.NaN())
-	w.Family("n", Counter, "h")
-	w.Sample(1<<40, "a", "x\"\\\n\xff", "b", "y")
+	w.Family("n", Counter, "h", "a", "b")
+	w.Sample(1<<40, "x\"\\\n\xff", "y")
 	w.Sample(0.25)
 	w.Flush()
 	const want = `# HELP unknown a\\b\n"c"
@@ -46,8 +46,8 @@ func TestHistogram(t *testing.T) {
 	l.Record(time.Hour)
 	var out strings.Builder
 	w := NewWriter(&out)
-	w.Family("h", Histogram, "H.")
-	w.Histogram(&l, "dir", "d")
+	w.Family("h", Histogram, "H.", "dir")
+	w.Histogram(&l, "d")
 	w.Flush()
 	want := "# HELP h H.\n# TYPE h histogram\n" + buckets("h", `dir="d",`, 0, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 3) +
 		"h_sum{dir=\"d\"} 3620.000007\nh_count{dir=\"d\"} 3\n"

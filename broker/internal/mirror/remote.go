@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/peer"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -44,7 +45,7 @@ func newRemote(s *Service, rec record) *remote {
 }
 
 func dialOptions(a wire.MirrorAccess) (o wire.DialOptions, err error) {
-	o = wire.DialOptions{Client: "mirror", Software: "teralog " + wire.Software, Silence: maxSilence}
+	o = wire.DialOptions{Client: "mirror", Software: "teralog " + build.Version(), Silence: maxSilence}
 	if a.User != "" {
 		o.Credentials = &wire.Credentials{User: a.User, Password: a.Password}
 	}

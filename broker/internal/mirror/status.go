@@ -131,9 +131,9 @@ func (r *runner) stats() stats {
 func (s *Service) WriteMetrics(w *metrics.Writer) {
 	all := *cmp.Or(s.stats.Load(), new([]stats))
 	family := func(name string, kind metrics.Kind, help string, value func(stats) float64) {
-		w.Family(name, kind, help)
+		w.Family(name, kind, help, "mirror")
 		for _, m := range all {
-			w.Sample(value(m), "mirror", m.name)
+			w.Sample(value(m), m.name)
 		}
 	}
 	family("teralog_mirror_received_bytes_total", metrics.Counter, "Bytes received from the source, as compressed.", func(m stats) float64 { return m.received })

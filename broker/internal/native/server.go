@@ -146,14 +146,14 @@ func (s *Server) CountRequest(api wire.API) { s.routes[api].requests.Add(1) }
 // WriteMetrics writes the number and duration of requests.
 func (s *Server) WriteMetrics(w *metrics.Writer) {
 	apis := slices.Sorted(maps.Keys(s.routes))
-	w.Family("teralog_requests_total", metrics.Counter, "Requests by API. A Kafka request counts under its native counterpart, if it has one.")
+	w.Family("teralog_requests_total", metrics.Counter, "Requests by API. A Kafka request counts under its native counterpart, if it has one.", "api")
 	for _, api := range apis {
 		if n := s.routes[api].requests.Load(); n > 0 {
-			w.Sample(float64(n), "api", api.String())
+			w.Sample(float64(n), api.String())
 		}
 	}
-	w.Family("teralog_request_seconds", metrics.Histogram, "Time from reading a native or Kafka request to its response, sampled one in seven. Excludes a fetch's wait for records.")
+	w.Family("teralog_request_seconds", metrics.Histogram, "Time from reading a native or Kafka request to its response, sampled one in seven. Excludes a fetch's wait for records.", "api")
 	for _, api := range apis {
-		w.Histogram(s.conns.Times().Of(api), "api", api.String())
+		w.Histogram(s.conns.Times().Of(api), api.String())
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/reconcile"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -114,7 +115,7 @@ func (n *Node) Hello() wire.HelloResponse {
 	return wire.HelloResponse{
 		Cluster:  n.dirs.Metadata().Cluster(),
 		Node:     n.config.ID,
-		Software: "teralog " + wire.Software,
+		Software: "teralog " + build.Version(),
 		MaxBatch: wire.MaxBatchBytes,
 	}
 }

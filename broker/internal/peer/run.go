@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,7 +21,7 @@ func NewDialer(ctx context.Context, d wire.Dialer, self wire.NodeID, tlsFor func
 			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 			defer cancel()
 			conn, err := wire.Dial(ctx, d, addr, wire.DialOptions{
-				Client: fmt.Sprintf("node %d", self), Software: "teralog " + wire.Software,
+				Client: fmt.Sprintf("node %d", self), Software: "teralog " + build.Version(),
 				MaxInFlight: MaxInFlight, TLS: tlsFor(to),
 			})
 			if err != nil {

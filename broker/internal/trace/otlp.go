@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/build"
 )
 
 const (
@@ -31,7 +31,7 @@ type result struct {
 func (e *Exporter) post(ctx context.Context, spans []object) result {
 	body, err := json.Marshal(object{"resourceSpans": []object{{
 		"resource": object{"attributes": []object{
-			stringAttribute("service.name", "teralog"), stringAttribute("service.version", wire.Software), stringAttribute("service.instance.id", fmt.Sprint(e.Node)),
+			stringAttribute("service.name", "teralog"), stringAttribute("service.version", build.Version()), stringAttribute("service.instance.id", fmt.Sprint(e.Node)),
 		}},
 		"scopeSpans": []object{{"scope": object{"name": "teralog"}, "spans": spans}},
 	}}})
@@ -43,7 +43,7 @@ func (e *Exporter) post(ctx context.Context, spans []object) result {
 		return result{err: err}
 	}
 	req.Header.Set("Content-Type", "application/json")
-	req.Header.Set("User-Agent", "teralog/"+wire.Software)
+	req.Header.Set("User-Agent", "teralog/"+build.Version())
 	maps.Copy(req.Header, e.Headers)
 	resp, err := e.client.Do(req)
 	if err != nil {

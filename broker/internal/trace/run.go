@@ -160,10 +160,10 @@ func (e *Exporter) settle(r result, now time.Time) {
 
 // WriteMetrics writes the exporter's counters.
 func (e *Exporter) WriteMetrics(w *metrics.Writer) {
-	w.Family("teralog_traces_total", metrics.Counter, "Sampled requests by the fate of their spans: exported, rejected by the collector, or dropped.")
+	w.Family("teralog_traces_total", metrics.Counter, "Sampled requests by the fate of their spans: exported, rejected by the collector, or dropped.", "outcome")
 	if e != nil {
-		w.Sample(float64(e.exported.Load()), "outcome", "exported")
-		w.Sample(float64(e.rejected.Load()), "outcome", "rejected")
-		w.Sample(float64(e.dropped.Load()), "outcome", "dropped")
+		w.Sample(float64(e.exported.Load()), "exported")
+		w.Sample(float64(e.rejected.Load()), "rejected")
+		w.Sample(float64(e.dropped.Load()), "dropped")
 	}
 }
