@@ -109,17 +109,17 @@ func (r *recovery) loadCleaned() error {
 	if _, ok := r.has[cleanedName]; !ok {
 		return nil
 	}
-	s, err := readCleaned(r.home)
+	s, err := readCleaned(r.log.home)
 	if errors.Is(err, wire.ErrCorrupt) {
-		r.report.Rebuilt = append(r.report.Rebuilt, cleanedName)
-		return r.dropCleaned()
+		r.log.report.Rebuilt = append(r.log.report.Rebuilt, cleanedName)
+		return r.log.dropCleaned()
 	}
 	if err != nil {
 		return err
 	}
-	r.cleaned = s
-	r.forgetAborted(min(s.end(), r.tail.End()))
-	return r.limitCleaned(r.tail.End())
+	r.log.cleaned = s
+	r.log.forgetAborted(min(s.end(), r.log.tail.End()))
+	return r.log.limitCleaned(r.log.tail.End())
 }
 
 // limitCleaned drops the progress if it covers offsets from end on, which are

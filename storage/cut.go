@@ -18,7 +18,7 @@ import (
 // batch, and all later files.
 func (r *recovery) cutAt(i int, why error) error {
 	size := r.found[i].size
-	zeros, err := onlyZeros(r.file, r.tail.Size(), size)
+	zeros, err := onlyZeros(r.log.file, r.log.tail.Size(), size)
 	if err != nil {
 		return err
 	}
@@ -28,13 +28,13 @@ func (r *recovery) cutAt(i int, why error) error {
 		}
 	}
 	switch {
-	case zeros && i+1 == len(r.found) && r.o.Synced: // it was allocated ahead
+	case zeros && i+1 == len(r.found) && r.log.o.Synced: // it was allocated ahead
 	case zeros && i+1 == len(r.found):
-		r.report.Reason, r.report.Zeros = why.Error(), size-r.tail.Size()
+		r.log.report.Reason, r.log.report.Zeros = why.Error(), size-r.log.tail.Size()
 	default:
-		r.report.Reason = why.Error()
-		r.report.CutAt = r.tail.End()
-		if err := r.quarantine(r.file, r.tail.Size(), size, r.tail.End()); err != nil {
+		r.log.report.Reason = why.Error()
+		r.log.report.CutAt = r.log.tail.End()
+		if err := r.quarantine(r.log.file, r.log.tail.Size(), size, r.log.tail.End()); err != nil {
 			return err
 		}
 		if err := r.cutFiles(i + 1); err != nil {
@@ -42,13 +42,13 @@ func (r *recovery) cutAt(i int, why error) error {
 		}
 	}
 	r.cut = true
-	return r.file.Truncate(r.tail.Size())
+	return r.log.file.Truncate(r.log.tail.Size())
 }
 
 // cutFrom cuts all files found from number i on.
 func (r *recovery) cutFrom(i int, why string) error {
-	r.report.Reason, r.report.CutAt = why, r.due
-	r.report.Clean = false
+	r.log.report.Reason, r.log.report.CutAt = why, r.due
+	r.log.report.Clean = false
 	if !r.onlyPrepared(i) {
 		if err := r.distrust(); err != nil {
 			return err
@@ -61,8 +61,8 @@ func (r *recovery) cutFrom(i int, why string) error {
 // is a log at every moment.
 func (r *recovery) cutFiles(i int) error {
 	for _, f := range slices.Backward(r.found[i:]) {
-		s := newSegment(r.home, f.base)
-		file, err := r.home.fs.Open(s.name(logSuffix), Read)
+		s := newSegment(r.log.home, f.base)
+		file, err := r.log.home.fs.Open(s.name(logSuffix), Read)
 		if err != nil {
 			return err
 		}
@@ -87,19 +87,19 @@ func (r *recovery) quarantine(f File, pos, size int64, at wire.Offset) error {
 	if size == pos {
 		return nil
 	}
-	good, err := countGood(f, r.home.id, pos, at, size)
+	good, err := countGood(f, r.log.home.id, pos, at, size)
 	if err != nil {
 		return err
 	}
-	r.report.Cut += size - pos
-	r.report.CutBatches += good
+	r.log.report.Cut += size - pos
+	r.log.report.CutBatches += good
 	if r.in.Quarantine == "" {
 		return nil
 	}
 	name, err := r.copyCut(f, pos, size, at)
 	switch {
 	case err == nil:
-		r.report.Kept = append(r.report.Kept, name)
+		r.log.report.Kept = append(r.log.report.Kept, name)
 		return nil
 	case isDiskFull(err):
 		return nil
@@ -108,17 +108,17 @@ func (r *recovery) quarantine(f File, pos, size int64, at wire.Offset) error {
 }
 
 func (r *recovery) copyCut(f File, pos, size int64, at wire.Offset) (name string, err error) {
-	fs, dir := r.home.fs, r.in.Quarantine
+	fs, dir := r.log.home.fs, r.in.Quarantine
 	if err := fs.Mkdir(dir); err != nil {
 		return "", err
 	}
-	temp := path.Join(dir, r.home.id.String()+tempSuffix)
+	temp := path.Join(dir, r.log.home.id.String()+tempSuffix)
 	sum, err := copySynced(fs, temp, f, pos, size)
 	if err != nil {
 		fs.Remove(temp)
 		return "", err
 	}
-	name = path.Join(dir, fmt.Sprintf("%v-%020d-%08x.cut", r.home.id, at, sum))
+	name = path.Join(dir, fmt.Sprintf("%v-%020d-%08x.cut", r.log.home.id, at, sum))
 	if err := fs.Rename(temp, name); err != nil {
 		fs.Remove(temp)
 		return "", err
@@ -207,33 +207,33 @@ func countGood(f io.ReaderAt, id wire.PartitionID, pos int64, next wire.Offset, 
 
 // settle gives the log an active segment and files its index entries.
 func (r *recovery) settle() error {
-	if r.active == nil {
-		r.names, r.report.Clean = true, false
-		if err := r.begin(r.due); err != nil {
+	if r.log.active == nil {
+		r.names, r.log.report.Clean = true, false
+		if err := r.log.begin(r.due); err != nil {
 			return noRoom(err)
 		}
 	}
 	if err := r.settleIndex(); err != nil {
 		return err
 	}
-	r.resum()
+	r.log.resum()
 	return nil
 }
 
 // settleIndex leaves on disk what the active segment's entries say, no more.
 // If the files hold just what the recovery point vouched for they stay.
 func (r *recovery) settleIndex() error {
-	s, t := r.active, &r.tail
+	s, t := r.log.active, &r.log.tail
 	same := true
 	for _, x := range index.Kinds {
 		size := r.has[path.Base(s.name(x.Suffix()))]
 		same = same && size == int64(t.Len()*x.Width())
 	}
 	switch {
-	case same && r.report.Scanned == 0 && len(r.report.Rebuilt) == 0:
+	case same && r.log.report.Scanned == 0 && len(r.log.report.Rebuilt) == 0:
 	case t.Len() == 0:
 		for _, x := range index.Kinds {
-			if err := r.home.fs.Remove(s.name(x.Suffix())); err != nil && !notExist(err) {
+			if err := r.log.home.fs.Remove(s.name(x.Suffix())); err != nil && !notExist(err) {
 				return err
 			}
 		}
@@ -253,31 +253,31 @@ func (r *recovery) settleIndex() error {
 // finishEpochs makes the epoch history whole: entries the file lacks come from
 // the batches, those behind the end move to it.
 func (r *recovery) finishEpochs() error {
-	h := &r.epochs
-	if r.tail.End() > r.firstBase() && (len(h.list) == 0 || h.list[0].start > r.start) {
+	h := &r.log.epochs
+	if r.log.tail.End() > r.log.firstBase() && (len(h.list) == 0 || h.list[0].start > r.log.start) {
 		if err := r.rebuildEpochs(); err != nil {
 			return err
 		}
 	}
-	if r.o.Synced {
-		h.truncate(r.tail.End()) // who appends here keeps his terms elsewhere, and may go back
+	if r.log.o.Synced {
+		h.truncate(r.log.tail.End()) // who appends here keeps his terms elsewhere, and may go back
 	}
-	h.clamp(r.tail.End())
+	h.clamp(r.log.tail.End())
 	return nil
 }
 
 func (r *recovery) rebuildEpochs() error {
-	if !slices.Contains(r.report.Rebuilt, epochsName) && r.in.Point != nil {
-		r.report.Rebuilt = append(r.report.Rebuilt, epochsName)
+	if !slices.Contains(r.log.report.Rebuilt, epochsName) && r.in.Point != nil {
+		r.log.report.Rebuilt = append(r.log.report.Rebuilt, epochsName)
 	}
-	filed := r.epochs.list
-	r.epochs.list, r.epochs.dirty = nil, true
-	err := r.View().eachBatch(r.firstBase(), func(b wire.Batch) { r.epochs.note(b.LeaderEpoch(), b.BaseOffset()) })
+	filed := r.log.epochs.list
+	r.log.epochs.list, r.log.epochs.dirty = nil, true
+	err := r.log.View().eachBatch(r.log.firstBase(), func(b wire.Batch) { r.log.epochs.note(b.LeaderEpoch(), b.BaseOffset()) })
 	if err != nil {
 		return err
 	}
 	// Epochs that wrote nothing are known from the file alone.
-	all := r.epochs.list
+	all := r.log.epochs.list
 	for _, x := range filed {
 		i, had := slices.BinarySearchFunc(all, x.epoch, func(a epochStart, e wire.Epoch) int { return int(a.epoch) - int(e) })
 		fits := (i == 0 || all[i-1].start <= x.start) && (i == len(all) || x.start <= all[i].start)
@@ -285,24 +285,24 @@ func (r *recovery) rebuildEpochs() error {
 			all = slices.Insert(all, i, x)
 		}
 	}
-	r.epochs.list = all
+	r.log.epochs.list = all
 	return nil
 }
 
 // finishProducers makes the producer state at the end. Snapshots of what is no
 // longer there go first.
 func (r *recovery) finishProducers() error {
-	n := len(r.snapshots)
-	if err := r.dropSnapshots(r.tail.End()); err != nil {
+	n := len(r.log.snapshots)
+	if err := r.log.dropSnapshots(r.log.tail.End()); err != nil {
 		return err
 	}
-	r.names = r.names || len(r.snapshots) < n
-	snapshots, from := r.snapshots, r.firstBase()
+	r.names = r.names || len(r.log.snapshots) < n
+	snapshots, from := r.log.snapshots, r.log.firstBase()
 	if r.point.Snapshot < 0 { // no producer was known there
-		r.snapshots, from = nil, r.point.Offset
+		r.log.snapshots, from = nil, r.point.Offset
 	}
-	err := r.restoreProducers(from)
-	r.snapshots = snapshots
+	err := r.log.restoreProducers(from)
+	r.log.snapshots = snapshots
 	return err
 }
 
@@ -310,34 +310,34 @@ func (r *recovery) finishProducers() error {
 // on then outlives the next power cut.
 func (r *recovery) makeDurable() error {
 	if r.cut && !mem.Mutant("no fsync after a recovery cut") {
-		if err := syncFile(r.file); err != nil {
+		if err := syncFile(r.log.file); err != nil {
 			return err
 		}
 	}
 	if r.names || r.in.Point == nil && r.in.Clean == nil {
-		if err := syncDir(r.home.fs, r.home.path); err != nil {
+		if err := syncDir(r.log.home.fs, r.log.home.path); err != nil {
 			return err
 		}
 	}
-	if !r.epochs.dirty {
+	if !r.log.epochs.dirty {
 		return nil
 	}
-	if err := r.epochs.save(); !isDiskFull(err) {
+	if err := r.log.epochs.save(); !isDiskFull(err) {
 		return err
 	}
 	return nil // the next recovery finds the same, until a recovery point has saved them
 }
 
 func (r *recovery) finish() {
-	r.active.named.Store(true)
-	r.active.verified.Reset(r.tail.Size())
-	r.flush.flushed.Store(int64(r.tail.End()))
-	r.dirty = !r.report.Clean || len(r.report.Rebuilt) > 0 || r.epochs.dirty
-	r.Log.point = r.point
-	r.report.ID, r.report.Topic = r.home.id, r.topic
-	r.report.Start, r.report.End, r.report.Point = r.start, r.tail.End(), r.point.Offset
-	r.report.Committed = min(r.point.Committed, r.tail.End())
-	r.report.Damaged = r.home.damage.all()
+	r.log.active.named.Store(true)
+	r.log.active.verified.Reset(r.log.tail.Size())
+	r.log.flush.flushed.Store(int64(r.log.tail.End()))
+	r.log.dirty = !r.log.report.Clean || len(r.log.report.Rebuilt) > 0 || r.log.epochs.dirty
+	r.log.point = r.point
+	r.log.report.ID, r.log.report.Topic = r.log.home.id, r.log.topic
+	r.log.report.Start, r.log.report.End, r.log.report.Point = r.log.start, r.log.tail.End(), r.point.Offset
+	r.log.report.Committed = min(r.point.Committed, r.log.tail.End())
+	r.log.report.Damaged = r.log.home.damage.all()
 	r.judgeTrust()
-	r.publish()
+	r.log.publish()
 }

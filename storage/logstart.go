@@ -31,7 +31,7 @@ func (r *recovery) loadLogStart() error {
 	if _, exists := r.has[logStartName]; !exists {
 		return nil
 	}
-	b, err := readState(statefile.LogStartFile, r.home.fs, path.Join(r.home.path, logStartName))
+	b, err := readState(statefile.LogStartFile, r.log.home.fs, path.Join(r.log.home.path, logStartName))
 	if err == nil {
 		r.deletedBelow = max(wire.Offset(wire.NewReader(b).I64()), 0)
 	} else if !errors.Is(err, wire.ErrCorrupt) {
@@ -42,8 +42,8 @@ func (r *recovery) loadLogStart() error {
 
 // updateLogStart brings the file up to the recovery point.
 func (r *recovery) updateLogStart() error {
-	if !r.in.Replica || r.start <= r.deletedBelow {
+	if !r.in.Replica || r.log.start <= r.deletedBelow {
 		return nil
 	}
-	return saveLogStart(r.home.fs, r.home.path, r.start)
+	return saveLogStart(r.log.home.fs, r.log.home.path, r.log.start)
 }

@@ -57,11 +57,11 @@ func (l *Log) Rest() {
 // releaseSpace frees what a process that did not stop cleanly may have preallocated
 // beyond the end of the active file. A small first segment never has any.
 func (r *recovery) releaseSpace(f foundLog) error {
-	if r.in.Clean != nil || r.o.Synced || f.base == 0 && f.size < growth(&r.o, &r.tail, r.newest).Step() {
+	if r.in.Clean != nil || r.log.o.Synced || f.base == 0 && f.size < growth(&r.log.o, &r.log.tail, r.log.newest).Step() {
 		return nil
 	}
-	if r.file.Truncate(f.size) != nil {
+	if r.log.file.Truncate(f.size) != nil {
 		return nil // this only costs space
 	}
-	return syncFile(r.file)
+	return syncFile(r.log.file)
 }

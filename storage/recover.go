@@ -31,7 +31,7 @@ type openState struct {
 
 // A recovery opens one log: steps 3 to 7 of doc.go.
 type recovery struct {
-	*Log
+	log   *Log
 	in    openState
 	point Point
 	has   map[string]int64 // sizes of the files in the directory
@@ -54,12 +54,12 @@ type foundLog struct {
 // same log again, wherever it is interrupted. An error that wraps ErrSync, or
 // that the disk returned, ends the data directory.
 func openLog(fs FS, path, topic string, id wire.PartitionID, o Options, in openState, now mem.Now) (*Log, error) {
-	r := &recovery{Log: newLog(fs, path, topic, id, o, in.Files), in: in, names: in.Reopened, last: wire.NoEpoch, has: map[string]int64{}}
+	r := &recovery{log: newLog(fs, path, topic, id, o, in.Files), in: in, names: in.Reopened, last: wire.NoEpoch, has: map[string]int64{}}
 	if err := r.run(now); err != nil {
-		r.release()
+		r.log.release()
 		return nil, fmt.Errorf("recover %s: %w", path, err)
 	}
-	return r.Log, nil
+	return r.log, nil
 }
 
 func (r *recovery) run(now mem.Now) error {
@@ -71,17 +71,17 @@ func (r *recovery) run(now mem.Now) error {
 			return err
 		}
 	}
-	for _, s := range append(slices.Clone(r.sealed), r.active) {
+	for _, s := range append(slices.Clone(r.log.sealed), r.log.active) {
 		s.aged = now.Wall
 	}
-	r.looked = mem.Now{Mono: now.Mono, Wall: max(r.in.Alive, r.newest)}
+	r.log.looked = mem.Now{Mono: now.Mono, Wall: max(r.in.Alive, r.log.newest)}
 	r.finish()
 	return nil
 }
 
 // list reads the directory. Temporaries and index files without a log go.
 func (r *recovery) list() error {
-	h := r.home
+	h := r.log.home
 	es, err := h.finishSwaps()
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func (r *recovery) list() error {
 		if base, ok := parseName(e, logSuffix); ok {
 			r.found = append(r.found, foundLog{base, e.Size})
 		} else if at, ok := parseName(e, snapshotSuffix); ok {
-			r.snapshots = append(r.snapshots, at)
+			r.log.snapshots = append(r.log.snapshots, at)
 		}
 	}
 	for _, e := range es {
@@ -127,11 +127,11 @@ func (r *recovery) choosePoint() error {
 	switch {
 	case r.in.Clean != nil:
 		r.point = r.in.Clean.Point
-		r.report.Clean = true
+		r.log.report.Clean = true
 	case r.in.Point != nil:
 		r.point = *r.in.Point
 	default:
-		r.point = Point{ID: r.home.id, GreatestTime: math.MinInt64, AppendTime: math.MinInt64}
+		r.point = Point{ID: r.log.home.id, GreatestTime: math.MinInt64, AppendTime: math.MinInt64}
 		// A repair needs the leader epochs. Without them, the scan cuts at the gap.
 		if _, hasEpochs := r.has[epochsName]; len(r.found) > 0 && (hasEpochs || !r.in.Untrimmed || r.deletedBelow > 0) {
 			at := r.found[0].base
@@ -141,16 +141,16 @@ func (r *recovery) choosePoint() error {
 			r.point.Start = min(r.point.Start, r.deletedBelow)
 		}
 	}
-	r.start, r.durableStart = r.point.Start, r.point.Start
-	r.newest = r.point.AppendTime
+	r.log.start, r.log.durableStart = r.point.Start, r.point.Start
+	r.log.newest = r.point.AppendTime
 	return nil
 }
 
 func (r *recovery) loadEpochs() error {
-	err := r.epochs.load()
+	err := r.log.epochs.load()
 	if errors.Is(err, wire.ErrCorrupt) {
-		r.report.Rebuilt = append(r.report.Rebuilt, epochsName)
-		r.epochs.dirty = true
+		r.log.report.Rebuilt = append(r.log.report.Rebuilt, epochsName)
+		r.log.epochs.dirty = true
 		return nil
 	}
 	r.dropUnconfirmedEpoch()
@@ -161,11 +161,11 @@ func (r *recovery) loadEpochs() error {
 // there is no recovery point. It may have written nothing, and older batches may have
 // been fetched since the file was saved. The scan or a repair restores a real one.
 func (r *recovery) dropUnconfirmedEpoch() {
-	h := &r.epochs
+	h := &r.log.epochs
 	if !r.in.Replica || r.in.Point != nil || r.in.Clean != nil || len(h.list) < 2 {
 		return
 	}
-	if at := h.list[len(h.list)-1].start; r.start <= at && at < r.point.SegmentBase {
+	if at := h.list[len(h.list)-1].start; r.log.start <= at && at < r.point.SegmentBase {
 		i := slices.IndexFunc(h.list, func(e epochStart) bool { return e.start == at })
 		h.list, h.dirty = h.list[:max(i, 1)], true
 	}
@@ -173,8 +173,8 @@ func (r *recovery) dropUnconfirmedEpoch() {
 
 // dropBelowStart finishes what a Reclaim began.
 func (r *recovery) dropBelowStart() error {
-	for len(r.found) > 1 && r.found[1].base <= r.start && r.found[1].base <= r.point.SegmentBase {
-		if err := newSegment(r.home, r.found[0].base).unlink(); err != nil {
+	for len(r.found) > 1 && r.found[1].base <= r.log.start && r.found[1].base <= r.point.SegmentBase {
+		if err := newSegment(r.log.home, r.found[0].base).unlink(); err != nil {
 			return err
 		}
 		r.found = r.found[1:]
@@ -184,18 +184,18 @@ func (r *recovery) dropBelowStart() error {
 
 // adopt takes over the segments that end below the recovery point.
 func (r *recovery) adopt() error {
-	due := r.start
+	due := r.log.start
 	for len(r.found) > 0 && r.found[0].base < r.point.SegmentBase {
 		f := r.found[0]
 		r.found = r.found[1:]
 		if f.base > due {
-			r.home.damage.add(due, f.base)
+			r.log.home.damage.add(due, f.base)
 		}
 		end := r.point.SegmentBase
 		if len(r.found) > 0 {
 			end = min(end, r.found[0].base)
 		}
-		s := newSegment(r.home, f.base)
+		s := newSegment(r.log.home, f.base)
 		if err := r.adoptOne(s, f.size, end); err != nil {
 			return err
 		}
@@ -203,7 +203,7 @@ func (r *recovery) adopt() error {
 		due = end
 	}
 	if due < r.point.SegmentBase {
-		r.home.damage.add(due, r.point.SegmentBase)
+		r.log.home.damage.add(due, r.point.SegmentBase)
 	}
 	r.due = r.point.SegmentBase
 	return nil
@@ -214,8 +214,8 @@ func (r *recovery) keep(s *segment) {
 	s.named.Store(true)
 	s.synced.Store(true)
 	s.evicted.Skip(s.final.Size())
-	r.sealed = append(r.sealed, s)
-	r.newest = max(r.newest, s.final.MaxAppend())
+	r.log.sealed = append(r.log.sealed, s)
+	r.log.newest = max(r.log.newest, s.final.MaxAppend())
 }
 
 // adoptOne makes the final picture of s from the trailers of its index files,
@@ -223,7 +223,7 @@ func (r *recovery) keep(s *segment) {
 func (r *recovery) adoptOne(s *segment, size int64, end wire.Offset) error {
 	if t, ok := r.readTrailers(s, size); ok {
 		if t.End() < end {
-			r.home.damage.add(t.End(), end)
+			r.log.home.damage.add(t.End(), end)
 		}
 		s.final = t
 		return nil
@@ -234,11 +234,11 @@ func (r *recovery) adoptOne(s *segment, size int64, end wire.Offset) error {
 func (r *recovery) readTrailers(s *segment, size int64) (t index.Index, ok bool) {
 	var got [2]index.Trailer
 	for i, x := range index.Kinds {
-		f, err := r.home.fs.Open(s.name(x.Suffix()), Read)
+		f, err := r.log.home.fs.Open(s.name(x.Suffix()), Read)
 		if err != nil {
 			return t, false
 		}
-		got[i], err = x.ReadTrailer(f, r.home.id, s.base)
+		got[i], err = x.ReadTrailer(f, r.log.home.id, s.base)
 		f.Close()
 		if err != nil || got[i].Length != size {
 			return t, false
@@ -250,14 +250,14 @@ func (r *recovery) readTrailers(s *segment, size int64) (t index.Index, ok bool)
 // readopt makes picture and index of a sealed segment from its headers. Damage
 // is remembered; nothing is cut.
 func (r *recovery) readopt(s *segment, size int64, end wire.Offset) error {
-	f, err := r.home.files.take(s)
+	f, err := r.log.home.files.take(s)
 	if err != nil {
 		return err
 	}
 	defer s.done()
 	t := index.New(s.base)
 	err = s.walk(f, 0, s.base, size, end, func(b wire.Batch, pos int64) {
-		t.AddAt(pos, s.base, b, r.home.every)
+		t.AddAt(pos, s.base, b, r.log.home.every)
 	})
 	if err != nil {
 		return err
@@ -270,7 +270,7 @@ func (r *recovery) readopt(s *segment, size int64, end wire.Offset) error {
 // remakeIndexes files the entries of a sealed segment. Without room they stay
 // in the heap.
 func (r *recovery) remakeIndexes(s *segment, t *index.Index) error {
-	r.report.Rebuilt = append(r.report.Rebuilt, s.name(offsetSuffix)[len(r.home.path)+1:])
+	r.log.report.Rebuilt = append(r.log.report.Rebuilt, s.name(offsetSuffix)[len(r.log.home.path)+1:])
 	r.names = true
 	switch err := s.replaceIndexes(t, true); {
 	case err == nil:
@@ -284,12 +284,12 @@ func (r *recovery) remakeIndexes(s *segment, t *index.Index) error {
 // scan reads what lies above the recovery point.
 func (r *recovery) scan() error {
 	if r.point.Offset > r.due && (len(r.found) == 0 || r.found[0].base != r.due) {
-		r.home.damage.add(r.due, r.point.Offset)
-		r.due, r.report.Lost = r.point.Offset, r.point.Offset
+		r.log.home.damage.add(r.due, r.point.Offset)
+		r.due, r.log.report.Lost = r.point.Offset, r.point.Offset
 	}
 	for i, f := range r.found {
-		if f.base > r.due && r.o.Synced && r.proven(i, r.due) {
-			r.home.damage.add(r.due, f.base)
+		if f.base > r.due && r.log.o.Synced && r.proven(i, r.due) {
+			r.log.home.damage.add(r.due, f.base)
 			r.due = f.base
 		}
 		if f.base != r.due {
@@ -298,15 +298,15 @@ func (r *recovery) scan() error {
 		if err := r.push(f); err != nil {
 			return err
 		}
-		if r.active == nil || r.report.Clean {
+		if r.log.active == nil || r.log.report.Clean {
 			continue // lost, or all there is
 		}
 		bad, err := r.scanActive(i)
 		if err != nil {
 			return err
 		}
-		r.due = r.tail.End()
-		if bad != nil && !(r.o.Synced && r.proven(i+1, r.due)) {
+		r.due = r.log.tail.End()
+		if bad != nil && !(r.log.o.Synced && r.proven(i+1, r.due)) {
 			return r.cutAt(i, bad)
 		}
 	}
@@ -318,13 +318,13 @@ func (r *recovery) push(f foundLog) error {
 	if err := r.pop(); err != nil {
 		return err
 	}
-	s := newSegment(r.home, f.base)
-	file, err := r.home.fs.Open(s.name(logSuffix), ReadWrite)
+	s := newSegment(r.log.home, f.base)
+	file, err := r.log.home.fs.Open(s.name(logSuffix), ReadWrite)
 	if err != nil {
 		return err
 	}
-	r.home.files.pin(s, file)
-	r.active, r.file, r.tail = s, file, index.New(f.base)
+	r.log.home.files.pin(s, file)
+	r.log.active, r.log.file, r.log.tail = s, file, index.New(f.base)
 	if err := r.releaseSpace(f); err != nil {
 		return err
 	}
@@ -332,16 +332,16 @@ func (r *recovery) push(f foundLog) error {
 		return r.vouched(f.size)
 	}
 	r.names = true // it was begun after the recovery point
-	r.report.Clean = false
+	r.log.report.Clean = false
 	return nil
 }
 
 // pop seals the active segment.
 func (r *recovery) pop() error {
-	if r.active == nil {
+	if r.log.active == nil {
 		return nil
 	}
-	s, t := r.active, r.tail
+	s, t := r.log.active, r.log.tail
 	t.TakeRecent()
 	if had, ok := r.readTrailers(s, t.Size()); ok && t.Written() == 0 && had.CRC(index.Offsets) == t.CRC(index.Offsets) && had.CRC(index.Times) == t.CRC(index.Times) {
 		t.MarkWritten()
@@ -353,8 +353,8 @@ func (r *recovery) pop() error {
 		}
 	}
 	r.keep(s)
-	r.home.files.unpin(s)
-	r.active = nil
+	r.log.home.files.unpin(s)
+	r.log.active = nil
 	return nil
 }
 
@@ -367,14 +367,14 @@ func (r *recovery) pop() error {
 // the machine has run since, a truncation may stand in memory only.
 func (r *recovery) scanActive(i int) (bad, err error) {
 	size := r.found[i].size
-	if size == r.tail.Size() && !r.in.Warm {
+	if size == r.log.tail.Size() && !r.in.Warm {
 		return nil, nil
 	}
-	if err := syncFile(r.file); err != nil {
+	if err := syncFile(r.log.file); err != nil {
 		return nil, err
 	}
-	r.file.DropCache(0, 0) // advice: the pages are clean now
-	w := newWalker(r.file, r.home.id, r.tail.Size(), r.tail.End(), size, scanBytes)
+	r.log.file.DropCache(0, 0) // advice: the pages are clean now
+	w := newWalker(r.log.file, r.log.home.id, r.log.tail.Size(), r.log.tail.End(), size, scanBytes)
 	defer w.close()
 	for {
 		b, err := w.batch()
@@ -382,7 +382,7 @@ func (r *recovery) scanActive(i int) (bad, err error) {
 		case err == io.EOF:
 			return nil, nil
 		case errors.Is(err, wire.ErrCorrupt):
-			if !r.o.Synced || !r.step(&w, i) {
+			if !r.log.o.Synced || !r.step(&w, i) {
 				return err, nil
 			}
 		case err != nil:
@@ -398,10 +398,10 @@ func (r *recovery) scanActive(i int) (bad, err error) {
 
 func (r *recovery) take(b wire.Batch) {
 	r.last = b.LeaderEpoch()
-	r.report.Scanned += int64(b.Len())
-	r.tail.Add(r.active.base, b, r.home.every)
-	r.epochs.note(b.LeaderEpoch(), b.BaseOffset())
-	r.newest = max(r.newest, b.AppendTime())
+	r.log.report.Scanned += int64(b.Len())
+	r.log.tail.Add(r.log.active.base, b, r.log.home.every)
+	r.log.epochs.note(b.LeaderEpoch(), b.BaseOffset())
+	r.log.newest = max(r.log.newest, b.AppendTime())
 }
 
 // step moves a walk through file i of an always-synced log behind bad bytes, if
@@ -418,8 +418,8 @@ func (r *recovery) step(w *walker, i int) bool {
 			break
 		}
 		w.pos, w.next = pos, next
-		r.home.damage.add(from, next)
-		r.tail.SkipTo(pos, next)
+		r.log.home.damage.add(from, next)
+		r.log.tail.SkipTo(pos, next)
 		return true
 	}
 	w.pos, w.next = at, from

@@ -68,11 +68,11 @@ func (w *walker) proves(from wire.Offset) bool {
 // that what lay at offset from was durable.
 func (r *recovery) proven(i int, from wire.Offset) bool {
 	for _, f := range r.found[i:] {
-		file, err := r.home.fs.Open(segmentName(r.home.path, f.base, logSuffix), Read)
+		file, err := r.log.home.fs.Open(segmentName(r.log.home.path, f.base, logSuffix), Read)
 		if err != nil {
 			return false
 		}
-		w := newWalker(file, r.home.id, 0, f.base, f.size, scanBytes)
+		w := newWalker(file, r.log.home.id, 0, f.base, f.size, scanBytes)
 		yes := w.proves(from)
 		w.close()
 		file.Close()

@@ -107,7 +107,7 @@ func (r *recovery) distrust() error {
 		return nil
 	}
 	r.has[distrustName] = 0
-	return r.in.WithReserve(func() error { return r.home.setMarker(distrustName, true) })
+	return r.in.WithReserve(func() error { return r.log.home.setMarker(distrustName, true) })
 }
 
 // checkLastSegment distrusts a replica whose newest segment file is gone, even if no
@@ -123,7 +123,7 @@ func (r *recovery) checkLastSegment() error {
 			return nil
 		}
 		last := r.found[n-1]
-		if _, sealed := r.readTrailers(newSegment(r.home, last.base), last.size); !sealed {
+		if _, sealed := r.readTrailers(newSegment(r.log.home, last.base), last.size); !sealed {
 			return nil
 		}
 	}
@@ -140,7 +140,7 @@ func (r *recovery) onlyPrepared(i int) bool {
 		return false
 	}
 	before := r.found[i-1]
-	_, sealed := r.readTrailers(newSegment(r.home, before.base), before.size)
+	_, sealed := r.readTrailers(newSegment(r.log.home, before.base), before.size)
 	return !sealed
 }
 
@@ -148,21 +148,21 @@ func (r *recovery) onlyPrepared(i int) bool {
 // batch that follows the tail, as an interrupted append leaves it.
 func (r *recovery) endsInsideBatch(size int64) bool {
 	var head [wire.HeaderSize]byte
-	if size-r.tail.Size() < wire.HeaderSize {
+	if size-r.log.tail.Size() < wire.HeaderSize {
 		return true
 	}
-	if n, _ := r.file.ReadAt(head[:], r.tail.Size()); n < len(head) {
+	if n, _ := r.log.file.ReadAt(head[:], r.log.tail.Size()); n < len(head) {
 		return false
 	}
 	b, err := wire.ParseHeader(head[:])
-	return err == nil && b.BaseOffset() == r.tail.End() && int64(b.Len()) > size-r.tail.Size()
+	return err == nil && b.BaseOffset() == r.log.tail.End() && int64(b.Len()) > size-r.log.tail.Size()
 }
 
 func (r *recovery) judgeTrust() {
 	if _, due := r.has[replayName]; due {
-		r.replayPhase = replayDue
+		r.log.replayPhase = replayDue
 	}
 	_, distrusted := r.has[distrustName]
-	_, r.replica.markedSync = r.has[syncModeName]
-	r.replica.trusted = !distrusted && r.report.Lost == 0 && r.home.damage.within(r.start, r.tail.End()) == nil
+	_, r.log.replica.markedSync = r.has[syncModeName]
+	r.log.replica.trusted = !distrusted && r.log.report.Lost == 0 && r.log.home.damage.within(r.log.start, r.log.tail.End()) == nil
 }

@@ -15,7 +15,7 @@ func (r *recovery) vouched(size int64) error {
 	if size < p.Position {
 		return r.lost(size)
 	}
-	t := &r.tail
+	t := &r.log.tail
 	*t = index.Resume(p.Position, p.Offset, p.GreatestTime, p.AppendTime)
 	r.due = p.Offset
 	if p.Position > 0 {
@@ -27,7 +27,7 @@ func (r *recovery) vouched(size int64) error {
 	if c != nil && size == p.Position && t.LastPos() == c.Position && t.LastCRC() == c.HeaderCRC {
 		return nil
 	}
-	r.report.Clean = false
+	r.log.report.Clean = false
 	if c != nil && t.LastPos() >= 0 && t.LastPos() == c.Position && t.LastCRC() != c.HeaderCRC {
 		return r.otherEnd()
 	}
@@ -39,40 +39,40 @@ func (r *recovery) vouched(size int64) error {
 // for another one's.
 func (r *recovery) otherEnd() error {
 	var head [wire.HeaderSize]byte
-	if _, err := r.file.ReadAt(head[:], r.tail.LastPos()); err != nil {
+	if _, err := r.log.file.ReadAt(head[:], r.log.tail.LastPos()); err != nil {
 		return err
 	}
-	r.home.damage.add(wire.Batch(head[:]).BaseOffset(), r.tail.End())
+	r.log.home.damage.add(wire.Batch(head[:]).BaseOffset(), r.log.tail.End())
 	return nil
 }
 
 // lost keeps of the recovery point's segment what there is. Offsets that were
 // durable and are gone are damage: they are not given out again.
 func (r *recovery) lost(size int64) error {
-	r.report.Lost, r.report.Clean = r.point.Offset, false
-	if err := r.readopt(r.active, size, r.point.Offset); err != nil {
+	r.log.report.Lost, r.log.report.Clean = r.point.Offset, false
+	if err := r.readopt(r.log.active, size, r.point.Offset); err != nil {
 		return err
 	}
-	r.keep(r.active)
-	r.home.files.unpin(r.active)
-	r.active, r.due = nil, r.point.Offset
+	r.keep(r.log.active)
+	r.log.home.files.unpin(r.log.active)
+	r.log.active, r.due = nil, r.point.Offset
 	return nil
 }
 
 // vouchedEntries reads the segment's index below the point, or makes it again
 // from the headers.
 func (r *recovery) vouchedEntries() error {
-	s, p := r.active, r.point
+	s, p := r.log.active, r.point
 	if r.loadEntries(int(p.IndexCount)) {
 		return r.readEnds()
 	}
-	r.report.Rebuilt = append(r.report.Rebuilt, s.name(offsetSuffix)[len(r.home.path)+1:])
+	r.log.report.Rebuilt = append(r.log.report.Rebuilt, s.name(offsetSuffix)[len(r.log.home.path)+1:])
 	t := index.New(s.base)
-	err := s.walk(r.file, 0, s.base, p.Position, p.Offset, func(b wire.Batch, pos int64) {
-		t.AddAt(pos, s.base, b, r.home.every)
+	err := s.walk(r.log.file, 0, s.base, p.Position, p.Offset, func(b wire.Batch, pos int64) {
+		t.AddAt(pos, s.base, b, r.log.home.every)
 	})
 	t.SkipTo(p.Position, p.Offset) // the last batches may be damaged
-	r.tail = t
+	r.log.tail = t
 	return err
 }
 
@@ -84,7 +84,7 @@ func (r *recovery) loadEntries(n int) bool {
 	}
 	var raw [2]*mem.Buf
 	for i, x := range index.Kinds {
-		f, err := r.home.fs.Open(r.active.name(x.Suffix()), Read)
+		f, err := r.log.home.fs.Open(r.log.active.name(x.Suffix()), Read)
 		if err != nil {
 			return false
 		}
@@ -96,14 +96,14 @@ func (r *recovery) loadEntries(n int) bool {
 			return false
 		}
 	}
-	r.tail.LoadEntries(raw[0].B, raw[1].B, [2]uint32{p.IndexCRC, p.TimeCRC})
+	r.log.tail.LoadEntries(raw[0].B, raw[1].B, [2]uint32{p.IndexCRC, p.TimeCRC})
 	return true
 }
 
 // readEnds reads the headers of the first and the last batch below the point.
 func (r *recovery) readEnds() error {
-	s, t := r.active, &r.tail
-	w := newWalker(r.file, r.home.id, 0, s.base, t.Size(), wire.HeaderSize)
+	s, t := r.log.active, &r.log.tail
+	w := newWalker(r.log.file, r.log.home.id, 0, s.base, t.Size(), wire.HeaderSize)
 	defer w.close()
 	switch b, err := w.header(); {
 	case err == nil:
@@ -112,5 +112,5 @@ func (r *recovery) readEnds() error {
 		return err
 	}
 	e := t.LastEntry()
-	return s.walk(r.file, int64(e.Pos), s.base+wire.Offset(e.Rel), t.Size(), t.End(), t.SetLastBatch)
+	return s.walk(r.log.file, int64(e.Pos), s.base+wire.Offset(e.Rel), t.Size(), t.End(), t.SetLastBatch)
 }
