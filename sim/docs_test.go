@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -57,5 +58,19 @@ func TestEveryAlertHasAdvice(t *testing.T) {
 	}
 	if len(alerts) == 0 {
 		t.Error("found no alerts")
+	}
+}
+
+// A file name without a folder is in the folder of the one before it.
+func TestMaintainersPageNamesRealFiles(t *testing.T) {
+	dir := ""
+	for _, m := range regexp.MustCompile("`([\\w/]+/)?(\\w+\\.go)`").FindAllStringSubmatch(readPage(t, "../docs/maintaining.md"), -1) {
+		dir = cmp.Or(m[1], dir)
+		if _, err := os.Stat("../" + dir + m[2]); err != nil {
+			t.Error(err)
+		}
+	}
+	if dir == "" {
+		t.Error("the page names no files")
 	}
 }
