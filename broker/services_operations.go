@@ -37,7 +37,7 @@ func (b *Broker) adminService() (service, error) {
 	b.damage = coordinators.NewDamage(b.node, b.work, &b.events)
 	b.admin = &admin.Service{Node: b.node, Topics: b.topics}
 	b.local = &admin.Local{
-		Node: b.node, Recorder: &b.events, Warnings: b.config.warnings(), Probe: b.probeHealth,
+		Node: b.node, Recorder: &b.events, Warnings: b.config.warnings, Probe: b.probeHealth,
 		StatusQueue: b.work.NewDetachedQueue("the broker's status", 1, 256),
 		HealthQueue: b.work.NewDetachedQueue("a health check", 1, 256),
 	}

@@ -15,7 +15,8 @@ import (
 type Local struct {
 	Node     *node.Node
 	Recorder *events.Recorder
-	Warnings []string // about the configuration
+	// Warnings checks the configuration and its files, which can change while the broker runs.
+	Warnings func() []string
 	// Probe collects the findings of every service.
 	Probe func() *health.Report
 
@@ -36,7 +37,7 @@ func (l *Local) Status(req *wire.NodeStatusRequest, reply func(wire.Message, err
 			resp.Replicas = append(resp.Replicas, l.replicaStatus(id))
 		}
 		if len(req.Partitions) == 0 {
-			resp.Dirs, resp.Offline, resp.Warnings = l.describeDirs(), l.brokenLeaders(), l.Warnings
+			resp.Dirs, resp.Offline, resp.Warnings = l.describeDirs(), l.brokenLeaders(), l.Warnings()
 		}
 		return resp
 	})
