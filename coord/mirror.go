@@ -35,7 +35,7 @@ type MirrorTopic struct {
 	Rewind  []wire.Offset // if not empty: each partition's records from there on are void
 
 	Name        string // these four as in CreateTopic
-	Partitions  int32
+	Partitions  int32  // with Rewind, if not 0: growths beyond that many are void too
 	Replication int16
 	Settings    []wire.Setting
 
@@ -85,6 +85,9 @@ func (c MirrorTopic) decide(d *decision) error {
 		if err := d.put(Op{Table: RewindTable, Key: rewindKey(t.partitionID(n)), Value: value}); err != nil {
 			return err
 		}
+	}
+	if len(c.Rewind) > 0 && 0 < c.Partitions && int(c.Partitions) < len(t.States) && d.image.level >= Level3 {
+		d.emit(growthsVoided{t.ID, c.Partitions})
 	}
 	d.setPendingFences(&t)
 	d.renewEpochs(&t)

@@ -122,3 +122,28 @@ func (r fenceCopied) replay(d *draft) error {
 	t.Growths = growths[max(0, len(growths)-maxGrowths):]
 	return nil
 }
+
+// growthsVoided removes a topic's growths from that many partitions or more. Their fences
+// lie in records that a failback has voided. It needs feature level 3.
+type growthsVoided struct {
+	id   wire.TopicID
+	from int32
+}
+
+func (growthsVoided) kind() recordKind { return 18 }
+
+func (r growthsVoided) code(c *codec) record {
+	codeInt(c, &r.id)
+	codeInt(c, &r.from)
+	return r
+}
+
+func (r growthsVoided) replay(d *draft) error {
+	t := d.editTopic(r.id)
+	if t == nil {
+		return inconsistent("no topic has the id %d", r.id)
+	}
+	kept, _ := t.findGrowth(int(r.from))
+	t.Growths = t.Growths[:kept]
+	return nil
+}

@@ -83,7 +83,7 @@ func (topicGrown) kind() recordKind        { return 16 }
 
 var clusterRecords = []clusterRecord{
 	levelRaised{}, brokerSet{}, brokerRemoved{}, topicAdded{}, topicAltered{},
-	partitionSet{}, deletionConfirmed{}, itemSet{}, votersSet{}, actedAs{}, topicGrown{}, fenceCopied{},
+	partitionSet{}, deletionConfirmed{}, itemSet{}, votersSet{}, actedAs{}, topicGrown{}, fenceCopied{}, growthsVoided{},
 }
 
 func inconsistent(format string, args ...any) error {

@@ -163,14 +163,16 @@ func (r *round) adoptTopic(t wire.TopicMeta, local *coord.Topic, done func(error
 	var resp wire.DescribeMirrorsResponse
 	r.source.ask(&wire.DescribeMirrorsRequest{}, &resp, func(err error) {
 		var forks []wire.Offset
+		var shared int32
 		if err != nil {
 			err = fmt.Errorf("it exists in this cluster, and the source does not say where its own came from: %w", err)
 		} else {
-			forks, err = r.forksOf(resp.Mirrors, t.ID, local)
+			forks, shared, err = r.forksOf(resp.Mirrors, t, local)
 		}
 		var cmd coord.MirrorTopic
 		if err == nil {
 			cmd, err = rewind(r.Image(), local.ID, forks)
+			cmd.Partitions = shared
 		}
 		if err != nil || r.dryRun {
 			done(err)
@@ -180,24 +182,27 @@ func (r *round) adoptTopic(t wire.TopicMeta, local *coord.Topic, done func(error
 	})
 }
 
-// forksOf returns where each partition of local parts from the source's topic.
-func (r *round) forksOf(mirrors []wire.MirrorStatus, source wire.TopicID, local *coord.Topic) ([]wire.Offset, error) {
-	forks, found, forced := make([]wire.Offset, len(local.States)), false, false
+// forksOf returns where each partition of local parts from the source's topic, and
+// how many partitions that had at its promotion.
+func (r *round) forksOf(mirrors []wire.MirrorStatus, source wire.TopicMeta, local *coord.Topic) (forks []wire.Offset, shared int32, err error) {
+	forks, forced := make([]wire.Offset, len(local.States)), false
 	for _, m := range mirrors {
 		for _, p := range m.Partitions {
-			if m.State == wire.MirrorPromoted && m.SourceCluster == r.Cluster && p.ID.Topic == source && p.SourceTopic == local.ID &&
+			if m.State == wire.MirrorPromoted && m.SourceCluster == r.Cluster && p.ID.Topic == source.ID && p.SourceTopic == local.ID &&
 				uint(p.ID.Partition) < uint(len(forks)) && p.End >= 0 {
-				forks[p.ID.Partition], found, forced = p.End, true, m.Forced
+				forks[p.ID.Partition], shared, forced = p.End, max(shared, p.ID.Partition+1), m.Forced
 			}
 		}
 	}
 	switch {
-	case !found:
-		return nil, errors.New("it exists in this cluster, and the source's was not promoted from it; delete it or narrow --topics or --groups")
+	case shared == 0:
+		return nil, 0, errors.New("it exists in this cluster, and the source's was not promoted from it; delete it or narrow --topics or --groups")
 	case !r.Failback && (forced || local.Config.Mirror != coord.MirrorSealed):
-		return nil, errors.New("it may have records that the source lacks; --failback moves them to quarantine")
+		return nil, 0, errors.New("it may have records that the source lacks; --failback moves them to quarantine")
+	case len(source.Partitions) < len(forks): // the others would never drain
+		return nil, 0, fmt.Errorf("it has %d partitions in this cluster and %d in the source; add partitions at the source first", len(forks), len(source.Partitions))
 	}
-	return forks, nil
+	return forks, shared, nil
 }
 
 // rewind returns the command that voids a topic's records from the forks on. It
