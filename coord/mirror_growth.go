@@ -65,7 +65,7 @@ func (c CopyFence) decide(d *decision) error {
 	d.emit(fenceCopied{c.ID, c.From, c.Epoch + 1})
 	_, known := t.findGrowth(from)
 	for i := range t.States {
-		if i == n || i >= from && !known { // a new epoch makes readers load the new growth
+		if i == n || !known { // a new epoch makes groups and further mirrors load the new growth
 			d.renewEpoch(t, i)
 		}
 	}

@@ -34,10 +34,10 @@ func TestCopyFences(t *testing.T) {
 	s.refuses(fence(0, 3), "has changed") // the copy has not grown yet
 	f(AddPartitions{ID: topic, Total: 4}, "[{[- - -]}] 0 0 0 0")
 	deposed := fence(0, 3)
-	f(fence(0, 2), "[{[1 -]} {[- - -]}] 1 0 1 1") // from before the mirror began
-	f(fence(0, 2), "[{[1 -]} {[- - -]}] 1 0 1 1")
-	f(fence(0, 1), "[{[1 -]} {[- - -]}] 1 0 1 1") // too late
+	f(fence(0, 2), "[{[1 -]} {[- - -]}] 1 1 1 1") // from before the mirror began
+	f(fence(0, 2), "[{[1 -]} {[- - -]}] 1 1 1 1")
+	f(fence(0, 1), "[{[1 -]} {[- - -]}] 1 1 1 1") // too late
 	s.refuses(deposed, "has changed")
-	f(fence(0, 3), "[{[1 -]} {[2 - -]}] 2 0 1 1")
-	f(MirrorTopic{ID: topic, Promote: true, Link: link}, "[{[1 1]} {[2 1 2]}] 3 1 2 2")
+	f(fence(0, 3), "[{[1 -]} {[2 - -]}] 2 1 1 1")
+	f(MirrorTopic{ID: topic, Promote: true, Link: link}, "[{[1 2]} {[2 2 2]}] 3 2 2 2")
 }

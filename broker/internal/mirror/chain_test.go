@@ -1,0 +1,34 @@
+package mirror_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// The middle cluster learns of a growth after the last one has loaded its metadata.
+func TestChainedMirrorKeepsTheFence(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		c := newSite(a.t, a.Net, storage.NewMemFS(1), "c", 3)
+		a.codec = wire.None
+		a.must(a.write("orders", strings.Repeat("before ", 100)))
+		a.must(a.AddPartitions(a.ctx, "orders", 3, false))
+		a.must(a.write("orders", "after"))
+		slow := a.spec("dr")
+		slow.Codec, slow.Rate = wire.None, 10_000
+		b.must(b.CreateMirror(b.ctx, slow))
+		b.Await("the copy exists", func() bool { return b.Broker(1).Image().Topic("orders") != nil })
+		b.must(b.PauseMirror(b.ctx, "dr"))
+		c.must(c.CreateMirror(c.ctx, b.spec("next")))
+		time.Sleep(2 * time.Second)
+		b.want("growths so far", len(b.Broker(1).Image().Topic("orders").Growths), 0)
+
+		b.must(b.ResumeMirror(b.ctx, "dr"))
+		time.Sleep(20 * time.Second)
+		b.want("records after the growth in the middle", b.afterGrowth("orders"), "[after]")
+		c.want("records after the growth at the end", c.afterGrowth("orders"), "[after]")
+	})
+}
