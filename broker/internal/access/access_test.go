@@ -147,7 +147,12 @@ func TestPeerSpeaksOnlyForItself(t *testing.T) {
 			t.Errorf("node %d: %v", node, err)
 		}
 	}
-	if got := commandSender(coord.As{Command: coord.LeaveISR{Node: 2}}); got != 2 {
-		t.Errorf("a wrapped command comes from node %d", got)
+	for _, cmd := range []coord.Command{
+		coord.StopBroker{Node: 2}, coord.SetFailedDirs{Node: 2}, coord.LeaveISR{Node: 2},
+		coord.AlterISR{Node: 2}, coord.ReportLogEnds{Node: 2}, coord.EndDirMove{Node: 2}, coord.ConfirmDeleted{Node: 2},
+	} {
+		if got := commandSender(coord.As{Command: cmd}); got != 2 {
+			t.Errorf("%T comes from node %d", cmd, got)
+		}
 	}
 }

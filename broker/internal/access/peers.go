@@ -62,6 +62,8 @@ func commandSender(cmd coord.Command) wire.NodeID {
 		return c.Node
 	case coord.ReportLogEnds:
 		return c.Node
+	case coord.EndDirMove:
+		return c.Node
 	case coord.ConfirmDeleted:
 		return c.Node
 	}
