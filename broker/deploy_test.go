@@ -148,24 +148,31 @@ func TestInstall(t *testing.T) {
 	}
 }
 
-// TestOperationsNames holds the handbook to the metrics there are.
-func TestOperationsNames(t *testing.T) {
-	text, err := os.ReadFile("../docs/operations.md")
+// TestManualMetricNames checks that the manual names only metrics that exist.
+func TestManualMetricNames(t *testing.T) {
+	reference, err := os.ReadFile("../docs/metrics.md") // generated; TestReference checks it
 	if err != nil {
 		t.Fatal(err)
 	}
 	served := map[string]bool{}
-	for _, m := range metricFamilies(t) {
-		served[m.name] = true
+	for _, m := range regexp.MustCompile("(?m)^\\| `(\\w+)`").FindAllSubmatch(reference, -1) {
+		served[string(m[1])] = true
 	}
-	names := regexp.MustCompile("`((?:process|go|teralog)_[a-z_]+)`").FindAllStringSubmatch(string(text), -1)
-	for _, m := range names {
-		if !served[m[1]] {
-			t.Errorf("docs/operations.md names %s, which /metrics does not serve", m[1])
+	pages, _ := filepath.Glob("../docs/*.md")
+	named := map[string]bool{}
+	for _, page := range pages {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range regexp.MustCompile("`((?:process|go|teralog)_[a-z_]+[a-z])`").FindAllStringSubmatch(string(text), -1) {
+			if named[m[1]] = true; !served[m[1]] {
+				t.Errorf("%s names %s, which /metrics does not serve", page, m[1])
+			}
 		}
 	}
-	if len(names) < 10 {
-		t.Errorf("docs/operations.md names %d metrics", len(names))
+	if len(named) <= len(served)/2 {
+		t.Errorf("found %d of %d metrics in the manual", len(named), len(served))
 	}
 }
 

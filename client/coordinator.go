@@ -122,7 +122,7 @@ func (s shardCall) byKey(ctx context.Context, key string, req, resp wire.Message
 func (s shardCall) leader() wire.ShardLeader { return s.c.coordinators.get(s.kind)[s.shard] }
 
 func (s shardCall) do(ctx context.Context, req, resp wire.Message) error {
-	back := retry.Backoff{s.c.back.Min, min(s.c.back.Max, maxCoordinatorBackoff)}
+	back := retry.Backoff{Min: s.c.back.Min, Max: min(s.c.back.Max, maxCoordinatorBackoff)}
 	var cause error
 	defer s.c.causes.set(&cause, nil)
 	for n := 1; ; n++ {

@@ -3,6 +3,7 @@ package wire
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -23,7 +24,7 @@ func TestProtocolDocument(t *testing.T) {
 		want(fmt.Sprintf("### %d %s", r.API, r.API))
 		_, section, _ := strings.Cut(string(text), fmt.Sprintf("\n### %d ", r.API))
 		section, _, _ = strings.Cut(section, "\n#")
-		if r.Max > 0 && !strings.Contains(section, fmt.Sprintf("Version %d", r.Max)) {
+		if r.Max > 0 && !regexp.MustCompile(fmt.Sprintf(`(Version |\n +v)%d`, r.Max)).MatchString(section) {
 			t.Errorf("docs/protocol.md does not describe version %d of %s", r.Max, r.API)
 		}
 	}

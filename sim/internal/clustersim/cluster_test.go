@@ -18,8 +18,13 @@ func runSeeds(t *testing.T, command string, run func(uint64, io.Writer) world.Re
 	if testing.Short() {
 		seeds = 2
 	}
+	var previous world.Report
 	for seed := range seeds {
 		r := run(seed, nil)
+		if r.Hash == previous.Hash {
+			t.Fatalf("seed %d repeats the run of the seed before it", seed)
+		}
+		previous = r
 		if r.Violation != "" {
 			t.Errorf("%s\nrun it again: teralog sim %s -seed %d -trace", r.Last, command, seed)
 		}
