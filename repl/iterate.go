@@ -186,12 +186,13 @@ func (p *Partition) editEnded(edited bool) {
 	p.fetches.WakeAll()
 }
 
-// afterIteration sends the replication messages that iterations made due, and wakes
-// the deferred fetches. It needs no ownership of the loop. The goroutine that
-// iterated calls it once its own responses are on their way.
+// afterIteration sends the replication messages and responses that iterations made due,
+// and wakes the deferred fetches. It needs no ownership of the loop. The goroutine
+// that iterated calls it once its own responses are on their way.
 func (p *Partition) afterIteration() {
 	p.source.Respond()
 	p.follower.cursor.Send()
+	p.sendResponses()
 	if p.fetches.HasDeferred() {
 		p.loop.guard.Run("wake", func() error {
 			p.fetches.WakeDeferred()

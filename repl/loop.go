@@ -109,6 +109,13 @@ func (l *eventLoop) Poll() {
 	}
 }
 
+// Iterate is like Poll, but leaves AfterIteration to the caller.
+func (l *eventLoop) Iterate() {
+	if l.TryIterate() {
+		l.flush.Start()
+	}
+}
+
 // TryIterate is like Poll, but leaves the flush and AfterIteration to the caller.
 func (l *eventLoop) TryIterate() (flushDue bool) { return l.signal() && l.iterateInline(l.rt.Now()) }
 

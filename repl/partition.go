@@ -24,6 +24,7 @@ type Partition struct {
 	role        role                     // the assignment: Assign stores the newest, the loop applies it
 	publisher   publisher                // the View: the loop stores it before it responds, anyone loads it
 	fetches     *pending.Fetches         // waiting consumers: anyone adds, the loop wakes; closed once offline
+	sends       pending.Sends            // responses to producers: the loop adds, afterIteration makes them
 	source      *fetch.Source            // followers' positions: sessions write, the loop reads; kept in every role
 	donor       *repair.Donor            // reads for other replicas' repairs, on workers, from Views only
 	configured  atomic.Pointer[Settings] // the newest settings, never nil: Configure stores, the loop applies

@@ -125,3 +125,22 @@ func (p *Partition) Enter(alone bool) {
 // Leave follows Enter. It sends the new records to the followers and wakes the
 // remaining fetches.
 func (p *Partition) Leave() { p.afterIteration() }
+
+// SendAfterIteration runs send, a write to a socket that does not block, once the
+// current iteration has ended. Only a Write.Done that got no error may call it.
+func (p *Partition) SendAfterIteration(send func()) { p.sends.Add(send) }
+
+// sendsPerGoroutine is how many connections one goroutine writes to before another helps.
+const sendsPerGoroutine = 64
+
+func (p *Partition) sendResponses() {
+	n := p.sends.Len()
+	for range n / sendsPerGoroutine {
+		p.set.rt.Spawn(p.sends.Run)
+	}
+	if n > 1 && p.configured.Load().Flush != Async { // the caller may be about to start an awaited fsync
+		p.set.rt.Spawn(p.sends.Run)
+		return
+	}
+	p.sends.Run()
+}

@@ -244,6 +244,16 @@ func (c *Call) Defer(w Later) {
 // Reply answers with m, which is encoded before Reply returns.
 func (c *Call) Reply(m Message) { c.ReplyFiles(m, nil) }
 
+// QueueReply is like Reply, but leaves the sending to the caller, so that several
+// responses share a write. Unless flush is nil, the connection sends nothing until
+// the caller has called it once. It does not block.
+func (c *Call) QueueReply(m Message) (flush func()) {
+	if conn := c.queue(c.encode(m, 0), responseHeader{correlation: c.correlation, throttle: c.hint}, nil); conn != nil {
+		return conn.flushQueue
+	}
+	return nil
+}
+
 // ReplyFiles answers with m followed by the bytes of fs, in order. fs is
 // copied; each Done is called exactly once, also when the connection is gone.
 func (c *Call) ReplyFiles(m Message, fs []FileRange) {
@@ -381,6 +391,15 @@ func (c *Call) replyPool() *mem.Pool {
 // send hands the response over to the connection. now says that the caller has the
 // time for a system call.
 func (c *Call) send(b *mem.Buf, h responseHeader, fs []FileRange, now bool) {
+	if conn := c.queue(b, h, fs); conn != nil && now {
+		conn.out.Flush()
+	} else if conn != nil {
+		conn.out.FlushAsync()
+	}
+}
+
+// queue queues the response. It returns the connection if the caller has become its writer.
+func (c *Call) queue(b *mem.Buf, h responseHeader, fs []FileRange) *serverConn {
 	var bytes int64
 	for i := range fs {
 		bytes += fs[i].Len
@@ -393,20 +412,23 @@ func (c *Call) send(b *mem.Buf, h responseHeader, fs []FileRange, now bool) {
 		for i := range fs {
 			fs[i].done()
 		}
-		return
+		return nil
 	}
 	c.DropBody()
 	if c.conn == nil {
 		c.reply(b.B, fs)
 		b.Release()
-		return
+		return nil
 	}
 	p := transport.Message{Head: b, Responses: 1, ReadyAt: c.ended()}
 	if len(fs) > 0 {
 		c.attachFiles(&p, fs)
 	}
-	c.conn.send(p, now)
-	c.unref()
+	defer c.unref()
+	if acquired, _ := c.conn.out.Push(p); acquired {
+		return c.conn
+	}
+	return nil
 }
 
 // retryBusy is when to ask again after a refusal for want of memory.

@@ -31,13 +31,14 @@ const lingerTime = time.Second
 //
 // One goroutine, the reader, works in rounds: it becomes the send queue's writer if
 // there is none, runs the handler for the buffered requests, flushes the responses
-// that are ready, and reads again. See send for responses that come later.
+// that are ready, and reads again. See Call.send for responses that come later.
 type serverConn struct {
-	server *Server
-	sock   *transport.Socket
-	out    transport.SendQueue
-	budget *mem.Budget   // of this connection
-	gone   chan struct{} // closed when the connection has ended
+	server     *Server
+	sock       *transport.Socket
+	out        transport.SendQueue
+	flushQueue func()        // out.Flush, bound once
+	budget     *mem.Budget   // of this connection
+	gone       chan struct{} // closed when the connection has ended
 
 	source  netip.Addr
 	session any // the handler's, for all its calls
@@ -75,7 +76,7 @@ func newServerConn(s *Server, nc net.Conn) *serverConn {
 	c.untimed = int(s.count.accepted.Load() % (timedAfter + 1)) // else of connections that ask little none would be timed
 	c.sock = transport.NewSocket(nc, s.SendTimeout)
 	c.deadline = time.Now().Add(s.HelloTimeout)
-	c.fell.L = &c.mu
+	c.fell.L, c.flushQueue = &c.mu, c.out.Flush
 	c.out.Init(c.sock, &c.mu, s.replies, c, &s.traffic)
 	c.in.Init(c.sock, s.requests)
 	c.source = transport.SourceOf(nc.RemoteAddr())
@@ -284,7 +285,9 @@ func (c *serverConn) refuseFrame(h responseHeader, message string) {
 	b := c.server.replies.Get(replyBuf)
 	b.B = AppendText(b.B[:responseLen], message)
 	putResponseHeader(b.B, h, 0)
-	c.send(transport.Message{Head: b, Responses: 1}, false)
+	if acquired, _ := c.out.Push(transport.Message{Head: b, Responses: 1}); acquired {
+		c.out.FlushAsync()
+	}
 }
 
 // answer has one call answered.

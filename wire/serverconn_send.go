@@ -2,25 +2,10 @@ package wire
 
 import (
 	"net"
-
-	"github.com/teralog/teralog/internal/transport"
 )
 
 // This file is the sending side of a server connection, and the count of calls in
 // flight that bounds its send queue.
-
-// send queues a response, from any goroutine. If the queue has a writer, such as the
-// reader during a round, that writer sends it. Otherwise the caller does if now is
-// set, as far as that does not block. A caller that must not be delayed, such as a
-// partition's event loop, leaves it to a new goroutine.
-func (c *serverConn) send(m transport.Message, now bool) {
-	switch acquired, _ := c.out.Push(m); {
-	case acquired && now:
-		c.out.Flush()
-	case acquired:
-		c.out.FlushAsync()
-	}
-}
 
 // flush ends the reader's round, after catchUp: it sends the queued responses if the
 // reader is the writer, and then finishes the deferred work.

@@ -31,12 +31,13 @@
 //	    └─────────────────────────┴──────────────────────────────────────────┘
 //
 // FlushAsync holds this package's only go statement, and only that goroutine waits
-// for a peer to accept frames. Package wire uses the queue in three ways:
+// for a peer to accept frames. Package wire uses the queue in four ways:
 //
 //	client request               Push, Flush
 //	response while the server's  the reader calls TryAcquire before a round of requests
 //	reader handles requests      and Flush after it, so their responses share writes
-//	later response               Push, then Flush if the responder can afford a system
+//	response of an event loop    Push inside the iteration, Flush after it
+//	other later response         Push, then Flush if the responder can afford a system
 //	                             call, and otherwise FlushAsync
 //
 // # Invariants

@@ -46,6 +46,8 @@ type Produce struct {
 	Done func(error)
 
 	Results []wire.ProduceResult // one per batch
+	// AckedBy is the partition inside whose event loop Done runs, or nil if that is not known.
+	AckedBy *repl.Partition
 
 	plane      *Plane
 	began      mem.Now
@@ -199,7 +201,7 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 		}
 		p.append(partition, p.writes[from:to:to], postpone)
 	}
-	p.finishOne()
+	p.finishOne(nil)
 }
 
 func (p *Produce) append(partition *repl.Partition, writes []repl.Write, postpone func(wire.Later)) {
@@ -230,9 +232,11 @@ func (p *Produce) reject(i int, err error) {
 
 func (e *entry) finish(at storage.Appended, err error) {
 	p := e.request
+	var ackedBy *repl.Partition
 	if err != nil {
 		p.reject(e.index, err)
 	} else {
+		ackedBy = e.partition
 		v, r := p.plane.View(e.partition), &p.Results[e.index]
 		r.Base, r.AppendTime, r.LogStart, r.Epoch = at.First, at.Time, v.Start, v.Epoch
 		p.plane.count.batches.Add(1)
@@ -245,12 +249,13 @@ func (e *entry) finish(at storage.Appended, err error) {
 	if e.trace != nil {
 		e.exportTrace()
 	}
-	p.finishOne()
+	p.finishOne(ackedBy)
 }
 
-func (p *Produce) finishOne() {
+func (p *Produce) finishOne(ackedBy *repl.Partition) {
 	if p.pending.Add(-1) == 0 {
 		p.plane.Memory.Give(p.charged)
+		p.AckedBy = ackedBy
 		p.complete(nil)
 	}
 }

@@ -44,15 +44,20 @@ func (s *Server) produce(c *wire.Call) {
 }
 
 func (p *produceCall) reply(err error) {
-	if err == nil && p.Acks == wire.AcksNone {
+	p.resp.Results = p.Results
+	switch {
+	case err == nil && p.Acks == wire.AcksNone:
 		p.call.NoReply()
-	} else {
-		p.resp.Results = p.Results
+	case err == nil && p.AckedBy != nil:
+		if flush := p.call.QueueReply(&p.resp); flush != nil {
+			p.AckedBy.SendAfterIteration(flush)
+		}
+	default:
 		respond(p.call, &p.resp, err)
 	}
 	if cap(p.req.Batches) <= maxPooledParts {
 		clear(p.req.Batches)
-		p.call, p.Body = nil, nil
+		p.call, p.Body, p.AckedBy = nil, nil, nil
 		produceCalls.Put(p)
 	}
 }

@@ -31,6 +31,28 @@ type call struct {
 	req, resp wire.Message
 	done      func(*mem.Buf, error)
 	deadline  time.Duration
+
+	link   *link // these two are set when it is sent
+	conn   Conn
+	finish func(*mem.Buf, error) // bound once, since calls are pooled
+}
+
+var calls sync.Pool
+
+func newCall(req, resp wire.Message, done func(*mem.Buf, error)) *call {
+	c, ok := calls.Get().(*call)
+	if !ok {
+		c = new(call)
+		c.finish = c.responded
+	}
+	c.req, c.resp, c.done = req, resp, done
+	return c
+}
+
+func (c *call) responded(buf *mem.Buf, err error) {
+	c.link.finish(c.conn, c, buf, err)
+	*c = call{finish: c.finish}
+	calls.Put(c)
 }
 
 // A link is the connection to one node for one channel. It holds its mutex
@@ -92,10 +114,11 @@ func (l *link) send() {
 	}
 	l.sending = true
 	for l.conn != nil && len(l.queued) > 0 && len(l.sent) < l.window {
-		conn, c := l.conn, l.queued[0]
+		c := l.queued[0]
+		c.link, c.conn = l, l.conn
 		l.queued, l.sent = slices.Delete(l.queued, 0, 1), append(l.sent, c)
 		l.mu.Unlock()
-		conn.GoBuf(c.req, c.resp, func(buf *mem.Buf, err error) { l.finish(conn, c, buf, err) })
+		c.conn.GoBuf(c.req, c.resp, c.finish)
 		l.mu.Lock()
 	}
 	l.sending = false

@@ -116,7 +116,7 @@ func (n *Network) CallBuf(to wire.NodeID, ch Channel, req, resp wire.Message, do
 	case to == n.config.Self:
 		wire.CallLocal(n.config.Local, req, resp, done)
 	default:
-		links[ch].enqueue(&call{req: req, resp: resp, done: done})
+		links[ch].enqueue(newCall(req, resp, done))
 	}
 }
 

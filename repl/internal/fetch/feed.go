@@ -112,7 +112,7 @@ func (f *feed) serve(r *response, lazy bool) {
 		return
 	}
 	f.served, f.loaded = at.Token, nil
-	r.results = append(r.results, res)
+	r.Results = append(r.Results, res)
 	r.bytes += int(res.Bytes) + len(res.State)
 }
 
@@ -132,7 +132,7 @@ func (f *feed) attach(r *response, v View, res *wire.ReplicaResult) bool {
 		return false
 	}
 	res.Bytes = uint32(found.Len)
-	r.files = append(r.files, found.FileRange)
+	r.ranges = append(r.ranges, found)
 	if s := f.session; s.lane == LaneCatchUp && found.Next < v.End && len(s.feeds) <= maxPrefetchFeeds {
 		f.prefetch(v, found.Next, limit)
 	}

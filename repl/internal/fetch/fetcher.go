@@ -89,15 +89,8 @@ func (f *fetcher) enqueue(l *link) {
 
 // send starts the requests that are due. It is called outside event loops.
 func (f *fetcher) send() {
-	for req := f.nextRequest(); req != nil; req = f.nextRequest() {
-		resp, session, sent := new(wire.ReplicaFetchResponse), req.Session, f.client.rt.Mono()
-		f.client.transport.Call(f.node, f.lane, req, resp, func(body *mem.Buf, err error) {
-			if err != nil {
-				f.failed(session, f.client.rt.Mono()-sent, err)
-				return
-			}
-			f.received(session, f.client.rt.Mono()-sent, resp.Results, body)
-		})
+	for x := f.nextRequest(); x != nil; x = f.nextRequest() {
+		f.client.transport.Call(f.node, f.lane, &x.req, &x.resp, x.done)
 		f.mu.Lock()
 		f.holds--
 		f.mu.Unlock()
@@ -114,7 +107,7 @@ func (f *fetcher) release() {
 
 // nextRequest returns nil if no request is due. Otherwise it takes a hold, so
 // that requests reach the transport in sequence.
-func (f *fetcher) nextRequest() *wire.ReplicaFetchRequest {
+func (f *fetcher) nextRequest() *exchange {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.holds > 0 || f.inFlight > 1 || f.inFlight == 1 && (!f.urgent || f.silentSince != 0) {
@@ -132,7 +125,8 @@ func (f *fetcher) nextRequest() *wire.ReplicaFetchRequest {
 	if f.silentSince != 0 { // a small exchange tells a broken link from a slow one
 		wait, bytes, n = 0, 0, min(n, probePositions)
 	}
-	req := &wire.ReplicaFetchRequest{
+	x := newExchange(f)
+	x.req = wire.ReplicaFetchRequest{
 		Replica:       f.client.self,
 		BrokerEpoch:   f.epoch,
 		CatchUp:       f.lane == LaneCatchUp,
@@ -140,17 +134,17 @@ func (f *fetcher) nextRequest() *wire.ReplicaFetchRequest {
 		Sequence:      f.sequence,
 		MaxWaitMillis: uint32(wait.Milliseconds()),
 		MaxBytes:      uint32(min(int(bytes), f.limit.bytes())),
-		Positions:     make([]wire.ReplicaPosition, n),
+		Positions:     slices.Grow(x.req.Positions[:0], n)[:n],
 	}
 	for i, l := range f.changed[:n] {
-		req.Positions[i], l.queued = l.at, false
+		x.req.Positions[i], l.queued = l.at, false
 	}
 	f.changed = slices.Delete(f.changed, 0, n)
 	f.urgent = len(f.changed) > 0
 	f.sequence++
 	f.inFlight++
 	f.holds++
-	return req
+	return x
 }
 
 // beginSession starts a session and queues every position for it.
@@ -232,15 +226,8 @@ func (f *fetcher) deliver(r *wire.ReplicaResult, body *mem.Buf, inline bool) {
 	if c == nil {
 		return
 	}
-	if body != nil {
-		body.Retain()
-	}
-	apply := func(now mem.Now) {
-		defer f.consumed(c, r, body)
-		c.apply(r, now)
-	}
-	if !c.follower.Deliver(apply, len(r.Data), inline) {
-		f.consumed(c, r, body)
+	if d := newDelivery(f, c, r, body); !c.follower.Deliver(d.run, len(r.Data), inline) {
+		d.release()
 	}
 }
 
@@ -260,12 +247,9 @@ func (f *fetcher) claim(r *wire.ReplicaResult) *Cursor {
 	return l.cursor
 }
 
-// consumed releases what deliver and claim took for r.
-func (f *fetcher) consumed(c *Cursor, r *wire.ReplicaResult, body *mem.Buf) {
-	if body != nil {
-		body.Release()
-	}
+// consumed returns the bytes that claim counted as pending.
+func (f *fetcher) consumed(c *Cursor, bytes int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.pending[c.disk] -= len(r.Data)
+	f.pending[c.disk] -= bytes
 }

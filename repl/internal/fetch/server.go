@@ -50,20 +50,37 @@ func (s *Server) BytesOut() int64 { return s.bytesOut.Load() }
 // Sessions returns the number of open sessions.
 func (s *Server) Sessions() int { return len(*s.sessions.Load()) }
 
+// A request is the reusable state of one Serve call.
+type request struct {
+	wire.ReplicaFetchRequest
+	reported []*Source // the hosted partitions among its positions
+}
+
+var requests = sync.Pool{New: func() any { return new(request) }}
+
+func (r *request) release() {
+	if cap(r.Positions) <= maxPooledPositions {
+		clear(r.reported)
+		r.reported = r.reported[:0]
+		requests.Put(r)
+	}
+}
+
 // Serve handles a ReplicaFetch request without blocking. If it returns an error,
 // the caller must respond with it.
 func (s *Server) Serve(c *wire.Call) error {
-	var req wire.ReplicaFetchRequest
-	if err := c.Decode(&req); err != nil {
+	req := requests.Get().(*request)
+	defer req.release()
+	if err := c.Decode(&req.ReplicaFetchRequest); err != nil {
 		return err
 	}
 	c.DropBody()
 	s.requests.Add(1)
-	ses, replaced, err := s.sessionFor(&req)
+	ses, replaced, err := s.sessionFor(&req.ReplicaFetchRequest)
 	if err != nil {
 		return err
 	}
-	superseded, reported, err := ses.accept(c, &req)
+	superseded, err := ses.accept(c, req)
 	if replaced != nil {
 		replaced.close()
 	}
@@ -73,10 +90,14 @@ func (s *Server) Serve(c *wire.Call) error {
 	if superseded != nil {
 		superseded.Reply(&wire.ReplicaFetchResponse{})
 	}
-	for _, src := range reported {
-		src.loop.Poll()
+	// All loops run before anything is sent, so that each connection gets one write.
+	for _, src := range req.reported {
+		src.loop.Iterate()
 	}
 	ses.respond()
+	for _, src := range req.reported {
+		src.loop.AfterIteration()
+	}
 	return nil
 }
 

@@ -41,26 +41,25 @@ type session struct {
 }
 
 // accept makes c the waiting request and records its positions.
-func (s *session) accept(c *wire.Call, req *wire.ReplicaFetchRequest) (superseded *wire.Call, reported []*Source, err error) {
+func (s *session) accept(c *wire.Call, req *request) (superseded *wire.Call, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case s.closed || req.Sequence != s.sequence:
-		return nil, nil, errNoSession
+		return nil, errNoSession
 	case len(s.feeds) > sched.MaxPartitions:
-		return nil, nil, errTooManySessions
+		return nil, errTooManySessions
 	}
 	s.sequence++
-	reported = make([]*Source, 0, len(req.Positions))
 	for _, at := range req.Positions {
 		if src := s.record(at); src != nil {
-			reported = append(reported, src)
+			req.reported = append(req.reported, src)
 		}
 	}
 	superseded, s.call, s.maxBytes = s.call, c, int(min(req.MaxBytes, maxFetchBytes))
 	s.waiting.Store(s.maxBytes > 0)
 	s.setDeadline(s.server.rt.Mono() + min(time.Duration(req.MaxWaitMillis)*time.Millisecond, sessionTimeout))
-	return superseded, reported, nil
+	return superseded, nil
 }
 
 // record stores one position and returns its partition, nil if it is not hosted.
@@ -118,7 +117,7 @@ func (s *session) tick() {
 // event loops. Partitions do not contend for the session's mutex: while one builds
 // the response, the others only queue their feeds, and it checks again afterwards.
 func (s *session) respond() {
-	collect := func() (*wire.Call, response) {
+	collect := func() (*wire.Call, *response) {
 		defer s.collecting.Store(false)
 		return s.collect()
 	}
@@ -130,24 +129,17 @@ func (s *session) respond() {
 // reply completes a request whose deadline has passed.
 func (s *session) reply() { s.send(s.collect()) }
 
-func (s *session) send(c *wire.Call, r response) {
+func (s *session) send(c *wire.Call, r *response) {
 	if c != nil {
 		s.server.bytesOut.Add(int64(r.bytes))
-		c.ReplyFiles(&wire.ReplicaFetchResponse{Results: r.results}, r.files)
+		r.send(c)
 	}
+	r.release()
 }
-
-// A response is being assembled.
-type response struct {
-	results         []wire.ReplicaResult
-	files           []wire.FileRange
-	bytes, maxBytes int
-}
-
-func (r *response) full() bool { return r.bytes >= r.maxBytes || len(r.results) >= maxPositions }
 
 // collect takes the waiting request and its response, or nil if it keeps waiting.
-func (s *session) collect() (c *wire.Call, r response) {
+func (s *session) collect() (c *wire.Call, r *response) {
+	r = responses.Get().(*response)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.call == nil {
@@ -155,16 +147,16 @@ func (s *session) collect() (c *wire.Call, r response) {
 	}
 	r.maxBytes = s.maxBytes
 	for n := s.urgent.length.Load(); n > 0 && !r.full(); n-- {
-		s.urgent.pop().serve(&r, false)
+		s.urgent.pop().serve(r, false)
 	}
 	now := s.server.rt.Mono()
-	if len(r.results) == 0 && now < s.deadline {
+	if len(r.Results) == 0 && now < s.deadline {
 		return nil, r
 	}
 	if now >= s.lazyAt {
 		s.lazyAt = now + lazyEvery
 		for n := s.lazy.length.Load(); n > 0 && !r.full(); n-- {
-			s.lazy.pop().serve(&r, true)
+			s.lazy.pop().serve(r, true)
 		}
 	}
 	c, s.call = s.call, nil

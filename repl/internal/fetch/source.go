@@ -34,6 +34,9 @@ type Publisher interface {
 type Loop interface {
 	// Poll makes the loop run, on the calling goroutine if it is idle.
 	Poll()
+	// Iterate is like Poll, but sends nothing until the caller's AfterIteration.
+	Iterate()
+	AfterIteration()
 }
 
 // A Miss is a position for which a worker found no batches to send.

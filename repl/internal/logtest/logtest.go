@@ -94,6 +94,7 @@ func (f *Fixture) Wake()            { f.Wakes++ }
 func (f *Fixture) Poll()            { f.Wakes++ }
 func (f *Fixture) WakeClosing()     {}
 func (f *Fixture) Closing() bool    { return false }
+func (f *Fixture) Iterate()         { f.Wakes++ }
 func (f *Fixture) TryIterate() bool { return false }
 func (f *Fixture) AfterIteration()  {}
 func (f *Fixture) Err() error       { return f.offline }
