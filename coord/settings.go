@@ -176,7 +176,7 @@ var defaultConfig = func() (c TopicConfig) {
 
 var level1Settings = []TopicSetting{
 	limit(size("cache.bytes", none, 1<<20, 1<<50, func(c *TopicConfig) *int64 { return &c.CacheBytes },
-		"newest bytes of a partition that stay in the page cache once they are durable; older ones are read from disk")),
+		"newest bytes of a partition that stay in the page cache once they are durable; older ones are read from disk. With none, followers keep 16MiB unless the topic is compacted")),
 	choice("flush", []string{"async", "interval", "sync"}, func(c *TopicConfig) *FlushMode { return &c.Flush },
 		"when records are made durable: in the background, within hard bounds, or before the acknowledgement"),
 	size("flush.bytes", "64MiB", 4<<10, 1<<40, func(c *TopicConfig) *int64 { return &c.FlushBytes },

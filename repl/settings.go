@@ -50,6 +50,10 @@ type Settings struct {
 	LagTime    time.Duration
 	LagRecords int64
 
+	// WarmTail is how many durable bytes a follower keeps in the page cache, unless
+	// Log.CacheBytes is set. 0: no limit.
+	WarmTail int64
+
 	Sealed   bool // only transaction markers are accepted
 	Mirrored bool // only AppendMirrored is
 }
@@ -72,5 +76,12 @@ func (p *Partition) Configure(st Settings) {
 func (p *Partition) applySettings() {
 	if p.loop.Err() == nil && p.log.maybeConfigure(p.configured.Load()) {
 		p.source.MarkChanged() // the flush mode decides how positions count
+	}
+	switch {
+	case !p.log.usable():
+	case p.role.leading:
+		p.log.storage.SetWarmTail(0)
+	default:
+		p.log.storage.SetWarmTail(p.log.settings.WarmTail)
 	}
 }

@@ -92,10 +92,26 @@ func (h *home) dropBehindReaders() {
 	}
 }
 
-// evictOld drops all but the newest Options.CacheBytes of v, all of which must be
-// durable, from the page cache. Calls may run concurrently.
+// SetWarmTail limits the page cache like Options.CacheBytes, which takes precedence;
+// 0 removes the limit. It applies only to later appends, so that the next flush does
+// not wait for gigabytes to be dropped. The owner calls it.
+func (l *Log) SetWarmTail(bytes int64) {
+	if l.home.warmTail.Load() == bytes {
+		return
+	}
+	if v := l.View(); bytes > 0 && l.o.CacheBytes <= 0 {
+		for i := range len(v.sealed) + 1 {
+			s, x := v.picture(i)
+			s.evicted.Skip(x.Size())
+		}
+	}
+	l.home.warmTail.Store(bytes)
+}
+
+// evictOld drops from the page cache what exceeds the log's limit. All of v must be
+// durable. Calls may run concurrently.
 func (v *View) evictOld() {
-	keep := v.home.options.Load().CacheBytes
+	keep := orDefault(v.home.options.Load().CacheBytes, v.home.warmTail.Load())
 	if keep <= 0 {
 		return
 	}

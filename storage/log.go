@@ -143,6 +143,7 @@ type home struct {
 	latest     *atomic.Pointer[View]   // the newest view, for readers whose segment was replaced
 	every      int64                   // bytes of log between index entries
 	options    atomic.Pointer[Options] // Log.o, for other goroutines than the owner
+	warmTail   atomic.Int64            // see SetWarmTail
 	probes     atomic.Int64            // index entries that look-ups compared
 
 	unreadable atomic.Bool // opening a segment has failed at some time

@@ -168,6 +168,7 @@ func (l *Log) cutActive(to wire.Offset) error {
 	l.home.files.forget(old)
 	s := newSegment(l.home, old.base)
 	s.verified.Reset(t.Size())
+	s.evicted.Skip(min(old.evicted.Pos(), t.Size()))
 	l.home.files.pin(s, f)
 	l.active, l.file, l.tail = s, f, t
 	l.space.Reset(0)

@@ -45,10 +45,16 @@ func (n *Node) newReconciler() *reconcile.Reconciler {
 	return reconcile.New(c)
 }
 
+// warmTail is how many durable bytes of a partition a follower keeps in the page cache.
+const warmTail = 16 << 20
+
 func replicaSettings(t *coord.Topic) repl.Settings {
 	c := t.Config
 	s := repl.Settings{FlushBytes: c.FlushBytes, FlushEvery: c.FlushInterval, Log: c.Storage(), LagTime: c.ReplicaLagTime, LagRecords: c.ReplicaLagRecords}
 	s.Sealed, s.Mirrored = c.Mirror == coord.MirrorSealed, c.Mirror == coord.MirrorTarget
+	if !t.Internal() && !c.Cleanup.Compacts() { // a new coordinator and the compactor read whole logs
+		s.WarmTail = warmTail
+	}
 	switch c.Flush {
 	case coord.FlushAsync:
 		s.Flush = repl.Async
