@@ -27,6 +27,10 @@ type cluster struct {
 	held      [4][4]bool // by sender and receiver
 	tamper    func(*wire.ReplicaFetchResponse)
 	positions int // sent in requests
+	requests  int
+	empty     int  // responses without results
+	delay     int  // of a message, in ms
+	version0  bool // of ReplicaFetch
 
 	proposals []func()
 	frozen    bool // the controller does not answer
@@ -47,13 +51,16 @@ type node struct {
 
 type message struct {
 	from, to wire.NodeID
+	due      int // ms
 	deliver  func()
 }
 
 const partitionPath = "data/topics/t/partition-0003"
 
-func newCluster(t *testing.T, st Settings) *cluster {
-	c := &cluster{T: t, settings: st, ms: 1}
+func newCluster(t *testing.T, st Settings) *cluster { return newDelayedCluster(t, st, 0) }
+
+func newDelayedCluster(t *testing.T, st Settings, delay int) *cluster {
+	c := &cluster{T: t, settings: st, ms: 1, delay: delay}
 	all := []wire.NodeID{1, 2, 3}
 	c.state = Assignment{Leader: 1, Replicas: all, ISR: all, MinISR: 2}
 	for _, id := range all {
@@ -112,17 +119,25 @@ func (c *cluster) call(from, to *node, req, resp wire.Message, done func(*mem.Bu
 	cancel := caller.rt.Wheel.At(at(c.ms+1000).Mono, func() { end(nil, wire.CodeTimeout) })
 	if r, ok := req.(*wire.ReplicaFetchRequest); ok {
 		c.positions += len(r.Positions)
+		if c.requests++; c.version0 {
+			r.Keep, r.Ahead = 0, 0
+		}
 	}
-	c.messages = append(c.messages, message{from.id, to.id, func() {
+	c.messages = append(c.messages, message{from.id, to.id, c.ms + c.delay, func() {
 		if to.set == nil {
 			end(nil, wire.CodeNotLeader)
 			return
 		}
 		wire.CallLocal(to.set.ServePeer, req, resp, func(body *mem.Buf, err error) {
-			if r, ok := resp.(*wire.ReplicaFetchResponse); ok && c.tamper != nil {
-				c.tamper(r)
+			if r, ok := resp.(*wire.ReplicaFetchResponse); ok {
+				if r.Credits = r.Credits && !c.version0; len(r.Results) == 0 {
+					c.empty++
+				}
+				if c.tamper != nil {
+					c.tamper(r)
+				}
 			}
-			c.messages = append(c.messages, message{to.id, from.id, func() { cancel(); end(body, err) }})
+			c.messages = append(c.messages, message{to.id, from.id, c.ms + c.delay, func() { cancel(); end(body, err) }})
 		})
 	}})
 }
@@ -205,7 +220,7 @@ func (c *cluster) actions() (all []func()) {
 	}
 	blocked := c.held
 	for i, m := range c.messages {
-		if !blocked[m.from][m.to] {
+		if !blocked[m.from][m.to] && m.due <= c.ms {
 			blocked[m.from][m.to] = true
 			all = append(all, func() { c.messages = slices.Delete(c.messages, i, i+1); m.deliver() })
 		}

@@ -121,14 +121,15 @@ func (f *follower) Deliver(apply func(mem.Now), bytes int, inline bool) bool {
 	return true
 }
 
-// Apply acts on the leader's result for the last reported position.
-func (f *follower) Apply(r *wire.ReplicaResult, now mem.Now) {
+// Apply acts on the leader's result for the current position; see fetch.Follower.
+func (f *follower) Apply(r *wire.ReplicaResult, now mem.Now) (complete bool) {
 	if f.loop.Err() != nil {
-		return
+		return false
 	}
 	switch r.Code {
 	case wire.CodeOK:
-		f.replicate(r, now)
+		// A result sent ahead may continue another session's result for the same token.
+		return (r.Offset == 0 || r.Offset == f.log.flush.End()) && f.replicate(r, now)
 	case wire.CodeTruncated:
 		_, end := f.log.view().EpochEnd(r.Epoch)
 		f.truncate(min(end, r.Offset))
@@ -139,21 +140,22 @@ func (f *follower) Apply(r *wire.ReplicaResult, now mem.Now) {
 	default:
 		f.cursor.Delay(now.Mono + fetchRetry)
 	}
+	return false
 }
 
 // replicate appends the result's batches and adopts its watermarks.
-func (f *follower) replicate(r *wire.ReplicaResult, now mem.Now) {
+func (f *follower) replicate(r *wire.ReplicaResult, now mem.Now) (complete bool) {
 	switch err := f.log.appendReplicated(r.Data, f.role.epoch, now); {
 	case err == nil:
-		f.corrupt = 0
+		f.corrupt, complete = 0, true
 	case errors.Is(err, storage.ErrMisaligned) && f.log.offsets.start == f.log.offsets.end:
 		f.truncate(-1) // an empty log has no epoch to reveal that its history was replaced
-		return
+		return false
 	case errors.Is(err, wire.ErrCorrupt):
 		f.refetch(err, now)
 	default:
 		if refusal := f.log.appendFailed(err, now); refusal == nil {
-			return // offline
+			return false // offline
 		}
 		f.cursor.Delay(now.Mono + disk.ShortageRetry)
 	}
@@ -168,6 +170,7 @@ func (f *follower) replicate(r *wire.ReplicaResult, now mem.Now) {
 	if !f.near && f.log.dir.flusher.OverDirtyLimit() {
 		f.cursor.Delay(now.Mono + fetchRetry)
 	}
+	return complete
 }
 
 // refetch handles batches that failed verification. The network may have

@@ -132,7 +132,7 @@ var apis = [...]struct {
 	APIDeleteGroup:     {"DeleteGroup", 0, 0, fresh[DeleteGroupRequest], fresh[DeleteGroupResponse], 4},
 	APIPartitionLag:    {"PartitionLag", 0, 0, fresh[PartitionLagRequest], fresh[PartitionLagResponse], 8},
 
-	APIReplicaFetch: {"ReplicaFetch", 0, 0, fresh[ReplicaFetchRequest], fresh[ReplicaFetchResponse], 4},
+	APIReplicaFetch: {"ReplicaFetch", 0, 1, fresh[ReplicaFetchRequest], fresh[ReplicaFetchResponse], 4},
 	APIReplicaRead:  {"ReplicaRead", 0, 1, fresh[ReplicaReadRequest], fresh[ReplicaReadResponse], 1},
 
 	APIInitTxn:         {"InitTxn", 0, 0, fresh[InitTxnRequest], fresh[InitTxnResponse], 2},

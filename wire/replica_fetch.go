@@ -4,8 +4,8 @@ package wire
 //
 // Requests belong to a session, in which the leader remembers the follower's
 // position in each partition, so a request lists only what changed. A request
-// waits up to MaxWaitMillis for news, or until the next one of its session
-// arrives. CONFLICT means that the session is gone: the follower starts a new one.
+// waits up to MaxWaitMillis for news, or until a later one of its session
+// displaces it. CONFLICT means that the session is gone: the follower starts a new one.
 type ReplicaFetchRequest struct {
 	Replica       NodeID
 	BrokerEpoch   int64
@@ -15,6 +15,10 @@ type ReplicaFetchRequest struct {
 	MaxWaitMillis uint32
 	MaxBytes      uint32 // 0: report positions only, return no results
 	Positions     []ReplicaPosition
+
+	// From version 1.
+	Keep  uint8 // how many earlier requests stay waiting, each a credit of its MaxBytes
+	Ahead uint8 // how many tokens after a position's the leader may answer too
 }
 
 // A ReplicaPosition is a follower's state in one partition.
@@ -45,11 +49,15 @@ type ReplicaPosition struct {
 // all results follow the last result.
 type ReplicaFetchResponse struct {
 	Results []ReplicaResult
+
+	// From version 1.
+	Credits    bool   // the leader honours Keep, and HeldMicros is set
+	HeldMicros uint32 // how long the request waited at the leader
 }
 
 // A ReplicaResult answers one token. Code selects what the follower does:
 //
-//	OK            append Data and adopt the watermarks
+//	OK            append Data and adopt the watermarks; unless 0, Offset must be the log end
 //	TRUNCATED     truncate: the leader's epoch Epoch ends at Offset
 //	OUT_OF_RANGE  restart the log at Offset with the producer snapshot State
 //	CORRUPT       skip to Offset, in epoch Epoch: no replica has the records before it
@@ -91,17 +99,23 @@ type ReplicaReadResponse struct {
 
 func (*ReplicaFetchRequest) API() API { return APIReplicaFetch }
 
-func (m *ReplicaFetchRequest) AppendTo(dst []byte, _ Version) []byte {
+func (m *ReplicaFetchRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendBool(Append64(Append32(dst, m.Replica), m.BrokerEpoch), m.CatchUp)
 	dst = Append64(Append64(dst, m.Session), m.Sequence)
 	dst = Append32(Append32(dst, m.MaxWaitMillis), m.MaxBytes)
+	if v >= 1 {
+		dst = append(dst, m.Keep, m.Ahead)
+	}
 	return appendSlice(dst, m.Positions)
 }
 
-func (m *ReplicaFetchRequest) Decode(r *Reader, _ Version) {
+func (m *ReplicaFetchRequest) Decode(r *Reader, v Version) {
 	m.Replica, m.BrokerEpoch, m.CatchUp = NodeID(r.I32()), r.I64(), r.Bool()
 	m.Session, m.Sequence = r.U64(), r.U64()
 	m.MaxWaitMillis, m.MaxBytes = r.U32(), r.U32()
+	if m.Keep, m.Ahead = 0, 0; v >= 1 {
+		m.Keep, m.Ahead = r.U8(), r.U8()
+	}
 	m.Positions = readSlice(r, m.Positions)
 }
 
@@ -126,7 +140,10 @@ func (p *ReplicaPosition) decode(r *Reader) {
 
 func (*ReplicaFetchResponse) API() API { return APIReplicaFetch }
 
-func (m *ReplicaFetchResponse) AppendTo(dst []byte, _ Version) []byte {
+func (m *ReplicaFetchResponse) AppendTo(dst []byte, v Version) []byte {
+	if v >= 1 {
+		dst = Append32(AppendBool(dst, m.Credits), m.HeldMicros)
+	}
 	dst = appendSlice(dst, m.Results)
 	for i := range m.Results {
 		dst = append(dst, m.Results[i].Data...)
@@ -134,7 +151,10 @@ func (m *ReplicaFetchResponse) AppendTo(dst []byte, _ Version) []byte {
 	return dst
 }
 
-func (m *ReplicaFetchResponse) Decode(r *Reader, _ Version) {
+func (m *ReplicaFetchResponse) Decode(r *Reader, v Version) {
+	if m.Credits, m.HeldMicros = false, 0; v >= 1 {
+		m.Credits, m.HeldMicros = r.Bool(), r.U32()
+	}
 	m.Results = readSlice(r, m.Results)
 	for i := range m.Results {
 		if p := &m.Results[i]; p.Bytes > 0 {

@@ -1,11 +1,31 @@
 package wire
 
+import (
+	"reflect"
+	"testing"
+)
+
+func TestReplicaFetchCreditsNeedVersion1(t *testing.T) {
+	for _, pair := range [][2]Message{
+		{&ReplicaFetchRequest{Session: 1}, &ReplicaFetchRequest{Session: 1, Keep: 3, Ahead: 4}},
+		{&ReplicaFetchResponse{}, &ReplicaFetchResponse{Credits: true, HeldMicros: 7}},
+	} {
+		got := reflect.New(reflect.TypeOf(pair[0]).Elem()).Interface().(Message) // reused, as in a pool
+		for _, v := range []Version{1, 0} {
+			r := NewReader(pair[1].AppendTo(nil, v))
+			if got.Decode(r, v); r.Err() != nil || !reflect.DeepEqual(got, pair[v]) {
+				t.Errorf("version %d: got %+v, %v", v, got, r.Err())
+			}
+		}
+	}
+}
+
 // replicationMessages returns samples of the messages between replicas.
 func replicationMessages() []Message {
 	id := PartitionID{4711, 3}
 	return []Message{
-		&ReplicaFetchRequest{2, 77, true, 5, 9, 250, 1 << 20, []ReplicaPosition{{id, 12, 4, 6, 3, 10, 50, 45, 20, 40, 11, 15, true, true, true}}},
-		&ReplicaFetchResponse{[]ReplicaResult{{id, 12, CodeTruncated, 10, 40, 15, 3, 48, []byte("state"), 4, []byte("data")}}},
+		&ReplicaFetchRequest{2, 77, true, 5, 9, 250, 1 << 20, []ReplicaPosition{{id, 12, 4, 6, 3, 10, 50, 45, 20, 40, 11, 15, true, true, true}}, 0, 0},
+		&ReplicaFetchResponse{[]ReplicaResult{{id, 12, CodeTruncated, 10, 40, 15, 3, 48, []byte("state"), 4, []byte("data")}}, false, 0},
 		&ReplicaReadRequest{id, 20, 30, 3, 15, false},
 		&ReplicaReadResponse{25, []byte("data")},
 	}

@@ -16,8 +16,9 @@ type Follower interface {
 	// calling goroutine.
 	Deliver(apply func(mem.Now), bytes int, inline bool) bool
 	// Apply is called in the loop with the result for the current position.
-	// r is valid only during the call.
-	Apply(r *wire.ReplicaResult, now mem.Now)
+	// r is valid only during the call. It reports whether r was OK and wholly
+	// appended, so that a result which continues it applies too.
+	Apply(r *wire.ReplicaResult, now mem.Now) (complete bool)
 }
 
 // A Cursor is one partition's place in a fetcher. Its methods are for the
@@ -53,7 +54,7 @@ func (c *Cursor) Report(leader wire.NodeID, lane Lane, at wire.ReplicaPosition, 
 		c.fetcher.Store(f)
 	}
 	if c.token == 0 && c.retryAt <= now.Mono {
-		c.token = c.newToken()
+		c.token = c.newToken(maxAhead)
 	}
 	at.Token = max(c.token, c.reported.Token)
 	if at == c.reported {
@@ -65,15 +66,15 @@ func (c *Cursor) Report(leader wire.NodeID, lane Lane, at wire.ReplicaPosition, 
 	f.update(c, at, urgent)
 }
 
-// newToken returns a token above all earlier ones of the partition. They are
-// reserved in blocks, so that fetches do not share a counter.
-func (c *Cursor) newToken() uint64 {
-	const block = 256
-	if c.issued == c.reserved {
+// newToken returns a token above all earlier ones of the partition, leaving out at
+// least skip. Leaving out maxAhead voids every result that the leader sent ahead.
+// Tokens are reserved in blocks, so that fetches do not share a counter.
+func (c *Cursor) newToken(skip uint64) uint64 {
+	const block = 1 << 20
+	if c.issued += skip + 1; c.issued+maxAhead > c.reserved {
 		c.reserved = c.client.tokens.Add(block)
-		c.issued = c.reserved - block
+		c.issued = c.reserved - block + 1
 	}
-	c.issued++
 	return c.issued
 }
 
@@ -87,9 +88,13 @@ func (c *Cursor) Send() {
 // apply passes r to the follower. A result for an older token was computed for
 // another position or leader, and is dropped.
 func (c *Cursor) apply(r *wire.ReplicaResult, now mem.Now) {
-	if r.Token == c.token {
-		c.token = 0
-		c.follower.Apply(r, now)
+	awaited := c.token
+	if r.Token < awaited {
+		return
+	}
+	c.token = 0 // also if r has overtaken the awaited result, since it is not sent again
+	if r.Token == awaited && c.follower.Apply(r, now) && c.retryAt <= now.Mono {
+		c.token = c.newToken(0)
 	}
 }
 

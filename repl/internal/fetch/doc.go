@@ -14,6 +14,9 @@
 //   - Each position has a token, and a session sends at most one result per token.
 //     The follower issues the next token when it has applied that result. So a slow
 //     partition delays no other, and a late result cannot meet a changed log.
+//   - After a result that it appended whole, the follower's next token is one higher,
+//     so the leader may answer up to maxAhead tokens early. After any other outcome
+//     the follower skips that many, which voids those results.
 //   - The requests of a session arrive in sequence. After any error, the follower
 //     starts a new session with all of its positions.
 //   - Event loops only queue changes (Cursor.Report, Source.Announce). Messages are

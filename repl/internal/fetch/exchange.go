@@ -38,7 +38,7 @@ func (x *exchange) finish(body *mem.Buf, err error) {
 		f.failed(x.req.Session, took, err)
 		return
 	}
-	f.received(x.req.Session, took, x.resp.Results, body)
+	f.received(x.req.Session, took, &x.resp, body)
 	if max(cap(x.req.Positions), cap(x.resp.Results)) <= maxPooledPositions {
 		clear(x.resp.Results)
 		x.fetcher, x.resp.Results = nil, x.resp.Results[:0]

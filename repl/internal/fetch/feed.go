@@ -26,6 +26,7 @@ type feed struct {
 	source  *Source              // nil: the partition is not hosted
 	at      wire.ReplicaPosition // written under source.mu too, for the event loop to read
 	served  uint64               // the last token that got a result
+	sent    wire.Offset          // where the next result starts; if 0, none is sent ahead
 	loading bool                 // a worker is preparing the result
 	loaded  *wire.ReplicaResult  // by that worker; with CodeOK, the batches below Offset are in memory
 }
@@ -35,7 +36,7 @@ func (f *feed) bind(src *Source) {
 	if f.source != nil {
 		f.source.set(f, false)
 	}
-	if f.source = src; src != nil {
+	if f.source, f.sent = src, 0; src != nil {
 		src.set(f, true)
 		f.session.urgent.push(f)
 	}
@@ -81,17 +82,22 @@ func Compare(leader *storage.View, lastEpoch wire.Epoch, end wire.Offset, rewrit
 // a result only with lazy. A follower in another leader epoch gets none: one of
 // the two is about to get newer metadata.
 func (f *feed) serve(r *response, lazy bool) {
-	if f.source == nil || f.loading || f.served == f.at.Token {
+	if f.source == nil || f.loading {
 		return
 	}
 	v, at := f.source.publisher.FetchView(), &f.at
 	if !v.Leading || v.Err != nil || v.Epoch != at.LeaderEpoch {
 		return
 	}
+	if f.served >= at.Token {
+		f.serveAhead(r, v)
+		return
+	}
 	if f.loaded != nil && f.loaded.Token != at.Token {
 		f.loaded = nil
 	}
-	res := wire.ReplicaResult{ID: at.ID, Token: at.Token, Start: v.Start, HighWatermark: v.HighWatermark, CleanedByAll: v.CleanedByAll}
+	res := f.result(at.Token, v)
+	f.sent = at.End
 	res.Code, res.Epoch, res.Offset = Compare(v.Log, at.LastEpoch, at.End, v.Rewritten)
 	switch {
 	case res.Code == wire.CodeTruncated:
@@ -111,7 +117,30 @@ func (f *feed) serve(r *response, lazy bool) {
 		f.session.lazy.push(f)
 		return
 	}
-	f.served, f.loaded = at.Token, nil
+	f.add(r, res)
+}
+
+// serveAhead continues the last result before the follower has asked, if the batches
+// are in memory. Every other case waits for the follower's position.
+func (f *feed) serveAhead(r *response, v View) {
+	if f.served-f.at.Token >= f.session.ahead || f.sent < max(v.Start, 1) || f.sent >= v.End {
+		return
+	}
+	res := f.result(f.served+1, v)
+	res.Offset = f.sent
+	if found, ok := f.locate(v, min(r.maxBytes-r.bytes, maxFeedBytes)); ok && f.fit(r, v, &res, found) {
+		f.add(r, res)
+	}
+}
+
+func (f *feed) result(token uint64, v View) wire.ReplicaResult {
+	return wire.ReplicaResult{ID: f.at.ID, Token: token, Start: v.Start, HighWatermark: v.HighWatermark, CleanedByAll: v.CleanedByAll}
+}
+
+func (f *feed) add(r *response, res wire.ReplicaResult) {
+	if f.served, f.loaded = res.Token, nil; res.Code != wire.CodeOK {
+		f.sent = 0
+	}
 	r.Results = append(r.Results, res)
 	r.bytes += int(res.Bytes) + len(res.State)
 }
@@ -121,28 +150,36 @@ func (f *feed) serve(r *response, lazy bool) {
 func (f *feed) attach(r *response, v View, res *wire.ReplicaResult) bool {
 	limit := min(r.maxBytes, maxFeedBytes)
 	found, ok := f.locate(v, min(limit, r.maxBytes-r.bytes))
-	switch {
-	case !ok:
+	if !ok {
 		f.load(v, *res, limit)
-		return false
-	case r.bytes > 0 && r.bytes+int(found.Len) > r.maxBytes:
+	}
+	return ok && f.fit(r, v, res, found)
+}
+
+// fit adds found to r and res, or queues the feed for the next response if r is too full.
+func (f *feed) fit(r *response, v View, res *wire.ReplicaResult, found storage.Range) bool {
+	if r.bytes > 0 && r.bytes+int(found.Len) > r.maxBytes {
 		found.Done()
 		f.session.urgent.push(f)
 		r.maxBytes = r.bytes
 		return false
 	}
-	res.Bytes = uint32(found.Len)
+	res.Bytes, f.sent = uint32(found.Len), found.Next
 	r.ranges = append(r.ranges, found)
-	if s := f.session; s.lane == LaneCatchUp && found.Next < v.End && len(s.feeds) <= maxPrefetchFeeds {
-		f.prefetch(v, found.Next, limit)
+	switch s := f.session; {
+	case found.Next >= v.End:
+	case s.ahead > 0:
+		s.urgent.push(f)
+	case s.lane == LaneCatchUp && len(s.feeds) <= maxPrefetchFeeds:
+		f.prefetch(v, found.Next, min(r.maxBytes, maxFeedBytes))
 	}
 	return true
 }
 
-// locate returns batches that can be sent without waiting for the disk. The
-// follower checks their CRCs, so the tail of the log goes out unexamined.
+// locate returns batches from f.sent on that can be sent without waiting for the disk.
+// The follower checks their CRCs, so the tail of the log goes out unexamined.
 func (f *feed) locate(v View, maxBytes int) (storage.Range, bool) {
-	from, find, bound := max(f.at.End, v.Start), v.Log.FindCached, v.End
+	from, find, bound := max(f.sent, v.Start), v.Log.FindCached, v.End
 	if f.loaded != nil {
 		find, bound = v.Log.Find, f.loaded.Offset
 	}
@@ -152,7 +189,7 @@ func (f *feed) locate(v View, maxBytes int) (storage.Range, bool) {
 	}
 	tail := f.session.lane == LaneSync && found.Next == v.End
 	verified := tail || found.Sound() // Sound also holds off drop-behind until Done
-	if found.First > f.at.End || f.loaded == nil && (f.at.Verify || !verified) {
+	if found.First > f.sent || f.loaded == nil && (f.at.Verify || !verified) {
 		found.Done()
 		return found, false
 	}

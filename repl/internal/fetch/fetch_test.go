@@ -23,7 +23,7 @@ type pair struct {
 	cursor   *Cursor
 	epoch    wire.Epoch // the leader's
 	network  []func()
-	requests []*wire.ReplicaFetchRequest
+	requests []wire.ReplicaFetchRequest
 	results  []wire.Code
 }
 
@@ -47,13 +47,16 @@ func (p *pair) Call(_ wire.NodeID, _ Lane, req, resp wire.Message, done func(*me
 			c.ReplyError(err)
 		}
 	}
-	p.requests = append(p.requests, req.(*wire.ReplicaFetchRequest))
+	p.requests = append(p.requests, *req.(*wire.ReplicaFetchRequest))
 	p.network = append(p.network, func() { wire.CallLocal(serve, req, resp, done) })
 }
 
 func (p *pair) Deliver(apply func(mem.Now), _ int, _ bool) bool { return p.Post(apply) }
 
-func (p *pair) Apply(r *wire.ReplicaResult, _ mem.Now) { p.results = append(p.results, r.Code) }
+func (p *pair) Apply(r *wire.ReplicaResult, _ mem.Now) bool {
+	p.results = append(p.results, r.Code)
+	return false
+}
 
 func (p *pair) report(end wire.Offset) {
 	p.cursor.Report(1, LaneSync, wire.ReplicaPosition{ID: logtest.Name.ID, End: end}, p.Runtime.Now())
@@ -181,4 +184,17 @@ func TestLimitFollowsBandwidth(t *testing.T) {
 	want(t, "after timeouts", l.bytes(), minFetchBytes)
 	l.received(1, 0)
 	want(t, "after a fast response", l.bytes(), 2*minFetchBytes)
+}
+
+func TestSkippedTokensVoidResultsSentAhead(t *testing.T) {
+	c := newPair(t).cursor
+	last := c.newToken(maxAhead)
+	for i := range 1 << 20 { // several blocks
+		skip := uint64(i % 2 * maxAhead)
+		next := c.newToken(skip)
+		if continues := skip == 0 && next == last+1; !continues && next <= last+maxAhead {
+			t.Fatalf("token %d follows %d, skipping %d", next, last, skip)
+		}
+		last = next
+	}
 }

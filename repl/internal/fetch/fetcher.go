@@ -25,9 +25,8 @@ const (
 	minBackoff, maxBackoff = 10 * time.Millisecond, 250 * time.Millisecond
 )
 
-// A fetcher is the follower's end of a fetch session. It keeps one request
-// waiting at the leader. To report progress meanwhile it sends a second one,
-// which makes the leader respond to the first.
+// A fetcher is the follower's end of a fetch session. Each request reports the
+// progress of all its partitions, and waits at the leader as credit for one response.
 type fetcher struct {
 	client *Client
 	route
@@ -35,12 +34,14 @@ type fetcher struct {
 
 	mu          sync.Mutex
 	links       map[wire.PartitionID]*link
-	changed     []*link               // positions that the leader does not have, oldest first
-	urgent      bool                  // one of them is worth a second request
-	session     uint64                // its ID; 0: none
-	epoch       int64                 // the broker epoch of the session
-	sequence    uint64                // of the next request
-	inFlight    int                   // requests of this session, at most 2
+	changed     []*link // positions that the leader does not have, oldest first
+	urgent      bool    // one of them is worth a request of its own
+	session     uint64  // its ID; 0: none
+	epoch       int64   // the broker epoch of the session
+	sequence    uint64  // of the next request
+	inFlight    int     // requests of this session, at most maxCredits+1
+	keep        int     // the last request's Keep
+	window      window
 	holds       int                   // sends, deliveries and backoffs in progress; no request starts meanwhile
 	pending     map[*disk.Monitor]int // bytes delivered and not yet appended
 	backoff     time.Duration         // after the last failure; 0 after a success
@@ -110,7 +111,10 @@ func (f *fetcher) release() {
 func (f *fetcher) nextRequest() *exchange {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.holds > 0 || f.inFlight > 1 || f.inFlight == 1 && (!f.urgent || f.silentSince != 0) {
+	if f.holds > 0 || f.inFlight > f.keep+1 { // then the leader owes a response
+		return nil
+	}
+	if least, _ := f.credits(); f.inFlight >= least && (!f.urgent || f.silentSince != 0) {
 		return nil
 	}
 	if epoch := f.client.brokerEpoch.Load(); f.session == 0 || f.epoch != epoch {
@@ -125,6 +129,8 @@ func (f *fetcher) nextRequest() *exchange {
 	if f.silentSince != 0 { // a small exchange tells a broken link from a slow one
 		wait, bytes, n = 0, 0, min(n, probePositions)
 	}
+	_, most := f.credits()
+	f.keep = most - 1
 	x := newExchange(f)
 	x.req = wire.ReplicaFetchRequest{
 		Replica:       f.client.self,
@@ -133,8 +139,12 @@ func (f *fetcher) nextRequest() *exchange {
 		Session:       f.session,
 		Sequence:      f.sequence,
 		MaxWaitMillis: uint32(wait.Milliseconds()),
-		MaxBytes:      uint32(min(int(bytes), f.limit.bytes())),
+		MaxBytes:      uint32(min(int(bytes), f.limit.bytes()/most)),
+		Keep:          uint8(f.keep),
 		Positions:     slices.Grow(x.req.Positions[:0], n)[:n],
+	}
+	if f.lane == LaneSync {
+		x.req.Ahead = maxAhead
 	}
 	for i, l := range f.changed[:n] {
 		x.req.Positions[i], l.queued = l.at, false
@@ -147,9 +157,23 @@ func (f *fetcher) nextRequest() *exchange {
 	return x
 }
 
+// credits is window.credits. One request is enough while bandwidth or a disk sets the pace.
+func (f *fetcher) credits() (least, most int) {
+	if least, most = f.window.credits(); most > 1 && (f.lane != LaneSync || f.limit.bytes() < maxFetchBytes || f.backlogged()) {
+		return 1, 1
+	}
+	return least, most
+}
+
+// backlogged reports whether a working disk has too many bytes left to append.
+func (f *fetcher) backlogged() bool {
+	return slices.ContainsFunc(f.client.disks, func(d *disk.Monitor) bool { return f.pending[d] >= maxPendingBytes && !d.Stalled() })
+}
+
 // beginSession starts a session and queues every position for it.
 func (f *fetcher) beginSession(brokerEpoch int64) {
 	f.session, f.epoch, f.sequence, f.inFlight = f.client.tokens.Add(1), brokerEpoch, 0, 0
+	f.window = window{}
 	f.changed = slices.SortedFunc(maps.Values(f.links), func(a, b *link) int { return sched.CompareIDs(a.at.ID, b.at.ID) })
 	for _, l := range f.changed {
 		l.queued = true
@@ -161,7 +185,7 @@ func (f *fetcher) beginSession(brokerEpoch int64) {
 func (f *fetcher) allowance() (wait time.Duration, bytes int64) {
 	t := f.client.catchUp.Load()
 	switch {
-	case slices.ContainsFunc(f.client.disks, func(d *disk.Monitor) bool { return f.pending[d] >= maxPendingBytes && !d.Stalled() }):
+	case f.backlogged():
 		return fetchWait, 0
 	case t == nil || f.lane == LaneSync:
 		return fetchWait, maxFetchBytes
@@ -197,27 +221,36 @@ func (f *fetcher) failed(session uint64, took time.Duration, err error) {
 // received hands the results to their partitions. Those of a small response are
 // appended here, so that a single request reports them all, unless a disk that
 // hangs would then stop the replicas on other disks.
-func (f *fetcher) received(session uint64, took time.Duration, results []wire.ReplicaResult, body *mem.Buf) {
-	bytes := 0
+func (f *fetcher) received(session uint64, took time.Duration, resp *wire.ReplicaFetchResponse, body *mem.Buf) {
+	results, bytes := resp.Results, 0
 	for i := range results {
 		bytes += len(results[i].Data)
 	}
 	f.client.Charge(f.lane, bytes)
+	inline := bytes <= maxInlineBytes && len(f.client.disks) == 1
 	f.mu.Lock()
 	if session == f.session {
 		f.inFlight--
 		f.backoff, f.silentSince = 0, 0
+		if resp.Credits {
+			f.window.received(took-time.Duration(resp.HeldMicros)*time.Microsecond, len(results))
+		}
 	}
 	f.limit.received(bytes, took)
 	f.holds++
 	f.mu.Unlock()
 	for i := range results {
-		f.deliver(&results[i], body, bytes <= maxInlineBytes && len(f.client.disks) == 1)
+		f.deliver(&results[i], body, inline)
 	}
 	if body != nil {
 		body.Release()
 	}
-	f.release()
+	f.mu.Lock()
+	if f.holds--; bytes > 0 {
+		f.window.deferred = slices.ContainsFunc(f.client.disks, func(d *disk.Monitor) bool { return f.pending[d] > 0 })
+	}
+	f.mu.Unlock()
+	f.send()
 }
 
 // deliver sends r to its partition's event loop, and keeps body until it is applied.
@@ -237,7 +270,7 @@ func (f *fetcher) claim(r *wire.ReplicaResult) *Cursor {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	l := f.links[r.ID]
-	if l == nil || l.at.Token != r.Token {
+	if l == nil || r.Token < l.at.Token {
 		return nil
 	}
 	if d := l.cursor.disk; f.pending[d] >= maxPendingBytes && d.Stalled() {

@@ -53,15 +53,20 @@ func (s *Server) Sessions() int { return len(*s.sessions.Load()) }
 // A request is the reusable state of one Serve call.
 type request struct {
 	wire.ReplicaFetchRequest
-	reported []*Source // the hosted partitions among its positions
+	reported  []*Source    // the hosted partitions among its positions
+	displaced []*wire.Call // earlier requests that it ends
 }
+
+// noResults is the response to a displaced request. It is never changed.
+var noResults = new(wire.ReplicaFetchResponse)
 
 var requests = sync.Pool{New: func() any { return new(request) }}
 
 func (r *request) release() {
 	if cap(r.Positions) <= maxPooledPositions {
 		clear(r.reported)
-		r.reported = r.reported[:0]
+		clear(r.displaced)
+		r.reported, r.displaced = r.reported[:0], r.displaced[:0]
 		requests.Put(r)
 	}
 }
@@ -80,15 +85,15 @@ func (s *Server) Serve(c *wire.Call) error {
 	if err != nil {
 		return err
 	}
-	superseded, err := ses.accept(c, req)
+	err = ses.accept(c, req)
 	if replaced != nil {
 		replaced.close()
 	}
 	if err != nil {
 		return err
 	}
-	if superseded != nil {
-		superseded.Reply(&wire.ReplicaFetchResponse{})
+	for _, old := range req.displaced {
+		old.Reply(noResults)
 	}
 	// All loops run before anything is sent, so that each connection gets one write.
 	for _, src := range req.reported {

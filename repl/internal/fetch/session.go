@@ -23,8 +23,8 @@ type session struct {
 	brokerEpoch int64       // the follower's
 	id          uint64      // with brokerEpoch, orders the sessions of a route
 	timer       mem.Timer   // calls tick
-	waiting     atomic.Bool // call is set and may get results; written under mu
-	collecting  atomic.Bool // a goroutine in respond is building the response
+	waiting     atomic.Bool // the oldest credit may get results; written under mu
+	collecting  atomic.Bool // a goroutine in respond is building or sending a response
 
 	urgent feedQueue // feeds with changes worth a response
 	lazy   feedQueue // feeds of which only watermarks changed
@@ -32,23 +32,30 @@ type session struct {
 	mu       sync.Mutex // never taken in an event loop
 	feeds    map[wire.PartitionID]*feed
 	sequence uint64        // of the next request
-	call     *wire.Call    // the waiting request, or nil
-	maxBytes int           // its limit
-	deadline time.Duration // of call; without one, of the session
+	credits  []credit      // oldest first, at most maxCredits
+	ahead    uint64        // the newest request's Ahead
+	deadline time.Duration // of the oldest credit; without one, of the session
 	armed    time.Duration // when timer fires, at most deadline; 0: it is not set
 	lazyAt   time.Duration // lazy is not served before
 	closed   bool
 }
 
-// accept makes c the waiting request and records its positions.
-func (s *session) accept(c *wire.Call, req *request) (superseded *wire.Call, err error) {
+// A credit is a waiting request.
+type credit struct {
+	call              *wire.Call
+	maxBytes          int
+	arrived, deadline time.Duration
+}
+
+// accept makes c a waiting request and records its positions.
+func (s *session) accept(c *wire.Call, req *request) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case s.closed || req.Sequence != s.sequence:
-		return nil, errNoSession
+		return errNoSession
 	case len(s.feeds) > sched.MaxPartitions:
-		return nil, errTooManySessions
+		return errTooManySessions
 	}
 	s.sequence++
 	for _, at := range req.Positions {
@@ -56,10 +63,23 @@ func (s *session) accept(c *wire.Call, req *request) (superseded *wire.Call, err
 			req.reported = append(req.reported, src)
 		}
 	}
-	superseded, s.call, s.maxBytes = s.call, c, int(min(req.MaxBytes, maxFetchBytes))
-	s.waiting.Store(s.maxBytes > 0)
-	s.setDeadline(s.server.rt.Mono() + min(time.Duration(req.MaxWaitMillis)*time.Millisecond, sessionTimeout))
-	return superseded, nil
+	for len(s.credits) > min(int(req.Keep), maxCredits-1) || len(s.credits) > 0 && s.credits[0].maxBytes == 0 {
+		req.displaced = append(req.displaced, s.credits[0].call)
+		s.credits = slices.Delete(s.credits, 0, 1)
+	}
+	now, wait := s.server.rt.Mono(), min(time.Duration(req.MaxWaitMillis)*time.Millisecond, sessionTimeout)
+	s.ahead = uint64(req.Ahead)
+	s.setCredits(append(s.credits, credit{c, int(min(req.MaxBytes, maxFetchBytes)), now, now + wait}), now)
+	return nil
+}
+
+func (s *session) setCredits(credits []credit, now time.Duration) {
+	oldest := credit{deadline: now + sessionTimeout}
+	if s.credits = credits; len(credits) > 0 {
+		oldest = credits[0]
+	}
+	s.waiting.Store(oldest.maxBytes > 0)
+	s.setDeadline(oldest.deadline)
 }
 
 // record stores one position and returns its partition, nil if it is not hosted.
@@ -106,30 +126,42 @@ func (s *session) tick() {
 	case s.closed:
 	case now < s.deadline:
 		s.setDeadline(s.deadline)
-	case s.call != nil:
-		s.server.rt.Spawn(s.reply)
+	case len(s.credits) > 0:
+		s.server.rt.Spawn(s.expire)
 	default:
 		s.server.rt.Spawn(s.close)
 	}
 }
 
-// respond completes the waiting request if there are results. It is called outside
-// event loops. Partitions do not contend for the session's mutex: while one builds
-// the response, the others only queue their feeds, and it checks again afterwards.
+// respond completes waiting requests while there are results. It is called outside
+// event loops. One goroutine at a time responds, which keeps the results in order.
+// The others only queue their feeds, and it checks again afterwards.
 func (s *session) respond() {
-	collect := func() (*wire.Call, *response) {
+	once := func() {
 		defer s.collecting.Store(false)
-		return s.collect()
+		s.reply()
 	}
-	for s.waiting.Load() && s.urgent.length.Load() > 0 && s.collecting.CompareAndSwap(false, true) {
-		s.send(collect())
+	for n := 0; s.waiting.Load() && s.urgent.length.Load() > 0; n++ {
+		if n == 2*maxCredits { // the caller has work of its own
+			s.server.rt.Spawn(s.respond)
+			return
+		}
+		if !s.collecting.CompareAndSwap(false, true) {
+			return
+		}
+		once()
 	}
 }
 
-// reply completes a request whose deadline has passed.
-func (s *session) reply() { s.send(s.collect()) }
+// expire completes a request whose deadline has passed.
+func (s *session) expire() {
+	s.reply()
+	s.respond()
+}
 
-func (s *session) send(c *wire.Call, r *response) {
+// reply completes the oldest request if it has results or is due.
+func (s *session) reply() {
+	c, r := s.collect()
 	if c != nil {
 		s.server.bytesOut.Add(int64(r.bytes))
 		r.send(c)
@@ -137,15 +169,16 @@ func (s *session) send(c *wire.Call, r *response) {
 	r.release()
 }
 
-// collect takes the waiting request and its response, or nil if it keeps waiting.
+// collect takes the oldest request and its response, or nil if it keeps waiting.
 func (s *session) collect() (c *wire.Call, r *response) {
 	r = responses.Get().(*response)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.call == nil {
+	if len(s.credits) == 0 {
 		return nil, r
 	}
-	r.maxBytes = s.maxBytes
+	oldest := s.credits[0]
+	r.maxBytes = oldest.maxBytes
 	for n := s.urgent.length.Load(); n > 0 && !r.full(); n-- {
 		s.urgent.pop().serve(r, false)
 	}
@@ -159,10 +192,9 @@ func (s *session) collect() (c *wire.Call, r *response) {
 			s.lazy.pop().serve(r, true)
 		}
 	}
-	c, s.call = s.call, nil
-	s.waiting.Store(false)
-	s.setDeadline(now + sessionTimeout)
-	return c, r
+	r.Credits, r.HeldMicros = true, uint32((now - oldest.arrived).Microseconds())
+	s.setCredits(slices.Delete(s.credits, 0, 1), now)
+	return oldest.call, r
 }
 
 // close ends the session. Its partitions start counting the follower's lag.
@@ -177,14 +209,14 @@ func (s *session) close() {
 			f.bind(nil)
 		}
 	}
-	c := s.call
-	s.call, s.feeds, s.closed = nil, nil, true
+	credits := s.credits
+	s.credits, s.feeds, s.closed = nil, nil, true
 	s.waiting.Store(false)
 	s.server.rt.Wheel.Stop(&s.timer)
 	s.mu.Unlock()
 
-	if c != nil {
-		c.ReplyError(errNoSession)
+	for _, c := range credits {
+		c.call.ReplyError(errNoSession)
 	}
 	for _, src := range left {
 		src.loop.Poll()
