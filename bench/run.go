@@ -64,6 +64,7 @@ var workloads = []workload{
 	{"move", "rate of a move between brokers, with and without a throttle", benchMove},
 	{"drain", "time to move leadership off a broker", benchDrain},
 	{"replication", "CPU cost and latency of three replicas", benchReplication},
+	{"round-trip", "replication across a network delay", benchRoundTrip},
 	{"partitions", "CPU and memory of idle replicated partitions", benchPartitions},
 	{"security", "throughput with logins, 10,000 ACLs and tracing", benchSecurity},
 	{"stability", "leader changes under sustained load", benchStability},

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/teralog/teralog/bench/internal/longlink"
 )
@@ -47,6 +48,13 @@ func (c *Cluster) RelayPeers(ctx context.Context) error {
 		return err
 	}
 	return c.AwaitHealthy(ctx)
+}
+
+// SetRoundTrip delays the traffic between brokers. It needs RelayPeers.
+func (c *Cluster) SetRoundTrip(d time.Duration) {
+	for _, r := range c.relays {
+		r.link.SetRoundTrip(d)
+	}
 }
 
 // Isolate cuts a node off from its peers, but not from clients. It needs RelayPeers.
