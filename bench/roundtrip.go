@@ -20,7 +20,7 @@ adds the delay. The client reaches them directly.
 
 func benchRoundTrip(ctx context.Context, args []string, start Start, _ io.Reader, out, notes io.Writer) error {
 	l, f := clusterLoad("round-trip", roundTripHelp, 1)
-	l.rate, l.duration, l.warmUp = 1000, 4*time.Second, time.Second
+	l.rate, l.duration = 1000, 4*time.Second
 	delay := 2 * time.Millisecond
 	l.rateFlag(f)
 	f.Var(duration(&delay), "delay", "round trip between two brokers, at most 100ms")
@@ -29,6 +29,7 @@ func benchRoundTrip(ctx context.Context, args []string, start Start, _ io.Reader
 		if delay <= 0 || delay > 100*time.Millisecond || l.nodes < 2 {
 			return nil, usage{errors.New("--delay must be above 0 and at most 100ms, and --nodes at least 2")}
 		}
+		l.warmUp = l.duration / 4
 		err = l.withTopic(ctx, start, func(t *target) error {
 			if err := t.local.RelayPeers(ctx); err != nil {
 				return err
