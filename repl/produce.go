@@ -115,11 +115,14 @@ func (p *Partition) Enter(alone bool) {
 	flushInline := alone && n <= maxInlineFlush && p.log.flush.SyncMode() && !p.leader.hasFollowers()
 	now := p.set.rt.Now()
 	switch flushDue := p.loop.iterateInline(now); {
-	case flushDue && flushInline:
+	case flushDue && flushInline && p.sends.Len() == 0:
 		p.log.flush.StartInline(now)
 	case flushDue:
 		p.log.flush.Start()
 	}
+	// Other connections can send nothing until their responses are written, and the
+	// caller may wait for another partition's disk before it calls Leave.
+	p.sendResponses()
 }
 
 // Leave follows Enter. It sends the new records to the followers and wakes the
