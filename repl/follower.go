@@ -148,7 +148,7 @@ func (f *follower) replicate(r *wire.ReplicaResult, now mem.Now) (complete bool)
 	switch err := f.log.appendReplicated(r.Data, f.role.epoch, now); {
 	case err == nil:
 		f.corrupt, complete = 0, true
-	case errors.Is(err, storage.ErrMisaligned) && f.log.offsets.start == f.log.offsets.end:
+	case errors.Is(err, storage.ErrMisaligned) && f.log.offsets.start == f.log.flush.End():
 		f.truncate(-1) // an empty log has no epoch to reveal that its history was replaced
 		return false
 	case errors.Is(err, wire.ErrCorrupt):

@@ -10,6 +10,10 @@ import (
 // maxFeedBytes bounds one partition's share of a response.
 const maxFeedBytes = 4 << 20
 
+// maxAheadBytes bounds a result sent ahead, so that a slow partition cannot fill
+// the follower's backlog.
+const maxAheadBytes = maxFeedBytes / maxAhead
+
 // maxPrefetchFeeds is the largest session that reads ahead. In a larger one, the
 // reads and appends of different partitions overlap anyway.
 const maxPrefetchFeeds = 4
@@ -128,7 +132,7 @@ func (f *feed) serveAhead(r *response, v View) {
 	}
 	res := f.result(f.served+1, v)
 	res.Offset = f.sent
-	if found, ok := f.locate(v, min(r.maxBytes-r.bytes, maxFeedBytes)); ok && f.fit(r, v, &res, found) {
+	if found, ok := f.locate(v, min(r.maxBytes-r.bytes, maxAheadBytes)); ok && f.fit(r, v, &res, found) {
 		f.add(r, res)
 	}
 }

@@ -153,7 +153,8 @@ func (s *session) respond() {
 	}
 }
 
-// expire completes a request whose deadline has passed.
+// expire completes a request whose deadline has passed. Should its results overtake
+// earlier ones, the follower fetches them again.
 func (s *session) expire() {
 	s.reply()
 	s.respond()
