@@ -75,6 +75,8 @@ var workloads = []workload{
 	{"tier", "uploads and remote reads against plain PUT and GET", benchTier},
 	{"group", "rebalances, rate and latency of consumer groups; handler workers", benchGroup},
 	{"limits", "this machine's baselines for network, disk and CPU", benchLimits},
+	{"scale", "load from several processes or hosts, in one report", benchScale},
+	{"scale-worker", "", benchScaleWorker},
 	{"probe", "", benchProbe},
 	{"suite", "every workload against its baseline, as tables and a page", benchSuite},
 	{"compare", "changes between two JSON results that exceed their spread", benchCompare},
