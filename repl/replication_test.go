@@ -558,3 +558,34 @@ func TestNewLeaderDoesNotRuleOutALongerLog(t *testing.T) {
 		c.want("afterwards", c.view(2).MayLack(old), false)
 	}
 }
+
+// The batches in flight may be all that a leader remembers of a producer, and never
+// reach the follower.
+func TestRestartedLogKnowsProducerWithBatchesInFlight(t *testing.T) {
+	for inFlight := range int32(6) {
+		c := newCluster(t, smallSegments)
+		c.isolate(3)
+		c.setISR(1, 2)
+		c.send(7, 0)
+		c.send(7, 3)
+		c.write(1, acksAll, 9)
+		c.trim(15)
+		c.run(4000)
+		c.kill(2)
+		for i := range inFlight {
+			c.send(7, 6+3*i)
+		}
+		c.tamper = func(resp *wire.ReplicaFetchResponse) {
+			for i := range resp.Results {
+				if r := &resp.Results[i]; len(r.Data) > 0 {
+					r.Code, r.Data = wire.CodeDiskSlow, nil
+				}
+			}
+		}
+		c.heal()
+		c.run(2000)
+		c.tamper = nil
+		c.elect(3, 1)
+		c.want(fmt.Sprint("retry after ", inFlight, " lost batches"), c.send(7, 6), 15)
+	}
+}

@@ -17,6 +17,10 @@ func (p *State) Before(at wire.Offset) *State {
 		for old.kept < x.kept && x.batches[old.kept].base < at {
 			old.kept++
 		}
+		// All remembered batches may be in flight, and be lost with this leader.
+		if old.kept == 0 && x.kept == MaxBatches && x.hasEvicted && x.evicted.base < at {
+			old.batches[0], old.kept = x.evicted, 1
+		}
 		if old.kept > 0 {
 			state.insert(old)
 		}

@@ -34,9 +34,11 @@ func (s batchMeta) last() wire.Offset {
 type producer struct {
 	id         wire.ProducerID
 	epoch      int16
-	kept       uint8                 // valid elements of batches
+	kept       uint8 // valid elements of batches
+	hasEvicted bool
 	lastAppend int64                 // append time in ms; never decreases
 	batches    [MaxBatches]batchMeta // the last ones of this epoch, oldest first
+	evicted    batchMeta             // the one before those, if hasEvicted; not in snapshots
 	txn        producerTxn
 
 	older, newer *producer // neighbours in the State's list
@@ -141,7 +143,8 @@ func (x *producer) apply(b wire.Batch, at wire.Offset, time int64) {
 	if b.Count() <= int(b.LastOffsetDelta()) {
 		crc = anyCRC
 	}
-	if x.kept == MaxBatches {
+	if x.hasEvicted = false; x.kept == MaxBatches {
+		x.evicted, x.hasEvicted = x.batches[0], true
 		copy(x.batches[:], x.batches[1:])
 		x.kept--
 	}
