@@ -1,6 +1,7 @@
 package clustersim
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -67,8 +68,10 @@ func TestBlackoutKeepsFlushedCommittedRecords(t *testing.T) {
 		s.write(8, wire.AcksLeader)
 		s.pass(20 * time.Millisecond)
 		s.net.hold = holdReplication(brief, time.Hour)
-		for _, k := range brief.process.conns { // what is in flight is lost
-			k.broken = k.broken || k.owner == brief.process && k.server == first.process
+		for _, k := range slices.Clone(brief.process.conns) { // what is in flight is lost
+			if k.owner == brief.process && k.server == first.process {
+				k.asOwner(k.Close)
+			}
 		}
 		first.crash(false)
 		s.within(10*time.Second, "the shorter follower leads", func() bool { return s.state().Leader == brief.id })
