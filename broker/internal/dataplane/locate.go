@@ -105,7 +105,7 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 	if q.LastEpoch > v.Epoch && len(image.Brokers()) > 1 {
 		return wire.CodeUnknownEpoch // the reader has seen a later leader, so this one is deposed
 	}
-	if err := checkPosition(q, r, v); err != nil || q.Offset >= bound {
+	if err := checkPosition(q, r, v, image); err != nil || q.Offset >= bound {
 		return err
 	}
 	if space <= 0 && f.total > 0 {
@@ -141,8 +141,18 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 	return nil
 }
 
+// commonBound bounds what a reader shares with a leader that lacks its last epoch.
+// That epoch may have begun inside an older one that an election has brought back.
+func commonBound(q *wire.FetchPartition, v *repl.View, image *coord.Image) wire.Offset {
+	p := image.Partition(wire.PartitionID{Topic: q.Topic, Partition: q.Partition})
+	if p == nil || len(p.Replicas) == 1 || p.LossEpoch <= q.LastEpoch { // one replica has one history
+		return q.Offset
+	}
+	return min(q.Offset, max(p.LossOffset, v.Start))
+}
+
 // checkPosition returns an error unless q lies within the leader's log.
-func checkPosition(q *wire.FetchPartition, r *wire.FetchResult, v *repl.View) error {
+func checkPosition(q *wire.FetchPartition, r *wire.FetchResult, v *repl.View, image *coord.Image) error {
 	if err := checkEpoch(q.Epoch, v.Epoch); err != nil {
 		return err
 	}
@@ -153,6 +163,9 @@ func checkPosition(q *wire.FetchPartition, r *wire.FetchResult, v *repl.View) er
 		if end < q.Offset || epoch != q.LastEpoch && epoch != wire.NoEpoch {
 			if v.MayLack(q.LastEpoch) {
 				return wire.CodeOffsetNotAvailable
+			}
+			if bound := commonBound(q, v, image); epoch != q.LastEpoch && bound < end {
+				epoch, end = v.Log.EpochBefore(bound), bound
 			}
 			r.Diverge, r.DivergeEnd = epoch, end
 			return wire.CodeTruncated

@@ -1,0 +1,47 @@
+package clustersim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// A second unclean election brings back a longer, older history. A reader of the
+// history in between must not be sent past records that it never saw.
+func TestReaderResumesWhereHistoriesPart(t *testing.T) {
+	quiet(t, []string{"min.insync.replicas=1"}, func(s scenario) {
+		id := s.producer.id
+		s.forfeited = id.Topic
+		long, short := s.addNode(), s.addNode()
+		s.within(5*time.Second, "they serve", func() bool { return long.serving() && short.serving() })
+		s.move(long.id, short.id)
+		replace := func(old, next *node) {
+			old.crash(false)
+			s.pass(time.Second)
+			next.start()
+			s.pass(4 * time.Second)
+			s.alter(wire.ClusterElectUnclean, wire.NoNode)
+			s.pass(time.Second)
+		}
+		s.write(3, wire.AcksAll)
+		shared := short.view(id).End
+		short.crash(false)
+		s.pass(4 * time.Second)
+		s.write(5, wire.AcksAll)
+		s.write(8, wire.AcksAll)
+		replace(long, short)
+		s.write(6, wire.AcksAll)
+		read := short.view(id)
+		replace(short, long)
+
+		at := wire.FetchPartition{Topic: id.Topic, Offset: read.End, Epoch: wire.NoEpoch, LastEpoch: read.Epoch, MaxBytes: 1}
+		req, resp := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1, Partitions: []wire.FetchPartition{at}}, new(wire.FetchResponse)
+		s.await("a fetch", func(done func()) {
+			s.newClient().callLeader(id, req, resp, func(err error) { s.expect(err); done() })
+		})
+		if r := resp.Partitions[0]; r.Code != wire.CodeTruncated || r.DivergeEnd != shared {
+			s.Violate("got %v and offset %d, want TRUNCATED and %d", r.Code, r.DivergeEnd, shared)
+		}
+	})
+}
