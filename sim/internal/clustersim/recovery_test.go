@@ -1,7 +1,6 @@
 package clustersim
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -68,8 +67,8 @@ func TestBlackoutKeepsFlushedCommittedRecords(t *testing.T) {
 		s.write(8, wire.AcksLeader)
 		s.pass(20 * time.Millisecond)
 		s.net.hold = holdReplication(brief, time.Hour)
-		for _, k := range slices.Clone(brief.process.conns) { // what is in flight is lost
-			if k.owner == brief.process && k.server == first.process {
+		for _, k := range first.process.conns { // what is in flight is lost
+			if k.owner == brief.process {
 				k.asOwner(k.Close)
 			}
 		}
