@@ -125,8 +125,11 @@ func (d *Plane) Reader(id wire.PartitionID) (*repl.View, *repl.Partition, error)
 		return nil, nil, err
 	}
 	v := d.View(p)
-	if v.Err != nil && v.Bound() <= v.Start {
+	switch {
+	case v.Err != nil && v.Bound() <= v.Start:
 		return nil, nil, v.Err
+	case v.Err == nil && !v.Leading: // elected, but its log is still a follower's
+		return nil, nil, wire.CodeNotLeader
 	}
 	return v, p, nil
 }
