@@ -3,8 +3,21 @@ package repl
 import (
 	"sync"
 
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
+
+// ConfirmLost calls lost with the leading part of damage that no other replica has, if
+// they all say so.
+//
+// Deprecated: Use AskReplicas, which also returns the records that it finds.
+func (p *Partition) ConfirmLost(damage storage.CorruptRange, replicas []wire.NodeID, lost func(storage.CorruptRange)) {
+	p.AskReplicas(damage, replicas, false, func(found []byte, missing storage.CorruptRange) {
+		if len(found) == 0 {
+			lost(missing)
+		}
+	})
+}
 
 // Audience returns an estimator that the partition itself does not use.
 //

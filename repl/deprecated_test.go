@@ -3,6 +3,7 @@ package repl
 import (
 	"testing"
 
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,5 +35,16 @@ func TestAudience(t *testing.T) {
 				t.Errorf("%d readers, an append each %d answers: counted %d when one was left", readers, every, got)
 			}
 		}
+	}
+}
+
+func TestConfirmLost(t *testing.T) {
+	c := newCluster(t, Settings{})
+	c.write(1, acksAll, 1)
+	for replicas, want := range map[int]bool{1: true, 3: false} {
+		lost := false
+		c.nodes[1].p.ConfirmLost(storage.CorruptRange{To: 1}, c.state.Replicas[:replicas], func(storage.CorruptRange) { lost = true })
+		c.run(0)
+		c.want("lost", lost, want)
 	}
 }
