@@ -41,12 +41,19 @@ func TestEnterHoldsNoResponse(t *testing.T) {
 			})
 			p.Submit(queuedAck(t, p, &sent))
 			synctest.Wait()
-			if !p.Produce(queuedAck(t, p, &ignored)) {
-				t.Fatal("the loop is busy")
-			}
+			enter := make(chan struct{})
+			go func() { // the loop belongs to the goroutine that got it
+				if !p.Produce(queuedAck(t, p, &ignored)) {
+					t.Error("the loop is busy")
+					return
+				}
+				<-enter
+				p.Enter(alone)
+			}()
+			synctest.Wait()
 			disk <- struct{}{}
 			synctest.Wait()
-			go p.Enter(alone)
+			close(enter)
 			synctest.Wait()
 			if !sent.Load() {
 				t.Errorf("alone %t: the response to a durable write is held back", alone)
