@@ -76,5 +76,6 @@ func (c *conn) apiVersions(*protocol.APIVersionsRequest) *protocol.APIVersionsRe
 		api := protocol.APIs[key]
 		resp.APIs = append(resp.APIs, protocol.VersionRange{Key: key, Min: api.MinVersion, Max: api.MaxVersion})
 	}
+	listFeatures(resp, c.Image(), c.header.Version)
 	return resp
 }

@@ -74,7 +74,7 @@ var APIs = map[Key]API{
 	DescribeGroups:          {"DescribeGroups", 0, 5, 5},
 	ListGroups:              {"ListGroups", 0, 4, 3},
 	SASLHandshake:           {"SASLHandshake", 0, 1, never},
-	APIVersions:             {"APIVersions", 0, 3, 3},
+	APIVersions:             {"APIVersions", 0, 4, 3},
 	CreateTopics:            {"CreateTopics", 2, 7, 5},
 	DeleteTopics:            {"DeleteTopics", 1, 6, 4},
 	DeleteRecords:           {"DeleteRecords", 0, 2, 2},
@@ -123,7 +123,7 @@ func ParseHeader(frame []byte) (h Header, body []byte, err error) {
 	d.value(reflect.ValueOf(&h).Elem(), schemaOf(reflect.TypeFor[Header]()))
 	if h.Supported() {
 		d.Format = h.Format()
-		d.skipTags()
+		d.tags(reflect.Value{}, new(schema))
 	}
 	return h, d.rest, d.err
 }

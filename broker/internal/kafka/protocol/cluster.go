@@ -9,7 +9,18 @@ type (
 	APIVersionsResponse struct {
 		Code           Code
 		APIs           []VersionRange
-		ThrottleMillis int32 `v:"1+"`
+		ThrottleMillis int32              `v:"1+"`
+		Supported      []SupportedFeature `tag:"0"`
+		FeaturesEpoch  int64              `tag:"1" absent:"-1"`
+		Finalized      []FinalizedFeature `tag:"2"`
+	}
+	SupportedFeature struct {
+		Name     string
+		Min, Max int16
+	}
+	FinalizedFeature struct {
+		Name     string
+		Max, Min int16
 	}
 	VersionRange struct {
 		Key Key

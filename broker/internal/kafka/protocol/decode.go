@@ -38,6 +38,8 @@ func (d *decoder) value(v reflect.Value, s *schema) {
 	switch v.Kind() {
 	case reflect.Bool:
 		v.SetBool(d.integer(1) != 0)
+	case reflect.Float64:
+		v.SetFloat(math.Float64frombits(uint64(d.integer(8))))
 	case reflect.String:
 		v.SetString(string(d.bytes(stringPrefix)))
 	case reflect.Pointer:
@@ -50,13 +52,13 @@ func (d *decoder) value(v reflect.Value, s *schema) {
 		d.slice(v, s)
 	case reflect.Struct:
 		for i := range s.fields {
-			if f := &s.fields[i]; f.in(d.Version) {
+			if f := &s.fields[i]; f.in(d.Version) && !f.tagged {
 				d.value(v.Field(i), f)
 			} else if f.absent != 0 {
 				v.Field(i).SetInt(f.absent)
 			}
 		}
-		d.skipTags()
+		d.tags(v, s)
 	case reflect.Uint32: // Spliced
 		v.SetUint(uint64(len(d.bytes(arrayPrefix))))
 	default:
@@ -106,16 +108,6 @@ func (d *decoder) bytes(prefix int) []byte {
 		return d.take(n)
 	}
 	return nil
-}
-
-func (d *decoder) skipTags() {
-	if !d.Flexible {
-		return
-	}
-	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
-		d.uvarint() // the tag
-		d.take(d.uvarint())
-	}
 }
 
 func (d *decoder) integer(size int) (n int64) {

@@ -84,11 +84,13 @@ func (e *Encoder) value(v reflect.Value, s *schema, nullable bool) {
 		e.slice(v, s, nullable)
 	case reflect.Struct:
 		for i := range s.fields {
-			if f := &s.fields[i]; f.in(e.format.Version) {
+			if f := &s.fields[i]; f.in(e.format.Version) && !f.tagged {
 				e.value(v.Field(i), f, f.nullable)
 			}
 		}
-		e.noTags()
+		e.tags(v, s)
+	case reflect.Float64:
+		e.integer(int64(math.Float64bits(v.Float())), 8)
 	case reflect.Uint32: // Spliced
 		n := int(v.Uint())
 		if e.length(n, arrayPrefix); n > 0 {

@@ -28,7 +28,24 @@ func TestDecode(t *testing.T) {
 	f(1, string(binary.BigEndian.AppendUint32(nil, MaxElements+1))+string(make([]byte, 4*MaxElements)), MetadataRequest{}, errElements)
 }
 
+func TestTaggedFields(t *testing.T) {
+	f := func(m APIVersionsResponse, tags string) {
+		t.Helper()
+		var got APIVersionsResponse
+		m.APIs = []VersionRange{}
+		format := Format{3, true}
+		b := Marshal(&m, format)
+		if err := Decode(b, &got, format); err != nil || string(b[7:]) != tags || !reflect.DeepEqual(got, m) {
+			t.Fatalf("%q decodes to %+v, %v", b, got, err)
+		}
+	}
+	f(APIVersionsResponse{FeaturesEpoch: -1}, "\x00")
+	f(APIVersionsResponse{}, "\x01\x01\x08\x00\x00\x00\x00\x00\x00\x00\x00")
+	f(APIVersionsResponse{FeaturesEpoch: -1, Finalized: []FinalizedFeature{{"f", 2, 1}}}, "\x01\x02\x08\x02\x02f\x00\x02\x00\x01\x00")
+}
+
 var requests = []any{
+	APIVersionsResponse{}, // for its tagged fields
 	ProduceRequest{}, FetchRequest{}, ListOffsetsRequest{}, OffsetForLeaderEpochRequest{}, DeleteRecordsRequest{},
 	APIVersionsRequest{}, MetadataRequest{}, DescribeClusterRequest{}, FindCoordinatorRequest{},
 	JoinGroupRequest{}, SyncGroupRequest{}, HeartbeatRequest{}, LeaveGroupRequest{}, DescribeGroupsRequest{}, ListGroupsRequest{},

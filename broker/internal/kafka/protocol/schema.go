@@ -13,6 +13,9 @@ type schema struct {
 	minVersion, maxVersion int16 // inclusive
 	absent                 int64
 	nullable               bool
+	tagged                 bool
+	tag                    int
+	hasTagged              bool     // among fields
 	fields                 []schema // of a struct, or of the elements of a slice of structs
 }
 
@@ -36,12 +39,16 @@ func parseSchema(t reflect.Type, tag reflect.StructTag) schema {
 	if absent := tag.Get("absent"); absent != "" {
 		s.absent = tagNumber(absent)
 	}
+	if number := tag.Get("tag"); number != "" {
+		s.tagged, s.tag = true, int(tagNumber(number))
+	}
 	if t.Kind() == reflect.Slice {
 		t = t.Elem()
 	}
 	if t.Kind() == reflect.Struct {
 		for f := range t.Fields() {
-			s.fields = append(s.fields, parseSchema(f.Type, f.Tag))
+			field := parseSchema(f.Type, f.Tag)
+			s.fields, s.hasTagged = append(s.fields, field), s.hasTagged || field.tagged
 		}
 	}
 	return s
