@@ -140,6 +140,12 @@ func (h *handlerCommitter) commit(ctx context.Context, s *groupSession, who wire
 	if err != nil {
 		h.close() // its transaction may be in doubt
 	}
+	// The id is this member's own, so no successor holds it: the coordinator has
+	// given it up, as after a power cut. The committed offsets show whether the
+	// records moved, and a new membership starts from those.
+	if code := wire.CodeOf(err); code == wire.CodeFencedProducer || code == wire.CodeUnknownTxn {
+		return wire.Errorf(wire.CodeUnknownMember, "the member lost its transactional id: %v", err)
+	}
 	return err
 }
 

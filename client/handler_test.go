@@ -157,6 +157,34 @@ func TestHandlerKeepsKeyOrderThroughCrashes(t *testing.T) {
 	})
 }
 
+// A coordinator fences all its producers after a power cut.
+func TestHandlerOutlivesItsTransactionalID(t *testing.T) {
+	for _, mode := range []client.RetryMode{client.RetryInPlace, client.RetryDelayed, client.RetryOrdered} {
+		withGroupRig(t, 1, 1, func(r *groupRig) {
+			ctx, stop := context.WithCancel(r.ctx)
+			defer stop()
+			o := client.HandlerOptions{GroupOptions: groupOptions(), Retry: client.RetryPolicy{Mode: mode, Delays: []time.Duration{time.Millisecond}}}
+			done := make(chan error, 1)
+			go func() { done <- r.c.Handle(ctx, o, decline) }()
+			for range 3 {
+				r.produce(2, 1)
+				time.Sleep(5 * time.Second)
+				txns, err := r.c.ListTxns(r.ctx, false)
+				r.ok(err)
+				r.equal("the handler has an id", len(txns) > 0, true)
+				for _, txn := range txns {
+					tx, err := r.c.NewTxnProducer(r.ctx, txn.Producer.TxnID, client.TxnOptions{})
+					r.ok(err)
+					tx.Close()
+				}
+			}
+			stop()
+			r.fails(<-done, context.Canceled)
+			r.equal("dead letters, lag", []any{len(r.deadLetters()), r.lag()}, "[6 0]")
+		})
+	}
+}
+
 func TestHandlerFollowsAddedPartitions(t *testing.T) {
 	withGroupRig(t, 1, 1, func(r *groupRig) {
 		var seen numberLog
