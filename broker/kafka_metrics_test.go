@@ -25,7 +25,7 @@ func TestKafkaTrafficFeedsTheCommonMetrics(t *testing.T) {
 			defer conn.Close()
 			go io.Copy(io.Discard, conn)
 			var e protocol.Encoder
-			e.Request(protocol.Header{Key: key, Version: protocol.APIs[key].MaxVersion}, req)
+			e.Request(protocol.Header{Key: key, Version: min(protocol.APIs[key].MaxVersion, 12)}, req)
 			for range times {
 				conn.Write(e.Bytes)
 				time.Sleep(300 * time.Millisecond)
@@ -42,7 +42,7 @@ func TestKafkaTrafficFeedsTheCommonMetrics(t *testing.T) {
 		send(leader, 14, protocol.Produce, &protocol.ProduceRequest{Acks: -1,
 			Topics: []protocol.Topic[protocol.ProducePartition]{{Name: "t", Partitions: []protocol.ProducePartition{{Records: records}}}}})
 		send(leader, 7, protocol.Fetch, &protocol.FetchRequest{MaxWaitMillis: 100, MinBytes: 1 << 20, MaxBytes: 1 << 20,
-			Topics: []protocol.Topic[protocol.FetchPartition]{{Name: "t", Partitions: []protocol.FetchPartition{{LeaderEpoch: -1, Offset: 32, MaxBytes: 1 << 20}}}}})
+			Topics: []protocol.FetchTopic[protocol.FetchPartition]{{Name: "t", Partitions: []protocol.FetchPartition{{LeaderEpoch: -1, Offset: 32, MaxBytes: 1 << 20}}}}})
 
 		f := func(node wire.NodeID, name, labels string, want float64) {
 			t.Helper()

@@ -79,7 +79,7 @@ func (c *cluster) newSession() *session {
 
 func TestEveryVersion(t *testing.T) {
 	s := startCluster(t, 1).newSession()
-	for s.version = range 13 {
+	for s.version = range 18 {
 		s.name = fmt.Sprint("v", s.version)
 		s.administer()
 		s.writeAndRead()
@@ -133,8 +133,9 @@ func (s *session) writeAndRead() {
 	producer.version = max(s.version, 3)
 	s.equal("Produce", producer.produce(batch), 0)
 
+	topicID := call[*kmsg.MetadataResponse](s, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &s.name}}}).Topics[0].TopicID
 	fetched := call[*kmsg.FetchResponse](s, &kmsg.FetchRequest{ReplicaID: -1, MaxBytes: 1, Topics: []kmsg.FetchRequestTopic{{
-		Topic: s.name, Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()}}}}).Topics[0].Partitions[0]
+		Topic: s.name, TopicID: topicID, Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()}}}}).Topics[0].Partitions[0]
 	s.equal("fetched", fetched.RecordBatches[16:], batch[16:])
 	found := call[*kmsg.ListOffsetsResponse](s, &kmsg.ListOffsetsRequest{Topics: []kmsg.ListOffsetsRequestTopic{{
 		Topic: s.name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: 400}}}}})

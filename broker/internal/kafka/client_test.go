@@ -34,6 +34,9 @@ func dial(t *testing.T, cluster *testcluster.Cluster, node int) *client {
 }
 
 func newest(key protocol.Key) protocol.Header {
+	if key == protocol.Fetch {
+		return protocol.Header{Key: key, Version: 12} // the newest with topic names
+	}
 	return protocol.Header{Key: key, Version: protocol.APIs[key].MaxVersion}
 }
 
@@ -136,7 +139,9 @@ func (c *client) produce(records []byte, code protocol.Code, offset int) {
 }
 
 func fetchFrom(offset int64) *protocol.FetchRequest {
-	return &protocol.FetchRequest{MaxWaitMillis: 50_000, MinBytes: 1, MaxBytes: 1 << 20, Topics: inTopic(protocol.FetchPartition{LeaderEpoch: -1, Offset: offset, MaxBytes: 1 << 20})}
+	at := protocol.FetchPartition{LeaderEpoch: -1, Offset: offset, MaxBytes: 1 << 20}
+	return &protocol.FetchRequest{MaxWaitMillis: 50_000, MinBytes: 1, MaxBytes: 1 << 20, SessionEpoch: -1,
+		Topics: []protocol.FetchTopic[protocol.FetchPartition]{{Name: "t", Partitions: []protocol.FetchPartition{at}}}}
 }
 
 func (c *client) fetch(offset int64) protocol.FetchResult {

@@ -14,6 +14,7 @@ import (
 const (
 	maxFetchBytes    = 16 << 20 // of a response, whose first batch is always whole
 	firstZstdVersion = 10
+	firstFetchByID   = 13
 )
 
 // A read is the outcome of a fetch for one partition.
@@ -38,19 +39,23 @@ func (c *conn) fetch() error {
 		MaxWait: millis(req.MaxWaitMillis), ReadCommitted: req.ReadCommitted,
 	}
 	var results []*protocol.FetchResult
-	resp.Topics = eachPartition(req.Topics, func(topic string, q *protocol.FetchPartition, r *protocol.FetchResult) {
-		*r = protocol.FetchResult{Partition: q.Partition, HighWatermark: -1, LastStable: -1, LogStart: -1, PreferredReplica: -1}
-		id, err := c.partition(topic, q.Partition)
-		if err = cmp.Or(err, c.quota.refusal); err != nil {
-			r.Code, f.MaxWait = readErrors.code(err), 0
-			return
+	for _, t := range req.Topics {
+		out := make([]protocol.FetchResult, len(t.Partitions))
+		resp.Topics = append(resp.Topics, protocol.FetchTopic[protocol.FetchResult]{Name: t.Name, ID: t.ID, Partitions: out})
+		for i, q := range t.Partitions {
+			out[i] = protocol.FetchResult{Partition: q.Partition, HighWatermark: -1, LastStable: -1, LogStart: -1, PreferredReplica: -1}
+			id, err := c.fetchedPartition(t.Name, t.ID, q.Partition)
+			if err = cmp.Or(err, c.quota.refusal); err != nil {
+				out[i].Code, f.MaxWait = readErrors.code(err), 0
+				continue
+			}
+			results = append(results, &out[i])
+			f.Positions = append(f.Positions, wire.FetchPartition{
+				Topic: id.Topic, Partition: id.Partition, Offset: wire.Offset(q.Offset),
+				Epoch: leaderEpoch(q.LeaderEpoch), LastEpoch: wire.NoEpoch, MaxBytes: uint32(max(q.MaxBytes, 1)),
+			})
 		}
-		results = append(results, r)
-		f.Positions = append(f.Positions, wire.FetchPartition{
-			Topic: id.Topic, Partition: id.Partition, Offset: wire.Offset(q.Offset),
-			Epoch: leaderEpoch(q.LeaderEpoch), LastEpoch: wire.NoEpoch, MaxBytes: uint32(max(q.MaxBytes, 1)),
-		})
-	})
+	}
 	reads, retryAfter := c.read(f)
 	defer func() {
 		for i := range reads {
@@ -69,6 +74,23 @@ func (c *conn) fetch() error {
 		c.watch.restart()
 	}
 	return c.finish(&resp, sets...)
+}
+
+// fetchedPartition resolves and authorizes a partition, by name or by topic id as the
+// request's version has it.
+func (c *conn) fetchedPartition(name string, uuid [16]byte, n int32) (wire.PartitionID, error) {
+	if c.header.Version < firstFetchByID {
+		return c.partition(name, n)
+	}
+	t, err := c.topicByUUID(uuid)
+	if err != nil {
+		return wire.PartitionID{}, err
+	}
+	id, err := c.partition(t.Name, n)
+	if err == nil && id.Topic != t.ID { // recreated just now
+		err = errUnknownID
+	}
+	return id, err
 }
 
 // read runs f and returns one read per position, whose records the caller releases.

@@ -62,6 +62,23 @@ func (c *conn) topicName(name string, id [16]byte) (string, error) {
 	return t.Name, nil
 }
 
+// topicByUUID returns a topic without authorizing the request for it. Only an unknown
+// id costs a metadata barrier.
+func (c *conn) topicByUUID(uuid [16]byte) (*coord.Topic, error) {
+	id := wire.TopicID(binary.BigEndian.Uint64(uuid[len(uuidPrefix):]))
+	t := c.Image().TopicByID(id)
+	if t == nil {
+		if err := c.confirm(); err != nil {
+			return nil, err
+		}
+		t = c.Image().TopicByID(id)
+	}
+	if t == nil || t.Internal() || t.Trashed() || topicUUID(id) != uuid {
+		return nil, errUnknownID
+	}
+	return t, nil
+}
+
 func (c *conn) partition(topic string, n int32) (wire.PartitionID, error) {
 	t, err := c.topic(topic)
 	if err != nil {

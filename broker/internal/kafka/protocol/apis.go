@@ -61,7 +61,7 @@ const never = math.MaxInt16
 // group APIs.
 var APIs = map[Key]API{
 	Produce:                 {"Produce", 0, 9, 9},
-	Fetch:                   {"Fetch", 4, 12, 12},
+	Fetch:                   {"Fetch", 4, 17, 12},
 	ListOffsets:             {"ListOffsets", 1, 6, 6},
 	Metadata:                {"Metadata", 0, 12, 9},
 	OffsetCommit:            {"OffsetCommit", 2, 8, 8},

@@ -46,16 +46,21 @@ type (
 // Fetch reads batches.
 type (
 	FetchRequest struct {
-		Replica       int32
+		Replica       int32 `v:"0-14" absent:"-1"`
 		MaxWaitMillis int32
 		MinBytes      int32
 		MaxBytes      int32
 		ReadCommitted bool
 		SessionID     int32 `v:"7+"`
 		SessionEpoch  int32 `v:"7+" absent:"-1"`
-		Topics        []Topic[FetchPartition]
-		Forgotten     []Topic[int32] `v:"7+"`
-		Rack          string         `v:"11+"`
+		Topics        []FetchTopic[FetchPartition]
+		Forgotten     []FetchTopic[int32] `v:"7+"`
+		Rack          string              `v:"11+"`
+	}
+	FetchTopic[P any] struct {
+		Name       string   `v:"0-12"`
+		ID         [16]byte `v:"13+"`
+		Partitions []P
 	}
 	FetchPartition struct {
 		Partition        int32
@@ -69,7 +74,7 @@ type (
 		ThrottleMillis int32
 		Code           Code  `v:"7+"`
 		SessionID      int32 `v:"7+"`
-		Topics         []Topic[FetchResult]
+		Topics         []FetchTopic[FetchResult]
 	}
 	FetchResult struct {
 		Partition        int32
