@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/broker/internal/events"
+	"github.com/teralog/teralog/broker/internal/group"
 	"github.com/teralog/teralog/broker/internal/kafka"
 	"github.com/teralog/teralog/broker/internal/monitor"
 	"github.com/teralog/teralog/broker/internal/native"
@@ -81,11 +82,11 @@ func (b *Broker) kafkaService() (service, error) {
 	}
 	server := kafka.NewServer(kafka.Config{
 		Node: c.Node, Cluster: b.node.Cluster(), Data: b.data, Admission: b.admission, Memory: b.data.Memory, Log: b.log,
-		Image: b.node.Image, Replicas: b.node.Set(), Barrier: b.node.Barrier, NewID: b.env.NewID, NewProducer: b.node.Coord().NextProducer,
+		Image: b.node.Image, Replicas: b.node.Set(), Barrier: b.node.Barrier, NewID: b.env.NewID, NewProducer: b.topics.NewProducer,
 		Groups: b.coordinators.Groups.Coordinator, Txns: b.coordinators.Txns, Locator: b.coordinators.Locator,
 		Logins: b.logins, Security: b.security, Admin: b.topics,
 		Times: b.server.Times(), CountRequest: b.native.CountRequest,
-		AutoCreate: c.KafkaAutoCreate, DefaultPartitions: int32(max(c.KafkaPartitions, 1)),
+		AutoCreate: c.KafkaAutoCreate, DefaultPartitions: int32(max(c.KafkaPartitions, 1)), GroupRetention: cmp.Or(c.GroupRetention, group.DefaultRetention),
 		MaxConnections: c.MaxConnections, MaxInFlightBytes: c.ConnMemory, IdleTimeout: c.IdleTimeout,
 	})
 	return service{

@@ -64,6 +64,8 @@ func TestTopicSettings(t *testing.T) {
 				settings = append(settings, wire.Setting{Key: "max.batch.bytes", Value: "1KiB"})
 			case "mirror.role", "pool", "tier", "protected", "trash.period":
 				settings[0].Value = s.Default // others need more than this broker, or hold up the delete
+			case "time.max.behind":
+				settings = append(settings, wire.Setting{Key: "time.type", Value: "append"}) // the record is from 1970
 			case "min.insync.replicas":
 				settings[0].Value = "1" // one broker cannot have more
 			case "retention.age", "segment.age", "retention.bytes":

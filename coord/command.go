@@ -53,6 +53,7 @@ const (
 	commandAllocateProducers = 5
 	commandBarrier           = 6
 	commandAs                = 7
+	commandAddPartitions     = 19
 )
 
 // clusterCommands lists the commands of feature level 2 by number.
@@ -87,6 +88,8 @@ var clusterCommands = [...]clusterCommand{
 	33: DemoteBroker{}, // the controller submits it to itself, so no older build receives it
 	34: DeclareLoss{},
 	35: CopyFence{},
+	36: AlterDefaults{},
+	37: placed{Command: AddPartitions{}},
 }
 
 const commandVersion = 1
@@ -106,6 +109,9 @@ func AppendCommand(dst []byte, cmd Command) []byte {
 }
 
 func appendCommand(dst []byte, cmd Command) []byte {
+	if p, ok := splitPlacement(cmd); ok {
+		cmd = p
+	}
 	switch c := cmd.(type) {
 	case CreateTopic:
 		dst = append(append(dst, commandCreateTopic), c.Request[:]...)
@@ -161,12 +167,7 @@ func readCommand(r *wire.Reader, outermost bool) Command {
 	number := int(r.U8())
 	switch number {
 	case commandCreateTopic:
-		c := CreateTopic{Request: r.UUID(), Name: r.String(), Partitions: r.I32(), Replication: r.I16()}
-		for range r.Count(2) {
-			c.Settings = append(c.Settings, wire.Setting{Key: r.String(), Value: r.String()})
-		}
-		c.ValidateOnly = r.Bool()
-		return c
+		return readCreateTopic(r)
 	case commandDeleteTopic:
 		return DeleteTopic{Request: r.UUID(), ID: wire.TopicID(r.U64())}
 	case commandForgetTopics:
@@ -189,6 +190,15 @@ func readCommand(r *wire.Reader, outermost bool) Command {
 	return clusterCommands[number].code(&codec{in: r})
 }
 
+func readCreateTopic(r *wire.Reader) CreateTopic {
+	c := CreateTopic{Request: r.UUID(), Name: r.String(), Partitions: r.I32(), Replication: r.I16()}
+	for range r.Count(2) {
+		c.Settings = append(c.Settings, wire.Setting{Key: r.String(), Value: r.String()})
+	}
+	c.ValidateOnly = r.Bool()
+	return c
+}
+
 // requestID returns the id under which a command is remembered, or zero.
 func requestID(cmd Command) wire.UUID {
 	if c, ok := cmd.(interface{ requestID() wire.UUID }); ok {
@@ -204,6 +214,9 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func checksum(cmd Command) uint32 {
 	if requestID(cmd) == (wire.UUID{}) {
 		return 0
+	}
+	if p, ok := splitPlacement(cmd); ok {
+		cmd = p
 	}
 	var b []byte
 	switch c := cmd.(type) {

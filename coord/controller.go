@@ -62,6 +62,9 @@ func (d *decision) run(cmd Command) error {
 
 // supports returns UNSUPPORTED if the feature level is too low for cmd.
 func (i *Image) supports(cmd Command) error {
+	if _, ok := splitPlacement(cmd); ok {
+		return i.Require(Level3, "manual placement")
+	}
 	switch cmd.(type) {
 	case RaiseLevel:
 		return nil

@@ -40,11 +40,13 @@ type Topic struct {
 	Holders []wire.NodeID
 
 	// chosenMinISR says that a user set min.insync.replicas. Otherwise the
-	// controller raises it when the topic has grown to three replicas.
+	// controller adjusts it; see dueMinISR.
 	chosenMinISR bool
 	// chosenReplicas says that a user set the replication factor of an internal
 	// topic. Otherwise the controller raises it as brokers join.
 	chosenReplicas bool
+
+	inherited []wire.Setting // the defaults that Config was derived with
 }
 
 // Internal reports whether the topic belongs to the brokers rather than a user.
@@ -85,6 +87,7 @@ type Image struct {
 	hosted     cow.Map[string, int]       // replicas by directory id
 	loads      cow.Map[wire.NodeID, Load] // by broker
 	listed     *topicList
+	defaults   []wire.Setting // of defaultsTable
 }
 
 // A topicList caches the result of Topics.

@@ -75,8 +75,9 @@ func (c MirrorTopic) decide(d *decision) error {
 	case old.Internal() || c.Promote != (old.Config.Mirror == MirrorTarget) || len(c.Rewind) > 0 && len(c.Rewind) != len(old.States):
 		return wire.Errorf(wire.CodeConflict, "topic %s has changed", old.Name)
 	}
-	t := *old
-	if t.Config, t.Settings, err = readSettings(c.withRole(old.Settings)); err != nil {
+	t, settings := *old, c.withRole(old.Settings)
+	inherited := d.image.defaultsFor(old, settings)
+	if err := t.configure(pinned(old.Config, settings, inherited), inherited...); err != nil {
 		return err
 	}
 	d.emit(alteration(&t, t.PurgeAt))

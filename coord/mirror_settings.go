@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -31,7 +32,7 @@ func (c AlterTopic) noteOverrides(d *decision, t *Topic) (AlterTopic, error) {
 	mirrored, unset := t.Config.Mirror == MirrorTarget, c.Unset
 	c.Unset = nil
 	for _, given := range unset {
-		key := canonicalKey(given)
+		key := kafkaconfig.NativeKey(canonicalKey(given))
 		followed := slices.Contains(followedSettings, key)
 		if followed && !d.image.FollowsSource(t.ID, key) {
 			d.emit(itemSet{Op{Table: OverridesTable, Key: overrideKey(t.ID, key), Delete: true}})
@@ -43,6 +44,7 @@ func (c AlterTopic) noteOverrides(d *decision, t *Topic) (AlterTopic, error) {
 		}
 	}
 	for _, s := range CanonicalSettings(c.Set) {
+		s.Key = kafkaconfig.NativeKey(s.Key)
 		switch {
 		case !mirrored || !slices.Contains(followedSettings, s.Key):
 		case c.Request != wire.UUID{}:

@@ -254,21 +254,28 @@ func (p *placer) partitions(count, replication int) ([]*Partition, error) {
 		if err != nil {
 			return nil, err
 		}
-		s := &Partition{Replicas: replicas, Dirs: make([]wire.UUID, replication)}
-		for at, node := range replicas {
-			s.Dirs[at] = p.dir(node)
+		if states[n], err = p.newPartition(replicas); err != nil {
+			return nil, err
 		}
-		s.ISR = filter(replicas, func(n wire.NodeID) bool { return p.host(n).Active() && len(p.host(n).dirs) > 0 })
-		if len(s.ISR) == 0 {
-			return nil, errNoDirs
-		}
-		if len(s.ISR) < int(p.topic.Config.MinISR) {
-			s.ELR = without(replicas, s.ISR...)
-		}
-		s.Leader, states[n] = s.ISR[0], s
 	}
 	p.spreadPreferred(states)
 	return states, nil
+}
+
+func (p *placer) newPartition(replicas []wire.NodeID) (*Partition, error) {
+	s := &Partition{Replicas: replicas, Dirs: make([]wire.UUID, len(replicas))}
+	for at, node := range replicas {
+		s.Dirs[at] = p.dir(node)
+	}
+	s.ISR = filter(replicas, func(n wire.NodeID) bool { return p.host(n).Active() && len(p.host(n).dirs) > 0 })
+	if len(s.ISR) == 0 {
+		return nil, errNoDirs
+	}
+	if len(s.ISR) < int(p.topic.Config.MinISR) {
+		s.ELR = without(replicas, s.ISR...)
+	}
+	s.Leader = s.ISR[0]
+	return s, nil
 }
 
 // spreadPreferred makes brokers that are down the preferred leaders of their

@@ -94,7 +94,12 @@ func (d *decision) checkMove(m Move) error {
 	case int64(len(m.Replicas)) < t.Config.MinISR:
 		return invalid("%s has min.insync.replicas=%d, so a partition cannot have only %d replicas", t.Name, t.Config.MinISR, len(m.Replicas))
 	}
-	for _, node := range without(m.Replicas, d.image.Partition(m.ID).Replicas...) {
+	return d.reserveReplicas(t, without(m.Replicas, d.image.Partition(m.ID).Replicas...))
+}
+
+// reserveReplicas counts a new replica of t on each node, or says why one cannot take it.
+func (d *decision) reserveReplicas(t *Topic, nodes []wire.NodeID) error {
+	for _, node := range nodes {
 		switch b, err := d.member(node); {
 		case err != nil:
 			return err

@@ -83,7 +83,7 @@ func (topicGrown) kind() recordKind        { return 16 }
 
 var clusterRecords = []clusterRecord{
 	levelRaised{}, brokerSet{}, brokerRemoved{}, topicAdded{}, topicAltered{},
-	partitionSet{}, deletionConfirmed{}, itemSet{}, votersSet{}, actedAs{}, topicGrown{}, fenceCopied{}, growthsVoided{},
+	partitionSet{}, deletionConfirmed{}, itemSet{}, votersSet{}, actedAs{}, topicGrown{}, fenceCopied{}, growthsVoided{}, defaultsSet{},
 }
 
 func inconsistent(format string, args ...any) error {
@@ -148,7 +148,7 @@ func (r topicAdded) code(c *codec) record {
 }
 
 func (r topicAdded) replay(d *draft) error {
-	t, err := r.topic.completed()
+	t, err := r.topic.completed(d.defaultsFor(r.topic, r.topic.Settings)...)
 	if err != nil {
 		return err
 	}
@@ -171,7 +171,7 @@ func codeTopic(c *codec, ref **Topic) {
 }
 
 // completed checks t and returns it with Config and Partitions filled in.
-func (t Topic) completed() (*Topic, error) {
+func (t Topic) completed(inherited ...wire.Setting) (*Topic, error) {
 	internal, reserved := internalTopics[t.ID]
 	named := reserved && t.Name == internal.name || userTopic(t.ID) && wire.ValidName(t.Name)
 	if !named || len(t.States) == 0 {
@@ -184,12 +184,13 @@ func (t Topic) completed() (*Topic, error) {
 		}
 		t.Partitions[n] = p.place()
 	}
-	return &t, t.configure(t.Settings)
+	return &t, t.configure(t.Settings, inherited...)
 }
 
 // configure applies stored settings.
-func (t *Topic) configure(settings []wire.Setting) (err error) {
-	if t.Config, t.Settings, err = readSettings(settings); err != nil {
+func (t *Topic) configure(settings []wire.Setting, inherited ...wire.Setting) (err error) {
+	t.inherited = inherited
+	if t.Config, t.Settings, err = readSettings(settings, inherited...); err != nil {
 		return fmt.Errorf("topic %s: %v: %w", t.Name, err, storage.ErrNewer)
 	}
 	return nil
@@ -215,7 +216,7 @@ func (r topicAltered) replay(d *draft) error {
 	}
 	t.PurgeAt, t.chosenMinISR, t.chosenReplicas = r.purgeAt, r.chosenMinISR, r.chosenReplicas
 	d.putTopic(t.ID, t)
-	return t.configure(r.settings)
+	return t.configure(r.settings, d.defaultsFor(t, r.settings)...)
 }
 
 func (r partitionSet) code(c *codec) record {
@@ -255,14 +256,7 @@ func (r itemSet) code(c *codec) record {
 }
 
 func (r itemSet) replay(d *draft) error {
-	d.itemVersion++
-	t := d.editTable(r.op.Table)
-	t.version = d.itemVersion
-	if r.op.Delete {
-		t.set(r.op.Key, nil)
-	} else {
-		t.set(r.op.Key, &Item{r.op.Key, slices.Clone(r.op.Value), d.itemVersion})
-	}
+	d.setItem(r.op)
 	return nil
 }
 

@@ -115,6 +115,9 @@ type TopicConfig struct {
 	Tiered              bool
 	LocalRetentionBytes int64         // of one partition; 0: no limit
 	LocalRetentionAge   time.Duration // 0: no limit
+
+	// How far a produced record's time may be from the broker's clock; 0: no limit.
+	MaxTimeAhead, MaxTimeBehind time.Duration
 }
 
 // A TopicSetting documents one key of a topic's settings.
@@ -141,7 +144,7 @@ const maxSettingValue = 64
 
 // topicSettings has one row per key, ascending. A bound may be moved in a later
 // version: it holds for what is asked, not for what is already stored.
-var topicSettings = sortSettings(level1Settings, level2Settings)
+var topicSettings = sortSettings(level1Settings, level2Settings, level3Settings)
 
 // sortSettings merges the settings of each feature level, from level 1 on.
 func sortSettings(levels ...[]TopicSetting) (all []TopicSetting) {
@@ -256,6 +259,13 @@ var level2Settings = []TopicSetting{
 		"how long the topic can be undeleted after it is deleted")),
 	choice("validate", []string{"records", "header"}, func(c *TopicConfig) *Validation { return &c.Validate },
 		"what the leader checks before it appends a batch: every record, or only the header and checksums"),
+}
+
+var level3Settings = []TopicSetting{
+	limit(duration("time.max.ahead", none, time.Millisecond, 36500*day, func(c *TopicConfig) *time.Duration { return &c.MaxTimeAhead },
+		"with time.type=event, refuse a batch with a record this far ahead of the broker's clock")),
+	limit(duration("time.max.behind", none, time.Millisecond, 36500*day, func(c *TopicConfig) *time.Duration { return &c.MaxTimeBehind },
+		"with time.type=event, refuse a batch with a record this far behind the broker's clock")),
 }
 
 // TopicSettings lists every key a topic's settings may have, ascending.
@@ -393,11 +403,11 @@ func limit(s TopicSetting) TopicSetting {
 	return s
 }
 
-// parseSettings returns what the settings mean and the settings ascending by
-// key. The error is INVALID_SETTING and names the key, its bounds or the
-// nearest known key.
-func parseSettings(given []wire.Setting) (TopicConfig, []wire.Setting, error) {
-	c, sorted, err := readSettings(given)
+// parseSettings returns what the settings mean on top of the inherited ones, and
+// the settings ascending by key. The error is INVALID_SETTING and names the
+// key, its bounds or the nearest known key.
+func parseSettings(given []wire.Setting, inherited ...wire.Setting) (TopicConfig, []wire.Setting, error) {
+	c, sorted, err := readSettings(given, inherited...)
 	if err != nil {
 		return c, nil, err
 	}
@@ -421,17 +431,18 @@ func parseSettings(given []wire.Setting) (TopicConfig, []wire.Setting, error) {
 
 // readSettings is parseSettings without the bounds: what was accepted once can
 // be read by every later version, wherever that one draws the bounds.
-func readSettings(given []wire.Setting) (TopicConfig, []wire.Setting, error) {
+func readSettings(given []wire.Setting, inherited ...wire.Setting) (TopicConfig, []wire.Setting, error) {
 	c := defaultConfig
 	sorted := slices.Clone(given)
 	slices.SortFunc(sorted, func(a, b wire.Setting) int { return strings.Compare(a.Key, b.Key) })
-	for n, kv := range sorted {
+	native, err := flatten(sorted, inherited)
+	if err != nil {
+		return c, nil, err
+	}
+	for _, kv := range native {
 		s := findSetting(kv.Key)
 		if s == nil {
 			return c, nil, unknownSetting(kv.Key)
-		}
-		if n > 0 && sorted[n-1].Key == kv.Key {
-			return c, nil, wire.Errorf(wire.CodeInvalidSetting, "%s is set twice", kv.Key)
 		}
 		if len(kv.Value) > maxSettingValue && kv.Key != "owner" { // an owner is bounded as a principal
 			return c, nil, wire.Errorf(wire.CodeInvalidSetting, "the value of %s has %d bytes; at most %d are allowed", kv.Key, len(kv.Value), maxSettingValue)
@@ -439,6 +450,9 @@ func readSettings(given []wire.Setting) (TopicConfig, []wire.Setting, error) {
 		if err := s.parse(&c, kv.Value); err != nil {
 			return c, nil, wire.Errorf(wire.CodeInvalidSetting, "%s: %v; it takes %s", kv.Key, err, s.Bounds)
 		}
+	}
+	if c.MaxBatchBytes > c.SegmentBytes && limitsBatchToSegment(sorted, inherited) {
+		c.MaxBatchBytes = c.SegmentBytes
 	}
 	return c, sorted, nil
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -29,6 +30,9 @@ var keyAliases = map[string]string{
 	"remote.storage.enable":     "tier",
 	"local.retention":           "local.retention.age",
 	"local.retention.ms":        "local.retention.age",
+
+	"message.timestamp.after.max.ms":  "time.max.ahead",
+	"message.timestamp.before.max.ms": "time.max.behind",
 }
 
 // valueAliases maps "key=value", in lower case and without spaces, to the value
@@ -85,13 +89,15 @@ func (s *TopicSetting) canonical(value string, millis bool) string {
 	return s.format(&c)
 }
 
-// acceptSettings validates the settings of a new topic and returns them as they
+// acceptSettings validates the settings of a topic and returns them as they
 // are stored. A setting above the feature level may only have its default, and
 // is then left out.
-func (i *Image) acceptSettings(given []wire.Setting) (TopicConfig, []wire.Setting, error) {
-	config, settings, err := parseSettings(CanonicalSettings(given))
+func (i *Image) acceptSettings(given []wire.Setting, inherited ...wire.Setting) (TopicConfig, []wire.Setting, error) {
+	config, settings, err := parseSettings(CanonicalSettings(given), inherited...)
 	for _, kv := range settings {
-		if s := findSetting(kv.Key); s.Level > i.level {
+		if s := findSetting(kv.Key); s == nil { // one of Kafka's
+			err = cmp.Or(err, i.Require(Level3, "the setting "+kv.Key))
+		} else if s.Level > i.level {
 			if kv.Value != s.Default {
 				return config, nil, i.Require(s.Level, "the setting "+s.Key)
 			}
@@ -99,6 +105,28 @@ func (i *Image) acceptSettings(given []wire.Setting) (TopicConfig, []wire.Settin
 		}
 	}
 	return config, settings, err
+}
+
+// changedKeys returns the stored keys that a request names. set is canonical.
+func changedKeys(set []wire.Setting, unset []string) (keys []string) {
+	for _, key := range unset {
+		keys = append(keys, canonicalKey(key))
+	}
+	for _, s := range set {
+		keys = append(keys, canonicalKey(s.Key))
+	}
+	return keys
+}
+
+// withoutKeys returns the settings that a change of the keys leaves in place.
+func withoutKeys(settings []wire.Setting, keys []string) ([]wire.Setting, error) {
+	for _, key := range keys {
+		if findSetting(key) == nil && kafkaconfig.Stored(key) == nil {
+			return nil, unknownSetting(key)
+		}
+		settings = kafkaconfig.Without(settings, key)
+	}
+	return settings, nil
 }
 
 func hasSetting(settings []wire.Setting, key string) bool {

@@ -145,5 +145,5 @@ func (s *clusterState) restore(d *draft) error {
 	for _, t := range s.tables {
 		d.tables.Set(t.name, t)
 	}
-	return nil
+	return d.applyDefaults()
 }

@@ -64,6 +64,17 @@ func (d *draft) editTable(name string) *table {
 	return &t
 }
 
+func (d *draft) setItem(op Op) {
+	d.itemVersion++
+	t := d.editTable(op.Table)
+	t.version = d.itemVersion
+	if op.Delete {
+		t.set(op.Key, nil)
+	} else {
+		t.set(op.Key, &Item{op.Key, slices.Clone(op.Value), d.itemVersion})
+	}
+}
+
 func codeTable(c *codec, ref **table) {
 	t := allocated(c, ref)
 	codeString(c, &t.name)

@@ -39,7 +39,7 @@ func (c AlterTopic) decide(d *decision) error {
 	if c, err = c.noteOverrides(d, old); err != nil {
 		return err
 	}
-	t, err := c.altered(old)
+	t, err := c.altered(d.image, old)
 	if err != nil {
 		return err
 	}
@@ -66,32 +66,26 @@ func (t *Topic) Replication() int {
 }
 
 // altered returns a copy of old with the new settings.
-func (c AlterTopic) altered(old *Topic) (*Topic, error) {
+func (c AlterTopic) altered(image *Image, old *Topic) (*Topic, error) {
 	set := CanonicalSettings(c.Set)
-	keys := slices.Clone(c.Unset)
-	for _, s := range set {
-		keys = append(keys, s.Key)
+	keys := changedKeys(set, c.Unset)
+	kept, err := withoutKeys(old.Settings, keys)
+	if err != nil {
+		return nil, err
 	}
-	kept := old.Settings
 	for _, key := range keys {
-		key = canonicalKey(key)
-		if findSetting(key) == nil {
-			return nil, unknownSetting(key)
-		}
 		if old.Internal() && key != keyMinISR && (old.ID != AuditTopic || !strings.HasPrefix(key, "retention.")) {
 			return nil, wire.Errorf(wire.CodeInvalidSetting, "%s of the internal topic %s cannot be changed", key, old.Name)
 		}
-		kept = withoutSetting(kept, key)
 	}
 	t, settings := *old, slices.Concat(kept, set)
 	replication := min(old.Replication(), cmp.Or(max(int(c.Replication), 0), MaxReplicas))
 	t.chosenReplicas = t.chosenReplicas || c.Replication != 0
 	t.chosenMinISR = hasSetting(set, keyMinISR) || old.chosenMinISR && hasSetting(kept, keyMinISR)
 	if !hasSetting(settings, keyMinISR) {
-		settings = withMinISR(settings, defaultMinISR(replication))
+		settings = withMinISR(settings, wantedMinISR(settings, t.inherited, replication))
 	}
-	var err error
-	if t.Config, t.Settings, err = parseSettings(settings); err != nil {
+	if t.Config, t.Settings, err = image.acceptSettings(settings, t.inherited...); err != nil {
 		return nil, err
 	}
 	switch {
@@ -159,6 +153,7 @@ type AddPartitions struct {
 	ID           wire.TopicID
 	Total        int32
 	ValidateOnly bool
+	Placement    *Placement // nil: the controller chooses
 }
 
 func (c AddPartitions) requestID() wire.UUID { return c.Request }
@@ -185,7 +180,7 @@ func (c AddPartitions) decide(d *decision) error {
 	if err := d.checkCapacity(more); err != nil {
 		return err
 	}
-	states, err := d.placement(t).partitions(more, len(t.States[0].Assigned()))
+	states, err := d.placement(t).place(more, len(t.States[0].Assigned()), c.Placement)
 	if err != nil || c.ValidateOnly {
 		return err
 	}

@@ -25,7 +25,8 @@ type CreateTopic struct {
 	Partitions   int32
 	Replication  int16 // 0: DefaultReplication
 	Settings     []wire.Setting
-	ValidateOnly bool // only check; the Result's topic is 0
+	ValidateOnly bool       // only check; the Result's topic is 0
+	Placement    *Placement // nil: the controller chooses
 }
 
 func (c CreateTopic) requestID() wire.UUID {
@@ -45,7 +46,8 @@ func (c CreateTopic) create(d *decision, byMirror bool) (err error) {
 		return invalid("%d partitions; a topic has 1 to %d", c.Partitions, MaxTopicPartitions)
 	}
 	t := &Topic{Name: c.Name, ID: wire.FirstUserTopic, Created: d.now.Wall}
-	if t.Config, t.Settings, err = d.image.acceptSettings(c.Settings); err != nil {
+	t.inherited = d.image.defaultsFor(t, c.Settings)
+	if t.Config, t.Settings, err = d.image.acceptSettings(c.Settings, t.inherited...); err != nil {
 		return err
 	}
 	if t.Config.Mirror == MirrorTarget && !byMirror {
@@ -58,7 +60,7 @@ func (c CreateTopic) create(d *decision, byMirror bool) (err error) {
 	if d.image.level < Level2 {
 		created, err = topicCreated{t}, d.placeLocally(t, int(c.Partitions), int(c.Replication))
 	} else {
-		err = d.placeTopic(t, int(c.Partitions), int(c.Replication))
+		err = d.placeTopic(t, int(c.Partitions), int(c.Replication), c.Placement)
 	}
 	if err != nil || c.ValidateOnly {
 		return err
@@ -115,20 +117,23 @@ func (d *decision) placeLocally(t *Topic, partitions, replication int) error {
 }
 
 // placeTopic gives t its replicas, and min.insync.replicas if that is not set.
-func (d *decision) placeTopic(t *Topic, partitions, replication int) (err error) {
+func (d *decision) placeTopic(t *Topic, partitions, replication int, manual *Placement) (err error) {
 	p := d.placement(t)
+	if manual != nil && len(manual.Replicas) > 0 {
+		replication = cmp.Or(replication, len(manual.Replicas[0]))
+	}
 	replication = cmp.Or(replication, min(DefaultReplication, p.brokers()), 1)
 	if err := p.checkReplication(replication); err != nil {
 		return err
 	}
 	if t.chosenMinISR = hasSetting(t.Settings, keyMinISR); !t.chosenMinISR {
-		t.Config.MinISR = defaultMinISR(replication)
+		t.Config.MinISR = wantedMinISR(t.Settings, t.inherited, replication)
 		t.Settings = withMinISR(t.Settings, t.Config.MinISR)
 	}
 	if err := checkMinISR(t.Config.MinISR, replication); err != nil {
 		return err
 	}
-	t.States, err = p.partitions(partitions, replication)
+	t.States, err = p.place(partitions, replication, manual)
 	return err
 }
 
@@ -228,5 +233,5 @@ func (c CreateInternalTopic) decide(d *decision) error {
 		return err
 	}
 	d.emit(topicAdded{t})
-	return d.placeTopic(t, int(cmp.Or(c.Partitions, spec.partitions)), 0)
+	return d.placeTopic(t, int(cmp.Or(c.Partitions, spec.partitions)), 0, nil)
 }

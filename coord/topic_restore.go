@@ -28,6 +28,10 @@ func (c RestoreTopic) decide(d *decision) error {
 	if c.Topic.ValidateOnly || len(c.Values) != int(c.Topic.Partitions) {
 		return invalid("a restore takes one value for each partition and has no dry run")
 	}
+	// This cluster's defaults must not expire what is being restored.
+	if config, settings, err := parseSettings(CanonicalSettings(c.Topic.Settings)); err == nil {
+		c.Topic.Settings = pinned(config, settings, d.image.defaults)
+	}
 	if err := c.Topic.decide(d); err != nil {
 		return err
 	}

@@ -125,15 +125,13 @@ func (u *upkeep) tendTopic(d *decision, t *Topic) bool {
 	if t.Internal() && !t.chosenReplicas && d.maybeGrow(t) {
 		return true
 	}
-	raise := !t.chosenMinISR && t.Config.MinISR < defaultMinISR(DefaultReplication) &&
-		!slices.ContainsFunc(t.States, func(p *Partition) bool { return len(p.ISR) < DefaultReplication || len(p.Target) > 0 })
-	if !raise {
+	minISR := t.dueMinISR()
+	if minISR == t.Config.MinISR {
 		return false
 	}
-	raised := *t
-	raised.Config.MinISR = defaultMinISR(DefaultReplication)
-	raised.Settings = withMinISR(t.Settings, raised.Config.MinISR)
-	return d.alter(&raised, 0) == nil
+	adjusted := *t
+	adjusted.Config.MinISR, adjusted.Settings = minISR, withMinISR(t.Settings, minISR)
+	return d.alter(&adjusted, 0) == nil
 }
 
 // maybeGrow gives an internal topic more replicas if brokers have joined.

@@ -29,10 +29,10 @@ var arrows = map[string][]string{
 	"wire":        {"mem", "internal/transport", "github.com/klauspost/compress"},
 	"storage":     {"wire", "mem", "golang.org/x/sys"},
 	"repl":        {"storage", "wire", "mem"},
-	"coord":       {"raft", "storage", "wire", "mem"},
-	"broker":      {"coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic"},
+	"coord":       {"raft", "storage", "wire", "mem", "internal/kafkaconfig"},
+	"broker":      {"coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/kafkaconfig"},
 	"client":      {"wire", "mem", "internal/clusterhealth", "internal/handlertopic"},
-	"client/cli":  {"client", "wire"},
+	"client/cli":  {"client", "wire", "internal/kafkaconfig"},
 	"bench":       {"client", "wire", "mem", "golang.org/x/sys"},
 	"sim":         {"broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench"},
 	"sim/script":  {},
@@ -40,6 +40,7 @@ var arrows = map[string][]string{
 	"sim/testenv": {},
 
 	"internal/handlertopic": {"wire"},
+	"internal/kafkaconfig":  {"wire"},
 	"internal/transport":    {"mem", "golang.org/x/sys"},
 	"internal/build":        {}, // any package may import it
 

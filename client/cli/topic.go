@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -118,6 +120,9 @@ func topicDescribe(ctx context.Context, args []string, _ io.Reader, out, _ io.Wr
 		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(w, "SETTING\tVALUE")
 		for _, s := range t.Settings {
+			if strings.HasPrefix(s.Key, kafkaconfig.Prefix) {
+				s.Value = printable(s.Value) + " (no effect)"
+			}
 			fmt.Fprintf(w, "%s\t%s\n", s.Key, s.Value)
 		}
 		fmt.Fprintln(w)

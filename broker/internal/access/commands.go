@@ -21,7 +21,16 @@ type Permission struct {
 // Permissions are all needed for one command.
 type Permissions []Permission
 
-var administer = Permission{wire.OpAlter, cluster, ""}
+var (
+	administer = Permission{wire.OpAlter, cluster, ""}
+	configure  = Permission{wire.OpAlterConfigs, cluster, ""}
+)
+
+// ThrottleTable is the metadata table of the throttles for moves.
+const ThrottleTable = "cluster"
+
+// configTables can be written with alter-configs on the cluster; other tables need alter.
+var configTables = []string{ThrottleTable}
 
 // Check returns the first denial.
 func (all Permissions) Check(who *admission.Caller) error {
@@ -84,6 +93,12 @@ func Needs(image *coord.Image, principal string, cmd coord.Command) (all Permiss
 			onTopic(wire.OpAlter, c.ID)
 		}
 		operator = changesOperatorSettings(image.TopicByID(c.ID), c.Set, c.Unset)
+	case coord.AlterDefaults:
+		all = Permissions{configure}
+	case coord.Put:
+		if operator = slices.ContainsFunc(c.Ops, func(op coord.Op) bool { return !slices.Contains(configTables, op.Table) }); !operator {
+			all = Permissions{configure}
+		}
 	default:
 		operator = true
 	}
@@ -113,7 +128,7 @@ func Describe(image *coord.Image, cmd coord.Command) wire.AuditRecord {
 	}
 	switch c := cmd.(type) {
 	case coord.CreateTopic:
-		return record("topic.create", "topic", c.Name, "partitions=%d%s", c.Partitions, formatSettings(c.Replication, c.Settings, nil))
+		return record("topic.create", "topic", c.Name, "partitions=%d%s%s", c.Partitions, formatSettings(c.Replication, c.Settings, nil), formatPlacement(c.Placement))
 	case coord.RestoreTopic:
 		return record("topic.restore", "topic", c.Topic.Name, "partitions=%d", c.Topic.Partitions)
 	case coord.DeleteTopic:
@@ -123,9 +138,11 @@ func Describe(image *coord.Image, cmd coord.Command) wire.AuditRecord {
 	case coord.PurgeTopic:
 		return record("topic.purge", "topic", c.Name, "")
 	case coord.AddPartitions:
-		return record("topic.add-partitions", "topic", topicName(image, c.ID), "partitions=%d", c.Total)
+		return record("topic.add-partitions", "topic", topicName(image, c.ID), "partitions=%d%s", c.Total, formatPlacement(c.Placement))
 	case coord.AlterTopic:
 		return record("topic.alter", "topic", topicName(image, c.ID), "%s", formatSettings(c.Replication, c.Set, c.Unset))
+	case coord.AlterDefaults:
+		return record("topic.defaults", "cluster", "", "%s", formatSettings(0, c.Set, c.Unset))
 	case coord.TransferLeader:
 		return record("partition.transfer-leader", "topic", topicName(image, c.ID.Topic), "partition %d to node %d", c.ID.Partition, c.To)
 	case coord.ElectUnclean:
@@ -152,12 +169,19 @@ func formatSettings(replicas int16, set []wire.Setting, unset []string) string {
 		fmt.Fprintf(&text, " replicas=%d", replicas)
 	}
 	for _, s := range set {
-		fmt.Fprintf(&text, " %s=%s", s.Key, s.Value)
+		fmt.Fprintf(&text, " %s=%.300s", s.Key, s.Value)
 	}
 	for _, key := range unset {
 		fmt.Fprintf(&text, " %s=(default)", key)
 	}
 	return text.String()
+}
+
+func formatPlacement(p *coord.Placement) string {
+	if p == nil {
+		return ""
+	}
+	return fmt.Sprint(" on ", p.Replicas)
 }
 
 func formatMoves(image *coord.Image, moves []coord.Move) string {

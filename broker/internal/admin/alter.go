@@ -85,7 +85,7 @@ func clusterCommand(req *wire.AlterClusterRequest) (coord.Command, error) {
 	if !req.ValidateOnly {
 		switch req.Action {
 		case wire.ClusterSetThrottle:
-			return setThrottle(req.Request, req.Value)
+			return setThrottle(req.Request, wire.NoNode, req.Value)
 		case wire.ClusterDrain, wire.ClusterUndrain:
 			return coord.DrainBroker{Request: req.Request, Node: req.Node, Undo: req.Action == wire.ClusterUndrain}, nil
 		case wire.ClusterTransferLeader:

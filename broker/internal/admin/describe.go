@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -41,6 +42,7 @@ func (s *Topics) DescribeIn(image *coord.Image, names []string, done func([]wire
 		d := wire.TopicDescription{Name: name, Code: wire.CodeUnknownTopic}
 		if t != nil {
 			d.Code, d.ID, d.Created, d.Settings, d.Replicas = wire.CodeOK, t.ID, t.Created, t.Config.Settings(), ReplicaSets(t)
+			d.Settings = append(d.Settings, kafkaconfig.Ineffective(t.Settings)...)
 			ids = appendPartitionIDs(ids, t)
 		}
 		topics = append(topics, d)

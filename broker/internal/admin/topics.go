@@ -91,7 +91,7 @@ func (s *Topics) ChangeAs(who *admission.Caller, cmd coord.Command, done func(co
 // Change submits a command that is already authorized. It waits for the local replicas
 // and for the topic's leaders, so that the client's next request finds them ready.
 func (s *Topics) Change(cmd coord.Command, done func(coord.Result, error)) {
-	if err := cmp.Or(s.checkTier(cmd), s.checkMirror(cmd)); err != nil {
+	if err := cmp.Or(checkLevel(s.Node.Image(), cmd), s.checkTier(cmd), s.checkMirror(cmd)); err != nil {
 		done(coord.Result{}, err)
 		return
 	}
@@ -111,6 +111,25 @@ func (s *Topics) Change(cmd coord.Command, done func(coord.Result, error)) {
 			done(r, err)
 		})
 	})
+}
+
+// checkLevel keeps a command from an older controller, which could not decode it.
+func checkLevel(image *coord.Image, cmd coord.Command) error {
+	var placement *coord.Placement
+	switch c := cmd.(type) {
+	case coord.As:
+		return checkLevel(image, c.Command)
+	case coord.AlterDefaults:
+		return image.Require(coord.Level3, "topic defaults")
+	case coord.CreateTopic:
+		placement = c.Placement
+	case coord.AddPartitions:
+		placement = c.Placement
+	}
+	if placement != nil {
+		return image.Require(coord.Level3, "manual placement")
+	}
+	return nil
 }
 
 // checkTier refuses tier=on without a store: nothing of the topic would ever be deleted.

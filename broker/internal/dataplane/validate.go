@@ -30,13 +30,20 @@ func (p *Produce) verify(batch wire.Batch, topic *coord.Topic) error {
 	}
 	err := batch.VerifyProduce(wire.BatchLimits{MaxBatch: limit, MaxRecords: wire.DefaultMaxRecords})
 	if err == nil && p.validates(topic) && !compressed(batch) {
-		err = batch.Validate(&p.decoder)
+		err = p.checkRecords(batch, topic)
 	}
 	return err
 }
 
 func (p *Produce) validates(t *coord.Topic) bool {
-	return !p.Validated && t.Config.Validate == coord.ValidateRecords
+	return !p.Validated && (t.Config.Validate == coord.ValidateRecords || t.Config.MaxTimeAhead > 0 || t.Config.MaxTimeBehind > 0)
+}
+
+func (p *Produce) checkRecords(batch wire.Batch, t *coord.Topic) error {
+	if err := batch.Validate(&p.decoder); err != nil || p.Caller == nil {
+		return err
+	}
+	return CheckTimes(batch, &t.Config, p.began.Wall, &p.decoder)
 }
 
 func compressed(b wire.Batch) bool { return b.Codec() != wire.None }
@@ -77,7 +84,7 @@ func (p *Produce) validateSome() {
 		}
 		batch := p.Batches[e.index]
 		e.unchecked, bytes = false, bytes+batch.RecordsLength()
-		if err := batch.Validate(&p.decoder); err != nil {
+		if err := p.checkRecords(batch, e.topic); err != nil {
 			p.reject(e.index, err)
 			p.entries = slices.Delete(p.entries, i, i+1)
 			i--

@@ -51,8 +51,8 @@ var rules = map[protocol.Key]rule{
 	protocol.DeleteTopics:            {onTopic: wire.OpDelete},
 	protocol.CreatePartitions:        {onTopic: wire.OpAlter},
 	protocol.DescribeConfigs:         {onTopic: wire.OpDescribeConfigs, onCluster: wire.OpDescribeConfigs},
-	protocol.AlterConfigs:            {onTopic: wire.OpAlterConfigs},
-	protocol.IncrementalAlterConfigs: {onTopic: wire.OpAlterConfigs},
+	protocol.AlterConfigs:            {onTopic: wire.OpAlterConfigs, onCluster: wire.OpAlterConfigs},
+	protocol.IncrementalAlterConfigs: {onTopic: wire.OpAlterConfigs, onCluster: wire.OpAlterConfigs},
 
 	protocol.DescribeACLs: {onCluster: wire.OpDescribe},
 	protocol.CreateACLs:   {onCluster: wire.OpAlter},
@@ -76,6 +76,14 @@ func (c *conn) authorize(kind wire.ResourceType, name string) error {
 		return errorf(denials[kind], "%s", message(err))
 	}
 	return nil
+}
+
+// onCurrentCluster authorizes the request for the cluster, and brings the metadata up to date.
+func onCurrentCluster(c *conn) error {
+	if err := c.authorize(onCluster, ""); err != nil {
+		return err
+	}
+	return c.confirm()
 }
 
 // visible reports whether a listing may include a resource.

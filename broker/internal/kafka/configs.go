@@ -2,18 +2,25 @@ package kafka
 
 import (
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
-	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/kafkaconfig"
 )
 
 // The kinds of resources that have settings.
 const (
 	configTopic  = 2
 	configBroker = 4
+)
+
+// Where a value comes from.
+const (
+	sourceTopic   = 1
+	sourceBroker  = 2 // set for one broker at run time
+	sourceCluster = 3
+	sourceStatic  = 4
+	sourceDefault = 5
 )
 
 // The operations of IncrementalAlterConfigs.
@@ -24,11 +31,11 @@ const (
 	opSubtract
 )
 
-const cleanupPolicy = "cleanup.policy"
+func unknownResource(c *conn, kind int8) error {
+	return errorf(protocol.InvalidRequest, "resources of type %d have no settings here", kind)
+}
 
-var errResource = errorf(protocol.InvalidRequest, "only topics have settings that Kafka clients can manage")
-
-func (c *conn) describeConfigs(req *protocol.DescribeConfigsRequest) *protocol.DescribeConfigsResponse {
+func describeConfigs(c *conn, req *protocol.DescribeConfigsRequest) *protocol.DescribeConfigsResponse {
 	resp, seen := new(protocol.DescribeConfigsResponse), map[string]bool{}
 	for _, q := range req.Resources {
 		key := fmt.Sprint(q.Type, " ", q.Name)
@@ -36,10 +43,12 @@ func (c *conn) describeConfigs(req *protocol.DescribeConfigsRequest) *protocol.D
 			continue
 		}
 		seen[key] = true
-		entries, err := c.configsOf(q)
+		entries, err := configsOf(c, q)
 		r := protocol.ResourceConfigs{Code: adminErrors.code(err), Message: message(err), Type: q.Type, Name: q.Name}
 		for _, e := range entries {
-			if req.Synonyms {
+			if !req.Synonyms {
+				e.Synonyms = nil
+			} else if e.Synonyms == nil {
 				e.Synonyms = []protocol.ConfigSynonym{{Name: e.Name, Value: e.Value, Source: e.Source}}
 			}
 			if !req.Documentation {
@@ -54,112 +63,86 @@ func (c *conn) describeConfigs(req *protocol.DescribeConfigsRequest) *protocol.D
 	return resp
 }
 
-func (c *conn) configsOf(q protocol.ConfigQuery) ([]protocol.ConfigEntry, error) {
-	switch {
-	case q.Type == configTopic:
+func configsOf(c *conn, q protocol.ConfigQuery) ([]protocol.ConfigEntry, error) {
+	switch q.Type {
+	case configTopic:
 		t, err := c.currentTopic(q.Name)
 		if err != nil {
 			return nil, err
 		}
-		return topicConfigs(t), nil
-	case q.Type != configBroker:
-		return nil, errResource
-	case q.Name == "": // cluster-wide overrides
-		return nil, nil
-	case q.Name != fmt.Sprint(c.Node):
-		return nil, errorf(protocol.InvalidRequest, "this is broker %d", c.Node)
+		return topicConfigs(t, q.Keys), nil
+	case configBroker:
+		return describeBrokerConfigs(c, q.Name)
 	}
-	if err := c.authorize(onCluster, ""); err != nil {
-		return nil, err
-	}
-	entry := func(name string, value any) protocol.ConfigEntry {
-		return protocol.ConfigEntry{Name: name, Value: fmt.Sprint(value), ReadOnly: true, Source: sourceBroker}
-	}
-	return []protocol.ConfigEntry{
-		entry("auto.create.topics.enable", c.AutoCreate),
-		entry("broker.id", c.Node),
-		entry("connections.max.idle.ms", c.IdleTimeout.Milliseconds()),
-		entry("default.replication.factor", min(coord.DefaultReplication, len(c.Image().Brokers()))),
-		entry("num.partitions", c.DefaultPartitions),
-		entry("socket.request.max.bytes", maxFrameBytes),
-	}, nil
+	return nil, unknownResource(c, q.Type)
 }
 
-func (c *conn) alterConfigs(req *protocol.AlterConfigsRequest[protocol.Config]) *protocol.AlterConfigsResponse {
-	return alterEach(c, req, replaceSettings)
+// An alteration is a change of one resource's settings.
+type alteration struct {
+	changes      []protocol.ConfigChange
+	replace      bool // the listed settings that changes leaves out are reset
+	validateOnly bool
 }
 
-func (c *conn) incrementalAlterConfigs(req *protocol.AlterConfigsRequest[protocol.ConfigChange]) *protocol.AlterConfigsResponse {
-	return alterEach(c, req, changeSettings)
-}
-
-func alterEach[C protocol.Config | protocol.ConfigChange](c *conn, req *protocol.AlterConfigsRequest[C], plan func(*coord.Topic, []C) (coord.AlterTopic, error)) *protocol.AlterConfigsResponse {
-	alter := func(r protocol.ConfigResource[C]) error {
-		if r.Type != configTopic {
-			return errResource
+// plan returns what to set and to delete, given the resource's listed settings and the
+// source that marks its own.
+func (a alteration) plan(current []protocol.ConfigEntry, own int8) (set []protocol.Config, unset []string, _ error) {
+	named := map[string]bool{}
+	for _, change := range a.changes {
+		at := slices.IndexFunc(current, func(e protocol.ConfigEntry) bool { return e.Name == change.Name })
+		switch op := change.Operation; {
+		case named[change.Name]:
+			return nil, nil, errorf(protocol.InvalidRequest, "%.60q is given twice", change.Name)
+		case op == opDelete:
+			unset = append(unset, change.Name)
+		case change.Value == nil:
+			return nil, nil, errorf(protocol.InvalidRequest, "%.60q has no value", change.Name)
+		case op == opSet:
+			set = append(set, protocol.Config{Name: change.Name, Value: change.Value})
+		case (op == opAppend || op == opSubtract) && at >= 0 && current[at].Type == int8(kafkaconfig.List):
+			set = append(set, protocol.Config{Name: change.Name, Value: new(kafkaconfig.EditList(current[at].Value, *change.Value, op == opAppend))})
+		default:
+			return nil, nil, errorf(protocol.InvalidConfig, "operation %d does not apply to %.60q", op, change.Name)
 		}
-		t, err := c.currentTopic(r.Name)
-		if err != nil {
-			return err
-		}
-		cmd, err := plan(t, r.Configs)
-		if err != nil || len(cmd.Set)+len(cmd.Unset) == 0 {
-			return err
-		}
-		cmd.Request, cmd.ID, cmd.ValidateOnly = c.NewID(), t.ID, req.ValidateOnly
-		return c.submit(cmd)
+		named[change.Name] = true
 	}
+	for _, e := range current {
+		if a.replace && e.Source == own && !named[e.Name] {
+			unset = append(unset, e.Name)
+		}
+	}
+	return set, unset, nil
+}
+
+func (a alteration) apply(c *conn, kind int8, name string) protocol.ResourceResult {
+	var err error
+	switch kind {
+	case configTopic:
+		err = alterTopicConfigs(c, name, a)
+	case configBroker:
+		err = alterBrokerConfigs(c, name, a)
+	default:
+		err = unknownResource(c, kind)
+	}
+	return protocol.ResourceResult{Code: adminErrors.code(err), Message: message(err), Type: kind, Name: name}
+}
+
+func alterConfigs(c *conn, req *protocol.AlterConfigsRequest[protocol.Config]) *protocol.AlterConfigsResponse {
 	resp := new(protocol.AlterConfigsResponse)
 	for _, r := range req.Resources {
-		err := alter(r)
-		resp.Results = append(resp.Results, protocol.ResourceResult{Code: adminErrors.code(err), Message: message(err), Type: r.Type, Name: r.Name})
+		a := alteration{replace: true, validateOnly: req.ValidateOnly}
+		for _, config := range r.Configs {
+			a.changes = append(a.changes, protocol.ConfigChange{Name: config.Name, Operation: opSet, Value: config.Value})
+		}
+		resp.Results = append(resp.Results, a.apply(c, r.Type, r.Name))
 	}
 	return resp
 }
 
-// replaceSettings resets those of Kafka's settings that configs leaves out. Our
-// own stay: a tool that does not know flush=sync must not switch it off.
-func replaceSettings(t *coord.Topic, configs []protocol.Config) (cmd coord.AlterTopic, err error) {
-	cmd.Set, err = nativeSettings(configs)
-	given := coord.CanonicalSettings(cmd.Set)
-	resettable := map[string]bool{cleanupPolicy: true, "min.insync.replicas": true}
-	for name := range kafkaValues(&t.Config) {
-		resettable[nativeKey(name)] = true
+func incrementalAlterConfigs(c *conn, req *protocol.AlterConfigsRequest[protocol.ConfigChange]) *protocol.AlterConfigsResponse {
+	resp := new(protocol.AlterConfigsResponse)
+	for _, r := range req.Resources {
+		resp.Results = append(resp.Results, alteration{changes: r.Configs, validateOnly: req.ValidateOnly}.apply(c, r.Type, r.Name))
 	}
-	for _, s := range t.Settings {
-		if resettable[s.Key] && !hasKey(given, s.Key) {
-			cmd.Unset = append(cmd.Unset, s.Key)
-		}
-	}
-	return cmd, err
-}
-
-func changeSettings(t *coord.Topic, changes []protocol.ConfigChange) (cmd coord.AlterTopic, err error) {
-	var set []protocol.Config
-	for _, change := range changes {
-		switch op := change.Operation; {
-		case op == opSet:
-			set = append(set, protocol.Config{Name: change.Name, Value: change.Value})
-		case op == opDelete:
-			if stored(change.Name) {
-				cmd.Unset = append(cmd.Unset, change.Name)
-			}
-		case (op == opAppend || op == opSubtract) && change.Name == cleanupPolicy && change.Value != nil:
-			set = append(set, protocol.Config{Name: cleanupPolicy, Value: new(editPolicy(t.Config.Cleanup, *change.Value, op == opAppend))})
-		default:
-			return cmd, errorf(protocol.InvalidConfig, "operation %d does not apply to %.60q", op, change.Name)
-		}
-	}
-	cmd.Set, err = nativeSettings(set)
-	return cmd, err
-}
-
-// editPolicy adds the items of a list to a cleanup policy, or removes them.
-func editPolicy(p coord.CleanupPolicy, list string, add bool) string {
-	has := map[string]bool{"compact": p.Compacts(), "delete": p.Deletes()}
-	for item := range strings.SplitSeq(list, ",") {
-		has[strings.TrimSpace(item)] = add
-	}
-	maps.DeleteFunc(has, func(_ string, in bool) bool { return !in })
-	return strings.Join(slices.Sorted(maps.Keys(has)), ",")
+	return resp
 }

@@ -107,7 +107,7 @@ func TestUnsupportedRequests(t *testing.T) {
 
 func TestSettings(t *testing.T) {
 	onCluster(t, 1, func(cluster *testcluster.Cluster, c *client) {
-		for name, value := range map[string]string{"compression.type": "gzip", "flush.messages": "1", "unclean.leader.election.enable": "true", "no.such": "1"} {
+		for name, value := range map[string]string{"compression.type": "brotli", "retention.ms": "-2", "no.such": "1"} {
 			if r := c.create(name, value); r.Code != protocol.InvalidConfig || !strings.Contains(r.Message, name) {
 				c.Errorf("%s=%s: %+v", name, value, r)
 			}

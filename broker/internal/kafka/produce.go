@@ -55,7 +55,7 @@ func (c *conn) produce() error {
 		t, err := c.checkProduce(&req, topic, q)
 		if err == nil {
 			copy(buf[headerGrowth:], q.Records)
-			err = c.convert(buf, wire.PartitionID{Topic: t.ID, Partition: q.Partition})
+			err = c.convert(buf, t, q.Partition)
 		}
 		if err != nil {
 			p.fail(r, err)
@@ -116,20 +116,27 @@ func (c *conn) checkProduce(req *protocol.ProduceRequest, topic string, q *proto
 		return nil, err
 	}
 	if limit := min(t.Config.MaxBatchBytes, t.Config.SegmentBytes-headerGrowth); int64(len(q.Records)) > limit {
-		return nil, wire.Errorf(wire.CodeTooLarge, "the batch has %d bytes; the topic's max.message.bytes allows %d", len(q.Records), limit)
+		return nil, wire.Errorf(wire.CodeTooLarge, "the batch has %d bytes; the topic's max.message.bytes, capped by its segment.bytes and at %d, allows %d",
+			len(q.Records), wire.MaxBatchBytes, limit)
 	}
 	return t, nil
 }
 
 // convert turns buf into a validated native batch.
-func (c *conn) convert(buf []byte, id wire.PartitionID) error {
+func (c *conn) convert(buf []byte, t *coord.Topic, partition int32) error {
 	var d *wire.Decoder
-	if wire.KafkaCompressed(buf[headerGrowth:]) {
+	if wire.KafkaCompressed(buf[headerGrowth:]) || dataplane.ReadsTimes(&t.Config) {
 		d = <-c.decoders
 		defer func() { c.decoders <- d }()
 	}
-	_, err := wire.FromKafka(buf, id, d)
-	return err
+	batch, err := wire.FromKafka(buf, wire.PartitionID{Topic: t.ID, Partition: partition}, d)
+	if err != nil {
+		return err
+	}
+	if err := dataplane.CheckTimes(batch, &t.Config, c.Data.Now().Wall, d); err != nil {
+		return errorf(protocol.InvalidTimestamp, "%s", message(err))
+	}
+	return nil
 }
 
 func (p *produce) fail(r *protocol.ProduceResult, err error) {

@@ -47,9 +47,9 @@ func newRoutes() map[protocol.Key]*route {
 		protocol.CreateTopics:            handle((*conn).createTopics),
 		protocol.DeleteTopics:            handle((*conn).deleteTopics),
 		protocol.CreatePartitions:        handle((*conn).createPartitions),
-		protocol.DescribeConfigs:         handle((*conn).describeConfigs),
-		protocol.AlterConfigs:            handle((*conn).alterConfigs),
-		protocol.IncrementalAlterConfigs: handle((*conn).incrementalAlterConfigs),
+		protocol.DescribeConfigs:         handle(describeConfigs),
+		protocol.AlterConfigs:            handle(alterConfigs),
+		protocol.IncrementalAlterConfigs: handle(incrementalAlterConfigs),
 
 		protocol.SASLHandshake:    handle((*conn).saslHandshake),
 		protocol.SASLAuthenticate: {serve: (*conn).saslAuthenticate},

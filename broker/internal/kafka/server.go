@@ -55,6 +55,7 @@ type Config struct {
 	DefaultPartitions int32 // of topics created without a count
 	MaxConnections    int   // 0: unlimited
 	MaxInFlightBytes  int64 // of one connection's unanswered produce requests
+	GroupRetention    time.Duration
 	IdleTimeout       time.Duration
 }
 

@@ -9,8 +9,6 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-var errAssignment = errorf(protocol.InvalidReplicaAssignment, "the controller places replicas; move them afterwards with `teralog partition move`")
-
 func (c *conn) submit(cmd coord.Command) error {
 	_, err := await(c, func(done func(coord.Result, error)) { c.Admin.Submit(c.caller, cmd, done) })
 	if errors.Is(err, wire.CodeNotLeader) { // an election; nothing was changed
@@ -35,7 +33,7 @@ func (c *conn) createTopics(req *protocol.CreateTopicsRequest) *protocol.CreateT
 		r := protocol.CreatedTopic{Name: q.Name, Code: adminErrors.code(err), Message: message(err), Partitions: q.Partitions, Replicas: q.Replicas}
 		if t := c.Image().Topic(q.Name); t != nil && err == nil {
 			r.ID, r.Partitions, r.Replicas = topicUUID(t.ID), int32(len(t.States)), int16(len(t.States[0].Replicas))
-			for _, e := range topicConfigs(t) {
+			for _, e := range topicConfigs(t, nil) {
 				r.Configs = append(r.Configs, protocol.CreatedConfig{Name: e.Name, Value: e.Value, Source: e.Source})
 			}
 		}
@@ -48,15 +46,17 @@ func (c *conn) createTopic(q *protocol.NewTopic, validateOnly bool) error {
 	if err := c.caller.Authorize(wire.OpCreate, onTopic, q.Name); err != nil { // also for Metadata
 		return err
 	}
+	placement, err := initialPlacement(c, q)
+	if err != nil {
+		return err
+	}
 	if q.Partitions == -1 {
 		q.Partitions = c.DefaultPartitions
 	}
-	settings, err := nativeSettings(q.Configs)
+	settings, err := topicSettings(c, q.Configs)
 	switch brokers := len(c.Image().Brokers()); {
 	case err != nil:
 		return err
-	case len(q.Assignments) > 0:
-		return errAssignment
 	case q.Partitions < 1 || q.Partitions > coord.MaxTopicPartitions:
 		return errorf(protocol.InvalidPartitions, "a topic has 1 to %d partitions, not %d", coord.MaxTopicPartitions, q.Partitions)
 	case q.Replicas == 0 || q.Replicas < -1 || int(q.Replicas) > brokers:
@@ -67,7 +67,50 @@ func (c *conn) createTopic(q *protocol.NewTopic, validateOnly bool) error {
 	}
 	return c.submit(coord.CreateTopic{
 		Request: c.NewID(), Name: q.Name, Partitions: q.Partitions, Replication: max(q.Replicas, 0), Settings: settings, ValidateOnly: validateOnly,
+		Placement: placement,
 	})
+}
+
+// initialPlacement returns the assignments of q, if it has any, and then fills in its counts.
+func initialPlacement(c *conn, q *protocol.NewTopic) (*coord.Placement, error) {
+	if len(q.Assignments) == 0 {
+		return nil, nil
+	}
+	if q.Partitions != -1 || q.Replicas != -1 {
+		return nil, errorf(protocol.InvalidRequest, "with a replica assignment, the partition count and the replication factor must be -1")
+	}
+	lists := make([]protocol.BrokerList, len(q.Assignments))
+	for _, a := range q.Assignments {
+		if a.Partition < 0 || int(a.Partition) >= len(lists) || lists[a.Partition].Brokers != nil {
+			return nil, errorf(protocol.InvalidReplicaAssignment, "the assignment must name each of the partitions 0 to %d once", len(lists)-1)
+		}
+		lists[a.Partition].Brokers = a.Brokers
+	}
+	q.Partitions, q.Replicas = int32(len(lists)), int16(len(lists[0].Brokers))
+	return placementOf(c, lists, len(lists), int(q.Replicas))
+}
+
+// placementOf returns nil if there are no lists.
+func placementOf(c *conn, lists []protocol.BrokerList, partitions, replication int) (*coord.Placement, error) {
+	if err := c.confirm(); err != nil || len(lists) == 0 {
+		return nil, err
+	}
+	p := new(coord.Placement)
+	for _, list := range lists {
+		p.Replicas = append(p.Replicas, convertIDs[wire.NodeID](list.Brokers))
+	}
+	if err := p.Check(c.Image(), partitions, replication); err != nil {
+		return nil, errorf(protocol.InvalidReplicaAssignment, "%s", message(err))
+	}
+	return p, nil
+}
+
+// convertIDs converts between Kafka's broker ids and node ids.
+func convertIDs[To, From ~int32](ids []From) (converted []To) {
+	for _, id := range ids {
+		converted = append(converted, To(id))
+	}
+	return converted
 }
 
 // currentTopic is topic for a request that acts on the newest state.
@@ -120,14 +163,15 @@ func (c *conn) growTopic(q protocol.TopicGrowth, validateOnly bool) error {
 		return err
 	}
 	have := int32(len(t.Partitions))
-	switch {
-	case len(q.Assignments) > 0:
-		return errAssignment
-	case q.Total <= have || q.Total > coord.MaxTopicPartitions:
+	if q.Total <= have || q.Total > coord.MaxTopicPartitions {
 		return errorf(protocol.InvalidPartitions, "the topic has %d partitions; the new total must be higher, and at most %d", have, coord.MaxTopicPartitions)
+	}
+	placement, err := placementOf(c, q.Assignments, int(q.Total-have), len(t.States[0].Assigned()))
+	if err != nil {
+		return err
 	}
 	if err := c.admitPartitions(q.Total-have, validateOnly); err != nil {
 		return err
 	}
-	return c.submit(coord.AddPartitions{Request: c.NewID(), ID: t.ID, Total: q.Total, ValidateOnly: validateOnly})
+	return c.submit(coord.AddPartitions{Request: c.NewID(), ID: t.ID, Total: q.Total, ValidateOnly: validateOnly, Placement: placement})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/tier"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -91,9 +92,12 @@ func (r *round) syncTopic(t wire.TopicMeta, done func(error)) {
 }
 
 func (r *round) createTopic(t wire.TopicMeta, settings []wire.Setting, done func(error)) {
-	known := coord.TopicSettings()
+	known, level := coord.TopicSettings(), r.Image().Level()
 	settings = slices.DeleteFunc(settings, func(s wire.Setting) bool {
-		differs := slices.ContainsFunc(known, func(k coord.TopicSetting) bool { return k.Key == s.Key && k.Default != s.Value })
+		if kafkaconfig.Stored(s.Key) != nil { // it has no effect, and is kept for Kafka's tools
+			return level < coord.Level3 || strings.HasSuffix(s.Key, ".throttled.replicas")
+		}
+		differs := slices.ContainsFunc(known, func(k coord.TopicSetting) bool { return k.Key == s.Key && k.Default != s.Value && k.Level <= level })
 		return !differs || slices.Contains(localSettings, s.Key) || !r.Tiered && (s.Key == "tier" || strings.HasPrefix(s.Key, "local."))
 	})
 	n := int32(len(t.Partitions))

@@ -60,9 +60,21 @@ func (a *archiver) keyOfHead(topic string, generation int64, version wire.Offset
 	return fmt.Sprintf("%s%020d-%020d%s", a.headPrefix(topic, a.id), generation, version, headSuffix)
 }
 
+// portableSettings returns native settings that configure a topic like t in a cluster
+// without our defaults.
+func portableSettings(t *coord.Topic) (settings []wire.Setting) {
+	known := coord.TopicSettings()
+	for n, s := range t.Config.Settings() {
+		if s.Value != known[n].Default || slices.Contains(t.Settings, s) {
+			settings = append(settings, s)
+		}
+	}
+	return settings
+}
+
 // writeHead writes a head unless the last one says the same.
 func (a *archiver) writeHead(image *coord.Image, t *coord.Topic, ptr pointer) error {
-	h := head{ptr, image.Version(), len(t.Partitions), t.Settings}
+	h := head{ptr, image.Version(), len(t.Partitions), portableSettings(t)}
 	if h.pointer == a.head.pointer && h.partitions == a.head.partitions && slices.Equal(h.settings, a.head.settings) {
 		return nil
 	}

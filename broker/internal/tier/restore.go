@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/objstore"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -70,12 +71,12 @@ func (t *Tier) planRestore(req *wire.RestoreTopicRequest) (cmd coord.RestoreTopi
 // restoredSettings merges the settings, less those that describe the old cluster.
 func restoredSettings(stored, given []wire.Setting) ([]wire.Setting, error) {
 	given = coord.CanonicalSettings(given)
-	if slices.ContainsFunc(given, func(s wire.Setting) bool { return s.Key == "tier" && s.Value != "on" }) {
+	if slices.ContainsFunc(given, func(s wire.Setting) bool { return kafkaconfig.NativeKey(s.Key) == "tier" && s.Value != "on" }) {
 		return nil, wire.Errorf(wire.CodeInvalidSetting, "a restored topic keeps tier=on")
 	}
 	stored = slices.DeleteFunc(stored, func(s wire.Setting) bool {
 		return s.Key == "min.insync.replicas" || s.Key == "pool" || s.Key == "mirror.role" ||
-			slices.ContainsFunc(given, func(g wire.Setting) bool { return g.Key == s.Key })
+			slices.ContainsFunc(given, func(g wire.Setting) bool { return kafkaconfig.NativeKey(g.Key) == s.Key })
 	})
 	return append(stored, given...), nil
 }

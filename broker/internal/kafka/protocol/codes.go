@@ -32,6 +32,7 @@ const (
 	TopicAuthorizationFailed           Code = 29
 	GroupAuthorizationFailed           Code = 30
 	ClusterAuthorizationFailed         Code = 31
+	InvalidTimestamp                   Code = 32
 	UnsupportedSASLMechanism           Code = 33
 	IllegalSASLState                   Code = 34
 	UnsupportedVersion                 Code = 35

@@ -1,0 +1,118 @@
+package coord
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/wire"
+)
+
+// defaultsTable holds the cluster's defaults for topic settings.
+const defaultsTable = "topic.defaults"
+
+// These can have a default, besides the settings that have one in Kafka.
+var nativeDefaults = []string{"cache.bytes", "flush", "flush.bytes", "producer.retention", "protected", "replica.lag.records", "replica.lag.time", "trash.period", "validate"}
+
+// TopicDefaults returns the cluster's defaults for topic settings, ascending by key.
+func (i *Image) TopicDefaults() (all []wire.Setting) {
+	for item := range i.Items(defaultsTable, "") {
+		all = append(all, wire.Setting{Key: item.Key, Value: string(item.Value)})
+	}
+	return all
+}
+
+// inherits reports whether the defaults apply to t with these settings. They could delete
+// records that a coordinator, a handler or a mirror must keep.
+func (t *Topic) inherits(settings []wire.Setting) bool {
+	return !t.Internal() && !wire.IsRetryTopic(t.Name) && !wire.IsDeadLetterTopic(t.Name) &&
+		!slices.Contains(settings, wire.Setting{Key: KeyMirrorRole, Value: "target"})
+}
+
+func (i *Image) defaultsFor(t *Topic, settings []wire.Setting) []wire.Setting {
+	if !t.inherits(settings) {
+		return nil
+	}
+	return i.defaults
+}
+
+// AlterDefaults changes the cluster's defaults for topic settings. They apply at once to
+// every topic without a value of its own. It needs feature level 3.
+type AlterDefaults struct {
+	Request      wire.UUID // as in CreateTopic
+	Set          []wire.Setting
+	Unset        []string
+	ValidateOnly bool
+}
+
+func (c AlterDefaults) requestID() wire.UUID { return c.Request }
+
+func (c AlterDefaults) code(f *codec) Command {
+	codeUUID(f, &c.Request)
+	codeList(f, &c.Set, codeSetting)
+	codeList(f, &c.Unset, codeString)
+	codeBool(f, &c.ValidateOnly)
+	return c
+}
+
+func (c AlterDefaults) decide(d *decision) error {
+	if err := d.image.Require(Level3, "topic defaults"); err != nil {
+		return err
+	}
+	set := CanonicalSettings(c.Set)
+	kept, err := withoutKeys(d.image.defaults, changedKeys(set, c.Unset))
+	if err != nil {
+		return err
+	}
+	for _, kv := range set {
+		if s := kafkaconfig.For(kv.Key); (s == nil || s.Broker == "") && !slices.Contains(nativeDefaults, kv.Key) {
+			return wire.Errorf(wire.CodeInvalidSetting, "%s has no cluster default; set it on each topic", kv.Key)
+		}
+	}
+	_, defaults, err := parseSettings(slices.Concat(kept, set))
+	if err != nil {
+		return err
+	}
+	for t := range d.image.AllTopics() {
+		if _, _, err := parseSettings(t.Settings, defaults...); err != nil && t.inherits(t.Settings) {
+			return wire.Errorf(wire.CodeInvalidSetting, "the defaults do not suit topic %s: %v", t.Name, err)
+		}
+	}
+	if !c.ValidateOnly && !slices.Equal(defaults, d.image.defaults) {
+		d.emit(defaultsSet{defaults})
+	}
+	return nil
+}
+
+// defaultsSet replaces the cluster's defaults.
+type defaultsSet struct{ settings []wire.Setting }
+
+func (defaultsSet) kind() recordKind { return 19 }
+
+func (r defaultsSet) code(c *codec) record {
+	codeList(c, &r.settings, codeSetting)
+	return r
+}
+
+func (r defaultsSet) replay(d *draft) error {
+	for _, s := range d.defaults {
+		d.setItem(Op{Table: defaultsTable, Key: s.Key, Delete: true})
+	}
+	for _, s := range r.settings {
+		d.setItem(Op{Table: defaultsTable, Key: s.Key, Value: []byte(s.Value)})
+	}
+	return d.applyDefaults()
+}
+
+// applyDefaults derives the topics' configurations from defaultsTable.
+func (d *draft) applyDefaults() error {
+	d.defaults = d.TopicDefaults()
+	for _, t := range slices.Collect(d.AllTopics()) {
+		if inherited := d.defaultsFor(t, t.Settings); !slices.Equal(inherited, t.inherited) {
+			if err := d.editTopic(t.ID).configure(t.Settings, inherited...); err != nil {
+				return fmt.Errorf("topic defaults: %w", err)
+			}
+		}
+	}
+	return nil
+}
