@@ -141,14 +141,25 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 	return nil
 }
 
-// commonBound bounds what a reader shares with a leader that lacks its last epoch.
-// That epoch may have begun inside an older one that an election has brought back.
-func commonBound(q *wire.FetchPartition, v *repl.View, image *coord.Image) wire.Offset {
-	p := image.Partition(wire.PartitionID{Topic: q.Topic, Partition: q.Partition})
-	if p == nil || len(p.Replicas) == 1 || p.LossEpoch <= q.LastEpoch { // one replica has one history
-		return q.Offset
+// EpochEnd returns an epoch and an offset up to which v's log matches that of a
+// reader whose last batch has the epoch last.
+//
+// If the log lacks that epoch, it may have begun inside an older one that an election
+// has brought back. The reported loss then bounds the match. The metadata has only the
+// newest loss, so after an earlier one nothing is certain but the log start.
+func EpochEnd(v *repl.View, p *coord.Partition, last wire.Epoch) (wire.Epoch, wire.Offset) {
+	epoch, end := v.Log.EpochEnd(last)
+	if epoch == last || epoch == wire.NoEpoch || p == nil || len(p.Replicas) == 1 || p.LossEpoch <= last { // one replica has one history
+		return epoch, end
 	}
-	return min(q.Offset, max(p.LossOffset, v.Start))
+	bound := max(p.LossOffset, v.Start)
+	if between, _ := v.Log.EpochEnd(p.LossEpoch - 1); between > last {
+		bound = v.Log.Start() // tiered storage has one history
+	}
+	if bound < end {
+		return v.Log.EpochBefore(bound), bound
+	}
+	return epoch, end
 }
 
 // checkPosition returns an error unless q lies within the leader's log.
@@ -164,10 +175,9 @@ func checkPosition(q *wire.FetchPartition, r *wire.FetchResult, v *repl.View, im
 			if v.MayLack(q.LastEpoch) {
 				return wire.CodeOffsetNotAvailable
 			}
-			if bound := commonBound(q, v, image); epoch != q.LastEpoch && bound < end {
-				epoch, end = v.Log.EpochBefore(bound), bound
+			if r.Diverge, r.DivergeEnd = EpochEnd(v, image.Partition(partitionOf(*q)), q.LastEpoch); r.DivergeEnd > q.Offset {
+				r.Diverge, r.DivergeEnd = v.Log.EpochBefore(q.Offset), q.Offset
 			}
-			r.Diverge, r.DivergeEnd = epoch, end
 			return wire.CodeTruncated
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/wire"
 )
@@ -77,7 +78,7 @@ func (c *conn) epochEnd(topic string, q *protocol.EpochQuery) (wire.Epoch, wire.
 	case v.MayLack(asked):
 		return -1, -1, wire.CodeOffsetNotAvailable
 	}
-	epoch, end := v.Log.EpochEnd(asked)
+	epoch, end := dataplane.EpochEnd(v, c.Image().Partition(id), asked)
 	if epoch == wire.NoEpoch { // older than the log; clients take -1 for data loss
 		epoch = asked
 	}

@@ -9,7 +9,12 @@ import (
 
 // A second unclean election brings back a longer, older history. A reader of the
 // history in between must not be sent past records that it never saw.
-func TestReaderResumesWhereHistoriesPart(t *testing.T) {
+func TestReaderResumesWhereHistoriesPart(t *testing.T) { partHistories(t, false) }
+
+// The metadata keeps only the offset of the newest loss.
+func TestLaterLossHidesNoEarlierOne(t *testing.T) { partHistories(t, true) }
+
+func partHistories(t *testing.T, thirdLoss bool) {
 	quiet(t, []string{"min.insync.replicas=1"}, func(s scenario) {
 		id := s.producer.id
 		s.forfeited = id.Topic
@@ -34,6 +39,15 @@ func TestReaderResumesWhereHistoriesPart(t *testing.T) {
 		s.write(6, wire.AcksAll)
 		read := short.view(id)
 		replace(short, long)
+		if thirdLoss {
+			s.write(2, wire.AcksAll)
+			short.start()
+			s.within(10*time.Second, "both are in sync", func() bool { return len(s.state().ISR) == 2 })
+			short.crash(false)
+			s.pass(4 * time.Second)
+			replace(long, short)
+			shared = 0
+		}
 
 		at := wire.FetchPartition{Topic: id.Topic, Offset: read.End, Epoch: wire.NoEpoch, LastEpoch: read.Epoch, MaxBytes: 1}
 		req, resp := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1, Partitions: []wire.FetchPartition{at}}, new(wire.FetchResponse)
