@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -25,6 +26,8 @@ type follower struct {
 	log      *localLog
 	repairer *repair.Repairer
 	cursor   *fetch.Cursor
+
+	readUntil atomic.Int64 // consumers count as present until then; Set.Follower stores
 
 	followerState
 }
@@ -70,10 +73,10 @@ func (f *follower) report(now mem.Now) {
 	if f.near || f.role.inSync() {
 		lane = fetch.LaneSync
 	}
-	f.cursor.Report(leader, lane, f.position(), now)
+	f.cursor.Report(leader, lane, f.position(now), now)
 }
 
-func (f *follower) position() wire.ReplicaPosition {
+func (f *follower) position(now mem.Now) wire.ReplicaPosition {
 	o, log := f.log.offsets, f.log.view()
 	if f.repairer.Inconclusive() && !f.caughtUp {
 		o.highWatermark = max(o.highWatermark-1, 0) // makes an idle leader respond; the repair may need CaughtUp
@@ -93,6 +96,7 @@ func (f *follower) position() wire.ReplicaPosition {
 		Sync:           f.log.flush.SyncMode() || f.backlogAtRisk(),
 		Verify:         f.corrupt > 0,
 		Damaged:        f.repairer.Pending(),
+		Readers:        int64(now.Mono) < f.readUntil.Load(),
 	}
 }
 

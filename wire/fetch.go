@@ -26,6 +26,10 @@ type FetchRequest struct {
 	// name it. When such a partition changes, its result follows those for the
 	// request's own partitions. After any error, start a new session.
 	Session uint32
+
+	// Rack, from version 2, is where the consumer runs. If it is set, a leader may
+	// refer the consumer to a follower in that rack, and such a follower serves it.
+	Rack string
 }
 
 // MaxSessionResults bounds the results that a session adds to one response.
@@ -74,6 +78,11 @@ type FetchResult struct {
 	// From version 1.
 	Stable  Offset       // last stable offset
 	Aborted []AbortedTxn // with ReadCommitted: those that overlap the range, ascending by Last
+
+	// From version 2. Referred comes with NOT_LEADER, and names the Replica to fetch
+	// from instead. After any failure at a follower, ask the leader again.
+	Referred bool
+	Replica  NodeID
 }
 
 // CaughtUp reports whether r has no records because none is left to read.
@@ -92,6 +101,9 @@ func (m *FetchRequest) AppendTo(dst []byte, v Version) []byte {
 	if v >= 1 {
 		dst = Append32(AppendBool(dst, m.ReadCommitted), m.Session)
 	}
+	if v >= 2 {
+		dst = AppendString(dst, m.Rack)
+	}
 	return appendSlice(dst, m.Partitions)
 }
 
@@ -104,6 +116,9 @@ func (m *FetchRequest) Decode(r *Reader, v Version) {
 	m.ReadCommitted = v >= 1 && r.Bool()
 	if m.Session = 0; v >= 1 {
 		m.Session = r.U32()
+	}
+	if m.Rack = ""; v >= 2 {
+		m.Rack = r.String()
 	}
 	m.Partitions = readSlice(r, m.Partitions)
 }
@@ -135,6 +150,9 @@ func (m *FetchResponse) AppendTo(dst []byte, v Version) []byte {
 	for i := 0; v >= 1 && i < len(m.Partitions); i++ {
 		p := &m.Partitions[i]
 		dst = appendSlice(Append64(dst, p.Stable), p.Aborted)
+		if v >= 2 {
+			dst = Append32(AppendBool(dst, p.Referred), p.Replica)
+		}
 	}
 	if v >= 1 {
 		dst = AppendBool(dst, m.Session)
@@ -156,6 +174,9 @@ func (m *FetchResponse) Decode(r *Reader, v Version) {
 	for i := 0; v >= 1 && i < len(m.Partitions); i++ {
 		p := &m.Partitions[i]
 		p.Stable, p.Aborted = Offset(r.I64()), readSlice(r, p.Aborted)
+		if v >= 2 {
+			p.Referred, p.Replica = r.Bool(), NodeID(r.I32())
+		}
 	}
 	m.Session = v >= 1 && r.Bool()
 	for i := range m.Partitions {
@@ -197,4 +218,5 @@ func (p *FetchResult) decode(r *Reader) {
 	p.CorruptFrom = Offset(r.I64())
 	p.CorruptTo = Offset(r.I64())
 	p.Bytes = r.U32()
+	p.Referred, p.Replica = false, 0
 }

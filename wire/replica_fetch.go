@@ -43,6 +43,7 @@ type ReplicaPosition struct {
 	Sync    bool // only flushed records count as replicated here
 	Verify  bool // the batches at End failed their CRC: the leader must check its copy
 	Damaged bool // the follower has damage that awaits repair
+	Readers bool // from version 1: consumers read from the follower, so it wants each high watermark at once
 }
 
 // ReplicaFetchResponse has results for the partitions with news. The batches of
@@ -106,7 +107,11 @@ func (m *ReplicaFetchRequest) AppendTo(dst []byte, v Version) []byte {
 	if v >= 1 {
 		dst = append(dst, m.Keep, m.Ahead)
 	}
-	return appendSlice(dst, m.Positions)
+	dst = appendSlice(dst, m.Positions)
+	for i := 0; v >= 1 && i < len(m.Positions); i++ {
+		dst = AppendBool(dst, m.Positions[i].Readers)
+	}
+	return dst
 }
 
 func (m *ReplicaFetchRequest) Decode(r *Reader, v Version) {
@@ -117,6 +122,9 @@ func (m *ReplicaFetchRequest) Decode(r *Reader, v Version) {
 		m.Keep, m.Ahead = r.U8(), r.U8()
 	}
 	m.Positions = readSlice(r, m.Positions)
+	for i := range m.Positions {
+		m.Positions[i].Readers = v >= 1 && r.Bool()
+	}
 }
 
 func (*ReplicaPosition) least() int { return 91 }

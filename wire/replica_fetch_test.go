@@ -8,6 +8,7 @@ import (
 func TestReplicaFetchCreditsNeedVersion1(t *testing.T) {
 	for _, pair := range [][2]Message{
 		{&ReplicaFetchRequest{Session: 1}, &ReplicaFetchRequest{Session: 1, Keep: 3, Ahead: 4}},
+		{&ReplicaFetchRequest{Positions: []ReplicaPosition{{}}}, &ReplicaFetchRequest{Positions: []ReplicaPosition{{Readers: true}}}},
 		{&ReplicaFetchResponse{}, &ReplicaFetchResponse{Credits: true, HeldMicros: 7}},
 	} {
 		got := reflect.New(reflect.TypeOf(pair[0]).Elem()).Interface().(Message) // reused, as in a pool
@@ -24,7 +25,7 @@ func TestReplicaFetchCreditsNeedVersion1(t *testing.T) {
 func replicationMessages() []Message {
 	id := PartitionID{4711, 3}
 	return []Message{
-		&ReplicaFetchRequest{2, 77, true, 5, 9, 250, 1 << 20, []ReplicaPosition{{id, 12, 4, 6, 3, 10, 50, 45, 20, 40, 11, 15, true, true, true}}, 0, 0},
+		&ReplicaFetchRequest{2, 77, true, 5, 9, 250, 1 << 20, []ReplicaPosition{{id, 12, 4, 6, 3, 10, 50, 45, 20, 40, 11, 15, true, true, true, false}}, 0, 0},
 		&ReplicaFetchResponse{[]ReplicaResult{{id, 12, CodeTruncated, 10, 40, 15, 3, 48, []byte("state"), 4, []byte("data")}}, false, 0},
 		&ReplicaReadRequest{id, 20, 30, 3, 15, false},
 		&ReplicaReadResponse{25, []byte("data")},

@@ -21,6 +21,7 @@ const maxPrefetchFeeds = 4
 // A feed is one partition of a session.
 type feed struct {
 	session *session
+	readers atomic.Bool // at.Readers, for Announce
 
 	// For the session's two queues, by feedQueue.slot.
 	queued [2]atomic.Bool
@@ -48,6 +49,9 @@ func (f *feed) bind(src *Source) {
 
 // move records the follower's new position and queues the feed.
 func (f *feed) move(at wire.ReplicaPosition) {
+	if f.readers.Load() != at.Readers {
+		f.readers.Store(at.Readers)
+	}
 	if f.source == nil {
 		f.at = at
 		return
@@ -83,8 +87,8 @@ func Compare(leader *storage.View, lastEpoch wire.Epoch, end wire.Offset, rewrit
 }
 
 // serve adds the feed's result to r, if it has one. Changed watermarks alone make
-// a result only with lazy. A follower in another leader epoch gets none: one of
-// the two is about to get newer metadata.
+// a result only with lazy, or for a follower with readers. A follower in another leader
+// epoch gets none: one of the two is about to get newer metadata.
 func (f *feed) serve(r *response, lazy bool) {
 	if f.source == nil || f.loading {
 		return
@@ -117,7 +121,7 @@ func (f *feed) serve(r *response, lazy bool) {
 	case at.LeaderStart < v.Start:
 	case at.HighWatermark >= v.HighWatermark && at.CleanedByAll == v.CleanedByAll:
 		return
-	case !lazy:
+	case !lazy && !at.Readers:
 		f.session.lazy.push(f)
 		return
 	}

@@ -99,7 +99,8 @@ func (src *Source) Fetched() bool { return len(src.all()) > 0 }
 func (src *Source) Announce(old, v View) {
 	for _, f := range src.all() {
 		switch {
-		case v.End != old.End || v.Start != old.Start || v.Epoch != old.Epoch || v.Leading != old.Leading:
+		case v.End != old.End || v.Start != old.Start || v.Epoch != old.Epoch || v.Leading != old.Leading,
+			v.HighWatermark != old.HighWatermark && f.readers.Load():
 			f.session.urgent.push(f)
 		case v.HighWatermark != old.HighWatermark || v.CleanedByAll != old.CleanedByAll:
 			f.session.lazy.push(f)
