@@ -324,7 +324,7 @@ func TestSearchDamage(t *testing.T) {
 			r.overwrite(folder+"/"+name, func(b []byte) []byte { b[wire.HeaderSize] ^= 1; return b })
 		}
 	}
-	if p := asked[console.RecordPage](t, r.b, "/api/records?topic=t"); !slices.Equal(offsets(&p), []wire.Offset{6}) || len(p.Damaged) != 1 || p.Damaged[0].From != 0 || p.Damaged[0].To != 6 { // up to what the index knows next
+	if p := asked[console.RecordPage](t, r.b, "/api/records?topic=t"); !slices.Equal(offsets(&p), []wire.Offset{4, 6}) || len(p.Damaged) != 3 || p.Damaged[0].From != 0 || p.Damaged[0].To != 2 {
 		t.Fatalf("%v, %+v", offsets(&p), p.Damaged)
 	}
 	if o := asked[console.Overview](t, r.b, "/api/overview"); !o.Ready || len(o.Reasons) != 1 || !strings.Contains(o.Reasons[0], "1 ranges of records are damaged") {

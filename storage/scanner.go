@@ -61,7 +61,7 @@ func (s *Scanner) fill() error {
 	if s.rest = intactPrefix(s.buf[:n], s.view.home.id, r.First); len(s.rest) > 0 {
 		return nil
 	}
-	return r.v.damaged(r.s, x, &walker{pos: r.Off, next: r.First}, wire.ErrCorrupt)
+	return r.v.damaged(r.s, x, &walker{f: r.R, id: s.view.home.id, pos: r.Off, next: r.First}, wire.ErrCorrupt)
 }
 
 // intactPrefix returns the leading batches of p that verify, belong to the

@@ -80,10 +80,12 @@ func (v *View) scrubIn(f File, s *segment, x *index.Index, from wire.Offset, n i
 	w := newWalker(f, v.home.id, start, s.base+wire.Offset(at.Rel), x.Size(), scanBytes)
 	defer w.close()
 	defer func() { dropRead(f, absent, max(w.pos, w.lo+int64(len(w.window))), int64(os.Getpagesize())) }()
-	for err == nil && w.next < x.End() && w.pos-start < n {
+	for err == nil && w.next < x.End() && (w.pos-start < n || w.next <= from) {
 		var b wire.Batch
 		if b, err = w.batch(); err == nil {
 			w.skip(b)
+		} else if at := w.next; at < from && errors.Is(err, wire.ErrCorrupt) && v.home.damage.within(at, at+1) != nil && w.skipBad(x.End()) {
+			err = nil // known damage between the index entry and from
 		}
 	}
 	done := Scrubbed{Next: w.next, Bytes: w.pos - start}

@@ -237,8 +237,8 @@ func (v *View) findIn(f File, s *segment, x *index.Index, from, bound wire.Offse
 	for {
 		if at := w.next; err == nil && b.NextOffset() <= from {
 			w.skip(b)
-		} else if errors.Is(err, wire.ErrCorrupt) && w.resync(from+1) {
-			v.home.damage.add(at, w.next) // before what is asked for
+		} else if errors.Is(err, wire.ErrCorrupt) && at < from && w.resync(x.End()) {
+			v.home.damage.add(at, w.next) // it begins before from
 		} else {
 			break
 		}
@@ -311,8 +311,9 @@ func (s *segment) walkFrom(f File, x *index.Index, p index.Query) (walker, index
 	}
 }
 
-// damaged says what became of a walk through s that err ended. Bad bytes are
-// remembered, up to the next batch the index knows.
+// damaged returns the result of a walk through s that err ended. It records bad bytes
+// as damage, up to the next intact batch or else the next index entry. A wider range
+// would give up intact batches that no other replica may have.
 func (v *View) damaged(s *segment, x *index.Index, w *walker, err error) error {
 	if err != io.EOF && !errors.Is(err, wire.ErrCorrupt) {
 		return storageError(err)
@@ -326,7 +327,7 @@ func (v *View) damaged(s *segment, x *index.Index, w *walker, err error) error {
 			to = s.base + wire.Offset(rel)
 		}
 	}
-	return v.home.damage.add(w.next, to)
+	return v.home.damage.add(w.next, w.damageEnd(x.Size(), to))
 }
 
 // Check reads and verifies every batch of r before its Done. A bad one is

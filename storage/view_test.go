@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -403,6 +404,48 @@ func TestDamage(t *testing.T) {
 	}
 }
 
+// Batches of several records share one index entry here. Whichever reader finds two
+// bad ones, those between and after them stay readable.
+func TestDamageCoversOnlyBadBatches(t *testing.T) {
+	readers := map[string]func(*View, wire.Offset) (wire.Offset, error){
+		"scrub": func(v *View, from wire.Offset) (wire.Offset, error) {
+			s, err := v.Scrub(from, 1)
+			return s.Next, err
+		},
+		"fetch": func(v *View, from wire.Offset) (wire.Offset, error) {
+			r, err := v.Find(from, v.End(), 1)
+			if err == nil {
+				defer r.Done()
+				err = r.Check()
+			}
+			if bad, ok := errors.AsType[*CorruptRange](err); ok {
+				return bad.To, nil
+			}
+			return r.Next, err
+		},
+	}
+	fs, o := NewMemFS(1), Options{SegmentBytes: 4000, IndexInterval: 4000}
+	l := newTestLog(t, fs, o)
+	batch := maker{times: []int64{1, 2, 3}, value: 50}
+	for i := range 40 {
+		mustAppend(t, l, int64(i), batch.batch(t))
+	}
+	end, size := closeLog(t, l), int64(len(batch.batch(t)))
+	for name, read := range readers {
+		for _, within := range []int64{20, wire.HeaderSize + 20} {
+			disk := fs.Clone()
+			err := errors.Join(disk.FlipBit(logName(0), size+within, 1), disk.FlipBit(logName(0), 4*size+within, 1))
+			v := reopenClean(t, disk, o, end).View()
+			for i, from := 0, wire.Offset(0); i < 10 && err == nil; i++ {
+				from, err = read(v, from)
+			}
+			if got := v.Damage(); err != nil || !slices.Equal(got, []CorruptRange{{3, 6}, {12, 15}}) {
+				t.Errorf("%s, byte %d of the batches: damage %v, error %v", name, within, got, err)
+			}
+		}
+	}
+}
+
 func segmentOf(l *Log, at wire.Offset) wire.Offset {
 	v := l.View()
 	s, _ := v.picture(v.holds(at))
@@ -420,7 +463,7 @@ func judgeDamage(t *testing.T, l *Log, bs []wire.Batch, hit wire.Offset) {
 			r.Done()
 		}
 		if errors.As(err, &bad) {
-			if hit < bad.From || hit >= bad.To || wire.CodeOf(err) != wire.CodeCorrupt {
+			if *bad != (CorruptRange{hit, hit + 1}) || wire.CodeOf(err) != wire.CodeCorrupt {
 				t.Fatalf("offset %d is damaged, %v is said to be", hit, bad)
 			}
 			if from >= bad.From {

@@ -180,3 +180,26 @@ func (w *walker) fits(pos int64, due, end wire.Offset) bool {
 	}
 	return true
 }
+
+// damageEnd returns the offset of the first intact batch after the bad one at which w
+// stands, at most limit. It may read up to size in the file, and does not move w.
+func (w *walker) damageEnd(size int64, limit wire.Offset) wire.Offset {
+	ahead := newWalker(w.f, w.id, w.pos, w.next, size, scanBytes)
+	defer ahead.close()
+	for ahead.skipBad(limit) && w.next < ahead.next && ahead.next < limit {
+		if _, err := ahead.batch(); err == nil {
+			return ahead.next
+		}
+	}
+	return limit
+}
+
+// skipBad moves past a bad batch: by its header if that is intact, and else by resync.
+func (w *walker) skipBad(end wire.Offset) bool {
+	b, err := w.header()
+	if err != nil {
+		return w.resync(end)
+	}
+	w.skip(b)
+	return true
+}

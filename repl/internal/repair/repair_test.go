@@ -112,7 +112,7 @@ func TestDamageIsLostOnlyIfEveryDonorLacksIt(t *testing.T) {
 	r.peer = newReplica(t)
 	r.run(60)
 	r.wantState(false, false)
-	want(t, "repaired", r.repaired, "[1 3]")
+	want(t, "repaired", r.repaired, "[1 2]")
 }
 
 func TestStateIsIncompleteUntilRepaired(t *testing.T) {
@@ -146,7 +146,8 @@ func TestDonorStopsAtItsOwnDamage(t *testing.T) {
 	}
 
 	f(0, 0, true, 1)
-	f(1, 0, false, 3)
+	f(1, 0, false, 2)
+	f(2, 0, true, 3)
 	f(0, 1, false, 3) // its records are of an older epoch
 }
 
