@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/config"
+	"github.com/teralog/teralog/broker/internal/liveness"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -52,6 +53,7 @@ type Config struct {
 	GroupRetention   time.Duration // how long a consumer group without members or commits is kept; 0: 30 days
 	Reserve          int64         // bytes kept allocated in each data directory for work that must go on when it is full
 	Flushers         int           // fdatasync calls at once in each data directory
+	FailureTimeout   time.Duration // without heartbeats, after which another broker counts as failed; 0: 1 s
 	FlushSlow        time.Duration // a flush that takes longer makes its directory slow, an event
 	FlushLost        time.Duration // a flush that takes longer takes its directory offline
 	DirtyLimit       int64         // bytes of a data directory that may wait for its disk; 0: any number
@@ -125,6 +127,7 @@ func DefaultConfig() Config {
 		ScrubRate:       16 << 20,
 		ScrubEvery:      24 * time.Hour,
 		ReadWorkers:     defaultReadWorkers,
+		FailureTimeout:  liveness.MinTimeout,
 		KafkaPartitions: 1,
 		Auth:            "none",
 		TLSPrincipal:    "cn",
@@ -164,6 +167,8 @@ func (c *Config) Check() error {
 		return fmt.Errorf("tenant TLS requires tls-listen")
 	case c.Disk.Warn > c.Disk.Refuse || c.Disk.Refuse > c.Disk.Protect:
 		return fmt.Errorf("disk-warn %d, disk-refuse %d and disk-protect %d must be in ascending order", c.Disk.Warn, c.Disk.Refuse, c.Disk.Protect)
+	case c.FailureTimeout > liveness.MaxTimeout:
+		return fmt.Errorf("failure-timeout %v is above the limit of %v", c.FailureTimeout, liveness.MaxTimeout)
 	case c.ConnMemory > c.Memory:
 		return fmt.Errorf("connection-memory %s is more than memory, %s", wire.FormatSize(c.ConnMemory), wire.FormatSize(c.Memory))
 	}

@@ -57,7 +57,8 @@ func (c *Config) nodeConfig(e *Env, store *certs.Store) node.Config {
 		ID: c.Node, Rack: c.Rack, Pool: c.Pool,
 		Dirs: c.Dirs(), MetadataOnly: c.MetadataDir != "", LostDirs: c.LostDirs, Reserve: c.Reserve, MaxFiles: node.FileLimit(e.MaxFiles),
 		Join: c.Join, PeerListen: c.peerListen(), ReplicaListen: c.ReplicaListen, SkipClientProbes: c.SkipClientProbes,
-		Listeners: c.advertised(), Certs: store,
+		FailureTimeout: c.FailureTimeout,
+		Listeners:      c.advertised(), Certs: store,
 		HostHints: []string{c.PeerAdvertise, c.listedAddr(c.Node), c.PeerListen, c.Advertise, c.TLSAdvertise},
 		Level:     cmp.Or(e.Level, coord.MaxLevel), SnapshotEvery: e.SnapshotEvery, AuthorizeCommand: security.Recheck,
 		Replicas: repl.SetConfig{

@@ -16,6 +16,10 @@ const (
 	TickInterval = 50 * time.Millisecond
 	// HeartbeatInterval is how long a broker holds back a heartbeat response.
 	HeartbeatInterval = 250 * time.Millisecond
+	// MinTimeout is the default and least silence after which a broker counts as failed.
+	MinTimeout = time.Second
+	// MaxTimeout keeps that silence well below the limit on unapplied metadata.
+	MaxTimeout = 5 * time.Second
 )
 
 // A Detector is one broker's watch on all brokers. It is safe for concurrent use.
@@ -30,8 +34,8 @@ type Detector struct {
 }
 
 // New returns the detector of node self. If dial is nil, it checks no client ports.
-func New(self wire.NodeID, metadata *coord.Coord, peers *peer.Network, dial peer.Prober) *Detector {
-	return &Detector{metadata: metadata, peers: peers, dial: dial, view: view{self: self}}
+func New(self wire.NodeID, timeout time.Duration, metadata *coord.Coord, peers *peer.Network, dial peer.Prober) *Detector {
+	return &Detector{metadata: metadata, peers: peers, dial: dial, view: view{self: self, timeout: int(max(timeout, MinTimeout) / TickInterval)}}
 }
 
 // Stale reports whether this broker has lost contact with the controller, or stopped
@@ -93,7 +97,7 @@ func (d *Detector) appendPolls(actions []func(), s *session) []func() {
 	if node == v.self {
 		return actions
 	}
-	if s.heartbeat.silence == sessionTicks { // or its calls would wait out their long timeout
+	if s.heartbeat.silence == v.timeout { // or its calls would wait out their long timeout
 		actions = append(actions, func() { d.peers.Reset(node, peer.Service) })
 	}
 	if !s.replicaPort.busy && s.Addr(coord.ListenerReplica) != "" {
@@ -132,6 +136,7 @@ func (d *Detector) poll(s *session, node wire.NodeID, wait time.Duration) {
 		d.mu.Lock()
 		s.heartbeat.busy = s.record(resp, err) && d.view.session(node) == s
 		again, down := s.heartbeat.busy, s.refusals == maxRefusals && slices.Contains(d.view.voters, d.view.self)
+		wait := d.view.pollWait(s)
 		d.mu.Unlock()
 		if down {
 			d.metadata.PeerDown(node)
@@ -144,7 +149,7 @@ func (d *Detector) poll(s *session, node wire.NodeID, wait time.Duration) {
 			d.metadata.ReportSpace(node, spaces)
 		}
 		if again {
-			d.poll(s, node, HeartbeatInterval)
+			d.poll(s, node, wait)
 		}
 	})
 }

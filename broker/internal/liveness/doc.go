@@ -6,8 +6,8 @@
 // already and needs no grace period. The controller fences a broker when
 //
 //   - two dials in a row are refused, or another process responds;
-//   - a majority of the voters, itself included, heard nothing for 2 s;
-//   - the link between the two has been broken for 3.5 s;
+//   - a majority of the voters, itself included, heard nothing for the timeout;
+//   - the link between the two has been broken for 1.5 s longer;
 //   - the broker applied no metadata for 10 s.
 //
 // It demotes one end of any other broken link, a broker whose client port no other

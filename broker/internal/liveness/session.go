@@ -15,6 +15,7 @@ import (
 type session struct {
 	*coord.Broker // as of the last tick
 
+	timeout     int // see view.timeout
 	heartbeat   probe
 	replicaPort probe // unused without a replica listener
 	clientPorts []*clientPort
@@ -42,7 +43,7 @@ func (p *probe) finish(err error) {
 	}
 }
 
-func (p *probe) silent() bool { return p.silence >= sessionTicks }
+func (p *probe) silent() bool { return p.silence >= redialTicks }
 
 // A clientPort is a voter's view of one of a broker's listeners for clients.
 type clientPort struct {
@@ -52,9 +53,12 @@ type clientPort struct {
 	blocked bool // it stays silent although the same listener of another broker was open
 }
 
-func newSession(b *coord.Broker) *session {
-	return &session{Broker: b, report: wire.BrokerHeartbeatResponse{Incarnation: b.Incarnation, Applied: -1}}
+func newSession(b *coord.Broker, timeout int) *session {
+	return &session{Broker: b, timeout: timeout, report: wire.BrokerHeartbeatResponse{Incarnation: b.Incarnation, Applied: -1}}
 }
+
+// silent reports whether the broker's heartbeats have stopped.
+func (s *session) silent() bool { return s.heartbeat.silence >= s.timeout }
 
 // recent reports whether the broker's report describes the present.
 func (s *session) recent() bool { return s.heartbeat.open && s.heartbeat.silence <= recentTicks }

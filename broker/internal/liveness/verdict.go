@@ -10,16 +10,15 @@ import (
 )
 
 const (
-	sessionTicks = int(2 * time.Second / TickInterval)
-	stallTicks   = int(10 * time.Second / TickInterval)
-	recentTicks  = int(2 * HeartbeatInterval / TickInterval)
+	// redialTicks is how long a probe waits for a response before it dials again.
+	redialTicks = int(2 * time.Second / TickInterval)
+	stallTicks  = int(10 * time.Second / TickInterval)
+	recentTicks = int(2 * HeartbeatInterval / TickInterval)
 	// settleTicks lets the reports of all brokers arrive, and those on a fault that
 	// has just ended be withdrawn.
 	settleTicks = int(3 * HeartbeatInterval / TickInterval)
 	// staleTicks is longer than an election of the controller.
-	staleTicks = int(1500 * time.Millisecond / TickInterval)
-	// resignTicks is longer than a restarted voter takes to notice a dead broker.
-	resignTicks = int(4 * time.Second / TickInterval)
+	staleTicks  = int(1500 * time.Millisecond / TickInterval)
 	maxRefusals = 2
 )
 
@@ -27,6 +26,7 @@ const (
 type view struct {
 	self, controller wire.NodeID
 	voters           []wire.NodeID
+	timeout          int         // ticks without a heartbeat after which a broker is silent
 	version          wire.Offset // of this broker's metadata
 	sessions         []*session  // ascending by node; this broker has one too
 
@@ -52,7 +52,7 @@ func (v *view) tick(brokers []*coord.Broker, version wire.Offset) {
 		for _, b := range brokers {
 			s := v.session(b.Node)
 			if s == nil || s.Epoch != b.Epoch {
-				s = newSession(b)
+				s = newSession(b, v.timeout)
 			}
 			s.Broker, next = b, append(next, s)
 		}
@@ -72,14 +72,14 @@ func (v *view) tick(brokers []*coord.Broker, version wire.Offset) {
 	count(&v.outranked, v.controller == v.self && v.betterVoter() != wire.NoNode)
 	v.grace = max(v.grace-1, 0)
 	if v.countSessions(func(s *session) bool { return !s.Fenced && s.cut() }) > 1 {
-		v.grace = sessionTicks // links return one by one, as each is dialled again
+		v.grace = redialTicks // links return one by one, as each is dialled again
 	}
 	v.version = version
 }
 
 func (v *view) hearsController() bool {
 	s := v.session(v.controller)
-	return v.controller != wire.NoNode && (s == nil || !s.heartbeat.silent())
+	return v.controller != wire.NoNode && (s == nil || !s.silent())
 }
 
 // behind reports whether another broker has newer metadata. Nothing else reveals
@@ -90,10 +90,20 @@ func (v *view) behind() bool {
 
 func (v *view) stale() bool { return v.adrift >= staleTicks }
 
+// pollWait returns how long s may hold back its next response. While a broker is about to
+// be silent, the controller needs the other voters' reports on it at once.
+func (v *view) pollWait(s *session) time.Duration {
+	suspect := func(other *session) bool { return !other.Fenced && other.heartbeat.silence > v.timeout-recentTicks }
+	if v.controller == v.self && v.votes(s) && slices.ContainsFunc(v.sessions, suspect) {
+		return TickInterval
+	}
+	return HeartbeatInterval
+}
+
 func (v *view) report(resp *wire.BrokerHeartbeatResponse) {
 	resp.Unwritable = v.unwritable
 	for _, s := range v.sessions {
-		if s.heartbeat.silent() {
+		if s.silent() {
 			resp.Silent = append(resp.Silent, s.Node)
 		}
 		if s.replicaPort.silent() || slices.Contains(v.silentLeaders, s.Node) {
@@ -126,7 +136,8 @@ func (v *view) decide(r roles) (verdicts []verdict, resign bool) {
 			s.deciding, verdicts = true, append(verdicts, verdict{s, command})
 		}
 	}
-	return verdicts, v.outranked > 0 && v.outranked%resignTicks == 0
+	// A restarted voter looks better until it has noticed a dead broker.
+	return verdicts, v.outranked > 0 && v.outranked%(v.timeout+3*redialTicks/2) == 0
 }
 
 // fencing returns the command that fences or unfences a broker, or nil.
@@ -148,9 +159,9 @@ func (v *view) failure(s *session) string {
 		return "it refuses connections"
 	case s.report.Incarnation != s.Incarnation:
 		return "its process has restarted"
-	case s.heartbeat.silent() && v.witnesses(s.Node) > len(v.voters)/2:
+	case s.silent() && v.witnesses(s.Node) > len(v.voters)/2:
 		return "it sends no heartbeats"
-	case s.heartbeat.silent() && s.heartbeat.silence-sessionTicks >= v.patience():
+	case s.silent() && s.heartbeat.silence-v.timeout >= v.patience():
 		return "the controller cannot reach it"
 	case s.deaf > 0 && s.deaf >= v.patience():
 		return "it cannot reach the controller"
@@ -161,13 +172,13 @@ func (v *view) failure(s *session) string {
 }
 
 // cut reports whether the link between this broker and s is broken in either direction.
-func (s *session) cut() bool { return s.heartbeat.silent() || s.deaf > 0 }
+func (s *session) cut() bool { return s.silent() || s.deaf > 0 }
 
 // patience returns how many ticks a broken link to the controller is tolerated. With
 // several, the fault is probably the controller's, which then has time to resign.
 func (v *view) patience() int {
 	if v.grace > 0 {
-		return stallTicks - sessionTicks
+		return stallTicks - redialTicks
 	}
 	return 2 * settleTicks // fencing costs more than a demotion
 }

@@ -27,7 +27,7 @@ type model struct {
 func newModel(t *testing.T, size int) *model {
 	m := &model{t: t, demotions: map[wire.NodeID]coord.Demotion{}, versions: make([]wire.Offset, size)}
 	for n := range wire.NodeID(size) {
-		m.views = append(m.views, &view{self: n + 1, controller: 1, voters: []wire.NodeID{1, 2, 3}})
+		m.views = append(m.views, &view{self: n + 1, controller: 1, timeout: int(MinTimeout / TickInterval), voters: []wire.NodeID{1, 2, 3}})
 		m.brokers = append(m.brokers, &coord.Broker{Registration: coord.Registration{Node: n + 1}, Epoch: 1})
 	}
 	m.expect(time.Second, "")
@@ -60,7 +60,7 @@ func (m *model) expect(d time.Duration, want string) {
 
 func (m *model) poll(v *view) {
 	for i, s := range v.sessions {
-		due := (m.ticks+i+2*int(v.self))%int(HeartbeatInterval/TickInterval) == 0
+		due := (m.ticks+i+2*int(v.self))%int(v.pollWait(s)/TickInterval) == 0
 		if due && s.Node != m.paused && !slices.Contains(m.cut, link{v.self, s.Node}) {
 			resp := &wire.BrokerHeartbeatResponse{Applied: m.versions[i]}
 			m.views[i].report(resp)
@@ -93,8 +93,8 @@ func TestVerdicts(t *testing.T) {
 		t.Helper()
 		m := newModel(t, 5)
 		m.cut = cut
-		m.expect(1500*time.Millisecond, "")
-		m.expect(2500*time.Millisecond, during)
+		m.expect(700*time.Millisecond, "")
+		m.expect(2300*time.Millisecond, during)
 		m.cut = nil
 		m.expect(time.Minute, afterwards)
 	}
@@ -148,6 +148,21 @@ func TestPauseBlamesNoOtherBroker(t *testing.T) {
 	f(2, "fence 2: it sends no heartbeats", "unfence 2")
 }
 
+func TestHungBrokerIsFencedAtTheTimeout(t *testing.T) {
+	for _, timeout := range []time.Duration{MinTimeout, MaxTimeout} {
+		for phase := range HeartbeatInterval / TickInterval {
+			m := newModel(t, 3)
+			for _, v := range m.views {
+				v.timeout, v.sessions = int(timeout/TickInterval), nil
+			}
+			m.expect(time.Second+phase*TickInterval, "")
+			m.paused = 3
+			m.expect(timeout-HeartbeatInterval, "")
+			m.expect(HeartbeatInterval+2*TickInterval, "fence 3: it sends no heartbeats")
+		}
+	}
+}
+
 func TestStale(t *testing.T) {
 	f := func(fault func(*model)) {
 		t.Helper()
@@ -189,7 +204,7 @@ func TestControllerLinksNeedNotReturnTogether(t *testing.T) {
 		t.Helper()
 		m := newModel(t, 5)
 		m.cut = slices.Concat(both(1, 4), both(1, 5))
-		m.expect(4*time.Second, "")
+		m.expect(3*time.Second, "")
 		m.cut = both(1, 5)
 		m.expect(time.Second, "")
 		m.cut = remaining
@@ -205,7 +220,7 @@ func TestLoopbackPortOfAnotherHostIsNotProbed(t *testing.T) {
 		t.Helper()
 		s := newSession(&coord.Broker{Registration: coord.Registration{Listeners: []coord.Listener{
 			{Name: coord.ListenerPeer, Addr: peer}, {Name: coord.ListenerClient, Addr: client},
-		}}})
+		}}}, 1)
 		if s.trackClientPorts(); len(s.clientPorts) != want {
 			t.Errorf("peer address %s: %d probes of %s, want %d", peer, len(s.clientPorts), client, want)
 		}

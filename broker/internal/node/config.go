@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"slices"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/certs"
 	"github.com/teralog/teralog/broker/internal/events"
@@ -42,6 +43,7 @@ type Config struct {
 	PeerListen       string // empty for a standalone broker
 	ReplicaListen    string // empty: replication shares the peer listener
 	SkipClientProbes bool
+	FailureTimeout   time.Duration
 
 	Listeners []Listener
 	// HostHints are addresses whose host may replace a wildcard, the best first.

@@ -111,7 +111,7 @@ func (n *Node) openMetadata() (err error) {
 func (n *Node) startLoops(prober peer.Prober) {
 	jobs := n.control.work
 	n.barriers = reconcile.NewBarriers(n.coord, jobs.Wheel(), n.env.Now, n.config.clustered())
-	n.detector = liveness.New(n.config.ID, n.coord, n.net, prober)
+	n.detector = liveness.New(n.config.ID, n.config.FailureTimeout, n.coord, n.net, prober)
 	n.route(nil)
 	if !n.env.Manual {
 		n.stopCoord = background(func(ctx context.Context) { n.control.fail(n.coord.Run(ctx)) })
