@@ -16,8 +16,8 @@ import (
 const minSendfileBytes = 32 << 10
 
 // A recordSet is one partition's stored batches in Kafka's format. Each needs a
-// new header, so a range cannot go out by one sendfile. Large batches at its
-// start get a sendfile each; the rest is converted in memory.
+// new header, so a range cannot go out by one sendfile. Large batches get a sendfile
+// each; the rest are converted in memory.
 type recordSet struct {
 	file       wire.FileRange
 	large      []largeBatch
@@ -28,7 +28,8 @@ type recordSet struct {
 }
 
 type largeBatch struct {
-	header   []byte
+	header   [wire.KafkaHeaderSize]byte
+	after    int   // bytes of recordSet.rest that precede it
 	off, len int64 // of its records in the file
 }
 
@@ -37,55 +38,87 @@ type systemFile interface{ SysFd() uintptr }
 
 // load reads what is needed to send s.file.
 func (c *conn) load(s *recordSet) error {
-	off, end := s.file.Off, s.file.Off+s.file.Len
-	if _, ok := s.file.R.(systemFile); ok && c.files != nil {
-		for buf := make([]byte, wire.HeaderSize); end-off >= minSendfileBytes; {
-			if err := s.readAt(buf, off); err != nil {
+	_, isFile := s.file.R.(systemFile)
+	sendfile := isFile && c.files != nil
+	header := make([]byte, wire.HeaderSize)
+	// A run of small batches is read in growing steps. So a lone one does not
+	// cause a copy of the large ones after it, and many cost few reads.
+	var run int64
+	for off, end := s.file.Off, s.file.Off+s.file.Len; off < end; {
+		step := end - off
+		if sendfile && step >= minSendfileBytes {
+			if err := s.readAt(header, off); err != nil {
 				return err
 			}
-			b, err := s.parse(buf, end-off)
+			b, err := s.parse(header, step)
 			if err != nil {
 				return err
 			}
 			size := int64(b.Len())
-			if size < minSendfileBytes {
-				break
+			if size >= minSendfileBytes {
+				s.addLarge(b, off)
+				off, run = off+size, 0
+				continue
 			}
-			header := b.AppendKafkaHeader(make([]byte, 0, wire.KafkaHeaderSize))
-			s.large = append(s.large, largeBatch{header, off + wire.HeaderSize, size - wire.HeaderSize})
-			s.size, off = s.size+size-headerGrowth, off+size
+			step = min(step, size+4*run)
 		}
-	}
-	if off == end {
-		return nil
-	}
-	if !c.tryCharge(end - off) {
-		return errMemory
-	}
-	s.rest = c.buffers.Get(int(end - off))
-	if err := s.readAt(s.rest.B, off); err != nil {
-		return err
-	}
-	return s.convertRest()
-}
-
-// convertRest leaves out the batches that compaction emptied, which break some
-// clients. If there are no others, the last stays so that the reader advances.
-func (s *recordSet) convertRest() error {
-	out, header := s.rest.B[:0], make([]byte, 0, wire.KafkaHeaderSize)
-	for in := s.rest.B; len(in) > 0; {
-		b, err := s.parse(in, int64(len(in)))
+		if s.rest == nil {
+			if !c.tryCharge(end - off) {
+				return errMemory
+			}
+			s.rest = c.buffers.Get(int(end - off))
+			s.rest.B = s.rest.B[:0]
+		}
+		n, err := s.convert(off, step, end-off)
 		if err != nil {
 			return err
 		}
-		if in = in[len(b):]; b.Count() == 0 && (s.hasRecords || len(in) > 0) {
-			continue
-		}
-		out = append(append(out, b.AppendKafkaHeader(header)...), b[wire.HeaderSize:]...)
+		off, run = off+n, run+n
 	}
-	s.rest.B = out
-	s.size += int64(len(out))
+	s.size += int64(s.converted())
 	return nil
+}
+
+func (s *recordSet) addLarge(header wire.Batch, off int64) {
+	size := int64(header.Len())
+	s.large = append(s.large, largeBatch{after: s.converted(), off: off + wire.HeaderSize, len: size - wire.HeaderSize})
+	header.AppendKafkaHeader(s.large[len(s.large)-1].header[:0])
+	s.size += size - headerGrowth
+}
+
+func (s *recordSet) converted() int {
+	if s.rest == nil {
+		return 0
+	}
+	return len(s.rest.B)
+}
+
+// convert reads step of the bytes that are left at off, adds their whole batches to
+// s.rest, and returns the stored size of those. It leaves out the batches that compaction
+// emptied, which break some clients. If there are no others, the last stays so that the
+// reader advances.
+func (s *recordSet) convert(off, step, left int64) (n int64, err error) {
+	out, header := s.rest.B, make([]byte, 0, wire.KafkaHeaderSize)
+	in := out[len(out) : len(out)+int(step)]
+	if err := s.readAt(in, off); err != nil {
+		return 0, err
+	}
+	for n+wire.HeaderSize <= step {
+		b, err := s.parse(in[n:], left-n)
+		if err != nil {
+			return 0, err
+		}
+		if n+int64(b.Len()) > step {
+			break
+		}
+		if n += int64(b.Len()); b.Count() > 0 || !s.hasRecords && n == left {
+			out = append(append(out, b.AppendKafkaHeader(header)...), b[wire.HeaderSize:]...)
+		}
+	}
+	if s.rest.B = out; n == 0 {
+		return 0, wire.CodeCorrupt
+	}
+	return n, nil
 }
 
 // parse checks a header, since the CRC of its Kafka form would hide damage.
@@ -128,8 +161,13 @@ func (c *conn) send(sets []*recordSet) error {
 	for i, at := range c.encoder.Splices {
 		s := sets[i]
 		queued, from = append(queued, c.encoder.Bytes[from:at]), at
-		for _, b := range s.large {
-			queued = append(queued, b.header)
+		sent := 0
+		for i := range s.large {
+			b := &s.large[i]
+			if b.after > sent {
+				queued, sent = append(queued, s.rest.B[sent:b.after]), b.after
+			}
+			queued = append(queued, b.header[:])
 			if _, err := queued.WriteTo(c.socket); err != nil {
 				return err
 			}
@@ -137,8 +175,8 @@ func (c *conn) send(sets []*recordSet) error {
 				return err
 			}
 		}
-		if s.rest != nil {
-			queued = append(queued, s.rest.B)
+		if s.converted() > sent {
+			queued = append(queued, s.rest.B[sent:])
 		}
 	}
 	if from < len(c.encoder.Bytes) {
