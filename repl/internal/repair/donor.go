@@ -120,8 +120,11 @@ func (d *Donor) requestCompaction(v fetch.View, end wire.Offset) error {
 
 // WantedCompaction returns the offset up to which a repair needs this log compacted, or -1.
 func (d *Donor) WantedCompaction() wire.Offset {
-	v := d.publisher.FetchView()
-	if end := wire.Offset(d.compactTo.Load()); end > v.Start && end > v.Log.Cleaned() {
+	end := wire.Offset(d.compactTo.Load())
+	if end == 0 { // spares a scan of idle partitions the cache misses on their views
+		return -1
+	}
+	if v := d.publisher.FetchView(); end > v.Start && end > v.Log.Cleaned() {
 		return end
 	}
 	return -1
