@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
@@ -20,7 +21,7 @@ type scenario struct {
 }
 
 // script plays a scenario from a few seeds, which differ in timing.
-func script(t *testing.T, flush string, f func(s scenario)) {
+func script(t *testing.T, flush string, f func(s scenario), configure ...func(*broker.Config, *broker.Env)) {
 	t.Helper()
 	for seed := range uint64(2) {
 		if seed > 0 && testing.Short() {
@@ -28,7 +29,7 @@ func script(t *testing.T, flush string, f func(s scenario)) {
 		}
 		c := newCluster(seed, nil)
 		w := &records{c: c, partitions: 1, topics: [][]string{{"flush=" + flush}}}
-		c.workloads = []workload{w}
+		c.workloads, c.configure = []workload{w}, append(c.configure, configure...)
 		r := c.play(func() {
 			c.found(3, 3)
 			for _, n := range c.nodes {
@@ -128,6 +129,7 @@ func TestFastRestartEndsLeadership(t *testing.T) {
 }
 
 func TestNoNeedlessFencing(t *testing.T) {
+	timeout := 2 * time.Second // longer than an election
 	f := func(fault func(s scenario)) {
 		t.Helper()
 		script(t, "async", func(s scenario) {
@@ -136,11 +138,15 @@ func TestNoNeedlessFencing(t *testing.T) {
 			fault(s)
 			s.pass(4 * time.Second)
 			s.within(0, "no change of leader or ISR", func() bool { return s.state().PartitionEpoch == epoch })
-		})
+		}, func(c *broker.Config, _ *broker.Env) { c.FailureTimeout = timeout })
 	}
 
 	f(func(s scenario) { s.controller().process.pause(1200*time.Millisecond, false) })         // a controller change
 	f(func(s scenario) { s.cut(s.controller().id, s.after(s.leader(), 1).id, 3*time.Second) }) // a minority of witnesses
+
+	timeout = 0 // the default
+	f(func(s scenario) { s.leader().process.pause(600*time.Millisecond, false) })
+	f(func(s scenario) { s.cut(s.controller().id, s.after(s.leader(), 1).id, 1800*time.Millisecond) })
 	f(func(s scenario) { s.leader().skew = -10 * 365 * 24 * time.Hour.Milliseconds() })
 	f(func(s scenario) {
 		for _, k := range s.leader().process.conns {
