@@ -5,6 +5,7 @@ import (
 	"syscall"
 
 	"github.com/teralog/teralog/broker/internal/node"
+	"github.com/teralog/teralog/internal/kafkagroup"
 	"github.com/teralog/teralog/repl"
 )
 
@@ -86,4 +87,8 @@ func (b *Broker) yield() error {
 		return fmt.Errorf("the metadata log is waiting for disk space: %w", syscall.ENOSPC)
 	}
 	return nil
+}
+
+func init() {
+	kafkagroup.CoordinatorOf = func(b any) kafkagroup.Coordinator { return b.(*Broker).coordinators.Groups }
 }

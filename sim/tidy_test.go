@@ -30,17 +30,18 @@ var arrows = map[string][]string{
 	"storage":     {"wire", "mem", "golang.org/x/sys"},
 	"repl":        {"storage", "wire", "mem"},
 	"coord":       {"raft", "storage", "wire", "mem", "internal/kafkaconfig"},
-	"broker":      {"coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/kafkaconfig"},
+	"broker":      {"coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/kafkaconfig", "internal/kafkagroup"},
 	"client":      {"wire", "mem", "internal/clusterhealth", "internal/handlertopic"},
 	"client/cli":  {"client", "wire", "internal/kafkaconfig"},
 	"bench":       {"client", "wire", "mem", "golang.org/x/sys"},
-	"sim":         {"broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench"},
+	"sim":         {"broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench", "internal/kafkagroup"},
 	"sim/script":  {},
 	"sim/testca":  {},
 	"sim/testenv": {},
 
 	"internal/handlertopic": {"wire"},
 	"internal/kafkaconfig":  {"wire"},
+	"internal/kafkagroup":   {"wire"},
 	"internal/transport":    {"mem", "golang.org/x/sys"},
 	"internal/build":        {}, // any package may import it
 

@@ -92,7 +92,7 @@ func formatOffset(o wire.Offset) string {
 }
 
 func newGroupTable() *table {
-	return newTable("GROUP", "STATE", "MEMBERS", "STRATEGY", "COORDINATOR", "LAG", "LAG-BYTES", "LAG-TIME")
+	return newTable("GROUP", "STATE", "MEMBERS", "STRATEGY", "COORDINATOR", "LAG", "LAG-BYTES", "LAG-TIME", "PROTOCOL")
 }
 
 // summarizeGroup adds the group to t and returns the same as JSON.
@@ -102,7 +102,7 @@ func summarizeGroup(t *table, d *wire.GroupDescription) groupJSON {
 	if !complete {
 		records = ">=" + records
 	}
-	t.row(d.Name, d.State, d.MemberCount, cmp.Or(d.Protocol, "-"), d.Coordinator, records, lag.Bytes, formatMillis(lag.Millis))
+	t.row(d.Name, d.State, d.MemberCount, cmp.Or(d.Protocol, "-"), d.Coordinator, records, lag.Bytes, formatMillis(lag.Millis), cmp.Or(d.ProtocolType, "-"))
 	return groupJSON{Name: d.Name, State: d.State.String(), Protocol: d.ProtocolType, Strategy: d.Protocol, Generation: d.Generation,
 		Coordinator: d.Coordinator, Temporary: d.Temporary, MemberCount: d.MemberCount, lagJSON: newLagJSON(lag), LagComplete: complete}
 }

@@ -80,7 +80,6 @@ func TestEveryAPIIsGuarded(t *testing.T) {
 	c.teralog("", "consume secret -g secret --from start -n 1")
 	s := c.newSession()
 	s.logIn()
-	s.version = 12
 	denied := regexp.MustCompile(`"ErrorCode":(29|30|31|53)\b`)
 	for key := range s.served {
 		// With "mine", the topic is allowed but the group and transactional id are not.
@@ -92,6 +91,9 @@ func TestEveryAPIIsGuarded(t *testing.T) {
 			names = nil
 		case kmsg.Produce, kmsg.OffsetCommit, kmsg.OffsetFetch, kmsg.OffsetDelete, kmsg.AddPartitionsToTxn, kmsg.TxnOffsetCommit:
 			names = append(names, "mine")
+		}
+		if s.version = 12; key == int16(kmsg.OffsetCommit) {
+			s.version = 9 // the newest with topic names
 		}
 		req := kmsg.RequestForKey(key)
 		for _, name := range names {

@@ -84,6 +84,7 @@ func TestEveryVersion(t *testing.T) {
 		s.administer()
 		s.writeAndRead()
 		s.useGroup()
+		s.useConsumerGroup()
 		s.useTransaction()
 		s.useSecurity()
 		s.cleanUp()
@@ -152,6 +153,10 @@ func (s *session) writeAndRead() {
 }
 
 func (s *session) committed() int64 {
+	if s.version >= 8 {
+		return call[*kmsg.OffsetFetchResponse](s, &kmsg.OffsetFetchRequest{Groups: []kmsg.OffsetFetchRequestGroup{{Group: s.name, MemberEpoch: -1,
+			Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: s.name, TopicID: s.idOf(s.name), Partitions: []int32{0}}}}}}).Groups[0].Topics[0].Partitions[0].Offset
+	}
 	return call[*kmsg.OffsetFetchResponse](s, &kmsg.OffsetFetchRequest{Group: s.name, Topics: []kmsg.OffsetFetchRequestTopic{{
 		Topic: s.name, Partitions: []int32{0}}}}).Topics[0].Partitions[0].Offset
 }
@@ -179,7 +184,7 @@ func (s *session) useGroup() {
 	s.equal("described", call[*kmsg.DescribeGroupsResponse](s, &kmsg.DescribeGroupsRequest{Groups: []string{s.name}}).Groups[0].Members[0].MemberID, member)
 	s.eventually("the listed group", func() bool { return len(call[*kmsg.ListGroupsResponse](s, &kmsg.ListGroupsRequest{}).Groups) == 1 })
 	call[*kmsg.OffsetCommitResponse](s, &kmsg.OffsetCommitRequest{Group: s.name, Generation: generation, MemberID: member, Topics: []kmsg.OffsetCommitRequestTopic{{
-		Topic: s.name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 5}, {Partition: 1}}}}})
+		Topic: s.name, TopicID: s.idOf(s.name), Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 5}, {Partition: 1}}}}})
 	s.equal("committed", s.committed(), 5)
 	call[*kmsg.LeaveGroupResponse](s, &kmsg.LeaveGroupRequest{Group: s.name, MemberID: member, Members: []kmsg.LeaveGroupRequestMember{{MemberID: member}}})
 }

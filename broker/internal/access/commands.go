@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/admission"
+	groups "github.com/teralog/teralog/broker/internal/group"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -96,6 +97,9 @@ func Needs(image *coord.Image, principal string, cmd coord.Command) (all Permiss
 	case coord.AlterDefaults:
 		all = Permissions{configure}
 	case coord.Put:
+		if len(c.Ops) == 1 && c.Ops[0].Table == groups.SettingsTable {
+			return Permissions{{wire.OpAlterConfigs, wire.ResourceGroup, c.Ops[0].Key}}
+		}
 		if operator = slices.ContainsFunc(c.Ops, func(op coord.Op) bool { return !slices.Contains(configTables, op.Table) }); !operator {
 			all = Permissions{configure}
 		}

@@ -5,56 +5,10 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
+	"github.com/teralog/teralog/internal/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
-
-// A Protocol is an assignment strategy that a classic member supports.
-type Protocol struct {
-	Name     string
-	Metadata []byte
-}
-
-// A ClassicJoin is Kafka's JoinGroup request.
-type ClassicJoin struct {
-	Group, Member, Instance          string
-	Client, Host                     string
-	ProtocolType                     string
-	Protocols                        []Protocol // in order of preference
-	SessionTimeout, RebalanceTimeout time.Duration
-	RequireMemberID                  bool // the client understands MEMBER_ID_REQUIRED
-	CanSkipAssignment                bool // the client understands SkipAssignment
-}
-
-// A ClassicJoined is the response to a ClassicJoin.
-type ClassicJoined struct {
-	Generation             int32
-	ProtocolType, Protocol string
-	Leader                 string
-	Member                 string          // also set with MEMBER_ID_REQUIRED
-	Members                []ClassicMember // for the leader only
-	SkipAssignment         bool            // the leader keeps the assignments of its predecessor
-}
-
-// A ClassicMember is a member with its metadata for the chosen protocol.
-type ClassicMember struct {
-	ID, Instance string
-	Metadata     []byte
-}
-
-// A ClassicSync is Kafka's SyncGroup request.
-type ClassicSync struct {
-	wire.GroupMember
-	ProtocolType, Protocol string            // empty: unchecked
-	Assignments            map[string][]byte // from the leader, by member id
-}
-
-// A ClassicSynced is the response to a ClassicSync.
-type ClassicSynced struct {
-	ProtocolType, Protocol string
-	Assignment             []byte
-}
 
 var (
 	errCutOff      = wire.Errorf(wire.CodeCoordinatorUnavailable, "the coordinator cannot reach its replicas")
@@ -62,7 +16,7 @@ var (
 )
 
 // JoinClassic responds once every member has joined and the generation is committed.
-func (c *Coordinator) JoinClassic(req ClassicJoin, done func(ClassicJoined, error)) {
+func (c *Coordinator) JoinClassic(req kafkagroup.ClassicJoin, done func(kafkagroup.ClassicJoined, error)) {
 	c.inShard(req.Group, failure(done), func(s *machine) error {
 		joiner, err := newClassicMember(&req)
 		if err != nil {
@@ -85,11 +39,13 @@ func (c *Coordinator) JoinClassic(req ClassicJoin, done func(ClassicJoined, erro
 		}
 		g.releaseID(joiner.id)
 		switch {
-		case m != nil:
-			g.rejoinClassic(m, joiner, req.CanSkipAssignment, done)
 		case req.Member == "" && req.Instance == "" && req.RequireMemberID:
 			g.reserveID(joiner)
-			done(ClassicJoined{Generation: -1, Member: joiner.id}, wire.CodeMemberIDRequired)
+			done(kafkagroup.ClassicJoined{Generation: -1, Member: joiner.id}, wire.CodeMemberIDRequired)
+		case g.isConsumer() && len(g.members) > 0:
+			return g.joinMixed(joiner, m, done)
+		case m != nil:
+			g.rejoinClassic(m, joiner, req.CanSkipAssignment, done)
 		default:
 			g.protocolType, g.temporary, joiner.join = req.ProtocolType, false, done
 			g.attach(joiner)
@@ -99,13 +55,13 @@ func (c *Coordinator) JoinClassic(req ClassicJoin, done func(ClassicJoined, erro
 	})
 }
 
-func newClassicMember(req *ClassicJoin) (*member, error) {
+func newClassicMember(req *kafkagroup.ClassicJoin) (*member, error) {
 	m := &member{id: req.Member, instance: req.Instance, profile: newProfile(req.Client, req.Host, req.SessionTimeout, req.RebalanceTimeout)}
 	m.protocols = req.Protocols
 	switch {
-	case req.ProtocolType == "" || req.ProtocolType == wire.NativeProtocol || len(req.Protocols) == 0:
-		return nil, wire.Errorf(wire.CodeInconsistentProtocol, "a join needs protocols and a protocol type other than %q", wire.NativeProtocol)
-	case len(req.ProtocolType) > wire.MaxGroupName || slices.ContainsFunc(req.Protocols, func(p Protocol) bool { return len(p.Name) > wire.MaxGroupName }):
+	case req.ProtocolType == "" || req.ProtocolType == wire.NativeProtocol || req.ProtocolType == kafkagroup.ConsumerType || len(req.Protocols) == 0:
+		return nil, wire.Errorf(wire.CodeInconsistentProtocol, "a join needs protocols and a protocol type other than %q and %q", wire.NativeProtocol, kafkagroup.ConsumerType)
+	case len(req.ProtocolType) > wire.MaxGroupName || slices.ContainsFunc(req.Protocols, func(p kafkagroup.Protocol) bool { return len(p.Name) > wire.MaxGroupName }):
 		return nil, wire.Errorf(wire.CodeInvalidRequest, "protocol names are limited to %d bytes", wire.MaxGroupName)
 	case len(req.Protocols) > maxProtocols || m.size()-memberOverhead > maxMemberBytes:
 		return nil, wire.Errorf(wire.CodeTooLarge, "a member is limited to %d protocols of %d bytes together", maxProtocols, maxMemberBytes)
@@ -116,12 +72,13 @@ func newClassicMember(req *ClassicJoin) (*member, error) {
 	return m, checkJoin(m.id, m.instance, m.sessionTimeout)
 }
 
-// checkClassic requires a protocol in common with all members other than self.
-func (g *group) checkClassic(req *ClassicJoin, self *member) error {
-	if len(g.members) > 0 && g.protocolType != req.ProtocolType {
+// checkClassic requires a protocol in common with all classic members other than self.
+func (g *group) checkClassic(req *kafkagroup.ClassicJoin, self *member) error {
+	mixed := g.isConsumer() && req.ProtocolType == consumerProtocol
+	if len(g.members) > 0 && g.protocolType != req.ProtocolType && !mixed {
 		return g.errProtocolType()
 	}
-	if !slices.ContainsFunc(req.Protocols, func(p Protocol) bool { return g.allSupport(p.Name, self) }) {
+	if !slices.ContainsFunc(req.Protocols, func(p kafkagroup.Protocol) bool { return g.allSupport(p.Name, self) }) {
 		return wire.Errorf(wire.CodeInconsistentProtocol, "no protocol in common with the members of group %q", g.name)
 	}
 	return nil
@@ -150,12 +107,12 @@ func (g *group) releaseID(id string) (wasReserved bool) {
 }
 
 // rejoinClassic handles a join by m, or by a new process with its instance id.
-func (g *group) rejoinClassic(m, joiner *member, canSkip bool, done func(ClassicJoined, error)) {
+func (g *group) rejoinClassic(m, joiner *member, canSkip bool, done func(kafkagroup.ClassicJoined, error)) {
 	old, leader, restarted := m.profile, g.leader, m.id != joiner.id
 	m.profile = joiner.profile
 	g.charge(m, m.size())
 	g.renew(m)
-	unchanged := slices.EqualFunc(old.protocols, m.protocols, func(a, b Protocol) bool {
+	unchanged := slices.EqualFunc(old.protocols, m.protocols, func(a, b kafkagroup.Protocol) bool {
 		return a.Name == b.Name && bytes.Equal(a.Metadata, b.Metadata)
 	})
 	// A leader that joins a stable group asks for a new assignment.
@@ -185,8 +142,11 @@ func (g *group) rejoinClassic(m, joiner *member, canSkip bool, done func(Classic
 }
 
 // SyncClassic responds once the leader's assignments are committed.
-func (c *Coordinator) SyncClassic(req ClassicSync, done func(ClassicSynced, error)) {
+func (c *Coordinator) SyncClassic(req kafkagroup.ClassicSync, done func(kafkagroup.ClassicSynced, error)) {
 	c.asMember(req.GroupMember, false, failure(done), func(g *group, m *member) error {
+		if g.isConsumer() {
+			return g.syncMixed(m, &req, done)
+		}
 		assigns := g.state == wire.GroupCompletingRebalance && m.id == g.leader
 		switch {
 		case req.Generation != g.generation:
@@ -212,6 +172,9 @@ func (c *Coordinator) SyncClassic(req ClassicSync, done func(ClassicSynced, erro
 // HeartbeatClassic renews a session. REBALANCE_IN_PROGRESS asks the member to join again.
 func (c *Coordinator) HeartbeatClassic(who wire.GroupMember, done func(error)) {
 	c.asMember(who, false, done, func(g *group, m *member) error {
+		if g.isConsumer() {
+			return g.heartbeatMixed(m, who.Generation, done)
+		}
 		if who.Generation != g.generation {
 			return errGeneration(who.Generation, g.generation)
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/internal/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -62,9 +63,9 @@ func (c *classicClient) failed(err error, retry func()) bool {
 
 func (c *classicClient) join() {
 	c.owned = nil
-	req := ClassicJoin{Group: "g", Member: c.Member, Instance: c.Instance, ProtocolType: "test", Protocols: []Protocol{{Name: "deal"}},
+	req := kafkagroup.ClassicJoin{Group: "g", Member: c.Member, Instance: c.Instance, ProtocolType: "test", Protocols: []kafkagroup.Protocol{{Name: "deal"}},
 		SessionTimeout: 2 * time.Second, RebalanceTimeout: 3 * time.Second, RequireMemberID: true}
-	c.w.c.JoinClassic(req, func(j ClassicJoined, err error) {
+	c.w.c.JoinClassic(req, func(j kafkagroup.ClassicJoined, err error) {
 		if err == wire.CodeMemberIDRequired {
 			c.Member = j.Member
 		}
@@ -77,15 +78,15 @@ func (c *classicClient) join() {
 }
 
 // sync deals differently in each attempt, as an assignor may.
-func (c *classicClient) sync(members []ClassicMember) {
-	req := ClassicSync{GroupMember: c.GroupMember, Assignments: map[string][]byte{}}
+func (c *classicClient) sync(members []kafkagroup.ClassicMember) {
+	req := kafkagroup.ClassicSync{GroupMember: c.GroupMember, Assignments: map[string][]byte{}}
 	for i, p := range c.w.rnd.Perm(classicPartitions) {
 		if len(members) > 0 {
 			id := members[i%len(members)].ID
 			req.Assignments[id] = append(req.Assignments[id], byte(p))
 		}
 	}
-	c.w.c.SyncClassic(req, func(s ClassicSynced, err error) {
+	c.w.c.SyncClassic(req, func(s kafkagroup.ClassicSynced, err error) {
 		if c.failed(err, func() { c.sync(members) }) {
 			return
 		}

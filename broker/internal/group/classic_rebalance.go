@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/internal/kafkagroup"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -43,7 +45,7 @@ func (g *group) startClassicPhase() {
 // blocks reports whether the current rebalance waits for m.
 func (g *group) blocks(m *member) bool {
 	switch {
-	case g.isNative():
+	case g.assignsHere():
 		return m.releasing
 	case g.state == wire.GroupPreparingRebalance:
 		return m.join == nil
@@ -52,7 +54,7 @@ func (g *group) blocks(m *member) bool {
 }
 
 func (g *group) maybeCompleteJoin() {
-	if g.state != wire.GroupPreparingRebalance || g.rebalance.initial || len(g.reservedIDs) > 0 {
+	if g.assignsHere() || g.state != wire.GroupPreparingRebalance || g.rebalance.initial || len(g.reservedIDs) > 0 {
 		return
 	}
 	for _, m := range g.members {
@@ -98,12 +100,12 @@ func (g *group) completeJoin() {
 	}
 }
 
-func (g *group) joinResponse(m *member, leader string) ClassicJoined {
-	r := ClassicJoined{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: leader, Member: m.id}
+func (g *group) joinResponse(m *member, leader string) kafkagroup.ClassicJoined {
+	r := kafkagroup.ClassicJoined{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: leader, Member: m.id}
 	if m.id == leader {
 		for _, m := range g.sortedMembers() {
 			metadata, _ := m.metadata(g.protocol)
-			r.Members = append(r.Members, ClassicMember{m.id, m.instance, metadata})
+			r.Members = append(r.Members, kafkagroup.ClassicMember{ID: m.id, Instance: m.instance, Metadata: metadata})
 		}
 	}
 	return r
@@ -120,7 +122,7 @@ func (m *member) metadata(protocol string) (metadata []byte, supported bool) {
 
 func (g *group) allSupport(protocol string, except *member) bool {
 	for _, m := range g.members {
-		if _, supported := m.metadata(protocol); !supported && m != except {
+		if _, supported := m.metadata(protocol); !supported && m != except && m.isClassic() {
 			return false
 		}
 	}
@@ -137,11 +139,11 @@ func (g *group) electProtocol() string {
 		}
 	}
 	for _, m := range g.members {
-		if i := slices.IndexFunc(m.protocols, func(p Protocol) bool { return votes[p.Name] > 0 }); i >= 0 {
+		if i := slices.IndexFunc(m.protocols, func(p kafkagroup.Protocol) bool { return votes[p.Name] > 0 }); i >= 0 {
 			votes[m.protocols[i].Name]++
 		}
 	}
-	return slices.MaxFunc(candidates, func(a, b Protocol) int { return votes[a.Name] - votes[b.Name] }).Name
+	return slices.MaxFunc(candidates, func(a, b kafkagroup.Protocol) int { return votes[a.Name] - votes[b.Name] }).Name
 }
 
 // storeAssignments ends CompletingRebalance. The group's record comes last, so a
@@ -158,7 +160,9 @@ func (g *group) storeAssignments(assignments map[string][]byte) error {
 		return err
 	}
 	for _, m := range members {
-		m.assignment = assignments[m.id]
+		if m.assignment == nil || !mem.Mutant("two owners in a classic group") {
+			m.assignment = assignments[m.id]
+		}
 		g.saveMember(m)
 	}
 	g.settle(wire.GroupStable)
@@ -172,6 +176,6 @@ func (g *group) completeSync(m *member) {
 	if done := m.sync; done != nil {
 		m.sync = nil
 		g.renew(m)
-		g.shard.Commit(result(done, ClassicSynced{g.protocolType, g.protocol, m.assignment}))
+		g.shard.Commit(result(done, kafkagroup.ClassicSynced{ProtocolType: g.protocolType, Protocol: g.protocol, Assignment: m.assignment}))
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/internal/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -13,29 +14,29 @@ const (
 	ordersAssignment   = ordersSubscription + "\x00\x00\x00\x01\x00\x00\x00\x01"
 )
 
-func (r *rig) joinClassic(member, instance string, protocols ...string) *reply[ClassicJoined] {
-	req := ClassicJoin{Group: "g", Member: member, Instance: instance, ProtocolType: consumerProtocol,
+func (r *rig) joinClassic(member, instance string, protocols ...string) *reply[kafkagroup.ClassicJoined] {
+	req := kafkagroup.ClassicJoin{Group: "g", Member: member, Instance: instance, ProtocolType: consumerProtocol,
 		SessionTimeout: testSession, RebalanceTimeout: 5 * time.Second, RequireMemberID: true}
 	for _, name := range protocols {
-		req.Protocols = append(req.Protocols, Protocol{name, []byte(ordersSubscription)})
+		req.Protocols = append(req.Protocols, kafkagroup.Protocol{Name: name, Metadata: []byte(ordersSubscription)})
 	}
-	return call(r, func(done func(ClassicJoined, error)) { r.c.JoinClassic(req, done) })
+	return call(r, func(done func(kafkagroup.ClassicJoined, error)) { r.c.JoinClassic(req, done) })
 }
 
-func (r *rig) newClassic(protocols ...string) *reply[ClassicJoined] {
+func (r *rig) newClassic(protocols ...string) *reply[kafkagroup.ClassicJoined] {
 	return r.joinClassic(r.joinClassic("", "", protocols...).want(wire.CodeMemberIDRequired).Member, "", protocols...)
 }
 
-func (j ClassicJoined) who() wire.GroupMember {
+func sender(j kafkagroup.ClassicJoined) wire.GroupMember {
 	return wire.GroupMember{Group: "g", Member: j.Member, Generation: j.Generation}
 }
 
-func (r *rig) syncClassic(j ClassicJoined) *reply[ClassicSynced] {
-	req := ClassicSync{GroupMember: j.who(), Assignments: map[string][]byte{}}
+func (r *rig) syncClassic(j kafkagroup.ClassicJoined) *reply[kafkagroup.ClassicSynced] {
+	req := kafkagroup.ClassicSync{GroupMember: sender(j), Assignments: map[string][]byte{}}
 	for _, m := range j.Members {
 		req.Assignments[m.ID] = []byte(ordersAssignment + m.ID)
 	}
-	return call(r, func(done func(ClassicSynced, error)) { r.c.SyncClassic(req, done) })
+	return call(r, func(done func(kafkagroup.ClassicSynced, error)) { r.c.SyncClassic(req, done) })
 }
 
 func (r *rig) heartbeat(who wire.GroupMember) *reply[struct{}] {
@@ -50,14 +51,14 @@ func TestClassicGenerations(t *testing.T) {
 	equal(t, "outcome", fmt.Sprintln(a.Protocol, len(a.Members), len(b.Members)), "range 2 0\n")
 	r.joinClassic("", "", "sticky").want(wire.CodeInconsistentProtocol)
 	equal(t, "a native join", wire.CodeOf(r.join("n").err), wire.CodeInconsistentProtocol)
-	r.commit(b.who(), at(0, 1)).want(wire.CodeRebalanceInProgress)
+	r.commit(sender(b), at(0, 1)).want(wire.CodeRebalanceInProgress)
 	waiting := r.syncClassic(b)
 	r.syncClassic(a).ok()
 	equal(t, "assignment", string(waiting.ok().Assignment), ordersAssignment+b.Member)
 
 	r.Compact()
 	r.Elect()
-	r.heartbeat(b.who()).ok()
+	r.heartbeat(sender(b)).ok()
 	equal(t, "assignment after a failover", string(r.syncClassic(b).ok().Assignment), ordersAssignment+b.Member)
 	equal(t, "described partitions", fmt.Sprint(r.describe().ok().Members[0].Partitions), "[{orders 2000 [1]}]")
 	codes := call(r, func(done func([]wire.Code, error)) {
@@ -65,12 +66,12 @@ func TestClassicGenerations(t *testing.T) {
 	})
 	equal(t, "deleting a subscribed offset", codes.ok()[0], wire.CodeGroupSubscribed)
 
-	r.leave(a.who()).ok()
+	r.leave(sender(a)).ok()
 	r.Elect()
-	r.heartbeat(b.who()).want(wire.CodeRebalanceInProgress)
-	r.commit(b.who(), at(0, 2)).ok()
+	r.heartbeat(sender(b)).want(wire.CodeRebalanceInProgress)
+	r.commit(sender(b), at(0, 2)).ok()
 	r.syncClassic(r.joinClassic(b.Member, "", "range").ok()).ok()
-	r.commit(b.who(), at(0, 3)).want(wire.CodeIllegalGeneration)
+	r.commit(sender(b), at(0, 3)).want(wire.CodeIllegalGeneration)
 
 	r.Advance(2 * testSession)
 	equal(t, "a native join once empty", r.join("n").err, nil)
@@ -85,7 +86,7 @@ func TestClassicRebalanceEndsWithoutLateMembers(t *testing.T) {
 	r.Advance(5 * time.Second) // the leader sends no assignments
 	waiting.want(wire.CodeRebalanceInProgress)
 	again := r.joinClassic(second.ok().Member, "", "range")
-	r.heartbeat(third.ok().who()).want(wire.CodeRebalanceInProgress)
+	r.heartbeat(sender(third.ok())).want(wire.CodeRebalanceInProgress)
 	r.Advance(5 * time.Second) // the third does not rejoin
 	equal(t, "members", len(again.ok().Members), 1)
 }
@@ -115,7 +116,7 @@ func TestIsolatedCoordinatorSendsClassicMembersAway(t *testing.T) {
 		t.Helper()
 		for _, code := range codes {
 			r.Advance(3 * time.Second)
-			r.heartbeat(joined.ok().who()).want(code)
+			r.heartbeat(sender(joined.ok())).want(code)
 		}
 	}
 	const ok, away = wire.CodeOK, wire.CodeCoordinatorUnavailable

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/teralog/teralog/internal/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -57,12 +58,44 @@ func (g *group) describe() *wire.GroupDescription {
 		silent := g.shard.Now().Mono - m.lastSeen
 		md := wire.MemberDescription{ID: m.id, Instance: m.instance, Client: m.client, Host: m.host, Topics: m.topics,
 			Partitions: m.granted(true), SilentMillis: silent.Milliseconds(), Blocking: g.blocks(m), Assignment: m.assignment,
-			Overdue: silent > m.sessionTimeout/2 && m.join == nil && m.sync == nil}
+			Overdue: m.away || silent > m.sessionTimeout/2 && m.join == nil && m.sync == nil}
 		md.Metadata, _ = m.metadata(g.protocol)
 		if g.protocolType == consumerProtocol {
 			md.Partitions = assignedPartitions(m.assignment, g.shard.config.Cluster)
 		}
 		d.Members = append(d.Members, md)
+	}
+	return d
+}
+
+// DescribeConsumers returns a consumer group with the epochs and targets of its members.
+// A group of another kind is unknown.
+func (c *Coordinator) DescribeConsumers(name string, done func(*kafkagroup.Description, error)) {
+	c.inGroup(name, failure(done), func(g *group) error {
+		if !g.isConsumer() {
+			return wire.Errorf(wire.CodeUnknownGroup, "group %q does not use the consumer protocol", name)
+		}
+		d := &kafkagroup.Description{GroupSummary: g.summary()}
+		d.Protocol = cmp.Or(d.Protocol, uniformAssignor)
+		for _, m := range g.sortedMembers() {
+			d.Members = append(d.Members, m.describeConsumer())
+		}
+		g.shard.Commit(result(done, d))
+		return nil
+	})
+}
+
+func (m *member) describeConsumer() kafkagroup.MemberDescription {
+	d := kafkagroup.MemberDescription{ID: m.id, Instance: m.instance, Rack: m.rack, Client: m.client, Host: m.host,
+		Epoch: m.generation, Classic: m.isClassic(), Topics: m.named, Pattern: m.pattern, Assignment: m.granted(false)}
+	if m.away {
+		d.Epoch = kafkagroup.AwayEpoch
+	}
+	if d.Classic {
+		d.Topics = m.topics
+	}
+	for _, id := range sortedIDs(m.target) {
+		d.Target = appendPartition(d.Target, m.target[id], id)
 	}
 	return d
 }

@@ -1,13 +1,18 @@
 // Package group coordinates consumer groups and stores their offsets.
 //
 // Groups are sharded by name over an internal topic; see package shard. A group
-// with members is of one of two kinds, which share states, sessions and offsets:
+// with members is of one of three kinds, which share states, sessions and offsets:
 //
 //   - In a native group the coordinator assigns partitions. There is no barrier:
 //     a rebalance involves only the members whose partitions change, and each
 //     partition is granted once its previous owner has released it or expired.
-//   - A classic group follows Kafka's protocol. All members join, their leader
+//   - A classic group follows Kafka's older protocol. All members join, their leader
 //     computes the assignments, and the coordinator passes them on unchanged.
+//   - A consumer group follows Kafka's KIP-848. The coordinator computes a target
+//     assignment for each epoch, and a member moves towards it with its heartbeats.
+//     It may have classic members too, which move by joining again. A classic group
+//     becomes one with its first such heartbeat, and changes back once it is stable
+//     with only classic members.
 //
 // The states change as follows:
 //

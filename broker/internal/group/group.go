@@ -38,6 +38,9 @@ type group struct {
 	owners  map[wire.PartitionID]*member // granted and not yet released
 	heirs   map[wire.PartitionID]*member // next owner of each revoked partition; nil: none
 
+	// Consumer groups, which also use topics and owners. The generation is the epoch of their targets.
+	unreconciled map[*member]bool // have yet to reach their targets
+
 	// Classic groups.
 	leader      string
 	reservedIDs map[string]*shard.Timer // handed out with MEMBER_ID_REQUIRED
@@ -61,6 +64,9 @@ func (s *machine) newGroup(name string) *group {
 }
 
 func (g *group) isNative() bool { return g.protocolType == wire.NativeProtocol }
+
+// assignsHere reports whether the coordinator computes the assignments.
+func (g *group) assignsHere() bool { return g.isNative() || g.isConsumer() }
 
 func (g *group) rebalancing() bool {
 	return g.state == wire.GroupPreparingRebalance || g.state == wire.GroupCompletingRebalance
@@ -86,7 +92,7 @@ func (g *group) prepareRebalance(cause string) {
 		g.state, g.rebalance.prepared = wire.GroupPreparingRebalance, now
 		g.save()
 	}
-	if g.isNative() {
+	if g.assignsHere() {
 		g.collectChanges(nativeQuietPeriod, nativeMaxDelay)
 	} else {
 		g.prepareClassic(entering)
@@ -99,9 +105,12 @@ func (g *group) collectChanges(quiet, maxDelay time.Duration) {
 }
 
 func (g *group) endPhase() {
-	if g.isNative() {
+	switch {
+	case g.isNative():
 		g.assign()
-	} else {
+	case g.isConsumer():
+		g.beginEpoch()
+	default:
 		g.endClassicPhase()
 	}
 }
@@ -128,7 +137,7 @@ func (g *group) settle(state wire.GroupState) {
 
 func (g *group) becomeEmpty() {
 	g.generation++
-	g.protocol, g.leader, g.topics, g.heirs = "", "", nil, nil
+	g.protocol, g.leader, g.topics, g.heirs, g.unreconciled = "", "", nil, nil, nil
 	g.lastUsed = g.shard.Now().Wall
 	g.settle(wire.GroupEmpty)
 }

@@ -16,7 +16,7 @@ const (
 	nativeMaxDelay    = time.Second
 )
 
-// A grant is a native member's right to consume and commit one partition. It lasts
+// A grant is a member's right to consume and commit one partition. It lasts
 // beyond its revocation, until the member releases it. A revocation is never taken
 // back, because the release may already be on its way.
 type grant struct {
@@ -177,16 +177,20 @@ func (m *member) currentAssignment() wire.GroupAssignment {
 
 func (m *member) granted(withRevoked bool) (topics []wire.GroupTopic) {
 	for _, id := range sortedIDs(m.grants) {
-		grant := m.grants[id]
-		if grant.revoked != 0 && !withRevoked {
-			continue
+		if grant := m.grants[id]; grant.revoked == 0 || withRevoked {
+			topics = appendPartition(topics, grant.topic, id)
 		}
-		if len(topics) == 0 || topics[len(topics)-1].ID != id.Topic {
-			topics = append(topics, wire.GroupTopic{Name: grant.topic, ID: id.Topic})
-		}
-		last := &topics[len(topics)-1]
-		last.Partitions = append(last.Partitions, id.Partition)
 	}
+	return topics
+}
+
+// appendPartition takes partitions in ascending order.
+func appendPartition(topics []wire.GroupTopic, name string, id wire.PartitionID) []wire.GroupTopic {
+	if len(topics) == 0 || topics[len(topics)-1].ID != id.Topic {
+		topics = append(topics, wire.GroupTopic{Name: name, ID: id.Topic})
+	}
+	last := &topics[len(topics)-1]
+	last.Partitions = append(last.Partitions, id.Partition)
 	return topics
 }
 

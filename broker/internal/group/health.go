@@ -13,15 +13,33 @@ const (
 	blockedAfter = 75 * time.Second
 )
 
-// checkBlocked publishes how many of each group's partitions have an old pending
-// offset. No member can start to read those.
+// A blockage is what has held a group up for blockedAfter.
+type blockage struct {
+	partitions int // have a pending offset, so no member can start to read them
+	members    int // of a consumer group have not given up partitions
+}
+
+func (g *group) blockage() (b blockage) {
+	now := g.shard.Now()
+	for _, pending := range g.pending {
+		if now.Wall-pending[0].time >= blockedAfter.Milliseconds() {
+			b.partitions++
+		}
+	}
+	for m := range g.unreconciled {
+		if m.releasing && now.Mono-m.askedAt >= blockedAfter {
+			b.members++
+		}
+	}
+	return b
+}
+
+// checkBlocked publishes the blockages by group.
 func (s *machine) checkBlocked() {
-	blocked, before := map[string]int{}, s.Now().Wall-blockedAfter.Milliseconds()
+	blocked := map[string]blockage{}
 	for name, g := range s.groups {
-		for _, pending := range g.pending {
-			if pending[0].time <= before {
-				blocked[name]++
-			}
+		if b := g.blockage(); b != (blockage{}) {
+			blocked[name] = b
 		}
 	}
 	s.stats.blocked.Store(s, blocked)
@@ -32,9 +50,14 @@ func (s *machine) checkBlocked() {
 func (c *Coordinator) Health(r *health.Report) {
 	c.runtime.Health(r)
 	for _, blocked := range c.stats.blocked.Range {
-		for name, partitions := range blocked.(map[string]int) {
-			r.Problem("group_blocked", fmt.Sprintf("group %q has waited over %v for a transaction that staged offsets in %d of its partitions", name, blockedAfter, partitions),
-				"teralog group why "+health.Quote(name))
+		for name, b := range blocked.(map[string]blockage) {
+			why := "teralog group why " + health.Quote(name)
+			if b.partitions > 0 {
+				r.Problem("group_blocked", fmt.Sprintf("group %q has waited over %v for a transaction that staged offsets in %d of its partitions", name, blockedAfter, b.partitions), why)
+			}
+			if b.members > 0 {
+				r.Problem("group_reconciliation_stuck", fmt.Sprintf("group %q has waited over %v for %d of its members to give up partitions", name, blockedAfter, b.members), why)
+			}
 		}
 	}
 }

@@ -15,7 +15,7 @@ const (
 	maxShardBytes  = 256 << 20 // estimated memory of a shard's members and offsets
 	maxMembers     = 5000      // per group
 	maxOffsets     = wire.MaxCount
-	maxMemberBytes = 1 << 20 // of a classic member's protocols, and of its assignment
+	maxMemberBytes = 1 << 20 // of a Kafka member's subscription, and of its assignment
 	maxProtocols   = 32      // per classic member
 
 	minSessionTimeout   = 500 * time.Millisecond
@@ -27,7 +27,7 @@ const (
 	offsetOverhead = 112
 )
 
-// checkJoin validates what joins of both kinds have in common.
+// checkJoin validates what joins of all kinds have in common.
 func checkJoin(id, instance string, session time.Duration) error {
 	switch {
 	case len(id) > wire.MaxGroupName || len(instance) > wire.MaxGroupName:
@@ -55,4 +55,12 @@ func (g *group) checkCapacity(m, old *member) error {
 		return wire.Errorf(wire.CodeGroupLimit, "group %q has reached the limit of %d members", g.name, maxMembers)
 	}
 	return g.shard.checkGrowth(m.size())
+}
+
+// checkConsumer is checkCapacity for a member that uses the consumer protocol.
+func (g *group) checkConsumer(m, old *member) error {
+	if m.size()-memberOverhead > maxMemberBytes {
+		return wire.Errorf(wire.CodeTooLarge, "the subscription to %d topics exceeds the limit of %d bytes", len(m.topics), maxMemberBytes)
+	}
+	return g.checkCapacity(m, old)
 }

@@ -42,6 +42,9 @@ func (s *machine) Start() {
 	for _, g := range sortedValues(s.groups) {
 		s.startTicking()
 		for _, m := range g.sortedMembers() {
+			if !g.assignsHere() {
+				m.grants = nil // left by a change of protocol
+			}
 			g.attach(m)
 		}
 		switch {
@@ -51,6 +54,8 @@ func (s *machine) Start() {
 			}
 		case g.isNative():
 			g.resumeNative()
+		case g.isConsumer():
+			g.resumeConsumer()
 		case g.state != wire.GroupStable:
 			g.state = wire.GroupStable
 			g.prepareRebalance("the coordinator changed during a rebalance")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/shard"
+	"github.com/teralog/teralog/internal/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -16,8 +17,12 @@ type profile struct {
 	client, host     string
 	sessionTimeout   time.Duration
 	rebalanceTimeout time.Duration
-	topics           []string   // sorted
-	protocols        []Protocol // classic, in order of preference
+	topics           []string              // sorted
+	protocols        []kafkagroup.Protocol // classic, in order of preference
+
+	// The consumer protocol.
+	rack, assignor, pattern string
+	named, matched          []string // sorted; topics is their union
 }
 
 func newProfile(client, host string, session, rebalance time.Duration) profile {
@@ -46,10 +51,14 @@ type member struct {
 	retries      uint64 // as last reported
 	inherited    bool   // it has not reported to this coordinator yet
 
+	// Members of consumer groups also use grants and the release timer. Their generation is
+	// the member epoch, and complete says that they are known to have their assignment.
+	consumerState
+
 	// Classic members.
 	assignment []byte
-	join       func(ClassicJoined, error) // a waiting JoinGroup
-	sync       func(ClassicSynced, error) // a waiting SyncGroup
+	join       func(kafkagroup.ClassicJoined, error) // a waiting JoinGroup
+	sync       func(kafkagroup.ClassicSynced, error) // a waiting SyncGroup
 }
 
 // String names the member in rebalance causes.
@@ -58,7 +67,7 @@ func (m *member) String() string {
 }
 
 func (m *member) size() int {
-	n := memberOverhead + len(m.assignment) + len(m.grants)*offsetOverhead
+	n := memberOverhead + len(m.assignment) + len(m.pattern) + len(m.grants)*offsetOverhead
 	for _, t := range m.topics {
 		n += len(t) + 16
 	}
@@ -104,7 +113,10 @@ func (g *group) attach(m *member) {
 	}
 	m.session = g.shard.NewTimer(func() { g.expireSession(m) })
 	m.pollTimer = g.shard.NewTimer(func() { failParked(&m.poll, nil) })
-	m.releaseTimer = g.shard.NewTimer(func() { g.remove(m, "did not release its partitions in time") })
+	m.releaseTimer = g.shard.NewTimer(func() {
+		g.shard.stats.releaseTimeouts.Add(1)
+		g.remove(m, "did not release its partitions in time")
+	})
 	for id := range m.grants {
 		g.owners[id] = m
 	}
@@ -167,7 +179,7 @@ func (g *group) remove(m *member, reason string) {
 	}
 }
 
-// Leave removes a member of either kind. Without a member id it removes the
+// Leave removes a member of any kind. Without a member id it removes the
 // static member that has the instance id.
 func (c *Coordinator) Leave(who wire.GroupMember, done func(error)) {
 	c.inShard(who.Group, done, func(s *machine) error {

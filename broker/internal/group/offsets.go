@@ -79,6 +79,9 @@ func (s *machine) checkCommit(who wire.GroupMember, offsets []wire.GroupOffset, 
 // partitions that it has not held without a break since the generation it
 // names, so a rebalance never fails commits for partitions that stay.
 func (g *group) checkGeneration(m *member, generation int32, offsets []wire.GroupOffset, transactional bool) error {
+	if g.isConsumer() {
+		return m.checkConsumerCommit(generation, offsets)
+	}
 	if !g.isNative() {
 		if generation != g.generation {
 			return errGeneration(generation, g.generation)
@@ -253,7 +256,7 @@ func (c *Coordinator) DeleteAllOrNone(name string, ids []wire.PartitionID, done 
 }
 
 func (g *group) deletable(ids []wire.PartitionID) (codes []wire.Code, free []wire.PartitionID, err error) {
-	if len(g.members) > 0 && !g.isNative() && g.protocolType != consumerProtocol {
+	if len(g.members) > 0 && !g.assignsHere() && g.protocolType != consumerProtocol {
 		return nil, nil, g.errNotEmpty() // its subscriptions are opaque
 	}
 	subscribed := g.subscriptions()

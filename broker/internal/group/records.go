@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/shard"
+	"github.com/teralog/teralog/internal/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -82,10 +83,21 @@ func appendStrings(b []byte, values ...string) []byte {
 	return b
 }
 
+func appendList(b []byte, list []string) []byte {
+	return appendStrings(wire.AppendCount(b, len(list)), list...)
+}
+
+func decodeList(r *wire.Reader) (list []string) {
+	for range r.Count(1) {
+		list = append(list, r.String())
+	}
+	return list
+}
+
 func (g *group) memberRecord(m *member) shard.Record {
 	b := appendStrings(nil, m.instance, m.client, m.host)
 	b = wire.Append64(wire.Append64(b, m.sessionTimeout), m.rebalanceTimeout)
-	b = appendStrings(wire.AppendCount(b, len(m.topics)), m.topics...)
+	b = appendList(b, m.topics)
 	b = wire.AppendCount(b, len(m.protocols))
 	for _, p := range m.protocols {
 		b = wire.AppendBytes(wire.AppendString(b, p.Name), p.Metadata)
@@ -100,6 +112,10 @@ func (g *group) memberRecord(m *member) shard.Record {
 			b = wire.Append32(wire.Append32(wire.Append32(b, p), grant.since), grant.revoked)
 		}
 	}
+	if g.isConsumer() { // from feature level 3
+		b = wire.AppendBool(wire.Append32(appendStrings(b, m.rack, m.assignor, m.pattern), m.previousEpoch), m.away)
+		b = appendList(appendList(b, m.named), m.matched)
+	}
 	return shard.Record{Key: g.memberKey(m), Value: b}
 }
 
@@ -107,11 +123,9 @@ func decodeMember(id string, r *wire.Reader) *member {
 	m := &member{id: id, inherited: true, grants: map[wire.PartitionID]grant{}}
 	m.instance, m.client, m.host = r.String(), r.String(), r.String()
 	m.sessionTimeout, m.rebalanceTimeout = time.Duration(r.I64()), time.Duration(r.I64())
-	for range r.Count(1) {
-		m.topics = append(m.topics, r.String())
-	}
+	m.topics = decodeList(r)
 	for range r.Count(2) {
-		m.protocols = append(m.protocols, Protocol{r.String(), bytes.Clone(r.Bytes())})
+		m.protocols = append(m.protocols, kafkagroup.Protocol{Name: r.String(), Metadata: bytes.Clone(r.Bytes())})
 	}
 	m.assignment, m.generation, m.complete = bytes.Clone(r.Bytes()), r.I32(), r.Bool()
 	for range r.Count(10) {
@@ -120,6 +134,10 @@ func decodeMember(id string, r *wire.Reader) *member {
 			id := wire.PartitionID{Topic: topic, Partition: r.I32()}
 			m.grants[id] = grant{name, r.I32(), r.I32()}
 		}
+	}
+	if r.Left() > 0 {
+		m.rack, m.assignor, m.pattern, m.previousEpoch, m.away = r.String(), r.String(), r.String(), r.I32(), r.Bool()
+		m.named, m.matched = decodeList(r), decodeList(r)
 	}
 	return m
 }

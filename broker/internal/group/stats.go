@@ -11,9 +11,10 @@ import (
 
 // stats is what the machines publish, so that a scrape never waits for them.
 type stats struct {
-	rebalances, timeouts, commits atomic.Int64
-	rebalanceTime                 mem.Latency
-	blocked                       sync.Map // *machine to the result of its checkBlocked
+	rebalances, timeouts, commits        atomic.Int64
+	releaseTimeouts, fenced, conversions atomic.Int64
+	rebalanceTime                        mem.Latency
+	blocked                              sync.Map // *machine to the result of its checkBlocked
 
 	mu     sync.Mutex
 	groups map[string]status
@@ -90,6 +91,9 @@ func (c *Coordinator) WriteMetrics(w *metrics.Writer) {
 	w.Gauge("teralog_groups", "Consumer groups coordinated by this broker.", float64(len(groups)))
 	w.Counter("teralog_group_commits_total", "Partition offsets committed.", float64(s.commits.Load()))
 	w.Counter("teralog_group_heartbeat_timeouts_total", "Members removed because their session expired.", float64(s.timeouts.Load()))
+	w.Counter("teralog_group_release_timeouts_total", "Members removed because they did not release partitions in time.", float64(s.releaseTimeouts.Load()))
+	w.Counter("teralog_group_fenced_heartbeats_total", "Heartbeats of Kafka's consumer protocol refused for their member epoch.", float64(s.fenced.Load()))
+	w.Counter("teralog_group_protocol_changes_total", "Changes of a live group between Kafka's classic and consumer protocols.", float64(s.conversions.Load()))
 	w.Counter("teralog_group_rebalances_total", "Rebalances finished.", float64(s.rebalances.Load()))
 	w.Family("teralog_group_rebalance_seconds", metrics.Histogram, "Time from a change in a group until it is stable.")
 	w.Histogram(&s.rebalanceTime)

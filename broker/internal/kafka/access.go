@@ -41,6 +41,9 @@ var rules = map[protocol.Key]rule{
 	protocol.OffsetFetch:    {onGroup: wire.OpDescribe, onTopic: wire.OpDescribe},
 	protocol.OffsetDelete:   {onGroup: wire.OpDelete, onTopic: wire.OpRead},
 
+	protocol.ConsumerGroupHeartbeat: {onGroup: wire.OpRead, onTopic: wire.OpDescribe},
+	protocol.ConsumerGroupDescribe:  {onGroup: wire.OpDescribe, onTopic: wire.OpDescribe},
+
 	protocol.InitProducerID:     {onTxnID: wire.OpWrite},
 	protocol.AddPartitionsToTxn: {onTxnID: wire.OpWrite, onTopic: wire.OpWrite},
 	protocol.AddOffsetsToTxn:    {onTxnID: wire.OpWrite, onGroup: wire.OpRead},
@@ -50,9 +53,9 @@ var rules = map[protocol.Key]rule{
 	protocol.CreateTopics:            {onTopic: wire.OpCreate},
 	protocol.DeleteTopics:            {onTopic: wire.OpDelete},
 	protocol.CreatePartitions:        {onTopic: wire.OpAlter},
-	protocol.DescribeConfigs:         {onTopic: wire.OpDescribeConfigs, onCluster: wire.OpDescribeConfigs},
-	protocol.AlterConfigs:            {onTopic: wire.OpAlterConfigs, onCluster: wire.OpAlterConfigs},
-	protocol.IncrementalAlterConfigs: {onTopic: wire.OpAlterConfigs, onCluster: wire.OpAlterConfigs},
+	protocol.DescribeConfigs:         {onTopic: wire.OpDescribeConfigs, onGroup: wire.OpDescribeConfigs, onCluster: wire.OpDescribeConfigs},
+	protocol.AlterConfigs:            {onTopic: wire.OpAlterConfigs, onGroup: wire.OpAlterConfigs, onCluster: wire.OpAlterConfigs},
+	protocol.IncrementalAlterConfigs: {onTopic: wire.OpAlterConfigs, onGroup: wire.OpAlterConfigs, onCluster: wire.OpAlterConfigs},
 
 	protocol.DescribeACLs: {onCluster: wire.OpDescribe},
 	protocol.CreateACLs:   {onCluster: wire.OpAlter},

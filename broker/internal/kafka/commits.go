@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/group"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,30 +19,66 @@ func (c *conn) offsetCommit(req *protocol.OffsetCommitRequest) *protocol.OffsetC
 	topics := commit(c, req.Topics, func(offsets []wire.GroupOffset) error {
 		store := func(done func(error)) { c.Groups.Commit(member, offsets, done) }
 		if member.Member == "" {
-			return c.changeGroup("group.seek", req.Group, describeSeek(req.Topics), store)
+			return c.changeGroup("group.seek", req.Group, describeSeek(c.Image(), offsets), store)
 		}
-		return c.waitOn(onGroup, req.Group, store)
+		return staleEpoch(c, c.waitOn(onGroup, req.Group, store))
 	})
 	return &protocol.OffsetCommitResponse{Topics: topics}
 }
 
-func describeSeek(topics []protocol.Topic[protocol.Commit]) string {
+// staleEpoch picks the code that OffsetCommit and OffsetFetch have from version 9.
+func staleEpoch(c *conn, err error) error {
+	if c.header.Version >= 9 && errors.Is(err, group.ErrStaleEpoch) {
+		return errorf(protocol.StaleMemberEpoch, "%s", message(err))
+	}
+	return err
+}
+
+func describeSeek(image *coord.Image, offsets []wire.GroupOffset) string {
 	var moves []string
-	for _, t := range topics {
-		for _, p := range t.Partitions {
-			moves = append(moves, fmt.Sprintf("%.249s/%d to %d", t.Name, p.Partition, p.Offset))
+	for _, o := range offsets {
+		if t := image.TopicByID(o.ID.Topic); t != nil {
+			moves = append(moves, fmt.Sprintf("%s/%d to %d", t.Name, o.ID.Partition, o.Offset))
 		}
 	}
 	return strings.Join(moves, ", ")
 }
 
+// eachOffset is eachPartition for topics that may be given by id.
+func eachOffset[P, R any](topics []protocol.OffsetTopic[P], f func(t *protocol.OffsetTopic[P], p P, result *R)) []protocol.OffsetTopic[R] {
+	results := make([]protocol.OffsetTopic[R], len(topics))
+	for i, t := range topics {
+		results[i] = protocol.OffsetTopic[R]{Name: t.Name, ID: t.ID, Partitions: make([]R, len(t.Partitions))}
+		for j, p := range t.Partitions {
+			f(&topics[i], p, &results[i].Partitions[j])
+		}
+	}
+	return results
+}
+
+// offsetPartition authorizes the request for a partition of t, and returns it.
+func offsetPartition[P any](c *conn, t *protocol.OffsetTopic[P], n int32) (wire.PartitionID, error) {
+	if c.header.Version < 10 {
+		return c.partition(t.Name, n)
+	}
+	found, err := c.topicByUUID(t.ID)
+	if err != nil {
+		return wire.PartitionID{}, err
+	}
+	id, err := c.partition(found.Name, n)
+	if err == nil && id.Topic != found.ID { // it has just been created again
+		err = errUnknownID
+	}
+	return id, err
+}
+
 // commit passes the valid offsets to store, and refuses the others one by one.
-func commit[C protocol.Commit | protocol.TxnCommit](c *conn, topics []protocol.Topic[C], store func([]wire.GroupOffset) error) []protocol.Topic[protocol.PartitionCode] {
+func commit[C protocol.Commit | protocol.TxnCommit](c *conn, topics []protocol.OffsetTopic[C], store func([]wire.GroupOffset) error) []protocol.OffsetTopic[protocol.PartitionCode] {
 	var offsets []wire.GroupOffset
 	var results []*protocol.PartitionCode
-	out := eachPartition(topics, func(topic string, p *C, r *protocol.PartitionCode) {
-		q := protocol.Commit(*p)
-		id, err := c.partition(topic, q.Partition)
+	out := eachOffset(topics, func(t *protocol.OffsetTopic[C], p C, r *protocol.PartitionCode) {
+		q := protocol.Commit(p)
+		id, err := offsetPartition(c, t, q.Partition)
 		if err == nil && len(q.Metadata) > wire.MaxCommitMetadata {
 			err = errorf(protocol.OffsetMetadataTooLarge, "the commit's metadata is too long")
 		}
@@ -63,24 +101,42 @@ func commit[C protocol.Commit | protocol.TxnCommit](c *conn, topics []protocol.T
 }
 
 func (c *conn) offsetFetch(req *protocol.OffsetFetchRequest) *protocol.OffsetFetchResponse {
+	if c.header.Version < 8 {
+		g := fetchOffsets(c, &protocol.GroupOffsetsQuery{Group: req.Group, Topics: req.Topics}, req.RequireStable)
+		return &protocol.OffsetFetchResponse{Topics: g.Topics, Code: g.Code}
+	}
+	resp, seen := new(protocol.OffsetFetchResponse), map[string]bool{}
+	for _, q := range req.Groups {
+		if !seen[q.Group] { // repeats must not multiply the response
+			resp.Groups, seen[q.Group] = append(resp.Groups, fetchOffsets(c, &q, req.RequireStable)), true
+		}
+	}
+	return resp
+}
+
+func fetchOffsets(c *conn, req *protocol.GroupOffsetsQuery, stable bool) protocol.GroupOffsets {
 	var ids []wire.PartitionID
 	var results []*protocol.Committed
 	err := c.authorize(onGroup, req.Group)
-	topics := eachPartition(req.Topics, func(topic string, partition *int32, r *protocol.Committed) {
-		*r = protocol.Committed{Partition: *partition, Offset: -1, LeaderEpoch: -1}
-		switch id, e := c.partition(topic, *partition); groupErrors.code(e) {
+	if err == nil && req.Member != "" && req.Epoch > 0 {
+		who := wire.GroupMember{Group: req.Group, Member: req.Member, Generation: req.Epoch}
+		err = staleEpoch(c, c.wait(func(done func(error)) { c.Groups.CheckReader(who, done) }))
+	}
+	topics := eachOffset(req.Topics, func(t *protocol.OffsetTopic[int32], partition int32, r *protocol.Committed) {
+		*r = protocol.Committed{Partition: partition, Offset: -1, LeaderEpoch: -1}
+		switch id, e := offsetPartition(c, t, partition); groupErrors.code(e) {
 		case protocol.OK:
 			ids, results = append(ids, id), append(results, r)
 		case protocol.UnknownTopicOrPartition: // it has no offset
-		case protocol.TopicAuthorizationFailed:
-			r.Code = protocol.TopicAuthorizationFailed
+		case protocol.TopicAuthorizationFailed, protocol.UnknownTopicID:
+			r.Code = groupErrors.code(e)
 		default: // "no offset" would reset the consumer's position
 			r.Code, err = groupErrors.code(e), e
 		}
 	})
 	var found []wire.FetchedOffset
 	if err == nil && (len(ids) > 0 || req.Topics == nil) {
-		found, err = await(c, func(done func([]wire.FetchedOffset, error)) { c.Groups.Fetch(req.Group, ids, req.RequireStable, done) })
+		found, err = await(c, func(done func([]wire.FetchedOffset, error)) { c.Groups.Fetch(req.Group, ids, stable, done) })
 	}
 	for i, r := range results {
 		if err != nil {
@@ -92,7 +148,7 @@ func (c *conn) offsetFetch(req *protocol.OffsetFetchRequest) *protocol.OffsetFet
 	if req.Topics == nil {
 		topics = c.byTopic(found)
 	}
-	return &protocol.OffsetFetchResponse{Topics: topics, Code: groupErrors.code(err)}
+	return protocol.GroupOffsets{Group: req.Group, Topics: topics, Code: groupErrors.code(err)}
 }
 
 func committed(o wire.FetchedOffset) protocol.Committed {
@@ -100,14 +156,14 @@ func committed(o wire.FetchedOffset) protocol.Committed {
 }
 
 // byTopic groups sorted offsets and leaves out those of deleted or hidden topics.
-func (c *conn) byTopic(offsets []wire.FetchedOffset) (topics []protocol.Topic[protocol.Committed]) {
+func (c *conn) byTopic(offsets []wire.FetchedOffset) (topics []protocol.OffsetTopic[protocol.Committed]) {
 	for _, o := range offsets {
 		t := c.Image().TopicByID(o.ID.Topic)
 		if t == nil || !c.visible(onTopic, t.Name) {
 			continue
 		}
 		if len(topics) == 0 || topics[len(topics)-1].Name != t.Name {
-			topics = append(topics, protocol.Topic[protocol.Committed]{Name: t.Name})
+			topics = append(topics, protocol.OffsetTopic[protocol.Committed]{Name: t.Name, ID: topicUUID(t.ID)})
 		}
 		last := &topics[len(topics)-1]
 		last.Partitions = append(last.Partitions, committed(o))

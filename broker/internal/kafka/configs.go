@@ -12,6 +12,7 @@ import (
 const (
 	configTopic  = 2
 	configBroker = 4
+	configGroup  = 32
 )
 
 // Where a value comes from.
@@ -21,6 +22,7 @@ const (
 	sourceCluster = 3
 	sourceStatic  = 4
 	sourceDefault = 5
+	sourceGroup   = 8
 )
 
 // The operations of IncrementalAlterConfigs.
@@ -73,6 +75,12 @@ func configsOf(c *conn, q protocol.ConfigQuery) ([]protocol.ConfigEntry, error) 
 		return topicConfigs(t, q.Keys), nil
 	case configBroker:
 		return describeBrokerConfigs(c, q.Name)
+	case configGroup:
+		s, err := currentGroupSettings(c, q.Name)
+		if err != nil {
+			return nil, err
+		}
+		return groupConfigs(s), nil
 	}
 	return nil, unknownResource(c, q.Type)
 }
@@ -121,6 +129,8 @@ func (a alteration) apply(c *conn, kind int8, name string) protocol.ResourceResu
 		err = alterTopicConfigs(c, name, a)
 	case configBroker:
 		err = alterBrokerConfigs(c, name, a)
+	case configGroup:
+		err = alterGroupConfigs(c, name, a)
 	default:
 		err = unknownResource(c, kind)
 	}

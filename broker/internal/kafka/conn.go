@@ -50,6 +50,7 @@ type conn struct {
 	encoder protocol.Encoder
 	credit  int // bytes; see frameGrowth
 	quota   throttling
+	matcher topicMatcher
 	untimed int // requests since one was timed
 
 	sentAhead int // zero bytes of the next response; lent with the encoder

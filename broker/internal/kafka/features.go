@@ -15,6 +15,7 @@ type feature struct {
 }
 
 var features = []feature{
+	{"group.version", [...]int16{coord.Level3: 1}},
 	{levelFeature, [...]int16{coord.Level2: 2, coord.Level3: 3}},
 }
 

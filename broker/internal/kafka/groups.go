@@ -4,17 +4,16 @@ import (
 	"bytes"
 	"errors"
 	"net"
-	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/broker/internal/group"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/internal/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
 
 func (c *conn) joinGroup(req *protocol.JoinGroupRequest) *protocol.JoinGroupResponse {
 	host, _, _ := net.SplitHostPort(c.caller.Addr)
-	join := group.ClassicJoin{
+	join := kafkagroup.ClassicJoin{
 		Group: req.Group, Member: req.Member, Instance: req.Instance, Client: c.header.ClientID, Host: host, ProtocolType: req.ProtocolType,
 		SessionTimeout: millis(req.SessionTimeoutMillis), RebalanceTimeout: millis(req.RebalanceTimeoutMillis),
 		RequireMemberID: c.header.Version >= 4, CanSkipAssignment: c.header.Version >= 9,
@@ -23,9 +22,9 @@ func (c *conn) joinGroup(req *protocol.JoinGroupRequest) *protocol.JoinGroupResp
 		join.RebalanceTimeout = join.SessionTimeout
 	}
 	for _, p := range req.Protocols {
-		join.Protocols = append(join.Protocols, group.Protocol{Name: p.Name, Metadata: bytes.Clone(p.Metadata)})
+		join.Protocols = append(join.Protocols, kafkagroup.Protocol{Name: p.Name, Metadata: bytes.Clone(p.Metadata)})
 	}
-	j, err := awaitOn(c, onGroup, req.Group, func(done func(group.ClassicJoined, error)) { c.Groups.JoinClassic(join, done) })
+	j, err := awaitOn(c, onGroup, req.Group, func(done func(kafkagroup.ClassicJoined, error)) { c.Groups.JoinClassic(join, done) })
 	if err != nil {
 		return &protocol.JoinGroupResponse{Code: groupErrors.code(err), Generation: -1, Member: j.Member}
 	}
@@ -38,14 +37,14 @@ func (c *conn) joinGroup(req *protocol.JoinGroupRequest) *protocol.JoinGroupResp
 }
 
 func (c *conn) syncGroup(req *protocol.SyncGroupRequest) *protocol.SyncGroupResponse {
-	sync := group.ClassicSync{
+	sync := kafkagroup.ClassicSync{
 		GroupMember:  wire.GroupMember{Group: req.Group, Member: req.Member, Instance: req.Instance, Generation: req.Generation},
 		ProtocolType: req.ProtocolType, Protocol: req.Protocol, Assignments: map[string][]byte{},
 	}
 	for _, a := range req.Assignments {
 		sync.Assignments[a.Member] = bytes.Clone(a.Assignment)
 	}
-	s, err := awaitOn(c, onGroup, req.Group, func(done func(group.ClassicSynced, error)) { c.Groups.SyncClassic(sync, done) })
+	s, err := awaitOn(c, onGroup, req.Group, func(done func(kafkagroup.ClassicSynced, error)) { c.Groups.SyncClassic(sync, done) })
 	if errors.Is(err, wire.CodeCoordinatorLoading) { // clients do not expect this code here
 		err = wire.CodeRebalanceInProgress
 	}
@@ -82,25 +81,68 @@ func (c *conn) leaveGroup(req *protocol.LeaveGroupRequest) *protocol.LeaveGroupR
 	return resp
 }
 
-// protocolType shows native groups as consumer groups, so that Kafka's tools
+// assignedHere reports whether the coordinator computes a group's assignments.
+func assignedHere(g *wire.GroupSummary) bool {
+	return g.ProtocolType == wire.NativeProtocol || g.ProtocolType == kafkagroup.ConsumerType
+}
+
+// protocolType shows native groups as groups of consumers too, so that Kafka's tools
 // and lag exporters include them.
 func protocolType(g *wire.GroupSummary) string {
-	if g.ProtocolType == wire.NativeProtocol {
+	if assignedHere(g) {
 		return "consumer"
 	}
 	return g.ProtocolType
 }
 
+func groupType(g *wire.GroupSummary) string {
+	if g.ProtocolType == kafkagroup.ConsumerType {
+		return "consumer"
+	}
+	return "classic"
+}
+
+func groupState(g *wire.GroupSummary) string {
+	switch {
+	case g.ProtocolType != kafkagroup.ConsumerType:
+	case g.State == wire.GroupPreparingRebalance:
+		return "Assigning"
+	case g.State == wire.GroupCompletingRebalance:
+		return "Reconciling"
+	}
+	return g.State.String()
+}
+
+// groupOperations returns the set of operations that the client may perform on a group.
+func groupOperations(c *conn, name string, asked bool) (set int32) {
+	if !asked {
+		return noOperations
+	}
+	for _, op := range []wire.Op{wire.OpRead, wire.OpDelete, wire.OpDescribe, wire.OpDescribeConfigs, wire.OpAlterConfigs} {
+		if c.caller.May(op, onGroup, name) {
+			set |= 1 << op
+		}
+	}
+	return set
+}
+
+// wordFilter returns a test that ignores case. An empty list lets everything pass.
+func wordFilter(words []string) func(string) bool {
+	set := map[string]bool{}
+	for _, w := range words {
+		set[strings.ToLower(strings.TrimSpace(w))] = true
+	}
+	return func(w string) bool { return len(set) == 0 || set[strings.ToLower(w)] }
+}
+
 func (c *conn) listGroups(req *protocol.ListGroupsRequest) *protocol.ListGroupsResponse {
 	groups, err := await(c, c.Groups.List)
 	resp := &protocol.ListGroupsResponse{Code: findErrors.code(err)}
+	wantState, wantType := wordFilter(req.States), wordFilter(req.Types)
 	for _, g := range groups {
-		if !c.visible(onGroup, g.Name) {
-			continue
-		}
-		state := g.State.String()
-		if len(req.States) == 0 || slices.ContainsFunc(req.States, func(s string) bool { return strings.EqualFold(s, state) }) {
-			resp.Groups = append(resp.Groups, protocol.ListedGroup{Group: g.Name, ProtocolType: protocolType(&g), State: state})
+		listed := protocol.ListedGroup{Group: g.Name, ProtocolType: protocolType(&g), State: groupState(&g), Type: groupType(&g)}
+		if wantState(listed.State) && wantType(listed.Type) && c.visible(onGroup, g.Name) {
+			resp.Groups = append(resp.Groups, listed)
 		}
 	}
 	return resp
@@ -110,25 +152,28 @@ func (c *conn) describeGroups(req *protocol.DescribeGroupsRequest) *protocol.Des
 	resp, seen := new(protocol.DescribeGroupsResponse), map[string]bool{}
 	for _, name := range req.Groups {
 		if !seen[name] {
-			resp.Groups, seen[name] = append(resp.Groups, c.describeGroup(name)), true
+			g := c.describeGroup(name)
+			g.Operations = groupOperations(c, name, req.Operations && g.Code == protocol.OK)
+			resp.Groups, seen[name] = append(resp.Groups, g), true
 		}
 	}
 	return resp
 }
 
 func (c *conn) describeGroup(name string) protocol.GroupDescription {
-	out := protocol.GroupDescription{Group: name, Operations: noOperations}
+	out := protocol.GroupDescription{Group: name}
 	g, err := awaitOn(c, onGroup, name, func(done func(*wire.GroupDescription, error)) { c.Groups.Describe(name, done) })
 	if errors.Is(err, wire.CodeUnknownGroup) {
-		out.State = "Dead"
-		return out
+		if out.State = "Dead"; c.header.Version < 6 {
+			return out
+		}
 	}
-	if out.Code = groupErrors.code(err); err != nil {
+	if out.Code, out.Message = groupErrors.code(err), message(err); err != nil {
 		return out
 	}
 	out.State, out.ProtocolType, out.Protocol = g.State.String(), protocolType(&g.GroupSummary), g.Protocol
 	for _, m := range g.Members {
-		if g.ProtocolType == wire.NativeProtocol {
+		if assignedHere(&g.GroupSummary) {
 			m.Metadata, m.Assignment = consumerProtocol(&m)
 		}
 		out.Members = append(out.Members, protocol.MemberDescription{
@@ -138,7 +183,7 @@ func (c *conn) describeGroup(name string) protocol.GroupDescription {
 	return out
 }
 
-// consumerProtocol encodes a native member as a Kafka consumer would.
+// consumerProtocol encodes a member as a classic consumer would.
 func consumerProtocol(m *wire.MemberDescription) (subscription, assignment []byte) {
 	var a protocol.ConsumerAssignment
 	for _, t := range m.Partitions {

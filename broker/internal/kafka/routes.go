@@ -38,6 +38,9 @@ func newRoutes() map[protocol.Key]*route {
 		protocol.OffsetFetch:    handle((*conn).offsetFetch),
 		protocol.OffsetDelete:   handle((*conn).offsetDelete),
 
+		protocol.ConsumerGroupHeartbeat: handle(consumerGroupHeartbeat),
+		protocol.ConsumerGroupDescribe:  handle(consumerGroupDescribe),
+
 		protocol.InitProducerID:     handle((*conn).initProducerID),
 		protocol.AddPartitionsToTxn: handle((*conn).addPartitionsToTxn),
 		protocol.AddOffsetsToTxn:    handle((*conn).addOffsetsToTxn),

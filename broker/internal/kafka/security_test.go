@@ -61,7 +61,7 @@ func TestRepeatedChangesAreAudited(t *testing.T) {
 		call[protocol.FindCoordinatorResponse](c, protocol.FindCoordinator, &protocol.FindCoordinatorRequest{Key: "g"})
 		time.Sleep(time.Second)
 		for range 2 {
-			call[protocol.OffsetCommitResponse](c, protocol.OffsetCommit, &protocol.OffsetCommitRequest{Group: "g", Generation: -1, Topics: inTopic(protocol.Commit{})})
+			call[protocol.OffsetCommitResponse](c, protocol.OffsetCommit, &protocol.OffsetCommitRequest{Group: "g", Generation: -1, Topics: byID(c.describe().ID, protocol.Commit{})})
 			call[protocol.OffsetDeleteResponse](c, protocol.OffsetDelete, &protocol.OffsetDeleteRequest{Group: "g", Topics: inTopic[int32](0)})
 			call[protocol.DeleteGroupsResponse](c, protocol.DeleteGroups, &protocol.DeleteGroupsRequest{Groups: []string{"g"}})
 			call[protocol.DeleteRecordsResponse](c, protocol.DeleteRecords, &protocol.DeleteRecordsRequest{Topics: inTopic(protocol.PartitionOffset{Offset: -1})})

@@ -20,6 +20,8 @@ var nativeAPIs = map[protocol.Key]wire.API{
 	protocol.JoinGroup:               wire.APIJoinGroup,
 	protocol.SyncGroup:               wire.APISyncGroup,
 	protocol.Heartbeat:               wire.APIGroupHeartbeat,
+	protocol.ConsumerGroupHeartbeat:  wire.APIGroupHeartbeat,
+	protocol.ConsumerGroupDescribe:   wire.APIDescribeGroup,
 	protocol.LeaveGroup:              wire.APILeaveGroup,
 	protocol.DescribeGroups:          wire.APIDescribeGroup,
 	protocol.ListGroups:              wire.APIListGroups,

@@ -67,7 +67,7 @@ func (c *conn) addOffsetsToTxn(req *protocol.AddOffsetsToTxnRequest) *protocol.T
 	return &protocol.TxnResponse{Code: c.addToTxn(p, wire.PartitionID{Topic: coord.GroupsTopic, Partition: shard})}
 }
 
-func (c *conn) txnOffsetCommit(req *protocol.TxnOffsetCommitRequest) *protocol.TxnPartitionsResponse {
+func (c *conn) txnOffsetCommit(req *protocol.TxnOffsetCommitRequest) *protocol.TxnOffsetCommitResponse {
 	p := txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	member := wire.GroupMember{Group: req.Group, Member: req.Member, Instance: req.Instance, Generation: req.Generation}
 	topics := commit(c, req.Topics, func(offsets []wire.GroupOffset) error {
@@ -78,7 +78,7 @@ func (c *conn) txnOffsetCommit(req *protocol.TxnOffsetCommitRequest) *protocol.T
 			c.Txns.StageOffsets(p, group.TxnCommit{GroupMember: member, Offsets: offsets}, done)
 		})
 	})
-	return &protocol.TxnPartitionsResponse{Topics: topics}
+	return &protocol.TxnOffsetCommitResponse{Topics: topics}
 }
 
 func (c *conn) endTxn(req *protocol.EndTxnRequest) *protocol.TxnResponse {

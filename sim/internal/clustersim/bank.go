@@ -62,7 +62,7 @@ func (w *bank) start() {
 	if w.delayed {
 		kinds = append(kinds, wire.DelayCoordinator)
 	}
-	if !runs[*groups](c) && !runs[*mirroring](c) {
+	if !runs[*groups](c) && !runs[*kafkaGroups](c) && !runs[*mirroring](c) {
 		c.expendable = append(c.expendable, "@groups")
 	}
 	if w.delayed && !runs[*delays](c) {

@@ -88,6 +88,10 @@ func (cl *client) callAny(req, resp wire.Message, done func(error)) {
 // of a partition, also of an internal topic. It learns leaders from the metadata
 // of a random broker, so it also talks to deposed ones.
 func (cl *client) callLeader(id wire.PartitionID, req, resp wire.Message, done func(error)) {
+	cl.call(cl.leader(id), req, resp, done)
+}
+
+func (cl *client) leader(id wire.PartitionID) wire.NodeID {
 	c, r := cl.c, cl.leaders[id]
 	if c.Now.Mono >= r.expires {
 		image := c.image
@@ -100,7 +104,7 @@ func (cl *client) callLeader(id wire.PartitionID, req, resp wire.Message, done f
 		}
 		cl.leaders[id] = r
 	}
-	cl.call(r.node, req, resp, done)
+	return r.node
 }
 
 // insist repeats a request at random brokers while it fails with a retriable error.

@@ -41,6 +41,7 @@ func workloads() []workloadKind {
 		{"purges", 6, newPurges},
 		{"tiering", 4, newTiering},
 		{"groups", 3, newGroups},
+		{"kafka groups", 4, newKafkaGroups},
 		{"bank", 4, newBank},
 		{"delays", 5, newDelays},
 		{"audits", 5, newAudits},
@@ -63,7 +64,7 @@ func runs[W workload](c *cluster) bool {
 // Rare lists what must happen in a few thousand seeds, or the simulation has
 // stopped reaching it.
 var Rare = []string{
-	"offset committed", "stale commit refused",
+	"offset committed", "stale commit refused", "Kafka consumer fenced", "classic member in a consumer group",
 	"blackout", "broker fenced", "clean stop", "crash inside a disk operation", "election from the ELR",
 	"follower truncated", "kill", "last-known election", "one-way partition", "pause", "power cut", "wipe",
 	"unclean election", "damage with a blackout", "damage in a compacted log", "damage in an internal log", "coordinator log compacted",

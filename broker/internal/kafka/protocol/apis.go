@@ -45,6 +45,8 @@ const (
 	IncrementalAlterConfigs Key = 44
 	OffsetDelete            Key = 47
 	DescribeCluster         Key = 60
+	ConsumerGroupHeartbeat  Key = 68
+	ConsumerGroupDescribe   Key = 69
 )
 
 // An API is a kind of request with its range of versions, inclusive.
@@ -64,15 +66,15 @@ var APIs = map[Key]API{
 	Fetch:                   {"Fetch", 4, 17, 12},
 	ListOffsets:             {"ListOffsets", 1, 6, 6},
 	Metadata:                {"Metadata", 0, 12, 9},
-	OffsetCommit:            {"OffsetCommit", 2, 8, 8},
-	OffsetFetch:             {"OffsetFetch", 1, 7, 6},
+	OffsetCommit:            {"OffsetCommit", 2, 10, 8},
+	OffsetFetch:             {"OffsetFetch", 1, 10, 6},
 	FindCoordinator:         {"FindCoordinator", 0, 3, 3},
 	JoinGroup:               {"JoinGroup", 0, 9, 6},
 	Heartbeat:               {"Heartbeat", 0, 4, 4},
-	LeaveGroup:              {"LeaveGroup", 0, 4, 4},
+	LeaveGroup:              {"LeaveGroup", 0, 5, 4},
 	SyncGroup:               {"SyncGroup", 0, 5, 4},
-	DescribeGroups:          {"DescribeGroups", 0, 5, 5},
-	ListGroups:              {"ListGroups", 0, 4, 3},
+	DescribeGroups:          {"DescribeGroups", 0, 6, 5},
+	ListGroups:              {"ListGroups", 0, 5, 3},
 	SASLHandshake:           {"SASLHandshake", 0, 1, never},
 	APIVersions:             {"APIVersions", 0, 4, 3},
 	CreateTopics:            {"CreateTopics", 2, 7, 5},
@@ -95,6 +97,8 @@ var APIs = map[Key]API{
 	IncrementalAlterConfigs: {"IncrementalAlterConfigs", 0, 1, 1},
 	OffsetDelete:            {"OffsetDelete", 0, 0, never},
 	DescribeCluster:         {"DescribeCluster", 0, 0, 0},
+	ConsumerGroupHeartbeat:  {"ConsumerGroupHeartbeat", 0, 1, 0},
+	ConsumerGroupDescribe:   {"ConsumerGroupDescribe", 0, 1, 0},
 }
 
 // A Header starts every request.

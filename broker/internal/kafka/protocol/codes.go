@@ -69,4 +69,9 @@ const (
 	ThrottlingQuotaExceeded            Code = 89
 	ProducerFenced                     Code = 90
 	UnknownTopicID                     Code = 100
+	FencedMemberEpoch                  Code = 110
+	UnreleasedInstanceID               Code = 111
+	UnsupportedAssignor                Code = 112
+	StaleMemberEpoch                   Code = 113
+	InvalidRegularExpression           Code = 128
 )

@@ -51,6 +51,9 @@ func (d *decoder) value(v reflect.Value, s *schema) {
 	case reflect.Slice:
 		d.slice(v, s)
 	case reflect.Struct:
+		if s.optional && d.integer(1) < 0 {
+			return
+		}
 		for i := range s.fields {
 			if f := &s.fields[i]; f.in(d.Version) && !f.tagged {
 				d.value(v.Field(i), f)

@@ -5,7 +5,7 @@
 //
 //	v:"3+", v:"2-4"   the versions that have the field; without it, all
 //	absent:"-1"       the decoded value in other versions; without it, zero
-//	null:"zero"       an empty string or nil slice is encoded as null
+//	null:"zero"       an empty string, nil slice or zero struct is encoded as null
 //	tag:"0"           a tagged field, left out while it has its absent value
 //
 // Null decodes to the zero value, and an empty array to an empty slice that is

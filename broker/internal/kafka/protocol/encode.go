@@ -83,6 +83,12 @@ func (e *Encoder) value(v reflect.Value, s *schema, nullable bool) {
 	case reflect.Slice:
 		e.slice(v, s, nullable)
 	case reflect.Struct:
+		if nullable && v.IsZero() {
+			e.integer(-1, 1)
+			return
+		} else if nullable {
+			e.integer(1, 1)
+		}
 		for i := range s.fields {
 			if f := &s.fields[i]; f.in(e.format.Version) && !f.tagged {
 				e.value(v.Field(i), f, f.nullable)

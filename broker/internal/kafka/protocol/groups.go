@@ -82,6 +82,7 @@ type (
 	LeavingMember struct {
 		Member   string
 		Instance string `null:"zero"`
+		Reason   string `v:"5+" null:"zero"`
 	}
 	LeaveGroupResponse struct {
 		ThrottleMillis int32 `v:"1+"`
@@ -107,6 +108,7 @@ type (
 	}
 	GroupDescription struct {
 		Code         Code
+		Message      string `v:"6+" null:"zero"`
 		Group        string
 		State        string
 		ProtocolType string
@@ -143,6 +145,7 @@ type ConsumerAssignment struct {
 type (
 	ListGroupsRequest struct {
 		States []string `v:"4+"`
+		Types  []string `v:"5+"`
 	}
 	ListGroupsResponse struct {
 		ThrottleMillis int32 `v:"1+"`
@@ -153,6 +156,7 @@ type (
 		Group        string
 		ProtocolType string
 		State        string `v:"4+"`
+		Type         string `v:"5+"`
 	}
 )
 
@@ -171,6 +175,13 @@ type (
 	}
 )
 
+// An OffsetTopic is a topic in OffsetCommit, TxnOffsetCommit and OffsetFetch.
+type OffsetTopic[P any] struct {
+	Name       string   `v:"0-9"`
+	ID         [16]byte `v:"10+"`
+	Partitions []P
+}
+
 // OffsetCommit stores a group's positions.
 type (
 	OffsetCommitRequest struct {
@@ -179,7 +190,7 @@ type (
 		Member          string
 		Instance        string `v:"7+" null:"zero"`
 		RetentionMillis int64  `v:"2-4"`
-		Topics          []Topic[Commit]
+		Topics          []OffsetTopic[Commit]
 	}
 	Commit struct {
 		Partition   int32
@@ -189,21 +200,34 @@ type (
 	}
 	OffsetCommitResponse struct {
 		ThrottleMillis int32 `v:"3+"`
-		Topics         []Topic[PartitionCode]
+		Topics         []OffsetTopic[PartitionCode]
 	}
 )
 
 // OffsetFetch reads a group's positions. A null topic list means all.
 type (
 	OffsetFetchRequest struct {
-		Group         string
-		Topics        []Topic[int32] `null:"zero"`
-		RequireStable bool           `v:"7+"`
+		Group         string               `v:"0-7"`
+		Topics        []OffsetTopic[int32] `v:"0-7" null:"zero"`
+		Groups        []GroupOffsetsQuery  `v:"8+"`
+		RequireStable bool                 `v:"7+"`
+	}
+	GroupOffsetsQuery struct {
+		Group  string
+		Member string               `v:"9+" null:"zero"`
+		Epoch  int32                `v:"9+" absent:"-1"`
+		Topics []OffsetTopic[int32] `null:"zero"`
 	}
 	OffsetFetchResponse struct {
-		ThrottleMillis int32 `v:"3+"`
-		Topics         []Topic[Committed]
-		Code           Code `v:"2+"`
+		ThrottleMillis int32                    `v:"3+"`
+		Topics         []OffsetTopic[Committed] `v:"0-7"`
+		Code           Code                     `v:"2-7"`
+		Groups         []GroupOffsets           `v:"8+"`
+	}
+	GroupOffsets struct {
+		Group  string
+		Topics []OffsetTopic[Committed]
+		Code   Code
 	}
 	Committed struct {
 		Partition   int32

@@ -49,6 +49,7 @@ var requests = []any{
 	ProduceRequest{}, FetchRequest{}, ListOffsetsRequest{}, OffsetForLeaderEpochRequest{}, DeleteRecordsRequest{},
 	APIVersionsRequest{}, MetadataRequest{}, DescribeClusterRequest{}, FindCoordinatorRequest{},
 	JoinGroupRequest{}, SyncGroupRequest{}, HeartbeatRequest{}, LeaveGroupRequest{}, DescribeGroupsRequest{}, ListGroupsRequest{},
+	ConsumerGroupHeartbeatRequest{}, ConsumerGroupDescribeRequest{},
 	DeleteGroupsRequest{}, OffsetCommitRequest{}, OffsetFetchRequest{}, OffsetDeleteRequest{},
 	InitProducerIDRequest{}, AddPartitionsToTxnRequest{}, AddOffsetsToTxnRequest{}, EndTxnRequest{}, TxnOffsetCommitRequest{},
 	CreateTopicsRequest{}, DeleteTopicsRequest{}, CreatePartitionsRequest{}, DescribeConfigsRequest{},

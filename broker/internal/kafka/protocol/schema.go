@@ -13,6 +13,7 @@ type schema struct {
 	minVersion, maxVersion int16 // inclusive
 	absent                 int64
 	nullable               bool
+	optional               bool // a nullable struct, which a byte precedes
 	tagged                 bool
 	tag                    int
 	hasTagged              bool     // among fields
@@ -42,6 +43,7 @@ func parseSchema(t reflect.Type, tag reflect.StructTag) schema {
 	if number := tag.Get("tag"); number != "" {
 		s.tagged, s.tag = true, int(tagNumber(number))
 	}
+	s.optional = s.nullable && t.Kind() == reflect.Struct
 	if t.Kind() == reflect.Slice {
 		t = t.Elem()
 	}

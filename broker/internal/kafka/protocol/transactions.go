@@ -51,13 +51,17 @@ type (
 		Generation      int32  `v:"3+" absent:"-1"`
 		Member          string `v:"3+"`
 		Instance        string `v:"3+" null:"zero"`
-		Topics          []Topic[TxnCommit]
+		Topics          []OffsetTopic[TxnCommit]
 	}
 	TxnCommit struct {
 		Partition   int32
 		Offset      int64
 		LeaderEpoch int32 `v:"2+" absent:"-1"`
 		Metadata    string
+	}
+	TxnOffsetCommitResponse struct {
+		ThrottleMillis int32
+		Topics         []OffsetTopic[PartitionCode]
 	}
 )
 
@@ -67,8 +71,7 @@ type TxnResponse struct {
 	Code           Code
 }
 
-// TxnPartitionsResponse is the response to AddPartitionsToTxn and
-// TxnOffsetCommit.
+// TxnPartitionsResponse is the response to AddPartitionsToTxn.
 type TxnPartitionsResponse struct {
 	ThrottleMillis int32
 	Topics         []Topic[PartitionCode]
