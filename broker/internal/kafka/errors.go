@@ -83,7 +83,7 @@ var produceErrors = errorMap{retriable: protocol.NotEnoughReplicas, codes: map[w
 	wire.CodeShuttingDown:       protocol.NotLeaderOrFollower,
 	wire.CodeOffline:            protocol.NotLeaderOrFollower,
 	wire.CodeOutOfOrderSequence: protocol.OutOfOrderSequenceNumber,
-	wire.CodeUnknownProducer:    protocol.OutOfOrderSequenceNumber, // only behind a failed batch; see firstSequences
+	wire.CodeUnknownProducer:    protocol.OutOfOrderSequenceNumber, // behind a failed batch (see firstSequences), or in transaction version 2
 	wire.CodeSequenceReused:     protocol.InvalidRecord,            // as out of order, it would be sent again under a new epoch
 
 	wire.CodeTimeout:                      protocol.RequestTimedOut,

@@ -16,6 +16,7 @@ type feature struct {
 
 var features = []feature{
 	{"group.version", [...]int16{coord.Level3: 1}},
+	{"transaction.version", [...]int16{coord.Level3: 2}},
 	{levelFeature, [...]int16{coord.Level2: 2, coord.Level3: 3}},
 }
 

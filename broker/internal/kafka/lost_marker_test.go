@@ -15,6 +15,7 @@ type txnClient struct {
 	id       int64
 	epoch    int16
 	sequence int32
+	v2       bool // the transaction version
 }
 
 func newTxnClient(c *client) *txnClient {
@@ -28,6 +29,9 @@ func newTxnClient(c *client) *txnClient {
 
 func (c *txnClient) begin() {
 	c.Helper()
+	if c.v2 {
+		return
+	}
 	req := &protocol.AddPartitionsToTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Topics: inTopic(int32(0))}
 	c.expect(call[protocol.TxnPartitionsResponse](c.client, protocol.AddPartitionsToTxn, req).Topics[0].Partitions[0].Code, protocol.OK)
 }
@@ -43,14 +47,32 @@ func (c *txnClient) sendRecord() {
 	builder.Add(1000, nil, []byte("v"), nil)
 	buf, _ := builder.Build()
 	records := append(wire.Batch(buf.B).AppendKafkaHeader(nil), buf.B[wire.HeaderSize:]...)
-	c.send(newest(protocol.Produce), &protocol.ProduceRequest{TransactionalID: "x", Acks: -1, Topics: inTopic(protocol.ProducePartition{Records: records})})
+	c.send(c.header(protocol.Produce, 12), &protocol.ProduceRequest{TransactionalID: "x", Acks: -1, Topics: inTopic(protocol.ProducePartition{Records: records})})
 	c.sequence++
+}
+
+// header picks the first version of an API with transaction version 2, or the last without.
+func (c *txnClient) header(key protocol.Key, firstV2 int16) protocol.Header {
+	if c.v2 {
+		return protocol.Header{Key: key, Version: firstV2}
+	}
+	return protocol.Header{Key: key, Version: firstV2 - 1}
+}
+
+func (c *txnClient) tryEnd(commit bool) protocol.Code {
+	c.Helper()
+	h := c.header(protocol.EndTxn, 5)
+	c.send(h, &protocol.EndTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Commit: commit})
+	resp := receive[protocol.TxnResponse](c.client, h)
+	if c.v2 && resp.Code == protocol.OK {
+		c.id, c.epoch, c.sequence = resp.ProducerID, resp.ProducerEpoch, 0
+	}
+	return resp.Code
 }
 
 func (c *txnClient) end(commit bool) {
 	c.Helper()
-	req := &protocol.EndTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Commit: commit}
-	c.expect(call[protocol.TxnResponse](c.client, protocol.EndTxn, req).Code, protocol.OK)
+	c.expect(c.tryEnd(commit), protocol.OK)
 }
 
 func TestLostMarkerMergesNoTransactions(t *testing.T) {

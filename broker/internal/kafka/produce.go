@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/txn"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -44,8 +45,9 @@ func (c *conn) produce() error {
 	defer body.Release()
 	p.Produce = dataplane.Produce{
 		Caller: c.caller, Stream: &c.stream, Acks: int8(req.Acks), Timeout: millis(req.TimeoutMillis), Body: body,
-		TxnID: req.TransactionalID, TxnV1: true, Validated: true, Timed: c.watch.running(), Done: func(err error) { p.done <- err },
+		TxnID: req.TransactionalID, TxnV1: txnProtocol(c) == txn.V1, Validated: true, Timed: c.watch.running(), Done: func(err error) { p.done <- err },
 	}
+	strict := p.TxnID != "" && !p.TxnV1 // every transaction begins at sequence 0
 	p.resp.Topics = eachPartition(req.Topics, func(topic string, q *protocol.ProducePartition, r *protocol.ProduceResult) {
 		*r = protocol.ProduceResult{Partition: q.Partition, BaseOffset: -1, AppendTime: -1, LogStart: -1}
 		size := headerGrowth + len(q.Records)
@@ -61,7 +63,7 @@ func (c *conn) produce() error {
 			p.fail(r, err)
 			return
 		}
-		p.Batches, p.AnySequence = append(p.Batches, buf), append(p.AnySequence, lenient)
+		p.Batches, p.AnySequence = append(p.Batches, buf), append(p.AnySequence, lenient && !strict)
 		p.accepted = append(p.accepted, acceptedBatch{r, seq, t.Config.TimeType == coord.AppendTime})
 	})
 	c.releaseFrame() // the data plane charges the batches itself

@@ -10,8 +10,20 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-func txnProducer(txnID string, id int64, epoch int16) txn.Producer {
-	return txn.Producer{TxnID: txnID, ID: wire.ProducerID(id), Epoch: epoch, Protocol: txn.V1}
+// txnProtocol returns the transaction version of the current request. Clients use these
+// versions in transactions only once ApiVersions has shown them transaction.version 2.
+func txnProtocol(c *conn) txn.Protocol {
+	switch key, v := c.header.Key, c.header.Version; {
+	case key == protocol.Produce && v >= 12, key == protocol.TxnOffsetCommit && v >= 5, key == protocol.EndTxn && v >= 5:
+		return txn.V2
+	case key == protocol.InitProducerID && v >= 5 && c.Image().Level() >= coord.Level3: // older coordinators need a declaration
+		return txn.Undeclared
+	}
+	return txn.V1
+}
+
+func txnProducer(c *conn, txnID string, id int64, epoch int16) txn.Producer {
+	return txn.Producer{TxnID: txnID, ID: wire.ProducerID(id), Epoch: epoch, Protocol: txnProtocol(c)}
 }
 
 // txnCode translates an error of the coordinator for an API that has
@@ -28,7 +40,7 @@ func (c *conn) initProducerID(req *protocol.InitProducerIDRequest) *protocol.Ini
 	var err error
 	if req.TransactionalID != nil {
 		p, err = awaitOn(c, onTxnID, *req.TransactionalID, func(done func(txn.Producer, error)) {
-			c.Txns.Init(txnProducer(*req.TransactionalID, req.ProducerID, req.ProducerEpoch), millis(req.TimeoutMillis), done)
+			c.Txns.Init(txnProducer(c, *req.TransactionalID, req.ProducerID, req.ProducerEpoch), millis(req.TimeoutMillis), done)
 		})
 	} else if p.ID, err = await(c, c.NewProducer); wire.CodeOf(err).Retriable() {
 		err = wire.CodeCoordinatorLoading // there is no coordinator to look up again
@@ -48,7 +60,7 @@ func (c *conn) addPartitionsToTxn(req *protocol.AddPartitionsToTxnRequest) *prot
 	topics, ids, results, complete := c.resolve(req.Topics)
 	code := protocol.OperationNotAttempted
 	if complete {
-		code = c.addToTxn(txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch), ids...)
+		code = c.addToTxn(txnProducer(c, req.TransactionalID, req.ProducerID, req.ProducerEpoch), ids...)
 	}
 	for _, r := range results {
 		r.Code = code
@@ -63,12 +75,12 @@ func (c *conn) addOffsetsToTxn(req *protocol.AddOffsetsToTxnRequest) *protocol.T
 	if err != nil {
 		return &protocol.TxnResponse{Code: findErrors.code(err)}
 	}
-	p := txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
+	p := txnProducer(c, req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	return &protocol.TxnResponse{Code: c.addToTxn(p, wire.PartitionID{Topic: coord.GroupsTopic, Partition: shard})}
 }
 
 func (c *conn) txnOffsetCommit(req *protocol.TxnOffsetCommitRequest) *protocol.TxnOffsetCommitResponse {
-	p := txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
+	p := txnProducer(c, req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	member := wire.GroupMember{Group: req.Group, Member: req.Member, Instance: req.Instance, Generation: req.Generation}
 	topics := commit(c, req.Topics, func(offsets []wire.GroupOffset) error {
 		if err := c.authorize(onTxnID, p.TxnID); err != nil {
@@ -82,8 +94,11 @@ func (c *conn) txnOffsetCommit(req *protocol.TxnOffsetCommitRequest) *protocol.T
 }
 
 func (c *conn) endTxn(req *protocol.EndTxnRequest) *protocol.TxnResponse {
-	_, err := awaitOn(c, onTxnID, req.TransactionalID, func(done func(txn.Producer, error)) {
-		c.Txns.End(txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch), req.Commit, done)
+	next, err := awaitOn(c, onTxnID, req.TransactionalID, func(done func(txn.Producer, error)) {
+		c.Txns.End(txnProducer(c, req.TransactionalID, req.ProducerID, req.ProducerEpoch), req.Commit, done)
 	})
-	return &protocol.TxnResponse{Code: c.txnCode(err, 2)}
+	if err != nil {
+		next.ID, next.Epoch = wire.NoProducer, -1
+	}
+	return &protocol.TxnResponse{Code: c.txnCode(err, 2), ProducerID: int64(next.ID), ProducerEpoch: next.Epoch}
 }

@@ -23,11 +23,13 @@ const (
 type Protocol uint8
 
 // In V1 the client adds partitions and keeps its epoch from one transaction to
-// the next. In V2, which native clients use, leaders add partitions and every
-// transaction has its own epoch.
+// the next. In V2, which native and current Kafka clients use, leaders add partitions
+// and every transaction has its own epoch. A Kafka client may change between them, even
+// inside a transaction, so the requests that open and end each one decide.
 const (
-	V1 Protocol = 1
-	V2 Protocol = 2
+	Undeclared Protocol = 0 // for Init, which keeps that of the last transaction
+	V1         Protocol = 1
+	V2         Protocol = 2
 )
 
 // A Producer is the sender of a request.

@@ -331,3 +331,33 @@ func TestResolveVersion1AfterLoss(t *testing.T) {
 	f(b, 2, wire.TxnEmpty, 0)
 	r.end(p, true, wire.CodeTxnAborted) // the records might have been its own
 }
+
+func TestProtocolFollowsTheRequests(t *testing.T) {
+	r := newRig(t)
+	as := func(protocol Protocol, p Producer) Producer {
+		p.Protocol = protocol
+		return p
+	}
+	f := func(p Producer, opens, ends Protocol, raise int16) Producer {
+		t.Helper()
+		r.add(as(opens, p), ok, a)
+		r.add(as(V2, p), ok, b) // Java flushes its last V1 transaction in the new version
+		r.Elect()
+		next := r.end(as(ends, p), true, ok)
+		if again := r.end(as(ends, p), true, ok); next.Epoch != p.Epoch+raise || again.Epoch != next.Epoch {
+			t.Fatalf("epoch %d became %d, and %d at a retry", p.Epoch, next.Epoch, again.Epoch)
+		}
+		return next
+	}
+	p := f(r.claim(Undeclared), V1, V1, 0)
+	p = f(r.init(as(Undeclared, p), ok), V2, V2, 1)
+	p = f(p, V2, V1, 0)
+	next := f(p, V1, V2, 1)
+	if got := r.init(as(Undeclared, p), ok); got != next {
+		t.Fatalf("a producer that missed its new epoch got %+v, want %+v", got, next)
+	}
+	if got := r.claim(Undeclared); got.Protocol != V2 {
+		t.Fatal("a restart made the coordinator forget how to identify earlier transactions")
+	}
+	r.init(as(Undeclared, next), wire.CodeFencedProducer)
+}

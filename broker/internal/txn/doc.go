@@ -11,6 +11,6 @@
 //
 // A partition opens a transaction only for a number above that of the producer's
 // last marker, so a write that is verified but late cannot be left without one.
-// Native producers also get a new epoch at every end, which keeps their delayed
+// V2 producers also get a new epoch at every end, which keeps their delayed
 // requests out of the next transaction.
 package txn

@@ -84,6 +84,8 @@ func (m *machine) init(p Producer, timeout time.Duration, done func(Producer, er
 		m.park(e, func() { m.init(p, timeout, done) }, fail)
 	case p.Instance != wire.UUID{} && p.Instance == e.instance, err == errAborted:
 		m.grant(e.producer(), done) // a retry, or the epoch was already raised for this holder
+	case err == errEnded && p.Protocol == Undeclared:
+		m.grant(e.producer(), done) // it has missed the response to its End
 	case err != nil:
 		m.refuse(fail, errFenced)
 	case mem.Mutant("old instance not fenced"):
@@ -94,7 +96,7 @@ func (m *machine) init(p Producer, timeout time.Duration, done func(Producer, er
 		m.init(p, timeout, done)
 	default:
 		e.retire(why, m.spare())
-		if e.loaded && why == replaced && p.Protocol == V2 {
+		if e.loaded && why == replaced && cmp.Or(p.Protocol, e.protocol) == V2 {
 			e.loaded = false
 			e.changeID(m.spare())
 		}
@@ -103,7 +105,7 @@ func (m *machine) init(p Producer, timeout time.Duration, done func(Producer, er
 }
 
 func (m *machine) assign(e *entry, p Producer, timeout time.Duration, done func(Producer, error)) {
-	e.protocol, e.instance, e.timeout, e.expected = p.Protocol, p.Instance, timeout, nil
+	e.protocol, e.instance, e.timeout, e.expected = cmp.Or(p.Protocol, e.protocol, V1), p.Instance, timeout, nil
 	m.save(e)
 	m.grant(e.producer(), done)
 }
@@ -120,7 +122,7 @@ func (m *machine) add(p Producer, ids []wire.PartitionID, done func(int64, error
 		return
 	}
 	wasOpen := e.phase == wire.TxnOpen
-	changed, err := e.add(ids, m.shard.Now())
+	changed, err := e.add(p.Protocol, ids, m.shard.Now())
 	if err != nil {
 		fail(err)
 		return
@@ -219,6 +221,7 @@ func (m *machine) end(p Producer, commit bool, done func(Producer, error)) {
 		m.decide(e, revoked)
 		m.refuse(fail, errRewound)
 	case e.phase == wire.TxnOpen:
+		e.protocol = p.Protocol // only V2 learns a new epoch from the response
 		m.decide(e, why)
 		m.grant(e.producer(), done)
 	case p.Protocol == V1 && e.writer == e.current && e.committing() == commit:

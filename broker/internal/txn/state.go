@@ -15,7 +15,6 @@ var (
 	errEnded    = wire.Errorf(wire.CodeInvalidTxnState, "the transaction has already ended")
 	errNotOpen  = wire.Errorf(wire.CodeInvalidTxnState, "no transaction is open")
 	errNotAdded = wire.Errorf(wire.CodeInvalidTxnState, "the partition was not added to an open transaction")
-	errProtocol = wire.Errorf(wire.CodeInvalidTxnState, "the transactional id was initialized through the other protocol")
 )
 
 type identity struct {
@@ -40,7 +39,7 @@ const historyEpochs = 64
 //
 //	Empty, Committed, Aborted -add-> Open -decide-> Committing, Aborting -complete-> Committed, Aborted
 type state struct {
-	protocol Protocol
+	protocol Protocol // of the latest transaction, or as declared since
 	instance wire.UUID
 	timeout  time.Duration
 	updated  int64 // ms
@@ -73,8 +72,6 @@ func (s *state) committing() bool {
 // check returns why p may not act as the holder of the id.
 func (s *state) check(p Producer) error {
 	switch id := p.identity(); {
-	case id == s.current && p.Protocol != s.protocol:
-		return errProtocol
 	case id == s.current:
 		return nil
 	case id != s.previous || s.cause == replaced:
@@ -163,7 +160,7 @@ func (s *state) includes(id wire.PartitionID) bool {
 }
 
 // add opens a transaction if none is open and adds partitions to it, all or none.
-func (s *state) add(ids []wire.PartitionID, now mem.Now) (changed bool, err error) {
+func (s *state) add(protocol Protocol, ids []wire.PartitionID, now mem.Now) (changed bool, err error) {
 	all := union(s.partitions, ids)
 	if len(all) > max(MaxPartitions, len(s.partitions)) {
 		return false, wire.Errorf(wire.CodeTxnLimit, "a transaction may write to at most %d partitions", MaxPartitions)
@@ -172,6 +169,9 @@ func (s *state) add(ids []wire.PartitionID, now mem.Now) (changed bool, err erro
 		return false, nil
 	}
 	if s.phase != wire.TxnOpen {
+		if s.writer != s.current { // an epoch that V1 has used identifies no transaction
+			s.protocol = protocol
+		}
 		s.phase, s.writer, s.started = wire.TxnOpen, s.current, now.Wall
 		s.number++
 	}

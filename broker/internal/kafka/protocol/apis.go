@@ -62,7 +62,7 @@ const never = math.MaxInt16
 // librdkafka stops compressing without Produce 0, and needs version 0 of the
 // group APIs.
 var APIs = map[Key]API{
-	Produce:                 {"Produce", 0, 9, 9},
+	Produce:                 {"Produce", 0, 12, 9},
 	Fetch:                   {"Fetch", 4, 17, 12},
 	ListOffsets:             {"ListOffsets", 1, 6, 6},
 	Metadata:                {"Metadata", 0, 12, 9},
@@ -80,12 +80,12 @@ var APIs = map[Key]API{
 	CreateTopics:            {"CreateTopics", 2, 7, 5},
 	DeleteTopics:            {"DeleteTopics", 1, 6, 4},
 	DeleteRecords:           {"DeleteRecords", 0, 2, 2},
-	InitProducerID:          {"InitProducerID", 0, 4, 2},
+	InitProducerID:          {"InitProducerID", 0, 5, 2},
 	OffsetForLeaderEpoch:    {"OffsetForLeaderEpoch", 2, 4, 4},
 	AddPartitionsToTxn:      {"AddPartitionsToTxn", 0, 3, 3},
-	AddOffsetsToTxn:         {"AddOffsetsToTxn", 0, 3, 3},
-	EndTxn:                  {"EndTxn", 0, 3, 3},
-	TxnOffsetCommit:         {"TxnOffsetCommit", 0, 3, 3},
+	AddOffsetsToTxn:         {"AddOffsetsToTxn", 0, 4, 3},
+	EndTxn:                  {"EndTxn", 0, 5, 3},
+	TxnOffsetCommit:         {"TxnOffsetCommit", 0, 5, 3},
 	DescribeACLs:            {"DescribeACLs", 1, 3, 2},
 	CreateACLs:              {"CreateACLs", 1, 3, 2},
 	DeleteACLs:              {"DeleteACLs", 1, 3, 2},

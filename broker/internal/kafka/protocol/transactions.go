@@ -69,6 +69,8 @@ type (
 type TxnResponse struct {
 	ThrottleMillis int32
 	Code           Code
+	ProducerID     int64 `v:"5+"` // for the next transaction; only EndTxn has this version
+	ProducerEpoch  int16 `v:"5+"`
 }
 
 // TxnPartitionsResponse is the response to AddPartitionsToTxn.
