@@ -159,6 +159,6 @@ func TestFranzGoSuite(t *testing.T) {
 	onClusters(t, func(c *cluster) {
 		c.env = append(c.env, "KGO_SEEDS="+c.bootstrap, "KGO_TEST_RF=1", "KGO_TEST_RECORDS=2000", "KGO_TEST_MAX_TOPIC_PARTS=3")
 		out := c.run("", "go", "test", "-v", "-vet=off", "github.com/twmb/franz-go/pkg/kgo", "-run", "^Test(GroupETL|TxnEtl|GroupSimple|Client_Produce)$")
-		c.contains(out, "--- PASS: TestTxnEtl")
+		c.contains(out, "--- PASS: TestTxnEtl/sticky/848")
 	})
 }

@@ -138,7 +138,7 @@ func (s *machine) joinConsumer(req *kafkagroup.Heartbeat, done func(kafkagroup.H
 		return wire.Errorf(wire.CodeInvalidRequest, "member %q joined with another instance id", m.id)
 	case g.isConsumer() && m.id != req.Member && !m.away && !m.isClassic():
 		return ErrUnreleasedInstance
-	default:
+	case req.Pattern != nil && *req.Pattern == m.pattern:
 		inherited.matched = m.matched
 	}
 	joiner := &member{id: req.Member, instance: req.Instance, profile: inherited.updated(req)}
@@ -148,7 +148,10 @@ func (s *machine) joinConsumer(req *kafkagroup.Heartbeat, done func(kafkagroup.H
 	if err := g.becomeConsumer(); err != nil {
 		return err
 	}
-	m = g.admit(joiner, m)
+	resubscribed := m != nil && !slices.Equal(m.topics, joiner.topics)
+	if m = g.admit(joiner, m); resubscribed {
+		g.beginEpoch() // or it would start to read its predecessor's topics
+	}
 	s.Commit(result(done, g.advance(m, req)))
 	return nil
 }

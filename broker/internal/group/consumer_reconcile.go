@@ -25,6 +25,9 @@ func (g *group) setTargets(members []*member) {
 	for id, m := range owners {
 		m.target[id] = names[id.Topic]
 	}
+	for _, m := range members {
+		g.charge(m, m.size())
+	}
 }
 
 // beginEpoch ends PreparingRebalance with a new target assignment. Each member moves

@@ -206,3 +206,13 @@ func TestCompilePattern(t *testing.T) {
 		}
 	}
 }
+
+func TestSuccessorInheritsOnlyWhatItSubscribesTo(t *testing.T) {
+	r := newRig(t, 1)
+	a := r.joinHeartbeater("a", "pod")
+	a.gets(2, 0)
+	a.leave(kafkagroup.AwayEpoch)
+	next := r.newHeartbeater("next", "pod")
+	next.Topics = []string{"other"}
+	next.gets(3)
+}

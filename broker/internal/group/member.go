@@ -67,7 +67,7 @@ func (m *member) String() string {
 }
 
 func (m *member) size() int {
-	n := memberOverhead + len(m.assignment) + len(m.pattern) + len(m.grants)*offsetOverhead
+	n := memberOverhead + len(m.assignment) + len(m.pattern) + max(len(m.grants), len(m.target))*offsetOverhead
 	for _, t := range m.topics {
 		n += len(t) + 16
 	}

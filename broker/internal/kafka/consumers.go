@@ -71,6 +71,11 @@ func checkHeartbeat(c *conn, req *protocol.ConsumerGroupHeartbeatRequest) error 
 	if err := c.authorize(onGroup, req.Group); err != nil {
 		return err
 	}
+	if c.Image().Level() < coord.Level3 { // the refusal is final, so it must not be stale
+		if err := c.confirm(); err != nil {
+			return err
+		}
+	}
 	if err := c.Image().Require(coord.Level3, "group.protocol=consumer"); err != nil {
 		return errorf(protocol.UnsupportedVersion, "%s", message(err))
 	}
