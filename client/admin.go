@@ -17,6 +17,10 @@ type TopicSpec struct {
 	Replication int16          // 0: the cluster's default
 	Settings    []wire.Setting // what is not named takes the cluster's default
 
+	// Placement names the replicas of each partition, the preferred leader first.
+	// Without it the controller chooses. It needs feature level 3.
+	Placement [][]wire.NodeID
+
 	// ValidateOnly checks the request without creating the topic.
 	ValidateOnly bool
 }
@@ -39,7 +43,7 @@ func (c *Client) CreateTopic(ctx context.Context, s TopicSpec) (wire.TopicID, er
 	ctx, cancel := c.boundedBy(ctx, c.o.RequestTimeout+time.Duration(max(s.Partitions, 1))*perPartition)
 	defer cancel()
 	req := wire.CreateTopicRequest{Request: newRequest(), Name: s.Name, Partitions: max(s.Partitions, 1),
-		Replication: s.Replication, Settings: s.Settings, ValidateOnly: s.ValidateOnly}
+		Replication: s.Replication, Settings: s.Settings, ValidateOnly: s.ValidateOnly, Placement: s.Placement}
 	var resp wire.CreateTopicResponse
 	if err := c.meta.askController(ctx, &req, &resp); err != nil {
 		return 0, fmt.Errorf("create topic %q: %w", s.Name, err)

@@ -21,7 +21,7 @@ type Options struct {
 	// others.
 	Servers []string
 
-	// Name identifies this client in the brokers' logs.
+	// Name identifies this client in the brokers' logs and client quotas.
 	Name string
 
 	// Dialer opens connections; nil is a net.Dialer.

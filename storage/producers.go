@@ -61,3 +61,21 @@ func (p *Producers) Commit() { p.state().Commit() }
 
 // Drop undoes what was staged since the last Commit or Drop.
 func (p *Producers) Drop() { p.state().Drop() }
+
+// A ProducerStatus is what a log knows of one producer. Figures that it lacks are -1.
+type ProducerStatus struct {
+	ID               wire.ProducerID
+	Epoch            int16
+	LastSequence     int32
+	LastAppend       int64       // ms
+	CoordinatorEpoch wire.Epoch  // of its last marker
+	TxnStart         wire.Offset // of its open transaction
+}
+
+// List describes the producers that have not expired.
+func (p *Producers) List(now mem.Now) (all []ProducerStatus) {
+	for _, s := range p.state().List(now.Wall) {
+		all = append(all, ProducerStatus(s))
+	}
+	return all
+}

@@ -20,6 +20,17 @@ type DescribeClusterResponse struct {
 	Nodes    []NodeDescription // ascending by id
 	Trash    []TrashedTopic
 	Warnings []string
+
+	// Since version 1.
+	TopicDefaults []Setting
+	NodeThrottles []NodeThrottle // of the brokers that differ from Throttle
+}
+
+// A NodeThrottle has the bytes per second that one broker copies for moves; 0: no limit.
+type NodeThrottle struct {
+	Node     NodeID
+	Moves    int64 // from other brokers
+	DirMoves int64 // between its directories
 }
 
 // A NodeDescription describes one broker.
@@ -122,9 +133,10 @@ type TopicAction uint8
 // The actions on a topic, and the fields they read.
 const (
 	TopicConfigure     TopicAction = 0 // Set, Unset, Replication
-	TopicAddPartitions TopicAction = 1 // Partitions
+	TopicAddPartitions TopicAction = 1 // Partitions, Placement
 	TopicUndelete      TopicAction = 2
 	TopicPurge         TopicAction = 3
+	TopicSetDefaults   TopicAction = 4 // Set, Unset: the cluster's defaults, whatever Name is
 )
 
 // AlterTopicRequest changes a topic.
@@ -135,8 +147,9 @@ type AlterTopicRequest struct {
 	Name         string
 	Set          []Setting
 	Unset        []string
-	Replication  int16 // 0: unchanged
-	Partitions   int32 // the new total
+	Replication  int16      // 0: unchanged
+	Partitions   int32      // the new total
+	Placement    [][]NodeID // since version 1: the replicas of each new partition; empty: automatic
 }
 
 // AlterTopicResponse says that the change is committed.
@@ -156,6 +169,7 @@ const (
 	ClusterTransferLeader ClusterAction = 6 // Partition, Node
 	ClusterElectUnclean   ClusterAction = 7 // Partition
 	ClusterMove           ClusterAction = 8 // Moves
+	ClusterThrottleNode   ClusterAction = 9 // Node, Value: bytes per second, 0 for the cluster's
 )
 
 // AlterClusterRequest changes brokers, leaders or the placement of replicas.

@@ -8,7 +8,7 @@ func (*DescribeClusterRequest) Decode(*Reader, Version) {}
 
 func (*DescribeClusterResponse) API() API { return APIDescribeCluster }
 
-func (m *DescribeClusterResponse) AppendTo(dst []byte, _ Version) []byte {
+func (m *DescribeClusterResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = append(dst, m.Cluster[:]...)
 	dst = Append32(dst, m.Controller)
 	dst = Append16(dst, m.Level)
@@ -21,10 +21,14 @@ func (m *DescribeClusterResponse) AppendTo(dst []byte, _ Version) []byte {
 	dst = Append32(dst, m.Moving)
 	dst = appendSlice(dst, m.Nodes)
 	dst = appendSlice(dst, m.Trash)
-	return appendStrings(dst, m.Warnings)
+	dst = appendStrings(dst, m.Warnings)
+	if v > 0 {
+		dst = appendSlice(appendSlice(dst, m.TopicDefaults), m.NodeThrottles)
+	}
+	return dst
 }
 
-func (m *DescribeClusterResponse) Decode(r *Reader, _ Version) {
+func (m *DescribeClusterResponse) Decode(r *Reader, v Version) {
 	m.Cluster = r.UUID()
 	m.Controller = NodeID(r.I32())
 	m.Level = r.I16()
@@ -38,6 +42,9 @@ func (m *DescribeClusterResponse) Decode(r *Reader, _ Version) {
 	m.Nodes = readSlice(r, m.Nodes)
 	m.Trash = readSlice(r, m.Trash)
 	m.Warnings = readStrings(r, m.Warnings)
+	if m.TopicDefaults, m.NodeThrottles = nil, nil; v > 0 {
+		m.TopicDefaults, m.NodeThrottles = readSlice(r, m.TopicDefaults), readSlice(r, m.NodeThrottles)
+	}
 }
 
 func (*NodeDescription) least() int { return 21 }
@@ -218,7 +225,7 @@ func (m *NodeStatusResponse) Decode(r *Reader, _ Version) {
 
 func (*AlterTopicRequest) API() API { return APIAlterTopic }
 
-func (m *AlterTopicRequest) AppendTo(dst []byte, _ Version) []byte {
+func (m *AlterTopicRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = append(dst, m.Request[:]...)
 	dst = Append8(dst, m.Action)
 	dst = AppendBool(dst, m.ValidateOnly)
@@ -226,10 +233,11 @@ func (m *AlterTopicRequest) AppendTo(dst []byte, _ Version) []byte {
 	dst = appendSlice(dst, m.Set)
 	dst = appendStrings(dst, m.Unset)
 	dst = Append16(dst, m.Replication)
-	return Append32(dst, m.Partitions)
+	dst = Append32(dst, m.Partitions)
+	return appendPlacement(dst, m.Placement, v)
 }
 
-func (m *AlterTopicRequest) Decode(r *Reader, _ Version) {
+func (m *AlterTopicRequest) Decode(r *Reader, v Version) {
 	m.Request = r.UUID()
 	m.Action = TopicAction(r.U8())
 	m.ValidateOnly = r.Bool()
@@ -238,6 +246,7 @@ func (m *AlterTopicRequest) Decode(r *Reader, _ Version) {
 	m.Unset = readStrings(r, m.Unset)
 	m.Replication = r.I16()
 	m.Partitions = r.I32()
+	m.Placement = readPlacement(r, v)
 }
 
 func (*AlterTopicResponse) API() API { return APIAlterTopic }
@@ -289,3 +298,11 @@ func (m *PartitionMove) decode(r *Reader) {
 	m.Replicas = readSlice(r, m.Replicas)
 	m.Dir = r.UUID()
 }
+
+func (*NodeThrottle) least() int { return 20 }
+
+func (t *NodeThrottle) append(dst []byte) []byte {
+	return Append64(Append64(Append32(dst, t.Node), t.Moves), t.DirMoves)
+}
+
+func (t *NodeThrottle) decode(r *Reader) { *t = NodeThrottle{NodeID(r.I32()), r.I64(), r.I64()} }

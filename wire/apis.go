@@ -48,7 +48,7 @@ const (
 	APIEndTxn          API = 32
 	APITxnOffsetCommit API = 33
 	APIListTxns        API = 34
-	APIAbortTxn        API = 35
+	APIAbortTxn        API = 35 // both listeners
 	APIJoinTxn         API = 36 // peer listener
 	APIWriteMarkers    API = 37 // peer listener
 	APIResolveTxn      API = 38 // peer listener
@@ -92,6 +92,8 @@ const (
 
 	APIExportDelays API = 69
 	APIImportDelays API = 70 // peer listener
+
+	APISetClientQuotas API = 71
 )
 
 // apis has one row per API.
@@ -107,7 +109,7 @@ var apis = [...]struct {
 	APIFetch:          {"Fetch", 0, 2, fresh[FetchRequest], fresh[FetchResponse], 4},
 	APIListOffsets:    {"ListOffsets", 0, 1, fresh[ListOffsetsRequest], fresh[ListOffsetsResponse], 4},
 	APIInitProducer:   {"InitProducer", 0, 0, fresh[InitProducerRequest], fresh[InitProducerResponse], 1},
-	APICreateTopic:    {"CreateTopic", 0, 0, fresh[CreateTopicRequest], fresh[CreateTopicResponse], 40},
+	APICreateTopic:    {"CreateTopic", 0, 1, fresh[CreateTopicRequest], fresh[CreateTopicResponse], 40},
 	APIDeleteTopic:    {"DeleteTopic", 0, 0, fresh[DeleteTopicRequest], fresh[DeleteTopicResponse], 1},
 	APIDescribeTopics: {"DescribeTopics", 0, 2, fresh[DescribeTopicsRequest], fresh[DescribeTopicsResponse], 40},
 	APITrim:           {"Trim", 0, 0, fresh[TrimRequest], fresh[TrimResponse], 1},
@@ -149,9 +151,9 @@ var apis = [...]struct {
 	APIListDelays:  {"ListDelays", 0, 0, fresh[ListDelaysRequest], fresh[ListDelaysResponse], 1},
 	APIRelease:     {"Release", 0, 0, fresh[ReleaseRequest], fresh[ReleaseResponse], 1},
 
-	APIDescribeCluster: {"DescribeCluster", 0, 0, fresh[DescribeClusterRequest], fresh[DescribeClusterResponse], 1},
+	APIDescribeCluster: {"DescribeCluster", 0, 1, fresh[DescribeClusterRequest], fresh[DescribeClusterResponse], 1},
 	APIListPartitions:  {"ListPartitions", 0, 0, fresh[ListPartitionsRequest], fresh[ListPartitionsResponse], 2},
-	APIAlterTopic:      {"AlterTopic", 0, 0, fresh[AlterTopicRequest], fresh[AlterTopicResponse], 40},
+	APIAlterTopic:      {"AlterTopic", 0, 1, fresh[AlterTopicRequest], fresh[AlterTopicResponse], 40},
 	APIAlterCluster:    {"AlterCluster", 0, 0, fresh[AlterClusterRequest], fresh[AlterClusterResponse], 8},
 	APINodeStatus:      {"NodeStatus", 0, 0, fresh[NodeStatusRequest], fresh[NodeStatusResponse], 4},
 
@@ -171,7 +173,7 @@ var apis = [...]struct {
 	APIListACLs:     {"ListACLs", 0, 0, fresh[ListACLsRequest], fresh[ListACLsResponse], 4},
 	APICheckACL:     {"CheckACL", 0, 0, fresh[CheckACLRequest], fresh[CheckACLResponse], 4},
 	APISetQuota:     {"SetQuota", 0, 0, fresh[SetQuotaRequest], fresh[SetQuotaResponse], 4},
-	APIListQuotas:   {"ListQuotas", 0, 0, fresh[ListQuotasRequest], fresh[ListQuotasResponse], 4},
+	APIListQuotas:   {"ListQuotas", 0, 1, fresh[ListQuotasRequest], fresh[ListQuotasResponse], 4},
 	APIReadAudit:    {"ReadAudit", 0, 0, fresh[ReadAuditRequest], fresh[ReadAuditResponse], 4},
 	APIEvents:       {"Events", 0, 0, fresh[EventsRequest], fresh[EventsResponse], 4},
 
@@ -183,6 +185,8 @@ var apis = [...]struct {
 
 	APIExportDelays: {"ExportDelays", 0, 0, fresh[ExportDelaysRequest], fresh[ExportDelaysResponse], 8},
 	APIImportDelays: {"ImportDelays", 0, 0, fresh[ImportDelaysRequest], fresh[ImportDelaysResponse], 8},
+
+	APISetClientQuotas: {"SetClientQuotas", 0, 0, fresh[SetClientQuotasRequest], fresh[SetClientQuotasResponse], 40},
 }
 
 func fresh[T any, P interface {

@@ -160,6 +160,9 @@ func (c *Conn) encode(x *exchange, req Message) (transport.Message, error) {
 	if v == 0 && needsVersion1(req) {
 		return transport.Message{}, Errorf(CodeUnsupportedVersion, "the broker is too old for conditional appends and read_committed")
 	}
+	if v == 0 && hasPlacement(req) {
+		return transport.Message{}, Errorf(CodeUnsupportedVersion, "the broker is too old for manual placement")
+	}
 	x.version = Version(v)
 	p := transport.Message{Ticket: &x.ticket, OneWay: unanswered(req)}
 	rest := 0

@@ -121,7 +121,8 @@ type ListQuotasRequest struct{}
 
 // ListQuotasResponse lists the quotas by scope and name.
 type ListQuotasResponse struct {
-	Quotas []Quota
+	Quotas  []Quota
+	Clients []ClientQuota // since version 1
 }
 
 // ReadAuditRequest asks for a page of the audit trail. On the peer listener it

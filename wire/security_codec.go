@@ -163,10 +163,19 @@ func (m *ListQuotasRequest) AppendTo(dst []byte, _ Version) []byte { return dst 
 func (m *ListQuotasRequest) Decode(r *Reader, _ Version)           {}
 
 func (*ListQuotasResponse) API() API { return APIListQuotas }
-func (m *ListQuotasResponse) AppendTo(dst []byte, _ Version) []byte {
-	return appendSlice(dst, m.Quotas)
+func (m *ListQuotasResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = appendSlice(dst, m.Quotas)
+	if v > 0 {
+		dst = appendSlice(dst, m.Clients)
+	}
+	return dst
 }
-func (m *ListQuotasResponse) Decode(r *Reader, _ Version) { m.Quotas = readSlice(r, m.Quotas) }
+func (m *ListQuotasResponse) Decode(r *Reader, v Version) {
+	m.Quotas = readSlice(r, m.Quotas)
+	if m.Clients = nil; v > 0 {
+		m.Clients = readSlice(r, m.Clients)
+	}
+}
 
 func (*ReadAuditRequest) API() API { return APIReadAudit }
 

@@ -19,7 +19,7 @@ func securityMessages() []Message {
 		&ListACLsRequest{}, &ListACLsResponse{acls},
 		&CheckACLRequest{"alice", "10.0.0.1", ResourceGroup, "g", OpRead}, &CheckACLResponse{true, "superuser", true},
 		&SetQuotaRequest{id, quota}, &SetQuotaResponse{},
-		&ListQuotasRequest{}, &ListQuotasResponse{[]Quota{quota}},
+		&ListQuotasRequest{}, &ListQuotasResponse{Quotas: []Quota{quota}},
 		&ReadAuditRequest{-1, 5}, &ReadAuditResponse{[]byte("{}\n"), 1, 2, true},
 		&EventsRequest{[]EventCursor{{1, 2}}}, &EventsResponse{[]NodeEvents{{1, CodeTimeout, 3, []byte("{}\n")}}},
 		&HealthRequest{}, &HealthResponse{Findings: []Finding{{"disk_full", SeverityProblem, 2, "cause", "command"}}},

@@ -13,7 +13,8 @@ type CreateTopicRequest struct {
 	Partitions   int32
 	Replication  int16
 	Settings     []Setting
-	ValidateOnly bool // check everything and make nothing
+	ValidateOnly bool       // check everything and make nothing
+	Placement    [][]NodeID // since version 1: the replicas of each new partition; empty: automatic
 }
 
 // CreateTopicResponse names the new topic; 0 when only validated.
@@ -103,22 +104,24 @@ func (s *Setting) decode(r *Reader) {
 
 func (*CreateTopicRequest) API() API { return APICreateTopic }
 
-func (m *CreateTopicRequest) AppendTo(dst []byte, _ Version) []byte {
+func (m *CreateTopicRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = append(dst, m.Request[:]...)
 	dst = AppendString(dst, m.Name)
 	dst = Append32(dst, m.Partitions)
 	dst = Append16(dst, m.Replication)
 	dst = appendSlice(dst, m.Settings)
-	return AppendBool(dst, m.ValidateOnly)
+	dst = AppendBool(dst, m.ValidateOnly)
+	return appendPlacement(dst, m.Placement, v)
 }
 
-func (m *CreateTopicRequest) Decode(r *Reader, _ Version) {
+func (m *CreateTopicRequest) Decode(r *Reader, v Version) {
 	m.Request = r.UUID()
 	m.Name = r.String()
 	m.Partitions = r.I32()
 	m.Replication = r.I16()
 	m.Settings = readSlice(r, m.Settings)
 	m.ValidateOnly = r.Bool()
+	m.Placement = readPlacement(r, v)
 }
 
 func (*CreateTopicResponse) API() API { return APICreateTopic }

@@ -39,6 +39,18 @@ func (l *nodeList) Set(s string) error {
 	return nil
 }
 
+// placementFlag defines --on, which is given once for each new partition.
+func (f *flags) placementFlag() *[][]wire.NodeID {
+	placement := new([][]wire.NodeID)
+	f.Func("on", "the brokers of a new partition, such as 2,3,1, the preferred leader first; once for each", func(s string) error {
+		var nodes nodeList
+		err := nodes.Set(s)
+		*placement = append(*placement, nodes)
+		return err
+	})
+	return placement
+}
+
 // formatNodes writes 1,2,3, or - for none.
 func formatNodes(nodes ...wire.NodeID) string {
 	if len(nodes) == 0 || nodes[0] == wire.NoNode {

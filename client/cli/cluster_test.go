@@ -15,7 +15,9 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-func init() { commands["cluster"], commands["node"], commands["partition"] = Cluster, Node, Partition }
+func init() {
+	commands["cluster"], commands["node"], commands["partition"], commands["quota"] = Cluster, Node, Partition, Quota
+}
 
 // newClusterShell starts three brokers with two directories each. stop[n] shuts
 // down node n.
@@ -151,4 +153,24 @@ func TestMoveMeter(t *testing.T) {
 	if got, want := m.line(2), fmt.Sprint("partitions moving: 2, left: 8.0MiB, rate: 2.0MiB/s, time remaining: ", 5*time.Second); got != want {
 		t.Fatalf("%q, want %q", got, want)
 	}
+}
+
+func TestDefaultsPlacementAndClientLimits(t *testing.T) {
+	s, _ := newClusterShell(t)
+	s.fails("topic create t -p 3 --on 1", "", exitUsage, "given for 1 partitions")
+	s.shows("topic create t --on 3,1 --on 2,3 -c kafka.preallocate=true", "with 2 partitions")
+	s.run("topic add-partitions t -p 3 --on 1,2", "")
+	s.fails("topic defaults -c pool=ssd", "", exitUsage, "no cluster default")
+	s.run("topic defaults -c retention=30d", "")
+	s.shows("topic defaults", "retention.age 30d")
+	s.outputHas("topic describe t", "30d", "true (no effect)", " 3,1 ", " 2,3 ", " 1,2 ")
+
+	s.fails("cluster throttle 1MiB --node 9", "", exitUsage, "not a member")
+	s.shows("cluster throttle 1MiB --node 2", "not throttled except on node 2: 1.0MiB/s")
+	s.prints("cluster throttle none --node 2", "", "moves are not throttled\n")
+
+	s.fails("quota set-client --fetch-bytes 1", "", exitUsage, "give --user or --client")
+	s.run("quota set-client --user * --client etl --fetch-bytes 1KiB --produce-bytes 2KiB", "")
+	s.run("quota set-client --user * --client etl --fetch-bytes none", "")
+	s.shows("quota clients", "VALUE * etl producer_byte_rate 2048")
 }

@@ -180,7 +180,7 @@ func TestCompleteFromUsageLine(t *testing.T) {
 
 func TestComplete(t *testing.T) {
 	help := func(path []string) string { return shell{t}.run("topic "+strings.Join(path, " ")+" --help", "") }
-	for line, want := range map[string]string{"de": "describe delete", "create t --part": "--partitions", "create t x": "", "nonsense de": ""} {
+	for line, want := range map[string]string{"de": "describe defaults delete", "create t --part": "--partitions", "create t x": "", "nonsense de": ""} {
 		if got := strings.Join(complete(split(line), help), " "); got != want {
 			t.Errorf("%q completes to %q, want %q", line, got, want)
 		}

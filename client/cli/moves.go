@@ -345,29 +345,3 @@ Shows the moves in progress, with bytes left, rate and time remaining.
 		return list.print(f, map[string]any{"bytes_per_second": int64(meter.rate), "seconds_remaining": jsonFigure(meter.seconds())}, summary)
 	})
 }
-
-func clusterThrottle(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
-	f := newFlags(`Usage: teralog cluster throttle [RATE] [flags]
-
-Shows or sets the bytes per second that each broker copies for moves. A change
-also applies to the moves in progress.
-
-  teralog cluster throttle 100MiB/s
-  teralog cluster throttle none
-`, out)
-	return f.run(ctx, args, 0, 1, func(c *client.Client, args []string) error {
-		d, err := c.DescribeCluster(ctx)
-		if err == nil && len(args) > 0 {
-			if d.Throttle, err = parseThrottle(args[0]); err == nil {
-				err = c.SetMoveThrottle(ctx, d.Throttle)
-			}
-		}
-		if err != nil {
-			return err
-		}
-		if d.Throttle == 0 {
-			return f.report(map[string]any{"bytes_per_second": nil}, "moves are not throttled")
-		}
-		return f.report(map[string]any{"bytes_per_second": d.Throttle}, "moves are throttled to %s/s for each broker", roughSize(d.Throttle))
-	})
-}

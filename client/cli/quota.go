@@ -17,6 +17,8 @@ func Quota(ctx context.Context, args []string, in io.Reader, out, notes io.Write
 	return dispatch(ctx, "quota", []subcommand{
 		{"set", "limit a tenant, a user or a topic", quotaSet},
 		{"ls|list", "list the quotas", quotaLs},
+		{"set-client", "limit what clients produce or fetch, by user and name", quotaSetClient},
+		{"clients", "list the client quotas", quotaClients},
 	}, args, in, out, notes)
 }
 
@@ -75,7 +77,7 @@ Takes effect at once. Limits that are not given stay; 0 or none removes one.
 }
 
 func quotaLs(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
-	f := newFlags("Usage: teralog quota ls [flags]\n\nLimits from broker and topic settings are not listed.\n\n  teralog quota ls -o json\n", out)
+	f := newFlags("Usage: teralog quota ls [flags]\n\nClient quotas, and limits from broker and topic settings, are not listed.\n\n  teralog quota ls -o json\n", out)
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
 		quotas, err := c.ListQuotas(ctx)
 		if err != nil {

@@ -77,12 +77,13 @@ Native producers and consumer groups keep each key in order across the change.
 `, out)
 	total := f.Int("p", 0, "the new total number of partitions")
 	f.alias("p", "partitions")
+	placement := f.placementFlag()
 	dry := f.Bool("dry-run", false, "only check the change")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		if *total < 1 || *total > math.MaxInt32 {
 			return usageError("give the new total number of partitions with -p")
 		}
-		if err := c.AddPartitions(ctx, args[0], int32(*total), *dry); err != nil {
+		if err := c.Operator().AddPartitionsOn(ctx, args[0], int32(*total), *placement, *dry); err != nil {
 			return err
 		}
 		return f.report(topicSummary{Name: args[0], Partitions: *total, Result: tense(*dry, "dry_run", "altered")},

@@ -87,7 +87,7 @@ func TestEveryAPIIsGuarded(t *testing.T) {
 		switch kmsg.Key(key) {
 		case kmsg.ApiVersions, kmsg.SASLHandshake, kmsg.SASLAuthenticate:
 			continue
-		case kmsg.DescribeCluster, kmsg.ListGroups:
+		case kmsg.DescribeCluster, kmsg.ListGroups, kmsg.ListTransactions:
 			names = nil
 		case kmsg.Produce, kmsg.OffsetCommit, kmsg.OffsetFetch, kmsg.OffsetDelete, kmsg.AddPartitionsToTxn, kmsg.TxnOffsetCommit:
 			names = append(names, "mine")

@@ -87,6 +87,7 @@ func TestEveryVersion(t *testing.T) {
 		s.useConsumerGroup()
 		s.useTransaction()
 		s.useSecurity()
+		s.operate()
 		s.cleanUp()
 	}
 	for key, api := range s.served {
@@ -100,7 +101,7 @@ func TestEveryVersion(t *testing.T) {
 
 func (s *session) administer() {
 	s.equal("APIs", len(call[*kmsg.ApiVersionsResponse](s, &kmsg.ApiVersionsRequest{}).ApiKeys), len(s.served))
-	s.equal("brokers", len(call[*kmsg.DescribeClusterResponse](s, &kmsg.DescribeClusterRequest{}).Brokers), 1)
+	s.equal("brokers", len(call[*kmsg.DescribeClusterResponse](s, &kmsg.DescribeClusterRequest{EndpointType: 1}).Brokers), 1)
 	call[*kmsg.CreateTopicsResponse](s, &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: s.name, NumPartitions: 1, ReplicationFactor: -1}}})
 	call[*kmsg.CreatePartitionsResponse](s, &kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: s.name, Count: 2}}})
 	m := call[*kmsg.MetadataResponse](s, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &s.name}}})
@@ -113,7 +114,7 @@ func (s *session) administer() {
 		ResourceType: topic, ResourceName: s.name, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "cleanup.policy", Op: kmsg.IncrementalAlterConfigOpAppend, Value: new("compact")}}}}})
 	configs := call[*kmsg.DescribeConfigsResponse](s, &kmsg.DescribeConfigsRequest{IncludeSynonyms: true, Resources: []kmsg.DescribeConfigsRequestResource{{
 		ResourceType: topic, ResourceName: s.name, ConfigNames: []string{"cleanup.policy", "retention.ms"}}}}).Resources[0].Configs
-	s.equal("settings", *configs[0].Value+" "+*configs[1].Value, "compact,delete -1")
+	s.equal("settings", *configs[0].Value+" "+*configs[1].Value, "delete,compact -1")
 }
 
 func (s *session) produce(batch []byte) int16 {

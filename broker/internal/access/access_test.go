@@ -59,6 +59,8 @@ func TestRequestNeedsEveryPermission(t *testing.T) {
 
 	f(&wire.CreateTopicRequest{Name: "t"}, "", onT(wire.OpCreate))
 	f(&wire.AlterTopicRequest{Name: "t", Action: wire.TopicConfigure}, "", onT(wire.OpAlterConfigs))
+	f(&wire.AlterTopicRequest{Name: "t", Action: wire.TopicSetDefaults}, "", configure)
+	f(&wire.SetClientQuotasRequest{}, "", configure)
 	f(&wire.AlterTopicRequest{Name: "t", Action: wire.TopicPurge}, "", onT(wire.OpDelete))
 	f(&wire.TrimRequest{Topic: id.Topic}, "topic.trim", onT(wire.OpDelete))
 	f(&wire.CompactRequest{ID: id, Target: -1}, "topic.compact", onT(wire.OpAlter))

@@ -31,7 +31,7 @@ var (
 const ThrottleTable = "cluster"
 
 // configTables can be written with alter-configs on the cluster; other tables need alter.
-var configTables = []string{ThrottleTable}
+var configTables = []string{ThrottleTable, admission.ClientQuotaTable}
 
 // Check returns the first denial.
 func (all Permissions) Check(who *admission.Caller) error {
@@ -125,7 +125,7 @@ func topicName(image *coord.Image, id wire.TopicID) string {
 }
 
 // Describe returns the audit record of a metadata command. It leaves out the
-// values of table entries, which may be secret.
+// values of most table entries, which may be secret.
 func Describe(image *coord.Image, cmd coord.Command) wire.AuditRecord {
 	record := func(action, kind string, name any, format string, args ...any) wire.AuditRecord {
 		return wire.AuditRecord{Action: action, ResourceType: kind, Resource: fmt.Sprint(name), Detail: strings.TrimSpace(fmt.Sprintf(format, args...))}
@@ -210,6 +210,9 @@ func formatKeys(ops []coord.Op) string {
 			verb = "delete"
 		}
 		parts = append(parts, fmt.Sprintf("%s %s %q", verb, op.Table, op.Key))
+		if op.Table == ThrottleTable && !op.Delete {
+			parts[len(parts)-1] += fmt.Sprint(" to ", wire.NewReader(op.Value).I64())
+		}
 	}
 	return strings.Join(parts, ", ")
 }

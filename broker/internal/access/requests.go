@@ -146,6 +146,7 @@ var requests = map[wire.API]rule{
 	wire.APIRestoreTopic:    onCluster(wire.OpAlter), // it can expose another cluster's data
 	wire.APIAlterUser:       onCluster(wire.OpAlter),
 	wire.APIAlterACLs:       onCluster(wire.OpAlter),
+	wire.APISetClientQuotas: onCluster(wire.OpAlterConfigs),
 	wire.APISetQuota:        onCluster(wire.OpAlter),
 }
 

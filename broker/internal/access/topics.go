@@ -43,6 +43,8 @@ func alterTopic(c *check, req *wire.AlterTopicRequest) {
 	switch req.Action {
 	case wire.TopicConfigure:
 		c.need(wire.OpAlterConfigs, topic, req.Name)
+	case wire.TopicSetDefaults:
+		c.need(wire.OpAlterConfigs, cluster, "")
 	case wire.TopicAddPartitions:
 		c.need(wire.OpAlter, topic, req.Name)
 	default:

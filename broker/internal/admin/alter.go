@@ -26,8 +26,8 @@ func (s *Service) AlterCluster(who *admission.Caller, req *wire.AlterClusterRequ
 		s.upgrade(who, req, func(err error) { reply(&wire.AlterClusterResponse{}, err) })
 		return
 	}
-	s.change(who, &wire.AlterClusterResponse{}, reply, func(*coord.Image) (coord.Command, error) {
-		return clusterCommand(req)
+	s.change(who, &wire.AlterClusterResponse{}, reply, func(image *coord.Image) (coord.Command, error) {
+		return clusterCommand(image, req)
 	})
 }
 
@@ -56,18 +56,30 @@ func topicCommand(image *coord.Image, req *wire.AlterTopicRequest) (coord.Comman
 		return coord.UndeleteTopic{Request: req.Request, Name: req.Name}, nil
 	case req.Action == wire.TopicPurge && !req.ValidateOnly:
 		return coord.PurgeTopic{Request: req.Request, Name: req.Name}, nil
+	case req.Action == wire.TopicSetDefaults && req.Replication != 0:
+		return nil, wire.Errorf(wire.CodeInvalidRequest, "the default replication factor cannot be changed")
+	case req.Action == wire.TopicSetDefaults:
+		return coord.AlterDefaults{Request: req.Request, Set: req.Set, Unset: req.Unset, ValidateOnly: req.ValidateOnly}, nil
 	case req.Action > wire.TopicAddPartitions:
 		return nil, unknownAction(uint8(req.Action), req.ValidateOnly)
 	case t == nil || t.Trashed():
 		return nil, unknownTopic(req.Name)
 	case req.Action == wire.TopicAddPartitions:
-		return coord.AddPartitions{Request: req.Request, ID: t.ID, Total: req.Partitions, ValidateOnly: req.ValidateOnly}, nil
+		return coord.AddPartitions{Request: req.Request, ID: t.ID, Total: req.Partitions, ValidateOnly: req.ValidateOnly, Placement: Placement(req.Placement)}, nil
 	default:
 		return coord.AlterTopic{Request: req.Request, ID: t.ID, Set: req.Set, Unset: req.Unset, Replication: req.Replication, ValidateOnly: req.ValidateOnly}, nil
 	}
 }
 
-func clusterCommand(req *wire.AlterClusterRequest) (coord.Command, error) {
+// Placement returns the placement of a request, or nil if it has none.
+func Placement(replicas [][]wire.NodeID) *coord.Placement {
+	if len(replicas) == 0 {
+		return nil
+	}
+	return &coord.Placement{Replicas: replicas}
+}
+
+func clusterCommand(image *coord.Image, req *wire.AlterClusterRequest) (coord.Command, error) {
 	switch req.Action {
 	case wire.ClusterSetVoters:
 		return coord.SetVoters{Request: req.Request, Nodes: req.Nodes, ValidateOnly: req.ValidateOnly}, nil
@@ -86,6 +98,11 @@ func clusterCommand(req *wire.AlterClusterRequest) (coord.Command, error) {
 		switch req.Action {
 		case wire.ClusterSetThrottle:
 			return setThrottle(req.Request, wire.NoNode, req.Value)
+		case wire.ClusterThrottleNode:
+			if image.Broker(req.Node) == nil {
+				return nil, wire.Errorf(wire.CodeInvalidRequest, "node %d is not a member of the cluster", req.Node)
+			}
+			return setThrottle(req.Request, req.Node, req.Value)
 		case wire.ClusterDrain, wire.ClusterUndrain:
 			return coord.DrainBroker{Request: req.Request, Node: req.Node, Undo: req.Action == wire.ClusterUndrain}, nil
 		case wire.ClusterTransferLeader:

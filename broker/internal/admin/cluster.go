@@ -52,7 +52,7 @@ func (s *Service) description(image *coord.Image, controller wire.NodeID, querie
 	voters := s.Node.Coord().Voters()
 	resp := &wire.DescribeClusterResponse{
 		Cluster: s.Node.Cluster(), Controller: controller, Level: int16(image.Level()), MaxLevel: int16(coord.MaxLevel), Throttle: Throttle(image),
-		Warnings: warnings(image, voters),
+		Warnings: warnings(image, voters), TopicDefaults: image.TopicDefaults(), NodeThrottles: nodeThrottles(image),
 	}
 	countPartitions(resp, image)
 	for _, q := range queries {

@@ -7,6 +7,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/health"
 	"github.com/teralog/teralog/broker/internal/node"
 	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,7 +36,7 @@ func (l *Local) Status(req *wire.NodeStatusRequest, reply func(wire.Message, err
 	respondFrom(l.StatusQueue, reply, func() wire.Message {
 		resp := new(wire.NodeStatusResponse)
 		for _, id := range req.Partitions {
-			resp.Replicas = append(resp.Replicas, l.replicaStatus(id))
+			resp.Replicas = append(resp.Replicas, l.Replica(id))
 		}
 		if len(req.Partitions) == 0 {
 			resp.Dirs, resp.Offline, resp.Warnings = l.describeDirs(), l.brokenLeaders(), l.Warnings()
@@ -49,7 +51,22 @@ func respondFrom(q *work.Queue, reply func(wire.Message, error), build func() wi
 	}
 }
 
-func (l *Local) replicaStatus(id wire.PartitionID) wire.ReplicaStatus {
+// Producers lists the producers that this broker's replica knows.
+func (l *Local) Producers(id wire.PartitionID, done func([]storage.ProducerStatus, error)) {
+	p := l.Node.Set().Replica(id)
+	if p == nil {
+		done(nil, wire.CodeNotLeader)
+		return
+	}
+	var all []storage.ProducerStatus
+	p.Maintain(func(log *storage.Log, now mem.Now) error {
+		all = log.Producers().List(now)
+		return nil
+	}, func(err error) { done(all, err) })
+}
+
+// Replica returns the figures of this broker's replica.
+func (l *Local) Replica(id wire.PartitionID) wire.ReplicaStatus {
 	r := wire.ReplicaStatus{Node: l.Node.ID(), End: -1, HighWatermark: -1, Bytes: -1, Copied: l.Node.Reconciler().Copied(id)}
 	if p := l.Node.Set().Replica(id); p != nil {
 		v := p.View()

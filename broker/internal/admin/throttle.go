@@ -67,6 +67,17 @@ func (k ThrottleKind) Clear(node wire.NodeID) coord.Op {
 // Throttle returns the MoveThrottle of brokers without their own, or 0 for no limit.
 func Throttle(image *coord.Image) int64 { return MoveThrottle.stored(image, wire.NoNode) }
 
+// nodeThrottles lists the brokers whose limits differ from Throttle.
+func nodeThrottles(image *coord.Image) (all []wire.NodeThrottle) {
+	for _, b := range image.Brokers() {
+		t := wire.NodeThrottle{Node: b.Node, Moves: MoveThrottle.Rate(image, b.Node), DirMoves: DirThrottle.Rate(image, b.Node)}
+		if t.Moves != Throttle(image) || t.DirMoves != t.Moves {
+			all = append(all, t)
+		}
+	}
+	return all
+}
+
 // setThrottle sets the one rate for all moves of a broker, or with NoNode of the cluster.
 func setThrottle(request wire.UUID, node wire.NodeID, rate int64) (coord.Command, error) {
 	op := MoveThrottle.Set(node, rate)

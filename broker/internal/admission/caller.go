@@ -19,6 +19,7 @@ type Caller struct {
 	Guard     Guard // nil: everything is allowed
 
 	revoked    atomic.Bool
+	client     atomic.Pointer[string] // see SetClient
 	connection *Quota
 	quotas     atomic.Pointer[callerQuotas]
 }

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"log/slog"
+	"slices"
 	"sync/atomic"
 
 	"github.com/teralog/teralog/coord"
@@ -35,6 +36,7 @@ type Controller struct {
 	config      Config
 	tenants     quotas[string]
 	users       quotas[string]
+	clients     clientQuotas
 	limits      atomic.Pointer[limits]
 	connections connections
 	shedder     shedder
@@ -49,6 +51,7 @@ func New(config Config) *Controller {
 	c := &Controller{config: config, disks: map[*storage.Dir]*disk{}}
 	c.limits.Store(new(limits))
 	c.connections.open = map[owner]int64{}
+	c.clients.allowances = map[allowance]*Quota{}
 	c.creations = newBucket(int64(config.CreateRate))
 	for _, d := range config.Dirs {
 		c.disks[d] = new(disk)
@@ -56,17 +59,26 @@ func New(config Config) *Controller {
 	return c
 }
 
-// Admit charges a request to the caller's quotas, or refuses it. bulk marks
-// produce and fetch requests; no others are refused because of bytes. A
-// superuser's other requests are exempt, so that it can always correct a quota.
-func (c *Controller) Admit(who *Caller, bytes int, bulk bool) error {
-	quotas := c.quotasFor(who, bulk)
+// Traffic says which quotas a request counts towards.
+type Traffic uint8
+
+// The kinds of traffic.
+const (
+	Control Traffic = iota // carries no records, and is never refused because of bytes
+	Writes
+	Reads
+)
+
+// Admit charges a request to the caller's quotas, or refuses it. A superuser's
+// Control requests are exempt, so that it can always correct a quota.
+func (c *Controller) Admit(who *Caller, bytes int, t Traffic) error {
+	quotas := c.quotasFor(who, t)
 	if len(quotas) == 0 {
 		return nil
 	}
 	now := c.config.Now()
 	for _, q := range quotas {
-		if err := q.Check(now, bulk); err != nil {
+		if err := q.Check(now, t != Control); err != nil {
 			return err
 		}
 	}
@@ -78,33 +90,36 @@ func (c *Controller) Admit(who *Caller, bytes int, bulk bool) error {
 
 // Charge is Admit for a listener that serves first and throttles afterwards: it
 // charges the request whatever the debt.
-func (c *Controller) Charge(who *Caller, bytes int, bulk bool) {
-	for _, q := range c.quotasFor(who, bulk) {
+func (c *Controller) Charge(who *Caller, bytes int, t Traffic) {
+	for _, q := range c.quotasFor(who, t) {
 		q.Charge(c.config.Now(), int64(bytes), 1)
 	}
 }
 
 // Debt returns the QUOTA error with the longest wait among the caller's quotas,
 // or nil if Admit would accept a request.
-func (c *Controller) Debt(who *Caller, bulk bool) (longest error) {
-	for _, q := range c.quotasFor(who, bulk) {
-		if err := q.Check(c.config.Now(), bulk); RetryAfter(err) > RetryAfter(longest) {
+func (c *Controller) Debt(who *Caller, t Traffic) (longest error) {
+	for _, q := range c.quotasFor(who, t) {
+		if err := q.Check(c.config.Now(), t != Control); RetryAfter(err) > RetryAfter(longest) {
 			longest = err
 		}
 	}
 	return longest
 }
 
-func (c *Controller) quotasFor(who *Caller, bulk bool) []*Quota {
-	if who != nil && who.Superuser && !bulk {
+func (c *Controller) quotasFor(who *Caller, t Traffic) []*Quota {
+	if who != nil && who.Superuser && t == Control {
 		return nil
+	}
+	if q := c.clientQuota(who, t); q != nil {
+		return append(slices.Clip(c.quotasOf(who)), q)
 	}
 	return c.quotasOf(who)
 }
 
 // LimitResponse lowers a response size to what the caller's quotas allow.
 func (c *Controller) LimitResponse(who *Caller, bytes int64) int64 {
-	for _, q := range c.quotasOf(who) {
+	for _, q := range c.quotasFor(who, Reads) {
 		bytes = q.LimitResponse(bytes)
 	}
 	return bytes
@@ -112,7 +127,7 @@ func (c *Controller) LimitResponse(who *Caller, bytes int64) int64 {
 
 // ChargeResponse charges fetched bytes to the caller's quotas.
 func (c *Controller) ChargeResponse(who *Caller, bytes int64) {
-	for _, q := range c.quotasOf(who) {
+	for _, q := range c.quotasFor(who, Reads) {
 		q.Charge(c.config.Now(), bytes, 0)
 	}
 }

@@ -49,6 +49,10 @@ func (l *limits) rates(scope wire.QuotaScope, name string) Rates {
 
 // Update applies the quotas in image, also to open connections. Calls must not overlap.
 func (c *Controller) Update(image *coord.Image) {
+	if version := image.TableVersion(ClientQuotaTable); version != c.clients.version {
+		c.clients.version = version
+		c.clients.set(ClientQuotas(image))
+	}
 	version := image.TableVersion(QuotaTable)
 	if version == c.limits.Load().version {
 		return

@@ -31,6 +31,7 @@ var (
 	connectionScope = &scope{func(string) string { return "a connection" }, wire.LimitConnectionBytes, wire.LimitConnectionRequests}
 	tenantScope     = &scope{func(name string) string { return "tenant " + name }, wire.LimitTenantBytes, wire.LimitTenantRequests}
 	userScope       = &scope{func(name string) string { return "user " + name }, wire.LimitTenantBytes, wire.LimitTenantRequests}
+	clientScope     = &scope{func(name string) string { return name }, wire.LimitTenantBytes, wire.LimitTenantRequests}
 	topicScope      = &scope{func(name string) string { return "topic " + strconv.Quote(name) }, wire.LimitTopicBytes, wire.LimitTopicRequests}
 )
 

@@ -67,3 +67,20 @@ func (u User) verifier(image *coord.Image, name string, m wire.Mechanism) wire.V
 	}
 	return wire.Verifier{Mechanism: m, Iterations: wire.MinIterations, Salt: key[:wire.SaltBytes], StoredKey: key, ServerKey: key}
 }
+
+// SaltedVerifier returns the verifier for a SaltedPassword of RFC 5802, and whether it is valid.
+func SaltedVerifier(m wire.Mechanism, iterations uint32, salt, salted []byte) (wire.Verifier, bool) {
+	newHash := sha512.New
+	if m == wire.SCRAMSHA256 {
+		newHash = sha256.New
+	}
+	key := func(name string) []byte {
+		h := hmac.New(newHash, salted)
+		io.WriteString(h, name)
+		return h.Sum(nil)
+	}
+	stored := newHash()
+	stored.Write(key("Client Key"))
+	v := wire.Verifier{Mechanism: m, Iterations: iterations, Salt: slices.Clone(salt), StoredKey: stored.Sum(nil), ServerKey: key("Server Key")}
+	return v, v.Valid() && len(salted) == stored.Size()
+}

@@ -60,6 +60,25 @@ var rules = map[protocol.Key]rule{
 	protocol.DescribeACLs: {onCluster: wire.OpDescribe},
 	protocol.CreateACLs:   {onCluster: wire.OpAlter},
 	protocol.DeleteACLs:   {onCluster: wire.OpAlter},
+
+	protocol.WriteTxnMarkers:              {onCluster: wire.OpAlter},
+	protocol.AlterReplicaLogDirs:          {onCluster: wire.OpAlter},
+	protocol.DescribeLogDirs:              {onCluster: wire.OpDescribe},
+	protocol.ElectLeaders:                 {onCluster: wire.OpAlter},
+	protocol.AlterPartitionReassignments:  {onCluster: wire.OpAlter},
+	protocol.ListPartitionReassignments:   {onCluster: wire.OpDescribe},
+	protocol.DescribeClientQuotas:         {onCluster: wire.OpDescribeConfigs},
+	protocol.AlterClientQuotas:            {onCluster: wire.OpAlterConfigs},
+	protocol.DescribeUserSCRAMCredentials: {onCluster: wire.OpDescribe},
+	protocol.AlterUserSCRAMCredentials:    {onCluster: wire.OpAlter},
+	protocol.DescribeQuorum:               {onCluster: wire.OpDescribe},
+	protocol.UpdateFeatures:               {onCluster: wire.OpAlter},
+	protocol.DescribeProducers:            {onTopic: wire.OpRead},
+	protocol.UnregisterBroker:             {onCluster: wire.OpAlter},
+	protocol.DescribeTransactions:         {onTxnID: wire.OpDescribe, onTopic: wire.OpDescribe},
+	protocol.ListTransactions:             {onTxnID: wire.OpDescribe},
+	protocol.AddRaftVoter:                 {onCluster: wire.OpAlter},
+	protocol.RemoveRaftVoter:              {onCluster: wire.OpAlter},
 }
 
 var denials = map[wire.ResourceType]protocol.Code{
@@ -127,4 +146,23 @@ func (c *conn) changeGroup(action, name, detail string, start func(done func(err
 		succeeded()
 	}
 	return err
+}
+
+// operationsOn lists the operations that Kafka has for each kind of resource.
+var operationsOn = map[wire.ResourceType][]wire.Op{
+	onTopic:   {wire.OpRead, wire.OpWrite, wire.OpCreate, wire.OpDelete, wire.OpAlter, wire.OpDescribe, wire.OpDescribeConfigs, wire.OpAlterConfigs},
+	onCluster: {wire.OpCreate, wire.OpAlter, wire.OpDescribe, wire.OpClusterAction, wire.OpDescribeConfigs, wire.OpAlterConfigs, wire.OpIdempotentWrite},
+}
+
+// authorizedOperations returns a bit for each operation that the caller may perform, if it asked.
+func authorizedOperations(c *conn, asked bool, kind wire.ResourceType, name string) (bits int32) {
+	if !asked {
+		return noOperations
+	}
+	for _, op := range operationsOn[kind] {
+		if c.caller.May(op, kind, name) {
+			bits |= 1 << op
+		}
+	}
+	return bits
 }

@@ -92,7 +92,7 @@ func (c *conn) alterACLs(add, remove []wire.ACL) error {
 
 func (c *conn) describeACLs(filter *protocol.ACLFilter) *protocol.DescribeACLsResponse {
 	found, err := c.findACLs(*filter)
-	resp := &protocol.DescribeACLsResponse{Code: aclErrors.code(err), Message: message(err)}
+	resp := &protocol.DescribeACLsResponse{Code: clusterErrors.code(err), Message: message(err)}
 	index := map[wire.ACL]int{} // of each resource in the response
 	for _, a := range found {
 		k, resource := kafkaACL(a), wire.ACL{Type: a.Type, Name: a.Name, Prefixed: a.Prefixed}
@@ -130,7 +130,7 @@ func (c *conn) createACLs(req *protocol.CreateACLsRequest) *protocol.CreateACLsR
 	failure, resp := c.alterACLs(valid, nil), new(protocol.CreateACLsResponse)
 	for _, err := range invalid {
 		err = cmp.Or(failure, err)
-		resp.Results = append(resp.Results, protocol.ACLResult{Code: aclErrors.code(err), Message: message(err)})
+		resp.Results = append(resp.Results, protocol.ACLResult{Code: clusterErrors.code(err), Message: message(err)})
 	}
 	return resp
 }
@@ -142,7 +142,7 @@ func (c *conn) deleteACLs(req *protocol.DeleteACLsRequest) *protocol.DeleteACLsR
 		if err == nil {
 			err = c.alterACLs(nil, found)
 		}
-		r := protocol.DeletedACLs{Code: aclErrors.code(err), Message: message(err)}
+		r := protocol.DeletedACLs{Code: clusterErrors.code(err), Message: message(err)}
 		for _, a := range found {
 			k := kafkaACL(a)
 			r.ACLs = append(r.ACLs, protocol.DeletedACL{

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -33,8 +34,10 @@ const (
 	opSubtract
 )
 
+var unservedResources = map[int8]string{8: "broker loggers", 16: "client metrics"}
+
 func unknownResource(c *conn, kind int8) error {
-	return errorf(protocol.InvalidRequest, "resources of type %d have no settings here", kind)
+	return notServed(c, protocol.InvalidRequest, "the settings of %s", cmp.Or(unservedResources[kind], fmt.Sprint("resource type ", kind)))
 }
 
 func describeConfigs(c *conn, req *protocol.DescribeConfigsRequest) *protocol.DescribeConfigsResponse {

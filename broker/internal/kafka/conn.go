@@ -59,7 +59,8 @@ type conn struct {
 	caller     *admission.Caller // nil until the client is identified
 	endLogin   func()            // from beginLogin; set while a SASL login is owed
 	mechanism  string
-	bareTokens bool // the next frame is a SASL token, not a request
+	software   string // name and version, from ApiVersions
+	bareTokens bool   // the next frame is a SASL token, not a request
 
 	// The request being served.
 	frame     *mem.Buf // begins with headerGrowth spare bytes
@@ -133,6 +134,7 @@ func (c *conn) serveRequest() (err error) {
 		if err := c.identify(); err != nil {
 			return err
 		}
+		c.caller.SetClient(c.header.ClientID)
 	}
 	if key != protocol.Produce { // which knows whether its client awaits a response
 		if wire.PeerClosed(c.socket) {
@@ -150,9 +152,10 @@ func (c *conn) serveRequest() (err error) {
 func (c *conn) unsupported() error {
 	h := c.header
 	if h.Key != protocol.APIVersions {
-		return fmt.Errorf("%w: API key %d version %d of client %.64q is not supported", errProtocol, h.Key, h.Version, h.ClientID)
+		logUnserved(c, fmt.Sprintf("%s version %d", h.Key.Name(), h.Version))
+		return errUnserved
 	}
-	resp := c.apiVersions(nil)
+	resp := c.apiVersions(new(protocol.APIVersionsRequest))
 	resp.Code, h.Version = protocol.UnsupportedVersion, 0
 	return c.respond(h, resp)
 }

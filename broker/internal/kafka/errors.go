@@ -141,7 +141,19 @@ var adminErrors = errorMap{retriable: protocol.RequestTimedOut, codes: map[wire.
 
 var findErrors = errorMap{retriable: protocol.CoordinatorNotAvailable}
 
-var aclErrors = errorMap{retriable: protocol.RequestTimedOut, codes: map[wire.Code]protocol.Code{
+// clusterErrors is for the requests that are authorized on the cluster.
+var clusterErrors = errorMap{retriable: protocol.RequestTimedOut, codes: map[wire.Code]protocol.Code{
 	wire.CodeInvalidName: protocol.InvalidRequest,
 	wire.CodeDenied:      protocol.ClusterAuthorizationFailed,
+	wire.CodeTooLarge:    protocol.PolicyViolation,
+	wire.CodeUnknownUser: protocol.ResourceNotFound,
 }}
+
+// clusterCode translates the error of a command for an API that has its own code for
+// a change that the controller finds invalid.
+func clusterCode(err error, invalid protocol.Code) protocol.Code {
+	if errors.Is(err, wire.CodeInvalidRequest) {
+		return invalid
+	}
+	return clusterErrors.code(err)
+}

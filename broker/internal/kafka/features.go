@@ -1,8 +1,11 @@
 package kafka
 
 import (
+	"slices"
+
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
 )
 
 // levelFeature is the cluster's feature level under a name of Kafka's kind.
@@ -31,4 +34,38 @@ func listFeatures(resp *protocol.APIVersionsResponse, image *coord.Image, apiVer
 			resp.Finalized = append(resp.Finalized, protocol.FinalizedFeature{Name: f.name, Min: v, Max: v})
 		}
 	}
+}
+
+func updateFeatures(c *conn, req *protocol.UpdateFeaturesRequest) *protocol.UpdateFeaturesResponse {
+	var level coord.Level
+	err := onCurrentCluster(c)
+	if err == nil {
+		level, err = requestedLevel(c.Image().Level(), req.Updates)
+	}
+	if err == nil {
+		_, err = await(c, func(done func(wire.Message, error)) {
+			c.Operator.AlterCluster(c.caller, &wire.AlterClusterRequest{Action: wire.ClusterUpgrade, Value: int64(level), ValidateOnly: req.ValidateOnly}, done)
+		})
+	}
+	resp := &protocol.UpdateFeaturesResponse{Code: clusterErrors.code(err), Message: message(err)}
+	for _, u := range req.Updates {
+		resp.Results = append(resp.Results, protocol.NamedResult{Name: u.Name, Code: resp.Code, Message: resp.Message})
+	}
+	return resp
+}
+
+// requestedLevel returns the feature level that has the updates. An upgrade cannot be
+// undone, so only levelFeature asks for one.
+func requestedLevel(level coord.Level, updates []protocol.FeatureUpdate) (coord.Level, error) {
+	for _, u := range updates {
+		if u.Name == levelFeature && int16(level) < u.Version && u.Version <= int16(coord.MaxLevel) {
+			level = coord.Level(u.Version)
+		}
+	}
+	for _, u := range updates {
+		if !slices.ContainsFunc(features, func(f feature) bool { return f.name == u.Name && f.versions[level] == u.Version }) {
+			return 0, errorf(protocol.InvalidUpdateVersion, "%.60q cannot be set to %d: all features follow %s, which can only rise, up to %d", u.Name, u.Version, levelFeature, coord.MaxLevel)
+		}
+	}
+	return level, nil
 }

@@ -20,7 +20,13 @@ func (c *conn) clusterID() string { return base64.RawURLEncoding.EncodeToString(
 
 // endpoint returns the Kafka listener of a broker, if it is live and has one.
 func endpoint(b *coord.Broker) (protocol.Broker, bool) {
-	if b == nil || b.Fenced {
+	e, ok := address(b)
+	return e, ok && !b.Fenced
+}
+
+// address is endpoint for a broker that need not be live.
+func address(b *coord.Broker) (protocol.Broker, bool) {
+	if b == nil {
 		return protocol.Broker{}, false
 	}
 	host, port, _ := net.SplitHostPort(b.Addr(coord.ListenerKafka))
@@ -65,17 +71,43 @@ func (c *conn) hidden(topics []*coord.Topic) wire.NodeID {
 	return hidden
 }
 
-func (c *conn) describeCluster(*protocol.DescribeClusterRequest) *protocol.DescribeClusterResponse {
-	all, controller := brokers(c.Image(), c.hidden(nil))
-	resp := &protocol.DescribeClusterResponse{ClusterID: c.clusterID(), Controller: controller, Operations: noOperations}
-	for _, b := range all {
-		resp.Brokers = append(resp.Brokers, protocol.ClusterBroker(b))
+func (c *conn) describeCluster(req *protocol.DescribeClusterRequest) *protocol.DescribeClusterResponse {
+	const ofBrokers, ofControllers = 1, 2
+	resp := &protocol.DescribeClusterResponse{EndpointType: ofBrokers, ClusterID: c.clusterID(), Operations: clusterOperations(c, req.Operations)}
+	if req.EndpointType != ofBrokers {
+		if resp.Code = protocol.UnsupportedEndpointType; req.EndpointType == ofControllers {
+			resp.Code = protocol.MismatchedEndpointType
+		}
+		resp.Controller, resp.Message = -1, message(notServed(c, resp.Code, "controller endpoints; use --bootstrap-server"))
+		return resp
 	}
+	add := func(b protocol.Broker, fenced bool) {
+		resp.Brokers = append(resp.Brokers, protocol.ClusterBroker{Node: b.Node, Host: b.Host, Port: b.Port, Rack: b.Rack, Fenced: fenced})
+	}
+	image := c.Image()
+	live, controller := brokers(image, c.hidden(nil))
+	for _, b := range live {
+		add(b, false)
+	}
+	for _, b := range image.Brokers() {
+		if e, ok := address(b); ok && req.Fenced && !slices.Contains(live, e) {
+			add(e, true)
+		}
+	}
+	resp.Controller = controller
 	return resp
 }
 
+// clusterOperations returns the caller's operations on the cluster, if it asked and may know.
+func clusterOperations(c *conn, asked bool) int32 {
+	if asked && !c.caller.May(wire.OpDescribe, onCluster, "") {
+		return 0
+	}
+	return authorizedOperations(c, asked, onCluster, "")
+}
+
 func (c *conn) metadata(req *protocol.MetadataRequest) *protocol.MetadataResponse {
-	resp := &protocol.MetadataResponse{ClusterID: c.clusterID(), Operations: noOperations}
+	resp := &protocol.MetadataResponse{ClusterID: c.clusterID(), Operations: clusterOperations(c, req.ClusterOperations)}
 	var topics []*coord.Topic
 	if req.Topics == nil || len(req.Topics) == 0 && c.header.Version == 0 {
 		topics = slices.DeleteFunc(slices.Clone(c.Image().Topics()), func(t *coord.Topic) bool { return !c.visible(onTopic, t.Name) })
@@ -94,7 +126,9 @@ func (c *conn) metadata(req *protocol.MetadataRequest) *protocol.MetadataRespons
 		live[wire.NodeID(b.Node)] = true
 	}
 	for _, t := range topics {
-		resp.Topics = append(resp.Topics, c.topicMetadata(t, live))
+		m := c.topicMetadata(t, live)
+		m.Operations = authorizedOperations(c, req.TopicOperations, onTopic, t.Name)
+		resp.Topics = append(resp.Topics, m)
 	}
 	return resp
 }
@@ -135,7 +169,7 @@ func (c *conn) topicMetadata(t *coord.Topic, live map[wire.NodeID]bool) protocol
 			}
 		}
 	}
-	return protocol.TopicMetadata{Name: t.Name, ID: topicUUID(t.ID), Partitions: partitions, Operations: noOperations}
+	return protocol.TopicMetadata{Name: t.Name, ID: topicUUID(t.ID), Partitions: partitions}
 }
 
 func (c *conn) findCoordinator(req *protocol.FindCoordinatorRequest) *protocol.FindCoordinatorResponse {
@@ -151,7 +185,7 @@ func (c *conn) coordinator(req *protocol.FindCoordinatorRequest) (protocol.Broke
 	if req.Type == 1 {
 		kind, resource = wire.TxnCoordinator, onTxnID
 	} else if req.Type != 0 {
-		return protocol.Broker{}, errorf(protocol.InvalidRequest, "coordinator type %d is not supported", req.Type)
+		return protocol.Broker{}, notServed(c, protocol.InvalidRequest, "coordinator type %d", req.Type)
 	}
 	node, err := awaitOn(c, resource, req.Key, func(done func(wire.NodeID, error)) {
 		c.Locator.Find(kind, req.Key, func(node wire.NodeID, _ int32, err error) { done(node, err) })

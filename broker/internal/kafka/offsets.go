@@ -6,14 +6,47 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/tier"
 	"github.com/teralog/teralog/wire"
 )
 
 // Times with a special meaning in ListOffsets.
 const (
-	timeLatest   = -1
-	timeEarliest = -2
+	timeLatest        = -1
+	timeEarliest      = -2
+	timeGreatest      = -3
+	timeEarliestLocal = -4
+	timeLatestTiered  = -5
+	timeNextUpload    = -6
 )
+
+// specialTimes gives the native query behind each, and the version that introduced it.
+var specialTimes = map[int64]struct {
+	kind  wire.OffsetKind
+	since int16
+}{
+	timeLatest:        {wire.Latest, 1},
+	timeEarliest:      {wire.Earliest, 1},
+	timeGreatest:      {wire.Greatest, 7},
+	timeEarliestLocal: {wire.Earliest, 8},
+	timeLatestTiered:  {wire.Earliest, 9},
+	timeNextUpload:    {wire.Earliest, 11},
+}
+
+// tierOffset answers a query about tiered storage, given the start of the whole log.
+func tierOffset(c *conn, q wire.OffsetQuery, start wire.Offset) wire.Offset {
+	id := wire.PartitionID{Topic: q.Topic, Partition: q.Partition}
+	t, replica, stored := c.Image().TopicByID(q.Topic), c.Replicas.Replica(id), tier.Stored(c.Image(), id)
+	switch {
+	case q.Time == timeEarliestLocal && replica != nil:
+		return max(start, replica.View().Start)
+	case q.Time == timeLatestTiered && stored.End > stored.Start:
+		return stored.End - 1
+	case q.Time == timeNextUpload && t != nil && t.Config.Tiered:
+		return max(start, stored.End)
+	}
+	return -1
+}
 
 func (c *conn) listOffsets(req *protocol.ListOffsetsRequest) *protocol.ListOffsetsResponse {
 	var queries []wire.OffsetQuery
@@ -21,13 +54,10 @@ func (c *conn) listOffsets(req *protocol.ListOffsetsRequest) *protocol.ListOffse
 	topics := eachPartition(req.Topics, func(topic string, q *protocol.OffsetQuery, r *protocol.OffsetResult) {
 		id, err := c.partition(topic, q.Partition)
 		query := wire.OffsetQuery{Topic: id.Topic, Partition: id.Partition, Epoch: leaderEpoch(q.LeaderEpoch), Kind: wire.AtEventTime, Time: q.Time}
-		switch {
-		case q.Time == timeLatest:
-			query.Kind = wire.Latest
-		case q.Time == timeEarliest:
-			query.Kind = wire.Earliest
-		case q.Time < 0:
-			err = errorf(protocol.UnsupportedVersion, "this query needs a newer version")
+		if special, ok := specialTimes[q.Time]; ok && c.header.Version >= special.since {
+			query.Kind = special.kind
+		} else if q.Time < 0 {
+			err = notServed(c, protocol.UnsupportedVersion, "time %d in ListOffsets version %d", q.Time, c.header.Version)
 		}
 		if *r = (protocol.OffsetResult{Partition: q.Partition, Code: readErrors.code(err), Time: -1, Offset: -1, LeaderEpoch: -1}); err == nil {
 			queries, results = append(queries, query), append(results, r)
@@ -44,6 +74,8 @@ func (c *conn) listOffsets(req *protocol.ListOffsetsRequest) *protocol.ListOffse
 		r.Code, r.Time, r.Offset = readErrors.code(found[i].Code), found[i].Time, int64(found[i].Offset)
 		if queries[i].Kind == wire.Latest && r.Code == protocol.OK {
 			r.LeaderEpoch = int32(found[i].Epoch) // older offsets may belong to older epochs
+		} else if queries[i].Time <= timeEarliestLocal && r.Code == protocol.OK {
+			r.Offset = int64(tierOffset(c, queries[i], found[i].Offset))
 		}
 	}
 	return &protocol.ListOffsetsResponse{Topics: topics}

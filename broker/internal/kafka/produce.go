@@ -101,7 +101,7 @@ func (c *conn) batchSpace(req *protocol.ProduceRequest) (*mem.Buf, []byte) {
 func (c *conn) checkProduce(req *protocol.ProduceRequest, topic string, q *protocol.ProducePartition) (*coord.Topic, error) {
 	switch {
 	case c.header.Version < 3:
-		return nil, errorf(protocol.UnsupportedVersion, "Produce before version 3 carries an old message format")
+		return nil, notServed(c, protocol.UnsupportedVersion, "Produce before version 3, which carries an old message format")
 	case req.Acks < -1 || req.Acks > 1:
 		return nil, errorf(protocol.InvalidRequiredAcks, "acks must be 0, 1 or all")
 	case c.quota.refusal != nil:

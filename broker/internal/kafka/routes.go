@@ -1,8 +1,10 @@
 package kafka
 
 import (
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/mem"
@@ -59,6 +61,25 @@ func newRoutes() map[protocol.Key]*route {
 		protocol.DescribeACLs:     handle((*conn).describeACLs),
 		protocol.CreateACLs:       handle((*conn).createACLs),
 		protocol.DeleteACLs:       handle((*conn).deleteACLs),
+
+		protocol.WriteTxnMarkers:              handle(writeTxnMarkers),
+		protocol.AlterReplicaLogDirs:          handle(alterReplicaLogDirs),
+		protocol.DescribeLogDirs:              handle(describeLogDirs),
+		protocol.ElectLeaders:                 handle(electLeaders),
+		protocol.AlterPartitionReassignments:  handle(alterReassignments),
+		protocol.ListPartitionReassignments:   handle(listReassignments),
+		protocol.DescribeClientQuotas:         handle(describeClientQuotas),
+		protocol.AlterClientQuotas:            handle(alterClientQuotas),
+		protocol.DescribeUserSCRAMCredentials: handle(describeUsers),
+		protocol.AlterUserSCRAMCredentials:    handle(alterUsers),
+		protocol.DescribeQuorum:               handle(describeQuorum),
+		protocol.UpdateFeatures:               handle(updateFeatures),
+		protocol.DescribeProducers:            handle(describeProducers),
+		protocol.UnregisterBroker:             handle(unregisterBroker),
+		protocol.DescribeTransactions:         handle(describeTransactions),
+		protocol.ListTransactions:             handle(listTransactions),
+		protocol.AddRaftVoter:                 handle(addVoter),
+		protocol.RemoveRaftVoter:              handle(removeVoter),
 	}
 }
 
@@ -73,7 +94,8 @@ func handle[Request, Response any](f func(*conn, *Request) *Response) *route {
 	}}
 }
 
-func (c *conn) apiVersions(*protocol.APIVersionsRequest) *protocol.APIVersionsResponse {
+func (c *conn) apiVersions(req *protocol.APIVersionsRequest) *protocol.APIVersionsResponse {
+	c.software = strings.TrimSpace(fmt.Sprintf("%.64s %.32s", req.Software, req.SoftwareVersion))
 	resp := new(protocol.APIVersionsResponse)
 	for _, key := range slices.Sorted(maps.Keys(c.routes)) {
 		api := protocol.APIs[key]

@@ -34,6 +34,8 @@ type Config struct {
 	Cluster   wire.UUID
 	Data      *dataplane.Plane
 	Admin     *admin.Topics
+	Operator  *admin.Service
+	Local     *admin.Local
 	Locator   coordinators.Locator
 	Groups    *group.Coordinator
 	Txns      *coordinators.Txns
@@ -67,6 +69,7 @@ type Server struct {
 	buffers  *mem.Pool
 	decoders chan *wire.Decoder // bounds the batches being decompressed
 	stats    struct{ connections, rejected, violations, sequencesReused atomic.Int64 }
+	unserved notices
 	lastWarn atomic.Int64 // Unix seconds
 
 	mu               sync.Mutex         // orders conns.Add before drain, and guards the next two
@@ -111,7 +114,7 @@ func (s *Server) noteClose(remote net.Addr, err error) {
 		return
 	}
 	s.stats.violations.Add(1)
-	if now := time.Now().Unix(); s.lastWarn.Swap(now) != now {
+	if now := time.Now().Unix(); err != errUnserved && s.lastWarn.Swap(now) != now {
 		s.Log.Warn("closed a Kafka connection", "remote", remote, "err", err)
 	}
 }

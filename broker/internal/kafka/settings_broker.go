@@ -91,7 +91,7 @@ func staticConfigs(c *conn) (entries []protocol.ConfigEntry) {
 	var dirs []string
 	for _, d := range self.Dirs {
 		if !d.MetadataOnly {
-			dirs = append(dirs, d.Path)
+			dirs = append(dirs, absolute(d.Path))
 		}
 	}
 	replicas, minISR := defaultReplication(c.Image())
@@ -165,7 +165,7 @@ func alterBrokerConfigs(c *conn, name string, a alteration) error {
 		change.unset(name)
 	}
 	for _, config := range set {
-		err = cmp.Or(err, change.set(config.Name, strings.TrimSpace(*config.Value)))
+		err = cmp.Or(err, change.set(c, config.Name, strings.TrimSpace(*config.Value)))
 	}
 	if err == nil && len(change.defaults.Set)+len(change.defaults.Unset) > 0 {
 		err = c.submit(change.defaults)
@@ -194,7 +194,7 @@ func (b *brokerChange) unset(name string) {
 	}
 }
 
-func (b *brokerChange) set(name, value string) error {
+func (b *brokerChange) set(c *conn, name, value string) error {
 	switch s, kind := kafkaconfig.DefaultedBy(name), throttles[name]; {
 	case kind != "":
 		rate, err := strconv.ParseInt(value, 10, 64)
@@ -203,7 +203,7 @@ func (b *brokerChange) set(name, value string) error {
 		}
 		b.throttles = append(b.throttles, kind.Set(b.node, rate))
 	case s == nil:
-		return errorf(protocol.InvalidRequest, "%.60q cannot be changed at run time; only topic defaults and replication throttles can", name)
+		return notServed(c, protocol.InvalidRequest, "changes of the broker setting %.60q, only of topic defaults and throttles", name)
 	case b.node != wire.NoNode:
 		return errorf(protocol.InvalidRequest, "%s is the same on all brokers; set it with --broker-defaults", name)
 	default:

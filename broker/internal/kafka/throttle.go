@@ -34,20 +34,28 @@ type throttling struct {
 	paused  time.Duration // before the current request
 }
 
-func (c *conn) bulk() bool { return c.header.Key == protocol.Produce || c.header.Key == protocol.Fetch }
+func (c *conn) traffic() admission.Traffic {
+	switch c.header.Key {
+	case protocol.Produce:
+		return admission.Writes
+	case protocol.Fetch:
+		return admission.Reads
+	}
+	return admission.Control
+}
 
 // chargeQuotas charges the current request.
 func (c *conn) chargeQuotas(bytes int) {
-	if c.quota.refusal = c.Admission.Debt(c.caller, c.bulk()); admission.RetryAfter(c.quota.refusal) <= maxDebt {
+	if c.quota.refusal = c.Admission.Debt(c.caller, c.traffic()); admission.RetryAfter(c.quota.refusal) <= maxDebt {
 		c.quota.refusal = nil
-		c.Admission.Charge(c.caller, bytes, c.bulk())
+		c.Admission.Charge(c.caller, bytes, c.traffic())
 	}
 }
 
 // throttle schedules a pause for the caller's debt, and announces it in resp,
 // which points to the response to the current request.
 func (c *conn) throttle(resp any) {
-	debt := c.Admission.Debt(c.caller, c.bulk())
+	debt := c.Admission.Debt(c.caller, c.traffic())
 	if debt == nil {
 		return
 	}
@@ -69,7 +77,7 @@ func (c *conn) awaitQuota() {
 	}
 	began := time.Now()
 	if c.pauseWhileConnected(until.Sub(began)) {
-		c.pauseWhileConnected(min(admission.RetryAfter(c.Admission.Debt(c.caller, c.bulk())), maxDebt) + nativeHeadStart)
+		c.pauseWhileConnected(min(admission.RetryAfter(c.Admission.Debt(c.caller, c.traffic())), maxDebt) + nativeHeadStart)
 	}
 	c.quota.paused = time.Since(began)
 }

@@ -39,6 +39,24 @@ var nativeAPIs = map[protocol.Key]wire.API{
 	protocol.DescribeACLs:            wire.APIListACLs,
 	protocol.CreateACLs:              wire.APIAlterACLs,
 	protocol.DeleteACLs:              wire.APIAlterACLs,
+
+	protocol.WriteTxnMarkers:              wire.APIAbortTxn,
+	protocol.AlterReplicaLogDirs:          wire.APIAlterCluster,
+	protocol.DescribeLogDirs:              wire.APIListPartitions,
+	protocol.ElectLeaders:                 wire.APIAlterCluster,
+	protocol.AlterPartitionReassignments:  wire.APIAlterCluster,
+	protocol.ListPartitionReassignments:   wire.APIListPartitions,
+	protocol.DescribeClientQuotas:         wire.APIListQuotas,
+	protocol.AlterClientQuotas:            wire.APISetClientQuotas,
+	protocol.DescribeUserSCRAMCredentials: wire.APIListUsers,
+	protocol.AlterUserSCRAMCredentials:    wire.APIAlterUser,
+	protocol.DescribeQuorum:               wire.APIDescribeCluster,
+	protocol.UpdateFeatures:               wire.APIAlterCluster,
+	protocol.UnregisterBroker:             wire.APIAlterCluster,
+	protocol.DescribeTransactions:         wire.APIListTxns,
+	protocol.ListTransactions:             wire.APIListTxns,
+	protocol.AddRaftVoter:                 wire.APIAlterCluster,
+	protocol.RemoveRaftVoter:              wire.APIAlterCluster,
 }
 
 // timedEvery matches the native listener, so that both weigh the same in a histogram.

@@ -152,7 +152,7 @@ func (c *conn) createPartitions(req *protocol.CreatePartitionsRequest) *protocol
 	resp := new(protocol.CreatePartitionsResponse)
 	for _, q := range req.Topics {
 		err := c.growTopic(q, req.ValidateOnly)
-		resp.Topics = append(resp.Topics, protocol.TopicResult{Name: q.Name, Code: adminErrors.code(err), Message: message(err)})
+		resp.Topics = append(resp.Topics, protocol.NamedResult{Name: q.Name, Code: adminErrors.code(err), Message: message(err)})
 	}
 	return resp
 }

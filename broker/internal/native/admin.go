@@ -1,6 +1,7 @@
 package native
 
 import (
+	"github.com/teralog/teralog/broker/internal/admin"
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -15,7 +16,7 @@ func (s *Server) createTopic(c *wire.Call) {
 	c.DropBody()
 	cmd := coord.CreateTopic{
 		Request: req.Request, Name: req.Name, Partitions: req.Partitions, Replication: req.Replication,
-		Settings: req.Settings, ValidateOnly: req.ValidateOnly,
+		Settings: req.Settings, ValidateOnly: req.ValidateOnly, Placement: admin.Placement(req.Placement),
 	}
 	s.Topics.Create(s.caller(c), cmd, func(r coord.Result, err error) { s.finish(c, &wire.CreateTopicResponse{ID: r.Topic}, err) })
 }

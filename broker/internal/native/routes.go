@@ -63,15 +63,16 @@ func (s *Server) clientHandlers() node.Handlers {
 		wire.APIHealth:          handle(s, s.health),
 		wire.APIRecovery:        handle(s, s.recovery),
 
-		wire.APIAlterUser:      handle(s, s.Security.AlterUser),
-		wire.APIListUsers:      handle(s, s.Security.ListUsers),
-		wire.APIAlterACLs:      handle(s, s.alterACLs),
-		wire.APIListACLs:       handle(s, s.Security.ListACLs),
-		wire.APICheckACL:       handle(s, s.Security.CheckACL),
-		wire.APISetQuota:       handle(s, s.Security.SetQuota),
-		wire.APIListQuotas:     handle(s, s.Security.ListQuotas),
-		wire.APIPrepareHandler: handle(s, s.Security.PrepareHandler),
-		wire.APIReadAudit:      handle(s, s.Security.Trail.Read),
+		wire.APIAlterUser:       handle(s, s.Security.AlterUser),
+		wire.APIListUsers:       handle(s, s.Security.ListUsers),
+		wire.APIAlterACLs:       handle(s, s.alterACLs),
+		wire.APIListACLs:        handle(s, s.Security.ListACLs),
+		wire.APICheckACL:        handle(s, s.Security.CheckACL),
+		wire.APISetQuota:        handle(s, s.Security.SetQuota),
+		wire.APISetClientQuotas: handle(s, s.Security.SetClientQuotas),
+		wire.APIListQuotas:      handle(s, s.Security.ListQuotas),
+		wire.APIPrepareHandler:  handle(s, s.Security.PrepareHandler),
+		wire.APIReadAudit:       handle(s, s.Security.Trail.Read),
 	}
 }
 
@@ -86,6 +87,7 @@ func (s *Server) PeerHandlers() node.Handlers {
 		wire.APIJoinTxn:      handlePeer(txns.join),
 		wire.APIWriteMarkers: handlePeer(txns.writeMarkers),
 		wire.APIResolveTxn:   handlePeer(txns.resolve),
+		wire.APIAbortTxn:     handlePeer(asBroker(txns.abort)),
 		wire.APIRelease:      handlePeer(delays.Release),
 		wire.APIImportDelays: handlePeer(delays.Import),
 		wire.APICancelDelay:  handlePeer(delays.CancelHere),

@@ -95,7 +95,7 @@ func (s *Server) ServeCall(c *wire.Call) {
 		c.ReplyError(err)
 		return
 	}
-	if err := s.Admission.Admit(who, c.Len(), c.API == wire.APIProduce || c.API == wire.APISchedule || c.API == wire.APIFetch); err != nil {
+	if err := s.Admission.Admit(who, c.Len(), trafficOf(c.API)); err != nil {
 		c.HoldOff(min(admission.RetryAfter(err), MaxHoldOff))
 		s.refuse(c, err)
 		return
@@ -105,6 +105,16 @@ func (s *Server) ServeCall(c *wire.Call) {
 	} else {
 		r.serve(c)
 	}
+}
+
+func trafficOf(api wire.API) admission.Traffic {
+	switch api {
+	case wire.APIProduce, wire.APISchedule:
+		return admission.Writes
+	case wire.APIFetch:
+		return admission.Reads
+	}
+	return admission.Control
 }
 
 // serveChecked applies the request's access rule. current says that the

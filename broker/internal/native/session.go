@@ -14,6 +14,7 @@ import (
 type session struct {
 	tenant  string                           // of its listener; empty for the main ones
 	login   *auth.Conn                       // set at Hello
+	client  string                           // likewise
 	caller  atomic.Pointer[admission.Caller] // of the latest request
 	stream  dataplane.Stream                 // keeps its produce requests in order
 	fetches *dataplane.Session               // used only by the reader
@@ -40,7 +41,12 @@ func (s *Server) caller(c *wire.Call) *admission.Caller { return s.session(c).ca
 
 // greet begins the login of a client connection at its Hello.
 func (s *Server) greet(c *wire.Call) (err error) {
+	var hello wire.HelloRequest
+	if err := c.Decode(&hello); err != nil {
+		return err
+	}
 	conn := s.session(c)
+	conn.client = hello.Client
 	conn.login = s.Logins.Accept(cmp.Or(conn.tenant, admission.DefaultTenant), c.Remote(), c.TLS(), c.Closer())
 	if !s.Logins.Required {
 		_, err = conn.login.Caller() // applies the connection quota
@@ -75,6 +81,7 @@ func (s *Server) identify(c *wire.Call) (*admission.Caller, error) {
 	}
 	who, err := conn.login.Caller()
 	if err == nil && conn.caller.Load() != who {
+		who.SetClient(conn.client)
 		conn.caller.Store(who)
 	}
 	return who, err

@@ -144,13 +144,35 @@ func (ds *Dirs) measure() {
 	ds.reports.Store(&all)
 }
 
-// Spaces lists the directories that take new replicas. In a cluster it uses the
-// last measurement, so that a hung disk cannot hold up the controller.
-func (ds *Dirs) Spaces() (all []coord.DirSpace) {
+// DataStatus is Status without a directory that holds only the metadata.
+func (ds *Dirs) DataStatus() []DirStatus {
+	if ds.config.MetadataOnly {
+		return ds.Status()[1:]
+	}
+	return ds.Status()
+}
+
+// Space returns the bytes of a directory's disk as Spaces measures them, or -1.
+func (ds *Dirs) Space(id wire.UUID) (total, free int64) {
+	for _, d := range ds.measured() {
+		if d.ID == id {
+			return d.Total, d.Free
+		}
+	}
+	return -1, -1
+}
+
+func (ds *Dirs) measured() []wire.DirReport {
 	if !ds.config.clustered() {
 		ds.measure()
 	}
-	for _, d := range *ds.reports.Load() {
+	return *ds.reports.Load()
+}
+
+// Spaces lists the directories that take new replicas. In a cluster it uses the
+// last measurement, so that a hung disk cannot hold up the controller.
+func (ds *Dirs) Spaces() (all []coord.DirSpace) {
+	for _, d := range ds.measured() {
 		all = append(all, coord.DirSpace{ID: d.ID, Free: d.Free})
 	}
 	return all

@@ -13,7 +13,7 @@ import (
 // ListQuotas lists the quotas set at run time.
 func (s *Service) ListQuotas(_ *admission.Caller, _ *wire.ListQuotasRequest, reply func(wire.Message, error)) {
 	s.answer(reply, func(image *coord.Image) (wire.Message, error) {
-		resp := new(wire.ListQuotasResponse)
+		resp := &wire.ListQuotasResponse{Clients: admission.ClientQuotas(image)}
 		for item := range image.Items(admission.QuotaTable, "") {
 			resp.Quotas = append(resp.Quotas, admission.DecodeQuota(item))
 		}

@@ -100,3 +100,50 @@ func (s *Service) UserCommand(who *admission.Caller, image *coord.Image, req *wi
 	}
 	return s.Trail.Wrap(who, coord.Put{Request: req.Request, Ops: []coord.Op{op}}, r)
 }
+
+// A VerifierChange replaces or removes a user's verifiers for some mechanisms.
+type VerifierChange struct {
+	Request wire.UUID
+	User    string
+	Set     []wire.Verifier
+	Remove  []wire.Mechanism
+}
+
+// AlterVerifiers is AlterUser for Kafka's tools, which know a user only by its verifiers.
+// The first one creates the user, and the last deletes it unless it has other attributes.
+func (s *Service) AlterVerifiers(who *admission.Caller, change VerifierChange, done func(error)) {
+	s.withCurrent(done, func(image *coord.Image) {
+		req, err := change.request(auth.Lookup(image, change.User))
+		if err == nil {
+			err = checkUserRequest(image, req)
+		}
+		if err != nil {
+			done(err)
+			return
+		}
+		s.Publish(s.UserCommand(who, image, req), func(err error) { done(retryConflict(err)) })
+	})
+}
+
+func (c VerifierChange) request(u auth.User) (*wire.AlterUserRequest, error) {
+	remove := func(m wire.Mechanism) (found bool) {
+		before := len(u.Verifiers)
+		u.Verifiers = slices.DeleteFunc(u.Verifiers, func(v wire.Verifier) bool { return v.Mechanism == m })
+		return len(u.Verifiers) < before
+	}
+	for _, m := range c.Remove {
+		if !remove(m) {
+			return nil, wire.Errorf(wire.CodeUnknownUser, "user %.80q has no password for %s", c.User, m)
+		}
+	}
+	for _, v := range c.Set {
+		remove(v.Mechanism)
+	}
+	req := &wire.AlterUserRequest{Request: c.Request, Action: wire.UserSetPassword, User: wire.User{Name: c.User}, Verifiers: append(u.Verifiers, c.Set...)}
+	if u.Version == 0 {
+		req.Action = wire.UserCreate
+	} else if len(req.Verifiers) == 0 && (u.Tenant == "" && !u.Superuser || c.User == auth.Admin) {
+		req.Action = wire.UserDelete // which is refused for the admin
+	}
+	return req, nil
+}

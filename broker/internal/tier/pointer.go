@@ -69,12 +69,17 @@ func Unchanged(image *coord.Image, id wire.PartitionID) coord.Op {
 	return coord.Op{Table: table, Key: id.String(), Expect: version}
 }
 
+// Stored returns what the store holds of one partition.
+func Stored(image *coord.Image, id wire.PartitionID) wire.RemoteRange {
+	p, _ := lookup(image, id)
+	return p.remoteRange()
+}
+
 // Describe returns what the store holds of each partition of a topic.
 func Describe(image *coord.Image, t *coord.Topic) []wire.RemoteRange {
 	ranges := make([]wire.RemoteRange, len(t.Partitions))
 	for n := range ranges {
-		p, _ := lookup(image, wire.PartitionID{Topic: t.ID, Partition: int32(n)})
-		ranges[n] = p.remoteRange()
+		ranges[n] = Stored(image, wire.PartitionID{Topic: t.ID, Partition: int32(n)})
 	}
 	return ranges
 }

@@ -59,7 +59,8 @@ func (p Producer) identity() identity { return identity{p.ID, p.Epoch} }
 //	| 0 | 1 | shard: 14 bits | random: 48 bits |
 const shardShift = 48
 
-func shardOf(id wire.ProducerID) int32 { return int32((id - wire.FirstTxnProducer) >> shardShift) }
+// ShardOf returns the shard that coordinates a transactional producer.
+func ShardOf(id wire.ProducerID) int32 { return int32((id - wire.FirstTxnProducer) >> shardShift) }
 
 // A Config connects a Coordinator to its broker.
 type Config struct {
@@ -158,7 +159,7 @@ func (c *Coordinator) Abort(p wire.TxnProducer, done func(error)) {
 
 // Resolve serves a Participant.
 func (c *Coordinator) Resolve(q wire.ResolveTxnRequest, done func(wire.ResolveTxnResponse, error)) {
-	c.shards.DoAt(shardOf(q.Producer), func(m *machine) { m.resolve(q, done) }, func(err error) { done(wire.ResolveTxnResponse{}, err) })
+	c.shards.DoAt(ShardOf(q.Producer), func(m *machine) { m.resolve(q, done) }, func(err error) { done(wire.ResolveTxnResponse{}, err) })
 }
 
 // List describes the transactional ids of one shard.

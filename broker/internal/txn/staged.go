@@ -58,7 +58,7 @@ func (s *StagedSweep) Run() {
 // resolve ends t, unless its coordinator is going to. The next sweep retries a failure.
 func (s *StagedSweep) resolve(t stagedTxn) {
 	a := s.Participant
-	node := a.Coordinator(shardOf(t.producer))
+	node := a.Coordinator(ShardOf(t.producer))
 	if node == wire.NoNode {
 		return
 	}

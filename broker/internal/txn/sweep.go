@@ -60,7 +60,7 @@ func (a *Participant) settle(partition *repl.Partition, producer wire.ProducerID
 
 // resolve ends t, unless its coordinator is going to.
 func (a *Participant) resolve(partition *repl.Partition, view *repl.View, t storage.OpenTxn, done func(error)) {
-	node := a.Coordinator(shardOf(t.Producer))
+	node := a.Coordinator(ShardOf(t.Producer))
 	if node == wire.NoNode {
 		done(errNoCoordinator)
 		return

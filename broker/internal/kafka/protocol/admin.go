@@ -84,9 +84,9 @@ type (
 	}
 	CreatePartitionsResponse struct {
 		ThrottleMillis int32
-		Topics         []TopicResult
+		Topics         []NamedResult
 	}
-	TopicResult struct {
+	NamedResult struct {
 		Name    string
 		Code    Code
 		Message string `null:"zero"`

@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"cmp"
+	"fmt"
 	"math"
 	"reflect"
 )
@@ -49,6 +51,28 @@ const (
 	ConsumerGroupDescribe   Key = 69
 )
 
+// The keys that only operators use.
+const (
+	WriteTxnMarkers              Key = 27
+	AlterReplicaLogDirs          Key = 34
+	DescribeLogDirs              Key = 35
+	ElectLeaders                 Key = 43
+	AlterPartitionReassignments  Key = 45
+	ListPartitionReassignments   Key = 46
+	DescribeClientQuotas         Key = 48
+	AlterClientQuotas            Key = 49
+	DescribeUserSCRAMCredentials Key = 50
+	AlterUserSCRAMCredentials    Key = 51
+	DescribeQuorum               Key = 55
+	UpdateFeatures               Key = 57
+	DescribeProducers            Key = 61
+	UnregisterBroker             Key = 64
+	DescribeTransactions         Key = 65
+	ListTransactions             Key = 66
+	AddRaftVoter                 Key = 80
+	RemoveRaftVoter              Key = 81
+)
+
 // An API is a kind of request with its range of versions, inclusive.
 type API struct {
 	Name                   string
@@ -64,8 +88,8 @@ const never = math.MaxInt16
 var APIs = map[Key]API{
 	Produce:                 {"Produce", 0, 12, 9},
 	Fetch:                   {"Fetch", 4, 17, 12},
-	ListOffsets:             {"ListOffsets", 1, 6, 6},
-	Metadata:                {"Metadata", 0, 12, 9},
+	ListOffsets:             {"ListOffsets", 1, 11, 6},
+	Metadata:                {"Metadata", 0, 13, 9},
 	OffsetCommit:            {"OffsetCommit", 2, 10, 8},
 	OffsetFetch:             {"OffsetFetch", 1, 10, 6},
 	FindCoordinator:         {"FindCoordinator", 0, 3, 3},
@@ -96,10 +120,41 @@ var APIs = map[Key]API{
 	DeleteGroups:            {"DeleteGroups", 0, 2, 2},
 	IncrementalAlterConfigs: {"IncrementalAlterConfigs", 0, 1, 1},
 	OffsetDelete:            {"OffsetDelete", 0, 0, never},
-	DescribeCluster:         {"DescribeCluster", 0, 0, 0},
+	DescribeCluster:         {"DescribeCluster", 0, 2, 0},
 	ConsumerGroupHeartbeat:  {"ConsumerGroupHeartbeat", 0, 1, 0},
 	ConsumerGroupDescribe:   {"ConsumerGroupDescribe", 0, 1, 0},
+
+	WriteTxnMarkers:              {"WriteTxnMarkers", 1, 1, 1},
+	AlterReplicaLogDirs:          {"AlterReplicaLogDirs", 1, 2, 2},
+	DescribeLogDirs:              {"DescribeLogDirs", 1, 5, 2},
+	ElectLeaders:                 {"ElectLeaders", 0, 2, 2},
+	AlterPartitionReassignments:  {"AlterPartitionReassignments", 0, 1, 0},
+	ListPartitionReassignments:   {"ListPartitionReassignments", 0, 0, 0},
+	DescribeClientQuotas:         {"DescribeClientQuotas", 0, 1, 1},
+	AlterClientQuotas:            {"AlterClientQuotas", 0, 1, 1},
+	DescribeUserSCRAMCredentials: {"DescribeUserSCRAMCredentials", 0, 0, 0},
+	AlterUserSCRAMCredentials:    {"AlterUserSCRAMCredentials", 0, 0, 0},
+	DescribeQuorum:               {"DescribeQuorum", 0, 2, 0},
+	UpdateFeatures:               {"UpdateFeatures", 0, 2, 0},
+	DescribeProducers:            {"DescribeProducers", 0, 0, 0},
+	UnregisterBroker:             {"UnregisterBroker", 0, 0, 0},
+	DescribeTransactions:         {"DescribeTransactions", 0, 0, 0},
+	ListTransactions:             {"ListTransactions", 0, 2, 0},
+	AddRaftVoter:                 {"AddRaftVoter", 0, 0, 0},
+	RemoveRaftVoter:              {"RemoveRaftVoter", 0, 0, 0},
 }
+
+// unserved names Kafka's other APIs for clients.
+var unserved = map[Key]string{
+	38: "CreateDelegationToken", 39: "RenewDelegationToken", 40: "ExpireDelegationToken", 41: "DescribeDelegationToken",
+	71: "GetTelemetrySubscriptions", 72: "PushTelemetry",
+	76: "ShareGroupHeartbeat", 77: "ShareGroupDescribe", 78: "ShareFetch", 79: "ShareAcknowledge",
+	88: "StreamsGroupHeartbeat", 89: "StreamsGroupDescribe",
+	90: "DescribeShareGroupOffsets", 91: "AlterShareGroupOffsets", 92: "DeleteShareGroupOffsets",
+}
+
+// Name returns the name of any key, for messages.
+func (k Key) Name() string { return cmp.Or(APIs[k].Name, unserved[k], fmt.Sprint("API key ", k)) }
 
 // A Header starts every request.
 type Header struct {

@@ -49,6 +49,7 @@ type (
 		Controller     int32  `v:"1+"`
 		Topics         []TopicMetadata
 		Operations     int32 `v:"8-10"`
+		Code           Code  `v:"13+"`
 	}
 	Broker struct {
 		Node int32
@@ -78,22 +79,26 @@ type (
 // DescribeCluster lists the brokers.
 type (
 	DescribeClusterRequest struct {
-		Operations bool
+		Operations   bool
+		EndpointType int8 `v:"1+" absent:"1"` // 1: brokers; 2: controllers
+		Fenced       bool `v:"2+"`
 	}
 	DescribeClusterResponse struct {
 		ThrottleMillis int32
 		Code           Code
 		Message        string `null:"zero"`
+		EndpointType   int8   `v:"1+"`
 		ClusterID      string
 		Controller     int32
 		Brokers        []ClusterBroker
 		Operations     int32
 	}
 	ClusterBroker struct {
-		Node int32
-		Host string
-		Port int32
-		Rack string `null:"zero"`
+		Node   int32
+		Host   string
+		Port   int32
+		Rack   string `null:"zero"`
+		Fenced bool   `v:"2+"`
 	}
 )
 

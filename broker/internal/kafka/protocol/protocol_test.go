@@ -55,6 +55,11 @@ var requests = []any{
 	CreateTopicsRequest{}, DeleteTopicsRequest{}, CreatePartitionsRequest{}, DescribeConfigsRequest{},
 	AlterConfigsRequest[Config]{}, AlterConfigsRequest[ConfigChange]{},
 	SASLHandshakeRequest{}, SASLAuthenticateRequest{}, ACLFilter{}, CreateACLsRequest{}, DeleteACLsRequest{},
+	WriteTxnMarkersRequest{}, AlterReplicaLogDirsRequest{}, DescribeLogDirsRequest{}, ElectLeadersRequest{},
+	AlterReassignmentsRequest{}, ListReassignmentsRequest{}, DescribeClientQuotasRequest{}, AlterClientQuotasRequest{},
+	DescribeUsersRequest{}, AlterUsersRequest{}, DescribeQuorumRequest{}, UpdateFeaturesRequest{},
+	DescribeProducersRequest{}, UnregisterBrokerRequest{}, DescribeTransactionsRequest{}, ListTransactionsRequest{},
+	AddVoterRequest{}, RemoveVoterRequest{},
 }
 
 // FuzzRequests checks that whatever decodes has a stable encoding.

@@ -98,6 +98,7 @@ type (
 		Replica       int32
 		ReadCommitted bool `v:"2+"`
 		Topics        []Topic[OffsetQuery]
+		TimeoutMillis int32 `v:"10+"`
 	}
 	OffsetQuery struct {
 		Partition   int32

@@ -1,0 +1,152 @@
+package admission
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// ClientQuotaTable holds one item for each wire.ClientQuota.
+	ClientQuotaTable = "client.quotas"
+	// MaxClientName is how many bytes of a client's name count.
+	MaxClientName = 255
+
+	anonymousUser = "ANONYMOUS" // as in Kafka
+	maxClientRate = 1 << 50
+	maxAllowances = 1 << 16 // clients choose their names
+)
+
+// ClientQuotaOp returns the write that sets or removes q. Its user must be valid.
+func ClientQuotaOp(q wire.ClientQuota) coord.Op {
+	key := q.User + "\x00" + q.Limit + "\x00" + q.Client
+	return coord.Op{Table: ClientQuotaTable, Key: key, Value: wire.Append64(nil, math.Float64bits(q.Value)), Delete: q.Value == 0}
+}
+
+// ClientQuotas returns the quotas in ClientQuotaTable, ascending by user.
+func ClientQuotas(image *coord.Image) (all []wire.ClientQuota) {
+	for item := range image.Items(ClientQuotaTable, "") {
+		user, rest, _ := strings.Cut(item.Key, "\x00")
+		limit, client, _ := strings.Cut(rest, "\x00")
+		all = append(all, wire.ClientQuota{User: user, Client: client, Limit: limit, Value: math.Float64frombits(wire.NewReader(item.Value).U64())})
+	}
+	return all
+}
+
+// SetClient records what the client calls itself.
+func (who *Caller) SetClient(name string) {
+	if name = name[:min(len(name), MaxClientName)]; name != who.clientName() {
+		who.client.Store(new(strings.Clone(name)))
+	}
+}
+
+func (who *Caller) clientName() string {
+	if name := who.client.Load(); name != nil {
+		return *name
+	}
+	return ""
+}
+
+type clientKey struct {
+	user, client string
+	traffic      Traffic
+}
+
+// An allowance is a client quota with its wildcards filled in.
+type allowance struct {
+	rule         clientKey
+	user, client string
+}
+
+// clientQuotas enforces the client quotas.
+type clientQuotas struct {
+	version int64                               // of the table; belongs to Update
+	rates   atomic.Pointer[map[clientKey]int64] // nil: there are none
+
+	mu         sync.Mutex
+	allowances map[allowance]*Quota
+	nextSweep  time.Duration
+}
+
+func (c *clientQuotas) set(quotas []wire.ClientQuota) {
+	rates, traffic := map[clientKey]int64{}, map[string]Traffic{wire.ProduceRate: Writes, wire.FetchRate: Reads}
+	for _, q := range quotas {
+		if t, ok := traffic[q.Limit]; ok {
+			rates[clientKey{q.User, q.Client, t}] = int64(min(q.Value, maxClientRate))
+		}
+	}
+	if len(rates) == 0 {
+		c.rates.Store(nil)
+	} else {
+		c.rates.Store(&rates)
+	}
+}
+
+// clientQuota returns the most specific client quota of the caller, or nil.
+func (c *Controller) clientQuota(who *Caller, t Traffic) *Quota {
+	rates := c.clients.rates.Load()
+	if rates == nil || t == Control || who == nil || who.Tenant == "" {
+		return nil
+	}
+	user, client := cmp.Or(who.Principal, anonymousUser), who.clientName()
+	for _, u := range [...]string{user, wire.Wildcard, ""} {
+		for _, name := range [...]string{cmp.Or(client, wire.Wildcard), wire.Wildcard, ""} {
+			rule := clientKey{u, name, t}
+			if rate, ok := (*rates)[rule]; ok {
+				return c.clients.get(rule.allowanceOf(user, client), rate, c.config.Now())
+			}
+		}
+	}
+	return nil
+}
+
+func (rule clientKey) allowanceOf(user, client string) allowance {
+	a := allowance{rule: rule}
+	if rule.user != "" {
+		a.user = user
+	}
+	if rule.client != "" {
+		a.client = client
+	}
+	return a
+}
+
+func (a allowance) String() string {
+	text := [...]string{Writes: "the writes", Reads: "the fetches"}[a.rule.traffic]
+	if a.rule.client != "" {
+		text += " of client " + strconv.Quote(a.client)
+	}
+	if a.user != "" {
+		text += " of user " + a.user
+	}
+	return text
+}
+
+// get returns the state of an allowance. When there are too many, it forgets those
+// without a debt, and new clients share one until that has made space.
+func (c *clientQuotas) get(a allowance, rate int64, now mem.Now) *Quota {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.allowances) >= maxAllowances && now.Mono >= c.nextSweep {
+		c.nextSweep = now.Mono + 10*time.Second
+		maps.DeleteFunc(c.allowances, func(_ allowance, q *Quota) bool { return q.bytes.Wait(now) == 0 })
+	}
+	if len(c.allowances) >= maxAllowances && c.allowances[a] == nil {
+		a.client = a.rule.client
+	}
+	q := c.allowances[a]
+	if q == nil || q.rates.Bytes != rate {
+		q = newQuota(clientScope, a.String(), Rates{Bytes: rate})
+		c.allowances[a] = q
+	}
+	return q
+}

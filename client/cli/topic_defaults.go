@@ -1,0 +1,55 @@
+package cli
+
+import (
+	"context"
+	"io"
+	"slices"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/kafkaconfig"
+)
+
+func topicDefaults(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags(`Usage: teralog topic defaults [flags]
+
+Shows or changes the cluster's defaults for topic settings. A change applies at
+once to every topic without a value of its own, so it can delete records.
+
+  teralog topic defaults -c retention=30d -c flush=sync
+  teralog topic defaults --unset retention
+`, out)
+	var set, unset list
+	f.Var(&set, "c", "a default, key=value; may be repeated")
+	f.Var(&unset, "unset", "a default to remove; may be repeated")
+	f.alias("c", "config", "set")
+	dry := f.Bool("dry-run", false, "only check the change")
+	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
+		if len(set)+len(unset) == 0 {
+			return showDefaults(ctx, f, c)
+		}
+		settings, err := parseSettings(set)
+		if err != nil {
+			return err
+		}
+		if err := c.Operator().AlterTopicDefaults(ctx, client.TopicChange{Set: settings, Unset: unset, ValidateOnly: *dry}); err != nil {
+			return err
+		}
+		return f.report(map[string]any{"result": tense(*dry, "dry_run", "altered")}, "%s the topic defaults", tense(*dry, "would alter", "altered"))
+	})
+}
+
+func showDefaults(ctx context.Context, f *flags, c *client.Client) error {
+	d, err := c.DescribeCluster(ctx)
+	if err != nil {
+		return err
+	}
+	values, text := map[string]string{}, newTable("SETTING", "DEFAULT")
+	for _, s := range d.TopicDefaults {
+		values[s.Key] = s.Value
+		if slices.Contains(kafkaconfig.Ineffective(d.TopicDefaults), s) {
+			s.Value += " (no effect)"
+		}
+		text.row(s.Key, s.Value)
+	}
+	return f.print(values, text)
+}

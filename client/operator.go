@@ -1,0 +1,51 @@
+package client
+
+import (
+	"context"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// An Operator sets a cluster's defaults, limits and placement through its Client. Except
+// for SetNodeThrottle, its changes need feature level 3.
+type Operator struct{ c *Client }
+
+// Operator returns the operator's calls, which use c's connections.
+func (c *Client) Operator() Operator { return Operator{c} }
+
+// AlterTopicDefaults changes the settings of all topics without values of their own, also
+// future ones. Client.DescribeCluster returns the defaults. change.Replication must be 0.
+func (o Operator) AlterTopicDefaults(ctx context.Context, change TopicChange) error {
+	return o.c.alterTopic(ctx, wire.AlterTopicRequest{
+		Action: wire.TopicSetDefaults, Set: change.Set, Unset: change.Unset, Replication: change.Replication, ValidateOnly: change.ValidateOnly,
+	})
+}
+
+// AddPartitionsOn is Client.AddPartitions with the replicas of each new partition; see
+// TopicSpec.Placement.
+func (o Operator) AddPartitionsOn(ctx context.Context, name string, total int32, placement [][]wire.NodeID, validateOnly bool) error {
+	err := o.c.alterTopic(ctx, wire.AlterTopicRequest{Action: wire.TopicAddPartitions, Name: name, Partitions: total, Placement: placement, ValidateOnly: validateOnly})
+	if err == nil {
+		ctx, cancel := o.c.bounded(ctx)
+		defer cancel()
+		_, _ = o.c.meta.topic(ctx, name, true) // if this fails, the periodic refresh follows
+	}
+	return err
+}
+
+// SetNodeThrottle overrides Client.SetMoveThrottle for one broker. 0 removes the override.
+func (o Operator) SetNodeThrottle(ctx context.Context, node wire.NodeID, rate int64) error {
+	return o.c.alterCluster(ctx, wire.AlterClusterRequest{Action: wire.ClusterThrottleNode, Node: node, Value: rate})
+}
+
+// SetClientQuotas sets or removes up to 16 client quotas at once.
+func (o Operator) SetClientQuotas(ctx context.Context, quotas ...wire.ClientQuota) error {
+	return o.c.alter(ctx, &wire.SetClientQuotasRequest{Request: newRequest(), Quotas: quotas})
+}
+
+// ListClientQuotas lists the quotas that SetClientQuotas or Kafka's tools have set.
+func (o Operator) ListClientQuotas(ctx context.Context) ([]wire.ClientQuota, error) {
+	var resp wire.ListQuotasResponse
+	err := o.c.administer(ctx, new(wire.ListQuotasRequest), &resp)
+	return resp.Clients, err
+}
