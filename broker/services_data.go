@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/events"
 	"github.com/teralog/teralog/broker/internal/exitcode"
+	"github.com/teralog/teralog/broker/internal/health"
 	"github.com/teralog/teralog/broker/internal/mirror"
 	"github.com/teralog/teralog/broker/internal/monitor"
 	"github.com/teralog/teralog/broker/internal/trace"
@@ -33,6 +34,7 @@ const (
 func (b *Broker) dataService() (service, error) {
 	b.openAdmission()
 	c := dataplane.Config{
+		Node: b.node.ID(), Replicas: b.node.Set(),
 		Image: b.node.Image, Resolve: b.node.Barriers().Resolve, Partition: b.node.Leader, Dirs: b.node.Dirs().Open(), Admission: b.admission, Memory: b.server.Budget, Work: b.work, Now: b.env.Now,
 		Parallelism: 1, IOWorkers: cmp.Or(b.config.ReadWorkers, defaultReadWorkers), MaxDelayed: maxDelayedFetches, CatchUpRate: b.config.CatchUpRate,
 	}
@@ -41,6 +43,7 @@ func (b *Broker) dataService() (service, error) {
 	}
 	b.data = dataplane.New(c)
 	return service{
+		health:  func(r *health.Report) { monitor.CheckLeaderRacks(r, b.node.Image()) },
 		metrics: b.data.WriteMetrics,
 		run: func(ctx context.Context) {
 			mem.TrimPools(ctx, []*mem.Pool{b.server.Requests, b.server.Replies, dataplane.Buffers})

@@ -24,7 +24,7 @@ func (x *Consumer) choose(dst []asked, node wire.NodeID, now time.Duration) (_ [
 		return dst, 0
 	}
 	for _, c := range x.active {
-		if c.leader != node {
+		if c.source() != node {
 			continue
 		}
 		switch ok, w := c.wants(now); {
@@ -52,7 +52,7 @@ func (x *Consumer) choose(dst []asked, node wire.NodeID, now time.Duration) (_ [
 func (x *Consumer) backlogged(node wire.NodeID) bool {
 	unread := 0
 	for _, c := range x.active {
-		if c.leader == node {
+		if c.source() == node {
 			unread += c.bytes
 		}
 	}

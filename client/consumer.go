@@ -52,6 +52,10 @@ type ConsumerOptions struct {
 	// ReadCommitted leaves out the records of aborted transactions and stops
 	// before the first open one. End then means the last stable offset.
 	ReadCommitted bool
+
+	// Rack is where the consumer runs. It reads from an in-sync replica on a broker
+	// with the same rack, if there is one, and otherwise from the leader.
+	Rack string
 }
 
 // Reset selects where a consumer continues when its position is no longer in the

@@ -40,8 +40,10 @@ type cursor struct {
 	id    wire.PartitionID
 	bounds
 
-	leader  wire.NodeID // wire.NoNode: not known
-	current wire.Epoch  // the leader's
+	leader   wire.NodeID // wire.NoNode: not known
+	current  wire.Epoch  // the leader's
+	referred bool        // the leader has sent it to replica
+	replica  wire.NodeID
 
 	pos    wire.Offset // everything below was returned or holds nothing to return
 	ask    wire.Offset // everything below was fetched; pos or more

@@ -55,14 +55,14 @@ func (x *Consumer) aim(c *cursor) {
 	if c.asking || !c.live() || x.closed {
 		return
 	}
-	if c.leader == wire.NoNode {
+	if c.source() == wire.NoNode {
 		x.refresh()
 		return
 	}
-	f := x.fetchers[c.leader]
+	f := x.fetchers[c.source()]
 	if f == nil {
-		f = &fetcher{x: x, node: c.leader, wake: make(chan struct{}, fetchersPerNode)}
-		x.fetchers[c.leader] = f
+		f = &fetcher{x: x, node: c.source(), wake: make(chan struct{}, fetchersPerNode)}
+		x.fetchers[c.source()] = f
 		for range fetchersPerNode {
 			x.loops.Add(1)
 			go f.run()
@@ -86,7 +86,7 @@ func (f *fetcher) recall() {
 	now := x.c.now()
 	waits := slices.ContainsFunc(x.active, func(c *cursor) bool {
 		ok, _ := c.wants(now)
-		return ok && c.leader == f.node
+		return ok && c.source() == f.node
 	})
 	if waits && len(polls) > 0 && !slices.ContainsFunc(polls, func(g *fetching) bool { return !g.long }) {
 		g := polls[len(polls)-1]
@@ -196,7 +196,8 @@ func (x *Consumer) plan(g *fetching) (ok bool, wait time.Duration) {
 	}
 	x.used += g.reserved
 	g.req = wire.FetchRequest{Replica: wire.NoNode, MaxWaitMillis: uint32(x.o.MaxWait / time.Millisecond),
-		MinBytes: uint32(x.o.MinBytes), MaxBytes: uint32(records), Plain: x.o.Plain, ReadCommitted: x.o.ReadCommitted, Partitions: g.req.Partitions[:0]}
+		MinBytes: uint32(x.o.MinBytes), MaxBytes: uint32(records), Plain: x.o.Plain, ReadCommitted: x.o.ReadCommitted,
+		Rack: x.o.Rack, Partitions: g.req.Partitions[:0]}
 	if g.session != nil {
 		g.session.begin(g)
 	}
@@ -264,7 +265,7 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 			x.aim(c) // in a small buffer the other request may be in the way, too
 			continue
 		}
-		if c.leader != g.node {
+		if c.source() != g.node {
 			x.aim(c)
 			if err != nil || g.resp.Partitions[i].Code != wire.CodeOK {
 				continue // the new leader decides
@@ -275,6 +276,9 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 			continue
 		}
 		r := &g.resp.Partitions[i]
+		if x.follow(c, r) {
+			continue
+		}
 		if x.o.ReadCommitted {
 			r.Committed = r.Stable
 		}
@@ -284,7 +288,7 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 				e = &wire.Error{Code: code, RetryAfter: g.resp.RetryAfter}
 			}
 			x.failed(c, e, r)
-		} else if g.session != nil && c.leader == g.node && r.CaughtUp(x.o.ReadCommitted) {
+		} else if g.session != nil && c.source() == g.node && r.CaughtUp(x.o.ReadCommitted) {
 			g.session.watch(a)
 		}
 	}
@@ -302,7 +306,9 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 
 // failed deals with a cursor whose request failed or was refused.
 func (x *Consumer) failed(c *cursor, err error, r *wire.FetchResult) {
-	if stops(err) {
+	if code := wire.CodeOf(err); c.referred && code != wire.CodeQuota && code != wire.CodeBusy {
+		x.returnToLeader(c) // which decides whether the error is final
+	} else if stops(err) {
 		c.fail(err, r)
 		return
 	}

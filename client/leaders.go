@@ -96,6 +96,7 @@ func (x *Consumer) redirect(c *cursor, t *topic) {
 		x.moved(c.forget()) // its entry in the old session goes stale
 	}
 	if p.leader != c.leader || p.epoch > c.current {
+		x.returnToLeader(c)
 		c.failures, c.rest, c.cause = 0, 0, nil
 		x.conns.clearBackoff(p.leader)
 	}
@@ -131,14 +132,19 @@ func (x *Consumer) suspect(g *fetching) {
 	for _, a := range g.asked {
 		a.cursor.cause = cause
 	}
+	for _, c := range x.cursors {
+		if c.source() == g.node {
+			x.returnToLeader(c)
+		}
+	}
 	x.refresh()
 }
 
-// recallDeposed abandons fetches from brokers that no longer lead one of the
+// recallDeposed abandons fetches from brokers that no longer serve one of the
 // partitions requested.
 func (x *Consumer) recallDeposed() {
 	for _, g := range x.flying {
-		if slices.ContainsFunc(g.asked, func(a asked) bool { return a.cursor.leader != g.node }) {
+		if slices.ContainsFunc(g.asked, func(a asked) bool { return a.cursor.source() != g.node }) {
 			g.recalled = true
 			g.cancel(nil)
 		}

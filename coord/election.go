@@ -145,11 +145,11 @@ func (x *transition) leave(node wire.NodeID, trusted bool) {
 }
 
 // best returns the healthy candidate that should lead, or NoNode: the first in
-// replica order among the fittest.
+// replica order among the fittest, with the leader rack ahead of the others.
 func (x *transition) best(candidates []wire.NodeID) wire.NodeID {
 	best := wire.NoNode
 	for _, node := range x.Replicas {
-		if slices.Contains(candidates, node) && x.healthy(node) && (best == wire.NoNode || x.fitness(node) > x.fitness(best)) {
+		if slices.Contains(candidates, node) && x.healthy(node) && (best == wire.NoNode || x.outranks(node, best)) {
 			best = node
 		}
 	}

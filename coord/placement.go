@@ -186,9 +186,12 @@ func (p *placer) extend(replicas []wire.NodeID, count int) ([]wire.NodeID, error
 		}
 	}
 	for len(replicas) < count {
-		h, err := p.pick(replicas, racks)
-		if err != nil {
-			return nil, err
+		h := p.pickInLeaderRack(replicas, racks)
+		if h == nil {
+			var err error
+			if h, err = p.pick(replicas, racks); err != nil {
+				return nil, err
+			}
 		}
 		h.topic.add(len(replicas) == 0)
 		h.total.add(len(replicas) == 0)

@@ -97,6 +97,7 @@ type TopicConfig struct {
 	ReplicaLagTime    time.Duration
 	ReplicaLagRecords int64  // 0: no limit
 	Pool              string // "": the brokers without a pool
+	LeaderRack        string // "": no preference
 
 	Cleanup            CleanupPolicy
 	CompactionLag      time.Duration
@@ -262,6 +263,8 @@ var level2Settings = []TopicSetting{
 }
 
 var level3Settings = []TopicSetting{
+	optionalName("leader.rack", validRack, func(c *TopicConfig) *string { return &c.LeaderRack },
+		"the rack whose in-sync replicas are preferred as leaders"),
 	limit(duration("time.max.ahead", none, time.Millisecond, 36500*day, func(c *TopicConfig) *time.Duration { return &c.MaxTimeAhead },
 		"with time.type=event, refuse a batch with a record this far ahead of the broker's clock")),
 	limit(duration("time.max.behind", none, time.Millisecond, 36500*day, func(c *TopicConfig) *time.Duration { return &c.MaxTimeBehind },
@@ -286,6 +289,24 @@ func choice[T ~uint8](key string, values []string, field func(*TopicConfig) *T, 
 		},
 		inside: func(c *TopicConfig) bool { return true },
 		format: func(c *TopicConfig) string { return values[*field(c)] },
+	}
+}
+
+// optionalName is a setting whose field holds a name, or "" for none.
+func optionalName(key string, valid func(string) bool, field func(*TopicConfig) *string, doc string) TopicSetting {
+	return TopicSetting{
+		Key: key, Default: none, Bounds: "NAME, " + none, Doc: doc,
+		parse: func(c *TopicConfig, s string) error {
+			if !valid(s) {
+				return fmt.Errorf("%.40q is not a valid name", s)
+			}
+			if *field(c) = s; s == none {
+				*field(c) = ""
+			}
+			return nil
+		},
+		inside: func(*TopicConfig) bool { return true },
+		format: func(c *TopicConfig) string { return cmp.Or(*field(c), none) },
 	}
 }
 

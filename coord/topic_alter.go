@@ -134,7 +134,9 @@ func (x *transition) resize(t *Topic, count int) error {
 		worst, highest := wire.NoNode, 0
 		for _, node := range target {
 			score := 2 * MaxReplicas
-			if x.InSync(node) {
+			if x.InSync(node) && x.d.inLeaderRack(t, node) && node == x.d.preferred(t, target) {
+				score = 0
+			} else if x.InSync(node) {
 				score = x.d.inRack(target, x.d.broker(node).Rack)
 			}
 			if score >= highest {

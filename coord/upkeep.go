@@ -61,7 +61,7 @@ func (u *upkeep) decide(d *decision) error {
 			continue
 		}
 		for n, p := range t.States {
-			settled := p.Leader == p.Replicas[0] && len(p.ISR) == len(p.Replicas) && !anyDemoted
+			settled := p.Leader == d.preferred(t, p.Replicas) && len(p.ISR) == len(p.Replicas) && !anyDemoted
 			evacuate := slices.ContainsFunc(leaving, func(n wire.NodeID) bool { return slices.Contains(p.Assigned(), n) })
 			if p.Leader == wire.NoNode || settled && !evacuate {
 				continue
@@ -162,8 +162,8 @@ func (u *upkeep) noteRelapses(d *decision) {
 
 // preferLeader elects the preferred leader once it has been in sync long enough.
 func (u *upkeep) preferLeader(x *transition, waiting map[wire.PartitionID]time.Duration) {
-	node, now := x.Replicas[0], x.d.now.Mono
-	if x.Leader == node || len(x.Target) > 0 || x.best(x.ISR) != node {
+	node, now := x.best(x.ISR), x.d.now.Mono
+	if x.Leader == node || len(x.Target) > 0 || node != x.d.preferred(x.topic(), x.Replicas) && !x.nearer(node, x.Leader) {
 		return
 	}
 	since, ok := waiting[x.id]

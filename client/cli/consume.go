@@ -35,6 +35,7 @@ type selection struct {
 	clock         client.Clock
 	untilEnd      bool
 	readCommitted bool
+	rack          string
 }
 
 // Consume is the command `teralog consume`.
@@ -47,6 +48,7 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 	clock := f.String("clock", "event", "timestamp that times refer to: event (the producer's) or append (the broker's)")
 	f.Var(&s.partitions, "p", "only these partitions, separated by commas; may be repeated")
 	f.BoolVar(&s.untilEnd, "until-end", false, "stop at the current end instead of waiting for new records")
+	f.StringVar(&s.rack, "rack", "", "read from an in-sync replica in this `rack`, if there is one")
 	f.BoolVar(&s.readCommitted, "read-committed", false, "skip aborted transactions, and stop before the first open one")
 	f.alias("from", "offset")
 	f.alias("p", "partition", "partitions")
@@ -66,7 +68,7 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 		if group.active() {
 			return group.consume(ctx, c, args[0], &s, p)
 		}
-		x, err := c.NewConsumer(client.ConsumerOptions{ReadCommitted: s.readCommitted})
+		x, err := c.NewConsumer(client.ConsumerOptions{ReadCommitted: s.readCommitted, Rack: s.rack})
 		if err != nil {
 			return err
 		}

@@ -94,7 +94,7 @@ func (g *groupFlags) consume(ctx context.Context, c *client.Client, topic string
 
 func (g *groupFlags) groupOptions(c *client.Client, topic string, s *selection) client.GroupOptions {
 	o := g.options
-	o.Topics, o.Consumer.ReadCommitted = []string{topic}, s.readCommitted
+	o.Topics, o.Consumer.ReadCommitted, o.Consumer.Rack = []string{topic}, s.readCommitted, s.rack
 	o.Strategy = map[string]wire.Strategy{"range": wire.StrategyRange, "round-robin": wire.StrategyRoundRobin}[*g.strategy]
 	o.Consumer.Reset = map[string]client.Reset{"start": client.ResetStart, "end": client.ResetEnd}[*g.reset]
 	o.OnReset = func(cause *client.FetchError, to wire.Offset) {

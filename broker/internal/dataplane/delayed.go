@@ -140,6 +140,9 @@ func (f *Fetch) wait(now mem.Now) {
 	if len(f.pending) > 0 && deadline <= now.Mono {
 		deadline = f.began + minRemoteWait
 	}
+	if f.Rack != "" {
+		deadline = min(deadline, now.Mono+followerRecheck)
+	}
 	f.list.wheel.Set(&f.timer, deadline)
 	if !f.state.CompareAndSwap(awake, asleep) {
 		f.list.woken.Submit(f.onResume, f.onPanic)

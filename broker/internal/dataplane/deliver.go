@@ -112,6 +112,9 @@ func (f *Fetch) convert() {
 
 // commit applies a response that is now certain to the session, quotas and metrics.
 func (f *Fetch) commit() {
+	if f.Rack != "" {
+		f.commitReferrals()
+	}
 	if f.session != nil {
 		f.session.detach(f)
 	}

@@ -1,4 +1,5 @@
 // Package dataplane produces to and fetches from the partitions a broker leads.
+// In-sync followers also serve the consumers of their rack (nearest.go).
 //
 // It knows no connections or frames: a listener decodes a request, makes one
 // call, and encodes the outcome. No call blocks. Each completion callback runs

@@ -37,6 +37,9 @@ type Fetch struct {
 	Legacy        bool            // the client predates the Kafka codecs; Form may then turn Plain
 	Cancelled     <-chan struct{} // closed if the client has gone; may be nil
 
+	Rack      string     // the reader's; if empty, only leaders serve it
+	Referrals *Referrals // of the connection; if nil, a leader serves whatever Rack says
+
 	Timed   bool   // the request is sampled for latency metrics
 	Resumed func() // if set, called after each wait for records
 	// Inline, if set, is offered responses too small for sendfile to pay off.
@@ -88,7 +91,7 @@ func (f *Fetch) serve() {
 	}
 	mayWait := len(f.Positions) > 0
 	if f.session != nil {
-		mayWait = f.session.collect(f)
+		mayWait = f.session.collect(f, now.Mono)
 	}
 	f.locate(now)
 	switch {

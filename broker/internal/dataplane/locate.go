@@ -15,7 +15,8 @@ import (
 
 // located is the outcome of one pass over a fetch's positions.
 type located struct {
-	partitions []*repl.Partition // one per position; nil if it is not led here
+	partitions []*repl.Partition // one per position; nil if it is not served here
+	following  []int             // the positions that another broker leads, ascending; empty without a Rack
 	spans      []span
 	pending    []pendingRead // downloads that positions wait for
 	total      int64         // bytes in spans
@@ -52,7 +53,7 @@ func (l *located) require(b blocking, q *work.Queue) {
 // locate fills Results and spans without reading any records.
 func (f *Fetch) locate(now mem.Now) {
 	f.dropSpans()
-	f.located = located{partitions: f.partitions[:0], spans: f.spans}
+	f.located = located{partitions: f.partitions[:0], following: f.following[:0], spans: f.spans}
 	f.Results, f.RetryAfter = f.Results[:0], 0
 	limit := f.plane.Admission.LimitResponse(f.Caller, min(f.MaxBytes, maxFetchBytes))
 	if f.Form != Files {
@@ -79,6 +80,9 @@ func (f *Fetch) reject(i int, err error) {
 	if bad, ok := errors.AsType[*storage.CorruptRange](err); ok {
 		r.CorruptFrom, r.CorruptTo = bad.From, bad.To
 	}
+	if f.follows(i) {
+		f.sendBack(i)
+	}
 	f.urgent, f.lastErr = true, err
 	f.RetryAfter = max(f.RetryAfter, admission.RetryAfter(err))
 	f.plane.Admission.Refused(f.Caller, err)
@@ -92,7 +96,7 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 	if err != nil {
 		return err
 	}
-	v, p, err := f.plane.Reader(id)
+	v, p, err := f.replica(image, i)
 	if err != nil {
 		return err
 	}
@@ -102,11 +106,13 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 		return v.Err
 	}
 	r.Epoch, r.LogStart, r.Stable, r.Committed, r.End = v.Epoch, v.Start, v.Stable, v.Committed, v.End
-	if q.LastEpoch > v.Epoch && len(image.Brokers()) > 1 {
-		return wire.CodeUnknownEpoch // the reader has seen a later leader, so this one is deposed
+	if !f.follows(i) {
+		if err := checkPosition(q, r, v, image); err != nil || f.Rack != "" && f.Referrals != nil && f.refer(image, i, v, now) {
+			return err
+		}
 	}
-	if err := checkPosition(q, r, v, image); err != nil || q.Offset >= bound {
-		return err
+	if q.Offset >= bound {
+		return nil
 	}
 	if space <= 0 && f.total > 0 {
 		f.urgent = true
@@ -164,6 +170,9 @@ func EpochEnd(v *repl.View, p *coord.Partition, last wire.Epoch) (wire.Epoch, wi
 
 // checkPosition returns an error unless q lies within the leader's log.
 func checkPosition(q *wire.FetchPartition, r *wire.FetchResult, v *repl.View, image *coord.Image) error {
+	if q.LastEpoch > v.Epoch && len(image.Brokers()) > 1 {
+		return wire.CodeUnknownEpoch // the reader has seen a later leader, so this one is deposed
+	}
 	if err := checkEpoch(q.Epoch, v.Epoch); err != nil {
 		return err
 	}

@@ -15,7 +15,9 @@ import (
 
 // Config connects a Plane to the rest of the broker.
 type Config struct {
-	Image func() *coord.Image
+	Node     wire.NodeID
+	Replicas *repl.Set // for reads from followers
+	Image    func() *coord.Image
 	// Resolve is image.Resolve, but its error is retriable while image may be stale.
 	Resolve func(image *coord.Image, id wire.PartitionID) (*coord.Topic, error)
 	// Partition returns a partition that this broker leads, or why it does not.
@@ -54,9 +56,12 @@ type Plane struct {
 	watches    *mem.Budget // of all fetch sessions
 	disks      map[*storage.Dir]*disk
 	shards     []shard
-	count      struct{ batches, bytes, records, fetched, fetchedRecords mem.Counter }
-	verify     mem.Latency
-	delivery   deliveryTimes
+	count      struct {
+		batches, bytes, records, fetched, fetchedRecords mem.Counter
+		referred, sentBack, followerBytes                mem.Counter
+	}
+	verify   mem.Latency
+	delivery deliveryTimes
 }
 
 type disk struct {

@@ -3,6 +3,7 @@ package dataplane
 import (
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
@@ -29,19 +30,21 @@ var (
 type Session struct {
 	budget *mem.Budget
 
-	mu       sync.Mutex
-	sequence uint32 // of the last request
-	fetch    *Fetch // in progress
-	watches  map[wire.PartitionID]*watch
-	changed  []*watch // woken, oldest first; may hold replaced watches
-	reserved int      // from budget
-	closed   bool
+	mu        sync.Mutex
+	sequence  uint32 // of the last request
+	fetch     *Fetch // in progress
+	watches   map[wire.PartitionID]*watch
+	changed   []*watch // woken, oldest first; may hold replaced watches
+	reserved  int      // from budget
+	closed    bool
+	recheckAt time.Duration // of the watches at followers; 0: there are none
 }
 
 // A watch waits for records behind one position.
 type watch struct {
 	repl.Waiter
-	position wire.FetchPartition
+	position  wire.FetchPartition
+	following bool
 }
 
 func partitionOf(q wire.FetchPartition) wire.PartitionID {
@@ -78,6 +81,13 @@ func (s *Session) Attach(f *Fetch, sequence uint32) error {
 	return nil
 }
 
+// Forget stops watching a partition.
+func (s *Session) Forget(id wire.PartitionID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.remove(id)
+}
+
 func (s *Session) remove(id wire.PartitionID) {
 	if w := s.watches[id]; w != nil {
 		w.Cancel()
@@ -86,9 +96,12 @@ func (s *Session) remove(id wire.PartitionID) {
 }
 
 // collect moves changed partitions into f and reports whether f may still wait.
-func (s *Session) collect(f *Fetch) (mayWait bool) {
+func (s *Session) collect(f *Fetch, now time.Duration) (mayWait bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.recheckAt != 0 && now >= s.recheckAt {
+		s.recheckFollowers(f, now)
+	}
 	n := 0
 	for ; n < len(s.changed) && len(f.Positions) < f.maxPositions; n++ {
 		w := s.changed[n]
@@ -101,21 +114,38 @@ func (s *Session) collect(f *Fetch) (mayWait bool) {
 	return !s.closed && len(s.changed) == 0
 }
 
+// recheckFollowers counts the partitions as changed whose follower no longer serves.
+func (s *Session) recheckFollowers(f *Fetch, now time.Duration) {
+	s.recheckAt = 0
+	image := f.plane.Image()
+	for id, w := range s.watches {
+		switch {
+		case !w.following:
+		case f.plane.follower(image, id, f.Rack) != nil:
+			s.recheckAt = now + followerRecheck
+		case w.Cancel():
+			s.changed = append(s.changed, w)
+		}
+	}
+}
+
 // detach watches the caught-up partitions of f. It must precede the response,
 // which the next request may follow at once.
 func (s *Session) detach(f *Fetch) {
 	for i := range f.Results {
 		if r := &f.Results[i]; r.CaughtUp(f.ReadCommitted) {
-			s.watch(f.partitions[i], f.Positions[i], r.Committed)
+			s.watch(f.partitions[i], &watch{position: f.Positions[i], following: f.follows(i)}, r.Committed)
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.recheckAt == 0 && len(f.following) > 0 {
+		s.recheckAt = f.resumed + followerRecheck
+	}
 	s.fetch, f.session = nil, nil
 }
 
-func (s *Session) watch(p *repl.Partition, position wire.FetchPartition, highWatermark wire.Offset) {
-	w := &watch{position: position}
+func (s *Session) watch(p *repl.Partition, w *watch, highWatermark wire.Offset) {
 	w.From, w.Wake = highWatermark, func() { s.wake(w) }
 	if p.Await(&w.Waiter) != nil { // may call Wake, so it runs outside the lock
 		s.wake(w)
@@ -126,8 +156,8 @@ func (s *Session) watch(p *repl.Partition, position wire.FetchPartition, highWat
 		w.Cancel()
 		return
 	}
-	s.remove(partitionOf(position))
-	s.watches[partitionOf(position)] = w
+	s.remove(partitionOf(w.position))
+	s.watches[partitionOf(w.position)] = w
 }
 
 func (s *Session) wake(w *watch) {
@@ -152,6 +182,8 @@ func (s *Session) Close() {
 	if s.fetch != nil {
 		s.fetch.wake()
 	}
-	s.budget.Give(int64(s.reserved))
+	if s.reserved > 0 {
+		s.budget.Give(int64(s.reserved))
+	}
 	s.closed, s.fetch, s.watches, s.changed, s.reserved = true, nil, nil, nil, 0
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/auth"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/kafka/fetchsession"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -62,6 +63,9 @@ type conn struct {
 	software   string // name and version, from ApiVersions
 	bareTokens bool   // the next frame is a SASL token, not a request
 
+	fetches   fetchsession.Session
+	referrals dataplane.Referrals
+
 	// The request being served.
 	frame     *mem.Buf // begins with headerGrowth spare bytes
 	charged   int64    // to Memory
@@ -97,6 +101,7 @@ func (s *Server) newConn(socket net.Conn) (*conn, error) {
 		Server: s, socket: socket, reader: bufio.NewReader(socket), files: newFileSender(socket),
 		login:    s.Logins.Accept(admission.DefaultTenant, socket.RemoteAddr().String(), state, func() { transport.Close() }),
 		produces: make(chan *produce, maxPipelined), untimed: firstTimed(),
+		fetches: fetchsession.Session{Data: s.Data, Budget: s.sessions},
 	}, nil
 }
 

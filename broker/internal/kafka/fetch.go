@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/kafka/fetchsession"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/wire"
 )
@@ -15,6 +16,8 @@ const (
 	maxFetchBytes    = 16 << 20 // of a response, whose first batch is always whole
 	firstZstdVersion = 10
 	firstFetchByID   = 13
+
+	maxSessionPartitions = 1 << 18 // in all fetch sessions
 )
 
 // A read is the outcome of a fetch for one partition.
@@ -24,56 +27,95 @@ type read struct {
 	err     error
 }
 
+func (r *read) id() wire.PartitionID { return wire.PartitionID{Topic: r.Topic, Partition: r.Partition} }
+
 func (c *conn) fetch() error {
 	var req protocol.FetchRequest
 	if err := c.decode(&req); err != nil {
 		return err
 	}
-	var resp protocol.FetchResponse // session id 0 declines incremental fetches
-	if req.SessionID != 0 && req.SessionEpoch > 0 {
-		resp.Code = protocol.FetchSessionIDNotFound
+	if c.quota.refusal != nil {
+		c.fetches.Close() // its watched partitions would still be served
+	}
+	due, code := c.fetches.Begin(&req, c.header.Version >= firstFetchByID)
+	resp := protocol.FetchResponse{Code: code}
+	if code != protocol.OK {
 		return c.finish(&resp)
 	}
 	f := &dataplane.Fetch{
 		MinBytes: int64(req.MinBytes), MaxBytes: min(int64(req.MaxBytes), maxFetchBytes),
-		MaxWait: millis(req.MaxWaitMillis), ReadCommitted: req.ReadCommitted,
+		MaxWait: millis(req.MaxWaitMillis), ReadCommitted: req.ReadCommitted, Rack: req.Rack, Referrals: &c.referrals,
 	}
-	var results []*protocol.FetchResult
-	for _, t := range req.Topics {
-		out := make([]protocol.FetchResult, len(t.Partitions))
-		resp.Topics = append(resp.Topics, protocol.FetchTopic[protocol.FetchResult]{Name: t.Name, ID: t.ID, Partitions: out})
-		for i, q := range t.Partitions {
-			out[i] = protocol.FetchResult{Partition: q.Partition, HighWatermark: -1, LastStable: -1, LogStart: -1, PreferredReplica: -1}
-			id, err := c.fetchedPartition(t.Name, t.ID, q.Partition)
-			if err = cmp.Or(err, c.quota.refusal); err != nil {
-				out[i].Code, f.MaxWait = readErrors.code(err), 0
-				continue
-			}
-			results = append(results, &out[i])
-			f.Positions = append(f.Positions, wire.FetchPartition{
-				Topic: id.Topic, Partition: id.Partition, Offset: wire.Offset(q.Offset),
-				Epoch: leaderEpoch(q.LeaderEpoch), LastEpoch: wire.NoEpoch, MaxBytes: uint32(max(q.MaxBytes, 1)),
-			})
-		}
+	refusals := c.addPositions(f, due)
+	asked := len(f.Positions)
+	c.fetches.Attach(f)
+	reads, retryAfter, err := c.read(f)
+	if err != nil {
+		c.fetches.Close()
 	}
-	reads, retryAfter := c.read(f)
 	defer func() {
 		for i := range reads {
 			reads[i].records.release()
 		}
 	}()
-	var sets []*recordSet
-	for i := range reads {
-		c.skipEmptyBatches(&reads[i], f.Positions[i], req.ReadCommitted)
-		if c.setFetchResult(results[i], &reads[i]); results[i].Records > 0 {
-			sets = append(sets, &reads[i].records)
-		}
+	for i := range reads[asked:] {
+		due, refusals = append(due, c.fetches.Changed(reads[asked+i].id())), append(refusals, nil)
 	}
+	sets := c.fillFetchResponse(&resp, &req, due, refusals, reads)
 	if len(sets) == 0 && retryAfter > 0 {
 		c.pause(min(retryAfter, time.Second))
 		c.watch.restart()
 	}
 	return c.finish(&resp, sets...)
+}
+
+// addPositions gives f a position for each partition, or returns why not at its index.
+func (c *conn) addPositions(f *dataplane.Fetch, due []*fetchsession.Partition) (refusals []error) {
+	refusals = make([]error, len(due))
+	for i, p := range due {
+		id, err := c.fetchedPartition(p.Topic, p.TopicID, p.Number)
+		if refusals[i] = cmp.Or(err, c.quota.refusal); refusals[i] != nil {
+			f.MaxWait = 0
+			continue
+		}
+		f.Positions = append(f.Positions, fetchPosition(id, p.Query))
+	}
+	return refusals
+}
+
+func fetchPosition(id wire.PartitionID, q protocol.FetchPartition) wire.FetchPartition {
+	return wire.FetchPartition{
+		Topic: id.Topic, Partition: id.Partition, Offset: wire.Offset(q.Offset),
+		Epoch: leaderEpoch(q.LeaderEpoch), LastEpoch: wire.NoEpoch, MaxBytes: uint32(max(q.MaxBytes, 1)),
+	}
+}
+
+// fillFetchResponse adds the results that the client lacks, and returns their records.
+// Each partition without a refusal has one of the reads.
+func (c *conn) fillFetchResponse(resp *protocol.FetchResponse, req *protocol.FetchRequest, due []*fetchsession.Partition, refusals []error, reads []read) (sets []*recordSet) {
+	for i, p := range due {
+		var r *read
+		if refusals[i] != nil {
+			r = &read{err: refusals[i]}
+		} else {
+			r, reads = &reads[0], reads[1:]
+		}
+		c.skipEmptyBatches(r, fetchPosition(r.id(), p.Query), req)
+		out := protocol.FetchResult{Partition: p.Number, HighWatermark: -1, LastStable: -1, LogStart: -1, PreferredReplica: -1}
+		if c.setFetchResult(&out, r); out.Records > 0 {
+			sets = append(sets, &r.records)
+		}
+		if !c.fetches.Report(p, &out, r.id(), r.err == nil && r.CaughtUp(req.ReadCommitted)) {
+			continue
+		}
+		if n := len(resp.Topics); n == 0 || resp.Topics[n-1].Name != p.Topic || resp.Topics[n-1].ID != p.TopicID {
+			resp.Topics = append(resp.Topics, protocol.FetchTopic[protocol.FetchResult]{Name: p.Topic, ID: p.TopicID})
+		}
+		t := &resp.Topics[len(resp.Topics)-1]
+		t.Partitions = append(t.Partitions, out)
+	}
+	resp.SessionID = c.fetches.End()
+	return sets
 }
 
 // fetchedPartition resolves and authorizes a partition, by name or by topic id as the
@@ -94,7 +136,9 @@ func (c *conn) fetchedPartition(name string, uuid [16]byte, n int32) (wire.Parti
 }
 
 // read runs f and returns one read per position, whose records the caller releases.
-func (c *conn) read(f *dataplane.Fetch) (reads []read, retryAfter time.Duration) {
+// If the whole fetch fails, each read has that error too.
+func (c *conn) read(f *dataplane.Fetch) (reads []read, retryAfter time.Duration, _ error) {
+	asked := len(f.Positions)
 	f.Caller, f.Cancelled = c.caller, c.draining.Done()
 	watch := c.watch // a copy, since the fetch may outlive a connection that is cut
 	f.Timed, f.Resumed = watch.running(), watch.restart
@@ -106,7 +150,7 @@ func (c *conn) read(f *dataplane.Fetch) (reads []read, retryAfter time.Duration)
 		c.watch = watch
 	}
 	if err != nil {
-		return slices.Repeat([]read{{err: err}}, len(f.Positions)), admission.RetryAfter(err)
+		return slices.Repeat([]read{{err: err}}, asked), admission.RetryAfter(err), err
 	}
 	defer f.Release()
 	files := f.TakeFiles()
@@ -122,15 +166,15 @@ func (c *conn) read(f *dataplane.Fetch) (reads []read, retryAfter time.Duration)
 			retryAfter = max(retryAfter, admission.RetryAfter(r.err))
 		}
 	}
-	return reads, retryAfter
+	return reads, retryAfter, nil
 }
 
 // skipEmptyBatches reads on while r holds only batches that compaction emptied.
 // Some clients do not advance on such a response.
-func (c *conn) skipEmptyBatches(r *read, at wire.FetchPartition, readCommitted bool) {
+func (c *conn) skipEmptyBatches(r *read, at wire.FetchPartition, req *protocol.FetchRequest) {
 	for r.err == nil && r.Bytes > 0 && !r.records.hasRecords {
 		at.Offset = r.Next
-		next, _ := c.read(&dataplane.Fetch{Positions: []wire.FetchPartition{at}, MaxBytes: minSendfileBytes, ReadCommitted: readCommitted})
+		next, _, _ := c.read(&dataplane.Fetch{Positions: []wire.FetchPartition{at}, MaxBytes: minSendfileBytes, ReadCommitted: req.ReadCommitted, Rack: req.Rack})
 		if next[0].Bytes == 0 {
 			return
 		}
@@ -144,7 +188,9 @@ func (c *conn) setFetchResult(out *protocol.FetchResult, r *read) {
 		out.Code = protocol.UnsupportedCompressionType
 		return
 	}
-	if out.Code = readErrors.code(r.err); r.err != nil {
+	if r.Referred {
+		out.PreferredReplica = int32(r.Replica)
+	} else if out.Code = readErrors.code(r.err); r.err != nil {
 		return
 	}
 	out.HighWatermark, out.LastStable, out.LogStart = int64(r.Committed), int64(r.Stable), int64(r.LogStart)

@@ -52,6 +52,7 @@ func (s *Server) serveConn(socket net.Conn) {
 	c, err := s.newConn(socket)
 	if err == nil {
 		defer c.login.Close()
+		defer c.fetches.Close()
 		if c.login.NeedsLogin() {
 			c.endLogin = endLogin
 		} else {

@@ -67,6 +67,7 @@ type Server struct {
 
 	routes   map[protocol.Key]*route
 	buffers  *mem.Pool
+	sessions *mem.Budget        // partitions in fetch sessions
 	decoders chan *wire.Decoder // bounds the batches being decompressed
 	stats    struct{ connections, rejected, violations, sequencesReused atomic.Int64 }
 	unserved notices
@@ -86,6 +87,7 @@ func NewServer(c Config) *Server {
 	for range cap(s.decoders) {
 		s.decoders <- &wire.Decoder{Pool: s.buffers}
 	}
+	s.sessions = mem.NewBudget(maxSessionPartitions)
 	s.pendingFrom = map[netip.Addr]int{}
 	s.draining, s.drain = context.WithCancel(context.Background())
 	s.closed, s.close = context.WithCancel(context.Background())
@@ -98,6 +100,7 @@ func (s *Server) Metrics(w *metrics.Writer) {
 	w.Counter("teralog_kafka_connections_rejected_total", "Kafka connections closed because of max-connections or too many pending logins.", float64(s.stats.rejected.Load()))
 	w.Counter("teralog_kafka_protocol_errors_total", "Kafka connections closed for a malformed or unsupported request.", float64(s.stats.violations.Load()))
 	w.Counter("teralog_kafka_sequences_reused_total", "Batches refused because a producer sent other records under a sequence it had used.", float64(s.stats.sequencesReused.Load()))
+	w.Gauge("teralog_kafka_fetch_session_partitions", "Partitions in the fetch sessions of Kafka clients.", float64(s.sessions.Used()))
 	w.Family("teralog_kafka_requests_total", metrics.Counter, "Requests of Kafka clients.", "api")
 	for _, key := range slices.Sorted(maps.Keys(s.routes)) {
 		w.Sample(float64(s.routes[key].requests.Load()), protocol.APIs[key].Name)

@@ -42,6 +42,9 @@ func (s *Server) fetchAs(who *admission.Caller, c *wire.Call) {
 	f.Positions, f.MinBytes, f.MaxBytes = f.req.Partitions, int64(f.req.MinBytes), int64(f.req.MaxBytes)
 	f.MaxWait, f.Form = time.Duration(f.req.MaxWaitMillis)*time.Millisecond, dataplane.Files
 	f.ReadCommitted = f.req.ReadCommitted
+	if f.Rack, f.Referrals = "", nil; f.req.Rack != "" && who != nil {
+		f.Rack, f.Referrals = f.req.Rack, &s.session(c).referrals
+	}
 	if f.req.Plain {
 		f.Form = dataplane.Plain
 	}

@@ -18,6 +18,8 @@ type session struct {
 	caller  atomic.Pointer[admission.Caller] // of the latest request
 	stream  dataplane.Stream                 // keeps its produce requests in order
 	fetches *dataplane.Session               // used only by the reader
+
+	referrals dataplane.Referrals
 }
 
 func newSession(tenant any) any { return &session{tenant: tenant.(string)} }

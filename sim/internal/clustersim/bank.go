@@ -34,7 +34,7 @@ type bank struct {
 }
 
 func newBank(c *cluster) workload {
-	w := &bank{c: c, client: c.newClient(), delayed: c.OneIn("plan bank delays", 4), async: c.blackouts && c.OneIn("plan bank loss", 2)}
+	w := &bank{c: c, client: c.newClient().maybeInRack(), delayed: c.OneIn("plan bank delays", 4), async: c.blackouts && c.OneIn("plan bank loss", 2)}
 	if w.tiered = !runs[*tiering](c) && c.OneIn("plan bank tier", 3); w.tiered {
 		c.addObjectStore()
 	}

@@ -188,6 +188,7 @@ func (w *canaries) keyOn(topic wire.TopicID, shard int32) string {
 // until it finds a value.
 func (c *cluster) follow(partition int32) (await func(value []byte, done func())) {
 	cl, id := c.newLoyalClient(), wire.PartitionID{Topic: c.image.Topic(mirroredTopic).ID, Partition: partition}
+	cl.maybeInRack()
 	req := &wire.FetchRequest{Replica: wire.NoNode, MaxWaitMillis: 500, MinBytes: 1, MaxBytes: 1 << 20, ReadCommitted: true,
 		Partitions: []wire.FetchPartition{{Topic: id.Topic, Partition: partition, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1 << 20}}}
 	return func(value []byte, done func()) {

@@ -25,6 +25,9 @@ type client struct {
 	conns     [maxNodes + 1]*conn
 	leaders   map[wire.PartitionID]route
 	silent    wire.NodeID // where callAny last timed out
+
+	rack     string                           // of its fetches, if any
+	referred map[wire.PartitionID]wire.NodeID // the followers that it reads from
 }
 
 // A route is a client's belief about a leader.
@@ -88,6 +91,10 @@ func (cl *client) callAny(req, resp wire.Message, done func(error)) {
 // of a partition, also of an internal topic. It learns leaders from the metadata
 // of a random broker, so it also talks to deposed ones.
 func (cl *client) callLeader(id wire.PartitionID, req, resp wire.Message, done func(error)) {
+	if fetch, ok := req.(*wire.FetchRequest); ok && cl.rack != "" {
+		cl.fetchNearby(id, cl.leader(id), fetch, resp.(*wire.FetchResponse), done)
+		return
+	}
 	cl.call(cl.leader(id), req, resp, done)
 }
 

@@ -16,6 +16,7 @@ var mutants = []string{
 	"HW over the wrong set",
 	"ack before the ISR has the batch",
 	"truncate to HW",
+	"follower serves uncommitted records",
 	"untrusted replica elected",
 	"unfenced ISR change",
 	"producer state lost on a follower",

@@ -78,6 +78,7 @@ func address(id wire.NodeID, port int) string { return fmt.Sprintf("n%d:%d", id,
 
 func (n *node) config() broker.Config {
 	config := broker.DefaultConfig()
+	config.Rack = rackOf(n.id)
 	config.Audit = runs[*audits](n.c)
 	config.Node, config.DataDirs, config.Reserve = n.id, []string{dataDir}, 64<<10
 	config.Listen, config.PeerListen = address(n.id, clientPort), address(n.id, peerPort)

@@ -109,7 +109,7 @@ func (w *records) use(id wire.PartitionID, retains bool) {
 	}
 	plain := &plainProducer{history: h, client: c.newClient()}
 	c.every("produce", 300*time.Millisecond, plain.send)
-	reader := &consumer{history: h, client: c.newClient(), epoch: wire.NoEpoch}
+	reader := &consumer{history: h, client: c.newClient().maybeInRack(), epoch: wire.NoEpoch}
 	w.consumers = append(w.consumers, reader)
 	reader.fetch()
 	c.every("latest", 300*time.Millisecond, reader.askLatest)

@@ -206,7 +206,7 @@ func (r *consumer) take(res *wire.FetchResult) {
 	switch {
 	case res.Code.Retriable(), res.Code == wire.CodeCorrupt && c.rotten != nil:
 	case res.Code == wire.CodeOK:
-		if res.Epoch == r.watermark.epoch && res.Committed < r.watermark.end {
+		if r.client.rack == "" && res.Epoch == r.watermark.epoch && res.Committed < r.watermark.end { // a follower's trails the leader's
 			c.Violate("%s: the high watermark fell from %d to %d within epoch %d", c.name(r.id), r.watermark.end, res.Committed, res.Epoch)
 		}
 		r.watermark = commit{res.Committed, res.Epoch}

@@ -116,7 +116,7 @@ func (w *tiering) check() {
 
 // fetchAll reads the partition as a client does.
 func (w *tiering) fetchAll(id wire.PartitionID) (batches []wire.Batch) {
-	c, client := w.c, w.c.newClient()
+	c, client := w.c, w.c.newClient().maybeInRack()
 	var fetch func(from wire.Offset, done func())
 	fetch = func(from wire.Offset, done func()) {
 		at := wire.FetchPartition{Topic: id.Topic, Offset: from, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1 << 20}

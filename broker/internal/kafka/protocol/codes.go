@@ -60,6 +60,7 @@ const (
 	NonEmptyGroup                      Code = 68
 	GroupIDNotFound                    Code = 69
 	FetchSessionIDNotFound             Code = 70
+	InvalidFetchSessionEpoch           Code = 71
 	FencedLeaderEpoch                  Code = 74
 	UnknownLeaderEpoch                 Code = 75
 	UnsupportedCompressionType         Code = 76
@@ -83,6 +84,7 @@ const (
 	BrokerIDNotRegistered              Code = 102
 	InconsistentClusterID              Code = 104
 	TransactionalIDNotFound            Code = 105
+	FetchSessionTopicIDError           Code = 106
 	FencedMemberEpoch                  Code = 110
 	UnreleasedInstanceID               Code = 111
 	UnsupportedAssignor                Code = 112

@@ -1,0 +1,58 @@
+package broker_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/wire"
+)
+
+func TestConsumerReadsInItsRack(t *testing.T) {
+	for name, fault := range map[string]func(*testcluster.Cluster, int){"killed": (*testcluster.Cluster).Kill, "cut off": (*testcluster.Cluster).Isolate} {
+		for _, partitions := range []int32{1, 32} { // without and with a fetch session
+			t.Run(fmt.Sprint(name, partitions), func(t *testing.T) {
+				testenv.Bubble(t, func(t *testing.T) { readInRack(t, partitions, fault) })
+			})
+		}
+	}
+}
+
+func readInRack(t *testing.T, partitions int32, fault func(*testcluster.Cluster, int)) {
+	cluster := testcluster.Start(t, 3, func(c *broker.Config, _ *broker.Env) { c.Rack = fmt.Sprint(c.Node) })
+	r := connectTo(t, cluster, cluster.Addrs()...)
+	r.ok(cluster.Call(1, &wire.CreateTopicRequest{Request: wire.UUID{1}, Name: "t", Partitions: partitions, Replication: 3,
+		Settings: []wire.Setting{{Key: "leader.rack", Value: "1"}, {Key: "replica.lag.time", Value: "1m"}}}, new(wire.CreateTopicResponse)))
+	time.Sleep(time.Second)
+	x, err := r.client.NewConsumer(client.ConsumerOptions{Rack: "3", ReadCommitted: true})
+	r.ok(err)
+	defer x.Close()
+	for n := range partitions {
+		r.ok(x.Assign(t.Context(), "t", n, client.Range{}))
+	}
+	roundTrip := func(limit time.Duration) {
+		t.Helper()
+		r.write("t", 0, 1)
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		defer cancel()
+		if got, err := x.Poll(ctx); len(got) != 1 {
+			t.Fatalf("%d records within %v: %v", len(got), limit, err)
+		}
+	}
+	for _, idle := range []time.Duration{time.Second, 0, 12 * time.Second} {
+		time.Sleep(idle)
+		roundTrip(time.Millisecond)
+	}
+	for n := 1; n <= 3; n++ {
+		if bytes := cluster.Broker(n).FetchedBytes(); bytes > 0 != (n == 3) {
+			t.Fatalf("node %d served %d bytes", n, bytes)
+		}
+	}
+	fault(cluster, 3)
+	roundTrip(5 * time.Second)
+}
