@@ -151,6 +151,7 @@ func (c *conn) changeGroup(action, name, detail string, start func(done func(err
 // operationsOn lists the operations that Kafka has for each kind of resource.
 var operationsOn = map[wire.ResourceType][]wire.Op{
 	onTopic:   {wire.OpRead, wire.OpWrite, wire.OpCreate, wire.OpDelete, wire.OpAlter, wire.OpDescribe, wire.OpDescribeConfigs, wire.OpAlterConfigs},
+	onGroup:   {wire.OpRead, wire.OpDelete, wire.OpDescribe, wire.OpDescribeConfigs, wire.OpAlterConfigs},
 	onCluster: {wire.OpCreate, wire.OpAlter, wire.OpDescribe, wire.OpClusterAction, wire.OpDescribeConfigs, wire.OpAlterConfigs, wire.OpIdempotentWrite},
 }
 

@@ -165,7 +165,7 @@ func consumerGroupDescribe(c *conn, req *protocol.ConsumerGroupDescribeRequest) 
 		seen[name] = true
 		g, err := describeConsumerGroup(c, name)
 		g.Group, g.Code, g.Message = name, groupErrors.code(err), message(err)
-		g.Operations = groupOperations(c, name, req.Operations && err == nil)
+		g.Operations = authorizedOperations(c, req.Operations && err == nil, onGroup, name)
 		resp.Groups = append(resp.Groups, g)
 	}
 	return resp

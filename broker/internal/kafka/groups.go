@@ -113,19 +113,6 @@ func groupState(g *wire.GroupSummary) string {
 	return g.State.String()
 }
 
-// groupOperations returns the set of operations that the client may perform on a group.
-func groupOperations(c *conn, name string, asked bool) (set int32) {
-	if !asked {
-		return noOperations
-	}
-	for _, op := range []wire.Op{wire.OpRead, wire.OpDelete, wire.OpDescribe, wire.OpDescribeConfigs, wire.OpAlterConfigs} {
-		if c.caller.May(op, onGroup, name) {
-			set |= 1 << op
-		}
-	}
-	return set
-}
-
 // wordFilter returns a test that ignores case. An empty list lets everything pass.
 func wordFilter(words []string) func(string) bool {
 	set := map[string]bool{}
@@ -153,7 +140,7 @@ func (c *conn) describeGroups(req *protocol.DescribeGroupsRequest) *protocol.Des
 	for _, name := range req.Groups {
 		if !seen[name] {
 			g := c.describeGroup(name)
-			g.Operations = groupOperations(c, name, req.Operations && g.Code == protocol.OK)
+			g.Operations = authorizedOperations(c, req.Operations && g.Code == protocol.OK, onGroup, name)
 			resp.Groups, seen[name] = append(resp.Groups, g), true
 		}
 	}
