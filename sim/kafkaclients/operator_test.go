@@ -8,6 +8,10 @@ func (s *session) operate() {
 	s.manageClients()
 	s.inspectTransactions()
 
+	page := call[*kmsg.DescribeTopicPartitionsResponse](s, &kmsg.DescribeTopicPartitionsRequest{Topics: []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: s.name}}, ResponsePartitionLimit: 1})
+	s.equal("the next page", page.NextCursor.Partition, 1)
+	s.equal("brokers with settings", len(call[*kmsg.ListConfigResourcesResponse](s, &kmsg.ListConfigResourcesRequest{ResourceTypes: []int8{4}}).ConfigResources), min(s.version, 1))
+
 	quorum := call[*kmsg.DescribeQuorumResponse](s, &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{{
 		Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}})
 	s.equal("the voter", quorum.Topics[0].Partitions[0].CurrentVoters[0].ReplicaID, 1)

@@ -41,8 +41,7 @@ func (s *Topics) DescribeIn(image *coord.Image, names []string, done func([]wire
 	for name, t := range SelectTopics(image, names, len(names) == 0) {
 		d := wire.TopicDescription{Name: name, Code: wire.CodeUnknownTopic}
 		if t != nil {
-			d.Code, d.ID, d.Created, d.Settings, d.Replicas = wire.CodeOK, t.ID, t.Created, t.Config.Settings(), ReplicaSets(t)
-			d.Settings = append(d.Settings, kafkaconfig.Ineffective(t.Settings)...)
+			d.Code, d.ID, d.Created, d.Settings, d.Replicas = wire.CodeOK, t.ID, t.Created, describedSettings(t), ReplicaSets(t)
 			ids = appendPartitionIDs(ids, t)
 		}
 		topics = append(topics, d)
@@ -54,6 +53,19 @@ func (s *Topics) DescribeIn(image *coord.Image, names []string, done func([]wire
 		}
 		done(topics)
 	})
+}
+
+// describedSettings lists the settings in force, and then those of Kafka that have no effect.
+func describedSettings(t *coord.Topic) []wire.Setting {
+	const maxBytes = 200 // a list of replicas can have 32 KiB, and all topics must fit one response
+	all := t.Config.Settings()
+	for _, s := range kafkaconfig.Ineffective(t.Settings) {
+		if len(s.Value) > maxBytes {
+			s.Value = s.Value[:maxBytes] + "..."
+		}
+		all = append(all, s)
+	}
+	return all
 }
 
 func appendPartitionIDs(ids []wire.PartitionID, t *coord.Topic) []wire.PartitionID {

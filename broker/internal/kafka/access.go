@@ -77,6 +77,8 @@ var rules = map[protocol.Key]rule{
 	protocol.UnregisterBroker:             {onCluster: wire.OpAlter},
 	protocol.DescribeTransactions:         {onTxnID: wire.OpDescribe, onTopic: wire.OpDescribe},
 	protocol.ListTransactions:             {onTxnID: wire.OpDescribe},
+	protocol.ListConfigResources:          {onCluster: wire.OpDescribeConfigs, onTopic: wire.OpDescribe, onGroup: wire.OpDescribe},
+	protocol.DescribeTopicPartitions:      {onTopic: wire.OpDescribe},
 	protocol.AddRaftVoter:                 {onCluster: wire.OpAlter},
 	protocol.RemoveRaftVoter:              {onCluster: wire.OpAlter},
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/group"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 )
@@ -156,6 +157,34 @@ func incrementalAlterConfigs(c *conn, req *protocol.AlterConfigsRequest[protocol
 	resp := new(protocol.AlterConfigsResponse)
 	for _, r := range req.Resources {
 		resp.Results = append(resp.Results, alteration{changes: r.Configs, validateOnly: req.ValidateOnly}.apply(c, r.Type, r.Name))
+	}
+	return resp
+}
+
+func listConfigResources(c *conn, req *protocol.ListConfigResourcesRequest) *protocol.ListConfigResourcesResponse {
+	resp := &protocol.ListConfigResourcesResponse{Code: clusterErrors.code(onCurrentCluster(c))}
+	if resp.Code != protocol.OK || c.header.Version == 0 {
+		return resp
+	}
+	slices.Sort(req.Types)
+	image, kinds := c.Image(), slices.Compact(req.Types)
+	add := func(kind int8, name string) {
+		if len(kinds) == 0 || slices.Contains(kinds, kind) {
+			resp.Resources = append(resp.Resources, protocol.ListedResource{Name: name, Type: kind})
+		}
+	}
+	for _, b := range image.Brokers() {
+		add(configBroker, fmt.Sprint(b.Node))
+	}
+	for _, t := range image.Topics() {
+		if c.visible(onTopic, t.Name) {
+			add(configTopic, t.Name)
+		}
+	}
+	for item := range image.Items(group.SettingsTable, "") {
+		if c.visible(onGroup, item.Key) {
+			add(configGroup, item.Key)
+		}
 	}
 	return resp
 }

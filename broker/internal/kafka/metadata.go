@@ -48,6 +48,14 @@ func brokers(image *coord.Image, except wire.NodeID) (all []protocol.Broker, con
 	return all, all[0].Node
 }
 
+func nodeSet(all []protocol.Broker) map[wire.NodeID]bool {
+	set := map[wire.NodeID]bool{}
+	for _, b := range all {
+		set[wire.NodeID(b.Node)] = true
+	}
+	return set
+}
+
 // hidden returns this broker if a client of the topics should leave it, else NoNode.
 // Kafka's metadata cannot be marked as stale, and clients keep asking a broker that
 // responds for as long as it lists itself.
@@ -121,10 +129,7 @@ func (c *conn) metadata(req *protocol.MetadataRequest) *protocol.MetadataRespons
 		}
 	}
 	resp.Brokers, resp.Controller = brokers(c.Image(), c.hidden(topics))
-	live := map[wire.NodeID]bool{}
-	for _, b := range resp.Brokers {
-		live[wire.NodeID(b.Node)] = true
-	}
+	live := nodeSet(resp.Brokers)
 	for _, t := range topics {
 		m := c.topicMetadata(t, live)
 		m.Operations = authorizedOperations(c, req.TopicOperations, onTopic, t.Name)

@@ -78,6 +78,8 @@ func newRoutes() map[protocol.Key]*route {
 		protocol.UnregisterBroker:             handle(unregisterBroker),
 		protocol.DescribeTransactions:         handle(describeTransactions),
 		protocol.ListTransactions:             handle(listTransactions),
+		protocol.ListConfigResources:          handle(listConfigResources),
+		protocol.DescribeTopicPartitions:      handle(describeTopicPartitions),
 		protocol.AddRaftVoter:                 handle(addVoter),
 		protocol.RemoveRaftVoter:              handle(removeVoter),
 	}

@@ -90,3 +90,12 @@ func TestDeposedLeaderDoesNotJudgeLaterEpochs(t *testing.T) {
 		c.expect(call[protocol.OffsetForLeaderEpochResponse](c, protocol.OffsetForLeaderEpoch, req).Topics[0].Partitions[0].Code, protocol.UnknownLeaderEpoch)
 	})
 }
+
+func TestNoProducerIDsOnAFullDisk(t *testing.T) {
+	onCluster(t, 1, func(cluster *testcluster.Cluster, c *client) {
+		total, free, _ := cluster.Disk(1).Space(".")
+		cluster.Disk(1).SetCapacity((total - free) * 101 / 100)
+		time.Sleep(3 * time.Second)
+		c.expect(call[protocol.InitProducerIDResponse](c, protocol.InitProducerID, &protocol.InitProducerIDRequest{}).Code, protocol.CoordinatorLoadInProgress)
+	}, func(c *broker.Config, _ *broker.Env) { c.Reserve = 4 << 20 })
+}

@@ -55,6 +55,7 @@ var nativeAPIs = map[protocol.Key]wire.API{
 	protocol.UnregisterBroker:             wire.APIAlterCluster,
 	protocol.DescribeTransactions:         wire.APIListTxns,
 	protocol.ListTransactions:             wire.APIListTxns,
+	protocol.DescribeTopicPartitions:      wire.APIDescribeTopics,
 	protocol.AddRaftVoter:                 wire.APIAlterCluster,
 	protocol.RemoveRaftVoter:              wire.APIAlterCluster,
 }

@@ -121,6 +121,7 @@ func TestAdministrationIsAuthorizedAndAudited(t *testing.T) {
 			denies[protocol.DescribeQuorumResponse](protocol.DescribeQuorum, &protocol.DescribeQuorumRequest{}),
 		},
 		wire.OpDescribeConfigs: {
+			denies[protocol.ListConfigResourcesResponse](protocol.ListConfigResources, &protocol.ListConfigResourcesRequest{}),
 			denies[protocol.DescribeClientQuotasResponse](protocol.DescribeClientQuotas, &protocol.DescribeClientQuotasRequest{}),
 			denies[protocol.DescribeConfigsResponse](protocol.DescribeConfigs, &protocol.DescribeConfigsRequest{Resources: []protocol.ConfigQuery{{Type: brokerResource}}}),
 		},

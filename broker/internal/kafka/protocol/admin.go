@@ -161,3 +161,20 @@ type (
 		Name    string
 	}
 )
+
+// ListConfigResources lists what has settings. Version 0 asks for client metrics, and
+// otherwise no types means all.
+type (
+	ListConfigResourcesRequest struct {
+		Types []int8 `v:"1+"`
+	}
+	ListConfigResourcesResponse struct {
+		ThrottleMillis int32
+		Code           Code
+		Resources      []ListedResource
+	}
+	ListedResource struct {
+		Name string
+		Type int8 `v:"1+"`
+	}
+)

@@ -69,6 +69,8 @@ const (
 	UnregisterBroker             Key = 64
 	DescribeTransactions         Key = 65
 	ListTransactions             Key = 66
+	ListConfigResources          Key = 74
+	DescribeTopicPartitions      Key = 75
 	AddRaftVoter                 Key = 80
 	RemoveRaftVoter              Key = 81
 )
@@ -140,6 +142,8 @@ var APIs = map[Key]API{
 	UnregisterBroker:             {"UnregisterBroker", 0, 0, 0},
 	DescribeTransactions:         {"DescribeTransactions", 0, 0, 0},
 	ListTransactions:             {"ListTransactions", 0, 2, 0},
+	ListConfigResources:          {"ListConfigResources", 0, 1, 0},
+	DescribeTopicPartitions:      {"DescribeTopicPartitions", 0, 0, 0},
 	AddRaftVoter:                 {"AddRaftVoter", 0, 0, 0},
 	RemoveRaftVoter:              {"RemoveRaftVoter", 0, 0, 0},
 }

@@ -117,3 +117,37 @@ type (
 		Port           int32
 	}
 )
+
+// DescribeTopicPartitions describes topics page by page. No names means all topics.
+type (
+	DescribeTopicPartitionsRequest struct {
+		Topics        []Named
+		MaxPartitions int32
+		From          PartitionCursor `null:"zero"`
+	}
+	Named struct {
+		Name string
+	}
+	PartitionCursor struct {
+		Topic     string
+		Partition int32
+	}
+	DescribeTopicPartitionsResponse struct {
+		ThrottleMillis int32
+		Topics         []TopicPage
+		Next           PartitionCursor `null:"zero"`
+	}
+	TopicPage struct {
+		Code       Code
+		Name       string
+		ID         [16]byte
+		Internal   bool
+		Partitions []PartitionState
+		Operations int32
+	}
+	PartitionState struct {
+		Code                                   Code
+		Partition, Leader, LeaderEpoch         int32
+		Replicas, ISR, ELR, LastKnown, Offline []int32
+	}
+)

@@ -59,7 +59,7 @@ var requests = []any{
 	AlterReassignmentsRequest{}, ListReassignmentsRequest{}, DescribeClientQuotasRequest{}, AlterClientQuotasRequest{},
 	DescribeUsersRequest{}, AlterUsersRequest{}, DescribeQuorumRequest{}, UpdateFeaturesRequest{},
 	DescribeProducersRequest{}, UnregisterBrokerRequest{}, DescribeTransactionsRequest{}, ListTransactionsRequest{},
-	AddVoterRequest{}, RemoveVoterRequest{},
+	AddVoterRequest{}, RemoveVoterRequest{}, ListConfigResourcesRequest{}, DescribeTopicPartitionsRequest{},
 }
 
 // FuzzRequests checks that whatever decodes has a stable encoding.

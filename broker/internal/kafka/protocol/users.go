@@ -57,10 +57,7 @@ type (
 // changes their passwords.
 type (
 	DescribeUsersRequest struct {
-		Users []UserName `null:"zero"`
-	}
-	UserName struct {
-		Name string
+		Users []Named `null:"zero"`
 	}
 	DescribeUsersResponse struct {
 		ThrottleMillis int32
