@@ -49,6 +49,8 @@ func someCommands() []Command {
 
 // FuzzCommand expects what is read of a command to be written as it was.
 func FuzzCommand(f *testing.F) {
+	f.Add(AppendCommand(nil, CreateTopic{Placement: &Placement{[]nodes{{1, 2}}}}))
+	f.Add(AppendCommand(nil, AlterDefaults{Set: set("flush=sync")}))
 	for _, cmd := range someCommands() {
 		f.Add(AppendCommand(nil, cmd))
 	}

@@ -41,7 +41,7 @@ func (s *Topics) DescribeIn(image *coord.Image, names []string, done func([]wire
 	for name, t := range SelectTopics(image, names, len(names) == 0) {
 		d := wire.TopicDescription{Name: name, Code: wire.CodeUnknownTopic}
 		if t != nil {
-			d.Code, d.ID, d.Created, d.Settings, d.Replicas = wire.CodeOK, t.ID, t.Created, describedSettings(t), ReplicaSets(t)
+			d.Code, d.ID, d.Created, d.Settings, d.Replicas = wire.CodeOK, t.ID, t.Created, describedSettings(t, image.Level()), ReplicaSets(t)
 			ids = appendPartitionIDs(ids, t)
 		}
 		topics = append(topics, d)
@@ -56,9 +56,15 @@ func (s *Topics) DescribeIn(image *coord.Image, names []string, done func([]wire
 }
 
 // describedSettings lists the settings in force, and then those of Kafka that have no effect.
-func describedSettings(t *coord.Topic) []wire.Setting {
+// It leaves out those that a controller of level 2 would refuse from a client that copies the topic.
+func describedSettings(t *coord.Topic, level coord.Level) (all []wire.Setting) {
 	const maxBytes = 200 // a list of replicas can have 32 KiB, and all topics must fit one response
-	all := t.Config.Settings()
+	known := coord.TopicSettings()
+	for n, s := range t.Config.Settings() {
+		if known[n].Level <= max(level, coord.Level2) {
+			all = append(all, s)
+		}
+	}
 	for _, s := range kafkaconfig.Ineffective(t.Settings) {
 		if len(s.Value) > maxBytes {
 			s.Value = s.Value[:maxBytes] + "..."

@@ -1,6 +1,7 @@
 package kafka_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -81,6 +82,9 @@ func TestSettingsAtLevel2AreNative(t *testing.T) {
 		c.expect(c.configure(brokerResource, "", "log.retention.ms=1"), protocol.InvalidRequest)
 		c.expect(c.configure(topicResource, "t", "retention.ms", "preallocate"), protocol.OK)
 		c.expect(c.configured(topicResource, "t", 1), "[]")
+		var d wire.DescribeTopicsResponse
+		c.expect(cluster.Call(1, &wire.DescribeTopicsRequest{}, &d), nil)
+		c.expect(strings.Contains(fmt.Sprint(d), "time.max.ahead"), false)
 	}, atLevel2)
 }
 
