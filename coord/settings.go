@@ -98,6 +98,7 @@ type TopicConfig struct {
 	ReplicaLagRecords int64  // 0: no limit
 	Pool              string // "": the brokers without a pool
 	LeaderRack        string // "": no preference
+	DelayTarget       string // the topic that gets the records when they are due; "": none
 
 	Cleanup            CleanupPolicy
 	CompactionLag      time.Duration
@@ -263,6 +264,8 @@ var level2Settings = []TopicSetting{
 }
 
 var level3Settings = []TopicSetting{
+	optionalName(keyDelayTarget, wire.ValidName, func(c *TopicConfig) *string { return &c.DelayTarget },
+		"makes this a delay topic: each record moves to the named topic at the time in its deliver-at or delay header"),
 	optionalName("leader.rack", validRack, func(c *TopicConfig) *string { return &c.LeaderRack },
 		"the rack whose in-sync replicas are preferred as leaders"),
 	limit(duration("time.max.ahead", none, time.Millisecond, 36500*day, func(c *TopicConfig) *time.Duration { return &c.MaxTimeAhead },
@@ -437,6 +440,9 @@ func parseSettings(given []wire.Setting, inherited ...wire.Setting) (TopicConfig
 			return c, nil, wire.Errorf(wire.CodeInvalidSetting, "%s=%s is out of bounds; it takes %s", s.Key, s.format(&c), s.Bounds)
 		}
 	}
+	if c.DelayTarget != "" && (c.Tiered || c.Cleanup.Compacts() || c.Mirror == MirrorTarget) {
+		return c, nil, wire.Errorf(wire.CodeInvalidSetting, "a topic with delay.target cannot be compacted, tiered or a mirror's copy")
+	}
 	if c.Tiered && c.Cleanup.Compacts() {
 		return c, nil, wire.Errorf(wire.CodeInvalidSetting, "tier=on requires cleanup.policy=delete: compacted topics are not tiered")
 	}
@@ -465,7 +471,7 @@ func readSettings(given []wire.Setting, inherited ...wire.Setting) (TopicConfig,
 		if s == nil {
 			return c, nil, unknownSetting(kv.Key)
 		}
-		if len(kv.Value) > maxSettingValue && kv.Key != "owner" { // an owner is bounded as a principal
+		if len(kv.Value) > maxSettingValue && kv.Key != "owner" && kv.Key != keyDelayTarget { // these are bounded as names
 			return c, nil, wire.Errorf(wire.CodeInvalidSetting, "the value of %s has %d bytes; at most %d are allowed", kv.Key, len(kv.Value), maxSettingValue)
 		}
 		if err := s.parse(&c, kv.Value); err != nil {
@@ -491,7 +497,7 @@ func unknownSetting(key string) error {
 
 // Storage returns what the partition logs are to be opened with.
 func (c TopicConfig) Storage() storage.Options {
-	if !c.Cleanup.Deletes() || c.Tiered { // tiered storage applies retention itself
+	if !c.Cleanup.Deletes() || c.Tiered || c.DelayTarget != "" { // tiered storage and the delay coordinator move the log start themselves
 		c.RetentionBytes, c.RetentionAge = 0, 0
 	}
 	return storage.Options{

@@ -43,6 +43,11 @@ func (c AlterTopic) decide(d *decision) error {
 	if err != nil {
 		return err
 	}
+	if t.Config.DelayTarget != old.Config.DelayTarget {
+		if err := d.image.checkDelayTarget(t, len(t.States)); err != nil {
+			return err
+		}
+	}
 	if c.Replication != 0 || t.Config.Pool != old.Config.Pool {
 		if err := d.placement(t).checkReplication(cmp.Or(int(c.Replication), t.Replication())); err != nil {
 			return err
@@ -179,7 +184,7 @@ func (c AddPartitions) decide(d *decision) error {
 		return invalid("%s has %d partitions; the new total must be above that and at most %d, not %d", t.Name, len(t.States), MaxTopicPartitions, c.Total)
 	}
 	more := int(c.Total) - len(t.States)
-	if err := d.checkCapacity(more); err != nil {
+	if err := cmp.Or(d.checkCapacity(more), d.image.checkDelayTarget(t, int(c.Total))); err != nil {
 		return err
 	}
 	states, err := d.placement(t).place(more, len(t.States[0].Assigned()), c.Placement)

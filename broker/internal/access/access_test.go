@@ -128,6 +128,10 @@ func TestNeeds(t *testing.T) {
 	}
 	set, configure := nodetest.Settings, onT(wire.OpAlterConfigs)
 
+	writeU := Permission{wire.OpWrite, topic, "u"}
+	f(coord.CreateTopic{Name: "t", Settings: set("delay.target=u")}, onT(wire.OpCreate), writeU)
+	f(coord.AlterTopic{ID: id.Topic, Set: set("delay.target=u")}, configure, writeU, onT(wire.OpRead), onT(wire.OpDelete))
+	f(coord.AlterTopic{ID: id.Topic, Set: set("delay.target=none")}, configure)
 	f(coord.CreateTopic{Name: "t", Settings: set("owner=user:ann")}, onT(wire.OpCreate))
 	f(coord.CreateTopic{Name: "t", Settings: set("owner=user:bob")}, onT(wire.OpCreate), administer)
 	f(coord.AlterTopic{ID: id.Topic, Set: set("flush=async", "priority=low")}, configure) // unchanged

@@ -80,6 +80,7 @@ func Needs(image *coord.Image, principal string, cmd coord.Command) (all Permiss
 	switch c := cmd.(type) {
 	case coord.CreateTopic:
 		all = Permissions{{wire.OpCreate, topic, c.Name}}
+		all = append(all, forDelayTarget(image, c.Name, nil, c.Settings)...)
 		operator = changesOperatorSettings(nil, without(c.Settings, func(s wire.Setting) bool { return s == Owner(principal) }), nil)
 	case coord.DeleteTopic:
 		onTopic(wire.OpDelete, c.ID)
@@ -92,6 +93,9 @@ func Needs(image *coord.Image, principal string, cmd coord.Command) (all Permiss
 	case coord.AlterTopic:
 		if onTopic(wire.OpAlterConfigs, c.ID); c.Replication != 0 {
 			onTopic(wire.OpAlter, c.ID)
+		}
+		if t := image.TopicByID(c.ID); t != nil {
+			all = append(all, forDelayTarget(image, t.Name, t, c.Set)...)
 		}
 		operator = changesOperatorSettings(image.TopicByID(c.ID), c.Set, c.Unset)
 	case coord.AlterDefaults:
@@ -108,6 +112,24 @@ func Needs(image *coord.Image, principal string, cmd coord.Command) (all Permiss
 	}
 	if operator {
 		all = append(all, administer)
+	}
+	return all
+}
+
+// forDelayTarget returns the rights for what the brokers will do with a topic's records
+// if the settings give it a new delay.target. old is nil for a new topic.
+func forDelayTarget(image *coord.Image, name string, old *coord.Topic, set []wire.Setting) (all Permissions) {
+	for _, s := range coord.CanonicalSettings(set) {
+		if s.Key != "delay.target" || s.Value == "none" || old != nil && s.Value == old.Config.DelayTarget {
+			continue
+		}
+		all = append(all, Permission{wire.OpWrite, topic, s.Value})
+		if invalid := name + coord.InvalidDelaysSuffix; image.AnyTopic(invalid) != nil {
+			all = append(all, Permission{wire.OpWrite, topic, invalid})
+		}
+		if old != nil {
+			all = append(all, Permission{wire.OpRead, topic, name}, Permission{wire.OpDelete, topic, name})
+		}
 	}
 	return all
 }

@@ -25,13 +25,15 @@ type Delays struct {
 	coordinator *delay.Coordinator
 	node        *node.Node
 	data        *dataplane.Plane
+	topics      *delayTopics
 }
 
 func newDelays(c Config, txns *Txns) *Delays {
 	n, l := c.Node, Locator{c.Node}
-	d := &Delays{node: n, data: c.Data}
+	d := &Delays{node: n, data: c.Data, topics: &delayTopics{node: n, admission: c.Data.Admission}}
 	d.coordinator = delay.NewCoordinator(delay.Config{
 		Shards: c.shardConfig(wire.DelayCoordinator), Net: n.Net(), Leader: l.partitionLeader, Barrier: n.Barrier, Mirroring: d.mirroring,
+		Topics: d.topics,
 		Verify: func(p wire.TxnProducer, shard int32, done func(int64, error)) {
 			txns.Participant.Verify(txn.Native(p), wire.PartitionID{Topic: coord.DelaysTopic, Partition: shard}, done)
 		},
@@ -45,6 +47,7 @@ func newDelays(c Config, txns *Txns) *Delays {
 			c.Events.Record(events.DelaysLost, slog.Uint64("id", uint64(id.Topic)), slog.Int("part", int(id.Partition)))
 		},
 	})
+	d.topics.coordinator, d.topics.refresh = d.coordinator, c.Work.NewQueue("delay topics", 1, 1).NewTask(d.topics.findRoutes)
 	txns.enlist(c, coord.DelaysTopic, d.coordinator.EndTxn, d.coordinator.ListStaged)
 	return d
 }
@@ -69,7 +72,7 @@ func (d *Delays) Schedule(who *admission.Caller, req *wire.ScheduleRequest, repl
 // admit checks the topic's quota and the disk of the target's delay shard.
 func (d *Delays) admit(who *admission.Caller, topic *coord.Topic, target wire.PartitionID, bytes int64) error {
 	now, quota := d.node.Now(), d.data.Admission.TopicQuota(who, topic)
-	err := cmp.Or(d.data.Admission.CheckPriority(who, topic, now), quota.Check(now, true))
+	err := cmp.Or(refuseSchedule(d.node.Image(), topic), d.data.Admission.CheckPriority(who, topic, now), quota.Check(now, true))
 	if p := d.node.Set().Replica(wire.PartitionID{Topic: coord.DelaysTopic, Partition: d.coordinator.Shard(target)}); p != nil && err == nil {
 		err = d.data.Admission.CheckDisk(p.Dir(), admission.Refuse)
 	}
@@ -120,6 +123,9 @@ func (d *Delays) writeMetrics(w *metrics.Writer) {
 	w.Counter("teralog_delay_scheduled_total", "Delayed records accepted.", float64(s.Scheduled))
 	w.Counter("teralog_delay_released_total", "Delayed records delivered.", float64(s.Released))
 	w.Counter("teralog_delay_cancelled_total", "Delayed records cancelled.", float64(s.Cancelled))
+	lag, _ := d.coordinator.Intake()
+	w.Gauge("teralog_delay_topic_lag_records", "Committed offsets of delay topics that this broker has yet to take.", float64(lag))
+	w.Counter("teralog_delay_invalid_total", "Records of delay topics that cannot be delivered and go to NAME.invalid.", float64(s.Invalid))
 	w.Family("teralog_delay_lateness_seconds", metrics.Histogram, "Time from a record's due time to its acknowledged delivery.")
 	w.Histogram(&d.coordinator.Lateness)
 }

@@ -64,6 +64,7 @@ func (s *Set) Refresh() {
 	s.Groups.Refresh()
 	s.Txns.Refresh()
 	s.Delays.coordinator.Refresh()
+	s.Delays.topics.refresh.Wake()
 }
 
 // Close fails waiting requests and refuses new ones.
@@ -79,6 +80,7 @@ func (s *Set) Health(r *health.Report) {
 	s.Txns.Health(r)
 	txn.PartitionHealth(r, s.Txns.openPartitions)
 	s.Delays.coordinator.Health(r)
+	s.Delays.topics.health(r)
 }
 
 // WriteMetrics writes the metrics of all three.

@@ -39,6 +39,8 @@ type Fetch struct {
 
 	Rack      string     // the reader's; if empty, only leaders serve it
 	Referrals *Referrals // of the connection; if nil, a leader serves whatever Rack says
+	// Taken says that the delay coordinator has stored everything below the positions.
+	Taken bool
 
 	Timed   bool   // the request is sampled for latency metrics
 	Resumed func() // if set, called after each wait for records

@@ -15,6 +15,7 @@ import (
 type Config struct {
 	Shards shard.Config
 	Net    peer.Caller
+	Topics Topics // nil: there are no delay topics
 	// Leader looks a partition up in the local metadata.
 	Leader func(wire.PartitionID) (node wire.NodeID, exists bool)
 	// Mirroring looks a partition's part in mirrors up in the local metadata.
@@ -40,10 +41,11 @@ type Coordinator struct {
 	config Config
 	shards *shard.Runtime[*machine]
 
-	pending, scheduled, released, cancelled atomic.Int64
+	pending, scheduled, released, cancelled, invalid atomic.Int64
 
 	cached  atomic.Int64 // bytes of pages
 	overdue sync.Map     // *machine to how late its first record is
+	intakes sync.Map     // *machine to its intakeStatus
 }
 
 // NewCoordinator returns a coordinator that loads nothing before Refresh.
@@ -113,12 +115,13 @@ func (c *Coordinator) List(req wire.ListDelaysRequest, done func(*wire.ListDelay
 // since its start.
 type Stats struct {
 	Pending, Scheduled, Released, Cancelled int64
+	Invalid                                 int64         // undeliverable records of delay topics
 	Overdue                                 time.Duration // of the latest record not released yet
 }
 
 // Stats returns the current figures.
 func (c *Coordinator) Stats() Stats {
-	s := Stats{Pending: c.pending.Load(), Scheduled: c.scheduled.Load(), Released: c.released.Load(), Cancelled: c.cancelled.Load()}
+	s := Stats{Pending: c.pending.Load(), Scheduled: c.scheduled.Load(), Released: c.released.Load(), Cancelled: c.cancelled.Load(), Invalid: c.invalid.Load()}
 	for _, late := range c.overdue.Range {
 		s.Overdue = max(s.Overdue, late.(time.Duration))
 	}

@@ -19,6 +19,9 @@
 // makes that harmless. Compaction removes spent pages one by one, so a distant
 // record keeps nothing but its own page on disk.
 //
+// A shard also reads the delay topics of its targets (intake.go). It stores their records
+// and its position in one append, and only then lets their leaders trim them.
+//
 // The records of a sealed or mirrored topic are frozen: none is added, cancelled or
 // released. A promotion exports them from the one and imports them into the other.
 package delay

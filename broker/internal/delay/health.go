@@ -18,3 +18,30 @@ func (c *Coordinator) Health(r *health.Report) {
 			"teralog delay ls --summary")
 	}
 }
+
+// A BlockedRoute has taken no records for a while.
+type BlockedRoute struct {
+	Route
+	Why error
+}
+
+// intakeStatus is what a machine publishes of its routes.
+type intakeStatus struct {
+	lag     int64
+	blocked []BlockedRoute
+}
+
+func (s *intakeStatus) add(in *intake, now time.Duration) {
+	if s.lag += in.lag; in.blocked != nil && now-in.blockedAt > overdueAfter {
+		s.blocked = append(s.blocked, BlockedRoute{in.Route, in.blocked})
+	}
+}
+
+// Intake returns how many offsets of delay topics this broker has yet to take, and
+// the routes that are stuck.
+func (c *Coordinator) Intake() (lag int64, blocked []BlockedRoute) {
+	for _, s := range c.intakes.Range {
+		lag, blocked = lag+s.(intakeStatus).lag, append(blocked, s.(intakeStatus).blocked...)
+	}
+	return lag, blocked
+}

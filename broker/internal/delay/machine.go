@@ -25,6 +25,7 @@ type machine struct {
 	targets  []*target // sorted by id
 	pages    map[wire.Offset]*page
 	sessions map[wire.UUID]session
+	intakes  intakes
 
 	staged       map[wire.ProducerID][]stagedPage
 	verifying    []*verification
@@ -72,6 +73,7 @@ func newMachine(c *Coordinator, s *shard.Shard) *machine {
 	m := &machine{c: c, shard: s, pages: map[wire.Offset]*page{}, sessions: map[wire.UUID]session{},
 		staged: map[wire.ProducerID][]stagedPage{}, replayedTxns: map[wire.Offset]transaction{}}
 	m.ticker = s.NewTimer(m.tick)
+	m.intakes.init(m)
 	return m
 }
 
@@ -111,6 +113,7 @@ func (m *machine) Start() {
 		m.resume(t)
 	}
 	m.tick()
+	m.intakes.poll()
 }
 
 func (m *machine) Close(err error) {
@@ -119,6 +122,7 @@ func (m *machine) Close(err error) {
 	}
 	m.charge(-m.cachedBytes)
 	m.c.overdue.Delete(m)
+	m.c.intakes.Delete(m)
 	for _, v := range m.verifying {
 		v.fail(err)
 	}

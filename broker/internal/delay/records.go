@@ -13,6 +13,7 @@ import (
 //	c offset i64   | due i64 | serial i64 | position i32 | count i32 |
 //	t target       | producer epoch i16 | sequence i32 | leader epoch i32 | first, last due | per source: page i64, position i32, count i32 |
 //	s session id   | sequence i64 | now i64 | first serial i64 |
+//	i route        | next offset i64 | leader epoch i32 |   (feature level 3)
 //
 // A page with a producer belongs to a transaction, and counts as committed once
 // it has a cursor record.
@@ -21,6 +22,7 @@ const (
 	cursorKind  = 'c'
 	targetKind  = 't'
 	sessionKind = 's'
+	intakeKind  = 'i'
 
 	pageHeaderBytes = 12 + 16 + 1 + 24 + 32
 )
@@ -88,6 +90,8 @@ func (m *machine) Replay(_ wire.Offset, rec shard.Record) error {
 		}
 	case targetKind:
 		m.replayTarget(readPartition(key), r)
+	case intakeKind:
+		m.intakes.replay(key, r)
 	case sessionKind:
 		if id := key.UUID(); r.Left() == 0 {
 			delete(m.sessions, id)

@@ -37,6 +37,11 @@ func (m *machine) nextOffset() wire.Offset { return m.shard.Append() + wire.Offs
 
 // store sorts entries into new pages and writes those with whatever was logged.
 func (m *machine) store(t *target, es []entry, tier uint8, txn transaction) {
+	m.writePages(m.logPages(t, es, tier, txn))
+}
+
+// logPages sorts entries into new pages, which the caller passes to writePages.
+func (m *machine) logPages(t *target, es []entry, tier uint8, txn transaction) []*page {
 	slices.SortFunc(es, func(a, b entry) int { return a.compare(b.rank) })
 	soon := m.shard.Now().Wall + soonMillis
 	var pages []*page
@@ -52,6 +57,11 @@ func (m *machine) store(t *target, es []entry, tier uint8, txn transaction) {
 		m.place(p, txn)
 		pages, es = append(pages, p), es[p.count:]
 	}
+	return pages
+}
+
+func (m *machine) writePages(pages []*page) {
+	soon := m.shard.Now().Wall + soonMillis
 	m.write()
 	m.shard.Commit(func(err error) {
 		for _, p := range pages {

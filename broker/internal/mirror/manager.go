@@ -165,7 +165,7 @@ func (r *round) store(next record, done func(error), stored func()) {
 
 // setSourceRole seals or unseals the source's topics.
 func (r *round) setSourceRole(role string) func(func(error)) {
-	return func(done func(error)) {
+	set := func(done func(error)) {
 		each(r.Service, r.topics, func(t wire.TopicMeta, done func(error)) {
 			done = about("topic "+t.Name, done)
 			r.sourceSettings(t, done, func(settings []wire.Setting) {
@@ -178,6 +178,10 @@ func (r *round) setSourceRole(role string) func(func(error)) {
 			})
 		}, done)
 	}
+	if role != "sealed" || r.dryRun {
+		return set
+	}
+	return func(done func(error)) { r.drainDelayTopics(onSuccess(done, func() { set(done) })) }
 }
 
 // awaitDrained waits for every partition. One that the source no longer shows may

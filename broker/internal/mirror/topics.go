@@ -78,6 +78,8 @@ func (r *round) syncTopic(t wire.TopicMeta, done func(error)) {
 	switch {
 	case local == nil:
 		r.sourceSettings(t, done, func(settings []wire.Setting) { r.createTopic(t, settings, done) })
+	case !linked && local.Config.DelayTarget != "":
+		done(nil)
 	case !linked:
 		r.adoptTopic(t, local, done)
 	case r.dryRun || l.source != t.ID: // the leaders report a topic that was created again
@@ -92,6 +94,10 @@ func (r *round) syncTopic(t wire.TopicMeta, done func(error)) {
 }
 
 func (r *round) createTopic(t wire.TopicMeta, settings []wire.Setting, done func(error)) {
+	if isDelayTopic(settings) {
+		done(nil)
+		return
+	}
 	known, level := coord.TopicSettings(), r.Image().Level()
 	settings = slices.DeleteFunc(settings, func(s wire.Setting) bool {
 		if kafkaconfig.Stored(s.Key) != nil { // it has no effect, and is kept for Kafka's tools

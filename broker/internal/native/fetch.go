@@ -33,7 +33,7 @@ func (s *Server) fetchAs(who *admission.Caller, c *wire.Call) {
 		f.reply(err)
 		return
 	}
-	if f.req.Replica != wire.NoNode {
+	if f.Taken = f.req.Replica != wire.NoNode; f.Taken && who != nil {
 		f.reply(wire.Errorf(wire.CodeUnsupported, "this listener serves consumers, not replicas"))
 		return
 	}

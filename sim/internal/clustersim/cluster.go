@@ -47,6 +47,7 @@ func workloads() []workloadKind {
 		{"audits", 5, newAudits},
 		{"mirroring", 8, newMirroring},
 		{"operator", 2, newOperator},
+		{"delay topics", 5, newDelayTopics},
 	}
 }
 

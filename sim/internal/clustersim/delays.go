@@ -79,29 +79,38 @@ func (w *delays) unsettled() string {
 }
 
 func (w *delays) check() {
-	c := w.c
 	w.client.awaitReleases(w.topic, delayPartitions)
+	w.c.readDelivered(w.topic, &w.Timetable)
+	w.c.expect(w.Check())
+}
+
+// readDelivered enters the records of a target in a timetable.
+func (c *cluster) readDelivered(topic wire.TopicID, table *ledger.Timetable) {
 	c.settle(healTime, c.unsettled)
 	for n := int32(0); n < delayPartitions && c.Violation == ""; n++ {
-		for _, b := range c.readLog(wire.PartitionID{Topic: w.topic, Partition: n}) {
+		for _, b := range c.readLog(wire.PartitionID{Topic: topic, Partition: n}) {
 			appended := b.AppendTime()
 			if c.Seen["clock jump"] > 0 {
 				appended = math.MaxInt64 // the coordinator's clock decides, and the log shows another
 			}
-			c.expect(b.Records(new(wire.Decoder), func(r *wire.Record) error { return w.Read(r.Value, appended) }))
+			c.expect(b.Records(new(wire.Decoder), func(r *wire.Record) error { return table.Read(r.Value, appended) }))
 		}
 	}
-	c.expect(w.Check())
 }
 
 // awaitReleases corrects the clocks that are behind, and waits until nothing is
 // pending for a topic.
 func (cl *client) awaitReleases(topic wire.TopicID, partitions int32) {
+	cl.awaitReleasesVia(topic, topic, partitions)
+}
+
+// awaitReleasesVia is awaitReleases for records that are in the shards of another topic.
+func (cl *client) awaitReleasesVia(via, topic wire.TopicID, partitions int32) {
 	for _, n := range cl.c.nodes {
 		n.skew = max(n.skew, 0)
 	}
 	for n := range partitions {
-		key := wire.PartitionID{Topic: topic, Partition: n}.String()
+		key := wire.PartitionID{Topic: via, Partition: n}.String()
 		req, resp := &wire.ListDelaysRequest{Shard: cl.c.shardOf(coord.DelaysTopic, key).Partition, Topic: topic}, new(wire.ListDelaysResponse)
 		var poll func(done func())
 		poll = func(done func()) {

@@ -37,6 +37,7 @@ var mutants = []string{
 	"delayed end reaches the next transaction",
 	"stale marker accepted",
 	"delayed record released early",
+	"delay topic position not stored",
 	"release intent dropped at failover",
 	"release repeated under a new epoch",
 }

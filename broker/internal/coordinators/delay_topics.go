@@ -1,0 +1,179 @@
+package coordinators
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/delay"
+	"github.com/teralog/teralog/broker/internal/health"
+	"github.com/teralog/teralog/broker/internal/node"
+	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// delayTopics implements delay.Topics from the metadata.
+type delayTopics struct {
+	node        *node.Node
+	admission   *admission.Controller
+	coordinator *delay.Coordinator
+	refresh     *work.Task // runs findRoutes
+
+	routes   atomic.Pointer[map[int32][]delay.Route] // by shard
+	creating sync.Map                                // names of the topics being created or grown
+	failures sync.Map                                // name to why the last such attempt failed
+}
+
+var errRouteEnded = errors.New("the topic no longer has this target")
+
+// delayTarget returns the topic that partition n of a delay topic feeds.
+func delayTarget(image *coord.Image, t *coord.Topic, n int) (*coord.Topic, error) {
+	switch target := image.Topic(t.Config.DelayTarget); {
+	case target == nil || target.Trashed():
+		return nil, fmt.Errorf("its target %s does not exist", t.Config.DelayTarget)
+	case n >= len(target.States):
+		return nil, fmt.Errorf("its target %s has only %d partitions", target.Name, len(target.States))
+	case target.Config.DelayTarget != "":
+		return nil, fmt.Errorf("its target %s is a delay topic", target.Name)
+	default:
+		return target, nil
+	}
+}
+
+// delayPartitions yields the partitions of all delay topics.
+func delayPartitions(image *coord.Image) iter.Seq2[*coord.Topic, int] {
+	return func(yield func(*coord.Topic, int) bool) {
+		for t := range image.AllTopics() {
+			for n := 0; t.Config.DelayTarget != "" && !t.Trashed() && n < len(t.States); n++ {
+				if !yield(t, n) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (d *delayTopics) findRoutes() {
+	image, routes := d.node.Image(), map[int32][]delay.Route{}
+	for t, n := range delayPartitions(image) {
+		if target, err := delayTarget(image, t, n); err == nil {
+			r := delay.Route{Source: wire.PartitionID{Topic: t.ID, Partition: int32(n)}, Target: target.ID}
+			shard := d.coordinator.Shard(r.TargetPartition())
+			routes[shard] = append(routes[shard], r)
+		}
+	}
+	d.routes.Store(&routes)
+	again := func() { d.refresh.WakeAt(d.node.Now().Mono + time.Second) }
+	for _, shard := range slices.Sorted(maps.Keys(routes)) {
+		if shard < 0 {
+			Locator{d.node}.Topic(wire.DelayCoordinator, true, func(*coord.Topic, error) { again() })
+			continue
+		}
+		d.coordinator.RoutesChanged(shard, func(err error) {
+			if err != nil && wire.CodeOf(err) != wire.CodeNotCoordinator {
+				again()
+			}
+		})
+	}
+}
+
+func (d *delayTopics) Routes(shard int32) []delay.Route {
+	if all := d.routes.Load(); all != nil {
+		return (*all)[shard]
+	}
+	return nil
+}
+
+func (d *delayTopics) Admit(r delay.Route) (maxBatchBytes int, err error) {
+	image := d.node.Image()
+	t := image.TopicByID(r.Source.Topic)
+	if t == nil {
+		return 0, errRouteEnded
+	}
+	target, err := delayTarget(image, t, int(r.Source.Partition))
+	if err != nil || target.ID != r.Target {
+		return 0, errRouteEnded
+	}
+	if p := d.node.Set().Replica(wire.PartitionID{Topic: coord.DelaysTopic, Partition: d.coordinator.Shard(r.TargetPartition())}); p != nil {
+		err = d.admission.CheckDisk(p.Dir(), admission.Refuse)
+	}
+	return int(target.Config.MaxBatchBytes), err
+}
+
+func (d *delayTopics) Invalid(r delay.Route) (id wire.PartitionID, _ error) {
+	image := d.node.Image()
+	t := image.TopicByID(r.Source.Topic)
+	if t == nil {
+		return id, errRouteEnded
+	}
+	name, partitions := t.Name+coord.InvalidDelaysSuffix, int32(len(t.States))
+	switch invalid := image.Topic(name); {
+	case invalid == nil:
+		settings := slices.DeleteFunc(slices.Clone(t.Settings), func(s wire.Setting) bool { return !slices.Contains(invalidInherits, s.Key) })
+		return id, d.prepare(name, coord.CreateTopic{Name: name, Partitions: partitions, Replication: int16(t.Replication()), Settings: settings})
+	case int(r.Source.Partition) >= len(invalid.States):
+		return id, d.prepare(name, coord.AddPartitions{ID: invalid.ID, Total: partitions})
+	default:
+		return wire.PartitionID{Topic: invalid.ID, Partition: r.Source.Partition}, nil
+	}
+}
+
+// invalidInherits lists the settings that the topic for undeliverable records starts with.
+var invalidInherits = []string{"audit", "flush", "max.batch.bytes", "owner", "pool", "segment.bytes"}
+
+// prepare submits a command for a topic unless one is in flight, and says what to wait for.
+func (d *delayTopics) prepare(name string, cmd coord.Command) error {
+	last, failed := d.failures.LoadAndDelete(name)
+	if _, busy := d.creating.LoadOrStore(name, true); !busy {
+		d.node.Submit(cmd, func(_ coord.Result, err error) {
+			if d.creating.Delete(name); err != nil && wire.CodeOf(err) != wire.CodeTopicExists {
+				d.failures.Store(name, err)
+			}
+		})
+	}
+	if failed {
+		return fmt.Errorf("create %s: %w", name, last.(error))
+	}
+	return fmt.Errorf("%s is being created", name)
+}
+
+// refuseSchedule keeps a second shard from releasing into a topic of undeliverable records.
+func refuseSchedule(image *coord.Image, t *coord.Topic) error {
+	if name, ok := strings.CutSuffix(t.Name, coord.InvalidDelaysSuffix); ok {
+		if source := image.Topic(name); source != nil && source.Config.DelayTarget != "" {
+			return wire.Errorf(wire.CodeInvalidRequest, "%s holds the undeliverable records of %s and takes no delayed ones", t.Name, name)
+		}
+	}
+	return nil
+}
+
+func (d *delayTopics) health(r *health.Report) {
+	image := d.node.Image()
+	report := func(t *coord.Topic, n int, why error) {
+		r.Problem("delay_topic_blocked", fmt.Sprintf("records stay in the delay topic %s/%d: %v", t.Name, n, why), "teralog topic describe "+health.Quote(t.Name))
+	}
+	for t, n := range delayPartitions(image) {
+		switch target, err := delayTarget(image, t, n); {
+		case t.States[n].Leader != r.Node:
+		case err != nil:
+			report(t, n, err)
+		case n == 0 && len(target.States) > len(t.States):
+			r.Warning("delay_topic_partitions", fmt.Sprintf("the delay topic %s has %d partitions and %s has %d, so a key's delayed and direct records can be in different partitions",
+				t.Name, len(t.States), target.Name, len(target.States)), "teralog topic describe "+health.Quote(t.Name))
+		}
+	}
+	_, blocked := d.coordinator.Intake()
+	for _, b := range blocked {
+		if t := image.TopicByID(b.Source.Topic); t != nil {
+			report(t, int(b.Source.Partition), b.Why)
+		}
+	}
+}

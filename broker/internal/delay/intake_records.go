@@ -1,0 +1,93 @@
+package delay
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// maxStepBytes ends an intake step; its last record may add wire.MaxScheduleBytes.
+const maxStepBytes = 1 << 20
+
+var errStepFull = errors.New("the step is full")
+
+// A step is the records that one atomic append takes from a delay topic.
+type step struct {
+	next           position
+	valid, invalid []entry
+	bytes          int
+	now            int64 // ms
+	firstSerial    int64
+	maxBatchBytes  int // of the target
+}
+
+// read adds the committed records from s.next on, as far as they fit.
+func (s *step) read(r *wire.FetchResult) error {
+	var decoder wire.Decoder
+	defer decoder.Release()
+	for b, err := range wire.Batches(r.Data) {
+		if err == nil {
+			err = b.Verify()
+		}
+		if err != nil || s.full() {
+			return err
+		}
+		if !b.Control() && !slices.ContainsFunc(r.Aborted, func(a wire.AbortedTxn) bool { return a.Covers(b) }) {
+			err = b.Records(&decoder, func(rec *wire.Record) error { return s.add(b, rec) })
+		}
+		if errors.Is(err, errStepFull) {
+			return nil
+		}
+		if err != nil { // only validate=header lets such a batch in
+			s.reject(wire.Record{Offset: s.next.offset, Time: b.AppendTime()}, s.arrival(b), err)
+		}
+		s.next = position{b.NextOffset(), b.LeaderEpoch()}
+	}
+	return nil
+}
+
+func (s *step) count() int64 { return int64(len(s.valid) + len(s.invalid)) }
+
+func (s *step) full() bool { return s.bytes >= maxStepBytes || s.count() >= wire.MaxScheduleRecords-1 }
+
+func (s *step) add(b wire.Batch, rec *wire.Record) error {
+	switch {
+	case rec.Offset < s.next.offset:
+		return nil
+	case s.full():
+		return errStepFull
+	}
+	body := appendBody(nil, rec)
+	due, err := dueTime(rec.Headers, b.AppendTime())
+	if err = cmp.Or(err, Schedule{MaxBatchBytes: min(s.maxBatchBytes, wire.MaxScheduleBytes)}.checkSize(rec, len(body))); err != nil {
+		s.reject(*rec, s.arrival(b), err)
+	} else {
+		s.valid = append(s.valid, s.entry(max(due, s.arrival(b)), body))
+	}
+	s.next = position{rec.Offset + 1, b.LeaderEpoch()}
+	return nil
+}
+
+// arrival returns the earliest due time for the records of b; an older one would look
+// like a stalled delivery. A clock step can leave append times in the future.
+func (s *step) arrival(b wire.Batch) int64 { return min(b.AppendTime(), s.now) }
+
+// reject adds an undeliverable record with the reason. If no release could encode
+// that, only the reason remains.
+func (s *step) reject(rec wire.Record, due int64, why error) {
+	notes := []wire.Header{{Key: []byte(errorHeader), Value: []byte(why.Error())}, {Key: []byte(offsetHeader), Value: fmt.Append(nil, int64(rec.Offset))}}
+	rec.Headers = slices.Concat(rec.Headers, notes)
+	body := appendBody(nil, &rec)
+	if (Schedule{MaxBatchBytes: wire.MaxScheduleBytes}).checkSize(&rec, len(body)) != nil {
+		body = appendBody(nil, &wire.Record{Time: rec.Time, Headers: notes})
+	}
+	s.invalid = append(s.invalid, s.entry(due, body))
+}
+
+func (s *step) entry(due int64, body []byte) entry {
+	s.bytes += len(body)
+	return entry{rank{due, s.firstSerial + s.count()}, body}
+}

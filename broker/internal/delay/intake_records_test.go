@@ -1,0 +1,35 @@
+package delay
+
+import (
+	"testing"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// A batch can hold more than one append may take, so a step can end inside it.
+func TestStepsTakeEachRecordOnce(t *testing.T) {
+	for _, c := range []struct{ records, size, steps, invalid int }{
+		{wire.MaxScheduleRecords + 5, 1, 2, 0},
+		{5, maxStepBytes / 2, 3, 0},
+		{2, maxStepBytes + 1, 2, 2}, // too large for the target
+	} {
+		builder := wire.NewBuilder(wire.BuilderOptions{Topic: 2000, Codec: wire.Snappy, MaxBytes: 8 << 20})
+		for range c.records {
+			if ok, err := builder.Add(1, nil, make([]byte, c.size), []wire.Header{{Key: []byte(delayHeader), Value: []byte("1s")}}); !ok {
+				t.Fatal(err)
+			}
+		}
+		buf, _ := builder.Build()
+		got, at := c, position{offset: wire.Batch(buf.B).BaseOffset()}
+		for got.records, got.steps, got.invalid = 0, 0, 0; at.offset < wire.Batch(buf.B).NextOffset(); got.steps++ {
+			s := step{next: at, maxBatchBytes: maxStepBytes}
+			if err := s.read(&wire.FetchResult{Data: buf.B}); err != nil {
+				t.Fatal(err)
+			}
+			at, got.records, got.invalid = s.next, got.records+int(s.count()), got.invalid+len(s.invalid)
+		}
+		if buf.Release(); got != c {
+			t.Errorf("got %+v, want %+v", got, c)
+		}
+	}
+}

@@ -1,0 +1,87 @@
+package mirror_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+const later = "orders-later"
+
+var toOrders = wire.Setting{Key: "delay.target", Value: "orders"}
+
+func delayed(text, delay string) client.Record {
+	r := record(later, text)
+	r.Headers = []wire.Header{{Key: []byte("delay"), Value: []byte(delay)}}
+	return r
+}
+
+func (s *site) writeDelayed(records ...client.Record) {
+	p := value(s.NewProducer(client.ProducerOptions{Codec: s.codec}))(s)
+	defer p.Close()
+	for _, r := range records {
+		value(p.Produce(s.ctx, r))(s)
+	}
+}
+
+func (s *site) beginDelayed(text, delay string) *client.TxnProducer {
+	p := value(s.NewTxnProducer(s.ctx, text, client.TxnOptions{}))(s)
+	s.t.Cleanup(func() { p.Close() })
+	s.must(p.Begin())
+	value(p.Produce(s.ctx, delayed(text, delay)))(s)
+	return p
+}
+
+func TestDelayTopicWithTransactionsRetentionAndDeletion(t *testing.T) {
+	twoSites(t, 1, func(a, _ *site) {
+		blocked := func(want bool) {
+			a.t.Helper()
+			a.want("blocked", slices.ContainsFunc(value(a.Health(a.ctx))(a).Findings, func(f wire.Finding) bool { return f.Kind == "delay_topic_blocked" }), want)
+		}
+		a.create(later, 2, toOrders, wire.Setting{Key: "retention.age", Value: "1s"}, wire.Setting{Key: "segment.age", Value: "1s"})
+		a.must(a.beginDelayed("aborted", "0").Abort(a.ctx))
+		a.writeDelayed(delayed("slow", "10s"), delayed("bad", "soon"), delayed("fast", "1s"), delayed(strings.Repeat("x", 500<<10), "1d"))
+		open := a.beginDelayed("committed", "0")
+		time.Sleep(8 * time.Second)
+		a.holds("orders", "0:fast")
+		a.holds(later+".invalid", "0:bad")
+		a.must(open.Commit(a.ctx))
+		time.Sleep(5 * time.Second)
+		a.holds("orders", "0:fast 1:committed 2:slow")
+		a.holds(later, "")
+		blocked(false)
+
+		a.drop("orders")
+		a.writeDelayed(delayed("kept", "0"), delayed("orphan", "100s"))
+		time.Sleep(90 * time.Second)
+		blocked(true)
+		a.create("orders", 2)
+		time.Sleep(5 * time.Second)
+		blocked(false)
+		a.drop(later)
+		time.Sleep(10 * time.Second)
+		a.holds("orders", "0:kept 1:orphan")
+	})
+}
+
+func TestDelayTopicIsDrainedByAPromotion(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.create(later, 2, toOrders)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		a.writeDelayed(delayed("before", "0"), delayed("pending", "30s"))
+		b.settle("dr")
+		b.create(later, 2, toOrders)
+		open := a.beginDelayed("untaken", "30s")
+		b.startPromotion(4 * time.Second)
+		a.must(open.Commit(a.ctx))
+		b.promote("dr")
+		b.writeDelayed(delayed("after", "30s"))
+		time.Sleep(35 * time.Second)
+		a.holds("orders", "0:before")
+		b.holds("orders", "0:before 2:pending 3:untaken 4:after") // 1 is the promotion
+	})
+}

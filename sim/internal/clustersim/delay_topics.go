@@ -1,0 +1,82 @@
+package clustersim
+
+import (
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/internal/ledger"
+	"github.com/teralog/teralog/wire"
+)
+
+// delayTopics writes to a delay topic. Each acknowledged record must reach the target
+// once and not early or, with a bad header, the topic for undeliverable records.
+type delayTopics struct {
+	c              *cluster
+	client         *client
+	valid, invalid ledger.Timetable
+	source, target wire.TopicID
+	calls          int // in flight
+}
+
+func newDelayTopics(c *cluster) workload { return &delayTopics{c: c, client: c.newClient()} }
+
+func (w *delayTopics) start() {
+	c := w.c
+	c.createTopic("alarms", delayPartitions, c.durableSettings(), func(target wire.TopicID) {
+		c.createTopic("later", delayPartitions, append(c.durableSettings(), "delay.target=alarms", "retention.bytes=1024"), func(source wire.TopicID) {
+			w.source, w.target = source, target
+			c.every("delay topics", 150*time.Millisecond, w.write)
+		})
+	})
+}
+
+func (w *delayTopics) write() {
+	c, table := w.c, &w.valid
+	id := wire.PartitionID{Topic: w.source, Partition: c.Rand("delay topics").Int32N(delayPartitions)}
+	due := c.Now.Wall + c.Between("delay topics", -100*time.Millisecond, 2500*time.Millisecond).Milliseconds()
+	header := time.UnixMilli(due).UTC().Format(time.RFC3339Nano)
+	if c.OneIn("delay topics", 10) {
+		table, due, header = &w.invalid, 0, "soon"
+	}
+	n, value := table.Add(due)
+	builder := wire.NewBuilder(wire.BuilderOptions{Topic: id.Topic, Partition: id.Partition})
+	_, err := builder.Add(c.Now.Wall, nil, value, []wire.Header{{Key: []byte("deliver-at"), Value: []byte(header)}})
+	c.expect(err)
+	buf, err := builder.Build()
+	c.expect(err)
+	defer buf.Release()
+	req, resp := &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 1000, Batches: []wire.Batch{slices.Clone(buf.B)}}, new(wire.ProduceResponse)
+	w.calls++
+	w.client.callLeader(id, req, resp, func(err error) {
+		if w.calls--; err == nil && resp.Results[0].Code == wire.CodeOK {
+			table.Set(n, ledger.Scheduled)
+		}
+	})
+}
+
+func (w *delayTopics) unsettled() string {
+	if w.source == 0 || w.calls > 0 || w.c.image.TopicByID(coord.DelaysTopic) == nil {
+		return "the delay topic is being written"
+	}
+	for n := range int32(delayPartitions) {
+		id := wire.PartitionID{Topic: w.source, Partition: n}
+		if v := w.c.leaderOf(w.c.image.Partition(id)).view(id); v == nil || v.Start < v.End {
+			return w.c.name(id) + " still holds records"
+		}
+	}
+	return ""
+}
+
+func (w *delayTopics) check() {
+	w.checkTopic(w.c.image.Topic("alarms"), &w.valid)
+	w.checkTopic(w.c.image.Topic("later"+coord.InvalidDelaysSuffix), &w.invalid)
+}
+
+func (w *delayTopics) checkTopic(t *coord.Topic, table *ledger.Timetable) {
+	if t != nil {
+		w.client.awaitReleasesVia(w.target, t.ID, delayPartitions)
+		w.c.readDelivered(t.ID, table)
+	}
+	w.c.expect(table.Check())
+}
