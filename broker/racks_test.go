@@ -56,3 +56,34 @@ func readInRack(t *testing.T, partitions int32, fault func(*testcluster.Cluster,
 	fault(cluster, 3)
 	roundTrip(5 * time.Second)
 }
+
+func TestFollowerAppliesACLsAndQuotas(t *testing.T) {
+	withLogins(t, 3, func(ctx context.Context, s *secured) {
+		id, err := s.admin.CreateTopic(ctx, client.TopicSpec{Name: "ordinary", Settings: []wire.Setting{{Key: "leader.rack", Value: "2"}, {Key: "quota.requests", Value: "1"}}})
+		s.want(nil, err)
+		p, err := s.admin.NewProducer(client.ProducerOptions{})
+		s.want(nil, err)
+		defer p.Close()
+		_, err = p.Produce(ctx, client.Record{Topic: "ordinary"})
+		s.want(nil, err)
+
+		conn := s.aliceConn() // to node 1
+		fetch := func() wire.Code {
+			at, resp := wire.FetchPartition{Topic: id, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1}, new(wire.FetchResponse)
+			buf, err := conn.DoBuf(ctx, &wire.FetchRequest{Replica: wire.NoNode, Rack: "1", MaxBytes: 1, Partitions: []wire.FetchPartition{at}}, resp)
+			if err != nil {
+				return wire.CodeOf(err)
+			}
+			defer buf.Release()
+			return resp.Partitions[0].Code
+		}
+		s.want(wire.CodeDenied, fetch())
+		s.allow(wire.OpRead)
+		time.Sleep(time.Second)
+		s.want(wire.CodeOK, fetch())
+		for range 20 {
+			fetch()
+		}
+		s.want(wire.CodeQuota, fetch())
+	})
+}

@@ -32,6 +32,7 @@ func withLogins(t *testing.T, nodes int, f func(context.Context, *secured)) {
 	testenv.Bubble(t, func(t *testing.T) {
 		s := &secured{t: t, Cluster: testcluster.Start(t, nodes, func(c *broker.Config, _ *broker.Env) {
 			c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", file, true
+			c.Rack = fmt.Sprint(c.Node)
 		})}
 		s.admin, s.alice = s.client("admin"), s.client("alice")
 		s.want(nil, s.admin.CreateUser(t.Context(), wire.User{Name: "alice"}, canary))
