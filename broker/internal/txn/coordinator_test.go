@@ -361,3 +361,26 @@ func TestProtocolFollowsTheRequests(t *testing.T) {
 	}
 	r.init(as(Undeclared, next), wire.CodeFencedProducer)
 }
+
+func TestVersion2CommitCoversNoEarlierTransactionOfItsEpoch(t *testing.T) {
+	r := newRig(t)
+	p := r.claim(V1)
+	r.add(p, ok, a)
+	r.end(p, false, ok)
+	r.add(p, ok, b)
+	p.Protocol = V2
+	next := r.end(p, true, ok)
+	f := func(id wire.PartitionID, previous int64, want wire.TxnState) {
+		t.Helper()
+		q := wire.ResolveTxnRequest{Producer: p.ID, Epoch: p.Epoch, Partition: id, Previous: previous, AfterLoss: true}
+		if got := ask(r, ok, func(done func(wire.ResolveTxnResponse, error)) { r.c.Resolve(q, done) }); got.State != want {
+			t.Errorf("unmarked records after transaction %d are %v, want %v", previous, got.State, want)
+		}
+	}
+	r.Elect()
+	f(a, 0, wire.TxnAborted)
+	f(b, 1, wire.TxnCommitted)
+	r.add(next, ok, b)
+	r.end(next, true, ok)
+	f(a, 0, wire.TxnAborted)
+}

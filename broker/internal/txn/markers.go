@@ -30,13 +30,16 @@ type round struct {
 
 // decide records the outcome of the open transaction. Markers follow only when
 // that is replicated, since a successor could otherwise decide differently.
-func (m *machine) decide(e *entry, why cause) {
+func (m *machine) decide(e *entry, why cause) { m.decideIn(e.protocol, e, why) }
+
+// decideIn is decide for a transaction that may end in another protocol than it began in.
+func (m *machine) decideIn(protocol Protocol, e *entry, why cause) {
 	e.timer.Stop()
 	e.expected = nil
-	if e.protocol == V2 && why == committed && len(e.partitions) <= maxExpected {
+	if protocol == V2 && why == committed && len(e.partitions) <= maxExpected {
 		e.expected = slices.Clone(e.partitions)
 	}
-	e.decide(why, m.spare())
+	e.decide(protocol, why, m.spare())
 	m.save(e)
 	m.shard.Commit(func(err error) {
 		if err != nil {

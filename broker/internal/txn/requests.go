@@ -221,8 +221,7 @@ func (m *machine) end(p Producer, commit bool, done func(Producer, error)) {
 		m.decide(e, revoked)
 		m.refuse(fail, errRewound)
 	case e.phase == wire.TxnOpen:
-		e.protocol = p.Protocol // only V2 learns a new epoch from the response
-		m.decide(e, why)
+		m.decideIn(p.Protocol, e, why) // only V2 learns a new epoch from the response
 		m.grant(e.producer(), done)
 	case p.Protocol == V1 && e.writer == e.current && e.committing() == commit:
 		// A retry, unless a newer coordinator has opened another transaction.

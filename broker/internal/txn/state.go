@@ -47,7 +47,7 @@ type state struct {
 	current  identity
 	previous identity
 	cause    cause      // of previous
-	commits  uint64     // bit i: epoch current.epoch-1-i ended in a commit
+	commits  uint64     // bit i: epoch current.epoch-1-i had one transaction, which committed
 	former   []identity // the last of each earlier producer id within commits, oldest first
 	history  history    // V1 only
 
@@ -112,7 +112,7 @@ func (s *state) changeID(id wire.ProducerID) {
 // is unknown, it cannot be told to abort and go on.
 func (s *state) fence(spare wire.ProducerID) {
 	if s.phase == wire.TxnOpen {
-		s.decide(replaced, spare)
+		s.decide(s.protocol, replaced, spare)
 	} else {
 		s.retire(replaced, spare)
 	}
@@ -136,7 +136,7 @@ func (s *state) outcome(id identity) wire.TxnState {
 	age := int(s.current.epoch) - int(id.epoch) - 1
 	inHistory := id.id == s.idAt(id.epoch) && 0 <= age && age < historyEpochs
 	switch {
-	case id == s.previous && s.cause == committed, inHistory && s.commits>>age&1 == 1:
+	case id == s.previous && s.cause == committed && !inHistory, inHistory && s.commits>>age&1 == 1:
 		return wire.TxnCommitted
 	case id == s.previous, inHistory:
 		return wire.TxnAborted
@@ -179,10 +179,11 @@ func (s *state) add(protocol Protocol, ids []wire.PartitionID, now mem.Now) (cha
 	return true, nil
 }
 
-// decide fixes the outcome of the open transaction. Only a V1 producer that ends
-// its own transaction keeps its epoch.
-func (s *state) decide(why cause, spare wire.ProducerID) {
-	s.phase, s.markerEpoch = wire.TxnAborting, s.writer.epoch
+// decide fixes the outcome of the open transaction, which ends in the given protocol.
+// Only a V1 producer that ends its own transaction keeps its epoch.
+func (s *state) decide(protocol Protocol, why cause, spare wire.ProducerID) {
+	sharedEpoch := s.protocol == V1
+	s.protocol, s.phase, s.markerEpoch = protocol, wire.TxnAborting, s.writer.epoch
 	if why == committed {
 		s.phase = wire.TxnCommitting
 	}
@@ -194,6 +195,9 @@ func (s *state) decide(why cause, spare wire.ProducerID) {
 	if s.protocol == V2 || why == replaced || why == revoked {
 		s.markerEpoch++
 		s.retire(why, spare)
+		if sharedEpoch {
+			s.commits &^= 1 // its earlier transactions may have aborted
+		}
 	}
 }
 
@@ -212,10 +216,10 @@ func (s *state) resolve(q wire.ResolveTxnRequest) wire.TxnState {
 	switch {
 	case id == s.writer && (s.ending() || s.includes(q.Partition)):
 		return wire.TxnOpen
-	case s.protocol == V2:
-		return s.outcome(id)
 	case id == s.writer && !s.phase.Active() && q.Previous+1 == s.number:
 		return s.phase
+	case s.protocol == V2:
+		return s.outcome(id)
 	}
 	return wire.TxnEmpty // V1 transactions share an epoch, so an older one cannot be identified
 }
