@@ -48,6 +48,17 @@ func tierOffset(c *conn, q wire.OffsetQuery, start wire.Offset) wire.Offset {
 	return -1
 }
 
+// epochBefore returns the epoch of the record before the offset found, or wire.NoEpoch.
+// Clients check their position with it later. The leader's own epoch may never get a
+// record, and other replicas would then take it for a lost one.
+func epochBefore(c *conn, q wire.OffsetQuery, found wire.OffsetResult) wire.Epoch {
+	v, _, err := c.Data.Reader(wire.PartitionID{Topic: q.Topic, Partition: q.Partition})
+	if err != nil || v.Epoch != found.Epoch {
+		return wire.NoEpoch
+	}
+	return v.Log.EpochBefore(found.Offset)
+}
+
 func (c *conn) listOffsets(req *protocol.ListOffsetsRequest) *protocol.ListOffsetsResponse {
 	var queries []wire.OffsetQuery
 	var results []*protocol.OffsetResult
@@ -73,7 +84,7 @@ func (c *conn) listOffsets(req *protocol.ListOffsetsRequest) *protocol.ListOffse
 		}
 		r.Code, r.Time, r.Offset = readErrors.code(found[i].Code), found[i].Time, int64(found[i].Offset)
 		if queries[i].Kind == wire.Latest && r.Code == protocol.OK {
-			r.LeaderEpoch = int32(found[i].Epoch) // older offsets may belong to older epochs
+			r.LeaderEpoch = int32(epochBefore(c, queries[i], found[i]))
 		} else if queries[i].Time <= timeEarliestLocal && r.Code == protocol.OK {
 			r.Offset = int64(tierOffset(c, queries[i], found[i].Offset))
 		}

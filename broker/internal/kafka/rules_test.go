@@ -99,3 +99,36 @@ func TestNoProducerIDsOnAFullDisk(t *testing.T) {
 		c.expect(call[protocol.InitProducerIDResponse](c, protocol.InitProducerID, &protocol.InitProducerIDRequest{}).Code, protocol.CoordinatorLoadInProgress)
 	}, func(c *broker.Config, _ *broker.Env) { c.Reserve = 4 << 20 })
 }
+
+// Only its leader knows an epoch without records. Another must not take it for a lost one.
+func TestLatestOffsetOutlivesAnIdleEpoch(t *testing.T) {
+	onCluster(t, 3, func(cluster *testcluster.Cluster, c *client) {
+		leader := 1
+		dialLeader := func() {
+			time.Sleep(10 * time.Second)
+			leader = int(dial(c.T, cluster, leader).describe().Partitions[0].Leader)
+			c = dial(c.T, cluster, leader)
+		}
+		failOver := func() {
+			cluster.Stop(leader)
+			cluster.Restart(leader)
+			dialLeader()
+		}
+		c.create()
+		dialLeader()
+		c.produce(batch(0, "v"), protocol.OK, 0)
+		failOver()
+		list := &protocol.ListOffsetsRequest{Topics: inTopic(protocol.OffsetQuery{LeaderEpoch: -1, Time: -1})}
+		latest := call[protocol.ListOffsetsResponse](c, protocol.ListOffsets, list).Topics[0].Partitions[0]
+		failOver()
+		c.produce(batch(1, "v"), protocol.OK, 1)
+		time.Sleep(30 * time.Second) // flushed, so the power cut loses nothing
+		for n := range 3 {
+			cluster.CutPower(n + 1)
+		}
+		cluster.Restart(1, 2, 3)
+		dialLeader()
+		req := &protocol.OffsetForLeaderEpochRequest{Topics: inTopic(protocol.EpochQuery{LeaderEpoch: -1, Epoch: latest.LeaderEpoch})}
+		c.expect(call[protocol.OffsetForLeaderEpochResponse](c, protocol.OffsetForLeaderEpoch, req).Topics[0].Partitions[0].End, latest.Offset)
+	})
+}
