@@ -62,7 +62,7 @@ func TestTopicSettings(t *testing.T) {
 			switch s.Key { // a batch must fit into a segment
 			case "segment.bytes":
 				settings = append(settings, wire.Setting{Key: "max.batch.bytes", Value: "1KiB"})
-			case "mirror.role", "pool", "tier", "protected", "trash.period":
+			case "delay.target", "mirror.role", "pool", "tier", "protected", "trash.period":
 				settings[0].Value = s.Default // others need more than this broker, or hold up the delete
 			case "time.max.behind":
 				settings = append(settings, wire.Setting{Key: "time.type", Value: "append"}) // the record is from 1970
