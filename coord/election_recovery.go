@@ -56,8 +56,8 @@ func (x *transition) lossOffset(winner replicaEnd) wire.Offset {
 	if known, ok := x.longestOf(x.LastKnown, x.d.broker); ok && !x.unclean && winner.epoch != x.LeaderEpoch {
 		offset = min(offset, known.end)
 	}
-	if x.unclean && x.LossEpoch > max(winner.epoch, 0) && x.LossOffset >= 0 {
-		offset = min(offset, x.LossOffset) // it has missed the previous loss, and the records written in their place
+	if x.LossEpoch > max(winner.epoch, 0) && x.LossOffset >= 0 {
+		offset = min(offset, x.LossOffset) // it has no record from after the previous loss, which this one must not hide
 	}
 	return offset
 }

@@ -9,18 +9,22 @@ import (
 
 // A second unclean election brings back a longer, older history. A reader of the
 // history in between must not be sent past records that it never saw.
-func TestReaderResumesWhereHistoriesPart(t *testing.T) { partHistories(t, false) }
+func TestReaderResumesWhereHistoriesPart(t *testing.T) { partHistories(t, "") }
 
 // The metadata keeps only the offset of the newest loss.
-func TestLaterLossHidesNoEarlierOne(t *testing.T) { partHistories(t, true) }
+func TestLaterLossHidesNoEarlierOne(t *testing.T) { partHistories(t, "unclean election") }
 
-func partHistories(t *testing.T, thirdLoss bool) {
+// Without a record in between, the log does not show that there were two losses.
+func TestPowerCutHidesNoEarlierLoss(t *testing.T) { partHistories(t, "power cut") }
+
+func partHistories(t *testing.T, thirdLoss string) {
 	quiet(t, []string{"min.insync.replicas=1"}, func(s scenario) {
 		id := s.producer.id
 		s.forfeited = id.Topic
 		long, short := s.addNode(), s.addNode()
 		s.within(5*time.Second, "they serve", func() bool { return long.serving() && short.serving() })
 		s.move(long.id, short.id)
+		s.pass(time.Second) // the first write is not retried, so it must not reach the old leader
 		replace := func(old, next *node) {
 			old.crash(false)
 			s.pass(time.Second)
@@ -39,7 +43,18 @@ func partHistories(t *testing.T, thirdLoss bool) {
 		s.write(6, wire.AcksAll)
 		read := short.view(id)
 		replace(short, long)
-		if thirdLoss {
+		switch thirdLoss {
+		case "power cut":
+			short.start()
+			s.within(10*time.Second, "both are in sync", func() bool { return len(s.state().ISR) == 2 })
+			s.pass(20 * time.Second)
+			short.crash(true)
+			long.crash(true)
+			s.pass(4 * time.Second)
+			short.start()
+			long.start()
+			s.pass(10 * time.Second)
+		case "unclean election":
 			s.write(2, wire.AcksAll)
 			short.start()
 			s.within(10*time.Second, "both are in sync", func() bool { return len(s.state().ISR) == 2 })
