@@ -85,7 +85,7 @@ func replicatedBaselines() (all []baselineCase) {
 	for _, record := range []int{100, 1 << 10} {
 		all = append(all, baselineCase{group: "three copies", name: fmt.Sprintf("%v, records of %s", s, sized(record)), numbers: rate, newBytes: 3.4 * bytes,
 			run: func(ctx context.Context, dir string, scale float64) (baseline.Round, error) {
-				return baseline.ThreeCopies(ctx, baseline.Task{Dir: dir, Batch: s.batch, Record: record, Window: s.window, Bytes: scaled(bytes, scale)})
+				return baseline.ThreeCopies(ctx, baseline.Task{Dir: dir, Batch: s.batch, Record: record, Window: s.window / 3, Files: 4, Bytes: scaled(bytes, scale)})
 			}})
 	}
 	return all

@@ -16,10 +16,10 @@ func replicatedTrial(a shape) trial {
 	const bytes = 600e6
 	window := 3 * windows[a.batch]
 	task := func(s *suite) baseline.Task {
-		return baseline.Task{Dir: s.dir, Batch: int(a.batch), Record: int(a.record), Window: int(window), Flush: int64(a.partitions) * flushBytes, Bytes: s.scaled(bytes)}
+		return baseline.Task{Dir: s.dir, Batch: int(a.batch), Record: int(a.record), Window: int(window / 3), Files: a.partitions / 3, Flush: flushBytes, Bytes: s.scaled(bytes)}
 	}
 	return trial{
-		section: sectionReplicated, name: a.String() + ", acks=all", against: "receive, verify, write and forward to two followers, background flush",
+		section: sectionReplicated, name: a.String() + ", acks=all", against: "three leaders receive, verify, write and forward to two followers, background flush",
 		baseline: func(ctx context.Context, s *suite) (*outcome, error) {
 			r, err := baseline.ThreeCopies(ctx, task(s))
 			return valuesOf(r, a.record, a.batch), err

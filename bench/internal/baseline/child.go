@@ -46,7 +46,8 @@ type Task struct {
 
 	Linger time.Duration `json:"linger,omitempty"` // at a rate, a batch is sent so long after it is due
 
-	Followers [2]string `json:"followers,omitzero"` // addresses; a leader's task only
+	Servers []string `json:"servers,omitempty"` // of three copies, the addresses of those started so far
+	Files   int      `json:"files,omitempty"`   // that each of those leads
 
 	Recycled  bool `json:"recycled,omitempty"`  // the server writes over the same pages of its file again and again
 	Unchecked bool `json:"unchecked,omitempty"` // the client does not look at what it reads
@@ -72,7 +73,7 @@ var sides = map[string]func(t Task, ready func(addr string)) (measure, error){
 	"stream client":           streamClient,
 	"produce server":          produceServer,
 	"produce server, synced":  syncProduceServer,
-	"produce leader":          produceLeader,
+	"produce replica":         produceReplica,
 	"produce client":          produceClient,
 	"consume server":          consumeServer,
 	"consume server, copying": copyingConsumeServer,
@@ -166,16 +167,13 @@ func alone(ctx context.Context, t Task) (measure, error) {
 }
 
 // pair runs a server and then its client. If one fails, the other ends, and the
-// error tells of both unless one was only ended for the other's sake. A
-// server without followers gets its own cores.
+// error tells of both unless one was only ended for the other's sake. The
+// server gets its own cores.
 func pair(ctx context.Context, server, client Task) (s, c measure, err error) {
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var first *child
-	startServer := func() { first, err = begin(inner, server) }
-	if server.Followers[0] != "" {
-		startServer()
-	} else if host.Separate(startServer) {
+	if host.Separate(func() { first, err = begin(inner, server) }) {
 		defer host.Rejoin()
 	}
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 )
 
 func produceClient(t Task, _ func(string)) (measure, error) {
-	socks, err := dial(t.Conns, t.Addr)
+	socks, err := t.dialServers()
 	if err != nil {
 		return measure{}, err
 	}
@@ -34,6 +34,20 @@ func produceClient(t Task, _ func(string)) (measure, error) {
 	m.P50, m.P99 = quantiles(&acks)
 	m.P999 = float64(acks.Quantile(0.999)) / 1e3
 	return m, err
+}
+
+func (t Task) dialServers() (socks []*sock, err error) {
+	if len(t.Servers) == 0 {
+		return dial(t.Conns, t.Addr)
+	}
+	for _, addr := range t.Servers {
+		s, err := dial(1, addr)
+		if err != nil {
+			return nil, err
+		}
+		socks = append(socks, s...)
+	}
+	return socks, nil
 }
 
 // sendChunk is how many bytes of small batches a client sends at once, if the
