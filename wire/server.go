@@ -90,10 +90,12 @@ type Server struct {
 	born       time.Time
 	handshakes chan struct{} // full of those that compute: they, too, leave a processor for all others
 
+	loops   transport.ReadLoops
 	traffic transport.Stats
 	times   Times
 	count   struct {
 		requests mem.Counter
+		open     atomic.Int64 // len(conns)
 
 		accepted, refused, failed, badFrames, busy, panics, timeouts atomic.Int64
 		handshakes, badHandshakes, spokeTLS                          atomic.Int64
@@ -387,6 +389,7 @@ func (s *Server) enter(c *serverConn, file int) (ok bool, hit Limit) {
 		return false, LimitUnidentifiedSource
 	}
 	s.conns[c] = struct{}{}
+	s.count.open.Add(1)
 	return true, NoLimit
 }
 
@@ -426,6 +429,7 @@ func (s *Server) closed(c *serverConn) {
 		s.preHandshake.Remove(c.source)
 	}
 	delete(s.conns, c)
+	s.count.open.Add(-1)
 	if s.draining && len(s.conns) == 0 {
 		close(s.empty)
 	}

@@ -69,6 +69,9 @@ type serverConn struct {
 	starved    bool          // it was waiting for the peer when the drain began
 	untimed    int           // calls since one was timed
 	arrived    time.Duration // when what the last read brought came; 0: its calls are not timed
+
+	smallRounds int   // see loopAfter
+	loopErr     error // what ended the connection in a read loop
 }
 
 func newServerConn(s *Server, nc net.Conn) *serverConn {
@@ -149,11 +152,16 @@ func (c *serverConn) read() error {
 	}
 	for {
 		c.isWriter = c.out.TryAcquire()
+		if c.pause > 0 { // left by a read loop
+			c.holdOff()
+		}
 		c.stamp()
 		need, err := c.serveBuffered()
 		c.catchUp()
 		c.flush()
-		if err == nil {
+		if err == nil && c.wantsLoop() {
+			err = c.serveInLoop()
+		} else if err == nil {
 			err = c.fill(need)
 		}
 		if err != nil {
@@ -211,6 +219,9 @@ func (c *serverConn) step() (need int, more bool, err error) {
 	if c.in.Buffered() < n {
 		c.in.Reserve(n)
 		return n, false, nil
+	}
+	if !suitsLoop(h, n) {
+		c.smallRounds = 0
 	}
 	frame := c.in.Take(n)
 	c.charged, c.framed = 0, 0
@@ -330,9 +341,12 @@ func expectsResponse(call *Call) bool {
 }
 
 // catchUp does what handlers have put off.
-func (c *serverConn) catchUp() {
+func (c *serverConn) catchUp() { c.enterDeferred(true) }
+
+// enterDeferred is catchUp. On a shared goroutine, no work counts as alone.
+func (c *serverConn) enterDeferred(ownGoroutine bool) {
 	for _, w := range c.later[c.entered:] {
-		w.Enter(len(c.later) == c.entered+1)
+		w.Enter(ownGoroutine && len(c.later) == c.entered+1)
 	}
 	c.entered = len(c.later)
 }

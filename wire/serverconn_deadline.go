@@ -36,7 +36,7 @@ func (c *serverConn) fill(need int) error {
 // passed. It returns errParked unless that fails.
 func (c *serverConn) park(quiet time.Duration) error {
 	c.in.Release()
-	c.later = nil
+	c.later, c.smallRounds = nil, 0
 	c.framed, c.parked, c.everParked = 0, true, true
 	c.deadline = time.Now().Add(c.server.IdleTimeout - quiet)
 	if err := c.setDeadline(); err != nil {

@@ -6,6 +6,7 @@
 //	SendQueue      sends buffers and file ranges in order
 //	Socket         non-blocking system calls, or a fallback to net.Conn
 //	TLSConn        TLS whose writes need not block
+//	ReadLoops      epoll loops that read for many busy connections
 //	PreHandshake   limits the connections that have not identified themselves
 //
 // # Who reads
@@ -15,7 +16,8 @@
 // handshake, FrameReader.Fill is the only call that waits for a frame. A partial
 // frame stays in the FrameReader, so the role can move between goroutines.
 //
-//	server  the connection's goroutine (wire/serverconn.go)
+//	server  the connection's goroutine (wire/serverconn.go), or a read loop
+//	        that it has lent the role to (wire/serverconn_loop.go)
 //	client  a caller waiting in Do, or else a goroutine that runs while responses
 //	        are due (wire/reading.go)
 //
@@ -30,8 +32,8 @@
 //	    ▲                         │ Flush emptied the queue                  │ queue empty
 //	    └─────────────────────────┴──────────────────────────────────────────┘
 //
-// FlushAsync holds this package's only go statement, and only that goroutine waits
-// for a peer to accept frames. Package wire uses the queue in four ways:
+// Only the background goroutine waits for a peer to accept frames.
+// Package wire uses the queue in four ways:
 //
 //	client request               Push, Flush
 //	response while the server's  the reader calls TryAcquire before a round of requests

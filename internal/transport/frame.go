@@ -60,6 +60,7 @@ type FrameReader struct {
 	wantLowat int      // its value for the next read
 
 	onRead func(fd uintptr) bool // tryRead, bound once so that reads do not allocate
+	noWait bool                  // it is done even if nothing has arrived
 	n      int                   // its results
 	err    error
 }
@@ -211,7 +212,15 @@ func (r *FrameReader) Fill(need int) error {
 	return nil
 }
 
-// read reads into the space after end. It returns either bytes or an error.
+// FillNow is Fill between frames, for a Pollable socket. It does not block, so it may
+// read nothing.
+func (r *FrameReader) FillNow() error {
+	r.noWait = true
+	defer func() { r.noWait = false }()
+	return r.Fill(0)
+}
+
+// read reads into the space after end. It returns either bytes or an error, unless noWait is set.
 func (r *FrameReader) read() (int, error) {
 	if r.sock.raw != nil {
 		r.n, r.err = 0, nil

@@ -39,7 +39,7 @@ func (r *FrameReader) tryRead(fd uintptr) (done bool) {
 			if r.Buffered() == 0 {
 				r.Release()
 			}
-			return false
+			return r.noWait
 		case err != nil:
 			r.err = os.NewSyscallError("read", err)
 		case n == 0:
