@@ -123,6 +123,11 @@ func (l *Log) cut(to wire.Offset, ours bool) error {
 			return err
 		}
 	}
+	// A cut inside a batch ends the log below to.
+	l.flush.flushed.Store(min(l.flush.flushed.Load(), int64(l.tail.End())))
+	if err := l.limitCleaned(l.tail.End()); err != nil {
+		return err
+	}
 	l.home.damage.drop(l.tail.End())
 	if ours {
 		l.epochs.truncate(l.tail.End() + 1)
