@@ -117,8 +117,7 @@ func (d *delayTopics) Invalid(r delay.Route) (id wire.PartitionID, _ error) {
 	name, partitions := t.Name+coord.InvalidDelaysSuffix, int32(len(t.States))
 	switch invalid := image.Topic(name); {
 	case invalid == nil:
-		settings := slices.DeleteFunc(slices.Clone(t.Settings), func(s wire.Setting) bool { return !slices.Contains(invalidInherits, s.Key) })
-		return id, d.prepare(name, coord.CreateTopic{Name: name, Partitions: partitions, Replication: int16(t.Replication()), Settings: settings})
+		return id, d.prepare(name, coord.CreateTopic{Name: name, Partitions: partitions, Replication: int16(t.Replication()), Settings: invalidSettings(t)})
 	case int(r.Source.Partition) >= len(invalid.States):
 		return id, d.prepare(name, coord.AddPartitions{ID: invalid.ID, Total: partitions})
 	default:
@@ -126,8 +125,18 @@ func (d *delayTopics) Invalid(r delay.Route) (id wire.PartitionID, _ error) {
 	}
 }
 
-// invalidInherits lists the settings that the topic for undeliverable records starts with.
-var invalidInherits = []string{"audit", "flush", "max.batch.bytes", "owner", "pool", "segment.bytes"}
+// invalidSettings returns the settings of the topic for t's undeliverable records. It holds
+// their only copy, so no default of the cluster may delete them.
+func invalidSettings(t *coord.Topic) []wire.Setting {
+	settings := []wire.Setting{{Key: "cleanup.policy", Value: "delete"}, {Key: "retention.age", Value: "none"}, {Key: "retention.bytes", Value: "none"}}
+	for _, s := range t.Config.Settings() { // t.Settings may have them under Kafka's names
+		switch s.Key {
+		case "audit", "flush", "max.batch.bytes", "owner", "pool", "segment.bytes":
+			settings = append(settings, s)
+		}
+	}
+	return settings
+}
 
 // prepare submits a command for a topic unless one is in flight, and says what to wait for.
 func (d *delayTopics) prepare(name string, cmd coord.Command) error {

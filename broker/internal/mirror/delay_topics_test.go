@@ -85,3 +85,26 @@ func TestDelayTopicIsDrainedByAPromotion(t *testing.T) {
 		b.holds("orders", "0:before 2:pending 3:untaken 4:after") // 1 is the promotion
 	})
 }
+
+func TestUndeliverableRecordsOutliveTheDefaults(t *testing.T) {
+	twoSites(t, 1, func(a, _ *site) {
+		defaults := []wire.Setting{{Key: "retention.age", Value: "1s"}, {Key: "segment.age", Value: "1s"}, {Key: "cleanup.policy", Value: "compact,delete"}}
+		a.must(a.Operator().AlterTopicDefaults(a.ctx, client.TopicChange{Set: defaults}))
+		a.create(later, 2, toOrders, wire.Setting{Key: "cleanup.policy", Value: "delete"})
+		a.writeDelayed(delayed("one", "soon"), delayed("two", "soon"))
+		time.Sleep(90 * time.Second)
+		a.holds(later+".invalid", "0:one 1:two")
+	})
+}
+
+func TestUndeliverableRecordsKeepKafkaSettings(t *testing.T) {
+	twoSites(t, 1, func(a, _ *site) {
+		a.create(later, 2, toOrders, wire.Setting{Key: "kafka.flush.messages", Value: "1"},
+			wire.Setting{Key: "kafka.max.message.bytes", Value: "4096"}, wire.Setting{Key: "segment.bytes", Value: "64KiB"})
+		a.writeDelayed(delayed("bad", "soon"), delayed("good", "0"))
+		time.Sleep(5 * time.Second)
+		a.holds("orders", "0:good")
+		settings := value(a.DescribeTopics(a.ctx, later+".invalid"))(a)[0].Settings
+		a.want("flush=sync", slices.Contains(settings, wire.Setting{Key: "flush", Value: "sync"}), true)
+	})
+}
