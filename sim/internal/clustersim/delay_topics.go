@@ -76,7 +76,7 @@ func (w *delayTopics) check() {
 func (w *delayTopics) checkTopic(t *coord.Topic, table *ledger.Timetable) {
 	if t != nil {
 		w.client.awaitReleasesVia(w.target, t.ID, delayPartitions)
-		w.c.readDelivered(t.ID, table)
+		w.client.readDelivered(t.ID, table)
 	}
 	w.c.expect(table.Check())
 }

@@ -80,12 +80,13 @@ func (w *delays) unsettled() string {
 
 func (w *delays) check() {
 	w.client.awaitReleases(w.topic, delayPartitions)
-	w.c.readDelivered(w.topic, &w.Timetable)
+	w.client.readDelivered(w.topic, &w.Timetable)
 	w.c.expect(w.Check())
 }
 
 // readDelivered enters the records of a target in a timetable.
-func (c *cluster) readDelivered(topic wire.TopicID, table *ledger.Timetable) {
+func (cl *client) readDelivered(topic wire.TopicID, table *ledger.Timetable) {
+	c := cl.c
 	c.settle(healTime, c.unsettled)
 	for n := int32(0); n < delayPartitions && c.Violation == ""; n++ {
 		for _, b := range c.readLog(wire.PartitionID{Topic: topic, Partition: n}) {
