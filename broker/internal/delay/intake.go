@@ -226,7 +226,7 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 	if len(m.pages) >= maxPages {
 		return errFull
 	}
-	st.now, st.firstSerial = m.shard.Now().Wall, int64(m.nextOffset())*wire.MaxScheduleRecords
+	st.firstSerial = int64(m.nextOffset()) * wire.MaxScheduleRecords
 	st.maxBatchBytes, err = topics.Admit(in.Route)
 	if err = cmp.Or(err, m.frozen(in.TargetPartition())); err == nil {
 		err = st.read(r)

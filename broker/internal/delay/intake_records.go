@@ -19,7 +19,6 @@ type step struct {
 	next           position
 	valid, invalid []entry
 	bytes          int
-	now            int64 // ms
 	firstSerial    int64
 	maxBatchBytes  int // of the target
 }
@@ -42,7 +41,7 @@ func (s *step) read(r *wire.FetchResult) error {
 			return nil
 		}
 		if err != nil { // only validate=header lets such a batch in
-			s.reject(wire.Record{Offset: s.next.offset, Time: b.AppendTime()}, s.arrival(b), err)
+			s.reject(wire.Record{Offset: s.next.offset, Time: b.AppendTime()}, err)
 		}
 		s.next = position{b.NextOffset(), b.LeaderEpoch()}
 	}
@@ -63,28 +62,28 @@ func (s *step) add(b wire.Batch, rec *wire.Record) error {
 	body := appendBody(nil, rec)
 	due, err := dueTime(rec.Headers, b.AppendTime())
 	if err = cmp.Or(err, Schedule{MaxBatchBytes: min(s.maxBatchBytes, wire.MaxScheduleBytes)}.checkSize(rec, len(body))); err != nil {
-		s.reject(*rec, s.arrival(b), err)
+		s.reject(*rec, err)
 	} else {
-		s.valid = append(s.valid, s.entry(max(due, s.arrival(b)), body))
+		s.valid = append(s.valid, s.entry(due, body))
 	}
 	s.next = position{rec.Offset + 1, b.LeaderEpoch()}
 	return nil
 }
 
-// arrival returns the earliest due time for the records of b; an older one would look
-// like a stalled delivery. A clock step can leave append times in the future.
-func (s *step) arrival(b wire.Batch) int64 { return min(b.AppendTime(), s.now) }
+// dueAtOnce is the due time of undeliverable records. One read from a clock that is
+// ahead would hold them back once the clock is corrected.
+const dueAtOnce = 0
 
 // reject adds an undeliverable record with the reason. If no release could encode
 // that, only the reason remains.
-func (s *step) reject(rec wire.Record, due int64, why error) {
+func (s *step) reject(rec wire.Record, why error) {
 	notes := []wire.Header{{Key: []byte(errorHeader), Value: []byte(why.Error())}, {Key: []byte(offsetHeader), Value: fmt.Append(nil, int64(rec.Offset))}}
 	rec.Headers = slices.Concat(rec.Headers, notes)
 	body := appendBody(nil, &rec)
 	if (Schedule{MaxBatchBytes: wire.MaxScheduleBytes}).checkSize(&rec, len(body)) != nil {
 		body = appendBody(nil, &wire.Record{Time: rec.Time, Headers: notes})
 	}
-	s.invalid = append(s.invalid, s.entry(due, body))
+	s.invalid = append(s.invalid, s.entry(dueAtOnce, body))
 }
 
 func (s *step) entry(due int64, body []byte) entry {

@@ -135,7 +135,9 @@ func (m *machine) tick() {
 	oldest := now.Wall
 	for _, t := range m.targets {
 		if t.pending > 0 {
-			oldest = min(oldest, t.nextDue())
+			if due := t.nextDue(); due != dueAtOnce || t.pause == maxRetryPause {
+				oldest = min(oldest, due)
+			}
 			m.merge(t)
 			m.arm(t)
 		}

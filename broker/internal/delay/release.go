@@ -150,7 +150,9 @@ func (m *machine) retry(t *target, why error) {
 func (m *machine) released(t *target, leaderEpoch wire.Epoch) {
 	now, n := m.shard.Now().Wall, t.intent.count()
 	for _, due := range t.intent.dues {
-		m.c.Lateness.Record(time.Duration(now-due) * time.Millisecond)
+		if due != dueAtOnce {
+			m.c.Lateness.Record(time.Duration(now-due) * time.Millisecond)
+		}
 	}
 	m.c.released.Add(n)
 	t.sequence, t.leaderEpoch = wire.NextSequence(t.sequence, int32(n)), leaderEpoch
