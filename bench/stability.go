@@ -64,7 +64,7 @@ func measureStability(ctx context.Context, t *target, l *load, d *Display) ([]sc
 	stopWatch()
 	stalls := fmt.Sprintf("longest host stall %s, longest fsync %s", hostStall(), diskStall())
 	if err = cmp.Or(err, w.poll(ctx)); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w (%d partition leader changes, %d controller changes, %s)", err, w.partitions, w.controllers, stalls)
 	}
 	return []score{
 		atMost("partition leader changes", float64(w.partitions), 0, "", fmt.Sprintf("%.0f s at %.0f of %d records/s, %.0f MB/s", r.Seconds, r.RecordsPerSecond, l.rate, r.MBPerSecond)),
