@@ -238,6 +238,32 @@ func TestUnlinkHoldsUpNobody(t *testing.T) {
 	})
 }
 
+func TestSlowUnlinkDelaysNoOtherLog(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		s := openShop(t, 1, 2, Settings{Log: storage.Options{SegmentBytes: 500, RetentionBytes: 500}}, SetConfig{TidyEvery: time.Second})
+		defer s.stop()
+		defer s.set.Close()
+		var begun atomic.Int32
+		held := make(chan struct{})
+		defer close(held)
+		s.disks[0].BeforeOp(func(op storage.Op) error {
+			if op.Kind == storage.OpRemove && strings.HasSuffix(op.Name, ".log") {
+				begun.Add(1)
+				<-held
+			}
+			return nil
+		})
+		for n := range int32(2) {
+			for range 20 {
+				s.settled(int(n))
+			}
+			if time.Sleep(10 * time.Second); begun.Load() != n+1 {
+				t.Fatalf("%d logs are being unlinked, want %d", begun.Load(), n+1)
+			}
+		}
+	})
+}
+
 // TestBackgroundFlush flushes an async log a second after its first write.
 func TestBackgroundFlush(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {

@@ -51,7 +51,7 @@ type Checkpointer struct {
 	savedOnce bool    // recovery points have been written since the start
 	anyDue    bool    // some Log.due may be set
 	// Where each round-robin scan of Config.Logs continues.
-	captureCursor, trimCursor, syncCursor, unlinkCursor int
+	captureCursor, trimCursor, syncCursor int
 
 	// Event loops set these when they leave work, so that idle logs need no scan.
 	anyCaptured, anyObsolete atomic.Bool
@@ -62,7 +62,9 @@ type Checkpointer struct {
 	mu        sync.Mutex
 	syncing   *Log          // whose checkpoint is being fsynced, or nil
 	syncStart time.Duration // since when
-	unlinking *Log          // whose segments are being unlinked, or nil
+
+	unlinkQueue []*Log // each at most once
+	unlinkers   int    // running workers
 }
 
 // New returns a checkpointer whose first round is due.
@@ -96,18 +98,17 @@ func (c *Checkpointer) Round(now mem.Now) {
 	}
 
 	saved := rt.Mono()
-	c.scan(all, &c.anyObsolete, &c.unlinkCursor, every/rounds/2, (*Log).hasObsolete, c.unlink)
+	c.startUnlinking(all)
 	if sched.Phase(0).Passed(last, now.Mono, c.config.RetainEvery) {
 		c.purge()
 	}
-	end := rt.Mono()
-	c.nextRound = end + roundPause(every, saved-began, end-saved)
+	c.nextRound = rt.Mono() + roundPause(every, saved-began)
 }
 
-// roundPause returns the pause after a round, given the durations of its two parts.
+// roundPause returns the pause after checkpoints that took so long.
 // It leaves most of the disk's time to producers.
-func roundPause(pointEvery, checkpoints, deletions time.Duration) time.Duration {
-	return max(pointEvery/rounds, min(max(3*checkpoints, deletions), maxRoundPause))
+func roundPause(pointEvery, checkpoints time.Duration) time.Duration {
+	return max(pointEvery/rounds, min(3*checkpoints, maxRoundPause))
 }
 
 // sendDue sends Retain and Capture to the logs whose phase lies in (last, now].

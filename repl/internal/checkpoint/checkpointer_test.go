@@ -2,6 +2,7 @@ package checkpoint
 
 import (
 	"errors"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -48,7 +49,10 @@ func (r *rig) Send(m Message) bool {
 	return true
 }
 
-func (r *rig) round() { r.c.Round(r.Pass(time.Second)) }
+func (r *rig) round() {
+	r.c.Round(r.Pass(time.Second))
+	r.Runtime.RunSpawned()
+}
 
 func (r *rig) hasFirstSegment() bool {
 	f, err := r.FS.Open("data/topics/t/partition-0000/00000000000000000000.log", storage.ReadWrite)
@@ -112,4 +116,53 @@ func TestFailedFsyncFailsDirectory(t *testing.T) {
 	want(t, "events", r.Events, "[failed]")
 	want(t, "durable start", r.l.DurableStart(), 0)
 	want(t, "further rounds", r.c.Due(r.Pass(time.Hour)), false)
+}
+
+// Eight logs each give up a segment a second, and unlinking those takes 60 % of the time.
+func TestSlowUnlinkKeepsUpWithWriters(t *testing.T) {
+	f := logtest.New(t)
+	var rigs []*rig
+	var logs []*Log
+	c := New(Config{Runtime: f.Runtime, Disk: f.Disk, Logs: func() []*Log { return logs }, PointEvery: time.Second, RetainEvery: time.Hour})
+	for n := range int32(8) {
+		r := &rig{Fixture: f.Sibling(n + 1), c: c}
+		r.l = c.NewLog(r.Name, r.Log, r.Guard, r, r)
+		rigs, logs = append(rigs, r), append(logs, r.l)
+	}
+	backlog := 0
+	f.FS.AfterOp(func(op storage.Op) {
+		if op.Kind == storage.OpRemove && strings.HasSuffix(op.Name, ".log") {
+			backlog--
+			f.Runtime.Advance(logtest.At(int(f.Runtime.Mono().Milliseconds()) + 75))
+		}
+	})
+	for until := time.Second; until < 2*time.Minute; until += time.Second {
+		for _, r := range rigs {
+			r.Append(0)
+			want(t, "roll", r.Log.Roll(), nil)
+			_, err := r.Log.Flush()
+			want(t, "flush and trim", errors.Join(err, r.Log.Trim(r.Log.View().End())), nil)
+			r.l.MarkTrimmed()
+			backlog++
+		}
+		for f.Runtime.Mono() < until {
+			c.Round(f.Pass(5 * time.Millisecond))
+		}
+		if backlog > 5*len(rigs) {
+			t.Fatalf("after %v, %d segments wait to be unlinked", until, backlog)
+		}
+	}
+}
+
+func TestUnlinkWaitsForRunningCheckpoint(t *testing.T) {
+	r := newRig(t)
+	r.c.Round(r.Pass(time.Second))
+	r.Append(0)
+	r.l.Capture(r.Runtime.Now())
+	running := r.c.BeginSync(r.l)
+	r.Runtime.RunSpawned()
+	want(t, "first segment kept", r.hasFirstSegment(), true)
+	r.c.FinishSync(r.l, running)
+	r.round()
+	want(t, "first segment kept", r.hasFirstSegment(), false)
 }

@@ -34,9 +34,12 @@ func (c *Checkpointer) sync(l *Log) {
 func (c *Checkpointer) BeginSync(l *Log) *storage.Checkpoint {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if l.inUse {
+		return nil
+	}
 	captured := l.captured.Swap(nil)
 	if captured != nil {
-		c.syncing, c.syncStart = l, c.config.Runtime.Mono()
+		l.inUse, c.syncing, c.syncStart = true, l, c.config.Runtime.Mono()
 	}
 	return captured
 }
@@ -63,21 +66,12 @@ func (c *Checkpointer) FinishSync(l *Log, captured *storage.Checkpoint) {
 	}
 }
 
-// takeObsolete returns l's old segments and marks l as in use, or returns nil.
-func (c *Checkpointer) takeObsolete(l *Log) *storage.Doomed {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	segments := l.obsolete.Swap(nil)
-	if segments != nil {
-		c.unlinking = l
-	}
-	return segments
-}
-
 // release ends the use of l, and resumes a close or an edit that waits for that.
 func (c *Checkpointer) release(l *Log) {
 	c.mu.Lock()
-	c.syncing, c.unlinking = nil, nil
+	if l.inUse = false; c.syncing == l {
+		c.syncing = nil
+	}
 	c.mu.Unlock()
 	l.loop.WakeClosing()
 	if l.quiescing.Load() {
@@ -134,19 +128,6 @@ func (p point) deliver() bool {
 	}
 	p.log.undelivered = false
 	return true
-}
-
-// unlink removes l's old segments. Dropping a segment's pages takes 10 ms of CPU
-// time or more, which is too long for an event loop.
-func (c *Checkpointer) unlink(l *Log) {
-	segments := c.takeObsolete(l)
-	if segments == nil {
-		return
-	}
-	defer c.release(l)
-	if _, err := segments.Unlink(); err != nil {
-		c.deleteFailed(err)
-	}
 }
 
 // purge unlinks the files of deleted partitions.

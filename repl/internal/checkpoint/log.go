@@ -66,6 +66,10 @@ type Log struct {
 	quiescing  atomic.Bool                        // an edit waits for the checkpointer, which must wake the loop
 	generation atomic.Int64                       // recovery points of earlier generations are void
 
+	// Guarded by Checkpointer.mu.
+	inUse  bool // a checkpoint or an unlink is running; never both
+	queued bool // the log is in Checkpointer.unlinkQueue
+
 	// Owned by the checkpointer.
 	due         bool // a Capture message is to be sent
 	undelivered bool // the log has an entry in Checkpointer.points
@@ -193,7 +197,7 @@ func (l *Log) InUse() bool {
 	c := l.owner
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.syncing == l || c.unlinking == l
+	return l.inUse
 }
 
 // Quiesce reports whether the checkpointer has finished with the log. Until

@@ -35,7 +35,7 @@ func TestScheduleYieldsOncePerPeriod(t *testing.T) {
 func TestRoundPause(t *testing.T) {
 	f := func(checkpoints, want time.Duration) {
 		t.Helper()
-		if got := roundPause(time.Second, checkpoints, 0); got != want {
+		if got := roundPause(time.Second, checkpoints); got != want {
 			t.Errorf("after checkpoints of %v: a pause of %v, want %v", checkpoints, got, want)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// Name is the partition of every Fixture.
+// Name is the partition of a new Fixture.
 var Name = sched.Name{Topic: "t", ID: wire.PartitionID{Topic: 5000}}
 
 // At is the moment ms milliseconds after the start.
@@ -31,6 +31,7 @@ func Want(t testing.TB, what string, got, want any) {
 
 // A Fixture is one log in its own directory. The test's goroutine is its event loop.
 type Fixture struct {
+	Name    sched.Name
 	FS      *storage.MemFS
 	Runtime *sched.Runtime
 	Disk    *disk.Monitor // slow after 1 s, failed after 30 s
@@ -46,7 +47,7 @@ type Fixture struct {
 
 // New returns a fixture with an empty log.
 func New(t testing.TB) *Fixture {
-	f := &Fixture{t: t, FS: storage.NewMemFS(1), Runtime: sched.NewRuntime(nil, slog.New(slog.DiscardHandler))}
+	f := &Fixture{t: t, Name: Name, FS: storage.NewMemFS(1), Runtime: sched.NewRuntime(nil, slog.New(slog.DiscardHandler))}
 	var id wire.UUID
 	dir, err := storage.OpenDir(f.FS, "data", storage.DirOptions{
 		Node: 1, Boot: "boot", Format: true, Reserve: -1,
@@ -62,10 +63,20 @@ func New(t testing.TB) *Fixture {
 	return f
 }
 
+// Sibling returns a fixture for another partition in f's directory.
+func (f *Fixture) Sibling(partition int32) *Fixture {
+	s := *f
+	s.Name.ID.Partition = partition
+	var err error
+	s.Log, err = f.Disk.Dir().Create(s.Name.Topic, s.Name.ID, storage.Options{}, At(0))
+	Want(f.t, "create log", err, nil)
+	return &s
+}
+
 // Append appends a batch of one record.
 func (f *Fixture) Append(epoch wire.Epoch) storage.Appended {
 	f.t.Helper()
-	b := wire.NewBuilder(wire.BuilderOptions{Topic: Name.ID.Topic})
+	b := wire.NewBuilder(wire.BuilderOptions{Topic: f.Name.ID.Topic, Partition: f.Name.ID.Partition})
 	_, err := b.Add(At(0).Wall, nil, []byte("value"), nil)
 	Want(f.t, "add record", err, nil)
 	buf, err := b.Build()
