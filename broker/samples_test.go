@@ -150,5 +150,16 @@ func TestLevel3Sample(t *testing.T) {
 		f(wire.OpRead, wire.DeadLetterTopic("team/jobs"), true)
 		f(wire.OpAlter, "jobs", true)
 		f(wire.OpAlterConfigs, "jobs", false)
+
+		time.Sleep(5 * time.Second) // without its stored position, the delay topic would be read again
+		if delays, err := r.client.ListDelays(t.Context(), "due", 10); err != nil || len(delays.Records) != 1 {
+			t.Errorf("records from the delay topic: %+v, %v", delays, err)
+		}
+		due := r.Broker(1).Image().Topic("due")
+		for _, want := range []string{"{retention.age none}", "{leader.rack east}", "{kafka.compression.type lz4}"} {
+			if got := fmt.Sprint(due.Settings, due.Config.Settings()); !strings.Contains(got, want) {
+				t.Errorf("%s lacks %s", got, want)
+			}
+		}
 	})
 }

@@ -57,6 +57,11 @@ if ((level >= 3)); then
 	"$bin" acl allow --principal alice --group team/jobs --op read
 	"$bin" acl allow --principal alice --topic jobs --op read
 	"$bin" acl allow --principal alice --topic jobs --op alter-only
+	"$bin" topic defaults -c retention=none
+	"$bin" topic create due -c leader.rack=east -c kafka.compression.type=lz4
+	"$bin" topic create later -c delay.target=due
+	echo later | "$bin" produce later -H delay=24h -q
+	sleep 1 # for the coordinator to take it
 fi
 
 # The first of several nodes crashes, so that the sample also needs recovery.
