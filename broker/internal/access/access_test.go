@@ -162,3 +162,14 @@ func TestPeerSpeaksOnlyForItself(t *testing.T) {
 		}
 	}
 }
+
+func TestTopicForUndeliverableRecordsBelongsToItsDelayTopic(t *testing.T) {
+	h := nodetest.New(t)
+	h.Create("u")
+	h.Create("t", "delay.target=u")
+	for name, want := range map[string]Permissions{"t.invalid": {onT(wire.OpAlterConfigs)}, "u.invalid": nil, "t": nil} {
+		if got := Needs(h.Coord.Image(), "ann", coord.CreateTopic{Name: name})[1:]; !slices.Equal(got, want) {
+			t.Errorf("creating %s also needs %v, want %v", name, got, want)
+		}
+	}
+}

@@ -81,6 +81,7 @@ func Needs(image *coord.Image, principal string, cmd coord.Command) (all Permiss
 	case coord.CreateTopic:
 		all = Permissions{{wire.OpCreate, topic, c.Name}}
 		all = append(all, forDelayTarget(image, c.Name, nil, c.Settings)...)
+		all = append(all, forInvalidDelays(image, c.Name)...)
 		operator = changesOperatorSettings(nil, without(c.Settings, func(s wire.Setting) bool { return s == Owner(principal) }), nil)
 	case coord.DeleteTopic:
 		onTopic(wire.OpDelete, c.ID)
@@ -132,6 +133,16 @@ func forDelayTarget(image *coord.Image, name string, old *coord.Topic, set []wir
 		}
 	}
 	return all
+}
+
+// forInvalidDelays returns the right to create the topic for a delay topic's undeliverable
+// records. The delay topic's producers can write there without a right of their own.
+func forInvalidDelays(image *coord.Image, name string) Permissions {
+	source, ok := strings.CutSuffix(name, coord.InvalidDelaysSuffix)
+	if t := image.AnyTopic(source); ok && t != nil && t.Config.DelayTarget != "" {
+		return Permissions{{wire.OpAlterConfigs, topic, source}}
+	}
+	return nil
 }
 
 // Owner returns the topic setting that charges its partitions to a principal.
