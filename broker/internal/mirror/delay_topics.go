@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/teralog/teralog/coord"
@@ -12,6 +13,8 @@ import (
 func isDelayTopic(settings []wire.Setting) bool {
 	return slices.ContainsFunc(settings, func(s wire.Setting) bool { return s.Key == "delay.target" && s.Value != "none" })
 }
+
+var errDelaysNotTaken = errors.New("this delay topic still holds records; if that lasts, `teralog cluster health` in the source says why")
 
 // drainDelayTopics seals the source's delay topics and waits until they are empty, while
 // their targets still take records. Those then move as pending ones.
@@ -27,12 +30,14 @@ func (r *round) drainDelayTopics(done func(error)) {
 		fail := about("topic "+t.Name, done)
 		r.source.ask(&wire.DescribeTopicsRequest{Topics: []string{t.Name}}, &resp, onSuccess(fail, func() {
 			switch {
-			case len(resp.Topics) != 1 || !isDelayTopic(resp.Topics[0].Settings):
+			case len(resp.Topics) != 1 || resp.Topics[0].Code != wire.CodeOK:
+				fail(errNotDescribed) // if it is a delay topic, sealing its target would strand its records
+			case !isDelayTopic(resp.Topics[0].Settings):
 				done(nil)
 			case !slices.Contains(resp.Topics[0].Settings, sealed):
 				r.source.ask(&wire.AlterTopicRequest{Name: t.Name, Set: []wire.Setting{sealed}}, new(wire.AlterTopicResponse), onSuccess(fail, func() { done(errWait) }))
 			case slices.ContainsFunc(resp.Topics[0].Partitions, holdsRecords):
-				done(errWait)
+				fail(errDelaysNotTaken)
 			default:
 				done(nil)
 			}

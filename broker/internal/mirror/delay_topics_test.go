@@ -36,12 +36,14 @@ func (s *site) beginDelayed(text, delay string) *client.TxnProducer {
 	return p
 }
 
+func (s *site) wantFinding(kind string, want bool) {
+	s.t.Helper()
+	s.want(kind, slices.ContainsFunc(value(s.Health(s.ctx))(s).Findings, func(f wire.Finding) bool { return f.Kind == kind }), want)
+}
+
 func TestDelayTopicWithTransactionsRetentionAndDeletion(t *testing.T) {
 	twoSites(t, 1, func(a, _ *site) {
-		blocked := func(want bool) {
-			a.t.Helper()
-			a.want("blocked", slices.ContainsFunc(value(a.Health(a.ctx))(a).Findings, func(f wire.Finding) bool { return f.Kind == "delay_topic_blocked" }), want)
-		}
+		blocked := func(want bool) { a.wantFinding("delay_topic_blocked", want) }
 		a.create(later, 2, toOrders, wire.Setting{Key: "retention.age", Value: "1s"}, wire.Setting{Key: "segment.age", Value: "1s"})
 		a.must(a.beginDelayed("aborted", "0").Abort(a.ctx))
 		a.writeDelayed(delayed("slow", "10s"), delayed("bad", "soon"), delayed("fast", "1s"), delayed(strings.Repeat("x", 500<<10), "1d"))
@@ -106,5 +108,47 @@ func TestUndeliverableRecordsKeepKafkaSettings(t *testing.T) {
 		a.holds("orders", "0:good")
 		settings := value(a.DescribeTopics(a.ctx, later+".invalid"))(a)[0].Settings
 		a.want("flush=sync", slices.Contains(settings, wire.Setting{Key: "flush", Value: "sync"}), true)
+	})
+}
+
+func TestBlockedDelayTopicShowsInAPromotion(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.create("orders-due", 2)
+		a.create(later, 2, wire.Setting{Key: "delay.target", Value: "orders-due"})
+		a.drop("orders-due")
+		a.writeDelayed(delayed("kept", "2m"))
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.startPromotion(40 * time.Second)
+		b.wantFinding("mirror_stalled", true)
+		a.must(a.write("orders", "unsealed"))
+
+		a.create("orders-due", 2)
+		b.promote("dr")
+		time.Sleep(2 * time.Minute)
+		b.holds("orders-due", "1:kept")
+		b.wantFinding("mirror_stalled", false)
+	})
+}
+
+func TestDelayTopicWithFewerPartitionsThanItsTarget(t *testing.T) {
+	twoSites(t, 1, func(a, _ *site) {
+		a.create(later, 2, toOrders)
+		for _, topic := range []string{"orders", later} {
+			a.must(a.AddPartitions(a.ctx, topic, 3, false))
+			time.Sleep(5 * time.Second)
+			a.wantFinding("delay_topic_partitions", topic == "orders")
+		}
+	})
+}
+
+func TestLeaderRackStaysAtItsSite(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.create("orders-east", 1, wire.Setting{Key: "leader.rack", Value: "east"})
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.holds("orders-east", "")
+		a.wantFinding("leader_rack", true)
+		b.wantFinding("leader_rack", false)
 	})
 }

@@ -48,12 +48,14 @@ func (r *round) sourceSettings(t wire.TopicMeta, fail func(error), use func([]wi
 	var resp wire.DescribeTopicsResponse
 	r.source.ask(&wire.DescribeTopicsRequest{Topics: []string{t.Name}}, &resp, onSuccess(fail, func() {
 		if len(resp.Topics) != 1 || resp.Topics[0].Code != wire.CodeOK || resp.Topics[0].ID != t.ID {
-			fail(errors.New("the source does not describe it"))
+			fail(errNotDescribed)
 			return
 		}
 		use(resp.Topics[0].Settings)
 	}))
 }
+
+var errNotDescribed = errors.New("the source does not describe it")
 
 // syncTopics gives each source topic a local one with the same partitions and settings.
 func (r *round) syncTopics(done func(error)) {
