@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
 )
 
 const (
@@ -33,10 +34,24 @@ func (r *run) write(w writer, version int) {
 		_, err := w.Produce(r.ctx, order(fmt.Sprint("key", k), version))
 		r.ok(err)
 	}
-	for k := 0; r.has(delays) && k < 3; k++ {
-		_, err := w.Schedule(r.ctx, order(fmt.Sprint("reminder", version, k), version), time.Now().Add(pendingFor))
+	for _, key := range r.delayedKeys(delays, version) {
+		_, err := w.Schedule(r.ctx, order(key, version), time.Now().Add(pendingFor))
 		r.ok(err)
 	}
+	for _, key := range r.delayedKeys(delayTopics, version) {
+		record := order(key, version)
+		record.Topic, record.Headers = delayTopic, []wire.Header{{Key: []byte("delay"), Value: []byte(pendingFor.String())}}
+		_, err := w.Produce(r.ctx, record)
+		r.ok(err)
+	}
+}
+
+// delayedKeys returns the keys that a version delays through a feature, if the run has it.
+func (r *run) delayedKeys(feature string, version int) (keys []string) {
+	for k := 0; r.has(feature) && k < 3; k++ {
+		keys = append(keys, fmt.Sprint(feature, version, k))
+	}
+	return keys
 }
 
 // produce writes a version. With transactions it first aborts another, and the version's
@@ -62,6 +77,9 @@ func (r *run) consume(s *site) (stop func()) {
 	ctx, cancel := context.WithCancel(r.ctx)
 	ended := make(chan struct{})
 	o := client.GroupOptions{Group: group, Topics: []string{topic}, Consumer: client.ConsumerOptions{ReadCommitted: true}}
+	if r.has(racks) {
+		o.Consumer.Rack = "2"
+	}
 	go func() {
 		defer close(ended)
 		var err error

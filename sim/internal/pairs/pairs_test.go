@@ -25,6 +25,8 @@ const (
 	transactions    = "transactions"
 	mirroring       = "mirroring"
 	delays          = "delays"
+	delayTopics     = "delay-topics"
+	racks           = "racks"
 	handlers        = "handlers"
 	addedPartitions = "added-partitions"
 	moves           = "moves"
@@ -33,12 +35,13 @@ const (
 	acls            = "ACLs"
 
 	topic, group    = "orders", "team/billing"
+	delayTopic      = topic + "-later"
 	grownPartitions = 3
 	versions        = 3
 )
 
 // The first two exclude each other.
-var features = []string{compaction, tiering, transactions, mirroring, delays, handlers, addedPartitions, moves, trash, quotas, acls}
+var features = []string{compaction, tiering, transactions, mirroring, delays, delayTopics, racks, handlers, addedPartitions, moves, trash, quotas, acls}
 
 func TestAllAtOnce(t *testing.T) {
 	test(t, slices.Concat(features[:1], features[2:])...)
@@ -110,6 +113,7 @@ func (r *run) flow() {
 	if r.has(mirroring) {
 		_, err := last.admin.PromoteMirror(r.ctx, "dr", false)
 		r.ok(err)
+		r.createDelayTopic(last)
 	}
 	r.produce(last, 2)()
 	r.consume(last)
@@ -129,13 +133,24 @@ func (r *run) create(s *site) {
 	if r.has(tiering) {
 		settings = append(settings, wire.Setting{Key: "tier", Value: "on"}, wire.Setting{Key: "local.retention.bytes", Value: "1"})
 	}
+	if r.has(racks) {
+		settings = append(settings, wire.Setting{Key: "leader.rack", Value: "1"})
+	}
 	var err error
 	r.id, err = s.admin.CreateTopic(r.ctx, client.TopicSpec{Name: topic, Partitions: 2, Replication: 2, Settings: settings})
 	r.ok(err)
+	r.createDelayTopic(s)
+}
+
+func (r *run) createDelayTopic(s *site) {
+	if r.has(delayTopics) {
+		_, err := s.admin.CreateTopic(r.ctx, client.TopicSpec{Name: delayTopic, Partitions: 2, Settings: []wire.Setting{{Key: "delay.target", Value: topic}}})
+		r.ok(err)
+	}
 }
 
 func (r *run) startMirror(source *site) *site {
-	target, spec := r.newSite("b"), wire.MirrorSpec{Name: "dr", Source: source.addrs, Topics: []string{topic}, Groups: []string{"team*"}}
+	target, spec := r.newSite("b"), wire.MirrorSpec{Name: "dr", Source: source.addrs, Topics: []string{topic + "*"}, Groups: []string{"team*"}}
 	if r.has(acls) {
 		spec.Access = wire.MirrorAccess{User: "mirror", Password: password}
 	}
@@ -185,8 +200,8 @@ func (r *run) lacks(first, end int) string {
 				return fmt.Sprintf("%s lacks version %d: %v", key, version, r.seen)
 			}
 		}
-		for k := 0; r.has(delays) && end == versions && k < 3; k++ {
-			if key := fmt.Sprint("reminder", version, k); len(r.seen[key]) == 0 {
+		for _, key := range slices.Concat(r.delayedKeys(delays, version), r.delayedKeys(delayTopics, version)) {
+			if end == versions && len(r.seen[key]) == 0 {
 				return fmt.Sprintf("%s is missing: %v", key, r.seen)
 			}
 		}

@@ -1,6 +1,7 @@
 package pairs
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/teralog/teralog/broker"
@@ -28,6 +29,9 @@ func (r *run) newSite(name string) *site {
 		if r.has(acls) {
 			c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", r.passwordFile, true
 		}
+		if r.has(racks) {
+			c.Rack = fmt.Sprint(c.Node)
+		}
 		newID := env.NewID
 		env.NewID = func() wire.UUID { id := newID(); id[15] = name[0]; return id }
 	})}
@@ -40,8 +44,11 @@ func (r *run) newSite(name string) *site {
 	if r.has(acls) {
 		r.grant(s, "service",
 			wire.ACL{Op: wire.OpWrite, Type: wire.ResourceTopic, Name: topic},
+			wire.ACL{Op: wire.OpWrite, Type: wire.ResourceTopic, Name: delayTopic},
 			wire.ACL{Op: wire.OpWrite, Type: wire.ResourceTxnID, Name: "writer"})
-		r.grant(s, "mirror", wire.ACL{Op: wire.OpAlterConfigs, Type: wire.ResourceTopic, Name: "*"})
+		r.grant(s, "mirror",
+			wire.ACL{Op: wire.OpRead, Type: wire.ResourceTopic, Name: delayTopic},
+			wire.ACL{Op: wire.OpAlterConfigs, Type: wire.ResourceTopic, Name: "*"})
 	}
 	if r.has(quotas) {
 		r.ok(s.admin.SetQuota(r.ctx, wire.Quota{Scope: wire.QuotaTopic, Name: topic, Bytes: 8 << 10, Partitions: grownPartitions}))
