@@ -140,7 +140,7 @@ func benchPartitions(ctx context.Context, args []string, start Start, _ io.Reade
 				cores, megabytes = max(cores, float64(used-before[i])/float64(time.Since(began))), max(megabytes, float64(resident)/1e6)
 			}
 			note := few(l.partitions, "idle partition")
-			scores = []score{atMost("CPU per broker", 100*cores, 2, "% of a core", note), atMost("memory per broker", megabytes, 200, "MB", note)}
+			scores = []score{atMost("CPU per broker", 100*cores, 1, "% of a core", note), atMost("memory per broker", megabytes, 200, "MB", note)}
 			return t.local.AwaitHealthy(ctx)
 		})
 		return scores, err

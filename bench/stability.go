@@ -17,7 +17,7 @@ const stabilityHelp = `Usage: teralog bench stability [flags]
 
 Finds the peak produce rate, writes at half of it, and counts leader changes. It
 also records the longest stall of the host and of the disk, which can justify a
-change. Retention keeps about 100 MB of each replica.
+change. Expired segments can take 10 GB on a saturated disk.
 
   teralog bench stability --duration 10m
 `
