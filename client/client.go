@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"slices"
 	"sync"
@@ -38,6 +39,12 @@ type Options struct {
 
 	// Tracer carries trace context from producers to handlers; nil: none.
 	Tracer Tracer
+
+	// Logger gets failures, retries and group assignments, never records; nil: no log.
+	// Metrics, if not nil, gets a Sample of each Activity. Both are called concurrently
+	// and with locks held, so they must not block or use this client.
+	Logger  *slog.Logger
+	Metrics func(Sample)
 
 	// DialTimeout bounds one attempt to connect, Hello included. 0 is 10 s.
 	DialTimeout time.Duration
@@ -102,12 +109,13 @@ var frames = mem.NewPool("client")
 // A Client is a handle on one cluster. It creates producers and consumers and
 // makes admin calls. It is safe for concurrent use.
 type Client struct {
-	o      Options
-	start  time.Time
-	back   retry.Backoff
-	conns  *conns
-	meta   *metadata
-	causes causes
+	o        Options
+	start    time.Time
+	back     retry.Backoff
+	conns    *conns
+	meta     *metadata
+	causes   causes
+	observer *observer
 
 	coordinators  coordinators
 	delaySessions delaySessions
@@ -129,6 +137,7 @@ func New(o Options) (*Client, error) {
 	c := &Client{o: o, start: time.Now(), back: retry.Backoff{Min: o.BackoffMin, Max: o.BackoffMax},
 		users: map[interface{ Close() error }]struct{}{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.observer = newObserver(&o)
 	c.conns = newConns(c)
 	c.meta = newMetadata(c)
 	return c, nil

@@ -136,6 +136,9 @@ func (s shardCall) do(ctx context.Context, req, resp wire.Message) error {
 			return err
 		}
 		s.c.causes.set(&cause, fmt.Errorf("%s coordinator: %w", s.kind, err))
+		if ctx.Err() == nil {
+			s.c.observer.observe(Sample{Activity: ActivityRetry, Err: cause})
+		}
 		suspect := v.Stale || code == wire.CodeNotCoordinator || code == wire.CodeCoordinatorUnavailable
 		if suspect && n%distrustAfter == 0 {
 			s.c.coordinators.forgetEpoch(s.kind, s.shard)

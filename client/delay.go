@@ -132,7 +132,10 @@ func (p *Producer) planDelays(ctx context.Context, rs []DelayedRecord) (plans []
 			id.Partition = int32(anywhere / int64(p.o.BatchBytes) % int64(n))
 			anywhere += sender.Cost(r.internal())
 		} else if !r.Pinned {
-			id.Partition = PartitionOf(r.Key, n)
+			var err error
+			if id.Partition, err = sender.Partition(p.o.Partitioner, t.name, r.Key, n); err != nil {
+				return nil, err
+			}
 		} else if id.Partition < 0 || id.Partition >= n {
 			return nil, wire.Errorf(wire.CodeUnknownPartition, "topic %q has partitions 0 to %d, not %d", t.name, n-1, id.Partition)
 		}

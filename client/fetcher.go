@@ -283,6 +283,7 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 			r.Committed = r.Stable
 		}
 		x.serve(c, r)
+		x.c.observer.observeFetch(c, r)
 		if e := c.answer(r, f); e != nil {
 			if code := r.Code; code.Retriable() && g.resp.RetryAfter > 0 {
 				e = &wire.Error{Code: code, RetryAfter: g.resp.RetryAfter}
@@ -306,6 +307,9 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 
 // failed deals with a cursor whose request failed or was refused.
 func (x *Consumer) failed(c *cursor, err error, r *wire.FetchResult) {
+	if x.ctx.Err() == nil {
+		x.c.observer.observePartition(ActivityFetch, c, Sample{Err: err})
+	}
 	if code := wire.CodeOf(err); c.referred && code != wire.CodeQuota && code != wire.CodeBusy {
 		x.returnToLeader(c) // which decides whether the error is final
 	} else if stops(err) {
@@ -336,6 +340,7 @@ func (x *Consumer) reset(c *cursor) bool {
 	default:
 		return false
 	}
+	x.c.observer.observePartition(ActivityReset, c, Sample{Err: c.err})
 	x.moved(c.rewind(max(to, 0), before))
 	c.err = nil
 	c.retry(x.c.now(), x.wait, 0) // a broker that moves us on and on must not keep us busy

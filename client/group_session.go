@@ -60,6 +60,9 @@ func (g *GroupConsumer) startSession() *groupSession {
 		defer abandon()
 		defer close(s.left)
 		s.end(s.run())
+		if cause := context.Cause(s.ctx); cause != ErrClosed && cause != context.Canceled {
+			g.c.observer.observe(Sample{Activity: ActivityAssign, Group: g.o.Group, Err: cause})
+		}
 		g.wake()
 		s.leave(ctx)
 	})
@@ -154,6 +157,7 @@ func (s *groupSession) receive(a wire.GroupAssignment, sent time.Duration) {
 	}
 	if a.Generation > s.latest.Generation {
 		s.latest = a
+		g.c.observer.observe(Sample{Activity: ActivityAssign, Group: g.o.Group})
 		g.wake()
 	}
 }

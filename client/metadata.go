@@ -324,7 +324,9 @@ func (c *Client) retry(ctx context.Context, f func(ctx context.Context) error) e
 		if v.Stale && v.Wait == 0 {
 			wait = c.back.PollPause(n)
 		}
-		c.causes.set(&cause, err)
+		if c.causes.set(&cause, err); v.Again && ctx.Err() == nil {
+			c.observer.observe(Sample{Activity: ActivityRetry, Err: err})
+		}
 		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= wait {
 			wait += time.Second // an attempt at the very end could come to nothing but doubt
 		}

@@ -137,6 +137,9 @@ func (x *Consumer) read() {
 		r.end(x)
 		return
 	}
+	if n := len(x.out) - from; n > 0 || err != nil {
+		x.c.observer.observePartition(ActivityConsume, c, Sample{Records: n, Err: err})
+	}
 	if c.entry.poll != x.polls {
 		c.entry = pollEntry{x.polls, c.pos, c.seen}
 	}

@@ -34,6 +34,9 @@ type ProducerOptions struct {
 
 	Codec wire.Codec // of the batches
 
+	// Partitioner maps keys to partitions; nil is PartitionOf.
+	Partitioner Partitioner
+
 	// BatchBytes is the uncompressed size at which a batch is full. A larger record
 	// gets its own batch. A batch above the topic's max.batch.bytes is split and
 	// resent, and later batches stay smaller; only a single oversized record fails,
@@ -97,11 +100,6 @@ type Record struct {
 	Headers    []wire.Header
 	Time       time.Time // event time, to the millisecond; zero is now
 }
-
-// PartitionOf returns the partition, 0 to n-1, that a record with this
-// non-null key goes to in a topic of n partitions, n at least 1. An empty key
-// is a key like any other.
-func PartitionOf(key []byte, n int32) int32 { return sender.PartitionOf(key, n) }
 
 // An Ack gives the position of a stored record.
 type Ack struct {

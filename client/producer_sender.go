@@ -17,8 +17,17 @@ func newSender(c *Client, o ProducerOptions) *sender.Sender {
 		BatchBytes: o.BatchBytes, BufferBytes: o.BufferBytes, InFlight: o.InFlight,
 		Linger: o.Linger, DeliveryTimeout: o.DeliveryTimeout,
 		RequestTimeout: c.o.RequestTimeout, MetadataMaxAge: c.o.MetadataMaxAge, Backoff: c.back,
-		Pool:     frames,
+		Pool: frames, Partitioner: o.Partitioner,
 		NewError: func(f sender.Failure) error { return (*DeliveryError)(&f) },
+	}
+	if c.observer.enabled() {
+		config.Observe = func(r sender.Result) {
+			s := Sample{Activity: ActivitySend, Topic: r.Topic, Partition: r.Partition, Records: r.Records, Bytes: r.Bytes, Duration: r.Took, Err: r.Err}
+			if r.Final {
+				s.Activity = ActivityProduce
+			}
+			c.observer.observe(s)
+		}
 	}
 	return sender.New(c.ctx, config, senderCluster{c}, senderConns{newConns(c)})
 }

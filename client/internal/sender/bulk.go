@@ -50,7 +50,7 @@ func (s *Sender) acceptSome(ctx context.Context, rs []Record, from int, done Run
 			err = w.encodeRun()
 			s.mu.Lock()
 			s.endRun(&w)
-		default:
+		case t.partitioner == nil:
 			err = s.scatter(&w, t)
 		}
 	}

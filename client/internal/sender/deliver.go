@@ -14,7 +14,8 @@ func (s *Sender) collect(q *queue) {
 // abandon reports a batch in flight as timed out, by way of a stand-in that takes its
 // callbacks.
 func (s *Sender) abandon(b *batch) {
-	standIn := &batch{queue: b.queue, callbacks: b.callbacks, state: failed, attempts: b.attempts, inDoubt: true, err: retry.WithCause(retry.ErrTimeout, b.queue.cause)}
+	standIn := &batch{queue: b.queue, callbacks: b.callbacks, count: b.count, created: b.created,
+		state: failed, attempts: b.attempts, inDoubt: true, err: retry.WithCause(retry.ErrTimeout, b.queue.cause)}
 	b.callbacks, b.abandoned = callbacks{}, true
 	s.finished = append(s.finished, standIn)
 }
@@ -31,7 +32,9 @@ func (s *Sender) deliver() {
 		s.finished = s.free.list[:0]
 		s.mu.Unlock()
 		for _, b := range list {
-			s.FailTxn(b.report(s.config.NewError))
+			err := b.report(s.config.NewError)
+			s.FailTxn(err)
+			s.observe(b, b.created, Result{Final: true, Err: err})
 		}
 		s.mu.Lock()
 		for i, b := range list {

@@ -29,7 +29,7 @@ func (s *Sender) resolve(ctx context.Context, name string) error {
 	}
 	out := s.topics[name]
 	if out == nil {
-		out = &topic{name: name, id: t.ID, pool: s.config.Pool, batchBytes: s.config.BatchBytes}
+		out = &topic{name: name, id: t.ID, pool: s.config.Pool, batchBytes: s.config.BatchBytes, partitioner: s.config.Partitioner}
 		s.topics[name] = out
 	}
 	s.applyMetadata(out, cmp.Or(s.cluster.Cached(name), t)) // a refresh may have overtaken t

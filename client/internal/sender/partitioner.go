@@ -3,6 +3,8 @@ package sender
 import (
 	"encoding/binary"
 	"math/rand/v2"
+
+	"github.com/teralog/teralog/wire"
 )
 
 // murmur2 is the hash of Kafka's default partitioner. It must never change, or producers
@@ -36,6 +38,23 @@ func murmur2(key []byte) uint32 {
 // PartitionOf returns the partition of a key among n partitions.
 func PartitionOf(key []byte, n int32) int32 {
 	return int32(murmur2(key)&0x7fffffff) % n
+}
+
+// A Partitioner is a client.Partitioner.
+type Partitioner interface {
+	Partition(topic string, key []byte, n int32) int32
+}
+
+// Partition returns the partition that custom chooses for a key, or PartitionOf if it is nil.
+func Partition(custom Partitioner, topic string, key []byte, n int32) (int32, error) {
+	if custom == nil {
+		return PartitionOf(key, n), nil
+	}
+	p := custom.Partition(topic, key, n)
+	if p < 0 || p >= n {
+		return 0, wire.Errorf(wire.CodeUnknownPartition, "the partitioner chose %d, but topic %q has partitions 0 to %d", p, topic, n-1)
+	}
+	return p, nil
 }
 
 // sticky sends keyless records to one partition after another, so that batches fill.

@@ -112,6 +112,7 @@ func (req *request) finish(err error) (next *request) {
 		if e == nil && s.config.Acks != wire.AcksNone {
 			e = b.setResult(&req.resp.Results[i])
 		}
+		s.observe(b, req.sent, Result{Err: e})
 		q := b.queue
 		stale, split := q.applyResult(b, e, now, s.backoff)
 		if split {

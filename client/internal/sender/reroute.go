@@ -93,6 +93,10 @@ func (s *Sender) reroute(old *batch) {
 		_, pinned := slices.BinarySearch(old.callbacks.pinned, index)
 		r := Record{Partition: q.id.Partition, Pinned: pinned || stored.Key == nil, Key: stored.Key, Value: stored.Value, Headers: stored.Headers}
 		b, err := s.place(q.topic, &r, Cost(&r), stored.Time)
+		if wire.CodeOf(err) == wire.CodeUnknownPartition { // a faulty partitioner must not lose an accepted record
+			r.Pinned = true
+			b, err = s.place(q.topic, &r, Cost(&r), stored.Time)
+		}
 		if err == nil {
 			b.created, b.inDoubt = min(b.created, old.created), b.inDoubt || old.inDoubt && !q.idempotent
 			rest.moveNext(index, &b.callbacks)

@@ -34,6 +34,7 @@ type Config struct {
 	BatchBytes    int
 	BufferBytes   int64
 	InFlight      int
+	Partitioner   Partitioner
 
 	Linger, DeliveryTimeout        time.Duration
 	RequestTimeout, MetadataMaxAge time.Duration
@@ -41,6 +42,7 @@ type Config struct {
 
 	Pool     *mem.Pool           // for batches
 	NewError func(Failure) error // returns the error that the records of a failed batch share
+	Observe  func(Result)        // may be nil; must not block
 }
 
 // A Sender buffers the records of one producer and delivers them. It is safe for

@@ -7,11 +7,12 @@ import (
 
 // A topic holds the queues of one topic id.
 type topic struct {
-	name       string
-	id         wire.TopicID
-	pool       *mem.Pool
-	batchBytes int // limit for batches of several records; lowered by each split
-	sticky     sticky
+	name        string
+	id          wire.TopicID
+	pool        *mem.Pool
+	batchBytes  int // limit for batches of several records; lowered by each split
+	sticky      sticky
+	partitioner Partitioner // or nil
 
 	// These change under both locks, so either is enough to read them.
 	queues  []*queue // by partition
@@ -38,7 +39,8 @@ func (t *topic) queueOf(r *Record) (*queue, error) {
 	n := int32(len(t.queues))
 	switch {
 	case !r.Pinned && r.Key != nil:
-		return t.queues[PartitionOf(r.Key, t.routing)], nil
+		p, err := Partition(t.partitioner, t.name, r.Key, t.routing)
+		return t.queues[p], err
 	case !r.Pinned:
 		return t.stickyQueue(), nil
 	case r.Partition < 0 || r.Partition >= n:
