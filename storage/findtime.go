@@ -88,17 +88,17 @@ func (v *View) findTimeIn(s *segment, x *index.Index, c Clock, t int64, memory *
 		from = s.base // an index made anew knows nothing of what is damaged
 	}
 	for {
-		if bad := v.home.damage.within(from, w.next); bad != nil {
+		b, err := v.skipTo(&w, x, v.start)
+		if bad := v.home.damage.within(max(from, v.start), w.next); bad != nil {
 			return -1, 0, bad
 		}
-		b, err := w.header()
 		if err == io.EOF {
 			return -1, 0, nil
 		}
 		if err != nil {
 			return -1, 0, v.damaged(s, x, &w, err)
 		}
-		if batchTime(c, b) >= t && b.NextOffset() > v.start {
+		if batchTime(c, b) >= t {
 			at, time, err := v.findRecord(f, &w, b, c, t, memory)
 			if err != nil || at >= 0 {
 				return at, time, err
@@ -248,6 +248,10 @@ func (v *View) greatestIn(s *segment, x *index.Index, bound wire.Offset, memory 
 	greatest := e.MaxTime
 	if s.base < v.start {
 		greatest = math.MinInt64
+		v.skipTo(&w, x, v.start) // the loop meets any error again
+		if bad := v.home.damage.within(v.start, w.next); bad != nil {
+			return 0, bad
+		}
 	}
 	for w.next < bound {
 		b, err := w.header()

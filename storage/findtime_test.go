@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -205,4 +206,31 @@ func TestFindTimeLies(t *testing.T) {
 		return b
 	})
 	f("one entry more", func(_ string, b []byte) []byte { return append(b[:index.TimeEntrySize:index.TimeEntrySize], b...) })
+}
+
+// No repair covers trimmed records, so their damage would block lookups for good.
+func TestFindTimeIgnoresTrimmedDamage(t *testing.T) {
+	for damaged := range wire.Offset(6) {
+		disk := NewMemFS(1)
+		l := newTestLog(t, disk, Options{})
+		if err := l.SetEpoch(0); err != nil {
+			t.Fatal(err)
+		}
+		for i := range 9 {
+			mustAppend(t, l, 1, together(t, 1, i, 100)...)
+		}
+		r, err := l.View().Find(damaged, 9, 1)
+		if err := errors.Join(err, disk.FlipBit(logName(0), r.Off+20, 0), l.Trim(4)); err != nil {
+			t.Fatal(err)
+		}
+		r.Done()
+		for range 2 { // the second time, the damage is known
+			if at, _, err := l.View().FindTime(EventTime, 0, 9, nil); damaged < 4 && at != 4 || errors.Is(err, wire.CodeCorrupt) != (damaged == 4) {
+				t.Errorf("damage at %d: first record at %d, %v", damaged, at, err)
+			}
+			if at, _, err := l.View().FindGreatest(9, nil); damaged < 4 && at < 4 || errors.Is(err, wire.CodeCorrupt) != (damaged >= 4) {
+				t.Errorf("damage at %d: greatest time at %d, %v", damaged, at, err)
+			}
+		}
+	}
 }

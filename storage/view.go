@@ -233,17 +233,7 @@ func (v *View) findIn(f File, s *segment, x *index.Index, from, bound wire.Offse
 		return Range{}, err
 	}
 	defer w.close()
-	b, err := w.header()
-	for {
-		if at := w.next; err == nil && b.NextOffset() <= from {
-			w.skip(b)
-		} else if errors.Is(err, wire.ErrCorrupt) && at < from && w.resync(x.End()) {
-			v.home.damage.add(at, w.next) // it begins before from
-		} else {
-			break
-		}
-		b, err = w.header()
-	}
+	b, err := v.skipTo(&w, x, from)
 	if err != nil {
 		return Range{}, v.damaged(s, x, &w, err)
 	}
@@ -257,6 +247,21 @@ func (v *View) findIn(f File, s *segment, x *index.Index, from, bound wire.Offse
 	r.Off = w.pos
 	w.skip(b)
 	return r, v.extend(&r, s, x, &w, bound, r.Off+maxBytes)
+}
+
+// skipTo moves w past the batches that end at or before from, and past damage that begins
+// before it. It returns the next header.
+func (v *View) skipTo(w *walker, x *index.Index, from wire.Offset) (wire.Batch, error) {
+	for {
+		b, err := w.header()
+		if at := w.next; err == nil && b.NextOffset() <= from {
+			w.skip(b)
+		} else if errors.Is(err, wire.ErrCorrupt) && at < from && w.resync(x.End()) {
+			v.home.damage.add(at, w.next)
+		} else {
+			return b, err
+		}
+	}
 }
 
 // extend takes more batches into r, which ends where w stands, up to limit in
