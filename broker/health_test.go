@@ -141,6 +141,35 @@ func TestHealthOfDamagedTopic(t *testing.T) {
 	})
 }
 
+func TestReadersWaitForARepair(t *testing.T) {
+	lookUp := func(r *healthRig) error {
+		_, err := r.c.Offset(r.ctx, "t", 0, client.AtTime(client.EventTime, 1))
+		return err
+	}
+	f := func(read func(*healthRig) error, copies int, want wire.Code) {
+		withHealthRig(t, 3, func(r *healthRig) {
+			r.must(r.produce(100))
+			for n := 1; n <= 3; n++ {
+				r.Stop(n)
+				r.Disk(n).KeepCache()
+			}
+			r.Restart()
+			r.reports("")
+			leader := int(r.Broker(1).Image().Topic("t").States[0].Leader)
+			for i := range copies {
+				r.must(r.Disk((leader-1+i)%3+1).FlipBit("data/topics/t/partition-0000/00000000000000000000.log", 150, 0))
+			}
+			if err := read(r); wire.CodeOf(err) != want {
+				r.t.Errorf("with %d damaged copies: %v", copies, err)
+			}
+		})
+	}
+	for _, read := range []func(*healthRig) error{(*healthRig).readFirst, lookUp} {
+		f(read, 2, wire.CodeOK)
+		f(read, 3, wire.CodeCorrupt)
+	}
+}
+
 func TestHealthOfWrongTierURL(t *testing.T) {
 	store, url := storage.NewMemFS(9), "file:///right"
 	withHealthRig(t, 1, func(r *healthRig) {

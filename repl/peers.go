@@ -73,6 +73,13 @@ func (s *Set) SilentLeaders() (nodes []wire.NodeID) { return s.fetchClient.Silen
 // before it can serve another one's repair, or -1. Any goroutine may call it.
 func (p *Partition) WantedCompaction() wire.Offset { return p.donor.WantedCompaction() }
 
+// RequestRepair starts the repair of damage that a read has met, and reports whether
+// another replica may still supply it. Any goroutine may call it.
+func (p *Partition) RequestRepair(damage storage.CorruptRange) bool {
+	p.publisher.ReportDamage()
+	return len(p.role.newest.Load().Replicas) > 1 && p.repairer.MayRepair(p.View().Log, damage)
+}
+
 // AskReplicas asks every other replica, in sync or not, for records that are damaged on
 // this one. done gets the first batches from a replica that has them, or else the leading
 // part of the range that none has. It is not called if a replica fails to respond.

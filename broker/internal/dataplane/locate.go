@@ -75,7 +75,7 @@ func (f *Fetch) locate(now mem.Now) {
 
 // reject replaces the records of result i by an error.
 func (f *Fetch) reject(i int, err error) {
-	r := &f.Results[i]
+	r, err := &f.Results[i], unlessRepairable(f.partitions[i], err)
 	r.Code, r.Bytes, r.Next = wire.CodeOf(err), 0, f.Positions[i].Offset
 	if bad, ok := errors.AsType[*storage.CorruptRange](err); ok {
 		r.CorruptFrom, r.CorruptTo = bad.From, bad.To
@@ -86,6 +86,17 @@ func (f *Fetch) reject(i int, err error) {
 	f.urgent, f.lastErr = true, err
 	f.RetryAfter = max(f.RetryAfter, admission.RetryAfter(err))
 	f.plane.Admission.Refused(f.Caller, err)
+}
+
+var errRepairing = wire.Errorf(wire.CodeOffsetNotAvailable, "these records are being repaired from another replica")
+
+// unlessRepairable makes a reader retry during a repair. CORRUPT would stop it, or make
+// it skip records that are about to return. p may be nil.
+func unlessRepairable(p *repl.Partition, err error) error {
+	if bad, ok := errors.AsType[*storage.CorruptRange](err); ok && p != nil && p.RequestRepair(*bad) {
+		return errRepairing
+	}
+	return err
 }
 
 // locateOne locates up to space bytes for position i.

@@ -62,7 +62,7 @@ func (d *Plane) findOffset(who *admission.Caller, q wire.OffsetQuery, readCommit
 	if _, err := d.ResolveFor(who, wire.OpDescribe, d.Image(), id); err != nil {
 		return err
 	}
-	v, _, err := d.Reader(id)
+	v, p, err := d.Reader(id)
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (d *Plane) findOffset(who *admission.Caller, q wire.OffsetQuery, readCommit
 	if errors.Is(err, wire.CodeOutOfRange) && d.tiered(id.Topic) {
 		return wire.CodeOffsetNotAvailable // the segment has just moved to the store
 	}
-	return err
+	return unlessRepairable(p, err)
 }
 
 // Trim deletes the records below before. done receives the new log start once it is durable.

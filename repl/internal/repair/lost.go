@@ -73,3 +73,11 @@ func (r *Repairer) Search(damage storage.CorruptRange, donors []wire.NodeID, sal
 		}
 	})
 }
+
+// MayRepair reports whether d is damage of the log that no pass has given up. Any
+// goroutine may call it.
+func (r *Repairer) MayRepair(log *storage.View, d storage.CorruptRange) bool {
+	d.From, d.To = max(d.From, log.Start()), min(d.To, log.End())
+	lost := r.publishedLost.Load()
+	return d.From < d.To && Covers(log.Damage(), d) && (lost == nil || !Covers(*lost, d))
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -47,6 +48,7 @@ type Repairer struct {
 
 	assignment Assignment
 	progress
+	publishedLost atomic.Pointer[[]storage.CorruptRange] // lost, as of the last pass; for other goroutines
 }
 
 // progress is what a Repairer forgets when the log has no damage left.
@@ -130,9 +132,11 @@ func (r *Repairer) continuePass(now mem.Now) {
 		r.startReplay()
 	case len(damage) == 0:
 		r.progress = progress{}
+		r.publishedLost.Store(nil)
 	default:
 		if !r.inconclusive {
 			r.lost = slices.DeleteFunc(damage, func(d storage.CorruptRange) bool { return !Covers(r.pass, d) })
+			r.publishedLost.Store(new(r.lost))
 		}
 		r.backOff(now)
 	}
