@@ -141,7 +141,7 @@ func (f *Fetch) wait(now mem.Now) {
 		deadline = f.began + minRemoteWait
 	}
 	if f.Rack != "" {
-		deadline = min(deadline, now.Mono+followerRecheck)
+		deadline = min(deadline, now.Mono+replicaRecheck)
 	}
 	f.list.wheel.Set(&f.timer, deadline)
 	if !f.state.CompareAndSwap(awake, asleep) {

@@ -13,9 +13,9 @@ import (
 const (
 	// maxFollowerLag is how far behind a follower may be when it is given a reader.
 	maxFollowerLag = time.Second
-	// followerRecheck is how often a waiting reader checks that its follower may still
+	// replicaRecheck is how often a waiting reader checks that its replica may still
 	// serve. The replica's event loop cannot tell it, since that may hang on its disk.
-	followerRecheck = time.Second
+	replicaRecheck = time.Second
 )
 
 // servesNearby reports whether the metadata lets a follower serve the consumers of a rack.

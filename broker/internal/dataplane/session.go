@@ -37,7 +37,7 @@ type Session struct {
 	changed   []*watch // woken, oldest first; may hold replaced watches
 	reserved  int      // from budget
 	closed    bool
-	recheckAt time.Duration // of the watches at followers; 0: there are none
+	recheckAt time.Duration // see replicaRecheck
 }
 
 // A watch waits for records behind one position.
@@ -99,8 +99,9 @@ func (s *Session) remove(id wire.PartitionID) {
 func (s *Session) collect(f *Fetch, now time.Duration) (mayWait bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.recheckAt != 0 && now >= s.recheckAt {
-		s.recheckFollowers(f, now)
+	if now >= s.recheckAt {
+		s.recheckAt = now + replicaRecheck
+		s.recheck(f)
 	}
 	n := 0
 	for ; n < len(s.changed) && len(f.Positions) < f.maxPositions; n++ {
@@ -114,19 +115,22 @@ func (s *Session) collect(f *Fetch, now time.Duration) (mayWait bool) {
 	return !s.closed && len(s.changed) == 0
 }
 
-// recheckFollowers counts the partitions as changed whose follower no longer serves.
-func (s *Session) recheckFollowers(f *Fetch, now time.Duration) {
-	s.recheckAt = 0
-	image := f.plane.Image()
-	for id, w := range s.watches {
-		switch {
-		case !w.following:
-		case f.plane.follower(image, id, f.Rack) != nil:
-			s.recheckAt = now + followerRecheck
-		case w.Cancel():
+// recheck counts the partitions as changed whose replica no longer serves.
+func (s *Session) recheck(f *Fetch) {
+	for _, w := range s.watches {
+		if !w.served(f) && w.Cancel() {
 			s.changed = append(s.changed, w)
 		}
 	}
+}
+
+func (w *watch) served(f *Fetch) bool {
+	id := partitionOf(w.position)
+	if w.following {
+		return f.plane.follower(f.plane.Image(), id, f.Rack) != nil
+	}
+	_, err := f.plane.Partition(id)
+	return err == nil
 }
 
 // detach watches the caught-up partitions of f. It must precede the response,
@@ -139,9 +143,6 @@ func (s *Session) detach(f *Fetch) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.recheckAt == 0 && len(f.following) > 0 {
-		s.recheckAt = f.resumed + followerRecheck
-	}
 	s.fetch, f.session = nil, nil
 }
 

@@ -2,12 +2,14 @@ package kafka_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/storage"
 )
 
 func (c *client) fetchIn(version int16, req *protocol.FetchRequest) *protocol.FetchResponse {
@@ -114,4 +116,35 @@ func TestFetchFromTheNearestReplica(t *testing.T) {
 		f(follower, req, protocol.OK, p.Leader, false)
 		c.expect(time.Since(began) <= 5*time.Second, true)
 	}, func(c *broker.Config, _ *broker.Env) { c.Rack = fmt.Sprint(c.Node) })
+}
+
+// The event loop that would end the session's watch hangs in an append.
+func TestSessionLeavesALeaderWithAHungDisk(t *testing.T) {
+	onCluster(t, 3, func(cluster *testcluster.Cluster, c *client) {
+		c.create()
+		node := int(c.describe().Partitions[0].Leader)
+		reader, writer := dial(c.T, cluster, node), dial(c.T, cluster, node)
+		writer.produce(batch(0, "v"), protocol.OK, 0)
+		req := fetchFrom(1)
+		req.SessionEpoch, req.MaxWaitMillis = 0, 500
+		req.SessionID, req.Topics = reader.fetchIn(12, req).SessionID, nil
+
+		healed := make(chan struct{})
+		defer close(healed)
+		cluster.Disk(node).BeforeOp(func(op storage.Op) error {
+			if op.Kind == storage.OpWrite && strings.Contains(op.Name, "topics/t/") {
+				<-healed
+			}
+			return nil
+		})
+		writer.sendBatch(-1, batch(1, "v"))
+		cluster.Isolate(node)
+		for req.SessionEpoch = 1; req.SessionEpoch < 20; req.SessionEpoch++ {
+			if resp := reader.fetchIn(12, req); len(resp.Topics) > 0 {
+				c.expect(resp.Topics[0].Partitions[0].Code, protocol.NotLeaderOrFollower)
+				return
+			}
+		}
+		c.Error("the session still watches the partition")
+	})
 }
