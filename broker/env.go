@@ -106,3 +106,11 @@ func (e *Env) mirrorDialer(ctx context.Context) mirror.Dialer {
 		e.Connect(addr, func(conn PeerConn, err error) { done(conn, err) })
 	}
 }
+
+// kafkaDialer is mirrorDialer for Kafka clusters. A manual broker has none.
+func (e *Env) kafkaDialer(ctx context.Context) mirror.KafkaDialer {
+	if e.Manual || e.Dial == nil {
+		return nil
+	}
+	return mirror.NewKafkaDialer(ctx, e.Dial)
+}

@@ -134,7 +134,7 @@ func TestSecurityDeniesByDefault(t *testing.T) {
 			wire.APILeaveGroup, wire.APIOffsetCommit, wire.APIOffsetFetch, wire.APIDescribeGroup, wire.APIDeleteGroup, wire.APIInitTxn,
 			wire.APIPrepareHandler, wire.APIEndTxn, wire.APITxnOffsetCommit, wire.APIAbortTxn, wire.APIRecovery, wire.APIDescribeCluster, wire.APIAlterCluster,
 			wire.APIEvents, wire.APIListUsers, wire.APIListACLs, wire.APIListQuotas, wire.APICheckACL, wire.APIReadAudit,
-			wire.APIAlterUser, wire.APIAlterACLs, wire.APISetQuota, wire.APIAlterMirror, wire.APIDescribeMirrors, wire.APIHealth, wire.APISkipDamage,
+			wire.APIAlterUser, wire.APIAlterACLs, wire.APISetQuota, wire.APIAlterMirror, wire.APICheckMirror, wire.APIDescribeMirrors, wire.APIHealth, wire.APISkipDamage,
 		} {
 			requests = append(requests, api.NewRequest())
 		}

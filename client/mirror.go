@@ -37,7 +37,7 @@ func (c *Client) ResumeMirror(ctx context.Context, name string) error {
 
 // PromoteMirror makes the mirror's topics writable and returns where each
 // partition ends. Without force it first seals the source's topics and copies
-// everything; with force it does not contact the source. If ctx ends first, the
+// everything, or refuses unless a Kafka source stands still; with force it does not contact the source. If ctx ends first, the
 // promotion continues in the cluster.
 func (c *Client) PromoteMirror(ctx context.Context, name string, force bool) (*wire.MirrorStatus, error) {
 	action := wire.MirrorPromote
@@ -104,7 +104,7 @@ func (c *Client) awaitMirror(ctx context.Context, name string, reached func(wire
 			return status, err
 		}
 		for _, p := range status.Partitions {
-			if p.Fatal {
+			if p.Fatal && !status.Spec.FromKafka() { // that promotion cancels itself
 				return nil, fmt.Errorf("mirror %s cannot drain; resume it to unseal the source: %s/%d: %s", name, p.Topic, p.ID.Partition, p.Error)
 			}
 		}

@@ -30,8 +30,8 @@ var arrows = map[string][]string{
 	"storage":     {"wire", "mem", "golang.org/x/sys"},
 	"repl":        {"storage", "wire", "mem"},
 	"coord":       {"raft", "storage", "wire", "mem", "internal/kafkaconfig"},
-	"broker":      {"coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/kafkaconfig", "internal/kafkagroup"},
-	"client":      {"wire", "mem", "internal/clusterhealth", "internal/handlertopic"},
+	"broker":      {"coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/mirrorcheck", "internal/kafkaconfig", "internal/kafkagroup"},
+	"client":      {"wire", "mem", "internal/mirrorcheck", "internal/clusterhealth", "internal/handlertopic"},
 	"client/cli":  {"client", "wire", "internal/kafkaconfig"},
 	"bench":       {"client", "wire", "mem", "golang.org/x/sys"},
 	"sim":         {"broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench", "internal/kafkagroup"},
@@ -42,6 +42,7 @@ var arrows = map[string][]string{
 	"internal/handlertopic": {"wire"},
 	"internal/kafkaconfig":  {"wire"},
 	"internal/kafkagroup":   {"wire"},
+	"internal/mirrorcheck":  {"wire"},
 	"internal/transport":    {"mem", "golang.org/x/sys"},
 	"internal/build":        {}, // any package may import it
 

@@ -94,6 +94,8 @@ const (
 	APIImportDelays API = 70 // peer listener
 
 	APISetClientQuotas API = 71
+
+	APICheckMirror API = 72
 )
 
 // apis has one row per API.
@@ -161,8 +163,8 @@ var apis = [...]struct {
 	APIDescribeTier: {"DescribeTier", 0, 0, fresh[DescribeTierRequest], fresh[DescribeTierResponse], 2},
 	APIRestoreTopic: {"RestoreTopic", 0, 0, fresh[RestoreTopicRequest], fresh[RestoreTopicResponse], 40},
 
-	APIAlterMirror:     {"AlterMirror", 0, 0, fresh[AlterMirrorRequest], fresh[AlterMirrorResponse], 40},
-	APIDescribeMirrors: {"DescribeMirrors", 0, 0, fresh[DescribeMirrorsRequest], fresh[DescribeMirrorsResponse], 2},
+	APIAlterMirror:     {"AlterMirror", 0, 1, fresh[AlterMirrorRequest], fresh[AlterMirrorResponse], 40},
+	APIDescribeMirrors: {"DescribeMirrors", 0, 1, fresh[DescribeMirrorsRequest], fresh[DescribeMirrorsResponse], 2},
 	APIMirrorFetch:     {"MirrorFetch", 0, 0, fresh[MirrorFetchRequest], fresh[MirrorFetchResponse], 4},
 	APIMirrorHold:      {"MirrorHold", 0, 0, fresh[MirrorHoldRequest], fresh[MirrorHoldResponse], 4},
 
@@ -187,6 +189,8 @@ var apis = [...]struct {
 	APIImportDelays: {"ImportDelays", 0, 0, fresh[ImportDelaysRequest], fresh[ImportDelaysResponse], 8},
 
 	APISetClientQuotas: {"SetClientQuotas", 0, 0, fresh[SetClientQuotasRequest], fresh[SetClientQuotasResponse], 40},
+
+	APICheckMirror: {"CheckMirror", 0, 0, fresh[CheckMirrorRequest], fresh[CheckMirrorResponse], 40},
 }
 
 func fresh[T any, P interface {

@@ -34,11 +34,27 @@ const kafkaFormat = 2
 // inspected through d. The result is verified and validated. The error's code
 // is CORRUPT_BATCH, INVALID_BATCH, TOO_LARGE or UNSUPPORTED.
 func FromKafka(buf []byte, id PartitionID, d *Decoder) (Batch, error) {
+	return fromKafka(buf, id, d, false)
+}
+
+// FromKafkaLog is FromKafka for a batch that was fetched from Kafka, and may have lost some
+// of its records to compaction. The result is part of a transaction of the producer txn or,
+// with NoProducer, has no producer.
+func FromKafkaLog(buf []byte, id PartitionID, txn ProducerID, d *Decoder) (Batch, error) {
+	b, err := fromKafka(buf, id, d, true)
+	if err == nil && txn != NoProducer {
+		binary.LittleEndian.PutUint16(b[atAttributes:], b.Attributes()|attrTransaction)
+		b.SetProducer(txn, 0, 0)
+	}
+	return b, err
+}
+
+func fromKafka(buf []byte, id PartitionID, d *Decoder, fetched bool) (Batch, error) {
 	b := Batch(buf)
 	if len(b) > MaxBatchBytes {
 		return nil, Errorf(CodeTooLarge, "batch: %d bytes as stored; the limit is %d", len(b), MaxBatchBytes)
 	}
-	if f := b.replaceKafkaHeader(id); f.code != CodeOK {
+	if f := b.replaceKafkaHeader(id, fetched); f.code != CodeOK {
 		return nil, Errorf(f.code, "batch: %s", f.reason)
 	}
 	section := buf[HeaderSize:]
@@ -75,7 +91,7 @@ func KafkaCompressed(batch []byte) bool {
 
 // replaceKafkaHeader checks the Kafka header that ends at HeaderSize and writes
 // ours over it, except for the fields that depend on the records' content.
-func (b Batch) replaceKafkaHeader(id PartitionID) fault {
+func (b Batch) replaceKafkaHeader(id PartitionID, fetched bool) fault {
 	if len(b) < HeaderSize {
 		return fault{CodeInvalidBatch, "shorter than a header"}
 	}
@@ -83,7 +99,10 @@ func (b Batch) replaceKafkaHeader(id PartitionID) fault {
 	k, records := [KafkaHeaderSize]byte(b[HeaderSize-KafkaHeaderSize:]), b[HeaderSize:]
 	headerCRC, recordsCRC := crcOf(b[HeaderSize-KafkaHeaderSize+kafkaAttributes:HeaderSize]), crcOf(records)
 	attr, count := be.Uint16(k[kafkaAttributes:]), be.Uint32(k[kafkaRecordCount:])
-	producer := ProducerID(be.Uint64(k[kafkaProducerID:]))
+	producer, lastDelta := ProducerID(be.Uint64(k[kafkaProducerID:])), be.Uint32(k[kafkaLastOffsetDelta:])
+	if fetched {
+		producer, attr = NoProducer, attr&^attrTransaction
+	}
 	switch {
 	case k[kafkaMagic] != kafkaFormat:
 		return fault{CodeInvalidBatch, "only message format 2 is accepted"}
@@ -97,7 +116,7 @@ func (b Batch) replaceKafkaHeader(id PartitionID) fault {
 		return fault{CodeInvalidBatch, "control bit set"}
 	case attr&attrTransaction != 0 && producer < 0:
 		return fault{CodeInvalidBatch, "transactional, but without a producer id"}
-	case int32(count) < 1 || be.Uint32(k[kafkaLastOffsetDelta:]) != count-1:
+	case int32(count) < 1 || int32(lastDelta) < int32(count)-1 || !fetched && lastDelta != count-1:
 		return fault{CodeInvalidBatch, "record count and last offset delta do not agree"}
 	}
 	if attr &= codecMask | attrTransaction; Codec(attr&codecMask) == Snappy && bytes.HasPrefix(records, []byte(xerialMagic)) {
@@ -110,7 +129,7 @@ func (b Batch) replaceKafkaHeader(id PartitionID) fault {
 	le.PutUint64(b[atBaseTime:], be.Uint64(k[kafkaBaseTime:]))
 	le.PutUint64(b[atTopicID:], uint64(id.Topic))
 	le.PutUint32(b[atPartition:], uint32(id.Partition))
-	le.PutUint32(b[atLastOffsetDelta:], count-1)
+	le.PutUint32(b[atLastOffsetDelta:], lastDelta)
 	le.PutUint32(b[atRecordCount:], count)
 	le.PutUint16(b[atAttributes:], attr)
 	b.Stamp(0, NoEpoch, 0, false)

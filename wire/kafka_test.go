@@ -30,7 +30,7 @@ func sealKafka(k []byte) []byte {
 
 func toKafka(b Batch) []byte { return append(b.AppendKafkaHeader(nil), b[HeaderSize:]...) }
 
-func fromKafka(k []byte, d *Decoder) (Batch, error) {
+func convertCopy(k []byte, d *Decoder) (Batch, error) {
 	return FromKafka(append(make([]byte, HeaderSize-KafkaHeaderSize), k...), PartitionID{Topic: 1024}, d)
 }
 
@@ -60,7 +60,7 @@ func TestKafkaBatchRoundTrip(t *testing.T) {
 	var d Decoder
 	want, _ := collect(&d, sample(t, BuilderOptions{}))
 	for codec, k := range kafkaSamples(t) {
-		b, err := fromKafka(k, &d)
+		b, err := convertCopy(k, &d)
 		if err != nil || b.Verify() != nil || b.Codec() != codec {
 			t.Fatalf("%v: %v", codec, err)
 		}
@@ -70,7 +70,7 @@ func TestKafkaBatchRoundTrip(t *testing.T) {
 		if !bytes.Equal(toKafka(b), k) {
 			t.Errorf("%v: the batch changed on its way back", codec)
 		}
-		if _, err := fromKafka(k, &Decoder{MaxRecords: b.RecordsLength() - 1}); codec != None && CodeOf(err) != CodeTooLarge {
+		if _, err := convertCopy(k, &Decoder{MaxRecords: b.RecordsLength() - 1}); codec != None && CodeOf(err) != CodeTooLarge {
 			t.Errorf("%v above the decompression limit: %v", codec, err)
 		}
 	}
@@ -85,7 +85,7 @@ func TestFromKafkaChecksHeader(t *testing.T) {
 		if at != kafkaCRC && at != kafkaLength {
 			sealKafka(k)
 		}
-		b, err := fromKafka(k, new(Decoder))
+		b, err := convertCopy(k, new(Decoder))
 		if CodeOf(err) != want {
 			t.Fatalf("%v, want %v", err, want)
 		}
@@ -116,7 +116,7 @@ func FuzzFromKafka(f *testing.F) {
 		if len(k) >= KafkaHeaderSize {
 			k = sealKafka(slices.Clone(k))
 		}
-		if b, err := fromKafka(k, &d); err == nil {
+		if b, err := convertCopy(k, &d); err == nil {
 			if records, err := collect(&d, b); err != nil || b.Verify() != nil || len(records) != b.Count() {
 				t.Fatalf("accepted, but %d of %d records are readable: %v", len(records), b.Count(), err)
 			}

@@ -85,6 +85,16 @@ func (c *Conn) login(ctx context.Context, who *Credentials) (err error) {
 	return err
 }
 
+// SCRAM logs in over another protocol than Teralog's. exchange sends one message to the
+// server and returns its response.
+func (c *Credentials) SCRAM(exchange func(message string) (string, error)) error {
+	m := cmp.Or(c.Mechanism, SCRAMSHA256)
+	if m.hash() == nil {
+		return Errorf(CodeUnauthenticated, "%.40q is not a SCRAM mechanism", m)
+	}
+	return scramLogin(m, c, rand.Text(), exchange)
+}
+
 func scramLogin(m Mechanism, who *Credentials, nonce string, exchange func(string) (string, error)) error {
 	first := "n=" + strings.NewReplacer("=", "=3D", ",", "=2C").Replace(who.User) + ",r=" + nonce
 	challenge, err := exchange("n,," + first)

@@ -1,11 +1,14 @@
 package wire
 
-import "fmt"
+import (
+	"fmt"
+	"strings"
+)
 
 // A MirrorSpec says what a mirror copies and how it reaches its source.
 type MirrorSpec struct {
 	Name        string
-	Source      []string // client addresses of the source cluster
+	Source      []string // client addresses of the source cluster; see FromKafka
 	Topics      []string // patterns, in which * and ? are wildcards
 	Groups      []string // patterns of the groups whose offsets are copied
 	Rate        int64    // bytes per second on the network, for the whole mirror; 0: no limit
@@ -15,6 +18,15 @@ type MirrorSpec struct {
 	// promoted by force. Their records beyond the fork are quarantined.
 	Failback bool
 	Access   MirrorAccess
+	ACLs     bool // copy the ACLs of a Kafka source; from version 1
+}
+
+// KafkaScheme precedes the first address of a source that speaks Kafka's protocol.
+const KafkaScheme = "kafka://"
+
+// FromKafka reports whether the source speaks Kafka's protocol, which needs feature level 3.
+func (s *MirrorSpec) FromKafka() bool {
+	return len(s.Source) > 0 && strings.HasPrefix(s.Source[0], KafkaScheme)
 }
 
 // MirrorAccess holds a mirror's credentials. Brokers never return Password or Key.
@@ -22,7 +34,8 @@ type MirrorAccess struct {
 	User, Password string
 	TLS            bool
 	ServerName     string
-	CA, Cert, Key  string // PEM; without CA the brokers' system roots are trusted
+	CA, Cert, Key  string    // PEM; without CA the brokers' system roots are trusted
+	Mechanism      Mechanism // for a Kafka source, default SCRAMSHA256; from version 1
 }
 
 // A MirrorState is the stage of a mirror's life.
@@ -52,7 +65,8 @@ func (s MirrorState) String() string {
 // A MirrorAction is a change of a mirror.
 type MirrorAction uint8
 
-// The actions. Only the first three use more of the spec than its name.
+// The actions. The first three use the whole spec, the last two its name and topics,
+// and the others its name.
 const (
 	MirrorCreate    MirrorAction = iota
 	MirrorUpdate                 // replaces the spec, except for Access
@@ -62,6 +76,8 @@ const (
 	MirrorPromote
 	MirrorForcePromote
 	MirrorDelete
+	MirrorPromoteTopics // of a Kafka source; the other topics stay mirrored
+	MirrorForcePromoteTopics
 )
 
 // AlterMirrorRequest changes a mirror of the cluster that receives it. Promotion
@@ -123,7 +139,7 @@ type MirrorHoldRequest struct {
 // MirrorHoldResponse is empty.
 type MirrorHoldResponse struct{}
 
-// AppendTo appends the encoded spec.
+// AppendTo appends the fields of version 0.
 func (s *MirrorSpec) AppendTo(dst []byte) []byte {
 	dst = appendStrings(appendStrings(appendStrings(AppendString(dst, s.Name), s.Source), s.Topics), s.Groups)
 	dst = AppendBool(Append16(Append8(Append64(dst, s.Rate), s.Codec), s.Replication), s.Failback)
@@ -136,20 +152,33 @@ func (s *MirrorSpec) AppendTo(dst []byte) []byte {
 func (s *MirrorSpec) Decode(r *Reader) {
 	s.Name, s.Source, s.Topics, s.Groups = r.String(), readStrings(r, s.Source), readStrings(r, s.Topics), readStrings(r, s.Groups)
 	s.Rate, s.Codec, s.Replication, s.Failback = r.I64(), Codec(r.U8()), r.I16(), r.Bool()
-	s.Access = MirrorAccess{r.String(), r.String(), r.Bool(), r.String(), r.String(), r.String(), r.String()}
+	s.Access, s.ACLs = MirrorAccess{r.String(), r.String(), r.Bool(), r.String(), r.String(), r.String(), r.String(), ""}, false
+}
+
+func (s *MirrorSpec) appendKafka(dst []byte) []byte {
+	return AppendString(AppendBool(dst, s.ACLs), string(s.Access.Mechanism))
+}
+
+func (s *MirrorSpec) decodeKafka(r *Reader) {
+	s.ACLs, s.Access.Mechanism = r.Bool(), Mechanism(r.String())
 }
 
 func (*AlterMirrorRequest) API() API { return APIAlterMirror }
 
-func (m *AlterMirrorRequest) AppendTo(dst []byte, _ Version) []byte {
-	return m.Spec.AppendTo(Append8(append(dst, m.Request[:]...), m.Action))
+func (m *AlterMirrorRequest) AppendTo(dst []byte, v Version) []byte {
+	if dst = m.Spec.AppendTo(Append8(append(dst, m.Request[:]...), m.Action)); v >= 1 {
+		dst = m.Spec.appendKafka(dst)
+	}
+	return dst
 }
 
-func (m *AlterMirrorRequest) Decode(r *Reader, _ Version) {
-	if m.Request, m.Action = r.UUID(), MirrorAction(r.U8()); m.Action > MirrorDelete {
+func (m *AlterMirrorRequest) Decode(r *Reader, v Version) {
+	if m.Request, m.Action = r.UUID(), MirrorAction(r.U8()); m.Action > MirrorForcePromoteTopics {
 		r.Failf("mirror action %d", m.Action)
 	}
-	m.Spec.Decode(r)
+	if m.Spec.Decode(r); v >= 1 {
+		m.Spec.decodeKafka(r)
+	}
 }
 
 func (*AlterMirrorResponse) API() API                              { return APIAlterMirror }
@@ -166,11 +195,20 @@ func (m *DescribeMirrorsRequest) Decode(r *Reader, _ Version) { m.Name = r.Strin
 
 func (*DescribeMirrorsResponse) API() API { return APIDescribeMirrors }
 
-func (m *DescribeMirrorsResponse) AppendTo(dst []byte, _ Version) []byte {
-	return appendSlice(dst, m.Mirrors)
+func (m *DescribeMirrorsResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = appendSlice(dst, m.Mirrors)
+	for i := 0; v >= 1 && i < len(m.Mirrors); i++ {
+		dst = m.Mirrors[i].Spec.appendKafka(dst)
+	}
+	return dst
 }
 
-func (m *DescribeMirrorsResponse) Decode(r *Reader, _ Version) { m.Mirrors = readSlice(r, m.Mirrors) }
+func (m *DescribeMirrorsResponse) Decode(r *Reader, v Version) {
+	m.Mirrors = readSlice(r, m.Mirrors)
+	for i := 0; v >= 1 && i < len(m.Mirrors); i++ {
+		m.Mirrors[i].Spec.decodeKafka(r)
+	}
+}
 
 func (*MirrorStatus) least() int { return 51 }
 

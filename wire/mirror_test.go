@@ -6,7 +6,7 @@ import (
 )
 
 func mirrorMessages() []Message {
-	spec := MirrorSpec{"dr", []string{"a:7400"}, []string{"orders*"}, []string{"*"}, 1 << 20, Zstd, 3, true, MirrorAccess{"u", "p", true, "a", "ca", "cert", "key"}}
+	spec := MirrorSpec{"dr", []string{"a:7400"}, []string{"orders*"}, []string{"*"}, 1 << 20, Zstd, 3, true, MirrorAccess{"u", "p", true, "a", "ca", "cert", "key", ""}, false}
 	progress := []MirrorPartition{{"orders", PartitionID{4711, 3}, 1030, 40, 50, 1500, true, true, true, "why"}}
 	return []Message{
 		&AlterMirrorRequest{UUID{1}, MirrorUpdate, spec},
@@ -17,6 +17,8 @@ func mirrorMessages() []Message {
 		&MirrorFetchResponse{[]Offset{50}, Snappy, 9, []byte("body")},
 		&MirrorHoldRequest{"dr@1", 1030, []Offset{40, 7}},
 		&MirrorHoldResponse{},
+		&CheckMirrorRequest{spec, []byte("{}")},
+		&CheckMirrorResponse{[]byte("{}")},
 	}
 }
 

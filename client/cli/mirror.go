@@ -16,12 +16,13 @@ import (
 // Mirror is the command `teralog mirror`.
 func Mirror(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	return dispatch(ctx, "mirror", []subcommand{
-		{"create", "copy topics from another cluster into this one", mirrorCreate},
+		{"create", "copy topics from another cluster, or from Kafka, into this one", mirrorCreate},
 		{"ls|list", "list mirrors and their lag", mirrorList},
 		{"status|describe", "show the progress of each partition", mirrorStatus},
 		{"alter", "change a mirror's source, topics, limit or credentials", mirrorAlter},
 		{"pause", "stop copying", mirrorPause},
 		{"resume", "continue copying", mirrorResume},
+		{"verify", "compare the copies with their source", mirrorVerify},
 		{"promote", "make the mirrored topics writable", mirrorPromote},
 		{"delete|rm", "remove a mirror and keep its topics", mirrorDelete},
 	}, args, in, out, notes)
@@ -35,7 +36,9 @@ future, with their offsets, times, transactions and group offsets, and the retri
 and dead letters of their groups. The copies are read-only until a promotion.
 
   teralog mirror create dr --source east1:7400,east2:7400 --topics 'orders*' --rate 100MB
+  teralog mirror create move --source kafka://k1:9092,k2:9092 --topics '*' --dry-run
 `, out)
+	dryRun := f.Bool("dry-run", false, "only report what would be copied, and what Teralog treats differently")
 	options := newMirrorFlags(f)
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		if !f.isSet("source") || !f.isSet("topics") {
@@ -44,6 +47,9 @@ and dead letters of their groups. The copies are read-only until a promotion.
 		spec := wire.MirrorSpec{Name: args[0], Groups: []string{"*"}, Codec: wire.Snappy}
 		if _, err := options.apply(&spec); err != nil {
 			return err
+		}
+		if *dryRun {
+			return planMirror(ctx, f, c, spec)
 		}
 		if err := c.CreateMirror(ctx, spec); err != nil {
 			return err
@@ -86,6 +92,7 @@ type mirrorJSON struct {
 	LagSeconds    *float64              `json:"lag_seconds"`
 	Error         string                `json:"error,omitempty"`
 	Partitions    []mirrorPartitionJSON `json:"partitions"`
+	ACLs          bool                  `json:"acls"`
 }
 
 type mirrorPartitionJSON struct {
@@ -96,6 +103,7 @@ type mirrorPartitionJSON struct {
 	LagRecords *int64   `json:"lag_records"`
 	LagSeconds *float64 `json:"lag_seconds"`
 	Error      string   `json:"error,omitempty"`
+	Promoted   bool     `json:"promoted"`
 }
 
 func nonNegative[T int64 | float64](v T) *T {
@@ -121,17 +129,21 @@ func formatMirror(m *wire.MirrorStatus, summary *table) (mirrorJSON, *table) {
 	records, millis := m.Lag()
 	s := m.Spec
 	j := mirrorJSON{s.Name, m.State.String(), s.Source, m.SourceCluster.String(), s.Topics, s.Groups, s.Rate, s.Codec.String(), m.Forced,
-		nonNegative(records), nonNegative(float64(millis) / 1000), m.Problem(), []mirrorPartitionJSON{}}
+		nonNegative(records), nonNegative(float64(millis) / 1000), m.Problem(), []mirrorPartitionJSON{}, s.ACLs}
 	summary.row(j.Name, j.State, cmp.Or(strings.Join(s.Source, ","), "-"), strings.Join(s.Topics, ","), len(m.Partitions),
 		valueOrUnknown(j.LagRecords), valueOrUnknown(j.LagSeconds), cmp.Or(j.Error, "-"))
 	progress, ends := newTable("TOPIC", "PARTITION", "END", "SOURCE-END", "LAG", "LAG-SECONDS", "ERROR"), newTable("TOPIC", "PARTITION", "END")
 	for _, p := range m.Partitions {
-		k := mirrorPartitionJSON{p.Topic, p.ID.Partition, nonNegative(int64(p.End)), nonNegative(int64(p.SourceEnd)), nil, nonNegative(float64(p.LagMillis) / 1000), p.Error}
+		k := mirrorPartitionJSON{p.Topic, p.ID.Partition, nonNegative(int64(p.End)), nonNegative(int64(p.SourceEnd)), nil, nonNegative(float64(p.LagMillis) / 1000), p.Error, p.Forked}
 		if p.End >= 0 && p.SourceEnd >= 0 {
 			k.LagRecords = nonNegative(int64(max(p.SourceEnd-p.End, 0)))
 		}
 		j.Partitions = append(j.Partitions, k)
 		ends.row(k.Topic, k.Partition, valueOrUnknown(k.End))
+		if p.Forked {
+			progress.row(k.Topic, k.Partition, valueOrUnknown(k.End), "promoted", "-", "-", "-")
+			continue
+		}
 		progress.row(k.Topic, k.Partition, valueOrUnknown(k.End), valueOrUnknown(k.SourceEnd), valueOrUnknown(k.LagRecords), valueOrUnknown(k.LagSeconds), cmp.Or(k.Error, "-"))
 	}
 	if m.State >= wire.MirrorPromoted {
@@ -206,14 +218,19 @@ func reportMirror(f *flags, name, did string, err error) error {
 }
 
 func mirrorPromote(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
-	f := newFlags(`Usage: teralog mirror promote NAME --yes [--force] [flags]
+	f := newFlags(`Usage: teralog mirror promote NAME --yes [--force] [--topics PATTERN] [flags]
 
 Seals the source's topics, waits for their transactions, copies the rest, moves
 their delayed records, and makes the copies writable. It refuses if something
 cannot follow. With --force it does not contact the source: records not yet copied
 and all delayed records stay behind, and open transactions are aborted. It prints
 where each partition ends. Restart the clients against this cluster afterwards.
+
+A Kafka source cannot be sealed. Stop its clients first: the promotion refuses
+unless its ends and group offsets stand still for 6 s.
 `, out)
+	var topics list
+	f.Var(&topics, "topics", "of a Kafka source, promote only these topics; * and ? are wildcards")
 	yes, force := f.Bool("yes", false, "do not ask"), f.Bool("force", false, "promote without the source")
 	timeout := f.Duration("timeout", 10*time.Minute, "how long to wait; the promotion continues afterwards")
 	f.alias("yes", "y")
@@ -229,7 +246,11 @@ where each partition ends. Restart the clients against this cluster afterwards.
 		defer cancel()
 		var m *wire.MirrorStatus
 		err := supervise(notes, func() error { return mirrorProblem(limited, c, name) }, func() (err error) {
-			m, err = c.PromoteMirror(limited, name, *force)
+			if f.isSet("topics") {
+				m, err = c.Operator().Mirrors().PromoteTopics(limited, name, splitPatterns(topics), *force)
+			} else {
+				m, err = c.PromoteMirror(limited, name, *force)
+			}
 			return err
 		})
 		if err != nil && limited.Err() != nil {
@@ -238,8 +259,14 @@ where each partition ends. Restart the clients against this cluster afterwards.
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(notes, "promoted mirror %s\n", name)
-		if m.Forced {
+		if m.State == wire.MirrorPromoted {
+			fmt.Fprintf(notes, "promoted mirror %s\n", name)
+		} else {
+			fmt.Fprintf(notes, "promoted the topics; mirror %s continues with its others\n", name)
+		}
+		if m.Spec.FromKafka() {
+			fmt.Fprintf(notes, "Kafka still accepts writes; `teralog mirror verify %s` finds any that were left behind\n", name)
+		} else if m.Forced {
 			fmt.Fprintln(notes, "the source may have records beyond these ends, and its pending delayed records and delayed retries stay there; keep clients away from it")
 		}
 		return f.print(formatMirror(m, newMirrorTable()))

@@ -16,24 +16,26 @@ import (
 // mirrorFlags are the flags of mirror create and alter.
 type mirrorFlags struct {
 	*flags
-	source, topics, groups list
-	rate                   string
-	codec                  *string
-	replication            int
-	failback               bool
-	user, passwordFile     string
-	sourceTLS              client.TLSFiles
+	source, topics, groups        list
+	rate                          string
+	codec                         *string
+	replication                   int
+	failback, acls                bool
+	user, passwordFile, mechanism string
+	sourceTLS                     client.TLSFiles
 }
 
 func newMirrorFlags(f *flags) *mirrorFlags {
 	m := &mirrorFlags{flags: f}
-	f.Var(&m.source, "source", "brokers of the source cluster, separated by commas")
+	f.Var(&m.source, "source", "brokers of the source cluster, separated by commas; kafka://HOST:PORT,… for Kafka")
 	f.Var(&m.topics, "topics", "topics to copy, separated by commas; * and ? are wildcards")
 	f.Var(&m.groups, "groups", "groups whose offsets are copied, with wildcards as in --topics, or none (default *)")
 	f.StringVar(&m.rate, "rate", "none", "limit in bytes per second on the network, such as 100MB")
 	m.codec = f.choice("compression", "compression of the transfer", "snappy", "zstd", "gzip", "none")
 	f.IntVar(&m.replication, "replicas", 0, "replication factor of new topics; 0: this cluster's default")
 	f.BoolVar(&m.failback, "failback", false, "take over topics from which the source was promoted by force, quarantining their later records")
+	f.BoolVar(&m.acls, "acls", false, "copy the ACLs of a Kafka source, and follow their changes")
+	f.StringVar(&m.mechanism, "source-mechanism", "", "login at a Kafka source: scram-sha-256 (the default), scram-sha-512 or plain")
 	f.StringVar(&m.user, "source-user", "", "user in the source cluster")
 	f.StringVar(&m.passwordFile, "source-password-file", "", "file with the password of --source-user (or TERALOG_CLIENT_SOURCE_PASSWORD)")
 	f.BoolVar(&m.sourceTLS.On, "source-tls", false, "use TLS to the source; implied by the other --source-tls flags")
@@ -53,7 +55,7 @@ func (m *mirrorFlags) apply(spec *wire.MirrorSpec) (setAccess bool, err error) {
 		var bad error
 		switch f.Name {
 		case "source":
-			spec.Source = splitPatterns(m.source)
+			spec.Source = splitSource(m.source)
 		case "topics":
 			spec.Topics = splitPatterns(m.topics)
 		case "groups":
@@ -66,6 +68,8 @@ func (m *mirrorFlags) apply(spec *wire.MirrorSpec) (setAccess bool, err error) {
 			spec.Codec, bad = wire.ParseCodec(*m.codec)
 		case "replicas":
 			spec.Replication = int16(m.replication)
+		case "acls":
+			spec.ACLs = m.acls
 		case "failback":
 			spec.Failback = m.failback
 		}
@@ -77,6 +81,20 @@ func (m *mirrorFlags) apply(spec *wire.MirrorSpec) (setAccess bool, err error) {
 		spec.Access, err = m.access()
 	}
 	return setAccess, err
+}
+
+// splitSource accepts the scheme in any case, and a slash after a Kafka address.
+func splitSource(values list) []string {
+	all := splitPatterns(values)
+	for i, addr := range all {
+		if scheme, rest, ok := strings.Cut(addr, "://"); ok && strings.EqualFold(scheme+"://", wire.KafkaScheme) {
+			addr = wire.KafkaScheme + rest
+		}
+		if all[i] = addr; !strings.HasSuffix(addr, "://") {
+			all[i] = strings.TrimSuffix(addr, "/")
+		}
+	}
+	return all
 }
 
 func splitPatterns(values list) (all []string) {
@@ -98,6 +116,7 @@ func (m *mirrorFlags) access() (a wire.MirrorAccess, err error) {
 	}
 	t := m.sourceTLS
 	a = wire.MirrorAccess{User: m.user, TLS: t != client.TLSFiles{}, ServerName: t.ServerName, CA: read(t.CA), Cert: read(t.Cert), Key: read(t.Key)}
+	a.Mechanism = wire.Mechanism(strings.ToUpper(strings.ReplaceAll(strings.TrimSpace(m.mechanism), "_", "-")))
 	if text := read(m.passwordFile); text != "" && err == nil {
 		if a.Password, err = wire.ParsePasswordFile([]byte(text)); err != nil {
 			err = usageError("%s: %w", m.passwordFile, err)

@@ -2,6 +2,7 @@ package access
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/coord"
@@ -128,6 +129,7 @@ var requests = map[wire.API]rule{
 
 	wire.APIAlterMirror:     on(alterMirror),
 	wire.APIDescribeMirrors: onCluster(wire.OpDescribe),
+	wire.APICheckMirror:     on(checkMirror),
 	wire.APIMirrorFetch:     byDataPlane,
 	wire.APIExportDelays:    on(exportDelays),
 	wire.APIMirrorHold:      on(func(c *check, r *wire.MirrorHoldRequest) { c.needTopic(wire.OpRead, r.Topic) }),
@@ -183,12 +185,32 @@ func checkACL(c *check, r *wire.CheckACLRequest) {
 
 func alterMirror(c *check, r *wire.AlterMirrorRequest) {
 	c.need(wire.OpAlter, cluster, "")
-	action := [...]string{"create", "alter", "alter", "pause", "resume", "promote", "force-promote", "delete"}[r.Action]
+	action := [...]string{"create", "alter", "alter", "pause", "resume", "promote", "force-promote", "delete", "promote", "force-promote"}[r.Action]
 	detail := fmt.Sprintf("mirror %.249q", r.Spec.Name)
 	if r.Action <= wire.MirrorSetAccess {
-		detail += fmt.Sprintf(" source %.500s topics %.500s", fmt.Sprint(r.Spec.Source), fmt.Sprint(r.Spec.Topics))
+		detail += fmt.Sprintf(" source %.500s topics %.500s", mirrorSource(r.Spec), fmt.Sprint(r.Spec.Topics))
+	} else if r.Action >= wire.MirrorPromoteTopics {
+		detail += fmt.Sprintf(" topics %.500s", fmt.Sprint(r.Spec.Topics))
+	}
+	if r.Spec.ACLs {
+		detail += " with ACLs"
 	}
 	c.intend("mirror."+action, cluster, "", detail)
+}
+
+// checkMirror needs the right to create a mirror, since it connects to another cluster.
+func checkMirror(c *check, r *wire.CheckMirrorRequest) {
+	if c.need(wire.OpAlter, cluster, ""); len(r.Spec.Source) > 0 {
+		c.intend("mirror.dry-run", cluster, "", fmt.Sprintf("mirror %.249q source %.500s", r.Spec.Name, mirrorSource(r.Spec)))
+	}
+}
+
+// mirrorSource leaves out addresses that may hold a password. Such a request is refused.
+func mirrorSource(spec wire.MirrorSpec) string {
+	if text := fmt.Sprint(spec.Source); !strings.Contains(text, "@") {
+		return text
+	}
+	return "[invalid]"
 }
 
 // exportDelays needs the rights to copy a topic and to seal it.

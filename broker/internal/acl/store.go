@@ -85,7 +85,8 @@ func Key(a wire.ACL) string {
 	return strings.Join([]string{a.Principal, a.Name, a.Host, string(flags)}, "\x00")
 }
 
-func fromKey(key string) wire.ACL {
+// FromKey is the inverse of Key.
+func FromKey(key string) wire.ACL {
 	parts := strings.SplitN(key, "\x00", 4)
 	flags := parts[3]
 	return wire.ACL{Principal: parts[0], Name: parts[1], Host: parts[2], Type: wire.ResourceType(flags[0]), Op: wire.Op(flags[1]), Prefixed: flags[2] == 1, Deny: flags[3] == 1}
@@ -101,7 +102,7 @@ func Of(image *coord.Image, principal string) []wire.ACL {
 
 func load(dst []wire.ACL, image *coord.Image, prefix string) []wire.ACL {
 	for item := range image.Items(Table, prefix) {
-		dst = append(dst, fromKey(item.Key))
+		dst = append(dst, FromKey(item.Key))
 	}
 	return dst
 }

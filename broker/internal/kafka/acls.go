@@ -11,63 +11,12 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// Kafka's values in ACLs and filters. Operations and resource types have the
-// same numbers as ours, but ALTER means wire.OpAlterOnly.
-const (
-	matchAny        = 1 // in every numeric field of a filter
-	patternMatch    = 2 // selects the rules that apply to a name
-	patternLiteral  = 3
-	patternPrefixed = 4
-	permissionDeny  = 2
-	permissionAllow = 3
-
-	userPrefix  = "User:"
-	clusterName = "kafka-cluster"
-)
-
-func kafkaACL(a wire.ACL) protocol.ACL {
-	k := protocol.ACL{
-		ResourceType: int8(a.Type), Name: a.Name, PatternType: patternLiteral,
-		Principal: userPrefix + a.Principal, Host: a.Host, Operation: int8(a.Op), Permission: permissionAllow,
-	}
-	if a.Type == onCluster {
-		k.Name = clusterName
-	}
-	if a.Op == wire.OpAlterOnly {
-		k.Operation = int8(wire.OpAlter)
-	}
-	if a.Prefixed {
-		k.PatternType = patternPrefixed
-	}
-	if a.Deny {
-		k.Permission = permissionDeny
-	}
-	return k
-}
-
-func nativeACL(k protocol.ACL) (wire.ACL, error) {
-	a := wire.ACL{
-		Type: wire.ResourceType(k.ResourceType), Name: k.Name, Prefixed: k.PatternType == patternPrefixed,
-		Principal: strings.TrimPrefix(k.Principal, userPrefix), Host: k.Host, Op: wire.Op(k.Operation), Deny: k.Permission == permissionDeny,
-	}
-	if a.Type == onCluster {
-		a.Name = ""
-	}
-	if kafkaACL(a) != k {
-		return a, errorf(protocol.InvalidRequest, "an ACL allows or denies %sNAME an operation on a literal or prefixed name; the cluster's is %s", userPrefix, clusterName)
-	}
-	if k.Host == "" {
-		return a, errorf(protocol.InvalidRequest, "the ACL's host is empty; * stands for every host")
-	}
-	return acl.Canonical(a)
-}
-
 func matches(filter protocol.ACLFilter, k protocol.ACL) bool {
-	number := func(want, have int8) bool { return want == matchAny || want == have }
+	number := func(want, have int8) bool { return want == protocol.MatchAny || want == have }
 	text := func(want *string, have string) bool { return want == nil || *want == have }
 	resource := text(filter.Name, k.Name) && number(filter.PatternType, k.PatternType)
-	if filter.PatternType == patternMatch {
-		resource = text(filter.Name, k.Name) || k.Name == wire.Wildcard || k.PatternType == patternPrefixed && strings.HasPrefix(*filter.Name, k.Name)
+	if filter.PatternType == protocol.PatternMatch {
+		resource = text(filter.Name, k.Name) || k.Name == wire.Wildcard || k.PatternType == protocol.PatternPrefixed && strings.HasPrefix(*filter.Name, k.Name)
 	}
 	return resource && number(filter.ResourceType, k.ResourceType) && text(filter.Principal, k.Principal) &&
 		text(filter.Host, k.Host) && number(filter.Operation, k.Operation) && number(filter.Permission, k.Permission)
@@ -83,7 +32,7 @@ func (c *conn) findACLs(filter protocol.ACLFilter) ([]wire.ACL, error) {
 	if filter.Host != nil {
 		filter.Host = new(acl.CanonicalHost(*filter.Host))
 	}
-	return slices.DeleteFunc(c.Security.ACLs(), func(a wire.ACL) bool { return !matches(filter, kafkaACL(a)) }), nil
+	return slices.DeleteFunc(c.Security.ACLs(), func(a wire.ACL) bool { return !matches(filter, acl.ToKafka(a)) }), nil
 }
 
 func (c *conn) alterACLs(add, remove []wire.ACL) error {
@@ -95,7 +44,7 @@ func (c *conn) describeACLs(filter *protocol.ACLFilter) *protocol.DescribeACLsRe
 	resp := &protocol.DescribeACLsResponse{Code: clusterErrors.code(err), Message: message(err)}
 	index := map[wire.ACL]int{} // of each resource in the response
 	for _, a := range found {
-		k, resource := kafkaACL(a), wire.ACL{Type: a.Type, Name: a.Name, Prefixed: a.Prefixed}
+		k, resource := acl.ToKafka(a), wire.ACL{Type: a.Type, Name: a.Name, Prefixed: a.Prefixed}
 		if _, ok := index[resource]; !ok {
 			index[resource] = len(resp.Resources)
 			resp.Resources = append(resp.Resources, protocol.ACLResource{ResourceType: k.ResourceType, Name: k.Name, PatternType: k.PatternType})
@@ -120,7 +69,7 @@ func (c *conn) createACLs(req *protocol.CreateACLsRequest) *protocol.CreateACLsR
 	invalid := make([]error, len(req.ACLs))
 	for i, k := range req.ACLs {
 		var a wire.ACL
-		if a, invalid[i] = nativeACL(k); invalid[i] == nil && a.Op == wire.OpAlter {
+		if a, invalid[i] = acl.FromKafka(k); invalid[i] == nil && a.Op == wire.OpAlter {
 			a.Op, invalid[i] = c.alterOp()
 		}
 		if invalid[i] == nil {
@@ -144,7 +93,7 @@ func (c *conn) deleteACLs(req *protocol.DeleteACLsRequest) *protocol.DeleteACLsR
 		}
 		r := protocol.DeletedACLs{Code: clusterErrors.code(err), Message: message(err)}
 		for _, a := range found {
-			k := kafkaACL(a)
+			k := acl.ToKafka(a)
 			r.ACLs = append(r.ACLs, protocol.DeletedACL{
 				Code: r.Code, ResourceType: k.ResourceType, Name: k.Name, PatternType: k.PatternType,
 				Principal: k.Principal, Host: k.Host, Operation: k.Operation, Permission: k.Permission,

@@ -1,8 +1,8 @@
 package mirror
 
 import (
+	"cmp"
 	"errors"
-	"net"
 	"path"
 	"slices"
 	"strings"
@@ -61,7 +61,7 @@ func (s *Service) Alter(req *wire.AlterMirrorRequest, submit Submit, done func(e
 			return
 		}
 		store := func() { s.submit(submit, coord.Put{Ops: []coord.Op{rec.op()}}, done) }
-		if req.Action > wire.MirrorSetAccess && req.Action != wire.MirrorPromote {
+		if req.Action > wire.MirrorSetAccess && req.Action != wire.MirrorPromote && req.Action != wire.MirrorPromoteTopics {
 			store()
 			return
 		}
@@ -83,21 +83,30 @@ func altered(image *coord.Image, req *wire.AlterMirrorRequest) (rec record, chan
 	case creates && len(slices.Collect(image.Items(mirrorsTable, ""))) >= maxMirrors:
 		return rec, false, invalid("a cluster has at most %d mirrors", maxMirrors)
 	case creates:
-		return record{MirrorSpec: req.Spec, id: req.Request, version: coord.Absent}, true, checkSpec(req.Spec)
+		return record{MirrorSpec: req.Spec, id: req.Request, version: coord.Absent}, true, checkSpec(image, req.Spec)
 	case !exists:
 		return rec, false, errUnknown(req.Spec.Name)
+	case req.Action >= wire.MirrorPromoteTopics:
+		return promoteSome(image, rec, req)
+	case req.Action == wire.MirrorPromote && rec.only != nil:
+		return rec, false, errPartlyPromoting(rec)
 	case req.Action > wire.MirrorSetAccess:
 		was := rec
 		err = rec.apply(req.Action)
-		return rec, rec.state != was.state || rec.failure != was.failure || rec.forced != was.forced, err
+		rec.only = nil
+		return rec, rec.state != was.state || rec.failure != was.failure || rec.forced != was.forced || was.only != nil, err
 	case rec.state >= wire.MirrorPromoting:
 		return rec, false, invalid("mirror %s is %v and cannot be changed", rec.Name, rec.state)
+	case rec.FromKafka() != req.Spec.FromKafka():
+		return rec, false, invalid("the source of a mirror cannot change between %s and Teralog's protocol", wire.KafkaScheme)
+	case req.Action == wire.MirrorUpdate && rec.Access.Mechanism == wire.SASLPlain && !slices.Equal(rec.Source, req.Spec.Source):
+		return rec, false, invalid("PLAIN would reveal the stored password to the new source; give the credentials again")
 	}
 	access := rec.Access
 	if rec.MirrorSpec = req.Spec; req.Action == wire.MirrorUpdate {
 		rec.Access = access
 	}
-	return rec, true, checkSpec(rec.MirrorSpec)
+	return rec, true, checkSpec(image, rec.MirrorSpec)
 }
 
 // apply changes the state. Repeating an action has no effect.
@@ -108,6 +117,7 @@ func (r *record) apply(action wire.MirrorAction) error {
 	case action == wire.MirrorForcePromote && r.movesDelays:
 		r.forced, r.movesDelays = true, false
 	case promotes && final:
+		r.forced = r.forced || r.only != nil // the other topics have not drained
 	case action == wire.MirrorForcePromote:
 		r.state, r.forced = wire.MirrorPromoting, true
 	case promotes && r.hasFailed():
@@ -133,7 +143,7 @@ func (r *record) apply(action wire.MirrorAction) error {
 	return nil
 }
 
-func checkSpec(spec wire.MirrorSpec) error {
+func checkSpec(image *coord.Image, spec wire.MirrorSpec) error {
 	switch {
 	case !wire.ValidName(spec.Name):
 		return wire.Errorf(wire.CodeInvalidName, "%.60q cannot name a mirror: use A-Z a-z 0-9 . _ -", spec.Name)
@@ -144,21 +154,20 @@ func checkSpec(spec wire.MirrorSpec) error {
 	case !spec.Codec.Known() || spec.Replication < 0:
 		return invalid("unsupported codec %v or replication factor %d", spec.Codec, spec.Replication)
 	}
-	for _, addr := range spec.Source {
-		if _, _, err := net.SplitHostPort(addr); err != nil {
-			return invalid("source %.60q is not host:port", addr)
-		}
+	if _, err := dialOptions(spec.Access); err != nil {
+		return invalid("TLS: %v", err)
 	}
-	for _, pattern := range spec.Topics {
+	return cmp.Or(checkAddresses(spec), checkPatterns(spec.Topics), checkKafka(image, spec))
+}
+
+func checkPatterns(patterns []string) error {
+	for _, pattern := range patterns {
 		if _, err := path.Match(pattern, ""); err != nil {
 			return invalid("pattern %.60q is malformed", pattern)
 		}
 		if pattern == ".*" || !wire.ValidName(strings.NewReplacer("*", "x", "?", "x", "[", "x", "]", "x").Replace(pattern)) {
 			return invalid("%.60q is not a topic pattern: use names with the wildcards * and ?, such as 'orders*'", pattern)
 		}
-	}
-	if _, err := dialOptions(spec.Access); err != nil {
-		return invalid("TLS: %v", err)
 	}
 	return nil
 }
@@ -168,7 +177,9 @@ func checkSpec(spec wire.MirrorSpec) error {
 func (s *Service) checkSource(rec *record, done func(error)) {
 	r := &round{runner: newRunner(s, *rec, nil), dryRun: true}
 	steps := []func(func(error)){r.listSource, r.syncTopics}
-	if rec.state == wire.MirrorDraining {
+	if rec.FromKafka() {
+		steps = append(steps, aclCopier{r}.sync)
+	} else if rec.state == wire.MirrorDraining {
 		steps = append(steps, r.setSourceRole("sealed"))
 	}
 	chain(func(err error) {

@@ -16,17 +16,19 @@ func (r *round) syncGroups(done func(error)) {
 		done(nil)
 		return
 	}
+	r.listGroups(done, func(groups []sourceGroup) { r.copyOffsets(groups, done) })
+}
+
+func (r *round) copyOffsets(groups []sourceGroup, done func(error)) {
 	bySource := map[wire.PartitionID]wire.MirrorPartition{}
 	for _, p := range r.status.Partitions {
-		if r.failureOf(p.ID.Topic) == nil { // else the offsets count other records
+		if r.failureOf(p.ID) == nil && !p.Forked && r.promotes(p.Topic) { // else the offsets count other records
 			bySource[wire.PartitionID{Topic: p.SourceTopic, Partition: p.ID.Partition}] = p
 		}
 	}
-	r.listGroups(done, func(groups []sourceGroup) {
-		each(r.Service, groups, func(g sourceGroup, done func(error)) {
-			r.syncGroup(g, bySource, about(fmt.Sprintf("offsets of group %q", g.name), done))
-		}, done)
-	})
+	each(r.Service, groups, func(g sourceGroup, done func(error)) {
+		r.syncGroup(g, bySource, about(fmt.Sprintf("offsets of group %q", g.name), done))
+	}, done)
 }
 
 func (r *round) listGroups(fail func(error), use func([]sourceGroup)) {
@@ -78,6 +80,9 @@ func (r *round) syncGroup(g sourceGroup, bySource map[wire.PartitionID]wire.Mirr
 			return
 		}
 		r.CallCoordinator(wire.GroupCoordinator, g.name, req, r.then(func(err error) {
+			if r.FromKafka() && r.state == wire.MirrorDraining && wire.CodeOf(err) == wire.CodeGroupNotEmpty {
+				err = refusef("it has members in this cluster, so it cannot take the source's offsets; stop them, or leave it out of --groups")
+			}
 			if err == nil || wire.CodeOf(err) == wire.CodeGroupNotEmpty { // local members keep their own offsets
 				r.manager.copied[g.name], err = req.Offsets, nil
 			}

@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -23,6 +24,7 @@ type manager struct {
 	problem                    string
 	copied                     map[string][]wire.GroupOffset // by group
 	unreadable                 []string                      // the handlers' topics that are left out
+	still                      standstill                    // of a Kafka source that is being drained
 }
 
 // A round is one pass of the manager. Its steps can be repeated, so a new
@@ -69,6 +71,9 @@ func (r *runner) manage() {
 
 func (r *round) steps() []func(func(error)) {
 	type steps = []func(func(error))
+	if r.FromKafka() {
+		return kafkaSteps(r)
+	}
 	switch r.state {
 	case wire.MirrorRunning:
 		return steps{r.confirm, r.observe, r.recordFailures, r.listSource, r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.renewHolds, r.collectGarbage}
@@ -99,6 +104,8 @@ func (r *round) tolerate(step func(func(error))) func(func(error)) {
 
 // A refusal says what a planned promotion would leave behind.
 type refusal struct{ error }
+
+func refusef(format string, args ...any) error { return refusal{fmt.Errorf(format, args...)} }
 
 // cancelIfRefused runs the steps of a drain. Retrying a refusal would only keep the
 // source sealed.
@@ -151,6 +158,9 @@ func (r *round) enter(state wire.MirrorState, failure string) func(func(error)) 
 	return func(done func(error)) {
 		next := r.record
 		next.state, next.failure, next.movesDelays = state, failure, state == wire.MirrorPromoting && r.hasDelays
+		if state != wire.MirrorPromoting {
+			next.only, next.forced = nil, next.forced && state != wire.MirrorRunning
+		}
 		r.store(next, done, func() { r.StateChanged(r.Name, state, failure) })
 	}
 }
@@ -197,7 +207,7 @@ func (r *round) awaitDrained(done func(error)) {
 // promoteTopics makes each topic writable once all its partitions have forked.
 func (r *round) promoteTopics(done func(error)) {
 	each(r.Service, r.links, func(l link, done func(error)) {
-		if l.promoted() {
+		if l.promoted() || !r.promotes(l.topic.Name) {
 			done(nil)
 			return
 		}
@@ -226,7 +236,7 @@ func (r *round) collectGarbage(done func(error)) {
 	r.putAll(r.Submit, garbage(r.Image()), done)
 }
 
-// forget deletes the links, and then the record.
+// forget deletes the links and the notes of copied ACLs, and then the record.
 func (r *round) forget(done func(error)) {
 	var ops []coord.Op
 	image := r.Image()
@@ -234,6 +244,9 @@ func (r *round) forget(done func(error)) {
 		if l, _ := readLink(image, item); l.mirror == r.Name {
 			ops = append(ops, coord.Op{Table: linksTable, Key: item.Key, Delete: true, Expect: item.Version})
 		}
+	}
+	for item := range image.Items(aclsTable, r.Name+"/") {
+		ops = append(ops, coord.Op{Table: aclsTable, Key: item.Key, Delete: true})
 	}
 	r.putAll(r.Submit, ops, onSuccess(done, func() {
 		r.putAll(r.Submit, []coord.Op{{Table: mirrorsTable, Key: r.Name, Delete: true, Expect: r.version}}, done)

@@ -323,16 +323,7 @@ func TestStopsAtDivergence(t *testing.T) {
 			b.want("a fresh copy", fmt.Sprint(b.read("orders")), fmt.Sprint(a.read("orders")))
 		})
 	}
-	lose := func(words string) func(*site) {
-		return func(a *site) {
-			a.Kill(1)
-			a.must(a.Disk(1).Remove("data/recovery-points"))
-			const log = "data/topics/orders/partition-0000/00000000000000000000.log"
-			a.must(a.Disk(1).FlipBit(log, value(a.Disk(1).Stat(log))(a).Size-1, 0))
-			a.Restart()
-			a.must(a.write("orders", words))
-		}
-	}
+	lose := func(words string) func(*site) { return func(a *site) { a.loseLast(words) } }
 	f("replaced or lost the records from offset 1", false, lose("2 3"))
 	f("other records at offset 1", true, lose("2 3"))
 	f("source ends at offset 1", true, lose(""))

@@ -58,7 +58,10 @@ func (r *runner) load(p *partition) {
 				return
 			}
 			p.replica, p.Error = replica, ""
-			p.resume(v.End, last, r.id)
+			synced := p.syncedAt
+			if p.resume(v.End, last, r.id); r.FromKafka() && last != nil { // its append time is that of the copying
+				p.last, p.syncedAt = p.overlap, max(synced, min(last.MaxTime(), last.AppendTime()))
+			}
 		})
 	})
 }

@@ -15,6 +15,7 @@ type position struct {
 	lastEpoch wire.Epoch  // the source's, of the batch before from; NoEpoch: unknown
 	overlap   wire.Batch  // header of the copy's last batch, until the source has shown the same
 	aborts    int64       // markers of an interrupted fork at the end of the copy, likewise
+	last      wire.Batch  // with a Kafka source: that header, kept for the next check
 	lastTime  int64       // the copy's latest append time
 }
 

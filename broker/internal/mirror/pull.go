@@ -26,6 +26,12 @@ type route struct {
 	number int
 }
 
+// The numbers of the routes that do not copy.
+const (
+	adminRoute = -1
+	checkRoute = -2
+)
+
 // A flight is the fetch in progress on a route.
 type flight struct {
 	sent       time.Duration
@@ -81,14 +87,8 @@ const pollEvery = 2 * time.Second
 // fetch copies from the partitions, those served longest ago first.
 func (r *runner) fetch(to route, partitions []*partition, maxBytes int64) {
 	slices.SortStableFunc(partitions, func(a, b *partition) int { return cmp.Compare(a.servedAt, b.servedAt) })
-	req := &wire.MirrorFetchRequest{Codec: r.Codec, MaxWaitMillis: uint32(fetchWait.Milliseconds()), MaxBytes: uint32(maxBytes)}
 	for _, p := range partitions {
-		q := wire.FetchPartition{Topic: p.SourceTopic, Partition: p.ID.Partition, Offset: p.from, Epoch: p.sourceEpoch, LastEpoch: p.lastEpoch, MaxBytes: req.MaxBytes}
-		p.fence = nextFence(r.image, p.ID, p.sourceMeta)
-		if p.busy = true; !r.copies(p) {
-			q.Offset = -1 // refused, with the source's offsets
-		}
-		req.Partitions = append(req.Partitions, q)
+		p.busy = true
 	}
 	r.fetching[to] = &flight{r.Now().Mono, partitions}
 	finish := func(err error) {
@@ -101,21 +101,39 @@ func (r *runner) fetch(to route, partitions []*partition, maxBytes int64) {
 		delete(r.fetching, to)
 		r.pull()
 	}
+	if r.FromKafka() {
+		fetchKafka(r, to, partitions, maxBytes, finish)
+		return
+	}
+	req := &wire.MirrorFetchRequest{Codec: r.Codec, MaxWaitMillis: uint32(fetchWait.Milliseconds()), MaxBytes: uint32(maxBytes)}
+	for _, p := range partitions {
+		q := wire.FetchPartition{Topic: p.SourceTopic, Partition: p.ID.Partition, Offset: p.from, Epoch: p.sourceEpoch, LastEpoch: p.lastEpoch, MaxBytes: req.MaxBytes}
+		p.fence = nextFence(r.image, p.ID, p.sourceMeta)
+		if !r.copies(p) {
+			q.Offset = -1 // refused, with the source's offsets
+		}
+		req.Partitions = append(req.Partitions, q)
+	}
 	resp, sent := new(wire.MirrorFetchResponse), r.Now().Wall
 	r.source.callBuf(to.addr, to.number, req, resp, func(frame *mem.Buf, err error) {
 		if err != nil {
 			finish(err)
 			return
 		}
-		if r.received += int64(len(resp.Body)); r.limit != nil {
-			r.limit.Take(r.Now(), int64(len(resp.Body)))
-		}
+		r.charge(len(resp.Body))
 		r.pool.Submit(func() {
 			defer frame.Release()
 			copies, buf, err := unpack(resp, partitions, sent)
 			r.then(onSuccess(finish, func() { r.applyAll(copies, func() { buf.Release(); finish(nil) }) }))(err)
 		}, nil)
 	})
+}
+
+// charge counts received bytes against the rate.
+func (r *runner) charge(bytes int) {
+	if r.received += int64(bytes); r.limit != nil {
+		r.limit.Take(r.Now(), int64(bytes))
+	}
 }
 
 // A fetched holds the outcome of a fetch for one partition.
@@ -125,6 +143,7 @@ type fetched struct {
 	final   wire.Offset
 	sent    int64 // when the request left, in ms
 	data    []byte
+	newest  int64 // from Kafka: the latest timestamp in data, in ms
 	next    position
 	atFence bool // once data is appended
 	err     error
@@ -186,6 +205,12 @@ func (r *runner) apply(f fetched, done func(error)) {
 		done(f.err)
 	case len(f.data) == 0:
 		r.appended(f, done)
+	case r.FromKafka():
+		r.write(f.partition, f.data, onSuccess(done, func() {
+			f.servedAt, f.syncedAt = r.Now().Mono, max(f.syncedAt, f.newest)
+			r.skipped.note(f, r.Now().Mono)
+			r.appended(f, done)
+		}))
 	default:
 		r.write(f.partition, f.data, onSuccess(done, func() {
 			if f.end < f.from {
@@ -209,10 +234,14 @@ func (r *runner) appended(f fetched, done func(error)) {
 }
 
 // followTrim deletes the retries and dead letters that the source has finished with.
-// Their topics have no retention.
+// Their topics have no retention. From Kafka it follows every log start.
 func (r *runner) followTrim(f fetched) {
 	v := f.replica.View()
-	if start := min(f.result.LogStart, v.Committed); isHandlerTopic(f.Topic) && start > v.Log.Start() && !f.trimming {
+	start, have := min(f.result.LogStart, v.Committed), v.Log.Start()
+	if r.FromKafka() {
+		start, have = min(start, trimBound(r.image, f.partition)), logStart(r.Data, f.partition)
+	}
+	if (r.FromKafka() || isHandlerTopic(f.Topic)) && start > have && !f.trimming {
 		f.trimming = true
 		r.Data.Trim(nil, f.ID, start, func(wire.Offset, error) { r.post(func() { f.trimming = false }) }) // the next fetch tries again
 	}

@@ -10,6 +10,7 @@ const (
 	mirrorsTable = "mirrors"       // records by mirror name
 	linksTable   = "mirror.topics" // links by topic name
 	holdsTable   = "mirror.holds"  // on a source: offsets by "topic id/mirror"
+	aclsTable    = "mirror.acls"   // the rules that mirrors have added, by "mirror/rule"
 )
 
 // A record is the stored state of a mirror.
@@ -23,8 +24,9 @@ type record struct {
 	version int64 // of the item
 
 	// These end the item, where brokers of level 2 do not read.
-	movesDelays bool // the promotion has yet to move delayed records
-	failed      []failedTopic
+	movesDelays bool     // the promotion has yet to move delayed records
+	only        []string // patterns of the topics being promoted; nil: all
+	failed      []failedCopy
 }
 
 // op stores r unless it has changed since it was read.
@@ -32,6 +34,12 @@ func (r record) op() coord.Op {
 	b := append(append(r.AppendTo(nil), r.id[:]...), r.cluster[:]...)
 	b = wire.AppendText(wire.AppendBool(wire.Append8(b, r.state), r.forced), r.failure)
 	b = wire.AppendBool(b, r.movesDelays)
+	if r.FromKafka() { // level 3
+		b = wire.AppendCount(wire.AppendString(wire.AppendBool(b, r.ACLs), string(r.Access.Mechanism)), len(r.only))
+		for _, pattern := range r.only {
+			b = wire.AppendString(b, pattern)
+		}
+	}
 	for _, f := range r.failed {
 		b = wire.AppendText(wire.Append32(wire.Append64(b, f.id), f.partition), f.reason)
 	}
@@ -43,8 +51,14 @@ func readRecord(item coord.Item) (rec record) {
 	rec.Decode(r)
 	rec.id, rec.cluster, rec.state, rec.forced, rec.failure = r.UUID(), r.UUID(), wire.MirrorState(r.U8()), r.Bool(), r.String()
 	rec.movesDelays = r.Left() > 0 && r.Bool()
+	if rec.FromKafka() {
+		rec.ACLs, rec.Access.Mechanism = r.Bool(), wire.Mechanism(r.String())
+		for range r.Count(1) {
+			rec.only = append(rec.only, r.String())
+		}
+	}
 	for r.Err() == nil && r.Left() > 0 {
-		rec.failed = append(rec.failed, failedTopic{wire.TopicID(r.U64()), r.I32(), r.String()})
+		rec.failed = append(rec.failed, failedCopy{wire.TopicID(r.U64()), r.I32(), r.String()})
 	}
 	rec.version = item.Version
 	return rec
@@ -57,6 +71,9 @@ func (r record) pulls() bool {
 func (r record) forks() bool {
 	return r.state == wire.MirrorPromoting || r.state == wire.MirrorDeleting
 }
+
+// promotes reports whether a promotion under way, or a later one of all topics, includes a topic.
+func (r record) promotes(topic string) bool { return r.only == nil || matchesAny(r.only, topic) }
 
 // A link ties a local topic to the source topic of the same name.
 type link struct {
@@ -114,4 +131,11 @@ func readOffsets(r *wire.Reader) (offsets []wire.Offset) {
 		offsets = append(offsets, wire.Offset(r.Varint()))
 	}
 	return offsets
+}
+
+// linkOf returns a topic's link if it belongs to that mirror.
+func linkOf(image *coord.Image, mirror, topic string) (link, bool) {
+	item, _ := image.Get(linksTable, topic)
+	l, ok := readLink(image, item)
+	return l, ok && l.mirror == mirror
 }

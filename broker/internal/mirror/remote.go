@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/kafkasource"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/mem"
@@ -32,6 +33,7 @@ type remote struct {
 	brokers []wire.NodeAddr
 	next    int // among seeds and brokers: the one to ask
 	conns   map[string]*connection
+	kafka   *kafkasource.Topics // nil for a native source
 }
 
 // A connection is being dialled while Conn is nil.
@@ -41,13 +43,17 @@ type connection struct {
 }
 
 func newRemote(s *Service, rec record) *remote {
-	return &remote{Service: s, access: rec.Access, seeds: rec.Source, cluster: rec.cluster, conns: map[string]*connection{}}
+	m := &remote{Service: s, access: rec.Access, seeds: addresses(rec.MirrorSpec), cluster: rec.cluster, conns: map[string]*connection{}}
+	if rec.FromKafka() {
+		m.kafka = new(kafkasource.Topics)
+	}
+	return m
 }
 
 func dialOptions(a wire.MirrorAccess) (o wire.DialOptions, err error) {
 	o = wire.DialOptions{Client: "mirror", Software: "teralog " + build.Version(), Silence: maxSilence}
 	if a.User != "" {
-		o.Credentials = &wire.Credentials{User: a.User, Password: a.Password}
+		o.Credentials = &wire.Credentials{User: a.User, Password: a.Password, Mechanism: a.Mechanism}
 	}
 	if !a.TLS {
 		return o, nil
@@ -93,11 +99,16 @@ func (m *remote) disconnect(r route) {
 // callBuf sends req on one of the connections to addr. Unless there is an error,
 // done must release the buffer that resp aliases.
 func (m *remote) callBuf(addr string, number int, req, resp wire.Message, done func(*mem.Buf, error)) {
+	m.use(route{addr, number}, func(c peer.Conn, done func(*mem.Buf, error)) { c.GoBuf(req, resp, done) }, done)
+}
+
+// use starts a request once the route is connected.
+func (m *remote) use(to route, start func(peer.Conn, func(*mem.Buf, error)), done func(*mem.Buf, error)) {
 	if m.conns == nil {
 		m.post(func() { done(nil, net.ErrClosed) })
 		return
 	}
-	key := route{addr, number}.key()
+	key, addr := to.key(), to.addr
 	c := m.conns[key]
 	if c == nil {
 		c = m.connect(key, addr)
@@ -109,7 +120,7 @@ func (m *remote) callBuf(addr string, number int, req, resp wire.Message, done f
 		done(nil, fmt.Errorf("source %s: %w", addr, err))
 	}
 	send := onSuccess(fail, func() {
-		c.GoBuf(req, resp, func(buf *mem.Buf, err error) { m.then(onSuccess(fail, func() { done(buf, nil) }))(err) })
+		start(c.Conn, func(buf *mem.Buf, err error) { m.then(onSuccess(fail, func() { done(buf, nil) }))(err) })
 	})
 	if c.Conn == nil {
 		c.waiting = append(c.waiting, send)
@@ -135,10 +146,15 @@ func (m *remote) connect(key, addr string) *connection {
 			c.waiting = nil
 		})
 	}
-	if o, err := dialOptions(m.access); err != nil {
+	switch o, err := dialOptions(m.access); {
+	case err != nil:
 		dialled(nil, err)
-	} else {
+	case m.kafka == nil:
 		m.Dial(addr, o, dialled)
+	case m.DialKafka == nil:
+		dialled(nil, wire.Errorf(wire.CodeUnsupported, "this broker cannot connect to Kafka"))
+	default:
+		m.DialKafka(addr, o, m.kafka, dialled)
 	}
 	return c
 }
@@ -156,7 +172,7 @@ func (m *remote) admit(cluster wire.UUID) error {
 
 // call is callBuf for a response without byte slices.
 func (m *remote) call(addr string, req, resp wire.Message, done func(error)) {
-	m.callBuf(addr, -1, req, resp, func(buf *mem.Buf, err error) {
+	m.callBuf(addr, adminRoute, req, resp, func(buf *mem.Buf, err error) {
 		if buf != nil {
 			buf.Release()
 		}
@@ -204,8 +220,13 @@ func (m *remote) metadata(names []string, done func([]wire.TopicMeta, error)) {
 
 // currentMetadata is metadata from a broker that has just caught up with its
 // controller. Of the requests that need only describe on some topic, a listing of
-// its moves is the one that fails otherwise.
+// its moves is the one that fails otherwise. Kafka has no such request, so
+// there it is only the view of another broker.
 func (m *remote) currentMetadata(someTopic string, names []string, done func([]wire.TopicMeta, error)) {
+	if m.kafka != nil {
+		m.metadata(names, done)
+		return
+	}
 	var resp wire.MetadataResponse
 	m.tryBrokers(func(addr string, done func(error)) {
 		m.call(addr, &wire.ListPartitionsRequest{Topic: someTopic, Filter: wire.MovingPartition}, new(wire.ListPartitionsResponse), func(err error) {
@@ -225,31 +246,41 @@ func (m *remote) currentMetadata(someTopic string, names []string, done func([]w
 
 // starts asks the leaders of a topic for the first offset of each partition.
 func (m *remote) starts(t wire.TopicMeta, fail func(error), use func([]wire.Offset)) {
-	starts, queries := make([]wire.Offset, len(t.Partitions)), map[string][]wire.OffsetQuery{}
-	for n, p := range t.Partitions {
-		addr := m.addr(p.Leader)
-		if addr == "" {
-			fail(fmt.Errorf("partition %d of the source has no leader", n))
-			return
+	m.offsets([]wire.TopicMeta{t}, wire.Earliest, false, fail, func(all offsetsByTopic) { use(all[t.ID]) })
+}
+
+// offsetsByTopic holds an offset for each partition of some source topics.
+type offsetsByTopic map[wire.TopicID][]wire.Offset
+
+func (m *remote) offsets(topics []wire.TopicMeta, kind wire.OffsetKind, readCommitted bool, fail func(error), use func(offsetsByTopic)) {
+	all, names, queries := offsetsByTopic{}, map[wire.TopicID]string{}, map[string][]wire.OffsetQuery{}
+	for _, t := range topics {
+		all[t.ID], names[t.ID] = make([]wire.Offset, len(t.Partitions)), t.Name
+		for n, p := range t.Partitions {
+			addr := m.addr(p.Leader)
+			if addr == "" {
+				fail(fmt.Errorf("%s/%d of the source has no leader", t.Name, n))
+				return
+			}
+			queries[addr] = append(queries[addr], wire.OffsetQuery{Topic: t.ID, Partition: int32(n), Epoch: p.Epoch, Kind: kind})
 		}
-		queries[addr] = append(queries[addr], wire.OffsetQuery{Topic: t.ID, Partition: int32(n), Epoch: p.Epoch, Kind: wire.Earliest})
 	}
 	each(m.Service, slices.Sorted(maps.Keys(queries)), func(addr string, done func(error)) {
 		var resp wire.ListOffsetsResponse
-		m.call(addr, &wire.ListOffsetsRequest{Queries: queries[addr]}, &resp, onSuccess(done, func() {
+		m.call(addr, &wire.ListOffsetsRequest{Queries: queries[addr], ReadCommitted: readCommitted}, &resp, onSuccess(done, func() {
 			if len(resp.Results) != len(queries[addr]) {
 				done(errOtherPartitions)
 				return
 			}
 			var err error
 			for i, q := range queries[addr] {
-				if starts[q.Partition] = resp.Results[i].Offset; resp.Results[i].Code != wire.CodeOK {
-					err = fmt.Errorf("partition %d of the source: %w", q.Partition, resp.Results[i].Code)
+				if all[q.Topic][q.Partition] = resp.Results[i].Offset; resp.Results[i].Code != wire.CodeOK {
+					err = fmt.Errorf("%s/%d of the source: %w", names[q.Topic], q.Partition, resp.Results[i].Code)
 				}
 			}
 			done(err)
 		}))
-	}, onSuccess(fail, func() { use(starts) }))
+	}, onSuccess(fail, func() { use(all) }))
 }
 
 // deniesReading finds out by a fetch that returns no records.
@@ -260,7 +291,7 @@ func (m *remote) deniesReading(t wire.TopicMeta, fail func(error), use func(deni
 	}
 	p, resp := t.Partitions[0], new(wire.MirrorFetchResponse)
 	req := &wire.MirrorFetchRequest{MaxBytes: 1, Partitions: []wire.FetchPartition{{Topic: t.ID, Offset: -1, Epoch: p.Epoch, LastEpoch: wire.NoEpoch, MaxBytes: 1}}}
-	m.callBuf(m.addr(p.Leader), -1, req, resp, func(frame *mem.Buf, err error) {
+	m.callBuf(m.addr(p.Leader), adminRoute, req, resp, func(frame *mem.Buf, err error) {
 		if err != nil {
 			fail(err)
 			return

@@ -4,7 +4,10 @@ import (
 	"context"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/kafkasource"
 	"github.com/teralog/teralog/broker/internal/peer"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -35,4 +38,33 @@ type boundConn struct {
 func (c boundConn) Close() {
 	c.unbind()
 	c.Conn.Close()
+}
+
+// A KafkaDialer is a Dialer for a Kafka listener. Its connections are *kafkasource.Conn.
+type KafkaDialer func(addr string, o wire.DialOptions, topics *kafkasource.Topics, done func(peer.Conn, error))
+
+// NewKafkaDialer returns a KafkaDialer whose connections end with ctx.
+func NewKafkaDialer(ctx context.Context, d wire.Dialer) KafkaDialer {
+	return func(addr string, o wire.DialOptions, topics *kafkasource.Topics, done func(peer.Conn, error)) {
+		o.Pool = dataplane.Buffers
+		go func() {
+			if conn, err := kafkasource.Dial(ctx, d, addr, o, topics); err != nil {
+				done(nil, err)
+			} else {
+				done(conn, nil)
+			}
+		}()
+	}
+}
+
+// callKafka runs f, which blocks, on a goroutine of its own.
+func (m *remote) callKafka(to route, f func(*kafkasource.Conn) error, done func(error)) {
+	m.use(to, func(c peer.Conn, done func(*mem.Buf, error)) {
+		go func() { done(nil, f(c.(*kafkasource.Conn))) }()
+	}, func(_ *mem.Buf, err error) { done(err) })
+}
+
+// askKafka is callKafka for any broker.
+func (m *remote) askKafka(f func(*kafkasource.Conn) error, done func(error)) {
+	m.tryBrokers(func(addr string, done func(error)) { m.callKafka(route{addr, adminRoute}, f, done) }, done)
 }

@@ -35,6 +35,7 @@ type runner struct {
 	locating   int           // requests in flight
 	locatedAt  time.Duration // when one last began or ended
 	received   int64         // bytes
+	skipped    skips
 	confirming bool
 
 	manager manager
@@ -45,7 +46,7 @@ func newRunner(s *Service, rec record, previous *runner) *runner {
 	r := &runner{Service: s, record: rec, source: newRemote(s, rec), fetching: map[route]*flight{}, locatedAt: -locateEvery}
 	r.wake.F = func() { s.post(r.pull) }
 	if previous != nil {
-		r.earlier, r.received = previous.partitions, previous.received
+		r.earlier, r.received, r.skipped = previous.partitions, previous.received, previous.skipped
 	}
 	return r
 }
@@ -97,7 +98,7 @@ func (r *runner) tick() {
 		case !p.due(now):
 		case p.replica == nil:
 			r.load(p)
-		case r.forks() && !p.Forked:
+		case r.forks() && !p.Forked && r.promotes(p.Topic):
 			r.fork(p)
 		}
 	}

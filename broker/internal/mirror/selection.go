@@ -11,8 +11,10 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-func (r record) matchesTopic(name string) bool {
-	return slices.ContainsFunc(r.Topics, func(pattern string) bool {
+func (r record) matchesTopic(name string) bool { return matchesAny(r.Topics, name) }
+
+func matchesAny(patterns []string, name string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
 		ok, _ := path.Match(pattern, name) // checked when the mirror was created
 		return ok
 	})
@@ -50,6 +52,11 @@ func isHandlerTopic(name string) bool { return wire.IsRetryTopic(name) || wire.I
 // selectTopics sets r.topics to those of all that match or are linked, and the retry
 // and dead-letter topics that mirrored groups have for them.
 func (r *round) selectTopics(all []wire.TopicMeta, done func(error)) {
+	if r.FromKafka() {
+		r.topics = selectKafkaTopics(r.Image(), r.record, all)
+		done(nil)
+		return
+	}
 	var groups []string
 	r.topics = nil
 	others := map[string]wire.TopicMeta{}

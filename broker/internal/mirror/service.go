@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/broker/internal/work"
@@ -20,19 +21,21 @@ import (
 
 // Config connects a Service to its broker. No function may block.
 type Config struct {
-	Node    wire.NodeID
-	Cluster wire.UUID
-	Work    *work.Set
-	Wheel   *mem.Wheel
-	Now     func() mem.Now
-	Data    *dataplane.Plane
-	Net     peer.Caller
-	Dial    Dialer
+	Node      wire.NodeID
+	Cluster   wire.UUID
+	Work      *work.Set
+	Wheel     *mem.Wheel
+	Now       func() mem.Now
+	Data      *dataplane.Plane
+	Net       peer.Caller
+	Dial      Dialer
+	DialKafka KafkaDialer // nil: Kafka sources are refused
 
 	Image      func() *coord.Image
 	Controller func() wire.NodeID
 	Barrier    func(done func(error))
 	Submit     Submit
+	AlterACLs  func(who *admission.Caller, add, remove []wire.ACL, done func(error))
 	// CallCoordinator sends a request with an empty response to the local coordinator of key.
 	CallCoordinator func(kind wire.CoordinatorKind, key string, req wire.Message, done func(error))
 	Tiered          bool // the broker has an object store
@@ -63,6 +66,7 @@ type Service struct {
 	closed       atomic.Bool
 	stats        atomic.Pointer[[]stats]
 
+	checks  int // being served
 	runners map[string]*runner
 	image   *coord.Image // that the runners reflect
 }

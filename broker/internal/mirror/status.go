@@ -108,13 +108,13 @@ func (s *Service) gather(image *coord.Image, rec record, done func(wire.MirrorSt
 
 // stats are the metrics of one mirror on this broker.
 type stats struct {
-	name                                             string
-	received, lagRecords, lagSeconds, errors, failed float64
-	trouble                                          trouble
+	name                                                      string
+	received, lagRecords, lagSeconds, errors, failed, skipped float64
+	trouble                                                   trouble
 }
 
 func (r *runner) stats() stats {
-	s := stats{name: r.Name, trouble: r.updateTrouble(), received: float64(r.received), failed: metrics.Bool(r.hasFailed()),
+	s := stats{name: r.Name, trouble: r.updateTrouble(), received: float64(r.received), skipped: float64(r.skipped.offsets), failed: metrics.Bool(r.hasFailed()),
 		errors: metrics.Bool(r.manager.problem != "" && r.Controller() == r.Node)}
 	now := r.Now().Wall
 	for _, p := range r.partitions {
@@ -137,6 +137,7 @@ func (s *Service) WriteMetrics(w *metrics.Writer) {
 		}
 	}
 	family("teralog_mirror_received_bytes_total", metrics.Counter, "Bytes received from the source, as compressed.", func(m stats) float64 { return m.received })
+	family("teralog_mirror_skipped_offsets_total", metrics.Counter, "Offsets that a Kafka source deleted before they were copied.", func(m stats) float64 { return m.skipped })
 	family("teralog_mirror_lag_records", metrics.Gauge, "Records that the partitions led here lacked at the last contact with the source.", func(m stats) float64 { return m.lagRecords })
 	family("teralog_mirror_lag_seconds", metrics.Gauge, "Time since the slowest of those partitions was last known to be complete.", func(m stats) float64 { return m.lagSeconds })
 	family("teralog_mirror_errors", metrics.Gauge, "Partitions and management steps whose last attempt failed.", func(m stats) float64 { return m.errors })

@@ -18,10 +18,8 @@ var localSettings = []string{coord.KeyMirrorRole, "leader.rack", "min.insync.rep
 
 // activeLink returns the link of a topic that this mirror writes.
 func (r *round) activeLink(name string) (link, bool) {
-	image := r.Image()
-	item, _ := image.Get(linksTable, name)
-	l, ok := readLink(image, item)
-	return l, ok && l.mirror == r.Name && !l.promoted()
+	l, ok := linkOf(r.Image(), r.Name, name)
+	return l, ok && !l.promoted()
 }
 
 func (r *round) listSource(done func(error)) {
@@ -32,7 +30,7 @@ func (r *round) listSource(done func(error)) {
 			err = errors.New("the source belongs to this cluster; run the command against the target (if it is another cluster with the same peer addresses, create a topic there first)")
 		}
 		if err != nil {
-			done(err)
+			done(suggestKafka(r.record, err))
 			return
 		}
 		r.selectTopics(slices.DeleteFunc(topics, func(t wire.TopicMeta) bool { return t.Code != wire.CodeOK }), done)
@@ -80,6 +78,8 @@ func (r *round) syncTopic(t wire.TopicMeta, done func(error)) {
 	switch {
 	case local == nil:
 		r.sourceSettings(t, done, func(settings []wire.Setting) { r.createTopic(t, settings, done) })
+	case !linked && r.FromKafka():
+		done(errors.New("it exists in this cluster; delete it or narrow --topics"))
 	case !linked && local.Config.DelayTarget != "":
 		done(nil)
 	case !linked:
@@ -100,9 +100,12 @@ func (r *round) createTopic(t wire.TopicMeta, settings []wire.Setting, done func
 		done(nil)
 		return
 	}
+	if r.FromKafka() {
+		settings = kafkaSettings(settings, r.Tiered)
+	}
 	known, level := coord.TopicSettings(), r.Image().Level()
 	settings = slices.DeleteFunc(settings, func(s wire.Setting) bool {
-		if kafkaconfig.Stored(s.Key) != nil { // it has no effect, and is kept for Kafka's tools
+		if kafkaconfig.Stored(s.Key) != nil { // of a native source, it has no effect and is kept for Kafka's tools
 			return level < coord.Level3 || strings.HasSuffix(s.Key, ".throttled.replicas")
 		}
 		differs := slices.ContainsFunc(known, func(k coord.TopicSetting) bool { return k.Key == s.Key && k.Default != s.Value && k.Level <= level })
@@ -155,8 +158,11 @@ func (r *round) linkTopic(t wire.TopicMeta, compacts bool, cmd coord.MirrorTopic
 
 func (r *round) followSettings(local *coord.Topic, settings []wire.Setting, done func(error)) {
 	have := local.Config.Settings()
+	if r.FromKafka() {
+		have, settings = local.Settings, kafkaSettings(settings, false)
+	}
 	settings = slices.DeleteFunc(settings, func(s wire.Setting) bool {
-		return !r.Image().FollowsSource(local.ID, s.Key) || slices.Contains(have, s)
+		return !r.Image().FollowsSource(local.ID, kafkaconfig.NativeKey(s.Key)) || slices.Contains(have, s)
 	})
 	if len(settings) == 0 || r.stopped {
 		done(nil)
@@ -232,6 +238,10 @@ func rewind(image *coord.Image, topic wire.TopicID, forks []wire.Offset) (coord.
 }
 
 func (r *round) hold(source wire.TopicID, offsets []wire.Offset, done func(error)) {
+	if r.FromKafka() { // it has no holds
+		done(nil)
+		return
+	}
 	name := fmt.Sprintf("%s@%.8s", r.Name, r.Cluster)
 	r.source.ask(&wire.MirrorHoldRequest{Mirror: name, Topic: source, Offsets: offsets}, new(wire.MirrorHoldResponse), done)
 }

@@ -43,6 +43,7 @@ func (s *Server) clientHandlers() node.Handlers {
 
 		wire.APIAlterMirror:     handle(s, mirrors.alter),
 		wire.APIDescribeMirrors: handle(s, mirrors.describe),
+		wire.APICheckMirror:     handle(s, s.Mirrors.Check),
 		wire.APIMirrorHold:      handle(s, mirrors.hold),
 		wire.APIMirrorFetch:     handle(s, s.Mirrors.ServeFetch),
 

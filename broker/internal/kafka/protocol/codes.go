@@ -3,7 +3,7 @@ package protocol
 // A Code is one of Kafka's error codes.
 type Code int16
 
-// The codes that the listener sends.
+// The codes that the listener sends, or that a mirror expects from Kafka.
 const (
 	UnknownServerError                 Code = -1
 	OK                                 Code = 0
@@ -52,6 +52,7 @@ const (
 	InvalidTransactionTimeout          Code = 50
 	ConcurrentTransactions             Code = 51
 	TransactionalIDAuthorizationFailed Code = 53
+	SecurityDisabled                   Code = 54
 	OperationNotAttempted              Code = 55
 	StorageError                       Code = 56
 	LogDirNotFound                     Code = 57
@@ -64,6 +65,7 @@ const (
 	FencedLeaderEpoch                  Code = 74
 	UnknownLeaderEpoch                 Code = 75
 	UnsupportedCompressionType         Code = 76
+	OffsetNotAvailable                 Code = 78
 	MemberIDRequired                   Code = 79
 	PreferredLeaderNotAvailable        Code = 80
 	GroupMaxSizeReached                Code = 81

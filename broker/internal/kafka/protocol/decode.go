@@ -21,7 +21,7 @@ var (
 type decoder struct {
 	Format
 	rest     []byte
-	elements int
+	elements int // so far, less those allowed beyond MaxElements
 	err      error
 }
 
@@ -31,6 +31,26 @@ type decoder struct {
 func Decode(b []byte, m any, f Format) error {
 	d, v := decoder{Format: f, rest: b}, reflect.ValueOf(m).Elem()
 	d.value(v, schemaOf(v.Type()))
+	return d.err
+}
+
+// maxResponseElements suffices for the metadata of 200,000 partitions with three replicas.
+const maxResponseElements = 1 << 21
+
+var errCorrelation = errors.New("the response belongs to another request")
+
+// DecodeResponse is Decode for the response to request h, without its length prefix.
+func DecodeResponse(frame []byte, h Header, m any) error {
+	d, v := decoder{Format: h.Format(), rest: frame, elements: MaxElements - maxResponseElements}, reflect.ValueOf(m).Elem()
+	if d.integer(4) != int64(h.CorrelationID) {
+		d.fail(errCorrelation)
+	}
+	if h.Key != APIVersions {
+		d.tags(reflect.Value{}, new(schema))
+	}
+	if d.value(v, schemaOf(v.Type())); d.err == errElements {
+		return fmt.Errorf("the response has more than %d array elements", maxResponseElements)
+	}
 	return d.err
 }
 

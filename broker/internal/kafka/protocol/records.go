@@ -92,6 +92,26 @@ type (
 	}
 )
 
+// A ReceivedFetch is a FetchResponse as a client decodes it, with its records.
+type (
+	ReceivedFetch struct {
+		ThrottleMillis int32
+		Code           Code  `v:"7+"`
+		SessionID      int32 `v:"7+"`
+		Topics         []FetchTopic[ReceivedRecords]
+	}
+	ReceivedRecords struct {
+		Partition        int32
+		Code             Code
+		HighWatermark    int64
+		LastStable       int64
+		LogStart         int64 `v:"5+"`
+		Aborted          []AbortedTxn
+		PreferredReplica int32 `v:"11+"`
+		Records          []byte
+	}
+)
+
 // ListOffsets finds offsets by time. Time -1 asks for the end, -2 for the start.
 type (
 	ListOffsetsRequest struct {

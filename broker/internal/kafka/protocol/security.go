@@ -25,6 +25,19 @@ type (
 	}
 )
 
+// The values in ACLs and filters.
+const (
+	MatchAny        = 1 // in every numeric field of a filter
+	PatternMatch    = 2 // selects the rules that apply to a name
+	PatternLiteral  = 3
+	PatternPrefixed = 4
+	PermissionDeny  = 2
+	PermissionAllow = 3
+
+	UserPrefix  = "User:"
+	ClusterName = "kafka-cluster"
+)
+
 // An ACL is an access rule.
 type ACL struct {
 	ResourceType int8

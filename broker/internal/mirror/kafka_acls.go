@@ -1,0 +1,141 @@
+package mirror
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/acl"
+	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/kafkasource"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/mirrorcheck"
+	"github.com/teralog/teralog/wire"
+)
+
+// An aclCopier keeps the local ACLs in step with those of a Kafka source. It removes only
+// rules that it has added, which it notes in aclsTable beforehand.
+type aclCopier struct{ r *round }
+
+func (c aclCopier) read(fail func(error), use func([]wire.ACL, []mirrorcheck.Note)) {
+	var rules []protocol.ACL
+	c.r.source.askKafka(func(conn *kafkasource.Conn) (err error) {
+		rules, err = conn.ACLs()
+		return err
+	}, onSuccess(about("ACLs", fail), func() {
+		var topics []string
+		for _, t := range c.r.topics {
+			topics = append(topics, t.Name)
+		}
+		for _, l := range c.r.links {
+			topics = append(topics, l.topic.Name)
+		}
+		use(translateACLs(rules, c.r.record, topics))
+	}))
+}
+
+func (c aclCopier) sync(done func(error)) {
+	r := c.r
+	if !r.ACLs || !r.refresh && !r.dryRun {
+		done(nil)
+		return
+	}
+	c.read(done, func(wanted []wire.ACL, _ []mirrorcheck.Note) {
+		add, remove := aclChanges(r.Image(), r.Name, wanted)
+		if r.dryRun || r.stopped || len(add)+len(remove) == 0 {
+			done(nil)
+			return
+		}
+		alter := func(done func(error)) {
+			r.AlterACLs(nil, add, remove, r.then(done))
+		}
+		chain(about("ACLs", done), c.note(add, false), r.confirm, alter, c.note(remove, true))
+	})
+}
+
+func (c aclCopier) note(rules []wire.ACL, removed bool) func(func(error)) {
+	var ops []coord.Op
+	for _, a := range rules {
+		ops = append(ops, coord.Op{Table: aclsTable, Key: c.r.Name + "/" + acl.Key(a), Delete: removed})
+	}
+	return func(done func(error)) { c.r.putAll(c.r.Submit, ops, done) }
+}
+
+// aclChanges leaves the rules that name a promoted topic to the local operators.
+func aclChanges(image *coord.Image, mirror string, wanted []wire.ACL) (add, remove []wire.ACL) {
+	promoted := func(a wire.ACL) bool {
+		l, ok := linkOf(image, mirror, a.Name)
+		return a.Type == wire.ResourceTopic && !a.Prefixed && ok && l.promoted()
+	}
+	keep := map[wire.ACL]bool{}
+	for _, a := range wanted {
+		if _, exists := image.Get(acl.Table, acl.Key(a)); !exists && !keep[a] && !promoted(a) {
+			add = append(add, a)
+		}
+		keep[a] = true
+	}
+	for item := range image.Items(aclsTable, mirror+"/") {
+		if a := acl.FromKey(item.Key[len(mirror)+1:]); !keep[a] && !promoted(a) {
+			remove = append(remove, a)
+		}
+	}
+	return add, remove
+}
+
+// clusterOps are the rights on the cluster that applications need. Others would hand over
+// the administration of this one.
+var clusterOps = []wire.Op{wire.OpCreate, wire.OpDescribe, wire.OpDescribeConfigs, wire.OpIdempotentWrite}
+
+// translateACLs returns all denials, and the allowances that concern the mirror. Together
+// they allow nothing that the source's rules do not.
+func translateACLs(rules []protocol.ACL, rec record, topics []string) (all []wire.ACL, notes []mirrorcheck.Note) {
+	lostDenials := slices.DeleteFunc(slices.Clone(rules), func(k protocol.ACL) bool {
+		_, err := acl.FromKafka(k)
+		return err == nil || k.Permission == protocol.PermissionAllow
+	})
+	for _, k := range rules {
+		a, err := acl.FromKafka(k)
+		if a.Op == wire.OpAlter {
+			a.Op = wire.OpAlterOnly
+		}
+		switch {
+		case err != nil, a.Deny:
+		case !concerns(a, rec, topics):
+			continue
+		case a.Type == wire.ResourceCluster && !slices.Contains(clusterOps, a.Op):
+			err = errors.New("it would let the user administer this cluster")
+		case strings.Contains(k.Host, "/"):
+			err = errors.New("the source may not read its host as a network")
+		case slices.ContainsFunc(lostDenials, func(denial protocol.ACL) bool { return mayRestrict(denial, k) }):
+			err = errors.New("a denial that cannot be copied may restrict it")
+		}
+		if err != nil {
+			notes = append(notes, mirrorcheck.Note{Subject: fmt.Sprintf("ACL %.600v", a), Text: "not copied: " + err.Error()})
+		} else {
+			all = append(all, a)
+		}
+	}
+	return all, notes
+}
+
+func concerns(a wire.ACL, rec record, topics []string) bool {
+	switch a.Type {
+	case wire.ResourceTopic:
+		covers := func(name string) bool { return name == a.Name || a.Prefixed && strings.HasPrefix(name, a.Name) }
+		return a.Name == wire.Wildcard || rec.matchesTopic(a.Name) || slices.ContainsFunc(topics, covers)
+	case wire.ResourceGroup:
+		return len(rec.Groups) > 0 && (a.Name == wire.Wildcard || a.Prefixed || rec.matchesGroup(a.Name))
+	}
+	return true
+}
+
+// mayRestrict errs on the side of true. A principal of another type than User may be anyone.
+func mayRestrict(denial, allowance protocol.ACL) bool {
+	const anyone = protocol.UserPrefix + wire.Wildcard
+	covers := func(a, b protocol.ACL) bool {
+		return a.Name == b.Name || a.Name == wire.Wildcard || a.PatternType != protocol.PatternLiteral && strings.HasPrefix(b.Name, a.Name)
+	}
+	return denial.ResourceType == allowance.ResourceType && (covers(denial, allowance) || covers(allowance, denial)) &&
+		(denial.Principal == allowance.Principal || denial.Principal == anyone || allowance.Principal == anyone || !strings.HasPrefix(denial.Principal, protocol.UserPrefix))
+}

@@ -1,0 +1,66 @@
+package mirror
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/wire"
+)
+
+// selectKafkaTopics returns the topics that match or are linked, without those already
+// promoted. While some are being promoted, it returns only those.
+func selectKafkaTopics(image *coord.Image, rec record, all []wire.TopicMeta) []wire.TopicMeta {
+	return slices.DeleteFunc(all, func(t wire.TopicMeta) bool {
+		l, linked := linkOf(image, rec.Name, t.Name)
+		return linked && l.promoted() || !linked && !rec.matchesTopic(t.Name) || !rec.promotes(t.Name)
+	})
+}
+
+// kafkaSettings returns those of a Kafka topic's settings that its copy takes.
+func kafkaSettings(source []wire.Setting, tiered bool) (taken []wire.Setting) {
+	for _, kv := range source {
+		switch copied, _ := judgeSetting(kv, tiered); {
+		case copied && kafkaconfig.NativeKey(kv.Key) == "tier":
+			taken = append(taken, wire.Setting{Key: "tier", Value: "on"})
+		case copied:
+			taken = append(taken, kv)
+		}
+	}
+	return taken
+}
+
+// judgeSetting decides whether a setting is copied, and says how its meaning differs here, if it does.
+func judgeSetting(kv wire.Setting, tiered bool) (copied bool, difference string) {
+	s := kafkaconfig.Stored(kv.Key)
+	native, err := kafkaconfig.Translate([]wire.Setting{kv})
+	switch {
+	case s == nil:
+		return false, "not copied: Teralog has no such setting"
+	case err != nil:
+		return false, "not copied: " + err.Error()
+	case s.Name == kafkaconfig.MinISR || strings.HasSuffix(s.Name, ".throttled.replicas"):
+		return false, "not copied: replication follows this cluster's settings"
+	case s.Name == kafkaconfig.RemoteStorage && !strings.EqualFold(kv.Value, "true"):
+		return false, ""
+	case !tiered && (s.Name == kafkaconfig.RemoteStorage || strings.HasPrefix(s.Name, "local.")):
+		return false, "not copied: this cluster has no object store, so all records go to its disks"
+	case s.Native == "" && len(native) > 0:
+		return true, "becomes " + native[0].Key + "=" + native[0].Value
+	case s.Native == "" && kv.Value != s.Default:
+		return true, "kept, but it has no effect"
+	}
+	if inForce, ok := s.In(native); ok && inForce != kv.Value && s.Name != kafkaconfig.CleanupPolicy {
+		return true, "takes effect as " + inForce
+	}
+	if kv.Value == "-1" {
+		return true, ""
+	}
+	return true, retentionDifferences[s.Name]
+}
+
+var retentionDifferences = map[string]string{
+	"retention.ms":    "counts from the append here, not from the timestamp; after the promotion, copied records may stay up to that much longer",
+	"retention.bytes": "a batch takes 35 bytes more here, so the copy may delete records earlier than Kafka",
+}

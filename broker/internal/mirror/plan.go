@@ -1,0 +1,233 @@
+package mirror
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/kafkasource"
+	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/mirrorcheck"
+	"github.com/teralog/teralog/wire"
+)
+
+// A planner makes the report of a dry run.
+type planner struct {
+	r        *round
+	report   mirrorcheck.Plan
+	starts   offsetsByTopic
+	sizes    map[wire.PartitionID]int64
+	settings map[mirrorcheck.Note][]string // the topics that share a note
+}
+
+func plan(s *Service, spec wire.MirrorSpec, done func(any, error)) {
+	rec, _, err := altered(s.Image(), &wire.AlterMirrorRequest{Action: wire.MirrorCreate, Spec: spec})
+	if err != nil {
+		done(nil, err)
+		return
+	}
+	p := &planner{r: &round{runner: newRunner(s, rec, nil), dryRun: true}, sizes: map[wire.PartitionID]int64{}, settings: map[mirrorcheck.Note][]string{},
+		report: mirrorcheck.Plan{Topics: []mirrorcheck.Topic{}, Groups: []string{}, ACLs: []string{}, Notes: []mirrorcheck.Note{}}}
+	steps := []func(func(error)){p.r.listSource, p.measure, p.inspectTopics, p.listGroups}
+	if rec.FromKafka() {
+		steps = append(steps, p.sampleTopics, p.inspectBrokers, p.inspectCluster, p.listACLs)
+	}
+	chain(func(err error) {
+		if p.r.close(); err != nil {
+			done(nil, invalid("%v", err))
+			return
+		}
+		done(p.finish(), nil)
+	}, steps...)
+}
+
+func (p *planner) note(subject, format string, args ...any) {
+	p.report.Notes = append(p.report.Notes, mirrorcheck.Note{Subject: subject, Text: fmt.Sprintf(format, args...)})
+}
+
+// blocker returns a callback that turns an error into a note.
+func (p *planner) blocker(subject string, done func(error)) func(error) {
+	return func(err error) {
+		if err != nil {
+			p.report.Notes = append(p.report.Notes, mirrorcheck.Note{Subject: subject, Text: err.Error(), Blocks: true})
+		}
+		done(nil)
+	}
+}
+
+func (p *planner) measure(done func(error)) {
+	source, topics := p.r.source, p.r.topics
+	source.offsets(topics, wire.Earliest, false, done, func(starts offsetsByTopic) {
+		source.offsets(topics, wire.Latest, false, done, func(ends offsetsByTopic) {
+			for _, t := range topics {
+				size := mirrorcheck.Topic{Name: t.Name, Partitions: len(t.Partitions)}
+				for n, end := range ends[t.ID] {
+					size.Offsets += int64(end - starts[t.ID][n])
+				}
+				p.report.Topics = append(p.report.Topics, size)
+			}
+			p.starts = starts
+			done(nil)
+		})
+	})
+}
+
+func (p *planner) inspectTopics(done func(error)) {
+	each(p.r.Service, p.r.topics, func(t wire.TopicMeta, done func(error)) {
+		var resp wire.DescribeTopicsResponse
+		done = p.blocker("topic "+t.Name, done)
+		p.r.source.ask(&wire.DescribeTopicsRequest{Topics: []string{t.Name}}, &resp, onSuccess(done, func() {
+			for _, d := range resp.Topics {
+				p.describe(d)
+			}
+			p.r.syncTopic(t, done)
+		}))
+	}, done)
+}
+
+func (p *planner) describe(t wire.TopicDescription) {
+	for _, part := range t.Partitions {
+		if part.Code == wire.CodeOK {
+			p.sizes[wire.PartitionID{Topic: t.ID, Partition: part.Partition}] = part.Bytes
+		}
+	}
+	if isDelayTopic(t.Settings) {
+		p.note("topic "+t.Name, "not copied: it is a delay topic")
+	}
+	for _, kv := range t.Settings {
+		if _, text := judgeSetting(kv, p.r.Tiered); text != "" && p.r.FromKafka() {
+			n := mirrorcheck.Note{Subject: fmt.Sprintf("%.100s=%.60s", strings.TrimPrefix(kv.Key, kafkaconfig.Prefix), kv.Value), Text: text}
+			p.settings[n] = append(p.settings[n], t.Name)
+		}
+	}
+}
+
+func (p *planner) listGroups(done func(error)) {
+	groupMarks(p.r, p.blocker("groups", done), func(_ map[mark]wire.Offset, groups []sourceGroup) {
+		for _, g := range groups {
+			p.report.Groups = append(p.report.Groups, g.name)
+		}
+		done(nil)
+	})
+}
+
+// sampleTopics converts the oldest batch of each topic's first partition, which shows a
+// missing right or an old message format.
+func (p *planner) sampleTopics(done func(error)) {
+	each(p.r.Service, p.r.topics, func(t wire.TopicMeta, done func(error)) {
+		if len(t.Partitions) == 0 {
+			done(nil)
+			return
+		}
+		at := kafkasource.Position{ID: wire.PartitionID{Topic: t.ID}, Epoch: wire.NoEpoch, Offset: p.starts[t.ID][0], LastEpoch: wire.NoEpoch}
+		p.r.source.callKafka(route{p.r.source.addr(t.Partitions[0].Leader), checkRoute}, func(conn *kafkasource.Conn) error {
+			resp, err := conn.Fetch([]kafkasource.Position{at}, 1, 0)
+			if err != nil {
+				return err
+			}
+			defer resp.Release()
+			if err := resp.Results[0].Err; err != nil && err != wire.CodeOutOfRange && err != wire.CodeQuota {
+				return fmt.Errorf("cannot read it: %w", err)
+			}
+			return (&kafkasource.Converter{ID: at.ID, End: at.Offset}).Read(&resp.Results[0])
+		}, p.blocker("topic "+t.Name, done))
+	}, done)
+}
+
+// inspectBrokers leaves out what a broker does not show.
+func (p *planner) inspectBrokers(done func(error)) {
+	total := 0
+	each(p.r.Service, p.r.source.brokers, func(b wire.NodeAddr, done func(error)) {
+		var sizes map[wire.PartitionID]int64
+		var txns int
+		var groups wire.ListGroupsResponse
+		p.r.source.callKafka(route{b.Addr, adminRoute}, func(c *kafkasource.Conn) error {
+			sizes, _ = c.Sizes()
+			txns, _ = c.Transactions()
+			return nil
+		}, func(error) {
+			for id, n := range sizes {
+				p.sizes[id] = max(p.sizes[id], n)
+			}
+			total += txns
+			p.r.source.call(b.Addr, &wire.ListGroupsRequest{}, &groups, func(error) {
+				p.noteGroupKinds(groups.Groups)
+				done(nil)
+			})
+		})
+	}, func(error) {
+		if total > 0 {
+			p.note("transactional ids", "%d found, not copied: their producers start afresh here, and an open transaction holds up its partitions", total)
+		}
+		done(nil)
+	})
+}
+
+func (p *planner) noteGroupKinds(groups []wire.GroupSummary) {
+	for _, g := range groups {
+		if (g.ProtocolType == "share" || g.ProtocolType == "streams") && p.r.matchesGroup(g.Name) {
+			p.note(fmt.Sprintf("group %.200q", g.Name), "Teralog does not serve %s groups", g.ProtocolType)
+		}
+	}
+}
+
+func (p *planner) inspectCluster(done func(error)) {
+	var u kafkasource.Usage
+	p.r.source.askKafka(func(c *kafkasource.Conn) error { u = c.Usage(); return nil }, func(err error) {
+		if u.ACLs > 0 && !p.r.ACLs {
+			p.note("ACLs", "%d found, not copied without --acls", u.ACLs)
+		}
+		if u.Quotas > 0 {
+			p.note("client quotas", "%d found, not copied; see `teralog quota set-client`", u.Quotas)
+		}
+		if u.Users > 0 {
+			p.note("SCRAM users", "%d found, not copied; see `teralog user create`", u.Users)
+		}
+		done(err)
+	})
+}
+
+func (p *planner) listACLs(done func(error)) {
+	if !p.r.ACLs {
+		done(nil)
+		return
+	}
+	aclCopier{p.r}.read(p.blocker("--acls", done), func(rules []wire.ACL, notes []mirrorcheck.Note) {
+		for _, a := range rules {
+			p.report.ACLs = append(p.report.ACLs, a.String())
+		}
+		if slices.ContainsFunc(rules, func(a wire.ACL) bool { return strings.Contains(a.Principal, "CN=") }) {
+			p.note("ACLs for certificate subjects", "they apply only if tls-principal gives clients the same names here")
+		}
+		p.report.Notes = append(p.report.Notes, notes...)
+		done(nil)
+	})
+}
+
+func (p *planner) finish() *mirrorcheck.Plan {
+	for i, t := range p.r.topics {
+		for n := range t.Partitions {
+			size, known := p.sizes[wire.PartitionID{Topic: t.ID, Partition: int32(n)}]
+			if p.report.Topics[i].Bytes += size; !known {
+				p.report.Topics[i].Bytes = -1
+				break
+			}
+		}
+	}
+	for n, topics := range p.settings {
+		if slices.Sort(topics); len(topics) > 3 {
+			topics = append(topics[:2], fmt.Sprint(len(topics)-2, " more"))
+		}
+		p.note(n.Subject+" on "+strings.Join(topics, ", "), "%s", n.Text)
+	}
+	for i, pattern := range p.r.Topics {
+		if !slices.ContainsFunc(p.r.topics, func(t wire.TopicMeta) bool { return matchesAny(p.r.Topics[i:i+1], t.Name) }) {
+			p.note("pattern "+pattern, "it matches no topic that the mirror's user can see")
+		}
+	}
+	slices.Sort(p.report.Groups)
+	slices.Sort(p.report.ACLs)
+	slices.SortStableFunc(p.report.Notes, func(a, b mirrorcheck.Note) int { return cmp.Compare(a.Subject, b.Subject) })
+	return &p.report
+}

@@ -1,0 +1,113 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+// planMirror is `mirror create --dry-run`.
+func planMirror(ctx context.Context, f *flags, c *client.Client, spec wire.MirrorSpec) error {
+	plan, err := c.Operator().Mirrors().Plan(ctx, spec)
+	if err != nil {
+		return err
+	}
+	tables := []*table{plannedTopics(plan)}
+	column := func(title string, rows []string) {
+		if t := newTable(title); len(rows) > 0 {
+			for _, row := range rows {
+				t.row(row)
+			}
+			tables = append(tables, t)
+		}
+	}
+	var differences, blockers []string
+	for _, n := range plan.Notes {
+		if n.Blocks {
+			blockers = append(blockers, n.Subject+": "+n.Text)
+		} else {
+			differences = append(differences, n.Subject+": "+n.Text)
+		}
+	}
+	column("GROUPS", plan.Groups)
+	column("ACLS", plan.ACLs)
+	column("DIFFERENCES", differences)
+	column("CANNOT BE MIRRORED", blockers)
+	if err := f.print(plan, tables...); err != nil || len(blockers) == 0 {
+		return err
+	}
+	return &exitError{exitConflict, errors.New("not everything can be mirrored")}
+}
+
+func plannedTopics(plan client.MirrorPlan) *table {
+	size := func(bytes int64) string {
+		if bytes < 0 {
+			return "unknown"
+		}
+		return roughSize(bytes)
+	}
+	t := newTable("TOPIC", "PARTITIONS", "OFFSETS", "SIZE")
+	var partitions int
+	var offsets, bytes int64
+	for _, topic := range plan.Topics {
+		t.row(topic.Name, topic.Partitions, topic.Offsets, size(topic.Bytes))
+		if partitions, offsets = partitions+topic.Partitions, offsets+topic.Offsets; bytes < 0 || topic.Bytes < 0 {
+			bytes = -1
+		} else {
+			bytes += topic.Bytes
+		}
+	}
+	t.row("(total)", partitions, offsets, size(bytes))
+	return t
+}
+
+func mirrorVerify(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
+	f := newFlags(`Usage: teralog mirror verify NAME [--topics PATTERN] [flags]
+
+Reads every committed record from the source and from the copy, and compares their
+offsets, times, keys, values and headers. It waits for a copy that is catching up.
+After a promotion it also finds records that the source has taken since.
+It exits with 7 if there is a difference.
+`, out)
+	var topics list
+	f.Var(&topics, "topics", "compare only these topics; * and ? are wildcards")
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		all, err := c.Operator().Mirrors().Verify(ctx, args[0], splitPatterns(topics), verifyProgress(notes))
+		if err != nil {
+			return err
+		}
+		t, different := newTable("TOPIC", "PARTITION", "COMPARED-TO", "EQUAL", "UNDECIDED", "DIFFERENCE"), 0
+		for _, r := range all {
+			if t.row(r.Topic, r.Partition, r.Next, r.Equal, r.Undecided, cmp.Or(r.Difference, "-")); r.Difference != "" {
+				different++
+			}
+		}
+		report := map[string]any{"name": args[0], "equal": different == 0, "partitions": append([]client.MirrorComparison{}, all...)}
+		if err := f.print(report, t); err != nil || different == 0 {
+			return err
+		}
+		return &exitError{exitConflict, fmt.Errorf("the copy differs from the source in %d of %d partitions", different, len(all))}
+	})
+}
+
+// verifyProgress writes a line every two seconds, and one at the end.
+func verifyProgress(notes io.Writer) func([]client.MirrorComparison, int) {
+	last := time.Now()
+	return func(all []client.MirrorComparison, finished int) {
+		if time.Since(last) < 2*time.Second && finished < len(all) {
+			return
+		}
+		var equal int64
+		for _, r := range all {
+			equal += r.Equal
+		}
+		last = time.Now()
+		fmt.Fprintf(notes, "compared %d of %d partitions; %d records are equal\n", finished, len(all), equal)
+	}
+}
