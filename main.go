@@ -39,7 +39,7 @@ var commands = []command{
 	{"offsets", "show where the partitions of a topic begin and end", cli.Offsets},
 	{"group", "inspect consumer groups and move their offsets", cli.Group},
 	{"dlq", "inspect and redrive dead letters", cli.DLQ},
-	{"cluster", "check health, rebalance and upgrade the cluster", cli.Cluster},
+	{"cluster", "check health, rebalance, upgrade and recover the cluster", cluster},
 	{"node", "list, drain and decommission brokers", cli.Node},
 	{"partition", "inspect and move partitions, and change their leaders", cli.Partition},
 	{"txn", "list, describe and abort transactions", cli.Txn},
@@ -162,6 +162,13 @@ func topic(ctx context.Context, args []string, in io.Reader, out, notes io.Write
 		broker.PrintTopicSettings(out)
 	}
 	return err
+}
+
+func cluster(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	if len(args) > 0 && args[0] == "recover" {
+		return broker.Recover(ctx, args[1:], in, out, notes) // it works on a broker's files
+	}
+	return cli.Cluster(ctx, args, in, out, notes)
 }
 
 func dev(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {

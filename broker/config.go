@@ -53,6 +53,7 @@ type Config struct {
 	GroupRetention   time.Duration // how long a consumer group without members or commits is kept; 0: 30 days
 	Reserve          int64         // bytes kept allocated in each data directory for work that must go on when it is full
 	Flushers         int           // fdatasync calls at once in each data directory
+	HealAfter        time.Duration // after which the controller replaces a broker that is gone; 0: never
 	FailureTimeout   time.Duration // without heartbeats, after which another broker counts as failed; 0: 1 s
 	FlushSlow        time.Duration // a flush that takes longer makes its directory slow, an event
 	FlushLost        time.Duration // a flush that takes longer takes its directory offline

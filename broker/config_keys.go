@@ -109,6 +109,7 @@ var Keys = []Key{
 	size("tier-cache", "memory for data read from the object store", 1<<20, 1<<40, func(c *Config) *int64 { return &c.TierCache }),
 	count("tier-uploads", "partitions that upload at once; each takes up to 32 MiB of memory", 1, 256, func(c *Config) *int { return &c.TierUploads }),
 	count("read-workers", "concurrent disk reads per data directory for records that are not cached; raise it for NVMe", 1, 256, func(c *Config) *int { return &c.ReadWorkers }),
+	duration("heal-after", "absence after which a broker's replicas and vote go to other brokers; 0 turns that off. Set it on every broker", 0, func(c *Config) *time.Duration { return &c.HealAfter }),
 	duration("failure-timeout", "silence after which another broker counts as failed, 1s to 5s; raise it on every broker if hosts or links pause that long", liveness.MinTimeout, func(c *Config) *time.Duration { return &c.FailureTimeout }),
 	toggle("skip-client-probes", "do not dial the client ports of other brokers; set it on every voter if some of those addresses are meant to be unreachable", func(c *Config) *bool { return &c.SkipClientProbes }),
 	toggle("lock-memory", "lock the executable in memory, so that page cache pressure cannot evict it; needs a sufficient RLIMIT_MEMLOCK", func(c *Config) *bool { return &c.LockMemory }),

@@ -55,6 +55,8 @@ const (
 	EventMetadataStale                           // offset: of this broker's metadata
 	EventMetadataCurrent                         // offset
 	EventDamageSkipped                           // topic, part, from, to (exclusive)
+	EventQuorumRecovered                         // node: on which the recovery ran
+	EventHealStarted                             // node (that is gone), and replicas or voters
 	endOfKinds
 )
 
@@ -87,6 +89,8 @@ var kinds = [endOfKinds]events.Kind{
 	EventBrokerRestored:     events.BrokerRestored,
 	EventMetadataStale:      events.MetadataStale,
 	EventMetadataCurrent:    events.MetadataCurrent,
+	EventQuorumRecovered:    events.QuorumRecovered,
+	EventHealStarted:        events.HealStarted,
 	EventLevelRaised:        events.LevelRaised,
 	EventLeaderChanged:      events.LeaderChanged,
 	EventISRChanged:         events.ISRChanged,

@@ -108,6 +108,9 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 		defer web.Start(l.http)()
 	}
 	b, err := New(c, env)
+	if errors.Is(err, ErrRejoin) {
+		b, err = New(c, env)
+	}
 	if err != nil {
 		return err
 	}

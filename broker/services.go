@@ -37,6 +37,7 @@ func (b *Broker) openServices() error {
 		b.coordinatorService,
 		b.isolationService,
 		b.adminService,
+		b.healService,
 		b.mirrorService,
 		b.nativeService,
 		b.statusService,

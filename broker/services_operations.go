@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/admin"
 	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/broker/internal/coordinators"
+	"github.com/teralog/teralog/broker/internal/heal"
 	"github.com/teralog/teralog/broker/internal/health"
 	"github.com/teralog/teralog/broker/internal/liveness"
 	"github.com/teralog/teralog/broker/internal/metrics"
@@ -56,6 +57,19 @@ func (b *Broker) adminService() (service, error) {
 			r.WriteMetrics(w)
 		},
 	}, nil
+}
+
+// healService replaces brokers that are gone.
+func (b *Broker) healService() (service, error) {
+	h := &heal.Healer{
+		Node: b.node, Events: &b.events, After: b.config.HealAfter, DiskWarn: b.config.Disk.Warn,
+		Submit: func(cmd coord.Command, done func(coord.Result, error)) { b.topics.Submit(nil, cmd, done) },
+	}
+	if h.After > 0 {
+		h.Queue = b.work.NewQueue("healing", 1, 2)
+		b.work.Every(h.Queue, heal.Interval, h.Tick)
+	}
+	return service{health: h.Health, metrics: h.Metrics}, nil
 }
 
 func (b *Broker) probeHealth() *health.Report {

@@ -72,7 +72,8 @@ type Coord struct {
 	stops  atomic.Bool           // the queues are closed
 	found  storage.RecoveryReport
 
-	remote remote
+	written func() int64 // see Written
+	remote  remote
 
 	loop struct {
 		log    journal
@@ -143,7 +144,7 @@ func Open(dir *storage.Dir, o Options, now mem.Now) (*Coord, error) {
 		return nil, err
 	}
 	c := newCoord(levelGuard{m}, o)
-	c.found = m.Recovery()
+	c.found, c.written = m.Recovery(), m.Written
 	for _, step := range []func() error{
 		func() error { return c.bootstrap(m, self) },
 		func() error { return c.foundLevel(m) },

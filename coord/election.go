@@ -173,6 +173,7 @@ func (x *transition) elect() {
 			x.ELR, x.LastKnown = nil, nil
 		}
 		x.lead(e.node)
+		x.LeaderEpoch = max(x.LeaderEpoch, e.epoch+1) // the log may be newer than recovered metadata
 		x.LossEpoch, x.LossOffset = x.LeaderEpoch, lossOffset
 	}
 }

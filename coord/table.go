@@ -194,6 +194,10 @@ func (d *decision) put(op Op) error {
 // Keys are "<entry offset>/<position in the entry>", padded to sort in order.
 const AuditTable = "audit"
 
+func auditKey(entry wire.Offset, position int) string {
+	return fmt.Sprintf("%020d/%06d", entry, position)
+}
+
 // As submits a command on behalf of a principal. The controller checks it with
 // Options.Authorize. If the command changes anything, the same entry stores the
 // principal and puts Audit, unless empty, in AuditTable, so a failover can
@@ -231,7 +235,7 @@ func (c As) decide(d *decision) error {
 	if len(c.Audit) == 0 {
 		return nil
 	}
-	return d.put(Op{Table: AuditTable, Key: fmt.Sprintf("%020d/%06d", d.offset, d.position), Value: c.Audit})
+	return d.put(Op{Table: AuditTable, Key: auditKey(d.offset, d.position), Value: c.Audit})
 }
 
 // unwrap returns the command inside an As, or else cmd.

@@ -128,6 +128,9 @@ func (d *decision) placeTopic(t *Topic, partitions, replication int, manual *Pla
 	}
 	if t.chosenMinISR = hasSetting(t.Settings, keyMinISR); !t.chosenMinISR {
 		t.Config.MinISR = wantedMinISR(t.Settings, t.inherited, replication)
+		if t.hasBuiltInMinISR() {
+			t.Config.MinISR = min(t.Config.MinISR, int64(max(p.survivors(), 1)))
+		}
 		t.Settings = withMinISR(t.Settings, t.Config.MinISR)
 	}
 	if err := checkMinISR(t.Config.MinISR, replication); err != nil {

@@ -44,6 +44,16 @@ func Formatted(fs FS, name string) (bool, error) {
 	return err == nil, err
 }
 
+// Owner returns the node that the data directory name belongs to.
+func Owner(fs FS, name string) (wire.NodeID, error) {
+	b, _, err := readStateVersion(statefile.IdentityFile, fs, path.Join(name, identityName))
+	if err != nil {
+		return wire.NoNode, err
+	}
+	identity, err := statefile.DecodeIdentity(b)
+	return identity.Node, err
+}
+
 // identify reads whose the directory is, or makes it this node's where it is
 // empty and o.Format allows that. It returns whether it did.
 func (d *Dir) identify(o DirOptions) (formatted bool, err error) {

@@ -22,7 +22,13 @@ func Cluster(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 		{"throttle", "show or change the rate limit of moves", clusterThrottle},
 		{"voters", "show or change the brokers that vote on the metadata", clusterVoters},
 		{"upgrade", "raise the feature level after a rolling upgrade", clusterUpgrade},
+		{"recover", "continue from a stopped survivor after the loss of the quorum", clusterRecover},
 	}, args, in, out, notes)
+}
+
+// clusterRecover stands in for broker.Recover, which this package may not import.
+func clusterRecover(context.Context, []string, io.Reader, io.Writer, io.Writer) error {
+	return usageError("cluster recover works on a broker's files, and needs the teralog binary")
 }
 
 // A healthReport is the output of cluster health.

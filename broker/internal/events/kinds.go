@@ -31,6 +31,8 @@ var (
 	BrokerRestored     = Kind{"broker_restored", slog.LevelInfo, "broker may lead again", false}
 	MetadataStale      = Kind{"metadata_stale", slog.LevelWarn, "no metadata from the controller; leaders without followers are suspended", false}
 	MetadataCurrent    = Kind{"metadata_current", slog.LevelInfo, "in contact with the controller again", false}
+	QuorumRecovered    = Kind{"quorum_recovered", slog.LevelWarn, "first start after a recovery of the quorum", false}
+	HealStarted        = Kind{"heal_started", slog.LevelWarn, "replacing a broker that is gone", true}
 	LevelRaised        = Kind{"level_raised", slog.LevelInfo, "feature level raised", false}
 	LeaderChanged      = Kind{"leader_changed", slog.LevelInfo, "leader changed", true}
 	ISRChanged         = Kind{"isr_changed", slog.LevelInfo, "in-sync replicas changed", true}

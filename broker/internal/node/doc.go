@@ -22,6 +22,7 @@
 //	dirs, dirs_open   the data directories
 //	descriptors       the budget of open files
 //	founding          founding or joining a cluster
+//	generation        rejoining after a recovery of the quorum
 //	addresses         advertising and finding listeners
 //	listener, peers   requests from other brokers
 //	transport         requests to them

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/exitcode"
 	"github.com/teralog/teralog/broker/internal/peer"
+	"github.com/teralog/teralog/broker/internal/recovery"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -56,7 +57,14 @@ func greetSeed(c *Config, dial peer.Dialer, hello *wire.HelloResponse, done func
 			done(wire.Errorf(wire.CodeTimeout, "join %s: %v", c.Join, err))
 			return
 		}
-		*hello = conn.Hello()
+		if *hello = conn.Hello(); recovery.IsGeneration(hello.Cluster) {
+			recovery.Exchange(conn, recovery.Generation{}, func(g recovery.Generation, err error) {
+				conn.Close()
+				hello.Cluster = g.Cluster
+				done(c.checkSeed(hello.Node, err))
+			})
+			return
+		}
 		conn.GoBuf(&wire.IntroduceRequest{Node: c.ID}, &wire.IntroduceResponse{}, func(buf *mem.Buf, err error) {
 			if buf != nil {
 				buf.Release()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/certs"
 	"github.com/teralog/teralog/broker/internal/peer"
+	"github.com/teralog/teralog/broker/internal/recovery"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -19,8 +20,11 @@ func (n *Node) openPeers(dial peer.Dialer) (err error) {
 	if n.addrs.book, err = peer.OpenBook(n.dirs.Metadata()); err != nil {
 		return err
 	}
+	if n.guard, err = recovery.NewGuard(n.dirs.Metadata(), n.control.work, n.After, n.control.fail); err != nil {
+		return err
+	}
 	n.net = peer.New(peer.Config{
-		Self: c.ID, Cluster: n.Cluster(), Address: n.peerAddr, Dial: dial,
+		Self: c.ID, Cluster: n.guard.PeerID(), Foreign: n.guard.Meet, Address: n.peerAddr, Dial: dial,
 		Local: n.ServePeer, Wheel: n.control.work.Wheel(), Now: n.env.Now,
 	})
 	if n.env.Manual || !c.clustered() {
@@ -29,7 +33,7 @@ func (n *Node) openPeers(dial peer.Dialer) (err error) {
 	guard := &peerGuard{authorize: c.AuthorizePeer, next: n.ServePeer}
 	n.listener = &wire.Server{
 		Handler: guard, Greet: guard.greet, Session: func(any) any { return new(wire.NodeID) },
-		Hello: n.Hello, MaxInFlight: peer.MaxInFlight, Unfit: n.env.Events.HandshakeFailed, Log: n.env.Log,
+		Hello: n.PeerHello, MaxInFlight: peer.MaxInFlight, Unfit: n.env.Events.HandshakeFailed, Log: n.env.Log,
 	}
 	if err := n.listen(coord.ListenerPeer, c.PeerListen); err != nil || c.ReplicaListen == "" {
 		return err

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/liveness"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/broker/internal/reconcile"
+	"github.com/teralog/teralog/broker/internal/recovery"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/build"
@@ -38,6 +39,7 @@ type Node struct {
 	addrs       *addresses
 
 	// Open sets these, in this order.
+	guard      *recovery.Guard
 	net        *peer.Network
 	listener   *wire.Server // for peers; nil on a standalone or manual node
 	coord      *coord.Coord

@@ -46,6 +46,9 @@ func (n *Node) ServePeer(c *wire.Call) {
 }
 
 func (n *Node) deliverRaft(m raft.Message, replyTo string) {
+	if n.rejoining() {
+		return
+	}
 	if replyTo != "" && wire.UUID(m.Cluster) == n.Cluster() {
 		n.addrs.book.Hear(wire.NodeID(m.From.ID), replyTo, n.env.Now().Mono)
 	}
@@ -53,7 +56,7 @@ func (n *Node) deliverRaft(m raft.Message, replyTo string) {
 }
 
 func (n *Node) serveIntroduce(c *wire.Call) {
-	c.Reply(&wire.IntroduceResponse{Incarnation: n.dirs.Metadata().ID(), Fresh: n.coord.Fresh()})
+	c.Reply(&wire.IntroduceResponse{Incarnation: n.dirs.Metadata().ID(), Fresh: n.coord.Fresh() && n.guard.Index == 0})
 }
 
 func (n *Node) serveHeartbeat(c *wire.Call) {
@@ -95,7 +98,11 @@ func (n *Node) servePull(c *wire.Call) {
 		c.ReplyError(err)
 		return
 	}
-	if n.detector.Stale() { // it may hear the controller and yet get no entries
+	if own := n.guard.Serve(req.Body); own != nil {
+		c.Reply(&wire.PullMetadataResponse{Body: own})
+		return
+	}
+	if n.rejoining() || n.detector.Stale() { // it may hear the controller and yet get no entries
 		c.ReplyError(wire.Errorf(wire.CodeNotLeader, "node %d has no current metadata", n.config.ID))
 		return
 	}

@@ -15,7 +15,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/liveness"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/broker/internal/reconcile"
+	"github.com/teralog/teralog/broker/internal/recovery"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -100,11 +102,23 @@ func (n *Node) openMetadata() (err error) {
 	}
 	if c.clustered() {
 		f := &founder{config: c, control: n.control, net: n.net, log: n.env.Log, disk: n.dirs.Metadata().ID()}
+		first := func() (raft.Members, error) {
+			if n.guard.Watch(recovery.NoMetadata{}); n.guard.Index > 0 {
+				return raft.Members{}, nil // the cluster exists
+			}
+			return f.firstVoters()
+		}
 		calls := transport{n.net}
-		o.Cluster = &coord.Cluster{Transport: peer.NewRaftTransport(n.net), First: f.firstVoters, Forward: calls.forward, Pull: calls.pull, Seeds: n.addrs.seeds()}
+		o.Cluster = &coord.Cluster{Transport: peer.NewRaftTransport(n.net), First: first, Forward: calls.forward, Pull: calls.pull, Seeds: n.addrs.seeds()}
 	}
-	n.coord, err = coord.Open(n.dirs.Metadata(), o, n.env.Now())
-	return err
+	if n.coord, err = coord.Open(n.dirs.Metadata(), o, n.env.Now()); err != nil {
+		return err
+	}
+	if err := n.guard.CheckComplete(n.coord.Status().Last); err != nil {
+		return err
+	}
+	n.guard.Watch(n.coord)
+	return nil
 }
 
 // startLoops starts the metadata loop and, in a cluster, the failure detector.
@@ -152,6 +166,9 @@ func (n *Node) openReplicas() error {
 		return err
 	}
 	before := n.Image()
+	if err := n.noteRecovery(before); err != nil {
+		return err
+	}
 	if before.Level() == coord.Level1 {
 		if err := n.bumpEpochs(); err != nil {
 			return err

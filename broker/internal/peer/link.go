@@ -143,7 +143,11 @@ func (l *link) dial() {
 	l.config.Dial(l.to, addr, func(conn Conn, err error) {
 		if err == nil {
 			if h := conn.Hello(); h.Node != l.to || h.Cluster != l.config.Cluster {
-				conn.Close()
+				if h.Cluster != l.config.Cluster && l.config.Foreign != nil {
+					l.config.Foreign(conn)
+				} else {
+					conn.Close()
+				}
 				err = fmt.Errorf("%s is node %d of cluster %v, but this is cluster %v", addr, h.Node, h.Cluster, l.config.Cluster)
 			}
 		}

@@ -59,7 +59,7 @@ type Dialer func(to wire.NodeID, addr string, done func(Conn, error))
 // once, within about a second.
 type Prober func(addr string, done func(error))
 
-// Config holds what a Network needs. All fields are required.
+// Config holds what a Network needs. All fields but Foreign are required.
 type Config struct {
 	Self    wire.NodeID
 	Cluster wire.UUID
@@ -70,6 +70,8 @@ type Config struct {
 	Local   func(*wire.Call) // serves calls addressed to Self
 	Wheel   *mem.Wheel
 	Now     func() mem.Now
+	// Foreign takes over a connection whose peer greeted with another Cluster.
+	Foreign func(Conn)
 }
 
 // A Network is one broker's connections to the others. It is safe for

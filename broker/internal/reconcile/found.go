@@ -30,6 +30,8 @@ func (r *Reconciler) sortFound(d *disk, image *coord.Image) error {
 		case found.Err == nil && image.Deleted(found.ID.Topic):
 			r.note("%s belongs to a deleted topic: removed", found.Path)
 			err = d.dir.Delete(found.ID)
+		case r.keepUnassigned:
+			err = d.dir.Orphan(found.Path)
 		case found.Err == nil && image.Level() > coord.Level1 && state != nil && !state.HasReplica(r.self):
 			r.note("%s was moved to other brokers: removed", found.Path)
 			err = d.dir.Delete(found.ID)
@@ -63,3 +65,7 @@ func (r *Reconciler) expected(d *disk, image *coord.Image, folder string) (place
 	}
 	return at, t
 }
+
+// KeepUnassigned makes Start keep, as orphans, the folders that seem to have moved
+// away. Recovered metadata may instead have missed their arrival. Call it before Start.
+func (r *Reconciler) KeepUnassigned() { r.keepUnassigned = true }

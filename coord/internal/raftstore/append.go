@@ -77,6 +77,7 @@ func (m *Store) appendSome(entries []raft.Entry) (n int, err error) {
 		batches = append(batches, b)
 		n, bytes, unsynced = n+1, bytes+len(b), unsynced+1
 	}
+	m.written.Store(stamp)
 	return n, m.write(batches)
 }
 

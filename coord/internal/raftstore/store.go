@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
@@ -50,6 +51,7 @@ type Store struct {
 	renewal   mark // of the log, behind a snapshot
 	staging   staging
 
+	written atomic.Int64 // see Written
 	builder *wire.Builder
 	now     mem.Now // of the turn
 	full    error   // why there was no space the last time
@@ -93,6 +95,7 @@ func (m *Store) open() error {
 	if err := m.renewal.open(m.dir.FS(), m.path(), restartName); err != nil {
 		return err
 	}
+	m.written.Store(max(m.log.View().LastAppendTime(), 0))
 	m.fresh = m.log.View().End() == 0 && len(m.snapshots) == 0
 	var err error
 	m.vote, err = openVote(m.dir.FS(), m.path(), m.self, m.fresh)
@@ -310,3 +313,7 @@ func (m *Store) Term() raft.Term { return m.vote.vote().Term }
 
 // Recovery returns what opening the log found.
 func (m *Store) Recovery() storage.RecoveryReport { return m.log.Recovery() }
+
+// Written returns when the newest entry was appended, in Unix milliseconds, or 0 if
+// that is unknown. Any goroutine may call it.
+func (m *Store) Written() int64 { return m.written.Load() }

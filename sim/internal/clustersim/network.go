@@ -146,6 +146,9 @@ func (k *conn) accept() bool {
 		return false
 	}
 	k.server, k.hello = p, wire.HelloResponse{Cluster: p.b.Cluster(), Node: p.id, MaxInFlight: 1024}
+	if k.owner != nil {
+		k.hello.Cluster = p.b.PeerHello().Cluster
+	}
 	p.conns = append(slices.DeleteFunc(p.conns, func(k *conn) bool { return k.closed }), k)
 	return true
 }

@@ -1,0 +1,162 @@
+package heal
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	maxMoving   = 256  // partitions on their way off the broker
+	maxMeasured = 2000 // partitions of each kind whose size one round asks for
+)
+
+// A plan is one round of healing. It does no I/O.
+type plan struct {
+	image *coord.Image
+	gone  wire.NodeID
+	hosts []*coord.Broker // that may take replicas or a vote
+
+	wanted   []wire.PartitionID // need a move, and have a leader and somewhere to go
+	arriving []wire.PartitionID // are getting replicas already, for any reason
+	moving   int                // off the broker
+	findings []finding
+
+	// The caller measures these before it calls moves.
+	bytes map[wire.PartitionID]int64
+	space map[wire.NodeID]int64
+
+	added map[wire.NodeID]int
+}
+
+func newPlan(image *coord.Image, gone wire.NodeID) *plan {
+	p := &plan{image: image, gone: gone, bytes: map[wire.PartitionID]int64{}, space: map[wire.NodeID]int64{}, added: map[wire.NodeID]int{}}
+	p.hosts = slices.DeleteFunc(image.Brokers(), func(b *coord.Broker) bool {
+		return !b.Active() || b.Draining || b.Leaving || !image.Demotion(b.Node).IsZero()
+	})
+	for t := range image.AllTopics() {
+		for n, state := range t.States {
+			p.classify(wire.PartitionID{Topic: t.ID, Partition: int32(n)}, state)
+		}
+	}
+	if len(p.arriving) > maxMeasured {
+		p.findings = append(p.findings, blocked("%d partitions are moving already; healing waits for them", len(p.arriving)))
+		p.wanted = nil
+	}
+	if p.moving > 0 {
+		p.findings = append(p.findings, finding{"healing", fmt.Sprintf("%d replicas of node %d are being re-created", p.moving, gone), "teralog cluster moves"})
+	}
+	return p
+}
+
+func (p *plan) classify(id wire.PartitionID, state *coord.Partition) {
+	if len(state.Adding) > 0 {
+		p.arriving = append(p.arriving, id)
+	}
+	switch {
+	case !state.HasReplica(p.gone):
+	case state.Leader == wire.NoNode:
+		p.block(id, "it has no leader to copy from")
+	case !slices.Contains(state.Assigned(), p.gone):
+		p.moving++
+	case len(p.wanted) == maxMeasured:
+	case len(p.candidates(id)) == 0:
+		p.block(id, "no other broker of its pool can take a replica")
+	default:
+		p.wanted = append(p.wanted, id)
+	}
+}
+
+func (p *plan) block(id wire.PartitionID, why string) {
+	if len(p.findings) < maxMeasured {
+		p.findings = append(p.findings, blocked("%s/%d stays on node %d: %s", p.image.TopicByID(id.Topic).Name, id.Partition, p.gone, why))
+	}
+}
+
+func (p *plan) load(b *coord.Broker) int { return p.image.Load(b.Node).Replicas + p.added[b.Node] }
+
+func (p *plan) candidates(id wire.PartitionID) []*coord.Broker {
+	t, assigned := p.image.TopicByID(id.Topic), p.image.Partition(id).Assigned()
+	return slices.DeleteFunc(slices.Clone(p.hosts), func(b *coord.Broker) bool {
+		return !t.Allows(b) || slices.Contains(assigned, b.Node) || p.load(b) >= min(cmp.Or(b.MaxHosted, coord.MaxPartitions), coord.MaxPartitions)
+	})
+}
+
+// moves returns the moves to start now.
+func (p *plan) moves() (moves []coord.Move) {
+	for _, id := range p.arriving {
+		for _, node := range p.image.Partition(id).Adding {
+			p.space[node] -= p.bytes[id]
+		}
+	}
+	for _, id := range p.wanted {
+		size, known := p.bytes[id]
+		candidates := slices.DeleteFunc(p.candidates(id), func(b *coord.Broker) bool { return p.space[b.Node] <= size })
+		switch {
+		case p.moving+len(moves) >= maxMoving:
+			return moves
+		case !known:
+			p.block(id, "its leader did not report its size")
+		case len(candidates) == 0:
+			p.block(id, "no other broker has space for it below disk-warn")
+		default:
+			replicas := p.replace(p.image.Partition(id).Assigned(), candidates, p.image.TopicByID(id.Topic).Config.LeaderRack)
+			to := replicas[len(replicas)-1]
+			p.space[to] -= size
+			p.added[to]++
+			moves = append(moves, coord.Move{ID: id, Replicas: replicas})
+		}
+	}
+	return moves
+}
+
+// replace returns nodes without the broker that is gone, and with the best candidate
+// last: one in leaderRack if nodes has none, else in the least used rack, with the fewest replicas.
+func (p *plan) replace(nodes []wire.NodeID, candidates []*coord.Broker, leaderRack string) []wire.NodeID {
+	staying := slices.DeleteFunc(slices.Clone(nodes), func(n wire.NodeID) bool { return n == p.gone })
+	racks := map[string]int{}
+	for _, node := range staying {
+		if b := p.image.Broker(node); b != nil {
+			racks[b.Rack]++
+		}
+	}
+	if leaderRack != "" && racks[leaderRack] == 0 {
+		racks[leaderRack] = -1
+	}
+	best := slices.MinFunc(candidates, func(a, b *coord.Broker) int { return cmp.Or(racks[a.Rack]-racks[b.Rack], p.load(a)-p.load(b)) })
+	return append(staying, best.Node)
+}
+
+// voters returns the voters to change to, or nil.
+func (p *plan) voters(current []wire.NodeID) []wire.NodeID {
+	if !slices.Contains(current, p.gone) {
+		return nil
+	}
+	candidates := slices.DeleteFunc(slices.Clone(p.hosts), func(b *coord.Broker) bool { return slices.Contains(current, b.Node) })
+	if len(candidates) == 0 {
+		p.findings = append(p.findings, blocked("node %d keeps its vote: no other broker can take it", p.gone))
+		return nil
+	}
+	return p.replace(current, candidates, "")
+}
+
+// outdated reports whether image has changed in a way that the moves would undo or ignore.
+func (p *plan) outdated(image *coord.Image, moves []coord.Move) bool {
+	return !slices.Equal(image.Brokers(), p.image.Brokers()) || slices.ContainsFunc(moves, func(m coord.Move) bool {
+		state := image.Partition(m.ID)
+		return state == nil || !slices.Equal(state.Assigned(), p.image.Partition(m.ID).Assigned())
+	})
+}
+
+// headroom returns the bytes that a broker can take before it reaches a percentage of
+// use. The controller prefers the directory with the most free space.
+func headroom(dirs []wire.DirReport, percent int) int64 {
+	if len(dirs) == 0 {
+		return 0
+	}
+	d := slices.MaxFunc(dirs, func(a, b wire.DirReport) int { return cmp.Compare(a.Free, b.Free) })
+	return d.Free - d.Total/100*int64(100-percent)
+}

@@ -1,0 +1,57 @@
+package heal
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// A watch times the absence of a broker, while it is the only one that is missed.
+type watch struct {
+	timing bool
+	node   wire.NodeID
+	since  time.Duration
+}
+
+// missed returns the brokers that are down and have replicas or a vote.
+func missed(image *coord.Image, voters []wire.NodeID) []*coord.Broker {
+	return slices.DeleteFunc(image.Brokers(), func(b *coord.Broker) bool {
+		return b.Active() || image.Load(b.Node).Replicas == 0 && !slices.Contains(voters, b.Node)
+	})
+}
+
+// observe takes the missed brokers, and returns the one to heal now or else why there is none.
+func (w *watch) observe(down []*coord.Broker, after, now time.Duration) (due *coord.Broker, why []finding) {
+	before := *w
+	if *w = (watch{}); len(down) == 0 {
+		return nil, nil
+	}
+	b := down[0]
+	switch {
+	case len(down) > 1 && !mem.Mutant("several brokers healed at once"):
+		return nil, []finding{blocked("%d brokers are down, which may be a fault of the network; start or decommission all but one", len(down))}
+	case b.Leaving:
+		return nil, nil // the decommission does the same
+	case b.Stopping || b.Draining:
+		return nil, []finding{blocked("node %d was shut down or drained on purpose; start or decommission it", b.Node)}
+	case before.timing && before.node == b.Node:
+		*w = before
+	default:
+		*w = watch{timing: true, node: b.Node, since: now}
+	}
+	if left := after - (now - w.since); left > 0 {
+		return nil, []finding{{"heal_waiting", fmt.Sprintf("node %d is replaced in %v unless it returns", b.Node, left.Round(time.Second)), "teralog node ls"}}
+	}
+	return b, nil
+}
+
+// A finding is a warning in cluster health. The broker's absence is a problem already.
+type finding struct{ kind, cause, command string }
+
+func blocked(format string, args ...any) finding {
+	return finding{"heal_blocked", fmt.Sprintf(format, args...), "teralog node ls --dirs"}
+}

@@ -1,0 +1,34 @@
+package node
+
+import (
+	"fmt"
+	"log/slog"
+
+	"github.com/teralog/teralog/broker/internal/events"
+	"github.com/teralog/teralog/broker/internal/exitcode"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// PeerHello returns the greeting of the peer listeners; see package recovery.
+func (n *Node) PeerHello() wire.HelloResponse {
+	hello := n.Hello()
+	hello.Cluster = n.guard.PeerID()
+	return hello
+}
+
+// rejoining reports whether the metadata log is still that of a superseded generation.
+// Such a node only pulls, or several of them could revive the old quorum.
+func (n *Node) rejoining() bool { return n.coord.Status().Last < n.guard.Index }
+
+// noteRecovery prepares the first start after a recovery of the quorum, given current metadata.
+func (n *Node) noteRecovery(image *coord.Image) error {
+	if int64(image.Version())+1 < int64(n.guard.Index) {
+		return exitcode.With(exitcode.Config, fmt.Errorf("%v, but this broker is the only voter of its own metadata; start it with empty data directories", n.guard.Generation))
+	}
+	if self := image.Broker(n.config.ID); self != nil && self.Epoch < int64(n.guard.Index) {
+		n.reconciler.KeepUnassigned()
+		n.env.Events.Record(events.QuorumRecovered, slog.Int("node", int(n.guard.Node)))
+	}
+	return nil
+}
