@@ -57,6 +57,8 @@ const (
 	EventDamageSkipped                           // topic, part, from, to (exclusive)
 	EventQuorumRecovered                         // node: on which the recovery ran
 	EventHealStarted                             // node (that is gone), and replicas or voters
+	EventDirectoryAdded                          // dir
+	EventReloadFailed                            // err
 	endOfKinds
 )
 
@@ -76,6 +78,8 @@ var kinds = [endOfKinds]events.Kind{
 	EventFlushLate:          events.FlushLate,
 	EventDirectorySlow:      events.DirectorySlow,
 	EventDirectoryOffline:   events.DirectoryOffline,
+	EventDirectoryAdded:     events.DirectoryAdded,
+	EventReloadFailed:       events.ReloadFailed,
 	EventLimitReached:       events.LimitReached,
 	EventLimitLeft:          events.LimitLeft,
 	EventClientRefused:      events.ClientRefused,

@@ -36,7 +36,8 @@ Each flag can also be set in the configuration file as "name = value", or in the
 environment as TERALOG_NAME. Flags override the environment, which overrides
 the file. teralog config check FILE prints the result.
 
-SIGHUP reloads the TLS certificates without closing connections.
+SIGHUP reloads the TLS certificates without closing connections, and adds the
+directories that were appended to data-dir in the file.
 
 Exit status: 0 after a clean shutdown, 2 for a usage error, 78 for an invalid
 setting or another broker's data directory, 74 for a failed disk, otherwise 1.
@@ -54,24 +55,20 @@ func Serve(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer
 	if err != nil {
 		return err
 	}
-	return withExitCode(serve(ctx, c, out, newLog(notes, c.LogLevel)))
-}
-
-func serve(ctx context.Context, c Config, out io.Writer, log *slog.Logger) error {
-	env, err := NewEnv(log)
+	env, err := NewEnv(newLog(notes, c.LogLevel))
 	if err != nil {
 		return err
 	}
-	return serveIn(ctx, c, env, out)
+	return withExitCode(serveIn(ctx, c, env, out, func() (Config, error) { return readServe(args, os.Environ()) }))
 }
 
 // ServeIn does what the command does, in an environment that may differ from the one
 // that NewEnv gives. Its error may have an ExitCode.
 func ServeIn(ctx context.Context, c Config, env Env, out io.Writer) error {
-	return withExitCode(serveIn(ctx, c, env, out))
+	return withExitCode(serveIn(ctx, c, env, out, nil))
 }
 
-func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
+func serveIn(ctx context.Context, c Config, env Env, out io.Writer, reread func() (Config, error)) error {
 	log := env.Log
 	env.Stop = ctx.Done()
 	manager, err := sdnotify.Open(os.LookupEnv, os.Getpid(), log)
@@ -127,7 +124,7 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer) error {
 		build.Version(), l, strings.Join(c.Dirs(), ","), c.Node, b.Cluster(), len(b.Image().Topics()))
 	serving, end := context.WithCancel(ctx)
 	defer end()
-	go b.reloadOn(serving, hangups)
+	go b.reloadOn(serving, hangups, reread)
 	return b.Run(ctx, b.notifyReady(manager, l.plain, l.String()), l.tenants...)
 }
 

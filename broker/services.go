@@ -21,6 +21,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/tier"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/storage"
 )
 
 // openServices builds the features on the open node. Each may use those before it.
@@ -79,6 +80,8 @@ type service struct {
 
 	// changed is called serially with each image, once the local replicas reflect it.
 	changed func(*coord.Image)
+	// dirAdded is called serially with each new data directory, before that is used.
+	dirAdded func(*storage.Dir)
 
 	run   func(context.Context) // gets a goroutine, except in a manual broker
 	drain func()                // shutdown has begun: complete long polls
@@ -108,6 +111,14 @@ func (l serviceList) changed(image *coord.Image) {
 	for _, s := range l {
 		if s.changed != nil {
 			s.changed(image)
+		}
+	}
+}
+
+func (l serviceList) dirAdded(d *storage.Dir) {
+	for _, s := range l {
+		if s.dirAdded != nil {
+			s.dirAdded(d)
 		}
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/trace"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -49,6 +50,11 @@ func (b *Broker) dataService() (service, error) {
 			mem.TrimPools(ctx, []*mem.Pool{b.server.Requests, b.server.Replies, dataplane.Buffers})
 		},
 		drain: b.data.Drain,
+		dirAdded: func(d *storage.Dir) {
+			b.admission.AddDir(d)
+			b.data.AddDir(d)
+			b.pollDisk(d)
+		},
 	}, nil
 }
 
@@ -72,10 +78,13 @@ func (b *Broker) openAdmission() {
 			}
 		},
 	})
-	if b.env.Manual {
-		return // simulated disks are meant to fill to the last byte
-	}
 	for _, d := range b.node.Dirs().Open() {
+		b.pollDisk(d)
+	}
+}
+
+func (b *Broker) pollDisk(d *storage.Dir) {
+	if !b.env.Manual { // simulated disks are meant to fill to the last byte
 		b.work.Every(b.work.NewDetachedQueue("a disk poll", 1, 1), time.Second, func() { b.admission.PollDisk(d) }).Wake()
 	}
 }

@@ -97,7 +97,7 @@ func (b *Broker) statusService() (service, error) {
 		routes: []console.Route{
 			console.ClusterRoute(n.ID(), n.Coord(), set, n.Now),
 			console.TextRoute("/metrics", "text/plain; version=0.0.4; charset=utf-8", b.writeMetrics),
-			console.TextRoute("/config", "text/plain; charset=utf-8", func(w io.Writer) error { return writeSettings(w, b.config.InForce()) }),
+			console.TextRoute("/config", "text/plain; charset=utf-8", b.writeConfig),
 		},
 	}, nil
 }

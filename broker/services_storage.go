@@ -31,8 +31,9 @@ func (b *Broker) compactionService() (service, error) {
 		},
 	})
 	return service{
-		metrics: b.compactor.Metrics,
-		close:   b.compactor.Close,
+		metrics:  b.compactor.Metrics,
+		close:    b.compactor.Close,
+		dirAdded: b.compactor.AddDir,
 	}, nil
 }
 
@@ -43,7 +44,7 @@ func (b *Broker) purgeService() (service, error) {
 		Interval: b.config.purgeInterval(), Rate: b.config.CompactionRate,
 	})
 	b.purger, b.data.Trimmed = s, s.Mark
-	return service{health: s.Health, metrics: s.Metrics, close: s.Close}, nil
+	return service{health: s.Health, metrics: s.Metrics, dirAdded: s.AddDir, close: s.Close}, nil
 }
 
 // purgeInterval leaves half of the time for the work itself.

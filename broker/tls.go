@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"context"
 	"crypto/tls"
 	"log/slog"
 	"net"
@@ -41,7 +40,7 @@ func (b *Broker) ServeTLS(ln net.Listener) { b.tlsListener = ln }
 // reload rereads the certificates. Open connections are not affected.
 func (b *Broker) reload() {
 	if b.certs == nil {
-		b.log.Info("there is nothing to reload: TLS is not configured")
+		b.log.Info("there is no certificate to reload: TLS is not configured")
 		return
 	}
 	if err := b.certs.Reload(time.Now()); err != nil {
@@ -49,18 +48,6 @@ func (b *Broker) reload() {
 		return
 	}
 	b.events.Record(events.CertificateLoaded, slog.String("cert", b.config.TLSCert), slog.String("expires", b.certs.Expires().UTC().Format(time.RFC3339)))
-}
-
-// reloadOn reloads at every signal until ctx is done.
-func (b *Broker) reloadOn(ctx context.Context, signals <-chan os.Signal) {
-	for {
-		select {
-		case <-signals:
-			b.reload()
-		case <-ctx.Done():
-			return
-		}
-	}
 }
 
 // listenHTTPS encrypts ln. It reads the certificate itself, because health checks

@@ -11,7 +11,7 @@ const maxRegistrationBytes = 256 << 10
 
 // RegisterBroker announces a broker process and fences the one before it. The
 // broker stays fenced until UnfenceBroker. A repeat with the same Incarnation
-// only updates the listeners.
+// only updates the listeners and adds directories.
 type RegisterBroker struct {
 	Registration
 	// Previous is the broker epoch that this registration replaces, or 0. With
@@ -42,8 +42,9 @@ func (c RegisterBroker) decide(d *decision) error {
 	}
 	switch {
 	case old.Incarnation == c.Incarnation:
-		if b := *old; !slices.Equal(b.Listeners, c.Listeners) {
-			b.Listeners = c.Listeners
+		added := filter(c.Dirs, func(dir BrokerDir) bool { return old.dir(dir.ID) == nil })
+		if b := *old; len(added) > 0 || !slices.Equal(b.Listeners, c.Listeners) {
+			b.Listeners, b.Dirs = c.Listeners, slices.Concat(b.Dirs, added)
 			d.emit(brokerSet{&b})
 		}
 		return nil

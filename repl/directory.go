@@ -65,8 +65,22 @@ func (d *directory) checkpointConfig() checkpoint.Config {
 	}
 }
 
+// AddDir adds a data directory. It must not be called during or after Close.
+func (s *Set) AddDir(dir *storage.Dir) {
+	d := newDirectory(s, dir)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.fetchClient.AddDisk(d.disk)
+	s.directories.Store(new(append(s.dirs(), d)))
+	if s.running != nil {
+		d.startLoops(s.running)
+	}
+}
+
+func (s *Set) dirs() []*directory { return *s.directories.Load() }
+
 func (s *Set) directory(dir *storage.Dir) *directory {
-	for _, d := range s.dirs {
+	for _, d := range s.dirs() {
 		if d.storage == dir {
 			return d
 		}
@@ -82,7 +96,7 @@ func (s *Set) Full(dir *storage.Dir) bool { return s.directory(dir).disk.Full() 
 
 // checkDisks looks for slow and hung disks.
 func (s *Set) checkDisks(now mem.Now) {
-	for _, d := range s.dirs {
+	for _, d := range s.dirs() {
 		d.disk.Check(now, d.busySince(now), d.oldestAppend(now))
 	}
 }

@@ -20,7 +20,7 @@ func (s *shop) gather(n int) {
 	}
 	time.Sleep(asyncEvery + mergeEvery/2)
 	synctest.Wait()
-	if s.set.dirs[0].flusher.Waiting() == 0 {
+	if s.set.dirs()[0].flusher.Waiting() == 0 {
 		s.t.Fatal("no flushes wait to be merged")
 	}
 }
@@ -35,7 +35,7 @@ func TestMergedFlush(t *testing.T) {
 		defer s.stop()
 		defer s.set.Close()
 		synced := wire.PartitionID{Topic: 77}
-		if err := s.set.Host("u", synced, s.set.dirs[0].storage, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
+		if err := s.set.Host("u", synced, s.set.dirs()[0].storage, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
 			t.Fatal(err)
 		}
 		// writes produces once to so many, and returns what their flushes took once
@@ -139,7 +139,7 @@ func TestMergedFlush(t *testing.T) {
 		if files, volume := writes(n); files != n || volume != 0 {
 			t.Fatalf("long after it: %d syncs of files, %d of the file system", files, volume)
 		}
-		if err := s.set.dirs[0].disk.Err(); err != nil {
+		if err := s.set.dirs()[0].disk.Err(); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -176,7 +176,7 @@ func TestCheckpointsRoundRobin(t *testing.T) {
 				synctest.Wait()
 			}
 			for i := range n {
-				if sync == 0 && !s.set.dirs[0].storage.Known(s.id(i)) {
+				if sync == 0 && !s.set.dirs()[0].storage.Known(s.id(i)) {
 					t.Fatalf("partition %d has no recovery point", i)
 				}
 			}
@@ -198,7 +198,7 @@ func TestMergedFlushFails(t *testing.T) {
 		}
 		time.Sleep(asyncEvery + 2*mergeEvery)
 		synctest.Wait()
-		if s.set.dirs[0].disk.Err() == nil {
+		if s.set.dirs()[0].disk.Err() == nil {
 			t.Fatal("the directory serves on")
 		}
 	})

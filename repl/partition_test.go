@@ -617,7 +617,7 @@ func TestHostTwice(t *testing.T) {
 // a partition from being led, and read.
 func TestEpochOnAFullDisk(t *testing.T) {
 	r := newRig(t, Settings{}, SetConfig{})
-	dir, log := r.set.dirs[0].storage, r.p.log.storage
+	dir, log := r.set.dirs()[0].storage, r.p.log.storage
 	for dir.Relieve() {
 	}
 	r.fs.SetCapacity(4096) // less than is taken

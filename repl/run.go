@@ -24,11 +24,16 @@ func (s *Set) startLoops(ctx context.Context) {
 	if s.closed {
 		return
 	}
-	for _, d := range s.dirs {
-		d.loops.Go(func() { d.checkpointer.Run(ctx) })
-		d.loops.Go(func() { d.flusher.RunWriteBack(ctx) })
-		d.loops.Go(func() { d.scrubber.Run(ctx) })
+	s.running = ctx
+	for _, d := range s.dirs() {
+		d.startLoops(ctx)
 	}
+}
+
+func (d *directory) startLoops(ctx context.Context) {
+	d.loops.Go(func() { d.checkpointer.Run(ctx) })
+	d.loops.Go(func() { d.flusher.RunWriteBack(ctx) })
+	d.loops.Go(func() { d.scrubber.Run(ctx) })
 }
 
 // runTimers fires the timers and checks the disks.
@@ -61,7 +66,7 @@ func (s *Set) TimersTurn(ctx context.Context) error { return s.rt.Wheel.Round(ct
 // or returns ctx's error. It does not wait for a failed directory or a closed set.
 // A healthy round lasts as long as the disk takes to flush and to unlink.
 func (s *Set) JanitorsTurn(ctx context.Context) error {
-	for _, d := range s.dirs {
+	for _, d := range s.dirs() {
 		if err := d.checkpointer.Probe(ctx); err != nil {
 			return err
 		}

@@ -424,7 +424,7 @@ func TestFlushesThatMayWait(t *testing.T) {
 			defer s.stop()
 			defer s.set.Close()
 			synced := wire.PartitionID{Topic: 77}
-			if err := s.set.Host("u", synced, s.set.dirs[0].storage, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
+			if err := s.set.Host("u", synced, s.set.dirs()[0].storage, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
 				t.Fatal(err)
 			}
 			g := shut(s.disks[0])
@@ -483,7 +483,7 @@ func TestFlushTurns(t *testing.T) {
 		synctest.Wait()
 		for i := range n {
 			id := wire.PartitionID{Topic: 77, Partition: int32(i)}
-			if err := s.set.Host("synced", id, s.set.dirs[0].storage, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
+			if err := s.set.Host("synced", id, s.set.dirs()[0].storage, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
 				t.Fatal(err)
 			}
 			p, err := s.set.Leader(id)

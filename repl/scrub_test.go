@@ -83,14 +83,14 @@ func TestScrubPass(t *testing.T) {
 	const rate = 1 << 20
 	c := SetConfig{ScrubRate: rate, ScrubEvery: time.Hour}
 	x := newScrubRig(t, c)
-	s := x.set.dirs[0].scrubber
+	s := x.set.dirs()[0].scrubber
 	const some = 5 * time.Second
 	if got, most := x.scrub(s, some), int64(some/time.Second)*rate+3*scrubBytes; got < int64(some/time.Second)*rate/2 || got > most {
 		t.Errorf("read %d bytes in %v at %d a second", got, some, rate)
 	}
 	s.Save()
 
-	again := checkpoint.NewScrubber(x.set.dirs[0].checkpointConfig())
+	again := checkpoint.NewScrubber(x.set.dirs()[0].checkpointConfig())
 	if got := x.scrub(again, time.Minute); got >= x.sealed || got < x.sealed/2 {
 		t.Errorf("after a start %d of %d bytes were read", got, x.sealed)
 	}
@@ -119,7 +119,7 @@ func TestScrubFinds(t *testing.T) {
 	if err := x.fs.FlipBit(x.file(1, 3), 950<<10, 2); err != nil { // of the batch at offset 4
 		t.Fatal(err)
 	}
-	x.scrub(x.set.dirs[0].scrubber, 2*time.Hour)
+	x.scrub(x.set.dirs()[0].scrubber, 2*time.Hour)
 	if want := []string{"damaged 1 4-5"}; !slices.Equal(x.found, want) {
 		t.Fatalf("told %q, want %q", x.found, want)
 	}
@@ -146,7 +146,7 @@ func TestScrubFinds(t *testing.T) {
 	if err := x.fs.FlipBit(x.file(1, 0), 100, 2); err != nil {
 		t.Fatal(err)
 	}
-	x.scrub(x.set.dirs[0].scrubber, 2*time.Hour)
+	x.scrub(x.set.dirs()[0].scrubber, 2*time.Hour)
 	if want := []string{"damaged 1 4-5", "damaged 1 0-1"}; !slices.Equal(x.found, want) {
 		t.Fatalf("told %q, want %q", x.found, want)
 	}
@@ -185,7 +185,7 @@ func TestScrubClosing(t *testing.T) {
 		}
 		return nil
 	})
-	x.scrub(x.set.dirs[0].scrubber, 2*time.Hour)
+	x.scrub(x.set.dirs()[0].scrubber, 2*time.Hour)
 	if p.loop.closing.Load() == nil || len(x.found) > 0 {
 		t.Fatalf("told %q", x.found)
 	}

@@ -1,6 +1,7 @@
 package repl
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -21,7 +22,6 @@ type Set struct {
 	// Constant.
 	config       SetConfig
 	rt           *sched.Runtime
-	dirs         []*directory
 	fetchClient  *fetch.Client  // fetches from leaders
 	fetchServer  *fetch.Server  // serves followers
 	repairServer *repair.Server // serves other replicas' repairs
@@ -33,6 +33,9 @@ type Set struct {
 	hostedCount int                           // with opening, at most MaxHosted
 	opening     map[wire.PartitionID]bool     // reserved and not yet hosted
 	closed      bool
+
+	directories atomic.Pointer[[]*directory] // grows under mu
+	running     context.Context              // of Run; guarded by mu
 
 	stale atomic.Bool // see SetStale
 	times Times
@@ -48,13 +51,11 @@ func NewSet(c SetConfig) *Set {
 	}
 	s := &Set{config: c.withDefaults(), opening: map[wire.PartitionID]bool{}}
 	s.rt = sched.NewRuntime(c.Clock, s.config.Log)
-	var disks []*disk.Monitor
+	s.fetchClient = fetch.NewClient(s.rt, c.Self, transport{&s.config}, nil)
+	s.directories.Store(new([]*directory))
 	for _, dir := range c.Dirs {
-		d := newDirectory(s, dir)
-		s.dirs = append(s.dirs, d)
-		disks = append(disks, d.disk)
+		s.AddDir(dir)
 	}
-	s.fetchClient = fetch.NewClient(s.rt, c.Self, transport{&s.config}, disks)
 	s.fetchServer = fetch.NewServer(s.rt, s.source)
 	s.repairServer = repair.NewServer()
 	return s
@@ -176,11 +177,11 @@ func (s *Set) Close() map[*storage.Dir][]storage.CleanEnd {
 			}
 			ends[p.dir.storage] = append(ends[p.dir.storage], p.cleanEnd)
 		}
-		for _, d := range s.dirs {
+		for _, d := range s.dirs() {
 			d.join()
 		}
 	})
-	for _, d := range s.dirs {
+	for _, d := range s.dirs() {
 		if d.disk.Err() != nil {
 			delete(ends, d.storage)
 		} else if ends[d.storage] == nil {

@@ -52,7 +52,7 @@ func TestStallingDisk(t *testing.T) {
 	const flushBytes, flushEvery, unacked = 16 << 10, 100 * time.Millisecond, 150
 	testenv.Bubble(t, func(t *testing.T) {
 		s := openShop(t, 1, 0, Settings{}, SetConfig{MaxUnacked: unacked})
-		dir := s.set.dirs[0].storage
+		dir := s.set.dirs()[0].storage
 		for i, st := range []Settings{{Flush: Async}, {Flush: Interval, FlushBytes: flushBytes, FlushEvery: flushEvery}, {Flush: Sync}} {
 			if err := s.set.Host("t", s.id(i), dir, st, 0, true, s.clock.Now()); err != nil {
 				t.Fatal(err)

@@ -100,8 +100,9 @@ type DirStats struct {
 
 // DirStats returns the counters of each directory. Any goroutine may call it.
 func (s *Set) DirStats() []DirStats {
-	all := make([]DirStats, len(s.dirs))
-	for i, d := range s.dirs {
+	dirs := s.dirs()
+	all := make([]DirStats, len(dirs))
+	for i, d := range dirs {
 		st := DirStats{Dir: d.storage, Dirty: d.flusher.DirtyBytes(), Told: d.flusher.WrittenBack(), Cache: d.storage.CacheStats()}
 		st.Scrub, st.ScrubPasses, st.ScrubFailed = d.scrubber.Stats()
 		all[i] = st

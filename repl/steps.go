@@ -40,7 +40,7 @@ func (s *Set) Steps(dst []Step, now mem.Now) []Step {
 			dst = append(dst, Step{Kind: StepTurn, ID: p.name.ID})
 		}
 	}
-	for i, d := range s.dirs {
+	for i, d := range s.dirs() {
 		d.flusher.Steps(func(id wire.PartitionID, started bool) {
 			kind := StepFlushStart
 			if started {
@@ -61,7 +61,7 @@ func (s *Set) Step(st Step, now mem.Now) {
 	p := s.get(st.ID)
 	switch {
 	case st.Kind == StepTidy:
-		s.dirs[st.Dir].checkpointer.Round(now)
+		s.dirs()[st.Dir].checkpointer.Round(now)
 	case p == nil:
 	case st.Kind == StepTurn:
 		p.Turn(now)

@@ -141,7 +141,7 @@ func TestSlowDisk(t *testing.T) {
 				}
 				time.Sleep(10 * time.Millisecond)
 			}
-			if err := s.set.dirs[0].disk.Err(); err != nil {
+			if err := s.set.dirs()[0].disk.Err(); err != nil {
 				t.Fatalf("%v: %v", mode, err)
 			}
 			if wrote := int(rate * lasts / time.Second); took < wrote/2 || took > wrote+limit+2*batch || refused == 0 {

@@ -76,8 +76,10 @@ func (l *Local) Replica(id wire.PartitionID) wire.ReplicaStatus {
 }
 
 func (l *Local) describeDirs() []wire.DirDescription {
-	dirs, spaces := make([]wire.DirDescription, len(l.Node.Dirs().Open())), l.Node.Dirs().Spaces()
-	for n, d := range l.Node.Dirs().Open() {
+	replicas := l.Node.Set().Partitions() // first, since a directory may be added
+	open := l.Node.Dirs().Open()
+	dirs, spaces := make([]wire.DirDescription, len(open)), l.Node.Dirs().Spaces()
+	for n, d := range open {
 		dirs[n] = wire.DirDescription{ID: d.ID(), Path: d.Path(), Failed: d.Failed() != nil, Replicas: int32(l.Node.Image().Hosted(d.ID()))}
 		for _, space := range spaces {
 			if space.ID == d.ID() {
@@ -85,8 +87,8 @@ func (l *Local) describeDirs() []wire.DirDescription {
 			}
 		}
 	}
-	for _, p := range l.Node.Set().Partitions() {
-		dirs[slices.Index(l.Node.Dirs().Open(), p.Dir())].Bytes += p.View().Log.Bytes()
+	for _, p := range replicas {
+		dirs[slices.Index(open, p.Dir())].Bytes += p.View().Log.Bytes()
 	}
 	return dirs
 }

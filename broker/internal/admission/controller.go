@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/teralog/teralog/broker/internal/perdir"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
@@ -42,21 +43,26 @@ type Controller struct {
 	shedder     shedder
 	topics      quotas[wire.TopicID]
 	creations   *mem.Bucket // nil: unlimited
-	disks       map[*storage.Dir]*disk
+	disks       perdir.Map[*disk]
 	refusals    [wire.NumLimits]refusals
 }
 
 // New returns a controller whose quotas are unused.
 func New(config Config) *Controller {
-	c := &Controller{config: config, disks: map[*storage.Dir]*disk{}}
+	c := &Controller{config: config}
 	c.limits.Store(new(limits))
 	c.connections.open = map[owner]int64{}
 	c.clients.allowances = map[allowance]*Quota{}
 	c.creations = newBucket(int64(config.CreateRate))
 	for _, d := range config.Dirs {
-		c.disks[d] = new(disk)
+		c.AddDir(d)
 	}
 	return c
+}
+
+// AddDir adds a data directory to those of the Config. Calls must not overlap.
+func (c *Controller) AddDir(dir *storage.Dir) {
+	c.disks.Add(dir, new(disk))
 }
 
 // Traffic says which quotas a request counts towards.

@@ -67,8 +67,8 @@ func (c *Controller) PollDisk(d *storage.Dir) {
 	used := 100 * float64(total-free) / float64(total)
 	old := c.DiskLevel(d)
 	level := c.config.Watermarks.next(old, used)
-	c.disks[d].usedPercent.Store(int64(used))
-	c.disks[d].level.Store(uint32(level))
+	c.disks.Get(d).usedPercent.Store(int64(used))
+	c.disks.Get(d).level.Store(uint32(level))
 	if level != old {
 		c.config.OnWatermark(level > old, slog.String("dir", d.Path()), slog.Int("used_percent", int(used)),
 			slog.Int64("free", free), slog.String("limit", max(level, old).String()))
@@ -76,7 +76,7 @@ func (c *Controller) PollDisk(d *storage.Dir) {
 }
 
 // DiskLevel returns the level of d at the last poll.
-func (c *Controller) DiskLevel(d *storage.Dir) Level { return Level(c.disks[d].level.Load()) }
+func (c *Controller) DiskLevel(d *storage.Dir) Level { return Level(c.disks.Get(d).level.Load()) }
 
 // CheckDisk returns DISK_FULL if d has reached limit.
 func (c *Controller) CheckDisk(d *storage.Dir, limit Level) error {
@@ -85,6 +85,6 @@ func (c *Controller) CheckDisk(d *storage.Dir, limit Level) error {
 	}
 	return &wire.Error{
 		Code: wire.CodeDiskFull, RetryAfter: time.Second, Limit: wire.LimitDiskFull,
-		Message: fmt.Sprintf("the disk of %s is %d %% full; %v is %d %%", d.Path(), c.disks[d].usedPercent.Load(), limit, c.config.Watermarks.percent(limit)),
+		Message: fmt.Sprintf("the disk of %s is %d %% full; %v is %d %%", d.Path(), c.disks.Get(d).usedPercent.Load(), limit, c.config.Watermarks.percent(limit)),
 	}
 }

@@ -12,7 +12,7 @@ import (
 func (c *Controller) DiskHealth(r *health.Report, d *storage.Dir, noSpace bool) {
 	const command, advice = "teralog node ls --dirs", "; add space, trim topics or move partitions"
 	level := c.DiskLevel(d)
-	usage := fmt.Sprintf("the disk of %s is %d %% full and has reached %v", d.Path(), c.disks[d].usedPercent.Load(), level)
+	usage := fmt.Sprintf("the disk of %s is %d %% full and has reached %v", d.Path(), c.disks.Get(d).usedPercent.Load(), level)
 	switch {
 	case level >= Refuse:
 		r.Problem("disk_full", usage+", so writes are refused"+advice, command)

@@ -57,7 +57,7 @@ func (c *Controller) WriteMetrics(w *metrics.Writer) {
 	}
 	w.Counter("teralog_shed_total", "Batches and partition reads refused in favour of topics of higher priority.", float64(c.shedder.shed.Load()))
 	w.Family("teralog_directory_mark", metrics.Gauge, "Disk watermark reached: 0 none, 1 disk-warn, 2 disk-refuse, 3 disk-protect.", "dir")
-	for _, d := range c.config.Dirs {
+	for _, d := range c.disks.Dirs() {
 		w.Sample(float64(c.DiskLevel(d)), d.Path())
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/perdir"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -39,7 +40,7 @@ type Compactor struct {
 	// partition must keep its tombstones for a copy outside the replica set.
 	Hold func(wire.PartitionID) wire.Offset
 
-	workers  map[*storage.Dir]*worker
+	workers  perdir.Map[*worker]
 	requests requests
 
 	passes, failures, read, written, freed, removed atomic.Int64
@@ -47,18 +48,23 @@ type Compactor struct {
 
 // New starts a compactor on c.Work.
 func New(config Config) *Compactor {
-	c := &Compactor{Config: config, workers: map[*storage.Dir]*worker{}}
+	c := &Compactor{Config: config}
 	c.requests.byPartition = map[*repl.Partition]*request{}
 	for _, dir := range c.Dirs {
-		c.workers[dir] = newWorker(c, dir)
+		c.AddDir(dir)
 	}
 	return c
 }
 
+// AddDir adds a data directory to those of the Config. Calls must not overlap.
+func (c *Compactor) AddDir(dir *storage.Dir) {
+	c.workers.Add(dir, newWorker(c, dir))
+}
+
 // Close abandons the passes that are waiting for their next step.
 func (c *Compactor) Close() {
-	for _, dir := range c.Dirs {
-		c.workers[dir].close()
+	for _, w := range c.workers.Values() {
+		w.close()
 	}
 }
 

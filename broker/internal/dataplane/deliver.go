@@ -36,7 +36,7 @@ func (f *Fetch) deliver() {
 
 func (s *span) verified() bool { return s.remote || s.Sound() }
 
-func (f *Fetch) diskOf(s *span) *disk { return f.plane.disks[f.partitions[s.index].Dir()] }
+func (f *Fetch) diskOf(s *span) *disk { return f.plane.disks.Get(f.partitions[s.index].Dir()) }
 
 // Fill copies the response's batches to p if that needs no disk. Only Inline
 // may call it.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/perdir"
 	"github.com/teralog/teralog/broker/internal/trace"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
@@ -54,7 +55,7 @@ type Plane struct {
 	cpu        *work.Queue
 	validators *work.Queue
 	watches    *mem.Budget // of all fetch sessions
-	disks      map[*storage.Dir]*disk
+	disks      perdir.Map[*disk]
 	shards     []shard
 	count      struct {
 		batches, bytes, records, fetched, fetchedRecords mem.Counter
@@ -90,7 +91,7 @@ var (
 
 // New returns a plane and adds its queues to c.Work.
 func New(c Config) *Plane {
-	d := &Plane{Config: c, disks: map[*storage.Dir]*disk{}, shards: make([]shard, c.Parallelism)}
+	d := &Plane{Config: c, shards: make([]shard, c.Parallelism)}
 	for i := range d.shards {
 		s := &d.shards[i].delayed
 		s.woken, s.wheel = c.Work.NewQueue("a fetch", 1, c.MaxDelayed), c.Work.NewWheel()
@@ -99,16 +100,21 @@ func New(c Config) *Plane {
 	d.validators = c.Work.NewQueue("a validator", c.Parallelism, maxValidations)
 	d.watches = mem.NewBudget(maxWatches)
 	for _, dir := range c.Dirs {
-		d.disks[dir] = &disk{c.Work.NewDetachedQueue("a disk read", c.IOWorkers, maxJobs), newThrottle(c.CatchUpRate)}
+		d.AddDir(dir)
 	}
 	return d
+}
+
+// AddDir adds a data directory to those of the Config. Calls must not overlap.
+func (d *Plane) AddDir(dir *storage.Dir) {
+	d.disks.Add(dir, &disk{d.Work.NewDetachedQueue("a disk read", d.IOWorkers, maxJobs), newThrottle(d.CatchUpRate)})
 }
 
 // CPU returns the queue for work such as decompression.
 func (d *Plane) CPU() *work.Queue { return d.cpu }
 
 // IO returns the queue for reads that may wait for the disk of dir.
-func (d *Plane) IO(dir *storage.Dir) *work.Queue { return d.disks[dir].io }
+func (d *Plane) IO(dir *storage.Dir) *work.Queue { return d.disks.Get(dir).io }
 
 // Leader returns a partition that this broker leads and that is online.
 func (d *Plane) Leader(id wire.PartitionID) (*repl.Partition, error) {

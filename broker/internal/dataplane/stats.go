@@ -99,7 +99,7 @@ func (d *deliveryTimes) each(visit func(topic string, l *mem.Latency)) {
 func (d *Plane) Load() float64 {
 	share := func(q *work.Queue) float64 { return float64(q.Len()) / float64(q.Cap()) }
 	load := max(float64(d.Memory.Used())/float64(d.Memory.Max()), share(d.cpu), share(d.validators))
-	for _, dir := range d.Dirs {
+	for _, dir := range d.disks.Dirs() {
 		if dir.Failed() == nil {
 			load = max(load, share(d.IO(dir)))
 		}

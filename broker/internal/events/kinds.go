@@ -18,6 +18,8 @@ var (
 	FlushLate          = Kind{"flush_late", slog.LevelWarn, "flush is late", false}
 	DirectorySlow      = Kind{"directory_slow", slog.LevelWarn, "data directory is slow", false}
 	DirectoryOffline   = Kind{"directory_offline", slog.LevelError, "data directory failed", false}
+	DirectoryAdded     = Kind{"directory_added", slog.LevelInfo, "data directory added", false}
+	ReloadFailed       = Kind{"reload_failed", slog.LevelError, "cannot apply the changed configuration", false}
 	LimitReached       = Kind{"limit_reached", slog.LevelWarn, "limit reached", true}
 	LimitLeft          = Kind{"limit_left", slog.LevelInfo, "back below the limit", true}
 	ClientRefused      = Kind{"client_refused", slog.LevelWarn, "client refused", true}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -15,7 +16,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// Dirs is a node's data directories. Which of them are open is fixed at startup; one
+// Dirs is a node's data directories. After startup the list only grows; one
 // that fails later stays in the list. It is safe for concurrent use from then on.
 type Dirs struct {
 	config *Config
@@ -26,6 +27,11 @@ type Dirs struct {
 	absent   []wire.UUID // used before and not open now, but they may return
 
 	reports atomic.Pointer[[]wire.DirReport] // the last measurement of space
+
+	grown  atomic.Pointer[[]*storage.Dir] // open and the added ones; nil without any
+	adding sync.Mutex                     // held by AddDir, also while it waits for a disk
+	mu     sync.Mutex                     // orders additions and shutdown
+	sealed bool
 }
 
 // An unusableDir could not be opened because of a disk fault. The node starts without it.
@@ -47,14 +53,28 @@ var (
 )
 
 // Open returns the directories that were opened. The caller must not change the slice.
-func (ds *Dirs) Open() []*storage.Dir { return ds.open }
+func (ds *Dirs) Open() []*storage.Dir {
+	if all := ds.grown.Load(); all != nil {
+		return *all
+	}
+	return ds.open
+}
+
+// Paths returns the configured directories, and then the added ones.
+func (ds *Dirs) Paths() []string {
+	paths := slices.Clip(ds.config.Dirs)
+	for _, d := range ds.Open()[len(ds.open):] {
+		paths = append(paths, d.Path())
+	}
+	return paths
+}
 
 // Metadata returns the directory that holds the metadata log.
-func (ds *Dirs) Metadata() *storage.Dir { return ds.open[0] }
+func (ds *Dirs) Metadata() *storage.Dir { return ds.Open()[0] }
 
 // ByID returns an open directory, or nil.
 func (ds *Dirs) ByID(id wire.UUID) *storage.Dir {
-	for _, d := range ds.open {
+	for _, d := range ds.Open() {
 		if d.ID() == id {
 			return d
 		}
@@ -64,10 +84,10 @@ func (ds *Dirs) ByID(id wire.UUID) *storage.Dir {
 
 // Status describes every configured directory.
 func (ds *Dirs) Status() (all []DirStatus) {
-	for _, path := range ds.config.Dirs {
+	for _, path := range ds.Paths() {
 		s := DirStatus{Path: path, Err: errNotOpened}
-		if i := slices.IndexFunc(ds.open, func(d *storage.Dir) bool { return d.Path() == path }); i >= 0 {
-			s.Open, s.Err = ds.open[i], ds.open[i].Failed()
+		if i := slices.IndexFunc(ds.Open(), func(d *storage.Dir) bool { return d.Path() == path }); i >= 0 {
+			s.Open, s.Err = ds.Open()[i], ds.Open()[i].Failed()
 		}
 		all = append(all, s)
 	}
@@ -76,15 +96,15 @@ func (ds *Dirs) Status() (all []DirStatus) {
 
 // Clean reports whether every directory was last closed by a clean shutdown.
 func (ds *Dirs) Clean() bool {
-	return !slices.ContainsFunc(ds.open, func(d *storage.Dir) bool { return !d.Start().Clean })
+	return !slices.ContainsFunc(ds.Open(), func(d *storage.Dir) bool { return !d.Start().Clean })
 }
 
 // forReplicas returns the directories that may hold replicas.
 func (ds *Dirs) forReplicas() []*storage.Dir {
 	if ds.config.MetadataOnly {
-		return ds.open[1:]
+		return ds.Open()[1:]
 	}
-	return ds.open
+	return ds.Open()
 }
 
 // noneLeft reports whether every directory for replicas has failed.
@@ -108,7 +128,7 @@ func metadataLost(err error) error {
 // takeOffline fails a directory so that the others can continue. It returns false for
 // the metadata's directory, and for an error that is no disk fault.
 func (ds *Dirs) takeOffline(d *storage.Dir, err error) bool {
-	if d == ds.open[0] || !isDiskFault(err) {
+	if d == ds.Open()[0] || !isDiskFault(err) {
 		return false
 	}
 	d.Fail(err)
@@ -180,7 +200,7 @@ func (ds *Dirs) Spaces() (all []coord.DirSpace) {
 
 // registration lists the directories for the controller.
 func (ds *Dirs) registration() (all []coord.BrokerDir) {
-	for _, d := range ds.open {
+	for _, d := range ds.Open() {
 		all = append(all, coord.BrokerDir{ID: d.ID(), Path: d.Path(), Start: d.Start().Number, MetadataOnly: !slices.Contains(ds.forReplicas(), d)})
 	}
 	for _, id := range ds.absent {
@@ -192,7 +212,7 @@ func (ds *Dirs) registration() (all []coord.BrokerDir) {
 // close writes the clean marker of each directory in ends, and abandons the others.
 func (ds *Dirs) close(ends map[*storage.Dir][]storage.CleanEnd) error {
 	var errs []error
-	for _, d := range ds.open {
+	for _, d := range ds.Open() {
 		if list, ok := ends[d]; ok {
 			errs = append(errs, d.Close(list))
 		} else {

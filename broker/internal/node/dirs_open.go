@@ -77,13 +77,17 @@ func (ds *Dirs) findEmpty(paths []string) (empty []string, err error) {
 	return empty, nil
 }
 
+// options returns how to open one of count directories.
+func (ds *Dirs) options(cluster wire.UUID, count int) storage.DirOptions {
+	return storage.DirOptions{
+		Node: ds.config.ID, Cluster: cluster, Boot: ds.env.Boot, Format: true, NewID: ds.env.NewID,
+		Reserve: cmp.Or(ds.config.Reserve, -1), Files: ds.config.MaxFiles.segmentFiles(count),
+	}
+}
+
 // openOne opens one data directory, or formats it.
 func (ds *Dirs) openOne(path string, cluster wire.UUID) error {
-	o := storage.DirOptions{
-		Node: ds.config.ID, Cluster: cluster, Boot: ds.env.Boot, Format: true, NewID: ds.env.NewID,
-		Reserve: cmp.Or(ds.config.Reserve, -1), Files: ds.config.MaxFiles.segmentFiles(len(ds.config.Dirs)),
-	}
-	d, err := storage.OpenDir(ds.env.FS, path, o)
+	d, err := storage.OpenDir(ds.env.FS, path, ds.options(cluster, len(ds.config.Dirs)))
 	if errors.Is(err, storage.ErrLocked) {
 		return fmt.Errorf("another process uses the data directory %s: %w", path, err)
 	}
@@ -146,7 +150,7 @@ func (ds *Dirs) checkMounted(empty []string) (known []wire.UUID, err error) {
 
 // saveList records the node's directories, before a new one holds any data.
 func (ds *Dirs) saveList(known []wire.UUID) error {
-	for _, d := range ds.open {
+	for _, d := range ds.Open() {
 		if !slices.Contains(known, d.ID()) {
 			known = append(known, d.ID())
 		}

@@ -19,7 +19,7 @@
 //	config, node      what a node is given, and what it offers
 //	start, stop       the order of startup, handover and shutdown
 //	control           timers, fatal errors, and waiting during startup
-//	dirs, dirs_open   the data directories
+//	dirs, dirs_*      the data directories
 //	descriptors       the budget of open files
 //	founding          founding or joining a cluster
 //	generation        rejoining after a recovery of the quorum

@@ -38,6 +38,7 @@ func (n *Node) HandOver(done func()) {
 
 // Close flushes and closes every log, and writes the clean markers last.
 func (n *Node) Close() error {
+	n.dirs.seal()
 	n.disconnect()
 	defer stopLoop(n.stopReplicas) // last, since it detects a hung disk
 	ends, first := n.set.Close(), n.dirs.Metadata()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/health"
 	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/perdir"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -35,7 +36,7 @@ type Config struct {
 // A Service purges one broker's replicas. It is safe for concurrent use.
 type Service struct {
 	Config
-	workers  map[*storage.Dir]*worker
+	workers  perdir.Map[*worker]
 	rewrites atomic.Int64
 
 	mu        sync.Mutex
@@ -55,19 +56,24 @@ type target struct {
 
 // New starts a service on c.Work.
 func New(c Config) *Service {
-	s := &Service{Config: c, workers: map[*storage.Dir]*worker{}, unsaved: map[wire.PartitionID]wire.Offset{}, targets: map[wire.PartitionID]target{}}
+	s := &Service{Config: c, unsaved: map[wire.PartitionID]wire.Offset{}, targets: map[wire.PartitionID]target{}}
 	s.nextRound = c.Now().Mono + min(c.Interval, 10*time.Second) // a restart must not postpone it
 	for _, dir := range c.Dirs {
-		s.workers[dir] = newWorker(s, dir)
+		s.AddDir(dir)
 	}
 	c.Work.Every(c.Work.NewQueue("a round of purges", 1, 1), time.Second, s.tick)
 	return s
 }
 
+// AddDir adds a data directory to those of the Config. Calls must not overlap.
+func (s *Service) AddDir(dir *storage.Dir) {
+	s.workers.Add(dir, newWorker(s, dir))
+}
+
 // Close stops the work. The next start removes its temporary files.
 func (s *Service) Close() {
-	for _, dir := range s.Dirs {
-		s.workers[dir].close()
+	for _, w := range s.workers.Values() {
+		w.close()
 	}
 }
 
@@ -83,8 +89,10 @@ func (s *Service) tick() {
 	if len(ops) > 0 {
 		s.Submit(coord.Put{Ops: ops[:min(len(ops), maxOps)]}, func(coord.Result, error) {}) // a later tick repeats it
 	}
-	for i := 0; busy && i < len(s.Dirs); i++ {
-		s.workers[s.Dirs[i]].task.Wake()
+	for _, w := range s.workers.Values() {
+		if busy {
+			w.task.Wake()
+		}
 	}
 }
 
@@ -127,7 +135,7 @@ func (s *Service) Local(req *wire.PurgeRequest) *wire.PurgeResponse {
 		resp.Pending = fmt.Sprintf("the replica on node %d is offline or has not caught up", s.Node)
 		return resp
 	}
-	defer s.workers[p.Dir()].task.Wake()
+	defer s.workers.Get(p.Dir()).task.Wake()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if t, known := s.targets[req.ID]; !known || t.before < req.Before || t.done && p.View().Log.Unpurged(req.Before) {

@@ -59,8 +59,20 @@ type job struct {
 
 var errPanic = wire.Errorf(wire.CodeInternal, "internal error; see the broker's log")
 
+func (r *Reconciler) addDisk(d *storage.Dir) {
+	r.disks.Add(d, &disk{dir: d, queue: r.Work.NewQueue("replicas", 1, 3), found: map[place]storage.FoundPartition{}})
+}
+
+// AddDir offers the controller a new, empty directory that the replica set already has.
+func (r *Reconciler) AddDir(d *storage.Dir) {
+	r.post(func() {
+		r.addDisk(d)
+		r.added = append(r.added, coord.BrokerDir{ID: d.ID(), Path: d.Path(), Start: d.Start().Number})
+	})
+}
+
 func (r *Reconciler) disk(id wire.UUID) *disk {
-	for _, d := range r.disks {
+	for _, d := range r.disks.Values() {
 		if d.dir.ID() == id {
 			return d
 		}

@@ -43,7 +43,7 @@ func (r *Reconciler) enter(p phase) {
 
 func (r *Reconciler) advancePhase() {
 	self, s := r.image.Broker(r.self), &r.senders.lifecycle
-	settled := len(r.changing) == 0 && !slices.ContainsFunc(r.disks, func(d *disk) bool { return d.running })
+	settled := len(r.changing) == 0 && !slices.ContainsFunc(r.disks.Values(), func(d *disk) bool { return d.running })
 	switch r.phase {
 	case recovering, unregistered:
 		if settled && r.image.Level() > coord.Level1 {
@@ -64,8 +64,11 @@ func (r *Reconciler) advancePhase() {
 			r.send(s, coord.UnfenceBroker{Node: r.self, Epoch: r.Epoch()}, nil)
 		}
 	case serving:
-		if r.free(s) && slices.ContainsFunc(r.Registration.Listeners, func(l coord.Listener) bool { return self.Addr(l.Name) != l.Addr }) {
-			r.send(s, coord.RegisterBroker{Registration: r.Registration, Previous: self.Epoch}, nil)
+		moved := slices.ContainsFunc(r.Registration.Listeners, func(l coord.Listener) bool { return self.Addr(l.Name) != l.Addr })
+		if r.free(s) && (moved || len(self.Dirs) < len(r.Registration.Dirs)+len(r.added)) {
+			cmd := coord.RegisterBroker{Registration: r.Registration, Previous: self.Epoch}
+			cmd.Dirs = slices.Concat(cmd.Dirs, r.added)
+			r.send(s, cmd, nil)
 		}
 	case stopping:
 		if r.stopped != nil {

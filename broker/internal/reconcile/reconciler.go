@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/perdir"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -72,7 +73,8 @@ type Reconciler struct {
 	image       *coord.Image
 	announced   *coord.Image                  // last passed to subscriber
 	subscriber  func(old, image *coord.Image) // nil before Subscribe
-	disks       []*disk
+	disks       perdir.Map[*disk]             // others may read the list
+	added       []coord.BrokerDir             // since the start
 	replicas    map[wire.PartitionID]*replica
 	dirty       idSet // to reconcile in this pass
 	changing    idSet // assigned a role that their view does not show yet
@@ -117,7 +119,7 @@ func New(c Config) *Reconciler {
 	r.initMover()
 	r.task = c.Work.NewQueue("reconcile", 1, 1).NewTask(r.pass)
 	for _, d := range c.Dirs {
-		r.disks = append(r.disks, &disk{dir: d, queue: c.Work.NewQueue("replicas", 1, 3), found: map[place]storage.FoundPartition{}})
+		r.addDisk(d)
 	}
 	return r
 }
@@ -127,7 +129,7 @@ func New(c Config) *Reconciler {
 // become orphans. ready is called once the broker can serve.
 func (r *Reconciler) Start(ready func()) error {
 	image := r.Coord.Image()
-	for _, d := range r.disks {
+	for _, d := range r.disks.Values() {
 		if err := r.sortFound(d, image); err != nil && !r.DirError(d.dir, err) {
 			return err
 		}
@@ -220,7 +222,7 @@ func (r *Reconciler) pass() {
 		r.reconcile(id)
 	}
 	clear(r.dirty)
-	for _, d := range r.disks {
+	for _, d := range r.disks.Values() {
 		r.startBatch(d)
 	}
 	r.confirmRoles()
@@ -262,7 +264,7 @@ func (r *Reconciler) releaseWaiters() {
 	for id := range r.changing {
 		busy[id.Topic] = true
 	}
-	for _, d := range r.disks {
+	for _, d := range r.disks.Values() {
 		for _, j := range d.batch {
 			busy[j.id.Topic] = true
 		}
@@ -284,7 +286,7 @@ func (r *Reconciler) releaseWaiters() {
 func (r *Reconciler) topicFailure(topic wire.TopicID) error {
 	t := r.image.TopicByID(topic)
 	if t == nil {
-		for _, d := range r.disks {
+		for _, d := range r.disks.Values() {
 			if err := d.undeleted[topic]; err != nil {
 				return wire.Errorf(wire.CodeOffline, "the topic is deleted; its files are still there, to be removed at the next start: %v", err)
 			}

@@ -114,7 +114,10 @@ func (r *Reconciler) reportDirs() {
 
 // FailureUnreported reports whether a directory has failed or stalled, and the metadata
 // does not show that yet. It never will if the metadata log is on the same disk.
-func (r *Reconciler) FailureUnreported(d *storage.Dir) bool { return r.disk(d.ID()).unreported.Load() }
+func (r *Reconciler) FailureUnreported(d *storage.Dir) bool {
+	known := r.disk(d.ID())
+	return known != nil && known.unreported.Load()
+}
 
 // reportReplicas takes broken replicas out of their ISR, and gives the log ends
 // that an election is waiting for.

@@ -36,7 +36,7 @@ func (r *Reconciler) sweep() {
 		return
 	}
 	s.busy = true
-	r.disks[0].queue.Submit(func() {
+	r.disks.Values()[0].queue.Submit(func() {
 		var gone []wire.TopicID
 		for _, t := range topics {
 			if len(gone) < coord.MaxBatch && !r.holds(t) {

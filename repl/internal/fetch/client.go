@@ -22,7 +22,7 @@ type Client struct {
 	rt        *sched.Runtime
 	self      wire.NodeID
 	transport Transport
-	disks     []*disk.Monitor // all of the node's
+	disks     atomic.Pointer[[]*disk.Monitor] // all of the node's
 
 	brokerEpoch atomic.Int64             // 0 until the broker is registered
 	tokens      atomic.Uint64            // the highest number given to a session or a token
@@ -35,8 +35,13 @@ type Client struct {
 
 // NewClient returns the client of node self.
 func NewClient(rt *sched.Runtime, self wire.NodeID, t Transport, disks []*disk.Monitor) *Client {
-	return &Client{rt: rt, self: self, transport: t, disks: disks, fetchers: map[route]*fetcher{}}
+	c := &Client{rt: rt, self: self, transport: t, fetchers: map[route]*fetcher{}}
+	c.disks.Store(&disks)
+	return c
 }
+
+// AddDisk adds one of the node's disks. Calls must not overlap.
+func (c *Client) AddDisk(d *disk.Monitor) { c.disks.Store(new(append(*c.disks.Load(), d))) }
 
 // BrokerEpoch returns the epoch of this node's registration, or 0.
 func (c *Client) BrokerEpoch() int64 { return c.brokerEpoch.Load() }

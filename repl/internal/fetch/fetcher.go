@@ -167,7 +167,7 @@ func (f *fetcher) credits() (least, most int) {
 
 // backlogged reports whether a working disk has too many bytes left to append.
 func (f *fetcher) backlogged() bool {
-	return slices.ContainsFunc(f.client.disks, func(d *disk.Monitor) bool { return f.pending[d] >= maxPendingBytes && !d.Stalled() })
+	return slices.ContainsFunc(*f.client.disks.Load(), func(d *disk.Monitor) bool { return f.pending[d] >= maxPendingBytes && !d.Stalled() })
 }
 
 // beginSession starts a session and queues every position for it.
@@ -227,7 +227,7 @@ func (f *fetcher) received(session uint64, took time.Duration, resp *wire.Replic
 		bytes += len(results[i].Data)
 	}
 	f.client.Charge(f.lane, bytes)
-	inline := bytes <= maxInlineBytes && len(f.client.disks) == 1
+	inline := bytes <= maxInlineBytes && len(*f.client.disks.Load()) == 1
 	f.mu.Lock()
 	if session == f.session {
 		f.inFlight--
@@ -247,7 +247,7 @@ func (f *fetcher) received(session uint64, took time.Duration, resp *wire.Replic
 	}
 	f.mu.Lock()
 	if f.holds--; bytes > 0 {
-		f.window.deferred = slices.ContainsFunc(f.client.disks, func(d *disk.Monitor) bool { return f.pending[d] > 0 })
+		f.window.deferred = slices.ContainsFunc(*f.client.disks.Load(), func(d *disk.Monitor) bool { return f.pending[d] > 0 })
 	}
 	f.mu.Unlock()
 	f.send()

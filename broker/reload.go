@@ -1,0 +1,57 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/events"
+)
+
+// reloadOn reloads the certificates and data-dir at every signal until ctx is done.
+// reread returns the configuration as the next start would see it, and may be nil.
+func (b *Broker) reloadOn(ctx context.Context, signals <-chan os.Signal, reread func() (Config, error)) {
+	for {
+		select {
+		case <-signals:
+		case <-ctx.Done():
+			return
+		}
+		if b.reload(); reread == nil {
+			continue
+		}
+		c, err := reread()
+		if err == nil {
+			err = b.AddDataDirs(c)
+		}
+		if err != nil {
+			b.events.Record(events.ReloadFailed, slog.Any("err", err))
+		}
+	}
+}
+
+// AddDataDirs takes the empty directories into service that c lists after those in use.
+// It ignores c's other settings, and waits for the disks. The controller learns of the
+// directories soon afterwards. The next start must list them too.
+func (b *Broker) AddDataDirs(c Config) error {
+	current, wanted := b.node.Dirs().Paths(), c.Dirs()
+	if len(wanted) < len(current) || !slices.Equal(wanted[:len(current)], current) {
+		return fmt.Errorf("without a restart, data-dir can only be extended at its end; in use are %q", current)
+	}
+	for _, path := range wanted[len(current):] {
+		if err := b.node.AddDir(path, b.services.dirAdded); err != nil {
+			return fmt.Errorf("add the data directory %q: %w", path, err)
+		}
+	}
+	return nil
+}
+
+// writeConfig writes the settings in force.
+func (b *Broker) writeConfig(w io.Writer) error {
+	c := b.config
+	c.DataDirs = slices.Concat(c.DataDirs, b.node.Dirs().Paths()[len(c.Dirs()):])
+	return writeSettings(w, c.InForce())
+}
