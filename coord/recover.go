@@ -165,9 +165,13 @@ func (p Partition) recovered(lost []wire.NodeID, floor wire.Epoch) *Partition {
 	if !mem.Mutant("recovery reuses leader epochs") {
 		p.LeaderEpoch = max(p.LeaderEpoch, floor) + epochGap
 	}
-	p.PartitionEpoch++
+	p.PartitionEpoch += epochGap
 	return &p
 }
+
+// PredatesRecovery reports whether p was in the recovered metadata. It is meaningful only
+// soon after a recovery, before a newer partition has changed thousands of times.
+func (p *Partition) PredatesRecovery() bool { return p.PartitionEpoch >= epochGap }
 
 // MinISRWithout returns t's min.insync.replicas after a recovery without the lost
 // brokers. Only the built-in default is lowered; the controller raises it again.

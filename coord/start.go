@@ -3,6 +3,7 @@ package coord
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/teralog/teralog/coord/internal/raftstore"
@@ -83,6 +84,9 @@ func (c *Coord) lead(self raft.Peer, now mem.Now) error {
 		}
 		return fmt.Errorf("the metadata log belongs to nodes %v, but node %v was started without peers", m.Voters, self)
 	}
+	// The only voter has no one to pull from, and its caller cannot dial before Open returns.
+	c.loop.puller.next = math.MaxInt64
+	defer func() { c.loop.puller.next = 0 }()
 	const turns = 100 // more than an election timeout, and what follows it
 	for range turns {
 		if s := c.loop.driver.Status(); s.Leads && s.Applied == s.Last {

@@ -33,6 +33,16 @@ func TestQuickStart(t *testing.T) {
 		t.Fatal("the page shows no output to check")
 	}
 
+	got := strings.Split(runScript(t, script), separator)
+	for i := range want {
+		if want[i] != "" && got[i] != want[i] {
+			t.Errorf("block %d printed\n%swant\n%s", i+1, got[i], want[i])
+		}
+	}
+}
+
+// runScript runs bash in the repository, on free ports, and returns its output.
+func runScript(t *testing.T, script string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-exo", "pipefail", "-c", withFreePorts(t, script))
@@ -50,12 +60,7 @@ func TestQuickStart(t *testing.T) {
 		syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // the brokers that the script left running
 		t.Fatalf("%v\n%s\n%s", err, &stdout, &stderr)
 	}
-	got := strings.Split(stdout.String(), separator)
-	for i := range want {
-		if want[i] != "" && got[i] != want[i] {
-			t.Errorf("block %d printed\n%swant\n%s", i+1, got[i], want[i])
-		}
-	}
+	return stdout.String()
 }
 
 // withFreePorts replaces each distinct loopback address in script with a free one.

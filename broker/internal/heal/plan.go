@@ -99,7 +99,7 @@ func (p *plan) moves() (moves []coord.Move) {
 		case p.moving+len(moves) >= maxMoving:
 			return moves
 		case !known:
-			p.block(id, "its leader did not report its size")
+			p.block(id, "no in-sync replica reported its size")
 		case len(candidates) == 0:
 			p.block(id, "no other broker has space for it below disk-warn")
 		default:

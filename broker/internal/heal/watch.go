@@ -14,6 +14,7 @@ import (
 type watch struct {
 	timing bool
 	node   wire.NodeID
+	epoch  int64 // reveals a return between two observations
 	since  time.Duration
 }
 
@@ -38,10 +39,10 @@ func (w *watch) observe(down []*coord.Broker, after, now time.Duration) (due *co
 		return nil, nil // the decommission does the same
 	case b.Stopping || b.Draining:
 		return nil, []finding{blocked("node %d was shut down or drained on purpose; start or decommission it", b.Node)}
-	case before.timing && before.node == b.Node:
+	case before.timing && before.node == b.Node && before.epoch == b.Epoch:
 		*w = before
 	default:
-		*w = watch{timing: true, node: b.Node, since: now}
+		*w = watch{timing: true, node: b.Node, epoch: b.Epoch, since: now}
 	}
 	if left := after - (now - w.since); left > 0 {
 		return nil, []finding{{"heal_waiting", fmt.Sprintf("node %d is replaced in %v unless it returns", b.Node, left.Round(time.Second)), "teralog node ls"}}

@@ -21,6 +21,10 @@ func (r *Reconciler) sortFound(d *disk, image *coord.Image) error {
 		state := image.Partition(found.ID)
 		var err error
 		switch {
+		case r.keepUnassigned && state != nil && !state.PredatesRecovery():
+			// Internal topics and added partitions get the same ids and epochs each time
+			// they are created, so replication could not tell the two logs apart.
+			err = d.dir.Orphan(found.Path)
 		case t != nil && found.Err != nil:
 			r.note("%s cannot be opened: %v", found.Path, found.Err)
 			d.found[at] = found

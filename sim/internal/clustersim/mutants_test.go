@@ -79,3 +79,8 @@ func findMutants(t *testing.T, mutants []string, run func(uint64, io.Writer) wor
 		})
 	}
 }
+
+func TestDisasterMutants(t *testing.T) {
+	findMutants(t, []string{"recovery reuses leader epochs", "old quorum ignores a recovery"}, runLostQuorum)
+	findMutants(t, []string{"several brokers healed at once"}, runHealing)
+}

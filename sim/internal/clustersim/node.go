@@ -229,6 +229,9 @@ func (p *process) afterWork() {
 		p.restartLater()
 	case p.failure != nil && p.retired:
 		p.crash(false)
+	case errors.Is(p.failure, broker.ErrRejoin):
+		p.crash(false)
+		p.restartLater()
 	case p.failure != nil:
 		if !p.diskFaulty && !p.outOfSpace() {
 			c.Violate("node %d gave up: %v", p.id, p.failure)

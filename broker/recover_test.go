@@ -1,0 +1,228 @@
+package broker_test
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/broker/internal/recovery"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+func recoverOn(disk storage.FS, args ...string) (string, error) {
+	var out strings.Builder
+	env := broker.Env{FS: disk, Now: mem.NewClock().Now, NewID: func() (id wire.UUID) {
+		rand.Read(id[:])
+		return id
+	}}
+	err := broker.RecoverIn(context.Background(), append(args, "--data-dir", "data"), env, &out)
+	return fmt.Sprint(&out, err), err
+}
+
+func (r clusterRig) recover(n int, want string, args ...string) {
+	r.t.Helper()
+	if out, _ := recoverOn(r.Disk(n), args...); !strings.Contains(out, want) {
+		r.t.Fatalf("%q: want %q in\n%s", args, want, out)
+	}
+}
+
+func (r clusterRig) startFails(n int, want error) {
+	r.t.Helper()
+	if err := r.TryRestart(n); !errors.Is(err, want) {
+		r.t.Fatalf("error %v, want %v", err, want)
+	}
+}
+
+func (r clusterRig) killAll() {
+	for i := range r.Addrs() {
+		if r.Broker(i+1) != nil {
+			r.Kill(i + 1)
+		}
+	}
+}
+
+func (r clusterRig) place(via int, topic wire.TopicID, nodes ...wire.NodeID) {
+	r.t.Helper()
+	id := wire.PartitionID{Topic: topic}
+	r.ok(r.Call(via, &wire.AlterClusterRequest{Action: wire.ClusterMove, Moves: []wire.PartitionMove{{ID: id, Replicas: nodes}}}, new(wire.AlterClusterResponse)))
+	r.Await("the move ends", func() bool { return slices.Equal(r.Broker(via).Image().Partition(id).Replicas, nodes) })
+}
+
+func (r clusterRig) awaitSuperseded(n int) {
+	r.t.Helper()
+	r.Await("the broker is refused", func() bool {
+		_, err := r.Disk(n).Stat("data/superseded")
+		return err == nil
+	})
+}
+
+func TestRecoverFromLevel2(t *testing.T) {
+	withCluster(t, 3, func(r clusterRig) {
+		r.create("a", 1, 3)
+		r.place(3, r.create("gone", 1, 1), 1)
+		_, err := r.client.CreateTopic(r.t.Context(), client.TopicSpec{Name: "strict", Partitions: 1, Settings: []wire.Setting{{Key: "min.insync.replicas", Value: "2"}}})
+		r.ok(err)
+		r.write("a", 0, 5)
+		r.recover(3, "stop the broker first", "--yes")
+		r.killAll()
+		r.Disk(3).AfterOp(func(op storage.Op) {
+			if op.Changes() && op.Kind != storage.OpOpen && op.Name != "data/lock" {
+				r.t.Errorf("a refusal or a dry run did %+v", op)
+			}
+		})
+		r.recover(3, "add --yes")
+		r.recover(3, "needs no recovery", "--yes", "--lost", "1")
+		r.recover(3, "not another member", "--yes", "--lost", "1,3")
+		r.recover(3, `"partitions_without_replica":["gone/0"],"topics_min_isr_lowered":["a"],"topics_blocked":["strict"]`, "--dry-run", "-o", "json")
+		r.Disk(3).AfterOp(nil)
+		r.recover(3, "rises from 2 to 3", "--yes")
+		r.recover(3, "only voter already", "--yes")
+		r.Restart(3)
+		r.write("a", 5, 10)
+		r.expect("a", 10)
+		r.create("new", 1, 0)
+		r.write("new", 0, 1)
+
+		r.Wipe(1)
+		r.startFails(1, broker.ErrRejoin)
+		r.Restart(1)
+		if r.awaitISR(3, "strict", 2); r.state(3, "gone").Leader != wire.NoNode {
+			r.t.Fatal("an empty replica was elected")
+		}
+	}, func(_ *broker.Config, e *broker.Env) { e.Level = coord.Level2 })
+}
+
+func TestRecoverFromStaleMetadataDeletesNothing(t *testing.T) {
+	withCluster(t, 5, func(r clusterRig) {
+		moved := r.create("moved", 1, 1)
+		r.place(5, moved, 1)
+		r.create("a", 1, 5)
+		r.create("grown", 1, 5)
+		grow := func(via int) {
+			r.ok(r.Call(via, &wire.AlterTopicRequest{Action: wire.TopicAddPartitions, Name: "grown", Partitions: 2}, new(wire.AlterTopicResponse)))
+		}
+		time.Sleep(time.Second)
+		r.Kill(5)
+		r.write("a", 0, 5)
+		r.place(4, moved, 4)
+		grow(4)
+		r.create("unknown", 1, 5)
+		r.write("unknown", 0, 5)
+		r.killAll()
+		r.recover(5, "now the only voter", "--yes", "--lost", "1,2,3")
+		r.Restart(5)
+		grow(5)
+		r.startFails(4, broker.ErrRejoin)
+		r.Restart(4)
+		r.expect("a", 5) // from node 4
+		r.Await("the new partition is replicated", func() bool { return r.Broker(5).Image().Topic("grown").States[1].InSync(4) })
+		if orphans, err := r.Disk(4).ReadDir("data/orphans"); len(orphans) != 3 {
+			r.t.Fatalf("orphans %v: %v", orphans, err)
+		}
+	})
+}
+
+func TestOldMajorityStopsOnContact(t *testing.T) {
+	withCluster(t, 3, func(r clusterRig) {
+		r.killAll()
+		r.recover(3, "now the only voter", "--yes")
+		r.Restart(1, 2) // nothing can tell them yet
+		r.create("theirs", 1, 2)
+		r.Restart(3)
+		r.awaitSuperseded(1)
+		r.awaitSuperseded(2)
+		if r.Broker(3).Image().Topic("theirs") != nil {
+			r.t.Fatal("metadata passed between the generations")
+		}
+		r.killAll()
+		r.startFails(1, recovery.ErrSuperseded)
+		r.recover(2, "belongs to the old quorum", "--yes")
+	})
+}
+
+func TestLaterRecoveryWins(t *testing.T) {
+	withCluster(t, 3, func(r clusterRig) {
+		r.killAll()
+		for _, n := range []int{3, 2} {
+			time.Sleep(time.Second)
+			r.recover(n, "now the only voter", "--yes")
+			r.Restart(n)
+		}
+		r.awaitSuperseded(3)
+		r.Kill(3)
+		r.create("a", 1, 1)
+	})
+}
+
+func TestRecoverSurvivesACrashAtEveryStep(t *testing.T) {
+	withCluster(t, 3, func(r clusterRig) {
+		r.create("a", 1, 3)
+		r.write("a", 0, 3)
+		r.Kill(1)
+		r.Kill(2)
+		r.Stop(3)
+		disks := []*storage.MemFS{r.Disk(3)}
+		crashing := r.Disk(3).Clone()
+		crashing.AfterOp(func(op storage.Op) {
+			if op.Changes() && op.Kind != storage.OpOpen {
+				disks = append(disks, crashing.Clone())
+				for _, disk := range crashing.Crashes(4) {
+					disks = append(disks, disk)
+				}
+			}
+		})
+		_, err := recoverOn(crashing, "--yes")
+		r.ok(err)
+		interrupted := 0
+		for i, disk := range disks {
+			_, absent := disk.Stat("data/generation")
+			if out, _ := recoverOn(disk, "--dry-run"); absent != nil && strings.Contains(out, "already") {
+				r.t.Fatalf("crash %d: the new log is in the old generation", i)
+			} else if absent == nil && !strings.Contains(out, "already") {
+				if _, err := startSurvivor(disk); err == nil || !strings.Contains(err.Error(), "run it again") {
+					r.t.Fatalf("crash %d: %v", i, err)
+				}
+				interrupted++
+			}
+			_, err := recoverOn(disk, "--yes")
+			r.ok(err)
+			b, err := startSurvivor(disk)
+			r.ok(err)
+			if p := b.Image().Topic("a").States[0]; p.Leader != 3 || p.LossOffset != 3 {
+				r.t.Fatalf("crash %d: %+v", i, p)
+			}
+		}
+		if t.Log(len(disks), "crashes"); interrupted == 0 {
+			r.t.Fatal("none fell between the two steps")
+		}
+	})
+}
+
+func startSurvivor(disk storage.FS) (*broker.Broker, error) {
+	c := broker.DefaultConfig()
+	c.Node, c.DataDirs, c.Reserve, c.PeerListen = 3, []string{"data"}, 0, testcluster.PeerAddr(3)
+	return broker.New(c, broker.Env{
+		FS: disk, Manual: true, Now: mem.NewClock().Now, Log: slog.New(slog.DiscardHandler), NewID: func() wire.UUID { return wire.UUID{1} },
+		Connect: func(string, func(broker.PeerConn, error)) {},
+	})
+}
+
+func TestOnlyVoterRestartsBesideAnObserver(t *testing.T) {
+	withCluster(t, 1, func(r clusterRig) {
+		r.Join()
+		r.Stop(1)
+		r.Restart(1)
+	})
+}
