@@ -29,7 +29,7 @@ systemctl() { # on node 3
 }
 trap 'tail -n 15 ?.log' ERR
 export TERALOG_SERVERS=${listen[3]}
-start 1; start 2; start 3
+start 1; start 2; systemctl start
 teralog cluster health --exit-when-healthy
 teralog topic create orders -p 1
 echo first | teralog produce orders
@@ -40,7 +40,7 @@ teralog acl allow --principal alice --topic orders --op read
 lose 1; lose 2
 %[1]s
 echo third | teralog produce orders --txn checkout
-test "$(teralog consume orders -g billing --until-end | xargs)" = "second third"
+test "$(teralog consume orders -g billing --until-end -f '%%v ' | xargs)" = "second third"
 teralog delay ls orders -o json | grep orders
 teralog acl ls | grep alice
 teralog audit ls | grep cluster.recover
@@ -61,7 +61,7 @@ until grep ready: 4.log; do sleep 0.1; done
 lose 2
 until teralog events | grep 'heal_started.*replicas'; do sleep 0.2; done
 %[4]s
-test "$(teralog consume orders --from start --until-end | xargs)" = "first second third"
+test "$(teralog consume orders --from start --until-end -f '%%v ' | xargs)" = "first second third"
 lose 1; lose 3; lose 4
 `
 
