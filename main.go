@@ -45,6 +45,7 @@ var commands = []command{
 	{"txn", "list, describe and abort transactions", cli.Txn},
 	{"delay", "list and cancel delayed records", cli.Delay},
 	{"mirror", "copy topics from another cluster, and promote the copies", cli.Mirror},
+	{"backup", "back the cluster up while it serves, and restore it", cli.Backup},
 	{"user", "create, list and delete users", cli.User},
 	{"acl", "allow, deny and check access", cli.ACL},
 	{"quota", "limit tenants, users and topics", cli.Quota},

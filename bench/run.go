@@ -73,6 +73,7 @@ var workloads = []workload{
 	{"mirror", "throughput of a mirror across a long link", benchMirror},
 	{"compaction", "speed and memory of compacting 10 million keys", benchCompaction},
 	{"tier", "uploads and remote reads against plain PUT and GET", benchTier},
+	{"backup", "the pause, rate and memory of a backup", benchBackup},
 	{"group", "rebalances, rate and latency of consumer groups; handler workers", benchGroup},
 	{"limits", "this machine's baselines for network, disk and CPU", benchLimits},
 	{"scale", "load from several processes or hosts, in one report", benchScale},

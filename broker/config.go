@@ -100,6 +100,10 @@ type Config struct {
 	TierCredentials string // auto, container or instance
 	TierCache       int64  // bytes of memory for remote reads; 0: 128 MiB
 	TierUploads     int    // partitions that upload at once; 0: 4
+
+	BackupRoot     string // the URL under which all backups must be; "": any; "none": no backups
+	BackupEndpoint string // "": TierEndpoint
+	BackupRegion   string // "": TierRegion
 }
 
 // DefaultConfig is what `teralog serve` runs with when nothing is configured.
@@ -148,6 +152,9 @@ func DefaultConfig() Config {
 // Check returns an error if settings that are each right do not fit together.
 func (c *Config) Check() error {
 	if _, err := c.tierStore(nil); err != nil {
+		return err
+	}
+	if err := c.checkBackups(); err != nil {
 		return err
 	}
 	mine := slices.ContainsFunc(c.Peers, func(p PeerAddr) bool { return p.Node == c.Node })

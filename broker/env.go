@@ -27,7 +27,7 @@ type Env struct {
 	Now   func() mem.Now
 	Clock *mem.Clock // drives the loops of coord and repl; nil in a manual broker
 	Log   *slog.Logger
-	// TierFS holds a file:// object store; nil: FS.
+	// TierFS holds the file:// object stores of the tier and of backups; nil: FS.
 	TierFS storage.FS
 	// MaxFiles is how many descriptors the process may have; 0: no limit.
 	MaxFiles int

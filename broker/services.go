@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/admin"
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/auth"
+	"github.com/teralog/teralog/broker/internal/backup"
 	"github.com/teralog/teralog/broker/internal/compactor"
 	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/broker/internal/coordinators"
@@ -40,6 +41,7 @@ func (b *Broker) openServices() error {
 		b.adminService,
 		b.healService,
 		b.mirrorService,
+		b.backupService,
 		b.nativeService,
 		b.statusService,
 		b.kafkaService, // last
@@ -68,6 +70,7 @@ type features struct {
 	admin        *admin.Service
 	local        *admin.Local
 	mirrors      *mirror.Service
+	backups      *backup.Service
 	native       *native.Server
 }
 

@@ -56,7 +56,7 @@ func (b *Broker) reportAccept(err error) {
 func (b *Broker) nativeService() (service, error) {
 	b.native = native.NewServer(native.Config{
 		Node: b.node, Admission: b.admission, Logins: b.logins, Security: b.security,
-		Data: b.data, Coordinators: b.coordinators, Damage: b.damage, Mirrors: b.mirrors,
+		Data: b.data, Coordinators: b.coordinators, Damage: b.damage, Mirrors: b.mirrors, Backups: b.backups,
 		Topics: b.topics, Cluster: b.admin, Local: b.local,
 		Logs: &admin.Logs{Node: b.node, Topics: b.topics, Data: b.data, Compactor: b.compactor, Purger: b.purger, Tier: b.tier},
 	}, b.server)

@@ -90,6 +90,7 @@ var clusterCommands = [...]clusterCommand{
 	35: CopyFence{},
 	36: AlterDefaults{},
 	37: placed{Command: AddPartitions{}},
+	38: ImportTopic{},
 }
 
 const commandVersion = 1

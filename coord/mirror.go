@@ -14,9 +14,10 @@ type MirrorRole uint8
 // The roles. Users may switch between the first two; only MirrorTopic begins or
 // ends the third, because the logs must be prepared for that.
 const (
-	MirrorNone   MirrorRole = iota // clients
-	MirrorSealed                   // no one; open transactions still end
-	MirrorTarget                   // a mirror
+	MirrorNone      MirrorRole = iota // clients
+	MirrorSealed                      // no one; open transactions still end
+	MirrorTarget                      // a mirror
+	MirrorRestoring                   // the restore of a backup, by ImportTopic; no one reads it either
 )
 
 // KeyMirrorRole is the topic setting that holds the role.
@@ -72,6 +73,8 @@ func (c MirrorTopic) decide(d *decision) error {
 	switch {
 	case err != nil:
 		return err
+	case old.Config.Mirror == MirrorRestoring:
+		return errRestoring(old)
 	case old.Internal() || c.Promote != (old.Config.Mirror == MirrorTarget) || len(c.Rewind) > 0 && len(c.Rewind) != len(old.States):
 		return wire.Errorf(wire.CodeConflict, "topic %s has changed", old.Name)
 	}

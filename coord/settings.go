@@ -227,8 +227,8 @@ var level2Settings = []TopicSetting{
 		"with tier=on, local size of a partition above which uploaded segments are removed from the brokers' disks")),
 	measure(keyMinISR, "1", 1, MaxReplicas, func(c *TopicConfig) *int64 { return &c.MinISR }, parseWhole, formatWhole,
 		"in-sync replicas needed to commit a record; the default is 2 for topics with three or more replicas"),
-	choice(KeyMirrorRole, []string{"none", "sealed", "target"}, func(c *TopicConfig) *MirrorRole { return &c.Mirror },
-		"who writes the topic: clients, no one, or a mirror; set by the mirror commands"),
+	choice(KeyMirrorRole, []string{"none", "sealed", "target", "restoring"}, func(c *TopicConfig) *MirrorRole { return &c.Mirror },
+		"who writes the topic: clients, no one, a mirror, or a restore; set by the mirror and backup commands"),
 	{
 		Key: "pool", Default: none, Bounds: "NAME, " + none,
 		Doc:    "the pool of brokers that holds the topic; none means the brokers without a pool",

@@ -94,6 +94,8 @@ func (c AlterTopic) altered(image *Image, old *Topic) (*Topic, error) {
 		return nil, err
 	}
 	switch {
+	case (old.Config.Mirror == MirrorRestoring) != (t.Config.Mirror == MirrorRestoring):
+		return nil, errRestoringRole
 	case (old.Config.Mirror == MirrorTarget) != (t.Config.Mirror == MirrorTarget):
 		return nil, errMirrorRole
 	case old.Config.Tiered && !t.Config.Tiered:
@@ -180,6 +182,8 @@ func (c AddPartitions) decide(d *decision) error {
 		return err
 	case t.Internal():
 		return invalid("the internal topic %s has a fixed number of partitions", t.Name)
+	case t.Config.Mirror == MirrorRestoring:
+		return errRestoring(t)
 	case int(c.Total) <= len(t.States) || c.Total > MaxTopicPartitions:
 		return invalid("%s has %d partitions; the new total must be above that and at most %d, not %d", t.Name, len(t.States), MaxTopicPartitions, c.Total)
 	}

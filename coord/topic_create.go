@@ -50,6 +50,9 @@ func (c CreateTopic) create(d *decision, byMirror bool) (err error) {
 	if t.Config, t.Settings, err = d.image.acceptSettings(c.Settings, t.inherited...); err != nil {
 		return err
 	}
+	if t.Config.Mirror == MirrorRestoring {
+		return errRestoringRole
+	}
 	if t.Config.Mirror == MirrorTarget && !byMirror {
 		return errMirrorRole
 	}

@@ -33,6 +33,8 @@ func (c DeleteTopic) decide(d *decision) error {
 		return err
 	case t.Internal():
 		return invalid("the internal topic %s cannot be deleted", t.Name)
+	case t.Config.Mirror == MirrorRestoring:
+		return errRestoring(t)
 	case t.Config.Protected:
 		return invalid("topic %[1]s is protected; to delete it, first run `teralog topic alter %[1]s -c protected=false`", t.Name)
 	case t.Config.TrashPeriod > 0:

@@ -31,6 +31,8 @@ type directory struct {
 	loops      sync.WaitGroup // the goroutines of checkpointer, write-back and scrubber
 	slowWrites mem.Breaker    // refuses writes while disk.Delay is too long
 
+	retentionHeld atomic.Bool
+
 	// The cached result of oldestAppend, and when it was computed.
 	appendAge, appendAgeAt atomic.Int64
 }

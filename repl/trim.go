@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/pending"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -74,10 +75,19 @@ func (l *localLog) retentionBound() wire.Offset { return min(l.offsets.stable, l
 
 // applyRetention drops the segments that exceed the topic's limits.
 func (l *localLog) applyRetention(now mem.Now) {
-	if l.storage.Retain(now, l.retentionBound()) {
+	if !l.dir.retentionHeld.Load() && l.storage.Retain(now, l.retentionBound()) {
 		l.checkpoints.MarkChanged()
 	}
 	if held := l.storage.Withheld(); l.stats.withheld.Swap(held) == 0 && held > 0 {
 		l.events.emit(Event{Kind: RetentionHeld, Bytes: held})
+	}
+}
+
+// HoldRetention suspends or resumes retention in the logs of a directory.
+func (s *Set) HoldRetention(dir *storage.Dir, hold bool) {
+	for _, d := range s.dirs() {
+		if d.storage == dir {
+			d.retentionHeld.Store(hold)
+		}
 	}
 }

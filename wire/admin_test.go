@@ -24,6 +24,8 @@ func adminMessages() []Message {
 		&AlterClusterResponse{},
 		&SetClientQuotasRequest{uuid, []ClientQuota{{"u", "c", FetchRate, 1024}}, true},
 		&SetClientQuotasResponse{},
+		&BackupRequest{`{"action":"status"}`},
+		&BackupResponse{"{}"},
 		&NodeStatusRequest{[]PartitionID{id}},
 		&NodeStatusResponse{replicas, dirs, 1, []string{"plaintext"}},
 	}

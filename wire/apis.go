@@ -96,6 +96,8 @@ const (
 	APISetClientQuotas API = 71
 
 	APICheckMirror API = 72
+
+	APIBackup API = 73 // both listeners
 )
 
 // apis has one row per API.
@@ -191,6 +193,8 @@ var apis = [...]struct {
 	APISetClientQuotas: {"SetClientQuotas", 0, 0, fresh[SetClientQuotasRequest], fresh[SetClientQuotasResponse], 40},
 
 	APICheckMirror: {"CheckMirror", 0, 0, fresh[CheckMirrorRequest], fresh[CheckMirrorResponse], 40},
+
+	APIBackup: {"Backup", 0, 0, fresh[BackupRequest], fresh[BackupResponse], 4},
 }
 
 func fresh[T any, P interface {

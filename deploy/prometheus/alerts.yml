@@ -214,6 +214,18 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} met a missing or damaged object; the event tier_failed has the offsets"
+      - alert: TeralogBackupFailed
+        expr: max without (instance) (teralog_backup_failed) == 1
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "the latest backup failed; see teralog backup status"
+      - alert: TeralogBackupOverdue
+        expr: max without (instance) (teralog_backup_overdue) == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "no scheduled backup has succeeded for two intervals; see teralog backup status"
 
   - name: teralog-groups
     rules:

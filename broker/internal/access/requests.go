@@ -138,6 +138,7 @@ var requests = map[wire.API]rule{
 	wire.APIDescribeCluster: onCluster(wire.OpDescribe),
 	wire.APIHealth:          onCluster(wire.OpDescribe),
 	wire.APISkipDamage:      on(skipDamage),
+	wire.APIBackup:          on(backup),
 	wire.APIEvents:          onCluster(wire.OpDescribe),
 	wire.APIListUsers:       onCluster(wire.OpDescribe),
 	wire.APIListACLs:        onCluster(wire.OpDescribe),

@@ -39,6 +39,8 @@ type Compactor struct {
 	// Hold, if set before the broker serves, returns the offset from which a
 	// partition must keep its tombstones for a copy outside the replica set.
 	Hold func(wire.PartitionID) wire.Offset
+	// Paused, likewise, reports that only a repair may start a pass.
+	Paused func() bool
 
 	workers  perdir.Map[*worker]
 	requests requests
@@ -94,6 +96,11 @@ func (c *Compactor) plan(p *repl.Partition, l *storage.Log, now mem.Now) (*stora
 		o.CleanedByAll = min(o.CleanedByAll, c.Hold(p.ID()))
 	}
 	target := max(c.requests.target(p), p.WantedCompaction())
+	if c.Paused != nil && c.Paused() {
+		if target = p.WantedCompaction(); max(l.View().Cleaned(), v.Start) >= target {
+			return nil, nil
+		}
+	}
 	if max(l.View().Cleaned(), v.Start) < target {
 		o.Stable, o.MinLag, o.DirtyRatio = min(o.Stable, target), 0, 0 // the replica that chose target has applied the lag
 	}

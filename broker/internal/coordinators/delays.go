@@ -44,6 +44,9 @@ func newDelays(c Config, txns *Txns) *Delays {
 			if failback, _ := n.Image().Rewind(id); failback > max(acknowledged, 0) && l.lossEpoch(id) <= acknowledged {
 				return // a promotion makes the log forget its producers
 			}
+			if n.Image().ImportEpoch(id.Topic) > max(acknowledged, 0) && l.lossEpoch(id) <= acknowledged {
+				return // a restored log knows only the producers that have records in it
+			}
 			c.Events.Record(events.DelaysLost, slog.Uint64("id", uint64(id.Topic)), slog.Int("part", int(id.Partition)))
 		},
 	})
@@ -51,6 +54,9 @@ func newDelays(c Config, txns *Txns) *Delays {
 	txns.enlist(c, coord.DelaysTopic, d.coordinator.EndTxn, d.coordinator.ListStaged)
 	return d
 }
+
+// Coordinator returns the coordinator of the shards led here.
+func (d *Delays) Coordinator() *delay.Coordinator { return d.coordinator }
 
 // Schedule stores records until they are due. It applies the target topic's rules now,
 // so that the release cannot be refused for them.

@@ -1,8 +1,11 @@
 package dataplane
 
 import (
+	"strings"
+
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/backupapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,6 +21,14 @@ func (d *Plane) ResolveFor(who *admission.Caller, op wire.Op, image *coord.Image
 	}
 	if err := who.Authorize(op, wire.ResourceTopic, t.Name); err != nil {
 		return nil, err
+	}
+	if t.Config.Mirror == coord.MirrorRestoring {
+		return nil, wire.Errorf(wire.CodeOffline, "topic %s is being restored; see `teralog backup status`", t.Name)
+	}
+	if t.Config.Mirror == coord.MirrorSealed && op != wire.OpDescribe && strings.HasPrefix(t.Name, backupapi.AuditPrefix) {
+		if err := who.Authorize(wire.OpRead, wire.ResourceCluster, ""); err != nil { // as for the cluster's own trail
+			return nil, err
+		}
 	}
 	return t, nil
 }

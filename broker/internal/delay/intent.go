@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -82,6 +83,9 @@ func (m *machine) setBatch(i *intent, b *intentBuilder) {
 // takeDue moves due records from t's pages into a new intent and logs the changes
 // to the pages. If none is due it sets the timer instead.
 func (m *machine) takeDue(t *target) bool {
+	if m.hold.Active() && !mem.Mutant("release during a backup's cut") {
+		return false // its end sets the timer
+	}
 	limit, horizon := releaseBytes, m.horizon()
 	if m.intentBytes > maxIntentBytes {
 		limit = smallReleaseBytes

@@ -26,6 +26,7 @@ type machine struct {
 	pages    map[wire.Offset]*page
 	sessions map[wire.UUID]session
 	intakes  intakes
+	hold     shard.Hold
 
 	staged       map[wire.ProducerID][]stagedPage
 	verifying    []*verification

@@ -173,6 +173,7 @@ func lostSequence(err error) bool {
 
 // restart moves the intent to a new producer epoch.
 func (m *machine) restart(t *target) {
+	m.hold.End() // the target may get a batch that the log of a cut does not describe
 	t.timer.Stop()
 	t.epoch, t.sequence = t.epoch+1, 0
 	m.intentBytes -= len(t.intent.batch)

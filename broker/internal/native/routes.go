@@ -56,6 +56,7 @@ func (s *Server) clientHandlers() node.Handlers {
 		wire.APIDescribeTier:   handle(s, s.Logs.DescribeTier),
 		wire.APIRestoreTopic:   handle(s, s.Logs.RestoreTopic),
 		wire.APISkipDamage:     handle(s, s.Damage.Skip),
+		wire.APIBackup:         handle(s, s.Backups.Serve),
 
 		wire.APIDescribeCluster: handle(s, s.Cluster.DescribeCluster),
 		wire.APIListPartitions:  handle(s, s.Cluster.ListPartitions),
@@ -99,6 +100,7 @@ func (s *Server) PeerHandlers() node.Handlers {
 		wire.APIEvents:          handlePeer(s.Local.Events),
 		wire.APICompact:         handlePeer(s.Logs.CompactFollower),
 		wire.APIPurge:           handlePeer(s.Logs.PurgeReplica),
+		wire.APIBackup:          handlePeer(s.Backups.ServePeer),
 		wire.APIDescribeMirrors: handlePeer(mirrors.describeLocal),
 		wire.APIReadAudit:       s.flushAudit,
 

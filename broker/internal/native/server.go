@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/admin"
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/auth"
+	"github.com/teralog/teralog/broker/internal/backup"
 	"github.com/teralog/teralog/broker/internal/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/metrics"
@@ -35,6 +36,7 @@ type Config struct {
 	Coordinators *coordinators.Set
 	Damage       *coordinators.Damage
 	Mirrors      *mirror.Service
+	Backups      *backup.Service
 
 	Topics  *admin.Topics
 	Cluster *admin.Service

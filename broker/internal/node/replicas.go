@@ -63,6 +63,9 @@ func replicaSettings(t *coord.Topic) repl.Settings {
 	case coord.FlushSync:
 		s.Flush = repl.Sync
 	}
+	if c.Mirror == coord.MirrorRestoring { // a power cut must not shorten a log that was found whole
+		s.Mirrored, s.Flush = true, repl.Sync
+	}
 	return s
 }
 

@@ -43,8 +43,9 @@ func (r *Replicas) Partitions() int {
 
 // State implements Topic.
 func (r *Replicas) State(partition int32) State {
-	place := r.Image().TopicByID(r.ID).Partitions[partition]
-	suspended := r.Set.Suspended(wire.PartitionID{Topic: r.ID, Partition: partition})
+	topic := r.Image().TopicByID(r.ID)
+	place := topic.Partitions[partition]
+	suspended := topic.Config.Mirror == coord.MirrorRestoring || r.Set.Suspended(wire.PartitionID{Topic: r.ID, Partition: partition})
 	st := State{Leader: place.Leader == r.Node && !suspended, Epoch: place.Epoch}
 	if v := r.view(partition); v != nil {
 		st.Start, st.End, st.Committed, st.EpochBefore = v.Start, v.End, v.Committed, v.Log.EpochBefore

@@ -25,7 +25,7 @@ func (k *retention) expires(r ref) bool {
 func (a *archiver) retention(v *repl.View, t *coord.Topic, ptr pointer, now mem.Now) retention {
 	k, c := retention{start: ptr.start, before: math.MinInt64}, &t.Config
 	wall := a.clock.read(now, max(ptr.manifest.maxAppend, v.Log.LastAppendTime()), c.RetentionAge)
-	if t.Trashed() {
+	if t.Trashed() || a.RetentionHeld != nil && a.RetentionHeld() {
 		return k
 	}
 	if c.RetentionAge > 0 {

@@ -27,6 +27,9 @@ type Config struct {
 	Now     func() mem.Now
 	NewID   func() wire.UUID
 
+	// RetentionHeld, if set before the broker serves, reports that no object may expire now.
+	RetentionHeld func() bool
+
 	Image        func() *coord.Image
 	Replica      func(wire.PartitionID) *repl.Partition
 	Submit       func(coord.Command, func(coord.Result, error))

@@ -23,6 +23,7 @@ type machine struct {
 	byProducer map[wire.ProducerID]*entry
 	expiry     *shard.Timer // nil before Start
 	lossEpoch  wire.Epoch   // the newest that may have begun without some of the shard's records
+	hold       commitHold
 }
 
 // An entry is a state and the work in progress on it.
@@ -90,6 +91,7 @@ func (m *machine) Close(err error) {
 	if m.expiry == nil {
 		return
 	}
+	m.hold.close(err)
 	m.c.ids.Add(-int64(len(m.byName)))
 	for _, name := range m.names() {
 		e := m.byName[name]

@@ -121,6 +121,7 @@ func (m *machine) marked(e *entry, r *round, done []wire.PartitionID, err error)
 func (m *machine) complete(e *entry) {
 	e.timer.Reset(completionPause)
 	e.complete()
+	m.hold.landed(e)
 	m.c.setActive(e, false)
 	waiting := e.parked
 	e.round, e.parked = nil, nil

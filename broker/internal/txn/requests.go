@@ -217,6 +217,8 @@ func (m *machine) end(p Producer, commit bool, done func(Producer, error)) {
 		m.grant(p, done) // the retry of a commit that preceded the fencing
 	case err != nil:
 		m.refuse(fail, err)
+	case e.phase == wire.TxnOpen && commit && m.hold.Active():
+		m.deferCommit(e, p, done)
 	case e.phase == wire.TxnOpen && commit && m.c.config.Rewound(e.partitions, e.rewinds):
 		m.decide(e, revoked)
 		m.refuse(fail, errRewound)

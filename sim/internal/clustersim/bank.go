@@ -29,6 +29,8 @@ type bank struct {
 	ready   bool
 	working int // tellers
 
+	restoredAt int64 // when the topic was restored from a backup, ms
+
 	positions [bankPartitions]wire.Offset // of the auditor
 	audits    int                         // counts its restarts
 }
@@ -122,7 +124,7 @@ func (w *bank) audit(n int32, round int, epoch wire.Epoch) {
 			c.Violate("%s: the auditor at offset %d got %v", c.name(w.partition(n)), at.Offset, r.Code)
 		}
 		for _, b := range c.splitBatches(r.Data) {
-			if m, ok := b.Marker(); ok && m.Number == 0 {
+			if m, ok := b.Marker(); ok && m.Number == 0 && (m.Commit || b.AppendTime() > w.restoredAt) {
 				w.sawRepair(b)
 			}
 			if epoch = b.LeaderEpoch(); !b.Control() && !slices.ContainsFunc(r.Aborted, func(a wire.AbortedTxn) bool { return a.Covers(b) }) {

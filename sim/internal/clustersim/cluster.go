@@ -118,6 +118,9 @@ type cluster struct {
 // Run runs one seed. The trace, if not nil, gets every event.
 func Run(seed uint64, trace io.Writer) world.Report {
 	c := newCluster(seed, trace)
+	if c.OneIn("plan backups", 32) {
+		return runBackups(seed, trace)
+	}
 	size := []struct{ nodes, voters int }{{3, 3}, {3, 3}, {3, 3}, {3, 3}, {5, 3}, {5, 5}}[c.Rand("plan").IntN(6)]
 	c.lasting = c.OneIn("plan lasting", 8)
 	c.blackouts = c.OneIn("plan", 4) && !c.lasting

@@ -55,6 +55,15 @@ var standaloneMutants = []string{
 	"time index entry one batch late",
 }
 
+var backupMutants = []string{
+	"backup skips the cut",
+	"backup does not wait for markers",
+	"lapsed hold accepted",
+	"release during a backup's cut",
+	"delays cut with the groups",
+}
+
+func TestBackupMutants(t *testing.T)     { findMutants(t, backupMutants, runBackups) }
 func TestMutants(t *testing.T)           { findMutants(t, mutants, Run) }
 func TestStandaloneMutants(t *testing.T) { findMutants(t, standaloneMutants, RunOne) }
 

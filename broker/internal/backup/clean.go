@@ -1,0 +1,72 @@
+package backup
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/backup/repo"
+	"github.com/teralog/teralog/internal/backupapi"
+)
+
+// clean removes what the job has made obsolete, and ends it.
+func (d *driver) clean(done func(error)) {
+	switch d.job.Action {
+	case backupapi.Verify:
+		d.end()(done)
+	case backupapi.Restore:
+		d.discardTopics(done)
+	default:
+		d.removeObjects(done)
+	}
+}
+
+// removeObjects confirms the job between each listing and the deletions that follow from
+// it. A deposed controller could otherwise take a later, running backup for an abandoned one.
+func (d *driver) removeObjects(done func(error)) {
+	var obsolete []repo.Entry
+	var garbage []string
+	confirm := d.enter(cleaning)
+	d.sequence(done,
+		do(func() (err error) {
+			obsolete, err = d.obsolete()
+			return err
+		}),
+		confirm,
+		do(func() (err error) {
+			for _, e := range obsolete {
+				if err := d.repo.Remove(e); err != nil {
+					return err
+				}
+			}
+			garbage, err = d.repo.Garbage(repo.Series(d.job.ID))
+			return err
+		}),
+		confirm,
+		do(func() error { return cmp.Or(d.repo.Delete(garbage), d.repo.AbortUploads(d.job.ID)) }),
+		d.end())
+}
+
+// obsolete returns the backups to remove: the job's own if it failed or is to be deleted,
+// those that this cluster abandoned, and the scheduled ones beyond the number to keep.
+// A failure spares a manifest: metadata that has gone back, as in the recovery of a lost
+// quorum, can revive the job of a complete backup.
+func (d *driver) obsolete() (remove []repo.Entry, _ error) {
+	all, err := d.repo.List()
+	j, kept := &d.job, 1
+	for _, e := range slices.Backward(all) {
+		switch {
+		case e.ID == j.ID && (j.Action == backupapi.Delete || j.Failure == cancelled || j.Failure != "" && e.Manifest == 0):
+			remove = append(remove, e)
+		case e.ID == j.ID || repo.Series(e.ID) != d.s.state().Series:
+		case e.Manifest == 0:
+			remove = append(remove, e)
+		case j.scheduled() && j.Failure == "":
+			if sum, err := d.repo.Summary(e); err == nil && sum.Scheduled {
+				if kept++; kept > j.Request.Keep {
+					remove = append(remove, e)
+				}
+			}
+		}
+	}
+	return remove, err
+}

@@ -1,0 +1,15 @@
+// Package backup copies a serving cluster to an object store, and restores it.
+//
+// The metadata holds at most one job (state.go). The controller drives it (driver.go),
+// and the leaders of the partitions move the records (worker.go). Neither keeps anything
+// that a successor needs: the store shows what is uploaded, and the logs what is restored.
+//
+// A backup is a prefix of every log, including those of the group and delay
+// coordinators. cut.go chooses the prefixes so that they are consistent. Until they are
+// uploaded, compaction, retention and trims wait (pins.go). An upload that finds its
+// prefix changed all the same asks for a new cut, which reuses what it can.
+//
+// A restore appends the same batches, with their offsets, leader epochs and producers, to
+// topics that clients cannot use yet. The coordinators then load their logs as after a
+// failover. The transaction coordinator starts empty, so whatever was open is aborted.
+package backup

@@ -1,0 +1,141 @@
+package backup
+
+import (
+	"math"
+	"sort"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	appendBytes   = 8 << 20
+	appendTimeout = 30 * time.Second
+)
+
+// A download continues a restored log from its end.
+type download struct {
+	*transfer
+	rest    []byte // of the chunk in buf
+	closed  bool
+	trimmed bool
+}
+
+func (d *download) next() error {
+	p, v, err := d.leader()
+	switch {
+	case err != nil:
+		return err
+	case v.End < d.part.End:
+		data, err := d.batches(v)
+		if err != nil {
+			return err
+		}
+		return d.append(p, data)
+	case v.Committed < v.End:
+		return waiting("%v is not replicated yet", d.part)
+	case !d.closed:
+		d.closed = true
+		return d.append(p, d.closingBatches(v))
+	case !d.trimmed && d.part.Start > 0:
+		d.trimmed = true
+		trim := (*repl.Partition).Trim
+		if d.s.Data.Remote.Holds(d.id.Topic) {
+			trim = d.s.Data.Remote.Trim
+		}
+		trim(p, d.part.Start, func(_ wire.Offset, err error) { d.written(0, err) })
+	default:
+		d.end(nil)
+	}
+	return nil
+}
+
+func (d *download) append(p *repl.Partition, data []byte) error {
+	if len(data) == 0 {
+		return d.next()
+	}
+	if err := d.s.Data.Admission.CheckDisk(p.Dir(), admission.Refuse); err != nil {
+		return err
+	}
+	p.AppendMirrored(d.epoch, data, appendTimeout, func(err error) { d.written(len(data), err) })
+	return nil
+}
+
+func (d *download) written(n int, err error) {
+	if err != nil {
+		d.end(waiting("write %v: %v", d.part, err))
+		return
+	}
+	d.moved(n, d.next)
+}
+
+// batches returns what follows the end of the log. That is the same for every leader,
+// which it must be: replicas compare their logs by the old leader epochs.
+func (d *download) batches(v *repl.View) (data []byte, err error) {
+	chunks := d.part.Chunks
+	if len(chunks) == 0 {
+		return d.filler(v.End, d.part.End, d.part.Epoch, d.plan.Time), nil
+	}
+	if len(d.rest) == 0 {
+		c := chunks[sort.Search(len(chunks), func(i int) bool { return chunks[i].End > v.End })]
+		if d.buf, err = d.repo.ReadChunk(d.part, c, d.buf); err != nil {
+			return nil, err
+		}
+		d.rest = d.buf
+		d.s.downloaded.Add(c.Size)
+	}
+	limit, size, epoch := appendBytes, 0, max(v.Log.EpochBefore(v.End), 0)
+	if d.rate > 0 {
+		limit = int(min(appendBytes, d.rate))
+	}
+	for b := range wire.Batches(d.rest) {
+		if b.NextOffset() <= v.End {
+			d.rest = d.rest[len(b):]
+			continue
+		}
+		epoch = min(max(epoch, b.LeaderEpoch()), d.part.Epoch) // tiered records can stem from yet another cluster
+		if size == 0 && b.BaseOffset() > v.End && v.End < d.part.Start {
+			return d.filler(v.End, b.BaseOffset(), epoch, b.AppendTime()), nil
+		}
+		b.SetTopic(d.id.Topic)
+		b.Stamp(b.BaseOffset(), epoch, b.AppendTime(), b.AppendTimeType())
+		if size += len(b); size >= limit {
+			break
+		}
+	}
+	data, d.rest = d.rest[:size], d.rest[size:]
+	return data, nil
+}
+
+// filler returns an empty batch for offsets below the log start.
+func (d *download) filler(from, to wire.Offset, epoch wire.Epoch, time int64) []byte {
+	return wire.EmptyBatch(d.id, from, min(to, from+math.MaxInt32), epoch, time)
+}
+
+// closingBatches aborts the transactions that were open at the cut. Without its delay
+// coordinator's log a topic also needs a fork, which makes it forget its producers: it would
+// take their new batches for retries.
+func (d *download) closingBatches(v *repl.View) (data []byte) {
+	end, now := v.End, max(d.s.Node.Now().Wall, v.Log.LastAppendTime())
+	add := func(b wire.Batch) {
+		b.Stamp(end, d.epoch, now, false)
+		data, end = append(data, b...), b.NextOffset()
+	}
+	for _, t := range v.Log.OpenTxns() {
+		add(wire.Marker{Producer: t.Producer, Epoch: t.Epoch}.Batch(d.id, now))
+	}
+	if len(d.job.Request.Topics) > 0 && len(d.part.Chunks) > 0 && !d.forked(v) {
+		add(wire.Fork{Offset: d.part.End}.Batch(d.id, now))
+	}
+	return data
+}
+
+// forked reports whether an earlier attempt has surely written the fork.
+func (d *download) forked(v *repl.View) (ok bool) {
+	if last, err := d.readLog(nil, v, v.End-1, 1); err == nil && v.End > d.part.End {
+		_, ok = wire.Batch(last).Fork()
+	}
+	return ok
+}

@@ -1,0 +1,16 @@
+// Package repo is the stored format of backups. A repository holds immutable objects:
+//
+//	backups/<id>/started         written first and deleted last
+//	backups/<id>/plan-<n>        a cut, with the chunks that it takes from its parent
+//	backups/<id>/manifest-<n>    the same with all chunks; the highest n counts
+//	records/<id>/<topic id>-<partition>/<base>-<end>-<lineage>-<epoch>-<size>-<crc>-<partial>
+//
+// A chunk holds batches as the log does, and its key describes it, so a listing shows
+// how far an upload has come. An id names its series: the backups of one cluster.
+//
+// A backup uses only its own chunks and those of one complete backup of its series.
+// So a chunk that no manifest names while no backup runs is never needed again, and
+// may be deleted at any later time.
+//
+// Nothing read from a repository is trusted. Keys are built from checked numbers and ids.
+package repo

@@ -1,0 +1,208 @@
+package backup
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/backup/repo"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/backupapi"
+	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/wire"
+)
+
+func (d *driver) restore(done func(error)) {
+	switch d.job.Phase {
+	case starting:
+		d.sequence(done, do(d.checkTarget), d.createTopics(coord.ImportCheck), d.update(func(st *state) {
+			st.Job.Phase, st.Job.Partitions = preparing, len(d.plan.partitions)
+			st.Job.Warning = strings.TrimSpace(st.Job.Warning + " " + d.expiryWarning())
+		}))
+	case preparing:
+		d.sequence(done, d.restoreDefaults, d.createTopics(coord.ImportBegin), d.restoreItems, d.enter(copying))
+	default:
+		d.pollDownloads(done)
+	}
+}
+
+func (d *driver) wholeCluster() bool { return len(d.job.Request.Topics) == 0 }
+
+// checkTarget finds what it can before anything is changed.
+func (d *driver) checkTarget() error {
+	image := d.s.Node.Image()
+	if n := int(d.job.Request.Replication); n > len(image.Brokers()) {
+		return invalid("%d replicas, but the cluster has %d brokers", n, len(image.Brokers()))
+	}
+	if d.wholeCluster() {
+		if err := d.checkEmpty(image); err != nil {
+			return err
+		}
+	}
+	err := d.repo.DropMissing(d.plan.partitions)
+	if err != nil {
+		d.plan = nil
+	}
+	return err
+}
+
+func (d *driver) checkEmpty(image *coord.Image) error {
+	for t := range image.AllTopics() {
+		if t.ID != coord.AuditTopic {
+			return invalid("the cluster is not empty: it has the topic %s; start new brokers and keep clients away, or restore single topics with --topics", t.Name)
+		}
+	}
+	for _, item := range d.plan.Items {
+		if !slices.Contains(tables, item.Table) || len(item.Key) > coord.MaxKeyBytes || len(item.Value) > coord.MaxValueBytes {
+			return invalid("the backup has an item of the metadata table %.40q that cannot be restored", item.Table)
+		}
+	}
+	// The keys of tiered objects consist of the ids of the cluster and the topic.
+	old, _ := canonical(d.plan.TierURL)
+	if own, _ := canonical(d.s.TierURL); own != "" && own == old && d.plan.Cluster == d.s.Node.Cluster() {
+		return invalid("the brokers have the cluster id and the tier-url of the backup's cluster, so their objects would collide; give tier-url a new prefix")
+	}
+	return nil
+}
+
+// settings returns a topic's settings less those that describe the old cluster, with the request's.
+func (d *driver) settings(t *repo.Topic) []wire.Setting {
+	dropped := []string{"pool", "leader.rack"}
+	if d.s.TierURL == "" {
+		dropped = append(dropped, "tier")
+	}
+	if !d.wholeCluster() {
+		dropped = append(dropped, "delay.target") // or its records would be delivered again
+	}
+	var given []wire.Setting
+	for _, key := range slices.Sorted(maps.Keys(d.job.Request.Settings)) {
+		if t.ID >= wire.FirstUserTopic {
+			given = append(given, wire.Setting{Key: key, Value: d.job.Request.Settings[key]})
+		}
+	}
+	if t.ID == coord.AuditTopic {
+		given = []wire.Setting{{Key: "protected", Value: "true"}}
+	}
+	given = coord.CanonicalSettings(given)
+	for _, s := range given {
+		dropped = append(dropped, kafkaconfig.NativeKey(s.Key))
+	}
+	kept := slices.DeleteFunc(slices.Clone(t.Settings), func(s wire.Setting) bool { return slices.Contains(dropped, kafkaconfig.NativeKey(s.Key)) })
+	return append(kept, given...)
+}
+
+func (d *driver) expiryWarning() string {
+	age := time.Duration(d.s.Node.Now().Wall-d.plan.Time) * time.Millisecond
+	if _, set := d.job.Request.Settings["retention.age"]; set || age < time.Hour {
+		return ""
+	}
+	return fmt.Sprintf("the backup is %s old, and records beyond their topic's retention.age expire at once; -c retention.age=none keeps them.", wire.FormatDuration(age.Truncate(time.Hour)))
+}
+
+// submit returns a step that submits a command which is conditional on the job.
+func (d *driver) submit(command func(guard coord.Op) coord.Command) step {
+	return func(done func(error)) {
+		st, err := d.current()
+		if err != nil {
+			done(err)
+			return
+		}
+		d.s.Node.Coord().Submit(command(st.op()), func(_ coord.Result, err error) { done(err) })
+	}
+}
+
+func (d *driver) importTopic(c coord.ImportTopic) step {
+	return d.submit(func(guard coord.Op) coord.Command {
+		c.If, c.If.Value = guard, nil
+		return c
+	})
+}
+
+// createTopics begins with the internal topics, before a client or a delay topic can cause their creation.
+func (d *driver) createTopics(stage coord.ImportStep) step {
+	var steps []step
+	for _, t := range d.plan.Topics {
+		to := d.plan.targets[t.ID]
+		c := coord.ImportTopic{Step: stage, ID: to.id, Name: to.name, Created: t.Created, Partitions: int32(len(t.Partitions)),
+			Replication: cmp.Or(d.job.Request.Replication, t.Replication), Settings: d.settings(t), Inherited: d.plan.Defaults, Growths: t.Growths}
+		if t.ID < wire.FirstUserTopic {
+			c.Replication, c.Inherited = max(t.Replication, coord.DefaultReplication), nil
+		}
+		for _, p := range t.Partitions {
+			c.Epoch = max(c.Epoch, p.Epoch)
+		}
+		steps = append(steps, d.importTopic(c))
+	}
+	return func(done func(error)) { d.sequence(done, steps...) }
+}
+
+func (d *driver) restoreDefaults(done func(error)) {
+	if !d.wholeCluster() || len(d.plan.Defaults) == 0 {
+		done(nil)
+		return
+	}
+	d.submit(func(coord.Op) coord.Command { return coord.AlterDefaults{Set: d.plan.Defaults} })(done)
+}
+
+// restoreItems adds the users, rules and quotas that the cluster lacks. Those that it has
+// stay, so the operator's own login keeps working.
+func (d *driver) restoreItems(done func(error)) {
+	var ops []coord.Op
+	image, size := d.s.Node.Image(), 0
+	for _, item := range d.plan.Items {
+		if _, exists := image.Get(item.Table, item.Key); !exists && size < coord.MaxPutBytes/2 && slices.Contains(tables, item.Table) {
+			ops = append(ops, coord.Op{Table: item.Table, Key: item.Key, Value: item.Value, Expect: coord.Absent})
+			size += len(item.Key) + len(item.Value) + 64
+		}
+	}
+	if !d.wholeCluster() || len(ops) == 0 {
+		done(nil)
+		return
+	}
+	d.sequence(done, d.submit(func(guard coord.Op) coord.Command { return coord.Put{Ops: append(ops, guard)} }), d.restoreItems)
+}
+
+func restoring(t *coord.Topic) bool { return t != nil && t.Config.Mirror == coord.MirrorRestoring }
+
+// pollDownloads opens the topics once a single poll finds all of them whole. An earlier
+// result does not count, since an unclean election may have followed it.
+func (d *driver) pollDownloads(done func(error)) {
+	image := d.s.Node.Image()
+	d.done = nil
+	for i, p := range d.plan.partitions {
+		if !restoring(image.TopicByID(d.plan.local(p).Topic)) {
+			d.done.add(i)
+		}
+	}
+	d.poll(image, func(err error) {
+		if !d.copied() {
+			done(err)
+			return
+		}
+		var steps []step
+		for _, source := range slices.Backward(d.plan.Topics) { // the coordinators last
+			if t := image.TopicByID(d.plan.targets[source.ID].id); restoring(t) {
+				c := coord.ImportTopic{Step: coord.ImportFinish, ID: t.ID, Seal: strings.HasPrefix(t.Name, backupapi.AuditPrefix)}
+				for _, p := range t.States {
+					c.EpochSum += int64(p.LeaderEpoch)
+				}
+				steps = append(steps, d.importTopic(c))
+			}
+		}
+		d.sequence(done, append(steps, d.end())...)
+	})
+}
+
+// discardTopics deletes the unfinished topics of a cancelled restore.
+func (d *driver) discardTopics(done func(error)) {
+	var steps []step
+	for t := range d.s.Node.Image().AllTopics() {
+		if restoring(t) {
+			steps = append(steps, d.importTopic(coord.ImportTopic{Step: coord.ImportDiscard, ID: t.ID}))
+		}
+	}
+	d.sequence(done, append(steps, d.end())...)
+}

@@ -1,0 +1,180 @@
+package backup
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/backup/repo"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/backupapi"
+)
+
+const (
+	table    = "backup"
+	stateKey = "state"
+
+	maxHistory   = 8
+	maxParents   = 64
+	maxTextBytes = 600 // of an error or a warning
+)
+
+// A phase is how far a job has come.
+type phase string
+
+const (
+	starting  phase = "starting"  // it has changed nothing yet
+	cutting   phase = "cutting"   // create
+	preparing phase = "preparing" // restore: creating topics, users and rules
+	volatile  phase = "volatile"  // create: copying, while compaction waits
+	copying   phase = "copying"
+	cleaning  phase = "cleaning" // the outcome is decided
+)
+
+// state is the package's metadata item. It changes only by compare-and-set.
+type state struct {
+	Series  string
+	Count   int      // of the backups begun
+	Parents []string // the latest complete backups
+	Job     job      `json:",omitzero"`
+	History []backupapi.Job
+
+	Schedule     *backupapi.Request
+	ScheduledAt  int64 // when the last scheduled backup began, ms
+	ScheduleOKAt int64 // when one last succeeded, or the schedule was set
+	LastSuccess  int64
+	LastFailure  string // of the latest backup
+
+	version int64
+}
+
+// A job is the work in progress.
+type job struct {
+	backupapi.Job
+	Request backupapi.Request
+	Phase   phase
+	Serial  int // rises before a plan or a manifest is written, which gets this number
+	Plan    int // the number of the plan, or for a restore of the manifest
+	Recuts  int
+	Failure string
+}
+
+func (j *job) active() bool { return j.Phase != "" }
+
+func (j *job) scheduled() bool { return j.Request.Every > 0 }
+
+// sameStage reports whether only the progress differs.
+func (j *job) sameStage(other *job) bool {
+	return j.Job.Job == other.Job.Job && j.Phase == other.Phase && j.Serial == other.Serial
+}
+
+// state returns the item of the current image. The caller must not change what it refers to.
+func (s *Service) state() *state {
+	item, _ := s.Node.Image().Get(table, stateKey)
+	if st := s.cached.Load(); st != nil && st.version == item.Version {
+		return st
+	}
+	st := &state{version: item.Version}
+	if item.Version != 0 {
+		if err := json.Unmarshal(item.Value, st); err != nil {
+			panic(fmt.Sprintf("BUG: the backup state: %v", err))
+		}
+	}
+	s.cached.Store(st)
+	return st
+}
+
+// op returns the write of st, on the condition that the item is still as it was read.
+func (st *state) op() coord.Op {
+	return coord.Op{Table: table, Key: stateKey, Value: []byte(encode(st)), Expect: cmp.Or(st.version, coord.Absent)}
+}
+
+func (s *Service) save(st *state, done func(error)) {
+	s.Node.Coord().Submit(coord.Put{Ops: []coord.Op{st.op()}}, func(_ coord.Result, err error) { done(err) })
+}
+
+func encode(v any) string {
+	var b strings.Builder
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	if err := e.Encode(v); err != nil {
+		panic(fmt.Sprintf("BUG: encode %T: %v", v, err))
+	}
+	return b.String()
+}
+
+// text returns an error as the state holds it.
+func text(err error) string {
+	if err == nil {
+		return ""
+	}
+	s := err.Error()
+	return strings.ToValidUTF8(s[:min(len(s), maxTextBytes)], "")
+}
+
+func (st *state) jobs() []backupapi.Job {
+	if st.Job.active() {
+		return append([]backupapi.Job{st.Job.Job}, st.History...)
+	}
+	return st.History
+}
+
+func (st *state) begin(r backupapi.Request, now int64) {
+	if st.Series == "" {
+		sum := sha256.Sum256(fmt.Append(nil, r.Job, now))
+		st.Series = hex.EncodeToString(sum[:6])
+	}
+	st.Job = job{Job: backupapi.Job{Job: r.Job, Action: r.Action, URL: r.URL, ID: r.ID, State: backupapi.Running, Started: now}, Request: r, Phase: starting}
+	if r.Action == backupapi.Create {
+		st.Count++
+		st.Job.ID = repo.NewID(st.Series, st.Count, now)
+	}
+}
+
+// fail decides that the job has failed. What it has written is cleaned up first.
+func (st *state) fail(why string, now int64) {
+	untouched := st.Job.Phase == starting
+	if st.Job.Failure, st.Job.Phase, st.Job.State = why, cleaning, backupapi.Running; untouched {
+		st.end(now)
+	}
+}
+
+// end moves the job to the history.
+func (st *state) end(now int64) {
+	j := st.Job
+	if j.State, j.Error = backupapi.Done, j.Failure; j.Failure != "" {
+		j.State = backupapi.Failed
+	}
+	if j.Action == backupapi.Create {
+		st.LastFailure = j.Failure
+	}
+	if j.Action == backupapi.Create && j.Failure == "" {
+		if st.Parents, st.LastSuccess = prepend(st.Parents, j.ID, maxParents), now; j.scheduled() {
+			st.ScheduleOKAt = max(now, st.ScheduledAt)
+		}
+	}
+	st.Job, st.History = job{}, prepend(st.History, j.Job, maxHistory)
+}
+
+func prepend[T any](list []T, v T, limit int) []T {
+	return append([]T{v}, list[:min(len(list), limit-1)]...)
+}
+
+// retryScheduled is the longest time between the start of a scheduled backup that fails and the next.
+const retryScheduled = 15 * time.Minute
+
+// due reports whether a scheduled backup should begin. A clock that has gone back does not stop them.
+func (st *state) due(now int64) bool {
+	if st.Schedule == nil || st.Job.active() {
+		return false
+	}
+	interval := st.Schedule.Every
+	if st.LastFailure != "" {
+		interval = min(interval, retryScheduled.Milliseconds())
+	}
+	return max(now-st.ScheduledAt, st.ScheduledAt-now) >= interval
+}

@@ -1,0 +1,209 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+// Backup is the command `teralog backup`.
+func Backup(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	return dispatch(ctx, "backup", []subcommand{
+		{"create", "back the cluster up while it serves", backupCreate},
+		{"ls|list", "list the backups at a URL", backupList},
+		{"verify", "read and check every object of a backup", backupVerify},
+		{"delete|rm", "delete a backup", backupDelete},
+		{"restore", "restore a cluster, or some topics", backupRestore},
+		{"schedule", "take backups at an interval, and delete old ones", backupSchedule},
+		{"status", "show the schedule and the latest jobs", backupStatus},
+		{"cancel", "stop the running job", backupCancel},
+	}, args, in, out, notes)
+}
+
+// backupFlags holds the flags that the backup commands share.
+type backupFlags struct {
+	*flags
+	notes        io.Writer
+	urlFlag, url string
+	rate         int64
+	noWait, yes  bool
+}
+
+func newBackupFlags(help, urlFlag string, out, notes io.Writer) *backupFlags {
+	f := &backupFlags{flags: newFlags(help, out), notes: notes, urlFlag: urlFlag}
+	f.StringVar(&f.url, urlFlag, "", "s3://bucket/prefix, or file:///dir that all brokers share")
+	return f
+}
+
+func (f *backupFlags) addRate() {
+	f.limitFlag(&f.rate, "rate", "limit in bytes per second for the whole cluster, such as 100MB (default none)", wire.ParseSize)
+	f.rate = 0
+}
+
+func (f *backupFlags) addYes() {
+	f.BoolVar(&f.yes, "yes", false, "do not ask")
+	f.alias("yes", "y")
+}
+
+func (f *backupFlags) runAtURL(ctx context.Context, args []string, do func(client.Backups) error) error {
+	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
+		if f.url == "" {
+			return usageError("--%s URL is required", f.urlFlag)
+		}
+		return do(c.Operator().Backups())
+	})
+}
+
+func (f *backupFlags) runJob(ctx context.Context, args []string, start func(client.Backups) (client.BackupJob, error)) error {
+	f.BoolVar(&f.noWait, "no-wait", false, "return once the job has started")
+	return f.runAtURL(ctx, args, func(b client.Backups) error {
+		job, err := start(b)
+		switch {
+		case err != nil:
+			return err
+		case f.noWait:
+			return f.report(job, "started; follow it with `teralog backup status --wait`")
+		}
+		return followBackupJob(ctx, f.flags, f.notes, b, job)
+	})
+}
+
+func followBackupJob(ctx context.Context, f *flags, notes io.Writer, b client.Backups, job client.BackupJob) error {
+	shownAt, problem := time.Now(), ""
+	job, err := b.Wait(ctx, job, func(j client.BackupJob) {
+		if j.Error != "" && j.Error != problem {
+			fmt.Fprintln(notes, "waiting:", printable(j.Error))
+		}
+		if problem = j.Error; time.Since(shownAt) >= 2*time.Second {
+			shownAt = time.Now()
+			fmt.Fprintf(notes, "%d of %d partitions, %.1f MB\n", j.Finished, j.Partitions, float64(j.Bytes)/1e6)
+		}
+	})
+	if job.Warning != "" {
+		fmt.Fprintln(notes, "warning:", printable(job.Warning))
+	}
+	switch {
+	case err != nil:
+		return err
+	case job.Action == "create":
+		return f.report(job, "created backup %s: %d new bytes; commits paused for %d ms", job.ID, job.Bytes, job.PauseMillis)
+	case job.Action == "verify":
+		return f.report(job, "backup %s is whole: %d bytes checked", job.ID, job.Bytes)
+	}
+	return f.report(job, "%sd backup %s", job.Action, job.ID)
+}
+
+func backupCreate(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
+	f := newBackupFlags(`Usage: teralog backup create --to URL [flags]
+
+Copies one consistent cut of the cluster, and uploads only what its previous backup
+at that URL lacks. Ctrl-C ends only the wait.
+
+  teralog backup create --to s3://backups/prod --rate 200MB
+`, "to", out, notes)
+	f.addRate()
+	full := f.Bool("full", false, "upload everything again")
+	return f.runJob(ctx, args, func(b client.Backups) (client.BackupJob, error) {
+		return b.Create(ctx, f.url, client.BackupOptions{Rate: f.rate, Full: *full})
+	})
+}
+
+func backupList(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
+	f := newBackupFlags("Usage: teralog backup ls --from URL [flags]\n\nLists the backups at a URL, oldest first.\n", "from", out, notes)
+	return f.runAtURL(ctx, args, func(b client.Backups) error {
+		all, err := b.List(ctx, f.url)
+		if err != nil {
+			return err
+		}
+		t := newTable("ID", "STATE", "TIME", "SCHEDULED", "TOPICS", "BYTES", "NEW BYTES")
+		for _, x := range all {
+			if x.Error != "" {
+				fmt.Fprintln(notes, "warning:", printable(x.Error))
+			}
+			if x.State == "complete" {
+				t.row(x.ID, x.State, formatTime(x.Time), x.Scheduled, x.Topics, x.Bytes, x.NewBytes)
+			} else {
+				t.row(x.ID, x.State, "-", "-", "-", "-", "-")
+			}
+		}
+		return f.print(all, t)
+	})
+}
+
+func backupVerify(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
+	f := newBackupFlags("Usage: teralog backup verify --from URL [--id ID] [flags]\n\nReads all of a backup, and names the first object that is missing or damaged.\n", "from", out, notes)
+	f.addRate()
+	id := f.String("id", "", "the backup (default the newest)")
+	return f.runJob(ctx, args, func(b client.Backups) (client.BackupJob, error) { return b.Verify(ctx, f.url, *id, f.rate) })
+}
+
+func backupDelete(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	f := newBackupFlags("Usage: teralog backup delete --from URL --id ID --yes [flags]\n\nDeletes a backup. The objects that other backups share with it stay.\n", "from", out, notes)
+	f.addYes()
+	id := f.String("id", "", "the backup")
+	return f.runJob(ctx, args, func(b client.Backups) (job client.BackupJob, _ error) {
+		if *id == "" {
+			return job, usageError("--id is required; see `teralog backup ls`")
+		}
+		if err := confirm(ctx, in, notes, f.yes, "delete backup "+printable(*id), *id); err != nil {
+			return job, err
+		}
+		return b.Delete(ctx, f.url, *id)
+	})
+}
+
+func backupRestore(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	f := newBackupFlags(`Usage: teralog backup restore --from URL [--id ID] --yes [flags]
+
+Fills an empty cluster of any size from a backup. With --topics it adds the records
+and settings of some topics to any cluster. Ctrl-C ends only the wait.
+
+  teralog backup restore --from s3://backups/prod --yes
+  teralog backup restore --from s3://backups/prod --topics orders=orders-old --yes
+`, "from", out, notes)
+	f.addRate()
+	f.addYes()
+	id := f.String("id", "", "the backup (default the newest)")
+	replicas := f.Int("r", 0, "replicas of each partition (default as in the backup, or the number of brokers if fewer)")
+	var topics, settings list
+	f.Var(&topics, "topics", "only these topics, as NAME or NAME=NEW, separated by commas")
+	f.Var(&settings, "c", "a setting for all restored topics, key=value; may be repeated")
+	f.alias("r", "replicas", "replication-factor")
+	f.alias("c", "config")
+	return f.runJob(ctx, args, func(b client.Backups) (job client.BackupJob, err error) {
+		if f.isSet("r") && (*replicas < 1 || *replicas > math.MaxInt16) {
+			return job, usageError("-r %d: a partition has at least one replica, and at most one per broker", *replicas)
+		}
+		o := client.BackupRestoreOptions{ID: *id, Replication: int16(*replicas), Rate: f.rate}
+		if o.Topics, err = parseRenames(topics); err != nil {
+			return job, err
+		}
+		if o.Settings, err = parseSettings(settings); err != nil {
+			return job, err
+		}
+		if err := confirm(ctx, in, notes, f.yes, "restore from "+printable(f.url), f.url); err != nil {
+			return job, err
+		}
+		return b.Restore(ctx, f.url, o)
+	})
+}
+
+func parseRenames(values list) (map[string]string, error) {
+	names := map[string]string{}
+	for _, value := range values {
+		for item := range strings.SplitSeq(value, ",") {
+			from, to, renamed := strings.Cut(strings.TrimSpace(item), "=")
+			if _, repeated := names[from]; repeated || !wire.ValidName(from) || renamed && !wire.ValidName(to) {
+				return nil, usageError("--topics %q: expected NAME or NAME=NEW, each topic once and without wildcards", item)
+			}
+			names[from] = to
+		}
+	}
+	return names, nil
+}

@@ -1,0 +1,110 @@
+package cli
+
+import (
+	"bufio"
+	"io"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/sim/testca"
+)
+
+func init() {
+	commands["backup"], commands["cluster"], commands["audit"], commands["delay"] = Backup, Cluster, Audit, Delay
+}
+
+// serveOnDisk starts a broker on real files, and names it in TERALOG_SERVERS.
+func serveOnDisk(t *testing.T, args ...string) shell {
+	args = append(args, "--data-dir", t.TempDir()+"/data", "--reserve", "1MiB", "--listen", "127.0.0.1:0", "--http", "")
+	out, ready := io.Pipe()
+	ended := make(chan struct{})
+	t.Cleanup(func() { <-ended })
+	go func() {
+		defer close(ended)
+		ready.CloseWithError(broker.Serve(t.Context(), args, nil, ready, io.Discard))
+	}()
+	line, err := bufio.NewReader(out).ReadString('\n')
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("TERALOG_SERVERS", regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(line))
+	return shell{t}
+}
+
+// await repeats a command until its output has want.
+func (s shell) await(line, want string) {
+	s.t.Helper()
+	for began := time.Now(); !strings.Contains(s.run(line, ""), want); time.Sleep(10 * time.Millisecond) {
+		if time.Since(began) > time.Minute {
+			s.t.Fatalf("%s never prints %q", line, want)
+		}
+	}
+}
+
+func TestBackupManual(t *testing.T) {
+	page, err := os.ReadFile("../../docs/backups.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	s := serveOnDisk(t)
+	s.run("topic create orders", "")
+	s.run("produce orders", "one\ntwo\n")
+	for line := range strings.SplitSeq(strings.ReplaceAll(string(page), "/mnt/backups", dir), "\n") {
+		if command, ok := strings.CutPrefix(line, "teralog "); ok {
+			s.run(command, "")
+		}
+		switch line {
+		case "## Restoring topics":
+			s.await("backup ls -o json --from file://"+dir+"/prod", `"scheduled": true`)
+			s.run("backup status --wait", "")
+			s.run("backup schedule --off", "")
+		case "## Restoring a cluster":
+			s.prints("consume orders-old --from start --until-end -o raw", "", "one\ntwo\n")
+			s = serveOnDisk(t)
+		}
+	}
+	s.prints("consume orders --from start --until-end -o raw", "", "one\ntwo\n")
+	s.fails("backup create", "", exitUsage, "--to")
+	s.fails("backup restore --from file://"+dir, "", exitUsage, "--yes")
+	s.fails("backup restore --yes --topics , --from file://"+dir, "", exitUsage, "--topics")
+	s.fails("backup cancel", "", 1, "no job")
+}
+
+// The sample holds a full and an incremental backup in format 1. It must never change.
+func TestFrozenBackup(t *testing.T) {
+	sample, err := filepath.Abs("../../testdata/backup/v1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, from := t.TempDir(), " --from "+(&url.URL{Scheme: "file", Path: sample}).String()
+	password := testca.Write(t, dir, "admin", []byte("not the sample's password"), 0o600)
+	admin := " --auth-user admin --auth-password-file " + password
+	shop := " --auth-user shop --auth-password-file " + testca.Write(t, dir, "shop", []byte("sample shop password"), 0o600)
+	s := serveOnDisk(t, "--allow-insecure-auth=true", "--auth", "scram", "--admin-password-file", password)
+	s.run("backup verify"+from+admin, "")
+	id := strings.Fields(s.run("backup restore --yes"+from+admin, ""))[2]
+
+	s.prints("consume orders --from start --until-end -o raw --read-committed"+shop, "", "two\nthree\ncommitted\nlater\n")
+	s.prints("consume orders --group billing --until-end -o raw --read-committed"+admin, "", "later\n")
+	s.prints("consume prices --from start --until-end -o raw"+shop, "", "5\n4\n")
+	if !strings.Contains(s.run("delay ls reminders"+admin, ""), "1qo3xa0flpoin-0-my7lcy9q-0") {
+		s.await("consume reminders --from start --until-end -o raw"+shop, "pending")
+	}
+
+	trail := "consume _audit." + id + " --from start --until-end -o raw"
+	s.run("audit verify "+testca.Write(t, dir, "trail", []byte(s.run(trail+admin, "")), 0o600), "")
+	s.run("audit verify"+admin, "")
+	s.await("audit ls"+admin, "backup.restore")
+	for _, line := range []string{trail, "backup ls" + from, "backup create --to file://" + dir} { // shop may read every topic
+		if _, notes, _ := s.try(line+shop, nil); !strings.Contains(notes, "DENIED") {
+			t.Errorf("%s: %s", line, notes)
+		}
+	}
+}

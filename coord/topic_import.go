@@ -1,0 +1,179 @@
+package coord
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// An ImportStep is a stage in the restore of a topic from a backup.
+type ImportStep uint16
+
+// The steps. All but ImportCheck may be repeated without effect.
+const (
+	ImportCheck   ImportStep = iota // fails as ImportBegin would, and changes nothing
+	ImportBegin                     // creates the topic with the role MirrorRestoring
+	ImportFinish                    // opens it to clients
+	ImportDiscard                   // deletes it, unless it is finished
+)
+
+// importTable holds the first leader epoch of each restored topic, by topic id.
+const importTable = "imports"
+
+// importEpochGap separates the epochs of a restored topic from those that the old
+// cluster used soon after the backup, so that a reader of later records is told of their loss.
+const importEpochGap = 1000
+
+// ImportTopic takes a step in restoring a topic. The records keep their leader epochs,
+// which group offsets and growths refer to. It needs feature level 3.
+type ImportTopic struct {
+	Step ImportStep
+	ID   wire.TopicID
+	If   Op // CONFLICT unless this item has the version Expect
+
+	// For ImportCheck and ImportBegin.
+	Name        string
+	Created     int64
+	Partitions  int32
+	Replication int16 // lowered to the number of brokers
+	Settings    []wire.Setting
+	Inherited   []wire.Setting // the old cluster's defaults
+	Growths     []wire.Growth
+	Epoch       wire.Epoch // the highest in the backup
+
+	// For ImportFinish.
+	EpochSum int64 // of the partitions' leader epochs when they were found whole
+	Seal     bool
+}
+
+func (c ImportTopic) code(f *codec) Command {
+	codeInt(f, &c.Step)
+	codeInt(f, &c.ID)
+	codeOp(f, &c.If)
+	codeString(f, &c.Name)
+	codeInt(f, &c.Created)
+	codeInt(f, &c.Partitions)
+	codeInt(f, &c.Replication)
+	codeList(f, &c.Settings, codeSetting)
+	codeList(f, &c.Inherited, codeSetting)
+	codeList(f, &c.Growths, codeGrowth)
+	codeInt(f, &c.Epoch)
+	codeInt(f, &c.EpochSum)
+	codeBool(f, &c.Seal)
+	return c
+}
+
+func (c ImportTopic) decide(d *decision) error {
+	if err := d.image.Require(Level3, "restoring a backup"); err != nil {
+		return err
+	}
+	if item, _ := d.image.Get(c.If.Table, c.If.Key); item.Version != c.If.Expect {
+		return wire.Errorf(wire.CodeConflict, "the restore has moved on")
+	}
+	t := d.image.TopicByID(c.ID)
+	restoring := t != nil && t.Config.Mirror == MirrorRestoring
+	switch {
+	case c.Step == ImportCheck, c.Step == ImportBegin && !restoring:
+		return c.begin(d)
+	case c.Step == ImportFinish && restoring:
+		return c.finish(d, *t)
+	case c.Step == ImportDiscard && restoring && !t.Internal():
+		d.emit(topicDeleted{t.ID})
+		return d.put(Op{Table: importTable, Key: fmt.Sprint(c.ID), Delete: true})
+	}
+	return nil
+}
+
+func (c ImportTopic) check(d *decision) error {
+	spec, internal := internalTopics[c.ID]
+	switch {
+	case internal && (c.Name != spec.name || c.ID == AuditTopic), !internal && !(userTopic(c.ID) && wire.ValidName(c.Name)):
+		return wire.Errorf(wire.CodeInvalidName, "%.60q cannot name the topic with id %d", c.Name, c.ID)
+	case c.Partitions < 1 || c.Partitions > MaxTopicPartitions || c.Epoch < 0 || c.Epoch > math.MaxInt32/4*3 || len(c.Growths) > maxGrowths:
+		return invalid("topic %s has %d partitions, %d growths and leader epoch %d", c.Name, c.Partitions, len(c.Growths), c.Epoch)
+	case d.image.TopicByID(c.ID) != nil || d.image.Deleted(c.ID) || d.image.AnyTopic(c.Name) != nil:
+		return wire.Errorf(wire.CodeTopicExists, "topic %s exists, is in the trash, or is still being deleted", c.Name)
+	}
+	before := 0
+	for _, g := range c.Growths {
+		if len(g.Epochs) <= before || len(g.Epochs) >= int(c.Partitions) {
+			return invalid("topic %s cannot have grown from %d partitions", c.Name, len(g.Epochs))
+		}
+		before = len(g.Epochs)
+	}
+	return d.checkCapacity(int(c.Partitions))
+}
+
+// configure gives t the configuration that it had, whatever this cluster's defaults are.
+func (c ImportTopic) configure(d *decision, t *Topic) error {
+	own := withoutSetting(CanonicalSettings(c.Settings), KeyMirrorRole)
+	var old []wire.Setting
+	if t.inherits(c.Settings) {
+		old = c.Inherited
+	}
+	config, own, err := parseSettings(own, old...)
+	if err != nil {
+		return fmt.Errorf("topic %s: %w", t.Name, err)
+	}
+	inherited := d.image.defaultsFor(t, own)
+	own = append(pinned(config, own, inherited), wire.Setting{Key: KeyMirrorRole, Value: "restoring"})
+	replication := int(c.Replication)
+	if config.MinISR <= defaultMinISR(replication) || config.MinISR > int64(replication) || replication > d.placement(t).brokers() {
+		own = withoutSetting(own, keyMinISR)
+	}
+	return t.configure(own, inherited...)
+}
+
+func (c ImportTopic) begin(d *decision) error {
+	t := &Topic{Name: c.Name, ID: c.ID, Created: min(max(c.Created, 0), d.now.Wall), Growths: c.Growths}
+	if err := cmp.Or(c.check(d), c.configure(d, t)); err != nil {
+		return err
+	}
+	if err := d.placeTopic(t, int(c.Partitions), min(int(c.Replication), d.placement(t).brokers()), nil); err != nil || c.Step == ImportCheck {
+		return err
+	}
+	epoch := max(c.Epoch, epochFloor(d.now.Wall-t.Created)) + importEpochGap
+	for _, p := range t.States {
+		if p.LeaderEpoch = epoch; c.ID == TransactionsTopic {
+			p.LossEpoch = epoch // its log is not restored, and this fences the old producers
+		}
+	}
+	d.emit(topicAdded{t})
+	return d.put(Op{Table: importTable, Key: fmt.Sprint(c.ID), Value: wire.Append32(nil, epoch)})
+}
+
+func (c ImportTopic) finish(d *decision, t Topic) error {
+	for _, p := range t.States {
+		c.EpochSum -= int64(p.LeaderEpoch)
+	}
+	if c.EpochSum != 0 {
+		return wire.Errorf(wire.CodeConflict, "topic %s has a new leader, which may lack records", t.Name)
+	}
+	settings := withoutSetting(t.Settings, KeyMirrorRole)
+	if c.Seal {
+		settings = append(slices.Clip(settings), wire.Setting{Key: KeyMirrorRole, Value: "sealed"})
+	}
+	if err := t.configure(settings, t.inherited...); err != nil {
+		return err
+	}
+	d.emit(alteration(&t, 0))
+	d.setPendingFences(&t)
+	d.renewEpochs(&t)
+	return nil
+}
+
+// ImportEpoch returns the first leader epoch that a restored topic had in this
+// cluster, or 0 for any other topic.
+func (i *Image) ImportEpoch(id wire.TopicID) wire.Epoch {
+	item, _ := i.Get(importTable, fmt.Sprint(id))
+	return wire.Epoch(wire.NewReader(item.Value).I32())
+}
+
+var errRestoringRole = wire.Errorf(wire.CodeInvalidSetting, "mirror.role=restoring is set and ended by `teralog backup restore`")
+
+func errRestoring(t *Topic) error {
+	return invalid("topic %s is being restored; see `teralog backup status`", t.Name)
+}
