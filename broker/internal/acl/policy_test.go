@@ -48,7 +48,7 @@ func TestPolicyMatchesBruteForce(t *testing.T) {
 		var acls, stored []wire.ACL
 		for range rng.IntN(150) {
 			if a, err := Canonical(draw()); err == nil {
-				acls, stored = append(acls, a), append(stored, fromKey(Key(a)))
+				acls, stored = append(acls, a), append(stored, FromKey(Key(a)))
 			}
 		}
 		p := NewPolicy(stored)
