@@ -47,7 +47,9 @@ func (s *s3Store) putParts(ctx context.Context, upload *multipartUpload, body []
 			defer func() { <-slots }()
 			if err := s.putPart(ctx, upload, part, data); err != nil {
 				fail(err)
+				return
 			}
+			releasePart(r, data)
 		})
 		if body, err = s.readPart(r); err != nil {
 			fail(err)

@@ -19,6 +19,7 @@ type s3Store struct {
 	base           url.URL // of the bucket, without a trailing slash
 	bucket, prefix string  // the prefix is empty or ends in a slash
 	region         string
+	purpose        string
 	keys           *keychain
 	partBytes      int
 	backoff        time.Duration // before the first retry, at most
@@ -29,12 +30,13 @@ type s3Store struct {
 func newS3(c Config, bucket, prefix string) (Store, error) {
 	region := cmp.Or(c.Region, c.Getenv("AWS_REGION"), c.Getenv("AWS_DEFAULT_REGION"), "us-east-1")
 	endpoint := cmp.Or(c.Endpoint, c.Getenv("AWS_ENDPOINT_URL_S3"), c.Getenv("AWS_ENDPOINT_URL"))
+	purpose := cmp.Or(c.Purpose, "tier")
 	if !bucketName.MatchString(region) {
-		return nil, fmt.Errorf("tier-region %q is not a region such as eu-west-1", region)
+		return nil, fmt.Errorf("%s-region %q is not a region such as eu-west-1", purpose, region)
 	}
 	base, err := url.Parse(strings.TrimRight(cmp.Or(endpoint, "https://s3."+region+".amazonaws.com"), "/"))
 	if err != nil || base.Scheme != "http" && base.Scheme != "https" || base.Host == "" || base.User != nil || base.RawQuery != "" {
-		return nil, errors.New("tier-endpoint must be http://host:port or https://host:port, without credentials or a query")
+		return nil, errors.New(purpose + "-endpoint must be http://host:port or https://host:port, without credentials or a query")
 	}
 	// A wildcard certificate does not cover a bucket name with dots.
 	if c.Addressing == "virtual" || c.Addressing != "path" && endpoint == "" && !strings.Contains(bucket, ".") {
@@ -45,7 +47,7 @@ func newS3(c Config, bucket, prefix string) (Store, error) {
 	if prefix != "" {
 		prefix += "/"
 	}
-	return &s3Store{client: newHTTPClient(), base: *base, bucket: bucket, prefix: prefix, region: region,
+	return &s3Store{client: newHTTPClient(), base: *base, bucket: bucket, prefix: prefix, region: region, purpose: purpose,
 		keys: newKeychain(c, region), partBytes: partBytes, backoff: 100 * time.Millisecond}, nil
 }
 

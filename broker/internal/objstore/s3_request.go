@@ -157,7 +157,7 @@ func (s *s3Store) explain(e serviceError, resp *http.Response, c credentials) er
 	case "NoSuchKey", "NoSuchUpload", "InvalidRange":
 		return fmt.Errorf("%s: %w", e.Code, ErrMissing)
 	case "NoSuchBucket":
-		return fmt.Errorf("%s: bucket %q does not exist at %s; check tier-url", e.Code, s.bucket, s.base.Host)
+		return fmt.Errorf("%s: bucket %q does not exist at %s; check the URL and %s-endpoint", e.Code, s.bucket, s.base.Host, s.purpose)
 	case "InvalidAccessKeyId":
 		return fmt.Errorf("%s: access key %q is unknown to %s", e.Code, c.id, s.base.Host)
 	case "SignatureDoesNotMatch":
@@ -168,7 +168,7 @@ func (s *s3Store) explain(e serviceError, resp *http.Response, c credentials) er
 		return fmt.Errorf("%s: access key %q lacks a permission on bucket %q: %.200q", e.Code, c.id, s.bucket, e.Message)
 	}
 	if region := cmp.Or(e.Region, resp.Header.Get("X-Amz-Bucket-Region"), s.region); region != s.region {
-		return fmt.Errorf("bucket %q is in region %q, not %q; set tier-region", s.bucket, region, s.region)
+		return fmt.Errorf("bucket %q is in region %q, not %q; set %s-region", s.bucket, region, s.region, s.purpose)
 	}
 	return fmt.Errorf("HTTP status %d, code %.60q: %.200q", resp.StatusCode, e.Code, e.Message)
 }

@@ -1,6 +1,7 @@
 package objstore
 
 import (
+	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/binary"
@@ -27,10 +28,18 @@ const (
 // net/http may still be reading the body.
 var partBuffers = sync.Pool{New: func() any { return new([partBytes]byte) }}
 
-func releasePart(p []byte) { partBuffers.Put((*[partBytes]byte)(p[:partBytes])) }
+// releasePart follows the upload of what readPart returned.
+func releasePart(r io.Reader, p []byte) {
+	if _, lent := r.(*bytes.Buffer); !lent {
+		partBuffers.Put((*[partBytes]byte)(p[:partBytes]))
+	}
+}
 
 // readPart returns the next part of r, which is short only at the end.
 func (s *s3Store) readPart(r io.Reader) ([]byte, error) {
+	if b, ok := r.(*bytes.Buffer); ok {
+		return b.Next(s.partBytes), nil
+	}
 	p := partBuffers.Get().(*[partBytes]byte)[:0]
 	for len(p) < s.partBytes {
 		n, err := r.Read(p[len(p):s.partBytes])
@@ -52,7 +61,7 @@ func (s *s3Store) Put(ctx context.Context, key string, r io.Reader) error {
 		return s.putMultipart(ctx, key, first, r)
 	}
 	if err = s.do(ctx, &request{method: http.MethodPut, key: key, body: first}); err == nil {
-		releasePart(first)
+		releasePart(r, first)
 	}
 	return err
 }
@@ -98,7 +107,6 @@ func (s *s3Store) putPart(ctx context.Context, upload *multipartUpload, part *up
 		return fmt.Errorf("the store did not confirm the checksum of part %d of %s", part.PartNumber, upload.key)
 	}
 	part.ETag = req.answer.Get("ETag")
-	releasePart(body)
 	return nil
 }
 

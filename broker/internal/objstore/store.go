@@ -24,7 +24,8 @@ var ErrRetained = errors.New("the bucket keeps old versions of deleted objects, 
 // safe for concurrent use. A prefix ends in a slash.
 type Store interface {
 	// Put stores all of r atomically. After success the object is durable and
-	// has been compared with a checksum of what was read from r.
+	// has been compared with a checksum of what was read from r. A *bytes.Buffer is sent
+	// without a copy, and after a failure its bytes may still be in use.
 	Put(ctx context.Context, key string, r io.Reader) error
 	// Get fills p, which is not empty, with the object's bytes from off on.
 	Get(ctx context.Context, key string, off int64, p []byte) error
@@ -56,6 +57,8 @@ type Config struct {
 	// Credentials is "container" or "instance" for that metadata service. Anything
 	// else means the AWS variables and files.
 	Credentials string
+	// Purpose begins the names of the broker settings that errors mention; default: "tier".
+	Purpose string
 
 	FS     storage.FS          // for file URLs
 	Getenv func(string) string // default os.Getenv

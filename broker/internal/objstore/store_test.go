@@ -59,6 +59,12 @@ func checkStore(t *testing.T, s Store, size int) {
 	ctx, data := t.Context(), make([]byte, size)
 	rand.NewChaCha8([32]byte{}).Read(data)
 	noError(t, s.Put(ctx, "a/large", bytes.NewReader(data)))
+	lent := bytes.Clone(data)
+	noError(t, s.Put(ctx, "ab/lent", bytes.NewBuffer(lent)))
+	clear(lent)
+	if noError(t, s.Get(ctx, "ab/lent", 0, lent)); !bytes.Equal(lent, data) {
+		t.Fatal("wrong bytes from a buffer")
+	}
 	noError(t, s.Put(ctx, "a/b c+é", strings.NewReader("small")))
 	noError(t, s.Put(ctx, "ab/other", strings.NewReader("x")))
 	wantError(t, s.Put(ctx, "a/failed", io.MultiReader(bytes.NewReader(data), iotest.ErrReader(io.ErrUnexpectedEOF))), "unexpected EOF")
