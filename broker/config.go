@@ -101,7 +101,7 @@ type Config struct {
 	TierCache       int64  // bytes of memory for remote reads; 0: 128 MiB
 	TierUploads     int    // partitions that upload at once; 0: 4
 
-	BackupRoot     string // the URL under which all backups must be; "": any; "none": no backups
+	BackupRoot     string // the URL under which all backups must be; "": any, for superusers or on loopback; "none": no backups
 	BackupEndpoint string // "": TierEndpoint
 	BackupRegion   string // "": TierRegion
 }

@@ -108,7 +108,7 @@ var Keys = []Key{
 	choice("tier-credentials", "source of S3 credentials: auto (AWS variables and files, web identity, credential_process), container (ECS, EKS Pod Identity) or instance (EC2)", func(c *Config) *string { return &c.TierCredentials }, "auto", "container", "instance"),
 	size("tier-cache", "memory for data read from the object store", 1<<20, 1<<40, func(c *Config) *int64 { return &c.TierCache }),
 	count("tier-uploads", "partitions that upload at once; each takes up to 32 MiB of memory", 1, 256, func(c *Config) *int { return &c.TierUploads }),
-	text("backup-root", "URL under which all backups must be, or none to allow no backups; empty: any URL", func(c *Config) *string { return &c.BackupRoot }),
+	text("backup-root", "URL under which all backups must be, or none to allow no backups; empty: any URL that a superuser names or, without logins, a client on loopback", func(c *Config) *string { return &c.BackupRoot }),
 	text("backup-endpoint", "URL of the S3-compatible service for backups; empty: as for tier-endpoint", func(c *Config) *string { return &c.BackupEndpoint }),
 	text("backup-region", "region of the buckets for backups; empty: as for tier-region", func(c *Config) *string { return &c.BackupRegion }),
 	count("read-workers", "concurrent disk reads per data directory for records that are not cached; raise it for NVMe", 1, 256, func(c *Config) *int { return &c.ReadWorkers }),

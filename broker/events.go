@@ -59,6 +59,8 @@ const (
 	EventHealStarted                             // node (that is gone), and replicas or voters
 	EventDirectoryAdded                          // dir
 	EventReloadFailed                            // err
+	EventBackupDone                              // action, backup, warning
+	EventBackupFailed                            // action, backup, err
 	endOfKinds
 )
 
@@ -112,6 +114,8 @@ var kinds = [endOfKinds]events.Kind{
 	EventDelaysLost:         events.DelaysLost,
 	EventGroupRebalanced:    events.GroupRebalanced,
 	EventGroupExpired:       events.GroupExpired,
+	EventBackupDone:         events.BackupDone,
+	EventBackupFailed:       events.BackupFailed,
 	EventMirrorFailed:       events.MirrorFailed,
 	EventMirrorPromoted:     events.MirrorPromoted,
 }

@@ -2,8 +2,6 @@ package broker
 
 import (
 	"cmp"
-	"errors"
-	"strings"
 
 	"github.com/teralog/teralog/broker/internal/backup"
 	"github.com/teralog/teralog/broker/internal/objstore"
@@ -15,7 +13,7 @@ import (
 func (c *Config) backupStore() objstore.Config {
 	return objstore.Config{
 		Endpoint: cmp.Or(c.BackupEndpoint, c.TierEndpoint), Region: cmp.Or(c.BackupRegion, c.TierRegion),
-		Addressing: c.TierAddressing, Credentials: c.TierCredentials,
+		Addressing: c.TierAddressing, Credentials: c.TierCredentials, Purpose: "backup",
 	}
 }
 
@@ -23,7 +21,7 @@ func (c *Config) checkBackups() error {
 	store := c.backupStore()
 	store.URL = "s3://bucket"
 	if _, err := objstore.Open(store); err != nil && c.BackupEndpoint+c.BackupRegion != "" {
-		return errors.New(strings.Replace(err.Error(), "tier-", "backup-", 1))
+		return err
 	}
 	return backup.CheckRoot(c.BackupRoot)
 }
@@ -35,9 +33,9 @@ func (b *Broker) backupService() (service, error) {
 		store.FS = b.env.FS
 	}
 	s := backup.New(backup.Config{
-		Node: b.node, Data: b.data, Work: b.work, Log: b.log, NewID: b.env.NewID,
+		Node: b.node, Data: b.data, Work: b.work, Log: b.log, Events: &b.events, NewID: b.env.NewID,
 		Holders: map[wire.TopicID]backup.Holder{coord.TransactionsTopic: b.coordinators.Txns, coord.DelaysTopic: b.coordinators.Delays.Coordinator()},
-		Store:   store, Root: c.BackupRoot, DataDirs: append([]string{c.MetadataDir}, c.DataDirs...), TierURL: c.TierURL,
+		Store:   store, Root: c.BackupRoot, TierURL: c.TierURL,
 	})
 	b.backups, b.compactor.Paused, b.tier.RetentionHeld, b.data.CheckTrim = s, s.HoldsCompaction, s.HoldsRetention, s.CheckTrim
 	return service{health: s.Health, metrics: s.WriteMetrics, changed: s.Changed, close: s.Close}, nil

@@ -45,7 +45,7 @@ type BackupJob struct {
 	Partitions  int    `json:"partitions"` // including internal ones
 	Finished    int    `json:"finished_partitions"`
 	Bytes       int64  `json:"bytes"`    // transferred
-	PauseMillis int64  `json:"pause_ms"` // for which the cut held commits
+	PauseMillis int64  `json:"pause_ms"` // the longest for which a cut held commits
 	Error       string `json:"error"`    // why it failed, or what it waits for
 	Warning     string `json:"warning"`
 }
@@ -54,6 +54,9 @@ type BackupJob struct {
 type BackupOptions struct {
 	Rate int64 // bytes per second of all brokers together; 0: unlimited
 	Full bool  // share no objects with earlier backups
+	// MaxPause is how long the cut may hold transaction commits, 10 ms to 2.5 s; 0: 150 ms.
+	// A cut that needs longer is repeated.
+	MaxPause time.Duration
 }
 
 // BackupRestoreOptions adjust Backups.Restore. The zero value restores all of the
@@ -70,10 +73,11 @@ type BackupRestoreOptions struct {
 
 // A BackupSchedule makes the cluster take backups by itself. The zero value is none.
 type BackupSchedule struct {
-	URL   string
-	Every time.Duration
-	Keep  int   // older scheduled backups are deleted
-	Rate  int64 // as in BackupOptions
+	URL      string
+	Every    time.Duration
+	Keep     int           // older scheduled backups are deleted
+	Rate     int64         // as in BackupOptions
+	MaxPause time.Duration // likewise
 }
 
 func (b Backups) call(ctx context.Context, r backupapi.Request) (body backupapi.Response, err error) {
@@ -97,7 +101,7 @@ func (b Backups) job(ctx context.Context, r backupapi.Request) (BackupJob, error
 
 // Create starts a backup, which will include everything acknowledged before the call.
 func (b Backups) Create(ctx context.Context, url string, o BackupOptions) (BackupJob, error) {
-	return b.job(ctx, backupapi.Request{Action: backupapi.Create, Job: newRequest().String(), URL: url, Rate: o.Rate, Full: o.Full})
+	return b.job(ctx, backupapi.Request{Action: backupapi.Create, Job: newRequest().String(), URL: url, Rate: o.Rate, Full: o.Full, MaxPause: o.MaxPause.Milliseconds()})
 }
 
 // Restore starts a restore. Its topics cannot be used until all of them are whole.
@@ -121,7 +125,7 @@ func (b Backups) Delete(ctx context.Context, url, id string) (BackupJob, error) 
 	return b.job(ctx, backupapi.Request{Action: backupapi.Delete, Job: newRequest().String(), URL: url, ID: id})
 }
 
-// Cancel makes a job fail, unless its outcome is decided. The restore of a whole cluster cannot be cancelled.
+// Cancel makes a job fail, unless its outcome is decided. Its unfinished backup or topics are removed.
 func (b Backups) Cancel(ctx context.Context, job BackupJob) error {
 	_, err := b.job(ctx, backupapi.Request{Action: backupapi.Cancel, Job: job.Job})
 	return err
@@ -166,12 +170,13 @@ func (b Backups) Status(ctx context.Context) (jobs []BackupJob, schedule BackupS
 		jobs[i] = BackupJob(j)
 	}
 	if s := resp.Schedule; s != nil {
-		schedule = BackupSchedule{s.URL, time.Duration(s.Every) * time.Millisecond, s.Keep, s.Rate}
+		schedule = BackupSchedule{s.URL, time.Duration(s.Every) * time.Millisecond, s.Keep, s.Rate, time.Duration(s.MaxPause) * time.Millisecond}
 	}
 	return jobs, schedule, err
 }
 
 // SetSchedule replaces the schedule. The first backup to a new URL begins at once.
 func (b Backups) SetSchedule(ctx context.Context, s BackupSchedule) error {
-	return b.c.alter(ctx, backupapi.Request{Action: backupapi.Schedule, URL: s.URL, Every: s.Every.Milliseconds(), Keep: s.Keep, Rate: s.Rate}.Message())
+	r := backupapi.Request{Action: backupapi.Schedule, URL: s.URL, Every: s.Every.Milliseconds(), Keep: s.Keep, Rate: s.Rate, MaxPause: s.MaxPause.Milliseconds()}
+	return b.c.alter(ctx, r.Message())
 }

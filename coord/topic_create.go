@@ -233,6 +233,9 @@ func (c CreateInternalTopic) decide(d *decision) error {
 	if d.image.TopicByID(c.ID) != nil {
 		return nil
 	}
+	if d.image.Deleted(c.ID) {
+		return wire.Errorf(wire.CodeBusy, "the topic %s of a cancelled restore is still being deleted, which needs all brokers", spec.name)
+	}
 	t := &Topic{Name: spec.name, ID: c.ID, Created: d.now.Wall}
 	durable := []wire.Setting{{Key: "flush", Value: "sync"}, {Key: "retention.age", Value: none}}
 	if err := t.configure(slices.Concat(spec.settings, durable)); err != nil {

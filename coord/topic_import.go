@@ -80,7 +80,7 @@ func (c ImportTopic) decide(d *decision) error {
 		return c.begin(d)
 	case c.Step == ImportFinish && restoring:
 		return c.finish(d, *t)
-	case c.Step == ImportDiscard && restoring && !t.Internal():
+	case c.Step == ImportDiscard && restoring:
 		d.emit(topicDeleted{t.ID})
 		return d.put(Op{Table: importTable, Key: fmt.Sprint(c.ID), Delete: true})
 	}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -44,6 +45,15 @@ func newBackupFlags(help, urlFlag string, out, notes io.Writer) *backupFlags {
 func (f *backupFlags) addRate() {
 	f.limitFlag(&f.rate, "rate", "limit in bytes per second for the whole cluster, such as 100MB (default none)", wire.ParseSize)
 	f.rate = 0
+}
+
+func (f *backupFlags) addMaxPause(d *time.Duration) {
+	f.Func("max-pause", "how long a cut may hold transaction commits, 10ms to 2500ms (default 150ms)", func(value string) (err error) {
+		if *d, err = wire.ParseDuration(value); err == nil && *d < time.Millisecond {
+			err = errors.New("a cut needs a pause")
+		}
+		return err
+	})
 }
 
 func (f *backupFlags) addYes() {
@@ -108,9 +118,12 @@ at that URL lacks. Ctrl-C ends only the wait.
   teralog backup create --to s3://backups/prod --rate 200MB
 `, "to", out, notes)
 	f.addRate()
-	full := f.Bool("full", false, "upload everything again")
+	var o client.BackupOptions
+	f.addMaxPause(&o.MaxPause)
+	f.BoolVar(&o.Full, "full", false, "upload everything again")
 	return f.runJob(ctx, args, func(b client.Backups) (client.BackupJob, error) {
-		return b.Create(ctx, f.url, client.BackupOptions{Rate: f.rate, Full: *full})
+		o.Rate = f.rate
+		return b.Create(ctx, f.url, o)
 	})
 }
 
@@ -186,6 +199,9 @@ and settings of some topics to any cluster. Ctrl-C ends only the wait.
 		}
 		if o.Settings, err = parseSettings(settings); err != nil {
 			return job, err
+		}
+		if len(o.Topics) > 0 {
+			fmt.Fprintln(notes, "note: --topics restores no group offsets and no pending delayed records")
 		}
 		if err := confirm(ctx, in, notes, f.yes, "restore from "+printable(f.url), f.url); err != nil {
 			return job, err

@@ -12,17 +12,18 @@ import (
 )
 
 type backupScheduleJSON struct {
-	URL   string `json:"url"`
-	Every int64  `json:"every_ms"`
-	Keep  int    `json:"keep"`
-	Rate  int64  `json:"rate"`
+	URL      string `json:"url"`
+	Every    int64  `json:"every_ms"`
+	Keep     int    `json:"keep"`
+	Rate     int64  `json:"rate"`
+	MaxPause int64  `json:"max_pause_ms"`
 }
 
 func describeSchedule(s client.BackupSchedule) (*backupScheduleJSON, string) {
 	if s.URL == "" {
 		return nil, "no backups are scheduled"
 	}
-	return &backupScheduleJSON{s.URL, s.Every.Milliseconds(), s.Keep, s.Rate},
+	return &backupScheduleJSON{s.URL, s.Every.Milliseconds(), s.Keep, s.Rate, s.MaxPause.Milliseconds()},
 		fmt.Sprintf("a backup goes to %s every %s; the newest %d are kept", printable(s.URL), wire.FormatDuration(s.Every), s.Keep)
 }
 
@@ -36,6 +37,7 @@ Replaces the cluster's schedule. The first backup to a new URL begins at once.
 `, "to", out, notes)
 	f.addRate()
 	var s client.BackupSchedule
+	f.addMaxPause(&s.MaxPause)
 	f.Func("every", "time between the starts of two backups, such as 6h or 1d", func(value string) (err error) {
 		s.Every, err = wire.ParseDuration(value)
 		return err

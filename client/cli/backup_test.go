@@ -75,6 +75,22 @@ func TestBackupManual(t *testing.T) {
 	s.fails("backup restore --from file://"+dir, "", exitUsage, "--yes")
 	s.fails("backup restore --yes --topics , --from file://"+dir, "", exitUsage, "--topics")
 	s.fails("backup cancel", "", 1, "no job")
+	s.fails("backup create --max-pause 0s --to file://"+dir, "", exitUsage, "pause")
+
+	if page, err = os.ReadFile("../../docs/runbooks.md"); err != nil {
+		t.Fatal(err)
+	}
+	_, runbook, _ := strings.Cut(strings.ReplaceAll(string(page), "/mnt/backups", dir), "## The cluster is lost\n")
+	runbook, _, _ = strings.Cut(runbook, "\n## ")
+	s = serveOnDisk(t)
+	for line := range strings.SplitSeq(runbook, "\n") {
+		if command, ok := strings.CutPrefix(line, "teralog "); ok {
+			s.run(command, "")
+		}
+	}
+	s.await("backup status", "create")
+	s.run("backup status --wait", "")
+	s.prints("consume orders --from start --until-end -o raw", "", "one\ntwo\n")
 }
 
 // The sample holds a full and an incremental backup in format 1. It must never change.

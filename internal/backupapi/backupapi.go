@@ -39,12 +39,13 @@ const MaxRequestBytes = 16 << 10
 
 // A Request is the body of a wire.BackupRequest. Durations and times are in milliseconds.
 type Request struct {
-	Action string `json:"action"`
-	Job    string `json:"job,omitzero"` // chosen by the client, so that a retry starts nothing
-	URL    string `json:"url,omitzero"`
-	ID     string `json:"id,omitzero"`
-	Rate   int64  `json:"rate,omitzero"`
-	Full   bool   `json:"full,omitzero"`
+	Action   string `json:"action"`
+	Job      string `json:"job,omitzero"` // chosen by the client, so that a retry starts nothing
+	URL      string `json:"url,omitzero"`
+	ID       string `json:"id,omitzero"`
+	Rate     int64  `json:"rate,omitzero"`
+	Full     bool   `json:"full,omitzero"`
+	MaxPause int64  `json:"max_pause_ms,omitzero"`
 
 	Topics      map[string]string `json:"topics,omitempty"` // from old names to new ones
 	Replication int16             `json:"replicas,omitzero"`

@@ -67,6 +67,21 @@ func TestRemovalDuringUpload(t *testing.T) {
 		r.fill(80, 85)
 		must(r.c.Trim(r.ctx, "t", 0, 70))
 	})
+	f("so does a purge", "", 70, 80, func(r *rig) {
+		must(r.c.Trim(r.ctx, "t", 0, 70))
+		r.ok(r.Call(1, &wire.PurgeRequest{ID: wire.PartitionID{Topic: r.Broker(1).Image().Topic("t").ID}}, new(wire.PurgeResponse)))
+	})
+	f("so does a deletion", "", 5, 9, func(r *rig) {
+		r.ok(r.c.DeleteTopic(r.ctx, r.Broker(1).Image().Topic("t").ID))
+		r.connect(client.Options{})
+		r.topic("t")
+		r.fill(5, 9)
+	})
+	f("so does turning compaction on", "", 0, 85, func(r *rig) {
+		r.fill(80, 85)
+		r.ok(r.c.AlterTopic(r.ctx, "t", client.TopicChange{Set: []wire.Setting{{Key: "cleanup.policy", Value: "compact"}}}))
+	})
+	f("the trim of a compacted topic waits", "cleanup.policy=compact", 0, 80, func(r *rig) { must(r.c.Trim(r.ctx, "t", 0, 70)) })
 	f("a restart keeps the cut", "", 0, 80, func(r *rig) {
 		r.fill(80, 85)
 		r.Kill(1)
@@ -180,12 +195,7 @@ func TestDamageIsNamed(t *testing.T) {
 		}
 
 		name := files(r.store, "/backups/records")[1]
-		content := readFile(r.store, name)
-		flip := func() {
-			content[500] ^= 1
-			r.ok(storage.ReplaceFile(r.store, name, content))
-		}
-		flip()
+		r.flip(name)
 		r.says(r.outcome(r.Verify(r.ctx, r.url, "", 0)), path.Base(name))
 		job = must(r.restoreAs("u"))
 		r.says(r.outcome(job, nil), path.Base(name))
@@ -198,12 +208,12 @@ func TestDamageIsNamed(t *testing.T) {
 
 		job = must(r.restoreAs("u"))
 		r.says(r.outcome(job, nil), "blocked")
-		flip()
+		r.flip(name)
 		time.Sleep(15 * time.Second)
 		r.wait(job, nil)
 		r.want("u", 0, 12)
 
-		r.ok(r.store.Remove(name))
+		r.ok(r.store.Remove(files(r.store, "/backups/records/"+r.backUp().ID)[0]))
 		r.wait(r.Verify(r.ctx, r.url, r.backUp().ID, 0))
 	})
 }

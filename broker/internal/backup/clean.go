@@ -43,7 +43,10 @@ func (d *driver) removeObjects(done func(error)) {
 		}),
 		confirm,
 		do(func() error { return cmp.Or(d.repo.Delete(garbage), d.repo.AbortUploads(d.job.ID)) }),
-		d.end())
+		d.update(func(st *state) {
+			st.CleanFailure = ""
+			st.end(d.s.Node.Now().Wall)
+		}))
 }
 
 // obsolete returns the backups to remove: the job's own if it failed or is to be deleted,

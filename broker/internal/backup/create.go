@@ -16,30 +16,55 @@ const (
 )
 
 func (d *driver) create(done func(error)) {
-	switch d.job.Phase {
-	case starting:
-		d.sequence(done, do(func() error { return d.repo.Begin(d.job.ID) }), d.enter(cutting))
-	case cutting:
-		d.takeCut(done)
-	default:
-		d.sequence(func(err error) {
-			switch {
-			case !errors.Is(err, wire.CodeTruncated):
-				done(err)
-			case d.job.Recuts == maxRecuts:
-				done(invalid("gave up after %d cuts: %v", maxRecuts+1, err))
-			default:
-				d.s.Log.Info("a backup takes a new cut", "backup", d.job.ID, "err", err)
-				d.update(func(st *state) { st.Job.Phase, st.Job.Recuts = cutting, st.Job.Recuts+1 })(done)
-			}
-		}, do(d.loadPlan), d.pollUploads, d.advance)
+	if d.job.Phase == volatile || d.job.Phase == copying {
+		d.upload(done)
+		return
 	}
+	switch all, err := d.repo.List(); {
+	case err != nil:
+		done(err)
+	case slices.ContainsFunc(all, func(e repo.Entry) bool { return e.ID == d.job.ID && e.Manifest != 0 }):
+		d.endRevived()(done)
+	case d.job.Phase == starting:
+		d.sequence(done, do(func() error { return d.repo.Begin(d.job.ID) }), d.enter(unready))
+	case d.job.Phase == unready:
+		d.sequence(done, do(d.checkReady), d.enter(cutting))
+	case d.checkReady() != nil:
+		d.enter(unready)(done)
+	default:
+		d.takeCut(all, done)
+	}
+}
+
+// endRevived ends a job whose backup is complete, which metadata that has gone back does
+// not know. A new cut would replace the very records that the cluster has lost. Since
+// the logs may differ from the backup, it becomes no parent.
+func (d *driver) endRevived() step {
+	return d.update(func(st *state) {
+		parents := st.Parents
+		st.end(d.s.Node.Now().Wall)
+		st.Parents = parents
+	})
+}
+
+func (d *driver) upload(done func(error)) {
+	d.sequence(func(err error) {
+		switch {
+		case !errors.Is(err, wire.CodeTruncated):
+			done(err)
+		case d.job.Recuts == maxRecuts:
+			done(invalid("gave up after %d cuts: %v", maxRecuts+1, err))
+		default:
+			d.s.Log.Info("a backup takes a new cut", "backup", d.job.ID, "err", err)
+			d.update(func(st *state) { st.Job.Phase, st.Job.Recuts = cutting, st.Job.Recuts+1 })(done)
+		}
+	}, do(d.loadPlan), d.pollUploads, d.advance)
 }
 
 // claimSerial gives this driver the sole right to the next name of a plan or a manifest.
 func (d *driver) claimSerial() step { return d.update(func(st *state) { st.Job.Serial++ }) }
 
-func (d *driver) takeCut(done func(error)) {
+func (d *driver) takeCut(all []repo.Entry, done func(error)) {
 	c := d.newCut()
 	var m *repo.Manifest
 	d.sequence(done,
@@ -48,21 +73,20 @@ func (d *driver) takeCut(done func(error)) {
 			m, err = c.plan()
 			return err
 		}),
-		do(func() error { return d.inherit(m) }),
+		do(func() error { return d.inherit(m, all) }),
 		d.claimSerial(),
 		do(func() error { return d.repo.PutPlan(m, d.job.Serial) }),
 		d.update(func(st *state) {
 			j := &st.Job
-			j.Phase, j.Plan, j.Partitions, j.PauseMillis = volatile, j.Serial, len(m.Partitions()), max(j.PauseMillis, c.pause.Milliseconds())
+			j.Phase, j.Plan, j.Partitions = volatile, j.Serial, len(m.Partitions())
 		}))
 }
 
 // inherit gives m the chunks that it can share with the latest backup. Only the metadata
 // can name that: after a restore of the data directories, the store has backups of another history.
-func (d *driver) inherit(m *repo.Manifest) error {
-	all, err := d.repo.List()
-	if err != nil || d.job.Request.Full {
-		return err
+func (d *driver) inherit(m *repo.Manifest, all []repo.Entry) error {
+	if d.job.Request.Full {
+		return nil
 	}
 	for _, id := range d.s.state().Parents {
 		e, err := repo.Find(all, id)

@@ -15,11 +15,10 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A hold lasts for firstHold at most. Where the rounds take longer, as across
-// continents, the limit doubles after every third cut that it has spoilt.
 const (
-	firstHold = 150 * time.Millisecond
-	maxHold   = 16 * firstHold
+	// defaultHold leaves a held commit 50 ms to finish within 200 ms.
+	defaultHold      = 150 * time.Millisecond
+	minHold, maxHold = 10 * time.Millisecond, 2500 * time.Millisecond
 
 	collectPause    = 50 * time.Millisecond
 	collectAttempts = 100
@@ -41,7 +40,6 @@ type cut struct {
 	d     *driver
 	nodes []wire.NodeID
 	order order
-	pause time.Duration
 
 	image     *coord.Image // from after the hold
 	positions map[wire.PartitionID]repo.Position
@@ -49,20 +47,21 @@ type cut struct {
 
 func (d *driver) newCut() *cut {
 	image := d.s.Node.Image()
-	o := order{Job: d.job.Job.Job, Metadata: image.Version(), Token: d.s.NewID(), Limit: firstHold << min(d.lapses/3, 4)}
+	limit := cmp.Or(time.Duration(d.job.Request.MaxPause)*time.Millisecond, defaultHold)
+	o := order{Job: d.job.Job.Job, Metadata: image.Version(), Token: d.s.NewID(), Limit: limit}
 	return &cut{d: d, nodes: d.s.Node.LiveNodes(image), order: o, positions: map[wire.PartitionID]repo.Position{}}
 }
 
 func (c *cut) take(done func(error)) {
-	c.d.sequence(done, do(c.checkReady), c.round(survey), c.underHold, c.d.s.Node.Barrier, func(done func(error)) {
+	c.d.sequence(done, c.round(survey), c.underHold, c.d.s.Node.Barrier, func(done func(error)) {
 		c.image = c.d.s.Node.Image()
 		c.collect(collectAttempts, done)
 	})
 }
 
 // checkReady spares the clients a hold that cannot succeed.
-func (c *cut) checkReady() error {
-	image := c.d.s.Node.Image()
+func (d *driver) checkReady() error {
+	image := d.s.Node.Image()
 	for t := range included(image) {
 		for n, p := range t.States {
 			if p.Leader == wire.NoNode || len(p.ISR) < int(t.Config.MinISR) {
@@ -71,7 +70,7 @@ func (c *cut) checkReady() error {
 		}
 	}
 	for item := range image.Items(coord.AuditTable, "") {
-		if item.Version <= c.d.firstVersion {
+		if item.Version <= d.firstVersion {
 			return waiting("recent records have not reached the audit topic")
 		}
 	}
@@ -89,13 +88,15 @@ func (c *cut) underHold(done func(error)) {
 	began := c.d.s.Node.Now().Mono
 	c.d.sequence(func(failure error) {
 		c.d.sequence(func(err error) {
-			if c.pause = c.d.s.Node.Now().Mono - began; err != nil && c.pause >= c.order.Limit {
-				c.d.lapses++
-			}
+			took := c.d.s.Node.Now().Mono - began
+			c.d.pause = max(c.d.pause, min(took, c.order.Limit))
 			if mem.Mutant("lapsed hold accepted") {
 				err = nil
 			}
-			done(cmp.Or(failure, err))
+			if err = cmp.Or(failure, err); err != nil && took >= c.order.Limit {
+				err = waiting("the cut took over %v; if disks or links are that slow, raise --max-pause (%v)", c.order.Limit, err)
+			}
+			done(err)
 		}, c.round(release))
 	}, c.round(hold), c.round(markGroups), c.round(markDelays), c.round(markTopics))
 }

@@ -80,7 +80,7 @@ func (d *download) batches(v *repl.View) (data []byte, err error) {
 	}
 	if len(d.rest) == 0 {
 		c := chunks[sort.Search(len(chunks), func(i int) bool { return chunks[i].End > v.End })]
-		if d.buf, err = d.repo.ReadChunk(d.part, c, d.buf); err != nil {
+		if d.buf, err = d.repo.ReadChunk(d.part, c, d.s.worker.buffers.grow(d.buf[:0], int(c.Size))); err != nil {
 			return nil, err
 		}
 		d.rest = d.buf

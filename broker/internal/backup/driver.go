@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/backup/repo"
@@ -39,17 +40,18 @@ type driver struct {
 	s     *Service
 	queue *work.Queue
 	task  *work.Task
-	busy  bool
 	job   job // as the current turn expects it
 	run
+
+	turnBegan atomic.Pointer[time.Duration] // nil between turns; Health reads it too
 }
 
 // A run is what a driver remembers of one job. A successor starts without it.
 type run struct {
 	repo         repo.Repo
 	firstVersion int64
-	lapses       int
-	failures     int // consecutive
+	pause        time.Duration // the longest hold
+	failures     int           // consecutive
 	began        time.Duration
 	progressAt   time.Duration
 	reportedAt   time.Duration
@@ -94,7 +96,7 @@ func (d *driver) sequence(done func(error), steps ...step) {
 }
 
 func (d *driver) tick() {
-	if d.busy {
+	if d.turnBegan.Load() != nil {
 		return
 	}
 	st, now, leads := *d.s.state(), d.s.Node.Now(), d.s.Node.Coord().Controller() == d.s.Node.ID()
@@ -106,7 +108,7 @@ func (d *driver) tick() {
 	case now.Mono < d.nextTurn:
 		d.task.WakeAt(d.nextTurn)
 	case leads && d.job.active():
-		d.busy = true
+		d.turnBegan.Store(&now.Mono)
 		d.sequence(d.endTurn, do(d.open), d.turn)
 	case leads && st.due(now.Wall):
 		r := *st.Schedule
@@ -153,7 +155,7 @@ func (d *driver) endTurn(err error) {
 		d.reportedAt, steps = now.Mono, []step{d.update(edit)}
 	}
 	d.sequence(func(error) { // the next turn meets the same state, and tries again
-		d.busy = false
+		d.turnBegan.Store(nil)
 		d.task.Wake()
 	}, steps...)
 }
@@ -169,7 +171,7 @@ func (d *driver) verdict(err error, now mem.Now) func(*state) {
 		status, problem = backupapi.Blocked, text(err)
 	case hopeless && j.Phase == cleaning && j.Action != backupapi.Delete:
 		return func(st *state) {
-			st.Job.Warning = "unused objects were not removed: " + text(err)
+			st.Job.Warning, st.CleanFailure = "unused objects were not removed: "+text(err), text(err)
 			st.end(now.Wall)
 		}
 	case hopeless && j.Phase == cleaning:
@@ -177,8 +179,13 @@ func (d *driver) verdict(err error, now mem.Now) func(*state) {
 			st.Job.Failure = "not all of its objects were removed: " + text(err)
 			st.end(now.Wall)
 		}
+	case j.Action == backupapi.Verify && j.Phase == copying && errors.Is(err, wire.CodeCorrupt):
+		return func(st *state) {
+			if st.fail(text(err), now.Wall); repo.Series(j.ID) == st.Series {
+				st.Parents = nil // or every later backup would share the damaged object
+			}
+		}
 	case hopeless:
-		d.s.Log.Warn("a backup job has failed", "action", j.Action, "backup", j.ID, "err", err)
 		return func(st *state) { st.fail(text(err), now.Wall) }
 	case stalled > reportErrorAfter:
 		problem = text(err)
@@ -207,6 +214,7 @@ func (d *driver) update(edit func(*state)) step {
 			return
 		}
 		st.Job.Finished, st.Job.Bytes = d.progress.finished, d.progress.bytes
+		st.Job.PauseMillis = max(st.Job.PauseMillis, d.pause.Milliseconds())
 		edit(st)
 		d.sequence(done, func(done func(error)) { d.s.save(st, done) }, do(func() error {
 			if st.Job.Phase != d.job.Phase {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/backup/repo"
 	"github.com/teralog/teralog/broker/internal/objstore"
 	"github.com/teralog/teralog/wire"
@@ -43,6 +44,15 @@ func CheckRoot(root string) error {
 	return nil
 }
 
+// checkCaller keeps anonymous clients of other hosts from choosing where the brokers read
+// and write. With logins, package access has required a superuser.
+func (c *Config) checkCaller(who *admission.Caller) error {
+	if c.Root != "" || who.Guard != nil || who.Host.IsLoopback() {
+		return nil
+	}
+	return wire.Errorf(wire.CodeDenied, "without logins only a client on loopback may name any URL; set backup-root on the brokers, for example to this URL")
+}
+
 // open returns the repository at a URL without accessing it, if this broker may use it.
 func (c *Config) open(ctx context.Context, raw string) (r repo.Repo, _ error) {
 	location, err := canonical(raw)
@@ -52,8 +62,8 @@ func (c *Config) open(ctx context.Context, raw string) (r repo.Repo, _ error) {
 	if root, err := canonical(c.Root); c.Root != "" && (err != nil || !strings.HasPrefix(location, root)) {
 		return r, wire.Errorf(wire.CodeDenied, "the broker's backup-root is %s, which does not include %s", c.Root, raw)
 	}
-	for _, dir := range c.DataDirs {
-		if abs, err := filepath.Abs(dir); dir != "" && err == nil && strings.HasPrefix(location, "file://"+abs+"/") {
+	for _, dir := range c.Node.Dirs().Paths() {
+		if abs, err := filepath.Abs(dir); err == nil && strings.HasPrefix(location, "file://"+abs+"/") {
 			return r, invalid("%s is inside a data directory", raw)
 		}
 	}
@@ -63,7 +73,7 @@ func (c *Config) open(ctx context.Context, raw string) (r repo.Repo, _ error) {
 	}
 	store, err := objstore.Open(config)
 	if err != nil {
-		return r, invalid("%s", strings.Replace(err.Error(), "tier-", "backup-", 1))
+		return r, invalid("%v", err)
 	}
 	return repo.Repo{Store: store, Context: ctx}, nil
 }

@@ -20,7 +20,9 @@ func TestBankMinIO(t *testing.T) {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", testenv.MinIOPassword)
 	t.Setenv("AWS_SESSION_TOKEN", "")
 	start := func(t *testing.T, nodes int) *rig {
-		r := newRig(t, nodes, nil, func(c *broker.Config, _ *broker.Env) { c.BackupEndpoint = endpoint })
+		r := newRig(t, nodes, nil, func(c *broker.Config, _ *broker.Env) {
+			c.BackupEndpoint, c.BackupRoot = endpoint, "s3://"+testenv.MinIOBucket
+		})
 		r.url = "s3://" + testenv.MinIOBucket + "/bank"
 		return r
 	}

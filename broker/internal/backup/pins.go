@@ -25,14 +25,15 @@ func (s *Service) HoldsCompaction() bool {
 // HoldsRetention reports whether a backup needs the oldest records.
 func (s *Service) HoldsRetention() bool {
 	j := &s.state().Job
-	return j.Action == backupapi.Create && j.Phase != starting && j.Phase != cleaning
+	return j.Action == backupapi.Create && (j.Phase == cutting || j.Phase == volatile || j.Phase == copying)
 }
 
-// CheckTrim returns why a topic cannot be trimmed now. A user's trim takes precedence
-// and costs a new cut, until that has happened so often that the backup might never end.
-func (s *Service) CheckTrim(t *coord.Topic) error {
-	if j := &s.state().Job; isVolatile(t) && s.HoldsCompaction() || j.Recuts >= 2 && s.HoldsRetention() {
-		return wire.Errorf(wire.CodeConflict, "backup %s is copying topic %s; trim it afterwards, or run `teralog backup cancel`", j.ID, t.Name)
+// CheckTrim returns a retriable error if a partition led here must be uploaded first. Most
+// trims take precedence and cost a new cut, until the backup might otherwise never end.
+func (s *Service) CheckTrim(t *coord.Topic, id wire.PartitionID) error {
+	j := &s.state().Job
+	if held := isVolatile(t) && s.HoldsCompaction() || j.Recuts >= 2 && s.HoldsRetention(); held && s.worker.mayNeed(id) {
+		return waiting("backup %s is copying %s/%d; trim it afterwards, or run `teralog backup cancel`", j.ID, t.Name, id.Partition)
 	}
 	return nil
 }

@@ -26,11 +26,11 @@ const (
 var errBusy = wire.Errorf(wire.CodeBusy, "another backup request is in progress")
 
 // Serve handles a client's request, which package access has authorized.
-func (s *Service) Serve(_ *admission.Caller, m *wire.BackupRequest, reply func(wire.Message, error)) {
+func (s *Service) Serve(who *admission.Caller, m *wire.BackupRequest, reply func(wire.Message, error)) {
 	respond := func(resp backupapi.Response, err error) { reply(&wire.BackupResponse{Body: encode(resp)}, err) }
 	r, err := backupapi.Parse(m)
 	if err == nil {
-		err = s.checkRequest(r)
+		err = s.checkRequest(who, r)
 	}
 	switch {
 	case err != nil:
@@ -50,7 +50,7 @@ func (s *Service) Serve(_ *admission.Caller, m *wire.BackupRequest, reply func(w
 
 var jobName = regexp.MustCompile(`^[0-9A-Za-z-]{1,64}$`)
 
-func (c *Config) checkRequest(r backupapi.Request) error {
+func (c *Config) checkRequest(who *admission.Caller, r backupapi.Request) error {
 	schedule := r.Action == backupapi.Schedule
 	switch {
 	case r.Action == backupapi.Status, r.Action == backupapi.Cancel, schedule && r.URL == "" && r.Every == 0:
@@ -61,6 +61,8 @@ func (c *Config) checkRequest(r backupapi.Request) error {
 		return invalid("%.60q is not the id of a backup; see `teralog backup ls`", r.ID)
 	case r.Rate != 0 && (r.Rate < minRate || r.Rate > 1<<40):
 		return invalid("a rate is 64KiB to 1TiB a second, or none")
+	case r.MaxPause != 0 && (r.MaxPause < minHold.Milliseconds() || r.MaxPause > maxHold.Milliseconds()):
+		return invalid("the longest pause is %v to %v", minHold, maxHold)
 	case r.Replication < 0 || r.Replication > coord.MaxReplicas:
 		return invalid("a topic has 1 to %d replicas", coord.MaxReplicas)
 	case schedule && (r.Every < minInterval.Milliseconds() || r.Every > maxInterval.Milliseconds() || r.Keep < 1 || r.Keep > maxKeep):
@@ -69,7 +71,7 @@ func (c *Config) checkRequest(r backupapi.Request) error {
 		return invalid("the request has options that %s does not take", r.Action)
 	}
 	_, err := c.open(context.Background(), r.URL)
-	return err
+	return cmp.Or(c.checkCaller(who), err)
 }
 
 func (s *Service) change(r backupapi.Request, respond func(backupapi.Response, error)) {
@@ -95,12 +97,12 @@ func (st *state) apply(r backupapi.Request, now int64) (changed bool, _ error) {
 	case r.Action == backupapi.Cancel:
 		return st.cancel(r.Job, now)
 	case r.Action == backupapi.Schedule && r.URL == "":
-		st.Schedule, st.LastFailure = nil, ""
+		st.Schedule, st.ScheduleFailure, st.ManualFailure = nil, "", ""
 	case r.Action == backupapi.Schedule:
 		if st.Schedule == nil || st.Schedule.URL != r.URL {
-			st.ScheduledAt, st.ScheduleOKAt = 0, now
+			st.ScheduledAt, st.ScheduleEndedAt, st.ScheduleOKAt = 0, 0, now
 		}
-		st.Schedule = &backupapi.Request{Action: backupapi.Create, URL: r.URL, Rate: r.Rate, Every: r.Every, Keep: r.Keep}
+		st.Schedule = &backupapi.Request{Action: backupapi.Create, URL: r.URL, Rate: r.Rate, MaxPause: r.MaxPause, Every: r.Every, Keep: r.Keep}
 	case slices.ContainsFunc(st.jobs(), func(j backupapi.Job) bool { return j.Job == r.Job }):
 		return false, nil
 	case j.active():
@@ -115,8 +117,8 @@ func (st *state) cancel(name string, now int64) (changed bool, _ error) {
 	switch j := &st.Job; {
 	case !j.active() || j.Job.Job != name || j.Phase == cleaning:
 		return false, nil
-	case j.Action == backupapi.Restore && len(j.Request.Topics) == 0 && j.Phase != starting:
-		return false, invalid("the restore of a whole cluster cannot be undone; to give it up, start the brokers with empty data directories")
+	case j.Opening:
+		return false, invalid("the restore has copied everything, and is opening its topics")
 	}
 	st.fail(cancelled, now)
 	return true, nil

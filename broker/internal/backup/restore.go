@@ -2,15 +2,11 @@ package backup
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/teralog/teralog/broker/internal/backup/repo"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/backupapi"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -20,10 +16,9 @@ func (d *driver) restore(done func(error)) {
 	case starting:
 		d.sequence(done, do(d.checkTarget), d.createTopics(coord.ImportCheck), d.update(func(st *state) {
 			st.Job.Phase, st.Job.Partitions = preparing, len(d.plan.partitions)
-			st.Job.Warning = strings.TrimSpace(st.Job.Warning + " " + d.expiryWarning())
 		}))
 	case preparing:
-		d.sequence(done, d.restoreDefaults, d.createTopics(coord.ImportBegin), d.restoreItems, d.enter(copying))
+		d.sequence(done, d.restoreDefaults, d.createTopics(coord.ImportBegin), d.keepOldRecords, d.enter(copying))
 	default:
 		d.pollDownloads(done)
 	}
@@ -55,6 +50,12 @@ func (d *driver) checkEmpty(image *coord.Image) error {
 			return invalid("the cluster is not empty: it has the topic %s; start new brokers and keep clients away, or restore single topics with --topics", t.Name)
 		}
 	}
+	if d.s.state().TierIDsSpent { // the deletion of their objects could hit those of the same ids
+		return invalid("a restore of tiered topics was cancelled in this cluster; start the brokers with empty data directories")
+	}
+	if deleted := image.DeletedTopics(); len(deleted) > 0 {
+		return waiting("topic %s is still being deleted on the brokers %v", deleted[0].Name, deleted[0].Holders)
+	}
 	for _, item := range d.plan.Items {
 		if !slices.Contains(tables, item.Table) || len(item.Key) > coord.MaxKeyBytes || len(item.Value) > coord.MaxValueBytes {
 			return invalid("the backup has an item of the metadata table %.40q that cannot be restored", item.Table)
@@ -68,6 +69,8 @@ func (d *driver) checkEmpty(image *coord.Image) error {
 	return nil
 }
 
+var sealed = wire.Setting{Key: coord.KeyMirrorRole, Value: "sealed"}
+
 // settings returns a topic's settings less those that describe the old cluster, with the request's.
 func (d *driver) settings(t *repo.Topic) []wire.Setting {
 	dropped := []string{"pool", "leader.rack"}
@@ -78,15 +81,12 @@ func (d *driver) settings(t *repo.Topic) []wire.Setting {
 		dropped = append(dropped, "delay.target") // or its records would be delivered again
 	}
 	var given []wire.Setting
-	for _, key := range slices.Sorted(maps.Keys(d.job.Request.Settings)) {
-		if t.ID >= wire.FirstUserTopic {
-			given = append(given, wire.Setting{Key: key, Value: d.job.Request.Settings[key]})
-		}
+	if t.ID >= wire.FirstUserTopic {
+		given = d.givenSettings()
 	}
 	if t.ID == coord.AuditTopic {
-		given = []wire.Setting{{Key: "protected", Value: "true"}}
+		given = []wire.Setting{{Key: "protected", Value: "true"}, sealed}
 	}
-	given = coord.CanonicalSettings(given)
 	for _, s := range given {
 		dropped = append(dropped, kafkaconfig.NativeKey(s.Key))
 	}
@@ -94,12 +94,11 @@ func (d *driver) settings(t *repo.Topic) []wire.Setting {
 	return append(kept, given...)
 }
 
-func (d *driver) expiryWarning() string {
-	age := time.Duration(d.s.Node.Now().Wall-d.plan.Time) * time.Millisecond
-	if _, set := d.job.Request.Settings["retention.age"]; set || age < time.Hour {
-		return ""
+func (d *driver) givenSettings() (given []wire.Setting) {
+	for _, key := range slices.Sorted(maps.Keys(d.job.Request.Settings)) {
+		given = append(given, wire.Setting{Key: key, Value: d.job.Request.Settings[key]})
 	}
-	return fmt.Sprintf("the backup is %s old, and records beyond their topic's retention.age expire at once; -c retention.age=none keeps them.", wire.FormatDuration(age.Truncate(time.Hour)))
+	return coord.CanonicalSettings(given)
 }
 
 // submit returns a step that submits a command which is conditional on the job.
@@ -182,10 +181,10 @@ func (d *driver) pollDownloads(done func(error)) {
 			done(err)
 			return
 		}
-		var steps []step
+		steps := []step{d.update(func(st *state) { st.Job.Opening = true }), d.restoreItems}
 		for _, source := range slices.Backward(d.plan.Topics) { // the coordinators last
 			if t := image.TopicByID(d.plan.targets[source.ID].id); restoring(t) {
-				c := coord.ImportTopic{Step: coord.ImportFinish, ID: t.ID, Seal: strings.HasPrefix(t.Name, backupapi.AuditPrefix)}
+				c := coord.ImportTopic{Step: coord.ImportFinish, ID: t.ID, Seal: slices.Contains(d.settings(source), sealed)}
 				for _, p := range t.States {
 					c.EpochSum += int64(p.LeaderEpoch)
 				}
@@ -198,9 +197,11 @@ func (d *driver) pollDownloads(done func(error)) {
 
 // discardTopics deletes the unfinished topics of a cancelled restore.
 func (d *driver) discardTopics(done func(error)) {
-	var steps []step
+	tiered := false
+	steps := []step{d.update(func(st *state) { st.TierIDsSpent = st.TierIDsSpent || tiered && d.wholeCluster() })}
 	for t := range d.s.Node.Image().AllTopics() {
 		if restoring(t) {
+			tiered = tiered || t.Config.Tiered
 			steps = append(steps, d.importTopic(coord.ImportTopic{Step: coord.ImportDiscard, ID: t.ID}))
 		}
 	}

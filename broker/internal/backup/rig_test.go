@@ -33,7 +33,9 @@ type rig struct {
 }
 
 func newRig(t *testing.T, nodes int, store *storage.MemFS, adapt ...testcluster.Option) *rig {
-	adapt = append(adapt, func(_ *broker.Config, env *broker.Env) { env.TierFS, env.TidyEvery = store, time.Second })
+	adapt = slices.Insert(adapt, 0, func(c *broker.Config, env *broker.Env) {
+		c.BackupRoot, env.TierFS, env.TidyEvery = "file:///", store, time.Second
+	})
 	r := &rig{Cluster: testcluster.Start(t, nodes, adapt...), t: t, ctx: t.Context(), store: store, url: location}
 	r.connect(client.Options{})
 	return r
@@ -156,6 +158,19 @@ func (r *rig) finds(kind string) bool {
 	var resp wire.HealthResponse
 	r.ok(r.Call(1, &wire.HealthRequest{}, &resp))
 	return slices.ContainsFunc(resp.Findings, func(f wire.Finding) bool { return f.Kind == kind })
+}
+
+func (r *rig) jobs() []client.BackupJob {
+	jobs, _, err := r.Status(r.ctx)
+	r.ok(err)
+	return jobs
+}
+
+// flip damages an object, or repairs that damage.
+func (r *rig) flip(name string) {
+	content := readFile(r.store, name)
+	content[len(content)-1] ^= 1
+	r.ok(storage.ReplaceFile(r.store, name, content))
 }
 
 func files(fs storage.FS, dir string) (names []string) {

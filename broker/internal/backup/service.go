@@ -2,20 +2,17 @@ package backup
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"math"
 	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
-	"github.com/teralog/teralog/broker/internal/health"
-	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/events"
 	"github.com/teralog/teralog/broker/internal/node"
 	"github.com/teralog/teralog/broker/internal/objstore"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/backupapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -31,13 +28,13 @@ type Config struct {
 	Data    *dataplane.Plane
 	Work    *work.Set
 	Log     *slog.Logger
+	Events  *events.Recorder
 	NewID   func() wire.UUID
 	Holders map[wire.TopicID]Holder // by internal topic
 
-	Store    objstore.Config // without a URL
-	Root     string          // the setting backup-root
-	DataDirs []string
-	TierURL  string
+	Store   objstore.Config // without a URL
+	Root    string          // the setting backup-root
+	TierURL string
 }
 
 // A Service is one broker's part in backups. Its methods are safe for concurrent use
@@ -87,40 +84,4 @@ func (s *Service) after(d time.Duration, f func()) {
 		return
 	}
 	s.Work.Wheel().At(s.Node.Now().Mono+d, f)
-}
-
-// Health reports, on the controller, the jobs that are stuck or have failed.
-func (s *Service) Health(r *health.Report) {
-	if s.Node.Coord().Controller() != s.Node.ID() {
-		return
-	}
-	const command = "teralog backup status"
-	st := s.state()
-	switch j := &st.Job; {
-	case j.State == backupapi.Blocked:
-		r.Problem("restore_blocked", fmt.Sprintf("the restore of backup %s cannot go on: %s", j.ID, j.Error), command)
-	case j.Error != "":
-		r.Warning("backup_stalled", fmt.Sprintf("backup %s of %s is waiting: %s", j.Action, j.ID, j.Error), command)
-	}
-	if st.LastFailure != "" && st.LastFailure != cancelled {
-		r.Warning("backup_failed", "the latest backup failed: "+st.LastFailure, command)
-	}
-	if st.overdue(r.Now.Wall) {
-		r.Warning("backup_overdue", "no scheduled backup has succeeded for two intervals", command)
-	}
-}
-
-func (st *state) overdue(now int64) bool {
-	return st.Schedule != nil && now-st.ScheduleOKAt > 2*st.Schedule.Every
-}
-
-// WriteMetrics writes the state of the cluster's backups, and this broker's transfers.
-func (s *Service) WriteMetrics(w *metrics.Writer) {
-	st := s.state()
-	w.Gauge("teralog_backup_running", "1 while the cluster creates, verifies, deletes or restores a backup.", metrics.Bool(st.Job.active()))
-	w.Gauge("teralog_backup_failed", "1 if the cluster's latest backup failed.", metrics.Bool(st.LastFailure != "" && st.LastFailure != cancelled))
-	w.Gauge("teralog_backup_overdue", "1 if no scheduled backup has succeeded for two intervals.", metrics.Bool(st.overdue(s.Node.Now().Wall)))
-	w.Gauge("teralog_backup_last_success_seconds", "Unix time at which the cluster last completed a backup; 0: never.", float64(st.LastSuccess)/1000)
-	w.Counter("teralog_backup_uploaded_bytes_total", "Bytes of records that this broker has written to backups.", float64(s.uploaded.Load()))
-	w.Counter("teralog_backup_downloaded_bytes_total", "Bytes of records that this broker has read from backups.", float64(s.downloaded.Load()))
 }

@@ -28,6 +28,7 @@ type phase string
 
 const (
 	starting  phase = "starting"  // it has changed nothing yet
+	unready   phase = "unready"   // create: holding nothing until a cut is possible
 	cutting   phase = "cutting"   // create
 	preparing phase = "preparing" // restore: creating topics, users and rules
 	volatile  phase = "volatile"  // create: copying, while compaction waits
@@ -43,11 +44,16 @@ type state struct {
 	Job     job      `json:",omitzero"`
 	History []backupapi.Job
 
-	Schedule     *backupapi.Request
-	ScheduledAt  int64 // when the last scheduled backup began, ms
-	ScheduleOKAt int64 // when one last succeeded, or the schedule was set
-	LastSuccess  int64
-	LastFailure  string // of the latest backup
+	Schedule        *backupapi.Request
+	ScheduledAt     int64 // when the last scheduled backup began or was cancelled, ms
+	ScheduleEndedAt int64
+	ScheduleOKAt    int64 // when one last succeeded, or the schedule was set
+	LastSuccess     int64
+
+	ScheduleFailure string // of the latest scheduled backup
+	ManualFailure   string // of a manual one, until any succeeds
+	CleanFailure    string // of the latest removal of unused objects
+	TierIDsSpent    bool   // a whole restore with tiered topics was cancelled; see checkEmpty
 
 	version int64
 }
@@ -60,6 +66,7 @@ type job struct {
 	Serial  int // rises before a plan or a manifest is written, which gets this number
 	Plan    int // the number of the plan, or for a restore of the manifest
 	Recuts  int
+	Opening bool // restore: it can no longer be cancelled
 	Failure string
 }
 
@@ -93,8 +100,15 @@ func (st *state) op() coord.Op {
 	return coord.Op{Table: table, Key: stateKey, Value: []byte(encode(st)), Expect: cmp.Or(st.version, coord.Absent)}
 }
 
+// save commits st, and records the event for a job that it ends.
 func (s *Service) save(st *state, done func(error)) {
-	s.Node.Coord().Submit(coord.Put{Ops: []coord.Op{st.op()}}, func(_ coord.Result, err error) { done(err) })
+	ends := s.state().Job.active() && !st.Job.active()
+	s.Node.Coord().Submit(coord.Put{Ops: []coord.Op{st.op()}}, func(_ coord.Result, err error) {
+		if ends && err == nil {
+			s.recordEnd(st.History[0])
+		}
+		done(err)
+	})
 }
 
 func encode(v any) string {
@@ -150,22 +164,42 @@ func (st *state) end(now int64) {
 		j.State = backupapi.Failed
 	}
 	if j.Action == backupapi.Create {
-		st.LastFailure = j.Failure
-	}
-	if j.Action == backupapi.Create && j.Failure == "" {
-		if st.Parents, st.LastSuccess = prepend(st.Parents, j.ID, maxParents), now; j.scheduled() {
-			st.ScheduleOKAt = max(now, st.ScheduledAt)
-		}
+		st.noteOutcome(&j, now)
 	}
 	st.Job, st.History = job{}, prepend(st.History, j.Job, maxHistory)
+}
+
+// noteOutcome keeps what the schedule, the health check and the next backup need of one that has ended.
+func (st *state) noteOutcome(j *job, now int64) {
+	if j.Failure == "" {
+		st.Parents, st.LastSuccess, st.ManualFailure = prepend(st.Parents, j.ID, maxParents), now, ""
+	}
+	if !j.scheduled() || st.Schedule == nil {
+		if j.Failure != cancelled {
+			st.ManualFailure = j.Failure
+		}
+		return
+	}
+	switch st.ScheduleEndedAt = now; j.Failure {
+	case "":
+		st.ScheduleOKAt, st.ScheduleFailure = max(now, st.ScheduledAt), ""
+	case cancelled:
+		st.ScheduledAt = now
+	default:
+		st.ScheduleFailure = j.Failure
+	}
 }
 
 func prepend[T any](list []T, v T, limit int) []T {
 	return append([]T{v}, list[:min(len(list), limit-1)]...)
 }
 
-// retryScheduled is the longest time between the start of a scheduled backup that fails and the next.
-const retryScheduled = 15 * time.Minute
+const (
+	// retryScheduled is the longest time between the start of a scheduled backup that fails and the next.
+	retryScheduled = 15 * time.Minute
+	// scheduleRest lets retention and other jobs run between backups that outlast their interval.
+	scheduleRest = 30 * time.Second
+)
 
 // due reports whether a scheduled backup should begin. A clock that has gone back does not stop them.
 func (st *state) due(now int64) bool {
@@ -173,8 +207,9 @@ func (st *state) due(now int64) bool {
 		return false
 	}
 	interval := st.Schedule.Every
-	if st.LastFailure != "" {
+	if st.ScheduleFailure != "" {
 		interval = min(interval, retryScheduled.Milliseconds())
 	}
-	return max(now-st.ScheduledAt, st.ScheduledAt-now) >= interval
+	since := func(t int64) int64 { return max(now-t, t-now) }
+	return since(st.ScheduledAt) >= interval && since(st.ScheduleEndedAt) >= scheduleRest.Milliseconds()
 }

@@ -80,8 +80,8 @@ func (u *upload) read() error {
 	if err != nil {
 		return err
 	}
-	if len(u.buf) >= readBytes {
-		u.buf = slices.Grow(u.buf, u.limit+readBytes-len(u.buf))
+	if len(u.buf) >= readBytes/2 {
+		u.buf = u.s.worker.buffers.grow(u.buf, u.limit+readBytes)
 	}
 	data, err := u.readLog(u.buf, v, u.at, min(readBytes, u.limit))
 	if err != nil {

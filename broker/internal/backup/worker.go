@@ -20,12 +20,11 @@ import (
 // maxTransfers is how many partitions a broker copies at once. Each holds one chunk in memory.
 const maxTransfers = 4
 
-var chunkBuffers = sync.Pool{New: func() any { return new([]byte) }}
-
 // A worker copies the partitions that its broker leads, for as long as the driver polls it.
 type worker struct {
-	s     *Service
-	queue *work.Queue
+	s       *Service
+	queue   *work.Queue
+	buffers buffers
 
 	mu      sync.Mutex
 	session *session // nil: idle
@@ -40,14 +39,15 @@ type session struct {
 	rate   int64 // this broker's share; 0: unlimited
 	bytes  atomic.Int64
 
-	mu        sync.Mutex
-	plan      *plan // nil until loaded
-	loading   bool
-	loadError error
-	tasks     []task // by partition of the plan
-	todo      []int
-	running   int // transfers
-	paidUntil time.Duration
+	mu         sync.Mutex
+	plan       *plan // nil until loaded
+	loading    bool
+	loadError  error
+	tasks      []task                    // by partition of the plan
+	unfinished map[wire.PartitionID]bool // in the whole cluster, as of the last poll
+	todo       []int
+	running    int // transfers
+	paidUntil  time.Duration
 }
 
 // A task is the state of one partition in a session.
@@ -80,6 +80,19 @@ func (w *worker) dropStale() {
 		x.cancel()
 		w.session = nil
 	}
+}
+
+// mayNeed reports whether a partition's records may still have to be uploaded.
+func (w *worker) mayNeed(id wire.PartitionID) bool {
+	w.mu.Lock()
+	x := w.session
+	w.mu.Unlock()
+	if x == nil || !x.current() {
+		return true
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.plan == nil || x.unfinished[id]
 }
 
 func (w *worker) poll(o order) (report, error) {
@@ -123,8 +136,12 @@ func (x *session) poll(skip bitmap) (r report, problem error) {
 	image, now := x.s.Node.Image(), x.s.Node.Now().Mono
 	x.todo, r.Bytes = nil, x.bytes.Load()
 	for i, p := range x.plan.partitions {
+		if skip.has(i) {
+			delete(x.unfinished, p.ID)
+			continue
+		}
 		t, state := &x.tasks[i], image.Partition(x.plan.local(p))
-		if skip.has(i) || state == nil || state.Leader != x.s.Node.ID() {
+		if state == nil || state.Leader != x.s.Node.ID() {
 			continue
 		}
 		if !t.running && t.epoch != state.LeaderEpoch {
@@ -147,7 +164,10 @@ func (x *session) loaded(p *plan, err error) {
 		x.loadError = fmt.Errorf("all brokers need access to %s: %w", x.job.URL, err)
 		return
 	}
-	x.tasks = make([]task, len(p.partitions))
+	x.tasks, x.unfinished = make([]task, len(p.partitions)), map[wire.PartitionID]bool{}
+	for _, q := range p.partitions {
+		x.unfinished[q.ID] = true
+	}
 }
 
 // startTransfers runs under mu.
@@ -155,7 +175,7 @@ func (x *session) startTransfers() {
 	for len(x.todo) > 0 && x.running < maxTransfers {
 		i := x.todo[0]
 		p := x.plan.partitions[i]
-		t := &transfer{x, i, p, x.plan.local(p), x.tasks[i].epoch, *chunkBuffers.Get().(*[]byte)}
+		t := &transfer{x, i, p, x.plan.local(p), x.tasks[i].epoch, nil}
 		x.todo, x.running, x.tasks[i].running = x.todo[1:], x.running+1, true
 		if x.job.Action == backupapi.Create {
 			t.then((&upload{transfer: t}).start)
@@ -199,8 +219,9 @@ func (t *transfer) end(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.tasks[t.index] = task{epoch: t.epoch, done: err == nil, err: err, retryAt: t.s.Node.Now().Mono + pause}
-	buf := t.buf[:0]
-	chunkBuffers.Put(&buf)
+	if err == nil { // else a request may still be reading it
+		t.s.worker.buffers.put(t.buf)
+	}
 	t.running--
 	t.startTransfers()
 }

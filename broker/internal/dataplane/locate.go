@@ -122,7 +122,7 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 			return err
 		}
 	}
-	if f.Taken && topic.Config.DelayTarget != "" && q.Offset > v.Start && q.LastEpoch != wire.NoEpoch && (f.plane.CheckTrim == nil || f.plane.CheckTrim(topic) == nil) {
+	if f.Taken && topic.Config.DelayTarget != "" && q.Offset > v.Start && q.LastEpoch != wire.NoEpoch && (f.plane.CheckTrim == nil || f.plane.CheckTrim(topic, p.ID()) == nil) {
 		// Only now is it certain that these are the records which the coordinator saw.
 		p.Trim(q.Offset, func(wire.Offset, error) {}) // a later fetch tries again
 	}

@@ -99,14 +99,14 @@ func (d *Plane) findOffset(who *admission.Caller, q wire.OffsetQuery, readCommit
 // Trim deletes the records below before. done receives the new log start once it is durable.
 func (d *Plane) Trim(who *admission.Caller, id wire.PartitionID, before wire.Offset, done func(start wire.Offset, err error)) {
 	t, err := d.ResolveFor(who, wire.OpDelete, d.Image(), id)
-	if err == nil && d.CheckTrim != nil {
-		err = d.CheckTrim(t)
-	}
 	if err != nil {
 		done(-1, err)
 		return
 	}
 	p, err := d.Leader(id)
+	if err == nil && d.CheckTrim != nil && before > d.View(p).Start {
+		err = d.CheckTrim(t, id)
+	}
 	if err != nil {
 		done(-1, err)
 		return

@@ -42,8 +42,8 @@ type Plane struct {
 	Config
 	// Trimmed, if set before the broker serves, is told of a client's trim before the response.
 	Trimmed func(id wire.PartitionID, before wire.Offset, done func())
-	// CheckTrim, likewise, returns why a topic cannot be trimmed now.
-	CheckTrim func(*coord.Topic) error
+	// CheckTrim, likewise, returns why a partition cannot be trimmed now.
+	CheckTrim func(*coord.Topic, wire.PartitionID) error
 
 	// Transactional may take over a request's writes to one partition if any of
 	// them is transactional. Calls for one Stream come in order.

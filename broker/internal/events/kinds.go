@@ -52,6 +52,8 @@ var (
 	DelaysLost         = Kind{"delays_lost", slog.LevelError, "a partition has lost delayed records after their delivery", true}
 	GroupRebalanced    = Kind{"group_rebalanced", slog.LevelInfo, "group rebalanced", true}
 	GroupExpired       = Kind{"group_expired", slog.LevelWarn, "unused group deleted with its offsets", true}
+	BackupDone         = Kind{"backup_done", slog.LevelInfo, "backup job finished", false}
+	BackupFailed       = Kind{"backup_failed", slog.LevelError, "backup job failed or was cancelled", false}
 	MirrorFailed       = Kind{"mirror_failed", slog.LevelError, "mirror stopped", false}
 	MirrorPromoted     = Kind{"mirror_promoted", slog.LevelWarn, "mirror promoted", false}
 )

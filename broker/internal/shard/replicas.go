@@ -33,9 +33,9 @@ func (r *Replicas) view(partition int32) *repl.View {
 	return nil
 }
 
-// Partitions implements Topic.
+// Partitions implements Topic. A topic counts only once it is restored, since it can be deleted until then.
 func (r *Replicas) Partitions() int {
-	if t := r.Image().TopicByID(r.ID); t != nil {
+	if t := r.Image().TopicByID(r.ID); t != nil && t.Config.Mirror != coord.MirrorRestoring {
 		return len(t.Partitions)
 	}
 	return 0
@@ -43,9 +43,8 @@ func (r *Replicas) Partitions() int {
 
 // State implements Topic.
 func (r *Replicas) State(partition int32) State {
-	topic := r.Image().TopicByID(r.ID)
-	place := topic.Partitions[partition]
-	suspended := topic.Config.Mirror == coord.MirrorRestoring || r.Set.Suspended(wire.PartitionID{Topic: r.ID, Partition: partition})
+	place := r.Image().TopicByID(r.ID).Partitions[partition]
+	suspended := r.Set.Suspended(wire.PartitionID{Topic: r.ID, Partition: partition})
 	st := State{Leader: place.Leader == r.Node && !suspended, Epoch: place.Epoch}
 	if v := r.view(partition); v != nil {
 		st.Start, st.End, st.Committed, st.EpochBefore = v.Start, v.End, v.Committed, v.Log.EpochBefore

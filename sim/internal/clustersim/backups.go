@@ -59,7 +59,7 @@ func runBackups(seed uint64, trace io.Writer) world.Report {
 		if !w.bank.tiered {
 			c.addObjectStore()
 		}
-		c.configure = append(c.configure, func(_ *broker.Config, env *broker.Env) { w.store = env.TierFS })
+		c.configure = append(c.configure, func(config *broker.Config, env *broker.Env) { config.BackupRoot, w.store = backupURL, env.TierFS })
 		c.chooseWorkloads(func(k workloadKind) bool { return k.name == "operator" || k.name == "audits" })
 		c.workloads = append(c.workloads, w.bank, w.delays, w.later, w.groups, w)
 		c.found(3, 3)
@@ -148,11 +148,11 @@ func (cl *client) runJob(r backupapi.Request, done func(backupapi.Job)) {
 		}
 		j := body.Jobs[0]
 		cl.c.Note(fmt.Sprintf("backup %s %s %s", j.Action, j.State, j.Error), int64(j.Finished))
-		switch j.State {
-		case backupapi.Running:
+		switch {
+		case j.State == backupapi.Running:
 			r.Action = backupapi.Status
 			cl.c.backOff(func() { cl.runJob(r, done) })
-		case backupapi.Done:
+		case j.State == backupapi.Done, j.Error == "it was cancelled":
 			done(j)
 		default:
 			cl.c.Violate("backup %s is %s: %s", j.Action, j.State, j.Error)
@@ -203,6 +203,7 @@ func (w *backups) restore(b takenBackup) {
 	site.World, site.steadyClocks = w.c.World, true
 	site.Note("restore " + b.id)
 	site.configure = append(site.configure, func(config *broker.Config, env *broker.Env) {
+		config.BackupRoot = backupURL
 		config.TierURL, config.TierCache, env.TierFS, env.Log = "file:///tier-"+b.id, 1<<20, w.store, site.Logger("restored "+config.Listen+" ")
 	})
 	resumed := &bank{c: site, client: site.newClient(), topic: w.bank.topic, delayed: w.bank.delayed, ready: true}
@@ -213,7 +214,8 @@ func (w *backups) restore(b takenBackup) {
 			site.scheduleFaults()
 		}
 		finished := "the restore has not ended"
-		site.newClient().runJob(backupapi.Request{Action: backupapi.Restore, ID: b.id, Replication: int16(min(size, 3))}, func(backupapi.Job) { finished = "" })
+		request := backupapi.Request{Action: backupapi.Restore, ID: b.id, Replication: int16(min(size, 3))}
+		site.newClient().restoreBackup(request, !w.bank.tiered && site.OneIn("restore", 3), func() { finished = "" })
 		site.Run(site.Now.Mono + 1500*time.Millisecond)
 		site.heal()
 		if site.settle(healTime, func() string { return cmp.Or(finished, site.unsettled()) }); site.Violation == "" {
@@ -223,6 +225,23 @@ func (w *backups) restore(b takenBackup) {
 		}
 	})
 	resumed.audits++ // stops the auditor
+}
+
+// restoreBackup may first cancel a restore, so that the next one uses its topic ids again.
+func (cl *client) restoreBackup(r backupapi.Request, cancel bool, done func()) {
+	if r.Job = cl.c.newID().String(); cancel {
+		cl.c.After(cl.c.Between("restore", 0, 500*time.Millisecond), func() {
+			cl.insist(backupapi.Request{Action: backupapi.Cancel, Job: r.Job}.Message(), new(wire.BackupResponse), func(error) {}) // it may be too late
+		})
+	}
+	cl.runJob(r, func(j backupapi.Job) {
+		if j.State == backupapi.Done {
+			done()
+			return
+		}
+		cl.c.Count("restore cancelled")
+		cl.restoreBackup(r, false, done)
+	})
 }
 
 func (w *backups) resume(site *cluster, resumed *bank, b takenBackup) {

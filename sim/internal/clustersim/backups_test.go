@@ -16,7 +16,8 @@ func TestBackups(t *testing.T) {
 			if r.Violation != "" || r.Seen["backup restored"] == 0 {
 				t.Fatalf("%s\n%s", r.Violation, r.Last)
 			}
-			t.Logf("%d backups completed under faults, %d deleted, %d restored", r.Seen["backup taken under faults"], r.Seen["backup deleted"], r.Seen["backup restored"])
+			t.Logf("%d backups completed under faults, %d deleted, %d restored, %d of them after a cancellation",
+				r.Seen["backup taken under faults"], r.Seen["backup deleted"], r.Seen["backup restored"], r.Seen["restore cancelled"])
 		})
 	}
 }

@@ -32,6 +32,7 @@ const (
 	moves           = "moves"
 	trash           = "trash"
 	quotas          = "quotas"
+	backups         = "backups"
 	acls            = "ACLs"
 
 	topic, group    = "orders", "team/billing"
@@ -41,7 +42,7 @@ const (
 )
 
 // The first two exclude each other.
-var features = []string{compaction, tiering, transactions, mirroring, delays, delayTopics, racks, handlers, addedPartitions, moves, trash, quotas, acls}
+var features = []string{compaction, tiering, transactions, mirroring, delays, delayTopics, racks, handlers, addedPartitions, moves, trash, quotas, acls, backups}
 
 func TestAllAtOnce(t *testing.T) {
 	test(t, slices.Concat(features[:1], features[2:])...)
@@ -109,11 +110,16 @@ func (r *run) flow() {
 	stop()
 
 	commit := r.produce(s, 1)
+	finishBackup := r.startBackup(last)
 	r.disturb(s, commit)
+	finishBackup()
 	if r.has(mirroring) {
 		_, err := last.admin.PromoteMirror(r.ctx, "dr", false)
 		r.ok(err)
 		r.createDelayTopic(last)
+	}
+	if r.has(backups) {
+		last = r.restore(last)
 	}
 	r.produce(last, 2)()
 	r.consume(last)

@@ -19,13 +19,13 @@ type site struct {
 	admin, users *client.Client
 }
 
-func (r *run) newSite(name string) *site {
+func (r *run) emptySite(name string) *site {
 	s := &site{Cluster: testcluster.New(r.t, 3, func(c *broker.Config, env *broker.Env) {
 		c.Listen, c.PeerListen, c.Peers = name+c.Listen, name+c.PeerListen, slices.Clone(c.Peers)
 		for i := range c.Peers {
 			c.Peers[i].Addr = name + c.Peers[i].Addr
 		}
-		c.TierURL, env.TierFS = "file:///tier", r.store
+		c.TierURL, c.BackupRoot, env.TierFS = "file:///tier", backupURL, r.store
 		if r.has(acls) {
 			c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", r.passwordFile, true
 		}
@@ -41,6 +41,12 @@ func (r *run) newSite(name string) *site {
 		s.addrs = append(s.addrs, name+addr)
 	}
 	s.admin, s.users = r.connect(s, "admin"), r.connect(s, "service")
+	return s
+}
+
+// newSite returns a site with the users, rules and quotas of the run.
+func (r *run) newSite(name string) *site {
+	s := r.emptySite(name)
 	if r.has(acls) {
 		r.grant(s, "service",
 			wire.ACL{Op: wire.OpWrite, Type: wire.ResourceTopic, Name: topic},

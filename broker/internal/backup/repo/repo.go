@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 
@@ -101,10 +102,11 @@ func (r Repo) read(id, key string, whole bool) (*Manifest, error) {
 	return m, nil
 }
 
-// PutChunk stores the batches of c, whose Size, CRC and Partial it computes.
+// PutChunk stores the batches of c, whose Size, CRC and Partial it computes. After a
+// failure data may still be in use.
 func (r Repo) PutChunk(p *Partition, c Chunk, data []byte) error {
 	c.Size, c.CRC, c.Partial = int64(len(data)), Checksum(data), wire.Batch(data).BaseOffset() < c.Base
-	return r.Store.Put(r.Context, c.Key(p.ID), bytes.NewReader(data))
+	return r.Store.Put(r.Context, c.Key(p.ID), bytes.NewBuffer(data))
 }
 
 // ReadChunk returns the verified batches of a chunk, in buf if they fit.
@@ -117,6 +119,16 @@ func (r Repo) ReadChunk(p *Partition, c Chunk, buf []byte) ([]byte, error) {
 		return nil, damaged(c.Key(p.ID), err)
 	}
 	return buf, nil
+}
+
+// FirstAppend returns the unverified append time of p's first batch in ms, or math.MaxInt64 without one.
+func (r Repo) FirstAppend(p *Partition) (int64, error) {
+	if len(p.Chunks) == 0 {
+		return math.MaxInt64, nil
+	}
+	b := make(wire.Batch, wire.HeaderSize)
+	err := r.get(p.Chunks[0].Key(p.ID), 0, b)
+	return b.AppendTime(), err
 }
 
 func (r Repo) chunks(prefix string) (map[wire.PartitionID][]Chunk, error) {

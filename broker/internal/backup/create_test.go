@@ -1,0 +1,195 @@
+package backup_test
+
+import (
+	"crypto/rand"
+	"io"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+func TestRemoteClientsNeedARootOrALogin(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.says(r.outcome(r.Create(r.ctx, r.url, client.BackupOptions{})), "backup-root")
+		r.says(r.SetSchedule(r.ctx, client.BackupSchedule{URL: r.url, Every: time.Hour, Keep: 1}), "backup-root")
+		_, err := r.List(r.ctx, r.url)
+		r.says(err, "backup-root")
+		r.jobs()
+	}, func(c *broker.Config, _ *broker.Env) { c.BackupRoot = "" })
+}
+
+func TestAddedDataDirectory(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		id, b := wire.PartitionID{Topic: r.topic("t", "retention.bytes=900kB")}, r.Broker(1)
+		r.fill(0, 80)
+		job := r.startSlowly()
+		r.ok(b.AddDataDirs(broker.Config{DataDirs: []string{"data", "/more"}}))
+		r.Await("the controller knows it", func() bool { return len(b.Image().Broker(1).Dirs) == 2 })
+		r.ok(r.c.MovePartitions(r.ctx, []wire.PartitionMove{{ID: id, Dir: b.Image().Broker(1).Dirs[1].ID}}, false))
+		r.Await("the log is there", func() bool { p := b.Set().Replica(id); return p != nil && p.Dir().Path() == "/more" })
+		r.fill(80, 200)
+		r.wait(job, nil)
+		r.wait(r.restoreAs("u"))
+		r.want("u", 0, 80)
+		r.says(r.outcome(r.Create(r.ctx, "file:///more/b", client.BackupOptions{})), "inside a data directory")
+	})
+}
+
+func TestHarmlessTrimsDoNotWait(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.topic("t", "cleanup.policy=compact")
+		r.topic("small", "cleanup.policy=compact")
+		must(r.p.Produce(r.ctx, keyed("small", 0)))
+		r.fill(0, 80)
+		r.startSlowly()
+		must(r.c.Trim(r.ctx, "t", 0, 0))
+		must(r.c.Trim(r.ctx, "small", 0, 1))
+		if j := r.jobs()[0]; j.Bytes > 400_000 {
+			r.t.Fatalf("the trims waited for %+v", j)
+		}
+	})
+}
+
+func TestBackupThatCannotBeginHoldsNothing(t *testing.T) {
+	withRig(t, 3, func(r *rig) {
+		r.topic("t", "cleanup.policy=compact")
+		must(r.c.CreateTopic(r.ctx, client.TopicSpec{Name: "single", Partitions: 3, Replication: 1}))
+		r.fill(0, 2)
+		r.Stop(3)
+		job := must(r.Create(r.ctx, r.url, client.BackupOptions{}))
+		r.Await("it says why it waits", func() bool { return strings.Contains(r.jobs()[0].Error, "has no leader") })
+		must(r.c.Trim(r.ctx, "t", 0, 1))
+		r.Restart(3)
+		r.wait(job, nil)
+	})
+}
+
+// The survivor's metadata ends while the backup is still starting.
+func TestRecoveryDoesNotReplaceACompleteBackup(t *testing.T) {
+	withRig(t, 3, func(r *rig) {
+		r.topic("t")
+		r.fill(0, 5)
+		open := make(chan struct{})
+		r.store.BeforeOp(func(storage.Op) error { <-open; return nil })
+		job := must(r.Create(r.ctx, r.url, client.BackupOptions{}))
+		time.Sleep(time.Second)
+		r.Kill(3)
+		r.fill(5, 10)
+		close(open)
+		r.wait(job, nil)
+		r.Kill(1)
+		r.Kill(2)
+		env := broker.Env{FS: r.Disk(3), Now: mem.NewClock().Now, NewID: func() (id wire.UUID) { rand.Read(id[:]); return id }}
+		r.ok(broker.RecoverIn(r.ctx, []string{"--data-dir", "data", "--yes"}, env, io.Discard))
+		r.Restart(3)
+		r.connect(client.Options{})
+		r.wait(job, nil)
+		other := newRig(r.t, 1, r.store)
+		other.wait(other.restoreAs("before"))
+		other.want("before", 0, 10)
+
+		r.fill(5, 7)
+		r.backUp()
+		r.wait(r.restoreAs("after"))
+		r.want("after", 0, 7)
+	})
+}
+
+func TestDamageThatVerifyFoundIsNotShared(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.topic("t")
+		r.fill(0, 8)
+		r.backUp()
+		r.flip(files(r.store, "/backups/records")[0])
+		r.says(r.outcome(r.Verify(r.ctx, r.url, "", 0)), "checksum")
+		r.wait(r.Verify(r.ctx, r.url, r.backUp().ID, 0))
+	})
+}
+
+func TestFailedCleanUpIsReported(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		first := r.backUp()
+		r.flip(files(r.store, "/backups/backups")[0])
+		if r.backUp(); !r.finds("backup_cleanup_failed") {
+			r.t.Fatal("no finding")
+		}
+		if r.wait(r.Delete(r.ctx, r.url, first.ID)); r.finds("backup_cleanup_failed") {
+			r.t.Fatal("the finding stays")
+		}
+	})
+}
+
+func TestHangingStoreIsReported(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.store.BeforeOp(func(storage.Op) error { <-r.ctx.Done(); return nil })
+		must(r.Create(r.ctx, r.url, client.BackupOptions{}))
+		if time.Sleep(130 * time.Second); !r.finds("backup_stalled") {
+			r.t.Fatal("no finding")
+		}
+	})
+}
+
+func TestCancelledScheduledBackupStaysStopped(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.topic("t")
+		r.fill(0, 500)
+		r.ok(r.SetSchedule(r.ctx, client.BackupSchedule{URL: r.url, Every: time.Minute, Keep: 1, Rate: 64 << 10}))
+		time.Sleep(65 * time.Second)
+		r.ok(r.Cancel(r.ctx, r.jobs()[0]))
+		if time.Sleep(50 * time.Second); len(r.jobs()) != 1 {
+			r.t.Fatalf("%+v", r.jobs())
+		}
+	})
+}
+
+func TestManualBackupHidesNoFailureOfTheSchedule(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.store.Fail(storage.OpWrite, 0, syscall.EIO)
+		r.ok(r.SetSchedule(r.ctx, client.BackupSchedule{URL: "file:///elsewhere", Every: time.Hour, Keep: 1}))
+		r.Await("it fails", func() bool { return r.finds("backup_failed") })
+		r.store.Heal()
+		if r.backUp(); !r.finds("backup_failed") {
+			r.t.Fatal("the finding is gone")
+		}
+		time.Sleep(time.Second)
+		if events := string(readFile(r.Disk(1), "data/events.jsonl")); strings.Count(events, `"backup_failed"`) != 1 || strings.Count(events, `"backup_done"`) != 1 {
+			r.t.Fatal(events)
+		}
+	})
+}
+
+func TestPauseIsBounded(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.topic("t", "flush=sync")
+		tx := must(r.c.NewTxnProducer(r.ctx, "tx", client.TxnOptions{}))
+		r.ok(tx.Begin())
+		must(tx.Produce(r.ctx, keyed("t", 0)))
+		markerLands := time.Now().Add(9 * time.Second)
+		r.Disk(1).BeforeOp(func(op storage.Op) error {
+			if op.Kind == storage.OpSync && strings.Contains(op.Name, "topics/t/") {
+				time.Sleep(time.Until(markerLands))
+			}
+			return nil
+		})
+		go tx.Commit(r.ctx)
+		time.Sleep(100 * time.Millisecond)
+		job := must(r.Create(r.ctx, r.url, client.BackupOptions{}))
+		time.Sleep(7 * time.Second)
+		if j := r.jobs()[0]; j.PauseMillis != 150 || !strings.Contains(j.Error, "--max-pause") {
+			r.t.Fatalf("%+v", j)
+		}
+		r.ok(r.Cancel(r.ctx, job))
+		r.says(r.outcome(job, nil), "cancelled")
+		r.says(r.outcome(r.Create(r.ctx, r.url, client.BackupOptions{MaxPause: time.Minute})), "longest pause")
+		if j := r.wait(r.Create(r.ctx, r.url, client.BackupOptions{MaxPause: 2500 * time.Millisecond})); j.PauseMillis <= 150 {
+			r.t.Fatalf("%+v", j)
+		}
+	})
+}
