@@ -184,6 +184,16 @@ func allocated(f func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
+// allocatedEachTime is allocated for a tight limit. The counter is that of the whole process, so
+// it includes the runtime's own goroutines. Their share does not recur, unlike that of f.
+func allocatedEachTime(limit uint64, f func()) uint64 {
+	size := allocated(f)
+	for tries := 0; size > limit && tries < 10; tries++ {
+		size = allocated(f)
+	}
+	return size
+}
+
 // TestDamagedMessages cuts each sample at every byte, adds a byte, and sets
 // each byte to other values: no panic, and what is accepted is canonical.
 func TestDamagedMessages(t *testing.T) {
@@ -200,12 +210,13 @@ func TestDamagedMessages(t *testing.T) {
 				t.Errorf("%s %s at byte %d: accepted %x, encoded again %x", nameOf(m), what, at, body, back.AppendTo(nil, 0))
 			}
 		}
-		size := allocated(func() {
+		limit := uint64(len(good) * (2*len(good) + 1<<10))
+		size := allocatedEachTime(limit, func() {
 			for at := range good {
 				f(good[:at], true, "cut", at)
 			}
 		})
-		if limit := uint64(len(good) * (2*len(good) + 1<<10)); size > limit {
+		if size > limit {
 			t.Errorf("%s: the cuts took %d bytes, want at most %d", nameOf(m), size, limit)
 		}
 		if m.API() != APIHello { // Hello skips what it does not know
@@ -244,7 +255,7 @@ func TestHugeCounts(t *testing.T) {
 		for _, n := range []uint64{1 << 20, MaxCount + 1, math.MaxInt32, math.MaxUint32, math.MaxInt64, math.MaxUint64} {
 			body := AppendUvarint(head, n)
 			body = append(body, make([]byte, 100)...)
-			size := allocated(func() {
+			size := allocatedEachTime(8<<10, func() {
 				if err := DecodeBody(new(Reader), blank(m), 0, body); !errors.Is(err, ErrCorrupt) {
 					t.Errorf("%s, %d at byte %d: %v", nameOf(m), n, prefix, err)
 				}
@@ -301,13 +312,13 @@ func TestRequestMemory(t *testing.T) {
 	f := func(m Message) {
 		t.Helper()
 		body := m.AppendTo(nil, 0)
-		back := m.API().NewRequest()
-		got := int64(len(body)) + int64(allocated(func() {
-			if err := DecodeBody(new(Reader), back, 0, body); err != nil {
+		limit := m.API().RequestMemory(len(body)) + 1<<10
+		got := int64(len(body)) + int64(allocatedEachTime(uint64(limit)-uint64(len(body)), func() {
+			if err := DecodeBody(new(Reader), m.API().NewRequest(), 0, body); err != nil {
 				t.Errorf("%s: %v", nameOf(m), err)
 			}
 		}))
-		if limit := m.API().RequestMemory(len(body)) + 1<<10; got > limit {
+		if got > limit {
 			t.Errorf("%s: a body of %d bytes took %d, the estimate is %d", nameOf(m), len(body), got, limit)
 		}
 	}
