@@ -147,6 +147,9 @@ func (b *Broker) mirrorService() (service, error) {
 		Dial: b.env.mirrorDialer(ctx), Image: n.Image, Controller: n.Coord().Controller, Barrier: n.Barrier, Submit: n.Submit,
 		CallCoordinator: b.coordinators.Locator.Call, Tiered: b.config.TierURL != "", StateChanged: b.reportMirror,
 		DialKafka: b.env.kafkaDialer(ctx), AlterACLs: b.security.AlterACLs,
+		Overtaken: func(name, gap string) {
+			b.events.Record(events.MirrorOvertaken, slog.String("mirror", name), slog.String("err", gap))
+		},
 	})
 	b.mirrors, b.compactor.Hold = s, s.Held
 	return service{

@@ -189,7 +189,7 @@ func mirrorPause(ctx context.Context, args []string, _ io.Reader, out, _ io.Writ
 }
 
 func mirrorResume(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
-	f := newFlags("Usage: teralog mirror resume NAME [flags]\n\nContinues a paused or failed mirror. For one that is draining, it cancels the\npromotion and makes the source writable again.\n", out)
+	f := newFlags("Usage: teralog mirror resume NAME [flags]\n\nContinues a paused or failed mirror. For one that is draining, it cancels the\npromotion and makes the source writable again. For one that is running, it accepts\nthe loss of records that Kafka deleted before they were copied.\n", out)
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		return reportMirror(f, args[0], "resumed", c.ResumeMirror(ctx, args[0]))
 	})
@@ -265,6 +265,9 @@ unless its ends and group offsets stand still for 6 s.
 			fmt.Fprintf(notes, "promoted the topics; mirror %s continues with its others\n", name)
 		}
 		if m.Spec.FromKafka() {
+			if problem := m.Problem(); problem != "" {
+				fmt.Fprintf(notes, "the mirror reports %q\n", problem)
+			}
 			fmt.Fprintf(notes, "Kafka still accepts writes; `teralog mirror verify %s` finds any that were left behind\n", name)
 		} else if m.Forced {
 			fmt.Fprintln(notes, "the source may have records beyond these ends, and its pending delayed records and delayed retries stay there; keep clients away from it")

@@ -263,7 +263,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "mirror {{ $labels.mirror }} has stopped; teralog mirror status says why"
+          summary: "mirror {{ $labels.mirror }} has stopped or missed records; teralog mirror status says why"
       - alert: TeralogMirrorBehind
         expr: teralog_mirror_lag_seconds > 300 or teralog_mirror_errors > 0
         for: 10m

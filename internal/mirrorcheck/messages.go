@@ -46,9 +46,10 @@ type Page struct {
 	SourceEnd  wire.Offset `json:"source_end"` // its last stable offset
 	CopyEnd    wire.Offset `json:"copy_end"`   // after a promotion, of the mirrored part
 	Promoted   bool        `json:"promoted"`
-	Stopped    bool        `json:"stopped"`    // the copy is not going to catch up
-	Equal      int64       `json:"equal"`      // records
-	Difference string      `json:"difference"` // the first
+	Stopped    bool        `json:"stopped"`       // the copy is not going to catch up
+	Equal      int64       `json:"equal"`         // records
+	Difference string      `json:"difference"`    // the first
+	Gap        string      `json:"gap,omitempty"` // what the source deleted before it was copied, which no comparison finds
 	// Keys has an entry for each record with a key, if the topic is compacted:
 	//
 	//	| key hash u64 | offset i64 | side u8 |

@@ -55,7 +55,7 @@ func (t *Tally) settle() {
 			first = l
 		}
 	}
-	if first.side != both {
+	if t.Difference = t.last.Gap; first.side != both {
 		t.Difference = first.side.describe(first.offset) + ", and no later record has its key"
 	}
 }

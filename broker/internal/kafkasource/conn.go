@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
-	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -228,10 +227,4 @@ type watchedReader struct{ conn *Conn }
 func (r watchedReader) Read(p []byte) (int, error) {
 	r.conn.socket.SetReadDeadline(r.conn.deadline())
 	return r.conn.socket.Read(p)
-}
-
-func release(buf *mem.Buf) {
-	if buf != nil {
-		buf.Release()
-	}
 }

@@ -22,6 +22,9 @@ const (
 // maxGap bounds the offsets between two batches. Each 2^31 of them take a segment.
 const maxGap = 1 << 44
 
+// maxConvertedBytes leaves the remaining batches to the next fetch. Wide gaps make few bytes many.
+const maxConvertedBytes = 8 << 20
+
 // noTime is the time of a marker that stands in a gap.
 const noTime = -1
 
@@ -54,7 +57,7 @@ func (c *Converter) Add(r *Result) error {
 	txns := newAbortedSet(r.Aborted)
 	for rest := r.Records; ; {
 		b, err := firstBatch(rest, max(c.End, r.Start))
-		if b == nil || b.base() >= r.Stable {
+		if b == nil || b.base() >= r.Stable || len(c.Data) > maxConvertedBytes {
 			return err
 		}
 		before := *c

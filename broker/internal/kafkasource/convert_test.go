@@ -121,6 +121,16 @@ func TestConvert(t *testing.T) {
 	f("; offset 2 cannot be stored: batch: unknown codec", fetch(nil, kafkaBatch(2, 2, 7, 0, 5, "a")))
 }
 
+func TestGapsTakeBoundedMemory(t *testing.T) {
+	c, r := &Converter{ID: testID}, Result{Stable: math.MaxInt64}
+	for i := range int64(40) {
+		r.Records = append(r.Records, data(i*maxGap, "a")...)
+	}
+	if err := c.Add(&r); err != nil || c.End == 0 || len(c.Data) > 10<<20 {
+		t.Fatalf("%d bytes became %d: %v", len(r.Records), len(c.Data), err)
+	}
+}
+
 func FuzzConvert(f *testing.F) {
 	f.Add(txn(0, 0, "a"), abort(3, 0))
 	f.Add(kafkaBatch(3, 7, deleteHorizon, -1, 5, "a"), kafkaBatch(5, 9, 0, 0, -1, ""))

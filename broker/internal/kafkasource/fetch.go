@@ -3,7 +3,6 @@ package kafkasource
 import (
 	"cmp"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
@@ -39,7 +38,11 @@ type Response struct {
 }
 
 // Release ends the life of the records.
-func (r Response) Release() { release(r.frame) }
+func (r Response) Release() {
+	if r.frame != nil {
+		r.frame.Release()
+	}
+}
 
 // Fetch reads up to the last stable offsets. The first batch comes whole, whatever maxBytes.
 func (c *Conn) Fetch(positions []Position, maxBytes int32, maxWait time.Duration) (Response, error) {
@@ -180,11 +183,7 @@ func (c *Conn) findTruncations(positions []Position, results []Result) error {
 		if err := results[i].Err; !known || p.LastEpoch < 0 || p.Epoch <= p.LastEpoch || err != nil && !errors.Is(err, wire.CodeOutOfRange) {
 			continue
 		}
-		at := slices.IndexFunc(req.Topics, func(q protocol.Topic[protocol.EpochQuery]) bool { return q.Name == t.name })
-		if at < 0 {
-			at, req.Topics = len(req.Topics), append(req.Topics, protocol.Topic[protocol.EpochQuery]{Name: t.name})
-		}
-		req.Topics[at].Partitions = append(req.Topics[at].Partitions, protocol.EpochQuery{Partition: p.ID.Partition, LeaderEpoch: int32(p.Epoch), Epoch: int32(p.LastEpoch)})
+		req.Topics = addQuery(req.Topics, t.name, protocol.EpochQuery{Partition: p.ID.Partition, LeaderEpoch: int32(p.Epoch), Epoch: int32(p.LastEpoch)})
 		index[partitionKey{topic{name: t.name}, p.ID.Partition}] = i
 	}
 	if len(index) == 0 || c.versions[protocol.OffsetForLeaderEpoch] < 3 { // older versions are for brokers

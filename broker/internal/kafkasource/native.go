@@ -38,6 +38,17 @@ type partitionKey struct {
 	number int32
 }
 
+// addQuery names each topic once.
+func addQuery[Q any](topics []protocol.Topic[Q], name string, q Q) []protocol.Topic[Q] {
+	for i, t := range slices.Backward(topics) {
+		if t.Name == name {
+			topics[i].Partitions = append(t.Partitions, q)
+			return topics
+		}
+	}
+	return append(topics, protocol.Topic[Q]{Name: name, Partitions: []Q{q}})
+}
+
 // listOffsets answers queries for the earliest and the latest offset, one per partition.
 func (c *Conn) listOffsets(req *wire.ListOffsetsRequest, out *wire.ListOffsetsResponse) error {
 	q, index := protocol.ListOffsetsRequest{Replica: -1, ReadCommitted: req.ReadCommitted}, map[partitionKey]int{}
@@ -47,14 +58,11 @@ func (c *Conn) listOffsets(req *wire.ListOffsetsRequest, out *wire.ListOffsetsRe
 		if !ok {
 			continue
 		}
-		if n := len(q.Topics); n == 0 || q.Topics[n-1].Name != t.name {
-			q.Topics = append(q.Topics, protocol.Topic[protocol.OffsetQuery]{Name: t.name})
-		}
-		last, p := &q.Topics[len(q.Topics)-1], protocol.OffsetQuery{Partition: query.Partition, LeaderEpoch: int32(query.Epoch), Time: -1}
+		p := protocol.OffsetQuery{Partition: query.Partition, LeaderEpoch: int32(query.Epoch), Time: -1}
 		if query.Kind == wire.Earliest {
 			p.Time = -2
 		}
-		last.Partitions, index[partitionKey{topic{name: t.name}, p.Partition}] = append(last.Partitions, p), i
+		q.Topics, index[partitionKey{topic{name: t.name}, p.Partition}] = addQuery(q.Topics, t.name, p), i
 	}
 	var resp protocol.ListOffsetsResponse
 	err := c.call(protocol.ListOffsets, &q, &resp)

@@ -56,6 +56,10 @@ func (s *Service) Alter(req *wire.AlterMirrorRequest, submit Submit, done func(e
 			return
 		}
 		rec, changed, err := altered(image, req)
+		if err == nil && acceptsGaps(image, req) {
+			finish := done
+			done = onSuccess(finish, func() { s.putAll(submit, dropGaps(image, rec.Name), finish) })
+		}
 		if err != nil || !changed {
 			done(err)
 			return

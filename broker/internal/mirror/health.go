@@ -13,15 +13,12 @@ import (
 // stalledAfter is well above the time that a failover in either cluster takes.
 const stalledAfter = 30 * time.Second
 
-// overtakenFor is how long skipped offsets are reported.
-const overtakenFor = time.Hour
-
 // A trouble is why a mirror does not copy everything. The zero value is none.
 type trouble struct {
 	failure   string        // of a topic that is no longer retried
 	cause     string        // of retries
 	since     time.Duration // of cause; monotonic
-	overtaken string        // what a Kafka source has recently deleted before it was copied
+	overtaken string        // a gap that has not been accepted
 	leftOut   string        // one of the manager's unreadable topics
 }
 
@@ -38,16 +35,15 @@ func (r *runner) updateTrouble() trouble {
 	default:
 		t.cause = cmp.Or(r.failure, r.manager.problem)
 	}
-	if r.Controller() == r.Node && len(r.manager.unreadable) > 0 {
-		t.leftOut = slices.Min(r.manager.unreadable)
-	}
-	for _, p := range r.partitions {
-		if t.cause == "" && p.Error != "" && r.state != wire.MirrorFailed && r.failureOf(p.ID) == nil {
-			t.cause = fmt.Sprintf("%s/%d: %s", p.Topic, p.ID.Partition, p.Error)
+	if r.Controller() == r.Node {
+		if t.overtaken = r.gap; len(r.manager.unreadable) > 0 {
+			t.leftOut = slices.Min(r.manager.unreadable)
 		}
 	}
-	if r.Now().Mono-r.skipped.at < overtakenFor {
-		t.overtaken = r.skipped.last
+	for _, p := range r.partitions {
+		if t.cause == "" && p.problem() != "" && r.state != wire.MirrorFailed && r.failureOf(p.ID) == nil {
+			t.cause = fmt.Sprintf("%s/%d: %s", p.Topic, p.ID.Partition, p.problem())
+		}
 	}
 	r.trouble = t
 	return t
@@ -64,7 +60,7 @@ func (s *Service) Health(r *health.Report) {
 			r.Warning("mirror_incomplete", fmt.Sprintf("mirror %q leaves out retries or dead letters, such as %s: in the source, its user needs read on their group and on the group's topics", m.name, t.leftOut), command)
 		}
 		if t.overtaken != "" {
-			r.Warning("mirror_overtaken", fmt.Sprintf("the source of mirror %q deleted %s before they were copied", m.name, t.overtaken), command)
+			r.Problem("mirror_overtaken", fmt.Sprintf("mirror %q has a gap in %s", m.name, t.overtaken), command)
 		}
 		if t.cause != "" && r.Now.Mono-t.since > stalledAfter {
 			r.Problem("mirror_stalled", fmt.Sprintf("mirror %q has been retrying for over %v: %s", m.name, stalledAfter, t.cause), command)

@@ -23,16 +23,7 @@ func (c aclCopier) read(fail func(error), use func([]wire.ACL, []mirrorcheck.Not
 	c.r.source.askKafka(func(conn *kafkasource.Conn) (err error) {
 		rules, err = conn.ACLs()
 		return err
-	}, onSuccess(about("ACLs", fail), func() {
-		var topics []string
-		for _, t := range c.r.topics {
-			topics = append(topics, t.Name)
-		}
-		for _, l := range c.r.links {
-			topics = append(topics, l.topic.Name)
-		}
-		use(translateACLs(rules, c.r.record, topics))
-	}))
+	}, onSuccess(about("ACLs", fail), func() { use(translateACLs(rules, newACLScope(c.r))) }))
 }
 
 func (c aclCopier) sync(done func(error)) {
@@ -62,6 +53,14 @@ func (c aclCopier) note(rules []wire.ACL, removed bool) func(func(error)) {
 	return func(done func(error)) { c.r.putAll(c.r.Submit, ops, done) }
 }
 
+// addedACLs returns the rules that a mirror has noted.
+func addedACLs(image *coord.Image, mirror string) (all []wire.ACL) {
+	for item := range image.Items(aclsTable, mirror+"/") {
+		all = append(all, acl.FromKey(item.Key[len(mirror)+1:]))
+	}
+	return all
+}
+
 // aclChanges leaves the rules that name a promoted topic to the local operators.
 func aclChanges(image *coord.Image, mirror string, wanted []wire.ACL) (add, remove []wire.ACL) {
 	promoted := func(a wire.ACL) bool {
@@ -75,8 +74,8 @@ func aclChanges(image *coord.Image, mirror string, wanted []wire.ACL) (add, remo
 		}
 		keep[a] = true
 	}
-	for item := range image.Items(aclsTable, mirror+"/") {
-		if a := acl.FromKey(item.Key[len(mirror)+1:]); !keep[a] && !promoted(a) {
+	for _, a := range addedACLs(image, mirror) {
+		if !keep[a] && !promoted(a) {
 			remove = append(remove, a)
 		}
 	}
@@ -87,9 +86,9 @@ func aclChanges(image *coord.Image, mirror string, wanted []wire.ACL) (add, remo
 // the administration of this one.
 var clusterOps = []wire.Op{wire.OpCreate, wire.OpDescribe, wire.OpDescribeConfigs, wire.OpIdempotentWrite}
 
-// translateACLs returns all denials, and the allowances that concern the mirror. Together
+// translateACLs returns all denials, and the allowances as far as they are in scope. Together
 // they allow nothing that the source's rules do not.
-func translateACLs(rules []protocol.ACL, rec record, topics []string) (all []wire.ACL, notes []mirrorcheck.Note) {
+func translateACLs(rules []protocol.ACL, scope aclScope) (all []wire.ACL, notes []mirrorcheck.Note) {
 	lostDenials := slices.DeleteFunc(slices.Clone(rules), func(k protocol.ACL) bool {
 		_, err := acl.FromKafka(k)
 		return err == nil || k.Permission == protocol.PermissionAllow
@@ -99,9 +98,10 @@ func translateACLs(rules []protocol.ACL, rec record, topics []string) (all []wir
 		if a.Op == wire.OpAlter {
 			a.Op = wire.OpAlterOnly
 		}
+		narrowed := scope.narrow(a)
 		switch {
 		case err != nil, a.Deny:
-		case !concerns(a, rec, topics):
+		case len(narrowed) == 0:
 			continue
 		case a.Type == wire.ResourceCluster && !slices.Contains(clusterOps, a.Op):
 			err = errors.New("it would let the user administer this cluster")
@@ -110,24 +110,21 @@ func translateACLs(rules []protocol.ACL, rec record, topics []string) (all []wir
 		case slices.ContainsFunc(lostDenials, func(denial protocol.ACL) bool { return mayRestrict(denial, k) }):
 			err = errors.New("a denial that cannot be copied may restrict it")
 		}
-		if err != nil {
-			notes = append(notes, mirrorcheck.Note{Subject: fmt.Sprintf("ACL %.600v", a), Text: "not copied: " + err.Error()})
-		} else {
-			all = append(all, a)
+		note := func(text string) {
+			notes = append(notes, mirrorcheck.Note{Subject: fmt.Sprintf("ACL %.600v", a), Text: text})
 		}
+		switch {
+		case err != nil:
+			note("not copied: " + err.Error())
+			continue
+		case narrowed[0] != a:
+			note("narrowed to what the mirror copies")
+		case a.Deny && scope.coversOwn(a):
+			note("it also applies to this cluster's own topics")
+		}
+		all = append(all, narrowed...)
 	}
 	return all, notes
-}
-
-func concerns(a wire.ACL, rec record, topics []string) bool {
-	switch a.Type {
-	case wire.ResourceTopic:
-		covers := func(name string) bool { return name == a.Name || a.Prefixed && strings.HasPrefix(name, a.Name) }
-		return a.Name == wire.Wildcard || rec.matchesTopic(a.Name) || slices.ContainsFunc(topics, covers)
-	case wire.ResourceGroup:
-		return len(rec.Groups) > 0 && (a.Name == wire.Wildcard || a.Prefixed || rec.matchesGroup(a.Name))
-	}
-	return true
 }
 
 // mayRestrict errs on the side of true. A principal of another type than User may be anyone.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -23,8 +24,8 @@ func kafkaSteps(r *round) []func(func(error)) {
 	case wire.MirrorRunning:
 		return steps{r.confirm, r.observe, r.recordFailures, r.listSource, r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(acls.sync), r.collectGarbage}
 	case wire.MirrorDraining:
-		return steps{d.pause, r.confirm, r.cancelIfRefused(r.listSource, d.checkStill, r.observe, d.syncTopics, d.awaitCopy,
-			d.copyOffsets, acls.sync, r.listSource, d.checkStill), r.enter(wire.MirrorPromoting, "")}
+		return steps{d.pause, r.confirm, r.cancelIfRefused(r.listSource, d.checkStill, r.observe, r.confirm, d.syncTopics, d.awaitCopy,
+			d.checkStarts, d.copyOffsets, acls.sync, r.listSource, d.checkStill), r.enter(wire.MirrorPromoting, "")}
 	case wire.MirrorResuming:
 		return steps{r.confirm, r.enter(wire.MirrorRunning, r.failure)}
 	case wire.MirrorPromoting:
@@ -189,8 +190,13 @@ func groupMarks(r *round, fail func(error), use func(map[mark]wire.Offset, []sou
 	})
 }
 
-// syncTopics also refuses what waiting would not cure.
+// syncTopics also refuses what waiting would not cure. The metadata must be newer than the
+// status, to have the gaps below its ends.
 func (d *drain) syncTopics(done func(error)) {
+	if gap := firstGap(d.r.Image(), d.r.Name, d.r.only); gap != "" {
+		done(refusef("%s", gap))
+		return
+	}
 	for _, p := range d.r.status.Partitions {
 		switch _, listed := d.r.manager.still.marks[mark{"", p.Topic, p.ID.Partition}]; {
 		case p.Forked || !d.r.promotes(p.Topic):
@@ -220,13 +226,72 @@ func (d *drain) awaitCopy(done func(error)) {
 	done(nil)
 }
 
+// checkStarts refuses if the copy's own retention, or a trim, has deleted records that a group
+// could still read in the source. The source is asked last, since the copy follows its starts.
+func (d *drain) checkStarts(done func(error)) {
+	r := d.r
+	d.localStarts(done, func(copied map[mark]wire.Offset) {
+		r.source.offsets(r.topics, wire.Earliest, false, done, func(source offsetsByTopic) {
+			starts := map[string][]wire.Offset{}
+			for _, t := range r.topics {
+				starts[t.Name] = source[t.ID]
+			}
+			for m, next := range r.manager.still.marks {
+				if start := copied[mark{"", m.topic, m.partition}]; next < start && starts[m.topic][m.partition] < start {
+					done(refusef("group %.100q would miss offsets %d to %d of %s/%d, which the copy has deleted; let it read them in the source, or leave it out of --groups",
+						m.group, max(next, starts[m.topic][m.partition]), start-1, m.topic, m.partition))
+					return
+				}
+			}
+			done(nil)
+		})
+	})
+}
+
+// localStarts asks the leaders of the copies.
+func (d *drain) localStarts(fail func(error), use func(map[mark]wire.Offset)) {
+	r, starts := d.r, map[mark]wire.Offset{}
+	each(r.Service, r.status.Partitions, func(p wire.MirrorPartition, done func(error)) {
+		at, state := mark{"", p.Topic, p.ID.Partition}, r.Image().Partition(p.ID)
+		if _, selected := r.manager.still.marks[at]; !selected || state == nil {
+			done(nil)
+			return
+		}
+		var resp wire.ListOffsetsResponse
+		req := &wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{{Topic: p.ID.Topic, Partition: p.ID.Partition, Epoch: state.LeaderEpoch, Kind: wire.Earliest}}}
+		r.Net.Call(state.Leader, peer.Service, req, &resp, r.then(func(err error) {
+			for _, result := range resp.Results {
+				if starts[at] = result.Offset; result.Code != wire.CodeOK {
+					err = result.Code
+				}
+			}
+			about(fmt.Sprintf("the start of %s/%d", p.Topic, p.ID.Partition), done)(err)
+		}))
+	}, onSuccess(fail, func() { use(starts) }))
+}
+
 func (d *drain) copyOffsets(done func(error)) { d.r.copyOffsets(d.groups, done) }
 
-// finish goes back to copying if topics remain.
+// finish goes back to copying if topics may remain. Those that the source has created
+// during the promotion of others have no link yet.
 func (d *drain) finish(done func(error)) {
-	if slices.ContainsFunc(d.r.links, func(l link) bool { return !l.promoted() && !d.r.promotes(l.topic.Name) }) {
-		d.r.enter(wire.MirrorRunning, "")(done)
-		return
+	r := d.r
+	switch {
+	case slices.ContainsFunc(r.links, func(l link) bool { return !l.promoted() && !r.promotes(l.topic.Name) }):
+		r.enter(wire.MirrorRunning, "")(done)
+	case r.only == nil || r.forced:
+		r.enter(wire.MirrorPromoted, "")(done)
+	default:
+		unlinked := func(t wire.TopicMeta) bool {
+			_, linked := linkOf(r.Image(), r.Name, t.Name)
+			return !linked && r.matchesTopic(t.Name)
+		}
+		r.source.metadata(nil, func(topics []wire.TopicMeta, err error) {
+			state := wire.MirrorPromoted
+			if err != nil || slices.ContainsFunc(topics, unlinked) {
+				state = wire.MirrorRunning
+			}
+			r.enter(state, "")(done)
+		})
 	}
-	d.r.enter(wire.MirrorPromoted, "")(done)
 }

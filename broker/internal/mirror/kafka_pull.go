@@ -71,10 +71,26 @@ func (p *partition) kafkaPosition(copies bool) kafkasource.Position {
 func (p *partition) convert(r *kafkasource.Result, epoch wire.Epoch, space []byte, now int64) fetched {
 	log := p.replica.View().Log
 	c := kafkasource.Converter{ID: p.ID, Epoch: p.epoch, Now: now, End: p.end, Time: log.LastAppendTime(), Aborting: len(log.OpenTxns()) > 0, Last: p.last, Data: space}
-	f := fetched{partition: p, final: r.End, result: &wire.FetchResult{Code: wire.CodeOf(r.Err), Epoch: epoch, LogStart: r.Start, Committed: r.End}}
+	f := fetched{partition: p, final: r.End, result: &wire.FetchResult{Code: wire.CodeOf(r.Err), Epoch: epoch, LogStart: r.Start, Stable: r.Stable, Committed: r.End}}
 	f.next, f.err = p.followKafka(r, &c)
 	f.data, f.newest = c.Data, c.SourceTime
+	// Kafka does not mark where a topic grew, but a copy that has caught up since is past that.
+	f.atFence = p.fence.from > 0 && r.Err == nil && f.next.end >= r.Stable
 	return f
+}
+
+// appendKafka is the rest of runner.apply for batches from Kafka.
+func appendKafka(r *runner, f fetched, done func(error)) {
+	storeGap(r, f, onSuccess(done, func() {
+		if r.stopped {
+			done(nil)
+			return
+		}
+		r.write(f.partition, f.data, onSuccess(done, func() {
+			f.servedAt, f.syncedAt = r.Now().Mono, max(f.syncedAt, f.newest)
+			r.appended(f, done)
+		}))
+	}))
 }
 
 // followKafka is follow for a Kafka source, and leaves the batches in c. The copy has the
@@ -136,15 +152,30 @@ func logStart(data *dataplane.Plane, p *partition) wire.Offset {
 	return math.MaxInt64
 }
 
-// skips are the offsets that a Kafka source deleted before this broker copied them.
-type skips struct {
-	offsets int64
-	last    string
-	at      time.Duration
+// hangsAfter is the default timeout of Kafka's transactions.
+const hangsAfter = time.Minute
+
+// An openTxn is a transaction of a Kafka source at which the copy waits. The zero value is none.
+type openTxn struct {
+	first       wire.Offset
+	since, seen time.Duration
 }
 
-func (s *skips) note(f fetched, now time.Duration) {
-	if from, to := max(f.end, f.sourceStart), f.result.LogStart; from < to {
-		*s = skips{s.offsets + int64(to-from), fmt.Sprintf("offsets %d to %d of %s/%d", from, to-1, f.Topic, f.ID.Partition), now}
+// observe takes each fetch, and the end of the copy after it.
+func (t *openTxn) observe(end wire.Offset, r *wire.FetchResult, now time.Duration) {
+	switch {
+	case end < r.Stable || r.Stable >= r.Committed:
+		*t = openTxn{}
+	case t.since == 0 || t.first != r.Stable:
+		*t = openTxn{r.Stable, now, now}
+	default:
+		t.seen = now
 	}
+}
+
+func (t openTxn) problem() string {
+	if t.seen-t.since < hangsAfter {
+		return ""
+	}
+	return fmt.Sprintf("a transaction in the source has been open at offset %d for over a minute; see kafka-transactions.sh find-hanging", t.first)
 }

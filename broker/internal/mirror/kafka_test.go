@@ -99,6 +99,8 @@ func (s *site) differences() (all []string) {
 	return all
 }
 
+func (s *site) findings() error { return fmt.Errorf("%v", value(s.Health(s.ctx))(s).Findings) }
+
 func (s *site) set(topic, key, value string) {
 	s.must(s.AlterTopic(s.ctx, topic, client.TopicChange{Set: []wire.Setting{{Key: key, Value: value}}}))
 }
@@ -121,7 +123,7 @@ func TestKafkaSourceIsFollowed(t *testing.T) {
 			a.must(a.begin("aborted").Abort(a.ctx))
 			b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 			b.settle("dr")
-			b.want("a finding", strings.Contains(fmt.Sprint(value(b.Health(b.ctx))(b).Findings), "mirror"), false)
+			b.want("a finding", strings.Contains(b.findings().Error(), "mirror"), false)
 			open := a.begin("two")
 			a.create("orders-eu", 1, wire.Setting{Key: "segment.age", Value: "1h"})
 			a.must(a.AddPartitions(a.ctx, "orders", 3, false))
@@ -144,21 +146,92 @@ func TestKafkaSourceIsFollowed(t *testing.T) {
 	}
 }
 
-func TestKafkaMirrorSurvivesBrokerLoss(t *testing.T) {
-	fromKafka(t, 3, nil, func(a, b *site) {
+func TestKafkaSettingsAreFollowed(t *testing.T) {
+	fromKafka(t, 1, nil, func(a, b *site) {
+		a.set("orders", "time.max.ahead", "1h")
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
-		for n := 1; n <= 3; n++ {
-			a.Kill(n)
-			b.Kill(n%3 + 1)
-			a.must(a.write("orders", "x"))
-			time.Sleep(3 * time.Second)
-			a.Restart()
-			b.Restart()
-			time.Sleep(time.Second)
+		b.settle("dr")
+		b.set("orders", "compaction.max.lag", "3h")
+		b.set("orders", "kafka.preallocate", "true")
+		a.must(a.AlterTopic(a.ctx, "orders", client.TopicChange{Unset: []string{"time.max.ahead"},
+			Set: []wire.Setting{{Key: "segment.age", Value: "2h"}, {Key: "compaction.max.lag", Value: "1h"}, {Key: "tier", Value: "on"}}}))
+		has := func(settings ...string) {
+			topic := b.Broker(1).Image().Topic("orders")
+			for _, want := range settings {
+				b.fails(fmt.Errorf("%v %v", topic.Settings, topic.Config.Settings()), "{"+want+"}")
+			}
 		}
+		time.Sleep(30 * time.Second)
+		has("segment.age 2h", "tier on", "time.max.ahead none", "compaction.max.lag 3h", "kafka.preallocate true")
+		b.must(b.AlterTopic(b.ctx, "orders", client.TopicChange{Unset: []string{"compaction.max.lag"}}))
 		value(b.PromoteMirror(b.ctx, "dr", false))(b)
-		b.holds("orders", "0:x 1:x 2:x")
-		b.want("differences", b.differences(), "[]")
+		has("compaction.max.lag 1h")
+	})
+}
+
+func TestKafkaHangingTransactionIsReported(t *testing.T) {
+	fromKafka(t, 1, nil, func(a, b *site) {
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		p := value(a.NewTxnProducer(a.ctx, "slow", client.TxnOptions{Timeout: 5 * time.Minute}))(a)
+		defer p.Close()
+		a.must(p.Begin())
+		value(p.Produce(a.ctx, record("orders", "one")))(a)
+		time.Sleep(100 * time.Second)
+		b.fails(b.findings(), "orders/0: a transaction in the source has been open at offset 0")
+		a.must(p.Commit(a.ctx))
+		b.settle("dr")
+	})
+}
+
+func TestKafkaPromotionLeavesNoGroupAGap(t *testing.T) {
+	fromKafka(t, 1, nil, func(a, b *site) {
+		a.must(a.write("orders", "one two three"))
+		a.commit(1)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		value(b.Trim(b.ctx, "orders", 0, 2))(b) // as its own retention may
+		_, err := b.PromoteMirror(b.ctx, "dr", false)
+		b.fails(err, `group "billing" would miss offsets 1 to 1 of orders/0`)
+		value(a.Trim(a.ctx, "orders", 0, 2))(a)
+		value(b.PromoteMirror(b.ctx, "dr", false))(b)
+	})
+}
+
+func TestKafkaAddedPartitionReachesGroups(t *testing.T) {
+	fromKafka(t, 1, nil, func(a, b *site) {
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		a.must(a.AddPartitions(a.ctx, "orders", 3, false))
+		p := value(a.NewProducer(client.ProducerOptions{}))(a)
+		defer p.Close()
+		value(p.Produce(a.ctx, client.Record{Topic: "orders", Pinned: true, Partition: 2, Key: key}))(a)
+		b.settle("dr")
+		g := value(b.NewGroupConsumer(client.GroupOptions{Group: "trial", Topics: []string{"orders"}}))(b)
+		defer g.Close()
+		ctx, cancel := context.WithTimeout(b.ctx, 20*time.Second)
+		defer cancel()
+		b.want("records", len(value(g.Poll(ctx))(b)), 1)
+	})
+}
+
+// The copy ends among aborted records, whose marker an open transaction holds back.
+func TestKafkaCopyIsBackedUp(t *testing.T) {
+	fromKafka(t, 1, nil, func(a, b *site) {
+		aborted := a.begin("aborted")
+		a.must(a.write("orders", "one"))
+		a.begin("open")
+		a.must(aborted.Abort(a.ctx))
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		time.Sleep(3 * time.Second)
+		const url = "file:///backups"
+		backups := b.Operator().Backups()
+		value(backups.Wait(b.ctx, value(backups.Create(b.ctx, url, client.BackupOptions{}))(b), nil))(b)
+		b.must(b.DeleteMirror(b.ctx, "dr"))
+		b.holds("orders", "1:one")
+		b.drop("orders")
+		value(backups.Wait(b.ctx, value(backups.Restore(b.ctx, url, client.BackupRestoreOptions{Topics: map[string]string{"orders": "orders"}}))(b), nil))(b)
+		b.must(b.write("orders", "own"))
+		b.holds("orders", "1:one 4:own")
 	})
 }
 
@@ -182,6 +255,9 @@ func TestKafkaFailureStopsOnePartition(t *testing.T) {
 			_, err := b.PromoteMirror(b.ctx, "dr", false)
 			if b.fails(err, "--force"); strings.Contains(want, "stored") {
 				value(a.Trim(a.ctx, "orders", 0, 3))(a)
+				b.must(b.ResumeMirror(b.ctx, "dr"))
+				time.Sleep(3 * time.Second)
+				b.fails(b.findings(), "within offsets 2 to 2")
 				b.must(b.ResumeMirror(b.ctx, "dr"))
 				b.settle("dr")
 			}
@@ -207,9 +283,20 @@ func TestKafkaRetentionOvertakesTheCopy(t *testing.T) {
 			a.must(a.write("orders", "two three four"))
 			value(a.Trim(a.ctx, "orders", 0, 3))(a)
 			b.must(b.ResumeMirror(b.ctx, "dr"))
-			b.settle("dr")
+			time.Sleep(3 * time.Second)
+			b.Kill(1)
+			b.Restart()
+			time.Sleep(time.Second)
 			b.holds("orders", want)
-			b.fails(fmt.Errorf("%v", value(b.Health(b.ctx))(b).Findings), "deleted offsets 1 to 2 of orders/0")
+			reports := []error{b.findings(), errors.New(b.status("dr").Problem()), fmt.Errorf("%v", b.differences())}
+			_, refusal := b.PromoteMirror(b.ctx, "dr", false)
+			for _, report := range append(reports, refusal) {
+				b.fails(report, "orders/0: the source deleted records within offsets 1 to 2 before they were copied")
+			}
+			b.must(b.ResumeMirror(b.ctx, "dr"))
+			b.settle("dr")
+			b.want("reports of an accepted gap", []any{b.differences(), strings.Contains(b.findings().Error(), "mirror")}, "[[] false]")
+			value(b.PromoteMirror(b.ctx, "dr", false))(b)
 		})
 	}
 }
@@ -249,6 +336,18 @@ func TestKafkaPromotionNeedsAStandstill(t *testing.T) {
 		a.Kill(1)
 		b.want("state", value(b.Operator().Mirrors().PromoteTopics(b.ctx, "dr", []string{"*-eu"}, true))(b).State, "promoted")
 		b.want("offset in the promoted topic", b.committed(), 5)
+	})
+}
+
+func TestKafkaPartialPromotionKeepsNewTopics(t *testing.T) {
+	fromKafka(t, 1, nil, func(a, b *site) {
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		time.AfterFunc(2*time.Second, func() { a.create("orders-eu", 1) })
+		value(b.Operator().Mirrors().PromoteTopics(b.ctx, "dr", []string{"orders"}, false))(b)
+		b.settle("dr")
+		b.holds("orders-eu", "")
+		b.want("state", value(b.Operator().Mirrors().PromoteTopics(b.ctx, "dr", []string{"orders-eu"}, false))(b).State, "promoted")
 	})
 }
 
@@ -300,6 +399,23 @@ func TestKafkaLoginAndACLs(t *testing.T) {
 		b.want("the target's own rule", value(b.ListACLs(b.ctx))(b), []wire.ACL{rule("both")})
 	}, func(c *broker.Config, _ *broker.Env) {
 		c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
+	})
+}
+
+func TestKafkaWildcardACLsSpareOwnTopics(t *testing.T) {
+	fromKafka(t, 1, nil, func(a, b *site) {
+		allow := func(user string) {
+			a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: user, Type: wire.ResourceTopic, Name: "*", Op: wire.OpRead}))
+		}
+		allow("early")
+		spec := a.spec("dr")
+		spec.ACLs = true
+		b.must(b.CreateMirror(b.ctx, spec))
+		b.settle("dr")
+		b.create("orders-own", 1)
+		allow("late")
+		value(b.PromoteMirror(b.ctx, "dr", false))(b)
+		b.want("rules", value(b.ListACLs(b.ctx))(b), `[allow early read on topic prefix "orders" allow late read on topic "orders"]`)
 	})
 }
 

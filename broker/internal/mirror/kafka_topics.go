@@ -31,6 +31,28 @@ func kafkaSettings(source []wire.Setting, tiered bool) (taken []wire.Setting) {
 	return taken
 }
 
+// kafkaChanges returns what gives a copy the wanted settings, except where a user has set its own.
+func kafkaChanges(image *coord.Image, local *coord.Topic, wanted []wire.Setting) (set []wire.Setting, unset []string) {
+	have := local.Settings
+	for item := range image.Items(coord.OverridesTable, topicPrefix(local.ID)) {
+		_, key := splitKey(item.Key)
+		have, wanted = kafkaconfig.Without(have, key), kafkaconfig.Without(wanted, key)
+	}
+	for _, kv := range wanted {
+		if !slices.Contains(have, kv) {
+			set = append(set, kv)
+		}
+		have = kafkaconfig.Without(have, kv.Key)
+	}
+	for _, kv := range have {
+		// What every mirror follows cannot be unset, only replaced.
+		if kafkaconfig.Stored(kv.Key) != nil && !image.FollowsSource(local.ID, kafkaconfig.NativeKey(kv.Key)) {
+			unset = append(unset, kv.Key)
+		}
+	}
+	return set, unset
+}
+
 // judgeSetting decides whether a setting is copied, and says how its meaning differs here, if it does.
 func judgeSetting(kv wire.Setting, tiered bool) (copied bool, difference string) {
 	s := kafkaconfig.Stored(kv.Key)

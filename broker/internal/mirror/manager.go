@@ -236,10 +236,10 @@ func (r *round) collectGarbage(done func(error)) {
 	r.putAll(r.Submit, garbage(r.Image()), done)
 }
 
-// forget deletes the links and the notes of copied ACLs, and then the record.
+// forget deletes the gaps, the links and the notes of copied ACLs, and then the record.
 func (r *round) forget(done func(error)) {
-	var ops []coord.Op
 	image := r.Image()
+	ops := dropGaps(image, r.Name)
 	for item := range image.Items(linksTable, "") {
 		if l, _ := readLink(image, item); l.mirror == r.Name {
 			ops = append(ops, coord.Op{Table: linksTable, Key: item.Key, Delete: true, Expect: item.Version})

@@ -32,7 +32,11 @@ type partition struct {
 	servedAt     time.Duration // when it last got batches
 	current      bool          // the last fetch reached the source's high watermark
 	syncedAt     int64         // the copy has all that the source had committed then, in ms; 0: unknown
+	txn          openTxn
 }
+
+// problem says why p is not being copied; "" if it is.
+func (p *partition) problem() string { return cmp.Or(p.Error, p.txn.problem()) }
 
 func (p *partition) due(now time.Duration) bool {
 	return !p.busy && !p.Fatal && p.suspicion == nil && p.retryAt <= now

@@ -228,6 +228,7 @@ func (p *planner) finish() *mirrorcheck.Plan {
 	}
 	slices.Sort(p.report.Groups)
 	slices.Sort(p.report.ACLs)
+	p.report.ACLs = slices.Compact(p.report.ACLs)
 	slices.SortStableFunc(p.report.Notes, func(a, b mirrorcheck.Note) int { return cmp.Compare(a.Subject, b.Subject) })
 	return &p.report
 }

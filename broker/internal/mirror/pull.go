@@ -88,7 +88,7 @@ const pollEvery = 2 * time.Second
 func (r *runner) fetch(to route, partitions []*partition, maxBytes int64) {
 	slices.SortStableFunc(partitions, func(a, b *partition) int { return cmp.Compare(a.servedAt, b.servedAt) })
 	for _, p := range partitions {
-		p.busy = true
+		p.busy, p.fence = true, nextFence(r.image, p.ID, p.sourceMeta)
 	}
 	r.fetching[to] = &flight{r.Now().Mono, partitions}
 	finish := func(err error) {
@@ -108,7 +108,6 @@ func (r *runner) fetch(to route, partitions []*partition, maxBytes int64) {
 	req := &wire.MirrorFetchRequest{Codec: r.Codec, MaxWaitMillis: uint32(fetchWait.Milliseconds()), MaxBytes: uint32(maxBytes)}
 	for _, p := range partitions {
 		q := wire.FetchPartition{Topic: p.SourceTopic, Partition: p.ID.Partition, Offset: p.from, Epoch: p.sourceEpoch, LastEpoch: p.lastEpoch, MaxBytes: req.MaxBytes}
-		p.fence = nextFence(r.image, p.ID, p.sourceMeta)
 		if !r.copies(p) {
 			q.Offset = -1 // refused, with the source's offsets
 		}
@@ -206,11 +205,7 @@ func (r *runner) apply(f fetched, done func(error)) {
 	case len(f.data) == 0:
 		r.appended(f, done)
 	case r.FromKafka():
-		r.write(f.partition, f.data, onSuccess(done, func() {
-			f.servedAt, f.syncedAt = r.Now().Mono, max(f.syncedAt, f.newest)
-			r.skipped.note(f, r.Now().Mono)
-			r.appended(f, done)
-		}))
+		appendKafka(r, f, done)
 	default:
 		r.write(f.partition, f.data, onSuccess(done, func() {
 			if f.end < f.from {
@@ -224,7 +219,9 @@ func (r *runner) apply(f fetched, done func(error)) {
 
 // appended follows the commit of a fetch's batches.
 func (r *runner) appended(f fetched, done func(error)) {
-	f.advance()
+	if f.advance(); r.FromKafka() {
+		f.txn.observe(f.End, f.result, r.Now().Mono)
+	}
 	r.followTrim(f)
 	if f.atFence {
 		r.copyFence(f.partition, done)

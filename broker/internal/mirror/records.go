@@ -11,6 +11,7 @@ const (
 	linksTable   = "mirror.topics" // links by topic name
 	holdsTable   = "mirror.holds"  // on a source: offsets by "topic id/mirror"
 	aclsTable    = "mirror.acls"   // the rules that mirrors have added, by "mirror/rule"
+	gapsTable    = "mirror.gaps"   // gaps by "topic id/partition"
 )
 
 // A record is the stored state of a mirror.

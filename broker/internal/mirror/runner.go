@@ -35,7 +35,8 @@ type runner struct {
 	locating   int           // requests in flight
 	locatedAt  time.Duration // when one last began or ended
 	received   int64         // bytes
-	skipped    skips
+	skipped    int64         // offsets in the gaps that this broker has stored
+	gap        string        // see firstGap
 	confirming bool
 
 	manager manager
@@ -81,7 +82,9 @@ func (r *runner) assign() {
 			r.partitions = append(r.partitions, p)
 		}
 	}
-	r.earlier = nil
+	if r.earlier = nil; r.FromKafka() {
+		r.gap = firstGap(r.image, r.Name, nil)
+	}
 	if share := max(r.Rate*int64(len(r.partitions))/int64(max(r.total, 1)), 1); r.Rate > 0 && share != r.share {
 		// Bytes are paid for when they arrive, so the bucket must hold what accrues during
 		// a fetch. It starts empty, or every change of leaders would grant a burst.

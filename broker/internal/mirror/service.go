@@ -42,6 +42,8 @@ type Config struct {
 	// StateChanged is called on the controller when it has moved a mirror to a new state,
 	// and with MirrorFailed for each topic that fails.
 	StateChanged func(name string, state wire.MirrorState, failure string)
+	// Overtaken is called on a partition's leader when it stores the partition's first gap.
+	Overtaken func(name, gap string)
 }
 
 // Submit has the controller decide a command.

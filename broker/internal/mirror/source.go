@@ -58,7 +58,7 @@ func (s *Service) finalEnd(r *wire.FetchResult) wire.Offset {
 	return v.End
 }
 
-func holdPrefix(topic wire.TopicID) string { return fmt.Sprint(uint64(topic), "/") }
+func topicPrefix(topic wire.TopicID) string { return fmt.Sprint(uint64(topic), "/") }
 
 // splitKey splits a key of a table whose keys begin with a topic id.
 func splitKey(key string) (wire.TopicID, string) {
@@ -71,7 +71,7 @@ func splitKey(key string) (wire.TopicID, string) {
 func (s *Service) ServeHold(req *wire.MirrorHoldRequest, done func(error)) {
 	s.request(done, func(done func(error)) {
 		image := s.Image()
-		op := coord.Op{Table: holdsTable, Key: holdPrefix(req.Topic) + req.Mirror, Value: appendOffsets(nil, req.Offsets), Delete: len(req.Offsets) == 0}
+		op := coord.Op{Table: holdsTable, Key: topicPrefix(req.Topic) + req.Mirror, Value: appendOffsets(nil, req.Offsets), Delete: len(req.Offsets) == 0}
 		old, held := image.Get(holdsTable, op.Key)
 		name, cluster, _ := strings.Cut(req.Mirror, "@")
 		switch t := image.TopicByID(req.Topic); {
@@ -79,7 +79,7 @@ func (s *Service) ServeHold(req *wire.MirrorHoldRequest, done func(error)) {
 			done(wire.Errorf(wire.CodeInvalidName, "%.60q is not of the form mirror@cluster", req.Mirror))
 		case slices.Equal(old.Value, op.Value), !op.Delete && (t == nil || t.Internal()):
 			done(nil)
-		case !held && len(slices.Collect(image.Items(holdsTable, holdPrefix(req.Topic)))) >= maxHolds:
+		case !held && len(slices.Collect(image.Items(holdsTable, topicPrefix(req.Topic)))) >= maxHolds:
 			done(invalid("%d mirrors copy %s already; remove unused ones with `teralog mirror delete`", maxHolds, t.Name))
 		default:
 			s.submit(s.Submit, coord.Put{Ops: append(garbage(image), op)}, done)
@@ -91,7 +91,7 @@ func (s *Service) ServeHold(req *wire.MirrorHoldRequest, done func(error)) {
 // and transaction markers.
 func (s *Service) Held(id wire.PartitionID) wire.Offset {
 	held := wire.Offset(math.MaxInt64)
-	for item := range s.Image().Items(holdsTable, holdPrefix(id.Topic)) {
+	for item := range s.Image().Items(holdsTable, topicPrefix(id.Topic)) {
 		offsets := readOffsets(wire.NewReader(item.Value))
 		if int(id.Partition) >= len(offsets) {
 			return 0
@@ -132,7 +132,7 @@ func garbage(image *coord.Image) (ops []coord.Op) {
 	for _, t := range slices.AppendSeq(image.DeletedTopics(), image.AllTopics()) {
 		ids[t.ID], names[t.Name] = true, true
 	}
-	for _, table := range []string{holdsTable, coord.RewindTable, coord.OverridesTable, linksTable} {
+	for _, table := range []string{holdsTable, gapsTable, coord.RewindTable, coord.OverridesTable, linksTable} {
 		for item := range image.Items(table, "") {
 			id, _ := splitKey(item.Key)
 			if live := table == linksTable && names[item.Key] || table != linksTable && ids[id]; !live && len(ops) < maxDeletes {

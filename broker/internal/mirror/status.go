@@ -18,6 +18,7 @@ func (l link) unknownProgress(n int) wire.MirrorPartition {
 // progress has no lag while recent fetches find nothing more.
 func (p *partition) progress(now int64) wire.MirrorPartition {
 	s := p.MirrorPartition
+	s.Error = p.problem()
 	switch since := max(now-p.syncedAt, 0); {
 	case p.current && since <= 2*pollEvery.Milliseconds():
 		s.LagMillis = 0
@@ -58,6 +59,7 @@ func (s *Service) Describe(name string, done func(*wire.DescribeMirrorsResponse,
 		}
 		each(s, items, func(item coord.Item, done func(error)) {
 			s.gather(image, readRecord(item), func(status wire.MirrorStatus) {
+				showGaps(image, status.Partitions)
 				resp.Mirrors = append(resp.Mirrors, status)
 				slices.SortFunc(resp.Mirrors, func(a, b wire.MirrorStatus) int { return cmp.Compare(a.Spec.Name, b.Spec.Name) })
 				done(nil)
@@ -114,7 +116,7 @@ type stats struct {
 }
 
 func (r *runner) stats() stats {
-	s := stats{name: r.Name, trouble: r.updateTrouble(), received: float64(r.received), skipped: float64(r.skipped.offsets), failed: metrics.Bool(r.hasFailed()),
+	s := stats{name: r.Name, trouble: r.updateTrouble(), received: float64(r.received), skipped: float64(r.skipped), failed: metrics.Bool(r.hasFailed() || r.gap != ""),
 		errors: metrics.Bool(r.manager.problem != "" && r.Controller() == r.Node)}
 	now := r.Now().Wall
 	for _, p := range r.partitions {
@@ -122,7 +124,7 @@ func (r *runner) stats() stats {
 			s.lagRecords += float64(max(p.SourceEnd-p.End, 0))
 		}
 		s.lagSeconds = max(s.lagSeconds, float64(p.progress(now).LagMillis)/1000)
-		s.errors += metrics.Bool(p.Error != "")
+		s.errors += metrics.Bool(p.problem() != "")
 	}
 	return s
 }
@@ -141,5 +143,5 @@ func (s *Service) WriteMetrics(w *metrics.Writer) {
 	family("teralog_mirror_lag_records", metrics.Gauge, "Records that the partitions led here lacked at the last contact with the source.", func(m stats) float64 { return m.lagRecords })
 	family("teralog_mirror_lag_seconds", metrics.Gauge, "Time since the slowest of those partitions was last known to be complete.", func(m stats) float64 { return m.lagSeconds })
 	family("teralog_mirror_errors", metrics.Gauge, "Partitions and management steps whose last attempt failed.", func(m stats) float64 { return m.errors })
-	family("teralog_mirror_failed", metrics.Gauge, "1 if an error has stopped the mirror or one of its topics.", func(m stats) float64 { return m.failed })
+	family("teralog_mirror_failed", metrics.Gauge, "1 if an error has stopped the mirror or one of its topics, or a copy from Kafka has a gap.", func(m stats) float64 { return m.failed })
 }

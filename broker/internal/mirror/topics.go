@@ -157,18 +157,19 @@ func (r *round) linkTopic(t wire.TopicMeta, compacts bool, cmd coord.MirrorTopic
 }
 
 func (r *round) followSettings(local *coord.Topic, settings []wire.Setting, done func(error)) {
-	have := local.Config.Settings()
-	if r.FromKafka() {
-		have, settings = local.Settings, kafkaSettings(settings, false)
+	cmd := coord.AlterTopic{ID: local.ID}
+	if have := local.Config.Settings(); r.FromKafka() {
+		cmd.Set, cmd.Unset = kafkaChanges(r.Image(), local, kafkaSettings(settings, r.Tiered))
+	} else {
+		cmd.Set = slices.DeleteFunc(settings, func(s wire.Setting) bool {
+			return !r.Image().FollowsSource(local.ID, kafkaconfig.NativeKey(s.Key)) || slices.Contains(have, s)
+		})
 	}
-	settings = slices.DeleteFunc(settings, func(s wire.Setting) bool {
-		return !r.Image().FollowsSource(local.ID, kafkaconfig.NativeKey(s.Key)) || slices.Contains(have, s)
-	})
-	if len(settings) == 0 || r.stopped {
+	if len(cmd.Set)+len(cmd.Unset) == 0 || r.stopped {
 		done(nil)
 		return
 	}
-	r.submit(r.Submit, coord.AlterTopic{ID: local.ID, Set: settings}, done)
+	r.submit(r.Submit, cmd, done)
 }
 
 // adoptTopic reverses an earlier mirror: the source's topic must have been

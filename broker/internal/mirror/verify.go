@@ -160,7 +160,8 @@ func (c *comparison) compare(done func(error)) {
 	} else if p.Promoted {
 		c.copied.Next = min(c.copied.Next, p.CopyEnd)
 	}
-	p.Stopped = !c.r.pulls() || c.r.failureOf(wire.PartitionID{Topic: c.link.topic.ID, Partition: c.partition}) != nil
+	id := wire.PartitionID{Topic: c.link.topic.ID, Partition: c.partition}
+	p.Stopped, p.Gap = !c.r.pulls() || c.r.failureOf(id) != nil, gapOf(c.r.Image(), id).String()
 	switch p.SourceEnd = c.source.stable; {
 	case c.source.end < p.CopyEnd:
 		p.Next, p.Difference = c.from, fmt.Sprintf("the source ends at offset %d, the copy at %d", c.source.end, p.CopyEnd)

@@ -113,6 +113,9 @@ func (r *run) flow() {
 	finishBackup := r.startBackup(last)
 	r.disturb(s, commit)
 	finishBackup()
+	if r.has(fromKafka) {
+		r.verifyCopy(last)
+	}
 	if r.has(mirroring) {
 		_, err := last.admin.PromoteMirror(r.ctx, "dr", false)
 		r.ok(err)
@@ -159,6 +162,9 @@ func (r *run) startMirror(source *site) *site {
 	target, spec := r.newSite("b"), wire.MirrorSpec{Name: "dr", Source: source.addrs, Topics: []string{topic + "*"}, Groups: []string{"team*"}}
 	if r.has(acls) {
 		spec.Access = wire.MirrorAccess{User: "mirror", Password: password}
+	}
+	if r.has(fromKafka) {
+		spec.Source, spec.Topics = []string{"kafka://anode1:9092"}, []string{topic}
 	}
 	r.ok(target.admin.CreateMirror(r.ctx, spec))
 	return target

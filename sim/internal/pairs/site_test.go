@@ -29,6 +29,9 @@ func (r *run) emptySite(name string) *site {
 		if r.has(acls) {
 			c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", r.passwordFile, true
 		}
+		if r.has(fromKafka) {
+			c.KafkaListen = fmt.Sprintf("%snode%d:9092", name, c.Node)
+		}
 		if r.has(racks) {
 			c.Rack = fmt.Sprint(c.Node)
 		}

@@ -1,0 +1,102 @@
+package mirror
+
+import (
+	"fmt"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// A gap spans the offsets of a partition that a Kafka source deleted before they were copied,
+// from the first such deletion to the end of the last. The copy continues after it, since
+// retention often overtakes the first copy of a large topic. The gap is stored before that, and
+// is reported like a failure until an operator accepts it.
+type gap struct{ from, end wire.Offset }
+
+func gapKey(id wire.PartitionID) string { return fmt.Sprint(topicPrefix(id.Topic), id.Partition) }
+
+// gapOf returns the zero value if the partition has none.
+func gapOf(image *coord.Image, id wire.PartitionID) gap {
+	item, _ := image.Get(gapsTable, gapKey(id))
+	return readGap(item)
+}
+
+func readGap(item coord.Item) gap {
+	if offsets := readOffsets(wire.NewReader(item.Value)); len(offsets) == 2 {
+		return gap{offsets[0], offsets[1]}
+	}
+	return gap{}
+}
+
+// String returns "" for the zero value.
+func (g gap) String() string {
+	if g.end == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the source deleted records within offsets %d to %d before they were copied; `teralog mirror resume` accepts that", g.from, g.end-1)
+}
+
+// storeGap precedes the append of f's batches.
+func storeGap(r *runner, f fetched, done func(error)) {
+	g := gap{max(f.end, f.sourceStart), max(f.from, f.result.LogStart)}
+	if g.from >= g.end {
+		done(nil)
+		return
+	}
+	old := gapOf(r.Image(), f.ID)
+	if g.end <= old.end { // an earlier append failed
+		done(nil)
+		return
+	}
+	skipped := g.end - max(g.from, old.end)
+	if old.end > 0 {
+		g.from = old.from
+	}
+	op := coord.Op{Table: gapsTable, Key: gapKey(f.ID), Value: appendOffsets(nil, []wire.Offset{g.from, g.end})}
+	r.putAll(r.Submit, []coord.Op{op}, onSuccess(done, func() {
+		if r.skipped += int64(skipped); old.end == 0 {
+			r.Overtaken(r.Name, fmt.Sprintf("%s/%d: %v", f.Topic, f.ID.Partition, g))
+		}
+		done(nil)
+	}))
+}
+
+// firstGap describes one in the topics that are neither promoted nor left out by only; "" if there is none.
+func firstGap(image *coord.Image, mirror string, only []string) string {
+	for _, l := range linksOf(image, mirror) {
+		if l.promoted() || only != nil && !matchesAny(only, l.topic.Name) {
+			continue
+		}
+		for item := range image.Items(gapsTable, topicPrefix(l.topic.ID)) {
+			_, partition := splitKey(item.Key)
+			return fmt.Sprintf("%s/%s: %v", l.topic.Name, partition, readGap(item))
+		}
+	}
+	return ""
+}
+
+// showGaps makes gaps the errors of the partitions that have no other.
+func showGaps(image *coord.Image, partitions []wire.MirrorPartition) {
+	for i, p := range partitions {
+		if p.Error == "" {
+			partitions[i].Error = gapOf(image, p.ID).String()
+		}
+	}
+}
+
+// acceptsGaps reports whether a request resumes a mirror that has no other reason to be resumed.
+func acceptsGaps(image *coord.Image, req *wire.AlterMirrorRequest) bool {
+	item, _ := image.Get(mirrorsTable, req.Spec.Name)
+	rec := readRecord(item)
+	return req.Action == wire.MirrorResume && !rec.hasFailed() && (rec.state == wire.MirrorRunning || rec.state == wire.MirrorResuming)
+}
+
+// dropGaps returns the operations that forget the gaps of a mirror.
+func dropGaps(image *coord.Image, mirror string) (ops []coord.Op) {
+	for _, l := range linksOf(image, mirror) {
+		for item := range image.Items(gapsTable, topicPrefix(l.topic.ID)) {
+			ops = append(ops, coord.Op{Table: gapsTable, Key: item.Key, Delete: true, Expect: item.Version})
+		}
+	}
+	return ops
+}
