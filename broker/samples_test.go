@@ -163,3 +163,22 @@ func TestLevel3Sample(t *testing.T) {
 		}
 	})
 }
+
+func TestLevel3SampleOfAKafkaMirror(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		r := openSample(t, 3, 3)
+		r.write("moved", 10, 15)
+		r.expect("moved", 15)
+		m, err := r.client.PromoteMirror(t.Context(), "move", true)
+		if r.ok(err); !m.Spec.FromKafka() || !m.Spec.ACLs || !strings.Contains(m.Problem(), "moving/0: the source deleted records within offsets 0 to 0") {
+			t.Errorf("the mirror: %+v", m)
+		}
+		c, err := r.client.NewConsumer(client.ConsumerOptions{ReadCommitted: true})
+		r.ok(err)
+		defer c.Close()
+		r.ok(c.Assign(t.Context(), "moving", 0, client.Range{From: client.Start(), To: client.End()}))
+		if ms, err := c.Poll(t.Context()); err != nil || ms[0].Offset != 3 || string(ms[0].Value) != "0" {
+			t.Errorf("after the gap and the aborted transaction: %+v, %v", ms, err)
+		}
+	})
+}

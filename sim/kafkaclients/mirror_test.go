@@ -234,7 +234,9 @@ func (m *move) cutOver(groups []*liveGroup) {
 	m.must(early.CommitUncommittedOffsets(m.ctx)) // the promotion must undo this
 	m.fails("mirror promote move --yes", "has members in this cluster")
 	early.Close()
+	m.source.set("plain", "segment.ms", "7260000")
 	m.teralog("", "mirror promote move --yes --topics plain")
+	m.contains(m.teralog("", "topic describe plain"), "2h1m")
 	m.contains(m.teralog("", "mirror ls"), "move running")
 	m.teralog("", "mirror promote move --yes")
 	m.teralog("", "mirror verify move")

@@ -46,6 +46,32 @@ if ((level >= 2)); then
 	echo later | "$bin" produce atomic --delay 24h -q
 fi
 
+# A mirror of Kafka with a gap, an aborted transaction, a copied rule, a setting of the
+# copy's own and a promoted topic. Another broker's Kafka listener is the source.
+mirror_kafka() {
+	local native=127.0.0.1:$((port + 20)) kafka=127.0.0.1:$((port + 21))
+	at_source() { TERALOG_SERVERS=$native "$bin" "$@"; }
+	"$bin" serve --data-dir source --listen "$native" --kafka-listen "$kafka" --reserve 0 --log-level error >/dev/null &
+	pids+=($!)
+	sleep 2
+	at_source topic create moving
+	at_source topic create moved
+	at_source acl allow --principal bob --topic moving --op read
+	seq 0 9 | at_source produce moved -q
+	"$bin" mirror create move --source "kafka://$kafka" --topics 'mov*' --acls
+	sleep 3
+	"$bin" topic alter moving -c segment.age=1h
+	"$bin" mirror promote move --topics moved --yes
+	"$bin" mirror pause move
+	sleep 1
+	echo lost | at_source produce moving -q
+	at_source topic trim moving --before 1 --yes
+	(echo aborted && sleep 2) | TERALOG_SERVERS=$native timeout -s KILL 1 "$bin" produce moving --txn mover -q || true
+	seq 0 9 | at_source produce moving --txn mover -q
+	"$bin" mirror resume move
+	sleep 3
+}
+
 if ((level >= 3)); then
 	"$bin" topic create purged
 	seq -5 999 | "$bin" produce purged --txn purger -q
@@ -62,6 +88,7 @@ if ((level >= 3)); then
 	"$bin" topic create later -c delay.target=due
 	echo later | "$bin" produce later -H delay=24h -q
 	sleep 1 # for the coordinator to take it
+	mirror_kafka
 fi
 
 # The first of several nodes crashes, so that the sample also needs recovery.
