@@ -61,6 +61,7 @@ const (
 	EventReloadFailed                            // err
 	EventBackupDone                              // action, backup, warning
 	EventBackupFailed                            // action, backup, err
+	EventMirrorOvertaken                         // mirror, err
 	endOfKinds
 )
 
@@ -118,6 +119,7 @@ var kinds = [endOfKinds]events.Kind{
 	EventBackupFailed:       events.BackupFailed,
 	EventMirrorFailed:       events.MirrorFailed,
 	EventMirrorPromoted:     events.MirrorPromoted,
+	EventMirrorOvertaken:    events.MirrorOvertaken,
 }
 
 // String returns the name used in /events.
