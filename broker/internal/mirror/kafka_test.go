@@ -216,6 +216,7 @@ func TestKafkaAddedPartitionReachesGroups(t *testing.T) {
 
 // The copy ends among aborted records, whose marker an open transaction holds back.
 func TestKafkaCopyIsBackedUp(t *testing.T) {
+	const url = "file:///backups"
 	fromKafka(t, 1, nil, func(a, b *site) {
 		aborted := a.begin("aborted")
 		a.must(a.write("orders", "one"))
@@ -223,7 +224,6 @@ func TestKafkaCopyIsBackedUp(t *testing.T) {
 		a.must(aborted.Abort(a.ctx))
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		time.Sleep(3 * time.Second)
-		const url = "file:///backups"
 		backups := b.Operator().Backups()
 		value(backups.Wait(b.ctx, value(backups.Create(b.ctx, url, client.BackupOptions{}))(b), nil))(b)
 		b.must(b.DeleteMirror(b.ctx, "dr"))
@@ -232,7 +232,7 @@ func TestKafkaCopyIsBackedUp(t *testing.T) {
 		value(backups.Wait(b.ctx, value(backups.Restore(b.ctx, url, client.BackupRestoreOptions{Topics: map[string]string{"orders": "orders"}}))(b), nil))(b)
 		b.must(b.write("orders", "own"))
 		b.holds("orders", "1:one 4:own")
-	})
+	}, func(c *broker.Config, _ *broker.Env) { c.BackupRoot = url })
 }
 
 func TestKafkaFailureStopsOnePartition(t *testing.T) {
