@@ -2,10 +2,12 @@ package backup
 
 import (
 	"math"
+	"slices"
 	"sort"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
@@ -114,9 +116,9 @@ func (d *download) filler(from, to wire.Offset, epoch wire.Epoch, time int64) []
 	return wire.EmptyBatch(d.id, from, min(to, from+math.MaxInt32), epoch, time)
 }
 
-// closingBatches aborts the transactions that were open at the cut. Without its delay
-// coordinator's log a topic also needs a fork, which makes it forget its producers: it would
-// take their new batches for retries.
+// closingBatches aborts the transactions that were open at the cut. A topic that comes
+// without its coordinators' logs, as a mirror's copy does, also needs a fork. That makes it
+// forget its producers, or it could take new batches for their retries.
 func (d *download) closingBatches(v *repl.View) (data []byte) {
 	end, now := v.End, max(d.s.Node.Now().Wall, v.Log.LastAppendTime())
 	add := func(b wire.Batch) {
@@ -126,7 +128,8 @@ func (d *download) closingBatches(v *repl.View) (data []byte) {
 	for _, t := range v.Log.OpenTxns() {
 		add(wire.Marker{Producer: t.Producer, Epoch: t.Epoch}.Batch(d.id, now))
 	}
-	if len(d.job.Request.Topics) > 0 && len(d.part.Chunks) > 0 && !d.forked(v) {
+	mirrored := slices.Contains(d.part.Topic.Settings, wire.Setting{Key: coord.KeyMirrorRole, Value: "target"})
+	if (mirrored || len(d.job.Request.Topics) > 0) && len(d.part.Chunks) > 0 && !d.forked(v) {
 		add(wire.Fork{Offset: d.part.End}.Batch(d.id, now))
 	}
 	return data

@@ -1,6 +1,14 @@
 package pairs
 
-import "github.com/teralog/teralog/client"
+import (
+	"testing"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
 
 const backupURL = "file:///backups"
 
@@ -31,4 +39,36 @@ func (r *run) restore(lost *site) *site {
 	_, err = b.Wait(r.ctx, job, nil)
 	r.ok(err)
 	return s
+}
+
+// producers counts those that the replicas of the topic remember.
+func (s *site) producers() (n int) {
+	for node := range s.addrs {
+		for _, p := range s.Broker(node + 1).Set().Partitions() {
+			if done := make(chan error, 1); p.Topic() == topic {
+				p.Maintain(func(l *storage.Log, now mem.Now) error {
+					n += len(l.Producers().List(now))
+					return nil
+				}, func(err error) { done <- err })
+				<-done
+			}
+		}
+	}
+	return n
+}
+
+// The producers in a mirror's copy belong to its source, so a restore must make the log
+// forget them, as a promotion does.
+func TestRestoreOfAMirrorsCopy(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		r := &run{t: t, ctx: t.Context(), features: []string{backups}, net: wire.NewMemNet(), store: storage.NewMemFS(1)}
+		source := r.newSite("a")
+		r.create(source)
+		r.produce(source, 0)()
+		target := r.startMirror(source)
+		target.Await("the copy knows the producer", func() bool { return target.producers() > 0 })
+		if n := r.restore(target).producers(); n > 0 {
+			t.Fatalf("the log remembers %d producers", n)
+		}
+	})
 }
