@@ -37,8 +37,8 @@ func (w *watch) observe(down []*coord.Broker, after, now time.Duration) (due *co
 		return nil, []finding{blocked("%d brokers are down, which may be a fault of the network; start or decommission all but one", len(down))}
 	case b.Leaving:
 		return nil, nil // the decommission does the same
-	case b.Stopping || b.Draining:
-		return nil, []finding{blocked("node %d was shut down or drained on purpose; start or decommission it", b.Node)}
+	case b.Draining:
+		return nil, []finding{blocked("node %d was drained for maintenance; start, undrain or decommission it", b.Node)}
 	case before.timing && before.node == b.Node && before.epoch == b.Epoch:
 		*w = before
 	default:

@@ -32,6 +32,6 @@ func TestWatch(t *testing.T) {
 	f(210, "heal_waiting", b)
 	f(220, "heal_waiting", &coord.Broker{Registration: b.Registration, Epoch: 1})
 	f(300, "heal_blocked", &coord.Broker{Draining: true})
-	f(400, "heal_blocked", &coord.Broker{Stopping: true})
+	f(400, "heal_waiting", &coord.Broker{Stopping: true})
 	f(500, "", &coord.Broker{Leaving: true})
 }
