@@ -1,10 +1,12 @@
 package broker_test
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"slices"
 	"strings"
@@ -22,8 +24,12 @@ import (
 )
 
 func recoverOn(disk storage.FS, args ...string) (string, error) {
+	return recoverVia(nil, disk, args...)
+}
+
+func recoverVia(net wire.Dialer, disk storage.FS, args ...string) (string, error) {
 	var out strings.Builder
-	env := broker.Env{FS: disk, Now: mem.NewClock().Now, NewID: func() (id wire.UUID) {
+	env := broker.Env{FS: disk, Dial: net, Now: mem.NewClock().Now, NewID: func() (id wire.UUID) {
 		rand.Read(id[:])
 		return id
 	}}
@@ -72,8 +78,7 @@ func TestRecoverFromLevel2(t *testing.T) {
 	withCluster(t, 3, func(r clusterRig) {
 		r.create("a", 1, 3)
 		r.place(3, r.create("gone", 1, 1), 1)
-		_, err := r.client.CreateTopic(r.t.Context(), client.TopicSpec{Name: "strict", Partitions: 1, Settings: []wire.Setting{{Key: "min.insync.replicas", Value: "2"}}})
-		r.ok(err)
+		r.createEverywhere("strict", "min.insync.replicas=2")
 		r.write("a", 0, 5)
 		r.recover(3, "stop the broker first", "--yes")
 		r.killAll()
@@ -96,42 +101,11 @@ func TestRecoverFromLevel2(t *testing.T) {
 		r.write("new", 0, 1)
 
 		r.Wipe(1)
-		r.startFails(1, broker.ErrRejoin)
-		r.Restart(1)
+		r.rejoin(1)
 		if r.awaitISR(3, "strict", 2); r.state(3, "gone").Leader != wire.NoNode {
 			r.t.Fatal("an empty replica was elected")
 		}
 	}, func(_ *broker.Config, e *broker.Env) { e.Level = coord.Level2 })
-}
-
-func TestRecoverFromStaleMetadataDeletesNothing(t *testing.T) {
-	withCluster(t, 5, func(r clusterRig) {
-		moved := r.create("moved", 1, 1)
-		r.place(5, moved, 1)
-		r.create("a", 1, 5)
-		r.create("grown", 1, 5)
-		grow := func(via int) {
-			r.ok(r.Call(via, &wire.AlterTopicRequest{Action: wire.TopicAddPartitions, Name: "grown", Partitions: 2}, new(wire.AlterTopicResponse)))
-		}
-		time.Sleep(time.Second)
-		r.Kill(5)
-		r.write("a", 0, 5)
-		r.place(4, moved, 4)
-		grow(4)
-		r.create("unknown", 1, 5)
-		r.write("unknown", 0, 5)
-		r.killAll()
-		r.recover(5, "now the only voter", "--yes", "--lost", "1,2,3")
-		r.Restart(5)
-		grow(5)
-		r.startFails(4, broker.ErrRejoin)
-		r.Restart(4)
-		r.expect("a", 5) // from node 4
-		r.Await("the new partition is replicated", func() bool { return r.Broker(5).Image().Topic("grown").States[1].InSync(4) })
-		if orphans, err := r.Disk(4).ReadDir("data/orphans"); len(orphans) != 3 {
-			r.t.Fatalf("orphans %v: %v", orphans, err)
-		}
-	})
 }
 
 func TestOldMajorityStopsOnContact(t *testing.T) {
@@ -226,3 +200,95 @@ func TestOnlyVoterRestartsBesideAnObserver(t *testing.T) {
 		r.Restart(1)
 	})
 }
+
+// The second recovery would end the cluster that the first one has brought back.
+func TestRecoverRefusesBesideARunningSurvivor(t *testing.T) {
+	withCluster(t, 5, func(r clusterRig) {
+		time.Sleep(time.Second)
+		r.continueFrom(5, "1,2,3")
+		if out, _ := recoverVia(r.Net, r.Disk(4), "--yes", "--lost", "1,2,3"); !strings.Contains(out, "node 5 accepts connections") {
+			r.t.Fatal(out)
+		}
+	})
+}
+
+func TestRecoverDoesNotGuessWhichVotersSurvive(t *testing.T) {
+	withCluster(t, 5, func(r clusterRig) {
+		r.killAll()
+		r.recover(5, "Nothing was changed", "--dry-run")
+		r.recover(5, "with --lost", "--yes")
+	})
+}
+
+func TestRecoverKeepsAnUncommittedEntry(t *testing.T) {
+	withCluster(t, 3, func(r clusterRig) {
+		n := int(r.Broker(1).Quorum().Leader.ID)
+		r.Isolate(n)
+		ctx, cancel := context.WithTimeout(r.t.Context(), 100*time.Millisecond)
+		defer cancel()
+		if _, err := connectTo(r.t, r.Cluster, testcluster.Addr(n)).client.CreateTopic(ctx, client.TopicSpec{Name: "a", Partitions: 1}); err == nil {
+			r.t.Fatal("it was committed")
+		}
+		r.continueFrom(n, fmt.Sprintf("%d,%d", n%3+1, (n+1)%3+1))
+		r.write("a", 0, 1)
+	})
+}
+
+func TestRecoverFromDamagedMetadata(t *testing.T) {
+	withCluster(t, 5, func(r clusterRig) {
+		r.createEverywhere("a")
+		r.write("a", 0, 3)
+		const file = "data/metadata/00000000000000000000.log"
+		r.createEverywhere("damaged")
+		r.createEverywhere("later")
+		r.Stop(5)
+		r.killAll()
+		f, err := r.Disk(5).Open(file, storage.Read)
+		r.ok(err)
+		content, err := io.ReadAll(io.NewSectionReader(f, 0, 1<<20))
+		r.ok(errors.Join(err, f.Close()))
+		r.ok(r.Disk(5).FlipBit(file, int64(bytes.Index(content, []byte("damaged"))), 0))
+		r.recover(5, "needs no recovery", "--yes", "--lost", "1")
+		r.recover(5, "entries are damaged", "--dry-run", "--lost", "1,2")
+		r.continueFrom(5, "1,2,3,4")
+		r.Stop(5)
+		r.Restart(5)
+		r.expect("a", 3)
+		if orphans, err := r.Disk(5).ReadDir("data/orphans"); len(orphans) != 2 {
+			r.t.Fatalf("orphans %v: %v", orphans, err)
+		}
+	})
+}
+
+func TestRecoverKeepsLoginsAndTheAuditChain(t *testing.T) {
+	withLogins(t, 3, func(_ context.Context, s *secured) {
+		s.allow(wire.OpWrite)
+		time.Sleep(time.Second)
+		clusterRig{Cluster: s.Cluster, t: s.t}.continueFrom(3, "1,2")
+		s.want(nil, s.produce(s.alice, 1))
+		s.want(wire.CodeUnauthenticated, s.Call(3, &wire.MetadataRequest{}, &wire.MetadataResponse{}))
+		time.Sleep(time.Second)
+		if trail := s.trail(); len(trail["cluster.recover "]) != 1 {
+			s.t.Fatal(trail)
+		}
+	})
+}
+
+// An older version greets with the cluster's id, and does not understand the exchange.
+func TestRecoveredClusterReportsAnOldVersion(t *testing.T) {
+	withCluster(t, 3, func(r clusterRig) {
+		time.Sleep(time.Second)
+		hello := r.Broker(1).PeerHello()
+		r.continueFrom(3, "1,2")
+		ln, err := r.Net.Listen(testcluster.PeerAddr(1))
+		r.ok(err)
+		old := &wire.Server{Hello: func() wire.HelloResponse { return hello }, Handler: refuseAll{}}
+		go old.Serve(ln)
+		defer old.Shutdown(r.t.Context())
+		r.awaitFinding(3, "node 1 still runs in the old quorum")
+	})
+}
+
+type refuseAll struct{}
+
+func (refuseAll) ServeCall(c *wire.Call) { c.ReplyError(wire.CodeInvalidRequest) }

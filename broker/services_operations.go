@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"fmt"
 	"io"
 	"time"
 
@@ -29,7 +30,13 @@ func (b *Broker) isolationService() (service, error) {
 	if b.config.clustered() {
 		b.work.Every(b.work.NewQueue("the isolation check", 1, 1), liveness.HeartbeatInterval, m.Check)
 	}
-	return service{health: b.node.Detector().Probe, metrics: m.WriteMetrics}, nil
+	probe := func(r *health.Report) {
+		b.node.Detector().Probe(r)
+		for _, node := range b.node.OldQuorum() {
+			r.Problem("old_quorum_running", fmt.Sprintf("node %d still runs in the old quorum, and may accept writes that will be lost; stop or upgrade it", node), "teralog node ls")
+		}
+	}
+	return service{health: probe, metrics: m.WriteMetrics}, nil
 }
 
 // adminService provides the administration of the cluster, and gathers the health

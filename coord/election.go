@@ -167,7 +167,8 @@ func (x *transition) elect() {
 			return
 		}
 	}
-	if e, ok := x.longestLog(); ok {
+	if e, ok := x.longestLog(); ok && !x.awaitsArchive() {
+		x.endRecovery()
 		lossOffset := x.lossOffset(e)
 		if x.unclean {
 			x.ELR, x.LastKnown = nil, nil

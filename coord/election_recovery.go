@@ -71,9 +71,16 @@ func (x *transition) lossOffset(winner replicaEnd) wire.Offset {
 // and if it diverges from the longest of them, only the part before that.
 func (i *Image) ElectionBaseline(id wire.PartitionID, node wire.NodeID) (lastEpoch wire.Epoch, end wire.Offset, ok bool) {
 	p := i.Partition(id)
-	if p == nil || slices.Contains(p.LastKnown, node) {
-		return wire.NoEpoch, 0, p != nil
+	if p == nil {
+		return wire.NoEpoch, 0, false
 	}
-	known, _ := p.longestOf(p.LastKnown, i.Broker)
-	return known.epoch, known.end, !slices.ContainsFunc(p.LastKnown, func(n wire.NodeID) bool { return p.awaits(n, i.Broker(n)) })
+	trusted := p.LastKnown
+	if b, ok := i.baseline(id); ok { // a recovery of the quorum has made every survivor last-known
+		trusted = b.inSync
+	}
+	if slices.Contains(trusted, node) {
+		return wire.NoEpoch, 0, true
+	}
+	known, _ := p.longestOf(trusted, i.Broker)
+	return known.epoch, known.end, !slices.ContainsFunc(trusted, func(n wire.NodeID) bool { return p.awaits(n, i.Broker(n)) })
 }

@@ -23,6 +23,9 @@ const (
 	epochGap = 10_000
 )
 
+// trashGrace is how long the trash is kept after a recovery, which may have missed an undelete.
+const trashGrace = 7 * day
+
 // reasonLost marks a lost broker until another process registers under its number.
 const reasonLost = "given up by `teralog cluster recover`"
 
@@ -130,6 +133,7 @@ func (s *Survivor) Recover(lost []wire.NodeID, audit []byte, now mem.Now) error 
 func (d *draft) recover(self wire.NodeID, lost []wire.NodeID, now mem.Now) error {
 	d.level, d.voters = max(d.level, Level3), nil
 	d.itemVersion += indexGap
+	d.noteRecovery(lost)
 	if d.nextProducer < wire.ReleaseProducer/2 {
 		d.nextProducer += producerGap
 	}
@@ -143,6 +147,9 @@ func (d *draft) recover(self wire.NodeID, lost []wire.NodeID, now mem.Now) error
 	}
 	for _, old := range slices.Collect(d.AllTopics()) {
 		t := d.editTopic(old.ID)
+		if t.Trashed() {
+			t.PurgeAt = max(t.PurgeAt, now.Wall+trashGrace.Milliseconds())
+		}
 		if minISR := old.MinISRWithout(lost); minISR != t.Config.MinISR {
 			if err := t.configure(withMinISR(t.Settings, minISR), t.inherited...); err != nil {
 				return err
@@ -156,7 +163,7 @@ func (d *draft) recover(self wire.NodeID, lost []wire.NodeID, now mem.Now) error
 }
 
 // recovered returns p as it waits for the logs of all surviving replicas. Its ISR may
-// be out of date, so it says nothing on which of them is the best.
+// be out of date, so it serves only as the baseline.
 func (p Partition) recovered(lost []wire.NodeID, floor wire.Epoch) *Partition {
 	p.Leader, p.ISR, p.ELR, p.unclean, p.ends, p.dirMoves = wire.NoNode, nil, nil, false, nil, nil
 	if p.LastKnown = without(p.Replicas, lost...); len(p.LastKnown) == 0 {
@@ -168,10 +175,6 @@ func (p Partition) recovered(lost []wire.NodeID, floor wire.Epoch) *Partition {
 	p.PartitionEpoch += epochGap
 	return &p
 }
-
-// PredatesRecovery reports whether p was in the recovered metadata. It is meaningful only
-// soon after a recovery, before a newer partition has changed thousands of times.
-func (p *Partition) PredatesRecovery() bool { return p.PartitionEpoch >= epochGap }
 
 // MinISRWithout returns t's min.insync.replicas after a recovery without the lost
 // brokers. Only the built-in default is lowered; the controller raises it again.

@@ -204,6 +204,9 @@ func (c AddPartitions) decide(d *decision) error {
 	}
 	d.emit(topicGrown{t.ID, growth})
 	for n, p := range states {
+		if d.image.TableVersion(recoveriesTable) > 0 { // a lost quorum may have added it too, and its readers must notice
+			p.LeaderEpoch = t.States[0].LeaderEpoch
+		}
 		d.emit(partitionSet{t.partitionID(len(t.States) + n), p})
 	}
 	return nil

@@ -61,6 +61,9 @@ func (u *upkeep) decide(d *decision) error {
 			continue
 		}
 		for n, p := range t.States {
+			if t.Config.Tiered && p.comparesLogs() && len(d.records) < MaxBatch {
+				d.begin(t, n).finish() // it may have left ArchiveCheckTable
+			}
 			settled := p.Leader == d.preferred(t, p.Replicas) && len(p.ISR) == len(p.Replicas) && !anyDemoted
 			evacuate := slices.ContainsFunc(leaving, func(n wire.NodeID) bool { return slices.Contains(p.Assigned(), n) })
 			if p.Leader == wire.NoNode || settled && !evacuate {

@@ -21,14 +21,16 @@ func (n *Node) PeerHello() wire.HelloResponse {
 // Such a node only pulls, or several of them could revive the old quorum.
 func (n *Node) rejoining() bool { return n.coord.Status().Last < n.guard.Index }
 
-// noteRecovery prepares the first start after a recovery of the quorum, given current metadata.
+// noteRecovery checks and reports the first start after a recovery of the quorum, given current metadata.
 func (n *Node) noteRecovery(image *coord.Image) error {
 	if int64(image.Version())+1 < int64(n.guard.Index) {
 		return exitcode.With(exitcode.Config, fmt.Errorf("%v, but this broker is the only voter of its own metadata; start it with empty data directories", n.guard.Generation))
 	}
 	if self := image.Broker(n.config.ID); self != nil && self.Epoch < int64(n.guard.Index) {
-		n.reconciler.KeepUnassigned()
 		n.env.Events.Record(events.QuorumRecovered, slog.Int("node", int(n.guard.Node)))
 	}
 	return nil
 }
+
+// OldQuorum returns the brokers that run in a superseded generation and do not stop.
+func (n *Node) OldQuorum() []wire.NodeID { return n.guard.Unaware() }

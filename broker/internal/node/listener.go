@@ -20,7 +20,7 @@ func (n *Node) openPeers(dial peer.Dialer) (err error) {
 	if n.addrs.book, err = peer.OpenBook(n.dirs.Metadata()); err != nil {
 		return err
 	}
-	if n.guard, err = recovery.NewGuard(n.dirs.Metadata(), n.control.work, n.After, n.control.fail); err != nil {
+	if n.guard, err = recovery.NewGuard(n.dirs.Metadata(), n.control.work, n.env.Now, n.control.fail); err != nil {
 		return err
 	}
 	n.net = peer.New(peer.Config{

@@ -13,6 +13,7 @@ import (
 // committed deletion or reassignment removes files. Other folders that the
 // metadata does not place here are kept as orphans.
 func (r *Reconciler) sortFound(d *disk, image *coord.Image) error {
+	recovered := image.MissedRecovery(r.self)
 	for _, found := range d.dir.Partitions() {
 		if found.ID.Topic == wire.MetadataTopic {
 			continue
@@ -21,8 +22,8 @@ func (r *Reconciler) sortFound(d *disk, image *coord.Image) error {
 		state := image.Partition(found.ID)
 		var err error
 		switch {
-		case r.keepUnassigned && state != nil && !state.PredatesRecovery():
-			// Internal topics and added partitions get the same ids and epochs each time
+		case recovered != nil && state != nil && !recovered(found.ID):
+			// Internal topics and added partitions get the same ids each time
 			// they are created, so replication could not tell the two logs apart.
 			err = d.dir.Orphan(found.Path)
 		case t != nil && found.Err != nil:
@@ -34,7 +35,7 @@ func (r *Reconciler) sortFound(d *disk, image *coord.Image) error {
 		case found.Err == nil && image.Deleted(found.ID.Topic):
 			r.note("%s belongs to a deleted topic: removed", found.Path)
 			err = d.dir.Delete(found.ID)
-		case r.keepUnassigned:
+		case recovered != nil: // the metadata may have missed its arrival
 			err = d.dir.Orphan(found.Path)
 		case found.Err == nil && image.Level() > coord.Level1 && state != nil && !state.HasReplica(r.self):
 			r.note("%s was moved to other brokers: removed", found.Path)
@@ -69,7 +70,3 @@ func (r *Reconciler) expected(d *disk, image *coord.Image, folder string) (place
 	}
 	return at, t
 }
-
-// KeepUnassigned makes Start keep, as orphans, the folders that seem to have moved
-// away. Recovered metadata may instead have missed their arrival. Call it before Start.
-func (r *Reconciler) KeepUnassigned() { r.keepUnassigned = true }

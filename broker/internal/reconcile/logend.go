@@ -16,7 +16,7 @@ func (r *Reconciler) logEnd(id wire.PartitionID, rep *replica) (coord.LogEnd, bo
 	log := rep.p.View().Log
 	own.LastEpoch, own.End = rep.p.IntactEnd()
 	contains := own.End >= end && (end <= log.Start() || epoch == wire.NoEpoch || log.EpochBefore(end) == epoch)
-	if !contains && own.LastEpoch > epoch {
+	if !contains && own.LastEpoch > epoch && !r.image.BeyondBaseline(id, own.LastEpoch) {
 		own.LastEpoch, own.End = log.EpochEnd(epoch)
 	}
 	return own, ok

@@ -66,8 +66,6 @@ type Reconciler struct {
 	failures map[wire.PartitionID]error
 	notes    []string
 
-	keepUnassigned bool // see KeepUnassigned
-
 	// The task owns the rest.
 	phase       phase
 	image       *coord.Image

@@ -10,6 +10,7 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/teralog/teralog/broker/internal/exitcode"
 	"github.com/teralog/teralog/broker/internal/peer"
@@ -21,22 +22,23 @@ const help = `Usage: teralog cluster recover [flags]
 
 Makes a stopped broker the only voter of a cluster that has lost a majority of its
 voters for good. Whatever only the lost brokers had is lost, and they can return only
-with empty directories. Compare the survivors with --dry-run, and recover the one with
-the highest term, then index. Run it as the user that owns the directory.
+with empty directories. Stop all survivors, compare them with --dry-run, and recover
+the one with the highest term, then index. Run it as the directory's owner.
 
   teralog cluster recover --data-dir /var/lib/teralog --dry-run
   teralog cluster recover --data-dir /var/lib/teralog --lost 1,2 --yes
 
 Flags:
   --data-dir DIR  the broker's metadata-dir, or else its first data directory
-  --lost NODES    the brokers that are gone for good (default: the other voters)
+  --lost NODES    the brokers that are gone for good (default: the other voters, unless
+                  the quorum could be lost with one of them surviving)
   --dry-run       show what would happen, and change nothing
   --yes           recover
   -o, --output    text or json
 `
 
 // Command is `teralog cluster recover`. It fills in r's directory and lost brokers from
-// args. dialer, if not nil, checks that those are down.
+// args. dialer, if not nil, checks that the other brokers are down.
 func Command(ctx context.Context, args []string, r Request, dialer wire.Dialer, out io.Writer) error {
 	f := flag.NewFlagSet("recover", flag.ContinueOnError)
 	f.SetOutput(io.Discard)
@@ -62,7 +64,10 @@ func Command(ctx context.Context, args []string, r Request, dialer wire.Dialer, 
 	}
 	p, err := r.Plan()
 	if err == nil && p.Needed && !*dryRun {
-		if err = p.checkLost(ctx, dialer); err == nil {
+		if len(r.Lost) == 0 && p.anotherVoterMaySurvive() {
+			return exitcode.With(exitcode.Usage, fmt.Errorf("name the brokers that are gone with --lost, since any of the voters %v may have survived", p.Voters))
+		}
+		if err = p.checkStopped(ctx, dialer); err == nil {
 			p, err = r.Recover()
 		}
 	}
@@ -87,20 +92,27 @@ func (r *Request) addLost(list string) error {
 	return nil
 }
 
-// checkLost keeps a mistaken recovery from shutting down a working cluster.
-func (p *Plan) checkLost(ctx context.Context, dialer wire.Dialer) error {
-	for _, node := range p.Lost {
-		addr := p.image.Broker(node).Addr(coord.ListenerPeer)
-		if addr == "" || dialer == nil {
+// checkStopped keeps a mistaken recovery from shutting down a working cluster. A survivor
+// counts too: it may have been recovered already, or have become a voter since.
+func (p *Plan) checkStopped(ctx context.Context, dialer wire.Dialer) error {
+	var probes sync.WaitGroup
+	brokers := p.image.Brokers()
+	running := make([]error, len(brokers))
+	for i, b := range brokers {
+		addr := b.Addr(coord.ListenerPeer)
+		if addr == "" || dialer == nil || b.Node == p.Node {
 			continue
 		}
-		outcome := make(chan error, 1)
-		peer.NewProber(ctx, dialer)(addr, func(err error) { outcome <- err })
-		if <-outcome == nil {
-			return fmt.Errorf("node %d accepts connections at %s; stop it, or name only the lost brokers with --lost", node, addr)
-		}
+		probes.Add(1)
+		peer.NewProber(ctx, dialer)(addr, func(err error) {
+			defer probes.Done()
+			if err == nil {
+				running[i] = fmt.Errorf("node %d accepts connections at %s; stop every broker first, or just start this one if the cluster works again", b.Node, addr)
+			}
+		})
 	}
-	return ctx.Err()
+	probes.Wait()
+	return cmp.Or(ctx.Err(), cmp.Or(running...))
 }
 
 func (p *Plan) text() string {

@@ -56,6 +56,11 @@ func (g Generation) String() string {
 
 func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 
+// interrupted reports whether g was begun on dir, whose log ends at last and was not replaced.
+func (g Generation) interrupted(dir wire.UUID, last raft.Index) bool {
+	return g.Dir == dir && last < g.Index
+}
+
 func (g Generation) descendsFrom(o Generation) bool { return slices.Contains(g.Ancestors, o.ID) }
 
 // supersedes reports whether o's brokers must give way. Between independent recoveries,

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -32,7 +33,10 @@ func refusal(why string) error {
 // After that, its logs could hold leader epochs that the new generation uses too.
 const maxOverlap = time.Hour
 
-const exchangeTimeout = time.Second
+const (
+	exchangeTimeout = time.Second
+	unawareFor      = 15 * time.Second // several redials
+)
 
 // Metadata is what a Guard needs to know of its broker's metadata log; see coord.Coord.
 type Metadata interface {
@@ -52,18 +56,18 @@ type Guard struct {
 	Generation // of this process; constant
 
 	dir      *storage.Dir
-	after    func(time.Duration, func()) (cancel func())
+	now      func() mem.Now
 	fail     func(error)
 	jobs     *work.Set
 	metadata atomic.Pointer[Metadata] // nil before Watch
 	ending   atomic.Bool
+	unaware  sync.Map // by node, the monotonic time at which it last refused the exchange
 }
 
-// NewGuard reads the generation of the metadata's directory. after sets a timer, and
-// fail ends the process.
-func NewGuard(dir *storage.Dir, jobs *work.Set, after func(time.Duration, func()) func(), fail func(error)) (*Guard, error) {
+// NewGuard reads the generation of the metadata's directory. fail ends the process.
+func NewGuard(dir *storage.Dir, jobs *work.Set, now func() mem.Now, fail func(error)) (*Guard, error) {
 	g, err := load(dir)
-	return &Guard{Generation: g, dir: dir, jobs: jobs, after: after, fail: fail}, err
+	return &Guard{Generation: g, dir: dir, jobs: jobs, now: now, fail: fail}, err
 }
 
 // Watch starts the exchange with peers.
@@ -72,7 +76,7 @@ func (g *Guard) Watch(m Metadata) { g.metadata.Store(&m) }
 // CheckComplete returns an error if a recovery on this broker was interrupted before it
 // had replaced the metadata log, which ends at last.
 func (g *Guard) CheckComplete(last raft.Index) error {
-	if g.Dir == g.dir.ID() && last < g.Index {
+	if g.interrupted(g.dir.ID(), last) {
 		return exitcode.With(exitcode.Config, errors.New("`teralog cluster recover` was interrupted; run it again"))
 	}
 	return nil
@@ -84,13 +88,26 @@ func (g *Guard) Meet(conn peer.Conn) {
 		conn.Close()
 		return
 	}
-	cancel := g.after(exchangeTimeout, conn.Close)
+	cancel := g.jobs.Wheel().At(g.now().Mono+exchangeTimeout, conn.Close)
 	Exchange(conn, g.Generation, func(other Generation, err error) {
 		cancel()
 		if conn.Close(); err == nil { // else the next dial tries again
 			g.learn(other)
+		} else if h := conn.Hello(); h.Cluster == g.Cluster && errors.Is(err, wire.CodeInvalidRequest) {
+			g.unaware.Store(h.Node, g.now().Mono)
 		}
 	})
+}
+
+// Unaware returns the running peers whose version is too old to learn of this generation.
+func (g *Guard) Unaware() (nodes []wire.NodeID) {
+	for node, at := range g.unaware.Range {
+		if g.now().Mono-at.(time.Duration) < unawareFor {
+			nodes = append(nodes, node.(wire.NodeID))
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
 }
 
 // Exchange sends a generation to a peer, and passes done the peer's own.

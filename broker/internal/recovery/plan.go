@@ -40,7 +40,7 @@ type Plan struct {
 }
 
 // newPlan checks a recovery without the lost brokers. None means the other voters.
-func newPlan(dir *storage.Dir, s *coord.Survivor, lost []wire.NodeID) (*Plan, error) {
+func newPlan(dir *storage.Dir, s *coord.Survivor, g Generation, lost []wire.NodeID) (*Plan, error) {
 	self, image := dir.Node(), s.Image
 	p := &Plan{
 		Node: self, Cluster: dir.Cluster().String(), Level: image.Level(), Term: s.Term, Index: s.Index, Damaged: s.Damaged, Voters: s.Voters(), image: image,
@@ -49,7 +49,8 @@ func newPlan(dir *storage.Dir, s *coord.Survivor, lost []wire.NodeID) (*Plan, er
 	if s.Written > 0 {
 		p.Written = formatTime(s.Written)
 	}
-	if len(p.Voters) == 1 && s.Members.Voters[0].Incarnation == raft.UUID(dir.ID()) && !s.Damaged {
+	interrupted := g.interrupted(dir.ID(), s.Index)
+	if len(p.Voters) == 1 && s.Members.Voters[0].Incarnation == raft.UUID(dir.ID()) && !s.Damaged && !interrupted {
 		return p, nil
 	}
 	switch b := image.Broker(self); {
@@ -61,7 +62,7 @@ func newPlan(dir *storage.Dir, s *coord.Survivor, lost []wire.NodeID) (*Plan, er
 	if err := p.sortBrokers(lost); err != nil {
 		return nil, err
 	}
-	if p.hasMajority(s.Members.Voters) && p.hasMajority(s.Members.Outgoing) && !s.Damaged {
+	if p.hasMajority(s.Members.Voters) && p.hasMajority(s.Members.Outgoing) && !interrupted {
 		return nil, fmt.Errorf("a majority of the voters %v survives; start them, and the cluster needs no recovery", p.Voters)
 	}
 	for t := range image.AllTopics() {
@@ -93,11 +94,18 @@ func (p *Plan) sortBrokers(lost []wire.NodeID) error {
 func (p *Plan) hasMajority(voters []raft.Peer) bool {
 	left := 0
 	for _, v := range voters {
-		if node := wire.NodeID(v.ID); p.surviving(node) > 0 && p.image.Broker(node).Dirs[0].ID == wire.UUID(v.Incarnation) {
+		node := wire.NodeID(v.ID)
+		if intact := node != p.Node || !p.Damaged; intact && p.surviving(node) > 0 && p.image.Broker(node).Dirs[0].ID == wire.UUID(v.Incarnation) {
 			left++
 		}
 	}
 	return len(voters) == 0 || left > len(voters)/2
+}
+
+// anotherVoterMaySurvive reports whether the quorum is lost even then. Giving that voter
+// up by default would discard its replicas.
+func (p *Plan) anotherVoterMaySurvive() bool {
+	return int(p.surviving(p.Voters...))+1 <= len(p.Voters)/2
 }
 
 func (p *Plan) surviving(nodes ...wire.NodeID) (count int64) {

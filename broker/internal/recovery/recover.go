@@ -94,7 +94,7 @@ func (r Request) run(apply bool) (*Plan, error) {
 		return nil, err
 	}
 	defer s.Close()
-	p, err := newPlan(dir, s, r.Lost)
+	p, err := newPlan(dir, s, old, r.Lost)
 	if err != nil || !apply || !p.Needed {
 		return p, err
 	}

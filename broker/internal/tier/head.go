@@ -56,6 +56,19 @@ func (t *Tier) getHead(o objstore.Object) (head, error) {
 	return h, nil
 }
 
+// newestHead returns an object without a key if the partition has no head.
+func (t *Tier) newestHead(topic string, id wire.PartitionID) (newest objstore.Object, _ error) {
+	for o, err := range t.Store.List(t.ctx, t.headPrefix(topic, id)) {
+		if err != nil {
+			return newest, err
+		}
+		if strings.HasSuffix(o.Key, headSuffix) && o.Key > newest.Key {
+			newest = o
+		}
+	}
+	return newest, nil
+}
+
 func (a *archiver) keyOfHead(topic string, generation int64, version wire.Offset) string {
 	return fmt.Sprintf("%s%020d-%020d%s", a.headPrefix(topic, a.id), generation, version, headSuffix)
 }
@@ -93,14 +106,9 @@ var errStoreAhead = errors.New("the object store is newer than this cluster's me
 // metadata. Then the pointer's manifest has been deleted, and going on would delete
 // the later records too. The newer manifest is adopted, but only for reading.
 func (a *archiver) checkHead(ptr pointer) (edit, error) {
-	var newest objstore.Object
-	for o, err := range a.Store.List(a.ctx, a.headPrefix(ptr.topic, a.id)) {
-		if err != nil {
-			return nil, err
-		}
-		if strings.HasSuffix(o.Key, headSuffix) && o.Key > newest.Key {
-			newest = o
-		}
+	newest, err := a.newestHead(ptr.topic, a.id)
+	if err != nil {
+		return nil, err
 	}
 	if a.checked = newest.Key < a.keyOfHead(ptr.topic, ptr.generation+1, 0); a.checked {
 		a.head.topic = ptr.topic

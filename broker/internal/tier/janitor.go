@@ -35,8 +35,10 @@ func (j *janitor) run() {
 	t, pause := j.tier, purgeEvery
 	defer func() { j.task.WakeAt(t.Now().Mono + pause) }()
 	err := j.probe()
-	if image := t.Image(); err == nil && t.IsController() && image.Version() != j.purged {
-		err = j.purgeDeleted(image)
+	if image := t.Image(); err == nil && t.IsController() {
+		if err = j.catchUp(image); image.Version() != j.purged {
+			err = errors.Join(err, j.purgeDeleted(image))
+		}
 	}
 	if err != nil {
 		pause = maxBackoff

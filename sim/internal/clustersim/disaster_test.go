@@ -28,6 +28,29 @@ func playDisaster(c *cluster, nodes, voters int, f func(scenario)) world.Report 
 	})
 }
 
+// recoverOn recovers the quorum on a broker that is down, and starts it.
+func (s scenario) recoverOn(chosen *node, lost ...*node) {
+	args := []string{"--data-dir", dataDir, "--yes"}
+	for _, n := range lost {
+		args = append(args, "--lost", fmt.Sprint(n.id))
+	}
+	for _, n := range s.nodes {
+		s.disturb(n.id, 0)
+	}
+	env := broker.Env{FS: chosen.fs, Boot: fmt.Sprint(chosen.boot), NewID: s.newID, Now: func() mem.Now { return s.Now }}
+	if err := broker.RecoverIn(context.Background(), args, env, io.Discard); err != nil {
+		s.Violate("recover: %v", err)
+	}
+	chosen.start()
+}
+
+func (s scenario) replace(lost ...*node) {
+	for _, n := range lost {
+		n.fs, n.retired = storage.NewMemFS(s.Seed), false
+		n.start()
+	}
+}
+
 // runLostQuorum loses a majority of the voters and recovers from a voter or an observer,
 // which may be behind. The lost brokers return together, and are then replaced.
 func runLostQuorum(seed uint64, trace io.Writer) world.Report {
@@ -42,12 +65,11 @@ func runLostQuorum(seed uint64, trace io.Writer) world.Report {
 				s.writesResume(10 * time.Second)
 			}
 		}
-		args := []string{"--data-dir", dataDir, "--yes"}
 		var lost []*node
 		for _, i := range s.Rand("disaster").Perm(voters) {
 			if n := s.nodes[i]; n != chosen && len(lost) <= voters/2 {
 				n.crash(true)
-				n.retired, lost, args = true, append(lost, n), append(args, "--lost", fmt.Sprint(n.id))
+				n.retired, lost = true, append(lost, n)
 			}
 		}
 		s.pass(s.Between("disaster", 0, 2*time.Second))
@@ -56,14 +78,7 @@ func runLostQuorum(seed uint64, trace io.Writer) world.Report {
 		if behind {
 			s.forfeited = s.producer.id.Topic
 		}
-		for _, n := range s.nodes {
-			s.disturb(n.id, 0)
-		}
-		env := broker.Env{FS: chosen.fs, Boot: fmt.Sprint(chosen.boot), NewID: s.newID, Now: func() mem.Now { return s.Now }}
-		if err := broker.RecoverIn(context.Background(), args, env, io.Discard); err != nil {
-			s.Violate("recover: %v", err)
-		}
-		chosen.start()
+		s.recoverOn(chosen, lost...)
 		s.within(30*time.Second, "a possible loss is reported", func() bool { return s.state().LossEpoch > 0 })
 		s.within(0, "an in-sync survivor loses nothing", func() bool { return behind || s.state().LossOffset >= committed })
 		s.writesResume(30 * time.Second)
@@ -76,13 +91,96 @@ func runLostQuorum(seed uint64, trace io.Writer) world.Report {
 			}
 			return !slices.ContainsFunc(lost, func(n *node) bool { return n.process != nil })
 		})
-		for _, n := range lost {
-			n.fs, n.retired = storage.NewMemFS(seed), false
-			n.start()
-		}
+		s.replace(lost...)
 		s.within(time.Minute, "three voters, and two copies of each write", func() bool {
 			return len(chosen.process.b.Quorum().Members.Voters) == 3 && s.image.TopicByID(s.producer.id.Topic).Config.MinISR == 2
 		})
+	})
+}
+
+// runLostQuorumAtWork loses two of three brokers amid transactions, groups, delays and
+// uploads. The survivor is in sync, so no loss is excused. Random faults follow the repair.
+func runLostQuorumAtWork(seed uint64, trace io.Writer) world.Report {
+	c := newCluster(seed, trace)
+	s := scenario{cluster: c}
+	return c.play(func() {
+		c.chooseWorkloads(func(k workloadKind) bool {
+			return slices.Contains([]string{"compaction", "tiering", "kafka groups", "audits", "delay topics"}, k.name)
+		})
+		for _, add := range []func(*cluster) workload{newGroups, newDelays, newBank} {
+			c.workloads = append(c.workloads, add(c))
+		}
+		c.found(3, 3)
+		c.net.jitter = true
+		s.pass(c.Between("disaster", time.Second, 3*time.Second))
+		c.settle(time.Minute, c.unhealthy)
+		chosen := c.anyNode("disaster")
+		lost := []*node{s.after(chosen, 1), s.after(chosen, 2)}
+		for _, n := range lost {
+			n.crash(true)
+		}
+		s.pass(c.Between("disaster", 0, time.Second))
+		chosen.crash(false)
+		s.recoverOn(chosen, lost...)
+		s.pass(c.Between("disaster", 0, 200*time.Millisecond))
+		chosen.crash(false) // perhaps during its first start
+		chosen.start()
+		s.pass(2 * time.Second)
+		s.replace(lost...)
+		c.settle(time.Minute, c.unhealthy)
+		s.pass(time.Second) // for the voters and min.insync.replicas
+		c.scheduleFaults()
+		s.pass(2 * time.Second)
+	})
+}
+
+func TestLostQuorumElectsNoAbandonedEpoch(t *testing.T) {
+	quiet(t, nil, func(s scenario) {
+		first, brief := s.addNode(), s.addNode()
+		s.within(5*time.Second, "they serve", func() bool { return first.serving() && brief.serving() })
+		s.move(first.id, brief.id, 3)
+		s.pass(time.Second)
+		s.abandonEpoch()
+		for _, n := range s.nodes {
+			n.crash(false)
+		}
+		s.recoverOn(s.node(3), s.nodes[:2]...)
+		first.start()
+		brief.start()
+		s.within(time.Minute, "an election", func() bool { return s.state().LossEpoch > 0 })
+		s.within(0, "no loss below offset 7", func() bool { return s.state().LossOffset == 7 })
+		s.replace(s.nodes[:2]...)
+	})
+}
+
+// The recovered metadata shows one replica in sync. The other has led since.
+func TestLostQuorumElectsAnUnknownEpoch(t *testing.T) {
+	quiet(t, []string{"min.insync.replicas=1"}, func(s scenario) {
+		known, later := s.addNode(), s.addNode()
+		s.within(5*time.Second, "they serve", func() bool { return known.serving() && later.serving() })
+		s.move(known.id, later.id)
+		later.crash(false)
+		s.pass(2 * time.Second)
+		s.node(3).crash(false)
+		later.start()
+		s.within(10*time.Second, "both are in sync", func() bool { return len(s.state().ISR) == 2 })
+		s.write(3, wire.AcksAll)
+		s.cut(known.id, later.id, time.Second)
+		s.write(5, wire.AcksLeader)
+		s.write(8, wire.AcksLeader)
+		known.dropInFlight(later)
+		known.crash(false)
+		s.pass(4 * time.Second)
+		s.write(6, wire.AcksAll)
+		for _, n := range s.nodes {
+			n.crash(false)
+		}
+		s.recoverOn(s.node(3), s.nodes[:2]...)
+		known.start()
+		later.start()
+		s.within(time.Minute, "the later leader wins", func() bool { return s.state().LossEpoch > 0 && s.state().Leader == later.id })
+		s.within(0, "its record stays", func() bool { return s.state().LossOffset == 2 })
+		s.replace(s.nodes[:2]...)
 	})
 }
 
@@ -123,13 +221,14 @@ func runHealing(seed uint64, trace io.Writer) world.Report {
 	})
 }
 
-var disasterSeeds = flag.Uint64("disaster-seeds", 3, "seeds of TestLostQuorum and TestHealing")
+var disasterSeeds = flag.Uint64("disaster-seeds", 3, "seeds of each disaster; TestLostQuorumAtWork runs a third as many")
 
-func TestLostQuorum(t *testing.T) { runDisasters(t, runLostQuorum) }
-func TestHealing(t *testing.T)    { runDisasters(t, runHealing) }
+func TestLostQuorum(t *testing.T)       { runDisasters(t, *disasterSeeds, runLostQuorum) }
+func TestLostQuorumAtWork(t *testing.T) { runDisasters(t, *disasterSeeds/3, runLostQuorumAtWork) }
+func TestHealing(t *testing.T)          { runDisasters(t, *disasterSeeds, runHealing) }
 
-func runDisasters(t *testing.T, run func(uint64, io.Writer) world.Report) {
-	for seed := range *disasterSeeds {
+func runDisasters(t *testing.T, seeds uint64, run func(uint64, io.Writer) world.Report) {
+	for seed := range seeds {
 		if err := run(seed, nil).Err(); err != nil {
 			t.Error(err)
 		}

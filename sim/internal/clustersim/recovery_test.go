@@ -55,35 +55,44 @@ func (s scenario) fetchOffset(group string) wire.FetchedOffset {
 	return resp.Offsets[0]
 }
 
-// The replica with the newest epoch led for a moment. Older records that it lacks
-// were committed afterwards.
+// dropInFlight loses the responses that are on their way to another broker.
+func (n *node) dropInFlight(to *node) {
+	for _, k := range n.process.conns {
+		if k.owner == to.process {
+			k.asOwner(k.Close)
+		}
+	}
+}
+
+// abandonEpoch leaves the newest epoch on a replica that led for a moment and is down.
+// Older records that it lacks, up to offset 7, are committed afterwards.
+func (s scenario) abandonEpoch() {
+	id, first := s.producer.id, s.leader()
+	brief, other := s.node(s.state().Replicas[1]), s.node(s.state().Replicas[2])
+	s.write(3, wire.AcksAll)
+	s.cut(first.id, brief.id, 200*time.Millisecond)
+	s.write(5, wire.AcksLeader)
+	s.write(8, wire.AcksLeader)
+	s.pass(20 * time.Millisecond)
+	s.net.hold = holdReplication(brief, time.Hour)
+	first.dropInFlight(brief)
+	first.crash(false)
+	s.within(10*time.Second, "the shorter follower leads", func() bool { return s.state().Leader == brief.id })
+	s.pass(150 * time.Millisecond)
+	s.write(6, wire.AcksLeader)
+	s.within(0, "it lacks the tail", func() bool { return brief.view(id).End < 7 })
+	s.pass(1500 * time.Millisecond)
+	brief.crash(false)
+	s.net.hold = nil
+	first.start()
+	durable := func(n *node) bool { v := n.view(id); return v != nil && min(v.Committed, v.Flushed) == 7 }
+	s.within(30*time.Second, "the tail is committed and flushed", func() bool { return durable(first) && durable(other) })
+}
+
 func TestBlackoutKeepsFlushedCommittedRecords(t *testing.T) {
 	quiet(t, nil, func(s scenario) {
-		id, first := s.producer.id, s.leader()
-		brief, other := s.node(s.state().Replicas[1]), s.node(s.state().Replicas[2])
-		s.write(3, wire.AcksAll)
-		s.cut(first.id, brief.id, 200*time.Millisecond)
-		s.write(5, wire.AcksLeader)
-		s.write(8, wire.AcksLeader)
-		s.pass(20 * time.Millisecond)
-		s.net.hold = holdReplication(brief, time.Hour)
-		for _, k := range first.process.conns { // what is in flight is lost
-			if k.owner == brief.process {
-				k.asOwner(k.Close)
-			}
-		}
-		first.crash(false)
-		s.within(10*time.Second, "the shorter follower leads", func() bool { return s.state().Leader == brief.id })
-		s.pass(150 * time.Millisecond)
-		s.write(6, wire.AcksLeader)
-		s.within(0, "it lacks the tail", func() bool { return brief.view(id).End < 7 })
-		s.pass(1500 * time.Millisecond)
-		brief.crash(false)
-		s.net.hold = nil
-		first.start()
-		durable := func(n *node) bool { v := n.view(id); return v != nil && min(v.Committed, v.Flushed) == 7 }
-		s.within(30*time.Second, "the tail is committed and flushed", func() bool { return durable(first) && durable(other) })
-
+		id := s.producer.id
+		s.abandonEpoch()
 		s.blackouts = true
 		s.blackOut(nil)
 		s.within(time.Minute, "an election", func() bool { return s.state().LossEpoch > 0 && s.unsettled() == "" })

@@ -88,7 +88,7 @@ func (w *tiering) checkCommit() {
 	w.seen = w.c.image
 	before, _ := old.Get("tier", id.String())
 	after, _ := w.seen.Get("tier", id.String())
-	if before.Version == after.Version {
+	if _, recovering := old.Get(coord.ArchiveCheckTable, id.String()); recovering || before.Version == after.Version {
 		return
 	}
 	if m := manifestEpoch.FindSubmatch(after.Value); m != nil {

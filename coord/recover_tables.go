@@ -1,0 +1,98 @@
+package coord
+
+import (
+	"fmt"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// The tables in which a recovery of the quorum leaves what it knew.
+const (
+	// recoveriesTable has the metadata version of each recovery, oldest first.
+	recoveriesTable = "recoveries"
+	// recoveredTopicsTable has the number of partitions by "version/topic id".
+	recoveredTopicsTable = "recovery.topics"
+	// baselineTable has a baseline by PartitionID.String, until the next election.
+	baselineTable = "recovery.baselines"
+
+	// ArchiveCheckTable lists, by PartitionID.String, the tiered partitions whose uploads
+	// the recovered metadata may have missed. A leader would assign their offsets again,
+	// so only an unclean election is held until tiered storage has deleted the item.
+	ArchiveCheckTable = "recovery.archives"
+)
+
+// A baseline is what recovered metadata knew of a partition of which only some surviving
+// replicas were in sync.
+type baseline struct {
+	epoch  wire.Epoch
+	inSync []wire.NodeID
+}
+
+func (b *baseline) code(c *codec) {
+	codeInt(c, &b.epoch)
+	codeList(c, &b.inSync, codeInt)
+}
+
+func (i *Image) baseline(id wire.PartitionID) (b baseline, ok bool) {
+	item, ok := i.Get(baselineTable, id.String())
+	if ok {
+		b.code(&codec{in: wire.NewReader(item.Value)})
+	}
+	return b, ok
+}
+
+// noteRecovery fills the tables from the state before a recovery.
+func (d *draft) noteRecovery(lost []wire.NodeID) {
+	d.setItem(Op{Table: recoveriesTable, Key: fmt.Sprintf("%020d", d.version), Value: wire.Append64(nil, d.version)})
+	for t := range d.AllTopics() {
+		d.setItem(Op{Table: recoveredTopicsTable, Key: fmt.Sprintf("%d/%d", d.version, t.ID), Value: wire.Append32(nil, int32(len(t.States)))})
+		for n, p := range t.States {
+			key := t.partitionID(n).String()
+			if t.Config.Tiered {
+				d.setItem(Op{Table: ArchiveCheckTable, Key: key})
+			}
+			b := baseline{p.LeaderEpoch, without(with(with(p.ISR, p.ELR...), p.LastKnown...), lost...)}
+			if 0 < len(b.inSync) && len(b.inSync) < len(without(p.Replicas, lost...)) {
+				var c codec
+				b.code(&c)
+				d.setItem(Op{Table: baselineTable, Key: key, Value: c.out})
+			}
+		}
+	}
+}
+
+// MissedRecovery returns nil unless the quorum was recovered since node last registered.
+// The function reports whether the first such recovery knew a partition.
+func (i *Image) MissedRecovery(node wire.NodeID) (knew func(wire.PartitionID) bool) {
+	b := i.Broker(node)
+	for item := range i.Items(recoveriesTable, "") {
+		if version := wire.NewReader(item.Value).I64(); b == nil || b.Epoch <= version {
+			return func(id wire.PartitionID) bool {
+				count, _ := i.Get(recoveredTopicsTable, fmt.Sprintf("%d/%d", version, id.Topic))
+				return id.Partition < wire.NewReader(count.Value).I32()
+			}
+		}
+	}
+	return nil
+}
+
+// BeyondBaseline reports whether recovered metadata has not seen the end of a leader epoch.
+// A log that ends in it may have superseded the ElectionBaseline, and counts in full.
+func (i *Image) BeyondBaseline(id wire.PartitionID, epoch wire.Epoch) bool {
+	b, ok := i.baseline(id)
+	return ok && epoch >= b.epoch
+}
+
+func (x *transition) awaitsArchive() bool {
+	_, listed := x.d.image.Get(ArchiveCheckTable, x.id.String())
+	return listed && !x.unclean
+}
+
+// endRecovery deletes the items that were for the election.
+func (x *transition) endRecovery() {
+	for _, table := range []string{baselineTable, ArchiveCheckTable} {
+		if item, ok := x.d.image.Get(table, x.id.String()); ok {
+			x.d.emit(itemSet{Op{Table: table, Key: item.Key, Delete: true}})
+		}
+	}
+}
