@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -146,6 +147,35 @@ func TestTrimsDoNotOutrunAJoiningFollower(t *testing.T) {
 	c.nodes[3].stuck = false
 	c.converge()
 	c.want("trim", o, 10)
+}
+
+// A new leader of an idle, emptied log forgets the epoch of its followers' last
+// batch. That must not cost them their place in the ISR, whichever side is slower.
+func TestIdleFollowersOutliveTheirLastEpoch(t *testing.T) {
+	for _, st := range []Settings{{}, smallSegments} {
+		for slow := wire.NodeID(1); slow <= 3; slow++ {
+			c := newCluster(t, st)
+			c.write(1, acksAll, 20)
+			c.elect(2, 1, 3)
+			c.run(1000)
+			c.nodes[slow].stuck = true
+			c.trim(20)
+			c.run(3000)
+			c.nodes[slow].stuck = false
+			c.run(30_000)
+			settled := c.state.PartitionEpoch
+			c.nodes[2].p.Maintain(func(l *storage.Log, _ mem.Now) error {
+				l.NoteEpoch(0) // only publishes a view, as a roll does
+				return nil
+			}, c.must)
+			c.run(0)
+			c.nodes[2].p.source.MarkChanged() // as any follower's report does
+			c.nodes[2].p.loop.Poll()
+			c.run(30_000)
+			c.want("ISR size and partition epoch", []any{len(c.state.ISR), c.state.PartitionEpoch}, []any{3, settled})
+			c.want("the next write", c.write(2, acksAll, 1), 20)
+		}
+	}
 }
 
 func TestDeposedLeader(t *testing.T) {

@@ -100,12 +100,24 @@ func (src *Source) Announce(old, v View) {
 	for _, f := range src.all() {
 		switch {
 		case v.End != old.End || v.Start != old.Start || v.Epoch != old.Epoch || v.Leading != old.Leading,
-			v.HighWatermark != old.HighWatermark && f.readers.Load():
+			v.HighWatermark != old.HighWatermark && f.readers.Load(), forgot(old.Log, v.Log):
 			f.session.urgent.push(f)
 		case v.HighWatermark != old.HighWatermark || v.CleanedByAll != old.CleanedByAll:
 			f.session.lazy.push(f)
 		}
 	}
+}
+
+// forgot reports whether a log has dropped its oldest segment or epoch. That happens
+// some time after its start has moved, and can change what Compare says of a follower
+// that is waiting.
+func forgot(old, log *storage.View) bool {
+	if old == log {
+		return false
+	}
+	_, was := old.EpochEnd(wire.NoEpoch)
+	_, is := log.EpochEnd(wire.NoEpoch)
+	return was != is || old.FirstBase() != log.FirstBase()
 }
 
 // Respond sends the responses that Announce made due. It is called outside event loops.
