@@ -67,7 +67,7 @@ func (w *bank) start() {
 	if !runs[*groups](c) && !runs[*kafkaGroups](c) && !runs[*mirroring](c) {
 		c.expendable = append(c.expendable, "@groups")
 	}
-	if w.delayed && !runs[*delays](c) {
+	if w.delayed && !runs[*delays](c) && !runs[*delayTopics](c) {
 		c.expendable = append(c.expendable, "@delays")
 	}
 	c.expendable = append(c.expendable, "accounts", "@transactions")
