@@ -22,7 +22,8 @@ import (
 // A Broker is one server. ServeCall may be called from anywhere; in a manual
 // broker everything belongs to the one goroutine that calls Turn.
 type Broker struct {
-	config Config
+	config Config // as of the start
+	live   liveConfig
 	env    Env
 	log    *slog.Logger
 	events events.Recorder
@@ -46,6 +47,8 @@ func New(c Config, e Env) (*Broker, error) {
 	if e.Manual {
 		b.events.Inline = e.Log
 	}
+	b.live.base.Store(&b.config)
+	b.live.current.Store(&b.config)
 	began := e.Now().Mono
 	var err error
 	if b.certs, err = openCerts(c); err != nil {

@@ -67,6 +67,7 @@ type Config struct {
 	SkipClientProbes bool   // do not check that other brokers' client ports accept connections
 	LockMemory       bool   // lock the executable in memory
 	LogLevel         string // debug, info, warn or error
+	IgnoreOverrides  bool   // disregard the settings that are stored in the cluster
 
 	KafkaListen     string // host:port for Kafka clients; empty: none
 	KafkaAdvertise  string // address given to them; empty: derived from KafkaListen
@@ -173,14 +174,19 @@ func (c *Config) Check() error {
 		return fmt.Errorf("http-pprof: http is %q; profiles are served on a loopback address only, such as 127.0.0.1:7480", c.HTTP)
 	case c.TLSListen == "" && slices.ContainsFunc(c.Tenants, func(t Tenant) bool { return t.TLS }):
 		return fmt.Errorf("tenant TLS requires tls-listen")
-	case c.Disk.Warn > c.Disk.Refuse || c.Disk.Refuse > c.Disk.Protect:
-		return fmt.Errorf("disk-warn %d, disk-refuse %d and disk-protect %d must be in ascending order", c.Disk.Warn, c.Disk.Refuse, c.Disk.Protect)
 	case c.FailureTimeout > liveness.MaxTimeout:
 		return fmt.Errorf("failure-timeout %v is above the limit of %v", c.FailureTimeout, liveness.MaxTimeout)
 	case c.ConnMemory > c.Memory:
 		return fmt.Errorf("connection-memory %s is more than memory, %s", wire.FormatSize(c.ConnMemory), wire.FormatSize(c.Memory))
 	}
-	return cmp.Or(c.checkListeners(), c.checkSecurity())
+	return cmp.Or(c.checkWatermarks(), c.checkListeners(), c.checkSecurity())
+}
+
+func (c *Config) checkWatermarks() error {
+	if c.Disk.Warn > c.Disk.Refuse || c.Disk.Refuse > c.Disk.Protect {
+		return fmt.Errorf("disk-warn %d, disk-refuse %d and disk-protect %d must be in ascending order", c.Disk.Warn, c.Disk.Refuse, c.Disk.Protect)
+	}
+	return nil
 }
 
 // checkListeners sees that nobody believes in encryption that is not there.

@@ -125,5 +125,6 @@ var Keys = []Key{
 	bind("trace-endpoint", "OTLP/HTTP collector for spans, such as http://127.0.0.1:4318; empty: off", func(c *Config) *string { return &c.TraceEndpoint }, trace.ParseEndpoint, verbatim),
 	filePath("trace-headers-file", "file with HTTP headers for the collector, such as an API key: one Name: value per line", func(c *Config) *string { return &c.TraceHeadersFile }),
 	bind("trace-sample", "share of produce and fetch requests to trace, such as 0.01 or 1%", func(c *Config) *float64 { return &c.TraceSample }, config.Share, func(v float64) string { return fmt.Sprint(v) }),
+	toggle("ignore-overrides", "disregard the values from teralog cluster settings, such as a limit that locks operators out", func(c *Config) *bool { return &c.IgnoreOverrides }),
 	choice("log-level", "debug, info, warn or error", func(c *Config) *string { return &c.LogLevel }, "debug", "info", "warn", "error"),
 }

@@ -243,7 +243,7 @@ func TestOverview(t *testing.T) {
 
 	r.fs.SetCapacity(1 << 20)
 	r.b.config.Disk = Marks{Warn: 1, Refuse: 1, Protect: 1}
-	r.b.openAdmission()
+	r.b.admission.SetDefaults(r.b.config.admissionDefaults())
 	for _, d := range r.b.node.Dirs().Open() {
 		r.b.admission.PollDisk(d)
 	}

@@ -27,6 +27,8 @@ type Env struct {
 	Now   func() mem.Now
 	Clock *mem.Clock // drives the loops of coord and repl; nil in a manual broker
 	Log   *slog.Logger
+	// LogLevel, if set, follows the changes of the setting log-level.
+	LogLevel *slog.LevelVar
 	// TierFS holds the file:// object stores of the tier and of backups; nil: FS.
 	TierFS storage.FS
 	// MaxFiles is how many descriptors the process may have; 0: no limit.

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -11,7 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/events"
 )
 
-// reloadOn reloads the certificates and data-dir at every signal until ctx is done.
+// reloadOn reloads the certificates and settings at every signal until ctx is done.
 // reread returns the configuration as the next start would see it, and may be nil.
 func (b *Broker) reloadOn(ctx context.Context, signals <-chan os.Signal, reread func() (Config, error)) {
 	for {
@@ -25,12 +26,29 @@ func (b *Broker) reloadOn(ctx context.Context, signals <-chan os.Signal, reread 
 		}
 		c, err := reread()
 		if err == nil {
-			err = b.AddDataDirs(c)
+			err = errors.Join(b.reloadSettings(&c), b.AddDataDirs(c))
 		}
 		if err != nil {
 			b.events.Record(events.ReloadFailed, slog.Any("err", err))
 		}
 	}
+}
+
+// reloadSettings adopts the values of c that can change at run time, and logs the
+// changes that cannot.
+func (b *Broker) reloadSettings(c *Config) error {
+	base, err := b.config.withSettings(c.liveSettings())
+	if err != nil {
+		return err
+	}
+	base.IgnoreOverrides = c.IgnoreOverrides
+	for _, k := range Keys {
+		if k.get(c) != k.get(base) && k.Name != "data-dir" {
+			b.log.Warn("a changed setting needs a restart", "name", k.Name)
+		}
+	}
+	b.live.base.Store(base)
+	return b.overrides.Refresh()
 }
 
 // AddDataDirs takes the empty directories into service that c lists after those in use.
@@ -51,7 +69,7 @@ func (b *Broker) AddDataDirs(c Config) error {
 
 // writeConfig writes the settings in force.
 func (b *Broker) writeConfig(w io.Writer) error {
-	c := b.config
+	c := *b.live.current.Load()
 	c.DataDirs = slices.Concat(c.DataDirs, b.node.Dirs().Paths()[len(c.Dirs()):])
 	return writeSettings(w, c.InForce())
 }

@@ -36,8 +36,8 @@ Each flag can also be set in the configuration file as "name = value", or in the
 environment as TERALOG_NAME. Flags override the environment, which overrides
 the file. teralog config check FILE prints the result.
 
-SIGHUP reloads the TLS certificates without closing connections, and adds the
-directories that were appended to data-dir in the file.
+SIGHUP reloads the TLS certificates without closing connections. From the file it
+takes new data directories, and the values that teralog cluster settings lists.
 
 Exit status: 0 after a clean shutdown, 2 for a usage error, 78 for an invalid
 setting or another broker's data directory, 74 for a failed disk, otherwise 1.
@@ -55,10 +55,15 @@ func Serve(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer
 	if err != nil {
 		return err
 	}
-	env, err := NewEnv(newLog(notes, c.LogLevel))
+	level := new(slog.LevelVar)
+	if err := level.UnmarshalText([]byte(c.LogLevel)); err != nil {
+		return err
+	}
+	env, err := NewEnv(slog.New(slog.NewTextHandler(notes, &slog.HandlerOptions{Level: level})))
 	if err != nil {
 		return err
 	}
+	env.LogLevel = level
 	return withExitCode(serveIn(ctx, c, env, out, func() (Config, error) { return readServe(args, os.Environ()) }))
 }
 
@@ -208,12 +213,4 @@ func printKeys(w io.Writer) {
 		}
 		fmt.Fprintln(w)
 	}
-}
-
-func newLog(w io.Writer, level string) *slog.Logger {
-	var l slog.Level
-	if err := l.UnmarshalText([]byte(level)); err != nil {
-		panic(fmt.Sprintf("BUG: log level %q was let through", level))
-	}
-	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: l}))
 }

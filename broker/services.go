@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/teralog/teralog/broker/internal/activity"
 	"github.com/teralog/teralog/broker/internal/admin"
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/auth"
@@ -18,6 +19,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/mirror"
 	"github.com/teralog/teralog/broker/internal/native"
 	"github.com/teralog/teralog/broker/internal/node"
+	"github.com/teralog/teralog/broker/internal/overrides"
 	"github.com/teralog/teralog/broker/internal/purge"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/tier"
@@ -39,6 +41,7 @@ func (b *Broker) openServices() error {
 		b.coordinatorService,
 		b.isolationService,
 		b.adminService,
+		b.overridesService,
 		b.healService,
 		b.mirrorService,
 		b.backupService,
@@ -69,6 +72,8 @@ type features struct {
 	damage       *coordinators.Damage
 	admin        *admin.Service
 	local        *admin.Local
+	activity     *activity.Service
+	overrides    *overrides.Service
 	mirrors      *mirror.Service
 	backups      *backup.Service
 	native       *native.Server

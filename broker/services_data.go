@@ -65,8 +65,7 @@ func (b *Broker) openAdmission() {
 		tenants[t.Name] = admission.Rates(t.Rates)
 	}
 	b.admission = admission.New(admission.Config{
-		Connection: admission.Rates(c.Connection), Tenant: admission.Rates(c.Tenant), Topic: admission.Rates(c.Topic), Tenants: tenants,
-		CreateRate: c.CreateRate, Watermarks: admission.Watermarks(c.Disk), Dirs: b.node.Dirs().Open(), Now: b.env.Now, Load: b.load,
+		Defaults: c.admissionDefaults(), Tenants: tenants, Dirs: b.node.Dirs().Open(), Now: b.env.Now, Load: b.load,
 		OnRefusal: func(l wire.Limit, addr string, count int64) {
 			b.events.Record(events.ClientRefused, slog.String("reason", l.String()), slog.String("remote", addr), slog.Int64("count", count))
 		},

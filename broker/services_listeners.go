@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/access"
 	"github.com/teralog/teralog/broker/internal/admin"
 	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/clusterfile"
 	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/broker/internal/events"
 	"github.com/teralog/teralog/broker/internal/group"
@@ -58,6 +59,7 @@ func (b *Broker) nativeService() (service, error) {
 		Node: b.node, Admission: b.admission, Logins: b.logins, Security: b.security,
 		Data: b.data, Coordinators: b.coordinators, Damage: b.damage, Mirrors: b.mirrors, Backups: b.backups,
 		Topics: b.topics, Cluster: b.admin, Local: b.local,
+		Activity: b.activity, Overrides: b.overrides, Files: clusterfile.New(b.topics, b.work, b.env.NewID),
 		Logs: &admin.Logs{Node: b.node, Topics: b.topics, Data: b.data, Compactor: b.compactor, Purger: b.purger, Tier: b.tier},
 	}, b.server)
 	return service{}, nil
@@ -87,7 +89,7 @@ func (b *Broker) kafkaService() (service, error) {
 		Logins: b.logins, Security: b.security, Admin: b.topics, Operator: b.admin, Local: b.local,
 		Times: b.server.Times(), CountRequest: b.native.CountRequest,
 		AutoCreate: c.KafkaAutoCreate, DefaultPartitions: int32(max(c.KafkaPartitions, 1)), GroupRetention: cmp.Or(c.GroupRetention, group.DefaultRetention),
-		MaxConnections: c.MaxConnections, MaxInFlightBytes: c.ConnMemory, IdleTimeout: c.IdleTimeout,
+		MaxInFlightBytes: c.ConnMemory, IdleTimeout: c.IdleTimeout,
 	})
 	return service{
 		metrics: server.Metrics,
@@ -106,8 +108,8 @@ func (b *Broker) consoleView() *console.Broker {
 	c := &b.config
 	view := &console.Broker{
 		Node: c.Node, Cluster: b.Cluster(), StartTook: b.startTook, Records: c.HTTPRecords, Profiles: c.HTTPPprof,
-		Watermarks: admission.Watermarks(c.Disk), ScrubRate: c.ScrubRate,
-		Member: b.node, Topics: b.topics, Data: b.data, Set: b.node.Set(), Server: b.server, Events: &b.events.Buffer, Peers: b.node.Net(),
+		ScrubRate: func() int64 { return b.live.current.Load().ScrubRate },
+		Member:    b.node, Topics: b.topics, Data: b.data, Set: b.node.Set(), Server: b.server, Events: &b.events.Buffer, Peers: b.node.Net(),
 		Readiness: func() console.Readiness { return monitor.Readiness(b.node, b.admission) },
 		Authorize: b.authorizeHTTP,
 	}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/activity"
 	"github.com/teralog/teralog/broker/internal/admin"
 	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/broker/internal/coordinators"
@@ -44,6 +45,7 @@ func (b *Broker) isolationService() (service, error) {
 func (b *Broker) adminService() (service, error) {
 	b.damage = coordinators.NewDamage(b.node, b.work, &b.events)
 	b.admin = &admin.Service{Node: b.node, Topics: b.topics}
+	b.activity = activity.New(b.admin, b.data)
 	b.local = &admin.Local{
 		Node: b.node, Recorder: &b.events, Warnings: b.config.warnings, Probe: b.probeHealth,
 		StatusQueue: b.work.NewDetachedQueue("the broker's status", 1, 256),

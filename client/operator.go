@@ -3,11 +3,12 @@ package client
 import (
 	"context"
 
+	"github.com/teralog/teralog/internal/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 
 // An Operator sets a cluster's defaults, limits and placement through its Client. Except
-// for SetNodeThrottle, its changes need feature level 3.
+// for SetNodeThrottle and Apply, its changes need feature level 3.
 type Operator struct{ c *Client }
 
 // Operator returns the operator's calls, which use c's connections.
@@ -48,4 +49,37 @@ func (o Operator) ListClientQuotas(ctx context.Context) ([]wire.ClientQuota, err
 	var resp wire.ListQuotasResponse
 	err := o.c.administer(ctx, new(wire.ListQuotasRequest), &resp)
 	return resp.Clients, err
+}
+
+// A BrokerSetting is a value in force on one broker.
+type BrokerSetting struct {
+	Node   wire.NodeID `json:"node"`
+	Name   string      `json:"name"`
+	Value  string      `json:"value"`
+	Source string      `json:"source"` // such as "default", "cluster override" or the line of a file
+}
+
+// BrokerSettings returns the settings that can change without a restart, by node, and the
+// brokers that did not respond.
+func (o Operator) BrokerSettings(ctx context.Context) (settings []BrokerSetting, missing []wire.NodeID, err error) {
+	var resp manageapi.Settings
+	err = o.manage(ctx, manageapi.ListSettings, struct{}{}, &resp)
+	for _, s := range resp.Settings {
+		settings = append(settings, BrokerSetting(s))
+	}
+	return settings, resp.Missing, err
+}
+
+// AlterBrokerSettings overrides the configuration of one broker, or with node 0 of all.
+// Overrides last until they are unset.
+func (o Operator) AlterBrokerSettings(ctx context.Context, node wire.NodeID, set map[string]string, unset ...string) error {
+	return o.c.alter(ctx, manageapi.Request(manageapi.AlterSettings, manageapi.AlterSettingsRequest{Node: node, Set: set, Unset: unset}))
+}
+
+func (o Operator) manage(ctx context.Context, action string, body, result any) error {
+	var resp wire.ManageResponse
+	if err := o.c.administer(ctx, manageapi.Request(action, body), &resp); err != nil {
+		return err
+	}
+	return manageapi.Decode(resp.Body, result)
 }

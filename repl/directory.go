@@ -63,7 +63,7 @@ func (d *directory) checkpointConfig() checkpoint.Config {
 		PointEvery:  c.PointEvery,
 		RetainEvery: c.TidyEvery,
 		ScrubEvery:  c.ScrubEvery,
-		ScrubRate:   c.ScrubRate,
+		ScrubRate:   d.set.scrubRate.Load(),
 	}
 }
 

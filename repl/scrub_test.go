@@ -190,3 +190,14 @@ func TestScrubClosing(t *testing.T) {
 		t.Fatalf("told %q", x.found)
 	}
 }
+
+func TestScrubFollowsItsRate(t *testing.T) {
+	x := newScrubRig(t, SetConfig{ScrubEvery: time.Hour})
+	read := func(rate int64) int64 {
+		x.set.SetScrubRate(rate)
+		return x.scrub(x.set.dirs()[0].scrubber, time.Minute)
+	}
+	if off, slow, fast := read(0), read(1), read(1<<30); off != 0 || slow == 0 || slow > 3*scrubBytes || slow+fast != x.sealed {
+		t.Errorf("read %d, %d and %d of %d bytes", off, slow, fast, x.sealed)
+	}
+}

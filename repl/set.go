@@ -37,9 +37,10 @@ type Set struct {
 	directories atomic.Pointer[[]*directory] // grows under mu
 	running     context.Context              // of Run; guarded by mu
 
-	stale atomic.Bool // see SetStale
-	times Times
-	count replicationCounters
+	stale     atomic.Bool  // see SetStale
+	scrubRate atomic.Int64 // see SetScrubRate
+	times     Times
+	count     replicationCounters
 }
 
 // NewSet returns a set over the directories of c that hosts nothing yet.
@@ -53,12 +54,21 @@ func NewSet(c SetConfig) *Set {
 	s.rt = sched.NewRuntime(c.Clock, s.config.Log)
 	s.fetchClient = fetch.NewClient(s.rt, c.Self, transport{&s.config}, nil)
 	s.directories.Store(new([]*directory))
+	s.SetScrubRate(s.config.ScrubRate)
 	for _, dir := range c.Dirs {
 		s.AddDir(dir)
 	}
 	s.fetchServer = fetch.NewServer(s.rt, s.source)
 	s.repairServer = repair.NewServer()
 	return s
+}
+
+// SetScrubRate changes SetConfig.ScrubRate.
+func (s *Set) SetScrubRate(rate int64) {
+	s.scrubRate.Store(rate)
+	for _, d := range s.dirs() {
+		d.scrubber.SetRate(rate)
+	}
 }
 
 // Host opens the log of a partition in dir, or creates it, and leads it with

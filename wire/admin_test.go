@@ -26,6 +26,8 @@ func adminMessages() []Message {
 		&SetClientQuotasResponse{},
 		&BackupRequest{`{"action":"status"}`},
 		&BackupResponse{"{}"},
+		&ManageRequest{"settings", "{}"},
+		&ManageResponse{"{}"},
 		&NodeStatusRequest{[]PartitionID{id}},
 		&NodeStatusResponse{replicas, dirs, 1, []string{"plaintext"}},
 	}

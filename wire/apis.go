@@ -98,6 +98,7 @@ const (
 	APICheckMirror API = 72
 
 	APIBackup API = 73 // both listeners
+	APIManage API = 74 // both listeners
 )
 
 // apis has one row per API.
@@ -195,6 +196,7 @@ var apis = [...]struct {
 	APICheckMirror: {"CheckMirror", 0, 0, fresh[CheckMirrorRequest], fresh[CheckMirrorResponse], 40},
 
 	APIBackup: {"Backup", 0, 0, fresh[BackupRequest], fresh[BackupResponse], 4},
+	APIManage: {"Manage", 0, 0, fresh[ManageRequest], fresh[ManageResponse], 4},
 }
 
 func fresh[T any, P interface {

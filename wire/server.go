@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/teralog/teralog/internal/ratelimit"
 	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 )
@@ -86,7 +87,8 @@ type Server struct {
 
 	replySizes [len(apis)]replySize
 
-	accept     *mem.Bucket // nil: no bound
+	accept     ratelimit.Limiter
+	maxConns   atomic.Int64 // 0 before the first SetLimits
 	born       time.Time
 	handshakes chan struct{} // full of those that compute: they, too, leave a processor for all others
 
@@ -178,7 +180,7 @@ func (s *Server) init() {
 		orDefault(&s.ConnBudget, 64<<20)
 		orDefault(&s.MaxFrame, MaxFrame)
 		orDefault(&s.MaxInFlight, 100)
-		orDefault(&s.MaxConns, 50_000)
+		orDefault(&s.MaxConns, defaultMaxConns)
 		orDefault(&s.MaxUnidentified, 4096)
 		orDefault(&s.MaxUnidentifiedSource, 64)
 		orDefault(&s.HelloTimeout, 10*time.Second)
@@ -189,8 +191,8 @@ func (s *Server) init() {
 		s.conns = map[*serverConn]struct{}{}
 		s.preHandshake = transport.NewPreHandshake(s.MaxUnidentified, s.MaxUnidentifiedSource)
 		s.born = time.Now()
-		if s.AcceptRate > 0 {
-			s.accept = mem.NewBucket(s.AcceptRate, max(s.AcceptRate/10, 1))
+		if s.maxConns.Load() == 0 {
+			s.SetLimits(s.MaxConns, s.AcceptRate)
 		}
 		s.empty = make(chan struct{})
 		others := max(runtime.GOMAXPROCS(0)-1, 1)
@@ -319,9 +321,6 @@ func (s *Server) pace() {
 	if crowded {
 		time.Sleep(crowdedPause)
 	}
-	if s.accept == nil {
-		return
-	}
 	now := mem.Now{Mono: s.mono()}
 	s.accept.Take(now, 1)
 	if wait := s.accept.Wait(now); wait > 0 {
@@ -369,6 +368,16 @@ func (s *Server) open(nc net.Conn, file int, owner any) {
 	go c.run()
 }
 
+const defaultMaxConns = 50_000
+
+// SetLimits takes the place of MaxConns and AcceptRate, also while the server runs.
+// Connections above the new limit stay open.
+func (s *Server) SetLimits(maxConns int, acceptRate int64) {
+	orDefault(&maxConns, defaultMaxConns)
+	s.maxConns.Store(int64(maxConns))
+	s.accept.Set(acceptRate, max(acceptRate/10, 1))
+}
+
 // enter counts a new connection in, unless the server drains or has as many as
 // it may.
 func (s *Server) enter(c *serverConn, file int) (ok bool, hit Limit) {
@@ -377,7 +386,7 @@ func (s *Server) enter(c *serverConn, file int) (ok bool, hit Limit) {
 	switch {
 	case s.draining:
 		return false, NoLimit
-	case len(s.conns) >= s.MaxConns:
+	case len(s.conns) >= int(s.maxConns.Load()):
 		return false, LimitConnections
 	case s.MaxFile > 0 && file > s.MaxFile:
 		return false, LimitFiles

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -13,9 +14,11 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-const consumeHelp = `Usage: teralog consume TOPIC [flags]
+const consumeHelp = `Usage: teralog consume TOPIC|PATTERN... [flags]
 
-Prints records. --from takes:
+Prints the records of the topics that match when it starts.
+` + patternHelp + `
+--from takes:
 ` + windowHelp + `.
 
 -f takes ` + formatHelp + `.
@@ -25,6 +28,7 @@ been unreadable for --request-timeout, and Ctrl-C exits with status 130.
 
   teralog consume orders --from -10
   teralog consume orders --from @2001-01-10T10:00:00Z:+15m -o jsonl
+  teralog consume 'shop.*' payments --from end
   teralog consume orders --key o-17 --until-end -f '%p@%o %v\n'
 `
 
@@ -54,8 +58,10 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 	f.alias("p", "partition", "partitions")
 	f.alias("until-end", "e")
 	p, group := newPrinter(f), newGroupFlags(f)
-	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
-		if err := cmp.Or(group.check(), p.open(ctx)); err != nil {
+	return f.run(ctx, args, 1, math.MaxInt, func(c *client.Client, args []string) (err error) {
+		patterns, err := parseTopicPatterns(args)
+		p.withTopic = !patterns.single()
+		if err := cmp.Or(err, group.check(), p.open(ctx)); err != nil {
 			return err
 		}
 		if s.window, err = parseWindow(*from, time.Now()); err != nil {
@@ -65,16 +71,22 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 		if s.clock, err = parseClock(*clock); err != nil {
 			return err
 		}
+		topics, err := patterns.expand(ctx, c)
+		if err != nil {
+			return err
+		}
 		if group.active() {
-			return group.consume(ctx, c, args[0], &s, p)
+			return group.consume(ctx, c, topics, &s, p)
 		}
 		x, err := c.NewConsumer(client.ConsumerOptions{ReadCommitted: s.readCommitted, Rack: s.rack})
 		if err != nil {
 			return err
 		}
 		defer x.Close()
-		if err := s.assign(ctx, c, x, args[0]); err != nil {
-			return err
+		for _, topic := range topics {
+			if err := s.assign(ctx, c, x, topic); err != nil {
+				return err
+			}
 		}
 		if !s.endless() || p.limit > 0 {
 			return giveUpAfter(ctx, f.requestTimeout, x.LastError, func(ctx context.Context) error { return p.run(ctx, x) })

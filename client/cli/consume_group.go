@@ -69,11 +69,13 @@ func (f *flags) forbid(why string, names ...string) error {
 	return nil
 }
 
-func (g *groupFlags) consume(ctx context.Context, c *client.Client, topic string, s *selection, p *printer) error {
-	if _, err := c.Partitions(ctx, topic); err != nil {
-		return err
+func (g *groupFlags) consume(ctx context.Context, c *client.Client, topics []string, s *selection, p *printer) error {
+	for _, topic := range topics {
+		if _, err := c.Partitions(ctx, topic); err != nil {
+			return err
+		}
 	}
-	o := g.groupOptions(c, topic, s)
+	o := g.groupOptions(c, topics, s)
 	run := func(ctx context.Context) error {
 		if g.f.isSet("exec") {
 			return g.exec.handle(ctx, c, o, p)
@@ -92,9 +94,9 @@ func (g *groupFlags) consume(ctx context.Context, c *client.Client, topic string
 	return err
 }
 
-func (g *groupFlags) groupOptions(c *client.Client, topic string, s *selection) client.GroupOptions {
+func (g *groupFlags) groupOptions(c *client.Client, topics []string, s *selection) client.GroupOptions {
 	o := g.options
-	o.Topics, o.Consumer.ReadCommitted, o.Consumer.Rack = []string{topic}, s.readCommitted, s.rack
+	o.Topics, o.Consumer.ReadCommitted, o.Consumer.Rack = topics, s.readCommitted, s.rack
 	o.Strategy = map[string]wire.Strategy{"range": wire.StrategyRange, "round-robin": wire.StrategyRoundRobin}[*g.strategy]
 	o.Consumer.Reset = map[string]client.Reset{"start": client.ResetStart, "end": client.ResetEnd}[*g.reset]
 	o.OnReset = func(cause *client.FetchError, to wire.Offset) {
@@ -107,9 +109,9 @@ func (g *groupFlags) groupOptions(c *client.Client, topic string, s *selection) 
 		o.Range.To = client.End()
 	}
 	o.RangeOf = func(ctx context.Context, p client.TopicPartition) (client.Range, error) {
-		r, err := s.window.resolve(ctx, c, topic, p.Partition, s.clock)
+		r, err := s.window.resolve(ctx, c, p.Topic, p.Partition, s.clock)
 		if err == nil && s.untilEnd {
-			r.To, err = s.soonest(ctx, c, topic, p.Partition, r.To)
+			r.To, err = s.soonest(ctx, c, p.Topic, p.Partition, r.To)
 		}
 		if from := s.window.from; err == nil && (from.kind == atOffset || from.kind == atStart && from.n > 0) {
 			var start wire.Offset // a new group must not be left with an offset outside the log

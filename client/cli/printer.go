@@ -21,6 +21,7 @@ type printer struct {
 	key         []byte // nil: any
 	headers     []wire.Header
 	skipCorrupt bool
+	withTopic   bool // the text format names the topic
 
 	format   formatter
 	out      *bufio.Writer
@@ -60,7 +61,12 @@ func (p *printer) open(ctx context.Context) (err error) {
 		p.f.format = "json"
 		fallthrough
 	case p.template == "":
-		p.format = func(dst []byte, m *client.Message) []byte { return appendRecord(dst, m, p.f.format) }
+		p.format = func(dst []byte, m *client.Message) []byte {
+			if p.withTopic && p.f.format == "text" {
+				dst = append(append(dst, m.Topic...), '/')
+			}
+			return appendRecord(dst, m, p.f.format)
+		}
 	case p.f.isSet("o"):
 		return usageError("-f and -o both set the output format; use one")
 	default:

@@ -37,7 +37,11 @@ func confirm(ctx context.Context, in io.Reader, notes io.Writer, yes bool, actio
 	if !isTerminal(in) {
 		return usageError("this would %s, which cannot be undone; confirm with --yes", action)
 	}
-	fmt.Fprintf(notes, "This will %s. Type its name (%s) to confirm: ", action, printable(name))
+	word := "its name (" + printable(name) + ")"
+	if name == "yes" {
+		word = name
+	}
+	fmt.Fprintf(notes, "This will %s. Type %s to confirm: ", action, word)
 	answer, err := wire.NewLineReader(interruptible(ctx, in), 4096).Next()
 	if err != nil || strings.TrimSpace(string(answer)) != name {
 		return errors.New("not confirmed; nothing was changed")

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -23,7 +24,7 @@ var topicCommands = []subcommand{
 	{"trim", "delete the oldest records", topicTrim},
 	{"compact", "compact a topic now and wait", topicCompact},
 	{"restore", "rebuild a topic from tiered storage", topicRestore},
-	{"delete|rm", "delete a topic and its records", topicDelete},
+	{"delete|rm", "delete topics and their records", topicDelete},
 	{"trash", "list deleted topics that can be brought back", topicTrash},
 	{"undelete", "bring a topic back from the trash", topicUndelete},
 	{"purge", "delete a topic in the trash for good", topicPurge},
@@ -86,14 +87,23 @@ func topicCreate(ctx context.Context, args []string, _ io.Reader, out, _ io.Writ
 }
 
 func topicList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
-	f := newFlags(`Usage: teralog topic ls [flags]
+	f := newFlags(`Usage: teralog topic ls [NAME|PATTERN...] [flags]
 
+`+patternHelp+`
   teralog topic ls -o json
+  teralog topic ls 'shop.*' payments
 `, out)
-	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
+	return f.run(ctx, args, 0, math.MaxInt, func(c *client.Client, args []string) error {
+		patterns, err := parseTopicPatterns(args)
+		if err != nil {
+			return err
+		}
 		topics, err := c.ListTopics(ctx)
 		if err != nil {
 			return err
+		}
+		if wanted := patterns.regexp(); len(patterns) > 0 {
+			topics = slices.DeleteFunc(topics, func(t wire.TopicMeta) bool { return !wanted.MatchString(t.Name) })
 		}
 		rows, text := []topicSummary{}, newTable("TOPIC", "PARTITIONS", "ID")
 		for _, t := range topics {
@@ -248,44 +258,4 @@ func describedTopic(t wire.TopicDescription, remote []wire.RemoteRange) any {
 			p.Bytes, known(p.GreatestTime), known(p.LastAppendTime), p.Directory.String(), jsonArray(set.Replicas), jsonArray(set.ISR), tierOf(p, remote)})
 	}
 	return d
-}
-
-func topicDelete(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
-	f := newFlags(`Usage: teralog topic delete NAME [flags]
-
-  teralog topic delete orders --yes
-`, out)
-	yes := f.Bool("yes", false, "do not ask for confirmation")
-	dry := f.Bool("dry-run", false, "only show what would be deleted")
-	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		t, err := describe(ctx, c, args[0])
-		if err != nil {
-			return err
-		}
-		var records wire.Offset
-		var bytes int64
-		for _, p := range t.Partitions {
-			r, b := partitionSize(p)
-			records, bytes = addFigures(records, r), addFigures(bytes, b)
-		}
-		what := fmt.Sprintf("topic %s (id %d, %d partitions, %s records, %s bytes)", t.Name, t.ID, len(t.Partitions), figure(records), figure(bytes))
-		for _, s := range t.Settings {
-			if s.Key == "protected" && s.Value == "true" && (*dry || !*yes) { // otherwise the broker refuses
-				return usageError("topic %[1]s is protected; to delete it, first run `teralog topic alter %[1]s -c protected=false`", t.Name)
-			}
-			if s.Key == "trash.period" && s.Value != "none" {
-				what += ", which stays in the trash for " + s.Value
-			}
-		}
-		if *dry {
-			return f.report(topicSummary{t.Name, t.ID, t.ID, len(t.Partitions), "dry_run"}, "would delete %s", what)
-		}
-		if err := confirm(ctx, in, notes, *yes, "delete "+what, t.Name); err != nil {
-			return err
-		}
-		if err := c.DeleteTopic(ctx, t.ID); err != nil {
-			return err
-		}
-		return f.report(topicSummary{t.Name, t.ID, t.ID, len(t.Partitions), "deleted"}, "deleted %s", what)
-	})
 }

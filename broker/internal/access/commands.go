@@ -30,8 +30,11 @@ var (
 // ThrottleTable is the metadata table of the throttles for moves.
 const ThrottleTable = "cluster"
 
+// OverridesTable is the metadata table of the broker settings changed at run time.
+const OverridesTable = "broker.overrides"
+
 // configTables can be written with alter-configs on the cluster; other tables need alter.
-var configTables = []string{ThrottleTable, admission.ClientQuotaTable}
+var configTables = []string{ThrottleTable, OverridesTable, admission.ClientQuotaTable}
 
 // Check returns the first denial.
 func (all Permissions) Check(who *admission.Caller) error {
@@ -245,6 +248,8 @@ func formatKeys(ops []coord.Op) string {
 		parts = append(parts, fmt.Sprintf("%s %s %q", verb, op.Table, op.Key))
 		if op.Table == ThrottleTable && !op.Delete {
 			parts[len(parts)-1] += fmt.Sprint(" to ", wire.NewReader(op.Value).I64())
+		} else if op.Table == OverridesTable && !op.Delete {
+			parts[len(parts)-1] += fmt.Sprintf(" to %q", op.Value)
 		}
 	}
 	return strings.Join(parts, ", ")

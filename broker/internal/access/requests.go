@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -139,6 +140,7 @@ var requests = map[wire.API]rule{
 	wire.APIHealth:          onCluster(wire.OpDescribe),
 	wire.APISkipDamage:      on(skipDamage),
 	wire.APIBackup:          on(backup),
+	wire.APIManage:          on(manage),
 	wire.APIEvents:          onCluster(wire.OpDescribe),
 	wire.APIListUsers:       onCluster(wire.OpDescribe),
 	wire.APIListACLs:        onCluster(wire.OpDescribe),
@@ -176,6 +178,18 @@ func Request(who *admission.Caller, image *coord.Image, call *wire.Call) Verdict
 		c.Filter = nil
 	}
 	return c.Verdict
+}
+
+// manage leaves the changes of a cluster file to be authorized one by one.
+func manage(c *check, r *wire.ManageRequest) {
+	switch r.Action {
+	case manageapi.ListSettings:
+		c.need(wire.OpDescribeConfigs, cluster, "")
+	case manageapi.AlterSettings:
+		c.need(wire.OpAlterConfigs, cluster, "")
+	default:
+		c.need(wire.OpDescribe, cluster, "")
+	}
 }
 
 func checkACL(c *check, r *wire.CheckACLRequest) {

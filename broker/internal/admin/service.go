@@ -66,12 +66,16 @@ func (s *Service) gather(image *coord.Image, queries []*query, done func()) {
 
 // ask calls done once, within statusTimeout. After an error, resp may still change.
 func (s *Service) ask(image *coord.Image, node wire.NodeID, req, resp wire.Message, done func(error)) {
+	s.askWithin(statusTimeout, image, node, req, resp, done)
+}
+
+func (s *Service) askWithin(timeout time.Duration, image *coord.Image, node wire.NodeID, req, resp wire.Message, done func(error)) {
 	if b := image.Broker(node); b != nil && b.Fenced {
 		done(wire.CodeOffline)
 		return
 	}
 	var once sync.Once
-	cancel := s.Node.After(statusTimeout, func() { once.Do(func() { done(wire.CodeTimeout) }) })
+	cancel := s.Node.After(timeout, func() { once.Do(func() { done(wire.CodeTimeout) }) })
 	s.Node.Net().Call(node, peer.Service, req, resp, func(err error) {
 		cancel()
 		once.Do(func() { done(err) })

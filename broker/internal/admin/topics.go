@@ -91,7 +91,7 @@ func (s *Topics) ChangeAs(who *admission.Caller, cmd coord.Command, done func(co
 // Change submits a command that is already authorized. It waits for the local replicas
 // and for the topic's leaders, so that the client's next request finds them ready.
 func (s *Topics) Change(cmd coord.Command, done func(coord.Result, error)) {
-	if err := cmp.Or(checkLevel(s.Node.Image(), cmd), s.checkTier(cmd), s.checkMirror(cmd)); err != nil {
+	if err := s.Check(cmd); err != nil {
 		done(coord.Result{}, err)
 		return
 	}
@@ -111,6 +111,11 @@ func (s *Topics) Change(cmd coord.Command, done func(coord.Result, error)) {
 			done(r, err)
 		})
 	})
+}
+
+// Check applies the rules that the controller leaves to the broker.
+func (s *Topics) Check(cmd coord.Command) error {
+	return cmp.Or(checkLevel(s.Node.Image(), cmd), s.checkTier(cmd), s.checkMirror(cmd))
 }
 
 // checkLevel keeps a command from an older controller, which could not decode it.

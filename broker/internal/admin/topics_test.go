@@ -33,7 +33,7 @@ func TestChangesAreBounded(t *testing.T) {
 
 func TestDryRunIsNotChargedToTheCreationRate(t *testing.T) {
 	h := nodetest.New(t)
-	s := &Topics{Node: h.Node, Admission: h.NewPlane(admission.Config{CreateRate: 1}).Admission}
+	s := &Topics{Node: h.Node, Admission: h.NewPlane(admission.Config{Defaults: admission.Defaults{CreateRate: 1}}).Admission}
 	h.Must(s.AdmitPartitions(100, true))
 	h.Must(s.AdmitPartitions(100, false))
 	h.Want(wire.CodeQuota, s.AdmitPartitions(1, false))

@@ -16,12 +16,33 @@ type Caller struct {
 	Addr      string     // remote host:port
 	Host      netip.Addr // of Addr, if that is an IP address
 	Encrypted bool
-	Guard     Guard // nil: everything is allowed
+	Guard     Guard  // nil: everything is allowed
+	Protocol  string // native, kafka or http
+	Software  string // as the client reports it
 
-	revoked    atomic.Bool
-	client     atomic.Pointer[string] // see SetClient
-	connection *Quota
-	quotas     atomic.Pointer[callerQuotas]
+	revoked atomic.Bool
+	client  atomic.Pointer[string] // see SetClient
+	quotas  atomic.Pointer[callerQuotas]
+
+	requests, produced, fetched atomic.Int64
+}
+
+// Usage counts a caller's admitted requests, the bytes of those that write, and the
+// bytes of the batches that it has fetched.
+type Usage struct{ Requests, Produced, Fetched int64 }
+
+// Usage returns the totals so far.
+func (who *Caller) Usage() Usage {
+	return Usage{who.requests.Load(), who.produced.Load(), who.fetched.Load()}
+}
+
+func (who *Caller) count(bytes int, t Traffic) {
+	if who == nil {
+		return
+	}
+	if who.requests.Add(1); t == Writes {
+		who.produced.Add(int64(bytes))
+	}
 }
 
 // A Guard makes access decisions.
@@ -36,7 +57,6 @@ func (c *Controller) NewCaller(tenant, addr string, encrypted bool) *Caller {
 	remote, _ := netip.ParseAddrPort(addr)
 	return &Caller{
 		Tenant: tenant, Addr: addr, Host: remote.Addr().Unmap().WithZone(""), Encrypted: encrypted,
-		connection: newQuota(connectionScope, "", c.config.Connection),
 	}
 }
 

@@ -42,14 +42,21 @@ func ClientQuotas(image *coord.Image) (all []wire.ClientQuota) {
 	return all
 }
 
+// StoredClientQuota returns the Value that ClientQuotaTable has for q, or 0.
+func StoredClientQuota(image *coord.Image, q wire.ClientQuota) float64 {
+	item, _ := image.Get(ClientQuotaTable, ClientQuotaOp(q).Key)
+	return math.Float64frombits(wire.NewReader(item.Value).U64())
+}
+
 // SetClient records what the client calls itself.
 func (who *Caller) SetClient(name string) {
-	if name = name[:min(len(name), MaxClientName)]; name != who.clientName() {
+	if name = name[:min(len(name), MaxClientName)]; name != who.ClientName() {
 		who.client.Store(new(strings.Clone(name)))
 	}
 }
 
-func (who *Caller) clientName() string {
+// ClientName returns what SetClient recorded.
+func (who *Caller) ClientName() string {
 	if name := who.client.Load(); name != nil {
 		return *name
 	}
@@ -97,7 +104,7 @@ func (c *Controller) clientQuota(who *Caller, t Traffic) *Quota {
 	if rates == nil || t == Control || who == nil || who.Tenant == "" {
 		return nil
 	}
-	user, client := cmp.Or(who.Principal, anonymousUser), who.clientName()
+	user, client := cmp.Or(who.Principal, anonymousUser), who.ClientName()
 	for _, u := range [...]string{user, wire.Wildcard, ""} {
 		for _, name := range [...]string{cmp.Or(client, wire.Wildcard), wire.Wildcard, ""} {
 			rule := clientKey{u, name, t}

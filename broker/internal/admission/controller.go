@@ -3,10 +3,12 @@ package admission
 import (
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/perdir"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/ratelimit"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -15,13 +17,19 @@ import (
 // DefaultTenant is the tenant of callers that belong to no other.
 const DefaultTenant = "default"
 
-// Config holds a broker's static limits.
-type Config struct {
-	Connection, Tenant, Topic Rates            // defaults for each of that kind
-	Tenants                   map[string]Rates // overrides of Tenant
-	CreateRate                int              // partitions per second; 0: unlimited
+// Defaults are the limits from a broker's configuration that can change at run time.
+type Defaults struct {
+	Connection, Tenant, Topic Rates // for each of that kind
+	CreateRate                int   // partitions per second; 0: unlimited
 	Watermarks                Watermarks
-	Dirs                      []*storage.Dir
+	MaxConnections            int // for each protocol, whose listener enforces it; 0: unlimited
+}
+
+// Config holds a broker's limits at its start.
+type Config struct {
+	Defaults
+	Tenants map[string]Rates // overrides of Tenant
+	Dirs    []*storage.Dir
 
 	Now func() mem.Now
 	// Load returns the share of the broker's capacity in use, from 0 to 1.
@@ -39,10 +47,11 @@ type Controller struct {
 	users       quotas[string]
 	clients     clientQuotas
 	limits      atomic.Pointer[limits]
+	updating    sync.Mutex // held to replace limits
 	connections connections
 	shedder     shedder
 	topics      quotas[wire.TopicID]
-	creations   *mem.Bucket // nil: unlimited
+	creations   ratelimit.Limiter
 	disks       perdir.Map[*disk]
 	refusals    [wire.NumLimits]refusals
 }
@@ -53,7 +62,8 @@ func New(config Config) *Controller {
 	c.limits.Store(new(limits))
 	c.connections.open = map[owner]int64{}
 	c.clients.allowances = map[allowance]*Quota{}
-	c.creations = newBucket(int64(config.CreateRate))
+	c.connections.callers = map[*Caller]struct{}{}
+	c.SetDefaults(config.Defaults)
 	for _, d := range config.Dirs {
 		c.AddDir(d)
 	}
@@ -80,6 +90,7 @@ const (
 func (c *Controller) Admit(who *Caller, bytes int, t Traffic) error {
 	quotas := c.quotasFor(who, t)
 	if len(quotas) == 0 {
+		who.count(bytes, t)
 		return nil
 	}
 	now := c.config.Now()
@@ -91,12 +102,14 @@ func (c *Controller) Admit(who *Caller, bytes int, t Traffic) error {
 	for _, q := range quotas {
 		q.Charge(now, int64(bytes), 1)
 	}
+	who.count(bytes, t)
 	return nil
 }
 
 // Charge is Admit for a listener that serves first and throttles afterwards: it
 // charges the request whatever the debt.
 func (c *Controller) Charge(who *Caller, bytes int, t Traffic) {
+	who.count(bytes, t)
 	for _, q := range c.quotasFor(who, t) {
 		q.Charge(c.config.Now(), int64(bytes), 1)
 	}
@@ -133,6 +146,9 @@ func (c *Controller) LimitResponse(who *Caller, bytes int64) int64 {
 
 // ChargeResponse charges fetched bytes to the caller's quotas.
 func (c *Controller) ChargeResponse(who *Caller, bytes int64) {
+	if who != nil {
+		who.fetched.Add(bytes)
+	}
 	for _, q := range c.quotasFor(who, Reads) {
 		q.Charge(c.config.Now(), bytes, 0)
 	}
@@ -144,8 +160,9 @@ func (c *Controller) TopicQuota(who *Caller, t *coord.Topic) *Quota {
 	if who == nil {
 		return nil
 	}
-	rates := c.limits.Load().rates(wire.QuotaTopic, t.Name).or(Rates{t.Config.QuotaBytes, int(t.Config.QuotaRequests)})
-	return c.topics.get(t.ID, topicScope, t.Name, rates.or(c.config.Topic))
+	l := c.limits.Load()
+	rates := l.rates(wire.QuotaTopic, t.Name).or(Rates{t.Config.QuotaBytes, int(t.Config.QuotaRequests)})
+	return c.topics.get(t.ID, topicScope, t.Name, rates.or(l.Topic))
 }
 
 // Forget drops the quota of a deleted topic.
@@ -153,12 +170,9 @@ func (c *Controller) Forget(id wire.TopicID) { c.topics.byKey.Delete(id) }
 
 // AdmitPartitions charges the creation of n partitions, or refuses it.
 func (c *Controller) AdmitPartitions(n int32) error {
-	if c.creations == nil {
-		return nil
-	}
 	now := c.config.Now()
 	if wait := c.creations.Wait(now); wait > 0 {
-		return overQuota(wire.LimitPartitionsCreated, wait, "partition creation is limited to %d per second across all clients", c.config.CreateRate)
+		return overQuota(wire.LimitPartitionsCreated, wait, "partition creation is limited to %d per second across all clients", c.creations.Rate())
 	}
 	c.creations.Take(now, min(max(int64(n), 1), coord.MaxTopicPartitions))
 	return nil

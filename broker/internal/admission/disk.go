@@ -66,7 +66,7 @@ func (c *Controller) PollDisk(d *storage.Dir) {
 	}
 	used := 100 * float64(total-free) / float64(total)
 	old := c.DiskLevel(d)
-	level := c.config.Watermarks.next(old, used)
+	level := c.Defaults().Watermarks.next(old, used)
 	c.disks.Get(d).usedPercent.Store(int64(used))
 	c.disks.Get(d).level.Store(uint32(level))
 	if level != old {
@@ -85,6 +85,6 @@ func (c *Controller) CheckDisk(d *storage.Dir, limit Level) error {
 	}
 	return &wire.Error{
 		Code: wire.CodeDiskFull, RetryAfter: time.Second, Limit: wire.LimitDiskFull,
-		Message: fmt.Sprintf("the disk of %s is %d %% full; %v is %d %%", d.Path(), c.disks.Get(d).usedPercent.Load(), limit, c.config.Watermarks.percent(limit)),
+		Message: fmt.Sprintf("the disk of %s is %d %% full; %v is %d %%", d.Path(), c.disks.Get(d).usedPercent.Load(), limit, c.Defaults().Watermarks.percent(limit)),
 	}
 }

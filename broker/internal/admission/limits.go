@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -36,8 +37,9 @@ func DecodeQuota(item coord.Item) wire.Quota {
 	return wire.Quota{Scope: wire.QuotaScope(scope), Name: name, Bytes: r.I64(), Requests: r.I64(), Connections: r.I64(), Partitions: r.I64()}
 }
 
-// limits is one version of QuotaTable.
+// limits is one version of QuotaTable and the Defaults.
 type limits struct {
+	Defaults
 	version int64
 	quotas  map[owner]wire.Quota
 }
@@ -53,11 +55,13 @@ func (c *Controller) Update(image *coord.Image) {
 		c.clients.version = version
 		c.clients.set(ClientQuotas(image))
 	}
+	c.updating.Lock()
+	defer c.updating.Unlock()
 	version := image.TableVersion(QuotaTable)
 	if version == c.limits.Load().version {
 		return
 	}
-	l := &limits{version, map[owner]wire.Quota{}}
+	l := &limits{c.Defaults(), version, map[owner]wire.Quota{}}
 	for item := range image.Items(QuotaTable, "") {
 		q := DecodeQuota(item)
 		l.quotas[owner{q.Scope, q.Name}] = q
@@ -65,10 +69,24 @@ func (c *Controller) Update(image *coord.Image) {
 	c.limits.Store(l)
 }
 
+// Defaults returns the defaults in force.
+func (c *Controller) Defaults() Defaults { return c.limits.Load().Defaults }
+
+// SetDefaults applies d, also to open connections. Watermarks take effect at the next PollDisk.
+func (c *Controller) SetDefaults(d Defaults) {
+	c.updating.Lock()
+	defer c.updating.Unlock()
+	l := *c.limits.Load()
+	l.Defaults = d
+	c.limits.Store(&l)
+	c.creations.Set(int64(d.CreateRate), int64(d.CreateRate))
+}
+
 // callerQuotas caches a caller's quotas for one version of the limits.
 type callerQuotas struct {
-	limits *limits
-	all    []*Quota
+	limits     *limits
+	connection *Quota
+	all        []*Quota
 }
 
 func (c *Controller) quotasOf(who *Caller) []*Quota {
@@ -76,23 +94,29 @@ func (c *Controller) quotasOf(who *Caller) []*Quota {
 		return nil
 	}
 	l := c.limits.Load()
-	if cached := who.quotas.Load(); cached != nil && cached.limits == l {
+	cached := who.quotas.Load()
+	if cached != nil && cached.limits == l {
 		return cached.all
 	}
-	tenant := l.rates(wire.QuotaTenant, who.Tenant).or(c.config.Tenants[who.Tenant]).or(c.config.Tenant)
+	connection := newQuota(connectionScope, "", l.Connection)
+	if cached != nil && cached.limits.Connection == l.Connection {
+		connection = cached.connection // with its debt
+	}
+	tenant := l.rates(wire.QuotaTenant, who.Tenant).or(c.config.Tenants[who.Tenant]).or(l.Tenant)
 	all := slices.DeleteFunc([]*Quota{
-		who.connection,
+		connection,
 		c.users.get(who.Principal, userScope, who.Principal, l.rates(wire.QuotaUser, who.Principal)),
 		c.tenants.get(who.Tenant, tenantScope, who.Tenant, tenant),
 	}, func(q *Quota) bool { return q == nil })
-	who.quotas.Store(&callerQuotas{l, all})
+	who.quotas.Store(&callerQuotas{l, connection, all})
 	return all
 }
 
 // connections counts the open connections of each tenant and user.
 type connections struct {
-	mu   sync.Mutex
-	open map[owner]int64
+	mu      sync.Mutex
+	open    map[owner]int64
+	callers map[*Caller]struct{}
 }
 
 func (who *Caller) owners() [2]owner {
@@ -113,6 +137,7 @@ func (c *Controller) Connect(who *Caller) error {
 	for _, o := range who.owners() {
 		c.connections.open[o]++
 	}
+	c.connections.callers[who] = struct{}{}
 	return nil
 }
 
@@ -120,9 +145,17 @@ func (c *Controller) Connect(who *Caller) error {
 func (c *Controller) Disconnect(who *Caller) {
 	c.connections.mu.Lock()
 	defer c.connections.mu.Unlock()
+	delete(c.connections.callers, who)
 	for _, o := range who.owners() {
 		if c.connections.open[o]--; c.connections.open[o] == 0 {
 			delete(c.connections.open, o)
 		}
 	}
+}
+
+// Callers returns the connected callers, in any order.
+func (c *Controller) Callers() []*Caller {
+	c.connections.mu.Lock()
+	defer c.connections.mu.Unlock()
+	return slices.Collect(maps.Keys(c.connections.callers))
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/hex"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -38,6 +39,8 @@ type Conn struct {
 	name      string
 	user      User
 	err       error // final
+
+	protocol, software, client string // see Introduce
 }
 
 // Accept returns the state of a new connection to a tenant's listener. state is
@@ -49,6 +52,13 @@ func (l *Logins) Accept(tenant, addr string, state *tls.ConnectionState, hangUp 
 		c.certificate = state.VerifiedChains[0][0]
 	}
 	return c
+}
+
+// Introduce records what the client says of itself before it logs in.
+func (c *Conn) Introduce(protocol, software, client string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.protocol, c.software, c.client = protocol, fmt.Sprintf("%.100s", software), fmt.Sprintf("%.*s", admission.MaxClientName, client)
 }
 
 // NeedsLogin reports whether Caller can only succeed after a SASL exchange.
@@ -190,6 +200,8 @@ func (c *Conn) conclude(err error) {
 
 func (c *Conn) newCaller() *admission.Caller {
 	who := c.logins.Admission.NewCaller(cmp.Or(c.user.Tenant, c.tenant), c.addr, c.encrypted)
+	who.Protocol, who.Software = c.protocol, c.software
+	who.SetClient(c.client)
 	if c.logins.Required {
 		who.Principal, who.Superuser, who.Guard = c.name, c.user.Superuser, c.logins.Guard
 	}

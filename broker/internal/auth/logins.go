@@ -94,6 +94,7 @@ func (l *Logins) track(c *Conn, open bool) {
 // HTTP identifies the sender of r by basic authentication or by certificate. It blocks.
 func (l *Logins) HTTP(r *http.Request) (*admission.Caller, error) {
 	c := l.Accept(admission.DefaultTenant, r.RemoteAddr, r.TLS, func() {})
+	c.Introduce("http", r.UserAgent(), "")
 	if !l.Required {
 		return c.newCaller(), nil
 	}

@@ -43,6 +43,7 @@ type Compactor struct {
 	Paused func() bool
 
 	workers  perdir.Map[*worker]
+	rate     atomic.Int64 // the Rate in force
 	requests requests
 
 	passes, failures, read, written, freed, removed atomic.Int64
@@ -51,12 +52,16 @@ type Compactor struct {
 // New starts a compactor on c.Work.
 func New(config Config) *Compactor {
 	c := &Compactor{Config: config}
+	c.SetRate(c.Rate)
 	c.requests.byPartition = map[*repl.Partition]*request{}
 	for _, dir := range c.Dirs {
 		c.AddDir(dir)
 	}
 	return c
 }
+
+// SetRate changes Config.Rate, also for work in progress.
+func (c *Compactor) SetRate(rate int64) { c.rate.Store(rate) }
 
 // AddDir adds a data directory to those of the Config. Calls must not overlap.
 func (c *Compactor) AddDir(dir *storage.Dir) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/internal/ratelimit"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
@@ -25,7 +26,7 @@ type worker struct {
 	*Compactor
 	dir      *storage.Dir
 	task     *work.Task
-	throttle *mem.Bucket // nil: unlimited
+	throttle ratelimit.Limiter
 	lent     atomic.Bool
 	closed   atomic.Bool
 	running  sync.Mutex // keeps close from releasing a pass in mid-step
@@ -44,9 +45,6 @@ type worker struct {
 
 func newWorker(c *Compactor, dir *storage.Dir) *worker {
 	w := &worker{Compactor: c, dir: dir, retryAt: map[*repl.Partition]time.Duration{}}
-	if c.Rate > 0 {
-		w.throttle = mem.NewBucket(c.Rate, max(c.Rate/10, stepBytes))
-	}
 	w.task = c.Work.NewDetachedQueue("compaction", 1, 1).NewTask(w.run)
 	w.task.WakeAt(c.Now().Mono + scanEvery)
 	return w
@@ -111,11 +109,11 @@ func (w *worker) mayBeDue(p *repl.Partition, now mem.Now) bool {
 var errPanic = errors.New("compaction panicked")
 
 func (w *worker) step(now mem.Now) {
-	if w.throttle != nil {
-		if wait := w.throttle.Wait(now); wait > 0 {
-			w.task.WakeAt(now.Mono + wait)
-			return
-		}
+	rate := w.rate.Load()
+	w.throttle.Set(rate, max(rate/10, stepBytes))
+	if wait := w.throttle.Pause(now); wait > 0 {
+		w.task.WakeAt(now.Mono + wait)
+		return
 	}
 	ready, err := false, errPanic
 	w.Work.Guard("compaction", func() { ready, err = w.pass.Step(stepBytes) })
@@ -143,9 +141,7 @@ func (w *worker) count(now mem.Now) {
 	w.written.Add(s.WrittenBytes - old.WrittenBytes)
 	w.freed.Add(s.FreedBytes - old.FreedBytes)
 	w.removed.Add(s.RemovedRecords - old.RemovedRecords)
-	if w.throttle != nil {
-		w.throttle.Take(now, s.ReadBytes+s.WrittenBytes-old.ReadBytes-old.WrittenBytes)
-	}
+	w.throttle.Take(now, s.ReadBytes+s.WrittenBytes-old.ReadBytes-old.WrittenBytes)
 }
 
 func (w *worker) finish(now mem.Now) {

@@ -22,13 +22,12 @@ import (
 
 // A Broker is the console's read-only view of a broker.
 type Broker struct {
-	Node       wire.NodeID
-	Cluster    wire.UUID
-	StartTook  time.Duration
-	Records    string // the http-records setting
-	Profiles   bool   // serve /debug/pprof/
-	Watermarks admission.Watermarks
-	ScrubRate  int64
+	Node      wire.NodeID
+	Cluster   wire.UUID
+	StartTook time.Duration
+	Records   string // the http-records setting
+	Profiles  bool   // serve /debug/pprof/
+	ScrubRate func() int64
 
 	Member *node.Node
 	Topics *admin.Topics

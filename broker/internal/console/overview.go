@@ -141,7 +141,7 @@ func (b *Broker) overview(q *Query) (any, error) {
 
 func usages(b *Broker) []usage {
 	return []usage{
-		{"connections", "", float64(b.Server.Stats().Conns), float64(b.Server.MaxConns)},
+		{"connections", "", float64(b.Server.Stats().Conns), float64(b.Data.Admission.Defaults().MaxConnections)},
 		{"request memory", "bytes", float64(b.Server.Budget.Used()), float64(b.Server.Budget.Max())},
 		{"file descriptors", "", metrics.OpenFiles(), metrics.MaxFiles()},
 		{"waiting fetches", "", float64(b.Data.Delayed()), float64(b.Data.MaxDelayed)},
@@ -170,7 +170,8 @@ func (b *Broker) directories() (all []directory) {
 			all = append(all, directory{Path: path, Error: dir.Err.Error()})
 			continue
 		}
-		s := directory{Path: path, Partitions: b.Data.Image().Hosted(d.ID()), Start: d.Start().Number, Clean: d.Start().Clean, Warn: b.Watermarks.Warn, Refuse: b.Watermarks.Refuse}
+		marks := b.Data.Admission.Defaults().Watermarks
+		s := directory{Path: path, Partitions: b.Data.Image().Hosted(d.ID()), Start: d.Start().Number, Clean: d.Start().Clean, Warn: marks.Warn, Refuse: marks.Refuse}
 		if err := d.Failed(); err != nil {
 			s.Error = err.Error() // a failed disk might hang if queried
 		} else if total, free, err := d.FS().Space(path); err == nil {

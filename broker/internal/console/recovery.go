@@ -127,7 +127,7 @@ type scrubReport struct {
 func (b *Broker) scrubs() []scrubReport {
 	all := []scrubReport{}
 	for _, d := range b.Set.DirStats() {
-		all = append(all, scrubReport{Dir: d.Dir.Path(), Rate: b.ScrubRate, Began: d.Scrub.Began, Ended: d.Scrub.Ended,
+		all = append(all, scrubReport{Dir: d.Dir.Path(), Rate: b.ScrubRate(), Began: d.Scrub.Began, Ended: d.Scrub.Ended,
 			Read: d.Scrub.Bytes, Passes: d.ScrubPasses, Unreadable: d.ScrubFailed})
 	}
 	return all

@@ -75,7 +75,8 @@ func (f *Fetch) verifySpans() bool {
 			continue
 		}
 		if f.Caller != nil && d.Sleep != nil {
-			d.Sleep(f.diskOf(s).throttle.delay(s.Len, d.Stats().Batches, d.Now()))
+			t := f.diskOf(s).throttle
+			t.pause(t.delay(s.Len, d.Stats().Batches, d.Now()), d.Sleep)
 		}
 		if err := s.Check(); errors.Is(err, wire.CodeCorrupt) {
 			return false
@@ -131,6 +132,9 @@ func (f *Fetch) commit() {
 		total += bytes
 		d.count.fetchedRecords.Add(int64(f.Results[s.index].Next - f.Positions[s.index].Offset))
 		s.quota.Charge(now, bytes, 1)
+		if f.Caller != nil {
+			d.Fetched.add(wire.PartitionID{Topic: s.topic.ID, Partition: f.Positions[s.index].Partition}, bytes)
+		}
 		d.NoteAccess(f.Caller, wire.OpRead, s.topic, bytes)
 		if f.Timed && s.Appended > 0 {
 			d.delivery.of(s.topic).Record(time.Duration(now.Wall-s.Appended) * time.Millisecond)

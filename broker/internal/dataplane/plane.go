@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/admission"
@@ -40,6 +41,7 @@ type Config struct {
 // The exported fields must not change once it serves requests.
 type Plane struct {
 	Config
+	Fetched FetchMeter
 	// Trimmed, if set before the broker serves, is told of a client's trim before the response.
 	Trimmed func(id wire.PartitionID, before wire.Offset, done func())
 	// CheckTrim, likewise, returns why a partition cannot be trimmed now.
@@ -54,12 +56,13 @@ type Plane struct {
 	// Remote serves offsets that are no longer on the local disk. It may be nil.
 	Remote Remote
 
-	cpu        *work.Queue
-	validators *work.Queue
-	watches    *mem.Budget // of all fetch sessions
-	disks      perdir.Map[*disk]
-	shards     []shard
-	count      struct {
+	cpu         *work.Queue
+	validators  *work.Queue
+	watches     *mem.Budget // of all fetch sessions
+	disks       perdir.Map[*disk]
+	catchUpRate atomic.Int64 // the CatchUpRate in force
+	shards      []shard
+	count       struct {
 		batches, bytes, records, fetched, fetchedRecords mem.Counter
 		referred, sentBack, followerBytes                mem.Counter
 	}
@@ -100,6 +103,7 @@ func New(c Config) *Plane {
 	}
 	d.cpu = c.Work.NewQueue("a worker", c.Parallelism, maxJobs)
 	d.validators = c.Work.NewQueue("a validator", c.Parallelism, maxValidations)
+	d.SetCatchUpRate(c.CatchUpRate)
 	d.watches = mem.NewBudget(maxWatches)
 	for _, dir := range c.Dirs {
 		d.AddDir(dir)
@@ -109,7 +113,7 @@ func New(c Config) *Plane {
 
 // AddDir adds a data directory to those of the Config. Calls must not overlap.
 func (d *Plane) AddDir(dir *storage.Dir) {
-	d.disks.Add(dir, &disk{d.Work.NewDetachedQueue("a disk read", d.IOWorkers, maxJobs), newThrottle(d.CatchUpRate)})
+	d.disks.Add(dir, &disk{d.Work.NewDetachedQueue("a disk read", d.IOWorkers, maxJobs), newThrottle(d.catchUpRate.Load())})
 }
 
 // CPU returns the queue for work such as decompression.

@@ -4,13 +4,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/internal/ratelimit"
 	"github.com/teralog/teralog/mem"
 )
 
-// A throttle limits consumers' reads from one disk while clients produce. The
-// nil throttle is unlimited.
+// A throttle limits consumers' reads from one disk while clients produce.
 type throttle struct {
-	bucket     *mem.Bucket
+	bucket     ratelimit.Limiter
 	produced   atomic.Int64 // the broker's batch count at the last read
 	producedAt atomic.Int64 // monotonic time at which that count last changed
 }
@@ -25,18 +25,35 @@ const (
 )
 
 func newThrottle(bytesPerSecond int64) *throttle {
-	if bytesPerSecond == 0 {
-		return nil
-	}
-	t := &throttle{bucket: mem.NewBucket(bytesPerSecond, max(minBurstBytes, bytesPerSecond/burstsPerSecond))}
+	t := new(throttle)
+	t.setRate(bytesPerSecond)
 	t.producedAt.Store(-int64(producerIdle) - 1)
 	return t
+}
+
+func (t *throttle) setRate(bytesPerSecond int64) {
+	t.bucket.Set(bytesPerSecond, max(minBurstBytes, bytesPerSecond/burstsPerSecond))
+}
+
+// pause sleeps for wait, or until soon after the rate has changed.
+func (t *throttle) pause(wait time.Duration, sleep func(time.Duration)) {
+	for rate := t.bucket.Rate(); wait > 0 && rate == t.bucket.Rate(); wait -= time.Second {
+		sleep(min(wait, time.Second))
+	}
+}
+
+// SetCatchUpRate changes Config.CatchUpRate.
+func (d *Plane) SetCatchUpRate(bytesPerSecond int64) {
+	d.catchUpRate.Store(bytesPerSecond)
+	for _, disk := range d.disks.Values() {
+		disk.throttle.setRate(bytesPerSecond)
+	}
 }
 
 // delay charges a read and returns how long it must wait. produced is the
 // broker's total of produced batches.
 func (t *throttle) delay(bytes, produced int64, now mem.Now) time.Duration {
-	if t == nil {
+	if t.bucket.Rate() == 0 {
 		return 0
 	}
 	if t.produced.Swap(produced) != produced {

@@ -46,3 +46,15 @@ func TestThrottleMakesUp(t *testing.T) {
 		}
 	}
 }
+
+func TestNewRateEndsAPause(t *testing.T) {
+	l, slept := newThrottle(1), time.Duration(0)
+	l.pause(time.Hour, func(d time.Duration) {
+		if slept += d; slept == time.Minute {
+			l.setRate(0)
+		}
+	})
+	if slept != time.Minute {
+		t.Errorf("slept %v", slept)
+	}
+}

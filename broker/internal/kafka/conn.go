@@ -97,9 +97,10 @@ func (s *Server) newConn(socket net.Conn) (*conn, error) {
 	if err := s.Image().Require(coord.Level2, "the Kafka listener"); err != nil {
 		return nil, fmt.Errorf("%w: %w", errProtocol, err)
 	}
+	login := s.Logins.Accept(admission.DefaultTenant, socket.RemoteAddr().String(), state, func() { transport.Close() })
+	login.Introduce("kafka", "", "")
 	return &conn{
-		Server: s, socket: socket, reader: bufio.NewReader(socket), files: newFileSender(socket),
-		login:    s.Logins.Accept(admission.DefaultTenant, socket.RemoteAddr().String(), state, func() { transport.Close() }),
+		Server: s, socket: socket, reader: bufio.NewReader(socket), files: newFileSender(socket), login: login,
 		produces: make(chan *produce, maxPipelined), untimed: firstTimed(),
 		fetches: fetchsession.Session{Data: s.Data, Budget: s.sessions},
 	}, nil

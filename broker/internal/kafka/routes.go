@@ -98,6 +98,7 @@ func handle[Request, Response any](f func(*conn, *Request) *Response) *route {
 
 func (c *conn) apiVersions(req *protocol.APIVersionsRequest) *protocol.APIVersionsResponse {
 	c.software = strings.TrimSpace(fmt.Sprintf("%.64s %.32s", req.Software, req.SoftwareVersion))
+	c.login.Introduce("kafka", c.software, c.header.ClientID)
 	resp := new(protocol.APIVersionsResponse)
 	for _, key := range slices.Sorted(maps.Keys(c.routes)) {
 		api := protocol.APIs[key]

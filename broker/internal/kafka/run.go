@@ -72,7 +72,7 @@ func (s *Server) serveConn(socket net.Conn) {
 func (s *Server) register() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.draining.Err() != nil || s.MaxConnections > 0 && s.stats.connections.Load() >= int64(s.MaxConnections) {
+	if limit := s.Admission.Defaults().MaxConnections; s.draining.Err() != nil || limit > 0 && s.stats.connections.Load() >= int64(limit) {
 		return false
 	}
 	s.stats.connections.Add(1)

@@ -26,8 +26,8 @@ func (s *Server) beginLogin(socket net.Conn) (end func(), ok bool) {
 		return func() {}, true
 	}
 	limit := maxPendingLogins
-	if s.MaxConnections > 0 {
-		limit = min(limit, max(s.MaxConnections/2, 4))
+	if all := s.Admission.Defaults().MaxConnections; all > 0 {
+		limit = min(limit, max(all/2, 4))
 	}
 	source := auth.Source(socket.RemoteAddr().String())
 	s.mu.Lock()

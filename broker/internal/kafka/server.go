@@ -55,7 +55,6 @@ type Config struct {
 
 	AutoCreate        bool  // Metadata requests may create topics
 	DefaultPartitions int32 // of topics created without a count
-	MaxConnections    int   // 0: unlimited
 	MaxInFlightBytes  int64 // of one connection's unanswered produce requests
 	GroupRetention    time.Duration
 	IdleTimeout       time.Duration

@@ -108,7 +108,7 @@ func staticConfigs(c *conn) (entries []protocol.ConfigEntry) {
 		"log.dirs":                                 strings.Join(dirs, ","),
 		"log.retention.hours":                      int32(7 * 24), // as in Kafka, log.retention.ms takes precedence
 		"log.roll.hours":                           int32(7 * 24),
-		"max.connections":                          int32(cmp.Or(c.MaxConnections, math.MaxInt32)),
+		"max.connections":                          int32(cmp.Or(c.Admission.Defaults().MaxConnections, math.MaxInt32)),
 		"node.id":                                  int32(c.Node),
 		"num.partitions":                           c.DefaultPartitions,
 		"offsets.retention.minutes":                int32(c.GroupRetention / time.Minute),

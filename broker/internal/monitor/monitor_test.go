@@ -40,7 +40,7 @@ func TestReadiness(t *testing.T) {
 
 func TestDiskAtItsWatermarkIsUnwritable(t *testing.T) {
 	h := nodetest.New(t)
-	m := &Isolation{Node: h.Node, Admission: h.NewPlane(admission.Config{Watermarks: admission.Watermarks{Warn: 80, Refuse: 90, Protect: 100}}).Admission}
+	m := &Isolation{Node: h.Node, Admission: h.NewPlane(admission.Config{Defaults: admission.Defaults{Watermarks: admission.Watermarks{Warn: 80, Refuse: 90, Protect: 100}}}).Admission}
 	total, free, err := h.FS.Space("b")
 	h.Must(err)
 	for _, c := range []struct{ percent, unwritable int }{{85, 0}, {95, 1}, {50, 0}} {

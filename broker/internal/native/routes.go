@@ -57,6 +57,7 @@ func (s *Server) clientHandlers() node.Handlers {
 		wire.APIRestoreTopic:   handle(s, s.Logs.RestoreTopic),
 		wire.APISkipDamage:     handle(s, s.Damage.Skip),
 		wire.APIBackup:         handle(s, s.Backups.Serve),
+		wire.APIManage:         handle(s, clientActions(&s.Config).serve),
 
 		wire.APIDescribeCluster: handle(s, s.Cluster.DescribeCluster),
 		wire.APIListPartitions:  handle(s, s.Cluster.ListPartitions),
@@ -101,6 +102,7 @@ func (s *Server) PeerHandlers() node.Handlers {
 		wire.APICompact:         handlePeer(s.Logs.CompactFollower),
 		wire.APIPurge:           handlePeer(s.Logs.PurgeReplica),
 		wire.APIBackup:          handlePeer(s.Backups.ServePeer),
+		wire.APIManage:          handlePeer(asBroker(peerActions(&s.Config).serve)),
 		wire.APIDescribeMirrors: handlePeer(mirrors.describeLocal),
 		wire.APIReadAudit:       s.flushAudit,
 

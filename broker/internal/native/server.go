@@ -8,15 +8,18 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/access"
+	"github.com/teralog/teralog/broker/internal/activity"
 	"github.com/teralog/teralog/broker/internal/admin"
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/auth"
 	"github.com/teralog/teralog/broker/internal/backup"
+	"github.com/teralog/teralog/broker/internal/clusterfile"
 	"github.com/teralog/teralog/broker/internal/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/broker/internal/mirror"
 	"github.com/teralog/teralog/broker/internal/node"
+	"github.com/teralog/teralog/broker/internal/overrides"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -42,6 +45,10 @@ type Config struct {
 	Cluster *admin.Service
 	Logs    *admin.Logs
 	Local   *admin.Local
+
+	Activity  *activity.Service
+	Overrides *overrides.Service
+	Files     *clusterfile.Service
 }
 
 // A Server is a broker's native listener. It is safe for concurrent use.

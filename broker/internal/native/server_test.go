@@ -92,7 +92,7 @@ func TestFetchHasTheRightsOfItsListener(t *testing.T) {
 }
 
 func TestDeniedRequestsUseUpTheQuota(t *testing.T) {
-	r := newRig(t, admission.Config{Connection: admission.Rates{Requests: 1}})
+	r := newRig(t, admission.Config{Defaults: admission.Defaults{Connection: admission.Rates{Requests: 1}}})
 	who := r.s.Admission.NewCaller(admission.DefaultTenant, "", false)
 	who.Guard = r.s.Security
 	r.s.socketless.caller.Store(who)

@@ -14,7 +14,6 @@ import (
 type session struct {
 	tenant  string                           // of its listener; empty for the main ones
 	login   *auth.Conn                       // set at Hello
-	client  string                           // likewise
 	caller  atomic.Pointer[admission.Caller] // of the latest request
 	stream  dataplane.Stream                 // keeps its produce requests in order
 	fetches *dataplane.Session               // used only by the reader
@@ -48,8 +47,8 @@ func (s *Server) greet(c *wire.Call) (err error) {
 		return err
 	}
 	conn := s.session(c)
-	conn.client = hello.Client
 	conn.login = s.Logins.Accept(cmp.Or(conn.tenant, admission.DefaultTenant), c.Remote(), c.TLS(), c.Closer())
+	conn.login.Introduce("native", hello.Software, hello.Client)
 	if !s.Logins.Required {
 		_, err = conn.login.Caller() // applies the connection quota
 	}
@@ -83,7 +82,6 @@ func (s *Server) identify(c *wire.Call) (*admission.Caller, error) {
 	}
 	who, err := conn.login.Caller()
 	if err == nil && conn.caller.Load() != who {
-		who.SetClient(conn.client)
 		conn.caller.Store(who)
 	}
 	return who, err

@@ -37,6 +37,7 @@ type Config struct {
 type Service struct {
 	Config
 	workers  perdir.Map[*worker]
+	rate     atomic.Int64 // the Rate in force
 	rewrites atomic.Int64
 
 	mu        sync.Mutex
@@ -57,6 +58,7 @@ type target struct {
 // New starts a service on c.Work.
 func New(c Config) *Service {
 	s := &Service{Config: c, unsaved: map[wire.PartitionID]wire.Offset{}, targets: map[wire.PartitionID]target{}}
+	s.SetRate(c.Rate)
 	s.nextRound = c.Now().Mono + min(c.Interval, 10*time.Second) // a restart must not postpone it
 	for _, dir := range c.Dirs {
 		s.AddDir(dir)
@@ -64,6 +66,9 @@ func New(c Config) *Service {
 	c.Work.Every(c.Work.NewQueue("a round of purges", 1, 1), time.Second, s.tick)
 	return s
 }
+
+// SetRate changes Config.Rate, also for work in progress.
+func (s *Service) SetRate(rate int64) { s.rate.Store(rate) }
 
 // AddDir adds a data directory to those of the Config. Calls must not overlap.
 func (s *Service) AddDir(dir *storage.Dir) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/internal/ratelimit"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
@@ -27,7 +28,7 @@ type worker struct {
 	*Service
 	dir      *storage.Dir
 	task     *work.Task
-	throttle *mem.Bucket // nil: unlimited
+	throttle ratelimit.Limiter
 	lent     atomic.Bool // the log's owner has the fields below; otherwise the task has
 	closed   atomic.Bool
 	running  sync.Mutex
@@ -42,9 +43,6 @@ type worker struct {
 
 func newWorker(s *Service, dir *storage.Dir) *worker {
 	w := &worker{Service: s, dir: dir}
-	if s.Rate > 0 {
-		w.throttle = mem.NewBucket(s.Rate, max(s.Rate/10, 2*stepBytes))
-	}
 	w.task = s.Work.NewDetachedQueue("a purge", 1, 1).NewTask(w.run)
 	return w
 }
@@ -52,14 +50,16 @@ func newWorker(s *Service, dir *storage.Dir) *worker {
 func (w *worker) run() {
 	w.running.Lock()
 	defer w.running.Unlock()
+	rate := w.rate.Load()
+	w.throttle.Set(rate, max(rate/10, 2*stepBytes))
 	switch now := w.Now(); {
 	case w.lent.Load() || w.closed.Load():
 	case w.p == nil:
 		w.begin(now.Mono)
 	case w.purge == nil || w.ended || w.err != nil:
 		w.finish(now.Mono)
-	case w.throttle != nil && w.throttle.Wait(now) > 0:
-		w.task.WakeAt(now.Mono + w.throttle.Wait(now))
+	case w.throttle.Wait(now) > 0:
+		w.task.WakeAt(now.Mono + w.throttle.Pause(now))
 	default:
 		w.step(now)
 	}
@@ -109,9 +109,7 @@ func (w *worker) asOwner(f func(*storage.Log) error) {
 func (w *worker) step(now mem.Now) {
 	ready, err := false, errPanic
 	w.Work.Guard("a purge", func() { ready, err = w.purge.Step(stepBytes) })
-	if w.throttle != nil {
-		w.throttle.Take(now, 2*stepBytes)
-	}
+	w.throttle.Take(now, 2*stepBytes)
 	if w.ended = ready || err != nil; !w.ended {
 		w.task.Wake()
 		return

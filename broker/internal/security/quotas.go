@@ -29,23 +29,29 @@ func (s *Service) SetQuota(who *admission.Caller, req *wire.SetQuotaRequest, rep
 			done(nil)
 			return
 		}
-		key := admission.QuotaKey(req.Quota.Scope, req.Quota.Name)
-		item, exists := image.Get(admission.QuotaTable, key)
-		q := merge(admission.DecodeQuota(item), req.Quota)
-		err := checkQuota(q)
-		if err == nil && !exists {
-			err = checkCapacity(image, admission.QuotaTable, 1)
-		}
+		q, op, err := quotaOp(image, req.Quota)
 		if err != nil {
 			done(err)
 			return
 		}
-		op := coord.Op{Table: admission.QuotaTable, Key: key, Expect: cmp.Or(item.Version, coord.Absent), Value: admission.EncodeQuota(q), Delete: q == wire.Quota{Scope: q.Scope, Name: q.Name}}
 		s.Publish(s.Trail.Wrap(who, coord.Put{Request: req.Request, Ops: []coord.Op{op}}, wire.AuditRecord{
 			Action: "quota.set", ResourceType: string(q.Scope), Resource: q.Name,
 			Detail: fmt.Sprintf("bytes=%d requests=%d connections=%d partitions=%d", q.Bytes, q.Requests, q.Connections, q.Partitions),
 		}), done)
 	})
+}
+
+// quotaOp validates a change, and returns the resulting quota and its write.
+func quotaOp(image *coord.Image, change wire.Quota) (q wire.Quota, op coord.Op, err error) {
+	key := admission.QuotaKey(change.Scope, change.Name)
+	item, exists := image.Get(admission.QuotaTable, key)
+	q = merge(admission.DecodeQuota(item), change)
+	if err = checkQuota(q); err == nil && !exists {
+		err = checkCapacity(image, admission.QuotaTable, 1)
+	}
+	op = coord.Op{Table: admission.QuotaTable, Key: key, Expect: cmp.Or(item.Version, coord.Absent), Value: admission.EncodeQuota(q)}
+	op.Delete = q == wire.Quota{Scope: q.Scope, Name: q.Name}
+	return q, op, err
 }
 
 func merge(old, q wire.Quota) wire.Quota {

@@ -40,9 +40,6 @@ func (c *Checkpointer) Probe(ctx context.Context) error {
 
 // Run scrubs until ctx, the runtime or the directory ends.
 func (s *Scrubber) Run(ctx context.Context) {
-	if s.throttle == nil {
-		return
-	}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {

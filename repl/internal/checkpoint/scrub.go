@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/internal/ratelimit"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/storage"
@@ -26,10 +27,12 @@ const (
 type Scrubber struct {
 	config Config
 
+	throttle ratelimit.Limiter // without a rate, scrubbing is off
+
 	// Owned by the goroutine that calls Step.
-	throttle *mem.Bucket       // nil: scrubbing is off
-	mark     storage.ScrubMark // the position
-	savedAt  time.Duration     // when mark was last saved
+	mark    storage.ScrubMark // the position
+	loaded  bool              // mark was read from the directory
+	savedAt time.Duration     // when mark was last saved
 
 	// For Stats.
 	published atomic.Pointer[storage.ScrubMark] // a copy of mark; nil before the first step
@@ -40,11 +43,12 @@ type Scrubber struct {
 // NewScrubber returns a scrubber that continues at the directory's saved position.
 func NewScrubber(c Config) *Scrubber {
 	s := &Scrubber{config: c}
-	if c.ScrubRate > 0 {
-		s.throttle = mem.NewBucket(c.ScrubRate, scrubBytes)
-	}
+	s.SetRate(c.ScrubRate)
 	return s
 }
+
+// SetRate changes the bytes per second; 0 suspends scrubbing. Any goroutine may call it.
+func (s *Scrubber) SetRate(rate int64) { s.throttle.Set(rate, scrubBytes) }
 
 // Stats returns the position, the finished passes and the failed reads. Any
 // goroutine may call it.
@@ -57,7 +61,11 @@ func (s *Scrubber) Stats() (mark storage.ScrubMark, passes, failed int64) {
 
 // Step verifies one chunk if one is due, and returns when to call it again.
 func (s *Scrubber) Step(now mem.Now) (next time.Duration) {
-	if s.published.Load() == nil {
+	if s.throttle.Rate() == 0 {
+		return now.Mono + scrubIdle
+	}
+	if !s.loaded {
+		s.loaded = true
 		s.mark, s.savedAt = s.config.Disk.Dir().ScrubMark(), now.Mono
 	}
 	defer func() {
@@ -67,7 +75,7 @@ func (s *Scrubber) Step(now mem.Now) (next time.Duration) {
 	if !s.ensurePass(now) {
 		return now.Mono + scrubIdle
 	}
-	if wait := s.throttle.Wait(now); wait > 0 {
+	if wait := s.throttle.Pause(now); wait > 0 {
 		return now.Mono + wait
 	}
 	for range maxScrubVisits {
@@ -87,7 +95,7 @@ func (s *Scrubber) Step(now mem.Now) (next time.Duration) {
 		s.savedAt = now.Mono
 		s.Save()
 	}
-	return now.Mono + s.throttle.Wait(now)
+	return now.Mono + s.throttle.Pause(now)
 }
 
 // ensurePass starts a pass if one is due, and reports whether one is in progress.
@@ -153,7 +161,7 @@ func (s *Scrubber) read(l *Log) (n int64) {
 
 // Save stores the position. If that fails, the next start only repeats some reads.
 func (s *Scrubber) Save() {
-	if s.config.Disk.Err() == nil {
+	if s.config.Disk.Err() == nil && s.loaded {
 		s.config.Disk.Dir().SaveScrubMark(s.mark)
 	}
 }

@@ -54,7 +54,7 @@ func (w *audits) check() {
 		if err := errors.Join(chain.Next(bytes.TrimSpace(line)), json.Unmarshal(line, &r)); err != nil {
 			w.c.Violate("audit trail: %v", err)
 		}
-		if r.Action != "quota.set" {
+		if r.Action != "quota.set" || r.ResourceType != string(wire.QuotaUser) { // clusterFiles sets the other kinds
 			continue
 		}
 		if r.Resource != fmt.Sprint("user", seen) {

@@ -48,6 +48,7 @@ func workloads() []workloadKind {
 		{"mirroring", 8, newMirroring},
 		{"operator", 2, newOperator},
 		{"delay topics", 5, newDelayTopics},
+		{"cluster files", 8, newClusterFiles},
 	}
 }
 

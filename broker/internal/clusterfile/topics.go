@@ -1,0 +1,194 @@
+package clusterfile
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/manageapi"
+	"github.com/teralog/teralog/wire"
+)
+
+// derived reports whether the cluster creates t by itself. Such topics are neither
+// exported nor pruned.
+func derived(image *coord.Image, t *coord.Topic) bool {
+	source, invalid := strings.CutSuffix(t.Name, coord.InvalidDelaysSuffix)
+	if s := image.Topic(source); invalid && s != nil && s.Config.DelayTarget != "" {
+		return true
+	}
+	return wire.IsRetryTopic(t.Name) || wire.IsDeadLetterTopic(t.Name) || t.Config.Mirror == coord.MirrorTarget || t.Config.Mirror == coord.MirrorRestoring
+}
+
+// replicas returns the replication factor that t has once its moves have ended.
+func replicas(t *coord.Topic) int {
+	fewest := coord.MaxReplicas
+	for _, p := range t.States {
+		fewest = min(fewest, len(p.Assigned()))
+	}
+	return fewest
+}
+
+func ownSettings(t *coord.Topic) []wire.Setting {
+	return kafkaconfig.Without(coord.CanonicalSettings(t.Overrides()), coord.KeyMirrorRole)
+}
+
+func (s *section) withSettings(settings []wire.Setting) *section {
+	for _, kv := range settings {
+		s.add(kv.Key, kv.Value)
+	}
+	return s
+}
+
+func exportDefaults(image *coord.Image) (all []*section) {
+	if defaults := image.TopicDefaults(); len(defaults) > 0 {
+		all = append(all, (&section{kind: "defaults"}).withSettings(defaults))
+	}
+	return all
+}
+
+func exportTopics(image *coord.Image) (all []*section) {
+	for _, t := range image.Topics() {
+		if !derived(image, t) {
+			s := &section{kind: "topic", names: []string{t.Name}}
+			s.add("partitions", strconv.Itoa(len(t.States)))
+			s.add("replicas", strconv.Itoa(replicas(t)))
+			all = append(all, s.withSettings(ownSettings(t)))
+		}
+	}
+	return all
+}
+
+// A settingsDiff leads from stored settings to those of a section.
+type settingsDiff struct {
+	set          []wire.Setting
+	unset        []string
+	sets, unsets []manageapi.Change
+	lines        map[string]int // by native key
+}
+
+func (p *planner) diffSettings(s *section, entries []entry, stored []wire.Setting) settingsDiff {
+	d, old := settingsDiff{lines: map[string]int{}}, map[string]string{}
+	for _, kv := range stored {
+		old[kafkaconfig.NativeKey(kv.Key)] = join([]string{kv.Value})
+	}
+	for _, e := range entries {
+		kv := coord.CanonicalSettings([]wire.Setting{{Key: e.key, Value: e.value()}})[0]
+		key := kafkaconfig.NativeKey(kv.Key)
+		if key == coord.KeyMirrorRole {
+			p.note(e.line, errors.New(key+" is set only by the mirror and backup commands"))
+		} else if p.once(e, d.lines[key]) && !slices.Contains(stored, kv) && !dropped(p.image, kv) {
+			d.set = append(d.set, kv)
+			d.sets = append(d.sets, s.change(e.line, "alter", "%s: %s -> %s", kv.Key, cmp.Or(old[key], "(default)"), join([]string{kv.Value})))
+		}
+		d.lines[key] = cmp.Or(d.lines[key], e.line)
+	}
+	for _, kv := range stored {
+		// The brokers set the owner themselves.
+		if key := kafkaconfig.NativeKey(kv.Key); d.lines[key] == 0 && key != "owner" && p.removes() {
+			d.unset = append(d.unset, kv.Key)
+			d.unsets = append(d.unsets, s.change(s.line, "delete", "%s: %s -> (default)", kv.Key, old[key]))
+		}
+	}
+	return d
+}
+
+// dropped reports whether the controller would accept kv without storing it.
+func dropped(image *coord.Image, kv wire.Setting) bool {
+	return image.Level() < coord.MaxLevel && slices.ContainsFunc(coord.TopicSettings(), func(s coord.TopicSetting) bool {
+		return s.Level > image.Level() && kv == wire.Setting{Key: s.Key, Value: s.Default}
+	})
+}
+
+func planDefaults(p *planner, s *section) {
+	d := p.diffSettings(s, s.entries, p.image.TopicDefaults())
+	p.add(phaseDefaults, coord.AlterDefaults{Set: d.set, Unset: d.unset}, d.lines, append(d.sets, d.unsets...)...)
+}
+
+// A count is the value of partitions or replicas. It is zero if the section has none.
+type count struct{ n, line int }
+
+func (p *planner) readCount(c *count, e entry, most int) {
+	n, err := strconv.Atoi(e.value())
+	if err != nil || n < 1 || n > most {
+		p.note(e.line, fmt.Errorf("%s takes a number from 1 to %d, not %.40q", e.key, most, e.value()))
+	} else if p.once(e, c.line) {
+		*c = count{n, e.line}
+	}
+}
+
+func planTopic(p *planner, s *section) {
+	var partitions, factor count
+	var settings []entry
+	for _, e := range s.entries {
+		switch e.key {
+		case "partitions":
+			p.readCount(&partitions, e, coord.MaxTopicPartitions)
+		case "replicas", "replication.factor", "replication-factor":
+			p.readCount(&factor, e, coord.MaxReplicas)
+		default:
+			settings = append(settings, e)
+		}
+	}
+	name := s.names[0]
+	switch t := p.image.Topic(name); {
+	case !p.note(s.line, p.who.Authorize(wire.OpDescribeConfigs, wire.ResourceTopic, name)):
+	case t == nil:
+		p.createTopic(s, partitions, factor, p.diffSettings(s, settings, nil))
+	default:
+		p.alterTopic(s, t, partitions, factor, p.diffSettings(s, settings, ownSettings(t)))
+	}
+}
+
+func (p *planner) createTopic(s *section, partitions, factor count, d settingsDiff) {
+	cmd := coord.CreateTopic{Name: s.names[0], Partitions: int32(max(partitions.n, 1)), Replication: int16(factor.n), Settings: d.set}
+	detail := []string{fmt.Sprint("partitions=", cmd.Partitions)}
+	if factor.n > 0 {
+		detail = append(detail, fmt.Sprint("replicas=", factor.n))
+	}
+	for _, kv := range d.set {
+		detail = append(detail, kv.Key+"="+kv.Value)
+	}
+	d.lines["partitions"], d.lines["replication"] = partitions.line, factor.line
+	p.add(phaseCreate, cmd, d.lines, s.change(s.line, "create", "%s", join(detail)))
+}
+
+func (p *planner) alterTopic(s *section, t *coord.Topic, partitions, factor count, d settingsDiff) {
+	// One write keeps settings that depend on each other together, such as a cleanup
+	// policy and its retention. Only a change of the defaults must come in between.
+	if slices.ContainsFunc(p.steps, func(s step) bool { return s.phase == phaseDefaults }) {
+		p.add(phaseAlter, coord.AlterTopic{ID: t.ID, Set: d.set}, d.lines, d.sets...)
+		p.add(phaseRemove, coord.AlterTopic{ID: t.ID, Unset: d.unset}, d.lines, d.unsets...)
+	} else {
+		p.add(phaseAlter, coord.AlterTopic{ID: t.ID, Set: d.set, Unset: d.unset}, d.lines, append(d.sets, d.unsets...)...)
+	}
+	if old := replicas(t); factor.n != 0 && factor.n != old {
+		p.add(phaseAlter, coord.AlterTopic{ID: t.ID, Replication: int16(factor.n)}, nil, s.change(factor.line, "alter", "replicas: %d -> %d", old, factor.n))
+	}
+	if old := len(t.States); partitions.n > old {
+		p.add(phaseAlter, coord.AddPartitions{ID: t.ID, Total: int32(partitions.n)}, nil, s.change(partitions.line, "alter", "partitions: %d -> %d", old, partitions.n))
+	} else if partitions.n != 0 && partitions.n < old {
+		p.note(partitions.line, fmt.Errorf("topic %s has %d partitions, and a topic cannot shrink", t.Name, old))
+	}
+}
+
+// removeTopic spares undeliverable records also once their delay topic is gone.
+func removeTopic(p *planner, s *section) {
+	t := p.image.Topic(s.names[0])
+	if !strings.HasSuffix(t.Name, coord.InvalidDelaysSuffix) && p.who.May(wire.OpDescribe, wire.ResourceTopic, t.Name) && p.removes() {
+		p.add(phaseRemove, coord.DeleteTopic{ID: t.ID}, nil, s.change(0, "delete", "id %d, with all its records", t.ID))
+	}
+}
+
+// checkDelayTargets refuses a plan that leaves a delay topic without its target.
+func (p *planner) checkDelayTargets(after *coord.Image) {
+	for _, t := range after.Topics() {
+		if name := t.Config.DelayTarget; p.image.Topic(name) != nil && after.Topic(name) == nil {
+			p.note(0, fmt.Errorf("topic %s would be deleted, but it is the delay.target of %s", name, t.Name))
+		}
+	}
+}

@@ -1,0 +1,65 @@
+package security
+
+import (
+	"cmp"
+
+	"github.com/teralog/teralog/broker/internal/access"
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/audit"
+	"github.com/teralog/teralog/broker/internal/auth"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// A Preview tries a caller's changes on a private copy of the metadata. Each method
+// returns the error that the real change would give, or else advances Image.
+type Preview struct {
+	Who   *admission.Caller
+	Image *coord.Image
+	Now   mem.Now
+}
+
+// Command tries a metadata command.
+func (p *Preview) Command(cmd coord.Command) error {
+	cmd = keepOwner(p.Who, cmd)
+	if err := access.Needs(p.Image, audit.Principal(p.Who), cmd).Check(p.Who); err != nil {
+		return err
+	}
+	next, err := p.Image.Preview(cmd, p.Now)
+	if err = cmp.Or(err, Recheck(p.Image, audit.Broker, cmd)); err == nil {
+		p.Image = next
+	}
+	return err
+}
+
+// put tries a write unless its validation has failed.
+func (p *Preview) put(op coord.Op, invalid error) error {
+	if invalid != nil {
+		return invalid
+	}
+	return p.Command(coord.Put{Ops: []coord.Op{op}})
+}
+
+// User tries Service.AlterUser.
+func (p *Preview) User(req *wire.AlterUserRequest) error {
+	u := auth.User{Tenant: req.User.Tenant, Superuser: req.User.Superuser}
+	return p.put(coord.Op{Table: auth.UserTable, Key: req.User.Name, Value: u.Encode(), Delete: req.Action == wire.UserDelete}, checkUserRequest(p.Image, req))
+}
+
+// Quota tries Service.SetQuota.
+func (p *Preview) Quota(q wire.Quota) error {
+	_, op, err := quotaOp(p.Image, q)
+	return p.put(op, err)
+}
+
+// ClientQuota tries Service.SetClientQuotas.
+func (p *Preview) ClientQuota(q wire.ClientQuota) error {
+	return p.put(admission.ClientQuotaOp(q), cmp.Or(p.Image.Require(coord.Level3, "client quotas"), checkClientQuotas(p.Image, []wire.ClientQuota{q})))
+}
+
+// ACLs tries Service.AlterACLs. It does not advance Image.
+func (p *Preview) ACLs(add, remove []wire.ACL) error {
+	_, err := aclChanges(p.Image, add, remove)
+	return cmp.Or(p.Who.Authorize(wire.OpAlter, wire.ResourceCluster, ""), err)
+}

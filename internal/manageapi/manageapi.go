@@ -1,0 +1,145 @@
+// Package manageapi defines the JSON bodies of wire.ManageRequest and wire.ManageResponse.
+// Package client documents the fields that it passes on.
+package manageapi
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// The actions, with the types of their requests and responses.
+const (
+	Measure       = "measure"        // MeasureRequest, Activity
+	ListSettings  = "settings"       // an empty object, Settings
+	AlterSettings = "alter-settings" // AlterSettingsRequest, an empty object
+	Export        = "export"         // FileRequest, a string
+	Plan          = "plan"           // FileRequest, FileResult
+	Apply         = "apply"          // FileRequest, FileResult
+)
+
+// MaxFileBytes bounds a cluster file, so that it fits a request together with its approvals.
+const MaxFileBytes = 4 << 20
+
+// Request encodes a request.
+func Request(action string, body any) *wire.ManageRequest {
+	return &wire.ManageRequest{Action: action, Body: Response(body).Body}
+}
+
+// Response encodes a response.
+func Response(body any) *wire.ManageResponse {
+	text, err := json.Marshal(body)
+	if err != nil {
+		panic(fmt.Sprintf("BUG: encode %T: %v", body, err))
+	}
+	return &wire.ManageResponse{Body: string(text)}
+}
+
+// Decode reads a body into v.
+func Decode(body string, v any) error {
+	if err := json.Unmarshal([]byte(body), v); err != nil {
+		return wire.Errorf(wire.CodeInvalidRequest, "malformed body: %.200v", err)
+	}
+	return nil
+}
+
+// A MeasureRequest asks for the activity during the next window. Zero values are defaults.
+type MeasureRequest struct {
+	WindowMillis  int64  `json:"window_ms"`
+	Limit         int    `json:"limit"`
+	SortBy        string `json:"sort_by"`
+	Match         string `json:"match"`
+	PerConnection bool   `json:"per_connection"`
+}
+
+// Rates are per second.
+type Rates struct {
+	BytesIn  float64 `json:"bytes_in"`
+	BytesOut float64 `json:"bytes_out"`
+	Records  float64 `json:"records"`  // of topics and partitions
+	Requests float64 `json:"requests"` // of clients
+}
+
+// A LogRow is the traffic of a partition on its leader Node, or of a topic; then both are -1.
+type LogRow struct {
+	Topic     string      `json:"topic"`
+	Partition int32       `json:"partition"`
+	Node      wire.NodeID `json:"node"`
+	Rates
+}
+
+// An Identity is what the connections of one ClientRow have in common.
+type Identity struct {
+	User     string `json:"user"`
+	Client   string `json:"client"`
+	Address  string `json:"address"`
+	Protocol string `json:"protocol"`
+	Software string `json:"software"`
+	TLS      bool   `json:"tls"`
+}
+
+// A ClientRow is the traffic of one or more connections.
+type ClientRow struct {
+	Identity
+	Connections int           `json:"connections"`
+	Nodes       []wire.NodeID `json:"nodes"`
+	Rates
+}
+
+// Activity is the traffic of a broker or a cluster.
+type Activity struct {
+	Total       Rates         `json:"total"`
+	Connections int           `json:"connections"`
+	Topics      []LogRow      `json:"topics"`
+	Partitions  []LogRow      `json:"partitions"`
+	Clients     []ClientRow   `json:"clients"`
+	Missing     []wire.NodeID `json:"missing_nodes"`
+}
+
+// A Setting is a value in force on one broker.
+type Setting struct {
+	Node   wire.NodeID `json:"node"`
+	Name   string      `json:"name"`
+	Value  string      `json:"value"`
+	Source string      `json:"source"`
+}
+
+// Settings lists the settings that can change at run time.
+type Settings struct {
+	Settings []Setting     `json:"settings"`
+	Missing  []wire.NodeID `json:"missing_nodes"`
+}
+
+// An AlterSettingsRequest changes the overrides of one broker, or with Node 0 of all.
+type AlterSettingsRequest struct {
+	Node  wire.NodeID       `json:"node"`
+	Set   map[string]string `json:"set"`
+	Unset []string          `json:"unset"`
+}
+
+// A FileRequest carries a cluster file. Export uses Only alone.
+type FileRequest struct {
+	Name     string   `json:"name"`
+	Text     []byte   `json:"text"`
+	Only     []string `json:"only"`
+	Prune    bool     `json:"prune"`
+	Approved []byte   `json:"approved"` // for Apply: that of the last FileResult
+}
+
+// A Change is one difference between a file and the cluster.
+type Change struct {
+	Action string `json:"action"`
+	Kind   string `json:"kind"`
+	Name   string `json:"name"`
+	Detail string `json:"detail"`
+	Line   int    `json:"line"`
+}
+
+// A FileResult says what remains to be done. That of Apply lists no changes.
+type FileResult struct {
+	Changes   []Change `json:"changes"`
+	Unlisted  int      `json:"unlisted"`
+	Remaining int      `json:"remaining"`
+	Approved  []byte   `json:"approved"` // identifies the remaining changes
+}
