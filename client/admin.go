@@ -246,7 +246,7 @@ func (c *Client) onLeader(ctx context.Context, name string, partition int32, wan
 		if !ok {
 			return wire.Errorf(wire.CodeOffline, "%s/%d has no leader now", name, partition)
 		}
-		defer c.watch(ctx, addr, func(ctx context.Context) bool {
+		defer c.watch(ctx, addr, 0, func(ctx context.Context) bool {
 			return c.meta.poll(ctx, name) == nil && c.meta.cached(name).leader(partition) != t.leader(partition)
 		})()
 		conn, err := c.conns.get(ctx, addr)

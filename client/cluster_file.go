@@ -35,7 +35,7 @@ type FilePlan struct {
 
 // Export returns the text of the cluster's file; see ClusterFile.Only.
 func (o Operator) Export(ctx context.Context, only ...string) (text string, err error) {
-	err = o.manage(ctx, manageapi.Export, manageapi.FileRequest{Only: only}, &text)
+	err = o.manage(ctx, 0, manageapi.Export, manageapi.FileRequest{Only: only}, &text)
 	return text, err
 }
 
@@ -47,7 +47,7 @@ func (o Operator) Plan(ctx context.Context, f ClusterFile) (*FilePlan, error) {
 	}
 	var r manageapi.FileResult
 	p := &FilePlan{request: manageapi.FileRequest{Name: f.Name, Text: f.Text, Only: f.Only, Prune: f.Prune}}
-	if err := o.manage(ctx, manageapi.Plan, p.request, &r); err != nil {
+	if err := o.manage(ctx, 0, manageapi.Plan, p.request, &r); err != nil {
 		return nil, err
 	}
 	for _, c := range r.Changes {
@@ -63,7 +63,7 @@ func (o Operator) Plan(ctx context.Context, f ClusterFile) (*FilePlan, error) {
 func (o Operator) Apply(ctx context.Context, p *FilePlan, progress func(done int)) error {
 	for req, done := p.request, 0; len(req.Approved) > 0; {
 		var r manageapi.FileResult
-		if err := o.manage(ctx, manageapi.Apply, req, &r); err != nil {
+		if err := o.manage(ctx, manageapi.RoundTime, manageapi.Apply, req, &r); err != nil {
 			return fmt.Errorf("%d of %d changes are confirmed; apply the file again for the rest: %w", done, len(p.Changes), err)
 		}
 		if req.Approved, done = r.Approved, len(p.Changes)-r.Remaining; progress != nil && r.Remaining > 0 {

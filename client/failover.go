@@ -84,7 +84,7 @@ func (m *metadata) fetch(ctx context.Context, req *wire.MetadataRequest, rotate 
 		}
 		var addr string
 		resp, addr, err = hedge(ctx, addrs, func(ctx context.Context, addr string) (*wire.MetadataResponse, error) {
-			defer m.c.watch(ctx, addr, nil)()
+			defer m.c.watch(ctx, addr, 0, nil)()
 			r := new(wire.MetadataResponse)
 			if err := m.exchange(ctx, addr, req, r); err != nil {
 				return nil, err
@@ -161,10 +161,11 @@ func (m *metadata) checkIndex(r *wire.MetadataResponse) error {
 
 // watch guards an admin request to addr until stop is called. Once the response
 // is overdue it shows in LastError, and the connection is closed as soon as
-// replaced, which may be nil, reports that another broker has taken over.
-func (c *Client) watch(ctx context.Context, addr string, replaced func(context.Context) bool) (stop func()) {
+// replaced, which may be nil, reports that another broker has taken over. takes is
+// the time that the broker is meant to spend on it.
+func (c *Client) watch(ctx context.Context, addr string, takes time.Duration, replaced func(context.Context) bool) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	timer := time.AfterFunc(retry.OverdueAfter, func() {
+	timer := time.AfterFunc(takes+retry.OverdueAfter, func() {
 		cause := c.noResponse(addr)
 		c.causes.set(&cause, cause)
 		defer c.causes.set(&cause, nil)

@@ -250,7 +250,7 @@ func (m *metadata) try(ctx context.Context, f func(ctx context.Context, addr str
 
 // askAt is exchange, abandoned if the cluster fences the broker meanwhile.
 func (m *metadata) askAt(ctx context.Context, addr string, req, resp wire.Message) error {
-	defer m.c.watch(ctx, addr, func(ctx context.Context) bool { return m.fenced(ctx, addr) })()
+	defer m.c.watch(ctx, addr, 0, func(ctx context.Context) bool { return m.fenced(ctx, addr) })()
 	return m.exchange(ctx, addr, req, resp)
 }
 

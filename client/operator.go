@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"time"
 
 	"github.com/teralog/teralog/internal/manageapi"
 	"github.com/teralog/teralog/wire"
@@ -63,7 +64,7 @@ type BrokerSetting struct {
 // brokers that did not respond.
 func (o Operator) BrokerSettings(ctx context.Context) (settings []BrokerSetting, missing []wire.NodeID, err error) {
 	var resp manageapi.Settings
-	err = o.manage(ctx, manageapi.ListSettings, struct{}{}, &resp)
+	err = o.manage(ctx, 0, manageapi.ListSettings, struct{}{}, &resp)
 	for _, s := range resp.Settings {
 		settings = append(settings, BrokerSetting(s))
 	}
@@ -76,9 +77,16 @@ func (o Operator) AlterBrokerSettings(ctx context.Context, node wire.NodeID, set
 	return o.c.alter(ctx, manageapi.Request(manageapi.AlterSettings, manageapi.AlterSettingsRequest{Node: node, Set: set, Unset: unset}))
 }
 
-func (o Operator) manage(ctx context.Context, action string, body, result any) error {
-	var resp wire.ManageResponse
-	if err := o.c.administer(ctx, manageapi.Request(action, body), &resp); err != nil {
+// manage sends any broker a request that is meant to take it some time.
+func (o Operator) manage(ctx context.Context, takes time.Duration, action string, body, result any) error {
+	ctx, cancel := o.c.boundedBy(ctx, o.c.o.RequestTimeout+2*takes) // an attempt gets half
+	defer cancel()
+	req, resp := manageapi.Request(action, body), new(wire.ManageResponse)
+	err := o.c.meta.try(ctx, func(ctx context.Context, addr string) error {
+		defer o.c.watch(ctx, addr, takes, func(ctx context.Context) bool { return o.c.meta.fenced(ctx, addr) })()
+		return o.c.meta.exchange(ctx, addr, req, resp)
+	})
+	if err != nil {
 		return err
 	}
 	return manageapi.Decode(resp.Body, result)

@@ -60,7 +60,7 @@ type ClientTraffic struct {
 
 // Traffic measures the whole cluster, and returns when the window has passed.
 func (o Operator) Traffic(ctx context.Context, options TrafficOptions) (a Traffic, err error) {
-	err = o.manage(ctx, manageapi.Measure, manageapi.MeasureRequest{
+	err = o.manage(ctx, min(max(options.Window, time.Second), time.Minute), manageapi.Measure, manageapi.MeasureRequest{
 		WindowMillis: options.Window.Milliseconds(), Limit: options.Limit, SortBy: options.SortBy, Match: options.Match, PerConnection: options.PerConnection,
 	}, &a)
 	return a, err

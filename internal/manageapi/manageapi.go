@@ -5,6 +5,7 @@ package manageapi
 import (
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/teralog/teralog/wire"
 )
@@ -21,6 +22,9 @@ const (
 
 // MaxFileBytes bounds a cluster file, so that it fits a request together with its approvals.
 const MaxFileBytes = 4 << 20
+
+// RoundTime is how long one Apply starts new changes. Then it reports its progress.
+const RoundTime = 2 * time.Second
 
 // Request encodes a request.
 func Request(action string, body any) *wire.ManageRequest {

@@ -14,12 +14,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-const (
-	// roundTime is how long one request starts new steps. Then it reports its progress.
-	roundTime = 2 * time.Second
-	// maxChanges keeps a plan within one response.
-	maxChanges = 20_000
-)
+// maxChanges keeps a plan within one response.
+const maxChanges = 20_000
 
 // A Service serves cluster files. Its methods are safe for concurrent use and never block.
 type Service struct {
@@ -104,7 +100,7 @@ func (s *Service) Apply(who *admission.Caller, req manageapi.FileRequest, done f
 		if err != nil {
 			return err
 		}
-		s.run(who, p.steps, s.topics.Node.Now().Mono+roundTime, func(rest []step, err error) {
+		s.run(who, p.steps, s.topics.Node.Now().Mono+manageapi.RoundTime, func(rest []step, err error) {
 			r := summarize(rest)
 			if r.Changes = nil; err == nil || len(rest) < len(p.steps) { // a lasting error recurs in the next round
 				done(r, nil)
