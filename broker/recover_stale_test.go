@@ -80,8 +80,14 @@ func TestRecoverFromStaleMetadataDeletesNothing(t *testing.T) {
 			r.t.Fatalf("orphans %v: %v", orphans, err)
 		}
 
-		// The manual's steps for serving an orphan again.
+		// As on a disk that was absent at the first start.
 		id, folder := wire.PartitionID{Topic: moved}, "data/topics/moved/partition-0000"
+		r.Stop(4)
+		r.Disk(4).Mkdir("data/topics/moved") // it may exist
+		r.ok(r.Disk(4).Rename(fmt.Sprint("data/orphans/moved.", id), folder))
+		r.Restart(4)
+
+		// The manual's steps for serving an orphan again.
 		r.ok(r.Call(4, &wire.AlterClusterRequest{Action: wire.ClusterMove, Moves: []wire.PartitionMove{{ID: id, Replicas: []wire.NodeID{4}}}}, new(wire.AlterClusterResponse)))
 		r.Await("an empty replica", func() bool { return r.Broker(4).Set().Replica(id) != nil })
 		r.Stop(4)

@@ -13,7 +13,7 @@ import (
 // committed deletion or reassignment removes files. Other folders that the
 // metadata does not place here are kept as orphans.
 func (r *Reconciler) sortFound(d *disk, image *coord.Image) error {
-	recovered := image.MissedRecovery(r.self)
+	recovered, everRecovered := image.MissedRecovery(r.self), image.MissedRecovery(wire.NoNode) != nil
 	for _, found := range d.dir.Partitions() {
 		if found.ID.Topic == wire.MetadataTopic {
 			continue
@@ -35,7 +35,9 @@ func (r *Reconciler) sortFound(d *disk, image *coord.Image) error {
 		case found.Err == nil && image.Deleted(found.ID.Topic):
 			r.note("%s belongs to a deleted topic: removed", found.Path)
 			err = d.dir.Delete(found.ID)
-		case recovered != nil: // the metadata may have missed its arrival
+		case recovered != nil, // the metadata may have missed its arrival
+			// So it may for a disk that was absent at the first start, and this may be the only copy.
+			everRecovered && state != nil && state.Leader == wire.NoNode && !state.HasReplica(r.self):
 			err = d.dir.Orphan(found.Path)
 		case found.Err == nil && image.Level() > coord.Level1 && state != nil && !state.HasReplica(r.self):
 			r.note("%s was moved to other brokers: removed", found.Path)
