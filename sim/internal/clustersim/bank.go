@@ -113,7 +113,7 @@ func (w *bank) audit(n int32, round int, epoch wire.Epoch) {
 			return
 		}
 		next := func() { w.audit(n, round, epoch) }
-		if err != nil || resp.Partitions[0].Code.Retriable() || resp.Partitions[0].Code == wire.CodeCorrupt && c.rotten != nil {
+		if err != nil || resp.Partitions[0].Code.Retriable() {
 			c.backOff(next)
 			return
 		}

@@ -204,7 +204,7 @@ func (r *consumer) take(res *wire.FetchResult) {
 	c := r.c
 	c.Note("fetched: "+res.Code.Error(), int64(r.id.Partition), int64(r.position), int64(res.Next), int64(res.Epoch))
 	switch {
-	case res.Code.Retriable(), res.Code == wire.CodeCorrupt && c.rotten != nil:
+	case res.Code.Retriable():
 	case res.Code == wire.CodeOK:
 		if r.client.rack == "" && res.Epoch == r.watermark.epoch && res.Committed < r.watermark.end { // a follower's trails the leader's
 			c.Violate("%s: the high watermark fell from %d to %d within epoch %d", c.name(r.id), r.watermark.end, res.Committed, res.Epoch)
