@@ -105,3 +105,18 @@ func TestResetIsLogged(t *testing.T) {
 		r.equal("warnings", strings.Count(m.log.String(), `WARN msg="position reset" topic=t part=0`), 1)
 	})
 }
+
+func TestBatchIsSampledBeforeItsCallbacks(t *testing.T) {
+	withGroupRig(t, 1, 1, func(r *groupRig) {
+		c, m := r.observedClient()
+		p, err := c.NewProducer(client.ProducerOptions{})
+		r.ok(err)
+		sampled := make(chan int, 1)
+		r.ok(p.ProduceAsync(r.ctx, client.Record{Topic: "t"}, func(client.Ack, error) {
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			sampled <- m.sums["produce records"]
+		}))
+		r.equal("sampled", <-sampled, 1)
+	})
+}

@@ -9,7 +9,7 @@ func PartitionOf(key []byte, n int32) int32 { return sender.PartitionOf(key, n) 
 
 // A Partitioner replaces PartitionOf for records that have a key and are not Pinned.
 type Partitioner interface {
-	// Partition returns one of n partitions, from 0; any other result fails the record.
+	// Partition returns one of n partitions, from 0; any other result, or a panic, fails the record.
 	// It may be called more than once for a record, so the result must depend only on the
 	// arguments. It must be safe for concurrent use, and must not block, keep key, or
 	// call the producer.

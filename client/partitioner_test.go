@@ -52,3 +52,19 @@ func TestPartitioner(t *testing.T) {
 		f([]client.Record{keyed(1), keyed("bad after growth")}, 1, 0, 43, 1) // an accepted record is not dropped
 	})
 }
+
+// The partitioner runs under the producer's locks, and after a topic's growth on its goroutines.
+func TestPartitionerPanicFailsTheRecord(t *testing.T) {
+	withGroupRig(t, 1, 1, func(r *groupRig) {
+		p, err := r.c.NewProducer(client.ProducerOptions{Partitioner: client.PartitionerFunc(func(_ string, key []byte, n int32) int32 {
+			return int32(key[0]) % n
+		})})
+		r.ok(err)
+		good, empty := client.Record{Topic: "t", Key: []byte("k")}, client.Record{Topic: "t", Key: []byte{}}
+		accepted, err := p.ProduceAll(r.ctx, []client.Record{good, good, empty}, nil)
+		r.fails(err, wire.CodeUnknownPartition)
+		r.equal("accepted", accepted, 2)
+		_, err = p.Produce(r.ctx, good)
+		r.ok(err)
+	})
+}

@@ -89,14 +89,13 @@ func (b *batch) setResult(r *wire.ProduceResult) error {
 	return ResultError(r)
 }
 
-// report runs the callbacks and returns the error that they got.
-func (b *batch) report(newError func(Failure) error) (err error) {
-	ack := Ack{Topic: b.queue.topic.name, Partition: b.queue.id.Partition, Offset: -1}
+// outcome returns what the callbacks of a finished batch get.
+func (b *batch) outcome(newError func(Failure) error) (ack Ack, err error) {
+	ack = Ack{Topic: b.queue.topic.name, Partition: b.queue.id.Partition, Offset: -1}
 	if b.state == failed {
 		err = newError(Failure{Topic: ack.Topic, Partition: ack.Partition, Attempts: b.attempts, Indefinite: b.inDoubt, Err: b.err})
 	} else {
 		ack.Offset, ack.Time, ack.Epoch = b.base, b.appendTime, b.epoch
 	}
-	b.callbacks.report(ack, err)
-	return err
+	return ack, err
 }

@@ -32,9 +32,10 @@ func (s *Sender) deliver() {
 		s.finished = s.free.list[:0]
 		s.mu.Unlock()
 		for _, b := range list {
-			err := b.report(s.config.NewError)
+			ack, err := b.outcome(s.config.NewError)
+			s.observe(b, b.created, Result{Final: true, Err: err}) // first, so that it excludes the callbacks' time
+			b.callbacks.report(ack, err)
 			s.FailTxn(err)
-			s.observe(b, b.created, Result{Final: true, Err: err})
 		}
 		s.mu.Lock()
 		for i, b := range list {

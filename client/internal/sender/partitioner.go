@@ -50,7 +50,17 @@ func Partition(custom Partitioner, topic string, key []byte, n int32) (int32, er
 	if custom == nil {
 		return PartitionOf(key, n), nil
 	}
-	p := custom.Partition(topic, key, n)
+	return customPartition(custom, topic, key, n)
+}
+
+// customPartition turns a panic into an error, since it would leave the sender's locks in any state.
+func customPartition(custom Partitioner, topic string, key []byte, n int32) (p int32, err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = wire.Errorf(wire.CodeUnknownPartition, "the partitioner panicked for topic %q: %v", topic, cause)
+		}
+	}()
+	p = custom.Partition(topic, key, n)
 	if p < 0 || p >= n {
 		return 0, wire.Errorf(wire.CodeUnknownPartition, "the partitioner chose %d, but topic %q has partitions 0 to %d", p, topic, n-1)
 	}

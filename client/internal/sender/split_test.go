@@ -199,7 +199,7 @@ func TestSplitRecords(t *testing.T) {
 			}); err != nil {
 				t.Fatal(err)
 			}
-			p.report(failureCause)
+			p.callbacks.report(p.outcome(failureCause))
 		}
 		if b.cost != 0 || read != len(sizes) || !slices.IsSorted(called) || len(called) != len(sizes) {
 			t.Fatalf("cost %d left, %d records, callbacks %v", b.cost, read, called)
