@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	_ "net/http/pprof" // for the setting http-pprof
 	"os"
 	"os/signal"
 	"slices"
@@ -32,7 +33,7 @@ type command struct {
 
 var commands = []command{
 	{"serve", "run a broker", broker.Serve},
-	{"dev", "run a local cluster", dev},
+	{"dev", "run a local cluster, and inject faults into it", dev},
 	{"topic", "create, list, describe, alter and delete topics", topic},
 	{"produce", "write records from stdin or a file", cli.Produce},
 	{"consume", "read records by offset or by time", cli.Consume},
@@ -174,8 +175,14 @@ func cluster(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 	return cli.Cluster(ctx, args, in, out, notes)
 }
 
-func dev(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
-	return bench.Dev(ctx, args, bench.StartChild, out, notes)
+func dev(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	switch {
+	case len(args) > 0 && args[0] == "fault":
+		return cli.DevFault(ctx, args[1:], in, out, notes)
+	case len(args) > 0 && args[0] == "broker":
+		return broker.ServeDev(ctx, args[1:], in, out, notes)
+	}
+	return bench.Dev(ctx, args, bench.StartDevChild, out, notes)
 }
 
 func benchRun(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {

@@ -18,6 +18,8 @@ import (
 
 	"github.com/teralog/teralog/bench/internal/cluster"
 	"github.com/teralog/teralog/bench/internal/host"
+	"github.com/teralog/teralog/internal/fault"
+	"github.com/teralog/teralog/wire"
 )
 
 const devHelp = `Usage: teralog dev [flags] [-- SERVE-FLAGS]
@@ -28,6 +30,9 @@ replaced by a free one. Flags after -- are passed to every broker.
 
   teralog dev --nodes 3
   teralog dev --data-dir ./cluster --restart-after 10s
+
+Commands:
+  fault  inject faults into the running cluster
 `
 
 type devBroker struct {
@@ -37,6 +42,12 @@ type devBroker struct {
 	Kafka   string `json:"kafka"`
 	Console string `json:"console"`
 	Log     string `json:"log"`
+}
+
+// StartDevChild is StartChild for a broker that accepts faults: it runs `teralog dev broker`.
+func StartDevChild(dir, listen string, flags ...string) (*Broker, error) {
+	p, err := cluster.SpawnDev(dir, listen, flags...)
+	return (*Broker)(p), err
 }
 
 // Dev is the command `teralog dev`.
@@ -70,6 +81,7 @@ func Dev(ctx context.Context, args []string, start Start, out, notes io.Writer) 
 			if err := printBrokers(out, format, c, kafka); err != nil {
 				return err
 			}
+			noteStoredFaults(ctx, c, events)
 			var all sync.WaitGroup
 			for i := range config.Nodes {
 				all.Go(func() { superviseBroker(ctx, c, i+1, *restart, events) })
@@ -100,22 +112,44 @@ func printBrokers(out io.Writer, format string, c *cluster.Cluster, kafka []stri
 	return w.Flush()
 }
 
-// superviseBroker reports each exit of a broker, and restarts it after delay
-// unless that is 0.
+// noteStoredFaults reports what an earlier run left in force. With logins it cannot tell.
+func noteStoredFaults(ctx context.Context, c *cluster.Cluster, events *log.Logger) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	s, err := fault.Cluster{Servers: c.Servers()}.State(ctx)
+	if err != nil {
+		return
+	}
+	if f := s.Find(fault.Fault.Active); f != nil {
+		events.Printf("the fault %v is active; `teralog dev fault clear` ends it", f)
+	}
+	if s.Ahead() > 0 {
+		events.Printf("the delay clock is %v ahead; `teralog dev fault reset-clock` undoes that", s.Ahead())
+	}
+}
+
+// superviseBroker reports each exit of a broker, and restarts it on request, or after
+// delay unless that is 0.
 func superviseBroker(ctx context.Context, c *cluster.Cluster, node int, delay time.Duration, events *log.Logger) {
+	requests := fault.DevHost(filepath.Dir(c.Dir(node)))
 	for {
 		select {
 		case <-c.Process(node).Exited:
 		case <-ctx.Done():
 			return
 		}
-		c.Kill(node) // marks it as down
+		c.Kill(node)                            // marks it as down
+		requests.TakeRestart(wire.NodeID(node)) // one from before the exit is stale
 		if delay <= 0 {
-			events.Printf("broker %d exited; to start it again:\n  teralog %s", node, shellQuote(c.Args(node)))
-			return
+			events.Printf("broker %d exited; to start it again, run `teralog dev fault restart`, or without a majority:\n  teralog %s",
+				node, shellQuote(cluster.DevArgs(c.Dir(node), c.Args(node))))
+		} else {
+			events.Printf("broker %d exited; restarting it in %v", node, delay)
 		}
-		events.Printf("broker %d exited; restarting it in %v", node, delay)
-		if host.Pause(ctx, delay); ctx.Err() != nil {
+		for exited := time.Now(); ctx.Err() == nil && (delay <= 0 || time.Since(exited) < delay) && !requests.TakeRestart(wire.NodeID(node)); {
+			host.Pause(ctx, 20*time.Millisecond)
+		}
+		if ctx.Err() != nil {
 			return
 		}
 		if err := c.Restart(node); err != nil {

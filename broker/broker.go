@@ -75,7 +75,7 @@ func (b *Broker) nodeEnv() node.Env {
 	e := &b.env
 	ne := node.Env{
 		FS: e.FS, Boot: e.Boot, NewID: e.NewID, Now: e.Now, Clock: e.Clock, Log: e.Log, Events: &b.events,
-		Listen: e.Listen, Dial: e.Dial, Stop: e.Stop, Manual: e.Manual, Yield: b.yield, Probe: e.Probe,
+		Listen: e.Listen, Dial: e.Dial, Stop: e.Stop, Manual: e.Manual, Yield: b.yield, Probe: e.Probe, QuickElections: e.faults != nil,
 	}
 	if e.Connect != nil {
 		ne.Connect = func(_ wire.NodeID, addr string, done func(peer.Conn, error)) {

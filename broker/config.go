@@ -28,7 +28,7 @@ type Config struct {
 	TLSClientCA      string // whose certificates clients must present; empty: they need none
 	PeerCA           string // whose certificates the nodes show each other; empty: they talk in plaintext
 	HTTP             string // host:port of the operator's view; empty: none
-	HTTPPprof        bool   // profiles are served there, too
+	HTTPPprof        bool   // profiles are served there, too, if the program imports net/http/pprof
 	HTTPRecords      string // who may see records there: local, on or off
 	Node             wire.NodeID
 	PeerListen       string     // host:port for the other nodes; empty: this node's address in Peers

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/mirror"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/fault"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -60,6 +61,8 @@ type Env struct {
 	Yield func(b *Broker) bool
 	// Level is the feature level of a cluster that this broker founds; 0: the newest.
 	Level coord.Level
+
+	faults fault.Host // nil: no fault can be injected
 }
 
 // A PeerConn is a connection to another broker, with the contract of *wire.Conn.

@@ -20,6 +20,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/sdnotify"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/fault"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 )
@@ -46,6 +47,10 @@ setting or another broker's data directory, 74 for a failed disk, otherwise 1.
 // Serve runs a broker: the command `teralog serve`. When it is ready it prints
 // one line with its addresses to out.
 func Serve(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
+	return serveCommand(ctx, args, nil, out, notes)
+}
+
+func serveCommand(ctx context.Context, args []string, faults fault.Host, out, notes io.Writer) error {
 	c, err := readServe(args, os.Environ())
 	if errors.Is(err, flag.ErrHelp) {
 		fmt.Fprint(out, serveHelp)
@@ -63,7 +68,7 @@ func Serve(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer
 	if err != nil {
 		return err
 	}
-	env.LogLevel = level
+	env.LogLevel, env.faults = level, faults
 	return withExitCode(serveIn(ctx, c, env, out, func() (Config, error) { return readServe(args, os.Environ()) }))
 }
 

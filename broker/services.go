@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/health"
+	"github.com/teralog/teralog/broker/internal/inject"
 	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/broker/internal/mirror"
 	"github.com/teralog/teralog/broker/internal/native"
@@ -38,6 +39,7 @@ func (b *Broker) openServices() error {
 		b.purgeService,
 		b.tierService,
 		b.storageMonitorService,
+		b.faultService,
 		b.coordinatorService,
 		b.isolationService,
 		b.adminService,
@@ -68,6 +70,7 @@ type features struct {
 	compactor    *compactor.Compactor
 	purger       *purge.Service
 	tier         *tier.Tier
+	faults       *inject.Service // nil in production
 	coordinators *coordinators.Set
 	damage       *coordinators.Damage
 	admin        *admin.Service

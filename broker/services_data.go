@@ -129,11 +129,17 @@ func (c *Config) traceHeaders() (http.Header, error) {
 
 // coordinatorService runs groups, transactions and delayed records.
 func (b *Broker) coordinatorService() (service, error) {
-	s := coordinators.New(coordinators.Config{
+	c := coordinators.Config{
 		Node: b.node, Data: b.data, Tier: b.tier, Work: b.work, Events: &b.events, Log: b.log,
 		NewID: b.env.NewID, GroupRetention: b.config.GroupRetention,
-	})
-	b.coordinators = s
+	}
+	if b.faults != nil {
+		c.DelayTime = b.faults.DelayTime
+	}
+	s := coordinators.New(c)
+	if b.coordinators = s; b.faults != nil {
+		b.faults.Coordinators = s
+	}
 	return service{health: s.Health, metrics: s.WriteMetrics, changed: func(*coord.Image) { s.Refresh() }, drain: s.Close}, nil
 }
 

@@ -58,7 +58,7 @@ func (b *Broker) nativeService() (service, error) {
 	b.native = native.NewServer(native.Config{
 		Node: b.node, Admission: b.admission, Logins: b.logins, Security: b.security,
 		Data: b.data, Coordinators: b.coordinators, Damage: b.damage, Mirrors: b.mirrors, Backups: b.backups,
-		Topics: b.topics, Cluster: b.admin, Local: b.local,
+		Topics: b.topics, Cluster: b.admin, Local: b.local, Faults: b.faults,
 		Activity: b.activity, Overrides: b.overrides, Files: clusterfile.New(b.topics, b.work, b.env.NewID),
 		Logs: &admin.Logs{Node: b.node, Topics: b.topics, Data: b.data, Compactor: b.compactor, Purger: b.purger, Tier: b.tier},
 	}, b.server)
@@ -87,7 +87,7 @@ func (b *Broker) kafkaService() (service, error) {
 		Image: b.node.Image, Replicas: b.node.Set(), Barrier: b.node.Barrier, NewID: b.env.NewID, NewProducer: b.topics.NewProducer,
 		Groups: b.coordinators.Groups.Coordinator, Txns: b.coordinators.Txns, Locator: b.coordinators.Locator,
 		Logins: b.logins, Security: b.security, Admin: b.topics, Operator: b.admin, Local: b.local,
-		Times: b.server.Times(), CountRequest: b.native.CountRequest,
+		Times: b.server.Times(), CountRequest: b.native.CountRequest, Faults: b.faults,
 		AutoCreate: c.KafkaAutoCreate, DefaultPartitions: int32(max(c.KafkaPartitions, 1)), GroupRetention: cmp.Or(c.GroupRetention, group.DefaultRetention),
 		MaxInFlightBytes: c.ConnMemory, IdleTimeout: c.IdleTimeout,
 	})

@@ -94,6 +94,10 @@ func (h helpReader) reference() string {
 			row(name, summaryIn(top, name))
 			continue
 		}
+		if name == "dev" { // a command itself, with its subcommands one level down
+			row(name, summaryIn(top, name))
+			name, help, subcommands = "dev fault", h.run("dev fault --help"), strings.Fields(h.run("completion --words dev fault "))
+		}
 		for _, sub := range subcommands {
 			row(name+" "+sub, summaryIn(help, sub))
 		}

@@ -30,16 +30,17 @@ var arrows = map[string][]string{
 	"storage":     {"wire", "mem", "golang.org/x/sys"},
 	"repl":        {"storage", "wire", "mem", "internal/ratelimit"},
 	"coord":       {"raft", "storage", "wire", "mem", "internal/kafkaconfig"},
-	"broker":      {"coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/mirrorcheck", "internal/kafkaconfig", "internal/ratelimit", "internal/kafkagroup", "internal/backupapi", "internal/manageapi"},
+	"broker":      {"internal/fault", "coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/mirrorcheck", "internal/kafkaconfig", "internal/ratelimit", "internal/kafkagroup", "internal/backupapi", "internal/manageapi"},
 	"client":      {"wire", "mem", "internal/mirrorcheck", "internal/clusterhealth", "internal/handlertopic", "internal/backupapi", "internal/manageapi"},
-	"client/cli":  {"client", "wire", "internal/kafkaconfig", "internal/manageapi"},
-	"bench":       {"client", "wire", "mem", "golang.org/x/sys"},
+	"client/cli":  {"internal/fault", "client", "wire", "internal/kafkaconfig", "internal/manageapi"},
+	"bench":       {"internal/fault", "client", "wire", "mem", "golang.org/x/sys"},
 	"sim":         {"broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench", "internal/kafkagroup", "internal/backupapi", "internal/manageapi"},
 	"sim/script":  {},
 	"sim/testca":  {},
 	"sim/testenv": {},
 
 	"internal/backupapi":    {"wire"},
+	"internal/fault":        {"wire", "internal/manageapi"},
 	"internal/handlertopic": {"wire"},
 	"internal/kafkaconfig":  {"wire"},
 	"internal/kafkagroup":   {"wire"},
@@ -49,6 +50,7 @@ var arrows = map[string][]string{
 	"internal/transport":    {"mem", "golang.org/x/sys"},
 	"internal/build":        {}, // any package may import it
 
+	"sim/teralogtest": {"broker", "client", "storage", "wire", "mem", "internal/fault"},
 	"sim/testcluster": {"broker", "storage", "wire", "mem"},
 
 	"internal/clusterhealth": {"wire"},
@@ -68,7 +70,7 @@ var testArrows = map[string][]string{
 }
 
 // httpRooms are the rooms in which net/http may stand.
-var httpRooms = []string{"broker", "bench", "client/cli"}
+var httpRooms = []string{".", "broker", "bench", "client/cli"}
 
 // turned are the rooms that the simulator turns: what they decide depends on
 // their arguments alone. Only their run.go may read the clock, wait, start a

@@ -24,13 +24,18 @@ type subcommand struct {
 func dispatch(ctx context.Context, command string, subs []subcommand, args []string, in io.Reader, out, notes io.Writer) error {
 	var known []string
 	help := fmt.Sprintf("Usage: teralog %s COMMAND [flags]\n\nCommands:\n", command)
+	width := 15
+	for _, s := range subs {
+		name, _, _ := strings.Cut(s.names, "|")
+		width = max(width, len(name))
+	}
 	for _, s := range subs {
 		names := strings.Split(s.names, "|")
 		if len(args) > 0 && slices.Contains(names, args[0]) {
 			return s.run(ctx, args[1:], in, out, notes)
 		}
 		known = append(known, names[0])
-		help += fmt.Sprintf("  %-15s  %s\n", names[0], s.summary)
+		help += fmt.Sprintf("  %-*s  %s\n", width, names[0], s.summary)
 	}
 	help += fmt.Sprintf("\nRun `teralog %s COMMAND --help` for flags and examples.\n", command)
 	if len(args) == 0 {

@@ -30,6 +30,23 @@ func serveArgs(dir, listen string, flags []string) []string {
 // Spawn runs this executable as a broker and waits until it is ready. The broker
 // logs to broker.log in dir.
 func Spawn(dir, listen string, flags ...string) (*Process, error) {
+	return spawnSelf(dir, serveArgs(dir, listen, flags))
+}
+
+// SpawnDev is Spawn for a broker that accepts faults.
+func SpawnDev(dir, listen string, flags ...string) (*Process, error) {
+	return spawnSelf(dir, DevArgs(dir, serveArgs(dir, listen, flags)))
+}
+
+// DevArgs turns the arguments that serve a node's directory into those of a broker that accepts faults.
+func DevArgs(dir string, serve []string) []string {
+	if abs, err := filepath.Abs(dir); err == nil {
+		dir = abs
+	}
+	return append([]string{"dev", "broker", filepath.Dir(dir)}, serve[1:]...)
+}
+
+func spawnSelf(dir string, args []string) (*Process, error) {
 	self, err := os.Executable()
 	if err != nil { // it reads /proc on Linux
 		self, err = exec.LookPath(os.Args[0])
@@ -37,11 +54,15 @@ func Spawn(dir, listen string, flags ...string) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	return SpawnBinary(self, dir, listen, flags...)
+	return spawn(self, dir, args)
 }
 
 // SpawnBinary is Spawn for another build of teralog.
 func SpawnBinary(binary, dir, listen string, flags ...string) (*Process, error) {
+	return spawn(binary, dir, serveArgs(dir, listen, flags))
+}
+
+func spawn(binary, dir string, args []string) (*Process, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
@@ -50,7 +71,7 @@ func SpawnBinary(binary, dir, listen string, flags ...string) (*Process, error) 
 		return nil, err
 	}
 	defer log.Close()
-	child := exec.Command(binary, serveArgs(dir, listen, flags)...)
+	child := exec.Command(binary, args...)
 	child.Stderr, child.SysProcAttr = log, host.ChildAttr()
 	stdout, err := child.StdoutPipe()
 	if err != nil {

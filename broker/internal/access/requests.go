@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/fault"
 	"github.com/teralog/teralog/internal/manageapi"
 	"github.com/teralog/teralog/wire"
 )
@@ -183,6 +184,8 @@ func Request(who *admission.Caller, image *coord.Image, call *wire.Call) Verdict
 // manage leaves the changes of a cluster file to be authorized one by one.
 func manage(c *check, r *wire.ManageRequest) {
 	switch r.Action {
+	case fault.Action:
+		c.need(wire.OpAlter, cluster, "")
 	case manageapi.ListSettings:
 		c.need(wire.OpDescribeConfigs, cluster, "")
 	case manageapi.AlterSettings:

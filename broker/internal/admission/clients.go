@@ -24,6 +24,9 @@ const (
 	anonymousUser = "ANONYMOUS" // as in Kafka
 	maxClientRate = 1 << 50
 	maxAllowances = 1 << 16 // clients choose their names
+
+	// maxThrottleWait lets clients notice the end of ThrottleClients, whatever their debt.
+	maxThrottleWait = 250 * time.Millisecond
 )
 
 // ClientQuotaOp returns the write that sets or removes q. Its user must be valid.
@@ -82,9 +85,31 @@ type clientQuotas struct {
 	mu         sync.Mutex
 	allowances map[allowance]*Quota
 	nextSweep  time.Duration
+	stored     []wire.ClientQuota
+	throttle   int64 // see ThrottleClients
+}
+
+// ThrottleClients replaces the client quotas by one rate for each client name. 0 restores them.
+func (c *Controller) ThrottleClients(rate int64) {
+	c.clients.mu.Lock()
+	defer c.clients.mu.Unlock()
+	c.clients.throttle = rate
+	clear(c.clients.allowances)
+	c.clients.publish()
 }
 
 func (c *clientQuotas) set(quotas []wire.ClientQuota) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.stored = quotas
+	c.publish()
+}
+
+func (c *clientQuotas) publish() {
+	quotas := c.stored
+	if rate := float64(c.throttle); rate > 0 {
+		quotas = []wire.ClientQuota{{Client: wire.Wildcard, Limit: wire.ProduceRate, Value: rate}, {Client: wire.Wildcard, Limit: wire.FetchRate, Value: rate}}
+	}
 	rates, traffic := map[clientKey]int64{}, map[string]Traffic{wire.ProduceRate: Writes, wire.FetchRate: Reads}
 	for _, q := range quotas {
 		if t, ok := traffic[q.Limit]; ok {
@@ -153,6 +178,9 @@ func (c *clientQuotas) get(a allowance, rate int64, now mem.Now) *Quota {
 	q := c.allowances[a]
 	if q == nil || q.rates.Bytes != rate {
 		q = newQuota(clientScope, a.String(), Rates{Bytes: rate})
+		if c.throttle > 0 {
+			q.maxWait = maxThrottleWait
+		}
 		c.allowances[a] = q
 	}
 	return q

@@ -43,14 +43,15 @@ type Quota struct {
 	scope           *scope
 	owner           string
 	rates           Rates
-	bytes, requests *mem.Bucket // nil: unlimited
+	bytes, requests *mem.Bucket   // nil: unlimited
+	maxWait         time.Duration // that a debt of bytes asks for; 0: no limit
 }
 
 func newQuota(s *scope, name string, r Rates) *Quota {
 	if r == (Rates{}) {
 		return nil
 	}
-	return &Quota{s, s.describe(name), r, newBucket(r.Bytes), newBucket(int64(r.Requests))}
+	return &Quota{s, s.describe(name), r, newBucket(r.Bytes), newBucket(int64(r.Requests)), 0}
 }
 
 func newBucket(rate int64) *mem.Bucket {
@@ -75,7 +76,7 @@ func (q *Quota) Check(now mem.Now, bulk bool) error {
 	}
 	switch {
 	case bytes > requests:
-		return overQuota(q.scope.bytes, bytes, "%s may use %s a second", q.owner, wire.FormatSize(q.rates.Bytes))
+		return overQuota(q.scope.bytes, min(bytes, cmp.Or(q.maxWait, bytes)), "%s may use %s a second", q.owner, wire.FormatSize(q.rates.Bytes))
 	case requests > 0:
 		return overQuota(q.scope.requests, requests, "%s may make %d requests a second", q.owner, q.rates.Requests)
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"io"
 	"net/http"
-	"net/http/pprof"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -77,8 +76,7 @@ func (b *Broker) Routes() []Route {
 		{Path: "/api/value", Params: []string{"topic", "partition", "offset", "part", "header"}, Write: b.download},
 	}
 	if b.Profiles {
-		routes = append(routes, handlerRoute("/debug/pprof/", pprof.Index),
-			handlerRoute("/debug/pprof/profile", pprof.Profile), handlerRoute("/debug/pprof/trace", pprof.Trace))
+		routes = append(routes, profileRoute("/debug/pprof/"), profileRoute("/debug/pprof/profile"), profileRoute("/debug/pprof/trace"))
 	}
 	return append(routes, b.featureRoutes()...)
 }

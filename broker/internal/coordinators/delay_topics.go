@@ -61,6 +61,27 @@ func delayPartitions(image *coord.Image) iter.Seq2[*coord.Topic, int] {
 	}
 }
 
+// TopicEnds returns the stable ends of the delay topics' partitions that this broker leads,
+// except for empty ones and those without a target.
+func (d *Delays) TopicEnds() (map[wire.PartitionID]wire.Offset, error) {
+	image, ends := d.node.Image(), map[wire.PartitionID]wire.Offset{}
+	for t, n := range delayPartitions(image) {
+		if _, err := delayTarget(image, t, n); err != nil || t.States[n].Leader != d.node.ID() {
+			continue
+		}
+		p, err := d.node.Leader(wire.PartitionID{Topic: t.ID, Partition: int32(n)})
+		if err != nil {
+			return nil, err
+		}
+		if v := p.View(); v.Committed < v.EpochStart {
+			return nil, wire.Errorf(wire.CodeBusy, "the new leader of %s/%d does not know its end yet", t.Name, n)
+		} else if v.Stable > v.Start {
+			ends[p.ID()] = v.Stable
+		}
+	}
+	return ends, nil
+}
+
 func (d *delayTopics) findRoutes() {
 	image, routes := d.node.Image(), map[int32][]delay.Route{}
 	for t, n := range delayPartitions(image) {

@@ -33,7 +33,7 @@ func newDelays(c Config, txns *Txns) *Delays {
 	d := &Delays{node: n, data: c.Data, topics: &delayTopics{node: n, admission: c.Data.Admission}}
 	d.coordinator = delay.NewCoordinator(delay.Config{
 		Shards: c.shardConfig(wire.DelayCoordinator), Net: n.Net(), Leader: l.partitionLeader, Barrier: n.Barrier, Mirroring: d.mirroring,
-		Topics: d.topics,
+		Topics: d.topics, Clock: c.DelayTime,
 		Verify: func(p wire.TxnProducer, shard int32, done func(int64, error)) {
 			txns.Participant.Verify(txn.Native(p), wire.PartitionID{Topic: coord.DelaysTopic, Partition: shard}, done)
 		},
@@ -98,7 +98,7 @@ func (d *Delays) List(_ *admission.Caller, req *wire.ListDelaysRequest, reply fu
 func (d *Delays) Release(req *wire.ReleaseRequest, reply func(wire.Message, error)) {
 	partition, err := d.node.Leader(wire.PartitionID{Topic: req.Batch.Topic(), Partition: req.Batch.Partition()})
 	if err == nil {
-		err = cmp.Or(req.Batch.Verify(), delay.CheckRelease(req, partition.View().Epoch, d.node.Now()), d.checkRelease(partition.ID(), req))
+		err = cmp.Or(req.Batch.Verify(), delay.CheckRelease(req, partition.View().Epoch, d.coordinator.Now()), d.checkRelease(partition.ID(), req))
 	}
 	if err != nil {
 		reply(nil, err)

@@ -28,6 +28,8 @@ type Config struct {
 	NewID  func() wire.UUID
 
 	GroupRetention time.Duration // 0: group.DefaultRetention
+
+	DelayTime func(wall int64) int64 // see delay.Config.Clock
 }
 
 // A Set is the coordinators of one broker.

@@ -16,6 +16,9 @@ type Config struct {
 	Shards shard.Config
 	Net    peer.Caller
 	Topics Topics // nil: there are no delay topics
+	// Clock converts a real time to the one by which records fall due, in milliseconds. It is
+	// nil except in test clusters.
+	Clock func(wall int64) int64
 	// Leader looks a partition up in the local metadata.
 	Leader func(wire.PartitionID) (node wire.NodeID, exists bool)
 	// Mirroring looks a partition's part in mirrors up in the local metadata.
@@ -50,11 +53,21 @@ type Coordinator struct {
 
 // NewCoordinator returns a coordinator that loads nothing before Refresh.
 func NewCoordinator(config Config) *Coordinator {
+	if realNow := config.Shards.Now; config.Clock != nil {
+		config.Shards.Now = func() mem.Now {
+			now := realNow()
+			now.Wall = config.Clock(now.Wall)
+			return now
+		}
+	}
 	c := &Coordinator{config: config}
 	config.Shards.Standby = true // the log holds the records themselves, so it can be large
 	c.shards = shard.New(config.Shards, func(s *shard.Shard) *machine { return newMachine(c, s) })
 	return c
 }
+
+// Now returns the time by which records fall due.
+func (c *Coordinator) Now() mem.Now { return c.config.Shards.Now() }
 
 // Refresh follows a change of the metadata.
 func (c *Coordinator) Refresh() { c.shards.Refresh() }

@@ -20,7 +20,8 @@ type step struct {
 	valid, invalid []entry
 	bytes          int
 	firstSerial    int64
-	maxBatchBytes  int // of the target
+	maxBatchBytes  int               // of the target
+	clock          func(int64) int64 // see Config.Clock
 }
 
 // read adds the committed records from s.next on, as far as they fit.
@@ -60,7 +61,11 @@ func (s *step) add(b wire.Batch, rec *wire.Record) error {
 		return errStepFull
 	}
 	body := appendBody(nil, rec)
-	due, err := dueTime(rec.Headers, b.AppendTime())
+	appended := b.AppendTime()
+	if s.clock != nil {
+		appended = s.clock(appended)
+	}
+	due, err := dueTime(rec.Headers, appended)
 	if err = cmp.Or(err, Schedule{MaxBatchBytes: min(s.maxBatchBytes, wire.MaxScheduleBytes)}.checkSize(rec, len(body))); err != nil {
 		s.reject(*rec, err)
 	} else {

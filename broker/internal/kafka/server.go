@@ -19,6 +19,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/group"
+	"github.com/teralog/teralog/broker/internal/inject"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/broker/internal/security"
@@ -45,6 +46,7 @@ type Config struct {
 	Memory    *mem.Budget // shared with the other listeners
 	Times     *wire.Times // likewise
 	Log       *slog.Logger
+	Faults    *inject.Service // nil in production
 
 	Image        func() *coord.Image
 	Replicas     *repl.Set
@@ -85,6 +87,9 @@ func NewServer(c Config) *Server {
 	s := &Server{Config: c, routes: newRoutes(), buffers: mem.NewPool("kafka"), decoders: make(chan *wire.Decoder, runtime.GOMAXPROCS(0))}
 	for range cap(s.decoders) {
 		s.decoders <- &wire.Decoder{Pool: s.buffers}
+	}
+	if c.Faults != nil {
+		routeFaults(s.routes)
 	}
 	s.sessions = mem.NewBudget(maxSessionPartitions)
 	s.pendingFrom = map[netip.Addr]int{}

@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/clusterfile"
 	"github.com/teralog/teralog/broker/internal/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/inject"
 	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/broker/internal/mirror"
 	"github.com/teralog/teralog/broker/internal/node"
@@ -49,6 +50,7 @@ type Config struct {
 	Activity  *activity.Service
 	Overrides *overrides.Service
 	Files     *clusterfile.Service
+	Faults    *inject.Service // nil in production
 }
 
 // A Server is a broker's native listener. It is safe for concurrent use.
@@ -72,6 +74,9 @@ func NewServer(c Config, conns *wire.Server) *Server {
 	s.socketless.caller.Store(new(admission.Caller))
 	for api, serve := range s.clientHandlers() {
 		s.routes[api] = &route{serve: serve}
+	}
+	if c.Faults != nil {
+		routeFaults(s)
 	}
 	conns.Handler, conns.Greet, conns.Refused = s, s.greet, c.Admission.CountRefusal
 	conns.Session, conns.Closed = newSession, closeSession

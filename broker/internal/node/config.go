@@ -83,6 +83,10 @@ type Env struct {
 	Dial   wire.Dialer
 	Stop   <-chan struct{} // aborts a start that waits for other nodes
 
+	// QuickElections shortens the first founder's first election timeout, and a stopping
+	// controller's wait for a successor, so that a test cluster starts and ends quickly.
+	QuickElections bool
+
 	// Manual starts no goroutine. The caller steps the metadata, the replicas and the
 	// control jobs, and does so in Yield while the start waits. Its error aborts the start.
 	Manual  bool

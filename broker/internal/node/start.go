@@ -128,7 +128,7 @@ func (n *Node) startLoops(prober peer.Prober) {
 	n.detector = liveness.New(n.config.ID, n.config.FailureTimeout, n.coord, n.net, prober)
 	n.route(nil)
 	if !n.env.Manual {
-		n.stopCoord = background(func(ctx context.Context) { n.control.fail(n.coord.Run(ctx)) })
+		n.stopCoord = background(n.runMetadata)
 	}
 	if !n.config.clustered() {
 		return
@@ -147,6 +147,30 @@ func (n *Node) startLoops(prober peer.Prober) {
 		}
 	})
 	jobs.Every(jobs.NewDetachedQueue("a check of free space", 1, 1), measureDirsEvery, n.dirs.measure)
+}
+
+func (n *Node) runMetadata(ctx context.Context) {
+	if c := &n.config; n.env.QuickElections && len(c.Founders) > 1 {
+		defer background(func(running context.Context) {
+			if c.Founders[0].Node == c.ID && n.coord.Status().Term == 1 {
+				n.hurry(running, func() bool { return n.coord.Controller() == wire.NoNode })
+			}
+			select {
+			case <-ctx.Done():
+				n.hurry(running, func() bool { return true })
+			case <-running.Done():
+			}
+		})()
+	}
+	n.control.fail(n.coord.Run(ctx))
+}
+
+// hurry gives Raft extra ticks while they are needed, for one election timeout at most.
+func (n *Node) hurry(ctx context.Context, needed func() bool) {
+	for ticks := 0; ticks < 20 && ctx.Err() == nil && needed(); ticks++ {
+		n.coord.Tick()
+		time.Sleep(2 * time.Millisecond)
+	}
 }
 
 // RunReplicas starts the replicas' timers and checkpointers, unless they run. Close

@@ -1,0 +1,106 @@
+package inject_test
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/fault"
+	"github.com/teralog/teralog/internal/manageapi"
+	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/wire"
+)
+
+// A rig has three brokers, which accept faults unless they start while production is set.
+type rig struct {
+	*testcluster.Cluster
+	t          *testing.T
+	production bool
+}
+
+func withRig(t *testing.T, f func(*rig)) {
+	testenv.Bubble(t, func(t *testing.T) {
+		r := &rig{t: t}
+		r.Cluster = testcluster.Start(t, 3, func(_ *broker.Config, env *broker.Env) {
+			if !r.production {
+				fault.Enable(env, struct{ fault.Host }{})
+			}
+		})
+		_, err := r.client(nil).CreateTopic(t.Context(), client.TopicSpec{Name: "t"})
+		if err = errors.Join(err, r.ask(fault.Request{Op: fault.OpAdd, Token: "a", Fault: fault.Fault{Kind: fault.LoseOffsetCommit}})); err != nil {
+			t.Fatal(err)
+		}
+		f(r)
+	})
+}
+
+func (r *rig) client(metrics func(client.Sample)) *client.Client {
+	c, err := client.New(client.Options{Servers: r.Addrs(), Dialer: r.Net, Metrics: metrics})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func (r *rig) ask(req fault.Request) (err error) {
+	for n := range 3 {
+		err = errors.Join(err, r.Call(n+1, manageapi.Request(fault.Action, req), new(wire.ManageResponse)))
+	}
+	return err
+}
+
+// commitAll commits for several groups at once, and checks how many responses are lost.
+func (r *rig) commitAll(want int32) {
+	r.t.Helper()
+	var lost atomic.Int32
+	var all sync.WaitGroup
+	for _, group := range "abcdefgh" {
+		c := r.client(func(s client.Sample) {
+			if _, refused := errors.AsType[wire.Code](s.Err); s.Activity == client.ActivityRetry && !refused {
+				lost.Add(1)
+			}
+		})
+		all.Go(func() {
+			if err := c.SetGroupOffsets(r.t.Context(), string(group), client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "t"}}); err != nil {
+				r.t.Error(err)
+			}
+		})
+	}
+	if all.Wait(); lost.Load() != want {
+		r.t.Fatalf("%d responses were lost, want %d", lost.Load(), want)
+	}
+}
+
+func (r *rig) restart(production bool) {
+	for n := range 3 {
+		r.Stop(n + 1)
+	}
+	r.production = production
+	r.Restart()
+}
+
+func TestAFaultFiresOnceInTheCluster(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.commitAll(1)
+		r.commitAll(0)
+	})
+}
+
+func TestProductionIgnoresFaults(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.restart(true)
+		for _, op := range []fault.Op{fault.OpStatus, fault.OpAdd, fault.OpAdvance, fault.OpKill} {
+			if err := r.ask(fault.Request{Op: op}); !errors.Is(err, wire.CodeUnsupported) {
+				r.t.Fatal(op, err)
+			}
+		}
+		r.commitAll(0)
+		r.restart(false)
+		r.commitAll(1)
+	})
+}
