@@ -30,9 +30,9 @@ var arrows = map[string][]string{
 	"storage":     {"wire", "mem", "golang.org/x/sys"},
 	"repl":        {"storage", "wire", "mem", "internal/ratelimit"},
 	"coord":       {"raft", "storage", "wire", "mem", "internal/kafkaconfig"},
-	"broker":      {"internal/fault", "coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/mirrorcheck", "internal/kafkaconfig", "internal/ratelimit", "internal/kafkagroup", "internal/backupapi", "internal/manageapi"},
+	"broker":      {"internal/recordjson", "internal/fault", "coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/mirrorcheck", "internal/kafkaconfig", "internal/ratelimit", "internal/kafkagroup", "internal/backupapi", "internal/manageapi"},
 	"client":      {"wire", "mem", "internal/mirrorcheck", "internal/clusterhealth", "internal/handlertopic", "internal/backupapi", "internal/manageapi"},
-	"client/cli":  {"internal/fault", "client", "wire", "internal/kafkaconfig", "internal/manageapi"},
+	"client/cli":  {"internal/recordjson", "internal/fault", "client", "wire", "internal/kafkaconfig", "internal/manageapi"},
 	"bench":       {"internal/fault", "client", "wire", "mem", "golang.org/x/sys"},
 	"sim":         {"broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench", "internal/kafkagroup", "internal/backupapi", "internal/manageapi"},
 	"sim/script":  {},
@@ -45,6 +45,7 @@ var arrows = map[string][]string{
 	"internal/kafkaconfig":  {"wire"},
 	"internal/kafkagroup":   {"wire"},
 	"internal/manageapi":    {"wire"},
+	"internal/recordjson":   {"wire"},
 	"internal/ratelimit":    {"mem"},
 	"internal/mirrorcheck":  {"wire"},
 	"internal/transport":    {"mem", "golang.org/x/sys"},
@@ -68,6 +69,10 @@ var testArrows = map[string][]string{
 	"broker/pagetest": {"broker", "client", "wire"},
 	"sim":             {"golang.org/x/sys"}, // mounts
 }
+
+// clientInBroker is the one package of the broker that may import the client, so that
+// appends and redrives over HTTP need no second implementation.
+const clientInBroker = "broker/internal/actions"
 
 // httpRooms are the rooms in which net/http may stand.
 var httpRooms = []string{".", "broker", "bench", "client/cli"}
@@ -93,6 +98,7 @@ func parent(pkg string) string {
 
 // untidy lists what in one source file breaks the rules above.
 func untidy(room, name string, src any) (faults []string) {
+	mayUseClient := room == clientInBroker
 	room = parent(room)
 	fset := token.NewFileSet()
 	file, err := parser.ParseFile(fset, name, src, parser.SkipObjectResolution)
@@ -115,7 +121,7 @@ func untidy(room, name string, src any) (faults []string) {
 			as = spec.Name.Name
 		}
 		imported[as] = p
-		if !allowed(room, p, test) {
+		if !allowed(room, p, test) && !(mayUseClient && p == module+"/client") {
 			fault(spec.Pos(), "%s may not import %s", room, p)
 		}
 	}
@@ -227,6 +233,7 @@ func TestUntidy(t *testing.T) {
 	f("wire", "a.go", `import "github.com/klauspost/compress/zstd"`, 0)
 	f("wire", "a.go", `import "net/http"`, 1)
 	f("broker", "a.go", `import "net/http"`, 0)
+	f("broker/internal/console", "a.go", `import "`+module+`/client"`, 1)
 	f("client", "a_test.go", `import "`+module+`/broker"`, 0)
 	f("client", "a.go", `import "`+module+`/broker"`, 1)
 	f("repl/internal/isr", "a.go", `import "`+module+`/storage"`, 0)

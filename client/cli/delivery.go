@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/recordjson"
 )
 
 // maxComplaints bounds the failures that are reported one by one.
@@ -97,7 +98,7 @@ func printJSON(w *bufio.Writer, o outcome) {
 	b = append(b, `{"line":`...)
 	b = strconv.AppendInt(b, o.line, 10)
 	b = append(b, `,"topic":`...)
-	b = appendJSONString(b, []byte(o.ack.Topic))
+	b = recordjson.AppendString(b, []byte(o.ack.Topic))
 	b = append(b, `,"partition":`...)
 	b = strconv.AppendInt(b, int64(o.ack.Partition), 10)
 	if o.delay != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/recordjson"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -118,7 +119,7 @@ func appendDeadLetter(dst []byte, l *client.DeadLetter, format string) []byte {
 	}
 	dst = appendRecord(dst, &m, format)
 	dst = fmt.Appendf(dst[:len(dst)-len("}\n")], `,"attempts":%d,"redrives":%d,"reason":`, l.Attempt, l.Redrives)
-	return append(appendJSONBytes(dst, []byte(l.Reason)), "}\n"...)
+	return append(recordjson.AppendBytes(dst, []byte(l.Reason)), "}\n"...)
 }
 
 const dlqRedriveHelp = `Usage: teralog dlq redrive GROUP [flags]

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/recordjson"
 )
 
 const formatHelp = `%t topic, %p partition, %o offset, %k key, %v or %s value, %h headers, %T or %d time in ms,
@@ -104,13 +105,19 @@ func appendRecord(dst []byte, m *client.Message, format string) []byte {
 	case "raw":
 		return append(append(dst, m.Value...), '\n')
 	case "jsonl", "json":
-		return appendLine(dst, &line{m.Topic, m.Partition, m.Offset, m.Time, m.AppendTime, m.LeaderEpoch, m.Key, m.Value, m.Headers})
+		return recordjson.AppendLine(dst, &recordjson.Record{
+			Topic: m.Topic, Partition: m.Partition, Offset: m.Offset, Time: m.Time, AppendTime: m.AppendTime, Epoch: m.LeaderEpoch,
+			Key: m.Key, Value: m.Value, Headers: m.Headers,
+		})
 	}
 	dst = fmt.Appendf(dst, "%d@%d\t%s\t", m.Partition, m.Offset, formatTime(m.Time))
 	dst = appendText(dst, m.Key)
 	for _, h := range m.Headers {
 		dst = append(dst, '\t')
-		dst = appendText(dst, nonNil(h.Key))
+		if h.Key == nil { // the key of a header is never null
+			h.Key = []byte{}
+		}
+		dst = appendText(dst, h.Key)
 		dst = append(dst, '=')
 		dst = appendText(dst, h.Value)
 	}

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/internal/recordjson"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
@@ -249,8 +250,8 @@ func TestRoundTrip(t *testing.T) {
 	odd := [][]byte{nil, {}, []byte("plain"), {0xff, 0xfe}, []byte("\x00\n\t\"\\ü\u2028"), []byte(`{"base64":"AA=="}`)}
 	for i, k := range odd {
 		for j, v := range odd {
-			in.Write(appendLine(nil, &line{Topic: "a", Time: int64(1000*i + j), Key: k, Value: v,
-				Headers: []wire.Header{{Key: []byte("h"), Value: v}, {Key: []byte("h"), Value: k}, {Key: nonNil(k), Value: nil}}}))
+			in.Write(recordjson.AppendLine(nil, &recordjson.Record{Topic: "a", Time: int64(1000*i + j), Key: k, Value: v,
+				Headers: []wire.Header{{Key: []byte("h"), Value: v}, {Key: []byte("h"), Value: k}, {Key: append([]byte{}, k...), Value: nil}}}))
 		}
 	}
 	s.run("produce a --input jsonl -q", in.String())
@@ -260,7 +261,7 @@ func TestRoundTrip(t *testing.T) {
 	records := func(text string) map[string]int {
 		all := map[string]int{}
 		for _, l := range strings.Split(strings.TrimSuffix(text, "\n"), "\n") {
-			r, hasTime, err := parseLine([]byte(l))
+			r, hasTime, err := recordjson.ParseLine([]byte(l))
 			if err != nil || !hasTime {
 				t.Fatal(l, err)
 			}
@@ -323,7 +324,7 @@ func TestFlights(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		buf.Write(appendLine(nil, &line{Time: at.UnixMilli(), Key: []byte(strings.Split(lines.Text(), ",")[3]), Value: lines.Bytes()}))
+		buf.Write(recordjson.AppendLine(nil, &recordjson.Record{Time: at.UnixMilli(), Key: []byte(strings.Split(lines.Text(), ",")[3]), Value: lines.Bytes()}))
 	}
 	if err := os.WriteFile(name, buf.Bytes(), 0o600); err != nil {
 		t.Fatal(err)

@@ -3,12 +3,14 @@ package cli
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/recordjson"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -76,7 +78,7 @@ func (s *source) reader(in io.Reader) recordReader {
 	case *s.format == "raw":
 		return wire.NewRawLineReader(in, maxLine)
 	case s.isJSON():
-		return &jsonSplitter{lines: wire.NewLineReader(in, maxLine)}
+		return recordjson.NewSplitter(in)
 	}
 	return wire.NewLineReader(in, maxLine)
 }
@@ -104,7 +106,10 @@ func (s *source) record(text []byte) (client.Record, error) {
 		r.Partition, r.Pinned = int32(s.partition), true
 	}
 	if s.isJSON() {
-		l, hasTime, err := parseLine(text)
+		l, hasTime, err := recordjson.ParseLine(text)
+		if errors.Is(err, recordjson.ErrUnknownField) {
+			err = fmt.Errorf("%w (--input lines stores each line as it is)", err)
+		}
 		if err != nil {
 			return r, err
 		}

@@ -1,4 +1,4 @@
-package cli
+package recordjson
 
 import (
 	"bytes"
@@ -24,9 +24,12 @@ var fieldNames = map[string]string{
 	"tstype": "", "broker": "", "key_schema_id": "", "value_schema_id": "",
 }
 
-// parseLine reads one JSON record. Every field is optional; a missing partition
+// ErrUnknownField suggests that the JSON is a value rather than a record.
+var ErrUnknownField = errors.New("unknown field")
+
+// ParseLine reads one JSON record. Every field is optional; a missing partition
 // is -1. The result may alias text.
-func parseLine(text []byte) (l line, hasTime bool, err error) {
+func ParseLine(text []byte) (l Record, hasTime bool, err error) {
 	if err := wire.CheckUTF8(text); err != nil {
 		return l, false, err
 	}
@@ -43,7 +46,7 @@ func parseLine(text []byte) (l line, hasTime bool, err error) {
 		field, known := fieldNames[strings.ToLower(string(name))]
 		switch {
 		case !known:
-			return l, false, fmt.Errorf("unknown field %.40q; a record has key, value, headers, time and partition (--input lines stores each line as it is)", name)
+			return l, false, fmt.Errorf("%w %.40q; a record has key, value, headers, time and partition", ErrUnknownField, name)
 		case field == "" || string(pair[1]) == "null":
 			continue
 		case slices.Contains(seen, field):
@@ -57,7 +60,7 @@ func parseLine(text []byte) (l line, hasTime bool, err error) {
 	return l, slices.Contains(seen, "time"), nil
 }
 
-func (l *line) set(field string, v []byte) (err error) {
+func (l *Record) set(field string, v []byte) (err error) {
 	switch field {
 	case "key":
 		l.Key, err = jsonBytes(v)

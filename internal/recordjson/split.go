@@ -1,4 +1,4 @@
-package cli
+package recordjson
 
 import (
 	"bytes"
@@ -29,10 +29,10 @@ func (n *nesting) step(c byte) {
 	}
 }
 
-// A jsonSplitter cuts input into JSON objects: one on each line, pretty-printed,
+// A Splitter cuts input into JSON objects: one on each line, pretty-printed,
 // or the elements of one array. It does not validate them. Broken text comes out
 // as a piece of its own, so that the records after it survive.
-type jsonSplitter struct {
+type Splitter struct {
 	lines   *wire.LineReader
 	rest    []byte // of the current line
 	object  []byte
@@ -40,11 +40,18 @@ type jsonSplitter struct {
 	inArray bool
 }
 
+const maxRecordBytes = 16 << 20
+
+// NewSplitter returns a splitter of text in any encoding that wire.LineReader takes.
+func NewSplitter(in io.Reader) *Splitter {
+	return &Splitter{lines: wire.NewLineReader(in, maxRecordBytes)}
+}
+
 // Line returns the line on which the last piece began.
-func (s *jsonSplitter) Line() int64 { return s.line }
+func (s *Splitter) Line() int64 { return s.line }
 
 // Next returns the next piece, valid until the next call, or io.EOF.
-func (s *jsonSplitter) Next() (piece []byte, err error) {
+func (s *Splitter) Next() (piece []byte, err error) {
 	for {
 		// Concatenated files have a byte order mark each; 0x1A ends old Windows files.
 		switch s.rest = bytes.TrimLeft(s.rest, " \t\r,\x1a\uFEFF"); {
@@ -66,7 +73,7 @@ func (s *jsonSplitter) Next() (piece []byte, err error) {
 	}
 }
 
-func (s *jsonSplitter) readObject() (_ []byte, err error) {
+func (s *Splitter) readObject() (_ []byte, err error) {
 	var n nesting
 	s.object = s.object[:0]
 	pretty := len(bytes.TrimSpace(s.rest)) == 1
@@ -82,15 +89,15 @@ func (s *jsonSplitter) readObject() (_ []byte, err error) {
 			return s.object, nil // cut short
 		case err != nil:
 			return nil, err
-		case len(s.object) > maxLine:
-			return nil, fmt.Errorf("the record that starts on line %d is longer than %s", s.line, wire.FormatSize(maxLine))
+		case len(s.object) > maxRecordBytes:
+			return nil, fmt.Errorf("the record that starts on line %d is longer than %s", s.line, wire.FormatSize(maxRecordBytes))
 		}
 	}
 }
 
 // finish ends the object after n bytes of the line. Stray text behind it stays
 // attached, so that a record with a misplaced brace is refused as a whole.
-func (s *jsonSplitter) finish(n int) []byte {
+func (s *Splitter) finish(n int) []byte {
 	if after := bytes.TrimLeft(s.rest[n:], " \t\r,"); len(after) > 0 && after[0] != '{' && !(after[0] == ']' && s.inArray) {
 		n = len(s.rest)
 	}

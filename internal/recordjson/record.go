@@ -1,4 +1,4 @@
-package cli
+package recordjson
 
 import (
 	"encoding/base64"
@@ -8,11 +8,11 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A line is one record as JSON: what `consume -o jsonl` prints and `produce
+// A Record is one record as JSON: what `consume -o jsonl` prints and `produce
 // --input jsonl` takes. Times are in ms since the Unix epoch. A null key,
 // value or header value is null, which is not the empty string; bytes that
 // are not UTF-8 are {"base64":"…"}.
-type line struct {
+type Record struct {
 	Topic      string
 	Partition  int32
 	Offset     wire.Offset
@@ -23,10 +23,10 @@ type line struct {
 	Headers    []wire.Header
 }
 
-// appendLine appends l and a newline to dst.
-func appendLine(dst []byte, l *line) []byte {
+// AppendLine appends l and a newline to dst.
+func AppendLine(dst []byte, l *Record) []byte {
 	dst = append(dst, `{"topic":`...)
-	dst = appendJSONString(dst, []byte(l.Topic))
+	dst = AppendString(dst, []byte(l.Topic))
 	dst = append(dst, `,"partition":`...)
 	dst = strconv.AppendInt(dst, int64(l.Partition), 10)
 	dst = append(dst, `,"offset":`...)
@@ -38,38 +38,39 @@ func appendLine(dst []byte, l *line) []byte {
 	dst = append(dst, `,"leaderEpoch":`...)
 	dst = strconv.AppendInt(dst, int64(l.Epoch), 10)
 	dst = append(dst, `,"key":`...)
-	dst = appendJSONBytes(dst, l.Key)
+	dst = AppendBytes(dst, l.Key)
 	dst = append(dst, `,"value":`...)
-	dst = appendJSONBytes(dst, l.Value)
+	dst = AppendBytes(dst, l.Value)
 	dst = append(dst, `,"headers":[`...)
 	for i, h := range l.Headers {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
 		dst = append(dst, '[')
-		dst = appendJSONBytes(dst, nonNil(h.Key))
+		dst = AppendBytes(dst, nonNil(h.Key))
 		dst = append(dst, ',')
-		dst = appendJSONBytes(dst, h.Value)
+		dst = AppendBytes(dst, h.Value)
 		dst = append(dst, ']')
 	}
 	return append(dst, "]}\n"...)
 }
 
-func appendJSONBytes(dst, b []byte) []byte {
+// AppendBytes appends a key, a value or a part of a header.
+func AppendBytes(dst, b []byte) []byte {
 	switch {
 	case b == nil:
 		return append(dst, "null"...)
 	case utf8.Valid(b):
-		return appendJSONString(dst, b)
+		return AppendString(dst, b)
 	}
 	dst = append(dst, `{"base64":"`...)
 	dst = base64.StdEncoding.AppendEncode(dst, b)
 	return append(dst, `"}`...)
 }
 
-// appendJSONString writes valid UTF-8 with as few escapes as JSON allows;
+// AppendString writes valid UTF-8 with as few escapes as JSON allows;
 // control characters, DEL included, never reach a terminal raw.
-func appendJSONString(dst, b []byte) []byte {
+func AppendString(dst, b []byte) []byte {
 	const hex = "0123456789abcdef"
 	dst = append(dst, '"')
 	for _, c := range b {

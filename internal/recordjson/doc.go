@@ -1,0 +1,3 @@
+// Package recordjson reads and writes records as JSON, for the command line and
+// the HTTP API. Every record that it writes reads back unchanged.
+package recordjson
