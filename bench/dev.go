@@ -67,7 +67,7 @@ func Dev(ctx context.Context, args []string, start Start, out, notes io.Writer) 
 	}
 	config.Flags = func(node int) []string {
 		kafka = append(kafka, cluster.Address(*kafkaPort, node))
-		return append([]string{"--http", cluster.Address(*httpPort, node), "--kafka-listen", kafka[node-1]}, serveFlags...)
+		return append([]string{"--http", cluster.Address(*httpPort, node), "--http-actions", "local", "--kafka-listen", kafka[node-1]}, serveFlags...)
 	}
 	return f.run(ctx, args, out, func() error {
 		if min(config.Port, *kafkaPort, *httpPort) < 0 || max(config.Port, *kafkaPort, *httpPort) > math.MaxUint16 {

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"net/http"
 	"os"
 	"strings"
 	"syscall"
@@ -75,8 +76,12 @@ func TestDev(t *testing.T) {
 	}
 	var written []int
 	run(func(c *client.Client, brokers []devBroker, notes *bufio.Scanner) (err error) {
-		if _, err := c.CreateTopic(t.Context(), client.TopicSpec{Name: "t", Partitions: 3}); err != nil {
+		resp, err := http.Post(brokers[1].Console+"/api/topics", "application/json", strings.NewReader(`{"topic":"t","partitions":3}`))
+		if err != nil {
 			return err
+		}
+		if resp.Body.Close(); resp.StatusCode != http.StatusOK {
+			return errors.New("an action without a login: " + resp.Status)
 		}
 		written, _, err = writeThrough(t.Context(), c, &load{topic: "t", partitions: 3}, func() error {
 			return syscall.Kill(brokers[0].PID, syscall.SIGKILL)

@@ -30,6 +30,7 @@ type Config struct {
 	HTTP             string // host:port of the operator's view; empty: none
 	HTTPPprof        bool   // profiles are served there, too, if the program imports net/http/pprof
 	HTTPRecords      string // who may see records there: local, on or off
+	HTTPActions      string // who may change things there: logins (or empty), local or off
 	Node             wire.NodeID
 	PeerListen       string     // host:port for the other nodes; empty: this node's address in Peers
 	Peers            []PeerAddr // all nodes that keep the metadata, this one included, by number; none: this one alone
@@ -114,6 +115,7 @@ func DefaultConfig() Config {
 		DataDirs:        []string{"teralog-data"},
 		Listen:          "127.0.0.1:7400",
 		HTTPRecords:     "local",
+		HTTPActions:     "logins",
 		Node:            1,
 		MaxConnections:  20_000,
 		AcceptRate:      5_000,

@@ -55,6 +55,8 @@ var Keys = []Key{
 	optionalAddr("http", "address for the console, /metrics, /healthz, /readyz, /events, /recovery and /config; empty: off",
 		func(c *Config) *string { return &c.HTTP }),
 	toggle("http-pprof", "serve profiles at /debug/pprof/; requires a loopback http address", func(c *Config) *bool { return &c.HTTPPprof }),
+	choice("http-actions", "who may append and change things over HTTP: logins (users, within their ACLs), local (without auth, also anyone on loopback, as in teralog dev) or off",
+		func(c *Config) *string { return &c.HTTPActions }, "logins", "local", "off"),
 	choice("http-records", "where the console shows records: local (loopback connections only), on or off", func(c *Config) *string { return &c.HTTPRecords }, "local", "on", "off"),
 	key("node", "this broker's node number, from 1", setNode, func(c *Config) string { return strconv.Itoa(int(c.Node)) }),
 	key("peers", "the founding brokers, including this one, as 1@host:port,2@host:port; empty: a single broker", setPeers,

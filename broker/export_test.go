@@ -1,6 +1,14 @@
 package broker
 
-import "testing"
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/wire"
+)
 
 // Metric returns one sample of a broker's metrics.
 func Metric(t *testing.T, b *Broker, name, labels string) float64 {
@@ -9,3 +17,17 @@ func Metric(t *testing.T, b *Broker, name, labels string) float64 {
 }
 
 func (b *Broker) FetchedBytes() int64 { return b.data.Stats().FetchedBytes }
+
+// HTTPHandler returns what serves a broker's http address.
+func HTTPHandler(b *Broker) http.Handler { return newView(b) }
+
+// Requests counts the requests of one API that a broker has received.
+func Requests(b *Broker, api wire.API) (n float64) {
+	var text strings.Builder
+	w := metrics.NewWriter(&text)
+	b.native.WriteMetrics(w)
+	w.Flush()
+	_, rest, _ := strings.Cut(text.String(), fmt.Sprintf("teralog_requests_total{api=%q} ", api))
+	fmt.Sscan(rest, &n) // absent while it is 0
+	return n
+}

@@ -22,7 +22,7 @@ func TestSecurityRulesAreComplete(t *testing.T) {
 	b := newRig(t).b
 	b.config.HTTPPprof = true
 	for _, route := range b.consoleView().Routes() {
-		if !access.HasRouteRule(route.Path) {
+		if !access.HasRouteRule(route.Pattern()) {
 			t.Errorf("%s has no access rule", route.Path)
 		}
 	}
@@ -52,6 +52,9 @@ func TestSecurityHTTP(t *testing.T) {
 		}
 	}
 	for _, route := range view.Routes() {
+		if route.Post {
+			continue // see TestActionsObeyACLs
+		}
 		target, want := route.Path, http.StatusForbidden
 		if slices.Contains(route.Params, "topic") {
 			target += "?topic=t"

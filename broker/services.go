@@ -48,6 +48,7 @@ func (b *Broker) openServices() error {
 		b.mirrorService,
 		b.backupService,
 		b.nativeService,
+		b.actionService,
 		b.statusService,
 		b.kafkaService, // last
 	} {

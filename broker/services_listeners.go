@@ -58,7 +58,7 @@ func (b *Broker) nativeService() (service, error) {
 	b.native = native.NewServer(native.Config{
 		Node: b.node, Admission: b.admission, Logins: b.logins, Security: b.security,
 		Data: b.data, Coordinators: b.coordinators, Damage: b.damage, Mirrors: b.mirrors, Backups: b.backups,
-		Topics: b.topics, Cluster: b.admin, Local: b.local, Faults: b.faults,
+		Topics: b.topics, Cluster: b.admin, Local: b.local, Faults: b.faults, Overview: overviewHandler(b),
 		Activity: b.activity, Overrides: b.overrides, Files: clusterfile.New(b.topics, b.work, b.env.NewID),
 		Logs: &admin.Logs{Node: b.node, Topics: b.topics, Data: b.data, Compactor: b.compactor, Purger: b.purger, Tier: b.tier},
 	}, b.server)
@@ -108,6 +108,7 @@ func (b *Broker) consoleView() *console.Broker {
 	c := &b.config
 	view := &console.Broker{
 		Node: c.Node, Cluster: b.Cluster(), StartTook: b.startTook, Records: c.HTTPRecords, Profiles: c.HTTPPprof,
+		Actions: c.HTTPActions, Logins: c.requiresLogin(), Admin: b.admin, Requests: b.native.Requests,
 		ScrubRate: func() int64 { return b.live.current.Load().ScrubRate },
 		Member:    b.node, Topics: b.topics, Data: b.data, Set: b.node.Set(), Server: b.server, Events: &b.events.Buffer, Peers: b.node.Net(),
 		Readiness: func() console.Readiness { return monitor.Readiness(b.node, b.admission) },

@@ -75,7 +75,8 @@ func (o *Options) fill() error {
 	if o.DialTimeout < 0 || o.RequestTimeout < 0 || o.BackoffMin < 0 || o.BackoffMax < 0 || o.MetadataMaxAge < 0 {
 		return errors.New("client: timeouts and intervals must not be negative")
 	}
-	if o.Credentials == nil {
+	// A broker that relays HTTP requests must not log in as its environment says.
+	if _, relayed := o.Dialer.(interface{ RelaysLogin() }); o.Credentials == nil && !relayed {
 		var err error
 		if o.Credentials, err = LoginFromEnv().Credentials(); err != nil {
 			return fmt.Errorf("client: %w", err)

@@ -1,4 +1,4 @@
-package client
+package client_test
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
@@ -16,7 +17,7 @@ import (
 // failures. Every record arrives once, in order, and idle cursors cost nothing.
 func TestSessionsLoseNothing(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
-		const partitions = minSessionPartitions + 8
+		const partitions = client.MinSessionPartitions + 8
 		ok := func(err error) {
 			t.Helper()
 			if err != nil {
@@ -26,16 +27,16 @@ func TestSessionsLoseNothing(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
 		cluster := testcluster.Start(t, 3)
-		c, err := New(Options{Servers: cluster.Addrs(), Dialer: cluster.Net})
+		c, err := client.New(client.Options{Servers: cluster.Addrs(), Dialer: cluster.Net})
 		ok(err)
 		defer c.Close()
-		_, err = c.CreateTopic(ctx, TopicSpec{Name: "t", Partitions: partitions})
+		_, err = c.CreateTopic(ctx, client.TopicSpec{Name: "t", Partitions: partitions})
 		ok(err)
-		p, err := c.NewProducer(ProducerOptions{})
+		p, err := c.NewProducer(client.ProducerOptions{})
 		ok(err)
-		x, err := c.NewConsumer(ConsumerOptions{})
+		x, err := c.NewConsumer(client.ConsumerOptions{MaxWait: 500 * time.Millisecond})
 		ok(err)
-		ok(x.AssignTopic(ctx, "t", Range{}))
+		ok(x.AssignTopic(ctx, "t", client.Range{}))
 		rng, next := rand.New(rand.NewPCG(1, 2)), make([]wire.Offset, partitions)
 		for round := range 100 {
 			switch paused := rng.Int32N(partitions); {
@@ -49,7 +50,7 @@ func TestSessionsLoseNothing(t *testing.T) {
 			}
 			unread := 1 + rng.IntN(4)
 			for range unread {
-				_, err := p.Produce(ctx, Record{Topic: "t", Key: fmt.Append(nil, rng.Int())})
+				_, err := p.Produce(ctx, client.Record{Topic: "t", Key: fmt.Append(nil, rng.Int())})
 				ok(err)
 			}
 			began := time.Now()
@@ -64,15 +65,13 @@ func TestSessionsLoseNothing(t *testing.T) {
 					unread--
 				}
 			}
-			if took := time.Since(began); round < 30 && took > x.o.MaxWait/4 {
+			if took := time.Since(began); round < 30 && took > 125*time.Millisecond {
 				t.Fatalf("round %d waited %v for committed records", round, took)
 			}
 		}
 		time.Sleep(3 * time.Second)
-		x.mu.Lock()
-		defer x.mu.Unlock()
-		if len(x.active) > 0 {
-			t.Errorf("%d idle cursors are outside the sessions", len(x.active))
+		if client.ActiveCursors(x) > 0 {
+			t.Errorf("%d idle cursors are outside the sessions", client.ActiveCursors(x))
 		}
 	})
 }

@@ -84,7 +84,7 @@ func TestGroupPages(t *testing.T) {
 			b.eval(`document.querySelector("tbody a").click(), true`, &clicked)
 			b.await(then)
 		}
-		follow("groups", markupGroup, fmt.Sprintf(`document.querySelector("main h1").textContent === %q && document.querySelectorAll("polyline").length === 3`, markupGroup))
+		follow("groups", markupGroup, fmt.Sprintf(`document.querySelector("main h1").textContent === %q && document.querySelectorAll("polyline").length === 3`, "Groups / "+markupGroup))
 		follow("dead-letters", wire.DeadLetterTopic(markupGroup), `/t\/0@0.*<i>reason.*<i>value/.test(document.querySelector("tbody").textContent)`)
 		if complaints := b.complaints(); len(complaints) > 0 {
 			t.Error(complaints)

@@ -33,8 +33,10 @@ func newNode(t *testing.T, flags ...string) *node {
 	return n
 }
 
-func (n *node) start() {
-	n.t.Helper()
+func (n *node) start() { n.launch()() }
+
+// launch starts the broker, and returns a function that waits until it is ready.
+func (n *node) launch() (await func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	r, w := io.Pipe()
 	ended := make(chan error, 1)
@@ -47,16 +49,20 @@ func (n *node) start() {
 	}()
 	n.stop = func() {
 		cancel()
+		r.Close() // in case its line was never read
 		if err := <-ended; err != nil {
 			n.t.Errorf("the broker ends with %v", err)
 		}
 		n.stop = func() {}
 	}
-	line, err := bufio.NewReader(r).ReadString('\n')
-	if err != nil {
-		n.t.Fatalf("no line: %v", <-ended)
+	return func() {
+		line, err := bufio.NewReader(r).ReadString('\n')
+		if err != nil {
+			n.stop = func() {}
+			n.t.Fatalf("no line: %v", <-ended)
+		}
+		n.listen, n.http = after(line, "listen "), after(line, "http ")
 	}
-	n.listen, n.http = after(line, "listen "), after(line, "http ")
 }
 
 // after returns what stands in a ready line between a word and a comma.
@@ -186,9 +192,9 @@ func TestConsole(t *testing.T) {
 
 	// Partitions, a page at a time.
 	at("#/topics/busy")
-	b.await(`first() === "0" && document.querySelectorAll("tbody tr").length === 100`)
+	b.await(`first() === "0" && document.querySelector("tbody").rows.length === 100`)
 	b.eval(`[...document.querySelectorAll(".pager button")].find((b) => b.textContent.includes("Next")).click()`, nil)
-	b.await(`first() === "100" && document.querySelectorAll("tbody tr").length === 50`)
+	b.await(`first() === "100" && document.querySelector("tbody").rows.length === 50`)
 
 	// Records: the produced one; null, empty and the word null; markup; bytes.
 	at("#/records?topic=hard&at=oldest")

@@ -19,7 +19,7 @@ var (
 
 // TestShot is how docs/console.png is made:
 //
-//	go test ./broker/pagetest -run Shot -args -shot ../../docs/console.png -after 310s
+//	go test ./broker/pagetest -run Shot -args -shot ../../docs/console.png -height 586 -after 115s
 func TestShot(t *testing.T) {
 	if *shotFile == "" {
 		t.Skip("no picture asked for: -shot")

@@ -18,6 +18,7 @@ const (
 	Export        = "export"         // FileRequest, a string
 	Plan          = "plan"           // FileRequest, FileResult
 	Apply         = "apply"          // FileRequest, FileResult
+	Overview      = "overview"       // between brokers: an empty object, that of /api/overview
 )
 
 // MaxFileBytes bounds a cluster file, so that it fits a request together with its approvals.

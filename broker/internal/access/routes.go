@@ -5,10 +5,11 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// perTopic marks routes whose handlers check each topic that they show.
+// perTopic marks routes whose handlers check each topic or group that they show or change.
 const perTopic wire.Op = 0
 
-// routes gives the operation on the cluster that each HTTP route needs.
+// routes gives the operation on the cluster that each HTTP route needs. The keys of
+// actions begin with their method.
 var routes = map[string]wire.Op{
 	"/metrics":                wire.OpDescribe,
 	"/events":                 wire.OpDescribe,
@@ -22,6 +23,15 @@ var routes = map[string]wire.Op{
 	"/api/group":              wire.OpDescribe,
 	"/api/dead-letter-topics": wire.OpDescribe,
 	"/api/mirrors":            wire.OpDescribe,
+	"/api/brokers":            wire.OpDescribe,
+	"/api/clients":            wire.OpDescribe,
+	"/api/access":             wire.OpDescribe,
+	"/api/backup-jobs":        wire.OpDescribe,
+	"/api/backups":            wire.OpDescribe,
+	"/api/audit":              wire.OpRead,
+	"/api/delays":             perTopic,
+	"/api/fetch":              perTopic,
+	"/api/topic-groups":       perTopic,
 	"/api/dead-letters":       perTopic,
 	"/api/topics":             perTopic,
 	"/api/partitions":         perTopic,
@@ -30,6 +40,14 @@ var routes = map[string]wire.Op{
 	"/debug/pprof/":           wire.OpAlter,
 	"/debug/pprof/profile":    wire.OpAlter,
 	"/debug/pprof/trace":      wire.OpAlter,
+
+	"POST /api/records":              perTopic,
+	"POST /api/topics":               perTopic,
+	"POST /api/topics/alter":         perTopic,
+	"POST /api/group/seek":           perTopic,
+	"POST /api/dead-letters/redrive": perTopic,
+	"POST /api/dead-letters/discard": perTopic,
+	"POST /api/delays/cancel":        perTopic,
 }
 
 // HasRouteRule reports whether an HTTP route has a rule.

@@ -114,6 +114,20 @@ func (l *Logins) HTTP(r *http.Request) (*admission.Caller, error) {
 	return c.Caller()
 }
 
+// Relayed returns the caller that HTTP has identified on this or another broker. It
+// holds no connection.
+func (l *Logins) Relayed(principal, addr string) (*admission.Caller, error) {
+	c := l.Accept(admission.DefaultTenant, addr, nil, nil)
+	c.Introduce("http", "", "http")
+	if l.Required {
+		if principal == "" { // that broker has no logins
+			return nil, errLoginRequired
+		}
+		c.name, c.user = principal, Lookup(l.Image(), principal)
+	}
+	return c.newCaller(), nil
+}
+
 // WriteMetrics writes the login counters.
 func (l *Logins) WriteMetrics(w *metrics.Writer) {
 	w.Family("teralog_logins_total", metrics.Counter, "Login attempts by outcome.", "outcome")

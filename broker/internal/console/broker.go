@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"io"
 	"net/http"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/events"
 	"github.com/teralog/teralog/broker/internal/node"
 	"github.com/teralog/teralog/broker/internal/peer"
+	"github.com/teralog/teralog/broker/internal/relay"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -25,11 +27,15 @@ type Broker struct {
 	Cluster   wire.UUID
 	StartTook time.Duration
 	Records   string // the http-records setting
+	Actions   string // the http-actions setting
+	Logins    bool   // callers must log in
 	Profiles  bool   // serve /debug/pprof/
 	ScrubRate func() int64
+	Requests  func() int64 // so far, of all protocols
 
 	Member *node.Node
 	Topics *admin.Topics
+	Admin  *admin.Service
 	Peers  peer.Caller
 	Data   *dataplane.Plane
 	Set    *repl.Set
@@ -42,7 +48,19 @@ type Broker struct {
 
 	Features []Route
 
-	searches atomic.Int32
+	searches, fetches atomic.Int32
+}
+
+func (b *Broker) relay() relay.Relay { return relay.Relay{Node: b.Member, Peers: b.Peers} }
+
+// askTimeout is below the time for which the page waits.
+const askTimeout = 8 * time.Second
+
+// ask sends a native request as the caller, to whom its access rule applies.
+func (b *Broker) ask(q *Query, node wire.NodeID, req, resp wire.Message) error {
+	ctx, cancel := context.WithTimeout(q.Context(), askTimeout)
+	defer cancel()
+	return b.relay().Call(ctx, q.Caller, node, req, resp)
 }
 
 // address returns the address advertised to clients.
@@ -70,6 +88,8 @@ func (b *Broker) Routes() []Route {
 		handlerRoute("/events", b.Events.ServeHTTP),
 		{Path: "/recovery", Serve: b.recovery},
 		{Path: "/api/overview", Serve: b.overview},
+		{Path: "/api/brokers", Serve: b.listBrokers},
+		{Path: "/api/fetch", Params: []string{"topic", "partition", "offset", "time", "limit", "wait", "isolation"}, Serve: b.fetch},
 		{Path: "/api/topics", Params: []string{"find", "sort", "order", "skip", "limit"}, Serve: b.listTopics},
 		{Path: "/api/partitions", Params: []string{"topic", "sort", "order", "skip", "limit"}, Serve: b.listPartitions},
 		{Path: "/api/records", Params: []string{"topic", "partition", "offset", "before", "time", "limit", "key", "value", "header", "resume"}, Serve: b.searchRecords},
@@ -82,8 +102,16 @@ func (b *Broker) Routes() []Route {
 }
 
 func (b *Broker) featureRoutes() []Route {
-	txns := Route{Path: "/api/transactions", Page: "transactions", Serve: b.listTxns}
-	return slices.Concat(b.groupRoutes(), []Route{txns}, b.Features)
+	return slices.Concat(b.groupRoutes(), []Route{
+		{Path: "/api/delays", Params: []string{"topic"}, Page: "delays", Serve: b.listDelays},
+		{Path: "/api/transactions", Page: "transactions", Serve: b.listTxns},
+		{Path: "/api/clients", Params: []string{"find"}, Page: "clients", Serve: b.listClients},
+	}, b.Features, []Route{
+		{Path: "/api/backup-jobs", Page: "backups", Serve: b.listBackupJobs},
+		{Path: "/api/backups", Serve: b.listBackups},
+		{Path: "/api/access", Params: []string{"find"}, Page: "access", Serve: b.listAccess},
+		{Path: "/api/audit", Params: []string{"find", "before", "limit"}, Page: "audit", Serve: b.listAudit},
+	})
 }
 
 func handlerRoute(path string, h http.HandlerFunc) Route {

@@ -3,8 +3,11 @@ package console
 import (
 	"bytes"
 	"math"
+	"regexp"
 	"slices"
+	"strings"
 
+	"github.com/teralog/teralog/broker/internal/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -23,6 +26,7 @@ type DeadLetterTopic struct {
 
 // A DeadLetterPage lists letters, oldest first.
 type DeadLetterPage struct {
+	Group   string       `json:"group"` // that owns the topic; empty: unknown
 	Letters []DeadLetter `json:"letters"`
 	Next    wire.Offset  `json:"next"`
 	More    bool         `json:"more"`
@@ -61,6 +65,7 @@ func (b *Broker) listDeadLetters(q *Query) (any, error) {
 		if err != nil {
 			return err
 		}
+		page.Group = b.groupOf(t.Name)
 		page.Next = max(page.Next, r.start)
 		page.More = page.Next < r.end
 		for n := 0; n < deadLetterFetches && page.More && len(page.Letters) < maxDeadLetters && err == nil; n++ {
@@ -70,6 +75,27 @@ func (b *Broker) listDeadLetters(q *Query) (any, error) {
 	})
 }
 
+// groupOf returns the group of a dead-letter topic, whose name may be hashed.
+func (b *Broker) groupOf(topic string) string {
+	if !wire.IsDeadLetterTopic(topic) {
+		return ""
+	}
+	if item, ok := b.Data.Image().Get(ownership.Table, topic+"/"); ok {
+		return string(item.Value)
+	}
+	groups, incomplete := b.allGroups()
+	if i := slices.IndexFunc(groups, func(g Group) bool { return wire.DeadLetterTopic(g.Name) == topic }); i >= 0 {
+		return groups[i].Name
+	}
+	// The group has expired. Under a hashed name its letters would reach no handler.
+	if _, name, _ := strings.Cut(topic, "."); !incomplete && !hashedName.MatchString(name) {
+		return name
+	}
+	return ""
+}
+
+var hashedName = regexp.MustCompile(`\.[0-9a-f]{12}$`)
+
 // read adds the committed letters of one fetch.
 func (page *DeadLetterPage) read(r *reader) error {
 	result, err := r.fetch(page.Next, 256<<10, true)
@@ -77,7 +103,7 @@ func (page *DeadLetterPage) read(r *reader) error {
 		return err
 	}
 	for batch, err := range wire.Batches(result.Data) {
-		if err == nil && !slices.ContainsFunc(result.Aborted, func(a wire.AbortedTxn) bool { return a.Covers(batch) }) {
+		if err == nil && !aborted(&result, batch) {
 			err = eachRecord(batch, page.add)
 		}
 		if err != nil {
@@ -91,7 +117,7 @@ func (page *DeadLetterPage) read(r *reader) error {
 	return nil
 }
 
-func (page *DeadLetterPage) add(r *wire.Record) error {
+func (page *DeadLetterPage) add(_ wire.Batch, r *wire.Record) error {
 	if r.Offset < page.Next || len(page.Letters) == maxDeadLetters {
 		return nil
 	}

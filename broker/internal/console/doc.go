@@ -1,3 +1,4 @@
-// Package console is a broker's read-only HTTP interface: the web console, its
-// JSON API, and the health, metrics and event endpoints. Features add Routes.
+// Package console is a broker's HTTP server: the web console, the JSON that it reads,
+// and the health, metrics and event endpoints. Features add Routes. Those that change
+// something are in package actions, and pass the checks of guard.go first.
 package console

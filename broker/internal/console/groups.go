@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/coord"
@@ -83,6 +82,7 @@ func (b *Broker) groupRoutes() []Route {
 	return []Route{
 		{Path: "/api/groups", Params: []string{"find"}, Page: "groups", Serve: b.listGroups},
 		{Path: "/api/group", Params: []string{"group"}, Serve: b.showGroup},
+		{Path: "/api/topic-groups", Params: []string{"topic"}, Serve: b.listTopicGroups},
 		{Path: "/api/dead-letter-topics", Page: "dead-letters", Serve: b.listDeadLetterTopics},
 		{Path: "/api/dead-letters", Params: []string{"topic", "offset"}, Serve: b.listDeadLetters},
 	}
@@ -98,20 +98,27 @@ func (b *Broker) askLeader(t *coord.Topic, partition int32, req, resp wire.Messa
 	return <-done
 }
 
-func (b *Broker) listGroups(q *Query) (any, error) {
-	list, t := GroupList{Groups: []Group{}}, b.Data.Image().TopicByID(coord.GroupsTopic)
+// allGroups lists the groups by name, without their lag.
+func (b *Broker) allGroups() (groups []Group, incomplete bool) {
+	groups, t := []Group{}, b.Data.Image().TopicByID(coord.GroupsTopic)
 	for shard := int32(0); t != nil && int(shard) < len(t.Partitions); shard++ {
 		var resp wire.ListGroupsResponse
 		if b.askLeader(t, shard, &wire.ListGroupsRequest{Shard: shard}, &resp) != nil {
-			list.Incomplete = true
+			incomplete = true
 		}
 		for _, g := range resp.Groups {
-			if strings.Contains(g.Name, q.Text("find")) && !wire.IsDeadLetterTopic(g.Name) {
-				list.Groups = append(list.Groups, groupRow(g))
+			if !wire.IsDeadLetterTopic(g.Name) {
+				groups = append(groups, groupRow(g))
 			}
 		}
 	}
-	slices.SortFunc(list.Groups, func(a, b Group) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(groups, func(a, b Group) int { return cmp.Compare(a.Name, b.Name) })
+	return groups, incomplete
+}
+
+func (b *Broker) listGroups(q *Query) (any, error) {
+	all, incomplete := b.allGroups()
+	list := GroupList{Groups: slices.DeleteFunc(all, func(g Group) bool { return !q.finds(g.Name) }), Incomplete: incomplete}
 	list.Total, list.Groups = len(list.Groups), list.Groups[:min(len(list.Groups), maxGroupRows)]
 	for i := 0; i < len(list.Groups) && q.Context().Err() == nil; i++ {
 		if page, err := b.groupPage(list.Groups[i].Name); err == nil {
@@ -133,13 +140,18 @@ func (b *Broker) showGroup(q *Query) (any, error) {
 	return b.groupPage(q.Text("group"))
 }
 
-func (b *Broker) groupPage(name string) (*GroupPage, error) {
+func (b *Broker) describeGroup(name string) (*wire.GroupDescription, error) {
 	t := b.Data.Image().TopicByID(coord.GroupsTopic)
 	if t == nil {
 		return nil, wire.Errorf(wire.CodeUnknownGroup, "there is no group %q", name)
 	}
 	var d wire.DescribeGroupResponse
-	if err := b.askLeader(t, wire.ShardOf(name, len(t.Partitions)), &wire.DescribeGroupRequest{Group: name}, &d); err != nil {
+	return &d.GroupDescription, b.askLeader(t, wire.ShardOf(name, len(t.Partitions)), &wire.DescribeGroupRequest{Group: name}, &d)
+}
+
+func (b *Broker) groupPage(name string) (*GroupPage, error) {
+	d, err := b.describeGroup(name)
+	if err != nil {
 		return nil, err
 	}
 	page := &GroupPage{Group: groupRow(d.GroupSummary), PartitionCount: len(d.Partitions)}

@@ -49,6 +49,8 @@ type Overview struct {
 	Events      []json.RawMessage `json:"events"`                // oldest first
 	Pages       []string          `json:"pages,omitempty"`       // added by features
 	RecordsOff  string            `json:"records_off,omitempty"` // why records are hidden
+	ActionsOff  string            `json:"actions_off,omitempty"` // why nothing can be changed
+	User        string            `json:"user,omitempty"`
 }
 
 type counters struct {
@@ -102,7 +104,8 @@ type directory struct {
 	Clean      bool   `json:"clean"`
 }
 
-func (b *Broker) overview(q *Query) (any, error) {
+// Overview returns the part that is the same for every caller. It may block on a disk.
+func (b *Broker) Overview() *Overview {
 	now, s := b.Data.Now(), metrics.Summarize(b.Set.Partitions(), b.Data.Now())
 	o := &Overview{
 		Now: now.Mono.Milliseconds(), Wall: now.Wall,
@@ -110,7 +113,7 @@ func (b *Broker) overview(q *Query) (any, error) {
 		Start: b.Member.Dirs().Metadata().Start().Number, Started: now.Wall - now.Mono.Milliseconds(), Events: []json.RawMessage{},
 		Topics: len(b.Data.Image().Topics()), Partitions: b.Member.Assigned(), Queued: s.Queued,
 		Counters: counters{
-			Records: b.Data.Stats().Records, BytesIn: b.Data.Stats().Bytes, BytesOut: b.Data.Stats().FetchedBytes, Requests: b.Server.Stats().Requests,
+			Records: b.Data.Stats().Records, BytesIn: b.Data.Stats().Bytes, BytesOut: b.Data.Stats().FetchedBytes, Requests: b.Requests(),
 		},
 		Latency: newLatency(&b.Server.Times().Calls[wire.APIProduce]),
 		Limits:  []usage{}, Refused: refusals(b), Directories: b.directories(), Reasons: []string{}, Recovery: append([]string{}, b.Member.Recovery()...),
@@ -130,7 +133,12 @@ func (b *Broker) overview(q *Query) (any, error) {
 	o.Events = o.Events[max(len(o.Events)-maxEvents, 0):]
 	is := b.Readiness()
 	o.Ready, o.Reasons, o.Offline = is.Ready, is.Reasons, max(o.Partitions-s.InService, 0)
-	o.RecordsOff = b.recordsHidden(q.request)
+	return o
+}
+
+func (b *Broker) overview(q *Query) (any, error) {
+	o := b.Overview()
+	o.RecordsOff, o.ActionsOff, o.User = b.recordsHidden(q.request), b.actionsOff(q.request), q.Caller.Principal
 	for _, route := range b.featureRoutes() {
 		if route.Page != "" && !slices.Contains(o.Pages, route.Page) {
 			o.Pages = append(o.Pages, route.Page)

@@ -28,6 +28,18 @@ type Record struct {
 	Value       *Bytes      `json:"value"`
 	Headers     []Header    `json:"headers"`
 	HeadersLeft int         `json:"headers_left"` // omitted from Headers
+
+	Transaction string `json:"transaction,omitempty"` // its outcome; empty: it is in none
+	producer    wire.ProducerID
+}
+
+// in notes the transaction of the record's batch, for markOutcomes.
+func (r Record) in(batch wire.Batch) Record {
+	if batch.Transactional() {
+		r.Transaction = txnUnknown
+		r.producer, _, _ = batch.Producer()
+	}
+	return r
 }
 
 // A Header is the preview of a record header.

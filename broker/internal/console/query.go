@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"io"
 	"math"
 	"net/http"
 	"net/url"
@@ -38,6 +39,9 @@ func parseQuery(r *http.Request, known []string) *Query {
 			q.fail("unknown parameter %q; expected: %s", name, cmp.Or(strings.Join(known, ", "), "none"))
 		case len(all) > 1:
 			q.fail("%s is given %d times", name, len(all))
+		case all[0] == "" && r.Method == http.MethodPost:
+			// An unset shell variable must not drop a condition, a delay or a dry run.
+			q.fail("%s has no value", name)
 		}
 	}
 	return q
@@ -84,4 +88,38 @@ func (q *Query) OneOf(name string, choices ...string) string {
 		return choices[0]
 	}
 	return s
+}
+
+// Flag returns a parameter that is true or false, the default.
+func (q *Query) Flag(name string) bool {
+	set, err := strconv.ParseBool(cmp.Or(q.Text(name), "false"))
+	if err != nil {
+		q.fail("%s is %q; expected true or false", name, q.Text(name))
+	}
+	return set
+}
+
+// finds reports whether one of the texts contains the parameter find.
+func (q *Query) finds(texts ...string) bool {
+	return slices.ContainsFunc(texts, func(s string) bool { return strings.Contains(s, q.Text("find")) })
+}
+
+// MaxBodyBytes bounds the body of an action.
+const MaxBodyBytes = 4 << 20
+
+var errLargeBody = wire.Errorf(wire.CodeTooLarge, "a body is at most %s", wire.FormatSize(MaxBodyBytes))
+
+// Body reads the request's body.
+func (q *Query) Body() ([]byte, error) {
+	if q.request.ContentLength > MaxBodyBytes {
+		return nil, errLargeBody
+	}
+	body, err := io.ReadAll(io.LimitReader(q.request.Body, MaxBodyBytes+1))
+	switch {
+	case err != nil:
+		return nil, wire.Errorf(wire.CodeInvalidRequest, "cannot read the body: %v", err)
+	case len(body) > MaxBodyBytes:
+		return nil, errLargeBody
+	}
+	return body, nil
 }

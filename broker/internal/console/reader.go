@@ -79,11 +79,15 @@ func (r *reader) batches(at wire.Offset, maxBytes int, use func([]byte) error) (
 	return wire.Batch(result.Data).BaseOffset(), result.Next, use(result.Data)
 }
 
-// fetch asks the leader for uncompressed batches.
-func (r *reader) fetch(at wire.Offset, maxBytes int, readCommitted bool) (wire.FetchResult, error) {
-	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: uint32(maxBytes), Plain: true, ReadCommitted: readCommitted, Partitions: []wire.FetchPartition{{
+func (r *reader) fetchRequest(at wire.Offset, maxBytes int, readCommitted bool) *wire.FetchRequest {
+	return &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: uint32(maxBytes), Plain: true, ReadCommitted: readCommitted, Partitions: []wire.FetchPartition{{
 		Topic: r.id.Topic, Partition: r.id.Partition, Offset: at, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: uint32(maxBytes),
 	}}}
+}
+
+// fetch asks the leader for uncompressed batches.
+func (r *reader) fetch(at wire.Offset, maxBytes int, readCommitted bool) (wire.FetchResult, error) {
+	req := r.fetchRequest(at, maxBytes, readCommitted)
 	var resp wire.FetchResponse
 	result := wire.FetchResult{Code: wire.CodeInternal}
 	err := r.call(req, &resp, func() wire.Code {
@@ -100,12 +104,12 @@ func (r *reader) fetch(at wire.Offset, maxBytes int, readCommitted bool) (wire.F
 }
 
 // eachRecord visits the records of uncompressed batches, except transaction markers.
-func eachRecord(batches []byte, visit func(*wire.Record) error) error {
+func eachRecord(batches []byte, visit func(wire.Batch, *wire.Record) error) error {
 	var d wire.Decoder
 	defer d.Release()
 	for batch, err := range wire.Batches(batches) {
 		if err == nil && !batch.Control() {
-			err = batch.Records(&d, visit)
+			err = batch.Records(&d, func(r *wire.Record) error { return visit(batch, r) })
 		}
 		if err != nil {
 			return err

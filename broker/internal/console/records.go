@@ -166,7 +166,7 @@ func (r *reader) field(at wire.Offset, part string, header int) (body []byte, _ 
 	if at < r.start || at >= r.end {
 		return nil, r.outOfRange(at)
 	}
-	pick := func(rec *wire.Record) error {
+	pick := func(_ wire.Batch, rec *wire.Record) error {
 		switch {
 		case rec.Offset != at:
 			return nil

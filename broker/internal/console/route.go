@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"maps"
 	"math"
 	"net/http"
 	"strconv"
@@ -14,6 +15,7 @@ import (
 // A Route is one HTTP endpoint. Its handler may block.
 type Route struct {
 	Path   string
+	Post   bool     // it is an action; otherwise it serves GET and HEAD
 	Params []string // accepted query parameters
 	Page   string   // if set, the navigation links to the page in static/<Page>.js
 
@@ -23,6 +25,23 @@ type Route struct {
 	// before it has written anything.
 	Write func(http.ResponseWriter, *Query) error
 }
+
+// Pattern names the route to http.ServeMux and to the access rules.
+func (route Route) Pattern() string {
+	if route.Post {
+		return "POST " + route.Path
+	}
+	return route.Path
+}
+
+// A DetailedError is the failure of an action. It adds keys to the response, beside "error".
+type DetailedError struct {
+	Err     error
+	Details map[string]any
+}
+
+func (e *DetailedError) Error() string { return e.Err.Error() }
+func (e *DetailedError) Unwrap() error { return e.Err }
 
 func (route Route) respond(w http.ResponseWriter, q *Query) error {
 	if route.Write != nil {
@@ -58,22 +77,35 @@ func writeError(w http.ResponseWriter, err error) {
 	if code == wire.CodeUnauthenticated {
 		w.Header().Set("WWW-Authenticate", `Basic realm="Teralog", charset="UTF-8"`)
 	}
-	writeJSON(w, statusOf(code), map[string]any{"error": map[string]string{"code": code.Error(), "message": message}})
+	status := statusOf(code)
+	body := map[string]any{"error": map[string]string{"code": code.Error(), "message": message}}
+	if e, ok := errors.AsType[*DetailedError](err); ok {
+		maps.Copy(body, e.Details)
+		if code == wire.CodeTooLarge { // in a read it is the stored batch, not the request
+			status = http.StatusRequestEntityTooLarge
+		}
+	}
+	writeJSON(w, status, body)
 }
 
 func statusOf(code wire.Code) int {
 	switch code {
-	case wire.CodeInvalidRequest:
+	case wire.CodeConflict, wire.CodeTopicExists, wire.CodeGroupNotEmpty, wire.CodeReadOnly, wire.CodeFencedProducer:
+		return http.StatusConflict
+	case wire.CodeTimeout:
+		return http.StatusGatewayTimeout
+	case wire.CodeInvalidRequest, wire.CodeInvalidName, wire.CodeInvalidSetting, wire.CodeInvalidBatch, wire.CodeInvalidDelay:
 		return http.StatusBadRequest
 	case wire.CodeUnauthenticated:
 		return http.StatusUnauthorized
 	case wire.CodeQuota:
 		return http.StatusTooManyRequests
-	case wire.CodeUnsupported, wire.CodeDenied:
+	case wire.CodeUnsupported, wire.CodeDenied, wire.CodePartitionQuota:
 		return http.StatusForbidden
-	case wire.CodeUnknownTopic, wire.CodeUnknownPartition, wire.CodeTopicRecreated, wire.CodeOutOfRange, wire.CodeUnknownGroup:
+	case wire.CodeUnknownTopic, wire.CodeUnknownPartition, wire.CodeTopicRecreated, wire.CodeOutOfRange, wire.CodeUnknownGroup, wire.CodeUnknownDelay:
 		return http.StatusNotFound
-	case wire.CodeBusy, wire.CodeNotLeader, wire.CodeShuttingDown, wire.CodeOffline,
+	case wire.CodeBusy, wire.CodeNotLeader, wire.CodeShuttingDown, wire.CodeOffline, wire.CodeOffsetNotAvailable,
+		wire.CodeNotEnoughReplicas, wire.CodeNotEnoughReplicasAfterAppend, wire.CodeDiskFull, wire.CodeDiskSlow,
 		wire.CodeNotCoordinator, wire.CodeCoordinatorLoading, wire.CodeCoordinatorUnavailable:
 		return http.StatusServiceUnavailable
 	}

@@ -163,26 +163,27 @@ func (s *search) remains(r *reader, at wire.Offset) bool {
 // scan goes from at until the search's totals reach the given records or bytes,
 // and returns where it stopped.
 func (s *search) scan(r *reader, at wire.Offset, records, bytes int) (_ wire.Offset, err error) {
-	step := s.forward
+	step, found := s.forward, len(s.page.Records)
 	if s.origin.backward() {
 		step = s.backward
 	}
 	for err == nil && s.remains(r, at) && !s.done() && len(s.page.Records) < records && s.bytes < bytes {
 		at, err = step(r, at, records-len(s.page.Records))
 	}
+	r.markOutcomes(s.page.Records[found:])
 	return at, err
 }
 
 // forward adds up to want matches from one read.
 func (s *search) forward(r *reader, from wire.Offset, want int) (wire.Offset, error) {
 	at := from
-	_, next, err := s.read(r, at, readBytes, func(rec *wire.Record) error {
+	_, next, err := s.read(r, at, readBytes, func(batch wire.Batch, rec *wire.Record) error {
 		if rec.Offset < at || rec.Offset >= r.end {
 			return nil
 		}
 		at = rec.Offset + 1
 		if s.page.Looked++; s.match(rec) {
-			s.page.Records = append(s.page.Records, newRecord(r.id.Partition, rec))
+			s.page.Records = append(s.page.Records, newRecord(r.id.Partition, rec).in(batch))
 			if want--; want == 0 {
 				return errEnough
 			}
@@ -204,12 +205,12 @@ func (s *search) forward(r *reader, from wire.Offset, want int) (wire.Offset, er
 func (s *search) backward(r *reader, before wire.Offset, want int) (wire.Offset, error) {
 	var found []Record
 	dropped := false
-	first, _, err := s.read(r, before-1, 1, func(rec *wire.Record) error {
+	first, _, err := s.read(r, before-1, 1, func(batch wire.Batch, rec *wire.Record) error {
 		if rec.Offset >= before || rec.Offset < r.start {
 			return nil
 		}
 		if s.page.Looked++; s.match(rec) {
-			if found = append(found, newRecord(r.id.Partition, rec)); len(found) > want {
+			if found = append(found, newRecord(r.id.Partition, rec).in(batch)); len(found) > want {
 				found, dropped = found[1:], true
 			}
 		}
@@ -225,7 +226,7 @@ func (s *search) backward(r *reader, before wire.Offset, want int) (wire.Offset,
 	return max(min(first, before-1), r.start), err
 }
 
-func (s *search) read(r *reader, at wire.Offset, maxBytes int, visit func(*wire.Record) error) (first, next wire.Offset, err error) {
+func (s *search) read(r *reader, at wire.Offset, maxBytes int, visit func(wire.Batch, *wire.Record) error) (first, next wire.Offset, err error) {
 	return r.batches(at, maxBytes, func(batches []byte) error {
 		s.bytes += len(batches)
 		return eachRecord(batches, visit)

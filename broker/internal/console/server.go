@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync/atomic"
 )
@@ -52,18 +53,42 @@ func NewServer(log *slog.Logger) *Server {
 // Attach starts serving the routes of b. Call it once.
 func (s *Server) Attach(b *Broker) {
 	for _, route := range b.Routes() {
-		s.mux.HandleFunc(route.Path, func(w http.ResponseWriter, r *http.Request) {
-			q := parseQuery(r, route.Params)
-			var err error
-			if q.Caller, err = b.Authorize(r, route.Path); err == nil {
-				err = route.respond(w, q)
-			}
-			if err != nil {
+		s.mux.HandleFunc(route.Pattern(), func(w http.ResponseWriter, r *http.Request) {
+			if err := b.serve(route, w, r); err != nil {
 				writeError(w, err)
 			}
 		})
 	}
 	s.broker.Store(b)
+}
+
+func (b *Broker) serve(route Route, w http.ResponseWriter, r *http.Request) (err error) {
+	if route.Post {
+		if err := b.checkAction(r); err != nil {
+			return err
+		}
+	}
+	q := parseQuery(r, route.Params)
+	if q.Caller, err = b.Authorize(r, route.Pattern()); err != nil {
+		return err
+	}
+	return route.respond(w, q)
+}
+
+// methods returns the methods that the path of r takes.
+func (s *Server) methods(r *http.Request) []string {
+	match := func(method string) string {
+		_, pattern := s.mux.Handler(&http.Request{Method: method, Host: r.Host, URL: r.URL})
+		return pattern
+	}
+	switch get, post := match("GET"), match("POST"); {
+	case get == "/" && s.broker.Load() == nil: // any route may yet appear
+	case get == post:
+		return []string{"GET", "HEAD"}
+	case get == "/":
+		return []string{"POST"}
+	}
+	return []string{"GET", "HEAD", "POST"}
 }
 
 // serveIndex makes a browser ask for the login before the page loads.
@@ -91,7 +116,7 @@ func (s *Server) serveReadiness(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, status, state)
 }
 
-// ServeHTTP accepts only GET and HEAD without a body. On a plaintext loopback
+// ServeHTTP accepts a body only for actions. On a plaintext loopback
 // connection the Host must be an IP address or localhost, which defeats DNS rebinding.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
@@ -102,11 +127,11 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.Set("Connection", "close") // so that the body is never read
 		http.Error(w, why, status)
 	}
-	switch {
-	case r.Method != http.MethodGet && r.Method != http.MethodHead:
-		h.Set("Allow", "GET, HEAD")
-		reject("only GET and HEAD are supported", http.StatusMethodNotAllowed)
-	case r.ContentLength != 0:
+	switch methods := s.methods(r); {
+	case !slices.Contains(methods, r.Method):
+		h.Set("Allow", strings.Join(methods, ", "))
+		reject("this path takes only "+h.Get("Allow"), http.StatusMethodNotAllowed)
+	case r.ContentLength != 0 && r.Method != http.MethodPost:
 		reject("requests must not have a body", http.StatusRequestEntityTooLarge)
 	case r.TLS == nil && viaLoopback(r) && !isLiteralHost(r.Host):
 		reject("use an IP address or localhost to reach a loopback listener", http.StatusMisdirectedRequest)

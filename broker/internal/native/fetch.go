@@ -49,7 +49,7 @@ func (s *Server) fetchAs(who *admission.Caller, c *wire.Call) {
 		f.Form = dataplane.Plain
 	}
 	f.Legacy = c.Version == 0 && s.Node.Image().Level() >= coord.Level2 // Kafka's codecs outlive its listener
-	if f.resp.Session = f.req.Session > 0 && who != nil; f.resp.Session {
+	if f.resp.Session = f.req.Session > 0 && who != nil && !s.session(c).relayed; f.resp.Session {
 		if err := s.fetchSession(c, f.req.Session).Attach(&f.Fetch, f.req.Session); err != nil {
 			s.refuse(c, err)
 			return

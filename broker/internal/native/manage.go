@@ -2,6 +2,7 @@ package native
 
 import (
 	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/relay"
 	"github.com/teralog/teralog/internal/manageapi"
 	"github.com/teralog/teralog/wire"
 )
@@ -22,10 +23,12 @@ func clientActions(c *Config) actions {
 	}
 }
 
-func peerActions(c *Config) actions {
+func peerActions(s *Server) actions {
 	return actions{
-		manageapi.Measure:      withJSON(c.Activity.MeasureLocal),
-		manageapi.ListSettings: withJSON(c.Overrides.ListLocal),
+		relay.Action:           s.serveRelayed,
+		manageapi.Overview:     withJSON(s.Overview),
+		manageapi.Measure:      withJSON(s.Activity.MeasureLocal),
+		manageapi.ListSettings: withJSON(s.Overrides.ListLocal),
 	}
 }
 

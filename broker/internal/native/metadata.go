@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/admin"
+	"github.com/teralog/teralog/broker/internal/relay"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -89,6 +90,8 @@ func (s *Server) findCoordinator(c *wire.Call) {
 // used for this one. It is "" if the node has none.
 func (s *Server) nodeAddr(c *wire.Call, node wire.NodeID) string {
 	switch tenant := s.session(c).tenant; {
+	case s.session(c).relayed && node != wire.NoNode:
+		return relay.Addr(node)
 	case tenant != "":
 		return s.Node.ListenerAddr(node, coord.TenantListener(tenant))
 	case c.Encrypted():

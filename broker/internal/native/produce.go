@@ -19,6 +19,8 @@ type produceCall struct {
 	call *wire.Call
 	req  wire.ProduceRequest
 	resp wire.ProduceResponse
+
+	stopTimer func() // see timeFirst
 }
 
 var produceCalls sync.Pool
@@ -34,6 +36,7 @@ func (s *Server) produce(c *wire.Call) {
 		p.reply(err)
 		return
 	}
+	p.stopTimer = s.timeFirst(c)
 	p.Caller, p.Stream, p.Timed = s.caller(c), &s.session(c).stream, c.Timed()
 	p.Acks, p.Timeout = p.req.Acks, time.Duration(p.req.TimeoutMillis)*time.Millisecond
 	p.Batches, p.Body = p.req.Batches, c.Body()
@@ -43,7 +46,21 @@ func (s *Server) produce(c *wire.Call) {
 	c.DropBody()
 }
 
+// timeFirst times the first produce request of a session, and otherwise returns nil.
+// Sampling alone never sees a client that writes once and leaves, or a relayed request.
+func (s *Server) timeFirst(c *wire.Call) (stop func()) {
+	if produced := &s.session(c).produced; produced.Load() || produced.Swap(true) || c.Timed() {
+		return nil
+	}
+	began := s.Node.Now().Mono
+	return func() { s.conns.Times().Of(wire.APIProduce).Record(s.Node.Now().Mono - began) }
+}
+
 func (p *produceCall) reply(err error) {
+	if p.stopTimer != nil {
+		p.stopTimer()
+		p.stopTimer = nil
+	}
 	p.resp.Results = p.Results
 	switch {
 	case err == nil && p.Acks == wire.AcksNone:

@@ -102,7 +102,7 @@ func (s *Server) PeerHandlers() node.Handlers {
 		wire.APICompact:         handlePeer(s.Logs.CompactFollower),
 		wire.APIPurge:           handlePeer(s.Logs.PurgeReplica),
 		wire.APIBackup:          handlePeer(s.Backups.ServePeer),
-		wire.APIManage:          handlePeer(asBroker(peerActions(&s.Config).serve)),
+		wire.APIManage:          handlePeer(asBroker(peerActions(s).serve)),
 		wire.APIDescribeMirrors: handlePeer(mirrors.describeLocal),
 		wire.APIReadAudit:       s.flushAudit,
 

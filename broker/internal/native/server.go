@@ -51,6 +51,8 @@ type Config struct {
 	Overrides *overrides.Service
 	Files     *clusterfile.Service
 	Faults    *inject.Service // nil in production
+
+	Overview func(*admission.Caller, struct{}, func(any, error)) // for the consoles of all brokers
 }
 
 // A Server is a broker's native listener. It is safe for concurrent use.
@@ -72,6 +74,7 @@ type route struct {
 func NewServer(c Config, conns *wire.Server) *Server {
 	s := &Server{Config: c, conns: conns, routes: map[wire.API]*route{}}
 	s.socketless.caller.Store(new(admission.Caller))
+	s.socketless.produced.Store(true) // such calls are never timed
 	for api, serve := range s.clientHandlers() {
 		s.routes[api] = &route{serve: serve}
 	}
@@ -167,6 +170,14 @@ func (s *Server) resumeCall(c *wire.Call, next func()) func(error) {
 // CountRequest counts another listener's request under its native counterpart.
 func (s *Server) CountRequest(api wire.API) { s.routes[api].requests.Add(1) }
 
+// Requests returns the number of requests so far, of all listeners.
+func (s *Server) Requests() (n int64) {
+	for _, r := range s.routes {
+		n += r.requests.Load()
+	}
+	return n
+}
+
 // WriteMetrics writes the number and duration of requests.
 func (s *Server) WriteMetrics(w *metrics.Writer) {
 	apis := slices.Sorted(maps.Keys(s.routes))
@@ -176,7 +187,7 @@ func (s *Server) WriteMetrics(w *metrics.Writer) {
 			w.Sample(float64(n), api.String())
 		}
 	}
-	w.Family("teralog_request_seconds", metrics.Histogram, "Time from reading a native or Kafka request to its response, sampled one in seven. Excludes a fetch's wait for records.", "api")
+	w.Family("teralog_request_seconds", metrics.Histogram, "Time from reading a native or Kafka request to its response, sampled one in seven, plus the first produce request of a native connection and those for HTTP. Excludes a fetch's wait for records.", "api")
 	for _, api := range apis {
 		w.Histogram(s.conns.Times().Of(api), api.String())
 	}

@@ -19,6 +19,8 @@ type session struct {
 	fetches *dataplane.Session               // used only by the reader
 
 	referrals dataplane.Referrals
+	relayed   bool        // see serveRelayed
+	produced  atomic.Bool // a produce request has arrived
 }
 
 func newSession(tenant any) any { return &session{tenant: tenant.(string)} }

@@ -24,22 +24,23 @@ const round = (text) => text.replace(/(\.\d*?)0+(?!\d)/, (_, kept) => (kept === 
 
 // chart returns an element and how to draw samples into it. A sample is {t,
 // values}: ms, and a value for each line, null for none known. The axis goes
-// back for span ms from the youngest. least is what the axis shows at least; the
+// back to the oldest in whole minutes, up to span ms. least is what the axis shows at least; the
 // axis of a logarithmic chart, whose values are above 0, begins there or lower.
 // Samples more than apart ms from each other are not joined.
-export function chart({ title, lines, write, span, least, logarithmic = false, apart = 5000 }) {
+export function chart({ title, lines, write, span: longest, least, logarithmic = false, apart = 5000 }) {
   const svg = s("svg", { role: "img", tabindex: "0", height: String(height), "aria-label": title });
   const tip = h("div", { class: "tip", hidden: true });
   const values = lines.map(() => h("b"));
   const legend = h("div", { class: "legend" }, lines.map((l, i) => h("span", { class: `s${l.colour ?? i + 1}` }, h("i"), l.name, " ", values[i])));
   const element = h("figure", { class: "panel chart" }, h("figcaption", {}, h("h2", {}, title), legend), h("div", { class: "plot" }, svg, tip));
-  let samples = [], width = 0, pointed = null; // pointed: the t of the sample under the pointer
+  let samples = [], span = longest, width = 0, pointed = null; // pointed: the t of the sample under the pointer
 
   const newest = () => (samples.length ? samples[samples.length - 1].t : 0);
   const across = (t) => left + (width - left - right) * (1 - (newest() - t) / span);
 
   function draw(renewed) {
     if (renewed) samples = renewed;
+    span = Math.min(Math.max(Math.ceil((newest() - (samples[0]?.t ?? 0)) / 60000), 1) * 60000, longest);
     width = svg.clientWidth;
     if (!width) return;
     svg.setAttribute("viewBox", `0 0 ${width} ${height}`);
@@ -85,7 +86,9 @@ export function chart({ title, lines, write, span, least, logarithmic = false, a
     }
     return runs.flatMap((r) => {
       const [first, last] = [r[0], r[r.length - 1]].map((p) => p.split(",")[0]);
-      const line = s("polyline", { class: `line s${colour}`, points: r.join(" ") });
+      const dot = r.length === 1; // drawn by the round caps
+      if (dot) r.push(r[0]);
+      const line = s("polyline", { class: `line s${colour}${dot ? " dot" : ""}`, points: r.join(" ") });
       return i > 0 ? [line] : [s("polygon", { class: `area s${colour}`, points: `${first},${height - bottom} ${r.join(" ")} ${last},${height - bottom}` }), line];
     });
   }

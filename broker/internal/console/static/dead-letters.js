@@ -1,6 +1,8 @@
 // Dead-letter topics, and the letters that wait in one.
 import { h, bytes, count, duration, moment } from "./dom.js";
-import { heading, table, refreshing } from "./live.js";
+import { heading, subheading, table, refreshing } from "./live.js";
+import { actionButton } from "./dialog.js";
+import { discard, redrive } from "./actions.js";
 
 const address = (topic) => `#/dead-letters/${encodeURIComponent(topic)}`;
 const brief = (text) => (text.length > 120 ? `${text.slice(0, 120)}…` : text);
@@ -18,6 +20,13 @@ function allTopics() {
 }
 
 function oneTopic(topic, query) {
+  let group = "";
+  const buttons = (suffix, offsets) => [
+    actionButton(`Redrive${suffix}`, () => redrive(group, offsets), () => refresh()),
+    actionButton(`Discard${suffix}`, () => discard(group, offsets), () => refresh()),
+  ];
+  const forAll = h("div", { class: "controls", hidden: true }, buttons(" all"));
+  const hint = h("p", { class: "summary", hidden: true }, "Their group is unknown. To hand them back, run ", h("code", {}, "teralog dlq redrive GROUP"), ".");
   const rows = table([
     { title: "Origin", text: ({ history: o }) => (o.topic ? `${o.topic}/${o.partition}@${o.offset}` : "unknown"),
       link: (l) => `#/records?${new URLSearchParams({ topic, partition: 0, offset: l.offset })}` },
@@ -27,15 +36,18 @@ function oneTopic(topic, query) {
     { title: "Reason", wrap: true, text: (l) => brief(l.history.reason ?? "–") },
     { title: "Key", wrap: true, text: (l) => shown(l.key) },
     { title: "Value", wrap: true, text: (l) => shown(l.value) },
+    { buttons: (l) => (group ? buttons("", [l.offset]) : null) },
   ], (l) => l.offset, "No dead letters.");
   const next = h("a", { hidden: true }, "Next →");
-  const { notice, tick } = refreshing("/api/dead-letters", () => ({ topic, offset: query.get("offset") }), (page) => {
+  const { notice, refresh, tick } = refreshing("/api/dead-letters", () => ({ topic, offset: query.get("offset") }), (page) => {
+    group = page.group;
+    forAll.hidden = !group;
+    hint.hidden = Boolean(group);
     rows.draw(page.letters);
     next.hidden = !page.more;
     next.href = `${address(topic)}?offset=${page.next}`;
   });
-  const hint = h("p", { class: "summary" }, "To hand them back to their group, run ", h("code", {}, "teralog dlq redrive GROUP"), ".");
-  return { element: h("div", {}, heading(topic), notice, hint, rows.element, h("div", { class: "pager" }, next)), tick };
+  return { element: h("div", {}, subheading("Dead letters", topic, forAll), notice, hint, rows.element, h("div", { class: "pager" }, next)), tick };
 }
 
 export default (topic, query) => (topic ? oneTopic(topic, query) : allTopics());

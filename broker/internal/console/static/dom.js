@@ -51,29 +51,32 @@ export function keyed(container, items, key, make, update) {
 
 // A Refusal is an answer of the broker that is no success.
 export class Refusal extends Error {
-  constructor(status, code, message) {
+  constructor(status, code, message, body) {
     super(message);
     this.status = status;
     this.code = code;
+    this.body = body;
   }
 }
 
-const patience = 5000; // ms until a question counts as not answered
+const readTimeout = 10_000, actionTimeout = 35_000; // ms
 
 // ask returns what the broker answers to an address with parameters, of which
 // empty ones are left out. Its error is a Refusal, or says that there was no
-// answer.
-export async function ask(address, parameters = {}) {
+// answer. With a payload it posts that as JSON.
+export async function ask(address, parameters = {}, payload) {
   const query = new URLSearchParams();
   for (const [name, value] of Object.entries(parameters)) {
     if (value !== "" && value !== null && value !== undefined) query.set(name, value);
   }
   const text = query.toString();
   const given = new AbortController();
-  const up = setTimeout(() => given.abort(), patience);
+  const up = setTimeout(() => given.abort(), payload ? actionTimeout : readTimeout);
+  const post = payload && { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(payload) };
   let response, body;
   try {
-    response = await fetch(text ? `${address}?${text}` : address, { signal: given.signal, cache: "no-store" });
+    // A relative URL would inherit a user and password from the page's, which fetch refuses.
+    response = await fetch(location.origin + (text ? `${address}?${text}` : address), { signal: given.signal, cache: "no-store", ...post });
     body = await response.text();
   } catch {
     throw new Error("The broker did not respond.");
@@ -82,13 +85,15 @@ export async function ask(address, parameters = {}) {
   }
   if (!response.headers.get("Content-Type")?.startsWith("application/json")) throw new Refusal(response.status, "", body.trim()); // while it starts
   const answer = JSON.parse(body);
-  if (!response.ok) throw new Refusal(response.status, answer.error?.code ?? "", answer.error?.message ?? response.statusText);
+  if (!response.ok) throw new Refusal(response.status, answer.error?.code ?? "", answer.error?.message ?? response.statusText, answer);
   return answer;
 }
 
 const whole = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
 
 export const count = (n) => whole.format(n);
+
+export const counted = (n, noun) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;
 
 // short writes a number with three digits that matter.
 function short(v) {
@@ -115,7 +120,7 @@ export const byteRate = (n) => `${bytes(n)}/s`;
 // amount writes a count or a rate of counts in at most five characters.
 export function amount(n) {
   const { v, unit, i } = scaled(n, ["", "k", "M", "G"], 1000);
-  return i === 0 ? (Number.isInteger(v) || v >= 100 ? whole.format(v) : v.toFixed(v < 10 ? 1 : 0)) : short(v) + unit;
+  return i === 0 ? (Number.isInteger(v) || v >= 100 ? whole.format(v) : v.toFixed(v < 1 ? 2 : v < 10 ? 1 : 0)) : short(v) + unit;
 }
 
 // duration writes seconds.

@@ -1,7 +1,9 @@
 // Consumer groups, and the lag of one over time.
 import { h, say, amount, bytes, count, duration, moment } from "./dom.js";
 import { chart } from "./chart.js";
-import { heading, sections, table, refreshing } from "./live.js";
+import { heading, subheading, sections, table, refreshing } from "./live.js";
+import { actionButton } from "./dialog.js";
+import { seek } from "./actions.js";
 
 const lagColumns = [
   { title: "Lag", number: true, text: (r) => (r.status && r.status !== "OK" ? r.status : (r.lag_complete === false ? "≥ " : "") + count(r.lag)) },
@@ -9,14 +11,16 @@ const lagColumns = [
   { title: "Behind by", number: true, text: (r) => duration(r.lag_ms / 1000) },
 ];
 
+export const groupTable = (empty) => table([
+  { title: "Group", wrap: true, text: (g) => g.name, link: (g) => `#/groups/${encodeURIComponent(g.name)}` },
+  { title: "State", text: (g) => g.state },
+  { title: "Members", number: true, text: (g) => count(g.member_count) },
+  ...lagColumns,
+], (g) => g.name, empty);
+
 function allGroups() {
   const find = h("input", { type: "search", placeholder: "part of a name", "aria-label": "Find groups" }), summary = h("p", { class: "summary" });
-  const rows = table([
-    { title: "Group", wrap: true, text: (g) => g.name, link: (g) => `#/groups/${encodeURIComponent(g.name)}` },
-    { title: "State", text: (g) => g.state },
-    { title: "Members", number: true, text: (g) => count(g.member_count) },
-    ...lagColumns,
-  ], (g) => g.name, "No groups.");
+  const rows = groupTable("No groups.");
   const { notice, refresh, tick } = refreshing("/api/groups", () => ({ find: find.value }), (list) => {
     rows.draw(list.groups);
     say(summary, `${count(list.groups.length)} of ${count(list.total)} shown.${list.incomplete ? " A coordinator did not respond, so some may be missing." : ""}`);
@@ -48,13 +52,13 @@ function oneGroup(name) {
     ], (r) => `${r.time}/${r.generation}`, "None under this coordinator."),
   };
   const summary = h("p", { class: "summary" });
-  const { notice, tick } = refreshing("/api/group", () => ({ group: name }), (g) => {
+  const { notice, refresh, tick } = refreshing("/api/group", () => ({ group: name }), (g) => {
     const cut = g.partitions?.length < g.partition_count ? ` Of ${count(g.partition_count)} partitions, those that lag most are shown.` : "";
     say(summary, `State: ${g.state}. Lag in records: ${lagColumns[0].text(g)}. Coordinator: broker ${g.coordinator}.${cut}`);
     for (const p of plots) p.draw((g.history ?? []).map((s) => ({ t: s.time, values: [p.value(s)] })));
     for (const [title, t] of Object.entries(tables)) t.draw(g[title.toLowerCase()]);
   });
-  const element = h("div", {}, heading(name), notice, summary, h("div", { class: "charts" }, plots.map((p) => p.element)),
+  const element = h("div", {}, subheading("Groups", name, actionButton("Move offsets", () => seek(name), refresh)), notice, summary, h("div", { class: "charts" }, plots.map((p) => p.element)),
     sections(tables));
   return { element, tick, end: () => plots.forEach((p) => p.end()) };
 }

@@ -2,20 +2,18 @@
 // overview, which is asked for every second whatever is shown.
 import { h, ask, say, clock, Refusal } from "./dom.js";
 import { problems, watchHealth } from "./health.js";
+import { watchBrokers } from "./brokers.js";
+import { setActionsOff } from "./dialog.js";
 import { overview } from "./overview.js";
 import { topics, partitions } from "./topics.js";
 import { records } from "./records.js";
 
 const every = 1000; // ms between two questions
-const kept = 300; // samples
 
 const main = document.getElementById("main");
 const away = document.getElementById("away");
 const standing = document.getElementById("standing");
 
-// history is what the charts draw: a sample a second, with rates since the one
-// before. It starts when the page is opened.
-const history = [];
 let newest = null; // overview
 let shown = null; // the part shown: {element, tick?, end?}
 let lost = 0; // when the broker stopped answering, 0: it answers
@@ -39,7 +37,7 @@ function decoded(text) {
 // pages maps a part of the address to a function (name, query) that returns
 // {element, tick?, end?}. A feature's page is the default export of its module.
 const pages = new Map([
-  ["overview", () => overview(history)],
+  ["overview", () => overview()],
   ["topics", (name, query) => (name ? partitions(name, query) : topics(query))],
   ["records", (_, query) => records(query)],
 ]);
@@ -55,6 +53,7 @@ async function addPages(names) {
 function show() {
   const { part, name, query } = place();
   shown?.end?.();
+  document.querySelector("dialog")?.close();
   const known = pages.has(part) ? part : "overview";
   shown = pages.get(known)(name, query);
   main.replaceChildren(shown.element);
@@ -66,48 +65,15 @@ function show() {
   if (newest) shown.tick?.(newest);
 }
 
-function note(o) {
-  const before = newest;
-  newest = o;
-  answered = Date.now();
-  const again = before && (o.now <= before.now || o.start !== before.start); // another process answers
-  const dt = before && !again ? (o.now - before.now) / 1000 : 0;
-  const rate = (f) => (dt > 0 ? Math.max(f(o) - f(before), 0) / dt : null);
-  history.push({
-    t: answered,
-    in: rate((x) => x.counters.bytes_in),
-    out: rate((x) => x.counters.bytes_out),
-    records: rate((x) => x.counters.records),
-    requests: rate((x) => x.counters.requests),
-    latency: dt > 0 ? latencies(before.latency, o.latency) : null,
-  });
-  if (history.length > kept) history.shift();
-}
-
-// latencies returns the quantiles of what was counted between two answers, a
-// histogram each: upper bounds in seconds, and how many lay at or below each.
-function latencies(before, after) {
-  if (!before || !after) return null;
-  const counted = after.counts.map((n, i) => n - before.counts[i]);
-  const all = counted[counted.length - 1];
-  if (!(all > 0)) return null;
-  const quantile = (q) => {
-    const i = counted.findIndex((n) => n >= q * all);
-    const low = i === 0 ? 0 : after.bounds[i - 1], under = i === 0 ? 0 : counted[i - 1];
-    const high = after.bounds[i] ?? after.bounds[after.bounds.length - 1];
-    return low + (high - low) * ((q * all - under) / Math.max(counted[i] - under, 1));
-  };
-  return { p50: quantile(0.5), p99: quantile(0.99) };
-}
-
 function frame(o) {
   const ready = o.reasons.length ? ["ready, with warnings", "fair"] : ["ready", "good"];
   const [word, colour] = !o.ready ? ["not ready", "bad"] : problems() ? ["cluster unhealthy", "bad"] : ready;
   say(standing, word);
   standing.className = `pill ${colour}`;
   standing.title = o.reasons.join("\n");
-  say(document.getElementById("who"), `Node ${o.node} of cluster ${o.cluster}, Teralog ${o.version}${o.address ? `, clients at ${o.address}` : ""}.`);
-  say(document.getElementById("seen"), o.records_off ? `Note: ${o.records_off}.` : "");
+  say(document.getElementById("who"), `Node ${o.node} of cluster ${o.cluster}, Teralog ${o.version}${o.address ? `, clients at ${o.address}` : ""}.${o.user ? ` Logged in as ${o.user}.` : ""}`);
+  say(document.getElementById("seen"), [o.records_off, o.actions_off].filter((why) => why).map((why) => `Note: ${why}.`).join(" "));
+  setActionsOff(o.actions_off ?? "");
 }
 
 function fail(error) {
@@ -123,7 +89,8 @@ function fail(error) {
 async function turn() {
   try {
     const o = await ask("/api/overview");
-    note(o);
+    newest = o;
+    answered = Date.now();
     lost = 0;
     away.hidden = true;
     frame(o);
@@ -142,4 +109,5 @@ addEventListener("hashchange", () => {
 });
 show();
 watchHealth();
+watchBrokers();
 turn();

@@ -1,6 +1,8 @@
-// The overview: is it well, what does it do, how full is it, what happened.
-import { h, say, keyed, bytes, byteRate, amount, count, duration, moment, clock, ago, utc } from "./dom.js";
+// The overview: the cluster's health, traffic, brokers and events, and the details of one broker.
+import { h, say, keyed, bytes, byteRate, amount, count, counted, duration, moment, clock, ago, utc } from "./dom.js";
 import { chart } from "./chart.js";
+import { table } from "./live.js";
+import { cluster, history } from "./brokers.js";
 import { findings, problems, showFindings } from "./health.js";
 
 const span = 5 * 60 * 1000; // ms that the charts show
@@ -36,25 +38,31 @@ function meter(name) {
 
 const write = (v, unit) => (unit === "bytes" ? bytes(v) : count(v));
 
-export function overview(history) {
+export function overview() {
   const tiles = { well: tile("State"), in: tile("Produced"), out: tile("Fetched"), latency: tile("Produce P99"), hosted: tile("Topics", "#/topics") };
   const [reasons, problemList, warningList] = ["bad", "bad", "fair"].map((colour) => h("ul", { class: `notice reasons ${colour}`, hidden: true }));
-  const throughput = chart({ title: "Throughput", lines: [{ name: "produced" }, { name: "fetched" }], write: byteRate, span, least: 1000 });
+  const throughput = chart({ title: "Throughput", lines: [{ name: "produced" }, { name: "fetched" }], write: byteRate, span, least: 10 });
   const latency = chart({ title: "Produce latency", lines: [{ name: "P50", colour: 3 }, { name: "P99", colour: 2 }], write: duration, span, least: 0.0001, logarithmic: true });
-  const rates = chart({ title: "Records produced, requests", lines: [{ name: "records" }, { name: "requests", colour: 3 }], write: (v) => `${amount(v)}/s`, span, least: 10 });
+  const rates = chart({ title: "Records produced, requests", lines: [{ name: "records" }, { name: "requests", colour: 3 }], write: (v) => `${amount(v)}/s`, span, least: 0.1 });
   const limits = h("ul", { class: "meters" }), directories = h("ul", { class: "meters" });
   const refused = h("tbody"), recovery = h("ol", { class: "lines" }), events = h("ol", { class: "lines events" });
   const start = h("p", { class: "lead" });
-  const eventsPanel = panel("Events", "newest first", events);
-  eventsPanel.classList.add("fill");
+  const eventsPanel = panel("Events", "of all brokers, newest first", events);
+  const brokers = table(brokerColumns, (b) => b.node, "No broker has responded yet.");
+  const note = h("p", { class: "notice fair", hidden: true });
+  const choice = h("select", { "aria-label": "Broker", onchange: () => tick(local) });
+  let local = null; // the overview of the broker that serves the page
+  eventsPanel.classList.add("feed");
   const element = h("div", { class: "overview" },
     h("h1", { class: "hidden" }, "Overview"),
-    reasons, problemList, warningList,
+    reasons, problemList, warningList, note,
     h("div", { class: "tiles" }, Object.values(tiles).map((t) => t.element)),
     h("div", { class: "charts" }, throughput.element, latency.element, rates.element),
+    brokers.element, eventsPanel,
+    h("div", { class: "head details" }, h("h2", {}, "Details of one broker"), choice),
     h("div", { class: "panels" },
       h("div", {}, panel("Limits in use", "requests over a limit are refused", limits), panel("Refused since the start", null, h("table", { class: "plain" }, refused))),
-      h("div", {}, panel("Data directories", null, directories), panel("Last start", null, start, recovery), eventsPanel)));
+      h("div", {}, panel("Data directories", null, directories), panel("Last start", null, start, recovery))));
 
   const draw = () => {
     const sample = (pick) => history.map((p) => ({ t: p.t, values: pick(p) }));
@@ -64,7 +72,9 @@ export function overview(history) {
   };
 
   function tick(o) {
-    const now = history[history.length - 1] ?? {};
+    const now = history.at(-1) ?? { in: null, out: null, records: null, requests: null };
+    const all = cluster?.brokers.length ? cluster.brokers : [o];
+    local = o;
     state(tiles.well, o);
     showFindings(problemList, "problem");
     showFindings(warningList, "warning");
@@ -75,10 +85,20 @@ export function overview(history) {
     say(tiles.out.value, now.out === null ? "–" : byteRate(now.out));
     say(tiles.out.note, now.requests === null ? " " : `${amount(now.requests)} requests/s`);
     say(tiles.latency.value, now.latency ? duration(now.latency.p99) : "–");
-    say(tiles.latency.note, now.latency ? `P50 ${duration(now.latency.p50)}` : "none in the last second");
+    say(tiles.latency.note, now.latency ? `P50 ${duration(now.latency.p50)}` : "no sample in the last minute");
     say(tiles.hosted.value, count(o.topics));
-    say(tiles.hosted.note, `${count(o.partitions)} partitions here${o.offline ? `, ${count(o.offline)} offline` : ""}`);
+    say(tiles.hosted.note, cluster ? partitionsText(cluster.health) : " ");
     draw();
+    note.hidden = !cluster?.note;
+    say(note, cluster?.note ?? "");
+    const missing = (cluster?.missing_nodes ?? []).filter((node) => !all.some((b) => b.node === node));
+    brokers.draw([...all.map((b) => ({ ...b, rates: now.nodes?.get(b.node) })), ...missing.map((node) => ({ node }))].sort((a, b) => a.node - b.node));
+    keyed(choice, all, (b) => b.node, (b) => h("option", { value: b.node, selected: b.node === o.node }, `Node ${b.node}`));
+    showDetails(all.find((b) => String(b.node) === choice.value));
+    showEvents(all, o.wall);
+  }
+
+  function showDetails(o) {
     keyed(limits, o.limits, (l) => l.name, (l) => meter(l.name), (e, l) => e.set(l.max > 0 ? l.used / l.max : 0, `${write(l.used, l.unit)} of ${write(l.max, l.unit)}`, [0.7, 0.9]));
     keyed(directories, o.directories, (d) => d.path, (d) => meter(d.path), showDirectory);
     keyed(refused, o.refused, (r) => r.why, (r) => h("tr", {}, h("td", {}, r.why), h("td", { class: "n" })), (e, r) => {
@@ -87,25 +107,46 @@ export function overview(history) {
     });
     say(start, startText(o));
     keyed(recovery, o.recovery.map((text, i) => ({ text, i })), (l) => `${l.i} ${l.text}`, (l) => h("li", {}, l.text));
-    showEvents(o);
   }
 
-  function showEvents(o) {
-    const all = o.events.toReversed();
-    keyed(events, all, (e) => e.seq, (e) => h("li", {}, h("time", { title: utc(Date.parse(e.time)) }, clock(Date.parse(e.time))), h("b", {}, e.kind), h("span", {}, fieldsOf(e)), h("small", { class: "ago" })),
-      (e, v) => say(e.lastChild, ago(Date.parse(v.time), o.wall)));
+  function showEvents(overviews, now) {
+    const all = overviews.flatMap((o) => o.events.map((e) => ({ ...e, node: o.node }))).sort((a, b) => Date.parse(b.time) - Date.parse(a.time) || b.seq - a.seq);
+    keyed(events, all, (e) => `${e.node} ${e.seq} ${e.time}`, (e) => h("li", {}, h("time", { title: utc(Date.parse(e.time)) }, clock(Date.parse(e.time))), h("small", { class: "none" }, `node ${e.node}`), h("b", {}, e.kind), h("span", {}, fieldsOf(e)), h("small", { class: "ago" })),
+      (e, v) => say(e.lastChild, ago(Date.parse(v.time), now)));
     if (!all.length) keyed(events, ["none"], (x) => x, () => h("li", { class: "none" }, "No event yet."));
   }
 
   return { element, tick, end: () => [throughput, latency, rates].forEach((c) => c.end()) };
 }
 
+function partitionsText({ offline, under_replicated: degraded }) {
+  if (offline) return `${counted(offline, "partition")} offline`;
+  return degraded ? `${counted(degraded, "partition")} under-replicated` : "all replicas in sync";
+}
+
+// figure is a column that shows a dash for a broker that has not responded.
+function figure(title, value, format) {
+  return { title, number: true, text: (b) => (b.counters && Number.isFinite(value(b)) ? format(value(b)) : "–") };
+}
+
+const brokerColumns = [
+  { title: "Broker", text: (b) => `Node ${b.node}` },
+  { title: "State", wrap: true, text: (b) => (!b.counters ? "no response" : [b.ready ? "ready" : "not ready", ...b.reasons].join("; ")), bad: (b) => !b.ready },
+  { title: "Address", text: (b) => b.address || "–" },
+  figure("Replicas", (b) => b.partitions, count),
+  figure("Produced", (b) => b.rates?.in, byteRate),
+  figure("Fetched", (b) => b.rates?.out, byteRate),
+  figure("Produce P99", (b) => b.rates?.latency?.p99, duration),
+  figure("Fullest disk", (b) => Math.max(...b.directories.filter((d) => d.total).map((d) => 1 - d.free / d.total)), (used) => `${(used * 100).toFixed(0)} %`),
+  figure("Up for", (b) => b.now / 1000, duration),
+];
+
 function verdict(o) {
-  const counted = (n, noun) => `${count(n)} ${noun}${n === 1 ? "" : "s"}, above`;
-  if (!o.ready) return ["not ready", "bad", counted(o.reasons.length, "reason")];
+  const above = (n, noun) => `${counted(n, noun)}, above`;
+  if (!o.ready) return ["not ready", "bad", above(o.reasons.length, "reason")];
   if (!findings) return ["checking", "", "asking the brokers"];
-  if (problems()) return ["unhealthy", "bad", counted(problems(), "problem")];
-  return findings.length ? ["healthy", "fair", counted(findings.length, "warning")] : ["healthy", "good", "the whole cluster serves"];
+  if (problems()) return ["unhealthy", "bad", above(problems(), "problem")];
+  return findings.length ? ["healthy", "fair", above(findings.length, "warning")] : ["healthy", "good", "the whole cluster serves"];
 }
 
 function state(t, o) {
@@ -117,7 +158,7 @@ function state(t, o) {
 
 const mark = (percent) => (percent < 100 ? percent / 100 : 2); // 100: never
 
-const fieldsOf = (e) => Object.entries(e.fields).map(([name, value]) => `${name}: ${value}`).join(" · ");
+const fieldsOf = (e) => Object.entries(e.fields).map(([name, value]) => `${name}: ${String(value) === "-1" ? "none" : value}`).join(" · ");
 
 function showDirectory(element, d) {
   const placed = `${count(d.partitions)} partitions`;

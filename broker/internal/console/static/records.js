@@ -2,6 +2,9 @@
 // a page at a time and back and forth.
 import { h, say, keyed, ask, bytes, count, moment, utc } from "./dom.js";
 import { pretty } from "./json.js";
+import { heading } from "./live.js";
+import { actionButton } from "./dialog.js";
+import { produce } from "./actions.js";
 
 const every = 1900; // ms between two looks for new records
 const most = 200; // records shown
@@ -37,7 +40,7 @@ export function records(query) {
   const result = h("div", { hidden: true }, damaged,
     h("div", { class: "pager" }, older, where, newer, onward, following),
     h("div", { class: "panel" }, body));
-  const element = h("div", {}, h("div", { class: "head" }, h("h1", {}, "Records")), form, error, result);
+  const element = h("div", {}, heading("Records", actionButton("Produce", () => produce(chosen().topic), () => page && start())), form, error, result);
   let page = null, asked = 0, at = 0, tail = false; // tail: what is shown are the newest
 
   const chosen = () => ({ topic: topic.input.value.trim(), partition: partition.input.value, key: key.input.value, header: header.input.value, value: value.input.value });
@@ -92,7 +95,7 @@ export function records(query) {
     following.hidden = !tail || (all && Boolean(filtered()));
     older.hidden = newer.hidden = all;
     onward.hidden = !answer.resume;
-    keyed(body, tail ? answer.records.toReversed() : answer.records, (r) => `${answer.topic}/${answer.partition}/${r.partition}/${r.offset}`, (r) => row(answer, r));
+    keyed(body, tail ? answer.records.toReversed() : answer.records, (r) => `${answer.topic}/${answer.partition}/${r.partition}/${r.offset}`, (r) => row(answer, r), markTransaction);
     if (!answer.records.length) keyed(body, [answer], () => "none", () => h("p", { class: "none" }), (e) => say(e, nothing(answer)));
     const problems = [
       ...answer.damaged.map((d) => `Offsets ${d.from} to ${d.to - 1} of partition ${d.partition} cannot be read: ${d.why}.`),
@@ -126,6 +129,19 @@ export function records(query) {
   return { element, tick };
 }
 
+const outcomes = {
+  aborted: ["aborted", "bad", "Its transaction was aborted, so read_committed consumers skip it."],
+  uncommitted: ["uncommitted", "fair", "Its transaction is still open."],
+  unknown: ["may be open", "fair", "The end of its transaction was not found nearby."],
+};
+
+function markTransaction(element, r) {
+  const [text, mood, title] = outcomes[r.transaction] ?? ["", "", ""], mark = element.querySelector(".outcome");
+  say(mark, text);
+  Object.assign(mark, { className: `outcome ${mood}`, title });
+  element.classList.toggle("aborted", r.transaction === "aborted");
+}
+
 // row is one record: a line, and all of it once it is opened.
 function row(page, r) {
   const opened = h("div", { class: "whole" });
@@ -137,6 +153,7 @@ function row(page, r) {
     h("time", { title: utc(r.time) }, moment(r.time)),
     h("span", { class: "key" }, brief(r.key)),
     h("span", { class: "value" }, brief(r.value)),
+    h("span", { class: "outcome" }),
     h("span", { class: "headers" }, r.headers.length + r.headers_left ? `${count(r.headers.length + r.headers_left)} ${r.headers.length + r.headers_left === 1 ? "header" : "headers"}` : "")),
   opened);
   return details;

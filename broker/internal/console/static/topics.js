@@ -1,6 +1,11 @@
 // Topics, and the partitions of one: lists that the broker sorts and cuts into
 // pages, asked for again every other second.
 import { h, say, keyed, ask, bytes, count, amount, ago, utc } from "./dom.js";
+import { heading, subheading, sections, refreshing } from "./live.js";
+import { rateWindow } from "./rates.js";
+import { groupTable } from "./groups.js";
+import { actionButton } from "./dialog.js";
+import { alterTopic, createTopic, produce } from "./actions.js";
 
 const size = 100; // rows a page
 
@@ -19,7 +24,7 @@ export function list({ address, parameters, query, columns, key, grown, empty, s
   const element = h("div", {}, error,
     h("div", { class: "panel scroll" }, h("table", {}, h("thead", {}, h("tr", {}, heads.map((x) => x.head))), body)),
     h("div", { class: "pager" }, back, where, on));
-  let before = null, asked = 0, at = 0; // before: the last answer; at: when it was asked for
+  let recent = [], asked = 0, at = 0; // recent: the responses that rates are taken over; at: the time of the last request
 
   function order(c) {
     state.order = state.sort === c.name && state.order === "asc" ? "desc" : "asc";
@@ -48,10 +53,12 @@ export function list({ address, parameters, query, columns, key, grown, empty, s
   function draw(answer, now) {
     error.hidden = true;
     if (answer.total && answer.skip >= answer.total) return turn(-size);
-    const old = new Map((before?.rows ?? []).map((r) => [key(r), grown(r)]));
+    recent = recent.filter((a) => a.now < answer.now && answer.now - a.now <= rateWindow);
+    const [before] = recent, measured = (r) => !r.offline && grown(r) >= 0;
+    const old = new Map((before?.rows ?? []).filter(measured).map((r) => [key(r), grown(r)]));
     const dt = before ? (answer.now - before.now) / 1000 : 0;
-    const rate = (r) => (dt > 0 && old.has(key(r)) ? Math.max(grown(r) - old.get(key(r)), 0) / dt : null);
-    before = answer;
+    const rate = (r) => (dt > 0 && measured(r) && old.has(key(r)) ? Math.max(grown(r) - old.get(key(r)), 0) / dt : null);
+    recent.push(answer);
     columns.forEach((c, i) => {
       const mine = c.name && c.name === state.sort;
       heads[i].head.setAttribute("aria-sort", mine ? (state.order === "asc" ? "ascending" : "descending") : "none");
@@ -104,7 +111,7 @@ export function topics(query) {
   });
   find.addEventListener("input", () => table.restart());
   table.renew();
-  const element = h("div", {}, h("div", { class: "head" }, h("h1", {}, "Topics"), find), table.element);
+  const element = h("div", {}, heading("Topics", find, actionButton("Create topic", createTopic, table.renew)), table.element);
   return { element, tick: table.tick };
 }
 
@@ -122,20 +129,27 @@ export function partitions(name, query) {
       { name: "bytes", title: "Size", number: true, show: (p) => known(p.bytes, bytes), help: "on disk" },
       { title: "In", number: true, show: (p, rate) => rateText(rate), help: "records a second" },
       { name: "queued", title: "Queue", number: true, show: (p) => ({ ...zero(p.queued), title: bytes(p.queued_bytes) }), help: "batches that wait to be appended" },
-      { name: "last_append", title: "Last append", show: appended },
+      { name: "last_append", title: "Last append", show: (p, rate, now) => (p.end < 0 ? known(p.end) : appended(p, rate, now)) },
       { title: "Leader", show: (p) => (p.leader < 0 ? { text: "none", mood: "bad" } : String(p.leader)) },
       { title: "In sync", show: (p) => ({ text: `${p.isr?.length ?? 0} of ${p.replicas.length}`, title: `replicas ${p.replicas}; in sync ${p.isr ?? "none"}` }) },
-      { title: "Epoch", number: true, show: (p) => count(p.epoch), help: "of the leader" },
-      { name: "directory", title: "Directory", show: (p) => ({ text: p.directory || `on node ${p.leader}` }) },
+      { title: "Epoch", number: true, show: (p) => known(p.epoch), help: "of the leader" },
+      { name: "directory", title: "Directory", show: (p) => p.directory || { text: `on node ${p.replicas.join(", ")}`, mood: "none" } },
     ],
   });
   table.whenAnswered((a) => keyed(settings, a.settings ?? [], (s) => s.name, (s) => h("div", {}, h("dt", {}, s.name), h("dd", {})), (e, s) => say(e.lastChild, s.value)));
   table.renew();
+  const groups = groupTable("No group reads this topic."), incomplete = h("p", { class: "summary" });
+  const readers = refreshing("/api/topic-groups", () => ({ topic: name }), (found) => {
+    groups.draw(found.groups);
+    say(incomplete, found.incomplete ? "Not every group could be checked; see the Groups page." : "");
+  }, 10_000);
   const element = h("div", {},
-    h("div", { class: "head" }, h("h1", {}, h("a", { href: "#/topics" }, "Topics"), " / ", name), h("a", { class: "button", href: recordsOf(name, "") }, "Records")),
+    subheading("Topics", name, h("a", { class: "button", href: recordsOf(name, "") }, "Records"),
+      actionButton("Produce", () => produce(name), table.renew), actionButton("Alter", () => alterTopic(name), table.renew)),
     table.element,
+    sections({ "Groups, with their lag in this topic": { element: h("div", {}, readers.notice, groups.element, incomplete) } }),
     h("details", { class: "panel" }, h("summary", {}, "Settings"), settings));
-  return { element, tick: table.tick };
+  return { element, tick: (o) => (readers.tick(), table.tick(o)) };
 }
 
 const recordsOf = (topic, partition) => `#/records?${new URLSearchParams({ topic, partition })}`;

@@ -1,0 +1,53 @@
+package actions
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+func planCancel(r *request) (*plan, error) {
+	var body struct {
+		ID string `json:"id"`
+	}
+	if err := r.decode(&body); err != nil {
+		return nil, err
+	}
+	id, err := wire.ParseDelayID(body.ID)
+	if err != nil {
+		return nil, invalid("id: %.200v", err)
+	}
+	t := r.service.relay.Node.Image().TopicByID(id.Target.Topic)
+	if t == nil {
+		return nil, errNotPending
+	}
+	if err := r.Caller.Authorize(wire.OpWrite, wire.ResourceTopic, t.Name); err != nil {
+		return nil, err
+	}
+	if r.dryRun && r.Caller.May(wire.OpRead, wire.ResourceTopic, t.Name) { // others cannot list the records
+		err = checkPending(r, t.Name, id)
+	}
+	return &plan{
+		summary:  fmt.Sprintf("Cancel the record for %s/%d that is due at %s.", t.Name, id.Target.Partition, formatTime(id.Due)),
+		warnings: []string{"It will never be delivered."},
+		result:   result{"id": id.String()},
+		intent:   &wire.AuditRecord{Action: "delay.cancel", ResourceType: "topic", Resource: t.Name, Detail: id.String()},
+		apply:    func() error { return r.client.CancelDelay(r.ctx, id) },
+	}, err
+}
+
+var errNotPending = wire.Errorf(wire.CodeUnknownDelay, "no such record is pending: it was delivered, cancelled or never scheduled")
+
+// checkPending fails if a listing proves that the record is gone.
+func checkPending(r *request, topic string, id wire.DelayID) error {
+	const limit = 1000
+	list, err := r.client.ListDelays(r.ctx, topic, limit)
+	if err != nil || slices.ContainsFunc(list.Records, func(p wire.PendingRecord) bool { return p.ID == id }) {
+		return err
+	}
+	if len(list.Records) == limit && list.Records[limit-1].ID.Due <= id.Due {
+		return nil
+	}
+	return errNotPending
+}

@@ -1,0 +1,79 @@
+package actions
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+func invalid(format string, args ...any) error {
+	return wire.Errorf(wire.CodeInvalidRequest, format, args...)
+}
+
+// counted returns a number with its noun.
+func counted[N int | int16 | int32 | int64](n N, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// decode reads the body, a JSON object. It refuses unknown fields, since ignoring a
+// misspelt one could widen the action.
+func (r *request) decode(v any) error {
+	body, err := r.Body()
+	if err != nil {
+		return err
+	}
+	lines, err := wire.TextLines(body)
+	if err != nil {
+		return invalid("the body: %v", err)
+	}
+	d := json.NewDecoder(strings.NewReader(strings.Join(lines, "\n")))
+	d.DisallowUnknownFields()
+	err = d.Decode(v)
+	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return invalid("%s cannot be the JSON %.40s", cmp.Or(e.Field, "the body"), e.Value)
+	}
+	if err != nil {
+		return invalid("the body is not the expected JSON object: %.200s", strings.TrimPrefix(err.Error(), "json: "))
+	}
+	if _, err := d.Token(); err != io.EOF {
+		return invalid("the body continues after its JSON object")
+	}
+	return nil
+}
+
+// A scalar is a JSON string, number or boolean, as text.
+type scalar string
+
+func (s *scalar) UnmarshalJSON(b []byte) error {
+	switch b[0] {
+	case '"':
+		return json.Unmarshal(b, (*string)(s))
+	case '{', '[', 'n':
+		return fmt.Errorf("expected a string or a number, found %.40s", b)
+	}
+	*s = scalar(b)
+	return nil
+}
+
+func (r *request) topic(op wire.Op, name string) (*coord.Topic, error) {
+	return r.service.relay.Topic(r.ctx, r.Caller, op, name)
+}
+
+func checkPartition(t *coord.Topic, p int32) error {
+	if p < 0 || int(p) >= len(t.Partitions) {
+		return wire.Errorf(wire.CodeUnknownPartition, "%s has partitions 0 to %d, not %d", t.Name, len(t.Partitions)-1, p)
+	}
+	return nil
+}
+
+func formatTime(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }

@@ -1,0 +1,147 @@
+package actions
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// A topicBody describes a new topic or a change. Zero numbers are the default, or unchanged.
+type topicBody struct {
+	Topic      string            `json:"topic"`
+	Partitions int32             `json:"partitions"`
+	Replicas   int16             `json:"replicas"`
+	Settings   map[string]scalar `json:"settings"`
+	Unset      []string          `json:"unset"`
+}
+
+func decodeTopic(r *request) (body topicBody, settings []wire.Setting, _ error) {
+	if err := r.decode(&body); err != nil {
+		return body, nil, err
+	}
+	if body.Topic == "" || body.Partitions < 0 || body.Replicas < 0 {
+		return body, nil, invalid("topic is required, and partitions and replicas cannot be negative")
+	}
+	for _, name := range slices.Sorted(maps.Keys(body.Settings)) {
+		settings = append(settings, wire.Setting{Key: name, Value: string(body.Settings[name])})
+	}
+	return body, settings, nil
+}
+
+// A change is one property of a topic before and after.
+type change struct {
+	Name string `json:"name"`
+	From string `json:"from,omitempty"`
+	To   string `json:"to"`
+}
+
+func planCreate(r *request) (*plan, error) {
+	body, settings, err := decodeTopic(r)
+	if err != nil {
+		return nil, err
+	}
+	if body.Unset != nil {
+		return nil, invalid("a new topic has nothing to unset")
+	}
+	spec := client.TopicSpec{Name: body.Topic, Partitions: max(body.Partitions, 1), Replication: body.Replicas, Settings: settings, ValidateOnly: r.dryRun}
+	create := func() error {
+		_, err := r.client.CreateTopic(r.ctx, spec)
+		return err
+	}
+	replicas, changes := "the default number of replicas", []change{}
+	if body.Replicas > 0 {
+		replicas = counted(body.Replicas, "replica")
+	}
+	for _, s := range settings {
+		changes = append(changes, change{Name: s.Key, To: s.Value})
+	}
+	if r.dryRun {
+		err = create()
+	}
+	return &plan{
+		summary: fmt.Sprintf("Create the topic %s with %s and %s.", spec.Name, counted(spec.Partitions, "partition"), replicas),
+		result:  result{"topic": spec.Name, "changes": changes}, apply: create,
+	}, err
+}
+
+func planAlter(r *request) (*plan, error) {
+	body, settings, err := decodeTopic(r)
+	if err != nil {
+		return nil, err
+	}
+	op, configures := wire.OpAlter, len(settings)+len(body.Unset) > 0 || body.Replicas > 0
+	if configures {
+		op = wire.OpAlterConfigs
+	} else if body.Partitions == 0 {
+		return nil, invalid("nothing to change; give settings, unset, partitions or replicas")
+	}
+	t, err := r.topic(op, body.Topic)
+	if err != nil {
+		return nil, err
+	}
+	alter := func(validateOnly bool) (err error) {
+		if configures {
+			err = r.client.AlterTopic(r.ctx, t.Name, client.TopicChange{Set: settings, Unset: body.Unset, Replication: body.Replicas, ValidateOnly: validateOnly})
+		}
+		if err == nil && body.Partitions > 0 && int(body.Partitions) != len(t.Partitions) {
+			err = r.client.AddPartitions(r.ctx, t.Name, body.Partitions, validateOnly)
+		}
+		return err
+	}
+	if err := alter(true); err != nil {
+		return nil, err
+	}
+	after := t.Config
+	if len(settings)+len(body.Unset) > 0 {
+		image, err := r.service.relay.Node.Image().Preview(coord.AlterTopic{ID: t.ID, Set: settings, Unset: body.Unset, Replication: body.Replicas}, r.service.now())
+		if err != nil {
+			return nil, err
+		}
+		after = image.TopicByID(t.ID).Config
+	}
+	changes, warnings := compareTopic(t, after, body)
+	return &plan{
+		summary: fmt.Sprintf("Make %s to the topic %s.", counted(len(changes), "change"), t.Name), warnings: warnings,
+		result: result{"topic": t.Name, "changes": changes}, apply: func() error { return alter(false) },
+	}, nil
+}
+
+func compareTopic(t *coord.Topic, after coord.TopicConfig, body topicBody) (changes []change, warnings []string) {
+	changes = []change{}
+	if n := len(t.Partitions); int(body.Partitions) > n {
+		changes = append(changes, change{"partitions", fmt.Sprint(n), fmt.Sprint(body.Partitions)})
+		warnings = append(warnings, "Keys will map to other partitions, and partitions cannot be removed again.")
+	}
+	if n := len(t.States[0].Replicas); body.Replicas > 0 && int(body.Replicas) != n {
+		changes = append(changes, change{"replicas", fmt.Sprint(n), fmt.Sprint(body.Replicas)})
+	}
+	from, to := valuesOf(t.Config), valuesOf(after)
+	for _, name := range slices.Sorted(maps.Keys(to)) {
+		if from[name] != to[name] {
+			changes = append(changes, change{name, from[name], to[name]})
+		}
+	}
+	before := t.Config
+	if tighter(before.RetentionAge, after.RetentionAge) || tighter(before.RetentionBytes, after.RetentionBytes) || before.Cleanup != after.Cleanup {
+		warnings = append(warnings, "Existing records may be deleted for good.")
+	}
+	return changes, warnings
+}
+
+func valuesOf(c coord.TopicConfig) map[string]string {
+	values := map[string]string{}
+	for _, s := range coord.TopicSettings() {
+		values[s.Key] = s.Default
+	}
+	for _, s := range c.Settings() {
+		values[s.Key] = s.Value
+	}
+	return values
+}
+
+// tighter compares limits for which 0 is none.
+func tighter[T ~int64](before, after T) bool { return after != 0 && (before == 0 || after < before) }

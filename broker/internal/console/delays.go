@@ -1,0 +1,101 @@
+package console
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+const maxShownDelays = 100
+
+// A DelayPage lists the delayed records that are due first, and sums for each topic.
+type DelayPage struct {
+	Topics     []*delayTopic `json:"topics"`
+	Records    []shownDelay  `json:"records"`    // only of topics that the caller may read
+	Incomplete bool          `json:"incomplete"` // a coordinator did not respond
+}
+
+type delayTopic struct {
+	Topic   string `json:"topic"`
+	Pending int64  `json:"pending"`
+	Staged  int64  `json:"staged"`   // in open transactions
+	NextDue int64  `json:"next_due"` // Unix milliseconds; 0: none
+	Blocked string `json:"blocked"`
+}
+
+type shownDelay struct {
+	ID         string `json:"id"`
+	Topic      string `json:"topic"`
+	Partition  int32  `json:"partition"`
+	Due        int64  `json:"due"`
+	Key        *Bytes `json:"key,omitempty"` // absent if null, or hidden by http-records
+	ValueBytes uint32 `json:"value_bytes"`
+}
+
+func (b *Broker) listDelays(q *Query) (any, error) {
+	var only wire.TopicID
+	if q.Text("topic") != "" {
+		t, err := b.topic(q, wire.OpDescribe)
+		if err != nil {
+			return nil, err
+		}
+		only = t.ID
+	}
+	image, page := b.Member.Image(), &DelayPage{Topics: []*delayTopic{}, Records: []shownDelay{}}
+	shards := image.TopicByID(coord.DelaysTopic)
+	if shards == nil {
+		return page, nil
+	}
+	responses, errs := make([]wire.ListDelaysResponse, len(shards.States)), make([]error, len(shards.States))
+	var calls sync.WaitGroup
+	for i, shard := range shards.States {
+		calls.Go(func() {
+			errs[i] = b.ask(q, shard.Leader, &wire.ListDelaysRequest{Shard: int32(i), Topic: only, Limit: maxShownDelays}, &responses[i])
+		})
+	}
+	calls.Wait()
+	for i, err := range errs {
+		if errors.Is(err, wire.CodeUnsupported) {
+			return nil, err
+		}
+		page.Incomplete = page.Incomplete || err != nil
+		page.addTargets(image, responses[i].Targets)
+		page.addRecords(image, responses[i].Records, b.recordsHidden(q.request) == "")
+	}
+	slices.SortStableFunc(page.Records, func(a, b shownDelay) int { return cmp.Compare(a.Due, b.Due) })
+	page.Records = page.Records[:min(len(page.Records), maxShownDelays)]
+	return page, nil
+}
+
+func (page *DelayPage) addTargets(image *coord.Image, targets []wire.DelayTarget) {
+	for _, d := range targets {
+		t := image.TopicByID(d.ID.Topic)
+		if t == nil {
+			continue
+		}
+		i, found := slices.BinarySearchFunc(page.Topics, t.Name, func(sum *delayTopic, name string) int { return cmp.Compare(sum.Topic, name) })
+		if !found {
+			page.Topics = slices.Insert(page.Topics, i, &delayTopic{Topic: t.Name})
+		}
+		sum := page.Topics[i]
+		sum.Pending, sum.Staged, sum.Blocked = sum.Pending+d.Pending, sum.Staged+d.Staged, cmp.Or(sum.Blocked, d.Blocked)
+		if d.Pending > 0 && (sum.NextDue == 0 || d.NextDue < sum.NextDue) {
+			sum.NextDue = d.NextDue
+		}
+	}
+}
+
+func (page *DelayPage) addRecords(image *coord.Image, records []wire.PendingRecord, withKeys bool) {
+	for _, r := range records {
+		if !withKeys {
+			r.Key = nil
+		}
+		if t := image.TopicByID(r.ID.Target.Topic); t != nil {
+			page.Records = append(page.Records, shownDelay{r.ID.String(), t.Name, r.ID.Target.Partition, r.ID.Due, preview(r.Key, maxKeyBytes), r.ValueBytes})
+		}
+	}
+}

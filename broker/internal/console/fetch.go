@@ -1,0 +1,107 @@
+package console
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/recordjson"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	maxFetchRecords = 10_000
+	maxFetchWait    = 20 * time.Second // below the time-outs of HTTP responses and peer calls
+	maxFetches      = 16               // at once, which leaves connections for probes and metrics
+)
+
+var errFetches error = &wire.Error{Code: wire.CodeBusy, Message: fmt.Sprintf("%d fetches are already running", maxFetches), RetryAfter: time.Second}
+
+// Fetched is the response of /api/fetch: whole records, in the form that an append takes.
+type Fetched struct {
+	Records []json.RawMessage `json:"records"`
+	Next    wire.Offset       `json:"next"` // the offset to ask for next
+	End     wire.Offset       `json:"end"`  // exclusive bound of what can be read now
+}
+
+// fetch reads one partition as a consumer does, under the caller's quotas.
+func (b *Broker) fetch(q *Query) (any, error) {
+	if why := b.recordsHidden(q.request); why != "" {
+		return nil, &wire.Error{Code: wire.CodeUnsupported, Message: why}
+	}
+	defer b.fetches.Add(-1)
+	if b.fetches.Add(1) > maxFetches {
+		return nil, errFetches
+	}
+	t, err := b.relay().Topic(q.Context(), q.Caller, wire.OpRead, q.Text("topic"))
+	if err != nil {
+		return nil, err
+	}
+	limit := int(q.Number("limit", 1, maxFetchRecords, 100))
+	req, leader, err := b.parseFetch(q, t)
+	if err != nil {
+		return nil, err
+	}
+	var resp wire.FetchResponse
+	if err := b.relay().Call(q.Context(), q.Caller, leader, req, &resp); err != nil {
+		return nil, err
+	}
+	from, result := req.Partitions[0].Offset, &resp.Partitions[0]
+	switch result.Code {
+	case wire.CodeOK:
+	case wire.CodeOutOfRange:
+		return nil, wire.Errorf(result.Code, "offset %d is outside %d to %d", from, result.LogStart, result.Committed)
+	case wire.CodeCorrupt:
+		return nil, wire.Errorf(result.Code, "offsets %d to %d are damaged", result.CorruptFrom, result.CorruptTo-1)
+	default:
+		return nil, wire.Errorf(result.Code, "cannot read %s/%d", t.Name, result.Partition)
+	}
+	f := &Fetched{Records: []json.RawMessage{}, Next: from, End: result.Committed}
+	if req.ReadCommitted {
+		f.End = result.Stable
+	}
+	return f, f.add(t.Name, result, limit)
+}
+
+func (b *Broker) parseFetch(q *Query, t *coord.Topic) (_ *wire.FetchRequest, leader wire.NodeID, _ error) {
+	if q.Text("partition") == "" && len(t.Partitions) > 1 {
+		q.fail("partition is required: %s has partitions 0 to %d", t.Name, len(t.Partitions)-1)
+	}
+	wait, err := wire.ParseDuration(cmp.Or(q.Text("wait"), "0s"))
+	if err != nil || wait > maxFetchWait {
+		q.fail("wait is %q; expected a duration up to %v", q.Text("wait"), maxFetchWait)
+	}
+	origin, committed := parseOrigin(q, b.Data.Now()), q.OneOf("isolation", "read_committed", "read_uncommitted") == "read_committed"
+	r, err := b.openReader(t, q.Number("partition", 0, math.MaxInt32, 0))
+	if err = cmp.Or(q.err, err); err != nil {
+		return nil, wire.NoNode, err
+	}
+	from, err := origin.resolve(r)
+	req := r.fetchRequest(from, readBytes, committed)
+	req.MinBytes, req.MaxWaitMillis = 1, uint32(wait.Milliseconds())
+	return req, r.leader, err
+}
+
+func (f *Fetched) add(topic string, result *wire.FetchResult, limit int) error {
+	err := eachRecord(result.Data, func(batch wire.Batch, r *wire.Record) error {
+		if r.Offset < f.Next || aborted(result, batch) {
+			return nil
+		}
+		if f.Next = r.Offset; len(f.Records) == limit {
+			return errEnough
+		}
+		f.Records = append(f.Records, recordjson.AppendLine(nil, &recordjson.Record{
+			Topic: topic, Partition: result.Partition, Offset: r.Offset, Time: r.Time, AppendTime: batch.AppendTime(), Epoch: batch.LeaderEpoch(),
+			Key: r.Key, Value: r.Value, Headers: r.Headers,
+		}))
+		return nil
+	})
+	if err == errEnough {
+		return nil
+	}
+	f.Next = max(f.Next, result.Next)
+	return err
+}

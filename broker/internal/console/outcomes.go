@@ -1,0 +1,92 @@
+package console
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// The values of Record.Transaction.
+const (
+	txnCommitted   = "committed"
+	txnAborted     = "aborted"
+	txnUncommitted = "uncommitted" // still open
+	txnUnknown     = "unknown"     // its end was not found within the limits of a search
+)
+
+// maxMarkerReads bounds the search for the ends of one partition's transactions.
+const maxMarkerReads = 8
+
+func aborted(result *wire.FetchResult, batch wire.Batch) bool {
+	return slices.ContainsFunc(result.Aborted, func(a wire.AbortedTxn) bool { return a.Covers(batch) })
+}
+
+// markOutcomes finds out what became of the transactions of records in r's partition.
+// After an error they stay unknown.
+func (r *reader) markOutcomes(records []Record) {
+	var open []*Record
+	for i := range records {
+		if records[i].Transaction == txnUnknown {
+			open = append(open, &records[i])
+		}
+	}
+	slices.SortFunc(open, func(a, b *Record) int { return cmp.Compare(a.Offset, b.Offset) })
+	for len(open) > 0 {
+		result, err := r.fetch(open[0].Offset, 64<<10, true)
+		if err == nil && open[0].Offset >= result.Stable {
+			r.findMarkers(open, result.Stable)
+		}
+		if err != nil || result.Next <= open[0].Offset {
+			return
+		}
+		for ; len(open) > 0 && open[0].Offset < result.Next; open = open[1:] {
+			rec := open[0]
+			rec.Transaction = txnCommitted
+			for _, a := range result.Aborted {
+				if a.Producer == rec.producer && a.First <= rec.Offset && rec.Offset <= a.Last {
+					rec.Transaction = txnAborted
+				}
+			}
+		}
+	}
+}
+
+// findMarkers decides records at or beyond the last stable offset, where a fetch does not
+// report aborts. The transaction that begins there is open; others may have ended.
+func (r *reader) findMarkers(open []*Record, stable wire.Offset) {
+	decide := func(producer wire.ProducerID, before wire.Offset, outcome string) {
+		for _, rec := range open {
+			if rec.Transaction == txnUnknown && rec.producer == producer && rec.Offset < before {
+				rec.Transaction = outcome
+			}
+		}
+	}
+	visit := func(batches []byte) error {
+		for batch, err := range wire.Batches(batches) {
+			if err != nil {
+				return err
+			}
+			producer, _, _ := batch.Producer()
+			switch m, ok := batch.Marker(); {
+			case ok && m.Commit:
+				decide(m.Producer, batch.BaseOffset(), txnCommitted)
+			case ok:
+				decide(m.Producer, batch.BaseOffset(), txnAborted)
+			case batch.BaseOffset() == stable:
+				decide(producer, r.end, txnUncommitted)
+			}
+		}
+		return nil
+	}
+	_, _, err := r.batches(stable, 1, visit)
+	at, undecided := open[0].Offset, func(rec *Record) bool { return rec.Transaction == txnUnknown }
+	for n := 0; n < maxMarkerReads && err == nil && at < r.end && slices.ContainsFunc(open, undecided); n++ {
+		_, at, err = r.batches(at, readBytes, visit)
+	}
+	for _, rec := range open {
+		if err == nil && at >= r.end && undecided(rec) {
+			rec.Transaction = txnUncommitted
+		}
+	}
+}

@@ -1,0 +1,40 @@
+package console
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// listTopicGroups lists the groups that subscribe to a topic or have offsets in it, with
+// their lag there. Coordinators have no index by topic, so it asks about each group.
+func (b *Broker) listTopicGroups(q *Query) (any, error) {
+	t, err := b.topic(q, wire.OpDescribe)
+	if err != nil {
+		return nil, err
+	}
+	all, incomplete := b.allGroups()
+	list, deadline := GroupList{Groups: []Group{}, Incomplete: incomplete}, b.Data.Now().Mono+maxSearchTime
+	for _, g := range all {
+		if !q.Caller.May(wire.OpDescribe, wire.ResourceCluster, "") && !q.Caller.May(wire.OpDescribe, wire.ResourceGroup, g.Name) {
+			continue
+		}
+		if b.Data.Now().Mono > deadline || len(list.Groups) == maxRows || q.Context().Err() != nil {
+			list.Incomplete = true
+			break
+		}
+		d, err := b.describeGroup(g.Name)
+		if err != nil {
+			list.Incomplete = list.Incomplete || !errors.Is(err, wire.CodeUnknownGroup)
+			continue
+		}
+		if d.Partitions = slices.DeleteFunc(d.Partitions, func(p wire.GroupPartition) bool { return p.ID.Topic != t.ID }); len(d.Partitions) > 0 {
+			lag, complete := d.Lag()
+			g.Lag, g.LagComplete = Lag(lag), complete
+			list.Groups = append(list.Groups, g)
+		}
+	}
+	list.Total = len(list.Groups)
+	return list, nil
+}

@@ -1,0 +1,27 @@
+package broker
+
+import (
+	"github.com/teralog/teralog/broker/internal/actions"
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/broker/internal/node"
+	"github.com/teralog/teralog/broker/internal/relay"
+	"github.com/teralog/teralog/wire"
+)
+
+// actionService provides the HTTP routes that change something.
+func (b *Broker) actionService() (service, error) {
+	s := actions.New(relay.Relay{Node: b.node, Peers: b.node.Net()}, b.security.Trail, b.env.Now)
+	return service{routes: s.Routes(), metrics: s.WriteMetrics, drain: s.Close, close: s.Close}, nil
+}
+
+// overviewHandler returns the handler by which consoles get this broker's overview.
+func overviewHandler(b *Broker) func(*admission.Caller, struct{}, func(any, error)) {
+	queue := b.work.NewDetachedQueue("the console's overview", 1, console.MaxConnections) // it queries the disks
+	return func(_ *admission.Caller, _ struct{}, done func(any, error)) {
+		respond := func() { done(b.consoleView().Overview(), nil) }
+		if b.node.State() != node.Serving || !queue.Submit(respond, func() { done(nil, wire.CodeInternal) }) {
+			done(nil, wire.CodeBusy)
+		}
+	}
+}
