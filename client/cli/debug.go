@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
 )
 
 // Debug is the command `teralog debug`.
@@ -53,6 +54,9 @@ func debugBundle(ctx context.Context, args []string, _ io.Reader, out, _ io.Writ
 Writes a zip archive with the state and events of the cluster. It holds names and
 addresses, but no records, passwords or keys. Whatever cannot be read is listed
 in its errors.txt, so it also works during an outage.
+
+With logins it needs describe on the cluster and on all topics, groups and
+transactional ids. --http also needs describe-configs on the cluster.
 
   teralog debug bundle --http a.example:7480,b.example:7480
 `, out)
@@ -95,6 +99,9 @@ func (f *flags) bundleParts(consoles []string) ([]*bundlePart, error) {
 			return c.run(ctx, append(append(words[1:], shared...), "-o=json"), nil, w, io.Discard)
 		}})
 	}
+	if o.Credentials != nil {
+		parts = append(parts, &bundlePart{name: "rights.txt", collect: func(ctx context.Context, w io.Writer) error { return checkListingRights(ctx, o, w) }})
+	}
 	for _, addr := range consoles {
 		if !strings.Contains(addr, "://") {
 			addr = map[bool]string{false: "http://", true: "https://"}[o.TLS != nil] + addr
@@ -110,6 +117,35 @@ func (f *flags) bundleParts(consoles []string) ([]*bundlePart, error) {
 		}
 	}
 	return parts, nil
+}
+
+// checkListingRights returns an error if the user's listings may be incomplete. Brokers
+// omit what a user may not describe, so such a bundle would pass for an idle cluster's.
+func checkListingRights(ctx context.Context, o client.Options, w io.Writer) error {
+	c, err := client.New(o)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if err := reach(ctx, o); err != nil {
+		return err
+	}
+	const anyName = "0-any-name" // stands for *, which a check does not take
+	var missing []string
+	for _, t := range []wire.ResourceType{wire.ResourceTopic, wire.ResourceGroup, wire.ResourceTxnID} {
+		r, err := c.CheckACL(ctx, wire.CheckACLRequest{Principal: o.Credentials.User, Type: t, Name: anyName, Op: wire.OpDescribe})
+		if err != nil || !r.Enforced {
+			return err
+		}
+		fmt.Fprintf(w, "describe on every %v: %s\n", t, r.Reason)
+		if !r.Allowed {
+			missing = append(missing, t.String())
+		}
+	}
+	if len(missing) > 0 {
+		return fmt.Errorf("listings may be incomplete: no rule for all hosts lets %q describe every %s", o.Credentials.User, strings.Join(missing, ", "))
+	}
+	return nil
 }
 
 func getPage(ctx context.Context, o client.Options, page *url.URL, w io.Writer) error {

@@ -1,0 +1,158 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testca"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// A securedShell runs commands as admin against a broker with logins and TLS.
+// All users have the password in the file monitor.password.
+type securedShell struct {
+	shell
+	console string
+	tls     *tls.Config
+}
+
+const monitorPassword = "monitor-password"
+
+func newSecuredShell(t *testing.T) securedShell {
+	dir, ca, c := t.TempDir(), testca.New(t), broker.DefaultConfig()
+	t.Chdir(dir)
+	env, err := broker.NewEnv(slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	env.FS, c.Reserve = storage.NewMemFS(1), 0
+	c.Listen, c.TLSListen, c.HTTP, c.HTTPTLS = "", "127.0.0.1:0", "127.0.0.1:0", true
+	c.TLSCert, c.TLSKey = ca.Issue(x509.Certificate{}).Write(dir, "tls")
+	c.Auth, c.AdminPasswordFile = "scram", testca.Write(t, dir, "monitor.password", []byte(monitorPassword), 0o600)
+
+	ctx, cancel := context.WithCancel(context.Background())
+	r, w := io.Pipe()
+	go func() { w.CloseWithError(broker.ServeIn(ctx, c, env, w)) }()
+	t.Cleanup(func() {
+		cancel()
+		if _, err := io.ReadAll(r); err != nil {
+			t.Error(err)
+		}
+	})
+	line, err := bufio.NewReader(r).ReadString('\n')
+	addrs := regexp.MustCompile(`tls (\S+), http (\S+),`).FindStringSubmatch(line)
+	if addrs == nil {
+		t.Fatal(line, err)
+	}
+	t.Setenv("TERALOG_SERVERS", addrs[1])
+	t.Setenv("TERALOG_CLIENT_TLS_CA", testca.Write(t, dir, "ca.crt", ca.PEM(), 0o644))
+	t.Setenv("TERALOG_USER", "admin")
+	t.Setenv("TERALOG_PASSWORD_FILE", c.AdminPasswordFile)
+	return securedShell{shell{t}, addrs[2], &tls.Config{RootCAs: ca.Pool()}}
+}
+
+// perform returns an error unless a task of the manual gives the user its full result.
+func (s securedShell) perform(user, task string) error {
+	if strings.HasPrefix(task, "/") {
+		o := client.Options{TLS: s.tls, Credentials: &wire.Credentials{User: user, Password: monitorPassword}}
+		return getPage(s.t.Context(), o, &url.URL{Scheme: "https", Host: s.console, Path: task}, io.Discard)
+	}
+	arguments := map[string]string{"group describe": "billing", "debug bundle --http": s.console, "top": "--interval 100ms", "client ls": "--interval 100ms"}
+	shown := map[string]string{"topic ls": "orders", "partition ls": "orders", "group ls": "billing", "group describe": "orders", "txn ls": "import"}
+	line := task + " " + arguments[task] + " --auth-user " + user
+	if flags, ok := strings.CutPrefix(line, "debug bundle"); ok {
+		files := s.bundle(filepath.Join(s.t.TempDir(), "bundle.zip"), flags)
+		complete := !strings.Contains(strings.ToLower(files["errors.txt"]), "forbidden")
+		for _, listing := range []string{"topic", "partition", "group", "txn"} {
+			complete = complete && strings.Contains(files[listing+"-ls.json"], shown[listing+" ls"])
+		}
+		if complete != (files["errors.txt"] == "") {
+			s.t.Errorf("%s: complete is %t, but errors.txt is %q", line, complete, files["errors.txt"])
+		}
+		if !complete {
+			return fmt.Errorf("incomplete: %v", files)
+		}
+		return nil
+	}
+	if out, notes, code := s.try(line, nil); code != 0 || !strings.Contains(out, shown[task]) {
+		return fmt.Errorf("exit %d: %s%s", code, out, notes)
+	}
+	return nil
+}
+
+// codeSpans returns each `code span` of a table cell, put into format.
+func codeSpans(format, cell string) (all []string) {
+	for _, m := range regexp.MustCompile("`(.*?)`").FindAllStringSubmatch(cell, -1) {
+		all = append(all, fmt.Sprintf(format, m[1]))
+	}
+	return all
+}
+
+// TestMonitoringRights runs each task in the manual's table with the rights of its
+// row, and again without each of them.
+func TestMonitoringRights(t *testing.T) {
+	commands["user"], commands["acl"], commands["events"], commands["backup"], commands["audit"] = User, ACL, Events, Backup, Audit
+	commands["cluster"], commands["node"], commands["partition"], commands["quota"] = Cluster, Node, Partition, Quota
+	page, err := os.ReadFile("../../docs/security.md")
+	_, section, _ := strings.Cut(string(page), "\n## Monitoring\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	rows := regexp.MustCompile(`(?m)^\| (.*)\|(.*)\|(.*)\|$`).FindAllStringSubmatch(section, -1)
+	if len(rows) < 10 {
+		t.Fatalf("%d rows, %v", len(rows), err)
+	}
+	s := newSecuredShell(t)
+	s.run("topic create orders", "")
+	s.run("produce orders --txn import", "v\n")
+	s.run("group seek billing --topic orders --to start --yes", "")
+
+	users := map[string]string{} // by their rights
+	userWith := func(rights []string) string {
+		key := fmt.Sprint(rights)
+		if users[key] == "" {
+			users[key] = fmt.Sprint("user", len(users))
+			s.run("user create --password-file monitor.password "+users[key], "")
+			for _, right := range rights {
+				s.run("acl allow --principal "+users[key]+" "+right, "")
+			}
+		}
+		return users[key]
+	}
+	for _, row := range rows[1:] {
+		rights := append(codeSpans("--cluster --op %s", row[2]), codeSpans("--%s * --op describe", row[3])...)
+		for _, task := range codeSpans("%s", row[1]) {
+			if err := s.perform(userWith(rights), task); err != nil {
+				t.Errorf("%s with %q: %v", task, rights, err)
+			}
+			for i, right := range rights {
+				if s.perform(userWith(slices.Concat(rights[:i], rights[i+1:])), task) == nil {
+					t.Errorf("%s does not need %q", task, right)
+				}
+			}
+		}
+	}
+
+	for _, example := range regexp.MustCompile(`(?m)^teralog (.*)`).FindAllStringSubmatch(section, -1) {
+		s.run(example[1], "")
+	}
+	if err := s.perform("monitor", "debug bundle --http"); err != nil {
+		t.Error(err)
+	}
+	for _, line := range []string{"consume orders --until-end", "produce orders", "topic create other", "node drain 1", "audit ls"} {
+		s.fails(line+" --auth-user monitor", "v\n", exitAuth, "")
+	}
+}
