@@ -37,7 +37,7 @@ package() { # ARCH
 }
 
 for arch; do
-	CGO_ENABLED=0 GOOS=linux GOARCH=$arch go build -trimpath -o "$work/teralog" .
+	CGO_ENABLED=0 GOOS=linux GOARCH=$arch go build -buildvcs=true -trimpath -o "$work/teralog" .
 	archive "$arch"
 	package "$arch"
 done
