@@ -1,12 +1,15 @@
 # From the repository's root:  docker build -f deploy/Dockerfile -t teralog .
-FROM golang:1.26 AS build
+ARG GO_IMAGE=golang:1.26
+ARG BASE_IMAGE=debian:stable-slim
+
+FROM $GO_IMAGE AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 RUN CGO_ENABLED=0 go build -trimpath -o /out/teralog .
 
-FROM debian:stable-slim
+FROM $BASE_IMAGE
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /out/teralog /src/deploy/kubernetes/teralog-pod /usr/local/bin/
 RUN install -d -o 10001 -g 10001 /var/lib/teralog

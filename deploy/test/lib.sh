@@ -1,7 +1,7 @@
 # Shared by the deployment tests. They need root, and run in network and mount
 # namespaces of their own.
 set -euo pipefail
-[[ -n ${ISOLATED:-} ]] || ISOLATED=1 exec unshare --net --mount bash "$0" "$@"
+[[ -n ${ISOLATED:-} ]] || ISOLATED=1 exec unshare --net --mount ${unshare_flags:-} bash "$0" "$@"
 ip link set lo up
 deploy=$(realpath "$(dirname "$0")/..")
 work=$(mktemp -d)
@@ -13,6 +13,7 @@ finish() {
 	exec 2>/dev/null # the shell would report each killed job
 	jobs -p | xargs -r kill "-${stop_signal:-KILL}" || true
 	wait
+	${unmount:-:} # a mount point cannot be removed
 	rm -rf --one-file-system "$work"
 }
 trap finish EXIT

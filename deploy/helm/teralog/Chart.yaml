@@ -1,0 +1,5 @@
+apiVersion: v2
+name: teralog
+description: A Teralog cluster with logins and TLS
+version: 0.1.0
+kubeVersion: ">=1.31.0-0"

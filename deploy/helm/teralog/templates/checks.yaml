@@ -1,0 +1,34 @@
+{{- /* The rules that values.schema.json does not express. */}}
+{{- $external := .Values.external }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,47}$" .Release.Name) }}
+  {{- fail "the release names Services: begin it with a letter, and use up to 48 of a-z 0-9 -" }}
+{{- end }}
+{{- if and $external.type (not .Values.secure) }}
+  {{- fail "external.type needs secure=true, or anyone outside would have full access" }}
+{{- end }}
+{{- if and $external.type (eq $external.host "localhost") }}
+  {{- fail "external.type needs external.host, the name by which clients reach a broker" }}
+{{- end }}
+{{- if and (eq $external.type "LoadBalancer") (not (contains "{n}" $external.host)) }}
+  {{- fail "each broker has its own load balancer, so external.host needs {n}" }}
+{{- end }}
+{{- if and $external.sourceRanges (ne $external.type "LoadBalancer") }}
+  {{- fail "external.sourceRanges needs external.type=LoadBalancer" }}
+{{- end }}
+{{- if $external.kafkaBasePort }}
+  {{- if not .Values.kafka }}
+    {{- fail "external.kafkaBasePort needs kafka=true" }}
+  {{- end }}
+  {{- $gap := sub $external.basePort $external.kafkaBasePort }}
+  {{- if lt (max $gap (sub 0 $gap)) (int64 .Values.replicas) }}
+    {{- fail "the ports after external.basePort and external.kafkaBasePort overlap" }}
+  {{- end }}
+{{- end }}
+{{- if and .Values.racks (lt (len .Values.racks) (int .Values.replicas)) }}
+  {{- fail "racks needs an entry for every broker" }}
+{{- end }}
+{{- range $key, $_ := .Values.settings }}
+  {{- if regexMatch "^(node|data-dir|rack|peers|join|peer-ca|auth|admin-password-file|tenants|http|(http|kafka)-tls|tls-(cert|key|client-ca)|(.*-)?(listen|advertise))$" $key }}
+    {{- fail (printf "settings.%s cannot be set: the chart's ports and hooks depend on it" $key) }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,49 @@
+# See docs/kubernetes.md. The names of all objects begin with the release's name.
+
+image: teralog # built from deploy/Dockerfile
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# At least 3. Decommission a broker before you lower it.
+replicas: 3
+
+# Logins, ACLs and TLS on every client port. Brokers always use TLS among themselves.
+secure: true
+tlsSecret: "" # from peer-certificates; empty: RELEASE-tls
+adminSecret: "" # with the key "password"; empty: RELEASE-admin
+
+# Serve Kafka's protocol on port 9092.
+kafka: true
+
+# The addresses given to clients outside Kubernetes. The defaults suit kubectl port-forward.
+external:
+  type: "" # LoadBalancer or NodePort creates a Service for each broker
+  host: localhost # {n} stands for the broker's number
+  basePort: 31400 # broker N is at basePort + N
+  kafkaBasePort: 0 # the same for all Kafka clients, also those inside; 0: they are all inside
+  annotations: {} # of the Services; {n} as above
+  sourceRanges: [] # networks that a load balancer admits; empty: all
+
+# The racks of brokers 1, 2 and so on. Empty: each pod's zone, which needs Kubernetes 1.35.
+racks: []
+zoneSpread: ScheduleAnyway # DoNotSchedule insists on an even spread over zones
+onePerNode: true
+
+# Kubernetes refuses to change these after the installation.
+storage:
+  size: 100Gi
+  class: "" # empty: the default class
+
+# No memory limit: it would also bound the page cache.
+resources:
+  requests: {cpu: "2", memory: 4Gi}
+
+# Broker settings from docs/configuration.md, such as heal-after: 30m.
+settings: {}
+
+# These go into the pods as they are.
+envFrom: [] # such as a secret with S3 credentials
+serviceAccountName: ""
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []

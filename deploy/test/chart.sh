@@ -1,0 +1,62 @@
+#!/usr/bin/env bash
+# Checks the chart's rules, the arguments that its pods derive, the certificates, and
+# that the plain manifests are current. Needs helm and openssl, but not root.
+set -euo pipefail
+deploy=$(realpath "$(dirname "$0")/..")
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+cd "$work"
+PATH=$work:$deploy/kubernetes:$PATH
+
+# expect STATUS TEXT COMMAND...
+expect() {
+	local output status=0
+	output=$("${@:3}" 2>&1) || status=$?
+	[[ $status == "$1" && $output == *"$2"* ]] && return
+	echo "FAIL: ${*:3}: want status $1 and '$2', got $status: $output" >&2
+	exit 1
+}
+render() { helm template log "$deploy/helm/teralog" --kube-version 1.31.0 --set "$@"; }
+
+helm lint --quiet --strict --kube-version 1.31.0 "$deploy/helm/teralog"
+generate .
+for manifest in *.yaml; do diff -u "$deploy/kubernetes/$manifest" "$manifest"; done
+
+expect 1 replicas render replicas=2
+expect 1 secured render secured=true
+expect 1 'needs secure=true' render secure=false,external.type=NodePort,external.host=a
+expect 1 'needs external.host' render external.type=NodePort
+expect 1 'needs {n}' render external.type=LoadBalancer,external.host=a
+expect 1 LoadBalancer render 'external.sourceRanges={192.0.2.0/24}'
+expect 1 host render 'external.host=a b'
+expect 1 overlap render external.kafkaBasePort=31398
+expect 1 'needs kafka=true' render kafka=false,external.kafkaBasePort=31900
+expect 1 'every broker' render 'racks={a,b}'
+expect 1 'settings.tls-listen cannot' render settings.tls-listen=:1
+expect 0 '"dns":"log3.example"' render 'external.type=LoadBalancer,external.host=log{n}.example,external.annotations.dns=log{n}.example'
+expect 0 'value: "$$(POD_NAME): \"x\""' render 'settings.pool=$(POD_NAME): "x"'
+expect 0 'value: "20000000"' render kafka=false --set-json settings.memory=20000000
+
+printf '#!/bin/sh\necho "${OUTPUT:-$*}"\n' >teralog
+chmod +x teralog
+export POD_NAME=log-12 POD_DOMAIN=log.test.svc
+expect 0 'has no rack' teralog-pod serve
+expect 0 '--rack zone' env POD_ZONE=zone teralog-pod serve
+expect 0 '--rack b' env POD_NAME=log-2 POD_ZONE=zone POD_RACKS=a,b,c teralog-pod serve
+expect 0 'advertise=log12.example:112' env 'POD_EXTERNAL_HOST=log{n}.example' POD_EXTERNAL_BASE_PORT=100 teralog-pod serve
+expect 0 '' env 'OUTPUT=[{"isr": [1, 12]}, {"isr": []}]' teralog-pod started
+expect 1 'cannot reach' env 'OUTPUT=12 log-12:7400 down observer' teralog-pod started
+expect 1 '1 replicas' env 'OUTPUT=[{"isr": [1, 12]}, {"isr": [1, 2, 112]}]' teralog-pod started
+
+peer-certificates 'my tls' test 2 'log{n}.example' 192.0.2.7
+verify() { openssl verify -x509_strict -CAfile 'my tls/secret/ca.crt' "$@" 'my tls/secret/teralog-2.crt'; }
+for host in teralog-2.teralog.test.svc teralog-bootstrap{,.test{,.svc{,.cluster.local}}} localhost log2.example; do
+	expect 0 OK verify -verify_hostname $host
+done
+expect 0 OK verify -verify_ip 192.0.2.7
+expect 2 mismatch verify -verify_hostname teralog-1.teralog.test.svc
+expect 2 'not a host name' peer-certificates tls test 2 a.example,b.example
+expect 2 COUNT peer-certificates tls test three
+rm 'my tls/ca.key'
+expect 2 'ca.key is missing' peer-certificates 'my tls' test 2
+echo "ok: manifests, values, pod arguments, certificates"
