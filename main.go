@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	_ "net/http/pprof" // for the setting http-pprof
 	"os"
 	"os/signal"
 	"slices"

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	_ "net/http/pprof"
 	"slices"
 	"strings"
 	"testing"

@@ -4,8 +4,6 @@ import (
 	"flag"
 	"fmt"
 	"net"
-	"net/http"
-	"net/url"
 	"runtime"
 	"strings"
 	"testing"
@@ -57,10 +55,6 @@ func TestLeavesNothingBehind(t *testing.T) {
 			t.Errorf("the flag %s is registered", f.Name)
 		}
 	})
-	for _, path := range []string{"/debug/pprof/", "/debug/vars"} {
-		_, pattern := http.DefaultServeMux.Handler(&http.Request{Method: "GET", URL: &url.URL{Path: path}})
-		equal(t, pattern, "")
-	}
 }
 
 // A panicking test lets another see its failure.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"net/http/pprof"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -96,7 +97,8 @@ func (b *Broker) Routes() []Route {
 		{Path: "/api/value", Params: []string{"topic", "partition", "offset", "part", "header"}, Write: b.download},
 	}
 	if b.Profiles {
-		routes = append(routes, profileRoute("/debug/pprof/"), profileRoute("/debug/pprof/profile"), profileRoute("/debug/pprof/trace"))
+		routes = append(routes, handlerRoute("/debug/pprof/", pprof.Index),
+			handlerRoute("/debug/pprof/profile", pprof.Profile), handlerRoute("/debug/pprof/trace", pprof.Trace))
 	}
 	return append(routes, b.featureRoutes()...)
 }
