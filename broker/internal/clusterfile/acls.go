@@ -89,7 +89,7 @@ func planACLs(p *planner, s *section) {
 		*list, p.aclChanges = append(*list, a), append(p.aclChanges, s.change(line, action, "%s %s", e.key, join(e.words)))
 	}
 	if strings.HasPrefix(principal, "User:") && len(s.entries) > 0 {
-		p.note(s.line, errors.New("write the user's name without User:"))
+		p.note(s.line, errors.New("write the user's name without the User: prefix"))
 	}
 	for _, e := range s.entries {
 		rules, err := parseACLs(principal, e)
