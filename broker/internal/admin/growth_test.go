@@ -13,6 +13,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
@@ -297,24 +298,38 @@ func TestThrottle(t *testing.T) {
 	}, func(c *broker.Config, _ *broker.Env) { c.DataDirs = append(c.DataDirs, "second") })
 }
 
+// elect makes a voter the controller, given the three other running voters of
+// five. Elections are random, so it lets the winner alone hold the newest entry
+// of the log. Then no other voter can get a majority.
+func (r *rig) elect(winner int, others ...int) {
+	quorum := func(n int) raft.Status { return r.Broker(n).Quorum() }
+	time.Sleep(5 * time.Second) // for the registrations and fences in progress
+	old := int(quorum(winner).Leader.ID)
+	if old == winner {
+		return
+	}
+	others = slices.DeleteFunc(others, func(n int) bool { return n == old })
+	last := quorum(old).Last
+	for _, n := range others {
+		r.Kill(n)
+	}
+	r.Await("the winner has the entry that fences a killed voter", func() bool { return quorum(winner).Last > last })
+	r.Kill(old)
+	r.Restart(others...)
+	r.Restart(old)
+	if got := int(quorum(winner).Leader.ID); got != winner {
+		r.t.Fatalf("node %d is the controller, want %d", got, winner)
+	}
+}
+
 // A voter must be able to reply to a controller that joined, or changed its
 // address, while the voter was down.
 func TestVoterReturnsToAnUnknownController(t *testing.T) {
 	port := 7401
 	run(t, 3, func(r *rig) {
 		returnUnder4 := func() {
-			for range 40 {
-				time.Sleep(3 * time.Second)
-				if n := int(r.Broker(4).Quorum().Leader.ID); n != 4 {
-					r.Kill(n)
-					time.Sleep(3 * time.Second)
-					r.Restart(n)
-					continue
-				}
-				r.Restart(3)
-				return
-			}
-			r.t.Fatal("node 4 never became the controller")
+			r.elect(4, 1, 2, 5)
+			r.Restart(3)
 		}
 		r.Stop(3)
 		r.Join()
