@@ -80,6 +80,8 @@ func TestActionsDoWhatTheyShowed(t *testing.T) {
 		u.post("dead-letters/discard", string(discard), 200, `"moved":0`)
 		u.post("dead-letters/discard", `{"group":"pay","offsets":[]}`, 200, `"moved":0`)
 		u.post("dead-letters/discard", `{"group":"pay","offset":1}`, 400, "unknown field")
+		u.post("dead-letters/discard", `{"group":"pay","offsets":null}`, 400, "offsets is null")
+		u.post("dead-letters/discard", `{"group":"pay","before":0,"Before":9}`, 400, "given twice")
 		u.post("dead-letters/discard", `{"group":"none"}`, 404)
 		u.post("group/seek", string(seek), 200, `"from":5,"to":2`)
 		u.get("topic-groups?topic=orders", 200, `"name":"pay"`, `"lag":3,`)

@@ -36,7 +36,8 @@ func (r *request) decode(v any) error {
 	if err != nil {
 		return invalid("the body: %v", err)
 	}
-	d := json.NewDecoder(strings.NewReader(strings.Join(lines, "\n")))
+	text := strings.Join(lines, "\n")
+	d := json.NewDecoder(strings.NewReader(text))
 	d.DisallowUnknownFields()
 	err = d.Decode(v)
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
@@ -47,6 +48,31 @@ func (r *request) decode(v any) error {
 	}
 	if _, err := d.Token(); err != io.EOF {
 		return invalid("the body continues after its JSON object")
+	}
+	return checkFields(text)
+}
+
+// checkFields refuses a null or repeated field of an object that has decoded. Either drops
+// a restriction silently, and many languages encode an empty list as null.
+func checkFields(object string) error {
+	d, seen := json.NewDecoder(strings.NewReader(object)), map[string]bool{}
+	if first, _ := d.Token(); first == nil {
+		return invalid("the body cannot be the JSON null")
+	}
+	for d.More() {
+		name, _ := d.Token()
+		var value json.RawMessage
+		if err := d.Decode(&value); err != nil {
+			return invalid("%v", err)
+		}
+		switch folded := strings.ToUpper(fmt.Sprint(name)); {
+		case string(value) == "null":
+			return invalid("%s is null; give it a value or leave it out", name)
+		case seen[folded]:
+			return invalid("%s is given twice", name)
+		default:
+			seen[folded] = true
+		}
 	}
 	return nil
 }
