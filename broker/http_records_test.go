@@ -5,14 +5,17 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -161,4 +164,41 @@ func TestOverviewSeesSingleRecords(t *testing.T) {
 		u.post("records?topic=orders", `{}`, 200)
 		u.get("brokers", 200, `,2]},"limits"`)
 	})
+}
+
+// TestAbandonedFetchesAreBounded matters because a waiting fetch occupies the connection between
+// two brokers that coordinators also use.
+func TestAbandonedFetchesAreBounded(t *testing.T) {
+	withLogins(t, 3, func(ctx context.Context, s *secured) {
+		leader, other := s.ordersLeader()
+		u := s.web(other, "admin")
+		for range 20 {
+			impatient, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+			u.edit = func(r *http.Request) {
+				*r = *r.WithContext(impatient)
+				arriveAt(r, "127.0.0.1")
+			}
+			u.send("GET", "fetch?topic=orders&wait=20s", "")
+			cancel()
+		}
+		synctest.Wait()
+		s.web(leader, "admin").get("overview", 200, `"name":"waiting fetches","unit":"","used":0,`)
+	})
+}
+
+// TestHTTPReadsOfSilentLeader expects a response before the HTTP server drops the connection.
+func TestHTTPReadsOfSilentLeader(t *testing.T) {
+	for _, path := range []string{"fetch?topic=orders&wait=20s", "records?topic=orders"} {
+		withLogins(t, 3, func(ctx context.Context, s *secured) {
+			leader, other := s.ordersLeader()
+			u := s.web(other, "admin")
+			u.get("fetch?topic=orders", 200)
+			s.Net.Stall(testcluster.PeerAddr(leader), true)
+			defer s.Net.Stall(testcluster.PeerAddr(leader), false)
+			began := time.Now()
+			if u.get(path, 504, "TIMEOUT"); time.Since(began) > 10*time.Second {
+				s.t.Errorf("%s took %v", path, time.Since(began))
+			}
+		})
+	}
 }

@@ -57,9 +57,11 @@ func (b *Broker) relay() relay.Relay { return relay.Relay{Node: b.Member, Peers:
 // askTimeout is below the time for which the page waits.
 const askTimeout = 8 * time.Second
 
-// ask sends a native request as the caller, to whom its access rule applies.
+// ask sends a native request as the caller, to whom its access rule applies. It waits even
+// if the caller has gone, because the request cannot be recalled, and only the limits on
+// HTTP requests bound those between brokers.
 func (b *Broker) ask(q *Query, node wire.NodeID, req, resp wire.Message) error {
-	ctx, cancel := context.WithTimeout(q.Context(), askTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(q.Context()), askTimeout)
 	defer cancel()
 	return b.relay().Call(ctx, q.Caller, node, req, resp)
 }

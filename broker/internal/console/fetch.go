@@ -14,8 +14,9 @@ import (
 
 const (
 	maxFetchRecords = 10_000
-	maxFetchWait    = 20 * time.Second // below the time-outs of HTTP responses and peer calls
-	maxFetches      = 16               // at once, which leaves connections for probes and metrics
+	maxFetchWait    = 20 * time.Second // with askTimeout, below the time-out of HTTP responses
+	fetchStepMillis = 1000
+	maxFetches      = 16 // at once, which leaves connections for probes and metrics
 )
 
 var errFetches error = &wire.Error{Code: wire.CodeBusy, Message: fmt.Sprintf("%d fetches are already running", maxFetches), RetryAfter: time.Second}
@@ -45,11 +46,11 @@ func (b *Broker) fetch(q *Query) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	var resp wire.FetchResponse
-	if err := b.relay().Call(q.Context(), q.Caller, leader, req, &resp); err != nil {
+	result, err := b.poll(q, leader, *req)
+	if err != nil {
 		return nil, err
 	}
-	from, result := req.Partitions[0].Offset, &resp.Partitions[0]
+	from := req.Partitions[0].Offset
 	switch result.Code {
 	case wire.CodeOK:
 	case wire.CodeOutOfRange:
@@ -64,6 +65,24 @@ func (b *Broker) fetch(q *Query) (any, error) {
 		f.End = result.Stable
 	}
 	return f, f.add(t.Name, result, limit)
+}
+
+// poll divides the wait of req into steps, so that a caller who has gone soon frees its place.
+func (b *Broker) poll(q *Query, leader wire.NodeID, req wire.FetchRequest) (*wire.FetchResult, error) {
+	for left := req.MaxWaitMillis; ; {
+		req.MaxWaitMillis = min(left, fetchStepMillis)
+		left -= req.MaxWaitMillis
+		var resp wire.FetchResponse
+		if err := b.ask(q, leader, &req, &resp); err != nil {
+			return nil, err
+		}
+		if len(resp.Partitions) != 1 {
+			return nil, wire.Errorf(wire.CodeInternal, "node %d sent %d results for one partition", leader, len(resp.Partitions))
+		}
+		if r := &resp.Partitions[0]; left == 0 || r.Code != wire.CodeOK || r.Next > req.Partitions[0].Offset || q.Context().Err() != nil {
+			return r, nil
+		}
+	}
 }
 
 func (b *Broker) parseFetch(q *Query, t *coord.Topic) (_ *wire.FetchRequest, leader wire.NodeID, _ error) {
