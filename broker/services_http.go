@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"time"
+
 	"github.com/teralog/teralog/broker/internal/actions"
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/console"
@@ -9,10 +11,18 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
+// maxActionGrace bounds how long a shutdown waits for actions. It is short because they
+// may be retrying at coordinators that have already closed.
+const maxActionGrace = 2 * time.Second
+
 // actionService provides the HTTP routes that change something.
 func (b *Broker) actionService() (service, error) {
 	s := actions.New(relay.Relay{Node: b.node, Peers: b.node.Net()}, b.security.Trail, b.env.Now)
-	return service{routes: s.Routes(), metrics: s.WriteMetrics, drain: s.Close, close: s.Close}, nil
+	drain := func() {
+		s.Drain(min(b.config.DrainTimeout/2, maxActionGrace))
+		b.native.RefuseRelayed()
+	}
+	return service{routes: s.Routes(), metrics: s.WriteMetrics, drain: drain, close: s.Close}, nil
 }
 
 // overviewHandler returns the handler by which consoles get this broker's overview.

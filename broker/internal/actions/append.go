@@ -226,6 +226,7 @@ func (a *appendPlan) produce(ctx context.Context, p *client.Producer) error {
 	}
 	outcomes := make(chan outcome, len(a.records))
 	waiting, err := p.ProduceAll(ctx, a.records, func(from, to int, ack client.Ack, err error) { outcomes <- outcome{from, to, ack, err} })
+	someStored := false
 	for waiting > 0 {
 		o := <-outcomes
 		waiting -= o.to - o.from
@@ -233,11 +234,15 @@ func (a *appendPlan) produce(ctx context.Context, p *client.Producer) error {
 			err = o.err
 		}
 		if o.err == nil {
+			someStored = true
 			a.stored(o.from, o.to, o.ack)
 		}
 	}
 	if !stop() {
-		return errors.Join(ctx.Err(), err)
+		err = errors.Join(ctx.Err(), err)
+	}
+	if err != nil && someStored {
+		return effectError{err}
 	}
 	return err
 }

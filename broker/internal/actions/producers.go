@@ -29,7 +29,7 @@ type producerKey struct {
 // A producer serves one request at a time.
 type producer struct {
 	*client.Producer
-	client *client.Client
+	client *relayedClient
 	key    producerKey
 	expiry *time.Timer // while idle
 }
@@ -94,7 +94,7 @@ func (s *Service) withProducer(who *admission.Caller, t *coord.Topic, use func(*
 		p.Producer, err = p.client.NewProducer(client.ProducerOptions{DeliveryTimeout: requestTimeout})
 	}
 	if err == nil {
-		err = use(p.Producer)
+		err = p.client.attempt(func() error { return use(p.Producer) })
 	}
 	if err != nil {
 		p.client.Close()

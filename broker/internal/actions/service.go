@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -27,7 +28,10 @@ const (
 	actionTimeout = 15 * time.Second
 )
 
-var errBusy error = &wire.Error{Code: wire.CodeBusy, Message: fmt.Sprintf("%d actions are already running", maxRunning), RetryAfter: time.Second}
+var (
+	errBusy     error = &wire.Error{Code: wire.CodeBusy, Message: fmt.Sprintf("%d actions are already running", maxRunning), RetryAfter: time.Second}
+	errStopping       = wire.Errorf(wire.CodeShuttingDown, "this broker is stopping; use another")
+)
 
 // A result is the JSON object of a response.
 type result map[string]any
@@ -50,7 +54,28 @@ type request struct {
 	service *Service
 	ctx     context.Context
 	dryRun  bool
-	client  *client.Client // connects on first use
+	client  *relayedClient
+}
+
+// A relayedClient is a client that acts as one caller. It connects on first use.
+type relayedClient struct {
+	*client.Client
+	dialer *relay.Dialer
+}
+
+// An effectError is the failure of an action that has had an effect, or may have.
+type effectError struct{ error }
+
+func (e effectError) Unwrap() error { return e.error }
+
+// attempt runs f, which uses c. It returns an effectError if f fails after a change.
+func (c *relayedClient) attempt(f func() error) error {
+	before := c.dialer.Changes()
+	err := f()
+	if err != nil && c.dialer.Changes() > before {
+		return effectError{err}
+	}
+	return err
 }
 
 type action struct {
@@ -78,7 +103,11 @@ type Service struct {
 	ctx       context.Context // ends with Close
 	cancel    context.CancelFunc
 	producers producerPool
-	running   atomic.Int32
+
+	mu       sync.Mutex
+	running  int
+	draining bool
+	drained  chan struct{} // closed once draining is set and nothing runs
 
 	succeeded, failed []atomic.Int64 // parallel to all
 }
@@ -87,7 +116,47 @@ type Service struct {
 func New(r relay.Relay, trail *audit.Trail, now func() mem.Now) *Service {
 	s := &Service{relay: r, trail: trail, now: now, succeeded: make([]atomic.Int64, len(all)), failed: make([]atomic.Int64, len(all))}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.drained = make(chan struct{})
 	return s
+}
+
+// Drain refuses new actions, gives the running ones some time to end, and then closes s.
+// Call it at most once.
+func (s *Service) Drain(grace time.Duration) {
+	defer s.Close()
+	s.mu.Lock()
+	s.draining = true
+	idle := s.running == 0
+	s.mu.Unlock()
+	if idle {
+		return
+	}
+	select {
+	case <-s.drained:
+	case <-time.After(grace):
+	}
+}
+
+// begin admits an action, which must then call end.
+func (s *Service) begin() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.draining:
+		return errStopping
+	case s.running == maxRunning:
+		return errBusy
+	}
+	s.running++
+	return nil
+}
+
+func (s *Service) end() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.running--; s.running == 0 && s.draining {
+		close(s.drained)
+	}
 }
 
 // Close interrupts the running actions.
@@ -117,10 +186,10 @@ func (s *Service) Routes() (routes []console.Route) {
 }
 
 func (s *Service) serve(r *request, a action) (_ result, err error) {
-	defer s.running.Add(-1)
-	if s.running.Add(1) > maxRunning {
-		return nil, errBusy
+	if err := s.begin(); err != nil {
+		return nil, failure(err, nil)
 	}
+	defer s.end()
 	// Not the HTTP request's context: a closed tab should not leave an action half done.
 	ctx, cancel := context.WithTimeout(s.ctx, actionTimeout)
 	defer cancel()
@@ -134,7 +203,7 @@ func (s *Service) serve(r *request, a action) (_ result, err error) {
 		return nil, failure(err, nil)
 	}
 	if !r.dryRun {
-		if err := r.apply(p); err != nil {
+		if err := r.client.attempt(func() error { return r.apply(p) }); err != nil {
 			return nil, failure(err, p.result)
 		}
 	} else if p.confirm != nil {
@@ -144,10 +213,10 @@ func (s *Service) serve(r *request, a action) (_ result, err error) {
 	return p.result, nil
 }
 
-func (s *Service) newClient(who *admission.Caller) (*client.Client, error) {
-	return client.New(client.Options{
-		Servers: []string{relay.Addr(s.relay.Node.ID())}, Dialer: s.relay.Dialer(who), Name: "http", RequestTimeout: requestTimeout,
-	})
+func (s *Service) newClient(who *admission.Caller) (*relayedClient, error) {
+	dialer := s.relay.Dialer(who)
+	c, err := client.New(client.Options{Servers: []string{relay.Addr(s.relay.Node.ID())}, Dialer: dialer, Name: "http", RequestTimeout: requestTimeout})
+	return &relayedClient{c, dialer}, err
 }
 
 func (r *request) apply(p *plan) error {
@@ -190,7 +259,8 @@ func failure(err error, progress result) error {
 	if known {
 		doubt = delivery.Indefinite
 	}
-	details["indefinite"] = progress != nil && doubt
+	_, effect := errors.AsType[effectError](err)
+	details["indefinite"] = progress != nil && (doubt || effect)
 	if interrupted && code == wire.CodeInternal {
 		err = wire.Errorf(wire.CodeTimeout, "%v", err)
 	}

@@ -20,7 +20,7 @@ func (s *Server) serveRelayed(_ *admission.Caller, body string, reply func(wire.
 		reply(nil, err)
 	case s.routes[req.API] == nil:
 		reply(nil, wire.Errorf(wire.CodeUnsupported, "%v is not served here", req.API))
-	case s.Node.State() != node.Serving:
+	case s.Node.State() == node.Starting || s.refusesRelayed.Load():
 		reply(nil, wire.Errorf(wire.CodeShuttingDown, "node %d is starting or stopping", s.Node.ID()))
 	default:
 		s.CountRequest(req.API)
@@ -28,6 +28,10 @@ func (s *Server) serveRelayed(_ *admission.Caller, body string, reply func(wire.
 		s.resumeCall(c, func() { s.serverFor(who, req.API).ServeCall(c) })(nil)
 	}
 }
+
+// RefuseRelayed ends the service of relayed requests. A stopping broker serves them until
+// then, because its own actions need them for their metadata.
+func (s *Server) RefuseRelayed() { s.refusesRelayed.Store(true) }
 
 // serverFor returns a server for one relayed call. Such a call has no connection to
 // hold its session, and those that s shares are unrestricted.

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/access"
@@ -62,6 +63,8 @@ type Server struct {
 	conns      *wire.Server
 	routes     map[wire.API]*route // fixed after NewServer
 	socketless session             // shared by calls without a connection
+
+	refusesRelayed atomic.Bool
 }
 
 // A route is the handler of one API on the client listeners.

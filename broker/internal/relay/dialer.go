@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
+	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/wire"
@@ -26,16 +28,27 @@ const maxFrame = wire.MaxFrame - 4<<10
 type Dialer struct {
 	relay Relay
 	as    Identity
+
+	changes atomic.Int64 // see Changes
 }
 
 // Dialer returns the dialer of a caller.
-func (r Relay) Dialer(who *admission.Caller) Dialer { return Dialer{r, identityOf(who)} }
+func (r Relay) Dialer(who *admission.Caller) *Dialer { return &Dialer{relay: r, as: identityOf(who)} }
+
+// changingAPIs are the requests by which actions change something. Produce is not among
+// them, since its outcomes are per batch and the client's producer reports them.
+var changingAPIs = []wire.API{wire.APICreateTopic, wire.APIAlterTopic, wire.APIOffsetCommit, wire.APIEndTxn, wire.APISchedule, wire.APICancelDelay}
+
+// Changes counts the requests of changingAPIs that have succeeded or may have. The client's
+// error does not tell this: it may come from a later step, or from the retry of a request
+// whose response was lost.
+func (d *Dialer) Changes() int64 { return d.changes.Load() }
 
 // RelaysLogin tells the client that its connections need no login.
-func (Dialer) RelaysLogin() {}
+func (*Dialer) RelaysLogin() {}
 
 // DialContext implements wire.Dialer for the addresses of Addr.
-func (d Dialer) DialContext(_ context.Context, _, addr string) (net.Conn, error) {
+func (d *Dialer) DialContext(_ context.Context, _, addr string) (net.Conn, error) {
 	var node wire.NodeID
 	if _, err := fmt.Sscanf(addr, addrFormat, &node); err != nil {
 		return nil, fmt.Errorf("%q is not the address of a relayed broker", addr)
@@ -58,7 +71,7 @@ func (c *conn) Close() error {
 }
 
 // serve relays one request at a time, which keeps a producer's batches in order.
-func (d Dialer) serve(ctx context.Context, c net.Conn, node wire.NodeID) {
+func (d *Dialer) serve(ctx context.Context, c net.Conn, node wire.NodeID) {
 	defer c.Close()
 	le, head := binary.LittleEndian, make([]byte, headerBytes)
 	for {
@@ -77,7 +90,7 @@ func (d Dialer) serve(ctx context.Context, c net.Conn, node wire.NodeID) {
 	}
 }
 
-func (d Dialer) respond(ctx context.Context, node wire.NodeID, req Request) (frame []byte) {
+func (d *Dialer) respond(ctx context.Context, node wire.NodeID, req Request) (frame []byte) {
 	local := func() *wire.Call {
 		return wire.NewCall(req.API, req.Version, nil, func(b []byte, _ []wire.FileRange) { frame = bytes.Clone(b) })
 	}
@@ -87,9 +100,16 @@ func (d Dialer) respond(ctx context.Context, node wire.NodeID, req Request) (fra
 		local().Reply(&hello)
 		return frame
 	}
+	changing := slices.Contains(changingAPIs, req.API)
+	if changing {
+		d.changes.Add(1) // first, since the client may give up before the response
+	}
 	frame, err := d.relay.send(ctx, node, req)
 	if err != nil {
 		local().ReplyError(err)
+	}
+	if changing && wire.CodeOf(wire.DecodeResponse(frame, req.API.NewResponse(), req.Version)).Definite() {
+		d.changes.Add(-1)
 	}
 	return frame
 }
