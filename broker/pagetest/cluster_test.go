@@ -31,6 +31,9 @@ var (
 // markup is users' text that must never become an element.
 const markup = "<u>x</u>"
 
+// unseen is users' text that would reverse what follows it, and spelt matches how it is shown.
+const unseen, spelt = "a\u202eb", `a\\u202eb`
+
 // A tour is a browser that is logged in to the first of three brokers.
 type tour struct {
 	*tab
@@ -78,7 +81,7 @@ func startTour(t *testing.T) *tour {
 		await()
 	}
 	var err error
-	v.admin, err = client.New(client.Options{Servers: []string{v.nodes[0].listen}, Name: markup, Credentials: &wire.Credentials{User: "admin", Password: "password"}})
+	v.admin, err = client.New(client.Options{Servers: []string{v.nodes[0].listen}, Name: markup + unseen, Credentials: &wire.Credentials{User: "admin", Password: "password"}})
 	v.ok(nil, err)
 	t.Cleanup(func() { v.admin.Close() })
 	v.open("http://admin:password@" + v.nodes[0].http + "/")
@@ -100,11 +103,15 @@ func (v *tour) visit(page, pattern string) {
 	v.sees(pattern)
 }
 
-// look checks that the page fits a phone, and saves its picture if asked to.
+// look checks that the page fits a phone and hides no character, and saves its picture if asked to.
 func (v *tour) look(name string) {
 	v.t.Helper()
 	if *shotDir != "" {
 		v.ok(nil, os.WriteFile(filepath.Join(*shotDir, name+".png"), v.shoot(true), 0o644))
+	}
+	var hides bool
+	if v.eval(`/[\x1b\u202e]/.test(document.body.innerText)`, &hides); hides {
+		v.t.Errorf("%s has a control character that is not spelt out", name)
 	}
 	v.size(360, 800, true)
 	v.await(`document.documentElement.scrollWidth <= 360 && front().getBoundingClientRect().right <= 360`)
@@ -192,13 +199,13 @@ func (v *tour) produceRecords() {
 
 func (v *tour) handleGroups() {
 	o := client.HandlerOptions{GroupOptions: client.GroupOptions{Group: markup, Topics: []string{"orders"}, Range: client.Range{To: client.End()}}}
-	v.ok(nil, v.admin.Handle(v.t.Context(), o, func(context.Context, client.Delivery) error { return errors.New("card declined") }))
+	v.ok(nil, v.admin.Handle(v.t.Context(), o, func(context.Context, client.Delivery) error { return errors.New("card declined \x1b[0m" + unseen) }))
 	v.visit("dead-letters", "_dlq")
 	v.look("dead-letter-topics")
 	v.visit("dead-letters/"+wire.DeadLetterTopic(markup), "(card declined.*){3}")
 	v.look("dead-letters")
 	v.click("Discard")
-	v.confirm("Discard 1 dead letter of the group ."+markup, "Discard", "Discarded 1 letter")
+	v.confirm("the letter from orders/.@0 Discard 1 dead letter of the group ."+markup, "Discard", "Discarded 1 letter")
 	v.click("Redrive all")
 	v.confirm("Redrive 2 dead letters", "Redrive", "Handed 2 letters")
 	v.sees("No dead letters")
@@ -207,6 +214,7 @@ func (v *tour) handleGroups() {
 	v.click("Move offsets")
 	v.preview("to", "start")
 	v.confirm("repeat 3 records.*orders/2 1 0 repeats 1", "Move", "Moved 3 offsets")
+	v.sees(`Lag in records: 5\..* Records lag 5 `)
 	v.look("group")
 	v.visit("groups", markup)
 	v.look("groups")
@@ -220,7 +228,7 @@ func (v *tour) markTransactions() {
 	v.ok(txn, err)
 	write := func(value string) {
 		v.ok(nil, txn.Begin())
-		v.ok(txn.Produce(ctx, client.Record{Topic: "orders", Pinned: true, Value: []byte(value)}))
+		v.ok(txn.Produce(ctx, client.Record{Topic: "orders", Pinned: true, Key: []byte(unseen), Value: []byte(value)}))
 	}
 	write("first")
 	v.ok(nil, txn.Abort(ctx))
@@ -229,6 +237,7 @@ func (v *tour) markTransactions() {
 	v.look("transactions")
 	v.visit("records?topic=orders", "second uncommitted.*first aborted")
 	v.look("records")
+	v.sees(spelt)
 	v.ok(nil, txn.Commit(ctx))
 	v.sees("second (?!uncommitted).*first aborted")
 }
@@ -244,7 +253,7 @@ func (v *tour) administer() {
 		{"access", "admin – superuser.*billing deny read group " + markup},
 		{"audit", "admin 127.0.0.1 dlq.discard group " + markup},
 		{"backups", "create.*done.*manual"},
-		{"clients", markup + " admin 127.0.0.1 native"},
+		{"clients", markup + `\S+ admin 127.0.0.1 native`},
 		{"cluster", "controller"},
 		{"mirrors", "No mirrors"},
 	} {

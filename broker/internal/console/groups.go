@@ -46,6 +46,7 @@ type GroupPage struct {
 	Members        []groupMember    `json:"members,omitempty"`
 	Rebalances     []groupRebalance `json:"rebalances,omitempty"`
 	History        []lagSample      `json:"history,omitempty"`
+	Now            int64            `json:"now"` // Unix milliseconds
 }
 
 type groupPartition struct {
@@ -154,7 +155,7 @@ func (b *Broker) groupPage(name string) (*GroupPage, error) {
 	if err != nil {
 		return nil, err
 	}
-	page := &GroupPage{Group: groupRow(d.GroupSummary), PartitionCount: len(d.Partitions)}
+	page := &GroupPage{Group: groupRow(d.GroupSummary), PartitionCount: len(d.Partitions), Now: b.Data.Now().Wall}
 	lag, complete := d.Lag()
 	page.Lag, page.LagComplete = Lag(lag), complete
 	slices.SortStableFunc(d.Partitions, func(a, b wire.GroupPartition) int {

@@ -81,15 +81,18 @@ export const seek = (group) => ({
   outcome: (r) => `Moved ${counted(r.moves.length, "offset")}.`,
 });
 
-// Without offsets, redrive and discard take every letter.
-export const redrive = (group, offsets) => ({
-  title: "Redrive dead letters", verb: "Redrive", path: "/api/dead-letters/redrive",
-  request: () => ({ body: { group, offsets } }), outcome: (r) => `Handed ${counted(r.moved, "letter")} back to the group.`,
+// Without a letter, {offset, origin}, redrive and discard take all.
+const letters = (letter) => (letter ? `the letter from ${letter.origin}` : "all dead letters");
+const selection = (group, letter) => ({ body: { group, offsets: letter && [letter.offset] } });
+
+export const redrive = (group, letter) => ({
+  title: `Redrive ${letters(letter)}`, verb: "Redrive", path: "/api/dead-letters/redrive",
+  request: () => selection(group, letter), outcome: (r) => `Handed ${counted(r.moved, "letter")} back to the group.`,
 });
 
-export const discard = (group, offsets) => ({
-  title: "Discard dead letters", verb: "Discard", path: "/api/dead-letters/discard", danger: true,
-  request: () => ({ body: { group, offsets } }), outcome: (r) => `Discarded ${counted(r.moved, "letter")}.`,
+export const discard = (group, letter) => ({
+  title: `Discard ${letters(letter)}`, verb: "Discard", path: "/api/dead-letters/discard", danger: true,
+  request: () => selection(group, letter), outcome: (r) => `Discarded ${counted(r.moved, "letter")}.`,
 });
 
 export const cancelDelay = (id) => ({

@@ -6,6 +6,7 @@ import { discard, redrive } from "./actions.js";
 
 const address = (topic) => `#/dead-letters/${encodeURIComponent(topic)}`;
 const brief = (text) => (text.length > 120 ? `${text.slice(0, 120)}…` : text);
+const origin = ({ history: o }) => (o.topic ? `${o.topic}/${o.partition}@${o.offset}` : "an unknown topic");
 const shown = (b) => (b === null ? "(null)" : b.size === 0 ? "(empty)" : brief(b.text ?? `0x${b.hex}`));
 
 function allTopics() {
@@ -21,14 +22,14 @@ function allTopics() {
 
 function oneTopic(topic, query) {
   let group = "";
-  const buttons = (suffix, offsets) => [
-    actionButton(`Redrive${suffix}`, () => redrive(group, offsets), () => refresh()),
-    actionButton(`Discard${suffix}`, () => discard(group, offsets), () => refresh()),
+  const buttons = (suffix, letter) => [
+    actionButton(`Redrive${suffix}`, () => redrive(group, letter), () => refresh()),
+    actionButton(`Discard${suffix}`, () => discard(group, letter), () => refresh()),
   ];
   const forAll = h("div", { class: "controls", hidden: true }, buttons(" all"));
   const hint = h("p", { class: "summary", hidden: true }, "Their group is unknown. To hand them back, run ", h("code", {}, "teralog dlq redrive GROUP"), ".");
   const rows = table([
-    { title: "Origin", text: ({ history: o }) => (o.topic ? `${o.topic}/${o.partition}@${o.offset}` : "unknown"),
+    { title: "Origin", text: origin,
       link: (l) => `#/records?${new URLSearchParams({ topic, partition: 0, offset: l.offset })}` },
     { title: "Time", text: (l) => (l.history.time ? moment(Number(l.history.time)) : "–") },
     { title: "Attempts", number: true, text: (l) => l.history.attempts ?? "–" },
@@ -36,7 +37,7 @@ function oneTopic(topic, query) {
     { title: "Reason", wrap: true, text: (l) => brief(l.history.reason ?? "–") },
     { title: "Key", wrap: true, text: (l) => shown(l.key) },
     { title: "Value", wrap: true, text: (l) => shown(l.value) },
-    { buttons: (l) => (group ? buttons("", [l.offset]) : null) },
+    { buttons: (l) => (group ? buttons("", { offset: l.offset, origin: origin(l) }) : null) },
   ], (l) => l.offset, "No dead letters.");
   const next = h("a", { hidden: true }, "Next →");
   const { notice, refresh, tick } = refreshing("/api/dead-letters", () => ({ topic, offset: query.get("offset") }), (page) => {

@@ -68,7 +68,7 @@ function open({ title, verb, path, fields = [], danger, request, details, outcom
       inputs.hidden = preview.hidden = true;
       say(close, "Done");
     } catch (error) {
-      const doubt = !error.body || error.body.indefinite || error.body.moved > 0;
+      const doubt = !error.body || error.body.indefinite;
       show(null, notice("bad", error.message), doubt && notice("fair", "It may have taken effect, in whole or in part. Check before you repeat it."));
     }
     done?.();

@@ -19,13 +19,20 @@ function fill(element, properties, children) {
     if (name.startsWith("on")) element.addEventListener(name.slice(2), value);
     else element.setAttribute(name, value === true ? "" : value);
   }
-  element.append(...children.flat().filter((c) => c !== null && c !== undefined));
+  element.append(...children.flat().filter((c) => c !== null && c !== undefined).map((c) => (typeof c === "string" ? visible(c) : c)));
   return element;
 }
 
+// Control characters other than white space, and those that override the direction of text.
+const unseen = /[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]/g;
+
+// visible spells out characters with which a name could pass for another, or reverse the text around it.
+export const visible = (text) => text.replace(unseen, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
+
 // say sets a text only if it changes, so that a selection in it stays.
 export function say(element, text) {
-  if (element.textContent !== text) element.textContent = text;
+  const shown = visible(String(text));
+  if (element.textContent !== shown) element.textContent = shown;
 }
 
 // keyed makes the children of a container those of items, in this order. An

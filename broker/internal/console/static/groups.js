@@ -55,7 +55,10 @@ function oneGroup(name) {
   const { notice, refresh, tick } = refreshing("/api/group", () => ({ group: name }), (g) => {
     const cut = g.partitions?.length < g.partition_count ? ` Of ${count(g.partition_count)} partitions, those that lag most are shown.` : "";
     say(summary, `State: ${g.state}. Lag in records: ${lagColumns[0].text(g)}. Coordinator: broker ${g.coordinator}.${cut}`);
-    for (const p of plots) p.draw((g.history ?? []).map((s) => ({ t: s.time, values: [p.value(s)] })));
+    // The coordinator samples rarely, so its last sample alone would contradict the tables.
+    const samples = [...(g.history ?? [])];
+    if (g.lag_complete) samples.push({ ...g, time: Math.max(g.now, samples.at(-1)?.time ?? 0) });
+    for (const p of plots) p.draw(samples.map((s) => ({ t: s.time, values: [p.value(s)] })));
     for (const [title, t] of Object.entries(tables)) t.draw(g[title.toLowerCase()]);
   });
   const element = h("div", {}, subheading("Groups", name, actionButton("Move offsets", () => seek(name), refresh)), notice, summary, h("div", { class: "charts" }, plots.map((p) => p.element)),

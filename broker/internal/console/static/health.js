@@ -18,10 +18,13 @@ export async function watchHealth() {
   setTimeout(watchHealth, every);
 }
 
+// withCommands sets the commands that a text has in backquotes as code.
+const withCommands = (text) => text.split(/ ?`(teralog [^`]*)`/).map((part, i) => (i % 2 ? h("code", {}, part) : part));
+
 // showFindings fills a list with the findings of one severity.
 export function showFindings(list, severity) {
   const shown = (findings ?? []).filter((f) => f.severity === severity);
   list.hidden = shown.length === 0;
   keyed(list, shown, (f) => JSON.stringify(f), (f) =>
-    h("li", { title: f.kind }, f.node < 0 ? f.cause : `node ${f.node}: ${f.cause}`, f.command ? h("code", {}, f.command) : null));
+    h("li", { title: f.kind }, withCommands(f.node < 0 ? f.cause : `node ${f.node}: ${f.cause}`), f.command ? h("code", {}, f.command) : null));
 }

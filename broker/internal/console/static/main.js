@@ -1,6 +1,6 @@
 // The page as a whole: which part is shown, whether the broker answers, and the
 // overview, which is asked for every second whatever is shown.
-import { h, ask, say, clock, Refusal } from "./dom.js";
+import { h, ask, say, visible, clock, Refusal } from "./dom.js";
 import { problems, watchHealth } from "./health.js";
 import { watchBrokers } from "./brokers.js";
 import { setActionsOff } from "./dialog.js";
@@ -61,7 +61,7 @@ function show() {
     if (a.dataset.part === known) a.setAttribute("aria-current", "page");
     else a.removeAttribute("aria-current");
   }
-  document.title = `Teralog · ${name || known}`;
+  document.title = `Teralog · ${visible(name || known)}`;
   if (newest) shown.tick?.(newest);
 }
 

@@ -83,7 +83,7 @@ export function overview() {
     say(tiles.in.value, now.in === null ? "–" : byteRate(now.in));
     say(tiles.in.note, now.records === null ? " " : `${amount(now.records)} records/s`);
     say(tiles.out.value, now.out === null ? "–" : byteRate(now.out));
-    say(tiles.out.note, now.requests === null ? " " : `${amount(now.requests)} requests/s`);
+    say(tiles.out.note, now.requests === null ? " " : `${amount(now.requests)} requests/s of all kinds`);
     say(tiles.latency.value, now.latency ? duration(now.latency.p99) : "–");
     say(tiles.latency.note, now.latency ? `P50 ${duration(now.latency.p50)}` : "no sample in the last minute");
     say(tiles.hosted.value, count(o.topics));
@@ -158,7 +158,7 @@ function state(t, o) {
 
 const mark = (percent) => (percent < 100 ? percent / 100 : 2); // 100: never
 
-const fieldsOf = (e) => Object.entries(e.fields).map(([name, value]) => `${name}: ${String(value) === "-1" ? "none" : value}`).join(" · ");
+const fieldsOf = (e) => Object.entries(e.fields).filter(([, value]) => value !== "").map(([name, value]) => `${name}: ${String(value) === "-1" ? "none" : value}`).join(" · ");
 
 function showDirectory(element, d) {
   const placed = `${count(d.partitions)} partitions`;
