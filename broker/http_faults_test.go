@@ -58,17 +58,26 @@ func (l *appendLedger) send(u webUser, query, value string) (end wire.Offset) {
 
 // check compares the promises with the log.
 func (l *appendLedger) check(u webUser) {
-	var records []struct {
-		Offset wire.Offset
-		Value  string
-	}
-	json.Unmarshal(u.get("fetch?topic=orders&limit=10000", 200)["records"], &records) // else the records are missed below
 	found := map[string]wire.Offset{}
-	for _, r := range records {
-		if _, twice := found[r.Value]; twice || l.refused[r.Value] {
-			u.t.Errorf("%s is at offset %d, although it is a duplicate or was refused", r.Value, r.Offset)
+	for next, end := wire.Offset(0), wire.Offset(1); next < end; {
+		var page struct {
+			Next, End wire.Offset
+			Records   []struct {
+				Offset wire.Offset
+				Value  string
+			}
 		}
-		found[r.Value] = r.Offset
+		w := u.send("GET", fmt.Sprint("fetch?topic=orders&offset=", next), "")
+		if json.Unmarshal(w.Body.Bytes(), &page) != nil || page.Next <= next {
+			u.t.Fatalf("at offset %d: %d %s", next, w.Code, w.Body)
+		}
+		for _, r := range page.Records {
+			if _, twice := found[r.Value]; twice || l.refused[r.Value] {
+				u.t.Errorf("%s is at offset %d, although it is a duplicate or was refused", r.Value, r.Offset)
+			}
+			found[r.Value] = r.Offset
+		}
+		next, end = page.Next, page.End
 	}
 	for value, want := range l.stored {
 		if got, ok := found[value]; !ok || got != want {
