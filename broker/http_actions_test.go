@@ -41,10 +41,23 @@ func TestActionsObeyACLs(t *testing.T) {
 					}
 					return n
 				}
+				denials := func() (n int64) {
+					for _, all := range s.trail() {
+						for _, r := range all {
+							if r.Principal == "alice" && r.Outcome == "denied" {
+								n += r.Count
+							}
+						}
+					}
+					return n
+				}
 				before := records()
 				s.web(node, "").post(path, body, 401)
 				alice.post(path+"&dry_run=true", body, 403, "DENIED")
-				alice.post(path, body, 403, "DENIED")
+				denied := denials()
+				if alice.post(path, body, 403, "DENIED"); denials() == denied {
+					s.t.Errorf("%s: the denial is not audited", audited)
+				}
 				s.want(nil, s.admin.CreateACLs(ctx, rights...))
 				alice.post(path+"&dry_run=true", body, 200, effect)
 				previewed := records()

@@ -92,6 +92,27 @@ func TestHTTPRecordsObeyQuotas(t *testing.T) {
 	})
 }
 
+// TestHTTPAppendFollowsItsUser changes a user whose producer is kept between requests.
+func TestHTTPAppendFollowsItsUser(t *testing.T) {
+	withLogins(t, 3, func(ctx context.Context, s *secured) {
+		right := wire.ACL{Principal: "bob", Type: wire.ResourceTopic, Name: "orders", Op: wire.OpWrite}
+		s.want(nil, s.admin.CreateUser(ctx, wire.User{Name: "bob", Tenant: "retail"}, canary))
+		_, other := s.ordersLeader()
+		f := func(change error, body string, status int) {
+			s.t.Helper()
+			s.want(nil, change)
+			synctest.Wait()
+			s.web(other, "bob").post("records?topic=orders", body, status)
+		}
+		f(s.admin.CreateACLs(ctx, right), `{}`, 200)
+		f(s.admin.DeleteACLs(ctx, right), `{}`, 403)
+		f(s.admin.CreateACLs(ctx, right), `{}`, 200)
+		f(s.admin.SetQuota(ctx, wire.Quota{Scope: wire.QuotaTenant, Name: "retail", Bytes: 10 << 10}), `{"value":"`+strings.Repeat("x", 500<<10)+`"}`, 200)
+		f(nil, `{}`, 429)
+		f(s.admin.DeleteUser(ctx, "bob"), `{}`, 401)
+	})
+}
+
 func TestHTTPAppendRefusesBadInput(t *testing.T) {
 	withLogins(t, 1, func(ctx context.Context, s *secured) {
 		u := s.web(1, "admin")
