@@ -83,7 +83,7 @@ export function overview() {
     say(tiles.in.value, now.in === null ? "–" : byteRate(now.in));
     say(tiles.in.note, now.records === null ? " " : `${amount(now.records)} records/s`);
     say(tiles.out.value, now.out === null ? "–" : byteRate(now.out));
-    say(tiles.out.note, now.requests === null ? " " : `${amount(now.requests)} requests/s of all kinds`);
+    say(tiles.out.note, now.requests === null ? " " : `${amount(now.requests)} requests/s`);
     say(tiles.latency.value, now.latency ? duration(now.latency.p99) : "–");
     say(tiles.latency.note, now.latency ? `P50 ${duration(now.latency.p50)}` : "no sample in the last minute");
     say(tiles.hosted.value, count(o.topics));
