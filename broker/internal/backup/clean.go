@@ -51,19 +51,20 @@ func (d *driver) removeObjects(done func(error)) {
 
 // obsolete returns the backups to remove: the job's own if it failed or is to be deleted,
 // those that this cluster abandoned, and the scheduled ones beyond the number to keep.
-// A failure spares a manifest: metadata that has gone back, as in the recovery of a lost
-// quorum, can revive the job of a complete backup.
+//
+// Metadata that has gone back, as in the recovery of a lost quorum, can revive the job of a
+// complete backup. So a failure or a cancellation spares a manifest, and retention spares later backups.
 func (d *driver) obsolete() (remove []repo.Entry, _ error) {
 	all, err := d.repo.List()
 	j, kept := &d.job, 1
 	for _, e := range slices.Backward(all) {
 		switch {
-		case e.ID == j.ID && (j.Action == backupapi.Delete || j.Failure == cancelled || j.Failure != "" && e.Manifest == 0):
+		case e.ID == j.ID && (j.Action == backupapi.Delete || j.Failure != "" && e.Manifest == 0):
 			remove = append(remove, e)
 		case e.ID == j.ID || repo.Series(e.ID) != d.s.state().Series:
 		case e.Manifest == 0:
 			remove = append(remove, e)
-		case j.scheduled() && j.Failure == "":
+		case j.scheduled() && j.Failure == "" && e.ID < j.ID:
 			if sum, err := d.repo.Summary(e); err == nil && sum.Scheduled {
 				if kept++; kept > j.Request.Keep {
 					remove = append(remove, e)

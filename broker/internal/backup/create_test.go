@@ -1,8 +1,6 @@
 package backup_test
 
 import (
-	"crypto/rand"
-	"io"
 	"strings"
 	"syscall"
 	"testing"
@@ -10,7 +8,6 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -68,37 +65,6 @@ func TestBackupThatCannotBeginHoldsNothing(t *testing.T) {
 		must(r.c.Trim(r.ctx, "t", 0, 1))
 		r.Restart(3)
 		r.wait(job, nil)
-	})
-}
-
-// The survivor's metadata ends while the backup is still starting.
-func TestRecoveryDoesNotReplaceACompleteBackup(t *testing.T) {
-	withRig(t, 3, func(r *rig) {
-		r.topic("t")
-		r.fill(0, 5)
-		open := make(chan struct{})
-		r.store.BeforeOp(func(storage.Op) error { <-open; return nil })
-		job := must(r.Create(r.ctx, r.url, client.BackupOptions{}))
-		time.Sleep(time.Second)
-		r.Kill(3)
-		r.fill(5, 10)
-		close(open)
-		r.wait(job, nil)
-		r.Kill(1)
-		r.Kill(2)
-		env := broker.Env{FS: r.Disk(3), Now: mem.NewClock().Now, NewID: func() (id wire.UUID) { rand.Read(id[:]); return id }}
-		r.ok(broker.RecoverIn(r.ctx, []string{"--data-dir", "data", "--yes"}, env, io.Discard))
-		r.Restart(3)
-		r.connect(client.Options{})
-		r.wait(job, nil)
-		other := newRig(r.t, 1, r.store)
-		other.wait(other.restoreAs("before"))
-		other.want("before", 0, 10)
-
-		r.fill(5, 7)
-		r.backUp()
-		r.wait(r.restoreAs("after"))
-		r.want("after", 0, 7)
 	})
 }
 

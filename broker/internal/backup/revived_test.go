@@ -1,0 +1,118 @@
+package backup_test
+
+import (
+	"crypto/rand"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// These tests recover the quorum from metadata that shows a finished job as running.
+
+// recoverOnLast gives up brokers 1 and 2, and continues with the stopped broker 3.
+func (r *rig) recoverOnLast() {
+	r.Kill(1)
+	r.Kill(2)
+	env := broker.Env{FS: r.Disk(3), Now: mem.NewClock().Now, NewID: func() (id wire.UUID) { rand.Read(id[:]); return id }}
+	r.ok(broker.RecoverIn(r.ctx, []string{"--data-dir", "data", "--yes"}, env, io.Discard))
+	r.Restart(3)
+	r.connect(client.Options{})
+}
+
+// holdCleanUp makes the clean-up of a complete backup wait until open is closed.
+func (r *rig) holdCleanUp() (open chan struct{}) {
+	open = make(chan struct{})
+	r.store.BeforeOp(func(op storage.Op) error {
+		if op.Kind == storage.OpRemove && strings.HasSuffix(op.Name, "plan-00000001") {
+			select {
+			case <-open:
+			case <-r.ctx.Done():
+			}
+		}
+		return nil
+	})
+	return open
+}
+
+func (r *rig) awaitManifest() {
+	r.Await("a backup is complete", func() bool {
+		return slices.ContainsFunc(files(r.store, "/backups/backups"), func(name string) bool { return strings.Contains(name, "/manifest-") })
+	})
+	time.Sleep(time.Second)
+}
+
+// The survivor's metadata ends while the backup is still starting.
+func TestRecoveryDoesNotReplaceACompleteBackup(t *testing.T) {
+	withRig(t, 3, func(r *rig) {
+		r.topic("t")
+		r.fill(0, 5)
+		open := make(chan struct{})
+		r.store.BeforeOp(func(storage.Op) error { <-open; return nil })
+		job := must(r.Create(r.ctx, r.url, client.BackupOptions{}))
+		time.Sleep(time.Second)
+		r.Kill(3)
+		r.fill(5, 10)
+		close(open)
+		r.wait(job, nil)
+		r.recoverOnLast()
+		r.wait(job, nil)
+		other := newRig(r.t, 1, r.store)
+		other.wait(other.restoreAs("before"))
+		other.want("before", 0, 10)
+
+		r.fill(5, 7)
+		r.backUp()
+		r.wait(r.restoreAs("after"))
+		r.want("after", 0, 7)
+	})
+}
+
+// The revived job waits for a lost partition, and is in the way of that partition's restore.
+func TestCancelAfterARecoverySparesACompleteBackup(t *testing.T) {
+	withRig(t, 3, func(r *rig) {
+		id := wire.PartitionID{Topic: r.topic("t")}
+		r.ok(r.c.MovePartitions(r.ctx, []wire.PartitionMove{{ID: id, Replicas: []wire.NodeID{1, 2}}}, false))
+		r.Await("the move ends", func() bool { p := r.Broker(3).Image().Partition(id); return p != nil && !p.HasReplica(3) })
+		r.fill(0, 20)
+		r.holdCleanUp()
+		job := r.startSlowly()
+		time.Sleep(time.Second)
+		r.Kill(3)
+		r.awaitManifest()
+		r.recoverOnLast()
+		r.store.BeforeOp(nil)
+		r.Await("it waits", func() bool { return strings.Contains(r.jobs()[0].Error, "has no leader") })
+		r.ok(r.Cancel(r.ctx, job))
+		r.says(r.outcome(job, nil), "cancelled")
+		other := newRig(r.t, 1, r.store)
+		other.wait(other.restoreAs("u"))
+		other.want("u", 0, 20)
+	})
+}
+
+// The survivor's metadata ends during the clean-up of a backup that retention has deleted since.
+func TestRevivedRetentionSparesLaterBackups(t *testing.T) {
+	withRig(t, 3, func(r *rig) {
+		r.topic("t")
+		open := r.holdCleanUp()
+		r.ok(r.SetSchedule(r.ctx, client.BackupSchedule{URL: r.url, Every: time.Minute, Keep: 1}))
+		r.awaitManifest()
+		r.Kill(3)
+		close(open)
+		r.fill(0, 5)
+		time.Sleep(70 * time.Second)
+		r.recoverOnLast()
+		r.wait(r.jobs()[0], nil)
+		other := newRig(r.t, 1, r.store)
+		other.wait(other.restoreAs("u"))
+		other.want("u", 0, 5)
+	})
+}
