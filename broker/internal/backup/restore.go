@@ -53,6 +53,11 @@ func (d *driver) checkEmpty(image *coord.Image) error {
 	if d.s.state().TierIDsSpent { // the deletion of their objects could hit those of the same ids
 		return invalid("a restore of tiered topics was cancelled in this cluster; start the brokers with empty data directories")
 	}
+	for _, t := range d.plan.Topics { // likewise, and the pointers to them outlast a topic
+		if d.s.TierURL != "" && image.ImportEpoch(d.plan.targets[t.ID].id) != 0 {
+			return invalid("this cluster has restored and deleted the topic %s before; start the brokers with empty data directories", t.Name)
+		}
+	}
 	if deleted := image.DeletedTopics(); len(deleted) > 0 {
 		return waiting("topic %s is still being deleted on the brokers %v", deleted[0].Name, deleted[0].Holders)
 	}

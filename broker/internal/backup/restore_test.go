@@ -90,3 +90,16 @@ func TestIDsOfTieredTopicsAreNotUsedTwice(t *testing.T) {
 		r.says(other.outcome(other.restoreAll("")), "empty data directories")
 	}, tierAt("file:///tier"))
 }
+
+// Until the deleted topic's objects are purged, the second one would continue from its pointers.
+func TestIDsOfDeletedTieredTopicsAreNotUsedTwice(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		id := r.topic("t", "tier=on")
+		r.fill(0, 20)
+		r.backUp()
+		other := newRig(r.t, 1, r.store, tierAt("file:///new"))
+		other.wait(other.restoreAll(""))
+		r.ok(other.c.DeleteTopic(r.ctx, id))
+		r.says(other.outcome(other.restoreAll("")), "empty data directories")
+	}, tierAt("file:///tier"))
+}
