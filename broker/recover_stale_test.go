@@ -100,6 +100,34 @@ func TestRecoverFromStaleMetadataDeletesNothing(t *testing.T) {
 	})
 }
 
+// The partition gets a leader from an outdated copy, so the disk has the only copy of the later records.
+func TestRecoverKeepsTheFoldersOfAnAbsentDisk(t *testing.T) {
+	dirs := []string{"data", "more"}
+	withCluster(t, 4, func(r clusterRig) {
+		id := wire.PartitionID{Topic: r.create("a", 1, 2)}
+		r.place(3, id.Topic, 1, 3)
+		r.fallBehind(3)
+		r.place(4, id.Topic, 4)
+		r.ok(r.client.MovePartitions(r.t.Context(), []wire.PartitionMove{{ID: id, Dir: r.Broker(4).Image().Broker(4).Dirs[1].ID}}, false))
+		r.Await("it is on the second disk", func() bool { p := r.Broker(4).Set().Replica(id); return p != nil && p.Dir().Path() == "more" })
+		r.write("a", 0, 5)
+		r.continueFrom(3, "1,2")
+		dirs = dirs[:1]
+		r.rejoin(4)
+		r.awaitISR(3, "a", 1)
+		r.Stop(4)
+		dirs = dirs[:2]
+		r.Restart(4)
+		if orphans, err := r.Disk(4).ReadDir("more/orphans"); len(orphans) != 1 {
+			r.t.Fatalf("orphans %v: %v", orphans, err)
+		}
+	}, func(c *broker.Config, _ *broker.Env) {
+		if c.Node == 4 {
+			c.DataDirs = dirs
+		}
+	})
+}
+
 func TestRecoverKeepsTheTrash(t *testing.T) {
 	withCluster(t, 3, func(r clusterRig) {
 		id := r.createEverywhere("a", "trash.period=1m")
@@ -183,6 +211,27 @@ func TestRecoverWaitsForTheStore(t *testing.T) {
 			r.expect("a", want+1)
 		})
 	}
+}
+
+// After the unclean election, the local log and the store have different records from offset 5 on.
+func TestSecondRecoveryKeepsALogThatLeftTheStore(t *testing.T) {
+	withStaleTier(t, 3, func(r clusterRig, store *storage.MemFS) {
+		store.BeforeOp(func(storage.Op) error { return syscall.EIO })
+		r.continueFrom(3, "1,2")
+		id := wire.PartitionID{Topic: r.Broker(3).Image().Topic("a").ID}
+		r.ok(r.Call(3, &wire.AlterClusterRequest{Action: wire.ClusterElectUnclean, Partition: id}, new(wire.AlterClusterResponse)))
+		store.BeforeOp(nil)
+		for n := 1; n <= 2; n++ {
+			r.Wipe(n)
+			r.rejoin(n)
+		}
+		r.Await("three voters", func() bool { return len(r.Broker(3).Quorum().Members.Voters) == 3 })
+		time.Sleep(10 * time.Second)
+		r.write("a", 5, 15)
+		r.continueFrom(3, "1,2")
+		r.write("a", 15, 16)
+		r.expect("a", 16)
+	})
 }
 
 func TestOldMajorityLeavesTheStoreAlone(t *testing.T) {

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"fmt"
 	"path"
+	"slices"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -14,6 +15,7 @@ import (
 // metadata does not place here are kept as orphans.
 func (r *Reconciler) sortFound(d *disk, image *coord.Image) error {
 	recovered, everRecovered := image.MissedRecovery(r.self), image.MissedRecovery(wire.NoNode) != nil
+	returned := !inService(image.Broker(r.self), d.dir.ID())
 	for _, found := range d.dir.Partitions() {
 		if found.ID.Topic == wire.MetadataTopic {
 			continue
@@ -37,7 +39,7 @@ func (r *Reconciler) sortFound(d *disk, image *coord.Image) error {
 			err = d.dir.Delete(found.ID)
 		case recovered != nil, // the metadata may have missed its arrival
 			// So it may for a disk that was absent at the first start, and this may be the only copy.
-			everRecovered && state != nil && state.Leader == wire.NoNode && !state.HasReplica(r.self):
+			everRecovered && state != nil && !state.HasReplica(r.self) && (returned || state.Leader == wire.NoNode):
 			err = d.dir.Orphan(found.Path)
 		case found.Err == nil && image.Level() > coord.Level1 && state != nil && !state.HasReplica(r.self):
 			r.note("%s was moved to other brokers: removed", found.Path)
@@ -54,6 +56,11 @@ func (r *Reconciler) sortFound(d *disk, image *coord.Image) error {
 		}
 	}
 	return d.dir.ClearRelocation()
+}
+
+// inService reports whether b, which may be nil, had a working directory with that id when it last ran.
+func inService(b *coord.Broker, id wire.UUID) bool {
+	return b != nil && slices.ContainsFunc(b.Dirs, func(d coord.BrokerDir) bool { return d.ID == id && !d.Failed })
 }
 
 // expected returns the topic whose partition belongs in folder, or nil.

@@ -25,6 +25,12 @@ type pointer struct {
 // next returns the offset at which uploads continue.
 func (p pointer) next() wire.Offset { return max(p.start, p.end) }
 
+// adopted reports whether checkHead has taken the manifest of a store that is ahead.
+func (p pointer) adopted() bool {
+	name, ok := parseKey(p.manifest.key)
+	return ok && name.generation > p.generation
+}
+
 func (p pointer) remoteRange() wire.RemoteRange {
 	return wire.RemoteRange{Start: p.start, End: p.next(), Bytes: p.manifest.bytes}
 }

@@ -53,6 +53,10 @@ func (j *janitor) catchUp(image *coord.Image) (failure error) {
 func (t *Tier) recoveredPointer(image *coord.Image, id wire.PartitionID) (coord.Op, error) {
 	op := Unchanged(image, id)
 	ptr, _ := lookup(image, id)
+	if ptr.adopted() { // the local log has other records at the store's later offsets, and would be discarded
+		op.Value = ptr.encode()
+		return op, nil
+	}
 	ptr.topic = image.TopicByID(id.Topic).Name
 	newest, err := t.newestHead(ptr.topic, id)
 	if err == nil && newest.Key != "" {
