@@ -53,13 +53,22 @@ func (p *Partition) awaits(node wire.NodeID, b *Broker) bool {
 // later leader had replaced.
 func (x *transition) lossOffset(winner replicaEnd) wire.Offset {
 	offset := winner.end
-	if known, ok := x.longestOf(x.LastKnown, x.d.broker); ok && !x.unclean && winner.epoch != x.LeaderEpoch {
+	current := winner.epoch == x.LeaderEpoch || x.d.image.BeyondBaseline(x.id, winner.epoch)
+	if known, ok := x.longestOf(x.d.image.trusted(x.id, &x.Partition), x.d.broker); ok && !x.unclean && !current {
 		offset = min(offset, known.end)
 	}
 	if x.LossEpoch > max(winner.epoch, 0) && x.LossOffset >= 0 {
 		offset = min(offset, x.LossOffset) // it has no record from after the previous loss, which this one must not hide
 	}
 	return offset
+}
+
+// trusted returns the replicas of p whose logs agree with the committed records.
+func (i *Image) trusted(id wire.PartitionID, p *Partition) []wire.NodeID {
+	if b, ok := i.baseline(id); ok { // a recovery of the quorum has made every survivor last-known
+		return b.inSync
+	}
+	return p.LastKnown
 }
 
 // ElectionBaseline returns the end of the log that node's replica must contain to
@@ -74,10 +83,7 @@ func (i *Image) ElectionBaseline(id wire.PartitionID, node wire.NodeID) (lastEpo
 	if p == nil {
 		return wire.NoEpoch, 0, false
 	}
-	trusted := p.LastKnown
-	if b, ok := i.baseline(id); ok { // a recovery of the quorum has made every survivor last-known
-		trusted = b.inSync
-	}
+	trusted := i.trusted(id, p)
 	if slices.Contains(trusted, node) {
 		return wire.NoEpoch, 0, true
 	}

@@ -153,6 +153,34 @@ func TestLostQuorumElectsNoAbandonedEpoch(t *testing.T) {
 	})
 }
 
+// A later leader may have replaced the tail of a replica that was not in sync. Readers
+// of that leader's records learn of the loss by the offset.
+func TestLostQuorumReportsALossBelowAnOldTail(t *testing.T) {
+	quiet(t, []string{"min.insync.replicas=1"}, func(s scenario) {
+		first, second := s.addNode(), s.addNode()
+		s.within(5*time.Second, "they serve", func() bool { return first.serving() && second.serving() })
+		s.move(first.id, second.id)
+		s.lead(first)
+		s.write(3, wire.AcksAll)
+		s.cut(first.id, second.id, time.Second)
+		s.write(5, wire.AcksLeader)
+		first.dropInFlight(second)
+		first.crash(false)
+		s.within(10*time.Second, "the shorter log leads", func() bool { return s.state().Leader == second.id })
+		s.pass(time.Second)
+		committed := second.view(s.producer.id).End
+		for _, n := range s.nodes {
+			n.crash(false)
+		}
+		s.recoverOn(s.node(3), s.nodes[:2]...)
+		first.start()
+		second.start()
+		s.within(time.Minute, "the longer log wins", func() bool { return s.state().LossEpoch > 0 && s.state().Leader == first.id })
+		s.within(0, "the loss begins where the other ends", func() bool { return s.state().LossOffset == committed })
+		s.replace(s.nodes[:2]...)
+	})
+}
+
 // The recovered metadata shows one replica in sync. The other has led since.
 func TestLostQuorumElectsAnUnknownEpoch(t *testing.T) {
 	quiet(t, []string{"min.insync.replicas=1"}, func(s scenario) {
