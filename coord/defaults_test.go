@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -99,6 +100,15 @@ func TestKafkaSettingOverridesAMirror(t *testing.T) {
 	s.equal(s.FollowsSource(p0.Topic, "retention.age"), false)
 	s.do(AlterTopic{Request: wire.UUID{2}, ID: p0.Topic, Unset: []string{"kafka.retention.ms"}})
 	s.equal([]any{s.FollowsSource(p0.Topic, "retention.age"), s.config("t").RetentionAge}, "[true 0s]")
+}
+
+func TestPreviewIsNotTakenForTheMirror(t *testing.T) {
+	s := newScene(t, 1)
+	s.do(RaiseLevel{Level3}, MirrorTopic{Name: "t", Partitions: 1}, AlterTopic{Request: wire.UUID{1}, ID: p0.Topic, Set: set("retention.age=1h")})
+	for _, c := range []AlterTopic{{ID: p0.Topic, Set: set("retention.age=2h")}, {ID: p0.Topic, Unset: []string{"retention.age"}}} {
+		_, err := s.Preview(c, mem.Now{})
+		s.equal(err, nil)
+	}
 }
 
 func TestManualPlacement(t *testing.T) {

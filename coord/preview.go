@@ -14,6 +14,10 @@ func (i *Image) Preview(cmd Command, now mem.Now) (*Image, error) {
 	if err := i.Require(Level2, "a preview"); err != nil {
 		return nil, err
 	}
+	if c, ok := cmd.(AlterTopic); ok && c.Request == (wire.UUID{}) { // or it would count as a mirror's own
+		copy(c.Request[:], "preview")
+		cmd = c
+	}
 	ids := rand.NewPCG(uint64(i.version), 0)
 	p := proposal{image: i}
 	_, err := p.apply(env{now: now, node: wire.NoNode, newTopicID: func() wire.TopicID { return wire.TopicID(ids.Uint64()) }}, cmd)
