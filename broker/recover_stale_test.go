@@ -128,6 +128,44 @@ func TestRecoverKeepsTheFoldersOfAnAbsentDisk(t *testing.T) {
 	})
 }
 
+// The new records reach past the reader's offset, and the transaction lacks its second record.
+func TestRecoverTellsRunningClientsOfTheLoss(t *testing.T) {
+	withCluster(t, 3, func(r clusterRig) {
+		ctx := r.t.Context()
+		r.createEverywhere("a")
+		r.createEverywhere("b")
+		r.write("a", 0, 3)
+		tx, err := r.client.NewTxnProducer(ctx, "tx", client.TxnOptions{})
+		r.ok(err)
+		r.ok(tx.Begin())
+		produce := func() {
+			_, err := tx.Produce(ctx, client.Record{Topic: "b"})
+			r.ok(err)
+		}
+		produce()
+		r.fallBehind(3)
+		produce()
+		r.write("a", 3, 6)
+		x, err := r.client.NewConsumer(client.ConsumerOptions{})
+		r.ok(err)
+		defer x.Close()
+		r.ok(x.AssignTopic(ctx, "a", client.Range{From: client.Start()}))
+		for read := 0; read < 6; {
+			messages, err := x.Poll(ctx)
+			r.ok(err)
+			read += len(messages)
+		}
+		r.continueFrom(3, "1,2")
+		r.write("a", 3, 10)
+		if _, err := x.Poll(ctx); !errors.Is(err, wire.CodeTruncated) {
+			r.t.Fatalf("the reader got %v", err)
+		}
+		if err := tx.Commit(ctx); !errors.Is(err, wire.CodeFencedProducer) {
+			r.t.Fatalf("the commit got %v", err)
+		}
+	})
+}
+
 func TestRecoverKeepsTheTrash(t *testing.T) {
 	withCluster(t, 3, func(r clusterRig) {
 		id := r.createEverywhere("a", "trash.period=1m")

@@ -22,6 +22,19 @@ func TestRemoteClientsNeedARootOrALogin(t *testing.T) {
 	}, func(c *broker.Config, _ *broker.Env) { c.BackupRoot = "" })
 }
 
+func TestRateAndProgress(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.topic("t")
+		r.fill(0, 64)
+		began, job := time.Now(), r.startSlowly()
+		time.Sleep(4 * time.Second)
+		midway, end := r.jobs()[0], r.wait(job, nil)
+		if took := time.Since(began); took < 8*time.Second || midway.Bytes == 0 || midway.Bytes >= end.Bytes {
+			r.t.Fatalf("%d bytes took %v, and %d of them 4s", end.Bytes, took, midway.Bytes)
+		}
+	})
+}
+
 func TestAddedDataDirectory(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
 		id, b := wire.PartitionID{Topic: r.topic("t", "retention.bytes=900kB")}, r.Broker(1)
@@ -131,21 +144,27 @@ func TestManualBackupHidesNoFailureOfTheSchedule(t *testing.T) {
 	})
 }
 
+// commitSlowly starts a commit whose marker takes d to land.
+func (r *rig) commitSlowly(d time.Duration) (lands time.Time) {
+	r.topic("t", "flush=sync")
+	tx := must(r.c.NewTxnProducer(r.ctx, "tx", client.TxnOptions{}))
+	r.ok(tx.Begin())
+	must(tx.Produce(r.ctx, keyed("t", 0)))
+	lands = time.Now().Add(d)
+	r.Disk(1).BeforeOp(func(op storage.Op) error {
+		if op.Kind == storage.OpSync && strings.Contains(op.Name, "topics/t/") {
+			time.Sleep(time.Until(lands))
+		}
+		return nil
+	})
+	go tx.Commit(r.ctx)
+	time.Sleep(100 * time.Millisecond)
+	return lands
+}
+
 func TestPauseIsBounded(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
-		r.topic("t", "flush=sync")
-		tx := must(r.c.NewTxnProducer(r.ctx, "tx", client.TxnOptions{}))
-		r.ok(tx.Begin())
-		must(tx.Produce(r.ctx, keyed("t", 0)))
-		markerLands := time.Now().Add(9 * time.Second)
-		r.Disk(1).BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpSync && strings.Contains(op.Name, "topics/t/") {
-				time.Sleep(time.Until(markerLands))
-			}
-			return nil
-		})
-		go tx.Commit(r.ctx)
-		time.Sleep(100 * time.Millisecond)
+		r.commitSlowly(9 * time.Second)
 		job := must(r.Create(r.ctx, r.url, client.BackupOptions{}))
 		time.Sleep(7 * time.Second)
 		if j := r.jobs()[0]; j.PauseMillis != 150 || !strings.Contains(j.Error, "--max-pause") {
@@ -156,6 +175,23 @@ func TestPauseIsBounded(t *testing.T) {
 		r.says(r.outcome(r.Create(r.ctx, r.url, client.BackupOptions{MaxPause: time.Minute})), "longest pause")
 		if j := r.wait(r.Create(r.ctx, r.url, client.BackupOptions{MaxPause: 2500 * time.Millisecond})); j.PauseMillis <= 150 {
 			r.t.Fatalf("%+v", j)
+		}
+	})
+}
+
+func TestPlainWritesDoNotPause(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.topic("plain")
+		lands := r.commitSlowly(2 * time.Second)
+		job := must(r.Create(r.ctx, r.url, client.BackupOptions{MaxPause: 2500 * time.Millisecond}))
+		for ; time.Now().Before(lands); time.Sleep(50 * time.Millisecond) {
+			began := time.Now()
+			if must(r.p.Produce(r.ctx, keyed("plain", 0))); time.Since(began) > 50*time.Millisecond {
+				r.t.Fatalf("a write took %v", time.Since(began))
+			}
+		}
+		if j := r.wait(job, nil); j.PauseMillis < 1000 {
+			r.t.Fatalf("commits were not held meanwhile: %+v", j)
 		}
 	})
 }
