@@ -226,7 +226,6 @@ func (a *appendPlan) produce(ctx context.Context, p *client.Producer) error {
 	}
 	outcomes := make(chan outcome, len(a.records))
 	waiting, err := p.ProduceAll(ctx, a.records, func(from, to int, ack client.Ack, err error) { outcomes <- outcome{from, to, ack, err} })
-	someStored := false
 	for waiting > 0 {
 		o := <-outcomes
 		waiting -= o.to - o.from
@@ -234,15 +233,11 @@ func (a *appendPlan) produce(ctx context.Context, p *client.Producer) error {
 			err = o.err
 		}
 		if o.err == nil {
-			someStored = true
 			a.stored(o.from, o.to, o.ack)
 		}
 	}
 	if !stop() {
-		err = errors.Join(ctx.Err(), err)
-	}
-	if err != nil && someStored {
-		return effectError{err}
+		return errors.Join(ctx.Err(), err)
 	}
 	return err
 }

@@ -35,9 +35,10 @@ type Dialer struct {
 // Dialer returns the dialer of a caller.
 func (r Relay) Dialer(who *admission.Caller) *Dialer { return &Dialer{relay: r, as: identityOf(who)} }
 
-// changingAPIs are the requests by which actions change something. Produce is not among
-// them, since its outcomes are per batch and the client's producer reports them.
-var changingAPIs = []wire.API{wire.APICreateTopic, wire.APIAlterTopic, wire.APIOffsetCommit, wire.APIEndTxn, wire.APISchedule, wire.APICancelDelay}
+// changingAPIs are the requests by which actions change something.
+var changingAPIs = []wire.API{
+	wire.APIProduce, wire.APISchedule, wire.APICancelDelay, wire.APICreateTopic, wire.APIAlterTopic, wire.APIOffsetCommit, wire.APIEndTxn,
+}
 
 // Changes counts the requests of changingAPIs that have succeeded or may have. The client's
 // error does not tell this: it may come from a later step, or from the retry of a request
@@ -108,8 +109,18 @@ func (d *Dialer) respond(ctx context.Context, node wire.NodeID, req Request) (fr
 	if err != nil {
 		local().ReplyError(err)
 	}
-	if changing && wire.CodeOf(wire.DecodeResponse(frame, req.API.NewResponse(), req.Version)).Definite() {
+	if changing && refused(req, frame) {
 		d.changes.Add(-1)
 	}
 	return frame
+}
+
+// refused reports whether a response proves that its request has had no effect.
+func refused(req Request, frame []byte) bool {
+	resp := req.API.NewResponse()
+	if err := wire.DecodeResponse(frame, resp, req.Version); err != nil {
+		return wire.CodeOf(err).Definite()
+	}
+	produced, ok := resp.(*wire.ProduceResponse)
+	return ok && !slices.ContainsFunc(produced.Results, func(r wire.ProduceResult) bool { return !r.Code.Definite() })
 }

@@ -16,6 +16,7 @@ import (
 type fakeNode struct {
 	got  []Request
 	fail error
+	resp wire.Message
 }
 
 func (*fakeNode) ID() wire.NodeID           { return 1 }
@@ -32,12 +33,12 @@ func (n *fakeNode) Call(_ wire.NodeID, _ peer.Channel, req, resp wire.Message, d
 	r.Call(func(m wire.Message, err error) {
 		*resp.(*wire.ManageResponse) = *m.(*wire.ManageResponse)
 		done(err)
-	}).Reply(&wire.InitProducerResponse{Producer: 7})
+	}).Reply(n.resp)
 }
 
 func TestDialer(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
-		n, who := new(fakeNode), &admission.Caller{Principal: "alice", Addr: "192.0.2.1:5"}
+		n, who := &fakeNode{resp: &wire.InitProducerResponse{Producer: 7}}, &admission.Caller{Principal: "alice", Addr: "192.0.2.1:5"}
 		f := func(to wire.NodeID, want error, sent int) {
 			t.Helper()
 			c, err := wire.Dial(t.Context(), Relay{n, n}.Dialer(who), Addr(to), wire.DialOptions{})
@@ -56,6 +57,26 @@ func TestDialer(t *testing.T) {
 		n.fail = wire.CodeTimeout
 		f(1, wire.CodeTimeout, 2) // the doubt reaches the client
 	})
+}
+
+func TestChangesOfProduce(t *testing.T) {
+	f := func(want int64, fail error, codes ...wire.Code) {
+		t.Helper()
+		resp := new(wire.ProduceResponse)
+		for _, code := range codes {
+			resp.Results = append(resp.Results, wire.ProduceResult{Code: code})
+		}
+		n := &fakeNode{fail: fail, resp: resp}
+		d := Relay{n, n}.Dialer(new(admission.Caller))
+		if d.respond(t.Context(), 1, Request{API: wire.APIProduce}); d.Changes() != want {
+			t.Errorf("%v, %v: %d changes, want %d", fail, codes, d.Changes(), want)
+		}
+	}
+	f(0, wire.CodeNotLeader)
+	f(0, nil, wire.CodeConflict, wire.CodeQuota)
+	f(1, nil, wire.CodeQuota, wire.CodeOK)
+	f(1, nil, wire.CodeNotEnoughReplicasAfterAppend)
+	f(1, wire.CodeTimeout)
 }
 
 func TestParseRefusesDamage(t *testing.T) {
