@@ -49,6 +49,7 @@ func workloads() []workloadKind {
 		{"operator", 2, newOperator},
 		{"delay topics", 5, newDelayTopics},
 		{"cluster files", 8, newClusterFiles},
+		{"http", 6, newHTTPScripts},
 	}
 }
 
@@ -72,6 +73,7 @@ var Rare = []string{
 	"unclean election", "damage with a blackout", "damage in a compacted log", "damage in an internal log", "coordinator log compacted",
 	"group offsets deleted", "commit after a failback", "mirrored topic grown", "lookup by time checked",
 	"delayed record cancelled", "lost marker replaced", "teller fenced", "transaction committed", "transaction timed out",
+	"HTTP append in conflict", "HTTP append with an unknown outcome", "HTTP seek",
 }
 
 // A cluster is the run of one seed.
