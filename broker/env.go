@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/mirror"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/blocking"
 	"github.com/teralog/teralog/internal/fault"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
@@ -62,7 +63,8 @@ type Env struct {
 	// Level is the feature level of a cluster that this broker founds; 0: the newest.
 	Level coord.Level
 
-	faults fault.Host // nil: no fault can be injected
+	faults    fault.Host         // nil: no fault can be injected
+	simulator blocking.Simulator // nil: a manual broker neither serves nor mirrors Kafka
 }
 
 // A PeerConn is a connection to another broker, with the contract of *wire.Conn.
@@ -112,10 +114,10 @@ func (e *Env) mirrorDialer(ctx context.Context) mirror.Dialer {
 	}
 }
 
-// kafkaDialer is mirrorDialer for Kafka clusters. A manual broker has none.
+// kafkaDialer is mirrorDialer for Kafka clusters.
 func (e *Env) kafkaDialer(ctx context.Context) mirror.KafkaDialer {
-	if e.Manual || e.Dial == nil {
+	if e.simulator == nil && (e.Manual || e.Dial == nil) {
 		return nil
 	}
-	return mirror.NewKafkaDialer(ctx, e.Dial)
+	return mirror.NewKafkaDialer(ctx, e.Dial, e.simulator)
 }

@@ -72,6 +72,10 @@ func (b *Broker) kafkaService() (service, error) {
 	if c.KafkaListen == "" {
 		return service{}, nil
 	}
+	if s := b.env.simulator; s != nil {
+		s.Listen(b.newKafkaServer().ServeConn)
+		return service{}, nil
+	}
 	ln, err := b.env.Listen(c.KafkaListen)
 	if err != nil {
 		return service{}, fmt.Errorf("kafka-listen: %w", err)
@@ -82,15 +86,7 @@ func (b *Broker) kafkaService() (service, error) {
 	if c.KafkaTLS {
 		secure = b.certs.Clients
 	}
-	server := kafka.NewServer(kafka.Config{
-		Node: c.Node, Cluster: b.node.Cluster(), Data: b.data, Admission: b.admission, Memory: b.data.Memory, Log: b.log,
-		Image: b.node.Image, Replicas: b.node.Set(), Barrier: b.node.Barrier, NewID: b.env.NewID, NewProducer: b.topics.NewProducer,
-		Groups: b.coordinators.Groups.Coordinator, Txns: b.coordinators.Txns, Locator: b.coordinators.Locator,
-		Logins: b.logins, Security: b.security, Admin: b.topics, Operator: b.admin, Local: b.local,
-		Times: b.server.Times(), CountRequest: b.native.CountRequest, Faults: b.faults,
-		AutoCreate: c.KafkaAutoCreate, DefaultPartitions: int32(max(c.KafkaPartitions, 1)), GroupRetention: cmp.Or(c.GroupRetention, group.DefaultRetention),
-		MaxInFlightBytes: c.ConnMemory, IdleTimeout: c.IdleTimeout,
-	})
+	server := b.newKafkaServer()
 	return service{
 		metrics: server.Metrics,
 		run:     func(context.Context) { server.Serve(ln, secure) },
@@ -101,6 +97,19 @@ func (b *Broker) kafkaService() (service, error) {
 		},
 		close: func() { ln.Close() },
 	}, nil
+}
+
+func (b *Broker) newKafkaServer() *kafka.Server {
+	c := &b.config
+	return kafka.NewServer(kafka.Config{
+		Node: c.Node, Cluster: b.node.Cluster(), Data: b.data, Admission: b.admission, Memory: b.data.Memory, Log: b.log,
+		Image: b.node.Image, Replicas: b.node.Set(), Barrier: b.node.Barrier, NewID: b.env.NewID, NewProducer: b.topics.NewProducer,
+		Groups: b.coordinators.Groups.Coordinator, Txns: b.coordinators.Txns, Locator: b.coordinators.Locator,
+		Logins: b.logins, Security: b.security, Admin: b.topics, Operator: b.admin, Local: b.local,
+		Times: b.server.Times(), CountRequest: b.native.CountRequest, Faults: b.faults, Simulator: b.env.simulator,
+		AutoCreate: c.KafkaAutoCreate, DefaultPartitions: int32(max(c.KafkaPartitions, 1)), GroupRetention: cmp.Or(c.GroupRetention, group.DefaultRetention),
+		MaxInFlightBytes: c.ConnMemory, IdleTimeout: c.IdleTimeout,
+	})
 }
 
 // consoleView returns what the HTTP server may see of b.

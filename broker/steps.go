@@ -5,6 +5,7 @@ import (
 	"syscall"
 
 	"github.com/teralog/teralog/broker/internal/node"
+	"github.com/teralog/teralog/internal/blocking"
 	"github.com/teralog/teralog/internal/kafkagroup"
 	"github.com/teralog/teralog/repl"
 )
@@ -90,5 +91,6 @@ func (b *Broker) yield() error {
 }
 
 func init() {
+	blocking.Attach = func(env any, s blocking.Simulator) { env.(*Env).simulator = s }
 	kafkagroup.CoordinatorOf = func(b any) kafkagroup.Coordinator { return b.(*Broker).coordinators.Groups }
 }

@@ -34,15 +34,16 @@ func (s *Server) Serve(ln net.Listener, secure func() *tls.Config) {
 			defer context.AfterFunc(s.draining, func() { socket.SetReadDeadline(time.Now()) })()
 			defer context.AfterFunc(s.closed, func() { socket.Close() })()
 			if secure != nil {
-				s.serveConn(tls.Server(socket, secure()))
+				s.ServeConn(tls.Server(socket, secure()))
 			} else {
-				s.serveConn(socket)
+				s.ServeConn(socket)
 			}
 		}()
 	}
 }
 
-func (s *Server) serveConn(socket net.Conn) {
+// ServeConn serves requests until the connection must end. The caller closes the socket.
+func (s *Server) ServeConn(socket net.Conn) {
 	endLogin, ok := s.beginLogin(socket)
 	if !ok {
 		s.stats.rejected.Add(1)
@@ -104,6 +105,9 @@ func (s *Server) Shutdown(ctx context.Context) {
 
 // pause waits for d. It returns false if the server stops first.
 func (s *Server) pause(d time.Duration) bool {
+	if s.Simulator != nil {
+		return s.Simulator.Sleep(d)
+	}
 	select {
 	case <-time.After(d):
 		return true

@@ -24,6 +24,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/blocking"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -46,7 +47,8 @@ type Config struct {
 	Memory    *mem.Budget // shared with the other listeners
 	Times     *wire.Times // likewise
 	Log       *slog.Logger
-	Faults    *inject.Service // nil in production
+	Faults    *inject.Service    // nil in production
+	Simulator blocking.Simulator // likewise
 
 	Image        func() *coord.Image
 	Replicas     *repl.Set
@@ -136,6 +138,9 @@ func await[T any](c *conn, start func(done func(T, error))) (T, error) {
 	}
 	results := make(chan result, 1)
 	start(func(value T, err error) { results <- result{value, err} })
+	if s := c.Simulator; s != nil && !s.Until(func() bool { return len(results) > 0 }) {
+		return *new(T), errClosed
+	}
 	select {
 	case r := <-results:
 		return r.value, r.err

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/internal/blocking"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -38,7 +39,7 @@ var maxVersions = map[protocol.Key]int16{protocol.OffsetFetch: 7, protocol.ListO
 var errResponseSize = fmt.Errorf("the response exceeds %s", wire.FormatSize(maxResponseBytes))
 
 // A Conn is a connection to one Kafka broker. Its methods are safe for concurrent use,
-// and all but GoBuf block. After an error that wraps wire.ErrConnLost it is closed.
+// and all but Go and GoBuf block. After an error that wraps wire.ErrConnLost it is closed.
 type Conn struct {
 	raw, socket net.Conn // below and above TLS
 	options     wire.DialOptions
@@ -46,7 +47,8 @@ type Conn struct {
 	versions    map[protocol.Key]int16
 	cluster     wire.UUID // zero until the connection is ready
 	unbind      func() bool
-	throttle    atomic.Int64 // for how long the broker last said it would not read, in ns
+	simulator   blocking.Simulator // nil in a real broker
+	throttle    atomic.Int64       // for how long the broker last said it would not read, in ns
 
 	// Requests are pipelined. The holder of the one value in turns may write.
 	turns chan turn
@@ -69,6 +71,21 @@ func Dial(ctx context.Context, d wire.Dialer, addr string, o wire.DialOptions, t
 	}
 	c := newConn(ctx, raw, o, topics)
 	defer context.AfterFunc(limited, c.Close)()
+	if err := c.handshake(addr); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// DialSimulated is Dial in a coroutine of s.
+func DialSimulated(s blocking.Simulator, addr string, o wire.DialOptions, topics *Topics) (*Conn, error) {
+	raw, err := s.Dial(addr)
+	if err != nil {
+		return nil, err
+	}
+	c := newConn(context.Background(), raw, o, topics)
+	c.simulator = s
 	if err := c.handshake(addr); err != nil {
 		c.Close()
 		return nil, err
@@ -156,6 +173,9 @@ func (c *Conn) logIn(who *wire.Credentials) error {
 // Hello returns a digest of the cluster's id.
 func (c *Conn) Hello() wire.HelloResponse { return wire.HelloResponse{Cluster: c.cluster} }
 
+// Go runs f, which may call the methods that block, concurrently.
+func (c *Conn) Go(f func()) { blocking.Go(c.simulator, f) }
+
 // Close fails the requests in flight. It does not block.
 func (c *Conn) Close() {
 	c.unbind()
@@ -184,7 +204,7 @@ func (c *Conn) exchange(h protocol.Header, req, resp any, allocate func(int) []b
 	c.socket.SetWriteDeadline(c.deadline())
 	_, err := c.socket.Write(e.Bytes)
 	c.turns <- turn{t.id + 1, read}
-	<-t.previous
+	blocking.AwaitClose(c.simulator, t.previous)
 	var frame []byte
 	if err == nil {
 		frame, err = c.readFrame(allocate)

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -103,7 +104,7 @@ func (c *Converter) add(b batch, aborted bool, d *wire.Decoder) error {
 		return nil
 	}
 	producer := wire.NoProducer
-	if aborted {
+	if aborted && !mem.Mutant("aborted records of Kafka copied as committed") {
 		producer, c.Aborting = AbortedProducer, true
 	}
 	start := len(c.Data)

@@ -11,7 +11,7 @@ import (
 
 // GoBuf answers a native request on a goroutine of its own. The buffer is always nil.
 func (c *Conn) GoBuf(req, resp wire.Message, done func(*mem.Buf, error)) {
-	go func() { done(nil, c.translate(req, resp)) }()
+	c.Go(func() { done(nil, c.translate(req, resp)) })
 }
 
 func (c *Conn) translate(req, resp wire.Message) error {

@@ -15,8 +15,8 @@ import (
 
 var kafkaSeeds = flag.Uint64("kafka-seeds", 1, "runs of TestKafkaMirrorUnderFaults")
 
-// The Kafka client blocks, so the simulator cannot run it. Here a seed fixes the operations and
-// the faults, but not the order of goroutines.
+// Unlike the simulator, this runs real goroutines, deadlines and old protocol versions. A seed
+// fixes the operations and the faults, but not the order of goroutines.
 func TestKafkaMirrorUnderFaults(t *testing.T) {
 	for seed := range *kafkaSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

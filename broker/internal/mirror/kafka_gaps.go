@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -39,7 +40,7 @@ func (g gap) String() string {
 // storeGap precedes the append of f's batches.
 func storeGap(r *runner, f fetched, done func(error)) {
 	g := gap{max(f.end, f.sourceStart), max(f.from, f.result.LogStart)}
-	if g.from >= g.end {
+	if g.from >= g.end || mem.Mutant("gap in a copy of Kafka not reported") {
 		done(nil)
 		return
 	}

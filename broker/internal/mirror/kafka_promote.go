@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -114,7 +115,7 @@ func (s *standstill) observe(marks map[mark]wire.Offset, began, now time.Duratio
 	if s.lookedAt = now; s.marks == nil || !maps.Equal(s.marks, marks) {
 		s.marks, s.since = marks, now
 	}
-	if began-s.since < stillFor {
+	if began-s.since < stillFor && !mem.Mutant("Kafka source promoted while in use") {
 		return errWait
 	}
 	return nil

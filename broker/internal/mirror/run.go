@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/kafkasource"
 	"github.com/teralog/teralog/broker/internal/peer"
+	"github.com/teralog/teralog/internal/blocking"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -43,24 +44,32 @@ func (c boundConn) Close() {
 // A KafkaDialer is a Dialer for a Kafka listener. Its connections are *kafkasource.Conn.
 type KafkaDialer func(addr string, o wire.DialOptions, topics *kafkasource.Topics, done func(peer.Conn, error))
 
-// NewKafkaDialer returns a KafkaDialer whose connections end with ctx.
-func NewKafkaDialer(ctx context.Context, d wire.Dialer) KafkaDialer {
+// NewKafkaDialer returns a KafkaDialer whose connections end with ctx. Unless s is nil, it
+// takes the place of ctx and d.
+func NewKafkaDialer(ctx context.Context, d wire.Dialer, s blocking.Simulator) KafkaDialer {
 	return func(addr string, o wire.DialOptions, topics *kafkasource.Topics, done func(peer.Conn, error)) {
 		o.Pool = dataplane.Buffers
-		go func() {
-			if conn, err := kafkasource.Dial(ctx, d, addr, o, topics); err != nil {
+		dial := func() (*kafkasource.Conn, error) {
+			if s != nil {
+				return kafkasource.DialSimulated(s, addr, o, topics)
+			}
+			return kafkasource.Dial(ctx, d, addr, o, topics)
+		}
+		blocking.Go(s, func() {
+			if conn, err := dial(); err != nil {
 				done(nil, err)
 			} else {
 				done(conn, nil)
 			}
-		}()
+		})
 	}
 }
 
 // callKafka runs f, which blocks, on a goroutine of its own.
 func (m *remote) callKafka(to route, f func(*kafkasource.Conn) error, done func(error)) {
 	m.use(to, func(c peer.Conn, done func(*mem.Buf, error)) {
-		go func() { done(nil, f(c.(*kafkasource.Conn))) }()
+		conn := c.(*kafkasource.Conn)
+		conn.Go(func() { done(nil, f(conn)) })
 	}, func(_ *mem.Buf, err error) { done(err) })
 }
 

@@ -72,6 +72,7 @@ var Rare = []string{
 	"follower truncated", "kill", "last-known election", "one-way partition", "pause", "power cut", "wipe",
 	"unclean election", "damage with a blackout", "damage in a compacted log", "damage in an internal log", "coordinator log compacted",
 	"group offsets deleted", "commit after a failback", "mirrored topic grown", "lookup by time checked",
+	"Kafka promotion refused", "Kafka source promoted under faults", "gap in a copy of Kafka",
 	"delayed record cancelled", "lost marker replaced", "teller fenced", "transaction committed", "transaction timed out",
 	"HTTP append in conflict", "HTTP append with an unknown outcome", "HTTP seek",
 }
@@ -123,6 +124,9 @@ func Run(seed uint64, trace io.Writer) world.Report {
 	c := newCluster(seed, trace)
 	if c.OneIn("plan backups", 32) {
 		return runBackups(seed, trace)
+	}
+	if c.OneIn("plan move from Kafka", 32) {
+		return runKafkaMove(seed, trace)
 	}
 	size := []struct{ nodes, voters int }{{3, 3}, {3, 3}, {3, 3}, {3, 3}, {5, 3}, {5, 5}}[c.Rand("plan").IntN(6)]
 	c.lasting = c.OneIn("plan lasting", 8)

@@ -89,6 +89,10 @@ func findMutants(t *testing.T, mutants []string, run func(uint64, io.Writer) wor
 	}
 }
 
+func TestKafkaMoveMutants(t *testing.T) {
+	findMutants(t, []string{"aborted records of Kafka copied as committed", "gap in a copy of Kafka not reported", "Kafka source promoted while in use"}, runKafkaMove)
+}
+
 func TestDisasterMutants(t *testing.T) {
 	findMutants(t, []string{"recovery reuses leader epochs", "old quorum ignores a recovery"}, runLostQuorum)
 	findMutants(t, []string{"several brokers healed at once"}, runHealing)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"net"
 	"strings"
 	"syscall"
 	"time"
@@ -21,6 +22,7 @@ const (
 	clientPort  = 7400
 	peerPort    = 7401
 	replicaPort = 7402
+	kafkaPort   = 9092
 	// idlePoll is how often an idle broker's timers are looked at: three times
 	// per tick of Raft and of the failure detector.
 	idlePoll = 17 * time.Millisecond
@@ -61,6 +63,8 @@ type process struct {
 	scheduled    bool          // a step is
 	metadataIdle bool          // nothing has happened that could give the metadata loop work
 	conns        []*conn
+	tasks        []*task
+	serveKafka   func(net.Conn) // nil without a Kafka listener
 }
 
 // addNode adds a machine and starts a broker on it. Those after the voters join.
@@ -208,6 +212,9 @@ func (p *process) step() {
 			more, p.metadataIdle = true, p.metadataIdle && s.Kind == broker.StepSet
 		}
 	}
+	if p.runTasks() {
+		more, p.metadataIdle = true, false
+	}
 	if p.afterWork(); more {
 		p.wake()
 	}
@@ -303,6 +310,7 @@ func (n *node) crash(power bool) {
 func (p *process) end() {
 	p.dead, p.paused = true, false
 	p.abort()
+	p.endTasks()
 }
 
 // restartLater starts the broker again, before or after its session expires.
