@@ -12,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/broker/internal/events"
+	"github.com/teralog/teralog/internal/manageapi"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -234,6 +235,12 @@ func TestCatchUpPace(t *testing.T) {
 		read() // two passes use up the bursts
 		read()
 		bytes, took := read()
+		off := manageapi.AlterSettingsRequest{Set: map[string]string{"catchup-rate": "0"}}
+		if err := c.Do(ctx, manageapi.Request(manageapi.AlterSettings, off), new(wire.ManageResponse)); err != nil {
+			t.Error(err)
+		} else if _, took := read(); took > 0 {
+			t.Errorf("after the throttle was lifted it took %v", took)
+		}
 		stop()
 		<-ended
 		if want := time.Duration(bytes/2) * time.Second / (1 << 20); took < want*3/4 || took > want*5/4 {

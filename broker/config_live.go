@@ -86,6 +86,6 @@ func (b *Broker) enforceOverrides(settings []manageapi.Setting) error {
 func (c *Config) admissionDefaults() admission.Defaults {
 	return admission.Defaults{
 		Connection: admission.Rates(c.Connection), Tenant: admission.Rates(c.Tenant), Topic: admission.Rates(c.Topic),
-		CreateRate: c.CreateRate, Watermarks: admission.Watermarks(c.Disk), MaxConnections: c.MaxConnections,
+		CreateRate: c.CreateRate, Watermarks: admission.Watermarks(c.Disk), MaxConnections: c.MaxConnections, AcceptRate: c.AcceptRate,
 	}
 }

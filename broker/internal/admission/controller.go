@@ -23,6 +23,7 @@ type Defaults struct {
 	CreateRate                int   // partitions per second; 0: unlimited
 	Watermarks                Watermarks
 	MaxConnections            int // for each protocol, whose listener enforces it; 0: unlimited
+	AcceptRate                int // connections per second; likewise
 }
 
 // Config holds a broker's limits at its start.

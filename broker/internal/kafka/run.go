@@ -6,13 +6,17 @@ import (
 	"errors"
 	"net"
 	"time"
+
+	"github.com/teralog/teralog/internal/ratelimit"
+	"github.com/teralog/teralog/mem"
 )
 
 // Serve accepts connections until Shutdown closes ln. secure returns the
 // current TLS configuration; nil means plaintext.
 func (s *Server) Serve(ln net.Listener, secure func() *tls.Config) {
 	defer context.AfterFunc(s.draining, func() { ln.Close() })()
-	for {
+	var accepts ratelimit.Limiter
+	for began := time.Now(); ; {
 		socket, err := ln.Accept()
 		if errors.Is(err, net.ErrClosed) {
 			return
@@ -22,6 +26,12 @@ func (s *Server) Serve(ln net.Listener, secure func() *tls.Config) {
 				return
 			}
 			continue
+		}
+		rate, now := int64(s.Admission.Defaults().AcceptRate), mem.Now{Mono: time.Since(began)}
+		accepts.Set(rate, max(rate/10, 1))
+		accepts.Take(now, 1)
+		if wait := accepts.Wait(now); wait > 0 {
+			s.pause(wait) // register notices a shutdown
 		}
 		if !s.register() {
 			s.stats.rejected.Add(1)
