@@ -183,7 +183,10 @@ func (s *State) MoveClock(by, now int64, token string) error {
 	if ahead < 0 || ahead > maxAhead.Milliseconds() {
 		return invalid("the delay clock can be at most %d days ahead", maxAhead/(24*time.Hour))
 	}
-	s.Steps = append(s.Steps[max(len(s.Steps)-maxSteps+1, 0):], Step{now + clockSlack, ahead, token})
+	if s.Steps = append(s.Steps, Step{now + clockSlack, ahead, token}); len(s.Steps) > maxSteps {
+		s.Steps = s.Steps[1:]
+		s.Steps[0].At = 0 // it stands for the forgotten ones, so that their records are late rather than early
+	}
 	return nil
 }
 

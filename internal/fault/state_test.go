@@ -61,6 +61,18 @@ func TestDelayTime(t *testing.T) {
 	}
 }
 
+// A record of a delay topic may be read many steps after its append, as in an open transaction.
+func TestForgottenStepsMakeNoRecordEarly(t *testing.T) {
+	var s State
+	s.MoveClock(5000, 10, "first")
+	want := s.DelayTime(20)
+	for i := range int64(2 * maxSteps) {
+		if s.MoveClock(1, 30+i, fmt.Sprint(i)); s.DelayTime(20) < want {
+			t.Fatalf("after %d steps its delay counts from %d, want at least %d", i+1, s.DelayTime(20), want)
+		}
+	}
+}
+
 func TestDelivered(t *testing.T) {
 	ends := map[string]wire.Offset{}
 	f := func(served, due int, end, taken wire.Offset, want bool) {
