@@ -23,6 +23,11 @@ func (c Cluster) Add(ctx context.Context, f Fault) (Fault, error) {
 	if err := f.Check(); err != nil {
 		return f, err
 	}
+	if f.Kind == Throttle {
+		if _, err := c.State(ctx); err != nil { // records whether the one that it replaces has fired
+			return f, err
+		}
+	}
 	req := Request{Op: OpAdd, Token: rand.Text(), Fault: f}
 	err := c.until(ctx, req, func(all []Status) error {
 		added := newest(all).AddedBy(req.Token)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -143,6 +144,27 @@ func TestThrottle(t *testing.T) {
 	c.Clear()
 	ok(p.Flush(t.Context()))
 	equal(t, len(values(t, c)), 2)
+}
+
+func TestAThrottleThatHasEndedStaysFired(t *testing.T) {
+	c := start(t, teralogtest.Brokers(1))
+	for _, end := range []func(){c.Clear, func() { c.Throttle(1 << 30) }} {
+		throttle, refused := c.Throttle(1), make(chan struct{})
+		notify := sync.OnceFunc(func() { close(refused) })
+		cl := must(client.New(client.Options{Servers: c.Servers(), Metrics: func(s client.Sample) {
+			if errors.Is(s.Err, wire.CodeQuota) {
+				notify()
+			}
+		}}))
+		defer cl.Close()
+		p := must(cl.NewProducer(client.ProducerOptions{}))
+		must(p.Produce(t.Context(), record(strings.Repeat("a", 1000))))
+		ok(p.ProduceAsync(t.Context(), record("b"), nil))
+		<-refused
+		end()
+		equal(t, throttle.Fired(), true)
+		ok(p.Flush(t.Context()))
+	}
 }
 
 func TestAdvanceClock(t *testing.T) {

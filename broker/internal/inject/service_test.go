@@ -2,6 +2,8 @@ package inject_test
 
 import (
 	"errors"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -88,6 +90,33 @@ func TestAFaultFiresOnceInTheCluster(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.commitAll(1)
 		r.commitAll(0)
+	})
+}
+
+func TestHealthWarnsOfFaults(t *testing.T) {
+	withRig(t, func(r *rig) {
+		f := func(req fault.Request, want ...string) {
+			t.Helper()
+			err := r.ask(req)
+			health, err2 := r.client(nil).Health(r.t.Context())
+			if err := errors.Join(err, err2); err != nil {
+				r.t.Fatal(err)
+			}
+			var got []string
+			for _, finding := range health.Findings {
+				if finding.Kind == "fault_injected" {
+					got = append(got, strings.TrimPrefix(finding.Command, "teralog dev fault "))
+				}
+			}
+			if slices.Sort(got); !slices.Equal(got, want) {
+				r.t.Fatalf("after %s health suggests %q, want %q", req.Op, got, want)
+			}
+		}
+
+		f(fault.Request{Op: fault.OpStatus}, "clear")
+		f(fault.Request{Op: fault.OpAdvance, Token: "b", Millis: 1000}, "clear", "reset-clock")
+		f(fault.Request{Op: fault.OpClear}, "reset-clock")
+		f(fault.Request{Op: fault.OpResetClock, Token: "c"})
 	})
 }
 
