@@ -1,10 +1,14 @@
 package teralogtest_test
 
 import (
+	"bytes"
 	"flag"
 	"fmt"
+	"log/slog"
 	"net"
+	"os"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"testing"
 	"time"
@@ -31,7 +35,13 @@ func equal(t *testing.T, got, want any) {
 }
 
 func TestLeavesNothingBehind(t *testing.T) {
-	before := runtime.NumGoroutine()
+	t.Run("first", func(t *testing.T) { teralogtest.Start(t, teralogtest.Brokers(1)) }) // takes the spare descriptors
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))                                    // or finalizers would close what leaks
+	descriptors := func() int {
+		open, _ := os.ReadDir("/proc/self/fd") // none on other systems
+		return len(open)
+	}
+	before, openBefore := runtime.NumGoroutine(), descriptors()
 	var addrs []string
 	t.Run("cluster", func(t *testing.T) {
 		c := teralogtest.Start(t, teralogtest.Topic("t", 1))
@@ -41,10 +51,10 @@ func TestLeavesNothingBehind(t *testing.T) {
 		c.LoseTxnCommit("")
 	})
 	// The last ones have been told to end, but may need to be scheduled.
-	for began := time.Now(); runtime.NumGoroutine() > before; time.Sleep(time.Millisecond) {
-		if time.Since(began) > 10*time.Second {
+	for began := time.Now(); runtime.NumGoroutine() > before || descriptors() > openBefore; time.Sleep(time.Millisecond) {
+		if time.Since(began) > time.Minute {
 			stacks := make([]byte, 1<<20)
-			t.Fatalf("goroutines remain:\n%s", stacks[:runtime.Stack(stacks, true)])
+			t.Fatalf("%d more descriptors, and these goroutines:\n%s", descriptors()-openBefore, stacks[:runtime.Stack(stacks, true)])
 		}
 	}
 	for _, addr := range addrs {
@@ -55,6 +65,21 @@ func TestLeavesNothingBehind(t *testing.T) {
 			t.Errorf("the flag %s is registered", f.Name)
 		}
 	})
+}
+
+// A killed broker's goroutines find their disk and sockets gone, which is nothing that a user could act on.
+func TestKilledBrokersLogNothing(t *testing.T) {
+	t.Parallel()
+	var log bytes.Buffer // the handler serializes its writes
+	t.Run("cluster", func(t *testing.T) {
+		c := teralogtest.Start(t, teralogtest.Topic("t", 1), teralogtest.Logger(slog.New(slog.NewTextHandler(&log, nil))))
+		produce(t, c, "a")
+		c.KillLeader("t", 0)
+		c.Restart()
+	})
+	if text := log.String(); strings.Contains(text, "the disk was stopped") || !strings.Contains(text, "broker=3") {
+		t.Error(text)
+	}
 }
 
 // A panicking test lets another see its failure.

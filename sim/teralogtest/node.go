@@ -23,7 +23,8 @@ type node struct {
 
 	mu      sync.Mutex
 	disk    *storage.MemFS
-	sockets *sockets // of the running broker; nil while it is down
+	sockets *sockets           // of the running broker; nil while it is down
+	mute    context.CancelFunc // ends the running broker's log
 }
 
 func newNode(c *Cluster, id wire.NodeID, o *options) *node {
@@ -50,10 +51,11 @@ func (n *node) start() {
 		return
 	}
 	s, clock := new(sockets), mem.NewClock()
-	n.sockets = s
+	alive, mute := context.WithCancel(c.ctx)
+	n.sockets, n.mute = s, mute
 	env := broker.Env{
-		FS: n.disk, TierFS: storage.OS(), Boot: "teralogtest", NewID: randomID, Now: clock.Now, Clock: clock, Log: n.log,
-		Listen: s.listen, Dial: s, Stop: c.ctx.Done(),
+		FS: n.disk, TierFS: storage.OS(), Boot: "teralogtest", NewID: randomID, Now: clock.Now, Clock: clock,
+		Log: slog.New(logWhile{n.log.Handler(), alive}), Listen: s.listen, Dial: s, Stop: c.ctx.Done(),
 	}
 	fault.Enable(&env, n)
 	c.running.Go(func() {
@@ -79,13 +81,14 @@ func serve(config broker.Config, env broker.Env) error {
 	return b.Run(context.Background(), ln)
 }
 
-// Kill implements fault.Host. Nothing that the broker does afterwards reaches the network or its disk.
+// Kill implements fault.Host. Nothing that the broker does afterwards reaches the network, its disk or the log.
 func (n *node) Kill() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.sockets == nil {
 		return
 	}
+	n.mute()
 	n.sockets.disconnect() // first, or clients would hear of a failed disk
 	n.disk.StopAfter(0)
 	if n.cluster.ctx.Err() == nil {
@@ -102,6 +105,24 @@ func (n *node) Restart(id wire.NodeID) error {
 	}
 	n.cluster.nodes[id-1].start()
 	return nil
+}
+
+// logWhile drops the records that follow the end of ctx.
+type logWhile struct {
+	slog.Handler
+	ctx context.Context
+}
+
+func (h logWhile) Enabled(ctx context.Context, level slog.Level) bool {
+	return h.ctx.Err() == nil && h.Handler.Enabled(ctx, level)
+}
+
+func (h logWhile) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return logWhile{h.Handler.WithAttrs(attrs), h.ctx}
+}
+
+func (h logWhile) WithGroup(name string) slog.Handler {
+	return logWhile{h.Handler.WithGroup(name), h.ctx}
 }
 
 func randomID() (id wire.UUID) {
