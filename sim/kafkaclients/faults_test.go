@@ -1,8 +1,14 @@
 package kafkaclients
 
 import (
+	"bufio"
 	"context"
+	"encoding/json"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -190,4 +196,66 @@ func TestFaultAdvanceClock(t *testing.T) {
 			w.expect("early delayed late")
 		}
 	})
+}
+
+func TestFaultsNeedALoginWithAlter(t *testing.T) {
+	password := filepath.Join(t.TempDir(), "password")
+	if err := os.WriteFile(password, []byte("a-long-test-password"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c := startCluster(t, 3, "--reserve", "0", "--auth", "scram", "--admin-password-file", password, "--allow-insecure-auth")
+	c.refuses("dev fault ls", "UNAUTHENTICATED")
+	c.env = append(c.env, "TERALOG_USER=admin", "TERALOG_PASSWORD_FILE="+password)
+	c.teralog("", "topic create t -p 1 -r 3")
+	c.teralog("", "user create tester --password-file "+password)
+	c.teralog("", "acl allow --principal tester --cluster --topic t --op describe")
+	c.teralog("", "dev fault ls") // every broker has applied these changes
+	c.refuses("dev fault kill-leader t --auth-user tester", "DENIED")
+	c.teralog("", "acl allow --principal tester --cluster --op alter")
+	c.teralog("", "dev fault ls")
+	c.teralog("", "dev fault kill-leader t --auth-user tester")
+	c.teralog("", "dev fault restart --auth-user tester")
+}
+
+func TestFaultListAndResetClock(t *testing.T) {
+	c := startCluster(t, 1, "--reserve", "0")
+	f := func(command, want string) {
+		t.Helper()
+		c.teralog("", "dev fault "+command)
+		var list struct {
+			Faults []struct{ Active bool }
+			Clock  struct {
+				Ahead int64 `json:"ahead_ms"`
+			}
+		}
+		c.must(json.Unmarshal([]byte(c.teralog("", "dev fault ls -o json")), &list))
+		c.equal(command, fmt.Sprint(list), want)
+	}
+
+	f("throttle 10KiB/s", "{[{true}] {0}}")
+	f("advance-clock 1d", "{[{true}] {86400000}}")
+	f("clear", "{[{false}] {86400000}}")
+	f("reset-clock", "{[{false}] {0}}")
+	c.refuses("dev fault wait", "cleared before it fired")
+}
+
+func TestFaultsAreRefusedByServe(t *testing.T) {
+	c := &cluster{T: t, ctx: t.Context()}
+	serve := exec.Command(binary, "serve", "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--reserve", "0")
+	out, err := serve.StdoutPipe()
+	c.must(err)
+	c.background(serve)
+	ready, err := bufio.NewReader(out).ReadString('\n')
+	c.must(err)
+	c.env = append(os.Environ(), "TERALOG_SERVERS="+regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(ready))
+	for _, command := range []string{"ls", "kill-leader t", "throttle 1", "lose-txn-commit", "advance-clock 1h"} {
+		c.refuses("dev fault "+command, "takes no faults")
+	}
+}
+
+func (c *cluster) refuses(args, want string) {
+	c.Helper()
+	if _, stderr, err := c.try("", binary, strings.Fields(args)...); err == nil || !strings.Contains(stderr, want) {
+		c.Fatalf("%s: %v, %s; want %s", args, err, stderr, want)
+	}
 }
