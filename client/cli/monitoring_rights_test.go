@@ -66,20 +66,35 @@ func newSecuredShell(t *testing.T) securedShell {
 	return securedShell{shell{t}, addrs[2], &tls.Config{RootCAs: ca.Pool()}}
 }
 
+// showsAll reports whether a task's JSON has the parts that brokers omit for lack of a right.
+func showsAll(task, out string) bool {
+	const lag = `(?s)"billing".*"lag": [1-9]`
+	return regexp.MustCompile(map[string]string{
+		"topic ls": "orders", "topic describe": "retention.age", "partition ls": "orders", "group ls": lag, "group describe": lag,
+		"txn ls": "import", "delay ls --summary": "orders", "/metrics": `topic="orders"`, "/api/topics": "orders",
+	}[task]).MatchString(out)
+}
+
 // perform returns an error unless a task of the manual gives the user its full result.
 func (s securedShell) perform(user, task string) error {
 	if strings.HasPrefix(task, "/") {
 		o := client.Options{TLS: s.tls, Credentials: &wire.Credentials{User: user, Password: monitorPassword}}
-		return getPage(s.t.Context(), o, &url.URL{Scheme: "https", Host: s.console, Path: task}, io.Discard)
+		var page strings.Builder
+		err := getPage(s.t.Context(), o, &url.URL{Scheme: "https", Host: s.console, Path: task}, &page)
+		if err == nil && !showsAll(task, page.String()) {
+			err = fmt.Errorf("incomplete: %s", &page)
+		}
+		return err
 	}
-	arguments := map[string]string{"group describe": "billing", "debug bundle --http": s.console, "top": "--interval 100ms", "client ls": "--interval 100ms"}
-	shown := map[string]string{"topic ls": "orders", "partition ls": "orders", "group ls": "billing", "group describe": "orders", "txn ls": "import"}
+	arguments := map[string]string{
+		"group describe": "billing", "topic describe": "orders", "debug bundle --http": s.console, "top": "--interval 100ms", "client ls": "--interval 100ms",
+	}
 	line := task + " " + arguments[task] + " --auth-user " + user
 	if flags, ok := strings.CutPrefix(line, "debug bundle"); ok {
 		files := s.bundle(filepath.Join(s.t.TempDir(), "bundle.zip"), flags)
-		complete := !strings.Contains(strings.ToLower(files["errors.txt"]), "forbidden")
+		complete := !regexp.MustCompile("Forbidden|DENIED").MatchString(files["errors.txt"])
 		for _, listing := range []string{"topic", "partition", "group", "txn"} {
-			complete = complete && strings.Contains(files[listing+"-ls.json"], shown[listing+" ls"])
+			complete = complete && showsAll(listing+" ls", files[listing+"-ls.json"])
 		}
 		if complete != (files["errors.txt"] == "") {
 			s.t.Errorf("%s: complete is %t, but errors.txt is %q", line, complete, files["errors.txt"])
@@ -89,7 +104,7 @@ func (s securedShell) perform(user, task string) error {
 		}
 		return nil
 	}
-	if out, notes, code := s.try(line, nil); code != 0 || !strings.Contains(out, shown[task]) {
+	if out, notes, code := s.try(line+" -o json", nil); code != 0 || !showsAll(task, out) {
 		return fmt.Errorf("exit %d: %s%s", code, out, notes)
 	}
 	return nil
@@ -118,6 +133,8 @@ func TestMonitoringRights(t *testing.T) {
 	s := newSecuredShell(t)
 	s.run("topic create orders", "")
 	s.run("produce orders --txn import", "v\n")
+	s.run("produce orders", "v\n") // unlike the transaction's, this record counts at once
+	s.run("produce orders --delay 1d", "v\n")
 	s.run("group seek billing --topic orders --to start --yes", "")
 
 	users := map[string]string{} // by their rights
