@@ -37,8 +37,10 @@ expect 0 '"dns":"log3.example"' render 'external.type=LoadBalancer,external.host
 expect 0 'value: "$$(POD_NAME): \"x\""' render 'settings.pool=$(POD_NAME): "x"'
 expect 0 'value: "20000000"' render kafka=false --set-json settings.memory=20000000
 
-printf '#!/bin/sh\necho "${OUTPUT:-$*}"\n' >teralog
-chmod +x teralog
+# The command prints its arguments or OUTPUT, and LATER once a hook has slept.
+printf '#!/bin/sh\ncat output 2>/dev/null || echo "${OUTPUT:-$*}"\n' >teralog
+printf '#!/bin/sh\n[ -z "${LATER:-}" ] || echo "$LATER" >output\n' >sleep
+chmod +x teralog sleep
 export POD_NAME=log-12 POD_DOMAIN=log.test.svc
 expect 0 'has no rack' teralog-pod serve
 expect 0 '--rack zone' env POD_ZONE=zone teralog-pod serve
@@ -47,6 +49,8 @@ expect 0 'advertise=log12.example:112' env 'POD_EXTERNAL_HOST=log{n}.example' PO
 expect 0 '' env 'OUTPUT=[{"isr": [1, 12]}, {"isr": []}]' teralog-pod started
 expect 1 'cannot reach' env 'OUTPUT=12 log-12:7400 down observer' teralog-pod started
 expect 1 '1 replicas' env 'OUTPUT=[{"isr": [1, 12]}, {"isr": [1, 2, 112]}]' teralog-pod started
+expect 1 '1 replicas' env 'OUTPUT=[]' 'LATER=[{"isr": [1, 2]}]' teralog-pod started
+rm output
 
 peer-certificates 'my tls' test 2 'log{n}.example' 192.0.2.7
 verify() { openssl verify -x509_strict -CAfile 'my tls/secret/ca.crt' "$@" 'my tls/secret/teralog-2.crt'; }

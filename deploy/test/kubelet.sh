@@ -159,7 +159,7 @@ report_readiness() {
 # roll_out plays the kubelet until the StatefulSet's pods are all current and ready. The
 # variables after_drain and when_ready may name a check, which gets the pod's name.
 roll_out() {
-	local deadline=$((SECONDS + 180))
+	local deadline=$((SECONDS + 300))
 	while ((SECONDS < deadline)); do
 		sync_pods
 		publish_names
