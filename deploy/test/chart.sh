@@ -33,6 +33,7 @@ expect 1 overlap render external.kafkaBasePort=31398
 expect 1 'needs kafka=true' render kafka=false,external.kafkaBasePort=31900
 expect 1 'every broker' render 'racks={a,b}'
 expect 1 'settings.tls-listen cannot' render settings.tls-listen=:1
+expect 1 'settings.http-pprof cannot' render settings.http-pprof=true
 expect 0 '"dns":"log3.example"' render 'external.type=LoadBalancer,external.host=log{n}.example,external.annotations.dns=log{n}.example'
 expect 0 'value: "$$(POD_NAME): \"x\""' render 'settings.pool=$(POD_NAME): "x"'
 expect 0 'value: "20000000"' render kafka=false --set-json settings.memory=20000000
@@ -46,6 +47,10 @@ expect 0 'has no rack' teralog-pod serve
 expect 0 '--rack zone' env POD_ZONE=zone teralog-pod serve
 expect 0 '--rack b' env POD_NAME=log-2 POD_ZONE=zone POD_RACKS=a,b,c teralog-pod serve
 expect 0 'advertise=log12.example:112' env 'POD_EXTERNAL_HOST=log{n}.example' POD_EXTERNAL_BASE_PORT=100 teralog-pod serve
+expect 0 'node undrain 12' teralog-pod started # the volume is new
+mkdir data
+expect 0 '' teralog-pod serve
+expect 1 '' test -e drained-by-hook
 expect 0 '' env 'OUTPUT=[{"isr": [1, 12]}, {"isr": []}]' teralog-pod started
 expect 1 'cannot reach' env 'OUTPUT=12 log-12:7400 down observer' teralog-pod started
 expect 1 '1 replicas' env 'OUTPUT=[{"isr": [1, 12]}, {"isr": [1, 2, 112]}]' teralog-pod started

@@ -126,6 +126,17 @@ scaling() {
 	passed "a fourth pod comes and goes"
 }
 
+# The first founder must join the others again, and the hook's marker is lost with its volume.
+new_volume() {
+	kubectl delete pod events-1 --wait=false
+	stop_pod events-1
+	rm -r pods/events-1/data
+	await kubectl wait --for condition=PodScheduled pod/events-1
+	when_ready=is_in_sync roll_out
+	expect states "$(nodes state)" "up up up"
+	passed "a pod with a new volume"
+}
+
 full_restart() {
 	kubectl delete pods --all --wait=false
 	for pod in events-{1,2,3}; do hook $pod lifecycle.preStop; done
@@ -174,7 +185,7 @@ to_secured_chart() {
 use_namespace logs
 if [[ $2 == install ]]; then
 	release=events
-	for part in first_start clients rollout renewal scaling full_restart; do $part; done
+	for part in first_start clients rollout renewal scaling new_volume full_restart; do $part; done
 else
 	release=teralog
 	from_released_manifest

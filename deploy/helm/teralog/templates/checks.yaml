@@ -28,7 +28,7 @@
   {{- fail "racks needs an entry for every broker" }}
 {{- end }}
 {{- range $key, $_ := .Values.settings }}
-  {{- if regexMatch "^(node|data-dir|rack|peers|join|peer-ca|auth|admin-password-file|tenants|http|(http|kafka)-tls|tls-(cert|key|client-ca)|(.*-)?(listen|advertise))$" $key }}
+  {{- if regexMatch "^(node|data-dir|rack|peers|join|peer-ca|auth|admin-password-file|tenants|http|http-pprof|(http|kafka)-tls|tls-(cert|key|client-ca)|(.*-)?(listen|advertise))$" $key }}
     {{- fail (printf "settings.%s cannot be set: the chart's ports and hooks depend on it" $key) }}
   {{- end }}
 {{- end }}
