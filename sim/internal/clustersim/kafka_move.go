@@ -107,8 +107,13 @@ func (w *kafkaMove) start() {
 	w.source.createTopic(mirroredTopic, 1, settings, func(topic wire.TopicID) {
 		w.id.Topic = topic
 		w.client.createCoordinators([]wire.CoordinatorKind{wire.GroupCoordinator, wire.TxnCoordinator}, func() {
-			w.repeat("source writes", 80*time.Millisecond, func() { w.write(wire.TxnProducer{}, "plain", func() {}) })
-			w.repeat("source transactions", 400*time.Millisecond, w.transact)
+			write := func() { w.write(wire.TxnProducer{}, "plain", func() {}) }
+			if w.c.OneIn("plan quiet source", 4) { // which a promotion could take for stopped
+				w.repeat("source writes", time.Second, write)
+			} else {
+				w.repeat("source writes", 80*time.Millisecond, write)
+				w.repeat("source transactions", 400*time.Millisecond, w.transact)
+			}
 			w.commit()
 			w.c.After(w.c.Between("move", 0, time.Second), w.createMirror)
 		})

@@ -2,6 +2,7 @@ package clustersim
 
 import (
 	"flag"
+	"fmt"
 	"testing"
 )
 
@@ -10,16 +11,18 @@ var kafkaMoveSeeds = flag.Uint64("kafka-move-seeds", 1, "how many seeds TestKafk
 func TestKafkaMove(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range *kafkaMoveSeeds {
-		r := runKafkaMove(seed, nil)
-		if r.Violation != "" {
-			t.Errorf("seed %d: %s\n%s", seed, r.Violation, r.Last)
-		}
-		if seed%16 == 0 && !testing.Short() && runKafkaMove(seed, nil).Hash != r.Hash {
-			t.Fatalf("seed %d gives two different runs", seed)
-		}
-		for _, what := range []string{"Kafka promotion refused", "Kafka source promoted under faults", "gap in a copy of Kafka"} {
-			seen[what] += min(int(r.Seen[what]), 1)
-		}
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			r := runKafkaMove(seed, nil)
+			if r.Violation != "" {
+				t.Errorf("%s\n%s", r.Violation, r.Last)
+			}
+			if seed%16 == 0 && !testing.Short() && runKafkaMove(seed, nil).Hash != r.Hash {
+				t.Error("the seed gives two different runs")
+			}
+			for _, what := range []string{"Kafka promotion refused", "Kafka source promoted under faults", "gap in a copy of Kafka"} {
+				seen[what] += min(int(r.Seen[what]), 1)
+			}
+		})
 	}
 	t.Log("seeds:", seen)
 }
