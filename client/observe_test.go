@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -87,6 +88,59 @@ func TestOutageIsLoggedOnceASecond(t *testing.T) {
 			!strings.Contains(log, `"produce failed" topic=t part=0`) || strings.Contains(log, "secret") {
 			t.Errorf("%v\n%s", m.sums, log)
 		}
+	})
+}
+
+func TestEachKindOfFailureIsSampled(t *testing.T) {
+	withGroupRig(t, 1, 1, func(r *groupRig) {
+		c, m := r.observedClient()
+		r.produce(1, 1)
+		o := groupOptions()
+		o.ProcessTimeout = 10 * time.Second
+		r.wantPoll(r.member(c, o), 0)
+		time.Sleep(time.Minute) // the member is lost
+		x, err := c.NewConsumer(client.ConsumerOptions{})
+		r.ok(err)
+		p, err := c.NewProducer(client.ProducerOptions{})
+		r.ok(err)
+		_, err = p.Produce(r.ctx, client.Record{Topic: "t"})
+		r.ok(err)
+		r.ok(x.AssignTopic(r.ctx, "t", client.Range{From: client.End()}))
+		go x.Poll(r.ctx)
+		time.Sleep(time.Second) // a fetch waits at the broker
+
+		r.Net.Stall(testcluster.Addr(1), true)
+		r.ok(p.ProduceAsync(r.ctx, client.Record{Topic: "t"}, nil))
+		go c.CreateTopic(r.ctx, client.TopicSpec{Name: "u"})
+		time.Sleep(time.Second)
+		r.Kill(1)
+		r.Net.Stall(testcluster.Addr(1), false)
+		time.Sleep(time.Second)
+		c.Close()
+
+		for _, name := range []string{"connect", "send failed", "fetch failed", "retry failed", "assign failed"} {
+			if m.sums[name] == 0 {
+				t.Errorf("no sample %q in %v", name, m.sums)
+			}
+		}
+		r.equal("warnings", strings.Count(m.log.String(), `WARN msg="group membership lost"`), 1)
+	})
+}
+
+func TestLateResponseIsNotSampledAgain(t *testing.T) {
+	withGroupRig(t, 1, 1, func(r *groupRig) {
+		c, m := r.observedClient()
+		p, err := c.NewProducer(client.ProducerOptions{DeliveryTimeout: time.Second})
+		r.ok(err)
+		_, err = p.Produce(r.ctx, client.Record{Topic: "t"})
+		r.ok(err)
+		r.Net.Stall(testcluster.Addr(1), true)
+		_, err = p.Produce(r.ctx, client.Record{Topic: "t"})
+		r.fails(err, client.ErrIndefinite)
+		r.Net.Stall(testcluster.Addr(1), false)
+		time.Sleep(time.Second)
+		c.Close()
+		r.equal("stored and failed", []int{m.sums["produce records"], m.sums["produce failed records"]}, "[1 1]")
 	})
 }
 
