@@ -43,7 +43,7 @@ func packageFaults(t *testing.T) (*cluster, faults) {
 }
 
 func commandFaults(t *testing.T) (*cluster, faults) {
-	c := startCluster(t, 3, "--reserve", "0")
+	c := startCluster(t, 3, "--reserve", "0", "--failure-timeout", "5s") // a busy machine must not cause failovers
 	c.teralog("", "topic create t -p 1")
 	c.teralog("", "topic create later -p 1 --config delay.target=t")
 	command := func(args string) func() { return func() { c.teralog("", "dev fault "+args) } }
@@ -203,7 +203,7 @@ func TestFaultsNeedALoginWithAlter(t *testing.T) {
 	if err := os.WriteFile(password, []byte("a-long-test-password"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := startCluster(t, 3, "--reserve", "0", "--auth", "scram", "--admin-password-file", password, "--allow-insecure-auth")
+	c := startCluster(t, 3, "--reserve", "0", "--failure-timeout", "5s", "--auth", "scram", "--admin-password-file", password, "--allow-insecure-auth")
 	c.refuses("dev fault ls", "UNAUTHENTICATED")
 	c.env = append(c.env, "TERALOG_USER=admin", "TERALOG_PASSWORD_FILE="+password)
 	c.teralog("", "topic create t -p 1 -r 3")

@@ -70,13 +70,15 @@ func TestLeavesNothingBehind(t *testing.T) {
 // A killed broker's goroutines find their disk and sockets gone, which is nothing that a user could act on.
 func TestKilledBrokersLogNothing(t *testing.T) {
 	t.Parallel()
-	var log bytes.Buffer // the handler serializes its writes
+	var log bytes.Buffer
+	logger := slog.New(slog.NewTextHandler(&log, nil))
 	t.Run("cluster", func(t *testing.T) {
-		c := teralogtest.Start(t, teralogtest.Topic("t", 1), teralogtest.Logger(slog.New(slog.NewTextHandler(&log, nil))))
+		c := teralogtest.Start(t, teralogtest.Topic("t", 1), teralogtest.Logger(logger))
 		produce(t, c, "a")
 		c.KillLeader("t", 0)
 		c.Restart()
 	})
+	logger.Info("end") // its lock orders the brokers' writes before the read
 	if text := log.String(); strings.Contains(text, "the disk was stopped") || !strings.Contains(text, "broker=3") {
 		t.Error(text)
 	}

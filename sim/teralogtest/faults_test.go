@@ -59,16 +59,28 @@ func retryCounter(t *testing.T, c *teralogtest.Cluster) (*client.Client, *atomic
 
 func TestKillLeader(t *testing.T) {
 	c := start(t)
+	partition := func() wire.PartitionStatus { return must(c.Client().ListPartitions(t.Context(), "t", 0))[0] }
 	for _, value := range []string{"a", "b"} {
-		leader := func() wire.NodeID { return must(c.Client().ListPartitions(t.Context(), "t", 0))[0].Leader }
+		leader := func() wire.NodeID { return partition().Leader }
 		produce(t, c, value)
 		old := leader()
 		equal(t, c.KillLeader("t", 0), old)
 		equal(t, leader() != old && leader() != wire.NoNode, true)
 		produce(t, c, value)
 		c.Restart()
+		equal(t, len(partition().ISR), 3)
 	}
 	equal(t, values(t, c), "[a a b b]")
+}
+
+func TestRestartKeepsTheDisk(t *testing.T) {
+	t.Parallel()
+	c := teralogtest.Start(t)
+	must(c.Client().CreateTopic(t.Context(), client.TopicSpec{Name: "t", Replication: 1}))
+	produce(t, c, "a")
+	c.KillLeader("t", 0)
+	c.Restart()
+	equal(t, values(t, c), "[a]")
 }
 
 func TestLoseOffsetCommit(t *testing.T) {
@@ -130,6 +142,23 @@ func TestGroupFaults(t *testing.T) {
 	expect("revoked assigned a")
 	c.ExpireSessions("g").Wait()
 	expect("lost assigned a")
+}
+
+func TestGroupFaultsFireOnlyOnceMembersPoll(t *testing.T) {
+	c := start(t, teralogtest.Brokers(1))
+	produce(t, c, "a")
+	for name, inject := range map[string]func(string) *teralogtest.Fault{"rebalanced": c.Rebalance, "expired": c.ExpireSessions} {
+		g := must(c.Client().NewGroupConsumer(client.GroupOptions{Group: name, Topics: []string{"t"}, ManualCommit: true}))
+		must(g.Poll(t.Context()))
+		f := inject(name)
+		equal(t, f.Fired(), false)
+		go func() {
+			for t.Context().Err() == nil {
+				g.Poll(t.Context())
+			}
+		}()
+		f.Wait()
+	}
 }
 
 func TestThrottle(t *testing.T) {
