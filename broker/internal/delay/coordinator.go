@@ -53,13 +53,6 @@ type Coordinator struct {
 
 // NewCoordinator returns a coordinator that loads nothing before Refresh.
 func NewCoordinator(config Config) *Coordinator {
-	if realNow := config.Shards.Now; config.Clock != nil {
-		config.Shards.Now = func() mem.Now {
-			now := realNow()
-			now.Wall = config.Clock(now.Wall)
-			return now
-		}
-	}
 	c := &Coordinator{config: config}
 	config.Shards.Standby = true // the log holds the records themselves, so it can be large
 	c.shards = shard.New(config.Shards, func(s *shard.Shard) *machine { return newMachine(c, s) })
@@ -67,7 +60,13 @@ func NewCoordinator(config Config) *Coordinator {
 }
 
 // Now returns the time by which records fall due.
-func (c *Coordinator) Now() mem.Now { return c.config.Shards.Now() }
+func (c *Coordinator) Now() mem.Now {
+	now := c.config.Shards.Now()
+	if c.config.Clock != nil {
+		now.Wall = c.config.Clock(now.Wall)
+	}
+	return now
+}
 
 // Refresh follows a change of the metadata.
 func (c *Coordinator) Refresh() { c.shards.Refresh() }

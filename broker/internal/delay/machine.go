@@ -132,7 +132,7 @@ func (m *machine) Close(err error) {
 // tick moves the targets that are nearly due onto the timing wheel. Since it
 // reads the clock afresh, a clock step delays no record by more than one tick.
 func (m *machine) tick() {
-	now := m.shard.Now()
+	now := m.c.Now()
 	oldest := now.Wall
 	for _, t := range m.targets {
 		if t.pending > 0 {

@@ -37,9 +37,9 @@ func CheckRelease(req *wire.ReleaseRequest, epoch wire.Epoch, now mem.Now) error
 // horizon returns the time up to which records are due.
 func (m *machine) horizon() int64 {
 	if mem.Mutant("delayed record released early") {
-		return m.shard.Now().Wall + 500
+		return m.c.Now().Wall + 500
 	}
-	return m.shard.Now().Wall
+	return m.c.Now().Wall
 }
 
 // arm sets the timer of an idle target that falls due before the tick after next.
@@ -148,7 +148,7 @@ func (m *machine) retry(t *target, why error) {
 }
 
 func (m *machine) released(t *target, leaderEpoch wire.Epoch) {
-	now, n := m.shard.Now().Wall, t.intent.count()
+	now, n := m.c.Now().Wall, t.intent.count()
 	for _, due := range t.intent.dues {
 		if due != dueAtOnce {
 			m.c.Lateness.Record(time.Duration(now-due) * time.Millisecond)

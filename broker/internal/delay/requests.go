@@ -55,7 +55,7 @@ func (m *machine) schedule(s Schedule, txn transaction, done func(wire.ScheduleR
 		return
 	}
 	// The clock rounds down, so delays count from the next millisecond.
-	result := wire.ScheduleResponse{Now: m.shard.Now().Wall + 1, First: int64(m.nextOffset()) * wire.MaxScheduleRecords}
+	result := wire.ScheduleResponse{Now: m.c.Now().Wall + 1, First: int64(m.nextOffset()) * wire.MaxScheduleRecords}
 	es, err := s.entries(result)
 	if err == nil && len(m.pages) >= maxPages {
 		err = errFull

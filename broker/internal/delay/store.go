@@ -43,7 +43,7 @@ func (m *machine) store(t *target, es []entry, tier uint8, txn transaction) {
 // logPages sorts entries into new pages, which the caller passes to writePages.
 func (m *machine) logPages(t *target, es []entry, tier uint8, txn transaction) []*page {
 	slices.SortFunc(es, func(a, b entry) int { return a.compare(b.rank) })
-	soon := m.shard.Now().Wall + soonMillis
+	soon := m.c.Now().Wall + soonMillis
 	var pages []*page
 	for len(es) > 0 {
 		p := newPage(es)
@@ -61,7 +61,7 @@ func (m *machine) logPages(t *target, es []entry, tier uint8, txn transaction) [
 }
 
 func (m *machine) writePages(pages []*page) {
-	soon := m.shard.Now().Wall + soonMillis
+	soon := m.c.Now().Wall + soonMillis
 	m.write()
 	m.shard.Commit(func(err error) {
 		for _, p := range pages {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
@@ -117,6 +118,28 @@ func TestHealthWarnsOfFaults(t *testing.T) {
 		f(fault.Request{Op: fault.OpAdvance, Token: "b", Millis: 1000}, "clear", "reset-clock")
 		f(fault.Request{Op: fault.OpClear}, "reset-clock")
 		f(fault.Request{Op: fault.OpResetClock, Token: "c"})
+	})
+}
+
+func TestAnAdvancedClockStampsNoBatch(t *testing.T) {
+	withRig(t, func(r *rig) {
+		err := r.ask(fault.Request{Op: fault.OpAdvance, Token: "b", Millis: 48 * time.Hour.Milliseconds()})
+		time.Sleep(time.Second)
+		p, err2 := r.client(nil).NewProducer(client.ProducerOptions{})
+		if err := errors.Join(err, err2); err != nil {
+			r.t.Fatal(err)
+		}
+		if _, err := p.Schedule(r.t.Context(), client.Record{Topic: "t"}, time.Now().Add(time.Hour)); err != nil {
+			r.t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		for _, partition := range r.Broker(1).Set().Partitions() {
+			if v := partition.View(); v.Log.GreatestTime() > time.Now().Add(time.Minute).UnixMilli() {
+				r.t.Errorf("%s has a record of %v", partition.Topic(), time.UnixMilli(v.Log.GreatestTime()))
+			} else if partition.Topic() == "t" && v.End != 1 {
+				r.t.Error("the record was not delivered")
+			}
+		}
 	})
 }
 
