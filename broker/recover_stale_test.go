@@ -253,22 +253,61 @@ func TestRecoverWaitsForTheStore(t *testing.T) {
 
 // After the unclean election, the local log and the store have different records from offset 5 on.
 func TestSecondRecoveryKeepsALogThatLeftTheStore(t *testing.T) {
+	for _, name := range []string{"read in between", "unreachable in between", "expired"} {
+		t.Run(name, func(t *testing.T) {
+			withStaleTier(t, 3, func(r clusterRig, store *storage.MemFS) {
+				if name == "expired" {
+					r.Restart(1, 2)
+					_, err := r.client.Trim(r.t.Context(), "a", 0, 10)
+					r.ok(err)
+					time.Sleep(5 * time.Second)
+					r.killAll()
+				}
+				store.BeforeOp(func(storage.Op) error { return syscall.EIO })
+				r.continueFrom(3, "1,2")
+				id := wire.PartitionID{Topic: r.Broker(3).Image().Topic("a").ID}
+				r.ok(r.Call(3, &wire.AlterClusterRequest{Action: wire.ClusterElectUnclean, Partition: id}, new(wire.AlterClusterResponse)))
+				if name != "unreachable in between" {
+					store.BeforeOp(nil)
+				}
+				for n := 1; n <= 2; n++ {
+					r.Wipe(n)
+					r.rejoin(n)
+				}
+				r.Await("three voters", func() bool { return len(r.Broker(3).Quorum().Members.Voters) == 3 })
+				time.Sleep(10 * time.Second)
+				r.write("a", 5, 15)
+				r.killAll()
+				store.BeforeOp(nil)
+				r.continueFrom(3, "1,2")
+				r.write("a", 15, 16)
+				time.Sleep(10 * time.Second)
+				if v := r.Broker(3).Set().Replica(id).View(); v.Start > 5 || v.End != 16 {
+					r.t.Fatalf("the log spans offsets %d to %d", v.Start, v.End)
+				}
+				if name != "expired" {
+					r.expect("a", 16)
+				}
+			})
+		})
+	}
+}
+
+// No leader was elected between the two recoveries, so the store still counts.
+func TestSecondRecoveryContinuesFromTheStore(t *testing.T) {
 	withStaleTier(t, 3, func(r clusterRig, store *storage.MemFS) {
 		store.BeforeOp(func(storage.Op) error { return syscall.EIO })
 		r.continueFrom(3, "1,2")
-		id := wire.PartitionID{Topic: r.Broker(3).Image().Topic("a").ID}
-		r.ok(r.Call(3, &wire.AlterClusterRequest{Action: wire.ClusterElectUnclean, Partition: id}, new(wire.AlterClusterResponse)))
-		store.BeforeOp(nil)
 		for n := 1; n <= 2; n++ {
 			r.Wipe(n)
 			r.rejoin(n)
 		}
 		r.Await("three voters", func() bool { return len(r.Broker(3).Quorum().Members.Voters) == 3 })
-		time.Sleep(10 * time.Second)
-		r.write("a", 5, 15)
+		r.killAll()
+		store.BeforeOp(nil)
 		r.continueFrom(3, "1,2")
-		r.write("a", 15, 16)
-		r.expect("a", 16)
+		r.write("a", 10, 11)
+		r.expect("a", 11)
 	})
 }
 

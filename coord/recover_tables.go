@@ -18,6 +18,8 @@ const (
 	// ArchiveCheckTable lists, by PartitionID.String, the tiered partitions whose uploads
 	// the recovered metadata may have missed. A leader would assign their offsets again,
 	// so only an unclean election is held until tiered storage has deleted the item.
+	// Its value is the metadata version (i64) of the latest earlier recovery that the partition
+	// has come through, or 0. What the store got before that is either in the pointer or given up.
 	ArchiveCheckTable = "recovery.archives"
 )
 
@@ -43,13 +45,17 @@ func (i *Image) baseline(id wire.PartitionID) (b baseline, ok bool) {
 
 // noteRecovery fills the tables from the state before a recovery.
 func (d *draft) noteRecovery(lost []wire.NodeID) {
+	previous := wire.Append64(nil, int64(0))
+	for item := range d.Items(recoveriesTable, "") {
+		previous = item.Value
+	}
 	d.setItem(Op{Table: recoveriesTable, Key: fmt.Sprintf("%020d", d.version), Value: wire.Append64(nil, d.version)})
 	for t := range d.AllTopics() {
 		d.setItem(Op{Table: recoveredTopicsTable, Key: fmt.Sprintf("%d/%d", d.version, t.ID), Value: wire.Append32(nil, int32(len(t.States)))})
 		for n, p := range t.States {
 			key := t.partitionID(n).String()
-			if t.Config.Tiered {
-				d.setItem(Op{Table: ArchiveCheckTable, Key: key})
+			if _, pending := d.Get(ArchiveCheckTable, key); t.Config.Tiered && !pending {
+				d.setItem(Op{Table: ArchiveCheckTable, Key: key, Value: previous})
 			}
 			b := baseline{p.LeaderEpoch, without(with(with(p.ISR, p.ELR...), p.LastKnown...), lost...)}
 			if 0 < len(b.inSync) && len(b.inSync) < len(without(p.Replicas, lost...)) {

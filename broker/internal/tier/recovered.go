@@ -24,7 +24,7 @@ func (j *janitor) catchUp(image *coord.Image) (failure error) {
 	for item := range image.Items(coord.ArchiveCheckTable, "") {
 		var id wire.PartitionID
 		if _, err := fmt.Sscanf(item.Key, "%d-%d", &id.Topic, &id.Partition); err == nil && image.Partition(id) != nil {
-			op, err := j.tier.recoveredPointer(image, id)
+			op, err := j.tier.recoveredPointer(image, id, wire.Offset(wire.NewReader(item.Value).I64()))
 			if err != nil {
 				if failure = err; errors.Is(err, wire.ErrCorrupt) || errors.Is(err, objstore.ErrMissing) {
 					continue // it concerns only this partition
@@ -50,30 +50,34 @@ func (j *janitor) catchUp(image *coord.Image) (failure error) {
 }
 
 // recoveredPointer returns the write of the pointer from which a partition continues.
-func (t *Tier) recoveredPointer(image *coord.Image, id wire.PartitionID) (coord.Op, error) {
+// It follows no head from before the metadata version since.
+func (t *Tier) recoveredPointer(image *coord.Image, id wire.PartitionID, since wire.Offset) (coord.Op, error) {
 	op := Unchanged(image, id)
 	ptr, _ := lookup(image, id)
-	if ptr.adopted() { // the local log has other records at the store's later offsets, and would be discarded
-		op.Value = ptr.encode()
+	op.Value, op.Delete = ptr.encode(), op.Expect == coord.Absent // the first pointer is the leader's to write
+	if ptr.adopted() {                                            // the local log has other records at the store's later offsets, and would be discarded
 		return op, nil
 	}
 	ptr.topic = image.TopicByID(id.Topic).Name
 	newest, err := t.newestHead(ptr.topic, id)
 	if err == nil && newest.Key != "" {
-		ptr, err = t.laterPointer(ptr, newest)
+		var h head
+		switch h, err = t.getHead(newest); {
+		case err != nil:
+		case h.version >= since:
+			ptr, err = t.laterPointer(ptr, h)
+			op.Delete = false
+		case h.generation > ptr.generation: // as above, and the store must stay ahead; see checkHead
+			return op, nil
+		}
 	}
 	ptr.generation += generationGap
 	op.Value = ptr.encode()
-	op.Delete = op.Expect == coord.Absent && newest.Key == "" // the first pointer is the leader's to write
 	return op, err
 }
 
 // laterPointer returns a head's pointer, unless ptr follows it.
-func (t *Tier) laterPointer(ptr pointer, o objstore.Object) (pointer, error) {
-	h, err := t.getHead(o)
-	if err != nil {
-		return ptr, err
-	}
+func (t *Tier) laterPointer(ptr pointer, h head) (pointer, error) {
 	ptr.start = max(ptr.start, h.start)
 	if h.generation < ptr.generation {
 		// If the old quorum never committed ptr, its next leader deleted the manifest first.
