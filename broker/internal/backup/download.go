@@ -66,11 +66,14 @@ func (d *download) append(p *repl.Partition, data []byte) error {
 }
 
 func (d *download) written(n int, err error) {
-	if err != nil {
+	switch {
+	case wire.CodeOf(err) == wire.CodeNotEnoughReplicas:
+		d.end(waiting("write %v: %v; start or replace the brokers that are down, or cancel and restore with -r 1", d.part, err))
+	case err != nil:
 		d.end(waiting("write %v: %v", d.part, err))
-		return
+	default:
+		d.moved(n, d.next)
 	}
-	d.moved(n, d.next)
 }
 
 // batches returns what follows the end of the log. That is the same for every leader,

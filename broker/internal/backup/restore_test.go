@@ -103,3 +103,41 @@ func TestIDsOfDeletedTieredTopicsAreNotUsedTwice(t *testing.T) {
 		r.says(other.outcome(other.restoreAll("")), "empty data directories")
 	}, tierAt("file:///tier"))
 }
+
+// The lost brokers are still members, and get replicas of the restored topic.
+func TestRestoreAfterARecovery(t *testing.T) {
+	f := func(minISR string, wayOut func(*rig, client.BackupJob) client.BackupJob) {
+		withRig(t, 3, func(r *rig) {
+			if minISR != "" {
+				r.ok(r.c.Operator().AlterTopicDefaults(r.ctx, client.TopicChange{Set: []wire.Setting{{Key: "min.insync.replicas", Value: minISR}}}))
+			}
+			r.topic("t")
+			r.fill(0, 5)
+			r.backUp()
+			r.Kill(3)
+			r.recoverOnLast()
+			job := must(r.restoreAs("u"))
+			if wayOut != nil {
+				time.Sleep(10 * time.Second)
+				var resp wire.HealthResponse
+				r.ok(r.Call(3, &wire.HealthRequest{}, &resp))
+				r.says(fmt.Errorf("%v", resp.Findings), "restore with -r 1")
+				job = wayOut(r, job)
+			}
+			r.wait(job, nil)
+			r.want("u", 0, 5)
+		})
+	}
+	f("", nil)
+	f("2", func(r *rig, job client.BackupJob) client.BackupJob {
+		r.Wipe(1)
+		r.says(r.TryRestart(1), "start this broker again")
+		r.Restart(1)
+		return job
+	})
+	f("2", func(r *rig, job client.BackupJob) client.BackupJob {
+		r.ok(r.Cancel(r.ctx, job))
+		r.says(r.outcome(job, nil), "cancelled")
+		return must(r.Restore(r.ctx, r.url, client.BackupRestoreOptions{Topics: map[string]string{"t": "u"}, Replication: 1}))
+	})
+}
