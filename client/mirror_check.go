@@ -69,6 +69,16 @@ func (m Mirrors) PromoteTopics(ctx context.Context, name string, patterns []stri
 	return status, err
 }
 
+// AcceptGaps accepts the loss of records that a Kafka source deleted before they were copied.
+// The mirror's status gives the number with each gap. It fails if one has arisen or widened since.
+func (m Mirrors) AcceptGaps(ctx context.Context, name string, number int64) error {
+	req := &wire.AlterMirrorRequest{Request: newRequest(), Action: wire.MirrorAcceptGaps, Spec: wire.MirrorSpec{Name: name}, Gaps: number}
+	if err := m.c.administer(ctx, req, new(wire.AlterMirrorResponse)); err != nil {
+		return fmt.Errorf("mirror %.60q: %w", name, err)
+	}
+	return nil
+}
+
 func matchesTopic(patterns []string, topic string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
 		ok, _ := path.Match(pattern, topic) // a malformed one matches nothing

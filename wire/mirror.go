@@ -65,8 +65,8 @@ func (s MirrorState) String() string {
 // A MirrorAction is a change of a mirror.
 type MirrorAction uint8
 
-// The actions. The first three use the whole spec, the last two its name and topics,
-// and the others its name.
+// The actions. The first three use the whole spec, those that promote topics its name and
+// topics, and the others its name.
 const (
 	MirrorCreate    MirrorAction = iota
 	MirrorUpdate                 // replaces the spec, except for Access
@@ -78,6 +78,7 @@ const (
 	MirrorDelete
 	MirrorPromoteTopics // of a Kafka source; the other topics stay mirrored
 	MirrorForcePromoteTopics
+	MirrorAcceptGaps // of a Kafka source
 )
 
 // AlterMirrorRequest changes a mirror of the cluster that receives it. Promotion
@@ -86,6 +87,7 @@ type AlterMirrorRequest struct {
 	Request UUID // a repeat with the same id succeeds
 	Action  MirrorAction
 	Spec    MirrorSpec
+	Gaps    int64 // only for MirrorAcceptGaps: the number that the mirror's status gives with them
 }
 
 // AlterMirrorResponse is empty.
@@ -169,15 +171,21 @@ func (m *AlterMirrorRequest) AppendTo(dst []byte, v Version) []byte {
 	if dst = m.Spec.AppendTo(Append8(append(dst, m.Request[:]...), m.Action)); v >= 1 {
 		dst = m.Spec.appendKafka(dst)
 	}
+	if m.Action == MirrorAcceptGaps {
+		dst = Append64(dst, m.Gaps)
+	}
 	return dst
 }
 
 func (m *AlterMirrorRequest) Decode(r *Reader, v Version) {
-	if m.Request, m.Action = r.UUID(), MirrorAction(r.U8()); m.Action > MirrorForcePromoteTopics {
+	if m.Request, m.Action = r.UUID(), MirrorAction(r.U8()); m.Action > MirrorAcceptGaps {
 		r.Failf("mirror action %d", m.Action)
 	}
 	if m.Spec.Decode(r); v >= 1 {
 		m.Spec.decodeKafka(r)
+	}
+	if m.Gaps = 0; m.Action == MirrorAcceptGaps {
+		m.Gaps = r.I64()
 	}
 }
 

@@ -9,7 +9,7 @@ func mirrorMessages() []Message {
 	spec := MirrorSpec{"dr", []string{"a:7400"}, []string{"orders*"}, []string{"*"}, 1 << 20, Zstd, 3, true, MirrorAccess{"u", "p", true, "a", "ca", "cert", "key", ""}, false}
 	progress := []MirrorPartition{{"orders", PartitionID{4711, 3}, 1030, 40, 50, 1500, true, true, true, "why"}}
 	return []Message{
-		&AlterMirrorRequest{UUID{1}, MirrorUpdate, spec},
+		&AlterMirrorRequest{UUID{1}, MirrorUpdate, spec, 0},
 		&AlterMirrorResponse{},
 		&DescribeMirrorsRequest{"dr"},
 		&DescribeMirrorsResponse{[]MirrorStatus{{spec, MirrorFailed, 9, UUID{2}, true, "why", progress}}},

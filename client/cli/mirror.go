@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"time"
 
@@ -22,6 +23,7 @@ func Mirror(ctx context.Context, args []string, in io.Reader, out, notes io.Writ
 		{"alter", "change a mirror's source, topics, limit or credentials", mirrorAlter},
 		{"pause", "stop copying", mirrorPause},
 		{"resume", "continue copying", mirrorResume},
+		{"accept-gaps", "accept the loss of records that Kafka deleted before they were copied", mirrorAcceptGaps},
 		{"verify", "compare the copies with their source", mirrorVerify},
 		{"promote", "make the mirrored topics writable", mirrorPromote},
 		{"delete|rm", "remove a mirror and keep its topics", mirrorDelete},
@@ -189,9 +191,23 @@ func mirrorPause(ctx context.Context, args []string, _ io.Reader, out, _ io.Writ
 }
 
 func mirrorResume(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
-	f := newFlags("Usage: teralog mirror resume NAME [flags]\n\nContinues a paused or failed mirror. For one that is draining, it cancels the\npromotion and makes the source writable again. For one that is running, it accepts\nthe loss of records that Kafka deleted before they were copied.\n", out)
+	f := newFlags("Usage: teralog mirror resume NAME [flags]\n\nContinues a paused or failed mirror. For one that is draining, it cancels the\npromotion and makes the source writable again.\n", out)
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		return reportMirror(f, args[0], "resumed", c.ResumeMirror(ctx, args[0]))
+	})
+}
+
+func mirrorAcceptGaps(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags("Usage: teralog mirror accept-gaps NAME NUMBER [flags]\n\nAccepts the loss of records that Kafka deleted before they were copied. The gaps\nand their NUMBER are in `teralog mirror status`. It refuses if a gap has arisen\nor widened since.\n", out)
+	return f.run(ctx, args, 2, 2, func(c *client.Client, args []string) error {
+		number, err := strconv.ParseInt(args[1], 10, 64)
+		if err != nil {
+			return usageError("%q is not the number that `teralog mirror status` gives with the gaps", args[1])
+		}
+		if err := c.Operator().Mirrors().AcceptGaps(ctx, args[0], number); err != nil {
+			return err
+		}
+		return f.report(map[string]any{"name": args[0], "accepted": true}, "accepted the gaps of mirror %s", args[0])
 	})
 }
 

@@ -203,11 +203,11 @@ func checkACL(c *check, r *wire.CheckACLRequest) {
 
 func alterMirror(c *check, r *wire.AlterMirrorRequest) {
 	c.need(wire.OpAlter, cluster, "")
-	action := [...]string{"create", "alter", "alter", "pause", "resume", "promote", "force-promote", "delete", "promote", "force-promote"}[r.Action]
+	action := [...]string{"create", "alter", "alter", "pause", "resume", "promote", "force-promote", "delete", "promote", "force-promote", "accept-gaps"}[r.Action]
 	detail := fmt.Sprintf("mirror %.249q", r.Spec.Name)
 	if r.Action <= wire.MirrorSetAccess {
 		detail += fmt.Sprintf(" source %.500s topics %.500s", mirrorSource(r.Spec), fmt.Sprint(r.Spec.Topics))
-	} else if r.Action >= wire.MirrorPromoteTopics {
+	} else if r.Action == wire.MirrorPromoteTopics || r.Action == wire.MirrorForcePromoteTopics {
 		detail += fmt.Sprintf(" topics %.500s", fmt.Sprint(r.Spec.Topics))
 	}
 	if r.Spec.ACLs {

@@ -55,11 +55,11 @@ func (s *Service) Alter(req *wire.AlterMirrorRequest, submit Submit, done func(e
 			s.dropHolds(image, req.Spec.Name, submit, done)
 			return
 		}
-		rec, changed, err := altered(image, req)
-		if err == nil && acceptsGaps(image, req) {
-			finish := done
-			done = onSuccess(finish, func() { s.putAll(submit, dropGaps(image, rec.Name), finish) })
+		if req.Action == wire.MirrorAcceptGaps {
+			s.acceptGaps(image, req, submit, done)
+			return
 		}
+		rec, changed, err := altered(image, req)
 		if err != nil || !changed {
 			done(err)
 			return

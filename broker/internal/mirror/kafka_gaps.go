@@ -34,7 +34,7 @@ func (g gap) String() string {
 	if g.end == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the source deleted records within offsets %d to %d before they were copied; `teralog mirror resume` accepts that", g.from, g.end-1)
+	return fmt.Sprintf("the source deleted records within offsets %d to %d before they were copied", g.from, g.end-1)
 }
 
 // storeGap precedes the append of f's batches.
@@ -70,26 +70,52 @@ func firstGap(image *coord.Image, mirror string, only []string) string {
 		}
 		for item := range image.Items(gapsTable, topicPrefix(l.topic.ID)) {
 			_, partition := splitKey(item.Key)
-			return fmt.Sprintf("%s/%s: %v", l.topic.Name, partition, readGap(item))
+			return fmt.Sprintf("%s/%s: %v; see `teralog mirror status %s`", l.topic.Name, partition, readGap(item), mirror)
 		}
 	}
 	return ""
 }
 
-// showGaps makes gaps the errors of the partitions that have no other.
-func showGaps(image *coord.Image, partitions []wire.MirrorPartition) {
-	for i, p := range partitions {
-		if p.Error == "" {
-			partitions[i].Error = gapOf(image, p.ID).String()
+// showGaps adds the gaps to the errors of their partitions, with the command that accepts them.
+func showGaps(image *coord.Image, status *wire.MirrorStatus) {
+	name := status.Spec.Name
+	number := gapsNumber(dropGaps(image, name))
+	for i, p := range status.Partitions {
+		if g := gapOf(image, p.ID); g.end > 0 {
+			if p.Error != "" {
+				p.Error += "; "
+			}
+			status.Partitions[i].Error = fmt.Sprintf("%s%v; `teralog mirror accept-gaps %s %d` accepts this mirror's gaps", p.Error, g, name, number)
 		}
 	}
 }
 
-// acceptsGaps reports whether a request resumes a mirror that has no other reason to be resumed.
-func acceptsGaps(image *coord.Image, req *wire.AlterMirrorRequest) bool {
-	item, _ := image.Get(mirrorsTable, req.Spec.Name)
-	rec := readRecord(item)
-	return req.Action == wire.MirrorResume && !rec.hasFailed() && (rec.state == wire.MirrorRunning || rec.state == wire.MirrorResuming)
+// gapsNumber returns the newest version among the result of dropGaps. It rises whenever a gap
+// arises or widens.
+func gapsNumber(ops []coord.Op) (number int64) {
+	for _, op := range ops {
+		number = max(number, op.Expect)
+	}
+	return number
+}
+
+// acceptGaps forgets the gaps of a mirror, unless one is newer than the status that the operator saw.
+func (s *Service) acceptGaps(image *coord.Image, req *wire.AlterMirrorRequest, submit Submit, done func(error)) {
+	name := req.Spec.Name
+	ops := dropGaps(image, name)
+	item, exists := image.Get(mirrorsTable, name)
+	switch rec := readRecord(item); {
+	case !exists:
+		done(errUnknown(name))
+	case gapsNumber(ops) > req.Gaps:
+		done(invalid("a gap has arisen or widened since number %d; see `teralog mirror status %s`", req.Gaps, name))
+	default:
+		if rec.pulls() && !rec.hasFailed() && rec.failure != "" { // why a promotion was refused
+			rec.failure = ""
+			ops = append(ops, rec.op())
+		}
+		s.putAll(submit, ops, done)
+	}
 }
 
 // dropGaps returns the operations that forget the gaps of a mirror.

@@ -258,7 +258,7 @@ func TestKafkaFailureStopsOnePartition(t *testing.T) {
 				b.must(b.ResumeMirror(b.ctx, "dr"))
 				time.Sleep(3 * time.Second)
 				b.fails(b.findings(), "within offsets 2 to 2")
-				b.must(b.ResumeMirror(b.ctx, "dr"))
+				b.must(b.Operator().Mirrors().AcceptGaps(b.ctx, "dr", b.gapsNumber()))
 				b.settle("dr")
 			}
 		})
@@ -284,6 +284,7 @@ func TestKafkaRetentionOvertakesTheCopy(t *testing.T) {
 			value(a.Trim(a.ctx, "orders", 0, 3))(a)
 			b.must(b.ResumeMirror(b.ctx, "dr"))
 			time.Sleep(3 * time.Second)
+			b.must(b.ResumeMirror(b.ctx, "dr")) // as after a lost response
 			b.Kill(1)
 			b.Restart()
 			time.Sleep(time.Second)
@@ -293,12 +294,45 @@ func TestKafkaRetentionOvertakesTheCopy(t *testing.T) {
 			for _, report := range append(reports, refusal) {
 				b.fails(report, "orders/0: the source deleted records within offsets 1 to 2 before they were copied")
 			}
-			b.must(b.ResumeMirror(b.ctx, "dr"))
+			b.must(b.Operator().Mirrors().AcceptGaps(b.ctx, "dr", b.gapsNumber()))
 			b.settle("dr")
 			b.want("reports of an accepted gap", []any{b.differences(), strings.Contains(b.findings().Error(), "mirror")}, "[[] false]")
 			value(b.PromoteMirror(b.ctx, "dr", false))(b)
 		})
 	}
+}
+
+// gapsNumber reads the command that the status of the mirror "dr" suggests.
+func (s *site) gapsNumber() (number int64) {
+	_, rest, _ := strings.Cut(s.status("dr").Partitions[0].Error, "`teralog mirror accept-gaps dr ")
+	value(fmt.Sscanf(rest, "%d", &number))(s)
+	return number
+}
+
+func TestKafkaGapsAreAcceptedOnlyAsSeen(t *testing.T) {
+	fromKafka(t, 1, nil, func(a, b *site) {
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		overtake := func(before wire.Offset) int64 {
+			b.must(b.PauseMirror(b.ctx, "dr"))
+			time.Sleep(time.Second)
+			a.must(a.write("orders", "lost kept"))
+			value(a.Trim(a.ctx, "orders", 0, before))(a)
+			b.must(b.ResumeMirror(b.ctx, "dr"))
+			time.Sleep(3 * time.Second)
+			return b.gapsNumber()
+		}
+		accept := func(number int64) error { return b.Operator().Mirrors().AcceptGaps(b.ctx, "dr", number) }
+		seen, widened := overtake(1), overtake(3)
+		b.fails(accept(seen), "arisen or widened")
+		b.fails(b.findings(), "within offsets 0 to 2")
+		b.must(accept(widened))
+		b.must(accept(widened))
+		b.want("problem", b.status("dr").Problem(), "")
+		overtake(5)
+		b.fails(accept(widened), "arisen or widened")
+		b.fails(b.findings(), "within offsets 4 to 4")
+	})
 }
 
 func TestKafkaPromotionNeedsAStandstill(t *testing.T) {

@@ -59,7 +59,7 @@ func (s *Service) Describe(name string, done func(*wire.DescribeMirrorsResponse,
 		}
 		each(s, items, func(item coord.Item, done func(error)) {
 			s.gather(image, readRecord(item), func(status wire.MirrorStatus) {
-				showGaps(image, status.Partitions)
+				showGaps(image, &status)
 				resp.Mirrors = append(resp.Mirrors, status)
 				slices.SortFunc(resp.Mirrors, func(a, b wire.MirrorStatus) int { return cmp.Compare(a.Spec.Name, b.Spec.Name) })
 				done(nil)

@@ -247,8 +247,12 @@ func (w *kafkaMove) promote() {
 		}
 		c.Count("gap in a copy of Kafka")
 		w.gap = true
-		c.steerMirror(&wire.AlterMirrorRequest{Action: wire.MirrorResume, Spec: spec},
-			func(m *wire.MirrorStatus) bool { return !hasGap(m) }, func(*wire.MirrorStatus) { w.promote() })
+		accept := &wire.AlterMirrorRequest{Action: wire.MirrorAcceptGaps, Spec: spec}
+		c.steerMirror(accept, func(m *wire.MirrorStatus) bool {
+			_, command, _ := strings.Cut(m.Partitions[0].Error, "accept-gaps "+spec.Name)
+			fmt.Sscanf(command, "%d", &accept.Gaps) // for the next attempt
+			return !hasGap(m)
+		}, func(*wire.MirrorStatus) { w.promote() })
 	})
 }
 
