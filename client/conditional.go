@@ -30,7 +30,9 @@ func (e *ConflictError) Unwrap() error { return wire.CodeConflict }
 // *ConflictError. The records must be Pinned to one partition and fit one batch.
 //
 // It retries within the client's RequestTimeout, and a retry of an attempt that
-// succeeded is a success. It does not wait for records that the producer has
+// succeeded is a success. A conflict after an attempt with an unknown outcome may be
+// with that attempt's own records, so its error wraps ErrIndefinite and is no
+// *ConflictError. ProduceAt does not wait for records that the producer has
 // buffered. The producer must be idempotent.
 func (p *Producer) ProduceAt(ctx context.Context, expected wire.Offset, records ...Record) (Ack, error) {
 	if err := p.checkConditional(expected, records); err != nil {
@@ -43,8 +45,13 @@ func (p *Producer) ProduceAt(ctx context.Context, expected wire.Offset, records 
 	failure := &DeliveryError{Topic: ack.Topic, Partition: ack.Partition}
 	var result wire.ProduceResult
 	result, failure.Err = p.appendAt(ctx, expected, records, failure)
-	switch {
-	case wire.CodeOf(failure.Err) == wire.CodeConflict:
+	switch conflict := wire.CodeOf(failure.Err) == wire.CodeConflict; {
+	case conflict && failure.Indefinite:
+		// The leader may have forgotten the producer, or the earlier attempt may yet be
+		// committed. Callers take the code CONFLICT to mean that nothing was appended.
+		failure.Err = wire.Errorf(wire.CodeTimeout, "an attempt was not confirmed, and its retry found the partition ending at offset %d, not %d", result.Base, expected)
+		return ack, failure
+	case conflict:
 		return ack, &ConflictError{ack.Topic, ack.Partition, expected, result.Base}
 	case failure.Err != nil:
 		return ack, failure

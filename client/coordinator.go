@@ -108,6 +108,7 @@ type shardCall struct {
 	kind     wire.CoordinatorKind
 	shard    int32
 	longPoll time.Duration // how long the coordinator may hold the request
+	inDoubt  *bool         // unless nil, set once a failed attempt may have been carried out
 }
 
 func (s shardCall) byKey(ctx context.Context, key string, req, resp wire.Message) error {
@@ -132,6 +133,9 @@ func (s shardCall) do(ctx context.Context, req, resp wire.Message) error {
 			return nil
 		}
 		v, code := retry.Judge(err), wire.CodeOf(err)
+		if s.inDoubt != nil && !v.Definite {
+			*s.inDoubt = true
+		}
 		if !v.Again || errors.Is(err, ErrClosed) {
 			return err
 		}

@@ -79,6 +79,7 @@ type delayPlan struct {
 	target  wire.PartitionID
 	indexes []int
 	times   []wire.DelayTime
+	inDoubt bool // an attempt at its next batch may have been carried out
 }
 
 func (p *Producer) schedule(ctx context.Context, txn wire.TxnProducer, rs []DelayedRecord, ids []DelayID) error {
@@ -105,8 +106,8 @@ func (p *Producer) schedule(ctx context.Context, txn wire.TxnProducer, rs []Dela
 		})
 	}
 	senders.Wait()
-	for _, err := range errs {
-		if err != nil && retry.Judge(err).Again {
+	for i, err := range errs {
+		if err != nil && (plans[i].inDoubt || retry.Judge(err).Again) {
 			return fmt.Errorf("%w; %w", err, ErrIndefinite)
 		}
 	}
@@ -183,14 +184,15 @@ func (p *Producer) scheduleBatch(ctx context.Context, txn wire.TxnProducer, plan
 	req := wire.ScheduleRequest{Session: p.c.delaySessions.take(), Txn: txn, Times: plan.times[:n], Batch: buf.B}
 	defer p.c.delaySessions.put(req.Session)
 	var resp wire.ScheduleResponse
-	if err := p.c.askCoordinator(ctx, wire.DelayCoordinator, plan.target.String(), &req, &resp); err != nil {
+	call := shardCall{c: p.c, conns: p.c.conns, kind: wire.DelayCoordinator, inDoubt: &plan.inDoubt}
+	if err := call.byKey(ctx, plan.target.String(), &req, &resp); err != nil {
 		p.delayTopics.Delete(name)
 		return fmt.Errorf("schedule for %s/%d: %w", name, plan.target.Partition, err)
 	}
 	for k, i := range plan.indexes[:n] {
 		ids[i] = DelayID{Target: plan.target, Due: plan.times[k].Due(resp.Now), Serial: resp.First + int64(k)}
 	}
-	plan.indexes, plan.times = plan.indexes[n:], plan.times[n:]
+	plan.indexes, plan.times, plan.inDoubt = plan.indexes[n:], plan.times[n:], false
 	return nil
 }
 

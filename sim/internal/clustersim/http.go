@@ -197,7 +197,7 @@ func (w *httpScripts) append(s *appendScript) {
 			w.learn(fact{id, at, resp.Results[0].Epoch})
 			s.end = at + wire.Offset(id.records())
 			return
-		case code == wire.CodeConflict: // client.ProduceAt reports it as definite, whatever came before
+		case code == wire.CodeConflict: // also after a doubt, unlike in client.ProduceAt: a retry must be recognized here
 			w.c.Count("HTTP append in conflict")
 			w.refused[id], s.end = true, resp.Results[0].Base
 		case !code.Retriable():
