@@ -56,7 +56,7 @@ func (m *Storage) Health(r *health.Report) {
 			r.Warning("disk_slow", fmt.Sprintf("a flush in %s takes longer than flush-slow", d.Path()), fmt.Sprintf("teralog node drain %d", r.Node))
 		}
 	}
-	for _, p := range m.Node.Offline() {
+	for _, p := range append(m.Node.OfflineInternal(), m.Node.Offline()...) {
 		name := fmt.Sprintf("%s/%d", p.Topic, p.Partition)
 		r.Problem("replica_offline", fmt.Sprintf("the replica of %s is out of service: %s", name, p.Why), "teralog partition describe "+health.Quote(name))
 	}

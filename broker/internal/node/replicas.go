@@ -100,8 +100,15 @@ type OfflineReplica struct {
 }
 
 // Offline lists the offline replicas of users' topics.
-func (n *Node) Offline() (all []OfflineReplica) {
-	for _, t := range n.Image().Topics() {
+func (n *Node) Offline() []OfflineReplica { return n.offline(n.Image().Topics()) }
+
+// OfflineInternal lists the offline replicas of internal topics.
+func (n *Node) OfflineInternal() []OfflineReplica {
+	return n.offline(slices.DeleteFunc(slices.Collect(n.Image().AllTopics()), func(t *coord.Topic) bool { return !t.Internal() }))
+}
+
+func (n *Node) offline(topics []*coord.Topic) (all []OfflineReplica) {
+	for _, t := range topics {
 		for i, state := range t.States {
 			if !state.HasReplica(n.config.ID) {
 				continue
