@@ -101,8 +101,8 @@ func TestMisplacedLogIsNeitherDeletedNorReplaced(t *testing.T) {
 	}
 }
 
-func TestOnlyShortagesAreRetried(t *testing.T) {
-	for cause, want := range map[error]wire.Code{syscall.EMFILE: wire.CodeOK, syscall.EACCES: wire.CodeOffline} {
+func TestOnlyCurableFailuresAreRetried(t *testing.T) {
+	for cause, want := range map[error]wire.Code{syscall.EMFILE: wire.CodeOK, syscall.EACCES: wire.CodeOK, syscall.EIO: wire.CodeOffline} {
 		h := nodetest.New(t)
 		h.Reconciler.MayOpen = func() error { return cause }
 		h.Create("t")

@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"errors"
+	"io/fs"
 	"slices"
 
 	"github.com/teralog/teralog/coord"
@@ -8,8 +10,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// sweep does the periodic work: it retries replicas that lacked disk space or
-// descriptors, and tells the controller which deleted topics are gone from here.
+// sweep does the periodic work: it retries replicas that lacked disk space, descriptors
+// or permission, and tells the controller which deleted topics are gone from here.
 func (r *Reconciler) sweep() {
 	now := r.Now().Mono
 	if now < r.nextSweep || r.phase != serving && r.phase != unregistered {
@@ -20,7 +22,7 @@ func (r *Reconciler) sweep() {
 	for id, rep := range r.replicas {
 		if !rep.busy && rep.broken() {
 			r.dirty[id], rep.resigned = true, false
-			if storage.Shortage(rep.err) {
+			if curable(rep.err) {
 				rep.err = nil
 			} else if rep.p != nil && rep.p.Interrupted() {
 				interrupted[id] = rep
@@ -45,6 +47,12 @@ func (r *Reconciler) sweep() {
 		}
 		r.post(func() { r.confirmDeleted(gone) })
 	}, nil)
+}
+
+// curable reports whether a failure to open a log may pass while the broker runs, and
+// says nothing against the disk.
+func curable(err error) bool {
+	return storage.Shortage(err) || errors.Is(err, fs.ErrPermission) && !errors.Is(err, storage.ErrBroken)
 }
 
 // mayConfirm reports whether the controller is waiting for this broker to
