@@ -33,6 +33,8 @@ type leader struct {
 	trims   pending.Trims // empty unless leading
 	drain   drain         // ends with the leader epoch
 	unfitIn *Assignment   // under which LeaderUnfit was last reported
+
+	handOvers handOvers // because of an unreadable segment; outlasts the leader epoch
 }
 
 // reset begins a leader epoch with t, or ends one with the zero Tracker.

@@ -2,6 +2,7 @@ package repl
 
 import (
 	"slices"
+	"time"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/fetch"
@@ -12,9 +13,9 @@ import (
 // Resolve implements fetch.Leader: it decides what a follower does when the leader
 // cannot send the records it needs. Any goroutine may call it.
 func (l *leader) Resolve(m fetch.Miss, res *wire.ReplicaResult, done func()) {
-	posted := l.log.editor.WithLog(func(_ mem.Now, offline error) {
+	posted := l.log.editor.WithLog(func(now mem.Now, offline error) {
 		if offline == nil && l.role.leadsIn(m.Epoch) {
-			l.completeResult(m, res)
+			l.completeResult(m, res, now)
 		}
 		l.set.rt.Spawn(done)
 	})
@@ -23,7 +24,7 @@ func (l *leader) Resolve(m fetch.Miss, res *wire.ReplicaResult, done func()) {
 	}
 }
 
-func (l *leader) completeResult(m fetch.Miss, res *wire.ReplicaResult) {
+func (l *leader) completeResult(m fetch.Miss, res *wire.ReplicaResult, now mem.Now) {
 	switch m.Code {
 	case wire.CodeOutOfRange:
 		res.Code, res.State = m.Code, l.log.storage.ProducersBefore(res.Offset)
@@ -32,10 +33,35 @@ func (l *leader) completeResult(m fetch.Miss, res *wire.ReplicaResult) {
 			res.Code, res.Epoch, res.Offset = m.Code, epoch, to
 		}
 	default:
-		if err := l.log.view().Unreadable(); err != nil && len(l.role.current.ISR) > 1 {
+		if err := l.log.view().Unreadable(); err != nil && len(l.role.current.ISR) > 1 && l.handOvers.allow(now.Mono) {
 			l.reportUnfit(err)
 		}
 	}
+}
+
+const (
+	minHandOverPause = 10 * time.Second
+	maxHandOverPause = 160 * time.Second
+)
+
+// handOvers spaces out a replica's requests for another leader. One with an unreadable
+// segment rejoins the ISR at once, and a successor with the same fault hands back.
+type handOvers struct {
+	last, pause time.Duration // the last request, and the least time until the next
+}
+
+// allow reports whether a request may be made now, and counts it. The pause doubles
+// with each one, and starts again after twice its maximum without any.
+func (h *handOvers) allow(now time.Duration) bool {
+	since := now - h.last
+	if since < h.pause {
+		return false
+	}
+	if since > 2*maxHandOverPause {
+		h.pause = 0
+	}
+	h.last, h.pause = now, min(max(2*h.pause, minHandOverPause), maxHandOverPause)
+	return true
 }
 
 // skippable returns how far a follower at offset from, which is damaged on this

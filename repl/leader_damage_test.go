@@ -1,0 +1,26 @@
+package repl
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+func TestHandOverPauses(t *testing.T) {
+	var h handOvers
+	f := func(from, to int, want ...int) {
+		t.Helper()
+		var got []int
+		for second := from; second < to; second++ {
+			if h.allow(time.Duration(second) * time.Second) {
+				got = append(got, second)
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Fatalf("handovers at %v, want %v", got, want)
+		}
+	}
+
+	f(0, 500, 0, 10, 30, 70, 150, 310, 470)
+	f(1000, 1020, 1000, 1010) // a later fault starts again
+}
