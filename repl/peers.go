@@ -60,6 +60,12 @@ func (s *Set) source(id wire.PartitionID) *fetch.Source {
 	return nil
 }
 
+// FetchedBy reports whether node is fetching a partition from this node in the given
+// leader epoch. The partition need not be open here.
+func (s *Set) FetchedBy(id wire.PartitionID, node wire.NodeID, epoch wire.Epoch) bool {
+	return s.fetchServer.FetchedBy(id, node, epoch)
+}
+
 // SetCatchUpRate limits the bytes per second that this node fetches for replicas
 // outside the ISR and for repair; 0 removes the limit. It takes effect with the
 // next request.

@@ -137,8 +137,12 @@ func (r *Reconciler) reportReplicas() {
 			if end, ok := r.logEnd(id, rep); ok {
 				ends = append(ends, end)
 			}
-		case rep.unfit || rep.broken() && state.InSync(r.self) && (len(state.ISR) > 1 || len(state.ELR) > 0 && !rep.resigned):
+		case rep.unfit || rep.broken() && state.InSync(r.self) && len(state.ISR) > 1:
 			leave = append(leave, id)
+		case rep.broken() && state.InSync(r.self) && len(state.ELR) > 0:
+			if !rep.gaveWay || !rep.resigned && r.hasSuccessor(id, state) {
+				leave = append(leave, id)
+			}
 		default:
 			delete(r.reporting, id)
 		}
@@ -150,14 +154,22 @@ func (r *Reconciler) reportReplicas() {
 	}
 }
 
-// leaveISR asks to take replicas out of their ISRs. The last member asks once per
-// sweep: its successor may be broken too, and would hand leadership straight back.
+// hasSuccessor reports whether an eligible replica fetches from this leader, which
+// shows that its log is open.
+func (r *Reconciler) hasSuccessor(id wire.PartitionID, state *coord.Partition) bool {
+	return slices.ContainsFunc(state.ELR, func(n wire.NodeID) bool { return r.Set.FetchedBy(id, n, state.LeaderEpoch) })
+}
+
+// leaveISR asks to take replicas out of their ISRs. The successor of the last member
+// may be broken too, and would hand leadership straight back. So that member asks
+// again only if it has a working successor, and at most once per sweep.
 func (r *Reconciler) leaveISR(ids []wire.PartitionID) {
 	before := r.image
 	r.send(&r.senders.replicas, coord.LeaveISR{Node: r.self, Epoch: r.Epoch(), Partitions: ids}, func(err error) {
 		for _, id := range ids {
 			if rep := r.replicas[id]; rep != nil && err == nil {
 				rep.unfit, rep.resigned = false, rep.broken() && len(before.Partition(id).ISR) == 1
+				rep.gaveWay = rep.gaveWay || rep.resigned
 			}
 		}
 	})

@@ -24,6 +24,7 @@ type replica struct {
 	ledEpoch wire.Epoch
 	unfit    bool // it leads, and asks to be relieved
 	resigned bool // since the last sweep it has asked to leave an ISR of one
+	gaveWay  bool // it has asked that since its log was last open
 
 	interrupted bool // closed after a shortage, which the controller has yet to learn
 }
@@ -95,7 +96,7 @@ func replaceable(err error) bool {
 func (r *Reconciler) opened(rep *replica, err error) {
 	rep.p, rep.err, rep.assigned = nil, err, nil
 	if err == nil {
-		rep.p = r.Set.Replica(rep.id)
+		rep.p, rep.gaveWay = r.Set.Replica(rep.id), false
 	}
 	r.setFailure(rep.id, err)
 	r.Opened(rep.topic.Name, rep.id, rep.p, err)

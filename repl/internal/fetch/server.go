@@ -50,6 +50,14 @@ func (s *Server) BytesOut() int64 { return s.bytesOut.Load() }
 // Sessions returns the number of open sessions.
 func (s *Server) Sessions() int { return len(*s.sessions.Load()) }
 
+// FetchedBy reports whether a session of node has a position in that leader epoch.
+func (s *Server) FetchedBy(id wire.PartitionID, node wire.NodeID, epoch wire.Epoch) bool {
+	return slices.ContainsFunc([]Lane{LaneSync, LaneCatchUp}, func(lane Lane) bool {
+		ses := (*s.sessions.Load())[route{node, lane}]
+		return ses != nil && ses.fetches(id, epoch)
+	})
+}
+
 // A request is the reusable state of one Serve call.
 type request struct {
 	wire.ReplicaFetchRequest

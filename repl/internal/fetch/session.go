@@ -100,6 +100,13 @@ func (s *session) record(at wire.ReplicaPosition) *Source {
 	return src
 }
 
+func (s *session) fetches(id wire.PartitionID, epoch wire.Epoch) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f := s.feeds[id]
+	return f != nil && f.at.LeaderEpoch == epoch
+}
+
 // rebind connects the feed of a partition that was opened or dropped.
 func (s *session) rebind(id wire.PartitionID) {
 	s.mu.Lock()
