@@ -100,7 +100,9 @@ func (c *cluster) mayDamage(n *node) bool {
 	return true
 }
 
-func (c *cluster) mayCutPower(n *node) bool { return c.blackouts || c.mayDamage(n) }
+// mayCutPower spares a broker that has yet to find an active segment missing. After a
+// reboot it could not; see "Trust after a restart" in docs/replication.md.
+func (c *cluster) mayCutPower(n *node) bool { return c.blackouts || !n.lostNewest && c.mayDamage(n) }
 
 // votersIntact reports whether every broker counts the voters by the disks they have now.
 func (c *cluster) votersIntact() bool {
