@@ -33,6 +33,7 @@ func (f *flags) parse(args []string, out io.Writer) error {
 	if f.Lookup("o") != nil && f.Lookup("output") == nil {
 		wire.AliasFlag(f.FlagSet, "o", "output")
 	}
+	f.VisitAll(func(g *flag.Flag) { g.DefValue = g.Value.String() }) // a workload may have changed a shared default
 	switch rest, err := wire.ParseFlags(f.FlagSet, args); {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprintf(out, "%s\nFlags:\n", f.help)

@@ -26,6 +26,7 @@ consumer reads it, it moves to other brokers, and it moves under a throttle.
 func benchMove(ctx context.Context, args []string, start Start, _ io.Reader, out, _ io.Writer) error {
 	l, f := clusterLoad("move", moveHelp, 1)
 	l.nodes, l.replicas = 2, 1
+	f.Lookup("replicas").Usage = "replicas of each partition"
 	size := f.String("bytes", "1GiB", "size of the topic")
 	return l.score(ctx, f, args, out, func() (scores []score, err error) {
 		bytes, err := wire.ParseSize(*size)
