@@ -80,7 +80,8 @@ var Rare = []string{
 // A cluster is the run of one seed.
 type cluster struct {
 	*world.World
-	nodes  []*node // node n is nodes[n-1]
+	nodes  []*node    // node n is nodes[n-1]
+	sites  []*cluster // the others in its world
 	voters int
 	net    network
 	image  *coord.Image // the newest that any broker has applied
@@ -163,9 +164,11 @@ func (c *cluster) play(script func()) (r world.Report) {
 			c.Violate("panic: %v\n%s", v, debug.Stack())
 		}
 		r = c.Report()
-		for _, n := range c.nodes {
-			if n.process != nil {
-				n.process.end()
+		for _, site := range append(c.sites, c) {
+			for _, n := range site.nodes {
+				if n.process != nil {
+					n.process.end()
+				}
 			}
 		}
 	}()

@@ -4,6 +4,8 @@ import (
 	"flag"
 	"fmt"
 	"testing"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 var kafkaMoveSeeds = flag.Uint64("kafka-move-seeds", 1, "how many seeds TestKafkaMove runs")
@@ -16,8 +18,13 @@ func TestKafkaMove(t *testing.T) {
 			if r.Violation != "" {
 				t.Errorf("%s\n%s", r.Violation, r.Last)
 			}
-			if seed%16 == 0 && !testing.Short() && runKafkaMove(seed, nil).Hash != r.Hash {
-				t.Error("the seed gives two different runs")
+			if seed%16 == 0 && !testing.Short() {
+				// The bubble fails if a coroutine is left, which would keep the whole run in memory.
+				testenv.Bubble(t, func(t *testing.T) {
+					if runKafkaMove(seed, nil).Hash != r.Hash {
+						t.Error("the seed gives two different runs")
+					}
+				})
 			}
 			for _, what := range []string{"Kafka promotion refused", "Kafka source promoted under faults", "gap in a copy of Kafka"} {
 				seen[what] += min(int(r.Seen[what]), 1)

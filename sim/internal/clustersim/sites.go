@@ -16,7 +16,7 @@ import (
 // client ports.
 func (c *cluster) newSite() *cluster {
 	other := newCluster(c.Seed, nil)
-	other.World, other.voters = c.World, 3
+	other.World, other.voters, c.sites = c.World, 3, append(c.sites, other)
 	other.configure = append(other.configure, func(config *broker.Config, env *broker.Env) {
 		env.Log = c.Logger("other site's " + config.Listen + " ")
 	})
