@@ -208,3 +208,21 @@ func FuzzSyntax(f *testing.F) {
 		}
 	})
 }
+
+func TestOnlyAnOutageIsRetried(t *testing.T) {
+	f := func(want wire.Code, codes ...wire.Code) {
+		t.Helper()
+		var p problems
+		for i, code := range codes {
+			p.note(i+1, code)
+		}
+		if got := wire.CodeOf(p.asError("f")); got != want {
+			t.Errorf("%v: %v, want %v", codes, got, want)
+		}
+	}
+	f(wire.CodeOffline, wire.CodeOffline)
+	f(wire.CodeOffline, wire.CodeUnknownTopic, wire.CodeOffline) // a delay topic lacks its target
+	f(wire.CodeOffline, append(slices.Repeat([]wire.Code{wire.CodeUnknownTopic}, maxReported), wire.CodeOffline)...)
+	f(wire.CodeDenied, wire.CodeDenied, wire.CodeOffline)
+	f(wire.CodeInvalidRequest, wire.CodeQuota, wire.CodeUnknownTopic)
+}

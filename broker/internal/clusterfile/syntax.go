@@ -54,23 +54,30 @@ func (p *problems) note(line int, err error) (ok bool) {
 
 const maxReported = 10
 
-// asError lists the first problems by line. The code is never one that clients retry.
+// asError lists the first problems by line. Clients retry the error only while no broker
+// can take new partitions, as during a failover. That can also cause the other problems.
 func (p problems) asError(file string) error {
 	if len(p) == 0 {
 		return nil
 	}
 	slices.SortStableFunc(p, func(a, b problem) int { return a.line - b.line })
-	code, lines := wire.CodeInvalidRequest, []string{}
+	var lines []string
 	for _, one := range p[:min(len(p), maxReported)] {
-		if errors.Is(one.err, wire.CodeDenied) {
-			code = wire.CodeDenied
-		}
 		lines = append(lines, one.describe(file))
 	}
 	if len(p) > maxReported {
 		lines = append(lines, fmt.Sprintf("and %d more", len(p)-maxReported))
 	}
-	return wire.Errorf(code, "%s", strings.Join(lines, "\n"))
+	return wire.Errorf(p.code(), "%s", strings.Join(lines, "\n"))
+}
+
+func (p problems) code() wire.Code {
+	for _, code := range []wire.Code{wire.CodeDenied, wire.CodeOffline} {
+		if slices.ContainsFunc(p, func(one problem) bool { return errors.Is(one.err, code) }) {
+			return code
+		}
+	}
+	return wire.CodeInvalidRequest
 }
 
 func (p problem) describe(file string) string {
