@@ -116,7 +116,7 @@ type cluster struct {
 	committed map[wire.PartitionID]commit
 	dropped   map[replicaID]wire.UUID // the directory that a moved replica has left
 	misplaced map[replicaID]bool      // it was then moved back, into another directory
-	relocated []replicaID             // moved between the directories of their broker
+	relocated []replicaID             // had a move between their broker's directories
 	steps     []broker.Step           // scratch
 }
 

@@ -72,9 +72,9 @@ type replicaID struct {
 
 func (c *cluster) noteMoves(id wire.PartitionID, old, p *coord.Partition) {
 	for i, n := range old.Replicas {
-		if dir, ok := p.Dir(n); !ok {
+		if !p.HasReplica(n) {
 			c.dropped[replicaID{id, n}] = old.Dirs[i]
-		} else if dir != old.Dirs[i] && dir == old.NextDir(n) {
+		} else if next := old.NextDir(n); next != (wire.UUID{}) && next != p.NextDir(n) { // completed or cancelled
 			c.relocated = append(c.relocated, replicaID{id, n})
 		}
 	}
@@ -89,7 +89,7 @@ func (c *cluster) noteMoves(id wire.PartitionID, old, p *coord.Partition) {
 // mayOrphan reports whether a replica was moved off a broker and back into another
 // directory. A broker that was down meanwhile cannot tell that the folder it finds
 // was given up, and must keep it. After an election with loss, it also keeps the
-// source of a move between its directories.
+// unused copy of a move between its directories.
 func (c *cluster) mayOrphan(n wire.NodeID, folder string) bool {
 	for r := range c.misplaced {
 		if r.node == n && strings.Contains(folder, "."+r.String()) {
