@@ -17,6 +17,7 @@ const (
 	Level1 Level = 1 // one replica for each partition; brokers do not register
 	Level2 Level = 2 // replication and everything built on it
 	Level3 Level = 3 // brokers act on partial failures
+	Level4 Level = 4 // protection against wrong clocks, copied disks and superseded clusters
 
 	MaxLevel Level = build.MaxLevel
 )

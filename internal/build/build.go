@@ -9,7 +9,7 @@ import (
 )
 
 // MaxLevel is the highest feature level that this build supports. It supports all from 1.
-const MaxLevel = 3
+const MaxLevel = 4
 
 const module = "github.com/teralog/teralog"
 

@@ -26,7 +26,7 @@ const headerSize = 16
 
 // MaxLevel is the newest feature level. A directory's level is the version of
 // its identity file.
-const MaxLevel = 3
+const MaxLevel = 4
 
 // The files of a data directory. 64 MiB holds about 600,000 recovery points.
 var (
