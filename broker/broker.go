@@ -43,6 +43,7 @@ type Broker struct {
 // New opens the data directories, recovers everything in them and makes the
 // files agree with the metadata. Nothing is served before Run or Turn.
 func New(c Config, e Env) (*Broker, error) {
+	e.useClusterTime()
 	b := &Broker{config: c, env: e, log: e.Log, events: events.Recorder{Now: e.Now}, work: work.NewSet(e.Now, e.Log)}
 	if e.Manual {
 		b.events.Inline = e.Log
@@ -74,7 +75,7 @@ func New(c Config, e Env) (*Broker, error) {
 func (b *Broker) nodeEnv() node.Env {
 	e := &b.env
 	ne := node.Env{
-		FS: e.FS, Boot: e.Boot, NewID: e.NewID, Now: e.Now, Clock: e.Clock, Log: e.Log, Events: &b.events,
+		FS: e.FS, Boot: e.Boot, NewID: e.NewID, Now: e.Now, Clock: e.Clock, Time: e.clusterTime, Log: e.Log, Events: &b.events,
 		Listen: e.Listen, Dial: e.Dial, Stop: e.Stop, Manual: e.Manual, Yield: b.yield, Probe: e.Probe, QuickElections: e.faults != nil,
 	}
 	if e.Connect != nil {

@@ -154,7 +154,7 @@ func DefaultConfig() Config {
 
 // Check returns an error if settings that are each right do not fit together.
 func (c *Config) Check() error {
-	if _, err := c.tierStore(nil); err != nil {
+	if _, err := c.tierStore(nil, nil); err != nil {
 		return err
 	}
 	if err := c.checkBackups(); err != nil {

@@ -8,6 +8,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/clustertime"
 	"github.com/teralog/teralog/broker/internal/host"
 	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/broker/internal/mirror"
@@ -65,6 +66,10 @@ type Env struct {
 
 	faults    fault.Host         // nil: no fault can be injected
 	simulator blocking.Simulator // nil: a manual broker neither serves nor mirrors Kafka
+
+	// Set by useClusterTime:
+	clusterTime  *clustertime.Clock
+	machineClock *mem.Clock
 }
 
 // A PeerConn is a connection to another broker, with the contract of *wire.Conn.

@@ -42,6 +42,7 @@ func (b *Broker) openServices() error {
 		b.faultService,
 		b.coordinatorService,
 		b.isolationService,
+		b.clockService,
 		b.adminService,
 		b.overridesService,
 		b.healService,

@@ -29,6 +29,7 @@ func (c *Config) checkBackups() error {
 // backupService takes and restores backups.
 func (b *Broker) backupService() (service, error) {
 	c, store := &b.config, b.config.backupStore()
+	store.Now = b.env.Now
 	if store.FS = b.env.TierFS; store.FS == nil {
 		store.FS = b.env.FS
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/purge"
 	"github.com/teralog/teralog/broker/internal/tier"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -51,11 +52,12 @@ func (b *Broker) purgeService() (service, error) {
 func (c *Config) purgeInterval() time.Duration { return c.PurgeWithin / 2 }
 
 // tierStore returns the configured object store, or nil, without accessing it.
-func (c *Config) tierStore(fs storage.FS) (objstore.Store, error) {
+func (c *Config) tierStore(fs storage.FS, now func() mem.Now) (objstore.Store, error) {
 	if c.TierURL == "" && c.TierEndpoint == "" {
 		return nil, nil
 	}
-	return objstore.Open(objstore.Config{URL: c.TierURL, Endpoint: c.TierEndpoint, Region: c.TierRegion, Addressing: c.TierAddressing, Credentials: c.TierCredentials, FS: fs})
+	return objstore.Open(objstore.Config{URL: c.TierURL, Endpoint: c.TierEndpoint, Region: c.TierRegion, Addressing: c.TierAddressing,
+		Credentials: c.TierCredentials, FS: fs, Now: now})
 }
 
 // tierService runs also without a store, so that remote records are reported as
@@ -65,7 +67,7 @@ func (b *Broker) tierService() (service, error) {
 	if fs == nil {
 		fs = b.env.FS
 	}
-	store, err := b.config.tierStore(fs)
+	store, err := b.config.tierStore(fs, b.env.Now)
 	if err != nil {
 		return service{}, err
 	}

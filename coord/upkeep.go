@@ -118,7 +118,8 @@ func (x *transition) evacuate(t *Topic) {
 // whether there was one.
 func (u *upkeep) tendTopic(d *decision, t *Topic) bool {
 	if t.Trashed() {
-		left := time.Duration(t.PurgeAt-d.now.Wall) * time.Millisecond
+		period := t.Config.TrashPeriod
+		left := period - time.Duration(d.now.Age(t.PurgeAt-period.Milliseconds()))*time.Millisecond
 		if left <= 0 {
 			d.emit(topicDeleted{t.ID})
 			return true

@@ -8,8 +8,11 @@ type Now struct {
 	// back and never jumps: deadlines, ages, sessions and rates go by it.
 	Mono time.Duration
 	// Wall is the stamp clock in milliseconds since the Unix epoch: what
-	// records are stamped with and retention goes by.
+	// records are stamped with.
 	Wall int64
+	// Gaps lists the spans of Wall in which nothing has aged, ascending and disjoint.
+	// The list is immutable. It is nil if the source of the time keeps no record of them.
+	Gaps *[]Gap
 }
 
 const (

@@ -12,7 +12,8 @@ import (
 //
 // All methods may be called from any goroutine.
 type Clock struct {
-	start time.Time
+	start  time.Time
+	source func() Now // if set, it replaces all other fields
 
 	// The wall time changes once a millisecond, so readers share it without a lock.
 	wall      atomic.Int64
@@ -32,9 +33,15 @@ func NewClock() *Clock {
 	return c
 }
 
+// ClockOf returns a clock that reads now, which must be safe for concurrent use.
+func ClockOf(now func() Now) *Clock { return &Clock{source: now} }
+
 // Now reads the clocks. Later calls never return an earlier Mono, nor an
 // earlier Wall unless the clock steps.
 func (c *Clock) Now() Now {
+	if c.source != nil {
+		return c.source()
+	}
 	mono := time.Since(c.start)
 	switch stale := mono - time.Duration(c.wallUntil.Load()); {
 	case stale < 0:

@@ -28,7 +28,7 @@ type CompactOptions struct {
 func (v *View) CompactableEnd(minLag time.Duration, now mem.Now) wire.Offset {
 	for _, s := range v.sealed {
 		last := piece{last: s.final.MaxAppend(), aged: s.aged}.age(now.Wall)
-		if minLag > 0 && last > now.Wall-minLag.Milliseconds() {
+		if minLag > 0 && last > now.Cutoff(minLag) {
 			return s.base
 		}
 	}
@@ -53,7 +53,7 @@ func (l *Log) PlanCompaction(o CompactOptions, now mem.Now) *Compaction {
 	// Only records that neither a failover nor a power cut can take back may
 	// supersede others.
 	to := min(o.Stable, l.point.SegmentBase, v.CompactableEnd(o.MinLag, now))
-	expired := now.Wall - o.TombstoneRetention.Milliseconds()
+	expired := now.Cutoff(o.TombstoneRetention)
 	horizon := min(l.cleaned.endAt(expired), o.CleanedByAll)
 	if mem.Mutant("tombstone dropped early") {
 		horizon = l.cleaned.end()
@@ -62,7 +62,7 @@ func (l *Log) PlanCompaction(o CompactOptions, now mem.Now) *Compaction {
 		return nil
 	}
 	f := &recordFilter{view: v, from: from, to: from, horizon: horizon, markerHorizon: horizon,
-		expiring: math.MaxInt64, producers: l.producers.Retained(now.Wall), decoder: wire.Decoder{MaxRecords: maxRelative}}
+		expiring: math.MaxInt64, producers: l.producers.Retained(now), decoder: wire.Decoder{MaxRecords: maxRelative}}
 	if len(l.snapshots) > 0 { // replay from a snapshot must find the end of its open transactions
 		f.markerHorizon = min(horizon, l.snapshots[0])
 	}

@@ -279,3 +279,7 @@ func (d *Dir) changedPoints(ps []Point) (next map[wire.PartitionID]statefile.Poi
 	}
 	return next, d.gone
 }
+
+// LastAppendTime returns the newest append time among the recovery points that the
+// directory held when it was opened, in Unix milliseconds, or 0.
+func (d *Dir) LastAppendTime() int64 { return d.alive }

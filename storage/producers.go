@@ -74,7 +74,7 @@ type ProducerStatus struct {
 
 // List describes the producers that have not expired.
 func (p *Producers) List(now mem.Now) (all []ProducerStatus) {
-	for _, s := range p.state().List(now.Wall) {
+	for _, s := range p.state().List(now) {
 		all = append(all, ProducerStatus(s))
 	}
 	return all

@@ -29,14 +29,14 @@ func (p piece) age(now int64) int64 {
 // the rest still has maxBytes, or while their last append is maxAge old, and
 // only whole ones below bound. active is the size of the segment that stays.
 // A zero limit is none.
-func expired(sealed []piece, active int64, now int64, bound wire.Offset, maxBytes int64, maxAge time.Duration) int {
+func expired(sealed []piece, active int64, now mem.Now, bound wire.Offset, maxBytes int64, maxAge time.Duration) int {
 	total := active
 	for _, p := range sealed {
 		total += p.bytes
 	}
 	n := 0
 	for _, p := range sealed {
-		old := maxAge > 0 && now-p.age(now) >= maxAge.Milliseconds()
+		old := maxAge > 0 && now.Age(p.age(now.Wall)) >= maxAge.Milliseconds()
 		big := maxBytes > 0 && total-p.bytes >= maxBytes
 		if p.end > bound || !old && !big {
 			break
@@ -64,15 +64,17 @@ func jumped(from, to mem.Now) bool {
 
 // Retain gives up the oldest segments as the retention settings say, but none
 // with an offset at or behind bound. It reports whether the log's start moved.
+// It also forgets expired producers.
 //
-// What a clock says that has just jumped may be wrong, and what is deleted does
-// not come back when the clock does. For as long as RetentionAge after a jump, a
+// Nothing ages during now.Gaps. A caller that keeps no record of gaps gets a weaker
+// guard against a wrong clock: for as long as RetentionAge after a jump, a
 // day at most, age alone deletes no more than half of the log's bytes at once:
 // if more seems to be old, nothing is. A start is a jump if it comes more than
 // an hour after the last sign of life in the data directory, since a clock that
 // was set meanwhile cannot be told from time that passed.
 func (l *Log) Retain(now mem.Now, bound wire.Offset) (trimmed bool) {
-	if jumped(l.looked, now) {
+	l.producers.Expire(now)
+	if now.Gaps == nil && jumped(l.looked, now) {
 		l.careful = now.Mono + min(l.o.RetentionAge, holdLongest)
 	}
 	l.looked, l.withheld = now, 0
@@ -80,10 +82,13 @@ func (l *Log) Retain(now mem.Now, bound wire.Offset) (trimmed bool) {
 		return false
 	}
 	pieces := piecesOf(l.sealed)
-	n := expired(pieces, l.tail.Size(), now.Wall, bound, l.o.RetentionBytes, l.o.RetentionAge)
-	if now.Mono < l.careful {
+	n := expired(pieces, l.tail.Size(), now, bound, l.o.RetentionBytes, l.o.RetentionAge)
+	if now.Gaps != nil { // a short downtime is not worth a report
+		overdue := expired(pieces, l.tail.Size(), mem.Now{Wall: now.Wall - jumpMillis}, bound, 0, l.o.RetentionAge)
+		l.withheld = sizeOf(pieces[n:max(n, overdue)])
+	} else if now.Mono < l.careful {
 		if old := sizeOf(pieces[:n]); old > (sizeOf(pieces)+l.tail.Size())/2 {
-			n = expired(pieces, l.tail.Size(), now.Wall, bound, l.o.RetentionBytes, 0)
+			n = expired(pieces, l.tail.Size(), now, bound, l.o.RetentionBytes, 0)
 			l.withheld = old - sizeOf(pieces[:n])
 		}
 	}
@@ -104,7 +109,7 @@ func piecesOf(sealed []*segment) []piece {
 // Expired returns the start that retention by these limits would give the log,
 // at most bound. A zero limit is none.
 func (v *View) Expired(now mem.Now, bound wire.Offset, maxBytes int64, maxAge time.Duration) wire.Offset {
-	if n := expired(piecesOf(v.sealed), v.tail.Size(), now.Wall, bound, maxBytes, maxAge); n > 0 {
+	if n := expired(piecesOf(v.sealed), v.tail.Size(), now, bound, maxBytes, maxAge); n > 0 {
 		return max(v.start, v.sealed[n-1].final.End())
 	}
 	return v.start

@@ -13,7 +13,7 @@ func TestExpired(t *testing.T) {
 	now := 1000 * hour
 	f := func(sealed []piece, active int64, bound wire.Offset, maxBytes int64, maxAge time.Duration, want int) {
 		t.Helper()
-		if got := expired(sealed, active, now, bound, maxBytes, maxAge); got != want {
+		if got := expired(sealed, active, mem.Now{Wall: now}, bound, maxBytes, maxAge); got != want {
 			t.Fatalf("expired(%v, active %d, bound %d, %d bytes, %v) = %d, want %d", sealed, active, bound, maxBytes, maxAge, got, want)
 		}
 	}

@@ -1,5 +1,7 @@
 package wire
 
+import "github.com/teralog/teralog/mem"
+
 // BrokerHeartbeatRequest is one broker's long poll of another. One is always
 // outstanding, so the sender notices at once when the other's process ends.
 type BrokerHeartbeatRequest struct {
@@ -18,6 +20,17 @@ type BrokerHeartbeatResponse struct {
 	NoReplicaPort []NodeID // the brokers from which it cannot fetch replicas
 	NoClientPort  []NodeID // from a voter: the brokers with a client port that it cannot reach
 	Unwritable    []UUID   // its full or stalled data directories
+
+	// From version 2:
+	Clock ClockReading
+}
+
+// A ClockReading is a broker's time as it sent a heartbeat, in Unix milliseconds.
+type ClockReading struct {
+	Machine int64 // its machine's clock
+	Time    int64 // the cluster time; unless Settled, when the broker last ran, or 0
+	Settled bool  // the broker has compared its clock since it started
+	Gaps    []mem.Gap
 }
 
 // A DirReport is the capacity of one data directory, in bytes.
@@ -46,6 +59,9 @@ func (m *BrokerHeartbeatResponse) AppendTo(dst []byte, v Version) []byte {
 			dst = append(dst, id[:]...)
 		}
 	}
+	if v >= 2 {
+		dst = m.Clock.append(dst)
+	}
 	return dst
 }
 
@@ -59,6 +75,26 @@ func (m *BrokerHeartbeatResponse) Decode(r *Reader, v Version) {
 		for range r.Count(len(UUID{})) {
 			m.Unwritable = append(m.Unwritable, r.UUID())
 		}
+	}
+	m.Clock = ClockReading{}
+	if v >= 2 {
+		m.Clock.decode(r)
+	}
+}
+
+func (c *ClockReading) append(dst []byte) []byte {
+	dst = AppendBool(Append64(Append64(dst, c.Machine), c.Time), c.Settled)
+	dst = AppendCount(dst, len(c.Gaps))
+	for _, g := range c.Gaps {
+		dst = Append64(Append64(dst, g.From), g.To)
+	}
+	return dst
+}
+
+func (c *ClockReading) decode(r *Reader) {
+	c.Machine, c.Time, c.Settled = r.I64(), r.I64(), r.Bool()
+	for range r.Count(16) {
+		c.Gaps = append(c.Gaps, mem.Gap{From: r.I64(), To: r.I64()})
 	}
 }
 

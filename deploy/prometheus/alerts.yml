@@ -109,7 +109,7 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: "the clock of {{ $labels.instance }} jumped, so retention by age is paused; check the clock"
+          summary: "retention by age is late on {{ $labels.instance }} after downtime or a clock jump; check the clock"
 
   - name: teralog-limits
     rules:

@@ -226,7 +226,7 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 	if len(m.pages) >= maxPages {
 		return errFull
 	}
-	st.clock = m.c.config.Clock
+	st.clock, st.now = m.c.config.Clock, m.c.Now().Wall
 	st.firstSerial = int64(m.nextOffset()) * wire.MaxScheduleRecords
 	st.maxBatchBytes, err = topics.Admit(in.Route)
 	if err = cmp.Or(err, m.frozen(in.TargetPartition())); err == nil {

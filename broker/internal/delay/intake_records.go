@@ -5,12 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/teralog/teralog/wire"
 )
 
 // maxStepBytes ends an intake step; its last record may add wire.MaxScheduleBytes.
 const maxStepBytes = 1 << 20
+
+// maxAppendLead is how far the brokers' times can differ. An append time further ahead is
+// left from a clock that has been set back, since append times never decrease.
+const maxAppendLead = 2 * time.Second
 
 var errStepFull = errors.New("the step is full")
 
@@ -22,6 +27,7 @@ type step struct {
 	firstSerial    int64
 	maxBatchBytes  int               // of the target
 	clock          func(int64) int64 // see Config.Clock
+	now            int64             // by that clock
 }
 
 // read adds the committed records from s.next on, as far as they fit.
@@ -64,6 +70,9 @@ func (s *step) add(b wire.Batch, rec *wire.Record) error {
 	appended := b.AppendTime()
 	if s.clock != nil {
 		appended = s.clock(appended)
+	}
+	if appended > s.now+maxAppendLead.Milliseconds() {
+		appended = s.now
 	}
 	due, err := dueTime(rec.Headers, appended)
 	if err = cmp.Or(err, Schedule{MaxBatchBytes: min(s.maxBatchBytes, wire.MaxScheduleBytes)}.checkSize(rec, len(body))); err != nil {

@@ -36,7 +36,7 @@ func TestStepsTakeEachRecordOnce(t *testing.T) {
 
 func TestClockThatIsAheadPostponesNothing(t *testing.T) {
 	const due = 1_800_000_000_000
-	b, s := wire.EmptyBatch(wire.PartitionID{Topic: 2000}, 0, 2, 0, due+3_600_000), step{maxBatchBytes: maxStepBytes}
+	b, s := wire.EmptyBatch(wire.PartitionID{Topic: 2000}, 0, 2, 0, due+3_600_000), step{maxBatchBytes: maxStepBytes, now: due}
 	for i, at := range []string{"1800000000000", "soon"} {
 		s.add(b, &wire.Record{Offset: wire.Offset(i), Headers: []wire.Header{{Key: []byte(deliverAtHeader), Value: []byte(at)}}})
 	}

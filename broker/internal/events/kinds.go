@@ -23,7 +23,7 @@ var (
 	LimitReached       = Kind{"limit_reached", slog.LevelWarn, "limit reached", true}
 	LimitLeft          = Kind{"limit_left", slog.LevelInfo, "back below the limit", true}
 	ClientRefused      = Kind{"client_refused", slog.LevelWarn, "client refused", true}
-	RetentionHeld      = Kind{"retention_held", slog.LevelWarn, "retention paused: after a clock jump, more than half of the partition appears expired", true}
+	RetentionHeld      = Kind{"retention_held", slog.LevelWarn, "records are kept that look expired only because of downtime or a clock jump", true}
 	CertificateLoaded  = Kind{"certificate_loaded", slog.LevelInfo, "certificate loaded", false}
 	CertificateRefused = Kind{"certificate_refused", slog.LevelError, "cannot load the new certificate; keeping the old one", false}
 	ControllerChanged  = Kind{"controller_changed", slog.LevelInfo, "controller changed", false}

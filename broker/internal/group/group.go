@@ -158,7 +158,7 @@ func (g *group) expire() {
 		retention = min(retention, shortRetention)
 	}
 	inUse := len(g.members)+len(g.pending)+len(g.reservedIDs) > 0
-	if inUse || g.shard.Now().Wall-g.lastUsed < retention.Milliseconds() {
+	if inUse || g.shard.Now().Age(g.lastUsed) < retention.Milliseconds() {
 		g.overdue = 0
 		return
 	}

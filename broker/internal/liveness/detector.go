@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/clustertime"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -27,6 +28,7 @@ type Detector struct {
 	metadata *coord.Coord
 	peers    *peer.Network
 	dial     peer.Prober
+	clock    *clustertime.Clock
 	stale    atomic.Bool
 
 	mu   sync.Mutex
@@ -34,8 +36,11 @@ type Detector struct {
 }
 
 // New returns the detector of node self. If dial is nil, it checks no client ports.
-func New(self wire.NodeID, timeout time.Duration, metadata *coord.Coord, peers *peer.Network, dial peer.Prober) *Detector {
-	return &Detector{metadata: metadata, peers: peers, dial: dial, view: view{self: self, timeout: int(max(timeout, MinTimeout) / TickInterval)}}
+// Its heartbeats also carry the readings of clock.
+func New(self wire.NodeID, timeout time.Duration, metadata *coord.Coord, peers *peer.Network, dial peer.Prober,
+	clock *clustertime.Clock) *Detector {
+	v := view{self: self, timeout: int(max(timeout, MinTimeout) / TickInterval)}
+	return &Detector{metadata: metadata, peers: peers, dial: dial, clock: clock, view: v}
 }
 
 // Stale reports whether this broker has lost contact with the controller, or stopped
@@ -50,8 +55,9 @@ func (d *Detector) Observe(unwritable []wire.UUID, silentLeaders []wire.NodeID) 
 	d.view.unwritable, d.view.silentLeaders = unwritable, silentLeaders
 }
 
-// Report adds to a heartbeat response what this broker cannot reach or write.
+// Report adds to a heartbeat response this broker's time, and what it cannot reach or write.
 func (d *Detector) Report(resp *wire.BrokerHeartbeatResponse) {
+	resp.Clock = d.clock.Reading()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.view.report(resp)
@@ -132,7 +138,11 @@ func heartbeat(wait time.Duration) *wire.BrokerHeartbeatRequest {
 
 func (d *Detector) poll(s *session, node wire.NodeID, wait time.Duration) {
 	resp := new(wire.BrokerHeartbeatResponse)
+	due := d.clock.Now().Mono + wait
 	d.peers.Call(node, peer.Heartbeat, heartbeat(wait), resp, func(err error) {
+		if err == nil && node != d.view.self {
+			d.clock.Observe(node, resp.Clock, d.clock.Now().Mono-due)
+		}
 		d.mu.Lock()
 		s.heartbeat.busy = s.record(resp, err) && d.view.session(node) == s
 		again, down := s.heartbeat.busy, s.refusals == maxRefusals && slices.Contains(d.view.voters, d.view.self)

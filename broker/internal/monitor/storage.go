@@ -56,6 +56,13 @@ func (m *Storage) Health(r *health.Report) {
 			r.Warning("disk_slow", fmt.Sprintf("a flush in %s takes longer than flush-slow", d.Path()), fmt.Sprintf("teralog node drain %d", r.Node))
 		}
 	}
+	for _, p := range set.Partitions() {
+		if held := p.Stats().Withheld; held > 0 {
+			cause := fmt.Sprintf("%s/%d keeps %d bytes that look expired only because of downtime or a clock jump; check the clock",
+				p.Topic(), p.ID().Partition, held)
+			r.Warning("retention_held", cause, "teralog topic describe "+health.Quote(p.Topic()))
+		}
+	}
 	for _, p := range append(m.Node.OfflineInternal(), m.Node.Offline()...) {
 		name := fmt.Sprintf("%s/%d", p.Topic, p.Partition)
 		r.Problem("replica_offline", fmt.Sprintf("the replica of %s is out of service: %s", name, p.Why), "teralog partition describe "+health.Quote(name))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/certs"
+	"github.com/teralog/teralog/broker/internal/clustertime"
 	"github.com/teralog/teralog/broker/internal/events"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/coord"
@@ -76,6 +77,7 @@ type Env struct {
 	NewID  func() wire.UUID
 	Now    func() mem.Now
 	Clock  *mem.Clock
+	Time   *clustertime.Clock // the source of Now and Clock
 	Log    *slog.Logger
 	Events *events.Recorder
 

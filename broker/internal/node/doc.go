@@ -20,6 +20,7 @@
 //	start, stop       the order of startup, handover and shutdown
 //	control           timers, fatal errors, and waiting during startup
 //	dirs, dirs_*      the data directories
+//	clock             settling and storing the cluster time
 //	descriptors       the budget of open files
 //	founding          founding or joining a cluster
 //	generation        rejoining after a recovery of the quorum

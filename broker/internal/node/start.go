@@ -78,6 +78,7 @@ func (n *Node) openDirs(dial peer.Dialer) error {
 		n.stopEvents = n.env.Events.Start(n.env.FS, n.dirs.Metadata().Path(), n.env.Log)
 	}
 	n.dirs.measure()
+	n.loadClock()
 	return nil
 }
 
@@ -125,7 +126,8 @@ func (n *Node) openMetadata() (err error) {
 func (n *Node) startLoops(prober peer.Prober) {
 	jobs := n.control.work
 	n.barriers = reconcile.NewBarriers(n.coord, jobs.Wheel(), n.env.Now, n.config.clustered())
-	n.detector = liveness.New(n.config.ID, n.config.FailureTimeout, n.coord, n.net, prober)
+	n.detector = liveness.New(n.config.ID, n.config.FailureTimeout, n.coord, n.net, prober, n.env.Time)
+	n.tickClock()
 	n.route(nil)
 	if !n.env.Manual {
 		n.stopCoord = background(n.runMetadata)
@@ -140,6 +142,7 @@ func (n *Node) startLoops(prober peer.Prober) {
 			n.coord.Tick()
 		}
 		n.detector.Tick()
+		n.tickClock()
 		if current := n.coord.Controller(); current != controller && current != wire.NoNode {
 			n.net.Reset(controller, peer.Command) // it may hang, with commands that can now be retried
 			n.env.Events.Record(events.ControllerChanged, slog.Int("node", int(current)))
@@ -189,6 +192,10 @@ func (n *Node) openReplicas() error {
 	if err := n.Retry("a majority of the nodes that keep the metadata", n.Barrier); err != nil {
 		return err
 	}
+	if err := n.settleClock(); err != nil {
+		return err
+	}
+	n.keepClockSaved()
 	before := n.Image()
 	if err := n.noteRecovery(before); err != nil {
 		return err

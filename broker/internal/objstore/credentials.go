@@ -22,6 +22,7 @@ const (
 // A keychain finds the credentials for each request, and caches temporary ones.
 // It is safe for concurrent use.
 type keychain struct {
+	now          func() time.Time
 	mode, region string // mode is Config.Credentials
 	getenv       func(string) string
 	sts, local   *http.Client // local bypasses proxies
@@ -49,7 +50,7 @@ type issuer struct {
 }
 
 func newKeychain(c Config, region string) *keychain {
-	k := &keychain{mode: c.Credentials, region: region, sts: newHTTPClient(), local: newHTTPClient(), refreshing: make(chan struct{}, 1)}
+	k := &keychain{now: c.now, mode: c.Credentials, region: region, sts: newHTTPClient(), local: newHTTPClient(), refreshing: make(chan struct{}, 1)}
 	k.getenv = func(name string) string { return strings.TrimSpace(c.Getenv(name)) }
 	k.local.Transport.(*http.Transport).Proxy = nil
 	return k
@@ -62,8 +63,8 @@ func (k *keychain) get(ctx context.Context) (credentials, error) {
 		return static, err
 	}
 	l := k.leaseOf(from)
-	if time.Now().Before(l.refreshAt) || len(k.refreshing) > 0 && time.Now().Before(l.expires) {
-		return l.use(time.Now())
+	if k.now().Before(l.refreshAt) || len(k.refreshing) > 0 && k.now().Before(l.expires) {
+		return l.use(k.now())
 	}
 	select {
 	case k.refreshing <- struct{}{}:
@@ -71,19 +72,19 @@ func (k *keychain) get(ctx context.Context) (credentials, error) {
 	case <-ctx.Done():
 		return credentials{}, ctx.Err()
 	}
-	if l = k.leaseOf(from); !time.Now().Before(l.refreshAt) {
+	if l = k.leaseOf(from); !k.now().Before(l.refreshAt) {
 		limited, cancel := context.WithTimeout(ctx, issueTimeout)
 		defer cancel()
 		got, err := from.issue(limited)
 		if ctx.Err() != nil { // not the issuer's failure
 			return credentials{}, ctx.Err()
 		}
-		l.renew(from.name, got, err, time.Now())
+		l.renew(from.name, got, err, k.now())
 		k.mu.Lock()
 		k.cached = l
 		k.mu.Unlock()
 	}
-	return l.use(time.Now())
+	return l.use(k.now())
 }
 
 func (k *keychain) leaseOf(from *issuer) lease {

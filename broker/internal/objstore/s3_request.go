@@ -86,7 +86,7 @@ func (s *s3Store) attempt(ctx context.Context, r *request) (retry bool, err erro
 			req.Header.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum[:]))
 		}
 	}
-	sign(req, bodyHash, c, s.region, time.Now())
+	sign(req, bodyHash, c, s.region, s.keys.now())
 	resp, err := s.client.Do(req)
 	if err != nil {
 		timeout, ok := err.(net.Error) // the caller has waited long enough to be told
@@ -108,7 +108,7 @@ func (s *s3Store) attempt(ctx context.Context, r *request) (retry bool, err erro
 	// CompleteMultipartUpload sends its status before it knows the outcome.
 	var e serviceError
 	if xml.Unmarshal(body, &e) == nil || !ok {
-		return e.temporary(resp.StatusCode) || e.staleKey() && s.keys.refused(c, time.Now()), s.explain(e, resp, c)
+		return e.temporary(resp.StatusCode) || e.staleKey() && s.keys.refused(c, s.keys.now()), s.explain(e, resp, c)
 	}
 	if r.result == nil {
 		return false, nil

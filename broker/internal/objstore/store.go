@@ -10,7 +10,9 @@ import (
 	"path"
 	"regexp"
 	"strings"
+	"time"
 
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 )
 
@@ -62,6 +64,16 @@ type Config struct {
 
 	FS     storage.FS          // for file URLs
 	Getenv func(string) string // default os.Getenv
+	// Now dates signatures, which S3 refuses beyond 15 minutes, and expires credentials.
+	// The default is the system clock.
+	Now func() mem.Now
+}
+
+func (c Config) now() time.Time {
+	if c.Now == nil {
+		return time.Now()
+	}
+	return time.UnixMilli(c.Now().Wall)
 }
 
 var bucketName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)

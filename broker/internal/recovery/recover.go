@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/clustertime"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
@@ -89,6 +90,7 @@ func (r Request) run(apply bool) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	r.Now = clustertime.Estimate(dir, r.Now)
 	s, err := coord.OpenSurvivor(dir, r.Now)
 	if err != nil {
 		return nil, err

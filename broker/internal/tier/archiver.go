@@ -29,7 +29,6 @@ type archiver struct {
 	expiredAlone bool   // the last manifest only dropped objects
 	sweeping     sweepState
 	purging      purgeState
-	clock        clockGuard
 	backoff      time.Duration
 
 	lost                      atomic.Pointer[storage.CorruptRange] // the last local damage that no replica could supply

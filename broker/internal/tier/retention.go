@@ -2,7 +2,6 @@ package tier
 
 import (
 	"math"
-	"time"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -24,12 +23,11 @@ func (k *retention) expires(r ref) bool {
 // retention applies a topic's limits, counting each offset once.
 func (a *archiver) retention(v *repl.View, t *coord.Topic, ptr pointer, now mem.Now) retention {
 	k, c := retention{start: ptr.start, before: math.MinInt64}, &t.Config
-	wall := a.clock.read(now, max(ptr.manifest.maxAppend, v.Log.LastAppendTime()), c.RetentionAge)
 	if t.Trashed() || a.RetentionHeld != nil && a.RetentionHeld() {
 		return k
 	}
 	if c.RetentionAge > 0 {
-		k.before = wall - c.RetentionAge.Milliseconds()
+		k.before = now.Cutoff(c.RetentionAge)
 	}
 	if c.RetentionBytes > 0 {
 		k.excess = ptr.manifest.bytes + v.Log.Bytes() - v.Log.SealedBytes(0, ptr.next()) - c.RetentionBytes
@@ -60,23 +58,4 @@ func (a *archiver) expire(list []ref, k *retention, generation int64) (rest []re
 		list[0], err = a.putPage(rest, generation)
 	}
 	return list, oldest, err
-}
-
-// A clockGuard keeps a wall clock that has jumped ahead from deleting a backlog.
-// It believes a jump of over an hour only when it has lasted for the retention age,
-// at most a day. A new leader measures from the partition's last append.
-type clockGuard struct {
-	believed mem.Now
-}
-
-func (g *clockGuard) read(now mem.Now, lastAppend int64, age time.Duration) (wall int64) {
-	if g.believed.Wall <= 0 {
-		g.believed = mem.Now{Mono: now.Mono, Wall: lastAppend}
-	}
-	elapsed := now.Mono - g.believed.Mono
-	if wall = g.believed.Wall + elapsed.Milliseconds(); now.Wall > wall+time.Hour.Milliseconds() && elapsed < min(age, 24*time.Hour) {
-		return wall
-	}
-	g.believed = now
-	return now.Wall
 }

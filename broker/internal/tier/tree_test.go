@@ -6,7 +6,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"testing"
-	"time"
 
 	"github.com/teralog/teralog/broker/internal/objstore"
 	"github.com/teralog/teralog/broker/internal/work"
@@ -147,19 +146,4 @@ func TestSeekAndPrefetch(t *testing.T) {
 	f(90, 3) // page, index, block
 	f(96, 5) // a sequential read: its block, the object's other three, the next index
 	f(97, 0)
-}
-
-func TestClockJumpHoldsRetention(t *testing.T) {
-	const start, year = 1_000_000, 365 * 24 * 3600_000
-	var g clockGuard
-	f := func(mono time.Duration, wall, want int64) {
-		t.Helper()
-		if got := g.read(mem.Now{Mono: mono, Wall: wall}, start, time.Minute); got != want {
-			t.Errorf("at %v: %d, want %d", mono, got, want)
-		}
-	}
-	f(0, start+year, start)
-	f(time.Second, start+5000, start+5000)
-	f(2*time.Second, start+year, start+6000)
-	f(2*time.Minute, start+year, start+year)
 }

@@ -148,7 +148,7 @@ func (m *machine) unindex(e *entry) {
 // activate starts the time-out of a transaction that was opened or loaded.
 func (m *machine) activate(e *entry) {
 	now := m.shard.Now()
-	e.began = now.Mono - time.Duration(max(now.Wall-e.started, 0))*time.Millisecond
+	e.began = now.Mono - time.Duration(max(now.Age(e.started), 0))*time.Millisecond
 	m.c.setActive(e, true)
 	if e.timer == nil {
 		e.timer = m.shard.NewTimer(func() { m.onTimer(e) })
@@ -181,7 +181,7 @@ func (m *machine) timeOut(e *entry) {
 
 func (m *machine) expireIDs() {
 	for _, name := range m.names() {
-		if e := m.byName[name]; !e.phase.Active() && m.shard.Now().Wall-e.updated > IDRetention.Milliseconds() {
+		if e := m.byName[name]; !e.phase.Active() && m.shard.Now().Age(e.updated) > IDRetention.Milliseconds() {
 			m.shard.Append(shard.Record{Key: []byte(name)})
 			if e.timer != nil {
 				e.timer.Stop()

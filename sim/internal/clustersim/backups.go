@@ -53,7 +53,7 @@ type takenBackup struct {
 // runBackups is Run for a seed that takes backups.
 func runBackups(seed uint64, trace io.Writer) world.Report {
 	c := newCluster(seed, trace)
-	c.blackouts, c.steadyClocks = c.OneIn("plan", 5), true
+	c.blackouts = c.OneIn("plan", 5)
 	return c.play(func() {
 		w := &backups{c: c, bank: newBank(c).(*bank), delays: newDelays(c).(*delays), later: newDelayTopics(c).(*delayTopics), groups: newGroups(c).(*groups)}
 		if !w.bank.tiered {
@@ -200,7 +200,7 @@ func (w *backups) check() {
 
 func (w *backups) restore(b takenBackup) {
 	site := newCluster(w.c.Seed, nil)
-	site.World, site.steadyClocks = w.c.World, true
+	site.World = w.c.World
 	site.Note("restore " + b.id)
 	site.configure = append(site.configure, func(config *broker.Config, env *broker.Env) {
 		config.BackupRoot = backupURL

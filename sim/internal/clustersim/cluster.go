@@ -95,8 +95,8 @@ type cluster struct {
 	lasting bool
 	// siteTimeout, if not 0, is how long the other site's brokers wait for a response.
 	siteTimeout time.Duration
-	// steadyClocks, set by a workload, rules out jumps of the wall clocks.
-	steadyClocks bool
+	// wrongClock is the one machine whose wall clock may be wrong, or nil.
+	wrongClock *node
 	// damaged is the broker that has lost data and is not yet back in every ISR.
 	damaged *node
 	// rotten is the broker with a corrupted segment. Nothing tells when it has
@@ -191,6 +191,10 @@ func (c *cluster) found(nodes, voters int) {
 	c.voters = voters
 	for range nodes {
 		c.addNode()
+	}
+	if nodes >= 3 && c.OneIn("plan wrong clock", 4) {
+		c.jumpClock(c.anyNode("clock jump"))
+		c.Count("wrong clock from the start")
 	}
 	c.settle(healTime, c.unhealthy)
 	for _, w := range c.workloads {

@@ -17,7 +17,6 @@ type compaction struct {
 }
 
 func newCompaction(c *cluster) workload {
-	c.steadyClocks = true
 	return &compaction{c: c}
 }
 

@@ -91,15 +91,15 @@ func (cl *client) readDelivered(topic wire.TopicID, table *ledger.Timetable) {
 	for n := int32(0); n < delayPartitions && c.Violation == ""; n++ {
 		for _, b := range c.readLog(wire.PartitionID{Topic: topic, Partition: n}) {
 			appended := b.AppendTime()
-			if c.Seen["clock jump"] > 0 {
-				appended = math.MaxInt64 // the coordinator's clock decides, and the log shows another
+			if c.standalone() && c.wrongClock != nil {
+				appended = math.MaxInt64 // a lone clock can be set back between the decision and the append
 			}
 			c.expect(b.Records(new(wire.Decoder), func(r *wire.Record) error { return table.Read(r.Value, appended) }))
 		}
 	}
 }
 
-// awaitReleases corrects the clocks that are behind, and waits until nothing is
+// awaitReleases corrects a lone broker's clock if it is behind, and waits until nothing is
 // pending for a topic.
 func (cl *client) awaitReleases(topic wire.TopicID, partitions int32) {
 	cl.awaitReleasesVia(topic, topic, partitions)
@@ -107,7 +107,7 @@ func (cl *client) awaitReleases(topic wire.TopicID, partitions int32) {
 
 // awaitReleasesVia is awaitReleases for records that are in the shards of another topic.
 func (cl *client) awaitReleasesVia(via, topic wire.TopicID, partitions int32) {
-	for _, n := range cl.c.nodes {
+	if n := cl.c.wrongClock; n != nil && cl.c.standalone() {
 		n.skew = max(n.skew, 0)
 	}
 	for n := range partitions {

@@ -39,7 +39,7 @@ var clusterFaults = []fault{
 	{"failed fsync", 8, 2 * time.Second, (*cluster).failSync},
 	{"slow disk", 3, time.Second, (*cluster).stallDisk},
 	{"limited bandwidth", 6, 3 * time.Second, (*cluster).limitBandwidth},
-	{"clock jump", 6, 2 * time.Second, (*cluster).jumpClock},
+	{"clock jump", 4, 2 * time.Second, (*cluster).jumpClock},
 }
 
 func (c *cluster) scheduleFaults() {
@@ -300,13 +300,5 @@ func (c *cluster) failSync(n *node) bool {
 
 func (c *cluster) stallDisk(n *node) bool {
 	n.stalledUntil = c.Now.Mono + c.faultLength()/2
-	return true
-}
-
-func (c *cluster) jumpClock(n *node) bool {
-	if c.steadyClocks {
-		return false
-	}
-	n.skew = c.Between("clock jump", -time.Hour, time.Hour).Milliseconds()
 	return true
 }

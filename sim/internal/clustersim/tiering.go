@@ -39,7 +39,6 @@ func newTiering(c *cluster) workload {
 // addObjectStore is for the constructor of at most one workload.
 func (c *cluster) addObjectStore() *objectStore {
 	w := &objectStore{store: storage.NewMemFS(c.Seed)}
-	c.steadyClocks = true
 	c.configure = append(c.configure, func(config *broker.Config, env *broker.Env) {
 		config.TierURL, config.TierCache, env.TierFS = "file://"+tierDir, 32<<10, w.store
 		if c.lasting { // the manifest of a long run needs the minimum of tier-cache

@@ -3,6 +3,7 @@ package producer
 import (
 	"math"
 
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -16,10 +17,10 @@ type Status struct {
 	TxnStart         wire.Offset
 }
 
-// List describes the producers that are live at wall, in ms, by their last append.
-func (p *State) List(wall int64) (all []Status) {
+// List describes the producers that are live at now, by their last append.
+func (p *State) List(now mem.Now) (all []Status) {
 	for x := p.oldest; x != nil; x = x.newer {
-		if p.expired(x, wall) && !x.pinned() {
+		if p.expired(x, now) && !x.pinned() {
 			continue
 		}
 		s := Status{x.id, x.epoch, -1, x.lastAppend, wire.NoEpoch, -1}

@@ -56,7 +56,7 @@ func (p *State) Stage(b wire.Batch, at wire.Offset, now mem.Now, r Rules) (dup D
 		}
 		return Duplicate{}, false, r.checkOffset(at)
 	}
-	x := p.find(id, now.Wall)
+	x := p.find(id, now)
 	known := x != nil
 	if !known {
 		x = &producer{id: id, epoch: epoch, lastAppend: now.Wall}
@@ -70,7 +70,7 @@ func (p *State) Stage(b wire.Batch, at wire.Offset, now mem.Now, r Rules) (dup D
 	}
 	if !known {
 		// Markers and releases pass the limit: nothing else could take their place.
-		if !p.makeRoom(now.Wall) && !b.Control() && !x.pinned() {
+		if !p.makeRoom(now) && !b.Control() && !x.pinned() {
 			return Duplicate{}, false, wire.CodeBusy
 		}
 		p.insert(x)

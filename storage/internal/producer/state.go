@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -65,16 +66,21 @@ func (p *State) Holds(b wire.Batch) bool {
 // except for a control batch.
 func (p *State) Replay(b wire.Batch) {
 	b = b.RestoreProducer()
-	id, epoch, _ := b.Producer()
+	id, epoch, seq := b.Producer()
 	if id == wire.NoProducer {
 		if _, ok := b.Fork(); ok {
 			p.forgetAll()
 		}
 		return
 	}
-	x := p.find(id, b.AppendTime())
+	// The append time may follow a clock jump, so by itself it expires no producer. But a
+	// batch out of sequence shows that the leader had forgotten this one.
+	x := p.byID[id]
+	if x != nil && (epoch != x.epoch || seq != x.next()) {
+		x = p.find(id, mem.Now{Wall: b.AppendTime()})
+	}
 	if x == nil {
-		if !p.makeRoom(b.AppendTime()) && !b.Control() && id != wire.ReleaseProducer {
+		if len(p.byID) >= p.max && !b.Control() && id != wire.ReleaseProducer {
 			p.evict()
 		}
 		x = &producer{id: id, epoch: epoch, lastAppend: b.AppendTime()}
@@ -95,11 +101,11 @@ type Retained struct {
 	Marker      int64 // its number
 }
 
-// Retained returns what compaction must keep of each producer that is live at wall, in ms.
-func (p *State) Retained(wall int64) map[wire.ProducerID]Retained {
+// Retained returns what compaction must keep of each producer that is live at now.
+func (p *State) Retained(now mem.Now) map[wire.ProducerID]Retained {
 	live := make(map[wire.ProducerID]Retained, len(p.byID))
 	for id, x := range p.byID {
-		if p.expired(x, wall) && !x.pinned() {
+		if p.expired(x, now) && !x.pinned() {
 			continue
 		}
 		r := Retained{math.MaxInt64, x.txn.number}
@@ -112,27 +118,32 @@ func (p *State) Retained(wall int64) map[wire.ProducerID]Retained {
 }
 
 // find returns a producer, or nil. It removes one that has expired.
-func (p *State) find(id wire.ProducerID, wall int64) *producer {
+func (p *State) find(id wire.ProducerID, now mem.Now) *producer {
 	x := p.byID[id]
-	if x != nil && p.expired(x, wall) && !x.pinned() && !p.staged(x) {
+	if x != nil && p.expired(x, now) && !x.pinned() && !p.staged(x) {
 		p.remove(x)
 		return nil
 	}
 	return x
 }
 
-func (p *State) expired(x *producer, wall int64) bool {
-	return wall > x.lastAppend && wall-x.lastAppend > p.retention
+func (p *State) expired(x *producer, now mem.Now) bool {
+	return now.Wall > x.lastAppend && now.Age(x.lastAppend) > p.retention
 }
 
 // makeRoom removes expired producers and reports whether a new one fits.
-func (p *State) makeRoom(wall int64) bool {
-	for x := p.oldest; x != nil && p.expired(x, wall) && !p.staged(x); x = x.newer {
+func (p *State) makeRoom(now mem.Now) bool {
+	p.Expire(now)
+	return len(p.byID) < p.max
+}
+
+// Expire forgets the producers that have been idle for longer than the retention.
+func (p *State) Expire(now mem.Now) {
+	for x := p.oldest; x != nil && p.expired(x, now) && !p.staged(x); x = x.newer {
 		if !x.pinned() {
 			p.remove(x)
 		}
 	}
-	return len(p.byID) < p.max
 }
 
 // evict forgets the longest idle producer that is not pinned.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/clustertime"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/events"
 	"github.com/teralog/teralog/broker/internal/node"
@@ -57,6 +58,7 @@ func (h *Host) Restart(fs *storage.MemFS) {
 	c := node.Config{ID: 1, Dirs: []string{"a", "b"}, Level: coord.MaxLevel}
 	h.Node = node.New(c, node.Env{
 		FS: fs, Boot: fmt.Sprint(h.boots), NewID: h.NewID, Now: h.Now, Log: h.Log, Events: h.Events, Manual: true,
+		Time: clustertime.New(h.Now),
 		Yield: func() error {
 			if !h.step() {
 				return errors.New("the start is stuck")

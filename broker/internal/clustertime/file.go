@@ -1,0 +1,124 @@
+package clustertime
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// SaveInterval is how far the stored time may lag.
+	SaveInterval = time.Minute
+
+	fileName     = "clock"
+	maxFileBytes = 4 << 10
+)
+
+// A state is the content of the file, which older versions ignore.
+//
+//	| crc32 u32 | time i64 | correction i64 | count u32 | (from i64 | to i64)… |
+type state struct {
+	time, correction int64
+	gaps             []mem.Gap
+}
+
+func (s state) encode() []byte {
+	body := wire.AppendCount(wire.Append64(wire.Append64(nil, s.time), s.correction), len(s.gaps))
+	for _, g := range s.gaps {
+		body = wire.Append64(wire.Append64(body, g.From), g.To)
+	}
+	return append(wire.Append32(nil, crc32.ChecksumIEEE(body)), body...)
+}
+
+func decode(b []byte) (s state, err error) {
+	r := wire.NewReader(b)
+	if len(b) <= 4 || r.U32() != crc32.ChecksumIEEE(b[4:]) {
+		return s, fmt.Errorf("%w: wrong checksum", wire.ErrCorrupt)
+	}
+	s.time, s.correction = r.I64(), r.I64()
+	for range r.Count(16) {
+		s.gaps = append(s.gaps, mem.Gap{From: r.I64(), To: r.I64()})
+	}
+	return s, r.Err()
+}
+
+func read(dir *storage.Dir) (state, error) {
+	f, err := dir.FS().Open(path.Join(dir.Path(), fileName), storage.Read)
+	if err != nil {
+		return state{}, err
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.NewSectionReader(f, 0, maxFileBytes))
+	if err != nil {
+		return state{}, err
+	}
+	return decode(b)
+}
+
+// Load reads the state from the first of a broker's directories. After an error the
+// clock works, and all earlier time is a gap unless a peer has witnessed it.
+func (c *Clock) Load(dirs []*storage.Dir) error {
+	s, err := read(dirs[0])
+	switch {
+	case errors.Is(err, fs.ErrNotExist): // a new disk, or that of an older version
+		err = nil
+		for _, d := range dirs {
+			s.time = max(s.time, d.LastAppendTime())
+		}
+	case err != nil:
+		s = state{time: 1}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.agreement.stored, c.agreement.gaps = s.time, s.gaps
+	c.update()
+	return err
+}
+
+// Save writes the state of a settled clock if the file is out of date. Calls must not overlap.
+func (c *Clock) Save(dir *storage.Dir) error {
+	s, due := c.unsaved()
+	if !due {
+		return nil
+	}
+	if err := storage.ReplaceFile(dir.FS(), path.Join(dir.Path(), fileName), s.encode()); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.saved, c.agreement.stored = s, s.time
+	c.update()
+	return nil
+}
+
+func (c *Clock) unsaved() (s state, due bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	a, now := &c.agreement, c.update()
+	s = state{cmp.Or(a.setBack, a.continued(now)), a.correction, a.gaps}
+	a.stored = max(a.stored, s.time) // even a write that fails may take effect
+	moved := max(distance(s.time, c.saved.time), distance(s.correction, c.saved.correction))
+	return s, a.setBack != 0 || moved >= SaveInterval.Milliseconds() || !slices.Equal(s.gaps, c.saved.gaps)
+}
+
+// Estimate returns the cluster time for a command that works on a stopped broker's first
+// directory. The machine's clock may still need its last correction, or have been set since.
+func Estimate(dir *storage.Dir, machine mem.Now) mem.Now {
+	s, err := read(dir)
+	if err != nil {
+		return machine
+	}
+	corrected := machine.Wall + s.correction
+	machine.Wall = max(plausible(min(machine.Wall, corrected), max(machine.Wall, corrected), s.time), s.time)
+	return machine
+}
