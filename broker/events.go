@@ -62,6 +62,7 @@ const (
 	EventBackupDone                              // action, backup, warning
 	EventBackupFailed                            // action, backup, err
 	EventMirrorOvertaken                         // mirror, err
+	EventRecordsQuarantined                      // topic, part, dir; from and to (exclusive) unless it is a whole replica
 	endOfKinds
 )
 
@@ -103,6 +104,7 @@ var kinds = [endOfKinds]events.Kind{
 	EventISRChanged:         events.ISRChanged,
 	EventPossibleLoss:       events.PossibleLoss,
 	EventReplicaTruncated:   events.ReplicaTruncated,
+	EventRecordsQuarantined: events.RecordsQuarantined,
 	EventReplicaRepaired:    events.ReplicaRepaired,
 	EventReplicationFailed:  events.ReplicationFailed,
 	EventCompactionFailed:   events.CompactionFailed,

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/broker/internal/tier"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -282,8 +283,9 @@ func TestSecondRecoveryKeepsALogThatLeftTheStore(t *testing.T) {
 				r.continueFrom(3, "1,2")
 				r.write("a", 15, 16)
 				time.Sleep(10 * time.Second)
-				if v := r.Broker(3).Set().Replica(id).View(); v.Start > 5 || v.End != 16 {
-					r.t.Fatalf("the log spans offsets %d to %d", v.Start, v.End)
+				v := r.Broker(3).Set().Replica(id).View()
+				if start := tier.Start(r.Broker(3).Image(), id, v.Start); start > 5 || v.End != 16 {
+					r.t.Fatalf("the log spans offsets %d to %d", start, v.End)
 				}
 				if name != "expired" {
 					r.expect("a", 16)

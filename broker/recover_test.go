@@ -174,6 +174,11 @@ func TestRecoverSurvivesACrashAtEveryStep(t *testing.T) {
 			r.ok(err)
 			b, err := startSurvivor(disk)
 			r.ok(err)
+			r.Await("an election", func() bool {
+				for b.Turn() {
+				}
+				return b.Image().Topic("a").States[0].Leader != wire.NoNode
+			})
 			if p := b.Image().Topic("a").States[0]; p.Leader != 3 || p.LossOffset != 3 {
 				r.t.Fatalf("crash %d: %+v", i, p)
 			}

@@ -74,7 +74,7 @@ func (b *Broker) tierService() (service, error) {
 	b.tier = tier.New(tier.Config{
 		Store: store, Cluster: b.node.Cluster(), Work: b.work, Now: b.env.Now, NewID: b.env.NewID,
 		Image: b.node.Image, Replica: b.node.Set().Replica, Submit: b.node.Submit, Barrier: b.node.Barrier, Report: b.reportTier,
-		PurgeDue: b.purger.Due, PurgeInterval: b.config.purgeInterval(),
+		RecoveredAt: b.node.RecoveredAt(), PurgeDue: b.purger.Due, PurgeInterval: b.config.purgeInterval(),
 		IsController: func() bool { return b.node.Coord().Controller() == b.config.Node },
 		CacheBytes:   cmp.Or(b.config.TierCache, defaultTierCache), Uploads: cmp.Or(b.config.TierUploads, defaultTierUploads),
 	})

@@ -2,6 +2,7 @@ package coord
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/teralog/teralog/wire"
 )
@@ -15,11 +16,12 @@ const (
 	// baselineTable has a baseline by PartitionID.String, until the next election.
 	baselineTable = "recovery.baselines"
 
-	// ArchiveCheckTable lists, by PartitionID.String, the tiered partitions whose uploads
+	// ArchiveCheckTable lists, by PartitionID.String, the partitions whose uploads
 	// the recovered metadata may have missed. A leader would assign their offsets again,
 	// so only an unclean election is held until tiered storage has deleted the item.
 	// Its value is the metadata version (i64) of the latest earlier recovery that the partition
 	// has come through, or 0. What the store got before that is either in the pointer or given up.
+	// The leader epoch (i32) that the recovered metadata had may follow.
 	ArchiveCheckTable = "recovery.archives"
 )
 
@@ -52,10 +54,12 @@ func (d *draft) noteRecovery(lost []wire.NodeID) {
 	d.setItem(Op{Table: recoveriesTable, Key: fmt.Sprintf("%020d", d.version), Value: wire.Append64(nil, d.version)})
 	for t := range d.AllTopics() {
 		d.setItem(Op{Table: recoveredTopicsTable, Key: fmt.Sprintf("%d/%d", d.version, t.ID), Value: wire.Append32(nil, int32(len(t.States)))})
+		mayBeTiered := t.Config.Tiered || d.level >= Level4 && !t.Internal() // it may have missed tier=on
 		for n, p := range t.States {
 			key := t.partitionID(n).String()
-			if _, pending := d.Get(ArchiveCheckTable, key); t.Config.Tiered && !pending {
-				d.setItem(Op{Table: ArchiveCheckTable, Key: key, Value: previous})
+			if _, pending := d.Get(ArchiveCheckTable, key); mayBeTiered && !pending {
+				value := wire.Append32(slices.Clip(previous), p.LeaderEpoch)
+				d.setItem(Op{Table: ArchiveCheckTable, Key: key, Value: value})
 			}
 			b := baseline{p.LeaderEpoch, without(with(with(p.ISR, p.ELR...), p.LastKnown...), lost...)}
 			if 0 < len(b.inSync) && len(b.inSync) < len(without(p.Replicas, lost...)) {
@@ -87,6 +91,19 @@ func (i *Image) MissedRecovery(node wire.NodeID) (knew func(wire.PartitionID) bo
 func (i *Image) BeyondBaseline(id wire.PartitionID, epoch wire.Epoch) bool {
 	b, ok := i.baseline(id)
 	return ok && epoch >= b.epoch
+}
+
+// SurvivingEpoch returns the newest leader epoch in the surviving logs of a partition that
+// awaits its election after a recovery. ok is false until all have reported. A sole replica
+// does not report, so its log may have any epoch.
+func (i *Image) SurvivingEpoch(id wire.PartitionID) (_ wire.Epoch, ok bool) {
+	p := i.Partition(id)
+	survivors := filter(p.Replicas, func(n wire.NodeID) bool { return i.Broker(n) != nil && !i.Broker(n).Lost() })
+	if len(p.Replicas) == 1 && len(survivors) == 1 {
+		return p.LeaderEpoch, true
+	}
+	longest, _ := p.longestOf(survivors, i.Broker)
+	return longest.epoch, !slices.ContainsFunc(survivors, func(n wire.NodeID) bool { return p.awaits(n, i.Broker(n)) })
 }
 
 func (x *transition) awaitsArchive() bool {

@@ -17,10 +17,12 @@ const (
 	ImportCheck   ImportStep = iota // fails as ImportBegin would, and changes nothing
 	ImportBegin                     // creates the topic with the role MirrorRestoring
 	ImportFinish                    // opens it to clients
-	ImportDiscard                   // deletes it, unless it is finished
+	ImportDiscard                   // deletes it, unless it is finished or a lost quorum may have finished it
 )
 
-// importTable holds the first leader epoch of each restored topic, by topic id.
+// importTable describes each restored topic, by topic id. Older versions write only the first field.
+//
+//	| first leader epoch i32 | time i64, ms | earlier restores under that id i64 |
 const importTable = "imports"
 
 // importEpochGap separates the epochs of a restored topic from those that the old
@@ -81,10 +83,21 @@ func (c ImportTopic) decide(d *decision) error {
 	case c.Step == ImportFinish && restoring:
 		return c.finish(d, *t)
 	case c.Step == ImportDiscard && restoring:
-		d.emit(topicDeleted{t.ID})
-		return d.put(Op{Table: importTable, Key: fmt.Sprint(c.ID), Delete: true})
+		return c.discard(d, t)
 	}
 	return nil
+}
+
+func (c ImportTopic) discard(d *decision, t *Topic) error {
+	// The old quorum may have opened the topic, and then its logs have later writes.
+	if item, _ := d.image.Get(importTable, fmt.Sprint(c.ID)); item.Version < d.image.TableVersion(recoveriesTable) {
+		return d.endImport(*t, !t.Internal())
+	}
+	d.emit(topicDeleted{t.ID})
+	if _, repeats := d.image.Imported(c.ID); t.Config.Tiered || repeats > 0 {
+		return nil // the next restore counts on from it
+	}
+	return d.put(Op{Table: importTable, Key: fmt.Sprint(c.ID), Delete: true})
 }
 
 func (c ImportTopic) check(d *decision) error {
@@ -119,10 +132,14 @@ func (c ImportTopic) configure(d *decision, t *Topic) error {
 		return fmt.Errorf("topic %s: %w", t.Name, err)
 	}
 	inherited := d.image.defaultsFor(t, own)
+	minISR, chosen := config.MinISR, hasSetting(own, keyMinISR)
+	if !chosen {
+		minISR = wantedMinISR(own, old, int(c.Replication))
+		chosen = minISR != wantedMinISR(own, inherited, int(c.Replication))
+	}
 	own = append(pinned(config, own, inherited), wire.Setting{Key: KeyMirrorRole, Value: "restoring"})
-	replication := int(c.Replication)
-	if config.MinISR <= defaultMinISR(replication) || config.MinISR > int64(replication) || replication > d.placement(t).brokers() {
-		own = withoutSetting(own, keyMinISR)
+	if own = withoutSetting(own, keyMinISR); chosen && minISR <= int64(c.Replication) {
+		own = withMinISR(own, minISR)
 	}
 	return t.configure(own, inherited...)
 }
@@ -132,7 +149,13 @@ func (c ImportTopic) begin(d *decision) error {
 	if err := cmp.Or(c.check(d), c.configure(d, t)); err != nil {
 		return err
 	}
-	if err := d.placeTopic(t, int(c.Partitions), min(int(c.Replication), d.placement(t).brokers()), nil); err != nil || c.Step == ImportCheck {
+	if fewer := c.replicas(d.placement(t), t); fewer < int(c.Replication) {
+		c.Replication = int16(fewer)
+		if err := c.configure(d, t); err != nil {
+			return err
+		}
+	}
+	if err := d.placeTopic(t, int(c.Partitions), int(c.Replication), nil); err != nil || c.Step == ImportCheck {
 		return err
 	}
 	epoch := max(c.Epoch, epochFloor(d.now.Wall-t.Created)) + importEpochGap
@@ -142,7 +165,27 @@ func (c ImportTopic) begin(d *decision) error {
 		}
 	}
 	d.emit(topicAdded{t})
-	return d.put(Op{Table: importTable, Key: fmt.Sprint(c.ID), Value: wire.Append32(nil, epoch)})
+	_, repeats := d.image.Imported(c.ID)
+	if d.image.ImportEpoch(c.ID) != 0 && d.image.level >= Level4 {
+		repeats++
+	}
+	value := wire.Append64(wire.Append64(wire.Append32(nil, epoch), d.now.Wall), repeats)
+	return d.put(Op{Table: importTable, Key: fmt.Sprint(c.ID), Value: value})
+}
+
+// replicas returns how many replicas t can have. Brokers that a recovery gave up count
+// only if writes need none of them.
+func (c ImportTopic) replicas(p *placer, t *Topic) int {
+	count, needed := min(int(c.Replication), p.brokers()), int64(1)
+	if hasSetting(t.Settings, keyMinISR) {
+		needed = t.Config.MinISR
+	} else if !t.hasBuiltInMinISR() {
+		needed = wantedMinISR(t.Settings, t.inherited, count)
+	}
+	if needed > int64(p.survivors()) {
+		return min(count, p.survivors())
+	}
+	return count
 }
 
 func (c ImportTopic) finish(d *decision, t Topic) error {
@@ -152,8 +195,12 @@ func (c ImportTopic) finish(d *decision, t Topic) error {
 	if c.EpochSum != 0 {
 		return wire.Errorf(wire.CodeConflict, "topic %s has a new leader, which may lack records", t.Name)
 	}
+	return d.endImport(t, c.Seal)
+}
+
+func (d *decision) endImport(t Topic, seal bool) error {
 	settings := withoutSetting(t.Settings, KeyMirrorRole)
-	if c.Seal {
+	if seal {
 		settings = append(slices.Clip(settings), wire.Setting{Key: KeyMirrorRole, Value: "sealed"})
 	}
 	if err := t.configure(settings, t.inherited...); err != nil {
@@ -170,6 +217,17 @@ func (c ImportTopic) finish(d *decision, t Topic) error {
 func (i *Image) ImportEpoch(id wire.TopicID) wire.Epoch {
 	item, _ := i.Get(importTable, fmt.Sprint(id))
 	return wire.Epoch(wire.NewReader(item.Value).I32())
+}
+
+// Imported returns when the latest restore of a topic began, in Unix milliseconds, and how many
+// earlier ones used its id. Both are 0 for other topics, and outlast the topic's deletion.
+func (i *Image) Imported(id wire.TopicID) (at, repeats int64) {
+	item, _ := i.Get(importTable, fmt.Sprint(id))
+	if len(item.Value) <= 4 {
+		return 0, 0
+	}
+	in := wire.NewReader(item.Value[4:])
+	return in.I64(), in.I64()
 }
 
 var errRestoringRole = wire.Errorf(wire.CodeInvalidSetting, "mirror.role=restoring is set and ended by `teralog backup restore`")

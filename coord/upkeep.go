@@ -55,13 +55,14 @@ func (u *upkeep) decide(d *decision) error {
 	waiting := u.inSyncSince
 	u.inSyncSince = map[wire.PartitionID]time.Duration{}
 	leaving := d.removeDecommissioned()
+	recovered := d.image.TableVersion(ArchiveCheckTable) > 0
 	anyDemoted := d.image.table(demotionTable).items.Len() > 0 // new partitions start without regard to that
 	for t := range d.image.AllTopics() {
 		if len(d.records) < MaxBatch && u.tendTopic(d, t) {
 			continue
 		}
 		for n, p := range t.States {
-			if t.Config.Tiered && p.comparesLogs() && len(d.records) < MaxBatch {
+			if recovered && p.comparesLogs() && len(d.records) < MaxBatch {
 				d.begin(t, n).finish() // it may have left ArchiveCheckTable
 			}
 			settled := p.Leader == d.preferred(t, p.Replicas) && len(p.ISR) == len(p.Replicas) && !anyDemoted

@@ -55,6 +55,9 @@ type SetConfig struct {
 	// Archived returns the end of what tiered storage holds of a partition, and the
 	// leader epoch before it or wire.NoEpoch. It may be nil and must not block.
 	Archived func(wire.PartitionID) (wire.Offset, wire.Epoch)
+	// AwaitArchive makes a new leader whose log does not continue what is Archived wait for
+	// Partition.ContinueArchive. Otherwise it restarts at once, without producer state.
+	AwaitArchive bool
 
 	slowRule mem.BreakerRule // of RefuseAfter
 }

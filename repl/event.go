@@ -27,12 +27,13 @@ const (
 	LogRepaired                           // the damaged records From to To were restored from other replicas
 	ReplicaFailed                         // a follower cannot copy the records at From; it keeps trying
 	LeaderUnfit                           // another replica should lead, for the reason Err
+	LogQuarantined                        // the records From to To, which may have been committed, were copied to quarantine/
 )
 
 // String returns the name used in logs.
 func (k EventKind) String() string {
 	return [...]string{"none", "slow", "failed", "offline", "rolled", "trimmed", "held", "damaged",
-		"leader", "ready", "stepped-down", "isr", "truncated", "repaired", "fetch-failed", "unfit"}[k]
+		"leader", "ready", "stepped-down", "isr", "truncated", "repaired", "fetch-failed", "unfit", "quarantined"}[k]
 }
 
 // An Event is something an operator or the broker acts on.

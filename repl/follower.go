@@ -220,6 +220,10 @@ func (f *follower) editLog(from wire.Offset, work func() error) {
 			f.role.current.Leader, f.role.current.LeaderEpoch, from, o.highWatermark-1))
 		return
 	}
+	// The high watermark may lag, so all that an unclean election gave up is kept.
+	if v := f.log.view(); f.role.current.UncleanEpoch > max(v.EpochBefore(from+1), 0) {
+		work = f.log.quarantineFirst(from, f.role.epoch, work)
+	}
 	f.pauseFor(repair.Edit{Work: work, Done: func() {
 		if from < o.end {
 			f.count.truncations.Add(1)

@@ -42,8 +42,9 @@ var (
 // A role says whether a replica leads or follows. Once the partition is open, only
 // the functions of this file change it.
 type role struct {
-	self   wire.NodeID                // this node; constant
-	newest atomic.Pointer[Assignment] // from Assign; any goroutine may load it
+	self    wire.NodeID                // this node; constant
+	newest  atomic.Pointer[Assignment] // from Assign; any goroutine may load it
+	archive archiveWait
 
 	// Owned by the event loop.
 	current    *Assignment // in effect; lags behind newest during a log edit
@@ -70,7 +71,7 @@ func (p *Partition) applyAssignment(now mem.Now) {
 		return
 	}
 	leads, wasInSync := a.Leader == p.role.self, p.role.inSync()
-	if !p.ensureRewound(a) || leads && !p.ensureContinuesArchive() {
+	if !p.ensureRewound(a) || leads && !p.ensureContinuesArchive(a) {
 		return
 	}
 	p.setRole(a)
@@ -151,35 +152,6 @@ func (p *Partition) ensureRewound(a *Assignment) bool {
 	p.follower.pauseFor(repair.Edit{
 		Work: func() error { return p.dir.storage.RewindLog(p.log.storage, to) },
 		Done: func() { p.publisher.emitInEpoch(Event{Kind: LogTruncated, From: to, To: v.End()}) },
-	})
-	return false
-}
-
-// ensureContinuesArchive reports whether the log continues what tiered storage holds.
-// If not, as after an election that lost records, it schedules a restart at the
-// archive's end: those offsets must not be assigned again.
-func (p *Partition) ensureContinuesArchive() bool {
-	if p.role.leading || p.set.config.Archived == nil {
-		return true
-	}
-	end, epoch := p.set.config.Archived(p.name.ID)
-	v := p.log.view()
-	if v.Start() >= end || v.End() >= end && (epoch == wire.NoEpoch || v.EpochBefore(end) == epoch) {
-		return true
-	}
-	if p.role.current == restarting && p.log.editor.Scheduled() {
-		return false
-	}
-	p.follower.stop()
-	p.setRole(restarting)
-	p.role.replicated = true
-	p.log.editor.Schedule(repair.Edit{
-		Work: func() error { return p.dir.storage.RestartLog(p.log.storage, end, nil) },
-		Done: func() {
-			if v.End() > end {
-				p.publisher.emitInEpoch(Event{Kind: LogTruncated, From: end, To: v.End()})
-			}
-		},
 	})
 	return false
 }

@@ -53,6 +53,11 @@ func (r reporter) replicaOpened(topic string, id wire.PartitionID, p *repl.Parti
 	r.recovered(p.Recovery())
 }
 
+func (r reporter) replicaQuarantined(topic string, id wire.PartitionID, dir *storage.Dir) {
+	part := slog.Int("part", int(id.Partition))
+	r.Record(events.RecordsQuarantined, slog.String("topic", topic), part, slog.String("dir", dir.Path()))
+}
+
 // recovered reports what recovery truncated or found missing. The partition itself
 // reports damage, however that was found.
 func (r reporter) recovered(found storage.RecoveryReport) {
@@ -78,6 +83,8 @@ func (r reporter) replicaEvent(image *coord.Image, e repl.Event) {
 	switch e.Kind {
 	case repl.LogTruncated:
 		record(events.ReplicaTruncated, epoch, from, to)
+	case repl.LogQuarantined:
+		record(events.RecordsQuarantined, slog.String("dir", e.Dir.Path()), from, to)
 	case repl.LogRepaired:
 		record(events.ReplicaRepaired, epoch, from, to)
 	case repl.ReplicaFailed, repl.LeaderUnfit:

@@ -24,6 +24,7 @@ func (n *Node) newReplicaSet() *repl.Set {
 		return n.Image().MayJoinISR(id, coord.Member{Node: node, Epoch: epoch})
 	}
 	c.Archived = func(id wire.PartitionID) (wire.Offset, wire.Epoch) { return tier.Archived(n.Image(), id) }
+	c.AwaitArchive = true
 	return repl.NewSet(c)
 }
 
@@ -33,6 +34,7 @@ func (n *Node) newReconciler() *reconcile.Reconciler {
 		Coord: n.coord, Set: n.set, Dirs: n.dirs.Open(), Work: n.control.work, Parallel: openAtOnce, Now: n.env.Now, Log: n.env.Log,
 		Settings: replicaSettings, MayOpen: n.config.MaxFiles.checkOpen,
 		Opened: reporter{n.env.Events}.replicaOpened, DirError: n.dirs.takeOffline, Fatal: n.control.fail,
+		Quarantined: reporter{n.env.Events}.replicaQuarantined,
 		Registration: coord.Registration{
 			Node: n.config.ID, Incarnation: n.incarnation, Rack: n.config.Rack, Pool: n.config.Pool,
 			MinLevel: coord.Level1, MaxLevel: coord.MaxLevel, MaxHosted: n.config.MaxFiles.maxReplicas(),

@@ -54,6 +54,7 @@ type job struct {
 	id     wire.PartitionID
 	topic  *coord.Topic
 	orphan string // a folder to move to the orphans first
+	keep   bool   // see replica
 	err    error
 }
 
@@ -88,7 +89,7 @@ func (r *Reconciler) enqueue(d *disk, rep *replica, a action) {
 	if a != remove {
 		rep.topic = r.image.TopicByID(rep.id.Topic)
 	}
-	j := &job{action: a, id: rep.id, topic: rep.topic}
+	j := &job{action: a, id: rep.id, topic: rep.topic, keep: a == remove && rep.keep}
 	if a == remove || a == replace {
 		at := place{rep.topic.Name, rep.id.Partition}
 		if found := d.found[at]; found.Err != nil || a == replace {
@@ -205,6 +206,10 @@ func (r *Reconciler) removeLogs(dir *storage.Dir, batch []*job) {
 		for _, j := range jobs {
 			if j.orphan != "" {
 				if err := dir.Orphan(j.orphan); err != nil {
+					return err
+				}
+			} else if j.keep {
+				if err := r.quarantine(dir, j.topic.Name, j.id); err != nil {
 					return err
 				}
 			}

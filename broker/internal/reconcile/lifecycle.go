@@ -43,7 +43,7 @@ func (r *Reconciler) enter(p phase) {
 
 func (r *Reconciler) advancePhase() {
 	self, s := r.image.Broker(r.self), &r.senders.lifecycle
-	settled := len(r.changing) == 0 && !slices.ContainsFunc(r.disks.Values(), func(d *disk) bool { return d.running })
+	settled := r.rolesSettled() && !slices.ContainsFunc(r.disks.Values(), func(d *disk) bool { return d.running })
 	switch r.phase {
 	case recovering, unregistered:
 		if settled && r.image.Level() > coord.Level1 {

@@ -38,6 +38,8 @@ type Config struct {
 	MayOpen func() error
 	// Opened reports the result of opening a replica; p is nil with an error.
 	Opened func(topic string, id wire.PartitionID, p *repl.Partition, err error)
+	// Quarantined, unless nil, is told of a removed replica whose folder is kept.
+	Quarantined func(topic string, id wire.PartitionID, dir *storage.Dir)
 	// DirError takes a directory out of service, or returns false if the broker
 	// cannot continue after err. It may block.
 	DirError func(d *storage.Dir, err error) bool

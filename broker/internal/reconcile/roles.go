@@ -18,6 +18,7 @@ type replica struct {
 	p     *repl.Partition // nil unless open
 	err   error           // why it is not open
 	busy  bool            // a disk job runs for it
+	keep  bool            // its removal moves the folder to quarantine
 
 	assigned *coord.Partition // the state last given to p
 	leads    bool
@@ -43,6 +44,7 @@ func (r *Reconciler) reconcile(id wire.PartitionID) {
 	r.reporting[id] = true
 	switch d := r.disk(dir); {
 	case rep.disk != nil && rep.disk != d:
+		rep.keep = !wanted && r.mayHoldLostRecords(rep, state)
 		r.stepDown(rep)
 		r.enqueue(rep.disk, rep, remove)
 	case !wanted:
@@ -138,6 +140,17 @@ func (r *Reconciler) confirmRoles() {
 			rep.leads, rep.ledEpoch = true, v.Epoch
 		}
 	}
+}
+
+// rolesSettled reports whether every new role has taken effect or waits for the object
+// store, which must not hold up the broker's start.
+func (r *Reconciler) rolesSettled() bool {
+	for id := range r.changing {
+		if rep := r.replicas[id]; !rep.p.AwaitsArchive(rep.assigned.LeaderEpoch) {
+			return false
+		}
+	}
+	return true
 }
 
 func (r *Reconciler) stepDown(rep *replica) {

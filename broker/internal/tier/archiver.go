@@ -18,15 +18,17 @@ import (
 // the task only when it has ended.
 type archiver struct {
 	*Tier
-	id    wire.PartitionID
-	epoch wire.Epoch
-	task  *work.Task
-	p     *repl.Partition
+	id       wire.PartitionID
+	epoch    wire.Epoch
+	restores int64 // see coord.Image.Imported
+	task     *work.Task
+	p        *repl.Partition
 
 	checked      bool   // the store is known not to be ahead of the metadata
 	head         head   // the last one written
 	headKey      string // its key
 	expiredAlone bool   // the last manifest only dropped objects
+	unflushed    heldCommit
 	sweeping     sweepState
 	purging      purgeState
 	backoff      time.Duration
@@ -45,8 +47,8 @@ var (
 	errPanic     = errors.New("tiering panicked")
 )
 
-func newArchiver(t *Tier, id wire.PartitionID, epoch wire.Epoch) *archiver {
-	a := &archiver{Tier: t, id: id, epoch: epoch, sweeping: sweepState{due: true, full: true}}
+func newArchiver(t *Tier, id wire.PartitionID, epoch wire.Epoch, restores int64) *archiver {
+	a := &archiver{Tier: t, id: id, epoch: epoch, restores: restores, sweeping: sweepState{due: true, full: true}}
 	a.task = t.uploads.NewTask(a.run)
 	a.task.Wake()
 	return a
@@ -74,6 +76,9 @@ func (a *archiver) run() {
 }
 
 func (a *archiver) leads(image *coord.Image) bool {
+	if _, restores := image.Imported(a.id.Topic); restores != a.restores {
+		return false
+	}
 	p := image.Partition(a.id)
 	return a.ctx.Err() == nil && p != nil && a.inEpoch(p.Leader != wire.NoNode, p.LeaderEpoch)
 }
@@ -90,7 +95,7 @@ func (a *archiver) stop() {
 	a.mu.Unlock()
 	// An upload may have ended after the controller purged the deleted topic.
 	if a.checked && a.Image().Partition(a.id) == nil {
-		if err := a.purge(a.head.topic, a.id); err != nil {
+		if err := a.purge(a.head.topic, a.id, a.restores); err != nil {
 			a.fail(a.id, err)
 		}
 	}
@@ -123,6 +128,9 @@ func (a *archiver) step() (edit, error) {
 	if a.p = a.Replica(a.id); a.p == nil {
 		return nil, nil
 	}
+	if a.p.AwaitsArchive(a.epoch) {
+		return a.continueFromStore()
+	}
 	v, image, now := a.p.View(), a.Image(), a.Now()
 	if !a.leads(image) || v.Err != nil || !a.inEpoch(v.Leading, v.Epoch) {
 		return nil, nil
@@ -147,10 +155,13 @@ func (a *archiver) step() (edit, error) {
 		return nil, err
 	}
 	a.sweep(ptr, now)
+	if a.unflushed.edit != nil {
+		return a.unflushed.release(v), nil
+	}
 	if next := a.purgeTrimmed(v, ptr, now); next != nil {
 		return next, nil
 	}
-	next, err := a.nextManifest(v, ptr, a.retention(v, topic, ptr, now))
+	next, err := a.nextManifest(v, ptr, a.retention(v, topic, ptr, now), topic.Config.Storage())
 	if bad, ok := errors.AsType[*storage.CorruptRange](err); ok {
 		damage := storage.CorruptRange{From: max(bad.From, ptr.next(), v.Start), To: bad.To}
 		a.p.AskReplicas(damage, image.Partition(a.id).Replicas, false, func(found []byte, lost storage.CorruptRange) {

@@ -4,8 +4,9 @@
 //
 //	data/<source>/<partition>/<base>-<generation>-<epoch>-<random>.log       batches, then their index
 //	data/<source>/<partition>/<base>-<generation>-<epoch>-<random>.page      a list of .log objects
-//	data/<source>/<partition>/0…0-<generation>-<epoch>-<random>.manifest     pages, then the newest .log objects
+//	data/<source>/<partition>/0…0-<generation>-<epoch>-<random>.manifest     pages, then the newest .log objects, then producers
 //	topics/<name>/<source>/<partition>/<generation>-<metadata offset>.head   a committed pointer, for restores
+//	topics/<name>/<source>/<partition>/<recovery time>-<restores>.fence      shuts out an earlier owner
 //
 // A source is <cluster id>-<topic id>. The metadata holds each partition's pointer
 // to its manifest, and only a compare-and-set under the leader's epoch moves it.

@@ -91,6 +91,9 @@ func (a *archiver) writeHead(image *coord.Image, t *coord.Topic, ptr pointer) er
 	if h.pointer == a.head.pointer && h.partitions == a.head.partitions && slices.Equal(h.settings, a.head.settings) {
 		return nil
 	}
+	if err := a.fence(ptr.topic, a.id, a.restores).Check(a.ctx); err != nil {
+		return err
+	}
 	key := a.keyOfHead(ptr.topic, ptr.generation, h.version)
 	if err := a.Store.Put(a.ctx, key, bytes.NewReader(h.encode())); err != nil {
 		return err
@@ -110,9 +113,10 @@ func (a *archiver) checkHead(ptr pointer) (edit, error) {
 	if err != nil {
 		return nil, err
 	}
-	if a.checked = newest.Key < a.keyOfHead(ptr.topic, ptr.generation+1, 0); a.checked {
-		a.head.topic = ptr.topic
-		return nil, nil
+	if newest.Key < a.keyOfHead(ptr.topic, ptr.generation+1, 0) {
+		err := a.fence(ptr.topic, a.id, a.restores).Claim(a.ctx)
+		a.checked, a.head.topic = err == nil, ptr.topic
+		return nil, err
 	}
 	h, err := a.getHead(newest)
 	if err != nil {

@@ -119,11 +119,9 @@ func (m *monitor) report(r *health.Report, image *coord.Image) {
 func (t *Tier) Health(r *health.Report) {
 	image := t.Image()
 	t.monitor.report(r, image)
-	if t.IsController() {
-		for range image.Items(coord.ArchiveCheckTable, "") {
-			r.Problem("tier_unavailable", "after the recovery of the quorum, tiered partitions stay offline until the object store has shown their last uploads", "teralog events")
-			break
-		}
+	if t.IsController() && awaitsCatchUp(image) {
+		r.Problem("tier_unavailable", "after the recovery of the quorum, partitions stay offline "+
+			"until the object store has shown their last uploads", "teralog events")
 	}
 	if err := t.janitor.retained.Load(); err != nil && t.IsController() {
 		r.Warning("purge_overdue", (*err).Error(), "")

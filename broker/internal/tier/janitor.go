@@ -3,6 +3,7 @@ package tier
 import (
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -22,21 +23,29 @@ type janitor struct {
 
 	retained atomic.Pointer[error]              // why the bucket keeps objects of a deleted topic; nil if it does not
 	retryAt  map[wire.PartitionID]time.Duration // for those
+
+	submitting atomic.Bool // a command of catchUp is in flight
+	examined   sync.Map    // the ids of the topics that need no more of missedChange
 }
 
 const purgeEvery = time.Second
 
 func (j *janitor) start(t *Tier) {
 	j.tier, j.task = t, t.admin.NewTask(j.run)
-	j.task.Wake()
+	if t.Store != nil {
+		j.task.Wake()
+	}
 }
 
 func (j *janitor) run() {
 	t, pause := j.tier, purgeEvery
+	if t.Store == nil && !awaitsCatchUp(t.Image()) {
+		return
+	}
 	defer func() { j.task.WakeAt(t.Now().Mono + pause) }()
 	err := j.probe()
 	if image := t.Image(); err == nil && t.IsController() {
-		if err = j.catchUp(image); image.Version() != j.purged {
+		if err = j.catchUp(); t.Store != nil && image.Version() != j.purged {
 			err = errors.Join(err, j.purgeDeleted(image))
 		}
 	}
@@ -47,7 +56,7 @@ func (j *janitor) run() {
 }
 
 func (j *janitor) probe() error {
-	if j.reached {
+	if j.reached || j.tier.Store == nil {
 		return nil
 	}
 	for _, err := range j.tier.Store.List(j.tier.ctx, j.tier.dataPrefix(wire.PartitionID{})) {
@@ -73,14 +82,17 @@ func (j *janitor) purgeDeleted(image *coord.Image) (err error) {
 			j.retryAt[id] = at
 			continue
 		}
-		if failure := j.tier.purge(ptr.topic, id); errors.Is(failure, objstore.ErrRetained) {
+		_, restores := image.Imported(id.Topic)
+		failure := j.tier.purge(ptr.topic, id, restores)
+		if errors.Is(failure, objstore.ErrRetained) || errors.Is(failure, objstore.ErrFenced) {
 			j.retryAt[id] = now + j.tier.PurgeInterval // a lock may last for years, and must not hold up other topics
 			j.retained.Store(&failure)
 			continue
 		} else if err = failure; err != nil {
 			break
 		}
-		if put.Ops = append(put.Ops, coord.Op{Table: table, Key: item.Key, Delete: true}); len(put.Ops) == coord.MaxBatch {
+		put.Ops = append(put.Ops, coord.Op{Table: table, Key: item.Key, Delete: true, Expect: item.Version})
+		if len(put.Ops) == coord.MaxBatch {
 			break
 		}
 	}
@@ -95,10 +107,10 @@ func (j *janitor) purgeDeleted(image *coord.Image) (err error) {
 
 // purge deletes all objects of a partition, the heads first, so that no restore
 // finds it half deleted.
-func (t *Tier) purge(topic string, id wire.PartitionID) error {
+func (t *Tier) purge(topic string, id wire.PartitionID, restores int64) error {
 	prefixes, all := []string{t.headPrefix(topic, id), t.dataPrefix(id)}, func(string) bool { return true }
 	for _, prefix := range prefixes {
-		if err := t.deleteAll(prefix, all, true); err != nil {
+		if err := t.deleteOwned(prefix, t.fence(topic, id, restores)); err != nil {
 			return fmt.Errorf("delete the objects of topic %s: %w", topic, err)
 		}
 	}
@@ -108,4 +120,29 @@ func (t *Tier) purge(topic string, id wire.PartitionID) error {
 		}
 	}
 	return nil
+}
+
+// deleteOwned deletes everything under prefix, unless a later owner has claimed it.
+func (t *Tier) deleteOwned(prefix string, fence objstore.Fence) error {
+	for more := true; more; {
+		var keys []string
+		for o, err := range t.Store.List(t.ctx, prefix) {
+			if err != nil {
+				return err
+			}
+			if keys = append(keys, o.Key); len(keys) == sweepObjects {
+				break
+			}
+		}
+		if err := fence.Check(t.ctx); err != nil {
+			return err
+		}
+		for _, key := range keys {
+			if err := t.delete(key); err != nil {
+				return err
+			}
+		}
+		more = len(keys) == sweepObjects
+	}
+	return t.Store.AbortUploads(t.ctx, prefix, func(string) bool { return true })
 }

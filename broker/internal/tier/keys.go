@@ -5,6 +5,7 @@ import (
 	"path"
 	"regexp"
 
+	"github.com/teralog/teralog/broker/internal/objstore"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -21,6 +22,12 @@ func topicPrefix(name string) string { return "topics/" + name + "/" }
 
 func (t *Tier) headPrefix(name string, id wire.PartitionID) string {
 	return fmt.Sprintf("%s%s/%d/", topicPrefix(name), t.source(id.Topic), id.Partition)
+}
+
+// fence guards a partition's objects against the old voters of a recovered cluster, and
+// against the deletion of an earlier topic whose id a restore has used again.
+func (t *Tier) fence(name string, id wire.PartitionID, restores int64) objstore.Fence {
+	return objstore.Fence{Store: t.Store, Prefix: t.headPrefix(name, id), Generation: t.RecoveredAt, Turn: restores}
 }
 
 // An objectName is what a key under dataPrefix tells about its object.

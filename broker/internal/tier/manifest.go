@@ -1,10 +1,12 @@
 package tier
 
 import (
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"math"
 
+	"github.com/teralog/teralog/broker/internal/objstore"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -85,8 +87,10 @@ func readRef(in *wire.Reader) ref {
 //	| "TLt" 1 | count | children | count | for each aborted: producer, first, last | likewise the open ones, if any |
 type node struct {
 	children []ref             // ascending
-	aborted  []wire.AbortedTxn // of an index: all that overlap the object; of a manifest: those that a restore aborted
+	aborted  []wire.AbortedTxn // of an index: all that overlap the object; of a manifest: those that putAborts ended
 	open     []wire.AbortedTxn // of a manifest: transactions whose markers are not uploaded yet; Last is unset
+
+	producers []byte // of a manifest from getManifest: the producer state at its end
 }
 
 const nodeMagic = "TLt\x01"
@@ -151,4 +155,43 @@ func (t *Tier) getNode(r ref) (*node, error) {
 		return nil, err
 	}
 	return decodeNode(b, r)
+}
+
+// appendProducers appends the trailer of a manifest's object. It lies beyond the manifest's
+// ref, so readers do not load it, and older versions ignore it.
+//
+//	| length u32 | CRC u32 | snapshot of a storage.ProducerReplay |
+func appendProducers(b, snapshot []byte) []byte {
+	if len(snapshot) == 0 {
+		return b
+	}
+	b = wire.Append32(b, uint32(len(snapshot)))
+	return append(wire.Append32(b, crc32.ChecksumIEEE(snapshot)), snapshot...)
+}
+
+// getManifest is getNode with the producers, if the manifest has them. Their damage is
+// reported and does not stop the uploads, which rebuild the state.
+func (a *archiver) getManifest(r ref) (*node, error) {
+	root, err := a.getNode(r)
+	if err != nil || r.key == "" {
+		return root, err
+	}
+	const headerBytes = 8
+	header, err := a.get(ref{key: r.key, pos: r.size, size: headerBytes})
+	if errors.Is(err, objstore.ErrMissing) {
+		return root, nil
+	} else if err != nil {
+		return nil, err
+	}
+	in := wire.NewReader(header)
+	snapshot, err := a.get(ref{key: r.key, pos: r.size + headerBytes, size: min(max(int64(in.U32()), 1), maxRefBytes)})
+	switch {
+	case err != nil && !errors.Is(err, objstore.ErrMissing):
+		return nil, err
+	case err != nil || in.U32() != crc32.ChecksumIEEE(snapshot):
+		a.fail(a.id, fmt.Errorf("the producer state in %s: %w", r.key, wire.ErrCorrupt))
+	default:
+		root.producers = snapshot
+	}
+	return root, nil
 }

@@ -97,3 +97,11 @@ func (p pointer) dropped(r ref) bool {
 	rewritten := r.base < p.oldest.end && name.generation < oldest.generation
 	return r.key != p.manifest.key && (p.manifest.key == "" || rewritten || r.base < p.manifest.base || strings.HasSuffix(r.key, ".manifest"))
 }
+
+// HasObjects reports whether the store may hold objects of a topic, which may be a deleted one.
+func HasObjects(image *coord.Image, topic wire.TopicID) bool {
+	for range image.Items(table, fmt.Sprintf("%d-", topic)) {
+		return true
+	}
+	return false
+}

@@ -118,7 +118,7 @@ func (a *archiver) deleteVersions(ptr pointer) error {
 
 // rewriteOldest replaces the oldest object by one without its trimmed records.
 func (a *archiver) rewriteOldest(ptr pointer) (edit, error) {
-	root, err := a.getNode(ptr.manifest)
+	root, err := a.getManifest(ptr.manifest)
 	if err != nil {
 		return nil, err
 	}

@@ -1,11 +1,13 @@
 package tier
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
 	"github.com/teralog/teralog/broker/internal/objstore"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,21 +19,64 @@ const (
 	maxCatchUpOps = 128
 )
 
-// catchUp brings pointers up to date with the store after a recovery of the quorum, which
-// lets their partitions elect a leader; see coord.ArchiveCheckTable.
-func (j *janitor) catchUp(image *coord.Image) (failure error) {
+// errUndecided says that a partition's surviving replicas have yet to report their logs.
+var errUndecided = errors.New("the surviving logs are not known yet")
+
+// An archiveCheck is an item of coord.ArchiveCheckTable.
+type archiveCheck struct {
+	id    wire.PartitionID
+	since wire.Offset // heads from before this metadata version are not followed
+	epoch wire.Epoch  // the leader epoch in the recovered metadata; 0: unknown
+}
+
+func readCheck(item coord.Item) (c archiveCheck) {
+	fmt.Sscanf(item.Key, "%d-%d", &c.id.Topic, &c.id.Partition) // else it names no partition
+	in := wire.NewReader(item.Value)
+	c.since = wire.Offset(in.I64())
+	c.epoch = wire.Epoch(in.I32())
+	return c
+}
+
+func awaitsCatchUp(image *coord.Image) bool {
+	for range image.Items(coord.ArchiveCheckTable, "") {
+		return true
+	}
+	return false
+}
+
+// catchUp brings topics and pointers up to date with the store after a recovery of the quorum,
+// which lets their partitions elect a leader; see coord.ArchiveCheckTable.
+func (j *janitor) catchUp() (failure error) {
+	if j.submitting.Load() {
+		return nil
+	}
 	var put coord.Put
+	image := j.tier.Image()
+	held := map[wire.TopicID]bool{}
 	for item := range image.Items(coord.ArchiveCheckTable, "") {
-		var id wire.PartitionID
-		if _, err := fmt.Sscanf(item.Key, "%d-%d", &id.Topic, &id.Partition); err == nil && image.Partition(id) != nil {
-			op, err := j.tier.recoveredPointer(image, id, wire.Offset(wire.NewReader(item.Value).I64()))
-			if err != nil {
-				if failure = err; errors.Is(err, wire.ErrCorrupt) || errors.Is(err, objstore.ErrMissing) {
-					continue // it concerns only this partition
-				}
-				break
+		c := readCheck(item)
+		if held[c.id.Topic] {
+			continue
+		}
+		change, err := j.examine(image, c)
+		if change != nil {
+			j.submit(change, c.id)
+			return failure
+		}
+		held[c.id.Topic] = err != nil
+		if topic := image.TopicByID(c.id.Topic); err == nil && topic != nil && topic.Config.Tiered {
+			var op coord.Op
+			if op, err = j.tier.recoveredPointer(image, c); err == nil {
+				put.Ops = append(put.Ops, op)
 			}
-			put.Ops = append(put.Ops, op)
+		}
+		if err == errUndecided {
+			continue
+		}
+		if failure = cmp.Or(err, failure); unreadable(err) || err == ErrNoStore {
+			continue // other partitions may succeed
+		} else if err != nil {
+			break
 		}
 		// The version makes all of it fail after an unclean election.
 		put.Ops = append(put.Ops, coord.Op{Table: coord.ArchiveCheckTable, Key: item.Key, Delete: true, Expect: item.Version})
@@ -40,40 +85,90 @@ func (j *janitor) catchUp(image *coord.Image) (failure error) {
 		}
 	}
 	if len(put.Ops) > 0 {
-		j.tier.Submit(put, func(_ coord.Result, err error) {
-			if err == nil {
-				j.task.Wake()
-			}
-		})
+		j.submit(put, wire.PartitionID{})
 	}
 	return failure
 }
 
-// recoveredPointer returns the write of the pointer from which a partition continues.
-// It follows no head from before the metadata version since.
-func (t *Tier) recoveredPointer(image *coord.Image, id wire.PartitionID, since wire.Offset) (coord.Op, error) {
-	op := Unchanged(image, id)
-	ptr, _ := lookup(image, id)
-	op.Value, op.Delete = ptr.encode(), op.Expect == coord.Absent // the first pointer is the leader's to write
-	if ptr.adopted() {                                            // the local log has other records at the store's later offsets, and would be discarded
-		return op, nil
+// submit sends a command of catchUp. If the controller refuses it for good, the topic of id stays as it is.
+func (j *janitor) submit(c coord.Command, id wire.PartitionID) {
+	j.submitting.Store(true)
+	j.tier.Submit(c, func(_ coord.Result, err error) {
+		if code := wire.CodeOf(err); err != nil && !code.Retriable() && code != wire.CodeConflict {
+			j.examined.Store(id.Topic, true)
+			j.tier.fail(id, fmt.Errorf("apply what the recovered metadata has missed: %w", err))
+		}
+		if j.submitting.Store(false); err == nil {
+			j.task.Wake()
+		}
+	})
+}
+
+// recoveredPointer claims a partition, and returns the write of the pointer from which it continues.
+func (t *Tier) recoveredPointer(image *coord.Image, c archiveCheck) (coord.Op, error) {
+	op := Unchanged(image, c.id)
+	if t.Store == nil {
+		return op, ErrNoStore
 	}
-	ptr.topic = image.TopicByID(id.Topic).Name
-	newest, err := t.newestHead(ptr.topic, id)
-	if err == nil && newest.Key != "" {
-		var h head
-		switch h, err = t.getHead(newest); {
+	ptr, _ := lookup(image, c.id)
+	op.Value, op.Delete = ptr.encode(), op.Expect == coord.Absent // the first pointer is the leader's to write
+	ptr.topic = image.TopicByID(c.id.Topic).Name
+	_, restores := image.Imported(c.id.Topic)
+	if err := t.fence(ptr.topic, c.id, restores).Claim(t.ctx); err != nil || ptr.adopted() {
+		return op, err // adopted: the local log has other records at the store's later offsets
+	}
+	newest, err := t.newestHead(ptr.topic, c.id)
+	if err != nil {
+		return op, err
+	}
+	if newest.Key != "" {
+		h, err := t.getHead(newest)
+		if err != nil {
+			return op, err
+		}
+		switch abandoned, err := c.abandoned(image, h); {
 		case err != nil:
-		case h.version >= since:
-			ptr, err = t.laterPointer(ptr, h)
+			return op, err
+		case !abandoned:
+			if ptr, err = t.laterPointer(ptr, h); err != nil {
+				return op, err
+			}
 			op.Delete = false
-		case h.generation > ptr.generation: // as above, and the store must stay ahead; see checkHead
+		case h.generation <= ptr.generation:
+		case h.manifest.key != "": // the store must stay ahead; see checkHead
 			return op, nil
+		default: // all of its records have expired, so uploads can resume
+			ptr.start, ptr.generation = ptr.next(), h.generation
+			ptr.manifest, ptr.oldest = ref{}, ref{}
+			op.Delete = false
 		}
 	}
 	ptr.generation += generationGap
 	op.Value = ptr.encode()
-	return op, err
+	return op, nil
+}
+
+// abandoned reports whether a head stems from a history that the cluster had left before
+// the recovery, as when data directories were put back. Following it would replace newer records.
+//
+// Metadata that has merely missed a head knows no leader after the head's. Its last entries may be
+// uncommitted, though, so a surviving log must show that a later leader has written.
+func (c archiveCheck) abandoned(image *coord.Image, h head) (bool, error) {
+	ptr, _ := lookup(image, c.id)
+	manifest, _ := parseKey(h.manifest.key)
+	writer := max(manifest.epoch, h.epoch)
+	ahead := h.generation > ptr.generation || h.start > ptr.start
+	switch {
+	case h.version < c.since:
+		return true, nil
+	case !ahead || c.epoch <= writer || h.end == 0 || mem.Mutant("recovery follows an abandoned store"):
+		return false, nil
+	}
+	epoch, ok := image.SurvivingEpoch(c.id)
+	if !ok {
+		return false, errUndecided
+	}
+	return epoch > writer, nil
 }
 
 // laterPointer returns a head's pointer, unless ptr follows it.

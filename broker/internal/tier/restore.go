@@ -3,6 +3,7 @@ package tier
 import (
 	"errors"
 	"maps"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -43,6 +44,9 @@ func (t *Tier) planRestore(req *wire.RestoreTopicRequest) (cmd coord.RestoreTopi
 	var newest head
 	pointers := map[int]pointer{}
 	for _, n := range slices.Sorted(maps.Keys(objects)) {
+		if err := t.claimSource(req.Name, objects[n].Key); err != nil {
+			return cmd, err
+		}
 		h, err := t.getHead(objects[n])
 		if err == nil {
 			h.pointer, err = t.abortOpen(h.pointer, int32(n))
@@ -66,6 +70,15 @@ func (t *Tier) planRestore(req *wire.RestoreTopicRequest) (cmd coord.RestoreTopi
 	}
 	cmd.Topic.Settings, err = restoredSettings(newest.settings, req.Settings)
 	return cmd, err
+}
+
+// claimSource keeps this cluster's old voters from the partition of a head. Their topic is
+// restored here if the recovered metadata has missed its creation.
+func (t *Tier) claimSource(name, headKey string) error {
+	if t.RecoveredAt == 0 || !strings.HasPrefix(headKey, topicPrefix(name)+t.Cluster.String()) {
+		return nil
+	}
+	return objstore.Fence{Store: t.Store, Prefix: path.Dir(headKey) + "/", Generation: t.RecoveredAt}.Claim(t.ctx)
 }
 
 // restoredSettings merges the settings, less those that describe the old cluster.

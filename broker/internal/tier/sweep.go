@@ -30,7 +30,12 @@ func (a *archiver) sweep(ptr pointer, now mem.Now) {
 	if !s.due || now.Mono < s.next {
 		return
 	}
-	more, undecided, err := a.sweepData(ptr)
+	// A later owner that has not claimed the partition yet will start from this head.
+	var more, undecided bool
+	err := a.fence(ptr.topic, a.id, a.restores).Check(a.ctx)
+	if err == nil {
+		more, undecided, err = a.sweepData(ptr)
+	}
 	if err == nil {
 		err = a.deleteAll(a.headPrefix(ptr.topic, a.id), func(key string) bool { return strings.HasSuffix(key, headSuffix) && key < a.headKey }, s.full)
 	}

@@ -23,9 +23,11 @@ var ErrNoStore = wire.Errorf(wire.CodeInvalidSetting, "tiered storage is not con
 type Config struct {
 	Store   objstore.Store // nil: none is configured
 	Cluster wire.UUID
-	Work    *work.Set
-	Now     func() mem.Now
-	NewID   func() wire.UUID
+	// RecoveredAt orders the generations of the cluster; 0: its quorum was never recovered.
+	RecoveredAt int64
+	Work        *work.Set
+	Now         func() mem.Now
+	NewID       func() wire.UUID
 
 	// RetentionHeld, if set before the broker serves, reports that no object may expire now.
 	RetentionHeld func() bool
@@ -97,9 +99,7 @@ func New(c Config) *Tier {
 	t.nodes = newCache[*node](c.CacheBytes/8, reads, c.Now, t.judge)
 	t.blocks = newCache[*block](c.CacheBytes-c.CacheBytes/8, reads, c.Now, t.judge)
 	t.blocks.retain, t.blocks.release = (*block).retain, (*block).release
-	if c.Store != nil {
-		t.janitor.start(t)
-	}
+	t.janitor.start(t)
 	t.monitor.start(t)
 	return t
 }
@@ -115,6 +115,9 @@ func (t *Tier) Changed(self wire.NodeID, image *coord.Image) {
 			t.Lead(c.ID, c.New.LeaderEpoch)
 		}
 	}
+	if awaitsCatchUp(image) {
+		t.janitor.task.Wake()
+	}
 	t.seen = image
 }
 
@@ -123,8 +126,9 @@ func (t *Tier) Changed(self wire.NodeID, image *coord.Image) {
 func (t *Tier) Lead(id wire.PartitionID, epoch wire.Epoch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if old := t.archivers[id]; old == nil || old.epoch < epoch {
-		t.archivers[id] = newArchiver(t, id, epoch)
+	_, restores := t.Image().Imported(id.Topic)
+	if old := t.archivers[id]; old == nil || old.epoch != epoch || old.restores != restores {
+		t.archivers[id] = newArchiver(t, id, epoch, restores)
 	}
 }
 
@@ -185,6 +189,9 @@ func (t *Tier) update(p *repl.Partition, epoch wire.Epoch, edit func(*pointer) e
 	ptr, version := lookup(t.Image(), id)
 	if version == coord.Absent {
 		ptr.topic, ptr.start = p.Topic(), p.View().Start
+		if _, restores := t.Image().Imported(id.Topic); restores > 0 {
+			ptr.generation = int64(t.Image().Version()) // beyond a late upload of the earlier topic with this id
+		}
 	}
 	if err := edit(&ptr); err != nil {
 		done(err)

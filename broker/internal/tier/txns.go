@@ -75,21 +75,29 @@ func (t *Tier) abortOpen(p pointer, partition int32) (pointer, error) {
 	key := func(base wire.Offset, suffix string) string {
 		return fmt.Sprintf("%s/%020d-%d-0-0%s", dir, base, p.generation, suffix)
 	}
+	id := wire.PartitionID{Topic: wire.TopicID(topic), Partition: partition}
+	if p.end, err = t.putAborts(root, p, id, 0, key(p.end, ".log")); err != nil {
+		return p, err
+	}
 	var data []byte
-	markers, time := ref{kind: kindBlock, key: key(p.end, ".log")}, p.manifest.maxAppend
+	data, p.manifest = root.encode(kindList, key(0, ".manifest"), 0)
+	return p, t.Store.Put(t.ctx, p.manifest.key, bytes.NewReader(data))
+}
+
+// putAborts stores an object with an abort marker for each open transaction of root, which
+// is p's manifest. It adds the object to root, and returns its end.
+func (t *Tier) putAborts(root *node, p pointer, id wire.PartitionID, e wire.Epoch, key string) (wire.Offset, error) {
+	var data []byte
+	markers, time := ref{kind: kindBlock, key: key}, p.manifest.maxAppend
 	for _, txn := range root.open {
-		b := wire.Marker{Producer: txn.Producer}.Batch(wire.PartitionID{Topic: wire.TopicID(topic), Partition: partition}, time)
-		b.Stamp(p.end, 0, time, false)
+		b := wire.Marker{Producer: txn.Producer}.Batch(id, time)
+		b.Stamp(p.end, e, time, false)
 		markers.extend(summarize(b))
 		txn.Last = p.end
 		data, root.aborted, p.end = append(data, b...), append(root.aborted, txn), b.NextOffset()
 	}
 	markers.size = markers.bytes
-	index, object := (&node{children: []ref{markers}}).encode(kindObject, markers.key, markers.size)
-	if err := t.Store.Put(t.ctx, object.key, bytes.NewReader(append(data, index...))); err != nil {
-		return p, err
-	}
+	index, object := (&node{children: []ref{markers}}).encode(kindObject, key, markers.size)
 	root.children, root.open = append(root.children, object), nil
-	data, p.manifest = root.encode(kindList, key(0, ".manifest"), 0)
-	return p, t.Store.Put(t.ctx, p.manifest.key, bytes.NewReader(data))
+	return p.end, t.Store.Put(t.ctx, key, bytes.NewReader(append(data, index...)))
 }

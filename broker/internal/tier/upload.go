@@ -14,13 +14,13 @@ import (
 
 // nextManifest drops expired objects, uploads one new one, and returns the edit
 // that commits the result; nil if there is nothing to do.
-func (a *archiver) nextManifest(v *repl.View, ptr pointer, keep retention) (edit, error) {
+func (a *archiver) nextManifest(v *repl.View, ptr pointer, keep retention, o storage.Options) (edit, error) {
 	from, to := max(ptr.next(), v.Start), min(v.Stable, v.Log.ActiveBase())
 	expires := ptr.manifest.key != "" && keep.expires(ptr.oldest)
 	if from >= to && !expires {
 		return nil, nil
 	}
-	root, err := a.getNode(ptr.manifest)
+	root, err := a.getManifest(ptr.manifest)
 	if err != nil {
 		return nil, err
 	}
@@ -37,10 +37,12 @@ func (a *archiver) nextManifest(v *repl.View, ptr pointer, keep retention) (edit
 		if from > ptr.end {
 			root.open = nil // their markers may have been trimmed
 		}
-		object, err := a.putObject(v.Log, root, from, to, next.generation)
+		producers := storage.ReplayProducers(a.id, root.producers, o)
+		object, err := a.putObject(v.Log, root, producers, from, to, next.generation)
 		if err != nil {
 			return nil, fmt.Errorf("upload from offset %d: %w", from, err)
 		}
+		root.producers = producers.Snapshot(object.end)
 		if len(list) == 0 {
 			next.oldest = object
 		}
@@ -56,7 +58,26 @@ func (a *archiver) nextManifest(v *repl.View, ptr pointer, keep retention) (edit
 	if next.manifest, err = a.putManifest(root, next.generation); err != nil {
 		return nil, err
 	}
+	if len(root.open) > 0 && next.end > ptr.end {
+		a.unflushed = heldCommit{replacePointer(ptr, next), next.end}
+		return a.unflushed.release(v), nil
+	}
 	return replacePointer(ptr, next), nil
+}
+
+// A heldCommit is an upload that ends inside a transaction, and waits for the local flush.
+// Otherwise a power cut could leave the store ahead of the logs, and the continuation
+// from there would abort a committed transaction.
+type heldCommit struct {
+	edit edit // nil: there is none
+	end  wire.Offset
+}
+
+func (h *heldCommit) release(v *repl.View) (next edit) {
+	if v.Flushed >= h.end {
+		next, h.edit = h.edit, nil
+	}
+	return next
 }
 
 // replacePointer returns the edit that commits next, which was derived from ptr.
@@ -93,7 +114,7 @@ func (a *archiver) putPage(list []ref, generation int64) (ref, error) {
 
 func (a *archiver) putList(list *node, key string) (ref, error) {
 	b, r := list.encode(kindList, key, 0)
-	if err := a.Store.Put(a.ctx, key, bytes.NewReader(b)); err != nil {
+	if err := a.Store.Put(a.ctx, key, bytes.NewReader(appendProducers(b, list.producers))); err != nil {
 		return r, err
 	}
 	n, err := a.getNode(r)
@@ -105,9 +126,12 @@ func (a *archiver) putList(list *node, key string) (ref, error) {
 
 // putObject uploads the batches from offset from on, as many as make one object.
 // Put checks the checksum. Reading the index back also proves the object's length,
-// and that this broker may read it. The open transactions of root are updated.
-func (a *archiver) putObject(v *storage.View, root *node, from, to wire.Offset, generation int64) (ref, error) {
-	o := &objectReader{limits: a.limits, view: v, root: root, scanner: v.Scan(from, to), key: a.newKey(a.id, objectName{from, generation, a.epoch}, ".log")}
+// and that this broker may read it. The open transactions of root are updated,
+// and so are the producers.
+func (a *archiver) putObject(v *storage.View, root *node, producers *storage.ProducerReplay,
+	from, to wire.Offset, generation int64) (ref, error) {
+	o := &objectReader{limits: a.limits, view: v, root: root, producers: producers, scanner: v.Scan(from, to),
+		key: a.newKey(a.id, objectName{from, generation, a.epoch}, ".log")}
 	if lost := a.lost.Load(); lost != nil && lost.From <= from && from < lost.To {
 		for _, d := range v.Damage() { // a repair may have succeeded since
 			if d.From <= from && from < d.To {
@@ -127,10 +151,11 @@ func (a *archiver) putObject(v *storage.View, root *node, from, to wire.Offset, 
 // An objectReader streams a data object: verified batches, then their index.
 type objectReader struct {
 	limits
-	view    *storage.View
-	scanner *storage.Scanner
-	key     string
-	root    *node
+	view      *storage.View
+	scanner   *storage.Scanner
+	key       string
+	root      *node
+	producers *storage.ProducerReplay
 
 	index node
 	size  int64  // of the batches so far
@@ -164,6 +189,7 @@ func (o *objectReader) next() ([]byte, error) {
 		if err == nil {
 			o.add(b)
 			o.root.trackTxn(b)
+			o.producers.Add(b)
 			return b, nil
 		}
 		if o.size == 0 { // otherwise the object ends here, and the next one meets the error

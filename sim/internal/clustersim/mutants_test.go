@@ -99,3 +99,8 @@ func TestDisasterMutants(t *testing.T) {
 	findMutants(t, []string{"recovery reuses leader epochs", "old quorum ignores a recovery"}, runLostQuorum)
 	findMutants(t, []string{"several brokers healed at once"}, runHealing)
 }
+
+func TestStaleRecoveryMutants(t *testing.T) {
+	mutants := []string{"store not fenced", "recovery follows an abandoned store", "lost records not quarantined"}
+	findMutants(t, mutants, runStaleRecovery)
+}
