@@ -2,10 +2,13 @@ package backup
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/backup/repo"
 	"github.com/teralog/teralog/internal/backupapi"
+	"github.com/teralog/teralog/wire"
 )
 
 // clean removes what the job has made obsolete, and ends it.
@@ -25,7 +28,7 @@ func (d *driver) clean(done func(error)) {
 func (d *driver) removeObjects(done func(error)) {
 	var obsolete []repo.Entry
 	var garbage []string
-	confirm := d.enter(cleaning)
+	confirm := func(done func(error)) { d.sequence(done, d.enter(cleaning), do(d.claimSeries)) }
 	d.sequence(done,
 		do(func() (err error) {
 			obsolete, err = d.obsolete()
@@ -73,4 +76,36 @@ func (d *driver) obsolete() (remove []repo.Entry, _ error) {
 		}
 	}
 	return remove, err
+}
+
+// keepLastBeforeLoss exempts the newest complete backup from the schedule's retention if it
+// may have records that the cluster has lost since. It follows the cut of the next one.
+func (d *driver) keepLastBeforeLoss(all []repo.Entry, done func(error)) {
+	for _, e := range slices.Backward(all) {
+		if e.Manifest == 0 || repo.Series(e.ID) != repo.Series(d.job.ID) {
+			continue
+		}
+		m, err := d.repo.Manifest(e.ID, e.Manifest)
+		if errors.Is(err, wire.CodeCorrupt) {
+			continue
+		}
+		if err != nil || !m.Scheduled || !d.predatesLoss(m) {
+			done(err)
+			return
+		}
+		d.sequence(done, do(func() error { return d.repo.Keep(e.ID) }), d.update(func(st *state) {
+			st.Job.warn(fmt.Sprintf("backup %s is the last before a possible loss, and stays until you delete it.", e.ID))
+		}))
+		return
+	}
+	done(nil)
+}
+
+func (d *driver) predatesLoss(m *repo.Manifest) bool {
+	image := d.s.Node.Image()
+	metadataWentBack := !slices.Contains(d.s.state().Parents, m.ID)
+	return metadataWentBack || slices.ContainsFunc(m.Partitions(), func(p *repo.Partition) bool {
+		state := image.Partition(p.ID)
+		return state != nil && state.LossEpoch > p.Epoch && p.Start < p.End
+	})
 }

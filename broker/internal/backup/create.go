@@ -26,7 +26,7 @@ func (d *driver) create(done func(error)) {
 	case slices.ContainsFunc(all, func(e repo.Entry) bool { return e.ID == d.job.ID && e.Manifest != 0 }):
 		d.endRevived()(done)
 	case d.job.Phase == starting:
-		d.sequence(done, do(func() error { return d.repo.Begin(d.job.ID) }), d.enter(unready))
+		d.sequence(done, do(d.claimSeries), do(func() error { return d.repo.Begin(d.job.ID) }), d.enter(unready))
 	case d.job.Phase == unready:
 		d.sequence(done, do(d.checkReady), d.enter(cutting))
 	case d.checkReady() != nil:
@@ -73,6 +73,7 @@ func (d *driver) takeCut(all []repo.Entry, done func(error)) {
 			m, err = c.plan()
 			return err
 		}),
+		func(done func(error)) { d.keepLastBeforeLoss(all, done) },
 		do(func() error { return d.inherit(m, all) }),
 		d.claimSerial(),
 		do(func() error { return d.repo.PutPlan(m, d.job.Serial) }),
@@ -126,7 +127,7 @@ func (d *driver) pollUploads(done func(error)) {
 		if d.done.has(i) {
 			continue
 		}
-		if _, from, to := p.Chain(p.Chunks, p.Start); from == to || p.Topic.Volatile && d.job.Phase == copying {
+		if p.Start == p.End || p.Topic.Volatile && d.job.Phase == copying {
 			d.done.add(i)
 		}
 	}
@@ -140,7 +141,7 @@ func (d *driver) advance(done func(error)) {
 	}
 	switch {
 	case d.copied():
-		d.sequence(done, d.claimSerial(), do(d.seal), d.enter(cleaning))
+		d.sequence(done, d.claimSerial(), do(d.claimSeries), do(d.seal), d.enter(cleaning))
 	case d.job.Phase == volatile && !held:
 		d.enter(copying)(done)
 	default:
@@ -158,7 +159,7 @@ func (d *driver) seal() error {
 		return err
 	}
 	for _, p := range d.plan.partitions {
-		chain, from, to := p.Chain(p.Usable(p.Chunks, uploaded[p.ID]), p.Start)
+		chain, from, to := p.Chain(p.Available(uploaded[p.ID]), p.Start)
 		if from < to {
 			return wire.Errorf(wire.CodeTruncated, "the store lacks offsets %d to %d of %v", from, to-1, p)
 		}

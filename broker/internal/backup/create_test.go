@@ -81,14 +81,17 @@ func TestBackupThatCannotBeginHoldsNothing(t *testing.T) {
 	})
 }
 
-func TestDamageThatVerifyFoundIsNotShared(t *testing.T) {
+func TestDamageIsNotShared(t *testing.T) {
 	withRig(t, 1, func(r *rig) {
 		r.topic("t")
 		r.fill(0, 8)
 		r.backUp()
 		r.flip(files(r.store, "/backups/records")[0])
-		r.says(r.outcome(r.Verify(r.ctx, r.url, "", 0)), "checksum")
-		r.wait(r.Verify(r.ctx, r.url, r.backUp().ID, 0))
+		job := r.backUp()
+		r.wait(r.Verify(r.ctx, r.url, job.ID, 0))
+		if got := files(r.store, "/backups/records/"+job.ID); len(got) != 1 {
+			r.t.Errorf("uploaded %v, want only the damaged object again", got)
+		}
 	})
 }
 

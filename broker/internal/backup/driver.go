@@ -179,12 +179,6 @@ func (d *driver) verdict(err error, now mem.Now) func(*state) {
 			st.Job.Failure = "not all of its objects were removed: " + text(err)
 			st.end(now.Wall)
 		}
-	case j.Action == backupapi.Verify && j.Phase == copying && errors.Is(err, wire.CodeCorrupt):
-		return func(st *state) {
-			if st.fail(text(err), now.Wall); repo.Series(j.ID) == st.Series {
-				st.Parents = nil // or every later backup would share the damaged object
-			}
-		}
 	case hopeless:
 		return func(st *state) { st.fail(text(err), now.Wall) }
 	case stalled > reportErrorAfter:

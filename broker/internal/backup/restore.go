@@ -2,10 +2,13 @@ package backup
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/teralog/teralog/broker/internal/backup/repo"
+	"github.com/teralog/teralog/broker/internal/tier"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
@@ -18,7 +21,8 @@ func (d *driver) restore(done func(error)) {
 			st.Job.Phase, st.Job.Partitions = preparing, len(d.plan.partitions)
 		}))
 	case preparing:
-		d.sequence(done, d.restoreDefaults, d.createTopics(coord.ImportBegin), d.keepOldRecords, d.enter(copying))
+		d.sequence(done, d.restoreDefaults, d.createTopics(coord.ImportBegin), d.warnOfFewerReplicas(),
+			d.keepOldRecords, d.enter(copying))
 	default:
 		d.pollDownloads(done)
 	}
@@ -50,13 +54,8 @@ func (d *driver) checkEmpty(image *coord.Image) error {
 			return invalid("the cluster is not empty: it has the topic %s; start new brokers and keep clients away, or restore single topics with --topics", t.Name)
 		}
 	}
-	if d.s.state().TierIDsSpent { // the deletion of their objects could hit those of the same ids
-		return invalid("a restore of tiered topics was cancelled in this cluster; start the brokers with empty data directories")
-	}
-	for _, t := range d.plan.Topics { // likewise, and the pointers to them outlast a topic
-		if d.s.TierURL != "" && image.ImportEpoch(d.plan.targets[t.ID].id) != 0 {
-			return invalid("this cluster has restored and deleted the topic %s before; start the brokers with empty data directories", t.Name)
-		}
+	if err := d.checkTierIDs(image); err != nil {
+		return err
 	}
 	if deleted := image.DeletedTopics(); len(deleted) > 0 {
 		return waiting("topic %s is still being deleted on the brokers %v", deleted[0].Name, deleted[0].Holders)
@@ -74,7 +73,58 @@ func (d *driver) checkEmpty(image *coord.Image) error {
 	return nil
 }
 
+// checkTierIDs refuses to use the ids of deleted tiered topics while that could mix up their objects.
+func (d *driver) checkTierIDs(image *coord.Image) error {
+	reused := d.s.state().TierIDsSpent
+	for _, t := range d.plan.Topics {
+		id := d.plan.targets[t.ID].id
+		if tier.HasObjects(image, id) {
+			return waiting("the tiered objects of the deleted topic %s are still being removed", t.Name)
+		}
+		reused = reused || d.s.TierURL != "" && image.ImportEpoch(id) != 0
+	}
+	// An older broker ignores the fence, and its late deletion would hit the new objects.
+	if err := image.Require(coord.Level4, "a second restore of tiered topics"); reused && err != nil {
+		return invalid("%v", err)
+	}
+	return nil
+}
+
+// warnOfTopics returns a step that adds a warning with the names of the matching topics, if there are any.
+func (d *driver) warnOfTopics(text string, matches func(*coord.Topic) bool) step {
+	return d.update(func(st *state) {
+		var names []string
+		for _, t := range d.s.Node.Image().Topics() {
+			if !t.Internal() && matches(t) {
+				names = append(names, t.Name)
+			}
+		}
+		if len(names) > 0 {
+			st.Job.warn(fmt.Sprintf("%s: %.*s.", text, maxTextBytes, strings.Join(names, ", ")))
+		}
+	})
+}
+
+func (d *driver) warnOfFewerReplicas() step {
+	wanted := map[wire.TopicID]int{}
+	for _, t := range d.plan.Topics {
+		wanted[d.plan.targets[t.ID].id] = int(cmp.Or(d.job.Request.Replication, t.Replication))
+	}
+	brokers := len(d.s.Node.Image().Brokers())
+	return d.warnOfTopics("for lack of brokers these topics have fewer replicas, until `teralog topic alter -r`",
+		func(t *coord.Topic) bool { return t.Replication() < min(wanted[t.ID], brokers) })
+}
+
 var sealed = wire.Setting{Key: coord.KeyMirrorRole, Value: "sealed"}
+
+const minISR = "min.insync.replicas"
+
+func builtInMinISR(replication int16) wire.Setting {
+	if replication >= coord.DefaultReplication {
+		return wire.Setting{Key: minISR, Value: "2"}
+	}
+	return wire.Setting{Key: minISR, Value: "1"}
+}
 
 // settings returns a topic's settings less those that describe the old cluster, with the request's.
 func (d *driver) settings(t *repo.Topic) []wire.Setting {
@@ -84,6 +134,11 @@ func (d *driver) settings(t *repo.Topic) []wire.Setting {
 	}
 	if !d.wholeCluster() {
 		dropped = append(dropped, "delay.target") // or its records would be delivered again
+	}
+	// Older backups have the built-in value even if no user set it.
+	_, inherited := kafkaconfig.Named(minISR).In(d.plan.Defaults)
+	if !inherited && slices.Contains(t.Settings, builtInMinISR(t.Replication)) {
+		dropped = append(dropped, minISR)
 	}
 	var given []wire.Setting
 	if t.ID >= wire.FirstUserTopic {
@@ -200,15 +255,18 @@ func (d *driver) pollDownloads(done func(error)) {
 	})
 }
 
-// discardTopics deletes the unfinished topics of a cancelled restore.
+// discardTopics deletes the unfinished topics of a cancelled restore; see coord.ImportDiscard.
 func (d *driver) discardTopics(done func(error)) {
-	tiered := false
+	tiered, unfinished := false, map[wire.TopicID]bool{}
 	steps := []step{d.update(func(st *state) { st.TierIDsSpent = st.TierIDsSpent || tiered && d.wholeCluster() })}
 	for t := range d.s.Node.Image().AllTopics() {
 		if restoring(t) {
+			unfinished[t.ID] = true
 			tiered = tiered || t.Config.Tiered
 			steps = append(steps, d.importTopic(coord.ImportTopic{Step: coord.ImportDiscard, ID: t.ID}))
 		}
 	}
-	d.sequence(done, append(steps, d.end())...)
+	warn := d.warnOfTopics("the lost quorum may have opened these topics, so they are sealed instead of deleted, "+
+		"and may be incomplete", func(t *coord.Topic) bool { return unfinished[t.ID] })
+	d.sequence(done, append(steps, warn, d.end())...)
 }

@@ -1,11 +1,13 @@
 package backup_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -81,63 +83,132 @@ func TestCancelledRestoreMakesWayForAnother(t *testing.T) {
 	}
 }
 
-func TestIDsOfTieredTopicsAreNotUsedTwice(t *testing.T) {
-	withRig(t, 1, func(r *rig) {
-		r.topic("t", "tier=on")
-		r.fill(0, 10)
-		other := newRig(r.t, 1, r.store, tierAt("file:///new"))
-		r.cancelWholeRestore(other)
-		r.says(other.outcome(other.restoreAll("")), "empty data directories")
-	}, tierAt("file:///tier"))
-}
-
-// Until the deleted topic's objects are purged, the second one would continue from its pointers.
-func TestIDsOfDeletedTieredTopicsAreNotUsedTwice(t *testing.T) {
-	withRig(t, 1, func(r *rig) {
-		id := r.topic("t", "tier=on")
-		r.fill(0, 20)
-		r.backUp()
-		other := newRig(r.t, 1, r.store, tierAt("file:///new"))
-		other.wait(other.restoreAll(""))
-		r.ok(other.c.DeleteTopic(r.ctx, id))
-		r.says(other.outcome(other.restoreAll("")), "empty data directories")
-	}, tierAt("file:///tier"))
-}
-
-// The lost brokers are still members, and get replicas of the restored topic.
-func TestRestoreAfterARecovery(t *testing.T) {
-	f := func(minISR string, wayOut func(*rig, client.BackupJob) client.BackupJob) {
-		withRig(t, 3, func(r *rig) {
-			if minISR != "" {
-				r.ok(r.c.Operator().AlterTopicDefaults(r.ctx, client.TopicChange{Set: []wire.Setting{{Key: "min.insync.replicas", Value: minISR}}}))
-			}
-			r.topic("t")
-			r.fill(0, 5)
-			r.backUp()
-			r.Kill(3)
-			r.recoverOnLast()
-			job := must(r.restoreAs("u"))
-			if wayOut != nil {
-				time.Sleep(10 * time.Second)
-				var resp wire.HealthResponse
-				r.ok(r.Call(3, &wire.HealthRequest{}, &resp))
-				r.says(fmt.Errorf("%v", resp.Findings), "restore with -r 1")
-				job = wayOut(r, job)
-			}
-			r.wait(job, nil)
-			r.want("u", 0, 5)
+// The topic gets the same id again, while the objects of the first one are still being deleted.
+func TestSecondRestoreOfATieredTopic(t *testing.T) {
+	for _, first := range []string{"cancelled", "deleted"} {
+		t.Run(first, func(t *testing.T) {
+			withRig(t, 1, func(r *rig) {
+				id := r.topic("t", "tier=on", "local.retention.bytes=1")
+				r.fill(0, 20)
+				good, other := r.backUp(), newRig(r.t, 1, r.store, tierAt("file:///new"))
+				if first == "cancelled" {
+					r.fill(20, 30)
+					r.cancelWholeRestore(other)
+				} else {
+					other.wait(other.restoreAll(""))
+					other.fill(20, 30)
+					time.Sleep(3 * time.Second)
+					r.ok(other.c.DeleteTopic(r.ctx, id))
+				}
+				other.wait(other.restoreAll(good.ID))
+				time.Sleep(5 * time.Second)
+				other.connect(client.Options{})
+				other.want("t", 0, 20)
+				if got := must(other.c.DescribeTier(r.ctx, "t"))[0]; got.Bytes == 0 {
+					r.t.Errorf("the store has %+v, want uploads", got)
+				}
+				r.ok(other.c.DeleteTopic(r.ctx, id))
+				other.Await("the store is empty", func() bool { return files(r.store, "/new") == nil })
+			}, tierAt("file:///tier"))
 		})
 	}
-	f("", nil)
-	f("2", func(r *rig, job client.BackupJob) client.BackupJob {
-		r.Wipe(1)
-		r.says(r.TryRestart(1), "start this broker again")
-		r.Restart(1)
-		return job
+}
+
+func TestRestoreWaitsForNoLostBroker(t *testing.T) {
+	two := []wire.Setting{{Key: "min.insync.replicas", Value: "2"}}
+	for name, wantReplicas := range map[string]int{"built-in": 3, "cluster default": 1, "topic setting": 1} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, 3, func(r *rig) {
+				switch name {
+				case "cluster default":
+					r.ok(r.c.Operator().AlterTopicDefaults(r.ctx, client.TopicChange{Set: two}))
+					r.topic("t")
+				case "topic setting":
+					r.topic("t", "min.insync.replicas=3")
+				default:
+					r.topic("t")
+				}
+				r.fill(0, 5)
+				r.backUp()
+				r.Kill(3)
+				r.recoverOnLast()
+				job := must(r.restoreAs("u"))
+				r.Await("the restore ends", func() bool { return r.jobs()[0].State == "done" })
+				r.want("u", 0, 5)
+				got, warning := r.Broker(3).Image().Topic("u").Replication(), r.wait(job, nil).Warning
+				if got != wantReplicas || strings.Contains(warning, "fewer replicas") != (got < 3) {
+					r.t.Errorf("got %d replicas and the warning %q, want %d", got, warning, wantReplicas)
+				}
+			})
+		})
+	}
+}
+
+func TestRestoreKeepsMinInSyncReplicas(t *testing.T) {
+	withRig(t, 3, func(r *rig) {
+		const key = "min.insync.replicas"
+		r.ok(r.c.Operator().AlterTopicDefaults(r.ctx, client.TopicChange{Set: []wire.Setting{{Key: key, Value: "3"}}}))
+		r.topic("one", key+"=1")
+		r.topic("two", key+"=2")
+		r.topic("inherited")
+		r.backUp()
+		r.ok(r.c.Operator().AlterTopicDefaults(r.ctx, client.TopicChange{Unset: []string{key}}))
+		names := map[string]string{"one": "t1", "two": "t2", "inherited": "t3"}
+		r.wait(r.Restore(r.ctx, r.url, client.BackupRestoreOptions{Topics: names}))
+		time.Sleep(time.Second)
+		for want := int64(1); want <= 3; want++ {
+			if got := r.Broker(1).Image().Topic(fmt.Sprint("t", want)).Config.MinISR; got != want {
+				r.t.Errorf("got %s=%d, want %d", key, got, want)
+			}
+		}
 	})
-	f("2", func(r *rig, job client.BackupJob) client.BackupJob {
-		r.ok(r.Cancel(r.ctx, job))
-		r.says(r.outcome(job, nil), "cancelled")
-		return must(r.Restore(r.ctx, r.url, client.BackupRestoreOptions{Topics: map[string]string{"t": "u"}, Replication: 1}))
+}
+
+func TestGroupRetentionCountsFromTheRestore(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.topic("t")
+		r.ok(r.c.SetGroupOffsets(r.ctx, "g", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "t"}}))
+		r.backUp()
+		r.Kill(1)
+		time.Sleep(3 * time.Minute)
+		other := newRig(r.t, 1, r.store, func(c *broker.Config, _ *broker.Env) { c.GroupRetention = 2 * time.Minute })
+		other.wait(other.restoreAll(""))
+		for _, want := range []int{1, 0} {
+			time.Sleep(100 * time.Second)
+			if got := must(other.c.ListGroups(r.ctx)); len(got) != want {
+				r.t.Fatalf("got the groups %v, want %d", got, want)
+			}
+		}
+	})
+}
+
+// join keeps a member in the group "g" until the test ends.
+func (r *rig) join() {
+	x := must(r.c.NewGroupConsumer(client.GroupOptions{Group: "g", Topics: []string{"t"}, SessionTimeout: time.Minute}))
+	ctx, cancel := context.WithTimeout(r.ctx, 5*time.Second)
+	defer cancel()
+	x.Poll(ctx) // the topic is empty
+}
+
+func TestRestoredGroupsHaveNoMembers(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		wantMembers := func(r *rig, want int) {
+			r.t.Helper()
+			if got := must(r.c.DescribeGroup(r.ctx, "g")).Members; len(got) != want {
+				r.t.Fatalf("got the members %v, want %d", got, want)
+			}
+		}
+		r.topic("t")
+		r.join()
+		wantMembers(r, 1)
+		r.backUp()
+		time.Sleep(time.Second)
+		other := newRig(r.t, 1, r.store)
+		other.wait(other.restoreAll(""))
+		wantMembers(other, 0)
+		other.join()
+		other.Kill(1)
+		other.Restart(1)
+		wantMembers(other, 1)
 	})
 }

@@ -116,3 +116,77 @@ func TestRevivedRetentionSparesLaterBackups(t *testing.T) {
 		other.want("u", 0, 5)
 	})
 }
+
+// Broker 3's metadata ends during the restore, and broker 4 has what was written afterwards.
+func TestCancelOfARevivedRestoreKeepsLaterWrites(t *testing.T) {
+	withRig(t, 3, func(r *rig) {
+		r.Join()
+		id := r.topic("t")
+		r.fill(0, 20)
+		r.backUp()
+		r.ok(r.c.DeleteTopic(r.ctx, id))
+		options := client.BackupRestoreOptions{Topics: map[string]string{"t": "u"}, Replication: 4, Rate: 256 << 10}
+		job := must(r.Restore(r.ctx, r.url, options))
+		r.Await("the topic exists", func() bool { return r.Broker(3).Image().Topic("u") != nil })
+		r.Kill(3)
+		r.wait(job, nil)
+		must(r.p.Produce(r.ctx, keyed("u", 20)))
+		r.Kill(4)
+		r.recoverOnLast()
+		r.ok(r.Cancel(r.ctx, job))
+		r.says(r.outcome(job, nil), "cancelled")
+		r.says(r.TryRestart(4), "start this broker again")
+		r.Restart(4)
+		r.want("u", 0, 21)
+		if got := r.jobs()[0].Warning; !strings.Contains(got, "sealed") {
+			r.t.Errorf("got the warning %q, want one about the sealed topic", got)
+		}
+	})
+}
+
+func TestOldVotersLeaveBackupsAlone(t *testing.T) {
+	withRig(t, 3, func(r *rig) {
+		r.ok(r.SetSchedule(r.ctx, client.BackupSchedule{URL: r.url, Every: time.Minute, Keep: 1}))
+		r.awaitManifest()
+		r.Kill(3)
+		r.recoverOnLast()
+		time.Sleep(2 * time.Second)
+		r.Kill(3)
+		want := files(r.store, "/")
+		time.Sleep(time.Minute)
+		r.Restart(1, 2)
+		r.connect(client.Options{})
+		time.Sleep(3 * time.Second)
+		r.says(r.outcome(r.Delete(r.ctx, r.url, must(r.List(r.ctx, r.url))[0].ID)), "taken over")
+		if got := files(r.store, "/"); !slices.Equal(got, want) {
+			r.t.Errorf("the store has %v, want %v", got, want)
+		}
+	})
+}
+
+func TestScheduleKeepsTheLastBackupBeforeALoss(t *testing.T) {
+	for _, loss := range []string{"power cut", "directories put back"} {
+		t.Run(loss, func(t *testing.T) {
+			withRig(t, 1, func(r *rig) {
+				r.topic("t")
+				r.ok(r.SetSchedule(r.ctx, client.BackupSchedule{URL: r.url, Every: time.Minute, Keep: 1}))
+				r.awaitManifest()
+				putBack := r.Backup()
+				r.fill(0, 5)
+				time.Sleep(65 * time.Second)
+				good := r.jobs()[0].ID
+				if loss == "power cut" {
+					r.CutPower(1)
+					r.Restart(1)
+				} else {
+					putBack()
+				}
+				time.Sleep(2 * time.Minute)
+				if got := must(r.List(r.ctx, r.url)); len(got) != 2 || got[0].ID != good {
+					r.t.Fatalf("got %+v, want %s and the newest", got, good)
+				}
+				r.wait(r.Verify(r.ctx, r.url, good, 0))
+			})
+		})
+	}
+}

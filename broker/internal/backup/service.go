@@ -50,6 +50,7 @@ type Service struct {
 	worker   *worker
 	listings *work.Queue
 	pins     *work.Task
+	claim    *work.Task
 
 	uploaded, downloaded atomic.Int64
 }
@@ -61,6 +62,9 @@ func New(c Config) *Service {
 	s.cutter = &cutter{s: s, queue: c.Work.NewQueue("a backup's cut", 1, 16)}
 	s.worker = &worker{s: s, queue: c.Work.NewDetachedQueue("backup transfers", maxTransfers, math.MaxInt32)}
 	s.driver, s.pins = newDriver(s), s.cutter.queue.NewTask(s.pinRetention)
+	if s.claim = s.worker.queue.NewTask(s.claimSchedule); c.Node.RecoveredAt() > 0 {
+		s.claim.Wake()
+	}
 	s.Changed(nil)
 	return s
 }

@@ -53,7 +53,7 @@ type state struct {
 	ScheduleFailure string // of the latest scheduled backup
 	ManualFailure   string // of a manual one, until any succeeds
 	CleanFailure    string // of the latest removal of unused objects
-	TierIDsSpent    bool   // a whole restore with tiered topics was cancelled; see checkEmpty
+	TierIDsSpent    bool   // a whole restore with tiered topics was cancelled; see checkTierIDs
 
 	version int64
 }
@@ -73,6 +73,13 @@ type job struct {
 func (j *job) active() bool { return j.Phase != "" }
 
 func (j *job) scheduled() bool { return j.Request.Every > 0 }
+
+// warn adds a sentence to the warning, unless it is there.
+func (j *job) warn(sentence string) {
+	if !strings.Contains(j.Warning, sentence) {
+		j.Warning = strings.TrimSpace(j.Warning + " " + sentence)
+	}
+}
 
 // sameStage reports whether only the progress differs.
 func (j *job) sameStage(other *job) bool {

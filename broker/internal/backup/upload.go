@@ -12,7 +12,7 @@ import (
 
 const readBytes = 1 << 20
 
-// An upload fills the gaps between the chunks that a partition already has.
+// An upload fills the gaps between the chunks that a partition already has, and replaces damaged ones.
 type upload struct {
 	*transfer
 	usable []repo.Chunk
@@ -34,12 +34,37 @@ func (u *upload) start() error {
 	if u.rate > 0 {
 		limit = min(limit, max(u.rate, minRate))
 	}
-	u.usable, u.at, u.limit = u.part.Usable(u.part.Chunks, own), u.part.Start, int(limit)
+	u.usable, u.at, u.limit = u.part.Available(own), u.part.Start, int(limit)
 	return u.nextGap()
 }
 
 func (u *upload) nextGap() error {
-	_, u.base, u.to = u.part.Chain(u.usable, u.at)
+	var chain []repo.Chunk
+	chain, u.base, u.to = u.part.Chain(u.usable, u.at)
+	return u.checkInherited(chain)
+}
+
+// checkInherited reads the chunks before the gap that earlier backups have uploaded.
+func (u *upload) checkInherited(chain []repo.Chunk) error {
+	for i, c := range chain {
+		if c.Backup == u.job.ID || c.End <= u.checked[u.index] {
+			continue
+		}
+		u.buf = u.s.worker.buffers.grow(u.buf[:0], int(c.Size))
+		switch _, err := u.repo.ReadChunk(u.part, c, u.buf); {
+		case errors.Is(err, wire.CodeCorrupt):
+			u.s.Log.Warn("an earlier backup is damaged, so these records are uploaded again", "err", err)
+			u.usable = slices.DeleteFunc(u.usable, func(other repo.Chunk) bool { return other == c })
+			u.moved(int(c.Size), u.nextGap)
+		case err != nil:
+			return err
+		default:
+			u.checked[u.index] = c.End
+			u.s.downloaded.Add(c.Size)
+			u.moved(int(c.Size), func() error { return u.checkInherited(chain[i+1:]) })
+		}
+		return nil
+	}
 	if u.at, u.buf = u.base, u.buf[:0]; u.at == u.to {
 		u.end(nil)
 		return nil

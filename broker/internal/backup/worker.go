@@ -38,6 +38,9 @@ type session struct {
 	cancel context.CancelFunc
 	rate   int64 // this broker's share; 0: unlimited
 	bytes  atomic.Int64
+	// checked has, by partition, the end of the inherited chunks that were found intact.
+	// An element belongs to the running transfer.
+	checked []wire.Offset
 
 	mu         sync.Mutex
 	plan       *plan // nil until loaded
@@ -165,6 +168,7 @@ func (x *session) loaded(p *plan, err error) {
 		return
 	}
 	x.tasks, x.unfinished = make([]task, len(p.partitions)), map[wire.PartitionID]bool{}
+	x.checked = make([]wire.Offset, len(p.partitions))
 	for _, q := range p.partitions {
 		x.unfinished[q.ID] = true
 	}

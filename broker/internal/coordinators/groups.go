@@ -27,6 +27,10 @@ func newGroups(c Config) *Groups {
 	g.Coordinator = group.New(group.Config{
 		Shard: c.shardConfig(wire.GroupCoordinator), Node: c.Node.ID(), Cluster: groupCluster{c.Node},
 		NewID: c.NewID, Retention: c.GroupRetention,
+		RestoredAt: func() int64 {
+			at, _ := c.Node.Image().Imported(coord.GroupsTopic)
+			return at
+		},
 		OnRebalance: func(g wire.GroupSummary, r wire.GroupRebalance) {
 			c.Events.Record(events.GroupRebalanced, slog.String("group", g.Name), slog.String("cause", r.Cause), slog.Int("members", int(g.MemberCount)),
 				slog.Int("generation", int(r.Generation)), slog.Duration("took", time.Duration(r.DurationMillis)*time.Millisecond))

@@ -34,6 +34,9 @@ type Config struct {
 	NewID   func() wire.UUID
 	// Retention is how long a group without members or commits is kept; 0 is DefaultRetention.
 	Retention time.Duration
+	// RestoredAt, unless nil, returns when the groups were restored from a backup, in Unix
+	// milliseconds, or 0. No group counts as last used before that.
+	RestoredAt func() int64
 	// OnRebalance reports a finished rebalance and OnExpire a group whose offsets
 	// have expired. Neither may block.
 	OnRebalance func(wire.GroupSummary, wire.GroupRebalance)

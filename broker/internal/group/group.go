@@ -138,7 +138,7 @@ func (g *group) settle(state wire.GroupState) {
 func (g *group) becomeEmpty() {
 	g.generation++
 	g.protocol, g.leader, g.topics, g.heirs, g.unreconciled = "", "", nil, nil, nil
-	g.lastUsed = g.shard.Now().Wall
+	g.touch()
 	g.settle(wire.GroupEmpty)
 }
 

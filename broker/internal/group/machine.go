@@ -47,6 +47,9 @@ func (s *machine) Start() {
 			}
 			g.attach(m)
 		}
+		if g.lastUsed < s.restoredAt() {
+			g.adoptRestored()
+		}
 		switch {
 		case len(g.members) == 0:
 			if g.state != wire.GroupEmpty {
@@ -113,7 +116,7 @@ func (s *machine) groupOrNew(name string) (*group, error) {
 		return nil, wire.Errorf(wire.CodeGroupLimit, "shard %d has reached the limit of %d groups; delete unused groups", s.Partition(), maxShardGroups)
 	}
 	g := s.newGroup(name)
-	g.lastUsed = s.Now().Wall
+	g.touch()
 	return g, nil
 }
 

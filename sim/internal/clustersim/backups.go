@@ -215,7 +215,7 @@ func (w *backups) restore(b takenBackup) {
 		}
 		finished := "the restore has not ended"
 		request := backupapi.Request{Action: backupapi.Restore, ID: b.id, Replication: int16(min(size, 3))}
-		site.newClient().restoreBackup(request, !w.bank.tiered && site.OneIn("restore", 3), func() { finished = "" })
+		site.newClient().restoreBackup(request, site.OneIn("restore", 3), func() { finished = "" })
 		site.Run(site.Now.Mono + 1500*time.Millisecond)
 		site.heal()
 		if site.settle(healTime, func() string { return cmp.Or(finished, site.unsettled()) }); site.Violation == "" {

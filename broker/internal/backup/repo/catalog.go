@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/teralog/teralog/broker/internal/objstore"
 	"github.com/teralog/teralog/wire"
@@ -16,12 +17,13 @@ import (
 // An Entry is a backup as a listing shows it.
 type Entry struct {
 	ID       string
-	Manifest int // the number of its manifest; 0: it is incomplete
+	Manifest int  // the number of its manifest; 0: it is incomplete
+	Kept     bool // see Keep
 	started  bool
-	keys     []string // ascending: manifests, plans, started
+	keys     []string // ascending: kept, manifests, plans, started
 }
 
-var entryKey = regexp.MustCompile(`^backups/([^/]+)/(?:started|plan-\d{8}|manifest-(\d{8}))$`)
+var entryKey = regexp.MustCompile(`^backups/([^/]+)/(?:started|kept|plan-\d{8}|manifest-(\d{8}))$`)
 
 // List returns the backups, oldest first.
 func (r Repo) List() (all []Entry, _ error) {
@@ -33,7 +35,10 @@ func (r Repo) List() (all []Entry, _ error) {
 		if m := entryKey.FindStringSubmatch(o.Key); m != nil && ValidID(m[1]) {
 			e := byID[m[1]]
 			n, _ := strconv.Atoi(m[2]) // 0 for the other objects
-			byID[m[1]] = Entry{m[1], max(e.Manifest, n), e.started || o.Key == startedKey(m[1]), append(e.keys, o.Key)}
+			e.ID, e.Manifest, e.keys = m[1], max(e.Manifest, n), append(e.keys, o.Key)
+			e.started = e.started || o.Key == startedKey(e.ID)
+			e.Kept = e.Kept || o.Key == keptKey(e.ID)
+			byID[e.ID] = e
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(byID)) {
@@ -51,6 +56,7 @@ func (r Repo) Summary(e Entry) (Summary, error) {
 		return Summary{}, damaged(startedKey(e.ID), objstore.ErrMissing)
 	}
 	h, err := r.header(e.ID, manifestKey(e.ID, e.Manifest))
+	h.Scheduled = h.Scheduled && !e.Kept
 	return h.Summary, err
 }
 
@@ -69,6 +75,16 @@ func Find(all []Entry, id string) (found Entry, _ error) {
 		return found, wire.Errorf(wire.CodeInvalidRequest, "there is no backup %s at that URL", cmp.Or(id, "that is complete"))
 	}
 	return found, nil
+}
+
+// Keep makes a scheduled backup count as a manual one, which only a command deletes.
+func (r Repo) Keep(id string) error {
+	return r.Store.Put(r.Context, keptKey(id), strings.NewReader("The last backup before a possible loss.\n"))
+}
+
+// Fence returns the fence of a series, for a cluster whose quorum was last recovered at that time.
+func (r Repo) Fence(series string, recoveredAt int64) objstore.Fence {
+	return objstore.Fence{Store: r.Store, Prefix: "owners/" + series + "/", Generation: recoveredAt}
 }
 
 // Remove deletes a backup, but none of its chunks.
@@ -112,7 +128,7 @@ func (r Repo) Garbage(series string) (keys []string, _ error) {
 			}
 		}
 		for _, key := range e.keys {
-			if key != startedKey(e.ID) && key != manifestKey(e.ID, e.Manifest) {
+			if key != startedKey(e.ID) && key != keptKey(e.ID) && key != manifestKey(e.ID, e.Manifest) {
 				keys = append(keys, key)
 			}
 		}

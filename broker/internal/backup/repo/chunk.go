@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/teralog/teralog/wire"
@@ -91,6 +92,17 @@ func (p *Partition) Usable(lists ...[]Chunk) []Chunk {
 	})
 	slices.SortStableFunc(all, func(a, b Chunk) int { return cmp.Or(cmp.Compare(a.Base, b.Base), cmp.Compare(b.End, a.End)) })
 	return all
+}
+
+// Available is Usable for p's inherited chunks and those that its backup has uploaded.
+// The latter replace those that they overlap, which may be damaged.
+func (p *Partition) Available(uploaded []Chunk) []Chunk {
+	own := p.Usable(uploaded)
+	inherited := slices.DeleteFunc(slices.Clone(p.Chunks), func(c Chunk) bool {
+		next := sort.Search(len(own), func(i int) bool { return own[i].Base >= c.End })
+		return next > 0 && own[next-1].End > c.Base
+	})
+	return p.Usable(inherited, own)
 }
 
 // Chain follows usable chunks from an offset. It returns them and the gap [from, to)

@@ -3,6 +3,8 @@
 //	backups/<id>/started         written first and deleted last
 //	backups/<id>/plan-<n>        a cut, with the chunks that it takes from its parent
 //	backups/<id>/manifest-<n>    the same with all chunks; the highest n counts
+//	backups/<id>/kept            exempts it from the schedule's retention
+//	owners/<series>/….fence      shuts out the old voters of a recovered cluster
 //	records/<id>/<topic id>-<partition>/<base>-<end>-<lineage>-<epoch>-<size>-<crc>-<partial>
 //
 // A chunk holds batches as the log does, and its key describes it, so a listing shows

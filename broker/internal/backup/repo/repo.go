@@ -22,6 +22,7 @@ type Repo struct {
 }
 
 func startedKey(id string) string         { return "backups/" + id + "/started" }
+func keptKey(id string) string            { return "backups/" + id + "/kept" }
 func planKey(id string, n int) string     { return fmt.Sprintf("backups/%s/plan-%08d", id, n) }
 func manifestKey(id string, n int) string { return fmt.Sprintf("backups/%s/manifest-%08d", id, n) }
 
