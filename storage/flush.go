@@ -49,11 +49,15 @@ func (l *Log) Flush() (wire.Offset, error) {
 	if err := l.flush.err(); err != nil {
 		return l.Flushed(), err
 	}
-	if l.Flushed() >= v.End() && v.active.named.Load() {
+	if l.Flushed() >= v.End() && v.active.named.Load() && !v.unmarked() {
 		return l.Flushed(), nil
 	}
 	l.next.preallocate(v)
-	if err := v.sync(); noDescriptors(err) {
+	err := v.sync()
+	if err == nil {
+		err = l.markNewest(v, cuts)
+	}
+	if noDescriptors(err) {
 		return l.Flushed(), fmt.Errorf("flush %s: %w", l.home.path, noRoom(err))
 	} else if err != nil {
 		err = fmt.Errorf("flush %s: %w: %w", l.home.path, ErrSync, err)
@@ -94,7 +98,7 @@ func (d *Dir) FlushLogs(logs []*Log) (ends []wire.Offset, ok bool) {
 	ends = make([]wire.Offset, len(logs))
 	for i, l := range logs {
 		ends[i] = -1
-		if l.flush.err() == nil {
+		if l.flush.err() == nil && !views[i].unmarked() {
 			views[i].synced(views[i].unsynced())
 			l.flush.raise(views[i].End(), cuts[i])
 			views[i].evictOld()

@@ -140,6 +140,7 @@ type home struct {
 	damage     damages
 	dropBehind pagecache.DropBehind[*segment]
 	syncs      syncGuard
+	newest     newestMarker
 	latest     *atomic.Pointer[View]   // the newest view, for readers whose segment was replaced
 	every      int64                   // bytes of log between index entries
 	options    atomic.Pointer[Options] // Log.o, for other goroutines than the owner

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/teralog/teralog/storage/internal/producer"
@@ -13,7 +14,7 @@ func TestTruncationKeepsTheNextSequence(t *testing.T) {
 	const start = 10
 	batch := func(seq int32) wire.Batch { return maker{producer: 7, seq: seq, times: []int64{1, 1}}.batch(t) }
 	for batches := int32(1); batches <= producer.MaxBatches+1; batches++ {
-		for _, after := range []string{"one cut", "two cuts", "restart", "damage"} {
+		for _, after := range []string{"one cut", "two cuts", "restart", "power cut", "crash after the cut", "damage"} {
 			fs := NewMemFS(1)
 			d, l := openTestReplica(t, fs)
 			err := d.RestartLog(l, start, nil)
@@ -27,8 +28,18 @@ func TestTruncationKeepsTheNextSequence(t *testing.T) {
 			if after == "damage" {
 				l.home.damage.add(l.View().End()-2, l.View().End())
 			}
+			var justCut *MemFS
+			fs.AfterOp(func(op Op) {
+				if justCut == nil && op.Kind == OpTruncate && strings.HasSuffix(op.Name, logSuffix) {
+					justCut = fs.Clone()
+				}
+			})
 			err = errors.Join(err, d.TruncateLog(l, start+1))
 			switch after {
+			case "power cut":
+				_, l = openTestReplica(t, fs.Crash(CrashNone))
+			case "crash after the cut":
+				_, l = openTestReplica(t, justCut)
 			case "two cuts":
 				err = errors.Join(err, d.TruncateLog(l, start))
 			case "restart":

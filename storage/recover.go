@@ -65,7 +65,7 @@ func openLog(fs FS, path, topic string, id wire.PartitionID, o Options, in openS
 func (r *recovery) run(now mem.Now) error {
 	for _, step := range [...]func() error{
 		r.list, r.checkLastSegment, r.loadLogStart, r.choosePoint, r.updateLogStart, r.loadEpochs, r.dropBelowStart,
-		r.adopt, r.scan, r.settle, r.finishEpochs, r.finishProducers, r.loadCleaned, r.makeDurable,
+		r.adopt, r.scan, r.settle, r.checkNewest, r.finishEpochs, r.finishProducers, r.loadCleaned, r.makeDurable,
 	} {
 		if err := step(); err != nil {
 			return err
@@ -89,6 +89,7 @@ func (r *recovery) list() error {
 	if err := removeTemps(h.fs, h.path, es); err != nil {
 		return err
 	}
+	h.newest.load(es)
 	for _, e := range es {
 		r.has[e.Name] = e.Size
 		if base, ok := parseName(e, logSuffix); ok {

@@ -134,7 +134,7 @@ func (d *Dir) TruncateLog(l *Log, to wire.Offset) error {
 		return d.RestartLog(l, 0, nil) // the start lies in a batch that goes
 	}
 	rewound := l.rewindProducers(point.Offset)
-	if err := d.prepareCut(l, point, cut < to); err != nil {
+	if err := d.prepareCut(l, point, rewound, cut < to); err != nil {
 		return err
 	}
 	err = d.withReserve(func() error { return l.cut(cut, false) })
@@ -180,7 +180,7 @@ func (l *Log) pointAt(to wire.Offset) (Point, error) {
 }
 
 // prepareCut makes durable what recovery needs if the power fails during a cut at p.
-func (d *Dir) prepareCut(l *Log, p Point, losesRecords bool) error {
+func (d *Dir) prepareCut(l *Log, p Point, rewound producer.Rewind, losesRecords bool) error {
 	if losesRecords {
 		if err := d.withReserve(func() error { return l.home.setMarker(distrustName, true) }); err != nil {
 			return err
@@ -189,13 +189,21 @@ func (d *Dir) prepareCut(l *Log, p Point, losesRecords bool) error {
 	if err := d.withReserve(func() error { return l.ensureSnapshot(p.Offset) }); err != nil {
 		return err
 	}
+	if err := d.withReserve(func() error { return l.saveRewound(rewound, p.Offset) }); err != nil {
+		return err
+	}
 	d.mu.Lock()
 	saved := d.points[p.ID]
 	d.mu.Unlock()
-	if saved.Offset <= p.Offset {
+	switch {
+	case saved.Offset > p.Offset:
+		p.Start, p.Committed = min(saved.Start, p.Offset), min(saved.Committed, p.Offset)
+	case saved.Snapshot < 0 && !rewound.Empty(): // recovery would ignore the snapshots
+		p = Point(saved)
+		p.Snapshot = l.firstBase()
+	default:
 		return nil
 	}
-	p.Start, p.Committed = min(saved.Start, p.Offset), min(saved.Committed, p.Offset)
 	if err := d.SavePoints([]Point{p}); err != nil {
 		return err
 	}
@@ -236,6 +244,9 @@ func (l *Log) ensureSnapshot(to wire.Offset) error {
 // flushes the log.
 func (l *Log) continueAt(at wire.Offset) error {
 	if err := l.Roll(); err != nil {
+		return err
+	}
+	if err := l.home.unmarkAbove(l.active.base - 1); err != nil {
 		return err
 	}
 	if err := l.active.unlink(); err != nil {

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"path"
@@ -116,4 +117,35 @@ func (l *Log) rewindProducers(to wire.Offset) producer.Rewind {
 		return producer.Rewind{}
 	}
 	return r
+}
+
+// saveRewound adds the sequences of r to the snapshot from which the state at offset to
+// is rebuilt, so that a crash at any point of the truncation keeps them.
+func (l *Log) saveRewound(r producer.Rewind, to wire.Offset) error {
+	after, _ := slices.BinarySearch(l.snapshots, to+1)
+	if r.Empty() || after == 0 {
+		return nil
+	}
+	at := l.snapshots[after-1]
+	r = r.Clone()
+	err := l.View().eachBatch(at, func(b wire.Batch) {
+		if !b.Control() {
+			r.Cut(b) // the replay of an older batch restores its producer
+		}
+	})
+	if err != nil || r.Empty() {
+		return err
+	}
+	name := segmentName(l.home.path, at, snapshotSuffix)
+	snapshot, err := readState(statefile.SnapshotFile, l.home.fs, name)
+	if errors.Is(err, wire.ErrCorrupt) {
+		return nil // restoreProducers reports it
+	}
+	if err != nil {
+		return err
+	}
+	if extended := r.AddTo(snapshot, l.o.producerLimits()); extended != nil {
+		return writeState(statefile.SnapshotFile, l.home.fs, name, extended)
+	}
+	return nil
 }

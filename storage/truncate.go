@@ -54,6 +54,9 @@ func (l *Log) Reset(to wire.Offset) error {
 		return fmt.Errorf("reset to offset %d: %w", to, err)
 	}
 	l.flush.cuts.Add(1)
+	if err := l.home.unmarkAbove(0); err != nil {
+		return fmt.Errorf("reset to offset %d: %w", to, err)
+	}
 	for _, s := range slices.Concat(l.doomed, l.sealed, []*segment{l.active}) {
 		if err := s.unlink(); err != nil {
 			return fmt.Errorf("reset to offset %d: %w", to, err)
@@ -103,6 +106,9 @@ func (l *Log) cut(to wire.Offset, ours bool) error {
 	l.flush.cuts.Add(1)
 	l.flush.flushed.Store(min(l.flush.flushed.Load(), int64(to)))
 	l.dirty = true
+	if err := l.home.unmarkAbove(to); err != nil {
+		return err
+	}
 	reopen := to < l.active.base // a sealed segment becomes the active one
 	for to < l.active.base {
 		if err := l.active.unlink(); err != nil {

@@ -31,6 +31,7 @@ func (d *Dir) CreateReplica(topic string, id wire.PartitionID, o Options, truste
 	l, err := d.create(topic, id, o, markers, now)
 	if err == nil {
 		l.replica = replicaState{on: true, trusted: trusted, markedSync: sync}
+		l.home.newest.on.Store(sync)
 	}
 	return l, err
 }
@@ -48,12 +49,16 @@ func (d *Dir) OpenReplica(topic string, id wire.PartitionID, o Options, sync boo
 	r := &l.replica
 	r.on, r.highWatermark = true, l.report.Committed
 	r.trusted = r.trusted && (r.markedSync || !d.isSuspect())
+	l.home.newest.on.Store(sync)
 	if r.markedSync && !sync {
 		r.markedSync = false
-		if err := l.MarkSync(false); err != nil {
-			l.release()
-			return nil, d.settle(fmt.Errorf("open partition %v: %w", id, err))
-		}
+		err = l.MarkSync(false)
+	} else {
+		err = l.markNewest(l.View(), l.flush.cuts.Load())
+	}
+	if err != nil {
+		l.release()
+		return nil, d.settle(fmt.Errorf("open partition %v: %w", id, err))
 	}
 	return l, nil
 }
@@ -71,6 +76,7 @@ func (l *Log) MarkedSync() bool { return l.replica.markedSync }
 // caller sets the mark after entering sync mode and removes it before leaving. It
 // may run beside the owner.
 func (l *Log) MarkSync(on bool) error {
+	l.home.newest.on.Store(on)
 	if on {
 		if _, err := l.Flush(); err != nil {
 			return err

@@ -51,3 +51,45 @@ func TestInterruptedAppendKeepsTrust(t *testing.T) {
 		}
 	}
 }
+
+// No recovery point names the newest segment, and the page cache is gone.
+func TestLostNewestSegmentEndsTrust(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	fs := NewMemFS(1)
+	d, err := OpenDir(fs, "data", DirOptions{Format: true, Level: 4, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
+	must(err)
+	l, err := d.CreateReplica("orders", orders3, Options{}, true, true, at(1))
+	must(err)
+	f := func(after string) {
+		t.Helper()
+		replicateEmpty(t, l, l.View().End(), l.View().End()+1, 1)
+		_, err := l.Flush()
+		must(err)
+		for _, lost := range []bool{false, true} {
+			disk := fs.Crash(CrashNone)
+			if lost {
+				must(disk.Remove(l.active.name(logSuffix)))
+			}
+			if _, reopened := openTestReplica(t, disk); reopened.Trusted() == lost {
+				t.Errorf("after %s, segment lost: %v: trusted = %v, want %v", after, lost, lost, !lost)
+			}
+		}
+	}
+
+	f("the creation")
+	for range 3 {
+		must(l.Roll())
+		f("a roll")
+	}
+	must(d.TruncateLog(l, 1))
+	f("a truncation")
+	must(d.RestartLog(l, 0, nil))
+	f("a restart")
+	must(l.Roll())
+	f("a restart and a roll")
+}

@@ -2,6 +2,7 @@ package producer
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -87,8 +88,7 @@ func (r Rewind) Cut(b wire.Batch) {
 }
 
 // KeepRewound adds the sequences of r that the rebuilt state lacks, and reports
-// whether there were any. After a crash before the next snapshot, those producers
-// are refused as unknown.
+// whether there were any.
 func (p *State) KeepRewound(r Rewind) (changed bool) {
 	for _, rewound := range r.producers {
 		if _, ok := r.firstBase[rewound.id]; !ok {
@@ -96,7 +96,8 @@ func (p *State) KeepRewound(r Rewind) (changed bool) {
 		}
 		switch x := p.byID[rewound.id]; {
 		case x == nil:
-			p.insert(rewound)
+			own := *rewound
+			p.insert(&own)
 			changed = true
 		case x.kept == 0 && x.epoch == rewound.epoch:
 			x.kept, x.batches = rewound.kept, rewound.batches
@@ -104,4 +105,24 @@ func (p *State) KeepRewound(r Rewind) (changed bool) {
 		}
 	}
 	return changed
+}
+
+// Empty reports whether r carries no sequence.
+func (r Rewind) Empty() bool { return len(r.firstBase) == 0 }
+
+// Clone returns a copy whose Cut leaves r unchanged.
+func (r Rewind) Clone() Rewind { return Rewind{r.producers, maps.Clone(r.firstBase)} }
+
+// AddTo is KeepRewound for an encoded State, whose transactions stay as they are. It
+// returns nil if there is nothing to add, or the snapshot is invalid.
+func (r Rewind) AddTo(snapshot []byte, limits Limits) []byte {
+	p, id, at, err := Decode(snapshot, limits)
+	if err != nil {
+		return nil
+	}
+	txns := snapshot[len(p.encodeProducers(id, at)):]
+	if !p.KeepRewound(r) {
+		return nil
+	}
+	return append(p.encodeProducers(id, at), txns...)
 }

@@ -25,6 +25,10 @@ func (p *State) Encode(id wire.PartitionID, at wire.Offset) []byte {
 	if len(p.undo) > 0 {
 		panic(fmt.Sprintf("BUG: snapshot at offset %d with %d staged batches", at, len(p.undo)))
 	}
+	return p.appendTxns(p.encodeProducers(id, at))
+}
+
+func (p *State) encodeProducers(id wire.PartitionID, at wire.Offset) []byte {
 	b := make([]byte, 0, 24+len(p.byID)*(producerSize+MaxBatches*batchMetaSize))
 	b = wire.Append64(b, id.Topic)
 	b = wire.Append32(b, id.Partition)
@@ -43,7 +47,7 @@ func (p *State) Encode(id wire.PartitionID, at wire.Offset) []byte {
 			b = wire.Append32(b, s.crc)
 		}
 	}
-	return p.appendTxns(b)
+	return b
 }
 
 // Decode reverses Encode. The aborted transactions are missing until LoadAborted.
