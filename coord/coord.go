@@ -72,8 +72,9 @@ type Coord struct {
 	stops  atomic.Bool           // the queues are closed
 	found  storage.RecoveryReport
 
-	written func() int64 // see Written
-	remote  remote
+	doubtTicks int          // see raft.Config
+	written    func() int64 // see Written
+	remote     remote
 
 	loop struct {
 		log    journal
@@ -144,6 +145,7 @@ func Open(dir *storage.Dir, o Options, now mem.Now) (*Coord, error) {
 		return nil, err
 	}
 	c := newCoord(levelGuard{m}, o)
+	c.doubtTicks = doubtTicks(dir)
 	c.found, c.written = m.Recovery(), m.Written
 	for _, step := range []func() error{
 		func() error { return c.bootstrap(m, self) },

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/coord/internal/raftstore"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/storage"
 )
 
 const (
@@ -57,6 +58,19 @@ func (c *Coord) foundLevel(m *raftstore.Store) error {
 	return m.Sync()
 }
 
+// doubtTicks returns how long a voter that starts waits to hear all the others before it
+// helps to elect a controller. Any used directory may be a snapshot, but only a known
+// copy is worth an outage.
+func doubtTicks(dir *storage.Dir) int {
+	switch {
+	case dir.Restored():
+		return math.MaxInt
+	case dir.Start().Number > 1:
+		return 40 // twice the longest election timeout
+	}
+	return 0
+}
+
 // drive starts Raft on what the log holds.
 func (c *Coord) drive(self raft.Peer, cluster raft.UUID, now mem.Now) (err error) {
 	c.loop.now = now
@@ -65,6 +79,7 @@ func (c *Coord) drive(self raft.Peer, cluster raft.UUID, now mem.Now) (err error
 		transport = c.o.Cluster.Transport
 	}
 	config := raft.Config{Cluster: cluster, Self: self, Seed: binary.LittleEndian.Uint64(self.Incarnation[:]), MaxEntryBytes: maxEntryBytes}
+	config.DoubtTicks = c.doubtTicks
 	c.loop.driver, err = raft.NewDriver(config, c.loop.log, transport, machine{c}, raft.Options{
 		SnapshotBytes: snapshotBytes, SnapshotEntries: c.o.SnapshotEvery,
 	})

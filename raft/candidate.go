@@ -63,10 +63,10 @@ func (c *candidate) count(n *Node, p Peer, granted bool) {
 	members := &n.log.config().members
 	switch {
 	case members.quorum(func(p Peer) bool { return c.votes[p] }):
-		if c.pre {
-			n.campaign(false, false)
-		} else {
+		if !c.pre {
 			n.becomeLeader()
+		} else if n.maySupport(standing{n.vote.Term + 1, position{n.log.last(), n.log.lastTerm()}}) {
+			n.campaign(false, false)
 		}
 	case !members.quorum(func(p Peer) bool { yes, answered := c.votes[p]; return yes || !answered }):
 		n.becomeFollower(n.vote.Term, Peer{})

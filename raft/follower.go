@@ -51,7 +51,8 @@ func (f *follower) step(n *Node, m *Message) {
 			// has gone back in time, as after a restore from a backup.
 			n.damaged, n.loaded = m.Commit, n.vote.Term
 		}
-		if m.Commit <= n.log.last() {
+		// An older copy may hold entries that were replaced since. Only an append compares them.
+		if trusted := n.damaged == 0 && n.doubt.ticks == 0; m.Commit <= n.log.last() && trusted || n.log.matches(m.Commit, m.Term) {
 			n.log.commitTo(m.Commit)
 		}
 		n.reply(m, Message{Kind: HeartbeatReply, Round: m.Round, Index: n.log.last(), Damaged: n.damaged > 0})
@@ -75,6 +76,9 @@ func (f *follower) append(n *Node, m *Message) {
 		r.Index = m.Index + Index(len(m.Entries))
 		n.log.commitTo(min(m.Commit, r.Index))
 		n.mend()
+		if n.log.matches(m.Commit, m.Term) {
+			n.doubt = doubt{}
+		}
 	}
 	r.Damaged = n.damaged > 0
 	n.reply(m, r)

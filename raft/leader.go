@@ -21,7 +21,7 @@ type leader struct {
 
 func (n *Node) becomeLeader() {
 	l := &leader{followers: map[Peer]*progress{}, beats: true}
-	n.role = l
+	n.role, n.doubt = l, doubt{}
 	for _, e := range n.log.between(n.log.commit+1, n.log.last(), 1<<62) {
 		l.uncommitted += entryCost(&e)
 	}

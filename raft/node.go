@@ -25,6 +25,11 @@ type Config struct {
 	ElectionTicks  int // a follower that hears nothing campaigns after one to two times this; default 10
 	HeartbeatTicks int // default 1
 
+	// DoubtTicks is how long the node allows for its store being an older copy. Until
+	// then, or until a leader has brought it up to date, it elects no candidate that
+	// another voter may be ahead of. Default: it trusts its store.
+	DoubtTicks int
+
 	MaxEntryBytes  int // data of one entry; default 8 MiB
 	MaxAppendBytes int // entries of one append, unless a single one is larger; default 1 MiB
 	MaxUncommitted int // bytes that a leader has proposed and not committed; default 32 MiB
@@ -81,6 +86,7 @@ type Node struct {
 
 	dropped   uint64
 	hurry     hurry
+	doubt     doubt
 	observing bool // it knows of the leader only through ServeObserver
 }
 
@@ -137,12 +143,14 @@ func New(c Config, s State) (*Node, error) {
 	if s.Damaged > log.last() && !mutant("damage treated as missing") {
 		n.damaged = s.Damaged
 	}
+	n.doubt.ticks = c.DoubtTicks
 	n.role = newFollower(n, Peer{})
 	return n, nil
 }
 
 // Tick says that one tick has passed.
 func (n *Node) Tick() {
+	n.doubt.ticks = max(n.doubt.ticks-1, 0)
 	n.role.tick(n)
 	n.maybeHurry()
 }
@@ -231,6 +239,7 @@ func (n *Node) Step(m *Message) {
 		n.dropped++
 		return
 	}
+	n.doubt.hear(m)
 	switch {
 	case m.Term < n.vote.Term:
 		n.stepOld(m)
@@ -310,7 +319,7 @@ func (n *Node) stepNew(m *Message) bool {
 
 func (n *Node) stepVote(m *Message) {
 	newer := n.log.newer(m.Index, m.LogTerm)
-	grant := n.damaged == 0 && newer
+	grant := n.damaged == 0 && newer && n.maySupport(standing{m.Term, position{m.Index, m.LogTerm}})
 	if m.Kind == PreVoteKind {
 		grant = grant && m.Term > n.vote.Term && !n.role.settled(n)
 		r := Message{Kind: PreVoteReply, Reject: !grant}
