@@ -91,6 +91,8 @@ var clusterCommands = [...]clusterCommand{
 	36: AlterDefaults{},
 	37: placed{Command: AddPartitions{}},
 	38: ImportTopic{},
+	39: OfferLogs{},
+	40: DisputeLeaders{},
 }
 
 const commandVersion = 1

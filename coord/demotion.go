@@ -134,12 +134,16 @@ func (x *transition) fitness(node wire.NodeID) fitness {
 // replaceLeader gives the partition a fitter leader, if there is one.
 func (x *transition) replaceLeader() {
 	if next := x.best(x.ISR); next != wire.NoNode && x.fitness(next) > x.fitness(x.Leader) {
-		x.lead(next)
+		if x.fitness(x.Leader) == unfit {
+			x.lead(next)
+		} else if x.best(filter(x.successor, x.InSync)) == wire.NoNode {
+			x.handOver(next)
+		}
 		return
 	}
 	// Followers that cannot reach their leader never return to its ISR.
 	cutOff := filter(x.ELR, func(n wire.NodeID) bool { return slices.Contains(x.d.demotion(x.Leader).Peers, n) })
-	if next := x.best(cutOff); next != wire.NoNode && x.fitness(next) > unfit {
+	if next := x.best(without(cutOff, x.resigned...)); next != wire.NoNode && x.fitness(next) > unfit {
 		x.leave(x.Leader, true)
 		x.lead(next)
 	}

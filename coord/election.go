@@ -75,6 +75,7 @@ func (x *transition) finish() {
 	x.dropVoidDirMoves()
 	x.elect()
 	x.dropExcluded()
+	x.pruneSuccession()
 	if x.equal(x.old) {
 		return
 	}
@@ -139,6 +140,8 @@ func (x *transition) dropUnhealthy() {
 func (x *transition) leave(node wire.NodeID, trusted bool) {
 	x.setISR(without(x.ISR, node))
 	x.ends = filter(x.ends, func(e replicaEnd) bool { return e.node != node })
+	x.offers = filter(x.offers, func(o offer) bool { return o.node != node })
+	x.resigned = without(x.resigned, node)
 	if !trusted && slices.Contains(x.ELR, node) && !mem.Mutant("untrusted replica elected") {
 		x.ELR, x.LastKnown = without(x.ELR, node), with(x.LastKnown, node)
 	}
@@ -161,7 +164,7 @@ func (x *transition) elect() {
 		x.replaceLeader()
 		return
 	}
-	for _, candidates := range [][]wire.NodeID{x.ISR, x.ELR} {
+	for _, candidates := range [][]wire.NodeID{x.ISR, x.electable()} {
 		if next := x.best(candidates); next != wire.NoNode {
 			x.lead(next)
 			return
@@ -188,6 +191,7 @@ func (x *transition) lead(node wire.NodeID) {
 		x.LeaderEpoch = max(x.LeaderEpoch, epochFloor(x.d.now.Wall-x.topic().Created))
 	}
 	x.unclean, x.ends = false, nil
+	x.successor, x.offers = nil, nil
 }
 
 // epochFloor returns the lowest leader epoch for a partition that comes back
@@ -201,7 +205,8 @@ func epochFloor(age int64) wire.Epoch {
 }
 
 // TransferLeader makes an in-sync replica the leader and the preferred leader.
-// With wire.NoNode the controller picks one other than the current leader.
+// With wire.NoNode the controller picks one other than the current leader. From
+// feature level 4 the transfer ends later; see Partition.HandingOver.
 type TransferLeader struct {
 	Request wire.UUID // as in CreateTopic
 	ID      wire.PartitionID
@@ -237,9 +242,7 @@ func (c TransferLeader) decide(d *decision) error {
 		return invalid("node %d is demoted; `teralog cluster health` shows why", to)
 	}
 	x.keepReplicas(with([]wire.NodeID{to}, x.Replicas...))
-	if x.Leader != to {
-		x.lead(to)
-	}
+	x.handOver(to)
 	x.finish()
 	return nil
 }

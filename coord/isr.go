@@ -24,7 +24,7 @@ type ISRChange struct {
 	ID             wire.PartitionID
 	LeaderEpoch    wire.Epoch
 	PartitionEpoch int32
-	ISR            []Member
+	ISR            []Member // empty: see Partition.HandingOver
 }
 
 // A Member is a replica and the broker epoch under which it caught up. The
@@ -60,12 +60,14 @@ func (c AlterISR) decide(d *decision) error {
 			isr = with(isr, m.Node)
 		}
 		switch {
-		case mem.Mutant("unfenced ISR change") && containsAll(x.Replicas, isr):
+		case mem.Mutant("unfenced ISR change") && len(isr) > 0 && containsAll(x.Replicas, isr):
 			x.setISR(isr)
 		case change.PartitionEpoch > x.PartitionEpoch:
 			return wire.Errorf(wire.CodeNotLeader, "node %d has newer metadata than this controller", c.Node)
 		case change.PartitionEpoch < x.PartitionEpoch:
 			return nil
+		case x.Leader == c.Node && len(isr) == 0 && x.HandingOver():
+			x.lead(x.successor[0])
 		case x.Leader == c.Node && x.LeaderEpoch == change.LeaderEpoch && slices.Contains(isr, c.Node) && x.admits(change.ISR):
 			x.setISR(isr)
 		}
@@ -123,6 +125,9 @@ func (c LeaveISR) decide(d *decision) error {
 			// A replica enters the ELR at its end, so each gets a turn.
 			x.leave(c.Node, true)
 			x.lead(eligible[0])
+			if d.image.level >= Level4 {
+				x.resigned = with(x.resigned, c.Node)
+			}
 		}
 		if c.Untrusted || c.Reopened {
 			x.resetProgress()

@@ -3,6 +3,7 @@ package coord
 import (
 	"slices"
 
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -22,6 +23,9 @@ type RegisterBroker struct {
 	// records that they had acknowledged.
 	UntrustedDirs []wire.UUID
 	Untrusted     []wire.PartitionID
+	// Unclean says that the last process did not stop cleanly, so that the disks may
+	// be snapshots taken while it ran. It may be set from feature level 4 on.
+	Unclean bool
 }
 
 func (c RegisterBroker) code(f *codec) Command {
@@ -29,6 +33,10 @@ func (c RegisterBroker) code(f *codec) Command {
 	codeInt(f, &c.Previous)
 	codeList(f, &c.UntrustedDirs, codeUUID)
 	codeList(f, &c.Untrusted, codePartitionID)
+	if c.Unclean || f.decoding() && f.in.Left() > 0 {
+		codeBool(f, &c.Unclean)
+		f.require(c.Unclean, "optional flag")
+	}
 	return c
 }
 
@@ -64,6 +72,9 @@ func (c RegisterBroker) decide(d *decision) error {
 	d.setBroker(b, func(x *transition) {
 		dir, _ := x.Dir(c.Node)
 		x.leave(c.Node, trustedDirs[dir] && !untrusted[x.id])
+		if c.Unclean && d.image.level >= Level4 && len(x.Replicas) > 1 && !mem.Mutant("stale copy elected") {
+			x.unverified = with(x.unverified, c.Node)
+		}
 	})
 	return nil
 }

@@ -53,8 +53,8 @@ func (c DrainBroker) decide(d *decision) error {
 		if wasLeaving && !slices.Contains(x.Assigned(), c.Node) && x.canCancelMove() {
 			x.cancelMove()
 		}
-		if x.Leader != c.Node && x.best(x.ISR) == c.Node {
-			x.lead(c.Node)
+		if x.best(x.ISR) == c.Node {
+			x.handOver(c.Node)
 		}
 	})
 	return nil

@@ -39,6 +39,7 @@ type Partition struct {
 	ends    []replicaEnd // reported for the pending election
 
 	dirMoves []dirMove
+	succession
 }
 
 // A replicaEnd is where a replica's intact log ends.
@@ -121,7 +122,7 @@ func (p *Partition) equal(q *Partition) bool {
 	return p.Leader == q.Leader && p.LeaderEpoch == q.LeaderEpoch && p.PartitionEpoch == q.PartitionEpoch && p.sameReplicas(q) &&
 		slices.Equal(p.ISR, q.ISR) && slices.Equal(p.ELR, q.ELR) && slices.Equal(p.LastKnown, q.LastKnown) &&
 		slices.Equal(p.Target, q.Target) && slices.Equal(p.Adding, q.Adding) && p.unclean == q.unclean &&
-		slices.Equal(p.ends, q.ends) && slices.Equal(p.dirMoves, q.dirMoves)
+		slices.Equal(p.ends, q.ends) && slices.Equal(p.dirMoves, q.dirMoves) && p.succession.equal(&q.succession)
 }
 
 // valid reports whether the fields agree with each other.
@@ -150,7 +151,7 @@ func codePartition(c *codec, ref **Partition) {
 		codeInt(c, &m.node)
 		codeUUID(c, &m.to)
 	})
-	codeBool(c, &p.unclean)
+	codeSuccession(c, p)
 	codeList(c, &p.ends, func(c *codec, e *replicaEnd) {
 		codeInt(c, &e.node)
 		codeInt(c, &e.epoch)

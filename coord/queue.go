@@ -15,7 +15,7 @@ func priority(cmd Command) int {
 	switch cmd.(type) {
 	case RegisterBroker, UnfenceBroker, FenceBroker, StopBroker, SetFailedDirs, DemoteBroker:
 		return brokerPriority
-	case AlterISR, LeaveISR, EndDirMove, ReportLogEnds:
+	case AlterISR, LeaveISR, EndDirMove, ReportLogEnds, OfferLogs, DisputeLeaders:
 		return isrPriority
 	}
 	return adminPriority

@@ -156,11 +156,13 @@ func (x *transition) maybeCompleteMove() {
 	if len(ready) < needed || !containsAll(without(x.Replicas, x.Adding...), without(x.Target, ready...)) {
 		return
 	}
+	if !slices.Contains(x.Target, x.Leader) && x.drains() {
+		x.handOver(x.best(ready))
+		return
+	}
 	x.keepReplicas(x.Target)
 	x.Target, x.Adding = nil, nil
-	if next := x.best(x.ISR); next != x.Leader {
-		x.lead(next)
-	}
+	x.handOver(x.best(x.ISR))
 }
 
 // keepReplicas reorders the replicas and removes those that are not listed.

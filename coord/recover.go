@@ -166,6 +166,7 @@ func (d *draft) recover(self wire.NodeID, lost []wire.NodeID, now mem.Now) error
 // be out of date, so it serves only as the baseline.
 func (p Partition) recovered(lost []wire.NodeID, floor wire.Epoch) *Partition {
 	p.Leader, p.ISR, p.ELR, p.unclean, p.ends, p.dirMoves = wire.NoNode, nil, nil, false, nil, nil
+	p.succession = succession{}
 	if p.LastKnown = without(p.Replicas, lost...); len(p.LastKnown) == 0 {
 		p.LastKnown = p.Replicas
 	}

@@ -185,5 +185,5 @@ func (u *upkeep) preferLeader(x *transition, waiting map[wire.PartitionID]time.D
 		u.returns = map[wire.NodeID]comeback{}
 	}
 	u.returns[node] = comeback{now, x.id, relapses}
-	x.lead(node)
+	x.handOver(node)
 }

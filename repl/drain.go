@@ -1,9 +1,11 @@
 package repl
 
 import (
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/isr"
 )
 
 // A drain stops writes so that leadership can move without failing any.
@@ -48,8 +50,17 @@ func (d *drain) notify() {
 
 // checkDrain notifies the caller of Drain when further waiting is pointless.
 func (l *leader) checkDrain(now mem.Now) {
-	drained := l.log.offsets.highWatermark == l.log.offsets.end && l.writer.unacked() == 0
-	if drained || now.Mono >= l.drain.deadline || l.tracker.BelowMinimum() {
+	if l.drain.done != nil && (l.drained() || now.Mono >= l.drain.deadline) {
 		l.drain.notify()
 	}
+}
+
+// drained reports whether any in-sync replica could take over without losing or failing
+// a write. Below the minimum ISR nothing commits, but acks=1 is still acknowledged.
+func (l *leader) drained() bool {
+	end := l.log.offsets.end
+	if !l.tracker.BelowMinimum() {
+		return l.log.offsets.highWatermark == end && l.writer.unacked() == 0
+	}
+	return !slices.ContainsFunc(l.tracker.Followers, func(f isr.Follower) bool { return f.InSync && f.Position.End < end })
 }

@@ -28,12 +28,13 @@ const (
 	ReplicaFailed                         // a follower cannot copy the records at From; it keeps trying
 	LeaderUnfit                           // another replica should lead, for the reason Err
 	LogQuarantined                        // the records From to To, which may have been committed, were copied to quarantine/
+	LeaderStale                           // the leader in Epoch lacks the committed records From to To, which this follower keeps
 )
 
 // String returns the name used in logs.
 func (k EventKind) String() string {
 	return [...]string{"none", "slow", "failed", "offline", "rolled", "trimmed", "held", "damaged",
-		"leader", "ready", "stepped-down", "isr", "truncated", "repaired", "fetch-failed", "unfit", "quarantined"}[k]
+		"leader", "ready", "stepped-down", "isr", "truncated", "repaired", "fetch-failed", "unfit", "quarantined", "stale-leader"}[k]
 }
 
 // An Event is something an operator or the broker acts on.

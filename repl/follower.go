@@ -40,6 +40,7 @@ type followerState struct {
 	caughtUp      bool        // near has been true
 	backlog       wire.Offset // the log end when it first was
 	corrupt       int         // consecutive results that failed their CRC
+	disputed      bool        // the leader lacks committed records; no position is reported
 	paused        bool        // a log edit is scheduled or running; no position is reported
 }
 
@@ -62,7 +63,7 @@ func (f *follower) leftISR() { f.near = false }
 // report queues the replica's position for the leader.
 func (f *follower) report(now mem.Now) {
 	leader := f.role.current.Leader
-	if leader == wire.NoNode || f.paused {
+	if leader == wire.NoNode || f.paused || f.disputed {
 		return
 	}
 	if o := &f.log.offsets; !f.cursor.Started() && mem.Mutant("truncate to HW") && o.highWatermark < o.end {
@@ -211,13 +212,11 @@ func (f *follower) skip(to wire.Offset, epoch wire.Epoch) {
 }
 
 // editLog schedules work, which removes the records from offset from on. If that
-// would lose committed records without an unclean election, the replica goes
-// offline and keeps them.
+// would lose committed records without an unclean election, the replica keeps them.
 func (f *follower) editLog(from wire.Offset, work func() error) {
 	o := f.log.offsets
 	if from < o.highWatermark && f.role.current.rewriteEpoch() <= f.log.view().EpochBefore(from+1) {
-		f.loop.Abort(fmt.Errorf("the leader, node %d in epoch %d, lacks committed offsets %d to %d; this replica keeps them",
-			f.role.current.Leader, f.role.current.LeaderEpoch, from, o.highWatermark-1))
+		f.dispute(from)
 		return
 	}
 	// The high watermark may lag, so all that an unclean election gave up is kept.
@@ -230,6 +229,19 @@ func (f *follower) editLog(from wire.Offset, work func() error) {
 			f.events.emitInEpoch(Event{Kind: LogTruncated, From: from, To: o.end})
 		}
 	}})
+}
+
+// dispute stops following a leader that lacks the committed records from an offset on.
+func (f *follower) dispute(from wire.Offset) {
+	a, to := f.role.current, f.log.offsets.highWatermark
+	err := fmt.Errorf("the leader, node %d in epoch %d, lacks committed offsets %d to %d; this replica keeps them",
+		a.Leader, a.LeaderEpoch, from, to-1)
+	if !a.Disputes {
+		f.loop.Abort(err)
+		return
+	}
+	f.disputed = true
+	f.events.emitInEpoch(Event{Kind: LeaderStale, From: from, To: to, Err: err})
 }
 
 // pauseFor schedules edit, and stops fetching until resume.

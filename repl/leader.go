@@ -65,7 +65,7 @@ func (l *leader) refusal(w *Write) error {
 		return errNotLeader
 	case l.suspended():
 		return errSuspended
-	case l.drain.on:
+	case l.drain.on, l.role.current.HandOver:
 		return errDraining
 	case l.repairer.Incomplete():
 		return errRepairing
@@ -147,8 +147,9 @@ func (l *leader) deadline(now mem.Now) time.Duration {
 func (l *leader) proposeISR(now mem.Now) {
 	l.mu.Lock()
 	members, ok := l.tracker.Propose(l.log.offsets.highWatermark, l.log.offsets.end, now.Mono)
+	handOver := !ok && l.role.current.HandOver && l.drained() && l.tracker.BeginProposal(now.Mono)
 	l.mu.Unlock()
-	if !ok {
+	if !ok && !handOver {
 		return
 	}
 	c := ISRChange{
@@ -159,6 +160,9 @@ func (l *leader) proposeISR(now mem.Now) {
 	}
 	for _, f := range members {
 		c.ISR = append(c.ISR, Member{f.Node, f.BrokerEpoch})
+	}
+	if handOver {
+		c.ISR = nil
 	}
 	l.set.config.ProposeISR(c, func(error) {
 		l.loop.Post(func(now mem.Now) { l.tracker.Answered(c.PartitionEpoch, now.Mono) })

@@ -33,7 +33,7 @@ func (l *leader) completeResult(m fetch.Miss, res *wire.ReplicaResult, now mem.N
 			res.Code, res.Epoch, res.Offset = m.Code, epoch, to
 		}
 	default:
-		if err := l.log.view().Unreadable(); err != nil && len(l.role.current.ISR) > 1 && l.handOvers.allow(now.Mono) {
+		if err := l.log.view().Unreadable(); err != nil && len(l.role.current.ISR) > 1 && l.handOvers.allow(m.Epoch, now.Mono) {
 			l.reportUnfit(err)
 		}
 	}
@@ -48,11 +48,16 @@ const (
 // segment rejoins the ISR at once, and a successor with the same fault hands back.
 type handOvers struct {
 	last, pause time.Duration // the last request, and the least time until the next
+	epoch       wire.Epoch    // of the last request
 }
 
 // allow reports whether a request may be made now, and counts it. The pause doubles
-// with each one, and starts again after twice its maximum without any.
-func (h *handOvers) allow(now time.Duration) bool {
+// with each one, and starts again after twice its maximum without any. Requests in
+// one leader epoch ask for the same handover, and count once.
+func (h *handOvers) allow(epoch wire.Epoch, now time.Duration) bool {
+	if h.pause > 0 && epoch == h.epoch {
+		return true
+	}
 	since := now - h.last
 	if since < h.pause {
 		return false
@@ -60,6 +65,7 @@ func (h *handOvers) allow(now time.Duration) bool {
 	if since > 2*maxHandOverPause {
 		h.pause = 0
 	}
+	h.epoch = epoch
 	h.last, h.pause = now, min(max(2*h.pause, minHandOverPause), maxHandOverPause)
 	return true
 }

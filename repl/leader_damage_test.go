@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/teralog/teralog/wire"
 )
 
 func TestHandOverPauses(t *testing.T) {
@@ -12,7 +14,7 @@ func TestHandOverPauses(t *testing.T) {
 		t.Helper()
 		var got []int
 		for second := from; second < to; second++ {
-			if h.allow(time.Duration(second) * time.Second) {
+			if h.allow(wire.Epoch(second), time.Duration(second)*time.Second) {
 				got = append(got, second)
 			}
 		}
@@ -23,4 +25,9 @@ func TestHandOverPauses(t *testing.T) {
 
 	f(0, 500, 0, 10, 30, 70, 150, 310, 470)
 	f(1000, 1020, 1000, 1010) // a later fault starts again
+
+	for second := 2000; second < 2400; second++ { // no controller ends the leader epoch
+		h.allow(2000, time.Duration(second)*time.Second)
+	}
+	f(2400, 2401, 2400)
 }

@@ -28,6 +28,11 @@ type Assignment struct {
 	// Adding says that a move is adding this replica, and may delete another as
 	// soon as this one is in sync.
 	Adding bool
+	// HandOver makes the leader refuse writes, and propose an empty ISR once its
+	// in-sync followers have its whole log.
+	HandOver bool
+	// Disputes makes a follower report LeaderStale and wait, instead of going offline.
+	Disputes bool
 }
 
 // rewriteEpoch returns the newest epoch that may have given up committed records, or 0.

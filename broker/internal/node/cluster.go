@@ -27,8 +27,22 @@ func (n *Node) Submit(cmd coord.Command, done func(coord.Result, error)) {
 			done(r, err)
 			return
 		}
-		n.reconciler.Await(r.Offset, r.Topic, func(err error) { done(r, err) })
+		await := n.reconciler.Await
+		if transfersLeadership(cmd) {
+			await = n.reconciler.AwaitHandOvers
+		}
+		await(r.Offset, r.Topic, func(err error) { done(r, err) })
 	})
+}
+
+func transfersLeadership(cmd coord.Command) bool {
+	switch c := cmd.(type) {
+	case coord.As:
+		return transfersLeadership(c.Command)
+	case coord.TransferLeader, coord.DrainBroker, coord.DecommissionBroker, coord.Reassign:
+		return true
+	}
+	return false
 }
 
 // Publish submits cmd and waits until the live brokers have applied it.

@@ -87,7 +87,7 @@ func (r reporter) replicaEvent(image *coord.Image, e repl.Event) {
 		record(events.RecordsQuarantined, slog.String("dir", e.Dir.Path()), from, to)
 	case repl.LogRepaired:
 		record(events.ReplicaRepaired, epoch, from, to)
-	case repl.ReplicaFailed, repl.LeaderUnfit:
+	case repl.ReplicaFailed, repl.LeaderUnfit, repl.LeaderStale:
 		record(events.ReplicationFailed, epoch, cause)
 	case repl.PartitionOffline:
 		if e.Dir.Failed() == nil { // or thousands would repeat the directory's event

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/teralog/teralog/broker/internal/reconcile"
 )
 
 const (
@@ -29,10 +31,22 @@ func (n *Node) HandOver(done func()) {
 		return
 	}
 	done = sync.OnceFunc(done)
-	n.After(handOverTimeout, done)
+	n.limitHandOver(reconcile.MaxDrain, done)
 	n.reconciler.HandOver(func() {
 		n.coord.Resign()
 		n.After(handOverLinger, done)
+	})
+}
+
+// limitHandOver calls giveUp after handOverTimeout, which it extends by up to extra while
+// a controller responds: the followers may still be copying acknowledged records.
+func (n *Node) limitHandOver(extra time.Duration, giveUp func()) {
+	n.After(handOverTimeout, func() {
+		if extra <= 0 || n.Leaderless() || n.detector.Stale() {
+			giveUp()
+			return
+		}
+		n.limitHandOver(extra-handOverTimeout, giveUp)
 	})
 }
 

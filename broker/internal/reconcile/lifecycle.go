@@ -29,8 +29,12 @@ const (
 	stopping
 )
 
-// drainTimeout bounds how long a handover waits for writes in flight.
-const drainTimeout = 500 * time.Millisecond
+const (
+	// drainTimeout bounds how long a move between directories waits for writes in flight.
+	drainTimeout = 500 * time.Millisecond
+	// MaxDrain bounds how long a stop or a command waits for followers to copy a leader's log.
+	MaxDrain = 10 * time.Second
+)
 
 // assigns reports whether the roles in the image are meant for this process.
 // Before registration they belong to the previous one.
@@ -84,11 +88,12 @@ func (r *Reconciler) advancePhase() {
 // contestTimeout is well above the time it takes to fence a dead broker.
 const contestTimeout = 15 * time.Second
 
-// contested reports whether a live broker with another disk and address has this
-// node id. Registering would evict it and write off its replicas.
+// contested reports whether a live broker at another address has this node id.
+// Registering would evict it, even from a clone of its disk.
 func (r *Reconciler) contested(other *coord.Broker) bool {
 	self := coord.Broker{Registration: r.Registration}
-	if other == nil || other.Fenced || other.Dirs[0].ID == self.Dirs[0].ID || other.Addr(coord.ListenerPeer) == self.Addr(coord.ListenerPeer) {
+	if other == nil || other.Fenced || other.Epoch == 0 || r.Coord.Controller() == r.self ||
+		other.Addr(coord.ListenerPeer) == self.Addr(coord.ListenerPeer) {
 		return false
 	}
 	now := r.Now().Mono
@@ -108,6 +113,13 @@ func (r *Reconciler) register(previous *coord.Broker) {
 		if p := r.replicas[id].p; p == nil && !r.neverCreated(id) || p != nil && !upgrading && (!p.Trusted() || r.rewindsTransactions(id)) {
 			cmd.Untrusted = append(cmd.Untrusted, id)
 		}
+	}
+	for _, d := range r.Dirs {
+		// The data of a lone broker goes back in time as a whole.
+		if d.Restored() && !upgrading && len(r.image.Brokers()) > 1 {
+			cmd.UntrustedDirs = append(cmd.UntrustedDirs, d.ID())
+		}
+		cmd.Unclean = cmd.Unclean || !d.Start().Clean && r.image.Level() >= coord.Level4
 	}
 	r.send(&r.senders.lifecycle, cmd, func(err error) {
 		if code := wire.CodeOf(err); code == wire.CodeDiskFull && !upgrading && r.Coord.Controller() == r.self {
@@ -141,6 +153,7 @@ func (r *Reconciler) rewindsTransactions(id wire.PartitionID) bool {
 // the disks, which is harmless while the broker has no roles.
 func (r *Reconciler) registered(epoch int64) {
 	r.epoch.Store(epoch)
+	r.registeredAt = r.Now().Mono
 	if !r.eachDir(func(d *storage.Dir) error { return d.RaiseLevel(int(r.image.Level())) }) {
 		return
 	}
@@ -221,7 +234,7 @@ func (r *Reconciler) HandOver(done func()) {
 		for _, id := range sorted(r.replicas) {
 			if rep := r.replicas[id]; rep.leads && len(rep.assigned.ISR) > 1 {
 				left.Add(1)
-				rep.p.Drain(drainTimeout, drained)
+				rep.p.Drain(MaxDrain, drained)
 			}
 		}
 		drained()

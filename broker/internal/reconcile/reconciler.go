@@ -69,25 +69,27 @@ type Reconciler struct {
 	notes    []string
 
 	// The task owns the rest.
-	phase       phase
-	image       *coord.Image
-	announced   *coord.Image                  // last passed to subscriber
-	subscriber  func(old, image *coord.Image) // nil before Subscribe
-	disks       perdir.Map[*disk]             // others may read the list
-	added       []coord.BrokerDir             // since the start
-	replicas    map[wire.PartitionID]*replica
-	dirty       idSet // to reconcile in this pass
-	changing    idSet // assigned a role that their view does not show yet
-	reporting   idSet // may owe the controller a report
-	waiters     []waiter
-	proposals   []proposal
-	ready       func() // nil once called
-	stopped     func() // ends the handover; set once the leaders have drained
-	contestEnds time.Duration
-	retryAt     time.Duration
-	nextSweep   time.Duration
-	mover       mover
-	senders     struct{ lifecycle, isr, replicas, dirs, deletions sender }
+	phase        phase
+	image        *coord.Image
+	announced    *coord.Image                  // last passed to subscriber
+	subscriber   func(old, image *coord.Image) // nil before Subscribe
+	disks        perdir.Map[*disk]             // others may read the list
+	added        []coord.BrokerDir             // since the start
+	replicas     map[wire.PartitionID]*replica
+	dirty        idSet // to reconcile in this pass
+	changing     idSet // assigned a role that their view does not show yet
+	reporting    idSet // may owe the controller a report
+	handingOver  idSet // of the whole cluster
+	waiters      []waiter
+	proposals    []proposal
+	ready        func() // nil once called
+	stopped      func() // ends the handover; set once the leaders have drained
+	contestEnds  time.Duration
+	registeredAt time.Duration
+	retryAt      time.Duration
+	nextSweep    time.Duration
+	mover        mover
+	senders      struct{ lifecycle, isr, replicas, dirs, deletions sender }
 }
 
 type idSet map[wire.PartitionID]bool
@@ -106,6 +108,8 @@ type waiter struct {
 	index wire.Offset
 	topic wire.TopicID
 	done  func(error)
+
+	handOversUntil time.Duration // it also waits for planned transfers, until then; 0: it does not
 }
 
 // New returns a Reconciler that is idle until Start.
@@ -113,7 +117,7 @@ func New(c Config) *Reconciler {
 	r := &Reconciler{
 		Config: c, self: c.Registration.Node, places: mem.NewBudget(maxWaiters),
 		failures: map[wire.PartitionID]error{}, replicas: map[wire.PartitionID]*replica{},
-		dirty: idSet{}, changing: idSet{}, reporting: idSet{},
+		dirty: idSet{}, changing: idSet{}, reporting: idSet{}, handingOver: idSet{},
 	}
 	r.applied.Store(-1)
 	r.initMover()
@@ -159,11 +163,21 @@ func (r *Reconciler) Applied() wire.Offset { return wire.Offset(r.applied.Load()
 // Await calls done once metadata entry index is applied and no work remains for
 // topic, which may be 0. The error tells of the topic's failed replicas.
 func (r *Reconciler) Await(index wire.Offset, topic wire.TopicID, done func(error)) {
+	r.await(waiter{index: index, topic: topic, done: done})
+}
+
+// AwaitHandOvers is Await for a command that may have begun planned transfers of
+// leadership. It also waits for the end of those under way, or fails with TIMEOUT.
+func (r *Reconciler) AwaitHandOvers(index wire.Offset, topic wire.TopicID, done func(error)) {
+	r.await(waiter{index, topic, done, r.Now().Mono + MaxDrain})
+}
+
+func (r *Reconciler) await(w waiter) {
 	if !r.places.TryTake(1) {
-		done(wire.Errorf(wire.CodeTimeout, "too many requests are waiting for this broker to apply metadata"))
+		w.done(wire.Errorf(wire.CodeTimeout, "too many requests are waiting for this broker to apply metadata"))
 		return
 	}
-	r.post(func() { r.waiters = append(r.waiters, waiter{index, topic, done}) })
+	r.post(func() { r.waiters = append(r.waiters, w) })
 }
 
 // Failure returns why a replica of this broker is not open, or nil.
@@ -246,11 +260,20 @@ func (r *Reconciler) advance(image *coord.Image) {
 		return
 	}
 	for c := range image.Changes(r.image) {
+		delete(r.handingOver, c.ID)
+		if c.New != nil && c.New.HandingOver() {
+			r.handingOver[c.ID] = true
+		}
 		if r.replicas[c.ID] == nil && c.New != nil && c.New.HasReplica(r.self) {
 			r.replicas[c.ID] = &replica{id: c.ID, topic: c.Topic}
 		}
 		if r.replicas[c.ID] != nil {
 			r.dirty[c.ID] = true
+		}
+	}
+	if r.image != nil && r.image.Level() != image.Level() { // assignments depend on it
+		for id, rep := range r.replicas {
+			r.dirty[id], rep.reassign = true, true
 		}
 	}
 	r.image = image
@@ -276,8 +299,15 @@ func (r *Reconciler) releaseWaiters() {
 		if w.index > r.image.Version() || busy[w.topic] {
 			return false
 		}
+		err := r.topicFailure(w.topic)
+		if w.handOversUntil != 0 && len(r.handingOver) > 0 {
+			if r.Now().Mono < w.handOversUntil {
+				return false
+			}
+			err = wire.Errorf(wire.CodeTimeout, "a transfer of leadership still waits for followers to catch up")
+		}
 		r.places.Give(1)
-		w.done(r.topicFailure(w.topic))
+		w.done(err)
 		return true
 	})
 }

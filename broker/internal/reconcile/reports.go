@@ -127,16 +127,24 @@ func (r *Reconciler) reportReplicas() {
 	}
 	var leave []wire.PartitionID
 	var ends []coord.LogEnd
+	var offers []coord.LogOffer
+	var disputes []coord.Dispute
 	for _, id := range sorted(r.reporting) {
 		rep, state := r.replicas[id], r.image.Partition(id)
 		switch {
-		case len(leave) == coord.MaxBatch || len(ends) == coord.MaxBatch || r.changing[id]:
+		case max(len(leave), len(ends), len(offers), len(disputes)) == coord.MaxBatch || r.changing[id]:
 		case rep == nil || state == nil || rep.busy || rep.p == nil && rep.err == nil:
 			delete(r.reporting, id)
 		case state.AwaitsLogEnd(r.self) || state.LacksLogEnd(r.self) && !rep.broken():
 			if end, ok := r.logEnd(id, rep); ok {
 				ends = append(ends, end)
 			}
+		case state.AwaitsOffer(r.self):
+			if offer, ok := r.offer(rep, state); ok {
+				offers = append(offers, offer)
+			}
+		case rep.disputes(state) && !rep.broken():
+			disputes = append(disputes, *rep.dispute)
 		case rep.unfit || rep.broken() && state.InSync(r.self) && len(state.ISR) > 1:
 			leave = append(leave, id)
 		case rep.broken() && state.InSync(r.self) && len(state.ELR) > 0:
@@ -147,17 +155,25 @@ func (r *Reconciler) reportReplicas() {
 			delete(r.reporting, id)
 		}
 	}
-	if len(ends) > 0 {
+	switch {
+	case len(ends) > 0:
 		r.send(&r.senders.replicas, coord.ReportLogEnds{Node: r.self, Epoch: r.Epoch(), Ends: ends}, nil)
-	} else if len(leave) > 0 {
+	case len(offers) > 0:
+		r.send(&r.senders.replicas, coord.OfferLogs{Node: r.self, Epoch: r.Epoch(), Offers: offers}, nil)
+	case len(leave) > 0:
 		r.leaveISR(leave)
+	case len(disputes) > 0:
+		r.send(&r.senders.replicas, coord.DisputeLeaders{Node: r.self, Epoch: r.Epoch(), Disputes: disputes}, nil)
 	}
 }
 
 // hasSuccessor reports whether an eligible replica fetches from this leader, which
-// shows that its log is open.
+// shows that its log is open, or runs behind a broken link, where only a try can tell.
 func (r *Reconciler) hasSuccessor(id wire.PartitionID, state *coord.Partition) bool {
-	return slices.ContainsFunc(state.ELR, func(n wire.NodeID) bool { return r.Set.FetchedBy(id, n, state.LeaderEpoch) })
+	return slices.ContainsFunc(state.ELR, func(n wire.NodeID) bool {
+		cut := slices.Contains(r.image.Demotion(n).Peers, r.self) || slices.Contains(r.image.Demotion(r.self).Peers, n)
+		return cut && r.image.Broker(n).Active() || r.Set.FetchedBy(id, n, state.LeaderEpoch)
+	})
 }
 
 // leaveISR asks to take replicas out of their ISRs. The successor of the last member

@@ -21,11 +21,15 @@ type replica struct {
 	keep  bool            // its removal moves the folder to quarantine
 
 	assigned *coord.Partition // the state last given to p
+	reassign bool             // p needs that state again
 	leads    bool
 	ledEpoch wire.Epoch
 	unfit    bool // it leads, and asks to be relieved
 	resigned bool // since the last sweep it has asked to leave an ISR of one
 	gaveWay  bool // it has asked that since its log was last open
+
+	dispute  *coord.Dispute // the last one since it was in sync, or nil
+	diverged bool           // see coord.Dispute
 
 	interrupted bool // closed after a shortage, which the controller has yet to learn
 }
@@ -111,18 +115,22 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 	if rep.topic = t; changed {
 		rep.p.Configure(r.Settings(t))
 	}
-	if !r.assigns() || rep.assigned == state && !changed {
+	if !r.assigns() || rep.assigned == state && !changed && !rep.reassign {
 		return
 	}
 	if state.Leader != r.self || state.LeaderEpoch != rep.ledEpoch {
 		r.stepDown(rep)
 	}
-	rep.assigned = state
+	if state.InSync(r.self) && !rep.disputes(state) {
+		rep.dispute, rep.diverged = nil, false
+	}
+	rep.assigned, rep.reassign = state, false
 	rewindEpoch, rewindOffset := r.image.Rewind(rep.id)
 	rep.p.Assign(repl.Assignment{
 		Leader: state.Leader, LeaderEpoch: state.LeaderEpoch, PartitionEpoch: state.PartitionEpoch,
 		Replicas: state.Replicas, ISR: state.ISR, MinISR: int(t.Config.MinISR), UncleanEpoch: state.LossEpoch,
 		RewindEpoch: rewindEpoch, RewindOffset: rewindOffset, Adding: slices.Contains(state.Adding, r.self),
+		HandOver: state.HandingOver(), Disputes: r.image.Level() >= coord.Level4,
 	})
 	r.changing[rep.id] = true
 }
@@ -163,6 +171,13 @@ func (r *Reconciler) Observe(e repl.Event) {
 	switch e.Kind {
 	case repl.BecameLeader, repl.SteppedDown, repl.DirectoryFailed:
 		r.Wake()
+	case repl.LeaderStale:
+		r.post(func() {
+			if rep := r.replicas[e.ID]; rep != nil {
+				rep.dispute = &coord.Dispute{ID: e.ID, LeaderEpoch: e.Epoch, Offset: e.From, Diverged: rep.diverged}
+				r.reporting[e.ID] = true
+			}
+		})
 	case repl.PartitionOffline, repl.LeaderUnfit:
 		r.post(func() {
 			if rep := r.replicas[e.ID]; rep != nil {

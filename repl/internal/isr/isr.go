@@ -191,8 +191,16 @@ func (t *Tracker) Propose(highWatermark, end wire.Offset, now time.Duration) (me
 			members = append(members, *f)
 		}
 	}
+	return members, t.BeginProposal(now)
+}
+
+// BeginProposal reports whether a proposal may be sent now, and counts it as in flight.
+func (t *Tracker) BeginProposal(now time.Duration) bool {
+	if t.inFlight || now < t.retryAt {
+		return false
+	}
 	t.inFlight, t.retryAt = true, now+retryDelay
-	return members, true
+	return true
 }
 
 // Answered notes that a proposal made in partitionEpoch got a response or an

@@ -71,7 +71,7 @@ var Rare = []string{
 	"blackout", "broker fenced", "clean stop", "crash inside a disk operation", "election from the ELR",
 	"follower truncated", "kill", "last-known election", "one-way partition", "pause", "power cut", "wipe",
 	"unclean election", "damage with a blackout", "damage in a compacted log", "damage in an internal log", "coordinator log compacted",
-	"group offsets deleted", "commit after a failback", "mirrored topic grown", "lookup by time checked",
+	"disk rolled back", "group offsets deleted", "commit after a failback", "mirrored topic grown", "lookup by time checked",
 	"Kafka promotion refused", "Kafka source promoted under faults", "gap in a copy of Kafka",
 	"delayed record cancelled", "lost marker replaced", "teller fenced", "transaction committed", "transaction timed out",
 	"HTTP append in conflict", "HTTP append with an unknown outcome", "HTTP seek",

@@ -16,7 +16,6 @@ type spot struct {
 	file      string
 	off, size int64
 	deletable bool // the whole file may be lost
-	newest    bool // it is the active segment
 }
 
 // corruptSegments flips a bit in, or deletes, segments of several logs while the
@@ -87,7 +86,7 @@ func (c *cluster) pickSpot(n *node, id wire.PartitionID) (spot, bool) {
 	}
 	defer r.Done()
 	active := v.Log.ActiveBase()
-	return spot{id, r.R.(storage.File).Name(), r.Off, r.Len, !c.blackouts || r.Next <= active && active < end, r.Next > active}, true
+	return spot{id, r.R.(storage.File).Name(), r.Off, r.Len, !c.blackouts || r.Next <= active && active < end}, true
 }
 
 func (c *cluster) corrupt(n *node, s spot) {
@@ -95,7 +94,6 @@ func (c *cluster) corrupt(n *node, s spot) {
 	if s.deletable && c.OneIn("corrupt", 3) {
 		c.Note("delete "+s.file, int64(n.id))
 		err = n.fs.Remove(s.file)
-		n.lostNewest = n.lostNewest || s.newest
 	} else {
 		at := s.off + c.Rand("corrupt").Int64N(s.size)
 		c.Note("flip a bit in "+s.file, int64(n.id), at, s.off, s.size)

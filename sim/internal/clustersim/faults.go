@@ -23,6 +23,7 @@ var clusterFaults = []fault{
 	{"power cut", 2, time.Second, (*cluster).cutPower},
 	{"blackout", 1, 4 * time.Second, (*cluster).blackOut},
 	{"wipe", 4, time.Second, (*cluster).wipe},
+	{"disk snapshot", 3, 700 * time.Millisecond, (*cluster).staleCopy},
 	{"replica folder lost", 8, time.Second, (*cluster).loseFolder},
 	{"segment corrupted", 3, time.Second, (*cluster).corruptSegments},
 	{"compacted ahead", 5, time.Second, (*cluster).corruptAfterCompaction},
@@ -100,9 +101,7 @@ func (c *cluster) mayDamage(n *node) bool {
 	return true
 }
 
-// mayCutPower spares a broker that has yet to find an active segment missing. After a
-// reboot it could not; see "Trust after a restart" in docs/replication.md.
-func (c *cluster) mayCutPower(n *node) bool { return c.blackouts || !n.lostNewest && c.mayDamage(n) }
+func (c *cluster) mayCutPower(n *node) bool { return c.blackouts || c.mayDamage(n) }
 
 // votersIntact reports whether every broker counts the voters by the disks they have now.
 func (c *cluster) votersIntact() bool {

@@ -116,6 +116,9 @@ func (c *cluster) checkCandidates(id wire.PartitionID) {
 	}
 	p := c.image.Partition(id)
 	for _, n := range slices.Concat(p.ISR, p.ELR) {
+		if c.node(n).rolledBack && !p.InSync(n) {
+			continue // only an election can tell that it is stale
+		}
 		if v := c.node(n).view(id); v != nil && c.node(n).registered() && v.End < want.end {
 			c.Violate("%s: node %d may be elected, but its log ends at %d and offsets below %d are committed", c.name(id), n, v.End, want.end)
 		}

@@ -16,7 +16,7 @@ type losses struct {
 	durable map[replicaID]commit
 	// deposed holds the leader epochs that ended although no fault explains it.
 	deposed map[wire.PartitionID][]wire.Epoch
-	// renewed holds the leader epochs after which an undisturbed leader continued.
+	// renewed holds the leader epochs after which an undisturbed leader continued, or handed over.
 	renewed map[wire.PartitionID][]wire.Epoch
 }
 
@@ -100,8 +100,8 @@ func (c *cluster) disturb(id wire.NodeID, d time.Duration) {
 	n.disturbedUntil = max(n.disturbedUntil, c.Now.Mono+d+faultEcho)
 }
 
-// noteLeaderChange judges the end of a leadership. A planned transfer, a fault of
-// the leader, or faults that cut it off from all its followers explain it.
+// noteLeaderChange judges the end of a leadership. Only a fault of the leader, or
+// faults that cut it off from all its followers, excuse a loss.
 func (c *cluster) noteLeaderChange(id wire.PartitionID, old, p *coord.Partition) {
 	if old.Leader == wire.NoNode {
 		return
@@ -113,7 +113,11 @@ func (c *cluster) noteLeaderChange(id wire.PartitionID, old, p *coord.Partition)
 	if p.Leader == old.Leader && p.LeaderEpoch == old.LeaderEpoch+1 && calm(leader) {
 		c.losses.renewed[id] = append(c.losses.renewed[id], old.LeaderEpoch)
 	}
-	if p.InSync(old.Leader) || !p.HasReplica(old.Leader) || old.Moving() {
+	if p.Leader == old.Leader {
+		return
+	}
+	if p.Leader != wire.NoNode && calm(leader) && (p.InSync(old.Leader) || !p.HasReplica(old.Leader)) {
+		c.losses.renewed[id] = append(c.losses.renewed[id], old.LeaderEpoch)
 		return
 	}
 	slow := leader.stalledUntil > 0 && c.Now.Mono < leader.stalledUntil+faultEcho

@@ -18,6 +18,8 @@ var mutants = []string{
 	"truncate to HW",
 	"follower serves uncommitted records",
 	"untrusted replica elected",
+	"stale copy elected",
+	"handover without a drain",
 	"unfenced ISR change",
 	"producer state lost on a follower",
 	"stale commit accepted",

@@ -43,7 +43,7 @@ type node struct {
 	stalledUntil   time.Duration // no flush completes before
 	disturbedUntil time.Duration // see cluster.disturb
 	diskFaulty     bool          // a disk fault is armed, so the process may give up
-	lostNewest     bool          // an active segment was deleted, and the broker has not started since
+	rolledBack     bool          // its disk was replaced by an older snapshot
 	hasStray       bool          // see plantStray
 }
 
@@ -127,7 +127,6 @@ func (n *node) start() {
 		}
 		b, err := broker.New(config, env)
 		p.b, p.failure, p.ready = cmp.Or(b, p.b), err, err == nil
-		n.lostNewest = n.lostNewest && !p.ready
 		if p.ready && c.standalone() {
 			c.durability.afterStart(p)
 		}

@@ -1,0 +1,178 @@
+package coord
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// A snapshot of a running broker's disk, put back later, looks like a crash. So after
+// an unclean stop an eligible replica is unverified: it is elected only once the running
+// replicas have offered their logs, and none of them has more.
+
+// A LogRange describes a replica's log.
+type LogRange struct {
+	LastEpoch  wire.Epoch  // of the last batch, or wire.NoEpoch
+	Start, End wire.Offset // End is -1 if the replica does not stand for election
+}
+
+func (a LogRange) compare(b LogRange) int {
+	return cmp.Or(cmp.Compare(a.LastEpoch, b.LastEpoch), cmp.Compare(a.End, b.End), cmp.Compare(a.Start, b.Start))
+}
+
+func codeLogRange(c *codec, r *LogRange) {
+	codeInt(c, &r.LastEpoch)
+	codeInt(c, &r.Start)
+	codeInt(c, &r.End)
+}
+
+type offer struct {
+	node wire.NodeID
+	LogRange
+}
+
+// AwaitsOffer reports whether an election waits for node to submit OfferLogs.
+func (p *Partition) AwaitsOffer(node wire.NodeID) bool {
+	return p.Leader == wire.NoNode && !p.comparesLogs() && len(p.unverified) > 0 && p.HasReplica(node) &&
+		!slices.ContainsFunc(p.offers, func(o offer) bool { return o.node == node })
+}
+
+// bestOffer returns the longest log that the nodes have offered, and all that have it.
+func (p *Partition) bestOffer(nodes []wire.NodeID) (best LogRange, by []wire.NodeID) {
+	best = LogRange{LastEpoch: wire.NoEpoch, End: -1}
+	for _, o := range p.offers {
+		switch order := o.compare(best); {
+		case o.End < 0 || !slices.Contains(nodes, o.node):
+		case order > 0:
+			best, by = o.LogRange, []wire.NodeID{o.node}
+		case order == 0:
+			by = append(by, o.node)
+		}
+	}
+	return best, by
+}
+
+// EligibleOffer returns the longest log of p's running eligible replicas, and how many
+// they are. The count is 0 until all of them have made their offers.
+func (i *Image) EligibleOffer(p *Partition) (longest LogRange, count int) {
+	running := filter(p.ELR, func(n wire.NodeID) bool { return p.healthyOn(i.Broker(n)) })
+	if slices.ContainsFunc(running, p.AwaitsOffer) {
+		return longest, 0
+	}
+	longest, _ = p.bestOffer(running)
+	return longest, len(running)
+}
+
+// electable returns the replicas that may lead when the ISR is empty.
+func (x *transition) electable() []wire.NodeID {
+	eligible, running := filter(x.ELR, x.healthy), filter(x.Replicas, x.healthy)
+	if verified := without(eligible, x.unverified...); len(verified) > 0 || len(eligible) == 0 {
+		return verified
+	}
+	if slices.ContainsFunc(running, x.AwaitsOffer) {
+		return nil
+	}
+	longest, holders := x.bestOffer(eligible)
+	if other, others := x.bestOffer(running); other.compare(longest) > 0 {
+		return others
+	}
+	if len(holders) == 0 {
+		return eligible // no log can be opened
+	}
+	return holders
+}
+
+// OfferLogs answers the elections that wait for the sender; see Partition.AwaitsOffer.
+// A replica outside the ELR may stand only if its log contains Image.EligibleOffer.
+type OfferLogs struct {
+	Node   wire.NodeID
+	Epoch  int64 // broker epoch
+	Offers []LogOffer
+}
+
+// A LogOffer is one replica's part of OfferLogs.
+type LogOffer struct {
+	ID          wire.PartitionID
+	LeaderEpoch wire.Epoch // of the partition in the sender's image
+	Log         LogRange
+}
+
+func (c OfferLogs) code(f *codec) Command {
+	codeInt(f, &c.Node)
+	codeInt(f, &c.Epoch)
+	codeList(f, &c.Offers, func(f *codec, o *LogOffer) {
+		codePartitionID(f, &o.ID)
+		codeInt(f, &o.LeaderEpoch)
+		codeLogRange(f, &o.Log)
+	})
+	return c
+}
+
+func (c OfferLogs) decide(d *decision) error {
+	if _, err := d.incarnation(c.Node, c.Epoch); err != nil {
+		return err
+	}
+	id := func(o LogOffer) wire.PartitionID { return o.ID }
+	return eachListed(d, c.Offers, id, func(x *transition, o LogOffer) error {
+		if o.LeaderEpoch == x.LeaderEpoch && x.AwaitsOffer(c.Node) {
+			x.offers = append(slices.Clip(x.offers), offer{c.Node, o.Log})
+		}
+		return nil
+	})
+}
+
+// DisputeLeaders says that the sender has committed records that its leaders lack, as
+// when a stale copy was elected in its absence. Each such leader epoch ends. If other
+// records may have been committed at those offsets, the partition reports a loss. It
+// needs feature level 4.
+type DisputeLeaders struct {
+	Node     wire.NodeID
+	Epoch    int64 // broker epoch
+	Disputes []Dispute
+}
+
+// A Dispute is one replica's part of DisputeLeaders.
+type Dispute struct {
+	ID          wire.PartitionID
+	LeaderEpoch wire.Epoch
+	Offset      wire.Offset // the first that the leader lacks
+	Diverged    bool        // an election has shown that the replica cannot replace the leader
+}
+
+func (c DisputeLeaders) code(f *codec) Command {
+	codeInt(f, &c.Node)
+	codeInt(f, &c.Epoch)
+	codeList(f, &c.Disputes, func(f *codec, s *Dispute) {
+		codePartitionID(f, &s.ID)
+		codeInt(f, &s.LeaderEpoch)
+		codeInt(f, &s.Offset)
+		codeBool(f, &s.Diverged)
+	})
+	return c
+}
+
+func (c DisputeLeaders) decide(d *decision) error {
+	if err := d.image.Require(Level4, "disputing a leader"); err != nil {
+		return err
+	}
+	if _, err := d.incarnation(c.Node, c.Epoch); err != nil {
+		return err
+	}
+	id := func(s Dispute) wire.PartitionID { return s.ID }
+	return eachListed(d, c.Disputes, id, func(x *transition, s Dispute) error {
+		eligible := x.InSync(c.Node) || slices.Contains(x.ELR, c.Node)
+		switch {
+		case x.Leader == wire.NoNode || x.LeaderEpoch != s.LeaderEpoch || !x.healthy(c.Node):
+		case eligible, s.Diverged && slices.Contains(x.unverified, x.Leader):
+			x.leave(x.Leader, false) // it has committed nothing
+		case s.Diverged:
+			x.lead(x.Leader)
+			x.LossEpoch, x.LossOffset = x.LeaderEpoch, s.Offset
+		default:
+			x.setISR(nil)
+			x.unverified = x.ELR
+		}
+		return nil
+	})
+}

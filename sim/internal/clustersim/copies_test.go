@@ -1,0 +1,139 @@
+package clustersim
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+func (s scenario) expectBatches(want int) {
+	s.settle(30*time.Second, s.unsettled)
+	if s.Violation != "" {
+		return
+	}
+	if got := len(s.readLog(s.producer.id)); got != want {
+		s.Violate("the log has %d batches, want %d", got, want)
+	}
+}
+
+func (s scenario) crashAll() {
+	for _, n := range s.nodes {
+		n.crash(false)
+	}
+}
+
+// The last record is so new that no high watermark on disk covers it.
+func TestStaleCopyLosesTheElection(t *testing.T) {
+	for _, marked := range []bool{false, true} {
+		for i := range 3 {
+			t.Run(fmt.Sprintf("node %d, marked %v", i+1, marked), func(t *testing.T) {
+				quiet(t, nil, func(s scenario) {
+					n := s.nodes[i]
+					s.write(1, wire.AcksAll)
+					snapshot := n.fs.Clone()
+					s.write(2, wire.AcksAll)
+					s.crashAll()
+					n.rollBack(snapshot, marked)
+					n.start()
+					s.after(n, 1).start()
+					s.pass(9 * time.Second)
+					s.after(n, 2).start()
+					s.expectBatches(2)
+					s.within(0, "no report of a loss", func() bool { return s.state().LossEpoch == 0 })
+				})
+			})
+		}
+	}
+}
+
+// A stale and a lagging voter are a majority, and neither knows the newest topic.
+func TestStaleVoterKeepsMetadata(t *testing.T) {
+	f := func(name string, marked bool, intactAfter time.Duration) {
+		t.Run(name, func(t *testing.T) {
+			quiet(t, nil, func(s scenario) {
+				stale, lagging, intact := s.node(1), s.node(2), s.node(3)
+				snapshot := stale.fs.Clone()
+				lagging.crash(false)
+				s.await("a topic", func(done func()) { s.createTopic("new", 1, nil, func(wire.TopicID) { done() }) })
+				s.crashAll()
+				stale.rollBack(snapshot, marked)
+				stale.start()
+				lagging.start()
+				s.pass(intactAfter)
+				intact.start()
+				s.within(20*time.Second, "the topic is known", func() bool {
+					return stale.serving() && stale.process.b.Image().AnyTopic("new") != nil
+				})
+			})
+		})
+	}
+
+	f("marked", true, 5*time.Second)
+	f("not marked", false, 800*time.Millisecond)
+}
+
+// The copy is elected because the intact replica stays away.
+func TestIntactReplicaReturnsToAStaleLeader(t *testing.T) {
+	f := func(name, minISR string, meanwhile func(scenario), wantLoss bool) {
+		t.Run(name, func(t *testing.T) {
+			quiet(t, []string{"min.insync.replicas=" + minISR}, func(s scenario) {
+				stale, intact := s.node(1), s.addNode()
+				s.within(5*time.Second, "it serves", intact.serving)
+				s.move(stale.id, intact.id)
+				s.write(1, wire.AcksAll)
+				snapshot := stale.fs.Clone()
+				s.write(2, wire.AcksAll)
+				s.write(3, wire.AcksAll)
+				s.pass(3 * time.Second) // for a recovery point
+				intact.crash(false)
+				s.pass(time.Second)
+				stale.crash(false)
+				stale.rollBack(snapshot, false)
+				clear(s.committed)
+				stale.start()
+				s.within(15*time.Second, "the copy leads", func() bool { return stale.serving() && s.state().Leader == stale.id })
+				s.pass(100 * time.Millisecond)
+				meanwhile(s)
+				intact.start()
+				s.expectBatches(map[bool]int{false: 3, true: 2}[wantLoss])
+				kept, _ := intact.fs.ReadDir(dataDir + "/quarantine")
+				if got := s.state().LossEpoch > 0; got != wantLoss || len(kept) > 0 != wantLoss {
+					s.Violate("loss reported: %v, quarantine: %v; want a loss: %v", got, kept, wantLoss)
+				}
+			})
+		})
+	}
+
+	f("nothing written", "1", func(scenario) {}, false)
+	f("nothing committed", "2", func(s scenario) { s.write(4, wire.AcksLeader) }, false)
+	f("other records committed", "1", func(s scenario) { s.write(4, wire.AcksAll) }, true)
+}
+
+func TestPlannedTransferKeepsLeaderAcks(t *testing.T) {
+	f := func(name string, transfer func(s scenario, leader *node)) {
+		t.Run(name, func(t *testing.T) {
+			quiet(t, nil, func(s scenario) {
+				n := s.leader()
+				s.net.hold = holdReplication(n, 2500*time.Millisecond)
+				for number := range uint32(8) { // more than the followers have asked for
+					s.write(number+1, wire.AcksLeader)
+				}
+				s.net.hold = nil
+				transfer(s, n)
+				s.leadershipLeaves(n, 5*time.Second)
+				s.expectBatches(8)
+			})
+		})
+	}
+
+	f("transfer", func(s scenario, n *node) {
+		s.lead(s.after(n, 1))
+		s.leadershipLeaves(n, 0)
+	})
+	f("drain", func(s scenario, n *node) { s.alter(wire.ClusterDrain, n.id) })
+	f("move", func(s scenario, n *node) { s.move(slices.Clone(s.state().Replicas[1:])...) })
+	f("stop", func(_ scenario, n *node) { n.process.stop() })
+}
