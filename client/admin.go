@@ -194,6 +194,7 @@ func (c *Client) lookup(ctx context.Context, name string, partition int32, at Po
 func (c *Client) Trim(ctx context.Context, name string, partition int32, before wire.Offset) (start wire.Offset, err error) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
+	ctx, change := beginChange(ctx, wire.APITrim)
 	var pinned wire.TopicID // a repetition must not hit another topic of that name
 	err = c.onLeader(ctx, name, partition, 0, func(conn *wire.Conn, t *topic) error {
 		if pinned != 0 && pinned != t.id {
@@ -202,14 +203,14 @@ func (c *Client) Trim(ctx context.Context, name string, partition int32, before 
 		pinned = t.id
 		req := wire.TrimRequest{Topic: t.id, Partition: partition, Before: before}
 		var resp wire.TrimResponse
-		if err := conn.Do(ctx, &req, &resp); err != nil {
+		if err := attemptOn(ctx, conn, &req, &resp); err != nil {
 			return err
 		}
 		start = resp.Start
 		return nil
 	})
 	if err != nil {
-		return 0, fmt.Errorf("trim %s/%d before %d: %w", name, partition, before, err)
+		return 0, fmt.Errorf("trim %s/%d before %d: %w", name, partition, before, change.outcome(err))
 	}
 	return start, nil
 }

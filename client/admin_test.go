@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -64,7 +65,7 @@ func TestUnanswered(t *testing.T) {
 			return
 		}
 		time.AfterFunc(time.Minute, c.NoReply)
-	}, wire.CodeTopicExists, false)
+	}, wire.CodeTopicExists, true)
 	f("busy all the time", func(c *wire.Call, _ time.Duration) { c.ReplyError(busy) }, wire.CodeBusy, false)
 	f("busy after an attempt that was lost", func(c *wire.Call, after time.Duration) {
 		if after > time.Second {
@@ -73,4 +74,47 @@ func TestUnanswered(t *testing.T) {
 		}
 		time.AfterFunc(time.Minute, c.NoReply)
 	}, wire.CodeBusy, true)
+}
+
+func TestRefusedChangeAfterAnUnknownAttempt(t *testing.T) {
+	f := func(api wire.API, call func(context.Context, *Client) error) {
+		for _, first := range []wire.Code{wire.CodeTimeout, wire.CodeBusy} {
+			bubble(t, map[string]int{"t": 1}, func(t *testing.T, b *fake) {
+				c, next := b.client(t), first
+				leaders := []wire.ShardLeader{{Addr: c.o.Servers[0]}}
+				c.coordinators.merge(wire.GroupCoordinator, leaders)
+				c.coordinators.merge(wire.TxnCoordinator, leaders)
+				b.mu.Lock()
+				b.onCall = func(c *wire.Call) bool {
+					switch c.API {
+					case api:
+						code := next
+						next = wire.CodeInvalidRequest
+						c.ReplyError(code)
+					case wire.APIFindCoordinator:
+						c.ReplyError(wire.CodeTimeout)
+					default:
+						return false
+					}
+					return true
+				}
+				b.mu.Unlock()
+				err, want := call(t.Context(), c), !first.Definite()
+				if !errors.Is(err, wire.CodeInvalidRequest) || errors.Is(err, ErrUnanswered) != want {
+					t.Errorf("%v after %v: got %v, want the refusal, and ErrUnanswered: %v", api, first, err, want)
+				}
+			})
+		}
+	}
+
+	f(wire.APIDeleteTopic, func(ctx context.Context, c *Client) error { return c.DeleteTopic(ctx, 5000) })
+	f(wire.APIAlterTopic, func(ctx context.Context, c *Client) error { return c.UndeleteTopic(ctx, "t") })
+	f(wire.APIAlterACLs, func(ctx context.Context, c *Client) error { return c.CreateACLs(ctx) })
+	f(wire.APIDeleteGroup, func(ctx context.Context, c *Client) error { return c.DeleteGroup(ctx, "g") })
+	f(wire.APIOffsetCommit, func(ctx context.Context, c *Client) error { return c.SetGroupOffsets(ctx, "g") })
+	f(wire.APIAbortTxn, func(ctx context.Context, c *Client) error { return c.AbortTxn(ctx, wire.TxnProducer{TxnID: "x"}) })
+	f(wire.APITrim, func(ctx context.Context, c *Client) error {
+		_, err := c.Trim(ctx, "t", 0, 0)
+		return err
+	})
 }

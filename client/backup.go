@@ -82,7 +82,12 @@ type BackupSchedule struct {
 
 func (b Backups) call(ctx context.Context, r backupapi.Request) (body backupapi.Response, err error) {
 	var resp wire.BackupResponse
-	if err = b.c.administer(ctx, r.Message(), &resp); err == nil {
+	if r.Action == backupapi.Status || r.Action == backupapi.List {
+		err = b.c.administer(ctx, r.Message(), &resp)
+	} else {
+		err = sendChange(ctx, b.c.administer, r.Message(), &resp)
+	}
+	if err == nil {
 		err = json.Unmarshal([]byte(resp.Body), &body)
 	}
 	return body, err

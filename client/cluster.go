@@ -28,8 +28,8 @@ func (c *Client) administer(ctx context.Context, req, resp wire.Message) error {
 // alter is administer for a change. If the change may have been made although
 // there is an error, the error wraps ErrUnanswered.
 func (c *Client) alter(ctx context.Context, req wire.Message) error {
-	err := c.administer(ctx, req, req.API().NewResponse())
-	if v := retry.Judge(err); err != nil && (v.Again || !v.Definite) {
+	err := sendChange(ctx, c.administer, req, req.API().NewResponse())
+	if err != nil && retry.Judge(err).Again && !errors.Is(err, ErrUnanswered) {
 		return fmt.Errorf("%w; %w", ErrUnanswered, err)
 	}
 	return err

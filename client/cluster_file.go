@@ -63,7 +63,8 @@ func (o Operator) Plan(ctx context.Context, f ClusterFile) (*FilePlan, error) {
 func (o Operator) Apply(ctx context.Context, p *FilePlan, progress func(done int)) error {
 	for req, done := p.request, 0; len(req.Approved) > 0; {
 		var r manageapi.FileResult
-		if err := o.manage(ctx, manageapi.RoundTime, manageapi.Apply, req, &r); err != nil {
+		ctx, change := beginChange(ctx, wire.APIManage)
+		if err := change.outcome(o.manage(ctx, manageapi.RoundTime, manageapi.Apply, req, &r)); err != nil {
 			return fmt.Errorf("%d of %d changes are confirmed; apply the file again for the rest: %w", done, len(p.Changes), err)
 		}
 		if req.Approved, done = r.Approved, len(p.Changes)-r.Remaining; progress != nil && r.Remaining > 0 {

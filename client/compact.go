@@ -30,11 +30,12 @@ func (c *Client) CompactTopic(ctx context.Context, name string) ([]Compacted, er
 	ask := func(partition int32, target wire.Offset) (resp wire.CompactResponse, err error) {
 		ctx, cancel := c.bounded(ctx)
 		defer cancel()
+		ctx, change := beginChange(ctx, wire.APICompact)
 		err = c.onLeader(ctx, name, partition, t.id, func(conn *wire.Conn, _ *topic) error {
-			return conn.Do(ctx, &wire.CompactRequest{ID: wire.PartitionID{Topic: t.id, Partition: partition}, Target: target}, &resp)
+			return attemptOn(ctx, conn, &wire.CompactRequest{ID: wire.PartitionID{Topic: t.id, Partition: partition}, Target: target}, &resp)
 		})
 		if err != nil {
-			err = fmt.Errorf("compact %s/%d: %w", name, partition, err)
+			err = fmt.Errorf("compact %s/%d: %w", name, partition, change.outcome(err))
 		}
 		return resp, err
 	}

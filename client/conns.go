@@ -100,6 +100,9 @@ func (s *conns) dial(ctx context.Context, addr string, k *slot) (*wire.Conn, err
 	s.mu.Unlock()
 	began := s.c.now()
 	conn, err := wire.Dial(bounded, s.c.o.Dialer, addr, wire.DialOptions{Client: s.c.o.Name, Software: "teralog " + build.Version(), Pool: frames, TLS: s.c.o.TLS, Credentials: s.c.o.Credentials})
+	if err == nil {
+		err = s.c.meta.admit(conn)
+	}
 	if ctx.Err() == nil && bounded.Err() != context.Canceled { // a dial that the client gave up did not fail
 		s.c.observer.observe(Sample{Activity: ActivityConnect, Addr: addr, Duration: s.c.now() - began, Err: err})
 	}

@@ -175,7 +175,7 @@ func (s shardCall) attempt(parent context.Context, leader wire.ShardLeader, req,
 	if err != nil {
 		return err
 	}
-	err = conn.Do(ctx, req, resp)
+	err = attemptOn(ctx, conn, req, resp)
 	switch {
 	case err == nil || ctx.Err() == nil || parent.Err() != nil:
 	case ctx.Err() == context.DeadlineExceeded:

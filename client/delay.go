@@ -228,6 +228,7 @@ func (c *Client) CancelDelay(ctx context.Context, id DelayID) error {
 	defer cancel()
 	req := wire.CancelDelayRequest{Session: c.delaySessions.take(), ID: id}
 	defer c.delaySessions.put(req.Session)
+	ctx, change := beginChange(ctx, req.API())
 	err := c.askCoordinator(ctx, wire.DelayCoordinator, id.Target.String(), &req, new(wire.CancelDelayResponse))
 	switch {
 	case err == nil:
@@ -235,7 +236,7 @@ func (c *Client) CancelDelay(ctx context.Context, id DelayID) error {
 	case retry.Judge(err).Again:
 		return fmt.Errorf("cancel %s: %w; %w", id, err, ErrUnanswered)
 	}
-	return fmt.Errorf("cancel %s: %w", id, err)
+	return fmt.Errorf("cancel %s: %w", id, change.outcome(err))
 }
 
 // ListDelays returns the pending counts by partition, and up to limit records in

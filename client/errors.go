@@ -20,6 +20,10 @@ var (
 	// applied.
 	ErrUnanswered = errors.New("the outcome is not known: the change may have been made or be under way")
 
+	// ErrOtherCluster is wrapped by the error of a connection to a broker of another
+	// cluster than the first that the client reached. Only a new Client can use that one.
+	ErrOtherCluster = errors.New("the broker belongs to another cluster")
+
 	// ErrTimeout says that the delivery timeout of a record passed.
 	ErrTimeout = retry.ErrTimeout
 

@@ -47,6 +47,12 @@ func (c *Client) askGroup(ctx context.Context, action, group string, req, resp w
 	return nil
 }
 
+// changeGroup is askGroup for a change.
+func changeGroup(ctx context.Context, c *Client, action, group string, req wire.Message) error {
+	ctx, change := beginChange(ctx, req.API())
+	return change.outcome(c.askGroup(ctx, action, group, req, req.API().NewResponse()))
+}
+
 // DescribeGroup returns a group's members, offsets and lag, or UNKNOWN_GROUP.
 func (c *Client) DescribeGroup(ctx context.Context, group string) (*wire.GroupDescription, error) {
 	var resp wire.DescribeGroupResponse
@@ -58,7 +64,7 @@ func (c *Client) DescribeGroup(ctx context.Context, group string) (*wire.GroupDe
 
 // DeleteGroup deletes a group and its offsets. Errors: UNKNOWN_GROUP, GROUP_NOT_EMPTY.
 func (c *Client) DeleteGroup(ctx context.Context, group string) error {
-	return c.askGroup(ctx, "delete group", group, &wire.DeleteGroupRequest{Group: group}, new(wire.DeleteGroupResponse))
+	return changeGroup(ctx, c, "delete group", group, &wire.DeleteGroupRequest{Group: group})
 }
 
 // DeleteGroupOffsets deletes a group's offsets of one topic. It fails with
@@ -70,14 +76,14 @@ func (c *Client) DeleteGroupOffsets(ctx context.Context, group, topic string) er
 	if err != nil {
 		return err
 	}
-	return c.askGroup(ctx, "delete offsets", group, &wire.DeleteGroupRequest{Group: group, Partitions: ids}, new(wire.DeleteGroupResponse))
+	return changeGroup(ctx, c, "delete offsets", group, &wire.DeleteGroupRequest{Group: group, Partitions: ids})
 }
 
 // RemoveGroupMember takes a member's partitions away without waiting for its
 // session to expire. If it is still running it joins again.
 func (c *Client) RemoveGroupMember(ctx context.Context, group, memberID string) error {
 	req := wire.LeaveGroupRequest{GroupMember: wire.GroupMember{Group: group, Member: memberID}}
-	return c.askGroup(ctx, "remove member", group, &req, new(wire.LeaveGroupResponse))
+	return changeGroup(ctx, c, "remove member", group, &req)
 }
 
 // GroupOffsets returns a group's committed offsets in a topic, by partition; -1
@@ -119,8 +125,9 @@ func (c *Client) SetGroupOffsets(ctx context.Context, group string, offsets ...G
 		id := wire.PartitionID{Topic: t.id, Partition: o.Partition}
 		req.Offsets = append(req.Offsets, wire.GroupOffset{ID: id, Offset: o.Offset, Epoch: wire.NoEpoch, Metadata: o.Metadata})
 	}
+	ctx, change := beginChange(ctx, req.API())
 	if err := c.askCoordinator(ctx, wire.GroupCoordinator, group, &req, new(wire.OffsetCommitResponse)); err != nil {
-		return fmt.Errorf("set offsets: %w", err)
+		return fmt.Errorf("set offsets: %w", change.outcome(err))
 	}
 	return nil
 }

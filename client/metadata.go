@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
@@ -43,6 +44,8 @@ type metadata struct {
 	c    *Client
 	turn chan struct{} // holds a token while nobody asks
 
+	cluster atomic.Pointer[wire.UUID] // of the first broker reached
+
 	mu         sync.Mutex
 	round      uint64 // questions begun so far
 	nodes      map[wire.NodeID]string
@@ -58,6 +61,19 @@ func newMetadata(c *Client) *metadata {
 		nodes: map[wire.NodeID]string{}, topics: map[string]*topic{}}
 	m.turn <- struct{}{}
 	return m
+}
+
+// admit closes a new connection, and returns why, unless it leads to the client's cluster.
+func (m *metadata) admit(conn *wire.Conn) error {
+	got := conn.Hello().Cluster
+	if got != (wire.UUID{}) {
+		m.cluster.CompareAndSwap(nil, &got)
+	}
+	if want := m.cluster.Load(); want != nil && got != *want {
+		conn.Close()
+		return fmt.Errorf("%w: %w: %v, not %v", wire.ErrNotSent, ErrOtherCluster, got, *want)
+	}
+	return nil
 }
 
 // cached returns the topic if it is known, without asking.
@@ -267,7 +283,7 @@ func (m *metadata) exchange(ctx context.Context, addr string, req, resp wire.Mes
 	}
 	half, cancel := context.WithTimeout(ctx, patience/2)
 	defer cancel()
-	err = conn.Do(half, req, resp)
+	err = attemptOn(half, conn, req, resp)
 	if half.Err() != nil && ctx.Err() == nil {
 		conn.Close()
 	}
@@ -281,14 +297,13 @@ func (m *metadata) exchange(ctx context.Context, addr string, req, resp wire.Mes
 // be repeated, to the controller, or to whoever answers while none is known.
 // The error wraps ErrUnanswered if one of the attempts may have been carried out.
 func (m *metadata) askController(ctx context.Context, req, resp wire.Message) error {
-	unsure := false
+	ctx, change := beginChange(ctx, req.API())
 	attempt := func(ctx context.Context, addr string) error {
 		err := m.askAt(ctx, addr, req, resp)
 		var e *wire.Error
 		if errors.As(err, &e) && e.Code == wire.CodeQuota && e.RetryAfter == 0 {
 			err = retry.Final(err) // no rate but a limit: time does not lift it
 		}
-		unsure = unsure || err != nil && !retry.Judge(err).Definite
 		return err
 	}
 	m.mu.Lock()
@@ -301,12 +316,7 @@ func (m *metadata) askController(ctx context.Context, req, resp wire.Message) er
 	if !known || err != nil && retry.Judge(err).Again && ctx.Err() == nil {
 		err = m.try(ctx, attempt)
 	}
-	// Whoever refuses a request for good has seen its identity, and would have
-	// repeated the answer of an attempt that was carried out.
-	if v := retry.Judge(err); err != nil && unsure && (v.Again || !v.Definite) {
-		return fmt.Errorf("%w; %w", ErrUnanswered, err)
-	}
-	return err
+	return change.outcome(err)
 }
 
 // retry runs f until it succeeds, fails for good or ctx ends. The error is

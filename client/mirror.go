@@ -90,7 +90,7 @@ func (c *Client) DescribeMirror(ctx context.Context, name string) (*wire.MirrorS
 }
 
 func (c *Client) alterMirror(ctx context.Context, action wire.MirrorAction, spec wire.MirrorSpec) error {
-	if err := c.administer(ctx, &wire.AlterMirrorRequest{Request: newRequest(), Action: action, Spec: spec}, new(wire.AlterMirrorResponse)); err != nil {
+	if err := sendChange(ctx, c.administer, &wire.AlterMirrorRequest{Request: newRequest(), Action: action, Spec: spec}, new(wire.AlterMirrorResponse)); err != nil {
 		return fmt.Errorf("mirror %.60q: %w", spec.Name, err)
 	}
 	return nil

@@ -73,7 +73,7 @@ func (m Mirrors) PromoteTopics(ctx context.Context, name string, patterns []stri
 // The mirror's status gives the number with each gap. It fails if one has arisen or widened since.
 func (m Mirrors) AcceptGaps(ctx context.Context, name string, number int64) error {
 	req := &wire.AlterMirrorRequest{Request: newRequest(), Action: wire.MirrorAcceptGaps, Spec: wire.MirrorSpec{Name: name}, Gaps: number}
-	if err := m.c.administer(ctx, req, new(wire.AlterMirrorResponse)); err != nil {
+	if err := sendChange(ctx, m.c.administer, req, new(wire.AlterMirrorResponse)); err != nil {
 		return fmt.Errorf("mirror %.60q: %w", name, err)
 	}
 	return nil

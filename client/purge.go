@@ -21,8 +21,9 @@ type Purge struct {
 // StartPurge has the records below a partition's log start purged now. It needs feature level 3.
 func StartPurge(ctx context.Context, c *Client, topic string, partition int32) (*Purge, error) {
 	p := &Purge{c: c, topic: topic, id: wire.PartitionID{Partition: partition}, progress: wire.PurgeResponse{Before: -1}}
+	ctx, change := beginChange(ctx, wire.APIPurge)
 	if err := p.poll(ctx); err != nil {
-		return nil, err
+		return nil, change.outcome(err)
 	}
 	return p, nil
 }
@@ -33,7 +34,7 @@ func (p *Purge) poll(ctx context.Context) error {
 	var resp wire.PurgeResponse
 	err := p.c.onLeader(ctx, p.topic, p.id.Partition, p.id.Topic, func(conn *wire.Conn, t *topic) error {
 		p.id.Topic = t.id
-		return conn.Do(ctx, &wire.PurgeRequest{ID: p.id, Before: p.progress.Before}, &resp)
+		return attemptOn(ctx, conn, &wire.PurgeRequest{ID: p.id, Before: p.progress.Before}, &resp)
 	})
 	if err != nil {
 		return fmt.Errorf("purge %s/%d: %w", p.topic, p.id.Partition, err)

@@ -40,7 +40,7 @@ func (c *Client) alterUser(ctx context.Context, action wire.UserAction, u wire.U
 			return err
 		}
 	}
-	return c.askAny(ctx, req, new(wire.AlterUserResponse))
+	return sendChange(ctx, c.askAny, req, new(wire.AlterUserResponse))
 }
 
 // askAny sends an admin request that any broker can answer.
@@ -59,12 +59,12 @@ func (c *Client) ListUsers(ctx context.Context) ([]wire.User, error) {
 
 // CreateACLs adds ACLs. When it returns, every responsive broker applies them.
 func (c *Client) CreateACLs(ctx context.Context, acls ...wire.ACL) error {
-	return c.askAny(ctx, &wire.AlterACLsRequest{Add: acls}, new(wire.AlterACLsResponse))
+	return sendChange(ctx, c.askAny, &wire.AlterACLsRequest{Add: acls}, new(wire.AlterACLsResponse))
 }
 
 // DeleteACLs removes exactly these ACLs, where they exist.
 func (c *Client) DeleteACLs(ctx context.Context, acls ...wire.ACL) error {
-	return c.askAny(ctx, &wire.AlterACLsRequest{Remove: acls}, new(wire.AlterACLsResponse))
+	return sendChange(ctx, c.askAny, &wire.AlterACLsRequest{Remove: acls}, new(wire.AlterACLsResponse))
 }
 
 // ListACLs lists the ACLs by principal.
@@ -83,7 +83,7 @@ func (c *Client) CheckACL(ctx context.Context, req wire.CheckACLRequest) (wire.C
 
 // SetQuota changes a quota. A limit of 0 is removed, and wire.KeepQuota is left as it is.
 func (c *Client) SetQuota(ctx context.Context, q wire.Quota) error {
-	return c.askAny(ctx, &wire.SetQuotaRequest{Request: newRequest(), Quota: q}, new(wire.SetQuotaResponse))
+	return sendChange(ctx, c.askAny, &wire.SetQuotaRequest{Request: newRequest(), Quota: q}, new(wire.SetQuotaResponse))
 }
 
 // ListQuotas lists the quotas that SetQuota has set.

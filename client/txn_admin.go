@@ -63,8 +63,9 @@ func (c *Client) AbortTxn(ctx context.Context, p wire.TxnProducer) error {
 	}
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
+	ctx, change := beginChange(ctx, wire.APIAbortTxn)
 	if err := c.askCoordinator(ctx, wire.TxnCoordinator, p.TxnID, &wire.AbortTxnRequest{Producer: p}, new(wire.AbortTxnResponse)); err != nil {
-		return fmt.Errorf("abort transaction %q: %w", p.TxnID, err)
+		return fmt.Errorf("abort transaction %q: %w", p.TxnID, change.outcome(err))
 	}
 	return nil
 }
