@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -123,4 +124,33 @@ func TestHandOversBackOffWhileNoReplicaReadsASegment(t *testing.T) {
 		r.Disk(3 - int(r.state(1, "t").Leader)).Heal()
 		r.awaitISR(1, "t", 3)
 	})
+}
+
+func TestBrokenLeaderGivesWayAcrossACutLink(t *testing.T) {
+	var wall firewall
+	withCluster(t, 3, func(r clusterRig) {
+		controller := wire.NodeID(r.Broker(1).Quorum().Leader.ID)
+		replicas := slices.DeleteFunc([]wire.NodeID{1, 2, 3}, func(n wire.NodeID) bool { return n == controller })
+		for _, n := range replicas {
+			r.Disk(int(n)).Fail("open:/t/partition-0000/", 0, syscall.EMFILE)
+		}
+		id, err := r.client.CreateTopic(r.t.Context(), client.TopicSpec{
+			Name: "t", Placement: [][]wire.NodeID{replicas}, Settings: []wire.Setting{{Key: "min.insync.replicas", Value: "2"}},
+		})
+		r.ok(err)
+		time.Sleep(2 * time.Second)
+		state := r.anyTopic("t").States[0]
+		broken, healed := int(state.Leader), int(state.ELR[0])
+		wall.drop(func(from int, addr string) bool {
+			return from == broken && addr == testcluster.PeerAddr(healed) || from == healed && addr == testcluster.PeerAddr(broken)
+		})
+		r.Disk(healed).Heal()
+		r.Await("the working replica leads", func() bool {
+			_, err := r.Broker(healed).Set().Leader(wire.PartitionID{Topic: id})
+			return err == nil
+		})
+		if n := r.changesDuring("t", 12*time.Second); n > 0 {
+			r.t.Errorf("%d further changes, want none", n)
+		}
+	}, wall.install)
 }

@@ -60,7 +60,7 @@ func (a *addresses) registration() (all []coord.Listener) {
 
 // seeds returns the other nodes that this one can dial without metadata.
 func (a *addresses) seeds() []wire.NodeID {
-	nodes := a.book.Nodes()
+	nodes := slices.DeleteFunc(a.book.Nodes(), func(n wire.NodeID) bool { return n == a.config.ID })
 	for _, p := range append([]Peer{a.seed}, a.config.Founders...) {
 		if p.Addr != "" && p.Node != a.config.ID && !slices.Contains(nodes, p.Node) {
 			nodes = append(nodes, p.Node)
@@ -72,8 +72,10 @@ func (a *addresses) seeds() []wire.NodeID {
 // save keeps the address book up to date. It waits for the disk.
 func (a *addresses) save(image *coord.Image) error {
 	addrs := map[wire.NodeID]string{}
-	for _, other := range image.Brokers() {
-		if addr := other.Addr(coord.ListenerPeer); addr != "" && other.Node != a.config.ID && a.config.founderAddr(other.Node) == "" {
+	brokers := image.Brokers()
+	for _, other := range brokers {
+		wanted := other.Node != a.config.ID || len(brokers) > 1 // its own address leads a clone to this node
+		if addr := other.Addr(coord.ListenerPeer); addr != "" && wanted && a.config.founderAddr(other.Node) == "" {
 			addrs[other.Node] = addr
 		}
 	}

@@ -25,7 +25,7 @@ type Peer struct {
 	Addr string // host:port
 }
 
-// String is an input of the cluster id, so its format must not change.
+// String returns the form that the setting peers uses.
 func (p Peer) String() string { return fmt.Sprintf("%d@%s", p.Node, p.Addr) }
 
 // Config holds a node's settings. It does not change after New.

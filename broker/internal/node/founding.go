@@ -1,7 +1,6 @@
 package node
 
 import (
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -14,40 +13,8 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
-	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
-
-// clusterID derives the id of a new cluster from its founders, so that all of them
-// format their directories alike.
-func clusterID(nodes []Peer) (id wire.UUID) {
-	sum := sha256.Sum256(fmt.Append(nil, nodes))
-	copy(id[:], sum[:])
-	return id
-}
-
-// findCluster returns the cluster id for the first data directory; zero means the id
-// that it has, or a new one. seed is the member at the join address, if that was asked.
-func findCluster(c *Config, fs storage.FS, ctl *control, dial peer.Dialer) (id wire.UUID, seed Peer, err error) {
-	formatted, err := storage.Formatted(fs, c.Dirs[0])
-	if err != nil {
-		return id, seed, err
-	}
-	if c.Join == "" {
-		if !formatted && len(c.Founders) > 0 {
-			id = clusterID(c.Founders)
-		}
-		return id, seed, nil
-	}
-	if formatted && peer.HasBook(fs, c.Dirs[0]) {
-		return id, seed, nil // a member does not depend on that one node
-	}
-	var hello wire.HelloResponse
-	if err := ctl.retry("the node to join", func(done func(error)) { greetSeed(c, dial, &hello, done) }); err != nil {
-		return id, seed, err
-	}
-	return hello.Cluster, Peer{hello.Node, c.Join}, nil
-}
 
 // greetSeed fills hello from the join address, and checks that it is another node's
 // peer listener.
@@ -70,6 +37,9 @@ func greetSeed(c *Config, dial peer.Dialer, hello *wire.HelloResponse, done func
 				buf.Release()
 			}
 			conn.Close()
+			if err == nil && hello.Cluster == (wire.UUID{}) {
+				err = errors.New("it has no cluster yet")
+			}
 			done(c.checkSeed(hello.Node, err))
 		})
 	})

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"crypto/sha256"
 	"errors"
 	"io"
 	"testing"
@@ -50,10 +49,22 @@ func TestFirstVoters(t *testing.T) {
 	f(1, fakePeers{2: "fresh", 3: "old"}, 0, errWaits)
 }
 
-func TestClusterIDIsStable(t *testing.T) {
-	if sum := sha256.Sum256([]byte("[1@a:1 2@b:1 3@c:1]")); clusterID(founders) != wire.UUID(sum[:16]) {
-		t.Fatal("a wiped founder would derive another id than its cluster has")
+func TestChooseCluster(t *testing.T) {
+	empty, down := greeting{}, greeting{err: io.EOF}
+	a, b := greeting{cluster: wire.UUID{1}}, greeting{cluster: wire.UUID{2}}
+	f := func(name string, self wire.NodeID, want wire.UUID, wantWait bool, greetings ...greeting) {
+		t.Helper()
+		got, err := (&Config{ID: self, Founders: founders}).chooseCluster(greetings)
+		if got != want || wire.CodeOf(err).Retriable() != wantWait {
+			t.Errorf("%s: got %v, %v; want %v, waiting: %v", name, got, err, want, wantWait)
+		}
 	}
+
+	f("the lowest founder draws", 1, wire.UUID{}, false, empty, empty)
+	f("the others wait for it", 2, wire.UUID{}, true, empty, empty)
+	f("a silent node may be a member", 1, wire.UUID{}, true, empty, down)
+	f("one member is enough", 1, a.cluster, false, down, a)
+	f("two clusters", 3, wire.UUID{}, true, a, b)
 }
 
 func TestOnlyAnUnreachableSeedIsRetried(t *testing.T) {

@@ -10,11 +10,13 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// PeerHello returns the greeting of the peer listeners; see package recovery.
+// PeerHello returns the greeting of the peer listeners; see package recovery. Its
+// cluster id is zero until the node has one.
 func (n *Node) PeerHello() wire.HelloResponse {
-	hello := n.Hello()
-	hello.Cluster = n.guard.PeerID()
-	return hello
+	if id := n.peerID.Load(); id != nil {
+		return n.hello(*id)
+	}
+	return n.hello(wire.UUID{})
 }
 
 // rejoining reports whether the metadata log is still that of a superseded generation.

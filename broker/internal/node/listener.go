@@ -24,10 +24,17 @@ func (n *Node) openPeers(dial peer.Dialer) (err error) {
 		return err
 	}
 	n.net = peer.New(peer.Config{
-		Self: c.ID, Cluster: n.guard.PeerID(), Foreign: n.guard.Meet, Address: n.peerAddr, Dial: dial,
+		Self: c.ID, Cluster: n.guard.PeerID(), Foreign: n.meetForeign, Address: n.peerAddr, Dial: dial,
 		Local: n.ServePeer, Wheel: n.control.work.Wheel(), Now: n.env.Now,
 	})
-	if n.env.Manual || !c.clustered() {
+	n.peerID.Store(new(n.guard.PeerID()))
+	return n.openListeners()
+}
+
+// openListeners starts to accept peers, unless that has happened.
+func (n *Node) openListeners() error {
+	c := &n.config
+	if n.env.Manual || !c.clustered() || n.listener != nil {
 		return nil
 	}
 	guard := &peerGuard{authorize: c.AuthorizePeer, next: n.ServePeer}

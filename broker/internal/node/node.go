@@ -48,6 +48,8 @@ type Node struct {
 	barriers   *reconcile.Barriers
 	detector   *liveness.Detector
 
+	peerID   atomic.Pointer[wire.UUID] // see PeerHello
+	foreign  foreignPeers
 	state    atomic.Int32
 	handlers atomic.Pointer[Handlers] // replaced as a whole
 	hung     chan struct{}            // closed when a disk stops responding
@@ -113,9 +115,11 @@ func (n *Node) State() State { return State(n.state.Load()) }
 func (n *Node) SetState(s State) { n.state.Store(int32(s)) }
 
 // Hello returns the greeting of the node's listeners.
-func (n *Node) Hello() wire.HelloResponse {
+func (n *Node) Hello() wire.HelloResponse { return n.hello(n.Cluster()) }
+
+func (n *Node) hello(cluster wire.UUID) wire.HelloResponse {
 	return wire.HelloResponse{
-		Cluster:  n.dirs.Metadata().Cluster(),
+		Cluster:  cluster,
 		Node:     n.config.ID,
 		Software: "teralog " + build.Version(),
 		MaxBatch: wire.MaxBatchBytes,

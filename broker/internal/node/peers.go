@@ -49,8 +49,10 @@ func (n *Node) deliverRaft(m raft.Message, replyTo string) {
 	if n.rejoining() {
 		return
 	}
-	if replyTo != "" && wire.UUID(m.Cluster) == n.Cluster() {
-		n.addrs.book.Hear(wire.NodeID(m.From.ID), replyTo, n.env.Now().Mono)
+	from := wire.NodeID(m.From.ID)
+	// A clone must not draw the connections of its running original to itself.
+	if replyTo != "" && wire.UUID(m.Cluster) == n.Cluster() && !n.detector.Hears(from) {
+		n.addrs.book.Hear(from, replyTo, n.env.Now().Mono)
 	}
 	n.coord.Deliver(m)
 }

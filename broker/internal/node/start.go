@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -34,11 +35,11 @@ func (n *Node) Open() (err error) {
 	}()
 	dials := n.startControl()
 	dial := n.env.dialer(dials, &n.config)
-	if err := n.openDirs(dial); err != nil {
-		return err
-	}
 	for _, l := range n.config.Listeners {
 		n.Advertise(l.Name, l.Addr)
+	}
+	if err := n.openDirs(dial); err != nil {
+		return err
 	}
 	if err := n.openPeers(dial); err != nil {
 		return err
@@ -49,6 +50,9 @@ func (n *Node) Open() (err error) {
 	n.set = n.newReplicaSet()
 	n.reconciler = n.newReconciler()
 	n.startLoops(n.env.prober(dials, &n.config))
+	if err := n.catchUp(dial); err != nil {
+		return err
+	}
 	return n.openReplicas()
 }
 
@@ -66,11 +70,10 @@ func (n *Node) startControl() context.Context {
 }
 
 func (n *Node) openDirs(dial peer.Dialer) error {
-	cluster, seed, err := findCluster(&n.config, n.env.FS, n.control, dial)
+	cluster, err := n.findCluster(dial)
 	if err != nil {
 		return err
 	}
-	n.addrs.seed = seed
 	if err := n.dirs.openAll(cluster); err != nil {
 		return err
 	}
@@ -187,11 +190,27 @@ func (n *Node) RunReplicas() (stop func()) {
 	return n.stopReplicas
 }
 
-// openReplicas catches up with the metadata, recovers the logs and registers.
-func (n *Node) openReplicas() error {
+// catchUp waits for current metadata, and makes sure that no other process runs as this node.
+func (n *Node) catchUp(dial peer.Dialer) error {
+	self := n.config.ID
+	// The clone of a voter never gets metadata, which goes to its original.
+	n.refuseTwin(dial, cmp.Or(n.config.founderAddr(self), n.addrs.book.Address(self)), func(error) {})
+	if n.dirs.Metadata().Restored() && len(n.coord.Voters()) > 1 {
+		n.env.Log.Warn("the metadata is a copy; this node helps to elect a controller only once it has heard the other voters",
+			"fix", "start them; if they are lost, run `teralog cluster recover`")
+	}
 	if err := n.Retry("a majority of the nodes that keep the metadata", n.Barrier); err != nil {
 		return err
 	}
+	if len(n.Image().Brokers()) < 2 {
+		return nil // the copy of a lone broker disturbs no other
+	}
+	registered := n.Image().Broker(self).Addr(coord.ListenerPeer)
+	return n.control.await(func(done func(error)) { n.refuseTwin(dial, registered, done) })
+}
+
+// openReplicas recovers the logs and registers.
+func (n *Node) openReplicas() error {
 	if err := n.settleClock(); err != nil {
 		return err
 	}

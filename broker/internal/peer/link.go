@@ -144,11 +144,14 @@ func (l *link) dial() {
 		if err == nil {
 			if h := conn.Hello(); h.Node != l.to || h.Cluster != l.config.Cluster {
 				if h.Cluster != l.config.Cluster && l.config.Foreign != nil {
-					l.config.Foreign(conn)
+					l.config.Foreign(l.to, conn)
 				} else {
 					conn.Close()
 				}
 				err = fmt.Errorf("%s is node %d of cluster %v, but this is cluster %v", addr, h.Node, h.Cluster, l.config.Cluster)
+				if h.Cluster == (wire.UUID{}) {
+					err = fmt.Errorf("%s has not learnt its cluster yet", addr)
+				}
 			}
 		}
 		l.connected(conn, err)

@@ -71,7 +71,7 @@ type Config struct {
 	Wheel   *mem.Wheel
 	Now     func() mem.Now
 	// Foreign takes over a connection whose peer greeted with another Cluster.
-	Foreign func(Conn)
+	Foreign func(to wire.NodeID, conn Conn)
 }
 
 // A Network is one broker's connections to the others. It is safe for

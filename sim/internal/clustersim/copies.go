@@ -51,3 +51,32 @@ func (n *node) rollBack(snapshot *storage.MemFS, marked bool) {
 		n.c.Violate("mark node %d as restored: %v", n.id, err)
 	}
 }
+
+// startClone runs a second process on a copy of a broker's disk, at another address. If
+// it evicts the original, that gives up, which is a violation.
+func (c *cluster) startClone(n *node) bool {
+	if !n.process.undisturbed() || !n.registered() {
+		return false
+	}
+	c.Note("clone", int64(n.id))
+	clone := &node{c: c, id: n.id, rate: n.rate, skew: n.skew, fs: n.fs.Clone(), original: n.process}
+	clone.start()
+	return true
+}
+
+func (p *process) undisturbed() bool {
+	return !p.dead && p.serving() && !p.paused && !p.diskFaulty && !p.retired && p.c.image.Broker(p.id).Active()
+}
+
+// endsAsClone reports whether the process is a clone that has been refused, or that
+// could now rightly replace its original. It then ends it.
+func (p *process) endsAsClone() bool {
+	if p.original == nil || p.failure == nil && p.original.undisturbed() && !p.c.healed {
+		return false
+	}
+	if p.failure != nil {
+		p.c.Count("clone refused")
+	}
+	p.end()
+	return true
+}

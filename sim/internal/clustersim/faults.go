@@ -24,6 +24,7 @@ var clusterFaults = []fault{
 	{"blackout", 1, 4 * time.Second, (*cluster).blackOut},
 	{"wipe", 4, time.Second, (*cluster).wipe},
 	{"disk snapshot", 3, 700 * time.Millisecond, (*cluster).staleCopy},
+	{"clone", 6, 2 * time.Second, (*cluster).startClone},
 	{"replica folder lost", 8, time.Second, (*cluster).loseFolder},
 	{"segment corrupted", 3, time.Second, (*cluster).corruptSegments},
 	{"compacted ahead", 5, time.Second, (*cluster).corruptAfterCompaction},

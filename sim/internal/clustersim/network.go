@@ -142,12 +142,14 @@ func (c *cluster) newConn(owner *process, d dial) *conn {
 // accept attaches the connection to the process that listens now, if any.
 func (k *conn) accept() bool {
 	p := k.up.c.node(k.up.to).process
-	if p == nil || p.b.Set() == nil || k.owner == nil && !p.ready {
+	if p == nil || k.owner == nil && !p.ready {
 		return false
 	}
-	k.server, k.hello = p, wire.HelloResponse{Cluster: p.b.Cluster(), Node: p.id, MaxInFlight: 1024}
+	k.server, k.hello = p, wire.HelloResponse{Node: p.id, MaxInFlight: 1024}
 	if k.owner != nil {
 		k.hello.Cluster = p.b.PeerHello().Cluster
+	} else {
+		k.hello.Cluster = p.b.Cluster()
 	}
 	p.conns = append(slices.DeleteFunc(p.conns, func(k *conn) bool { return k.closed }), k)
 	return true

@@ -22,6 +22,7 @@ const (
 	clientPort  = 7400
 	peerPort    = 7401
 	replicaPort = 7402
+	clonePort   = 7403
 	kafkaPort   = 9092
 	// idlePoll is how often an idle broker's timers are looked at: three times
 	// per tick of Raft and of the failure detector.
@@ -30,15 +31,16 @@ const (
 
 // A node is one machine.
 type node struct {
-	c       *cluster
-	id      wire.NodeID
-	fs      *storage.MemFS
-	boot    int
-	off     bool     // without power, so it does not even refuse connections
-	retired bool     // set by a workload before it decommissions the broker
-	process *process // nil while the broker is down
-	rate    int64    // of its monotonic clock, in percent
-	skew    int64    // of its wall clock, ms
+	c        *cluster
+	id       wire.NodeID
+	fs       *storage.MemFS
+	boot     int
+	off      bool     // without power, so it does not even refuse connections
+	retired  bool     // set by a workload before it decommissions the broker
+	process  *process // nil while the broker is down
+	original *process // not nil for a clone, which is not among the cluster's nodes
+	rate     int64    // of its monotonic clock, in percent
+	skew     int64    // of its wall clock, ms
 
 	stalledUntil   time.Duration // no flush completes before
 	disturbedUntil time.Duration // see cluster.disturb
@@ -87,6 +89,9 @@ func (n *node) config() broker.Config {
 	config.Audit = runs[*audits](n.c)
 	config.Node, config.DataDirs, config.Reserve = n.id, []string{dataDir}, 64<<10
 	config.Listen, config.PeerListen = address(n.id, clientPort), address(n.id, peerPort)
+	if n.original != nil {
+		config.PeerListen = address(n.id, clonePort)
+	}
 	if n.c.standalone() {
 		config.PeerListen = ""
 		return config
@@ -193,7 +198,7 @@ func (p *process) wake() {
 
 // step runs a random subset of what the broker can do, in random order.
 func (p *process) step() {
-	if p.dead || p.paused {
+	if p.dead || p.paused || p.endsAsClone() {
 		return
 	}
 	c, r := p.c, p.c.Rand("step")
@@ -231,6 +236,7 @@ func (p *process) afterWork() {
 		p.failure = p.b.Fatal()
 	}
 	switch {
+	case p.endsAsClone():
 	case p.diskStopped():
 		c.Count("crash inside a disk operation")
 		p.crash(c.OneIn("power", 2) && c.mayCutPower(p.node))
