@@ -296,6 +296,9 @@ func TestRandomCommands(t *testing.T) {
 		s, rng := replicated(t), rand.New(rand.NewPCG(uint64(seed), 0))
 		s.restart(4, true)
 		s.restart(5, true)
+		if seed%2 == 1 {
+			s.do(RaiseLevel{Level4})
+		}
 		complete := nodes{1, 2, 3}
 		for range 200 {
 			old, n := s.Partition(p0), wire.NodeID(1+rng.IntN(5))
@@ -344,6 +347,17 @@ func (s *scene) randomCommand(rng *rand.Rand, n wire.NodeID) Command {
 		EndDirMove{n, epoch, p0, p.PartitionEpoch, s.dir(n, 1), false}, DrainBroker{Node: n, Undo: rng.IntN(4) > 0}, DecommissionBroker{Node: n + wire.NodeID(rng.IntN(9))},
 		AlterTopic{ID: p0.Topic, Replication: int16(len(some)), Set: set(fmt.Sprint("min.insync.replicas=", 1+rng.IntN(3)))},
 		AddPartitions{ID: p0.Topic, Total: 2}, SetVoters{Nodes: some},
+	}
+	if s.Level() >= Level4 {
+		crashed, drained := s.registration(n, true), s.propose(p0)
+		crashed.Unclean = true
+		log := LogRange{End: -1}
+		if slices.Contains(p.ELR, n) {
+			log.End = wire.Offset(rng.IntN(3))
+		}
+		offer := OfferLogs{n, epoch, []LogOffer{{p0, p.LeaderEpoch, log}}}
+		dispute := DisputeLeaders{n, epoch, []Dispute{{ID: p0, LeaderEpoch: p.LeaderEpoch}}}
+		cmds = append(cmds, crashed, drained, drained, offer, offer, offer, offer, dispute)
 	}
 	return cmds[rng.IntN(len(cmds))]
 }

@@ -116,8 +116,9 @@ func (r *Reconciler) register(previous *coord.Broker) {
 	}
 	for _, d := range r.Dirs {
 		// The data of a lone broker goes back in time as a whole.
-		if d.Restored() && !upgrading && len(r.image.Brokers()) > 1 {
+		if isCopy(d, previous) && !upgrading && len(r.image.Brokers()) > 1 {
 			cmd.UntrustedDirs = append(cmd.UntrustedDirs, d.ID())
+			r.copied = true
 		}
 		cmd.Unclean = cmd.Unclean || !d.Start().Clean && r.image.Level() >= coord.Level4
 	}

@@ -12,6 +12,9 @@ func (r *Reconciler) logEnd(id wire.PartitionID, rep *replica) (coord.LogEnd, bo
 	if rep.broken() {
 		return own, true
 	}
+	if r.copied && r.awaitsReplicas(r.image.Partition(id)) {
+		return own, false
+	}
 	epoch, end, ok := r.image.ElectionBaseline(id, r.self)
 	log := rep.p.View().Log
 	own.LastEpoch, own.End = rep.p.IntactEnd()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -24,8 +25,7 @@ func (r *Reconciler) offer(rep *replica, state *coord.Partition) (coord.LogOffer
 	own := coord.LogRange{LastEpoch: v.Log.EpochBefore(v.End), Start: v.Start, End: v.End}
 	if slices.Contains(state.ELR, r.self) {
 		o.Log = own
-		witnessed := r.countActive(state.ELR) > 1 || r.countActive(state.Replicas) == len(state.Replicas)
-		return o, witnessed || r.Now().Mono >= r.registeredAt+offerPatience
+		return o, r.countActive(state.ELR) > 1 || !r.awaitsReplicas(state)
 	}
 	longest, eligible := r.image.EligibleOffer(state)
 	if eligible == 0 {
@@ -52,6 +52,19 @@ func contains(v *repl.View, other coord.LogRange, flushedOnly bool) bool {
 	}
 	matches := other.End <= v.Start || v.Log.EpochBefore(other.End) == other.LastEpoch
 	return other.End >= 0 && end >= other.End && v.Start >= other.Start && matches && len(v.Log.Damage()) == 0
+}
+
+// awaitsReplicas reports whether a replica that is down may yet come in time for an election.
+func (r *Reconciler) awaitsReplicas(state *coord.Partition) bool {
+	return r.countActive(state.Replicas) < len(state.Replicas) && r.Now().Mono < r.registeredAt+offerPatience
+}
+
+// isCopy reports whether a directory is known to be a copy, given the broker's previous
+// registration, which may be nil.
+func isCopy(d *storage.Dir, previous *coord.Broker) bool {
+	return d.Restored() || previous != nil && slices.ContainsFunc(previous.Dirs, func(before coord.BrokerDir) bool {
+		return before.ID == d.ID() && before.Start >= d.Start().Number
+	})
 }
 
 func (r *Reconciler) countActive(nodes []wire.NodeID) (count int) {

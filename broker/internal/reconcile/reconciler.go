@@ -85,6 +85,7 @@ type Reconciler struct {
 	ready        func() // nil once called
 	stopped      func() // ends the handover; set once the leaders have drained
 	contestEnds  time.Duration
+	copied       bool // it has registered a directory that is a copy
 	registeredAt time.Duration
 	retryAt      time.Duration
 	nextSweep    time.Duration

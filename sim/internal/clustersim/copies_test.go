@@ -49,6 +49,27 @@ func TestStaleCopyLosesTheElection(t *testing.T) {
 	}
 }
 
+// With min.insync.replicas=1, the replica that failed last is the only candidate.
+func TestStaleCopyWaitsForStartingReplicas(t *testing.T) {
+	for _, marked := range []bool{false, true} {
+		quiet(t, []string{"min.insync.replicas=1"}, func(s scenario) {
+			stale, intact := s.node(1), s.addNode()
+			s.within(5*time.Second, "it serves", intact.serving)
+			s.move(stale.id, intact.id)
+			snapshot := stale.fs.Clone()
+			s.write(1, wire.AcksAll)
+			intact.crash(false)
+			s.pass(time.Second)
+			stale.crash(false)
+			stale.rollBack(snapshot, marked)
+			stale.start()
+			s.pass(3 * time.Second)
+			intact.start()
+			s.expectBatches(1)
+		})
+	}
+}
+
 // A stale and a lagging voter are a majority, and neither knows the newest topic.
 func TestStaleVoterKeepsMetadata(t *testing.T) {
 	f := func(name string, marked bool, intactAfter time.Duration) {
