@@ -10,14 +10,14 @@ import (
 // staleCopy takes a snapshot of a running broker's disk and puts it back later, with
 // or without the mark of a restore. Usually all brokers crash at that moment, so that
 // the copy is a candidate in every election.
-func (c *cluster) staleCopy(n *node) bool {
+func staleCopy(c *cluster, n *node) bool {
 	if !n.serving() || n.diskFaulty || c.blackouts {
 		return false
 	}
 	snapshot := n.fs.Clone()
 	c.After(c.Between("stale copy", 50*time.Millisecond, 2*time.Second), func() {
 		// A rollback loses data, so the other copies must be complete.
-		if c.healed || n.retired || c.unhealthy() != "" || !c.metadataReplicated() || !c.mayDamage(n) {
+		if c.healed || n.retired || c.unhealthy() != "" || !metadataReplicated(c) || !c.mayDamage(n) {
 			return
 		}
 		all := !c.OneIn("stale copy", 4)
@@ -32,7 +32,7 @@ func (c *cluster) staleCopy(n *node) bool {
 }
 
 // metadataReplicated reports whether every running broker has the whole metadata log.
-func (c *cluster) metadataReplicated() bool {
+func metadataReplicated(c *cluster) bool {
 	return !slices.ContainsFunc(c.nodes, func(n *node) bool {
 		return n.serving() && !n.retired && int64(n.process.b.Quorum().Last) != int64(c.image.Version())+1
 	})
@@ -54,7 +54,7 @@ func (n *node) rollBack(snapshot *storage.MemFS, marked bool) {
 
 // startClone runs a second process on a copy of a broker's disk, at another address. If
 // it evicts the original, that gives up, which is a violation.
-func (c *cluster) startClone(n *node) bool {
+func startClone(c *cluster, n *node) bool {
 	if !n.process.undisturbed() || !n.registered() {
 		return false
 	}
