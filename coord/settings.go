@@ -481,6 +481,9 @@ func readSettings(given []wire.Setting, inherited ...wire.Setting) (TopicConfig,
 	if c.MaxBatchBytes > c.SegmentBytes && limitsBatchToSegment(sorted, inherited) {
 		c.MaxBatchBytes = c.SegmentBytes
 	}
+	if c.DelayTarget != "" { // a record that was taken, lost and sent again would be delivered twice
+		c.Flush = FlushSync
+	}
 	return c, sorted, nil
 }
 

@@ -44,6 +44,8 @@
 // With acks=all it also waits for the high watermark. A replica counts towards that
 // with its flushed offset in sync mode, and otherwise with its log end. Appends
 // continue during a flush and share the next one: that is the group commit.
+// In every mode, a replica counts as in sync mode while it holds an unflushed
+// transactional batch, marker or delayed record.
 //
 // # Failures
 //

@@ -94,7 +94,7 @@ func (f *follower) position(now mem.Now) wire.ReplicaPosition {
 		HighWatermark:  o.highWatermark,
 		LeaderStart:    f.leaderStart,
 		CleanedByAll:   f.log.cleanedByAll,
-		Sync:           f.log.flush.SyncMode() || f.backlogAtRisk(),
+		Sync:           f.log.flush.Syncing() || f.backlogAtRisk(),
 		Verify:         f.corrupt > 0,
 		Damaged:        f.repairer.Pending(),
 		Readers:        int64(now.Mono) < f.readUntil.Load(),

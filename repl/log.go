@@ -72,6 +72,9 @@ func (l *localLog) append(batches []wire.Batch, end wire.Offset, epoch wire.Epoc
 		panic(fmt.Sprintf("BUG: appended offsets %d to %d, staged %d to %d", at.First, at.Last, l.flush.End(), end-1))
 	}
 	l.flush.Appended(end, at.Bytes, now)
+	for _, b := range batches {
+		l.maybeRequireFlush(b)
+	}
 	l.stats.writes.Add(1)
 	l.stats.batches.Add(int64(len(batches)))
 	l.stats.bytes.Add(at.Bytes)
@@ -91,10 +94,24 @@ func (l *localLog) appendReplicated(data []byte, epoch wire.Epoch, now mem.Now) 
 	}
 	l.count.recordsIn.Add(int64(at.Last + 1 - at.First))
 	l.flush.Appended(at.Last+1, at.Bytes, now)
+	for b := range wire.Batches(data) { // the append has verified them
+		l.maybeRequireFlush(b)
+	}
 	if at.Rolled {
 		l.reportRoll()
 	}
 	return nil
+}
+
+// maybeRequireFlush keeps an appended batch from counting as replicated before it is
+// flushed, if a coordinator acts on its acknowledgement: it commits a transaction, forgets
+// an outcome, or deletes a delayed record. Each replica applies this rule by itself.
+func (l *localLog) maybeRequireFlush(b wire.Batch) {
+	producer, _, _ := b.Producer()
+	if b.Transactional() && !mem.Mutant("transaction decided before its flush") ||
+		producer == wire.ReleaseProducer && !mem.Mutant("release acknowledged before its flush") {
+		l.flush.Require(b.NextOffset())
+	}
 }
 
 // appendFailed returns the client's error if the log is unchanged. Otherwise it

@@ -81,7 +81,7 @@ func (l *Log) Collect(offline bool, now mem.Now) bool {
 
 // Reset records that a close or a log edit left the log durable up to its end.
 func (l *Log) Reset(end wire.Offset) {
-	l.running = false
+	l.running, l.required = false, 0
 	l.end, l.flushed, l.durable = end, end, l.written
 	l.scheduler.writeBack.cleaned(l, l.written)
 }

@@ -43,6 +43,7 @@ type State struct {
 	phase  sched.Phase // when a continuously written async log is flushed
 
 	end, flushed     wire.Offset   // exclusive; flushed ≤ end
+	required         wire.Offset   // see Require
 	written, durable int64         // bytes appended since the log was opened, and those known to be durable
 	oldest           time.Duration // when the first byte after durable was appended
 	continuous       bool          // the last flush left newer appends unflushed
@@ -78,8 +79,14 @@ func (s *State) Configure(p Policy) {
 	s.policy = p
 }
 
-// SyncMode reports whether only flushed records count.
+// SyncMode reports whether the policy is Sync.
 func (s *State) SyncMode() bool { return s.policy.Mode == Sync }
+
+// Require makes the log behave as in sync mode until it is flushed up to end.
+func (s *State) Require(end wire.Offset) { s.required = end }
+
+// Syncing reports whether only flushed records count at present.
+func (s *State) Syncing() bool { return s.policy.Mode == Sync || s.flushed < s.required }
 
 // End returns the log end offset.
 func (s *State) End() wire.Offset { return s.end }
@@ -110,7 +117,7 @@ func (s *State) appended(end wire.Offset, n int64, now mem.Now) {
 
 // Counted returns the offset below which this replica counts towards the high watermark.
 func (s *State) Counted() wire.Offset {
-	if s.policy.Mode == Sync && !mem.Mutant("ack before fsync") {
+	if s.Syncing() && !mem.Mutant("ack before fsync") {
 		return s.flushed
 	}
 	return s.end
@@ -135,6 +142,7 @@ func (s *State) MayAck(end wire.Offset, written int64, now mem.Now) bool {
 // must start it after leaving the event loop. Otherwise next is when to ask again,
 // or 0. awaited says that something waits for the flush.
 func (s *State) Plan(awaited bool, now mem.Now) (due bool, next time.Duration) {
+	awaited = awaited || s.flushed < s.required
 	at, ok := s.due(awaited)
 	if !ok {
 		return false, 0

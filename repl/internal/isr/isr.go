@@ -165,7 +165,7 @@ func (t *Tracker) belongs(f *Follower, highWatermark, end wire.Offset, now time.
 	if !f.InSync {
 		return f.counted >= highWatermark && t.candidate(f, end) && t.Eligible(f.Node, f.BrokerEpoch)
 	}
-	tooFar := t.LagRecords > 0 && f.counted >= 0 && int64(end-f.counted) > t.LagRecords
+	tooFar := t.LagRecords > 0 && f.counted >= 0 && int64(end-f.Position.End) > t.LagRecords
 	return now-f.caughtUp < t.LagTime && !tooFar
 }
 
