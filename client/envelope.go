@@ -1,7 +1,10 @@
 package client
 
 import (
+	"bytes"
+	"compress/flate"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,7 +13,12 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-const maxReasonBytes = 1024
+const (
+	maxReasonBytes = 1024
+	headerOverhead = 6 // bytes for the two lengths of a header, at most
+	// A record with this much content fits a batch of a retry or dead-letter topic.
+	maxSealedBytes = wire.MaxMovedBatchBytes - 256
+)
 
 // envelopeHeaders follow a record's own headers in retry and dead-letter topics.
 // They are found by position, so the record may use the same names.
@@ -23,6 +31,7 @@ var envelopeHeaders = [...]string{
 const (
 	flagDiverted = 1 << iota
 	flagPacked   // the record's headers were at their limit and now precede its value
+	flagDeflated // with flagPacked: the key precedes them, and the whole is compressed
 )
 
 // An envelope is a record with its history. Attempt counts the attempts made.
@@ -81,7 +90,31 @@ func (e *envelope) seal(to TopicPartition) Record {
 	if len(r.Headers) > wire.MaxHeaders || headerLength(r.Headers) > wire.MaxHeaderBytes {
 		r.Headers, r.Value = e.history(flags|flagPacked), packHeaders(e.Headers, e.Value)
 	}
+	// Only a record that arrived compressed can be this large.
+	if len(r.Key)+len(r.Value)+headerLength(r.Headers)+headerOverhead*len(r.Headers) > maxSealedBytes {
+		if small := deflate(appendNullable(nil, e.Key), packHeaders(e.Headers, e.Value)); len(small) < wire.MaxBatchBytes {
+			r.Key, r.Value, r.Headers = nil, small, e.history(flags|flagPacked|flagDeflated)
+		}
+	}
 	return r
+}
+
+func deflate(parts ...[]byte) []byte {
+	var out bytes.Buffer
+	w, _ := flate.NewWriter(&out, flate.DefaultCompression) // neither the level nor a buffer can fail
+	for _, p := range parts {
+		w.Write(p)
+	}
+	w.Close()
+	return out.Bytes()
+}
+
+// inflate returns the key of a deflated record, and its packed headers and value.
+func inflate(value []byte) (key, packed []byte, ok bool) {
+	b, err := io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(value)), wire.MaxRecordsBytes))
+	r := wire.NewReader(b)
+	key = r.NullBytes()
+	return key, b[len(b)-r.Left():], err == nil && r.Err() == nil
 }
 
 func (e *envelope) history(flags int) []wire.Header {
@@ -105,11 +138,15 @@ func openEnvelope(d Delivery) (e envelope, ok bool) {
 		return n
 	}
 	flags := number(8, 8)
-	e = envelope{reason: string(history[6].Value), due: number(7, 64), diverted: flags&flagDiverted != 0 && d.Key != nil, Delivery: Delivery{
+	e = envelope{reason: string(history[6].Value), due: number(7, 64), Delivery: Delivery{
 		Topic: string(history[0].Value), Partition: int32(number(1, 32)), Offset: wire.Offset(number(2, 64)), Time: number(3, 64),
 		Key: d.Key, Value: d.Value, Headers: d.Headers[:own:own], Attempt: int(number(4, 32)), Redrives: int(number(5, 32))}}
+	if ok && flags&flagDeflated != 0 {
+		e.Key, e.Value, ok = inflate(d.Value)
+	}
+	e.diverted = flags&flagDiverted != 0 && e.Key != nil
 	if ok && flags&flagPacked != 0 {
-		e.Headers, e.Value, ok = unpackHeaders(d.Value)
+		e.Headers, e.Value, ok = unpackHeaders(e.Value)
 	}
 	if !ok || !wire.ValidName(e.Topic) || e.Partition < 0 || e.Attempt < 0 {
 		return envelope{Delivery: d}, false

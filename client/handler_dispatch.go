@@ -119,11 +119,12 @@ func (d *dispatcher) read() error {
 	for i := range records {
 		m := &records[i]
 		w := d.windows[TopicPartition{m.Topic, m.Partition}]
-		j := &job{window: w, offset: m.Offset, epoch: m.LeaderEpoch, key: hashKey(m.Key)}
+		j := &job{window: w, offset: m.Offset, epoch: m.LeaderEpoch}
 		if j.Delivery, j.size = copyDelivery(m); w == &w.owner.retry {
 			j.envelope, _ = openEnvelope(j.Delivery)
 		}
-		j.size += jobOverhead
+		j.key = hashKey(j.Key)
+		j.size = max(j.size, len(j.Key)+len(j.Value)) + jobOverhead // an envelope may have been compressed
 		d.charge(w, j.size)
 		if w.add(j) {
 			d.admit(j)

@@ -136,7 +136,7 @@ func (d *dispatcher) open(p *handledPartition, committed wire.GroupOffset) error
 			return err
 		}
 		if e, _ := openEnvelope(deliveryOf(m)); e.diverted {
-			diverted[hashKey(m.Key)]++
+			diverted[hashKey(e.Key)]++
 		}
 	}
 	d.post(func() {

@@ -1,0 +1,30 @@
+package client
+
+import (
+	"bytes"
+	"reflect"
+	"testing"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// A Kafka client can send such records, if it compresses them.
+func TestOversizedRecordFitsItsEnvelope(t *testing.T) {
+	large, small := bytes.Repeat([]byte{7}, wire.DefaultMaxRecords-64), []byte("small")
+	for name, d := range map[string]Delivery{"value": {Key: small, Value: large}, "key": {Key: large}} {
+		t.Run(name, func(t *testing.T) {
+			d.Topic, d.Headers = "t", []wire.Header{{Key: small, Value: small}}
+			want := envelope{Delivery: d, reason: "declined", diverted: true}
+			r := want.seal(TopicPartition{Topic: "_dlq.g"})
+			if got := len(r.Key) + len(r.Value) + headerLength(r.Headers); got > maxSealedBytes {
+				t.Fatalf("the sealed record has %d bytes, want at most %d", got, maxSealedBytes)
+			}
+			if got, _ := openEnvelope(Delivery{Key: r.Key, Value: r.Value, Headers: r.Headers}); !reflect.DeepEqual(got, want) {
+				t.Errorf("opened another record, with a key of %d bytes and a value of %d", len(got.Key), len(got.Value))
+			}
+			if _, ok := openEnvelope(Delivery{Value: r.Value[:100], Headers: r.Headers}); ok {
+				t.Error("opened an envelope whose value is cut off")
+			}
+		})
+	}
+}
