@@ -63,6 +63,7 @@ const (
 	EventBackupFailed                            // action, backup, err
 	EventMirrorOvertaken                         // mirror, err
 	EventRecordsQuarantined                      // topic, part, dir; from and to (exclusive) unless it is a whole replica
+	EventOffsetRewound                           // group (not for a delay topic), topic, part, from, to
 	endOfKinds
 )
 
@@ -116,6 +117,7 @@ var kinds = [endOfKinds]events.Kind{
 	EventDelaysDropped:      events.DelaysDropped,
 	EventDelaysLost:         events.DelaysLost,
 	EventGroupRebalanced:    events.GroupRebalanced,
+	EventOffsetRewound:      events.OffsetRewound,
 	EventGroupExpired:       events.GroupExpired,
 	EventBackupDone:         events.BackupDone,
 	EventBackupFailed:       events.BackupFailed,

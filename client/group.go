@@ -159,10 +159,13 @@ func (g *GroupConsumer) recover(ctx context.Context, e *FetchError) error {
 	case code == wire.CodeTopicRecreated && g.claims[TopicPartition{e.Topic, e.Partition}] != nil:
 		// The coordinator is about to revoke it, unless the topic is restored first.
 		return g.x.change(e.Topic, e.Partition, func(c *cursor) { c.err, c.rest = nil, g.c.now()+time.Second })
-	case g.o.Consumer.Reset == ResetNever || code != wire.CodeOutOfRange && code != wire.CodeTruncated:
-		return e
-	case code == wire.CodeTruncated:
+	case code == wire.CodeTruncated: // this skips nothing, and the coordinator does the same
 		to = AtEpoch(max(e.MatchEnd, 0), e.MatchEpoch)
+	case code == wire.CodeOutOfRange && g.rewoundByCoordinator(ctx, e):
+		g.session.end(wire.Errorf(wire.CodeUnknownMember, "the group has returned to a loss: %v", e))
+		return nil
+	case g.o.Consumer.Reset == ResetNever || code != wire.CodeOutOfRange:
+		return e
 	case g.o.Consumer.Reset == ResetEnd:
 		to = End()
 	}
@@ -171,8 +174,25 @@ func (g *GroupConsumer) recover(ctx context.Context, e *FetchError) error {
 		return err
 	}
 	next, _, err := g.x.Position(e.Topic, e.Partition)
-	g.o.OnReset(e, next)
+	if g.o.OnReset != nil {
+		g.o.OnReset(e, next)
+	}
 	return err
+}
+
+// rewoundByCoordinator reports whether a position beyond the log's end was the committed
+// offset, and no longer is. That is how a loss shows in a position without a leader epoch.
+func (g *GroupConsumer) rewoundByCoordinator(ctx context.Context, e *FetchError) bool {
+	g.mu.Lock()
+	k := g.claims[TopicPartition{e.Topic, e.Partition}]
+	committed := k != nil && k.marked == e.Offset
+	g.mu.Unlock()
+	if !committed || e.Offset <= e.End {
+		return false
+	}
+	offsets, err := g.c.fetchOffsets(ctx, g.conns, g.o.Group, []wire.PartitionID{k.id})
+	// It is -1 while it is being checked. After an error, the next session finds out.
+	return err != nil || offsets[0].Offset < e.Offset
 }
 
 // rangesRead reports whether the assignment is complete and read to its end.

@@ -78,7 +78,8 @@ type GroupOptions struct {
 	OnAssigned, OnRevoked, OnLost func([]TopicPartition)
 
 	// OnReset reports that the position was no longer in the log and has moved as
-	// Consumer.Reset says. It is required unless that is ResetNever.
+	// Consumer.Reset says. It is required unless that is ResetNever. After
+	// TRUNCATED, the position returns to the first lost record under every policy.
 	OnReset func(cause *FetchError, to wire.Offset)
 
 	// Consumer configures fetching.

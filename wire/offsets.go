@@ -11,6 +11,9 @@ const (
 	Greatest     OffsetKind = 2 // first record with the greatest event time
 	AtEventTime  OffsetKind = 3
 	AtAppendTime OffsetKind = 4
+	// IntactEnd asks below which offset the log is still as it was in an earlier
+	// leader epoch, which is given as the time.
+	IntactEnd OffsetKind = 5
 )
 
 // ListOffsetsRequest asks for offsets, any number of partitions at once.
@@ -73,7 +76,7 @@ func (q *OffsetQuery) decode(r *Reader) {
 	q.Partition = r.I32()
 	q.Epoch = Epoch(r.I32())
 	q.Kind = OffsetKind(r.U8())
-	if q.Kind > AtAppendTime {
+	if q.Kind > IntactEnd {
 		r.Failf("offset kind %d", q.Kind)
 	}
 	q.Time = r.I64()

@@ -27,9 +27,10 @@ type delayTopics struct {
 	coordinator *delay.Coordinator
 	refresh     *work.Task // runs findRoutes
 
-	routes   atomic.Pointer[map[int32][]delay.Route] // by shard
-	creating sync.Map                                // names of the topics being created or grown
-	failures sync.Map                                // name to why the last such attempt failed
+	routes   atomic.Pointer[map[int32][]delay.Route]      // by shard
+	claimed  atomic.Pointer[map[int32][]wire.PartitionID] // likewise
+	creating sync.Map                                     // names of the topics being created or grown
+	failures sync.Map                                     // name to why the last such attempt failed
 }
 
 var errRouteEnded = errors.New("the topic no longer has this target")
@@ -91,7 +92,16 @@ func (d *delayTopics) findRoutes() {
 			routes[shard] = append(routes[shard], r)
 		}
 	}
+	claimed := map[int32][]wire.PartitionID{}
+	for c := range delay.Claims(image) {
+		shard := d.coordinator.Shard(c.TargetPartition())
+		claimed[shard] = append(claimed[shard], c.Source)
+		if routes[shard] == nil {
+			routes[shard] = []delay.Route{} // it is told below
+		}
+	}
 	d.routes.Store(&routes)
+	d.claimed.Store(&claimed)
 	again := func() { d.refresh.WakeAt(d.node.Now().Mono + time.Second) }
 	for _, shard := range slices.Sorted(maps.Keys(routes)) {
 		if shard < 0 {
@@ -113,14 +123,38 @@ func (d *delayTopics) Routes(shard int32) []delay.Route {
 	return nil
 }
 
-func (d *delayTopics) Admit(r delay.Route) (maxBatchBytes int, err error) {
+func (d *delayTopics) Claimed(shard int32) []wire.PartitionID {
+	if all := d.claimed.Load(); all != nil {
+		return (*all)[shard]
+	}
+	return nil
+}
+
+func (d *delayTopics) Image() *coord.Image { return d.node.Image() }
+
+func (d *delayTopics) Put(ops []coord.Op, done func(error)) {
+	d.node.Submit(coord.Put{Ops: ops}, func(_ coord.Result, err error) { done(err) })
+}
+
+func (d *delayTopics) Current(r delay.Route) bool { return d.target(r) != nil }
+
+// target returns the target of r, or nil if the route has ended.
+func (d *delayTopics) target(r delay.Route) *coord.Topic {
 	image := d.node.Image()
 	t := image.TopicByID(r.Source.Topic)
 	if t == nil {
-		return 0, errRouteEnded
+		return nil
 	}
 	target, err := delayTarget(image, t, int(r.Source.Partition))
 	if err != nil || target.ID != r.Target {
+		return nil
+	}
+	return target
+}
+
+func (d *delayTopics) Admit(r delay.Route) (maxBatchBytes int, err error) {
+	target := d.target(r)
+	if target == nil {
 		return 0, errRouteEnded
 	}
 	if p := d.node.Set().Replica(wire.PartitionID{Topic: coord.DelaysTopic, Partition: d.coordinator.Shard(r.TargetPartition())}); p != nil {

@@ -40,6 +40,7 @@ func newDelays(c Config, txns *Txns) *Delays {
 		Dropped: func(id wire.PartitionID, records int64) {
 			c.Events.Record(events.DelaysDropped, slog.Uint64("id", uint64(id.Topic)), slog.Int("part", int(id.Partition)), slog.Int64("records", records))
 		},
+		Rewound: func(id wire.PartitionID, from, to wire.Offset) { c.recordRewind(id, from, to) },
 		Lost: func(id wire.PartitionID, acknowledged wire.Epoch) {
 			if failback, _ := n.Image().Rewind(id); failback > max(acknowledged, 0) && l.lossEpoch(id) <= acknowledged {
 				return // a promotion makes the log forget its producers

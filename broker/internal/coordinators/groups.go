@@ -26,15 +26,16 @@ func newGroups(c Config) *Groups {
 	g := &Groups{node: c.Node}
 	g.Coordinator = group.New(group.Config{
 		Shard: c.shardConfig(wire.GroupCoordinator), Node: c.Node.ID(), Cluster: groupCluster{c.Node},
-		NewID: c.NewID, Retention: c.GroupRetention,
 		RestoredAt: func() int64 {
 			at, _ := c.Node.Image().Imported(coord.GroupsTopic)
 			return at
 		},
+		Image: c.Node.Image, NewID: c.NewID, Retention: c.GroupRetention,
 		OnRebalance: func(g wire.GroupSummary, r wire.GroupRebalance) {
 			c.Events.Record(events.GroupRebalanced, slog.String("group", g.Name), slog.String("cause", r.Cause), slog.Int("members", int(g.MemberCount)),
 				slog.Int("generation", int(r.Generation)), slog.Duration("took", time.Duration(r.DurationMillis)*time.Millisecond))
 		},
+		OnRewind: func(r group.Rewind) { c.recordRewind(r.ID, r.From, r.To, slog.String("group", r.Group)) },
 		OnExpire: func(name string) { c.Events.Record(events.GroupExpired, slog.String("group", name)) },
 	})
 	g.Backlogs = &group.Backlogs{Reader: c.Data.Reader, Remote: c.Tier.Backlog, Now: c.Node.Now, Queue: c.Work.NewDetachedQueue("group lag", 2, 1024)}

@@ -61,6 +61,16 @@ func (c Config) shardConfig(kind wire.CoordinatorKind) shard.Config {
 	}
 }
 
+// recordRewind reports a stored position that has returned to a loss.
+func (c Config) recordRewind(id wire.PartitionID, from, to wire.Offset, more ...slog.Attr) {
+	t := c.Node.Image().TopicByID(id.Topic)
+	if t == nil {
+		return
+	}
+	c.Events.Record(events.OffsetRewound, append(more, slog.String("topic", t.Name), slog.Int("part", int(id.Partition)),
+		slog.Int64("from", int64(from)), slog.Int64("to", int64(to)))...)
+}
+
 // Refresh loads and unloads shards after a change of leadership.
 func (s *Set) Refresh() {
 	s.Groups.Refresh()

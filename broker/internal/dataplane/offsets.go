@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -46,7 +47,7 @@ func (d *Plane) listOffsets(who *admission.Caller, queries []wire.OffsetQuery, r
 // offsetsQueue returns where to run queries, or nil if none reads the log.
 func (d *Plane) offsetsQueue(queries []wire.OffsetQuery) (queue *work.Queue) {
 	for _, q := range queries {
-		if q.Kind == wire.Earliest || q.Kind == wire.Latest {
+		if q.Kind == wire.Earliest || q.Kind == wire.Latest || q.Kind == wire.IntactEnd {
 			continue
 		}
 		if _, p, err := d.Reader(wire.PartitionID{Topic: q.Topic, Partition: q.Partition}); err == nil {
@@ -69,6 +70,10 @@ func (d *Plane) findOffset(who *admission.Caller, q wire.OffsetQuery, readCommit
 	r.Epoch = v.Epoch
 	if err := checkEpoch(q.Epoch, v.Epoch); err != nil {
 		return err
+	}
+	if q.Kind == wire.IntactEnd {
+		r.Offset = intactEnd(v, d.Image().Partition(id), wire.Epoch(min(max(q.Time, 0), int64(v.Epoch))))
+		return v.Err
 	}
 	// A failed disk serves only flushed records; the next leader knows the real end.
 	if state := d.Image().Partition(id); q.Kind != wire.Earliest && v.Err != nil && state != nil && len(state.Replicas) > 1 {
@@ -94,6 +99,16 @@ func (d *Plane) findOffset(who *admission.Caller, q wire.OffsetQuery, readCommit
 		return wire.CodeOffsetNotAvailable // the segment has just moved to the store
 	}
 	return unlessRepairable(p, err)
+}
+
+// intactEnd returns the offset below which v's log is as it was in a leader epoch.
+func intactEnd(v *repl.View, p *coord.Partition, epoch wire.Epoch) wire.Offset {
+	_, end := v.Log.EpochEnd(epoch)
+	if p != nil && p.LossEpoch > epoch && p.LossOffset >= 0 {
+		// The election may have brought back a tail that had been replaced.
+		return min(end, max(p.LossOffset, v.Log.Start()))
+	}
+	return end
 }
 
 // Trim deletes the records below before. done receives the new log start once it is durable.

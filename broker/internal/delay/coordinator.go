@@ -32,6 +32,8 @@ type Config struct {
 	// Lost reports that a target no longer holds all that was released into it.
 	// acknowledged is the leader epoch of the last release.
 	Lost func(target wire.PartitionID, acknowledged wire.Epoch)
+	// Rewound reports that a delay topic has lost records that were taken.
+	Rewound func(source wire.PartitionID, from, to wire.Offset)
 }
 
 // A Coordinator serves the delay shards that this broker leads. Its methods may

@@ -20,7 +20,8 @@
 // record keeps nothing but its own page on disk.
 //
 // A shard also reads the delay topics of its targets (intake.go). It stores their records
-// and its position in one append, and only then lets their leaders trim them.
+// and its position in one append, and only then lets their leaders trim them. A Claim
+// passes the position on when the target changes.
 //
 // The records of a sealed or mirrored topic are frozen: none is added, cancelled or
 // released. A promotion exports them from the one and imports them into the other.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/broker/internal/shard"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -40,6 +41,13 @@ func (r Route) key() []byte {
 type Topics interface {
 	// Routes lists the routes whose targets belong to a shard.
 	Routes(shard int32) []Route
+	// Claimed lists the sources whose claims name a target of a shard. Like Routes, it may lag.
+	Claimed(shard int32) []wire.PartitionID
+	// Current reports whether the route is in the metadata now.
+	Current(Route) bool
+	// Image returns the metadata, and Put changes it.
+	Image() *coord.Image
+	Put(ops []coord.Op, done func(error))
 	// Admit returns the target's size limit, or why the route takes no records now.
 	Admit(Route) (maxBatchBytes int, err error)
 	// Invalid returns the partition for undeliverable records, or an error until it exists.
@@ -66,6 +74,13 @@ type intake struct {
 	blockedAt time.Duration
 }
 
+func (in *intake) setBlocked(why error, now time.Duration) {
+	if in.blocked == nil {
+		in.blockedAt = now
+	}
+	in.blocked = why
+}
+
 // An intakeFetch asks one broker for all the routes that it leads.
 type intakeFetch struct {
 	node    wire.NodeID
@@ -83,6 +98,8 @@ type intakes struct {
 	timer   *shard.Timer // calls poll
 	turn    int          // rotates the order, so that a backlog starves no other route
 	sweepAt time.Duration
+
+	claiming bool // a change of claims is under way
 }
 
 func (s *intakes) init(m *machine) {
@@ -122,6 +139,10 @@ func (s *intakes) poll() {
 		}
 		in := s.all[r]
 		status.add(in, now)
+		if !r.mayTake(m.c.config.Topics.Image()) {
+			in.setBlocked(errUnclaimed, now)
+			continue
+		}
 		node, _ := m.c.config.Leader(r.Source)
 		if node == wire.NoNode || s.busy[node] || in.committing || now < in.retryAt || in.fetch != nil && now < in.fetch.sent+intakeTimeout {
 			continue
@@ -133,6 +154,7 @@ func (s *intakes) poll() {
 		fetches[at].add(in)
 	}
 	m.c.intakes.Store(m, status)
+	s.advanceClaims(routes)
 	for _, f := range fetches {
 		s.send(f)
 	}
@@ -185,10 +207,8 @@ func (s *intakes) received(f *intakeFetch, results []wire.FetchResult, failure e
 		if err == nil {
 			err = s.take(in, &step, &results[i])
 		}
-		if in.blocked == nil {
-			in.blockedAt = now
-		}
-		if in.blocked = err; err != nil {
+		in.setBlocked(err, now)
+		if err != nil {
 			in.retryAt = now + maxRetryPause
 			continue
 		}
@@ -208,9 +228,13 @@ func (s *intakes) received(f *intakeFetch, results []wire.FetchResult, failure e
 // take stores a result's records and the position after them in one append.
 func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 	m, topics := s.m, s.m.c.config.Topics
+	if !in.mayTake(topics.Image()) {
+		return errUnclaimed
+	}
 	switch r.Code {
 	case wire.CodeOK:
 	case wire.CodeTruncated:
+		m.c.config.Rewound(in.Source, in.stored.offset, max(r.DivergeEnd, 0))
 		s.logPosition(in, position{max(r.DivergeEnd, 0), r.Diverge})
 		m.write()
 		return nil
@@ -276,7 +300,7 @@ func (s *intakes) sweep(now time.Duration) {
 	exists := func(r Route) bool {
 		_, source := config.Leader(r.Source)
 		_, target := config.Leader(r.TargetPartition())
-		return source && target
+		return source && (target || ClaimOf(config.Topics.Image(), r.Source).Route == r)
 	}
 	missing := slices.DeleteFunc(slices.Collect(maps.Keys(s.all)), exists)
 	if len(missing) == 0 {

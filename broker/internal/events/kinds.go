@@ -53,6 +53,7 @@ var (
 	DelaysLost         = Kind{"delays_lost", slog.LevelError, "a partition has lost delayed records after their delivery", true}
 	GroupRebalanced    = Kind{"group_rebalanced", slog.LevelInfo, "group rebalanced", true}
 	GroupExpired       = Kind{"group_expired", slog.LevelWarn, "unused group deleted with its offsets", true}
+	OffsetRewound      = Kind{"offset_rewound", slog.LevelWarn, "a stored offset has returned to the first lost record", true}
 	BackupDone         = Kind{"backup_done", slog.LevelInfo, "backup job finished", false}
 	BackupFailed       = Kind{"backup_failed", slog.LevelError, "backup job failed or was cancelled", false}
 	MirrorFailed       = Kind{"mirror_failed", slog.LevelError, "mirror stopped", false}

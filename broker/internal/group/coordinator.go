@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/shard"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -31,6 +32,7 @@ type Config struct {
 	Shard   shard.Config
 	Node    wire.NodeID
 	Cluster Cluster
+	Image   func() *coord.Image
 	NewID   func() wire.UUID
 	// Retention is how long a group without members or commits is kept; 0 is DefaultRetention.
 	Retention time.Duration
@@ -41,6 +43,7 @@ type Config struct {
 	// have expired. Neither may block.
 	OnRebalance func(wire.GroupSummary, wire.GroupRebalance)
 	OnExpire    func(group string)
+	OnRewind    func(Rewind) // must not block either
 }
 
 // A Coordinator serves the groups of the shards that this broker leads.

@@ -21,6 +21,7 @@ type group struct {
 	temporary    bool
 	lastUsed     int64         // when it last had a member or a commit, in stamp-clock milliseconds
 	overdue      time.Duration // for how long it has looked expired
+	suspectFor   time.Duration // for how long it has had suspect offsets
 
 	members   map[string]*member
 	instances map[string]*member // static members by instance id

@@ -15,8 +15,9 @@ const (
 
 // A blockage is what has held a group up for blockedAfter.
 type blockage struct {
-	partitions int // have a pending offset, so no member can start to read them
-	members    int // of a consumer group have not given up partitions
+	partitions int  // have a pending offset, so no member can start to read them
+	members    int  // of a consumer group have not given up partitions
+	suspect    bool // a leader does not respond to the check of an offset
 }
 
 func (g *group) blockage() (b blockage) {
@@ -31,6 +32,7 @@ func (g *group) blockage() (b blockage) {
 			b.members++
 		}
 	}
+	b.suspect = g.suspectFor >= blockedAfter
 	return b
 }
 
@@ -54,6 +56,10 @@ func (c *Coordinator) Health(r *health.Report) {
 			why := "teralog group why " + health.Quote(name)
 			if b.partitions > 0 {
 				r.Problem("group_blocked", fmt.Sprintf("group %q has waited over %v for a transaction that staged offsets in %d of its partitions", name, blockedAfter, b.partitions), why)
+			}
+			if b.suspect {
+				const format = "group %q has waited over %v for a leader to check its offsets after a possible loss"
+				r.Problem("group_blocked", fmt.Sprintf(format, name, blockedAfter), why)
 			}
 			if b.members > 0 {
 				r.Problem("group_reconciliation_stuck", fmt.Sprintf("group %q has waited over %v for %d of its members to give up partitions", name, blockedAfter, b.members), why)

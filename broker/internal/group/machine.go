@@ -29,12 +29,14 @@ type machine struct {
 	txnGroups map[wire.ProducerID]map[string]int // number of pending offsets by producer and group
 	verifying map[wire.ProducerID]*verification
 	queries   []*lagQuery
+	losses    lossCheck
 	ticking   bool
 }
 
 func (c *Coordinator) newMachine(s *shard.Shard) *machine {
 	return &machine{Shard: s, config: &c.config, stats: &c.stats, groups: map[string]*group{},
-		txnGroups: map[wire.ProducerID]map[string]int{}, verifying: map[wire.ProducerID]*verification{}}
+		txnGroups: map[wire.ProducerID]map[string]int{}, verifying: map[wire.ProducerID]*verification{},
+		losses: lossCheck{asking: map[wire.NodeID]bool{}}}
 }
 
 // Start gives every member a fresh session, so a failover causes no rebalance.
@@ -92,6 +94,7 @@ func (s *machine) startTicking() {
 	}
 	s.ticking = true
 	s.checkBlocked()
+	s.Post(s.checkLosses)
 	s.everyGroup(topicCheckInterval, (*group).checkTopics)
 	s.everyGroup(expiryInterval, (*group).expire)
 	s.scheduleSampling(time.Second)

@@ -12,8 +12,9 @@ import (
 // An offset is a stored position.
 type offset struct {
 	next     wire.Offset
-	epoch    wire.Epoch
-	time     int64 // of the commit, in stamp-clock milliseconds
+	epoch    wire.Epoch // as the consumer gave it
+	asOf     wire.Epoch // the leader epoch of the log that next refers to; wire.NoEpoch before feature level 4
+	time     int64      // of the commit, in stamp-clock milliseconds
 	metadata string
 	order    wire.CommitOrder
 }
@@ -40,7 +41,7 @@ func (c *Coordinator) CommitInOrder(who wire.GroupMember, offsets []wire.GroupOf
 				continue
 			}
 			g.create()
-			records = append(records, g.commit(o.ID, offset{o.Offset, o.Epoch, s.Now().Wall, o.Metadata, order}))
+			records = append(records, g.commit(o.ID, s.newOffset(o, order)))
 			superseded = append(superseded, g.dropPending(o.ID, 0, g.pendingBefore(o.ID, order))...)
 		}
 		s.appendAll(append(records, superseded...))
@@ -71,6 +72,10 @@ func (s *machine) checkCommit(who wire.GroupMember, offsets []wire.GroupOffset, 
 	// Older Kafka clients do not identify the member in a transaction.
 	if who.Member == "" && len(g.members) > 0 && (!transactional || g.isNative()) {
 		return nil, g.errNotEmpty()
+	}
+	suspect := func(o wire.GroupOffset) bool { return g.suspect(o.ID) }
+	if (who.Member != "" || transactional) && slices.ContainsFunc(offsets, suspect) {
+		return nil, errSuspect // the commit would hide the loss
 	}
 	return g, g.checkOffsets(offsets, transactional)
 }
@@ -139,8 +144,16 @@ func (g *group) checkOffsets(offsets []wire.GroupOffset, transactional bool) err
 
 // commit sets an offset and returns the record to append.
 func (g *group) commit(id wire.PartitionID, o offset) shard.Record {
-	g.setOffset(id, o)
 	g.shard.stats.commits.Add(1)
+	if o.asOf == wire.NoEpoch || o.suspectIn(g.shard.partitionState(id)) { // it was staged earlier
+		g.shard.losses.clean = nil
+	}
+	return g.store(id, o)
+}
+
+// store is commit for the coordinator's own changes.
+func (g *group) store(id wire.PartitionID, o offset) shard.Record {
+	g.setOffset(id, o)
 	return shard.Record{Key: g.offsetKey(offsetRecord, id), Value: o.encode()}
 }
 
@@ -179,6 +192,9 @@ func (c *Coordinator) Fetch(name string, ids []wire.PartitionID, stable bool, do
 		if g == nil {
 			g = s.newGroup(name)
 		}
+		if !stable && slices.ContainsFunc(ids, g.suspect) {
+			return errSuspect // such a client may not know UNSTABLE_OFFSET
+		}
 		if len(ids) == 0 {
 			ids = sortedIDs(g.storedPartitions(stable))
 		}
@@ -186,7 +202,7 @@ func (c *Coordinator) Fetch(name string, ids []wire.PartitionID, stable bool, do
 		for i, id := range ids {
 			r := &results[i]
 			r.GroupOffset = wire.GroupOffset{ID: id, Offset: -1, Epoch: wire.NoEpoch}
-			if stable && len(g.pending[id]) > 0 {
+			if stable && (len(g.pending[id]) > 0 || g.suspect(id)) {
 				r.Code = wire.CodeUnstableOffset
 			} else if o, ok := g.offsets[id]; ok {
 				r.Offset, r.Epoch, r.Metadata = o.next, o.epoch, o.metadata

@@ -142,10 +142,10 @@ func decodeMember(id string, r *wire.Reader) *member {
 	return m
 }
 
-func (o offset) encode() []byte { return appendOrder(o.position(), o.order) }
+func (o offset) encode() []byte { return o.appendOptional(o.position()) }
 
 func (p pendingOffset) encode() []byte {
-	return appendOrder(wire.Append64(p.position(), p.number), p.order)
+	return p.appendOptional(wire.Append64(p.position(), p.number))
 }
 
 func (o offset) position() []byte {
@@ -157,19 +157,26 @@ func decodePosition(r *wire.Reader) offset {
 	return offset{next: wire.Offset(r.I64()), epoch: wire.Epoch(r.I32()), time: r.I64(), metadata: r.String()}
 }
 
-// appendOrder ends an offset's record with its order, if it has one.
-func appendOrder(b []byte, order wire.CommitOrder) []byte {
-	if order == (wire.CommitOrder{}) {
-		return b
+// appendOptional ends an offset's record with its order (16 bytes) and asOf (4 bytes),
+// each if it has one.
+func (o offset) appendOptional(b []byte) []byte {
+	if o.order != (wire.CommitOrder{}) {
+		b = wire.Append64(wire.Append64(b, o.order.Sender), o.order.Sequence)
 	}
-	return wire.Append64(wire.Append64(b, order.Sender), order.Sequence)
+	if o.asOf != wire.NoEpoch {
+		b = wire.Append32(b, o.asOf)
+	}
+	return b
 }
 
-func decodeOrder(r *wire.Reader) (order wire.CommitOrder) {
-	if r.Left() > 0 {
-		order.Sender, order.Sequence = r.U64(), r.U64()
+func (o *offset) decodeOptional(r *wire.Reader) {
+	if r.Left() >= 16 {
+		o.order.Sender, o.order.Sequence = r.U64(), r.U64()
 	}
-	return order
+	o.asOf = wire.NoEpoch
+	if r.Left() > 0 {
+		o.asOf = wire.Epoch(r.I32())
+	}
 }
 
 func decodePartitionID(r *wire.Reader) wire.PartitionID {
@@ -199,12 +206,12 @@ func (s *machine) Replay(_ wire.Offset, record shard.Record) error {
 		g.members[id] = decodeMember(id, value)
 	case offsetRecord:
 		o := decodePosition(value)
-		o.order = decodeOrder(value)
+		o.decodeOptional(value)
 		g.setOffset(decodePartitionID(key), o)
 	case pendingRecord:
 		id := decodePartitionID(key)
 		p := pendingOffset{decodePosition(value), wire.ProducerID(key.I64()), value.I64()}
-		p.order = decodeOrder(value)
+		p.decodeOptional(value)
 		g.setPending(id, p)
 	default:
 		key.Failf("unknown group record type %d", kind)

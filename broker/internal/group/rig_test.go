@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/shard/shardtest"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -29,6 +30,7 @@ type rig struct {
 func newRig(t *testing.T, partitions int) *rig {
 	r := &rig{Host: shardtest.New(1), t: t, orders: Topic{"orders", ordersID, partitions}}
 	r.c = New(Config{Shard: r.Config(), Cluster: r, Retention: 2 * time.Minute,
+		Image: func() *coord.Image { return new(coord.Image) },
 		NewID: func() (id wire.UUID) {
 			r.ids++
 			binary.BigEndian.PutUint64(id[:], r.ids)

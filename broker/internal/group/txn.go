@@ -95,7 +95,7 @@ func (s *machine) stage(req *TxnCommit, number int64) error {
 			continue
 		}
 		g.create()
-		p := pendingOffset{offset{o.Offset, o.Epoch, s.Now().Wall, o.Metadata, req.Order}, req.Producer, number}
+		p := pendingOffset{s.newOffset(o, req.Order), req.Producer, number}
 		g.setPending(o.ID, p)
 		records = append(records, shard.Record{Key: g.pendingKey(o.ID, p.producer), Value: p.encode()})
 	}

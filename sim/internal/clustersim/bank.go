@@ -24,7 +24,6 @@ type bank struct {
 	client  *client
 	topic   wire.TopicID
 	delayed bool // some postings are scheduled instead of produced
-	async   bool // blackouts may take postings and markers
 	tiered  bool
 	ready   bool
 	working int // tellers
@@ -36,7 +35,7 @@ type bank struct {
 }
 
 func newBank(c *cluster) workload {
-	w := &bank{c: c, client: c.newClient().maybeInRack(), delayed: c.OneIn("plan bank delays", 4), async: c.blackouts && c.OneIn("plan bank loss", 2)}
+	w := &bank{c: c, client: c.newClient().maybeInRack(), delayed: c.OneIn("plan bank delays", 4)}
 	if w.tiered = !runs[*tiering](c) && c.OneIn("plan bank tier", 3); w.tiered {
 		c.addObjectStore()
 	}
@@ -53,27 +52,24 @@ func (w *bank) lost(topic wire.TopicID) bool {
 	return false
 }
 
-// lossy reports whether only isolation and progress can be checked.
+// lossy reports whether an unclean election leaves only isolation and progress to check.
 func (w *bank) lossy() bool {
-	return w.lost(w.topic) || w.c.forfeited < wire.FirstUserTopic && w.lost(w.c.forfeited)
+	return (w.c.forfeited == w.topic || w.c.forfeited < wire.FirstUserTopic) && w.lost(w.c.forfeited)
 }
 
 func (w *bank) start() {
 	c := w.c
-	kinds, settings := []wire.CoordinatorKind{wire.GroupCoordinator, wire.TxnCoordinator}, c.durableSettings()
+	kinds, settings := []wire.CoordinatorKind{wire.GroupCoordinator, wire.TxnCoordinator}, c.anyFlushSettings()
 	if w.delayed {
 		kinds = append(kinds, wire.DelayCoordinator)
 	}
-	if !runs[*groups](c) && !runs[*kafkaGroups](c) && !runs[*mirroring](c) {
+	if !runs[*groups](c) && !runs[*kafkaGroups](c) && !runs[*mirroring](c) && !runs[*rewinds](c) {
 		c.expendable = append(c.expendable, "@groups")
 	}
 	if w.delayed && !runs[*delays](c) && !runs[*delayTopics](c) {
 		c.expendable = append(c.expendable, "@delays")
 	}
 	c.expendable = append(c.expendable, "accounts", "@transactions")
-	if w.async {
-		settings = nil
-	}
 	if w.tiered {
 		settings = append(settings, tierSettings...)
 	} else if c.OneIn("plan bank compaction", 3) { // every posting has its own key
@@ -118,7 +114,7 @@ func (w *bank) audit(n int32, round int, epoch wire.Epoch) {
 			return
 		}
 		r := resp.Partitions[0]
-		if r.Code == wire.CodeTruncated && c.mayHaveLost(w.partition(n), commit{at.Offset, epoch}) {
+		if r.Code == wire.CodeTruncated && w.lossy() && c.mayHaveLost(w.partition(n), commit{at.Offset, epoch}) {
 			r.Next, epoch = 0, wire.NoEpoch
 		} else if r.Code != wire.CodeOK {
 			c.Violate("%s: the auditor at offset %d got %v", c.name(w.partition(n)), at.Offset, r.Code)
@@ -152,7 +148,7 @@ func (w *bank) committedOffset(teller int32, done func(int64)) {
 		case resp.Offsets[0].Code != wire.CodeOK:
 			w.c.backOff(func() { w.committedOffset(teller, done) })
 		default:
-			done(max(int64(resp.Offsets[0].Offset), 0))
+			done(max(int64(w.c.counterIn(resp.Offsets[0])), 0))
 		}
 	})
 }

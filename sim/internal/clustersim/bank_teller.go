@@ -73,7 +73,7 @@ func (t *teller) begin() {
 		t.post(t.producer, t.partition(int32(n)), postings, 0, written)
 	}
 	req := &wire.TxnOffsetCommitRequest{Producer: t.producer, Member: wire.GroupMember{Group: bankGroup},
-		Offsets: []wire.GroupOffset{{ID: t.partition(t.number), Offset: wire.Offset(end), Epoch: wire.NoEpoch}}}
+		Offsets: counter(t.partition(t.number), wire.Offset(end))}
 	t.ask(coord.GroupsTopic, bankGroup, req, new(wire.TxnOffsetCommitResponse), written)
 	if t.c.OneIn("teller", 8) {
 		t.c.After(t.c.Between("teller", 0, 10*time.Millisecond), func() { written(wire.CodeTxnAborted) })

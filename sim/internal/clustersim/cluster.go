@@ -50,6 +50,7 @@ func workloads() []workloadKind {
 		{"delay topics", 5, newDelayTopics},
 		{"cluster files", 8, newClusterFiles},
 		{"http", 6, newHTTPScripts},
+		{"rewinds", 4, newRewinds},
 	}
 }
 
@@ -67,7 +68,7 @@ func runs[W workload](c *cluster) bool {
 // Rare lists what must happen in a few thousand seeds, or the simulation has
 // stopped reaching it.
 var Rare = []string{
-	"offset committed", "stale commit refused", "Kafka consumer fenced", "classic member in a consumer group",
+	"offset committed", "group offset rewound", "stale commit refused", "Kafka consumer fenced", "classic member in a consumer group",
 	"blackout", "broker fenced", "clean stop", "crash inside a disk operation", "election from the ELR",
 	"follower truncated", "kill", "last-known election", "one-way partition", "pause", "power cut", "wipe",
 	"unclean election", "damage with a blackout", "damage in a compacted log", "damage in an internal log", "coordinator log compacted",

@@ -65,6 +65,12 @@ func (c *cluster) durableSettings() []string {
 	return nil
 }
 
+// anyFlushSettings returns settings, mostly the defaults, for a topic whose records must
+// survive a blackout in every flush mode.
+func (c *cluster) anyFlushSettings() []string {
+	return [][]string{nil, nil, nil, {"flush=interval"}, {"flush=sync"}}[c.Rand("plan flush").IntN(5)]
+}
+
 // keyedBatch encodes records whose keys are their values.
 func (c *cluster) keyedBatch(o wire.BuilderOptions, values ...[]byte) wire.Batch {
 	builder := wire.NewBuilder(o)

@@ -16,17 +16,41 @@ type delayTopics struct {
 	client         *client
 	valid, invalid ledger.Timetable
 	source, target wire.TopicID
-	calls          int // in flight
+	calls          int          // in flight
+	other          wire.TopicID // a second target, or 0
 }
 
 func newDelayTopics(c *cluster) workload { return &delayTopics{c: c, client: c.newClient()} }
 
 func (w *delayTopics) start() {
 	c := w.c
-	c.createTopic("alarms", delayPartitions, c.durableSettings(), func(target wire.TopicID) {
-		c.createTopic("later", delayPartitions, append(c.durableSettings(), "delay.target=alarms", "retention.bytes=1024"), func(source wire.TopicID) {
+	c.createTopic("alarms", delayPartitions, c.anyFlushSettings(), func(target wire.TopicID) {
+		c.createTopic("later", delayPartitions, append(c.anyFlushSettings(), "delay.target=alarms", "retention.bytes=1024"), func(source wire.TopicID) {
 			w.source, w.target = source, target
 			c.every("delay topics", 150*time.Millisecond, w.write)
+			if !runs[*backups](c) && c.OneIn("plan delay targets", 2) {
+				w.alternateTargets()
+			}
+		})
+	})
+}
+
+// alternateTargets keeps changing delay.target. A record may reach either, but only one.
+func (w *delayTopics) alternateTargets() {
+	c := w.c
+	w.calls++
+	c.createTopic("bells", delayPartitions, nil, func(other wire.TopicID) {
+		w.calls--
+		w.other = other
+		c.every("delay targets", 1500*time.Millisecond, func() {
+			name := []string{"alarms", "bells"}[c.Rand("delay targets").IntN(2)]
+			req := &wire.AlterTopicRequest{Request: c.newID(), Name: "later"}
+			req.Set = []wire.Setting{{Key: "delay.target", Value: name}}
+			w.calls++
+			w.client.insist(req, new(wire.AlterTopicResponse), func(err error) {
+				w.calls--
+				c.expect(err)
+			})
 		})
 	})
 }
@@ -69,12 +93,19 @@ func (w *delayTopics) unsettled() string {
 }
 
 func (w *delayTopics) check() {
+	if w.other != 0 {
+		w.client.awaitReleases(w.other, delayPartitions)
+		w.client.readDelivered(w.other, &w.valid)
+	}
 	w.checkTopic(w.c.image.Topic("alarms"), &w.valid)
 	w.checkTopic(w.c.image.Topic("later"+coord.InvalidDelaysSuffix), &w.invalid)
 }
 
 func (w *delayTopics) checkTopic(t *coord.Topic, table *ledger.Timetable) {
 	if t != nil {
+		if w.other != 0 {
+			w.client.awaitReleasesVia(w.other, t.ID, delayPartitions)
+		}
 		w.client.awaitReleasesVia(w.target, t.ID, delayPartitions)
 		w.client.readDelivered(t.ID, table)
 	}

@@ -81,7 +81,7 @@ func (w *groups) commit(cl *client, who wire.GroupMember, o *storedOffset, done 
 	n := wire.Offset(len(o.outcomes))
 	o.outcomes = append(o.outcomes, wire.CodeTimeout)
 	w.calls++
-	req := &wire.OffsetCommitRequest{GroupMember: who, Offsets: []wire.GroupOffset{{ID: o.id, Offset: n}},
+	req := &wire.OffsetCommitRequest{GroupMember: who, Offsets: counter(o.id, n),
 		Order: wire.CommitOrder{Sender: 1, Sequence: uint64(n)}}
 	cl.callLeader(w.c.shardOf(coord.GroupsTopic, o.group), req, new(wire.OffsetCommitResponse), func(err error) {
 		w.calls--
@@ -119,7 +119,7 @@ func (w *groups) fetch(o *storedOffset) {
 		if w.c.expect(err); err != nil {
 			return
 		}
-		switch n := resp.Offsets[0].Offset; {
+		switch n := w.c.counterIn(resp.Offsets[0]); {
 		case n < acked:
 			w.c.Violate("group %s has offset %d in partition %d, but %d was acknowledged", o.group, n, o.id.Partition, acked)
 		case n >= 0 && o.outcomes[n].Definite():

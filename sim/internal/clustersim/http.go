@@ -235,7 +235,7 @@ func (w *httpScripts) seek() {
 	w.seeking, w.seeks = true, append(w.seeks, wire.CodeTimeout)
 	req := &wire.OffsetCommitRequest{
 		GroupMember: wire.GroupMember{Group: scriptedGroup}, Order: wire.CommitOrder{Sender: uint64(n) + 1, Sequence: 1},
-		Offsets: []wire.GroupOffset{{ID: w.id, Offset: n, Epoch: wire.NoEpoch}},
+		Offsets: counter(w.id, n),
 	}
 	r.relayToLeader(w.c.shardOf(coord.GroupsTopic, scriptedGroup), req, new(wire.OffsetCommitResponse), func(code wire.Code) {
 		if w.seeking = false; !r.doubt {
@@ -295,7 +295,7 @@ func (w *httpScripts) checkOffset(done func()) {
 	w.router.askShard(coord.GroupsTopic, scriptedGroup, &wire.OffsetFetchRequest{Group: scriptedGroup, Partitions: []wire.PartitionID{w.id}}, resp, func(err error) {
 		if done(); err != nil {
 			w.c.expect(err)
-		} else if n := resp.Offsets[0].Offset; n != w.sought && (n < 0 || w.seeks[n] != wire.CodeTimeout) {
+		} else if n := w.c.counterIn(resp.Offsets[0]); n != w.sought && (n < 0 || w.seeks[n] != wire.CodeTimeout) {
 			w.c.Violate("the group %s is at offset %d, but its last seek was to %d", scriptedGroup, n, w.sought)
 		}
 	})

@@ -1,0 +1,151 @@
+package delay
+
+import (
+	"errors"
+	"iter"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// claimTable holds a Claim for each partition of a delay topic, from feature level 4.
+const claimTable = "delay.claims"
+
+var errUnclaimed = errors.New("it waits for the controller, or for the coordinator of its previous target")
+
+// A Claim names the one route that may take the records of a partition. Each target has its
+// own shard, so when delay.target changes, the position passes through the metadata:
+//
+//	open -the route ends-> closing -its shard adds its position-> free -the next shard has stored that-> open
+//
+// Each step is conditional on the version of the one before.
+type Claim struct {
+	Route
+	phase    claimPhase
+	position position // while free
+	version  int64    // coord.Absent before the first claim
+}
+
+type claimPhase uint8
+
+const (
+	claimFree claimPhase = iota
+	claimOpen
+	claimClosing
+)
+
+// ClaimOf returns the claim on a partition.
+func ClaimOf(image *coord.Image, source wire.PartitionID) Claim {
+	if item, ok := image.Get(claimTable, source.String()); ok {
+		return decodeClaim(item)
+	}
+	return Claim{Route: Route{Source: source}, position: position{0, wire.NoEpoch}, version: coord.Absent}
+}
+
+// Claims yields all stored claims.
+func Claims(image *coord.Image) iter.Seq[Claim] {
+	return func(yield func(Claim) bool) {
+		for item := range image.Items(claimTable, "") {
+			if !yield(decodeClaim(item)) {
+				return
+			}
+		}
+	}
+}
+
+func decodeClaim(item coord.Item) Claim {
+	r := wire.NewReader(item.Value)
+	return Claim{
+		Route:    Route{readPartition(r), wire.TopicID(r.U64())},
+		phase:    claimPhase(r.U8()),
+		position: position{wire.Offset(r.I64()), wire.Epoch(r.I32())},
+		version:  item.Version,
+	}
+}
+
+func (c Claim) op() coord.Op {
+	b := wire.Append8(wire.Append64(appendPartition(nil, c.Source), c.Target), c.phase)
+	b = wire.Append32(wire.Append64(b, c.position.offset), c.position.epoch)
+	return coord.Op{Table: claimTable, Key: c.Source.String(), Value: b, Expect: c.version}
+}
+
+// mayTake reports whether r holds the claim on its source, or needs none.
+func (r Route) mayTake(image *coord.Image) bool {
+	c := ClaimOf(image, r.Source)
+	return image.Level() < coord.Level4 || c.Route == r && c.phase == claimOpen ||
+		mem.Mutant("delay topic taken without a claim")
+}
+
+// maxClaimSteps bounds the claims that one metadata write changes.
+const maxClaimSteps = 1024
+
+// advanceClaims takes the next step for each claim that this shard holds or wants.
+func (s *intakes) advanceClaims(routes []Route) {
+	topics := s.m.c.config.Topics
+	image := topics.Image()
+	if s.claiming || image.Level() < coord.Level4 {
+		return
+	}
+	var ops []coord.Op
+	for _, r := range routes {
+		if c := ClaimOf(image, r.Source); c.phase == claimFree && topics.Current(r) {
+			ops = append(ops, s.open(c, r))
+		}
+	}
+	for _, source := range topics.Claimed(s.m.shard.Partition()) {
+		if op, due := s.giveUp(ClaimOf(image, source), image); due {
+			ops = append(ops, op)
+		}
+	}
+	if len(ops) == 0 {
+		return
+	}
+	s.claiming = true
+	s.m.shard.Confirm(func(err error) { // a deposed coordinator has old positions
+		if err != nil {
+			return
+		}
+		topics.Put(ops[:min(len(ops), maxClaimSteps)], func(err error) {
+			s.m.shard.Post(func() {
+				s.claiming = false
+				if err == nil {
+					s.timer.Reset(minRetryPause)
+				} else {
+					s.timer.Reset(intakeWait)
+				}
+			})
+		})
+	})
+}
+
+// open stores the position of a free claim, and returns the step that gives it to r.
+func (s *intakes) open(c Claim, r Route) coord.Op {
+	if in := s.all[r]; c.version != coord.Absent && in.stored != c.position {
+		in.fetch = nil
+		s.logPosition(in, c.position)
+		s.m.write()
+	}
+	c.Route, c.phase = r, claimOpen
+	return c.op()
+}
+
+// giveUp returns the next step for a claim of this shard whose route has ended.
+func (s *intakes) giveUp(c Claim, image *coord.Image) (op coord.Op, due bool) {
+	switch {
+	case c.version == coord.Absent || s.m.c.Shard(c.TargetPartition()) != s.m.shard.Partition():
+		return op, false
+	case image.Partition(c.Source) == nil:
+		return coord.Op{Table: claimTable, Key: c.Source.String(), Delete: true, Expect: c.version}, true
+	case c.phase == claimOpen && !s.m.c.config.Topics.Current(c.Route):
+		c.phase = claimClosing
+	case c.phase == claimClosing:
+		c.phase = claimFree
+		if in := s.all[c.Route]; in != nil {
+			c.position = in.stored
+		}
+	default:
+		return op, false
+	}
+	return c.op(), true
+}

@@ -1,0 +1,174 @@
+package group
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// After an election that lost records, new records get their offsets, and a group that
+// had read the lost ones would skip those. So each offset carries its partition's leader
+// epoch. One from before the latest loss is suspect until the leader has said how much
+// of the log it has kept.
+
+const (
+	lossCheckInterval = 500 * time.Millisecond
+	maxLossQueries    = 4096 // in one request
+)
+
+var errSuspect = wire.Errorf(wire.CodeCoordinatorLoading, "the group's offsets are being checked after a possible loss")
+
+// A Rewind reports an offset that has returned to the first lost record.
+type Rewind struct {
+	Group    string
+	ID       wire.PartitionID
+	From, To wire.Offset
+}
+
+// lossCheck is a machine's progress in checking suspect offsets.
+type lossCheck struct {
+	clean  *coord.Image         // no offset is suspect in it; nil: unknown
+	asking map[wire.NodeID]bool // leaders with a request in flight
+}
+
+type suspectOffset struct {
+	group *group
+	id    wire.PartitionID
+	asOf  wire.Epoch
+	query wire.OffsetQuery
+}
+
+// partitionState returns nil for an unknown partition, and below the level at which
+// offsets carry epochs.
+func (s *machine) partitionState(id wire.PartitionID) *coord.Partition {
+	if image := s.config.Image(); image.Level() >= coord.Level4 {
+		return image.Partition(id)
+	}
+	return nil
+}
+
+// newOffset returns the stored form of an offset that is committed now.
+func (s *machine) newOffset(o wire.GroupOffset, order wire.CommitOrder) offset {
+	asOf := wire.NoEpoch
+	if p := s.partitionState(o.ID); p != nil {
+		asOf = max(p.LeaderEpoch, o.Epoch) // the consumer may be ahead of this broker's metadata
+	}
+	return offset{next: o.Offset, epoch: o.Epoch, asOf: asOf, time: s.Now().Wall, metadata: o.Metadata, order: order}
+}
+
+// suspectIn reports whether o awaits a check by p's leader. p may be nil.
+func (o offset) suspectIn(p *coord.Partition) bool {
+	return p != nil && p.Leader != wire.NoNode && o.asOf != wire.NoEpoch && o.asOf < p.LossEpoch &&
+		!mem.Mutant("group offset stays beyond a loss")
+}
+
+func (g *group) suspect(id wire.PartitionID) bool {
+	o, ok := g.offsets[id]
+	return ok && o.suspectIn(g.shard.partitionState(id))
+}
+
+// checkLosses asks the leaders about suspect offsets, now and periodically.
+func (s *machine) checkLosses() {
+	s.NewTimer(s.checkLosses).Reset(lossCheckInterval)
+	image := s.config.Image()
+	if image == s.losses.clean || image.Level() < coord.Level4 {
+		return
+	}
+	byLeader := map[wire.NodeID][]suspectOffset{}
+	for _, g := range sortedValues(s.groups) {
+		g.collectSuspects(image, byLeader)
+	}
+	if len(byLeader) == 0 {
+		s.losses.clean = image
+	}
+	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
+		if all := byLeader[leader]; !s.losses.asking[leader] {
+			s.askIntactEnds(leader, all[:min(len(all), maxLossQueries)])
+		}
+	}
+}
+
+// collectSuspects also gives an epoch to the offsets from before feature level 4.
+func (g *group) collectSuspects(image *coord.Image, byLeader map[wire.NodeID][]suspectOffset) {
+	due := map[wire.PartitionID]*coord.Partition{}
+	for id, o := range g.offsets {
+		if p := image.Partition(id); p != nil && (o.asOf == wire.NoEpoch || o.suspectIn(p)) {
+			due[id] = p
+		}
+	}
+	if len(due) == 0 {
+		g.suspectFor = 0
+		return
+	}
+	g.suspectFor += lossCheckInterval
+	for _, id := range sortedIDs(due) {
+		o, p := g.offsets[id], due[id]
+		if o.asOf == wire.NoEpoch {
+			o.asOf = p.LeaderEpoch
+			g.shard.Append(g.store(id, o))
+			continue
+		}
+		query := wire.OffsetQuery{
+			Topic: id.Topic, Partition: id.Partition, Epoch: p.LeaderEpoch, Kind: wire.IntactEnd, Time: int64(o.asOf),
+		}
+		byLeader[p.Leader] = append(byLeader[p.Leader], suspectOffset{g, id, o.asOf, query})
+	}
+}
+
+// askIntactEnds leaves the offsets that get no response to the next check.
+func (s *machine) askIntactEnds(leader wire.NodeID, suspects []suspectOffset) {
+	req, resp := new(wire.ListOffsetsRequest), new(wire.ListOffsetsResponse)
+	for _, x := range suspects {
+		req.Queries = append(req.Queries, x.query)
+	}
+	s.losses.asking[leader] = true
+	s.config.Cluster.Call(leader, req, resp, func(err error) {
+		s.Post(func() {
+			delete(s.losses.asking, leader)
+			if err != nil || len(resp.Results) != len(suspects) {
+				return
+			}
+			for i, r := range resp.Results {
+				if r.Code == wire.CodeOK {
+					suspects[i].resolve(r.Offset)
+				}
+			}
+		})
+	})
+}
+
+// resolve moves the offset back to intactEnd if it lies beyond.
+func (x suspectOffset) resolve(intactEnd wire.Offset) {
+	g := x.group
+	o, ok := g.offsets[x.id]
+	if !ok || o.asOf != x.asOf {
+		return
+	}
+	rewind := Rewind{Group: g.name, ID: x.id, From: o.next, To: intactEnd}
+	lost := o.next > intactEnd
+	// Members must load the offset again, and must not commit what they read before. A Kafka
+	// client that commits no epochs may also be beyond the loss without knowing it.
+	if lost || o.epoch == wire.NoEpoch && !g.isNative() {
+		for _, m := range g.sortedMembers() {
+			if g.members[m.id] == m {
+				g.remove(m, "may have read records that were lost")
+			}
+		}
+	}
+	o.asOf = x.query.Epoch
+	if lost {
+		o.next, o.epoch = intactEnd, wire.NoEpoch
+	}
+	g.shard.Append(g.store(x.id, o))
+	if lost {
+		g.shard.Commit(func(err error) {
+			if err == nil {
+				g.shard.config.OnRewind(rewind)
+			}
+		})
+	}
+}
