@@ -25,7 +25,8 @@ type Rules struct {
 	Offset wire.Offset
 	// Txn is the number of the transaction that, according to its coordinator,
 	// includes this partition. Only such a write may open a transaction, and only
-	// until the marker with that number is in the log.
+	// until the marker with that number is in the log. A marker with Txn only
+	// records the number before it, and never ends a transaction.
 	Txn int64
 }
 

@@ -1,11 +1,13 @@
 package kafka_test
 
 import (
+	"io"
 	"testing"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -75,6 +77,81 @@ func (c *txnClient) end(commit bool) {
 	c.expect(c.tryEnd(commit), protocol.OK)
 }
 
+// markLog returns a function that cuts the power of the only broker, whose disk then
+// lacks what "t" has got in between, although that was flushed.
+func (c *txnClient) markLog(cluster *testcluster.Cluster) (lose func()) {
+	const name = "data/topics/t/partition-0000/00000000000000000000.log"
+	time.Sleep(10 * time.Second) // for the recovery point
+	file, err := cluster.Disk(1).Open(name, storage.Read)
+	c.expect(err, nil)
+	defer file.Close()
+	kept, err := io.ReadAll(io.NewSectionReader(file, 0, 1<<20))
+	c.expect(err, nil)
+	return func() {
+		cluster.CutPower(1)
+		c.expect(storage.ReplaceFile(cluster.Disk(1), name, kept), nil)
+		cluster.Restart(1)
+		time.Sleep(time.Second)
+		c.client = dial(c.T, cluster, 1)
+	}
+}
+
+// expectAborted requires that every transaction ends, and gives the first offsets of the aborted ones.
+func (c *txnClient) expectAborted(firsts ...int64) {
+	c.Helper()
+	time.Sleep(time.Second)
+	r := c.fetchCommitted()
+	c.expect(r.LastStable, r.HighWatermark)
+	var want []protocol.AbortedTxn
+	for _, first := range firsts {
+		want = append(want, protocol.AbortedTxn{ProducerID: c.id, FirstOffset: first})
+	}
+	c.expect(r.Aborted, want)
+}
+
+func TestTwoLossesCommitNoAbortedRecord(t *testing.T) {
+	onCluster(t, 1, func(cluster *testcluster.Cluster, plain *client) {
+		plain.create()
+		c := newTxnClient(plain)
+		c.begin()
+		c.write(0)
+		c.end(true)
+		lose := c.markLog(cluster)
+		c.begin()
+		c.write(2)
+		c.end(true)
+		c.begin()
+		lose() // the whole of the second transaction
+
+		c.sequence--
+		c.write(3) // after a marker in its place
+		lose = c.markLog(cluster)
+		c.end(false)
+		c.begin()
+		lose() // the marker of the third
+		c.end(true)
+		c.expectAborted(3)
+	})
+}
+
+// The coordinator's history does not reach back to the partition's last marker.
+func TestPowerCutKeepsTransactionInRarelyUsedPartition(t *testing.T) {
+	onCluster(t, 1, func(cluster *testcluster.Cluster, plain *client) {
+		plain.create()
+		c := newTxnClient(plain)
+		for range 70 {
+			req := &protocol.AddOffsetsToTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Group: "g"}
+			c.expect(call[protocol.TxnResponse](c.client, protocol.AddOffsetsToTxn, req).Code, protocol.OK)
+			c.end(true)
+		}
+		c.begin()
+		c.write(1)
+		c.markLog(cluster)()
+		c.end(true)
+		c.expectAborted()
+	})
+}
+
 func TestLostMarkerMergesNoTransactions(t *testing.T) {
 	f := func(commit, nextWrites bool, aborted int64) {
 		onCluster(t, 1, func(cluster *testcluster.Cluster, plain *client) {
@@ -85,25 +162,17 @@ func TestLostMarkerMergesNoTransactions(t *testing.T) {
 			c.end(true)
 			c.begin()
 			c.write(2)
-			time.Sleep(30 * time.Second) // the record is flushed, and its marker will not be
+			lose := c.markLog(cluster)
 			c.end(commit)
 			c.begin()
-			cluster.CutPower(1)
-			cluster.Restart(1)
-			time.Sleep(time.Second)
-			c.client = dial(c.T, cluster, 1)
+			lose()
 			c.expect(c.fetch(0).HighWatermark, 3)
 
 			if nextWrites {
 				c.write(4)
 			}
 			c.end(!commit)
-			time.Sleep(time.Second)
-			req := fetchFrom(0)
-			req.ReadCommitted = true
-			r := call[protocol.FetchResponse](c.client, protocol.Fetch, req).Topics[0].Partitions[0]
-			c.expect(r.LastStable, r.HighWatermark)
-			c.expect(r.Aborted, []protocol.AbortedTxn{{ProducerID: c.id, FirstOffset: aborted}})
+			c.expectAborted(aborted)
 		})
 	}
 	f(false, true, 2)

@@ -66,37 +66,3 @@ func TestUnknownProducerSkipsSequences(t *testing.T) {
 		return c.tryWrite()
 	})
 }
-
-// One loss erases a committed transaction, and a second the marker of an aborted one.
-func TestTwoLossesSwapOutcomes(t *testing.T) {
-	weakOnlyInVersion1(t, func(cluster *testcluster.Cluster, c *txnClient) bool {
-		cutPower := func(end int) {
-			time.Sleep(200 * time.Millisecond) // the coordinator records the completion
-			cluster.CutPower(1)
-			cluster.Restart(1)
-			time.Sleep(time.Second)
-			c.client = dial(c.T, cluster, 1)
-			c.expect(c.fetch(0).HighWatermark, end)
-		}
-		c.begin()
-		c.write(0)
-		c.end(true)
-		time.Sleep(30 * time.Second)
-		flushed := c.sequence
-		c.begin()
-		c.write(2)
-		c.end(true)
-		cutPower(2)
-
-		c.sequence = flushed
-		c.begin()
-		c.write(2)
-		time.Sleep(30 * time.Second)
-		c.end(false)
-		cutPower(3)
-		time.Sleep(10 * time.Second)
-		r := c.fetchCommitted()
-		c.expect(r.LastStable, 4)
-		return len(r.Aborted) == 0
-	})
-}

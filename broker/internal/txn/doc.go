@@ -9,6 +9,9 @@
 //  3. The coordinator sends each partition a numbered marker until all have it.
 //  4. The transaction is complete. Only then may the next one begin.
 //
+// Replicas flush transactional batches and markers before they acknowledge them, so
+// no power cut undoes a step.
+//
 // A partition opens a transaction only for a number above that of the producer's
 // last marker, so a write that is verified but late cannot be left without one.
 // V2 producers also get a new epoch at every end, which keeps their delayed

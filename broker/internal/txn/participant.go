@@ -149,6 +149,9 @@ func (a *Participant) verifyFirst(key stream, first pendingWrite) {
 	verified := func(number int64, err error) {
 		w, ok := a.advance(key, 0)
 		for ; ok && w.producer == p; w, ok = a.advance(key, 1) {
+			if err == nil && p.Protocol == V1 && number > 1 {
+				w.writes = slices.Concat([]repl.Write{a.numberWrite(p, key.partition, number-1)}, w.writes)
+			}
 			w.finish(number, err)
 		}
 		if ok {
@@ -162,6 +165,15 @@ func (a *Participant) verifyFirst(key stream, first pendingWrite) {
 		}
 		a.Verify(p, key.partition, verified)
 	})
+}
+
+// numberWrite returns a marker that ends nothing. V1 transactions share an epoch, so only
+// the number of the marker before them tells them apart. The partition appends this one
+// if it lacks that of the previous transaction: it took no part, or has lost it.
+func (a *Participant) numberWrite(p Producer, id wire.PartitionID, previous int64) repl.Write {
+	w := a.markerWrite(wire.Marker{Producer: p.ID, Epoch: p.Epoch, Number: previous}, id)
+	w.Done = func(storage.Appended, error) {} // it shares one append with the writes that follow
+	return w
 }
 
 // advance drops n requests of a stream and returns the next.

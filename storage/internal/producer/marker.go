@@ -43,6 +43,8 @@ func (x *producer) checkMarker(b wire.Batch, r Rules) (repeated bool, err error)
 		return false, errBadMarker
 	case m.Number == 0:
 		return !x.txn.open || x.txn.first != r.Offset, nil
+	case r.Txn > 0:
+		return x.txn.open || m.Number <= x.txn.number || m.Epoch < x.epoch, nil
 	case mem.Mutant("stale marker accepted"):
 	case m.CoordinatorEpoch < x.txn.coordinator:
 		return false, wire.CodeFencedCoordinator
