@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/config"
 	"github.com/teralog/teralog/broker/internal/liveness"
+	"github.com/teralog/teralog/broker/internal/txn"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -52,6 +53,7 @@ type Config struct {
 	IdleTimeout      time.Duration // a connection with nothing in flight for this long is closed
 	DrainTimeout     time.Duration // how long a stop waits for requests in flight
 	GroupRetention   time.Duration // how long a consumer group without members or commits is kept; 0: 30 days
+	TxnMaxTimeout    time.Duration // the longest time-out that a transactional producer may ask for; 0: 1 hour
 	Reserve          int64         // bytes kept allocated in each data directory for work that must go on when it is full
 	Flushers         int           // fdatasync calls at once in each data directory
 	HealAfter        time.Duration // after which the controller replaces a broker that is gone; 0: never
@@ -122,6 +124,7 @@ func DefaultConfig() Config {
 		Memory:          512 << 20,
 		ConnMemory:      64 << 20,
 		IdleTimeout:     10 * time.Minute,
+		TxnMaxTimeout:   time.Hour,
 		GroupRetention:  30 * 24 * time.Hour,
 		DrainTimeout:    30 * time.Second,
 		Reserve:         64 << 20,
@@ -176,6 +179,8 @@ func (c *Config) Check() error {
 		return fmt.Errorf("http-pprof: http is %q; profiles are served on a loopback address only, such as 127.0.0.1:7480", c.HTTP)
 	case c.TLSListen == "" && slices.ContainsFunc(c.Tenants, func(t Tenant) bool { return t.TLS }):
 		return fmt.Errorf("tenant TLS requires tls-listen")
+	case c.TxnMaxTimeout > txn.IDRetention:
+		return fmt.Errorf("txn-max-timeout %v is above the limit of %v", c.TxnMaxTimeout, txn.IDRetention)
 	case c.FailureTimeout > liveness.MaxTimeout:
 		return fmt.Errorf("failure-timeout %v is above the limit of %v", c.FailureTimeout, liveness.MaxTimeout)
 	case c.ConnMemory > c.Memory:

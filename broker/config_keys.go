@@ -85,6 +85,8 @@ var Keys = []Key{
 	duration("idle-timeout", "close connections that are idle for this long", time.Second, func(c *Config) *time.Duration { return &c.IdleTimeout }),
 	duration("drain-timeout", "how long a shutdown waits for requests in flight", 0, func(c *Config) *time.Duration { return &c.DrainTimeout }),
 	duration("group-retention", "how long a consumer group without members or commits keeps its offsets", time.Second, func(c *Config) *time.Duration { return &c.GroupRetention }),
+	duration("txn-max-timeout", "the longest time-out that a transactional producer may ask for", time.Minute,
+		func(c *Config) *time.Duration { return &c.TxnMaxTimeout }),
 	size("reserve", "space set aside in each data directory so that deletes, trims and restarts work on a full disk", 0, 1<<40, func(c *Config) *int64 { return &c.Reserve }),
 	count("flushers", "concurrent fdatasync calls per data directory", 1, 64, func(c *Config) *int { return &c.Flushers }),
 	duration("flush-slow", "report flushes that take longer than this", time.Millisecond, func(c *Config) *time.Duration { return &c.FlushSlow }),

@@ -131,7 +131,7 @@ func (c *Config) traceHeaders() (http.Header, error) {
 func (b *Broker) coordinatorService() (service, error) {
 	c := coordinators.Config{
 		Node: b.node, Data: b.data, Tier: b.tier, Work: b.work, Events: &b.events, Log: b.log,
-		NewID: b.env.NewID, GroupRetention: b.config.GroupRetention,
+		NewID: b.env.NewID, GroupRetention: b.config.GroupRetention, TxnMaxTimeout: b.config.TxnMaxTimeout,
 	}
 	if b.faults != nil {
 		c.DelayTime = b.faults.DelayTime

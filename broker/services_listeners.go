@@ -108,6 +108,7 @@ func (b *Broker) newKafkaServer() *kafka.Server {
 		Logins: b.logins, Security: b.security, Admin: b.topics, Operator: b.admin, Local: b.local,
 		Times: b.server.Times(), CountRequest: b.native.CountRequest, Faults: b.faults, Simulator: b.env.simulator,
 		AutoCreate: c.KafkaAutoCreate, DefaultPartitions: int32(max(c.KafkaPartitions, 1)), GroupRetention: cmp.Or(c.GroupRetention, group.DefaultRetention),
+		TxnMaxTimeout:    c.TxnMaxTimeout,
 		MaxInFlightBytes: c.ConnMemory, IdleTimeout: c.IdleTimeout,
 	})
 }

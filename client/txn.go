@@ -33,7 +33,7 @@ var (
 type TxnOptions struct {
 	// Timeout is how long after its first write the coordinator aborts a
 	// transaction. It is also how long a crashed producer can hold
-	// read_committed consumers back. 0 is 1 minute; the limit is 15 minutes.
+	// read_committed consumers back. 0 is 1 minute; the limit is the brokers' txn-max-timeout.
 	Timeout time.Duration
 
 	// Producer configures batching. It must be idempotent, with AcksAll.

@@ -12,7 +12,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/node"
 	"github.com/teralog/teralog/broker/internal/shard"
 	"github.com/teralog/teralog/broker/internal/tier"
-	"github.com/teralog/teralog/broker/internal/txn"
 	"github.com/teralog/teralog/broker/internal/work"
 	"github.com/teralog/teralog/wire"
 )
@@ -28,6 +27,7 @@ type Config struct {
 	NewID  func() wire.UUID
 
 	GroupRetention time.Duration // 0: group.DefaultRetention
+	TxnMaxTimeout  time.Duration // 0: txn.DefaultMaxTimeout
 
 	DelayTime func(wall int64) int64 // see delay.Config.Clock
 }
@@ -90,7 +90,7 @@ func (s *Set) Close() {
 func (s *Set) Health(r *health.Report) {
 	s.Groups.Health(r)
 	s.Txns.Health(r)
-	txn.PartitionHealth(r, s.Txns.openPartitions)
+	s.Txns.PartitionHealth(r, s.Txns.openPartitions)
 	s.Delays.coordinator.Health(r)
 	s.Delays.topics.health(r)
 }

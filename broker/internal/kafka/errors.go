@@ -122,6 +122,7 @@ var txnErrors = errorMap{retriable: protocol.CoordinatorNotAvailable, codes: map
 	wire.CodeNotCoordinator:     protocol.NotCoordinator,
 	wire.CodeCoordinatorLoading: protocol.CoordinatorLoadInProgress,
 	wire.CodeConcurrentTxn:      protocol.ConcurrentTransactions,
+	wire.CodeTxnLimit:           protocol.PolicyViolation,
 	wire.CodeInvalidName:        protocol.InvalidRequest,
 	wire.CodeTooLarge:           protocol.InvalidRequest,
 }}

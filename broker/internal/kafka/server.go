@@ -57,9 +57,10 @@ type Config struct {
 	NewID        func() wire.UUID
 	NewProducer  func(done func(wire.ProducerID, error))
 
-	AutoCreate        bool  // Metadata requests may create topics
-	DefaultPartitions int32 // of topics created without a count
-	MaxInFlightBytes  int64 // of one connection's unanswered produce requests
+	AutoCreate        bool          // Metadata requests may create topics
+	DefaultPartitions int32         // of topics created without a count
+	MaxInFlightBytes  int64         // of one connection's unanswered produce requests
+	TxnMaxTimeout     time.Duration // 0: txn.DefaultMaxTimeout
 	GroupRetention    time.Duration
 	IdleTimeout       time.Duration
 }

@@ -116,7 +116,7 @@ func staticConfigs(c *conn) (entries []protocol.ConfigEntry) {
 		"process.roles":                            "broker,controller",
 		"remote.log.storage.system.enable":         c.Admin.HasStore,
 		"socket.request.max.bytes":                 int32(maxFrameBytes),
-		"transaction.max.timeout.ms":               int32(txn.MaxTimeout.Milliseconds()),
+		"transaction.max.timeout.ms":               int32(cmp.Or(c.TxnMaxTimeout, txn.DefaultMaxTimeout).Milliseconds()),
 		"transaction.state.log.min.isr":            minISR,
 		"transaction.state.log.replication.factor": replicas,
 		"transactional.id.expiration.ms":           int32(txn.IDRetention.Milliseconds()),

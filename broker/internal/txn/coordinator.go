@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,11 +14,13 @@ import (
 
 // Limits, all inclusive.
 const (
-	MaxTimeout     = 15 * time.Minute
 	MaxPartitions  = 4096               // per transaction
 	MaxIDsPerShard = 1 << 16            // transactional ids
 	IDRetention    = 7 * 24 * time.Hour // an idle id is forgotten after this
 )
+
+// DefaultMaxTimeout admits the default time-out of Flink.
+const DefaultMaxTimeout = time.Hour
 
 // A Protocol is a version of the transaction protocol, numbered as in Kafka.
 type Protocol uint8
@@ -66,6 +69,8 @@ func ShardOf(id wire.ProducerID) int32 { return int32((id - wire.FirstTxnProduce
 type Config struct {
 	Shards shard.Config
 	Net    peer.Caller
+	// MaxTimeout is the longest time-out that a producer may ask for; 0: DefaultMaxTimeout.
+	MaxTimeout time.Duration
 	// Leader looks a partition up in the local metadata.
 	Leader func(wire.PartitionID) (node wire.NodeID, exists bool)
 	// LossEpoch is that of Participant.
@@ -89,6 +94,8 @@ type Coordinator struct {
 
 	ids, commits, aborts, timeouts atomic.Int64
 
+	idsByShard sync.Map // as of each loaded shard's last expiry
+
 	mu     sync.Mutex
 	active map[*entry]activity
 }
@@ -101,6 +108,7 @@ type activity struct {
 
 // NewCoordinator returns a coordinator that loads nothing before Refresh.
 func NewCoordinator(config Config) *Coordinator {
+	config.MaxTimeout = cmp.Or(config.MaxTimeout, DefaultMaxTimeout)
 	c := &Coordinator{config: config, active: map[*entry]activity{}}
 	c.shards = shard.New(config.Shards, func(s *shard.Shard) *machine { return newMachine(c, s) })
 	return c
@@ -123,8 +131,9 @@ func (c *Coordinator) do(txnID string, f func(*machine), fail func(error)) {
 // Init claims p.TxnID, once the previous holder's transaction has ended
 // everywhere. p.ID is wire.NoProducer, or else the caller's last identity.
 func (c *Coordinator) Init(p Producer, timeout time.Duration, done func(Producer, error)) {
-	if timeout <= 0 || timeout > MaxTimeout {
-		done(p, wire.Errorf(wire.CodeInvalidTxnTimeout, "transaction timeout %v: want 1ms to %v", timeout, MaxTimeout))
+	if timeout <= 0 || timeout > c.config.MaxTimeout {
+		const format = "transaction timeout %v: want 1ms to %v (the broker setting txn-max-timeout)"
+		done(p, wire.Errorf(wire.CodeInvalidTxnTimeout, format, timeout, c.config.MaxTimeout))
 		return
 	}
 	c.do(p.TxnID, func(m *machine) { m.init(p, timeout, done) }, func(err error) { done(p, err) })

@@ -285,7 +285,7 @@ func TestLimitsChangeNothing(t *testing.T) {
 	for _, id := range []string{"", "\x00", "\xff", strings.Repeat("x", wire.MaxTxnID+1)} {
 		r.init(Producer{TxnID: id}, wire.CodeInvalidName)
 	}
-	for _, timeout := range []time.Duration{0, MaxTimeout + 1} {
+	for _, timeout := range []time.Duration{0, DefaultMaxTimeout + 1} {
 		ask(r, wire.CodeInvalidTxnTimeout, func(done func(Producer, error)) { r.c.Init(p, timeout, done) })
 	}
 	var many []wire.PartitionID

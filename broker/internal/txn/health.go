@@ -18,6 +18,12 @@ const (
 // outlived their time-out.
 func (c *Coordinator) Health(r *health.Report) {
 	c.shards.Health(r)
+	for shard, ids := range c.idsByShard.Range {
+		if ids.(int) >= crowdedAbove {
+			const format = "transaction shard %d has %d of at most %d ids, all too recent to forget"
+			r.Warning("transactional_ids_near_limit", fmt.Sprintf(format, shard, ids, MaxIDsPerShard), "teralog txn ls")
+		}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for e, a := range c.active {
@@ -30,7 +36,7 @@ func (c *Coordinator) Health(r *health.Report) {
 
 // PartitionHealth reports the old open transactions of partitions led here. They
 // show also if their coordinator is down or has forgotten them.
-func PartitionHealth(r *health.Report, led iter.Seq[*repl.Partition]) {
+func (c *Coordinator) PartitionHealth(r *health.Report, led iter.Seq[*repl.Partition]) {
 	const command = "teralog txn ls --hanging"
 	for p := range led {
 		for _, t := range p.View().Log.OpenTxns() {
@@ -38,8 +44,8 @@ func PartitionHealth(r *health.Report, led iter.Seq[*repl.Partition]) {
 				return fmt.Sprintf("a transaction has held read_committed consumers of %s/%d at offset %d for over %v", p.Topic(), p.ID().Partition, t.First, age)
 			}
 			switch age := time.Duration(r.Now.Wall-t.Since) * time.Millisecond; {
-			case age > MaxTimeout+endPatience:
-				r.Problem("transaction_stuck", cause(MaxTimeout), command)
+			case age > c.config.MaxTimeout+endPatience:
+				r.Problem("transaction_stuck", cause(c.config.MaxTimeout), command)
 			case age > longOpen:
 				r.Warning("transaction_long", cause(longOpen), command)
 			}

@@ -10,10 +10,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-const (
-	expiryInterval = time.Hour
-	listPageBytes  = 1 << 20
-)
+const listPageBytes = 1 << 20
 
 // A machine holds the transactional ids of one shard.
 type machine struct {
@@ -84,7 +81,7 @@ func (m *machine) Start() {
 		}
 	}
 	m.expiry = m.shard.NewTimer(m.expireIDs)
-	m.expiry.Reset(expiryInterval)
+	m.scheduleExpiry()
 }
 
 func (m *machine) Close(err error) {
@@ -92,6 +89,7 @@ func (m *machine) Close(err error) {
 		return
 	}
 	m.hold.close(err)
+	m.c.idsByShard.Delete(m.shard.Partition())
 	m.c.ids.Add(-int64(len(m.byName)))
 	for _, name := range m.names() {
 		e := m.byName[name]
@@ -177,21 +175,6 @@ func (m *machine) timeOut(e *entry) {
 			m.c.config.TimedOut(e.name, e.timeout)
 		}
 	})
-}
-
-func (m *machine) expireIDs() {
-	for _, name := range m.names() {
-		if e := m.byName[name]; !e.phase.Active() && m.shard.Now().Age(e.updated) > IDRetention.Milliseconds() {
-			m.shard.Append(shard.Record{Key: []byte(name)})
-			if e.timer != nil {
-				e.timer.Stop()
-			}
-			m.unindex(e)
-			delete(m.byName, name)
-			m.c.ids.Add(-1)
-		}
-	}
-	m.expiry.Reset(expiryInterval)
 }
 
 func (m *machine) list(q wire.ListTxnsRequest) *wire.ListTxnsResponse {

@@ -79,6 +79,9 @@ func (m *machine) init(p Producer, timeout time.Duration, done func(Producer, er
 		e = &entry{name: p.TxnID, state: state{current: identity{id: m.spare()}}}
 		m.byName[e.name] = e
 		m.c.ids.Add(1)
+		if len(m.byName) == evictAbove {
+			m.scheduleExpiry()
+		}
 		m.assign(e, p, timeout, done)
 	case e.ending():
 		m.park(e, func() { m.init(p, timeout, done) }, fail)
