@@ -272,7 +272,7 @@ func (w *backups) checkOffsets(site *cluster, b takenBackup) {
 		resp := new(wire.OffsetFetchResponse)
 		site.await("a restored group has no coordinator", func(done func()) {
 			client.askShard(coord.GroupsTopic, group, &wire.OffsetFetchRequest{Group: group, Partitions: []wire.PartitionID{id}}, resp, func(err error) {
-				if done(); err != nil || site.counterIn(resp.Offsets[0]) < acked {
+				if done(); err != nil || counterIn(site, resp.Offsets[0]) < acked {
 					site.Violate("group %s had committed %d before the backup, but is restored with %+v, %v", group, acked, resp.Offsets, err)
 					return
 				}

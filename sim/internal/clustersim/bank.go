@@ -59,7 +59,7 @@ func (w *bank) lossy() bool {
 
 func (w *bank) start() {
 	c := w.c
-	kinds, settings := []wire.CoordinatorKind{wire.GroupCoordinator, wire.TxnCoordinator}, c.anyFlushSettings()
+	kinds, settings := []wire.CoordinatorKind{wire.GroupCoordinator, wire.TxnCoordinator}, anyFlushSettings(c)
 	if w.delayed {
 		kinds = append(kinds, wire.DelayCoordinator)
 	}
@@ -148,7 +148,7 @@ func (w *bank) committedOffset(teller int32, done func(int64)) {
 		case resp.Offsets[0].Code != wire.CodeOK:
 			w.c.backOff(func() { w.committedOffset(teller, done) })
 		default:
-			done(max(int64(w.c.counterIn(resp.Offsets[0])), 0))
+			done(max(int64(counterIn(w.c, resp.Offsets[0])), 0))
 		}
 	})
 }

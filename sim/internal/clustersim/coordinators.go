@@ -67,7 +67,7 @@ func (c *cluster) durableSettings() []string {
 
 // anyFlushSettings returns settings, mostly the defaults, for a topic whose records must
 // survive a blackout in every flush mode.
-func (c *cluster) anyFlushSettings() []string {
+func anyFlushSettings(c *cluster) []string {
 	return [][]string{nil, nil, nil, {"flush=interval"}, {"flush=sync"}}[c.Rand("plan flush").IntN(5)]
 }
 

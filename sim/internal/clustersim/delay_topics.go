@@ -24,8 +24,8 @@ func newDelayTopics(c *cluster) workload { return &delayTopics{c: c, client: c.n
 
 func (w *delayTopics) start() {
 	c := w.c
-	c.createTopic("alarms", delayPartitions, c.anyFlushSettings(), func(target wire.TopicID) {
-		c.createTopic("later", delayPartitions, append(c.anyFlushSettings(), "delay.target=alarms", "retention.bytes=1024"), func(source wire.TopicID) {
+	c.createTopic("alarms", delayPartitions, anyFlushSettings(c), func(target wire.TopicID) {
+		c.createTopic("later", delayPartitions, append(anyFlushSettings(c), "delay.target=alarms", "retention.bytes=1024"), func(source wire.TopicID) {
 			w.source, w.target = source, target
 			c.every("delay topics", 150*time.Millisecond, w.write)
 			if !runs[*backups](c) && c.OneIn("plan delay targets", 2) {

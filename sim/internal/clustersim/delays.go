@@ -23,7 +23,7 @@ type delays struct {
 func newDelays(c *cluster) workload { return &delays{c: c, client: c.newClient()} }
 
 func (w *delays) start() {
-	w.c.createTopic("reminders", delayPartitions, w.c.anyFlushSettings(), func(id wire.TopicID) {
+	w.c.createTopic("reminders", delayPartitions, anyFlushSettings(w.c), func(id wire.TopicID) {
 		w.client.createCoordinators([]wire.CoordinatorKind{wire.DelayCoordinator}, func() {
 			w.topic = id
 			w.c.repeatPeerCalls(wire.APIRelease)

@@ -119,7 +119,7 @@ func (w *groups) fetch(o *storedOffset) {
 		if w.c.expect(err); err != nil {
 			return
 		}
-		switch n := w.c.counterIn(resp.Offsets[0]); {
+		switch n := counterIn(w.c, resp.Offsets[0]); {
 		case n < acked:
 			w.c.Violate("group %s has offset %d in partition %d, but %d was acknowledged", o.group, n, o.id.Partition, acked)
 		case n >= 0 && o.outcomes[n].Definite():

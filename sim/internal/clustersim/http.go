@@ -295,7 +295,7 @@ func (w *httpScripts) checkOffset(done func()) {
 	w.router.askShard(coord.GroupsTopic, scriptedGroup, &wire.OffsetFetchRequest{Group: scriptedGroup, Partitions: []wire.PartitionID{w.id}}, resp, func(err error) {
 		if done(); err != nil {
 			w.c.expect(err)
-		} else if n := w.c.counterIn(resp.Offsets[0]); n != w.sought && (n < 0 || w.seeks[n] != wire.CodeTimeout) {
+		} else if n := counterIn(w.c, resp.Offsets[0]); n != w.sought && (n < 0 || w.seeks[n] != wire.CodeTimeout) {
 			w.c.Violate("the group %s is at offset %d, but its last seek was to %d", scriptedGroup, n, w.sought)
 		}
 	})

@@ -114,7 +114,7 @@ func counter(id wire.PartitionID, n wire.Offset) []wire.GroupOffset {
 }
 
 // counterIn returns what counter has stored, or else the plain offset.
-func (c *cluster) counterIn(o wire.FetchedOffset) wire.Offset {
+func counterIn(c *cluster, o wire.FetchedOffset) wire.Offset {
 	var n int64
 	if _, err := fmt.Sscan(o.Metadata, &n); err != nil {
 		return o.Offset
