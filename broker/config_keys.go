@@ -73,7 +73,7 @@ var Keys = []Key{
 	filePath("peer-ca", "require mutual TLS between brokers, with certificates signed by these authorities; empty: plaintext", func(c *Config) *string { return &c.PeerCA }),
 	count("max-connections", "maximum number of client connections", 1, 1_000_000, func(c *Config) *int { return &c.MaxConnections }),
 	count("accept-rate", "connections accepted per second; 0: unlimited", 0, 1_000_000, func(c *Config) *int { return &c.AcceptRate }),
-	size("memory", "memory for all requests in flight", 32<<20, 1<<40, func(c *Config) *int64 { return &c.Memory }),
+	size("memory", "memory for all requests in flight; fetch responses get half as much again", 32<<20, 1<<40, func(c *Config) *int64 { return &c.Memory }),
 	size("connection-memory", "memory for one connection's requests in flight", 1<<20, 1<<40, func(c *Config) *int64 { return &c.ConnMemory }),
 	bytesRate("connection-bytes", "bytes per second produced and fetched by one connection", func(c *Config) *Rates { return &c.Connection }),
 	requestRate("connection-requests", "requests per second of one connection", func(c *Config) *Rates { return &c.Connection }),

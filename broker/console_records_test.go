@@ -121,7 +121,7 @@ func TestSearchRecords(t *testing.T) {
 	refused(t, r.b, "/api/records?topic=t&before=41", 404, "OUT_OF_RANGE", "offset 41 is outside 42 to 100")
 	refused(t, r.b, "/api/records?topic=t&offset=41", 404, "OUT_OF_RANGE", "offset 41 is outside 42 to 100")
 	refused(t, r.b, "/api/records?topic=t&offset=101", 404, "OUT_OF_RANGE", "offset 101 is outside 42 to 100")
-	if used := r.b.server.Budget.Used(); used != 0 {
+	if used := r.b.server.Budget.Used() + r.b.data.Responses.Used(); used != 0 {
 		t.Fatalf("%d bytes are still charged", used)
 	}
 }
@@ -248,10 +248,10 @@ func TestSearchBounds(t *testing.T) {
 	f("", 0, 8, true) // 64 MiB
 	f("&offset=8", 8, 9, false)
 	f("&before=9", 1, 9, true)
-	if used := r.b.data.Memory.Used(); used != 0 {
+	if used := r.b.data.Responses.Used(); used != 0 {
 		t.Fatalf("%d bytes are still charged", used)
 	}
-	r.b.data.Memory = mem.NewBudget(0)
+	r.b.data.Responses = mem.NewBudget(0)
 	refused(t, r.b, "/api/records?topic=t", 503, "BUSY", "memory")
 	r.b.data.Now = func() mem.Now { r.now.Mono += time.Minute; return r.now }
 	f("", 0, 0, true)

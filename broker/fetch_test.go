@@ -284,7 +284,7 @@ func TestFetchPlain(t *testing.T) {
 				}
 			}
 		}
-		if used := r.b.data.Memory.Used(); used != 0 {
+		if used := r.b.data.Responses.Used(); used != 0 {
 			t.Fatalf("%d bytes are still charged", used)
 		}
 		return res
@@ -340,9 +340,9 @@ func TestFetchPlain(t *testing.T) {
 		}
 	}
 	busy()
-	r.b.data.Memory = mem.NewBudget(10)
+	r.b.data.Responses = mem.NewBudget(10)
 	busy()
-	if used := r.b.data.Memory.Used(); used != 0 {
+	if used := r.b.data.Responses.Used(); used != 0 {
 		t.Fatalf("%d bytes are still charged", used)
 	}
 }

@@ -246,13 +246,14 @@ func TestServeHTTP(t *testing.T) {
 		t.Cleanup(func() { c.Close() })
 		return c
 	}
+	oldest := connect()
 	for range console.MaxConnections {
 		if code, body, err := get(connect()); code != 200 || body != "ok\n" || err != nil {
 			t.Fatalf("%d %q, %v", code, body, err)
 		}
 	}
-	if code, _, err := get(connect()); err == nil {
-		t.Fatalf("connection %d was answered with %d", console.MaxConnections+1, code)
+	if code, _, err := get(oldest); err == nil {
+		t.Fatalf("the oldest of %d connections was answered with %d", console.MaxConnections+1, code)
 	}
 	if err := stop(); err != nil {
 		t.Fatal(err)

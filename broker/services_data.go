@@ -44,7 +44,10 @@ func (b *Broker) dataService() (service, error) {
 	}
 	b.data = dataplane.New(c)
 	return service{
-		health:  func(r *health.Report) { monitor.CheckLeaderRacks(r, b.node.Image()) },
+		health: func(r *health.Report) {
+			monitor.CheckLeaderRacks(r, b.node.Image())
+			b.data.Health(r)
+		},
 		metrics: b.data.WriteMetrics,
 		run: func(ctx context.Context) {
 			mem.TrimPools(ctx, []*mem.Pool{b.server.Requests, b.server.Replies, dataplane.Buffers})

@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
@@ -111,8 +112,9 @@ type fetching struct {
 	recalled bool // it was given up, through no fault of anybody
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
-	timeout  *time.Timer // ends ctx
-	overdue  *time.Timer // calls Consumer.suspect
+	timeout  *time.Timer               // ends ctx
+	overdue  *time.Timer               // calls Consumer.suspect
+	conn     atomic.Pointer[wire.Conn] // while the request waits on it
 }
 
 // begin gives a request so long. One context serves until it is ended: a new one for each
@@ -123,7 +125,15 @@ func (g *fetching) begin(parent context.Context, long time.Duration) {
 		return
 	}
 	ctx, cancel := context.WithCancelCause(parent)
-	g.ctx, g.cancel, g.timeout = ctx, cancel, time.AfterFunc(long, func() { cancel(context.DeadlineExceeded) })
+	var expire func()
+	expire = func() {
+		if conn := g.conn.Load(); conn != nil && ctx.Err() == nil && conn.Receiving(long) {
+			time.AfterFunc(time.Second, expire) // the link is slow, but makes progress
+			return
+		}
+		cancel(context.DeadlineExceeded)
+	}
+	g.ctx, g.cancel, g.timeout = ctx, cancel, time.AfterFunc(long, expire)
 }
 
 // end says that the request is over.
@@ -233,7 +243,9 @@ func (f *fetcher) fetch(g *fetching) (*mem.Buf, error) {
 	if err != nil {
 		return nil, err
 	}
+	g.conn.Store(conn)
 	buf, err := conn.DoBuf(g.ctx, &g.req, &g.resp)
+	g.conn.Store(nil)
 	if err != nil && context.Cause(g.ctx) == context.DeadlineExceeded {
 		conn.Close()
 	}

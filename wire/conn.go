@@ -112,9 +112,12 @@ type Conn struct {
 	used    time.Time            // when it was given up last
 	watch   watch
 
+	progressed time.Time // see Receiving
+
 	// The fields below belong to the holder of the reading turn.
 	in       transport.FrameReader
 	deadline time.Time
+	arriving arrival
 }
 
 // oneWay is the bit of a correlation number that marks a request without a

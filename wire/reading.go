@@ -204,6 +204,7 @@ func (c *Conn) wasStopped() bool {
 // time an eighth too late and leaves it until it is nearer than it should be.
 func (c *Conn) renewDeadline() error {
 	now := time.Now()
+	c.noteArrival(now)
 	if c.deadline.Sub(now) >= c.silence {
 		return nil
 	}
@@ -228,6 +229,7 @@ func (c *Conn) deliverBuffered() (need, n int, err error) {
 			c.in.Reserve(max(need, responseLen))
 			return need, n, nil
 		}
+		c.arriving.bytes = 0
 		if err := c.deliver(c.in.Take(need)); err != nil {
 			return 0, n, err
 		}

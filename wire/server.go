@@ -47,7 +47,7 @@ type Server struct {
 
 	HelloTimeout time.Duration // from accept to Hello, the handshake of TLS included, 10 s
 	IdleTimeout  time.Duration // without any call in flight, 10 min; noticed at the latest 125 ms later
-	FrameTimeout time.Duration // for a frame to arrive, 30 s and 1 s for each 64 KiB of it
+	FrameTimeout time.Duration // for 256 KiB of a frame to arrive, 30 s and 1 s for each 64 KiB of the frame
 	SendTimeout  time.Duration // for a response to make no progress, 30 s
 
 	// Session makes what the calls of a new connection carry, see Call.Session;

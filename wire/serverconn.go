@@ -66,6 +66,7 @@ type serverConn struct {
 	pause      time.Duration // not read for that long
 	deadline   time.Time
 	framed     int           // length of the frame the deadline was made for, 0: an idle one
+	framedAt   int           // its buffered bytes less those yet to skip, when the deadline was set
 	starved    bool          // it was waiting for the peer when the drain began
 	untimed    int           // calls since one was timed
 	arrived    time.Duration // when what the last read brought came; 0: its calls are not timed

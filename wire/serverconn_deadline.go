@@ -66,6 +66,9 @@ func (c *serverConn) classifyTimeout(err error) error {
 // parkAfter returns the idle time after which a connection is parked.
 func (s *Server) parkAfter() time.Duration { return min(parkAfter, s.IdleTimeout/4) }
 
+// frameProgress is how many bytes of a frame earn it a new deadline.
+const frameProgress = 256 << 10
+
 // renewDeadline sets the read deadline: for the end of a frame that has begun, or else
 // for parking. The latter is set an eighth late and kept until it is too near, so that
 // most reads change no timer.
@@ -74,11 +77,12 @@ func (c *serverConn) renewDeadline(need int) error {
 		return c.setDeadline() // that of Hello
 	}
 	s, now := c.server, time.Now()
+	arrived := c.in.Buffered() - c.in.Skipping()
 	switch began := c.in.Buffered() > 0 || c.in.Skipping() > 0; {
-	case began && c.framed >= max(need, 1) && !c.deadline.IsZero():
+	case began && c.framed >= max(need, 1) && !c.deadline.IsZero() && arrived-c.framedAt < frameProgress:
 		return nil
 	case began:
-		c.framed = max(need, 1)
+		c.framed, c.framedAt = max(need, 1), arrived
 		c.deadline = now.Add(s.FrameTimeout + time.Duration(max(need, c.in.Skipping())>>16)*time.Second)
 	default:
 		idle, left := s.parkAfter(), c.deadline.Sub(now)

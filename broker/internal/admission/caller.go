@@ -25,6 +25,16 @@ type Caller struct {
 	quotas  atomic.Pointer[callerQuotas]
 
 	requests, produced, fetched atomic.Int64
+	unread                      atomic.Int64
+}
+
+// AddUnread changes the bytes of memory that the caller's responses hold, and returns the
+// total. A nil caller holds none.
+func (c *Caller) AddUnread(bytes int64) int64 {
+	if c == nil {
+		return 0
+	}
+	return c.unread.Add(bytes)
 }
 
 // Usage counts a caller's admitted requests, the bytes of those that write, and the

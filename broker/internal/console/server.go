@@ -11,10 +11,6 @@ import (
 	"sync/atomic"
 )
 
-// MaxConnections bounds the HTTP connections, so that they cannot take the file
-// descriptors that clients need.
-const MaxConnections = 64
-
 // Starting is why a broker that is recovering its data is not ready.
 const Starting = "the broker is starting and recovering its data directories"
 

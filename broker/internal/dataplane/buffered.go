@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"time"
 
+	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -14,6 +16,15 @@ import (
 // first batch.
 const maxBufferedBytes = 16 << 20
 
+// responseShare is the fraction of Plane.Responses from which a connection gets no more
+// until it has read, and the fraction of the free part that one response aims at.
+const responseShare = 16
+
+var errUnread error = &wire.Error{
+	Code: wire.CodeBusy, Message: "this connection has yet to read its earlier responses",
+	RetryAfter: 20 * time.Millisecond, Limit: wire.LimitMemory,
+}
+
 // Buffers is the pool of copied and decompressed responses.
 var Buffers = mem.NewPool("plain")
 
@@ -21,20 +32,29 @@ var Buffers = mem.NewPool("plain")
 type buffer struct {
 	*mem.Buf
 	budget *mem.Budget
+	caller *admission.Caller // may be nil
 	size   int64
 }
 
-func (d *Plane) newBuffer(size int64) (buffer, error) {
-	if !d.Memory.TryTake(size) {
+func (f *Fetch) newBuffer(size int64) (buffer, error) {
+	if !f.plane.Responses.TryTake(size) {
 		return buffer{}, errMemory
 	}
-	return buffer{Buffers.Get(int(size)), d.Memory, size}, nil
+	f.Caller.AddUnread(size)
+	return buffer{Buffers.Get(int(size)), f.plane.Responses, f.Caller, size}, nil
+}
+
+// bufferedLimit returns the size of a response in the Bytes or Plain form, apart from its
+// first batch. Responses shrink as memory runs short, so that it lasts for more readers.
+func (d *Plane) bufferedLimit() int64 {
+	return min(max((d.Responses.Max()-d.Responses.Used())/responseShare, 1), maxBufferedBytes)
 }
 
 func (b *buffer) release() {
 	if b.Buf != nil {
 		b.Release()
 		b.budget.Give(b.size)
+		b.caller.AddUnread(-b.size)
 		b.Buf = nil
 	}
 }
@@ -61,7 +81,7 @@ func (s *span) read(p []byte) error {
 // copySpans completes a fetch in the Bytes form.
 func (f *Fetch) copySpans() {
 	var err error
-	if f.copied, err = f.plane.newBuffer(f.total); err != nil {
+	if f.copied, err = f.newBuffer(f.total); err != nil {
 		f.refuse(err)
 		return
 	}
@@ -80,9 +100,13 @@ func (f *Fetch) copySpans() {
 // decompress completes a fetch in the Plain form. It may stop within a span;
 // the next fetch takes the rest.
 func (f *Fetch) decompress() {
+	if f.Caller.AddUnread(0) > f.plane.Responses.Max()/responseShare {
+		f.refuse(errUnread)
+		return
+	}
 	decoder := wire.Decoder{MaxRecords: wire.DefaultMaxRecords}
 	defer decoder.Release()
-	space := int64(maxBufferedBytes)
+	space := f.plane.bufferedLimit()
 	for i := range f.spans {
 		s := &f.spans[i]
 		r := &f.Results[s.index]
@@ -111,7 +135,7 @@ func (f *Fetch) decompress() {
 // decompressSpan returns the leading valid batches of s that fit space, and the
 // offset after them. An error concerns the first batch.
 func (f *Fetch) decompressSpan(s *span, space int64, decoder *wire.Decoder) (_ buffer, next wire.Offset, _ error) {
-	stored, err := f.plane.newBuffer(s.Len)
+	stored, err := f.newBuffer(s.Len)
 	if err != nil {
 		return buffer{}, 0, err
 	}
@@ -126,7 +150,7 @@ func (f *Fetch) decompressSpan(s *span, space int64, decoder *wire.Decoder) (_ b
 		}
 		return buffer{}, 0, err
 	}
-	plain, err := f.plane.newBuffer(size)
+	plain, err := f.newBuffer(size)
 	if err != nil {
 		return buffer{}, 0, err
 	}

@@ -57,7 +57,7 @@ func (f *Fetch) locate(now mem.Now) {
 	f.Results, f.RetryAfter = f.Results[:0], 0
 	limit := f.plane.Admission.LimitResponse(f.Caller, min(f.MaxBytes, maxFetchBytes))
 	if f.Form != Files {
-		limit = min(limit, maxBufferedBytes)
+		limit = min(limit, f.plane.bufferedLimit())
 	}
 	image := f.plane.Image()
 	for i, q := range f.Positions {

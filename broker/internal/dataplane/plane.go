@@ -26,7 +26,7 @@ type Config struct {
 	Partition func(wire.PartitionID) (*repl.Partition, error)
 	Dirs      []*storage.Dir
 	Admission *admission.Controller
-	Memory    *mem.Budget // shared with the listeners
+	Memory    *mem.Budget // for requests; shared with the listeners
 	Work      *work.Set
 	Now       func() mem.Now
 	Sleep     func(time.Duration) // pauses an I/O worker; nil disables CatchUpRate
@@ -42,6 +42,9 @@ type Config struct {
 type Plane struct {
 	Config
 	Fetched FetchMeter
+	// Responses is the memory for fetched records. Clients decide how long it stays in use,
+	// so it is separate from Memory.
+	Responses *mem.Budget
 	// Trimmed, if set before the broker serves, is told of a client's trim before the response.
 	Trimmed func(id wire.PartitionID, before wire.Offset, done func())
 	// CheckTrim, likewise, returns why a partition cannot be trimmed now.
@@ -104,6 +107,7 @@ func New(c Config) *Plane {
 	d.cpu = c.Work.NewQueue("a worker", c.Parallelism, maxJobs)
 	d.validators = c.Work.NewQueue("a validator", c.Parallelism, maxValidations)
 	d.SetCatchUpRate(c.CatchUpRate)
+	d.Responses = mem.NewBudget(max(c.Memory.Max()/2, 2*maxBufferedBytes))
 	d.watches = mem.NewBudget(maxWatches)
 	for _, dir := range c.Dirs {
 		d.AddDir(dir)

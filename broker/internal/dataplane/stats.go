@@ -42,6 +42,7 @@ func (d *Plane) WriteMetrics(w *metrics.Writer) {
 	w.Counter("teralog_follower_fetch_bytes_total", "Bytes of batches that this broker served to consumers as a follower.", float64(d.count.followerBytes.Load()))
 	w.Counter("teralog_follower_referrals_total", "Times that this broker referred a partition's consumer to a follower in its rack.", float64(d.count.referred.Load()))
 	w.Counter("teralog_follower_refusals_total", "Times that this broker sent a consumer with a rack back to a partition's leader.", float64(d.count.sentBack.Load()))
+	w.Gauge("teralog_response_memory_bytes", "Memory held by fetch responses that clients have yet to read.", float64(d.Responses.Used()))
 	w.Gauge("teralog_parked_fetches", "Fetches waiting for records.", float64(d.Delayed()))
 	w.Gauge("teralog_fetch_session_partitions", "Partition slots reserved by consumer fetch sessions.", float64(d.watches.Used()))
 	w.Counter("teralog_cold_pause_seconds_total", "Deprecated and always 0: CPU pressure does not pause readers.", 0)

@@ -24,8 +24,7 @@ import (
 
 const (
 	maxFrameBytes = 32 << 20
-	maxPipelined  = 64               // unanswered produce requests of a connection
-	ioTimeout     = 30 * time.Second // for the rest of a frame, or for a response
+	maxPipelined  = 64 // unanswered produce requests of a connection
 
 	// A frame gets memory for frameGrowth times the bytes that have arrived, or the
 	// connection's credit, which earlier frames earn. So a steady producer's
@@ -212,12 +211,27 @@ func (c *conn) readBody(size int) (frame []byte, err error) {
 			c.frame.Release()
 		}
 		c.frame, frame = larger, larger.B[headerGrowth:]
-		if _, err := io.ReadFull(c.reader, frame[received:]); err != nil {
+		if err := c.readFull(frame[received:]); err != nil {
 			return nil, err
 		}
 	}
 	c.credit = min(max(c.credit, frameGrowth*size), maxFrameCredit)
 	return frame, nil
+}
+
+// readFull fills p for as long as the client keeps sending.
+func (c *conn) readFull(p []byte) error {
+	for len(p) > 0 {
+		n, err := io.ReadAtLeast(c.reader, p, min(len(p), progressBytes))
+		if err == nil && n >= progressBytes {
+			err = c.readWithin(ioTimeout)
+		}
+		if err != nil {
+			return err
+		}
+		p = p[n:]
+	}
+	return nil
 }
 
 // readWithin sets the read deadline; 0 means none. It checks for shutdown last,
@@ -275,7 +289,6 @@ func (c *conn) respond(h protocol.Header, resp any, records ...*recordSet) error
 	if c.sentAhead > 0 && c.encoder.Bytes[0] != 0 {
 		return errBadProbe
 	}
-	c.socket.SetWriteDeadline(time.Now().Add(ioTimeout))
 	err := c.send(records)
 	if cap(c.encoder.Bytes) > maxKeptBytes {
 		c.encoder = protocol.Encoder{}

@@ -162,8 +162,7 @@ func (c *conn) read(f *dataplane.Fetch) (reads []read, retryAfter time.Duration,
 		}
 		if r.Bytes > 0 {
 			r.records.file, files = files[0], files[1:]
-			r.err = c.load(&r.records)
-			retryAfter = max(retryAfter, admission.RetryAfter(r.err))
+			r.err = r.records.load(c.Data.Responses, c.buffers, c.files != nil)
 		}
 	}
 	return reads, retryAfter, nil

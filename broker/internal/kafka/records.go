@@ -17,13 +17,16 @@ const minSendfileBytes = 32 << 10
 
 // A recordSet is one partition's stored batches in Kafka's format. Each needs a
 // new header, so a range cannot go out by one sendfile. Large batches get a sendfile
-// each; the rest are converted in memory.
+// each; the rest are converted in memory, or while they are sent if memory is short.
 type recordSet struct {
 	file       wire.FileRange
 	large      []largeBatch
 	rest       *mem.Buf // may be nil
-	size       int64    // in Kafka's format
-	hasRecords bool     // not every batch is an empty one left by compaction
+	memory     *mem.Budget
+	charged    int64 // to memory, for rest
+	streamed   bool  // see loadStreamed
+	size       int64 // in Kafka's format
+	hasRecords bool  // not every batch is an empty one left by compaction
 	hasZstd    bool
 }
 
@@ -36,10 +39,11 @@ type largeBatch struct {
 // A systemFile is a reader that sendfile can take.
 type systemFile interface{ SysFd() uintptr }
 
-// load reads what is needed to send s.file.
-func (c *conn) load(s *recordSet) error {
+// load reads what is needed to send s.file. It leaves half of memory to readers whose
+// responses cannot be streamed.
+func (s *recordSet) load(memory *mem.Budget, buffers *mem.Pool, sendfile bool) error {
 	_, isFile := s.file.R.(systemFile)
-	sendfile := isFile && c.files != nil
+	sendfile = sendfile && isFile
 	header := make([]byte, wire.HeaderSize)
 	// A run of small batches is read in growing steps. So a lone one does not
 	// cause a copy of the large ones after it, and many cost few reads.
@@ -63,10 +67,11 @@ func (c *conn) load(s *recordSet) error {
 			step = min(step, size+4*run)
 		}
 		if s.rest == nil {
-			if !c.tryCharge(end - off) {
-				return errMemory
+			if memory.Used() > memory.Max()/2 || !memory.TryTake(end-off) {
+				return s.loadStreamed()
 			}
-			s.rest = c.buffers.Get(int(end - off))
+			s.memory, s.charged = memory, end-off
+			s.rest = buffers.Get(int(end - off))
 			s.rest.B = s.rest.B[:0]
 		}
 		n, err := s.convert(off, step, end-off)
@@ -145,6 +150,7 @@ func (s *recordSet) release() {
 	}
 	if s.rest != nil {
 		s.rest.Release()
+		s.memory.Give(s.charged)
 	}
 	*s = recordSet{}
 }
@@ -156,11 +162,20 @@ func (c *conn) send(sets []*recordSet) error {
 		defer c.files.cork(false)
 	}
 	var queued net.Buffers
-	from := c.sentAhead
+	out, from := progressWriter{c.socket}, c.sentAhead
 	c.sentAhead = 0
 	for i, at := range c.encoder.Splices {
 		s := sets[i]
 		queued, from = append(queued, c.encoder.Bytes[from:at]), at
+		if s.streamed {
+			if err := out.writeAll(queued); err != nil {
+				return err
+			}
+			queued = queued[:0]
+			if err := s.sendStreamed(out); err != nil {
+				return err
+			}
+		}
 		sent := 0
 		for i := range s.large {
 			b := &s.large[i]
@@ -168,9 +183,10 @@ func (c *conn) send(sets []*recordSet) error {
 				queued, sent = append(queued, s.rest.B[sent:b.after]), b.after
 			}
 			queued = append(queued, b.header[:])
-			if _, err := queued.WriteTo(c.socket); err != nil {
+			if err := out.writeAll(queued); err != nil {
 				return err
 			}
+			queued = queued[:0]
 			if err := c.sendFile(s.file.R, b.off, b.len); err != nil {
 				return err
 			}
@@ -182,15 +198,19 @@ func (c *conn) send(sets []*recordSet) error {
 	if from < len(c.encoder.Bytes) {
 		queued = append(queued, c.encoder.Bytes[from:])
 	}
-	_, err := queued.WriteTo(c.socket)
-	return err
+	return out.writeAll(queued)
 }
 
 func (c *conn) sendFile(r io.ReaderAt, off, n int64) error {
-	sent, err := c.files.send(r.(systemFile).SysFd(), off, n)
+	out := progressWriter{c.socket}
+	err := out.persist(func() (int64, error) {
+		sent, err := c.files.send(r.(systemFile).SysFd(), off, n)
+		off, n = off+sent, n-sent
+		return sent, err
+	})
 	runtime.KeepAlive(r)
-	if err == nil && sent < n {
-		_, err = io.CopyN(c.socket, io.NewSectionReader(r, off+sent, n-sent), n-sent)
+	if err == nil && n > 0 {
+		_, err = io.CopyN(out, io.NewSectionReader(r, off, n), n)
 	}
 	return err
 }

@@ -28,7 +28,7 @@ func (f *countedFile) ReadAt(p []byte, off int64) (int, error) {
 
 // sendBatches sends large (L), small (s) and empty (e) batches from a file through
 // a socket, and compares what arrives.
-func sendBatches(t *testing.T, kinds string) *countedFile {
+func sendBatches(t *testing.T, kinds string, memory int64) *countedFile {
 	ok := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -66,7 +66,7 @@ func sendBatches(t *testing.T, kinds string) *countedFile {
 	counted := &countedFile{File: file}
 	c := &conn{Server: NewServer(Config{Memory: mem.NewBudget(1 << 30)}), socket: socket, files: newFileSender(socket)}
 	s := &recordSet{file: wire.FileRange{R: counted, Len: int64(len(stored))}}
-	ok(c.load(s))
+	ok(s.load(mem.NewBudget(memory), c.buffers, true))
 	c.encoder.Splices = []int{0}
 	sent := make(chan error, 1)
 	go func() {
@@ -85,7 +85,7 @@ func sendBatches(t *testing.T, kinds string) *countedFile {
 func TestFetchCopiesOnlySmallBatches(t *testing.T) {
 	f := func(kinds string, maxReads, maxBytes int) {
 		t.Helper()
-		if file := sendBatches(t, kinds); file.reads > maxReads || file.bytes > maxBytes {
+		if file := sendBatches(t, kinds, 1<<30); file.reads > maxReads || file.bytes > maxBytes {
 			t.Errorf("%.20s: %d reads of %d bytes", kinds, file.reads, file.bytes)
 		}
 	}
@@ -96,13 +96,15 @@ func TestFetchCopiesOnlySmallBatches(t *testing.T) {
 }
 
 func TestFetchSendsAnyMixOfBatches(t *testing.T) {
-	sendBatches(t, strings.Repeat("e", 1000))
+	sendBatches(t, strings.Repeat("e", 1000), 1<<30)
+	sendBatches(t, strings.Repeat("e", 1000), 0)
 	rnd := rand.New(rand.NewPCG(1, 1))
 	for range 50 {
 		var kinds string
 		for range 1 + rnd.IntN(5) {
 			kinds += strings.Repeat(string("Lse"[rnd.IntN(3)]), 1+rnd.IntN(3)*rnd.IntN(10))
 		}
-		sendBatches(t, kinds)
+		sendBatches(t, kinds, 1<<30)
+		sendBatches(t, kinds, 0)
 	}
 }

@@ -23,12 +23,11 @@ const maxResponse = 8 << 20
 
 func newHTTPClient() *http.Client {
 	return &http.Client{
-		Timeout: 2 * time.Minute, // a request moves at most one part
 		// A redirect would carry the session token to another host.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
 			Proxy:                 http.ProxyFromEnvironment,
-			DialContext:           (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
+			DialContext:           dialWithProgress,
 			TLSHandshakeTimeout:   5 * time.Second,
 			ResponseHeaderTimeout: 15 * time.Second,
 			IdleConnTimeout:       15 * time.Second,

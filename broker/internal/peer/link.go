@@ -218,6 +218,9 @@ func (l *link) expire() {
 	if len(oldest) == 0 {
 		oldest = l.queued
 	}
+	if len(oldest) > 0 && l.receiving() {
+		oldest[0].deadline = max(oldest[0].deadline, now+time.Second)
+	}
 	overdue := len(oldest) > 0 && oldest[0].deadline <= now
 	if l.armed = len(oldest) > 0 && !overdue; l.armed {
 		l.config.Wheel.Set(&l.expiry, oldest[0].deadline)
@@ -226,6 +229,13 @@ func (l *link) expire() {
 	if overdue {
 		l.reset(errTimeout)
 	}
+}
+
+// receiving reports whether a bulk transfer is slow but makes progress. The timeouts of the
+// other channels detect failures, and an in-sync replica that is too slow moves to CatchUp.
+func (l *link) receiving() bool {
+	conn, ok := l.conn.(interface{ Receiving(time.Duration) bool })
+	return ok && (l.channel == CatchUp || l.channel == Service) && conn.Receiving(timeouts[l.channel])
 }
 
 // reset fails the queued calls and closes the connection, which fails the rest.

@@ -119,3 +119,25 @@ func TestQueueAndRedialAreBounded(t *testing.T) {
 		t.Fatalf("%d dials at once, %d after the pause", early, len(f.dials))
 	}
 }
+
+type slowConn struct {
+	fakeConn
+	receiving *bool
+}
+
+func (c slowConn) Receiving(time.Duration) bool { return *c.receiving }
+
+func TestCatchUpTimesOutOnlyWithoutProgress(t *testing.T) {
+	f, receiving := newFixture(), true
+	f.Call(2, CatchUp, &wire.IntroduceRequest{}, nil, func(err error) { f.outcomes = append(f.outcomes, err) })
+	f.dials[0](slowConn{fakeConn{f}, &receiving}, nil)
+	f.pass(5 * time.Minute)
+	if len(f.outcomes) != 0 {
+		t.Fatalf("a call that makes progress ended with %v", f.outcomes)
+	}
+	receiving = false
+	f.pass(2 * time.Second)
+	if len(f.outcomes) != 1 {
+		t.Fatal("a stalled call did not end")
+	}
+}

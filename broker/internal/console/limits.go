@@ -1,0 +1,139 @@
+package console
+
+import (
+	"context"
+	"crypto/tls"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// MaxConnections bounds the HTTP connections, so that they cannot take the file
+	// descriptors that clients need.
+	MaxConnections = 96
+	// maxRequests bounds the requests in progress, apart from probes and metrics.
+	maxRequests = 64
+
+	// A request or a response must move progressBytes in every progressTimeout.
+	progressBytes   = 64 << 10
+	progressTimeout = 30 * time.Second
+)
+
+// connections keeps space for probes and metrics. A connection is safe only while it serves
+// one of maxRequests; a new one replaces the least recently used of the others.
+type connections struct {
+	mu        sync.Mutex
+	busy      int
+	evictable []net.Conn // least recently used first
+}
+
+type connKey struct{}
+
+func (cs *connections) accept(ctx context.Context, c net.Conn) context.Context {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if cs.busy+len(cs.evictable) >= MaxConnections {
+		oldest := cs.evictable[0]
+		cs.remove(oldest)
+		if secure, ok := oldest.(*tls.Conn); ok {
+			oldest = secure.NetConn() // closing it never blocks
+		}
+		oldest.Close()
+	}
+	cs.evictable = append(cs.evictable, c)
+	return context.WithValue(ctx, connKey{}, c)
+}
+
+func (cs *connections) changed(c net.Conn, state http.ConnState) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if cs.remove(c) && state != http.StateClosed && state != http.StateHijacked {
+		cs.evictable = append(cs.evictable, c)
+	}
+}
+
+func (cs *connections) remove(c net.Conn) (found bool) {
+	i := slices.Index(cs.evictable, c)
+	if i >= 0 {
+		cs.evictable = slices.Delete(cs.evictable, i, i+1)
+	}
+	return i >= 0
+}
+
+func (cs *connections) tryBegin(c net.Conn) bool {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if cs.busy >= maxRequests || !cs.remove(c) {
+		return false
+	}
+	cs.busy++
+	return true
+}
+
+func (cs *connections) end(c net.Conn) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	cs.busy--
+	cs.evictable = append(cs.evictable, c)
+}
+
+// limit applies maxRequests and progressTimeout to the requests of next.
+func (cs *connections) limit(next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if path := r.URL.Path; path != "/healthz" && path != "/readyz" && path != "/metrics" {
+			c := r.Context().Value(connKey{}).(net.Conn)
+			if !cs.tryBegin(c) {
+				w.Header().Set("Retry-After", "1")
+				w.Header().Set("Connection", "close")
+				http.Error(w, "too many HTTP requests are in progress", http.StatusServiceUnavailable)
+				return
+			}
+			defer cs.end(c)
+		}
+		if r.ContentLength != 0 {
+			r = r.Clone(r.Context()) // the server still needs its own Body
+			r.Body = &progressBody{ReadCloser: r.Body, control: http.NewResponseController(w)}
+		}
+		next.ServeHTTP(progressWriter{w}, r)
+	}
+}
+
+// A progressWriter extends the write deadline for as long as the client reads.
+type progressWriter struct{ http.ResponseWriter }
+
+func (w progressWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func (w progressWriter) Write(p []byte) (written int, _ error) {
+	for chunk := range slices.Chunk(p, progressBytes) {
+		http.NewResponseController(w).SetWriteDeadline(time.Now().Add(progressTimeout))
+		n, err := w.ResponseWriter.Write(chunk)
+		written += n
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
+}
+
+// A progressBody extends the read deadline for as long as the client sends.
+type progressBody struct {
+	io.ReadCloser
+	control *http.ResponseController
+	due     int // bytes to be read before the next extension
+	ended   bool
+}
+
+func (b *progressBody) Read(p []byte) (int, error) {
+	if b.due <= 0 && !b.ended {
+		b.due = progressBytes
+		b.control.SetReadDeadline(time.Now().Add(progressTimeout))
+	}
+	n, err := b.ReadCloser.Read(p)
+	b.due -= n
+	b.ended = err != nil
+	return n, err
+}
