@@ -11,6 +11,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -351,4 +352,37 @@ func FuzzRecordsQuery(f *testing.F) {
 			t.Fatalf("%d %s", w.Code, w.Body)
 		}
 	})
+}
+
+func TestBackwardSearchReadsManyBatchesAtOnce(t *testing.T) {
+	r := newRig(t)
+	defer r.stop()
+	id := r.create("t", 1, wire.Setting{Key: "segment.bytes", Value: "1MiB"})
+	var want []wire.Offset
+	for i := range 1000 {
+		switch {
+		case i%97 == 0:
+			want = append(want, r.write(id, 0, "hit"))
+		case 500 <= i && i < 510:
+			r.write(id, 0, strings.Repeat("v", 600_000))
+		default:
+			r.write(id, 0, "miss")
+		}
+	}
+	reads, leader := 0, r.b.data.Partition
+	r.b.data.Partition = func(id wire.PartitionID) (*repl.Partition, error) {
+		reads++
+		return leader(id)
+	}
+	page := asked[console.RecordPage](t, r.b, "/api/records?topic=t&value=hit&before=1000")
+	var got []wire.Offset
+	for _, record := range page.Records {
+		got = append(got, record.Offset)
+	}
+	if !slices.Equal(got, want) || page.Looked != 1000 {
+		t.Errorf("found %v among %d records, want %v among 1000", got, page.Looked, want)
+	}
+	if reads > 100 {
+		t.Errorf("%d reads of 1000 batches, want at most 100", reads)
+	}
 }

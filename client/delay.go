@@ -30,10 +30,10 @@ func (r *DelayedRecord) dueTime() (wire.DelayTime, error) {
 	switch {
 	case !r.At.IsZero() && r.After != 0:
 		return wire.DelayTime{}, wire.Errorf(wire.CodeInvalidDelay, "a record has both a delivery time and a delay")
-	case r.After < 0 || r.After > wire.MaxDelay || !r.At.IsZero() && time.Until(r.At) > wire.MaxDelay:
-		return wire.DelayTime{}, wire.Errorf(wire.CodeInvalidDelay, "the delay must be between 0 and %d days", wire.MaxDelay/(24*time.Hour))
+	case r.After > wire.MaxDelay || !r.At.IsZero() && time.Until(r.At) > wire.MaxDelay:
+		return wire.DelayTime{}, wire.Errorf(wire.CodeInvalidDelay, "the delay must be at most %d days", wire.MaxDelay/(24*time.Hour))
 	case r.At.IsZero():
-		return wire.DelayTime{Millis: (r.After + time.Millisecond - 1).Milliseconds(), Relative: true}, nil
+		return wire.DelayTime{Millis: (max(r.After, 0) + time.Millisecond - 1).Milliseconds(), Relative: true}, nil
 	}
 	return wire.DelayTime{Millis: max(r.At.Add(time.Millisecond-1).UnixMilli(), 0)}, nil
 }

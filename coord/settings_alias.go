@@ -12,27 +12,12 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// keyAliases maps other names of settings, mostly Kafka's, to ours. Values of
-// the names that end in ".ms" are in milliseconds.
+// keyAliases maps other names of settings to ours, apart from those in kafkaconfig. Values
+// of the names that end in ".ms" are in milliseconds.
 var keyAliases = map[string]string{
-	"retention":                 "retention.age",
-	"retention.ms":              "retention.age",
-	"segment.ms":                "segment.age",
-	"flush.ms":                  "flush.interval",
-	"max.message.bytes":         "max.batch.bytes",
-	"index.interval.bytes":      "index.interval",
-	"message.timestamp.type":    "time.type",
-	"delete.retention.ms":       "tombstone.retention",
-	"min.compaction.lag.ms":     "compaction.lag",
-	"max.compaction.lag.ms":     "compaction.max.lag",
-	"min.cleanable.dirty.ratio": "compaction.dirty.ratio",
-	"replica.lag.time.max.ms":   "replica.lag.time",
-	"remote.storage.enable":     "tier",
-	"local.retention":           "local.retention.age",
-	"local.retention.ms":        "local.retention.age",
-
-	"message.timestamp.after.max.ms":  "time.max.ahead",
-	"message.timestamp.before.max.ms": "time.max.behind",
+	"retention":               "retention.age",
+	"local.retention":         "local.retention.age",
+	"replica.lag.time.max.ms": "replica.lag.time",
 }
 
 // valueAliases maps "key=value", in lower case and without spaces, to the value
@@ -52,7 +37,12 @@ var valueAliases = map[string]string{
 	"local.retention.bytes=-2":      none,
 }
 
-func canonicalKey(key string) string { return cmp.Or(keyAliases[key], key) }
+func canonicalKey(key string) string {
+	if s := kafkaconfig.Named(key); s != nil {
+		return cmp.Or(s.Native, s.Key())
+	}
+	return cmp.Or(keyAliases[key], key)
+}
 
 // CanonicalSettings rewrites settings in the form in which they are stored,
 // which every version of their feature level can read. It accepts Kafka's names,
@@ -61,13 +51,20 @@ func canonicalKey(key string) string { return cmp.Or(keyAliases[key], key) }
 func CanonicalSettings(given []wire.Setting) []wire.Setting {
 	settings := slices.Clone(given)
 	for n, kv := range settings {
-		key := strings.TrimSpace(kv.Key)
-		if s := findSetting(canonicalKey(key)); s != nil && len(kv.Value) <= maxSettingValue {
-			settings[n] = wire.Setting{Key: s.Key, Value: s.canonical(strings.TrimSpace(kv.Value), strings.HasSuffix(key, ".ms"))}
+		key, value := strings.TrimSpace(kv.Key), strings.TrimSpace(kv.Value)
+		s, kafka := findSetting(canonicalKey(key)), kafkaconfig.Named(key)
+		if s != nil && len(kv.Value) <= maxSettingValue {
+			settings[n] = wire.Setting{Key: s.Key, Value: s.canonical(value, strings.HasSuffix(key, ".ms"))}
+		}
+		// A name that only Kafka has takes every value that the Kafka listener would.
+		if kafka != nil && (s == nil || s.Key != key && kafka.Check(value) == nil && !s.takes(settings[n].Value)) {
+			settings[n] = wire.Setting{Key: kafka.Key(), Value: value}
 		}
 	}
 	return settings
 }
+
+func (s *TopicSetting) takes(value string) bool { return s.parse(new(TopicConfig), value) == nil }
 
 func (s *TopicSetting) canonical(value string, millis bool) string {
 	word := strings.ToLower(strings.ReplaceAll(value, " ", ""))

@@ -3,7 +3,7 @@ package clusterfile
 import (
 	"cmp"
 	"slices"
-	"time"
+	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/admin"
 	"github.com/teralog/teralog/broker/internal/admission"
@@ -22,11 +22,12 @@ type Service struct {
 	topics *admin.Topics
 	queue  *work.Queue
 	newID  func() wire.UUID
+	left   atomic.Pointer[remainder] // by the latest round
 }
 
 // New returns the service of a broker.
 func New(topics *admin.Topics, set *work.Set, newID func() wire.UUID) *Service {
-	return &Service{topics, set.NewQueue("a cluster file", 1, 16), newID}
+	return &Service{topics: topics, queue: set.NewQueue("a cluster file", 1, 16), newID: newID}
 }
 
 // withCurrent runs job on a worker, with current metadata. It calls fail if job does not
@@ -93,16 +94,18 @@ var overtaken = []wire.Code{wire.CodeTopicExists, wire.CodeTopicRecreated, wire.
 // Apply makes some or all of the approved changes, and calls done with what remains.
 func (s *Service) Apply(who *admission.Caller, req manageapi.FileRequest, done func(manageapi.FileResult, error)) {
 	s.withCurrent(func(err error) { done(manageapi.FileResult{}, err) }, func(image *coord.Image) error {
-		p, err := s.plan(who, image, req)
-		if err == nil {
-			err = checkApproved(p.steps, req.Approved)
-		}
+		todo, current, err := s.nextRound(who, image, req)
 		if err != nil {
 			return err
 		}
-		s.run(who, p.steps, s.topics.Node.Now().Mono+manageapi.RoundTime, func(rest []step, err error) {
+		s.run(who, todo.steps[:current], s.topics.Node.Now().Mono+manageapi.RoundTime, func(rest []step, err error) {
+			rest = slices.Concat(rest, todo.steps[current:])
 			r := summarize(rest)
-			if r.Changes = nil; err == nil || len(rest) < len(p.steps) { // a lasting error recurs in the next round
+			if len(rest) > 0 && (err == nil || admission.RetryAfter(err) > 0) {
+				req.Approved = r.Approved
+				s.left.Store(&remainder{who, req, todo.planned, rest, s.topics.Node.Now().Mono + remainderLifetime})
+			}
+			if r.Changes = nil; err == nil || len(rest) < len(todo.steps) { // a lasting error recurs in the next round
 				done(r, nil)
 				return
 			}
@@ -114,6 +117,18 @@ func (s *Service) Apply(who *admission.Caller, req manageapi.FileRequest, done f
 		})
 		return nil
 	})
+}
+
+// nextRound returns the approved steps, and how many of the first may be taken without a new plan.
+func (s *Service) nextRound(who *admission.Caller, image *coord.Image, req manageapi.FileRequest) (*remainder, int, error) {
+	if r := s.left.Swap(nil); r.continues(who, req, image, s.topics.Node.Now().Mono) {
+		return r, leading(r.steps, func(s step) bool { return s.unaffected(r.planned, image) }), nil
+	}
+	p, err := s.plan(who, image, req)
+	if err != nil {
+		return nil, 0, err
+	}
+	return &remainder{planned: image, steps: p.steps}, len(p.steps), checkApproved(p.steps, req.Approved)
 }
 
 func (s *Service) plan(who *admission.Caller, image *coord.Image, req manageapi.FileRequest) (*planner, error) {
@@ -152,21 +167,6 @@ func (s *Service) try(preview *security.Preview, write any) error {
 		return err
 	}
 	return preview.Command(cmd)
-}
-
-// run takes the steps one by one until the deadline or an error.
-func (s *Service) run(who *admission.Caller, steps []step, deadline time.Duration, done func(rest []step, err error)) {
-	if len(steps) == 0 || s.topics.Node.Now().Mono > deadline {
-		done(steps, nil)
-		return
-	}
-	s.submit(who, steps[0].write, func(err error) {
-		if err != nil {
-			done(steps, err)
-			return
-		}
-		s.run(who, steps[1:], deadline, done)
-	})
 }
 
 // submit makes a write as its own request would, with the same audit record.

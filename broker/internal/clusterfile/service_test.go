@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/node/nodetest"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/internal/manageapi"
 	"github.com/teralog/teralog/wire"
 )
@@ -225,4 +226,41 @@ func TestOnlyAnOutageIsRetried(t *testing.T) {
 	f(wire.CodeOffline, append(slices.Repeat([]wire.Code{wire.CodeUnknownTopic}, maxReported), wire.CodeOffline)...)
 	f(wire.CodeDenied, wire.CodeDenied, wire.CodeOffline)
 	f(wire.CodeInvalidRequest, wire.CodeQuota, wire.CodeUnknownTopic)
+}
+
+func TestKafkaSpellings(t *testing.T) {
+	r := newRig(t)
+	file := "[topic all]|delete.retention.ms = 0|segment.ms = 100"
+	for _, s := range kafkaconfig.All {
+		if s.Default != "" {
+			file += "|" + s.Name + " = " + s.Default
+		}
+	}
+	r.equal(r.apply(file), "create topic all")
+
+	r.apply("[topic t]|kafka.cleanup.policy = delete|kafka.retention.ms = 86400000|segment.age = 1h")
+	r.equal(r.apply("[topic t]|cleanup.policy = delete|retention.ms = 86400000|kafka.segment.ms = 3600000"), "")
+	r.equal(r.apply("[topic t]|retention.ms = 86400001"), "alter topic t")
+}
+
+// Each rehearsal or submission of a step draws an id, which here takes time.
+func TestRoundsDoNotPlanAgain(t *testing.T) {
+	const topics = 100
+	r, steps := newRig(t), 0
+	r.s.newID = func() wire.UUID {
+		steps++
+		r.Skip(manageapi.RoundTime / 5)
+		return r.NewID()
+	}
+	for _, retention := range []string{"1d", "2d"} {
+		file := ""
+		for n := range topics {
+			file += fmt.Sprintf("[topic t%d]|retention.age = %s|", n, retention)
+		}
+		steps = 0
+		r.apply(file)
+		if steps != 3*topics {
+			t.Errorf("%d steps, want %d: the plan, the first round's plan and the writes", steps, 3*topics)
+		}
+	}
 }

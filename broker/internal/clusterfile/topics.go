@@ -81,7 +81,7 @@ func (p *planner) diffSettings(s *section, entries []entry, stored []wire.Settin
 		key := kafkaconfig.NativeKey(kv.Key)
 		if key == coord.KeyMirrorRole {
 			p.note(e.line, errors.New(key+" is set only by the mirror and backup commands"))
-		} else if p.once(e, d.lines[key]) && !slices.Contains(stored, kv) && !dropped(p.image, kv) {
+		} else if p.once(e, d.lines[key]) && !holds(stored, kv) && !dropped(p.image, kv) {
 			d.set = append(d.set, kv)
 			d.sets = append(d.sets, s.change(e.line, "alter", "%s: %s -> %s", kv.Key, cmp.Or(old[key], "(default)"), join([]string{kv.Value})))
 		}
@@ -95,6 +95,18 @@ func (p *planner) diffSettings(s *section, entries []entry, stored []wire.Settin
 		}
 	}
 	return d
+}
+
+// holds reports whether stored has kv, in our spelling or in Kafka's.
+func holds(stored []wire.Setting, kv wire.Setting) bool {
+	meaning := func(s wire.Setting) []wire.Setting {
+		native, _ := kafkaconfig.Translate([]wire.Setting{s}) // nothing for a bad value
+		return coord.CanonicalSettings(native)
+	}
+	return slices.ContainsFunc(stored, func(s wire.Setting) bool {
+		respelt := s.Key != kv.Key && kafkaconfig.NativeKey(s.Key) == kafkaconfig.NativeKey(kv.Key)
+		return s == kv || respelt && slices.Equal(meaning(s), meaning(kv))
+	})
 }
 
 // dropped reports whether the controller would accept kv without storing it.
@@ -160,7 +172,8 @@ func (p *planner) createTopic(s *section, partitions, factor count, d settingsDi
 func (p *planner) alterTopic(s *section, t *coord.Topic, partitions, factor count, d settingsDiff) {
 	// One write keeps settings that depend on each other together, such as a cleanup
 	// policy and its retention. Only a change of the defaults must come in between.
-	if slices.ContainsFunc(p.steps, func(s step) bool { return s.phase == phaseDefaults }) {
+	// That is planned first.
+	if len(p.steps) > 0 && p.steps[0].phase == phaseDefaults {
 		p.add(phaseAlter, coord.AlterTopic{ID: t.ID, Set: d.set}, d.lines, d.sets...)
 		p.add(phaseRemove, coord.AlterTopic{ID: t.ID, Unset: d.unset}, d.lines, d.unsets...)
 	} else {

@@ -37,8 +37,9 @@ type search struct {
 	origin   origin
 	limit    int
 
-	bytes int // examined so far
-	page  RecordPage
+	bytes  int // examined so far
+	window window
+	page   RecordPage
 }
 
 // done reports whether the search must end, and records whether it ends early.
@@ -199,31 +200,6 @@ func (s *search) forward(r *reader, from wire.Offset, want int) (wire.Offset, er
 		err = wire.Errorf(wire.CodeOffsetNotAvailable, "offset %d cannot be read yet", from)
 	}
 	return min(next, r.end), err
-}
-
-// backward adds up to want matches from the end of the batch before an offset.
-func (s *search) backward(r *reader, before wire.Offset, want int) (wire.Offset, error) {
-	var found []Record
-	dropped := false
-	first, _, err := s.read(r, before-1, 1, func(batch wire.Batch, rec *wire.Record) error {
-		if rec.Offset >= before || rec.Offset < r.start {
-			return nil
-		}
-		if s.page.Looked++; s.match(rec) {
-			if found = append(found, newRecord(r.id.Partition, rec).in(batch)); len(found) > want {
-				found, dropped = found[1:], true
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		first, _, err = s.skip(r, before-1, err)
-	}
-	if dropped {
-		first = found[0].Offset
-	}
-	s.page.Records = append(s.page.Records, found...)
-	return max(min(first, before-1), r.start), err
 }
 
 func (s *search) read(r *reader, at wire.Offset, maxBytes int, visit func(wire.Batch, *wire.Record) error) (first, next wire.Offset, err error) {

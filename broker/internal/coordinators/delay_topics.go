@@ -225,6 +225,7 @@ func (d *delayTopics) health(r *health.Report) {
 		r.Problem("delay_topic_blocked", fmt.Sprintf("records stay in the delay topic %s/%d: %v", t.Name, n, why), "teralog topic describe "+health.Quote(t.Name))
 	}
 	for t, n := range delayPartitions(image) {
+		d.reportUndeliverable(r, image.Topic(t.Name+coord.InvalidDelaysSuffix), n)
 		switch target, err := delayTarget(image, t, n); {
 		case t.States[n].Leader != r.Node:
 		case err != nil:
@@ -239,5 +240,21 @@ func (d *delayTopics) health(r *health.Report) {
 		if t := image.TopicByID(b.Source.Topic); t != nil {
 			report(t, int(b.Source.Partition), b.Why)
 		}
+	}
+}
+
+// reportUndeliverable warns of the records in partition n of t, which may be nil, if this broker leads it.
+func (d *delayTopics) reportUndeliverable(r *health.Report, t *coord.Topic, n int) {
+	if t == nil {
+		return
+	}
+	p, err := d.node.Leader(wire.PartitionID{Topic: t.ID, Partition: int32(n)})
+	if err != nil {
+		return
+	}
+	if v := p.View(); v.Committed > v.Start {
+		cause := fmt.Sprintf("%s/%d holds undeliverable records at offsets %d to %d; trim them once they are dealt with",
+			t.Name, n, v.Start, v.Committed-1)
+		r.Warning("delays_undeliverable", cause, "teralog consume --until-end -o jsonl "+health.Quote(t.Name))
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/teralog/teralog/wire"
@@ -17,9 +18,6 @@ const (
 	offsetHeader    = "delay-offset"
 )
 
-// minUnixMillis is in 1973. A smaller time is probably in seconds, and would be due at once.
-const minUnixMillis = 100_000_000_000
-
 // dueTime returns when a record that was appended at the given time is due, in ms. Of
 // several headers the latest time counts, so that it is early by none.
 func dueTime(headers []wire.Header, appended int64) (int64, error) {
@@ -29,7 +27,7 @@ func dueTime(headers []wire.Header, appended int64) (int64, error) {
 		var err error
 		switch string(h.Key) {
 		case deliverAtHeader:
-			at, err = parseDeliverAt(string(h.Value))
+			at, err = parseDeliverAt(string(h.Value), appended)
 		case delayHeader:
 			at, err = parseDelay(string(h.Value))
 			at += appended + 1 // the clock rounds down
@@ -50,27 +48,29 @@ func dueTime(headers []wire.Header, appended int64) (int64, error) {
 	return due, nil
 }
 
-func parseDeliverAt(s string) (int64, error) {
-	if n, err := strconv.ParseInt(s, 10, 64); err == nil && n >= minUnixMillis {
-		return n, nil
+func parseDeliverAt(s string, now int64) (int64, error) {
+	if t, err := time.Parse(time.RFC3339, s); err == nil { // rounded up, so that it is not early
+		return t.Add(time.Millisecond - 1).UnixMilli(), nil
 	}
-	t, err := time.Parse(time.RFC3339, s)
-	if err != nil {
+	at, err := wire.ParseTime(s, time.UnixMilli(now))
+	if err != nil { // it would repeat the header, which can be long
 		return 0, errors.New("want Unix milliseconds or a time such as 2027-03-01T09:00:00Z")
 	}
-	return t.Add(time.Millisecond - 1).UnixMilli(), nil
+	return at, nil
 }
 
+// parseDelay returns 0 for a negative delay: its producer computed it from a time that had passed.
 func parseDelay(s string) (int64, error) {
-	if n, err := strconv.ParseUint(s, 10, 62); err == nil {
-		return int64(n), nil
+	s, negative := strings.CutPrefix(strings.TrimSpace(s), "-")
+	if _, err := strconv.ParseFloat(s, 64); err == nil {
+		s += "ms"
 	}
-	d, err := time.ParseDuration(s)
-	if err != nil {
-		d, err = wire.ParseDuration(s) // knows days
-	}
-	if err != nil || d < 0 {
+	d, err := wire.ParseDuration(s)
+	switch {
+	case err != nil:
 		return 0, errors.New("want milliseconds or a duration such as 30m")
+	case negative:
+		return 0, nil
 	}
 	return (min(d, 2*wire.MaxDelay) + time.Millisecond - 1).Milliseconds(), nil
 }

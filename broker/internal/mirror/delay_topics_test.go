@@ -96,6 +96,7 @@ func TestUndeliverableRecordsOutliveTheDefaults(t *testing.T) {
 		a.writeDelayed(delayed("one", "soon"), delayed("two", "soon"))
 		time.Sleep(90 * time.Second)
 		a.holds(later+".invalid", "0:one 1:two")
+		a.wantFinding("delays_undeliverable", true)
 	})
 }
 

@@ -32,9 +32,9 @@ export function records(query) {
   const damaged = h("ul", { class: "notice bad reasons", hidden: true });
   const body = h("div", { class: "records" });
   const where = h("span", { role: "status" });
-  const older = h("button", { type: "button", onclick: () => look({ before: page.from }) }, "← Older");
-  const newer = h("button", { type: "button", onclick: () => look({ offset: page.to }) }, "Newer →");
-  const onward = h("button", { type: "button", onclick: () => look({ ...first(), resume: page.resume }) }, "Continue →");
+  const older = h("button", { type: "button", onclick: () => look({ before: page.from }, false, unfinished()) }, "← Older");
+  const newer = h("button", { type: "button", onclick: () => look({ offset: page.to }, false, unfinished()) }, "Newer →");
+  const onward = h("button", { type: "button", onclick: () => look({ ...first(), resume: page.resume }, false, Boolean(filtered())) }, "Continue →");
   const live = h("input", { type: "checkbox", checked: !query.has("still") });
   const following = h("label", { class: "live" }, live, " follow the newest");
   const result = h("div", { hidden: true }, damaged,
@@ -42,6 +42,7 @@ export function records(query) {
     h("div", { class: "panel" }, body));
   const element = h("div", {}, heading("Records", actionButton("Produce", () => produce(chosen().topic), () => page && start())), form, error, result);
   let page = null, asked = 0, at = 0, tail = false; // tail: what is shown are the newest
+  let searched = ""; // the form that page is the result of
 
   const chosen = () => ({ topic: topic.input.value.trim(), partition: partition.input.value, key: key.input.value, header: header.input.value, value: value.input.value });
 
@@ -67,16 +68,17 @@ export function records(query) {
   const start = () => look(first(), place.value === "newest");
 
   // look shows the records from somewhere. newest says that they are the newest;
-  // more, that they come behind those shown.
+  // more, that they add to those shown.
   async function look(from, newest = false, more = false) {
-    const mine = ++asked;
+    const mine = ++asked, search = chosen();
     at = Date.now();
     result.classList.add("busy");
     try {
-      const answer = await ask("/api/records", { ...chosen(), partition: partition.input.value || "all", ...from });
+      const answer = await ask("/api/records", { ...search, partition: partition.input.value || "all", ...from });
       if (mine !== asked) return;
       tail = newest;
-      draw(more ? { ...answer, from: page.from, looked: page.looked + answer.looked, records: [...page.records, ...answer.records].slice(-most), damaged: [...page.damaged, ...answer.damaged].slice(-most) } : answer);
+      draw(more && searched === JSON.stringify(search) ? joined(page, answer, newest) : answer);
+      searched = JSON.stringify(search);
     } catch (e) {
       if (mine !== asked) return;
       error.hidden = false;
@@ -109,6 +111,7 @@ export function records(query) {
   }
 
   const filtered = () => key.input.value || header.input.value || value.input.value;
+  const unfinished = () => Boolean(filtered() && page.stopped);
   const text = (a) => a.partition < 0 ? `${count(a.records.length)} shown, ${count(a.looked)} examined across all partitions` : `${filtered() ? `${count(a.records.length)} of ${count(a.looked)} examined, ` : ""}offsets ${a.from} to ${Math.max(a.to - 1, a.from)} of ${a.start} to ${Math.max(a.committed - 1, a.start)}`;
   function nothing(a) {
     if (a.partition < 0) return a.resume ? "None matched so far; continue the search." : a.offline ? "None matched in the partitions that could be read." : "None matched in any partition.";
@@ -127,6 +130,19 @@ export function records(query) {
   if (topic.input.value) start();
   else suggest();
   return { element, tick };
+}
+
+// joined adds the next part of a search to the hits so far. A page that follows the log keeps only the newest.
+function joined(page, next, following) {
+  const older = next.partition >= 0 && next.from < page.from;
+  const records = older ? [...next.records, ...page.records] : [...page.records, ...next.records];
+  if (next.partition < 0) records.sort((a, b) => a.time - b.time);
+  const offline = [...(page.offline ?? []), ...(next.offline ?? [])];
+  return {
+    ...next, ...(older ? { to: page.to } : { from: page.from }), looked: page.looked + next.looked,
+    records: following ? records.slice(-most) : records,
+    damaged: [...page.damaged, ...next.damaged].slice(-most), offline: offline.length ? offline : undefined,
+  };
 }
 
 const outcomes = {

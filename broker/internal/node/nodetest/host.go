@@ -171,3 +171,9 @@ func (h *Host) Wait(op func(done func(error))) error {
 func (h *Host) Submit(cmd coord.Command) error {
 	return h.Wait(func(done func(error)) { h.Coord.Submit(cmd, func(_ coord.Result, err error) { done(err) }) })
 }
+
+// Skip moves the clock without running anything, so a job may call it.
+func (h *Host) Skip(d time.Duration) {
+	h.now.Mono += d
+	h.now.Wall += d.Milliseconds()
+}
