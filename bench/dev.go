@@ -8,11 +8,13 @@ import (
 	"io"
 	"log"
 	"math"
+	"net/http"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"text/tabwriter"
 	"time"
 
@@ -93,11 +95,25 @@ func Dev(ctx context.Context, args []string, start Start, out, notes io.Writer) 
 	})
 }
 
+// consoleURL asks the listener for its scheme, since http-tls can come from a flag, a file or
+// the environment. A TLS listener refuses a plaintext request with 400, or resets it.
+func consoleURL(addr string) string {
+	probe := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	resp, err := probe.Get("http://" + addr + "/healthz")
+	if err == nil {
+		resp.Body.Close()
+	}
+	if errors.Is(err, syscall.ECONNRESET) || err == nil && resp.StatusCode == http.StatusBadRequest {
+		return "https://" + addr
+	}
+	return "http://" + addr
+}
+
 func printBrokers(out io.Writer, format string, c *cluster.Cluster, kafka []string) error {
 	var brokers []devBroker
 	for i, addr := range c.Servers() {
 		p := c.Process(i + 1)
-		brokers = append(brokers, devBroker{i + 1, p.PID, addr, kafka[i], "http://" + p.HTTP, filepath.Join(c.Dir(i+1), "broker.log")})
+		brokers = append(brokers, devBroker{i + 1, p.PID, addr, kafka[i], consoleURL(p.HTTP), filepath.Join(c.Dir(i+1), "broker.log")})
 	}
 	servers := strings.Join(c.Servers(), ",")
 	if format == "json" {

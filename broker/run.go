@@ -66,7 +66,7 @@ func (b *Broker) Run(ctx context.Context, ln net.Listener, tenants ...net.Listen
 func (b *Broker) serveClients(plain net.Listener, tenants []net.Listener) <-chan error {
 	ended := make(chan error, 2+len(tenants))
 	start := func(ln net.Listener, name string, t Tenant) {
-		b.node.Advertise(name, cmp.Or(t.Advertise, ln.Addr().String()))
+		b.node.AdvertiseBound(name, t.Advertise, ln.Addr())
 		var secure func() *tls.Config
 		if t.TLS {
 			secure = b.certs.Clients

@@ -80,7 +80,7 @@ func (b *Broker) kafkaService() (service, error) {
 	if err != nil {
 		return service{}, fmt.Errorf("kafka-listen: %w", err)
 	}
-	b.node.Advertise(coord.ListenerKafka, cmp.Or(c.KafkaAdvertise, ln.Addr().String()))
+	b.node.AdvertiseBound(coord.ListenerKafka, c.KafkaAdvertise, ln.Addr())
 	b.log.Info("listening for Kafka clients", "addr", ln.Addr(), "advertised", b.node.ListenerAddr(c.Node, coord.ListenerKafka), "tls", c.KafkaTLS)
 	var secure func() *tls.Config
 	if c.KafkaTLS {

@@ -62,3 +62,18 @@ func hasAnchor(text, anchor string) bool {
 	}
 	return false
 }
+
+// TestManualExamples checks that each Go example is part of a test, apart from its error checks.
+func TestManualExamples(t *testing.T) {
+	words := func(code string) string { return strings.Join(strings.Fields(code), " ") }
+	const source = "teralogtest/manual_test.go"
+	tested := words(strings.ReplaceAll(readPage(t, source), "check(t, err)", ""))
+	pages, _ := filepath.Glob("../docs/*.md")
+	for _, page := range append(pages, "../README.md") {
+		for _, block := range markdownFence.FindAllStringSubmatch(readPage(t, page), -1) {
+			if block[1] == "go" && !strings.Contains(tested, words(block[2])) {
+				t.Errorf("%s has an example that is not in %s:\n%s", page, source, block[2])
+			}
+		}
+	}
+}

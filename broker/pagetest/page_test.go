@@ -223,6 +223,17 @@ func TestConsole(t *testing.T) {
 	n.write(client.Record{Topic: "idle", Partition: 1, Pinned: true, Value: []byte("and no more")})
 	b.await(`document.querySelectorAll(".record").length === 2 && document.querySelector(".record .value").textContent === "and no more"`)
 
+	// The hits of a search add up as it continues.
+	var hits []client.Record
+	for range 60 {
+		hits = append(hits, client.Record{Topic: "idle", Pinned: true, Value: []byte("hit")})
+	}
+	n.write(hits...)
+	at("#/records?topic=idle&at=oldest&value=hit")
+	b.await(`document.querySelectorAll(".record").length === 50`)
+	b.eval(`[...document.querySelectorAll(".pager button")].find((b) => b.textContent.includes("Continue")).click()`, nil)
+	b.await(`document.querySelectorAll(".record").length === 60`)
+
 	// What matches, and nothing; a slip is told.
 	at("#/records?topic=hard&at=oldest")
 	b.await(`row(0)`)

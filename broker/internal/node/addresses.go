@@ -93,6 +93,23 @@ func (n *Node) Advertise(listener, addr string) {
 	}
 }
 
+// AdvertiseBound publishes a listener that has opened: under the advertised address if one is
+// set, or else under its bound port. A TLS listener keeps the host name that it was
+// configured with, since a certificate rarely lists the address behind the name.
+func (n *Node) AdvertiseBound(listener, advertised string, bound net.Addr) {
+	n.Advertise(listener, cmp.Or(advertised, n.addrs.named(listener, bound.String())))
+}
+
+func (a *addresses) named(listener, bound string) string {
+	_, port, err := net.SplitHostPort(bound)
+	for _, l := range a.config.Listeners {
+		if name, _, _ := net.SplitHostPort(l.Addr); err == nil && l.Name == listener && l.TLS && !wildcard(name) {
+			return net.JoinHostPort(name, port)
+		}
+	}
+	return bound
+}
+
 // ListenerAddr returns the address of a node's listener, or "" if it has none.
 func (n *Node) ListenerAddr(node wire.NodeID, listener string) string {
 	if addr, ok := n.addrs.own.Load(listener); ok && node == n.config.ID {
