@@ -42,6 +42,7 @@ const manualScript = `trap 'status=$?; set +e; kill -9 $(jobs -p); wait; [ $stat
 } >> ready
 until [ $(grep -c ready: ready) = 3 ]; do [ $(jobs -rp | wc -l) = 3 ]; sleep 0.1; done
 %s
+openssl verify -x509_strict -CAfile ca.crt node1.crt
 refused() { status=0; "$@" || status=$?; [ $status = 5 ]; }
 [ "$(teralog consume orders --until-end -o raw)" = hello ]
 refused teralog consume orders --until-end --auth-user shop --auth-password-file shop.password

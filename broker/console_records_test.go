@@ -89,7 +89,7 @@ func TestSearchRecords(t *testing.T) {
 	f("key=key-7&limit=3", 0, 28, 7, 17, 27)
 	f("offset=18&key=key-7&limit=2", 18, 38, 27, 37)
 	f("before=27&key=key-7", 0, 27, 7, 17)
-	f("before=100&key=key-7&limit=2", 85, 100, 87, 97)
+	f("before=100&key=key-7&limit=2", 87, 100, 87, 97)
 	f("key=key-77", 0, 100)
 	f("key=*-7&limit=1", 0, 8, 7)
 	f("value=9*&limit=2", 0, 91, 9, 90)

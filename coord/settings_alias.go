@@ -64,7 +64,10 @@ func CanonicalSettings(given []wire.Setting) []wire.Setting {
 	return settings
 }
 
-func (s *TopicSetting) takes(value string) bool { return s.parse(new(TopicConfig), value) == nil }
+func (s *TopicSetting) takes(value string) bool {
+	var c TopicConfig
+	return s.parse(&c, value) == nil && s.inside(&c)
+}
 
 func (s *TopicSetting) canonical(value string, millis bool) string {
 	word := strings.ToLower(strings.ReplaceAll(value, " ", ""))
