@@ -72,7 +72,8 @@ func (d *Plane) findOffset(who *admission.Caller, q wire.OffsetQuery, readCommit
 		return err
 	}
 	if q.Kind == wire.IntactEnd {
-		r.Offset = intactEnd(v, d.Image().Partition(id), wire.Epoch(min(max(q.Time, 0), int64(v.Epoch))))
+		end, certain := intactEnd(v, d.Image().Partition(id), wire.Epoch(min(max(q.Time, 0), int64(v.Epoch))))
+		r.Offset, r.Time = end, int64(certain)
 		return v.Err
 	}
 	// A failed disk serves only flushed records; the next leader knows the real end.
@@ -101,14 +102,15 @@ func (d *Plane) findOffset(who *admission.Caller, q wire.OffsetQuery, readCommit
 	return unlessRepairable(p, err)
 }
 
-// intactEnd returns the offset below which v's log is as it was in a leader epoch.
-func intactEnd(v *repl.View, p *coord.Partition, epoch wire.Epoch) wire.Offset {
-	_, end := v.Log.EpochEnd(epoch)
-	if p != nil && p.LossEpoch > epoch && p.LossOffset >= 0 {
-		// The election may have brought back a tail that had been replaced.
-		return min(end, max(p.LossOffset, v.Log.Start()))
+// intactEnd returns where the records of later leader epochs begin in v's log. If the log
+// lacks the epoch, an election may have brought back a tail that it had replaced; no such
+// record lies below certain.
+func intactEnd(v *repl.View, p *coord.Partition, epoch wire.Epoch) (end, certain wire.Offset) {
+	found, end := v.Log.EpochEnd(epoch)
+	if found != epoch && p != nil && p.LossEpoch > epoch && p.LossOffset >= 0 {
+		return end, min(end, max(p.LossOffset, v.Log.Start()))
 	}
-	return end
+	return end, end
 }
 
 // Trim deletes the records below before. done receives the new log start once it is durable.

@@ -134,21 +134,22 @@ func (s *machine) askIntactEnds(leader wire.NodeID, suspects []suspectOffset) {
 			}
 			for i, r := range resp.Results {
 				if r.Code == wire.CodeOK {
-					suspects[i].resolve(r.Offset)
+					suspects[i].resolve(r.Offset, wire.Offset(r.Time))
 				}
 			}
 		})
 	})
 }
 
-// resolve moves the offset back to intactEnd if it lies beyond.
-func (x suspectOffset) resolve(intactEnd wire.Offset) {
+// resolve moves the offset back to certain if it lies beyond intactEnd. One between the two
+// stays: its records have nearly always survived, and its epoch tells the consumer if not.
+func (x suspectOffset) resolve(intactEnd, certain wire.Offset) {
 	g := x.group
 	o, ok := g.offsets[x.id]
 	if !ok || o.asOf != x.asOf {
 		return
 	}
-	rewind := Rewind{Group: g.name, ID: x.id, From: o.next, To: intactEnd}
+	rewind := Rewind{Group: g.name, ID: x.id, From: o.next, To: certain}
 	lost := o.next > intactEnd
 	// Members must load the offset again, and must not commit what they read before. A Kafka
 	// client that commits no epochs may also be beyond the loss without knowing it.
@@ -161,7 +162,7 @@ func (x suspectOffset) resolve(intactEnd wire.Offset) {
 	}
 	o.asOf = x.query.Epoch
 	if lost {
-		o.next, o.epoch = intactEnd, wire.NoEpoch
+		o.next, o.epoch = certain, wire.NoEpoch
 	}
 	g.shard.Append(g.store(x.id, o))
 	if lost {

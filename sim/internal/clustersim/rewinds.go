@@ -2,6 +2,7 @@ package clustersim
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/coord"
@@ -9,7 +10,7 @@ import (
 )
 
 // rewinds appends to a default topic, and commits the end of each record for a group
-// of its own, without a leader epoch. Whatever a blackout takes, no group's offset may
+// of its own, mostly without a leader epoch. Whatever a blackout takes, no group's offset may
 // pass a record that was written later, or fall before its own record if that remains.
 type rewinds struct {
 	c      *cluster
@@ -57,11 +58,25 @@ func (w *rewinds) commit(at commit) {
 		GroupMember: wire.GroupMember{Group: group},
 		Offsets:     []wire.GroupOffset{{ID: w.id, Offset: at.end, Epoch: wire.NoEpoch}},
 	}
+	if w.epochIsNews(at.epoch) {
+		req.Offsets[0].Epoch = at.epoch
+	}
 	w.client.callLeader(w.c.shardOf(coord.GroupsTopic, group), req, new(wire.OffsetCommitResponse), func(err error) {
 		w.busy = false
 		if err == nil && w.c.image.Partition(w.id).LeaderEpoch == at.epoch { // else it is a seek in a newer log
 			w.marks = append(w.marks, rewindMark{group, at})
 		}
+	})
+}
+
+// epochIsNews reports whether a coordinator could learn of the epoch only from the commit.
+func (w *rewinds) epochIsNews(epoch wire.Epoch) bool {
+	return slices.ContainsFunc(w.c.nodes, func(n *node) bool {
+		if n.process == nil || !n.process.ready {
+			return false
+		}
+		p := n.process.b.Image().Partition(w.id)
+		return p == nil || p.LeaderEpoch < epoch
 	})
 }
 
@@ -84,12 +99,17 @@ func (w *rewinds) check() {
 		switch got := w.fetch(m.group); {
 		case got > kept:
 			c.Violate("group %s is at offset %d, and skips the new records from %d on", m.group, got, kept)
-		case got < m.at.end && !c.mayHaveLost(w.id, commit{got + 1, m.at.epoch}):
+		case got < kept && (kept == m.at.end || !w.reportedLost(commit{got + 1, m.at.epoch})):
 			c.Violate("group %s has returned to offset %d, which was not lost", m.group, got)
 		case got < m.at.end:
 			c.Count("group offset rewound")
 		}
 	}
+}
+
+func (w *rewinds) reportedLost(at commit) bool {
+	p := w.c.image.Partition(w.id)
+	return w.c.mayHaveLost(w.id, at) || at.epoch < p.LossEpoch && p.LossOffset >= 0 && at.end > p.LossOffset
 }
 
 func (w *rewinds) fetch(group string) (offset wire.Offset) {
