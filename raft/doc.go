@@ -34,7 +34,8 @@
 // A member is a node id and an incarnation of its disk. A wiped node is a
 // stranger until it is added. A node that finds entries damaged that it may
 // have acknowledged does not vote, does not stand and does not count towards a
-// commit until a leader has replaced them: damaged is not missing.
+// commit until a leader has replaced them: damaged is not missing. A node whose
+// store may be an older copy first hears the other voters; see Config.DoubtTicks.
 //
 // # What a caller may rely on, and what not
 //

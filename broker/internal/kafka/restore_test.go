@@ -1,6 +1,7 @@
 package kafka_test
 
 import (
+	"syscall"
 	"testing"
 	"time"
 
@@ -62,11 +63,14 @@ func TestRestoreMergesNoTransactions(t *testing.T) {
 			c.expect(storage.ReplaceFile(cluster.Disk(n+1), "data/restored", nil), nil)
 		}
 
-		cluster.Restart(leader, second) // the coordinator's election waits for the third
+		cluster.Disk(third).Fail("open:/@transactions/", 0, syscall.EMFILE)
+		cluster.Restart() // the coordinator's election waits for the third's log
 		time.Sleep(2 * time.Second)
 		c.client = dial(plain.T, cluster, leader)
 		c.sendRecord()
 		time.Sleep(time.Second)
+		cluster.Kill(third)
+		cluster.Disk(third).Heal()
 		cluster.Restart()
 		time.Sleep(5 * time.Second)
 		r := dial(plain.T, cluster, leader).fetch(0)
