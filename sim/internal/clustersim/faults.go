@@ -1,6 +1,7 @@
 package clustersim
 
 import (
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -32,6 +33,7 @@ var clusterFaults = []fault{
 	{"full disk", 8, 2 * time.Second, (*cluster).fillDisk},
 	{"no descriptors", 8, time.Second, (*cluster).exhaustDescriptors},
 	{"stale ISR proposal", 4, 2 * time.Second, (*cluster).outdateProposal},
+	{"transfer to a lagging follower", 4, time.Second, transferWhileLagging},
 	{"SIGTERM", 3, 1500 * time.Millisecond, (*cluster).terminate},
 	{"pause", 3, 2 * time.Second, (*cluster).freeze},
 	{"one-way partition", 3, 1500 * time.Millisecond, (*cluster).cutOneWay},
@@ -224,6 +226,31 @@ func (c *cluster) outdateProposal(n *node) bool {
 		if cut = !c.healed && !n.retired && c.mayCutPower(n); cut {
 			n.crash(true)
 			n.start()
+		}
+	})
+	return true
+}
+
+// transferWhileLagging delays the fetches from a broker, too briefly to count as a fault
+// of it, and meanwhile has it hand over its partitions.
+func transferWhileLagging(c *cluster, n *node) bool {
+	const lag = 800 * time.Millisecond
+	previous, release := c.net.hold, c.Now.Mono+lag
+	c.net.hold = func(from, to wire.NodeID, req wire.Message) time.Duration {
+		switch left := release - c.Now.Mono; {
+		case left > 0 && to == n.id && req.API() == wire.APIReplicaFetch:
+			return left
+		case previous != nil:
+			return previous(from, to, req)
+		}
+		return 0
+	}
+	c.After(lag-50*time.Millisecond, func() {
+		for id, p := range c.partitions {
+			if !c.healed && p.Leader == n.id && slices.Contains(c.expendable, c.image.TopicByID(id.Topic).Name) {
+				req := &wire.AlterClusterRequest{Action: wire.ClusterTransferLeader, Partition: id, Node: wire.NoNode}
+				c.newClient().call(n.id, req, new(wire.AlterClusterResponse), func(error) {})
+			}
 		}
 	})
 	return true
