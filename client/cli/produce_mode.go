@@ -33,7 +33,7 @@ func newProduceMode(f *flags) *produceMode {
 		f:          f,
 		txn:        f.String("txn", "", "write the input as one transaction, under this transactional id"),
 		abort:      f.Bool("abort", false, "with --txn: abort at the end of input instead of committing"),
-		txnTimeout: f.Duration("txn-timeout", time.Minute, "with --txn: the broker aborts a transaction that stays open this long (at most 15m)"),
+		txnTimeout: f.Duration("txn-timeout", time.Minute, "with --txn: the broker aborts a transaction that stays open this long (at most its txn-max-timeout)"),
 		expected:   f.Int64("expect-offset", 0, "with -p: append the input, all or nothing, only if the partition ends at this offset"),
 		delay:      f.Duration("delay", 0, "deliver each record after this long, such as 30m or 7d (at most 366d)"),
 		deliverAt:  f.String("deliver-at", "", "deliver the records at this time, such as 2030-01-31T09:00:00Z"),
