@@ -3,6 +3,7 @@ package broker_test
 import (
 	"path"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -132,7 +133,7 @@ func TestRecoverLearnsOfPartitionsFromTheStore(t *testing.T) {
 
 // Broker 4 has the only copy of offsets 2 and 3 when an unclean election gives them up.
 func TestRecordsThatAnElectionLostAreKept(t *testing.T) {
-	for _, name := range []string{"it follows again", "its replica was moved"} {
+	for _, name := range []string{"it follows again", "its disk is full at first", "its replica was moved"} {
 		t.Run(name, func(t *testing.T) {
 			withCluster(t, 4, func(r clusterRig) {
 				id := wire.PartitionID{Topic: r.create("a", 1, 2)}
@@ -152,8 +153,18 @@ func TestRecordsThatAnElectionLostAreKept(t *testing.T) {
 					r.place(1, id.Topic, 3)
 					want = []wire.Offset{0, 1, 2, 3}
 				}
+				if name == "its disk is full at first" {
+					r.Disk(4).BeforeOp(func(op storage.Op) error {
+						if op.Kind == storage.OpWrite && strings.Contains(op.Name, "quarantine") {
+							return syscall.ENOSPC
+						}
+						return nil
+					})
+				}
 				r.Restart(4)
 				time.Sleep(time.Second)
+				r.Disk(4).BeforeOp(nil)
+				time.Sleep(2 * time.Second)
 				if got := r.quarantined(4); !slices.Equal(got, want) {
 					r.t.Fatalf("quarantined %v, want %v", got, want)
 				}

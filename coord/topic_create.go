@@ -233,6 +233,9 @@ func (c CreateInternalTopic) decide(d *decision) error {
 	if d.image.TopicByID(c.ID) != nil {
 		return nil
 	}
+	if _, locked := d.image.Get(ImportLockTable, ""); locked && c.ID != AuditTopic {
+		return wire.Errorf(wire.CodeBusy, "the cluster is being restored; see `teralog backup status`")
+	}
 	if d.image.Deleted(c.ID) {
 		return wire.Errorf(wire.CodeBusy, "the topic %s of a cancelled restore is still being deleted, which needs all brokers", spec.name)
 	}

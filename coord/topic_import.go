@@ -18,12 +18,17 @@ const (
 	ImportBegin                     // creates the topic with the role MirrorRestoring
 	ImportFinish                    // opens it to clients
 	ImportDiscard                   // deletes it, unless it is finished or a lost quorum may have finished it
+	ImportClear                     // deletes a coordinator's topic in a cluster without users' topics; feature level 4
 )
 
 // importTable describes each restored topic, by topic id. Older versions write only the first field.
 //
 //	| first leader epoch i32 | time i64, ms | earlier restores under that id i64 |
 const importTable = "imports"
+
+// ImportLockTable has an item under the empty key while a restore replaces the coordinators'
+// topics. No client can cause their creation meanwhile.
+const ImportLockTable = "imports.lock"
 
 // importEpochGap separates the epochs of a restored topic from those that the old
 // cluster used soon after the backup, so that a reader of later records is told of their loss.
@@ -84,7 +89,23 @@ func (c ImportTopic) decide(d *decision) error {
 		return c.finish(d, *t)
 	case c.Step == ImportDiscard && restoring:
 		return c.discard(d, t)
+	case c.Step == ImportClear && !restoring && t != nil && t.Internal() && t.ID != AuditTopic:
+		return c.clear(d)
 	}
+	return nil
+}
+
+// clear loses nothing: offsets, transactions and delayed records all belong to users' topics.
+func (c ImportTopic) clear(d *decision) error {
+	if err := d.image.Require(Level4, "a restore into a cluster that clients have used"); err != nil {
+		return err
+	}
+	for t := range d.image.AllTopics() {
+		if !t.Internal() {
+			return invalid("the cluster is not empty: it has the topic %s", t.Name)
+		}
+	}
+	d.emit(topicDeleted{c.ID})
 	return nil
 }
 

@@ -27,7 +27,7 @@ const (
 	LogRepaired                           // the damaged records From to To were restored from other replicas
 	ReplicaFailed                         // a follower cannot copy the records at From; it keeps trying
 	LeaderUnfit                           // another replica should lead, for the reason Err
-	LogQuarantined                        // the records From to To, which may have been committed, were copied to quarantine/
+	LogQuarantined                        // the records From to To, perhaps committed, were copied to quarantine/
 	LeaderStale                           // the leader in Epoch lacks the committed records From to To, which this follower keeps
 )
 

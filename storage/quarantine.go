@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"path"
+	"syscall"
 
 	"github.com/teralog/teralog/wire"
 )
@@ -15,7 +16,13 @@ func (d *Dir) QuarantineTail(v *View, from wire.Offset) error {
 	// The name determines the content, so a repetition replaces no other records.
 	name := fmt.Sprintf("%v-lost-%d-%d-%d", v.home.id, from, v.End(), v.EpochBefore(v.End()))
 	dir := path.Join(d.in(quarantineName), name)
-	if err := d.copyBatches(v, from, dir); err != nil {
+	_, free, err := d.fs.Space(d.Path())
+	if err == nil && free < v.SealedBytes(from, v.End()) {
+		err = syscall.ENOSPC // each attempt would fill the disk for the other partitions
+	} else {
+		err = d.copyBatches(v, from, dir)
+	}
+	if err != nil {
 		d.fs.RemoveAll(dir) // part of a copy would keep the disk full
 		return fmt.Errorf("quarantine offsets %d to %d: %w", from, v.End()-1, err)
 	}

@@ -21,8 +21,8 @@ func (d *driver) restore(done func(error)) {
 			st.Job.Phase, st.Job.Partitions = preparing, len(d.plan.partitions)
 		}))
 	case preparing:
-		d.sequence(done, d.restoreDefaults, d.createTopics(coord.ImportBegin), d.warnOfFewerReplicas(),
-			d.keepOldRecords, d.enter(copying))
+		d.sequence(done, d.clearCoordinators, d.restoreDefaults, d.createTopics(coord.ImportBegin),
+			d.warnOfFewerReplicas(), d.keepOldRecords, d.enter(copying))
 	default:
 		d.pollDownloads(done)
 	}
@@ -50,15 +50,15 @@ func (d *driver) checkTarget() error {
 
 func (d *driver) checkEmpty(image *coord.Image) error {
 	for t := range image.AllTopics() {
-		if t.ID != coord.AuditTopic {
+		if t.ID != coord.AuditTopic && (!t.Internal() || image.Level() < coord.Level4) {
 			return invalid("the cluster is not empty: it has the topic %s; start new brokers and keep clients away, or restore single topics with --topics", t.Name)
 		}
 	}
 	if err := d.checkTierIDs(image); err != nil {
 		return err
 	}
-	if deleted := image.DeletedTopics(); len(deleted) > 0 {
-		return waiting("topic %s is still being deleted on the brokers %v", deleted[0].Name, deleted[0].Holders)
+	if err := d.awaitDeletions(); err != nil {
+		return err
 	}
 	for _, item := range d.plan.Items {
 		if !slices.Contains(tables, item.Table) || len(item.Key) > coord.MaxKeyBytes || len(item.Value) > coord.MaxValueBytes {
@@ -71,6 +71,26 @@ func (d *driver) checkEmpty(image *coord.Image) error {
 		return invalid("the brokers have the cluster id and the tier-url of the backup's cluster, so their objects would collide; give tier-url a new prefix")
 	}
 	return nil
+}
+
+func (d *driver) awaitDeletions() error {
+	if deleted := d.s.Node.Image().DeletedTopics(); len(deleted) > 0 {
+		return waiting("topic %s is still being deleted on the brokers %v", deleted[0].Name, deleted[0].Holders)
+	}
+	return nil
+}
+
+// clearCoordinators deletes what clients or an earlier restore have left in the coordinators of an empty cluster.
+func (d *driver) clearCoordinators(done func(error)) {
+	if !d.wholeCluster() || d.s.Node.Image().Level() < coord.Level4 {
+		done(nil)
+		return
+	}
+	var steps []step
+	for _, id := range []wire.TopicID{coord.GroupsTopic, coord.TransactionsTopic, coord.DelaysTopic} {
+		steps = append(steps, d.importTopic(coord.ImportTopic{Step: coord.ImportClear, ID: id}))
+	}
+	d.sequence(done, append(steps, do(d.awaitDeletions))...)
 }
 
 // checkTierIDs refuses to use the ids of deleted tiered topics while that could mix up their objects.
@@ -185,6 +205,9 @@ func (d *driver) createTopics(stage coord.ImportStep) step {
 	var steps []step
 	for _, t := range d.plan.Topics {
 		to := d.plan.targets[t.ID]
+		if old := d.s.Node.Image().TopicByID(to.id); stage == coord.ImportCheck && old != nil && old.Internal() {
+			continue // see clearCoordinators
+		}
 		c := coord.ImportTopic{Step: stage, ID: to.id, Name: to.name, Created: t.Created, Partitions: int32(len(t.Partitions)),
 			Replication: cmp.Or(d.job.Request.Replication, t.Replication), Settings: d.settings(t), Inherited: d.plan.Defaults, Growths: t.Growths}
 		if t.ID < wire.FirstUserTopic {

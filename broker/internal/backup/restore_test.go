@@ -212,3 +212,44 @@ func TestRestoredGroupsHaveNoMembers(t *testing.T) {
 		wantMembers(other, 1)
 	})
 }
+
+func TestRestoreReplacesTheCoordinatorsOfAnEmptyCluster(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		use := func(r *rig, offset wire.Offset) {
+			at := client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "t"}, Offset: offset}
+			r.ok(r.c.SetGroupOffsets(r.ctx, "g", at))
+			tx := must(r.c.NewTxnProducer(r.ctx, "tx", client.TxnOptions{}))
+			r.ok(tx.Begin())
+			must(tx.Schedule(r.ctx, keyed("t", int(offset)+1), time.Now().Add(2*time.Second)))
+			r.ok(tx.Commit(r.ctx))
+		}
+		id := r.topic("t")
+		r.fill(0, 2)
+		use(r, 1)
+		r.backUp()
+		r.Kill(1)
+		other := newRig(r.t, 3, r.store)
+		go func() { // a client that keeps asking for its coordinator
+			for r.ctx.Err() == nil {
+				req := &wire.FindCoordinatorRequest{Kind: wire.GroupCoordinator, Create: true}
+				other.Call(1, req, new(wire.FindCoordinatorResponse))
+				select {
+				case <-r.ctx.Done():
+				case <-time.After(20 * time.Millisecond):
+				}
+			}
+		}()
+		other.Await("it has one", func() bool { return other.Broker(1).Image().TopicByID(coord.GroupsTopic) != nil })
+		for range 2 {
+			other.wait(other.restoreAll(""))
+			time.Sleep(3 * time.Second)
+			other.connect(client.Options{})
+			other.want("t", 0, 3)
+			if got := must(other.c.GroupOffsets(r.ctx, "g", "t")); len(got) != 1 || got[0].Offset != 1 {
+				r.t.Fatalf("got the offsets %v, want 1", got)
+			}
+			use(other, 2)
+			r.ok(other.c.DeleteTopic(r.ctx, id))
+		}
+	})
+}

@@ -110,7 +110,12 @@ func (st *state) op() coord.Op {
 // save commits st, and records the event for a job that it ends.
 func (s *Service) save(st *state, done func(error)) {
 	ends := s.state().Job.active() && !st.Job.active()
-	s.Node.Coord().Submit(coord.Put{Ops: []coord.Op{st.op()}}, func(_ coord.Result, err error) {
+	image, ops := s.Node.Image(), []coord.Op{st.op()}
+	lock := st.Job.Phase == preparing && len(st.Job.Request.Topics) == 0 && image.Level() >= coord.Level4
+	if _, locked := image.Get(coord.ImportLockTable, ""); lock != locked {
+		ops = append(ops, coord.Op{Table: coord.ImportLockTable, Delete: !lock})
+	}
+	s.Node.Coord().Submit(coord.Put{Ops: ops}, func(_ coord.Result, err error) {
 		if ends && err == nil {
 			s.recordEnd(st.History[0])
 		}

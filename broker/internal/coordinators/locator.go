@@ -20,7 +20,13 @@ type Locator struct{ Node *node.Node }
 // if the cluster has never used it.
 func (l Locator) Topic(kind wire.CoordinatorKind, create bool, done func(*coord.Topic, error)) {
 	id := topicIDs[kind]
-	found := func(err error) { done(l.Node.Image().TopicByID(id), err) }
+	found := func(err error) {
+		t := l.Node.Image().TopicByID(id)
+		if t == nil && create && err == nil {
+			err = wire.Errorf(wire.CodeCoordinatorUnavailable, "a restore is replacing the %s coordinators", kind)
+		}
+		done(t, err)
+	}
 	if l.Node.Image().TopicByID(id) != nil {
 		found(nil)
 		return

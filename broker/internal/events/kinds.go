@@ -40,7 +40,7 @@ var (
 	ISRChanged         = Kind{"isr_changed", slog.LevelInfo, "in-sync replicas changed", true}
 	PossibleLoss       = Kind{"possible_loss", slog.LevelError, "elected a leader that may lack committed records", true}
 	ReplicaTruncated   = Kind{"replica_truncated", slog.LevelWarn, "replica truncated to its leader's log", true}
-	RecordsQuarantined = Kind{"records_quarantined", slog.LevelWarn, "records that the partition has lost are kept in quarantine/", true}
+	RecordsQuarantined = Kind{"records_quarantined", slog.LevelWarn, "lost records kept in quarantine", true}
 	ReplicaRepaired    = Kind{"replica_repaired", slog.LevelInfo, "replica repaired from another broker", true}
 	ReplicationFailed  = Kind{"replication_failed", slog.LevelWarn, "replication failed", true}
 	CompactionFailed   = Kind{"compaction_failed", slog.LevelError, "compaction failed", true}

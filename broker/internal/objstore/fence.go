@@ -10,7 +10,7 @@ import (
 )
 
 // ErrFenced says that a later owner has claimed the objects.
-var ErrFenced = errors.New("a recovered or restored cluster has taken over these objects, so this one leaves them alone")
+var ErrFenced = errors.New("a recovered or restored cluster has taken over these objects")
 
 // A Fence keeps a former owner from changing a set of objects. An owner calls Claim before
 // it reads or writes any. It calls Check after it has chosen what to delete, and before it

@@ -43,9 +43,16 @@ func (r *Replicas) Partitions() int {
 
 // State implements Topic.
 func (r *Replicas) State(partition int32) State {
-	place := r.Image().TopicByID(r.ID).Partitions[partition]
+	image := r.Image()
+	t := image.TopicByID(r.ID)
+	if t == nil || t.Config.Mirror == coord.MirrorRestoring || int(partition) >= len(t.Partitions) {
+		return State{Epoch: wire.NoEpoch} // a restore is replacing it
+	}
+	place := t.Partitions[partition]
 	suspended := r.Set.Suspended(wire.PartitionID{Topic: r.ID, Partition: partition})
 	st := State{Leader: place.Leader == r.Node && !suspended, Epoch: place.Epoch}
+	restoredAt, _ := image.Imported(r.ID)
+	st.Origin = max(t.Created, restoredAt)
 	if v := r.view(partition); v != nil {
 		st.Start, st.End, st.Committed, st.EpochBefore = v.Start, v.End, v.Committed, v.Log.EpochBefore
 		st.Damaged = len(v.Log.Damage()) > 0

@@ -42,8 +42,9 @@ type Topic interface {
 type State struct {
 	Leader    bool // by the metadata, and not suspended
 	Epoch     wire.Epoch
-	Ready     bool // the replica leads in Epoch, and its whole log is committed
-	Damaged   bool // the log has known damage
+	Ready     bool  // the replica leads in Epoch, and its whole log is committed
+	Damaged   bool  // the log has known damage
+	Origin    int64 // changes when a restore replaces the topic
 	Start     wire.Offset
 	End       wire.Offset
 	Committed wire.Offset // the high watermark

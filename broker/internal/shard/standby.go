@@ -21,6 +21,7 @@ var errStaleStandby = errors.New("the standby no longer matches the log")
 type standby struct {
 	shard     *Shard        // nil: none
 	epoch     wire.Epoch    // of the last replayed record
+	origin    int64         // see State
 	currentAt int64         // when it last had nothing to replay, in stamp-clock milliseconds
 	next      time.Duration // when to replay again
 }
@@ -66,12 +67,13 @@ func (s *slot) takeStandby(st State) *Shard {
 	if old := s.standby.shard; old != nil {
 		s.standby.shard = nil
 		if st.Start < old.replayed && old.replayed <= st.End && st.EpochBefore(old.replayed) == s.standby.epoch &&
-			now-s.standby.currentAt < maxStandbyLag.Milliseconds() {
+			st.Origin == s.standby.origin && now-s.standby.currentAt < maxStandbyLag.Milliseconds() {
 			return old
 		}
 		old.close(errStaleStandby)
 	}
 	s.standby.currentAt = now
+	s.standby.origin = st.Origin
 	shard := &Shard{slot: s, replayed: st.Start, timers: map[*Timer]struct{}{}}
 	shard.machine = s.newMachine(shard)
 	return shard

@@ -4,7 +4,7 @@
 //
 //	data/<source>/<partition>/<base>-<generation>-<epoch>-<random>.log       batches, then their index
 //	data/<source>/<partition>/<base>-<generation>-<epoch>-<random>.page      a list of .log objects
-//	data/<source>/<partition>/0…0-<generation>-<epoch>-<random>.manifest     pages, then the newest .log objects, then producers
+//	data/<source>/<partition>/0…0-<generation>-<epoch>-<random>.manifest     pages, newest .log objects, producers
 //	topics/<name>/<source>/<partition>/<generation>-<metadata offset>.head   a committed pointer, for restores
 //	topics/<name>/<source>/<partition>/<recovery time>-<restores>.fence      shuts out an earlier owner
 //

@@ -61,7 +61,8 @@ func newTreeRig(t *testing.T) *treeRig {
 // advance commits manifests until none is due, and sweeps.
 func (r *treeRig) advance() {
 	for {
-		next, err := r.nextManifest(&repl.View{Log: r.log, Stable: 600}, r.ptr, retention{start: r.ptr.start, before: math.MinInt64}, storage.Options{})
+		keep := retention{start: r.ptr.start, before: math.MinInt64}
+		next, err := r.nextManifest(&repl.View{Log: r.log, Stable: 600}, r.ptr, keep, storage.Options{})
 		if noError(r.t, err); next == nil {
 			break
 		}

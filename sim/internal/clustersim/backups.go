@@ -209,7 +209,11 @@ func (w *backups) restore(b takenBackup) {
 	resumed := &bank{c: site, client: site.newClient(), topic: w.bank.topic, delayed: w.bank.delayed, ready: true}
 	site.play(func() {
 		size := []int{1, 1, 3, 3, 4}[site.Rand("restore").IntN(5)]
-		if site.found(size, min(size, 3)); size > 1 {
+		if site.found(size, min(size, 3)); site.OneIn("early clients", 3) {
+			kinds := []wire.CoordinatorKind{wire.GroupCoordinator, wire.TxnCoordinator, wire.DelayCoordinator}
+			site.await("the coordinators", func(done func()) { site.newClient().createCoordinators(kinds, done) })
+		}
+		if size > 1 {
 			site.net.jitter = true
 			site.scheduleFaults()
 		}
