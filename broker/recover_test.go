@@ -194,7 +194,7 @@ func startSurvivor(disk storage.FS) (*broker.Broker, error) {
 	c.Node, c.DataDirs, c.Reserve, c.PeerListen = 3, []string{"data"}, 0, testcluster.PeerAddr(3)
 	return broker.New(c, broker.Env{
 		FS: disk, Manual: true, Now: mem.NewClock().Now, Log: slog.New(slog.DiscardHandler), NewID: func() wire.UUID { return wire.UUID{1} },
-		Connect: func(string, func(broker.PeerConn, error)) {},
+		Connect: func(_ string, done func(broker.PeerConn, error)) { done(nil, errors.New("connection refused")) },
 	})
 }
 
