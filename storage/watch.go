@@ -3,6 +3,7 @@ package storage
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // A watchedFS is a disk of which somebody can see who waits for it: else nobody
@@ -19,6 +20,21 @@ type waits struct {
 	begun   uint64
 	ended   uint64
 	running []uint64 // numbers of those not back, ascending
+
+	// write is odd while a watched write runs. Writes are too frequent for the mutex, so
+	// one at a time is watched. Its end is no progress: it may only reach the page cache.
+	write atomic.Uint64
+}
+
+func (w *waits) beginWrite() (watched bool) {
+	n := w.write.Load()
+	return n%2 == 0 && w.write.CompareAndSwap(n, n+1)
+}
+
+func (w *waits) endWrite(watched bool) {
+	if watched {
+		w.write.Add(1)
+	}
 }
 
 func (w *waits) begin() uint64 {
@@ -40,13 +56,16 @@ func (w *waits) end(n uint64) {
 // Waiting returns the number of the call in the directory that has waited longest
 // for the disk, an fsync or a piece of write-back, in the order they were begun,
 // from 1; 0 if none waits; and how many have come back. Who reads the same number
-// for long sees a disk that hangs. Any goroutine.
+// for long sees a disk that hangs. Any goroutine. Without such a call, a running write
+// counts, under a number above all others.
 func (d *Dir) Waiting() (longest, back uint64) {
 	w := d.waits
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.running) > 0 {
 		longest = w.running[0]
+	} else if n := w.write.Load(); n%2 == 1 {
+		longest = 1<<63 | n
 	}
 	return longest, w.ended
 }
@@ -81,6 +100,16 @@ type watchedFile struct {
 	waits *waits
 }
 
+func (f watchedFile) WriteAt(b []byte, off int64) (int, error) {
+	defer f.waits.endWrite(f.waits.beginWrite())
+	return f.File.WriteAt(b, off)
+}
+
+func (f watchedFile) WriteParts(parts [][]byte, off int64) (int, error) {
+	defer f.waits.endWrite(f.waits.beginWrite())
+	return f.File.WriteParts(parts, off)
+}
+
 func (f watchedFile) Sync() error {
 	defer f.waits.end(f.waits.begin())
 	return f.File.Sync()
@@ -106,6 +135,16 @@ type watchedSysFile struct {
 	waits *waits
 }
 
+func (f watchedSysFile) WriteAt(b []byte, off int64) (int, error) {
+	defer f.waits.endWrite(f.waits.beginWrite())
+	return f.sysFile.WriteAt(b, off)
+}
+
+func (f watchedSysFile) WriteParts(parts [][]byte, off int64) (int, error) {
+	defer f.waits.endWrite(f.waits.beginWrite())
+	return f.sysFile.WriteParts(parts, off)
+}
+
 func (f watchedSysFile) Sync() error {
 	defer f.waits.end(f.waits.begin())
 	return f.sysFile.Sync()
@@ -122,6 +161,16 @@ func (f watchedSysFile) WriteBack(off, n int64, wait bool) error {
 type watchedMemFile struct {
 	memCacheFile
 	waits *waits
+}
+
+func (f watchedMemFile) WriteAt(b []byte, off int64) (int, error) {
+	defer f.waits.endWrite(f.waits.beginWrite())
+	return f.memCacheFile.WriteAt(b, off)
+}
+
+func (f watchedMemFile) WriteParts(parts [][]byte, off int64) (int, error) {
+	defer f.waits.endWrite(f.waits.beginWrite())
+	return f.memCacheFile.WriteParts(parts, off)
 }
 
 func (f watchedMemFile) Sync() error {
