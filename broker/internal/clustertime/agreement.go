@@ -35,6 +35,7 @@ type agreement struct {
 
 	settled bool      // the broker has begun to use the time
 	stored  int64     // the time that its file holds, at most; 0 on a new disk
+	noFile  bool      // it started without one, so stored was its last append time
 	setBack int64     // an earlier time that it takes once the file holds it, or 0
 	gaps    []mem.Gap // ascending and disjoint; replaced as a whole
 
@@ -140,6 +141,23 @@ func (t *tally) witnessed(wall int64) (latest int64) {
 	return latest
 }
 
+// inUse reports whether a settled broker already has about this time.
+func (t *tally) inUse(wall int64) bool {
+	return slices.ContainsFunc(t.running, func(at int64) bool { return distance(at, wall) <= minGapMillis })
+}
+
+// trusted returns up to when records may age as this broker's time goes from before to wall, or 0.
+func (a *agreement) trusted(t *tally, before, wall int64) int64 {
+	witnessed := t.witnessed(wall)
+	switch early, _ := t.middle(); {
+	case a.settled:
+		return min(witnessed, before) // it has stamped records, whatever its peers have seen
+	case a.noFile && len(t.running) == 0:
+		return min(witnessed, early) // the stored times may be append times from the later clock
+	}
+	return witnessed
+}
+
 // target returns what the cluster time should be.
 func (a *agreement) target(now mem.Now, t *tally) int64 {
 	switch {
@@ -161,11 +179,15 @@ func (a *agreement) target(now mem.Now, t *tally) int64 {
 // both are provisional, so that its own clock leaves no trace once peers overrule it.
 func (a *agreement) update(now mem.Now) []mem.Gap {
 	t := a.tally(now)
-	target, wall := a.target(now, &t), a.continued(now)
+	before := a.continued(now)
+	target, wall := a.target(now, &t), before
 	a.setBack = 0
 	if a.settled && target < a.stored-minGapMillis {
 		// Otherwise a crash and a corrected clock would leave old timestamps without a gap after them.
-		a.setBack, target = max(target, 1), wall
+		a.setBack = max(target, 1)
+		if !t.inUse(target) {
+			target = wall
+		}
 	}
 	switch offset := distance(now.Wall, target); {
 	case offset <= toleranceMillis/2, offset <= toleranceMillis && a.correction == 0:
@@ -175,7 +197,7 @@ func (a *agreement) update(now mem.Now) []mem.Gap {
 	}
 	a.origin, a.correction = originOf(now), wall-now.Wall
 
-	if from := t.witnessed(wall); from > 0 && wall-from > minGapMillis && !mem.Mutant("clock step ages records") {
+	if from := a.trusted(&t, before, wall); from > 0 && wall-from > minGapMillis && !mem.Mutant("clock step ages records") {
 		t.gaps = append(t.gaps, mem.Gap{From: from, To: wall})
 	}
 	gaps := mergeGaps(t.gaps, wall)

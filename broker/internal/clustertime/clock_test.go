@@ -242,3 +242,51 @@ func TestHealthNamesTheOutlier(t *testing.T) {
 		t.Fatalf("got %+v, want one finding with %q", got, want)
 	}
 }
+
+// A founder, or the first broker of an upgrade, uses its own clock until it hears the others.
+func TestBrokerThatRanOnItsOwnClock(t *testing.T) {
+	for name, skew := range map[string]time.Duration{"ahead": 8 * day, "behind": -8 * day} {
+		t.Run(name, func(t *testing.T) {
+			wrong, r := newRig(t, skew).machines[0], newRig(t, 0, 0)
+			written := wrong.Now().Wall
+			r.machines = append(r.machines, wrong)
+			r.poll(wrong)
+			r.wantTrueTime("before it has stored the time")
+			r.pass(0)
+			r.wantAge("of what it wrote", written, min(-skew, 0))
+		})
+	}
+}
+
+func TestJumpOutlastsManyRestarts(t *testing.T) {
+	r := newRig(t, 0)
+	m := r.machines[0]
+	m.skew = 8 * day
+	for range 2 * maxGaps {
+		r.stop(m)
+		r.pass(5 * time.Minute)
+		r.start(m)
+		r.pass(SaveInterval)
+	}
+	if got := time.Duration(m.Now().Age(begin)) * time.Millisecond; got > r.elapsed {
+		t.Errorf("the age is %v, want at most %v", got, r.elapsed)
+	}
+	if got := len(*m.Now().Gaps); got != maxGaps {
+		t.Errorf("got %d gaps, want %d", got, maxGaps)
+	}
+}
+
+// The older version has stamped records with the wrong clock, which makes that one look right.
+func TestUpgradeOfTwoBrokersAgesNothing(t *testing.T) {
+	ahead := begin + (8 * day).Milliseconds()
+	c := New(func() mem.Now { return mem.Now{Wall: begin} })
+	if err := c.Load([]*storage.Dir{newDir(t)}); err != nil {
+		t.Fatal(err)
+	}
+	c.Tick(1)
+	c.Observe(1, wire.ClockReading{Machine: ahead, Time: ahead}, 0)
+	c.TrySettle(1)
+	if got := c.Now().Age(begin); got != 0 {
+		t.Errorf("a fresh record is %d ms old, want 0", got)
+	}
+}

@@ -69,8 +69,9 @@ func read(dir *storage.Dir) (state, error) {
 // clock works, and all earlier time is a gap unless a peer has witnessed it.
 func (c *Clock) Load(dirs []*storage.Dir) error {
 	s, err := read(dirs[0])
+	noFile := errors.Is(err, fs.ErrNotExist)
 	switch {
-	case errors.Is(err, fs.ErrNotExist): // a new disk, or that of an older version
+	case noFile: // a new disk, or that of an older version
 		err = nil
 		for _, d := range dirs {
 			s.time = max(s.time, d.LastAppendTime())
@@ -80,7 +81,7 @@ func (c *Clock) Load(dirs []*storage.Dir) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.agreement.stored, c.agreement.gaps = s.time, s.gaps
+	c.agreement.stored, c.agreement.gaps, c.agreement.noFile = s.time, s.gaps, noFile
 	c.update()
 	return err
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/teralog/teralog/mem"
 )
 
-// maxGaps bounds the list. Older gaps then count as time that has passed.
+// maxGaps bounds the list. Half of it is for the newest gaps, and half for the longest of the
+// rest, so that many restarts cannot displace a jump. Others count as time that has passed.
 const maxGaps = 32
 
 // mergeGaps returns the union of gaps up to wall, ascending. A gap beyond wall came from
@@ -24,5 +25,10 @@ func mergeGaps(gaps []mem.Gap, wall int64) (merged []mem.Gap) {
 			merged = append(merged, g)
 		}
 	}
-	return merged[max(len(merged)-maxGaps, 0):]
+	for len(merged) > maxGaps {
+		older := merged[:len(merged)-maxGaps/2]
+		shortest := slices.MinFunc(older, func(a, b mem.Gap) int { return cmp.Compare(a.To-a.From, b.To-b.From) })
+		merged = slices.DeleteFunc(merged, func(g mem.Gap) bool { return g == shortest })
+	}
+	return merged
 }
