@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/auth"
 	"github.com/teralog/teralog/broker/internal/backup/repo"
+	"github.com/teralog/teralog/broker/internal/delay"
 	"github.com/teralog/teralog/broker/internal/group"
 	"github.com/teralog/teralog/broker/internal/ownership"
 	"github.com/teralog/teralog/coord"
@@ -41,6 +42,7 @@ type cut struct {
 	nodes []wire.NodeID
 	order order
 
+	before    *coord.Image // from before the first round
 	image     *coord.Image // from after the hold
 	positions map[wire.PartitionID]repo.Position
 }
@@ -49,7 +51,8 @@ func (d *driver) newCut() *cut {
 	image := d.s.Node.Image()
 	limit := cmp.Or(time.Duration(d.job.Request.MaxPause)*time.Millisecond, defaultHold)
 	o := order{Job: d.job.Job.Job, Metadata: image.Version(), Token: d.s.NewID(), Limit: limit}
-	return &cut{d: d, nodes: d.s.Node.LiveNodes(image), order: o, positions: map[wire.PartitionID]repo.Position{}}
+	return &cut{d: d, nodes: d.s.Node.LiveNodes(image), order: o, before: image,
+		positions: map[wire.PartitionID]repo.Position{}}
 }
 
 func (c *cut) take(done func(error)) {
@@ -126,10 +129,17 @@ func (c *cut) collect(attempts int, done func(error)) {
 
 // tables lists the metadata tables of a backup. A restore writes them in this order,
 // so that no user can log in before all rules are in force.
-var tables = []string{acl.Table, admission.QuotaTable, admission.ClientQuotaTable, group.SettingsTable, ownership.Table, auth.UserTable}
+var tables = []string{
+	acl.Table, admission.QuotaTable, admission.ClientQuotaTable, group.SettingsTable, ownership.Table, delay.ClaimTable,
+	auth.UserTable,
+}
 
 // plan describes the cluster at the cut.
 func (c *cut) plan() (*repo.Manifest, error) {
+	// A claim is valid only with the positions that the delay coordinators had at its time.
+	if c.image.TableVersion(delay.ClaimTable) != c.before.TableVersion(delay.ClaimTable) {
+		return nil, waiting("a delay topic changed its target during the cut")
+	}
 	s, j := c.d.s, &c.d.job
 	m := &repo.Manifest{ID: j.ID, Time: s.Node.Now().Wall, Scheduled: j.scheduled(), Cluster: s.Node.Cluster(), TierURL: s.TierURL, Brokers: c.nodes, Defaults: c.image.TopicDefaults()}
 	for _, table := range tables {

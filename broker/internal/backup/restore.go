@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/backup/repo"
+	"github.com/teralog/teralog/broker/internal/delay"
 	"github.com/teralog/teralog/broker/internal/tier"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
@@ -235,6 +236,9 @@ func (d *driver) restoreItems(done func(error)) {
 	var ops []coord.Op
 	image, size := d.s.Node.Image(), 0
 	for _, item := range d.plan.Items {
+		if item.Table == delay.ClaimTable && image.Level() < coord.Level4 {
+			continue // no coordinator would keep it up to date
+		}
 		if _, exists := image.Get(item.Table, item.Key); !exists && size < coord.MaxPutBytes/2 && slices.Contains(tables, item.Table) {
 			ops = append(ops, coord.Op{Table: item.Table, Key: item.Key, Value: item.Value, Expect: coord.Absent})
 			size += len(item.Key) + len(item.Value) + 64

@@ -9,8 +9,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// claimTable holds a Claim for each partition of a delay topic, from feature level 4.
-const claimTable = "delay.claims"
+// ClaimTable holds a Claim for each partition of a delay topic, from feature level 4.
+const ClaimTable = "delay.claims"
 
 var errUnclaimed = errors.New("it waits for the controller, or for the coordinator of its previous target")
 
@@ -37,7 +37,7 @@ const (
 
 // ClaimOf returns the claim on a partition.
 func ClaimOf(image *coord.Image, source wire.PartitionID) Claim {
-	if item, ok := image.Get(claimTable, source.String()); ok {
+	if item, ok := image.Get(ClaimTable, source.String()); ok {
 		return decodeClaim(item)
 	}
 	return Claim{Route: Route{Source: source}, position: position{0, wire.NoEpoch}, version: coord.Absent}
@@ -46,7 +46,7 @@ func ClaimOf(image *coord.Image, source wire.PartitionID) Claim {
 // Claims yields all stored claims.
 func Claims(image *coord.Image) iter.Seq[Claim] {
 	return func(yield func(Claim) bool) {
-		for item := range image.Items(claimTable, "") {
+		for item := range image.Items(ClaimTable, "") {
 			if !yield(decodeClaim(item)) {
 				return
 			}
@@ -67,7 +67,7 @@ func decodeClaim(item coord.Item) Claim {
 func (c Claim) op() coord.Op {
 	b := wire.Append8(wire.Append64(appendPartition(nil, c.Source), c.Target), c.phase)
 	b = wire.Append32(wire.Append64(b, c.position.offset), c.position.epoch)
-	return coord.Op{Table: claimTable, Key: c.Source.String(), Value: b, Expect: c.version}
+	return coord.Op{Table: ClaimTable, Key: c.Source.String(), Value: b, Expect: c.version}
 }
 
 // mayTake reports whether r holds the claim on its source, or needs none.
@@ -136,7 +136,7 @@ func (s *intakes) giveUp(c Claim, image *coord.Image) (op coord.Op, due bool) {
 	case c.version == coord.Absent || s.m.c.Shard(c.TargetPartition()) != s.m.shard.Partition():
 		return op, false
 	case image.Partition(c.Source) == nil:
-		return coord.Op{Table: claimTable, Key: c.Source.String(), Delete: true, Expect: c.version}, true
+		return coord.Op{Table: ClaimTable, Key: c.Source.String(), Delete: true, Expect: c.version}, true
 	case c.phase == claimOpen && !s.m.c.config.Topics.Current(c.Route):
 		c.phase = claimClosing
 	case c.phase == claimClosing:
