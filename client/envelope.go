@@ -32,6 +32,7 @@ const (
 	flagDiverted = 1 << iota
 	flagPacked   // the record's headers were at their limit and now precede its value
 	flagDeflated // with flagPacked: the key precedes them, and the whole is compressed
+	flagBatched  // the value is a zstd batch of the record; flagPacked keeps older clients from opening it
 )
 
 // An envelope is a record with its history. Attempt counts the attempts made.
@@ -90,13 +91,46 @@ func (e *envelope) seal(to TopicPartition) Record {
 	if len(r.Headers) > wire.MaxHeaders || headerLength(r.Headers) > wire.MaxHeaderBytes {
 		r.Headers, r.Value = e.history(flags|flagPacked), packHeaders(e.Headers, e.Value)
 	}
-	// Only a record that arrived compressed can be this large.
+	// Only a record that arrived compressed can be this large. Zstd finds distant repeats,
+	// and DEFLATE also shortens text that has none.
 	if len(r.Key)+len(r.Value)+headerLength(r.Headers)+headerOverhead*len(r.Headers) > maxSealedBytes {
-		if small := deflate(appendNullable(nil, e.Key), packHeaders(e.Headers, e.Value)); len(small) < wire.MaxBatchBytes {
+		if small := e.batch(); small != nil {
+			r.Key, r.Value, r.Headers = nil, small, e.history(flags|flagPacked|flagBatched)
+		} else if small = deflate(appendNullable(nil, e.Key), packHeaders(e.Headers, e.Value)); len(small) < wire.MaxBatchBytes {
 			r.Key, r.Value, r.Headers = nil, small, e.history(flags|flagPacked|flagDeflated)
 		}
 	}
 	return r
+}
+
+// batch returns a compressed batch of the record alone, or nil if it stays too large.
+func (e *envelope) batch() []byte {
+	o := wire.BuilderOptions{Topic: wire.FirstUserTopic, Codec: wire.Zstd, MaxBytes: wire.HeaderSize + wire.DefaultMaxRecords}
+	builder := wire.NewBuilder(o)
+	if _, err := builder.Add(0, e.Key, e.Value, e.Headers); err != nil {
+		return nil
+	}
+	buf, _ := builder.Build() // it fails only without records
+	defer buf.Release()
+	if len(buf.B) > wire.MaxBatchBytes {
+		return nil
+	}
+	return bytes.Clone(buf.B)
+}
+
+// unbatch takes the key, value and headers from a result of batch.
+func (e *envelope) unbatch(b wire.Batch) (ok bool) {
+	if b.Verify() != nil || b.Count() != 1 {
+		return false
+	}
+	var decoder wire.Decoder
+	defer decoder.Release()
+	err := b.Records(&decoder, func(r *wire.Record) error {
+		d, _ := copyDelivery(&Message{Record: *r})
+		e.Key, e.Value, e.Headers = d.Key, d.Value, d.Headers
+		return nil
+	})
+	return err == nil
 }
 
 func deflate(parts ...[]byte) []byte {
@@ -144,10 +178,12 @@ func openEnvelope(d Delivery) (e envelope, ok bool) {
 	if ok && flags&flagDeflated != 0 {
 		e.Key, e.Value, ok = inflate(d.Value)
 	}
-	e.diverted = flags&flagDiverted != 0 && e.Key != nil
-	if ok && flags&flagPacked != 0 {
+	if ok && flags&flagBatched != 0 {
+		ok = e.unbatch(d.Value)
+	} else if ok && flags&flagPacked != 0 {
 		e.Headers, e.Value, ok = unpackHeaders(e.Value)
 	}
+	e.diverted = flags&flagDiverted != 0 && e.Key != nil
 	if !ok || !wire.ValidName(e.Topic) || e.Partition < 0 || e.Attempt < 0 {
 		return envelope{Delivery: d}, false
 	}

@@ -2,6 +2,8 @@ package client
 
 import (
 	"bytes"
+	"encoding/base64"
+	"math/rand/v2"
 	"reflect"
 	"testing"
 
@@ -11,7 +13,15 @@ import (
 // A Kafka client can send such records, if it compresses them.
 func TestOversizedRecordFitsItsEnvelope(t *testing.T) {
 	large, small := bytes.Repeat([]byte{7}, wire.DefaultMaxRecords-64), []byte("small")
-	for name, d := range map[string]Delivery{"value": {Key: small, Value: large}, "key": {Key: large}} {
+	noise := make([]byte, len(large))
+	rand.NewChaCha8([32]byte{}).Read(noise)
+	for name, d := range map[string]Delivery{
+		"value":                {Key: small, Value: large},
+		"key":                  {Key: large},
+		"repeats 60 kB apart":  {Key: small, Value: bytes.Repeat(noise[:60_000], 280)[:len(large)]},
+		"repeats 900 kB apart": {Key: small, Value: bytes.Repeat(noise[:900_000], 19)[:len(large)]},
+		"text without repeats": {Key: small, Value: base64.StdEncoding.AppendEncode(nil, noise)[:len(large)]},
+	} {
 		t.Run(name, func(t *testing.T) {
 			d.Topic, d.Headers = "t", []wire.Header{{Key: small, Value: small}}
 			want := envelope{Delivery: d, reason: "declined", diverted: true}
