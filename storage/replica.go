@@ -200,7 +200,7 @@ func (d *Dir) prepareCut(l *Log, p Point, rewound producer.Rewind, losesRecords 
 		p.Start, p.Committed = min(saved.Start, p.Offset), min(saved.Committed, p.Offset)
 	case saved.Snapshot < 0 && !rewound.Empty(): // recovery would ignore the snapshots
 		p = Point(saved)
-		p.Snapshot = l.firstBase()
+		p.Snapshot = min(l.firstBase(), p.Offset) // retention may have passed the saved point
 	default:
 		return nil
 	}
