@@ -27,7 +27,7 @@ type CompactOptions struct {
 // CompactableEnd returns the end of the sealed segments that are at least minLag old.
 func (v *View) CompactableEnd(minLag time.Duration, now mem.Now) wire.Offset {
 	for _, s := range v.sealed {
-		last := piece{last: s.final.MaxAppend(), aged: s.aged}.age(now.Wall)
+		last := piece{last: s.final.MaxAppend(), aged: s.sealedBy.clamp(s.aged, now.Wall)}.age(now.Wall)
 		if minLag > 0 && last > now.Cutoff(minLag) {
 			return s.base
 		}
@@ -53,6 +53,9 @@ func (l *Log) PlanCompaction(o CompactOptions, now mem.Now) *Compaction {
 	// Only records that neither a failover nor a power cut can take back may
 	// supersede others.
 	to := min(o.Stable, l.point.SegmentBase, v.CompactableEnd(o.MinLag, now))
+	for i := range l.cleaned.passes { // the clock may have been set back
+		l.cleaned.passes[i].time = min(l.cleaned.passes[i].time, now.Wall)
+	}
 	expired := now.Cutoff(o.TombstoneRetention)
 	horizon := min(l.cleaned.endAt(expired), o.CleanedByAll)
 	if mem.Mutant("tombstone dropped early") {
@@ -76,8 +79,8 @@ func (v *View) dirtyEnough(from, to wire.Offset, o CompactOptions, now mem.Now) 
 		return false
 	}
 	// The first append time is not known after a restart; the minimum counts as overdue.
-	_, oldest := v.picture(v.holds(from))
-	overdue := o.MaxLag > 0 && oldest.FirstAppend() <= now.Wall-o.MaxLag.Milliseconds()
+	s, oldest := v.picture(v.holds(from))
+	overdue := o.MaxLag > 0 && s.begunBy.clamp(oldest.FirstAppend(), now.Wall) <= now.Wall-o.MaxLag.Milliseconds()
 	return overdue || float64(v.SealedBytes(from, to)) >= o.DirtyRatio*float64(v.SealedBytes(v.start, to))
 }
 

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -23,6 +24,22 @@ func (p piece) age(now int64) int64 {
 		return p.aged
 	}
 	return p.last
+}
+
+// A pastTime stands in for a timestamp that a clock has left in the future by being set back.
+// Whatever waits for its age would otherwise wait for as long as that clock was ahead.
+type pastTime struct{ noticed atomic.Int64 }
+
+// clamp returns timestamp or, if that is in the future, the first now at which it was.
+func (p *pastTime) clamp(timestamp, now int64) int64 {
+	if timestamp <= now {
+		return timestamp
+	}
+	if noticed := p.noticed.Load(); noticed != 0 && noticed <= now {
+		return noticed
+	}
+	p.noticed.Store(now)
+	return now
 }
 
 // expired returns how many of the sealed segments, oldest first, may go: while
@@ -81,7 +98,7 @@ func (l *Log) Retain(now mem.Now, bound wire.Offset) (trimmed bool) {
 	if l.o.RetentionBytes <= 0 && l.o.RetentionAge <= 0 || len(l.sealed) == 0 {
 		return false
 	}
-	pieces := piecesOf(l.sealed)
+	pieces := piecesOf(l.sealed, now)
 	n := expired(pieces, l.tail.Size(), now, bound, l.o.RetentionBytes, l.o.RetentionAge)
 	if now.Gaps != nil { // a short downtime is not worth a report
 		overdue := expired(pieces, l.tail.Size(), mem.Now{Wall: now.Wall - jumpMillis}, bound, 0, l.o.RetentionAge)
@@ -98,10 +115,10 @@ func (l *Log) Retain(now mem.Now, bound wire.Offset) (trimmed bool) {
 	return l.Trim(l.sealed[n-1].final.End()) == nil
 }
 
-func piecesOf(sealed []*segment) []piece {
+func piecesOf(sealed []*segment, now mem.Now) []piece {
 	pieces := make([]piece, len(sealed))
 	for i, s := range sealed {
-		pieces[i] = piece{s.final.End(), s.final.Size(), s.final.MaxAppend(), s.aged}
+		pieces[i] = piece{s.final.End(), s.final.Size(), s.final.MaxAppend(), s.sealedBy.clamp(s.aged, now.Wall)}
 	}
 	return pieces
 }
@@ -109,7 +126,7 @@ func piecesOf(sealed []*segment) []piece {
 // Expired returns the start that retention by these limits would give the log,
 // at most bound. A zero limit is none.
 func (v *View) Expired(now mem.Now, bound wire.Offset, maxBytes int64, maxAge time.Duration) wire.Offset {
-	if n := expired(piecesOf(v.sealed), v.tail.Size(), now, bound, maxBytes, maxAge); n > 0 {
+	if n := expired(piecesOf(v.sealed, now), v.tail.Size(), now, bound, maxBytes, maxAge); n > 0 {
 		return max(v.start, v.sealed[n-1].final.End())
 	}
 	return v.start
@@ -118,7 +135,7 @@ func (v *View) Expired(now mem.Now, bound wire.Offset, maxBytes int64, maxAge ti
 // ActiveOlder reports whether age is positive and the first batch of the active
 // segment is at least so old.
 func (v *View) ActiveOlder(age time.Duration, now mem.Now) bool {
-	return age > 0 && tooOld(v.tail.FirstAppend(), now.Wall, age)
+	return age > 0 && tooOld(v.active.begunBy.clamp(v.tail.FirstAppend(), now.Wall), now.Wall, age)
 }
 
 // From returns v as a trim to start would leave it.
@@ -148,7 +165,7 @@ func (l *Log) RollIdle(now mem.Now) (rolled bool, err error) {
 	}
 	last := piece{last: l.tail.MaxAppend(), aged: l.active.aged}.age(now.Wall)
 	stale := l.o.RetentionAge > 0 && last != math.MinInt64 && now.Wall-last >= l.o.RetentionAge.Milliseconds()
-	if !stale && !tooOld(l.tail.FirstAppend(), now.Wall, l.o.SegmentAge) {
+	if !stale && !tooOld(l.active.begunBy.clamp(l.tail.FirstAppend(), now.Wall), now.Wall, l.o.SegmentAge) {
 		return false, nil
 	}
 	if err := l.roll(); err != nil {

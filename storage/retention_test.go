@@ -269,3 +269,24 @@ func TestTruncate(t *testing.T) {
 		}
 	}
 }
+
+func TestClockSetBackPostponesNoRetention(t *testing.T) {
+	const today, year = 1_700_000_000_000, 365 * 24 * 3600 * 1000
+	l := newTestLog(t, NewMemFS(1), Options{SegmentBytes: 300, RetentionAge: time.Hour})
+	for i := range 3 {
+		if _, err := l.Append([]wire.Batch{maker{mark: i, value: 100}.batch(t)}, 0, mem.Now{Wall: today + year}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	l.Flush()
+	for hours, want := range []wire.Offset{0, 2} {
+		now := mem.Now{Wall: today + int64(hours)*time.Hour.Milliseconds(), Gaps: new([]mem.Gap)}
+		l.Retain(now, 3)
+		if got := l.View().Start(); got != want {
+			t.Errorf("after %d hours the log starts at %d, want %d", hours, got, want)
+		}
+		if got := l.View().ActiveOlder(time.Hour, now); got != (hours == 1) {
+			t.Errorf("after %d hours ActiveOlder is %t", hours, got)
+		}
+	}
+}

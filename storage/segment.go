@@ -28,11 +28,12 @@ var errGone = errors.New("segment is deleted")
 // What stands above the line is set before a view shows it and then never
 // changes, except through atomics. The owner alone uses idx and short.
 type segment struct {
-	home     *home
-	base     wire.Offset
-	maxBytes int64       // SegmentBytes when it was begun or opened, which sizes its index mappings
-	final    index.Index // all of a sealed segment, without its recent batches
-	aged     int64       // stamp clock when this node sealed or opened it, ms
+	home              *home
+	base              wire.Offset
+	maxBytes          int64       // SegmentBytes when it was begun or opened, which sizes its index mappings
+	final             index.Index // all of a sealed segment, without its recent batches
+	aged              int64       // stamp clock when this node sealed or opened it, ms
+	begunBy, sealedBy pastTime
 
 	replaced   atomic.Bool                  // by a swap: its file names may belong to another segment
 	purged     atomic.Int64                 // it is known to hold no record below this offset
