@@ -156,6 +156,7 @@ func TestPeerSpeaksOnlyForItself(t *testing.T) {
 	for _, cmd := range []coord.Command{
 		coord.StopBroker{Node: 2}, coord.SetFailedDirs{Node: 2}, coord.LeaveISR{Node: 2},
 		coord.AlterISR{Node: 2}, coord.ReportLogEnds{Node: 2}, coord.EndDirMove{Node: 2}, coord.ConfirmDeleted{Node: 2},
+		coord.OfferLogs{Node: 2}, coord.DisputeLeaders{Node: 2},
 	} {
 		if got := commandSender(coord.As{Command: cmd}); got != 2 {
 			t.Errorf("%T comes from node %d", cmd, got)

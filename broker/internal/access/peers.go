@@ -62,6 +62,10 @@ func commandSender(cmd coord.Command) wire.NodeID {
 		return c.Node
 	case coord.ReportLogEnds:
 		return c.Node
+	case coord.OfferLogs:
+		return c.Node
+	case coord.DisputeLeaders:
+		return c.Node
 	case coord.EndDirMove:
 		return c.Node
 	case coord.ConfirmDeleted:
