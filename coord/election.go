@@ -190,6 +190,9 @@ func (x *transition) lead(node wire.NodeID) {
 	if x.old.Leader == wire.NoNode || !x.old.InSync(node) {
 		x.LeaderEpoch = max(x.LeaderEpoch, epochFloor(x.d.now.Wall-x.topic().Created))
 	}
+	if slices.Contains(x.unverified, node) || len(x.offers) > 0 {
+		x.UnverifiedEpoch = x.LeaderEpoch
+	}
 	x.unclean, x.ends = false, nil
 	x.successor, x.offers = nil, nil
 }

@@ -35,6 +35,10 @@ type Partition struct {
 	LossEpoch  wire.Epoch
 	LossOffset wire.Offset
 
+	// UnverifiedEpoch is the newest leader epoch whose election relied on a replica
+	// that may be a stale copy, or 0. It is set from feature level 4 on.
+	UnverifiedEpoch wire.Epoch
+
 	unclean bool         // an unclean election was requested
 	ends    []replicaEnd // reported for the pending election
 

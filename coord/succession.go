@@ -29,9 +29,10 @@ func (s *succession) equal(o *succession) bool {
 const (
 	flagUnclean = 1 << iota
 	flagSuccession
+	flagUnverifiedEpoch
 )
 
-// codeSuccession codes the flags, and then the succession unless it is empty.
+// codeSuccession codes the flags, and then the succession and UnverifiedEpoch unless they are empty.
 func codeSuccession(c *codec, p *Partition) {
 	flags := p.flags()
 	if c.decoding() {
@@ -49,6 +50,9 @@ func codeSuccession(c *codec, p *Partition) {
 			codeLogRange(c, &o.LogRange)
 		})
 	}
+	if flags&flagUnverifiedEpoch != 0 {
+		codeInt(c, &p.UnverifiedEpoch)
+	}
 	c.require(flags == p.flags(), "partition flags")
 }
 
@@ -58,6 +62,9 @@ func (p *Partition) flags() (flags byte) {
 	}
 	if !p.succession.equal(&succession{}) {
 		flags |= flagSuccession
+	}
+	if p.UnverifiedEpoch != 0 {
+		flags |= flagUnverifiedEpoch
 	}
 	return flags
 }

@@ -219,8 +219,8 @@ func (f *follower) editLog(from wire.Offset, work func() error) {
 		f.dispute(from)
 		return
 	}
-	// The high watermark may lag, so all that an unclean election gave up is kept.
-	if v := f.log.view(); f.role.current.UncleanEpoch > max(v.EpochBefore(from+1), 0) {
+	// The high watermark may lag, so all that an unclean election or a stale copy gave up is kept.
+	if a := f.role.current; max(a.UncleanEpoch, a.UnverifiedEpoch) > max(f.log.view().EpochBefore(from+1), 0) {
 		work = f.log.quarantineFirst(from, f.role.epoch, work)
 	}
 	f.pauseFor(repair.Edit{Work: work, Done: func() {

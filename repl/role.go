@@ -21,6 +21,9 @@ type Assignment struct {
 	// committed records, 0 if there was none. Only committed records of older
 	// epochs may be truncated.
 	UncleanEpoch wire.Epoch
+	// UnverifiedEpoch is the newest leader epoch that a stale copy may have begun, or 0.
+	// Records of older epochs are copied to quarantine before they are truncated.
+	UnverifiedEpoch wire.Epoch
 	// Records from RewindOffset on that were written before RewindEpoch are void
 	// after a failback. Every replica moves them to quarantine. 0: none are.
 	RewindEpoch  wire.Epoch

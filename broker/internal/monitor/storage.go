@@ -24,6 +24,8 @@ type Storage struct {
 	logged   int                      // how many of storage.Fallbacks
 	reported map[*repl.Partition]bool // unreadable at the last Check
 	replicas health.Replicas
+
+	transfers health.Transfers
 }
 
 // Check retries unreadable segments, which may wait for a disk. Call it every second.
@@ -41,12 +43,14 @@ func (m *Storage) Check() {
 	}
 	m.reported = failing
 	m.replicas.Observe(m.Node.Set().Partitions(), m.Node.Now().Mono)
+	m.transfers.Observe(m.Node.Image(), m.Node.Set().Partitions(), m.Node.Now().Mono)
 }
 
 // Health reports troubled disks and replicas.
 func (m *Storage) Health(r *health.Report) {
 	set := m.Node.Set()
 	m.replicas.Check(r, m.Node.Image(), set.Partitions())
+	m.transfers.Check(r)
 	for _, d := range m.Node.Dirs().Open() {
 		if d.Failed() != nil {
 			continue

@@ -130,7 +130,7 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 		Leader: state.Leader, LeaderEpoch: state.LeaderEpoch, PartitionEpoch: state.PartitionEpoch,
 		Replicas: state.Replicas, ISR: state.ISR, MinISR: int(t.Config.MinISR), UncleanEpoch: state.LossEpoch,
 		RewindEpoch: rewindEpoch, RewindOffset: rewindOffset, Adding: slices.Contains(state.Adding, r.self),
-		HandOver: state.HandingOver(), Disputes: r.image.Level() >= coord.Level4,
+		HandOver: state.HandingOver(), Disputes: r.image.Level() >= coord.Level4, UnverifiedEpoch: state.UnverifiedEpoch,
 	})
 	r.changing[rep.id] = true
 }

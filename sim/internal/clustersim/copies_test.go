@@ -133,6 +133,71 @@ func TestIntactReplicaReturnsToAStaleLeader(t *testing.T) {
 	f("other records committed", "1", func(s scenario) { s.write(4, wire.AcksAll) }, true)
 }
 
+// No saved high watermark covers the last record, so the intact replica cannot dispute.
+func TestRecordsThatAStaleLeaderLacksAreQuarantined(t *testing.T) {
+	for _, minISR := range []string{"min.insync.replicas=1", "min.insync.replicas=2"} {
+		t.Run(minISR, func(t *testing.T) {
+			quiet(t, []string{minISR}, func(s scenario) {
+				stale, intact := s.node(1), s.addNode()
+				s.within(5*time.Second, "it serves", intact.serving)
+				s.move(stale.id, intact.id)
+				s.write(1, wire.AcksAll)
+				snapshot := stale.fs.Clone()
+				s.write(2, wire.AcksAll)
+				intact.crash(false)
+				s.pass(time.Second)
+				stale.crash(false)
+				stale.rollBack(snapshot, false)
+				clear(s.committed)
+				stale.start()
+				s.within(15*time.Second, "the copy leads", func() bool { return s.state().Leader == stale.id && stale.serving() })
+				intact.start()
+				s.expectBatches(1)
+				if kept, _ := intact.fs.ReadDir(dataDir + "/quarantine"); len(kept) != 1 {
+					s.Violate("the quarantine has %v, want one folder", kept)
+				}
+			})
+		})
+	}
+}
+
+func TestHealthShowsATransferWithoutAQuorum(t *testing.T) {
+	quiet(t, nil, func(s scenario) {
+		expectStuck := func(when string, want bool) {
+			var resp wire.HealthResponse
+			s.await("the health report", func(done func()) {
+				s.newClient().insist(&wire.HealthRequest{}, &resp, func(error) { done() })
+			})
+			got := slices.ContainsFunc(resp.Findings, func(f wire.Finding) bool { return f.Kind == "transfer_stuck" })
+			if got != want {
+				s.Violate("%s: findings %v; want transfer_stuck: %v", when, resp.Findings, want)
+			}
+		}
+		n := s.leader()
+		next, other := s.after(n, 1), s.after(n, 2)
+		s.net.hold = holdReplication(n, 2500*time.Millisecond)
+		for number := range uint32(8) {
+			s.write(number+1, wire.AcksLeader)
+		}
+		s.net.hold = nil
+		req := &wire.AlterClusterRequest{Action: wire.ClusterTransferLeader, Partition: s.producer.id, Node: next.id}
+		s.newClient().insist(req, &wire.AlterClusterResponse{}, func(error) {})
+		s.pass(time.Second)
+		expectStuck("at first", false)
+
+		next.crash(false)
+		other.crash(false)
+		s.pass(7 * time.Second)
+		expectStuck("without a quorum", true)
+
+		next.start()
+		other.start()
+		s.settle(30*time.Second, s.unsettled)
+		s.pass(time.Second)
+		expectStuck("afterwards", false)
+	})
+}
+
 func TestPlannedTransferKeepsLeaderAcks(t *testing.T) {
 	f := func(name string, transfer func(s scenario, leader *node)) {
 		t.Run(name, func(t *testing.T) {
