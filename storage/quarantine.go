@@ -17,7 +17,7 @@ func (d *Dir) QuarantineTail(v *View, from wire.Offset) error {
 	name := fmt.Sprintf("%v-lost-%d-%d-%d", v.home.id, from, v.End(), v.EpochBefore(v.End()))
 	dir := path.Join(d.in(quarantineName), name)
 	_, free, err := d.fs.Space(d.Path())
-	if err == nil && free < v.SealedBytes(from, v.End()) {
+	if err == nil && free < v.estimateBytes(from) {
 		err = syscall.ENOSPC // each attempt would fill the disk for the other partitions
 	} else {
 		err = d.copyBatches(v, from, dir)
@@ -27,6 +27,15 @@ func (d *Dir) QuarantineTail(v *View, from wire.Offset) error {
 		return fmt.Errorf("quarantine offsets %d to %d: %w", from, v.End()-1, err)
 	}
 	return nil
+}
+
+// estimateBytes estimates the size of the batches from an offset on.
+func (v *View) estimateBytes(from wire.Offset) int64 {
+	n := v.SealedBytes(from, v.End())
+	if part := v.End() - max(from, v.ActiveBase()); part > 0 {
+		n += int64(float64(v.tail.Size()) * float64(part) / float64(v.End()-v.ActiveBase()))
+	}
+	return n
 }
 
 // Quarantine is Delete for a replica that may have records which no other has. It
