@@ -44,6 +44,7 @@ type Service struct {
 	unsaved   map[wire.PartitionID]wire.Offset
 	targets   map[wire.PartitionID]target // at most one for each local replica
 	nextRound time.Duration
+	nextList  time.Duration // of the quarantines
 }
 
 // A target is how far a replica is to be purged.
@@ -60,6 +61,7 @@ func New(c Config) *Service {
 	s := &Service{Config: c, unsaved: map[wire.PartitionID]wire.Offset{}, targets: map[wire.PartitionID]target{}}
 	s.SetRate(c.Rate)
 	s.nextRound = c.Now().Mono + min(c.Interval, 10*time.Second) // a restart must not postpone it
+	s.nextList = c.Now().Mono + listEvery
 	for _, dir := range c.Dirs {
 		s.AddDir(dir)
 	}
@@ -89,13 +91,19 @@ func (s *Service) tick() {
 	if now >= s.nextRound {
 		s.nextRound, ops = now+cmp.Or(s.Interval, time.Hour), append(ops, s.beginRound(image, now)...)
 	}
-	busy := len(s.targets) > 0
+	busy, list := len(s.targets) > 0, now >= s.nextList
+	if list {
+		s.nextList = now + listEvery
+	}
 	s.mu.Unlock()
 	if len(ops) > 0 {
 		s.Submit(coord.Put{Ops: ops[:min(len(ops), maxOps)]}, func(coord.Result, error) {}) // a later tick repeats it
 	}
 	for _, w := range s.workers.Values() {
-		if busy {
+		if list {
+			w.listDue.Store(true)
+		}
+		if busy || list {
 			w.task.Wake()
 		}
 	}
@@ -154,8 +162,11 @@ func (s *Service) Local(req *wire.PurgeRequest) *wire.PurgeResponse {
 	return resp
 }
 
-// Health reports the replicas that fail to purge, or are late.
+// Health reports the replicas that fail to purge, or are late, and the copies that no purge reaches.
 func (s *Service) Health(r *health.Report) {
+	for _, w := range s.workers.Values() {
+		w.reportQuarantine(r)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, t := range s.targets {

@@ -33,6 +33,9 @@ type worker struct {
 	closed   atomic.Bool
 	running  sync.Mutex
 
+	listDue atomic.Bool
+	copies  atomic.Pointer[[]quarantined] // the last listing; nil before the first
+
 	todo   []wire.PartitionID
 	p      *repl.Partition // nil between replicas
 	before wire.Offset
@@ -50,6 +53,9 @@ func newWorker(s *Service, dir *storage.Dir) *worker {
 func (w *worker) run() {
 	w.running.Lock()
 	defer w.running.Unlock()
+	if w.listDue.Swap(false) && !w.closed.Load() {
+		w.listQuarantine()
+	}
 	rate := w.rate.Load()
 	w.throttle.Set(rate, max(rate/10, 2*stepBytes))
 	switch now := w.Now(); {
