@@ -26,6 +26,7 @@ type janitor struct {
 
 	submitting atomic.Bool // a command of catchUp is in flight
 	examined   sync.Map    // the ids of the topics that need no more of missedChange
+	postponed  sync.Map    // by topic id, the monotonic time at which to repeat a change that failed
 }
 
 const purgeEvery = time.Second

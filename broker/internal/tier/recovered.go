@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/objstore"
 	"github.com/teralog/teralog/coord"
@@ -17,6 +18,8 @@ const (
 	generationGap = 1 << 32
 	// maxCatchUpOps bounds the requests to the store before some partitions get a leader.
 	maxCatchUpOps = 128
+	// changeRetry is how long the other topics go first after a topic's missed change has failed.
+	changeRetry = 5 * time.Second
 )
 
 // errUndecided says that a partition's surviving replicas have yet to report their logs.
@@ -51,11 +54,11 @@ func (j *janitor) catchUp() (failure error) {
 		return nil
 	}
 	var put coord.Put
-	image := j.tier.Image()
+	image, now := j.tier.Image(), j.tier.Now().Mono
 	held := map[wire.TopicID]bool{}
 	for item := range image.Items(coord.ArchiveCheckTable, "") {
 		c := readCheck(item)
-		if held[c.id.Topic] {
+		if until, ok := j.postponed.Load(c.id.Topic); held[c.id.Topic] || ok && now < until.(time.Duration) {
 			continue
 		}
 		change, err := j.examine(image, c)
@@ -98,7 +101,11 @@ func (j *janitor) submit(c coord.Command, id wire.PartitionID) {
 			j.examined.Store(id.Topic, true)
 			j.tier.fail(id, fmt.Errorf("apply what the recovered metadata has missed: %w", err))
 		}
-		if j.submitting.Store(false); err == nil {
+		ofTopic := id.Topic != 0
+		if err != nil && ofTopic {
+			j.postponed.Store(id.Topic, j.tier.Now().Mono+changeRetry)
+		}
+		if j.submitting.Store(false); err == nil || ofTopic {
 			j.task.Wake()
 		}
 	})
