@@ -172,3 +172,54 @@ func TestRecordsThatAnElectionLostAreKept(t *testing.T) {
 		})
 	}
 }
+
+// The leader's log no longer reaches back to the loss, so broker 4 is told to restart its log, not to truncate it.
+func TestLostRecordsBelowTheLeadersStartAreKept(t *testing.T) {
+	withStore(t, 4, func(r clusterRig, _ *storage.MemFS) {
+		id := wire.PartitionID{Topic: r.create("a", 1, 2)}
+		r.place(1, id.Topic, 4, 3)
+		r.write("a", 0, 2)
+		r.Stop(3)
+		r.write("a", 2, 4)
+		r.Kill(4)
+		r.Restart(3)
+		r.Await("an unclean election", func() bool {
+			req := &wire.AlterClusterRequest{Action: wire.ClusterElectUnclean, Partition: id}
+			return r.Call(1, req, new(wire.AlterClusterResponse)) == nil
+		})
+		r.ok(r.client.AlterTopic(r.t.Context(), "a", client.TopicChange{Set: []wire.Setting{
+			{Key: "tier", Value: "on"}, {Key: "local.retention.age", Value: "1s"},
+		}}))
+		r.upload(2, 6)
+		r.Stop(3)
+		r.Restart(3) // it forgets the epochs before its start
+		r.upload(6, 7)
+		r.Restart(4)
+		time.Sleep(3 * time.Second)
+		if got, want := r.quarantined(4), []wire.Offset{2, 3}; !slices.Equal(got, want) {
+			r.t.Fatalf("quarantined %v, want %v", got, want)
+		}
+	})
+}
+
+// The partition that the survivor missed cannot be added, since no broker of its pool runs.
+func TestRecoverServesOtherTopicsWhileOneCannotCatchUp(t *testing.T) {
+	store := storage.NewMemFS(1)
+	withCluster(t, 3, func(r clusterRig) {
+		_, err := r.client.CreateTopic(r.t.Context(), client.TopicSpec{Name: "a", Partitions: 1, Replication: 1,
+			Settings: []wire.Setting{{Key: "tier", Value: "on"}, {Key: "pool", Value: "p"}}})
+		r.ok(err)
+		r.create("plain", 1, 2)
+		r.write("plain", 0, 1)
+		r.fallBehind(3)
+		r.addPartition(1, "a")
+		time.Sleep(2 * time.Second)
+		r.continueFrom(3, "1,2")
+		r.awaitISR(3, "plain", 1)
+	}, func(c *broker.Config, e *broker.Env) {
+		c.TierURL, e.TierFS = "file:///tier", store
+		if c.Node == 1 {
+			c.Pool = "p"
+		}
+	})
+}

@@ -201,7 +201,13 @@ func (f *follower) truncate(to wire.Offset) {
 
 // restart replaces the log by an empty one at the leader's first batch.
 func (f *follower) restart(at wire.Offset, producers []byte) {
-	f.editLog(max(at, f.log.offsets.start), func() error { return f.log.dir.storage.RestartLog(f.log.storage, at, producers) })
+	a, v := f.role.current, f.log.view()
+	from := max(at, f.log.offsets.start)
+	keep := from
+	if v.EpochBefore(v.End()) < a.UncleanEpoch { // the leader's log no longer shows where this one diverged
+		keep = min(from, max(a.UncleanOffset, v.Start()))
+	}
+	f.editLogKeeping(from, keep, func() error { return f.log.dir.storage.RestartLog(f.log.storage, at, producers) })
 }
 
 // skip moves a follower's log end past records that the leader has lost.
@@ -213,15 +219,18 @@ func (f *follower) skip(to wire.Offset, epoch wire.Epoch) {
 
 // editLog schedules work, which removes the records from offset from on. If that
 // would lose committed records without an unclean election, the replica keeps them.
-func (f *follower) editLog(from wire.Offset, work func() error) {
+func (f *follower) editLog(from wire.Offset, work func() error) { f.editLogKeeping(from, from, work) }
+
+// editLogKeeping is editLog with the offset from which records go to quarantine after an unclean election.
+func (f *follower) editLogKeeping(from, keep wire.Offset, work func() error) {
 	o := f.log.offsets
 	if from < o.highWatermark && f.role.current.rewriteEpoch() <= f.log.view().EpochBefore(from+1) {
 		f.dispute(from)
 		return
 	}
 	// The high watermark may lag, so all that an unclean election or a stale copy gave up is kept.
-	if a := f.role.current; max(a.UncleanEpoch, a.UnverifiedEpoch) > max(f.log.view().EpochBefore(from+1), 0) {
-		work = f.log.quarantineFirst(from, f.role.epoch, work)
+	if a := f.role.current; max(a.UncleanEpoch, a.UnverifiedEpoch) > max(f.log.view().EpochBefore(keep+1), 0) {
+		work = f.log.quarantineFirst(keep, f.role.epoch, work)
 	}
 	f.pauseFor(repair.Edit{Work: work, Done: func() {
 		if from < o.end {
