@@ -18,6 +18,9 @@ import (
 const (
 	lossCheckInterval = 500 * time.Millisecond
 	maxLossQueries    = 4096 // in one request
+	// maxEpochLead is longer than a serving broker's metadata can lag. An epoch that is still
+	// unknown then is not of this log, and would keep its offset from ever being checked.
+	maxEpochLead = 15 * time.Second
 )
 
 var errSuspect = wire.Errorf(wire.CodeCoordinatorLoading, "the group's offsets are being checked after a possible loss")
@@ -66,6 +69,20 @@ func (o offset) suspectIn(p *coord.Partition) bool {
 		!mem.Mutant("group offset stays beyond a loss")
 }
 
+// undatedIn reports whether o lacks an epoch that p is known to have had. p may be nil.
+func (o offset) undatedIn(p *coord.Partition) bool {
+	return o.asOf == wire.NoEpoch || p != nil && o.asOf > p.LeaderEpoch
+}
+
+// replacing returns o as the successor of old. While p has no leader, old cannot be checked,
+// and o may come from the same lost records. p may be nil.
+func (o offset) replacing(old offset, p *coord.Partition) offset {
+	if p != nil && p.Leader == wire.NoNode && old.asOf != wire.NoEpoch && max(old.asOf, o.epoch) < p.LossEpoch {
+		o.asOf = old.asOf
+	}
+	return o
+}
+
 func (g *group) suspect(id wire.PartitionID) bool {
 	o, ok := g.offsets[id]
 	return ok && o.suspectIn(g.shard.partitionState(id))
@@ -79,10 +96,11 @@ func (s *machine) checkLosses() {
 		return
 	}
 	byLeader := map[wire.NodeID][]suspectOffset{}
+	clean := true
 	for _, g := range sortedValues(s.groups) {
-		g.collectSuspects(image, byLeader)
+		clean = !g.collectSuspects(image, byLeader) && clean
 	}
-	if len(byLeader) == 0 {
+	if clean {
 		s.losses.clean = image
 	}
 	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
@@ -92,22 +110,27 @@ func (s *machine) checkLosses() {
 	}
 }
 
-// collectSuspects also gives an epoch to the offsets from before feature level 4.
-func (g *group) collectSuspects(image *coord.Image, byLeader map[wire.NodeID][]suspectOffset) {
+// collectSuspects also gives an epoch to the offsets from before feature level 4, and to
+// those with a foreign one. It returns whether the group needs another check.
+func (g *group) collectSuspects(image *coord.Image, byLeader map[wire.NodeID][]suspectOffset) (again bool) {
 	due := map[wire.PartitionID]*coord.Partition{}
 	for id, o := range g.offsets {
-		if p := image.Partition(id); p != nil && (o.asOf == wire.NoEpoch || o.suspectIn(p)) {
+		switch p := image.Partition(id); {
+		case p == nil:
+		case o.undatedIn(p) && o.asOf != wire.NoEpoch && g.shard.Now().Wall-o.time < maxEpochLead.Milliseconds():
+			again = true
+		case o.undatedIn(p) || o.suspectIn(p):
 			due[id] = p
 		}
 	}
 	if len(due) == 0 {
 		g.suspectFor = 0
-		return
+		return again
 	}
 	g.suspectFor += lossCheckInterval
 	for _, id := range sortedIDs(due) {
 		o, p := g.offsets[id], due[id]
-		if o.asOf == wire.NoEpoch {
+		if o.undatedIn(p) {
 			o.asOf = p.LeaderEpoch
 			g.shard.Append(g.store(id, o))
 			continue
@@ -117,6 +140,7 @@ func (g *group) collectSuspects(image *coord.Image, byLeader map[wire.NodeID][]s
 		}
 		byLeader[p.Leader] = append(byLeader[p.Leader], suspectOffset{g, id, o.asOf, query})
 	}
+	return true
 }
 
 // askIntactEnds leaves the offsets that get no response to the next check.

@@ -145,7 +145,11 @@ func (g *group) checkOffsets(offsets []wire.GroupOffset, transactional bool) err
 // commit sets an offset and returns the record to append.
 func (g *group) commit(id wire.PartitionID, o offset) shard.Record {
 	g.shard.stats.commits.Add(1)
-	if o.asOf == wire.NoEpoch || o.suspectIn(g.shard.partitionState(id)) { // it was staged earlier
+	p := g.shard.partitionState(id)
+	if old, ok := g.offsets[id]; ok {
+		o = o.replacing(old, p)
+	}
+	if o.undatedIn(p) || o.suspectIn(p) { // a staged offset may be suspect by now
 		g.shard.losses.clean = nil
 	}
 	return g.store(id, o)
