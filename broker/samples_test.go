@@ -134,11 +134,18 @@ func TestLevel2Sample(t *testing.T) {
 	})
 }
 
-func TestLevel3Sample(t *testing.T) {
+func TestLevel3Sample(t *testing.T) { checkSample(t, coord.Level3) }
+func TestLevel4Sample(t *testing.T) { checkSample(t, coord.Level4) }
+
+// checkSample checks what the samples have from level 3 on.
+func checkSample(t *testing.T, level coord.Level) {
 	testenv.Bubble(t, func(t *testing.T) {
-		r := openSample(t, 3, 3)
+		r := openSample(t, int(level), 3)
+		if level >= coord.Level4 {
+			r.expect("synced", 1000)
+		}
 		r.write("rolled", 1000, 1005)
-		r.expectSample(coord.Level3, 1005)
+		r.expectSample(level, 1005)
 		r.expectCoordinators()
 		r.expect("purged", 1000)
 		f := func(op wire.Op, topic string, want bool) {

@@ -15,17 +15,21 @@ peers=
 if ((nodes > 1)); then
 	for n in $(seq "$nodes"); do peers+=${peers:+,}$n@127.0.0.1:$((port + 10 + n)); done
 fi
-for n in $(seq "$nodes"); do
-	"$bin" serve --node "$n" --peers "$peers" --data-dir "$n" --listen "127.0.0.1:$((port + n))" \
-		--reserve 0 --log-level error >"$work/out$n" &
-	pids[n]=$!
-done
-for n in $(seq "$nodes"); do
-	until grep -q ready "$work/out$n"; do
-		kill -0 "${pids[n]}"
-		sleep 0.1
+start_all() {
+	for n in $(seq "$nodes"); do
+		: >"$work/out$n"
+		"$bin" serve --node "$n" --peers "$peers" --data-dir "$n" --listen "127.0.0.1:$((port + n))" \
+			--reserve 0 --log-level error >"$work/out$n" &
+		pids[n]=$!
 	done
-done
+	for n in $(seq "$nodes"); do
+		until grep -q ready "$work/out$n"; do
+			kill -0 "${pids[n]}"
+			sleep 0.1
+		done
+	done
+}
+start_all
 
 export TERALOG_SERVERS=127.0.0.1:$((port + 1))
 "$bin" topic create gone
@@ -89,6 +93,16 @@ if ((level >= 3)); then
 	echo later | "$bin" produce later -H delay=24h -q
 	sleep 1 # for the coordinator to take it
 	mirror_kafka
+fi
+
+if ((level >= 4)); then
+	"$bin" topic create synced -c flush=sync -c segment.bytes=4096 -c max.batch.bytes=4096
+	for first in $(seq 0 100 900); do seq "$first" $((first + 99)) | "$bin" produce synced -q; done
+	"$bin" partition transfer-leader synced/0
+	kill -9 "${pids[@]}" # for elections among replicas that may be copies
+	wait
+	start_all
+	sleep 10
 fi
 
 # The first of several nodes crashes, so that the sample also needs recovery.
