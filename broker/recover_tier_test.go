@@ -196,7 +196,7 @@ func TestLostRecordsBelowTheLeadersStartAreKept(t *testing.T) {
 		r.upload(6, 7)
 		r.Restart(4)
 		time.Sleep(3 * time.Second)
-		if got, want := r.quarantined(4), []wire.Offset{2, 3}; !slices.Equal(got, want) {
+		if got, want := r.quarantined(4), []wire.Offset{0, 1, 2, 3}; !slices.Equal(got, want) {
 			r.t.Fatalf("quarantined %v, want %v", got, want)
 		}
 	})

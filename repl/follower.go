@@ -204,8 +204,10 @@ func (f *follower) restart(at wire.Offset, producers []byte) {
 	a, v := f.role.current, f.log.view()
 	from := max(at, f.log.offsets.start)
 	keep := from
-	if v.EpochBefore(v.End()) < a.UncleanEpoch { // the leader's log no longer shows where this one diverged
-		keep = min(from, max(a.UncleanOffset, v.Start()))
+	// The leader's log no longer shows where this one diverged. Without tiering, retention or
+	// a trim has passed those offsets.
+	if a.Tiered && v.EpochBefore(v.End()) < max(a.UncleanEpoch, a.UnverifiedEpoch) {
+		keep = v.Start()
 	}
 	f.editLogKeeping(from, keep, func() error { return f.log.dir.storage.RestartLog(f.log.storage, at, producers) })
 }

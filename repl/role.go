@@ -21,8 +21,8 @@ type Assignment struct {
 	// committed records, 0 if there was none. Only committed records of older
 	// epochs may be truncated.
 	UncleanEpoch wire.Epoch
-	// UncleanOffset is the first offset that this election may have lost, or any lower one.
-	UncleanOffset wire.Offset
+	// Tiered says that records below the leader's first batch may not have expired.
+	Tiered bool
 	// UnverifiedEpoch is the newest leader epoch that a stale copy may have begun, or 0.
 	// Records of older epochs are copied to quarantine before they are truncated.
 	UnverifiedEpoch wire.Epoch

@@ -42,7 +42,7 @@ func (r *Reconciler) sortFound(d *disk, image *coord.Image) error {
 			everRecovered && state != nil && !state.HasReplica(r.self) && (returned || state.Leader == wire.NoNode):
 			err = d.dir.Orphan(found.Path)
 		case found.Err == nil && image.Level() > coord.Level1 && state != nil && !state.HasReplica(r.self):
-			if state.LossEpoch > 0 && d.dir.SavedEpoch(found.ID) < state.LossEpoch { // see mayHoldLostRecords
+			if epoch := doubtfulEpoch(state); epoch > 0 && d.dir.SavedEpoch(found.ID) < epoch { // see mayHoldLostRecords
 				err = r.quarantine(d.dir, found.Topic, found.ID)
 				break
 			}

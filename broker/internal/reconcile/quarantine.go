@@ -6,19 +6,25 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
+// doubtfulEpoch returns the newest leader epoch whose election may have given up committed
+// records, or 0. LossOffset does not bound them: a replica can have missed several such elections.
+func doubtfulEpoch(state *coord.Partition) wire.Epoch {
+	return max(state.LossEpoch, state.UnverifiedEpoch)
+}
+
 // mayHoldLostRecords reports whether a replica that is being removed may have records that
 // an election gave up. As a follower it would have quarantined them. state may be nil.
 func (r *Reconciler) mayHoldLostRecords(rep *replica, state *coord.Partition) bool {
 	switch known := rep.assigned; {
-	case state == nil || state.LossEpoch == 0:
+	case state == nil || doubtfulEpoch(state) == 0:
 		return false
-	case known != nil && known.LossEpoch == state.LossEpoch && known.InSync(r.self):
+	case known != nil && doubtfulEpoch(known) == doubtfulEpoch(state) && known.InSync(r.self):
 		return false
 	case rep.p == nil:
 		return true
 	}
 	log := rep.p.View().Log
-	return log.End() > max(state.LossOffset, log.Start()) && log.EpochBefore(log.End()) < state.LossEpoch
+	return log.End() > log.Start() && log.EpochBefore(log.End()) < doubtfulEpoch(state)
 }
 
 // quarantine keeps the folder of a closed replica. It waits for the disk.

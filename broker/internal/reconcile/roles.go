@@ -129,7 +129,7 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 	rep.p.Assign(repl.Assignment{
 		Leader: state.Leader, LeaderEpoch: state.LeaderEpoch, PartitionEpoch: state.PartitionEpoch,
 		Replicas: state.Replicas, ISR: state.ISR, MinISR: int(t.Config.MinISR),
-		UncleanEpoch: state.LossEpoch, UncleanOffset: state.LossOffset,
+		UncleanEpoch: state.LossEpoch, Tiered: t.Config.Tiered,
 		RewindEpoch: rewindEpoch, RewindOffset: rewindOffset, Adding: slices.Contains(state.Adding, r.self),
 		HandOver: state.HandingOver(), Disputes: r.image.Level() >= coord.Level4, UnverifiedEpoch: state.UnverifiedEpoch,
 	})

@@ -135,9 +135,9 @@ func TestIntactReplicaReturnsToAStaleLeader(t *testing.T) {
 
 // No saved high watermark covers the last record, so the intact replica cannot dispute.
 func TestRecordsThatAStaleLeaderLacksAreQuarantined(t *testing.T) {
-	for _, minISR := range []string{"min.insync.replicas=1", "min.insync.replicas=2"} {
-		t.Run(minISR, func(t *testing.T) {
-			quiet(t, []string{minISR}, func(s scenario) {
+	for name, minISR := range map[string]string{"follows": "1", "is needed": "2", "was moved away": "1"} {
+		t.Run(name, func(t *testing.T) {
+			quiet(t, []string{"min.insync.replicas=" + minISR}, func(s scenario) {
 				stale, intact := s.node(1), s.addNode()
 				s.within(5*time.Second, "it serves", intact.serving)
 				s.move(stale.id, intact.id)
@@ -151,7 +151,11 @@ func TestRecordsThatAStaleLeaderLacksAreQuarantined(t *testing.T) {
 				clear(s.committed)
 				stale.start()
 				s.within(15*time.Second, "the copy leads", func() bool { return s.state().Leader == stale.id && stale.serving() })
+				if name == "was moved away" {
+					s.move(stale.id, 2)
+				}
 				intact.start()
+				s.within(15*time.Second, "it serves again", intact.serving)
 				s.expectBatches(1)
 				if kept, _ := intact.fs.ReadDir(dataDir + "/quarantine"); len(kept) != 1 {
 					s.Violate("the quarantine has %v, want one folder", kept)
