@@ -40,7 +40,8 @@ func TestGuaranteesNameTheirTests(t *testing.T) {
 	if found < 40 {
 		t.Errorf("docs/guarantees.md names %d tests", found)
 	}
-	for n, line := range strings.Split(string(text), "\n") {
+	promises, _, _ := strings.Cut(string(text), "\n## Exceptions\n")
+	for n, line := range strings.Split(promises, "\n") {
 		row := strings.HasPrefix(line, "| ") && !strings.Contains(line, "| Tests |")
 		if row && !named.MatchString(line) {
 			t.Errorf("docs/guarantees.md:%d: a promise without a test: %s", n+1, line)

@@ -224,11 +224,9 @@ func TestConsole(t *testing.T) {
 	b.await(`document.querySelectorAll(".record").length === 2 && document.querySelector(".record .value").textContent === "and no more"`)
 
 	// The hits of a search add up as it continues.
-	var hits []client.Record
 	for range 60 {
-		hits = append(hits, client.Record{Topic: "idle", Pinned: true, Value: []byte("hit")})
+		n.write(client.Record{Topic: "idle", Pinned: true, Value: []byte("hit")})
 	}
-	n.write(hits...)
 	at("#/records?topic=idle&at=oldest&value=hit")
 	b.await(`document.querySelectorAll(".record").length === 50`)
 	b.eval(`[...document.querySelectorAll(".pager button")].find((b) => b.textContent.includes("Continue")).click()`, nil)
