@@ -13,7 +13,7 @@ import (
 // All methods may be called from any goroutine.
 type Clock struct {
 	start  time.Time
-	source func() Now // if set, it replaces all other fields
+	source *func() Now // if set, it replaces all other fields; a pointer keeps Clock comparable
 
 	// The wall time changes once a millisecond, so readers share it without a lock.
 	wall      atomic.Int64
@@ -34,13 +34,13 @@ func NewClock() *Clock {
 }
 
 // ClockOf returns a clock that reads now, which must be safe for concurrent use.
-func ClockOf(now func() Now) *Clock { return &Clock{source: now} }
+func ClockOf(now func() Now) *Clock { return &Clock{source: &now} }
 
 // Now reads the clocks. Later calls never return an earlier Mono, nor an
 // earlier Wall unless the clock steps.
 func (c *Clock) Now() Now {
 	if c.source != nil {
-		return c.source()
+		return (*c.source)()
 	}
 	mono := time.Since(c.start)
 	switch stale := mono - time.Duration(c.wallUntil.Load()); {
