@@ -99,3 +99,19 @@ func TestDelayAfterAnAppendInTheFuture(t *testing.T) {
 		}
 	}, clock.option)
 }
+
+// The time of a survivor's last metadata entry decides whether it may rejoin.
+func TestSurvivorWithAWrongClockRejoins(t *testing.T) {
+	var clock wrongClock
+	clock.set(eightDays)
+	withCluster(t, 5, func(r clusterRig) {
+		time.Sleep(time.Second) // founders compare their clocks once they have registered
+		r.createEverywhere("a")
+		r.write("a", 0, 5)
+		r.Stop(1)
+		r.create("missed", 1, 1)
+		r.Restart(1)
+		r.continueFrom(5, "2,3,4")
+		r.rejoin(1)
+	}, clock.option)
+}

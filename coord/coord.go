@@ -34,6 +34,9 @@ type Options struct {
 	MaxHosted int
 	// Clock is read by Run only.
 	Clock *mem.Clock
+	// ClockSettled, if not nil, reports whether peers have had the chance to correct the
+	// time. Until then, entries leave Written as it is.
+	ClockSettled func() bool
 
 	// Cluster says how to reach the other nodes that keep the metadata; nil:
 	// there are none.
@@ -144,6 +147,7 @@ func Open(dir *storage.Dir, o Options, now mem.Now) (*Coord, error) {
 	if err != nil {
 		return nil, err
 	}
+	m.ClockSettled = o.ClockSettled
 	c := newCoord(levelGuard{m}, o)
 	c.doubtTicks = doubtTicks(dir)
 	c.found, c.written = m.Recovery(), m.Written

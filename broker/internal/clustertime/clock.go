@@ -98,6 +98,13 @@ func (c *Clock) TrySettle(minPeers int) bool {
 	return c.agreement.maybeSettle(c.machine(), minPeers)
 }
 
+// Settled reports whether TrySettle has succeeded.
+func (c *Clock) Settled() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.agreement.settled
+}
+
 // TakeStep returns by how much the time has jumped since the last call.
 func (c *Clock) TakeStep() time.Duration {
 	c.mu.Lock()

@@ -161,7 +161,7 @@ func (g Generation) excludes(old Generation, dir wire.UUID, m Metadata, now int6
 		return fmt.Sprintf("%v, which replaces the recovery on node %d", g, old.Node)
 	case !slices.Contains(g.Survivors, dir):
 		return fmt.Sprintf("%v without it", g)
-	case m.Written() > now+maxOverlap.Milliseconds(): // stamped by a wrong clock before peers had overruled it
+	case m.Written() > now+maxOverlap.Milliseconds(): // stamped by a wrong clock that no peer overruled
 	case m.Written() > g.Time+maxOverlap.Milliseconds():
 		return fmt.Sprintf("%v, but it followed the old voters until %s", g, formatTime(m.Written()))
 	}

@@ -53,6 +53,9 @@ func (m *Store) Append(entries []raft.Entry) error {
 func (m *Store) appendSome(entries []raft.Entry) (n int, err error) {
 	v := m.log.View()
 	unsynced := int64(v.End() - m.log.Flushed())
+	if m.ClockSettled == nil || m.ClockSettled() {
+		m.written.Store(m.now.Wall) // unlike the append time, it follows a clock that is set back
+	}
 	stamp := max(m.now.Wall, v.LastAppendTime())
 	var batches []wire.Batch
 	bytes := 0
@@ -77,7 +80,6 @@ func (m *Store) appendSome(entries []raft.Entry) (n int, err error) {
 		batches = append(batches, b)
 		n, bytes, unsynced = n+1, bytes+len(b), unsynced+1
 	}
-	m.written.Store(stamp)
 	return n, m.write(batches)
 }
 
@@ -91,7 +93,7 @@ func (m *Store) encode(e *raft.Entry, unsynced int64) (*mem.Buf, error) {
 	if unsynced > 0 {
 		hs = append(hs, storage.Unsynced(unsynced))
 	}
-	if _, err := m.builder.Add(m.now.Wall, []byte{byte(e.Kind)}, value, hs); err != nil {
+	if _, err := m.builder.Add(m.Written(), []byte{byte(e.Kind)}, value, hs); err != nil {
 		panic(fmt.Sprintf("BUG: metadata entry of %d bytes: %v", len(value), err))
 	}
 	return m.builder.Build()

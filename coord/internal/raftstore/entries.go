@@ -68,6 +68,22 @@ func (m *Store) readRange(entries []raft.Entry, at wire.Offset, r storage.Range)
 	return entries, nil
 }
 
+// lastEntryTime returns the timestamp of the newest entry. If that is gone or damaged, it
+// returns the greatest append time, which is no earlier.
+func (m *Store) lastEntryTime() int64 {
+	v := m.log.View()
+	r, err := v.Find(v.End()-1, v.End(), 1)
+	if err != nil || r.Len == 0 {
+		return v.LastAppendTime()
+	}
+	defer r.Done()
+	batch := make(wire.Batch, r.Len)
+	if _, err := r.R.ReadAt(batch, r.Off); err != nil || batch.Verify() != nil {
+		return v.LastAppendTime()
+	}
+	return batch.MaxTime()
+}
+
 func (m *Store) readRecord(e *raft.Entry, r *wire.Record) (err error) {
 	if len(r.Key) != 1 {
 		return fmt.Errorf("%w: key of %d bytes", wire.ErrCorrupt, len(r.Key))

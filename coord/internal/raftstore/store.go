@@ -37,6 +37,9 @@ const segmentBytes = 4 << 20
 // the log, an entry a batch, the vote, snapshots, and marks. It is used by one
 // goroutine; an fsync or a write that fails, fails the directory.
 type Store struct {
+	// ClockSettled, if not nil, reports whether the time is good enough for Written.
+	ClockSettled func() bool
+
 	dir    *storage.Dir
 	self   raft.Peer
 	alone  bool // no other node can repair what is damaged here
@@ -95,7 +98,7 @@ func (m *Store) open() error {
 	if err := m.renewal.open(m.dir.FS(), m.path(), restartName); err != nil {
 		return err
 	}
-	m.written.Store(max(m.log.View().LastAppendTime(), 0))
+	m.written.Store(max(m.lastEntryTime(), 0))
 	m.fresh = m.log.View().End() == 0 && len(m.snapshots) == 0
 	var err error
 	m.vote, err = openVote(m.dir.FS(), m.path(), m.self, m.fresh)
