@@ -39,6 +39,7 @@ func TestHTTPRecordsThroughAnyBroker(t *testing.T) {
 		u.post("records?topic=orders&delay=3s", `{"value":"late"}`, 200, "delay_id")
 		u.get("fetch?topic=orders&offset=9&wait=1s", 200, `{"records":[],"next":9,"end":9}`)
 		u.get("fetch?topic=orders&offset=9&wait=10s", 200, `"value":"late"`)
+		u.post("records?topic=orders&delay=-3s&dry_run=true", `{}`, 200)
 		u.get("fetch?topic=orders&offset=99", 404, "outside 0 to 10")
 		u.get("fetch?topic=orders&wait=1h", 400, "up to 20s")
 

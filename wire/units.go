@@ -111,6 +111,17 @@ func ParseDuration(s string) (time.Duration, error) {
 	return total, nil
 }
 
+// ParseDelay is ParseDuration, but returns 0 for a negative duration: its writer computed it
+// from a time that had passed.
+func ParseDelay(s string) (time.Duration, error) {
+	s, negative := strings.CutPrefix(strings.TrimSpace(s), "-")
+	d, err := ParseDuration(s)
+	if negative {
+		return 0, err
+	}
+	return d, err
+}
+
 // FormatDuration writes d so that ParseDuration gives it back, in days where
 // it is a whole number of them.
 func FormatDuration(d time.Duration) string {

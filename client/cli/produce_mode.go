@@ -20,12 +20,13 @@ var lastFlush = 5 * time.Second
 
 // A produceMode holds the flags that say how produce writes.
 type produceMode struct {
-	f                 *flags
-	txn, deliverAt    *string
-	abort             *bool
-	txnTimeout, delay *time.Duration
-	expected          *int64
-	at                time.Time
+	f              *flags
+	txn, deliverAt *string
+	abort          *bool
+	txnTimeout     *time.Duration
+	delay          time.Duration
+	expected       *int64
+	at             time.Time
 }
 
 func newProduceMode(f *flags) *produceMode {
@@ -35,9 +36,12 @@ func newProduceMode(f *flags) *produceMode {
 		abort:      f.Bool("abort", false, "with --txn: abort at the end of input instead of committing"),
 		txnTimeout: f.Duration("txn-timeout", time.Minute, "with --txn: the broker aborts a transaction that stays open this long (at most its txn-max-timeout)"),
 		expected:   f.Int64("expect-offset", 0, "with -p: append the input, all or nothing, only if the partition ends at this offset"),
-		delay:      f.Duration("delay", 0, "deliver each record after this long, such as 30m or 7d (at most 366d)"),
 		deliverAt:  f.String("deliver-at", "", "deliver the records at this time, such as 2030-01-31T09:00:00Z"),
 	}
+	f.Func("delay", "deliver each record after this `duration`, such as 30m or 7d (at most 366d)", func(s string) (err error) {
+		m.delay, err = wire.ParseDelay(s)
+		return err
+	})
 	f.alias("txn", "transactional-id")
 	f.alias("txn-timeout", "transaction-timeout")
 	return m
@@ -59,8 +63,8 @@ func (m *produceMode) check(acks client.Acks) error {
 		return usageError("--expect-offset requires a partition (-p N) and an offset of 0 or more")
 	case set("delay") && set("deliver-at"):
 		return usageError("give --delay or --deliver-at, not both")
-	case *m.delay < 0 || *m.delay > wire.MaxDelay:
-		return usageError("--delay is out of range: it must be between 0 and one year (%s)", wire.FormatDuration(wire.MaxDelay))
+	case m.delay > wire.MaxDelay:
+		return usageError("--delay is out of range: it must be at most one year (%s)", wire.FormatDuration(wire.MaxDelay))
 	case !set("deliver-at"):
 		return nil
 	}
@@ -111,7 +115,7 @@ func (r produceRun) sink(sending context.Context, p sender) sink {
 	if !r.delayed() {
 		return streamSink{p, r.d}
 	}
-	s := &delaySink{p: p, d: r.d, at: r.at, after: *r.delay}
+	s := &delaySink{p: p, d: r.d, at: r.at, after: r.delay}
 	s.start(sending)
 	return s
 }

@@ -92,10 +92,12 @@ func TestProduceDelay(t *testing.T) {
 	s.run("produce t --deliver-at 2001-01-01T00:00:00Z", "a\n")
 	s.fails("produce t --delay 10ms", "b\n"+strings.Repeat("x", 5000)+"\nc\n", exitPartly, "line 2")
 	s.prints("consume t -n 3 -o raw", "", "a\nb\nc\n")
+	s.run("produce t --delay -1d", "d\n")
+	s.prints("consume t -n 4 -o raw", "", "a\nb\nc\nd\n")
 
 	for _, flags := range []string{"--delay 367d", "--deliver-at 2199-01-01T00:00:00Z"} {
 		s.fails("produce t "+flags, "x\n", exitUsage, "out of range")
 	}
-	s.fails("produce t --delay -1s", "x\n", exitUsage, "delay")
+	s.fails("produce t --delay soon", "x\n", exitUsage, "delay")
 	s.fails("delay cancel 7", "", exitUsage, "not the id")
 }

@@ -72,7 +72,7 @@ func parseDelay(after, at string, now time.Time) (_ *client.DelayedRecord, err e
 	case after != "" && at != "":
 		return nil, invalid("delay and at exclude each other")
 	case after != "":
-		if d.After, err = wire.ParseDuration(after); err != nil {
+		if d.After, err = wire.ParseDelay(after); err != nil {
 			return nil, invalid("delay: %v", err)
 		}
 	default:

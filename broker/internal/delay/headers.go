@@ -59,18 +59,15 @@ func parseDeliverAt(s string, now int64) (int64, error) {
 	return at, nil
 }
 
-// parseDelay returns 0 for a negative delay: its producer computed it from a time that had passed.
+// parseDelay returns milliseconds, which are also the unit of a bare number.
 func parseDelay(s string) (int64, error) {
-	s, negative := strings.CutPrefix(strings.TrimSpace(s), "-")
+	s = strings.TrimSpace(s)
 	if _, err := strconv.ParseFloat(s, 64); err == nil {
 		s += "ms"
 	}
-	d, err := wire.ParseDuration(s)
-	switch {
-	case err != nil:
+	d, err := wire.ParseDelay(s)
+	if err != nil {
 		return 0, errors.New("want milliseconds or a duration such as 30m")
-	case negative:
-		return 0, nil
 	}
 	return (min(d, 2*wire.MaxDelay) + time.Millisecond - 1).Milliseconds(), nil
 }
