@@ -45,15 +45,11 @@ func TestSlowLinkCompletesTransfers(t *testing.T) {
 	withCluster(t, 1, func(r clusterRig) {
 		defer time.Sleep(2 * time.Second) // for bytes on their way
 		r.create("t", 1, 1)
-		patient, err := client.New(client.Options{Servers: r.Addrs(), Dialer: slowDialer{r.Net}, RequestTimeout: 90 * time.Second})
+		slow, err := client.New(client.Options{Servers: r.Addrs(), Dialer: slowDialer{r.Net}})
 		r.ok(err)
-		defer patient.Close()
-		r.writeLarge(patient, "t")
-
-		reader, err := client.New(client.Options{Servers: r.Addrs(), Dialer: slowDialer{r.Net}})
-		r.ok(err)
-		defer reader.Close()
-		r.pollWithin(70*time.Second, reader, "t", client.ConsumerOptions{})
+		defer slow.Close()
+		r.writeLarge(slow, "t")
+		r.pollWithin(70*time.Second, slow, "t", client.ConsumerOptions{})
 	})
 }
 
@@ -85,6 +81,8 @@ func TestUnreadResponsesDelayNoOtherClient(t *testing.T) {
 		if took := time.Since(began); took > time.Second {
 			t.Errorf("a write took %v", took)
 		}
-		r.pollWithin(time.Second, r.client, "t", client.ConsumerOptions{})
+		for _, plain := range []bool{false, true} {
+			r.pollWithin(time.Second, r.client, "t", client.ConsumerOptions{Plain: plain})
+		}
 	}, func(c *broker.Config, _ *broker.Env) { c.Memory, c.ConnMemory = 32<<20, 32<<20 })
 }

@@ -50,8 +50,8 @@ type Options struct {
 	DialTimeout time.Duration
 
 	// RequestTimeout bounds an admin call with its retries (CreateTopic gets 10 ms
-	// more per partition), one produce request, and one fetch beyond its MaxWait. 0
-	// is 30 s.
+	// more per partition), one produce request, and one fetch beyond its MaxWait. The
+	// last two may take longer while a slow link keeps moving their bytes. 0 is 30 s.
 	RequestTimeout time.Duration
 
 	// BackoffMin and BackoffMax bound the wait between attempts, which

@@ -43,7 +43,7 @@ type ConsumerOptions struct {
 	// TOO_LARGE before memory is taken for it. 0 is 16 MiB.
 	MaxUncompressed int
 
-	// Plain asks the broker to uncompress.
+	// Plain asks the broker to uncompress, while it has the memory for that.
 	Plain bool
 
 	// Reset says what to do when the position is not in the log any more.

@@ -110,6 +110,7 @@ type fetching struct {
 	reserved int64
 	long     bool // the broker is not known to have anything for it
 	recalled bool // it was given up, through no fault of anybody
+	busy     bool // the broker had no memory to decompress; stored batches need none
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
 	timeout  *time.Timer               // ends ctx
@@ -127,7 +128,7 @@ func (g *fetching) begin(parent context.Context, long time.Duration) {
 	ctx, cancel := context.WithCancelCause(parent)
 	var expire func()
 	expire = func() {
-		if conn := g.conn.Load(); conn != nil && ctx.Err() == nil && conn.Receiving(long) {
+		if conn := g.conn.Load(); conn != nil && ctx.Err() == nil && conn.Transferring(long) {
 			time.AfterFunc(time.Second, expire) // the link is slow, but makes progress
 			return
 		}
@@ -206,8 +207,8 @@ func (x *Consumer) plan(g *fetching) (ok bool, wait time.Duration) {
 	}
 	x.used += g.reserved
 	g.req = wire.FetchRequest{Replica: wire.NoNode, MaxWaitMillis: uint32(x.o.MaxWait / time.Millisecond),
-		MinBytes: uint32(x.o.MinBytes), MaxBytes: uint32(records), Plain: x.o.Plain, ReadCommitted: x.o.ReadCommitted,
-		Rack: x.o.Rack, Partitions: g.req.Partitions[:0]}
+		MinBytes: uint32(x.o.MinBytes), MaxBytes: uint32(records), ReadCommitted: x.o.ReadCommitted,
+		Plain: x.o.Plain && !g.busy, Rack: x.o.Rack, Partitions: g.req.Partitions[:0]}
 	if g.session != nil {
 		g.session.begin(g)
 	}
@@ -246,6 +247,7 @@ func (f *fetcher) fetch(g *fetching) (*mem.Buf, error) {
 	g.conn.Store(conn)
 	buf, err := conn.DoBuf(g.ctx, &g.req, &g.resp)
 	g.conn.Store(nil)
+	g.busy = g.req.Plain && wire.CodeOf(err) == wire.CodeBusy
 	if err != nil && context.Cause(g.ctx) == context.DeadlineExceeded {
 		conn.Close()
 	}

@@ -112,7 +112,7 @@ type Conn struct {
 	used    time.Time            // when it was given up last
 	watch   watch
 
-	progressed time.Time // see Receiving
+	progressed time.Time // see Transferring
 
 	// The fields below belong to the holder of the reading turn.
 	in       transport.FrameReader

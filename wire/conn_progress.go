@@ -1,9 +1,10 @@
 package wire
 
-import "time"
+import (
+	"time"
 
-// slowResponse is how long a response must have been arriving for the link to count as slow.
-const slowResponse = time.Second
+	"github.com/teralog/teralog/internal/transport"
+)
 
 // An arrival is the part of a response that has been read.
 type arrival struct {
@@ -16,7 +17,7 @@ func (c *Conn) noteArrival(now time.Time) {
 	switch a := &c.arriving; {
 	case a.bytes == 0:
 		a.began = now
-	case c.in.Buffered() > a.bytes && now.Sub(a.began) >= slowResponse:
+	case c.in.Buffered() > a.bytes && now.Sub(a.began) >= transport.SlowTransfer:
 		c.mu.Lock()
 		c.progressed = now
 		c.mu.Unlock()
@@ -24,10 +25,10 @@ func (c *Conn) noteArrival(now time.Time) {
 	c.arriving.bytes = c.in.Buffered()
 }
 
-// Receiving reports whether a response that is slow to arrive has made progress within the
+// Transferring reports whether a slow request or response has made progress within the
 // last period. A call that is overdue then waits for the link, and not for the broker.
-func (c *Conn) Receiving(period time.Duration) bool {
+func (c *Conn) Transferring(period time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !c.progressed.IsZero() && time.Since(c.progressed) < period
+	return !c.progressed.IsZero() && time.Since(c.progressed) < period || c.out.Progressed(period)
 }

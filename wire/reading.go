@@ -188,6 +188,9 @@ func (c *Conn) receive() bool {
 		if c.wasStopped() {
 			return false
 		}
+		if c.out.Progressed(c.silence) {
+			return true
+		}
 		err = fmt.Errorf("nothing arrived for %v: %w", c.silence, err)
 	}
 	c.fail(err)

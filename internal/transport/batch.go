@@ -2,6 +2,8 @@ package transport
 
 import (
 	"fmt"
+	"sync/atomic"
+	"time"
 
 	"github.com/teralog/teralog/mem"
 )
@@ -17,6 +19,8 @@ const (
 	// MaxInline is the largest file range that Flush sends itself, which delays its
 	// caller no longer than a copy would. Responders ensure that ranges are cached.
 	MaxInline = 64 << 10
+	// SlowTransfer is how long a transfer must have lasted for its link to count as slow.
+	SlowTransfer = time.Second
 )
 
 // A batch holds the messages that the writer has taken from a SendQueue, and turns
@@ -37,6 +41,8 @@ type batch struct {
 
 	one     [1][]byte // scratch for a write of one buffer
 	several [][]byte  // for a write of more; allocated on first use
+
+	progressed atomic.Pointer[time.Time] // see SendQueue.Progressed
 }
 
 // swap starts on new messages, and returns the array of the sent ones for reuse.
@@ -62,6 +68,10 @@ func (b *batch) untouched() []Message {
 
 // send sends all messages. Without block it may stop early, with ok false.
 func (b *batch) send(block bool) (ok bool, err error) {
+	var began time.Time
+	if block {
+		began = time.Now()
+	}
 	for b.next < len(b.messages) {
 		m := &b.messages[b.next]
 		switch {
@@ -69,6 +79,9 @@ func (b *batch) send(block bool) (ok bool, err error) {
 			n, err := b.sendBuffers(block)
 			if err != nil || n == 0 {
 				return false, err
+			}
+			if block && time.Since(began) >= SlowTransfer {
+				b.progressed.Store(new(time.Now()))
 			}
 		case b.file < len(m.Files):
 			if ok, err := b.sendRange(&m.Files[b.file], block); err != nil || !ok {

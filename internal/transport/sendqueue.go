@@ -3,6 +3,7 @@ package transport
 import (
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/teralog/teralog/mem"
 )
@@ -113,6 +114,12 @@ func (q *SendQueue) LenLocked() int { return len(q.queue) }
 
 // ErrLocked returns why the queue was closed, or nil.
 func (q *SendQueue) ErrLocked() error { return q.err }
+
+// Progressed reports whether buffers that are slow to leave have advanced within the last period.
+func (q *SendQueue) Progressed(period time.Duration) bool {
+	at := q.batch.progressed.Load()
+	return at != nil && time.Since(*at) < period
+}
 
 // TryAcquire makes the caller the writer if there is none. Pushed messages then
 // accumulate until it flushes.

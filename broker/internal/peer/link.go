@@ -234,8 +234,8 @@ func (l *link) expire() {
 // receiving reports whether a bulk transfer is slow but makes progress. The timeouts of the
 // other channels detect failures, and an in-sync replica that is too slow moves to CatchUp.
 func (l *link) receiving() bool {
-	conn, ok := l.conn.(interface{ Receiving(time.Duration) bool })
-	return ok && (l.channel == CatchUp || l.channel == Service) && conn.Receiving(timeouts[l.channel])
+	conn, ok := l.conn.(interface{ Transferring(time.Duration) bool })
+	return ok && (l.channel == CatchUp || l.channel == Service) && conn.Transferring(timeouts[l.channel])
 }
 
 // reset fails the queued calls and closes the connection, which fails the rest.

@@ -125,7 +125,7 @@ type slowConn struct {
 	receiving *bool
 }
 
-func (c slowConn) Receiving(time.Duration) bool { return *c.receiving }
+func (c slowConn) Transferring(time.Duration) bool { return *c.receiving }
 
 func TestCatchUpTimesOutOnlyWithoutProgress(t *testing.T) {
 	f, receiving := newFixture(), true

@@ -95,6 +95,7 @@ func (l *link) next() (req *request, wait time.Duration, stuck *wire.Conn) {
 	}
 	now := s.now()
 	for _, req := range l.inFlight {
+		req.maybeExtend(now)
 		left := req.expires - now
 		switch {
 		case left <= 0 && req.conn != nil && req.conn.Err() == nil:

@@ -69,6 +69,15 @@ func (req *request) send() {
 	req.conn.Go(&req.msg, &req.resp, req.onResponse)
 }
 
+// maybeExtend gives an expired request more time while its link is slow but makes progress:
+// a retry would only send the same bytes again. The caller holds mu.
+func (req *request) maybeExtend(now time.Duration) {
+	c := &req.s.config
+	if now >= req.expires && req.conn != nil && req.conn.Transferring(c.RequestTimeout) {
+		req.expires = min(now+time.Second, req.sent+c.DeliveryTimeout)
+	}
+}
+
 // sendClaimed sends a claimed request, which may be nil, and a few that become due
 // meanwhile. The bound frees a caller when others add records as fast as it sends.
 func (req *request) sendClaimed() {
