@@ -64,6 +64,7 @@ func TestProduceTxn(t *testing.T) {
 	s.fails("txn describe none", "", exitNotFound, "UNKNOWN_TXN")
 	s.fails("produce t --abort", "", exitUsage, "require --txn")
 	s.fails("produce t --txn ''", "", exitUsage, "transactional id")
+	s.run("produce t --txn a --txn-timeout 1h", "Flink's default\n")
 	s.fails("produce t --txn a --txn-timeout 2h", "", exitUsage, "txn-max-timeout")
 }
 
