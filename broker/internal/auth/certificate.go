@@ -10,7 +10,7 @@ import (
 
 var oidCommonName = asn1.ObjectIdentifier{2, 5, 4, 3}
 
-// certificatePrincipal returns the only value of a field: cn, dns or uri.
+// certificatePrincipal returns the only value of a field: cn, subject, dns or uri.
 func certificatePrincipal(c *x509.Certificate, field string) (string, error) {
 	var names []string
 	switch field {
@@ -20,6 +20,8 @@ func certificatePrincipal(c *x509.Certificate, field string) (string, error) {
 				names = append(names, fmt.Sprint(attribute.Value))
 			}
 		}
+	case "subject":
+		names = []string{subjectName(c.RawSubject)}
 	case "dns":
 		names = c.DNSNames
 	case "uri":

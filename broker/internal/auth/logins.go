@@ -20,7 +20,7 @@ import (
 type Config struct {
 	Required         bool // otherwise every connection is anonymous and unrestricted
 	Passwords        bool
-	CertificateField string // cn, dns or uri; none: certificates name no principal
+	CertificateField string // cn, subject, dns or uri; none: certificates name no principal
 
 	Image     func() *coord.Image
 	Admission *admission.Controller
