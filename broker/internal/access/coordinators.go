@@ -65,9 +65,7 @@ func listGroups(c *check, _ *wire.ListGroupsRequest) {
 
 func describeGroup(c *check, req *wire.DescribeGroupRequest) {
 	c.need(wire.OpDescribe, group, req.Group)
-	filter(c, func(r *wire.DescribeGroupResponse) {
-		r.Partitions = without(r.Partitions, func(p wire.GroupPartition) bool { return c.hides(topic, p.Topic) })
-	})
+	filter(c, func(r *wire.DescribeGroupResponse) { c.hideTopics(&r.GroupDescription) })
 }
 
 func deleteGroup(c *check, req *wire.DeleteGroupRequest) {
@@ -90,6 +88,11 @@ func listTxns(c *check, req *wire.ListTxnsRequest) {
 	}
 	filter(c, func(r *wire.ListTxnsResponse) {
 		r.Txns = without(r.Txns, func(t wire.TxnDescription) bool { return c.hides(txnID, t.Producer.TxnID) })
+		for i, t := range r.Txns {
+			r.Txns[i].Partitions = without(t.Partitions, func(id wire.PartitionID) bool {
+				return id.Topic >= wire.FirstUserTopic && c.hidesTopic(wire.OpDescribe, id.Topic)
+			})
+		}
 	})
 }
 

@@ -43,7 +43,7 @@ type DeadLetter struct {
 
 func (b *Broker) listDeadLetterTopics(q *Query) (any, error) {
 	topics := []DeadLetterTopic{}
-	for _, t := range b.Data.Image().Topics() {
+	for _, t := range b.visibleTopics(q) {
 		if !wire.IsDeadLetterTopic(t.Name) || q.Context().Err() != nil {
 			continue
 		}

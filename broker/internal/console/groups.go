@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/access"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -117,12 +118,19 @@ func (b *Broker) allGroups() (groups []Group, incomplete bool) {
 	return groups, incomplete
 }
 
+// visibleGroups returns those of allGroups that the caller may describe.
+func (b *Broker) visibleGroups(q *Query) (groups []Group, incomplete bool) {
+	groups, incomplete = b.allGroups()
+	hidden := func(g Group) bool { return !q.Caller.May(wire.OpDescribe, wire.ResourceGroup, g.Name) }
+	return slices.DeleteFunc(groups, hidden), incomplete
+}
+
 func (b *Broker) listGroups(q *Query) (any, error) {
-	all, incomplete := b.allGroups()
+	all, incomplete := b.visibleGroups(q)
 	list := GroupList{Groups: slices.DeleteFunc(all, func(g Group) bool { return !q.finds(g.Name) }), Incomplete: incomplete}
 	list.Total, list.Groups = len(list.Groups), list.Groups[:min(len(list.Groups), maxGroupRows)]
 	for i := 0; i < len(list.Groups) && q.Context().Err() == nil; i++ {
-		if page, err := b.groupPage(list.Groups[i].Name); err == nil {
+		if page, err := b.groupPage(q, list.Groups[i].Name); err == nil {
 			list.Groups[i] = page.Group
 		}
 	}
@@ -138,20 +146,27 @@ func (b *Broker) showGroup(q *Query) (any, error) {
 		q.fail("%v", err)
 		return nil, q.Err()
 	}
-	return b.groupPage(q.Text("group"))
+	return b.groupPage(q, q.Text("group"))
 }
 
-func (b *Broker) describeGroup(name string) (*wire.GroupDescription, error) {
+func (b *Broker) describeGroup(q *Query, name string) (*wire.GroupDescription, error) {
+	if err := q.Caller.Authorize(wire.OpDescribe, wire.ResourceGroup, name); err != nil { // whether or not it exists
+		return nil, err
+	}
 	t := b.Data.Image().TopicByID(coord.GroupsTopic)
 	if t == nil {
 		return nil, wire.Errorf(wire.CodeUnknownGroup, "there is no group %q", name)
 	}
 	var d wire.DescribeGroupResponse
-	return &d.GroupDescription, b.askLeader(t, wire.ShardOf(name, len(t.Partitions)), &wire.DescribeGroupRequest{Group: name}, &d)
+	req := &wire.DescribeGroupRequest{Group: name}
+	if err := b.askLeader(t, wire.ShardOf(name, len(t.Partitions)), req, &d); err != nil {
+		return nil, err
+	}
+	return &d.GroupDescription, access.Withhold(q.Caller, b.Data.Image(), req, &d)
 }
 
-func (b *Broker) groupPage(name string) (*GroupPage, error) {
-	d, err := b.describeGroup(name)
+func (b *Broker) groupPage(q *Query, name string) (*GroupPage, error) {
+	d, err := b.describeGroup(q, name)
 	if err != nil {
 		return nil, err
 	}

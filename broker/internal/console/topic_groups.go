@@ -14,17 +14,14 @@ func (b *Broker) listTopicGroups(q *Query) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, incomplete := b.allGroups()
+	all, incomplete := b.visibleGroups(q)
 	list, deadline := GroupList{Groups: []Group{}, Incomplete: incomplete}, b.Data.Now().Mono+maxSearchTime
 	for _, g := range all {
-		if !q.Caller.May(wire.OpDescribe, wire.ResourceCluster, "") && !q.Caller.May(wire.OpDescribe, wire.ResourceGroup, g.Name) {
-			continue
-		}
 		if b.Data.Now().Mono > deadline || len(list.Groups) == maxRows || q.Context().Err() != nil {
 			list.Incomplete = true
 			break
 		}
-		d, err := b.describeGroup(g.Name)
+		d, err := b.describeGroup(q, g.Name)
 		if err != nil {
 			list.Incomplete = list.Incomplete || !errors.Is(err, wire.CodeUnknownGroup)
 			continue

@@ -180,9 +180,14 @@ func (b *Broker) listPartitions(q *Query) (any, error) {
 		}
 	}
 	all := []Partition{}
+	showPaths := q.Caller.May(wire.OpDescribe, wire.ResourceCluster, "")
 	for _, t := range b.describeTopics(topics) {
 		for n := range t.Partitions {
-			all = append(all, b.partitionRow(&t, n))
+			row := b.partitionRow(&t, n)
+			if !showPaths {
+				row.Directory = ""
+			}
+			all = append(all, row)
 		}
 	}
 	list := parseListing(q, partitionColumns)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/access"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -51,6 +52,9 @@ func (b *Broker) listTxns(q *Query) (any, error) {
 			return nil, q.Context().Err()
 		case resp := <-responses:
 			if page.Incomplete = page.Incomplete || resp == nil || resp.Next != ""; resp != nil {
+				if err := access.Withhold(q.Caller, b.Member.Image(), &wire.ListTxnsRequest{}, resp); err != nil {
+					return nil, err
+				}
 				all = append(all, resp.Txns...)
 			}
 		}

@@ -3,6 +3,7 @@ package native
 import (
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/access"
 	"github.com/teralog/teralog/broker/internal/admission"
 	"github.com/teralog/teralog/broker/internal/coordinators"
 	"github.com/teralog/teralog/broker/internal/group"
@@ -31,8 +32,15 @@ func (h txnHandlers) commitOffsets(_ *admission.Caller, req *wire.TxnOffsetCommi
 	h.txns.StageOffsets(txn.Native(req.Producer), commit, func(err error) { reply(&wire.TxnOffsetCommitResponse{}, err) })
 }
 
-func (h txnHandlers) list(_ *admission.Caller, req *wire.ListTxnsRequest, reply func(wire.Message, error)) {
-	h.txns.List(*req, func(resp *wire.ListTxnsResponse, err error) { reply(resp, shard.ListingError(err)) })
+func (h txnHandlers) list(who *admission.Caller, req *wire.ListTxnsRequest, reply func(wire.Message, error)) {
+	h.txns.List(*req, func(resp *wire.ListTxnsResponse, err error) {
+		if err == nil && !access.MoveTxnCursor(who, resp) {
+			req.After = resp.Next
+			h.list(who, req, reply)
+			return
+		}
+		reply(resp, shard.ListingError(err))
+	})
 }
 
 func (h txnHandlers) abort(_ *admission.Caller, req *wire.AbortTxnRequest, reply func(wire.Message, error)) {
