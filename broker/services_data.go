@@ -135,6 +135,7 @@ func (b *Broker) coordinatorService() (service, error) {
 	c := coordinators.Config{
 		Node: b.node, Data: b.data, Tier: b.tier, Work: b.work, Events: &b.events, Log: b.log,
 		NewID: b.env.NewID, GroupRetention: b.config.GroupRetention, TxnMaxTimeout: b.config.TxnMaxTimeout,
+		CheckDelivery: b.security.CheckDelivery,
 	}
 	if b.faults != nil {
 		c.DelayTime = b.faults.DelayTime
@@ -155,6 +156,9 @@ func (b *Broker) mirrorService() (service, error) {
 		Dial: b.env.mirrorDialer(ctx), Image: n.Image, Controller: n.Coord().Controller, Barrier: n.Barrier, Submit: n.Submit,
 		CallCoordinator: b.coordinators.Locator.Call, Tiered: b.config.TierURL != "", StateChanged: b.reportMirror,
 		DialKafka: b.env.kafkaDialer(ctx), AlterACLs: b.security.AlterACLs,
+		Logins: mirror.Logins{
+			Required: b.logins.Required, Passwords: b.logins.Passwords, Subjects: b.logins.CertificateField == "subject",
+		},
 		Overtaken: func(name, gap string) {
 			b.events.Record(events.MirrorOvertaken, slog.String("mirror", name), slog.String("err", gap))
 		},

@@ -39,9 +39,11 @@ func (b *Broker) securityService() (service, error) {
 			trail.Observe(who, wire.AuditRecord{Action: "login", Outcome: "failed", Detail: reason})
 		},
 	})
+	origins := security.NewOriginRecorder(s, b.node, b.work)
 	return service{
 		changed: func(image *coord.Image) {
 			s.Update(image)
+			origins.Refresh()
 			b.admission.Update(image)
 			b.logins.Refresh(image)
 			trail.Changed(image)

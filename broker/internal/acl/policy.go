@@ -20,6 +20,7 @@ type index struct {
 	everything        []rule
 	literal, prefixed map[string][]rule
 	prefixLengths     []int
+	denials           []rule // of all three
 }
 
 type rule struct {
@@ -41,6 +42,14 @@ type Decision struct{ Rule *wire.ACL }
 
 // Allowed reports whether the request may proceed.
 func (d Decision) Allowed() bool { return d.Rule != nil && !d.Rule.Deny }
+
+// Denial returns the deciding rule if that denies, or else nil.
+func (d Decision) Denial() *wire.ACL {
+	if d.Allowed() {
+		return nil
+	}
+	return d.Rule
+}
 
 func (d Decision) String() string {
 	if d.Rule == nil {
@@ -67,6 +76,9 @@ func (x *index) add(a *wire.ACL) {
 	if a.Host != wire.Wildcard {
 		r.network = parseHost(a.Host)
 	}
+	if a.Deny {
+		x.denials = append(x.denials, r)
+	}
 	switch {
 	case a.Prefixed:
 		x.prefixed[a.Name] = append(x.prefixed[a.Name], r)
@@ -87,6 +99,25 @@ func (p *Policy) Decide(q Request) Decision {
 	if d.Rule == nil && q.Op == wire.OpCreate && q.Type == wire.ResourceTopic {
 		q.Type, q.Name = wire.ResourceCluster, ""
 		return p.match(q)
+	}
+	return d
+}
+
+// Names reports whether a rule with the resource's exact name allows q.
+func (p *Policy) Names(q Request) bool {
+	return p.among(q, func(x *index) []rule { return x.literal[q.Name] }).Allowed()
+}
+
+// AnyDenial returns a rule that denies q's operation on some resource of its type, or nil.
+func (p *Policy) AnyDenial(q Request) *wire.ACL {
+	return p.among(q, func(x *index) []rule { return x.denials }).Rule
+}
+
+func (p *Policy) among(q Request, rules func(*index) []rule) (d Decision) {
+	for _, principal := range [...]string{q.Principal, wire.Wildcard} {
+		if x := p.indexes[scope{principal, q.Type}]; x != nil {
+			d.apply(rules(x), &q)
+		}
 	}
 	return d
 }

@@ -131,7 +131,7 @@ func (c *cut) collect(attempts int, done func(error)) {
 // so that no user can log in before all rules are in force.
 var tables = []string{
 	acl.Table, admission.QuotaTable, admission.ClientQuotaTable, group.SettingsTable, ownership.Table, delay.ClaimTable,
-	auth.UserTable,
+	ownership.OriginTable, auth.UserTable,
 }
 
 // plan describes the cluster at the cut.
@@ -143,6 +143,9 @@ func (c *cut) plan() (*repo.Manifest, error) {
 	s, j := c.d.s, &c.d.job
 	m := &repo.Manifest{ID: j.ID, Time: s.Node.Now().Wall, Scheduled: j.scheduled(), Cluster: s.Node.Cluster(), TierURL: s.TierURL, Brokers: c.nodes, Defaults: c.image.TopicDefaults()}
 	for _, table := range tables {
+		if table == ownership.OriginTable && c.image.Level() < coord.Level4 {
+			continue // an older version would refuse the backup
+		}
 		for item := range c.image.Items(table, "") {
 			m.Items = append(m.Items, repo.Item{Table: table, Key: item.Key, Value: item.Value})
 		}

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/backup/repo"
+	"github.com/teralog/teralog/broker/internal/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/backupapi"
 	"github.com/teralog/teralog/wire"
@@ -17,6 +18,7 @@ import (
 // A plan is a job's list of partitions. All brokers derive the same one.
 type plan struct {
 	*repo.Manifest
+	lineage    ownership.Lineage // of all topics in the backup
 	number     int
 	partitions []*repo.Partition // volatile ones first
 	targets    map[wire.TopicID]target
@@ -38,13 +40,14 @@ func loadPlan(r repo.Repo, j *job) (*plan, error) {
 		read = r.Plan
 	}
 	m, err := read(j.ID, j.Plan)
-	if err == nil {
-		err = selectTopics(m, j.Request.Topics)
-	}
 	if err != nil {
 		return nil, err
 	}
-	p := &plan{Manifest: m, number: j.Plan, targets: map[wire.TopicID]target{}}
+	lineage := lineageOf(m)
+	if err := selectTopics(m, j.Request.Topics); err != nil {
+		return nil, err
+	}
+	p := &plan{Manifest: m, number: j.Plan, lineage: lineage, targets: map[wire.TopicID]target{}}
 	var rest []*repo.Partition
 	for _, t := range m.Topics {
 		if p.targets[t.ID] = targetOf(t, j); t.Volatile {

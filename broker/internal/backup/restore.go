@@ -23,7 +23,7 @@ func (d *driver) restore(done func(error)) {
 		}))
 	case preparing:
 		d.sequence(done, d.clearCoordinators, d.restoreDefaults, d.createTopics(coord.ImportBegin),
-			d.warnOfFewerReplicas(), d.keepOldRecords, d.enter(copying))
+			d.recordOrigins, d.warnOfFewerReplicas(), d.keepOldRecords, d.enter(copying))
 	default:
 		d.pollDownloads(done)
 	}

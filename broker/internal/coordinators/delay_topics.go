@@ -152,15 +152,15 @@ func (d *delayTopics) target(r delay.Route) *coord.Topic {
 	return target
 }
 
-func (d *delayTopics) Admit(r delay.Route) (maxBatchBytes int, err error) {
-	target := d.target(r)
-	if target == nil {
-		return 0, errRouteEnded
+func (d *delayTopics) Admit(r delay.Route) (maxBatchBytes int, w delay.Writer, err error) {
+	source, target := d.node.Image().TopicByID(r.Source.Topic), d.target(r)
+	if source == nil || target == nil {
+		return 0, w, errRouteEnded
 	}
 	if p := d.node.Set().Replica(wire.PartitionID{Topic: coord.DelaysTopic, Partition: d.coordinator.Shard(r.TargetPartition())}); p != nil {
 		err = d.admission.CheckDisk(p.Dir(), admission.Refuse)
 	}
-	return int(target.Config.MaxBatchBytes), err
+	return int(target.Config.MaxBatchBytes), delay.Writer{User: source.Config.Owner, Via: source.Name}, err
 }
 
 func (d *delayTopics) Invalid(r delay.Route) (id wire.PartitionID, _ error) {

@@ -2,6 +2,7 @@ package coordinators
 
 import (
 	"cmp"
+	"fmt"
 	"log/slog"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/delay"
 	"github.com/teralog/teralog/broker/internal/events"
+	"github.com/teralog/teralog/broker/internal/health"
 	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/broker/internal/node"
 	"github.com/teralog/teralog/broker/internal/shard"
@@ -34,6 +36,13 @@ func newDelays(c Config, txns *Txns) *Delays {
 	d.coordinator = delay.NewCoordinator(delay.Config{
 		Shards: c.shardConfig(wire.DelayCoordinator), Net: n.Net(), Leader: l.partitionLeader, Barrier: n.Barrier, Mirroring: d.mirroring,
 		Topics: d.topics, Clock: c.DelayTime,
+		Authorize: func(w delay.Writer, id wire.TopicID) error {
+			t := n.Image().TopicByID(id)
+			if t == nil || c.CheckDelivery == nil {
+				return nil
+			}
+			return c.CheckDelivery(w.User, w.Via, t.Name)
+		},
 		Verify: func(p wire.TxnProducer, shard int32, done func(int64, error)) {
 			txns.Participant.Verify(txn.Native(p), wire.PartitionID{Topic: coord.DelaysTopic, Partition: shard}, done)
 		},
@@ -60,7 +69,7 @@ func newDelays(c Config, txns *Txns) *Delays {
 func (d *Delays) Coordinator() *delay.Coordinator { return d.coordinator }
 
 // Schedule stores records until they are due. It applies the target topic's rules now,
-// so that the release cannot be refused for them.
+// and only the caller's right to write is checked again at the release.
 func (d *Delays) Schedule(who *admission.Caller, req *wire.ScheduleRequest, reply func(wire.Message, error)) {
 	id := wire.PartitionID{Topic: req.Batch.Topic(), Partition: req.Batch.Partition()}
 	topic, err := d.data.ResolveFor(who, wire.OpWrite, d.node.Image(), id)
@@ -73,6 +82,9 @@ func (d *Delays) Schedule(who *admission.Caller, req *wire.ScheduleRequest, repl
 		return
 	}
 	s := delay.Schedule{ScheduleRequest: req, MaxBatchBytes: int(topic.Config.MaxBatchBytes)}
+	if who != nil {
+		s.User = who.Principal
+	}
 	d.coordinator.Schedule(s, func(resp wire.ScheduleResponse, err error) { reply(&resp, err) })
 }
 
@@ -123,6 +135,16 @@ func (d *Delays) Release(req *wire.ReleaseRequest, reply func(wire.Message, erro
 	d.data.Produce(p)
 }
 
+// reportDenied reports the records that wait for their writers' rights.
+func (d *Delays) reportDenied(r *health.Report) {
+	for _, denied := range d.coordinator.Denied() {
+		if t := d.node.Image().TopicByID(denied.ID.Topic); t != nil {
+			cause := fmt.Sprintf("delayed records for %s/%d wait (%d): %v", t.Name, denied.ID.Partition, denied.Records, denied.Why)
+			r.Problem("delays_denied", cause, "teralog delay ls "+health.Quote(t.Name))
+		}
+	}
+}
+
 func (d *Delays) writeMetrics(w *metrics.Writer) {
 	s := d.coordinator.Stats()
 	w.Gauge("teralog_delay_pending_records", "Delayed records that this broker coordinates and has not delivered.", float64(s.Pending))
@@ -130,6 +152,11 @@ func (d *Delays) writeMetrics(w *metrics.Writer) {
 	w.Counter("teralog_delay_scheduled_total", "Delayed records accepted.", float64(s.Scheduled))
 	w.Counter("teralog_delay_released_total", "Delayed records delivered.", float64(s.Released))
 	w.Counter("teralog_delay_cancelled_total", "Delayed records cancelled.", float64(s.Cancelled))
+	var denied int64
+	for _, t := range d.coordinator.Denied() {
+		denied += t.Records
+	}
+	w.Gauge("teralog_delay_denied_records", "Delayed records that wait for their writer's right to write.", float64(denied))
 	lag, _ := d.coordinator.Intake()
 	w.Gauge("teralog_delay_topic_lag_records", "Committed offsets of delay topics that this broker has yet to take.", float64(lag))
 	w.Counter("teralog_delay_invalid_total", "Records of delay topics that cannot be delivered and go to NAME.invalid.", float64(s.Invalid))

@@ -30,6 +30,8 @@ type Config struct {
 	TxnMaxTimeout  time.Duration // 0: txn.DefaultMaxTimeout
 
 	DelayTime func(wall int64) int64 // see delay.Config.Clock
+	// CheckDelivery returns why a delay.Writer may not write to a topic now. nil allows everything.
+	CheckDelivery func(user, via, target string) error
 }
 
 // A Set is the coordinators of one broker.
@@ -93,6 +95,7 @@ func (s *Set) Health(r *health.Report) {
 	s.Txns.PartitionHealth(r, s.Txns.openPartitions)
 	s.Delays.coordinator.Health(r)
 	s.Delays.topics.health(r)
+	s.Delays.reportDenied(r)
 }
 
 // WriteMetrics writes the metrics of all three.

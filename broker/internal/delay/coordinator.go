@@ -23,6 +23,8 @@ type Config struct {
 	Leader func(wire.PartitionID) (node wire.NodeID, exists bool)
 	// Mirroring looks a partition's part in mirrors up in the local metadata.
 	Mirroring func(wire.PartitionID) Mirroring
+	// Authorize returns why a writer's records may not be appended to a topic now.
+	Authorize func(Writer, wire.TopicID) error
 	// Barrier calls done once the local metadata is up to date.
 	Barrier func(done func(error))
 	// Verify adds a shard to p's transaction and returns that transaction's number.
@@ -51,6 +53,7 @@ type Coordinator struct {
 	cached  atomic.Int64 // bytes of pages
 	overdue sync.Map     // *machine to how late its first record is
 	intakes sync.Map     // *machine to its intakeStatus
+	denied  sync.Map     // *machine to its []DeniedTarget
 }
 
 // NewCoordinator returns a coordinator that loads nothing before Refresh.
@@ -87,6 +90,7 @@ func (c *Coordinator) Shard(target wire.PartitionID) int32 {
 type Schedule struct {
 	*wire.ScheduleRequest
 	MaxBatchBytes int
+	User          string // empty without logins
 }
 
 func (s Schedule) target() wire.PartitionID {

@@ -30,6 +30,8 @@ type rig struct {
 	lost    int
 
 	mirroring Mirroring
+	user      string   // who schedules
+	denied    []string // users
 }
 
 type fakeTarget struct {
@@ -43,7 +45,7 @@ func newRig(t *testing.T) *rig {
 	r := &rig{Host: shardtest.New(1), t: t, verify: func() {}}
 	shards := r.Config()
 	shards.Now = r.now
-	r.c = NewCoordinator(Config{Shards: shards, Net: r,
+	r.c = NewCoordinator(Config{Shards: shards, Net: r, Authorize: r.authorize,
 		Leader:    func(wire.PartitionID) (wire.NodeID, bool) { return 1, !r.deleted },
 		Mirroring: func(wire.PartitionID) Mirroring { return r.mirroring },
 		Barrier:   func(done func(error)) { done(nil) },
@@ -99,6 +101,7 @@ func (r *rig) schedule(want wire.Code, partition int32, rec wire.Record, delays 
 	r.t.Helper()
 	r.session.Sequence++
 	s := Schedule{ScheduleRequest: &wire.ScheduleRequest{Session: r.session, Txn: r.txn}, MaxBatchBytes: 64 << 10}
+	s.User = r.user
 	builder := wire.NewBuilder(wire.BuilderOptions{Topic: 2000, Partition: partition})
 	for _, d := range delays {
 		builder.Add(rec.Time, rec.Key, rec.Value, rec.Headers)

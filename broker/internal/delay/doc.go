@@ -23,6 +23,9 @@
 // and its position in one append, and only then lets their leaders trim them. A Claim
 // passes the position on when the target changes.
 //
+// A page holds the records of one Writer, whose rights are checked before step 1. The
+// pages of a denied writer wait behind all others (writers.go).
+//
 // The records of a sealed or mirrored topic are frozen: none is added, cancelled or
 // released. A promotion exports them from the one and imports them into the other.
 package delay

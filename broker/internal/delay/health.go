@@ -1,10 +1,12 @@
 package delay
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/health"
+	"github.com/teralog/teralog/wire"
 )
 
 // overdueAfter is well above the time that a failover of the target takes.
@@ -32,7 +34,8 @@ type intakeStatus struct {
 }
 
 func (s *intakeStatus) add(in *intake, now time.Duration) {
-	if s.lag += in.lag; in.blocked != nil && now-in.blockedAt > overdueAfter {
+	s.lag += in.lag
+	if in.blocked != nil && (now-in.blockedAt > overdueAfter || errors.Is(in.blocked, wire.CodeDenied)) {
 		s.blocked = append(s.blocked, BlockedRoute{in.Route, in.blocked})
 	}
 }

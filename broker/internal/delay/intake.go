@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"time"
+	"unique"
 
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/broker/internal/shard"
@@ -48,8 +49,8 @@ type Topics interface {
 	// Image returns the metadata, and Put changes it.
 	Image() *coord.Image
 	Put(ops []coord.Op, done func(error))
-	// Admit returns the target's size limit, or why the route takes no records now.
-	Admit(Route) (maxBatchBytes int, err error)
+	// Admit returns the target's size limit and the route's writer, or why the route takes no records now.
+	Admit(Route) (maxBatchBytes int, w Writer, err error)
 	// Invalid returns the partition for undeliverable records, or an error until it exists.
 	Invalid(Route) (wire.PartitionID, error)
 }
@@ -252,8 +253,8 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 	}
 	st.clock, st.now = m.c.config.Clock, m.c.Now().Wall
 	st.firstSerial = int64(m.nextOffset()) * wire.MaxScheduleRecords
-	st.maxBatchBytes, err = topics.Admit(in.Route)
-	if err = cmp.Or(err, m.frozen(in.TargetPartition())); err == nil {
+	st.maxBatchBytes, st.writer, err = topics.Admit(in.Route)
+	if err = cmp.Or(err, m.frozen(in.TargetPartition()), m.c.config.Authorize(st.writer, in.Target)); err == nil {
 		err = st.read(r)
 	}
 	var invalid wire.PartitionID
@@ -268,12 +269,12 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 }
 
 func (s *intakes) store(in *intake, st *step, invalid wire.PartitionID) {
-	m := s.m
+	m, w := s.m, unique.Make(st.writer)
 	targets := []*target{m.target(in.TargetPartition())}
-	pages := m.logPages(targets[0], st.valid, 0, transaction{})
+	pages := m.logPages(targets[0], w, st.valid, 0, transaction{})
 	if len(st.invalid) > 0 {
 		targets = append(targets, m.target(invalid))
-		pages = append(pages, m.logPages(targets[1], st.invalid, 0, transaction{})...)
+		pages = append(pages, m.logPages(targets[1], w, st.invalid, 0, transaction{})...)
 	}
 	s.logPosition(in, st.next)
 	m.writePages(pages)

@@ -23,6 +23,7 @@ var errStepFull = errors.New("the step is full")
 type step struct {
 	next           position
 	valid, invalid []entry
+	writer         Writer
 	bytes          int
 	firstSerial    int64
 	maxBatchBytes  int               // of the target

@@ -91,8 +91,13 @@ func (m *machine) takeDue(t *target) bool {
 		limit = smallReleaseBytes
 	}
 	i, builder := new(intent), t.newIntentBuilder()
-	for t.blocked = m.frozen(t.id); t.blocked == nil && len(t.pages) > 0 && t.pages[0].head.due <= horizon; {
+	var permitted writer
+	for t.blocked = m.frozen(t.id); t.blocked == nil && t.hasPermitted() && t.pages[0].head.due <= horizon; {
 		p := t.pages[0]
+		if p.writer != permitted && !m.permit(t, p.writer) {
+			continue
+		}
+		permitted = p.writer
 		if t.blocked = m.load(p); t.blocked != nil {
 			break // the next tick tries again
 		}

@@ -47,7 +47,10 @@ type machine struct {
 type target struct {
 	id    wire.PartitionID
 	pages pageHeap
-	tiers [finalTier][]*page // those of pages that wait to be merged
+	tiers map[tierKey][]*page // those of pages that wait to be merged
+	full  []tierKey           // the tiers that have reached mergeWidth
+
+	denials map[writer]*denial
 
 	pending, staged int64 // records
 
@@ -88,7 +91,7 @@ func (m *machine) search(id wire.PartitionID) (int, bool) {
 func (m *machine) target(id wire.PartitionID) *target {
 	i, ok := m.search(id)
 	if !ok {
-		t := &target{id: id}
+		t := &target{id: id, tiers: map[tierKey][]*page{}}
 		t.timer = m.shard.NewTimer(func() { m.onTimer(t) })
 		m.targets = slices.Insert(m.targets, i, t)
 	}
@@ -124,6 +127,7 @@ func (m *machine) Close(err error) {
 	m.charge(-m.cachedBytes)
 	m.c.overdue.Delete(m)
 	m.c.intakes.Delete(m)
+	m.c.denied.Delete(m)
 	for _, v := range m.verifying {
 		v.fail(err)
 	}
@@ -134,8 +138,12 @@ func (m *machine) Close(err error) {
 func (m *machine) tick() {
 	now := m.c.Now()
 	oldest := now.Wall
+	var denied []DeniedTarget
 	for _, t := range m.targets {
-		if t.pending > 0 {
+		if sum := m.reviewDenials(t); sum.Why != nil {
+			denied = append(denied, sum)
+		}
+		if t.deliverable() {
 			if due := t.nextDue(); due != dueAtOnce || t.pause == maxRetryPause {
 				oldest = min(oldest, due)
 			}
@@ -144,6 +152,7 @@ func (m *machine) tick() {
 		}
 	}
 	m.c.overdue.Store(m, time.Duration(now.Wall-oldest)*time.Millisecond)
+	m.c.denied.Store(m, denied)
 	m.dropDeleted()
 	if now.Mono-m.expiredAt >= expiryInterval {
 		m.expireSessions(now.Mono)

@@ -68,10 +68,15 @@ func (m *machine) export(req *wire.ExportDelaysRequest) (resp wire.ExportDelaysR
 	switch {
 	case t.staged > 0:
 		err = errStaged
-	case req.CountOnly:
+	case req.CountOnly: // the promotion can still be cancelled, and records move without their writer
+		err = m.checkWriters(t)
 	case t.intent != nil:
 		t.intent.recalled, err = true, errReleasing
 	default:
+		if len(t.denials) > 0 { // an export goes by rank
+			clear(t.denials)
+			t.reorder()
+		}
 		if err = m.removeFirst(t, req.Remove); err == nil {
 			resp.Records, err = m.first(t)
 		}
@@ -88,9 +93,23 @@ func (m *machine) withdraw(t *target) {
 		m.retry(t, err)
 		return
 	}
+	var writers []writer
+	entries := map[writer][]entry{}
+	for _, s := range t.intent.sources {
+		w := m.pages[s.page].writer
+		if entries[w] == nil {
+			writers = append(writers, w)
+		}
+		entries[w] = append(entries[w], es[:s.count]...)
+		es = es[s.count:]
+	}
 	m.clearIntent(t)
 	m.log(t.record())
-	m.store(t, es, finalTier, transaction{})
+	var pages []*page
+	for _, w := range writers {
+		pages = append(pages, m.logPages(t, w, entries[w], finalTier, transaction{})...)
+	}
+	m.writePages(pages)
 }
 
 // removeFirst deletes those of an earlier export's records that are still pending.
@@ -204,7 +223,7 @@ func (m *machine) addMissing(t *target, es []entry) error {
 	if es = slices.DeleteFunc(es, func(e entry) bool { return stored[e.rank] }); len(es) > 0 && len(m.pages) >= maxPages {
 		return errFull
 	}
-	m.store(t, es, finalTier, transaction{})
+	m.store(t, unknownWriter, es, finalTier, transaction{})
 	m.added(t)
 	return nil
 }

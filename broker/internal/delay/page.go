@@ -69,8 +69,10 @@ type page struct {
 	tier   uint8
 	moved  bool // the log holds a cursor record for it
 	pinned bool // its target's intent has records from it
+	denied bool // its target has a denial of its writer
 	index  int  // in its target's heap
 	target *target
+	writer writer
 
 	entries []byte        // nil unless cached or not committed yet
 	cached  *list.Element // nil while entries must not be evicted
@@ -122,11 +124,17 @@ func (p *page) peek() (entry, cursor) {
 	return e, next
 }
 
-// A pageHeap implements heap.Interface, earliest head first.
+// A pageHeap implements heap.Interface, earliest head first and denied pages last.
 type pageHeap []*page
 
-func (h pageHeap) Len() int           { return len(h) }
-func (h pageHeap) Less(i, j int) bool { return h[i].head.compare(h[j].head) < 0 }
+func (h pageHeap) Len() int { return len(h) }
+
+func (h pageHeap) Less(i, j int) bool {
+	if h[i].denied != h[j].denied {
+		return h[j].denied
+	}
+	return h[i].head.compare(h[j].head) < 0
+}
 
 func (h pageHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]

@@ -5,7 +5,7 @@ import "github.com/teralog/teralog/wire"
 // Progress describes the shards that this broker leads.
 type Progress struct {
 	Shards int
-	Due    int                              // targets with due records that are not frozen
+	Due    int                              // targets with due records that are neither frozen nor denied
 	Taken  map[wire.PartitionID]wire.Offset // positions in delay topics
 }
 
@@ -16,7 +16,7 @@ func (c *Coordinator) ReleaseDue(by int64, done func(Progress, error)) {
 	c.shards.Each(func(m *machine) {
 		p.Shards++
 		for _, t := range m.targets {
-			if m.arm(t); t.pending > 0 && t.nextDue() <= by && m.frozen(t.id) == nil {
+			if m.arm(t); t.deliverable() && t.nextDue() <= by && m.frozen(t.id) == nil {
 				p.Due++
 			}
 		}

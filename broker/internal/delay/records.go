@@ -2,6 +2,7 @@ package delay
 
 import (
 	"cmp"
+	"unique"
 
 	"github.com/teralog/teralog/broker/internal/shard"
 	"github.com/teralog/teralog/wire"
@@ -16,7 +17,8 @@ import (
 //	i route        | next offset i64 | leader epoch i32 |   (feature level 3)
 //
 // A page with a producer belongs to a transaction, and counts as committed once
-// it has a cursor record.
+// it has a cursor record. If its tier has the bit hasWriter, | user | delay topic | follow
+// the entries. Older versions ignore them, and take such a page for one of the final tier.
 const (
 	pageKind    = 'p'
 	cursorKind  = 'c'
@@ -25,6 +27,7 @@ const (
 	intakeKind  = 'i'
 
 	pageHeaderBytes = 12 + 16 + 1 + 24 + 32
+	hasWriter       = 0x80
 )
 
 func (p *page) key(kind byte) []byte {
@@ -53,11 +56,17 @@ func (c cursor) append(b []byte) []byte {
 func readCursor(r *wire.Reader) cursor { return cursor{rank{r.I64(), r.I64()}, r.I32(), r.I32()} }
 
 func (p *page) record(txn transaction) shard.Record {
-	b := appendPartition(make([]byte, 0, pageHeaderBytes+len(p.entries)), p.target.id)
-	b = p.cursor.append(append(appendInts(b, int64(txn.producer), txn.number), p.tier))
+	tier := p.tier
+	var trailer []byte
+	if p.writer != unknownWriter {
+		tier |= hasWriter
+		trailer = wire.AppendString(wire.AppendString(nil, p.writer.Value().User), p.writer.Value().Via)
+	}
+	b := appendPartition(make([]byte, 0, pageHeaderBytes+len(p.entries)+len(trailer)), p.target.id)
+	b = p.cursor.append(append(appendInts(b, int64(txn.producer), txn.number), tier))
 	b = append(appendInts(b, p.last.due, p.last.serial, p.minSerial, p.maxSerial), p.entries...)
 	p.entries = b[pageHeaderBytes:] // one copy serves both
-	return shard.Record{Key: p.key(pageKind), Value: b}
+	return shard.Record{Key: p.key(pageKind), Value: append(b, trailer...)}
 }
 
 func (p *page) cursorRecord() shard.Record {
@@ -110,12 +119,19 @@ func (m *machine) replayPage(offset wire.Offset, r *wire.Reader) {
 		delete(m.replayedTxns, offset)
 		return
 	}
-	p := &page{offset: offset, target: m.target(readPartition(r))}
+	p := &page{offset: offset, target: m.target(readPartition(r)), writer: unknownWriter}
 	if txn := (transaction{wire.ProducerID(r.I64()), r.I64()}); txn.producer != 0 {
 		m.replayedTxns[offset] = txn
 	}
-	p.tier, p.cursor = min(r.U8(), finalTier), readCursor(r)
+	tier := r.U8()
+	p.tier, p.cursor = min(tier&^hasWriter, finalTier), readCursor(r)
 	p.last, p.minSerial, p.maxSerial = rank{r.I64(), r.I64()}, r.I64(), r.I64()
+	if tier&hasWriter != 0 {
+		for n := p.count; n > 0 && r.Err() == nil; n-- {
+			readEntry(r)
+		}
+		p.writer = unique.Make(Writer{User: r.String(), Via: r.String()})
+	}
 	m.pages[offset] = p
 }
 

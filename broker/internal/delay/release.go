@@ -44,7 +44,7 @@ func (m *machine) horizon() int64 {
 
 // arm sets the timer of an idle target that falls due before the tick after next.
 func (m *machine) arm(t *target) {
-	if t.intent != nil || len(t.pages) == 0 {
+	if t.intent != nil || !t.hasPermitted() {
 		return
 	}
 	if wait := t.nextDue() - m.horizon(); wait < 2*tickInterval.Milliseconds() {

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"slices"
 	"time"
+	"unique"
 
 	"github.com/teralog/teralog/broker/internal/shard"
 	"github.com/teralog/teralog/wire"
@@ -66,7 +67,7 @@ func (m *machine) schedule(s Schedule, txn transaction, done func(wire.ScheduleR
 	}
 	t := m.target(s.target())
 	m.logSession(s.Session, result)
-	m.store(t, es, 0, txn)
+	m.store(t, unique.Make(Writer{User: s.User}), es, 0, txn)
 	m.shard.Commit(func(err error) {
 		if err == nil {
 			m.c.scheduled.Add(int64(len(s.Times)))
@@ -128,7 +129,7 @@ func (m *machine) cancel(req wire.CancelDelayRequest, done func(error)) {
 	if len(others) < mergeWidth {
 		tier = 0 // cancellations must not leave many nearly empty pages
 	}
-	m.store(p.target, others, tier, transaction{})
+	m.store(p.target, p.writer, others, tier, transaction{})
 	m.c.cancelled.Add(1)
 	m.shard.Commit(done)
 }
@@ -167,6 +168,8 @@ func (m *machine) list(req wire.ListDelaysRequest) *wire.ListDelaysResponse {
 		}
 		if t.blocked != nil {
 			d.Blocked = t.blocked.Error()
+		} else if len(t.denials) > 0 {
+			d.Blocked = errDenied.Error()
 		}
 		resp.Targets, pages = append(resp.Targets, d), append(pages, t.pages...)
 	}

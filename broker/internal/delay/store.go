@@ -24,6 +24,12 @@ const (
 	soonMillis      = 5000 // pages that are due this soon stay cached and are not merged
 )
 
+// A tierKey names pages that can be merged with each other.
+type tierKey struct {
+	writer writer
+	tier   uint8
+}
+
 // log adds a record to the next atomic append.
 func (m *machine) log(r shard.Record) { m.unwritten = append(m.unwritten, r) }
 
@@ -36,18 +42,18 @@ func (m *machine) write() {
 func (m *machine) nextOffset() wire.Offset { return m.shard.Append() + wire.Offset(len(m.unwritten)) }
 
 // store sorts entries into new pages and writes those with whatever was logged.
-func (m *machine) store(t *target, es []entry, tier uint8, txn transaction) {
-	m.writePages(m.logPages(t, es, tier, txn))
+func (m *machine) store(t *target, w writer, es []entry, tier uint8, txn transaction) {
+	m.writePages(m.logPages(t, w, es, tier, txn))
 }
 
 // logPages sorts entries into new pages, which the caller passes to writePages.
-func (m *machine) logPages(t *target, es []entry, tier uint8, txn transaction) []*page {
+func (m *machine) logPages(t *target, w writer, es []entry, tier uint8, txn transaction) []*page {
 	slices.SortFunc(es, func(a, b entry) int { return a.compare(b.rank) })
 	soon := m.c.Now().Wall + soonMillis
 	var pages []*page
 	for len(es) > 0 {
 		p := newPage(es)
-		p.offset, p.target, p.tier = m.nextOffset(), t, tier
+		p.offset, p.target, p.writer, p.tier = m.nextOffset(), t, w, tier
 		// Merging gains nothing for a full page that is read once, or one that is soon gone.
 		if len(p.entries) >= pageBytes/2 && p.last.due-p.head.due <= readAheadMillis || p.last.due < soon {
 			p.tier = finalTier
@@ -82,10 +88,21 @@ func (m *machine) place(p *page, txn transaction) {
 		t.staged += int64(p.count)
 		return
 	}
+	t.markDenied(p)
 	heap.Push(&t.pages, p)
 	m.count(t, int64(p.count))
 	if p.tier < finalTier {
-		t.tiers[p.tier] = append(t.tiers[p.tier], p)
+		key := tierKey{p.writer, p.tier}
+		t.setTier(key, append(t.tiers[key], p))
+	}
+}
+
+func (t *target) setTier(key tierKey, pages []*page) {
+	t.tiers[key] = pages
+	if len(pages) == 0 {
+		delete(t.tiers, key)
+	} else if len(pages) >= mergeWidth && !slices.Contains(t.full, key) {
+		t.full = append(t.full, key)
 	}
 }
 
@@ -99,8 +116,12 @@ func (m *machine) remove(p *page) {
 	t := p.target
 	heap.Remove(&t.pages, p.index)
 	m.count(t, -int64(p.count))
+	if p.denied {
+		t.denials[p.writer].records -= int64(p.count)
+	}
 	if p.tier < finalTier {
-		t.tiers[p.tier] = slices.DeleteFunc(t.tiers[p.tier], func(q *page) bool { return q == p })
+		key := tierKey{p.writer, p.tier}
+		t.setTier(key, slices.DeleteFunc(t.tiers[key], func(q *page) bool { return q == p }))
 	}
 	m.erase(p)
 }
@@ -119,16 +140,18 @@ func (m *machine) erase(p *page) {
 	delete(m.pages, p.offset)
 }
 
-// merge merges the full tiers of a target.
+// merge merges full tiers of a target, a few in each call.
 func (m *machine) merge(t *target) {
-	for tier := range t.tiers {
-		if len(t.tiers[tier]) < mergeWidth {
+	for n := 0; n < finalTier && len(t.full) > 0; n++ {
+		key := t.full[0]
+		t.full = t.full[1:]
+		if len(t.tiers[key]) < mergeWidth {
 			continue
 		}
 		var es []entry
-		size, next := 0, uint8(tier+1)
-		pages := t.tiers[tier][:mergeWidth]
-		t.tiers[tier] = slices.Clone(t.tiers[tier][mergeWidth:])
+		size, next := 0, key.tier+1
+		pages := t.tiers[key][:mergeWidth]
+		t.setTier(key, slices.Clone(t.tiers[key][mergeWidth:]))
 		for _, p := range pages {
 			// An unreadable page stays as it is, and is reported when it falls due.
 			if p.tier = finalTier; m.load(p) == nil {
@@ -139,7 +162,7 @@ func (m *machine) merge(t *target) {
 		if size >= finalRunBytes {
 			next = finalTier
 		}
-		m.store(t, es, next, transaction{})
+		m.store(t, key.writer, es, next, transaction{})
 	}
 }
 

@@ -189,7 +189,8 @@ func (s *Service) checkSource(rec *record, done func(error)) {
 	chain(func(err error) {
 		r.close()
 		rec.cluster = r.source.cluster
-		if err != nil && rec.state == wire.MirrorDraining && !errors.Is(err, wire.CodeDenied) {
+		_, refused := errors.AsType[refusal](err)
+		if err != nil && !refused && rec.state == wire.MirrorDraining && !errors.Is(err, wire.CodeDenied) {
 			err = errors.Join(err, errors.New("if the source is gone, promote with --force"))
 		}
 		if err != nil {

@@ -12,12 +12,13 @@ import (
 // An aclScope is the part of this cluster that a source's allowances may open.
 type aclScope struct {
 	record
+	logins        Logins
 	mirrored, own []string          // topics
 	added         map[wire.ACL]bool // by the mirror, earlier
 }
 
 func newACLScope(r *round) aclScope {
-	s, image := aclScope{record: r.record, added: map[wire.ACL]bool{}}, r.Image()
+	s, image := aclScope{record: r.record, logins: r.Logins, added: map[wire.ACL]bool{}}, r.Image()
 	for t := range image.AllTopics() {
 		if _, linked := linkOf(image, r.Name, t.Name); linked {
 			s.mirrored = append(s.mirrored, t.Name)

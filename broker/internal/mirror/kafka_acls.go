@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -18,12 +19,16 @@ import (
 // rules that it has added, which it notes in aclsTable beforehand.
 type aclCopier struct{ r *round }
 
-func (c aclCopier) read(fail func(error), use func([]wire.ACL, []mirrorcheck.Note)) {
+// read passes on the translated rules, and an error if a denial among them would not bind.
+func (c aclCopier) read(fail func(error), use func(_ []wire.ACL, _ []mirrorcheck.Note, unbound error)) {
 	var rules []protocol.ACL
 	c.r.source.askKafka(func(conn *kafkasource.Conn) (err error) {
 		rules, err = conn.ACLs()
 		return err
-	}, onSuccess(about("ACLs", fail), func() { use(translateACLs(rules, newACLScope(c.r))) }))
+	}, onSuccess(about("ACLs", fail), func() {
+		all, notes := translateACLs(rules, newACLScope(c.r))
+		use(all, notes, c.r.Logins.checkDenials(rules))
+	}))
 }
 
 func (c aclCopier) sync(done func(error)) {
@@ -32,16 +37,18 @@ func (c aclCopier) sync(done func(error)) {
 		done(nil)
 		return
 	}
-	c.read(done, func(wanted []wire.ACL, _ []mirrorcheck.Note) {
+	c.read(done, func(wanted []wire.ACL, _ []mirrorcheck.Note, unbound error) {
+		// A running mirror still makes the changes, which withdraw what such a denial restricts.
+		finish := func(err error) { about("ACLs", done)(cmp.Or(err, unbound)) }
 		add, remove := aclChanges(r.Image(), r.Name, wanted)
 		if r.dryRun || r.stopped || len(add)+len(remove) == 0 {
-			done(nil)
+			finish(nil)
 			return
 		}
 		alter := func(done func(error)) {
 			r.AlterACLs(nil, add, remove, r.then(done))
 		}
-		chain(about("ACLs", done), c.note(add, false), r.confirm, alter, c.note(remove, true))
+		chain(finish, c.note(add, false), r.confirm, alter, c.note(remove, true))
 	})
 }
 
@@ -91,7 +98,7 @@ var clusterOps = []wire.Op{wire.OpCreate, wire.OpDescribe, wire.OpDescribeConfig
 func translateACLs(rules []protocol.ACL, scope aclScope) (all []wire.ACL, notes []mirrorcheck.Note) {
 	lostDenials := slices.DeleteFunc(slices.Clone(rules), func(k protocol.ACL) bool {
 		_, err := acl.FromKafka(k)
-		return err == nil || k.Permission == protocol.PermissionAllow
+		return err == nil && scope.logins.checkPrincipal(k) == nil || k.Permission == protocol.PermissionAllow
 	})
 	for _, k := range rules {
 		a, err := acl.FromKafka(k)
@@ -121,6 +128,9 @@ func translateACLs(rules []protocol.ACL, scope aclScope) (all []wire.ACL, notes 
 			note("narrowed to what the mirror copies")
 		case a.Deny && scope.coversOwn(a):
 			note("it also applies to this cluster's own topics")
+		}
+		if err := scope.logins.checkPrincipal(k); err != nil && !a.Deny {
+			note("it allows nothing here: " + err.Error())
 		}
 		all = append(all, narrowed...)
 	}

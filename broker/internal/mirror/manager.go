@@ -38,7 +38,8 @@ type round struct {
 	status  wire.MirrorStatus
 	problem error // of a step that does not end the round
 
-	hasDelays bool // the sealed source has delayed records
+	hasDelays   bool     // the sealed source has delayed records
+	sourceNames []string // of all topics that a native source lists
 }
 
 // errWait ends a round that must wait for the leaders.

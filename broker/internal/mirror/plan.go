@@ -193,15 +193,15 @@ func (p *planner) listACLs(done func(error)) {
 		done(nil)
 		return
 	}
-	aclCopier{p.r}.read(p.blocker("--acls", done), func(rules []wire.ACL, notes []mirrorcheck.Note) {
+	aclCopier{p.r}.read(p.blocker("--acls", done), func(rules []wire.ACL, notes []mirrorcheck.Note, unbound error) {
 		for _, a := range rules {
 			p.report.ACLs = append(p.report.ACLs, a.String())
 		}
-		if slices.ContainsFunc(rules, func(a wire.ACL) bool { return strings.Contains(a.Principal, "CN=") }) {
-			p.note("ACLs for certificate subjects", "they apply only if tls-principal gives clients the same names here")
+		if len(rules) > 0 && !p.r.Logins.Required {
+			p.note("ACLs", "none applies until this cluster's brokers have the setting auth")
 		}
 		p.report.Notes = append(p.report.Notes, notes...)
-		done(nil)
+		p.blocker("--acls", done)(unbound)
 	})
 }
 

@@ -58,9 +58,10 @@ func (r *round) selectTopics(all []wire.TopicMeta, done func(error)) {
 		return
 	}
 	var groups []string
-	r.topics = nil
+	r.topics, r.sourceNames = nil, nil
 	others := map[string]wire.TopicMeta{}
 	for _, t := range all {
+		r.sourceNames = append(r.sourceNames, t.Name)
 		if _, linked := r.activeLink(t.Name); linked || r.matchesTopic(t.Name) {
 			r.topics = append(r.topics, t)
 		} else if isHandlerTopic(t.Name) {

@@ -30,6 +30,7 @@ type Config struct {
 	Net       peer.Caller
 	Dial      Dialer
 	DialKafka KafkaDialer // nil: Kafka sources are refused
+	Logins    Logins
 
 	Image      func() *coord.Image
 	Controller func() wire.NodeID

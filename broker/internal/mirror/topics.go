@@ -68,7 +68,9 @@ func (r *round) syncTopics(done func(error)) {
 			return
 		}
 		r.ifReadable(t, done, func() { r.syncTopic(t, done) })
-	}, done)
+	}, func(failure error) {
+		recordOrigins(r, func(err error) { done(cmp.Or(failure, err)) })
+	})
 }
 
 func (r *round) syncTopic(t wire.TopicMeta, done func(error)) {

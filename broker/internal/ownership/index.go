@@ -24,9 +24,11 @@ type owner struct {
 type Index struct {
 	topics map[string]*owner
 	txnIDs map[string][]*owner // by prefix, which very long names can share
+	copies map[string]copied
 
-	version int64    // of Table
-	names   []string // of the retry and dead-letter topics
+	versions [2]int64 // of Table and OriginTable
+	holders  []holder
+	names    []string // of the retry and dead-letter topics
 }
 
 // topicNames lists the topics in order.
@@ -47,8 +49,12 @@ const retryPrefix, deadLetterPrefix = "_retry.", "_dlq."
 func NewIndex(image *coord.Image, old *Index) *Index {
 	all := topicNames(image.Topics())
 	deadLetters := all.withPrefix(deadLetterPrefix)
-	x := &Index{version: image.TableVersion(Table), names: slices.Concat(deadLetters, all.withPrefix(retryPrefix))}
-	if old != nil && old.version == x.version && slices.Equal(old.names, x.names) {
+	x := &Index{
+		versions: [2]int64{image.TableVersion(Table), image.TableVersion(OriginTable)},
+		holders:  holdersOf(image),
+		names:    slices.Concat(deadLetters, all.withPrefix(retryPrefix)),
+	}
+	if old != nil && old.versions == x.versions && slices.Equal(old.holders, x.holders) && slices.Equal(old.names, x.names) {
 		return old
 	}
 	x.topics, x.txnIDs = map[string]*owner{}, map[string][]*owner{}
@@ -64,6 +70,7 @@ func NewIndex(image *coord.Image, old *Index) *Index {
 		o.sources = slices.Compact(o.sources)
 		x.add(o)
 	}
+	x.findCopies(image)
 	return x
 }
 

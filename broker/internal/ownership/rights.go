@@ -1,6 +1,7 @@
 package ownership
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -12,9 +13,16 @@ import (
 // maxChain bounds the handlers that consume each other's dead letters, which may form a cycle.
 const maxChain = 2
 
-// Decide is p.Decide, extended to the resources that a group owns. A derived allowance
-// names the rule on the group. x may be nil.
-func (x *Index) Decide(p *acl.Policy, q acl.Request) acl.Decision { return x.decide(p, q, maxChain) }
+// Decide is p.Decide, extended to the resources that a group owns and to copies of a
+// topic's records. A derived allowance names the rule on the group, and an inherited denial
+// that on the origin. x may be nil.
+func (x *Index) Decide(p *acl.Policy, q acl.Request) acl.Decision {
+	d := x.decide(p, q, maxChain)
+	if x != nil && q.Type == wire.ResourceTopic && d.Allowed() {
+		d.Rule = cmp.Or(x.inheritedDenial(p, q), d.Rule)
+	}
+	return d
+}
 
 func (x *Index) decide(p *acl.Policy, q acl.Request, chain int) acl.Decision {
 	d := p.Decide(q)

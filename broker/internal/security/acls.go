@@ -37,7 +37,9 @@ func (s *Service) CheckACL(_ *admission.Caller, req *wire.CheckACLRequest, reply
 		if auth.Lookup(image, req.Principal).Superuser {
 			return &wire.CheckACLResponse{Allowed: true, Reason: req.Principal + " is a superuser", Enforced: s.Enforced}, nil
 		}
-		g, who := guard{acl.NewPolicy(acl.Of(image, req.Principal)), ownership.NewIndex(image, s.guard.Load().owners)}, &admission.Caller{Principal: req.Principal, Host: host.Unmap().WithZone("")}
+		owners := ownership.NewIndex(image, s.guard.Load().owners)
+		g := guard{policy: acl.NewPolicy(acl.Of(image, req.Principal)), owners: owners}
+		who := &admission.Caller{Principal: req.Principal, Host: host.Unmap().WithZone("")}
 		if req.Op == wire.OpAlterOnly { // no request needs it under that name
 			req.Op = wire.OpAlter
 		}

@@ -65,11 +65,7 @@ func keepOwner(who *admission.Caller, cmd coord.Command) coord.Command {
 // checked it first, so rules for specific hosts count in the client's favour.
 func Recheck(image *coord.Image, principal string, cmd coord.Command) error {
 	if principal != audit.Broker && principal != audit.Anonymous {
-		rules := slices.DeleteFunc(acl.Of(image, principal), func(a wire.ACL) bool { return a.Deny && a.Host != wire.Wildcard })
-		for i := range rules {
-			rules[i].Host = wire.Wildcard
-		}
-		g := guard{policy: acl.NewPolicy(rules)}
+		g := guard{policy: acl.NewPolicy(fromAnyHost(acl.Of(image, principal)))}
 		if slices.ContainsFunc(access.Needs(image, principal, cmd), mayBeDerived) {
 			g.owners = ownership.NewIndex(image, nil)
 		}
@@ -96,6 +92,15 @@ func Recheck(image *coord.Image, principal string, cmd coord.Command) error {
 		}
 	}
 	return nil
+}
+
+// fromAnyHost changes rules in place so that those for specific hosts count in the client's favour.
+func fromAnyHost(rules []wire.ACL) []wire.ACL {
+	rules = slices.DeleteFunc(rules, func(a wire.ACL) bool { return a.Deny && a.Host != wire.Wildcard })
+	for i := range rules {
+		rules[i].Host = wire.Wildcard
+	}
+	return rules
 }
 
 func mayBeDerived(p access.Permission) bool {

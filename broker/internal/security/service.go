@@ -2,6 +2,7 @@ package security
 
 import (
 	"cmp"
+	"sync"
 	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/acl"
@@ -35,10 +36,12 @@ type Service struct {
 func (s *Service) Update(image *coord.Image) {
 	g := *cmp.Or(s.guard.Load(), new(guard))
 	if version := image.TableVersion(acl.Table); version != s.version || g.policy == nil {
-		s.version, g.policy = version, acl.NewPolicy(acl.All(image))
+		rules := acl.All(image)
+		s.version, g.policy, g.deliveryRules = version, acl.NewPolicy(rules), lazyDeliveryRules(rules)
 	}
 	if s.Enforced {
 		g.owners = ownership.NewIndex(image, g.owners)
+		g.image, g.deliveries = image, new(sync.Map)
 	}
 	s.guard.Store(&g)
 }
@@ -47,6 +50,11 @@ func (s *Service) Update(image *coord.Image) {
 type guard struct {
 	policy *acl.Policy
 	owners *ownership.Index // may be nil
+
+	// Only the guard of an enforcing Service has all of these.
+	image         *coord.Image
+	deliveryRules func() deliveryRules
+	deliveries    *sync.Map // a delivery to its error in this image
 }
 
 func (g guard) decide(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) acl.Decision {

@@ -1,0 +1,135 @@
+package ownership
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// OriginTable holds a topic's id under "topic/origin" for each other topic whose records
+// it may hold. An item whose id is not that of the topic is void.
+const OriginTable = "topic.origins"
+
+// unknownOrigin stands for any topic.
+const unknownOrigin = wire.Wildcard
+
+// The lengths to which wire.RetryTopic cuts its arguments.
+const maxGroupPart, maxSourcePart = 100, 120
+
+// A Lineage maps a topic to its direct origins: the topics whose records it may hold.
+type Lineage map[string][]string
+
+func (l Lineage) add(topic string, origins ...string) { l[topic] = append(l[topic], origins...) }
+
+// LineageOf returns what the names of a cluster's topics show.
+func LineageOf(names []string) Lineage {
+	var all topicNames
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		all = append(all, &coord.Topic{Name: name})
+	}
+	l := Lineage{}
+	for _, name := range all.withPrefix(retryPrefix) {
+		l.addRetryTopic(name, all)
+	}
+	return l
+}
+
+// addRetryTopic adds the source of a retry topic to it and to its group's dead-letter topic.
+// If the name has lost a part of either, so that the hash proves no reading, each counts.
+func (l Lineage) addRetryTopic(name string, all topicNames) {
+	guesses, body := Lineage{}, withoutHash(name[len(retryPrefix):])
+	for i, c := range body {
+		if c != '.' {
+			continue
+		}
+		group, sources := body[:i], []string{body[i+1:]}
+		if len(sources[0]) == maxSourcePart {
+			sources = append(sources, all.withPrefix(sources[0])...)
+		}
+		for _, source := range sources {
+			if wire.RetryTopic(group, source) == name {
+				l.add(name, source)
+				l.add(wire.DeadLetterTopic(group), source)
+				return
+			}
+		}
+		guesses.add(name, sources...)
+		for _, letters := range all.withPrefix(deadLetterPrefix + group) {
+			rest := letters[len(deadLetterPrefix+group):]
+			sourceCut := rest == "" && len(sources[0]) == maxSourcePart
+			groupHashed := hashed.MatchString(rest) && withoutHash(rest) == ""
+			if sourceCut || groupHashed || len(group) == maxGroupPart {
+				guesses.add(letters, sources...)
+			}
+		}
+	}
+	for topic, origins := range guesses {
+		l.add(topic, origins...)
+	}
+}
+
+// AddDelayTopic adds a delay topic, whose records count as its target's, and its NAME.invalid.
+func (l Lineage) AddDelayTopic(name, target string) {
+	l.add(name, target)
+	l.add(name+coord.InvalidDelaysSuffix, name)
+}
+
+// AddItem adds what an item of any metadata table says.
+func (l Lineage) AddItem(table, key string) {
+	topic, origin, _ := strings.Cut(key, "/")
+	if origin != "" && (table == Table || table == OriginTable) {
+		l.add(topic, origin)
+	}
+}
+
+// Origins returns the direct and indirect origins of a topic, in order.
+func (l Lineage) Origins(topic string) []string {
+	found, seen := []string{topic}, map[string]bool{topic: true}
+	for i := 0; i < len(found); i++ {
+		for _, origin := range l[found[i]] {
+			if !seen[origin] {
+				seen[origin] = true
+				found = append(found, origin)
+			}
+		}
+	}
+	if len(found) == 1 && wire.IsDeadLetterTopic(topic) {
+		return []string{unknownOrigin}
+	}
+	slices.Sort(found[1:])
+	return found[1:]
+}
+
+// RecordOrigins returns the writes for those origins of a topic that the image lacks.
+// t may be nil.
+func RecordOrigins(image *coord.Image, t *coord.Topic, origins []string) (ops []coord.Op) {
+	for _, origin := range origins {
+		// An unknown origin of dead letters is not final: older clients create the retry topic separately.
+		if t == nil || origin == t.Name || origin == unknownOrigin && wire.IsDeadLetterTopic(t.Name) {
+			continue
+		}
+		op := coord.Op{Table: OriginTable, Key: t.Name + "/" + origin, Value: []byte(idOf(t)), Expect: coord.Absent}
+		item, exists := image.Get(op.Table, op.Key)
+		if exists {
+			op.Expect = item.Version
+		}
+		if !exists || void(image, item) {
+			ops = append(ops, op)
+		}
+	}
+	return ops
+}
+
+// FirstPut returns a command with as many of the writes as fit.
+func FirstPut(ops []coord.Op) coord.Put { return coord.Put{Ops: ops[:min(len(ops), maxOps)]} }
+
+func idOf(t *coord.Topic) string { return strconv.FormatUint(uint64(t.ID), 10) }
+
+func void(image *coord.Image, item coord.Item) bool {
+	name, _, _ := strings.Cut(item.Key, "/")
+	t := image.AnyTopic(name)
+	return t == nil || idOf(t) != string(item.Value)
+}

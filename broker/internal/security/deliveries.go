@@ -1,0 +1,103 @@
+package security
+
+import (
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/teralog/teralog/broker/internal/acl"
+	"github.com/teralog/teralog/broker/internal/auth"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// A delivery is a write that the brokers make later, on a user's behalf.
+type delivery struct{ user, via, target string }
+
+// deliveryRules are the ACLs as they apply to a write that has no connection.
+type deliveryRules struct {
+	policy  *acl.Policy
+	writers []wire.ACL // the allowances to write that name a user, and a topic or a prefix
+}
+
+func lazyDeliveryRules(all []wire.ACL) func() deliveryRules {
+	return sync.OnceValue(func() deliveryRules {
+		rules := fromAnyHost(slices.Clone(all))
+		r := deliveryRules{policy: acl.NewPolicy(rules)}
+		for _, a := range rules {
+			writes := !a.Deny && a.Type == wire.ResourceTopic && (a.Op == wire.OpWrite || a.Op == wire.OpAll)
+			if writes && a.Principal != wire.Wildcard && a.Name != wire.Wildcard {
+				r.writers = append(r.writers, a)
+			}
+		}
+		return r
+	})
+}
+
+// CheckDelivery returns DENIED while delayed records may not be appended to the target.
+// user has scheduled them, or owns the delay topic via from which they were taken. Either
+// may be empty.
+func (s *Service) CheckDelivery(user, via, target string) error {
+	if !s.Enforced {
+		return nil
+	}
+	g, d := s.guard.Load(), delivery{user, via, target}
+	verdict, ok := g.deliveries.Load(d)
+	if !ok {
+		verdict = g.checkDelivery(d)
+		g.deliveries.Store(d, verdict)
+	}
+	err, _ := verdict.(error)
+	return err
+}
+
+func (g *guard) checkDelivery(d delivery) error {
+	t := g.image.AnyTopic(d.target)
+	ownInvalid := t != nil && d.target == d.via+coord.InvalidDelaysSuffix && t.Config.Owner == d.user
+	needsAllowance := d.user != "" && !ownInvalid
+	if err := g.checkWriter(d.user, d.target, needsAllowance); err != nil {
+		return err
+	}
+	if d.via != "" {
+		return g.checkWritersOf(d.via, d.target)
+	}
+	if d.user != "" {
+		return nil
+	}
+	// The records may have come by any route.
+	for _, t := range g.image.Topics() {
+		if t.Config.DelayTarget != d.target {
+			continue
+		}
+		if err := g.checkDelivery(delivery{t.Config.Owner, t.Name, d.target}); err != nil {
+			return err
+		}
+	}
+	return g.checkWritersOf(d.target, d.target)
+}
+
+// checkWriter applies only the rules for every user if user is empty.
+func (g *guard) checkWriter(user, target string, needsAllowance bool) error {
+	q := acl.Request{Principal: user, Op: wire.OpWrite, Type: wire.ResourceTopic, Name: target}
+	switch d := g.owners.Decide(g.deliveryRules().policy, q); {
+	case d.Allowed(), d.Rule == nil && !needsAllowance, auth.Lookup(g.image, user).Superuser:
+		return nil
+	case user == "":
+		return wire.Errorf(wire.CodeDenied, "no user may write to %s (%v)", target, d)
+	default:
+		return wire.Errorf(wire.CodeDenied, "user %s may not write to %s (%v)", user, target, d)
+	}
+}
+
+// checkWritersOf stands in for the producers of a topic, which its records do not name. It
+// fails if all users that rules name as its writers are denied on the target.
+func (g *guard) checkWritersOf(topic, target string) (err error) {
+	for _, a := range g.deliveryRules().writers {
+		if a.Name == topic || a.Prefixed && strings.HasPrefix(topic, a.Name) {
+			if err = g.checkWriter(a.Principal, target, false); err == nil {
+				break
+			}
+		}
+	}
+	return err
+}
