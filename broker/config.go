@@ -81,7 +81,7 @@ type Config struct {
 	Auth              string  // none (or empty), scram or cert
 	AdminPasswordFile string  // read only while the user admin does not exist
 	AllowInsecureAuth bool    // accept Auth with plaintext listeners
-	TLSPrincipal      string  // field of a client certificate that names its user: cn (or empty), subject, dns, uri or none
+	TLSPrincipal      string  // certificate field that names the user: cn (or empty), subject, dns, uri or none
 	HTTPTLS           bool    // serve HTTP over TLS
 	Audit             bool    // keep an audit trail even without Auth
 	TraceEndpoint     string  // OTLP/HTTP collector; empty: no tracing

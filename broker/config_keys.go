@@ -123,7 +123,7 @@ var Keys = []Key{
 	choice("auth", "require logins and enforce ACLs: none, scram (passwords or client certificates) or cert (certificates only)", func(c *Config) *string { return &c.Auth }, "none", "scram", "cert"),
 	filePath("admin-password-file", "file with the first password of the superuser admin; ignored once that user exists", func(c *Config) *string { return &c.AdminPasswordFile }),
 	toggle("allow-insecure-auth", "start with auth although a listener is plaintext", func(c *Config) *bool { return &c.AllowInsecureAuth }),
-	choice("tls-principal", "field of a client certificate that names its user: cn, subject (as in Kafka), dns, uri or none",
+	choice("tls-principal", "field of a client certificate that names its user: cn, subject, dns, uri or none",
 		func(c *Config) *string { return &c.TLSPrincipal }, "cn", "subject", "dns", "uri", "none"),
 	toggle("http-tls", "serve the http address over HTTPS, with tls-cert", func(c *Config) *bool { return &c.HTTPTLS }),
 	toggle("audit", "keep the audit trail even without auth", func(c *Config) *bool { return &c.Audit }),

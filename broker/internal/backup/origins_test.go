@@ -15,7 +15,9 @@ func TestDenialCoversRestoredCopies(t *testing.T) {
 		}
 		r.topic("later", "delay.target=t")
 		r.backUp()
-		names := map[string]string{"t": "old", "_dlq.g": "letters", retries: "retries", "later": "waiting", "other": "open"}
+		names := map[string]string{
+			"t": "old", "_dlq.g": "letters", retries: "retries", "later": "waiting", "other": "open",
+		}
 
 		second := newRig(r.t, 1, r.store)
 		second.wait(second.Restore(r.ctx, r.url, client.BackupRestoreOptions{Topics: names}))

@@ -139,7 +139,8 @@ func (d *Delays) Release(req *wire.ReleaseRequest, reply func(wire.Message, erro
 func (d *Delays) reportDenied(r *health.Report) {
 	for _, denied := range d.coordinator.Denied() {
 		if t := d.node.Image().TopicByID(denied.ID.Topic); t != nil {
-			cause := fmt.Sprintf("delayed records for %s/%d wait (%d): %v", t.Name, denied.ID.Partition, denied.Records, denied.Why)
+			cause := fmt.Sprintf("delayed records for %s/%d wait (%d): %v",
+				t.Name, denied.ID.Partition, denied.Records, denied.Why)
 			r.Problem("delays_denied", cause, "teralog delay ls "+health.Quote(t.Name))
 		}
 	}
@@ -156,7 +157,8 @@ func (d *Delays) writeMetrics(w *metrics.Writer) {
 	for _, t := range d.coordinator.Denied() {
 		denied += t.Records
 	}
-	w.Gauge("teralog_delay_denied_records", "Delayed records that wait for their writer's right to write.", float64(denied))
+	w.Gauge("teralog_delay_denied_records", "Delayed records that wait for their writer's right to write.",
+		float64(denied))
 	lag, _ := d.coordinator.Intake()
 	w.Gauge("teralog_delay_topic_lag_records", "Committed offsets of delay topics that this broker has yet to take.", float64(lag))
 	w.Counter("teralog_delay_invalid_total", "Records of delay topics that cannot be delivered and go to NAME.invalid.", float64(s.Invalid))

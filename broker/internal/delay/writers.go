@@ -21,7 +21,7 @@ type writer = unique.Handle[Writer]
 var unknownWriter = unique.Make(Writer{})
 
 // errDenied names neither user nor rule, because it needs only describe on the target to see.
-var errDenied = wire.Errorf(wire.CodeDenied, "the writer of some records lacks the right to write; see `teralog cluster health`")
+var errDenied = wire.Errorf(wire.CodeDenied, "some records wait for a right; see `teralog cluster health`")
 
 // A denial keeps one writer's pages at the end of their target's heap. It is not stored:
 // a successor finds it again when the first record is due.

@@ -54,7 +54,8 @@ func NewIndex(image *coord.Image, old *Index) *Index {
 		holders:  holdersOf(image),
 		names:    slices.Concat(deadLetters, all.withPrefix(retryPrefix)),
 	}
-	if old != nil && old.versions == x.versions && slices.Equal(old.holders, x.holders) && slices.Equal(old.names, x.names) {
+	if old != nil && old.versions == x.versions && slices.Equal(old.holders, x.holders) &&
+		slices.Equal(old.names, x.names) {
 		return old
 	}
 	x.topics, x.txnIDs = map[string]*owner{}, map[string][]*owner{}

@@ -46,7 +46,8 @@ func TestDecisionsOnCopiesAllocateNothing(t *testing.T) {
 	}
 	r.Must(r.alterACLs(nil, []wire.ACL{topicRule("ann", "*", false), topicRule("ann", "pay", true)}, nil))
 	for _, name := range topics {
-		if got := testing.AllocsPerRun(100, func() { r.s.Allows(ann, wire.OpRead, wire.ResourceTopic, name) }); got != 0 {
+		got := testing.AllocsPerRun(100, func() { r.s.Allows(ann, wire.OpRead, wire.ResourceTopic, name) })
+		if got != 0 {
 			t.Errorf("%s: got %v allocations, want 0", name, got)
 		}
 	}
