@@ -39,7 +39,11 @@ func (p *Producers) Holds(b wire.Batch) bool { return p.state().Holds(b) }
 // that does not begin at 0), SEQUENCE_REUSED (the sequences are taken by other
 // records), FENCED_PRODUCER (a newer epoch is known), BUSY (too many producers).
 func (p *Producers) Stage(b wire.Batch, at wire.Offset, now mem.Now) (dup Appended, isDup bool, err error) {
-	return p.StageWith(b, at, now, Rules{})
+	dup, isDup, err = p.StageWith(b, at, now, Rules{})
+	if wire.CodeOf(err) == wire.CodeSequenceReused {
+		err = wire.CodeSequenceReused // StageWith may wrap it
+	}
+	return dup, isDup, err
 }
 
 // StageWith is Stage under the rules r. It also takes markers; a repeated one is

@@ -36,6 +36,8 @@ type Produce struct {
 
 	// AnySequence, if not nil, sets that rule for each batch separately.
 	AnySequence []bool
+	// NameOriginals gives a SEQUENCE_REUSED result the Base of the batch with the same sequences, if there is one.
+	NameOriginals bool
 
 	Validated bool // the listener has already checked the batches, their sizes and their records
 	Timed     bool // the request is sampled for latency metrics
@@ -217,12 +219,21 @@ func (p *Produce) append(partition *repl.Partition, writes []repl.Write, postpon
 	}
 }
 
+// reusedSequences is storage's error for other bytes under exactly the sequences of a stored batch.
+type reusedSequences interface {
+	error
+	Original() wire.Offset
+}
+
 func (p *Produce) reject(i int, err error) {
 	p.plane.Admission.Refused(p.Caller, err)
 	r := &p.Results[i]
 	r.Code, r.Message = wire.CodeOf(err), err.Error()
 	if c, ok := errors.AsType[*storage.Conflict](err); ok {
 		r.Base = c.End
+	}
+	if e, ok := errors.AsType[reusedSequences](err); ok && p.NameOriginals {
+		r.Base = e.Original()
 	}
 	if e, ok := errors.AsType[*wire.Error](err); ok {
 		r.Message = e.Message

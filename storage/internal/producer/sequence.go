@@ -61,8 +61,12 @@ func (x *producer) check(b wire.Batch, known bool, r Rules) (original batchMeta,
 	default:
 		// If a later batch was let in first, the earlier one is missing, not old.
 		overtaken := r.AnySequence && x.kept < MaxBatches
-		if s, dup := x.duplicate(epoch, seq, b.LastOffsetDelta(), b.RecordsCRC()); dup && (s.base >= 0 || !overtaken) {
+		s, dup := x.duplicate(epoch, seq, b.LastOffsetDelta(), b.RecordsCRC())
+		if dup && (s.base >= 0 || !overtaken) {
 			return s, true, nil
+		}
+		if !dup && s.crc != anyCRC { // only the CRC differs
+			return batchMeta{}, false, reusedError{s.base}
 		}
 		if code := x.checkSequence(epoch, seq, b.LastOffsetDelta()); code != wire.CodeOK {
 			return batchMeta{}, false, code
@@ -70,6 +74,15 @@ func (x *producer) check(b wire.Batch, known bool, r Rules) (original batchMeta,
 	}
 	return batchMeta{}, false, x.checkTxn(b, r)
 }
+
+// A reusedError is SEQUENCE_REUSED for a batch with exactly the sequences of a stored one.
+type reusedError struct{ base wire.Offset }
+
+func (reusedError) Error() string { return wire.CodeSequenceReused.Error() }
+func (reusedError) Unwrap() error { return wire.CodeSequenceReused }
+
+// Original returns the base offset of the stored batch, or -1.
+func (e reusedError) Original() wire.Offset { return e.base }
 
 // duplicate reports whether the batch with these sequences is in the log, and
 // where; base -1 if it is older than what is remembered.
