@@ -65,6 +65,9 @@ func (c AlterDefaults) decide(d *decision) error {
 		return err
 	}
 	for _, kv := range set {
+		if err := d.image.requireKafkaSetting(kv.Key); err != nil {
+			return err
+		}
 		if s := kafkaconfig.For(kv.Key); (s == nil || s.Broker == "") && !slices.Contains(nativeDefaults, kv.Key) {
 			return wire.Errorf(wire.CodeInvalidSetting, "%s has no cluster default; set it on each topic", kv.Key)
 		}

@@ -96,7 +96,7 @@ func (i *Image) acceptSettings(given []wire.Setting, inherited ...wire.Setting) 
 	config, settings, err := parseSettings(CanonicalSettings(given), inherited...)
 	for _, kv := range settings {
 		if s := findSetting(kv.Key); s == nil { // one of Kafka's
-			err = cmp.Or(err, i.Require(Level3, "the setting "+kv.Key))
+			err = cmp.Or(err, i.requireKafkaSetting(kv.Key))
 		} else if s.Level > i.level {
 			if kv.Value != s.Default {
 				return config, nil, i.Require(s.Level, "the setting "+s.Key)
@@ -105,6 +105,14 @@ func (i *Image) acceptSettings(given []wire.Setting, inherited ...wire.Setting) 
 		}
 	}
 	return config, settings, err
+}
+
+// requireKafkaSetting returns an error unless every broker can read the stored key.
+func (i *Image) requireKafkaSetting(key string) error {
+	if s := kafkaconfig.Stored(key); s != nil && s.Level4 {
+		return i.Require(Level4, "the setting "+key)
+	}
+	return i.Require(Level3, "the setting "+key)
 }
 
 // changedKeys returns the stored keys that a request names. set is canonical.

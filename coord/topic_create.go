@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -36,7 +37,13 @@ func (c CreateTopic) requestID() wire.UUID {
 	return c.Request
 }
 
-func (c CreateTopic) decide(d *decision) error { return c.create(d, false) }
+func (c CreateTopic) decide(d *decision) error {
+	// An earlier release may have created such a topic. It can still be mirrored and restored.
+	if kafkaconfig.IsInternalTopic(c.Name) && d.image.AnyTopic(c.Name) == nil {
+		return wire.Errorf(wire.CodeInvalidName, "the name %s is reserved, because Kafka's tools take it for internal", c.Name)
+	}
+	return c.create(d, false)
+}
 
 func (c CreateTopic) create(d *decision, byMirror bool) (err error) {
 	switch {

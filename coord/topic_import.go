@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -144,6 +145,9 @@ func (c ImportTopic) check(d *decision) error {
 // configure gives t the configuration that it had, whatever this cluster's defaults are.
 func (c ImportTopic) configure(d *decision, t *Topic) error {
 	own := withoutSetting(CanonicalSettings(c.Settings), KeyMirrorRole)
+	if d.image.level < Level4 {
+		own = kafkaconfig.WithoutLevel4(own)
+	}
 	var old []wire.Setting
 	if t.inherits(c.Settings) {
 		old = c.Inherited

@@ -25,6 +25,7 @@ type Setting struct {
 	Native  string // the key of its counterpart; "": none
 	Default string // if it has no counterpart
 	Retired bool   // Kafka 4 no longer has it
+	Level4  bool   // brokers below that feature level cannot read it; it has no effect
 	Values
 }
 
@@ -33,7 +34,7 @@ const (
 	century = 36500 * 24 * 3600 * 1000 // in milliseconds
 )
 
-// All lists the settings of Kafka 4.3, and those that only Kafka 3 has.
+// All lists the settings of Kafka 4.4, and those that only Kafka 3 has.
 var All = []Setting{
 	{Name: CleanupPolicy, Broker: "log.cleanup.policy", Native: CleanupPolicy, Values: policies},
 	{Name: "compression.gzip.level", Broker: "compression.gzip.level", Default: "-1", Values: integers(-1, 9)},
@@ -41,6 +42,7 @@ var All = []Setting{
 	{Name: "compression.type", Broker: "compression.type", Default: "producer", Values: words("producer", "uncompressed", "gzip", "lz4", "snappy", "zstd")},
 	{Name: "compression.zstd.level", Broker: "compression.zstd.level", Default: "3", Values: integers(-131072, 22)},
 	{Name: "delete.retention.ms", Broker: "log.cleaner.delete.retention.ms", Native: "tombstone.retention", Values: longs(0).millis(0, century)},
+	{Name: "errors.deadletterqueue.group.enable", Default: "false", Level4: true, Values: booleans},
 	{Name: "file.delete.delay.ms", Broker: "log.segment.delete.delay.ms", Default: "60000", Values: longs(0)},
 	{Name: flushMessages, Broker: "log.flush.interval.messages", Default: maxLong, Values: longs(0)},
 	{Name: flushMillis, Broker: "log.flush.interval.ms", Native: "flush.interval", Values: longs(0).millis(1, 3600_000)},
@@ -50,6 +52,8 @@ var All = []Setting{
 	{Name: "local.retention.bytes", Broker: "log.local.retention.bytes", Native: "local.retention.bytes", Values: longs(-2).bytes(1, 1<<60).orNone("-2")},
 	{Name: "local.retention.ms", Broker: "log.local.retention.ms", Native: "local.retention.age", Values: longs(-2).millis(1000, century).orNone("-2")},
 	{Name: "max.compaction.lag.ms", Broker: "log.cleaner.max.compaction.lag.ms", Native: "compaction.max.lag", Values: longs(1).millis(1, century).orNone(maxLong)},
+	{Name: "max.decompressed.message.bytes", Broker: "max.decompressed.message.bytes", Default: "2147483639",
+		Level4: true, Values: integers(1, 2147483639)},
 	{Name: "max.message.bytes", Broker: "message.max.bytes", Native: "max.batch.bytes", Values: ints(0).bytes(1<<10, 16<<20-64<<10)},
 	{Name: "message.downconversion.enable", Retired: true, Values: booleans},
 	{Name: "message.format.version", Retired: true, Values: formatVersions},
@@ -61,6 +65,8 @@ var All = []Setting{
 	{Name: "min.compaction.lag.ms", Broker: "log.cleaner.min.compaction.lag.ms", Native: "compaction.lag", Values: longs(0).millis(0, century)},
 	{Name: MinISR, Broker: MinISR, Native: MinISR, Values: ints(1)},
 	{Name: "preallocate", Broker: "log.preallocate", Default: "false", Values: booleans},
+	{Name: "remote.copy.lag.bytes", Broker: "log.remote.copy.lag.bytes", Default: "-1", Level4: true, Values: longs(-1)},
+	{Name: "remote.copy.lag.ms", Broker: "log.remote.copy.lag.ms", Default: "0", Level4: true, Values: longs(-1)},
 	{Name: "remote.log.copy.disable", Default: "false", Values: booleans},
 	{Name: "remote.log.delete.on.disable", Default: "false", Values: booleans},
 	{Name: RemoteStorage, Native: "tier", Values: tiering},

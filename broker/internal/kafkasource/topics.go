@@ -16,9 +16,6 @@ import (
 
 const offsetsTopic = "__consumer_offsets"
 
-// internalTopics are hidden even where a broker does not mark them.
-var internalTopics = []string{offsetsTopic, "__transaction_state", "__share_group_state", "__remote_log_metadata"}
-
 // Topics gives native ids to the topics that metadata has shown. An id is a digest of the
 // name and of Kafka's id, so all brokers agree on it. The zero value is ready.
 type Topics struct {
@@ -89,7 +86,7 @@ func (c *Conn) metadata(req *wire.MetadataRequest, out *wire.MetadataResponse) e
 		out.Nodes = append(out.Nodes, wire.NodeAddr{ID: wire.NodeID(b.Node), Addr: net.JoinHostPort(b.Host, fmt.Sprint(b.Port))})
 	}
 	for _, t := range resp.Topics {
-		if wire.ValidName(t.Name) && (!req.All || !t.Internal && !slices.Contains(internalTopics, t.Name)) {
+		if wire.ValidName(t.Name) && (!req.All || !t.Internal && !kafkaconfig.IsInternalTopic(t.Name)) {
 			out.Topics = append(out.Topics, c.topicMeta(t))
 		}
 	}

@@ -33,6 +33,9 @@ func kafkaSettings(source []wire.Setting, tiered bool) (taken []wire.Setting) {
 
 // kafkaChanges returns what gives a copy the wanted settings, except where a user has set its own.
 func kafkaChanges(image *coord.Image, local *coord.Topic, wanted []wire.Setting) (set []wire.Setting, unset []string) {
+	if image.Level() < coord.Level4 {
+		wanted = kafkaconfig.WithoutLevel4(wanted)
+	}
 	have := local.Settings
 	for item := range image.Items(coord.OverridesTable, topicPrefix(local.ID)) {
 		_, key := splitKey(item.Key)

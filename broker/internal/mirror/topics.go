@@ -106,6 +106,9 @@ func (r *round) createTopic(t wire.TopicMeta, settings []wire.Setting, done func
 		settings = kafkaSettings(settings, r.Tiered)
 	}
 	known, level := coord.TopicSettings(), r.Image().Level()
+	if level < coord.Level4 {
+		settings = kafkaconfig.WithoutLevel4(settings)
+	}
 	settings = slices.DeleteFunc(settings, func(s wire.Setting) bool {
 		if kafkaconfig.Stored(s.Key) != nil { // of a native source, it has no effect and is kept for Kafka's tools
 			return level < coord.Level3 || strings.HasSuffix(s.Key, ".throttled.replicas")
