@@ -120,7 +120,7 @@ func (g *group) partitions(members []wire.MemberDescription) []wire.GroupPartiti
 	for _, id := range sortedIDs(ids) {
 		p := wire.GroupPartition{Topic: g.shard.config.Cluster.TopicByID(id.Topic).Name, ID: id, Member: owners[id], Offset: -1, Pending: wire.NoProducer}
 		if o, ok := g.offsets[id]; ok {
-			p.Offset, p.CommitTime = o.next, o.time
+			p.Offset, p.CommitTime = max(o.next, -1), o.time
 		}
 		if pending := g.pending[id]; len(pending) > 0 {
 			p.Pending = pending[0].producer

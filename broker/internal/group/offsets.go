@@ -11,10 +11,10 @@ import (
 
 // An offset is a stored position.
 type offset struct {
-	next     wire.Offset
-	epoch    wire.Epoch // as the consumer gave it
-	asOf     wire.Epoch // the leader epoch of the log that next refers to; wire.NoEpoch before feature level 4
-	time     int64      // of the commit, in stamp-clock milliseconds
+	next     wire.Offset // negative: none, except to KafkaJS, which resets to the earliest with -2
+	epoch    wire.Epoch  // as the consumer gave it
+	asOf     wire.Epoch  // the leader epoch of the log that next refers to; wire.NoEpoch before feature level 4
+	time     int64       // of the commit, in stamp-clock milliseconds
 	metadata string
 	order    wire.CommitOrder
 }
@@ -50,6 +50,18 @@ func (c *Coordinator) CommitInOrder(who wire.GroupMember, offsets []wire.GroupOf
 			return nil
 		}
 		s.Commit(done)
+		return nil
+	})
+}
+
+// MovesBack reports whether a commit of the offsets would lower a stored one, or reset it to a negative one.
+func (c *Coordinator) MovesBack(name string, offsets []wire.GroupOffset, done func(bool, error)) {
+	c.inShard(name, failure(done), func(s *machine) error {
+		var stored map[wire.PartitionID]offset
+		if g := s.groups[name]; g != nil {
+			stored = g.offsets
+		}
+		done(slices.ContainsFunc(offsets, func(o wire.GroupOffset) bool { return o.Offset < stored[o.ID].next }), nil)
 		return nil
 	})
 }
@@ -119,8 +131,6 @@ func (g *group) checkOffsets(offsets []wire.GroupOffset, transactional bool) err
 		old, known := g.offsets[o.ID]
 		exists := o.ID.Partition >= 0 && int(o.ID.Partition) < g.shard.config.Cluster.TopicByID(o.ID.Topic).Partitions
 		switch {
-		case o.Offset < -1:
-			return wire.Errorf(wire.CodeInvalidRequest, "offset %d is negative", o.Offset)
 		case len(o.Metadata) > wire.MaxCommitMetadata:
 			return wire.Errorf(wire.CodeTooLarge, "commit metadata of %d bytes; the limit is %d", len(o.Metadata), wire.MaxCommitMetadata)
 		case !exists && g.owners[o.ID] == nil: // an owner may not have heard of the deletion yet

@@ -98,7 +98,6 @@ func TestCommitLimits(t *testing.T) {
 	long[0].Metadata = strings.Repeat("m", wire.MaxCommitMetadata+1)
 	r.commit(nobody, long).want(wire.CodeTooLarge)
 	r.commit(nobody, at(1, 1)).want(wire.CodeUnknownPartition)
-	r.commit(nobody, at(0, -2)).want(wire.CodeInvalidRequest)
 	equal(t, "log end", r.State(0).End, 0)
 	for i := range maxShardGroups {
 		r.commit(wire.GroupMember{Group: fmt.Sprint(i)}, at(0, 1)).ok()

@@ -19,12 +19,38 @@ func (c *conn) offsetCommit(req *protocol.OffsetCommitRequest) *protocol.OffsetC
 	topics := commit(c, req.Topics, func(offsets []wire.GroupOffset) error {
 		store := func(done func(error)) { c.Groups.Commit(member, offsets, done) }
 		if member.Member == "" {
-			return c.changeGroup("group.seek", req.Group, describeSeek(c.Image(), offsets), store)
+			return commitFromOutside(c, req.Group, offsets, store)
 		}
 		return staleEpoch(c, c.waitOn(onGroup, req.Group, store))
 	})
 	return &protocol.OffsetCommitResponse{Topics: topics}
 }
+
+// commitFromOutside audits and stores a commit without a member. A tool's seek and the
+// progress of a consumer that assigns its own partitions are the same request. What is not
+// known to be a seek is still counted under its principal, which waits for no controller.
+func commitFromOutside(c *conn, name string, offsets []wire.GroupOffset, store func(done func(error))) error {
+	trail := c.Security.Trail
+	if !trail.Enabled {
+		return c.waitOn(onGroup, name, store)
+	}
+	rewinds, err := awaitOn(c, onGroup, name, func(done func(bool, error)) { c.Groups.MovesBack(name, offsets, done) })
+	if err != nil {
+		return err
+	}
+	if rewinds || c.inspectsGroups || strings.HasPrefix(c.header.ClientID, javaAdminClient) {
+		return c.changeGroup("group.seek", name, describeSeek(c.Image(), offsets), store)
+	}
+	err = c.wait(store)
+	if err == nil || !wire.CodeOf(err).Definite() { // stored, or possibly so
+		event := wire.AuditRecord{Action: "group.commit", ResourceType: onGroup.String(), Resource: name, Outcome: "ok"}
+		trail.Observe(c.caller, event)
+	}
+	return err
+}
+
+// javaAdminClient begins the default client.id of Java's Admin.
+const javaAdminClient = "adminclient-"
 
 // staleEpoch picks the code that OffsetCommit and OffsetFetch have from version 9.
 func staleEpoch(c *conn, err error) error {

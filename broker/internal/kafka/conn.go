@@ -18,13 +18,12 @@ import (
 	"github.com/teralog/teralog/broker/internal/kafka/fetchsession"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
 const (
-	maxFrameBytes = 32 << 20
-	maxPipelined  = 64 // unanswered produce requests of a connection
+	maxFrameBytes = 100 << 20 // Kafka's default, up to which sarama and franz-go fill a request
+	maxPipelined  = 64        // unanswered produce requests of a connection
 
 	// A frame gets memory for frameGrowth times the bytes that have arrived, or the
 	// connection's credit, which earlier frames earn. So a steady producer's
@@ -62,12 +61,16 @@ type conn struct {
 	software   string // name and version, from ApiVersions
 	bareTokens bool   // the next frame is a SASL token, not a request
 
-	fetches   fetchsession.Session
-	referrals dataplane.Referrals
+	fetches     fetchsession.Session
+	referrals   dataplane.Referrals
+	gaps        gaps
+	basicReader bool // by its last fetch; see gap
+
+	inspectsGroups bool // it has listed or described groups, as only tools do
 
 	// The request being served.
-	frame     *mem.Buf // begins with headerGrowth spare bytes
-	charged   int64    // to Memory
+	frame     buffer // begins with headerGrowth spare bytes
+	charged   int64  // to Memory
 	header    protocol.Header
 	body      []byte
 	confirmed bool // it has passed a metadata barrier, or tried to
@@ -205,11 +208,9 @@ func (c *conn) readBody(size int) (frame []byte, err error) {
 		if err := c.charge(int64(step-len(frame)), wait); err != nil {
 			return nil, err
 		}
-		larger := c.buffers.Get(headerGrowth + step)
+		larger := newBuffer(c.buffers, headerGrowth+step)
 		received := copy(larger.B[headerGrowth:], frame)
-		if c.frame != nil {
-			c.frame.Release()
-		}
+		c.frame.release()
 		c.frame, frame = larger, larger.B[headerGrowth:]
 		if err := c.readFull(frame[received:]); err != nil {
 			return nil, err
@@ -268,11 +269,9 @@ func (c *conn) tryCharge(bytes int64) bool {
 }
 
 func (c *conn) releaseFrame() {
-	if c.frame != nil {
-		c.frame.Release()
-	}
+	c.frame.release()
 	c.Memory.Give(c.charged)
-	c.frame, c.body, c.charged = nil, nil, 0
+	c.body, c.charged = nil, 0
 }
 
 func (c *conn) decode(req any) error {

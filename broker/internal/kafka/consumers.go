@@ -157,6 +157,7 @@ func (m *topicMatcher) topics(image *coord.Image) []string {
 }
 
 func consumerGroupDescribe(c *conn, req *protocol.ConsumerGroupDescribeRequest) *protocol.ConsumerGroupDescribeResponse {
+	c.inspectsGroups = true
 	resp, seen := new(protocol.ConsumerGroupDescribeResponse), map[string]bool{}
 	for _, name := range req.Groups {
 		if seen[name] {

@@ -46,6 +46,7 @@ func (c *conn) fetch() error {
 		MinBytes: int64(req.MinBytes), MaxBytes: min(int64(req.MaxBytes), maxFetchBytes),
 		MaxWait: millis(req.MaxWaitMillis), ReadCommitted: req.ReadCommitted, Rack: req.Rack, Referrals: &c.referrals,
 	}
+	c.basicReader = isBasicReader(c.header.Version, &req)
 	refusals := c.addPositions(f, due)
 	asked := len(f.Positions)
 	c.fetches.Attach(f)
@@ -78,7 +79,11 @@ func (c *conn) addPositions(f *dataplane.Fetch, due []*fetchsession.Partition) (
 			f.MaxWait = 0
 			continue
 		}
-		f.Positions = append(f.Positions, fetchPosition(id, p.Query))
+		at := fetchPosition(id, p.Query)
+		if c.basicReader {
+			at.Offset = c.gaps.skip(id, at.Offset)
+		}
+		f.Positions = append(f.Positions, at)
 	}
 	return refusals
 }
@@ -100,7 +105,7 @@ func (c *conn) fillFetchResponse(resp *protocol.FetchResponse, req *protocol.Fet
 		} else {
 			r, reads = &reads[0], reads[1:]
 		}
-		c.skipEmptyBatches(r, fetchPosition(r.id(), p.Query), req)
+		c.passGaps(r, fetchPosition(r.id(), p.Query), req)
 		out := protocol.FetchResult{Partition: p.Number, HighWatermark: -1, LastStable: -1, LogStart: -1, PreferredReplica: -1}
 		if c.setFetchResult(&out, r); out.Records > 0 {
 			sets = append(sets, &r.records)
@@ -162,24 +167,11 @@ func (c *conn) read(f *dataplane.Fetch) (reads []read, retryAfter time.Duration,
 		}
 		if r.Bytes > 0 {
 			r.records.file, files = files[0], files[1:]
+			r.records.basic = c.basicReader
 			r.err = r.records.load(c.Data.Responses, c.buffers, c.files != nil)
 		}
 	}
 	return reads, retryAfter, nil
-}
-
-// skipEmptyBatches reads on while r holds only batches that compaction emptied.
-// Some clients do not advance on such a response.
-func (c *conn) skipEmptyBatches(r *read, at wire.FetchPartition, req *protocol.FetchRequest) {
-	for r.err == nil && r.Bytes > 0 && !r.records.hasRecords {
-		at.Offset = r.Next
-		next, _, _ := c.read(&dataplane.Fetch{Positions: []wire.FetchPartition{at}, MaxBytes: minSendfileBytes, ReadCommitted: req.ReadCommitted, Rack: req.Rack})
-		if next[0].Bytes == 0 {
-			return
-		}
-		r.records.release()
-		*r = next[0]
-	}
 }
 
 func (c *conn) setFetchResult(out *protocol.FetchResult, r *read) {

@@ -123,6 +123,7 @@ func wordFilter(words []string) func(string) bool {
 }
 
 func (c *conn) listGroups(req *protocol.ListGroupsRequest) *protocol.ListGroupsResponse {
+	c.inspectsGroups = true
 	groups, err := await(c, c.Groups.List)
 	resp := &protocol.ListGroupsResponse{Code: findErrors.code(err)}
 	wantState, wantType := wordFilter(req.States), wordFilter(req.Types)
@@ -136,6 +137,7 @@ func (c *conn) listGroups(req *protocol.ListGroupsRequest) *protocol.ListGroupsR
 }
 
 func (c *conn) describeGroups(req *protocol.DescribeGroupsRequest) *protocol.DescribeGroupsResponse {
+	c.inspectsGroups = true
 	resp, seen := new(protocol.DescribeGroupsResponse), map[string]bool{}
 	for _, name := range req.Groups {
 		if !seen[name] {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -147,10 +148,10 @@ func (c *conn) findOrCreate(q protocol.MetadataQuery, create bool) (*coord.Topic
 		return nil, wire.CodeInvalidName
 	}
 	t, err := c.topic(name)
-	if !create || !errors.Is(err, wire.CodeUnknownTopic) {
+	if !create || kafkaconfig.IsInternalTopic(name) || !errors.Is(err, wire.CodeUnknownTopic) {
 		return t, err
 	}
-	if err := c.createTopic(&protocol.NewTopic{Name: name, Partitions: -1, Replicas: -1}, false); err != nil && !errors.Is(err, wire.CodeTopicExists) {
+	if _, err := c.createTopic(&protocol.NewTopic{Name: name, Partitions: -1, Replicas: -1}, false); err != nil && !errors.Is(err, wire.CodeTopicExists) {
 		return nil, err
 	}
 	return c.topic(name)

@@ -59,6 +59,15 @@ func epochBefore(c *conn, q wire.OffsetQuery, found wire.OffsetResult) wire.Epoc
 	return v.Log.EpochBefore(found.Offset)
 }
 
+// epochOfRecord returns the epoch of the record found, or wire.NoEpoch if the local log has none there.
+func epochOfRecord(c *conn, q wire.OffsetQuery, found wire.OffsetResult) wire.Epoch {
+	v, _, err := c.Data.Reader(wire.PartitionID{Topic: q.Topic, Partition: q.Partition})
+	if err != nil || v.Epoch != found.Epoch || found.Offset < v.Log.Start() || found.Offset >= v.Committed {
+		return wire.NoEpoch
+	}
+	return v.Log.EpochBefore(found.Offset + 1)
+}
+
 func (c *conn) listOffsets(req *protocol.ListOffsetsRequest) *protocol.ListOffsetsResponse {
 	var queries []wire.OffsetQuery
 	var results []*protocol.OffsetResult
@@ -87,6 +96,8 @@ func (c *conn) listOffsets(req *protocol.ListOffsetsRequest) *protocol.ListOffse
 			r.LeaderEpoch = int32(epochBefore(c, queries[i], found[i]))
 		} else if queries[i].Time <= timeEarliestLocal && r.Code == protocol.OK {
 			r.Offset = int64(tierOffset(c, queries[i], found[i].Offset))
+		} else if r.Offset >= 0 {
+			r.LeaderEpoch = int32(epochOfRecord(c, queries[i], found[i]))
 		}
 	}
 	return &protocol.ListOffsetsResponse{Topics: topics}

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
@@ -21,6 +22,8 @@ type produce struct {
 	failed   bool
 	resp     protocol.ProduceResponse
 	accepted []acceptedBatch // parallel to Batches
+	body     buffer          // holds Batches
+	charged  *mem.Budget     // with bytes, while body is kept for settleRebuilt
 	done     chan error
 }
 
@@ -42,10 +45,12 @@ func (c *conn) produce() error {
 	p := &produce{header: c.header, watch: c.watch, bytes: int64(len(c.frame.B)), silent: req.Acks == 0, done: make(chan error, 1)}
 	c.throttle(&p.resp)
 	body, space := c.batchSpace(&req)
-	defer body.Release()
+	p.body = body
 	p.Produce = dataplane.Produce{
-		Caller: c.caller, Stream: &c.stream, Acks: int8(req.Acks), Timeout: millis(req.TimeoutMillis), Body: body,
-		TxnID: req.TransactionalID, TxnV1: txnProtocol(c) == txn.V1, Validated: true, Timed: c.watch.running(), Done: func(err error) { p.done <- err },
+		Caller: c.caller, Stream: &c.stream, Acks: int8(req.Acks), Timeout: millis(req.TimeoutMillis), Body: body.pooled,
+		NameOriginals: true,
+		TxnID:         req.TransactionalID, TxnV1: txnProtocol(c) == txn.V1, Validated: true, Timed: c.watch.running(),
+		Done: func(err error) { p.appended(err, c.Memory) },
 	}
 	strict := p.TxnID != "" && !p.TxnV1 // every transaction begins at sequence 0
 	p.resp.Topics = eachPartition(req.Topics, func(topic string, q *protocol.ProducePartition, r *protocol.ProduceResult) {
@@ -83,7 +88,7 @@ func (c *conn) produce() error {
 
 // batchSpace returns memory for a request's batches with their longer headers.
 // A single batch stays where it is, and its header grows over the decoded fields.
-func (c *conn) batchSpace(req *protocol.ProduceRequest) (*mem.Buf, []byte) {
+func (c *conn) batchSpace(req *protocol.ProduceRequest) (buffer, []byte) {
 	var size int
 	var last []byte
 	for _, t := range req.Topics {
@@ -92,9 +97,9 @@ func (c *conn) batchSpace(req *protocol.ProduceRequest) (*mem.Buf, []byte) {
 		}
 	}
 	if len(last) > 0 && size == headerGrowth+len(last) {
-		return c.frame.Retain(), c.frame.B[cap(c.frame.B)-cap(last)-headerGrowth:]
+		return c.frame.retain(), c.frame.B[cap(c.frame.B)-cap(last)-headerGrowth:]
 	}
-	buf := c.buffers.Get(size)
+	buf := newBuffer(c.buffers, size)
 	return buf, buf.B
 }
 
@@ -141,6 +146,24 @@ func (c *conn) convert(buf []byte, t *coord.Topic, partition int32) error {
 	return nil
 }
 
+// appended frees the batches as early as it can, because the client may never read the response.
+func (p *produce) appended(err error, memory *mem.Budget) {
+	if err == nil && slices.ContainsFunc(p.Results, mayBeRebuilt) && memory.TryTake(p.bytes) {
+		p.charged = memory
+	} else {
+		p.releaseBatches()
+	}
+	p.done <- err
+}
+
+func (p *produce) releaseBatches() {
+	p.body.release()
+	if p.charged != nil {
+		p.charged.Give(p.bytes)
+	}
+	p.Batches, p.charged = nil, nil
+}
+
 func (p *produce) fail(r *protocol.ProduceResult, err error) {
 	r.Code, r.Message, p.failed = produceErrors.code(err), message(err), true
 }
@@ -174,12 +197,17 @@ func (c *conn) finishProduce(p *produce) (err error) {
 		return errClosed
 	}
 	for i, b := range p.accepted {
+		err := err
+		if err == nil && mayBeRebuilt(p.Results[i]) {
+			err = settleRebuilt(c, p, i)
+		}
 		if err != nil {
 			p.fail(b.result, err)
 		} else {
 			c.setProduceResult(p, b, &p.Results[i])
 		}
 	}
+	p.releaseBatches()
 	p.watch.served()
 	switch {
 	case !p.silent:

@@ -23,10 +23,12 @@ type recordSet struct {
 	large      []largeBatch
 	rest       *mem.Buf // may be nil
 	memory     *mem.Budget
-	charged    int64 // to memory, for rest
-	streamed   bool  // see loadStreamed
-	size       int64 // in Kafka's format
-	hasRecords bool  // not every batch is an empty one left by compaction
+	charged    int64       // to memory, for rest
+	streamed   bool        // see loadStreamed
+	size       int64       // in Kafka's format
+	basic      bool        // for a basic reader; see gap
+	hasRecords bool        // not every batch is part of a gap
+	end        wire.Offset // after the last batch that is not
 	hasZstd    bool
 }
 
@@ -99,9 +101,7 @@ func (s *recordSet) converted() int {
 }
 
 // convert reads step of the bytes that are left at off, adds their whole batches to
-// s.rest, and returns the stored size of those. It leaves out the batches that compaction
-// emptied, which break some clients. If there are no others, the last stays so that the
-// reader advances.
+// s.rest, and returns the stored size of those.
 func (s *recordSet) convert(off, step, left int64) (n int64, err error) {
 	out, header := s.rest.B, make([]byte, 0, wire.KafkaHeaderSize)
 	in := out[len(out) : len(out)+int(step)]
@@ -116,7 +116,8 @@ func (s *recordSet) convert(off, step, left int64) (n int64, err error) {
 		if n+int64(b.Len()) > step {
 			break
 		}
-		if n += int64(b.Len()); b.Count() > 0 || !s.hasRecords && n == left {
+		n += int64(b.Len())
+		if b = s.outgoing(b, n == left); b != nil {
 			out = append(append(out, b.AppendKafkaHeader(header)...), b[wire.HeaderSize:]...)
 		}
 	}
@@ -126,13 +127,29 @@ func (s *recordSet) convert(off, step, left int64) (n int64, err error) {
 	return n, nil
 }
 
+// outgoing returns what the client gets for b, of which the header suffices: b, an empty
+// batch or nil. Of gaps it gets at most the last batch of the set, in order to advance.
+func (s *recordSet) outgoing(b wire.Batch, last bool) wire.Batch {
+	switch {
+	case !isGap(b):
+		return b
+	case last && s.basic:
+		return b.AppendEmpty(nil, false)
+	case last && (b.Count() > 0 || !s.hasRecords):
+		return b
+	}
+	return nil
+}
+
 // parse checks a header, since the CRC of its Kafka form would hide damage.
 func (s *recordSet) parse(buf []byte, left int64) (wire.Batch, error) {
 	b, err := wire.ParseHeader(buf)
 	if err != nil || int64(b.Len()) > left {
 		return nil, wire.CodeCorrupt
 	}
-	s.hasRecords = s.hasRecords || b.Count() > 0
+	if !isGap(b) {
+		s.hasRecords, s.end = true, b.NextOffset()
+	}
 	s.hasZstd = s.hasZstd || b.Codec() == wire.Zstd
 	return b, nil
 }

@@ -14,7 +14,7 @@ const streamWindow = 32 << 10
 // loadStreamed is load without memory for the records. It reads the file once for their
 // size, and sendStreamed reads it again as fast as the client takes the response.
 func (s *recordSet) loadStreamed() (err error) {
-	*s = recordSet{file: s.file, streamed: true}
+	*s = recordSet{file: s.file, basic: s.basic, streamed: true}
 	s.size, err = s.convertTo(io.Discard)
 	return err
 }
@@ -46,12 +46,14 @@ func (s *recordSet) convertTo(w io.Writer) (size int64, _ error) {
 		}
 		length, out := int64(b.Len()), io.Discard
 		left -= length
-		if b.Count() > 0 || !s.hasRecords && left == 0 {
-			out = w
-			size += length - headerGrowth
-		}
-		if _, err := out.Write(b.AppendKafkaHeader(header)); err != nil {
-			return 0, err
+		if b = s.outgoing(b, left == 0); b != nil {
+			if _, err := w.Write(b.AppendKafkaHeader(header)); err != nil {
+				return 0, err
+			}
+			size += int64(b.Len()) - headerGrowth
+			if b.Len() > wire.HeaderSize {
+				out = w
+			}
 		}
 		in.Discard(wire.HeaderSize)
 		if _, err := io.CopyN(out, in, length-wire.HeaderSize); err != nil {

@@ -60,6 +60,7 @@ func TestRepeatedChangesAreAudited(t *testing.T) {
 		c.create()
 		call[protocol.FindCoordinatorResponse](c, protocol.FindCoordinator, &protocol.FindCoordinatorRequest{Key: "g"})
 		time.Sleep(time.Second)
+		call[protocol.ListGroupsResponse](c, protocol.ListGroups, &protocol.ListGroupsRequest{}) // as a tool does
 		for range 2 {
 			call[protocol.OffsetCommitResponse](c, protocol.OffsetCommit, &protocol.OffsetCommitRequest{Group: "g", Generation: -1, Topics: byID(c.describe().ID, protocol.Commit{})})
 			call[protocol.OffsetDeleteResponse](c, protocol.OffsetDelete, &protocol.OffsetDeleteRequest{Group: "g", Topics: inTopic[int32](0)})

@@ -78,6 +78,9 @@ func topicSettings(c *conn, configs []protocol.Config) (settings []wire.Setting,
 		}
 		settings = append(settings, kv)
 	}
+	if c.Image().Level() < coord.Level4 {
+		settings = kafkaconfig.WithoutLevel4(settings)
+	}
 	if c.Image().Level() < coord.Level3 {
 		return level2Settings(c.Image(), settings)
 	}

@@ -29,10 +29,13 @@ func (c *conn) admitPartitions(n int32, validateOnly bool) error {
 func (c *conn) createTopics(req *protocol.CreateTopicsRequest) *protocol.CreateTopicsResponse {
 	resp := new(protocol.CreateTopicsResponse)
 	for _, q := range req.Topics {
-		err := c.createTopic(&q, req.ValidateOnly)
+		t, err := c.createTopic(&q, req.ValidateOnly)
 		r := protocol.CreatedTopic{Name: q.Name, Code: adminErrors.code(err), Message: message(err), Partitions: q.Partitions, Replicas: q.Replicas}
-		if t := c.Image().Topic(q.Name); t != nil && err == nil {
-			r.ID, r.Partitions, r.Replicas = topicUUID(t.ID), int32(len(t.States)), int16(len(t.States[0].Replicas))
+		if t != nil {
+			if !req.ValidateOnly {
+				r.ID = topicUUID(t.ID)
+			}
+			r.Partitions, r.Replicas = int32(len(t.States)), int16(len(t.States[0].Replicas))
 			for _, e := range topicConfigs(t, nil) {
 				r.Configs = append(r.Configs, protocol.CreatedConfig{Name: e.Name, Value: e.Value, Source: e.Source})
 			}
@@ -42,13 +45,14 @@ func (c *conn) createTopics(req *protocol.CreateTopicsRequest) *protocol.CreateT
 	return resp
 }
 
-func (c *conn) createTopic(q *protocol.NewTopic, validateOnly bool) error {
+// createTopic returns the topic as it is or would be, or nil if this broker cannot tell.
+func (c *conn) createTopic(q *protocol.NewTopic, validateOnly bool) (*coord.Topic, error) {
 	if err := c.caller.Authorize(wire.OpCreate, onTopic, q.Name); err != nil { // also for Metadata
-		return err
+		return nil, err
 	}
 	placement, err := initialPlacement(c, q)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if q.Partitions == -1 {
 		q.Partitions = c.DefaultPartitions
@@ -56,19 +60,31 @@ func (c *conn) createTopic(q *protocol.NewTopic, validateOnly bool) error {
 	settings, err := topicSettings(c, q.Configs)
 	switch brokers := len(c.Image().Brokers()); {
 	case err != nil:
-		return err
+		return nil, err
 	case q.Partitions < 1 || q.Partitions > coord.MaxTopicPartitions:
-		return errorf(protocol.InvalidPartitions, "a topic has 1 to %d partitions, not %d", coord.MaxTopicPartitions, q.Partitions)
+		return nil, errorf(protocol.InvalidPartitions, "a topic has 1 to %d partitions, not %d", coord.MaxTopicPartitions, q.Partitions)
 	case q.Replicas == 0 || q.Replicas < -1 || int(q.Replicas) > brokers:
-		return errorf(protocol.InvalidReplicationFactor, "replication factor %d is not between 1 and the number of brokers, %d", q.Replicas, brokers)
+		return nil, errorf(protocol.InvalidReplicationFactor, "replication factor %d is not between 1 and the number of brokers, %d", q.Replicas, brokers)
 	}
 	if err := c.admitPartitions(q.Partitions, validateOnly); err != nil {
-		return err
+		return nil, err
 	}
-	return c.submit(coord.CreateTopic{
+	cmd := coord.CreateTopic{
 		Request: c.NewID(), Name: q.Name, Partitions: q.Partitions, Replication: max(q.Replicas, 0), Settings: settings, ValidateOnly: validateOnly,
 		Placement: placement,
-	})
+	}
+	if err := c.submit(cmd); err != nil {
+		return nil, err
+	}
+	if !validateOnly {
+		return c.Image().Topic(q.Name), nil
+	}
+	cmd.ValidateOnly = false
+	preview, err := c.Image().Preview(cmd, c.Data.Now())
+	if err != nil {
+		return nil, nil // the controller's verdict counts
+	}
+	return preview.Topic(q.Name), nil
 }
 
 // initialPlacement returns the assignments of q, if it has any, and then fills in its counts.

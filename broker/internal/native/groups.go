@@ -33,6 +33,12 @@ func (h groupHandlers) leave(_ *admission.Caller, req *wire.LeaveGroupRequest, r
 }
 
 func (h groupHandlers) commitOffsets(_ *admission.Caller, req *wire.OffsetCommitRequest, reply func(wire.Message, error)) {
+	for _, o := range req.Offsets {
+		if o.Offset < -1 {
+			reply(nil, wire.Errorf(wire.CodeInvalidRequest, "offset %d is negative", o.Offset))
+			return
+		}
+	}
 	h.groups.CommitInOrder(req.GroupMember, req.Offsets, req.Order, func(err error) { reply(&wire.OffsetCommitResponse{}, err) })
 }
 
@@ -43,6 +49,9 @@ func (h groupHandlers) commitMirrored(req *wire.OffsetCommitRequest, reply func(
 
 func (h groupHandlers) fetchOffsets(_ *admission.Caller, req *wire.OffsetFetchRequest, reply func(wire.Message, error)) {
 	h.groups.Fetch(req.Group, req.Partitions, req.Stable, func(offsets []wire.FetchedOffset, err error) {
+		for i := range offsets {
+			offsets[i].Offset = max(offsets[i].Offset, -1) // Kafka's clients may store any negative number
+		}
 		reply(&wire.OffsetFetchResponse{Offsets: offsets}, err)
 	})
 }

@@ -1,0 +1,103 @@
+package kafka
+
+import (
+	"crypto/sha256"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/wire"
+)
+
+// A partition recognizes a retry by its sequences and its CRC, and Kafka by the sequences
+// alone. sarama builds a retry anew, with new timestamps. Trusting the sequences would
+// acknowledge and drop other records too, so the listener compares with the stored batch.
+
+// mayBeRebuilt reports whether a batch was refused for having the sequences of the one at r.Base.
+func mayBeRebuilt(r wire.ProduceResult) bool { return r.Code == wire.CodeSequenceReused && r.Base >= 0 }
+
+// settleRebuilt gives batch i of p the result of an exact retry, if it has the stored records.
+// It runs beside the goroutine that reads requests, and so uses no state of c.
+func settleRebuilt(c *conn, p *produce, i int) error {
+	if p.Batches == nil { // there was no memory to keep them
+		return errOriginalUnread
+	}
+	retry := p.Batches[i]
+	at := wire.FetchPartition{
+		Topic: retry.Topic(), Partition: retry.Partition(), Offset: p.Results[i].Base,
+		Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1,
+	}
+	f := &dataplane.Fetch{ // without a caller, since a producer needs no right to read
+		Positions: []wire.FetchPartition{at}, MinBytes: 1, MaxBytes: 1, MaxWait: p.Timeout,
+		Form: dataplane.Bytes, Cancelled: c.draining.Done(),
+	}
+	err := c.wait(func(done func(error)) {
+		f.Done = done
+		c.Data.Fetch(f)
+	})
+	if err != nil {
+		return errOriginalUnread
+	}
+	stored, code := wire.Batch(slices.Clone(f.Results[0].Data)), f.Results[0].Code
+	f.Release()
+	switch {
+	case code == wire.CodeOutOfRange || code == wire.CodeCorrupt:
+		return nil // nothing is left to compare with, so the refusal stands
+	case len(stored) == 0:
+		return errOriginalUnread
+	case !sameRecords(c, stored, retry):
+		return nil
+	}
+	// The partition decides, as for any retry, about fencing and when acks is satisfied.
+	exact := &dataplane.Produce{
+		Caller: p.Caller, Acks: p.Acks, Timeout: p.Timeout, Batches: []wire.Batch{stored},
+		TxnID: p.TxnID, TxnV1: p.TxnV1, Validated: true,
+	}
+	err = c.wait(func(done func(error)) {
+		exact.Done = done
+		c.Data.Produce(exact)
+	})
+	if err == nil {
+		p.Results[i] = exact.Results[0]
+	}
+	return err
+}
+
+var errOriginalUnread = wire.Errorf(wire.CodeTimeout, "the batch that this one may repeat cannot be read yet")
+
+// sameRecords reports whether two batches differ only in timestamps and compression.
+func sameRecords(c *conn, a, b wire.Batch) bool {
+	d := <-c.decoders
+	defer func() { c.decoders <- d }()
+	digestA, errA := digestRecords(a, d)
+	digestB, errB := digestRecords(b, d)
+	return errA == nil && errB == nil && digestA == digestB
+}
+
+// digestRecords hashes the producer, epoch and sequence of b, and its keys, values and headers.
+func digestRecords(b wire.Batch, d *wire.Decoder) ([sha256.Size]byte, error) {
+	hash, scratch := sha256.New(), make([]byte, 0, 8)
+	number := func(n int64) { hash.Write(wire.Append64(scratch, n)) }
+	field := func(p []byte) {
+		if p == nil {
+			number(-1)
+			return
+		}
+		number(int64(len(p)))
+		hash.Write(p)
+	}
+	producer, epoch, sequence := b.Producer()
+	number(int64(producer))
+	number(int64(epoch))
+	number(int64(sequence))
+	err := b.Records(d, func(r *wire.Record) error {
+		field(r.Key)
+		field(r.Value)
+		number(int64(len(r.Headers)))
+		for _, h := range r.Headers {
+			field(h.Key)
+			field(h.Value)
+		}
+		return nil
+	})
+	return [sha256.Size]byte(hash.Sum(nil)), err
+}
