@@ -54,7 +54,7 @@ type Options struct {
 	CacheBytes        int64         // a flush drops all but so many of the newest from the page cache; default: it drops none
 	RetentionBytes    int64         // oldest segments go while more remains; default no limit
 	RetentionAge      time.Duration // segments go when their last append is older; default no limit
-	ProducerRetention time.Duration // producers are known at least so long; default 24 h
+	ProducerRetention time.Duration // how long an idle producer is known; default 24 h
 	MaxProducers      int           // producers known at once; default 100,000
 	AppendTime        bool          // records' time is the leader's append time
 
@@ -70,7 +70,7 @@ func (o Options) filled() Options {
 	o.IndexInterval = orDefault(o.IndexInterval, 4<<10)
 	o.SnapshotBytes = orDefault(o.SnapshotBytes, 64<<20)
 	o.ProducerRetention = orDefault(o.ProducerRetention, 24*time.Hour)
-	o.MaxProducers = orDefault(o.MaxProducers, 100_000)
+	o.MaxProducers = orDefault(o.MaxProducers, DefaultMaxProducers)
 	return o
 }
 

@@ -13,9 +13,9 @@ import (
 // and the batches staged so far. It then calls Commit if the append succeeded, and
 // otherwise Drop.
 //
-// A producer is forgotten only when its last append is older than the retention.
-// While MaxProducers are younger than that, a new one is refused: evicting one
-// could let an old batch in twice.
+// A producer is forgotten when its last append is older than the retention. At
+// MaxProducers a new one replaces the longest idle, if that has no open transaction and has
+// been idle for 15 minutes and a hundredth of the retention. Otherwise the new one is refused.
 type Producers producer.State
 
 func (p *Producers) state() *producer.State { return (*producer.State)(p) }
@@ -26,6 +26,13 @@ func (o Options) producerLimits() producer.Limits {
 
 // Len returns how many producers are known.
 func (p *Producers) Len() int { return p.state().Len() }
+
+// DefaultMaxProducers is the default of Options.MaxProducers.
+const DefaultMaxProducers = 100_000
+
+// Unfinished counts the producers that a new one cannot replace. It returns 0 while fewer
+// than half of MaxProducers are known.
+func (p *Producers) Unfinished(now mem.Now) int { return p.state().Unfinished(now) }
 
 // Holds reports whether b is among its producer's last batches.
 func (p *Producers) Holds(b wire.Batch) bool { return p.state().Holds(b) }

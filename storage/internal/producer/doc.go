@@ -10,7 +10,7 @@
 //   - A State belongs to the log's owner. Other goroutines use only a TxnView, which
 //     is immutable, or an AbortedIndex.
 //   - Drop undoes every staged batch. Transactions and snapshots never reflect one.
-//   - A leader forgets a producer only after the retention, and never within a
-//     transaction. At the limit it refuses new producers instead, because forgetting
-//     one would let its retry be appended twice.
+//   - A leader forgets a producer after the retention, or at the limit after its retry
+//     window, and never within a transaction. If all may still retry it refuses new
+//     producers, because forgetting one would let its retry be appended twice.
 package producer

@@ -40,8 +40,9 @@ type Duplicate struct{ First, Last wire.Offset }
 // An undoRecord lets Drop reverse one staged batch.
 type undoRecord struct {
 	producer *producer
-	previous producer // its value before the batch
-	created  bool     // the batch introduced the producer
+	previous producer  // its value before the batch
+	created  bool      // the batch introduced the producer
+	victim   *producer // evicted for it; only pinned and staged producers were older
 	batch    wire.Batch
 }
 
@@ -68,14 +69,14 @@ func (p *State) Stage(b wire.Batch, at wire.Offset, now mem.Now, r Rules) (dup D
 	if err = cmp.Or(err, r.checkOffset(at)); err != nil {
 		return Duplicate{}, false, err
 	}
+	var victim *producer
 	if !known {
-		// Markers and releases pass the limit: nothing else could take their place.
-		if !p.makeRoom(now) && !b.Control() && !x.pinned() {
-			return Duplicate{}, false, wire.CodeBusy
+		if victim, err = p.makeRoom(b, now); err != nil {
+			return Duplicate{}, false, err
 		}
 		p.insert(x)
 	}
-	p.undo = append(p.undo, undoRecord{producer: x, previous: *x, created: !known, batch: b})
+	p.undo = append(p.undo, undoRecord{producer: x, previous: *x, created: !known, victim: victim, batch: b})
 	x.apply(b, at, now.Wall)
 	return Duplicate{}, false, nil
 }
@@ -115,6 +116,10 @@ func (p *State) Commit() {
 // Drop undoes the staged batches.
 func (p *State) Drop() {
 	for _, c := range slices.Backward(p.undo) {
+		if x := c.victim; x != nil {
+			p.byID[x.id] = x
+			p.linkAfter(x.older, x)
+		}
 		if c.created {
 			p.remove(c.producer)
 			continue

@@ -80,8 +80,8 @@ func (p *State) Replay(b wire.Batch) {
 		x = p.find(id, mem.Now{Wall: b.AppendTime()})
 	}
 	if x == nil {
-		if len(p.byID) >= p.max && !b.Control() && id != wire.ReleaseProducer {
-			p.evict()
+		if victim, _ := p.victim(b); victim != nil {
+			p.remove(victim)
 		}
 		x = &producer{id: id, epoch: epoch, lastAppend: b.AppendTime()}
 		p.insert(x)
@@ -131,27 +131,11 @@ func (p *State) expired(x *producer, now mem.Now) bool {
 	return now.Wall > x.lastAppend && now.Age(x.lastAppend) > p.retention
 }
 
-// makeRoom removes expired producers and reports whether a new one fits.
-func (p *State) makeRoom(now mem.Now) bool {
-	p.Expire(now)
-	return len(p.byID) < p.max
-}
-
 // Expire forgets the producers that have been idle for longer than the retention.
 func (p *State) Expire(now mem.Now) {
 	for x := p.oldest; x != nil && p.expired(x, now) && !p.staged(x); x = x.newer {
 		if !x.pinned() {
 			p.remove(x)
-		}
-	}
-}
-
-// evict forgets the longest idle producer that is not pinned.
-func (p *State) evict() {
-	for x := p.oldest; x != nil; x = x.newer {
-		if !x.pinned() {
-			p.remove(x)
-			return
 		}
 	}
 }
@@ -173,14 +157,21 @@ func (p *State) remove(x *producer) {
 }
 
 // link makes x the newest.
-func (p *State) link(x *producer) {
-	x.older, x.newer = p.newest, nil
-	if p.newest != nil {
-		p.newest.newer = x
+func (p *State) link(x *producer) { p.linkAfter(p.newest, x) }
+
+// linkAfter puts x behind older, or first if that is nil.
+func (p *State) linkAfter(older, x *producer) {
+	x.older = older
+	if older != nil {
+		x.newer, older.newer = older.newer, x
 	} else {
-		p.oldest = x
+		x.newer, p.oldest = p.oldest, x
 	}
-	p.newest = x
+	if x.newer != nil {
+		x.newer.older = x
+	} else {
+		p.newest = x
+	}
 }
 
 func (p *State) unlink(x *producer) {

@@ -1,0 +1,63 @@
+package producer
+
+import (
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// A producer may retry for minRetryWindow after its last append, or for the retention
+// divided by retentionPerWindow if that is longer. Clients give up after 2 to 5 minutes by default.
+const (
+	minRetryWindow     = 15 * time.Minute
+	retentionPerWindow = 100
+)
+
+func (p *State) mayRetry(x *producer, now mem.Now) bool {
+	return now.Age(x.lastAppend) <= max(minRetryWindow.Milliseconds(), p.retention/retentionPerWindow)
+}
+
+// victim reports whether the unknown producer of b needs the place of another, and returns
+// the longest idle one that is not pinned, if any. It uses no clock, so that a replay picks
+// the same one as the leader did.
+func (p *State) victim(b wire.Batch) (_ *producer, needed bool) {
+	// Markers and releases pass the limit, since they cannot be refused.
+	if id, _, _ := b.Producer(); len(p.byID) < p.max || b.Control() || id == wire.ReleaseProducer {
+		return nil, false
+	}
+	x := p.oldest
+	for x != nil && (x.pinned() || p.staged(x)) {
+		x = x.newer
+	}
+	return x, true
+}
+
+// makeRoom prepares a leader for the unknown producer of b. It returns the producer that
+// it has evicted, if any, or BUSY.
+func (p *State) makeRoom(b wire.Batch, now mem.Now) (*producer, error) {
+	p.Expire(now)
+	x, needed := p.victim(b)
+	if !needed {
+		return nil, nil
+	}
+	if x == nil || p.mayRetry(x, now) {
+		return nil, wire.CodeBusy
+	}
+	p.remove(x)
+	return x, nil
+}
+
+// Unfinished counts the producers that cannot be evicted. To save the scan, it returns 0
+// while the State is less than half full.
+func (p *State) Unfinished(now mem.Now) (n int) {
+	if len(p.byID) < p.max/2 {
+		return 0
+	}
+	for x := p.oldest; x != nil; x = x.newer {
+		if x.pinned() || p.mayRetry(x, now) {
+			n++
+		}
+	}
+	return n
+}
