@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/console"
 	"github.com/teralog/teralog/broker/internal/events"
 	"github.com/teralog/teralog/broker/internal/group"
+	"github.com/teralog/teralog/broker/internal/health"
 	"github.com/teralog/teralog/broker/internal/kafka"
 	"github.com/teralog/teralog/broker/internal/monitor"
 	"github.com/teralog/teralog/broker/internal/native"
@@ -62,7 +63,9 @@ func (b *Broker) nativeService() (service, error) {
 		Activity: b.activity, Overrides: b.overrides, Files: clusterfile.New(b.topics, b.work, b.env.NewID),
 		Logs: &admin.Logs{Node: b.node, Topics: b.topics, Data: b.data, Compactor: b.compactor, Purger: b.purger, Tier: b.tier},
 	}, b.server)
-	return service{}, nil
+	return service{health: func(r *health.Report) {
+		monitor.CheckConnections(r, "native", int(b.server.Stats().Conns), b.admission.Defaults().MaxConnections)
+	}}, nil
 }
 
 // kafkaService opens the Kafka listener. Its drain waits for requests in
@@ -89,7 +92,10 @@ func (b *Broker) kafkaService() (service, error) {
 	server := b.newKafkaServer()
 	return service{
 		metrics: server.Metrics,
-		run:     func(context.Context) { server.Serve(ln, secure) },
+		health: func(r *health.Report) {
+			monitor.CheckConnections(r, "Kafka", server.Connections(), b.admission.Defaults().MaxConnections)
+		},
+		run: func(context.Context) { server.Serve(ln, secure) },
 		drain: func() {
 			ctx, cancel := context.WithTimeout(context.Background(), c.DrainTimeout)
 			defer cancel()

@@ -13,7 +13,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/health"
 	"github.com/teralog/teralog/broker/internal/liveness"
 	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/mirror"
 	"github.com/teralog/teralog/broker/internal/monitor"
+	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/build"
 )
@@ -55,6 +57,13 @@ func (b *Broker) adminService() (service, error) {
 	arrivals := &admin.Arrivals{Node: b.config.Node}
 	return service{
 		routes: []console.Route{console.HealthRoute(b.admin)},
+		health: func(r *health.Report) {
+			if image := b.node.Image(); b.node.Coord().Controller() == r.Node {
+				monitor.CheckMetadataLimits(r, image)
+				security.CheckLimits(r, image)
+				mirror.CheckLimits(r, image)
+			}
+		},
 		changed: func(image *coord.Image) {
 			b.node.Set().SetCatchUpRate(arrivals.Update(image))
 			b.node.Reconciler().SetMoveRate(admin.DirThrottle.Rate(image, b.config.Node))

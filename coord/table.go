@@ -52,6 +52,15 @@ func (i *Image) table(name string) table {
 	return table{name: name}
 }
 
+// TableSizes yields the name of each table, and the bytes that count against MaxTableBytes.
+func (i *Image) TableSizes(yield func(table string, bytes int) bool) {
+	for t := range i.tables.Values() {
+		if !yield(t.name, t.bytes) {
+			return
+		}
+	}
+}
+
 // editTable returns a table that may be changed in place.
 func (d *draft) editTable(name string) *table {
 	if t := d.tables.Get(name); d.ownTables[t] {

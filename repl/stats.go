@@ -19,11 +19,14 @@ type Stats struct {
 	QueuedBytes int64 // of the batches in it
 
 	Withheld int64 // bytes that are kept though they seem old enough, since the clock jumped
+
+	UnfinishedProducers int64 // see storage.Producers.Unfinished; as of the last retention check
 }
 
 // logCounters are written by the event loop and read by Stats.
 type logCounters struct {
 	batches, bytes, writes, flushes, withheld atomic.Int64
+	unfinishedProducers                       atomic.Int64
 }
 
 // Stats returns the partition's counts. Any goroutine; the fields are read one
@@ -38,6 +41,8 @@ func (p *Partition) Stats() Stats {
 		Queued:      p.loop.queue.Len(),
 		QueuedBytes: p.loop.queuedBytes.Used(),
 		Withheld:    c.withheld.Load(),
+
+		UnfinishedProducers: c.unfinishedProducers.Load(),
 	}
 }
 

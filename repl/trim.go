@@ -78,6 +78,7 @@ func (l *localLog) applyRetention(now mem.Now) {
 	if !l.dir.retentionHeld.Load() && l.storage.Retain(now, l.retentionBound()) {
 		l.checkpoints.MarkChanged()
 	}
+	l.stats.unfinishedProducers.Store(int64(l.storage.Producers().Unfinished(now)))
 	if held := l.storage.Withheld(); l.stats.withheld.Swap(held) == 0 && held > 0 {
 		l.events.emit(Event{Kind: RetentionHeld, Bytes: held})
 	}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/health"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/broker/internal/shard"
 	"github.com/teralog/teralog/mem"
@@ -54,6 +55,7 @@ type Coordinator struct {
 	overdue sync.Map     // *machine to how late its first record is
 	intakes sync.Map     // *machine to its intakeStatus
 	denied  sync.Map     // *machine to its []DeniedTarget
+	usage   health.ShardUsage
 }
 
 // NewCoordinator returns a coordinator that loads nothing before Refresh.

@@ -15,10 +15,23 @@ const overdueAfter = 30 * time.Second
 // Health reports the shards that are not served or are late with their releases.
 func (c *Coordinator) Health(r *health.Report) {
 	c.shards.Health(r)
+	c.usage.Check(r)
 	if c.Stats().Overdue > overdueAfter {
 		r.Problem("delays_overdue", fmt.Sprintf("delayed records have been due for over %v; their partition refuses them, or they are behind a backlog", overdueAfter),
 			"teralog delay ls --summary")
 	}
+}
+
+var (
+	pageLimit    = health.Limit{Unit: "pages of pending records", Max: maxPages, Command: "teralog delay ls --summary"}
+	sessionLimit = health.Limit{Unit: "recent clients", Max: maxSessions, Command: "teralog delay ls --summary"}
+)
+
+func (m *machine) publishUsage() {
+	owner := fmt.Sprint("delay shard ", m.shard.Partition())
+	m.c.usage.Publish(m,
+		health.Usage{Limit: pageLimit, Owner: owner, Count: len(m.pages)},
+		health.Usage{Limit: sessionLimit, Owner: owner, Count: len(m.sessions)})
 }
 
 // A BlockedRoute has taken no records for a while.

@@ -126,6 +126,7 @@ func (m *machine) Close(err error) {
 	}
 	m.charge(-m.cachedBytes)
 	m.c.overdue.Delete(m)
+	m.c.usage.Delete(m)
 	m.c.intakes.Delete(m)
 	m.c.denied.Delete(m)
 	for _, v := range m.verifying {
@@ -157,6 +158,7 @@ func (m *machine) tick() {
 	if now.Mono-m.expiredAt >= expiryInterval {
 		m.expireSessions(now.Mono)
 	}
+	m.publishUsage()
 	if m.ticking = len(m.targets)+len(m.sessions) > 0; m.ticking {
 		m.ticker.Reset(tickInterval)
 	}

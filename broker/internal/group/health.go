@@ -45,12 +45,14 @@ func (s *machine) checkBlocked() {
 		}
 	}
 	s.stats.blocked.Store(s, blocked)
+	s.publishUsage()
 	s.NewTimer(s.checkBlocked).Reset(blockedCheckInterval)
 }
 
 // Health reports the shards and groups coordinated here that are not served.
 func (c *Coordinator) Health(r *health.Report) {
 	c.runtime.Health(r)
+	c.stats.usage.Check(r)
 	for _, blocked := range c.stats.blocked.Range {
 		for name, b := range blocked.(map[string]blockage) {
 			why := "teralog group why " + health.Quote(name)
@@ -66,4 +68,29 @@ func (c *Coordinator) Health(r *health.Report) {
 			}
 		}
 	}
+}
+
+var (
+	groupLimit  = health.Limit{Unit: "groups", Max: maxShardGroups, Command: "teralog group ls"}
+	memoryLimit = health.Limit{Unit: "bytes of members and offsets", Max: maxShardBytes, Command: "teralog group ls"}
+	memberLimit = health.Limit{Unit: "members", Max: maxMembers, Command: "teralog group ls"}
+	offsetLimit = health.Limit{Unit: "offsets", Max: maxOffsets, Command: "teralog group ls"}
+)
+
+func (s *machine) publishUsage() {
+	owner := fmt.Sprint("group shard ", s.Partition())
+	all := []health.Usage{
+		{Limit: groupLimit, Owner: owner, Count: len(s.groups)},
+		{Limit: memoryLimit, Owner: owner, Count: s.bytes},
+	}
+	add := func(g *group, limit health.Limit, count int) {
+		if limit.Near(count) {
+			all = append(all, health.Usage{Limit: limit, Owner: fmt.Sprintf("group %q", g.name), Count: count})
+		}
+	}
+	for _, g := range s.groups {
+		add(g, memberLimit, len(g.members)+len(g.reservedIDs))
+		add(g, offsetLimit, len(g.offsets))
+	}
+	s.stats.usage.Publish(s, all...)
 }

@@ -71,6 +71,7 @@ func (s *machine) Start() {
 // Close implements shard.Machine.
 func (s *machine) Close(err error) {
 	s.stats.blocked.Delete(s)
+	s.stats.usage.Delete(s)
 	for _, g := range sortedValues(s.groups) {
 		s.stats.remove(g.name)
 		for _, m := range g.sortedMembers() {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/health/healthtest"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -100,6 +101,11 @@ func TestCommitLimits(t *testing.T) {
 	r.commit(nobody, at(1, 1)).want(wire.CodeUnknownPartition)
 	equal(t, "log end", r.State(0).End, 0)
 	for i := range maxShardGroups {
+		if i == maxShardGroups*9/10 {
+			healthtest.Want(t, r.c.Health, r.Now())
+			r.Advance(blockedCheckInterval)
+			healthtest.Want(t, r.c.Health, r.Now(), "near_limit")
+		}
 		r.commit(wire.GroupMember{Group: fmt.Sprint(i)}, at(0, 1)).ok()
 	}
 	r.commit(nobody, at(0, 1)).want(wire.CodeGroupLimit)

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/teralog/teralog/broker/internal/health"
 	"github.com/teralog/teralog/broker/internal/metrics"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -15,6 +16,7 @@ type stats struct {
 	releaseTimeouts, fenced, conversions atomic.Int64
 	rebalanceTime                        mem.Latency
 	blocked                              sync.Map // *machine to the result of its checkBlocked
+	usage                                health.ShardUsage
 
 	mu     sync.Mutex
 	groups map[string]status

@@ -155,3 +155,6 @@ func (c *conn) wait(start func(done func(error))) error {
 	_, err := await(c, func(done func(struct{}, error)) { start(func(err error) { done(struct{}{}, err) }) })
 	return err
 }
+
+// Connections returns the number of open connections.
+func (s *Server) Connections() int { return int(s.stats.connections.Load()) }

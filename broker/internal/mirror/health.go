@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/health"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -65,5 +66,20 @@ func (s *Service) Health(r *health.Report) {
 		if t.cause != "" && r.Now.Mono-t.since > stalledAfter {
 			r.Problem("mirror_stalled", fmt.Sprintf("mirror %q has been retrying for over %v: %s", m.name, stalledAfter, t.cause), command)
 		}
+	}
+}
+
+// CheckLimits warns if the mirrors into the cluster, or out of one of its topics, are near their limits.
+func CheckLimits(r *health.Report, image *coord.Image) {
+	health.Limit{Unit: "mirrors", Max: maxMirrors, Command: "teralog mirror ls"}.CheckTable(r, image, mirrorsTable)
+	holds := map[string]int{}
+	for item := range image.Items(holdsTable, "") {
+		id, _ := splitKey(item.Key)
+		if t := image.TopicByID(id); t != nil {
+			holds[t.Name]++
+		}
+	}
+	for topic, n := range holds {
+		health.Limit{Unit: "mirrors", Max: maxHolds, Command: "teralog mirror ls"}.Check(r, "topic "+topic, n)
 	}
 }

@@ -61,6 +61,7 @@ func (m *Storage) Health(r *health.Report) {
 		}
 	}
 	for _, p := range set.Partitions() {
+		checkProducers(r, p)
 		if held := p.Stats().Withheld; held > 0 {
 			cause := fmt.Sprintf("%s/%d keeps %d bytes that look expired only because of downtime or a clock jump; check the clock",
 				p.Topic(), p.ID().Partition, held)

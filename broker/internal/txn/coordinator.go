@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/health"
 	"github.com/teralog/teralog/broker/internal/peer"
 	"github.com/teralog/teralog/broker/internal/shard"
 	"github.com/teralog/teralog/mem"
@@ -94,7 +95,7 @@ type Coordinator struct {
 
 	ids, commits, aborts, timeouts atomic.Int64
 
-	idsByShard sync.Map // as of each loaded shard's last expiry
+	usage health.ShardUsage // as of each loaded shard's last expiry
 
 	mu     sync.Mutex
 	active map[*entry]activity

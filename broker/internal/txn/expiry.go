@@ -12,9 +12,8 @@ const (
 	expiryInterval = time.Hour
 
 	// Some programs use a new id for each transaction. From evictAbove ids on, a shard
-	// forgets the oldest finished ones early, and from crowdedAbove that is not enough.
+	// forgets the oldest finished ones early. Health warns only above that.
 	evictAbove    = MaxIDsPerShard / 8 * 7
-	crowdedAbove  = MaxIDsPerShard / 16 * 15
 	evictBatch    = MaxIDsPerShard / 32
 	evictInterval = 30 * time.Second
 	// An id stays for retryWindow, or its time-out if longer, since its producer may repeat a commit.
@@ -46,7 +45,7 @@ func (m *machine) expireIDs() {
 }
 
 func (m *machine) scheduleExpiry() {
-	m.c.idsByShard.Store(m.shard.Partition(), len(m.byName))
+	m.publishUsage()
 	if len(m.byName) >= evictAbove {
 		m.expiry.Reset(evictInterval)
 	} else {

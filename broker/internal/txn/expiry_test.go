@@ -36,7 +36,7 @@ func TestFullShardForgetsItsOldestFinishedIDs(t *testing.T) {
 	}
 	r.Advance(2 * evictInterval)
 	r.init(next(), wire.CodeTxnLimit)
-	healthtest.Want(t, r.c.Health, r.Now(), "transactional_ids_near_limit")
+	healthtest.Want(t, r.c.Health, r.Now(), "near_limit")
 
 	r.Advance(retryWindow)
 	r.init(next(), ok)

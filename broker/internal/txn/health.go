@@ -18,12 +18,7 @@ const (
 // outlived their time-out.
 func (c *Coordinator) Health(r *health.Report) {
 	c.shards.Health(r)
-	for shard, ids := range c.idsByShard.Range {
-		if ids.(int) >= crowdedAbove {
-			const format = "transaction shard %d has %d of at most %d ids, all too recent to forget"
-			r.Warning("transactional_ids_near_limit", fmt.Sprintf(format, shard, ids, MaxIDsPerShard), "teralog txn ls")
-		}
-	}
+	c.usage.Check(r)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for e, a := range c.active {
@@ -51,4 +46,11 @@ func (c *Coordinator) PartitionHealth(r *health.Report, led iter.Seq[*repl.Parti
 			}
 		}
 	}
+}
+
+var idLimit = health.Limit{Unit: "transactional ids", Max: MaxIDsPerShard, Command: "teralog txn ls"}
+
+func (m *machine) publishUsage() {
+	owner := fmt.Sprint("transaction shard ", m.shard.Partition())
+	m.c.usage.Publish(m, health.Usage{Limit: idLimit, Owner: owner, Count: len(m.byName)})
 }

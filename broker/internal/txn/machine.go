@@ -89,7 +89,7 @@ func (m *machine) Close(err error) {
 		return
 	}
 	m.hold.close(err)
-	m.c.idsByShard.Delete(m.shard.Partition())
+	m.c.usage.Delete(m)
 	m.c.ids.Add(-int64(len(m.byName)))
 	for _, name := range m.names() {
 		e := m.byName[name]
