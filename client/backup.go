@@ -31,7 +31,7 @@ type Backup struct {
 	Partitions int    `json:"partitions"`
 	Bytes      int64  `json:"bytes"`
 	NewBytes   int64  `json:"new_bytes"` // not shared with an earlier backup
-	Error      string `json:"error"`     // why it is unreadable
+	Error      string `json:"error"`     // why it is unreadable, or that it has holes
 }
 
 // A BackupJob is the creation, restore, verification or deletion of a backup.
@@ -48,6 +48,17 @@ type BackupJob struct {
 	PauseMillis int64  `json:"pause_ms"` // the longest for which a cut held commits
 	Error       string `json:"error"`    // why it failed, or what it waits for
 	Warning     string `json:"warning"`
+	DryRun      bool   `json:"dry_run,omitzero"`
+	Holes       int    `json:"hole_count,omitzero"` // see Backups.Holes
+}
+
+// A BackupHole is a range of offsets in which a backup or a restore lacks records.
+type BackupHole struct {
+	Topic     string      `json:"topic"` // its name in the backup
+	Partition int32       `json:"partition"`
+	From      wire.Offset `json:"from"`
+	To        wire.Offset `json:"to"` // exclusive
+	Cause     string      `json:"cause"`
 }
 
 // BackupOptions adjust Backups.Create.
@@ -57,6 +68,10 @@ type BackupOptions struct {
 	// MaxPause is how long the cut may hold transaction commits, 10 ms to 2.5 s; 0: 150 ms.
 	// A cut that needs longer is repeated.
 	MaxPause time.Duration
+	// SkipDamaged leaves holes for the records that no running replica can read. Without it they fail the job.
+	SkipDamaged bool
+	// DryRun takes a cut and reads the records, but keeps no backup. It and SkipDamaged need feature level 4.
+	DryRun bool
 }
 
 // BackupRestoreOptions adjust Backups.Restore. The zero value restores all of the
@@ -69,6 +84,10 @@ type BackupRestoreOptions struct {
 	Replication int16          // 0: as in the backup, but at most the number of brokers
 	Settings    []wire.Setting // override those of every topic
 	Rate        int64          // as in BackupOptions
+	// SkipDamaged restores what is intact of a backup with holes or damaged objects.
+	SkipDamaged bool
+	// DryRun checks the cluster and reads the backup, but changes nothing. It and SkipDamaged need feature level 4.
+	DryRun bool
 }
 
 // A BackupSchedule makes the cluster take backups by itself. The zero value is none.
@@ -106,13 +125,15 @@ func (b Backups) job(ctx context.Context, r backupapi.Request) (BackupJob, error
 
 // Create starts a backup, which will include everything acknowledged before the call.
 func (b Backups) Create(ctx context.Context, url string, o BackupOptions) (BackupJob, error) {
-	return b.job(ctx, backupapi.Request{Action: backupapi.Create, Job: newRequest().String(), URL: url, Rate: o.Rate, Full: o.Full, MaxPause: o.MaxPause.Milliseconds()})
+	return b.job(ctx, backupapi.Request{Action: backupapi.Create, Job: newRequest().String(), URL: url, Rate: o.Rate,
+		Full: o.Full, MaxPause: o.MaxPause.Milliseconds(), SkipDamaged: o.SkipDamaged, DryRun: o.DryRun})
 }
 
 // Restore starts a restore. Its topics cannot be used until all of them are whole.
 func (b Backups) Restore(ctx context.Context, url string, o BackupRestoreOptions) (BackupJob, error) {
 	r := backupapi.Request{Action: backupapi.Restore, Job: newRequest().String(), URL: url, ID: o.ID, Topics: o.Topics,
-		Replication: o.Replication, Rate: o.Rate, Settings: map[string]string{}}
+		Replication: o.Replication, Rate: o.Rate, Settings: map[string]string{},
+		SkipDamaged: o.SkipDamaged, DryRun: o.DryRun}
 	for _, s := range o.Settings {
 		r.Settings[s.Key] = s.Value
 	}
@@ -155,6 +176,17 @@ func (b Backups) Wait(ctx context.Context, job BackupJob, progress func(BackupJo
 		}
 		job = j
 	}
+}
+
+// Holes lists the holes that a job has found. The cluster keeps the first 64 KiB of that list,
+// for the latest job that had any. The controller's log has all of them.
+func (b Backups) Holes(ctx context.Context, job BackupJob) ([]BackupHole, error) {
+	resp, err := b.call(ctx, backupapi.Request{Action: backupapi.Status, Job: job.Job})
+	all := make([]BackupHole, len(resp.Holes))
+	for i, h := range resp.Holes {
+		all[i] = BackupHole(h)
+	}
+	return all, err
 }
 
 // List returns the backups at a URL, oldest first.

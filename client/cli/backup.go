@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -98,15 +99,36 @@ func followBackupJob(ctx context.Context, f *flags, notes io.Writer, b client.Ba
 	if job.Warning != "" {
 		fmt.Fprintln(notes, "warning:", printable(job.Warning))
 	}
+	holes, listErr := showHoles(ctx, notes, b, job)
+	result := struct {
+		client.BackupJob
+		List []client.BackupHole `json:"holes,omitempty"`
+	}{job, holes}
 	switch {
-	case err != nil:
-		return err
+	case err != nil || listErr != nil:
+		return cmp.Or(err, listErr)
+	case job.DryRun:
+		return f.report(result, "dry run: nothing blocks `backup %s`", job.Action)
 	case job.Action == "create":
-		return f.report(job, "created backup %s: %d new bytes; commits paused for %d ms", job.ID, job.Bytes, job.PauseMillis)
+		return f.report(result, "created backup %s: %d new bytes; commits paused for %d ms", job.ID, job.Bytes, job.PauseMillis)
 	case job.Action == "verify":
 		return f.report(job, "backup %s is whole: %d bytes checked", job.ID, job.Bytes)
 	}
-	return f.report(job, "%sd backup %s", job.Action, job.ID)
+	return f.report(result, "%sd backup %s", job.Action, job.ID)
+}
+
+func showHoles(ctx context.Context, w io.Writer, b client.Backups, j client.BackupJob) ([]client.BackupHole, error) {
+	if j.Holes == 0 {
+		return nil, nil
+	}
+	holes, err := b.Holes(ctx, j)
+	for _, h := range holes {
+		fmt.Fprintf(w, "hole: %s/%d, offsets %d to %d: %s\n", h.Topic, h.Partition, h.From, h.To-1, printable(h.Cause))
+	}
+	if more := j.Holes - len(holes); more > 0 {
+		fmt.Fprintf(w, "the controller's log names %d more holes\n", more)
+	}
+	return holes, err
 }
 
 func backupCreate(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
@@ -121,6 +143,8 @@ at that URL lacks. Ctrl-C ends only the wait.
 	var o client.BackupOptions
 	f.addMaxPause(&o.MaxPause)
 	f.BoolVar(&o.Full, "full", false, "upload everything again")
+	f.BoolVar(&o.SkipDamaged, "skip-damaged", false, "leave out damaged records, and name each hole")
+	f.BoolVar(&o.DryRun, "dry-run", false, "take a cut and read the records, but keep no backup")
 	return f.runJob(ctx, args, func(b client.Backups) (client.BackupJob, error) {
 		o.Rate = f.rate
 		return b.Create(ctx, f.url, o)
@@ -150,7 +174,7 @@ func backupList(ctx context.Context, args []string, _ io.Reader, out, notes io.W
 }
 
 func backupVerify(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
-	f := newBackupFlags("Usage: teralog backup verify --from URL [--id ID] [flags]\n\nReads all of a backup, and names the first object that is missing or damaged.\n", "from", out, notes)
+	f := newBackupFlags("Usage: teralog backup verify --from URL [--id ID] [flags]\n\nReads all of a backup, and names what is missing or damaged.\n", "from", out, notes)
 	f.addRate()
 	id := f.String("id", "", "the backup (default the newest)")
 	return f.runJob(ctx, args, func(b client.Backups) (client.BackupJob, error) { return b.Verify(ctx, f.url, *id, f.rate) })
@@ -184,6 +208,8 @@ and settings of some topics to any cluster. Ctrl-C ends only the wait.
 	f.addYes()
 	id := f.String("id", "", "the backup (default the newest)")
 	replicas := f.Int("r", 0, "replicas of each partition (default as in the backup, or the number of brokers if fewer)")
+	skipDamaged := f.Bool("skip-damaged", false, "restore what is intact, and name each hole")
+	dryRun := f.Bool("dry-run", false, "check the cluster and read the backup, but change nothing")
 	var topics, settings list
 	f.Var(&topics, "topics", "only these topics, as NAME or NAME=NEW, separated by commas")
 	f.Var(&settings, "c", "a setting for all restored topics, key=value; may be repeated")
@@ -194,6 +220,7 @@ and settings of some topics to any cluster. Ctrl-C ends only the wait.
 			return job, usageError("-r %d: a partition has at least one replica, and at most one per broker", *replicas)
 		}
 		o := client.BackupRestoreOptions{ID: *id, Replication: int16(*replicas), Rate: f.rate}
+		o.SkipDamaged, o.DryRun = *skipDamaged, *dryRun
 		if o.Topics, err = parseRenames(topics); err != nil {
 			return job, err
 		}
@@ -203,7 +230,7 @@ and settings of some topics to any cluster. Ctrl-C ends only the wait.
 		if len(o.Topics) > 0 {
 			fmt.Fprintln(notes, "note: --topics restores no group offsets and no pending delayed records")
 		}
-		if err := confirm(ctx, in, notes, f.yes, "restore from "+printable(f.url), f.url); err != nil {
+		if err := confirm(ctx, in, notes, f.yes || o.DryRun, "restore from "+printable(f.url), f.url); err != nil {
 			return job, err
 		}
 		return b.Restore(ctx, f.url, o)

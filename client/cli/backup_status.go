@@ -70,6 +70,9 @@ func backupStatus(ctx context.Context, args []string, _ io.Reader, out, notes io
 		}
 		t := newTable("STARTED", "ACTION", "BACKUP", "STATE", "PARTITIONS", "BYTES", "URL", "NOTE")
 		for _, j := range jobs {
+			if j.DryRun {
+				j.Action += " (dry run)"
+			}
 			t.row(formatTime(j.Started), j.Action, cmp.Or(j.ID, "-"), j.State, fmt.Sprintf("%d/%d", j.Finished, j.Partitions), j.Bytes, j.URL, cmp.Or(j.Error, j.Warning, "-"))
 		}
 		j, text := describeSchedule(schedule)

@@ -124,3 +124,18 @@ func TestFrozenBackup(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreNamesHoles(t *testing.T) {
+	s, dir := serveOnDisk(t), t.TempDir()
+	s.run("topic create orders", "")
+	s.run("produce orders", "one\ntwo\n")
+	s.run("backup create --to file://"+dir, "")
+	if err := os.RemoveAll(dir + "/records"); err != nil {
+		t.Fatal(err)
+	}
+	restore := "backup restore --topics orders=rest --from file://" + dir
+	s.fails(restore+" --dry-run", "", 1, "--skip-damaged")
+	if got := s.run(restore+" --skip-damaged --yes -o json", ""); !strings.Contains(got, `"to": 2`) {
+		t.Errorf("got %s, want a hole up to offset 2", got)
+	}
+}

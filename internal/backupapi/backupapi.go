@@ -47,6 +47,9 @@ type Request struct {
 	Full     bool   `json:"full,omitzero"`
 	MaxPause int64  `json:"max_pause_ms,omitzero"`
 
+	SkipDamaged bool `json:"skip_damaged,omitzero"`
+	DryRun      bool `json:"dry_run,omitzero"`
+
 	Topics      map[string]string `json:"topics,omitempty"` // from old names to new ones
 	Replication int16             `json:"replicas,omitzero"`
 	Settings    map[string]string `json:"settings,omitempty"`
@@ -82,6 +85,7 @@ type Response struct {
 	Jobs     []Job    `json:"jobs,omitzero"` // newest first
 	Schedule *Request `json:"schedule,omitzero"`
 	Backups  []Backup `json:"backups,omitzero"` // oldest first
+	Holes    []Hole   `json:"holes,omitzero"`   // of the job that a status request names
 }
 
 // A Job converts to client.BackupJob, which documents the fields.
@@ -98,6 +102,8 @@ type Job struct {
 	PauseMillis int64  `json:"pause_ms"`
 	Error       string `json:"error"`
 	Warning     string `json:"warning"`
+	DryRun      bool   `json:"dry_run,omitzero"`
+	Holes       int    `json:"hole_count,omitzero"`
 }
 
 // A Backup converts to client.Backup, which documents the fields.
@@ -111,4 +117,13 @@ type Backup struct {
 	Bytes      int64  `json:"bytes"`
 	NewBytes   int64  `json:"new_bytes"`
 	Error      string `json:"error"`
+}
+
+// A Hole converts to client.BackupHole, which documents the fields.
+type Hole struct {
+	Topic     string      `json:"topic"`
+	Partition int32       `json:"partition"`
+	From      wire.Offset `json:"from"`
+	To        wire.Offset `json:"to"`
+	Cause     string      `json:"cause"`
 }

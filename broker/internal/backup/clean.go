@@ -62,7 +62,7 @@ func (d *driver) obsolete() (remove []repo.Entry, _ error) {
 	j, kept := &d.job, 1
 	for _, e := range slices.Backward(all) {
 		switch {
-		case e.ID == j.ID && (j.Action == backupapi.Delete || j.Failure != "" && e.Manifest == 0):
+		case e.ID == j.ID && (j.Action == backupapi.Delete || (j.Failure != "" || j.DryRun) && e.Manifest == 0):
 			remove = append(remove, e)
 		case e.ID == j.ID || repo.Series(e.ID) != d.s.state().Series:
 		case e.Manifest == 0:
@@ -82,7 +82,7 @@ func (d *driver) obsolete() (remove []repo.Entry, _ error) {
 // may have records that the cluster has lost since. It follows the cut of the next one.
 func (d *driver) keepLastBeforeLoss(all []repo.Entry, done func(error)) {
 	for _, e := range slices.Backward(all) {
-		if e.Manifest == 0 || repo.Series(e.ID) != repo.Series(d.job.ID) {
+		if d.job.DryRun || e.Manifest == 0 || repo.Series(e.ID) != repo.Series(d.job.ID) {
 			continue
 		}
 		m, err := d.repo.Manifest(e.ID, e.Manifest)

@@ -96,7 +96,7 @@ func (d *driver) inherit(m *repo.Manifest, all []repo.Entry) error {
 		}
 		parent, err := d.repo.Manifest(e.ID, e.Manifest)
 		if err == nil {
-			share(parent, m)
+			share(parent, m, d.job.Request.SkipDamaged)
 			err = d.repo.DropMissing(m.Partitions())
 		}
 		if errors.Is(err, wire.CodeCorrupt) {
@@ -108,7 +108,9 @@ func (d *driver) inherit(m *repo.Manifest, all []repo.Entry) error {
 	return nil
 }
 
-func share(parent, m *repo.Manifest) {
+// share passes on no hole, since the log may have been repaired. With keepSmall it spares a small
+// last chunk, which may be the only intact copy of its records.
+func share(parent, m *repo.Manifest, keepSmall bool) {
 	old := map[wire.PartitionID]*repo.Partition{}
 	for _, p := range parent.Partitions() {
 		old[p.ID] = p
@@ -116,7 +118,7 @@ func share(parent, m *repo.Manifest) {
 	for _, p := range m.Partitions() {
 		if q := old[p.ID]; q != nil {
 			p.Chunks = slices.DeleteFunc(p.Usable(q.Chunks), func(c repo.Chunk) bool {
-				return c.End == q.End && q.End < p.End && c.Size < smallChunk
+				return c.Kind == repo.Lost || !keepSmall && c.End == q.End && q.End < p.End && c.Size < smallChunk
 			})
 		}
 	}
@@ -140,8 +142,10 @@ func (d *driver) advance(done func(error)) {
 		held = held || p.Topic.Volatile && !d.done.has(i)
 	}
 	switch {
+	case d.copied() && d.job.DryRun:
+		d.sequence(done, d.reportDryUpload, d.enter(cleaning))
 	case d.copied():
-		d.sequence(done, d.claimSerial(), do(d.claimSeries), do(d.seal), d.enter(cleaning))
+		d.sequence(done, d.claimSerial(), do(d.claimSeries), do(d.seal), d.reportUpload)
 	case d.job.Phase == volatile && !held:
 		d.enter(copying)(done)
 	default:

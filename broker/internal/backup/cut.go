@@ -142,6 +142,7 @@ func (c *cut) plan() (*repo.Manifest, error) {
 	}
 	s, j := c.d.s, &c.d.job
 	m := &repo.Manifest{ID: j.ID, Time: s.Node.Now().Wall, Scheduled: j.scheduled(), Cluster: s.Node.Cluster(), TierURL: s.TierURL, Brokers: c.nodes, Defaults: c.image.TopicDefaults()}
+	m.Version2 = c.image.Level() >= coord.Level4
 	for _, table := range tables {
 		if table == ownership.OriginTable && c.image.Level() < coord.Level4 {
 			continue // an older version would refuse the backup

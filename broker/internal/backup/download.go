@@ -21,8 +21,54 @@ const (
 type download struct {
 	*transfer
 	rest    []byte // of the chunk in buf
+	scan    *scan  // of a partition whose damage is skipped
 	closed  bool
 	trimmed bool
+}
+
+// start repeats the driver's scan of a damaged partition. The results must agree, so that
+// every leader writes the same log, with the holes that the job has reported.
+func (d *download) start() (err error) {
+	digest, damaged := d.reportedDamage()
+	if !damaged {
+		return d.next()
+	}
+	if d.scan == nil {
+		d.scan = newScan(d.part)
+	}
+	if !d.scan.done() {
+		if d.buf, err = d.scan.readNext(d.repo, d.buf); err == nil {
+			d.s.downloaded.Add(int64(len(d.buf)))
+			d.moved(len(d.buf), d.start)
+		}
+		return err
+	}
+	if d.scan.digest() != digest {
+		return d.errDamageChanged()
+	}
+	return d.next()
+}
+
+func (d *download) errDamageChanged() error {
+	return invalid("the damage in the objects of %v has changed; cancel the restore and start it again", d.part)
+}
+
+// readChunk returns the batches to restore for the i-th chunk.
+func (d *download) readChunk(i int, v *repl.View) (_ []byte, err error) {
+	c := d.part.Chunks[i]
+	d.buf = d.s.worker.buffers.grow(d.buf[:0], int(c.Size))
+	if d.scan == nil {
+		d.buf, err = d.repo.ReadChunk(d.part, c, d.buf)
+		return d.buf, suggestSkipping(err)
+	}
+	found, err := d.repo.Salvage(d.part, c, d.buf)
+	if err != nil {
+		return nil, err
+	}
+	if holeSum(found.Pieces) != d.scan.sums[i] {
+		return nil, d.errDamageChanged()
+	}
+	return d.scan.mend(found.Pieces, max(v.Log.LastAppendTime(), 0))
 }
 
 func (d *download) next() error {
@@ -84,12 +130,11 @@ func (d *download) batches(v *repl.View) (data []byte, err error) {
 		return d.filler(v.End, d.part.End, d.part.Epoch, d.plan.Time), nil
 	}
 	if len(d.rest) == 0 {
-		c := chunks[sort.Search(len(chunks), func(i int) bool { return chunks[i].End > v.End })]
-		if d.buf, err = d.repo.ReadChunk(d.part, c, d.s.worker.buffers.grow(d.buf[:0], int(c.Size))); err != nil {
+		i := sort.Search(len(chunks), func(i int) bool { return chunks[i].End > v.End })
+		if d.rest, err = d.readChunk(i, v); err != nil {
 			return nil, err
 		}
-		d.rest = d.buf
-		d.s.downloaded.Add(c.Size)
+		d.s.downloaded.Add(chunks[i].Size)
 	}
 	limit, size, epoch := appendBytes, 0, max(v.Log.EpochBefore(v.End), 0)
 	if d.rate > 0 {

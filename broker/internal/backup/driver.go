@@ -24,6 +24,7 @@ const (
 	reportEvery        = time.Second
 	reportErrorAfter   = 5 * time.Second // a failover takes less
 	stallLimit         = 10 * time.Minute
+	dryRunStallLimit   = 30 * time.Second
 	// briefAttempts bounds the first access to a store, whose URL may be wrong, and the clean-up.
 	briefAttempts = 5
 )
@@ -136,7 +137,7 @@ func (d *driver) turn(done func(error)) {
 	case j.Phase == starting && j.Plan == 0:
 		d.choose(done)
 	case j.Action == backupapi.Verify:
-		d.sequence(done, do(d.loadPlan), d.verify)
+		d.sequence(done, do(d.loadPlan), d.verify(d.end()))
 	default:
 		d.sequence(done, do(d.loadPlan), d.restore)
 	}
@@ -163,7 +164,7 @@ func (d *driver) endTurn(err error) {
 // verdict returns the change of the state that is due after a turn, or nil.
 func (d *driver) verdict(err error, now mem.Now) func(*state) {
 	j, stalled := &d.job, now.Mono-d.progressAt
-	hopeless := lasting(err) || err != nil && stalled > stallLimit ||
+	hopeless := lasting(err) || err != nil && (stalled > stallLimit || j.DryRun && stalled > dryRunStallLimit) ||
 		wire.CodeOf(err) == wire.CodeInternal && d.failures >= briefAttempts && (j.Phase == starting || j.Phase == cleaning)
 	status, problem := backupapi.Running, ""
 	switch {

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/backup/repo"
 	"github.com/teralog/teralog/broker/internal/events"
 	"github.com/teralog/teralog/broker/internal/health"
 	"github.com/teralog/teralog/broker/internal/metrics"
@@ -30,6 +31,9 @@ func (s *Service) Health(r *health.Report) {
 	case j.active() && began != nil && r.Now.Mono-*began > slowTurn:
 		r.Warning("backup_stalled", fmt.Sprintf("backup %s of %s has waited for its store for over %v", j.Action, j.ID, slowTurn), command)
 	}
+	const owner = "the latest backup"
+	health.Limit{Unit: "partitions", Max: repo.MaxPartitions, Command: command}.Check(r, owner, st.Partitions)
+	health.Limit{Unit: "objects", Max: repo.MaxChunks, Command: command}.Check(r, owner, st.Chunks)
 	if st.failure() != "" {
 		r.Warning("backup_failed", "a backup failed: "+st.failure(), command)
 	}

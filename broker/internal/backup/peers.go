@@ -26,6 +26,7 @@ const (
 	release     round = "release"
 	collect     round = "collect"
 	copyRecords round = "copy"
+	probe       round = "probe" // in the dry run of a restore
 )
 
 // An order is the body of a Backup request between brokers.
@@ -44,6 +45,7 @@ type report struct {
 	Positions []byte    `json:",omitzero"`
 	Done      bitmap    `json:",omitzero"`
 	Bytes     int64     `json:",omitzero"`
+	Free      int64     `json:",omitzero"` // bytes on the disks
 	Code      wire.Code `json:",omitzero"` // of Problem
 	Problem   string    `json:",omitzero"`
 }
@@ -67,6 +69,12 @@ func (s *Service) ServePeer(m *wire.BackupRequest, reply func(wire.Message, erro
 	serve := func(err error) {
 		if err != nil {
 			reply(nil, err)
+			return
+		}
+		if o.Round == probe {
+			if !s.listings.Submit(func() { respond(s.probe(o)) }, func() { reply(nil, errPanic) }) {
+				reply(nil, errBusy)
+			}
 			return
 		}
 		run := func() { s.cutter.serve(o, respond) }

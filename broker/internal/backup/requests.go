@@ -37,7 +37,7 @@ func (s *Service) Serve(who *admission.Caller, m *wire.BackupRequest, reply func
 		reply(nil, err)
 	case r.Action != backupapi.List:
 		s.Node.Barrier(func(err error) {
-			if err = cmp.Or(err, s.Node.Image().Require(coord.Level3, "backups")); err != nil {
+			if err = cmp.Or(err, checkLevel(s.Node.Image(), r)); err != nil {
 				reply(nil, err)
 				return
 			}
@@ -46,6 +46,13 @@ func (s *Service) Serve(who *admission.Caller, m *wire.BackupRequest, reply func
 	case !s.listings.Submit(func() { respond(s.list(r.URL)) }, func() { reply(nil, errPanic) }):
 		reply(nil, errBusy)
 	}
+}
+
+func checkLevel(image *coord.Image, r backupapi.Request) error {
+	if r.SkipDamaged || r.DryRun { // an older controller would take the job over without them
+		return image.Require(coord.Level4, "--skip-damaged or --dry-run")
+	}
+	return image.Require(coord.Level3, "backups")
 }
 
 var jobName = regexp.MustCompile(`^[0-9A-Za-z-]{1,64}$`)
@@ -67,7 +74,8 @@ func (c *Config) checkRequest(who *admission.Caller, r backupapi.Request) error 
 		return invalid("a topic has 1 to %d replicas", coord.MaxReplicas)
 	case schedule && (r.Every < minInterval.Milliseconds() || r.Every > maxInterval.Milliseconds() || r.Keep < 1 || r.Keep > maxKeep):
 		return invalid("a schedule has an interval of 1m to 366d, and keeps 1 to %d backups", maxKeep)
-	case !schedule && (r.Every != 0 || r.Keep != 0), r.Action != backupapi.Restore && len(r.Topics)+len(r.Settings) > 0:
+	case !schedule && (r.Every != 0 || r.Keep != 0), r.Action != backupapi.Restore && len(r.Topics)+len(r.Settings) > 0,
+		(r.SkipDamaged || r.DryRun) && r.Action != backupapi.Create && r.Action != backupapi.Restore:
 		return invalid("the request has options that %s does not take", r.Action)
 	}
 	_, err := c.open(context.Background(), r.URL)
@@ -77,7 +85,7 @@ func (c *Config) checkRequest(who *admission.Caller, r backupapi.Request) error 
 func (s *Service) change(r backupapi.Request, respond func(backupapi.Response, error)) {
 	st := *s.state()
 	changed, err := st.apply(r, s.Node.Now().Wall)
-	resp := backupapi.Response{Jobs: st.jobs(), Schedule: st.Schedule}
+	resp := backupapi.Response{Jobs: st.jobs(), Schedule: st.Schedule, Holes: s.holesOf(r.Job)}
 	if !changed {
 		respond(resp, err)
 		return
@@ -140,6 +148,8 @@ func (s *Service) list(url string) (resp backupapi.Response, _ error) {
 			b.State = "incomplete"
 		} else if err != nil {
 			b.State, b.Error = "unreadable", text(err)
+		} else if sum.Holes {
+			b.Error = "backup " + e.ID + " has holes, which `teralog backup verify` lists"
 		}
 		resp.Backups = append(resp.Backups, b)
 	}

@@ -18,15 +18,34 @@ import (
 func (d *driver) restore(done func(error)) {
 	switch d.job.Phase {
 	case starting:
-		d.sequence(done, do(d.checkTarget), d.createTopics(coord.ImportCheck), d.update(func(st *state) {
-			st.Job.Phase, st.Job.Partitions = preparing, len(d.plan.partitions)
-		}))
+		d.startRestore(done)
 	case preparing:
 		d.sequence(done, d.clearCoordinators, d.restoreDefaults, d.createTopics(coord.ImportBegin),
-			d.recordOrigins, d.warnOfFewerReplicas(), d.keepOldRecords, d.enter(copying))
+			d.recordOrigins, d.warnOfFewerReplicas(), d.warnOfLowerMinISR(), d.keepOldRecords, d.enter(copying))
 	default:
 		d.pollDownloads(done)
 	}
+}
+
+// startRestore changes nothing. A dry run, and a restore that skips damage, read the whole backup here.
+func (d *driver) startRestore(done func(error)) {
+	check := func(done func(error)) { d.sequence(done, do(d.checkTarget), d.createTopics(coord.ImportCheck)) }
+	next := d.update(func(st *state) { st.Job.Phase, st.Job.Partitions = preparing, len(d.plan.partitions) })
+	if !d.job.DryRun && !d.job.Request.SkipDamaged {
+		d.sequence(done, check, do(d.checkObjects), next)
+		return
+	}
+	var steps []step
+	if d.job.Partitions == 0 { // the reading has not begun
+		if steps = append(steps, check); d.job.DryRun {
+			steps = append(steps, d.rehearseRestore)
+		}
+	}
+	if d.job.DryRun {
+		next = d.end()
+	}
+	afterReading := func(done func(error)) { d.sequence(done, check, d.saveDigests, next) }
+	d.sequence(done, append(steps, d.verify(afterReading))...)
 }
 
 func (d *driver) wholeCluster() bool { return len(d.job.Request.Topics) == 0 }
@@ -38,15 +57,26 @@ func (d *driver) checkTarget() error {
 		return invalid("%d replicas, but the cluster has %d brokers", n, len(image.Brokers()))
 	}
 	if d.wholeCluster() {
-		if err := d.checkEmpty(image); err != nil {
-			return err
+		return d.checkEmpty(image)
+	}
+	return nil
+}
+
+// checkObjects finds the damage that shows without reading the chunks.
+func (d *driver) checkObjects() error {
+	for _, p := range d.plan.partitions {
+		for _, c := range p.Chunks {
+			if c.Kind == repo.Lost {
+				const format = "the backup lacks offsets %d to %d of %v"
+				return suggestSkipping(wire.Errorf(wire.CodeCorrupt, format, c.Base, c.End-1, p))
+			}
 		}
 	}
 	err := d.repo.DropMissing(d.plan.partitions)
 	if err != nil {
 		d.plan = nil
 	}
-	return err
+	return suggestSkipping(err)
 }
 
 func (d *driver) checkEmpty(image *coord.Image) error {
@@ -136,6 +166,16 @@ func (d *driver) warnOfFewerReplicas() step {
 		func(t *coord.Topic) bool { return t.Replication() < min(wanted[t.ID], brokers) })
 }
 
+func (d *driver) warnOfLowerMinISR() step {
+	isMinISR := func(s wire.Setting) bool { return s.Key == minISR }
+	chosen := map[wire.TopicID]bool{}
+	for _, t := range d.plan.Topics {
+		chosen[d.plan.targets[t.ID].id] = slices.ContainsFunc(d.settings(t), isMinISR)
+	}
+	return d.warnOfTopics("these topics have too few replicas to keep their "+minISR,
+		func(t *coord.Topic) bool { return chosen[t.ID] && !slices.ContainsFunc(t.Overrides(), isMinISR) })
+}
+
 var sealed = wire.Setting{Key: coord.KeyMirrorRole, Value: "sealed"}
 
 const minISR = "min.insync.replicas"
@@ -156,9 +196,9 @@ func (d *driver) settings(t *repo.Topic) []wire.Setting {
 	if !d.wholeCluster() {
 		dropped = append(dropped, "delay.target") // or its records would be delivered again
 	}
-	// Older backups have the built-in value even if no user set it.
+	// Backups of version 1 may have the built-in value even if no user set it.
 	_, inherited := kafkaconfig.Named(minISR).In(d.plan.Defaults)
-	if !inherited && slices.Contains(t.Settings, builtInMinISR(t.Replication)) {
+	if !d.plan.Version2 && !inherited && slices.Contains(t.Settings, builtInMinISR(t.Replication)) {
 		dropped = append(dropped, minISR)
 	}
 	var given []wire.Setting
@@ -201,9 +241,16 @@ func (d *driver) importTopic(c coord.ImportTopic) step {
 	})
 }
 
-// createTopics begins with the internal topics, before a client or a delay topic can cause their creation.
 func (d *driver) createTopics(stage coord.ImportStep) step {
 	var steps []step
+	for _, c := range d.imports(stage) {
+		steps = append(steps, d.importTopic(c))
+	}
+	return func(done func(error)) { d.sequence(done, steps...) }
+}
+
+// imports begins with the internal topics, before a client or a delay topic can cause their creation.
+func (d *driver) imports(stage coord.ImportStep) (all []coord.ImportTopic) {
 	for _, t := range d.plan.Topics {
 		to := d.plan.targets[t.ID]
 		if old := d.s.Node.Image().TopicByID(to.id); stage == coord.ImportCheck && old != nil && old.Internal() {
@@ -217,9 +264,9 @@ func (d *driver) createTopics(stage coord.ImportStep) step {
 		for _, p := range t.Partitions {
 			c.Epoch = max(c.Epoch, p.Epoch)
 		}
-		steps = append(steps, d.importTopic(c))
+		all = append(all, c)
 	}
-	return func(done func(error)) { d.sequence(done, steps...) }
+	return all
 }
 
 func (d *driver) restoreDefaults(done func(error)) {

@@ -3,6 +3,7 @@ package backup_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -250,6 +251,36 @@ func TestRestoreReplacesTheCoordinatorsOfAnEmptyCluster(t *testing.T) {
 			}
 			use(other, 2)
 			r.ok(other.c.DeleteTopic(r.ctx, id))
+		}
+	})
+}
+
+func TestSettingsComeBackExactly(t *testing.T) {
+	withRig(t, 3, func(r *rig) {
+		r.topic("unset")
+		r.topic("explicit", "min.insync.replicas=2")
+		r.topic("kafka", "kafka.min.insync.replicas=2")
+		defaults := client.TopicSpec{Name: "defaults", Replication: 1}
+		for _, s := range coord.TopicSettings() {
+			if !slices.Contains([]string{"pool", "leader.rack", "tier", "mirror.role"}, s.Key) {
+				defaults.Settings = append(defaults.Settings, wire.Setting{Key: s.Key, Value: s.Default})
+			}
+		}
+		must(r.c.CreateTopic(r.ctx, defaults))
+		r.ok(r.c.SetGroupOffsets(r.ctx, "g", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "unset"}}))
+		r.backUp()
+		other := newRig(r.t, 3, r.store)
+		other.wait(other.restoreAll(""))
+		time.Sleep(time.Second)
+		for want := range r.Broker(1).Image().AllTopics() {
+			got := other.Broker(1).Image().TopicByID(want.ID)
+			if got.Config != want.Config || !slices.Equal(got.Overrides(), want.Overrides()) {
+				r.t.Errorf("%s: got %v, want %v", want.Name, got.Overrides(), want.Overrides())
+			}
+		}
+		o := client.BackupRestoreOptions{Topics: map[string]string{"explicit": "single"}, Replication: 1}
+		if got := r.wait(r.Restore(r.ctx, r.url, o)).Warning; !strings.Contains(got, "min.insync.replicas: single") {
+			r.t.Errorf("got the warning %q, want one of the lost setting", got)
 		}
 	})
 }

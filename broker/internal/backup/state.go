@@ -55,6 +55,8 @@ type state struct {
 	CleanFailure    string // of the latest removal of unused objects
 	TierIDsSpent    bool   // a whole restore with tiered topics was cancelled; see checkTierIDs
 
+	Partitions, Chunks int // of the latest manifest
+
 	version int64
 }
 
@@ -116,7 +118,7 @@ func (s *Service) save(st *state, done func(error)) {
 		ops = append(ops, coord.Op{Table: coord.ImportLockTable, Delete: !lock})
 	}
 	s.Node.Coord().Submit(coord.Put{Ops: ops}, func(_ coord.Result, err error) {
-		if ends && err == nil {
+		if ends && err == nil && !st.History[0].DryRun {
 			s.recordEnd(st.History[0])
 		}
 		done(err)
@@ -155,6 +157,7 @@ func (st *state) begin(r backupapi.Request, now int64) {
 		st.Series = hex.EncodeToString(sum[:6])
 	}
 	st.Job = job{Job: backupapi.Job{Job: r.Job, Action: r.Action, URL: r.URL, ID: r.ID, State: backupapi.Running, Started: now}, Request: r, Phase: starting}
+	st.Job.DryRun = r.DryRun
 	if r.Action == backupapi.Create {
 		st.Count++
 		st.Job.ID = repo.NewID(st.Series, st.Count, now)
@@ -175,7 +178,7 @@ func (st *state) end(now int64) {
 	if j.State, j.Error = backupapi.Done, j.Failure; j.Failure != "" {
 		j.State = backupapi.Failed
 	}
-	if j.Action == backupapi.Create {
+	if j.Action == backupapi.Create && !j.DryRun {
 		st.noteOutcome(&j, now)
 	}
 	st.Job, st.History = job{}, prepend(st.History, j.Job, maxHistory)

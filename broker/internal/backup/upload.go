@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/backup/repo"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -76,25 +77,49 @@ func (u *upload) checkInherited(chain []repo.Chunk) error {
 func (u *upload) fill() error {
 	for u.at < u.to && len(u.buf) < u.limit {
 		err := u.read()
-		if pending, ok := errors.AsType[interface {
-			error
-			Notify(func())
-		}](err); ok {
-			pending.Notify(func() { u.then(u.fill) })
+		if u.awaits(err) {
 			return nil
 		}
-		if err != nil { // even damage can pass, by a repair
+		if bad, ok := errors.AsType[*storage.CorruptRange](err); ok {
+			return u.bypass(min(bad.To, u.to))
+		}
+		if err != nil {
 			return cmp.Or(u.checkUnchanged(), waiting("read offset %d of %v: %v", u.at, u.part, err))
 		}
 	}
+	return u.store()
+}
+
+// awaits reports whether err is a pending read of tiered storage, after which fill continues.
+func (u *upload) awaits(err error) bool {
+	pending, ok := errors.AsType[interface {
+		error
+		Notify(func())
+	}](err)
+	if ok {
+		pending.Notify(func() { u.then(u.fill) })
+	}
+	return ok
+}
+
+func (u *upload) chunk() repo.Chunk {
+	return repo.Chunk{Backup: u.job.ID, Base: u.base, End: u.at, Lineage: u.part.Lineage, Epoch: u.epoch}
+}
+
+func (u *upload) store() error {
 	if err := u.checkUnchanged(); err != nil {
 		return err
 	}
-	chunk := repo.Chunk{Backup: u.job.ID, Base: u.base, End: u.at, Lineage: u.part.Lineage, Epoch: u.epoch}
-	if err := u.repo.PutChunk(u.part, chunk, u.buf); err != nil {
-		return err
+	chunk := u.chunk()
+	if u.plan.Version2 {
+		chunk.Kind = repo.KindOf(u.buf)
 	}
-	u.s.uploaded.Add(int64(len(u.buf)))
+	if !u.job.DryRun {
+		if err := u.repo.PutChunk(u.part, chunk, u.buf); err != nil {
+			return err
+		}
+		u.s.uploaded.Add(int64(len(u.buf)))
+	}
 	u.moved(len(u.buf), u.nextGap)
 	return nil
 }
@@ -112,6 +137,11 @@ func (u *upload) read() error {
 	if err != nil {
 		return err
 	}
+	return u.add(data)
+}
+
+// add extends buf over the verified batches that follow it in data.
+func (u *upload) add(data []byte) (err error) {
 	for b := range wire.Batches(data[len(u.buf):]) {
 		switch {
 		case u.at >= u.to:

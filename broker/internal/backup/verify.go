@@ -1,37 +1,70 @@
 package backup
 
-import "time"
+import (
+	"cmp"
+	"time"
 
-// A verifier is the position of a verification.
+	"github.com/teralog/teralog/wire"
+)
+
+// A verifier is the state of the driver's pass over a backup.
 type verifier struct {
-	partition, chunk int
-	bytes            int64
-	buf              []byte
+	partition int
+	scan      *scan // of that partition
+	bytes     int64
+	buf       []byte
+	damage    error // the first
+	holes     holeList
+	digests   []byte // see digestsKey
 }
 
-// verify reads and checks the next chunk.
-func (d *driver) verify(done func(error)) {
-	v, all := &d.verifier, d.plan.partitions
-	for v.partition < len(all) && v.chunk == len(all[v.partition].Chunks) {
-		v.partition, v.chunk = v.partition+1, 0
+// verify returns a step that reads the next chunk. After the last it reports the holes, and
+// continues with next unless they fail the job.
+func (d *driver) verify(next step) step {
+	return func(done func(error)) {
+		v, all := &d.verifier, d.plan.partitions
+		d.findNextChunk()
+		switch d.progress = (progress{v.partition, v.bytes}); {
+		case d.job.Partitions != len(all):
+			d.update(func(st *state) { st.Job.Partitions = len(all) })(done)
+		case !d.copied():
+			done(d.verifyChunk())
+		case v.damage != nil && !d.job.Request.SkipDamaged:
+			d.sequence(done, d.saveHoles(v.holes), do(func() error { return suggestSkipping(v.damage) }))
+		default:
+			d.sequence(done, d.saveHoles(v.holes), next)
+		}
 	}
-	switch d.progress = (progress{v.partition, v.bytes}); {
-	case d.job.Partitions != len(all):
-		d.update(func(st *state) { st.Job.Partitions = len(all) })(done)
-		return
-	case d.copied():
-		d.end()(done)
-		return
+}
+
+// findNextChunk collects the results of the partitions that have been read.
+func (d *driver) findNextChunk() {
+	for v := &d.verifier; v.partition < len(d.plan.partitions); v.partition++ {
+		if v.scan == nil {
+			v.scan = newScan(d.plan.partitions[v.partition])
+		}
+		if !v.scan.done() {
+			return
+		}
+		if v.scan.damage != nil {
+			v.damage = cmp.Or(v.damage, v.scan.damage)
+			v.digests = wire.Append32(wire.Append32(v.digests, uint32(v.partition)), v.scan.digest())
+			d.noteHoles(&v.holes, v.scan.holes...)
+		}
+		v.scan = nil
 	}
-	p, began := all[v.partition], d.s.Node.Now().Mono
-	data, err := d.repo.ReadChunk(p, p.Chunks[v.chunk], v.buf)
-	if err == nil {
-		v.buf, v.chunk, v.bytes = data, v.chunk+1, v.bytes+int64(len(data))
-		d.s.downloaded.Add(int64(len(data)))
-		d.nextTurn = began + transferTime(len(data), d.job.Request.Rate)
-		d.progressAt = d.nextTurn
+}
+
+func (d *driver) verifyChunk() (err error) {
+	v, began := &d.verifier, d.s.Node.Now().Mono
+	if v.buf, err = v.scan.readNext(d.repo, v.buf); err != nil {
+		return err
 	}
-	done(err)
+	v.bytes += int64(len(v.buf))
+	d.s.downloaded.Add(int64(len(v.buf)))
+	d.nextTurn = began + transferTime(len(v.buf), d.job.Request.Rate)
+	d.progressAt = d.nextTurn
+	return nil
 }
 
 // transferTime returns how long n bytes take at a rate; 0 is unlimited.

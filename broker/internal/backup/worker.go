@@ -184,7 +184,7 @@ func (x *session) startTransfers() {
 		if x.job.Action == backupapi.Create {
 			t.then((&upload{transfer: t}).start)
 		} else {
-			t.then((&download{transfer: t}).next)
+			t.then((&download{transfer: t}).start)
 		}
 	}
 }

@@ -33,6 +33,29 @@ type Chunk struct {
 	Epoch     wire.Epoch // of the uploader, so that two brokers never write one key
 	Size      int64
 	CRC       uint32
+	Kind      Kind
+}
+
+// A Kind says what is known of a chunk without reading it. Format version 1 has only AnyBatches.
+type Kind uint8
+
+// The kinds.
+const (
+	AnyBatches Kind = iota
+	NoAborts        // no batch is an abort marker, which matters if the object gets damaged
+	Lost            // the records were damaged in the cluster; see PutHole
+)
+
+var kindSuffixes = [...]string{NoAborts: "-noaborts", Lost: "-lost"}
+
+// KindOf returns the kind of a chunk of verified batches.
+func KindOf(data []byte) Kind {
+	for b := range wire.Batches(data) {
+		if m, ok := b.Marker(); ok && !m.Commit {
+			return AnyBatches
+		}
+	}
+	return NoAborts
 }
 
 const chunkName = "%020d-%020d-%016x-%d-%d-%08x-%t"
@@ -43,11 +66,13 @@ func chunkDir(backup string, id wire.PartitionID) string {
 
 // Key returns the name of the object.
 func (c Chunk) Key(id wire.PartitionID) string {
-	return chunkDir(c.Backup, id) + fmt.Sprintf(chunkName, c.Base, c.End, c.Lineage, c.Epoch, c.Size, c.CRC, c.Partial)
+	name := fmt.Sprintf(chunkName, c.Base, c.End, c.Lineage, c.Epoch, c.Size, c.CRC, c.Partial)
+	return chunkDir(c.Backup, id) + name + kindSuffixes[c.Kind]
 }
 
 func (c Chunk) valid() bool {
-	return ValidID(c.Backup) && 0 <= c.Base && c.Base < c.End && c.Epoch >= 0 && wire.HeaderSize <= c.Size && c.Size <= MaxChunkBytes
+	sized := c.Size <= MaxChunkBytes && (c.Size >= wire.HeaderSize || c.Kind == Lost && c.Size > 0)
+	return ValidID(c.Backup) && 0 <= c.Base && c.Base < c.End && c.Epoch >= 0 && c.Kind <= Lost && sized
 }
 
 func parseChunk(key string) (id wire.PartitionID, c Chunk, ok bool) {
@@ -56,12 +81,20 @@ func parseChunk(key string) (id wire.PartitionID, c Chunk, ok bool) {
 		return id, c, false
 	}
 	c.Backup = strings.Clone(parts[1])
+	for kind, suffix := range kindSuffixes {
+		if strings.HasSuffix(key, suffix) {
+			c.Kind = Kind(kind)
+		}
+	}
 	_, err := fmt.Sscanf(parts[2], "%d-%d/"+chunkName, &id.Topic, &id.Partition, &c.Base, &c.End, &c.Lineage, &c.Epoch, &c.Size, &c.CRC, &c.Partial)
 	return id, c, err == nil && c.valid() && c.Key(id) == key
 }
 
 // check verifies the content of a chunk of p.
 func (c Chunk) check(p *Partition, data []byte) error {
+	if c.Kind == Lost {
+		return errors.New("its records were damaged before the backup")
+	}
 	if Checksum(data) != c.CRC {
 		return errors.New("its checksum is wrong")
 	}

@@ -5,7 +5,7 @@
 //	backups/<id>/manifest-<n>    the same with all chunks; the highest n counts
 //	backups/<id>/kept            exempts it from the schedule's retention
 //	owners/<series>/….fence      shuts out the old voters of a recovered cluster
-//	records/<id>/<topic id>-<partition>/<base>-<end>-<lineage>-<epoch>-<size>-<crc>-<partial>
+//	records/<id>/<topic id>-<partition>/<base>-<end>-<lineage>-<epoch>-<size>-<crc>-<partial>[-<kind>]
 //
 // A chunk holds batches as the log does, and its key describes it, so a listing shows
 // how far an upload has come. An id names its series: the backups of one cluster.

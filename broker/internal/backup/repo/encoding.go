@@ -14,12 +14,25 @@ import (
 //	| magic 4 | version u16 | summary | body length u32 | body CRC u32 | header CRC u32 | body |
 //
 // The version also covers what the chunks and the metadata items hold. It must rise
-// when they can have bytes that a broker of feature level 3 cannot read.
+// when they can have bytes that a broker of feature level 3 cannot read. Version 2 has the
+// flag for holes, the kinds of chunks, and only those settings that a user has set.
 const (
 	magic       = "TLBK"
-	version     = 1
 	headerBytes = 4 + 2 + idBytes + 8 + 1 + 4 + 4 + 8 + 8 + 4 + 4 + 4
 )
+
+// The flags of a summary.
+const (
+	flagScheduled = 1 << iota
+	flagHoles
+)
+
+func flag(set bool, bit uint8) uint8 {
+	if set {
+		return bit
+	}
+	return 0
+}
 
 type header struct {
 	Summary
@@ -27,8 +40,12 @@ type header struct {
 }
 
 func (h header) encode() []byte {
-	b := append(wire.Append16([]byte(magic), uint16(version)), h.ID...)
-	b = wire.AppendBool(wire.Append64(b, h.Time), h.Scheduled)
+	version := uint16(1)
+	if h.Version2 {
+		version = 2
+	}
+	b := append(wire.Append16([]byte(magic), version), h.ID...)
+	b = append(wire.Append64(b, h.Time), flag(h.Scheduled, flagScheduled)|flag(h.Holes, flagHoles))
 	b = wire.Append32(wire.Append32(b, int32(h.Topics)), int32(h.Partitions))
 	b = wire.Append64(wire.Append64(b, h.Bytes), h.NewBytes)
 	b = wire.Append32(wire.Append32(b, h.length), h.crc)
@@ -40,10 +57,14 @@ func decodeHeader(b *[headerBytes]byte) (h header, _ error) {
 	if string(r.Raw(len(magic))) != magic {
 		return h, errors.New("it is not a Teralog backup")
 	}
-	if v := r.U16(); v != version {
-		return h, fmt.Errorf("it has format version %d, and this broker reads version %d", v, version)
+	version := r.U16()
+	if version != 1 && version != 2 {
+		return h, fmt.Errorf("it has format version %d, and this broker reads versions 1 and 2", version)
 	}
-	h.Summary = Summary{string(r.Raw(idBytes)), r.I64(), r.Bool(), int(r.I32()), int(r.I32()), r.I64(), r.I64()}
+	h.Version2, h.ID, h.Time = version == 2, string(r.Raw(idBytes)), r.I64()
+	flags := r.U8()
+	h.Scheduled, h.Holes = flags&flagScheduled != 0, flags&flagHoles != 0
+	h.Topics, h.Partitions, h.Bytes, h.NewBytes = int(r.I32()), int(r.I32()), r.I64(), r.I64()
 	h.length, h.crc = r.U32(), r.U32()
 	if r.U32() != Checksum(b[:headerBytes-4]) || h.length == 0 || h.length > maxManifestBytes {
 		return h, errors.New("its header is damaged")
@@ -83,6 +104,7 @@ func (m *Manifest) encodeBody() []byte {
 func decodeBody(s Summary, body []byte, whole bool) (*Manifest, error) {
 	r := wire.NewReader(body)
 	m := &Manifest{ID: s.ID, Time: s.Time, Scheduled: s.Scheduled, Cluster: r.UUID(), TierURL: r.String()}
+	m.Version2 = s.Version2
 	m.Brokers = readList(r, 4, 1<<16, func(r *wire.Reader) wire.NodeID { return wire.NodeID(r.I32()) })
 	m.Defaults = readSettings(r)
 	m.Items = readList(r, 3, 1<<22, func(r *wire.Reader) Item { return Item{r.String(), string(r.Bytes()), bytes.Clone(r.Bytes())} })
@@ -136,10 +158,15 @@ func ReadPosition(r *wire.Reader) Position {
 
 func appendChunk(b []byte, c Chunk) []byte {
 	b = wire.Append64(wire.Append64(append(b, c.Backup...), c.Base), c.End)
-	b = wire.Append32(wire.Append64(wire.AppendBool(b, c.Partial), c.Lineage), c.Epoch)
+	b = append(b, uint8(c.Kind)<<1|flag(c.Partial, 1))
+	b = wire.Append32(wire.Append64(b, c.Lineage), c.Epoch)
 	return wire.Append32(wire.Append64(b, c.Size), c.CRC)
 }
 
 func readChunk(r *wire.Reader) Chunk {
-	return Chunk{string(r.Raw(idBytes)), wire.Offset(r.I64()), wire.Offset(r.I64()), r.Bool(), r.U64(), wire.Epoch(r.I32()), r.I64(), r.U32()}
+	c := Chunk{Backup: string(r.Raw(idBytes)), Base: wire.Offset(r.I64()), End: wire.Offset(r.I64())}
+	flags := r.U8()
+	c.Kind, c.Partial = Kind(flags>>1), flags&1 != 0
+	c.Lineage, c.Epoch, c.Size, c.CRC = r.U64(), wire.Epoch(r.I32()), r.I64(), r.U32()
+	return c
 }

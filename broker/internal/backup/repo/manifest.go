@@ -15,6 +15,7 @@ const (
 	MaxPartitions    = 200_000
 	MaxOffset        = 1 << 44 // a restore fills the offsets below a log's start with empty batches
 	maxManifestBytes = 256 << 20
+	MaxChunks        = maxManifestBytes / (idBytes + 41) // less what the rest of a manifest takes
 )
 
 // A Summary is the part of a manifest that a listing reads.
@@ -24,10 +25,13 @@ type Summary struct {
 	Scheduled          bool
 	Topics, Partitions int
 	Bytes, NewBytes    int64
+	Version2           bool
+	Holes              bool // a chunk is Lost
 }
 
 // A Manifest describes a backup.
 type Manifest struct {
+	Version2  bool // of the format; it needs feature level 4
 	ID        string
 	Time      int64
 	Scheduled bool
@@ -85,7 +89,7 @@ func (m *Manifest) Partitions() (all []*Partition) {
 
 // Summary returns the manifest's totals.
 func (m *Manifest) Summary() Summary {
-	s := Summary{ID: m.ID, Time: m.Time, Scheduled: m.Scheduled}
+	s := Summary{ID: m.ID, Time: m.Time, Scheduled: m.Scheduled, Version2: m.Version2}
 	for _, t := range m.Topics {
 		if t.ID >= wire.FirstUserTopic {
 			s.Topics, s.Partitions = s.Topics+1, s.Partitions+len(t.Partitions)
@@ -93,6 +97,7 @@ func (m *Manifest) Summary() Summary {
 	}
 	for _, p := range m.Partitions() {
 		for _, c := range p.Chunks {
+			s.Holes = s.Holes || c.Kind == Lost
 			if s.Bytes += c.Size; c.Backup == m.ID {
 				s.NewBytes += c.Size
 			}

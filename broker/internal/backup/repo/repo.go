@@ -69,6 +69,12 @@ func (r Repo) Manifest(id string, n int) (*Manifest, error) {
 	return r.read(id, manifestKey(id, n), true)
 }
 
+// Probe reads only the header of a manifest.
+func (r Repo) Probe(id string, n int) error {
+	_, err := r.header(id, manifestKey(id, n))
+	return err
+}
+
 func (r Repo) header(id, key string) (header, error) {
 	var b [headerBytes]byte
 	if err := r.get(key, 0, b[:]); err != nil {
@@ -122,14 +128,22 @@ func (r Repo) ReadChunk(p *Partition, c Chunk, buf []byte) ([]byte, error) {
 	return buf, nil
 }
 
-// FirstAppend returns the unverified append time of p's first batch in ms, or math.MaxInt64 without one.
+// FirstAppend returns the append time in ms of the first chunk of p that begins with an intact
+// header, or math.MaxInt64 without one.
 func (r Repo) FirstAppend(p *Partition) (int64, error) {
-	if len(p.Chunks) == 0 {
-		return math.MaxInt64, nil
+	header := make([]byte, wire.HeaderSize)
+	for _, c := range p.Chunks {
+		if c.Kind == Lost {
+			continue
+		}
+		if err := r.get(c.Key(p.ID), 0, header); err != nil && !errors.Is(err, wire.CodeCorrupt) {
+			return 0, err
+		}
+		if b, err := wire.ParseHeader(header); err == nil {
+			return b.AppendTime(), nil
+		}
 	}
-	b := make(wire.Batch, wire.HeaderSize)
-	err := r.get(p.Chunks[0].Key(p.ID), 0, b)
-	return b.AppendTime(), err
+	return math.MaxInt64, nil
 }
 
 func (r Repo) chunks(prefix string) (map[wire.PartitionID][]Chunk, error) {
