@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"math"
 	"path"
 	"slices"
 	"sync"
@@ -52,6 +53,50 @@ func (m Mirrors) Plan(ctx context.Context, spec wire.MirrorSpec) (plan MirrorPla
 	return plan, err
 }
 
+// Scan has the cluster read the records of a Kafka source, and adds a note to the result of Plan
+// for the first in each partition that would stop its copy. Without all it reads only the
+// topics with LargeBatches. For another source it does nothing.
+func (m Mirrors) Scan(ctx context.Context, spec wire.MirrorSpec, plan *MirrorPlan, all bool) error {
+	for _, t := range plan.Topics {
+		subject := "topic " + t.Name
+		blocked := slices.ContainsFunc(plan.Notes, func(n mirrorcheck.Note) bool { return n.Blocks && n.Subject == subject })
+		if blocked || !spec.FromKafka() || !all && !t.LargeBatches {
+			continue
+		}
+		for n := range int32(t.Partitions) {
+			blocker, err := m.scanPartition(ctx, spec, t.Name, n)
+			if err != nil {
+				return err
+			}
+			if blocker != "" {
+				text := fmt.Sprintf("partition %d: %s", n, blocker)
+				plan.Notes = append(plan.Notes, mirrorcheck.Note{Subject: subject, Text: text, Blocks: true})
+			}
+		}
+	}
+	return nil
+}
+
+// scanPartition stops at the first end that it learns, since producers may outrun it.
+func (m Mirrors) scanPartition(ctx context.Context, spec wire.MirrorSpec, topic string, n int32) (string, error) {
+	var scan mirrorcheck.Scan
+	for end := wire.Offset(math.MaxInt64); scan.Next < end && scan.Blocker == ""; end = min(end, scan.End) {
+		q := mirrorcheck.Query{Kind: mirrorcheck.KindScan, Topic: topic, Partition: n, From: scan.Next}
+		if err := m.check(ctx, spec, q, &scan); err != nil {
+			return "", err
+		}
+	}
+	return scan.Blocker, nil
+}
+
+// CheckPromotion returns what would now refuse or hold up a promotion without force, of the topics
+// that match the patterns or else of all. It changes nothing, and watches a Kafka source for 6 s.
+func (m Mirrors) CheckPromotion(ctx context.Context, name string, patterns []string) (blockers []string, err error) {
+	spec := wire.MirrorSpec{Name: name, Topics: patterns}
+	err = m.check(ctx, spec, mirrorcheck.Query{Kind: mirrorcheck.KindPromotion}, &blockers)
+	return blockers, err
+}
+
 // PromoteTopics is Client.PromoteMirror for the topics of a Kafka source that match the
 // patterns. The mirror continues with its other topics.
 func (m Mirrors) PromoteTopics(ctx context.Context, name string, patterns []string, force bool) (*wire.MirrorStatus, error) {
@@ -69,7 +114,8 @@ func (m Mirrors) PromoteTopics(ctx context.Context, name string, patterns []stri
 	return status, err
 }
 
-// AcceptGaps accepts the loss of records that a Kafka source deleted before they were copied.
+// AcceptGaps accepts the loss of records that a Kafka source deleted before they were copied,
+// and of those that cannot be stored in the batches at which partitions have stopped.
 // The mirror's status gives the number with each gap. It fails if one has arisen or widened since.
 func (m Mirrors) AcceptGaps(ctx context.Context, name string, number int64) error {
 	req := &wire.AlterMirrorRequest{Request: newRequest(), Action: wire.MirrorAcceptGaps, Spec: wire.MirrorSpec{Name: name}, Gaps: number}

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+
+	"github.com/klauspost/compress/zstd"
 )
 
 // KafkaHeaderSize is the length in bytes of the header of a Kafka record batch.
@@ -87,6 +89,35 @@ func fromKafka(buf []byte, id PartitionID, d *Decoder, fetched bool) (Batch, err
 // codec.
 func KafkaCompressed(batch []byte) bool {
 	return len(batch) >= KafkaHeaderSize && batch[kafkaAttributes+1]&codecMask != 0
+}
+
+// KafkaRecords returns the uncompressed records of a whole Kafka record batch, which may
+// exceed the limits of a Batch. It fails if they expand to more than maxBytes.
+func KafkaRecords(batch []byte, maxBytes int) ([]byte, error) {
+	if len(batch) < KafkaHeaderSize {
+		return nil, io.ErrUnexpectedEOF
+	}
+	codec, section := Codec(batch[kafkaAttributes+1]&codecMask), batch[KafkaHeaderSize:]
+	if codec == None {
+		return section, nil
+	}
+	if codec == Snappy && bytes.HasPrefix(section, []byte(xerialMagic)) {
+		codec = Xerial
+	}
+	if codec == Zstd { // the pooled decoders stop at MaxRecordsBytes
+		d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(uint64(maxBytes)))
+		if err != nil {
+			return nil, err
+		}
+		defer d.Close()
+		return d.DecodeAll(section, nil)
+	}
+	dst := make([]byte, maxBytes)
+	n, err := codec.decompressUnsized(dst, section)
+	if err != nil {
+		return nil, err
+	}
+	return dst[:n], nil
 }
 
 // replaceKafkaHeader checks the Kafka header that ends at HeaderSize and writes

@@ -23,7 +23,7 @@ func Mirror(ctx context.Context, args []string, in io.Reader, out, notes io.Writ
 		{"alter", "change a mirror's source, topics, limit or credentials", mirrorAlter},
 		{"pause", "stop copying", mirrorPause},
 		{"resume", "continue copying", mirrorResume},
-		{"accept-gaps", "accept the loss of records that Kafka deleted before they were copied", mirrorAcceptGaps},
+		{"accept-gaps", "accept the loss of records that Kafka has deleted, or that cannot be stored", mirrorAcceptGaps},
 		{"verify", "compare the copies with their source", mirrorVerify},
 		{"promote", "make the mirrored topics writable", mirrorPromote},
 		{"delete|rm", "remove a mirror and keep its topics", mirrorDelete},
@@ -41,6 +41,7 @@ and dead letters of their groups. The copies are read-only until a promotion.
   teralog mirror create move --source kafka://k1:9092,k2:9092 --topics '*' --dry-run
 `, out)
 	dryRun := f.Bool("dry-run", false, "only report what would be copied, and what Teralog treats differently")
+	readAll := f.Bool("read-all", false, "with --dry-run, read every record of a Kafka source")
 	options := newMirrorFlags(f)
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		if !f.isSet("source") || !f.isSet("topics") {
@@ -51,7 +52,10 @@ and dead letters of their groups. The copies are read-only until a promotion.
 			return err
 		}
 		if *dryRun {
-			return planMirror(ctx, f, c, spec)
+			return planMirror(ctx, f, c, spec, *readAll)
+		}
+		if *readAll {
+			return usageError("--read-all needs --dry-run")
 		}
 		if err := c.CreateMirror(ctx, spec); err != nil {
 			return err
@@ -198,7 +202,7 @@ func mirrorResume(ctx context.Context, args []string, _ io.Reader, out, _ io.Wri
 }
 
 func mirrorAcceptGaps(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
-	f := newFlags("Usage: teralog mirror accept-gaps NAME NUMBER [flags]\n\nAccepts the loss of records that Kafka deleted before they were copied. The gaps\nand their NUMBER are in `teralog mirror status`. It refuses if a gap has arisen\nor widened since.\n", out)
+	f := newFlags("Usage: teralog mirror accept-gaps NAME NUMBER [flags]\n\nAccepts the loss of records that Kafka deleted before they were copied, or that\ncannot be stored. The gaps and their NUMBER are in `teralog mirror status`.\nIt refuses if a gap has arisen or widened since.\n", out)
 	return f.run(ctx, args, 2, 2, func(c *client.Client, args []string) error {
 		number, err := strconv.ParseInt(args[1], 10, 64)
 		if err != nil {
@@ -248,12 +252,19 @@ unless its ends and group offsets stand still for 6 s.
 	var topics list
 	f.Var(&topics, "topics", "of a Kafka source, promote only these topics; * and ? are wildcards")
 	yes, force := f.Bool("yes", false, "do not ask"), f.Bool("force", false, "promote without the source")
+	dryRun := f.Bool("dry-run", false, "only report what would block the promotion")
 	timeout := f.Duration("timeout", 10*time.Minute, "how long to wait; the promotion continues afterwards")
 	f.alias("yes", "y")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		name := args[0]
 		if _, err := c.DescribeMirror(ctx, name); err != nil {
 			return err
+		}
+		if *dryRun && *force {
+			return usageError("--force skips the checks that --dry-run makes")
+		}
+		if *dryRun {
+			return planPromotion(ctx, f, c, name, splitPatterns(topics))
 		}
 		if err := confirm(ctx, in, notes, *yes, "promote mirror "+name, name); err != nil {
 			return err

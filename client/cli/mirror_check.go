@@ -13,8 +13,11 @@ import (
 )
 
 // planMirror is `mirror create --dry-run`.
-func planMirror(ctx context.Context, f *flags, c *client.Client, spec wire.MirrorSpec) error {
+func planMirror(ctx context.Context, f *flags, c *client.Client, spec wire.MirrorSpec, readAll bool) error {
 	plan, err := c.Operator().Mirrors().Plan(ctx, spec)
+	if err == nil {
+		err = c.Operator().Mirrors().Scan(ctx, spec, &plan, readAll)
+	}
 	if err != nil {
 		return err
 	}
@@ -43,6 +46,23 @@ func planMirror(ctx context.Context, f *flags, c *client.Client, spec wire.Mirro
 		return err
 	}
 	return &exitError{exitConflict, errors.New("not everything can be mirrored")}
+}
+
+// planPromotion is `mirror promote --dry-run`.
+func planPromotion(ctx context.Context, f *flags, c *client.Client, name string, patterns []string) error {
+	blockers, err := c.Operator().Mirrors().CheckPromotion(ctx, name, patterns)
+	if err != nil {
+		return err
+	}
+	report := map[string]any{"name": name, "blockers": blockers}
+	if len(blockers) == 0 {
+		return f.report(report, "dry run: nothing blocks the promotion of mirror %s", name)
+	}
+	t := newTable("BLOCKS THE PROMOTION")
+	for _, text := range blockers {
+		t.row(text)
+	}
+	return cmp.Or(f.print(report, t), error(&exitError{exitConflict, errors.New("the mirror cannot be promoted now")}))
 }
 
 func plannedTopics(plan client.MirrorPlan) *table {

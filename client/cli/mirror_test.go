@@ -44,6 +44,8 @@ func TestMirror(t *testing.T) {
 	s.fails("mirror accept-gaps dr all", "", exitUsage, "mirror status")
 	s.fails("mirror accept-gaps other 1", "", exitNotFound, "no mirror")
 	s.fails("mirror promote dr", "", exitUsage, "--yes")
+	shows("mirror promote dr --dry-run", "nothing blocks")
+	s.fails("mirror promote dr --dry-run --force", "", exitUsage, "--force")
 	shows("mirror promote dr --yes", "TOPIC PARTITION END orders 0 2")
 	s.run("produce orders", "three\n")
 	shows("mirror verify dr", "orders 0 2 2 0 -")

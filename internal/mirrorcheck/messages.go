@@ -4,9 +4,11 @@ import "github.com/teralog/teralog/wire"
 
 // The kinds of queries.
 const (
-	KindPlan    = "plan"    // returns a Plan
-	KindTopics  = "topics"  // returns the partition counts of the source's topics, by name
-	KindCompare = "compare" // returns a Page
+	KindPlan      = "plan"      // returns a Plan
+	KindTopics    = "topics"    // returns the partition counts of the source's topics, by name
+	KindCompare   = "compare"   // returns a Page
+	KindScan      = "scan"      // returns a Scan
+	KindPromotion = "promotion" // returns the texts of what would block it
 )
 
 // A Query is the question of a request.
@@ -31,6 +33,15 @@ type Topic struct {
 	Partitions int    `json:"partitions"`
 	Offsets    int64  `json:"offsets"` // records, markers and gaps
 	Bytes      int64  `json:"bytes"`   // of one replica, without tiered storage; -1: unknown
+	// LargeBatches says that Kafka lets the topic have batches which Teralog cannot store.
+	LargeBatches bool `json:"large_batches,omitempty"`
+}
+
+// A Scan is the trial conversion of some offsets of a Kafka partition.
+type Scan struct {
+	Next    wire.Offset `json:"next"`
+	End     wire.Offset `json:"end"`     // the last stable offset
+	Blocker string      `json:"blocker"` // why a copy would stop at Next
 }
 
 // A Note is something in the source that Teralog treats differently.

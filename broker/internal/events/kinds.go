@@ -57,6 +57,6 @@ var (
 	BackupDone         = Kind{"backup_done", slog.LevelInfo, "backup job finished", false}
 	BackupFailed       = Kind{"backup_failed", slog.LevelError, "backup job failed or was cancelled", false}
 	MirrorFailed       = Kind{"mirror_failed", slog.LevelError, "mirror stopped", false}
-	MirrorOvertaken    = Kind{"mirror_overtaken", slog.LevelError, "a mirror has skipped records that its source deleted", true}
+	MirrorOvertaken    = Kind{"mirror_overtaken", slog.LevelError, "a mirror has skipped records that its source deleted, or that cannot be stored", true}
 	MirrorPromoted     = Kind{"mirror_promoted", slog.LevelWarn, "mirror promoted", false}
 )

@@ -45,7 +45,7 @@ func (b batch) hasRecords() bool     { return !b.control() && b.count() != 0 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// firstBatch returns nil if records holds no whole batch. Errors name the offset at. The
+// firstBatch returns nil if records holds no whole batch. Damage is reported at the offset at. The
 // CRC of a batch that hasRecords is left to its conversion.
 func firstBatch(records []byte, at wire.Offset) (batch, error) {
 	b := batch(records)
@@ -55,9 +55,9 @@ func firstBatch(records []byte, at wire.Offset) (batch, error) {
 	size := 12 + int(b.int32(8))
 	switch format := b[16]; {
 	case format < 2:
-		return nil, unstorable(at, "it has message format %d, from before Kafka 0.11", format)
+		return nil, unstorable(b.base(), "it has message format %d, from before Kafka 0.11", format)
 	case format > 2:
-		return nil, unstorable(at, "it has the unknown message format %d", format)
+		return nil, unstorable(b.base(), "it has the unknown message format %d", format)
 	case size < wire.KafkaHeaderSize || b.base() < 0 || b.base() > math.MaxInt64/2 || b.next() <= b.base(),
 		!b.hasRecords() && crc32.Checksum(b[21:size], castagnoli) != uint32(b.int32(17)):
 		return nil, fmt.Errorf("offset %d: %w", at, wire.CodeCorruptBatch)

@@ -19,7 +19,8 @@ import (
 
 const (
 	maxResponseBytes  = 32 << 20
-	maxHandshakeBytes = 1 << 20 // of a response before the connection is ready
+	maxOversizedBytes = 128 << 20 // of one batch; by default Kafka takes requests of up to 100 MiB
+	maxHandshakeBytes = 1 << 20   // of a response before the connection is ready
 	dialTimeout       = 8 * time.Second
 	maxThrottle       = 5 * time.Minute
 )
@@ -187,7 +188,8 @@ func (c *Conn) call(key protocol.Key, req, resp any) error {
 	if !ok {
 		return errUnsupported(key)
 	}
-	return c.exchange(protocol.Header{Key: key, Version: v}, req, resp, func(n int) []byte { return make([]byte, n) })
+	return c.exchange(protocol.Header{Key: key, Version: v}, req, resp, maxResponseBytes,
+		func(n int) []byte { return make([]byte, n) })
 }
 
 func errUnsupported(key protocol.Key) error {
@@ -195,7 +197,7 @@ func errUnsupported(key protocol.Key) error {
 }
 
 // exchange sends a request, and reads its response into memory from allocate.
-func (c *Conn) exchange(h protocol.Header, req, resp any, allocate func(int) []byte) error {
+func (c *Conn) exchange(h protocol.Header, req, resp any, limit uint32, allocate func(int) []byte) error {
 	t, read := <-c.turns, make(chan struct{})
 	defer close(read)
 	var e protocol.Encoder
@@ -207,7 +209,7 @@ func (c *Conn) exchange(h protocol.Header, req, resp any, allocate func(int) []b
 	blocking.AwaitClose(c.simulator, t.previous)
 	var frame []byte
 	if err == nil {
-		frame, err = c.readFrame(allocate)
+		frame, err = c.readFrame(limit, allocate)
 	}
 	if err == nil {
 		err = protocol.DecodeResponse(frame, h, resp)
@@ -220,7 +222,7 @@ func (c *Conn) exchange(h protocol.Header, req, resp any, allocate func(int) []b
 }
 
 // readFrame skips a frame that is too large, so that the connection stays usable.
-func (c *Conn) readFrame(allocate func(int) []byte) ([]byte, error) {
+func (c *Conn) readFrame(limit uint32, allocate func(int) []byte) ([]byte, error) {
 	var size uint32
 	r := watchedReader{c}
 	switch err := binary.Read(r, binary.BigEndian, &size); {
@@ -228,7 +230,7 @@ func (c *Conn) readFrame(allocate func(int) []byte) ([]byte, error) {
 		return nil, err
 	case size > maxHandshakeBytes && c.cluster == wire.UUID{}:
 		return nil, errors.New("the response is not in Kafka's protocol")
-	case size > maxResponseBytes:
+	case size > limit:
 		_, err := io.CopyN(io.Discard, r, int64(size))
 		return nil, cmp.Or(err, errResponseSize)
 	}

@@ -23,7 +23,8 @@ type cannedSocket struct {
 }
 
 func (s *cannedSocket) Write(request []byte) (int, error) {
-	s.unread.Write(slices.Concat(binary.BigEndian.AppendUint32(nil, uint32(4+len(s.body))), request[8:12], s.body))
+	s.unread.Write(slices.Concat(binary.BigEndian.AppendUint32(nil, uint32(4+len(s.body))), request[8:12]))
+	s.unread.Write(s.body)
 	return len(request), nil
 }
 
@@ -73,5 +74,21 @@ func TestOfflineOffsetsPartition(t *testing.T) {
 	err := cannedConn(5, protocol.Marshal(m, protocol.Format{Version: 5})).groupCoordinators(new(wire.FindCoordinatorResponse))
 	if !errors.Is(err, wire.CodeCoordinatorUnavailable) {
 		t.Fatal(err)
+	}
+}
+
+// Only with its records can an oversized batch be named and split.
+func TestOversizedResponseIsRead(t *testing.T) {
+	partitions := []protocol.ReceivedRecords{{HighWatermark: 1, Records: make([]byte, maxResponseBytes)}}
+	topics := []protocol.FetchTopic[protocol.ReceivedRecords]{{Name: "t", Partitions: partitions}}
+	m := &protocol.ReceivedFetch{Topics: topics}
+	c := cannedConn(5, protocol.Marshal(m, protocol.Format{Version: 5}))
+	c.cluster[0] = 1
+	r, err := c.Fetch([]Position{{ID: wire.PartitionID{Topic: c.topics.add(topic{name: "t"})}}}, 1, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := r.Results[0]; len(got.Records) != maxResponseBytes {
+		t.Errorf("got %d bytes and %v, want %d", len(got.Records), got.Err, maxResponseBytes)
 	}
 }

@@ -124,7 +124,7 @@ func (c *Converter) add(b batch, aborted bool, d *wire.Decoder) error {
 // records in the log, so the first one ends their transaction.
 func (c *Converter) Skip(to wire.Offset) error {
 	if to-c.End > maxGap {
-		return unstorable(to, "it follows a gap of more than 2^44 offsets")
+		return &Unstorable{to, tooFarAhead}
 	}
 	if c.Time = max(c.Time, noTime); c.End < to && c.Aborting {
 		c.addMarker(false, noTime)

@@ -46,7 +46,7 @@ func (r Response) Release() {
 
 // Fetch reads up to the last stable offsets. The first batch comes whole, whatever maxBytes.
 func (c *Conn) Fetch(positions []Position, maxBytes int32, maxWait time.Duration) (Response, error) {
-	r, err := c.fetch(positions, maxBytes, maxWait)
+	r, err := c.fetch(positions, maxBytes, maxWait, maxResponseBytes)
 	if err == errResponseSize {
 		r, err = c.findOversized(positions)
 	}
@@ -60,7 +60,7 @@ func (c *Conn) Fetch(positions []Position, maxBytes int32, maxWait time.Duration
 	return r, nil
 }
 
-func (c *Conn) fetch(positions []Position, maxBytes int32, maxWait time.Duration) (Response, error) {
+func (c *Conn) fetch(positions []Position, maxBytes int32, maxWait time.Duration, limit uint32) (Response, error) {
 	version, ok := c.versions[protocol.Fetch]
 	if !ok {
 		return Response{}, errUnsupported(protocol.Fetch)
@@ -87,7 +87,10 @@ func (c *Conn) fetch(positions []Position, maxBytes int32, maxWait time.Duration
 		return r, nil
 	}
 	var resp protocol.ReceivedFetch
-	err := c.exchange(protocol.Header{Key: protocol.Fetch, Version: version}, &req, &resp, func(n int) []byte {
+	err := c.exchange(protocol.Header{Key: protocol.Fetch, Version: version}, &req, &resp, limit, func(n int) []byte {
+		if n > maxResponseBytes {
+			return make([]byte, n)
+		}
 		r.frame = c.options.Pool.Get(n)
 		return r.frame.B[:n]
 	})
@@ -129,17 +132,21 @@ func resultOf(p protocol.ReceivedRecords) Result {
 		Records: p.Records, Aborted: p.Aborted}
 }
 
-// findOversized finds the partitions whose next batch exceeds a response. The others get
-// no records this time.
+// findOversized finds the partitions whose next batch exceeds a response. Only the first
+// of them gets its records this time, which bounds the memory.
 func (c *Conn) findOversized(positions []Position) (all Response, _ error) {
+	found := false
 	for i, p := range positions {
-		switch r, err := c.fetch(positions[i:i+1], 1, 0); err {
+		switch r, err := c.fetch(positions[i:i+1], 1, 0, maxOversizedBytes); err {
 		case nil:
 			r.Release()
-			r.Results[0].Records = nil
+			if found || r.frame != nil { // an oversized response is not pooled
+				r.Results[0].Records = nil
+			}
+			found = found || len(r.Results[0].Records) > 0
 			all.Results = append(all.Results, r.Results[0])
 		case errResponseSize:
-			all.Results = append(all.Results, Result{Err: unstorable(p.Offset, "its batch has more than %s", wire.FormatSize(wire.MaxBatchBytes))})
+			all.Results = append(all.Results, Result{Err: &Unstorable{p.Offset, tooLargeToRead}})
 		default:
 			return all, err
 		}

@@ -51,8 +51,16 @@ func answer(s *Service, spec wire.MirrorSpec, q mirrorcheck.Query, done func(any
 	switch r := s.runners[spec.Name]; {
 	case q.Kind == mirrorcheck.KindPlan:
 		plan(s, spec, done)
+	case q.Kind == mirrorcheck.KindScan:
+		if err := checkScan(s, spec, q); err != nil {
+			done(nil, err)
+			return
+		}
+		scanSource(s, spec, q, relay)
 	case !exists:
 		done(nil, errUnknown(spec.Name))
+	case q.Kind == mirrorcheck.KindPromotion:
+		rehearsePromotion(s, spec, done)
 	case r == nil:
 		done(nil, errBusy)
 	case q.Kind == mirrorcheck.KindTopics:

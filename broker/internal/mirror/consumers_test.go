@@ -53,6 +53,7 @@ func (s *site) promote(name string) {
 
 func (s *site) refusesPromotion(want string) {
 	s.t.Helper()
+	s.fails(fmt.Errorf("dry run: %v", value(s.Operator().Mirrors().CheckPromotion(s.ctx, "dr", nil))(s)), want)
 	_, err := s.PromoteMirror(s.ctx, "dr", false)
 	s.fails(err, want)
 }

@@ -63,7 +63,8 @@ func (r *round) checkDelays(done func(error)) {
 func (r *round) countDelays(p delayedPartition, fail func(error), use func(n int64, exportable bool)) {
 	var resp wire.ExportDelaysResponse
 	r.source.call(p.addr, &wire.ExportDelaysRequest{Target: p.source, CountOnly: true}, &resp, func(err error) {
-		if !errors.Is(err, wire.CodeUnsupported) && !errors.Is(err, wire.CodeUnsupportedVersion) {
+		unsealed := r.dryRun && errors.Is(err, wire.CodeBusy) // the source exports only once it is sealed
+		if !unsealed && !errors.Is(err, wire.CodeUnsupported) && !errors.Is(err, wire.CodeUnsupportedVersion) {
 			onSuccess(fail, func() { use(resp.Pending, true) })(err)
 			return
 		}
@@ -75,7 +76,7 @@ func (r *round) countDelays(p delayedPartition, fail func(error), use func(n int
 					n = t.Pending + t.Staged
 				}
 			}
-			use(n, false)
+			use(n, unsealed)
 		}))
 	})
 }

@@ -124,3 +124,13 @@ func TestForceEndsAMoveThatCannotFinish(t *testing.T) {
 		b.must(b.write("orders", "own"))
 	})
 }
+
+func TestDryRunPassesDelaysThatCanMove(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		value(a.schedule("x", time.Hour))(a)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.want("blockers", value(b.Operator().Mirrors().CheckPromotion(b.ctx, "dr", nil))(b), "[]")
+		a.must(a.write("orders", "unsealed"))
+	})
+}

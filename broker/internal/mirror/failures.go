@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/kafkasource"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -84,6 +85,9 @@ func (r *round) recordFailures(done func(error)) {
 
 // remedy goes by the text, which is all that a partition's leader reports.
 func remedy(failure string) string {
+	if _, ok := kafkasource.Splittable(failure); ok {
+		return "`teralog mirror accept-gaps` leaves out only the records that cannot be stored"
+	}
 	if strings.Contains(failure, "cannot be stored") {
 		return "resume the mirror once the source has deleted that batch"
 	}

@@ -10,6 +10,9 @@ import (
 // A sourceGroup is a group and the address of its coordinator.
 type sourceGroup struct{ name, addr string }
 
+var errLocalMembers = refusef("it has members in this cluster, so it cannot take the source's offsets; " +
+	"stop them, or leave it out of --groups")
+
 // syncGroups copies the offsets that the source's groups have in mirrored topics.
 func (r *round) syncGroups(done func(error)) {
 	if len(r.Groups) == 0 || len(r.status.Partitions) == 0 {
@@ -81,7 +84,7 @@ func (r *round) syncGroup(g sourceGroup, bySource map[wire.PartitionID]wire.Mirr
 		}
 		r.CallCoordinator(wire.GroupCoordinator, g.name, req, r.then(func(err error) {
 			if r.FromKafka() && r.state == wire.MirrorDraining && wire.CodeOf(err) == wire.CodeGroupNotEmpty {
-				err = refusef("it has members in this cluster, so it cannot take the source's offsets; stop them, or leave it out of --groups")
+				err = errLocalMembers
 			}
 			if err == nil || wire.CodeOf(err) == wire.CodeGroupNotEmpty { // local members keep their own offsets
 				r.manager.copied[g.name], err = req.Offsets, nil

@@ -2,6 +2,8 @@ package mirror
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -77,29 +79,34 @@ func firstGap(image *coord.Image, mirror string, only []string) string {
 }
 
 // showGaps adds the gaps to the errors of their partitions, with the command that accepts them.
-func showGaps(image *coord.Image, status *wire.MirrorStatus) {
-	name := status.Spec.Name
-	number := gapsNumber(dropGaps(image, name))
-	for i, p := range status.Partitions {
-		if g := gapOf(image, p.ID); g.end > 0 {
-			if p.Error != "" {
-				p.Error += "; "
-			}
-			status.Partitions[i].Error = fmt.Sprintf("%s%v; `teralog mirror accept-gaps %s %d` accepts this mirror's gaps", p.Error, g, name, number)
+func showGaps(image *coord.Image, rec record, status *wire.MirrorStatus) {
+	number := gapsNumber(rec, dropGaps(image, rec.Name))
+	for i := range status.Partitions {
+		p := &status.Partitions[i]
+		g, failure := gapOf(image, p.ID), rec.failureOf(p.ID)
+		if g.end > 0 {
+			p.Error = strings.TrimPrefix(p.Error+"; "+g.String(), "; ")
+		}
+		if g.end > 0 || failure != nil && failure.splittable() {
+			p.Error += fmt.Sprintf("; `teralog mirror accept-gaps %s %d` accepts this mirror's gaps", rec.Name, number)
 		}
 	}
 }
 
-// gapsNumber returns the newest version among the result of dropGaps. It rises whenever a gap
-// arises or widens.
-func gapsNumber(ops []coord.Op) (number int64) {
+// gapsNumber takes the result of dropGaps. It rises whenever a gap arises or widens, or a
+// partition stops at an unstorable batch.
+func gapsNumber(rec record, ops []coord.Op) (number int64) {
+	if slices.ContainsFunc(rec.failed, failedCopy.splittable) {
+		number = rec.version
+	}
 	for _, op := range ops {
 		number = max(number, op.Expect)
 	}
 	return number
 }
 
-// acceptGaps forgets the gaps of a mirror, unless one is newer than the status that the operator saw.
+// acceptGaps forgets the gaps of a mirror and passes its unstorable records,
+// unless one is newer than the status that the operator saw.
 func (s *Service) acceptGaps(image *coord.Image, req *wire.AlterMirrorRequest, submit Submit, done func(error)) {
 	name := req.Spec.Name
 	ops := dropGaps(image, name)
@@ -107,9 +114,14 @@ func (s *Service) acceptGaps(image *coord.Image, req *wire.AlterMirrorRequest, s
 	switch rec := readRecord(item); {
 	case !exists:
 		done(errUnknown(name))
-	case gapsNumber(ops) > req.Gaps:
+	case gapsNumber(rec, ops) > req.Gaps:
 		done(invalid("a gap has arisen or widened since number %d; see `teralog mirror status %s`", req.Gaps, name))
+	case len(ops) == 0 && image.Level() < coord.Level4 && slices.ContainsFunc(rec.failed, failedCopy.splittable):
+		done(image.Require(coord.Level4, "leaving out a record that cannot be stored"))
 	default:
+		if image.Level() >= coord.Level4 {
+			ops = append(ops, rec.acceptSplits(image)...)
+		}
 		if rec.pulls() && !rec.hasFailed() && rec.failure != "" { // why a promotion was refused
 			rec.failure = ""
 			ops = append(ops, rec.op())

@@ -39,10 +39,12 @@ func fetchKafka(r *runner, to route, partitions []*partition, maxBytes int64, fi
 		r.charge(size)
 		r.pool.Submit(func() {
 			defer resp.Release()
-			buf, all := dataplane.Buffers.Get(size+size/8), make([]fetched, len(partitions))
+			buf, all := dataplane.Buffers.Get(min(size+size/8, wire.MaxBatchBytes)), make([]fetched, len(partitions))
 			space := buf.B[:0] // batches that outgrow it move to the heap
 			for i, p := range partitions {
+				dropped := resp.Results[i].Split(splitsOf(r.Image(), p.ID), p.from)
 				all[i] = p.convert(&resp.Results[i], positions[i].Epoch, space, r.Now().Wall)
+				all[i].dropped = dropped
 				used := min(len(all[i].data), cap(space))
 				all[i].sent, space = sent, space[used:used]
 			}
@@ -88,6 +90,7 @@ func appendKafka(r *runner, f fetched, done func(error)) {
 		}
 		r.write(f.partition, f.data, onSuccess(done, func() {
 			f.servedAt, f.syncedAt = r.Now().Mono, max(f.syncedAt, f.newest)
+			reportDropped(r, f)
 			r.appended(f, done)
 		}))
 	}))

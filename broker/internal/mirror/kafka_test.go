@@ -45,16 +45,21 @@ func (l kafkaLink) DialContext(ctx context.Context, network, addr string) (net.C
 }
 
 // An editedConn gives a record with the value "ancient" message format 1, and makes a
-// response with "enormous" too large.
+// response with "enormous" too large. A batch that begins with "garbled" gets a malformed first record.
 type editedConn struct {
 	net.Conn
 	versions map[protocol.Key]int16
 	unread   bytes.Buffer
+	padding  int // bytes of any content that follow unread
 }
 
 func (c *editedConn) Read(p []byte) (int, error) {
 	if c.unread.Len() > 0 {
 		return c.unread.Read(p)
+	}
+	if n := min(len(p), c.padding); n > 0 {
+		c.padding -= n
+		return n, nil
 	}
 	var size uint32
 	err := binary.Read(c.Conn, binary.BigEndian, &size)
@@ -70,9 +75,12 @@ func (c *editedConn) Read(p []byte) (int, error) {
 	if at := bytes.Index(frame, []byte("ancient")); at >= 0 {
 		frame[at-len(key)-8-wire.KafkaHeaderSize+16] = 1
 	} else if bytes.Contains(frame, []byte("enormous")) {
-		frame = append(frame, make([]byte, 32<<20)...)
+		c.padding = 128 << 20
 	}
-	binary.Write(&c.unread, binary.BigEndian, uint32(len(frame)))
+	if at := bytes.Index(frame, []byte("garbled")); at >= 0 {
+		garble(frame[at-len(key)-8-wire.KafkaHeaderSize:])
+	}
+	binary.Write(&c.unread, binary.BigEndian, uint32(len(frame)+c.padding))
 	c.unread.Write(frame)
 	return c.unread.Read(p)
 }
@@ -190,8 +198,7 @@ func TestKafkaPromotionLeavesNoGroupAGap(t *testing.T) {
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		b.settle("dr")
 		value(b.Trim(b.ctx, "orders", 0, 2))(b) // as its own retention may
-		_, err := b.PromoteMirror(b.ctx, "dr", false)
-		b.fails(err, `group "billing" would miss offsets 1 to 1 of orders/0`)
+		b.refusesPromotion(`group "billing" would miss offsets 1 to 1 of orders/0`)
 		value(a.Trim(a.ctx, "orders", 0, 2))(a)
 		value(b.PromoteMirror(b.ctx, "dr", false))(b)
 	})
@@ -290,6 +297,7 @@ func TestKafkaRetentionOvertakesTheCopy(t *testing.T) {
 			time.Sleep(time.Second)
 			b.holds("orders", want)
 			reports := []error{b.findings(), errors.New(b.status("dr").Problem()), fmt.Errorf("%v", b.differences())}
+			b.refusesPromotion("within offsets 1 to 2")
 			_, refusal := b.PromoteMirror(b.ctx, "dr", false)
 			for _, report := range append(reports, refusal) {
 				b.fails(report, "orders/0: the source deleted records within offsets 1 to 2 before they were copied")

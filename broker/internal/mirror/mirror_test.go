@@ -435,3 +435,14 @@ func TestHealthReportsLostSource(t *testing.T) {
 		b.want("finding", value(b.Health(b.ctx))(b).Findings[0].Kind, "mirror_stalled")
 	})
 }
+
+func TestHealthWarnsBeforeTheMirrorLimit(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		for n := range 29 {
+			spec := a.spec(fmt.Sprint("m", n))
+			spec.Topics = []string{spec.Name}
+			b.must(b.CreateMirror(b.ctx, spec))
+		}
+		b.fails(b.findings(), "29 of at most 32 mirrors")
+	})
+}

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/kafkasource"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/internal/mirrorcheck"
 	"github.com/teralog/teralog/wire"
@@ -19,6 +21,8 @@ type planner struct {
 	starts   offsetsByTopic
 	sizes    map[wire.PartitionID]int64
 	settings map[mirrorcheck.Note][]string // the topics that share a note
+
+	largeBatches map[wire.TopicID]bool
 }
 
 func plan(s *Service, spec wire.MirrorSpec, done func(any, error)) {
@@ -29,7 +33,8 @@ func plan(s *Service, spec wire.MirrorSpec, done func(any, error)) {
 	}
 	p := &planner{r: &round{runner: newRunner(s, rec, nil), dryRun: true}, sizes: map[wire.PartitionID]int64{}, settings: map[mirrorcheck.Note][]string{},
 		report: mirrorcheck.Plan{Topics: []mirrorcheck.Topic{}, Groups: []string{}, ACLs: []string{}, Notes: []mirrorcheck.Note{}}}
-	steps := []func(func(error)){p.r.listSource, p.measure, p.inspectTopics, p.listGroups}
+	p.largeBatches = map[wire.TopicID]bool{}
+	steps := []func(func(error)){p.r.listSource, p.measure, p.inspectTopics, p.checkCapacity, p.listGroups}
 	if rec.FromKafka() {
 		steps = append(steps, p.sampleTopics, p.inspectBrokers, p.inspectCluster, p.listACLs)
 	}
@@ -96,11 +101,32 @@ func (p *planner) describe(t wire.TopicDescription) {
 		p.note("topic "+t.Name, "not copied: it is a delay topic")
 	}
 	for _, kv := range t.Settings {
+		if n, _ := strconv.Atoi(kv.Value); kv.Key == kafkaconfig.Prefix+"max.message.bytes" && p.r.FromKafka() {
+			p.largeBatches[t.ID] = n+wire.HeaderSize-wire.KafkaHeaderSize > wire.MaxBatchBytes
+		}
 		if _, text := judgeSetting(kv, p.r.Tiered); text != "" && p.r.FromKafka() {
 			n := mirrorcheck.Note{Subject: fmt.Sprintf("%.100s=%.60s", strings.TrimPrefix(kv.Key, kafkaconfig.Prefix), kv.Value), Text: text}
 			p.settings[n] = append(p.settings[n], t.Name)
 		}
 	}
+}
+
+// checkCapacity creates the topics in a copy of the metadata, since they share its limits.
+func (p *planner) checkCapacity(done func(error)) {
+	finish := p.r.then(p.blocker("all topics together", done))
+	p.r.pool.Submit(func() {
+		image := p.r.Image()
+		for _, t := range p.r.topics {
+			cmd := coord.CreateTopic{Name: t.Name, Partitions: int32(len(t.Partitions)), Replication: p.r.Replication}
+			if next, err := image.Preview(cmd, p.r.Now()); err == nil {
+				image = next
+			} else if wire.CodeOf(err) == wire.CodeQuota { // inspectTopics has reported the others
+				finish(err)
+				return
+			}
+		}
+		finish(nil)
+	}, nil)
 }
 
 func (p *planner) listGroups(done func(error)) {
@@ -112,26 +138,24 @@ func (p *planner) listGroups(done func(error)) {
 	})
 }
 
-// sampleTopics converts the oldest batch of each topic's first partition, which shows a
-// missing right or an old message format.
+// maxSamples keeps a dry run within a request's time-out. Beyond it, a topic gets one sample.
+const maxSamples = 1000
+
+// sampleTopics converts the oldest batch of each partition, which shows a missing right
+// or an old message format.
 func (p *planner) sampleTopics(done func(error)) {
+	perTopic := max(maxSamples/max(len(p.r.topics), 1), 1)
 	each(p.r.Service, p.r.topics, func(t wire.TopicMeta, done func(error)) {
-		if len(t.Partitions) == 0 {
-			done(nil)
-			return
+		var steps []func(func(error))
+		for n, part := range t.Partitions[:min(len(t.Partitions), perTopic)] {
+			steps = append(steps, func(done func(error)) {
+				p.r.source.callKafka(route{p.r.source.addr(part.Leader), checkRoute}, func(conn *kafkasource.Conn) error {
+					id := wire.PartitionID{Topic: t.ID, Partition: part.Partition}
+					return tryCopy(conn, id, &mirrorcheck.Scan{Next: p.starts[t.ID][n]}, 1, 0)
+				}, about(fmt.Sprint("partition ", n), done))
+			})
 		}
-		at := kafkasource.Position{ID: wire.PartitionID{Topic: t.ID}, Epoch: wire.NoEpoch, Offset: p.starts[t.ID][0], LastEpoch: wire.NoEpoch}
-		p.r.source.callKafka(route{p.r.source.addr(t.Partitions[0].Leader), checkRoute}, func(conn *kafkasource.Conn) error {
-			resp, err := conn.Fetch([]kafkasource.Position{at}, 1, 0)
-			if err != nil {
-				return err
-			}
-			defer resp.Release()
-			if err := resp.Results[0].Err; err != nil && err != wire.CodeOutOfRange && err != wire.CodeQuota {
-				return fmt.Errorf("cannot read it: %w", err)
-			}
-			return (&kafkasource.Converter{ID: at.ID, End: at.Offset}).Read(&resp.Results[0])
-		}, p.blocker("topic "+t.Name, done))
+		chain(p.blocker("topic "+t.Name, done), steps...)
 	}, done)
 }
 
@@ -207,6 +231,7 @@ func (p *planner) listACLs(done func(error)) {
 
 func (p *planner) finish() *mirrorcheck.Plan {
 	for i, t := range p.r.topics {
+		p.report.Topics[i].LargeBatches = p.largeBatches[t.ID]
 		for n := range t.Partitions {
 			size, known := p.sizes[wire.PartitionID{Topic: t.ID, Partition: int32(n)}]
 			if p.report.Topics[i].Bytes += size; !known {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/kafkasource"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -143,6 +144,7 @@ type fetched struct {
 	sent    int64 // when the request left, in ms
 	data    []byte
 	newest  int64 // from Kafka: the latest timestamp in data, in ms
+	dropped []kafkasource.Span
 	next    position
 	atFence bool // once data is appended
 	err     error

@@ -43,7 +43,8 @@ type Config struct {
 	// StateChanged is called on the controller when it has moved a mirror to a new state,
 	// and with MirrorFailed for each topic that fails.
 	StateChanged func(name string, state wire.MirrorState, failure string)
-	// Overtaken is called on a partition's leader when it stores the partition's first gap.
+	// Overtaken is called on a partition's leader when it stores the partition's first gap,
+	// or leaves out a record.
 	Overtaken func(name, gap string)
 }
 

@@ -59,7 +59,7 @@ func (s *Service) Describe(name string, done func(*wire.DescribeMirrorsResponse,
 		}
 		each(s, items, func(item coord.Item, done func(error)) {
 			s.gather(image, readRecord(item), func(status wire.MirrorStatus) {
-				showGaps(image, &status)
+				showGaps(image, readRecord(item), &status)
 				resp.Mirrors = append(resp.Mirrors, status)
 				slices.SortFunc(resp.Mirrors, func(a, b wire.MirrorStatus) int { return cmp.Compare(a.Spec.Name, b.Spec.Name) })
 				done(nil)
@@ -139,7 +139,7 @@ func (s *Service) WriteMetrics(w *metrics.Writer) {
 		}
 	}
 	family("teralog_mirror_received_bytes_total", metrics.Counter, "Bytes received from the source, as compressed.", func(m stats) float64 { return m.received })
-	family("teralog_mirror_skipped_offsets_total", metrics.Counter, "Offsets that a Kafka source deleted before they were copied.", func(m stats) float64 { return m.skipped })
+	family("teralog_mirror_skipped_offsets_total", metrics.Counter, "Offsets that a Kafka source deleted before they were copied, or that could not be stored.", func(m stats) float64 { return m.skipped })
 	family("teralog_mirror_lag_records", metrics.Gauge, "Records that the partitions led here lacked at the last contact with the source.", func(m stats) float64 { return m.lagRecords })
 	family("teralog_mirror_lag_seconds", metrics.Gauge, "Time since the slowest of those partitions was last known to be complete.", func(m stats) float64 { return m.lagSeconds })
 	family("teralog_mirror_errors", metrics.Gauge, "Partitions and management steps whose last attempt failed.", func(m stats) float64 { return m.errors })

@@ -140,6 +140,7 @@ func (c *comparison) readKafka(conn *kafkasource.Conn, epoch wire.Epoch) error {
 	if r.Err != nil && r.Err != wire.CodeOutOfRange {
 		return classify(r.Err)
 	}
+	r.Split(splitsOf(c.r.Image(), wire.PartitionID{Topic: c.link.topic.ID, Partition: c.partition}), c.from)
 	if err := converter.Read(r); err != nil && len(converter.Data) == 0 {
 		return classify(err)
 	}
