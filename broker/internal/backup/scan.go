@@ -37,6 +37,7 @@ type scannedProducer struct {
 // A txnRun is the batches of one transaction within the offsets [from, to).
 type txnRun struct {
 	from, to   wire.Offset
+	epoch      int16
 	notAborted bool // according to the cluster's index
 	mayAbort   bool // a later hole may have held an abort marker
 }
@@ -111,15 +112,18 @@ func (s *scan) addBatch(b wire.Batch) {
 	if !b.Transactional() || b.Count() == 0 {
 		return
 	}
-	id, _, _ := b.Producer()
+	id, epoch, _ := b.Producer()
 	if s.producers[id] == nil {
 		s.producers[id] = new(scannedProducer)
 	}
 	p := s.producers[id]
 	m, isMarker := b.Marker()
 	if !isMarker {
+		if p.open != nil && p.open.epoch != epoch { // the log had lost its marker, and took it for aborted
+			p.dropped, p.open = append(p.dropped, p.open), nil
+		}
 		if p.open == nil {
-			p.open = &txnRun{from: b.BaseOffset()}
+			p.open = &txnRun{from: b.BaseOffset(), epoch: epoch}
 		}
 		p.open.to = b.NextOffset()
 		return
