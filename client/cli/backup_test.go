@@ -93,17 +93,36 @@ func TestBackupManual(t *testing.T) {
 	s.prints("consume orders --from start --until-end -o raw", "", "one\ntwo\n")
 }
 
-// The sample holds a full and an incremental backup in format 1. It must never change.
-func TestFrozenBackup(t *testing.T) {
-	sample, err := filepath.Abs("../../testdata/backup/v1")
+// serveForSample starts an empty broker, and returns the flags for a frozen backup and its two users.
+func serveForSample(t *testing.T, format string) (s shell, from, admin, shop string) {
+	sample, err := filepath.Abs("../../testdata/backup/" + format)
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir, from := t.TempDir(), " --from "+(&url.URL{Scheme: "file", Path: sample}).String()
 	password := testca.Write(t, dir, "admin", []byte("not the sample's password"), 0o600)
-	admin := " --auth-user admin --auth-password-file " + password
-	shop := " --auth-user shop --auth-password-file " + testca.Write(t, dir, "shop", []byte("sample shop password"), 0o600)
-	s := serveOnDisk(t, "--allow-insecure-auth=true", "--auth", "scram", "--admin-password-file", password)
+	admin = " --auth-user admin --auth-password-file " + password
+	shop = " --auth-user shop --auth-password-file " + testca.Write(t, dir, "shop", []byte("sample shop password"), 0o600)
+	s = serveOnDisk(t, "--allow-insecure-auth=true", "--auth", "scram", "--admin-password-file", password)
+	return s, from, admin, shop
+}
+
+// The sample is in format 2 and has a hole. It must never change.
+func TestFrozenBackupOfLevel4(t *testing.T) {
+	s, from, admin, shop := serveForSample(t, "v2")
+	s.fails("backup restore --yes"+from+admin, "", 1, "--skip-damaged")
+	s.run("backup restore --yes --skip-damaged"+from+admin, "")
+	s.prints("consume orders --from start --until-end -o raw"+shop, "", "first\nlast\n")
+	s.fails("consume copy --from start --until-end"+shop, "", exitAuth, "DENIED")
+	s.await("delay ls pay -o json"+admin, `"id"`) // also once it is due, since its writer is denied
+	s.await("cluster export"+admin, "min.insync.replicas = 1")
+	s.await("cluster export"+admin, "remote.copy.lag.ms = 1000")
+}
+
+// The sample holds a full and an incremental backup in format 1. It must never change.
+func TestFrozenBackup(t *testing.T) {
+	s, from, admin, shop := serveForSample(t, "v1")
+	dir := t.TempDir()
 	s.run("backup verify"+from+admin, "")
 	id := strings.Fields(s.run("backup restore --yes"+from+admin, ""))[2]
 
