@@ -253,7 +253,7 @@ func TestPeersByTLS(t *testing.T) {
 			config.PeerCA = foreign
 		}
 		opened := c.open(2)
-		time.Sleep(time.Minute)
+		time.Sleep(5 * time.Second) // several elections' time
 		c.do(0, coord.CreateTopic{Name: "u", Partitions: 1, Replication: 1})
 		select {
 		case err := <-opened:
