@@ -74,8 +74,9 @@ func (r *round) syncGroup(g sourceGroup, bySource map[wire.PartitionID]wire.Mirr
 				done(o.Code)
 				return
 			}
-			if mirrored && o.Offset >= 0 && p.End >= 0 {
-				req.Offsets = append(req.Offsets, wire.GroupOffset{ID: p.ID, Offset: min(o.Offset, p.End), Epoch: wire.NoEpoch, Metadata: o.Metadata})
+			if mirrored && p.End >= 0 {
+				offset := max(min(o.Offset, p.End), -1) // a reset to none must replace the offset copied before
+				req.Offsets = append(req.Offsets, wire.GroupOffset{ID: p.ID, Offset: offset, Epoch: wire.NoEpoch, Metadata: o.Metadata})
 			}
 		}
 		if r.stopped || len(req.Offsets) == 0 || slices.Equal(req.Offsets, r.manager.copied[g.name]) {

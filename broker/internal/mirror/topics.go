@@ -128,7 +128,11 @@ func (r *round) createTopic(t wire.TopicMeta, settings []wire.Setting, done func
 // validateTopic checks that the mirror can create a topic. The running mirror may
 // do so during the check.
 func (r *round) validateTopic(cmd coord.CreateTopic, done func(error)) {
-	r.submit(r.Submit, cmd, func(err error) {
+	probe := cmd
+	if kafkaconfig.IsInternalTopic(cmd.Name) && r.Image().AnyTopic(cmd.Name) == nil {
+		probe.Name += ".dry-run" // a mirror may use a reserved name, which CreateTopic refuses
+	}
+	r.submit(r.Submit, probe, func(err error) {
 		if err == nil {
 			done(nil)
 			return
