@@ -51,9 +51,48 @@ func TestRetryWithNewTimestamps(t *testing.T) {
 	})
 }
 
+// rebuilt returns the first batch of a producer, whose bytes depend on delay.
+func rebuilt(delay int64) []byte {
+	builder := wire.NewBuilder(wire.BuilderOptions{Topic: wire.FirstUserTopic, Producer: 1})
+	builder.Add(1000, nil, make([]byte, 4096), nil)
+	builder.Add(1000+delay, nil, nil, nil)
+	buf, _ := builder.Build()
+	return append(wire.Batch(buf.B).AppendKafkaHeader(nil), buf.B[wire.HeaderSize:]...)
+}
+
+func TestRebuiltRetryPaysItsQuotaOnce(t *testing.T) {
+	onCluster(t, 1, func(_ *testcluster.Cluster, c *client) {
+		c.create("quota.bytes", "2048", "message.timestamp.type", "LogAppendTime")
+		c.produce(rebuilt(0), protocol.OK, 0)
+		time.Sleep(5 * time.Second)
+		c.produce(rebuilt(1), protocol.OK, 0)
+	})
+}
+
+func TestRebuiltRetryReachesANewLeader(t *testing.T) {
+	onCluster(t, 3, func(cluster *testcluster.Cluster, c *client) {
+		c.create()
+		leader := func() int { return int(c.describe().Partitions[0].Leader) }
+		old := leader()
+		dial(c.T, cluster, old).produce(rebuilt(0), protocol.OK, 0)
+		cluster.Stop(old)
+		time.Sleep(5 * time.Second)
+		c = dial(c.T, cluster, old%3+1)
+		c = dial(c.T, cluster, leader())
+		c.sendBatch(-1, rebuilt(1))
+		for n := range int32(4) {
+			c.sendBatch(-1, batch(2+n, "pipelined"))
+		}
+		for _, offset := range []int{0, 2, 3, 4, 5} {
+			c.expectAck(protocol.OK, offset)
+		}
+		c.expect(c.fetch(0).HighWatermark, 6)
+	})
+}
+
 // committer creates "t", and returns a function that commits for the group "g" without a member.
-func (c *client) committer() func(clientID string, offset int64) {
-	id := c.create().ID
+func (c *client) committer(settings ...string) func(clientID string, offset int64) {
+	id := c.create(settings...).ID
 	call[protocol.FindCoordinatorResponse](c, protocol.FindCoordinator, &protocol.FindCoordinatorRequest{Key: "g"})
 	time.Sleep(time.Second)
 	return func(clientID string, offset int64) {
@@ -78,6 +117,9 @@ func TestNegativeOffsetReadsBack(t *testing.T) {
 			GroupMember: wire.GroupMember{Group: "g"}, Offsets: []wire.GroupOffset{{ID: fetched.Offsets[0].ID, Offset: -2}},
 		}
 		c.expect(wire.CodeOf(cluster.Call(1, commit, new(wire.OffsetCommitResponse))), wire.CodeInvalidRequest)
+		staged := &wire.TxnOffsetCommitRequest{Member: commit.GroupMember, Offsets: commit.Offsets}
+		err := cluster.Call(1, staged, new(wire.TxnOffsetCommitResponse))
+		c.expect(err, wire.Errorf(wire.CodeInvalidRequest, "offset -2 is negative"))
 	})
 }
 

@@ -47,9 +47,10 @@ func settleRebuilt(c *conn, p *produce, i int) error {
 	case !sameRecords(c, stored, retry):
 		return nil
 	}
-	// The partition decides, as for any retry, about fencing and when acks is satisfied.
+	// The partition decides, as for any retry, about fencing and when acks is satisfied. The retry has been
+	// authorized and charged. With a caller, the quota that it has just used up would refuse it every time.
 	exact := &dataplane.Produce{
-		Caller: p.Caller, Acks: p.Acks, Timeout: p.Timeout, Batches: []wire.Batch{stored},
+		Acks: p.Acks, Timeout: p.Timeout, Batches: []wire.Batch{stored},
 		TxnID: p.TxnID, TxnV1: p.TxnV1, Validated: true,
 	}
 	err = c.wait(func(done func(error)) {

@@ -32,12 +32,20 @@ func (h groupHandlers) leave(_ *admission.Caller, req *wire.LeaveGroupRequest, r
 	h.groups.Leave(req.GroupMember, func(err error) { reply(&wire.LeaveGroupResponse{}, err) })
 }
 
-func (h groupHandlers) commitOffsets(_ *admission.Caller, req *wire.OffsetCommitRequest, reply func(wire.Message, error)) {
-	for _, o := range req.Offsets {
+// checkOffsets refuses the negative offsets that only Kafka's clients may store.
+func checkOffsets(offsets []wire.GroupOffset) error {
+	for _, o := range offsets {
 		if o.Offset < -1 {
-			reply(nil, wire.Errorf(wire.CodeInvalidRequest, "offset %d is negative", o.Offset))
-			return
+			return wire.Errorf(wire.CodeInvalidRequest, "offset %d is negative", o.Offset)
 		}
+	}
+	return nil
+}
+
+func (h groupHandlers) commitOffsets(_ *admission.Caller, req *wire.OffsetCommitRequest, reply func(wire.Message, error)) {
+	if err := checkOffsets(req.Offsets); err != nil {
+		reply(nil, err)
+		return
 	}
 	h.groups.CommitInOrder(req.GroupMember, req.Offsets, req.Order, func(err error) { reply(&wire.OffsetCommitResponse{}, err) })
 }

@@ -28,6 +28,10 @@ func (h txnHandlers) end(_ *admission.Caller, req *wire.EndTxnRequest, reply fun
 }
 
 func (h txnHandlers) commitOffsets(_ *admission.Caller, req *wire.TxnOffsetCommitRequest, reply func(wire.Message, error)) {
+	if err := checkOffsets(req.Offsets); err != nil {
+		reply(nil, err)
+		return
+	}
 	commit := group.TxnCommit{GroupMember: req.Member, Offsets: req.Offsets, Order: req.Order}
 	h.txns.StageOffsets(txn.Native(req.Producer), commit, func(err error) { reply(&wire.TxnOffsetCommitResponse{}, err) })
 }
