@@ -38,6 +38,7 @@ func (b *Broker) dataService() (service, error) {
 		Node: b.node.ID(), Replicas: b.node.Set(),
 		Image: b.node.Image, Resolve: b.node.Barriers().Resolve, Partition: b.node.Leader, Dirs: b.node.Dirs().Open(), Admission: b.admission, Memory: b.server.Budget, Work: b.work, Now: b.env.Now,
 		Parallelism: 1, IOWorkers: cmp.Or(b.config.ReadWorkers, defaultReadWorkers), MaxDelayed: maxDelayedFetches, CatchUpRate: b.config.CatchUpRate,
+		MaxFiles: b.env.MaxFiles,
 	}
 	if !b.env.Manual {
 		c.Parallelism, c.Sleep = runtime.GOMAXPROCS(0), time.Sleep

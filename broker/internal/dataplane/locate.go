@@ -129,7 +129,7 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 	if q.Offset >= bound {
 		return nil
 	}
-	if space <= 0 && f.total > 0 {
+	if f.total > 0 && (space <= 0 || f.holdsFileShare()) {
 		f.urgent = true
 		return nil
 	}
@@ -160,6 +160,15 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 	f.spans = append(f.spans, s)
 	f.total += s.Len
 	return nil
+}
+
+// fileShare is the fraction of Config.MaxFiles that one response may hold.
+const fileShare = 16
+
+// holdsFileShare reports whether a client's response may take no more spans. Each keeps its
+// segment open until the client has read it, and writers need descriptors for new segments.
+func (f *Fetch) holdsFileShare() bool {
+	return f.Caller != nil && f.plane.MaxFiles > 0 && len(f.spans) >= f.plane.MaxFiles/fileShare
 }
 
 // EpochEnd returns an epoch and an offset up to which v's log matches that of a

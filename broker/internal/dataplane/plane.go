@@ -34,6 +34,7 @@ type Config struct {
 	Parallelism int   // CPU workers and shards; 1 is deterministic
 	IOWorkers   int   // per directory
 	MaxDelayed  int   // fetches waiting for records
+	MaxFiles    int   // descriptors that the process may have; 0: no limit
 	CatchUpRate int64 // cold bytes per second and directory while clients produce; 0: unlimited
 }
 

@@ -183,6 +183,10 @@ func (c *conn) readFrame() ([]byte, error) {
 	if c.endLogin != nil {
 		limit = maxLoginBytes
 	}
+	if size > limit && size <= maxFrameBytes && c.endLogin == nil {
+		return nil, fmt.Errorf("%w: a request of %d bytes exceeds the limit of %d, half of the setting memory; "+
+			"raise that, or lower the client's request size", errProtocol, size, limit)
+	}
 	if size > limit {
 		return nil, fmt.Errorf("%w: a request of %d bytes exceeds the limit of %d; the client may expect TLS or another protocol", errProtocol, size, limit)
 	}
@@ -260,7 +264,13 @@ func (c *conn) charge(bytes int64, timeout time.Duration) error {
 
 // tryCharge takes bytes from the memory budget until the request ends.
 func (c *conn) tryCharge(bytes int64) bool {
+	large := largeBytes(c.charged+bytes) - largeBytes(c.charged)
+	if large > 0 && !c.largeFrames.TryTake(large) {
+		c.Admission.Refused(c.caller, errMemory)
+		return false
+	}
 	if !c.Memory.TryTake(bytes) {
+		c.largeFrames.Give(large)
 		c.Admission.Refused(c.caller, errMemory)
 		return false
 	}
@@ -268,9 +278,20 @@ func (c *conn) tryCharge(bytes int64) bool {
 	return true
 }
 
+// largeBytes returns what a frame that holds so much memory takes of Server.largeFrames.
+func largeBytes(held int64) int64 {
+	if held <= maxFrameCredit {
+		return 0
+	}
+	return held
+}
+
 func (c *conn) releaseFrame() {
 	c.frame.release()
 	c.Memory.Give(c.charged)
+	if large := largeBytes(c.charged); large > 0 {
+		c.largeFrames.Give(large)
+	}
 	c.body, c.charged = nil, 0
 }
 

@@ -77,6 +77,9 @@ type Server struct {
 	unserved notices
 	lastWarn atomic.Int64 // Unix seconds
 
+	// largeFrames is the part of Memory that large requests may hold, since they may be slow to arrive.
+	largeFrames *mem.Budget
+
 	mu               sync.Mutex         // orders conns.Add before drain, and guards the next two
 	pending          int                // connections that have yet to log in
 	pendingFrom      map[netip.Addr]int // by source
@@ -95,6 +98,7 @@ func NewServer(c Config) *Server {
 		routeFaults(s.routes)
 	}
 	s.sessions = mem.NewBudget(maxSessionPartitions)
+	s.largeFrames = mem.NewBudget(c.Memory.Max() / 4 * 3)
 	s.pendingFrom = map[netip.Addr]int{}
 	s.draining, s.drain = context.WithCancel(context.Background())
 	s.closed, s.close = context.WithCancel(context.Background())

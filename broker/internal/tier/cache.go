@@ -15,8 +15,10 @@ const (
 	failureLifetime = time.Second
 	// claimLifetime is how long an entry is safe from eviction before its first use.
 	claimLifetime = 2 * time.Second
-	maxWaiters    = 4096 // of one entry
-	entryBytes    = 512  // charged for each entry beside its contents
+	// prefetchLifetime is how long an entry that no reader asks for can keep others from being prefetched.
+	prefetchLifetime = 10 * time.Second
+	maxWaiters       = 4096 // of one entry
+	entryBytes       = 512  // charged for each entry beside its contents
 )
 
 var errBusy = &wire.Error{Code: wire.CodeBusy, Message: "too many requests are waiting for the object store", RetryAfter: 50 * time.Millisecond, Limit: wire.LimitWork}
@@ -102,11 +104,23 @@ func (c *cache[V]) get(id wire.PartitionID, r ref, prefetch bool, load func() (V
 		v, err := load()
 		c.judge(id, r, err, func(err error) { e.finish(v, err) })
 	}
-	if prefetch && c.ahead+e.size > c.capacity/2 || !c.makeRoom(e.size, now) || !c.queue.Submit(run, func() { e.finish(*new(V), errPanic) }) {
+	if prefetch && !c.mayPrefetch(e.size, now) || !c.makeRoom(e.size, now) || !c.queue.Submit(run, func() { e.finish(*new(V), errPanic) }) {
 		return none, errBusy
 	}
 	c.insert(e)
 	return none, e
+}
+
+// mayPrefetch stops counting the entries of readers that have paused or left. Those may never be
+// evicted, because active readers put the blocks that they have finished first in line.
+func (c *cache[V]) mayPrefetch(size int64, now time.Duration) bool {
+	for at := c.order.Front(); at != nil && c.ahead+size > c.capacity/2; at = at.Next() {
+		if e := at.Value.(*entry[V]); e.prefetched && !e.loading && now >= e.loaded+prefetchLifetime {
+			e.prefetched = false
+			c.ahead -= e.size
+		}
+	}
+	return c.ahead+size <= c.capacity/2
 }
 
 func (c *cache[V]) use(at *list.Element, prefetch bool) (V, error) {
