@@ -14,6 +14,9 @@ const (
 	// IntactEnd asks below which offset the log is still as it was in an earlier
 	// leader epoch, which is given as the time.
 	IntactEnd OffsetKind = 5
+	// PastFork asks for the offset after the last Fork that lies between an offset, which is given
+	// as the time, and the next record. The result's time is the leader epoch of that Fork.
+	PastFork OffsetKind = 6
 )
 
 // ListOffsetsRequest asks for offsets, any number of partitions at once.
@@ -76,7 +79,7 @@ func (q *OffsetQuery) decode(r *Reader) {
 	q.Partition = r.I32()
 	q.Epoch = Epoch(r.I32())
 	q.Kind = OffsetKind(r.U8())
-	if q.Kind > IntactEnd {
+	if q.Kind > PastFork {
 		r.Failf("offset kind %d", q.Kind)
 	}
 	q.Time = r.I64()

@@ -38,7 +38,10 @@ func newGroups(c Config) *Groups {
 		OnRewind: func(r group.Rewind) { c.recordRewind(r.ID, r.From, r.To, slog.String("group", r.Group)) },
 		OnExpire: func(name string) { c.Events.Record(events.GroupExpired, slog.String("group", name)) },
 	})
-	g.Backlogs = &group.Backlogs{Reader: c.Data.Reader, Remote: c.Tier.Backlog, Now: c.Node.Now, Queue: c.Work.NewDetachedQueue("group lag", 2, 1024)}
+	g.Backlogs = &group.Backlogs{
+		Reader: c.Data.Reader, Remote: c.Tier.Backlog, RemoteGaps: c.Data.RemoteGaps,
+		Now: c.Node.Now, Queue: c.Work.NewDetachedQueue("group lag", 2, 1024),
+	}
 	return g
 }
 

@@ -89,6 +89,8 @@ func (d *Plane) findOffset(who *admission.Caller, q wire.OffsetQuery, readCommit
 		r.Offset = v.Start
 	case wire.Latest:
 		r.Offset = bound
+	case wire.PastFork:
+		err = d.findPastFork(id, v, wire.Offset(q.Time), bound, r)
 	case wire.Greatest:
 		r.Offset, r.Time, err = d.findGreatest(id, v, bound)
 	case wire.AtEventTime:

@@ -72,6 +72,7 @@ type Plane struct {
 	}
 	verify   mem.Latency
 	delivery deliveryTimes
+	outlines outlineCache
 }
 
 type disk struct {

@@ -21,8 +21,10 @@ type Backlogs struct {
 	Reader func(wire.PartitionID) (*repl.View, *repl.Partition, error)
 	// Remote estimates offsets that only tiered storage has.
 	Remote func(id wire.PartitionID, from, to wire.Offset) storage.Backlog
-	Now    func() mem.Now
-	Queue  *work.Queue // may wait for the disk
+	// RemoteGaps counts those of them that hold no record.
+	RemoteGaps func(id wire.PartitionID, v *repl.View, from wire.Offset) int64
+	Now        func() mem.Now
+	Queue      *work.Queue // may wait for the disk
 }
 
 // Serve handles a coordinator's PartitionLag request.
@@ -62,7 +64,11 @@ func (b *Backlogs) measure(id wire.PartitionID, offset wire.Offset) wire.Partiti
 	}
 	if from := max(offset, v.Start); from < v.Log.Start() {
 		remote := b.Remote(id, from, v.Log.Start())
-		backlog = storage.Backlog{Records: remote.Records + backlog.Records, Bytes: remote.Bytes + backlog.Bytes, Oldest: remote.Oldest}
+		if records := remote.Records - b.RemoteGaps(id, v, from); records > 0 {
+			backlog.Records += records
+			backlog.Bytes += remote.Bytes
+			backlog.Oldest = remote.Oldest
+		}
 	}
 	p := wire.PartitionLag{Start: v.Start, Stable: v.Stable, End: v.Bound()}
 	if backlog.Records > 0 {

@@ -35,14 +35,7 @@ func (s *machine) queryLag(partitions []wire.GroupPartition, done func(error)) {
 			byLeader[leader] = append(byLeader[leader], p)
 		}
 	}
-	q := &lagQuery{outstanding: len(byLeader), done: done}
-	s.queries = append(s.queries, q)
-	q.timer = s.NewTimer(func() { s.finishQuery(q) })
-	if len(byLeader) == 0 {
-		s.Post(func() { s.finishQuery(q) })
-		return
-	}
-	q.timer.Reset(lagTimeout)
+	q := s.beginQuery(len(byLeader), lagTimeout, done)
 	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
 		s.askLeader(q, leader, byLeader[leader])
 	}
@@ -53,18 +46,38 @@ func (s *machine) askLeader(q *lagQuery, leader wire.NodeID, partitions []*wire.
 	for _, p := range partitions {
 		req.Offsets = append(req.Offsets, wire.GroupOffset{ID: p.ID, Offset: p.Offset})
 	}
+	s.callFor(q, leader, req, resp, func(err error) {
+		for i, p := range partitions {
+			if err != nil {
+				p.Code = wire.CodeOf(err)
+			} else if i < len(resp.Partitions) {
+				p.PartitionLag = resp.Partitions[i]
+			}
+		}
+	})
+}
+
+// beginQuery returns a query that ends after so many responses to callFor, or after the timeout.
+func (s *machine) beginQuery(calls int, timeout time.Duration, done func(error)) *lagQuery {
+	q := &lagQuery{outstanding: calls, done: done}
+	s.queries = append(s.queries, q)
+	q.timer = s.NewTimer(func() { s.finishQuery(q) })
+	if calls == 0 {
+		s.Post(func() { s.finishQuery(q) })
+	} else {
+		q.timer.Reset(timeout)
+	}
+	return q
+}
+
+// callFor sends one of the requests of q. use is not called once q has ended.
+func (s *machine) callFor(q *lagQuery, leader wire.NodeID, req, resp wire.Message, use func(error)) {
 	s.config.Cluster.Call(leader, req, resp, func(err error) {
 		s.Post(func() {
 			if q.outstanding == 0 {
 				return
 			}
-			for i, p := range partitions {
-				if err != nil {
-					p.Code = wire.CodeOf(err)
-				} else if i < len(resp.Partitions) {
-					p.PartitionLag = resp.Partitions[i]
-				}
-			}
+			use(err)
 			if q.outstanding--; q.outstanding == 0 {
 				s.finishQuery(q)
 			}

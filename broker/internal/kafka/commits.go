@@ -38,7 +38,7 @@ func commitFromOutside(c *conn, name string, offsets []wire.GroupOffset, store f
 	if err != nil {
 		return err
 	}
-	if rewinds || c.inspectsGroups || strings.HasPrefix(c.header.ClientID, javaAdminClient) {
+	if rewinds || isTool(c) {
 		return c.changeGroup("group.seek", name, describeSeek(c.Image(), offsets), store)
 	}
 	err = c.wait(store)
@@ -51,6 +51,11 @@ func commitFromOutside(c *conn, name string, offsets []wire.GroupOffset, store f
 
 // javaAdminClient begins the default client.id of Java's Admin.
 const javaAdminClient = "adminclient-"
+
+// isTool reports whether the client is known to manage or monitor groups.
+func isTool(c *conn) bool {
+	return c.inspectsGroups || strings.HasPrefix(c.header.ClientID, javaAdminClient)
+}
 
 // staleEpoch picks the code that OffsetCommit and OffsetFetch have from version 9.
 func staleEpoch(c *conn, err error) error {
@@ -163,6 +168,13 @@ func fetchOffsets(c *conn, req *protocol.GroupOffsetsQuery, stable bool) protoco
 	var found []wire.FetchedOffset
 	if err == nil && (len(ids) > 0 || req.Topics == nil) {
 		found, err = await(c, func(done func([]wire.FetchedOffset, error)) { c.Groups.Fetch(req.Group, ids, stable, done) })
+	}
+	// A consumer names its topics. It gets what it committed, and waits for no partition leader.
+	if err == nil && len(found) > 0 && (req.Topics == nil || isTool(c)) {
+		err = c.wait(func(done func(error)) { c.Groups.PassForks(req.Group, found, done) })
+		if err != nil {
+			found = nil
+		}
 	}
 	for i, r := range results {
 		if err != nil {
