@@ -1,6 +1,7 @@
 package tier
 
 import (
+	"bytes"
 	"fmt"
 	"sort"
 	"strings"
@@ -45,18 +46,20 @@ func (t *Tier) getBlock(id wire.PartitionID, r ref) (*block, error) {
 		return nil, err
 	}
 	restored := !strings.HasPrefix(r.key, t.dataPrefix(id))
-	k, owner := &block{buf: buf}, id
+	belongs := func(b wire.Batch) bool {
+		ofTopic := b.Topic() == id.Topic || restored && strings.Contains(r.key, fmt.Sprintf("-%d/", b.Topic()))
+		return ofTopic && b.Partition() == id.Partition && b.NextOffset() <= r.end
+	}
+	k := &block{buf: buf}
 	for at := (batchBound{offset: r.base}); at.offset < r.end; {
 		b, bad := wire.ParseHeader(data[at.pos:])
-		if bad == nil && restored && at.pos == 0 && strings.Contains(r.key, fmt.Sprintf("-%d/", b.Topic())) {
-			owner.Topic = b.Topic()
-		}
-		lost := bad != nil || b.BaseOffset() != at.offset || b.NextOffset() > r.end || b.Topic() != owner.Topic || b.Partition() != owner.Partition
+		lost := bad != nil || b.BaseOffset() != at.offset || !belongs(b)
 		if at.damaged = lost || b.Verify() != nil; at.damaged {
 			err = fmt.Errorf("%s at byte %d: %w batch", r.key, r.pos+int64(at.pos), wire.ErrCorrupt)
 		}
 		if k.bounds = append(k.bounds, at); lost {
-			break
+			at = resync(data, at, r.end, belongs)
+			continue
 		}
 		if restored { // the old cluster's leader epochs mean nothing here
 			b.SetTopic(id.Topic)
@@ -66,6 +69,22 @@ func (t *Tier) getBlock(id wire.PartitionID, r ref) (*block, error) {
 	}
 	k.bounds = append(k.bounds, batchBound{offset: r.end, pos: int32(len(data))})
 	return k, err
+}
+
+// resync returns the first intact batch of data after a damaged header, or else a bound at end.
+func resync(data []byte, damaged batchBound, end wire.Offset, belongs func(wire.Batch) bool) batchBound {
+	for pos := int(damaged.pos) + 1; pos < len(data); pos++ {
+		skip := bytes.Index(data[pos:], []byte(wire.Magic))
+		if skip < 0 {
+			break
+		}
+		pos += skip
+		b, err := wire.ParseHeader(data[pos:])
+		if err == nil && b.BaseOffset() > damaged.offset && belongs(b) && b.Verify() == nil {
+			return batchBound{offset: b.BaseOffset(), pos: int32(pos)}
+		}
+	}
+	return batchBound{offset: end}
 }
 
 // find is like storage.View.Find for an offset within the block.
