@@ -78,7 +78,7 @@ func (d *driver) obsolete() (remove []repo.Entry, _ error) {
 	return remove, err
 }
 
-// keepLastBeforeLoss exempts the newest complete backup from the schedule's retention if it
+// keepLastBeforeLoss exempts the newest backup without holes from the schedule's retention if it
 // may have records that the cluster has lost since. It follows the cut of the next one.
 func (d *driver) keepLastBeforeLoss(all []repo.Entry, done func(error)) {
 	for _, e := range slices.Backward(all) {
@@ -86,7 +86,7 @@ func (d *driver) keepLastBeforeLoss(all []repo.Entry, done func(error)) {
 			continue
 		}
 		m, err := d.repo.Manifest(e.ID, e.Manifest)
-		if errors.Is(err, wire.CodeCorrupt) {
+		if errors.Is(err, wire.CodeCorrupt) || err == nil && m.Summary().Holes {
 			continue
 		}
 		if err != nil || !m.Scheduled || !d.predatesLoss(m) {

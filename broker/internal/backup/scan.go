@@ -95,7 +95,7 @@ func (s *scan) addHole(h *repo.Hole, cause string) {
 		if p.open != nil && slices.Contains(h.Aborted, id) {
 			p.dropped = append(p.dropped, p.open)
 		} else if p.open != nil {
-			p.open.notAborted = h.Indexed
+			p.open.notAborted = h.Indexed && !slices.Contains(h.Open, id)
 			p.undecided = append(p.undecided, p.open)
 		}
 		p.open = nil

@@ -77,7 +77,7 @@ func (u *upload) checkInherited(chain []repo.Chunk) error {
 func (u *upload) fill() error {
 	for u.at < u.to && len(u.buf) < u.limit {
 		err := u.read()
-		if u.awaits(err) {
+		if u.awaits(err, u.fill) {
 			return nil
 		}
 		if bad, ok := errors.AsType[*storage.CorruptRange](err); ok {
@@ -90,14 +90,14 @@ func (u *upload) fill() error {
 	return u.store()
 }
 
-// awaits reports whether err is a pending read of tiered storage, after which fill continues.
-func (u *upload) awaits(err error) bool {
+// awaits reports whether err is a pending read of tiered storage, after which resume runs.
+func (u *upload) awaits(err error, resume func() error) bool {
 	pending, ok := errors.AsType[interface {
 		error
 		Notify(func())
 	}](err)
 	if ok {
-		pending.Notify(func() { u.then(u.fill) })
+		pending.Notify(func() { u.then(resume) })
 	}
 	return ok
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/backup/repo"
+	"github.com/teralog/teralog/broker/internal/tier"
+	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -16,14 +18,14 @@ import (
 const askTimeout = 10 * time.Second
 
 // bypass continues an upload whose read has met damage below an offset. It looks for an intact
-// copy of the next batch in the damaged range itself, and then on the other replicas.
+// copy of the next batch in the damaged range itself, on the other replicas, and in tiered storage.
 func (u *upload) bypass(to wire.Offset) error {
 	p, v, err := u.leader()
 	if err = cmp.Or(u.checkUnchanged(), err); err != nil {
 		return err
 	}
 	if u.at < v.Log.Start() { // tiered storage has the only copy
-		return u.leaveHole(to)
+		return u.leaveHole(min(to, v.Log.Start()))
 	}
 	batch, to, err := v.Log.IntactBatch(u.at, to)
 	if err != nil {
@@ -48,10 +50,34 @@ func (u *upload) bypass(to wire.Offset) error {
 			if found != nil {
 				return u.addCopy(found)
 			}
-			return u.leaveHole(lost.To)
+			return u.searchTier(lost.To)
 		})
 	})
 	return nil
+}
+
+// searchTier continues an upload whose next offsets, below to, no replica has.
+func (u *upload) searchTier(to wire.Offset) error {
+	end, _ := tier.Archived(u.s.Node.Image(), u.id)
+	if u.at >= end {
+		return u.leaveHole(to)
+	}
+	found, _, _, _, err := u.s.Data.Remote.Read(u.id, u.at, end, 1)
+	if u.awaits(err, func() error { return u.searchTier(to) }) {
+		return nil
+	}
+	if bad, ok := errors.AsType[*storage.CorruptRange](err); ok {
+		return u.leaveHole(min(to, bad.To))
+	}
+	if err != nil || found.Len == 0 {
+		return waiting("read offset %d of %v: %v", u.at, u.part, cmp.Or(err, error(wire.CodeOffsetNotAvailable)))
+	}
+	defer found.Done()
+	batch := make([]byte, found.Len)
+	if _, err := found.R.ReadAt(batch, found.Off); err != nil {
+		return err
+	}
+	return u.addCopy(batch)
 }
 
 // donors returns the replicas that must lack a record before it counts as lost.
@@ -99,8 +125,12 @@ func (u *upload) leaveHole(to wire.Offset) error {
 	case len(u.buf) > 0:
 		return u.store() // the next chunk meets the damage again
 	}
-	aborted, err := u.abortedAt(u.at - 1)
-	if u.awaits(err) {
+	_, v, err := u.leader()
+	if err != nil {
+		return err
+	}
+	aborted, err := u.abortedAt(v, u.at-1)
+	if u.awaits(err, u.fill) {
 		return nil
 	}
 	if err != nil && !errors.Is(err, wire.CodeCorrupt) {
@@ -112,6 +142,11 @@ func (u *upload) leaveHole(to wire.Offset) error {
 			hole.Aborted = append(hole.Aborted, t.Producer)
 		}
 	}
+	for _, t := range v.Log.OpenTxns() {
+		if t.First < u.at {
+			hole.Open = append(hole.Open, t.Producer)
+		}
+	}
 	if err := u.repo.PutHole(u.part, u.chunk(), hole); err != nil {
 		return err
 	}
@@ -121,10 +156,9 @@ func (u *upload) leaveHole(to wire.Offset) error {
 }
 
 // abortedAt returns at least the aborted transactions that span an offset.
-func (u *upload) abortedAt(at wire.Offset) ([]wire.AbortedTxn, error) {
-	_, v, err := u.leader()
-	if err != nil || at < u.part.Start {
-		return nil, err
+func (u *upload) abortedAt(v *repl.View, at wire.Offset) ([]wire.AbortedTxn, error) {
+	if at < u.part.Start {
+		return nil, nil
 	}
 	if at >= v.Log.Start() || !u.s.Data.Remote.Holds(u.id.Topic) {
 		return v.Log.Aborted(nil, at, at+1), nil

@@ -15,9 +15,10 @@ type Hole struct {
 	NoAborts  bool // it held no abort marker
 
 	// With Indexed, Aborted has the producers whose transactions were open at From and then
-	// aborted, as the cluster knew after the cut.
-	Indexed bool
-	Aborted []wire.ProducerID
+	// aborted, as the cluster knew after the cut. Those in Open had not ended by then, and a
+	// later cut of the same backup can include their abort.
+	Indexed       bool
+	Aborted, Open []wire.ProducerID
 }
 
 // A Piece is a verified batch or, without one, a hole.
@@ -35,9 +36,12 @@ type Salvaged struct {
 
 // PutHole stores a Lost chunk for the offsets of h.
 //
-//	| indexed bool | count | aborted producers i64 |
+//	| indexed bool | count | aborted producers i64 | unless there are none: count | open producers i64 |
 func (r Repo) PutHole(p *Partition, c Chunk, h Hole) error {
 	data := appendList(wire.AppendBool(nil, h.Indexed), h.Aborted, wire.Append64)
+	if len(h.Open) > 0 {
+		data = appendList(data, h.Open, wire.Append64)
+	}
 	c.Kind, c.Base, c.End, c.Size, c.CRC = Lost, h.From, h.To, int64(len(data)), Checksum(data)
 	return r.Store.Put(r.Context, c.Key(p.ID), bytes.NewBuffer(data))
 }
@@ -47,7 +51,10 @@ func (r Repo) Salvage(p *Partition, c Chunk, buf []byte) (Salvaged, error) {
 	s := Salvaged{Buffer: slices.Grow(buf[:0], int(c.Size))[:c.Size]}
 	data := s.Buffer
 	if err := r.get(c.Key(p.ID), 0, data); errors.Is(err, wire.CodeCorrupt) {
-		data, s.Damage = nil, err
+		s.Damage = err
+		if data, err = r.getPrefix(c.Key(p.ID), data); err != nil {
+			return Salvaged{}, err
+		}
 	} else if err != nil {
 		return Salvaged{}, err
 	} else if err := c.check(p, data); err != nil {
@@ -66,12 +73,33 @@ func (r Repo) Salvage(p *Partition, c Chunk, buf []byte) (Salvaged, error) {
 	return s, nil
 }
 
+// getPrefix reads what is left of an object that is missing, or shorter than buf. A store
+// refuses a range beyond the end without giving the size, so this bisects.
+func (r Repo) getPrefix(key string, buf []byte) ([]byte, error) {
+	have, tooMany := 0, len(buf)
+	for try := 1; try > have; try = (have + tooMany) / 2 { // the first byte tells a missing object
+		switch err := r.get(key, int64(have), buf[have:try]); {
+		case err == nil:
+			have = try
+		case errors.Is(err, wire.CodeCorrupt):
+			tooMany = try
+		default:
+			return nil, err
+		}
+	}
+	return buf[:have], nil
+}
+
 func (c Chunk) readHole(data []byte) *Hole {
 	r := wire.NewReader(data)
 	h := &Hole{From: c.Base, To: c.End, Indexed: r.Bool()}
-	h.Aborted = readList(r, 8, wire.MaxCount, func(r *wire.Reader) wire.ProducerID { return wire.ProducerID(r.I64()) })
+	readProducer := func(r *wire.Reader) wire.ProducerID { return wire.ProducerID(r.I64()) }
+	h.Aborted = readList(r, 8, wire.MaxCount, readProducer)
+	if r.Left() > 0 {
+		h.Open = readList(r, 8, wire.MaxCount, readProducer)
+	}
 	if r.Finish() != nil || Checksum(data) != c.CRC {
-		h.Indexed, h.Aborted = false, nil
+		h.Indexed, h.Aborted, h.Open = false, nil, nil
 	}
 	return h
 }
