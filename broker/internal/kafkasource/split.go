@@ -29,7 +29,7 @@ type Span struct{ From, To wire.Offset }
 // offset on. It returns the records that it has left out, since they cannot be stored even so.
 // What exceeds maxConvertedBytes is left to the next fetch.
 func (r *Result) Split(accepted []wire.Offset, from wire.Offset) (dropped []Span) {
-	s := splitter{from: from}
+	s := splitter{from: from, previousEnd: max(from, r.Start)}
 	defer s.decoder.Release()
 	copied := 0
 	for at, size := 0, 0; len(r.Records)-at > 16 && !s.full(); at += size {
@@ -40,6 +40,10 @@ func (r *Result) Split(accepted []wire.Offset, from wire.Offset) (dropped []Span
 		if slices.Contains(accepted, b.base()) {
 			s.records, copied = append(s.records, r.Records[copied:at]...), at+size
 			s.split(b[:size])
+		}
+		s.previousEnd = b.base() + 1
+		if b[16] == 2 && size >= wire.KafkaHeaderSize {
+			s.previousEnd = b.next()
 		}
 	}
 	if s.full() {
@@ -55,6 +59,8 @@ type splitter struct {
 	records []byte
 	dropped []Span
 	decoder wire.Decoder
+
+	previousEnd wire.Offset // of the batch before the current one
 }
 
 func (s *splitter) full() bool { return len(s.records) > maxConvertedBytes }
@@ -63,7 +69,12 @@ func (s *splitter) split(b batch) {
 	if b[16] != 2 { // an older message states only its last offset
 		header := make(batch, wire.KafkaHeaderSize)
 		copy(header[12:], "\xff\xff\xff\xff\x02") // no leader epoch, format 2
-		s.drop(header, Span{b.base(), b.base() + 1})
+		span := Span{b.base(), b.base() + 1}
+		s.skip(header, span)
+		if len(b) > 17 && b[17]&0x07 != 0 { // compressed, so it wraps the messages before that offset
+			span.From = min(span.From, s.previousEnd)
+		}
+		s.dropped = append(s.dropped, span)
 		return
 	}
 	if _, err := firstBatch(b, 0); err != nil || !b.hasRecords() || b.checksum() != uint32(b.int32(17)) {

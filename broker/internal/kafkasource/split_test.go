@@ -55,3 +55,15 @@ func zstdFrame(content []byte) []byte {
 	}
 	return append(frame, 1, 0, 0)
 }
+
+// A compressed message of an old format wraps several, and states only the last offset.
+func TestSplitNamesEveryOffsetOfAnOldMessage(t *testing.T) {
+	for codec, want := range map[wire.Codec]Span{wire.None: {9, 10}, wire.Snappy: {4, 10}} {
+		old := data(9, "b")
+		old[16], old[17] = 1, byte(codec)
+		r := Result{Records: slices.Concat(data(3, "a"), old)}
+		if got := r.Split([]wire.Offset{9}, 3); !slices.Equal(got, []Span{want}) {
+			t.Errorf("%v: dropped %v, want %v", codec, got, want)
+		}
+	}
+}
