@@ -8,7 +8,15 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/broker/internal/acl"
+	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/auth"
+	"github.com/teralog/teralog/broker/internal/health"
+	"github.com/teralog/teralog/broker/internal/mirror"
+	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
@@ -81,5 +89,47 @@ func TestHealthWarnsBeforeLimits(t *testing.T) {
 				connect()
 			}
 		})
+	})
+}
+
+func TestMetadataTablesWarnBeforeLimits(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		preview := func(image *coord.Image, cmd coord.Command) *coord.Image {
+			next, err := image.Preview(cmd, mem.Now{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return next
+		}
+		base := preview(testcluster.Start(t, 1).Broker(1).Image(), coord.CreateTopic{Name: "t", Partitions: 1})
+		for _, c := range []struct {
+			table string
+			check func(*health.Report, *coord.Image)
+			count int
+			want  string
+		}{
+			{auth.UserTable, security.CheckLimits, 45_000, "50000 users"},
+			{acl.Table, security.CheckLimits, 45_000, "50000 access rules"},
+			{admission.QuotaTable, security.CheckLimits, 45_000, "50000 quotas"},
+			{admission.ClientQuotaTable, security.CheckLimits, 18_000, "20000 client quotas"},
+			{"mirrors", mirror.CheckLimits, 29, "the cluster has 29 of at most 32 mirrors"},
+			{"mirror.holds", mirror.CheckLimits, 29, "topic t has 29 of at most 32 mirrors"},
+		} {
+			ops := make([]coord.Op, c.count)
+			for i := range ops {
+				ops[i] = coord.Op{Table: c.table, Key: fmt.Sprintf("%d/%05d", base.Topic("t").ID, i)}
+			}
+			below := base
+			for some := range slices.Chunk(ops[1:], 1000) {
+				below = preview(below, coord.Put{Ops: some})
+			}
+			for image, want := range map[*coord.Image]bool{below: false, preview(below, coord.Put{Ops: ops[:1]}): true} {
+				r := new(health.Report)
+				c.check(r, image)
+				if got := fmt.Sprint(r.Findings()); strings.Contains(got, c.want) != want {
+					t.Errorf("got %s; want a warning of %q: %v", got, c.want, want)
+				}
+			}
+		}
 	})
 }
