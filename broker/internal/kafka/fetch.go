@@ -25,6 +25,7 @@ type read struct {
 	wire.FetchResult
 	records recordSet
 	err     error
+	stuck   bool // the records are a gap that the client has been sent before
 }
 
 func (r *read) id() wire.PartitionID { return wire.PartitionID{Topic: r.Topic, Partition: r.Partition} }
@@ -65,6 +66,9 @@ func (c *conn) fetch() error {
 	sets := c.fillFetchResponse(&resp, &req, due, refusals, reads)
 	if len(sets) == 0 && retryAfter > 0 {
 		c.pause(min(retryAfter, time.Second))
+		c.watch.restart()
+	} else if len(sets) > 0 && onlyStuck(reads) {
+		c.pause(min(millis(req.MaxWaitMillis), stuckPause))
 		c.watch.restart()
 	}
 	return c.finish(&resp, sets...)

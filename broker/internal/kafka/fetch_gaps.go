@@ -1,6 +1,9 @@
 package kafka
 
 import (
+	"slices"
+	"time"
+
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/kafka/protocol"
 	"github.com/teralog/teralog/wire"
@@ -25,6 +28,9 @@ type gap struct {
 const (
 	lastBasicFetch = 10      // kafka-go's version
 	maxGaps        = 1 << 16 // that a connection remembers
+
+	// stuckPause keeps a client that stays behind a gap from fetching it in a tight loop.
+	stuckPause = 100 * time.Millisecond
 )
 
 // isGap needs only the header of b.
@@ -35,7 +41,7 @@ func isBasicReader(version int16, req *protocol.FetchRequest) bool {
 	return version <= lastBasicFetch && req.SessionEpoch == -1
 }
 
-// gaps holds the gaps that a connection's basic reader could not be moved across.
+// gaps holds the gaps at which a connection's client may have stayed.
 type gaps map[wire.PartitionID]gap
 
 func (all *gaps) add(id wire.PartitionID, g gap) {
@@ -56,8 +62,9 @@ func (all gaps) skip(id wire.PartitionID, offset wire.Offset) wire.Offset {
 // passGaps makes r, the result for a client at the position at, fit for that client.
 func (c *conn) passGaps(r *read, at wire.FetchPartition, req *protocol.FetchRequest) {
 	id := r.id()
-	known, skipped := c.gaps[id]
-	skipped = skipped && c.basicReader && known.from == at.Offset
+	known, repeated := c.gaps[id]
+	repeated = repeated && known.from == at.Offset
+	skipped := repeated && c.basicReader
 	if skipped && (r.err != nil || r.Epoch != known.epoch) { // another leader may have records there
 		delete(c.gaps, id)
 		if r.err == nil || r.Code == wire.CodeOutOfRange {
@@ -77,6 +84,10 @@ func (c *conn) passGaps(r *read, at wire.FetchPartition, req *protocol.FetchRequ
 			break
 		}
 		r.replace(next)
+	}
+	if !c.basicReader && r.onlyGap() {
+		r.stuck = repeated
+		c.gaps.add(id, gap{at.Offset, r.Next, r.Epoch})
 	}
 	if !c.basicReader || r.err != nil {
 		return
@@ -103,6 +114,11 @@ func (c *conn) passGaps(r *read, at wire.FetchPartition, req *protocol.FetchRequ
 	case !advances:
 		r.endAt(r.records.end)
 	}
+}
+
+// onlyStuck reports whether the reads hold no batch that would move the client on.
+func onlyStuck(reads []read) bool {
+	return !slices.ContainsFunc(reads, func(r read) bool { return r.records.size > 0 && !r.stuck })
 }
 
 func (r *read) onlyGap() bool { return r.err == nil && r.Bytes > 0 && !r.records.hasRecords }

@@ -113,3 +113,15 @@ func TestTieredForkIsLeftOut(t *testing.T) {
 		c.expect(c.batchesAt(kafkaGo, 1), "r2 end=4")
 	}, func(c *broker.Config, env *broker.Env) { c.TierURL, env.TierFS = "file:///tier", storage.NewMemFS(1) })
 }
+
+func TestClientThatStaysAtAnEmptyBatchDoesNotSpin(t *testing.T) {
+	onCluster(t, 1, func(cluster *testcluster.Cluster, c *client) {
+		c.create()
+		c.store(cluster, "re")
+		for _, want := range []time.Duration{0, 100 * time.Millisecond} {
+			began := time.Now()
+			c.expect(c.batchesAt(kafkaJS, 1), "e1 end=2")
+			c.expect(time.Since(began), want)
+		}
+	})
+}
