@@ -188,8 +188,8 @@ var apis = [...]struct {
 	APIPrepareHandler: {"PrepareHandler", 0, 0, fresh[PrepareHandlerRequest], fresh[PrepareHandlerResponse], 2},
 	APIPurge:          {"Purge", 0, 0, fresh[PurgeRequest], fresh[PurgeResponse], 1},
 
-	APIExportDelays: {"ExportDelays", 0, 0, fresh[ExportDelaysRequest], fresh[ExportDelaysResponse], 8},
-	APIImportDelays: {"ImportDelays", 0, 0, fresh[ImportDelaysRequest], fresh[ImportDelaysResponse], 8},
+	APIExportDelays: {"ExportDelays", 0, 1, fresh[ExportDelaysRequest], fresh[ExportDelaysResponse], 8},
+	APIImportDelays: {"ImportDelays", 0, 1, fresh[ImportDelaysRequest], fresh[ImportDelaysResponse], 8},
 
 	APISetClientQuotas: {"SetClientQuotas", 0, 0, fresh[SetClientQuotasRequest], fresh[SetClientQuotasResponse], 40},
 

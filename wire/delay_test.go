@@ -7,9 +7,9 @@ func delayMessages(b Batch) []Message {
 	return []Message{
 		&ScheduleRequest{session, TxnProducer{"billing-1", 1<<62 + 5, 3}, []DelayTime{{60000, true}}, b}, &ScheduleResponse{1800000000000, 16384},
 		&CancelDelayRequest{session, id}, &CancelDelayResponse{},
-		&ExportDelaysRequest{id.Target, true, []MovedDelay{{id.Due, 7, []byte("x")}}},
-		&ExportDelaysResponse{5, []MovedDelay{{id.Due, 7, []byte("body")}}},
-		&ImportDelaysRequest{"dr", 12, id.Target, []MovedDelay{{id.Due, 7, []byte("body")}}},
+		&ExportDelaysRequest{id.Target, true, []MovedDelay{{id.Due, 7, []byte("x"), "", ""}}},
+		&ExportDelaysResponse{5, []MovedDelay{{id.Due, 7, []byte("body"), "", ""}}},
+		&ImportDelaysRequest{"dr", 12, id.Target, []MovedDelay{{id.Due, 7, []byte("body"), "", ""}}},
 		&ImportDelaysResponse{},
 		&ListDelaysRequest{3, 4711, 100},
 		&ListDelaysResponse{[]DelayTarget{{id.Target, 5, 1, id.Due, "no leader"}}, []PendingRecord{{id, []byte("order-7"), 100}}},

@@ -41,7 +41,7 @@ func newDelays(c Config, txns *Txns) *Delays {
 			if t == nil || c.CheckDelivery == nil {
 				return nil
 			}
-			return c.CheckDelivery(w.User, w.Via, t.Name)
+			return c.CheckDelivery(w.User, w.Via, t.Name, w.Foreign)
 		},
 		Verify: func(p wire.TxnProducer, shard int32, done func(int64, error)) {
 			txns.Participant.Verify(txn.Native(p), wire.PartitionID{Topic: coord.DelaysTopic, Partition: shard}, done)

@@ -31,7 +31,7 @@ type Config struct {
 
 	DelayTime func(wall int64) int64 // see delay.Config.Clock
 	// CheckDelivery returns why a delay.Writer may not write to a topic now. nil allows everything.
-	CheckDelivery func(user, via, target string) error
+	CheckDelivery func(user, via, target string, foreign bool) error
 }
 
 // A Set is the coordinators of one broker.

@@ -94,7 +94,8 @@ func (m *machine) takeDue(t *target) bool {
 	var permitted writer
 	for t.blocked = m.frozen(t.id); t.blocked == nil && t.hasPermitted() && t.pages[0].head.due <= horizon; {
 		p := t.pages[0]
-		if p.writer != permitted && !m.permit(t, p.writer) {
+		if p.writer != permitted && m.c.config.Authorize(p.writer.Value(), t.id.Topic) != nil {
+			m.findDenials(t)
 			continue
 		}
 		permitted = p.writer

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"container/heap"
 	"slices"
+	"unique"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -19,6 +20,9 @@ const (
 	maxExportRecords = 1 << 12
 	maxExportBytes   = 1 << 20
 )
+
+// maxWriterBytes is room for the names of a user and a topic.
+const maxWriterBytes = 512
 
 var (
 	errSealed    = wire.Errorf(wire.CodeReadOnly, "the topic is sealed (mirror.role=sealed); use the cluster that was promoted")
@@ -68,8 +72,12 @@ func (m *machine) export(req *wire.ExportDelaysRequest) (resp wire.ExportDelaysR
 	switch {
 	case t.staged > 0:
 		err = errStaged
-	case req.CountOnly: // the promotion can still be cancelled, and records move without their writer
-		err = m.checkWriters(t)
+	case req.CountOnly: // the promotion can still be cancelled, and the rules do not move with the records
+		m.reviewDenials(t)
+		m.findDenials(t)
+		if len(t.denials) > 0 {
+			err = errDenied
+		}
 	case t.intent != nil:
 		t.intent.recalled, err = true, errReleasing
 	default:
@@ -93,23 +101,14 @@ func (m *machine) withdraw(t *target) {
 		m.retry(t, err)
 		return
 	}
-	var writers []writer
-	entries := map[writer][]entry{}
+	var withdrawn byWriter
 	for _, s := range t.intent.sources {
-		w := m.pages[s.page].writer
-		if entries[w] == nil {
-			writers = append(writers, w)
-		}
-		entries[w] = append(entries[w], es[:s.count]...)
+		withdrawn.add(m.pages[s.page].writer, es[:s.count]...)
 		es = es[s.count:]
 	}
 	m.clearIntent(t)
 	m.log(t.record())
-	var pages []*page
-	for _, w := range writers {
-		pages = append(pages, m.logPages(t, w, entries[w], finalTier, transaction{})...)
-	}
-	m.writePages(pages)
+	m.storeAll(t, withdrawn)
 }
 
 // removeFirst deletes those of an earlier export's records that are still pending.
@@ -157,10 +156,13 @@ func (m *machine) first(t *target) (records []wire.MovedDelay, err error) {
 			open(2*p.index + 2)
 		}
 		e, next := (&page{cursor: reader.cursor, entries: p.entries}).peek()
-		if size += len(e.body); size > maxExportBytes && len(records) > 0 {
+		w := p.writer.Value()
+		if size += len(e.body) + len(w.User) + len(w.Via); size > maxExportBytes && len(records) > 0 {
 			break
 		}
-		records = append(records, wire.MovedDelay{Due: e.due, Serial: e.serial, Body: bytes.Clone(e.body)})
+		records = append(records, wire.MovedDelay{
+			Due: e.due, Serial: e.serial, Body: bytes.Clone(e.body), User: w.User, Via: w.Via,
+		})
 		if reader.cursor = next; next.count > 0 {
 			heap.Push(&readers, reader)
 		}
@@ -174,7 +176,7 @@ func (c *Coordinator) Import(req *wire.ImportDelaysRequest, fence func() error, 
 	c.shards.DoAt(c.Shard(req.Target), func(m *machine) {
 		es, err := movedEntries(req.Records)
 		if err = cmp.Or(err, fence()); err == nil {
-			err = m.addMissing(m.target(req.Target), es)
+			err = m.addMissing(m.target(req.Target), es, req.Records)
 		}
 		if err != nil {
 			done(err)
@@ -196,7 +198,10 @@ func movedEntries(records []wire.MovedDelay) (es []entry, err error) {
 		if err := (Schedule{MaxBatchBytes: wire.MaxScheduleBytes + maxExportBytes}).checkSize(&rec, len(e.body)); err != nil {
 			return nil, err
 		}
-		es, size = append(es, e), size+len(e.body)
+		if len(r.User)+len(r.Via) > maxWriterBytes {
+			return nil, wire.Errorf(wire.CodeInvalidRequest, "the name of a moved record's writer is too long")
+		}
+		es, size = append(es, e), size+len(e.body)+len(r.User)+len(r.Via)
 	}
 	if len(es) == 0 || len(es) > maxExportRecords || len(es) > 1 && size > maxExportBytes {
 		return nil, wire.Errorf(wire.CodeInvalidRequest, "%d records of %d bytes are not one export", len(es), size)
@@ -204,8 +209,8 @@ func movedEntries(records []wire.MovedDelay) (es []entry, err error) {
 	return es, nil
 }
 
-// addMissing requires sorted entries.
-func (m *machine) addMissing(t *target, es []entry) error {
+// addMissing requires sorted entries, and the records that they were made from.
+func (m *machine) addMissing(t *target, es []entry, records []wire.MovedDelay) error {
 	stored := map[rank]bool{}
 	for _, p := range t.pages {
 		if p.last.compare(es[0].rank) < 0 || p.head.compare(es[len(es)-1].rank) > 0 {
@@ -220,10 +225,19 @@ func (m *machine) addMissing(t *target, es []entry) error {
 			}
 		}
 	}
-	if es = slices.DeleteFunc(es, func(e entry) bool { return stored[e.rank] }); len(es) > 0 && len(m.pages) >= maxPages {
+	var missing byWriter
+	for i, e := range es {
+		if stored[e.rank] {
+			continue
+		}
+		w := Writer{User: records[i].User, Via: records[i].Via}
+		w.Foreign = w.User != "" && m.c.config.Authorize(w, t.id.Topic) != nil
+		missing.add(unique.Make(w), e)
+	}
+	if len(missing.writers) > 0 && len(m.pages) >= maxPages {
 		return errFull
 	}
-	m.store(t, unknownWriter, es, finalTier, transaction{})
+	m.storeAll(t, missing)
 	m.added(t)
 	return nil
 }

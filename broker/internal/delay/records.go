@@ -28,6 +28,7 @@ const (
 
 	pageHeaderBytes = 12 + 16 + 1 + 24 + 32
 	hasWriter       = 0x80
+	foreignWriter   = 0x40 // with hasWriter
 )
 
 func (p *page) key(kind byte) []byte {
@@ -58,6 +59,9 @@ func readCursor(r *wire.Reader) cursor { return cursor{rank{r.I64(), r.I64()}, r
 func (p *page) record(txn transaction) shard.Record {
 	tier := p.tier
 	var trailer []byte
+	if p.writer.Value().Foreign {
+		tier |= foreignWriter
+	}
 	if p.writer != unknownWriter {
 		tier |= hasWriter
 		trailer = wire.AppendString(wire.AppendString(nil, p.writer.Value().User), p.writer.Value().Via)
@@ -124,13 +128,13 @@ func (m *machine) replayPage(offset wire.Offset, r *wire.Reader) {
 		m.replayedTxns[offset] = txn
 	}
 	tier := r.U8()
-	p.tier, p.cursor = min(tier&^hasWriter, finalTier), readCursor(r)
+	p.tier, p.cursor = min(tier&^(hasWriter|foreignWriter), finalTier), readCursor(r)
 	p.last, p.minSerial, p.maxSerial = rank{r.I64(), r.I64()}, r.I64(), r.I64()
 	if tier&hasWriter != 0 {
 		for n := p.count; n > 0 && r.Err() == nil; n-- {
 			readEntry(r)
 		}
-		p.writer = unique.Make(Writer{User: r.String(), Via: r.String()})
+		p.writer = unique.Make(Writer{User: r.String(), Via: r.String(), Foreign: tier&foreignWriter != 0})
 	}
 	m.pages[offset] = p
 }

@@ -164,7 +164,7 @@ func (m *machine) list(req wire.ListDelaysRequest) *wire.ListDelaysResponse {
 		}
 		d := wire.DelayTarget{ID: t.id, Pending: t.pending, Staged: t.staged}
 		if t.pending > 0 {
-			d.NextDue = t.nextDue()
+			d.NextDue = t.earliestDue()
 		}
 		if t.blocked != nil {
 			d.Blocked = t.blocked.Error()

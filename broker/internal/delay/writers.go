@@ -2,7 +2,6 @@ package delay
 
 import (
 	"container/heap"
-	"slices"
 	"unique"
 
 	"github.com/teralog/teralog/wire"
@@ -13,6 +12,9 @@ import (
 type Writer struct {
 	User string // who scheduled them, or owned Via
 	Via  string // the delay topic that they were taken from, if any
+	// Foreign says that a promotion brought the records to a cluster where User had no right
+	// to write them. Users are not mirrored, so only a denial stops such records.
+	Foreign bool
 }
 
 // A writer is a Writer that pages share.
@@ -45,18 +47,23 @@ func (c *Coordinator) Denied() (all []DeniedTarget) {
 	return all
 }
 
-// permit reports whether w may write to t now. If not, it sets w's pages aside.
-func (m *machine) permit(t *target, w writer) bool {
-	why := m.c.config.Authorize(w.Value(), t.id.Topic)
-	if why == nil {
-		return true
-	}
+// findDenials sets aside the pages, due or not, of all writers that may not write to t now.
+// It ends no denial, since an intent that is being built must stay in order.
+func (m *machine) findDenials(t *target) {
 	if t.denials == nil {
 		t.denials = map[writer]*denial{}
 	}
-	t.denials[w] = &denial{why: why}
+	checked := map[writer]bool{}
+	for _, p := range t.pages {
+		if checked[p.writer] {
+			continue
+		}
+		checked[p.writer] = true
+		if why := m.c.config.Authorize(p.writer.Value(), t.id.Topic); why != nil {
+			t.denials[p.writer] = &denial{why: why}
+		}
+	}
 	t.reorder()
-	return false
 }
 
 // reviewDenials ends the denials that no longer apply, and sums up the rest.
@@ -104,12 +111,36 @@ func (t *target) hasPermitted() bool { return len(t.pages) > 0 && !t.pages[0].de
 // deliverable reports whether t has pending records that are not set aside.
 func (t *target) deliverable() bool { return t.intent != nil || t.hasPermitted() }
 
-// checkWriters fails if any of t's records, due or not, could not be delivered now.
-func (m *machine) checkWriters(t *target) error {
-	refused := func(p *page) bool { return m.c.config.Authorize(p.writer.Value(), t.id.Topic) != nil }
-	if i := slices.IndexFunc(t.pages, refused); i >= 0 {
-		m.permit(t, t.pages[i].writer) // so that health names it
-		return errDenied
+// earliestDue is nextDue, but includes the records that are set aside.
+func (t *target) earliestDue() int64 {
+	due := t.nextDue()
+	for i := 0; len(t.denials) > 0 && i < len(t.pages); i++ {
+		due = min(due, t.pages[i].head.due)
 	}
-	return nil
+	return due
+}
+
+// byWriter groups entries, and keeps the writers in the order of their first.
+type byWriter struct {
+	writers []writer
+	entries map[writer][]entry
+}
+
+func (g *byWriter) add(w writer, es ...entry) {
+	if g.entries == nil {
+		g.entries = map[writer][]entry{}
+	}
+	if g.entries[w] == nil {
+		g.writers = append(g.writers, w)
+	}
+	g.entries[w] = append(g.entries[w], es...)
+}
+
+// storeAll writes the entries of all writers, and whatever was logged, in one append.
+func (m *machine) storeAll(t *target, g byWriter) {
+	var pages []*page
+	for _, w := range g.writers {
+		pages = append(pages, m.logPages(t, w, g.entries[w], finalTier, transaction{})...)
+	}
+	m.writePages(pages)
 }

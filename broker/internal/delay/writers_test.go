@@ -64,3 +64,33 @@ func TestPromotionIsRefusedWhileAWriterIsDenied(t *testing.T) {
 		t.Errorf("exported %d records, want 1", len(got))
 	}
 }
+
+// Setting pages aside takes a pass over all of them, which must not be repeated for each writer.
+func TestOnePassFindsAllDeniedWriters(t *testing.T) {
+	r := newRig(t)
+	r.denied = []string{"ann", "bob", "eve"}
+	for i, user := range r.denied {
+		r.user = user
+		r.add(0, user, time.Second+time.Duration(i)*time.Hour)
+	}
+	r.wantAfter(3*time.Second, 0)
+	if got := r.c.Denied(); len(got) != 1 || got[0].Records != 3 {
+		t.Errorf("got %+v, want 3 denied records", got)
+	}
+}
+
+func TestDeniedRecordsAreListedWithTheirDueTime(t *testing.T) {
+	r := newRig(t)
+	r.add(0, "permitted", time.Hour)
+	r.user, r.denied = "ann", []string{"ann"}
+	want := r.add(0, "denied", 0).Due
+	r.wantAfter(2*time.Second, 0)
+	r.expect(wire.CodeOK, func(done func(error)) {
+		r.c.List(wire.ListDelaysRequest{}, func(l *wire.ListDelaysResponse, err error) {
+			if got := l.Targets[0].NextDue; got != want {
+				t.Errorf("the next is due at %d, want %d", got, want)
+			}
+			done(err)
+		})
+	})
+}

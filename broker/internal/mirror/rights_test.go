@@ -8,6 +8,9 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/mirrorcheck"
+	"github.com/teralog/teralog/sim/testca"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -63,5 +66,44 @@ func TestDenialCoversMirroredLettersOfOtherTopics(t *testing.T) {
 		b.must(b.CreateACLs(b.ctx, reads, denied))
 		req := wire.CheckACLRequest{Principal: "ann", Type: wire.ResourceTopic, Name: "_dlq.g", Op: wire.OpRead}
 		b.want("allowed", value(b.CheckACL(b.ctx, req))(b).Allowed, false)
+	})
+}
+
+func TestMovedDelaysKeepTheirWriter(t *testing.T) {
+	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
+	logins := func(c *broker.Config, _ *broker.Env) {
+		c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
+	}
+	writes := func(user string, deny bool) wire.ACL {
+		return wire.ACL{Principal: user, Type: wire.ResourceTopic, Name: "orders", Op: wire.OpWrite, Deny: deny}
+	}
+	testenv.Bubble(t, func(t *testing.T) {
+		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		a, b := newSite(t, network, store, "a", 1, logins), newSite(t, network, store, "b", 1, logins)
+		a.create("orders", 1)
+		spec := a.spec("dr")
+		spec.Access = wire.MirrorAccess{User: "admin", Password: "secret"}
+		for _, user := range []string{"denied", "revoked", "stranger"} {
+			a.must(a.CreateUser(a.ctx, wire.User{Name: user}, "secret"))
+			a.must(a.CreateACLs(a.ctx, writes(user, false)))
+			as, login := *a, &wire.Credentials{User: user, Password: "secret"}
+			as.Client = value(client.New(client.Options{Servers: spec.Source, Dialer: network, Credentials: login}))(a)
+			value(as.schedule(user, 15*time.Second))(a)
+			as.Client.Close()
+		}
+		b.must(b.CreateACLs(b.ctx, writes("revoked", false)))
+		b.must(b.CreateMirror(b.ctx, spec))
+		b.promote("dr")
+		b.must(b.CreateACLs(b.ctx, writes("denied", true)))
+		b.must(b.DeleteACLs(b.ctx, writes("revoked", false)))
+		b.Stop(1)
+		b.Restart()
+		time.Sleep(17 * time.Second)
+		b.holds("orders", "1:stranger")
+
+		b.must(b.DeleteACLs(b.ctx, writes("denied", true)))
+		b.must(b.CreateACLs(b.ctx, writes("revoked", false)))
+		time.Sleep(2 * time.Second)
+		b.holds("orders", "1:stranger 2:denied 3:revoked")
 	})
 }

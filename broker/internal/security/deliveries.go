@@ -1,6 +1,7 @@
 package security
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"sync"
@@ -12,7 +13,10 @@ import (
 )
 
 // A delivery is a write that the brokers make later, on a user's behalf.
-type delivery struct{ user, via, target string }
+type delivery struct {
+	user, via, target string
+	foreign           bool
+}
 
 // deliveryRules are the ACLs as they apply to a write that has no connection.
 type deliveryRules struct {
@@ -36,12 +40,13 @@ func lazyDeliveryRules(all []wire.ACL) func() deliveryRules {
 
 // CheckDelivery returns DENIED while delayed records may not be appended to the target.
 // user has scheduled them, or owns the delay topic via from which they were taken. Either
-// may be empty.
-func (s *Service) CheckDelivery(user, via, target string) error {
+// may be empty. A foreign user is another cluster's: it needs no allowance, and may have
+// another name here.
+func (s *Service) CheckDelivery(user, via, target string, foreign bool) error {
 	if !s.Enforced {
 		return nil
 	}
-	g, d := s.guard.Load(), delivery{user, via, target}
+	g, d := s.guard.Load(), delivery{user, via, target, foreign}
 	verdict, ok := g.deliveries.Load(d)
 	if !ok {
 		verdict = g.checkDelivery(d)
@@ -54,9 +59,12 @@ func (s *Service) CheckDelivery(user, via, target string) error {
 func (g *guard) checkDelivery(d delivery) error {
 	t := g.image.AnyTopic(d.target)
 	ownInvalid := t != nil && d.target == d.via+coord.InvalidDelaysSuffix && t.Config.Owner == d.user
-	needsAllowance := d.user != "" && !ownInvalid
+	needsAllowance := d.user != "" && !ownInvalid && !d.foreign
 	if err := g.checkWriter(d.user, d.target, needsAllowance); err != nil {
 		return err
+	}
+	if d.foreign {
+		return cmp.Or(g.checkWritersOf(d.via, d.target), g.checkWritersOf(d.target, d.target))
 	}
 	if d.via != "" {
 		return g.checkWritersOf(d.via, d.target)
@@ -69,7 +77,7 @@ func (g *guard) checkDelivery(d delivery) error {
 		if t.Config.DelayTarget != d.target {
 			continue
 		}
-		if err := g.checkDelivery(delivery{t.Config.Owner, t.Name, d.target}); err != nil {
+		if err := g.checkDelivery(delivery{t.Config.Owner, t.Name, d.target, false}); err != nil {
 			return err
 		}
 	}

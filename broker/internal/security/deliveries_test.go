@@ -11,7 +11,7 @@ func topicRule(user, topic string, deny bool) wire.ACL {
 	return wire.ACL{Principal: user, Type: wire.ResourceTopic, Name: topic, Op: wire.OpAll, Deny: deny}
 }
 
-// Older versions and promotions store no writer.
+// Older versions store no writer.
 func TestDeliveryOfAnUnknownWriter(t *testing.T) {
 	r := newRig(t)
 	r.Create("pay")
@@ -31,7 +31,7 @@ func TestDeliveryOfAnUnknownWriter(t *testing.T) {
 		{"everyone is denied", []wire.ACL{deny("*")}, wire.CodeDenied},
 	} {
 		r.Must(r.alterACLs(nil, c.rules, nil))
-		if got := r.s.CheckDelivery("", "", "pay"); wire.CodeOf(got) != c.want {
+		if got := r.s.CheckDelivery("", "", "pay", false); wire.CodeOf(got) != c.want {
 			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
 		}
 		r.Must(r.alterACLs(nil, nil, c.rules))
