@@ -2,10 +2,16 @@ package broker_test
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testca"
+	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -166,7 +172,6 @@ func TestConsoleWithholdsWhatCommandsDo(t *testing.T) {
 
 func TestDeniedUserCannotGiveACopyAnOrigin(t *testing.T) {
 	withLogins(t, 1, func(ctx context.Context, s *secured) {
-		s.createTopic(s.admin, "_dlq.old")
 		s.createTopic(s.admin, "gone.invalid", wire.Setting{Key: "retention.age", Value: "none"})
 		s.createTopic(s.admin, "ordinary.invalid")
 		s.addRules(allowance("alice", wire.OpAll, "*"), denial("alice", wire.OpAll, "orders"))
@@ -174,11 +179,73 @@ func TestDeniedUserCannotGiveACopyAnOrigin(t *testing.T) {
 
 		s.createTopic(s.alice, "mine")
 		s.createTopic(s.alice, "gone", wire.Setting{Key: "delay.target", Value: "mine"})
-		_, err := s.alice.CreateTopic(ctx, client.TopicSpec{Name: wire.RetryTopic("old", "mine")})
-		s.want(wire.CodeDenied, err)
-		s.wantReads(wire.CodeDenied, "_dlq.old", "gone.invalid")
+		s.wantReads(wire.CodeDenied, "gone.invalid")
+		s.wantUnknownOrigins(1)
 
-		s.addRules(allowance("alice", wire.OpRead, "_dlq.old"), allowance("alice", wire.OpRead, "gone.invalid"))
-		s.wantReads(wire.CodeOK, "_dlq.old", "gone.invalid", "ordinary.invalid")
+		s.addRules(allowance("alice", wire.OpRead, "gone.invalid"))
+		s.wantReads(wire.CodeOK, "gone.invalid", "ordinary.invalid")
+		s.wantUnknownOrigins(0)
+	})
+}
+
+func (s *secured) wantUnknownOrigins(want int) {
+	s.t.Helper()
+	health, err := s.admin.Health(s.t.Context())
+	if got := strings.Count(fmt.Sprint(health), "origin_unknown"); err != nil || got != want {
+		s.t.Errorf("got %+v, %v; want %d topics of unknown origin", health, err, want)
+	}
+}
+
+// Such a handler creates its dead-letter topic first, as older clients and those below level 3 do.
+func TestHandlerThatCreatesItsTopicsMayHaveOtherDenials(t *testing.T) {
+	withLogins(t, 1, func(ctx context.Context, s *secured) {
+		for _, kind := range []wire.ResourceType{wire.ResourceTopic, wire.ResourceGroup, wire.ResourceTxnID} {
+			s.addRules(wire.ACL{Principal: "alice", Op: wire.OpAll, Type: kind, Name: "*"})
+		}
+		s.addRules(denial("alice", wire.OpAll, "salaries"))
+		s.want(nil, s.produce(s.admin, 1))
+		s.want(nil, failAll(ctx, s.alice, "g.0123456789ab", "orders"))
+		s.wantReads(wire.CodeOK, "_dlq.g.0123456789ab")
+	})
+}
+
+// Without logins, as under an older version, nothing is recorded for such a group.
+func TestOldDeadLettersShowTheirOrigin(t *testing.T) {
+	const mixed, harmless, bare = "a.0123456789ab", "b.0123456789ab", "c.0123456789ab"
+	file, logins := testca.Write(t, t.TempDir(), "password", []byte(canary), 0o600), false
+	testenv.Bubble(t, func(t *testing.T) {
+		s := &secured{t: t, Cluster: testcluster.Start(t, 1, func(c *broker.Config, _ *broker.Env) {
+			if logins {
+				c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", file, true
+			}
+		})}
+		anonymous, err := client.New(client.Options{Servers: s.Addrs(), Dialer: s.Net})
+		s.want(nil, err)
+		s.admin = anonymous
+		for _, topic := range []string{"other", "orders"} {
+			s.createTopic(s.admin, topic)
+			s.want(nil, s.delayVia(s.admin, topic, "0"))
+			s.want(nil, failAll(t.Context(), s.admin, mixed, topic))
+		}
+		s.want(nil, failAll(t.Context(), s.admin, harmless, "other"))
+		s.want(nil, failAll(t.Context(), s.admin, bare, "orders"))
+		s.purgeTopic(wire.RetryTopic(mixed, "orders"))
+		s.purgeTopic(wire.RetryTopic(harmless, "other"))
+		s.purgeTopic(wire.RetryTopic(bare, "orders"))
+		s.addRules(allowance("alice", wire.OpAll, "*"), denial("alice", wire.OpAll, "orders"))
+		anonymous.Close()
+
+		s.Stop(1)
+		logins = true
+		s.Restart()
+		s.admin = s.client("admin")
+		s.want(nil, s.admin.CreateUser(t.Context(), wire.User{Name: "alice"}, canary))
+		s.createTopic(s.client("alice"), wire.RetryTopic(bare, "other")) // it must not pass for the only origin
+		for range 2 {
+			s.wantReads(wire.CodeDenied, wire.DeadLetterTopic(mixed), wire.DeadLetterTopic(bare))
+			time.Sleep(3 * time.Second)
+		}
+		s.wantReads(wire.CodeOK, wire.DeadLetterTopic(harmless))
+		s.wantUnknownOrigins(0)
 	})
 }

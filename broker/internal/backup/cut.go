@@ -144,10 +144,14 @@ func (c *cut) plan() (*repo.Manifest, error) {
 	m := &repo.Manifest{ID: j.ID, Time: s.Node.Now().Wall, Scheduled: j.scheduled(), Cluster: s.Node.Cluster(), TierURL: s.TierURL, Brokers: c.nodes, Defaults: c.image.TopicDefaults()}
 	m.Version2 = c.image.Level() >= coord.Level4
 	for _, table := range tables {
-		if table == ownership.OriginTable && c.image.Level() < coord.Level4 {
-			continue // an older version would refuse the backup
+		if table == ownership.OriginTable {
+			m.Items = append(m.Items, originItems(c.image)...)
+			continue
 		}
 		for item := range c.image.Items(table, "") {
+			if isLevel3Origin(table, item.Key) {
+				continue // an older version has restored it
+			}
 			m.Items = append(m.Items, repo.Item{Table: table, Key: item.Key, Value: item.Value})
 		}
 	}

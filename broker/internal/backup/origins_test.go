@@ -2,8 +2,11 @@ package backup_test
 
 import (
 	"testing"
+	"time"
 
+	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -38,4 +41,32 @@ func TestDenialCoversRestoredCopies(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestBackupsKeepOriginsAtLevel3(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		original := r.topic("t")
+		time.Sleep(time.Second) // so that no other topic has its time of creation
+		open := []string{"a", "b", "c", "d", "e", "f", "g", "h"}
+		for _, name := range open {
+			r.topic(name)
+		}
+		r.backUp()
+		r.wait(r.restoreAs("old"))
+		r.ok(r.c.DeleteTopic(r.ctx, original))
+		r.backUp()
+		for kind, names := range map[string]map[string]string{"whole": nil, "single": {"old": "", "a": ""}} {
+			to := newRig(r.t, 1, r.store)
+			to.wait(to.Restore(r.ctx, r.url, client.BackupRestoreOptions{Topics: names}))
+			to.ok(to.c.CreateACLs(r.ctx,
+				wire.ACL{Principal: "ann", Type: wire.ResourceTopic, Name: "*", Op: wire.OpRead},
+				wire.ACL{Principal: "ann", Type: wire.ResourceTopic, Name: "t", Op: wire.OpRead, Deny: true}))
+			for _, name := range append(open, "old") {
+				req := wire.CheckACLRequest{Principal: "ann", Type: wire.ResourceTopic, Name: name, Op: wire.OpRead}
+				if got, want := must(to.c.CheckACL(r.ctx, req)).Allowed, name != "old"; got != want {
+					r.t.Errorf("%s restore: reading %s is allowed: got %t, want %t", kind, name, got, want)
+				}
+			}
+		}
+	}, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
 }

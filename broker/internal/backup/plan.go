@@ -2,9 +2,6 @@ package backup
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/binary"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -42,6 +39,11 @@ func loadPlan(r repo.Repo, j *job) (*plan, error) {
 	m, err := read(j.ID, j.Plan)
 	if err != nil {
 		return nil, err
+	}
+	for i, item := range m.Items {
+		if j.Action == backupapi.Restore && isLevel3Origin(item.Table, item.Key) {
+			m.Items[i].Table = ownership.OriginTable
+		}
 	}
 	lineage := lineageOf(m)
 	if err := selectTopics(m, j.Request.Topics); err != nil {
@@ -83,8 +85,7 @@ func selectTopics(m *repo.Manifest, names map[string]string) error {
 // targetOf keeps the id of a topic if the coordinators' logs, which refer to it, are
 // restored too. The audit trail becomes a topic, since this cluster has begun a chain of its own.
 func targetOf(t *repo.Topic, j *job) target {
-	sum := sha256.Sum256(fmt.Append(nil, j.Job.Job, j.Started, t.ID))
-	fresh := wire.TopicID(binary.LittleEndian.Uint64(sum[:])>>2 | 1<<61)
+	fresh := ownership.RestoredID(j.Job, t.ID)
 	switch {
 	case len(j.Request.Topics) > 0:
 		return target{cmp.Or(j.Request.Topics[t.Name], t.Name), fresh}

@@ -18,16 +18,24 @@ type copied struct {
 
 // A holder is a topic whose origins are evident only while a setting or another topic lasts.
 type holder struct {
+	id           wire.TopicID
 	name, target string
+	role         coord.MirrorRole
 	orphan       bool // it looks like a NAME.invalid that the brokers made, even without a delay topic
+	restored     bool // perhaps under another name
 }
 
 func holdersOf(image *coord.Image) (all []holder) {
+	restores := image.TableVersion(importTable) != 0
 	for t := range image.AllTopics() {
+		h := holder{id: t.ID, name: t.Name, target: t.Config.DelayTarget, role: t.Config.Mirror}
 		invalid := strings.HasSuffix(t.Name, coord.InvalidDelaysSuffix)
-		if invalid || t.Config.DelayTarget != "" || wire.IsDeadLetterTopic(t.Name) {
-			orphan := invalid && t.Config.RetentionAge <= 0 && t.Config.Mirror != coord.MirrorRestoring
-			all = append(all, holder{t.Name, t.Config.DelayTarget, orphan})
+		if h.role != coord.MirrorRestoring {
+			h.orphan = invalid && t.Config.RetentionAge <= 0
+			h.restored = restores && MayBeRenamed(t.Name, t.ID) && image.ImportEpoch(t.ID) != 0
+		}
+		if invalid || h.restored || h.target != "" || wire.IsDeadLetterTopic(t.Name) {
+			all = append(all, h)
 		}
 	}
 	return all
@@ -53,8 +61,14 @@ func (x *Index) findCopies(image *coord.Image) {
 			l.AddDelayTopic(h.name, h.target)
 		}
 	}
+	l.addOldRestores(image, x.holders)
 	for _, h := range x.holders {
-		if len(l[h.name]) == 0 && (h.orphan || wire.IsDeadLetterTopic(h.name)) {
+		letters := wire.IsDeadLetterTopic(h.name)
+		unread := letters && !complete(image, h.name)
+		if unread && h.role != coord.MirrorTarget && h.role != coord.MirrorRestoring {
+			x.unread = append(x.unread, h.id)
+		}
+		if unread || len(l[h.name]) == 0 && (h.orphan || letters) {
 			l.add(h.name, unknownOrigin)
 		}
 	}
@@ -69,6 +83,37 @@ func (x *Index) findCopies(image *coord.Image) {
 	}
 }
 
+// Unread returns the dead-letter topics whose origins are unknown until their letters have been read.
+func (x *Index) Unread() []wire.TopicID { return x.unread }
+
+// A Closure is a topic that a user may not read only because its origin is unknown.
+type Closure struct{ Topic, User string }
+
+// Closures returns one example for each such topic. p is the policy of acls.
+func (x *Index) Closures(p *acl.Policy, acls []wire.ACL) (found []Closure) {
+	reads := func(user, topic string) acl.Request {
+		return acl.Request{Principal: user, Op: wire.OpRead, Type: wire.ResourceTopic, Name: topic}
+	}
+	var users []string
+	for _, a := range acls {
+		users = append(users, a.Principal)
+	}
+	slices.Sort(users)
+	users = slices.DeleteFunc(slices.Compact(users), func(user string) bool { return p.AnyDenial(reads(user, "")) == nil })
+	for _, h := range x.holders {
+		c := x.copies[h.name]
+		for i := 0; c.unknown && i < len(users); i++ {
+			q := reads(users[i], h.name)
+			denied := func(origin string) bool { return p.Decide(reads(q.Principal, origin)).Denial() != nil }
+			if x.decide(p, q, maxChain).Allowed() && !p.Names(q) && !slices.ContainsFunc(c.origins, denied) {
+				found = append(found, Closure{h.name, q.Principal})
+				break
+			}
+		}
+	}
+	return found
+}
+
 // Unrecorded returns the next writes that bring OriginTable up to date with x, which is
 // the index of image.
 func (x *Index) Unrecorded(image *coord.Image) (ops []coord.Op) {
@@ -80,11 +125,18 @@ func (x *Index) Unrecorded(image *coord.Image) (ops []coord.Op) {
 	if len(ops) > 0 {
 		return ops
 	}
+	return x.missing(image)
+}
+
+func (x *Index) missing(image *coord.Image) (ops []coord.Op) {
 	for _, h := range x.holders {
 		t, c := image.AnyTopic(h.name), x.copies[h.name]
 		ops = append(ops, RecordOrigins(image, t, c.origins)...)
 		if c.unknown {
 			ops = append(ops, RecordOrigins(image, t, []string{unknownOrigin})...)
+		}
+		if h.restored {
+			ops = append(ops, RecordComplete(image, t)...)
 		}
 	}
 	return ops
@@ -92,11 +144,8 @@ func (x *Index) Unrecorded(image *coord.Image) (ops []coord.Op) {
 
 // inheritedDenial returns the denial on another topic that covers q, or nil.
 func (x *Index) inheritedDenial(p *acl.Policy, q acl.Request) *wire.ACL {
-	if q.Op == wire.OpCreate {
-		return x.creationDenial(p, q)
-	}
 	c, ok := x.copies[q.Name]
-	if !ok {
+	if !ok || q.Op == wire.OpCreate {
 		return nil
 	}
 	on := func(op wire.Op, topic string) acl.Request {
@@ -123,28 +172,6 @@ func (x *Index) inheritedDenial(p *acl.Policy, q acl.Request) *wire.ACL {
 	}
 	if unknown && q.Op == wire.OpRead && !p.Names(q) {
 		return p.AnyDenial(q)
-	}
-	return nil
-}
-
-// creationDenial keeps a user from opening dead letters of unknown origin by creating a
-// retry topic, which would pass for the proof of another.
-func (x *Index) creationDenial(p *acl.Policy, q acl.Request) *wire.ACL {
-	if !wire.IsRetryTopic(q.Name) {
-		return nil
-	}
-	var unknown []string
-	for _, h := range x.holders {
-		if x.copies[h.name].unknown {
-			unknown = append(unknown, h.name)
-		}
-	}
-	after := LineageOf(append(unknown, q.Name))
-	for _, name := range unknown {
-		q.Op, q.Name = wire.OpRead, name
-		if rule := x.inheritedDenial(p, q); rule != nil && len(after[name]) > 0 {
-			return rule
-		}
 	}
 	return nil
 }

@@ -25,6 +25,7 @@ type Index struct {
 	topics map[string]*owner
 	txnIDs map[string][]*owner // by prefix, which very long names can share
 	copies map[string]copied
+	unread []wire.TopicID
 
 	versions [2]int64 // of Table and OriginTable
 	holders  []holder

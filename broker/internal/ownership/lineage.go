@@ -10,7 +10,8 @@ import (
 )
 
 // OriginTable holds a topic's id under "topic/origin" for each other topic whose records
-// it may hold. An item whose id is not that of the topic is void.
+// it may hold, and under "topic/" once none is missing from the past. An item
+// whose id is not that of the topic is void.
 const OriginTable = "topic.origins"
 
 // unknownOrigin stands for any topic.
@@ -77,6 +78,9 @@ func (l Lineage) AddDelayTopic(name, target string) {
 	l.add(name+coord.InvalidDelaysSuffix, name)
 }
 
+// AddUnknown says that a topic may hold the records of any other.
+func (l Lineage) AddUnknown(topic string) { l.add(topic, unknownOrigin) }
+
 // AddItem adds what an item of any metadata table says.
 func (l Lineage) AddItem(table, key string) {
 	topic, origin, _ := strings.Cut(key, "/")
@@ -107,7 +111,7 @@ func (l Lineage) Origins(topic string) []string {
 // t may be nil.
 func RecordOrigins(image *coord.Image, t *coord.Topic, origins []string) (ops []coord.Op) {
 	for _, origin := range origins {
-		// An unknown origin of dead letters is not final: older clients create the retry topic separately.
+		// An unknown origin of dead letters is not final: the letters show it.
 		if t == nil || origin == t.Name || origin == unknownOrigin && wire.IsDeadLetterTopic(t.Name) {
 			continue
 		}
@@ -123,13 +127,28 @@ func RecordOrigins(image *coord.Image, t *coord.Topic, origins []string) (ops []
 	return ops
 }
 
+// RecordComplete returns the write, if any, which says that all of t's origins so far are
+// recorded. It must follow theirs.
+func RecordComplete(image *coord.Image, t *coord.Topic) []coord.Op {
+	return RecordOrigins(image, t, []string{""})
+}
+
+func complete(image *coord.Image, topic string) bool {
+	item, ok := image.Get(OriginTable, topic+"/")
+	return ok && !void(image, item)
+}
+
 // FirstPut returns a command with as many of the writes as fit.
 func FirstPut(ops []coord.Op) coord.Put { return coord.Put{Ops: ops[:min(len(ops), maxOps)]} }
 
 func idOf(t *coord.Topic) string { return strconv.FormatUint(uint64(t.ID), 10) }
 
 func void(image *coord.Image, item coord.Item) bool {
-	name, _, _ := strings.Cut(item.Key, "/")
+	name, origin, _ := strings.Cut(item.Key, "/")
 	t := image.AnyTopic(name)
-	return t == nil || idOf(t) != string(item.Value)
+	if t == nil || idOf(t) != string(item.Value) {
+		return true
+	}
+	// After a failback, letters arrive from handlers that this cluster does not see.
+	return origin == "" && wire.IsDeadLetterTopic(name) && t.Config.Mirror == coord.MirrorTarget
 }

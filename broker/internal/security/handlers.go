@@ -73,14 +73,21 @@ func (s *Service) unlessDenied(who *admission.Caller, op wire.Op, topic string) 
 	return who.Authorize(op, wire.ResourceTopic, topic)
 }
 
-// Probe warns of ACLs that reach the retries or dead letters of another group. Every
-// broker would find the same, so only the controller calls it.
+// Probe warns of ACLs that reach the retries or dead letters of another group, and of topics
+// that are closed for their unknown origin. Every broker would find the same,
+// so only the controller calls it.
 func (s *Service) Probe(r *health.Report) {
 	g := s.guard.Load()
 	if g == nil || g.owners == nil {
 		return
 	}
-	for _, o := range g.owners.Overreaches(acl.All(s.Image())) {
+	rules := acl.All(s.Image())
+	for _, c := range g.owners.Closures(g.policy, rules) {
+		cause := fmt.Sprintf("nothing shows whose records topic %s holds, so %s, who is denied another topic, "+
+			"may not read it; allow or deny it by its exact name", c.Topic, c.User)
+		r.Warning("origin_unknown", cause, "teralog acl ls")
+	}
+	for _, o := range g.owners.Overreaches(rules) {
 		r.Warning("acl_overreach", fmt.Sprintf("the rule %q also matches %s of group %q, which %s may not read; handlers of this version need no such rule",
 			o.Rule.String(), o.Resource, o.Group, o.Rule.Principal), "teralog acl ls")
 	}

@@ -11,19 +11,23 @@ import (
 )
 
 // An OriginRecorder stores whose records a topic holds, so that denials still cover them
-// once the retry topic or the delay.target that shows it is gone. It works on the controller.
+// once the retry topic or the delay.target that shows it is gone. The controller does that,
+// except for reading dead letters.
 type OriginRecorder struct {
 	service *Service
 	node    *node.Node
 	task    *work.Task // nil without logins
 	busy    atomic.Bool
+	letters letterReader
 }
 
 // NewOriginRecorder returns a recorder that is idle until Refresh.
 func NewOriginRecorder(s *Service, n *node.Node, w *work.Set) *OriginRecorder {
 	r := &OriginRecorder{service: s, node: n}
 	if s.Enforced {
-		r.task = w.NewQueue("topic origins", 1, 1).NewTask(r.record)
+		queue := w.NewQueue("topic origins", 1, 1)
+		r.task = queue.NewTask(r.record)
+		r.letters.service, r.letters.node, r.letters.task = s, n, queue.NewTask(r.letters.step)
 	}
 	return r
 }
@@ -32,6 +36,7 @@ func NewOriginRecorder(s *Service, n *node.Node, w *work.Set) *OriginRecorder {
 func (r *OriginRecorder) Refresh() {
 	if r.task != nil {
 		r.task.Wake()
+		r.letters.task.Wake()
 	}
 }
 
