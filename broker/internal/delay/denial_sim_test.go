@@ -96,7 +96,8 @@ func (s *denialSim) cancelOne() {
 	}
 	rec := &s.records[s.rnd.IntN(len(s.records))]
 	if !rec.gone && !rec.permitted {
-		s.cancel(wire.DelayID{Target: wire.PartitionID{Topic: 2000}, Due: rec.due, Serial: rec.serial - s.shift}, wire.CodeOK)
+		id := wire.DelayID{Target: wire.PartitionID{Topic: 2000}, Due: rec.due, Serial: rec.serial - s.shift}
+		s.cancel(id, wire.CodeOK)
 		rec.gone = true
 	}
 }

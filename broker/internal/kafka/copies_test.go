@@ -33,8 +33,8 @@ func TestDenialCoversCopies(t *testing.T) {
 				read := call[protocol.FetchResponse](ann, protocol.Fetch, fetch).Topics[0].Partitions[0]
 				trim := &protocol.DeleteRecordsRequest{Topics: inTopic(protocol.PartitionOffset{})}
 				trim.Topics[0].Name = name
-				trimmed := call[protocol.DeleteRecordsResponse](ann, protocol.DeleteRecords, trim).Topics[0].Partitions[0]
-				c.expect([]any{name, read.Code, trimmed.Code}, []any{name, want, want})
+				trimmed := call[protocol.DeleteRecordsResponse](ann, protocol.DeleteRecords, trim).Topics[0]
+				c.expect([]any{name, read.Code, trimmed.Partitions[0].Code}, []any{name, want, want})
 			}
 		}
 		wantAccess(protocol.OK)

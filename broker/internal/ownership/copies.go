@@ -99,7 +99,9 @@ func (x *Index) Closures(p *acl.Policy, acls []wire.ACL) (found []Closure) {
 		users = append(users, a.Principal)
 	}
 	slices.Sort(users)
-	users = slices.DeleteFunc(slices.Compact(users), func(user string) bool { return p.AnyDenial(reads(user, "")) == nil })
+	users = slices.DeleteFunc(slices.Compact(users), func(user string) bool {
+		return p.AnyDenial(reads(user, "")) == nil
+	})
 	for _, h := range x.holders {
 		c := x.copies[h.name]
 		for i := 0; c.unknown && i < len(users); i++ {

@@ -38,7 +38,9 @@ func MayBeRenamed(name string, id wire.TopicID) bool {
 // addOldRestores adds the origins of the topics that an older version has restored. A copy has
 // its original's time of creation, and an id that proves the link while the job is remembered.
 func (l Lineage) addOldRestores(image *coord.Image, holders []holder) {
-	holders = slices.DeleteFunc(slices.Clone(holders), func(h holder) bool { return !h.restored || complete(image, h.name) })
+	holders = slices.DeleteFunc(slices.Clone(holders), func(h holder) bool {
+		return !h.restored || complete(image, h.name)
+	})
 	if len(holders) == 0 {
 		return
 	}

@@ -36,7 +36,9 @@ func TestOriginsOfOldRestores(t *testing.T) {
 		epoch := r.s.Image().TopicByID(c.id).States[0].LeaderEpoch
 		r.Must(r.Submit(coord.ImportTopic{Step: coord.ImportFinish, ID: c.id, EpochSum: int64(epoch)}))
 	}
-	rules := []wire.ACL{topicRule("ann", "*", false), topicRule("ann", "pay", true), topicRule("ann", "copy-of-pay", false)}
+	rules := []wire.ACL{
+		topicRule("ann", "*", false), topicRule("ann", "pay", true), topicRule("ann", "copy-of-pay", false),
+	}
 	r.Must(r.alterACLs(nil, rules, nil))
 	for _, c := range topics {
 		if got := r.s.Allows(ann, wire.OpRead, wire.ResourceTopic, c.name); got != c.want {
