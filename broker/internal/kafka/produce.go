@@ -44,7 +44,7 @@ func (c *conn) produce() error {
 	c.chargeQuotas(len(c.frame.B) - headerGrowth)
 	p := &produce{header: c.header, watch: c.watch, bytes: int64(len(c.frame.B)), silent: req.Acks == 0, done: make(chan error, 1)}
 	c.throttle(&p.resp)
-	body, space := c.batchSpace(&req)
+	body, space := batchSpace(c, &req)
 	p.body = body
 	p.Produce = dataplane.Produce{
 		Caller: c.caller, Stream: &c.stream, Acks: int8(req.Acks), Timeout: millis(req.TimeoutMillis), Body: body.pooled,
@@ -88,7 +88,7 @@ func (c *conn) produce() error {
 
 // batchSpace returns memory for a request's batches with their longer headers.
 // A single batch stays where it is, and its header grows over the decoded fields.
-func (c *conn) batchSpace(req *protocol.ProduceRequest) (buffer, []byte) {
+func batchSpace(c *conn, req *protocol.ProduceRequest) (buffer, []byte) {
 	var size int
 	var last []byte
 	for _, t := range req.Topics {
