@@ -52,7 +52,7 @@ func (w writtenAt) Written() int64 { return time.Duration(w).Milliseconds() }
 func TestWhoRejoins(t *testing.T) {
 	f := func(generation, dir byte, m Metadata, want bool) {
 		t.Helper()
-		if why := sample.excludes(Generation{ID: wire.UUID{generation}}, wire.UUID{dir}, m, m.Written()); (why == "") != want {
+		if why := sample.excludes(Generation{ID: wire.UUID{generation}}, wire.UUID{dir}, m); (why == "") != want {
 			t.Fatalf("excluded because %q", why)
 		}
 	}

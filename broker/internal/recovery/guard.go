@@ -142,7 +142,7 @@ func (g *Guard) learn(other Generation) {
 	if m == nil || !other.supersedes(g.Generation) || mem.Mutant("old quorum ignores a recovery") || g.ending.Swap(true) {
 		return
 	}
-	why := other.excludes(g.Generation, g.dir.ID(), *m, g.now().Wall)
+	why := other.excludes(g.Generation, g.dir.ID(), *m)
 	g.jobs.NewQueue("the change of generation", 1, 1).Submit(func() {
 		if why != "" {
 			g.fail(errors.Join(refusal(why), store(g.dir, supersededFile, []byte(why+"\n"))))
@@ -153,15 +153,13 @@ func (g *Guard) learn(other Generation) {
 }
 
 // excludes returns why a directory of the superseded generation old may not rejoin, or "".
-// now is the cluster time, in Unix milliseconds.
-func (g Generation) excludes(old Generation, dir wire.UUID, m Metadata, now int64) string {
+func (g Generation) excludes(old Generation, dir wire.UUID, m Metadata) string {
 	switch {
 	case m.Fresh():
 	case !g.descendsFrom(old):
 		return fmt.Sprintf("%v, which replaces the recovery on node %d", g, old.Node)
 	case !slices.Contains(g.Survivors, dir):
 		return fmt.Sprintf("%v without it", g)
-	case m.Written() > now+maxOverlap.Milliseconds(): // stamped by a wrong clock that no peer overruled
 	case m.Written() > g.Time+maxOverlap.Milliseconds():
 		return fmt.Sprintf("%v, but it followed the old voters until %s", g, formatTime(m.Written()))
 	}
