@@ -27,6 +27,7 @@ func TestAcceptGapsPassesOnlyTheUnstorableRecord(t *testing.T) {
 		p := value(a.NewProducer(client.ProducerOptions{}))(a)
 		defer p.Close()
 		value(p.ProduceAll(a.ctx, []client.Record{record("orders", "garbled"), record("orders", "two")}, nil))(a)
+		a.must(p.Flush(a.ctx))
 		mirrors := b.Operator().Mirrors()
 		a.set("orders", "kafka.max.message.bytes", "30000000")
 		plan := value(mirrors.Plan(b.ctx, a.spec("dr")))(b)
