@@ -98,7 +98,9 @@ func NewServer(c Config) *Server {
 		routeFaults(s.routes)
 	}
 	s.sessions = mem.NewBudget(maxSessionPartitions)
-	s.largeFrames = mem.NewBudget(c.Memory.Max() / 4 * 3)
+	if c.Memory != nil { // nil in a server that only lists its metrics
+		s.largeFrames = mem.NewBudget(c.Memory.Max() / 4 * 3)
+	}
 	s.pendingFrom = map[netip.Addr]int{}
 	s.draining, s.drain = context.WithCancel(context.Background())
 	s.closed, s.close = context.WithCancel(context.Background())
