@@ -14,7 +14,7 @@ func staleCopy(c *cluster, n *node) bool {
 	if !n.serving() || n.diskFaulty || c.blackouts {
 		return false
 	}
-	snapshot := n.fs.Clone()
+	snapshot, wipes := n.fs.Clone(), n.wipes
 	c.After(c.Between("stale copy", 50*time.Millisecond, 2*time.Second), func() {
 		// A rollback loses data, so the other copies must be complete.
 		if c.healed || n.retired || c.unhealthy() != "" || !metadataReplicated(c) || !c.mayDamage(n) {
@@ -24,6 +24,11 @@ func staleCopy(c *cluster, n *node) bool {
 		for _, other := range c.nodes {
 			if other == n || all && !other.retired {
 				c.kill(other)
+			}
+		}
+		if n.wipes > wipes { // its replicas have moved to the new disk, so the old one's are set aside
+			for id := range c.partitions {
+				c.misplaced[replicaID{id, n.id}] = true
 			}
 		}
 		n.rollBack(snapshot, c.OneIn("stale copy", 3))
