@@ -44,7 +44,7 @@ func (c *conn) produce() error {
 	c.chargeQuotas(len(c.frame.B) - headerGrowth)
 	p := &produce{header: c.header, watch: c.watch, bytes: int64(len(c.frame.B)), silent: req.Acks == 0, done: make(chan error, 1)}
 	c.throttle(&p.resp)
-	body, space := batchSpace(c, &req)
+	body, space := c.frame.batchSpace(c.buffers, &req)
 	p.body = body
 	p.Produce = dataplane.Produce{
 		Caller: c.caller, Stream: &c.stream, Acks: int8(req.Acks), Timeout: millis(req.TimeoutMillis), Body: body.pooled,
@@ -84,23 +84,6 @@ func (c *conn) produce() error {
 	c.inFlightBytes.Add(p.bytes)
 	c.produces <- p
 	return nil
-}
-
-// batchSpace returns memory for a request's batches with their longer headers.
-// A single batch stays where it is, and its header grows over the decoded fields.
-func batchSpace(c *conn, req *protocol.ProduceRequest) (buffer, []byte) {
-	var size int
-	var last []byte
-	for _, t := range req.Topics {
-		for _, q := range t.Partitions {
-			size, last = size+headerGrowth+len(q.Records), q.Records
-		}
-	}
-	if len(last) > 0 && size == headerGrowth+len(last) {
-		return c.frame.retain(), c.frame.B[cap(c.frame.B)-cap(last)-headerGrowth:]
-	}
-	buf := newBuffer(c.buffers, size)
-	return buf, buf.B
 }
 
 func (c *conn) checkProduce(req *protocol.ProduceRequest, topic string, q *protocol.ProducePartition) (*coord.Topic, error) {
