@@ -52,3 +52,22 @@ func (s *machine) askForks(q *lagQuery, leader wire.NodeID, offsets []*wire.Fetc
 		}
 	})
 }
+
+// followLogStarts takes a lag sample. It moves an offset to the log start if only forks, markers
+// and empty batches were deleted in between. Its consumer has missed nothing, but would be
+// told to reset, which can skip newer records.
+func (g *group) followLogStarts(sample []wire.GroupPartition) {
+	for _, p := range sample {
+		o, ok := g.offsets[p.ID]
+		switch {
+		case !ok || o.next != p.Offset || o.next < 0 || p.Code != wire.CodeOK:
+		case g.suspect(p.ID) || len(g.pending[p.ID]) > 0:
+		case o.next >= p.Start && p.Records == 0:
+			o.emptyUntil = p.Stable
+			g.offsets[p.ID] = o
+		case o.next < p.Start && p.Start <= o.emptyUntil:
+			o.next, o.epoch = p.Start, wire.NoEpoch
+			g.shard.Append(g.store(p.ID, o))
+		}
+	}
+}

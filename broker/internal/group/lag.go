@@ -118,6 +118,7 @@ func (s *machine) sample(groups []*group) {
 			g.history = appendBounded(g.history, wire.LagSample{Time: s.Now().Wall, Lag: total}, keptSamples)
 		}
 		if g.state != wire.GroupDead {
+			g.followLogStarts(d.Partitions)
 			s.stats.set(g.summary(), g.retries, d.Partitions, all[len(d.Partitions):])
 		}
 		s.sample(groups[1:])

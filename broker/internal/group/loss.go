@@ -184,7 +184,7 @@ func (x suspectOffset) resolve(intactEnd, certain wire.Offset) {
 			}
 		}
 	}
-	o.asOf = x.query.Epoch
+	o.asOf, o.emptyUntil = x.query.Epoch, 0
 	if lost {
 		o.next, o.epoch = certain, wire.NoEpoch
 	}

@@ -17,6 +17,8 @@ type offset struct {
 	time     int64       // of the commit, in stamp-clock milliseconds
 	metadata string
 	order    wire.CommitOrder
+
+	emptyUntil wire.Offset // no record lies between next and this; not stored, since lag samples renew it
 }
 
 func (o offset) size() int { return offsetOverhead + len(o.metadata) }

@@ -60,3 +60,22 @@ func TestTieredForkIsNoLag(t *testing.T) {
 		c.expect(c.committedOffset(), 2)
 	}, func(c *broker.Config, env *broker.Env) { c.TierURL, env.TierFS = "file:///tier", storage.NewMemFS(1) })
 }
+
+// An offset below the log start makes a consumer reset, by default past the newer records.
+func TestDeletedForkLeavesNoGroupOutOfRange(t *testing.T) {
+	for log, want := range map[string]int64{"rfe": 3, "rfr": 1} {
+		onCluster(t, 1, func(cluster *testcluster.Cluster, c *client) {
+			commit := c.committer()
+			c.store(cluster, log)
+			commit("consumer", 1)
+			time.Sleep(20 * time.Second)
+			c.store(cluster, "r")
+			trim := &wire.TrimRequest{Topic: cluster.Broker(1).Image().Topic("t").ID, Before: 3}
+			c.expect(cluster.Call(1, trim, new(wire.TrimResponse)), nil)
+			time.Sleep(20 * time.Second)
+			if got := c.committedOffset(byID(c.describe().ID, int32(0))...); got != want {
+				c.Errorf("after the deletion of %q: got offset %d, want %d", log, got, want)
+			}
+		})
+	}
+}
