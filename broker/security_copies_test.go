@@ -249,3 +249,49 @@ func TestOldDeadLettersShowTheirOrigin(t *testing.T) {
 		s.wantUnknownOrigins(0)
 	})
 }
+
+func TestDeadLettersGainASourceUnobserved(t *testing.T) {
+	file, logins := testca.Write(t, t.TempDir(), "password", []byte(canary), 0o600), true
+	testenv.Bubble(t, func(t *testing.T) {
+		s := &secured{t: t, Cluster: testcluster.Start(t, 1, func(c *broker.Config, _ *broker.Env) {
+			if logins {
+				c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", file, true
+			}
+		})}
+		restart := func(withLogins bool) {
+			s.admin.Close()
+			s.Stop(1)
+			logins = withLogins
+			s.Restart()
+		}
+		s.admin = s.client("admin")
+		s.want(nil, s.admin.CreateUser(t.Context(), wire.User{Name: "alice"}, canary))
+		s.addRules(allowance("alice", wire.OpAll, "*"), denial("alice", wire.OpAll, "orders"))
+		for _, group := range []string{"no-logins", "rollback", "harmless"} {
+			s.createTopic(s.admin, wire.DeadLetterTopic(group))
+			s.createTopic(s.admin, wire.RetryTopic(group, "other"))
+		}
+		time.Sleep(3 * time.Second)
+		s.wantReads(wire.CodeOK, "_dlq.no-logins", "_dlq.rollback")
+
+		restart(false)
+		var err error
+		s.admin, err = client.New(client.Options{Servers: s.Addrs(), Dialer: s.Net})
+		s.want(nil, err)
+		s.createTopic(s.admin, wire.RetryTopic("no-logins", "orders"))
+		s.purgeTopic(wire.RetryTopic("no-logins", "orders"))
+		p, err := s.admin.NewProducer(client.ProducerOptions{})
+		s.want(nil, err)
+		headers := []wire.Header{{Key: []byte("teralog.topic"), Value: []byte("orders")}} // as after a rollback
+		_, err = p.Produce(t.Context(), client.Record{Topic: "_dlq.rollback", Headers: headers})
+		s.want(nil, err)
+		p.Close()
+
+		restart(true)
+		s.admin = s.client("admin")
+		s.wantReads(wire.CodeDenied, "_dlq.no-logins")
+		s.wantReads(wire.CodeOK, "_dlq.harmless")
+		time.Sleep(3 * time.Second)
+		s.wantReads(wire.CodeDenied, "_dlq.rollback")
+	})
+}

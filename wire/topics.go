@@ -53,6 +53,10 @@ type TopicDescription struct {
 	Settings   []Setting
 	Partitions []PartitionDescription // ascending by number
 	Replicas   []ReplicaSet           // parallel to Partitions; empty in version 0
+
+	// Origins are the other topics whose records it may hold. Wildcard stands for those that are
+	// unknown or that the caller may not describe. Since version 3, if the request names one topic.
+	Origins []string
 }
 
 // A PartitionDescription is the state of one partition at its leader.
@@ -173,6 +177,9 @@ func (m *DescribeTopicsResponse) AppendTo(dst []byte, v Version) []byte {
 	if v >= 2 {
 		dst = AppendBool(dst, m.Stale)
 	}
+	for i := 0; v >= 3 && i < len(m.Topics); i++ {
+		dst = appendStrings(dst, m.Topics[i].Origins)
+	}
 	return dst
 }
 
@@ -183,6 +190,12 @@ func (m *DescribeTopicsResponse) Decode(r *Reader, v Version) {
 		t.Replicas = readReplicaSets(r, v, t.Replicas, len(t.Partitions))
 	}
 	m.Stale = v >= 2 && r.Bool()
+	for i := range m.Topics {
+		m.Topics[i].Origins = nil
+		if v >= 3 {
+			m.Topics[i].Origins = readStrings(r, nil)
+		}
+	}
 }
 
 func (*TopicDescription) least() int { return 21 }

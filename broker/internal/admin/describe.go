@@ -21,7 +21,7 @@ const describeTimeout = time.Second
 
 // Describe describes topics. Without a controller it marks the response as stale, but
 // does not claim that a topic is unknown.
-func (s *Topics) Describe(_ *admission.Caller, req *wire.DescribeTopicsRequest, reply func(wire.Message, error)) {
+func (s *Topics) Describe(who *admission.Caller, req *wire.DescribeTopicsRequest, reply func(wire.Message, error)) {
 	s.Node.Barrier(func(err error) {
 		image := s.Node.Image()
 		if err != nil && LacksTopic(image, req.Topics) {
@@ -29,6 +29,9 @@ func (s *Topics) Describe(_ *admission.Caller, req *wire.DescribeTopicsRequest, 
 			return
 		}
 		s.DescribeIn(image, req.Topics, func(topics []wire.TopicDescription) {
+			if len(req.Topics) == 1 && topics[0].Code == wire.CodeOK { // those of many might not fit a response
+				topics[0].Origins = s.Security.Origins(who, image, topics[0].Name)
+			}
 			reply(&wire.DescribeTopicsResponse{Topics: topics, Stale: err != nil}, nil)
 		})
 	})

@@ -1,7 +1,9 @@
 package mirror_test
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -105,5 +107,56 @@ func TestMovedDelaysKeepTheirWriter(t *testing.T) {
 		b.must(b.CreateACLs(b.ctx, writes("revoked", false)))
 		time.Sleep(2 * time.Second)
 		b.holds("orders", "1:stranger 2:denied 3:revoked")
+	})
+}
+
+func TestDenialCoversTheMirrorOfACopy(t *testing.T) {
+	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
+	logins := func(c *broker.Config, _ *broker.Env) {
+		c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
+	}
+	reads := func(user, topic string, deny bool) wire.ACL {
+		return wire.ACL{Principal: user, Type: wire.ResourceTopic, Name: topic, Op: wire.OpRead, Deny: deny}
+	}
+	testenv.Bubble(t, func(t *testing.T) {
+		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		a, b := newSite(t, network, store, "a", 1, logins), newSite(t, network, store, "b", 1, logins)
+		giveOrigin := func(topic, origin string) {
+			route := []wire.Setting{{Key: "delay.target", Value: origin}}
+			a.must(a.AlterTopic(a.ctx, topic, client.TopicChange{Set: route}))
+			time.Sleep(time.Second)
+			a.must(a.AlterTopic(a.ctx, topic, client.TopicChange{Unset: []string{"delay.target"}}))
+		}
+		wantReaders := func(topic string, want ...string) {
+			t.Helper()
+			b.want("readers of "+topic, slices.DeleteFunc([]string{"ann", "bob"}, func(user string) bool {
+				req := wire.CheckACLRequest{Principal: user, Type: wire.ResourceTopic, Name: topic, Op: wire.OpRead}
+				return !value(b.CheckACL(b.ctx, req))(b).Allowed
+			}), want)
+		}
+		spec := a.spec("dr")
+		spec.Topics = []string{"of-pay", "of-hidden", "plain"}
+		spec.Access = wire.MirrorAccess{User: "mirror", Password: "secret"}
+		a.must(a.CreateUser(a.ctx, wire.User{Name: "mirror"}, "secret"))
+		for _, topic := range append([]string{"pay"}, spec.Topics...) {
+			a.create(topic, 1)
+			a.must(a.CreateACLs(a.ctx, reads("mirror", topic, false)))
+		}
+		a.create("hidden", 1)
+		giveOrigin("of-pay", "pay")
+		giveOrigin("of-hidden", "hidden")
+		b.must(b.CreateACLs(b.ctx, reads("*", "*", false), reads("ann", "pay", true), reads("bob", "other", true)))
+		b.must(b.CreateMirror(b.ctx, spec))
+		b.settle("dr") // well before the first refresh
+		wantReaders("of-pay", "bob")
+		wantReaders("of-hidden") // the mirror's user does not learn the name
+		wantReaders("plain", "ann", "bob")
+		b.want("warnings", strings.Count(fmt.Sprint(value(b.Health(b.ctx))(b)), "origin_unknown"), 1)
+
+		giveOrigin("plain", "pay")
+		time.Sleep(35 * time.Second)
+		wantReaders("plain", "bob")
+		value(b.PromoteMirror(b.ctx, "dr", true))(b)
+		wantReaders("of-pay", "bob")
 	})
 }

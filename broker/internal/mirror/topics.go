@@ -43,13 +43,17 @@ func (r *round) listSource(done func(error)) {
 }
 
 func (r *round) sourceSettings(t wire.TopicMeta, fail func(error), use func([]wire.Setting)) {
+	describeSource(r, t, fail, func(d wire.TopicDescription) { use(d.Settings) })
+}
+
+func describeSource(r *round, t wire.TopicMeta, fail func(error), use func(wire.TopicDescription)) {
 	var resp wire.DescribeTopicsResponse
 	r.source.ask(&wire.DescribeTopicsRequest{Topics: []string{t.Name}}, &resp, onSuccess(fail, func() {
 		if len(resp.Topics) != 1 || resp.Topics[0].Code != wire.CodeOK || resp.Topics[0].ID != t.ID {
 			fail(errNotDescribed)
 			return
 		}
-		use(resp.Topics[0].Settings)
+		use(resp.Topics[0])
 	}))
 }
 
@@ -79,7 +83,7 @@ func (r *round) syncTopic(t wire.TopicMeta, done func(error)) {
 	l, linked := r.activeLink(t.Name)
 	switch {
 	case local == nil:
-		r.sourceSettings(t, done, func(settings []wire.Setting) { r.createTopic(t, settings, done) })
+		copyOrigins(r, t, nil, done, func(settings []wire.Setting) { r.createTopic(t, settings, done) })
 	case !linked && r.FromKafka():
 		done(errors.New("it exists in this cluster; delete it or narrow --topics"))
 	case !linked && local.Config.DelayTarget != "":
@@ -91,7 +95,7 @@ func (r *round) syncTopic(t wire.TopicMeta, done func(error)) {
 	case len(t.Partitions) > len(local.States):
 		r.submit(r.Submit, coord.AddPartitions{ID: local.ID, Total: int32(len(t.Partitions))}, done)
 	case r.refresh:
-		r.sourceSettings(t, done, func(settings []wire.Setting) { r.followSettings(local, settings, done) })
+		copyOrigins(r, t, local, done, func(settings []wire.Setting) { r.followSettings(local, settings, done) })
 	default:
 		done(nil)
 	}
@@ -206,7 +210,9 @@ func (r *round) adoptTopic(t wire.TopicMeta, local *coord.Topic, done func(error
 			done(err)
 			return
 		}
-		r.linkTopic(t, local.Config.Cleanup.Compacts(), cmd, done)
+		copyOrigins(r, t, local, done, func([]wire.Setting) {
+			r.linkTopic(t, local.Config.Cleanup.Compacts(), cmd, done)
+		})
 	})
 }
 

@@ -16,7 +16,7 @@ type copied struct {
 	target  string   // of a delay topic
 }
 
-// A holder is a topic whose origins are evident only while a setting or another topic lasts.
+// A holder is a topic whose origins are recorded, or evident only while a setting or another topic lasts.
 type holder struct {
 	id           wire.TopicID
 	name, target string
@@ -27,6 +27,11 @@ type holder struct {
 
 func holdersOf(image *coord.Image) (all []holder) {
 	restores := image.TableVersion(importTable) != 0
+	recorded := map[string]bool{}
+	for item := range image.Items(OriginTable, "") {
+		name, _, _ := strings.Cut(item.Key, "/")
+		recorded[name] = true
+	}
 	for t := range image.AllTopics() {
 		h := holder{id: t.ID, name: t.Name, target: t.Config.DelayTarget, role: t.Config.Mirror}
 		invalid := strings.HasSuffix(t.Name, coord.InvalidDelaysSuffix)
@@ -34,7 +39,7 @@ func holdersOf(image *coord.Image) (all []holder) {
 			h.orphan = invalid && t.Config.RetentionAge <= 0
 			h.restored = restores && MayBeRenamed(t.Name, t.ID) && image.ImportEpoch(t.ID) != 0
 		}
-		if invalid || h.restored || h.target != "" || wire.IsDeadLetterTopic(t.Name) {
+		if invalid || recorded[t.Name] || h.restored || h.target != "" || wire.IsDeadLetterTopic(t.Name) {
 			all = append(all, h)
 		}
 	}
@@ -65,8 +70,8 @@ func (x *Index) findCopies(image *coord.Image) {
 	for _, h := range x.holders {
 		letters := wire.IsDeadLetterTopic(h.name)
 		unread := letters && !complete(image, h.name)
-		if unread && h.role != coord.MirrorTarget && h.role != coord.MirrorRestoring {
-			x.unread = append(x.unread, h.id)
+		if letters && h.role != coord.MirrorTarget && h.role != coord.MirrorRestoring {
+			x.letters = append(x.letters, h.id)
 		}
 		if unread || len(l[h.name]) == 0 && (h.orphan || letters) {
 			l.add(h.name, unknownOrigin)
@@ -83,8 +88,18 @@ func (x *Index) findCopies(image *coord.Image) {
 	}
 }
 
-// Unread returns the dead-letter topics whose origins are unknown until their letters have been read.
-func (x *Index) Unread() []wire.TopicID { return x.unread }
+// DeadLetters returns the dead-letter topics that neither a mirror nor a restore is filling.
+func (x *Index) DeadLetters() []wire.TopicID { return x.letters }
+
+// Origins returns a new list of a topic's direct and indirect origins, with wire.Wildcard if some are unknown.
+func (x *Index) Origins(topic string) []string {
+	origins := slices.Clone(x.copies[topic].origins)
+	unknown := func(name string) bool { return x.copies[name].unknown }
+	if unknown(topic) || slices.ContainsFunc(origins, unknown) {
+		origins = append(origins, unknownOrigin)
+	}
+	return origins
+}
 
 // A Closure is a topic that a user may not read only because its origin is unknown.
 type Closure struct{ Topic, User string }

@@ -22,10 +22,10 @@ type owner struct {
 
 // An Index is the ownership in one image. It is immutable.
 type Index struct {
-	topics map[string]*owner
-	txnIDs map[string][]*owner // by prefix, which very long names can share
-	copies map[string]copied
-	unread []wire.TopicID
+	topics  map[string]*owner
+	txnIDs  map[string][]*owner // by prefix, which very long names can share
+	copies  map[string]copied
+	letters []wire.TopicID
 
 	versions [2]int64 // of Table and OriginTable
 	holders  []holder

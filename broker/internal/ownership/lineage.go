@@ -11,7 +11,7 @@ import (
 
 // OriginTable holds a topic's id under "topic/origin" for each other topic whose records
 // it may hold, and under "topic/" once none is missing from the past. An item
-// whose id is not that of the topic is void.
+// whose id is not that of the topic is void; but see ReserveOrigins.
 const OriginTable = "topic.origins"
 
 // unknownOrigin stands for any topic.
@@ -109,18 +109,32 @@ func (l Lineage) Origins(topic string) []string {
 
 // RecordOrigins returns the writes for those origins of a topic that the image lacks.
 // t may be nil.
-func RecordOrigins(image *coord.Image, t *coord.Topic, origins []string) (ops []coord.Op) {
+func RecordOrigins(image *coord.Image, t *coord.Topic, origins []string) []coord.Op {
+	if t == nil {
+		return nil
+	}
+	return originOps(image, t.Name, idOf(t), origins)
+}
+
+// ReserveOrigins is RecordOrigins for a topic that is about to be created, and has no id yet.
+// Its items hold "table/key" of the creator's item instead. They are valid while that or a topic
+// of the name exists, until RecordOrigins replaces them.
+func ReserveOrigins(image *coord.Image, topic, table, key string, origins []string) []coord.Op {
+	return originOps(image, topic, table+"/"+key, origins)
+}
+
+func originOps(image *coord.Image, topic, value string, origins []string) (ops []coord.Op) {
 	for _, origin := range origins {
 		// An unknown origin of dead letters is not final: the letters show it.
-		if t == nil || origin == t.Name || origin == unknownOrigin && wire.IsDeadLetterTopic(t.Name) {
+		if origin == topic || origin == unknownOrigin && wire.IsDeadLetterTopic(topic) {
 			continue
 		}
-		op := coord.Op{Table: OriginTable, Key: t.Name + "/" + origin, Value: []byte(idOf(t)), Expect: coord.Absent}
+		op := coord.Op{Table: OriginTable, Key: topic + "/" + origin, Value: []byte(value), Expect: coord.Absent}
 		item, exists := image.Get(op.Table, op.Key)
 		if exists {
 			op.Expect = item.Version
 		}
-		if !exists || void(image, item) {
+		if string(item.Value) != value || void(image, item) {
 			ops = append(ops, op)
 		}
 	}
@@ -146,6 +160,10 @@ func idOf(t *coord.Topic) string { return strconv.FormatUint(uint64(t.ID), 10) }
 func void(image *coord.Image, item coord.Item) bool {
 	name, origin, _ := strings.Cut(item.Key, "/")
 	t := image.AnyTopic(name)
+	if table, key, reserved := strings.Cut(string(item.Value), "/"); reserved {
+		_, expected := image.Get(table, key)
+		return t == nil && !expected
+	}
 	if t == nil || idOf(t) != string(item.Value) {
 		return true
 	}

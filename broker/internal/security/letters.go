@@ -27,9 +27,10 @@ const (
 
 var errTooManyOrigins = errors.New("the letters name too many topics")
 
-// A letterReader reads each dead-letter topic once and records the origins that its letters
+// A letterReader reads each dead-letter topic and records the origins that its letters
 // name, since their retry topics may have been deleted unobserved. The leader of the first
-// partition does that, with one request in flight.
+// partition does that, with one request in flight. Each new leader reads it again, because
+// an older version may have run in between.
 type letterReader struct {
 	service *Service
 	node    *node.Node
@@ -47,6 +48,7 @@ type letterScan struct {
 	next, end      wire.Offset // end is that of the log at the first fetch
 	origins        map[string]bool
 	retryAt, pause time.Duration
+	recorded       bool
 }
 
 func (r *letterReader) step() {
@@ -62,21 +64,28 @@ func (r *letterReader) step() {
 			s.retryAt = now + s.pause
 		}
 	}
-	old, wakeAt := r.scans, now+maxLetterPause
+	old, wakeAt, unfinished := r.scans, now+maxLetterPause, false
 	r.scans = map[wire.TopicID]*letterScan{}
-	for _, id := range g.owners.Unread() {
+	for _, id := range g.owners.DeadLetters() {
 		t := g.image.TopicByID(id)
 		if t.Trashed() || t.States[0].Leader != r.node.ID() {
 			continue
 		}
-		s := cmp.Or(old[id], &letterScan{origins: map[string]bool{}})
-		r.scans[id], wakeAt = s, min(wakeAt, s.retryAt)
+		s := old[id]
+		if s == nil || s.recorded && len(ownership.RecordComplete(g.image, t)) > 0 { // it has been a mirror since
+			s = &letterScan{origins: map[string]bool{}}
+		}
+		r.scans[id] = s
+		if s.recorded {
+			continue
+		}
+		wakeAt, unfinished = min(wakeAt, s.retryAt), true
 		if r.waiting == nil && s.retryAt <= now {
 			r.waiting = s
 			r.request(g.image, t, s)
 		}
 	}
-	if r.waiting == nil && len(r.scans) > 0 {
+	if r.waiting == nil && unfinished {
 		r.task.WakeAt(wakeAt)
 	}
 }
@@ -91,6 +100,11 @@ func (r *letterReader) request(image *coord.Image, t *coord.Topic, s *letterScan
 	if int(s.partition) >= len(t.States) {
 		ops := ownership.RecordOrigins(image, t, slices.Sorted(maps.Keys(s.origins)))
 		ops = append(ops, ownership.RecordComplete(image, t)...)
+		if len(ops) == 0 {
+			s.recorded, s.origins = true, nil
+			done(nil)
+			return
+		}
 		r.node.Submit(ownership.FirstPut(ops), func(_ coord.Result, err error) { done(err) })
 		return
 	}

@@ -28,7 +28,8 @@ type Service struct {
 	AdmitPartitions func(n int32, dryRun bool) error
 
 	guard   atomic.Pointer[guard]
-	version int64 // of the policy's table
+	indexed atomic.Pointer[guard] // the last image and result of ownersIn
+	version int64                 // of the policy's table
 	denials atomic.Int64
 }
 
