@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/storage"
 )
 
@@ -14,7 +15,7 @@ func staleCopy(c *cluster, n *node) bool {
 	if !n.serving() || n.diskFaulty || c.blackouts {
 		return false
 	}
-	snapshot, wipes := n.fs.Clone(), n.wipes
+	snapshot, placed := n.fs.Clone(), c.image
 	c.After(c.Between("stale copy", 50*time.Millisecond, 2*time.Second), func() {
 		// A rollback loses data, so the other copies must be complete.
 		if c.healed || n.retired || c.unhealthy() != "" || !metadataReplicated(c) || !c.mayDamage(n) {
@@ -26,11 +27,7 @@ func staleCopy(c *cluster, n *node) bool {
 				c.kill(other)
 			}
 		}
-		if n.wipes > wipes { // its replicas have moved to the new disk, so the old one's are set aside
-			for id := range c.partitions {
-				c.misplaced[replicaID{id, n.id}] = true
-			}
-		}
+		n.noteMovedSince(placed)
 		n.rollBack(snapshot, c.OneIn("stale copy", 3))
 	})
 	return true
@@ -41,6 +38,21 @@ func metadataReplicated(c *cluster) bool {
 	return !slices.ContainsFunc(c.nodes, func(n *node) bool {
 		return n.serving() && !n.retired && int64(n.process.b.Quorum().Last) != int64(c.image.Version())+1
 	})
+}
+
+// noteMovedSince records the replicas that have changed their directory since a snapshot, by a
+// move or a new disk. The snapshot has their folders in the old place, so they become orphans.
+func (n *node) noteMovedSince(placed *coord.Image) {
+	for id, p := range n.c.partitions {
+		old := placed.Partition(id)
+		if old == nil {
+			continue
+		}
+		before, had := old.Dir(n.id)
+		if after, _ := p.Dir(n.id); had && after != before {
+			n.c.misplaced[replicaID{id, n.id}] = true
+		}
+	}
 }
 
 // rollBack replaces the disk of a broker that is down.

@@ -155,7 +155,6 @@ func (c *cluster) wipe(n *node) bool {
 	}
 	c.kill(n)
 	c.Note("wipe", int64(n.id))
-	n.wipes++
 	n.fs = storage.NewMemFS(c.Rand("disks").Uint64())
 	return true
 }

@@ -45,7 +45,6 @@ type node struct {
 	stalledUntil   time.Duration // no flush completes before
 	disturbedUntil time.Duration // see cluster.disturb
 	diskFaulty     bool          // a disk fault is armed, so the process may give up
-	wipes          int           // how often it got an empty disk
 	rolledBack     bool          // its disk was replaced by an older snapshot
 	hasStray       bool          // see plantStray
 }
