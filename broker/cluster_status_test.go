@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
 )

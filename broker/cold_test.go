@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/console"
-	"github.com/teralog/teralog/broker/internal/events"
+	"github.com/teralog/teralog/broker/internal/base/events"
+	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/internal/manageapi"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"

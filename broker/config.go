@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/config"
-	"github.com/teralog/teralog/broker/internal/liveness"
-	"github.com/teralog/teralog/broker/internal/txn"
+	"github.com/teralog/teralog/broker/internal/base/config"
+	"github.com/teralog/teralog/broker/internal/cluster/liveness"
+	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -5,9 +5,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/config"
-	"github.com/teralog/teralog/broker/internal/liveness"
-	"github.com/teralog/teralog/broker/internal/trace"
+	"github.com/teralog/teralog/broker/internal/base/config"
+	"github.com/teralog/teralog/broker/internal/base/trace"
+	"github.com/teralog/teralog/broker/internal/cluster/liveness"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -6,9 +6,9 @@ import (
 	"path"
 	"slices"
 
-	"github.com/teralog/teralog/broker/internal/access"
-	"github.com/teralog/teralog/broker/internal/certs"
-	"github.com/teralog/teralog/broker/internal/node"
+	"github.com/teralog/teralog/broker/internal/base/certs"
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/ops/access"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"

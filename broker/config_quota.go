@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/teralog/teralog/broker/internal/admission"
-	"github.com/teralog/teralog/broker/internal/config"
+	"github.com/teralog/teralog/broker/internal/base/config"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/teralog/teralog/broker/internal/config"
-	"github.com/teralog/teralog/broker/internal/exitcode"
+	"github.com/teralog/teralog/broker/internal/base/config"
+	"github.com/teralog/teralog/broker/internal/base/exitcode"
 )
 
 // Set gives the named setting a value. The error for an unknown name or an

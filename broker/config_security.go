@@ -6,8 +6,8 @@ import (
 	"os"
 	"strings"
 
-	"github.com/teralog/teralog/broker/internal/config"
-	"github.com/teralog/teralog/broker/internal/exitcode"
+	"github.com/teralog/teralog/broker/internal/base/config"
+	"github.com/teralog/teralog/broker/internal/base/exitcode"
 	"github.com/teralog/teralog/wire"
 )
 

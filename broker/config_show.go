@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/broker/internal/config"
-	"github.com/teralog/teralog/broker/internal/exitcode"
+	"github.com/teralog/teralog/broker/internal/base/config"
+	"github.com/teralog/teralog/broker/internal/base/exitcode"
 )
 
 // A Setting is a key as it is in force. The value of a secret is hidden.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/config"
+	"github.com/teralog/teralog/broker/internal/base/config"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/teralog/teralog/broker/internal/config"
+	"github.com/teralog/teralog/broker/internal/base/config"
 )
 
 // warnings describes settings that are valid but probably unintended or unsafe.

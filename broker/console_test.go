@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -100,7 +100,7 @@ func TestConsoleFiles(t *testing.T) {
 
 // allOf returns the text of the console's files with a suffix.
 func allOf(suffix string) (text string) {
-	names, _ := filepath.Glob("internal/console/static/*" + suffix)
+	names, _ := filepath.Glob("internal/listener/console/static/*" + suffix)
 	for _, name := range names {
 		body, _ := os.ReadFile(name)
 		text += string(body) + "\n"

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/wire"
 )
 

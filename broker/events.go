@@ -1,7 +1,7 @@
 package broker
 
 import (
-	"github.com/teralog/teralog/broker/internal/events"
+	"github.com/teralog/teralog/broker/internal/base/events"
 )
 
 // An EventKind says what happened.

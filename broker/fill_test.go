@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/admission"
-	"github.com/teralog/teralog/broker/internal/events"
+	"github.com/teralog/teralog/broker/internal/base/events"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )

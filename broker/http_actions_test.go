@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/broker/internal/relay"
+	"github.com/teralog/teralog/broker/internal/listener/relay"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testcluster"

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/broker/internal/console"
-	"github.com/teralog/teralog/broker/internal/node"
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/access"
-	"github.com/teralog/teralog/broker/internal/console"
+	"github.com/teralog/teralog/broker/internal/listener/console"
+	"github.com/teralog/teralog/broker/internal/ops/access"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"

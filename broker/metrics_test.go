@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )

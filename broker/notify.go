@@ -4,7 +4,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/sdnotify"
+	"github.com/teralog/teralog/broker/internal/base/sdnotify"
 )
 
 // checkpointerTimeout allows for unlinking terabytes.

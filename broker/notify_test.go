@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/sdnotify"
+	"github.com/teralog/teralog/broker/internal/base/sdnotify"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"

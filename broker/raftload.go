@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/teralog/teralog/broker/internal/raftbench"
+	"github.com/teralog/teralog/broker/internal/cluster/raftbench"
 )
 
 // RaftLoad is the command `teralog bench raft`.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/broker/internal/exitcode"
+	"github.com/teralog/teralog/broker/internal/base/exitcode"
 )
 
 func TestRaftLoadFlags(t *testing.T) {

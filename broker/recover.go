@@ -6,7 +6,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/teralog/teralog/broker/internal/recovery"
+	"github.com/teralog/teralog/broker/internal/cluster/recovery"
 	"github.com/teralog/teralog/wire"
 )
 

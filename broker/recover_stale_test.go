@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/broker/internal/tier"
+	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/broker/internal/recovery"
+	"github.com/teralog/teralog/broker/internal/cluster/recovery"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/broker/internal/kafka"
-	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/broker/internal/listener/kafka"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )

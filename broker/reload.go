@@ -9,7 +9,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/teralog/teralog/broker/internal/events"
+	"github.com/teralog/teralog/broker/internal/base/events"
 )
 
 // reloadOn reloads the certificates and settings at every signal until ctx is done.

@@ -9,9 +9,9 @@ import (
 	"log/slog"
 	"net"
 
-	"github.com/teralog/teralog/broker/internal/events"
-	"github.com/teralog/teralog/broker/internal/node"
-	"github.com/teralog/teralog/broker/internal/reconcile"
+	"github.com/teralog/teralog/broker/internal/base/events"
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/cluster/reconcile"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 )

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/broker/internal/certs"
+	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"

@@ -15,9 +15,9 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/teralog/teralog/broker/internal/console"
-	"github.com/teralog/teralog/broker/internal/exitcode"
-	"github.com/teralog/teralog/broker/internal/sdnotify"
+	"github.com/teralog/teralog/broker/internal/base/exitcode"
+	"github.com/teralog/teralog/broker/internal/base/sdnotify"
+	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/fault"

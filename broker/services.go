@@ -5,31 +5,31 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/teralog/teralog/broker/internal/activity"
-	"github.com/teralog/teralog/broker/internal/admin"
-	"github.com/teralog/teralog/broker/internal/admission"
-	"github.com/teralog/teralog/broker/internal/auth"
-	"github.com/teralog/teralog/broker/internal/backup"
-	"github.com/teralog/teralog/broker/internal/compactor"
-	"github.com/teralog/teralog/broker/internal/console"
-	"github.com/teralog/teralog/broker/internal/coordinators"
+	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane"
-	"github.com/teralog/teralog/broker/internal/health"
-	"github.com/teralog/teralog/broker/internal/inject"
-	"github.com/teralog/teralog/broker/internal/metrics"
-	"github.com/teralog/teralog/broker/internal/mirror"
-	"github.com/teralog/teralog/broker/internal/native"
-	"github.com/teralog/teralog/broker/internal/node"
-	"github.com/teralog/teralog/broker/internal/overrides"
-	"github.com/teralog/teralog/broker/internal/purge"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/backup"
+	"github.com/teralog/teralog/broker/internal/job/compactor"
+	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/broker/internal/job/purge"
+	"github.com/teralog/teralog/broker/internal/job/tier"
+	"github.com/teralog/teralog/broker/internal/listener/console"
+	"github.com/teralog/teralog/broker/internal/listener/native"
+	"github.com/teralog/teralog/broker/internal/ops/activity"
+	"github.com/teralog/teralog/broker/internal/ops/admin"
+	"github.com/teralog/teralog/broker/internal/ops/inject"
+	"github.com/teralog/teralog/broker/internal/ops/overrides"
 	"github.com/teralog/teralog/broker/internal/security"
-	"github.com/teralog/teralog/broker/internal/tier"
+	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/storage"
 )
 
 // openServices builds the features on the open node. Each may use those before it.
-// Their requests are listed in internal/native/routes.go.
+// Their requests are listed in internal/listener/native/routes.go.
 func (b *Broker) openServices() error {
 	for _, open := range []func() (service, error){
 		b.dataService,

@@ -3,8 +3,8 @@ package broker
 import (
 	"cmp"
 
-	"github.com/teralog/teralog/broker/internal/backup"
-	"github.com/teralog/teralog/broker/internal/objstore"
+	"github.com/teralog/teralog/broker/internal/base/objstore"
+	"github.com/teralog/teralog/broker/internal/job/backup"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )

@@ -3,9 +3,9 @@ package broker
 import (
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/clustertime"
-	"github.com/teralog/teralog/broker/internal/health"
-	"github.com/teralog/teralog/broker/internal/metrics"
+	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/broker/internal/cluster/clustertime"
 	"github.com/teralog/teralog/mem"
 )
 

@@ -3,11 +3,11 @@ package broker
 import (
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/actions"
-	"github.com/teralog/teralog/broker/internal/admission"
-	"github.com/teralog/teralog/broker/internal/console"
-	"github.com/teralog/teralog/broker/internal/node"
-	"github.com/teralog/teralog/broker/internal/relay"
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/listener/actions"
+	"github.com/teralog/teralog/broker/internal/listener/console"
+	"github.com/teralog/teralog/broker/internal/listener/relay"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/exitcode"
+	"github.com/teralog/teralog/broker/internal/base/exitcode"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"syscall"
 
-	"github.com/teralog/teralog/broker/internal/node"
+	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/internal/blocking"
 	"github.com/teralog/teralog/internal/kafkagroup"
 	"github.com/teralog/teralog/repl"

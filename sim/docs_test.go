@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -24,7 +25,8 @@ func TestGuaranteesNameTheirTests(t *testing.T) {
 		if _, read := sources[room]; !read {
 			files, _ := filepath.Glob("../" + room + "/*_test.go")
 			internal, _ := filepath.Glob("../" + room + "/internal/*/*_test.go")
-			for _, f := range append(files, internal...) {
+			floors, _ := filepath.Glob("../" + room + "/internal/*/*/*_test.go")
+			for _, f := range slices.Concat(files, internal, floors) {
 				b, err := os.ReadFile(f)
 				if err != nil {
 					t.Fatal(err)

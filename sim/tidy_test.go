@@ -73,7 +73,7 @@ var testArrows = map[string][]string{
 
 // clientInBroker is the one package of the broker that may import the client, so that
 // appends and redrives over HTTP need no second implementation.
-const clientInBroker = "broker/internal/actions"
+const clientInBroker = "broker/internal/listener/actions"
 
 // httpRooms are the rooms in which net/http may stand.
 var httpRooms = []string{".", "broker", "bench", "client/cli"}
@@ -234,7 +234,7 @@ func TestUntidy(t *testing.T) {
 	f("wire", "a.go", `import "github.com/klauspost/compress/zstd"`, 0)
 	f("wire", "a.go", `import "net/http"`, 1)
 	f("broker", "a.go", `import "net/http"`, 0)
-	f("broker/internal/console", "a.go", `import "`+module+`/client"`, 1)
+	f("broker/internal/listener/console", "a.go", `import "`+module+`/client"`, 1)
 	f("client", "a_test.go", `import "`+module+`/broker"`, 0)
 	f("client", "a.go", `import "`+module+`/broker"`, 1)
 	f("repl/internal/isr", "a.go", `import "`+module+`/storage"`, 0)

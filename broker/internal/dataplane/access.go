@@ -3,7 +3,7 @@ package dataplane
 import (
 	"strings"
 
-	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/backupapi"
 	"github.com/teralog/teralog/wire"

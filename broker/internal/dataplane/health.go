@@ -3,7 +3,7 @@ package dataplane
 import (
 	"fmt"
 
-	"github.com/teralog/teralog/broker/internal/health"
+	"github.com/teralog/teralog/broker/internal/base/health"
 )
 
 // budgetWarnPercent is the use of a shared budget from which health warns.

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/teralog/teralog/broker/internal/admission"
-	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"

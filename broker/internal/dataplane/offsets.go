@@ -3,8 +3,8 @@ package dataplane
 import (
 	"errors"
 
-	"github.com/teralog/teralog/broker/internal/admission"
-	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/teralog/teralog/broker/internal/metrics"
-	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"

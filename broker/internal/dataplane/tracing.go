@@ -4,7 +4,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/trace"
+	"github.com/teralog/teralog/broker/internal/base/trace"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/broker/internal/access"
-	"github.com/teralog/teralog/broker/internal/acl"
-	"github.com/teralog/teralog/broker/internal/admission"
-	"github.com/teralog/teralog/broker/internal/audit"
-	"github.com/teralog/teralog/broker/internal/auth"
-	"github.com/teralog/teralog/broker/internal/ownership"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/ops/access"
+	"github.com/teralog/teralog/broker/internal/security/acl"
+	"github.com/teralog/teralog/broker/internal/security/audit"
+	"github.com/teralog/teralog/broker/internal/security/auth"
+	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )

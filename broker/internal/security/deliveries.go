@@ -6,8 +6,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/teralog/teralog/broker/internal/acl"
-	"github.com/teralog/teralog/broker/internal/auth"
+	"github.com/teralog/teralog/broker/internal/security/acl"
+	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )

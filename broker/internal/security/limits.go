@@ -1,10 +1,10 @@
 package security
 
 import (
-	"github.com/teralog/teralog/broker/internal/acl"
-	"github.com/teralog/teralog/broker/internal/admission"
-	"github.com/teralog/teralog/broker/internal/auth"
-	"github.com/teralog/teralog/broker/internal/health"
+	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/security/acl"
+	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 )
 

@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/admission"
-	"github.com/teralog/teralog/broker/internal/node"
-	"github.com/teralog/teralog/broker/internal/ownership"
-	"github.com/teralog/teralog/broker/internal/work"
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )

@@ -3,7 +3,7 @@ package security
 import (
 	"testing"
 
-	"github.com/teralog/teralog/broker/internal/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )

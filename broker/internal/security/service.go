@@ -5,11 +5,11 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/teralog/teralog/broker/internal/acl"
-	"github.com/teralog/teralog/broker/internal/admission"
-	"github.com/teralog/teralog/broker/internal/audit"
-	"github.com/teralog/teralog/broker/internal/metrics"
-	"github.com/teralog/teralog/broker/internal/ownership"
+	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/security/acl"
+	"github.com/teralog/teralog/broker/internal/security/audit"
+	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )

@@ -4,10 +4,10 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/teralog/teralog/broker/internal/admission"
-	"github.com/teralog/teralog/broker/internal/audit"
-	"github.com/teralog/teralog/broker/internal/auth"
-	"github.com/teralog/teralog/broker/internal/node/nodetest"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
+	"github.com/teralog/teralog/broker/internal/security/audit"
+	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )

@@ -1,0 +1,117 @@
+package liveness
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/teralog/teralog/broker/internal/base/config"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// A session is the evidence on one registration of a broker. Durations are in ticks.
+type session struct {
+	*coord.Broker // as of the last tick
+
+	timeout     int // see view.timeout
+	heartbeat   probe
+	replicaPort probe // unused without a replica listener
+	clientPorts []*clientPort
+
+	refusals int                          // consecutive
+	report   wire.BrokerHeartbeatResponse // the last one
+	stalled  int                          // for which report.Applied has been behind and unchanged
+
+	deaf      int                 // for which it has reported that it does not hear this broker
+	broken    map[wire.NodeID]int // for which it has reported a live broker as unreachable
+	recovered int                 // for which it has had fewer faults than its demotion names
+	deciding  bool                // a command about it is in flight
+}
+
+// A probe is a repeated check of one port.
+type probe struct {
+	busy    bool
+	open    bool // the last check succeeded
+	silence int  // ticks since the last success
+}
+
+func (p *probe) finish(err error) {
+	if p.busy, p.open = false, err == nil; p.open {
+		p.silence = 0
+	}
+}
+
+func (p *probe) silent() bool { return p.silence >= redialTicks }
+
+// A clientPort is a voter's view of one of a broker's listeners for clients.
+type clientPort struct {
+	coord.Listener
+	probe
+	pause   int  // ticks until the next dial
+	blocked bool // it stays silent although the same listener of another broker was open
+}
+
+func newSession(b *coord.Broker, timeout int) *session {
+	return &session{Broker: b, timeout: timeout, report: wire.BrokerHeartbeatResponse{Incarnation: b.Incarnation, Applied: -1}}
+}
+
+// silent reports whether the broker's heartbeats have stopped.
+func (s *session) silent() bool { return s.heartbeat.silence >= s.timeout }
+
+// recent reports whether the broker's report describes the present.
+func (s *session) recent() bool { return s.heartbeat.open && s.heartbeat.silence <= recentTicks }
+
+// serving reports whether the broker is in service and in contact with this one.
+func (s *session) serving() bool { return s.Active() && s.recent() }
+
+// misses reports whether the broker does not hear node.
+func (s *session) misses(node wire.NodeID) bool { return slices.Contains(s.report.Silent, node) }
+
+// record notes the outcome of a heartbeat. It returns whether to poll again at once.
+func (s *session) record(resp *wire.BrokerHeartbeatResponse, err error) (again bool) {
+	again = err == nil || s.heartbeat.open // dial at once when a working connection breaks
+	s.heartbeat.finish(err)
+	if s.refusals++; !errors.Is(err, syscall.ECONNREFUSED) {
+		s.refusals = 0
+	}
+	if err == nil {
+		if resp.Applied != s.report.Applied {
+			s.stalled = 0
+		}
+		s.report = *resp
+	}
+	return again
+}
+
+// trackClientPorts makes clientPorts follow the registration.
+func (s *session) trackClientPorts() {
+	s.clientPorts = slices.DeleteFunc(s.clientPorts, func(p *clientPort) bool { return s.Addr(p.Name) != p.Addr })
+	for _, l := range s.Listeners {
+		forClients := l.Name != coord.ListenerPeer && l.Name != coord.ListenerReplica && l.Name != coord.ListenerHTTP
+		if forClients && s.clientPort(l.Name) == nil && s.dialable(l.Addr) {
+			s.clientPorts = append(s.clientPorts, &clientPort{Listener: l})
+		}
+	}
+}
+
+// dialable reports whether a dial of addr says anything about the broker. A container
+// that publishes its port on localhost has an address that leads others to themselves.
+func (s *session) dialable(addr string) bool {
+	return !strings.HasSuffix(addr, ":0") && (!config.IsLoopback(addr) || config.IsLoopback(s.Addr(coord.ListenerPeer)))
+}
+
+func (s *session) clientPort(name string) *clientPort {
+	if i := slices.IndexFunc(s.clientPorts, func(p *clientPort) bool { return p.Name == name }); i >= 0 {
+		return s.clientPorts[i]
+	}
+	return nil
+}
+
+// count adds one to a duration while a condition holds, and otherwise resets it.
+func count(ticks *int, holds bool) {
+	if *ticks++; !holds {
+		*ticks = 0
+	}
+}

@@ -1,0 +1,117 @@
+package node
+
+import (
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/certs"
+	"github.com/teralog/teralog/broker/internal/base/events"
+	"github.com/teralog/teralog/broker/internal/cluster/clustertime"
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// A Peer is a node and the address of its peer listener.
+type Peer struct {
+	Node wire.NodeID
+	Addr string // host:port
+}
+
+// String returns the form that the setting peers uses.
+func (p Peer) String() string { return fmt.Sprintf("%d@%s", p.Node, p.Addr) }
+
+// Config holds a node's settings. It does not change after New.
+type Config struct {
+	ID         wire.NodeID
+	Rack, Pool string
+
+	Dirs         []string    // clean paths; the first holds the metadata
+	MetadataOnly bool        // the first takes no replicas
+	LostDirs     []wire.UUID // will not return, so empty directories may replace them
+	Reserve      int64       // bytes kept allocated in each directory
+	MaxFiles     FileLimit
+
+	Founders         []Peer // the first voters, ascending by node; none: Join, or this node alone
+	Join             string // the peer address of any member
+	PeerListen       string // empty for a standalone broker
+	ReplicaListen    string // empty: replication shares the peer listener
+	SkipClientProbes bool
+	FailureTimeout   time.Duration
+
+	Listeners []Listener
+	// HostHints are addresses whose host may replace a wildcard, the best first.
+	HostHints []string
+	Certs     *certs.Store // nil without TLS
+
+	Level         coord.Level // of a cluster that this node founds
+	SnapshotEvery int         // metadata entries; 0: the default
+	// Replicas holds the flush, scrub and retention settings. The node fills in the rest.
+	Replicas repl.SetConfig
+
+	// AuthorizeCommand, if set, is the controller's check of a principal's command.
+	AuthorizeCommand func(image *coord.Image, principal string, cmd coord.Command) error
+	// AuthorizePeer, if set, requires peer certificates to name their node, and checks
+	// each request against that name.
+	AuthorizePeer func(wire.NodeID, *wire.Call) error
+}
+
+// A Listener is an address to advertise. One with port 0 is corrected when it opens.
+type Listener struct {
+	Name string // such as coord.ListenerClient
+	Addr string // empty: the listener is off
+	TLS  bool   // clients verify the host against the certificate
+}
+
+// An Env is a node's access to disk, time and network; see broker.Env.
+type Env struct {
+	FS     storage.FS
+	Boot   string
+	NewID  func() wire.UUID
+	Now    func() mem.Now
+	Clock  *mem.Clock
+	Time   *clustertime.Clock // the source of Now and Clock
+	Log    *slog.Logger
+	Events *events.Recorder
+
+	Listen func(addr string) (net.Listener, error)
+	Dial   wire.Dialer
+	Stop   <-chan struct{} // aborts a start that waits for other nodes
+
+	// QuickElections shortens the first founder's first election timeout, and a stopping
+	// controller's wait for a successor, so that a test cluster starts and ends quickly.
+	QuickElections bool
+
+	// Manual starts no goroutine. The caller steps the metadata, the replicas and the
+	// control jobs, and does so in Yield while the start waits. Its error aborts the start.
+	Manual  bool
+	Yield   func() error
+	Connect peer.Dialer // replaces Dial
+	Probe   peer.Prober // of a manual node; nil: client ports are not checked
+}
+
+// clustered reports whether the node can have peers.
+func (c *Config) clustered() bool { return len(c.Founders) > 0 || c.PeerListen != "" }
+
+// founderAddr returns the configured address of a founder, or "".
+func (c *Config) founderAddr(node wire.NodeID) string {
+	if i := slices.IndexFunc(c.Founders, func(p Peer) bool { return p.Node == node }); i >= 0 {
+		return c.Founders[i].Addr
+	}
+	return ""
+}
+
+// peerTLS returns the configuration for a connection with a node; NoNode: with any.
+func (c *Config) peerTLS(node wire.NodeID) *tls.Config {
+	if c.AuthorizePeer != nil {
+		return certs.BoundTo(c.Certs.Peers(), node)
+	}
+	return c.Certs.Peers()
+}

@@ -1,0 +1,96 @@
+package node
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/base/certs"
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/recovery"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// openPeers sets up the connections to other brokers and the listeners for them, which
+// are separate so that clients cannot crowd them out.
+func (n *Node) openPeers(dial peer.Dialer) (err error) {
+	c := &n.config
+	if n.addrs.book, err = peer.OpenBook(n.dirs.Metadata()); err != nil {
+		return err
+	}
+	if n.guard, err = recovery.NewGuard(n.dirs.Metadata(), n.control.work, n.env.Now, n.control.fail); err != nil {
+		return err
+	}
+	n.net = peer.New(peer.Config{
+		Self: c.ID, Cluster: n.guard.PeerID(), Foreign: n.meetForeign, Address: n.peerAddr, Dial: dial,
+		Local: n.ServePeer, Wheel: n.control.work.Wheel(), Now: n.env.Now,
+	})
+	n.peerID.Store(new(n.guard.PeerID()))
+	return n.openListeners()
+}
+
+// openListeners starts to accept peers, unless that has happened.
+func (n *Node) openListeners() error {
+	c := &n.config
+	if n.env.Manual || !c.clustered() || n.listener != nil {
+		return nil
+	}
+	guard := &peerGuard{authorize: c.AuthorizePeer, next: n.ServePeer}
+	n.listener = &wire.Server{
+		Handler: guard, Greet: guard.greet, Session: func(any) any { return new(wire.NodeID) },
+		Hello: n.PeerHello, MaxInFlight: peer.MaxInFlight, Unfit: n.env.Events.HandshakeFailed, Log: n.env.Log,
+	}
+	if err := n.listen(coord.ListenerPeer, c.PeerListen); err != nil || c.ReplicaListen == "" {
+		return err
+	}
+	return n.listen(coord.ListenerReplica, c.ReplicaListen)
+}
+
+func (n *Node) listen(name, addr string) error {
+	ln, err := n.env.Listen(addr)
+	if err != nil {
+		return fmt.Errorf("listen for peers: %w", err)
+	}
+	if strings.HasSuffix(n.ListenerAddr(n.config.ID, name), ":0") {
+		n.Advertise(name, ln.Addr().String())
+	}
+	serve := n.listener.Serve
+	if n.config.Certs.Peers() != nil {
+		serve = func(ln net.Listener) error {
+			return n.listener.ServeTLS(ln, func() *tls.Config { return n.config.peerTLS(wire.NoNode) })
+		}
+	}
+	go func() {
+		if err := serve(ln); err != nil {
+			n.control.fail(fmt.Errorf("%s listener: %w", name, err))
+		}
+	}()
+	return nil
+}
+
+// A peerGuard binds a connection to the node that its certificate names, and keeps that
+// id as the connection's session.
+type peerGuard struct {
+	authorize func(wire.NodeID, *wire.Call) error // nil: certificates name no node
+	next      func(*wire.Call)
+}
+
+func (g *peerGuard) greet(c *wire.Call) error {
+	if g.authorize != nil {
+		*c.Session().(*wire.NodeID) = certs.NodeOf(c.TLS().PeerCertificates[0])
+	}
+	c.Identified()
+	return nil
+}
+
+func (g *peerGuard) ServeCall(c *wire.Call) {
+	if g.authorize != nil {
+		if err := g.authorize(*c.Session().(*wire.NodeID), c); err != nil {
+			c.ReplyError(err)
+			return
+		}
+	}
+	g.next(c)
+}

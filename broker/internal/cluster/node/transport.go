@@ -1,0 +1,62 @@
+package node
+
+import (
+	"context"
+	"errors"
+
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+// A transport carries the calls of coord and repl, each on its channel.
+type transport struct{ net *peer.Network }
+
+// forward passes a command to the controller.
+func (t transport) forward(to wire.NodeID, command []byte, done func(coord.Result, error)) {
+	r := new(wire.CommandResponse)
+	t.net.Call(to, peer.Command, &wire.CommandRequest{Command: command}, r, func(err error) {
+		done(coord.Result{Offset: r.Offset, Topic: r.Topic, First: r.First, Count: r.Count}, err)
+	})
+}
+
+// pull reads committed metadata from a voter.
+func (t transport) pull(to wire.NodeID, request []byte, done func([]byte, error)) {
+	r := new(wire.PullMetadataResponse)
+	t.net.Call(to, peer.Raft, &wire.PullMetadataRequest{Body: request}, r, func(err error) { done(r.Body, err) })
+}
+
+// callReplica carries replica fetches.
+func (t transport) callReplica(to wire.NodeID, lane repl.Lane, req, resp wire.Message, done func(*mem.Buf, error)) {
+	ch := peer.Replication
+	if lane == repl.LaneCatchUp {
+		ch = peer.CatchUp
+	}
+	t.net.CallBuf(to, ch, req, resp, done)
+}
+
+// dialer returns the means to connect to other brokers until ctx is done.
+func (e *Env) dialer(ctx context.Context, c *Config) peer.Dialer {
+	switch {
+	case e.Connect != nil:
+		return e.Connect
+	case !c.clustered():
+		return func(_ wire.NodeID, _ string, done func(peer.Conn, error)) {
+			done(nil, errors.New("this broker was started without peer-listen"))
+		}
+	}
+	return peer.NewDialer(ctx, e.Dial, c.ID, c.peerTLS)
+}
+
+// prober returns the means to check other brokers' client ports, or nil.
+func (e *Env) prober(ctx context.Context, c *Config) peer.Prober {
+	switch {
+	case c.SkipClientProbes:
+		return nil
+	case e.Manual:
+		return e.Probe
+	}
+	return peer.NewProber(ctx, e.Dial)
+}

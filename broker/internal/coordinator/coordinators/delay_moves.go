@@ -1,0 +1,106 @@
+package coordinators
+
+import (
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+func (d *Delays) mirroring(id wire.PartitionID) (m delay.Mirroring) {
+	image := d.node.Image()
+	if t := image.TopicByID(id.Topic); t != nil {
+		m.Role = t.Config.Mirror
+	}
+	m.Failback, _ = image.Rewind(id)
+	return m
+}
+
+// Export gives a promoted mirror the pending records of a sealed partition.
+func (d *Delays) Export(who *admission.Caller, req *wire.ExportDelaysRequest, reply func(wire.Message, error)) {
+	topic, err := d.data.ResolveFor(who, wire.OpRead, d.node.Image(), req.Target)
+	if err == nil && d.node.Image().Level() < coord.Level3 { // an older successor would not keep the records frozen
+		err = wire.Errorf(wire.CodeUnsupported, "moving delayed records needs feature level 3")
+	}
+	if err != nil {
+		reply(nil, err)
+		return
+	}
+	d.coordinator.Export(req, func(resp *wire.ExportDelaysResponse, err error) {
+		if err == nil && len(resp.Records) > 0 {
+			size := 0
+			for _, r := range resp.Records {
+				size += len(r.Body)
+			}
+			d.data.NoteAccess(who, wire.OpRead, topic, int64(size))
+		}
+		reply(resp, err)
+	})
+}
+
+// Import stores what a promotion has exported from the source.
+func (d *Delays) Import(req *wire.ImportDelaysRequest, reply func(wire.Message, error)) {
+	fence := func() error { return mirror.CheckImport(d.node.Image(), req) }
+	d.coordinator.Import(req, fence, func(err error) { reply(&wire.ImportDelaysResponse{}, err) })
+}
+
+// Cancel removes a pending record. It also takes the id that the record had before a
+// promotion moved it here.
+func (d *Delays) Cancel(who *admission.Caller, req *wire.CancelDelayRequest, reply func(wire.Message, error)) {
+	image := d.node.Image()
+	copied := mirror.CopyOf(image, req.ID.Target.Topic)
+	if copied == nil || image.Level() < coord.Level3 {
+		d.CancelHere(req, reply)
+		return
+	}
+	if err := who.Authorize(wire.OpWrite, wire.ResourceTopic, copied.Name); err != nil {
+		reply(nil, err)
+		return
+	}
+	req.ID.Target.Topic, req.ID.Serial = copied.ID, req.ID.Serial-delay.MoveShift
+	Locator{d.node}.Call(wire.DelayCoordinator, req.ID.Target.String(), req, func(err error) {
+		if err != nil && !wire.CodeOf(err).Definite() { // the session makes a retry safe
+			err = wire.Errorf(wire.CodeCoordinatorUnavailable, "%v", err)
+		}
+		reply(&wire.CancelDelayResponse{}, err)
+	})
+}
+
+// CancelHere removes a pending record from a shard led here.
+func (d *Delays) CancelHere(req *wire.CancelDelayRequest, reply func(wire.Message, error)) {
+	d.coordinator.Cancel(*req, func(err error) { reply(&wire.CancelDelayResponse{}, err) })
+}
+
+// checkRelease refuses a release that was sent before a failback, since its records
+// may have moved. Coordinators below level 3 do not say when they sent it.
+func (d *Delays) checkRelease(id wire.PartitionID, req *wire.ReleaseRequest) error {
+	if d.node.Image().Level() >= coord.Level3 && req.MinEpoch < d.mirroring(id).Failback {
+		return wire.Errorf(wire.CodeBusy, "the release was sent before a failback")
+	}
+	return nil
+}
+
+// settleRelease responds to a release that a read-only partition has refused. An earlier
+// attempt may have preceded the seal, so READ_ONLY is kept for a batch that is surely absent.
+func (d *Delays) settleRelease(p *repl.Partition, batch wire.Batch, refusal string, reply func(wire.Message, error)) {
+	unsure := &wire.Error{Code: wire.CodeBusy, Message: refusal}
+	if !p.View().Final() {
+		reply(nil, unsure)
+		return
+	}
+	d.node.Barrier(func(err error) {
+		state := d.node.Image().Partition(p.ID())
+		p.Holds(batch, func(v *repl.View, held bool) {
+			switch {
+			case err != nil || v == nil || !v.Final() || state == nil || state.LeaderEpoch != v.Epoch:
+				reply(nil, unsure)
+			case held:
+				reply(&wire.ReleaseResponse{Epoch: v.Epoch}, nil)
+			default:
+				reply(nil, &wire.Error{Code: wire.CodeReadOnly, Message: refusal})
+			}
+		})
+	})
+}

@@ -1,0 +1,167 @@
+package coordinators
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/events"
+	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/broker/internal/coordinator/txn"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// releaseAckTimeout bounds how long a leader holds a release that is not replicated.
+const releaseAckTimeout = 10 * time.Second
+
+// Delays takes delayed records into their coordinator, and from there into their partitions.
+type Delays struct {
+	coordinator *delay.Coordinator
+	node        *node.Node
+	data        *dataplane.Plane
+	topics      *delayTopics
+}
+
+func newDelays(c Config, txns *Txns) *Delays {
+	n, l := c.Node, Locator{c.Node}
+	d := &Delays{node: n, data: c.Data, topics: &delayTopics{node: n, admission: c.Data.Admission}}
+	d.coordinator = delay.NewCoordinator(delay.Config{
+		Shards: c.shardConfig(wire.DelayCoordinator), Net: n.Net(), Leader: l.partitionLeader, Barrier: n.Barrier, Mirroring: d.mirroring,
+		Topics: d.topics, Clock: c.DelayTime,
+		Authorize: func(w delay.Writer, id wire.TopicID) error {
+			t := n.Image().TopicByID(id)
+			if t == nil || c.CheckDelivery == nil {
+				return nil
+			}
+			return c.CheckDelivery(w.User, w.Via, t.Name, w.Foreign)
+		},
+		Verify: func(p wire.TxnProducer, shard int32, done func(int64, error)) {
+			txns.Participant.Verify(txn.Native(p), wire.PartitionID{Topic: coord.DelaysTopic, Partition: shard}, done)
+		},
+		Dropped: func(id wire.PartitionID, records int64) {
+			c.Events.Record(events.DelaysDropped, slog.Uint64("id", uint64(id.Topic)), slog.Int("part", int(id.Partition)), slog.Int64("records", records))
+		},
+		Rewound: func(id wire.PartitionID, from, to wire.Offset) { c.recordRewind(id, from, to) },
+		Lost: func(id wire.PartitionID, acknowledged wire.Epoch) {
+			if failback, _ := n.Image().Rewind(id); failback > max(acknowledged, 0) && l.lossEpoch(id) <= acknowledged {
+				return // a promotion makes the log forget its producers
+			}
+			if n.Image().ImportEpoch(id.Topic) > max(acknowledged, 0) && l.lossEpoch(id) <= acknowledged {
+				return // a restored log knows only the producers that have records in it
+			}
+			c.Events.Record(events.DelaysLost, slog.Uint64("id", uint64(id.Topic)), slog.Int("part", int(id.Partition)))
+		},
+	})
+	d.topics.coordinator, d.topics.refresh = d.coordinator, c.Work.NewQueue("delay topics", 1, 1).NewTask(d.topics.findRoutes)
+	txns.enlist(c, coord.DelaysTopic, d.coordinator.EndTxn, d.coordinator.ListStaged)
+	return d
+}
+
+// Coordinator returns the coordinator of the shards led here.
+func (d *Delays) Coordinator() *delay.Coordinator { return d.coordinator }
+
+// Schedule stores records until they are due. It applies the target topic's rules now,
+// and only the caller's right to write is checked again at the release.
+func (d *Delays) Schedule(who *admission.Caller, req *wire.ScheduleRequest, reply func(wire.Message, error)) {
+	id := wire.PartitionID{Topic: req.Batch.Topic(), Partition: req.Batch.Partition()}
+	topic, err := d.data.ResolveFor(who, wire.OpWrite, d.node.Image(), id)
+	err = cmp.Or(req.Batch.VerifyProduce(wire.BatchLimits{MaxBatch: wire.MaxScheduleBytes, MaxRecords: wire.MaxScheduleBytes}), err)
+	if err == nil {
+		err = d.admit(who, topic, id, int64(len(req.Batch)))
+	}
+	if err != nil {
+		d.node.Barriers().Confirm(id, err, func(err error) { reply(nil, err) })
+		return
+	}
+	s := delay.Schedule{ScheduleRequest: req, MaxBatchBytes: int(topic.Config.MaxBatchBytes)}
+	if who != nil {
+		s.User = who.Principal
+	}
+	d.coordinator.Schedule(s, func(resp wire.ScheduleResponse, err error) { reply(&resp, err) })
+}
+
+// admit checks the topic's quota and the disk of the target's delay shard.
+func (d *Delays) admit(who *admission.Caller, topic *coord.Topic, target wire.PartitionID, bytes int64) error {
+	now, quota := d.node.Now(), d.data.Admission.TopicQuota(who, topic)
+	err := cmp.Or(refuseSchedule(d.node.Image(), topic), d.data.Admission.CheckPriority(who, topic, now), quota.Check(now, true))
+	if p := d.node.Set().Replica(wire.PartitionID{Topic: coord.DelaysTopic, Partition: d.coordinator.Shard(target)}); p != nil && err == nil {
+		err = d.data.Admission.CheckDisk(p.Dir(), admission.Refuse)
+	}
+	if err == nil {
+		quota.Charge(now, bytes, 1)
+		d.data.NoteAccess(who, wire.OpWrite, topic, bytes)
+	}
+	return err
+}
+
+// List describes what is pending in one shard.
+func (d *Delays) List(_ *admission.Caller, req *wire.ListDelaysRequest, reply func(wire.Message, error)) {
+	d.coordinator.List(*req, func(resp *wire.ListDelaysResponse, err error) { reply(resp, shard.ListingError(err)) })
+}
+
+// Release appends due records to a partition that this broker leads.
+func (d *Delays) Release(req *wire.ReleaseRequest, reply func(wire.Message, error)) {
+	partition, err := d.node.Leader(wire.PartitionID{Topic: req.Batch.Topic(), Partition: req.Batch.Partition()})
+	if err == nil {
+		err = cmp.Or(req.Batch.Verify(), delay.CheckRelease(req, partition.View().Epoch, d.coordinator.Now()), d.checkRelease(partition.ID(), req))
+	}
+	if err != nil {
+		reply(nil, err)
+		return
+	}
+	p := &dataplane.Produce{Acks: wire.AcksAll, Timeout: releaseAckTimeout, Batches: []wire.Batch{req.Batch}, Validated: true}
+	p.Done = func(err error) {
+		switch r := p.Results[0]; {
+		case err != nil:
+			reply(nil, err)
+		case r.Code == wire.CodeReadOnly:
+			d.settleRelease(partition, req.Batch, r.Message, reply)
+		case r.Code != wire.CodeOK:
+			reply(nil, &wire.Error{Code: r.Code, Message: r.Message})
+		case r.Base < 0: // a live coordinator repeats only its latest batch
+			reply(nil, wire.CodeSequenceReused)
+		default:
+			reply(&wire.ReleaseResponse{Epoch: r.Epoch}, nil)
+		}
+	}
+	d.data.Produce(p)
+}
+
+// reportDenied reports the records that wait for their writers' rights.
+func (d *Delays) reportDenied(r *health.Report) {
+	for _, denied := range d.coordinator.Denied() {
+		if t := d.node.Image().TopicByID(denied.ID.Topic); t != nil {
+			cause := fmt.Sprintf("delayed records for %s/%d wait (%d): %v",
+				t.Name, denied.ID.Partition, denied.Records, denied.Why)
+			r.Problem("delays_denied", cause, "teralog delay ls "+health.Quote(t.Name))
+		}
+	}
+}
+
+func (d *Delays) writeMetrics(w *metrics.Writer) {
+	s := d.coordinator.Stats()
+	w.Gauge("teralog_delay_pending_records", "Delayed records that this broker coordinates and has not delivered.", float64(s.Pending))
+	w.Gauge("teralog_delay_overdue_seconds", "How long the most overdue of them has been due.", s.Overdue.Seconds())
+	w.Counter("teralog_delay_scheduled_total", "Delayed records accepted.", float64(s.Scheduled))
+	w.Counter("teralog_delay_released_total", "Delayed records delivered.", float64(s.Released))
+	w.Counter("teralog_delay_cancelled_total", "Delayed records cancelled.", float64(s.Cancelled))
+	var denied int64
+	for _, t := range d.coordinator.Denied() {
+		denied += t.Records
+	}
+	w.Gauge("teralog_delay_denied_records", "Delayed records that wait for their writer's right to write.",
+		float64(denied))
+	lag, _ := d.coordinator.Intake()
+	w.Gauge("teralog_delay_topic_lag_records", "Committed offsets of delay topics that this broker has yet to take.", float64(lag))
+	w.Counter("teralog_delay_invalid_total", "Records of delay topics that cannot be delivered and go to NAME.invalid.", float64(s.Invalid))
+	w.Family("teralog_delay_lateness_seconds", metrics.Histogram, "Time from a record's due time to its acknowledged delivery.")
+	w.Histogram(&d.coordinator.Lateness)
+}

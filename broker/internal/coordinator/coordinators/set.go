@@ -1,0 +1,106 @@
+package coordinators
+
+import (
+	"log/slog"
+	"runtime"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/events"
+	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/job/tier"
+	"github.com/teralog/teralog/wire"
+)
+
+// Config holds what the coordinators need.
+type Config struct {
+	Node   *node.Node
+	Data   *dataplane.Plane
+	Tier   *tier.Tier
+	Work   *work.Set
+	Events *events.Recorder
+	Log    *slog.Logger
+	NewID  func() wire.UUID
+
+	GroupRetention time.Duration // 0: group.DefaultRetention
+	TxnMaxTimeout  time.Duration // 0: txn.DefaultMaxTimeout
+
+	DelayTime func(wall int64) int64 // see delay.Config.Clock
+	// CheckDelivery returns why a delay.Writer may not write to a topic now. nil allows everything.
+	CheckDelivery func(user, via, target string, foreign bool) error
+}
+
+// A Set is the coordinators of one broker.
+type Set struct {
+	Locator Locator
+	Groups  *Groups
+	Txns    *Txns
+	Delays  *Delays
+}
+
+// New returns coordinators that load their shards at the first Refresh. It makes
+// c.Data verify transactional writes.
+func New(c Config) *Set {
+	s := &Set{Locator: Locator{c.Node}}
+	s.Groups = newGroups(c)
+	s.Txns = newTxns(c, s.Groups.Coordinator)
+	s.Delays = newDelays(c, s.Txns)
+	return s
+}
+
+// shardConfig connects a coordinator runtime to its internal topic.
+func (c Config) shardConfig(kind wire.CoordinatorKind) shard.Config {
+	id, n := topicIDs[kind], c.Node
+	queue := c.Work.NewDetachedQueue(kind.String()+" coordinator", min(max(runtime.GOMAXPROCS(0), 4), 16), 0)
+	return shard.Config{
+		Kind: kind, TopicID: id, Now: n.Now, Wheel: c.Work.Wheel(), Log: c.Log,
+		Topic:   &shard.Replicas{ID: id, Node: n.ID(), Image: n.Image, Set: n.Set(), Now: n.Now},
+		NewTask: func(f func()) func() { return queue.NewTask(f).Wake },
+	}
+}
+
+// recordRewind reports a stored position that has returned to a loss.
+func (c Config) recordRewind(id wire.PartitionID, from, to wire.Offset, more ...slog.Attr) {
+	t := c.Node.Image().TopicByID(id.Topic)
+	if t == nil {
+		return
+	}
+	c.Events.Record(events.OffsetRewound, append(more, slog.String("topic", t.Name), slog.Int("part", int(id.Partition)),
+		slog.Int64("from", int64(from)), slog.Int64("to", int64(to)))...)
+}
+
+// Refresh loads and unloads shards after a change of leadership.
+func (s *Set) Refresh() {
+	s.Groups.Refresh()
+	s.Txns.Refresh()
+	s.Delays.coordinator.Refresh()
+	s.Delays.topics.refresh.Wake()
+}
+
+// Close fails waiting requests and refuses new ones.
+func (s *Set) Close() {
+	s.Groups.Close()
+	s.Txns.Close()
+	s.Delays.coordinator.Close()
+}
+
+// Health reports shards that are not served, and work that is stuck.
+func (s *Set) Health(r *health.Report) {
+	s.Groups.Health(r)
+	s.Txns.Health(r)
+	s.Txns.PartitionHealth(r, s.Txns.openPartitions)
+	s.Delays.coordinator.Health(r)
+	s.Delays.topics.health(r)
+	s.Delays.reportDenied(r)
+}
+
+// WriteMetrics writes the metrics of all three.
+func (s *Set) WriteMetrics(w *metrics.Writer) {
+	s.Groups.WriteMetrics(w)
+	s.Txns.writeMetrics(w)
+	s.Delays.writeMetrics(w)
+}

@@ -1,0 +1,149 @@
+package delay
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// A Config connects a Coordinator to its broker. No function may block.
+type Config struct {
+	Shards shard.Config
+	Net    peer.Caller
+	Topics Topics // nil: there are no delay topics
+	// Clock converts a real time to the one by which records fall due, in milliseconds. It is
+	// nil except in test clusters.
+	Clock func(wall int64) int64
+	// Leader looks a partition up in the local metadata.
+	Leader func(wire.PartitionID) (node wire.NodeID, exists bool)
+	// Mirroring looks a partition's part in mirrors up in the local metadata.
+	Mirroring func(wire.PartitionID) Mirroring
+	// Authorize returns why a writer's records may not be appended to a topic now.
+	Authorize func(Writer, wire.TopicID) error
+	// Barrier calls done once the local metadata is up to date.
+	Barrier func(done func(error))
+	// Verify adds a shard to p's transaction and returns that transaction's number.
+	Verify func(p wire.TxnProducer, shard int32, done func(number int64, err error))
+	// Dropped reports records that are discarded because their topic was deleted.
+	Dropped func(target wire.PartitionID, records int64)
+	// Lost reports that a target no longer holds all that was released into it.
+	// acknowledged is the leader epoch of the last release.
+	Lost func(target wire.PartitionID, acknowledged wire.Epoch)
+	// Rewound reports that a delay topic has lost records that were taken.
+	Rewound func(source wire.PartitionID, from, to wire.Offset)
+}
+
+// A Coordinator serves the delay shards that this broker leads. Its methods may
+// be called from any goroutine and do not block. Each calls done once, after what
+// it reports is replicated.
+type Coordinator struct {
+	// Lateness is the time from a record's due time to its acknowledged release.
+	Lateness mem.Latency
+
+	config Config
+	shards *shard.Runtime[*machine]
+
+	pending, scheduled, released, cancelled, invalid atomic.Int64
+
+	cached  atomic.Int64 // bytes of pages
+	overdue sync.Map     // *machine to how late its first record is
+	intakes sync.Map     // *machine to its intakeStatus
+	denied  sync.Map     // *machine to its []DeniedTarget
+	usage   health.ShardUsage
+}
+
+// NewCoordinator returns a coordinator that loads nothing before Refresh.
+func NewCoordinator(config Config) *Coordinator {
+	c := &Coordinator{config: config}
+	config.Shards.Standby = true // the log holds the records themselves, so it can be large
+	c.shards = shard.New(config.Shards, func(s *shard.Shard) *machine { return newMachine(c, s) })
+	return c
+}
+
+// Now returns the time by which records fall due.
+func (c *Coordinator) Now() mem.Now {
+	now := c.config.Shards.Now()
+	if c.config.Clock != nil {
+		now.Wall = c.config.Clock(now.Wall)
+	}
+	return now
+}
+
+// Refresh follows a change of the metadata.
+func (c *Coordinator) Refresh() { c.shards.Refresh() }
+
+// Close refuses further requests.
+func (c *Coordinator) Close() { c.shards.Close() }
+
+// Shard returns the shard of a target, or -1 before the delay topic exists.
+func (c *Coordinator) Shard(target wire.PartitionID) int32 {
+	shard, _ := c.shards.Partition(target.String())
+	return shard
+}
+
+// A Schedule is a request and its topic's size limit. The batch has passed
+// VerifyProduce and stays valid until the response.
+type Schedule struct {
+	*wire.ScheduleRequest
+	MaxBatchBytes int
+	User          string // empty without logins
+}
+
+func (s Schedule) target() wire.PartitionID {
+	return wire.PartitionID{Topic: s.Batch.Topic(), Partition: s.Batch.Partition()}
+}
+
+// Schedule stores records until they are due.
+func (c *Coordinator) Schedule(s Schedule, done func(wire.ScheduleResponse, error)) {
+	fail := func(err error) { done(wire.ScheduleResponse{}, err) }
+	switch n := s.Batch.Count(); {
+	case n != len(s.Times) || n > wire.MaxScheduleRecords:
+		fail(wire.Errorf(wire.CodeInvalidRequest, "%d records with %d due times; want one each, for at most %d", n, len(s.Times), wire.MaxScheduleRecords))
+	case s.Txn.TxnID != "":
+		c.shards.DoAt(c.Shard(s.target()), func(m *machine) { m.scheduleInTxn(s, done) }, fail)
+	default:
+		c.shards.DoAt(c.Shard(s.target()), func(m *machine) { m.schedule(s, transaction{}, done) }, fail)
+	}
+}
+
+// Cancel removes a record whose release has not begun.
+func (c *Coordinator) Cancel(req wire.CancelDelayRequest, done func(error)) {
+	c.shards.DoAt(c.Shard(req.ID.Target), func(m *machine) { m.cancel(req, done) }, done)
+}
+
+// EndTxn applies a transaction's outcome to what it scheduled in one shard. It
+// may be repeated.
+func (c *Coordinator) EndTxn(shard int32, producer wire.ProducerID, number int64, commit bool, done func(error)) {
+	c.shards.DoAt(shard, func(m *machine) { m.endTxn(transaction{producer, number}, commit, done) }, done)
+}
+
+// List describes what is pending in one shard.
+func (c *Coordinator) List(req wire.ListDelaysRequest, done func(*wire.ListDelaysResponse, error)) {
+	c.shards.DoAt(req.Shard, func(m *machine) {
+		resp := m.list(req)
+		m.shard.Commit(func(err error) { done(resp, err) })
+	}, func(err error) { done(nil, err) })
+}
+
+// Stats counts records in the shards that this broker leads; the totals count
+// since its start.
+type Stats struct {
+	Pending, Scheduled, Released, Cancelled int64
+	Invalid                                 int64         // undeliverable records of delay topics
+	Overdue                                 time.Duration // of the latest record not released yet
+}
+
+// Stats returns the current figures.
+func (c *Coordinator) Stats() Stats {
+	s := Stats{Pending: c.pending.Load(), Scheduled: c.scheduled.Load(), Released: c.released.Load(), Cancelled: c.cancelled.Load(), Invalid: c.invalid.Load()}
+	for _, late := range c.overdue.Range {
+		s.Overdue = max(s.Overdue, late.(time.Duration))
+	}
+	return s
+}

@@ -1,0 +1,63 @@
+package delay
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/wire"
+)
+
+// overdueAfter is well above the time that a failover of the target takes.
+const overdueAfter = 30 * time.Second
+
+// Health reports the shards that are not served or are late with their releases.
+func (c *Coordinator) Health(r *health.Report) {
+	c.shards.Health(r)
+	c.usage.Check(r)
+	if c.Stats().Overdue > overdueAfter {
+		r.Problem("delays_overdue", fmt.Sprintf("delayed records have been due for over %v; their partition refuses them, or they are behind a backlog", overdueAfter),
+			"teralog delay ls --summary")
+	}
+}
+
+var (
+	pageLimit    = health.Limit{Unit: "pages of pending records", Max: maxPages, Command: "teralog delay ls --summary"}
+	sessionLimit = health.Limit{Unit: "recent clients", Max: maxSessions, Command: "teralog delay ls --summary"}
+)
+
+func (m *machine) publishUsage() {
+	owner := fmt.Sprint("delay shard ", m.shard.Partition())
+	m.c.usage.Publish(m,
+		health.Usage{Limit: pageLimit, Owner: owner, Count: len(m.pages)},
+		health.Usage{Limit: sessionLimit, Owner: owner, Count: len(m.sessions)})
+}
+
+// A BlockedRoute has taken no records for a while.
+type BlockedRoute struct {
+	Route
+	Why error
+}
+
+// intakeStatus is what a machine publishes of its routes.
+type intakeStatus struct {
+	lag     int64
+	blocked []BlockedRoute
+}
+
+func (s *intakeStatus) add(in *intake, now time.Duration) {
+	s.lag += in.lag
+	if in.blocked != nil && (now-in.blockedAt > overdueAfter || errors.Is(in.blocked, wire.CodeDenied)) {
+		s.blocked = append(s.blocked, BlockedRoute{in.Route, in.blocked})
+	}
+}
+
+// Intake returns how many offsets of delay topics this broker has yet to take, and
+// the routes that are stuck.
+func (c *Coordinator) Intake() (lag int64, blocked []BlockedRoute) {
+	for _, s := range c.intakes.Range {
+		lag, blocked = lag+s.(intakeStatus).lag, append(blocked, s.(intakeStatus).blocked...)
+	}
+	return lag, blocked
+}

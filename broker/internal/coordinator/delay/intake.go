@@ -1,0 +1,321 @@
+package delay
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+	"unique"
+
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	intakeWait    = 500 * time.Millisecond // long poll
+	intakeTimeout = 3 * time.Second        // after which a partition may be asked for at a new leader
+	intakeBytes   = 512 << 10              // of one fetch
+	trimInterval  = 2 * time.Second
+)
+
+// A Route leads from a partition of a delay topic to the same partition of its target.
+type Route struct {
+	Source wire.PartitionID
+	Target wire.TopicID
+}
+
+// TargetPartition returns the partition that gets the records.
+func (r Route) TargetPartition() wire.PartitionID {
+	return wire.PartitionID{Topic: r.Target, Partition: r.Source.Partition}
+}
+
+func (r Route) key() []byte {
+	return wire.Append64(appendPartition([]byte{intakeKind}, r.Source), r.Target)
+}
+
+// Topics is what a coordinator knows of delay topics. No method blocks.
+type Topics interface {
+	// Routes lists the routes whose targets belong to a shard.
+	Routes(shard int32) []Route
+	// Claimed lists the sources whose claims name a target of a shard. Like Routes, it may lag.
+	Claimed(shard int32) []wire.PartitionID
+	// Current reports whether the route is in the metadata now.
+	Current(Route) bool
+	// Image returns the metadata, and Put changes it.
+	Image() *coord.Image
+	Put(ops []coord.Op, done func(error))
+	// Admit returns the target's size limit and the route's writer, or why the route takes no records now.
+	Admit(Route) (maxBatchBytes int, w Writer, err error)
+	// Invalid returns the partition for undeliverable records, or an error until it exists.
+	Invalid(Route) (wire.PartitionID, error)
+}
+
+// A position is the next offset to take, and the leader epoch of the record before it.
+type position struct {
+	offset wire.Offset
+	epoch  wire.Epoch
+}
+
+// An intake reads one route.
+type intake struct {
+	Route
+	stored     position
+	skipTo     wire.Offset  // the log start, if someone else has trimmed past stored
+	fetch      *intakeFetch // in flight, or nil
+	committing bool         // stored is not replicated yet
+	retryAt    time.Duration
+
+	lag       int64 // offsets below the last stable one that are not taken
+	blocked   error
+	blockedAt time.Duration
+}
+
+func (in *intake) setBlocked(why error, now time.Duration) {
+	if in.blocked == nil {
+		in.blockedAt = now
+	}
+	in.blocked = why
+}
+
+// An intakeFetch asks one broker for all the routes that it leads.
+type intakeFetch struct {
+	node    wire.NodeID
+	sent    time.Duration
+	intakes []*intake
+	req     wire.FetchRequest
+}
+
+// intakes is a machine's part that takes records from delay topics.
+type intakes struct {
+	m       *machine
+	all     map[Route]*intake    // kept while both topics exist, since a route can return
+	busy    map[wire.NodeID]bool // a fetch, or the commit of its records, is under way
+	trimAt  map[wire.NodeID]time.Duration
+	timer   *shard.Timer // calls poll
+	turn    int          // rotates the order, so that a backlog starves no other route
+	sweepAt time.Duration
+
+	claiming bool // a change of claims is under way
+}
+
+func (s *intakes) init(m *machine) {
+	*s = intakes{m: m, all: map[Route]*intake{}, busy: map[wire.NodeID]bool{}, trimAt: map[wire.NodeID]time.Duration{}, timer: m.shard.NewTimer(s.poll)}
+}
+
+// RoutesChanged makes a shard look at Topics.Routes again, if this broker leads it.
+func (c *Coordinator) RoutesChanged(shard int32, done func(error)) {
+	c.shards.DoAt(shard, func(m *machine) {
+		m.intakes.poll()
+		done(nil)
+	}, done)
+}
+
+func (s *intakes) replay(key, value *wire.Reader) {
+	if r := (Route{readPartition(key), wire.TopicID(key.U64())}); value.Left() == 0 {
+		delete(s.all, r)
+	} else {
+		s.all[r] = &intake{Route: r, stored: position{wire.Offset(value.I64()), wire.Epoch(value.I32())}}
+	}
+}
+
+// poll starts the fetches that are due.
+func (s *intakes) poll() {
+	m, now := s.m, s.m.shard.Now().Mono
+	if m.c.config.Topics == nil {
+		return
+	}
+	var fetches []*intakeFetch
+	var status intakeStatus
+	routes := m.c.config.Topics.Routes(m.shard.Partition())
+	s.turn++
+	for i := range routes {
+		r := routes[(i+s.turn)%len(routes)]
+		if s.all[r] == nil {
+			s.all[r] = &intake{Route: r, stored: position{0, wire.NoEpoch}}
+		}
+		in := s.all[r]
+		status.add(in, now)
+		if !r.mayTake(m.c.config.Topics.Image()) {
+			in.setBlocked(errUnclaimed, now)
+			continue
+		}
+		node, _ := m.c.config.Leader(r.Source)
+		if node == wire.NoNode || s.busy[node] || in.committing || now < in.retryAt || in.fetch != nil && now < in.fetch.sent+intakeTimeout {
+			continue
+		}
+		at := slices.IndexFunc(fetches, func(f *intakeFetch) bool { return f.node == node })
+		if at < 0 {
+			at, fetches = len(fetches), append(fetches, &intakeFetch{node: node, sent: now})
+		}
+		fetches[at].add(in)
+	}
+	m.c.intakes.Store(m, status)
+	s.advanceClaims(routes)
+	for _, f := range fetches {
+		s.send(f)
+	}
+	if len(s.all) > 0 {
+		s.timer.Reset(intakeWait)
+		s.sweep(now)
+	}
+}
+
+func (f *intakeFetch) add(in *intake) {
+	from := in.stored
+	if in.skipTo > from.offset {
+		from = position{in.skipTo, wire.NoEpoch}
+	}
+	in.fetch, f.intakes = f, append(f.intakes, in)
+	f.req.Partitions = append(f.req.Partitions, wire.FetchPartition{
+		Topic: in.Source.Topic, Partition: in.Source.Partition, Offset: from.offset, Epoch: wire.NoEpoch, LastEpoch: from.epoch, MaxBytes: intakeBytes,
+	})
+}
+
+func (s *intakes) send(f *intakeFetch) {
+	f.req.MaxWaitMillis, f.req.MinBytes, f.req.MaxBytes, f.req.ReadCommitted = uint32(intakeWait.Milliseconds()), 1, intakeBytes, true
+	if f.req.Replica = wire.NoNode; f.sent >= s.trimAt[f.node] {
+		f.req.Replica, s.trimAt[f.node] = f.node, f.sent+trimInterval // asks the leader to trim
+	}
+	s.busy[f.node] = true
+	var resp wire.FetchResponse
+	s.m.c.config.Net.Call(f.node, peer.Service, &f.req, &resp, func(err error) {
+		if err == nil && len(resp.Partitions) != len(f.intakes) {
+			err = fmt.Errorf("%d results for %d partitions", len(resp.Partitions), len(f.intakes))
+		}
+		for i := 0; err == nil && i < len(resp.Partitions); i++ {
+			resp.Partitions[i].Data = bytes.Clone(resp.Partitions[i].Data)
+		}
+		s.m.shard.Post(func() { s.received(f, resp.Partitions, err) })
+	})
+}
+
+func (s *intakes) received(f *intakeFetch, results []wire.FetchResult, failure error) {
+	var taken []*intake
+	now, size := s.m.shard.Now().Mono, 0
+	for i, in := range f.intakes {
+		if in.fetch != f {
+			continue
+		}
+		if in.fetch = nil; size >= maxStepBytes { // compressed batches can expand a thousandfold
+			continue
+		}
+		err, step := failure, step{next: position{f.req.Partitions[i].Offset, f.req.Partitions[i].LastEpoch}}
+		if err == nil {
+			err = s.take(in, &step, &results[i])
+		}
+		in.setBlocked(err, now)
+		if err != nil {
+			in.retryAt = now + maxRetryPause
+			continue
+		}
+		in.committing, taken, size = true, append(taken, in), size+step.bytes
+	}
+	s.m.shard.Commit(func(err error) {
+		if err == nil {
+			for _, in := range taken {
+				in.committing = false
+			}
+			delete(s.busy, f.node)
+			s.timer.Reset(0)
+		}
+	})
+}
+
+// take stores a result's records and the position after them in one append.
+func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
+	m, topics := s.m, s.m.c.config.Topics
+	if !in.mayTake(topics.Image()) {
+		return errUnclaimed
+	}
+	switch r.Code {
+	case wire.CodeOK:
+	case wire.CodeTruncated:
+		m.c.config.Rewound(in.Source, in.stored.offset, max(r.DivergeEnd, 0))
+		s.logPosition(in, position{max(r.DivergeEnd, 0), r.Diverge})
+		m.write()
+		return nil
+	case wire.CodeOutOfRange:
+		in.skipTo = r.LogStart
+		fallthrough
+	default:
+		return fmt.Errorf("read offset %d: %w", st.next.offset, r.Code)
+	}
+	if in.lag = max(int64(r.Stable-st.next.offset), 0); len(r.Data) == 0 {
+		return nil
+	}
+	if len(m.pages) >= maxPages {
+		return errFull
+	}
+	st.clock, st.now = m.c.config.Clock, m.c.Now().Wall
+	st.firstSerial = int64(m.nextOffset()) * wire.MaxScheduleRecords
+	st.maxBatchBytes, st.writer, err = topics.Admit(in.Route)
+	if err = cmp.Or(err, m.frozen(in.TargetPartition()), m.c.config.Authorize(st.writer, in.Target)); err == nil {
+		err = st.read(r)
+	}
+	var invalid wire.PartitionID
+	if err == nil && len(st.invalid) > 0 {
+		invalid, err = topics.Invalid(in.Route)
+	}
+	if err == nil {
+		in.lag = max(int64(r.Stable-st.next.offset), 0)
+		s.store(in, st, invalid)
+	}
+	return err
+}
+
+func (s *intakes) store(in *intake, st *step, invalid wire.PartitionID) {
+	m, w := s.m, unique.Make(st.writer)
+	targets := []*target{m.target(in.TargetPartition())}
+	pages := m.logPages(targets[0], w, st.valid, 0, transaction{})
+	if len(st.invalid) > 0 {
+		targets = append(targets, m.target(invalid))
+		pages = append(pages, m.logPages(targets[1], w, st.invalid, 0, transaction{})...)
+	}
+	s.logPosition(in, st.next)
+	m.writePages(pages)
+	m.c.scheduled.Add(st.count())
+	m.c.invalid.Add(int64(len(st.invalid)))
+	for _, t := range targets {
+		m.added(t)
+	}
+}
+
+func (s *intakes) logPosition(in *intake, p position) {
+	if in.stored, in.skipTo = p, 0; !mem.Mutant("delay topic position not stored") {
+		s.m.log(shard.Record{Key: in.key(), Value: wire.Append32(wire.Append64(nil, p.offset), p.epoch)})
+	}
+}
+
+// sweep now and then forgets the routes of deleted topics, after a barrier as in dropDeleted.
+func (s *intakes) sweep(now time.Duration) {
+	if now < s.sweepAt {
+		return
+	}
+	s.sweepAt = now + expiryInterval
+	config := &s.m.c.config
+	exists := func(r Route) bool {
+		_, source := config.Leader(r.Source)
+		_, target := config.Leader(r.TargetPartition())
+		return source && (target || ClaimOf(config.Topics.Image(), r.Source).Route == r)
+	}
+	missing := slices.DeleteFunc(slices.Collect(maps.Keys(s.all)), exists)
+	if len(missing) == 0 {
+		return
+	}
+	slices.SortFunc(missing, func(a, b Route) int { return bytes.Compare(a.key(), b.key()) })
+	config.Barrier(func(err error) {
+		s.m.shard.Post(func() {
+			for _, r := range missing {
+				if err == nil && !exists(r) {
+					delete(s.all, r)
+					s.m.shard.Append(shard.Record{Key: r.key()})
+				}
+			}
+		})
+	})
+}

@@ -1,0 +1,208 @@
+package delay
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"time"
+	"unique"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/wire"
+)
+
+// Limits per shard.
+const (
+	maxPages    = 1 << 18
+	maxSessions = 1 << 16
+)
+
+const listedKeyBytes = 128
+
+var (
+	errFull     = &wire.Error{Code: wire.CodeQuota, Message: "the delay coordinator holds as many records as it may", RetryAfter: time.Second}
+	errSessions = &wire.Error{Code: wire.CodeBusy, Message: "the delay coordinator has too many recent clients", RetryAfter: time.Second}
+	errStale    = wire.Errorf(wire.CodeOutOfOrderSequence, "the session has sent a later request")
+	errUnknown  = wire.Errorf(wire.CodeUnknownDelay, "no such record is pending: it was delivered, cancelled or never scheduled")
+)
+
+// admit reports whether a request is new. Otherwise it has been answered.
+func (m *machine) admit(s wire.DelaySession, done func(wire.ScheduleResponse, error)) bool {
+	switch last, known := m.sessions[s.ID]; {
+	case !known && len(m.sessions) >= maxSessions:
+		done(last.result, errSessions)
+	case !known || s.Sequence > last.sequence:
+		return true
+	case s.Sequence == last.sequence:
+		m.shard.Commit(func(err error) { done(last.result, err) })
+	default:
+		done(last.result, errStale)
+	}
+	return false
+}
+
+func (m *machine) logSession(s wire.DelaySession, result wire.ScheduleResponse) {
+	m.sessions[s.ID] = session{s.Sequence, result, m.shard.Now().Mono}
+	m.log(shard.Record{Key: sessionKey(s.ID), Value: appendInts(nil, s.Sequence, result.Now, result.First)})
+}
+
+func (m *machine) schedule(s Schedule, txn transaction, done func(wire.ScheduleResponse, error)) {
+	if !m.admit(s.Session, done) {
+		return
+	}
+	if why := m.frozen(s.target()); why != nil {
+		// A successor may have accepted an earlier attempt.
+		m.shard.Confirm(func(err error) { done(wire.ScheduleResponse{}, cmp.Or(err, why)) })
+		return
+	}
+	// The clock rounds down, so delays count from the next millisecond.
+	result := wire.ScheduleResponse{Now: m.c.Now().Wall + 1, First: int64(m.nextOffset()) * wire.MaxScheduleRecords}
+	es, err := s.entries(result)
+	if err == nil && len(m.pages) >= maxPages {
+		err = errFull
+	}
+	if err != nil {
+		done(result, err)
+		return
+	}
+	t := m.target(s.target())
+	m.logSession(s.Session, result)
+	m.store(t, unique.Make(Writer{User: s.User}), es, 0, txn)
+	m.shard.Commit(func(err error) {
+		if err == nil {
+			m.c.scheduled.Add(int64(len(s.Times)))
+		}
+		done(result, err)
+	})
+	m.added(t)
+}
+
+// entries checks and converts the records. Nothing may pass that a release could
+// not encode, since it would block its target.
+func (s Schedule) entries(at wire.ScheduleResponse) ([]entry, error) {
+	es := make([]entry, 0, len(s.Times))
+	bodies := make([]byte, 0, s.Batch.RecordsLength()+8*len(s.Times))
+	var decoder wire.Decoder
+	defer decoder.Release()
+	err := s.Batch.Records(&decoder, func(r *wire.Record) error {
+		when, from := s.Times[len(es)], len(bodies)
+		if limit := wire.MaxDelay.Milliseconds(); when.Millis < 0 || when.Relative && when.Millis > limit || when.Due(at.Now)-at.Now > limit {
+			return wire.Errorf(wire.CodeInvalidDelay, "the delay must be between 0 and %d days", wire.MaxDelay/(24*time.Hour))
+		}
+		bodies = appendBody(bodies, r)
+		es = append(es, entry{rank{when.Due(at.Now), at.First + int64(len(es))}, bodies[from:]})
+		return s.checkSize(r, len(bodies)-from)
+	})
+	if wire.CodeOf(err) == wire.CodeInternal {
+		err = wire.Errorf(wire.CodeInvalidBatch, "%v", err)
+	}
+	return es, err
+}
+
+func (s Schedule) checkSize(r *wire.Record, bodyBytes int) error {
+	// In a batch of its own, a record takes at least 4 bytes where a body has 8 of time.
+	if size := wire.HeaderSize + bodyBytes - 4; size > s.MaxBatchBytes {
+		return wire.Errorf(wire.CodeTooLarge, "a delayed record of %d bytes uncompressed; the topic's limit is %d", size, s.MaxBatchBytes)
+	}
+	size := 0
+	for _, h := range r.Headers {
+		size += len(h.Key) + len(h.Value)
+	}
+	if len(r.Headers) > wire.MaxHeaders || size > wire.MaxHeaderBytes {
+		return wire.Errorf(wire.CodeTooLarge, "%d headers of %d bytes; the limits are %d and %d", len(r.Headers), size, wire.MaxHeaders, wire.MaxHeaderBytes)
+	}
+	return nil
+}
+
+func (m *machine) cancel(req wire.CancelDelayRequest, done func(error)) {
+	if !m.admit(req.Session, func(_ wire.ScheduleResponse, err error) { done(err) }) {
+		return
+	}
+	p, others, why := m.findReturned(req.ID)
+	if why = cmp.Or(m.frozen(req.ID.Target), why); why != nil {
+		m.shard.Confirm(func(err error) { done(cmp.Or(err, why)) })
+		return
+	}
+	m.logSession(req.Session, wire.ScheduleResponse{})
+	m.remove(p)
+	tier := p.tier
+	if len(others) < mergeWidth {
+		tier = 0 // cancellations must not leave many nearly empty pages
+	}
+	m.store(p.target, p.writer, others, tier, transaction{})
+	m.c.cancelled.Add(1)
+	m.shard.Commit(done)
+}
+
+// find returns the page in which a record is pending, and its other entries.
+func (m *machine) find(id wire.DelayID) (*page, []entry, error) {
+	t, ok := m.search(id.Target)
+	if !ok {
+		return nil, nil, errUnknown
+	}
+	want := rank{id.Due, id.Serial}
+	for _, p := range m.targets[t].pages {
+		if !p.mayHold(want) {
+			continue
+		}
+		if err := m.load(p); err != nil {
+			return nil, nil, err
+		}
+		if others := slices.DeleteFunc(p.pending(nil), func(e entry) bool { return e.rank == want }); len(others) < int(p.count) {
+			return p, others, nil
+		}
+	}
+	return nil, nil, errUnknown
+}
+
+func (m *machine) list(req wire.ListDelaysRequest) *wire.ListDelaysResponse {
+	resp := new(wire.ListDelaysResponse)
+	var pages []*page
+	for _, t := range m.targets {
+		if t.pending+t.staged == 0 || req.Topic != 0 && req.Topic != t.id.Topic {
+			continue
+		}
+		d := wire.DelayTarget{ID: t.id, Pending: t.pending, Staged: t.staged}
+		if t.pending > 0 {
+			d.NextDue = t.earliestDue()
+		}
+		if t.blocked != nil {
+			d.Blocked = t.blocked.Error()
+		} else if len(t.denials) > 0 {
+			d.Blocked = errDenied.Error()
+		}
+		resp.Targets, pages = append(resp.Targets, d), append(pages, t.pages...)
+	}
+	if req.Limit > 0 {
+		resp.Records = m.earliest(pages, int(req.Limit))
+	}
+	return resp
+}
+
+// earliest describes the first n pending records of the readable pages.
+func (m *machine) earliest(pages []*page, n int) (found []wire.PendingRecord) {
+	slices.SortFunc(pages, func(a, b *page) int { return a.head.compare(b.head) })
+	var rec wire.Record
+	for _, p := range pages {
+		place := func(r rank) int {
+			i, _ := slices.BinarySearchFunc(found, r, func(f wire.PendingRecord, r rank) int { return rank{f.ID.Due, f.ID.Serial}.compare(r) })
+			return i
+		}
+		if place(p.head) == n {
+			break
+		}
+		if m.load(p) != nil {
+			continue
+		}
+		for _, e := range p.pending(nil) {
+			i := place(e.rank)
+			if i == n {
+				break
+			}
+			e.decode(&rec)
+			found = slices.Insert(found[:min(len(found), n-1)], i, wire.PendingRecord{ID: wire.DelayID{Target: p.target.id, Due: e.due, Serial: e.serial},
+				Key: bytes.Clone(rec.Key[:min(len(rec.Key), listedKeyBytes)]), ValueBytes: uint32(len(rec.Value))})
+		}
+	}
+	return found
+}

@@ -1,0 +1,157 @@
+package group
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	topicCheckInterval = time.Second
+	expiryInterval     = 30 * time.Second
+	// shortRetention applies to groups that are temporary or have no offsets. It
+	// lets a member whose session has expired come back.
+	shortRetention = 5 * time.Minute
+)
+
+// A machine holds the groups of one shard.
+type machine struct {
+	*shard.Shard
+	config *Config
+	stats  *stats
+
+	groups    map[string]*group
+	bytes     int                                // counted against maxShardBytes
+	txnGroups map[wire.ProducerID]map[string]int // number of pending offsets by producer and group
+	verifying map[wire.ProducerID]*verification
+	queries   []*lagQuery
+	losses    lossCheck
+	ticking   bool
+}
+
+func (c *Coordinator) newMachine(s *shard.Shard) *machine {
+	return &machine{Shard: s, config: &c.config, stats: &c.stats, groups: map[string]*group{},
+		txnGroups: map[wire.ProducerID]map[string]int{}, verifying: map[wire.ProducerID]*verification{},
+		losses: lossCheck{asking: map[wire.NodeID]bool{}}}
+}
+
+// Start gives every member a fresh session, so a failover causes no rebalance.
+func (s *machine) Start() {
+	for _, g := range sortedValues(s.groups) {
+		s.startTicking()
+		for _, m := range g.sortedMembers() {
+			if !g.assignsHere() {
+				m.grants = nil // left by a change of protocol
+			}
+			g.attach(m)
+		}
+		if g.lastUsed < s.restoredAt() {
+			g.adoptRestored()
+		}
+		switch {
+		case len(g.members) == 0:
+			if g.state != wire.GroupEmpty {
+				g.becomeEmpty()
+			}
+		case g.isNative():
+			g.resumeNative()
+		case g.isConsumer():
+			g.resumeConsumer()
+		case g.state != wire.GroupStable:
+			g.state = wire.GroupStable
+			g.prepareRebalance("the coordinator changed during a rebalance")
+		}
+	}
+}
+
+// Close implements shard.Machine.
+func (s *machine) Close(err error) {
+	s.stats.blocked.Delete(s)
+	s.stats.usage.Delete(s)
+	for _, g := range sortedValues(s.groups) {
+		s.stats.remove(g.name)
+		for _, m := range g.sortedMembers() {
+			m.failWaiting(err)
+		}
+	}
+	for _, v := range sortedValues(s.verifying) {
+		for _, c := range v.commits {
+			c.done(err)
+		}
+	}
+	for _, q := range s.queries {
+		q.done(err)
+	}
+}
+
+// startTicking starts the periodic work when the shard gets its first group.
+func (s *machine) startTicking() {
+	if s.ticking {
+		return
+	}
+	s.ticking = true
+	s.checkBlocked()
+	s.Post(s.checkLosses)
+	s.everyGroup(topicCheckInterval, (*group).checkTopics)
+	s.everyGroup(expiryInterval, (*group).expire)
+	s.scheduleSampling(time.Second)
+}
+
+func (s *machine) everyGroup(interval time.Duration, f func(*group)) {
+	s.NewTimer(func() {
+		for _, g := range sortedValues(s.groups) {
+			f(g)
+		}
+		s.everyGroup(interval, f)
+	}).Reset(interval)
+}
+
+// groupOrNew returns the named group. A new one is not part of the shard until it
+// is saved, so a request that is then refused leaves nothing behind.
+func (s *machine) groupOrNew(name string) (*group, error) {
+	if g := s.groups[name]; g != nil {
+		return g, nil
+	}
+	if len(s.groups) >= maxShardGroups {
+		return nil, wire.Errorf(wire.CodeGroupLimit, "shard %d has reached the limit of %d groups; delete unused groups", s.Partition(), maxShardGroups)
+	}
+	g := s.newGroup(name)
+	g.touch()
+	return g, nil
+}
+
+// member finds the sender of a request.
+func (s *machine) member(who wire.GroupMember) (*group, *member, error) {
+	if g := s.groups[who.Group]; g != nil {
+		if m := g.instances[who.Instance]; m != nil && m.id != who.Member {
+			return nil, nil, errFenced(who.Instance)
+		}
+		if m := g.members[who.Member]; m != nil {
+			return g, m, nil
+		}
+	}
+	return nil, nil, wire.Errorf(wire.CodeUnknownMember, "group %q has no member %.255q", who.Group, cmp.Or(who.Member, who.Instance))
+}
+
+func errFenced(instance string) error {
+	return wire.Errorf(wire.CodeFencedInstance, "another member has joined with instance id %q", instance)
+}
+
+// sortedValues and sortedIDs keep decisions independent of map order.
+func sortedValues[K cmp.Ordered, V any](m map[K]V) []V {
+	values := make([]V, 0, len(m))
+	for _, k := range slices.Sorted(maps.Keys(m)) {
+		values = append(values, m[k])
+	}
+	return values
+}
+
+func sortedIDs[V any](m map[wire.PartitionID]V) []wire.PartitionID {
+	return slices.SortedFunc(maps.Keys(m), func(a, b wire.PartitionID) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+}

@@ -1,0 +1,304 @@
+package group
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// An offset is a stored position.
+type offset struct {
+	next     wire.Offset // negative: none, except to KafkaJS, which resets to the earliest with -2
+	epoch    wire.Epoch  // as the consumer gave it
+	asOf     wire.Epoch  // the leader epoch of the log that next refers to; wire.NoEpoch before feature level 4
+	time     int64       // of the commit, in stamp-clock milliseconds
+	metadata string
+	order    wire.CommitOrder
+
+	emptyUntil wire.Offset // no record lies between next and this; not stored, since lag samples renew it
+}
+
+func (o offset) size() int { return offsetOverhead + len(o.metadata) }
+
+// Commit stores all of the offsets or none, and responds once they are
+// replicated. Without a member id the group must be empty.
+func (c *Coordinator) Commit(who wire.GroupMember, offsets []wire.GroupOffset, done func(error)) {
+	c.CommitInOrder(who, offsets, wire.CommitOrder{}, done)
+}
+
+// CommitInOrder is Commit that leaves the sender's later commits in place, as if
+// it had arrived before them.
+func (c *Coordinator) CommitInOrder(who wire.GroupMember, offsets []wire.GroupOffset, order wire.CommitOrder, done func(error)) {
+	c.inShard(who.Group, done, func(s *machine) error {
+		g, err := s.checkCommit(who, offsets, false)
+		if err != nil {
+			return err
+		}
+		var records, superseded []shard.Record
+		for _, o := range offsets {
+			if order.Before(g.offsets[o.ID].order) {
+				continue
+			}
+			g.create()
+			records = append(records, g.commit(o.ID, s.newOffset(o, order)))
+			superseded = append(superseded, g.dropPending(o.ID, 0, g.pendingBefore(o.ID, order))...)
+		}
+		s.appendAll(append(records, superseded...))
+		if mem.Mutant("commit acknowledged before replication") {
+			done(nil)
+			return nil
+		}
+		s.Commit(done)
+		return nil
+	})
+}
+
+// MovesBack reports whether a commit of the offsets would lower a stored one, or reset it to a negative one.
+func (c *Coordinator) MovesBack(name string, offsets []wire.GroupOffset, done func(bool, error)) {
+	c.inShard(name, failure(done), func(s *machine) error {
+		var stored map[wire.PartitionID]offset
+		if g := s.groups[name]; g != nil {
+			stored = g.offsets
+		}
+		done(slices.ContainsFunc(offsets, func(o wire.GroupOffset) bool { return o.Offset < stored[o.ID].next }), nil)
+		return nil
+	})
+}
+
+// checkCommit returns the group to commit to, which may not be created yet.
+func (s *machine) checkCommit(who wire.GroupMember, offsets []wire.GroupOffset, transactional bool) (*group, error) {
+	if who.Member != "" && !mem.Mutant("stale commit accepted") {
+		g, m, err := s.member(who)
+		if err == nil {
+			err = g.checkGeneration(m, who.Generation, offsets, transactional)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	g, err := s.groupOrNew(who.Group)
+	if err != nil {
+		return nil, err
+	}
+	// Older Kafka clients do not identify the member in a transaction.
+	if who.Member == "" && len(g.members) > 0 && (!transactional || g.isNative()) {
+		return nil, g.errNotEmpty()
+	}
+	suspect := func(o wire.GroupOffset) bool { return g.suspect(o.ID) }
+	if (who.Member != "" || transactional) && slices.ContainsFunc(offsets, suspect) {
+		return nil, errSuspect // the commit would hide the loss
+	}
+	return g, g.checkOffsets(offsets, transactional)
+}
+
+// checkGeneration fences stale members. A native member is stale only for the
+// partitions that it has not held without a break since the generation it
+// names, so a rebalance never fails commits for partitions that stay.
+func (g *group) checkGeneration(m *member, generation int32, offsets []wire.GroupOffset, transactional bool) error {
+	if g.isConsumer() {
+		return m.checkConsumerCommit(generation, offsets)
+	}
+	if !g.isNative() {
+		if generation != g.generation {
+			return errGeneration(generation, g.generation)
+		}
+		if g.state == wire.GroupCompletingRebalance && !transactional {
+			return errRebalancing
+		}
+		g.renew(m)
+		return nil
+	}
+	if generation > m.generation {
+		return errGeneration(generation, m.generation)
+	}
+	for _, o := range offsets {
+		grant, held := m.grants[o.ID]
+		if held && grant.since <= generation {
+			continue
+		}
+		topic := g.shard.config.Cluster.TopicByID(o.ID.Topic).Name
+		if _, assigned := g.topics[topic]; assigned || g.owners[o.ID] != nil || m.subscribes(topic) {
+			return wire.Errorf(wire.CodeIllegalGeneration, "the member has not owned %s/%d since generation %d", topic, o.ID.Partition, generation)
+		}
+	}
+	return nil
+}
+
+func (g *group) checkOffsets(offsets []wire.GroupOffset, transactional bool) error {
+	added, growth, recordBytes := 0, 0, 0
+	for _, o := range offsets {
+		old, known := g.offsets[o.ID]
+		exists := o.ID.Partition >= 0 && int(o.ID.Partition) < g.shard.config.Cluster.TopicByID(o.ID.Topic).Partitions
+		switch {
+		case len(o.Metadata) > wire.MaxCommitMetadata:
+			return wire.Errorf(wire.CodeTooLarge, "commit metadata of %d bytes; the limit is %d", len(o.Metadata), wire.MaxCommitMetadata)
+		case !exists && g.owners[o.ID] == nil: // an owner may not have heard of the deletion yet
+			return wire.Errorf(wire.CodeUnknownPartition, "there is no partition %s", o.ID)
+		case !known:
+			added++
+		case !transactional:
+			growth -= min(old.size(), offsetOverhead+len(o.Metadata))
+		}
+		growth += offsetOverhead + len(o.Metadata)
+		recordBytes += offsetOverhead + len(o.Metadata) + len(g.name)
+	}
+	switch {
+	case recordBytes > shard.MaxAppendBytes:
+		return wire.Errorf(wire.CodeTooLarge, "a commit of %d bytes; the limit is %d", recordBytes, shard.MaxAppendBytes)
+	case added > 0 && len(g.offsets)+added > maxOffsets:
+		return wire.Errorf(wire.CodeGroupLimit, "group %q has reached the limit of %d offsets", g.name, maxOffsets)
+	}
+	return g.shard.checkGrowth(growth)
+}
+
+// commit sets an offset and returns the record to append.
+func (g *group) commit(id wire.PartitionID, o offset) shard.Record {
+	g.shard.stats.commits.Add(1)
+	p := g.shard.partitionState(id)
+	if old, ok := g.offsets[id]; ok {
+		o = o.replacing(old, p)
+	}
+	if o.undatedIn(p) || o.suspectIn(p) { // a staged offset may be suspect by now
+		g.shard.losses.clean = nil
+	}
+	return g.store(id, o)
+}
+
+// store is commit for the coordinator's own changes.
+func (g *group) store(id wire.PartitionID, o offset) shard.Record {
+	g.setOffset(id, o)
+	return shard.Record{Key: g.offsetKey(offsetRecord, id), Value: o.encode()}
+}
+
+func (g *group) setOffset(id wire.PartitionID, o offset) {
+	g.unsetOffset(id)
+	g.offsets[id] = o
+	g.shard.bytes += o.size()
+	g.lastUsed = max(g.lastUsed, o.time)
+}
+
+func (g *group) unsetOffset(id wire.PartitionID) (existed bool) {
+	old, existed := g.offsets[id]
+	if existed {
+		delete(g.offsets, id)
+		g.shard.bytes -= old.size()
+	}
+	return existed
+}
+
+// deleteOffsets removes offsets and returns the tombstones to append.
+func (g *group) deleteOffsets(ids []wire.PartitionID) (tombstones []shard.Record) {
+	for _, id := range ids {
+		if g.unsetOffset(id) {
+			tombstones = append(tombstones, shard.Record{Key: g.offsetKey(offsetRecord, id)})
+		}
+		tombstones = append(tombstones, g.dropPending(id, 0, len(g.pending[id]))...)
+	}
+	return tombstones
+}
+
+// Fetch returns committed offsets, all of them if ids is empty. They are never
+// older than an acknowledged commit, even if this coordinator was just deposed.
+func (c *Coordinator) Fetch(name string, ids []wire.PartitionID, stable bool, done func([]wire.FetchedOffset, error)) {
+	c.inShard(name, failure(done), func(s *machine) error {
+		g := s.groups[name]
+		if g == nil {
+			g = s.newGroup(name)
+		}
+		if !stable && slices.ContainsFunc(ids, g.suspect) {
+			return errSuspect // such a client may not know UNSTABLE_OFFSET
+		}
+		if len(ids) == 0 {
+			ids = sortedIDs(g.storedPartitions(stable))
+		}
+		results := make([]wire.FetchedOffset, len(ids))
+		for i, id := range ids {
+			r := &results[i]
+			r.GroupOffset = wire.GroupOffset{ID: id, Offset: -1, Epoch: wire.NoEpoch}
+			if stable && (len(g.pending[id]) > 0 || g.suspect(id)) {
+				r.Code = wire.CodeUnstableOffset
+			} else if o, ok := g.offsets[id]; ok {
+				r.Offset, r.Epoch, r.Metadata = o.next, o.epoch, o.metadata
+			}
+		}
+		s.Confirm(result(done, results))
+		return nil
+	})
+}
+
+// storedPartitions returns the existing partitions that have an offset.
+func (g *group) storedPartitions(withPending bool) map[wire.PartitionID]bool {
+	ids := make(map[wire.PartitionID]bool, len(g.offsets))
+	for id := range g.offsets {
+		ids[id] = true
+	}
+	if withPending {
+		for id := range g.pending {
+			ids[id] = true
+		}
+	}
+	maps.DeleteFunc(ids, func(id wire.PartitionID, _ bool) bool { return g.shard.config.Cluster.TopicByID(id.Topic).ID == 0 })
+	return ids
+}
+
+func (g *group) subscriptions() map[wire.TopicID]Topic {
+	names, topics := map[string]bool{}, map[wire.TopicID]Topic{}
+	for _, m := range g.members {
+		for _, name := range m.topics {
+			names[name] = true
+		}
+	}
+	for name := range names {
+		if t := g.shard.config.Cluster.Topic(name); t.ID != 0 {
+			topics[t.ID] = t
+		}
+	}
+	return topics
+}
+
+// DeleteOffsets removes offsets and returns a code for each partition, which is
+// GROUP_SUBSCRIBED if the offset stays because a member subscribes to its topic.
+func (c *Coordinator) DeleteOffsets(name string, ids []wire.PartitionID, done func([]wire.Code, error)) {
+	c.inGroup(name, failure(done), func(g *group) error {
+		codes, free, err := g.deletable(ids)
+		if err == nil {
+			g.shard.appendAll(g.deleteOffsets(free))
+			g.shard.Commit(result(done, codes))
+		}
+		return err
+	})
+}
+
+// DeleteAllOrNone is DeleteOffsets that changes nothing unless every offset may go.
+func (c *Coordinator) DeleteAllOrNone(name string, ids []wire.PartitionID, done func(error)) {
+	c.inGroup(name, done, func(g *group) error {
+		codes, _, err := g.deletable(ids)
+		if i := slices.Index(codes, wire.CodeGroupSubscribed); i >= 0 {
+			return wire.Errorf(codes[i], "group %q is consuming topic %s", name, c.config.Cluster.TopicByID(ids[i].Topic).Name)
+		}
+		if err == nil {
+			g.shard.appendAll(g.deleteOffsets(ids))
+			g.shard.Commit(done)
+		}
+		return err
+	})
+}
+
+func (g *group) deletable(ids []wire.PartitionID) (codes []wire.Code, free []wire.PartitionID, err error) {
+	if len(g.members) > 0 && !g.assignsHere() && g.protocolType != consumerProtocol {
+		return nil, nil, g.errNotEmpty() // its subscriptions are opaque
+	}
+	subscribed := g.subscriptions()
+	codes = make([]wire.Code, len(ids))
+	for i, id := range ids {
+		if _, ok := subscribed[id.Topic]; ok {
+			codes[i] = wire.CodeGroupSubscribed
+		} else {
+			free = append(free, id)
+		}
+	}
+	return codes, free, nil
+}

@@ -1,0 +1,133 @@
+package group
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// stats is what the machines publish, so that a scrape never waits for them.
+type stats struct {
+	rebalances, timeouts, commits        atomic.Int64
+	releaseTimeouts, fenced, conversions atomic.Int64
+	rebalanceTime                        mem.Latency
+	blocked                              sync.Map // *machine to the result of its checkBlocked
+	usage                                health.ShardUsage
+
+	mu     sync.Mutex
+	groups map[string]status
+}
+
+// A status is the latest sample of a group.
+type status struct {
+	wire.GroupSummary
+	topics      []topicLag
+	retries     int64 // waiting
+	retried     uint64
+	deadLetters int64
+	unmeasured  int // partitions whose leader did not respond
+	overtaken   int // partitions whose committed offset is below the log start
+}
+
+type topicLag struct {
+	name string
+	wire.Lag
+}
+
+func (s *stats) set(group wire.GroupSummary, retried uint64, partitions, deadLetters []wire.GroupPartition) {
+	st := status{GroupSummary: group, retried: retried}
+	for _, p := range deadLetters {
+		st.deadLetters += p.Records
+	}
+	for i, p := range partitions {
+		if wire.IsRetryTopic(p.Topic) {
+			st.retries += p.Records
+		}
+		if i == 0 || p.Topic != partitions[i-1].Topic {
+			st.topics = append(st.topics, topicLag{name: p.Topic})
+		}
+		last := &st.topics[len(st.topics)-1]
+		last.Lag = last.Add(p.Lag)
+		if p.Code != wire.CodeOK {
+			st.unmeasured++
+		} else if p.Offset >= 0 && p.Offset < p.Start {
+			st.overtaken++
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.groups[group.Name] = st
+}
+
+func (s *stats) remove(group string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.groups, group)
+}
+
+func (s *stats) sampled() []status {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return sortedValues(s.groups)
+}
+
+// CountRetries takes a member's total of handler retries. Its first report after
+// a failover only sets the baseline.
+func (c *Coordinator) CountRetries(who wire.GroupMember, total uint64) {
+	c.asMember(who, true, func(error) {}, func(g *group, m *member) error {
+		if total > m.retries && !m.inherited {
+			g.retries += total - m.retries
+		}
+		m.retries, m.inherited = max(m.retries, total), false
+		return nil
+	})
+}
+
+// WriteMetrics writes the metrics of the groups coordinated here.
+func (c *Coordinator) WriteMetrics(w *metrics.Writer) {
+	s, groups := &c.stats, c.stats.sampled()
+	w.Gauge("teralog_groups", "Consumer groups coordinated by this broker.", float64(len(groups)))
+	w.Counter("teralog_group_commits_total", "Partition offsets committed.", float64(s.commits.Load()))
+	w.Counter("teralog_group_heartbeat_timeouts_total", "Members removed because their session expired.", float64(s.timeouts.Load()))
+	w.Counter("teralog_group_release_timeouts_total", "Members removed because they did not release partitions in time.", float64(s.releaseTimeouts.Load()))
+	w.Counter("teralog_group_fenced_heartbeats_total", "Heartbeats of Kafka's consumer protocol refused for their member epoch.", float64(s.fenced.Load()))
+	w.Counter("teralog_group_protocol_changes_total", "Changes of a live group between Kafka's classic and consumer protocols.", float64(s.conversions.Load()))
+	w.Counter("teralog_group_rebalances_total", "Rebalances finished.", float64(s.rebalances.Load()))
+	w.Family("teralog_group_rebalance_seconds", metrics.Histogram, "Time from a change in a group until it is stable.")
+	w.Histogram(&s.rebalanceTime)
+
+	byGroup := func(name, help string, value func(status) float64) {
+		w.Family(name, metrics.Gauge, help, "group")
+		for _, g := range groups {
+			w.Sample(value(g), g.Name)
+		}
+	}
+	byGroup("teralog_group_members", "Members of the group.", func(g status) float64 { return float64(g.MemberCount) })
+	byGroup("teralog_group_rebalancing", "1 while the group rebalances.", func(g status) float64 {
+		return metrics.Bool(g.State != wire.GroupStable && g.State != wire.GroupEmpty)
+	})
+	byGroup("teralog_group_unmeasured_partitions", "Partitions missing from the group's lag.", func(g status) float64 { return float64(g.unmeasured) })
+	byGroup("teralog_group_overtaken_partitions", "Partitions that deleted records before the group consumed them.", func(g status) float64 { return float64(g.overtaken) })
+	byGroup("teralog_group_retry_records", "Records that wait in the group's retry topics.", func(g status) float64 { return float64(g.retries) })
+	byGroup("teralog_group_dead_letters", "Records that wait in the group's dead-letter topic.", func(g status) float64 { return float64(g.deadLetters) })
+	w.Family("teralog_group_retries_total", metrics.Counter, "Repeated attempts of the group's handlers, in every retry mode.", "group")
+	for _, g := range groups {
+		w.Sample(float64(g.retried), g.Name)
+	}
+
+	byTopic := func(name, help string, value func(wire.Lag) float64) {
+		w.Family(name, metrics.Gauge, help, "group", "topic")
+		for _, g := range groups {
+			for _, t := range g.topics {
+				w.Sample(value(t.Lag), g.Name, t.name)
+			}
+		}
+	}
+	byTopic("teralog_group_lag_records", "Records after the committed offsets.", func(l wire.Lag) float64 { return float64(l.Records) })
+	byTopic("teralog_group_lag_bytes", "Stored bytes after the committed offsets.", func(l wire.Lag) float64 { return float64(l.Bytes) })
+	byTopic("teralog_group_lag_seconds", "Age of the oldest unconsumed record.", func(l wire.Lag) float64 { return float64(l.Millis) / 1000 })
+}

@@ -1,0 +1,171 @@
+package backup
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/backup/repo"
+	"github.com/teralog/teralog/broker/internal/security/acl"
+	"github.com/teralog/teralog/broker/internal/security/auth"
+	"github.com/teralog/teralog/broker/internal/security/ownership"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// defaultHold leaves a held commit 50 ms to finish within 200 ms.
+	defaultHold      = 150 * time.Millisecond
+	minHold, maxHold = 10 * time.Millisecond, 2500 * time.Millisecond
+
+	collectPause    = 50 * time.Millisecond
+	collectAttempts = 100
+)
+
+// A cut is one attempt to choose consistent ends for all logs. Every broker finishes a
+// round before any begins the next:
+//
+//  1. survey: compaction and trims are held, and the log starts noted.
+//  2. hold: no commit is decided and no release begun; earlier commits get their markers.
+//  3. markGroups: the ends of the group coordinators' logs are noted.
+//  4. markDelays: so are the delay coordinators', which thus have what was scheduled before a noted commit.
+//  5. markTopics: so are the partitions', which have what was written before it, or taken from a delay topic.
+//  6. release: each coordinator confirms that its hold has lasted.
+//
+// A barrier then shows that no partition has had another leader, so none of the brokers
+// was deposed. No step relies on a clock.
+type cut struct {
+	d     *driver
+	nodes []wire.NodeID
+	order order
+
+	before    *coord.Image // from before the first round
+	image     *coord.Image // from after the hold
+	positions map[wire.PartitionID]repo.Position
+}
+
+func (d *driver) newCut() *cut {
+	image := d.s.Node.Image()
+	limit := cmp.Or(time.Duration(d.job.Request.MaxPause)*time.Millisecond, defaultHold)
+	o := order{Job: d.job.Job.Job, Metadata: image.Version(), Token: d.s.NewID(), Limit: limit}
+	return &cut{d: d, nodes: d.s.Node.LiveNodes(image), order: o, before: image,
+		positions: map[wire.PartitionID]repo.Position{}}
+}
+
+func (c *cut) take(done func(error)) {
+	c.d.sequence(done, c.round(survey), c.underHold, c.d.s.Node.Barrier, func(done func(error)) {
+		c.image = c.d.s.Node.Image()
+		c.collect(collectAttempts, done)
+	})
+}
+
+// checkReady spares the clients a hold that cannot succeed.
+func (d *driver) checkReady() error {
+	image := d.s.Node.Image()
+	for t := range included(image) {
+		for n, p := range t.States {
+			if p.Leader == wire.NoNode || len(p.ISR) < int(t.Config.MinISR) {
+				return waiting("%s/%d has no leader, or too few in-sync replicas", t.Name, n)
+			}
+		}
+	}
+	for item := range image.Items(coord.AuditTable, "") {
+		if item.Version <= d.firstVersion {
+			return waiting("recent records have not reached the audit topic")
+		}
+	}
+	return nil
+}
+
+func (c *cut) round(r round) step {
+	return func(done func(error)) {
+		c.order.Round = r
+		c.d.s.broadcast(c.nodes, c.order, func(_ []report, err error) { done(err) })
+	}
+}
+
+func (c *cut) underHold(done func(error)) {
+	began := c.d.s.Node.Now().Mono
+	c.d.sequence(func(failure error) {
+		c.d.sequence(func(err error) {
+			took := c.d.s.Node.Now().Mono - began
+			c.d.pause = max(c.d.pause, min(took, c.order.Limit))
+			if mem.Mutant("lapsed hold accepted") {
+				err = nil
+			}
+			if err = cmp.Or(failure, err); err != nil && took >= c.order.Limit {
+				err = waiting("the cut took over %v; if disks or links are that slow, raise --max-pause (%v)", c.order.Limit, err)
+			}
+			done(err)
+		}, c.round(release))
+	}, c.round(hold), c.round(markGroups), c.round(markDelays), c.round(markTopics))
+}
+
+func (c *cut) collect(attempts int, done func(error)) {
+	c.order.Round = collect
+	c.d.s.broadcast(c.nodes, c.order, func(reports []report, err error) {
+		problem := ""
+		for _, r := range reports {
+			problem = cmp.Or(problem, r.Problem)
+			for in := wire.NewReader(r.Positions); in.Left() > 0 && in.Err() == nil; {
+				if p := repo.ReadPosition(in); p.Epoch >= c.positions[p.ID].Epoch {
+					c.positions[p.ID] = p
+				}
+			}
+		}
+		switch {
+		case err != nil || problem == "":
+			done(err)
+		case attempts == 0:
+			done(waiting("%s", problem))
+		default:
+			c.d.s.after(collectPause, func() { c.collect(attempts-1, done) })
+		}
+	})
+}
+
+// tables lists the metadata tables of a backup. A restore writes them in this order,
+// so that no user can log in before all rules are in force.
+var tables = []string{
+	acl.Table, admission.QuotaTable, admission.ClientQuotaTable, group.SettingsTable, ownership.Table, delay.ClaimTable,
+	ownership.OriginTable, auth.UserTable,
+}
+
+// plan describes the cluster at the cut.
+func (c *cut) plan() (*repo.Manifest, error) {
+	// A claim is valid only with the positions that the delay coordinators had at its time.
+	if c.image.TableVersion(delay.ClaimTable) != c.before.TableVersion(delay.ClaimTable) {
+		return nil, waiting("a delay topic changed its target during the cut")
+	}
+	s, j := c.d.s, &c.d.job
+	m := &repo.Manifest{ID: j.ID, Time: s.Node.Now().Wall, Scheduled: j.scheduled(), Cluster: s.Node.Cluster(), TierURL: s.TierURL, Brokers: c.nodes, Defaults: c.image.TopicDefaults()}
+	m.Version2 = c.image.Level() >= coord.Level4
+	for _, table := range tables {
+		if table == ownership.OriginTable {
+			m.Items = append(m.Items, originItems(c.image)...)
+			continue
+		}
+		for item := range c.image.Items(table, "") {
+			if isLevel3Origin(table, item.Key) {
+				continue // an older version has restored it
+			}
+			m.Items = append(m.Items, repo.Item{Table: table, Key: item.Key, Value: item.Value})
+		}
+	}
+	for t := range included(c.image) {
+		topic := &repo.Topic{Name: t.Name, ID: t.ID, Created: t.Created, Replication: int16(t.Replication()),
+			Compacted: t.Config.Cleanup.Compacts(), Volatile: isVolatile(t), Settings: t.Overrides(), Growths: t.Growths}
+		for n, state := range t.States {
+			p, ok := c.positions[wire.PartitionID{Topic: t.ID, Partition: int32(n)}]
+			if !ok || p.Epoch != state.LeaderEpoch || p.Start > p.End {
+				return nil, waiting("%s/%d got a new leader during the cut", t.Name, n)
+			}
+			topic.Partitions = append(topic.Partitions, &repo.Partition{Position: p, Topic: topic})
+		}
+		m.Topics = append(m.Topics, topic)
+	}
+	return m, nil
+}

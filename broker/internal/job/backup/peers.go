@@ -1,0 +1,149 @@
+package backup
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/job/backup/repo"
+	"github.com/teralog/teralog/wire"
+)
+
+// A round is a step that the driver has all brokers take.
+type round string
+
+const (
+	survey      round = "survey"
+	hold        round = "hold"
+	markGroups  round = "mark-groups"
+	markDelays  round = "mark-delays"
+	markTopics  round = "mark-topics"
+	release     round = "release"
+	collect     round = "collect"
+	copyRecords round = "copy"
+	probe       round = "probe" // in the dry run of a restore
+)
+
+// An order is the body of a Backup request between brokers.
+type order struct {
+	Round    round
+	Job      string
+	Metadata wire.Offset   // the version that the broker must have
+	Token    wire.UUID     `json:",omitzero"` // of one attempt at a cut
+	Limit    time.Duration `json:",omitzero"` // of the hold
+	Plan     int           `json:",omitzero"`
+	Done     bitmap        `json:",omitzero"` // the partitions that need no more work
+}
+
+// A report is the response to an order.
+type report struct {
+	Positions []byte    `json:",omitzero"`
+	Done      bitmap    `json:",omitzero"`
+	Bytes     int64     `json:",omitzero"`
+	Free      int64     `json:",omitzero"` // bytes on the disks
+	Code      wire.Code `json:",omitzero"` // of Problem
+	Problem   string    `json:",omitzero"`
+}
+
+// A bitmap is a set of indexes into a plan's partitions.
+type bitmap []byte
+
+func (b bitmap) has(i int) bool { return i/8 < len(b) && b[i/8]>>(i%8)&1 == 1 }
+
+func (b *bitmap) add(i int) {
+	for len(*b) <= i/8 {
+		*b = append(*b, 0)
+	}
+	(*b)[i/8] |= 1 << (i % 8)
+}
+
+// ServePeer carries out an order of the controller.
+func (s *Service) ServePeer(m *wire.BackupRequest, reply func(wire.Message, error)) {
+	respond := func(r report, err error) { reply(&wire.BackupResponse{Body: encode(r)}, err) }
+	var o order
+	serve := func(err error) {
+		if err != nil {
+			reply(nil, err)
+			return
+		}
+		if o.Round == probe {
+			if !s.listings.Submit(func() { respond(s.probe(o)) }, func() { reply(nil, errPanic) }) {
+				reply(nil, errBusy)
+			}
+			return
+		}
+		run := func() { s.cutter.serve(o, respond) }
+		if o.Round == copyRecords {
+			run = func() { respond(s.worker.poll(o)) }
+		}
+		if !s.cutter.queue.Submit(run, nil) {
+			reply(nil, errBusy)
+		}
+	}
+	if err := json.Unmarshal([]byte(m.Body), &o); err != nil {
+		reply(nil, invalid("backup order: %v", err))
+	} else if s.Node.Image().Version() < o.Metadata {
+		s.Node.Barrier(serve)
+	} else {
+		serve(nil)
+	}
+}
+
+// orderTimeout is longer than any hold.
+const orderTimeout = 3 * time.Second
+
+// broadcast sends an order to brokers, and returns their reports and one of their errors.
+func (s *Service) broadcast(nodes []wire.NodeID, o order, done func([]report, error)) {
+	reports, errs := make([]report, len(nodes)), make([]error, len(nodes))
+	finished := work.Countdown(len(nodes), func() { done(reports, cmp.Or(errs...)) })
+	req := &wire.BackupRequest{Body: encode(o)}
+	for i, node := range nodes {
+		var ended atomic.Bool
+		var resp wire.BackupResponse
+		end := func(err error) {
+			if ended.Swap(true) {
+				return
+			}
+			if err == nil {
+				err = json.Unmarshal([]byte(resp.Body), &reports[i])
+			}
+			if err != nil {
+				errs[i] = fmt.Errorf("broker %d: %w", node, err)
+			}
+			finished()
+		}
+		cancel := s.Node.After(orderTimeout, func() { end(wire.CodeTimeout) })
+		s.Node.Net().Call(node, peer.Service, req, &resp, func(err error) {
+			cancel()
+			end(err)
+		})
+	}
+}
+
+// waiting returns an error that passes by itself.
+func waiting(format string, args ...any) error { return wire.Errorf(wire.CodeBusy, format, args...) }
+
+// overtaken returns the error for records that are no longer as they were at the cut.
+func overtaken(p *repo.Partition, how string) error {
+	return wire.Errorf(wire.CodeTruncated, "%v %s before it was uploaded", p, how)
+}
+
+// lasting reports whether an error needs an operator.
+func lasting(err error) bool {
+	switch wire.CodeOf(err) {
+	case wire.CodeCorrupt, wire.CodeInvalidRequest, wire.CodeInvalidName, wire.CodeInvalidSetting, wire.CodeTopicExists,
+		wire.CodeDenied, wire.CodeUnsupported, wire.CodeTooLarge, wire.CodeQuota:
+		return true
+	}
+	return false
+}
+
+var (
+	errPanic = errors.New("internal error; see the broker's log")
+	errStale = waiting("the job has moved on")
+)

@@ -1,0 +1,272 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/job/backup/repo"
+	"github.com/teralog/teralog/internal/backupapi"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+// maxTransfers is how many partitions a broker copies at once. Each holds one chunk in memory.
+const maxTransfers = 4
+
+// A worker copies the partitions that its broker leads, for as long as the driver polls it.
+type worker struct {
+	s       *Service
+	queue   *work.Queue
+	buffers buffers
+
+	mu      sync.Mutex
+	session *session // nil: idle
+}
+
+// A session is a broker's work on one plan.
+type session struct {
+	s      *Service
+	job    job
+	repo   repo.Repo
+	cancel context.CancelFunc
+	rate   int64 // this broker's share; 0: unlimited
+	bytes  atomic.Int64
+	// checked has, by partition, the end of the inherited chunks that were found intact.
+	// An element belongs to the running transfer.
+	checked []wire.Offset
+
+	mu         sync.Mutex
+	plan       *plan // nil until loaded
+	loading    bool
+	loadError  error
+	tasks      []task                    // by partition of the plan
+	unfinished map[wire.PartitionID]bool // in the whole cluster, as of the last poll
+	todo       []int
+	running    int // transfers
+	paidUntil  time.Duration
+}
+
+// A task is the state of one partition in a session.
+type task struct {
+	epoch         wire.Epoch // that the other fields are about
+	running, done bool
+	err           error
+	retryAt       time.Duration
+}
+
+// A transfer copies one partition in one leader epoch.
+type transfer struct {
+	*session
+	index int
+	part  *repo.Partition
+	id    wire.PartitionID // in this cluster
+	epoch wire.Epoch
+	buf   []byte
+}
+
+func (x *session) current() bool {
+	j := &x.s.state().Job
+	return j.Job.Job == x.job.Job.Job && j.Plan == x.job.Plan && (j.Phase == volatile || j.Phase == copying)
+}
+
+func (w *worker) dropStale() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if x := w.session; x != nil && !x.current() {
+		x.cancel()
+		w.session = nil
+	}
+}
+
+// mayNeed reports whether a partition's records may still have to be uploaded.
+func (w *worker) mayNeed(id wire.PartitionID) bool {
+	w.mu.Lock()
+	x := w.session
+	w.mu.Unlock()
+	if x == nil || !x.current() {
+		return true
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.plan == nil || x.unfinished[id]
+}
+
+func (w *worker) poll(o order) (report, error) {
+	w.dropStale()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.session == nil {
+		x := &session{s: w.s, job: w.s.state().Job}
+		if !x.current() {
+			return report{}, errStale
+		}
+		var err error
+		if x.repo, err = w.s.open(w.s.ctx, x.job.URL); err != nil {
+			return report{}, err
+		}
+		x.repo.Context, x.cancel = context.WithCancel(w.s.ctx)
+		x.rate, w.session = x.job.Request.Rate/int64(len(w.s.Node.LiveNodes(w.s.Node.Image()))), x
+	}
+	if j := &w.session.job; j.Job.Job != o.Job || j.Plan != o.Plan {
+		return report{}, errStale
+	}
+	r, problem := w.session.poll(o.Done)
+	r.Code, r.Problem = wire.CodeOf(problem), text(problem)
+	if e, ok := problem.(*wire.Error); ok && e.Message != "" {
+		r.Problem = e.Message
+	}
+	return r, nil
+}
+
+// poll queues the partitions that need work, and reports on the others.
+func (x *session) poll(skip bitmap) (r report, problem error) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.plan == nil {
+		if !x.loading {
+			x.loading = true
+			x.s.worker.queue.Submit(func() { x.loaded(loadPlan(x.repo, &x.job)) }, func() { x.loaded(nil, errPanic) })
+		}
+		return r, x.loadError
+	}
+	image, now := x.s.Node.Image(), x.s.Node.Now().Mono
+	x.todo, r.Bytes = nil, x.bytes.Load()
+	for i, p := range x.plan.partitions {
+		if skip.has(i) {
+			delete(x.unfinished, p.ID)
+			continue
+		}
+		t, state := &x.tasks[i], image.Partition(x.plan.local(p))
+		if state == nil || state.Leader != x.s.Node.ID() {
+			continue
+		}
+		if !t.running && t.epoch != state.LeaderEpoch {
+			*t = task{epoch: state.LeaderEpoch}
+		}
+		if problem = worse(problem, t.err); t.done {
+			r.Done.add(i)
+		} else if !t.running && now >= t.retryAt {
+			x.todo = append(x.todo, i)
+		}
+	}
+	x.startTransfers()
+	return r, problem
+}
+
+func (x *session) loaded(p *plan, err error) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.plan, x.loading = p, false; err != nil {
+		x.loadError = fmt.Errorf("all brokers need access to %s: %w", x.job.URL, err)
+		return
+	}
+	x.tasks, x.unfinished = make([]task, len(p.partitions)), map[wire.PartitionID]bool{}
+	x.checked = make([]wire.Offset, len(p.partitions))
+	for _, q := range p.partitions {
+		x.unfinished[q.ID] = true
+	}
+}
+
+// startTransfers runs under mu.
+func (x *session) startTransfers() {
+	for len(x.todo) > 0 && x.running < maxTransfers {
+		i := x.todo[0]
+		p := x.plan.partitions[i]
+		t := &transfer{x, i, p, x.plan.local(p), x.tasks[i].epoch, nil}
+		x.todo, x.running, x.tasks[i].running = x.todo[1:], x.running+1, true
+		if x.job.Action == backupapi.Create {
+			t.then((&upload{transfer: t}).start)
+		} else {
+			t.then((&download{transfer: t}).start)
+		}
+	}
+}
+
+// then continues the transfer with f, which may wait for a disk or the store. Unless f
+// fails, it must see to it that then or end is called.
+func (t *transfer) then(f func() error) {
+	t.s.worker.queue.Submit(func() {
+		err := t.repo.Context.Err()
+		if err == nil {
+			err = f()
+		}
+		if err != nil {
+			t.end(err)
+		}
+	}, func() { t.end(errPanic) })
+}
+
+// moved counts n bytes, and continues with f when the rate allows.
+func (t *transfer) moved(n int, f func() error) {
+	now := t.s.Node.Now().Mono
+	t.bytes.Add(int64(n))
+	t.mu.Lock()
+	t.paidUntil = max(t.paidUntil, now-time.Second) + transferTime(n, t.rate)
+	t.tasks[t.index].err = nil
+	wait := t.paidUntil - now
+	t.mu.Unlock()
+	t.s.after(wait, func() { t.then(f) })
+}
+
+func (t *transfer) end(err error) {
+	pause := retryPause
+	if lasting(err) {
+		pause = maxRetryPause
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.tasks[t.index] = task{epoch: t.epoch, done: err == nil, err: err, retryAt: t.s.Node.Now().Mono + pause}
+	if err == nil { // else a request may still be reading it
+		t.s.worker.buffers.put(t.buf)
+	}
+	t.running--
+	t.startTransfers()
+}
+
+// leader returns the replica and its view, with tiered storage, while the epoch lasts.
+func (t *transfer) leader() (*repl.Partition, *repl.View, error) {
+	if p, err := t.s.Node.Leader(t.id); err == nil {
+		if v := t.s.Data.View(p); v.Err == nil && v.Ready() && v.Epoch == t.epoch {
+			return p, v, nil
+		}
+	}
+	return nil, nil, waiting("the leader of %v is not ready", t.part)
+}
+
+// readLog appends verified batches from the one that holds an offset. An error with a
+// method Notify asks for another call once tiered storage has them.
+func (t *transfer) readLog(dst []byte, v *repl.View, from wire.Offset, maxBytes int) ([]byte, error) {
+	local, err := v.Log.Find(from, v.Committed, maxBytes)
+	found := &local.FileRange
+	if remote := t.s.Data.Remote; errors.Is(err, wire.CodeOutOfRange) && remote.Holds(t.id.Topic) {
+		found = new(wire.FileRange)
+		*found, _, _, _, err = remote.Read(t.id, from, v.Committed, maxBytes)
+	}
+	if err != nil || found.Len == 0 {
+		return dst, cmp.Or(err, error(wire.CodeOffsetNotAvailable))
+	}
+	defer func() { found.Done() }() // Check may replace it
+	grown := slices.Grow(dst, int(found.Len))[:len(dst)+int(found.Len)]
+	if _, err := found.R.ReadAt(grown[len(dst):], found.Off); err != nil {
+		return dst, err
+	}
+	for b, err := range wire.Batches(grown[len(dst):]) {
+		if err == nil {
+			err = b.Verify()
+		}
+		if err != nil && local.Len > 0 {
+			err = cmp.Or(local.Check(), err) // records the damage, so that it gets repaired
+		}
+		if err != nil {
+			return dst, err
+		}
+	}
+	return grown, nil
+}

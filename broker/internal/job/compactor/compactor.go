@@ -1,0 +1,139 @@
+package compactor
+
+import (
+	"cmp"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/broker/internal/base/perdir"
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// Config connects a Compactor to its broker.
+type Config struct {
+	Set   *repl.Set
+	Dirs  []*storage.Dir
+	Image func() *coord.Image
+	Work  *work.Set
+	Now   func() mem.Now
+	// Failed reports a pass that failed and will be tried again.
+	Failed func(p *repl.Partition, err error)
+
+	Rate     int64 // bytes read and written per second and directory; 0: unlimited
+	MapBytes int   // memory for keys, per directory
+	// MaxDelaysLag is the compaction.max.lag of the delay topic, which keeps a cancelled
+	// record until it is compacted; 0: none.
+	MaxDelaysLag time.Duration
+}
+
+// A Compactor runs one pass at a time in each data directory. It is safe for
+// concurrent use.
+type Compactor struct {
+	Config
+	// Hold, if set before the broker serves, returns the offset from which a
+	// partition must keep its tombstones for a copy outside the replica set.
+	Hold func(wire.PartitionID) wire.Offset
+	// Paused, likewise, reports that only a repair may start a pass.
+	Paused func() bool
+
+	workers  perdir.Map[*worker]
+	rate     atomic.Int64 // the Rate in force
+	requests requests
+
+	passes, failures, read, written, freed, removed atomic.Int64
+}
+
+// New starts a compactor on c.Work.
+func New(config Config) *Compactor {
+	c := &Compactor{Config: config}
+	c.SetRate(c.Rate)
+	c.requests.byPartition = map[*repl.Partition]*request{}
+	for _, dir := range c.Dirs {
+		c.AddDir(dir)
+	}
+	return c
+}
+
+// SetRate changes Config.Rate, also for work in progress.
+func (c *Compactor) SetRate(rate int64) { c.rate.Store(rate) }
+
+// AddDir adds a data directory to those of the Config. Calls must not overlap.
+func (c *Compactor) AddDir(dir *storage.Dir) {
+	c.workers.Add(dir, newWorker(c, dir))
+}
+
+// Close abandons the passes that are waiting for their next step.
+func (c *Compactor) Close() {
+	for _, w := range c.workers.Values() {
+		w.close()
+	}
+}
+
+// settings returns the settings of p's topic, or nil if it is not compacted. A
+// repair can need one more pass after compaction was turned off.
+func (c *Compactor) settings(p *repl.Partition) *coord.TopicConfig {
+	if t := c.Image().TopicByID(p.ID().Topic); t != nil && (t.Config.Cleanup.Compacts() || p.WantedCompaction() >= 0) && !t.Trashed() {
+		if t.ID == coord.DelaysTopic && c.MaxDelaysLag > 0 {
+			s := t.Config
+			s.MaxCompactionLag = min(cmp.Or(s.MaxCompactionLag, c.MaxDelaysLag), c.MaxDelaysLag)
+			return &s
+		}
+		return &t.Config
+	}
+	return nil
+}
+
+// plan returns the pass that is due, if any. It runs as the owner of l.
+func (c *Compactor) plan(p *repl.Partition, l *storage.Log, now mem.Now) (*storage.Compaction, error) {
+	s, v := c.settings(p), p.View()
+	if s == nil {
+		return nil, nil
+	}
+	o := storage.CompactOptions{Stable: v.Stable, CleanedByAll: v.CleanedByAll, MinLag: s.CompactionLag,
+		MaxLag: s.MaxCompactionLag, TombstoneRetention: s.TombstoneRetention, DirtyRatio: s.DirtyRatio, MapBytes: c.MapBytes}
+	if c.Hold != nil {
+		o.CleanedByAll = min(o.CleanedByAll, c.Hold(p.ID()))
+	}
+	target := max(c.requests.target(p), p.WantedCompaction())
+	if c.Paused != nil && c.Paused() {
+		if target = p.WantedCompaction(); max(l.View().Cleaned(), v.Start) >= target {
+			return nil, nil
+		}
+	}
+	if max(l.View().Cleaned(), v.Start) < target {
+		o.Stable, o.MinLag, o.DirtyRatio = min(o.Stable, target), 0, 0 // the replica that chose target has applied the lag
+	}
+	if l.View().ActiveBase() < target && target <= v.End || l.View().ActiveOlder(s.MaxCompactionLag, now) {
+		if err := l.Roll(); err != nil {
+			return nil, err
+		}
+	}
+	pass := l.PlanCompaction(o, now)
+	if pass == nil {
+		c.requests.settle(p, max(l.View().Cleaned(), v.Start), nil)
+	}
+	return pass, nil
+}
+
+// Metrics writes the compactor's metrics.
+func (c *Compactor) Metrics(w *metrics.Writer) {
+	var dirty int64
+	for _, p := range c.Set.Partitions() {
+		if v := p.View().Log; c.settings(p) != nil {
+			dirty += v.SealedBytes(max(v.Cleaned(), v.Start()), v.End())
+		}
+	}
+	w.Gauge("teralog_compaction_dirty_bytes", "Bytes in sealed segments that have not been compacted yet.", float64(dirty))
+	w.Counter("teralog_compaction_passes_total", "Completed compaction passes.", float64(c.passes.Load()))
+	w.Counter("teralog_compaction_failures_total", "Compaction passes that failed.", float64(c.failures.Load()))
+	w.Counter("teralog_compaction_read_bytes_total", "Bytes read by compaction.", float64(c.read.Load()))
+	w.Counter("teralog_compaction_written_bytes_total", "Bytes written by compaction.", float64(c.written.Load()))
+	w.Counter("teralog_compaction_freed_bytes_total", "Bytes by which compaction has shrunk logs.", float64(c.freed.Load()))
+	w.Counter("teralog_compaction_removed_records_total", "Records removed by compaction.", float64(c.removed.Load()))
+}

@@ -1,0 +1,85 @@
+package mirror
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// stalledAfter is well above the time that a failover in either cluster takes.
+const stalledAfter = 30 * time.Second
+
+// A trouble is why a mirror does not copy everything. The zero value is none.
+type trouble struct {
+	failure   string        // of a topic that is no longer retried
+	cause     string        // of retries
+	since     time.Duration // of cause; monotonic
+	overtaken string        // a gap that has not been accepted
+	leftOut   string        // one of the manager's unreadable topics
+}
+
+// updateTrouble leaves what concerns the whole mirror to the controller.
+func (r *runner) updateTrouble() trouble {
+	t := trouble{since: r.Now().Mono}
+	if r.trouble.cause != "" {
+		t.since = r.trouble.since
+	}
+	switch {
+	case r.Controller() != r.Node:
+	case r.hasFailed():
+		t.failure, t.cause = r.failure, r.manager.problem
+	default:
+		t.cause = cmp.Or(r.failure, r.manager.problem)
+	}
+	if r.Controller() == r.Node {
+		if t.overtaken = r.gap; len(r.manager.unreadable) > 0 {
+			t.leftOut = slices.Min(r.manager.unreadable)
+		}
+	}
+	for _, p := range r.partitions {
+		if t.cause == "" && p.problem() != "" && r.state != wire.MirrorFailed && r.failureOf(p.ID) == nil {
+			t.cause = fmt.Sprintf("%s/%d: %s", p.Topic, p.ID.Partition, p.problem())
+		}
+	}
+	r.trouble = t
+	return t
+}
+
+// Health reports the mirrors that have stopped or keep failing.
+func (s *Service) Health(r *health.Report) {
+	for _, m := range *cmp.Or(s.stats.Load(), new([]stats)) {
+		t, command := m.trouble, "teralog mirror status "+health.Quote(m.name)
+		if t.failure != "" {
+			r.Problem("mirror_failed", fmt.Sprintf("mirror %q has stopped copying %s", m.name, t.failure), command)
+		}
+		if t.leftOut != "" {
+			r.Warning("mirror_incomplete", fmt.Sprintf("mirror %q leaves out retries or dead letters, such as %s: in the source, its user needs read on their group and on the group's topics", m.name, t.leftOut), command)
+		}
+		if t.overtaken != "" {
+			r.Problem("mirror_overtaken", fmt.Sprintf("mirror %q has a gap in %s", m.name, t.overtaken), command)
+		}
+		if t.cause != "" && r.Now.Mono-t.since > stalledAfter {
+			r.Problem("mirror_stalled", fmt.Sprintf("mirror %q has been retrying for over %v: %s", m.name, stalledAfter, t.cause), command)
+		}
+	}
+}
+
+// CheckLimits warns if the mirrors into the cluster, or out of one of its topics, are near their limits.
+func CheckLimits(r *health.Report, image *coord.Image) {
+	health.Limit{Unit: "mirrors", Max: maxMirrors, Command: "teralog mirror ls"}.CheckTable(r, image, mirrorsTable)
+	holds := map[string]int{}
+	for item := range image.Items(holdsTable, "") {
+		id, _ := splitKey(item.Key)
+		if t := image.TopicByID(id); t != nil {
+			holds[t.Name]++
+		}
+	}
+	for topic, n := range holds {
+		health.Limit{Unit: "mirrors", Max: maxHolds, Command: "teralog mirror ls"}.Check(r, "topic "+topic, n)
+	}
+}

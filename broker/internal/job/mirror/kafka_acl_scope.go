@@ -1,0 +1,94 @@
+package mirror
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/security/acl"
+	"github.com/teralog/teralog/wire"
+)
+
+// An aclScope is the part of this cluster that a source's allowances may open.
+type aclScope struct {
+	record
+	logins        Logins
+	mirrored, own []string          // topics
+	added         map[wire.ACL]bool // by the mirror, earlier
+}
+
+func newACLScope(r *round) aclScope {
+	s, image := aclScope{record: r.record, logins: r.Logins, added: map[wire.ACL]bool{}}, r.Image()
+	for t := range image.AllTopics() {
+		if _, linked := linkOf(image, r.Name, t.Name); linked {
+			s.mirrored = append(s.mirrored, t.Name)
+		} else if !t.Internal() {
+			s.own = append(s.own, t.Name)
+		}
+	}
+	for _, t := range r.topics {
+		if image.Topic(t.Name) == nil {
+			s.mirrored = append(s.mirrored, t.Name)
+		}
+	}
+	for _, a := range addedACLs(image, r.Name) {
+		s.added[a] = true
+	}
+	return s
+}
+
+// narrow returns the rules that stand for a within the scope. A denial stays whole, since
+// a narrower one could let through what the source refuses.
+func (s aclScope) narrow(a wire.ACL) (all []wire.ACL) {
+	switch {
+	case a.Deny || a.Type != wire.ResourceTopic && a.Type != wire.ResourceGroup:
+		return []wire.ACL{a}
+	case a.Type == wire.ResourceGroup:
+		return intersect(a, s.Groups, s.matchesGroup)
+	}
+	// A rule that is in force stays, or a client would lose the topics that it creates here.
+	all = slices.DeleteFunc(intersect(a, s.Topics, s.matchesTopic), func(b wire.ACL) bool { return !s.added[b] && s.coversOwn(b) })
+	broad := all
+	for _, name := range s.mirrored {
+		if covers(a, name) && !slices.ContainsFunc(broad, func(b wire.ACL) bool { return covers(b, name) }) {
+			all = append(all, withName(a, name, false))
+		}
+	}
+	return all
+}
+
+func (s aclScope) coversOwn(a wire.ACL) bool {
+	return a.Type == wire.ResourceTopic && slices.ContainsFunc(s.own, func(name string) bool { return covers(a, name) })
+}
+
+// intersect limits a to the patterns. A rule can only have a prefix, so for one that does,
+// a pattern counts up to its first wildcard.
+func intersect(a wire.ACL, patterns []string, matches func(string) bool) (all []wire.ACL) {
+	if !a.Prefixed && a.Name != wire.Wildcard {
+		if matches(a.Name) {
+			return []wire.ACL{a}
+		}
+		return nil
+	}
+	for _, pattern := range patterns {
+		b := withName(a, pattern, false)
+		if i := strings.IndexAny(pattern, `*?[\`); i >= 0 {
+			b = withName(a, cmp.Or(pattern[:i], wire.Wildcard), i > 0)
+		}
+		if (b.Prefixed || b.Name == wire.Wildcard) && covers(b, a.Name) {
+			return []wire.ACL{a}
+		} else if _, err := acl.Canonical(b); err == nil && covers(a, b.Name) {
+			all = append(all, b)
+		}
+	}
+	return all
+}
+
+func covers(a wire.ACL, name string) bool {
+	return a.Name == name || a.Name == wire.Wildcard || a.Prefixed && strings.HasPrefix(name, a.Name)
+}
+
+func withName(a wire.ACL, name string, prefixed bool) wire.ACL {
+	a.Name, a.Prefixed = name, prefixed
+	return a
+}

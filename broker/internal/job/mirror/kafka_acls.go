@@ -1,0 +1,148 @@
+package mirror
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/job/kafkasource"
+	"github.com/teralog/teralog/broker/internal/security/acl"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/mirrorcheck"
+	"github.com/teralog/teralog/wire"
+)
+
+// An aclCopier keeps the local ACLs in step with those of a Kafka source. It removes only
+// rules that it has added, which it notes in aclsTable beforehand.
+type aclCopier struct{ r *round }
+
+// read passes on the translated rules, and an error if a denial among them would not bind.
+func (c aclCopier) read(fail func(error), use func(_ []wire.ACL, _ []mirrorcheck.Note, unbound error)) {
+	var rules []protocol.ACL
+	c.r.source.askKafka(func(conn *kafkasource.Conn) (err error) {
+		rules, err = conn.ACLs()
+		return err
+	}, onSuccess(about("ACLs", fail), func() {
+		all, notes := translateACLs(rules, newACLScope(c.r))
+		use(all, notes, c.r.Logins.checkDenials(rules))
+	}))
+}
+
+func (c aclCopier) sync(done func(error)) {
+	r := c.r
+	if !r.ACLs || !r.refresh && !r.dryRun {
+		done(nil)
+		return
+	}
+	c.read(done, func(wanted []wire.ACL, _ []mirrorcheck.Note, unbound error) {
+		// A running mirror still makes the changes, which withdraw what such a denial restricts.
+		finish := func(err error) { about("ACLs", done)(cmp.Or(err, unbound)) }
+		add, remove := aclChanges(r.Image(), r.Name, wanted)
+		if r.dryRun || r.stopped || len(add)+len(remove) == 0 {
+			finish(nil)
+			return
+		}
+		alter := func(done func(error)) {
+			r.AlterACLs(nil, add, remove, r.then(done))
+		}
+		chain(finish, c.note(add, false), r.confirm, alter, c.note(remove, true))
+	})
+}
+
+func (c aclCopier) note(rules []wire.ACL, removed bool) func(func(error)) {
+	var ops []coord.Op
+	for _, a := range rules {
+		ops = append(ops, coord.Op{Table: aclsTable, Key: c.r.Name + "/" + acl.Key(a), Delete: removed})
+	}
+	return func(done func(error)) { c.r.putAll(c.r.Submit, ops, done) }
+}
+
+// addedACLs returns the rules that a mirror has noted.
+func addedACLs(image *coord.Image, mirror string) (all []wire.ACL) {
+	for item := range image.Items(aclsTable, mirror+"/") {
+		all = append(all, acl.FromKey(item.Key[len(mirror)+1:]))
+	}
+	return all
+}
+
+// aclChanges leaves the rules that name a promoted topic to the local operators.
+func aclChanges(image *coord.Image, mirror string, wanted []wire.ACL) (add, remove []wire.ACL) {
+	promoted := func(a wire.ACL) bool {
+		l, ok := linkOf(image, mirror, a.Name)
+		return a.Type == wire.ResourceTopic && !a.Prefixed && ok && l.promoted()
+	}
+	keep := map[wire.ACL]bool{}
+	for _, a := range wanted {
+		if _, exists := image.Get(acl.Table, acl.Key(a)); !exists && !keep[a] && !promoted(a) {
+			add = append(add, a)
+		}
+		keep[a] = true
+	}
+	for _, a := range addedACLs(image, mirror) {
+		if !keep[a] && !promoted(a) {
+			remove = append(remove, a)
+		}
+	}
+	return add, remove
+}
+
+// clusterOps are the rights on the cluster that applications need. Others would hand over
+// the administration of this one.
+var clusterOps = []wire.Op{wire.OpCreate, wire.OpDescribe, wire.OpDescribeConfigs, wire.OpIdempotentWrite}
+
+// translateACLs returns all denials, and the allowances as far as they are in scope. Together
+// they allow nothing that the source's rules do not.
+func translateACLs(rules []protocol.ACL, scope aclScope) (all []wire.ACL, notes []mirrorcheck.Note) {
+	lostDenials := slices.DeleteFunc(slices.Clone(rules), func(k protocol.ACL) bool {
+		_, err := acl.FromKafka(k)
+		return err == nil && scope.logins.checkPrincipal(k) == nil || k.Permission == protocol.PermissionAllow
+	})
+	for _, k := range rules {
+		a, err := acl.FromKafka(k)
+		if a.Op == wire.OpAlter {
+			a.Op = wire.OpAlterOnly
+		}
+		narrowed := scope.narrow(a)
+		switch {
+		case err != nil, a.Deny:
+		case len(narrowed) == 0:
+			continue
+		case a.Type == wire.ResourceCluster && !slices.Contains(clusterOps, a.Op):
+			err = errors.New("it would let the user administer this cluster")
+		case strings.Contains(k.Host, "/"):
+			err = errors.New("the source may not read its host as a network")
+		case slices.ContainsFunc(lostDenials, func(denial protocol.ACL) bool { return mayRestrict(denial, k) }):
+			err = errors.New("a denial that cannot be copied may restrict it")
+		}
+		note := func(text string) {
+			notes = append(notes, mirrorcheck.Note{Subject: fmt.Sprintf("ACL %.600v", a), Text: text})
+		}
+		switch {
+		case err != nil:
+			note("not copied: " + err.Error())
+			continue
+		case narrowed[0] != a:
+			note("narrowed to what the mirror copies")
+		case a.Deny && scope.coversOwn(a):
+			note("it also applies to this cluster's own topics")
+		}
+		if err := scope.logins.checkPrincipal(k); err != nil && !a.Deny {
+			note("it allows nothing here: " + err.Error())
+		}
+		all = append(all, narrowed...)
+	}
+	return all, notes
+}
+
+// mayRestrict errs on the side of true. A principal of another type than User may be anyone.
+func mayRestrict(denial, allowance protocol.ACL) bool {
+	const anyone = protocol.UserPrefix + wire.Wildcard
+	covers := func(a, b protocol.ACL) bool {
+		return a.Name == b.Name || a.Name == wire.Wildcard || a.PatternType != protocol.PatternLiteral && strings.HasPrefix(b.Name, a.Name)
+	}
+	return denial.ResourceType == allowance.ResourceType && (covers(denial, allowance) || covers(allowance, denial)) &&
+		(denial.Principal == allowance.Principal || denial.Principal == anyone || allowance.Principal == anyone || !strings.HasPrefix(denial.Principal, protocol.UserPrefix))
+}

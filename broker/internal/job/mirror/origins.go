@@ -1,0 +1,71 @@
+package mirror
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/security/ownership"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// recordOrigins notes whose records the mirrored dead-letter topics hold, so that this
+// cluster's denials cover them. The retry topics that show it may stay in the source.
+func recordOrigins(r *round, done func(error)) {
+	var ops []coord.Op
+	var lineage ownership.Lineage
+	for _, t := range r.topics {
+		if r.dryRun || !wire.IsDeadLetterTopic(t.Name) {
+			continue
+		}
+		if lineage == nil {
+			lineage = ownership.LineageOf(r.sourceNames)
+		}
+		if l, linked := r.activeLink(t.Name); linked {
+			ops = append(ops, ownership.RecordOrigins(r.Image(), l.topic, lineage.Origins(t.Name))...)
+		}
+	}
+	if len(ops) == 0 {
+		done(nil)
+		return
+	}
+	r.putAll(r.Submit, ops, done)
+}
+
+// copyOrigins stores the origins that the source reports for t, and then calls use with t's
+// settings. local is nil if the topic is yet to be created.
+func copyOrigins(r *round, t wire.TopicMeta, local *coord.Topic, fail func(error), use func([]wire.Setting)) {
+	describeSource(r, t, fail, func(d wire.TopicDescription) {
+		image, origins := r.Image(), originsToCopy(d, r.topics)
+		next := onSuccess(fail, func() { use(d.Settings) })
+		switch {
+		case r.dryRun, local == nil && isDelayTopic(d.Settings):
+			next(nil)
+		case slices.Contains(d.Settings, wire.Setting{Key: coord.KeyMirrorRole, Value: "restoring"}):
+			fail(errors.New("the source is still restoring it")) // and may not have stored its origins yet
+		case len(origins) == 0:
+			next(nil)
+		case local != nil:
+			r.putAll(r.Submit, ownership.RecordOrigins(image, local, origins), next)
+		case image.AnyTopic(t.Name) != nil:
+			fail(errors.New("a topic of this cluster has its name; if that is in the trash, purge it"))
+		default:
+			r.putAll(r.Submit, ownership.ReserveOrigins(image, t.Name, mirrorsTable, r.Name, origins), next)
+		}
+	})
+}
+
+// originsToCopy leaves out invalid names. A retry topic whose source is mirrored inherits an unknown
+// origin from there, so that an allowance with the source's name suffices for a handler.
+func originsToCopy(d wire.TopicDescription, mirrored []wire.TopicMeta) []string {
+	inherits := wire.IsRetryTopic(d.Name) && slices.ContainsFunc(mirrored, func(t wire.TopicMeta) bool {
+		return slices.Contains(d.Origins, t.Name) && strings.Contains(d.Name, "."+t.Name+".")
+	})
+	return slices.DeleteFunc(d.Origins, func(origin string) bool {
+		if origin == wire.Wildcard {
+			return inherits
+		}
+		return !wire.ValidName(origin)
+	})
+}

@@ -1,0 +1,199 @@
+package mirror
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// Config connects a Service to its broker. No function may block.
+type Config struct {
+	Node      wire.NodeID
+	Cluster   wire.UUID
+	Work      *work.Set
+	Wheel     *mem.Wheel
+	Now       func() mem.Now
+	Data      *dataplane.Plane
+	Net       peer.Caller
+	Dial      Dialer
+	DialKafka KafkaDialer // nil: Kafka sources are refused
+	Logins    Logins
+
+	Image      func() *coord.Image
+	Controller func() wire.NodeID
+	Barrier    func(done func(error))
+	Submit     Submit
+	AlterACLs  func(who *admission.Caller, add, remove []wire.ACL, done func(error))
+	// CallCoordinator sends a request with an empty response to the local coordinator of key.
+	CallCoordinator func(kind wire.CoordinatorKind, key string, req wire.Message, done func(error))
+	Tiered          bool // the broker has an object store
+	// StateChanged is called on the controller when it has moved a mirror to a new state,
+	// and with MirrorFailed for each topic that fails.
+	StateChanged func(name string, state wire.MirrorState, failure string)
+	// Overtaken is called on a partition's leader when it stores the partition's first gap,
+	// or leaves out a record.
+	Overtaken func(name, gap string)
+}
+
+// Submit has the controller decide a command.
+type Submit func(coord.Command, func(coord.Result, error))
+
+// tickEvery is how often runners retry, and maxRequests how many administrative
+// requests may be under way.
+const (
+	tickEvery   = 200 * time.Millisecond
+	maxRequests = 256
+)
+
+// A Service runs a broker's part of all mirrors. Its methods are safe for
+// concurrent use and do not block.
+type Service struct {
+	Config
+	// Each partition, connection and admitted request has one job at a time, which
+	// bounds both queues.
+	serial, pool *work.Queue
+	requests     *mem.Budget
+	task         *work.Task
+	closed       atomic.Bool
+	stats        atomic.Pointer[[]stats]
+
+	checks  int // being served
+	runners map[string]*runner
+	image   *coord.Image // that the runners reflect
+}
+
+// New returns a Service that starts its mirrors with the first Refresh.
+func New(c Config) *Service {
+	s := &Service{Config: c, requests: mem.NewBudget(maxRequests), runners: map[string]*runner{}}
+	s.serial = c.Work.NewQueue("mirror", 1, math.MaxInt32)
+	s.pool = c.Work.NewDetachedQueue("mirror data", min(runtime.GOMAXPROCS(0), 16), math.MaxInt32)
+	s.task = s.serial.NewTask(s.tick)
+	return s
+}
+
+// Refresh is called when the metadata has changed.
+func (s *Service) Refresh() { s.task.Wake() }
+
+// Close stops the runners.
+func (s *Service) Close() {
+	s.closed.Store(true)
+	s.task.Wake()
+}
+
+func (s *Service) post(f func()) { s.serial.Submit(f, nil) }
+
+// then returns a callback that continues with f on the serial queue.
+func (s *Service) then(f func(error)) func(error) {
+	return func(err error) { s.post(func() { f(err) }) }
+}
+
+func (s *Service) submit(by Submit, cmd coord.Command, done func(error)) {
+	by(cmd, func(_ coord.Result, err error) { s.then(done)(err) })
+}
+
+func (s *Service) names() []string { return slices.Sorted(maps.Keys(s.runners)) }
+
+func (s *Service) tick() {
+	if image := s.Image(); image != s.image || s.closed.Load() {
+		s.image = image
+		s.replaceRunners()
+	}
+	if len(s.runners) > 0 {
+		s.task.WakeAt(s.Now().Mono + tickEvery)
+	}
+	var all []stats
+	for _, name := range s.names() {
+		s.runners[name].tick()
+		all = append(all, s.runners[name].stats())
+	}
+	s.stats.Store(&all)
+}
+
+// replaceRunners gives each version of a record a new runner, so that nothing
+// begun for an earlier state continues.
+func (s *Service) replaceRunners() {
+	next := map[string]*runner{}
+	for item := range s.image.Items(mirrorsTable, "") {
+		if s.closed.Load() {
+			break
+		}
+		r := s.runners[item.Key]
+		if r == nil || r.version != item.Version {
+			r = newRunner(s, readRecord(item), r)
+		}
+		r.assign()
+		next[item.Key] = r
+	}
+	for _, name := range s.names() {
+		if r := s.runners[name]; next[name] != r {
+			r.close()
+		}
+	}
+	s.runners = next
+}
+
+// maxParallel is how many steps of each run at a time.
+const maxParallel = 16
+
+// each calls step for all items, and then done with the first error. Steps call
+// back on the serial queue.
+func each[T any](s *Service, items []T, step func(item T, done func(error)), done func(error)) {
+	var first error
+	var next func(error)
+	workers := max(min(len(items), maxParallel), 1)
+	next = func(err error) {
+		if first = cmp.Or(first, err); len(items) > 0 {
+			item := items[0]
+			items = items[1:]
+			step(item, s.then(next))
+		} else if workers--; workers == 0 {
+			done(first)
+		}
+	}
+	for range workers {
+		next(nil)
+	}
+}
+
+// chain runs steps one after the other, up to the first error.
+func chain(done func(error), steps ...func(done func(error))) {
+	if len(steps) == 0 {
+		done(nil)
+		return
+	}
+	steps[0](onSuccess(done, func() { chain(done, steps[1:]...) }))
+}
+
+// about returns a callback that passes its error to done with a subject.
+func about(subject string, done func(error)) func(error) {
+	return func(err error) {
+		if err != nil {
+			err = fmt.Errorf("%s: %w", subject, err)
+		}
+		done(err)
+	}
+}
+
+// onSuccess returns a callback that passes an error to fail, and otherwise calls f.
+func onSuccess(fail func(error), f func()) func(error) {
+	return func(err error) {
+		if err != nil {
+			fail(err)
+			return
+		}
+		f()
+	}
+}

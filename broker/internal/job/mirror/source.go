@@ -1,0 +1,144 @@
+package mirror
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// maxHolds bounds the mirrors that hold one topic.
+const maxHolds = 32
+
+// ServeFetch answers another cluster's mirror, under the access rules and quotas
+// of a consumer.
+func (s *Service) ServeFetch(who *admission.Caller, req *wire.MirrorFetchRequest, reply func(wire.Message, error)) {
+	f := &dataplane.Fetch{Caller: who, Positions: req.Partitions, MinBytes: 1, MaxBytes: int64(req.MaxBytes),
+		MaxWait: min(time.Duration(req.MaxWaitMillis)*time.Millisecond, fetchWait), Form: dataplane.Bytes}
+	fail := func(err error) {
+		f.Release()
+		reply(nil, err)
+	}
+	respond := func() {
+		var resp wire.MirrorFetchResponse
+		for _, r := range f.Results {
+			resp.Final = append(resp.Final, s.finalEnd(&r))
+		}
+		buf := resp.Pack(f.Results, req.Codec)
+		defer buf.Release()
+		f.Release()
+		reply(&resp, nil)
+	}
+	f.Done = onSuccess(fail, func() {
+		if !s.Data.CPU().Submit(respond, func() { fail(dataplane.ErrPanic) }) {
+			fail(errBusy)
+		}
+	})
+	s.Data.Fetch(f)
+}
+
+// finalEnd returns the end of a log that will not grow, or -1. Every later leader
+// is elected after this image, and therefore knows that the topic is sealed.
+func (s *Service) finalEnd(r *wire.FetchResult) wire.Offset {
+	id := wire.PartitionID{Topic: r.Topic, Partition: r.Partition}
+	if r.Code != wire.CodeOK {
+		return -1
+	}
+	v, _, err := s.Data.Reader(id)
+	if state := s.Image().Partition(id); err != nil || !v.Final() || state == nil || state.LeaderEpoch != v.Epoch {
+		return -1
+	}
+	return v.End
+}
+
+func topicPrefix(topic wire.TopicID) string { return fmt.Sprint(uint64(topic), "/") }
+
+// splitKey splits a key of a table whose keys begin with a topic id.
+func splitKey(key string) (wire.TopicID, string) {
+	first, rest, _ := strings.Cut(key, "/")
+	id, _ := strconv.ParseUint(first, 10, 64) // 0 is no topic
+	return wire.TopicID(id), rest
+}
+
+// ServeHold stores how far another cluster's mirror has copied a compacted topic.
+func (s *Service) ServeHold(req *wire.MirrorHoldRequest, done func(error)) {
+	s.request(done, func(done func(error)) {
+		image := s.Image()
+		op := coord.Op{Table: holdsTable, Key: topicPrefix(req.Topic) + req.Mirror, Value: appendOffsets(nil, req.Offsets), Delete: len(req.Offsets) == 0}
+		old, held := image.Get(holdsTable, op.Key)
+		name, cluster, _ := strings.Cut(req.Mirror, "@")
+		switch t := image.TopicByID(req.Topic); {
+		case !wire.ValidName(name) || !wire.ValidName(cluster):
+			done(wire.Errorf(wire.CodeInvalidName, "%.60q is not of the form mirror@cluster", req.Mirror))
+		case slices.Equal(old.Value, op.Value), !op.Delete && (t == nil || t.Internal()):
+			done(nil)
+		case !held && len(slices.Collect(image.Items(holdsTable, topicPrefix(req.Topic)))) >= maxHolds:
+			done(invalid("%d mirrors copy %s already; remove unused ones with `teralog mirror delete`", maxHolds, t.Name))
+		default:
+			s.submit(s.Submit, coord.Put{Ops: append(garbage(image), op)}, done)
+		}
+	})
+}
+
+// Held returns the offset from which mirrors still need a partition's tombstones
+// and transaction markers.
+func (s *Service) Held(id wire.PartitionID) wire.Offset {
+	held := wire.Offset(math.MaxInt64)
+	for item := range s.Image().Items(holdsTable, topicPrefix(id.Topic)) {
+		offsets := readOffsets(wire.NewReader(item.Value))
+		if int(id.Partition) >= len(offsets) {
+			return 0
+		}
+		held = min(held, max(offsets[id.Partition], 0))
+	}
+	return held
+}
+
+// remoteMirrors describes the holds of one mirror, or without a name of all.
+func remoteMirrors(image *coord.Image, name string) (all []wire.MirrorStatus) {
+	for item := range image.Items(holdsTable, "") {
+		id, holder := splitKey(item.Key)
+		t := image.TopicByID(id)
+		if t == nil || name != "" && name != holder {
+			continue
+		}
+		i := slices.IndexFunc(all, func(m wire.MirrorStatus) bool { return m.Spec.Name == holder })
+		if i < 0 {
+			i, all = len(all), append(all, wire.MirrorStatus{Spec: wire.MirrorSpec{Name: holder}, State: wire.MirrorRemote})
+		}
+		all[i].Spec.Topics = append(all[i].Spec.Topics, t.Name)
+		for n, offset := range readOffsets(wire.NewReader(item.Value)) {
+			p := link{topic: t, source: id}.unknownProgress(n)
+			p.End = offset
+			all[i].Partitions = append(all[i].Partitions, p)
+		}
+	}
+	return all
+}
+
+// maxDeletes bounds the items that one command deletes.
+const maxDeletes = 1000
+
+// garbage returns deletions of the items whose topics are gone for good.
+func garbage(image *coord.Image) (ops []coord.Op) {
+	ids, names := map[wire.TopicID]bool{}, map[string]bool{}
+	for _, t := range slices.AppendSeq(image.DeletedTopics(), image.AllTopics()) {
+		ids[t.ID], names[t.Name] = true, true
+	}
+	for _, table := range []string{holdsTable, gapsTable, splitsTable, coord.RewindTable, coord.OverridesTable, linksTable} {
+		for item := range image.Items(table, "") {
+			id, _ := splitKey(item.Key)
+			if live := table == linksTable && names[item.Key] || table != linksTable && ids[id]; !live && len(ops) < maxDeletes {
+				ops = append(ops, coord.Op{Table: table, Key: item.Key, Delete: true, Expect: item.Version})
+			}
+		}
+	}
+	return ops
+}

@@ -1,0 +1,147 @@
+package mirror
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+func (l link) unknownProgress(n int) wire.MirrorPartition {
+	return wire.MirrorPartition{Topic: l.topic.Name, ID: wire.PartitionID{Topic: l.topic.ID, Partition: int32(n)}, SourceTopic: l.source,
+		End: -1, SourceEnd: -1, LagMillis: -1}
+}
+
+// progress has no lag while recent fetches find nothing more.
+func (p *partition) progress(now int64) wire.MirrorPartition {
+	s := p.MirrorPartition
+	s.Error = p.problem()
+	switch since := max(now-p.syncedAt, 0); {
+	case p.current && since <= 2*pollEvery.Milliseconds():
+		s.LagMillis = 0
+	case p.syncedAt > 0:
+		s.LagMillis = since
+	}
+	return s
+}
+
+// DescribeLocal returns the progress of the partitions that this broker leads.
+func (s *Service) DescribeLocal(name string, done func(*wire.DescribeMirrorsResponse)) {
+	s.post(func() {
+		var resp wire.DescribeMirrorsResponse
+		if r := s.runners[name]; r != nil {
+			status, now := wire.MirrorStatus{Version: r.version}, s.Now().Wall
+			if s.Controller() == s.Node {
+				status.Error = r.manager.problem
+			}
+			for _, p := range r.partitions {
+				status.Partitions = append(status.Partitions, p.progress(now))
+			}
+			resp.Mirrors = append(resp.Mirrors, status)
+		}
+		done(&resp)
+	})
+}
+
+// Describe returns one mirror of the cluster, or without a name all.
+func (s *Service) Describe(name string, done func(*wire.DescribeMirrorsResponse, error)) {
+	resp := new(wire.DescribeMirrorsResponse)
+	s.request(func(err error) { done(resp, err) }, func(done func(error)) {
+		image := s.Image()
+		resp.Mirrors = remoteMirrors(image, name)
+		items := slices.DeleteFunc(slices.Collect(image.Items(mirrorsTable, name)), func(item coord.Item) bool { return name != "" && item.Key != name })
+		if name != "" && len(items)+len(resp.Mirrors) == 0 {
+			done(errUnknown(name))
+			return
+		}
+		each(s, items, func(item coord.Item, done func(error)) {
+			s.gather(image, readRecord(item), func(status wire.MirrorStatus) {
+				showGaps(image, readRecord(item), &status)
+				resp.Mirrors = append(resp.Mirrors, status)
+				slices.SortFunc(resp.Mirrors, func(a, b wire.MirrorStatus) int { return cmp.Compare(a.Spec.Name, b.Spec.Name) })
+				done(nil)
+			})
+		}, done)
+	})
+}
+
+// gather asks the leaders for their progress under this version of the record.
+func (s *Service) gather(image *coord.Image, rec record, done func(wire.MirrorStatus)) {
+	status := wire.MirrorStatus{Spec: rec.MirrorSpec, State: rec.state, Version: rec.version, SourceCluster: rec.cluster, Forced: rec.forced, Error: rec.failure}
+	status.Spec.Access.Password, status.Spec.Access.Key = "", ""
+	index, nodes := map[wire.PartitionID]int{}, []wire.NodeID{s.Controller()}
+	for _, l := range linksOf(image, rec.Name) {
+		for n, state := range l.topic.States {
+			p := l.unknownProgress(n)
+			if n < len(l.forks) {
+				p.End, p.Forked = l.forks[n], true
+			} else if l.promoted() {
+				break // added since
+			} else if index[p.ID], nodes = len(status.Partitions), append(nodes, state.Leader); state.Leader == wire.NoNode {
+				p.Error = "the partition has no leader in this cluster"
+			}
+			status.Partitions = append(status.Partitions, p)
+		}
+	}
+	slices.Sort(nodes)
+	nodes = slices.DeleteFunc(slices.Compact(nodes), func(n wire.NodeID) bool { return n == wire.NoNode })
+	each(s, nodes, func(node wire.NodeID, done func(error)) {
+		var resp wire.DescribeMirrorsResponse
+		s.Net.Call(node, peer.Service, &wire.DescribeMirrorsRequest{Name: rec.Name}, &resp, s.then(func(err error) {
+			defer done(nil) // the figures of a silent broker stay unknown
+			if err != nil || len(resp.Mirrors) == 0 || resp.Mirrors[0].Version != rec.version {
+				return
+			}
+			status.Error = cmp.Or(status.Error, resp.Mirrors[0].Error)
+			for _, p := range resp.Mirrors[0].Partitions {
+				if i, ok := index[p.ID]; ok && image.Partition(p.ID).Leader == node {
+					status.Partitions[i] = p
+				}
+			}
+		}))
+	}, func(error) {
+		rec.markFailed(status.Partitions)
+		done(status)
+	})
+}
+
+// stats are the metrics of one mirror on this broker.
+type stats struct {
+	name                                                      string
+	received, lagRecords, lagSeconds, errors, failed, skipped float64
+	trouble                                                   trouble
+}
+
+func (r *runner) stats() stats {
+	s := stats{name: r.Name, trouble: r.updateTrouble(), received: float64(r.received), skipped: float64(r.skipped), failed: metrics.Bool(r.hasFailed() || r.gap != ""),
+		errors: metrics.Bool(r.manager.problem != "" && r.Controller() == r.Node)}
+	now := r.Now().Wall
+	for _, p := range r.partitions {
+		if p.End >= 0 {
+			s.lagRecords += float64(max(p.SourceEnd-p.End, 0))
+		}
+		s.lagSeconds = max(s.lagSeconds, float64(p.progress(now).LagMillis)/1000)
+		s.errors += metrics.Bool(p.problem() != "")
+	}
+	return s
+}
+
+// WriteMetrics writes this broker's share of each mirror's figures.
+func (s *Service) WriteMetrics(w *metrics.Writer) {
+	all := *cmp.Or(s.stats.Load(), new([]stats))
+	family := func(name string, kind metrics.Kind, help string, value func(stats) float64) {
+		w.Family(name, kind, help, "mirror")
+		for _, m := range all {
+			w.Sample(value(m), m.name)
+		}
+	}
+	family("teralog_mirror_received_bytes_total", metrics.Counter, "Bytes received from the source, as compressed.", func(m stats) float64 { return m.received })
+	family("teralog_mirror_skipped_offsets_total", metrics.Counter, "Offsets that a Kafka source deleted before they were copied, or that could not be stored.", func(m stats) float64 { return m.skipped })
+	family("teralog_mirror_lag_records", metrics.Gauge, "Records that the partitions led here lacked at the last contact with the source.", func(m stats) float64 { return m.lagRecords })
+	family("teralog_mirror_lag_seconds", metrics.Gauge, "Time since the slowest of those partitions was last known to be complete.", func(m stats) float64 { return m.lagSeconds })
+	family("teralog_mirror_errors", metrics.Gauge, "Partitions and management steps whose last attempt failed.", func(m stats) float64 { return m.errors })
+	family("teralog_mirror_failed", metrics.Gauge, "1 if an error has stopped the mirror or one of its topics, or a copy from Kafka has a gap.", func(m stats) float64 { return m.failed })
+}

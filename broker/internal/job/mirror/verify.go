@@ -1,0 +1,175 @@
+package mirror
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/job/kafkasource"
+	"github.com/teralog/teralog/internal/mirrorcheck"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// pageBytes is how much a comparison reads from each side.
+const pageBytes = 2 << 20
+
+// A comparison reads one page of a partition from both clusters. It reads the copy first,
+// which therefore cannot be ahead of an intact source.
+type comparison struct {
+	r         *runner
+	link      link
+	partition int32
+	from      wire.Offset
+
+	copied, source reading
+	page           mirrorcheck.Page
+}
+
+// A reading is what one side has from the start of the page.
+type reading struct {
+	mirrorcheck.Records
+	start, stable, end wire.Offset
+}
+
+// run makes a fatal error the page's difference.
+func (c *comparison) run(done func(error)) {
+	chain(func(err error) {
+		if _, ok := errors.AsType[fatal](err); ok {
+			c.page, err = mirrorcheck.Page{Next: c.from, Difference: err.Error()}, nil
+		}
+		done(err)
+	}, c.readCopy, c.readSource, c.compare)
+}
+
+func (c *comparison) request(topic wire.TopicID, epoch wire.Epoch) *wire.FetchRequest {
+	return &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: pageBytes, ReadCommitted: true, MinBytes: 1, MaxWaitMillis: 10,
+		Partitions: []wire.FetchPartition{{Topic: topic, Partition: c.partition, Offset: c.from, Epoch: epoch, LastEpoch: wire.NoEpoch, MaxBytes: pageBytes}}}
+}
+
+func (c *comparison) readCopy(done func(error)) {
+	state, resp := c.link.topic.States[c.partition], new(wire.FetchResponse)
+	if state.Leader == wire.NoNode {
+		done(errors.New("the partition has no leader in this cluster"))
+		return
+	}
+	c.r.Net.Call(state.Leader, peer.Service, c.request(c.link.topic.ID, state.LeaderEpoch), resp, func(err error) {
+		c.digest(&c.copied, resp, err, about("the copy", done))
+	})
+}
+
+// digest hashes a native response on the pool. It runs on any goroutine, and does not keep resp.
+func (c *comparison) digest(into *reading, resp *wire.FetchResponse, err error, done func(error)) {
+	if done = c.r.then(done); err != nil || len(resp.Partitions) != 1 {
+		done(cmp.Or(err, errOtherPartitions))
+		return
+	}
+	r := resp.Partitions[0]
+	r.Data, *into = slices.Clone(r.Data), reading{start: r.LogStart, stable: r.Stable, end: r.End}
+	switch r.Code {
+	case wire.CodeOK, wire.CodeOutOfRange:
+		c.r.pool.Submit(func() { done(into.read(r.Data, r.Aborted, c.from)) }, nil)
+	case wire.CodeCorrupt:
+		done(fatalf("offsets %d to %d are damaged", r.CorruptFrom, r.CorruptTo-1))
+	default:
+		done(r.Code)
+	}
+}
+
+func (r *reading) read(data []byte, aborted []wire.AbortedTxn, from wire.Offset) (err error) {
+	if r.Records, err = mirrorcheck.Read(data, aborted, max(from, r.start)); err != nil {
+		return fatal{err}
+	}
+	return nil
+}
+
+func (c *comparison) readSource(done func(error)) {
+	if c.page.CopyEnd, c.page.Promoted = c.copied.end, c.link.promoted(); c.page.Promoted {
+		c.page.CopyEnd = c.link.forks[c.partition]
+	}
+	source := c.r.source
+	source.metadata([]string{c.link.topic.Name}, func(topics []wire.TopicMeta, err error) {
+		if err != nil || len(topics) != 1 {
+			done(cmp.Or(err, errOtherPartitions))
+			return
+		}
+		switch t := topics[0]; {
+		case t.Code != wire.CodeOK && t.Code != wire.CodeUnknownTopic:
+			done(fmt.Errorf("source: %w", t.Code))
+		case int(c.partition) >= len(t.Partitions):
+			done(fatalf("the source does not have this partition"))
+		case t.ID != c.link.source:
+			done(errRecreated)
+		default:
+			c.fetchSource(source.addr(t.Partitions[c.partition].Leader), t.Partitions[c.partition].Epoch, done)
+		}
+	})
+}
+
+func (c *comparison) fetchSource(addr string, epoch wire.Epoch, done func(error)) {
+	switch resp := new(wire.FetchResponse); {
+	case addr == "":
+		done(errors.New("the source partition has no leader"))
+	case c.r.FromKafka():
+		c.r.source.callKafka(route{addr, checkRoute}, func(conn *kafkasource.Conn) error { return c.readKafka(conn, epoch) }, done)
+	default:
+		c.r.source.callBuf(addr, checkRoute, c.request(c.link.source, epoch), resp, func(buf *mem.Buf, err error) {
+			if c.digest(&c.source, resp, err, about("the source", done)); buf != nil {
+				buf.Release()
+			}
+		})
+	}
+}
+
+// readKafka blocks. Its wait allows for a read from Kafka's tiered storage.
+func (c *comparison) readKafka(conn *kafkasource.Conn, epoch wire.Epoch) error {
+	at := kafkasource.Position{ID: wire.PartitionID{Topic: c.link.source, Partition: c.partition}, Epoch: epoch, Offset: c.from, Copied: c.page.CopyEnd, LastEpoch: wire.NoEpoch}
+	wait := fetchWait
+	if c.from >= c.page.CopyEnd {
+		wait = 0
+	}
+	resp, err := conn.Fetch([]kafkasource.Position{at}, pageBytes, wait)
+	if err != nil {
+		return err
+	}
+	defer resp.Release()
+	r, converter := &resp.Results[0], kafkasource.Converter{ID: at.ID, End: c.from, Now: math.MaxInt64}
+	if r.Err != nil && r.Err != wire.CodeOutOfRange {
+		return classify(r.Err)
+	}
+	r.Split(splitsOf(c.r.Image(), wire.PartitionID{Topic: c.link.topic.ID, Partition: c.partition}), c.from)
+	if err := converter.Read(r); err != nil && len(converter.Data) == 0 {
+		return classify(err)
+	}
+	c.source = reading{start: r.Start, stable: r.Stable, end: r.End}
+	return c.source.read(converter.Data, []wire.AbortedTxn{{Producer: kafkasource.AbortedProducer, Last: math.MaxInt64}}, c.from)
+}
+
+func (c *comparison) compare(done func(error)) {
+	p, config := &c.page, c.link.topic.Config
+	cleanup := mirrorcheck.Cleanup{Compacts: config.Cleanup.Compacts(), Start: c.copied.start, Expired: math.MinInt64}
+	if config.Cleanup.Deletes() && config.RetentionBytes > 0 {
+		cleanup.Expired = math.MaxInt64
+	} else if config.Cleanup.Deletes() && config.RetentionAge > 0 {
+		cleanup.Expired = c.r.Now().Wall - config.RetentionAge.Milliseconds()
+	}
+	if p.Promoted && c.from >= p.CopyEnd { // the rest is the copy's own
+		c.copied.Records = mirrorcheck.Records{Next: math.MaxInt64}
+	} else if p.Promoted {
+		c.copied.Next = min(c.copied.Next, p.CopyEnd)
+	}
+	id := wire.PartitionID{Topic: c.link.topic.ID, Partition: c.partition}
+	p.Stopped, p.Gap = !c.r.pulls() || c.r.failureOf(id) != nil, gapOf(c.r.Image(), id).String()
+	switch p.SourceEnd = c.source.stable; {
+	case c.source.end < p.CopyEnd:
+		p.Next, p.Difference = c.from, fmt.Sprintf("the source ends at offset %d, the copy at %d", c.source.end, p.CopyEnd)
+	case c.from < c.source.start:
+		p.Next = c.source.start
+	default:
+		p.Compare(c.source.Records, c.copied.Records, cleanup)
+	}
+	done(nil)
+}

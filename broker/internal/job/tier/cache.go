@@ -1,0 +1,201 @@
+package tier
+
+import (
+	"container/list"
+	"sync"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// failureLifetime is how long a failed load answers for the store.
+	failureLifetime = time.Second
+	// claimLifetime is how long an entry is safe from eviction before its first use.
+	claimLifetime = 2 * time.Second
+	// prefetchLifetime is how long an entry that no reader asks for can keep others from being prefetched.
+	prefetchLifetime = 10 * time.Second
+	maxWaiters       = 4096 // of one entry
+	entryBytes       = 512  // charged for each entry beside its contents
+)
+
+var errBusy = &wire.Error{Code: wire.CodeBusy, Message: "too many requests are waiting for the object store", RetryAfter: 50 * time.Millisecond, Limit: wire.LimitWork}
+
+// A cache holds immutable values up to a size, least recently used first, and loads
+// each missing one once, on a queue. Loads in flight count against the size. Its
+// methods never block.
+type cache[V any] struct {
+	capacity int64
+	queue    *work.Queue
+	now      func() mem.Now
+	judge    func(id wire.PartitionID, r ref, err error, done func(error))
+	// retain and release, if set, count references: the cache has one to each value,
+	// and get returns another.
+	retain, release func(V)
+
+	mu      sync.Mutex
+	entries map[cacheKey]*list.Element
+	order   list.List // of *entry[V]
+	size    int64
+	ahead   int64 // of size, prefetched and not yet asked for
+}
+
+type cacheKey struct {
+	id  wire.PartitionID
+	key string
+	pos int64
+}
+
+// An entry that is loading is also the error that says so.
+type entry[V any] struct {
+	cache *cache[V]
+	key   cacheKey
+	size  int64
+
+	loading, prefetched bool
+	waiters             []func()
+	value               V
+	err                 error
+	loaded              time.Duration
+	used                bool
+}
+
+func newCache[V any](capacity int64, q *work.Queue, now func() mem.Now, judge func(wire.PartitionID, ref, error, func(error))) *cache[V] {
+	return &cache[V]{capacity: capacity, queue: q, now: now, judge: judge, entries: map[cacheKey]*list.Element{}}
+}
+
+func (*entry[V]) Error() string { return "the object store is being read" }
+
+// Notify calls f when the load has ended.
+func (e *entry[V]) Notify(f func()) {
+	e.cache.mu.Lock()
+	loading := e.loading
+	if loading {
+		e.waiters = append(e.waiters, f)
+	}
+	e.cache.mu.Unlock()
+	if !loading {
+		f()
+	}
+}
+
+func (c *cache[V]) used() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.size
+}
+
+// get returns what load returned for r, or an error with a Notify method while it
+// runs. A prefetch is refused once prefetched entries fill half the cache.
+func (c *cache[V]) get(id wire.PartitionID, r ref, prefetch bool, load func() (V, error)) (none V, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	key, now := cacheKey{id, r.key, r.pos}, c.now().Mono
+	if at := c.entries[key]; at != nil {
+		if e := at.Value.(*entry[V]); e.err == nil || now < e.loaded+failureLifetime || !e.used && now < e.loaded+maxBackoff {
+			return c.use(at, prefetch)
+		}
+		c.remove(at)
+	}
+	e := &entry[V]{cache: c, key: key, size: r.size + entryBytes, loading: true, prefetched: prefetch}
+	run := func() {
+		v, err := load()
+		c.judge(id, r, err, func(err error) { e.finish(v, err) })
+	}
+	if prefetch && !c.mayPrefetch(e.size, now) || !c.makeRoom(e.size, now) || !c.queue.Submit(run, func() { e.finish(*new(V), errPanic) }) {
+		return none, errBusy
+	}
+	c.insert(e)
+	return none, e
+}
+
+// mayPrefetch stops counting the entries of readers that have paused or left. Those may never be
+// evicted, because active readers put the blocks that they have finished first in line.
+func (c *cache[V]) mayPrefetch(size int64, now time.Duration) bool {
+	for at := c.order.Front(); at != nil && c.ahead+size > c.capacity/2; at = at.Next() {
+		if e := at.Value.(*entry[V]); e.prefetched && !e.loading && now >= e.loaded+prefetchLifetime {
+			e.prefetched = false
+			c.ahead -= e.size
+		}
+	}
+	return c.ahead+size <= c.capacity/2
+}
+
+func (c *cache[V]) use(at *list.Element, prefetch bool) (V, error) {
+	e := at.Value.(*entry[V])
+	c.order.MoveToBack(at)
+	if e.prefetched && !prefetch {
+		e.prefetched, c.ahead = false, c.ahead-e.size
+	}
+	switch {
+	case !e.loading:
+		if e.used = e.used || !prefetch; c.retain != nil {
+			c.retain(e.value)
+		}
+		return e.value, e.err
+	case len(e.waiters) >= maxWaiters:
+		return e.value, errBusy
+	}
+	return e.value, e
+}
+
+// add caches a value that the caller has read itself, if there is room.
+func (c *cache[V]) add(id wire.PartitionID, r ref, v V) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := &entry[V]{cache: c, key: cacheKey{id, r.key, r.pos}, size: r.size + entryBytes, value: v, used: true}
+	if c.entries[e.key] == nil && c.makeRoom(e.size, c.now().Mono) {
+		c.insert(e)
+	}
+}
+
+// demote makes r the next entry to be evicted.
+func (c *cache[V]) demote(id wire.PartitionID, r ref) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if at := c.entries[cacheKey{id, r.key, r.pos}]; at != nil {
+		c.order.MoveToFront(at)
+	}
+}
+
+func (e *entry[V]) finish(v V, err error) {
+	c := e.cache
+	c.mu.Lock()
+	waiters := e.waiters
+	e.value, e.err, e.loading, e.loaded, e.waiters = v, err, false, c.now().Mono, nil
+	c.mu.Unlock()
+	for _, wake := range waiters {
+		wake()
+	}
+}
+
+// makeRoom evicts entries until size more bytes fit. An empty cache takes any size.
+func (c *cache[V]) makeRoom(size int64, now time.Duration) bool {
+	for at := c.order.Front(); at != nil && c.size+size > c.capacity; {
+		e, next := at.Value.(*entry[V]), at.Next()
+		if !e.loading && (e.used || now >= e.loaded+claimLifetime) {
+			c.remove(at)
+		}
+		at = next
+	}
+	return c.size+size <= c.capacity || c.size == 0
+}
+
+func (c *cache[V]) insert(e *entry[V]) {
+	c.entries[e.key] = c.order.PushBack(e)
+	if c.size += e.size; e.prefetched {
+		c.ahead += e.size
+	}
+}
+
+func (c *cache[V]) remove(at *list.Element) {
+	e := c.order.Remove(at).(*entry[V])
+	if delete(c.entries, e.key); c.release != nil {
+		c.release(e.value)
+	}
+	if c.size -= e.size; e.prefetched {
+		c.ahead -= e.size
+	}
+}

@@ -1,0 +1,132 @@
+package tier
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/base/objstore"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// A head is a copy in the store of a committed pointer, with what a restore needs
+// to know about the topic. The greatest key of a partition is its newest head.
+//
+//	| "TLh" 1 | pointer | metadata offset | partitions | count | settings | CRC u32 |
+type head struct {
+	pointer
+	version    wire.Offset // of the metadata
+	partitions int
+	settings   []wire.Setting
+}
+
+const (
+	headMagic    = "TLh\x01"
+	headSuffix   = ".head"
+	maxHeadBytes = 64 << 10
+)
+
+func (h head) encode() []byte {
+	b := appendVarints(append([]byte(headMagic), h.pointer.encode()...), int64(h.version), int64(h.partitions))
+	b = wire.AppendCount(b, len(h.settings))
+	for _, s := range h.settings {
+		b = wire.AppendString(wire.AppendString(b, s.Key), s.Value)
+	}
+	return wire.Append32(b, crc32.ChecksumIEEE(b))
+}
+
+func (t *Tier) getHead(o objstore.Object) (head, error) {
+	b, err := t.get(ref{key: o.Key, size: min(max(o.Size, 8), maxHeadBytes)})
+	if err != nil {
+		return head{}, err
+	}
+	in := wire.NewReader(b)
+	magic := string(in.Raw(len(headMagic)))
+	h := head{pointer: readPointer(in), version: wire.Offset(in.Varint()), partitions: int(in.Varint())}
+	for range in.Count(2) {
+		h.settings = append(h.settings, wire.Setting{Key: in.String(), Value: in.String()})
+	}
+	if magic != headMagic || in.U32() != crc32.ChecksumIEEE(b[:len(b)-4]) || in.Finish() != nil || h.partitions < 1 || h.partitions > coord.MaxTopicPartitions {
+		return head{}, fmt.Errorf("%s: %w", o.Key, wire.ErrCorrupt)
+	}
+	return h, nil
+}
+
+// newestHead returns an object without a key if the partition has no head.
+func (t *Tier) newestHead(topic string, id wire.PartitionID) (newest objstore.Object, _ error) {
+	for o, err := range t.Store.List(t.ctx, t.headPrefix(topic, id)) {
+		if err != nil {
+			return newest, err
+		}
+		if strings.HasSuffix(o.Key, headSuffix) && o.Key > newest.Key {
+			newest = o
+		}
+	}
+	return newest, nil
+}
+
+func (a *archiver) keyOfHead(topic string, generation int64, version wire.Offset) string {
+	return fmt.Sprintf("%s%020d-%020d%s", a.headPrefix(topic, a.id), generation, version, headSuffix)
+}
+
+// portableSettings returns native settings that configure a topic like t in a cluster
+// without our defaults.
+func portableSettings(t *coord.Topic) (settings []wire.Setting) {
+	known := coord.TopicSettings()
+	for n, s := range t.Config.Settings() {
+		if s.Value != known[n].Default || slices.Contains(t.Settings, s) {
+			settings = append(settings, s)
+		}
+	}
+	return settings
+}
+
+// writeHead writes a head unless the last one says the same.
+func (a *archiver) writeHead(image *coord.Image, t *coord.Topic, ptr pointer) error {
+	h := head{ptr, image.Version(), len(t.Partitions), portableSettings(t)}
+	if h.pointer == a.head.pointer && h.partitions == a.head.partitions && slices.Equal(h.settings, a.head.settings) {
+		return nil
+	}
+	if err := a.fence(ptr.topic, a.id, a.restores).Check(a.ctx); err != nil {
+		return err
+	}
+	key := a.keyOfHead(ptr.topic, ptr.generation, h.version)
+	if err := a.Store.Put(a.ctx, key, bytes.NewReader(h.encode())); err != nil {
+		return err
+	}
+	a.head, a.headKey, a.sweeping.due = h, key, true
+	return nil
+}
+
+var errStoreAhead = errors.New("the object store is newer than this cluster's metadata, as after restoring a backup; " +
+	"nothing is uploaded or deleted. `teralog topic restore` in an empty cluster recovers what the store holds")
+
+// checkHead sets checked unless the store has a later generation than the
+// metadata. Then the pointer's manifest has been deleted, and going on would delete
+// the later records too. The newer manifest is adopted, but only for reading.
+func (a *archiver) checkHead(ptr pointer) (edit, error) {
+	newest, err := a.newestHead(ptr.topic, a.id)
+	if err != nil {
+		return nil, err
+	}
+	if newest.Key < a.keyOfHead(ptr.topic, ptr.generation+1, 0) {
+		err := a.fence(ptr.topic, a.id, a.restores).Claim(a.ctx)
+		a.checked, a.head.topic = err == nil, ptr.topic
+		return nil, err
+	}
+	h, err := a.getHead(newest)
+	if err != nil {
+		return nil, err
+	}
+	if h.manifest == ptr.manifest {
+		return nil, errStoreAhead
+	}
+	return func(p *pointer) error {
+		p.manifest, p.start = h.manifest, max(p.start, min(h.start, p.end))
+		return nil
+	}, nil
+}

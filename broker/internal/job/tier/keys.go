@@ -1,0 +1,48 @@
+package tier
+
+import (
+	"fmt"
+	"path"
+	"regexp"
+
+	"github.com/teralog/teralog/broker/internal/base/objstore"
+	"github.com/teralog/teralog/wire"
+)
+
+// dataKey matches the keys that a manifest may refer to.
+var dataKey = regexp.MustCompile(`^data/[0-9a-f-]+/[0-9]+/[0-9a-f-]+\.[a-z]+$`)
+
+func (t *Tier) source(topic wire.TopicID) string { return fmt.Sprintf("%v-%d", t.Cluster, topic) }
+
+func (t *Tier) dataPrefix(id wire.PartitionID) string {
+	return fmt.Sprintf("data/%s/%d/", t.source(id.Topic), id.Partition)
+}
+
+func topicPrefix(name string) string { return "topics/" + name + "/" }
+
+func (t *Tier) headPrefix(name string, id wire.PartitionID) string {
+	return fmt.Sprintf("%s%s/%d/", topicPrefix(name), t.source(id.Topic), id.Partition)
+}
+
+// fence guards a partition's objects against the old voters of a recovered cluster, and
+// against the deletion of an earlier topic whose id a restore has used again.
+func (t *Tier) fence(name string, id wire.PartitionID, restores int64) objstore.Fence {
+	return objstore.Fence{Store: t.Store, Prefix: t.headPrefix(name, id), Generation: t.RecoveredAt, Turn: restores}
+}
+
+// An objectName is what a key under dataPrefix tells about its object.
+type objectName struct {
+	base       wire.Offset
+	generation int64 // of the first manifest that could refer to it
+	epoch      wire.Epoch
+}
+
+func (t *Tier) newKey(id wire.PartitionID, n objectName, suffix string) string {
+	random := t.NewID()
+	return fmt.Sprintf("%s%020d-%d-%d-%x%s", t.dataPrefix(id), n.base, n.generation, n.epoch, random[:8], suffix)
+}
+
+func parseKey(key string) (n objectName, ok bool) {
+	_, err := fmt.Sscanf(path.Base(key), "%d-%d-%d-", &n.base, &n.generation, &n.epoch)
+	return n, err == nil && dataKey.MatchString(key)
+}

@@ -1,0 +1,144 @@
+package tier
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math/bits"
+	"sort"
+	"sync/atomic"
+
+	"github.com/teralog/teralog/broker/internal/base/objstore"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// Reads never block. One that needs the store starts a download and returns an
+// error with a method Notify(func()); the caller repeats it when notified.
+
+const prefetchBlocks = 4
+
+// Read returns verified batches like storage.View.Find, their offsets, and
+// the aborted transactions among them. Unless the range is empty, its Done must be called.
+func (t *Tier) Read(id wire.PartitionID, from, bound wire.Offset, maxBytes int) (_ wire.FileRange, first, next wire.Offset, aborted []wire.AbortedTxn, err error) {
+	ptr, _ := lookup(t.Image(), id)
+	return t.read(id, ptr, from, bound, maxBytes)
+}
+
+func (t *Tier) read(id wire.PartitionID, ptr pointer, from, bound wire.Offset, maxBytes int) (_ wire.FileRange, first, next wire.Offset, aborted []wire.AbortedTxn, err error) {
+	if from < ptr.start {
+		return wire.FileRange{}, from, from, nil, wire.CodeOutOfRange
+	}
+	if from >= ptr.manifest.end {
+		return wire.FileRange{}, from, from, nil, wire.Errorf(wire.CodeStorageError, "offset %d is in neither the local log nor the manifest", from)
+	}
+	root, err := t.node(id, ptr.manifest)
+	if err != nil {
+		return wire.FileRange{}, from, from, nil, err
+	}
+	r, index, err := t.locate(id, ptr.manifest, from)
+	if err != nil {
+		return wire.FileRange{}, from, from, nil, err
+	}
+	k, err := t.block(id, r, false)
+	if k == nil {
+		return wire.FileRange{}, from, from, nil, err
+	}
+	batches, next, err := k.find(from, bound, maxBytes)
+	if len(batches) == 0 {
+		k.release()
+		return wire.FileRange{}, from, from, nil, t.countDamage(err)
+	}
+	if from == r.base && t.frontier(id, from).Load() == int64(from)+1 {
+		t.prefetch(id, ptr.manifest, r.end)
+	}
+	if next == r.end {
+		t.frontier(id, next).Store(int64(next) + 1)
+		t.blocks.demote(id, r)
+	}
+	data := wire.FileRange{R: bytes.NewReader(batches), Len: int64(len(batches)), Done: k.release}
+	return data, wire.Batch(batches).BaseOffset(), next, abortedIn(root, index, from, next), nil
+}
+
+// frontier returns the slot that holds at+1 if a reader has lately finished the block
+// before at. That tells a sequential read from a seek; a collision costs one prefetch.
+func (t *Tier) frontier(id wire.PartitionID, at wire.Offset) *atomic.Int64 {
+	return &t.frontiers[(uint64(id.Topic)+uint64(id.Partition)+uint64(at))%uint64(len(t.frontiers))]
+}
+
+// locate descends from r, which ends after the offset, to its block and that block's index.
+func (t *Tier) locate(id wire.PartitionID, r ref, at wire.Offset) (_ ref, parent *node, err error) {
+	for r.kind != kindBlock {
+		if parent, err = t.node(id, r); err != nil {
+			return r, nil, err
+		}
+		list := parent.children
+		if r = list[sort.Search(len(list)-1, func(i int) bool { return list[i].end > at })]; r.base > at {
+			return r, nil, &storage.CorruptRange{From: at, To: r.base}
+		}
+	}
+	return r, parent, nil
+}
+
+func (t *Tier) prefetch(id wire.PartitionID, root ref, from wire.Offset) {
+	for n := 0; n < prefetchBlocks && from < root.end; n++ {
+		r, _, err := t.locate(id, root, from)
+		if err != nil {
+			return
+		}
+		k, _ := t.block(id, r, true)
+		k.release()
+		from = r.end
+	}
+}
+
+func (t *Tier) node(id wire.PartitionID, r ref) (*node, error) {
+	n, err := t.nodes.get(id, r, false, func() (*node, error) { return t.getNode(r) })
+	return n, t.countDamage(err)
+}
+
+// block returns nil only with an error. A block's own damage is left to its find.
+// The caller releases the block.
+func (t *Tier) block(id wire.PartitionID, r ref, prefetch bool) (*block, error) {
+	charged := r
+	charged.size = 1 << bits.Len64(uint64(r.size-1)) // the size of its buffer
+	k, err := t.blocks.get(id, charged, prefetch, func() (*block, error) { return t.getBlock(id, r) })
+	if k != nil {
+		return k, nil
+	}
+	return nil, t.countDamage(err)
+}
+
+func (t *Tier) countDamage(err error) error {
+	if errors.Is(err, wire.CodeCorrupt) {
+		t.count.damaged.Add(1)
+	}
+	return err
+}
+
+// judge turns the outcome of a download into the error that readers get. An object
+// may be missing because a newer pointer has dropped it. After a barrier the
+// readers start from that pointer, so only those that still need it see the damage.
+func (t *Tier) judge(id wire.PartitionID, r ref, err error, done func(error)) {
+	if err == nil {
+		t.monitor.noteRead(id, r, false)
+		done(nil)
+		return
+	}
+	err = fmt.Errorf("read offsets %d to %d: %w", r.base, r.end-1, err)
+	unavailable := wire.Errorf(wire.CodeStorageError, "%v", err)
+	if !errors.Is(err, objstore.ErrMissing) && !errors.Is(err, wire.ErrCorrupt) {
+		t.fail(id, err)
+		done(unavailable)
+		return
+	}
+	t.Barrier(func(stale error) {
+		if ptr, _ := lookup(t.Image(), id); stale != nil || !t.Holds(id.Topic) || ptr.dropped(r) {
+			done(unavailable)
+			return
+		}
+		t.fail(id, err)
+		t.monitor.noteRead(id, r, true)
+		done(&storage.CorruptRange{From: r.base, To: r.end})
+	})
+}

@@ -1,0 +1,157 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"net/http"
+	"net/http/pprof"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/events"
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/listener/relay"
+	"github.com/teralog/teralog/broker/internal/ops/admin"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+// A Broker is the console's read-only view of a broker.
+type Broker struct {
+	Node      wire.NodeID
+	Cluster   wire.UUID
+	StartTook time.Duration
+	Records   string // the http-records setting
+	Actions   string // the http-actions setting
+	Logins    bool   // callers must log in
+	Profiles  bool   // serve /debug/pprof/
+	ScrubRate func() int64
+	Requests  func() int64 // so far, of all protocols
+
+	Member *node.Node
+	Topics *admin.Topics
+	Admin  *admin.Service
+	Peers  peer.Caller
+	Data   *dataplane.Plane
+	Set    *repl.Set
+	Server *wire.Server
+	Events *events.Buffer
+
+	Readiness func() Readiness
+	// Authorize identifies the caller of a route and checks its access.
+	Authorize func(r *http.Request, route string) (*admission.Caller, error)
+
+	Features []Route
+
+	searches, fetches atomic.Int32
+}
+
+func (b *Broker) relay() relay.Relay { return relay.Relay{Node: b.Member, Peers: b.Peers} }
+
+// askTimeout is below the time for which the page waits.
+const askTimeout = 8 * time.Second
+
+// ask sends a native request as the caller, to whom its access rule applies. It waits even
+// if the caller has gone, because the request cannot be recalled, and only the limits on
+// HTTP requests bound those between brokers.
+func (b *Broker) ask(q *Query, node wire.NodeID, req, resp wire.Message) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(q.Context()), askTimeout)
+	defer cancel()
+	return b.relay().Call(ctx, q.Caller, node, req, resp)
+}
+
+// address returns the address advertised to clients.
+func (b *Broker) address() string {
+	return cmp.Or(b.Member.ListenerAddr(b.Node, coord.ListenerClient), b.Member.ListenerAddr(b.Node, coord.ListenerTLS))
+}
+
+// describeTopics returns the topics' partitions as their leaders report them.
+func (b *Broker) describeTopics(topics []*coord.Topic) []wire.TopicDescription {
+	if len(topics) == 0 {
+		return nil
+	}
+	var names []string
+	for _, t := range topics {
+		names = append(names, t.Name)
+	}
+	done := make(chan []wire.TopicDescription, 1)
+	b.Topics.DescribeIn(b.Member.Image(), names, func(all []wire.TopicDescription) { done <- all })
+	return <-done
+}
+
+// Routes returns every route that needs a broker.
+func (b *Broker) Routes() []Route {
+	routes := []Route{
+		handlerRoute("/events", b.Events.ServeHTTP),
+		{Path: "/recovery", Serve: b.recovery},
+		{Path: "/api/overview", Serve: b.overview},
+		{Path: "/api/brokers", Serve: b.listBrokers},
+		{Path: "/api/fetch", Params: []string{"topic", "partition", "offset", "time", "limit", "wait", "isolation"}, Serve: b.fetch},
+		{Path: "/api/topics", Params: []string{"find", "sort", "order", "skip", "limit"}, Serve: b.listTopics},
+		{Path: "/api/partitions", Params: []string{"topic", "sort", "order", "skip", "limit"}, Serve: b.listPartitions},
+		{Path: "/api/records", Params: []string{"topic", "partition", "offset", "before", "time", "limit", "key", "value", "header", "resume"}, Serve: b.searchRecords},
+		{Path: "/api/value", Params: []string{"topic", "partition", "offset", "part", "header"}, Write: b.download},
+	}
+	if b.Profiles {
+		routes = append(routes, handlerRoute("/debug/pprof/", pprof.Index),
+			handlerRoute("/debug/pprof/profile", pprof.Profile), handlerRoute("/debug/pprof/trace", pprof.Trace))
+	}
+	return append(routes, b.featureRoutes()...)
+}
+
+func (b *Broker) featureRoutes() []Route {
+	return slices.Concat(b.groupRoutes(), []Route{
+		{Path: "/api/delays", Params: []string{"topic"}, Page: "delays", Serve: b.listDelays},
+		{Path: "/api/transactions", Page: "transactions", Serve: b.listTxns},
+		{Path: "/api/clients", Params: []string{"find"}, Page: "clients", Serve: b.listClients},
+	}, b.Features, []Route{
+		{Path: "/api/backup-jobs", Page: "backups", Serve: b.listBackupJobs},
+		{Path: "/api/backups", Serve: b.listBackups},
+		{Path: "/api/access", Params: []string{"find"}, Page: "access", Serve: b.listAccess},
+		{Path: "/api/audit", Params: []string{"find", "before", "limit"}, Page: "audit", Serve: b.listAudit},
+	})
+}
+
+func handlerRoute(path string, h http.HandlerFunc) Route {
+	return Route{Path: path, Write: func(w http.ResponseWriter, q *Query) error {
+		h(w, q.request)
+		return nil
+	}}
+}
+
+// TextRoute returns a route whose body comes from write.
+func TextRoute(path, contentType string, write func(io.Writer) error) Route {
+	return handlerRoute(path, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", contentType)
+		write(w) // fails only if the client has gone
+	})
+}
+
+// topic returns the topic that the query names, if the caller may perform op on it.
+func (b *Broker) topic(q *Query, op wire.Op) (*coord.Topic, error) {
+	name := q.Text("topic")
+	if name == "" {
+		q.fail("topic is required")
+	}
+	if q.err != nil {
+		return nil, q.err
+	}
+	if err := q.Caller.Authorize(op, wire.ResourceTopic, name); err != nil {
+		return nil, err
+	}
+	if t := b.Data.Image().Topic(name); t != nil {
+		return t, nil
+	}
+	return nil, wire.Errorf(wire.CodeUnknownTopic, "there is no topic %q", name)
+}
+
+// visibleTopics returns the topics that the caller may describe.
+func (b *Broker) visibleTopics(q *Query) []*coord.Topic {
+	return slices.DeleteFunc(slices.Clone(b.Data.Image().Topics()), func(t *coord.Topic) bool { return !q.Caller.May(wire.OpDescribe, wire.ResourceTopic, t.Name) })
+}

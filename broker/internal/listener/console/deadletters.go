@@ -1,0 +1,132 @@
+package console
+
+import (
+	"bytes"
+	"math"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/security/ownership"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	maxDeadLetters    = 50 // in one response
+	deadLetterFetches = 16 // for one response
+)
+
+// A DeadLetterTopic counts the letters that wait in one group's topic.
+type DeadLetterTopic struct {
+	Topic  string `json:"topic"`
+	Status string `json:"status"`
+	Lag
+}
+
+// A DeadLetterPage lists letters, oldest first.
+type DeadLetterPage struct {
+	Group   string       `json:"group"` // that owns the topic; empty: unknown
+	Letters []DeadLetter `json:"letters"`
+	Next    wire.Offset  `json:"next"`
+	More    bool         `json:"more"`
+}
+
+// A DeadLetter is the preview of a record and of the teralog.* headers that
+// describe its origin and failure.
+type DeadLetter struct {
+	Offset  wire.Offset       `json:"offset"`
+	Key     *Bytes            `json:"key"`
+	Value   *Bytes            `json:"value"`
+	History map[string]string `json:"history"`
+}
+
+func (b *Broker) listDeadLetterTopics(q *Query) (any, error) {
+	topics := []DeadLetterTopic{}
+	for _, t := range b.visibleTopics(q) {
+		if !wire.IsDeadLetterTopic(t.Name) || q.Context().Err() != nil {
+			continue
+		}
+		var resp wire.PartitionLagResponse
+		err := b.askLeader(t, 0, &wire.PartitionLagRequest{Offsets: []wire.GroupOffset{{ID: wire.PartitionID{Topic: t.ID}, Offset: -1}}}, &resp)
+		backlog := wire.PartitionLag{Code: wire.CodeOf(err)}
+		if len(resp.Partitions) == 1 {
+			backlog = resp.Partitions[0]
+		}
+		topics = append(topics, DeadLetterTopic{t.Name, backlog.Code.Error(), Lag(backlog.Lag)})
+	}
+	return topics, nil
+}
+
+func (b *Broker) listDeadLetters(q *Query) (any, error) {
+	page := &DeadLetterPage{Letters: []DeadLetter{}, Next: wire.Offset(q.Number("offset", 0, math.MaxInt64, 0))}
+	return page, b.withTopic(q, func(t *coord.Topic) error {
+		r, err := b.openReader(t, 0)
+		if err != nil {
+			return err
+		}
+		page.Group = b.groupOf(t.Name)
+		page.Next = max(page.Next, r.start)
+		page.More = page.Next < r.end
+		for n := 0; n < deadLetterFetches && page.More && len(page.Letters) < maxDeadLetters && err == nil; n++ {
+			err = page.read(r)
+		}
+		return err
+	})
+}
+
+// groupOf returns the group of a dead-letter topic, whose name may be hashed.
+func (b *Broker) groupOf(topic string) string {
+	if !wire.IsDeadLetterTopic(topic) {
+		return ""
+	}
+	if item, ok := b.Data.Image().Get(ownership.Table, topic+"/"); ok {
+		return string(item.Value)
+	}
+	groups, incomplete := b.allGroups()
+	if i := slices.IndexFunc(groups, func(g Group) bool { return wire.DeadLetterTopic(g.Name) == topic }); i >= 0 {
+		return groups[i].Name
+	}
+	// The group has expired. Under a hashed name its letters would reach no handler.
+	if _, name, _ := strings.Cut(topic, "."); !incomplete && !hashedName.MatchString(name) {
+		return name
+	}
+	return ""
+}
+
+var hashedName = regexp.MustCompile(`\.[0-9a-f]{12}$`)
+
+// read adds the committed letters of one fetch.
+func (page *DeadLetterPage) read(r *reader) error {
+	result, err := r.fetch(page.Next, 256<<10, true)
+	if err != nil {
+		return err
+	}
+	for batch, err := range wire.Batches(result.Data) {
+		if err == nil && !aborted(&result, batch) {
+			err = eachRecord(batch, page.add)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if len(page.Letters) < maxDeadLetters {
+		page.Next = result.Next
+	}
+	page.More = page.Next < result.Stable
+	return nil
+}
+
+func (page *DeadLetterPage) add(_ wire.Batch, r *wire.Record) error {
+	if r.Offset < page.Next || len(page.Letters) == maxDeadLetters {
+		return nil
+	}
+	l := DeadLetter{r.Offset, preview(r.Key, maxKeyBytes), preview(r.Value, maxKeyBytes), map[string]string{}}
+	for _, h := range r.Headers { // a handler's come last
+		if name, ok := bytes.CutPrefix(h.Key, []byte("teralog.")); ok {
+			l.History[string(name)] = string(h.Value)
+		}
+	}
+	page.Letters, page.Next = append(page.Letters, l), r.Offset+1
+	return nil
+}

@@ -1,0 +1,192 @@
+package console
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/ops/access"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	maxGroupRows       = 50
+	maxGroupPartitions = 200
+)
+
+// A GroupList holds the first groups whose names match.
+type GroupList struct {
+	Groups     []Group `json:"groups"`
+	Total      int     `json:"total"`
+	Incomplete bool    `json:"incomplete"` // a coordinator did not respond
+}
+
+// Lag is a backlog in its three units.
+type Lag struct {
+	Records int64 `json:"lag"`
+	Bytes   int64 `json:"lag_bytes"`
+	Millis  int64 `json:"lag_ms"`
+}
+
+// A Group is one row of the list.
+type Group struct {
+	Name        string      `json:"name"`
+	State       string      `json:"state"`
+	MemberCount int32       `json:"member_count"`
+	Coordinator wire.NodeID `json:"coordinator"`
+	Lag
+	LagComplete bool `json:"lag_complete"`
+}
+
+// A GroupPage shows one group, with the partitions that lag most.
+type GroupPage struct {
+	Group
+	PartitionCount int              `json:"partition_count"`
+	Partitions     []groupPartition `json:"partitions,omitempty"`
+	Members        []groupMember    `json:"members,omitempty"`
+	Rebalances     []groupRebalance `json:"rebalances,omitempty"`
+	History        []lagSample      `json:"history,omitempty"`
+	Now            int64            `json:"now"` // Unix milliseconds
+}
+
+type groupPartition struct {
+	Topic     string      `json:"topic"`
+	Partition int32       `json:"partition"`
+	Member    string      `json:"member"`
+	Offset    wire.Offset `json:"offset"`
+	Status    string      `json:"status"`
+	Lag
+}
+
+type groupMember struct {
+	ID       string `json:"id"`
+	Instance string `json:"instance"`
+	Client   string `json:"client"`
+	Host     string `json:"host"`
+	Overdue  bool   `json:"overdue"`
+	Blocking bool   `json:"blocking"`
+}
+
+type groupRebalance struct {
+	Time           int64  `json:"time"`
+	DurationMillis int64  `json:"duration_ms"`
+	Generation     int32  `json:"generation"`
+	Cause          string `json:"cause"`
+}
+
+type lagSample struct {
+	Time int64 `json:"time"`
+	Lag
+}
+
+func (b *Broker) groupRoutes() []Route {
+	return []Route{
+		{Path: "/api/groups", Params: []string{"find"}, Page: "groups", Serve: b.listGroups},
+		{Path: "/api/group", Params: []string{"group"}, Serve: b.showGroup},
+		{Path: "/api/topic-groups", Params: []string{"topic"}, Serve: b.listTopicGroups},
+		{Path: "/api/dead-letter-topics", Page: "dead-letters", Serve: b.listDeadLetterTopics},
+		{Path: "/api/dead-letters", Params: []string{"topic", "offset"}, Serve: b.listDeadLetters},
+	}
+}
+
+// askLeader waits for a leader's response, whose byte slices are not valid afterwards.
+func (b *Broker) askLeader(t *coord.Topic, partition int32, req, resp wire.Message) error {
+	leader, done := t.Partitions[partition].Leader, make(chan error, 1)
+	if leader == wire.NoNode {
+		return wire.Errorf(wire.CodeOffline, "%s/%d has no leader", t.Name, partition)
+	}
+	b.Peers.Call(leader, peer.Service, req, resp, func(err error) { done <- err })
+	return <-done
+}
+
+// allGroups lists the groups by name, without their lag.
+func (b *Broker) allGroups() (groups []Group, incomplete bool) {
+	groups, t := []Group{}, b.Data.Image().TopicByID(coord.GroupsTopic)
+	for shard := int32(0); t != nil && int(shard) < len(t.Partitions); shard++ {
+		var resp wire.ListGroupsResponse
+		if b.askLeader(t, shard, &wire.ListGroupsRequest{Shard: shard}, &resp) != nil {
+			incomplete = true
+		}
+		for _, g := range resp.Groups {
+			if !wire.IsDeadLetterTopic(g.Name) {
+				groups = append(groups, groupRow(g))
+			}
+		}
+	}
+	slices.SortFunc(groups, func(a, b Group) int { return cmp.Compare(a.Name, b.Name) })
+	return groups, incomplete
+}
+
+// visibleGroups returns those of allGroups that the caller may describe.
+func (b *Broker) visibleGroups(q *Query) (groups []Group, incomplete bool) {
+	groups, incomplete = b.allGroups()
+	hidden := func(g Group) bool { return !q.Caller.May(wire.OpDescribe, wire.ResourceGroup, g.Name) }
+	return slices.DeleteFunc(groups, hidden), incomplete
+}
+
+func (b *Broker) listGroups(q *Query) (any, error) {
+	all, incomplete := b.visibleGroups(q)
+	list := GroupList{Groups: slices.DeleteFunc(all, func(g Group) bool { return !q.finds(g.Name) }), Incomplete: incomplete}
+	list.Total, list.Groups = len(list.Groups), list.Groups[:min(len(list.Groups), maxGroupRows)]
+	for i := 0; i < len(list.Groups) && q.Context().Err() == nil; i++ {
+		if page, err := b.groupPage(q, list.Groups[i].Name); err == nil {
+			list.Groups[i] = page.Group
+		}
+	}
+	return list, nil
+}
+
+func groupRow(g wire.GroupSummary) Group {
+	return Group{Name: g.Name, State: g.State.String(), MemberCount: g.MemberCount, Coordinator: g.Coordinator}
+}
+
+func (b *Broker) showGroup(q *Query) (any, error) {
+	if err := wire.CheckGroupName(q.Text("group")); err != nil {
+		q.fail("%v", err)
+		return nil, q.Err()
+	}
+	return b.groupPage(q, q.Text("group"))
+}
+
+func (b *Broker) describeGroup(q *Query, name string) (*wire.GroupDescription, error) {
+	if err := q.Caller.Authorize(wire.OpDescribe, wire.ResourceGroup, name); err != nil { // whether or not it exists
+		return nil, err
+	}
+	t := b.Data.Image().TopicByID(coord.GroupsTopic)
+	if t == nil {
+		return nil, wire.Errorf(wire.CodeUnknownGroup, "there is no group %q", name)
+	}
+	var d wire.DescribeGroupResponse
+	req := &wire.DescribeGroupRequest{Group: name}
+	if err := b.askLeader(t, wire.ShardOf(name, len(t.Partitions)), req, &d); err != nil {
+		return nil, err
+	}
+	return &d.GroupDescription, access.Withhold(q.Caller, b.Data.Image(), req, &d)
+}
+
+func (b *Broker) groupPage(q *Query, name string) (*GroupPage, error) {
+	d, err := b.describeGroup(q, name)
+	if err != nil {
+		return nil, err
+	}
+	page := &GroupPage{Group: groupRow(d.GroupSummary), PartitionCount: len(d.Partitions), Now: b.Data.Now().Wall}
+	lag, complete := d.Lag()
+	page.Lag, page.LagComplete = Lag(lag), complete
+	slices.SortStableFunc(d.Partitions, func(a, b wire.GroupPartition) int {
+		return cmp.Or(cmp.Compare(b.Code, a.Code), cmp.Compare(b.Records, a.Records))
+	})
+	for _, p := range d.Partitions[:min(len(d.Partitions), maxGroupPartitions)] {
+		page.Partitions = append(page.Partitions, groupPartition{p.Topic, p.ID.Partition, p.Member, p.Offset, p.Code.Error(), Lag(p.Lag)})
+	}
+	for _, m := range d.Members {
+		page.Members = append(page.Members, groupMember{m.ID, m.Instance, m.Client, m.Host, m.Overdue, m.Blocking})
+	}
+	for _, r := range slices.Backward(d.Rebalances) {
+		page.Rebalances = append(page.Rebalances, groupRebalance(r))
+	}
+	for _, s := range d.History {
+		page.History = append(page.History, lagSample{s.Time, Lag(s.Lag)})
+	}
+	return page, nil
+}

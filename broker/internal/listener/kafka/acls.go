@@ -1,0 +1,105 @@
+package kafka
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/security/acl"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+func matches(filter protocol.ACLFilter, k protocol.ACL) bool {
+	number := func(want, have int8) bool { return want == protocol.MatchAny || want == have }
+	text := func(want *string, have string) bool { return want == nil || *want == have }
+	resource := text(filter.Name, k.Name) && number(filter.PatternType, k.PatternType)
+	if filter.PatternType == protocol.PatternMatch {
+		resource = text(filter.Name, k.Name) || k.Name == wire.Wildcard || k.PatternType == protocol.PatternPrefixed && strings.HasPrefix(*filter.Name, k.Name)
+	}
+	return resource && number(filter.ResourceType, k.ResourceType) && text(filter.Principal, k.Principal) &&
+		text(filter.Host, k.Host) && number(filter.Operation, k.Operation) && number(filter.Permission, k.Permission)
+}
+
+func (c *conn) findACLs(filter protocol.ACLFilter) ([]wire.ACL, error) {
+	if err := c.authorize(onCluster, ""); err != nil {
+		return nil, err
+	}
+	if err := c.confirm(); err != nil {
+		return nil, err
+	}
+	if filter.Host != nil {
+		filter.Host = new(acl.CanonicalHost(*filter.Host))
+	}
+	return slices.DeleteFunc(c.Security.ACLs(), func(a wire.ACL) bool { return !matches(filter, acl.ToKafka(a)) }), nil
+}
+
+func (c *conn) alterACLs(add, remove []wire.ACL) error {
+	return c.waitOn(onCluster, "", func(done func(error)) { c.Security.AlterACLs(c.caller, add, remove, done) })
+}
+
+func (c *conn) describeACLs(filter *protocol.ACLFilter) *protocol.DescribeACLsResponse {
+	found, err := c.findACLs(*filter)
+	resp := &protocol.DescribeACLsResponse{Code: clusterErrors.code(err), Message: message(err)}
+	index := map[wire.ACL]int{} // of each resource in the response
+	for _, a := range found {
+		k, resource := acl.ToKafka(a), wire.ACL{Type: a.Type, Name: a.Name, Prefixed: a.Prefixed}
+		if _, ok := index[resource]; !ok {
+			index[resource] = len(resp.Resources)
+			resp.Resources = append(resp.Resources, protocol.ACLResource{ResourceType: k.ResourceType, Name: k.Name, PatternType: k.PatternType})
+		}
+		r := &resp.Resources[index[resource]]
+		r.Entries = append(r.Entries, protocol.ACLEntry{Principal: k.Principal, Host: k.Host, Operation: k.Operation, Permission: k.Permission})
+	}
+	return resp
+}
+
+// alterOp returns the operation that is stored for Kafka's ALTER. Below level 3 it
+// is the wider one, since older brokers would ignore a rule with the other.
+func (c *conn) alterOp() (wire.Op, error) {
+	if err := c.confirm(); err != nil || c.Image().Level() >= coord.Level3 {
+		return wire.OpAlterOnly, err
+	}
+	return wire.OpAlter, nil
+}
+
+func (c *conn) createACLs(req *protocol.CreateACLsRequest) *protocol.CreateACLsResponse {
+	var valid []wire.ACL
+	invalid := make([]error, len(req.ACLs))
+	for i, k := range req.ACLs {
+		var a wire.ACL
+		if a, invalid[i] = acl.FromKafka(k); invalid[i] == nil && a.Op == wire.OpAlter {
+			a.Op, invalid[i] = c.alterOp()
+		}
+		if invalid[i] == nil {
+			valid = append(valid, a)
+		}
+	}
+	failure, resp := c.alterACLs(valid, nil), new(protocol.CreateACLsResponse)
+	for _, err := range invalid {
+		err = cmp.Or(failure, err)
+		resp.Results = append(resp.Results, protocol.ACLResult{Code: clusterErrors.code(err), Message: message(err)})
+	}
+	return resp
+}
+
+func (c *conn) deleteACLs(req *protocol.DeleteACLsRequest) *protocol.DeleteACLsResponse {
+	resp := new(protocol.DeleteACLsResponse)
+	for _, filter := range req.Filters {
+		found, err := c.findACLs(filter)
+		if err == nil {
+			err = c.alterACLs(nil, found)
+		}
+		r := protocol.DeletedACLs{Code: clusterErrors.code(err), Message: message(err)}
+		for _, a := range found {
+			k := acl.ToKafka(a)
+			r.ACLs = append(r.ACLs, protocol.DeletedACL{
+				Code: r.Code, ResourceType: k.ResourceType, Name: k.Name, PatternType: k.PatternType,
+				Principal: k.Principal, Host: k.Host, Operation: k.Operation, Permission: k.Permission,
+			})
+		}
+		resp.Results = append(resp.Results, r)
+	}
+	return resp
+}

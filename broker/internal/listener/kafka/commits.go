@@ -1,0 +1,242 @@
+package kafka
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+func (c *conn) offsetCommit(req *protocol.OffsetCommitRequest) *protocol.OffsetCommitResponse {
+	member := wire.GroupMember{Group: req.Group, Member: req.Member, Instance: req.Instance, Generation: req.Generation}
+	if req.Generation < 0 { // a consumer with assigned partitions, or a tool
+		member.Member, member.Instance = "", ""
+	}
+	topics := commit(c, req.Topics, func(offsets []wire.GroupOffset) error {
+		store := func(done func(error)) { c.Groups.Commit(member, offsets, done) }
+		if member.Member == "" {
+			return commitFromOutside(c, req.Group, offsets, store)
+		}
+		return staleEpoch(c, c.waitOn(onGroup, req.Group, store))
+	})
+	return &protocol.OffsetCommitResponse{Topics: topics}
+}
+
+// commitFromOutside audits and stores a commit without a member. A tool's seek and the
+// progress of a consumer that assigns its own partitions are the same request. What is not
+// known to be a seek is still counted under its principal, which waits for no controller.
+func commitFromOutside(c *conn, name string, offsets []wire.GroupOffset, store func(done func(error))) error {
+	trail := c.Security.Trail
+	if !trail.Enabled {
+		return c.waitOn(onGroup, name, store)
+	}
+	rewinds, err := awaitOn(c, onGroup, name, func(done func(bool, error)) { c.Groups.MovesBack(name, offsets, done) })
+	if err != nil {
+		return err
+	}
+	if rewinds || isTool(c) {
+		return c.changeGroup("group.seek", name, describeSeek(c.Image(), offsets), store)
+	}
+	err = c.wait(store)
+	if err == nil || !wire.CodeOf(err).Definite() { // stored, or possibly so
+		event := wire.AuditRecord{Action: "group.commit", ResourceType: onGroup.String(), Resource: name, Outcome: "ok"}
+		trail.Observe(c.caller, event)
+	}
+	return err
+}
+
+// javaAdminClient begins the default client.id of Java's Admin.
+const javaAdminClient = "adminclient-"
+
+// isTool reports whether the client is known to manage or monitor groups.
+func isTool(c *conn) bool {
+	return c.inspectsGroups || strings.HasPrefix(c.header.ClientID, javaAdminClient)
+}
+
+// staleEpoch picks the code that OffsetCommit and OffsetFetch have from version 9.
+func staleEpoch(c *conn, err error) error {
+	if c.header.Version >= 9 && errors.Is(err, group.ErrStaleEpoch) {
+		return errorf(protocol.StaleMemberEpoch, "%s", message(err))
+	}
+	return err
+}
+
+func describeSeek(image *coord.Image, offsets []wire.GroupOffset) string {
+	var moves []string
+	for _, o := range offsets {
+		if t := image.TopicByID(o.ID.Topic); t != nil {
+			moves = append(moves, fmt.Sprintf("%s/%d to %d", t.Name, o.ID.Partition, o.Offset))
+		}
+	}
+	return strings.Join(moves, ", ")
+}
+
+// eachOffset is eachPartition for topics that may be given by id.
+func eachOffset[P, R any](topics []protocol.OffsetTopic[P], f func(t *protocol.OffsetTopic[P], p P, result *R)) []protocol.OffsetTopic[R] {
+	results := make([]protocol.OffsetTopic[R], len(topics))
+	for i, t := range topics {
+		results[i] = protocol.OffsetTopic[R]{Name: t.Name, ID: t.ID, Partitions: make([]R, len(t.Partitions))}
+		for j, p := range t.Partitions {
+			f(&topics[i], p, &results[i].Partitions[j])
+		}
+	}
+	return results
+}
+
+// offsetPartition authorizes the request for a partition of t, and returns it.
+func offsetPartition[P any](c *conn, t *protocol.OffsetTopic[P], n int32) (wire.PartitionID, error) {
+	if c.header.Version < 10 {
+		return c.partition(t.Name, n)
+	}
+	found, err := c.topicByUUID(t.ID)
+	if err != nil {
+		return wire.PartitionID{}, err
+	}
+	id, err := c.partition(found.Name, n)
+	if err == nil && id.Topic != found.ID { // it has just been created again
+		err = errUnknownID
+	}
+	return id, err
+}
+
+// commit passes the valid offsets to store, and refuses the others one by one.
+func commit[C protocol.Commit | protocol.TxnCommit](c *conn, topics []protocol.OffsetTopic[C], store func([]wire.GroupOffset) error) []protocol.OffsetTopic[protocol.PartitionCode] {
+	var offsets []wire.GroupOffset
+	var results []*protocol.PartitionCode
+	out := eachOffset(topics, func(t *protocol.OffsetTopic[C], p C, r *protocol.PartitionCode) {
+		q := protocol.Commit(p)
+		id, err := offsetPartition(c, t, q.Partition)
+		if err == nil && len(q.Metadata) > wire.MaxCommitMetadata {
+			err = errorf(protocol.OffsetMetadataTooLarge, "the commit's metadata is too long")
+		}
+		if r.Partition, r.Code = q.Partition, groupErrors.code(err); err == nil {
+			offsets = append(offsets, wire.GroupOffset{ID: id, Offset: wire.Offset(q.Offset), Epoch: leaderEpoch(q.LeaderEpoch), Metadata: q.Metadata})
+			results = append(results, r)
+		}
+	})
+	if len(offsets) == 0 {
+		return out
+	}
+	err := store(offsets)
+	if errors.Is(err, wire.CodeGroupNotEmpty) || errors.Is(err, wire.CodeUnknownGroup) {
+		err = wire.CodeUnknownMember
+	}
+	for _, r := range results {
+		r.Code = groupErrors.code(err)
+	}
+	return out
+}
+
+func (c *conn) offsetFetch(req *protocol.OffsetFetchRequest) *protocol.OffsetFetchResponse {
+	if c.header.Version < 8 {
+		g := fetchOffsets(c, &protocol.GroupOffsetsQuery{Group: req.Group, Topics: req.Topics}, req.RequireStable)
+		return &protocol.OffsetFetchResponse{Topics: g.Topics, Code: g.Code}
+	}
+	resp, seen := new(protocol.OffsetFetchResponse), map[string]bool{}
+	for _, q := range req.Groups {
+		if !seen[q.Group] { // repeats must not multiply the response
+			resp.Groups, seen[q.Group] = append(resp.Groups, fetchOffsets(c, &q, req.RequireStable)), true
+		}
+	}
+	return resp
+}
+
+func fetchOffsets(c *conn, req *protocol.GroupOffsetsQuery, stable bool) protocol.GroupOffsets {
+	var ids []wire.PartitionID
+	var results []*protocol.Committed
+	err := c.authorize(onGroup, req.Group)
+	if err == nil && req.Member != "" && req.Epoch > 0 {
+		who := wire.GroupMember{Group: req.Group, Member: req.Member, Generation: req.Epoch}
+		err = staleEpoch(c, c.wait(func(done func(error)) { c.Groups.CheckReader(who, done) }))
+	}
+	topics := eachOffset(req.Topics, func(t *protocol.OffsetTopic[int32], partition int32, r *protocol.Committed) {
+		*r = protocol.Committed{Partition: partition, Offset: -1, LeaderEpoch: -1}
+		switch id, e := offsetPartition(c, t, partition); groupErrors.code(e) {
+		case protocol.OK:
+			ids, results = append(ids, id), append(results, r)
+		case protocol.UnknownTopicOrPartition: // it has no offset
+		case protocol.TopicAuthorizationFailed, protocol.UnknownTopicID:
+			r.Code = groupErrors.code(e)
+		default: // "no offset" would reset the consumer's position
+			r.Code, err = groupErrors.code(e), e
+		}
+	})
+	var found []wire.FetchedOffset
+	if err == nil && (len(ids) > 0 || req.Topics == nil) {
+		found, err = await(c, func(done func([]wire.FetchedOffset, error)) { c.Groups.Fetch(req.Group, ids, stable, done) })
+	}
+	// A consumer names its topics. It gets what it committed, and waits for no partition leader.
+	if err == nil && len(found) > 0 && (req.Topics == nil || isTool(c)) {
+		err = c.wait(func(done func(error)) { c.Groups.PassForks(req.Group, found, done) })
+		if err != nil {
+			found = nil
+		}
+	}
+	for i, r := range results {
+		if err != nil {
+			r.Code = groupErrors.code(err)
+		} else {
+			*r = committed(found[i])
+		}
+	}
+	if req.Topics == nil {
+		topics = c.byTopic(found)
+	}
+	return protocol.GroupOffsets{Group: req.Group, Topics: topics, Code: groupErrors.code(err)}
+}
+
+func committed(o wire.FetchedOffset) protocol.Committed {
+	return protocol.Committed{Partition: o.ID.Partition, Offset: int64(o.Offset), LeaderEpoch: int32(o.Epoch), Metadata: o.Metadata, Code: groupErrors.code(o.Code)}
+}
+
+// byTopic groups sorted offsets and leaves out those of deleted or hidden topics.
+func (c *conn) byTopic(offsets []wire.FetchedOffset) (topics []protocol.OffsetTopic[protocol.Committed]) {
+	for _, o := range offsets {
+		t := c.Image().TopicByID(o.ID.Topic)
+		if t == nil || !c.visible(onTopic, t.Name) {
+			continue
+		}
+		if len(topics) == 0 || topics[len(topics)-1].Name != t.Name {
+			topics = append(topics, protocol.OffsetTopic[protocol.Committed]{Name: t.Name, ID: topicUUID(t.ID)})
+		}
+		last := &topics[len(topics)-1]
+		last.Partitions = append(last.Partitions, committed(o))
+	}
+	return topics
+}
+
+// resolve returns a response with the errors of the partitions that do not
+// exist, and the ids and results of those that do.
+func (c *conn) resolve(topics []protocol.Topic[int32]) (out []protocol.Topic[protocol.PartitionCode], ids []wire.PartitionID, results []*protocol.PartitionCode, complete bool) {
+	complete = true
+	out = eachPartition(topics, func(topic string, partition *int32, r *protocol.PartitionCode) {
+		id, err := c.partition(topic, *partition)
+		if r.Partition, r.Code = *partition, findErrors.code(err); err != nil {
+			complete = false
+		} else {
+			ids, results = append(ids, id), append(results, r)
+		}
+	})
+	return out, ids, results, complete
+}
+
+func (c *conn) offsetDelete(req *protocol.OffsetDeleteRequest) *protocol.OffsetDeleteResponse {
+	succeeded, err := c.intend("group.delete-offsets", onGroup, req.Group, fmt.Sprint(req.Topics))
+	if err != nil {
+		return &protocol.OffsetDeleteResponse{Code: groupErrors.code(err)}
+	}
+	topics, ids, results, _ := c.resolve(req.Topics)
+	codes, err := await(c, func(done func([]wire.Code, error)) { c.Groups.DeleteOffsets(req.Group, ids, done) })
+	if err != nil {
+		return &protocol.OffsetDeleteResponse{Code: groupErrors.code(err)}
+	}
+	succeeded()
+	for i, r := range results {
+		r.Code = groupErrors.code(codes[i])
+	}
+	return &protocol.OffsetDeleteResponse{Topics: topics}
+}

@@ -1,0 +1,208 @@
+package kafka
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/kafkagroup"
+	"github.com/teralog/teralog/wire"
+)
+
+// waitingInterval is the heartbeat interval of a member that has yet to reach its target.
+const waitingInterval = 250 * time.Millisecond
+
+func consumerGroupHeartbeat(c *conn, req *protocol.ConsumerGroupHeartbeatRequest) *protocol.ConsumerGroupHeartbeatResponse {
+	if req.Member == "" && req.Epoch == kafkagroup.JoinEpoch && c.header.Version == 0 { // later clients choose their ids
+		req.Member = c.NewID().String()
+	}
+	settings := group.SettingsOf(c.Image(), req.Group).Effective()
+	r, err := sendHeartbeat(c, req, settings.Session)
+	if err != nil {
+		return &protocol.ConsumerGroupHeartbeatResponse{Code: heartbeatCode(err), Message: message(err)}
+	}
+	if r.Waiting {
+		settings.Interval = min(settings.Interval, waitingInterval)
+	}
+	resp := &protocol.ConsumerGroupHeartbeatResponse{Member: req.Member, Epoch: r.Epoch, IntervalMillis: int32(settings.Interval.Milliseconds())}
+	if r.HasAssignment {
+		resp.Assignment.Topics = make([]protocol.PartitionsByID, len(r.Assignment))
+		for i, t := range r.Assignment {
+			resp.Assignment.Topics[i] = protocol.PartitionsByID{ID: topicUUID(t.ID), Partitions: t.Partitions}
+		}
+	}
+	return resp
+}
+
+func sendHeartbeat(c *conn, req *protocol.ConsumerGroupHeartbeatRequest, session time.Duration) (r kafkagroup.HeartbeatResult, err error) {
+	if err := checkHeartbeat(c, req); err != nil {
+		return r, err
+	}
+	var null string
+	h := kafkagroup.Heartbeat{
+		GroupMember: wire.GroupMember{Group: req.Group, Member: req.Member, Instance: *cmp.Or(req.Instance, &null), Generation: req.Epoch},
+		Client:      c.header.ClientID, SessionTimeout: session, RebalanceTimeout: millis(max(req.RebalanceTimeoutMillis, 0)),
+		Rack: *cmp.Or(req.Rack, &null), Assignor: *cmp.Or(req.Assignor, &null), Topics: req.Topics, Pattern: req.Pattern, Owned: ownedSet(req.Owned),
+	}
+	h.Host, _, _ = net.SplitHostPort(c.caller.Addr)
+	r, err = await(c, func(done func(kafkagroup.HeartbeatResult, error)) { c.Groups.HeartbeatConsumer(h, done) })
+	if err != nil || r.Pattern == "" {
+		return r, err
+	}
+	if err := c.matcher.use(r.Pattern); err != nil {
+		return r, err
+	}
+	topics := slices.DeleteFunc(c.matcher.topics(c.Image()), func(name string) bool { return !c.visible(onTopic, name) })
+	changed, err := await(c, func(done func(bool, error)) { c.Groups.SetMatches(h.GroupMember, r.Pattern, topics, done) })
+	r.Waiting = r.Waiting || changed
+	return r, err
+}
+
+// checkHeartbeat applies the rules that the coordinator cannot.
+func checkHeartbeat(c *conn, req *protocol.ConsumerGroupHeartbeatRequest) error {
+	if err := c.authorize(onGroup, req.Group); err != nil {
+		return err
+	}
+	if c.Image().Level() < coord.Level3 { // the refusal is final, so it must not be stale
+		if err := c.confirm(); err != nil {
+			return err
+		}
+	}
+	if err := c.Image().Require(coord.Level3, "group.protocol=consumer"); err != nil {
+		return errorf(protocol.UnsupportedVersion, "%s", message(err))
+	}
+	for _, name := range req.Topics {
+		if err := c.authorize(onTopic, name); err != nil {
+			return err
+		}
+	}
+	if req.Instance != nil && strings.TrimSpace(*req.Instance) == "" {
+		return errorf(protocol.InvalidRequest, "the instance id is empty")
+	}
+	if req.Pattern != nil {
+		return c.matcher.use(*req.Pattern)
+	}
+	return nil
+}
+
+func ownedSet(topics []protocol.PartitionsByID) map[wire.PartitionID]bool {
+	if topics == nil {
+		return nil
+	}
+	owned := map[wire.PartitionID]bool{}
+	for _, t := range topics {
+		id := wire.TopicID(binary.BigEndian.Uint64(t.ID[len(uuidPrefix):])) // the topic may be deleted
+		for _, p := range t.Partitions {
+			owned[wire.PartitionID{Topic: id, Partition: p}] = true
+		}
+	}
+	return owned
+}
+
+func heartbeatCode(err error) protocol.Code {
+	switch code := wire.CodeOf(err); {
+	case errors.Is(err, group.ErrStaleEpoch):
+		return protocol.FencedMemberEpoch
+	case errors.Is(err, group.ErrUnreleasedInstance):
+		return protocol.UnreleasedInstanceID
+	case errors.Is(err, group.ErrUnknownAssignor):
+		return protocol.UnsupportedAssignor
+	case code == wire.CodeInconsistentProtocol:
+		return protocol.GroupIDNotFound
+	case code == wire.CodeInvalidName, code == wire.CodeTooLarge:
+		return protocol.InvalidRequest
+	}
+	return groupErrors.code(err)
+}
+
+// A topicMatcher remembers a connection's last regular expression and what it matched.
+type topicMatcher struct {
+	pattern  string
+	compiled *regexp.Regexp
+	version  wire.Offset // of the metadata that matched comes from
+	matched  []string
+}
+
+func (m *topicMatcher) use(pattern string) error {
+	if pattern == m.pattern {
+		return nil
+	}
+	compiled, err := group.CompilePattern(pattern)
+	if err != nil {
+		return errorf(protocol.InvalidRegularExpression, "%v", err)
+	}
+	*m = topicMatcher{pattern: pattern, compiled: compiled, version: -1}
+	return nil
+}
+
+// topics returns the matching names in order, in a new slice.
+func (m *topicMatcher) topics(image *coord.Image) []string {
+	if m.version != image.Version() {
+		m.version, m.matched = image.Version(), nil
+		for _, t := range image.Topics() {
+			if m.compiled.MatchString(t.Name) {
+				m.matched = append(m.matched, t.Name)
+			}
+		}
+	}
+	return slices.Clone(m.matched)
+}
+
+func consumerGroupDescribe(c *conn, req *protocol.ConsumerGroupDescribeRequest) *protocol.ConsumerGroupDescribeResponse {
+	c.inspectsGroups = true
+	resp, seen := new(protocol.ConsumerGroupDescribeResponse), map[string]bool{}
+	for _, name := range req.Groups {
+		if seen[name] {
+			continue
+		}
+		seen[name] = true
+		g, err := describeConsumerGroup(c, name)
+		g.Group, g.Code, g.Message = name, groupErrors.code(err), message(err)
+		g.Operations = authorizedOperations(c, req.Operations && err == nil, onGroup, name)
+		resp.Groups = append(resp.Groups, g)
+	}
+	return resp
+}
+
+func describeConsumerGroup(c *conn, name string) (protocol.ConsumerGroup, error) {
+	d, err := awaitOn(c, onGroup, name, func(done func(*kafkagroup.Description, error)) { c.Groups.DescribeConsumers(name, done) })
+	if err != nil {
+		return protocol.ConsumerGroup{}, err
+	}
+	g := protocol.ConsumerGroup{State: groupState(&d.GroupSummary), Epoch: d.Generation, AssignmentEpoch: d.Generation, Assignor: d.Protocol}
+	if d.State == wire.GroupPreparingRebalance {
+		g.Epoch++
+	}
+	for _, m := range d.Members {
+		if err := checkVisible(c, slices.Concat(m.Assignment, m.Target)); err != nil {
+			return protocol.ConsumerGroup{}, err
+		}
+		g.Members = append(g.Members, protocol.ConsumerGroupMember{
+			Member: m.ID, Instance: m.Instance, Rack: m.Rack, Epoch: m.Epoch, ClientID: m.Client, ClientHost: "/" + m.Host, Topics: m.Topics, Pattern: m.Pattern,
+			Assignment: describeAssignment(m.Assignment), Target: describeAssignment(m.Target), Upgraded: !m.Classic,
+		})
+	}
+	return g, nil
+}
+
+func checkVisible(c *conn, topics []wire.GroupTopic) error {
+	if slices.ContainsFunc(topics, func(t wire.GroupTopic) bool { return !c.visible(onTopic, t.Name) }) {
+		return errorf(protocol.TopicAuthorizationFailed, "the group reads topics that the client may not describe")
+	}
+	return nil
+}
+
+func describeAssignment(topics []wire.GroupTopic) (a protocol.DescribedAssignment) {
+	for _, t := range topics {
+		a.Topics = append(a.Topics, protocol.DescribedPartitions{ID: topicUUID(t.ID), Name: t.Name, Partitions: t.Partitions})
+	}
+	return a
+}

@@ -1,0 +1,106 @@
+package kafka
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/ops/admin"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// The types of elections.
+const (
+	electPreferred = iota
+	electUnclean
+)
+
+type election struct {
+	id      wire.PartitionID
+	cmd     coord.Command
+	outcome *protocol.PartitionOutcome
+}
+
+func needsElection(p *coord.Partition, kind int8) bool {
+	return p.Leader == wire.NoNode || kind == electPreferred && p.Leader != p.Replicas[0]
+}
+
+func electLeaders(c *conn, req *protocol.ElectLeadersRequest) *protocol.ElectLeadersResponse {
+	refusal := onCurrentCluster(c)
+	if refusal == nil && req.Type != electPreferred && req.Type != electUnclean {
+		refusal = notServed(c, protocol.InvalidRequest, "election type %d", req.Type)
+	}
+	image := c.Image()
+	if refusal == nil && req.Topics == nil {
+		forSelected(image, nil, func(topic string, id wire.PartitionID, p *coord.Partition) {
+			if needsElection(p, req.Type) {
+				req.Topics = appendToTopic(req.Topics, topic, id.Partition)
+			}
+		})
+	}
+	var elections []election
+	topics := eachPartition(req.Topics, func(topic string, n *int32, r *protocol.PartitionOutcome) {
+		id, p, err := partitionIn(image, topic, *n)
+		switch err = cmp.Or(refusal, err); {
+		case err != nil:
+		case !needsElection(p, req.Type):
+			err = errorf(protocol.ElectionNotNeeded, "node %d leads the partition", p.Leader)
+		case req.Type == electPreferred:
+			elections = append(elections, election{id, coord.TransferLeader{ID: id, To: p.Replicas[0]}, r})
+		default:
+			elections = append(elections, election{id, coord.ElectUnclean{ID: id}, r})
+		}
+		*r = protocol.PartitionOutcome{Partition: *n, Code: clusterErrors.code(err), Message: message(err)}
+	})
+	impossible := protocol.PreferredLeaderNotAvailable
+	if req.Type == electUnclean {
+		impossible = protocol.EligibleLeadersNotAvailable
+	}
+	runElections(c, elections, impossible, millis(req.TimeoutMillis))
+	return &protocol.ElectLeadersResponse{Code: clusterErrors.code(refusal), Topics: topics}
+}
+
+// runElections fills in the outcomes. An unclean election ends only when the replicas
+// have reported their logs.
+func runElections(c *conn, elections []election, impossible protocol.Code, timeout time.Duration) {
+	deadline := adminDeadline(timeout)
+	for batch := range slices.Chunk(elections, admin.MaxChanges/4) {
+		var submitted sync.WaitGroup
+		for _, e := range batch {
+			submitted.Go(func() {
+				err := c.submit(e.cmd)
+				e.outcome.Code, e.outcome.Message = clusterCode(err, impossible), message(err)
+			})
+		}
+		submitted.Wait()
+	}
+	for _, e := range elections {
+		ended := func() bool {
+			p := c.Image().Partition(e.id)
+			return p == nil || p.Leader != wire.NoNode
+		}
+		if e.outcome.Code == protocol.OK && !pollUntil(c, deadline, ended) {
+			e.outcome.Code, e.outcome.Message = protocol.RequestTimedOut, "the election has begun, but not ended"
+		}
+	}
+}
+
+// maxAdminWait bounds the wait for a change that goes on after its command.
+const maxAdminWait = 20 * time.Second
+
+func adminDeadline(timeout time.Duration) time.Time {
+	return time.Now().Add(min(timeout, maxAdminWait))
+}
+
+// pollUntil reports whether a condition came to hold in time.
+func pollUntil(c *conn, deadline time.Time, holds func() bool) bool {
+	for !holds() {
+		if time.Now().After(deadline) || !c.pauseWhileConnected(50*time.Millisecond) {
+			return false
+		}
+	}
+	return true
+}

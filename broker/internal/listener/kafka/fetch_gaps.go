@@ -1,0 +1,139 @@
+package kafka
+
+import (
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/wire"
+)
+
+// A gap is a run of offsets that no producer's batch occupies: empty batches, which
+// compaction, mirrors and repairs leave, and the fork of a promotion or a restore.
+// A gap before a record is left out. At the end of the log no one form suits all clients:
+//
+//	                  a control batch  only an empty batch  no batch, below the high watermark
+//	kafka-go          delivers it      returns to offset 1  reconnects
+//	kafka-python 2.0  delivers it      raises IndexError    stays behind
+//	KafkaJS           advances         stays behind         stays behind
+//	Java              advances         advances             stays behind
+//
+// So the first two, called basic readers here, get an empty batch only after a record.
+type gap struct {
+	from, to wire.Offset // to is exclusive
+	epoch    wire.Epoch  // of the leader whose log has it
+}
+
+const (
+	lastBasicFetch = 10      // kafka-go's version
+	maxGaps        = 1 << 16 // that a connection remembers
+
+	// stuckPause keeps a client that stays behind a gap from fetching it in a tight loop.
+	stuckPause = 100 * time.Millisecond
+)
+
+// isGap needs only the header of b.
+func isGap(b wire.Batch) bool { return b.Count() == 0 || b.Control() && !b.Transactional() }
+
+// isBasicReader judges a client by its request. Those with fetch sessions know control batches.
+func isBasicReader(version int16, req *protocol.FetchRequest) bool {
+	return version <= lastBasicFetch && req.SessionEpoch == -1
+}
+
+// gaps holds the gaps at which a connection's client may have stayed.
+type gaps map[wire.PartitionID]gap
+
+func (all *gaps) add(id wire.PartitionID, g gap) {
+	if *all == nil || len(*all) >= maxGaps {
+		*all = gaps{}
+	}
+	(*all)[id] = g
+}
+
+// skip returns where to read for a client at an offset, so that its fetch waits for records.
+func (all gaps) skip(id wire.PartitionID, offset wire.Offset) wire.Offset {
+	if g, ok := all[id]; ok && g.from == offset {
+		return g.to
+	}
+	return offset
+}
+
+// passGaps makes r, the result for a client at the position at, fit for that client.
+func (c *conn) passGaps(r *read, at wire.FetchPartition, req *protocol.FetchRequest) {
+	id := r.id()
+	known, repeated := c.gaps[id]
+	repeated = repeated && known.from == at.Offset
+	skipped := repeated && c.basicReader
+	if skipped && (r.err != nil || r.Epoch != known.epoch) { // another leader may have records there
+		delete(c.gaps, id)
+		if r.err == nil || r.Code == wire.CodeOutOfRange {
+			r.err = wire.CodeNotLeader
+		}
+	}
+	readFrom := func(offset wire.Offset, maxBytes int64) read {
+		positions := []wire.FetchPartition{at}
+		positions[0].Offset, positions[0].Epoch = offset, r.Epoch
+		f := &dataplane.Fetch{Positions: positions, MaxBytes: maxBytes, ReadCommitted: req.ReadCommitted, Rack: req.Rack}
+		reads, _, _ := c.read(f)
+		return reads[0]
+	}
+	for r.onlyGap() {
+		next := readFrom(r.Next, minSendfileBytes)
+		if next.Bytes == 0 {
+			break
+		}
+		r.replace(next)
+	}
+	if !c.basicReader && r.onlyGap() {
+		r.stuck = repeated
+		c.gaps.add(id, gap{at.Offset, r.Next, r.Epoch})
+	}
+	if !c.basicReader || r.err != nil {
+		return
+	}
+	// Clients drop the records below their position, so the batch before the gap can
+	// precede the empty one. kafka-go would ask for both again and again.
+	advances := c.header.Version < lastBasicFetch
+	if advances && r.onlyGap() && at.Offset > r.LogStart && !skipped {
+		c.gaps.add(id, gap{at.Offset, r.Next, r.Epoch})
+		again := readFrom(at.Offset-1, wire.DefaultMaxBatch)
+		if again.err == nil && again.records.hasRecords && again.Next >= r.Next {
+			r.replace(again)
+			return
+		}
+		again.records.release()
+	}
+	switch {
+	case r.onlyGap():
+		r.records.release()
+		c.gaps.add(id, gap{at.Offset, r.Next, r.Epoch})
+		r.endAt(at.Offset)
+	case r.Bytes == 0:
+		r.endAt(at.Offset)
+	case !advances:
+		r.endAt(r.records.end)
+	}
+}
+
+// onlyStuck reports whether the reads hold no batch that would move the client on.
+func onlyStuck(reads []read) bool {
+	return !slices.ContainsFunc(reads, func(r read) bool { return r.records.size > 0 && !r.stuck })
+}
+
+func (r *read) onlyGap() bool { return r.err == nil && r.Bytes > 0 && !r.records.hasRecords }
+
+func (r *read) replace(other read) {
+	r.records.release()
+	*r = other
+}
+
+// endAt lowers the bounds that r has reached to an offset after which it found no record.
+func (r *read) endAt(offset wire.Offset) {
+	if r.Committed == r.Next {
+		r.Committed = offset
+	}
+	if r.Stable == r.Next {
+		r.Stable = offset
+	}
+}

@@ -1,0 +1,112 @@
+package kafka
+
+import (
+	"encoding/binary"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// uuidPrefix turns a topic id into a UUID that Kafka does not reserve.
+const uuidPrefix = "teralog:"
+
+func topicUUID(id wire.TopicID) [16]byte {
+	return [16]byte(binary.BigEndian.AppendUint64([]byte(uuidPrefix), uint64(id)))
+}
+
+// confirm brings the metadata up to date, once per request. Clients may take a
+// missing topic as final, though another broker has just created it.
+func (c *conn) confirm() error {
+	if !c.confirmed {
+		c.confirmed, c.staleErr = true, nil
+		if err := c.wait(c.Barrier); err != nil {
+			c.staleErr = wire.Errorf(wire.CodeTimeout, "cannot read the newest metadata: %v", err)
+		}
+	}
+	return c.staleErr
+}
+
+// topic authorizes the request for a topic, whether or not it exists, and returns it.
+func (c *conn) topic(name string) (*coord.Topic, error) {
+	if err := c.authorize(onTopic, name); err != nil {
+		return nil, err
+	}
+	if t := c.Image().Topic(name); t != nil {
+		return t, nil
+	}
+	if err := c.confirm(); err != nil {
+		return nil, err
+	}
+	if t := c.Image().Topic(name); t != nil {
+		return t, nil
+	}
+	return nil, wire.Errorf(wire.CodeUnknownTopic, "topic %.249q does not exist", name)
+}
+
+var errUnknownID = errorf(protocol.UnknownTopicID, "no topic has this id")
+
+// topicName returns the name that a request gives directly or by UUID.
+func (c *conn) topicName(name string, id [16]byte) (string, error) {
+	if name != "" || id == [16]byte{} {
+		return name, nil
+	}
+	if err := c.confirm(); err != nil {
+		return "", err
+	}
+	t := c.Image().TopicByID(wire.TopicID(binary.BigEndian.Uint64(id[len(uuidPrefix):])))
+	if t == nil || t.Internal() || !c.caller.May(wire.OpDescribe, onTopic, t.Name) || topicUUID(t.ID) != id {
+		return "", errUnknownID
+	}
+	return t.Name, nil
+}
+
+// topicByUUID returns a topic without authorizing the request for it. Only an unknown
+// id costs a metadata barrier.
+func (c *conn) topicByUUID(uuid [16]byte) (*coord.Topic, error) {
+	id := wire.TopicID(binary.BigEndian.Uint64(uuid[len(uuidPrefix):]))
+	t := c.Image().TopicByID(id)
+	if t == nil {
+		if err := c.confirm(); err != nil {
+			return nil, err
+		}
+		t = c.Image().TopicByID(id)
+	}
+	if t == nil || t.Internal() || t.Trashed() || topicUUID(id) != uuid {
+		return nil, errUnknownID
+	}
+	return t, nil
+}
+
+func (c *conn) partition(topic string, n int32) (wire.PartitionID, error) {
+	t, err := c.topic(topic)
+	if err != nil {
+		return wire.PartitionID{}, err
+	}
+	id := wire.PartitionID{Topic: t.ID, Partition: n}
+	if n < 0 || int(n) >= len(t.Partitions) {
+		if err = c.confirm(); err == nil {
+			_, err = c.Image().Resolve(id)
+		}
+	}
+	return id, err
+}
+
+// eachPartition returns results in the shape of a request's topics. f fills in
+// each one, or keeps the pointer to do so later.
+func eachPartition[P, R any](topics []protocol.Topic[P], f func(topic string, p *P, result *R)) []protocol.Topic[R] {
+	results := make([]protocol.Topic[R], len(topics))
+	for i, t := range topics {
+		results[i] = protocol.Topic[R]{Name: t.Name, Partitions: make([]R, len(t.Partitions))}
+		for j := range t.Partitions {
+			f(t.Name, &t.Partitions[j], &results[i].Partitions[j])
+		}
+	}
+	return results
+}
+
+func millis(n int32) time.Duration { return time.Duration(n) * time.Millisecond }
+
+// leaderEpoch converts a request's epoch, of which any negative one is unchecked.
+func leaderEpoch(n int32) wire.Epoch { return max(wire.Epoch(n), wire.NoEpoch) }

@@ -1,0 +1,196 @@
+package kafka
+
+import (
+	"fmt"
+	"sync/atomic"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/job/tier"
+	"github.com/teralog/teralog/wire"
+)
+
+// Times with a special meaning in ListOffsets.
+const (
+	timeLatest        = -1
+	timeEarliest      = -2
+	timeGreatest      = -3
+	timeEarliestLocal = -4
+	timeLatestTiered  = -5
+	timeNextUpload    = -6
+)
+
+// specialTimes gives the native query behind each, and the version that introduced it.
+var specialTimes = map[int64]struct {
+	kind  wire.OffsetKind
+	since int16
+}{
+	timeLatest:        {wire.Latest, 1},
+	timeEarliest:      {wire.Earliest, 1},
+	timeGreatest:      {wire.Greatest, 7},
+	timeEarliestLocal: {wire.Earliest, 8},
+	timeLatestTiered:  {wire.Earliest, 9},
+	timeNextUpload:    {wire.Earliest, 11},
+}
+
+// tierOffset answers a query about tiered storage, given the start of the whole log.
+func tierOffset(c *conn, q wire.OffsetQuery, start wire.Offset) wire.Offset {
+	id := wire.PartitionID{Topic: q.Topic, Partition: q.Partition}
+	t, replica, stored := c.Image().TopicByID(q.Topic), c.Replicas.Replica(id), tier.Stored(c.Image(), id)
+	switch {
+	case q.Time == timeEarliestLocal && replica != nil:
+		return max(start, replica.View().Start)
+	case q.Time == timeLatestTiered && stored.End > stored.Start:
+		return stored.End - 1
+	case q.Time == timeNextUpload && t != nil && t.Config.Tiered:
+		return max(start, stored.End)
+	}
+	return -1
+}
+
+// epochBefore returns the epoch of the record before the offset found, or wire.NoEpoch.
+// Clients check their position with it later. The leader's own epoch may never get a
+// record, and other replicas would then take it for a lost one.
+func epochBefore(c *conn, q wire.OffsetQuery, found wire.OffsetResult) wire.Epoch {
+	v, _, err := c.Data.Reader(wire.PartitionID{Topic: q.Topic, Partition: q.Partition})
+	if err != nil || v.Epoch != found.Epoch {
+		return wire.NoEpoch
+	}
+	return v.Log.EpochBefore(found.Offset)
+}
+
+// epochOfRecord returns the epoch of the record found, or wire.NoEpoch if the local log has none there.
+func epochOfRecord(c *conn, q wire.OffsetQuery, found wire.OffsetResult) wire.Epoch {
+	v, _, err := c.Data.Reader(wire.PartitionID{Topic: q.Topic, Partition: q.Partition})
+	if err != nil || v.Epoch != found.Epoch || found.Offset < v.Log.Start() || found.Offset >= v.Committed {
+		return wire.NoEpoch
+	}
+	return v.Log.EpochBefore(found.Offset + 1)
+}
+
+func (c *conn) listOffsets(req *protocol.ListOffsetsRequest) *protocol.ListOffsetsResponse {
+	var queries []wire.OffsetQuery
+	var results []*protocol.OffsetResult
+	topics := eachPartition(req.Topics, func(topic string, q *protocol.OffsetQuery, r *protocol.OffsetResult) {
+		id, err := c.partition(topic, q.Partition)
+		query := wire.OffsetQuery{Topic: id.Topic, Partition: id.Partition, Epoch: leaderEpoch(q.LeaderEpoch), Kind: wire.AtEventTime, Time: q.Time}
+		if special, ok := specialTimes[q.Time]; ok && c.header.Version >= special.since {
+			query.Kind = special.kind
+		} else if q.Time < 0 {
+			err = notServed(c, protocol.UnsupportedVersion, "time %d in ListOffsets version %d", q.Time, c.header.Version)
+		}
+		if *r = (protocol.OffsetResult{Partition: q.Partition, Code: readErrors.code(err), Time: -1, Offset: -1, LeaderEpoch: -1}); err == nil {
+			queries, results = append(queries, query), append(results, r)
+		}
+	})
+	found, err := await(c, func(done func([]wire.OffsetResult, error)) {
+		c.Data.ListOffsets(c.caller, queries, req.ReadCommitted, done)
+	})
+	for i, r := range results {
+		if err != nil {
+			r.Code = readErrors.code(err)
+			continue
+		}
+		r.Code, r.Time, r.Offset = readErrors.code(found[i].Code), found[i].Time, int64(found[i].Offset)
+		if queries[i].Kind == wire.Latest && r.Code == protocol.OK {
+			r.LeaderEpoch = int32(epochBefore(c, queries[i], found[i]))
+		} else if queries[i].Time <= timeEarliestLocal && r.Code == protocol.OK {
+			r.Offset = int64(tierOffset(c, queries[i], found[i].Offset))
+		} else if r.Offset >= 0 {
+			r.LeaderEpoch = int32(epochOfRecord(c, queries[i], found[i]))
+		}
+	}
+	return &protocol.ListOffsetsResponse{Topics: topics}
+}
+
+func (c *conn) offsetForLeaderEpoch(req *protocol.OffsetForLeaderEpochRequest) *protocol.OffsetForLeaderEpochResponse {
+	topics := eachPartition(req.Topics, func(topic string, q *protocol.EpochQuery, r *protocol.EpochResult) {
+		epoch, end, err := c.epochEnd(topic, q)
+		*r = protocol.EpochResult{Code: readErrors.code(err), Partition: q.Partition, Epoch: int32(epoch), End: int64(end)}
+	})
+	return &protocol.OffsetForLeaderEpochResponse{Topics: topics}
+}
+
+func (c *conn) epochEnd(topic string, q *protocol.EpochQuery) (wire.Epoch, wire.Offset, error) {
+	id, err := c.partition(topic, q.Partition)
+	if err != nil {
+		return -1, -1, err
+	}
+	v, _, err := c.Data.Reader(id)
+	current, asked := leaderEpoch(q.LeaderEpoch), leaderEpoch(q.Epoch)
+	switch {
+	case err != nil:
+		return -1, -1, err
+	case current > v.Epoch:
+		return -1, -1, wire.CodeUnknownEpoch
+	case current < v.Epoch && current != wire.NoEpoch:
+		return -1, -1, wire.CodeFencedEpoch
+	case asked > v.Epoch && len(c.Image().Brokers()) > 1:
+		return -1, -1, wire.CodeUnknownEpoch // the client has seen a later leader, so this one is deposed
+	case asked == wire.NoEpoch || asked > v.Epoch:
+		return -1, -1, nil
+	case v.MayLack(asked):
+		return -1, -1, wire.CodeOffsetNotAvailable
+	}
+	epoch, end := dataplane.EpochEnd(v, c.Image().Partition(id), asked)
+	if epoch == wire.NoEpoch { // older than the log; clients take -1 for data loss
+		epoch = asked
+	}
+	return epoch, end, nil
+}
+
+// deleteRecords starts all trims at once, since each waits for a checkpoint.
+func (c *conn) deleteRecords(req *protocol.DeleteRecordsRequest) *protocol.DeleteRecordsResponse {
+	var topics []protocol.Topic[protocol.DeleteRecordsResult]
+	err := c.wait(func(done func(error)) {
+		var pending atomic.Int32
+		finishOne := func() {
+			if pending.Add(-1) < 0 {
+				done(nil)
+			}
+		}
+		topics = eachPartition(req.Topics, func(topic string, q *protocol.PartitionOffset, r *protocol.DeleteRecordsResult) {
+			pending.Add(1)
+			c.trim(topic, q, func(start wire.Offset, err error) {
+				*r = protocol.DeleteRecordsResult{Partition: q.Partition, LogStart: int64(start), Code: readErrors.code(err)}
+				finishOne()
+			})
+		})
+		finishOne()
+	})
+	if err != nil { // the connection is being cut, and trims may still write their results
+		topics = nil
+	}
+	return &protocol.DeleteRecordsResponse{Topics: topics}
+}
+
+func (c *conn) trim(topic string, q *protocol.PartitionOffset, reply func(wire.Offset, error)) {
+	var succeeded func()
+	done := func(start wire.Offset, err error) {
+		if err == nil {
+			succeeded()
+		}
+		reply(start, err)
+	}
+	id, err := c.partition(topic, q.Partition)
+	if t := c.Image().TopicByID(id.Topic); err == nil && t != nil && !t.Config.Cleanup.Deletes() {
+		err = errorf(protocol.PolicyViolation, "the topic's cleanup.policy does not include delete")
+	}
+	if err == nil {
+		succeeded, err = c.intend("topic.trim", onTopic, topic, fmt.Sprintf("partition %d before offset %d", q.Partition, q.Offset))
+	}
+	if err != nil {
+		done(-1, err)
+		return
+	}
+	switch v, _, err := c.Data.Reader(id); {
+	case err != nil:
+		done(-1, err)
+	case q.Offset == -1:
+		c.Data.Trim(c.caller, id, v.Committed, done)
+	case q.Offset < 0 || wire.Offset(q.Offset) > v.Committed:
+		done(-1, wire.CodeOutOfRange)
+	default:
+		c.Data.Trim(c.caller, id, wire.Offset(q.Offset), done)
+	}
+}

@@ -1,0 +1,166 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"net"
+	"net/netip"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
+	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/ops/admin"
+	"github.com/teralog/teralog/broker/internal/ops/inject"
+	"github.com/teralog/teralog/broker/internal/security"
+	"github.com/teralog/teralog/broker/internal/security/auth"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/blocking"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+// Config connects a Server to its broker. Each callback runs once, on any goroutine.
+type Config struct {
+	Node      wire.NodeID
+	Cluster   wire.UUID
+	Data      *dataplane.Plane
+	Admin     *admin.Topics
+	Operator  *admin.Service
+	Local     *admin.Local
+	Locator   coordinators.Locator
+	Groups    *group.Coordinator
+	Txns      *coordinators.Txns
+	Admission *admission.Controller
+	Logins    *auth.Logins
+	Security  *security.Service
+	Memory    *mem.Budget // shared with the other listeners
+	Times     *wire.Times // likewise
+	Log       *slog.Logger
+	Faults    *inject.Service    // nil in production
+	Simulator blocking.Simulator // likewise
+
+	Image        func() *coord.Image
+	Replicas     *repl.Set
+	Barrier      func(done func(error)) // afterwards Image holds all that was committed
+	CountRequest func(wire.API)
+	NewID        func() wire.UUID
+	NewProducer  func(done func(wire.ProducerID, error))
+
+	AutoCreate        bool          // Metadata requests may create topics
+	DefaultPartitions int32         // of topics created without a count
+	MaxInFlightBytes  int64         // of one connection's unanswered produce requests
+	TxnMaxTimeout     time.Duration // 0: txn.DefaultMaxTimeout
+	GroupRetention    time.Duration
+	IdleTimeout       time.Duration
+}
+
+// A Server is a broker's Kafka listener. It is safe for concurrent use.
+type Server struct {
+	Config
+
+	routes   map[protocol.Key]*route
+	buffers  *mem.Pool
+	sessions *mem.Budget        // partitions in fetch sessions
+	decoders chan *wire.Decoder // bounds the batches being decompressed
+	stats    struct{ connections, rejected, violations, sequencesReused atomic.Int64 }
+	unserved notices
+	lastWarn atomic.Int64 // Unix seconds
+
+	// largeFrames is the part of Memory that large requests may hold, since they may be slow to arrive.
+	largeFrames *mem.Budget
+
+	mu               sync.Mutex         // orders conns.Add before drain, and guards the next two
+	pending          int                // connections that have yet to log in
+	pendingFrom      map[netip.Addr]int // by source
+	conns            sync.WaitGroup
+	draining, closed context.Context
+	drain, close     context.CancelFunc
+}
+
+// NewServer returns a server that listens nowhere yet.
+func NewServer(c Config) *Server {
+	s := &Server{Config: c, routes: newRoutes(), buffers: mem.NewPool("kafka"), decoders: make(chan *wire.Decoder, runtime.GOMAXPROCS(0))}
+	for range cap(s.decoders) {
+		s.decoders <- &wire.Decoder{Pool: s.buffers}
+	}
+	if c.Faults != nil {
+		routeFaults(s.routes)
+	}
+	s.sessions = mem.NewBudget(maxSessionPartitions)
+	if c.Memory != nil { // nil in a server that only lists its metrics
+		s.largeFrames = mem.NewBudget(c.Memory.Max() / 4 * 3)
+	}
+	s.pendingFrom = map[netip.Addr]int{}
+	s.draining, s.drain = context.WithCancel(context.Background())
+	s.closed, s.close = context.WithCancel(context.Background())
+	return s
+}
+
+// Metrics writes the listener's counters.
+func (s *Server) Metrics(w *metrics.Writer) {
+	w.Gauge("teralog_kafka_connections", "Open connections of Kafka clients.", float64(s.stats.connections.Load()))
+	w.Counter("teralog_kafka_connections_rejected_total", "Kafka connections closed because of max-connections or too many pending logins.", float64(s.stats.rejected.Load()))
+	w.Counter("teralog_kafka_protocol_errors_total", "Kafka connections closed for a malformed or unsupported request.", float64(s.stats.violations.Load()))
+	w.Counter("teralog_kafka_sequences_reused_total", "Batches refused because a producer sent other records under a sequence it had used.", float64(s.stats.sequencesReused.Load()))
+	w.Gauge("teralog_kafka_fetch_session_partitions", "Partitions in the fetch sessions of Kafka clients.", float64(s.sessions.Used()))
+	w.Family("teralog_kafka_requests_total", metrics.Counter, "Requests of Kafka clients.", "api")
+	for _, key := range slices.Sorted(maps.Keys(s.routes)) {
+		w.Sample(float64(s.routes[key].requests.Load()), protocol.APIs[key].Name)
+	}
+}
+
+// errProtocol is wrapped by the reasons for closing a connection that its
+// client cannot be told.
+var errProtocol = errors.New("protocol error")
+
+// noteClose logs protocol errors, one a second at most.
+func (s *Server) noteClose(remote net.Addr, err error) {
+	if !errors.Is(err, errProtocol) {
+		return
+	}
+	s.stats.violations.Add(1)
+	if now := time.Now().Unix(); err != errUnserved && s.lastWarn.Swap(now) != now {
+		s.Log.Warn("closed a Kafka connection", "remote", remote, "err", err)
+	}
+}
+
+var errClosed = wire.Errorf(wire.CodeTimeout, "the broker stopped before the request completed")
+
+// await starts an operation and waits for its callback.
+func await[T any](c *conn, start func(done func(T, error))) (T, error) {
+	type result struct {
+		value T
+		err   error
+	}
+	results := make(chan result, 1)
+	start(func(value T, err error) { results <- result{value, err} })
+	if s := c.Simulator; s != nil && !s.Until(func() bool { return len(results) > 0 }) {
+		return *new(T), errClosed
+	}
+	select {
+	case r := <-results:
+		return r.value, r.err
+	case <-c.closed.Done():
+		return *new(T), errClosed
+	}
+}
+
+// wait is await for an operation without a result.
+func (c *conn) wait(start func(done func(error))) error {
+	_, err := await(c, func(done func(struct{}, error)) { start(func(err error) { done(struct{}{}, err) }) })
+	return err
+}
+
+// Connections returns the number of open connections.
+func (s *Server) Connections() int { return int(s.stats.connections.Load()) }

@@ -1,0 +1,135 @@
+package kafka
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/wire"
+)
+
+// builtIn holds the native settings with their defaults, and nativeDocs their meanings.
+var builtIn, nativeDocs = func() (defaults []wire.Setting, docs map[string]string) {
+	docs = map[string]string{}
+	for _, s := range coord.TopicSettings() {
+		defaults, docs[s.Key] = append(defaults, wire.Setting{Key: s.Key, Value: s.Default}), s.Doc
+	}
+	return defaults, docs
+}()
+
+// settingEntry describes a setting by its layers, each of which is a synonym.
+func settingEntry(s *kafkaconfig.Setting, overrides, inherited, defaults []wire.Setting) protocol.ConfigEntry {
+	var layers []protocol.ConfigSynonym
+	if value, ok := s.In(overrides); ok {
+		layers = append(layers, protocol.ConfigSynonym{Name: s.Name, Value: value, Source: sourceTopic})
+	}
+	if value, ok := s.In(inherited); ok {
+		layers = append(layers, protocol.ConfigSynonym{Name: s.Broker, Value: value, Source: sourceCluster})
+	}
+	value, _ := s.In(defaults)
+	layers = append(layers, protocol.ConfigSynonym{Name: cmp.Or(s.Broker, s.Name), Value: cmp.Or(value, s.Default), Source: sourceDefault})
+	return protocol.ConfigEntry{Name: s.Name, Value: layers[0].Value, Source: layers[0].Source, Synonyms: layers, Type: int8(s.Type), Documentation: nativeDocs[s.Native]}
+}
+
+// defaultsWith returns builtIn with a min.insync.replicas, which depends on the replicas.
+func defaultsWith(minISR int64) []wire.Setting {
+	return append(kafkaconfig.Without(builtIn, kafkaconfig.MinISR), wire.Setting{Key: kafkaconfig.MinISR, Value: fmt.Sprint(minISR)})
+}
+
+// topicConfigs lists Kafka's settings of t, and the native ones among keys. Tools that
+// copy a topic set or reset all that is listed, and Kafka would refuse the native ones.
+func topicConfigs(t *coord.Topic, keys []string) (entries []protocol.ConfigEntry) {
+	overrides, defaults := t.Overrides(), defaultsWith(t.Config.MinISR)
+	for i := range kafkaconfig.All {
+		s := &kafkaconfig.All[i]
+		if e := settingEntry(s, overrides, t.Inherited(), defaults); !s.Retired || e.Source == sourceTopic {
+			entries = append(entries, e)
+		}
+	}
+	for _, s := range t.Config.Settings() {
+		if slices.Contains(keys, s.Key) && kafkaconfig.Named(s.Key) == nil {
+			e := protocol.ConfigEntry{Name: s.Key, Value: s.Value, Source: sourceDefault, Type: int8(kafkaconfig.String), Documentation: nativeDocs[s.Key]}
+			if slices.Contains(overrides, s) {
+				e.Source = sourceTopic
+			}
+			entries = append(entries, e)
+		}
+	}
+	return entries
+}
+
+// topicSettings returns configs as the controller takes them. It refuses unknown names.
+func topicSettings(c *conn, configs []protocol.Config) (settings []wire.Setting, err error) {
+	for _, config := range configs {
+		if config.Value == nil {
+			return nil, errorf(protocol.InvalidConfig, "%.60q has no value", config.Name)
+		}
+		kv := wire.Setting{Key: config.Name, Value: strings.TrimSpace(*config.Value)}
+		switch s := kafkaconfig.Named(kv.Key); {
+		case s == nil:
+		case s.Name == s.Native && s.Check(kv.Value) != nil: // it may be in native form, such as 1GiB
+		case s.Name == kafkaconfig.RemoteStorage && c.Admin.HasStore:
+		default:
+			kv.Key = s.Key()
+		}
+		settings = append(settings, kv)
+	}
+	if c.Image().Level() < coord.Level4 {
+		settings = kafkaconfig.WithoutLevel4(settings)
+	}
+	if c.Image().Level() < coord.Level3 {
+		return level2Settings(c.Image(), settings)
+	}
+	return settings, nil
+}
+
+// level2Settings rewrites settings for a controller that knows only those of level 2.
+func level2Settings(image *coord.Image, given []wire.Setting) ([]wire.Setting, error) {
+	settings, err := kafkaconfig.Translate(given)
+	for _, s := range coord.TopicSettings() {
+		if at := slices.IndexFunc(settings, func(kv wire.Setting) bool { return kv.Key == s.Key }); at >= 0 && s.Level > coord.Level2 {
+			if settings[at].Value != s.Default {
+				return nil, errorf(protocol.InvalidConfig, "%s", message(image.Require(s.Level, "the setting "+s.Key)))
+			}
+			settings = slices.Delete(settings, at, at+1)
+		}
+	}
+	return settings, err
+}
+
+func alterTopicConfigs(c *conn, name string, a alteration) error {
+	t, err := c.currentTopic(name)
+	if err != nil {
+		return err
+	}
+	set, unset, err := a.plan(topicConfigs(t, nil), sourceTopic)
+	if err != nil {
+		return err
+	}
+	cmd := coord.AlterTopic{Request: c.NewID(), ID: t.ID, Unset: keysToUnset(t, unset), ValidateOnly: a.validateOnly}
+	if cmd.Set, err = topicSettings(c, set); err != nil || len(cmd.Set)+len(cmd.Unset) == 0 {
+		return err
+	}
+	return c.submit(cmd)
+}
+
+// keysToUnset returns the stored keys that deleting the named settings removes. MirrorMaker
+// regularly deletes all that its source has not set, so that must neither fail nor write.
+func keysToUnset(t *coord.Topic, names []string) (keys []string) {
+	for _, kv := range t.Overrides() {
+		s := kafkaconfig.For(kv.Key)
+		if s != nil && slices.Contains(names, s.Name) && !(s.Name == kafkaconfig.RemoteStorage && t.Config.Tiered) {
+			keys = append(keys, kv.Key)
+		}
+	}
+	for _, name := range names {
+		if key := coord.CanonicalSettings([]wire.Setting{{Key: name}})[0].Key; kafkaconfig.Named(name) == nil && nativeDocs[key] != "" {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}

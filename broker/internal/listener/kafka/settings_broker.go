@@ -1,0 +1,213 @@
+package kafka
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/coordinator/txn"
+	"github.com/teralog/teralog/broker/internal/ops/admin"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/wire"
+)
+
+var throttles = map[string]admin.ThrottleKind{
+	"follower.replication.throttled.rate":            admin.MoveThrottle,
+	"leader.replication.throttled.rate":              admin.SenderThrottle,
+	"replica.alter.log.dirs.io.max.bytes.per.second": admin.DirThrottle,
+}
+
+// configuredBroker authorizes the request and returns the broker that a resource names,
+// or NoNode for the cluster's defaults.
+func configuredBroker(c *conn, name string) (wire.NodeID, error) {
+	if err := onCurrentCluster(c); err != nil || name == "" {
+		return wire.NoNode, err
+	}
+	n, err := strconv.ParseInt(name, 10, 32)
+	if err != nil || c.Image().Broker(wire.NodeID(n)) == nil {
+		return wire.NoNode, errorf(protocol.InvalidRequest, "there is no broker %.20q", name)
+	}
+	return wire.NodeID(n), nil
+}
+
+func describeBrokerConfigs(c *conn, name string) ([]protocol.ConfigEntry, error) {
+	node, err := configuredBroker(c, name)
+	if err != nil {
+		return nil, err
+	}
+	entries := dynamicConfigs(c.Image(), node)
+	switch node {
+	case wire.NoNode:
+		entries = slices.DeleteFunc(entries, func(e protocol.ConfigEntry) bool { return e.Source != sourceCluster })
+	case c.Node:
+		entries = append(entries, staticConfigs(c)...)
+	default:
+		return nil, errorf(protocol.InvalidRequest, "this is broker %d", c.Node)
+	}
+	slices.SortFunc(entries, func(a, b protocol.ConfigEntry) int { return strings.Compare(a.Name, b.Name) })
+	return entries, nil
+}
+
+// defaultReplication returns the replicas and the built-in min.insync.replicas of a new topic.
+func defaultReplication(image *coord.Image) (replicas, minISR int32) {
+	replicas = int32(min(coord.DefaultReplication, len(image.Brokers())))
+	return replicas, (replicas + 1) / 2
+}
+
+// dynamicConfigs lists the topic defaults, and the throttles that are set.
+func dynamicConfigs(image *coord.Image, node wire.NodeID) (entries []protocol.ConfigEntry) {
+	_, minISR := defaultReplication(image)
+	inherited, defaults := image.TopicDefaults(), defaultsWith(int64(minISR))
+	for i := range kafkaconfig.All {
+		if s := &kafkaconfig.All[i]; s.Broker != "" {
+			e := settingEntry(s, nil, inherited, defaults)
+			e.Name = s.Broker
+			entries = append(entries, e)
+		}
+	}
+	for name, kind := range throttles {
+		rate, ok := kind.Given(image, node)
+		e := protocol.ConfigEntry{Name: name, Source: sourceBroker, Type: int8(kafkaconfig.Long)}
+		if !ok || node == wire.NoNode {
+			e.Source = sourceCluster
+			rate, ok = kind.Given(image, wire.NoNode)
+		}
+		if e.Value = fmt.Sprint(rate); ok {
+			entries = append(entries, e)
+		}
+	}
+	return entries
+}
+
+// staticConfigs lists what tools read of a broker, with the values that hold here.
+func staticConfigs(c *conn) (entries []protocol.ConfigEntry) {
+	self := cmp.Or(c.Image().Broker(c.Node), new(coord.Broker))
+	var dirs []string
+	for _, d := range self.Dirs {
+		if !d.MetadataOnly {
+			dirs = append(dirs, absolute(d.Path))
+		}
+	}
+	replicas, minISR := defaultReplication(c.Image())
+	for name, value := range map[string]any{
+		"advertised.listeners":                     listenerName(c) + "://" + self.Addr(coord.ListenerKafka),
+		"auto.create.topics.enable":                c.AutoCreate,
+		"auto.leader.rebalance.enable":             true,
+		"broker.id":                                int32(c.Node),
+		"broker.rack":                              self.Rack,
+		"connections.max.idle.ms":                  c.IdleTimeout.Milliseconds(),
+		"default.replication.factor":               replicas,
+		"delete.topic.enable":                      true,
+		"log.cleaner.enable":                       true,
+		"log.dirs":                                 strings.Join(dirs, ","),
+		"log.retention.hours":                      int32(7 * 24), // as in Kafka, log.retention.ms takes precedence
+		"log.roll.hours":                           int32(7 * 24),
+		"max.connections":                          int32(cmp.Or(c.Admission.Defaults().MaxConnections, math.MaxInt32)),
+		"node.id":                                  int32(c.Node),
+		"num.partitions":                           c.DefaultPartitions,
+		"offsets.retention.minutes":                int32(c.GroupRetention / time.Minute),
+		"offsets.topic.replication.factor":         replicas,
+		"process.roles":                            "broker,controller",
+		"remote.log.storage.system.enable":         c.Admin.HasStore,
+		"socket.request.max.bytes":                 int32(maxFrameBytes),
+		"transaction.max.timeout.ms":               int32(cmp.Or(c.TxnMaxTimeout, txn.DefaultMaxTimeout).Milliseconds()),
+		"transaction.state.log.min.isr":            minISR,
+		"transaction.state.log.replication.factor": replicas,
+		"transactional.id.expiration.ms":           int32(txn.IDRetention.Milliseconds()),
+	} {
+		entries = append(entries, protocol.ConfigEntry{Name: name, Value: fmt.Sprint(value), ReadOnly: true, Source: sourceStatic, Type: int8(configType(value))})
+	}
+	return entries
+}
+
+func configType(value any) kafkaconfig.Type {
+	switch value.(type) {
+	case bool:
+		return kafkaconfig.Boolean
+	case int32:
+		return kafkaconfig.Int
+	case int64:
+		return kafkaconfig.Long
+	}
+	return kafkaconfig.String
+}
+
+// listenerName returns the security protocol of the listener.
+func listenerName(c *conn) string {
+	name := "PLAINTEXT"
+	if c.caller.Encrypted {
+		name = "SSL"
+	}
+	if c.mechanism != "" {
+		name = "SASL_" + name
+	}
+	return name
+}
+
+func alterBrokerConfigs(c *conn, name string, a alteration) error {
+	node, err := configuredBroker(c, name)
+	if err != nil {
+		return err
+	}
+	own := int8(sourceBroker)
+	if node == wire.NoNode {
+		own = sourceCluster
+	}
+	set, unset, err := a.plan(dynamicConfigs(c.Image(), node), own)
+	change := brokerChange{image: c.Image(), node: node, defaults: coord.AlterDefaults{Request: c.NewID(), ValidateOnly: a.validateOnly}}
+	for _, name := range unset {
+		change.unset(name)
+	}
+	for _, config := range set {
+		err = cmp.Or(err, change.set(c, config.Name, strings.TrimSpace(*config.Value)))
+	}
+	if err == nil && len(change.defaults.Set)+len(change.defaults.Unset) > 0 {
+		err = c.submit(change.defaults)
+	}
+	if err == nil && len(change.throttles) > 0 && !a.validateOnly {
+		err = c.submit(coord.Put{Request: c.NewID(), Ops: change.throttles})
+	}
+	return err
+}
+
+// A brokerChange collects the commands for the settings of a broker, or with NoNode of all.
+type brokerChange struct {
+	image     *coord.Image
+	node      wire.NodeID
+	defaults  coord.AlterDefaults
+	throttles []coord.Op
+}
+
+func (b *brokerChange) unset(name string) {
+	if s := kafkaconfig.DefaultedBy(name); s != nil && b.node == wire.NoNode {
+		b.defaults.Unset = append(b.defaults.Unset, s.Key())
+	} else if kind, ok := throttles[name]; ok {
+		if _, ok := kind.Given(b.image, b.node); ok {
+			b.throttles = append(b.throttles, kind.Clear(b.node))
+		}
+	}
+}
+
+func (b *brokerChange) set(c *conn, name, value string) error {
+	switch s, kind := kafkaconfig.DefaultedBy(name), throttles[name]; {
+	case kind != "":
+		rate, err := strconv.ParseInt(value, 10, 64)
+		if err != nil || rate < 0 {
+			return errorf(protocol.InvalidConfig, "%s takes bytes per second, not %.40q", name, value)
+		}
+		b.throttles = append(b.throttles, kind.Set(b.node, rate))
+	case s == nil:
+		return notServed(c, protocol.InvalidRequest, "changes of the broker setting %.60q, only of topic defaults and throttles", name)
+	case b.node != wire.NoNode:
+		return errorf(protocol.InvalidRequest, "%s is the same on all brokers; set it with --broker-defaults", name)
+	default:
+		b.defaults.Set = append(b.defaults.Set, wire.Setting{Key: s.Key(), Value: value})
+	}
+	return nil
+}

@@ -1,0 +1,66 @@
+package kafka
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/wire"
+)
+
+// currentGroupSettings authorizes the request for a group, which need not exist.
+func currentGroupSettings(c *conn, name string) (s group.Settings, err error) {
+	if err := c.authorize(onGroup, name); err != nil {
+		return s, err
+	}
+	if err := wire.CheckGroupName(name); err != nil {
+		return s, errorf(protocol.InvalidRequest, "%s", message(err))
+	}
+	err = c.confirm()
+	return group.SettingsOf(c.Image(), name), err
+}
+
+func groupConfigs(s group.Settings) []protocol.ConfigEntry {
+	entry := func(name string, own, effective time.Duration) protocol.ConfigEntry {
+		e := protocol.ConfigEntry{Name: name, Value: fmt.Sprint(effective.Milliseconds()), Source: sourceDefault, Type: int8(kafkaconfig.Int)}
+		if own != 0 {
+			e.Source = sourceGroup
+		}
+		return e
+	}
+	e := s.Effective()
+	return []protocol.ConfigEntry{entry(group.IntervalSetting, s.Interval, e.Interval), entry(group.SessionSetting, s.Session, e.Session)}
+}
+
+func alterGroupConfigs(c *conn, name string, a alteration) error {
+	s, err := currentGroupSettings(c, name)
+	if err != nil {
+		return err
+	}
+	set, unset, err := a.plan(groupConfigs(s), sourceGroup)
+	for _, config := range set {
+		err = cmp.Or(err, s.Set(config.Name, config.Value))
+	}
+	for _, key := range unset {
+		err = cmp.Or(err, s.Set(key, nil))
+	}
+	op, invalid := s.Store(name)
+	if err = cmp.Or(err, invalid, c.Image().Require(coord.Level3, "group settings")); err != nil || a.validateOnly {
+		return err
+	}
+	e := s.Effective()
+	cmd := c.Security.Trail.Wrap(c.caller, coord.Put{Request: c.NewID(), Ops: []coord.Op{op}}, wire.AuditRecord{
+		Action: "group.alter", ResourceType: onGroup.String(), Resource: name,
+		Detail: fmt.Sprintf("%s=%d %s=%d", group.IntervalSetting, e.Interval.Milliseconds(), group.SessionSetting, e.Session.Milliseconds()),
+	})
+	err = c.wait(func(done func(error)) { c.Security.Publish(cmd, done) })
+	if errors.Is(err, wire.CodeConflict) { // nothing was changed, so the client may try again
+		return errorf(protocol.RequestTimedOut, "%s", message(err))
+	}
+	return err
+}

@@ -1,0 +1,201 @@
+package kafka
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// txnStates has Kafka's names. The last two states do not occur here.
+var txnStates = []string{
+	wire.TxnEmpty: "Empty", wire.TxnOpen: "Ongoing", wire.TxnCommitting: "PrepareCommit", wire.TxnAborting: "PrepareAbort",
+	wire.TxnCommitted: "CompleteCommit", wire.TxnAborted: "CompleteAbort", "PrepareEpochFence", "Dead",
+}
+
+const (
+	maxTxnPatternBytes = 1024
+	// maxListedProducers ends a response; the remaining partitions get an error.
+	maxListedProducers = 500_000
+)
+
+// txnShards returns the partitions of the coordinator's topic, if it exists.
+func txnShards(c *conn) ([]*coord.Partition, error) {
+	err := c.confirm()
+	if t := c.Image().TopicByID(coord.TransactionsTopic); t != nil {
+		return t.States, nil
+	}
+	return nil, err
+}
+
+// forTxns calls f with the results of q, page by page.
+func forTxns(c *conn, q wire.ListTxnsRequest, f func(wire.TxnDescription)) error {
+	for {
+		page, err := await(c, func(done func(*wire.ListTxnsResponse, error)) { c.Txns.List(q, done) })
+		if err != nil {
+			return err
+		}
+		for _, d := range page.Txns {
+			f(d)
+		}
+		if q.After = page.Next; q.After == "" {
+			return nil
+		}
+	}
+}
+
+func listTransactions(c *conn, req *protocol.ListTransactionsRequest) *protocol.ListTransactionsResponse {
+	selects, ok := txnFilter(req)
+	if !ok {
+		return &protocol.ListTransactionsResponse{Code: protocol.InvalidRegularExpression}
+	}
+	resp := new(protocol.ListTransactionsResponse)
+	resp.UnknownStates = slices.DeleteFunc(slices.Clone(req.States), func(s string) bool { return slices.Contains(txnStates, s) })
+	shards, err := txnShards(c)
+	for n := 0; n < len(shards) && err == nil; n++ {
+		if shards[n].Leader != c.Node {
+			continue
+		}
+		err = forTxns(c, wire.ListTxnsRequest{Shard: int32(n)}, func(d wire.TxnDescription) {
+			if c.visible(onTxnID, d.Producer.TxnID) && selects(d) {
+				resp.Transactions = append(resp.Transactions, protocol.ListedTransaction{ID: d.Producer.TxnID, ProducerID: int64(d.Producer.ID), State: txnStates[d.State]})
+			}
+		})
+	}
+	resp.Code = errorMap{retriable: protocol.CoordinatorLoadInProgress}.code(err) // the only code that clients retry
+	return resp
+}
+
+// txnFilter fails if the request's pattern is invalid.
+func txnFilter(req *protocol.ListTransactionsRequest) (selects func(wire.TxnDescription) bool, ok bool) {
+	if len(req.Pattern) > maxTxnPatternBytes {
+		return nil, false
+	}
+	pattern, err := regexp.Compile(req.Pattern)
+	if err != nil {
+		return nil, false
+	}
+	pattern.Longest()
+	slices.Sort(req.States)
+	slices.Sort(req.Producers)
+	return func(d wire.TxnDescription) bool {
+		_, state := slices.BinarySearch(req.States, txnStates[d.State])
+		_, producer := slices.BinarySearch(req.Producers, int64(d.Producer.ID))
+		return (state || len(req.States) == 0) && (producer || len(req.Producers) == 0) && d.AgeMillis > req.MinAgeMillis &&
+			(req.Pattern == "" || pattern.FindString(d.Producer.TxnID) == d.Producer.TxnID)
+	}, true
+}
+
+func describeTransactions(c *conn, req *protocol.DescribeTransactionsRequest) *protocol.DescribeTransactionsResponse {
+	resp := new(protocol.DescribeTransactionsResponse)
+	slices.Sort(req.IDs)
+	for _, id := range slices.Compact(req.IDs) {
+		out := protocol.TransactionDescription{ID: id, Code: protocol.TransactionalIDNotFound}
+		shards, err := txnShards(c)
+		if err = cmp.Or(c.authorize(onTxnID, id), err); err == nil && id != "" && len(shards) > 0 {
+			err = forTxns(c, wire.ListTxnsRequest{Shard: wire.ShardOf(id, len(shards)), TxnID: id}, func(d wire.TxnDescription) { out = txnDescription(c, d) })
+		}
+		if err != nil {
+			out.Code = txnErrors.code(err)
+		}
+		resp.Transactions = append(resp.Transactions, out)
+	}
+	return resp
+}
+
+func txnDescription(c *conn, d wire.TxnDescription) protocol.TransactionDescription {
+	out := protocol.TransactionDescription{
+		ID: d.Producer.TxnID, State: txnStates[d.State], TimeoutMillis: int32(d.TimeoutMillis), StartTime: -1,
+		ProducerID: int64(d.Producer.ID), ProducerEpoch: d.Producer.Epoch,
+	}
+	if d.State.Active() {
+		out.StartTime = c.Data.Now().Wall - d.AgeMillis
+	}
+	slices.SortStableFunc(d.Partitions, func(a, b wire.PartitionID) int { return cmp.Compare(a.Topic, b.Topic) })
+	for _, id := range d.Partitions {
+		if t := c.Image().TopicByID(id.Topic); t != nil && !t.Internal() && c.visible(onTopic, t.Name) {
+			out.Topics = appendToTopic(out.Topics, t.Name, id.Partition)
+		}
+	}
+	return out
+}
+
+func describeProducers(c *conn, req *protocol.DescribeProducersRequest) *protocol.DescribeProducersResponse {
+	listed := 0
+	topics := eachPartition(req.Topics, func(topic string, n *int32, r *protocol.PartitionProducers) {
+		id, err := c.partition(topic, *n)
+		if err == nil && listed >= maxListedProducers {
+			err = errorf(protocol.InvalidRequest, "too many producers for one response; ask for fewer partitions")
+		} else if err == nil {
+			r.Producers, err = producersOf(c, id)
+		}
+		listed += len(r.Producers)
+		r.Partition, r.Code, r.Message = *n, readErrors.code(err), message(err)
+	})
+	return &protocol.DescribeProducersResponse{Topics: topics}
+}
+
+// producersOf describes this broker's replica, which need not lead.
+func producersOf(c *conn, id wire.PartitionID) (states []protocol.ProducerState, _ error) {
+	producers, err := await(c, func(done func([]storage.ProducerStatus, error)) { c.Local.Producers(id, done) })
+	for _, p := range producers {
+		if p.ID != wire.ReleaseProducer {
+			states = append(states, protocol.ProducerState{
+				ID: int64(p.ID), Epoch: int32(p.Epoch), LastSequence: p.LastSequence, LastTime: p.LastAppend,
+				CoordinatorEpoch: int32(p.CoordinatorEpoch), TxnStart: int64(p.TxnStart),
+			})
+		}
+	}
+	return states, err
+}
+
+func writeTxnMarkers(c *conn, req *protocol.WriteTxnMarkersRequest) *protocol.WriteTxnMarkersResponse {
+	resp := new(protocol.WriteTxnMarkersResponse)
+	for _, m := range req.Markers {
+		code := readErrors.code(abortTransaction(c, m))
+		topics := eachPartition(m.Topics, func(_ string, n *int32, r *protocol.PartitionCode) { r.Partition, r.Code = *n, code })
+		resp.Markers = append(resp.Markers, protocol.TxnMarkerResult{ProducerID: m.ProducerID, Topics: topics})
+	}
+	return resp
+}
+
+// abortTransaction has the coordinator abort the whole transaction. A marker in the named
+// partitions alone, as Kafka writes it, would let the others commit.
+func abortTransaction(c *conn, m protocol.TxnMarker) error {
+	if err := onCurrentCluster(c); err != nil {
+		return err
+	}
+	if m.Commit {
+		return notServed(c, protocol.InvalidRequest, "commit markers from clients")
+	}
+	d, err := await(c, func(done func(wire.TxnDescription, error)) { c.Txns.FindActive(wire.ProducerID(m.ProducerID), done) })
+	involved := false
+	forSelected(c.Image(), m.Topics, func(_ string, id wire.PartitionID, _ *coord.Partition) {
+		involved = involved || slices.Contains(d.Partitions, id)
+	})
+	switch {
+	case err != nil:
+		return err
+	case d.Producer.Epoch != m.ProducerEpoch:
+		return wire.CodeFencedProducer
+	case !involved:
+		return wire.CodeInvalidTxnState
+	}
+	p := d.Producer
+	record := wire.AuditRecord{Action: "txn.abort", ResourceType: onTxnID.String(), Resource: p.TxnID, Detail: fmt.Sprintf("producer %d epoch %d", p.ID, p.Epoch)}
+	succeeded, err := await(c, func(done func(func(), error)) { c.Security.Trail.RecordIntent(c.caller, record, done) })
+	if err == nil {
+		err = c.wait(func(done func(error)) {
+			c.Locator.Call(wire.TxnCoordinator, p.TxnID, &wire.AbortTxnRequest{Producer: p}, done)
+		})
+	}
+	if err == nil {
+		succeeded()
+	}
+	return err
+}

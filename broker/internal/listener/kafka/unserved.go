@@ -1,0 +1,51 @@
+package kafka
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+)
+
+// errUnserved closes a connection after logUnserved has logged the reason.
+var errUnserved = fmt.Errorf("%w: the request is not served", errProtocol)
+
+// notServed logs and returns the refusal of something that Kafka has and Teralog lacks.
+func notServed(c *conn, code protocol.Code, format string, args ...any) error {
+	what := fmt.Sprintf(format, args...)
+	logUnserved(c, what)
+	return errorf(code, "Teralog does not serve %s", what)
+}
+
+// logUnserved logs a refusal once for each client name, since clients often hide it.
+func logUnserved(c *conn, what string) {
+	client := fmt.Sprintf("%.128s", c.header.ClientID)
+	if c.unserved.first(client, what, time.Now()) {
+		c.Log.Warn("a Kafka client asked for something that is not served", "what", what, "client", client, "software", c.software, "remote", c.socket.RemoteAddr())
+	}
+}
+
+// maxNotices bounds the notices of one hour, since clients choose their names.
+const maxNotices = 1024
+
+// notices remembers what has been logged. It forgets only when it is full.
+type notices struct {
+	mu    sync.Mutex
+	seen  map[[2]string]bool
+	since time.Time
+}
+
+func (n *notices) first(client, what string, now time.Time) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.seen == nil || len(n.seen) == maxNotices && now.Sub(n.since) >= time.Hour {
+		n.seen, n.since = map[[2]string]bool{}, now
+	}
+	key := [2]string{client, what}
+	if n.seen[key] || len(n.seen) == maxNotices {
+		return false
+	}
+	n.seen[key] = true
+	return true
+}

@@ -1,0 +1,101 @@
+package native
+
+import (
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/listener/relay"
+	"github.com/teralog/teralog/broker/internal/ops/admin"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// metadata tells a client where partitions are. Clients take a missing topic as
+// final, so its absence is confirmed with the controller first.
+func (s *Server) metadata(c *wire.Call) {
+	var req wire.MetadataRequest
+	if err := c.Decode(&req); err != nil {
+		c.ReplyError(err)
+		return
+	}
+	// Version 0 has no index by which a client could ignore a stale response, and
+	// it takes one with too few partitions for a recreated topic.
+	mayBeStale := c.Version == 0 && len(req.Topics) > 0 && s.Node.Image().Level() > coord.Level1
+	if req.All || !mayBeStale && !admin.LacksTopic(s.Node.Image(), req.Topics) {
+		c.Reply(s.metadataFor(c, &req))
+		return
+	}
+	s.Node.Barrier(func(err error) { respond(c, s.metadataFor(c, &req), err) })
+}
+
+func (s *Server) metadataFor(c *wire.Call, req *wire.MetadataRequest) *wire.MetadataResponse {
+	image := s.Node.Image()
+	resp := &wire.MetadataResponse{Controller: s.Node.Coord().Controller(), Index: image.Version()}
+	if s.Node.Detector().Stale() {
+		resp.Controller = wire.NoNode // so that clients prefer another broker's response
+	}
+	for _, node := range s.Node.LiveNodes(image) {
+		if addr := s.nodeAddr(c, node); addr != "" && (node == s.Node.ID() || image.Listed(image.Broker(node))) {
+			resp.Nodes = append(resp.Nodes, wire.NodeAddr{ID: node, Addr: addr})
+		}
+	}
+	for name, t := range admin.SelectTopics(image, req.Topics, req.All) {
+		m := wire.TopicMeta{Name: name, Code: wire.CodeUnknownTopic}
+		if t != nil {
+			m.Code, m.ID, m.Replicas, m.Growths = wire.CodeOK, t.ID, admin.ReplicaSets(t), t.Growths
+			for n, p := range t.States {
+				id := wire.PartitionID{Topic: t.ID, Partition: int32(n)}
+				m.Partitions = append(m.Partitions, wire.PartitionMeta{Partition: id.Partition, Code: s.reachable(id, p.Leader, resp.Nodes), Leader: p.Leader, Epoch: p.LeaderEpoch})
+			}
+		}
+		resp.Topics = append(resp.Topics, m)
+	}
+	return resp
+}
+
+// reachable says whether a client that knows nodes can at least read a partition.
+func (s *Server) reachable(id wire.PartitionID, leader wire.NodeID, nodes []wire.NodeAddr) wire.Code {
+	switch {
+	case leader == wire.NoNode:
+		return wire.CodeOffline
+	case leader == s.Node.ID():
+		_, _, err := s.Data.Reader(id)
+		return wire.CodeOf(err)
+	case !slices.ContainsFunc(nodes, func(n wire.NodeAddr) bool { return n.ID == leader }):
+		return wire.CodeNotLeader
+	}
+	return wire.CodeOK
+}
+
+func (s *Server) findCoordinator(c *wire.Call) {
+	var req wire.FindCoordinatorRequest
+	if err := c.Decode(&req); err != nil {
+		c.ReplyError(err)
+		return
+	}
+	s.Coordinators.Locator.Topic(req.Kind, req.Create, func(t *coord.Topic, err error) {
+		if err != nil {
+			s.refuse(c, err)
+			return
+		}
+		var resp wire.FindCoordinatorResponse
+		for i := 0; t != nil && i < len(t.Partitions); i++ {
+			leader := s.Coordinators.Locator.Leader(t, int32(i))
+			resp.Shards = append(resp.Shards, wire.ShardLeader{Node: leader, Epoch: t.Partitions[i].Epoch, Addr: s.nodeAddr(c, leader)})
+		}
+		c.Reply(&resp)
+	})
+}
+
+// nodeAddr returns where the sender of c reaches a node: at the kind of listener that it
+// used for this one. It is "" if the node has none.
+func (s *Server) nodeAddr(c *wire.Call, node wire.NodeID) string {
+	switch tenant := s.session(c).tenant; {
+	case s.session(c).relayed && node != wire.NoNode:
+		return relay.Addr(node)
+	case tenant != "":
+		return s.Node.ListenerAddr(node, coord.TenantListener(tenant))
+	case c.Encrypted():
+		return s.Node.ListenerAddr(node, coord.ListenerTLS)
+	}
+	return s.Node.ListenerAddr(node, coord.ListenerClient)
+}

@@ -1,0 +1,30 @@
+package native
+
+import (
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/wire"
+)
+
+func (s *Server) listOffsets(c *wire.Call) { s.listOffsetsAs(s.caller(c), c) }
+
+func (s *Server) listOffsetsAs(who *admission.Caller, c *wire.Call) {
+	var req wire.ListOffsetsRequest
+	if err := c.Decode(&req); err != nil {
+		c.ReplyError(err)
+		return
+	}
+	s.Data.ListOffsets(who, req.Queries, req.ReadCommitted, func(results []wire.OffsetResult, err error) {
+		respond(c, &wire.ListOffsetsResponse{Results: results}, err)
+	})
+}
+
+func (s *Server) trim(c *wire.Call) {
+	var req wire.TrimRequest
+	if err := c.Decode(&req); err != nil {
+		c.ReplyError(err)
+		return
+	}
+	s.Data.Trim(s.caller(c), wire.PartitionID{Topic: req.Topic, Partition: req.Partition}, req.Before, func(start wire.Offset, err error) {
+		respond(c, &wire.TrimResponse{Start: start}, err)
+	})
+}

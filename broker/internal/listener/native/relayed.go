@@ -1,0 +1,44 @@
+package native
+
+import (
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/listener/relay"
+	"github.com/teralog/teralog/wire"
+)
+
+// serveRelayed serves a request that a broker has sent for an HTTP caller.
+func (s *Server) serveRelayed(_ *admission.Caller, body string, reply func(wire.Message, error)) {
+	req, err := relay.Parse(body)
+	if err != nil {
+		reply(nil, err)
+		return
+	}
+	who, err := s.Logins.Relayed(req.Principal, req.Addr)
+	switch {
+	case err != nil:
+		reply(nil, err)
+	case s.routes[req.API] == nil:
+		reply(nil, wire.Errorf(wire.CodeUnsupported, "%v is not served here", req.API))
+	case s.Node.State() == node.Starting || s.refusesRelayed.Load():
+		reply(nil, wire.Errorf(wire.CodeShuttingDown, "node %d is starting or stopping", s.Node.ID()))
+	default:
+		s.CountRequest(req.API)
+		c := req.Call(reply)
+		s.resumeCall(c, func() { s.serverFor(who, req.API).ServeCall(c) })(nil)
+	}
+}
+
+// RefuseRelayed ends the service of relayed requests. A stopping broker serves them until
+// then, because its own actions need them for their metadata.
+func (s *Server) RefuseRelayed() { s.refusesRelayed.Store(true) }
+
+// serverFor returns a server for one relayed call. Such a call has no connection to
+// hold its session, and those that s shares are unrestricted.
+func (s *Server) serverFor(who *admission.Caller, api wire.API) *Server {
+	one := &Server{Config: s.Config, conns: s.conns}
+	one.socketless.relayed = true
+	one.socketless.caller.Store(who)
+	one.routes = map[wire.API]*route{api: {serve: one.clientHandlers()[api]}}
+	return one
+}

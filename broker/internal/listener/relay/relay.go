@@ -1,0 +1,82 @@
+package relay
+
+import (
+	"context"
+
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// A Node is the broker that relays.
+type Node interface {
+	ID() wire.NodeID
+	Image() *coord.Image
+	Hello() wire.HelloResponse
+	Barrier(done func(error))
+}
+
+// A Relay is safe for concurrent use. Its methods block until their context ends.
+type Relay struct {
+	Node  Node
+	Peers peer.Caller
+}
+
+// Call sends req to a broker as who. Byte slices in resp stay valid.
+func (r Relay) Call(ctx context.Context, who *admission.Caller, to wire.NodeID, req, resp wire.Message) error {
+	v := req.API().MaxVersion()
+	frame, err := r.send(ctx, to, Request{identityOf(who), req.API(), v, req.AppendTo(nil, v)})
+	if err != nil {
+		return err
+	}
+	return wire.DecodeResponse(frame, resp, v)
+}
+
+// send returns the response frame. An error's code says whether the request may have run.
+func (r Relay) send(ctx context.Context, to wire.NodeID, req Request) ([]byte, error) {
+	if to == wire.NoNode {
+		return nil, wire.Errorf(wire.CodeOffline, "the partition has no leader")
+	}
+	if err := r.Node.Image().Require(coord.Level3, "HTTP requests that involve another broker"); err != nil && to != r.Node.ID() {
+		return nil, err
+	}
+	resp := new(wire.ManageResponse)
+	if err := await(ctx, func(done func(error)) { r.Peers.Call(to, peer.Service, req.message(), resp, done) }); err != nil {
+		return nil, err
+	}
+	if len(resp.Body) < headerBytes {
+		return nil, wire.Errorf(wire.CodeInternal, "node %d sent no response to a relayed %v", to, req.API)
+	}
+	return []byte(resp.Body), nil
+}
+
+// Topic returns a topic on which who may perform op. It confirms a topic's absence
+// with the controller, since another broker may just have created it.
+func (r Relay) Topic(ctx context.Context, who *admission.Caller, op wire.Op, name string) (*coord.Topic, error) {
+	if name == "" {
+		return nil, wire.Errorf(wire.CodeInvalidRequest, "topic is required")
+	}
+	err := who.Authorize(op, wire.ResourceTopic, name)
+	if err == nil && r.Node.Image().Topic(name) == nil {
+		err = await(ctx, r.Node.Barrier)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if t := r.Node.Image().Topic(name); t != nil {
+		return t, nil
+	}
+	return nil, wire.Errorf(wire.CodeUnknownTopic, "there is no topic %.250q", name)
+}
+
+func await(ctx context.Context, start func(done func(error))) error {
+	done := make(chan error, 1)
+	start(func(err error) { done <- err })
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return wire.Errorf(wire.CodeTimeout, "the cluster did not respond in time")
+	}
+}

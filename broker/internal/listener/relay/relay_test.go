@@ -1,0 +1,93 @@
+package relay
+
+import (
+	"cmp"
+	"errors"
+	"testing"
+
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/wire"
+)
+
+// fakeNode is node 1 below feature level 3, and its network.
+type fakeNode struct {
+	got  []Request
+	fail error
+	resp wire.Message
+}
+
+func (*fakeNode) ID() wire.NodeID           { return 1 }
+func (*fakeNode) Image() *coord.Image       { return new(coord.Image) }
+func (*fakeNode) Hello() wire.HelloResponse { return wire.HelloResponse{} }
+func (*fakeNode) Barrier(done func(error))  { done(nil) }
+
+func (n *fakeNode) Call(_ wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
+	r, err := Parse(req.(*wire.ManageRequest).Body)
+	if n.got = append(n.got, r); err != nil || n.fail != nil {
+		done(cmp.Or(err, n.fail))
+		return
+	}
+	r.Call(func(m wire.Message, err error) {
+		*resp.(*wire.ManageResponse) = *m.(*wire.ManageResponse)
+		done(err)
+	}).Reply(n.resp)
+}
+
+func TestDialer(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		n, who := &fakeNode{resp: &wire.InitProducerResponse{Producer: 7}}, &admission.Caller{Principal: "alice", Addr: "192.0.2.1:5"}
+		f := func(to wire.NodeID, want error, sent int) {
+			t.Helper()
+			c, err := wire.Dial(t.Context(), Relay{n, n}.Dialer(who), Addr(to), wire.DialOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			var resp wire.InitProducerResponse
+			err = c.Do(t.Context(), &wire.InitProducerRequest{}, &resp)
+			if !errors.Is(err, want) || err == nil && resp.Producer != 7 || len(n.got) != sent || n.got[0].Identity != identityOf(who) {
+				t.Fatalf("%+v, %v after %+v", resp, err, n.got)
+			}
+		}
+		f(1, nil, 1)
+		f(2, wire.CodeUnsupported, 1) // an older broker gets nothing
+		n.fail = wire.CodeTimeout
+		f(1, wire.CodeTimeout, 2) // the doubt reaches the client
+	})
+}
+
+func TestChangesOfProduce(t *testing.T) {
+	f := func(want int64, fail error, codes ...wire.Code) {
+		t.Helper()
+		resp := new(wire.ProduceResponse)
+		for _, code := range codes {
+			resp.Results = append(resp.Results, wire.ProduceResult{Code: code})
+		}
+		n := &fakeNode{fail: fail, resp: resp}
+		d := Relay{n, n}.Dialer(new(admission.Caller))
+		if d.respond(t.Context(), 1, Request{API: wire.APIProduce}); d.Changes() != want {
+			t.Errorf("%v, %v: %d changes, want %d", fail, codes, d.Changes(), want)
+		}
+	}
+	f(0, wire.CodeNotLeader)
+	f(0, nil, wire.CodeConflict, wire.CodeQuota)
+	f(1, nil, wire.CodeQuota, wire.CodeOK)
+	f(1, nil, wire.CodeNotEnoughReplicasAfterAppend)
+	f(1, wire.CodeTimeout)
+}
+
+func TestParseRefusesDamage(t *testing.T) {
+	body := Request{Identity{"a", "b"}, wire.APIProduce, 0, []byte("body")}.message().Body
+	bad := []string{body + "x", Request{API: 9999}.message().Body, Request{API: wire.APIProduce, Version: 99}.message().Body}
+	for n := range len(body) {
+		bad = append(bad, body[:n])
+	}
+	for _, b := range bad {
+		if r, err := Parse(b); err == nil {
+			t.Errorf("%q parses as %+v", b, r)
+		}
+	}
+}

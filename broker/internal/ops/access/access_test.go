@@ -1,0 +1,176 @@
+package access
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// grants is a guard that allows the permissions it lists.
+type grants Permissions
+
+func (g grants) Allows(_ *admission.Caller, op wire.Op, t wire.ResourceType, name string) bool {
+	return slices.Contains(g, Permission{op, t, name})
+}
+
+func (grants) Deny(*admission.Caller, wire.Op, wire.ResourceType, string) error {
+	return wire.CodeDenied
+}
+
+func user(may ...Permission) *admission.Caller {
+	return &admission.Caller{Principal: "ann", Guard: grants(may)}
+}
+
+func onT(op wire.Op) Permission { return Permission{op, topic, "t"} }
+func onG(op wire.Op) Permission { return Permission{op, group, "g"} }
+
+func call(req wire.Message) *wire.Call { return wire.NewCall(req.API(), 0, req.AppendTo(nil, 0), nil) }
+
+// withTopic returns metadata with the topic "t", and its partition.
+func withTopic(t *testing.T) (*coord.Image, wire.PartitionID) {
+	h := nodetest.New(t)
+	id := h.Create("t", "priority=low").ID()
+	return h.Coord.Image(), id
+}
+
+func TestRequestNeedsEveryPermission(t *testing.T) {
+	image, id := withTopic(t)
+	f := func(req wire.Message, audited string, needs ...Permission) {
+		t.Helper()
+		v := Request(user(needs...), image, call(req))
+		if v.Err != nil || cmp.Or(v.Intent, new(wire.AuditRecord)).Action != audited {
+			t.Errorf("%v: error %v, intent %+v", req.API(), v.Err, v.Intent)
+		}
+		for i, p := range needs {
+			if Request(user(slices.Concat(needs[:i], needs[i+1:])...), image, call(req)).Err != wire.CodeDenied {
+				t.Errorf("%v is allowed without %v", req.API(), p)
+			}
+		}
+	}
+	member, offsets := wire.GroupMember{Group: "g", Member: "m"}, []wire.GroupOffset{{ID: id}}
+	producer, transact := wire.TxnProducer{TxnID: "x"}, Permission{wire.OpWrite, txnID, "x"}
+
+	f(&wire.CreateTopicRequest{Name: "t"}, "", onT(wire.OpCreate))
+	f(&wire.AlterTopicRequest{Name: "t", Action: wire.TopicConfigure}, "", onT(wire.OpAlterConfigs))
+	f(&wire.AlterTopicRequest{Name: "t", Action: wire.TopicSetDefaults}, "", configure)
+	f(&wire.SetClientQuotasRequest{}, "", configure)
+	f(&wire.AlterTopicRequest{Name: "t", Action: wire.TopicPurge}, "", onT(wire.OpDelete))
+	f(&wire.TrimRequest{Topic: id.Topic}, "topic.trim", onT(wire.OpDelete))
+	f(&wire.CompactRequest{ID: id, Target: -1}, "topic.compact", onT(wire.OpAlter))
+	f(&wire.CompactRequest{ID: id, Target: 7}, "", onT(wire.OpAlter)) // a poll
+	f(&wire.PurgeRequest{ID: id, Before: -1}, "topic.purge-trimmed", onT(wire.OpDelete))
+	f(&wire.OffsetCommitRequest{GroupMember: member, Offsets: offsets}, "", onG(wire.OpRead), onT(wire.OpRead))
+	f(&wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: "g"}, Offsets: offsets}, "group.seek", onG(wire.OpRead), onT(wire.OpRead))
+	f(&wire.DeleteGroupRequest{Group: "g"}, "group.delete", onG(wire.OpDelete))
+	f(&wire.PrepareHandlerRequest{Group: "g", Topic: "t"}, "", onG(wire.OpRead), onT(wire.OpRead))
+	f(&wire.TxnOffsetCommitRequest{Producer: producer, Member: member, Offsets: offsets}, "", transact, onG(wire.OpRead), onT(wire.OpRead))
+	f(&wire.AbortTxnRequest{Producer: producer}, "txn.abort", transact)
+	f(&wire.ExportDelaysRequest{Target: id}, "", onT(wire.OpRead), onT(wire.OpAlterConfigs))
+	f(&wire.SkipDamageRequest{}, "partition.skip-damage", administer)
+	f(&wire.ReadAuditRequest{}, "", Permission{wire.OpRead, cluster, ""})
+	f(&wire.CheckACLRequest{Principal: "ann"}, "")
+	f(&wire.CheckACLRequest{Principal: "bob"}, "", Permission{wire.OpDescribe, cluster, ""})
+}
+
+func TestUnknownTopicIsNotWavedThrough(t *testing.T) {
+	image, id := withTopic(t)
+	if v := Request(user(), image, call(&wire.TrimRequest{Topic: id.Topic + 1})); !v.UnknownTopic || v.Gone == nil {
+		t.Fatalf("verdict %+v", v)
+	}
+}
+
+func TestWhatHasNoRuleIsDenied(t *testing.T) {
+	who := user(administer)
+	for i, err := range []error{Request(who, nil, call(&wire.IntroduceRequest{})).Err, Route(who, "/api/new"), Route(who, "/config")} {
+		if !errors.Is(err, wire.CodeDenied) {
+			t.Errorf("case %d: %v", i, err)
+		}
+	}
+}
+
+func TestMetadataHidesTopics(t *testing.T) {
+	f := func(req *wire.MetadataRequest, want ...wire.TopicMeta) {
+		t.Helper()
+		resp := &wire.MetadataResponse{Topics: []wire.TopicMeta{{Name: "t", ID: 7}, {Name: "u", ID: 8}}}
+		Request(user(onT(wire.OpDescribe)), nil, call(req)).Filter(resp)
+		if fmt.Sprint(resp.Topics) != fmt.Sprint(want) {
+			t.Errorf("topics %v, want %v", resp.Topics, want)
+		}
+	}
+
+	f(&wire.MetadataRequest{All: true}, wire.TopicMeta{Name: "t", ID: 7})
+	f(&wire.MetadataRequest{Topics: []string{"t", "u"}}, wire.TopicMeta{Name: "t", ID: 7}, wire.TopicMeta{Name: "u", Code: wire.CodeDenied})
+}
+
+func TestFilterLeavesSharedSlicesAlone(t *testing.T) {
+	shared := []wire.GroupSummary{{Name: "hidden"}, {Name: "g"}}
+	resp := &wire.ListGroupsResponse{Groups: shared}
+	Request(user(onG(wire.OpDescribe)), nil, call(&wire.ListGroupsRequest{})).Filter(resp)
+	if len(resp.Groups) != 1 || resp.Groups[0].Name != "g" || shared[0].Name != "hidden" {
+		t.Fatalf("response %v from %v", resp.Groups, shared)
+	}
+}
+
+func TestNeeds(t *testing.T) {
+	image, id := withTopic(t)
+	f := func(cmd coord.Command, want ...Permission) {
+		t.Helper()
+		if got := Needs(image, "ann", cmd); !slices.Equal(got, want) {
+			t.Errorf("%+v needs %v, want %v", cmd, got, want)
+		}
+	}
+	set, configure := nodetest.Settings, onT(wire.OpAlterConfigs)
+
+	writeU := Permission{wire.OpWrite, topic, "u"}
+	f(coord.CreateTopic{Name: "t", Settings: set("delay.target=u")}, onT(wire.OpCreate), writeU)
+	f(coord.AlterTopic{ID: id.Topic, Set: set("delay.target=u")}, configure, writeU, onT(wire.OpRead), onT(wire.OpDelete))
+	f(coord.AlterTopic{ID: id.Topic, Set: set("delay.target=none")}, configure)
+	f(coord.CreateTopic{Name: "t", Settings: set("owner=user:ann")}, onT(wire.OpCreate))
+	f(coord.CreateTopic{Name: "t", Settings: set("owner=user:bob")}, onT(wire.OpCreate), administer)
+	f(coord.AlterTopic{ID: id.Topic, Set: set("flush=async", "priority=low")}, configure) // unchanged
+	f(coord.AlterTopic{ID: id.Topic, Unset: []string{"priority"}}, configure, administer)
+	f(coord.AlterTopic{ID: id.Topic, Replication: 3}, configure, onT(wire.OpAlter))
+	f(coord.DeleteTopic{ID: id.Topic}, onT(wire.OpDelete))
+	f(coord.DrainBroker{}, administer)
+}
+
+func TestDescribeOmitsValues(t *testing.T) {
+	if r := Describe(nil, coord.Put{Ops: []coord.Op{{Table: "users", Key: "ann", Value: []byte("secret")}}}); r.Detail != `set users "ann"` {
+		t.Fatal(r.Detail)
+	}
+}
+
+func TestPeerSpeaksOnlyForItself(t *testing.T) {
+	for node, want := range map[wire.NodeID]wire.Code{2: wire.CodeOK, 3: wire.CodeDenied} {
+		if err := Peer(node, call(&wire.ReplicaFetchRequest{Replica: 2})); wire.CodeOf(err) != want {
+			t.Errorf("node %d: %v", node, err)
+		}
+	}
+	for _, cmd := range []coord.Command{
+		coord.StopBroker{Node: 2}, coord.SetFailedDirs{Node: 2}, coord.LeaveISR{Node: 2},
+		coord.AlterISR{Node: 2}, coord.ReportLogEnds{Node: 2}, coord.EndDirMove{Node: 2}, coord.ConfirmDeleted{Node: 2},
+		coord.OfferLogs{Node: 2}, coord.DisputeLeaders{Node: 2},
+	} {
+		if got := commandSender(coord.As{Command: cmd}); got != 2 {
+			t.Errorf("%T comes from node %d", cmd, got)
+		}
+	}
+}
+
+func TestTopicForUndeliverableRecordsBelongsToItsDelayTopic(t *testing.T) {
+	h := nodetest.New(t)
+	h.Create("u")
+	h.Create("t", "delay.target=u")
+	for name, want := range map[string]Permissions{"t.invalid": {onT(wire.OpAlterConfigs)}, "u.invalid": nil, "t": nil} {
+		if got := Needs(h.Coord.Image(), "ann", coord.CreateTopic{Name: name})[1:]; !slices.Equal(got, want) {
+			t.Errorf("creating %s also needs %v, want %v", name, got, want)
+		}
+	}
+}

@@ -1,0 +1,68 @@
+package access
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// Withhold applies the rule of a listing request to a response that the broker has
+// obtained with its own rights.
+func Withhold(who *admission.Caller, image *coord.Image, req, resp wire.Message) error {
+	if who == nil || who.Guard == nil || who.Superuser {
+		return nil
+	}
+	c := &check{who: who, image: image}
+	requests[req.API()](c, req)
+	if c.Err == nil && c.Filter != nil {
+		c.Filter(resp)
+	}
+	return c.Err
+}
+
+// hideTopics removes from a group's description what concerns the hidden topics.
+func (c *check) hideTopics(d *wire.GroupDescription) {
+	found := false
+	hidden := func(name string) bool {
+		hides := c.hides(topic, name)
+		found = found || hides
+		return hides
+	}
+	d.Partitions = without(d.Partitions, func(p wire.GroupPartition) bool { return hidden(p.Topic) })
+	d.Members = slices.Clone(d.Members)
+	for i, m := range d.Members {
+		d.Members[i].Topics = without(m.Topics, hidden)
+		d.Members[i].Partitions = without(m.Partitions, func(t wire.GroupTopic) bool { return hidden(t.Name) })
+	}
+	if found { // these cannot be divided by topic
+		d.History = nil
+		for i := range d.Members {
+			d.Members[i].Metadata, d.Members[i].Assignment = nil, nil
+		}
+	}
+	d.Rebalances = slices.Clone(d.Rebalances)
+	for i, r := range d.Rebalances {
+		rest, namesTopic := strings.CutPrefix(r.Cause, "the partitions of topic ")
+		if name, change, _ := strings.Cut(rest, " "); namesTopic && hidden(name) {
+			d.Rebalances[i].Cause = "the partitions of a topic " + change
+		}
+	}
+}
+
+// MoveTxnCursor ends a page at an id that the caller may describe, since the cursor shows
+// that id. It returns false if there is none, and the next page has to stand in.
+func MoveTxnCursor(who *admission.Caller, page *wire.ListTxnsResponse) bool {
+	if page.Next == "" {
+		return true
+	}
+	for _, t := range slices.Backward(page.Txns) {
+		if who.May(wire.OpDescribe, txnID, t.Producer.TxnID) {
+			page.Next = t.Producer.TxnID
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,169 @@
+package admin
+
+import (
+	"cmp"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/tier"
+	"github.com/teralog/teralog/broker/internal/security"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// MaxChanges bounds the commands in progress on one broker.
+	MaxChanges = 256
+	// leadersTimeout bounds the wait for other brokers to open a new topic.
+	leadersTimeout = 5 * time.Second
+)
+
+var errChanges error = &wire.Error{Code: wire.CodeBusy, Message: "too many topic changes are in progress", RetryAfter: 100 * time.Millisecond, Limit: wire.LimitMetadata}
+
+// Topics submits clients' commands. Set its fields before use. Its methods are safe for
+// concurrent use and never block.
+type Topics struct {
+	Node      *node.Node
+	Admission *admission.Controller
+	Security  *security.Service
+	HasStore  bool // the broker has an object store
+
+	changes atomic.Int32 // in progress, at most MaxChanges
+}
+
+// Create calls done once a topic is durable in the metadata and its partitions exist
+// on disk, so that the client's next request finds them.
+func (s *Topics) Create(who *admission.Caller, cmd coord.CreateTopic, done func(coord.Result, error)) {
+	if err := s.AdmitPartitions(cmd.Partitions, cmd.ValidateOnly); err != nil {
+		done(coord.Result{}, err)
+		return
+	}
+	s.ChangeAs(who, cmd, done)
+}
+
+// NewProducer allocates a producer id, which may write to the metadata.
+func (s *Topics) NewProducer(done func(wire.ProducerID, error)) {
+	if err := s.checkMetadataDisk(); err != nil {
+		done(0, err)
+		return
+	}
+	s.Node.Coord().NextProducer(done)
+}
+
+// AdmitPartitions returns an error unless that many partitions may be created now.
+func (s *Topics) AdmitPartitions(partitions int32, dryRun bool) error {
+	if err := s.checkMetadataDisk(); err != nil || dryRun {
+		return err
+	}
+	return s.Admission.AdmitPartitions(partitions)
+}
+
+// checkMetadataDisk returns an error if the metadata's disk is too full for it to grow.
+func (s *Topics) checkMetadataDisk() error {
+	return s.Admission.CheckDisk(s.Node.Dirs().Metadata(), admission.Protect)
+}
+
+// Submit is like ChangeAs, but a committed command has succeeded even if a replica of
+// its topic is offline.
+func (s *Topics) Submit(who *admission.Caller, cmd coord.Command, done func(coord.Result, error)) {
+	s.ChangeAs(who, cmd, func(r coord.Result, err error) {
+		if r.Topic != 0 {
+			err = nil
+		}
+		done(r, err)
+	})
+}
+
+// ChangeAs is Change on behalf of a client: authorized and audited.
+func (s *Topics) ChangeAs(who *admission.Caller, cmd coord.Command, done func(coord.Result, error)) {
+	s.Security.Prepare(who, cmd, func(cmd coord.Command, err error) {
+		if err != nil {
+			done(coord.Result{}, err)
+			return
+		}
+		s.Change(cmd, done)
+	})
+}
+
+// Change submits a command that is already authorized. It waits for the local replicas
+// and for the topic's leaders, so that the client's next request finds them ready.
+func (s *Topics) Change(cmd coord.Command, done func(coord.Result, error)) {
+	if err := s.Check(cmd); err != nil {
+		done(coord.Result{}, err)
+		return
+	}
+	if s.changes.Add(1) > MaxChanges {
+		s.changes.Add(-1)
+		done(coord.Result{}, errChanges)
+		return
+	}
+	s.Node.Submit(cmd, func(r coord.Result, err error) {
+		var ids []wire.PartitionID
+		image := s.Node.Image()
+		if t := image.TopicByID(r.Topic); t != nil && err == nil {
+			ids = appendPartitionIDs(nil, t)
+		}
+		s.describePartitions(image, ids, leadersTimeout, func([]wire.PartitionDescription) {
+			s.changes.Add(-1)
+			done(r, err)
+		})
+	})
+}
+
+// Check applies the rules that the controller leaves to the broker.
+func (s *Topics) Check(cmd coord.Command) error {
+	return cmp.Or(checkLevel(s.Node.Image(), cmd), s.checkTier(cmd), s.checkMirror(cmd))
+}
+
+// checkLevel keeps a command from an older controller, which could not decode it.
+func checkLevel(image *coord.Image, cmd coord.Command) error {
+	var placement *coord.Placement
+	switch c := cmd.(type) {
+	case coord.As:
+		return checkLevel(image, c.Command)
+	case coord.AlterDefaults:
+		return image.Require(coord.Level3, "topic defaults")
+	case coord.CreateTopic:
+		placement = c.Placement
+	case coord.AddPartitions:
+		placement = c.Placement
+	}
+	if placement != nil {
+		return image.Require(coord.Level3, "manual placement")
+	}
+	return nil
+}
+
+// checkTier refuses tier=on without a store: nothing of the topic would ever be deleted.
+func (s *Topics) checkTier(cmd coord.Command) error {
+	var settings []wire.Setting
+	switch c := cmd.(type) {
+	case coord.As:
+		return s.checkTier(c.Command)
+	case coord.CreateTopic:
+		settings = c.Settings
+	case coord.AlterTopic:
+		settings = c.Set
+	}
+	if !s.HasStore && slices.Contains(coord.CanonicalSettings(settings), wire.Setting{Key: "tier", Value: "on"}) {
+		return cmp.Or(s.Node.Image().Require(coord.Level2, "tiered storage"), error(tier.ErrNoStore))
+	}
+	return nil
+}
+
+// checkMirror refuses to give a mirrored topic partitions that have no source: a
+// planned promotion would wait for them forever.
+func (s *Topics) checkMirror(cmd coord.Command) error {
+	switch c := cmd.(type) {
+	case coord.As:
+		return s.checkMirror(c.Command)
+	case coord.AddPartitions:
+		if t := s.Node.Image().TopicByID(c.ID); t != nil && t.Config.Mirror == coord.MirrorTarget {
+			return wire.Errorf(wire.CodeInvalidRequest, "topic %s is a mirror; add the partitions at its source", t.Name)
+		}
+	}
+	return nil
+}

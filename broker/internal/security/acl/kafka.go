@@ -1,0 +1,48 @@
+package acl
+
+import (
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/wire"
+)
+
+// ToKafka returns a rule in Kafka's form. Operations and resource types have the same numbers.
+func ToKafka(a wire.ACL) protocol.ACL {
+	k := protocol.ACL{
+		ResourceType: int8(a.Type), Name: a.Name, PatternType: protocol.PatternLiteral,
+		Principal: protocol.UserPrefix + a.Principal, Host: a.Host, Operation: int8(a.Op), Permission: protocol.PermissionAllow,
+	}
+	if a.Type == wire.ResourceCluster {
+		k.Name = protocol.ClusterName
+	}
+	if a.Op == wire.OpAlterOnly {
+		k.Operation = int8(wire.OpAlter)
+	}
+	if a.Prefixed {
+		k.PatternType = protocol.PatternPrefixed
+	}
+	if a.Deny {
+		k.Permission = protocol.PermissionDeny
+	}
+	return k
+}
+
+// FromKafka returns the canonical form of a rule of Kafka. It leaves ALTER as wire.OpAlter,
+// although wire.OpAlterOnly has its exact meaning.
+func FromKafka(k protocol.ACL) (wire.ACL, error) {
+	a := wire.ACL{
+		Type: wire.ResourceType(k.ResourceType), Name: k.Name, Prefixed: k.PatternType == protocol.PatternPrefixed,
+		Principal: strings.TrimPrefix(k.Principal, protocol.UserPrefix), Host: k.Host, Op: wire.Op(k.Operation), Deny: k.Permission == protocol.PermissionDeny,
+	}
+	if a.Type == wire.ResourceCluster {
+		a.Name = ""
+	}
+	if ToKafka(a) != k {
+		return a, invalid("an ACL allows or denies %sNAME an operation on a literal or prefixed name; the cluster's is %s", protocol.UserPrefix, protocol.ClusterName)
+	}
+	if k.Host == "" {
+		return a, invalid("the ACL's host is empty; * stands for every host")
+	}
+	return Canonical(a)
+}

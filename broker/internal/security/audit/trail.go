@@ -1,0 +1,132 @@
+package audit
+
+import (
+	"cmp"
+	"encoding/json"
+	"log/slog"
+	"math"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// Principals that are not users.
+const (
+	Anonymous = "@anonymous"
+	Broker    = "@broker"
+)
+
+// Config connects a Trail to its broker. No function may block.
+type Config struct {
+	Enabled bool // record administrative changes
+	Node    wire.NodeID
+	Topic   shard.Topic
+	Peers   peer.Caller
+	Work    *work.Set
+	Log     *slog.Logger
+
+	Image   func() *coord.Image
+	Submit  func(coord.Command, func(coord.Result, error))
+	Barrier func(done func(error))
+	// Broadcast sends req to every live broker and waits briefly for them.
+	Broadcast func(req wire.Message, done func())
+	Now       func() mem.Now
+	NewID     func() wire.UUID
+}
+
+// A Trail is one broker's part of the audit trail. It is safe for concurrent use.
+type Trail struct {
+	Config
+	recorder recorder
+	appender appender
+}
+
+// New returns a trail that is idle until something is recorded.
+func New(c Config) *Trail {
+	t := &Trail{Config: c}
+	t.recorder.task = c.Work.NewQueue("the audit recorder", 1, 0).NewTask(t.flush)
+	t.appender.task = c.Work.NewDetachedQueue("the audit appender", 1, 0).NewTask(t.drain)
+	return t
+}
+
+// Principal returns the name under which a caller is recorded.
+func Principal(who *admission.Caller) string {
+	if who == nil {
+		return Broker
+	}
+	return cmp.Or(who.Principal, Anonymous)
+}
+
+// Limits that keep a record within one metadata value, even if JSON escapes every byte.
+const (
+	maxResourceBytes = 512
+	maxDetailBytes   = 8 << 10
+)
+
+func shorten(s string, n int) string {
+	if len(s) <= n {
+		return s
+	}
+	return s[:n] + "…"
+}
+
+func (t *Trail) attribute(who *admission.Caller, r wire.AuditRecord) wire.AuditRecord {
+	r.Node, r.Principal = t.Node, Principal(who)
+	r.Resource, r.Detail = shorten(r.Resource, maxResourceBytes), shorten(r.Detail, maxDetailBytes)
+	if who != nil && who.Host.IsValid() {
+		r.Source = who.Host.String()
+	}
+	return r
+}
+
+func (t *Trail) time() time.Time { return time.UnixMilli(t.Now().Wall).UTC() }
+
+func appendLine(dst []byte, r wire.AuditRecord) []byte {
+	line, _ := json.Marshal(r) // the clock stays within the years that JSON allows
+	return append(append(dst, line...), '\n')
+}
+
+// Wrap returns cmd as submitted by who. If it changes anything, the records commit with it.
+func (t *Trail) Wrap(who *admission.Caller, cmd coord.Command, records ...wire.AuditRecord) coord.Command {
+	as := coord.As{Principal: Principal(who), Command: cmd}
+	for i := 0; t.Enabled && i < len(records); i++ {
+		r := t.attribute(who, records[i])
+		r.Time, r.Outcome = t.time(), "ok"
+		as.Audit = appendLine(as.Audit, r)
+	}
+	return as
+}
+
+// Size returns about how many bytes r adds to a command, which holds coord.MaxValueBytes.
+func (t *Trail) Size(who *admission.Caller, r wire.AuditRecord) int {
+	return len(appendLine(nil, t.attribute(who, r)))
+}
+
+// carrier returns a command whose only purpose is to commit lines once.
+func carrier(request wire.UUID, lines []byte) coord.Command {
+	return coord.As{Principal: Broker, Audit: lines, Command: coord.Put{Request: request, Ops: []coord.Op{{Table: "audit.carrier"}}}}
+}
+
+// backlog counts the metadata items that await the audit topic, up to limit.
+func backlog(image *coord.Image, limit int) (n int) {
+	for range image.Items(coord.AuditTable, "") {
+		if n++; n == limit {
+			break
+		}
+	}
+	return n
+}
+
+// WriteMetrics writes the state of the trail.
+func (t *Trail) WriteMetrics(w *metrics.Writer) {
+	w.Gauge("teralog_audit_pending", "Metadata entries whose audit records have not reached the audit topic.", float64(backlog(t.Image(), math.MaxInt)))
+	w.Counter("teralog_audit_records_total", "Audit records that this broker appended to the audit topic.", float64(t.appender.appended.Load()))
+	w.Counter("teralog_audit_overflow_total", "Events counted without their resource because too many were waiting.", float64(t.recorder.overflow.Load()))
+}

@@ -1,0 +1,138 @@
+package auth
+
+import (
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// Config connects Logins to a broker.
+type Config struct {
+	Required         bool // otherwise every connection is anonymous and unrestricted
+	Passwords        bool
+	CertificateField string // cn, subject, dns or uri; none: certificates name no principal
+
+	Image     func() *coord.Image
+	Admission *admission.Controller
+	Guard     admission.Guard
+	Work      *work.Set
+	Now       func() mem.Now
+	NewID     func() wire.UUID // unpredictable
+	// OnFailure reports a failed login. who.Principal is the name claimed.
+	OnFailure func(who *admission.Caller, reason string)
+}
+
+// Logins authenticates a broker's connections. It is safe for concurrent use.
+type Logins struct {
+	Config
+	hashing  *work.Queue // bounds the CPU that PLAIN logins take
+	throttle *throttle
+
+	succeeded, failed, throttled, revoked atomic.Int64
+
+	mu      sync.Mutex
+	conns   map[*Conn]struct{} // logged in
+	version int64              // of UserTable
+}
+
+func unauthenticated(format string, args ...any) error {
+	return wire.Errorf(wire.CodeUnauthenticated, format, args...)
+}
+
+var (
+	errLoginRequired       = unauthenticated("this broker requires a login")
+	errWrongPassword       = unauthenticated("wrong user name or password")
+	errMalformed           = unauthenticated("malformed or unexpected SASL message")
+	errRevoked             = unauthenticated("the login is no longer valid: the user was deleted, the password changed or the certificate expired")
+	errBusy          error = &wire.Error{Code: wire.CodeBusy, Message: "too many logins are in progress", RetryAfter: time.Second}
+)
+
+// New returns the logins of a broker.
+func New(c Config) *Logins {
+	l := &Logins{Config: c}
+	if c.Required {
+		l.hashing, l.throttle, l.conns = c.Work.NewQueue("a login", 1, 1024), &throttle{seed: c.NewID()}, map[*Conn]struct{}{}
+	}
+	return l
+}
+
+// Refresh applies changed users to the open connections.
+func (l *Logins) Refresh(image *coord.Image) {
+	var conns []*Conn
+	l.mu.Lock()
+	if version := image.TableVersion(UserTable); version != l.version {
+		l.version, conns = version, slices.Collect(maps.Keys(l.conns))
+	}
+	l.mu.Unlock()
+	for _, c := range conns {
+		c.mu.Lock()
+		c.refresh()
+		c.mu.Unlock()
+	}
+}
+
+func (l *Logins) track(c *Conn, open bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if open {
+		l.conns[c] = struct{}{}
+	} else {
+		delete(l.conns, c)
+	}
+}
+
+// HTTP identifies the sender of r by basic authentication or by certificate. It blocks.
+func (l *Logins) HTTP(r *http.Request) (*admission.Caller, error) {
+	c := l.Accept(admission.DefaultTenant, r.RemoteAddr, r.TLS, func() {})
+	c.Introduce("http", r.UserAgent(), "")
+	if !l.Required {
+		return c.newCaller(), nil
+	}
+	defer c.Close()
+	if user, password, ok := r.BasicAuth(); ok && l.Passwords {
+		done := make(chan error, 1)
+		c.name = user
+		c.checkPassword(password, func(err error) { done <- err })
+		select {
+		case <-done: // Caller reports the outcome
+		case <-r.Context().Done():
+			return nil, r.Context().Err()
+		}
+	} else if c.NeedsLogin() {
+		return nil, errLoginRequired // not a failed login: browsers ask without credentials first
+	}
+	return c.Caller()
+}
+
+// Relayed returns the caller that HTTP has identified on this or another broker. It
+// holds no connection.
+func (l *Logins) Relayed(principal, addr string) (*admission.Caller, error) {
+	c := l.Accept(admission.DefaultTenant, addr, nil, nil)
+	c.Introduce("http", "", "http")
+	if l.Required {
+		if principal == "" { // that broker has no logins
+			return nil, errLoginRequired
+		}
+		c.name, c.user = principal, Lookup(l.Image(), principal)
+	}
+	return c.newCaller(), nil
+}
+
+// WriteMetrics writes the login counters.
+func (l *Logins) WriteMetrics(w *metrics.Writer) {
+	w.Family("teralog_logins_total", metrics.Counter, "Login attempts by outcome.", "outcome")
+	w.Sample(float64(l.succeeded.Load()), "ok")
+	w.Sample(float64(l.failed.Load()), "failed")
+	w.Sample(float64(l.throttled.Load()), "throttled")
+	w.Counter("teralog_connections_revoked_total", "Connections closed because their login ceased to be valid.", float64(l.revoked.Load()))
+}
