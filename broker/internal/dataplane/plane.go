@@ -4,7 +4,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/base/perdir"
 	"github.com/teralog/teralog/broker/internal/base/trace"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
@@ -63,7 +62,7 @@ type Plane struct {
 	cpu         *work.Queue
 	validators  *work.Queue
 	watches     *mem.Budget // of all fetch sessions
-	disks       perdir.Map[*disk]
+	disks       work.PerDir[*disk]
 	catchUpRate atomic.Int64 // the CatchUpRate in force
 	shards      []shard
 	count       struct {

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/base/perdir"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -73,7 +72,7 @@ type Reconciler struct {
 	image        *coord.Image
 	announced    *coord.Image                  // last passed to subscriber
 	subscriber   func(old, image *coord.Image) // nil before Subscribe
-	disks        perdir.Map[*disk]             // others may read the list
+	disks        work.PerDir[*disk]            // others may read the list
 	added        []coord.BrokerDir             // since the start
 	replicas     map[wire.PartitionID]*replica
 	dirty        idSet // to reconcile in this pass

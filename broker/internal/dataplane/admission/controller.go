@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/teralog/teralog/broker/internal/base/perdir"
+	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/ratelimit"
 	"github.com/teralog/teralog/mem"
@@ -53,7 +53,7 @@ type Controller struct {
 	shedder     shedder
 	topics      quotas[wire.TopicID]
 	creations   ratelimit.Limiter
-	disks       perdir.Map[*disk]
+	disks       work.PerDir[*disk]
 	refusals    [wire.NumLimits]refusals
 }
 

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/metrics"
-	"github.com/teralog/teralog/broker/internal/base/perdir"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -42,7 +41,7 @@ type Compactor struct {
 	// Paused, likewise, reports that only a repair may start a pass.
 	Paused func() bool
 
-	workers  perdir.Map[*worker]
+	workers  work.PerDir[*worker]
 	rate     atomic.Int64 // the Rate in force
 	requests requests
 

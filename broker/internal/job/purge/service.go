@@ -10,7 +10,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
-	"github.com/teralog/teralog/broker/internal/base/perdir"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -36,7 +35,7 @@ type Config struct {
 // A Service purges one broker's replicas. It is safe for concurrent use.
 type Service struct {
 	Config
-	workers  perdir.Map[*worker]
+	workers  work.PerDir[*worker]
 	rate     atomic.Int64 // the Rate in force
 	rewrites atomic.Int64
 

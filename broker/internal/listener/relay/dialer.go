@@ -14,7 +14,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// Frames begin as follows; see docs/protocol.md.
+// Frames begin as follows; see docs/reference/protocol.md.
 //
 //	request   | size u32 | api u16 | version u16 | correlation u32 | flags u32 |
 //	response  | size u32 | correlation u32 | …
