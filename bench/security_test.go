@@ -49,13 +49,13 @@ refused teralog consume orders --until-end --auth-user shop --auth-password-file
 refused teralog topic create other --auth-user admin --auth-password-file shop.password
 `
 
-// TestSecurityManual runs the commands of docs/security.md, on free ports.
+// TestSecurityManual runs the commands of docs/secure/security.md, on free ports.
 func TestSecurityManual(t *testing.T) {
 	binary := os.Getenv("TERALOG_TEST_BINARY")
 	if binary == "" {
 		t.Skip("set TERALOG_TEST_BINARY to the absolute path of teralog; needs bash and OpenSSL 3")
 	}
-	page, err := os.ReadFile("../docs/security.md")
+	page, err := os.ReadFile("../docs/secure/security.md")
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllSubmatch(page, 2)
 	if len(blocks) != 2 {
 		t.Fatalf("%d shell blocks, %v", len(blocks), err)

@@ -92,7 +92,7 @@ func TestUnitVerified(t *testing.T) {
 		t.Fatalf("security: %v\n%s", err, out)
 	}
 	if n, err := strconv.ParseFloat(string(score[1]), 64); err != nil || n > 1.5 {
-		t.Errorf("the exposure is %s of 10; docs/operations.md says 1.5", score[1])
+		t.Errorf("the exposure is %s of 10; docs/operate/operations.md says 1.5", score[1])
 	}
 }
 
@@ -150,7 +150,7 @@ func TestInstall(t *testing.T) {
 
 // TestManualMetricNames checks that the manual names only metrics that exist.
 func TestManualMetricNames(t *testing.T) {
-	reference, err := os.ReadFile("../docs/metrics.md") // generated; TestReference checks it
+	reference, err := os.ReadFile("../docs/reference/metrics.md") // generated; TestReference checks it
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,7 +158,7 @@ func TestManualMetricNames(t *testing.T) {
 	for _, m := range regexp.MustCompile("(?m)^\\| `(\\w+)`").FindAllSubmatch(reference, -1) {
 		served[string(m[1])] = true
 	}
-	pages, _ := filepath.Glob("../docs/*.md")
+	pages, _ := filepath.Glob("../docs/*/*.md")
 	named := map[string]bool{}
 	for _, page := range pages {
 		text, err := os.ReadFile(page)

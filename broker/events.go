@@ -7,7 +7,7 @@ import (
 // An EventKind says what happened.
 type EventKind uint8
 
-// The kinds of events. Each comment lists the fields, and is copied into docs/events.md.
+// The kinds of events. Each comment lists the fields, and is copied into docs/reference/events.md.
 const (
 	EventStart              EventKind = iota + 1 // version, clean, topics, partitions, took
 	EventStop                                    // why

@@ -27,7 +27,7 @@ const (
 func TestReference(t *testing.T) {
 	f := func(page string, generate func(old string) string) {
 		t.Helper()
-		name := "../docs/" + page
+		name := "../docs/reference/" + page
 		text, err := os.ReadFile(name)
 		intro, old, found := strings.Cut(string(text), generatedMarker)
 		if !found {
@@ -102,7 +102,7 @@ func errorCodeTable(t *testing.T, old string) string {
 	for c := wire.CodeOK + 1; !strings.HasPrefix(c.Error(), "CODE_"); c++ {
 		number := fmt.Sprint(int(c))
 		if meanings[number] == "" {
-			t.Errorf("docs/errors.md does not explain %v", c)
+			t.Errorf("docs/reference/errors.md does not explain %v", c)
 		}
 		table += markdownRow(number, markdownCode(c.Error()), yes[c.Definite()], yes[c.Retriable()], meanings[number])
 	}

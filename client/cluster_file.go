@@ -8,7 +8,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A ClusterFile describes topics, users, ACLs and quotas; docs/cluster-file.md gives the format.
+// A ClusterFile describes topics, users, ACLs and quotas; docs/operate/cluster-file.md gives the format.
 type ClusterFile struct {
 	Name  string   // for errors
 	Text  []byte   // must not change until Apply has returned

@@ -12,7 +12,7 @@ import (
 // A FlushMode says what an acknowledgement waits for on this node's disk.
 type FlushMode uint8
 
-// The flush modes of a topic. docs/guarantees.md says what each may lose.
+// The flush modes of a topic. docs/start/guarantees.md says what each may lose.
 const (
 	Async    FlushMode = iota // an ack waits for the write; a flush follows in the background
 	Interval                  // an ack waits for a flush only if more than a bound would be at stake otherwise

@@ -14,12 +14,12 @@ import (
 
 var updateDocs = flag.Bool("update-docs", false, "rewrite the command reference")
 
-// TestCommandReference checks docs/commands.md against the binary's help.
+// TestCommandReference checks docs/reference/commands.md against the binary's help.
 func TestCommandReference(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds the binary")
 	}
-	const page, update = "../docs/commands.md", "go test ./sim -run CommandReference -update-docs"
+	const page, update = "../docs/reference/commands.md", "go test ./sim -run CommandReference -update-docs"
 	const marker = "<!-- Generated from here on: " + update + " -->\n\n"
 	h := helpReader{t, filepath.Join(t.TempDir(), "teralog.exe")}
 	if out, err := exec.Command("go", "build", "-o", h.binary, "..").CombinedOutput(); err != nil {

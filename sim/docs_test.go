@@ -13,7 +13,7 @@ import (
 // TestGuaranteesNameTheirTests looks for every test that the document of
 // promises names, and for a test in each of its rows.
 func TestGuaranteesNameTheirTests(t *testing.T) {
-	text, err := os.ReadFile("../docs/guarantees.md")
+	text, err := os.ReadFile("../docs/start/guarantees.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,28 +35,28 @@ func TestGuaranteesNameTheirTests(t *testing.T) {
 			}
 		}
 		if !strings.Contains(sources[room], "\nfunc "+test+"(t *testing.T)") {
-			t.Errorf("docs/guarantees.md names %s.%s, which does not exist", room, test)
+			t.Errorf("docs/start/guarantees.md names %s.%s, which does not exist", room, test)
 		}
 		found++
 	}
 	if found < 40 {
-		t.Errorf("docs/guarantees.md names %d tests", found)
+		t.Errorf("docs/start/guarantees.md names %d tests", found)
 	}
 	promises, _, _ := strings.Cut(string(text), "\n## Exceptions\n")
 	for n, line := range strings.Split(promises, "\n") {
 		row := strings.HasPrefix(line, "| ") && !strings.Contains(line, "| Tests |")
 		if row && !named.MatchString(line) {
-			t.Errorf("docs/guarantees.md:%d: a promise without a test: %s", n+1, line)
+			t.Errorf("docs/start/guarantees.md:%d: a promise without a test: %s", n+1, line)
 		}
 	}
 }
 
 func TestEveryAlertHasAdvice(t *testing.T) {
-	page := readPage(t, "../docs/alerts.md")
+	page := readPage(t, "../docs/monitor/alerts.md")
 	alerts := regexp.MustCompile(`- alert: Teralog(\w+)`).FindAllStringSubmatch(readPage(t, "../deploy/prometheus/alerts.yml"), -1)
 	for _, m := range alerts {
 		if !strings.Contains(page, "`"+m[1]+"`") {
-			t.Errorf("docs/alerts.md lacks %s", m[1])
+			t.Errorf("docs/monitor/alerts.md lacks %s", m[1])
 		}
 	}
 	if len(alerts) == 0 {
@@ -67,7 +67,7 @@ func TestEveryAlertHasAdvice(t *testing.T) {
 // A file name without a folder is in the folder of the one before it.
 func TestMaintainersPageNamesRealFiles(t *testing.T) {
 	dir := ""
-	for _, m := range regexp.MustCompile("`([\\w/]+/)?(\\w+\\.go)`").FindAllStringSubmatch(readPage(t, "../docs/maintaining.md"), -1) {
+	for _, m := range regexp.MustCompile("`([\\w/]+/)?(\\w+\\.go)`").FindAllStringSubmatch(readPage(t, "../docs/contribute/maintaining.md"), -1) {
 		dir = cmp.Or(m[1], dir)
 		if _, err := os.Stat("../" + dir + m[2]); err != nil {
 			t.Error(err)

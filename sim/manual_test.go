@@ -28,10 +28,10 @@ func readPage(t *testing.T, name string) string {
 // TestManualLinks checks every relative link and anchor, and that the README
 // lists every page.
 func TestManualLinks(t *testing.T) {
-	pages, _ := filepath.Glob("../docs/*.md")
+	pages, _ := filepath.Glob("../docs/*/*.md")
 	readme := readPage(t, "../README.md")
 	for _, page := range pages {
-		if !strings.Contains(readme, "(docs/"+filepath.Base(page)+")") {
+		if !strings.Contains(readme, "("+filepath.ToSlash(page)[len("../"):]+")") {
 			t.Errorf("README.md does not list %s", page)
 		}
 	}
@@ -68,7 +68,7 @@ func TestManualExamples(t *testing.T) {
 	words := func(code string) string { return strings.Join(strings.Fields(code), " ") }
 	const source = "teralogtest/manual_test.go"
 	tested := words(strings.ReplaceAll(readPage(t, source), "check(t, err)", ""))
-	pages, _ := filepath.Glob("../docs/*.md")
+	pages, _ := filepath.Glob("../docs/*/*.md")
 	for _, page := range append(pages, "../README.md") {
 		for _, block := range markdownFence.FindAllStringSubmatch(readPage(t, page), -1) {
 			if block[1] == "go" && !strings.Contains(tested, words(block[2])) {

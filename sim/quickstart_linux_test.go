@@ -21,7 +21,7 @@ func TestQuickStart(t *testing.T) {
 	const separator = "--end-of-block--\n"
 	var script string
 	var want []string
-	for _, m := range markdownFence.FindAllStringSubmatch(readPage(t, "../docs/quickstart.md"), -1) {
+	for _, m := range markdownFence.FindAllStringSubmatch(readPage(t, "../docs/start/quickstart.md"), -1) {
 		if m[1] == "text" {
 			want[len(want)-1] = m[2]
 		} else {

@@ -75,6 +75,6 @@ func TestRunbooks(t *testing.T) {
 		_, section, _ := strings.Cut(readPage(t, "../docs/"+page), "## "+heading+"\n")
 		return strings.ReplaceAll(markdownFence.FindAllStringSubmatch(section, -1)[n][2], "/var/lib/teralog", "data3")
 	}
-	runScript(t, fmt.Sprintf(runbookScript, block("runbooks.md", "The quorum is lost", 0), block("runbooks.md", "The quorum is lost", 1),
-		block("scaling.md", "Add a disk", 0), block("runbooks.md", "A broker is lost", 0)))
+	runScript(t, fmt.Sprintf(runbookScript, block("recover/runbooks.md", "The quorum is lost", 0), block("recover/runbooks.md", "The quorum is lost", 1),
+		block("operate/scaling.md", "Add a disk", 0), block("recover/runbooks.md", "A broker is lost", 0)))
 }

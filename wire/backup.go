@@ -1,7 +1,7 @@
 package wire
 
 // BackupRequest starts, inspects or schedules backups and restores. Body is a JSON
-// object, which docs/protocol.md describes.
+// object, which docs/reference/protocol.md describes.
 type BackupRequest struct{ Body string }
 
 // BackupResponse holds the JSON object that responds to a BackupRequest.

@@ -1,7 +1,7 @@
 package wire
 
 // ManageRequest measures activity, changes brokers' settings, or exports or applies a
-// cluster file. Body is a JSON object; docs/protocol.md describes each Action.
+// cluster file. Body is a JSON object; docs/reference/protocol.md describes each Action.
 type ManageRequest struct{ Action, Body string }
 
 // ManageResponse holds the JSON value that responds to a ManageRequest.

@@ -17,9 +17,9 @@ var (
 	shotDo     = flag.String("do", "", "after this JavaScript")
 )
 
-// TestShot is how docs/console.png is made:
+// TestShot is how docs/monitor/console.png is made:
 //
-//	go test ./broker/pagetest -run Shot -args -shot ../../docs/console.png -height 586 -after 115s
+//	go test ./broker/pagetest -run Shot -args -shot ../../docs/monitor/console.png -height 586 -after 115s
 func TestShot(t *testing.T) {
 	if *shotFile == "" {
 		t.Skip("no picture asked for: -shot")

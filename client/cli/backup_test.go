@@ -48,7 +48,7 @@ func (s shell) await(line, want string) {
 }
 
 func TestBackupManual(t *testing.T) {
-	page, err := os.ReadFile("../../docs/backups.md")
+	page, err := os.ReadFile("../../docs/recover/backups.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +77,7 @@ func TestBackupManual(t *testing.T) {
 	s.fails("backup cancel", "", 1, "no job")
 	s.fails("backup create --max-pause 0s --to file://"+dir, "", exitUsage, "pause")
 
-	if page, err = os.ReadFile("../../docs/runbooks.md"); err != nil {
+	if page, err = os.ReadFile("../../docs/recover/runbooks.md"); err != nil {
 		t.Fatal(err)
 	}
 	_, runbook, _ := strings.Cut(strings.ReplaceAll(string(page), "/mnt/backups", dir), "## The cluster is lost\n")

@@ -16,7 +16,7 @@ import (
 func init() { commands["top"], commands["client"] = Top, Client }
 
 func TestClusterFileOfTheManual(t *testing.T) {
-	page, err := os.ReadFile("../../docs/cluster-file.md")
+	page, err := os.ReadFile("../../docs/operate/cluster-file.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -123,7 +123,7 @@ func codeSpans(format, cell string) (all []string) {
 func TestMonitoringRights(t *testing.T) {
 	commands["user"], commands["acl"], commands["events"], commands["backup"], commands["audit"] = User, ACL, Events, Backup, Audit
 	commands["cluster"], commands["node"], commands["partition"], commands["quota"] = Cluster, Node, Partition, Quota
-	page, err := os.ReadFile("../../docs/security.md")
+	page, err := os.ReadFile("../../docs/secure/security.md")
 	_, section, _ := strings.Cut(string(page), "\n## Monitoring\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	rows := regexp.MustCompile(`(?m)^\| (.*)\|(.*)\|(.*)\|$`).FindAllStringSubmatch(section, -1)

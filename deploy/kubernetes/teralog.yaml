@@ -1,4 +1,4 @@
-# Three brokers whose clients need neither a login nor TLS. See docs/kubernetes.md.
+# Three brokers whose clients need neither a login nor TLS. See docs/operate/kubernetes.md.
 # Generated from deploy/helm/teralog by deploy/kubernetes/generate.
 ---
 apiVersion: networking.k8s.io/v1

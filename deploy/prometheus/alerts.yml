@@ -6,7 +6,7 @@
 #     - job_name: teralog
 #       static_configs: [{targets: ["127.0.0.1:7480"]}]
 #
-# Severity page needs action now, ticket within a day. docs/alerts.md says what to do.
+# Severity page needs action now, ticket within a day. docs/monitor/alerts.md says what to do.
 #
 # Check it with: promtool check rules alerts.yml
 groups:

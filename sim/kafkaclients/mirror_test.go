@@ -25,7 +25,7 @@ const movedPartitions = 3
 
 var movedTopics = []string{"plain", "stamped", "compacted", "txn"}
 
-// A move takes topics and groups from Kafka to Teralog, as docs/from-kafka.md describes.
+// A move takes topics and groups from Kafka to Teralog, as docs/kafka/from-kafka.md describes.
 type move struct {
 	*cluster
 	source *kafka
@@ -286,7 +286,7 @@ func (m *move) goBack() {
 			return resp.StatusCode < 300
 		})
 	}
-	manual, err := os.ReadFile("../../docs/from-kafka.md")
+	manual, err := os.ReadFile("../../docs/kafka/from-kafka.md")
 	m.must(err)
 	connector := regexp.MustCompile("(?s)```json\n(.*?)```").FindSubmatch(manual)[1]
 	call("POST", "/connectors", strings.NewReplacer("t1:9092", m.bootstrap, "k1:9092", k.bootstrap, "orders.*", "plain|txn").Replace(string(connector)))

@@ -13,5 +13,5 @@
 // any native or Kafka client can connect, and they cannot run in a testing/synctest bubble.
 // Clusters are independent of each other. The package changes no setting of the process.
 //
-// The manual's page docs/testing.md describes what clients see of each fault.
+// The manual's page docs/develop/testing.md describes what clients see of each fault.
 package teralogtest

@@ -1,4 +1,4 @@
-# See docs/kubernetes.md. The names of all objects begin with the release's name.
+# See docs/operate/kubernetes.md. The names of all objects begin with the release's name.
 
 image: teralog # built from deploy/Dockerfile
 imagePullPolicy: IfNotPresent
@@ -38,7 +38,7 @@ storage:
 resources:
   requests: {cpu: "2", memory: 4Gi}
 
-# Broker settings from docs/configuration.md, such as heal-after: 30m.
+# Broker settings from docs/reference/configuration.md, such as heal-after: 30m.
 settings: {}
 
 # These go into the pods as they are.

@@ -138,7 +138,7 @@ func (r *httpRequest) connect(to wire.NodeID) *conn {
 	return r.w.conns[d]
 }
 
-// relay sends a native request in the envelope that docs/protocol.md describes.
+// relay sends a native request in the envelope that docs/reference/protocol.md describes.
 func (r *httpRequest) relay(to wire.NodeID, req, resp wire.Message, done func(error)) {
 	v := req.API().MaxVersion()
 	body := wire.Append16(wire.Append16(wire.AppendString(wire.AppendString(nil, ""), "192.0.2.1:1"), req.API()), v)
