@@ -8,7 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops/overrides"
-	"github.com/teralog/teralog/internal/manageapi"
+	"github.com/teralog/teralog/internal/api/manageapi"
 )
 
 // A liveConfig is the configuration with the changes made at run time. The Configs that

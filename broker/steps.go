@@ -5,8 +5,8 @@ import (
 	"syscall"
 
 	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/internal/blocking"
-	"github.com/teralog/teralog/internal/kafkagroup"
 	"github.com/teralog/teralog/repl"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
-	"github.com/teralog/teralog/internal/backupapi"
+	"github.com/teralog/teralog/internal/api/backupapi"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/teralog/teralog/internal/manageapi"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 

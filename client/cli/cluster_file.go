@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/manageapi"
+	"github.com/teralog/teralog/internal/api/manageapi"
 )
 
 func (f *flags) onlyFlag(parts *[]string) {

@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/teralog/teralog/internal/manageapi"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 

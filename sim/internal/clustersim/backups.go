@@ -11,7 +11,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/backupapi"
+	"github.com/teralog/teralog/internal/api/backupapi"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/storage"

@@ -3,7 +3,7 @@ package clustersim
 import (
 	"time"
 
-	"github.com/teralog/teralog/internal/manageapi"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/manageapi"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )

@@ -3,7 +3,7 @@ package clustersim
 import (
 	"encoding/binary"
 
-	"github.com/teralog/teralog/internal/kafkagroup"
+	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/kafkagroup"
+	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )

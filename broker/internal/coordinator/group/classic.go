@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/teralog/teralog/internal/kafkagroup"
+	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
 

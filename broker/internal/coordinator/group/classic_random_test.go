@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/kafkagroup"
+	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/internal/kafkagroup"
+	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/kafkagroup"
+	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
 

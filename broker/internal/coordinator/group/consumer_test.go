@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health/healthtest"
-	"github.com/teralog/teralog/internal/kafkagroup"
+	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
 

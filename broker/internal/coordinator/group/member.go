@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
-	"github.com/teralog/teralog/internal/kafkagroup"
+	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -3,7 +3,7 @@ package group
 import (
 	"cmp"
 
-	"github.com/teralog/teralog/internal/kafkagroup"
+	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )

@@ -10,7 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
-	"github.com/teralog/teralog/internal/backupapi"
+	"github.com/teralog/teralog/internal/api/backupapi"
 )
 
 // slowTurn is how long the driver may wait for the store before health says so.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/backupapi"
+	"github.com/teralog/teralog/internal/api/backupapi"
 	"github.com/teralog/teralog/wire"
 )
 

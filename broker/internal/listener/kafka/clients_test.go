@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/internal/manageapi"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"net/url"
 
-	"github.com/teralog/teralog/internal/backupapi"
+	"github.com/teralog/teralog/internal/api/backupapi"
 	"github.com/teralog/teralog/wire"
 )
 

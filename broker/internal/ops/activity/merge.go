@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/internal/manageapi"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/manageapi"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/kafkaconfig"
-	"github.com/teralog/teralog/internal/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 

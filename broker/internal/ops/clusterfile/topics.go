@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/kafkaconfig"
-	"github.com/teralog/teralog/internal/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 

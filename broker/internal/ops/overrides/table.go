@@ -8,7 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/ops/access"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/manageapi"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 

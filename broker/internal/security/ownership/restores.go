@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/backupapi"
+	"github.com/teralog/teralog/internal/api/backupapi"
 	"github.com/teralog/teralog/wire"
 )
 
