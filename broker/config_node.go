@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/broker/internal/ops/access"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
@@ -54,7 +55,8 @@ func (c *Config) bindsPeers() bool { return c.requiresLogin() && c.PeerCA != "" 
 // nodeConfig selects the settings of the node.
 func (c *Config) nodeConfig(e *Env, store *certs.Store) node.Config {
 	nc := node.Config{
-		ID: c.Node, Rack: c.Rack, Pool: c.Pool,
+		Archive: tier.Metadata{},
+		ID:      c.Node, Rack: c.Rack, Pool: c.Pool,
 		Dirs: c.Dirs(), MetadataOnly: c.MetadataDir != "", LostDirs: c.LostDirs, Reserve: c.Reserve, MaxFiles: node.FileLimit(e.MaxFiles),
 		Join: c.Join, PeerListen: c.peerListen(), ReplicaListen: c.ReplicaListen, SkipClientProbes: c.SkipClientProbes,
 		FailureTimeout: c.FailureTimeout,

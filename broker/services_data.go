@@ -134,7 +134,8 @@ func (c *Config) traceHeaders() (http.Header, error) {
 // coordinatorService runs groups, transactions and delayed records.
 func (b *Broker) coordinatorService() (service, error) {
 	c := coordinators.Config{
-		Node: b.node, Data: b.data, Tier: b.tier, Work: b.work, Events: &b.events, Log: b.log,
+		Node: b.node, Data: b.data, Work: b.work, Events: &b.events, Log: b.log,
+		Mirrors: mirror.Metadata{}, RemoteBacklog: b.tier.Backlog,
 		NewID: b.env.NewID, GroupRetention: b.config.GroupRetention, TxnMaxTimeout: b.config.TxnMaxTimeout,
 		CheckDelivery: b.security.CheckDelivery,
 	}
@@ -166,7 +167,9 @@ func (b *Broker) mirrorService() (service, error) {
 	})
 	b.mirrors, b.compactor.Hold = s, s.Held
 	return service{
-		routes:  []console.Route{{Path: "/api/mirrors", Page: "mirrors", Serve: s.ServePage}},
+		routes: []console.Route{{Path: "/api/mirrors", Page: "mirrors", Serve: func(q *console.Query) (any, error) {
+			return s.ServePage(q.Context())
+		}}},
 		health:  s.Health,
 		metrics: s.WriteMetrics,
 		changed: func(*coord.Image) { s.Refresh() },

@@ -127,7 +127,7 @@ func (b *Broker) consoleView() *console.Broker {
 		Actions: c.HTTPActions, Logins: c.requiresLogin(), Admin: b.admin, Requests: b.native.Requests,
 		ScrubRate: func() int64 { return b.live.current.Load().ScrubRate },
 		Member:    b.node, Topics: b.topics, Data: b.data, Set: b.node.Set(), Server: b.server, Events: &b.events.Buffer, Peers: b.node.Net(),
-		Readiness: func() console.Readiness { return monitor.Readiness(b.node, b.admission) },
+		Readiness: func() health.Readiness { return monitor.Readiness(b.node, b.admission) },
 		Authorize: b.authorizeHTTP,
 	}
 	for _, s := range b.services {

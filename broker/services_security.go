@@ -9,8 +9,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
-	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/audit"
@@ -24,7 +24,7 @@ func (b *Broker) securityService() (service, error) {
 	c := &b.config
 	trail := audit.New(audit.Config{
 		Enabled: c.Audit || c.requiresLogin(), Node: c.Node, Peers: b.node.Net(), Work: b.work, Log: b.log,
-		Topic: &shard.Replicas{ID: coord.AuditTopic, Node: c.Node, Image: b.node.Image, Set: b.node.Set(), Now: b.node.Now},
+		Topic: &internaltopic.Replicas{ID: coord.AuditTopic, Node: c.Node, Image: b.node.Image, Set: b.node.Set(), Now: b.node.Now},
 		Image: b.node.Image, Submit: b.node.Coord().Submit, Barrier: b.node.Barrier, Broadcast: b.node.NotifyAll, Now: b.env.Now, NewID: b.env.NewID,
 	})
 	b.topics = &admin.Topics{Node: b.node, Admission: b.admission, HasStore: c.TierURL != ""}

@@ -55,12 +55,22 @@ type Config struct {
 	SnapshotEvery int         // metadata entries; 0: the default
 	// Replicas holds the flush, scrub and retention settings. The node fills in the rest.
 	Replicas repl.SetConfig
+	Archive  Archive
 
 	// AuthorizeCommand, if set, is the controller's check of a principal's command.
 	AuthorizeCommand func(image *coord.Image, principal string, cmd coord.Command) error
 	// AuthorizePeer, if set, requires peer certificates to name their node, and checks
 	// each request against that name.
 	AuthorizePeer func(wire.NodeID, *wire.Call) error
+}
+
+// An Archive reads what the metadata says about the object store.
+type Archive interface {
+	// End returns the offset up to which the store determines a partition's log, and the
+	// leader epoch of the batch before it, if known.
+	End(image *coord.Image, id wire.PartitionID) (wire.Offset, wire.Epoch)
+	// Start returns the first offset of a partition whose local log starts at local.
+	Start(image *coord.Image, id wire.PartitionID, local wire.Offset) wire.Offset
 }
 
 // A Listener is an address to advertise. One with port 0 is corrected when it opens.

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/cluster/reconcile"
-	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -23,7 +22,7 @@ func (n *Node) newReplicaSet() *repl.Set {
 	c.Eligible = func(id wire.PartitionID, node wire.NodeID, epoch int64) bool {
 		return n.Image().MayJoinISR(id, coord.Member{Node: node, Epoch: epoch})
 	}
-	c.Archived = func(id wire.PartitionID) (wire.Offset, wire.Epoch) { return tier.Archived(n.Image(), id) }
+	c.Archived = func(id wire.PartitionID) (wire.Offset, wire.Epoch) { return n.config.Archive.End(n.Image(), id) }
 	c.AwaitArchive = true
 	return repl.NewSet(c)
 }
@@ -138,7 +137,7 @@ func (n *Node) DescribeReplica(image *coord.Image, id wire.PartitionID) wire.Par
 	if p := n.set.Replica(id); p != nil {
 		v := p.View()
 		d.Code, d.Directory = wire.CodeOf(cmp.Or(v.Err, err, v.Log.Unreadable())), p.Dir().ID()
-		d.Start, d.Committed, d.End = tier.Start(n.Image(), id, v.Start), v.Committed, v.End
+		d.Start, d.Committed, d.End = n.config.Archive.Start(n.Image(), id, v.Start), v.Committed, v.End
 		d.Bytes, d.GreatestTime, d.LastAppendTime = v.Log.Bytes(), v.Log.GreatestTime(), v.Log.LastAppendTime()
 	}
 	return d

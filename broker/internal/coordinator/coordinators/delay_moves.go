@@ -3,11 +3,18 @@ package coordinators
 import (
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
+
+// Mirrors reads what the metadata says about mirrors.
+type Mirrors interface {
+	// CheckImport fails unless the mirror is still at the step that sent req.
+	CheckImport(image *coord.Image, req *wire.ImportDelaysRequest) error
+	// CopyOf returns the local copy of another cluster's topic, or nil.
+	CopyOf(image *coord.Image, source wire.TopicID) *coord.Topic
+}
 
 func (d *Delays) mirroring(id wire.PartitionID) (m delay.Mirroring) {
 	image := d.node.Image()
@@ -42,7 +49,7 @@ func (d *Delays) Export(who *admission.Caller, req *wire.ExportDelaysRequest, re
 
 // Import stores what a promotion has exported from the source.
 func (d *Delays) Import(req *wire.ImportDelaysRequest, reply func(wire.Message, error)) {
-	fence := func() error { return mirror.CheckImport(d.node.Image(), req) }
+	fence := func() error { return d.mirrors.CheckImport(d.node.Image(), req) }
 	d.coordinator.Import(req, fence, func(err error) { reply(&wire.ImportDelaysResponse{}, err) })
 }
 
@@ -50,7 +57,7 @@ func (d *Delays) Import(req *wire.ImportDelaysRequest, reply func(wire.Message, 
 // promotion moved it here.
 func (d *Delays) Cancel(who *admission.Caller, req *wire.CancelDelayRequest, reply func(wire.Message, error)) {
 	image := d.node.Image()
-	copied := mirror.CopyOf(image, req.ID.Target.Topic)
+	copied := d.mirrors.CopyOf(image, req.ID.Target.Topic)
 	if copied == nil || image.Level() < coord.Level3 {
 		d.CancelHere(req, reply)
 		return

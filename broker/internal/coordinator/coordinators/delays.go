@@ -28,11 +28,12 @@ type Delays struct {
 	node        *node.Node
 	data        *dataplane.Plane
 	topics      *delayTopics
+	mirrors     Mirrors
 }
 
 func newDelays(c Config, txns *Txns) *Delays {
 	n, l := c.Node, Locator{c.Node}
-	d := &Delays{node: n, data: c.Data, topics: &delayTopics{node: n, admission: c.Data.Admission}}
+	d := &Delays{node: n, data: c.Data, mirrors: c.Mirrors, topics: &delayTopics{node: n, admission: c.Data.Admission}}
 	d.coordinator = delay.NewCoordinator(delay.Config{
 		Shards: c.shardConfig(wire.DelayCoordinator), Net: n.Net(), Leader: l.partitionLeader, Barrier: n.Barrier, Mirroring: d.mirroring,
 		Topics: d.topics, Clock: c.DelayTime,

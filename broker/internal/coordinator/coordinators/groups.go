@@ -39,7 +39,7 @@ func newGroups(c Config) *Groups {
 		OnExpire: func(name string) { c.Events.Record(events.GroupExpired, slog.String("group", name)) },
 	})
 	g.Backlogs = &group.Backlogs{
-		Reader: c.Data.Reader, Remote: c.Tier.Backlog, RemoteGaps: c.Data.RemoteGaps,
+		Reader: c.Data.Reader, Remote: c.RemoteBacklog, RemoteGaps: c.Data.RemoteGaps,
 		Now: c.Node.Now, Queue: c.Work.NewDetachedQueue("group lag", 2, 1024),
 	}
 	return g

@@ -12,7 +12,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/dataplane"
-	"github.com/teralog/teralog/broker/internal/job/tier"
+	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,7 +21,6 @@ import (
 type Config struct {
 	Node   *node.Node
 	Data   *dataplane.Plane
-	Tier   *tier.Tier
 	Work   *work.Set
 	Events *events.Recorder
 	Log    *slog.Logger
@@ -28,6 +28,10 @@ type Config struct {
 
 	GroupRetention time.Duration // 0: group.DefaultRetention
 	TxnMaxTimeout  time.Duration // 0: txn.DefaultMaxTimeout
+
+	Mirrors Mirrors
+	// RemoteBacklog measures the records in [from, to) that only the object store holds.
+	RemoteBacklog func(id wire.PartitionID, from, to wire.Offset) storage.Backlog
 
 	DelayTime func(wall int64) int64 // see delay.Config.Clock
 	// CheckDelivery returns why a delay.Writer may not write to a topic now. nil allows everything.
@@ -58,7 +62,7 @@ func (c Config) shardConfig(kind wire.CoordinatorKind) shard.Config {
 	queue := c.Work.NewDetachedQueue(kind.String()+" coordinator", min(max(runtime.GOMAXPROCS(0), 4), 16), 0)
 	return shard.Config{
 		Kind: kind, TopicID: id, Now: n.Now, Wheel: c.Work.Wheel(), Log: c.Log,
-		Topic:   &shard.Replicas{ID: id, Node: n.ID(), Image: n.Image, Set: n.Set(), Now: n.Now},
+		Topic:   &internaltopic.Replicas{ID: id, Node: n.ID(), Image: n.Image, Set: n.Set(), Now: n.Now},
 		NewTask: func(f func()) func() { return queue.NewTask(f).Wake },
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 
+	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -38,20 +39,8 @@ type Topic interface {
 	Append(partition int32, epoch wire.Epoch, b wire.Batch, done func(first wire.Offset, err error))
 }
 
-// A State describes a local replica.
-type State struct {
-	Leader    bool // by the metadata, and not suspended
-	Epoch     wire.Epoch
-	Ready     bool  // the replica leads in Epoch, and its whole log is committed
-	Damaged   bool  // the log has known damage
-	Origin    int64 // changes when a restore replaces the topic
-	Start     wire.Offset
-	End       wire.Offset
-	Committed wire.Offset // the high watermark
-	// EpochBefore returns the leader epoch of the record before an offset. It may
-	// be nil if the replica is empty or missing.
-	EpochBefore func(wire.Offset) wire.Epoch
-}
+// A State describes the local replica of a shard.
+type State = internaltopic.State
 
 // A Config connects a Runtime to its broker.
 type Config struct {

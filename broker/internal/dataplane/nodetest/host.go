@@ -55,7 +55,7 @@ func (h *Host) Restart(fs *storage.MemFS) {
 	h.boots++
 	h.FS, h.Work = fs, work.NewSet(h.Now, h.Log)
 	h.Events = &events.Recorder{Now: h.Now, Inline: h.Log}
-	c := node.Config{ID: 1, Dirs: []string{"a", "b"}, Level: coord.MaxLevel}
+	c := node.Config{ID: 1, Dirs: []string{"a", "b"}, Level: coord.MaxLevel, Archive: emptyArchive{}}
 	h.Node = node.New(c, node.Env{
 		FS: fs, Boot: fmt.Sprint(h.boots), NewID: h.NewID, Now: h.Now, Log: h.Log, Events: h.Events, Manual: true,
 		Time: clustertime.New(h.Now),
@@ -176,4 +176,14 @@ func (h *Host) Submit(cmd coord.Command) error {
 func (h *Host) Skip(d time.Duration) {
 	h.now.Mono += d
 	h.now.Wall += d.Milliseconds()
+}
+
+type emptyArchive struct{}
+
+func (emptyArchive) End(*coord.Image, wire.PartitionID) (wire.Offset, wire.Epoch) {
+	return 0, wire.NoEpoch
+}
+
+func (emptyArchive) Start(_ *coord.Image, _ wire.PartitionID, local wire.Offset) wire.Offset {
+	return local
 }

@@ -103,8 +103,11 @@ func (r *round) moveRest(p delayedPartition, stored []wire.MovedDelay, done func
 	}))
 }
 
+// Metadata lets the delay coordinator read the mirrors' tables.
+type Metadata struct{}
+
 // CheckImport fails unless the mirror is still at the step that sent req.
-func CheckImport(image *coord.Image, req *wire.ImportDelaysRequest) error {
+func (Metadata) CheckImport(image *coord.Image, req *wire.ImportDelaysRequest) error {
 	if item, ok := image.Get(mirrorsTable, req.Mirror); !ok || item.Version != req.Version {
 		return wire.Errorf(wire.CodeBusy, "the delay coordinator has another version of the mirror")
 	}
@@ -112,7 +115,7 @@ func CheckImport(image *coord.Image, req *wire.ImportDelaysRequest) error {
 }
 
 // CopyOf returns the topic that is, or was promoted from, a copy of another cluster's; or nil.
-func CopyOf(image *coord.Image, source wire.TopicID) *coord.Topic {
+func (Metadata) CopyOf(image *coord.Image, source wire.TopicID) *coord.Topic {
 	if image.TopicByID(source) != nil {
 		return nil
 	}

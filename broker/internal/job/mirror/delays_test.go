@@ -118,9 +118,9 @@ func TestForceEndsAMoveThatCannotFinish(t *testing.T) {
 		b.want("finding", value(b.Health(b.ctx))(b).Findings[0].Kind, "mirror_stalled")
 		m := b.status("dr")
 		late := &wire.ImportDelaysRequest{Mirror: "dr", Version: m.Version}
-		b.must(mirror.CheckImport(b.Broker(1).Image(), late))
+		b.must(mirror.Metadata{}.CheckImport(b.Broker(1).Image(), late))
 		b.want("forced", value(b.PromoteMirror(b.ctx, "dr", true))(b).Forced, true)
-		b.fails(mirror.CheckImport(b.Broker(1).Image(), late), "another version")
+		b.fails(mirror.Metadata{}.CheckImport(b.Broker(1).Image(), late), "another version")
 		b.must(b.write("orders", "own"))
 	})
 }

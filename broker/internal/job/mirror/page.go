@@ -1,7 +1,8 @@
 package mirror
 
 import (
-	"github.com/teralog/teralog/broker/internal/listener/console"
+	"context"
+
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,7 +18,7 @@ type shownMirror struct {
 }
 
 // ServePage lists the mirrors for the console. It blocks.
-func (s *Service) ServePage(q *console.Query) (any, error) {
+func (s *Service) ServePage(ctx context.Context) (any, error) {
 	page, outcome := []shownMirror{}, make(chan error, 1)
 	s.Describe("", func(resp *wire.DescribeMirrorsResponse, err error) {
 		for _, m := range resp.Mirrors {
@@ -29,7 +30,7 @@ func (s *Service) ServePage(q *console.Query) (any, error) {
 	select {
 	case err := <-outcome:
 		return page, err
-	case <-q.Context().Done():
-		return nil, q.Context().Err()
+	case <-ctx.Done():
+		return nil, ctx.Err()
 	}
 }

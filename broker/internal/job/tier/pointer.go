@@ -105,3 +105,16 @@ func HasObjects(image *coord.Image, topic wire.TopicID) bool {
 	}
 	return false
 }
+
+// Metadata lets the node read the partitions' pointers.
+type Metadata struct{}
+
+// End implements node.Archive.
+func (Metadata) End(image *coord.Image, id wire.PartitionID) (wire.Offset, wire.Epoch) {
+	return Archived(image, id)
+}
+
+// Start implements node.Archive.
+func (Metadata) Start(image *coord.Image, id wire.PartitionID, local wire.Offset) wire.Offset {
+	return Start(image, id, local)
+}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
+	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/dataplane"
@@ -43,7 +44,7 @@ type Broker struct {
 	Server *wire.Server
 	Events *events.Buffer
 
-	Readiness func() Readiness
+	Readiness func() health.Readiness
 	// Authorize identifies the caller of a route and checks its access.
 	Authorize func(r *http.Request, route string) (*admission.Caller, error)
 

@@ -9,16 +9,9 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+
+	"github.com/teralog/teralog/broker/internal/base/health"
 )
-
-// Starting is why a broker that is recovering its data is not ready.
-const Starting = "the broker is starting and recovering its data directories"
-
-// Readiness says whether a broker can take clients. If it can, Reasons are warnings.
-type Readiness struct {
-	Ready   bool     `json:"ready"`
-	Reasons []string `json:"reasons"`
-}
 
 // A Server answers HTTP requests. Until Attach, it serves only the health
 // endpoints and the static files.
@@ -41,7 +34,7 @@ func NewServer(log *slog.Logger) *Server {
 			return
 		}
 		w.Header().Set("Retry-After", "1")
-		http.Error(w, Starting, http.StatusServiceUnavailable)
+		http.Error(w, health.Starting, http.StatusServiceUnavailable)
 	})
 	return s
 }
@@ -99,7 +92,7 @@ func (s *Server) serveIndex(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) serveReadiness(w http.ResponseWriter, r *http.Request) {
-	state, status := Readiness{Reasons: []string{Starting}}, http.StatusServiceUnavailable
+	state, status := health.Readiness{Reasons: []string{health.Starting}}, http.StatusServiceUnavailable
 	if b := s.broker.Load(); b != nil {
 		state = b.Readiness()
 		if _, err := b.Authorize(r, "/api/overview"); err != nil {

@@ -3,22 +3,22 @@ package monitor
 import (
 	"fmt"
 
+	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/broker/internal/listener/console"
 )
 
 // Readiness reports whether a broker should get clients, and what is wrong with it. It
 // stays ready while only some of its partitions or directories are offline.
-func Readiness(n *node.Node, limits *admission.Controller) console.Readiness {
+func Readiness(n *node.Node, limits *admission.Controller) health.Readiness {
 	s := metrics.Summarize(n.Set().Partitions(), n.Now())
-	r := console.Readiness{Reasons: []string{}}
+	r := health.Readiness{Reasons: []string{}}
 	add := func(format string, args ...any) { r.Reasons = append(r.Reasons, fmt.Sprintf(format, args...)) }
 	state := n.State()
 	switch state {
 	case node.Starting:
-		add(console.Starting)
+		add(health.Starting)
 	case node.Stopping:
 		add("the broker is stopping")
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -88,7 +88,7 @@ func (t *Trail) stepDone(err error) {
 }
 
 // head returns the last record of the topic.
-func (t *Trail) head(state shard.State) (r wire.AuditRecord, _ error) {
+func (t *Trail) head(state internaltopic.State) (r wire.AuditRecord, _ error) {
 	if state.Start == state.End {
 		return wire.AuditRecord{Seq: int64(state.End)}, nil
 	}

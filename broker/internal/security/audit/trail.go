@@ -10,8 +10,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
-	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -27,7 +27,7 @@ const (
 type Config struct {
 	Enabled bool // record administrative changes
 	Node    wire.NodeID
-	Topic   shard.Topic
+	Topic   *internaltopic.Replicas
 	Peers   peer.Caller
 	Work    *work.Set
 	Log     *slog.Logger

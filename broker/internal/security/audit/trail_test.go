@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -19,7 +19,7 @@ var ann = &admission.Caller{Principal: "ann"}
 func newTrail(h *nodetest.Host) *Trail {
 	return New(Config{
 		Enabled: true, Node: 1, Work: h.Work, Log: h.Log, Image: h.Coord.Image, Submit: h.Coord.Submit, Now: h.Now, NewID: h.NewID,
-		Topic: &shard.Replicas{ID: coord.AuditTopic, Node: 1, Image: h.Coord.Image, Set: h.Set, Now: h.Now},
+		Topic: &internaltopic.Replicas{ID: coord.AuditTopic, Node: 1, Image: h.Coord.Image, Set: h.Set, Now: h.Now},
 	})
 }
 

@@ -1,4 +1,4 @@
-package shard
+package internaltopic
 
 import (
 	"fmt"
@@ -14,7 +14,22 @@ import (
 // appendTimeout is long enough for a stalled follower to leave the ISR.
 const appendTimeout = 15 * time.Second
 
-// Replicas is the Topic of a broker.
+// A State describes a local replica.
+type State struct {
+	Leader    bool // by the metadata, and not suspended
+	Epoch     wire.Epoch
+	Ready     bool  // the replica leads in Epoch, and its whole log is committed
+	Damaged   bool  // the log has known damage
+	Origin    int64 // changes when a restore replaces the topic
+	Start     wire.Offset
+	End       wire.Offset
+	Committed wire.Offset // the high watermark
+	// EpochBefore returns the leader epoch of the record before an offset. It may
+	// be nil if the replica is empty or missing.
+	EpochBefore func(wire.Offset) wire.Epoch
+}
+
+// Replicas are one broker's replicas of one internal topic.
 type Replicas struct {
 	ID    wire.TopicID
 	Node  wire.NodeID
@@ -33,7 +48,8 @@ func (r *Replicas) view(partition int32) *repl.View {
 	return nil
 }
 
-// Partitions implements Topic. A topic counts only once it is restored, since it can be deleted until then.
+// Partitions returns their number, or 0 before the topic is created. A topic counts only
+// once it is restored, since it can be deleted until then.
 func (r *Replicas) Partitions() int {
 	if t := r.Image().TopicByID(r.ID); t != nil && t.Config.Mirror != coord.MirrorRestoring {
 		return len(t.Partitions)
@@ -41,7 +57,7 @@ func (r *Replicas) Partitions() int {
 	return 0
 }
 
-// State implements Topic.
+// State describes the local replica of a partition.
 func (r *Replicas) State(partition int32) State {
 	image := r.Image()
 	t := image.TopicByID(r.ID)
@@ -61,7 +77,8 @@ func (r *Replicas) State(partition int32) State {
 	return st
 }
 
-// Read implements Topic.
+// Read returns whole batches in [from, bound), at least one, and the offset after them.
+// It may wait for the disk.
 func (r *Replicas) Read(partition int32, from, bound wire.Offset, maxBytes int) ([]byte, wire.Offset, error) {
 	v := r.view(partition)
 	if v == nil {
@@ -97,7 +114,7 @@ func intact(batches []byte) bool {
 	return true
 }
 
-// Append implements Topic.
+// Append writes b with acks=all if this broker leads in exactly that epoch.
 func (r *Replicas) Append(partition int32, epoch wire.Epoch, b wire.Batch, done func(wire.Offset, error)) {
 	p, err := r.Set.Leader(wire.PartitionID{Topic: r.ID, Partition: partition})
 	if err != nil {
