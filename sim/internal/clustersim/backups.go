@@ -64,7 +64,7 @@ func runBackups(seed uint64, trace io.Writer) world.Report {
 		c.workloads = append(c.workloads, w.bank, w.delays, w.later, w.groups, w)
 		c.found(3, 3)
 		c.settle(healTime, w.unready)
-		c.scheduleFaults()
+		c.faults.scheduleFaults()
 		w.delayOrders()
 		c.every("backups", 300*time.Millisecond, w.take)
 		c.Run(c.Now.Mono + 2*faultTime)
@@ -215,13 +215,13 @@ func (w *backups) restore(b takenBackup) {
 		}
 		if size > 1 {
 			site.net.jitter = true
-			site.scheduleFaults()
+			site.faults.scheduleFaults()
 		}
 		finished := "the restore has not ended"
 		request := backupapi.Request{Action: backupapi.Restore, ID: b.id, Replication: int16(min(size, 3))}
 		site.newClient().restoreBackup(request, site.OneIn("restore", 3), func() { finished = "" })
 		site.Run(site.Now.Mono + 1500*time.Millisecond)
-		site.heal()
+		site.faults.heal()
 		if site.settle(healTime, func() string { return cmp.Or(finished, site.unsettled()) }); site.Violation == "" {
 			site.Count("backup restored")
 			w.checkOffsets(site, b)
@@ -300,7 +300,7 @@ func (w *backups) checkOffsets(site *cluster, b takenBackup) {
 	if site.settle(healTime, site.unsettled); site.Violation != "" {
 		return
 	}
-	if !slices.ContainsFunc(site.readLog(w.tally), func(b wire.Batch) bool { return b.Count() > 0 && b.NextOffset() >= committed }) {
+	if !slices.ContainsFunc(site.logs.readLog(w.tally), func(b wire.Batch) bool { return b.Count() > 0 && b.NextOffset() >= committed }) {
 		site.Violate("the restored group is at offset %d, but the record that it wrote before is missing", committed)
 	}
 }

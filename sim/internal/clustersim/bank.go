@@ -54,7 +54,7 @@ func (w *bank) lost(topic wire.TopicID) bool {
 
 // lossy reports whether an unclean election leaves only isolation and progress to check.
 func (w *bank) lossy() bool {
-	return (w.c.forfeited == w.topic || w.c.forfeited < wire.FirstUserTopic) && w.lost(w.c.forfeited)
+	return (w.c.faults.forfeited == w.topic || w.c.faults.forfeited < wire.FirstUserTopic) && w.lost(w.c.faults.forfeited)
 }
 
 func (w *bank) start() {
@@ -64,12 +64,12 @@ func (w *bank) start() {
 		kinds = append(kinds, wire.DelayCoordinator)
 	}
 	if !runs[*groups](c) && !runs[*kafkaGroups](c) && !runs[*mirroring](c) && !runs[*rewinds](c) {
-		c.expendable = append(c.expendable, "@groups")
+		c.faults.expendable = append(c.faults.expendable, "@groups")
 	}
 	if w.delayed && !runs[*delays](c) && !runs[*delayTopics](c) {
-		c.expendable = append(c.expendable, "@delays")
+		c.faults.expendable = append(c.faults.expendable, "@delays")
 	}
-	c.expendable = append(c.expendable, "accounts", "@transactions")
+	c.faults.expendable = append(c.faults.expendable, "accounts", "@transactions")
 	if w.tiered {
 		settings = append(settings, tierSettings...)
 	} else if c.OneIn("plan bank compaction", 3) { // every posting has its own key
@@ -114,12 +114,12 @@ func (w *bank) audit(n int32, round int, epoch wire.Epoch) {
 			return
 		}
 		r := resp.Partitions[0]
-		if r.Code == wire.CodeTruncated && w.lossy() && c.mayHaveLost(w.partition(n), commit{at.Offset, epoch}) {
+		if r.Code == wire.CodeTruncated && w.lossy() && c.losses.mayHaveLost(w.partition(n), commit{at.Offset, epoch}) {
 			r.Next, epoch = 0, wire.NoEpoch
 		} else if r.Code != wire.CodeOK {
 			c.Violate("%s: the auditor at offset %d got %v", c.name(w.partition(n)), at.Offset, r.Code)
 		}
-		for _, b := range c.splitBatches(r.Data) {
+		for _, b := range c.logs.splitBatches(r.Data) {
 			if m, ok := b.Marker(); ok && m.Number == 0 && (m.Commit || b.AppendTime() > w.restoredAt) {
 				w.sawRepair(b)
 			}

@@ -195,7 +195,7 @@ func (c *cluster) follow(partition int32) (await func(value []byte, done func())
 		resp := new(wire.FetchResponse)
 		cl.ask(id, req, resp, func() {
 			at, data := &req.Partitions[0], resp.Partitions[0].Data
-			for _, b := range c.splitBatches(data) {
+			for _, b := range c.logs.splitBatches(data) {
 				at.Offset, at.LastEpoch = resp.Partitions[0].Next, b.LeaderEpoch()
 			}
 			if bytes.Contains(data, value) {

@@ -66,7 +66,7 @@ func (cl *client) connect(to wire.NodeID) *conn {
 		return nil
 	}
 	if k := cl.conns[to]; k == nil || k.closed {
-		if cl.conns[to] = cl.c.newConn(nil, dial{clientHost, to, clientPort}); !cl.conns[to].accept() {
+		if cl.conns[to] = cl.c.net.newConn(nil, dial{clientHost, to, clientPort}); !cl.conns[to].accept() {
 			cl.conns[to] = nil
 		}
 	}
@@ -153,33 +153,6 @@ func (c *cluster) createTopic(name string, partitions int32, settings []string, 
 	})
 }
 
-// readLog returns the committed batches on the leader's disk. The cluster must
-// have settled.
-func (c *cluster) readLog(id wire.PartitionID) []wire.Batch {
-	return c.readReplica(c.image.Partition(id).Leader, id)
-}
-
-func (c *cluster) readReplica(n wire.NodeID, id wire.PartitionID) []wire.Batch {
-	c.inspecting = true
-	batches, err := readView(c.node(n).view(id))
-	c.inspecting = false
-	if err != nil {
-		c.Violate("read %s on node %d: %v", c.name(id), n, err)
-	}
-	return batches
-}
-
-// truncating reports whether readers must wait for the view that follows v.
-func (c *cluster) truncating(v *repl.View) bool {
-	c.inspecting = true
-	defer func() { c.inspecting = false }()
-	r, err := v.Log.Find(v.Committed-1, v.Committed, 1)
-	if err == nil && r.Len > 0 {
-		r.Done()
-	}
-	return wire.CodeOf(err) == wire.CodeOffsetNotAvailable
-}
-
 func readView(v *repl.View) (batches []wire.Batch, _ error) {
 	for at := v.Log.Start(); at < v.Committed; {
 		r, err := v.Log.Find(at, v.Committed, 1<<20)
@@ -212,13 +185,4 @@ func appendBatches(batches []wire.Batch, data []byte) ([]wire.Batch, error) {
 		batches = append(batches, b)
 	}
 	return batches, nil
-}
-
-// splitBatches splits and verifies what a broker has sent.
-func (c *cluster) splitBatches(data []byte) []wire.Batch {
-	batches, err := appendBatches(nil, data)
-	if err != nil {
-		c.Violate("damaged batch: %v", err)
-	}
-	return batches
 }

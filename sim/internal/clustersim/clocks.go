@@ -12,8 +12,9 @@ var skews = []time.Duration{0, 10 * time.Minute, 2 * 24 * time.Hour, 16 * 24 * t
 
 // jumpClock sets a wall clock, which stays so even after the faults have ended. It always
 // takes the same machine, since two wrong clocks of three are a majority.
-func (c *cluster) jumpClock(n *node) bool {
-	c.wrongClock = cmp.Or(c.wrongClock, n)
+func (inj *injector) jumpClock(n *node) bool {
+	c := inj.c
+	inj.wrongClock = cmp.Or(inj.wrongClock, n)
 	most := skews[c.Rand("clock jump").IntN(len(skews))].Milliseconds()
 	skew := most - c.Rand("clock jump").Int64N(most/2+1)
 	if c.OneIn("clock jump", 2) {
@@ -22,7 +23,7 @@ func (c *cluster) jumpClock(n *node) bool {
 	if c.standalone() { // further behind, it rightly refuses the clients' due times
 		skew = max(skew, -wire.MaxDelay.Milliseconds()/2)
 	}
-	c.wrongClock.skew = skew
-	c.Note("clock set", int64(c.wrongClock.id), skew)
+	inj.wrongClock.skew = skew
+	c.Note("clock set", int64(inj.wrongClock.id), skew)
 	return true
 }

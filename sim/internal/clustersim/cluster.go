@@ -26,7 +26,7 @@ type workload interface {
 	start()
 	// unsettled says what it is still waiting for, or returns "".
 	unsettled() string
-	// check runs at the end, and may use c.await and c.readLog.
+	// check runs at the end, and may use c.await and c.logs.
 	check()
 }
 
@@ -85,11 +85,8 @@ type cluster struct {
 	nodes  []*node    // node n is nodes[n-1]
 	sites  []*cluster // the others in its world
 	voters int
-	net    network
 	image  *coord.Image // the newest that any broker has applied
 	healed bool
-	// inspecting says that a check is reading a disk, which no shortage may fail.
-	inspecting bool
 
 	// blackouts says that topics without flush=sync may lose acknowledged records.
 	blackouts bool
@@ -97,17 +94,11 @@ type cluster struct {
 	lasting bool
 	// siteTimeout, if not 0, is how long the other site's brokers wait for a response.
 	siteTimeout time.Duration
-	// wrongClock is the one machine whose wall clock may be wrong, or nil.
-	wrongClock *node
-	// damaged is the broker that has lost data and is not yet back in every ISR.
-	damaged *node
-	// rotten is the broker with a corrupted segment. Nothing tells when it has
-	// found that, so no other broker loses data afterwards.
-	rotten *node
-	// expendable names the topics whose workloads can cope with an unclean election,
-	// and forfeited is the one that the operator has given up on.
-	expendable []string
-	forfeited  wire.TopicID
+
+	net        network
+	faults     injector
+	logs       inspector
+	invariants invariants
 	losses     losses
 	durability *durability // nil unless the broker is standalone
 
@@ -115,11 +106,7 @@ type cluster struct {
 	// configure adjusts each broker before it starts. Workloads append to it in
 	// their constructors.
 	configure []func(*broker.Config, *broker.Env)
-	committed map[wire.PartitionID]commit
-	dropped   map[replicaID]wire.UUID // the directory that a moved replica has left
-	misplaced map[replicaID]bool      // it was then moved back, into another directory
-	relocated []replicaID             // had a move between their broker's directories
-	steps     []broker.Step           // scratch
+	steps     []broker.Step // scratch
 }
 
 // Run runs one seed. The trace, if not nil, gets every event.
@@ -141,7 +128,7 @@ func Run(seed uint64, trace io.Writer) world.Report {
 			return
 		}
 		c.found(size.nodes, size.voters)
-		c.scheduleFaults()
+		c.faults.scheduleFaults()
 		c.Run(c.Now.Mono + faultTime)
 	})
 }
@@ -155,8 +142,13 @@ func (c *cluster) chooseWorkloads(allowed func(workloadKind) bool) {
 }
 
 func newCluster(seed uint64, trace io.Writer) *cluster {
-	return &cluster{World: world.New(seed, trace), committed: map[wire.PartitionID]commit{},
-		dropped: map[replicaID]wire.UUID{}, misplaced: map[replicaID]bool{}, losses: newLosses()}
+	c := &cluster{World: world.New(seed, trace)}
+	c.net = network{c: c}
+	c.faults = injector{c: c}
+	c.logs = inspector{c: c}
+	c.invariants = newInvariants(c)
+	c.losses = newLosses(c)
+	return c
 }
 
 // play runs a script, then heals the cluster and checks the outcome.
@@ -175,7 +167,7 @@ func (c *cluster) play(script func()) (r world.Report) {
 		}
 	}()
 	script()
-	c.heal()
+	c.faults.heal()
 	c.settle(healTime, c.unsettled)
 	for _, w := range c.workloads {
 		if c.Violation == "" {
@@ -183,7 +175,7 @@ func (c *cluster) play(script func()) (r world.Report) {
 		}
 	}
 	if c.Violation == "" {
-		c.compareReplicas()
+		c.invariants.compareReplicas()
 	}
 	return r
 }
@@ -195,7 +187,7 @@ func (c *cluster) found(nodes, voters int) {
 		c.addNode()
 	}
 	if nodes >= 3 && c.OneIn("plan wrong clock", 4) {
-		c.jumpClock(c.anyNode("clock jump"))
+		c.faults.jumpClock(c.anyNode("clock jump"))
 		c.Count("wrong clock from the start")
 	}
 	c.settle(healTime, c.unhealthy)
@@ -281,7 +273,7 @@ func (c *cluster) lagging() string {
 			}
 		}
 	}
-	return c.scrub()
+	return c.logs.scrub()
 }
 
 // partitions yields every partition of the newest image.
@@ -308,4 +300,23 @@ func (c *cluster) newID() (id wire.UUID) {
 	binary.LittleEndian.PutUint64(id[:], c.Rand("ids").Uint64())
 	binary.LittleEndian.PutUint64(id[8:], c.Rand("ids").Uint64())
 	return id
+}
+
+// votersIntact reports whether every broker counts the voters by the disks they have now.
+func (c *cluster) votersIntact() bool {
+	for _, n := range c.nodes {
+		if !n.serving() || n.retired {
+			continue
+		}
+		members := n.process.b.Quorum().Members
+		if len(members.Outgoing) > 0 {
+			return false
+		}
+		for _, v := range members.Voters {
+			if b := c.image.Broker(wire.NodeID(v.ID)); b == nil || len(b.Dirs) == 0 || b.Dirs[0].ID != wire.UUID(v.Incarnation) {
+				return false
+			}
+		}
+	}
+	return true
 }

@@ -50,7 +50,7 @@ func (w *compaction) contents(n wire.NodeID) (latest map[string]string, records 
 	var d wire.Decoder
 	defer d.Release()
 	latest = map[string]string{}
-	for _, b := range w.c.readReplica(n, w.producer.id) {
+	for _, b := range w.c.logs.readReplica(n, w.producer.id) {
 		err := b.Records(&d, func(r *wire.Record) error {
 			latest[string(r.Key)], records = string(r.Value), records+1
 			return nil
@@ -69,7 +69,7 @@ func (w *compaction) checkTombstones() {
 	latest, cleaned := map[wire.NodeID]map[string]string{}, map[wire.NodeID]wire.Offset{}
 	var up []wire.NodeID
 	for _, n := range c.image.Partition(id).Replicas {
-		if v := c.node(n).view(id); v != nil && !c.node(n).diskFaulty && c.intact(n, v) && v.Committed >= v.Log.Cleaned() && !c.truncating(v) {
+		if v := c.node(n).view(id); v != nil && !c.node(n).diskFaulty && c.logs.intact(n, v) && v.Committed >= v.Log.Cleaned() && !c.logs.truncating(v) {
 			up, cleaned[n] = append(up, n), v.Log.Cleaned()
 			latest[n], _ = w.contents(n)
 		}

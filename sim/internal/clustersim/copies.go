@@ -11,20 +11,21 @@ import (
 // staleCopy takes a snapshot of a running broker's disk and puts it back later, with
 // or without the mark of a restore. Usually all brokers crash at that moment, so that
 // the copy is a candidate in every election.
-func staleCopy(c *cluster, n *node) bool {
+func (inj *injector) staleCopy(n *node) bool {
+	c := inj.c
 	if !n.serving() || n.diskFaulty || c.blackouts {
 		return false
 	}
 	snapshot, placed := n.fs.Clone(), c.image
 	c.After(c.Between("stale copy", 50*time.Millisecond, 2*time.Second), func() {
 		// A rollback loses data, so the other copies must be complete.
-		if c.healed || n.retired || c.unhealthy() != "" || !metadataReplicated(c) || !c.mayDamage(n) {
+		if c.healed || n.retired || c.unhealthy() != "" || !inj.metadataReplicated() || !inj.mayDamage(n) {
 			return
 		}
 		all := !c.OneIn("stale copy", 4)
 		for _, other := range c.nodes {
 			if other == n || all && !other.retired {
-				c.kill(other)
+				inj.kill(other)
 			}
 		}
 		n.noteMovedSince(placed)
@@ -34,9 +35,9 @@ func staleCopy(c *cluster, n *node) bool {
 }
 
 // metadataReplicated reports whether every running broker has the whole metadata log.
-func metadataReplicated(c *cluster) bool {
-	return !slices.ContainsFunc(c.nodes, func(n *node) bool {
-		return n.serving() && !n.retired && int64(n.process.b.Quorum().Last) != int64(c.image.Version())+1
+func (inj *injector) metadataReplicated() bool {
+	return !slices.ContainsFunc(inj.c.nodes, func(n *node) bool {
+		return n.serving() && !n.retired && int64(n.process.b.Quorum().Last) != int64(inj.c.image.Version())+1
 	})
 }
 
@@ -50,7 +51,7 @@ func (n *node) noteMovedSince(placed *coord.Image) {
 		}
 		before, had := old.Dir(n.id)
 		if after, _ := p.Dir(n.id); had && after != before {
-			n.c.misplaced[replicaID{id, n.id}] = true
+			n.c.invariants.misplaced[replicaID{id, n.id}] = true
 		}
 	}
 }
@@ -71,12 +72,12 @@ func (n *node) rollBack(snapshot *storage.MemFS, marked bool) {
 
 // startClone runs a second process on a copy of a broker's disk, at another address. If
 // it evicts the original, that gives up, which is a violation.
-func startClone(c *cluster, n *node) bool {
+func (inj *injector) startClone(n *node) bool {
 	if !n.process.undisturbed() || !n.registered() {
 		return false
 	}
-	c.Note("clone", int64(n.id))
-	clone := &node{c: c, id: n.id, rate: n.rate, skew: n.skew, fs: n.fs.Clone(), original: n.process}
+	inj.c.Note("clone", int64(n.id))
+	clone := &node{c: inj.c, id: n.id, rate: n.rate, skew: n.skew, fs: n.fs.Clone(), original: n.process}
 	clone.start()
 	return true
 }

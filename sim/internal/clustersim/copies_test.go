@@ -14,7 +14,7 @@ func (s scenario) expectBatches(want int) {
 	if s.Violation != "" {
 		return
 	}
-	if got := len(s.readLog(s.producer.id)); got != want {
+	if got := len(s.logs.readLog(s.producer.id)); got != want {
 		s.Violate("the log has %d batches, want %d", got, want)
 	}
 }
@@ -113,7 +113,7 @@ func TestIntactReplicaReturnsToAStaleLeader(t *testing.T) {
 				s.pass(time.Second)
 				stale.crash(false)
 				stale.rollBack(snapshot, false)
-				clear(s.committed)
+				clear(s.invariants.committed)
 				stale.start()
 				s.within(15*time.Second, "the copy leads", func() bool { return stale.serving() && s.state().Leader == stale.id })
 				s.pass(100 * time.Millisecond)
@@ -148,7 +148,7 @@ func TestRecordsThatAStaleLeaderLacksAreQuarantined(t *testing.T) {
 				s.pass(time.Second)
 				stale.crash(false)
 				stale.rollBack(snapshot, false)
-				clear(s.committed)
+				clear(s.invariants.committed)
 				stale.start()
 				s.within(15*time.Second, "the copy leads", func() bool { return s.state().Leader == stale.id && stale.serving() })
 				if name == "was moved away" {

@@ -1,11 +1,9 @@
 package clustersim
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -20,42 +18,44 @@ type spot struct {
 
 // corruptSegments flips a bit in, or deletes, segments of several logs while the
 // broker is down.
-func (c *cluster) corruptSegments(n *node) bool {
-	if c.forfeited != 0 || c.rotten != nil && c.rotten != n || n.diskFaulty {
+func (inj *injector) corruptSegments(n *node) bool {
+	c := inj.c
+	if inj.forfeited != 0 || inj.rotten != nil && inj.rotten != n || n.diskFaulty {
 		return false
 	}
 	var spots []spot
 	for id := range c.partitions {
-		if s, ok := c.pickSpot(n, id); ok && c.OneIn("corrupt", 2) {
+		if s, ok := inj.pickSpot(n, id); ok && c.OneIn("corrupt", 2) {
 			spots = append(spots, s)
 		}
 	}
-	if len(spots) == 0 || !c.blackouts && !c.mayDamage(n) {
+	if len(spots) == 0 || !c.blackouts && !inj.mayDamage(n) {
 		return false
 	}
-	c.kill(n)
-	if c.rotten == nil && c.OneIn("corrupt", 2) {
-		c.every("scrub", time.Second, func() { c.scrub() })
+	inj.kill(n)
+	if inj.rotten == nil && c.OneIn("corrupt", 2) {
+		c.every("scrub", time.Second, func() { c.logs.scrub() })
 	}
-	c.rotten = n
+	inj.rotten = n
 	for _, s := range spots {
-		c.corrupt(n, s)
+		inj.corrupt(n, s)
 	}
-	if c.OneIn("corrupt", 2) && c.blackOut(n) {
+	if c.OneIn("corrupt", 2) && inj.blackOut(n) {
 		c.Count("damage with a blackout")
 	}
 	return true
 }
 
 // corruptAfterCompaction damages replicas that are compacted further than their donors.
-func (c *cluster) corruptAfterCompaction(n *node) bool {
+func (inj *injector) corruptAfterCompaction(n *node) bool {
+	c := inj.c
 	for id := range c.partitions {
 		if v := n.view(id); v != nil && v.End > 0 && c.image.TopicByID(id.Topic).Config.Cleanup.Compacts() {
 			n.compact(id)
 		}
 	}
 	c.After(2200*time.Millisecond, func() {
-		if !c.healed && !n.retired && c.corruptSegments(n) {
+		if !c.healed && !n.retired && inj.corruptSegments(n) {
 			c.Count("segment corrupted")
 		}
 	})
@@ -64,7 +64,8 @@ func (c *cluster) corruptAfterCompaction(n *node) bool {
 
 // pickSpot draws a batch of n's replica whose loss the cluster must survive. If
 // blackouts can strike, that takes flushed copies on the other replicas.
-func (c *cluster) pickSpot(n *node, id wire.PartitionID) (spot, bool) {
+func (inj *injector) pickSpot(n *node, id wire.PartitionID) (spot, bool) {
+	c := inj.c
 	v := n.view(id)
 	if v == nil {
 		return spot{}, false
@@ -89,7 +90,8 @@ func (c *cluster) pickSpot(n *node, id wire.PartitionID) (spot, bool) {
 	return spot{id, r.R.(storage.File).Name(), r.Off, r.Len, !c.blackouts || r.Next <= active && active < end}, true
 }
 
-func (c *cluster) corrupt(n *node, s spot) {
+func (inj *injector) corrupt(n *node, s spot) {
+	c := inj.c
 	var err error
 	if s.deletable && c.OneIn("corrupt", 3) {
 		c.Note("delete "+s.file, int64(n.id))
@@ -108,65 +110,42 @@ func (c *cluster) corrupt(n *node, s spot) {
 	}
 }
 
-// scrub reads all logs of the broker with corrupted segments, which tells it of the
-// damage, and names one that is not repaired.
-func (c *cluster) scrub() (damaged string) {
-	if c.rotten == nil || c.rotten.diskFaulty {
-		return ""
-	}
-	for id := range c.partitions {
-		if v := c.rotten.view(id); v != nil {
-			if _, err := readView(v); err != nil {
-				damaged = fmt.Sprintf("%s is not repaired on node %d: %v", c.name(id), c.rotten.id, err)
-			}
-		}
-	}
-	return damaged
-}
-
-// intact reports whether a node's replica has no damage, known to it or not.
-func (c *cluster) intact(n wire.NodeID, v *repl.View) bool {
-	var err error
-	if c.node(n) == c.rotten {
-		_, err = readView(v)
-	}
-	return err == nil && len(v.Log.Damage()) == 0
-}
-
 // loseISR lets n fall behind. Then a second broker loses its replicas of a topic, a
 // third goes down, and the operator does not wait for that one.
-func (c *cluster) loseISR(n *node) bool {
-	if len(c.expendable) == 0 || c.forfeited != 0 || c.rotten != nil || c.unhealthy() != "" {
+func (inj *injector) loseISR(n *node) bool {
+	c := inj.c
+	if len(inj.expendable) == 0 || inj.forfeited != 0 || inj.rotten != nil || c.unhealthy() != "" {
 		return false
 	}
-	last := len(c.expendable) - 1 // favored, since the rarer workloads come later
-	t := c.image.AnyTopic(c.expendable[min(c.Rand("unclean").IntN(2*last+1), last)])
+	last := len(inj.expendable) - 1 // favored, since the rarer workloads come later
+	t := c.image.AnyTopic(inj.expendable[min(c.Rand("unclean").IntN(2*last+1), last)])
 	if t == nil || !t.States[0].HasReplica(n.id) {
 		return false
 	}
 	others := slices.DeleteFunc(slices.Clone(t.States[0].Replicas), func(id wire.NodeID) bool { return id == n.id })
 	emptied, absent := c.node(others[0]), c.node(others[1])
-	if emptied.retired || absent.retired || !c.mayCutPower(emptied) {
+	if emptied.retired || absent.retired || !inj.mayCutPower(emptied) {
 		return false
 	}
-	c.forfeited = t.ID
+	inj.forfeited = t.ID
 	n.crash(false)
 	c.After(c.Between("unclean", 300*time.Millisecond, 1500*time.Millisecond), func() {
 		if c.healed {
 			return
 		}
 		absent.crash(false)
-		c.loseTopic(emptied, t.ID)
+		inj.loseTopic(emptied, t.ID)
 		n.start()
 		emptied.start()
 		c.After(3*time.Second, absent.start)
-		c.electUnclean(c.newClient())
+		inj.electUnclean(c.newClient())
 	})
 	return true
 }
 
 // loseTopic kills a broker and deletes its replicas of a topic.
-func (c *cluster) loseTopic(n *node, id wire.TopicID) {
+func (inj *injector) loseTopic(n *node, id wire.TopicID) {
+	c := inj.c
 	t, parent := c.image.TopicByID(id), dataDir+"/topics"
 	if t.Internal() {
 		parent = dataDir + "/internal"
@@ -181,12 +160,12 @@ func (c *cluster) loseTopic(n *node, id wire.TopicID) {
 
 // electUnclean keeps asking for an unclean election of each partition of the
 // forfeited topic that is offline.
-func (c *cluster) electUnclean(cl *client) {
-	for id, p := range c.partitions {
-		if id.Topic == c.forfeited && p.Leader == wire.NoNode {
-			req := &wire.AlterClusterRequest{Request: c.newID(), Action: wire.ClusterElectUnclean, Partition: id, Node: wire.NoNode}
+func (inj *injector) electUnclean(cl *client) {
+	for id, p := range inj.c.partitions {
+		if id.Topic == inj.forfeited && p.Leader == wire.NoNode {
+			req := &wire.AlterClusterRequest{Request: inj.c.newID(), Action: wire.ClusterElectUnclean, Partition: id, Node: wire.NoNode}
 			cl.callAny(req, new(wire.AlterClusterResponse), func(error) {})
 		}
 	}
-	c.After(200*time.Millisecond, func() { c.electUnclean(cl) })
+	inj.c.After(200*time.Millisecond, func() { inj.electUnclean(cl) })
 }

@@ -85,7 +85,7 @@ func (w *delayTopics) unsettled() string {
 	}
 	for n := range int32(delayPartitions) {
 		id := wire.PartitionID{Topic: w.source, Partition: n}
-		if v := w.c.leaderOf(w.c.image.Partition(id)).view(id); v == nil || v.Start < v.End {
+		if v := w.c.losses.leaderOf(w.c.image.Partition(id)).view(id); v == nil || v.Start < v.End {
 			return w.c.name(id) + " still holds records"
 		}
 	}

@@ -89,9 +89,9 @@ func (cl *client) readDelivered(topic wire.TopicID, table *ledger.Timetable) {
 	c := cl.c
 	c.settle(healTime, c.unsettled)
 	for n := int32(0); n < delayPartitions && c.Violation == ""; n++ {
-		for _, b := range c.readLog(wire.PartitionID{Topic: topic, Partition: n}) {
+		for _, b := range c.logs.readLog(wire.PartitionID{Topic: topic, Partition: n}) {
 			appended := b.AppendTime()
-			if c.standalone() && c.wrongClock != nil {
+			if c.standalone() && c.faults.wrongClock != nil {
 				appended = math.MaxInt64 // a lone clock can be set back between the decision and the append
 			}
 			c.expect(b.Records(new(wire.Decoder), func(r *wire.Record) error { return table.Read(r.Value, appended) }))
@@ -107,7 +107,7 @@ func (cl *client) awaitReleases(topic wire.TopicID, partitions int32) {
 
 // awaitReleasesVia is awaitReleases for records that are in the shards of another topic.
 func (cl *client) awaitReleasesVia(via, topic wire.TopicID, partitions int32) {
-	if n := cl.c.wrongClock; n != nil && cl.c.standalone() {
+	if n := cl.c.faults.wrongClock; n != nil && cl.c.standalone() {
 		n.skew = max(n.skew, 0)
 	}
 	for n := range partitions {

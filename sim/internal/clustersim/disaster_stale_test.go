@@ -44,7 +44,7 @@ func runStaleRecovery(seed uint64, trace io.Writer) world.Report {
 		c.await("the topic", func(done func()) {
 			c.createTopic("t", 1, []string{"local.retention.age=1s"}, func(id wire.TopicID) { h.id.Topic = id; done() })
 		})
-		s.forfeited, s.chosen = h.id.Topic, c.anyNode("disaster")
+		s.faults.forfeited, s.chosen = h.id.Topic, c.anyNode("disaster")
 		s.lost = []*node{s.after(s.chosen, 1), s.after(s.chosen, 2)}
 		staleRecoveries[seed%uint64(len(staleRecoveries))](s)
 		s.replace(s.lost...)
@@ -62,7 +62,9 @@ func (s *staleRecovery) enableTiering() {
 	s.ask(req, new(wire.AlterTopicResponse))
 }
 
-func (s *staleRecovery) leaderView() *repl.View { return s.leaderOf(s.state()).view(s.producer.id) }
+func (s *staleRecovery) leaderView() *repl.View {
+	return s.losses.leaderOf(s.state()).view(s.producer.id)
+}
 
 func (s *staleRecovery) writeSome() {
 	s.pass(3 * time.Second) // a write is not retried, so the roles must have settled
@@ -138,10 +140,10 @@ func (s *staleRecovery) directoriesPutBack() {
 	for _, n := range s.nodes {
 		copies = append(copies, n.fs.Clone())
 	}
-	image, committed := s.image, s.committed[s.producer.id]
+	image, committed := s.image, s.invariants.committed[s.producer.id]
 	s.upload()
 	s.crashAll()
-	s.image, s.committed[s.producer.id], s.store.downUntil = image, committed, math.MaxInt64
+	s.image, s.invariants.committed[s.producer.id], s.store.downUntil = image, committed, math.MaxInt64
 	for i, n := range s.nodes {
 		n.fs = copies[i]
 		s.expect(storage.ReplaceFile(n.fs, dataDir+"/restored", nil))
@@ -149,7 +151,7 @@ func (s *staleRecovery) directoriesPutBack() {
 	}
 	s.writeSome()
 	s.pass(time.Second)
-	for _, b := range s.readLog(s.producer.id) {
+	for _, b := range s.logs.readLog(s.producer.id) {
 		if b.BaseOffset() >= uploaded {
 			want = append(want, b...)
 		}
@@ -170,7 +172,7 @@ func (s *staleRecovery) missedLeader() {
 	s.chosen.crash(false)
 	s.pass(3 * time.Second)
 	s.abandonEpoch()
-	committed := s.readLog(s.producer.id)
+	committed := s.logs.readLog(s.producer.id)
 	s.crashAll()
 	s.recoverOn(s.chosen, s.lost...)
 	for _, n := range []*node{first, brief, other} {

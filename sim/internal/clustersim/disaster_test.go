@@ -35,7 +35,7 @@ func (s scenario) recoverOn(chosen *node, lost ...*node) {
 		args = append(args, "--lost", fmt.Sprint(n.id))
 	}
 	for _, n := range s.nodes {
-		s.disturb(n.id, 0)
+		s.losses.disturb(n.id, 0)
 	}
 	env := broker.Env{FS: chosen.fs, Boot: fmt.Sprint(chosen.boot), NewID: s.newID, Now: func() mem.Now { return s.Now }}
 	if err := broker.RecoverIn(context.Background(), args, env, io.Discard); err != nil {
@@ -74,9 +74,9 @@ func runLostQuorum(seed uint64, trace io.Writer) world.Report {
 		}
 		s.pass(s.Between("disaster", 0, 2*time.Second))
 		chosen.crash(false)
-		committed := s.committed[s.producer.id].end
+		committed := s.invariants.committed[s.producer.id].end
 		if behind {
-			s.forfeited = s.producer.id.Topic
+			s.faults.forfeited = s.producer.id.Topic
 		}
 		s.recoverOn(chosen, lost...)
 		s.within(30*time.Second, "a possible loss is reported", func() bool { return s.state().LossEpoch > 0 })
@@ -129,7 +129,7 @@ func runLostQuorumAtWork(seed uint64, trace io.Writer) world.Report {
 		s.replace(lost...)
 		c.settle(time.Minute, c.unhealthy)
 		s.pass(time.Second) // for the voters and min.insync.replicas
-		c.scheduleFaults()
+		c.faults.scheduleFaults()
 		s.pass(2 * time.Second)
 	})
 }
@@ -162,7 +162,7 @@ func TestLostQuorumReportsALossBelowAnOldTail(t *testing.T) {
 		s.move(first.id, second.id)
 		s.lead(first)
 		s.write(3, wire.AcksAll)
-		s.cut(first.id, second.id, time.Second)
+		s.net.cut(first.id, second.id, time.Second)
 		s.write(5, wire.AcksLeader)
 		first.dropInFlight(second)
 		first.crash(false)
@@ -193,7 +193,7 @@ func TestLostQuorumElectsAnUnknownEpoch(t *testing.T) {
 		later.start()
 		s.within(10*time.Second, "both are in sync", func() bool { return len(s.state().ISR) == 2 })
 		s.write(3, wire.AcksAll)
-		s.cut(known.id, later.id, time.Second)
+		s.net.cut(known.id, later.id, time.Second)
 		s.write(5, wire.AcksLeader)
 		s.write(8, wire.AcksLeader)
 		known.dropInFlight(later)

@@ -20,7 +20,7 @@ func TestPowerCutHidesNoEarlierLoss(t *testing.T) { partHistories(t, "power cut"
 func partHistories(t *testing.T, thirdLoss string) {
 	quiet(t, []string{"min.insync.replicas=1"}, func(s scenario) {
 		id := s.producer.id
-		s.forfeited = id.Topic
+		s.faults.forfeited = id.Topic
 		long, short := s.addNode(), s.addNode()
 		s.within(5*time.Second, "they serve", func() bool { return long.serving() && short.serving() })
 		s.move(long.id, short.id)

@@ -10,43 +10,60 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
+// An injector causes the faults of a run, and keeps them within what the cluster promises to survive.
+type injector struct {
+	c *cluster
+	// wrongClock is the one machine whose wall clock may be wrong, or nil.
+	wrongClock *node
+	// damaged is the broker that has lost data and is not yet back in every ISR.
+	damaged *node
+	// rotten is the broker with a corrupted segment. Nothing tells when it has
+	// found that, so no other broker loses data afterwards.
+	rotten *node
+	// expendable names the topics whose workloads can cope with an unclean election,
+	// and forfeited is the one that the operator has given up on.
+	expendable []string
+	forfeited  wire.TopicID
+}
+
 // A fault is something that can go wrong. A seed enables each kind with a chance of
 // one in oneIn, since some bugs show only when other faults stay away.
 type fault struct {
 	name   string
 	oneIn  int
 	every  time.Duration
-	inject func(c *cluster, n *node) (happened bool)
+	inject func(inj *injector, n *node) (happened bool)
 }
 
 var clusterFaults = []fault{
-	{"kill", 2, 1500 * time.Millisecond, (*cluster).kill},
-	{"power cut", 2, time.Second, (*cluster).cutPower},
-	{"blackout", 1, 4 * time.Second, (*cluster).blackOut},
-	{"wipe", 4, time.Second, (*cluster).wipe},
-	{"disk snapshot", 3, 700 * time.Millisecond, staleCopy},
-	{"clone", 6, 2 * time.Second, startClone},
-	{"replica folder lost", 8, time.Second, (*cluster).loseFolder},
-	{"segment corrupted", 3, time.Second, (*cluster).corruptSegments},
-	{"compacted ahead", 5, time.Second, (*cluster).corruptAfterCompaction},
-	{"in-sync replicas lost", 4, 500 * time.Millisecond, (*cluster).loseISR},
-	{"full disk", 8, 2 * time.Second, (*cluster).fillDisk},
-	{"no descriptors", 8, time.Second, (*cluster).exhaustDescriptors},
-	{"stale ISR proposal", 4, 2 * time.Second, (*cluster).outdateProposal},
-	{"transfer to a lagging follower", 4, time.Second, transferWhileLagging},
-	{"SIGTERM", 3, 1500 * time.Millisecond, (*cluster).terminate},
-	{"pause", 3, 2 * time.Second, (*cluster).freeze},
-	{"one-way partition", 3, 1500 * time.Millisecond, (*cluster).cutOneWay},
-	{"isolated broker", 4, 3 * time.Second, (*cluster).isolate},
-	{"connection reset", 3, 150 * time.Millisecond, (*cluster).resetConn},
-	{"armed crash", 4, time.Second, (*cluster).armCrash},
-	{"failed fsync", 8, 2 * time.Second, (*cluster).failSync},
-	{"slow disk", 3, time.Second, (*cluster).stallDisk},
-	{"limited bandwidth", 6, 3 * time.Second, (*cluster).limitBandwidth},
-	{"clock jump", 4, 2 * time.Second, (*cluster).jumpClock},
+	{"kill", 2, 1500 * time.Millisecond, (*injector).kill},
+	{"power cut", 2, time.Second, (*injector).cutPower},
+	{"blackout", 1, 4 * time.Second, (*injector).blackOut},
+	{"wipe", 4, time.Second, (*injector).wipe},
+	{"disk snapshot", 3, 700 * time.Millisecond, (*injector).staleCopy},
+	{"clone", 6, 2 * time.Second, (*injector).startClone},
+	{"replica folder lost", 8, time.Second, (*injector).loseFolder},
+	{"segment corrupted", 3, time.Second, (*injector).corruptSegments},
+	{"compacted ahead", 5, time.Second, (*injector).corruptAfterCompaction},
+	{"in-sync replicas lost", 4, 500 * time.Millisecond, (*injector).loseISR},
+	{"full disk", 8, 2 * time.Second, (*injector).fillDisk},
+	{"no descriptors", 8, time.Second, (*injector).exhaustDescriptors},
+	{"stale ISR proposal", 4, 2 * time.Second, (*injector).outdateProposal},
+	{"transfer to a lagging follower", 4, time.Second, (*injector).transferWhileLagging},
+	{"SIGTERM", 3, 1500 * time.Millisecond, (*injector).terminate},
+	{"pause", 3, 2 * time.Second, (*injector).freeze},
+	{"one-way partition", 3, 1500 * time.Millisecond, (*injector).cutOneWay},
+	{"isolated broker", 4, 3 * time.Second, (*injector).isolate},
+	{"connection reset", 3, 150 * time.Millisecond, (*injector).resetConn},
+	{"armed crash", 4, time.Second, (*injector).armCrash},
+	{"failed fsync", 8, 2 * time.Second, (*injector).failSync},
+	{"slow disk", 3, time.Second, (*injector).stallDisk},
+	{"limited bandwidth", 6, 3 * time.Second, (*injector).limitBandwidth},
+	{"clock jump", 4, 2 * time.Second, (*injector).jumpClock},
 }
 
-func (c *cluster) scheduleFaults() {
+func (inj *injector) scheduleFaults() {
+	c := inj.c
 	c.net.jitter = c.OneIn("plan jitter", 2)
 	if c.OneIn("plan late commands", 3) {
 		c.net.hold = func(_, _ wire.NodeID, req wire.Message) time.Duration {
@@ -65,7 +82,7 @@ func (c *cluster) scheduleFaults() {
 			continue
 		}
 		c.every(f.name, f.every, func() {
-			if n := c.anyNode(f.name); n.process != nil && !n.retired && f.inject(c, n) {
+			if n := c.anyNode(f.name); n.process != nil && !n.retired && f.inject(inj, n) {
 				c.Count(f.name)
 			}
 		})
@@ -73,7 +90,8 @@ func (c *cluster) scheduleFaults() {
 }
 
 // heal injects no further faults. Those under way run out.
-func (c *cluster) heal() {
+func (inj *injector) heal() {
+	c := inj.c
 	c.Note("healed")
 	c.healed, c.net.jitter, c.net.hold = true, false, nil
 	for _, n := range c.nodes {
@@ -87,7 +105,8 @@ func (c *cluster) heal() {
 }
 
 // faultLength draws a duration that may or may not outlast a broker's session.
-func (c *cluster) faultLength() time.Duration {
+func (inj *injector) faultLength() time.Duration {
+	c := inj.c
 	if !c.standalone() && c.OneIn("fault length", 2) {
 		return c.Between("fault length", 2*time.Second, 4*time.Second)
 	}
@@ -96,43 +115,24 @@ func (c *cluster) faultLength() time.Duration {
 
 // mayDamage reports whether the cluster must survive a loss of data on n, and if
 // so counts n as damaged.
-func (c *cluster) mayDamage(n *node) bool {
-	if d := c.damaged; c.blackouts || d != nil && d != n && (d.diskFaulty || d == c.rotten || c.unhealthy() != "") {
+func (inj *injector) mayDamage(n *node) bool {
+	if d := inj.damaged; inj.c.blackouts || d != nil && d != n && (d.diskFaulty || d == inj.rotten || inj.c.unhealthy() != "") {
 		return false
 	}
-	c.damaged = n
+	inj.damaged = n
 	return true
 }
 
-func (c *cluster) mayCutPower(n *node) bool { return c.blackouts || c.mayDamage(n) }
+func (inj *injector) mayCutPower(n *node) bool { return inj.c.blackouts || inj.mayDamage(n) }
 
-// votersIntact reports whether every broker counts the voters by the disks they have now.
-func (c *cluster) votersIntact() bool {
-	for _, n := range c.nodes {
-		if !n.serving() || n.retired {
-			continue
-		}
-		members := n.process.b.Quorum().Members
-		if len(members.Outgoing) > 0 {
-			return false
-		}
-		for _, v := range members.Voters {
-			if b := c.image.Broker(wire.NodeID(v.ID)); b == nil || len(b.Dirs) == 0 || b.Dirs[0].ID != wire.UUID(v.Incarnation) {
-				return false
-			}
-		}
-	}
-	return true
-}
-
-func (c *cluster) kill(n *node) bool {
+func (inj *injector) kill(n *node) bool {
 	n.crash(false)
 	n.restartLater()
 	return true
 }
 
-func (c *cluster) cutPower(n *node) bool {
-	if !c.mayCutPower(n) {
+func (inj *injector) cutPower(n *node) bool {
+	if !inj.mayCutPower(n) {
 		return false
 	}
 	n.crash(true)
@@ -140,45 +140,46 @@ func (c *cluster) cutPower(n *node) bool {
 	return true
 }
 
-func (c *cluster) blackOut(*node) bool {
-	for _, n := range c.nodes {
-		if c.blackouts && !n.retired {
-			c.cutPower(n)
+func (inj *injector) blackOut(*node) bool {
+	for _, n := range inj.c.nodes {
+		if inj.c.blackouts && !n.retired {
+			inj.cutPower(n)
 		}
 	}
-	return c.blackouts
+	return inj.c.blackouts
 }
 
-func (c *cluster) wipe(n *node) bool {
-	if !c.mayDamage(n) {
+func (inj *injector) wipe(n *node) bool {
+	if !inj.mayDamage(n) {
 		return false
 	}
-	c.kill(n)
-	c.Note("wipe", int64(n.id))
-	n.fs = storage.NewMemFS(c.Rand("disks").Uint64())
+	inj.kill(n)
+	inj.c.Note("wipe", int64(n.id))
+	n.fs = storage.NewMemFS(inj.c.Rand("disks").Uint64())
 	return true
 }
 
-func (c *cluster) loseFolder(n *node) bool {
-	topics := c.image.Topics()
-	if len(topics) == 0 || !c.mayDamage(n) {
+func (inj *injector) loseFolder(n *node) bool {
+	topics := inj.c.image.Topics()
+	if len(topics) == 0 || !inj.mayDamage(n) {
 		return false
 	}
-	c.kill(n)
-	folder := dataDir + "/topics/" + topics[c.Rand("folder").IntN(len(topics))].Name
-	c.Note("lose "+folder, int64(n.id))
+	inj.kill(n)
+	folder := dataDir + "/topics/" + topics[inj.c.Rand("folder").IntN(len(topics))].Name
+	inj.c.Note("lose "+folder, int64(n.id))
 	return n.fs.RemoveAll(folder) == nil && n.fs.SyncDir(dataDir+"/topics") == nil
 }
 
-func (c *cluster) fillDisk(n *node) bool {
+func (inj *injector) fillDisk(n *node) bool {
+	c := inj.c
 	total, free, err := n.fs.Space(dataDir)
 	if err != nil {
 		return false
 	}
 	c.Note("disk full", int64(n.id))
 	n.fs.SetCapacity(total - free + max(c.Rand("full disk").Int64N(32)-16, 0)<<12)
-	d := c.faultLength()
-	c.disturb(n.id, d)
+	d := inj.faultLength()
+	c.losses.disturb(n.id, d)
 	c.After(d, func() {
 		c.Note("disk has space", int64(n.id))
 		n.fs.SetCapacity(0)
@@ -188,13 +189,14 @@ func (c *cluster) fillDisk(n *node) bool {
 
 // exhaustDescriptors fails, for a while, some or all of the calls on replicas'
 // files that need a descriptor.
-func (c *cluster) exhaustDescriptors(n *node) bool {
-	until, oneIn := c.Now.Mono+c.faultLength(), 1+c.Rand("descriptors").IntN(8)
+func (inj *injector) exhaustDescriptors(n *node) bool {
+	c := inj.c
+	until, oneIn := c.Now.Mono+inj.faultLength(), 1+c.Rand("descriptors").IntN(8)
 	c.Note("no descriptors", int64(n.id), until.Milliseconds())
-	c.disturb(n.id, until-c.Now.Mono)
+	c.losses.disturb(n.id, until-c.Now.Mono)
 	n.fs.BeforeOp(func(op storage.Op) error {
 		opens := op.Kind == storage.OpOpen || op.Kind == storage.OpSyncDir || op.Kind == storage.OpReadDir
-		if opens && c.Now.Mono < until && !c.healed && !c.inspecting && n.serving() && strings.Contains(op.Name, "/partition-") && c.OneIn("descriptors", oneIn) {
+		if opens && c.Now.Mono < until && !c.healed && !c.logs.inspecting && n.serving() && strings.Contains(op.Name, "/partition-") && c.OneIn("descriptors", oneIn) {
 			return syscall.EMFILE
 		}
 		return nil
@@ -204,8 +206,9 @@ func (c *cluster) exhaustDescriptors(n *node) bool {
 
 // outdateProposal restarts a broker, delays the proposals that would add it back
 // to the ISRs, and cuts its power meanwhile. Independent faults rarely line up so.
-func (c *cluster) outdateProposal(n *node) bool {
-	if c.unhealthy() != "" || !c.mayCutPower(n) {
+func (inj *injector) outdateProposal(n *node) bool {
+	c := inj.c
+	if c.unhealthy() != "" || !inj.mayCutPower(n) {
 		return false
 	}
 	previous, release, cut := c.net.hold, c.Now.Mono+1500*time.Millisecond, false
@@ -223,7 +226,7 @@ func (c *cluster) outdateProposal(n *node) bool {
 	n.crash(false)
 	n.start()
 	c.After(700*time.Millisecond, func() {
-		if cut = !c.healed && !n.retired && c.mayCutPower(n); cut {
+		if cut = !c.healed && !n.retired && inj.mayCutPower(n); cut {
 			n.crash(true)
 			n.start()
 		}
@@ -233,7 +236,8 @@ func (c *cluster) outdateProposal(n *node) bool {
 
 // transferWhileLagging delays the fetches from a broker, too briefly to count as a fault
 // of it, and meanwhile has it hand over its partitions.
-func transferWhileLagging(c *cluster, n *node) bool {
+func (inj *injector) transferWhileLagging(n *node) bool {
+	c := inj.c
 	const lag = 800 * time.Millisecond
 	previous, release := c.net.hold, c.Now.Mono+lag
 	c.net.hold = func(from, to wire.NodeID, req wire.Message) time.Duration {
@@ -247,7 +251,7 @@ func transferWhileLagging(c *cluster, n *node) bool {
 	}
 	c.After(lag-50*time.Millisecond, func() {
 		for id, p := range c.partitions {
-			if !c.healed && p.Leader == n.id && slices.Contains(c.expendable, c.image.TopicByID(id.Topic).Name) {
+			if !c.healed && p.Leader == n.id && slices.Contains(inj.expendable, c.image.TopicByID(id.Topic).Name) {
 				req := &wire.AlterClusterRequest{Action: wire.ClusterTransferLeader, Partition: id, Node: wire.NoNode}
 				c.newClient().call(n.id, req, new(wire.AlterClusterResponse), func(error) {})
 			}
@@ -256,7 +260,7 @@ func transferWhileLagging(c *cluster, n *node) bool {
 	return true
 }
 
-func (c *cluster) terminate(n *node) bool {
+func (inj *injector) terminate(n *node) bool {
 	if !n.serving() || n.process.paused {
 		return false
 	}
@@ -264,68 +268,69 @@ func (c *cluster) terminate(n *node) bool {
 	return true
 }
 
-func (c *cluster) freeze(n *node) bool {
+func (inj *injector) freeze(n *node) bool {
 	if n.process.paused {
 		return false
 	}
-	n.process.pause(c.faultLength(), c.OneIn("suspend", 4))
+	n.process.pause(inj.faultLength(), inj.c.OneIn("suspend", 4))
 	return true
 }
 
-func (c *cluster) cutOneWay(n *node) bool {
+func (inj *injector) cutOneWay(n *node) bool {
+	c := inj.c
 	from, to := n.id, wire.NodeID(c.Rand("cut").IntN(len(c.nodes)+1))
 	if c.OneIn("cut", 2) {
 		from, to = to, from
 	}
 	if from != to {
-		c.cut(from, to, c.faultLength())
+		c.net.cut(from, to, inj.faultLength())
 	}
 	return from != to
 }
 
 // isolate cuts a broker off from the others. Clients still reach it.
-func (c *cluster) isolate(n *node) bool {
-	c.isolateFor(n, c.faultLength())
+func (inj *injector) isolate(n *node) bool {
+	inj.isolateFor(n, inj.faultLength())
 	return true
 }
 
-func (c *cluster) isolateFor(n *node, d time.Duration) {
-	for _, other := range c.nodes {
+func (inj *injector) isolateFor(n *node, d time.Duration) {
+	for _, other := range inj.c.nodes {
 		if other != n {
-			c.cut(n.id, other.id, d)
-			c.cut(other.id, n.id, d)
+			inj.c.net.cut(n.id, other.id, d)
+			inj.c.net.cut(other.id, n.id, d)
 		}
 	}
 }
 
-func (c *cluster) resetConn(n *node) bool {
+func (inj *injector) resetConn(n *node) bool {
 	conns := n.process.conns
 	if len(conns) > 0 {
-		conns[c.Rand("reset").IntN(len(conns))].reset()
+		conns[inj.c.Rand("reset").IntN(len(conns))].reset()
 	}
 	return len(conns) > 0
 }
 
-func (c *cluster) armCrash(n *node) bool {
+func (inj *injector) armCrash(n *node) bool {
 	if n.diskFaulty {
 		return false
 	}
 	n.diskFaulty = true
-	n.fs.StopAfter(c.Rand("armed crash").IntN(40))
+	n.fs.StopAfter(inj.c.Rand("armed crash").IntN(40))
 	return true
 }
 
-func (c *cluster) failSync(n *node) bool {
-	if n.diskFaulty || !c.standalone() && !c.mayDamage(n) {
+func (inj *injector) failSync(n *node) bool {
+	if n.diskFaulty || !inj.c.standalone() && !inj.mayDamage(n) {
 		return false
 	}
-	c.Note("an fsync will fail", int64(n.id))
+	inj.c.Note("an fsync will fail", int64(n.id))
 	n.diskFaulty = true
-	n.fs.Fail(storage.OpSync, 1+c.Rand("fsync").IntN(4), syscall.EIO)
+	n.fs.Fail(storage.OpSync, 1+inj.c.Rand("fsync").IntN(4), syscall.EIO)
 	return true
 }
 
-func (c *cluster) stallDisk(n *node) bool {
-	n.stalledUntil = c.Now.Mono + c.faultLength()/2
+func (inj *injector) stallDisk(n *node) bool {
+	n.stalledUntil = inj.c.Now.Mono + inj.faultLength()/2
 	return true
 }

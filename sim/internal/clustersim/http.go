@@ -131,7 +131,7 @@ func (r *httpRequest) connect(to wire.NodeID) *conn {
 	}
 	d := dial{r.entry.id, to, peerPort}
 	if k := r.w.conns[d]; k == nil || k.closed || k.owner != r.process {
-		if r.w.conns[d] = r.w.c.newConn(r.process, d); !r.w.conns[d].accept() {
+		if r.w.conns[d] = r.w.c.net.newConn(r.process, d); !r.w.conns[d].accept() {
 			r.w.conns[d] = nil
 		}
 	}
@@ -219,7 +219,7 @@ func (w *httpScripts) fetch() {
 		if err != nil || resp.Partitions[0].Code != wire.CodeOK {
 			return
 		}
-		for _, b := range w.c.splitBatches(resp.Partitions[0].Data) {
+		for _, b := range w.c.logs.splitBatches(resp.Partitions[0].Data) {
 			w.learn(fact{w.identify(b), b.BaseOffset(), b.LeaderEpoch()})
 		}
 		w.read = resp.Partitions[0].Next
@@ -282,7 +282,7 @@ func (w *httpScripts) check() {
 	})
 	c.settle(healTime, c.unsettled)
 	w.history.check()
-	for _, b := range c.readLog(w.id) {
+	for _, b := range c.logs.readLog(w.id) {
 		if id := w.identify(b); b.BaseOffset() != w.expected[id] {
 			c.Violate("%s: batch %v is at offset %d, but expected %d", c.name(w.id), id, b.BaseOffset(), w.expected[id])
 		}

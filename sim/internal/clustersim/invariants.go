@@ -11,6 +11,24 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
+// invariants checks each change of the metadata against what clients have seen committed.
+type invariants struct {
+	c         *cluster
+	committed map[wire.PartitionID]commit
+	dropped   map[replicaID]wire.UUID // the directory that a moved replica has left
+	misplaced map[replicaID]bool      // it was then moved back, into another directory
+	relocated []replicaID             // had a move between their broker's directories
+}
+
+func newInvariants(c *cluster) invariants {
+	return invariants{
+		c:         c,
+		committed: map[wire.PartitionID]commit{},
+		dropped:   map[replicaID]wire.UUID{},
+		misplaced: map[replicaID]bool{},
+	}
+}
+
 // A commit is the furthest point of a partition that a client has seen committed.
 type commit struct {
 	end   wire.Offset
@@ -18,7 +36,8 @@ type commit struct {
 }
 
 // observe checks each metadata image that is newer than all before it.
-func (c *cluster) observe(image *coord.Image) {
+func (inv *invariants) observe(image *coord.Image) {
+	c := inv.c
 	old := c.image
 	if old != nil && image.Version() <= old.Version() {
 		return
@@ -34,9 +53,9 @@ func (c *cluster) observe(image *coord.Image) {
 	for change := range image.Changes(old) {
 		if p := change.New; p != nil {
 			c.Note(fmt.Sprintf("%s: leader %d in epoch %d, ISR %v, ELR %v, last known %v", c.name(change.ID), p.Leader, p.LeaderEpoch, p.ISR, p.ELR, p.LastKnown))
-			c.checkTransition(change.ID, cmp.Or(change.Old, p), p)
-			c.noteLeaderChange(change.ID, cmp.Or(change.Old, p), p)
-			c.noteMoves(change.ID, cmp.Or(change.Old, p), p)
+			inv.checkTransition(change.ID, cmp.Or(change.Old, p), p)
+			c.losses.noteLeaderChange(change.ID, cmp.Or(change.Old, p), p)
+			inv.noteMoves(change.ID, cmp.Or(change.Old, p), p)
 		}
 	}
 	for id, p := range c.partitions {
@@ -45,11 +64,12 @@ func (c *cluster) observe(image *coord.Image) {
 				c.Violate("%s: fenced node %d is in the ISR", c.name(id), n)
 			}
 		}
-		c.checkCandidates(id)
+		inv.checkCandidates(id)
 	}
 }
 
-func (c *cluster) checkTransition(id wire.PartitionID, old, p *coord.Partition) {
+func (inv *invariants) checkTransition(id wire.PartitionID, old, p *coord.Partition) {
+	c := inv.c
 	led := p.Leader != wire.NoNode
 	switch {
 	case p.LeaderEpoch < old.LeaderEpoch || p.PartitionEpoch < old.PartitionEpoch:
@@ -59,7 +79,7 @@ func (c *cluster) checkTransition(id wire.PartitionID, old, p *coord.Partition) 
 	case led && !p.InSync(p.Leader):
 		c.Violate("%s: the leader is not in the ISR", c.name(id))
 	case p.LossEpoch != old.LossEpoch:
-		c.noteLoss(id, p)
+		c.losses.noteLoss(id, p)
 	case led && slices.Contains(old.ELR, p.Leader):
 		c.Count("election from the ELR")
 	}
@@ -70,18 +90,18 @@ type replicaID struct {
 	node wire.NodeID
 }
 
-func (c *cluster) noteMoves(id wire.PartitionID, old, p *coord.Partition) {
+func (inv *invariants) noteMoves(id wire.PartitionID, old, p *coord.Partition) {
 	for i, n := range old.Replicas {
 		if !p.HasReplica(n) {
-			c.dropped[replicaID{id, n}] = old.Dirs[i]
+			inv.dropped[replicaID{id, n}] = old.Dirs[i]
 		} else if next := old.NextDir(n); next != (wire.UUID{}) && next != p.NextDir(n) { // completed or cancelled
-			c.relocated = append(c.relocated, replicaID{id, n})
+			inv.relocated = append(inv.relocated, replicaID{id, n})
 		}
 	}
 	for i, n := range p.Replicas {
 		r := replicaID{id, n}
-		if dir, ok := c.dropped[r]; ok && dir != p.Dirs[i] || p.LossEpoch != 0 && slices.Contains(c.relocated, r) {
-			c.misplaced[r] = true
+		if dir, ok := inv.dropped[r]; ok && dir != p.Dirs[i] || p.LossEpoch != 0 && slices.Contains(inv.relocated, r) {
+			inv.misplaced[r] = true
 		}
 	}
 }
@@ -90,8 +110,8 @@ func (c *cluster) noteMoves(id wire.PartitionID, old, p *coord.Partition) {
 // directory. A broker that was down meanwhile cannot tell that the folder it finds
 // was given up, and must keep it. After an election with loss, it also keeps the
 // unused copy of a move between its directories.
-func (c *cluster) mayOrphan(n wire.NodeID, folder string) bool {
-	for r := range c.misplaced {
+func (inv *invariants) mayOrphan(n wire.NodeID, folder string) bool {
+	for r := range inv.misplaced {
 		if r.node == n && strings.Contains(folder, "."+r.String()) {
 			return true
 		}
@@ -100,18 +120,19 @@ func (c *cluster) mayOrphan(n wire.NodeID, folder string) bool {
 }
 
 // noteCommitted records that a client saw the offsets below end committed.
-func (c *cluster) noteCommitted(id wire.PartitionID, end wire.Offset, epoch wire.Epoch) {
-	if old := c.committed[id]; end > old.end || c.mayHaveLost(id, old) {
-		c.committed[id] = commit{end, epoch}
-		c.checkCandidates(id)
+func (inv *invariants) noteCommitted(id wire.PartitionID, end wire.Offset, epoch wire.Epoch) {
+	if old := inv.committed[id]; end > old.end || inv.c.losses.mayHaveLost(id, old) {
+		inv.committed[id] = commit{end, epoch}
+		inv.checkCandidates(id)
 	}
 }
 
 // checkCandidates verifies that every replica that could be elected now has all
 // committed records. This finds a bug without the failover that would expose it.
-func (c *cluster) checkCandidates(id wire.PartitionID) {
-	want := c.committed[id]
-	if want.end == 0 || c.mayHaveLost(id, want) {
+func (inv *invariants) checkCandidates(id wire.PartitionID) {
+	c := inv.c
+	want := inv.committed[id]
+	if want.end == 0 || c.losses.mayHaveLost(id, want) {
 		return
 	}
 	p := c.image.Partition(id)
@@ -126,14 +147,15 @@ func (c *cluster) checkCandidates(id wire.PartitionID) {
 }
 
 // compareReplicas verifies that all replicas hold the same bytes where they overlap.
-func (c *cluster) compareReplicas() {
+func (inv *invariants) compareReplicas() {
+	c := inv.c
 	for id, p := range c.partitions {
 		if c.image.TopicByID(id.Topic).Config.Cleanup.Compacts() {
 			continue
 		}
 		seen := map[wire.Offset]wire.Batch{}
 		for _, n := range p.Replicas {
-			for _, b := range c.readReplica(n, id) {
+			for _, b := range c.logs.readReplica(n, id) {
 				if other := seen[b.BaseOffset()]; other != nil && !bytes.Equal(b, other) {
 					c.Violate("%s: node %d differs from another replica at offset %d", c.name(id), n, b.BaseOffset())
 				}
@@ -144,7 +166,7 @@ func (c *cluster) compareReplicas() {
 	for _, n := range c.nodes {
 		orphans, _ := n.fs.ReadDir(dataDir + "/orphans") // none on a disk that was never used
 		for _, e := range orphans {
-			if n != c.rotten && !strings.HasPrefix(e.Name, churnTopic) && !strings.HasPrefix(e.Name, strayTopic) && !c.mayOrphan(n.id, e.Name) {
+			if n != c.faults.rotten && !strings.HasPrefix(e.Name, churnTopic) && !strings.HasPrefix(e.Name, strayTopic) && !inv.mayOrphan(n.id, e.Name) {
 				c.Violate("node %d has set the replica %s aside as an orphan", n.id, e.Name)
 			}
 		}

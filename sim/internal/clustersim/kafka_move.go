@@ -81,11 +81,11 @@ func runKafkaMove(seed uint64, trace io.Writer) world.Report {
 func (w *kafkaMove) runFaults(d time.Duration) {
 	for _, site := range []*cluster{w.c, w.source} {
 		site.healed = false
-		site.scheduleFaults()
+		site.faults.scheduleFaults()
 	}
 	w.c.Run(w.c.Now.Mono + d)
-	w.c.heal()
-	w.source.heal()
+	w.c.faults.heal()
+	w.source.faults.heal()
 }
 
 // repeat calls f at random intervals around mean until the source's clients stop.
@@ -263,7 +263,7 @@ func (w *kafkaMove) unsettled() string {
 	if what := w.source.unsettled(); what != "" {
 		return what
 	}
-	if v := w.source.leaderOf(w.source.image.Partition(w.id)).view(w.id); v == nil || v.Stable < v.End {
+	if v := w.source.losses.leaderOf(w.source.image.Partition(w.id)).view(w.id); v == nil || v.Stable < v.End {
 		return "a transaction is open in the source"
 	}
 	return ""

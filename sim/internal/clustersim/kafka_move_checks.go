@@ -44,13 +44,13 @@ func (w *kafkaMove) check() {
 func latestRecords(c *cluster, id wire.PartitionID) (latest map[string]movedRecord, start wire.Offset) {
 	var d wire.Decoder
 	defer d.Release()
-	v := c.leaderOf(c.image.Partition(id)).view(id)
+	v := c.losses.leaderOf(c.image.Partition(id)).view(id)
 	if v.Stable != v.End {
 		c.Violate("%s is stable up to offset %d of %d", c.name(id), v.Stable, v.End)
 	}
 	latest = map[string]movedRecord{}
 	committed := map[wire.ProducerID]bool{} // by the producer's next marker
-	for _, b := range slices.Backward(c.readLog(id)) {
+	for _, b := range slices.Backward(c.logs.readLog(id)) {
 		if m, ok := b.Marker(); ok {
 			committed[m.Producer] = m.Commit
 		}

@@ -24,8 +24,8 @@ func (h kafkaHost) Listen(serve func(net.Conn)) { h.serveKafka = serve }
 
 // Dial returns a connection that suffers the faults of both sites' networks.
 func (h kafkaHost) Dial(addr string) (net.Conn, error) {
-	near := h.c.newConn(h.process, dial{from: h.id, to: clientHost})
-	far := h.other.newConn(nil, dial{clientHost, wire.NodeID(addr[1] - '0'), kafkaPort})
+	near := h.c.net.newConn(h.process, dial{from: h.id, to: clientHost})
+	far := h.other.net.newConn(nil, dial{clientHost, wire.NodeID(addr[1] - '0'), kafkaPort})
 	if !h.Sleep(siteLatency) || !far.accept() {
 		return nil, errRefused
 	}

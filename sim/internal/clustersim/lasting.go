@@ -49,7 +49,7 @@ var lastingFaults = []lastingFault{
 		c.expect(err)
 		n.fs.SetCapacity(total - free)
 	}},
-	{slowReplication, func(c *cluster, _, _ *node) { c.net.bandwidth = c.lowBandwidth() }},
+	{slowReplication, func(c *cluster, _, _ *node) { c.net.bandwidth = c.faults.lowBandwidth() }},
 }
 
 func blockPort(port int) func(c *cluster, n, _ *node) {
@@ -80,13 +80,13 @@ func (c *cluster) runLasting(nodes, voters int, fault lastingFault) time.Duratio
 	c.Note(fault.name, int64(victims[0]+1), int64(victims[1]+1))
 	c.Count(fault.name)
 	fault.inject(c, c.nodes[victims[0]], c.nodes[victims[1]])
-	defer c.endLasting()
+	defer c.faults.endLasting()
 	if fault.name == slowReplication { // an overload, under which no bound holds
 		c.expectSteadyLeaders(2*reactionTime, func() {})
 		return 0
 	}
 	for _, v := range victims[:2] {
-		c.disturb(c.nodes[v].id, flapTime+maxStall)
+		c.losses.disturb(c.nodes[v].id, flapTime+maxStall)
 	}
 	c.settle(healTime, func() string { return w.waiting(began + reactionTime) })
 	if c.OneIn("plan flapping", 10) {
@@ -128,7 +128,8 @@ func (c *cluster) clientsWaiting() string {
 	return ""
 }
 
-func (c *cluster) endLasting() {
+func (inj *injector) endLasting() {
+	c := inj.c
 	c.net.blocks, c.net.bandwidth = nil, 0
 	clear(c.net.cuts[:])
 	for _, n := range c.nodes {
@@ -136,7 +137,7 @@ func (c *cluster) endLasting() {
 			n.process.paused = false
 		}
 	}
-	c.resumeNetwork()
+	c.net.resumeNetwork()
 }
 
 // bringsFaults reports whether a workload disturbs the cluster itself, so that a
@@ -146,10 +147,10 @@ func (k workloadKind) bringsFaults() bool {
 }
 
 // lowBandwidth draws bytes per second that are around what the workloads write.
-func (c *cluster) lowBandwidth() int { return 1000 << c.Rand("bandwidth").IntN(5) }
+func (inj *injector) lowBandwidth() int { return 1000 << inj.c.Rand("bandwidth").IntN(5) }
 
-func (c *cluster) limitBandwidth(*node) bool {
-	c.net.bandwidth = c.lowBandwidth()
-	c.After(c.faultLength(), func() { c.net.bandwidth = 0 })
+func (inj *injector) limitBandwidth(*node) bool {
+	inj.c.net.bandwidth = inj.lowBandwidth()
+	inj.c.After(inj.faultLength(), func() { inj.c.net.bandwidth = 0 })
 	return true
 }

@@ -35,7 +35,7 @@ func TestObserversLeaveAStaleVoter(t *testing.T) {
 		r := c.play(func() {
 			c.found(5, 3)
 			c.net.blocks = func(d dial) bool { return d.from == voter+1 }
-			defer c.endLasting()
+			defer c.faults.endLasting()
 			c.Run(c.Now.Mono + reactionTime)
 			for range 2 {
 				c.await("a topic", func(done func()) { c.createTopic(c.newID().String(), 1, nil, func(wire.TopicID) { done() }) })

@@ -46,7 +46,7 @@ func (w *mirroring) startMirror() {
 		w.id.Topic = topic
 		w.startClients()
 		c.createMirror(func() {
-			source.scheduleFaults()
+			source.faults.scheduleFaults()
 			c.After(c.Between("mirroring", time.Second, 4*time.Second), func() { w.maybeGrow(w.promote) })
 		})
 	})
@@ -113,7 +113,7 @@ func (c *cluster) promoteMirror(forced bool, done func(fork wire.Offset)) {
 
 func (w *mirroring) unsettled() string {
 	if !w.source.healed {
-		w.source.heal()
+		w.source.faults.heal()
 	}
 	if w.fork < 0 {
 		return "the mirror is not promoted"
@@ -136,22 +136,22 @@ func (w *mirroring) check() {
 		source.promoteMirror(false, func(fork wire.Offset) { back = fork })
 	})
 	source.healed = false
-	source.scheduleFaults()
+	source.faults.scheduleFaults()
 	w.outdateCoordinator(stranded)
 	c.Run(c.Now.Mono + 1500*time.Millisecond)
-	source.heal()
+	source.faults.heal()
 	c.settle(healTime, func() string {
 		if back < 0 {
 			return "failback has not ended"
 		}
-		if v := source.leaderOf(source.image.Partition(w.id)).view(w.id); v == nil || v.Stable < v.End {
+		if v := source.losses.leaderOf(source.image.Partition(w.id)).view(w.id); v == nil || v.Stable < v.End {
 			return "a transaction is open after the failback"
 		}
 		return c.unsettled()
 	})
 	if c.Violation == "" {
 		w.checkPromotion(c, source, back, false)
-		source.compareReplicas()
+		source.invariants.compareReplicas()
 	}
 	if c.Violation == "" && !w.forced {
 		w.delays.check()
@@ -165,7 +165,7 @@ func (c *cluster) mirroredPartition() wire.PartitionID {
 // checkPromotion compares the logs of two sites, whose batches hold one record each.
 func (w *mirroring) checkPromotion(source, target *cluster, fork wire.Offset, forced bool) {
 	id := target.mirroredPartition()
-	original, copied := source.readLog(source.mirroredPartition()), target.readLog(id)
+	original, copied := source.logs.readLog(source.mirroredPartition()), target.logs.readLog(id)
 	// After failback, delayed requests of the site's clients succeed in later epochs.
 	for target == w.source && len(copied) > int(fork) && copied[len(copied)-1].LeaderEpoch() > copied[fork].LeaderEpoch() {
 		w.checkLateWrite(copied[len(copied)-1])

@@ -86,7 +86,7 @@ func (w *movedDelays) check() {
 	if c.settle(healTime, c.unsettled); c.Violation != "" {
 		return
 	}
-	for _, b := range c.readLog(w.id) {
+	for _, b := range c.logs.readLog(w.id) {
 		if !b.Control() {
 			c.expect(b.Records(new(wire.Decoder), func(r *wire.Record) error { return w.Read(r.Value, math.MaxInt64) }))
 		}

@@ -14,7 +14,7 @@ func TestPlannedSwitchMovesDelays(t *testing.T) {
 		c := newCluster(seed, nil)
 		w := newMirroring(c).(*mirroring)
 		w.forced, c.workloads = false, []workload{w}
-		if r := c.play(func() { c.found(3, 3); c.scheduleFaults(); c.Run(c.Now.Mono + 6*time.Second) }); r.Violation != "" {
+		if r := c.play(func() { c.found(3, 3); c.faults.scheduleFaults(); c.Run(c.Now.Mono + 6*time.Second) }); r.Violation != "" {
 			t.Errorf("seed %d: %s", seed, r.Violation)
 		}
 		moved = moved || c.Seen["delayed record moved"] > 0

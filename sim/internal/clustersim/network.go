@@ -23,6 +23,7 @@ const (
 // network holds the faults between machines. As with TCP, a connection delivers
 // in order or not at all, and what is sent across a cut arrives once it heals.
 type network struct {
+	c       *cluster
 	cuts    [maxNodes + 1][maxNodes + 1]int // from, to: how many faults block it
 	blocked []*pipe
 	jitter  bool // some messages take much longer
@@ -76,7 +77,7 @@ func (p *pipe) transmit(n int) time.Duration {
 
 func (p *pipe) deliver() {
 	c := p.c
-	if !c.reaches(p.from, p.to) || c.net.blocks != nil && p.dial.port != 0 && c.net.blocks(p.dial) {
+	if !c.net.reaches(p.from, p.to) || c.net.blocks != nil && p.dial.port != 0 && c.net.blocks(p.dial) {
 		c.net.blocked = append(c.net.blocked, p)
 		return
 	}
@@ -87,36 +88,37 @@ func (p *pipe) deliver() {
 	next.arrive()
 }
 
-func (c *cluster) reaches(from, to wire.NodeID) bool {
-	if c.net.cuts[from][to] > 0 || from != clientHost && c.node(from).off {
+func (nw *network) reaches(from, to wire.NodeID) bool {
+	if nw.cuts[from][to] > 0 || from != clientHost && nw.c.node(from).off {
 		return false
 	}
 	if to == clientHost {
 		return true
 	}
-	n := c.node(to)
+	n := nw.c.node(to)
 	return !n.off && (n.process == nil || !n.process.paused)
 }
 
 // resumeNetwork lets the blocked pipes try again.
-func (c *cluster) resumeNetwork() {
-	for _, p := range c.net.blocked {
-		c.After(c.Between("delay", 0, 5*time.Millisecond), p.deliver)
+func (nw *network) resumeNetwork() {
+	for _, p := range nw.blocked {
+		nw.c.After(nw.c.Between("delay", 0, 5*time.Millisecond), p.deliver)
 	}
-	c.net.blocked = nil
+	nw.blocked = nil
 }
 
 // cut blocks one direction between two machines for d.
-func (c *cluster) cut(from, to wire.NodeID, d time.Duration) {
+func (nw *network) cut(from, to wire.NodeID, d time.Duration) {
+	c := nw.c
 	c.Note("cut", int64(from), int64(to), d.Milliseconds())
 	if from != clientHost && to != clientHost {
-		c.disturb(from, d)
-		c.disturb(to, d)
+		c.losses.disturb(from, d)
+		c.losses.disturb(to, d)
 	}
-	c.net.cuts[from][to]++
+	nw.cuts[from][to]++
 	c.After(d, func() {
-		c.net.cuts[from][to]--
-		c.resumeNetwork()
+		nw.cuts[from][to]--
+		nw.resumeNetwork()
 	})
 }
 
@@ -135,8 +137,8 @@ type exchange struct{ done func(*mem.Buf, error) }
 
 var errRefused = fmt.Errorf("%w: %w", wire.ErrNotSent, syscall.ECONNREFUSED)
 
-func (c *cluster) newConn(owner *process, d dial) *conn {
-	return &conn{owner: owner, up: pipe{c: c, from: d.from, to: d.to, dial: d}, down: pipe{c: c, from: d.to, to: d.from, dial: d}}
+func (nw *network) newConn(owner *process, d dial) *conn {
+	return &conn{owner: owner, up: pipe{c: nw.c, from: d.from, to: d.to, dial: d}, down: pipe{c: nw.c, from: d.to, to: d.from, dial: d}}
 }
 
 // accept attaches the connection to the process that listens now, if any.
@@ -158,7 +160,7 @@ func (k *conn) accept() bool {
 // connect is the broker's Env.Connect.
 func (p *process) connect(addr string, done func(broker.PeerConn, error)) {
 	port, _ := strconv.Atoi(addr[len("n1:"):])
-	k := p.c.newConn(p, dial{p.id, wire.NodeID(addr[1] - '0'), port})
+	k := p.c.net.newConn(p, dial{p.id, wire.NodeID(addr[1] - '0'), port})
 	finish := func(err error) {
 		if f := done; f != nil {
 			done = nil

@@ -114,7 +114,7 @@ func (n *node) start() {
 	c, p := n.c, &process{node: n}
 	c.Note("start", int64(n.id))
 	n.process, n.off = p, false
-	c.resumeNetwork()
+	c.net.resumeNetwork()
 	if c.standalone() {
 		c.durability.beforeStart(n)
 	}
@@ -239,7 +239,7 @@ func (p *process) afterWork() {
 	case p.endsAsClone():
 	case p.diskStopped():
 		c.Count("crash inside a disk operation")
-		p.crash(c.OneIn("power", 2) && c.mayCutPower(p.node))
+		p.crash(c.OneIn("power", 2) && c.faults.mayCutPower(p.node))
 		p.restartLater()
 	case p.failure != nil && p.retired:
 		p.crash(false)
@@ -262,7 +262,7 @@ func (p *process) afterWork() {
 		p.crash(err == nil && !p.diskFaulty && c.OneIn("power", 3))
 		p.restartLater()
 	case p.b.Set() != nil:
-		c.observe(p.b.Image())
+		c.invariants.observe(p.b.Image())
 	}
 }
 
@@ -294,9 +294,9 @@ func (n *node) crash(power bool) {
 	if n.c.standalone() {
 		n.c.durability.beforeCrash(n, power)
 	} else {
-		n.c.noteDurable(n)
+		n.c.losses.noteDurable(n)
 	}
-	n.c.disturb(n.id, 0)
+	n.c.losses.disturb(n.id, 0)
 	if power {
 		n.c.Note("power cut", int64(n.id))
 		n.fs, n.boot, n.off = n.fs.Crash(storage.CrashAny), n.boot+1, true
@@ -333,12 +333,12 @@ func (n *node) restartLater() {
 // clock stands still too, as in a suspended virtual machine.
 func (p *process) pause(d time.Duration, suspend bool) {
 	p.c.Note("pause", int64(p.id), d.Milliseconds())
-	p.c.disturb(p.id, d)
+	p.c.losses.disturb(p.id, d)
 	p.paused = true
 	p.c.After(d, func() {
 		if p.paused = false; suspend {
 			p.suspended += d
 		}
-		p.c.resumeNetwork()
+		p.c.net.resumeNetwork()
 	})
 }

@@ -89,7 +89,7 @@ func (w *operator) unsettled() string { return "" }
 
 func (w *operator) check() {
 	for id, p := range w.c.partitions {
-		if v := w.c.leaderOf(p).view(id); v != nil && id.Topic < wire.FirstUserTopic && v.Log.Cleaned() > 0 {
+		if v := w.c.losses.leaderOf(p).view(id); v != nil && id.Topic < wire.FirstUserTopic && v.Log.Cleaned() > 0 {
 			w.c.Count("coordinator log compacted")
 		}
 	}

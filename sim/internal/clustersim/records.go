@@ -79,7 +79,7 @@ func newRecords(c *cluster) workload {
 func (w *records) start() {
 	for i, settings := range w.topics {
 		w.creating++
-		w.c.expendable = append(w.c.expendable, fmt.Sprint("records", i))
+		w.c.faults.expendable = append(w.c.faults.expendable, fmt.Sprint("records", i))
 		w.c.Note(fmt.Sprint("records", i, settings))
 		w.c.createTopic(fmt.Sprint("records", i), w.partitions, settings, func(topic wire.TopicID) {
 			w.creating--
@@ -125,7 +125,7 @@ func (w *records) unsettled() string {
 		}
 	}
 	for _, r := range w.consumers {
-		if want := w.c.committed[r.id]; r.position < want.end && !w.c.mayHaveLost(r.id, want) {
+		if want := w.c.invariants.committed[r.id]; r.position < want.end && !w.c.losses.mayHaveLost(r.id, want) {
 			return fmt.Sprintf("%s: the consumer is at %d of %d", w.c.name(r.id), r.position, want.end)
 		}
 	}
@@ -140,7 +140,7 @@ func (w *records) check() {
 
 func (h *history) learn(f fact) {
 	if h.facts = append(h.facts, f); f.base >= 0 {
-		h.c.noteCommitted(h.id, f.base+wire.Offset(f.batch.records()), f.epoch)
+		h.c.invariants.noteCommitted(h.id, f.base+wire.Offset(f.batch.records()), f.epoch)
 	}
 }
 
@@ -151,7 +151,7 @@ func (h *history) check() {
 	if h.retains && start > 0 {
 		c.Violate("%s starts at %d without retention", name, start)
 	}
-	log := c.readLog(h.id)
+	log := c.logs.readLog(h.id)
 	h.checkLog(start, log)
 	h.checkTimes(log)
 }
@@ -175,14 +175,14 @@ func (h *history) checkLog(start wire.Offset, log []wire.Batch) {
 		return found && (at == f.base || f.base < 0) || !found && start > 0 && f.base < start
 	}
 	for _, f := range h.leaderAcks {
-		if !kept(f) && !c.mayHaveDropped(h.id, f.epoch) && !c.mayHaveLost(h.id, f.commit()) {
+		if !kept(f) && !c.losses.mayHaveDropped(h.id, f.epoch) && !c.losses.mayHaveLost(h.id, f.commit()) {
 			c.Violate("%s: batch %v got acks=1 at offset %d in epoch %d, and no fault explains its loss", name, f.batch, f.base, f.epoch)
 		}
 	}
 	for _, f := range h.facts {
 		switch {
 		case kept(f):
-		case c.mayHaveLost(h.id, f.commit()):
+		case c.losses.mayHaveLost(h.id, f.commit()):
 			c.Count("reported loss")
 		default:
 			c.Violate("%s: batch %v was committed at offset %d in epoch %d, but is not there", name, f.batch, f.base, f.epoch)

@@ -99,7 +99,7 @@ func (p *producer) settle(b *pending, next bool, r wire.ProduceResult) {
 			p.batches = p.batches[1:]
 		}
 		return
-	case gap && next && slices.ContainsFunc(p.acked, func(at commit) bool { return c.mayHaveLost(p.id, at) }):
+	case gap && next && slices.ContainsFunc(p.acked, func(at commit) bool { return c.losses.mayHaveLost(p.id, at) }):
 		c.Count("producer session lost with its records")
 		p.batches, p.session, p.number = nil, 0, p.number+1000
 	case gap && next:
@@ -190,11 +190,11 @@ func (r *consumer) fetch() {
 // askLatest checks that a current leader reports everything committed before the request.
 func (r *consumer) askLatest() {
 	c := r.c
-	want, epoch := c.committed[r.id], c.image.Partition(r.id).LeaderEpoch
+	want, epoch := c.invariants.committed[r.id], c.image.Partition(r.id).LeaderEpoch
 	req := &wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{{Topic: r.id.Topic, Partition: r.id.Partition, Epoch: epoch, Kind: wire.Latest}}}
 	resp := new(wire.ListOffsetsResponse)
 	r.client.callLeader(r.id, req, resp, func(err error) {
-		if err == nil && resp.Results[0].Code == wire.CodeOK && resp.Results[0].Offset < want.end && !c.mayHaveLost(r.id, want) {
+		if err == nil && resp.Results[0].Code == wire.CodeOK && resp.Results[0].Offset < want.end && !c.losses.mayHaveLost(r.id, want) {
 			c.Violate("%s: the latest offset fell from %d to %d", c.name(r.id), want.end, resp.Results[0].Offset)
 		}
 	})
@@ -210,7 +210,7 @@ func (r *consumer) take(res *wire.FetchResult) {
 			c.Violate("%s: the high watermark fell from %d to %d within epoch %d", c.name(r.id), r.watermark.end, res.Committed, res.Epoch)
 		}
 		r.watermark = commit{res.Committed, res.Epoch}
-		for _, b := range c.splitBatches(res.Data) {
+		for _, b := range c.logs.splitBatches(res.Data) {
 			if b.BaseOffset() != r.position {
 				c.Violate("%s: a consumer at %d got the batch at %d", c.name(r.id), r.position, b.BaseOffset())
 			}
@@ -221,13 +221,13 @@ func (r *consumer) take(res *wire.FetchResult) {
 		r.position, r.epoch, r.resetBy = res.LogStart, wire.NoEpoch, res.Epoch
 	case res.Code == wire.CodeOutOfRange && r.epoch == wire.NoEpoch && res.Epoch < r.resetBy:
 		// Without an epoch in the request, a deposed leader cannot tell that it is behind.
-	case res.Code == wire.CodeTruncated && res.DivergeEnd <= r.position && c.mayHaveLost(r.id, commit{r.position, r.epoch}):
+	case res.Code == wire.CodeTruncated && res.DivergeEnd <= r.position && c.losses.mayHaveLost(r.id, commit{r.position, r.epoch}):
 		c.Count("consumer told of a truncation")
 		r.position, r.epoch = 0, wire.NoEpoch
 		if c.standalone() { // among replicas, the next leader may be a deposed one that never had this position
 			r.position, r.epoch = max(res.DivergeEnd, 0), res.Diverge
 		}
-	case res.Code == wire.CodeOutOfRange && r.epoch == wire.NoEpoch && c.mayHaveLost(r.id, commit{r.position, r.resetBy}):
+	case res.Code == wire.CodeOutOfRange && r.epoch == wire.NoEpoch && c.losses.mayHaveLost(r.id, commit{r.position, r.resetBy}):
 		r.position, r.epoch = 0, wire.NoEpoch
 	default:
 		c.Violate("%s: a consumer at %d of epoch %d got %v from the log %d to %d of epoch %d", c.name(r.id), r.position, r.epoch, res.Code, res.LogStart, res.End, res.Epoch)

@@ -25,7 +25,7 @@ func (h *history) checkTimes(log []wire.Batch) {
 	c.await("lookups by time", func(done func()) {
 		c.newClient().callLeader(h.id, req, resp, func(err error) {
 			done()
-			v := c.leaderOf(c.image.Partition(h.id)).view(h.id)
+			v := c.losses.leaderOf(c.image.Partition(h.id)).view(h.id)
 			if err != nil || v == nil || v.Start != log[0].BaseOffset() || v.End != log[len(log)-1].NextOffset() {
 				return // a late fault, retention or a delayed write
 			}

@@ -70,7 +70,7 @@ func (s scenario) abandonEpoch() {
 	id, first := s.producer.id, s.leader()
 	brief, other := s.node(s.state().Replicas[1]), s.node(s.state().Replicas[2])
 	s.write(3, wire.AcksAll)
-	s.cut(first.id, brief.id, 200*time.Millisecond)
+	s.net.cut(first.id, brief.id, 200*time.Millisecond)
 	s.write(5, wire.AcksLeader)
 	s.write(8, wire.AcksLeader)
 	s.pass(20 * time.Millisecond)
@@ -94,20 +94,20 @@ func TestBlackoutKeepsFlushedCommittedRecords(t *testing.T) {
 		id := s.producer.id
 		s.abandonEpoch()
 		s.blackouts = true
-		s.blackOut(nil)
+		s.faults.blackOut(nil)
 		s.within(time.Minute, "an election", func() bool { return s.state().LossEpoch > 0 && s.unsettled() == "" })
-		s.within(0, "no loss below offset 7", func() bool { return s.state().LossOffset == 7 && len(s.readLog(id)) == 3 })
+		s.within(0, "no loss below offset 7", func() bool { return s.state().LossOffset == 7 && len(s.logs.readLog(id)) == 3 })
 	})
 }
 
 // damageCompactedLeader compacts only the leader's replica, and flips a bit in it.
 func (s scenario) damageCompactedLeader(id wire.PartitionID) *node {
-	n := s.leaderOf(s.image.Partition(id))
+	n := s.losses.leaderOf(s.image.Partition(id))
 	n.compact(id)
 	s.within(10*time.Second, "it is compacted", func() bool { return n.view(id).Log.Cleaned() == n.view(id).End })
-	at, _ := s.pickSpot(n, id)
+	at, _ := s.faults.pickSpot(n, id)
 	s.expect(n.fs.FlipBit(at.file, at.off+at.size-1, 0))
-	s.rotten = n
+	s.faults.rotten = n
 	return n
 }
 
@@ -120,7 +120,7 @@ func TestRepairStartsCompaction(t *testing.T) {
 				req := &wire.AlterTopicRequest{Request: s.newID(), Name: "t", Set: []wire.Setting{{Key: "cleanup.policy", Value: policy}}}
 				s.newClient().insist(req, new(wire.AlterTopicResponse), func(err error) { s.expect(err); done() })
 			})
-			s.within(0, "damage", func() bool { return s.scrub() != "" })
+			s.within(0, "damage", func() bool { return s.logs.scrub() != "" })
 			s.leadershipLeaves(n, 2*time.Second)
 			s.settle(15*time.Second, s.unsettled)
 		})
@@ -138,8 +138,8 @@ func TestDamagedCoordinatorLogIsRepaired(t *testing.T) {
 				s.after(n, 1).crash(false)
 				s.pass(time.Second)
 			}
-			s.within(0, "damage", func() bool { return s.scrub() != "" })
-			s.settle(15*time.Second, s.scrub)
+			s.within(0, "damage", func() bool { return s.logs.scrub() != "" })
+			s.settle(15*time.Second, s.logs.scrub)
 			s.within(0, "the offset", func() bool { return s.fetchOffset("g").Offset == 7 })
 		})
 	}
@@ -159,7 +159,7 @@ func (s scenario) stage() wire.TxnProducer {
 func (s scenario) expectStagedOutcome(offset wire.Offset, released int) {
 	s.newClient().awaitReleases(s.producer.id.Topic, 1)
 	s.within(10*time.Second, "a stable offset", func() bool { o := s.fetchOffset("g"); return o.Code == wire.CodeOK && o.Offset == offset })
-	s.within(0, "the delayed record follows the outcome", func() bool { return len(s.readLog(s.producer.id)) == released })
+	s.within(0, "the delayed record follows the outcome", func() bool { return len(s.logs.readLog(s.producer.id)) == released })
 }
 
 func TestForgottenTransactionReleasesStagedEntries(t *testing.T) {
@@ -167,12 +167,12 @@ func TestForgottenTransactionReleasesStagedEntries(t *testing.T) {
 		s.useCoordinators(wire.GroupCoordinator, wire.TxnCoordinator, wire.DelayCoordinator)
 		s.node(3).crash(false)
 		s.stage()
-		s.forfeited = coord.TransactionsTopic
+		s.faults.forfeited = coord.TransactionsTopic
 		s.node(2).crash(false)
-		s.loseTopic(s.node(1), s.forfeited)
+		s.faults.loseTopic(s.node(1), s.faults.forfeited)
 		s.node(1).start()
 		s.node(3).start()
-		s.electUnclean(s.newClient())
+		s.faults.electUnclean(s.newClient())
 		s.expectStagedOutcome(-1, 0)
 	})
 }
@@ -206,15 +206,15 @@ func TestLastReplicaWithDamagedTailHandsOver(t *testing.T) {
 		s.within(5*time.Second, "an ISR of two", func() bool { return len(s.state().ISR) == 2 })
 		s.after(n, 2).process.stop()
 		s.within(5*time.Second, "an ISR of one", func() bool { return len(s.state().ISR) == 1 })
-		s.isolateFor(s.after(n, 2), 12*time.Second) // the eligible replica returns last
+		s.faults.isolateFor(s.after(n, 2), 12*time.Second) // the eligible replica returns last
 		s.write(1, wire.AcksLeader)
-		at, _ := s.pickSpot(n, id)
+		at, _ := s.faults.pickSpot(n, id)
 		s.write(2, wire.AcksLeader)
 		s.pass(3 * time.Second) // for a recovery point beyond the damage
 		n.crash(false)          // in the next epoch, a follower needs the record to join the ISR
 		n.start()
 		s.expect(n.fs.FlipBit(at.file, at.off+at.size-1, 0))
-		s.rotten = n
+		s.faults.rotten = n
 		s.after(n, 1).start()
 		s.settle(30*time.Second, s.unsettled)
 	})

@@ -88,7 +88,7 @@ func (w *rewinds) unsettled() string {
 }
 
 func (w *rewinds) check() {
-	c, log := w.c, w.c.readLog(w.id)
+	c, log := w.c, w.c.logs.readLog(w.id)
 	for _, m := range w.marks {
 		var kept wire.Offset
 		for _, b := range log {
@@ -109,7 +109,7 @@ func (w *rewinds) check() {
 
 func (w *rewinds) reportedLost(at commit) bool {
 	p := w.c.image.Partition(w.id)
-	return w.c.mayHaveLost(w.id, at) || at.epoch < p.LossEpoch && p.LossOffset >= 0 && at.end > p.LossOffset
+	return w.c.losses.mayHaveLost(w.id, at) || at.epoch < p.LossEpoch && p.LossOffset >= 0 && at.end > p.LossOffset
 }
 
 func (w *rewinds) fetch(group string) (offset wire.Offset) {

@@ -113,7 +113,7 @@ func TestFailoverTime(t *testing.T) {
 
 	f(400*time.Millisecond, func(n *node) { n.crash(false) })
 	f(2600*time.Millisecond, func(n *node) { n.process.pause(3*time.Second, false) })
-	f(2600*time.Millisecond, func(n *node) { n.c.isolateFor(n, 3*time.Second) })
+	f(2600*time.Millisecond, func(n *node) { n.c.faults.isolateFor(n, 3*time.Second) })
 	f(20*time.Millisecond, func(n *node) { n.process.stop() })
 }
 
@@ -141,12 +141,12 @@ func TestNoNeedlessFencing(t *testing.T) {
 		}, func(c *broker.Config, _ *broker.Env) { c.FailureTimeout = timeout })
 	}
 
-	f(func(s scenario) { s.controller().process.pause(1200*time.Millisecond, false) })         // a controller change
-	f(func(s scenario) { s.cut(s.controller().id, s.after(s.leader(), 1).id, 3*time.Second) }) // a minority of witnesses
+	f(func(s scenario) { s.controller().process.pause(1200*time.Millisecond, false) })             // a controller change
+	f(func(s scenario) { s.net.cut(s.controller().id, s.after(s.leader(), 1).id, 3*time.Second) }) // a minority of witnesses
 
 	timeout = 0 // the default
 	f(func(s scenario) { s.leader().process.pause(600*time.Millisecond, false) })
-	f(func(s scenario) { s.cut(s.controller().id, s.after(s.leader(), 1).id, 1800*time.Millisecond) })
+	f(func(s scenario) { s.net.cut(s.controller().id, s.after(s.leader(), 1).id, 1800*time.Millisecond) })
 	f(func(s scenario) { s.leader().skew = -10 * 365 * 24 * time.Hour.Milliseconds() })
 	f(func(s scenario) {
 		for _, k := range s.leader().process.conns {
@@ -188,7 +188,7 @@ func TestLastReplicaStandingLosesPower(t *testing.T) {
 func holdReplication(leader *node, d time.Duration) func(from, to wire.NodeID, req wire.Message) time.Duration {
 	return func(_, to wire.NodeID, req wire.Message) time.Duration {
 		if to == leader.id && slices.Contains(repl.PeerAPIs(), req.API()) {
-			leader.c.disturb(to, d)
+			leader.c.losses.disturb(to, d)
 			return d
 		}
 		return 0
@@ -208,7 +208,7 @@ func TestBlackoutElectsLongestLog(t *testing.T) {
 	for _, flush := range []string{"async", "sync"} {
 		script(t, flush, func(s scenario) {
 			s.blackouts = true
-			s.blackOut(nil)
+			s.faults.blackOut(nil)
 			s.writesResume(15 * time.Second)
 			s.within(0, "possible loss is reported for async", func() bool { return flush == "sync" || s.state().LossEpoch > 0 })
 		})
@@ -245,7 +245,7 @@ func TestRecreatedReplicaStartsEmpty(t *testing.T) {
 		s.pass(2 * time.Second) // for a recovery point
 		n := s.after(s.leader(), 1)
 		s.net.hold = holdReplication(s.leader(), time.Second)
-		s.loseFolder(n)
+		s.faults.loseFolder(n)
 		for range 2 {
 			n.crash(false)
 			n.start()
@@ -257,7 +257,7 @@ func TestRecreatedReplicaStartsEmpty(t *testing.T) {
 
 func TestUncleanElectionOnlyOnRequest(t *testing.T) {
 	script(t, "async", func(s scenario) {
-		s.forfeited = s.producer.id.Topic
+		s.faults.forfeited = s.producer.id.Topic
 		n := s.addNode() // with two more brokers, the quorum outlives two replicas
 		m := s.addNode()
 		s.within(5*time.Second, "they serve", func() bool { return n.serving() && m.serving() })
@@ -271,7 +271,7 @@ func TestUncleanElectionOnlyOnRequest(t *testing.T) {
 		stale.start()
 		s.pass(4 * time.Second)
 		s.within(0, "no leader", func() bool { return s.state().Leader == wire.NoNode })
-		committed := s.committed[s.producer.id].end
+		committed := s.invariants.committed[s.producer.id].end
 		s.alter(wire.ClusterElectUnclean, wire.NoNode)
 		s.within(time.Second, "the stale replica leads, and the loss is reported", func() bool {
 			p := s.state()
@@ -283,7 +283,7 @@ func TestUncleanElectionOnlyOnRequest(t *testing.T) {
 func TestStaleISRProposalIsRefused(t *testing.T) {
 	script(t, "async", func(s scenario) {
 		n := s.after(s.lead(s.after(s.controller(), 1)), 1)
-		s.within(0, "the fault strikes", func() bool { return s.outdateProposal(n) })
+		s.within(0, "the fault strikes", func() bool { return s.faults.outdateProposal(n) })
 		s.pass(1550 * time.Millisecond)
 		s.within(0, "it is back, but not in sync", func() bool { return n.registered() && !s.state().InSync(n.id) })
 	})
@@ -298,7 +298,7 @@ func TestPowerCutDuringFirstSnapshot(t *testing.T) {
 				s.lead(s.after(s.leader(), 1))
 			}
 			n := s.after(s.controller(), 1)
-			s.wipe(n)
+			s.faults.wipe(n)
 			var left *storage.MemFS
 			installing, syncs := false, 0
 			n.fs.AfterOp(func(op storage.Op) {
@@ -322,7 +322,7 @@ func TestPowerCutDuringFirstSnapshot(t *testing.T) {
 func TestDeposedControllerRefusesNothing(t *testing.T) {
 	script(t, "async", func(s scenario) {
 		n := s.controller()
-		s.isolateFor(n, 3*time.Second)
+		s.faults.isolateFor(n, 3*time.Second)
 		s.await("a response", func(done func()) {
 			req := &wire.DeleteTopicRequest{Request: s.newID(), ID: wire.FirstUserTopic} // a successor may have created it
 			s.newClient().call(n.id, req, &wire.DeleteTopicResponse{}, func(err error) {

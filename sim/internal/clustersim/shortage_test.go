@@ -57,7 +57,7 @@ func TestInterruptedTruncationIsResumed(t *testing.T) {
 				n.fs.Fail("syncdir:topics/", 0, syscall.EMFILE)
 			}
 		})
-		s.isolateFor(n, 3*time.Second)
+		s.faults.isolateFor(n, 3*time.Second)
 		s.within(8*time.Second, "the truncation fails", process.b.Set().Replica(s.producer.id).Interrupted)
 		n.fs.Heal()
 		s.within(15*time.Second, "it rejoins without a restart", func() bool { return s.state().InSync(n.id) && n.process == process })

@@ -38,7 +38,7 @@ func (c *cluster) routeTo(other *cluster, buffers *mem.Pool) {
 				local(addr, done)
 				return
 			}
-			k := &siteConn{near: c.newConn(p, dial{from: p.id, to: clientHost}), client: other.newClient(), to: wire.NodeID(addr[1] - '0'), buffers: buffers}
+			k := &siteConn{near: c.net.newConn(p, dial{from: p.id, to: clientHost}), client: other.newClient(), to: wire.NodeID(addr[1] - '0'), buffers: buffers}
 			k.client.timeout = max(k.client.timeout, other.siteTimeout)
 			if k.far = k.client.connect(k.to); k.far == nil {
 				k.deliver(func() { done(nil, errRefused) })

@@ -15,11 +15,11 @@ const (
 	strayContent = "records of an unknown topic"
 )
 
-func (c *cluster) plantStray(n *node) bool {
+func (inj *injector) plantStray(n *node) bool {
 	if n.hasStray {
 		return false
 	}
-	c.kill(n)
+	inj.kill(n)
 	const topics = dataDir + "/topics"
 	const dir = topics + "/" + strayTopic + "/partition-0000"
 	n.hasStray = n.fs.Mkdir(dir) == nil && errors.Join(

@@ -61,7 +61,7 @@ func (c *cluster) addObjectStore() *objectStore {
 
 func (w *tiering) start() {
 	c := w.c
-	c.expendable = append(c.expendable, "tiered")
+	c.faults.expendable = append(c.faults.expendable, "tiered")
 	c.createTopic("tiered", 1, tierSettings, func(topic wire.TopicID) {
 		w.creating--
 		w.use(wire.PartitionID{Topic: topic}, true)
@@ -131,7 +131,7 @@ func (w *tiering) fetchAll(id wire.PartitionID) (batches []wire.Batch) {
 			case from == r.Committed:
 				done()
 			default:
-				batches = append(batches, c.splitBatches(r.Data)...)
+				batches = append(batches, c.logs.splitBatches(r.Data)...)
 				fetch(r.Next, done)
 			}
 		})
