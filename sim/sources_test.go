@@ -17,6 +17,7 @@ type source struct {
 	*ast.File
 	pkg, name string // the package's path within the module, and the file's base name
 	lines     *token.File
+	generated bool
 }
 
 func (s source) test() bool     { return strings.HasSuffix(s.name, "_test.go") }
@@ -29,7 +30,7 @@ func parseSource(t *testing.T, pkg, name, text string) source {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return source{file, pkg, name, set.File(file.Pos())}
+	return source{file, pkg, name, set.File(file.Pos()), strings.HasPrefix(text, "// Code generated ")}
 }
 
 // sources returns the files of the main module, for all platforms.
@@ -77,7 +78,7 @@ func members(spec *ast.TypeSpec) []*ast.Field {
 	return nil
 }
 
-// typeTable holds the types outside tests, by "package.Name".
+// typeTable holds the types outside tests and generated files, by "package.Name".
 type typeTable map[string]*declaredType
 
 type declaredType struct {
@@ -100,12 +101,18 @@ func declaredTypes(files []source) typeTable {
 			case *ast.FuncDecl:
 				if n.Recv != nil {
 					get(receiver(n)).methods[n.Name.Name] = true
+					return false
+				}
+				for _, param := range n.Type.Params.List { // a method by another name
+					if _, ok := param.Type.(*ast.StarExpr); ok && !strings.Contains(typeName(param.Type), ".") {
+						get(typeName(param.Type)).methods["func "+n.Name.Name] = true
+					}
 				}
 				return false
 			case *ast.TypeSpec:
 				get(n.Name.Name).addFields(s, members(n))
 			}
-			return !s.test()
+			return !s.test() && !s.generated
 		})
 	}
 	return all

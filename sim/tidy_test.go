@@ -244,8 +244,9 @@ func TestUntidy(t *testing.T) {
 	f("mem", "a.go", `import "example.org/other"`, 1)
 }
 
-// Limits on the size of types, whose counts include the members of embedded types. When one
-// is reached, give the new work a type of its own.
+// Limits on the size of types, whose counts include the members of embedded types. A function
+// that takes a pointer to a type of its own package counts as a method. When a limit is
+// reached, give the new work a type of its own.
 const maxMethods = 110
 
 var (
@@ -279,8 +280,9 @@ func TestNestingHidesNoMembers(t *testing.T) {
 		type T struct { a, b int; c struct { d, e int }; *inner; named inner }
 		type inner struct { f, g int }
 		func (*T) one() {}
-		func (inner) two() {}`)})
-	if methods, fields := all.size("p.T"); methods != 2 || fields != 7 {
+		func (inner) two() {}
+		func three(n int, t *T) {}`)})
+	if methods, fields := all.size("p.T"); methods != 3 || fields != 7 {
 		t.Fatalf("%d methods and %d fields", methods, fields)
 	}
 }
