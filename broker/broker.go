@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -44,9 +45,13 @@ type Broker struct {
 // files agree with the metadata. Nothing is served before Run or Turn.
 func New(c Config, e Env) (*Broker, error) {
 	e.useClusterTime()
+	e.simulator, _ = e.Dial.(task.Simulator)
 	b := &Broker{config: c, env: e, log: e.Log, events: events.Recorder{Now: e.Now}, work: work.NewSet(e.Now, e.Log)}
 	if e.Manual {
 		b.events.Inline = e.Log
+	}
+	if p, ok := e.Dial.(task.Process); ok {
+		p.AtExit(b.work.Close)
 	}
 	b.live.base.Store(&b.config)
 	b.live.current.Store(&b.config)
@@ -140,6 +145,7 @@ func (b *Broker) Fatal() error {
 // Close stops a broker that does not run: it flushes and closes every log and
 // writes the clean markers last.
 func (b *Broker) Close() error {
+	b.work.Close()
 	b.services.close()
 	return b.node.Close()
 }

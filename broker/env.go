@@ -14,8 +14,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/blocking"
 	"github.com/teralog/teralog/internal/fault"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -64,8 +64,8 @@ type Env struct {
 	// Level is the feature level of a cluster that this broker founds; 0: the newest.
 	Level coord.Level
 
-	faults    fault.Host         // nil: no fault can be injected
-	simulator blocking.Simulator // nil: a manual broker neither serves nor mirrors Kafka
+	faults    fault.Host     // nil: no fault can be injected
+	simulator task.Simulator // nil: a manual broker neither serves nor mirrors Kafka
 
 	// Set by useClusterTime:
 	clusterTime  *clustertime.Clock

@@ -6,7 +6,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
-	"github.com/teralog/teralog/internal/blocking"
 	"github.com/teralog/teralog/repl"
 )
 
@@ -91,6 +90,5 @@ func (b *Broker) yield() error {
 }
 
 func init() {
-	blocking.Attach = func(env any, s blocking.Simulator) { env.(*Env).simulator = s }
 	kafkagroup.CoordinatorOf = func(b any) kafkagroup.Coordinator { return b.(*Broker).coordinators.Groups }
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -84,7 +85,7 @@ func (s *groupSession) heldCursors() (held []heldCursor) {
 func (s *groupSession) passFences() {
 	var cause error
 	defer s.g.c.causes.set(&cause, nil)
-	for pause := 5 * time.Millisecond; ; pause = min(2*pause, maxFencePause) {
+	for pause := 5 * time.Millisecond; ; pause = task.Backoff(pause, 0, maxFencePause) {
 		held := s.heldCursors()
 		if len(held) == 0 {
 			return

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/ratelimit"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 )
@@ -258,15 +259,15 @@ func (s *Server) serve(ln net.Listener, owner any, as func(net.Conn) net.Conn) e
 		return nil
 	}
 	defer s.unlisten(ln)
-	var pause backoff
+	var pause time.Duration
 	for {
 		c, err := ln.Accept()
 		switch {
 		case err == nil:
-			if !pause.first() {
+			if pause > 0 {
 				s.Paused(nil)
 			}
-			pause.reset()
+			pause = 0
 			s.open(as(c), descriptor(c), owner)
 			s.pace()
 		case s.isDraining():
@@ -275,10 +276,11 @@ func (s *Server) serve(ln net.Listener, owner any, as func(net.Conn) net.Conn) e
 			return err
 		default:
 			s.count.failed.Add(1)
-			if pause.first() {
+			if pause == 0 {
 				s.Paused(err)
 			}
-			pause.wait()
+			pause = task.Backoff(pause, 5*time.Millisecond, time.Second)
+			time.Sleep(pause)
 		}
 	}
 }
@@ -292,16 +294,6 @@ func transient(err error) bool {
 		}
 	}
 	return false
-}
-
-// A backoff waits longer and longer, 5 ms up to 1 s.
-type backoff struct{ next time.Duration }
-
-func (b *backoff) reset()      { b.next = 0 }
-func (b *backoff) first() bool { return b.next == 0 }
-func (b *backoff) wait() {
-	b.next = min(max(2*b.next, 5*time.Millisecond), time.Second)
-	time.Sleep(b.next)
 }
 
 // crowdedPause is how long accepting pauses after each connection while many have

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -200,7 +201,7 @@ func (r produceRun) transactional(ctx, sending context.Context) error {
 // awaitMarkers waits until a decided transaction has ended in its partitions, so
 // that the next command of a script sees the result. The outcome does not depend on it.
 func awaitMarkers(ctx context.Context, c *client.Client, id string) {
-	for pause := time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
+	for pause := time.Millisecond; ; pause = task.Backoff(pause, 0, 200*time.Millisecond) {
 		if d, err := c.DescribeTxn(ctx, id); err != nil || d.State != wire.TxnCommitting && d.State != wire.TxnAborting {
 			return
 		}

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -40,7 +41,7 @@ func (s *Referrals) allow(q wire.FetchPartition, now time.Duration) bool {
 	case r.offset != q.Offset:
 		delete(s.last, id)
 	default:
-		r.pause = min(max(2*r.pause, minReferralPause), maxReferralPause)
+		r.pause = task.Backoff(r.pause, minReferralPause, maxReferralPause)
 		r.away, r.until = false, now+r.pause
 		s.last[id] = r
 	}

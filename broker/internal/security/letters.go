@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -60,7 +61,7 @@ func (r *letterReader) step() {
 		}
 		r.waiting = nil
 		if (*outcome)() != nil { // health reports the topic if that keeps a user out
-			s.pause = min(max(2*s.pause, minLetterPause), maxLetterPause)
+			s.pause = task.Backoff(s.pause, minLetterPause, maxLetterPause)
 			s.retryAt = now + s.pause
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/disk"
 	"github.com/teralog/teralog/repl/internal/sched"
@@ -213,7 +214,7 @@ func (f *fetcher) failed(session uint64, took time.Duration, err error) {
 	} else if f.silentSince == 0 && took > slowFetch && f.lane == LaneSync {
 		f.silentSince = f.client.rt.Mono()
 	}
-	f.backoff = min(max(2*f.backoff, minBackoff), maxBackoff)
+	f.backoff = task.Backoff(f.backoff, minBackoff, maxBackoff)
 	f.holds++
 	f.client.rt.Wheel.Set(&f.retry, f.client.rt.Mono()+f.backoff)
 }

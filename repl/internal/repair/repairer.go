@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/fetch"
 	"github.com/teralog/teralog/repl/internal/sched"
@@ -144,7 +145,7 @@ func (r *Repairer) continuePass(now mem.Now) {
 
 // backOff ends the pass and schedules the next.
 func (r *Repairer) backOff(now mem.Now) {
-	r.pause = min(max(2*r.pause, minPause), maxPause)
+	r.pause = task.Backoff(r.pause, minPause, maxPause)
 	if r.inconclusive {
 		r.pause = min(r.pause, maxInconclusivePause)
 	}

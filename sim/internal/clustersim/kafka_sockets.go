@@ -14,7 +14,7 @@ import (
 // kafkaTimeout is short, so that cuts and pauses often outlast it.
 const kafkaTimeout = 2 * time.Second
 
-// A kafkaHost is the blocking.Simulator of a process. It reaches the other site.
+// A kafkaHost is the task.Simulator of a process. It reaches the other site.
 type kafkaHost struct {
 	*process
 	other *cluster

@@ -67,6 +67,7 @@ type process struct {
 	metadataIdle bool          // nothing has happened that could give the metadata loop work
 	conns        []*conn
 	tasks        []*task
+	atExit       []func()
 	serveKafka   func(net.Conn) // nil without a Kafka listener
 }
 
@@ -119,7 +120,7 @@ func (n *node) start() {
 		c.durability.beforeStart(n)
 	}
 	config, env := n.config(), broker.Env{
-		FS: n.fs, Boot: fmt.Sprint(n.boot), Manual: true, Log: c.Logger(fmt.Sprintf("n%d ", n.id)),
+		FS: n.fs, Dial: p, Boot: fmt.Sprint(n.boot), Manual: true, Log: c.Logger(fmt.Sprintf("n%d ", n.id)),
 		NewID: p.newID, Now: p.now, Connect: p.connect, Probe: p.probe, SnapshotEvery: 8 << (c.Seed % 5), TidyEvery: time.Second,
 	}
 	for _, f := range c.configure {

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/internal/blocking"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -32,7 +31,7 @@ func (c *cluster) newSite() *cluster {
 func (c *cluster) routeTo(other *cluster, buffers *mem.Pool) {
 	c.configure = append(c.configure, func(config *broker.Config, env *broker.Env) {
 		p, local := c.node(config.Node).process, env.Connect
-		blocking.Attach(env, kafkaHost{p, other})
+		env.Dial = kafkaHost{p, other}
 		env.Connect = func(addr string, done func(broker.PeerConn, error)) {
 			if !strings.HasSuffix(addr, strconv.Itoa(clientPort)) {
 				local(addr, done)

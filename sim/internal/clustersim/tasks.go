@@ -1,12 +1,14 @@
 package clustersim
 
 import (
+	"context"
 	"iter"
+	"net"
 	"slices"
 	"time"
 )
 
-// A task is a goroutine of a broker that runs as a coroutine; see package blocking.
+// A task is a goroutine of a broker that runs as a coroutine; see package task.
 type task struct {
 	resume  func() (struct{}, bool)
 	abort   func()
@@ -67,5 +69,16 @@ func (p *process) endTasks() {
 	for _, t := range p.tasks {
 		t.abort()
 	}
-	p.tasks = nil
+	for _, f := range p.atExit {
+		f()
+	}
+	p.tasks, p.atExit = nil, nil
+}
+
+// AtExit implements task.Process.
+func (p *process) AtExit(f func()) { p.atExit = append(p.atExit, f) }
+
+// DialContext lets p be its broker's Env.Dial. The broker connects through Env.Connect.
+func (p *process) DialContext(context.Context, string, string) (net.Conn, error) {
+	return nil, errRefused
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 )
 
@@ -22,6 +23,7 @@ type Set struct {
 	mu      sync.Mutex
 	queues  []*Queue        // append-only
 	wheels  []*mem.Wheel    // append-only
+	groups  []*task.Group   // append-only
 	running context.Context // nil outside Run
 	workers sync.WaitGroup
 }
@@ -89,11 +91,15 @@ func (s *Set) Every(q *Queue, period time.Duration, f func()) *Task {
 func (s *Set) Guard(where string, f func()) (ok bool) {
 	defer func() {
 		if v := recover(); v != nil {
-			s.log.Error("panic in "+where, "err", fmt.Errorf("panic: %v", v), "stack", string(debug.Stack()))
+			s.logPanic(where, v)
 		}
 	}()
 	f()
 	return true
+}
+
+func (s *Set) logPanic(where string, value any) {
+	s.log.Error("panic in "+where, "err", fmt.Errorf("panic: %v", value), "stack", string(debug.Stack()))
 }
 
 func (s *Set) snapshot() ([]*Queue, []*mem.Wheel) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -143,7 +144,7 @@ func (m *machine) send(t *target) {
 }
 
 func (m *machine) retry(t *target, why error) {
-	t.blocked, t.pause = why, min(max(2*t.pause, minRetryPause), maxRetryPause)
+	t.blocked, t.pause = why, task.Backoff(t.pause, minRetryPause, maxRetryPause)
 	t.timer.Reset(t.pause)
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -57,7 +58,7 @@ func (m *machine) decideIn(protocol Protocol, e *entry, why cause) {
 func (m *machine) sendMarkers(e *entry) {
 	r := &round{number: e.number, pause: minMarkerPause}
 	if e.round != nil {
-		r.pause = min(2*e.round.pause, maxMarkerPause)
+		r.pause = task.Backoff(e.round.pause, minMarkerPause, maxMarkerPause)
 	}
 	marker := wire.Marker{Producer: e.writer.id, Epoch: e.markerEpoch, Commit: e.committing(), CoordinatorEpoch: m.shard.Epoch(), Number: e.number}
 	if e.round != nil && mem.Mutant("retried marker aborts") {

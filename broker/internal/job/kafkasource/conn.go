@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/internal/blocking"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -48,8 +48,8 @@ type Conn struct {
 	versions    map[protocol.Key]int16
 	cluster     wire.UUID // zero until the connection is ready
 	unbind      func() bool
-	simulator   blocking.Simulator // nil in a real broker
-	throttle    atomic.Int64       // for how long the broker last said it would not read, in ns
+	simulator   task.Simulator // nil in a real broker
+	throttle    atomic.Int64   // for how long the broker last said it would not read, in ns
 
 	// Requests are pipelined. The holder of the one value in turns may write.
 	turns chan turn
@@ -80,7 +80,7 @@ func Dial(ctx context.Context, d wire.Dialer, addr string, o wire.DialOptions, t
 }
 
 // DialSimulated is Dial in a coroutine of s.
-func DialSimulated(s blocking.Simulator, addr string, o wire.DialOptions, topics *Topics) (*Conn, error) {
+func DialSimulated(s task.Simulator, addr string, o wire.DialOptions, topics *Topics) (*Conn, error) {
 	raw, err := s.Dial(addr)
 	if err != nil {
 		return nil, err
@@ -175,7 +175,7 @@ func (c *Conn) logIn(who *wire.Credentials) error {
 func (c *Conn) Hello() wire.HelloResponse { return wire.HelloResponse{Cluster: c.cluster} }
 
 // Go runs f, which may call the methods that block, concurrently.
-func (c *Conn) Go(f func()) { blocking.Go(c.simulator, f) }
+func (c *Conn) Go(f func()) { task.Go(c.simulator, f) }
 
 // Close fails the requests in flight. It does not block.
 func (c *Conn) Close() {
@@ -206,7 +206,7 @@ func (c *Conn) exchange(h protocol.Header, req, resp any, limit uint32, allocate
 	c.socket.SetWriteDeadline(c.deadline())
 	_, err := c.socket.Write(e.Bytes)
 	c.turns <- turn{t.id + 1, read}
-	blocking.AwaitClose(c.simulator, t.previous)
+	task.AwaitClose(c.simulator, t.previous)
 	var frame []byte
 	if err == nil {
 		frame, err = c.readFrame(limit, allocate)

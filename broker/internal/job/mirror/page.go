@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,18 +20,14 @@ type shownMirror struct {
 
 // ServePage lists the mirrors for the console. It blocks.
 func (s *Service) ServePage(ctx context.Context) (any, error) {
-	page, outcome := []shownMirror{}, make(chan error, 1)
-	s.Describe("", func(resp *wire.DescribeMirrorsResponse, err error) {
-		for _, m := range resp.Mirrors {
-			records, millis := m.Lag()
-			page = append(page, shownMirror{m.Spec.Name, m.State.String(), m.Spec.Source, m.Spec.Topics, len(m.Partitions), records, millis, m.Problem()})
-		}
-		outcome <- err
-	})
-	select {
-	case err := <-outcome:
-		return page, err
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	resp, err := task.Block(ctx, nil, nil, func(done func(*wire.DescribeMirrorsResponse, error)) { s.Describe("", done) })
+	if err != nil {
+		return nil, err
 	}
+	page := []shownMirror{}
+	for _, m := range resp.Mirrors {
+		records, millis := m.Lag()
+		page = append(page, shownMirror{m.Spec.Name, m.State.String(), m.Spec.Source, m.Spec.Topics, len(m.Partitions), records, millis, m.Problem()})
+	}
+	return page, nil
 }

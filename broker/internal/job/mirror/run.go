@@ -7,7 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
-	"github.com/teralog/teralog/internal/blocking"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -46,7 +46,7 @@ type KafkaDialer func(addr string, o wire.DialOptions, topics *kafkasource.Topic
 
 // NewKafkaDialer returns a KafkaDialer whose connections end with ctx. Unless s is nil, it
 // takes the place of ctx and d.
-func NewKafkaDialer(ctx context.Context, d wire.Dialer, s blocking.Simulator) KafkaDialer {
+func NewKafkaDialer(ctx context.Context, d wire.Dialer, s task.Simulator) KafkaDialer {
 	return func(addr string, o wire.DialOptions, topics *kafkasource.Topics, done func(peer.Conn, error)) {
 		o.Pool = dataplane.Buffers
 		dial := func() (*kafkasource.Conn, error) {
@@ -55,7 +55,7 @@ func NewKafkaDialer(ctx context.Context, d wire.Dialer, s blocking.Simulator) Ka
 			}
 			return kafkasource.Dial(ctx, d, addr, o, topics)
 		}
-		blocking.Go(s, func() {
+		task.Go(s, func() {
 			if conn, err := dial(); err != nil {
 				done(nil, err)
 			} else {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
@@ -106,7 +107,7 @@ func (a *archiver) pause(err error) {
 	if err == nil {
 		a.backoff = pollEvery
 	} else {
-		a.backoff = min(2*max(a.backoff, pollEvery), maxBackoff)
+		a.backoff = task.Backoff(a.backoff, 2*pollEvery, maxBackoff)
 		a.sweeping.due, a.sweeping.full = true, true
 		if a.leads(a.Image()) && err != errOvertaken && !errors.Is(err, wire.CodeFencedEpoch) && !errors.Is(err, wire.CodeOutOfRange) {
 			a.failure.Store(&err)

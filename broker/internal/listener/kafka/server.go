@@ -24,7 +24,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/blocking"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -47,8 +47,8 @@ type Config struct {
 	Memory    *mem.Budget // shared with the other listeners
 	Times     *wire.Times // likewise
 	Log       *slog.Logger
-	Faults    *inject.Service    // nil in production
-	Simulator blocking.Simulator // likewise
+	Faults    *inject.Service // nil in production
+	Simulator task.Simulator  // likewise
 
 	Image        func() *coord.Image
 	Replicas     *repl.Set
@@ -139,26 +139,12 @@ var errClosed = wire.Errorf(wire.CodeTimeout, "the broker stopped before the req
 
 // await starts an operation and waits for its callback.
 func await[T any](c *conn, start func(done func(T, error))) (T, error) {
-	type result struct {
-		value T
-		err   error
-	}
-	results := make(chan result, 1)
-	start(func(value T, err error) { results <- result{value, err} })
-	if s := c.Simulator; s != nil && !s.Until(func() bool { return len(results) > 0 }) {
-		return *new(T), errClosed
-	}
-	select {
-	case r := <-results:
-		return r.value, r.err
-	case <-c.closed.Done():
-		return *new(T), errClosed
-	}
+	return task.Block(c.closed, c.Simulator, errClosed, start)
 }
 
 // wait is await for an operation without a result.
 func (c *conn) wait(start func(done func(error))) error {
-	_, err := await(c, func(done func(struct{}, error)) { start(func(err error) { done(struct{}{}, err) }) })
+	_, err := await(c, task.NoValue(start))
 	return err
 }
 

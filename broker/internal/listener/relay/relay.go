@@ -6,6 +6,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -71,12 +72,7 @@ func (r Relay) Topic(ctx context.Context, who *admission.Caller, op wire.Op, nam
 }
 
 func await(ctx context.Context, start func(done func(error))) error {
-	done := make(chan error, 1)
-	start(func(err error) { done <- err })
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return wire.Errorf(wire.CodeTimeout, "the cluster did not respond in time")
-	}
+	late := wire.Errorf(wire.CodeTimeout, "the cluster did not respond in time")
+	_, err := task.Block(ctx, nil, late, task.NoValue(start))
+	return err
 }

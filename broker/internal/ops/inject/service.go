@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/fault"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -163,23 +164,12 @@ func (s *Service) tryUpdate(ctx context.Context, change func(*fault.State) error
 
 // catchUp puts all committed changes in force.
 func (s *Service) catchUp(ctx context.Context) error {
-	_, err := await(ctx, func(done func(struct{}, error)) { s.node.Barrier(func(err error) { done(struct{}{}, err) }) })
+	_, err := await(ctx, task.NoValue(s.node.Barrier))
 	s.Changed(s.node.Image())
 	return err
 }
 
 // await starts an operation and waits for its callback.
 func await[T any](ctx context.Context, start func(done func(T, error))) (T, error) {
-	var value T
-	ended := make(chan error, 1)
-	start(func(v T, err error) {
-		value = v
-		ended <- err
-	})
-	select {
-	case err := <-ended:
-		return value, err
-	case <-ctx.Done():
-		return *new(T), wire.Errorf(wire.CodeTimeout, "the broker is stopping or has no majority")
-	}
+	return task.Block(ctx, nil, wire.Errorf(wire.CodeTimeout, "the broker is stopping or has no majority"), start)
 }
