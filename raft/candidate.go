@@ -61,6 +61,10 @@ func (c *candidate) count(n *Node, p Peer, granted bool) {
 	}
 	c.votes[p] = granted
 	members := &n.log.config().members
+	mayGrant := func(p Peer) bool {
+		yes, answered := c.votes[p]
+		return yes || !answered && (c.pre || n.hurry.awaits(p))
+	}
 	switch {
 	case members.quorum(func(p Peer) bool { return c.votes[p] }):
 		if !c.pre {
@@ -68,7 +72,10 @@ func (c *candidate) count(n *Node, p Peer, granted bool) {
 		} else if n.maySupport(standing{n.vote.Term + 1, position{n.log.last(), n.log.lastTerm()}}) {
 			n.campaign(false, false)
 		}
-	case !members.quorum(func(p Peer) bool { yes, answered := c.votes[p]; return yes || !answered }):
+	case !members.quorum(mayGrant):
 		n.becomeFollower(n.vote.Term, Peer{})
+		if !c.pre {
+			n.hurryAgain()
+		}
 	}
 }

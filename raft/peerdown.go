@@ -19,33 +19,51 @@ func (n *Node) peerDown(id NodeID) {
 	}
 	// The survivors stand a tick apart, in the order of their ids, so that they
 	// do not split the vote.
-	f.lead, n.hurry = Peer{}, hurry{term: n.vote.Term, left: hurriedTicks}
+	f.lead, n.hurry = Peer{}, hurry{dead: id, term: n.vote.Term, left: hurriedTicks}
 	for _, p := range n.log.config().members.Voters {
 		if p.ID != id && p.ID < n.c.Self.ID {
-			n.hurry.wait++
+			n.hurry.rank++
 		}
 	}
+	n.hurry.wait = n.hurry.rank
 	n.maybeHurry()
 }
 
 // A hurry is the state of a fast election.
 type hurry struct {
-	term Term // of the dead leader
-	left int  // ticks until it ends
-	wait int  // ticks until this node stands
+	dead NodeID // the former leader
+	term Term   // the newest that is known to have no leader
+	rank int    // survivors that stand before this node
+	left int    // ticks until it ends
+	wait int    // ticks until this node stands
 }
 
 // maybeHurry asks for pre-votes when it is this node's turn. It asks again
 // because the others refuse until they too have noticed the leader's death.
 func (n *Node) maybeHurry() {
 	h := &n.hurry
-	if h.left == 0 || n.role.leader(n) != (Peer{}) || n.vote.Term != h.term {
+	if h.left == 0 || n.role.leader(n) != (Peer{}) {
 		h.left = 0
 		return
 	}
 	h.left--
+	if n.vote.Term != h.term {
+		return // an election is under way
+	}
 	if h.wait--; h.wait < 0 {
 		h.wait = 1
 		n.stand()
 	}
+}
+
+// awaits reports whether a candidate should wait for the vote of p.
+func (h *hurry) awaits(p Peer) bool { return h.left == 0 || p.ID != h.dead }
+
+// hurryAgain repeats a fast election that this node has lost. Survivors that learn of the
+// death a tick apart stand together and split the vote. All learn of the split at once, but
+// their ticks are not aligned, so they now stand two ticks apart.
+func (n *Node) hurryAgain() {
+	n.hurry.term = n.vote.Term
+	n.hurry.wait = 2 * n.hurry.rank
+	n.maybeHurry()
 }

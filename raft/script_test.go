@@ -105,6 +105,9 @@ func (s *stage) exec(c *script.Command) string {
 			s.nodes[ids[0]].driver.Tick()
 			s.turn(s.nodes[ids[0]])
 		}
+	case "down": // the first learns that the process of the second is gone
+		s.nodes[ids[0]].driver.PeerDown(ids[1])
+		s.turn(s.nodes[ids[0]])
 	case "propose":
 		s.nodes[ids[0]].driver.Propose([]byte(c.Args[1]), s.answer("propose "+c.Args[1]))
 		s.turn(s.nodes[ids[0]])
