@@ -117,6 +117,7 @@ type Client struct {
 	meta     *metadata
 	causes   causes
 	observer *observer
+	tracing  tracing
 
 	coordinators  coordinators
 	delaySessions delaySessions
@@ -139,6 +140,8 @@ func New(o Options) (*Client, error) {
 		users: map[interface{ Close() error }]struct{}{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.observer = newObserver(&o)
+	c.tracing = tracing{o.Tracer}
+	c.coordinators.c = c
 	c.conns = newConns(c)
 	c.meta = newMetadata(c)
 	return c, nil

@@ -28,9 +28,11 @@ const (
 
 var errCoordinatorMoved = wire.Errorf(wire.CodeCoordinatorUnavailable, "the coordinator was replaced before it responded")
 
-// coordinators caches the leaders of the coordinator shards, and numbers the
-// offset commits sent to them.
+// coordinators caches the leaders of the coordinator shards, sends them requests
+// and numbers the offset commits.
 type coordinators struct {
+	c *Client
+
 	mu     sync.Mutex
 	shards [wire.DelayCoordinator + 1][]wire.ShardLeader // each is immutable
 	commit wire.CommitOrder                              // the latest
@@ -75,30 +77,30 @@ func (k *coordinators) forgetEpoch(kind wire.CoordinatorKind, shard int32) {
 
 // shardCount returns the number of shards of a kind. Without create it is 0 if
 // the cluster has never used that kind.
-func (c *Client) shardCount(ctx context.Context, kind wire.CoordinatorKind, create bool) (int, error) {
-	if n := len(c.coordinators.get(kind)); n > 0 {
+func (k *coordinators) shardCount(ctx context.Context, kind wire.CoordinatorKind, create bool) (int, error) {
+	if n := len(k.get(kind)); n > 0 {
 		return n, nil
 	}
 	var resp wire.FindCoordinatorResponse
-	if err := c.meta.ask(ctx, &wire.FindCoordinatorRequest{Kind: kind, Create: create}, &resp); err != nil {
+	if err := k.c.meta.ask(ctx, &wire.FindCoordinatorRequest{Kind: kind, Create: create}, &resp); err != nil {
 		return 0, fmt.Errorf("find the %s coordinator: %w", kind, err)
 	}
 	if create && len(resp.Shards) == 0 {
 		return 0, fmt.Errorf("find the %s coordinator: %w response without shards", kind, wire.ErrCorrupt)
 	}
-	c.coordinators.merge(kind, resp.Shards)
+	k.merge(kind, resp.Shards)
 	return len(resp.Shards), nil
 }
 
-// askCoordinator sends a repeatable request to the coordinator of key. It
+// ask sends a repeatable request to the coordinator of key. It
 // retries and follows failovers until ctx ends.
-func (c *Client) askCoordinator(ctx context.Context, kind wire.CoordinatorKind, key string, req, resp wire.Message) error {
-	return shardCall{c: c, conns: c.conns, kind: kind}.byKey(ctx, key, req, resp)
+func (k *coordinators) ask(ctx context.Context, kind wire.CoordinatorKind, key string, req, resp wire.Message) error {
+	return shardCall{c: k.c, conns: k.c.conns, kind: kind}.byKey(ctx, key, req, resp)
 }
 
-// askShard is askCoordinator for a shard number below shardCount.
-func (c *Client) askShard(ctx context.Context, kind wire.CoordinatorKind, shard int32, req, resp wire.Message) error {
-	return shardCall{c: c, conns: c.conns, kind: kind, shard: shard}.do(ctx, req, resp)
+// askShard is ask for a shard number below shardCount.
+func (k *coordinators) askShard(ctx context.Context, kind wire.CoordinatorKind, shard int32, req, resp wire.Message) error {
+	return shardCall{c: k.c, conns: k.c.conns, kind: kind, shard: shard}.do(ctx, req, resp)
 }
 
 // A shardCall is the route of one request to a coordinator.
@@ -112,7 +114,7 @@ type shardCall struct {
 }
 
 func (s shardCall) byKey(ctx context.Context, key string, req, resp wire.Message) error {
-	n, err := s.c.shardCount(ctx, s.kind, true)
+	n, err := s.c.coordinators.shardCount(ctx, s.kind, true)
 	if err != nil {
 		return err
 	}

@@ -89,7 +89,7 @@ func (p *Producer) schedule(ctx context.Context, txn wire.TxnProducer, rs []Dela
 	ctx, cancel := p.c.boundedBy(ctx, min(p.o.DeliveryTimeout, wire.DelaySessionRetention/2))
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
-	rs = p.c.tracedDelays(ctx, rs)
+	rs = p.c.tracing.delayedRecords(ctx, rs)
 	plans, err := p.planDelays(ctx, rs)
 	if err != nil {
 		return err
@@ -229,7 +229,7 @@ func (c *Client) CancelDelay(ctx context.Context, id DelayID) error {
 	req := wire.CancelDelayRequest{Session: c.delaySessions.take(), ID: id}
 	defer c.delaySessions.put(req.Session)
 	ctx, change := beginChange(ctx, req.API())
-	err := c.askCoordinator(ctx, wire.DelayCoordinator, id.Target.String(), &req, new(wire.CancelDelayResponse))
+	err := c.coordinators.ask(ctx, wire.DelayCoordinator, id.Target.String(), &req, new(wire.CancelDelayResponse))
 	switch {
 	case err == nil:
 		return nil
@@ -257,7 +257,7 @@ func (c *Client) ListDelays(ctx context.Context, topic string, limit int) (all w
 		req.Topic = t.id
 	}
 	shards, err := listShards(ctx, c, wire.DelayCoordinator, func(shard int32) (resp wire.ListDelaysResponse, err error) {
-		err = c.askShard(ctx, wire.DelayCoordinator, shard, &wire.ListDelaysRequest{Shard: shard, Topic: req.Topic, Limit: req.Limit}, &resp)
+		err = c.coordinators.askShard(ctx, wire.DelayCoordinator, shard, &wire.ListDelaysRequest{Shard: shard, Topic: req.Topic, Limit: req.Limit}, &resp)
 		return resp, err
 	})
 	if err != nil {

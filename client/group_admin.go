@@ -17,7 +17,7 @@ func (c *Client) ListGroups(ctx context.Context) ([]wire.GroupSummary, error) {
 	defer cancel()
 	shards, err := listShards(ctx, c, wire.GroupCoordinator, func(shard int32) ([]wire.GroupSummary, error) {
 		var resp wire.ListGroupsResponse
-		err := c.askShard(ctx, wire.GroupCoordinator, shard, &wire.ListGroupsRequest{Shard: shard}, &resp)
+		err := c.coordinators.askShard(ctx, wire.GroupCoordinator, shard, &wire.ListGroupsRequest{Shard: shard}, &resp)
 		return resp.Groups, err
 	})
 	if err != nil {
@@ -35,9 +35,9 @@ func (c *Client) askGroup(ctx context.Context, action, group string, req, resp w
 	}
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
-	n, err := c.shardCount(ctx, wire.GroupCoordinator, false)
+	n, err := c.coordinators.shardCount(ctx, wire.GroupCoordinator, false)
 	if n > 0 {
-		err = c.askCoordinator(ctx, wire.GroupCoordinator, group, req, resp)
+		err = c.coordinators.ask(ctx, wire.GroupCoordinator, group, req, resp)
 	} else if err == nil {
 		err = wire.Errorf(wire.CodeUnknownGroup, "there is no group %q", group)
 	}
@@ -126,7 +126,7 @@ func (c *Client) SetGroupOffsets(ctx context.Context, group string, offsets ...G
 		req.Offsets = append(req.Offsets, wire.GroupOffset{ID: id, Offset: o.Offset, Epoch: wire.NoEpoch, Metadata: o.Metadata})
 	}
 	ctx, change := beginChange(ctx, req.API())
-	if err := c.askCoordinator(ctx, wire.GroupCoordinator, group, &req, new(wire.OffsetCommitResponse)); err != nil {
+	if err := c.coordinators.ask(ctx, wire.GroupCoordinator, group, &req, new(wire.OffsetCommitResponse)); err != nil {
 		return fmt.Errorf("set offsets: %w", change.outcome(err))
 	}
 	return nil

@@ -250,20 +250,20 @@ func (g *GroupConsumer) noteOriginalPartitions(ctx context.Context, topics []str
 // committedPartitions returns, by topic, the partition after the last one with an
 // offset. It skips a group that still has members, unless evenIfActive is set.
 func (g *GroupConsumer) committedPartitions(ctx context.Context, evenIfActive bool) (counts map[wire.TopicID]int32, stopped bool, err error) {
-	n, err := g.c.shardCount(ctx, wire.GroupCoordinator, true)
+	n, err := g.c.coordinators.shardCount(ctx, wire.GroupCoordinator, true)
 	if err != nil {
 		return nil, false, err
 	}
 	var list wire.ListGroupsResponse
 	shard := wire.ShardOf(g.o.Group, n)
-	err = g.c.askShard(ctx, wire.GroupCoordinator, shard, &wire.ListGroupsRequest{Shard: shard}, &list)
+	err = g.c.coordinators.askShard(ctx, wire.GroupCoordinator, shard, &wire.ListGroupsRequest{Shard: shard}, &list)
 	i := slices.IndexFunc(list.Groups, func(s wire.GroupSummary) bool { return s.Name == g.o.Group && s.ProtocolType == wire.NativeProtocol })
 	if err != nil || i < 0 {
 		return nil, false, err
 	}
 	var stored wire.OffsetFetchResponse
 	if stopped = list.Groups[i].State == wire.GroupEmpty; stopped || evenIfActive {
-		err = g.c.askShard(ctx, wire.GroupCoordinator, shard, &wire.OffsetFetchRequest{Group: g.o.Group}, &stored)
+		err = g.c.coordinators.askShard(ctx, wire.GroupCoordinator, shard, &wire.OffsetFetchRequest{Group: g.o.Group}, &stored)
 	}
 	counts = map[wire.TopicID]int32{}
 	for _, o := range stored.Offsets { // ascending

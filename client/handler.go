@@ -136,7 +136,7 @@ func (c *Client) Handle(ctx context.Context, o HandlerOptions, h Handler) error 
 	if err := o.fill(); err != nil {
 		return err
 	}
-	d, err := c.newDispatcher(ctx, o, c.tracedHandler(h))
+	d, err := c.newDispatcher(ctx, o, c.tracing.handler(h))
 	if err != nil {
 		return err
 	}

@@ -38,7 +38,7 @@ func (c *Client) SkipDamage(ctx context.Context, kind wire.CoordinatorKind, shar
 	}
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
-	n, err := c.shardCount(ctx, kind, false)
+	n, err := c.coordinators.shardCount(ctx, kind, false)
 	if err == nil && (shard < 0 || int(shard) >= n) {
 		err = wire.Errorf(wire.CodeUnknownPartition, "there are %d shards", n)
 	}

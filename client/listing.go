@@ -27,7 +27,7 @@ func (e *IncompleteError) Unwrap() error { return e.Err }
 // up the time of the others. It returns the successful results in shard order. The
 // error is an *IncompleteError if some failed, but not all.
 func listShards[T any](ctx context.Context, c *Client, kind wire.CoordinatorKind, list func(shard int32) (T, error)) (listed []T, err error) {
-	n, err := c.shardCount(ctx, kind, false)
+	n, err := c.coordinators.shardCount(ctx, kind, false)
 	if err != nil {
 		return nil, err
 	}

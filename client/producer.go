@@ -144,7 +144,7 @@ func (c *Client) NewProducer(o ProducerOptions) (*Producer, error) {
 // If ctx ends first, the record may still be sent, and the error wraps
 // ErrIndefinite unless the record was never buffered.
 func (p *Producer) Produce(ctx context.Context, r Record) (Ack, error) {
-	r.Headers = withTrace(r.Headers, p.c.traceHeaders(ctx))
+	r.Headers = withTrace(r.Headers, p.c.tracing.headers(ctx))
 	ack, pending, err := p.sender.Produce(ctx, r.internal())
 	if pending {
 		err = fmt.Errorf("%w: %w", ErrIndefinite, err)
@@ -159,14 +159,14 @@ func (p *Producer) Produce(ctx context.Context, r Record) (Ack, error) {
 // Callbacks run one at a time, never inside ProduceAsync, and must not block.
 // They may call TryProduce, but not Produce, Flush or Close of the same producer.
 func (p *Producer) ProduceAsync(ctx context.Context, r Record, done func(Ack, error)) error {
-	r.Headers = withTrace(r.Headers, p.c.traceHeaders(ctx))
+	r.Headers = withTrace(r.Headers, p.c.tracing.headers(ctx))
 	return p.sender.Enqueue(ctx, r.internal(), callback(done), true)
 }
 
 // TryProduce is like ProduceAsync, but returns ErrBufferFull instead of waiting
 // for buffer space. The first record of a topic still waits for its metadata.
 func (p *Producer) TryProduce(ctx context.Context, r Record, done func(Ack, error)) error {
-	r.Headers = withTrace(r.Headers, p.c.traceHeaders(ctx))
+	r.Headers = withTrace(r.Headers, p.c.tracing.headers(ctx))
 	return p.sender.Enqueue(ctx, r.internal(), callback(done), false)
 }
 
@@ -181,13 +181,13 @@ type Outcome func(from, to int, ack Ack, err error)
 // error. Up to about 512 KiB are encoded before any is sent, so that they share
 // a request.
 func (p *Producer) ProduceAll(ctx context.Context, rs []Record, done Outcome) (accepted int, err error) {
-	return p.sender.EnqueueAll(ctx, internalRecords(p.c.tracedRecords(ctx, rs)), runCallback(done), true)
+	return p.sender.EnqueueAll(ctx, internalRecords(p.c.tracing.records(ctx, rs)), runCallback(done), true)
 }
 
 // TryProduceAll is like ProduceAll, but returns ErrBufferFull instead of waiting
 // for buffer space.
 func (p *Producer) TryProduceAll(ctx context.Context, rs []Record, done Outcome) (accepted int, err error) {
-	return p.sender.EnqueueAll(ctx, internalRecords(p.c.tracedRecords(ctx, rs)), runCallback(done), false)
+	return p.sender.EnqueueAll(ctx, internalRecords(p.c.tracing.records(ctx, rs)), runCallback(done), false)
 }
 
 // Flush waits until every buffered record has a result, or ctx ends. Linger is

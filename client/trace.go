@@ -39,12 +39,15 @@ func TraceContextOf(headers []wire.Header) (t TraceContext) {
 	return t
 }
 
-// traceHeaders returns the headers to add to records produced under ctx.
-func (c *Client) traceHeaders(ctx context.Context) (headers []wire.Header) {
-	if c.o.Tracer == nil {
+// tracing applies a client's Tracer, which may be nil.
+type tracing struct{ tracer Tracer }
+
+// headers returns the headers to add to records produced under ctx.
+func (tr tracing) headers(ctx context.Context) (headers []wire.Header) {
+	if tr.tracer == nil {
 		return nil
 	}
-	if t := c.o.Tracer.Inject(ctx); t.Parent != "" {
+	if t := tr.tracer.Inject(ctx); t.Parent != "" {
 		headers = append(headers, wire.Header{Key: []byte(traceParentHeader), Value: []byte(t.Parent)})
 		if t.State != "" {
 			headers = append(headers, wire.Header{Key: []byte(traceStateHeader), Value: []byte(t.State)})
@@ -61,9 +64,9 @@ func withTrace(headers, trace []wire.Header) []wire.Header {
 	return append(slices.Clip(headers), trace...)
 }
 
-// tracedRecords returns rs, or a copy with trace headers.
-func (c *Client) tracedRecords(ctx context.Context, rs []Record) []Record {
-	if trace := c.traceHeaders(ctx); trace != nil {
+// records returns rs, or a copy with trace headers.
+func (tr tracing) records(ctx context.Context, rs []Record) []Record {
+	if trace := tr.headers(ctx); trace != nil {
 		rs = slices.Clone(rs)
 		for i := range rs {
 			rs[i].Headers = withTrace(rs[i].Headers, trace)
@@ -72,8 +75,8 @@ func (c *Client) tracedRecords(ctx context.Context, rs []Record) []Record {
 	return rs
 }
 
-func (c *Client) tracedDelays(ctx context.Context, rs []DelayedRecord) []DelayedRecord {
-	if trace := c.traceHeaders(ctx); trace != nil {
+func (tr tracing) delayedRecords(ctx context.Context, rs []DelayedRecord) []DelayedRecord {
+	if trace := tr.headers(ctx); trace != nil {
 		rs = slices.Clone(rs)
 		for i := range rs {
 			rs[i].Headers = withTrace(rs[i].Headers, trace)
@@ -82,12 +85,12 @@ func (c *Client) tracedDelays(ctx context.Context, rs []DelayedRecord) []Delayed
 	return rs
 }
 
-func (c *Client) tracedHandler(h Handler) Handler {
-	if c.o.Tracer == nil {
+func (tr tracing) handler(h Handler) Handler {
+	if tr.tracer == nil {
 		return h
 	}
 	return func(ctx context.Context, d Delivery) (err error) {
-		ctx, end := c.o.Tracer.StartHandler(ctx, TraceContextOf(d.Headers), d)
+		ctx, end := tr.tracer.StartHandler(ctx, TraceContextOf(d.Headers), d)
 		err = errHandlerExited // stays if h panics
 		defer func() { end(err) }()
 		return h(ctx, d)

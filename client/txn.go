@@ -125,7 +125,7 @@ func (t *TxnProducer) ask(ctx context.Context, kind wire.CoordinatorKind, key st
 	ctx, cancel := t.c.bounded(ctx)
 	defer cancel()
 	defer context.AfterFunc(t.ctx, cancel)()
-	return t.c.askCoordinator(ctx, kind, key, req, resp)
+	return t.c.coordinators.ask(ctx, kind, key, req, resp)
 }
 
 // advise wraps cause with the action to take, unless the producer must stop.

@@ -18,7 +18,7 @@ func (c *Client) ListTxns(ctx context.Context, activeOnly bool) ([]wire.TxnDescr
 	shards, err := listShards(ctx, c, wire.TxnCoordinator, func(shard int32) (txns []wire.TxnDescription, err error) {
 		for req := (wire.ListTxnsRequest{Shard: shard, ActiveOnly: activeOnly}); ; {
 			var resp wire.ListTxnsResponse
-			err = c.askShard(ctx, wire.TxnCoordinator, shard, &req, &resp)
+			err = c.coordinators.askShard(ctx, wire.TxnCoordinator, shard, &req, &resp)
 			if txns, req.After = append(txns, resp.Txns...), resp.Next; err != nil || req.After == "" {
 				return txns, err
 			}
@@ -40,10 +40,10 @@ func (c *Client) DescribeTxn(ctx context.Context, id string) (wire.TxnDescriptio
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
 	var resp wire.ListTxnsResponse
-	n, err := c.shardCount(ctx, wire.TxnCoordinator, false)
+	n, err := c.coordinators.shardCount(ctx, wire.TxnCoordinator, false)
 	if n > 0 {
 		shard := wire.ShardOf(id, n)
-		err = c.askShard(ctx, wire.TxnCoordinator, shard, &wire.ListTxnsRequest{Shard: shard, TxnID: id}, &resp)
+		err = c.coordinators.askShard(ctx, wire.TxnCoordinator, shard, &wire.ListTxnsRequest{Shard: shard, TxnID: id}, &resp)
 	}
 	if err == nil && len(resp.Txns) == 0 {
 		err = wire.Errorf(wire.CodeUnknownTxn, "no such transactional id")
@@ -64,7 +64,7 @@ func (c *Client) AbortTxn(ctx context.Context, p wire.TxnProducer) error {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
 	ctx, change := beginChange(ctx, wire.APIAbortTxn)
-	if err := c.askCoordinator(ctx, wire.TxnCoordinator, p.TxnID, &wire.AbortTxnRequest{Producer: p}, new(wire.AbortTxnResponse)); err != nil {
+	if err := c.coordinators.ask(ctx, wire.TxnCoordinator, p.TxnID, &wire.AbortTxnRequest{Producer: p}, new(wire.AbortTxnResponse)); err != nil {
 		return fmt.Errorf("abort transaction %q: %w", p.TxnID, change.outcome(err))
 	}
 	return nil
