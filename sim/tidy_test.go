@@ -40,6 +40,7 @@ var arrows = map[string][]string{
 	"sim/testenv": {},
 
 	"internal/api/backupapi":   {"wire"},
+	"internal/api/wiregen":     {},
 	"internal/task":            {},
 	"internal/fault":           {"wire", "internal/api/manageapi"},
 	"internal/handlertopic":    {"wire"},

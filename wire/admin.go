@@ -1,10 +1,14 @@
 package wire
 
 // DescribeClusterRequest asks any broker for the state of the whole cluster.
+//
+//wire:api 43 versions=0-1 memory=1
 type DescribeClusterRequest struct{}
 
 // DescribeClusterResponse describes the cluster. Its partition counts include
 // internal topics.
+//
+//wire:since 1 TopicDefaults NodeThrottles
 type DescribeClusterResponse struct {
 	Cluster         UUID
 	Controller      NodeID // NoNode: there is no quorum, and the rest may be out of date
@@ -73,6 +77,8 @@ const (
 )
 
 // ListPartitionsRequest asks for one page of partitions, in order of their ids.
+//
+//wire:api 44 memory=2
 type ListPartitionsRequest struct {
 	Topic  string // empty: all topics, including internal ones
 	Filter PartitionFilter
@@ -115,6 +121,8 @@ type ReplicaStatus struct {
 
 // NodeStatusRequest asks a peer about some of its replicas or, if it names none,
 // about itself.
+//
+//wire:api 47 memory=4
 type NodeStatusRequest struct {
 	Partitions []PartitionID
 }
@@ -140,6 +148,10 @@ const (
 )
 
 // AlterTopicRequest changes a topic.
+//
+//wire:api 45 versions=0-1
+//wire:since 1 Placement
+//wire:custom Placement [][]i32
 type AlterTopicRequest struct {
 	Request      UUID // a repeat with the same id is answered as the first
 	Action       TopicAction
@@ -173,6 +185,8 @@ const (
 )
 
 // AlterClusterRequest changes brokers, leaders or the placement of replicas.
+//
+//wire:api 46 memory=8
 type AlterClusterRequest struct {
 	Request      UUID // a repeat with the same id is answered as the first
 	Action       ClusterAction

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"encoding/binary"
+	"math"
 	"unicode/utf8"
 )
 
@@ -86,3 +87,14 @@ func appendStrings(dst []byte, s []string) []byte {
 	}
 	return dst
 }
+
+// append32s appends a counted array of integers.
+func append32s[T ~int32](dst []byte, s []T) []byte {
+	dst = AppendCount(dst, len(s))
+	for _, v := range s {
+		dst = Append32(dst, v)
+	}
+	return dst
+}
+
+func appendFloat(dst []byte, v float64) []byte { return Append64(dst, math.Float64bits(v)) }

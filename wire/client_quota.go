@@ -17,19 +17,15 @@ type ClientQuota struct {
 	Value        float64 // 0 removes the limit
 }
 
-func (*ClientQuota) least() int { return 11 }
-
-func (q *ClientQuota) append(dst []byte) []byte {
-	return Append64(AppendString(AppendString(AppendString(dst, q.User), q.Client), q.Limit), math.Float64bits(q.Value))
-}
-
-func (q *ClientQuota) decode(r *Reader) {
-	if *q = (ClientQuota{r.String(), r.String(), r.String(), math.Float64frombits(r.U64())}); math.IsNaN(q.Value) {
+func (q *ClientQuota) check(r *Reader) {
+	if math.IsNaN(q.Value) {
 		r.Failf("a quota that is not a number")
 	}
 }
 
 // SetClientQuotasRequest sets all of its quotas or none.
+//
+//wire:api 71
 type SetClientQuotasRequest struct {
 	Request      UUID // a repeat with the same id is answered as the first
 	Quotas       []ClientQuota
@@ -38,17 +34,3 @@ type SetClientQuotasRequest struct {
 
 // SetClientQuotasResponse says that the live brokers apply the quotas.
 type SetClientQuotasResponse struct{}
-
-func (*SetClientQuotasRequest) API() API  { return APISetClientQuotas }
-func (*SetClientQuotasResponse) API() API { return APISetClientQuotas }
-
-func (m *SetClientQuotasRequest) AppendTo(dst []byte, _ Version) []byte {
-	return AppendBool(appendSlice(append(dst, m.Request[:]...), m.Quotas), m.ValidateOnly)
-}
-
-func (m *SetClientQuotasRequest) Decode(r *Reader, _ Version) {
-	*m = SetClientQuotasRequest{r.UUID(), readSlice(r, m.Quotas), r.Bool()}
-}
-
-func (*SetClientQuotasResponse) AppendTo(dst []byte, _ Version) []byte { return dst }
-func (*SetClientQuotasResponse) Decode(*Reader, Version)               {}

@@ -30,9 +30,17 @@ func ShardOf(key string, n int) int32 {
 }
 
 // FindCoordinatorRequest asks any broker for the coordinators of one kind.
+//
+//wire:api 18 memory=1
 type FindCoordinatorRequest struct {
 	Kind   CoordinatorKind
 	Create bool // create the internal topic if this is its first use
+}
+
+func (m *FindCoordinatorRequest) check(r *Reader) {
+	if m.Kind > DelayCoordinator {
+		r.Failf("coordinator %s", m.Kind)
+	}
 }
 
 // FindCoordinatorResponse lists the leaders by shard number. It is empty if the
@@ -46,35 +54,4 @@ type ShardLeader struct {
 	Node  NodeID // NoNode: none at the moment
 	Epoch Epoch
 	Addr  string
-}
-
-func (*FindCoordinatorRequest) API() API { return APIFindCoordinator }
-
-func (m *FindCoordinatorRequest) AppendTo(dst []byte, _ Version) []byte {
-	return AppendBool(Append8(dst, m.Kind), m.Create)
-}
-
-func (m *FindCoordinatorRequest) Decode(r *Reader, _ Version) {
-	m.Kind, m.Create = CoordinatorKind(r.U8()), r.Bool()
-	if m.Kind > DelayCoordinator {
-		r.Failf("coordinator %s", m.Kind)
-	}
-}
-
-func (*FindCoordinatorResponse) API() API { return APIFindCoordinator }
-
-func (m *FindCoordinatorResponse) AppendTo(dst []byte, _ Version) []byte {
-	return appendSlice(dst, m.Shards)
-}
-
-func (m *FindCoordinatorResponse) Decode(r *Reader, _ Version) { m.Shards = readSlice(r, m.Shards) }
-
-func (*ShardLeader) least() int { return 9 }
-
-func (s *ShardLeader) append(dst []byte) []byte {
-	return AppendString(Append32(Append32(dst, s.Node), s.Epoch), s.Addr)
-}
-
-func (s *ShardLeader) decode(r *Reader) {
-	s.Node, s.Epoch, s.Addr = NodeID(r.I32()), Epoch(r.I32()), r.String()
 }

@@ -45,15 +45,6 @@ func ParseDelayID(s string) (DelayID, error) {
 	return id, nil
 }
 
-func (id *DelayID) append(dst []byte) []byte {
-	return Append64(Append64(id.Target.append(dst), id.Due), id.Serial)
-}
-
-func (id *DelayID) decode(r *Reader) {
-	id.Target.decode(r)
-	id.Due, id.Serial = r.I64(), r.I64()
-}
-
 // A DelayTime says when a record is due.
 type DelayTime struct {
 	Millis   int64 // since the epoch, or since the coordinator took the request
@@ -68,10 +59,6 @@ func (t DelayTime) Due(now int64) int64 {
 	return t.Millis
 }
 
-func (*DelayTime) least() int                 { return 9 }
-func (t *DelayTime) append(dst []byte) []byte { return AppendBool(Append64(dst, t.Millis), t.Relative) }
-func (t *DelayTime) decode(r *Reader)         { *t = DelayTime{r.I64(), r.Bool()} }
-
 // A DelaySession makes a request to a delay coordinator safe to repeat. A session
 // has one request at a time, each with a higher Sequence than the last.
 type DelaySession struct {
@@ -82,14 +69,11 @@ type DelaySession struct {
 // DelaySessionRetention is how long a coordinator remembers an idle session.
 const DelaySessionRetention = 15 * time.Minute
 
-func (s *DelaySession) append(dst []byte) []byte {
-	return Append64(append(dst, s.ID[:]...), s.Sequence)
-}
-func (s *DelaySession) decode(r *Reader) { *s = DelaySession{r.UUID(), r.I64()} }
-
 // ScheduleRequest stores records, all or none, for later release into the
 // partition that their batch names. It goes to the delay coordinator of that
 // partition, whose key is PartitionID.String.
+//
+//wire:api 39 memory=4
 type ScheduleRequest struct {
 	Session DelaySession
 	Txn     TxnProducer // TxnID is empty outside a transaction
@@ -101,35 +85,10 @@ type ScheduleRequest struct {
 // the serial First+i.
 type ScheduleResponse struct{ Now, First int64 }
 
-func (*ScheduleRequest) API() API  { return APISchedule }
-func (*ScheduleResponse) API() API { return APISchedule }
-
-func (m *ScheduleRequest) AppendTo(dst []byte, _ Version) []byte {
-	return AppendBytes(appendSlice(m.Txn.append(m.Session.append(dst)), m.Times), m.Batch)
-}
-
-func (m *ScheduleRequest) Decode(r *Reader, _ Version) {
-	m.Session.decode(r)
-	m.Txn.decode(r)
-	m.Times, m.Batch = readSlice(r, m.Times), readBatch(r)
-}
-
-func readBatch(r *Reader) Batch {
-	b := r.Bytes()
-	if len(b) < HeaderSize {
-		r.Failf("batch of %d bytes", len(b))
-	}
-	return b
-}
-
-func (m *ScheduleResponse) AppendTo(dst []byte, _ Version) []byte {
-	return Append64(Append64(dst, m.Now), m.First)
-}
-
-func (m *ScheduleResponse) Decode(r *Reader, _ Version) { m.Now, m.First = r.I64(), r.I64() }
-
 // CancelDelayRequest removes a record whose release has not begun. Otherwise it
 // fails with UNKNOWN_DELAY.
+//
+//wire:api 40 memory=1
 type CancelDelayRequest struct {
 	Session DelaySession
 	ID      DelayID
@@ -138,26 +97,19 @@ type CancelDelayRequest struct {
 // CancelDelayResponse promises that the record is never released.
 type CancelDelayResponse struct{}
 
-func (*CancelDelayRequest) API() API  { return APICancelDelay }
-func (*CancelDelayResponse) API() API { return APICancelDelay }
-
-func (m *CancelDelayRequest) AppendTo(dst []byte, _ Version) []byte {
-	return m.ID.append(m.Session.append(dst))
-}
-
-func (m *CancelDelayRequest) Decode(r *Reader, _ Version) {
-	m.Session.decode(r)
-	m.ID.decode(r)
-}
-
-func (*CancelDelayResponse) AppendTo(dst []byte, _ Version) []byte { return dst }
-func (*CancelDelayResponse) Decode(*Reader, Version)               {}
-
 // ListDelaysRequest asks one coordinator shard what is pending.
+//
+//wire:api 41 memory=1
 type ListDelaysRequest struct {
 	Shard int32
 	Topic TopicID // 0: all
 	Limit uint32  // of Records, at most MaxListedDelays
+}
+
+func (m *ListDelaysRequest) check(r *Reader) {
+	if m.Limit > MaxListedDelays {
+		r.Failf("a list of %d records, the limit is %d", m.Limit, MaxListedDelays)
+	}
 }
 
 // ListDelaysResponse has every target with pending records, and the records due first.
@@ -167,6 +119,8 @@ type ListDelaysResponse struct {
 }
 
 // A DelayTarget sums up what is pending for one partition.
+//
+//wire:text Blocked
 type DelayTarget struct {
 	ID      PartitionID
 	Pending int64  // includes records that are being released
@@ -176,57 +130,18 @@ type DelayTarget struct {
 }
 
 // A PendingRecord describes a delayed record that can still be cancelled.
+//
+//wire:copy Key
 type PendingRecord struct {
 	ID         DelayID
 	Key        []byte // its first 128 bytes
 	ValueBytes uint32
 }
 
-func (*ListDelaysRequest) API() API  { return APIListDelays }
-func (*ListDelaysResponse) API() API { return APIListDelays }
-
-func (m *ListDelaysRequest) AppendTo(dst []byte, _ Version) []byte {
-	return Append32(Append64(Append32(dst, m.Shard), m.Topic), m.Limit)
-}
-
-func (m *ListDelaysRequest) Decode(r *Reader, _ Version) {
-	if *m = (ListDelaysRequest{r.I32(), TopicID(r.U64()), r.U32()}); m.Limit > MaxListedDelays {
-		r.Failf("a list of %d records, the limit is %d", m.Limit, MaxListedDelays)
-	}
-}
-
-func (m *ListDelaysResponse) AppendTo(dst []byte, _ Version) []byte {
-	return appendSlice(appendSlice(dst, m.Targets), m.Records)
-}
-
-func (m *ListDelaysResponse) Decode(r *Reader, _ Version) {
-	m.Targets, m.Records = readSlice(r, m.Targets), readSlice(r, m.Records)
-}
-
-func (*DelayTarget) least() int { return 37 }
-
-func (t *DelayTarget) append(dst []byte) []byte {
-	return AppendText(Append64(Append64(Append64(t.ID.append(dst), t.Pending), t.Staged), t.NextDue), t.Blocked)
-}
-
-func (t *DelayTarget) decode(r *Reader) {
-	t.ID.decode(r)
-	t.Pending, t.Staged, t.NextDue, t.Blocked = r.I64(), r.I64(), r.I64(), r.String()
-}
-
-func (*PendingRecord) least() int { return 33 }
-
-func (p *PendingRecord) append(dst []byte) []byte {
-	return Append32(AppendBytes(p.ID.append(dst), p.Key), p.ValueBytes)
-}
-
-func (p *PendingRecord) decode(r *Reader) {
-	p.ID.decode(r)
-	p.Key, p.ValueBytes = append([]byte(nil), r.Bytes()...), r.U32()
-}
-
 // ReleaseRequest is sent by a delay coordinator to the leader of a target. The
 // batch is from ReleaseProducer and is appended with acks=all.
+//
+//wire:api 42 memory=1
 type ReleaseRequest struct {
 	MinEpoch Epoch // an older leader may lack earlier releases, and must refuse
 	Due      int64 // of the last record
@@ -235,17 +150,3 @@ type ReleaseRequest struct {
 
 // ReleaseResponse gives the epoch of the leader that has replicated the batch.
 type ReleaseResponse struct{ Epoch Epoch }
-
-func (*ReleaseRequest) API() API  { return APIRelease }
-func (*ReleaseResponse) API() API { return APIRelease }
-
-func (m *ReleaseRequest) AppendTo(dst []byte, _ Version) []byte {
-	return AppendBytes(Append64(Append32(dst, m.MinEpoch), m.Due), m.Batch)
-}
-
-func (m *ReleaseRequest) Decode(r *Reader, _ Version) {
-	*m = ReleaseRequest{Epoch(r.I32()), r.I64(), readBatch(r)}
-}
-
-func (m *ReleaseResponse) AppendTo(dst []byte, _ Version) []byte { return Append32(dst, m.Epoch) }
-func (m *ReleaseResponse) Decode(r *Reader, _ Version)           { m.Epoch = Epoch(r.I32()) }

@@ -46,13 +46,14 @@
 //
 // A Message encodes and decodes one body. Decoders read through a Reader,
 // which checks each count and length against the bytes left before anything is
-// made from it.
+// made from it. A message is declared once, as a struct; go generate writes its
+// codec. The documentation of internal/api/wiregen says how to add one.
 //
 // # Versions
 //
 // Numbers of APIs, codes, codecs and attribute bits never change their
 // meaning. A form that was released never changes either: another body is a
-// new version of its API, listed in the table of apis.go, and Hello's answer
+// new version of its API, declared with its request, and Hello's answer
 // tells the client which ones a broker speaks. Another batch is a new last
 // byte of the magic. testdata/wire holds a frozen body of every message.
 package wire

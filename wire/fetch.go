@@ -8,6 +8,11 @@ import (
 // FetchRequest asks for batches. It is answered once MinBytes are there over
 // all its partitions, MaxWaitMillis have passed, or a partition has news other
 // than records.
+//
+//wire:api 4 versions=0-2 memory=4
+//wire:since 1 ReadCommitted Session
+//wire:since 2 Rack
+//wire:since 0 Partitions
 type FetchRequest struct {
 	Replica       NodeID // the follower that asks; NoNode: a consumer
 	MaxWaitMillis uint32
@@ -47,6 +52,11 @@ type FetchPartition struct {
 
 // FetchResponse has one result per partition, in the order of the request. On
 // the wire the small fields of all of them come first, then the ranges.
+//
+//wire:manual partitions []FetchResult
+//wire:manual v1+ for each of partitions: stable i64, aborted []AbortedTxn, and in v2+ referred bool, replica i32
+//wire:manual v1+ session bool
+//wire:manual for each of partitions: its batches, as long as its field "bytes" says
 type FetchResponse struct {
 	Partitions []FetchResult
 	Session    bool // from version 1: the request was served in a session
@@ -55,6 +65,8 @@ type FetchResponse struct {
 }
 
 // A FetchResult is what one partition answers.
+//
+//wire:skip Data Stable Aborted Referred Replica
 type FetchResult struct {
 	Topic       TopicID
 	Partition   int32
@@ -89,61 +101,6 @@ type FetchResult struct {
 func (r *FetchResult) CaughtUp(readCommitted bool) bool {
 	return r.Code == CodeOK && r.Bytes == 0 && (r.Next >= r.Committed || readCommitted && r.Next >= r.Stable)
 }
-
-func (*FetchRequest) API() API { return APIFetch }
-
-func (m *FetchRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = Append32(dst, m.Replica)
-	dst = Append32(dst, m.MaxWaitMillis)
-	dst = Append32(dst, m.MinBytes)
-	dst = Append32(dst, m.MaxBytes)
-	dst = AppendBool(dst, m.Plain)
-	if v >= 1 {
-		dst = Append32(AppendBool(dst, m.ReadCommitted), m.Session)
-	}
-	if v >= 2 {
-		dst = AppendString(dst, m.Rack)
-	}
-	return appendSlice(dst, m.Partitions)
-}
-
-func (m *FetchRequest) Decode(r *Reader, v Version) {
-	m.Replica = NodeID(r.I32())
-	m.MaxWaitMillis = r.U32()
-	m.MinBytes = r.U32()
-	m.MaxBytes = r.U32()
-	m.Plain = r.Bool()
-	m.ReadCommitted = v >= 1 && r.Bool()
-	if m.Session = 0; v >= 1 {
-		m.Session = r.U32()
-	}
-	if m.Rack = ""; v >= 2 {
-		m.Rack = r.String()
-	}
-	m.Partitions = readSlice(r, m.Partitions)
-}
-
-func (*FetchPartition) least() int { return 32 }
-
-func (p *FetchPartition) append(dst []byte) []byte {
-	dst = Append64(dst, p.Topic)
-	dst = Append32(dst, p.Partition)
-	dst = Append64(dst, p.Offset)
-	dst = Append32(dst, p.Epoch)
-	dst = Append32(dst, p.LastEpoch)
-	return Append32(dst, p.MaxBytes)
-}
-
-func (p *FetchPartition) decode(r *Reader) {
-	p.Topic = TopicID(r.U64())
-	p.Partition = r.I32()
-	p.Offset = Offset(r.I64())
-	p.Epoch = Epoch(r.I32())
-	p.LastEpoch = Epoch(r.I32())
-	p.MaxBytes = r.U32()
-}
-
-func (*FetchResponse) API() API { return APIFetch }
 
 func (m *FetchResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = appendSlice(dst, m.Partitions)
@@ -184,39 +141,4 @@ func (m *FetchResponse) Decode(r *Reader, v Version) {
 			p.Data = r.Raw(int(p.Bytes))
 		}
 	}
-}
-
-func (*FetchResult) least() int { return 82 }
-
-func (p *FetchResult) append(dst []byte) []byte {
-	dst = Append64(dst, p.Topic)
-	dst = Append32(dst, p.Partition)
-	dst = Append16(dst, p.Code)
-	dst = Append32(dst, p.Epoch)
-	dst = Append64(dst, p.LogStart)
-	dst = Append64(dst, p.Committed)
-	dst = Append64(dst, p.End)
-	dst = Append64(dst, p.Next)
-	dst = Append32(dst, p.Diverge)
-	dst = Append64(dst, p.DivergeEnd)
-	dst = Append64(dst, p.CorruptFrom)
-	dst = Append64(dst, p.CorruptTo)
-	return Append32(dst, p.Bytes)
-}
-
-func (p *FetchResult) decode(r *Reader) {
-	p.Topic = TopicID(r.U64())
-	p.Partition = r.I32()
-	p.Code = Code(r.U16())
-	p.Epoch = Epoch(r.I32())
-	p.LogStart = Offset(r.I64())
-	p.Committed = Offset(r.I64())
-	p.End = Offset(r.I64())
-	p.Next = Offset(r.I64())
-	p.Diverge = Epoch(r.I32())
-	p.DivergeEnd = Offset(r.I64())
-	p.CorruptFrom = Offset(r.I64())
-	p.CorruptTo = Offset(r.I64())
-	p.Bytes = r.U32()
-	p.Referred, p.Replica = false, 0
 }

@@ -2,7 +2,6 @@ package wire
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -68,6 +67,8 @@ type GroupTopic struct {
 // JoinGroupRequest adds a member or changes its subscription. The client draws a
 // random member id for each membership, so the request is safe to repeat.
 // Generation is 0 for a new member.
+//
+//wire:api 19
 type JoinGroupRequest struct {
 	GroupMember
 	Client          string
@@ -85,6 +86,8 @@ type JoinGroupResponse struct {
 
 // SyncGroupRequest confirms the assignment of Generation and so releases every
 // partition that was revoked up to that generation.
+//
+//wire:api 20 memory=2
 type SyncGroupRequest struct {
 	GroupMember
 }
@@ -94,6 +97,8 @@ type SyncGroupResponse struct{}
 
 // GroupHeartbeatRequest renews a session and waits for an assignment newer than
 // Generation.
+//
+//wire:api 21 memory=2
 type GroupHeartbeatRequest struct {
 	GroupMember
 	MaxWaitMillis uint32 // capped at a third of the session timeout
@@ -107,6 +112,8 @@ type GroupHeartbeatResponse struct {
 
 // LeaveGroupRequest removes a member. With an empty member id it removes the
 // static member that has the instance id.
+//
+//wire:api 22 memory=2
 type LeaveGroupRequest struct {
 	GroupMember
 	Retries uint64 // as in a heartbeat
@@ -114,140 +121,3 @@ type LeaveGroupRequest struct {
 
 // LeaveGroupResponse is empty.
 type LeaveGroupResponse struct{}
-
-func (m *GroupMember) append(dst []byte) []byte {
-	dst = AppendString(dst, m.Group)
-	dst = AppendString(dst, m.Member)
-	dst = AppendString(dst, m.Instance)
-	return Append32(dst, m.Generation)
-}
-
-func (m *GroupMember) decode(r *Reader) {
-	m.Group = r.String()
-	m.Member = r.String()
-	m.Instance = r.String()
-	m.Generation = r.I32()
-}
-
-func (a *GroupAssignment) append(dst []byte) []byte {
-	dst = Append32(dst, a.Generation)
-	dst = AppendBool(dst, a.Complete)
-	return appendSlice(dst, a.Partitions)
-}
-
-func (a *GroupAssignment) decode(r *Reader) {
-	a.Generation = r.I32()
-	a.Complete = r.Bool()
-	a.Partitions = readSlice(r, a.Partitions)
-}
-
-func (*GroupTopic) least() int { return 10 }
-
-func (t *GroupTopic) append(dst []byte) []byte {
-	dst = AppendString(dst, t.Name)
-	dst = Append64(dst, t.ID)
-	return appendPartitionNumbers(dst, t.Partitions)
-}
-
-func (t *GroupTopic) decode(r *Reader) {
-	t.Name = r.String()
-	t.ID = TopicID(r.U64())
-	t.Partitions = readPartitionNumbers(r, t.Partitions)
-}
-
-func (*JoinGroupRequest) API() API { return APIJoinGroup }
-
-func (m *JoinGroupRequest) AppendTo(dst []byte, _ Version) []byte {
-	dst = m.GroupMember.append(dst)
-	dst = AppendString(dst, m.Client)
-	dst = appendStrings(dst, m.Topics)
-	dst = Append8(dst, m.Strategy)
-	dst = Append32(dst, m.SessionMillis)
-	dst = Append32(dst, m.RebalanceMillis)
-	return AppendBool(dst, m.Temporary)
-}
-
-func (m *JoinGroupRequest) Decode(r *Reader, _ Version) {
-	m.GroupMember.decode(r)
-	m.Client = r.String()
-	m.Topics = readStrings(r, m.Topics)
-	m.Strategy = Strategy(r.U8())
-	m.SessionMillis = r.U32()
-	m.RebalanceMillis = r.U32()
-	m.Temporary = r.Bool()
-}
-
-func (*JoinGroupResponse) API() API { return APIJoinGroup }
-
-func (m *JoinGroupResponse) AppendTo(dst []byte, _ Version) []byte {
-	return m.GroupAssignment.append(dst)
-}
-
-func (m *JoinGroupResponse) Decode(r *Reader, _ Version) { m.GroupAssignment.decode(r) }
-
-func (*SyncGroupRequest) API() API { return APISyncGroup }
-
-func (m *SyncGroupRequest) AppendTo(dst []byte, _ Version) []byte { return m.GroupMember.append(dst) }
-
-func (m *SyncGroupRequest) Decode(r *Reader, _ Version) { m.GroupMember.decode(r) }
-
-func (*SyncGroupResponse) API() API { return APISyncGroup }
-
-func (*SyncGroupResponse) AppendTo(dst []byte, _ Version) []byte { return dst }
-
-func (*SyncGroupResponse) Decode(*Reader, Version) {}
-
-func (*GroupHeartbeatRequest) API() API { return APIGroupHeartbeat }
-
-func (m *GroupHeartbeatRequest) AppendTo(dst []byte, _ Version) []byte {
-	dst = m.GroupMember.append(dst)
-	return Append64(Append32(dst, m.MaxWaitMillis), m.Retries)
-}
-
-func (m *GroupHeartbeatRequest) Decode(r *Reader, _ Version) {
-	m.GroupMember.decode(r)
-	m.MaxWaitMillis = r.U32()
-	m.Retries = r.U64()
-}
-
-func (*GroupHeartbeatResponse) API() API { return APIGroupHeartbeat }
-
-func (m *GroupHeartbeatResponse) AppendTo(dst []byte, _ Version) []byte {
-	return m.GroupAssignment.append(dst)
-}
-
-func (m *GroupHeartbeatResponse) Decode(r *Reader, _ Version) { m.GroupAssignment.decode(r) }
-
-func (*LeaveGroupRequest) API() API { return APILeaveGroup }
-
-func (m *LeaveGroupRequest) AppendTo(dst []byte, _ Version) []byte {
-	return Append64(m.GroupMember.append(dst), m.Retries)
-}
-
-func (m *LeaveGroupRequest) Decode(r *Reader, _ Version) {
-	m.GroupMember.decode(r)
-	m.Retries = r.U64()
-}
-
-func (*LeaveGroupResponse) API() API { return APILeaveGroup }
-
-func (*LeaveGroupResponse) AppendTo(dst []byte, _ Version) []byte { return dst }
-
-func (*LeaveGroupResponse) Decode(*Reader, Version) {}
-
-func appendPartitionNumbers(dst []byte, s []int32) []byte {
-	dst = AppendCount(dst, len(s))
-	for _, p := range s {
-		dst = Append32(dst, p)
-	}
-	return dst
-}
-
-func readPartitionNumbers(r *Reader, s []int32) []int32 {
-	n := arrayLen(r, 4)
-	s = slices.Grow(s[:0], n)
-	for range n {
-		s = append(s, r.I32())
-	}
-	return s
-}

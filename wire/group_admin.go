@@ -26,6 +26,8 @@ func (s GroupState) String() string {
 }
 
 // ListGroupsRequest asks a coordinator for the groups of one shard.
+//
+//wire:api 25 memory=1
 type ListGroupsRequest struct {
 	Shard int32
 }
@@ -48,6 +50,8 @@ type GroupSummary struct {
 }
 
 // DescribeGroupRequest asks a group's coordinator for its members, offsets and lag.
+//
+//wire:api 26 memory=2
 type DescribeGroupRequest struct {
 	Group string
 }
@@ -120,6 +124,8 @@ type LagSample struct {
 
 // DeleteGroupRequest deletes an empty group with its offsets. If it names
 // partitions, only their offsets go, and no member may subscribe to their topics.
+//
+//wire:api 27 memory=4
 type DeleteGroupRequest struct {
 	Group      string
 	Partitions []PartitionID
@@ -127,171 +133,3 @@ type DeleteGroupRequest struct {
 
 // DeleteGroupResponse is empty.
 type DeleteGroupResponse struct{}
-
-func (*ListGroupsRequest) API() API { return APIListGroups }
-
-func (m *ListGroupsRequest) AppendTo(dst []byte, _ Version) []byte { return Append32(dst, m.Shard) }
-
-func (m *ListGroupsRequest) Decode(r *Reader, _ Version) { m.Shard = r.I32() }
-
-func (*ListGroupsResponse) API() API { return APIListGroups }
-
-func (m *ListGroupsResponse) AppendTo(dst []byte, _ Version) []byte {
-	return appendSlice(dst, m.Groups)
-}
-
-func (m *ListGroupsResponse) Decode(r *Reader, _ Version) { m.Groups = readSlice(r, m.Groups) }
-
-func (*GroupSummary) least() int { return 17 }
-
-func (s *GroupSummary) append(dst []byte) []byte {
-	dst = AppendString(dst, s.Name)
-	dst = Append8(dst, s.State)
-	dst = AppendString(dst, s.ProtocolType)
-	dst = AppendString(dst, s.Protocol)
-	dst = Append32(dst, s.Generation)
-	dst = Append32(dst, s.MemberCount)
-	dst = AppendBool(dst, s.Temporary)
-	return Append32(dst, s.Coordinator)
-}
-
-func (s *GroupSummary) decode(r *Reader) {
-	s.Name = r.String()
-	s.State = GroupState(r.U8())
-	s.ProtocolType = r.String()
-	s.Protocol = r.String()
-	s.Generation = r.I32()
-	s.MemberCount = r.I32()
-	s.Temporary = r.Bool()
-	s.Coordinator = NodeID(r.I32())
-}
-
-func (*DescribeGroupRequest) API() API { return APIDescribeGroup }
-
-func (m *DescribeGroupRequest) AppendTo(dst []byte, _ Version) []byte {
-	return AppendString(dst, m.Group)
-}
-
-func (m *DescribeGroupRequest) Decode(r *Reader, _ Version) { m.Group = r.String() }
-
-func (*DescribeGroupResponse) API() API { return APIDescribeGroup }
-
-func (m *DescribeGroupResponse) AppendTo(dst []byte, _ Version) []byte {
-	return m.GroupDescription.append(dst)
-}
-
-func (m *DescribeGroupResponse) Decode(r *Reader, _ Version) { m.GroupDescription.decode(r) }
-
-func (d *GroupDescription) append(dst []byte) []byte {
-	dst = d.GroupSummary.append(dst)
-	dst = appendSlice(dst, d.Members)
-	dst = appendSlice(dst, d.Partitions)
-	dst = appendSlice(dst, d.Rebalances)
-	return appendSlice(dst, d.History)
-}
-
-func (d *GroupDescription) decode(r *Reader) {
-	d.GroupSummary.decode(r)
-	d.Members = readSlice(r, d.Members)
-	d.Partitions = readSlice(r, d.Partitions)
-	d.Rebalances = readSlice(r, d.Rebalances)
-	d.History = readSlice(r, d.History)
-}
-
-func (*MemberDescription) least() int { return 18 }
-
-func (d *MemberDescription) append(dst []byte) []byte {
-	dst = AppendString(dst, d.ID)
-	dst = AppendString(dst, d.Instance)
-	dst = AppendString(dst, d.Client)
-	dst = AppendString(dst, d.Host)
-	dst = appendStrings(dst, d.Topics)
-	dst = appendSlice(dst, d.Partitions)
-	dst = Append64(dst, d.SilentMillis)
-	dst = AppendBool(dst, d.Overdue)
-	dst = AppendBool(dst, d.Blocking)
-	dst = AppendBytes(dst, d.Metadata)
-	return AppendBytes(dst, d.Assignment)
-}
-
-func (d *MemberDescription) decode(r *Reader) {
-	d.ID = r.String()
-	d.Instance = r.String()
-	d.Client = r.String()
-	d.Host = r.String()
-	d.Topics = readStrings(r, d.Topics)
-	d.Partitions = readSlice(r, d.Partitions)
-	d.SilentMillis = r.I64()
-	d.Overdue = r.Bool()
-	d.Blocking = r.Bool()
-	d.Metadata = r.Bytes()
-	d.Assignment = r.Bytes()
-}
-
-func (*GroupPartition) least() int { return 88 }
-
-func (p *GroupPartition) append(dst []byte) []byte {
-	dst = AppendString(dst, p.Topic)
-	dst = p.ID.append(dst)
-	dst = AppendString(dst, p.Member)
-	dst = Append64(dst, p.Offset)
-	dst = Append64(dst, p.CommitTime)
-	dst = Append64(dst, p.Pending)
-	return p.PartitionLag.append(dst)
-}
-
-func (p *GroupPartition) decode(r *Reader) {
-	p.Topic = r.String()
-	p.ID.decode(r)
-	p.Member = r.String()
-	p.Offset = Offset(r.I64())
-	p.CommitTime = r.I64()
-	p.Pending = ProducerID(r.I64())
-	p.PartitionLag.decode(r)
-}
-
-func (*GroupRebalance) least() int { return 21 }
-
-func (b *GroupRebalance) append(dst []byte) []byte {
-	dst = Append64(dst, b.Time)
-	dst = Append64(dst, b.DurationMillis)
-	dst = Append32(dst, b.Generation)
-	return AppendString(dst, b.Cause)
-}
-
-func (b *GroupRebalance) decode(r *Reader) {
-	b.Time = r.I64()
-	b.DurationMillis = r.I64()
-	b.Generation = r.I32()
-	b.Cause = r.String()
-}
-
-func (*LagSample) least() int { return 32 }
-
-func (s *LagSample) append(dst []byte) []byte {
-	dst = Append64(dst, s.Time)
-	return s.Lag.append(dst)
-}
-
-func (s *LagSample) decode(r *Reader) {
-	s.Time = r.I64()
-	s.Lag.decode(r)
-}
-
-func (*DeleteGroupRequest) API() API { return APIDeleteGroup }
-
-func (m *DeleteGroupRequest) AppendTo(dst []byte, _ Version) []byte {
-	dst = AppendString(dst, m.Group)
-	return appendSlice(dst, m.Partitions)
-}
-
-func (m *DeleteGroupRequest) Decode(r *Reader, _ Version) {
-	m.Group = r.String()
-	m.Partitions = readSlice(r, m.Partitions)
-}
-
-func (*DeleteGroupResponse) API() API { return APIDeleteGroup }
-
-func (*DeleteGroupResponse) AppendTo(dst []byte, _ Version) []byte { return dst }
-
-func (*DeleteGroupResponse) Decode(*Reader, Version) {}

@@ -20,10 +20,10 @@ func (o CommitOrder) Before(other CommitOrder) bool {
 	return o.Sender == other.Sender && o.Sequence < other.Sequence
 }
 
-func (o CommitOrder) append(dst []byte) []byte { return Append64(Append64(dst, o.Sender), o.Sequence) }
-
 // OffsetCommitRequest stores all of its offsets or none. Without a member id the
 // group must be empty.
+//
+//wire:api 23 memory=8
 type OffsetCommitRequest struct {
 	GroupMember
 	Offsets []GroupOffset
@@ -34,6 +34,8 @@ type OffsetCommitRequest struct {
 type OffsetCommitResponse struct{}
 
 // OffsetFetchRequest asks for committed offsets.
+//
+//wire:api 24 memory=4
 type OffsetFetchRequest struct {
 	Group      string
 	Partitions []PartitionID // empty: all that have an offset
@@ -53,6 +55,8 @@ type FetchedOffset struct {
 
 // PartitionLagRequest asks a leader how much lies at and after each offset; -1
 // stands for the log start. Only brokers send it.
+//
+//wire:api 28 memory=8
 type PartitionLagRequest struct {
 	Offsets []GroupOffset
 }
@@ -81,121 +85,4 @@ type Lag struct {
 // Add returns the lag of two backlogs together.
 func (l Lag) Add(other Lag) Lag {
 	return Lag{l.Records + other.Records, l.Bytes + other.Bytes, max(l.Millis, other.Millis)}
-}
-
-func (*GroupOffset) least() int { return 25 }
-
-func (o *GroupOffset) append(dst []byte) []byte {
-	dst = o.ID.append(dst)
-	dst = Append64(dst, o.Offset)
-	dst = Append32(dst, o.Epoch)
-	return AppendString(dst, o.Metadata)
-}
-
-func (o *GroupOffset) decode(r *Reader) {
-	o.ID.decode(r)
-	o.Offset = Offset(r.I64())
-	o.Epoch = Epoch(r.I32())
-	o.Metadata = r.String()
-}
-
-func (*OffsetCommitRequest) API() API { return APIOffsetCommit }
-
-func (m *OffsetCommitRequest) AppendTo(dst []byte, _ Version) []byte {
-	dst = m.GroupMember.append(dst)
-	return m.Order.append(appendSlice(dst, m.Offsets))
-}
-
-func (m *OffsetCommitRequest) Decode(r *Reader, _ Version) {
-	m.GroupMember.decode(r)
-	m.Offsets = readSlice(r, m.Offsets)
-	m.Order = CommitOrder{r.U64(), r.U64()}
-}
-
-func (*OffsetCommitResponse) API() API { return APIOffsetCommit }
-
-func (*OffsetCommitResponse) AppendTo(dst []byte, _ Version) []byte { return dst }
-
-func (*OffsetCommitResponse) Decode(*Reader, Version) {}
-
-func (*OffsetFetchRequest) API() API { return APIOffsetFetch }
-
-func (m *OffsetFetchRequest) AppendTo(dst []byte, _ Version) []byte {
-	dst = AppendString(dst, m.Group)
-	dst = appendSlice(dst, m.Partitions)
-	return AppendBool(dst, m.Stable)
-}
-
-func (m *OffsetFetchRequest) Decode(r *Reader, _ Version) {
-	m.Group = r.String()
-	m.Partitions = readSlice(r, m.Partitions)
-	m.Stable = r.Bool()
-}
-
-func (*OffsetFetchResponse) API() API { return APIOffsetFetch }
-
-func (m *OffsetFetchResponse) AppendTo(dst []byte, _ Version) []byte {
-	return appendSlice(dst, m.Offsets)
-}
-
-func (m *OffsetFetchResponse) Decode(r *Reader, _ Version) { m.Offsets = readSlice(r, m.Offsets) }
-
-func (*FetchedOffset) least() int { return 27 }
-
-func (o *FetchedOffset) append(dst []byte) []byte {
-	dst = o.GroupOffset.append(dst)
-	return Append16(dst, o.Code)
-}
-
-func (o *FetchedOffset) decode(r *Reader) {
-	o.GroupOffset.decode(r)
-	o.Code = Code(r.U16())
-}
-
-func (*PartitionLagRequest) API() API { return APIPartitionLag }
-
-func (m *PartitionLagRequest) AppendTo(dst []byte, _ Version) []byte {
-	return appendSlice(dst, m.Offsets)
-}
-
-func (m *PartitionLagRequest) Decode(r *Reader, _ Version) { m.Offsets = readSlice(r, m.Offsets) }
-
-func (*PartitionLagResponse) API() API { return APIPartitionLag }
-
-func (m *PartitionLagResponse) AppendTo(dst []byte, _ Version) []byte {
-	return appendSlice(dst, m.Partitions)
-}
-
-func (m *PartitionLagResponse) Decode(r *Reader, _ Version) {
-	m.Partitions = readSlice(r, m.Partitions)
-}
-
-func (*PartitionLag) least() int { return 50 }
-
-func (l *PartitionLag) append(dst []byte) []byte {
-	dst = Append16(dst, l.Code)
-	dst = Append64(dst, l.Start)
-	dst = Append64(dst, l.Stable)
-	dst = Append64(dst, l.End)
-	return l.Lag.append(dst)
-}
-
-func (l *PartitionLag) decode(r *Reader) {
-	l.Code = Code(r.U16())
-	l.Start = Offset(r.I64())
-	l.Stable = Offset(r.I64())
-	l.End = Offset(r.I64())
-	l.Lag.decode(r)
-}
-
-func (l *Lag) append(dst []byte) []byte {
-	dst = Append64(dst, l.Records)
-	dst = Append64(dst, l.Bytes)
-	return Append64(dst, l.Millis)
-}
-
-func (l *Lag) decode(r *Reader) {
-	l.Records = r.I64()
-	l.Bytes = r.I64()
-	l.Millis = r.I64()
 }

@@ -12,30 +12,3 @@ type Growth struct {
 func (g Growth) Precedes(partition int32, epoch Epoch) bool {
 	return epoch != NoEpoch && (int(partition) >= len(g.Epochs) || epoch >= g.Epochs[partition])
 }
-
-func (*Growth) least() int { return 1 }
-
-func (g *Growth) append(dst []byte) []byte { return append32s(dst, g.Epochs) }
-
-func (g *Growth) decode(r *Reader) { g.Epochs = read32s(r, g.Epochs) }
-
-func append32s[T ~int32](dst []byte, list []T) []byte {
-	dst = AppendCount(dst, len(list))
-	for _, v := range list {
-		dst = Append32(dst, v)
-	}
-	return dst
-}
-
-// read32s reuses the memory of list.
-func read32s[T ~int32](r *Reader, list []T) []T {
-	n := arrayLen(r, 4)
-	if n > cap(list) {
-		list = make([]T, n)
-	}
-	list = list[:n]
-	for i := range list {
-		list[i] = T(r.I32())
-	}
-	return list
-}

@@ -28,36 +28,12 @@ type Finding struct {
 
 // HealthRequest asks any broker for the findings of the whole cluster. On the
 // peer listener it asks for those of one broker.
+//
+//wire:api 65 memory=1
 type HealthRequest struct{}
 
 // HealthResponse has the findings, problems first.
 type HealthResponse struct {
 	Cluster  DescribeClusterResponse // zero on the peer listener
 	Findings []Finding
-}
-
-func (*HealthRequest) API() API                              { return APIHealth }
-func (*HealthRequest) AppendTo(dst []byte, _ Version) []byte { return dst }
-func (*HealthRequest) Decode(*Reader, Version)               {}
-
-func (*HealthResponse) API() API { return APIHealth }
-
-func (m *HealthResponse) AppendTo(dst []byte, _ Version) []byte {
-	return appendSlice(m.Cluster.AppendTo(dst, 0), m.Findings)
-}
-
-func (m *HealthResponse) Decode(r *Reader, _ Version) {
-	m.Cluster.Decode(r, 0)
-	m.Findings = readSlice(r, m.Findings)
-}
-
-func (*Finding) least() int { return 8 }
-
-func (f *Finding) append(dst []byte) []byte {
-	dst = Append32(Append8(AppendString(dst, f.Kind), f.Severity), f.Node)
-	return AppendString(AppendString(dst, f.Cause), f.Command)
-}
-
-func (f *Finding) decode(r *Reader) {
-	*f = Finding{r.String(), Severity(r.U8()), NodeID(r.I32()), r.String(), r.String()}
 }

@@ -89,13 +89,3 @@ func (a AbortedTxn) Covers(b Batch) bool {
 	id, _, _ := b.Producer()
 	return id == a.Producer && b.Transactional() && a.First <= b.BaseOffset() && b.BaseOffset() <= a.Last
 }
-
-func (*AbortedTxn) least() int { return 24 }
-
-func (a *AbortedTxn) append(dst []byte) []byte {
-	return Append64(Append64(Append64(dst, a.Producer), a.First), a.Last)
-}
-
-func (a *AbortedTxn) decode(r *Reader) {
-	*a = AbortedTxn{ProducerID(r.I64()), Offset(r.I64()), Offset(r.I64())}
-}

@@ -96,8 +96,21 @@ func messages(t testing.TB) []Message {
 	all = append(all, storageMessages()...)
 	all = append(all, mirrorMessages()...)
 	all = append(all, securityMessages()...)
+	for _, r := range APIs() {
+		if !slices.ContainsFunc(all, func(m Message) bool { return m.API() == r.API }) {
+			all = append(all, derivedSample(t, r.API.NewRequest()), derivedSample(t, r.API.NewResponse()))
+		}
+	}
 	slices.SortStableFunc(all, func(a, b Message) int { return int(a.API()) - int(b.API()) })
 	return all
+}
+
+// derivedSample fills the fields of version 0, for an API without hand-written samples.
+func derivedSample(t testing.TB, m Message) Message {
+	if err := DecodeBody(new(Reader), m, 0, filledMessage(m, 0).AppendTo(nil, 0)); err != nil {
+		t.Fatal(err)
+	}
+	return m
 }
 
 func nameOf(m Message) string { return reflect.TypeOf(m).Elem().Name() }
@@ -373,6 +386,14 @@ func TestBadFields(t *testing.T) {
 	f(&ProduceRequest{Batches: []Batch{make(Batch, HeaderSize-1)}})
 	f(&ProduceRequest{Batches: []Batch{make(Batch, HeaderSize-1), make(Batch, 200)}})
 	f(&ListOffsetsRequest{Queries: []OffsetQuery{{Kind: PastFork + 1}}})
+	f(&FindCoordinatorRequest{Kind: DelayCoordinator + 1})
+	f(&SkipDamageRequest{Kind: DelayCoordinator + 1})
+	f(&ListDelaysRequest{Limit: MaxListedDelays + 1})
+	f(&AlterMirrorRequest{Action: MirrorAcceptGaps + 1})
+	f(&MirrorFetchRequest{Codec: LZ4})
+	f(&WriteMarkersRequest{Marker: Marker{Producer: 1}})
+	f(&SetClientQuotasRequest{Quotas: []ClientQuota{{Value: math.NaN()}}})
+	f(&ReleaseRequest{Batch: make(Batch, HeaderSize-1)})
 	f(&HelloRequest{Client: strings.Repeat("x", MaxString+1)})
 	f(&MetadataRequest{Topics: make([]string, MaxCount+1)})
 }

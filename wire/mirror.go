@@ -83,6 +83,11 @@ const (
 
 // AlterMirrorRequest changes a mirror of the cluster that receives it. Promotion
 // and deletion continue after the response.
+//
+//wire:api 51 versions=0-1
+//wire:since 1 Spec.ACLs Spec.Access.Mechanism
+//wire:since 0 Gaps
+//wire:if Gaps Action MirrorAcceptGaps
 type AlterMirrorRequest struct {
 	Request UUID // a repeat with the same id succeeds
 	Action  MirrorAction
@@ -90,21 +95,33 @@ type AlterMirrorRequest struct {
 	Gaps    int64 // only for MirrorAcceptGaps: the number that the mirror's status gives with them
 }
 
+func (m *AlterMirrorRequest) check(r *Reader) {
+	if m.Action > MirrorAcceptGaps {
+		r.Failf("mirror action %d", m.Action)
+	}
+}
+
 // AlterMirrorResponse is empty.
 type AlterMirrorResponse struct{}
 
 // DescribeMirrorsRequest asks for one mirror, or without a name for all. On the
 // peer listener it returns only the progress of that broker.
+//
+//wire:api 52 versions=0-1 memory=2
 type DescribeMirrorsRequest struct {
 	Name string
 }
 
 // DescribeMirrorsResponse lists mirrors by name.
+//
+//wire:since 1 Mirrors[].Spec.ACLs Mirrors[].Spec.Access.Mechanism
 type DescribeMirrorsResponse struct {
 	Mirrors []MirrorStatus
 }
 
 // A MirrorStatus describes one mirror.
+//
+//wire:text Error
 type MirrorStatus struct {
 	Spec          MirrorSpec
 	State         MirrorState
@@ -116,6 +133,8 @@ type MirrorStatus struct {
 }
 
 // A MirrorPartition is the progress of one partition. Unknown figures are -1.
+//
+//wire:text Error
 type MirrorPartition struct {
 	Topic       string
 	ID          PartitionID
@@ -132,6 +151,8 @@ type MirrorPartition struct {
 // MirrorHoldRequest makes a source keep the tombstones and transaction markers of
 // a compacted topic from each partition's offset on, until the same mirror sends
 // other offsets. No offsets release the hold.
+//
+//wire:api 54 memory=4
 type MirrorHoldRequest struct {
 	Mirror  string // unique among the mirrors of all clusters
 	Topic   TopicID
@@ -142,138 +163,12 @@ type MirrorHoldRequest struct {
 type MirrorHoldResponse struct{}
 
 // AppendTo appends the fields of version 0.
-func (s *MirrorSpec) AppendTo(dst []byte) []byte {
-	dst = appendStrings(appendStrings(appendStrings(AppendString(dst, s.Name), s.Source), s.Topics), s.Groups)
-	dst = AppendBool(Append16(Append8(Append64(dst, s.Rate), s.Codec), s.Replication), s.Failback)
-	a := &s.Access
-	dst = AppendString(AppendBool(AppendString(AppendString(dst, a.User), a.Password), a.TLS), a.ServerName)
-	return AppendString(AppendString(AppendString(dst, a.CA), a.Cert), a.Key)
-}
+func (s *MirrorSpec) AppendTo(dst []byte) []byte { return s.append(dst) }
 
 // Decode reads what AppendTo wrote.
 func (s *MirrorSpec) Decode(r *Reader) {
-	s.Name, s.Source, s.Topics, s.Groups = r.String(), readStrings(r, s.Source), readStrings(r, s.Topics), readStrings(r, s.Groups)
-	s.Rate, s.Codec, s.Replication, s.Failback = r.I64(), Codec(r.U8()), r.I16(), r.Bool()
-	s.Access, s.ACLs = MirrorAccess{r.String(), r.String(), r.Bool(), r.String(), r.String(), r.String(), r.String(), ""}, false
-}
-
-func (s *MirrorSpec) appendKafka(dst []byte) []byte {
-	return AppendString(AppendBool(dst, s.ACLs), string(s.Access.Mechanism))
-}
-
-func (s *MirrorSpec) decodeKafka(r *Reader) {
-	s.ACLs, s.Access.Mechanism = r.Bool(), Mechanism(r.String())
-}
-
-func (*AlterMirrorRequest) API() API { return APIAlterMirror }
-
-func (m *AlterMirrorRequest) AppendTo(dst []byte, v Version) []byte {
-	if dst = m.Spec.AppendTo(Append8(append(dst, m.Request[:]...), m.Action)); v >= 1 {
-		dst = m.Spec.appendKafka(dst)
-	}
-	if m.Action == MirrorAcceptGaps {
-		dst = Append64(dst, m.Gaps)
-	}
-	return dst
-}
-
-func (m *AlterMirrorRequest) Decode(r *Reader, v Version) {
-	if m.Request, m.Action = r.UUID(), MirrorAction(r.U8()); m.Action > MirrorAcceptGaps {
-		r.Failf("mirror action %d", m.Action)
-	}
-	if m.Spec.Decode(r); v >= 1 {
-		m.Spec.decodeKafka(r)
-	}
-	if m.Gaps = 0; m.Action == MirrorAcceptGaps {
-		m.Gaps = r.I64()
-	}
-}
-
-func (*AlterMirrorResponse) API() API                              { return APIAlterMirror }
-func (*AlterMirrorResponse) AppendTo(dst []byte, _ Version) []byte { return dst }
-func (*AlterMirrorResponse) Decode(*Reader, Version)               {}
-
-func (*DescribeMirrorsRequest) API() API { return APIDescribeMirrors }
-
-func (m *DescribeMirrorsRequest) AppendTo(dst []byte, _ Version) []byte {
-	return AppendString(dst, m.Name)
-}
-
-func (m *DescribeMirrorsRequest) Decode(r *Reader, _ Version) { m.Name = r.String() }
-
-func (*DescribeMirrorsResponse) API() API { return APIDescribeMirrors }
-
-func (m *DescribeMirrorsResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Mirrors)
-	for i := 0; v >= 1 && i < len(m.Mirrors); i++ {
-		dst = m.Mirrors[i].Spec.appendKafka(dst)
-	}
-	return dst
-}
-
-func (m *DescribeMirrorsResponse) Decode(r *Reader, v Version) {
-	m.Mirrors = readSlice(r, m.Mirrors)
-	for i := 0; v >= 1 && i < len(m.Mirrors); i++ {
-		m.Mirrors[i].Spec.decodeKafka(r)
-	}
-}
-
-func (*MirrorStatus) least() int { return 51 }
-
-func (s *MirrorStatus) append(dst []byte) []byte {
-	dst = append(Append64(Append8(s.Spec.AppendTo(dst), s.State), s.Version), s.SourceCluster[:]...)
-	return appendSlice(AppendText(AppendBool(dst, s.Forced), s.Error), s.Partitions)
-}
-
-func (s *MirrorStatus) decode(r *Reader) {
-	s.Spec.Decode(r)
-	s.State, s.Version, s.SourceCluster, s.Forced, s.Error = MirrorState(r.U8()), r.I64(), r.UUID(), r.Bool(), r.String()
-	s.Partitions = readSlice(r, s.Partitions)
-}
-
-func (*MirrorPartition) least() int { return 49 }
-
-func (p *MirrorPartition) append(dst []byte) []byte {
-	dst = Append64(p.ID.append(AppendString(dst, p.Topic)), p.SourceTopic)
-	dst = Append64(Append64(Append64(dst, p.End), p.SourceEnd), p.LagMillis)
-	return AppendText(AppendBool(AppendBool(AppendBool(dst, p.Drained), p.Forked), p.Fatal), p.Error)
-}
-
-func (p *MirrorPartition) decode(r *Reader) {
-	p.Topic = r.String()
-	p.ID.decode(r)
-	p.SourceTopic, p.End, p.SourceEnd, p.LagMillis = TopicID(r.U64()), Offset(r.I64()), Offset(r.I64()), r.I64()
-	p.Drained, p.Forked, p.Fatal, p.Error = r.Bool(), r.Bool(), r.Bool(), r.String()
-}
-
-func (*MirrorHoldRequest) API() API { return APIMirrorHold }
-
-func (m *MirrorHoldRequest) AppendTo(dst []byte, _ Version) []byte {
-	return appendMirrorOffsets(Append64(AppendString(dst, m.Mirror), m.Topic), m.Offsets)
-}
-
-func (m *MirrorHoldRequest) Decode(r *Reader, _ Version) {
-	m.Mirror, m.Topic, m.Offsets = r.String(), TopicID(r.U64()), readMirrorOffsets(r, m.Offsets)
-}
-
-func (*MirrorHoldResponse) API() API                              { return APIMirrorHold }
-func (*MirrorHoldResponse) AppendTo(dst []byte, _ Version) []byte { return dst }
-func (*MirrorHoldResponse) Decode(*Reader, Version)               {}
-
-func appendMirrorOffsets(dst []byte, offsets []Offset) []byte {
-	dst = AppendCount(dst, len(offsets))
-	for _, o := range offsets {
-		dst = Append64(dst, o)
-	}
-	return dst
-}
-
-func readMirrorOffsets(r *Reader, offsets []Offset) []Offset {
-	offsets = offsets[:0]
-	for range arrayLen(r, 8) {
-		offsets = append(offsets, Offset(r.I64()))
-	}
-	return offsets
+	s.decode(r)
+	s.ACLs, s.Access.Mechanism = false, ""
 }
 
 // Lag returns the total lag in records and the greatest in milliseconds; -1 if

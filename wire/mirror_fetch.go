@@ -9,11 +9,19 @@ import (
 )
 
 // MirrorFetchRequest is a consumer's fetch with a compressed response.
+//
+//wire:api 53 memory=4
 type MirrorFetchRequest struct {
 	Codec         Codec
 	MaxWaitMillis uint32
 	MaxBytes      uint32 // before compression
 	Partitions    []FetchPartition
+}
+
+func (m *MirrorFetchRequest) check(r *Reader) {
+	if !m.Codec.Known() {
+		r.Failf("codec %v", m.Codec)
+	}
 }
 
 // MirrorFetchResponse carries a FetchResponse of version 0.
@@ -71,29 +79,6 @@ func (m *MirrorFetchResponse) Unpack() (_ []FetchResult, _ *mem.Buf, err error) 
 		return nil, nil, fmt.Errorf("%w mirror response: %v", ErrCorrupt, err)
 	}
 	return resp.Partitions, buf, nil
-}
-
-func (*MirrorFetchRequest) API() API { return APIMirrorFetch }
-
-func (m *MirrorFetchRequest) AppendTo(dst []byte, _ Version) []byte {
-	return appendSlice(Append32(Append32(Append8(dst, m.Codec), m.MaxWaitMillis), m.MaxBytes), m.Partitions)
-}
-
-func (m *MirrorFetchRequest) Decode(r *Reader, _ Version) {
-	if m.Codec, m.MaxWaitMillis, m.MaxBytes = Codec(r.U8()), r.U32(), r.U32(); !m.Codec.Known() {
-		r.Failf("codec %v", m.Codec)
-	}
-	m.Partitions = readSlice(r, m.Partitions)
-}
-
-func (*MirrorFetchResponse) API() API { return APIMirrorFetch }
-
-func (m *MirrorFetchResponse) AppendTo(dst []byte, _ Version) []byte {
-	return AppendBytes(Append32(Append8(appendMirrorOffsets(dst, m.Final), m.Codec), m.Length), m.Body)
-}
-
-func (m *MirrorFetchResponse) Decode(r *Reader, _ Version) {
-	m.Final, m.Codec, m.Length, m.Body = readMirrorOffsets(r, m.Final), Codec(r.U8()), r.U32(), r.Bytes()
 }
 
 // A Fork ends the mirrored part of a log. It is stored as a control batch outside

@@ -20,6 +20,10 @@ const (
 )
 
 // ListOffsetsRequest asks for offsets, any number of partitions at once.
+//
+//wire:api 5 versions=0-1 memory=4
+//wire:since 1 ReadCommitted
+//wire:since 0 Queries
 type ListOffsetsRequest struct {
 	Queries []OffsetQuery
 
@@ -36,6 +40,12 @@ type OffsetQuery struct {
 	Time      int64 // ms since the epoch; for the two kinds by time
 }
 
+func (q *OffsetQuery) check(r *Reader) {
+	if q.Kind > PastFork {
+		r.Failf("offset kind %d", q.Kind)
+	}
+}
+
 // ListOffsetsResponse has one result per query, in the order of the request.
 type ListOffsetsResponse struct {
 	Results []OffsetResult
@@ -48,65 +58,4 @@ type OffsetResult struct {
 	Offset Offset // -1: none yet
 	Time   int64  // of the record found, where one was
 	Epoch  Epoch  // the leader's
-}
-
-func (*ListOffsetsRequest) API() API { return APIListOffsets }
-
-func (m *ListOffsetsRequest) AppendTo(dst []byte, v Version) []byte {
-	if v >= 1 {
-		dst = AppendBool(dst, m.ReadCommitted)
-	}
-	return appendSlice(dst, m.Queries)
-}
-
-func (m *ListOffsetsRequest) Decode(r *Reader, v Version) {
-	m.ReadCommitted = v >= 1 && r.Bool()
-	m.Queries = readSlice(r, m.Queries)
-}
-
-func (*OffsetQuery) least() int { return 25 }
-
-func (q *OffsetQuery) append(dst []byte) []byte {
-	dst = Append64(dst, q.Topic)
-	dst = Append32(dst, q.Partition)
-	dst = Append32(dst, q.Epoch)
-	dst = Append8(dst, q.Kind)
-	return Append64(dst, q.Time)
-}
-
-func (q *OffsetQuery) decode(r *Reader) {
-	q.Topic = TopicID(r.U64())
-	q.Partition = r.I32()
-	q.Epoch = Epoch(r.I32())
-	q.Kind = OffsetKind(r.U8())
-	if q.Kind > PastFork {
-		r.Failf("offset kind %d", q.Kind)
-	}
-	q.Time = r.I64()
-}
-
-func (*ListOffsetsResponse) API() API { return APIListOffsets }
-
-func (m *ListOffsetsResponse) AppendTo(dst []byte, _ Version) []byte {
-	return appendSlice(dst, m.Results)
-}
-
-func (m *ListOffsetsResponse) Decode(r *Reader, _ Version) {
-	m.Results = readSlice(r, m.Results)
-}
-
-func (*OffsetResult) least() int { return 22 }
-
-func (o *OffsetResult) append(dst []byte) []byte {
-	dst = Append16(dst, o.Code)
-	dst = Append64(dst, o.Offset)
-	dst = Append64(dst, o.Time)
-	return Append32(dst, o.Epoch)
-}
-
-func (o *OffsetResult) decode(r *Reader) {
-	o.Code = Code(r.U16())
-	o.Offset = Offset(r.I64())
-	o.Time = r.I64()
-	o.Epoch = Epoch(r.I32())
 }

@@ -1,24 +1,18 @@
 package wire
 
-// appendPlacement appends the replicas of new partitions, which version 0 lacks.
-func appendPlacement(dst []byte, placement [][]NodeID, v Version) []byte {
-	if v == 0 {
-		return dst
-	}
+// appendPlacement appends the replicas of new partitions.
+func appendPlacement(dst []byte, placement [][]NodeID) []byte {
 	dst = AppendCount(dst, len(placement))
 	for _, nodes := range placement {
-		dst = appendSlice(dst, nodes)
+		dst = append32s(dst, nodes)
 	}
 	return dst
 }
 
-func readPlacement(r *Reader, v Version) (placement [][]NodeID) {
-	if v == 0 {
-		return nil
-	}
+func readPlacement(r *Reader) (placement [][]NodeID) {
 	const least = 5 // a count and one node
 	for range arrayLen(r, least) {
-		nodes := readSlice(r, []NodeID(nil))
+		nodes := read32s(r, []NodeID(nil))
 		if len(nodes) == 0 {
 			r.Failf("a partition without replicas")
 			return nil

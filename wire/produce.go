@@ -17,6 +17,11 @@ const (
 // ProduceRequest carries batches, each of which names its own topic and
 // partition. On the wire all lengths come first, then the batches back to
 // back.
+//
+//wire:api 3 versions=0-1 memory=1
+//wire:manual acks i8, timeoutMillis u32
+//wire:manual v1+ txnID string, conditional bool, expectedEnd i64 (only if conditional), routing []i32
+//wire:manual lengths []uvarint, the batches back to back
 type ProduceRequest struct {
 	Acks          int8
 	TimeoutMillis uint32
@@ -46,6 +51,8 @@ type ProduceResponse struct {
 }
 
 // A ProduceResult is what became of one batch.
+//
+//wire:text Message
 type ProduceResult struct {
 	Code             Code
 	Base             Offset // of the first record; -1 for a duplicate too old to know
@@ -55,8 +62,6 @@ type ProduceResult struct {
 	RetryAfterMillis uint32 // with BUSY and QUOTA; 0: none given
 	Message          string // for people; empty with CodeOK
 }
-
-func (*ProduceRequest) API() API { return APIProduce }
 
 func (m *ProduceRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = m.appendHead(dst, v)
@@ -124,36 +129,4 @@ func (m *ProduceRequest) Decode(r *Reader, v Version) {
 		}
 		m.Batches = append(m.Batches, r.Raw(int(size)))
 	}
-}
-
-func (*ProduceResponse) API() API { return APIProduce }
-
-func (m *ProduceResponse) AppendTo(dst []byte, _ Version) []byte {
-	return appendSlice(dst, m.Results)
-}
-
-func (m *ProduceResponse) Decode(r *Reader, _ Version) {
-	m.Results = readSlice(r, m.Results)
-}
-
-func (*ProduceResult) least() int { return 35 }
-
-func (p *ProduceResult) append(dst []byte) []byte {
-	dst = Append16(dst, p.Code)
-	dst = Append64(dst, p.Base)
-	dst = Append64(dst, p.AppendTime)
-	dst = Append64(dst, p.LogStart)
-	dst = Append32(dst, p.Epoch)
-	dst = Append32(dst, p.RetryAfterMillis)
-	return AppendText(dst, p.Message)
-}
-
-func (p *ProduceResult) decode(r *Reader) {
-	p.Code = Code(r.U16())
-	p.Base = Offset(r.I64())
-	p.AppendTime = r.I64()
-	p.LogStart = Offset(r.I64())
-	p.Epoch = Epoch(r.I32())
-	p.RetryAfterMillis = r.U32()
-	p.Message = r.String()
 }

@@ -5,37 +5,20 @@ import "math"
 // PurgeRequest asks a partition's leader to have the bytes of trimmed records removed
 // now, from every replica and from the object store. The client repeats it, with the
 // response's Before, while anything is Pending. On the peer listener it concerns one replica.
+//
+//wire:api 68 memory=1
 type PurgeRequest struct {
 	ID     PartitionID
 	Before Offset // at most the log start; -1: the log start
 }
 
 // PurgeResponse reports the progress of a PurgeRequest.
+//
+//wire:text Pending
 type PurgeResponse struct {
 	Before  Offset
 	Pending string // what still holds such bytes; empty once nothing does
 	Failed  bool   // Pending is an error, which waiting is unlikely to end
-}
-
-func (*PurgeRequest) API() API { return APIPurge }
-
-func (m *PurgeRequest) AppendTo(dst []byte, _ Version) []byte {
-	return Append64(m.ID.append(dst), m.Before)
-}
-
-func (m *PurgeRequest) Decode(r *Reader, _ Version) {
-	m.ID.decode(r)
-	m.Before = Offset(r.I64())
-}
-
-func (*PurgeResponse) API() API { return APIPurge }
-
-func (m *PurgeResponse) AppendTo(dst []byte, _ Version) []byte {
-	return AppendBool(AppendText(Append64(dst, m.Before), m.Pending), m.Failed)
-}
-
-func (m *PurgeResponse) Decode(r *Reader, _ Version) {
-	*m = PurgeResponse{Offset(r.I64()), r.String(), r.Bool()}
 }
 
 // AppendTrimmed appends b without its records below start. The result keeps b's offsets

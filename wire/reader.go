@@ -352,3 +352,35 @@ func extend[T any](s []T, n, left int) []T {
 	}
 	return append(s, zero)
 }
+
+// resize returns n elements for the caller to overwrite, in the memory of s if they
+// fit. n must come from Count or arrayLen.
+func resize[T any](s []T, n int) []T {
+	if n > cap(s) {
+		return make([]T, n)
+	}
+	return s[:n]
+}
+
+// read32s reads a counted array of integers into the memory of s.
+func read32s[T ~int32](r *Reader, s []T) []T {
+	s = resize(s, arrayLen(r, 4))
+	for i := range s {
+		s[i] = T(r.I32())
+	}
+	return s
+}
+
+func readFloat(r *Reader) float64 { return math.Float64frombits(r.U64()) }
+
+// readClone reads bytes that outlive the input.
+func readClone(r *Reader) []byte { return slices.Clone(r.Bytes()) }
+
+// readBatch reads bytes that hold at least the header of a batch. They alias the input.
+func readBatch(r *Reader) Batch {
+	b := r.Bytes()
+	if len(b) < HeaderSize {
+		r.Failf("batch of %d bytes", len(b))
+	}
+	return b
+}

@@ -6,6 +6,11 @@ package wire
 // position in each partition, so a request lists only what changed. A request
 // waits up to MaxWaitMillis for news, or until a later one of its session
 // displaces it. CONFLICT means that the session is gone: the follower starts a new one.
+//
+//wire:api 29 versions=0-1 memory=4
+//wire:since 1 Keep Ahead
+//wire:since 0 Positions
+//wire:since 1 Positions[].Readers
 type ReplicaFetchRequest struct {
 	Replica       NodeID
 	BrokerEpoch   int64
@@ -48,6 +53,10 @@ type ReplicaPosition struct {
 
 // ReplicaFetchResponse has results for the partitions with news. The batches of
 // all results follow the last result.
+//
+//wire:manual v1+ credits bool, heldMicros u32
+//wire:manual results []ReplicaResult
+//wire:manual for each of results: its batches, as long as its field "bytes" says
 type ReplicaFetchResponse struct {
 	Results []ReplicaResult
 
@@ -63,6 +72,8 @@ type ReplicaFetchResponse struct {
 //	OUT_OF_RANGE  restart the log at Offset with the producer snapshot State
 //	CORRUPT       skip to Offset, in epoch Epoch: no replica has the records before it
 //	other         ask again later
+//
+//wire:skip Data
 type ReplicaResult struct {
 	ID    PartitionID
 	Token uint64
@@ -83,6 +94,9 @@ type ReplicaResult struct {
 // ReplicaReadRequest asks any replica of a partition for intact batches, to
 // repair damage. The donor must have the batch at From under the same leader
 // epoch, which proves that both logs hold the same records there.
+//
+//wire:api 30 versions=0-1 memory=1
+//wire:since 1 Salvage
 type ReplicaReadRequest struct {
 	ID       PartitionID
 	From, To Offset // To is exclusive; the range lies within Epoch
@@ -97,56 +111,6 @@ type ReplicaReadResponse struct {
 	Next Offset
 	Data []byte // aliases the body
 }
-
-func (*ReplicaFetchRequest) API() API { return APIReplicaFetch }
-
-func (m *ReplicaFetchRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = AppendBool(Append64(Append32(dst, m.Replica), m.BrokerEpoch), m.CatchUp)
-	dst = Append64(Append64(dst, m.Session), m.Sequence)
-	dst = Append32(Append32(dst, m.MaxWaitMillis), m.MaxBytes)
-	if v >= 1 {
-		dst = append(dst, m.Keep, m.Ahead)
-	}
-	dst = appendSlice(dst, m.Positions)
-	for i := 0; v >= 1 && i < len(m.Positions); i++ {
-		dst = AppendBool(dst, m.Positions[i].Readers)
-	}
-	return dst
-}
-
-func (m *ReplicaFetchRequest) Decode(r *Reader, v Version) {
-	m.Replica, m.BrokerEpoch, m.CatchUp = NodeID(r.I32()), r.I64(), r.Bool()
-	m.Session, m.Sequence = r.U64(), r.U64()
-	m.MaxWaitMillis, m.MaxBytes = r.U32(), r.U32()
-	if m.Keep, m.Ahead = 0, 0; v >= 1 {
-		m.Keep, m.Ahead = r.U8(), r.U8()
-	}
-	m.Positions = readSlice(r, m.Positions)
-	for i := range m.Positions {
-		m.Positions[i].Readers = v >= 1 && r.Bool()
-	}
-}
-
-func (*ReplicaPosition) least() int { return 91 }
-
-func (p *ReplicaPosition) append(dst []byte) []byte {
-	dst = Append64(Append32(Append64(dst, p.ID.Topic), p.ID.Partition), p.Token)
-	dst = Append32(Append32(Append32(dst, p.LeaderEpoch), p.PartitionEpoch), p.LastEpoch)
-	for _, o := range [...]Offset{p.Start, p.End, p.Flushed, p.Cleaned, p.HighWatermark, p.LeaderStart, p.CleanedByAll} {
-		dst = Append64(dst, o)
-	}
-	return AppendBool(AppendBool(AppendBool(dst, p.Sync), p.Verify), p.Damaged)
-}
-
-func (p *ReplicaPosition) decode(r *Reader) {
-	p.ID, p.Token = PartitionID{TopicID(r.U64()), r.I32()}, r.U64()
-	p.LeaderEpoch, p.PartitionEpoch, p.LastEpoch = Epoch(r.I32()), r.I32(), Epoch(r.I32())
-	p.Start, p.End, p.Flushed, p.Cleaned = Offset(r.I64()), Offset(r.I64()), Offset(r.I64()), Offset(r.I64())
-	p.HighWatermark, p.LeaderStart, p.CleanedByAll = Offset(r.I64()), Offset(r.I64()), Offset(r.I64())
-	p.Sync, p.Verify, p.Damaged = r.Bool(), r.Bool(), r.Bool()
-}
-
-func (*ReplicaFetchResponse) API() API { return APIReplicaFetch }
 
 func (m *ReplicaFetchResponse) AppendTo(dst []byte, v Version) []byte {
 	if v >= 1 {
@@ -169,47 +133,4 @@ func (m *ReplicaFetchResponse) Decode(r *Reader, v Version) {
 			p.Data = r.Raw(int(p.Bytes))
 		}
 	}
-}
-
-func (*ReplicaResult) least() int { return 63 }
-
-func (p *ReplicaResult) append(dst []byte) []byte {
-	dst = Append16(Append64(Append32(Append64(dst, p.ID.Topic), p.ID.Partition), p.Token), p.Code)
-	dst = Append64(Append64(Append64(dst, p.Start), p.HighWatermark), p.CleanedByAll)
-	dst = AppendBytes(Append64(Append32(dst, p.Epoch), p.Offset), p.State)
-	return Append32(dst, p.Bytes)
-}
-
-func (p *ReplicaResult) decode(r *Reader) {
-	p.ID, p.Token, p.Code = PartitionID{TopicID(r.U64()), r.I32()}, r.U64(), Code(r.U16())
-	p.Start, p.HighWatermark, p.CleanedByAll = Offset(r.I64()), Offset(r.I64()), Offset(r.I64())
-	p.Epoch, p.Offset, p.State = Epoch(r.I32()), Offset(r.I64()), r.Bytes()
-	p.Bytes, p.Data = r.U32(), nil
-}
-
-func (*ReplicaReadRequest) API() API { return APIReplicaRead }
-
-func (m *ReplicaReadRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = Append32(Append64(dst, m.ID.Topic), m.ID.Partition)
-	dst = Append64(Append32(Append64(Append64(dst, m.From), m.To), m.Epoch), m.Cleaned)
-	if v >= 1 {
-		dst = AppendBool(dst, m.Salvage)
-	}
-	return dst
-}
-
-func (m *ReplicaReadRequest) Decode(r *Reader, v Version) {
-	m.ID = PartitionID{TopicID(r.U64()), r.I32()}
-	m.From, m.To, m.Epoch, m.Cleaned = Offset(r.I64()), Offset(r.I64()), Epoch(r.I32()), Offset(r.I64())
-	m.Salvage = v >= 1 && r.Bool()
-}
-
-func (*ReplicaReadResponse) API() API { return APIReplicaRead }
-
-func (m *ReplicaReadResponse) AppendTo(dst []byte, _ Version) []byte {
-	return AppendBytes(Append64(dst, m.Next), m.Data)
-}
-
-func (m *ReplicaReadResponse) Decode(r *Reader, _ Version) {
-	m.Next, m.Data = Offset(r.I64()), r.Bytes()
 }

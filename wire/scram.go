@@ -52,6 +52,8 @@ func (m Mechanism) sum(b []byte) []byte {
 }
 
 // A Verifier is what a broker stores of a password, for one SCRAM mechanism.
+//
+//wire:clone Salt StoredKey ServerKey
 type Verifier struct {
 	Mechanism  Mechanism
 	Iterations uint32

@@ -2,6 +2,8 @@ package wire
 
 // AuthenticateRequest carries one SASL message. After an error the connection
 // is closed. UNSUPPORTED means that the broker has no logins.
+//
+//wire:api 55 memory=4
 type AuthenticateRequest struct {
 	Mechanism Mechanism
 	Message   string
@@ -32,6 +34,8 @@ const (
 )
 
 // AlterUserRequest changes one user.
+//
+//wire:api 56
 type AlterUserRequest struct {
 	Request   UUID // a repeat with the same id is answered like the first
 	Action    UserAction
@@ -43,6 +47,8 @@ type AlterUserRequest struct {
 type AlterUserResponse struct{}
 
 // ListUsersRequest asks for all users.
+//
+//wire:api 57 memory=4
 type ListUsersRequest struct{}
 
 // ListUsersResponse lists the users by name.
@@ -52,6 +58,8 @@ type ListUsersResponse struct {
 
 // AlterACLsRequest adds and removes ACLs. Adding one that exists, or removing
 // one that does not, is not an error.
+//
+//wire:api 58
 type AlterACLsRequest struct {
 	Add    []ACL
 	Remove []ACL
@@ -61,6 +69,8 @@ type AlterACLsRequest struct {
 type AlterACLsResponse struct{}
 
 // ListACLsRequest asks for all ACLs.
+//
+//wire:api 59 memory=4
 type ListACLsRequest struct{}
 
 // ListACLsResponse lists the ACLs by principal.
@@ -69,6 +79,8 @@ type ListACLsResponse struct {
 }
 
 // CheckACLRequest asks how an operation would be decided.
+//
+//wire:api 60 memory=4
 type CheckACLRequest struct {
 	Principal string
 	Host      string // an IP address; empty: rules for specific hosts do not apply
@@ -108,6 +120,8 @@ type Quota struct {
 }
 
 // SetQuotaRequest changes a quota.
+//
+//wire:api 61 memory=4
 type SetQuotaRequest struct {
 	Request UUID
 	Quota   Quota
@@ -117,9 +131,13 @@ type SetQuotaRequest struct {
 type SetQuotaResponse struct{}
 
 // ListQuotasRequest asks for all quotas set at run time.
+//
+//wire:api 62 versions=0-1 memory=4
 type ListQuotasRequest struct{}
 
 // ListQuotasResponse lists the quotas by scope and name.
+//
+//wire:since 1 Clients
 type ListQuotasResponse struct {
 	Quotas  []Quota
 	Clients []ClientQuota // since version 1
@@ -127,12 +145,16 @@ type ListQuotasResponse struct {
 
 // ReadAuditRequest asks for a page of the audit trail. On the peer listener it
 // instead makes the broker commit the records that it is aggregating.
+//
+//wire:api 63 memory=4
 type ReadAuditRequest struct {
 	From  Offset // the previous response's Next; -1 at first, which waits for recent records
 	Since int64  // with From -1: records older than this Unix millisecond may be skipped
 }
 
 // ReadAuditResponse is a page of the audit trail.
+//
+//wire:clone Lines
 type ReadAuditResponse struct {
 	Lines   []byte // sealed AuditRecords, each ended by a newline
 	Next    Offset
@@ -148,6 +170,8 @@ type EventCursor struct {
 
 // EventsRequest asks for the events of all live brokers after the given
 // cursors. On the peer listener it asks for that broker's alone.
+//
+//wire:api 64 memory=4
 type EventsRequest struct {
 	After []EventCursor
 }
@@ -158,6 +182,8 @@ type EventsResponse struct {
 }
 
 // NodeEvents are consecutive events of one broker.
+//
+//wire:clone Lines
 type NodeEvents struct {
 	Node  NodeID
 	Code  Code   // why the broker did not respond

@@ -26,14 +26,10 @@ type TxnProducer struct {
 	Epoch int16
 }
 
-func (p *TxnProducer) append(dst []byte) []byte {
-	return Append16(Append64(AppendString(dst, p.TxnID), p.ID), p.Epoch)
-}
-
-func (p *TxnProducer) decode(r *Reader) { *p = TxnProducer{r.String(), ProducerID(r.I64()), r.I16()} }
-
 // InitTxnRequest claims a transactional id. The coordinator first ends the
 // transaction that the previous holder left, and fences that holder.
+//
+//wire:api 31 memory=2
 type InitTxnRequest struct {
 	// Producer.ID is NoProducer for a new instance. Otherwise it is the sender's
 	// last identity, and the request fails if another instance holds the id.
@@ -45,22 +41,9 @@ type InitTxnRequest struct {
 // InitTxnResponse gives the identity for the first transaction.
 type InitTxnResponse struct{ Producer TxnProducer }
 
-func (*InitTxnRequest) API() API  { return APIInitTxn }
-func (*InitTxnResponse) API() API { return APIInitTxn }
-
-func (m *InitTxnRequest) AppendTo(dst []byte, _ Version) []byte {
-	return Append32(append(m.Producer.append(dst), m.Instance[:]...), m.TimeoutMillis)
-}
-
-func (m *InitTxnRequest) Decode(r *Reader, _ Version) {
-	m.Producer.decode(r)
-	m.Instance, m.TimeoutMillis = r.UUID(), r.U32()
-}
-
-func (m *InitTxnResponse) AppendTo(dst []byte, _ Version) []byte { return m.Producer.append(dst) }
-func (m *InitTxnResponse) Decode(r *Reader, _ Version)           { m.Producer.decode(r) }
-
 // EndTxnRequest commits or aborts a transaction. A retry gets the same outcome.
+//
+//wire:api 32 memory=2
 type EndTxnRequest struct {
 	Producer TxnProducer
 	Commit   bool
@@ -70,23 +53,10 @@ type EndTxnRequest struct {
 // start at 0. If that is the old identity, the sender has been fenced since.
 type EndTxnResponse struct{ Next TxnProducer }
 
-func (*EndTxnRequest) API() API  { return APIEndTxn }
-func (*EndTxnResponse) API() API { return APIEndTxn }
-
-func (m *EndTxnRequest) AppendTo(dst []byte, _ Version) []byte {
-	return AppendBool(m.Producer.append(dst), m.Commit)
-}
-
-func (m *EndTxnRequest) Decode(r *Reader, _ Version) {
-	m.Producer.decode(r)
-	m.Commit = r.Bool()
-}
-
-func (m *EndTxnResponse) AppendTo(dst []byte, _ Version) []byte { return m.Next.append(dst) }
-func (m *EndTxnResponse) Decode(r *Reader, _ Version)           { m.Next.decode(r) }
-
 // TxnOffsetCommitRequest gives a group's coordinator offsets that take effect
 // if the transaction commits.
+//
+//wire:api 33 memory=8
 type TxnOffsetCommitRequest struct {
 	Producer TxnProducer
 	Member   GroupMember
@@ -96,23 +66,6 @@ type TxnOffsetCommitRequest struct {
 
 // TxnOffsetCommitResponse confirms that the offsets are part of the transaction.
 type TxnOffsetCommitResponse struct{}
-
-func (*TxnOffsetCommitRequest) API() API  { return APITxnOffsetCommit }
-func (*TxnOffsetCommitResponse) API() API { return APITxnOffsetCommit }
-
-func (m *TxnOffsetCommitRequest) AppendTo(dst []byte, _ Version) []byte {
-	return m.Order.append(appendSlice(m.Member.append(m.Producer.append(dst)), m.Offsets))
-}
-
-func (m *TxnOffsetCommitRequest) Decode(r *Reader, _ Version) {
-	m.Producer.decode(r)
-	m.Member.decode(r)
-	m.Offsets = readSlice(r, m.Offsets)
-	m.Order = CommitOrder{r.U64(), r.U64()}
-}
-
-func (*TxnOffsetCommitResponse) AppendTo(dst []byte, _ Version) []byte { return dst }
-func (*TxnOffsetCommitResponse) Decode(*Reader, Version)               {}
 
 // A TxnState is the state of a transactional id's latest transaction.
 type TxnState uint8
@@ -140,6 +93,8 @@ func (s TxnState) String() string {
 }
 
 // ListTxnsRequest asks one coordinator shard about its transactional ids.
+//
+//wire:api 34 memory=2
 type ListTxnsRequest struct {
 	Shard      int32
 	TxnID      string // only this one; empty: all
@@ -162,49 +117,11 @@ type TxnDescription struct {
 	Partitions    []PartitionID // of an active transaction: those without a marker yet
 }
 
-func (*ListTxnsRequest) API() API  { return APIListTxns }
-func (*ListTxnsResponse) API() API { return APIListTxns }
-
-func (m *ListTxnsRequest) AppendTo(dst []byte, _ Version) []byte {
-	return AppendString(AppendBool(AppendString(Append32(dst, m.Shard), m.TxnID), m.ActiveOnly), m.After)
-}
-
-func (m *ListTxnsRequest) Decode(r *Reader, _ Version) {
-	*m = ListTxnsRequest{r.I32(), r.String(), r.Bool(), r.String()}
-}
-
-func (m *ListTxnsResponse) AppendTo(dst []byte, _ Version) []byte {
-	return AppendString(appendSlice(dst, m.Txns), m.Next)
-}
-
-func (m *ListTxnsResponse) Decode(r *Reader, _ Version) {
-	m.Txns, m.Next = readSlice(r, m.Txns), r.String()
-}
-
-func (*TxnDescription) least() int { return 25 }
-
-func (d *TxnDescription) append(dst []byte) []byte {
-	dst = Append32(Append8(d.Producer.append(dst), d.State), d.TimeoutMillis)
-	return appendSlice(Append64(dst, d.AgeMillis), d.Partitions)
-}
-
-func (d *TxnDescription) decode(r *Reader) {
-	d.Producer.decode(r)
-	d.State, d.TimeoutMillis, d.AgeMillis = TxnState(r.U8()), r.U32(), r.I64()
-	d.Partitions = readSlice(r, d.Partitions)
-}
-
 // AbortTxnRequest is an operator's abort. It names the producer as ListTxns did,
 // so that it cannot reach a later transaction.
+//
+//wire:api 35 memory=2
 type AbortTxnRequest struct{ Producer TxnProducer }
 
 // AbortTxnResponse confirms that the transaction is aborted.
 type AbortTxnResponse struct{}
-
-func (*AbortTxnRequest) API() API  { return APIAbortTxn }
-func (*AbortTxnResponse) API() API { return APIAbortTxn }
-
-func (m *AbortTxnRequest) AppendTo(dst []byte, _ Version) []byte { return m.Producer.append(dst) }
-func (m *AbortTxnRequest) Decode(r *Reader, _ Version)           { m.Producer.decode(r) }
-func (*AbortTxnResponse) AppendTo(dst []byte, _ Version) []byte  { return dst }
-func (*AbortTxnResponse) Decode(*Reader, Version)                {}

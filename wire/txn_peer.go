@@ -2,6 +2,8 @@ package wire
 
 // JoinTxnRequest is sent by a partition's leader to a transaction coordinator
 // before the transaction's first write to that partition.
+//
+//wire:api 36 memory=2
 type JoinTxnRequest struct {
 	Producer  TxnProducer
 	Partition PartitionID
@@ -12,55 +14,27 @@ type JoinTxnRequest struct {
 // JoinTxnResponse promises the partition a marker with this number.
 type JoinTxnResponse struct{ Number int64 }
 
-func (*JoinTxnRequest) API() API  { return APIJoinTxn }
-func (*JoinTxnResponse) API() API { return APIJoinTxn }
-
-func (m *JoinTxnRequest) AppendTo(dst []byte, _ Version) []byte {
-	return AppendBool(m.Partition.append(m.Producer.append(dst)), m.VerifyOnly)
-}
-
-func (m *JoinTxnRequest) Decode(r *Reader, _ Version) {
-	m.Producer.decode(r)
-	m.Partition.decode(r)
-	m.VerifyOnly = r.Bool()
-}
-
-func (m *JoinTxnResponse) AppendTo(dst []byte, _ Version) []byte { return Append64(dst, m.Number) }
-func (m *JoinTxnResponse) Decode(r *Reader, _ Version)           { m.Number = r.I64() }
-
 // WriteMarkersRequest is sent by a coordinator to the leader of the partitions.
+//
+//wire:api 37 memory=4
 type WriteMarkersRequest struct {
 	Marker     Marker
 	Partitions []PartitionID
 }
 
-// WriteMarkersResponse lists the partitions that have replicated the marker.
-type WriteMarkersResponse struct{ Done []PartitionID }
-
-func (*WriteMarkersRequest) API() API  { return APIWriteMarkers }
-func (*WriteMarkersResponse) API() API { return APIWriteMarkers }
-
-func (m *WriteMarkersRequest) AppendTo(dst []byte, _ Version) []byte {
-	k := m.Marker
-	dst = AppendBool(Append16(Append64(dst, k.Producer), k.Epoch), k.Commit)
-	return appendSlice(Append64(Append32(dst, k.CoordinatorEpoch), k.Number), m.Partitions)
-}
-
-func (m *WriteMarkersRequest) Decode(r *Reader, _ Version) {
-	m.Marker = Marker{ProducerID(r.I64()), r.I16(), r.Bool(), Epoch(r.I32()), r.I64()}
+func (m *WriteMarkersRequest) check(r *Reader) {
 	if k := m.Marker; k.Producer < 1 || k.Epoch < 0 || k.Number < 1 {
 		r.Failf("marker %+v", k)
 	}
-	m.Partitions = readSlice(r, m.Partitions)
 }
 
-func (m *WriteMarkersResponse) AppendTo(dst []byte, _ Version) []byte {
-	return appendSlice(dst, m.Done)
-}
-func (m *WriteMarkersResponse) Decode(r *Reader, _ Version) { m.Done = readSlice(r, m.Done) }
+// WriteMarkersResponse lists the partitions that have replicated the marker.
+type WriteMarkersResponse struct{ Done []PartitionID }
 
 // ResolveTxnRequest is a leader's question about a transaction that has been
 // open in its partition for a while.
+//
+//wire:api 38 memory=1
 type ResolveTxnRequest struct {
 	Producer  ProducerID
 	Epoch     int16
@@ -76,25 +50,4 @@ type ResolveTxnResponse struct {
 	// These are for the marker, and 0 unless the transaction's number is known.
 	Number           int64
 	CoordinatorEpoch Epoch
-}
-
-func (*ResolveTxnRequest) API() API  { return APIResolveTxn }
-func (*ResolveTxnResponse) API() API { return APIResolveTxn }
-
-func (m *ResolveTxnRequest) AppendTo(dst []byte, _ Version) []byte {
-	return AppendBool(m.Partition.append(Append64(Append16(Append64(dst, m.Producer), m.Epoch), m.Previous)), m.AfterLoss)
-}
-
-func (m *ResolveTxnRequest) Decode(r *Reader, _ Version) {
-	m.Producer, m.Epoch, m.Previous = ProducerID(r.I64()), r.I16(), r.I64()
-	m.Partition.decode(r)
-	m.AfterLoss = r.Bool()
-}
-
-func (m *ResolveTxnResponse) AppendTo(dst []byte, _ Version) []byte {
-	return Append32(Append64(Append8(dst, m.State), m.Number), m.CoordinatorEpoch)
-}
-
-func (m *ResolveTxnResponse) Decode(r *Reader, _ Version) {
-	m.State, m.Number, m.CoordinatorEpoch = TxnState(r.U8()), r.I64(), Epoch(r.I32())
 }

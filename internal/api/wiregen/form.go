@@ -1,0 +1,136 @@
+package main
+
+import (
+	"fmt"
+	"go/ast"
+	"go/types"
+	"strings"
+)
+
+// A form says how one Go type is encoded. In its code, $ stands for the value.
+type form struct {
+	layout  string // its name in the manual
+	minSize int    // in bytes, not counting nested
+	zero    string // an expression
+	encode  string // statements that append to dst
+	decode  string // statements that read from r
+
+	nested  *structure // if the type is a struct
+	element *structure // if it is a slice of structs
+}
+
+// A primitive is a form that one expression writes and one reads.
+type primitive struct {
+	layout      string
+	minSize     int
+	zero        string
+	write, read string
+}
+
+// primitives is keyed by a Go type, followed by the field's option if it has one.
+var primitives = map[string]primitive{
+	"int8":         {"i8", 1, "0", "Append8(dst, $)", "r.I8()"},
+	"int16":        {"i16", 2, "0", "Append16(dst, $)", "r.I16()"},
+	"int32":        {"i32", 4, "0", "Append32(dst, $)", "r.I32()"},
+	"int64":        {"i64", 8, "0", "Append64(dst, $)", "r.I64()"},
+	"uint8":        {"u8", 1, "0", "Append8(dst, $)", "r.U8()"},
+	"uint16":       {"u16", 2, "0", "Append16(dst, $)", "r.U16()"},
+	"uint32":       {"u32", 4, "0", "Append32(dst, $)", "r.U32()"},
+	"uint64":       {"u64", 8, "0", "Append64(dst, $)", "r.U64()"},
+	"float64":      {"f64", 8, "0", "appendFloat(dst, $)", "readFloat(r)"},
+	"bool":         {"bool", 1, "false", "AppendBool(dst, $)", "r.Bool()"},
+	"UUID":         {"uuid", 16, "UUID{}", "append(dst, $[:]...)", "r.UUID()"},
+	"string":       {"string", 1, `""`, "AppendString(dst, $)", "r.String()"},
+	"string text":  {"string", 1, `""`, "AppendText(dst, $)", "r.String()"},
+	"string long":  {"bytes", 1, `""`, "AppendString(dst, $)", "string(r.Bytes())"},
+	"[]byte":       {"bytes", 1, "nil", "AppendBytes(dst, $)", "r.Bytes()"},
+	"[]byte clone": {"bytes", 1, "nil", "AppendBytes(dst, $)", "readClone(r)"},
+	"[]byte copy":  {"bytes", 1, "nil", "AppendBytes(dst, $)", "append($[:0], r.Bytes()...)"},
+	"Batch":        {"bytes", 1, "nil", "AppendBytes(dst, $)", "readBatch(r)"},
+	"[]string":     {"[]string", 1, "nil", "appendStrings(dst, $)", "readStrings(r, $)"},
+}
+
+func (p primitive) form() *form {
+	return &form{layout: p.layout, minSize: p.minSize, zero: p.zero, encode: "dst = " + p.write, decode: "$ = " + p.read}
+}
+
+// bind puts a value into the code of a form.
+func bind(code, value string) string { return strings.ReplaceAll(code, "$", value) }
+
+// fieldForm returns the form of f, or nil if it is skipped.
+func (l *loader) fieldForm(f *field) (*form, error) {
+	switch f.option {
+	case "skip":
+		return nil, nil
+	case "custom":
+		return primitive{f.custom, 1, "nil", "append" + f.name + "(dst, $)", "read" + f.name + "(r)"}.form(), nil
+	}
+	return l.form(f.declared, f.option)
+}
+
+func (l *loader) form(typ ast.Expr, option string) (*form, error) {
+	name := types.ExprString(typ)
+	if p, ok := l.primitive(name, option); ok {
+		return p.form(), nil
+	}
+	if slice, ok := typ.(*ast.ArrayType); ok && slice.Len == nil {
+		return l.sliceForm(slice.Elt, option)
+	}
+	if !l.isStruct(name) || option != "" {
+		return nil, errNoForm(name, option)
+	}
+	s, err := l.structure(name)
+	if err != nil {
+		return nil, err
+	}
+	f := &form{layout: name, zero: name + "{}", encode: "dst = $.append(dst)", decode: "$.decode(r)", nested: s}
+	if s.api != nil {
+		f.encode, f.decode = "dst = $.AppendTo(dst, 0)", "$.Decode(r, 0)"
+	}
+	return f, nil
+}
+
+// primitive looks up a type that is in the table, or is defined as one that is.
+func (l *loader) primitive(name, option string) (primitive, bool) {
+	if p, ok := primitives[strings.TrimSpace(name+" "+option)]; ok {
+		return p, true
+	}
+	base, ok := l.decls[name].typ.(*ast.Ident)
+	if !ok {
+		return primitive{}, false
+	}
+	p, ok := primitives[strings.TrimSpace(base.Name+" "+option)]
+	p.read = name + "(" + p.read + ")"
+	if !strings.Contains(base.Name, "int") { // the functions for integers are generic
+		p.write = bind(p.write, base.Name+"($)")
+	}
+	return p, ok
+}
+
+func (l *loader) sliceForm(element ast.Expr, option string) (*form, error) {
+	e, err := l.form(element, "")
+	if err != nil {
+		return nil, err
+	}
+	f := primitive{"[]" + e.layout, 1, "nil", "appendSlice(dst, $)", "readSlice(r, $)"}.form()
+	if e.nested != nil && e.nested.api == nil && option == "" {
+		e.nested.inArray = true
+		f.element = e.nested
+		return f, nil
+	}
+	count, ok := map[string]string{"": "arrayLen(r, %d)", "long": "r.Count(%d)"}[option]
+	if !ok || e.nested != nil || strings.HasPrefix(e.layout, "[]") {
+		return nil, errNoForm("[]"+types.ExprString(element), option)
+	}
+	const loop = "\nfor j := range $ {\n%s\n}"
+	f.encode = fmt.Sprintf("dst = AppendCount(dst, len($))"+loop, bind(e.encode, "$[j]"))
+	f.decode = fmt.Sprintf("$ = resize($, "+count+")"+loop, e.minSize, bind(e.decode, "$[j]"))
+	return f, nil
+}
+
+func errNoForm(typ, option string) error {
+	if option != "" {
+		return fmt.Errorf("wire:%s does not apply to type %s", option, typ)
+	}
+	return fmt.Errorf("type %s has no encoding", typ)
+}
