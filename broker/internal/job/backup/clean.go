@@ -12,44 +12,47 @@ import (
 )
 
 // clean removes what the job has made obsolete, and ends it.
-func (d *driver) clean(done func(error)) {
+func (d *driver) clean() error {
 	switch d.job.Action {
 	case backupapi.Verify:
-		d.end()(done)
+		return d.end()
 	case backupapi.Restore:
-		d.discardTopics(done)
+		return d.steps(d.discardTopics, d.end)
 	default:
-		d.removeObjects(done)
+		return d.removeObjects()
 	}
 }
 
 // removeObjects confirms the job between each listing and the deletions that follow from
 // it. A deposed controller could otherwise take a later, running backup for an abandoned one.
-func (d *driver) removeObjects(done func(error)) {
-	var obsolete []repo.Entry
-	var garbage []string
-	confirm := func(done func(error)) { d.sequence(done, d.enter(cleaning), do(d.claimSeries)) }
-	d.sequence(done,
-		do(func() (err error) {
-			obsolete, err = d.obsolete()
+func (d *driver) removeObjects() error {
+	confirm := func() error { return d.steps(d.enter(cleaning), d.claimSeries) }
+	obsolete, err := d.obsolete()
+	if err != nil {
+		return err
+	}
+	if err := confirm(); err != nil {
+		return err
+	}
+	for _, e := range obsolete {
+		if err := d.repo.Remove(e); err != nil {
 			return err
-		}),
-		confirm,
-		do(func() (err error) {
-			for _, e := range obsolete {
-				if err := d.repo.Remove(e); err != nil {
-					return err
-				}
-			}
-			garbage, err = d.repo.Garbage(repo.Series(d.job.ID))
-			return err
-		}),
-		confirm,
-		do(func() error { return cmp.Or(d.repo.Delete(garbage), d.repo.AbortUploads(d.job.ID)) }),
-		d.update(func(st *state) {
-			st.CleanFailure = ""
-			st.end(d.s.Node.Now().Wall)
-		}))
+		}
+	}
+	garbage, err := d.repo.Garbage(repo.Series(d.job.ID))
+	if err != nil {
+		return err
+	}
+	if err := confirm(); err != nil {
+		return err
+	}
+	if err := cmp.Or(d.repo.Delete(garbage), d.repo.AbortUploads(d.job.ID)); err != nil {
+		return err
+	}
+	return d.update(func(st *state) {
+		st.CleanFailure = ""
+		st.end(d.s.Node.Now().Wall)
+	})
 }
 
 // obsolete returns the backups to remove: the job's own if it failed or is to be deleted,
@@ -80,7 +83,7 @@ func (d *driver) obsolete() (remove []repo.Entry, _ error) {
 
 // keepLastBeforeLoss exempts the newest backup without holes from the schedule's retention if it
 // may have records that the cluster has lost since. It follows the cut of the next one.
-func (d *driver) keepLastBeforeLoss(all []repo.Entry, done func(error)) {
+func (d *driver) keepLastBeforeLoss(all []repo.Entry) error {
 	for _, e := range slices.Backward(all) {
 		if d.job.DryRun || e.Manifest == 0 || repo.Series(e.ID) != repo.Series(d.job.ID) {
 			continue
@@ -90,15 +93,16 @@ func (d *driver) keepLastBeforeLoss(all []repo.Entry, done func(error)) {
 			continue
 		}
 		if err != nil || !m.Scheduled || !d.predatesLoss(m) {
-			done(err)
-			return
+			return err
 		}
-		d.sequence(done, do(func() error { return d.repo.Keep(e.ID) }), d.update(func(st *state) {
+		if err := d.repo.Keep(e.ID); err != nil {
+			return err
+		}
+		return d.update(func(st *state) {
 			st.Job.warn(fmt.Sprintf("backup %s is the last before a possible loss, and stays until you delete it.", e.ID))
-		}))
-		return
+		})
 	}
-	done(nil)
+	return nil
 }
 
 func (d *driver) predatesLoss(m *repo.Manifest) bool {

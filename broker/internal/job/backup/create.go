@@ -15,31 +15,30 @@ const (
 	smallChunk = 1 << 20
 )
 
-func (d *driver) create(done func(error)) {
+func (d *driver) create() error {
 	if d.job.Phase == volatile || d.job.Phase == copying {
-		d.upload(done)
-		return
+		return d.upload()
 	}
 	switch all, err := d.repo.List(); {
 	case err != nil:
-		done(err)
+		return err
 	case slices.ContainsFunc(all, func(e repo.Entry) bool { return e.ID == d.job.ID && e.Manifest != 0 }):
-		d.endRevived()(done)
+		return d.endRevived()
 	case d.job.Phase == starting:
-		d.sequence(done, do(d.claimSeries), do(func() error { return d.repo.Begin(d.job.ID) }), d.enter(unready))
+		return d.steps(d.claimSeries, func() error { return d.repo.Begin(d.job.ID) }, d.enter(unready))
 	case d.job.Phase == unready:
-		d.sequence(done, do(d.checkReady), d.enter(cutting))
+		return d.steps(d.checkReady, d.enter(cutting))
 	case d.checkReady() != nil:
-		d.enter(unready)(done)
+		return d.steps(d.enter(unready))
 	default:
-		d.takeCut(all, done)
+		return d.takeCut(all)
 	}
 }
 
 // endRevived ends a job whose backup is complete, which metadata that has gone back does
 // not know. A new cut would replace the very records that the cluster has lost. Since
 // the logs may differ from the backup, it becomes no parent.
-func (d *driver) endRevived() step {
+func (d *driver) endRevived() error {
 	return d.update(func(st *state) {
 		parents := st.Parents
 		st.end(d.s.Node.Now().Wall)
@@ -47,40 +46,39 @@ func (d *driver) endRevived() step {
 	})
 }
 
-func (d *driver) upload(done func(error)) {
-	d.sequence(func(err error) {
-		switch {
-		case !errors.Is(err, wire.CodeTruncated):
-			done(err)
-		case d.job.Recuts == maxRecuts:
-			done(invalid("gave up after %d cuts: %v", maxRecuts+1, err))
-		default:
-			d.s.Log.Info("a backup takes a new cut", "backup", d.job.ID, "err", err)
-			d.update(func(st *state) { st.Job.Phase, st.Job.Recuts = cutting, st.Job.Recuts+1 })(done)
-		}
-	}, do(d.loadPlan), d.pollUploads, d.advance)
+func (d *driver) upload() error {
+	err := d.steps(d.loadPlan, d.pollUploads, d.advance)
+	if !errors.Is(err, wire.CodeTruncated) {
+		return err
+	}
+	if d.job.Recuts == maxRecuts {
+		return invalid("gave up after %d cuts: %v", maxRecuts+1, err)
+	}
+	d.s.Log.Info("a backup takes a new cut", "backup", d.job.ID, "err", err)
+	return d.update(func(st *state) { st.Job.Phase, st.Job.Recuts = cutting, st.Job.Recuts+1 })
 }
 
 // claimSerial gives this driver the sole right to the next name of a plan or a manifest.
-func (d *driver) claimSerial() step { return d.update(func(st *state) { st.Job.Serial++ }) }
+func (d *driver) claimSerial() error { return d.update(func(st *state) { st.Job.Serial++ }) }
 
-func (d *driver) takeCut(all []repo.Entry, done func(error)) {
-	c := d.newCut()
-	var m *repo.Manifest
-	d.sequence(done,
-		c.take,
-		do(func() (err error) {
-			m, err = c.plan()
-			return err
-		}),
-		func(done func(error)) { d.keepLastBeforeLoss(all, done) },
-		do(func() error { return d.inherit(m, all) }),
-		d.claimSerial(),
-		do(func() error { return d.repo.PutPlan(m, d.job.Serial) }),
-		d.update(func(st *state) {
-			j := &st.Job
-			j.Phase, j.Plan, j.Partitions = volatile, j.Serial, len(m.Partitions())
-		}))
+func (d *driver) takeCut(all []repo.Entry) error {
+	m, err := d.newCut().take()
+	if err != nil {
+		return err
+	}
+	err = d.steps(
+		func() error { return d.keepLastBeforeLoss(all) },
+		func() error { return d.inherit(m, all) },
+		d.claimSerial,
+		func() error { return d.repo.PutPlan(m, d.job.Serial) },
+	)
+	if err != nil {
+		return err
+	}
+	return d.update(func(st *state) {
+		j := &st.Job
+		j.Phase, j.Plan, j.Partitions = volatile, j.Serial, len(m.Partitions())
+	})
 }
 
 // inherit gives m the chunks that it can share with the latest backup. Only the metadata
@@ -124,7 +122,7 @@ func share(parent, m *repo.Manifest, keepSmall bool) {
 	}
 }
 
-func (d *driver) pollUploads(done func(error)) {
+func (d *driver) pollUploads() error {
 	for i, p := range d.plan.partitions {
 		if d.done.has(i) {
 			continue
@@ -133,24 +131,23 @@ func (d *driver) pollUploads(done func(error)) {
 			d.done.add(i)
 		}
 	}
-	d.poll(d.s.Node.Image(), done)
+	return d.poll(d.s.Node.Image())
 }
 
-func (d *driver) advance(done func(error)) {
+func (d *driver) advance() error {
 	held := false
 	for i, p := range d.plan.partitions {
 		held = held || p.Topic.Volatile && !d.done.has(i)
 	}
 	switch {
 	case d.copied() && d.job.DryRun:
-		d.sequence(done, d.reportDryUpload, d.enter(cleaning))
+		return d.steps(d.reportDryUpload, d.enter(cleaning))
 	case d.copied():
-		d.sequence(done, d.claimSerial(), do(d.claimSeries), do(d.seal), d.reportUpload)
+		return d.steps(d.claimSerial, d.claimSeries, d.seal, d.reportUpload)
 	case d.job.Phase == volatile && !held:
-		d.enter(copying)(done)
-	default:
-		done(nil)
+		return d.steps(d.enter(copying))
 	}
+	return nil
 }
 
 // seal writes the manifest. It takes no broker's word: every chunk is one that this one sees in the store.

@@ -55,11 +55,19 @@ func (d *driver) newCut() *cut {
 		positions: map[wire.PartitionID]repo.Position{}}
 }
 
-func (c *cut) take(done func(error)) {
-	c.d.sequence(done, c.round(survey), c.underHold, c.d.s.Node.Barrier, func(done func(error)) {
-		c.image = c.d.s.Node.Image()
-		c.collect(collectAttempts, done)
-	})
+// take returns the plan of the backup.
+func (c *cut) take() (*repo.Manifest, error) {
+	if err := c.d.steps(c.round(survey), c.underHold); err != nil {
+		return nil, err
+	}
+	if err := c.d.co.Wait(c.d.s.Node.Barrier); err != nil {
+		return nil, err
+	}
+	c.image = c.d.s.Node.Image()
+	if err := c.collect(); err != nil {
+		return nil, err
+	}
+	return c.plan()
 }
 
 // checkReady spares the clients a hold that cannot succeed.
@@ -80,33 +88,35 @@ func (d *driver) checkReady() error {
 	return nil
 }
 
-func (c *cut) round(r round) step {
-	return func(done func(error)) {
+func (c *cut) round(r round) func() error {
+	return func() error {
 		c.order.Round = r
-		c.d.s.broadcast(c.nodes, c.order, func(_ []report, err error) { done(err) })
+		_, err := c.d.broadcast(c.nodes, c.order)
+		return err
 	}
 }
 
-func (c *cut) underHold(done func(error)) {
+func (c *cut) underHold() error {
 	began := c.d.s.Node.Now().Mono
-	c.d.sequence(func(failure error) {
-		c.d.sequence(func(err error) {
-			took := c.d.s.Node.Now().Mono - began
-			c.d.pause = max(c.d.pause, min(took, c.order.Limit))
-			if mem.Mutant("lapsed hold accepted") {
-				err = nil
-			}
-			if err = cmp.Or(failure, err); err != nil && took >= c.order.Limit {
-				err = waiting("the cut took over %v; if disks or links are that slow, raise --max-pause (%v)", c.order.Limit, err)
-			}
-			done(err)
-		}, c.round(release))
-	}, c.round(hold), c.round(markGroups), c.round(markDelays), c.round(markTopics))
+	failure := c.d.steps(c.round(hold), c.round(markGroups), c.round(markDelays), c.round(markTopics))
+	lapse := c.d.steps(c.round(release))
+	took := c.d.s.Node.Now().Mono - began
+	c.d.pause = max(c.d.pause, min(took, c.order.Limit))
+	if mem.Mutant("lapsed hold accepted") {
+		lapse = nil
+	}
+	err := cmp.Or(failure, lapse)
+	if err != nil && took >= c.order.Limit {
+		return waiting("the cut took over %v; if disks or links are that slow, raise --max-pause (%v)", c.order.Limit, err)
+	}
+	return err
 }
 
-func (c *cut) collect(attempts int, done func(error)) {
+// collect asks for the positions until all are committed.
+func (c *cut) collect() error {
 	c.order.Round = collect
-	c.d.s.broadcast(c.nodes, c.order, func(reports []report, err error) {
+	for attempt := 0; ; attempt++ {
+		reports, err := c.d.broadcast(c.nodes, c.order)
 		problem := ""
 		for _, r := range reports {
 			problem = cmp.Or(problem, r.Problem)
@@ -116,15 +126,14 @@ func (c *cut) collect(attempts int, done func(error)) {
 				}
 			}
 		}
-		switch {
-		case err != nil || problem == "":
-			done(err)
-		case attempts == 0:
-			done(waiting("%s", problem))
-		default:
-			c.d.s.after(collectPause, func() { c.collect(attempts-1, done) })
+		if err != nil || problem == "" {
+			return err
 		}
-	})
+		if attempt == collectAttempts {
+			return waiting("%s", problem)
+		}
+		c.d.co.Sleep(collectPause)
+	}
 }
 
 // tables lists the metadata tables of a backup. A restore writes them in this order,

@@ -3,6 +3,7 @@
 // The metadata holds at most one job (state.go). The controller drives it (driver.go),
 // and the leaders of the partitions move the records (worker.go). Neither keeps anything
 // that a successor needs: the store shows what is uploaded, and the logs what is restored.
+// Each turn of the driver and each transfer is a coroutine; see package task.
 //
 // A backup is a prefix of every log, including those of the group and delay
 // coordinators. cut.go chooses the prefixes so that they are consistent. Until they are

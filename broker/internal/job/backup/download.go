@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
@@ -20,33 +21,41 @@ const (
 // A download continues a restored log from its end.
 type download struct {
 	*transfer
-	rest    []byte // of the chunk in buf
-	scan    *scan  // of a partition whose damage is skipped
-	closed  bool
-	trimmed bool
+	rest []byte // of the chunk in buf
+	scan *scan  // of a partition whose damage is skipped
 }
 
-// start repeats the driver's scan of a damaged partition. The results must agree, so that
+func (d *download) copy() error {
+	for _, step := range []func() error{d.rescan, d.appendChunks, d.closeLog, d.trim} {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	_, _, err := d.replicated()
+	return err
+}
+
+// rescan repeats the driver's scan of a damaged partition. The results must agree, so that
 // every leader writes the same log, with the holes that the job has reported.
-func (d *download) start() (err error) {
+func (d *download) rescan() (err error) {
 	digest, damaged := d.reportedDamage()
 	if !damaged {
-		return d.next()
+		return nil
 	}
-	if d.scan == nil {
-		d.scan = newScan(d.part)
-	}
-	if !d.scan.done() {
-		if d.buf, err = d.scan.readNext(d.repo, d.buf); err == nil {
-			d.s.downloaded.Add(int64(len(d.buf)))
-			d.moved(len(d.buf), d.start)
+	d.scan = newScan(d.part)
+	for !d.scan.done() {
+		if d.buf, err = d.scan.readNext(d.repo, d.buf); err != nil {
+			return err
 		}
-		return err
+		d.s.downloaded.Add(int64(len(d.buf)))
+		if err := d.moved(len(d.buf)); err != nil {
+			return err
+		}
 	}
 	if d.scan.digest() != digest {
 		return d.errDamageChanged()
 	}
-	return d.next()
+	return nil
 }
 
 func (d *download) errDamageChanged() error {
@@ -71,55 +80,71 @@ func (d *download) readChunk(i int, v *repl.View) (_ []byte, err error) {
 	return d.scan.mend(found.Pieces, max(v.Log.LastAppendTime(), 0))
 }
 
-func (d *download) next() error {
-	p, v, err := d.leader()
-	switch {
-	case err != nil:
-		return err
-	case v.End < d.part.End:
+func (d *download) appendChunks() error {
+	for {
+		p, v, err := d.leader()
+		if err != nil || v.End >= d.part.End {
+			return err
+		}
 		data, err := d.batches(v)
 		if err != nil {
 			return err
 		}
-		return d.append(p, data)
-	case v.Committed < v.End:
-		return waiting("%v is not replicated yet", d.part)
-	case !d.closed:
-		d.closed = true
-		return d.append(p, d.closingBatches(v))
-	case !d.trimmed && d.part.Start > 0:
-		d.trimmed = true
-		trim := (*repl.Partition).Trim
-		if d.s.Data.Remote.Holds(d.id.Topic) {
-			trim = d.s.Data.Remote.Trim
+		if err := d.append(p, data); err != nil {
+			return err
 		}
-		trim(p, d.part.Start, func(_ wire.Offset, err error) { d.written(0, err) })
-	default:
-		d.end(nil)
 	}
-	return nil
+}
+
+// replicated is leader for a log that is committed to its end.
+func (d *download) replicated() (*repl.Partition, *repl.View, error) {
+	p, v, err := d.leader()
+	if err == nil && v.Committed < max(v.End, d.part.End) {
+		err = waiting("%v is not replicated yet", d.part)
+	}
+	return p, v, err
+}
+
+func (d *download) closeLog() error {
+	p, v, err := d.replicated()
+	if err != nil {
+		return err
+	}
+	return d.append(p, d.closingBatches(v))
+}
+
+func (d *download) trim() error {
+	p, _, err := d.replicated()
+	if err != nil || d.part.Start == 0 {
+		return err
+	}
+	trim := (*repl.Partition).Trim
+	if d.s.Data.Remote.Holds(d.id.Topic) {
+		trim = d.s.Data.Remote.Trim
+	}
+	_, err = task.Await(d.co, func(done func(wire.Offset, error)) { trim(p, d.part.Start, done) })
+	return d.written(0, err)
 }
 
 func (d *download) append(p *repl.Partition, data []byte) error {
 	if len(data) == 0 {
-		return d.next()
+		return nil
 	}
 	if err := d.s.Data.Admission.CheckDisk(p.Dir(), admission.Refuse); err != nil {
 		return err
 	}
-	p.AppendMirrored(d.epoch, data, appendTimeout, func(err error) { d.written(len(data), err) })
-	return nil
+	err := d.co.Wait(func(done func(error)) { p.AppendMirrored(d.epoch, data, appendTimeout, done) })
+	return d.written(len(data), err)
 }
 
-func (d *download) written(n int, err error) {
+func (d *download) written(n int, err error) error {
 	switch {
 	case wire.CodeOf(err) == wire.CodeNotEnoughReplicas:
-		d.end(waiting("write %v: %v; start or replace the brokers that are down, or cancel and restore with -r 1", d.part, err))
+		return waiting("write %v: %v; start or replace the brokers that are down, or cancel and restore with -r 1", d.part, err)
 	case err != nil:
-		d.end(waiting("write %v: %v", d.part, err))
-	default:
-		d.moved(n, d.next)
+		return waiting("write %v: %v", d.part, err)
 	}
+	return d.moved(n)
 }
 
 // batches returns what follows the end of the log. That is the same for every leader,

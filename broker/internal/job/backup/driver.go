@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -29,19 +29,14 @@ const (
 	briefAttempts = 5
 )
 
-// A step is an asynchronous operation. It starts on the driver's queue, where it may
-// wait for the store, and calls done once on any goroutine.
-type step = func(done func(error))
-
-func do(f func() error) step { return func(done func(error)) { done(f()) } }
-
 // A driver advances the job while its broker is the controller, one turn at a time.
-// Its fields belong to its queue.
+// Its fields belong to its queue, on which it may wait for the store.
 type driver struct {
 	s     *Service
-	queue *work.Queue
+	turns *task.Group
 	task  *work.Task
-	job   job // as the current turn expects it
+	co    *task.Coro // of the current turn
+	job   job        // as the current turn expects it
 	run
 
 	turnBegan atomic.Pointer[time.Duration] // nil between turns; Health reads it too
@@ -71,29 +66,22 @@ type progress struct {
 }
 
 func newDriver(s *Service) *driver {
-	d := &driver{s: s, queue: s.Work.NewDetachedQueue("the backup driver", 1, math.MaxInt32)}
-	d.task = d.queue.NewTask(d.tick)
+	queue := s.Work.NewDetachedQueue("the backup driver", 1, 1)
+	d := &driver{s: s, turns: queue.NewGroup()}
+	d.task = queue.NewTask(d.tick)
 	return d
 }
 
-// sequence runs steps until one fails, and then done, all on the driver's queue.
-func (d *driver) sequence(done func(error), steps ...step) {
-	if len(steps) == 0 {
-		done(nil)
-		return
+// steps runs steps until one fails or panics. It yields after each, so that the simulator can
+// depose or kill the controller there, although its store never makes a step wait.
+func (d *driver) steps(steps ...func() error) error {
+	for _, step := range steps {
+		if err := d.co.Try(step); err != nil {
+			return err
+		}
+		d.co.Yield()
 	}
-	next := func(err error) {
-		d.queue.Submit(func() {
-			if err != nil {
-				done(err)
-				return
-			}
-			d.sequence(done, steps[1:]...)
-		}, nil)
-	}
-	if !d.s.Work.Guard("the backup driver", func() { steps[0](next) }) {
-		next(errPanic)
-	}
+	return nil
 }
 
 func (d *driver) tick() {
@@ -110,7 +98,10 @@ func (d *driver) tick() {
 		d.task.WakeAt(d.nextTurn)
 	case leads && d.job.active():
 		d.turnBegan.Store(&now.Mono)
-		d.sequence(d.endTurn, do(d.open), d.turn)
+		d.turns.Go(d.turn, func(error) { // the next turn meets the same state, and tries again
+			d.turnBegan.Store(nil)
+			d.task.Wake()
+		})
 	case leads && st.due(now.Wall):
 		r := *st.Schedule
 		r.Job, st.ScheduledAt, d.nextTurn = d.s.NewID().String(), now.Wall, now.Mono+time.Second
@@ -128,37 +119,37 @@ func (d *driver) open() (err error) {
 	return err
 }
 
-func (d *driver) turn(done func(error)) {
-	switch j := &d.job; {
-	case j.Phase == cleaning:
-		d.clean(done)
-	case j.Action == backupapi.Create:
-		d.create(done)
-	case j.Phase == starting && j.Plan == 0:
-		d.choose(done)
-	case j.Action == backupapi.Verify:
-		d.sequence(done, do(d.loadPlan), d.verify(d.end()))
-	default:
-		d.sequence(done, do(d.loadPlan), d.restore)
-	}
-}
-
-// endTurn records the progress, or what follows from an error.
-func (d *driver) endTurn(err error) {
+// turn advances the job, and records the progress or what follows from an error.
+func (d *driver) turn(co *task.Coro) error {
+	d.co = co
+	err := d.steps(d.open, d.work)
 	now := d.s.Node.Now()
 	if d.failures++; err == nil {
 		d.failures = 0
 	} else {
 		d.nextTurn = now.Mono + min(retryPause*time.Duration(d.failures), maxRetryPause)
 	}
-	var steps []step
-	if edit := d.verdict(err, now); edit != nil && d.job.active() && d.s.ctx.Err() == nil {
-		d.reportedAt, steps = now.Mono, []step{d.update(edit)}
+	edit := d.verdict(err, now)
+	if edit == nil || !d.job.active() || d.s.ctx.Err() != nil {
+		return nil
 	}
-	d.sequence(func(error) { // the next turn meets the same state, and tries again
-		d.turnBegan.Store(nil)
-		d.task.Wake()
-	}, steps...)
+	d.reportedAt = now.Mono
+	return d.update(edit)
+}
+
+func (d *driver) work() error {
+	switch j := &d.job; {
+	case j.Phase == cleaning:
+		return d.clean()
+	case j.Action == backupapi.Create:
+		return d.create()
+	case j.Phase == starting && j.Plan == 0:
+		return d.choose()
+	case j.Action == backupapi.Verify:
+		return d.steps(d.loadPlan, d.verify)
+	default:
+		return d.steps(d.loadPlan, d.restore)
+	}
 }
 
 // verdict returns the change of the state that is due after a turn, or nil.
@@ -200,45 +191,46 @@ func (d *driver) current() (*state, error) {
 	return &st, nil
 }
 
-// update returns a step that commits an edit together with the progress.
-func (d *driver) update(edit func(*state)) step {
-	return func(done func(error)) {
-		st, err := d.current()
-		if err != nil {
-			done(err)
-			return
-		}
-		st.Job.Finished, st.Job.Bytes = d.progress.finished, d.progress.bytes
-		st.Job.PauseMillis = max(st.Job.PauseMillis, d.pause.Milliseconds())
-		edit(st)
-		d.sequence(done, func(done func(error)) { d.s.save(st, done) }, do(func() error {
-			if st.Job.Phase != d.job.Phase {
-				d.progressAt, d.failures = d.s.Node.Now().Mono, 0
-			}
-			if d.job = st.Job; !d.job.active() {
-				d.run = run{}
-			}
-			return nil
-		}))
+// update commits an edit together with the progress.
+func (d *driver) update(edit func(*state)) error {
+	d.co.Yield() // see steps
+	st, err := d.current()
+	if err != nil {
+		return err
 	}
+	st.Job.Finished, st.Job.Bytes = d.progress.finished, d.progress.bytes
+	st.Job.PauseMillis = max(st.Job.PauseMillis, d.pause.Milliseconds())
+	edit(st)
+	if err := d.co.Wait(func(done func(error)) { d.s.save(st, done) }); err != nil {
+		return err
+	}
+	if st.Job.Phase != d.job.Phase {
+		d.progressAt, d.failures = d.s.Node.Now().Mono, 0
+	}
+	if d.job = st.Job; !d.job.active() {
+		d.run = run{}
+	}
+	return nil
 }
 
-func (d *driver) enter(p phase) step { return d.update(func(st *state) { st.Job.Phase = p }) }
+// enter returns the step that begins a phase.
+func (d *driver) enter(p phase) func() error {
+	return func() error { return d.update(func(st *state) { st.Job.Phase = p }) }
+}
 
-func (d *driver) end() step { return d.update(func(st *state) { st.end(d.s.Node.Now().Wall) }) }
+func (d *driver) end() error { return d.update(func(st *state) { st.end(d.s.Node.Now().Wall) }) }
 
 // choose finds the backup that a restore, a verification or a deletion is about.
-func (d *driver) choose(done func(error)) {
+func (d *driver) choose() error {
 	all, err := d.repo.List()
 	e, unknown := repo.Find(all, d.job.ID)
 	if err = cmp.Or(err, unknown); err == nil && d.job.Action != backupapi.Delete {
 		_, err = d.repo.Summary(e)
 	}
 	if err != nil {
-		done(err)
-		return
+		return err
 	}
-	d.update(func(st *state) {
+	return d.update(func(st *state) {
 		switch st.Job.ID, st.Job.Plan = e.ID, e.Manifest; st.Job.Action {
 		case backupapi.Delete:
 			st.Job.Phase = cleaning
@@ -248,7 +240,7 @@ func (d *driver) choose(done func(error)) {
 		if newest := all[len(all)-1]; st.Job.Request.ID == "" && newest.ID != e.ID {
 			st.Job.Warning = fmt.Sprintf("the newer backup %s is incomplete.", newest.ID)
 		}
-	})(done)
+	})
 }
 
 func (d *driver) loadPlan() (err error) {
@@ -261,40 +253,33 @@ func (d *driver) loadPlan() (err error) {
 
 // poll keeps the leaders copying, and adds what they have finished to d.done. It fails
 // with their most serious problem, unless nothing is left.
-func (d *driver) poll(image *coord.Image, done func(error)) {
+func (d *driver) poll(image *coord.Image) error {
 	nodes := d.s.Node.LiveNodes(image)
-	var reports []report
-	d.sequence(func(problem error) {
-		before := d.progress
-		for i, r := range reports {
-			if r.Bytes > 0 {
-				d.progress.bytes += max(r.Bytes-d.moved[nodes[i]], 0)
-				d.moved[nodes[i]] = r.Bytes
-			}
-			if r.Problem != "" {
-				problem = worse(problem, fmt.Errorf("broker %d: %w", nodes[i], &wire.Error{Code: r.Code, Message: r.Problem}))
-			}
+	o := order{Round: copyRecords, Job: d.job.Job.Job, Metadata: image.Version(), Plan: d.job.Plan, Done: d.done}
+	reports, problem := d.broadcast(nodes, o)
+	before := d.progress
+	for i, r := range reports {
+		if r.Bytes > 0 {
+			d.progress.bytes += max(r.Bytes-d.moved[nodes[i]], 0)
+			d.moved[nodes[i]] = r.Bytes
 		}
-		problem = worse(problem, d.count(image, reports))
-		now := d.s.Node.Now().Mono
-		if d.progress.finished > before.finished || d.progress.bytes > before.bytes {
-			d.progressAt, d.failures = now, 0
+		if r.Problem != "" {
+			problem = worse(problem, fmt.Errorf("broker %d: %w", nodes[i], &wire.Error{Code: r.Code, Message: r.Problem}))
 		}
-		if d.copied() {
-			done(nil)
-			return
-		}
-		if problem == nil && now-d.progressAt > stallLimit/2 {
-			problem = waiting("no records have moved for %v", stallLimit/2)
-		}
-		d.nextTurn = now + min(max((now-d.began)/50, minPause), maxPause)
-		done(problem)
-	}, func(done func(error)) {
-		d.s.broadcast(nodes, order{Round: copyRecords, Job: d.job.Job.Job, Metadata: image.Version(), Plan: d.job.Plan, Done: d.done}, func(r []report, err error) {
-			reports = r
-			done(err)
-		})
-	})
+	}
+	problem = worse(problem, d.count(image, reports))
+	now := d.s.Node.Now().Mono
+	if d.progress.finished > before.finished || d.progress.bytes > before.bytes {
+		d.progressAt, d.failures = now, 0
+	}
+	if d.copied() {
+		return nil
+	}
+	if problem == nil && now-d.progressAt > stallLimit/2 {
+		problem = waiting("no records have moved for %v", stallLimit/2)
+	}
+	d.nextTurn = now + min(max((now-d.began)/50, minPause), maxPause)
+	return problem
 }
 
 // count merges the reports, and returns why no broker can finish some partition.

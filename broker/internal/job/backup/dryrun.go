@@ -9,7 +9,7 @@ import (
 )
 
 // reportDryUpload ends the dry run of a backup, which has stored no chunks but its holes.
-func (d *driver) reportDryUpload(done func(error)) {
+func (d *driver) reportDryUpload() error {
 	uploaded, err := d.repo.Uploaded(d.job.ID)
 	var holes holeList
 	for _, p := range d.plan.partitions {
@@ -18,17 +18,19 @@ func (d *driver) reportDryUpload(done func(error)) {
 	if holes.count > 0 && !d.job.Request.SkipDamaged {
 		err = errDamagedLog(holes.Holes[0])
 	}
-	d.sequence(done, d.saveHoles(holes), do(func() error { return err }))
+	return cmp.Or(d.saveHoles(holes), err)
 }
 
-// rehearseRestore finds what a restore would meet only after it has created its topics.
-func (d *driver) rehearseRestore(done func(error)) {
+// rehearseRestore finds, in a dry run, what a restore would meet only after it has created its topics.
+func (d *driver) rehearseRestore() error {
+	if !d.job.DryRun {
+		return nil
+	}
 	image := d.s.Node.Image()
 	live := d.s.Node.LiveNodes(image)
 	restored, err := d.previewTopics(image, live)
 	if err != nil {
-		done(err)
-		return
+		return err
 	}
 	var needed, free int64
 	for _, p := range d.plan.partitions {
@@ -39,15 +41,14 @@ func (d *driver) rehearseRestore(done func(error)) {
 		}
 	}
 	o := order{Round: probe, Job: d.job.Job.Job, Metadata: image.Version()}
-	d.s.broadcast(live, o, func(reports []report, err error) {
-		for _, r := range reports {
-			free += r.Free
-		}
-		if err == nil && needed > free {
-			err = invalid("the replicas need %d bytes, and the disks have %d below disk-refuse", needed, free)
-		}
-		done(err)
-	})
+	reports, err := d.broadcast(live, o)
+	for _, r := range reports {
+		free += r.Free
+	}
+	if err == nil && needed > free {
+		err = invalid("the replicas need %d bytes, and the disks have %d below disk-refuse", needed, free)
+	}
+	return err
 }
 
 // previewTopics creates all topics in a copy of the metadata, since they share its limits.

@@ -16,34 +16,41 @@ const retentionAge = "retention.age"
 // keepOldRecords adds the backup's age to the retention of the restored topics that would
 // lose records at once, so each record has as long left as at the cut. A retention that
 // the request gives stays. The job's warning names the topics either way.
-func (d *driver) keepOldRecords(done func(error)) {
+func (d *driver) keepOldRecords() error {
 	extra := max(time.Duration(d.s.Node.Now().Wall-d.plan.Time)*time.Millisecond, 0).Truncate(time.Hour) + time.Hour
 	var names []string
-	var steps []step
+	var commands []coord.AlterTopic
 	for _, source := range d.plan.Topics {
 		t := d.s.Node.Image().TopicByID(d.plan.targets[source.ID].id)
 		switch expired, err := d.hasExpired(source, t); {
 		case err != nil:
-			done(err)
-			return
+			return err
 		case expired:
 			c := coord.AlterTopic{ID: t.ID, Set: []wire.Setting{{Key: retentionAge, Value: wire.FormatDuration(t.Config.RetentionAge + extra)}}}
-			names, steps = append(names, t.Name), append(steps, d.submit(func(coord.Op) coord.Command { return c }))
+			names, commands = append(names, t.Name), append(commands, c)
 		}
 	}
 	outcome := "it was raised by " + wire.FormatDuration(extra) + " to keep them"
 	for _, s := range d.givenSettings() {
 		if kafkaconfig.NativeKey(s.Key) == retentionAge {
-			outcome, steps = "they may expire at once", nil
+			outcome, commands = "they may expire at once", nil
 		}
 	}
-	warn := d.update(func(st *state) {
+	err := d.update(func(st *state) {
 		if j := &st.Job; len(names) > 0 && !strings.Contains(j.Warning, retentionAge) { // a repetition finds fewer topics
 			j.Warning = strings.TrimSpace(fmt.Sprintf("%s records are older than %s, and %s, in %d of the topics: %.*s",
 				j.Warning, retentionAge, outcome, len(names), maxTextBytes, strings.Join(names, ", ")))
 		}
 	})
-	d.sequence(done, append([]step{warn}, steps...)...)
+	if err != nil {
+		return err
+	}
+	for _, c := range commands {
+		if err := d.submit(func(coord.Op) coord.Command { return c }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // hasExpired reports whether source has a record beyond the retention of t.

@@ -53,26 +53,26 @@ func (d *driver) noteLostChunks(l *holeList, p *repo.Partition, chunks []repo.Ch
 	}
 }
 
-func (d *driver) putItem(key string, value []byte) step {
+func (d *driver) putItem(key string, value []byte) error {
 	return d.submit(func(guard coord.Op) coord.Command {
 		return coord.Put{Ops: []coord.Op{{Table: table, Key: key, Value: value}, guard}}
 	})
 }
 
-func (d *driver) saveHoles(l holeList) step {
-	return func(done func(error)) {
-		if l.count == 0 {
-			done(nil)
-			return
-		}
-		l.Job = d.job.Job.Job
-		d.sequence(done, d.putItem(holesKey, []byte(encode(l))), d.update(func(st *state) {
-			h := l.Holes[0]
-			st.Job.Holes = l.count
-			st.Job.warn(fmt.Sprintf("records are missing: hole 1 of %d is offsets %d to %d of %s/%d.",
-				l.count, h.From, h.To-1, h.Topic, h.Partition))
-		}))
+func (d *driver) saveHoles(l holeList) error {
+	if l.count == 0 {
+		return nil
 	}
+	l.Job = d.job.Job.Job
+	if err := d.putItem(holesKey, []byte(encode(l))); err != nil {
+		return err
+	}
+	return d.update(func(st *state) {
+		h := l.Holes[0]
+		st.Job.Holes = l.count
+		st.Job.warn(fmt.Sprintf("records are missing: hole 1 of %d is offsets %d to %d of %s/%d.",
+			l.count, h.From, h.To-1, h.Topic, h.Partition))
+	})
 }
 
 func (s *Service) holesOf(job string) []backupapi.Hole {
@@ -85,27 +85,30 @@ func (s *Service) holesOf(job string) []backupapi.Hole {
 }
 
 // reportUpload follows seal.
-func (d *driver) reportUpload(done func(error)) {
+func (d *driver) reportUpload() error {
 	var holes holeList
 	chunks := 0
 	for _, p := range d.plan.partitions {
 		d.noteLostChunks(&holes, p, p.Chunks)
 		chunks += len(p.Chunks)
 	}
-	d.sequence(done, d.saveHoles(holes), d.update(func(st *state) {
+	if err := d.saveHoles(holes); err != nil {
+		return err
+	}
+	return d.update(func(st *state) {
 		st.Job.Phase, st.Partitions, st.Chunks = cleaning, len(d.plan.partitions), chunks
-	}))
+	})
 }
 
 // saveDigests follows the verification with which a restore that skips damage begins.
-func (d *driver) saveDigests(done func(error)) {
+func (d *driver) saveDigests() error {
 	switch digests := d.verifier.digests; {
 	case len(digests) > coord.MaxValueBytes:
-		done(invalid("over %d partitions are damaged; restore fewer at a time with --topics", coord.MaxValueBytes/8))
+		return invalid("over %d partitions are damaged; restore fewer at a time with --topics", coord.MaxValueBytes/8)
 	case d.job.DryRun:
-		done(nil)
+		return nil
 	default:
-		d.putItem(digestsKey, digests)(done)
+		return d.putItem(digestsKey, digests)
 	}
 }
 

@@ -65,8 +65,20 @@ func lineageOf(m *repo.Manifest) ownership.Lineage {
 
 // recordOrigins makes the denials on a topic cover its copy under another name, and those
 // of its records in single restored topics. It runs before the topics can be read.
-func (d *driver) recordOrigins(done func(error)) {
-	var ops []coord.Op
+func (d *driver) recordOrigins() error {
+	for {
+		ops, err := d.missingOrigins()
+		if err != nil || len(ops) == 0 {
+			return err
+		}
+		put := func(guard coord.Op) coord.Command { return ownership.FirstPut(append([]coord.Op{guard}, ops...)) }
+		if err := d.submit(put); err != nil {
+			return err
+		}
+	}
+}
+
+func (d *driver) missingOrigins() (ops []coord.Op, _ error) {
 	image := d.s.Node.Image()
 	for _, t := range d.plan.Topics {
 		if d.wholeCluster() && !ownership.MayBeRenamed(t.Name, t.ID) { // the names stay, and the table is restored
@@ -75,8 +87,7 @@ func (d *driver) recordOrigins(done func(error)) {
 		to := d.plan.targets[t.ID]
 		restored := image.TopicByID(to.id)
 		if restored == nil {
-			done(waiting("topic %s is being created", to.name))
-			return
+			return nil, waiting("topic %s is being created", to.name)
 		}
 		origins := append(d.plan.lineage.Origins(t.Name), t.Name)
 		if d.wholeCluster() { // the indirect ones follow from the other topics
@@ -87,10 +98,5 @@ func (d *driver) recordOrigins(done func(error)) {
 			ops = append(ops, ownership.RecordComplete(image, restored)...)
 		}
 	}
-	if len(ops) == 0 {
-		done(nil)
-		return
-	}
-	put := func(guard coord.Op) coord.Command { return ownership.FirstPut(append([]coord.Op{guard}, ops...)) }
-	d.sequence(done, d.submit(put), d.recordOrigins)
+	return ops, nil
 }

@@ -3,14 +3,13 @@ package backup
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"sync/atomic"
+	"slices"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -72,7 +71,7 @@ func (s *Service) ServePeer(m *wire.BackupRequest, reply func(wire.Message, erro
 			return
 		}
 		if o.Round == probe {
-			if !s.listings.Submit(func() { respond(s.probe(o)) }, func() { reply(nil, errPanic) }) {
+			if !s.listings.Submit(func() { respond(s.probe(o)) }, func() { reply(nil, task.ErrPanic) }) {
 				reply(nil, errBusy)
 			}
 			return
@@ -98,31 +97,22 @@ func (s *Service) ServePeer(m *wire.BackupRequest, reply func(wire.Message, erro
 const orderTimeout = 3 * time.Second
 
 // broadcast sends an order to brokers, and returns their reports and one of their errors.
-func (s *Service) broadcast(nodes []wire.NodeID, o order, done func([]report, error)) {
+func (d *driver) broadcast(nodes []wire.NodeID, o order) ([]report, error) {
 	reports, errs := make([]report, len(nodes)), make([]error, len(nodes))
-	finished := work.Countdown(len(nodes), func() { done(reports, cmp.Or(errs...)) })
 	req := &wire.BackupRequest{Body: encode(o)}
-	for i, node := range nodes {
-		var ended atomic.Bool
-		var resp wire.BackupResponse
-		end := func(err error) {
-			if ended.Swap(true) {
-				return
-			}
-			if err == nil {
-				err = json.Unmarshal([]byte(resp.Body), &reports[i])
-			}
-			if err != nil {
-				errs[i] = fmt.Errorf("broker %d: %w", node, err)
-			}
-			finished()
+	panicked := task.Each(d.co, len(nodes), nodes, func(co *task.Coro, node wire.NodeID) error {
+		i, resp := slices.Index(nodes, node), new(wire.BackupResponse)
+		call := func(done func(error)) { d.s.Node.Net().Call(node, peer.Service, req, resp, done) }
+		_, err := task.AwaitWithin(co, orderTimeout, wire.CodeTimeout, task.NoValue(call))
+		if err == nil {
+			err = json.Unmarshal([]byte(resp.Body), &reports[i])
 		}
-		cancel := s.Node.After(orderTimeout, func() { end(wire.CodeTimeout) })
-		s.Node.Net().Call(node, peer.Service, req, &resp, func(err error) {
-			cancel()
-			end(err)
-		})
-	}
+		if err != nil {
+			errs[i] = fmt.Errorf("broker %d: %w", node, err)
+		}
+		return nil
+	})
+	return reports, cmp.Or(panicked, cmp.Or(errs...))
 }
 
 // waiting returns an error that passes by itself.
@@ -143,7 +133,4 @@ func lasting(err error) bool {
 	return false
 }
 
-var (
-	errPanic = errors.New("internal error; see the broker's log")
-	errStale = waiting("the job has moved on")
-)
+var errStale = waiting("the job has moved on")

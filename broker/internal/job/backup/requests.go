@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -43,7 +44,7 @@ func (s *Service) Serve(who *admission.Caller, m *wire.BackupRequest, reply func
 			}
 			s.change(r, respond)
 		})
-	case !s.listings.Submit(func() { respond(s.list(r.URL)) }, func() { reply(nil, errPanic) }):
+	case !s.listings.Submit(func() { respond(s.list(r.URL)) }, func() { reply(nil, task.ErrPanic) }):
 		reply(nil, errBusy)
 	}
 }

@@ -12,40 +12,43 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
-func (d *driver) restore(done func(error)) {
+func (d *driver) restore() error {
 	switch d.job.Phase {
 	case starting:
-		d.startRestore(done)
+		return d.startRestore()
 	case preparing:
-		d.sequence(done, d.clearCoordinators, d.restoreDefaults, d.createTopics(coord.ImportBegin),
-			d.recordOrigins, d.warnOfFewerReplicas(), d.warnOfLowerMinISR(), d.keepOldRecords, d.enter(copying))
+		return d.steps(d.clearCoordinators, d.restoreDefaults, d.createTopics, d.recordOrigins,
+			d.warnOfFewerReplicas, d.warnOfLowerMinISR, d.keepOldRecords, d.enter(copying))
 	default:
-		d.pollDownloads(done)
+		return d.pollDownloads()
 	}
 }
 
 // startRestore changes nothing. A dry run, and a restore that skips damage, read the whole backup here.
-func (d *driver) startRestore(done func(error)) {
-	check := func(done func(error)) { d.sequence(done, do(d.checkTarget), d.createTopics(coord.ImportCheck)) }
-	next := d.update(func(st *state) { st.Job.Phase, st.Job.Partitions = preparing, len(d.plan.partitions) })
+func (d *driver) startRestore() error {
 	if !d.job.DryRun && !d.job.Request.SkipDamaged {
-		d.sequence(done, check, do(d.checkObjects), next)
-		return
+		return d.steps(d.checkTarget, d.checkTopics, d.checkObjects, d.endChecks)
 	}
-	var steps []step
 	if d.job.Partitions == 0 { // the reading has not begun
-		if steps = append(steps, check); d.job.DryRun {
-			steps = append(steps, d.rehearseRestore)
+		if err := d.steps(d.checkTarget, d.checkTopics, d.rehearseRestore); err != nil {
+			return err
 		}
 	}
-	if d.job.DryRun {
-		next = d.end()
+	if finished, err := d.readBackup(); err != nil || !finished {
+		return err
 	}
-	afterReading := func(done func(error)) { d.sequence(done, check, d.saveDigests, next) }
-	d.sequence(done, append(steps, d.verify(afterReading))...)
+	return d.steps(d.checkTarget, d.checkTopics, d.saveDigests, d.endChecks)
+}
+
+func (d *driver) endChecks() error {
+	if d.job.DryRun {
+		return d.end()
+	}
+	return d.update(func(st *state) { st.Job.Phase, st.Job.Partitions = preparing, len(d.plan.partitions) })
 }
 
 func (d *driver) wholeCluster() bool { return len(d.job.Request.Topics) == 0 }
@@ -112,16 +115,16 @@ func (d *driver) awaitDeletions() error {
 }
 
 // clearCoordinators deletes what clients or an earlier restore have left in the coordinators of an empty cluster.
-func (d *driver) clearCoordinators(done func(error)) {
+func (d *driver) clearCoordinators() error {
 	if !d.wholeCluster() || d.s.Node.Image().Level() < coord.Level4 {
-		done(nil)
-		return
+		return nil
 	}
-	var steps []step
 	for _, id := range []wire.TopicID{coord.GroupsTopic, coord.TransactionsTopic, coord.DelaysTopic} {
-		steps = append(steps, d.importTopic(coord.ImportTopic{Step: coord.ImportClear, ID: id}))
+		if err := d.importTopics(coord.ImportTopic{Step: coord.ImportClear, ID: id}); err != nil {
+			return err
+		}
 	}
-	d.sequence(done, append(steps, do(d.awaitDeletions))...)
+	return d.awaitDeletions()
 }
 
 // checkTierIDs refuses to use the ids of deleted tiered topics while that could mix up their objects.
@@ -141,8 +144,8 @@ func (d *driver) checkTierIDs(image *coord.Image) error {
 	return nil
 }
 
-// warnOfTopics returns a step that adds a warning with the names of the matching topics, if there are any.
-func (d *driver) warnOfTopics(text string, matches func(*coord.Topic) bool) step {
+// warnOfTopics adds a warning with the names of the matching topics, if there are any.
+func (d *driver) warnOfTopics(text string, matches func(*coord.Topic) bool) error {
 	return d.update(func(st *state) {
 		var names []string
 		for _, t := range d.s.Node.Image().Topics() {
@@ -156,7 +159,7 @@ func (d *driver) warnOfTopics(text string, matches func(*coord.Topic) bool) step
 	})
 }
 
-func (d *driver) warnOfFewerReplicas() step {
+func (d *driver) warnOfFewerReplicas() error {
 	wanted := map[wire.TopicID]int{}
 	for _, t := range d.plan.Topics {
 		wanted[d.plan.targets[t.ID].id] = int(cmp.Or(d.job.Request.Replication, t.Replication))
@@ -166,7 +169,7 @@ func (d *driver) warnOfFewerReplicas() step {
 		func(t *coord.Topic) bool { return t.Replication() < min(wanted[t.ID], brokers) })
 }
 
-func (d *driver) warnOfLowerMinISR() step {
+func (d *driver) warnOfLowerMinISR() error {
 	isMinISR := func(s wire.Setting) bool { return s.Key == minISR }
 	chosen := map[wire.TopicID]bool{}
 	for _, t := range d.plan.Topics {
@@ -222,32 +225,32 @@ func (d *driver) givenSettings() (given []wire.Setting) {
 	return coord.CanonicalSettings(given)
 }
 
-// submit returns a step that submits a command which is conditional on the job.
-func (d *driver) submit(command func(guard coord.Op) coord.Command) step {
-	return func(done func(error)) {
-		st, err := d.current()
+// submit commits a command that is conditional on the job.
+func (d *driver) submit(command func(guard coord.Op) coord.Command) error {
+	st, err := d.current()
+	if err != nil {
+		return err
+	}
+	_, err = task.Await(d.co, func(done func(coord.Result, error)) { d.s.Node.Coord().Submit(command(st.op()), done) })
+	return err
+}
+
+func (d *driver) importTopics(commands ...coord.ImportTopic) error {
+	for _, c := range commands {
+		err := d.submit(func(guard coord.Op) coord.Command {
+			c.If, c.If.Value = guard, nil
+			return c
+		})
 		if err != nil {
-			done(err)
-			return
+			return err
 		}
-		d.s.Node.Coord().Submit(command(st.op()), func(_ coord.Result, err error) { done(err) })
 	}
+	return nil
 }
 
-func (d *driver) importTopic(c coord.ImportTopic) step {
-	return d.submit(func(guard coord.Op) coord.Command {
-		c.If, c.If.Value = guard, nil
-		return c
-	})
-}
+func (d *driver) checkTopics() error { return d.importTopics(d.imports(coord.ImportCheck)...) }
 
-func (d *driver) createTopics(stage coord.ImportStep) step {
-	var steps []step
-	for _, c := range d.imports(stage) {
-		steps = append(steps, d.importTopic(c))
-	}
-	return func(done func(error)) { d.sequence(done, steps...) }
-}
+func (d *driver) createTopics() error { return d.importTopics(d.imports(coord.ImportBegin)...) }
 
 // imports begins with the internal topics, before a client or a delay topic can cause their creation.
 func (d *driver) imports(stage coord.ImportStep) (all []coord.ImportTopic) {
@@ -269,18 +272,27 @@ func (d *driver) imports(stage coord.ImportStep) (all []coord.ImportTopic) {
 	return all
 }
 
-func (d *driver) restoreDefaults(done func(error)) {
+func (d *driver) restoreDefaults() error {
 	if !d.wholeCluster() || len(d.plan.Defaults) == 0 {
-		done(nil)
-		return
+		return nil
 	}
-	d.submit(func(coord.Op) coord.Command { return coord.AlterDefaults{Set: d.plan.Defaults} })(done)
+	return d.submit(func(coord.Op) coord.Command { return coord.AlterDefaults{Set: d.plan.Defaults} })
 }
 
 // restoreItems adds the users, rules and quotas that the cluster lacks. Those that it has
 // stay, so the operator's own login keeps working.
-func (d *driver) restoreItems(done func(error)) {
-	var ops []coord.Op
+func (d *driver) restoreItems() error {
+	for ops := d.missingItems(); d.wholeCluster() && len(ops) > 0; ops = d.missingItems() {
+		put := func(guard coord.Op) coord.Command { return coord.Put{Ops: append(ops, guard)} }
+		if err := d.submit(put); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// missingItems returns as many of them as fit into one command.
+func (d *driver) missingItems() (ops []coord.Op) {
 	image, size := d.s.Node.Image(), 0
 	for _, item := range d.plan.Items {
 		if item.Table == delay.ClaimTable && image.Level() < coord.Level4 {
@@ -291,18 +303,14 @@ func (d *driver) restoreItems(done func(error)) {
 			size += len(item.Key) + len(item.Value) + 64
 		}
 	}
-	if !d.wholeCluster() || len(ops) == 0 {
-		done(nil)
-		return
-	}
-	d.sequence(done, d.submit(func(guard coord.Op) coord.Command { return coord.Put{Ops: append(ops, guard)} }), d.restoreItems)
+	return ops
 }
 
 func restoring(t *coord.Topic) bool { return t != nil && t.Config.Mirror == coord.MirrorRestoring }
 
 // pollDownloads opens the topics once a single poll finds all of them whole. An earlier
 // result does not count, since an unclean election may have followed it.
-func (d *driver) pollDownloads(done func(error)) {
+func (d *driver) pollDownloads() error {
 	image := d.s.Node.Image()
 	d.done = nil
 	for i, p := range d.plan.partitions {
@@ -310,37 +318,48 @@ func (d *driver) pollDownloads(done func(error)) {
 			d.done.add(i)
 		}
 	}
-	d.poll(image, func(err error) {
-		if !d.copied() {
-			done(err)
-			return
-		}
-		steps := []step{d.update(func(st *state) { st.Job.Opening = true }), d.restoreItems}
-		for _, source := range slices.Backward(d.plan.Topics) { // the coordinators last
-			if t := image.TopicByID(d.plan.targets[source.ID].id); restoring(t) {
-				c := coord.ImportTopic{Step: coord.ImportFinish, ID: t.ID, Seal: slices.Contains(d.settings(source), sealed)}
-				for _, p := range t.States {
-					c.EpochSum += int64(p.LeaderEpoch)
-				}
-				steps = append(steps, d.importTopic(c))
+	if err := d.poll(image); !d.copied() {
+		return err
+	}
+	if err := d.update(func(st *state) { st.Job.Opening = true }); err != nil {
+		return err
+	}
+	return d.steps(d.restoreItems, func() error { return d.openTopics(image) }, d.end)
+}
+
+// openTopics fails for a topic whose leader epochs are no longer those of image.
+func (d *driver) openTopics(image *coord.Image) error {
+	var commands []coord.ImportTopic
+	for _, source := range slices.Backward(d.plan.Topics) { // the coordinators last
+		if t := image.TopicByID(d.plan.targets[source.ID].id); restoring(t) {
+			c := coord.ImportTopic{Step: coord.ImportFinish, ID: t.ID, Seal: slices.Contains(d.settings(source), sealed)}
+			for _, p := range t.States {
+				c.EpochSum += int64(p.LeaderEpoch)
 			}
+			commands = append(commands, c)
 		}
-		d.sequence(done, append(steps, d.end())...)
-	})
+	}
+	return d.importTopics(commands...)
 }
 
 // discardTopics deletes the unfinished topics of a cancelled restore; see coord.ImportDiscard.
-func (d *driver) discardTopics(done func(error)) {
+func (d *driver) discardTopics() error {
+	var commands []coord.ImportTopic
 	tiered, unfinished := false, map[wire.TopicID]bool{}
-	steps := []step{d.update(func(st *state) { st.TierIDsSpent = st.TierIDsSpent || tiered && d.wholeCluster() })}
 	for t := range d.s.Node.Image().AllTopics() {
 		if restoring(t) {
 			unfinished[t.ID] = true
 			tiered = tiered || t.Config.Tiered
-			steps = append(steps, d.importTopic(coord.ImportTopic{Step: coord.ImportDiscard, ID: t.ID}))
+			commands = append(commands, coord.ImportTopic{Step: coord.ImportDiscard, ID: t.ID})
 		}
 	}
-	warn := d.warnOfTopics("the lost quorum may have opened these topics, so they are sealed instead of deleted, "+
+	err := d.update(func(st *state) { st.TierIDsSpent = st.TierIDsSpent || tiered && d.wholeCluster() })
+	if err != nil {
+		return err
+	}
+	if err := d.importTopics(commands...); err != nil {
+		return err
+	}
+	return d.warnOfTopics("the lost quorum may have opened these topics, so they are sealed instead of deleted, "+
 		"and may be incomplete", func(t *coord.Topic) bool { return unfinished[t.ID] })
-	d.sequence(done, append(steps, warn, d.end())...)
 }

@@ -61,6 +61,7 @@ func New(c Config) *Service {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.cutter = &cutter{s: s, queue: c.Work.NewQueue("a backup's cut", 1, 16)}
 	s.worker = &worker{s: s, queue: c.Work.NewDetachedQueue("backup transfers", maxTransfers, math.MaxInt32)}
+	s.worker.transfers = s.worker.queue.NewGroup()
 	s.driver, s.pins = newDriver(s), s.cutter.queue.NewTask(s.pinRetention)
 	if s.claim = s.worker.queue.NewTask(s.claimSchedule); c.Node.RecoveredAt() > 0 {
 		s.claim.Wake()
@@ -80,12 +81,3 @@ func (s *Service) Changed(*coord.Image) {
 
 // Close abandons the requests to object stores.
 func (s *Service) Close() { s.cancel() }
-
-// after calls f, which must not block, once d has passed.
-func (s *Service) after(d time.Duration, f func()) {
-	if d <= 0 {
-		f()
-		return
-	}
-	s.Work.Wheel().At(s.Node.Now().Mono+d, f)
-}

@@ -23,7 +23,7 @@ type upload struct {
 	base, at, to wire.Offset
 }
 
-func (u *upload) start() error {
+func (u *upload) copy() error {
 	own, err := u.repo.UploadedOf(u.job.ID, u.id)
 	if err != nil {
 		return err
@@ -36,68 +36,91 @@ func (u *upload) start() error {
 		limit = min(limit, max(u.rate, minRate))
 	}
 	u.usable, u.at, u.limit = u.part.Available(own), u.part.Start, int(limit)
-	return u.nextGap()
+	for {
+		if err := u.nextGap(); err != nil || u.at == u.to {
+			return err
+		}
+		if err := u.fill(); err != nil {
+			return err
+		}
+	}
 }
 
+// nextGap moves to the next offsets that no intact chunk holds. At the end the gap is empty.
 func (u *upload) nextGap() error {
-	var chain []repo.Chunk
-	chain, u.base, u.to = u.part.Chain(u.usable, u.at)
-	return u.checkInherited(chain)
+	for intact := false; !intact; {
+		var chain []repo.Chunk
+		var err error
+		chain, u.base, u.to = u.part.Chain(u.usable, u.at)
+		if intact, err = u.checkInherited(chain); err != nil {
+			return err
+		}
+	}
+	u.at, u.buf = u.base, u.buf[:0]
+	return nil
 }
 
-// checkInherited reads the chunks before the gap that earlier backups have uploaded.
-func (u *upload) checkInherited(chain []repo.Chunk) error {
-	for i, c := range chain {
+// checkInherited reads the chunks that earlier backups have uploaded. It stops at a damaged one, and drops it.
+func (u *upload) checkInherited(chain []repo.Chunk) (intact bool, _ error) {
+	for _, c := range chain {
 		if c.Backup == u.job.ID || c.End <= u.checked[u.index] {
 			continue
 		}
 		u.buf = u.s.worker.buffers.grow(u.buf[:0], int(c.Size))
-		switch _, err := u.repo.ReadChunk(u.part, c, u.buf); {
-		case errors.Is(err, wire.CodeCorrupt):
+		_, err := u.repo.ReadChunk(u.part, c, u.buf)
+		if errors.Is(err, wire.CodeCorrupt) {
 			u.s.Log.Warn("an earlier backup is damaged, so these records are uploaded again", "err", err)
 			u.usable = slices.DeleteFunc(u.usable, func(other repo.Chunk) bool { return other == c })
-			u.moved(int(c.Size), u.nextGap)
-		case err != nil:
-			return err
-		default:
-			u.checked[u.index] = c.End
-			u.s.downloaded.Add(c.Size)
-			u.moved(int(c.Size), func() error { return u.checkInherited(chain[i+1:]) })
-		}
-		return nil
-	}
-	if u.at, u.buf = u.base, u.buf[:0]; u.at == u.to {
-		u.end(nil)
-		return nil
-	}
-	return u.fill()
-}
-
-// fill reads one chunk and stores it.
-func (u *upload) fill() error {
-	for u.at < u.to && len(u.buf) < u.limit {
-		err := u.read()
-		if u.awaits(err, u.fill) {
-			return nil
-		}
-		if bad, ok := errors.AsType[*storage.CorruptRange](err); ok {
-			return u.bypass(min(bad.To, u.to))
+			return false, u.moved(int(c.Size))
 		}
 		if err != nil {
+			return false, err
+		}
+		u.checked[u.index] = c.End
+		u.s.downloaded.Add(c.Size)
+		if err := u.moved(int(c.Size)); err != nil {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// fill reads one chunk, or up to a hole, and stores it.
+func (u *upload) fill() error {
+	for u.at < u.to && len(u.buf) < u.limit {
+		if err := u.cancelled(); err != nil {
+			return err
+		}
+		err := u.read()
+		if err == nil || u.awaitTier(err) {
+			continue
+		}
+		bad, damaged := errors.AsType[*storage.CorruptRange](err)
+		if !damaged {
 			return cmp.Or(u.checkUnchanged(), waiting("read offset %d of %v: %v", u.at, u.part, err))
+		}
+		batches, lostTo, err := u.findCopy(min(bad.To, u.to))
+		if err != nil {
+			return err
+		}
+		if batches == nil {
+			return u.leaveHole(lostTo)
+		}
+		if err := u.addCopy(batches); err != nil {
+			return err
 		}
 	}
 	return u.store()
 }
 
-// awaits reports whether err is a pending read of tiered storage, after which resume runs.
-func (u *upload) awaits(err error, resume func() error) bool {
+// awaitTier waits if err is a pending read of tiered storage, and reports whether it is.
+func (u *upload) awaitTier(err error) bool {
 	pending, ok := errors.AsType[interface {
 		error
 		Notify(func())
 	}](err)
 	if ok {
-		pending.Notify(func() { u.then(resume) })
+		u.co.Wait(func(done func(error)) { pending.Notify(func() { done(nil) }) })
 	}
 	return ok
 }
@@ -120,8 +143,7 @@ func (u *upload) store() error {
 		}
 		u.s.uploaded.Add(int64(len(u.buf)))
 	}
-	u.moved(len(u.buf), u.nextGap)
-	return nil
+	return u.moved(len(u.buf))
 }
 
 // read adds the next batches of the gap to buf.

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/broker/internal/job/tier"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -17,67 +17,72 @@ import (
 // askTimeout is how long the other replicas get to search for damaged records.
 const askTimeout = 10 * time.Second
 
-// bypass continues an upload whose read has met damage below an offset. It looks for an intact
-// copy of the next batch in the damaged range itself, on the other replicas, and in tiered storage.
-func (u *upload) bypass(to wire.Offset) error {
+// findCopy follows a read that has met damage below an offset. It looks for an intact copy of the
+// next batch in the damaged range itself, on the other replicas, and in tiered storage. If there
+// is none, it returns where the loss ends.
+func (u *upload) findCopy(to wire.Offset) (batches []byte, lostTo wire.Offset, _ error) {
 	p, v, err := u.leader()
-	if err = cmp.Or(u.checkUnchanged(), err); err != nil {
-		return err
+	if err := cmp.Or(u.checkUnchanged(), err); err != nil {
+		return nil, 0, err
 	}
 	if u.at < v.Log.Start() { // tiered storage has the only copy
-		return u.leaveHole(min(to, v.Log.Start()))
+		return nil, min(to, v.Log.Start()), nil
 	}
-	batch, to, err := v.Log.IntactBatch(u.at, to)
+	batches, to, err = v.Log.IntactBatch(u.at, to)
 	if err != nil {
-		return waiting("read offset %d of %v: %v", u.at, u.part, err)
+		return nil, 0, waiting("read offset %d of %v: %v", u.at, u.part, err)
 	}
-	if batch != nil {
-		return u.addCopy(batch)
+	if batches == nil {
+		batches, to, err = u.askReplicas(p, to)
 	}
+	if err != nil || batches != nil {
+		return batches, 0, err
+	}
+	return u.searchTier(to)
+}
+
+func (u *upload) askReplicas(p *repl.Partition, to wire.Offset) (batches []byte, lostTo wire.Offset, _ error) {
 	damage, donors := storage.CorruptRange{From: u.at, To: to}, u.donors()
 	if u.part.Topic.Compacted && slices.ContainsFunc(donors, u.missedCut) {
 		if slices.ContainsFunc(u.s.Node.LiveNodes(u.s.Node.Image()), u.missedCut) {
-			return overtaken(u.part, "may have been compacted")
+			return nil, 0, overtaken(u.part, "may have been compacted")
 		}
-		return u.errSilentReplica()
+		return nil, 0, u.errSilentReplica()
 	}
 	p.RequestRepair(damage)
-	var once sync.Once
-	resume := func(f func() error) { once.Do(func() { u.then(f) }) }
-	u.s.after(askTimeout, func() { resume(u.errSilentReplica) })
-	p.AskReplicas(damage, donors, true, func(found []byte, lost storage.CorruptRange) {
-		resume(func() error {
-			if found != nil {
-				return u.addCopy(found)
-			}
-			return u.searchTier(lost.To)
+	type response struct {
+		found []byte
+		lost  storage.CorruptRange
+	}
+	r, err := task.AwaitWithin(u.co, askTimeout, u.errSilentReplica(), func(done func(response, error)) {
+		p.AskReplicas(damage, donors, true, func(found []byte, lost storage.CorruptRange) {
+			done(response{found, lost}, nil)
 		})
 	})
-	return nil
+	return r.found, r.lost.To, cmp.Or(u.cancelled(), err)
 }
 
-// searchTier continues an upload whose next offsets, below to, no replica has.
-func (u *upload) searchTier(to wire.Offset) error {
+// searchTier looks for the next offsets, below to, which no replica has.
+func (u *upload) searchTier(to wire.Offset) (batch []byte, lostTo wire.Offset, _ error) {
 	end, _ := tier.Archived(u.s.Node.Image(), u.id)
-	if u.at >= end {
-		return u.leaveHole(to)
+	if err := u.cancelled(); err != nil || u.at >= end {
+		return nil, to, err
 	}
 	found, _, _, _, err := u.s.Data.Remote.Read(u.id, u.at, end, 1)
-	if u.awaits(err, func() error { return u.searchTier(to) }) {
-		return nil
+	if u.awaitTier(err) {
+		return u.searchTier(to)
 	}
 	if bad, ok := errors.AsType[*storage.CorruptRange](err); ok {
-		return u.leaveHole(min(to, bad.To))
+		return nil, min(to, bad.To), nil
 	}
 	if err != nil || found.Len == 0 {
-		return waiting("read offset %d of %v: %v", u.at, u.part, cmp.Or(err, error(wire.CodeOffsetNotAvailable)))
+		err = cmp.Or(err, error(wire.CodeOffsetNotAvailable))
+		return nil, 0, waiting("read offset %d of %v: %v", u.at, u.part, err)
 	}
 	defer found.Done()
-	batch := make([]byte, found.Len)
-	if _, err := found.R.ReadAt(batch, found.Off); err != nil {
-		return err
-	}
-	return u.addCopy(batch)
+	batch = make([]byte, found.Len)
+	_, err = found.R.ReadAt(batch, found.Off)
+	return batch, 0, err
 }
 
 // donors returns the replicas that must lack a record before it counts as lost.
@@ -109,8 +114,8 @@ func (u *upload) addCopy(batches []byte) error {
 	if err := u.add(append(u.buf, batches...)); err != nil {
 		return waiting("read offset %d of %v: %v", u.at, u.part, err)
 	}
-	u.then(u.fill)
-	return nil
+	u.co.Yield()
+	return u.cancelled()
 }
 
 // leaveHole gives up the offsets below to. A dry run stores its holes too, for the driver to list.
@@ -130,8 +135,8 @@ func (u *upload) leaveHole(to wire.Offset) error {
 		return err
 	}
 	aborted, err := u.abortedAt(v, u.at-1)
-	if u.awaits(err, u.fill) {
-		return nil
+	if u.awaitTier(err) {
+		return nil // the next read meets the damage again
 	}
 	if err != nil && !errors.Is(err, wire.CodeCorrupt) {
 		return waiting("read offset %d of %v: %v", u.at-1, u.part, err)
@@ -151,8 +156,7 @@ func (u *upload) leaveHole(to wire.Offset) error {
 		return err
 	}
 	u.at = to
-	u.moved(0, u.nextGap)
-	return nil
+	return u.moved(0)
 }
 
 // abortedAt returns at least the aborted transactions that span an offset.

@@ -18,23 +18,29 @@ type verifier struct {
 	digests   []byte // see digestsKey
 }
 
-// verify returns a step that reads the next chunk. After the last it reports the holes, and
-// continues with next unless they fail the job.
-func (d *driver) verify(next step) step {
-	return func(done func(error)) {
-		v, all := &d.verifier, d.plan.partitions
-		d.findNextChunk()
-		switch d.progress = (progress{v.partition, v.bytes}); {
-		case d.job.Partitions != len(all):
-			d.update(func(st *state) { st.Job.Partitions = len(all) })(done)
-		case !d.copied():
-			done(d.verifyChunk())
-		case v.damage != nil && !d.job.Request.SkipDamaged:
-			d.sequence(done, d.saveHoles(v.holes), do(func() error { return suggestSkipping(v.damage) }))
-		default:
-			d.sequence(done, d.saveHoles(v.holes), next)
-		}
+// verify takes one turn of a verification.
+func (d *driver) verify() error {
+	if finished, err := d.readBackup(); err != nil || !finished {
+		return err
 	}
+	return d.end()
+}
+
+// readBackup reads the next chunk. After the last it reports the holes, which may fail the job.
+func (d *driver) readBackup() (finished bool, _ error) {
+	v, all := &d.verifier, d.plan.partitions
+	d.findNextChunk()
+	d.progress = progress{v.partition, v.bytes}
+	if d.job.Partitions != len(all) {
+		return false, d.update(func(st *state) { st.Job.Partitions = len(all) })
+	}
+	if !d.copied() {
+		return false, d.verifyChunk()
+	}
+	if err := d.saveHoles(v.holes); err != nil || d.job.Request.SkipDamaged {
+		return true, err
+	}
+	return true, suggestSkipping(v.damage)
 }
 
 // findNextChunk collects the results of the partitions that have been read.

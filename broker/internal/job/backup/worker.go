@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/internal/api/backupapi"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
@@ -22,9 +23,10 @@ const maxTransfers = 4
 
 // A worker copies the partitions that its broker leads, for as long as the driver polls it.
 type worker struct {
-	s       *Service
-	queue   *work.Queue
-	buffers buffers
+	s         *Service
+	queue     *work.Queue
+	transfers *task.Group // on queue
+	buffers   buffers
 
 	mu      sync.Mutex
 	session *session // nil: idle
@@ -46,15 +48,15 @@ type session struct {
 	plan       *plan // nil until loaded
 	loading    bool
 	loadError  error
-	tasks      []task                    // by partition of the plan
+	attempts   []attempt                 // by partition of the plan
 	unfinished map[wire.PartitionID]bool // in the whole cluster, as of the last poll
 	todo       []int
 	running    int // transfers
 	paidUntil  time.Duration
 }
 
-// A task is the state of one partition in a session.
-type task struct {
+// An attempt is the state of one partition in a session.
+type attempt struct {
 	epoch         wire.Epoch // that the other fields are about
 	running, done bool
 	err           error
@@ -64,6 +66,7 @@ type task struct {
 // A transfer copies one partition in one leader epoch.
 type transfer struct {
 	*session
+	co    *task.Coro
 	index int
 	part  *repo.Partition
 	id    wire.PartitionID // in this cluster
@@ -132,7 +135,8 @@ func (x *session) poll(skip bitmap) (r report, problem error) {
 	if x.plan == nil {
 		if !x.loading {
 			x.loading = true
-			x.s.worker.queue.Submit(func() { x.loaded(loadPlan(x.repo, &x.job)) }, func() { x.loaded(nil, errPanic) })
+			load := func() { x.loaded(loadPlan(x.repo, &x.job)) }
+			x.s.worker.queue.Submit(load, func() { x.loaded(nil, task.ErrPanic) })
 		}
 		return r, x.loadError
 	}
@@ -143,12 +147,12 @@ func (x *session) poll(skip bitmap) (r report, problem error) {
 			delete(x.unfinished, p.ID)
 			continue
 		}
-		t, state := &x.tasks[i], image.Partition(x.plan.local(p))
+		t, state := &x.attempts[i], image.Partition(x.plan.local(p))
 		if state == nil || state.Leader != x.s.Node.ID() {
 			continue
 		}
 		if !t.running && t.epoch != state.LeaderEpoch {
-			*t = task{epoch: state.LeaderEpoch}
+			*t = attempt{epoch: state.LeaderEpoch}
 		}
 		if problem = worse(problem, t.err); t.done {
 			r.Done.add(i)
@@ -167,7 +171,7 @@ func (x *session) loaded(p *plan, err error) {
 		x.loadError = fmt.Errorf("all brokers need access to %s: %w", x.job.URL, err)
 		return
 	}
-	x.tasks, x.unfinished = make([]task, len(p.partitions)), map[wire.PartitionID]bool{}
+	x.attempts, x.unfinished = make([]attempt, len(p.partitions)), map[wire.PartitionID]bool{}
 	x.checked = make([]wire.Offset, len(p.partitions))
 	for _, q := range p.partitions {
 		x.unfinished[q.ID] = true
@@ -179,40 +183,38 @@ func (x *session) startTransfers() {
 	for len(x.todo) > 0 && x.running < maxTransfers {
 		i := x.todo[0]
 		p := x.plan.partitions[i]
-		t := &transfer{x, i, p, x.plan.local(p), x.tasks[i].epoch, nil}
-		x.todo, x.running, x.tasks[i].running = x.todo[1:], x.running+1, true
-		if x.job.Action == backupapi.Create {
-			t.then((&upload{transfer: t}).start)
-		} else {
-			t.then((&download{transfer: t}).start)
-		}
+		t := &transfer{session: x, index: i, part: p, id: x.plan.local(p), epoch: x.attempts[i].epoch}
+		x.todo, x.running, x.attempts[i].running = x.todo[1:], x.running+1, true
+		x.s.worker.transfers.Go(t.run, t.end)
 	}
 }
 
-// then continues the transfer with f, which may wait for a disk or the store. Unless f
-// fails, it must see to it that then or end is called.
-func (t *transfer) then(f func() error) {
-	t.s.worker.queue.Submit(func() {
-		err := t.repo.Context.Err()
-		if err == nil {
-			err = f()
-		}
-		if err != nil {
-			t.end(err)
-		}
-	}, func() { t.end(errPanic) })
+// run may block on a disk or the store.
+func (t *transfer) run(co *task.Coro) error {
+	t.co = co
+	if err := t.cancelled(); err != nil {
+		return err
+	}
+	if t.job.Action == backupapi.Create {
+		return (&upload{transfer: t}).copy()
+	}
+	return (&download{transfer: t}).copy()
 }
 
-// moved counts n bytes, and continues with f when the rate allows.
-func (t *transfer) moved(n int, f func() error) {
+// cancelled fails once the session has been dropped. A transfer asks after each wait.
+func (t *transfer) cancelled() error { return t.repo.Context.Err() }
+
+// moved counts n bytes, and waits until the rate allows more.
+func (t *transfer) moved(n int) error {
 	now := t.s.Node.Now().Mono
 	t.bytes.Add(int64(n))
 	t.mu.Lock()
 	t.paidUntil = max(t.paidUntil, now-time.Second) + transferTime(n, t.rate)
-	t.tasks[t.index].err = nil
+	t.attempts[t.index].err = nil
 	wait := t.paidUntil - now
 	t.mu.Unlock()
-	t.s.after(wait, func() { t.then(f) })
+	t.co.Sleep(wait)
+	return t.cancelled()
 }
 
 func (t *transfer) end(err error) {
@@ -222,7 +224,7 @@ func (t *transfer) end(err error) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.tasks[t.index] = task{epoch: t.epoch, done: err == nil, err: err, retryAt: t.s.Node.Now().Mono + pause}
+	t.attempts[t.index] = attempt{epoch: t.epoch, done: err == nil, err: err, retryAt: t.s.Node.Now().Mono + pause}
 	if err == nil { // else a request may still be reading it
 		t.s.worker.buffers.put(t.buf)
 	}
