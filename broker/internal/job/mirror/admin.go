@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -28,19 +29,23 @@ func errUnknown(name string) error {
 }
 
 // request admits a request and runs it on the serial queue with current metadata.
-func (s *Service) request(done func(error), run func(done func(error))) {
+func (s *Service) request(done func(error), run func(*task.Coro) error) {
 	if !s.requests.TryTake(1) {
 		done(errBusy)
 		return
 	}
-	finish := func(err error) {
+	s.coroutines.Go(func(co *task.Coro) error {
+		if err := co.Wait(s.Barrier); err != nil {
+			return err
+		}
+		return run(co)
+	}, func(err error) {
 		s.requests.Give(1)
 		if wire.CodeOf(err) == wire.CodeConflict {
 			err = wire.Errorf(wire.CodeBusy, "the mirror changed during the request")
 		}
 		done(err)
-	}
-	s.Barrier(s.then(onSuccess(finish, func() { run(finish) })))
+	})
 }
 
 // Alter carries out a user's request. submit decides its commands in that user's name.
@@ -49,27 +54,25 @@ func (s *Service) Alter(req *wire.AlterMirrorRequest, submit Submit, done func(e
 		done(err)
 		return
 	}
-	s.request(done, func(done func(error)) {
+	s.request(done, func(co *task.Coro) error {
 		image := s.Image()
 		if req.Action == wire.MirrorDelete && strings.Contains(req.Spec.Name, "@") {
-			s.dropHolds(image, req.Spec.Name, submit, done)
-			return
+			return s.dropHolds(co, image, req.Spec.Name, submit)
 		}
 		if req.Action == wire.MirrorAcceptGaps {
-			s.acceptGaps(image, req, submit, done)
-			return
+			return s.acceptGaps(co, image, req, submit)
 		}
 		rec, changed, err := altered(image, req)
 		if err != nil || !changed {
-			done(err)
-			return
+			return err
 		}
-		store := func() { s.submit(submit, coord.Put{Ops: []coord.Op{rec.op()}}, done) }
-		if req.Action > wire.MirrorSetAccess && req.Action != wire.MirrorPromote && req.Action != wire.MirrorPromoteTopics {
-			store()
-			return
+		planned := req.Action == wire.MirrorPromote || req.Action == wire.MirrorPromoteTopics
+		if planned || req.Action <= wire.MirrorSetAccess {
+			if err := s.checkSource(co, &rec); err != nil {
+				return err
+			}
 		}
-		s.checkSource(&rec, onSuccess(done, store))
+		return s.commit(co, submit, coord.Put{Ops: []coord.Op{rec.op()}})
 	})
 }
 
@@ -178,29 +181,27 @@ func checkPatterns(patterns []string) error {
 
 // checkSource makes sure that the source answers and that each matching topic can
 // be mirrored or, for a promotion, sealed. It notes the source's cluster id in rec.
-func (s *Service) checkSource(rec *record, done func(error)) {
+func (s *Service) checkSource(co *task.Coro, rec *record) error {
 	r := &round{runner: newRunner(s, *rec, nil), dryRun: true}
-	steps := []func(func(error)){r.listSource, r.syncTopics}
-	if rec.FromKafka() {
-		steps = append(steps, aclCopier{r}.sync)
-	} else if rec.state == wire.MirrorDraining {
-		steps = append(steps, r.setSourceRole("sealed"))
+	defer r.close()
+	err := co.Steps(r.listSource, r.syncTopics)
+	if err == nil && rec.FromKafka() {
+		err = aclCopier{r}.sync(co)
+	} else if err == nil && rec.state == wire.MirrorDraining {
+		err = r.sealSource(co)
 	}
-	chain(func(err error) {
-		r.close()
+	if err == nil {
 		rec.cluster = r.source.cluster
-		_, refused := errors.AsType[refusal](err)
-		if err != nil && !refused && rec.state == wire.MirrorDraining && !errors.Is(err, wire.CodeDenied) {
-			err = errors.Join(err, errors.New("if the source is gone, promote with --force"))
-		}
-		if err != nil {
-			err = invalid("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
-		}
-		done(err)
-	}, steps...)
+		return nil
+	}
+	_, refused := errors.AsType[refusal](err)
+	if !refused && rec.state == wire.MirrorDraining && !errors.Is(err, wire.CodeDenied) {
+		err = errors.Join(err, errors.New("if the source is gone, promote with --force"))
+	}
+	return invalid("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
 }
 
-func (s *Service) dropHolds(image *coord.Image, name string, submit Submit, done func(error)) {
+func (s *Service) dropHolds(co *task.Coro, image *coord.Image, name string, submit Submit) error {
 	var ops []coord.Op
 	for item := range image.Items(holdsTable, "") {
 		if _, holder := splitKey(item.Key); holder == name {
@@ -208,12 +209,13 @@ func (s *Service) dropHolds(image *coord.Image, name string, submit Submit, done
 		}
 	}
 	if len(ops) == 0 {
-		done(errUnknown(name))
-		return
+		return errUnknown(name)
 	}
-	s.putAll(submit, ops, done)
+	return s.putAll(co, submit, ops)
 }
 
-func (s *Service) putAll(submit Submit, ops []coord.Op, done func(error)) {
-	each(s, slices.Collect(slices.Chunk(ops, maxDeletes)), func(ops []coord.Op, done func(error)) { s.submit(submit, coord.Put{Ops: ops}, done) }, done)
+func (s *Service) putAll(co *task.Coro, submit Submit, ops []coord.Op) error {
+	return each(co, slices.Collect(slices.Chunk(ops, maxDeletes)), func(co *task.Coro, ops []coord.Op) error {
+		return s.commit(co, submit, coord.Put{Ops: ops})
+	})
 }

@@ -1,12 +1,12 @@
 package mirror
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/internal/api/mirrorcheck"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -21,79 +21,76 @@ func (s *Service) Check(_ *admission.Caller, req *wire.CheckMirrorRequest, reply
 		return
 	}
 	resp := new(wire.CheckMirrorResponse)
-	s.request(func(err error) { reply(resp, err) }, func(done func(error)) {
+	s.request(func(err error) { reply(resp, err) }, func(co *task.Coro) error {
 		if s.checks == maxChecks {
-			done(errBusy)
-			return
+			return errBusy
 		}
 		s.checks++
-		answer(s, req.Spec, q, func(report any, err error) {
-			if s.checks--; err == nil {
-				resp.Report, err = json.Marshal(report)
-			}
-			done(err)
-		})
+		defer func() { s.checks-- }()
+		report, err := answer(co, s, req.Spec, q)
+		if err == nil {
+			resp.Report, err = json.Marshal(report)
+		}
+		return err
 	})
 }
 
-func answer(s *Service, spec wire.MirrorSpec, q mirrorcheck.Query, done func(any, error)) {
-	// The source's codes must not pass for this cluster's.
-	relay := func(report any, err error) {
-		if errors.Is(err, wire.CodeDenied) || errors.Is(err, wire.CodeUnauthenticated) {
-			err = invalid("%v", err)
-		} else if err != nil {
-			err = &wire.Error{Code: wire.CodeBusy, Message: err.Error(), RetryAfter: retryDelay}
-		}
-		done(report, err)
+// relay keeps the source's codes from passing for this cluster's.
+func relay(report any, err error) (any, error) {
+	if errors.Is(err, wire.CodeDenied) || errors.Is(err, wire.CodeUnauthenticated) {
+		err = invalid("%v", err)
+	} else if err != nil {
+		err = &wire.Error{Code: wire.CodeBusy, Message: err.Error(), RetryAfter: retryDelay}
 	}
+	return report, err
+}
+
+func answer(co *task.Coro, s *Service, spec wire.MirrorSpec, q mirrorcheck.Query) (any, error) {
 	_, exists := s.Image().Get(mirrorsTable, spec.Name)
 	l, linked := linkOf(s.Image(), spec.Name, q.Topic)
 	switch r := s.runners[spec.Name]; {
 	case q.Kind == mirrorcheck.KindPlan:
-		plan(s, spec, done)
+		return plan(co, s, spec)
 	case q.Kind == mirrorcheck.KindScan:
 		if err := checkScan(s, spec, q); err != nil {
-			done(nil, err)
-			return
+			return nil, err
 		}
-		scanSource(s, spec, q, relay)
+		return relay(scanSource(co, s, spec, q))
 	case !exists:
-		done(nil, errUnknown(spec.Name))
+		return nil, errUnknown(spec.Name)
 	case q.Kind == mirrorcheck.KindPromotion:
-		rehearsePromotion(s, spec, done)
+		return rehearsePromotion(co, s, spec), nil
 	case r == nil:
-		done(nil, errBusy)
+		return nil, errBusy
 	case q.Kind == mirrorcheck.KindTopics:
-		countPartitions(&round{runner: r}, relay)
+		return relay(countPartitions(co, r))
 	case q.Kind != mirrorcheck.KindCompare:
-		done(nil, invalid("unknown query %.40q", q.Kind))
+		return nil, invalid("unknown query %.40q", q.Kind)
 	case !linked || q.From < 0 || q.Partition < 0 || int(q.Partition) >= len(l.topic.States) || l.promoted() && int(q.Partition) >= len(l.forks):
-		done(nil, invalid("mirror %s has no offset %d in partition %d of %.60q", spec.Name, q.From, q.Partition, q.Topic))
+		return nil, invalid("mirror %s has no offset %d in partition %d of %.60q", spec.Name, q.From, q.Partition, q.Topic)
 	default:
 		c := &comparison{r: r, link: l, partition: q.Partition, from: q.From}
-		c.run(func(err error) { relay(&c.page, err) })
+		return relay(c.run(co))
 	}
 }
 
 // countPartitions lists the source's topics that the mirror has, or should have.
-func countPartitions(r *round, done func(any, error)) {
+func countPartitions(co *task.Coro, r *runner) (map[string]int, error) {
+	topics, err := r.source.metadata(co, nil)
+	if err != nil {
+		return nil, err
+	}
 	counts := map[string]int{}
-	r.source.metadata(nil, func(topics []wire.TopicMeta, err error) {
-		each(r.Service, topics, func(t wire.TopicMeta, done func(error)) {
-			switch _, linked := linkOf(r.Image(), r.Name, t.Name); {
-			case linked:
-				counts[t.Name] = len(t.Partitions)
-				done(nil)
-			case t.Code != wire.CodeOK || !r.matchesTopic(t.Name):
-				done(nil)
-			default:
-				r.sourceSettings(t, about("topic "+t.Name, done), func(settings []wire.Setting) {
-					if !isDelayTopic(settings) {
-						counts[t.Name] = len(t.Partitions)
-					}
-					done(nil)
-				})
+	return counts, each(co, topics, func(co *task.Coro, t wire.TopicMeta) error {
+		if _, linked := linkOf(r.Image(), r.Name, t.Name); !linked {
+			if t.Code != wire.CodeOK || !r.matchesTopic(t.Name) {
+				return nil
 			}
-		}, func(failed error) { done(counts, cmp.Or(err, failed)) })
+			if d, err := r.source.describe(co, t); err != nil || isDelayTopic(d.Settings) {
+				return about("topic "+t.Name, err)
+			}
+		}
+		counts[t.Name] = len(t.Partitions)
+		return nil
 	})
 }

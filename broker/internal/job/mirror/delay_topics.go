@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,29 +18,24 @@ var errDelaysNotTaken = errors.New("this delay topic still holds records; if tha
 
 // drainDelayTopics seals the source's delay topics and waits until they are empty, while
 // their targets still take records. Those then move as pending ones.
-func (r *round) drainDelayTopics(done func(error)) {
-	sealed := wire.Setting{Key: coord.KeyMirrorRole, Value: "sealed"}
+func (r *round) drainDelayTopics(co *task.Coro) error {
 	holdsRecords := func(p wire.PartitionDescription) bool { return p.Code != wire.CodeOK || p.Start < p.End }
-	each(r.Service, r.topics, func(t wire.TopicMeta, done func(error)) {
+	return each(co, r.topics, func(co *task.Coro, t wire.TopicMeta) error {
 		if _, linked := r.activeLink(t.Name); linked {
-			done(nil)
-			return
+			return nil
 		}
-		var resp wire.DescribeTopicsResponse
-		fail := about("topic "+t.Name, done)
-		r.source.ask(&wire.DescribeTopicsRequest{Topics: []string{t.Name}}, &resp, onSuccess(fail, func() {
-			switch {
-			case len(resp.Topics) != 1 || resp.Topics[0].Code != wire.CodeOK:
-				fail(errNotDescribed) // if it is a delay topic, sealing its target would strand its records
-			case !isDelayTopic(resp.Topics[0].Settings):
-				done(nil)
-			case !slices.Contains(resp.Topics[0].Settings, sealed):
-				r.source.ask(&wire.AlterTopicRequest{Name: t.Name, Set: []wire.Setting{sealed}}, new(wire.AlterTopicResponse), onSuccess(fail, func() { done(errWait) }))
-			case slices.ContainsFunc(resp.Topics[0].Partitions, holdsRecords):
-				fail(errDelaysNotTaken)
-			default:
-				done(nil)
+		d, err := r.source.describe(co, t)
+		switch {
+		case err != nil: // if it is a delay topic, sealing its target would strand its records
+		case !isDelayTopic(d.Settings):
+		case !slices.Contains(d.Settings, sealed):
+			req := &wire.AlterTopicRequest{Name: t.Name, Set: []wire.Setting{sealed}}
+			if err = r.source.ask(co, req, new(wire.AlterTopicResponse)); err == nil {
+				return errWait
 			}
-		}))
-	}, done)
+		case slices.ContainsFunc(d.Partitions, holdsRecords):
+			err = errDelaysNotTaken
+		}
+		return about("topic "+t.Name, err)
+	})
 }

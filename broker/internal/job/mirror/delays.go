@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,87 +21,84 @@ type delayedPartition struct {
 
 // eachDelayed calls step for every observed partition, unless the source has never
 // had a delayed record.
-func (r *round) eachDelayed(step func(delayedPartition, func(error)), done func(error)) {
+func (r *round) eachDelayed(co *task.Coro, step func(*task.Coro, delayedPartition) error) error {
 	var found wire.FindCoordinatorResponse
 	r.source.next++ // the last broker may have stale metadata
-	r.source.ask(&wire.FindCoordinatorRequest{Kind: wire.DelayCoordinator}, &found, onSuccess(done, func() {
-		if len(found.Shards) == 0 {
-			done(nil)
-			return
+	err := r.source.ask(co, &wire.FindCoordinatorRequest{Kind: wire.DelayCoordinator}, &found)
+	if err != nil || len(found.Shards) == 0 {
+		return err
+	}
+	return each(co, r.status.Partitions, func(co *task.Coro, m wire.MirrorPartition) error {
+		p := delayedPartition{name: fmt.Sprint(m.Topic, "/", m.ID.Partition), local: m.ID}
+		p.source = wire.PartitionID{Topic: m.SourceTopic, Partition: m.ID.Partition}
+		p.shard = wire.ShardOf(p.source.String(), len(found.Shards))
+		if p.addr = found.Shards[p.shard].Addr; p.addr == "" {
+			return fmt.Errorf("delayed records of %s: their coordinator in the source has no leader", p.name)
 		}
-		each(r.Service, r.status.Partitions, func(m wire.MirrorPartition, done func(error)) {
-			p := delayedPartition{name: fmt.Sprint(m.Topic, "/", m.ID.Partition), local: m.ID, source: wire.PartitionID{Topic: m.SourceTopic, Partition: m.ID.Partition}}
-			p.shard, done = wire.ShardOf(p.source.String(), len(found.Shards)), about("delayed records of "+p.name, done)
-			if p.addr = found.Shards[p.shard].Addr; p.addr == "" {
-				done(errors.New("their coordinator in the source has no leader"))
-				return
-			}
-			step(p, done)
-		}, done)
-	}))
+		return about("delayed records of "+p.name, step(co, p))
+	})
 }
 
 // checkDelays finds out whether the sealed source has delayed records, and refuses
 // the promotion if they cannot move.
-func (r *round) checkDelays(done func(error)) {
+func (r *round) checkDelays(co *task.Coro) error {
 	var left []string
-	r.eachDelayed(func(p delayedPartition, done func(error)) {
-		r.countDelays(p, done, func(n int64, exportable bool) {
-			if r.hasDelays = r.hasDelays || n > 0; n > 0 && (!exportable || r.Image().Level() < coord.Level3) {
-				left = append(left, fmt.Sprint(n, " for ", p.name))
-			}
-			done(nil)
-		})
-	}, func(err error) {
-		if slices.Sort(left); len(left) > 0 {
-			err = refusal{fmt.Errorf("delayed records would stay in the source (%.400s); moving them needs feature level 3 in both clusters: "+
-				"upgrade, wait until they are due, or use --force", strings.Join(left, ", "))}
+	err := r.eachDelayed(co, func(co *task.Coro, p delayedPartition) error {
+		n, exportable, err := r.countDelays(co, p)
+		if err != nil || n <= 0 {
+			return err
 		}
-		done(err)
+		r.hasDelays = true
+		if !exportable || r.Image().Level() < coord.Level3 {
+			left = append(left, fmt.Sprint(n, " for ", p.name))
+		}
+		return nil
 	})
+	if len(left) == 0 {
+		return err
+	}
+	slices.Sort(left)
+	return refusef("delayed records would stay in the source (%.400s); moving them needs feature level 3 "+
+		"in both clusters: upgrade, wait until they are due, or use --force", strings.Join(left, ", "))
 }
 
-func (r *round) countDelays(p delayedPartition, fail func(error), use func(n int64, exportable bool)) {
+func (r *round) countDelays(co *task.Coro, p delayedPartition) (n int64, exportable bool, err error) {
 	var resp wire.ExportDelaysResponse
-	r.source.call(p.addr, &wire.ExportDelaysRequest{Target: p.source, CountOnly: true}, &resp, func(err error) {
-		unsealed := r.dryRun && errors.Is(err, wire.CodeBusy) // the source exports only once it is sealed
-		if !unsealed && !errors.Is(err, wire.CodeUnsupported) && !errors.Is(err, wire.CodeUnsupportedVersion) {
-			onSuccess(fail, func() { use(resp.Pending, true) })(err)
-			return
+	err = r.source.call(co, p.addr, &wire.ExportDelaysRequest{Target: p.source, CountOnly: true}, &resp)
+	unsealed := r.dryRun && errors.Is(err, wire.CodeBusy) // the source exports only once it is sealed
+	if !unsealed && !errors.Is(err, wire.CodeUnsupported) && !errors.Is(err, wire.CodeUnsupportedVersion) {
+		return resp.Pending, true, err
+	}
+	var list wire.ListDelaysResponse
+	err = r.source.call(co, p.addr, &wire.ListDelaysRequest{Shard: p.shard, Topic: p.source.Topic}, &list)
+	for _, t := range list.Targets {
+		if t.ID == p.source {
+			n = t.Pending + t.Staged
 		}
-		var list wire.ListDelaysResponse
-		r.source.call(p.addr, &wire.ListDelaysRequest{Shard: p.shard, Topic: p.source.Topic}, &list, onSuccess(fail, func() {
-			var n int64
-			for _, t := range list.Targets {
-				if t.ID == p.source {
-					n = t.Pending + t.Staged
-				}
-			}
-			use(n, unsealed)
-		}))
-	})
+	}
+	return n, unsealed, err
 }
 
 // moveDelays runs when the promotion can no longer be cancelled, and before the
 // copies are writable, so neither cluster delivers or cancels a record meanwhile.
-func (r *round) moveDelays(done func(error)) {
-	r.eachDelayed(func(p delayedPartition, done func(error)) { r.moveRest(p, nil, done) }, done)
-}
-
-// moveRest deletes from the source what is stored here, and continues with the next records.
-func (r *round) moveRest(p delayedPartition, stored []wire.MovedDelay, done func(error)) {
-	req, resp := &wire.ExportDelaysRequest{Target: p.source}, new(wire.ExportDelaysResponse)
-	for _, d := range stored {
-		req.Remove = append(req.Remove, wire.MovedDelay{Due: d.Due, Serial: d.Serial})
-	}
-	r.source.call(p.addr, req, resp, onSuccess(done, func() {
-		if len(resp.Records) == 0 {
-			done(nil)
-			return
+func (r *round) moveDelays(co *task.Coro, p delayedPartition) error {
+	var stored []wire.MovedDelay // here, so the next export deletes them from the source
+	for {
+		var resp wire.ExportDelaysResponse
+		err := r.source.call(co, p.addr, &wire.ExportDelaysRequest{Target: p.source, Remove: stored}, &resp)
+		if err != nil || len(resp.Records) == 0 {
+			return err
 		}
-		store := &wire.ImportDelaysRequest{Mirror: r.Name, Version: r.version, Target: p.local, Records: resp.Records}
-		r.CallCoordinator(wire.DelayCoordinator, p.local.String(), store, r.then(onSuccess(done, func() { r.moveRest(p, resp.Records, done) })))
-	}))
+		req := &wire.ImportDelaysRequest{Mirror: r.Name, Version: r.version, Target: p.local, Records: resp.Records}
+		err = co.Wait(func(done func(error)) { r.CallCoordinator(wire.DelayCoordinator, p.local.String(), req, done) })
+		if err != nil {
+			return err
+		}
+		stored = nil
+		for _, d := range resp.Records {
+			stored = append(stored, wire.MovedDelay{Due: d.Due, Serial: d.Serial})
+		}
+	}
 }
 
 // Metadata lets the delay coordinator read the mirrors' tables.

@@ -18,5 +18,6 @@
 // A Kafka source is read through package kafkasource; the kafka_*.go files hold what
 // differs. It cannot be sealed, so a promotion checks that it stands still.
 //
-// All state belongs to one serial queue. Decompression and disk work run on a pool.
+// All state belongs to one serial queue. Rounds and requests are coroutines on it (see package
+// task), so state can change during each call that takes one. Decompression and disk work run on a pool.
 package mirror

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -47,7 +48,7 @@ func (r *record) markFailed(partitions []wire.MirrorPartition) {
 }
 
 // recordFailures stops the topics with a fatal error, and the mirror if it has no others.
-func (r *round) recordFailures(done func(error)) {
+func (r *round) recordFailures(co *task.Coro) error {
 	next := r.record
 	next.failed, next.failure = nil, ""
 	var news []string
@@ -69,18 +70,13 @@ func (r *round) recordFailures(done func(error)) {
 	}
 	switch n := len(next.failed); {
 	case len(news) == 0 && n == len(r.failed) && (n == 0 || r.failure != ""):
-		done(nil)
-		return
+		return nil
 	case n > maxFailedTopics || n > 0 && n == units:
 		next.state, next.failed = wire.MirrorFailed, next.failed[:min(n, maxFailedTopics)]
 	case n > 1:
 		next.failure += fmt.Sprintf(" (%d %s have failed)", n, unit)
 	}
-	r.store(next, done, func() {
-		for _, text := range news {
-			r.StateChanged(r.Name, wire.MirrorFailed, text)
-		}
-	})
+	return r.store(co, next, wire.MirrorFailed, news...)
 }
 
 // remedy goes by the text, which is all that a partition's leader reports.

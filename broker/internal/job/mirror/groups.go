@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -14,83 +15,97 @@ var errLocalMembers = refusef("it has members in this cluster, so it cannot take
 	"stop them, or leave it out of --groups")
 
 // syncGroups copies the offsets that the source's groups have in mirrored topics.
-func (r *round) syncGroups(done func(error)) {
+func (r *round) syncGroups(co *task.Coro) error {
 	if len(r.Groups) == 0 || len(r.status.Partitions) == 0 {
-		done(nil)
-		return
+		return nil
 	}
-	r.listGroups(done, func(groups []sourceGroup) { r.copyOffsets(groups, done) })
+	groups, err := r.listGroups(co)
+	if err != nil {
+		return err
+	}
+	return r.copyOffsets(co, groups)
 }
 
-func (r *round) copyOffsets(groups []sourceGroup, done func(error)) {
+func (r *round) copyOffsets(co *task.Coro, groups []sourceGroup) error {
 	bySource := map[wire.PartitionID]wire.MirrorPartition{}
 	for _, p := range r.status.Partitions {
 		if r.failureOf(p.ID) == nil && !p.Forked && r.promotes(p.Topic) { // else the offsets count other records
 			bySource[wire.PartitionID{Topic: p.SourceTopic, Partition: p.ID.Partition}] = p
 		}
 	}
-	each(r.Service, groups, func(g sourceGroup, done func(error)) {
-		r.syncGroup(g, bySource, about(fmt.Sprintf("offsets of group %q", g.name), done))
-	}, done)
+	return eachGroup(co, groups, func(co *task.Coro, g sourceGroup) error { return r.syncGroup(co, g, bySource) })
 }
 
-func (r *round) listGroups(fail func(error), use func([]sourceGroup)) {
+func eachGroup(co *task.Coro, groups []sourceGroup, f func(*task.Coro, sourceGroup) error) error {
+	return each(co, groups, func(co *task.Coro, g sourceGroup) error {
+		return about(fmt.Sprintf("offsets of group %q", g.name), f(co, g))
+	})
+}
+
+func (r *round) listGroups(co *task.Coro) (groups []sourceGroup, err error) {
 	var found wire.FindCoordinatorResponse
-	r.source.ask(&wire.FindCoordinatorRequest{Kind: wire.GroupCoordinator}, &found, onSuccess(fail, func() {
-		var groups []sourceGroup
-		requests := make([]wire.ListGroupsRequest, len(found.Shards))
-		for i := range requests {
-			requests[i].Shard = int32(i)
+	if err := r.source.ask(co, &wire.FindCoordinatorRequest{Kind: wire.GroupCoordinator}, &found); err != nil {
+		return nil, err
+	}
+	requests := make([]wire.ListGroupsRequest, len(found.Shards))
+	for i := range requests {
+		requests[i].Shard = int32(i)
+	}
+	err = each(co, requests, func(co *task.Coro, req wire.ListGroupsRequest) error {
+		var resp wire.ListGroupsResponse
+		addr := found.Shards[req.Shard].Addr
+		if addr == "" {
+			return fmt.Errorf("group coordinator %d of the source has no leader", req.Shard)
 		}
-		each(r.Service, requests, func(req wire.ListGroupsRequest, done func(error)) {
-			var resp wire.ListGroupsResponse
-			addr := found.Shards[req.Shard].Addr
-			if addr == "" {
-				done(fmt.Errorf("group coordinator %d of the source has no leader", req.Shard))
-				return
+		if err := r.source.call(co, addr, &req, &resp); err != nil {
+			return err
+		}
+		for _, g := range resp.Groups {
+			_, linked := r.activeLink(g.Name) // redrives keep their progress under the topic's name
+			if !g.Temporary && (r.matchesGroup(g.Name) || linked && wire.IsDeadLetterTopic(g.Name)) {
+				groups = append(groups, sourceGroup{g.Name, addr})
 			}
-			r.source.call(addr, &req, &resp, onSuccess(done, func() {
-				for _, g := range resp.Groups {
-					_, linked := r.activeLink(g.Name) // redrives keep their progress under the topic's name
-					if !g.Temporary && (r.matchesGroup(g.Name) || linked && wire.IsDeadLetterTopic(g.Name)) {
-						groups = append(groups, sourceGroup{g.Name, addr})
-					}
-				}
-				done(nil)
-			}))
-		}, onSuccess(fail, func() { use(groups) }))
-	}))
+		}
+		return nil
+	})
+	return groups, err
 }
 
-// syncGroup caps each offset at what has been copied. The last round of a drain
-// waits for offsets that a transaction has pending.
-func (r *round) syncGroup(g sourceGroup, bySource map[wire.PartitionID]wire.MirrorPartition, done func(error)) {
+// fetchOffsets reads a group's offsets. During a drain, those that a transaction has pending have an error code.
+func (r *round) fetchOffsets(co *task.Coro, g sourceGroup) ([]wire.FetchedOffset, error) {
 	var resp wire.OffsetFetchResponse
-	r.source.call(g.addr, &wire.OffsetFetchRequest{Group: g.name, Stable: r.state == wire.MirrorDraining}, &resp, onSuccess(done, func() {
-		req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: g.name, Generation: -1}}
-		for _, o := range resp.Offsets {
-			p, mirrored := bySource[o.ID]
-			if mirrored && o.Code != wire.CodeOK {
-				done(o.Code)
-				return
-			}
-			if mirrored && p.End >= 0 {
-				offset := max(min(o.Offset, p.End), -1) // a reset to none must replace the offset copied before
-				req.Offsets = append(req.Offsets, wire.GroupOffset{ID: p.ID, Offset: offset, Epoch: wire.NoEpoch, Metadata: o.Metadata})
-			}
+	req := &wire.OffsetFetchRequest{Group: g.name, Stable: r.state == wire.MirrorDraining}
+	err := r.source.call(co, g.addr, req, &resp)
+	return resp.Offsets, err
+}
+
+// syncGroup caps each offset at what has been copied.
+func (r *round) syncGroup(co *task.Coro, g sourceGroup, bySource map[wire.PartitionID]wire.MirrorPartition) error {
+	offsets, err := r.fetchOffsets(co, g)
+	if err != nil {
+		return err
+	}
+	req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: g.name, Generation: -1}}
+	for _, o := range offsets {
+		p, mirrored := bySource[o.ID]
+		if mirrored && o.Code != wire.CodeOK {
+			return o.Code
 		}
-		if r.stopped || len(req.Offsets) == 0 || slices.Equal(req.Offsets, r.manager.copied[g.name]) {
-			done(nil)
-			return
+		if mirrored && p.End >= 0 {
+			offset := max(min(o.Offset, p.End), -1) // a reset to none must replace the offset copied before
+			req.Offsets = append(req.Offsets, wire.GroupOffset{ID: p.ID, Offset: offset, Epoch: wire.NoEpoch, Metadata: o.Metadata})
 		}
-		r.CallCoordinator(wire.GroupCoordinator, g.name, req, r.then(func(err error) {
-			if r.FromKafka() && r.state == wire.MirrorDraining && wire.CodeOf(err) == wire.CodeGroupNotEmpty {
-				err = errLocalMembers
-			}
-			if err == nil || wire.CodeOf(err) == wire.CodeGroupNotEmpty { // local members keep their own offsets
-				r.manager.copied[g.name], err = req.Offsets, nil
-			}
-			done(err)
-		}))
-	}))
+	}
+	if r.stopped || len(req.Offsets) == 0 || slices.Equal(req.Offsets, r.manager.copied[g.name]) {
+		return nil
+	}
+	err = co.Wait(func(done func(error)) { r.CallCoordinator(wire.GroupCoordinator, g.name, req, done) })
+	switch hasMembers := wire.CodeOf(err) == wire.CodeGroupNotEmpty; {
+	case hasMembers && r.FromKafka() && r.state == wire.MirrorDraining:
+		return errLocalMembers
+	case err != nil && !hasMembers: // local members keep their own offsets
+		return err
+	}
+	r.manager.copied[g.name] = req.Offsets
+	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/mirrorcheck"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,45 +20,47 @@ import (
 // rules that it has added, which it notes in aclsTable beforehand.
 type aclCopier struct{ r *round }
 
-// read passes on the translated rules, and an error if a denial among them would not bind.
-func (c aclCopier) read(fail func(error), use func(_ []wire.ACL, _ []mirrorcheck.Note, unbound error)) {
-	var rules []protocol.ACL
-	c.r.source.askKafka(func(conn *kafkasource.Conn) (err error) {
+// read returns the source's rules.
+func (c aclCopier) read(co *task.Coro) (rules []protocol.ACL, err error) {
+	err = c.r.source.askKafka(co, func(conn *kafkasource.Conn) (err error) {
 		rules, err = conn.ACLs()
 		return err
-	}, onSuccess(about("ACLs", fail), func() {
-		all, notes := translateACLs(rules, newACLScope(c.r))
-		use(all, notes, c.r.Logins.checkDenials(rules))
-	}))
-}
-
-func (c aclCopier) sync(done func(error)) {
-	r := c.r
-	if !r.ACLs || !r.refresh && !r.dryRun {
-		done(nil)
-		return
-	}
-	c.read(done, func(wanted []wire.ACL, _ []mirrorcheck.Note, unbound error) {
-		// A running mirror still makes the changes, which withdraw what such a denial restricts.
-		finish := func(err error) { about("ACLs", done)(cmp.Or(err, unbound)) }
-		add, remove := aclChanges(r.Image(), r.Name, wanted)
-		if r.dryRun || r.stopped || len(add)+len(remove) == 0 {
-			finish(nil)
-			return
-		}
-		alter := func(done func(error)) {
-			r.AlterACLs(nil, add, remove, r.then(done))
-		}
-		chain(finish, c.note(add, false), r.confirm, alter, c.note(remove, true))
 	})
+	return rules, about("ACLs", err)
 }
 
-func (c aclCopier) note(rules []wire.ACL, removed bool) func(func(error)) {
+func (c aclCopier) sync(co *task.Coro) error {
+	if !c.r.ACLs || !c.r.refresh && !c.r.dryRun {
+		return nil
+	}
+	rules, err := c.read(co)
+	if err != nil {
+		return err
+	}
+	wanted, _ := translateACLs(rules, newACLScope(c.r))
+	// If a denial would not bind, a running mirror still makes the changes, which withdraw what it restricts.
+	unbound := c.r.Logins.checkDenials(rules)
+	return about("ACLs", cmp.Or(c.apply(co, wanted), unbound))
+}
+
+func (c aclCopier) apply(co *task.Coro, wanted []wire.ACL) error {
+	r := c.r
+	add, remove := aclChanges(r.Image(), r.Name, wanted)
+	if r.dryRun || r.stopped || len(add)+len(remove) == 0 {
+		return nil
+	}
+	alter := func(co *task.Coro) error {
+		return co.Wait(func(done func(error)) { r.AlterACLs(nil, add, remove, done) })
+	}
+	return co.Steps(c.note(add, false), r.confirm, alter, c.note(remove, true))
+}
+
+func (c aclCopier) note(rules []wire.ACL, removed bool) func(*task.Coro) error {
 	var ops []coord.Op
 	for _, a := range rules {
 		ops = append(ops, coord.Op{Table: aclsTable, Key: c.r.Name + "/" + acl.Key(a), Delete: removed})
 	}
-	return func(done func(error)) { c.r.putAll(c.r.Submit, ops, done) }
+	return func(co *task.Coro) error { return c.r.putAll(co, c.r.Submit, ops) }
 }
 
 // addedACLs returns the rules that a mirror has noted.

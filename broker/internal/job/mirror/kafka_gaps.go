@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -56,7 +57,7 @@ func storeGap(r *runner, f fetched, done func(error)) {
 		g.from = old.from
 	}
 	op := coord.Op{Table: gapsTable, Key: gapKey(f.ID), Value: appendOffsets(nil, []wire.Offset{g.from, g.end})}
-	r.putAll(r.Submit, []coord.Op{op}, onSuccess(done, func() {
+	r.submit(r.Submit, coord.Put{Ops: []coord.Op{op}}, onSuccess(done, func() {
 		if r.skipped += int64(skipped); old.end == 0 {
 			r.Overtaken(r.Name, fmt.Sprintf("%s/%d: %v", f.Topic, f.ID.Partition, g))
 		}
@@ -107,17 +108,17 @@ func gapsNumber(rec record, ops []coord.Op) (number int64) {
 
 // acceptGaps forgets the gaps of a mirror and passes its unstorable records,
 // unless one is newer than the status that the operator saw.
-func (s *Service) acceptGaps(image *coord.Image, req *wire.AlterMirrorRequest, submit Submit, done func(error)) {
+func (s *Service) acceptGaps(co *task.Coro, image *coord.Image, req *wire.AlterMirrorRequest, submit Submit) error {
 	name := req.Spec.Name
 	ops := dropGaps(image, name)
 	item, exists := image.Get(mirrorsTable, name)
 	switch rec := readRecord(item); {
 	case !exists:
-		done(errUnknown(name))
+		return errUnknown(name)
 	case gapsNumber(rec, ops) > req.Gaps:
-		done(invalid("a gap has arisen or widened since number %d; see `teralog mirror status %s`", req.Gaps, name))
+		return invalid("a gap has arisen or widened since number %d; see `teralog mirror status %s`", req.Gaps, name)
 	case len(ops) == 0 && image.Level() < coord.Level4 && slices.ContainsFunc(rec.failed, failedCopy.splittable):
-		done(image.Require(coord.Level4, "leaving out a record that cannot be stored"))
+		return image.Require(coord.Level4, "leaving out a record that cannot be stored")
 	default:
 		if image.Level() >= coord.Level4 {
 			ops = append(ops, rec.acceptSplits(image)...)
@@ -126,7 +127,7 @@ func (s *Service) acceptGaps(image *coord.Image, req *wire.AlterMirrorRequest, s
 			rec.failure = ""
 			ops = append(ops, rec.op())
 		}
-		s.putAll(submit, ops, done)
+		return s.putAll(co, submit, ops)
 	}
 }
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -17,22 +17,29 @@ import (
 // stillFor is how long a Kafka source must stand still. Consumers commit every 5 s by default.
 const stillFor = 6 * time.Second
 
-// kafkaSteps is round.steps for a Kafka source.
-func kafkaSteps(r *round) []func(func(error)) {
-	type steps = []func(func(error))
+// runKafka is run for a Kafka source.
+func (r *round) runKafka(co *task.Coro) error {
 	d, acls := &drain{r: r}, aclCopier{r}
 	switch r.state {
 	case wire.MirrorRunning:
-		return steps{r.confirm, r.observe, r.recordFailures, r.listSource, r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(acls.sync), r.collectGarbage}
+		return co.Steps(r.confirm, r.observe, r.recordFailures, r.listSource,
+			r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(acls.sync), r.collectGarbage)
 	case wire.MirrorDraining:
-		return steps{d.pause, r.confirm, r.cancelIfRefused(r.listSource, d.checkStill, r.observe, r.confirm, d.syncTopics, d.awaitCopy,
-			d.checkStarts, d.copyOffsets, acls.sync, r.listSource, d.checkStill), r.enter(wire.MirrorPromoting, "")}
+		if err := co.Steps(d.pause, r.confirm); err != nil {
+			return err
+		}
+		err := co.Steps(
+			r.listSource, d.checkStill, r.observe, r.confirm, d.syncTopics, d.awaitCopy,
+			d.checkStarts, d.copyOffsets, acls.sync,
+			r.listSource, d.checkStill, // nothing has moved meanwhile
+		)
+		return r.endDrain(co, err)
 	case wire.MirrorResuming:
-		return steps{r.confirm, r.enter(wire.MirrorRunning, r.failure)}
+		return co.Steps(r.confirm, r.resume)
 	case wire.MirrorPromoting:
-		return steps{r.confirm, r.observe, r.promoteTopics, d.finish}
+		return co.Steps(r.confirm, r.observe, r.promoteTopics, d.finish)
 	case wire.MirrorDeleting:
-		return steps{r.confirm, r.observe, r.promoteTopics, r.confirm, r.forget}
+		return co.Steps(r.confirm, r.observe, r.promoteTopics, r.confirm, r.forget)
 	}
 	return nil
 }
@@ -128,171 +135,168 @@ type drain struct {
 }
 
 // pause spares the source from being asked at every tick. It must not hide a problem.
-func (d *drain) pause(done func(error)) {
+func (d *drain) pause(*task.Coro) error {
 	if s := d.r.manager.still; s.marks != nil && d.r.manager.problem == "" && d.r.Now().Mono < s.lookedAt+time.Second {
-		done(errWait)
-		return
+		return errWait
 	}
-	done(nil)
+	return nil
 }
 
 // checkStill reads the stable offsets after the ends, so one below its end is an open transaction.
-func (d *drain) checkStill(done func(error)) {
+func (d *drain) checkStill(co *task.Coro) error {
 	r, began := d.r, d.r.Now().Mono
-	groupMarks(r, done, func(marks map[mark]wire.Offset, groups []sourceGroup) {
-		r.source.offsets(r.topics, wire.Latest, false, done, func(ends offsetsByTopic) {
-			r.source.offsets(r.topics, wire.Latest, true, done, func(stable offsetsByTopic) {
-				for _, t := range r.topics {
-					for n, end := range ends[t.ID] {
-						if marks[mark{"", t.Name, int32(n)}] = end; stable[t.ID][n] < end {
-							done(refusef("%s/%d has a transaction open from offset %d; promote again when it has ended", t.Name, n, stable[t.ID][n]))
-							return
-						}
-					}
-				}
-				d.groups = groups
-				done(r.manager.still.observe(marks, began, r.Now().Mono))
-			})
-		})
-	})
+	marks, groups, err := r.groupMarks(co)
+	if err != nil {
+		return err
+	}
+	ends, err := r.source.offsets(co, r.topics, wire.Latest, false)
+	if err != nil {
+		return err
+	}
+	stable, err := r.source.offsets(co, r.topics, wire.Latest, true)
+	if err != nil {
+		return err
+	}
+	for _, t := range r.topics {
+		for n, end := range ends[t.ID] {
+			if stable[t.ID][n] < end {
+				const format = "%s/%d has a transaction open from offset %d; promote again when it has ended"
+				return refusef(format, t.Name, n, stable[t.ID][n])
+			}
+			marks[mark{"", t.Name, int32(n)}] = end
+		}
+	}
+	d.groups = groups
+	return r.manager.still.observe(marks, began, r.Now().Mono)
 }
 
 // groupMarks reads the offsets that mirrored groups have in r.topics.
-func groupMarks(r *round, fail func(error), use func(map[mark]wire.Offset, []sourceGroup)) {
+func (r *round) groupMarks(co *task.Coro) (_ map[mark]wire.Offset, found []sourceGroup, _ error) {
 	marks, names := map[mark]wire.Offset{}, map[wire.TopicID]string{}
 	for _, t := range r.topics {
 		names[t.ID] = t.Name
 	}
 	if len(r.Groups) == 0 {
-		use(marks, nil)
-		return
+		return marks, nil, nil
 	}
-	var found []sourceGroup
-	read := func(g sourceGroup, done func(error)) {
-		var resp wire.OffsetFetchResponse
-		done = about(fmt.Sprintf("offsets of group %q", g.name), done)
-		r.source.call(g.addr, &wire.OffsetFetchRequest{Group: g.name, Stable: r.state == wire.MirrorDraining}, &resp, func(err error) {
-			before := len(marks)
-			for _, o := range resp.Offsets {
-				if name := names[o.ID.Topic]; name != "" && o.Code != wire.CodeOK {
-					err = o.Code
-				} else if name != "" && o.Offset >= 0 {
-					marks[mark{g.name, name, o.ID.Partition}] = o.Offset
-				}
-			}
-			if len(marks) > before {
-				found = append(found, g)
-			}
-			done(err)
-		})
+	groups, err := r.listGroups(co)
+	if err != nil {
+		return nil, nil, err
 	}
-	r.listGroups(fail, func(groups []sourceGroup) {
-		each(r.Service, groups, read, onSuccess(fail, func() { use(marks, found) }))
+	err = eachGroup(co, groups, func(co *task.Coro, g sourceGroup) error {
+		offsets, err := r.fetchOffsets(co, g)
+		before := len(marks)
+		for _, o := range offsets {
+			if name := names[o.ID.Topic]; name != "" && o.Code != wire.CodeOK {
+				err = o.Code
+			} else if name != "" && o.Offset >= 0 {
+				marks[mark{g.name, name, o.ID.Partition}] = o.Offset
+			}
+		}
+		if len(marks) > before {
+			found = append(found, g)
+		}
+		return err
 	})
+	if err != nil {
+		return nil, nil, err
+	}
+	return marks, found, nil
 }
 
 // syncTopics also refuses what waiting would not cure. The metadata must be newer than the
 // status, to have the gaps below its ends.
-func (d *drain) syncTopics(done func(error)) {
+func (d *drain) syncTopics(co *task.Coro) error {
 	if gap := firstGap(d.r.Image(), d.r.Name, d.r.only); gap != "" {
-		done(refusef("%s", gap))
-		return
+		return refusef("%s", gap)
 	}
 	for _, p := range d.r.status.Partitions {
 		switch _, listed := d.r.manager.still.marks[mark{"", p.Topic, p.ID.Partition}]; {
 		case p.Forked || !d.r.promotes(p.Topic):
 		case p.Fatal:
-			done(refusef("%s/%d: %s", p.Topic, p.ID.Partition, p.Error))
-			return
+			return refusef("%s/%d: %s", p.Topic, p.ID.Partition, p.Error)
 		case !listed:
-			done(refusef("the source no longer shows %s/%d; delete the copy, or promote it with --topics and --force", p.Topic, p.ID.Partition))
-			return
+			return refusef("the source no longer shows %s/%d; delete the copy, or promote it with --topics and --force", p.Topic, p.ID.Partition)
 		}
 	}
-	d.r.syncTopics(done)
+	return d.r.syncTopics(co)
 }
 
 // awaitCopy waits until every partition of the source is copied to its end.
-func (d *drain) awaitCopy(done func(error)) {
+func (d *drain) awaitCopy(*task.Coro) error {
 	for _, t := range d.r.topics {
 		progress := d.r.progressOf(t.Name)
 		behind := func(p wire.MirrorPartition) bool {
 			return !p.Drained || p.Error != "" || p.SourceTopic != t.ID || p.End != d.r.manager.still.marks[mark{"", t.Name, p.ID.Partition}]
 		}
 		if len(progress) < len(t.Partitions) || slices.ContainsFunc(progress, behind) {
-			done(errWait)
-			return
+			return errWait
 		}
 	}
-	done(nil)
+	return nil
 }
 
 // checkStarts refuses if the copy's own retention, or a trim, has deleted records that a group
 // could still read in the source. The source is asked last, since the copy follows its starts.
-func (d *drain) checkStarts(done func(error)) {
-	r := d.r
-	d.localStarts(done, func(copied map[mark]wire.Offset) {
-		r.source.offsets(r.topics, wire.Earliest, false, done, func(source offsetsByTopic) {
-			starts := map[string][]wire.Offset{}
-			for _, t := range r.topics {
-				starts[t.Name] = source[t.ID]
-			}
-			for m, next := range r.manager.still.marks {
-				if start := copied[mark{"", m.topic, m.partition}]; next < start && starts[m.topic][m.partition] < start {
-					done(refusef("group %.100q would miss offsets %d to %d of %s/%d, which the copy has deleted; let it read them in the source, or leave it out of --groups",
-						m.group, max(next, starts[m.topic][m.partition]), start-1, m.topic, m.partition))
-					return
-				}
-			}
-			done(nil)
-		})
-	})
+func (d *drain) checkStarts(co *task.Coro) error {
+	copied, err := d.localStarts(co)
+	if err != nil {
+		return err
+	}
+	source, err := d.r.source.offsets(co, d.r.topics, wire.Earliest, false)
+	if err != nil {
+		return err
+	}
+	starts := map[string][]wire.Offset{}
+	for _, t := range d.r.topics {
+		starts[t.Name] = source[t.ID]
+	}
+	for m, next := range d.r.manager.still.marks {
+		if start := copied[mark{"", m.topic, m.partition}]; next < start && starts[m.topic][m.partition] < start {
+			return refusef("group %.100q would miss offsets %d to %d of %s/%d, which the copy has deleted; "+
+				"let it read them in the source, or leave it out of --groups",
+				m.group, max(next, starts[m.topic][m.partition]), start-1, m.topic, m.partition)
+		}
+	}
+	return nil
 }
 
 // localStarts asks the leaders of the copies.
-func (d *drain) localStarts(fail func(error), use func(map[mark]wire.Offset)) {
+func (d *drain) localStarts(co *task.Coro) (map[mark]wire.Offset, error) {
 	r, starts := d.r, map[mark]wire.Offset{}
-	each(r.Service, r.status.Partitions, func(p wire.MirrorPartition, done func(error)) {
+	return starts, each(co, r.status.Partitions, func(co *task.Coro, p wire.MirrorPartition) error {
 		at, state := mark{"", p.Topic, p.ID.Partition}, r.Image().Partition(p.ID)
 		if _, selected := r.manager.still.marks[at]; !selected || state == nil {
-			done(nil)
-			return
+			return nil
 		}
 		var resp wire.ListOffsetsResponse
-		req := &wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{{Topic: p.ID.Topic, Partition: p.ID.Partition, Epoch: state.LeaderEpoch, Kind: wire.Earliest}}}
-		r.Net.Call(state.Leader, peer.Service, req, &resp, r.then(func(err error) {
-			for _, result := range resp.Results {
-				if starts[at] = result.Offset; result.Code != wire.CodeOK {
-					err = result.Code
-				}
+		q := wire.OffsetQuery{Topic: p.ID.Topic, Partition: at.partition, Epoch: state.LeaderEpoch, Kind: wire.Earliest}
+		err := r.callPeer(co, state.Leader, &wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{q}}, &resp)
+		for _, result := range resp.Results {
+			if starts[at] = result.Offset; result.Code != wire.CodeOK {
+				err = result.Code
 			}
-			about(fmt.Sprintf("the start of %s/%d", p.Topic, p.ID.Partition), done)(err)
-		}))
-	}, onSuccess(fail, func() { use(starts) }))
+		}
+		return about(fmt.Sprintf("the start of %s/%d", p.Topic, p.ID.Partition), err)
+	})
 }
 
-func (d *drain) copyOffsets(done func(error)) { d.r.copyOffsets(d.groups, done) }
+func (d *drain) copyOffsets(co *task.Coro) error { return d.r.copyOffsets(co, d.groups) }
 
 // finish goes back to copying if topics may remain. Those that the source has created
 // during the promotion of others have no link yet.
-func (d *drain) finish(done func(error)) {
+func (d *drain) finish(co *task.Coro) error {
 	r := d.r
-	switch {
-	case slices.ContainsFunc(r.links, func(l link) bool { return !l.promoted() && !r.promotes(l.topic.Name) }):
-		r.enter(wire.MirrorRunning, "")(done)
-	case r.only == nil || r.forced:
-		r.enter(wire.MirrorPromoted, "")(done)
-	default:
-		unlinked := func(t wire.TopicMeta) bool {
+	remain := slices.ContainsFunc(r.links, func(l link) bool { return !l.promoted() && !r.promotes(l.topic.Name) })
+	if !remain && r.only != nil && !r.forced {
+		topics, err := r.source.metadata(co, nil)
+		remain = err != nil || slices.ContainsFunc(topics, func(t wire.TopicMeta) bool {
 			_, linked := linkOf(r.Image(), r.Name, t.Name)
 			return !linked && r.matchesTopic(t.Name)
-		}
-		r.source.metadata(nil, func(topics []wire.TopicMeta, err error) {
-			state := wire.MirrorPromoted
-			if err != nil || slices.ContainsFunc(topics, unlinked) {
-				state = wire.MirrorRunning
-			}
-			r.enter(state, "")(done)
 		})
 	}
+	if remain {
+		return r.enter(co, wire.MirrorRunning, "")
+	}
+	return r.enter(co, wire.MirrorPromoted, "")
 }

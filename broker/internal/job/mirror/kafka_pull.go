@@ -24,7 +24,7 @@ func fetchKafka(r *runner, to route, partitions []*partition, maxBytes int64, fi
 	}
 	var resp kafkasource.Response
 	sent := r.Now().Wall
-	r.source.callKafka(to, func(c *kafkasource.Conn) (err error) {
+	r.source.goKafka(to, func(c *kafkasource.Conn) (err error) {
 		resp, err = c.Fetch(positions, int32(min(maxBytes, maxKafkaFetchBytes)), fetchWait)
 		return err
 	}, onSuccess(finish, func() {

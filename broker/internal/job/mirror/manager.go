@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -55,7 +56,7 @@ func (r *runner) manage() {
 	}
 	x := &round{runner: r, refresh: now >= m.refreshAt || r.state == wire.MirrorDraining}
 	m.busy = true
-	chain(func(err error) {
+	r.coroutines.Go(x.run, func(err error) {
 		m.busy, m.problem, m.dueAt = false, "", r.Now().Mono+manageEvery
 		switch err = cmp.Or(err, x.problem); {
 		case err == errWait:
@@ -67,39 +68,64 @@ func (r *runner) manage() {
 		case x.refresh:
 			m.refreshAt = now + refreshEvery
 		}
-	}, x.steps()...)
+	})
 }
 
-func (r *round) steps() []func(func(error)) {
-	type steps = []func(func(error))
+// run takes the steps of the record's state.
+func (r *round) run(co *task.Coro) error {
 	if r.FromKafka() {
-		return kafkaSteps(r)
+		return r.runKafka(co)
 	}
 	switch r.state {
 	case wire.MirrorRunning:
-		return steps{r.confirm, r.observe, r.recordFailures, r.listSource, r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.renewHolds, r.collectGarbage}
+		return co.Steps(r.confirm, r.observe, r.recordFailures, r.listSource,
+			r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.renewHolds, r.collectGarbage)
 	case wire.MirrorDraining:
-		return steps{r.confirm, r.cancelIfRefused(r.listSource, r.syncTopics, r.setSourceRole("sealed"), r.observe, r.awaitDrained,
-			r.listSource, r.syncTopics, r.observe, r.awaitDrained, r.checkDelays, r.syncGroups, r.releaseHolds), r.enter(wire.MirrorPromoting, "")}
-	case wire.MirrorResuming:
-		return steps{r.confirm, r.listSource, r.setSourceRole("none"), r.enter(wire.MirrorRunning, r.failure)}
-	case wire.MirrorPromoting:
-		if r.movesDelays { // the next version of the record fences late imports
-			return steps{r.confirm, r.observe, r.moveDelays, r.enter(wire.MirrorPromoting, "")}
+		if err := r.confirm(co); err != nil {
+			return err
 		}
-		return steps{r.confirm, r.observe, r.promoteTopics, r.enter(wire.MirrorPromoted, "")}
+		return r.endDrain(co, r.drainSource(co))
+	case wire.MirrorResuming:
+		return co.Steps(r.confirm, r.listSource, r.unsealSource, r.resume)
+	case wire.MirrorPromoting:
+		return co.Steps(r.confirm, r.observe, r.promote)
 	case wire.MirrorDeleting:
-		return steps{r.confirm, r.observe, r.promoteTopics, r.tolerate(r.releaseHolds), r.confirm, r.forget}
+		return co.Steps(r.confirm, r.observe, r.promoteTopics, r.tolerate(r.releaseHolds), r.confirm, r.forget)
 	}
 	return nil
 }
 
-func (r *round) tolerate(step func(func(error))) func(func(error)) {
-	return func(done func(error)) {
-		step(func(err error) {
-			r.problem = cmp.Or(r.problem, err)
-			done(nil)
-		})
+// drainSource is the part of a planned promotion that can be cancelled.
+func (r *round) drainSource(co *task.Coro) error {
+	return co.Steps(
+		r.listSource, r.syncTopics, r.drainDelayTopics, r.sealSource, r.observe, r.awaitDrained,
+		r.listSource, r.syncTopics, r.observe, r.awaitDrained, // what the source has added meanwhile
+		r.checkDelays, r.syncGroups, r.releaseHolds,
+	)
+}
+
+// promote is the rest.
+func (r *round) promote(co *task.Coro) error {
+	if r.movesDelays {
+		if err := r.eachDelayed(co, r.moveDelays); err != nil {
+			return err
+		}
+		return r.enter(co, wire.MirrorPromoting, "") // the next version of the record fences late imports
+	}
+	if err := r.promoteTopics(co); err != nil {
+		return err
+	}
+	return r.enter(co, wire.MirrorPromoted, "")
+}
+
+func (r *round) resume(co *task.Coro) error { return r.enter(co, wire.MirrorRunning, r.failure) }
+
+// tolerate returns a step whose failure is reported, but does not end the round.
+func (r *round) tolerate(step func(*task.Coro) error) func(*task.Coro) error {
+	return func(co *task.Coro) error {
+		err := step(co)
+		r.problem = cmp.Or(r.problem, err)
+		return nil
 	}
 }
 
@@ -108,40 +134,33 @@ type refusal struct{ error }
 
 func refusef(format string, args ...any) error { return refusal{fmt.Errorf(format, args...)} }
 
-// cancelIfRefused runs the steps of a drain. Retrying a refusal would only keep the
-// source sealed.
-func (r *round) cancelIfRefused(steps ...func(func(error))) func(func(error)) {
-	return func(done func(error)) {
-		chain(func(err error) {
-			switch _, refused := errors.AsType[refusal](err); {
-			case refused:
-				r.enter(wire.MirrorResuming, err.Error())(done)
-			case errors.Is(err, wire.CodeDenied):
-				r.enter(wire.MirrorResuming, "the source refused the promotion: "+err.Error())(done)
-			default:
-				done(err)
-			}
-		}, steps...)
+// endDrain acts on the result of a drain. Retrying a refusal would only keep the source sealed.
+func (r *round) endDrain(co *task.Coro, err error) error {
+	switch _, refused := errors.AsType[refusal](err); {
+	case err == nil:
+		return r.enter(co, wire.MirrorPromoting, "")
+	case refused:
+		return r.enter(co, wire.MirrorResuming, err.Error())
+	case errors.Is(err, wire.CodeDenied):
+		return r.enter(co, wire.MirrorResuming, "the source refused the promotion: "+err.Error())
 	}
+	return err
 }
 
 // confirm keeps a deposed controller from acting on an old record.
-func (r *round) confirm(done func(error)) {
-	r.Barrier(r.then(func(err error) {
-		if item, _ := r.Image().Get(mirrorsTable, r.Name); err == nil && item.Version != r.version {
-			err = errWait
-		}
-		done(err)
-	}))
+func (r *round) confirm(co *task.Coro) error {
+	err := co.Wait(r.Barrier)
+	if item, _ := r.Image().Get(mirrorsTable, r.Name); err == nil && item.Version != r.version {
+		return errWait
+	}
+	return err
 }
 
-func (r *round) observe(done func(error)) {
+func (r *round) observe(co *task.Coro) error {
 	image := r.Image()
 	r.links = linksOf(image, r.Name)
-	r.gather(image, r.record, func(status wire.MirrorStatus) {
-		r.status = status
-		done(nil)
-	})
+	r.status = r.gather(co, image, r.record)
+	return nil
 }
 
 // progressOf returns the observed partitions of a topic.
@@ -155,90 +174,85 @@ func (r *round) progressOf(topic string) []wire.MirrorPartition {
 	return all[from:to]
 }
 
-func (r *round) enter(state wire.MirrorState, failure string) func(func(error)) {
-	return func(done func(error)) {
-		next := r.record
-		next.state, next.failure, next.movesDelays = state, failure, state == wire.MirrorPromoting && r.hasDelays
-		if state != wire.MirrorPromoting {
-			next.only, next.forced = nil, next.forced && state != wire.MirrorRunning
-		}
-		r.store(next, done, func() { r.StateChanged(r.Name, state, failure) })
+func (r *round) enter(co *task.Coro, state wire.MirrorState, failure string) error {
+	next := r.record
+	next.state, next.failure, next.movesDelays = state, failure, state == wire.MirrorPromoting && r.hasDelays
+	if state != wire.MirrorPromoting {
+		next.only, next.forced = nil, next.forced && state != wire.MirrorRunning
 	}
+	return r.store(co, next, state, failure)
 }
 
-// store replaces the record, which ends the round.
-func (r *round) store(next record, done func(error), stored func()) {
-	r.submit(r.Submit, coord.Put{Ops: []coord.Op{next.op()}}, onSuccess(done, func() {
-		stored()
-		done(errWait)
-	}))
+// store replaces the record, which ends the round, and calls StateChanged for each of news.
+func (r *round) store(co *task.Coro, next record, state wire.MirrorState, news ...string) error {
+	if err := r.commit(co, r.Submit, coord.Put{Ops: []coord.Op{next.op()}}); err != nil {
+		return err
+	}
+	for _, text := range news {
+		r.StateChanged(r.Name, state, text)
+	}
+	return errWait
 }
+
+var sealed = wire.Setting{Key: coord.KeyMirrorRole, Value: "sealed"}
+
+func (r *round) sealSource(co *task.Coro) error { return r.setSourceRole(co, "sealed") }
+
+func (r *round) unsealSource(co *task.Coro) error { return r.setSourceRole(co, "none") }
 
 // setSourceRole seals or unseals the source's topics.
-func (r *round) setSourceRole(role string) func(func(error)) {
-	set := func(done func(error)) {
-		each(r.Service, r.topics, func(t wire.TopicMeta, done func(error)) {
-			done = about("topic "+t.Name, done)
-			r.sourceSettings(t, done, func(settings []wire.Setting) {
-				want := wire.Setting{Key: coord.KeyMirrorRole, Value: role}
-				if sealed := slices.Contains(settings, wire.Setting{Key: want.Key, Value: "sealed"}); sealed == (role == "sealed") {
-					done(nil)
-					return
-				}
-				r.source.ask(&wire.AlterTopicRequest{Name: t.Name, Set: []wire.Setting{want}, ValidateOnly: r.dryRun}, new(wire.AlterTopicResponse), done)
-			})
-		}, done)
-	}
-	if role != "sealed" || r.dryRun {
-		return set
-	}
-	return func(done func(error)) { r.drainDelayTopics(onSuccess(done, func() { set(done) })) }
+func (r *round) setSourceRole(co *task.Coro, role string) error {
+	set := []wire.Setting{{Key: coord.KeyMirrorRole, Value: role}}
+	return each(co, r.topics, func(co *task.Coro, t wire.TopicMeta) error {
+		d, err := r.source.describe(co, t)
+		if err == nil && slices.Contains(d.Settings, sealed) != (role == sealed.Value) {
+			req := &wire.AlterTopicRequest{Name: t.Name, Set: set, ValidateOnly: r.dryRun}
+			err = r.source.ask(co, req, new(wire.AlterTopicResponse))
+		}
+		return about("topic "+t.Name, err)
+	})
 }
 
 // awaitDrained waits for every partition. One that the source no longer shows may
 // only be hidden by an access rule, so an operator has to decide about it.
-func (r *round) awaitDrained(done func(error)) {
+func (r *round) awaitDrained(*task.Coro) error {
 	if slices.ContainsFunc(r.status.Partitions, func(p wire.MirrorPartition) bool { return !p.Drained }) {
-		done(errWait)
-		return
+		return errWait
 	}
-	done(nil)
+	return nil
 }
 
 // promoteTopics makes each topic writable once all its partitions have forked.
-func (r *round) promoteTopics(done func(error)) {
-	each(r.Service, r.links, func(l link, done func(error)) {
+func (r *round) promoteTopics(co *task.Coro) error {
+	return each(co, r.links, func(co *task.Coro, l link) error {
 		if l.promoted() || !r.promotes(l.topic.Name) {
-			done(nil)
-			return
+			return nil
 		}
 		for _, p := range r.progressOf(l.topic.Name) {
 			if !p.Forked {
-				done(errWait)
-				return
+				return errWait
 			}
 			l.forks = append(l.forks, p.End)
 		}
 		l.local = l.topic.ID
-		r.changeTopic(coord.MirrorTopic{ID: l.local, Promote: true, Link: l.op(l.topic.Name)}, done)
-	}, done)
+		return r.changeTopic(co, coord.MirrorTopic{ID: l.local, Promote: true, Link: l.op(l.topic.Name)})
+	})
 }
 
-func (r *round) changeTopic(cmd coord.MirrorTopic, done func(error)) {
+func (r *round) changeTopic(co *task.Coro, cmd coord.MirrorTopic) error {
 	cmd.If = append(cmd.If, coord.Op{Table: mirrorsTable, Key: r.Name, Expect: r.version})
-	r.submit(r.Submit, cmd, done)
+	return r.commit(co, r.Submit, cmd)
 }
 
-func (r *round) collectGarbage(done func(error)) {
+func (r *round) collectGarbage(co *task.Coro) error {
 	if !r.refresh {
-		done(nil)
-		return
+		return nil
 	}
-	r.putAll(r.Submit, garbage(r.Image()), done)
+	return r.putAll(co, r.Submit, garbage(r.Image()))
 }
 
 // forget deletes the gaps, the links and the notes of copied ACLs, and then the record.
-func (r *round) forget(done func(error)) {
+func (r *round) forget(co *task.Coro) error {
 	image := r.Image()
 	ops := dropGaps(image, r.Name)
 	for item := range image.Items(linksTable, "") {
@@ -249,7 +263,8 @@ func (r *round) forget(done func(error)) {
 	for item := range image.Items(aclsTable, r.Name+"/") {
 		ops = append(ops, coord.Op{Table: aclsTable, Key: item.Key, Delete: true})
 	}
-	r.putAll(r.Submit, ops, onSuccess(done, func() {
-		r.putAll(r.Submit, []coord.Op{{Table: mirrorsTable, Key: r.Name, Delete: true, Expect: r.version}}, done)
-	}))
+	if err := r.putAll(co, r.Submit, ops); err != nil {
+		return err
+	}
+	return r.putAll(co, r.Submit, []coord.Op{{Table: mirrorsTable, Key: r.Name, Delete: true, Expect: r.version}})
 }

@@ -7,12 +7,13 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
 // recordOrigins notes whose records the mirrored dead-letter topics hold, so that this
 // cluster's denials cover them. The retry topics that show it may stay in the source.
-func recordOrigins(r *round, done func(error)) {
+func (r *round) recordOrigins(co *task.Coro) error {
 	var ops []coord.Op
 	var lineage ownership.Lineage
 	for _, t := range r.topics {
@@ -26,34 +27,27 @@ func recordOrigins(r *round, done func(error)) {
 			ops = append(ops, ownership.RecordOrigins(r.Image(), l.topic, lineage.Origins(t.Name))...)
 		}
 	}
-	if len(ops) == 0 {
-		done(nil)
-		return
-	}
-	r.putAll(r.Submit, ops, done)
+	return r.putAll(co, r.Submit, ops)
 }
 
-// copyOrigins stores the origins that the source reports for t, and then calls use with t's
+// copyOrigins stores the origins that the source reports for t, and returns t's
 // settings. local is nil if the topic is yet to be created.
-func copyOrigins(r *round, t wire.TopicMeta, local *coord.Topic, fail func(error), use func([]wire.Setting)) {
-	describeSource(r, t, fail, func(d wire.TopicDescription) {
-		image, origins := r.Image(), originsToCopy(d, r.topics)
-		next := onSuccess(fail, func() { use(d.Settings) })
-		switch {
-		case r.dryRun, local == nil && isDelayTopic(d.Settings):
-			next(nil)
-		case slices.Contains(d.Settings, wire.Setting{Key: coord.KeyMirrorRole, Value: "restoring"}):
-			fail(errors.New("the source is still restoring it")) // and may not have stored its origins yet
-		case len(origins) == 0:
-			next(nil)
-		case local != nil:
-			r.putAll(r.Submit, ownership.RecordOrigins(image, local, origins), next)
-		case image.AnyTopic(t.Name) != nil:
-			fail(errors.New("a topic of this cluster has its name; if that is in the trash, purge it"))
-		default:
-			r.putAll(r.Submit, ownership.ReserveOrigins(image, t.Name, mirrorsTable, r.Name, origins), next)
-		}
-	})
+func (r *round) copyOrigins(co *task.Coro, t wire.TopicMeta, local *coord.Topic) ([]wire.Setting, error) {
+	d, err := r.source.describe(co, t)
+	image, origins := r.Image(), originsToCopy(d, r.topics)
+	switch {
+	case err != nil, r.dryRun, local == nil && isDelayTopic(d.Settings):
+	case slices.Contains(d.Settings, wire.Setting{Key: coord.KeyMirrorRole, Value: "restoring"}):
+		err = errors.New("the source is still restoring it") // and may not have stored its origins yet
+	case len(origins) == 0:
+	case local != nil:
+		err = r.putAll(co, r.Submit, ownership.RecordOrigins(image, local, origins))
+	case image.AnyTopic(t.Name) != nil:
+		err = errors.New("a topic of this cluster has its name; if that is in the trash, purge it")
+	default:
+		err = r.putAll(co, r.Submit, ownership.ReserveOrigins(image, t.Name, mirrorsTable, r.Name, origins))
+	}
+	return d.Settings, err
 }
 
 // originsToCopy leaves out invalid names. A retry topic whose source is mirrored inherits an unknown

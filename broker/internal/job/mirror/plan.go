@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/mirrorcheck"
 	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -25,70 +26,66 @@ type planner struct {
 	largeBatches map[wire.TopicID]bool
 }
 
-func plan(s *Service, spec wire.MirrorSpec, done func(any, error)) {
+func plan(co *task.Coro, s *Service, spec wire.MirrorSpec) (*mirrorcheck.Plan, error) {
 	rec, _, err := altered(s.Image(), &wire.AlterMirrorRequest{Action: wire.MirrorCreate, Spec: spec})
 	if err != nil {
-		done(nil, err)
-		return
+		return nil, err
 	}
 	p := &planner{r: &round{runner: newRunner(s, rec, nil), dryRun: true}, sizes: map[wire.PartitionID]int64{}, settings: map[mirrorcheck.Note][]string{},
 		report: mirrorcheck.Plan{Topics: []mirrorcheck.Topic{}, Groups: []string{}, ACLs: []string{}, Notes: []mirrorcheck.Note{}}}
 	p.largeBatches = map[wire.TopicID]bool{}
-	steps := []func(func(error)){p.r.listSource, p.measure, p.inspectTopics, p.checkCapacity, p.listGroups}
-	if rec.FromKafka() {
-		steps = append(steps, p.sampleTopics, p.inspectBrokers, p.inspectCluster, p.listACLs)
+	defer p.r.close()
+	err = co.Steps(p.r.listSource, p.measure, p.inspectTopics, p.checkCapacity, p.listGroups)
+	if err == nil && rec.FromKafka() {
+		err = co.Steps(p.sampleTopics, p.inspectBrokers, p.inspectCluster, p.listACLs)
 	}
-	chain(func(err error) {
-		if p.r.close(); err != nil {
-			done(nil, invalid("%v", err))
-			return
-		}
-		done(p.finish(), nil)
-	}, steps...)
+	if err != nil {
+		return nil, invalid("%v", err)
+	}
+	return p.finish(), nil
 }
 
 func (p *planner) note(subject, format string, args ...any) {
 	p.report.Notes = append(p.report.Notes, mirrorcheck.Note{Subject: subject, Text: fmt.Sprintf(format, args...)})
 }
 
-// blocker returns a callback that turns an error into a note.
-func (p *planner) blocker(subject string, done func(error)) func(error) {
-	return func(err error) {
-		if err != nil {
-			p.report.Notes = append(p.report.Notes, mirrorcheck.Note{Subject: subject, Text: err.Error(), Blocks: true})
-		}
-		done(nil)
+// blocker turns an error into a note. It returns nil, so that the dry run goes on.
+func (p *planner) blocker(subject string, err error) error {
+	if err != nil {
+		p.report.Notes = append(p.report.Notes, mirrorcheck.Note{Subject: subject, Text: err.Error(), Blocks: true})
 	}
+	return nil
 }
 
-func (p *planner) measure(done func(error)) {
-	source, topics := p.r.source, p.r.topics
-	source.offsets(topics, wire.Earliest, false, done, func(starts offsetsByTopic) {
-		source.offsets(topics, wire.Latest, false, done, func(ends offsetsByTopic) {
-			for _, t := range topics {
-				size := mirrorcheck.Topic{Name: t.Name, Partitions: len(t.Partitions)}
-				for n, end := range ends[t.ID] {
-					size.Offsets += int64(end - starts[t.ID][n])
-				}
-				p.report.Topics = append(p.report.Topics, size)
-			}
-			p.starts = starts
-			done(nil)
-		})
-	})
+func (p *planner) measure(co *task.Coro) (err error) {
+	if p.starts, err = p.r.source.offsets(co, p.r.topics, wire.Earliest, false); err != nil {
+		return err
+	}
+	ends, err := p.r.source.offsets(co, p.r.topics, wire.Latest, false)
+	if err != nil {
+		return err
+	}
+	for _, t := range p.r.topics {
+		size := mirrorcheck.Topic{Name: t.Name, Partitions: len(t.Partitions)}
+		for n, end := range ends[t.ID] {
+			size.Offsets += int64(end - p.starts[t.ID][n])
+		}
+		p.report.Topics = append(p.report.Topics, size)
+	}
+	return nil
 }
 
-func (p *planner) inspectTopics(done func(error)) {
-	each(p.r.Service, p.r.topics, func(t wire.TopicMeta, done func(error)) {
+func (p *planner) inspectTopics(co *task.Coro) error {
+	return each(co, p.r.topics, func(co *task.Coro, t wire.TopicMeta) error {
 		var resp wire.DescribeTopicsResponse
-		done = p.blocker("topic "+t.Name, done)
-		p.r.source.ask(&wire.DescribeTopicsRequest{Topics: []string{t.Name}}, &resp, onSuccess(done, func() {
-			for _, d := range resp.Topics {
-				p.describe(d)
-			}
-			p.r.syncTopic(t, done)
-		}))
-	}, done)
+		if err := p.r.source.ask(co, &wire.DescribeTopicsRequest{Topics: []string{t.Name}}, &resp); err != nil {
+			return p.blocker("topic "+t.Name, err)
+		}
+		for _, d := range resp.Topics {
+			p.describe(d)
+		}
+		return p.blocker("topic "+t.Name, p.r.syncTopic(co, t))
+	})
 }
 
 func (p *planner) describe(t wire.TopicDescription) {
@@ -112,30 +109,28 @@ func (p *planner) describe(t wire.TopicDescription) {
 }
 
 // checkCapacity creates the topics in a copy of the metadata, since they share its limits.
-func (p *planner) checkCapacity(done func(error)) {
-	finish := p.r.then(p.blocker("all topics together", done))
-	p.r.pool.Submit(func() {
+func (p *planner) checkCapacity(co *task.Coro) error {
+	err := p.r.onPool(co, func() error {
 		image := p.r.Image()
 		for _, t := range p.r.topics {
 			cmd := coord.CreateTopic{Name: t.Name, Partitions: int32(len(t.Partitions)), Replication: p.r.Replication}
 			if next, err := image.Preview(cmd, p.r.Now()); err == nil {
 				image = next
 			} else if wire.CodeOf(err) == wire.CodeQuota { // inspectTopics has reported the others
-				finish(err)
-				return
+				return err
 			}
 		}
-		finish(nil)
-	}, nil)
+		return nil
+	})
+	return p.blocker("all topics together", err)
 }
 
-func (p *planner) listGroups(done func(error)) {
-	groupMarks(p.r, p.blocker("groups", done), func(_ map[mark]wire.Offset, groups []sourceGroup) {
-		for _, g := range groups {
-			p.report.Groups = append(p.report.Groups, g.name)
-		}
-		done(nil)
-	})
+func (p *planner) listGroups(co *task.Coro) error {
+	_, groups, err := p.r.groupMarks(co)
+	for _, g := range groups {
+		p.report.Groups = append(p.report.Groups, g.name)
+	}
+	return p.blocker("groups", err)
 }
 
 // maxSamples keeps a dry run within a request's time-out. Beyond it, a topic gets one sample.
@@ -143,49 +138,47 @@ const maxSamples = 1000
 
 // sampleTopics converts the oldest batch of each partition, which shows a missing right
 // or an old message format.
-func (p *planner) sampleTopics(done func(error)) {
-	perTopic := max(maxSamples/max(len(p.r.topics), 1), 1)
-	each(p.r.Service, p.r.topics, func(t wire.TopicMeta, done func(error)) {
-		var steps []func(func(error))
+func (p *planner) sampleTopics(co *task.Coro) error {
+	source, perTopic := p.r.source, max(maxSamples/max(len(p.r.topics), 1), 1)
+	return each(co, p.r.topics, func(co *task.Coro, t wire.TopicMeta) error {
 		for n, part := range t.Partitions[:min(len(t.Partitions), perTopic)] {
-			steps = append(steps, func(done func(error)) {
-				p.r.source.callKafka(route{p.r.source.addr(part.Leader), checkRoute}, func(conn *kafkasource.Conn) error {
-					id := wire.PartitionID{Topic: t.ID, Partition: part.Partition}
-					return tryCopy(conn, id, &mirrorcheck.Scan{Next: p.starts[t.ID][n]}, 1, 0)
-				}, about(fmt.Sprint("partition ", n), done))
+			err := source.callKafka(co, route{source.addr(part.Leader), checkRoute}, func(c *kafkasource.Conn) error {
+				id := wire.PartitionID{Topic: t.ID, Partition: part.Partition}
+				return tryCopy(c, id, &mirrorcheck.Scan{Next: p.starts[t.ID][n]}, 1, 0)
 			})
+			if err != nil {
+				return p.blocker("topic "+t.Name, fmt.Errorf("partition %d: %w", n, err))
+			}
 		}
-		chain(p.blocker("topic "+t.Name, done), steps...)
-	}, done)
+		return nil
+	})
 }
 
 // inspectBrokers leaves out what a broker does not show.
-func (p *planner) inspectBrokers(done func(error)) {
+func (p *planner) inspectBrokers(co *task.Coro) error {
 	total := 0
-	each(p.r.Service, p.r.source.brokers, func(b wire.NodeAddr, done func(error)) {
+	err := each(co, p.r.source.brokers, func(co *task.Coro, b wire.NodeAddr) error {
 		var sizes map[wire.PartitionID]int64
 		var txns int
 		var groups wire.ListGroupsResponse
-		p.r.source.callKafka(route{b.Addr, adminRoute}, func(c *kafkasource.Conn) error {
+		p.r.source.callKafka(co, route{b.Addr, adminRoute}, func(c *kafkasource.Conn) error {
 			sizes, _ = c.Sizes()
 			txns, _ = c.Transactions()
 			return nil
-		}, func(error) {
-			for id, n := range sizes {
-				p.sizes[id] = max(p.sizes[id], n)
-			}
-			total += txns
-			p.r.source.call(b.Addr, &wire.ListGroupsRequest{}, &groups, func(error) {
-				p.noteGroupKinds(groups.Groups)
-				done(nil)
-			})
 		})
-	}, func(error) {
-		if total > 0 {
-			p.note("transactional ids", "%d found, not copied: their producers start afresh here, and an open transaction holds up its partitions", total)
+		for id, n := range sizes {
+			p.sizes[id] = max(p.sizes[id], n)
 		}
-		done(nil)
+		total += txns
+		p.r.source.call(co, b.Addr, &wire.ListGroupsRequest{}, &groups)
+		p.noteGroupKinds(groups.Groups)
+		return nil
 	})
+	if total > 0 {
+		p.note("transactional ids", "%d found, not copied: their producers start afresh here, "+
+			"and an open transaction holds up its partitions", total)
+	}
+	return err
 }
 
 func (p *planner) noteGroupKinds(groups []wire.GroupSummary) {
@@ -196,37 +189,38 @@ func (p *planner) noteGroupKinds(groups []wire.GroupSummary) {
 	}
 }
 
-func (p *planner) inspectCluster(done func(error)) {
+func (p *planner) inspectCluster(co *task.Coro) error {
 	var u kafkasource.Usage
-	p.r.source.askKafka(func(c *kafkasource.Conn) error { u = c.Usage(); return nil }, func(err error) {
-		if u.ACLs > 0 && !p.r.ACLs {
-			p.note("ACLs", "%d found, not copied without --acls", u.ACLs)
-		}
-		if u.Quotas > 0 {
-			p.note("client quotas", "%d found, not copied; see `teralog quota set-client`", u.Quotas)
-		}
-		if u.Users > 0 {
-			p.note("SCRAM users", "%d found, not copied; see `teralog user create`", u.Users)
-		}
-		done(err)
-	})
+	err := p.r.source.askKafka(co, func(c *kafkasource.Conn) error { u = c.Usage(); return nil })
+	if u.ACLs > 0 && !p.r.ACLs {
+		p.note("ACLs", "%d found, not copied without --acls", u.ACLs)
+	}
+	if u.Quotas > 0 {
+		p.note("client quotas", "%d found, not copied; see `teralog quota set-client`", u.Quotas)
+	}
+	if u.Users > 0 {
+		p.note("SCRAM users", "%d found, not copied; see `teralog user create`", u.Users)
+	}
+	return err
 }
 
-func (p *planner) listACLs(done func(error)) {
+func (p *planner) listACLs(co *task.Coro) error {
 	if !p.r.ACLs {
-		done(nil)
-		return
+		return nil
 	}
-	aclCopier{p.r}.read(p.blocker("--acls", done), func(rules []wire.ACL, notes []mirrorcheck.Note, unbound error) {
-		for _, a := range rules {
-			p.report.ACLs = append(p.report.ACLs, a.String())
-		}
-		if len(rules) > 0 && !p.r.Logins.Required {
-			p.note("ACLs", "none applies until this cluster's brokers have the setting auth")
-		}
-		p.report.Notes = append(p.report.Notes, notes...)
-		p.blocker("--acls", done)(unbound)
-	})
+	source, err := aclCopier{p.r}.read(co)
+	if err != nil {
+		return p.blocker("--acls", err)
+	}
+	rules, notes := translateACLs(source, newACLScope(p.r))
+	for _, a := range rules {
+		p.report.ACLs = append(p.report.ACLs, a.String())
+	}
+	if len(rules) > 0 && !p.r.Logins.Required {
+		p.note("ACLs", "none applies until this cluster's brokers have the setting auth")
+	}
+	p.report.Notes = append(p.report.Notes, notes...)
+	return p.blocker("--acls", p.r.Logins.checkDenials(source))
 }
 
 func (p *planner) finish() *mirrorcheck.Plan {

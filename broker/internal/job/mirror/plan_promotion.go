@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,39 +20,38 @@ type rehearsal struct {
 }
 
 // rehearsePromotion covers spec.Topics, or without them the whole mirror.
-func rehearsePromotion(s *Service, spec wire.MirrorSpec, done func(any, error)) {
+func rehearsePromotion(co *task.Coro, s *Service, spec wire.MirrorSpec) (blockers []string) {
 	req := &wire.AlterMirrorRequest{Action: wire.MirrorPromote, Spec: spec}
 	if len(spec.Topics) > 0 {
 		req.Action = wire.MirrorPromoteTopics
 	}
 	h := &rehearsal{blockers: []string{}}
 	rec, _, err := altered(s.Image(), req)
-	if h.note(err); err != nil || rec.state != wire.MirrorDraining {
-		done(h.blockers, nil)
-		return
+	if err == nil && rec.state == wire.MirrorDraining {
+		h.r = &round{runner: newRunner(s, rec, nil), dryRun: true}
+		defer h.r.close()
+		err = co.Steps(h.r.listSource, h.r.observe, h.check)
 	}
-	r := &round{runner: newRunner(s, rec, nil), dryRun: true}
-	h.r = r
-	checks := []func(func(error)){h.checkCopies, r.syncTopics}
-	if rec.FromKafka() {
-		checks = append(checks, h.watchSource, h.checkStandstill, h.checkMembers, aclCopier{r}.sync)
-	} else {
-		checks = append(checks, r.setSourceRole("sealed"), h.checkDelays, h.checkGroups)
+	h.note(err)
+	return h.blockers
+}
+
+func (h *rehearsal) check(co *task.Coro) error {
+	h.checkCopies()
+	h.note(h.r.syncTopics(co))
+	if !h.r.FromKafka() {
+		h.note(h.r.sealSource(co))
+		h.note(h.checkDelays(co))
+		_, _, err := h.r.groupMarks(co)
+		return err
 	}
-	steps := []func(func(error)){r.listSource, r.observe}
-	for _, check := range checks {
-		steps = append(steps, func(done func(error)) {
-			check(func(err error) {
-				h.note(err)
-				done(nil)
-			})
-		})
+	h.note(h.watchSource(co))
+	if h.r.manager.still.marks != nil {
+		h.note(h.syncTopics(co))
+		h.note(h.checkStarts(co))
 	}
-	chain(func(err error) {
-		r.close()
-		h.note(err)
-		done(h.blockers, nil)
-	}, steps...)
+	h.note(h.checkMembers(co))
+	return aclCopier{h.r}.sync(co)
 }
 
 func (h *rehearsal) note(err error) {
@@ -62,7 +61,7 @@ func (h *rehearsal) note(err error) {
 }
 
 // checkCopies notes the partitions for which a promotion would wait, and gaps.
-func (h *rehearsal) checkCopies(done func(error)) {
+func (h *rehearsal) checkCopies() {
 	for _, p := range h.r.status.Partitions {
 		if p.Error != "" && !p.Forked && h.r.promotes(p.Topic) {
 			h.note(fmt.Errorf("%s/%d: %s", p.Topic, p.ID.Partition, p.Error))
@@ -71,39 +70,21 @@ func (h *rehearsal) checkCopies(done func(error)) {
 	if gap := firstGap(h.r.Image(), h.r.Name, h.r.only); gap != "" {
 		h.note(errors.New(gap))
 	}
-	done(nil)
 }
 
-func (h *rehearsal) watchSource(done func(error)) {
-	finish := func(err error) {
-		if err == errWait { // topics or groups have come or gone, which only delays a promotion
-			err = nil
-		}
-		done(err)
+func (h *rehearsal) watchSource(co *task.Coro) error {
+	if err := h.checkStill(co); err != errWait {
+		return err
 	}
-	h.checkStill(func(err error) {
-		if err != errWait {
-			done(err)
-			return
-		}
-		h.r.Wheel.At(h.r.Now().Mono+stillFor, func() { h.r.post(func() { h.checkStill(finish) }) })
-	})
-}
-
-// checkStandstill runs the checks that need the marks of watchSource.
-func (h *rehearsal) checkStandstill(done func(error)) {
-	if h.r.manager.still.marks == nil {
-		done(nil)
-		return
+	co.Sleep(stillFor)
+	if err := h.checkStill(co); err != errWait {
+		return err
 	}
-	h.syncTopics(func(err error) {
-		h.note(err)
-		h.checkStarts(done)
-	})
+	return nil // topics or groups have come or gone, which only delays a promotion
 }
 
 // checkDelays includes the partitions that a promotion would first have to link.
-func (h *rehearsal) checkDelays(done func(error)) {
+func (h *rehearsal) checkDelays(co *task.Coro) error {
 	var unlinked []wire.MirrorPartition
 	for _, t := range h.r.topics {
 		for n := len(h.r.progressOf(t.Name)); n < len(t.Partitions); n++ {
@@ -112,34 +93,27 @@ func (h *rehearsal) checkDelays(done func(error)) {
 		}
 	}
 	h.r.status.Partitions = append(h.r.status.Partitions, unlinked...)
-	h.r.checkDelays(done)
+	return h.r.checkDelays(co)
 }
 
-func (h *rehearsal) checkGroups(done func(error)) {
-	groupMarks(h.r, done, func(map[mark]wire.Offset, []sourceGroup) { done(nil) })
-}
-
-func (h *rehearsal) checkMembers(done func(error)) {
+func (h *rehearsal) checkMembers(co *task.Coro) error {
 	shards := h.r.Image().TopicByID(coord.GroupsTopic)
 	if shards == nil {
-		done(nil)
-		return
+		return nil
 	}
-	each(h.r.Service, h.groups, func(g sourceGroup, done func(error)) {
-		done = about(fmt.Sprintf("offsets of group %q", g.name), done)
+	return eachGroup(co, h.groups, func(co *task.Coro, g sourceGroup) error {
 		leader := shards.States[wire.ShardOf(g.name, len(shards.States))].Leader
 		if leader == wire.NoNode {
-			done(wire.CodeCoordinatorUnavailable)
-			return
+			return wire.CodeCoordinatorUnavailable
 		}
 		var resp wire.DescribeGroupResponse
-		h.r.Net.Call(leader, peer.Service, &wire.DescribeGroupRequest{Group: g.name}, &resp, h.r.then(func(err error) {
-			if wire.CodeOf(err) == wire.CodeUnknownGroup {
-				err = nil
-			} else if err == nil && len(resp.Members) > 0 {
-				err = errLocalMembers
-			}
-			done(err)
-		}))
-	}, done)
+		err := h.r.callPeer(co, leader, &wire.DescribeGroupRequest{Group: g.name}, &resp)
+		switch {
+		case wire.CodeOf(err) == wire.CodeUnknownGroup:
+			return nil
+		case err == nil && len(resp.Members) > 0:
+			return errLocalMembers
+		}
+		return err
+	})
 }

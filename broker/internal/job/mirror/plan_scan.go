@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
 	"github.com/teralog/teralog/internal/api/mirrorcheck"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -16,32 +17,28 @@ import (
 const scanFor = 5 * time.Second
 
 // scanSource reads a partition of Kafka as a mirror would, and stores nothing.
-func scanSource(s *Service, spec wire.MirrorSpec, q mirrorcheck.Query, done func(any, error)) {
+func scanSource(co *task.Coro, s *Service, spec wire.MirrorSpec, q mirrorcheck.Query) (*mirrorcheck.Scan, error) {
 	source, scan := newRemote(s, record{MirrorSpec: spec}), &mirrorcheck.Scan{Next: q.From}
-	finish := func(err error) {
-		source.close()
-		if u, ok := errors.AsType[*kafkasource.Unstorable](err); ok {
-			scan.Blocker, err = u.Error(), nil
-		}
-		done(scan, err)
+	defer source.close()
+	topics, err := source.metadata(co, []string{q.Topic})
+	if err != nil || len(topics) != 1 || int(q.Partition) >= len(topics[0].Partitions) {
+		return nil, cmp.Or(err, errOtherPartitions)
 	}
-	source.metadata([]string{q.Topic}, func(topics []wire.TopicMeta, err error) {
-		if err != nil || len(topics) != 1 || int(q.Partition) >= len(topics[0].Partitions) {
-			finish(cmp.Or(err, errOtherPartitions))
-			return
-		}
-		id, until := wire.PartitionID{Topic: topics[0].ID, Partition: q.Partition}, s.Now().Mono+scanFor
-		leader := route{source.addr(topics[0].Partitions[q.Partition].Leader), checkRoute}
-		source.callKafka(leader, func(conn *kafkasource.Conn) error {
-			// The first fetch does not wait, since the partition may be empty.
-			for wait := time.Duration(0); ; wait = fetchWait {
-				err := tryCopy(conn, id, scan, maxKafkaFetchBytes, wait)
-				if err != nil || scan.Next >= scan.End || s.Now().Mono > until {
-					return err
-				}
+	id, until := wire.PartitionID{Topic: topics[0].ID, Partition: q.Partition}, s.Now().Mono+scanFor
+	leader := route{source.addr(topics[0].Partitions[q.Partition].Leader), checkRoute}
+	err = source.callKafka(co, leader, func(conn *kafkasource.Conn) error {
+		// The first fetch does not wait, since the partition may be empty.
+		for wait := time.Duration(0); ; wait = fetchWait {
+			err := tryCopy(conn, id, scan, maxKafkaFetchBytes, wait)
+			if err != nil || scan.Next >= scan.End || s.Now().Mono > until {
+				return err
 			}
-		}, finish)
+		}
 	})
+	if u, ok := errors.AsType[*kafkasource.Unstorable](err); ok {
+		scan.Blocker, err = u.Error(), nil
+	}
+	return scan, err
 }
 
 func checkScan(s *Service, spec wire.MirrorSpec, q mirrorcheck.Query) error {

@@ -115,7 +115,7 @@ func (r *runner) fetch(to route, partitions []*partition, maxBytes int64) {
 		req.Partitions = append(req.Partitions, q)
 	}
 	resp, sent := new(wire.MirrorFetchResponse), r.Now().Wall
-	r.source.callBuf(to.addr, to.number, req, resp, func(frame *mem.Buf, err error) {
+	r.source.goBuf(to, req, resp, func(frame *mem.Buf, err error) {
 		if err != nil {
 			finish(err)
 			return

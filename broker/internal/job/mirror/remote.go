@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
 	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -96,10 +98,10 @@ func (m *remote) disconnect(r route) {
 	}
 }
 
-// callBuf sends req on one of the connections to addr. Unless there is an error,
+// goBuf sends req on a route. Unless there is an error,
 // done must release the buffer that resp aliases.
-func (m *remote) callBuf(addr string, number int, req, resp wire.Message, done func(*mem.Buf, error)) {
-	m.use(route{addr, number}, func(c peer.Conn, done func(*mem.Buf, error)) { c.GoBuf(req, resp, done) }, done)
+func (m *remote) goBuf(to route, req, resp wire.Message, done func(*mem.Buf, error)) {
+	m.use(to, func(c peer.Conn, done func(*mem.Buf, error)) { c.GoBuf(req, resp, done) }, done)
 }
 
 // use starts a request once the route is connected.
@@ -170,148 +172,144 @@ func (m *remote) admit(cluster wire.UUID) error {
 	return nil
 }
 
+// callBuf is goBuf that waits.
+func (m *remote) callBuf(co *task.Coro, to route, req, resp wire.Message) (*mem.Buf, error) {
+	return task.Await(co, func(done func(*mem.Buf, error)) { m.goBuf(to, req, resp, done) })
+}
+
 // call is callBuf for a response without byte slices.
-func (m *remote) call(addr string, req, resp wire.Message, done func(error)) {
-	m.callBuf(addr, adminRoute, req, resp, func(buf *mem.Buf, err error) {
-		if buf != nil {
-			buf.Release()
-		}
-		done(err)
-	})
+func (m *remote) call(co *task.Coro, addr string, req, resp wire.Message) error {
+	buf, err := m.callBuf(co, route{addr, adminRoute}, req, resp)
+	if buf != nil {
+		buf.Release()
+	}
+	return err
 }
 
 // ask sends req to any broker, trying each once if others fail.
-func (m *remote) ask(req, resp wire.Message, done func(error)) {
-	m.tryBrokers(func(addr string, done func(error)) { m.call(addr, req, resp, done) }, done)
+func (m *remote) ask(co *task.Coro, req, resp wire.Message) error {
+	return m.tryBrokers(func(addr string) error { return m.call(co, addr, req, resp) })
 }
 
-func (m *remote) tryBrokers(attempt func(addr string, done func(error)), done func(error)) {
+func (m *remote) tryBrokers(attempt func(addr string) error) (err error) {
 	addrs := slices.Clone(m.seeds)
 	for _, n := range m.brokers {
 		if !slices.Contains(addrs, n.Addr) {
 			addrs = append(addrs, n.Addr)
 		}
 	}
-	var try func(i, left int)
-	try = func(i, left int) {
-		m.next = i % len(addrs)
-		attempt(addrs[m.next], func(err error) {
-			if code := wire.CodeOf(err); err == nil || left == 1 || code.Definite() && !code.Retriable() {
-				done(err)
-				return
-			}
-			try(i+1, left-1)
-		})
+	first := m.next // other coroutines change it
+	for i := range addrs {
+		m.next = (first + i) % len(addrs)
+		err = attempt(addrs[m.next])
+		if code := wire.CodeOf(err); err == nil || code.Definite() && !code.Retriable() {
+			break
+		}
 	}
-	try(m.next, len(addrs))
+	return err
 }
 
 // metadata returns the named topics, or all.
-func (m *remote) metadata(names []string, done func([]wire.TopicMeta, error)) {
+func (m *remote) metadata(co *task.Coro, names []string) ([]wire.TopicMeta, error) {
 	var resp wire.MetadataResponse
 	m.next++ // a broker that is cut off from its cluster has stale metadata
-	m.ask(&wire.MetadataRequest{All: names == nil, Topics: names}, &resp, func(err error) {
-		if err == nil {
-			m.brokers = resp.Nodes
-		}
-		done(resp.Topics, err)
-	})
+	err := m.ask(co, &wire.MetadataRequest{All: names == nil, Topics: names}, &resp)
+	if err == nil {
+		m.brokers = resp.Nodes
+	}
+	return resp.Topics, err
 }
 
 // currentMetadata is metadata from a broker that has just caught up with its
 // controller. Of the requests that need only describe on some topic, a listing of
 // its moves is the one that fails otherwise. Kafka has no such request, so
 // there it is only the view of another broker.
-func (m *remote) currentMetadata(someTopic string, names []string, done func([]wire.TopicMeta, error)) {
+func (m *remote) currentMetadata(co *task.Coro, someTopic string, names []string) ([]wire.TopicMeta, error) {
 	if m.kafka != nil {
-		m.metadata(names, done)
-		return
+		return m.metadata(co, names)
 	}
 	var resp wire.MetadataResponse
-	m.tryBrokers(func(addr string, done func(error)) {
-		m.call(addr, &wire.ListPartitionsRequest{Topic: someTopic, Filter: wire.MovingPartition}, new(wire.ListPartitionsResponse), func(err error) {
-			if err != nil && !errors.Is(err, wire.CodeUnknownTopic) {
-				done(err)
-				return
-			}
-			m.call(addr, &wire.MetadataRequest{All: names == nil, Topics: names}, &resp, done)
-		})
-	}, func(err error) {
-		if err == nil {
-			m.brokers = resp.Nodes
+	err := m.tryBrokers(func(addr string) error {
+		moves := &wire.ListPartitionsRequest{Topic: someTopic, Filter: wire.MovingPartition}
+		err := m.call(co, addr, moves, new(wire.ListPartitionsResponse))
+		if err != nil && !errors.Is(err, wire.CodeUnknownTopic) {
+			return err
 		}
-		done(resp.Topics, err)
+		return m.call(co, addr, &wire.MetadataRequest{All: names == nil, Topics: names}, &resp)
 	})
+	if err == nil {
+		m.brokers = resp.Nodes
+	}
+	return resp.Topics, err
 }
 
-// starts asks the leaders of a topic for the first offset of each partition.
-func (m *remote) starts(t wire.TopicMeta, fail func(error), use func([]wire.Offset)) {
-	m.offsets([]wire.TopicMeta{t}, wire.Earliest, false, fail, func(all offsetsByTopic) { use(all[t.ID]) })
+func (m *remote) describe(co *task.Coro, t wire.TopicMeta) (none wire.TopicDescription, _ error) {
+	var resp wire.DescribeTopicsResponse
+	if err := m.ask(co, &wire.DescribeTopicsRequest{Topics: []string{t.Name}}, &resp); err != nil {
+		return none, err
+	}
+	if len(resp.Topics) != 1 || resp.Topics[0].Code != wire.CodeOK || resp.Topics[0].ID != t.ID {
+		return none, errNotDescribed
+	}
+	return resp.Topics[0], nil
 }
 
 // offsetsByTopic holds an offset for each partition of some source topics.
 type offsetsByTopic map[wire.TopicID][]wire.Offset
 
-func (m *remote) offsets(topics []wire.TopicMeta, kind wire.OffsetKind, readCommitted bool, fail func(error), use func(offsetsByTopic)) {
+func (m *remote) offsets(
+	co *task.Coro, topics []wire.TopicMeta, kind wire.OffsetKind, readCommitted bool,
+) (offsetsByTopic, error) {
 	all, names, queries := offsetsByTopic{}, map[wire.TopicID]string{}, map[string][]wire.OffsetQuery{}
 	for _, t := range topics {
 		all[t.ID], names[t.ID] = make([]wire.Offset, len(t.Partitions)), t.Name
 		for n, p := range t.Partitions {
 			addr := m.addr(p.Leader)
 			if addr == "" {
-				fail(fmt.Errorf("%s/%d of the source has no leader", t.Name, n))
-				return
+				return nil, fmt.Errorf("%s/%d of the source has no leader", t.Name, n)
 			}
 			queries[addr] = append(queries[addr], wire.OffsetQuery{Topic: t.ID, Partition: int32(n), Epoch: p.Epoch, Kind: kind})
 		}
 	}
-	each(m.Service, slices.Sorted(maps.Keys(queries)), func(addr string, done func(error)) {
+	return all, each(co, slices.Sorted(maps.Keys(queries)), func(co *task.Coro, addr string) error {
 		var resp wire.ListOffsetsResponse
-		m.call(addr, &wire.ListOffsetsRequest{Queries: queries[addr], ReadCommitted: readCommitted}, &resp, onSuccess(done, func() {
-			if len(resp.Results) != len(queries[addr]) {
-				done(errOtherPartitions)
-				return
+		err := m.call(co, addr, &wire.ListOffsetsRequest{Queries: queries[addr], ReadCommitted: readCommitted}, &resp)
+		if err != nil || len(resp.Results) != len(queries[addr]) {
+			return cmp.Or(err, errOtherPartitions)
+		}
+		for i, q := range queries[addr] {
+			if all[q.Topic][q.Partition] = resp.Results[i].Offset; resp.Results[i].Code != wire.CodeOK {
+				err = fmt.Errorf("%s/%d of the source: %w", names[q.Topic], q.Partition, resp.Results[i].Code)
 			}
-			var err error
-			for i, q := range queries[addr] {
-				if all[q.Topic][q.Partition] = resp.Results[i].Offset; resp.Results[i].Code != wire.CodeOK {
-					err = fmt.Errorf("%s/%d of the source: %w", names[q.Topic], q.Partition, resp.Results[i].Code)
-				}
-			}
-			done(err)
-		}))
-	}, onSuccess(fail, func() { use(all) }))
+		}
+		return err
+	})
 }
 
 // deniesReading finds out by a fetch that returns no records.
-func (m *remote) deniesReading(t wire.TopicMeta, fail func(error), use func(denied bool)) {
+func (m *remote) deniesReading(co *task.Coro, t wire.TopicMeta) (bool, error) {
 	if len(t.Partitions) == 0 || m.addr(t.Partitions[0].Leader) == "" {
-		fail(errors.New("partition 0 of the source has no leader"))
-		return
+		return false, errors.New("partition 0 of the source has no leader")
 	}
 	p, resp := t.Partitions[0], new(wire.MirrorFetchResponse)
 	req := &wire.MirrorFetchRequest{MaxBytes: 1, Partitions: []wire.FetchPartition{{Topic: t.ID, Offset: -1, Epoch: p.Epoch, LastEpoch: wire.NoEpoch, MaxBytes: 1}}}
-	m.callBuf(m.addr(p.Leader), adminRoute, req, resp, func(frame *mem.Buf, err error) {
-		if err != nil {
-			fail(err)
-			return
-		}
-		defer frame.Release()
-		results, buf, err := resp.Unpack()
-		if err != nil {
-			fail(err)
-			return
-		}
-		defer buf.Release()
-		switch {
-		case len(results) != 1:
-			fail(errOtherPartitions)
-		case results[0].Code == wire.CodeUnknownTopic: // its rules were not checked
-			fail(results[0].Code)
-		default:
-			use(results[0].Code == wire.CodeDenied)
-		}
-	})
+	frame, err := m.callBuf(co, route{m.addr(p.Leader), adminRoute}, req, resp)
+	if err != nil {
+		return false, err
+	}
+	defer frame.Release()
+	results, buf, err := resp.Unpack()
+	if err != nil {
+		return false, err
+	}
+	defer buf.Release()
+	switch {
+	case len(results) != 1:
+		return false, errOtherPartitions
+	case results[0].Code == wire.CodeUnknownTopic: // its rules were not checked
+		return false, results[0].Code
+	}
+	return results[0].Code == wire.CodeDenied, nil
 }
 
 var errOtherPartitions = errors.New("the source answered for other partitions")

@@ -65,15 +65,20 @@ func NewKafkaDialer(ctx context.Context, d wire.Dialer, s task.Simulator) KafkaD
 	}
 }
 
-// callKafka runs f, which blocks, on a goroutine of its own.
-func (m *remote) callKafka(to route, f func(*kafkasource.Conn) error, done func(error)) {
+// goKafka runs f, which blocks, on a goroutine of its own.
+func (m *remote) goKafka(to route, f func(*kafkasource.Conn) error, done func(error)) {
 	m.use(to, func(c peer.Conn, done func(*mem.Buf, error)) {
 		conn := c.(*kafkasource.Conn)
 		conn.Go(func() { done(nil, f(conn)) })
 	}, func(_ *mem.Buf, err error) { done(err) })
 }
 
+// callKafka is goKafka that waits.
+func (m *remote) callKafka(co *task.Coro, to route, f func(*kafkasource.Conn) error) error {
+	return co.Wait(func(done func(error)) { m.goKafka(to, f, done) })
+}
+
 // askKafka is callKafka for any broker.
-func (m *remote) askKafka(f func(*kafkasource.Conn) error, done func(error)) {
-	m.tryBrokers(func(addr string, done func(error)) { m.callKafka(route{addr, adminRoute}, f, done) }, done)
+func (m *remote) askKafka(co *task.Coro, f func(*kafkasource.Conn) error) error {
+	return m.tryBrokers(func(addr string) error { return m.callKafka(co, route{addr, adminRoute}, f) })
 }

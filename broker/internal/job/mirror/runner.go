@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -129,8 +130,8 @@ func (r *runner) locate() {
 		names = append(names, p.Topic)
 	}
 	r.locating, r.locatedAt = r.locating+1, r.Now().Mono
-	r.source.metadata(slices.Compact(names), func(topics []wire.TopicMeta, err error) {
-		r.locating, r.locatedAt = r.locating-1, r.Now().Mono
+	r.coroutines.Go(func(co *task.Coro) error {
+		topics, err := r.source.metadata(co, slices.Compact(names))
 		byName := map[string]wire.TopicMeta{}
 		for _, t := range topics {
 			byName[t.Name] = t
@@ -144,7 +145,8 @@ func (r *runner) locate() {
 		}
 		r.abandonDeposed()
 		r.pull()
-	})
+		return nil
+	}, func(error) { r.locating, r.locatedAt = r.locating-1, r.Now().Mono })
 }
 
 func (r *runner) route(p *partition, t wire.TopicMeta) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -51,11 +52,10 @@ func isHandlerTopic(name string) bool { return wire.IsRetryTopic(name) || wire.I
 
 // selectTopics sets r.topics to those of all that match or are linked, and the retry
 // and dead-letter topics that mirrored groups have for them.
-func (r *round) selectTopics(all []wire.TopicMeta, done func(error)) {
+func (r *round) selectTopics(co *task.Coro, all []wire.TopicMeta) error {
 	if r.FromKafka() {
 		r.topics = selectKafkaTopics(r.Image(), r.record, all)
-		done(nil)
-		return
+		return nil
 	}
 	var groups []string
 	r.topics, r.sourceNames = nil, nil
@@ -73,21 +73,21 @@ func (r *round) selectTopics(all []wire.TopicMeta, done func(error)) {
 	}
 	retries := slices.ContainsFunc(all, func(t wire.TopicMeta) bool { return wire.IsRetryTopic(t.Name) })
 	if !retries || len(r.Groups) == 0 || r.state == wire.MirrorResuming || len(others) == 0 && r.state != wire.MirrorDraining {
-		done(nil)
-		return
+		return nil
 	}
-	r.listGroups(func(err error) {
-		if r.state != wire.MirrorDraining { // the other topics need not wait
-			r.problem, err = cmp.Or(r.problem, err), nil
-		}
-		done(err)
-	}, func(listed []sourceGroup) {
-		for _, g := range listed {
-			groups = append(groups, g.name)
-		}
-		slices.Sort(groups)
-		r.checkVisible(r.addHandlerTopics(slices.Compact(groups), all, others), done)
-	})
+	listed, err := r.listGroups(co)
+	if err != nil && r.state != wire.MirrorDraining { // the other topics need not wait
+		r.problem = cmp.Or(r.problem, err)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	for _, g := range listed {
+		groups = append(groups, g.name)
+	}
+	slices.Sort(groups)
+	return r.checkVisible(co, r.addHandlerTopics(slices.Compact(groups), all, others))
 }
 
 // addHandlerTopics moves the groups' topics from others to r.topics, and returns their
@@ -135,40 +135,37 @@ func (r *round) copiedElsewhere(t wire.TopicMeta) bool {
 }
 
 // checkVisible keeps a promotion from leaving topics behind that an access rule hides.
-func (r *round) checkVisible(names []string, done func(error)) {
+func (r *round) checkVisible(co *task.Coro, names []string) error {
 	if len(names) == 0 || r.state != wire.MirrorDraining {
-		done(nil)
-		return
+		return nil
 	}
-	r.source.metadata(names, func(topics []wire.TopicMeta, err error) {
-		for _, t := range topics {
-			if t.Code == wire.CodeDenied {
-				err = fmt.Errorf("the dead letters in %s would stay in the source: %w", t.Name, t.Code)
-			}
+	topics, err := r.source.metadata(co, names)
+	for _, t := range topics {
+		if t.Code == wire.CodeDenied {
+			err = fmt.Errorf("the dead letters in %s would stay in the source: %w", t.Name, t.Code)
 		}
-		done(err)
-	})
+	}
+	return err
 }
 
-// ifReadable calls link unless the source denies reading t, a handler's topic that no
+// checkReadable returns false if the source denies reading t, a handler's topic that no
 // pattern names. An empty copy would hide the lag of the whole mirror, and after a forced
 // promotion a failback would quarantine all records of the original.
-func (r *round) ifReadable(t wire.TopicMeta, done func(error), link func()) {
+func (r *round) checkReadable(co *task.Coro, t wire.TopicMeta) (bool, error) {
 	m := &r.manager
 	if !r.refresh && slices.Contains(m.unreadable, t.Name) { // the source audits denials
-		done(nil)
-		return
+		return false, nil
 	}
-	r.source.deniesReading(t, done, func(denied bool) {
-		m.unreadable = slices.DeleteFunc(m.unreadable, func(name string) bool { return name == t.Name })
-		switch {
-		case !denied:
-			link()
-		case r.state == wire.MirrorDraining:
-			done(fmt.Errorf("it would stay in the source, since the mirror's user may not read it: %w", wire.CodeDenied))
-		default:
-			m.unreadable = append(m.unreadable, t.Name)
-			done(nil)
-		}
-	})
+	denied, err := r.source.deniesReading(co, t)
+	if err != nil {
+		return false, err
+	}
+	m.unreadable = slices.DeleteFunc(m.unreadable, func(name string) bool { return name == t.Name })
+	if denied && r.state == wire.MirrorDraining {
+		return false, about("it would stay in the source, since the mirror's user may not read it", wire.CodeDenied)
+	}
+	if denied {
+		m.unreadable = append(m.unreadable, t.Name)
+	}
+	return !denied, nil
 }

@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -15,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -65,6 +65,7 @@ type Service struct {
 	// Each partition, connection and admitted request has one job at a time, which
 	// bounds both queues.
 	serial, pool *work.Queue
+	coroutines   *task.Group // on serial
 	requests     *mem.Budget
 	task         *work.Task
 	closed       atomic.Bool
@@ -81,6 +82,7 @@ func New(c Config) *Service {
 	s.serial = c.Work.NewQueue("mirror", 1, math.MaxInt32)
 	s.pool = c.Work.NewDetachedQueue("mirror data", min(runtime.GOMAXPROCS(0), 16), math.MaxInt32)
 	s.task = s.serial.NewTask(s.tick)
+	s.coroutines = s.serial.NewGroup()
 	return s
 }
 
@@ -145,46 +147,37 @@ func (s *Service) replaceRunners() {
 	s.runners = next
 }
 
-// maxParallel is how many steps of each run at a time.
+// maxParallel is how many calls of each run at a time.
 const maxParallel = 16
 
-// each calls step for all items, and then done with the first error. Steps call
-// back on the serial queue.
-func each[T any](s *Service, items []T, step func(item T, done func(error)), done func(error)) {
-	var first error
-	var next func(error)
-	workers := max(min(len(items), maxParallel), 1)
-	next = func(err error) {
-		if first = cmp.Or(first, err); len(items) > 0 {
-			item := items[0]
-			items = items[1:]
-			step(item, s.then(next))
-		} else if workers--; workers == 0 {
-			done(first)
-		}
-	}
-	for range workers {
-		next(nil)
-	}
+// each calls f for all items, and returns the first error.
+func each[T any](co *task.Coro, items []T, f func(*task.Coro, T) error) error {
+	return task.Each(co, maxParallel, items, f)
 }
 
-// chain runs steps one after the other, up to the first error.
-func chain(done func(error), steps ...func(done func(error))) {
-	if len(steps) == 0 {
-		done(nil)
-		return
-	}
-	steps[0](onSuccess(done, func() { chain(done, steps[1:]...) }))
+func (s *Service) commit(co *task.Coro, by Submit, cmd coord.Command) error {
+	_, err := task.Await(co, func(done func(coord.Result, error)) { by(cmd, done) })
+	return err
 }
 
-// about returns a callback that passes its error to done with a subject.
-func about(subject string, done func(error)) func(error) {
-	return func(err error) {
-		if err != nil {
-			err = fmt.Errorf("%s: %w", subject, err)
-		}
-		done(err)
+// callPeer sends req to a broker of this cluster. The response must have no byte slices.
+func (s *Service) callPeer(co *task.Coro, node wire.NodeID, req, resp wire.Message) error {
+	return co.Wait(func(done func(error)) { s.Net.Call(node, peer.Service, req, resp, done) })
+}
+
+// onPool waits while the pool runs f.
+func (s *Service) onPool(co *task.Coro, f func() error) error {
+	return co.Wait(func(done func(error)) {
+		s.pool.Submit(func() { done(f()) }, func() { done(task.ErrPanic) })
+	})
+}
+
+// about adds a subject to err, unless it is nil.
+func about(subject string, err error) error {
+	if err == nil {
+		return nil
 	}
+	return fmt.Errorf("%s: %w", subject, err)
 }
 
 // onSuccess returns a callback that passes an error to fail, and otherwise calls f.

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -69,20 +70,20 @@ func splitKey(key string) (wire.TopicID, string) {
 
 // ServeHold stores how far another cluster's mirror has copied a compacted topic.
 func (s *Service) ServeHold(req *wire.MirrorHoldRequest, done func(error)) {
-	s.request(done, func(done func(error)) {
+	s.request(done, func(co *task.Coro) error {
 		image := s.Image()
 		op := coord.Op{Table: holdsTable, Key: topicPrefix(req.Topic) + req.Mirror, Value: appendOffsets(nil, req.Offsets), Delete: len(req.Offsets) == 0}
 		old, held := image.Get(holdsTable, op.Key)
 		name, cluster, _ := strings.Cut(req.Mirror, "@")
 		switch t := image.TopicByID(req.Topic); {
 		case !wire.ValidName(name) || !wire.ValidName(cluster):
-			done(wire.Errorf(wire.CodeInvalidName, "%.60q is not of the form mirror@cluster", req.Mirror))
+			return wire.Errorf(wire.CodeInvalidName, "%.60q is not of the form mirror@cluster", req.Mirror)
 		case slices.Equal(old.Value, op.Value), !op.Delete && (t == nil || t.Internal()):
-			done(nil)
+			return nil
 		case !held && len(slices.Collect(image.Items(holdsTable, topicPrefix(req.Topic)))) >= maxHolds:
-			done(invalid("%d mirrors copy %s already; remove unused ones with `teralog mirror delete`", maxHolds, t.Name))
+			return invalid("%d mirrors copy %s already; remove unused ones with `teralog mirror delete`", maxHolds, t.Name)
 		default:
-			s.submit(s.Submit, coord.Put{Ops: append(garbage(image), op)}, done)
+			return s.commit(co, s.Submit, coord.Put{Ops: append(garbage(image), op)})
 		}
 	})
 }

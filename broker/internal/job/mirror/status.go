@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/metrics"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -49,27 +49,25 @@ func (s *Service) DescribeLocal(name string, done func(*wire.DescribeMirrorsResp
 // Describe returns one mirror of the cluster, or without a name all.
 func (s *Service) Describe(name string, done func(*wire.DescribeMirrorsResponse, error)) {
 	resp := new(wire.DescribeMirrorsResponse)
-	s.request(func(err error) { done(resp, err) }, func(done func(error)) {
+	s.request(func(err error) { done(resp, err) }, func(co *task.Coro) error {
 		image := s.Image()
 		resp.Mirrors = remoteMirrors(image, name)
 		items := slices.DeleteFunc(slices.Collect(image.Items(mirrorsTable, name)), func(item coord.Item) bool { return name != "" && item.Key != name })
 		if name != "" && len(items)+len(resp.Mirrors) == 0 {
-			done(errUnknown(name))
-			return
+			return errUnknown(name)
 		}
-		each(s, items, func(item coord.Item, done func(error)) {
-			s.gather(image, readRecord(item), func(status wire.MirrorStatus) {
-				showGaps(image, readRecord(item), &status)
-				resp.Mirrors = append(resp.Mirrors, status)
-				slices.SortFunc(resp.Mirrors, func(a, b wire.MirrorStatus) int { return cmp.Compare(a.Spec.Name, b.Spec.Name) })
-				done(nil)
-			})
-		}, done)
+		return each(co, items, func(co *task.Coro, item coord.Item) error {
+			status := s.gather(co, image, readRecord(item))
+			showGaps(image, readRecord(item), &status)
+			resp.Mirrors = append(resp.Mirrors, status)
+			slices.SortFunc(resp.Mirrors, func(a, b wire.MirrorStatus) int { return cmp.Compare(a.Spec.Name, b.Spec.Name) })
+			return nil
+		})
 	})
 }
 
 // gather asks the leaders for their progress under this version of the record.
-func (s *Service) gather(image *coord.Image, rec record, done func(wire.MirrorStatus)) {
+func (s *Service) gather(co *task.Coro, image *coord.Image, rec record) wire.MirrorStatus {
 	status := wire.MirrorStatus{Spec: rec.MirrorSpec, State: rec.state, Version: rec.version, SourceCluster: rec.cluster, Forced: rec.forced, Error: rec.failure}
 	status.Spec.Access.Password, status.Spec.Access.Key = "", ""
 	index, nodes := map[wire.PartitionID]int{}, []wire.NodeID{s.Controller()}
@@ -88,24 +86,22 @@ func (s *Service) gather(image *coord.Image, rec record, done func(wire.MirrorSt
 	}
 	slices.Sort(nodes)
 	nodes = slices.DeleteFunc(slices.Compact(nodes), func(n wire.NodeID) bool { return n == wire.NoNode })
-	each(s, nodes, func(node wire.NodeID, done func(error)) {
+	each(co, nodes, func(co *task.Coro, node wire.NodeID) error {
 		var resp wire.DescribeMirrorsResponse
-		s.Net.Call(node, peer.Service, &wire.DescribeMirrorsRequest{Name: rec.Name}, &resp, s.then(func(err error) {
-			defer done(nil) // the figures of a silent broker stay unknown
-			if err != nil || len(resp.Mirrors) == 0 || resp.Mirrors[0].Version != rec.version {
-				return
+		err := s.callPeer(co, node, &wire.DescribeMirrorsRequest{Name: rec.Name}, &resp)
+		if err != nil || len(resp.Mirrors) == 0 || resp.Mirrors[0].Version != rec.version {
+			return nil // the figures of a silent broker stay unknown
+		}
+		status.Error = cmp.Or(status.Error, resp.Mirrors[0].Error)
+		for _, p := range resp.Mirrors[0].Partitions {
+			if i, ok := index[p.ID]; ok && image.Partition(p.ID).Leader == node {
+				status.Partitions[i] = p
 			}
-			status.Error = cmp.Or(status.Error, resp.Mirrors[0].Error)
-			for _, p := range resp.Mirrors[0].Partitions {
-				if i, ok := index[p.ID]; ok && image.Partition(p.ID).Leader == node {
-					status.Partitions[i] = p
-				}
-			}
-		}))
-	}, func(error) {
-		rec.markFailed(status.Partitions)
-		done(status)
+		}
+		return nil
 	})
+	rec.markFailed(status.Partitions)
+	return status
 }
 
 // stats are the metrics of one mirror on this broker.

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -22,89 +23,72 @@ func (r *round) activeLink(name string) (link, bool) {
 	return l, ok && !l.promoted()
 }
 
-func (r *round) listSource(done func(error)) {
-	listed := func(topics []wire.TopicMeta, err error) {
-		// Two clusters with the same peer addresses have the same id, but no topic id in common.
-		foreign := func(t wire.TopicMeta) bool { return t.Code == wire.CodeOK && r.Image().TopicByID(t.ID) == nil }
-		if err == nil && r.dryRun && r.source.cluster == r.Cluster && !slices.ContainsFunc(topics, foreign) {
-			err = errors.New("the source belongs to this cluster; run the command against the target (if it is another cluster with the same peer addresses, create a topic there first)")
-		}
-		if err != nil {
-			done(suggestKafka(r.record, err))
-			return
-		}
-		r.selectTopics(slices.DeleteFunc(topics, func(t wire.TopicMeta) bool { return t.Code != wire.CodeOK }), done)
-	}
+func (r *round) listSource(co *task.Coro) (err error) {
+	var topics []wire.TopicMeta
 	if r.state == wire.MirrorDraining && len(r.links) > 0 { // a topic that the last listing lacks is left behind
-		r.source.currentMetadata(r.links[0].topic.Name, nil, listed)
+		topics, err = r.source.currentMetadata(co, r.links[0].topic.Name, nil)
 	} else {
-		r.source.metadata(nil, listed)
+		topics, err = r.source.metadata(co, nil)
 	}
-}
-
-func (r *round) sourceSettings(t wire.TopicMeta, fail func(error), use func([]wire.Setting)) {
-	describeSource(r, t, fail, func(d wire.TopicDescription) { use(d.Settings) })
-}
-
-func describeSource(r *round, t wire.TopicMeta, fail func(error), use func(wire.TopicDescription)) {
-	var resp wire.DescribeTopicsResponse
-	r.source.ask(&wire.DescribeTopicsRequest{Topics: []string{t.Name}}, &resp, onSuccess(fail, func() {
-		if len(resp.Topics) != 1 || resp.Topics[0].Code != wire.CodeOK || resp.Topics[0].ID != t.ID {
-			fail(errNotDescribed)
-			return
-		}
-		use(resp.Topics[0])
-	}))
+	// Two clusters with the same peer addresses have the same id, but no topic id in common.
+	foreign := func(t wire.TopicMeta) bool { return t.Code == wire.CodeOK && r.Image().TopicByID(t.ID) == nil }
+	if err == nil && r.dryRun && r.source.cluster == r.Cluster && !slices.ContainsFunc(topics, foreign) {
+		err = errors.New("the source belongs to this cluster; run the command against the target " +
+			"(if it is another cluster with the same peer addresses, create a topic there first)")
+	}
+	if err != nil {
+		return suggestKafka(r.record, err)
+	}
+	return r.selectTopics(co, slices.DeleteFunc(topics, func(t wire.TopicMeta) bool { return t.Code != wire.CodeOK }))
 }
 
 var errNotDescribed = errors.New("the source does not describe it")
 
 // syncTopics gives each source topic a local one with the same partitions and settings.
-func (r *round) syncTopics(done func(error)) {
+func (r *round) syncTopics(co *task.Coro) error {
 	r.manager.unreadable = slices.DeleteFunc(r.manager.unreadable, func(name string) bool {
 		_, linked := r.activeLink(name)
 		return linked || !slices.ContainsFunc(r.topics, func(t wire.TopicMeta) bool { return t.Name == name })
 	})
-	each(r.Service, r.topics, func(t wire.TopicMeta, done func(error)) {
-		done = about("topic "+t.Name, done)
-		if _, linked := r.activeLink(t.Name); linked || r.matchesTopic(t.Name) {
-			r.syncTopic(t, done)
-			return
+	failure := each(co, r.topics, func(co *task.Coro, t wire.TopicMeta) error {
+		if _, linked := r.activeLink(t.Name); !linked && !r.matchesTopic(t.Name) {
+			if readable, err := r.checkReadable(co, t); !readable {
+				return about("topic "+t.Name, err)
+			}
 		}
-		r.ifReadable(t, done, func() { r.syncTopic(t, done) })
-	}, func(failure error) {
-		recordOrigins(r, func(err error) { done(cmp.Or(failure, err)) })
+		return about("topic "+t.Name, r.syncTopic(co, t))
 	})
+	return cmp.Or(failure, r.recordOrigins(co))
 }
 
-func (r *round) syncTopic(t wire.TopicMeta, done func(error)) {
+func (r *round) syncTopic(co *task.Coro, t wire.TopicMeta) error {
 	// A topic and its link appear together, possibly between these two reads.
 	local := r.Image().Topic(t.Name)
 	l, linked := r.activeLink(t.Name)
 	switch {
 	case local == nil:
-		copyOrigins(r, t, nil, done, func(settings []wire.Setting) { r.createTopic(t, settings, done) })
+		return r.createTopic(co, t)
 	case !linked && r.FromKafka():
-		done(errors.New("it exists in this cluster; delete it or narrow --topics"))
+		return errors.New("it exists in this cluster; delete it or narrow --topics")
 	case !linked && local.Config.DelayTarget != "":
-		done(nil)
+		return nil
 	case !linked:
-		r.adoptTopic(t, local, done)
+		return r.adoptTopic(co, t, local)
 	case r.dryRun || l.source != t.ID: // the leaders report a topic that was created again
-		done(nil)
+		return nil
 	case len(t.Partitions) > len(local.States):
-		r.submit(r.Submit, coord.AddPartitions{ID: local.ID, Total: int32(len(t.Partitions))}, done)
+		return r.commit(co, r.Submit, coord.AddPartitions{ID: local.ID, Total: int32(len(t.Partitions))})
 	case r.refresh:
-		copyOrigins(r, t, local, done, func(settings []wire.Setting) { r.followSettings(local, settings, done) })
+		return r.followSettings(co, t, local)
 	default:
-		done(nil)
+		return nil
 	}
 }
 
-func (r *round) createTopic(t wire.TopicMeta, settings []wire.Setting, done func(error)) {
-	if isDelayTopic(settings) {
-		done(nil)
-		return
+func (r *round) createTopic(co *task.Coro, t wire.TopicMeta) error {
+	settings, err := r.copyOrigins(co, t, nil)
+	if err != nil || isDelayTopic(settings) {
+		return err
 	}
 	if r.FromKafka() {
 		settings = kafkaSettings(settings, r.Tiered)
@@ -122,54 +106,54 @@ func (r *round) createTopic(t wire.TopicMeta, settings []wire.Setting, done func
 	})
 	n := int32(len(t.Partitions))
 	if r.dryRun {
-		r.validateTopic(coord.CreateTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings, ValidateOnly: true}, done)
-		return
+		return r.validateTopic(co, coord.CreateTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings, ValidateOnly: true})
 	}
 	compacts := slices.ContainsFunc(settings, func(s wire.Setting) bool { return s.Key == "cleanup.policy" })
-	r.linkTopic(t, compacts, coord.MirrorTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings}, done)
+	return r.linkTopic(co, t, compacts, coord.MirrorTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings})
 }
 
 // validateTopic checks that the mirror can create a topic. The running mirror may
 // do so during the check.
-func (r *round) validateTopic(cmd coord.CreateTopic, done func(error)) {
+func (r *round) validateTopic(co *task.Coro, cmd coord.CreateTopic) error {
 	probe := cmd
 	if kafkaconfig.IsInternalTopic(cmd.Name) && r.Image().AnyTopic(cmd.Name) == nil {
 		probe.Name += ".dry-run" // a mirror may use a reserved name, which CreateTopic refuses
 	}
-	r.submit(r.Submit, probe, func(err error) {
-		if err == nil {
-			done(nil)
-			return
-		}
-		r.Barrier(r.then(onSuccess(done, func() {
-			if _, linked := r.activeLink(cmd.Name); linked {
-				err = nil
-			}
-			done(err)
-		})))
-	})
+	refused := r.commit(co, r.Submit, probe)
+	if refused == nil {
+		return nil
+	}
+	if err := co.Wait(r.Barrier); err != nil {
+		return err
+	}
+	if _, linked := r.activeLink(cmd.Name); linked {
+		return nil
+	}
+	return refused
 }
 
 // linkTopic starts to copy t, once the source keeps its tombstones.
-func (r *round) linkTopic(t wire.TopicMeta, compacts bool, cmd coord.MirrorTopic, done func(error)) {
-	start := func(starts []wire.Offset) {
-		cmd.Link = link{mirror: r.Name, source: t.ID, starts: starts}.op(t.Name)
-		if !compacts {
-			r.changeTopic(cmd, done)
-			return
-		}
-		r.hold(t.ID, []wire.Offset{0}, onSuccess(done, func() { r.changeTopic(cmd, done) }))
+func (r *round) linkTopic(co *task.Coro, t wire.TopicMeta, compacts bool, cmd coord.MirrorTopic) error {
+	topics, err := r.source.currentMetadata(co, t.Name, []string{t.Name})
+	if err != nil || len(topics) != 1 || topics[0].ID != t.ID {
+		return cmp.Or(err, errors.New("a source broker showed a topic that has been deleted"))
 	}
-	r.source.currentMetadata(t.Name, []string{t.Name}, func(topics []wire.TopicMeta, err error) {
-		if err != nil || len(topics) != 1 || topics[0].ID != t.ID {
-			done(cmp.Or(err, errors.New("a source broker showed a topic that has been deleted")))
-			return
-		}
-		r.source.starts(topics[0], done, start)
-	})
+	starts, err := r.source.offsets(co, topics, wire.Earliest, false)
+	if err == nil && compacts {
+		err = r.hold(co, t.ID, []wire.Offset{0})
+	}
+	if err != nil {
+		return err
+	}
+	cmd.Link = link{mirror: r.Name, source: t.ID, starts: starts[t.ID]}.op(t.Name)
+	return r.changeTopic(co, cmd)
 }
 
-func (r *round) followSettings(local *coord.Topic, settings []wire.Setting, done func(error)) {
+func (r *round) followSettings(co *task.Coro, t wire.TopicMeta, local *coord.Topic) error {
+	settings, err := r.copyOrigins(co, t, local)
+	if err != nil {
+		return err
+	}
 	cmd := coord.AlterTopic{ID: local.ID}
 	if have := local.Config.Settings(); r.FromKafka() {
 		cmd.Set, cmd.Unset = kafkaChanges(r.Image(), local, kafkaSettings(settings, r.Tiered))
@@ -179,41 +163,34 @@ func (r *round) followSettings(local *coord.Topic, settings []wire.Setting, done
 		})
 	}
 	if len(cmd.Set)+len(cmd.Unset) == 0 || r.stopped {
-		done(nil)
-		return
+		return nil
 	}
-	r.submit(r.Submit, cmd, done)
+	return r.commit(co, r.Submit, cmd)
 }
 
 // adoptTopic reverses an earlier mirror: the source's topic must have been
 // promoted from the local one.
-func (r *round) adoptTopic(t wire.TopicMeta, local *coord.Topic, done func(error)) {
+func (r *round) adoptTopic(co *task.Coro, t wire.TopicMeta, local *coord.Topic) error {
 	if local.Config.Mirror == coord.MirrorTarget {
-		done(errors.New("another mirror writes it"))
-		return
+		return errors.New("another mirror writes it")
 	}
 	var resp wire.DescribeMirrorsResponse
-	r.source.ask(&wire.DescribeMirrorsRequest{}, &resp, func(err error) {
-		var forks []wire.Offset
-		var shared int32
-		if err != nil {
-			err = fmt.Errorf("it exists in this cluster, and the source does not say where its own came from: %w", err)
-		} else {
-			forks, shared, err = r.forksOf(resp.Mirrors, t, local)
-		}
-		var cmd coord.MirrorTopic
-		if err == nil {
-			cmd, err = rewind(r.Image(), local.ID, forks)
-			cmd.Partitions = shared
-		}
-		if err != nil || r.dryRun {
-			done(err)
-			return
-		}
-		copyOrigins(r, t, local, done, func([]wire.Setting) {
-			r.linkTopic(t, local.Config.Cleanup.Compacts(), cmd, done)
-		})
-	})
+	if err := r.source.ask(co, &wire.DescribeMirrorsRequest{}, &resp); err != nil {
+		return fmt.Errorf("it exists in this cluster, and the source does not say where its own came from: %w", err)
+	}
+	forks, shared, err := r.forksOf(resp.Mirrors, t, local)
+	if err != nil {
+		return err
+	}
+	cmd, err := rewind(r.Image(), local.ID, forks)
+	if err != nil || r.dryRun {
+		return err
+	}
+	cmd.Partitions = shared
+	if _, err := r.copyOrigins(co, t, local); err != nil {
+		return err
+	}
+	return r.linkTopic(co, t, local.Config.Cleanup.Compacts(), cmd)
 }
 
 // forksOf returns where each partition of local parts from the source's topic, and
@@ -253,31 +230,29 @@ func rewind(image *coord.Image, topic wire.TopicID, forks []wire.Offset) (coord.
 	return cmd, nil
 }
 
-func (r *round) hold(source wire.TopicID, offsets []wire.Offset, done func(error)) {
+func (r *round) hold(co *task.Coro, source wire.TopicID, offsets []wire.Offset) error {
 	if r.FromKafka() { // it has no holds
-		done(nil)
-		return
+		return nil
 	}
 	name := fmt.Sprintf("%s@%.8s", r.Name, r.Cluster)
-	r.source.ask(&wire.MirrorHoldRequest{Mirror: name, Topic: source, Offsets: offsets}, new(wire.MirrorHoldResponse), done)
+	return r.source.ask(co, &wire.MirrorHoldRequest{Mirror: name, Topic: source, Offsets: offsets}, new(wire.MirrorHoldResponse))
 }
 
 // renewHolds tells the source how far its compacted topics have been copied.
-func (r *round) renewHolds(done func(error)) {
-	each(r.Service, r.links, func(l link, done func(error)) {
+func (r *round) renewHolds(co *task.Coro) error {
+	return each(co, r.links, func(co *task.Coro, l link) error {
 		var offsets []wire.Offset
 		for _, p := range r.progressOf(l.topic.Name) {
 			offsets = append(offsets, max(p.End, 0))
 		}
 		if !r.refresh || !l.topic.Config.Cleanup.Compacts() {
-			done(nil)
-			return
+			return nil
 		}
-		r.hold(l.source, offsets, done)
-	}, done)
+		return r.hold(co, l.source, offsets)
+	})
 }
 
-func (r *round) releaseHolds(done func(error)) {
+func (r *round) releaseHolds(co *task.Coro) error {
 	compacted := slices.DeleteFunc(slices.Clone(r.links), func(l link) bool { return !l.topic.Config.Cleanup.Compacts() })
-	each(r.Service, compacted, func(l link, done func(error)) { r.hold(l.source, nil, done) }, done)
+	return each(co, compacted, func(co *task.Coro, l link) error { return r.hold(co, l.source, nil) })
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -45,8 +46,8 @@ func (r *runner) confirmVerdicts() {
 	}
 	r.confirming = true
 	topic := suspects[0].Topic
-	r.source.currentMetadata(topic, []string{topic}, func(topics []wire.TopicMeta, err error) {
-		r.confirming = false
+	r.coroutines.Go(func(co *task.Coro) error {
+		topics, err := r.source.currentMetadata(co, topic, []string{topic})
 		if err == nil && len(topics) != 1 {
 			err = errOtherPartitions
 		}
@@ -61,7 +62,8 @@ func (r *runner) confirmVerdicts() {
 			}
 			p.suspicion = nil
 		}
-	})
+		return nil
+	}, func(error) { r.confirming = false })
 }
 
 // verdict returns what current metadata leaves of p's suspicion.

@@ -10,7 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
 	"github.com/teralog/teralog/internal/api/mirrorcheck"
-	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -36,13 +36,12 @@ type reading struct {
 }
 
 // run makes a fatal error the page's difference.
-func (c *comparison) run(done func(error)) {
-	chain(func(err error) {
-		if _, ok := errors.AsType[fatal](err); ok {
-			c.page, err = mirrorcheck.Page{Next: c.from, Difference: err.Error()}, nil
-		}
-		done(err)
-	}, c.readCopy, c.readSource, c.compare)
+func (c *comparison) run(co *task.Coro) (*mirrorcheck.Page, error) {
+	err := co.Steps(c.readCopy, c.readSource, c.compare)
+	if _, ok := errors.AsType[fatal](err); ok {
+		return &mirrorcheck.Page{Next: c.from, Difference: err.Error()}, nil
+	}
+	return &c.page, err
 }
 
 func (c *comparison) request(topic wire.TopicID, epoch wire.Epoch) *wire.FetchRequest {
@@ -50,33 +49,41 @@ func (c *comparison) request(topic wire.TopicID, epoch wire.Epoch) *wire.FetchRe
 		Partitions: []wire.FetchPartition{{Topic: topic, Partition: c.partition, Offset: c.from, Epoch: epoch, LastEpoch: wire.NoEpoch, MaxBytes: pageBytes}}}
 }
 
-func (c *comparison) readCopy(done func(error)) {
+func (c *comparison) readCopy(co *task.Coro) error {
 	state, resp := c.link.topic.States[c.partition], new(wire.FetchResponse)
 	if state.Leader == wire.NoNode {
-		done(errors.New("the partition has no leader in this cluster"))
-		return
+		return errors.New("the partition has no leader in this cluster")
 	}
-	c.r.Net.Call(state.Leader, peer.Service, c.request(c.link.topic.ID, state.LeaderEpoch), resp, func(err error) {
-		c.digest(&c.copied, resp, err, about("the copy", done))
+	req := c.request(c.link.topic.ID, state.LeaderEpoch)
+	result, err := task.Await(co, func(done func(wire.FetchResult, error)) {
+		c.r.Net.Call(state.Leader, peer.Service, req, resp, func(err error) { done(soleResult(resp, err)) })
 	})
+	if err == nil {
+		err = c.digest(co, &c.copied, result)
+	}
+	return about("the copy", err)
 }
 
-// digest hashes a native response on the pool. It runs on any goroutine, and does not keep resp.
-func (c *comparison) digest(into *reading, resp *wire.FetchResponse, err error, done func(error)) {
-	if done = c.r.then(done); err != nil || len(resp.Partitions) != 1 {
-		done(cmp.Or(err, errOtherPartitions))
-		return
+// soleResult copies the records out of the buffer that resp aliases.
+func soleResult(resp *wire.FetchResponse, err error) (wire.FetchResult, error) {
+	if err != nil || len(resp.Partitions) != 1 {
+		return wire.FetchResult{}, cmp.Or(err, errOtherPartitions)
 	}
 	r := resp.Partitions[0]
-	r.Data, *into = slices.Clone(r.Data), reading{start: r.LogStart, stable: r.Stable, end: r.End}
+	r.Data = slices.Clone(r.Data)
+	return r, nil
+}
+
+// digest hashes a native response on the pool.
+func (c *comparison) digest(co *task.Coro, into *reading, r wire.FetchResult) error {
+	*into = reading{start: r.LogStart, stable: r.Stable, end: r.End}
 	switch r.Code {
 	case wire.CodeOK, wire.CodeOutOfRange:
-		c.r.pool.Submit(func() { done(into.read(r.Data, r.Aborted, c.from)) }, nil)
+		return c.r.onPool(co, func() error { return into.read(r.Data, r.Aborted, c.from) })
 	case wire.CodeCorrupt:
-		done(fatalf("offsets %d to %d are damaged", r.CorruptFrom, r.CorruptTo-1))
-	default:
-		done(r.Code)
+		return fatalf("offsets %d to %d are damaged", r.CorruptFrom, r.CorruptTo-1)
 	}
+	return r.Code
 }
 
 func (r *reading) read(data []byte, aborted []wire.AbortedTxn, from wire.Offset) (err error) {
@@ -86,42 +93,44 @@ func (r *reading) read(data []byte, aborted []wire.AbortedTxn, from wire.Offset)
 	return nil
 }
 
-func (c *comparison) readSource(done func(error)) {
+func (c *comparison) readSource(co *task.Coro) error {
 	if c.page.CopyEnd, c.page.Promoted = c.copied.end, c.link.promoted(); c.page.Promoted {
 		c.page.CopyEnd = c.link.forks[c.partition]
 	}
 	source := c.r.source
-	source.metadata([]string{c.link.topic.Name}, func(topics []wire.TopicMeta, err error) {
-		if err != nil || len(topics) != 1 {
-			done(cmp.Or(err, errOtherPartitions))
-			return
-		}
-		switch t := topics[0]; {
-		case t.Code != wire.CodeOK && t.Code != wire.CodeUnknownTopic:
-			done(fmt.Errorf("source: %w", t.Code))
-		case int(c.partition) >= len(t.Partitions):
-			done(fatalf("the source does not have this partition"))
-		case t.ID != c.link.source:
-			done(errRecreated)
-		default:
-			c.fetchSource(source.addr(t.Partitions[c.partition].Leader), t.Partitions[c.partition].Epoch, done)
-		}
-	})
+	topics, err := source.metadata(co, []string{c.link.topic.Name})
+	if err != nil || len(topics) != 1 {
+		return cmp.Or(err, errOtherPartitions)
+	}
+	switch t := topics[0]; {
+	case t.Code != wire.CodeOK && t.Code != wire.CodeUnknownTopic:
+		return fmt.Errorf("source: %w", t.Code)
+	case int(c.partition) >= len(t.Partitions):
+		return fatalf("the source does not have this partition")
+	case t.ID != c.link.source:
+		return errRecreated
+	default:
+		return c.fetchSource(co, source.addr(t.Partitions[c.partition].Leader), t.Partitions[c.partition].Epoch)
+	}
 }
 
-func (c *comparison) fetchSource(addr string, epoch wire.Epoch, done func(error)) {
-	switch resp := new(wire.FetchResponse); {
-	case addr == "":
-		done(errors.New("the source partition has no leader"))
-	case c.r.FromKafka():
-		c.r.source.callKafka(route{addr, checkRoute}, func(conn *kafkasource.Conn) error { return c.readKafka(conn, epoch) }, done)
-	default:
-		c.r.source.callBuf(addr, checkRoute, c.request(c.link.source, epoch), resp, func(buf *mem.Buf, err error) {
-			if c.digest(&c.source, resp, err, about("the source", done)); buf != nil {
-				buf.Release()
-			}
-		})
+func (c *comparison) fetchSource(co *task.Coro, addr string, epoch wire.Epoch) error {
+	if addr == "" {
+		return errors.New("the source partition has no leader")
 	}
+	to, resp := route{addr, checkRoute}, new(wire.FetchResponse)
+	if c.r.FromKafka() {
+		return c.r.source.callKafka(co, to, func(conn *kafkasource.Conn) error { return c.readKafka(conn, epoch) })
+	}
+	buf, err := c.r.source.callBuf(co, to, c.request(c.link.source, epoch), resp)
+	result, err := soleResult(resp, err)
+	if buf != nil {
+		buf.Release()
+	}
+	if err == nil {
+		err = c.digest(co, &c.source, result)
+	}
+	return about("the source", err)
 }
 
 // readKafka blocks. Its wait allows for a read from Kafka's tiered storage.
@@ -148,7 +157,7 @@ func (c *comparison) readKafka(conn *kafkasource.Conn, epoch wire.Epoch) error {
 	return c.source.read(converter.Data, []wire.AbortedTxn{{Producer: kafkasource.AbortedProducer, Last: math.MaxInt64}}, c.from)
 }
 
-func (c *comparison) compare(done func(error)) {
+func (c *comparison) compare(*task.Coro) error {
 	p, config := &c.page, c.link.topic.Config
 	cleanup := mirrorcheck.Cleanup{Compacts: config.Cleanup.Compacts(), Start: c.copied.start, Expired: math.MinInt64}
 	if config.Cleanup.Deletes() && config.RetentionBytes > 0 {
@@ -171,5 +180,5 @@ func (c *comparison) compare(done func(error)) {
 	default:
 		p.Compare(c.source.Records, c.copied.Records, cleanup)
 	}
-	done(nil)
+	return nil
 }
