@@ -5,6 +5,8 @@ import (
 	"os"
 	"strconv"
 	"testing"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // TestBackups runs one seed, or those from 0 to below TERALOG_BACKUP_SEEDS.
@@ -15,6 +17,14 @@ func TestBackups(t *testing.T) {
 			r := runBackups(seed, nil)
 			if r.Violation != "" || r.Seen["backup restored"] == 0 {
 				t.Fatalf("%s\n%s", r.Violation, r.Last)
+			}
+			if seed%16 == 1 {
+				// The bubble fails if a killed broker leaves a coroutine.
+				testenv.Bubble(t, func(t *testing.T) {
+					if got := runBackups(seed, nil).Hash; got != r.Hash {
+						t.Errorf("hash of the second run: got %x, want %x", got, r.Hash)
+					}
+				})
 			}
 			t.Logf("%d backups completed under faults, %d deleted, %d restored, %d of them after a cancellation",
 				r.Seen["backup taken under faults"], r.Seen["backup deleted"], r.Seen["backup restored"], r.Seen["restore cancelled"])
