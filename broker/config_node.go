@@ -9,8 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/job/tier"
-	"github.com/teralog/teralog/broker/internal/ops/access"
-	"github.com/teralog/teralog/broker/internal/security"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -62,7 +61,7 @@ func (c *Config) nodeConfig(e *Env, store *certs.Store) node.Config {
 		FailureTimeout: c.FailureTimeout,
 		Listeners:      c.advertised(), Certs: store,
 		HostHints: []string{c.PeerAdvertise, c.listedAddr(c.Node), c.PeerListen, c.Advertise, c.TLSAdvertise},
-		Level:     cmp.Or(e.Level, coord.MaxLevel), SnapshotEvery: e.SnapshotEvery, AuthorizeCommand: security.Recheck,
+		Level:     cmp.Or(e.Level, coord.MaxLevel), SnapshotEvery: e.SnapshotEvery, AuthorizeCommand: ops.Recheck,
 		Replicas: repl.SetConfig{
 			Flushers: c.Flushers, SlowAfter: c.FlushSlow, FailAfter: c.FlushLost, RefuseAfter: c.DiskSlow,
 			DirtyLimit: c.DirtyLimit, ScrubRate: c.ScrubRate, ScrubEvery: c.ScrubEvery, TidyEvery: e.TidyEvery,
@@ -72,7 +71,7 @@ func (c *Config) nodeConfig(e *Env, store *certs.Store) node.Config {
 		nc.Founders = append(nc.Founders, node.Peer(p))
 	}
 	if c.bindsPeers() {
-		nc.AuthorizePeer = access.Peer
+		nc.AuthorizePeer = ops.AuthorizePeer
 	}
 	return nc
 }

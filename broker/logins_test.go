@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/listener/console"
-	"github.com/teralog/teralog/broker/internal/ops/access"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -22,7 +22,7 @@ func TestSecurityRulesAreComplete(t *testing.T) {
 	b := newRig(t).b
 	b.config.HTTPPprof = true
 	for _, route := range b.consoleView().Routes() {
-		if !access.HasRouteRule(route.Pattern()) {
+		if _, err := ops.ForRoute(nil, route.Pattern()); err != nil {
 			t.Errorf("%s has no access rule", route.Path)
 		}
 	}

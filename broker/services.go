@@ -29,7 +29,7 @@ import (
 )
 
 // openServices builds the features on the open node. Each may use those before it.
-// Their requests are listed in internal/listener/native/routes.go.
+// Their requests are the rows of ops.Table.
 func (b *Broker) openServices() error {
 	for _, open := range []func() (service, error){
 		b.dataService,

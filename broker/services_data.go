@@ -18,6 +18,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/broker/internal/listener/console"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -35,7 +36,8 @@ const (
 func (b *Broker) dataService() (service, error) {
 	b.openAdmission()
 	c := dataplane.Config{
-		Node: b.node.ID(), Replicas: b.node.Set(),
+		Rights: ops.ForDataPlane(),
+		Node:   b.node.ID(), Replicas: b.node.Set(),
 		Image: b.node.Image, Resolve: b.node.Barriers().Resolve, Partition: b.node.Leader, Dirs: b.node.Dirs().Open(), Admission: b.admission, Memory: b.server.Budget, Work: b.work, Now: b.env.Now,
 		Parallelism: 1, IOWorkers: cmp.Or(b.config.ReadWorkers, defaultReadWorkers), MaxDelayed: maxDelayedFetches, CatchUpRate: b.config.CatchUpRate,
 		MaxFiles: b.env.MaxFiles,

@@ -6,17 +6,15 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
-	"net/http"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
-	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/broker/internal/listener/kafka"
 	"github.com/teralog/teralog/broker/internal/listener/native"
-	"github.com/teralog/teralog/broker/internal/ops/access"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/ops/clusterfile"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
@@ -56,13 +54,14 @@ func (b *Broker) reportAccept(err error) {
 
 // nativeService routes native requests to the services. Run gives it its listeners.
 func (b *Broker) nativeService() (service, error) {
-	b.native = native.NewServer(native.Config{
-		Node: b.node, Admission: b.admission, Logins: b.logins, Security: b.security,
+	services := &ops.Services{
+		Node: b.node, Security: b.security,
 		Data: b.data, Coordinators: b.coordinators, Damage: b.damage, Mirrors: b.mirrors, Backups: b.backups,
 		Topics: b.topics, Cluster: b.admin, Local: b.local, Faults: b.faults, Overview: overviewHandler(b),
 		Activity: b.activity, Overrides: b.overrides, Files: clusterfile.New(b.topics, b.work, b.env.NewID),
 		Logs: &admin.Logs{Node: b.node, Topics: b.topics, Data: b.data, Compactor: b.compactor, Purger: b.purger, Tier: b.tier},
-	}, b.server)
+	}
+	b.native = native.NewServer(native.Config{Services: services, Admission: b.admission, Logins: b.logins}, b.server)
 	return service{health: func(r *health.Report) {
 		monitor.CheckConnections(r, "native", int(b.server.Stats().Conns), b.admission.Defaults().MaxConnections)
 	}}, nil
@@ -111,7 +110,7 @@ func (b *Broker) newKafkaServer() *kafka.Server {
 		Node: c.Node, Cluster: b.node.Cluster(), Data: b.data, Admission: b.admission, Memory: b.data.Memory, Log: b.log,
 		Image: b.node.Image, Replicas: b.node.Set(), Barrier: b.node.Barrier, NewID: b.env.NewID, NewProducer: b.topics.NewProducer,
 		Groups: b.coordinators.Groups.Coordinator, Txns: b.coordinators.Txns, Locator: b.coordinators.Locator,
-		Logins: b.logins, Security: b.security, Admin: b.topics, Operator: b.admin, Local: b.local,
+		Ops: b.native.Services, Logins: b.logins, Security: b.security, Admin: b.topics, Operator: b.admin, Local: b.local,
 		Times: b.server.Times(), CountRequest: b.native.CountRequest, Faults: b.faults, Simulator: b.env.simulator,
 		AutoCreate: c.KafkaAutoCreate, DefaultPartitions: int32(max(c.KafkaPartitions, 1)), GroupRetention: cmp.Or(c.GroupRetention, group.DefaultRetention),
 		TxnMaxTimeout:    c.TxnMaxTimeout,
@@ -128,18 +127,10 @@ func (b *Broker) consoleView() *console.Broker {
 		ScrubRate: func() int64 { return b.live.current.Load().ScrubRate },
 		Member:    b.node, Topics: b.topics, Data: b.data, Set: b.node.Set(), Server: b.server, Events: &b.events.Buffer, Peers: b.node.Net(),
 		Readiness: func() health.Readiness { return monitor.Readiness(b.node, b.admission) },
-		Authorize: b.authorizeHTTP,
+		LogIn:     b.logins.HTTP,
 	}
 	for _, s := range b.services {
 		view.Features = append(view.Features, s.routes...)
 	}
 	return view
-}
-
-func (b *Broker) authorizeHTTP(r *http.Request, route string) (*admission.Caller, error) {
-	who, err := b.logins.HTTP(r)
-	if err != nil {
-		return nil, err
-	}
-	return who, access.Route(who, route)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/audit"
@@ -29,7 +30,7 @@ func (b *Broker) securityService() (service, error) {
 	})
 	b.topics = &admin.Topics{Node: b.node, Admission: b.admission, HasStore: c.TierURL != ""}
 	s := &security.Service{Enforced: c.requiresLogin(), Trail: trail, Image: b.node.Image, Barrier: b.node.Barrier, Publish: b.node.Publish,
-		ChangeTopic: b.topics.Change, AdmitPartitions: b.topics.AdmitPartitions}
+		Rules: ops.Commands{}, ChangeTopic: b.topics.Change, AdmitPartitions: b.topics.AdmitPartitions}
 	s.Update(b.node.Image())
 	b.security, b.topics.Security, b.data.Audit = s, s, trail.Observe
 	b.logins = auth.New(auth.Config{

@@ -9,6 +9,10 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
+// Rights gives what a client needs on a topic for each of the plane's operations, and in
+// Transact on the transactional id of a produce request. The table of operations sets it.
+type Rights struct{ Produce, Transact, Fetch, ListOffsets, Trim wire.Op }
+
 // ResolveFor returns the topic of a partition on which the caller may perform op.
 // Internal topics are only for the broker itself.
 func (d *Plane) ResolveFor(who *admission.Caller, op wire.Op, image *coord.Image, id wire.PartitionID) (*coord.Topic, error) {

@@ -103,7 +103,7 @@ func unlessRepairable(p *repl.Partition, err error) error {
 func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) error {
 	q, r := &f.Positions[i], &f.Results[i]
 	id := wire.PartitionID{Topic: q.Topic, Partition: q.Partition}
-	topic, err := f.plane.ResolveFor(f.Caller, wire.OpRead, image, id)
+	topic, err := f.plane.ResolveFor(f.Caller, f.plane.Rights.Fetch, image, id)
 	if err != nil {
 		return err
 	}

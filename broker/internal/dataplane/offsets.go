@@ -60,7 +60,7 @@ func (d *Plane) offsetsQueue(queries []wire.OffsetQuery) (queue *work.Queue) {
 
 func (d *Plane) findOffset(who *admission.Caller, q wire.OffsetQuery, readCommitted bool, r *wire.OffsetResult) error {
 	id := wire.PartitionID{Topic: q.Topic, Partition: q.Partition}
-	if _, err := d.ResolveFor(who, wire.OpDescribe, d.Image(), id); err != nil {
+	if _, err := d.ResolveFor(who, d.Rights.ListOffsets, d.Image(), id); err != nil {
 		return err
 	}
 	v, p, err := d.Reader(id)
@@ -117,7 +117,7 @@ func intactEnd(v *repl.View, p *coord.Partition, epoch wire.Epoch) (end, certain
 
 // Trim deletes the records below before. done receives the new log start once it is durable.
 func (d *Plane) Trim(who *admission.Caller, id wire.PartitionID, before wire.Offset, done func(start wire.Offset, err error)) {
-	t, err := d.ResolveFor(who, wire.OpDelete, d.Image(), id)
+	t, err := d.ResolveFor(who, d.Rights.Trim, d.Image(), id)
 	if err != nil {
 		done(-1, err)
 		return
@@ -135,7 +135,6 @@ func (d *Plane) Trim(who *admission.Caller, id wire.PartitionID, before wire.Off
 		trim = d.Remote.Trim
 	}
 	trim(p, before, func(start wire.Offset, err error) {
-		d.Admission.Refused(who, err)
 		if err != nil || who == nil || d.Trimmed == nil {
 			done(start, err)
 			return

@@ -16,6 +16,8 @@ import (
 
 // Config connects a Plane to the rest of the broker.
 type Config struct {
+	Rights Rights
+
 	Node     wire.NodeID
 	Replicas *repl.Set // for reads from followers
 	Image    func() *coord.Image

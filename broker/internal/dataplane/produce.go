@@ -115,9 +115,9 @@ func (d *Plane) Produce(p *Produce) {
 func (p *Produce) admit(image *coord.Image, i int) error {
 	d, batch := p.plane, p.Batches[i]
 	id := wire.PartitionID{Topic: batch.Topic(), Partition: batch.Partition()}
-	topic, err := d.ResolveFor(p.Caller, wire.OpWrite, image, id)
+	topic, err := d.ResolveFor(p.Caller, d.Rights.Produce, image, id)
 	if err == nil && batch.Transactional() {
-		err = p.Caller.Authorize(wire.OpWrite, wire.ResourceTxnID, p.TxnID)
+		err = p.Caller.Authorize(d.Rights.Transact, wire.ResourceTxnID, p.TxnID)
 	}
 	// Damage is reported first: a batch damaged in transit may name any topic.
 	if err := cmp.Or(p.verify(batch, topic), err); err != nil {

@@ -1,7 +1,6 @@
 package security
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -25,7 +24,7 @@ const (
 func (s *Service) SetClientQuotas(who *admission.Caller, req *wire.SetClientQuotasRequest, reply func(wire.Message, error)) {
 	done := func(err error) { reply(&wire.SetClientQuotasResponse{}, err) }
 	s.withCurrent(done, func(image *coord.Image) {
-		err := cmp.Or(image.Require(coord.Level3, "client quotas"), checkClientQuotas(image, req.Quotas))
+		err := checkClientQuotas(image, req.Quotas)
 		if err != nil || req.ValidateOnly || len(req.Quotas) == 0 {
 			done(err)
 			return

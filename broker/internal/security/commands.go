@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/broker/internal/ops/access"
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/broker/internal/security/auth"
@@ -27,11 +26,12 @@ func (s *Service) Prepare(who *admission.Caller, cmd coord.Command, done func(co
 	}
 	s.withCurrent(func(err error) { done(nil, err) }, func(image *coord.Image) {
 		cmd := keepOwner(who, cmd)
-		if err := access.Needs(image, audit.Principal(who), cmd).Check(who); err != nil {
+		needs, record := s.Rules.Judge(image, audit.Principal(who), cmd)
+		if err := needs.Check(who); err != nil {
 			done(nil, err)
 			return
 		}
-		done(s.Trail.Wrap(who, cmd, access.Describe(image, cmd)), nil)
+		done(s.Trail.Wrap(who, cmd, record), nil)
 	})
 }
 
@@ -41,7 +41,7 @@ func keepOwner(who *admission.Caller, cmd coord.Command) coord.Command {
 	if who == nil || who.Principal == "" {
 		return cmd
 	}
-	owner := access.Owner(who.Principal)
+	owner := Owner(who.Principal)
 	switch c := cmd.(type) {
 	case coord.CreateTopic:
 		c.Settings = slices.DeleteFunc(slices.Clone(c.Settings), func(s wire.Setting) bool {
@@ -63,14 +63,15 @@ func keepOwner(who *admission.Caller, cmd coord.Command) coord.Command {
 // Recheck is the controller's check of a command, against the metadata that the
 // command will change. The client's address is known only to the broker that
 // checked it first, so rules for specific hosts count in the client's favour.
-func Recheck(image *coord.Image, principal string, cmd coord.Command) error {
+func Recheck(rules Rules, image *coord.Image, principal string, cmd coord.Command) error {
 	if principal != audit.Broker && principal != audit.Anonymous {
+		needs, _ := rules.Judge(image, principal, cmd)
 		g := guard{policy: acl.NewPolicy(fromAnyHost(acl.Of(image, principal)))}
-		if slices.ContainsFunc(access.Needs(image, principal, cmd), mayBeDerived) {
+		if slices.ContainsFunc(needs, mayBeDerived) {
 			g.owners = ownership.NewIndex(image, nil)
 		}
 		who := &admission.Caller{Principal: principal, Superuser: auth.Lookup(image, principal).Superuser, Guard: g}
-		if err := access.Needs(image, principal, cmd).Check(who); err != nil {
+		if err := needs.Check(who); err != nil {
 			return err
 		}
 	}
@@ -103,7 +104,7 @@ func fromAnyHost(rules []wire.ACL) []wire.ACL {
 	return rules
 }
 
-func mayBeDerived(p access.Permission) bool {
+func mayBeDerived(p Permission) bool {
 	return p.Op == wire.OpDelete && (wire.IsRetryTopic(p.Name) || wire.IsDeadLetterTopic(p.Name))
 }
 

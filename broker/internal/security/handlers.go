@@ -7,7 +7,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/broker/internal/ops/access"
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
@@ -23,7 +22,7 @@ func (s *Service) PrepareHandler(who *admission.Caller, req *wire.PrepareHandler
 	s.withCurrent(done, func(image *coord.Image) {
 		var wrapped coord.Command
 		cmd, err := ownership.Next(image, req.Group, req.Topic)
-		if err = cmp.Or(image.Require(coord.Level3, "the ownership of retry topics"), wire.CheckGroupName(req.Group), err); err == nil && cmd != nil {
+		if err = cmp.Or(wire.CheckGroupName(req.Group), err); err == nil && cmd != nil {
 			wrapped, err = s.onBehalfOf(who, image, cmd, req.Group)
 		}
 		switch {
@@ -50,7 +49,7 @@ func (s *Service) PrepareHandler(who *admission.Caller, req *wire.PrepareHandler
 // audit record remain the caller's.
 func (s *Service) onBehalfOf(who *admission.Caller, image *coord.Image, cmd coord.Command, group string) (coord.Command, error) {
 	cmd = keepOwner(who, cmd)
-	record := access.Describe(image, cmd)
+	_, record := s.Rules.Judge(image, audit.Broker, cmd)
 	var err error
 	switch c := cmd.(type) {
 	case coord.CreateTopic:

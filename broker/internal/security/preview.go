@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/broker/internal/ops/access"
+	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
@@ -15,6 +15,7 @@ import (
 // A Preview tries a caller's changes on a private copy of the metadata. Each method
 // returns the error that the real change would give, or else advances Image.
 type Preview struct {
+	Rules Rules
 	Who   *admission.Caller
 	Image *coord.Image
 	Now   mem.Now
@@ -23,11 +24,12 @@ type Preview struct {
 // Command tries a metadata command.
 func (p *Preview) Command(cmd coord.Command) error {
 	cmd = keepOwner(p.Who, cmd)
-	if err := access.Needs(p.Image, audit.Principal(p.Who), cmd).Check(p.Who); err != nil {
+	needs, _ := p.Rules.Judge(p.Image, audit.Principal(p.Who), cmd)
+	if err := needs.Check(p.Who); err != nil {
 		return err
 	}
 	next, err := p.Image.Preview(cmd, p.Now)
-	if err = cmp.Or(err, Recheck(p.Image, audit.Broker, cmd)); err == nil {
+	if err = cmp.Or(err, Recheck(p.Rules, p.Image, audit.Broker, cmd)); err == nil {
 		p.Image = next
 	}
 	return err
@@ -61,5 +63,6 @@ func (p *Preview) ClientQuota(q wire.ClientQuota) error {
 // ACLs tries Service.AlterACLs. It does not advance Image.
 func (p *Preview) ACLs(add, remove []wire.ACL) error {
 	_, err := aclChanges(p.Image, add, remove)
-	return cmp.Or(p.Who.Authorize(wire.OpAlter, wire.ResourceCluster, ""), err)
+	needs, _ := p.Rules.Judge(p.Image, audit.Principal(p.Who), coord.Put{Ops: []coord.Op{{Table: acl.Table}}})
+	return cmp.Or(needs.Check(p.Who), err)
 }

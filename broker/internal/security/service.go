@@ -18,6 +18,7 @@ import (
 // concurrent use and never blocks; neither may the functions in its fields.
 type Service struct {
 	Enforced bool // the broker requires logins
+	Rules    Rules
 	Trail    *audit.Trail
 	Image    func() *coord.Image
 	Barrier  func(done func(error))

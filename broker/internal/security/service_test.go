@@ -19,7 +19,7 @@ type rig struct {
 
 func newRig(t *testing.T) rig {
 	h := nodetest.New(t)
-	s := &Service{Enforced: true, Image: h.Coord.Image, Barrier: func(done func(error)) { done(nil) }}
+	s := &Service{Enforced: true, Rules: creations{}, Image: h.Coord.Image, Barrier: func(done func(error)) { done(nil) }}
 	s.Trail = audit.New(audit.Config{Enabled: true, Work: h.Work, Image: s.Image, Submit: h.Coord.Submit, Now: h.Now, NewID: h.NewID})
 	s.Publish = func(cmd coord.Command, done func(error)) {
 		h.Coord.Submit(cmd, func(_ coord.Result, err error) {
@@ -61,16 +61,16 @@ func TestCommandIsCheckedByBrokerAndController(t *testing.T) {
 	if got := prepared.Command.(coord.CreateTopic).Settings; !slices.Equal(got, nodetest.Settings("owner=user:ann")) || len(prepared.Audit) == 0 {
 		t.Fatalf("prepared %+v", prepared)
 	}
-	r.Must(Recheck(r.s.Image(), prepared.Principal, prepared.Command))
+	r.Must(Recheck(creations{}, r.s.Image(), prepared.Principal, prepared.Command))
 	r.Must(r.alterACLs(nil, nil, rules))
-	r.Want(wire.CodeDenied, Recheck(r.s.Image(), prepared.Principal, prepared.Command))
+	r.Want(wire.CodeDenied, Recheck(creations{}, r.s.Image(), prepared.Principal, prepared.Command))
 }
 
 func TestRecheckLeavesHostsToTheBroker(t *testing.T) {
 	r := newRig(t)
 	r.Must(r.alterACLs(nil, []wire.ACL{createRule("*", "192.0.2.1", false), createRule("t", "192.0.2.2", true), createRule("u", "", true)}, nil))
-	r.Must(Recheck(r.s.Image(), "ann", coord.CreateTopic{Name: "t"}))
-	r.Want(wire.CodeDenied, Recheck(r.s.Image(), "ann", coord.CreateTopic{Name: "u"}))
+	r.Must(Recheck(creations{}, r.s.Image(), "ann", coord.CreateTopic{Name: "t"}))
+	r.Want(wire.CodeDenied, Recheck(creations{}, r.s.Image(), "ann", coord.CreateTopic{Name: "u"}))
 }
 
 func TestRestrictionsCommitFirst(t *testing.T) {
@@ -117,7 +117,7 @@ func TestPartitionQuota(t *testing.T) {
 			return serve(r, r.s.SetQuota, &wire.SetQuotaRequest{Quota: wire.Quota{Scope: scope, Name: name, Partitions: limit}})
 		}
 		create := func(n int32) error {
-			return Recheck(r.s.Image(), audit.Broker, coord.CreateTopic{Name: "t", Partitions: n, Settings: nodetest.Settings("owner=user:ann")})
+			return Recheck(creations{}, r.s.Image(), audit.Broker, coord.CreateTopic{Name: "t", Partitions: n, Settings: nodetest.Settings("owner=user:ann")})
 		}
 		r.Must(set(5))
 		r.Must(set(wire.KeepQuota))
@@ -131,4 +131,12 @@ func TestPartitionQuota(t *testing.T) {
 	f(wire.QuotaTopic, "t", 5)
 	f(wire.QuotaUser, "ann", 4)
 	f(wire.QuotaTenant, admission.DefaultTenant, 3)
+}
+
+// creations is a table whose only operation creates topics.
+type creations struct{}
+
+func (creations) Judge(_ *coord.Image, _ string, cmd coord.Command) (Permissions, wire.AuditRecord) {
+	name := cmd.(coord.CreateTopic).Name
+	return Permissions{{wire.OpCreate, wire.ResourceTopic, name}}, wire.AuditRecord{Action: "topic.create", Resource: name}
 }

@@ -1,7 +1,6 @@
 package coordinators
 
 import (
-	"cmp"
 	"log/slog"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
@@ -9,7 +8,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/coordinator/salvage"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -40,7 +38,7 @@ func (d *Damage) Skip(_ *admission.Caller, req *wire.SkipDamageRequest, reply fu
 	if state == nil || state.Leader != d.node.ID() {
 		err = wire.CodeNotCoordinator
 	}
-	if err = cmp.Or(image.Require(coord.Level3, "skipping damage"), err); err != nil {
+	if err != nil {
 		reply(nil, err)
 		return
 	}

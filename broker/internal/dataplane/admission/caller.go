@@ -86,3 +86,6 @@ func (who *Caller) Authorize(op wire.Op, t wire.ResourceType, name string) error
 
 // Revoke denies everything from now on, also to requests in progress.
 func (who *Caller) Revoke() { who.revoked.Store(true) }
+
+// Restricted reports whether ACLs apply to the caller.
+func (who *Caller) Restricted() bool { return who != nil && who.Guard != nil && !who.Superuser }

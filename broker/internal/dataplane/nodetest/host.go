@@ -84,6 +84,10 @@ func (h *Host) NewPlane(limits admission.Config) *dataplane.Plane {
 	return dataplane.New(dataplane.Config{
 		Image: h.Node.Image, Resolve: h.Node.Barriers().Resolve, Partition: h.Node.Leader, Dirs: h.Dirs, Admission: admission.New(limits),
 		Memory: mem.NewBudget(64 << 20), Work: h.Work, Now: h.Now, Parallelism: 1, IOWorkers: 1, MaxDelayed: 16,
+		Rights: dataplane.Rights{
+			Produce: wire.OpWrite, Transact: wire.OpWrite, Fetch: wire.OpRead,
+			ListOffsets: wire.OpDescribe, Trim: wire.OpDelete,
+		},
 	})
 }
 

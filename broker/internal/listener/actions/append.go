@@ -39,7 +39,7 @@ func planAppend(r *request) (*plan, error) {
 	a := &appendPlan{expected: wire.Offset(r.Number("expected_offset", 0, math.MaxInt64, -1))}
 	partition := int32(r.Number("partition", 0, math.MaxInt32, -1))
 	var err error
-	if a.topic, err = r.topic(wire.OpWrite, r.Text("topic")); err != nil {
+	if a.topic, err = r.topic(r.Text("topic")); err != nil {
 		return nil, err
 	}
 	if r.dryRun && a.topic.Config.Mirror != coord.MirrorNone {
@@ -207,7 +207,8 @@ func (a *appendPlan) apply(r *request) error {
 	err := r.service.withProducer(r.Caller, a.topic, func(p *client.Producer) error { return send(r.ctx, p) })
 	if trail := r.service.trail; trail.Enabled {
 		// Counted, since an intent would cost two metadata commits for each append.
-		event := wire.AuditRecord{Action: "http.append", ResourceType: "topic", Resource: a.topic.Name, Outcome: "ok", Bytes: sizeOf(a.records...)}
+		event := r.Op.Record(wire.ResourceTopic, a.topic.Name, "")
+		event.Outcome, event.Bytes = "ok", sizeOf(a.records...)
 		if err != nil {
 			event.Outcome, event.Detail = "failed", wire.CodeOf(err).Error()
 		}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
@@ -65,8 +64,8 @@ func planRedrive(r *request, discard bool) (*plan, error) {
 		report(counts)
 	}
 	if counts.Moved > 0 {
-		p.intent = &wire.AuditRecord{Action: "dlq." + strings.ToLower(verb), ResourceType: "group", Resource: body.Group,
-			Detail: fmt.Sprintf("%s before offset %d", counted(counts.Moved, "letter"), end)}
+		detail := fmt.Sprintf("%s before offset %d", counted(counts.Moved, "letter"), end)
+		p.intent = new(r.Op.Record(wire.ResourceGroup, body.Group, detail))
 	}
 	p.apply = func() error {
 		done, err := r.client.Redrive(r.ctx, body.Group, o)
@@ -78,8 +77,8 @@ func planRedrive(r *request, discard bool) (*plan, error) {
 
 // authorizeRedrive checks the rights that counting the letters has not needed.
 func authorizeRedrive(r *request, queue string) error {
-	if err := r.Caller.Authorize(wire.OpDelete, wire.ResourceTopic, queue); err != nil {
+	if err := r.Authorize(wire.ResourceTopic, queue); err != nil {
 		return err
 	}
-	return r.Caller.Authorize(wire.OpWrite, wire.ResourceTxnID, queue)
+	return r.Authorize(wire.ResourceTxnID, queue)
 }

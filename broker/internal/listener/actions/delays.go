@@ -22,7 +22,7 @@ func planCancel(r *request) (*plan, error) {
 	if t == nil {
 		return nil, errNotPending
 	}
-	if err := r.Caller.Authorize(wire.OpWrite, wire.ResourceTopic, t.Name); err != nil {
+	if err := r.Authorize(wire.ResourceTopic, t.Name); err != nil {
 		return nil, err
 	}
 	if r.dryRun && r.Caller.May(wire.OpRead, wire.ResourceTopic, t.Name) { // others cannot list the records
@@ -32,7 +32,7 @@ func planCancel(r *request) (*plan, error) {
 		summary:  fmt.Sprintf("Cancel the record for %s/%d that is due at %s.", t.Name, id.Target.Partition, formatTime(id.Due)),
 		warnings: []string{"It will never be delivered."},
 		result:   result{"id": id.String()},
-		intent:   &wire.AuditRecord{Action: "delay.cancel", ResourceType: "topic", Resource: t.Name, Detail: id.String()},
+		intent:   new(r.Op.Record(wire.ResourceTopic, t.Name, id.String())),
 		apply:    func() error { return r.client.CancelDelay(r.ctx, id) },
 	}, err
 }

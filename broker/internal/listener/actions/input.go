@@ -91,8 +91,8 @@ func (s *scalar) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-func (r *request) topic(op wire.Op, name string) (*coord.Topic, error) {
-	return r.service.relay.Topic(r.ctx, r.Caller, op, name)
+func (r *request) topic(name string) (*coord.Topic, error) {
+	return r.service.relay.Topic(r.ctx, r.Caller, r.Op.Needs.Topic, name)
 }
 
 func checkPartition(t *coord.Topic, p int32) error {

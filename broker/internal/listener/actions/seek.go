@@ -79,7 +79,7 @@ func (b *seekBody) topics(r *request) (names []string, _ error) {
 	if len(b.Offsets) == 0 && b.To == "" || len(b.Offsets) > 0 && (b.To != "" || b.Topic != "" || b.Partition != nil) {
 		return nil, invalid("give either to, with an optional topic and partition, or offsets")
 	}
-	if err := r.Caller.Authorize(wire.OpRead, wire.ResourceGroup, b.Group); err != nil {
+	if err := r.Authorize(wire.ResourceGroup, b.Group); err != nil {
 		return nil, err
 	}
 	for _, o := range b.Offsets {
@@ -109,7 +109,7 @@ func (b *seekBody) topics(r *request) (names []string, _ error) {
 }
 
 func (b *seekBody) moves(r *request, topic string) ([]move, error) {
-	t, err := r.topic(wire.OpRead, topic)
+	t, err := r.topic(topic)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -73,13 +74,14 @@ func planAlter(r *request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	op, configures := wire.OpAlter, len(settings)+len(body.Unset) > 0 || body.Replicas > 0
-	if configures {
-		op = wire.OpAlterConfigs
-	} else if body.Partitions == 0 {
+	configures := len(settings)+len(body.Unset) > 0 || body.Replicas > 0
+	if !configures && body.Partitions == 0 {
 		return nil, invalid("nothing to change; give settings, unset, partitions or replicas")
 	}
-	t, err := r.topic(op, body.Topic)
+	if !configures {
+		r.Op = ops.Named("topic.add-partitions")
+	}
+	t, err := r.topic(body.Topic)
 	if err != nil {
 		return nil, err
 	}

@@ -45,8 +45,7 @@ type Broker struct {
 	Events *events.Buffer
 
 	Readiness func() health.Readiness
-	// Authorize identifies the caller of a route and checks its access.
-	Authorize func(r *http.Request, route string) (*admission.Caller, error)
+	LogIn     func(*http.Request) (*admission.Caller, error)
 
 	Features []Route
 
@@ -134,8 +133,8 @@ func TextRoute(path, contentType string, write func(io.Writer) error) Route {
 	})
 }
 
-// topic returns the topic that the query names, if the caller may perform op on it.
-func (b *Broker) topic(q *Query, op wire.Op) (*coord.Topic, error) {
+// topic returns the topic that the query names, if the caller has the route's right on it.
+func (b *Broker) topic(q *Query) (*coord.Topic, error) {
 	name := q.Text("topic")
 	if name == "" {
 		q.fail("topic is required")
@@ -143,7 +142,7 @@ func (b *Broker) topic(q *Query, op wire.Op) (*coord.Topic, error) {
 	if q.err != nil {
 		return nil, q.err
 	}
-	if err := q.Caller.Authorize(op, wire.ResourceTopic, name); err != nil {
+	if err := q.Authorize(wire.ResourceTopic, name); err != nil {
 		return nil, err
 	}
 	if t := b.Data.Image().Topic(name); t != nil {

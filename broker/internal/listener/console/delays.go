@@ -39,7 +39,7 @@ type shownDelay struct {
 func (b *Broker) listDelays(q *Query) (any, error) {
 	var only wire.TopicID
 	if q.Text("topic") != "" {
-		t, err := b.topic(q, wire.OpDescribe)
+		t, err := b.topic(q)
 		if err != nil {
 			return nil, err
 		}

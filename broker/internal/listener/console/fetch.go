@@ -37,7 +37,7 @@ func (b *Broker) fetch(q *Query) (any, error) {
 	if b.fetches.Add(1) > maxFetches {
 		return nil, errFetches
 	}
-	t, err := b.relay().Topic(q.Context(), q.Caller, wire.OpRead, q.Text("topic"))
+	t, err := b.relay().Topic(q.Context(), q.Caller, q.Op.Needs.Topic, q.Text("topic"))
 	if err != nil {
 		return nil, err
 	}

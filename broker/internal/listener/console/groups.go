@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
-	"github.com/teralog/teralog/broker/internal/ops/access"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -150,7 +150,7 @@ func (b *Broker) showGroup(q *Query) (any, error) {
 }
 
 func (b *Broker) describeGroup(q *Query, name string) (*wire.GroupDescription, error) {
-	if err := q.Caller.Authorize(wire.OpDescribe, wire.ResourceGroup, name); err != nil { // whether or not it exists
+	if err := ops.Named("group.describe").Needs.Authorize(q.Caller, wire.ResourceGroup, name); err != nil { // whether or not it exists
 		return nil, err
 	}
 	t := b.Data.Image().TopicByID(coord.GroupsTopic)
@@ -162,7 +162,7 @@ func (b *Broker) describeGroup(q *Query, name string) (*wire.GroupDescription, e
 	if err := b.askLeader(t, wire.ShardOf(name, len(t.Partitions)), req, &d); err != nil {
 		return nil, err
 	}
-	return &d.GroupDescription, access.Withhold(q.Caller, b.Data.Image(), req, &d)
+	return &d.GroupDescription, ops.Withhold(q.Caller, b.Data.Image(), req, &d)
 }
 
 func (b *Broker) groupPage(q *Query, name string) (*GroupPage, error) {

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,6 +20,7 @@ import (
 // invalid parameter for Err.
 type Query struct {
 	Caller *admission.Caller
+	Op     *ops.Operation
 
 	request *http.Request
 	values  url.Values
@@ -122,4 +124,9 @@ func (q *Query) Body() ([]byte, error) {
 		return nil, errLargeBody
 	}
 	return body, nil
+}
+
+// Authorize checks the right that the route's operation needs on a resource.
+func (q *Query) Authorize(kind wire.ResourceType, name string) error {
+	return q.Op.Needs.Authorize(q.Caller, kind, name)
 }

@@ -66,19 +66,19 @@ func (b *Broker) withTopic(q *Query, read func(*coord.Topic) error) error {
 	if b.searches.Add(1) > maxSearches {
 		return errSearches
 	}
-	t, err := b.topic(q, wire.OpRead)
+	t, err := b.topic(q)
 	if err != nil {
 		return err
 	}
 	// Readers have the broker's rights, so the rules of a fetch are applied here.
-	if _, err := b.Data.ResolveFor(q.Caller, wire.OpRead, b.Data.Image(), wire.PartitionID{Topic: t.ID}); err != nil {
+	if _, err := b.Data.ResolveFor(q.Caller, q.Op.Needs.Topic, b.Data.Image(), wire.PartitionID{Topic: t.ID}); err != nil {
 		return err
 	}
 	b.Data.NoteAccess(q.Caller, wire.OpRead, t, 0)
 	if err := read(t); err != nil {
 		return err
 	}
-	return q.Caller.Authorize(wire.OpRead, wire.ResourceTopic, t.Name) // a search can take seconds
+	return q.Authorize(wire.ResourceTopic, t.Name) // a search can take seconds
 }
 
 // searchRecords answers /api/records. A filter without a partition, or

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/ops"
 )
 
 // A Server answers HTTP requests. Until Attach, it serves only the health
@@ -58,10 +60,20 @@ func (b *Broker) serve(route Route, w http.ResponseWriter, r *http.Request) (err
 		}
 	}
 	q := parseQuery(r, route.Params)
-	if q.Caller, err = b.Authorize(r, route.Pattern()); err != nil {
+	if q.Caller, q.Op, err = b.authorize(r, route.Pattern()); err != nil {
 		return err
 	}
 	return route.respond(w, q)
+}
+
+// authorize identifies the caller of a route, and returns its operation as ops.ForRoute does.
+func (b *Broker) authorize(r *http.Request, pattern string) (*admission.Caller, *ops.Operation, error) {
+	who, err := b.LogIn(r)
+	if err != nil {
+		return nil, nil, err
+	}
+	op, err := ops.ForRoute(who, pattern)
+	return who, op, err
 }
 
 // methods returns the methods that the path of r takes.
@@ -83,7 +95,7 @@ func (s *Server) methods(r *http.Request) []string {
 // serveIndex makes a browser ask for the login before the page loads.
 func (s *Server) serveIndex(w http.ResponseWriter, r *http.Request) {
 	if b := s.broker.Load(); b != nil {
-		if _, err := b.Authorize(r, "/api/overview"); err != nil {
+		if _, _, err := b.authorize(r, "/api/overview"); err != nil {
 			writeError(w, err)
 			return
 		}
@@ -95,7 +107,7 @@ func (s *Server) serveReadiness(w http.ResponseWriter, r *http.Request) {
 	state, status := health.Readiness{Reasons: []string{health.Starting}}, http.StatusServiceUnavailable
 	if b := s.broker.Load(); b != nil {
 		state = b.Readiness()
-		if _, err := b.Authorize(r, "/api/overview"); err != nil {
+		if _, _, err := b.authorize(r, "/api/overview"); err != nil {
 			state.Reasons = []string{} // probes need no login, but the reasons name files
 		}
 	}

@@ -10,7 +10,7 @@ import (
 // listTopicGroups lists the groups that subscribe to a topic or have offsets in it, with
 // their lag there. Coordinators have no index by topic, so it asks about each group.
 func (b *Broker) listTopicGroups(q *Query) (any, error) {
-	t, err := b.topic(q, wire.OpDescribe)
+	t, err := b.topic(q)
 	if err != nil {
 		return nil, err
 	}

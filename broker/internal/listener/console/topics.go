@@ -170,7 +170,7 @@ func (b *Broker) topicRow(t *wire.TopicDescription) Topic {
 func (b *Broker) listPartitions(q *Query) (any, error) {
 	topics, settings := b.visibleTopics(q), []Setting(nil)
 	if q.Text("topic") != "" {
-		t, err := b.topic(q, wire.OpDescribe)
+		t, err := b.topic(q)
 		if err != nil {
 			return nil, err
 		}

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
-	"github.com/teralog/teralog/broker/internal/ops/access"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -52,7 +52,7 @@ func (b *Broker) listTxns(q *Query) (any, error) {
 			return nil, q.Context().Err()
 		case resp := <-responses:
 			if page.Incomplete = page.Incomplete || resp == nil || resp.Next != ""; resp != nil {
-				if err := access.Withhold(q.Caller, b.Member.Image(), &wire.ListTxnsRequest{}, resp); err != nil {
+				if err := ops.Withhold(q.Caller, b.Member.Image(), &wire.ListTxnsRequest{}, resp); err != nil {
 					return nil, err
 				}
 				all = append(all, resp.Txns...)

@@ -36,7 +36,7 @@ func (c *conn) findACLs(filter protocol.ACLFilter) ([]wire.ACL, error) {
 }
 
 func (c *conn) alterACLs(add, remove []wire.ACL) error {
-	return c.waitOn(onCluster, "", func(done func(error)) { c.Security.AlterACLs(c.caller, add, remove, done) })
+	return c.callOn(onCluster, "", &wire.AlterACLsRequest{Add: add, Remove: remove})
 }
 
 func (c *conn) describeACLs(filter *protocol.ACLFilter) *protocol.DescribeACLsResponse {

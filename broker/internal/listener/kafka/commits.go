@@ -2,12 +2,10 @@ package kafka
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -39,7 +37,8 @@ func commitFromOutside(c *conn, name string, offsets []wire.GroupOffset, store f
 		return err
 	}
 	if rewinds || isTool(c) {
-		return c.changeGroup("group.seek", name, describeSeek(c.Image(), offsets), store)
+		seek := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: name}, Offsets: offsets}
+		return c.audited("group.seek", seek, func() error { return c.wait(store) })
 	}
 	err = c.wait(store)
 	if err == nil || !wire.CodeOf(err).Definite() { // stored, or possibly so
@@ -63,16 +62,6 @@ func staleEpoch(c *conn, err error) error {
 		return errorf(protocol.StaleMemberEpoch, "%s", message(err))
 	}
 	return err
-}
-
-func describeSeek(image *coord.Image, offsets []wire.GroupOffset) string {
-	var moves []string
-	for _, o := range offsets {
-		if t := image.TopicByID(o.ID.Topic); t != nil {
-			moves = append(moves, fmt.Sprintf("%s/%d to %d", t.Name, o.ID.Partition, o.Offset))
-		}
-	}
-	return strings.Join(moves, ", ")
 }
 
 // eachOffset is eachPartition for topics that may be given by id.
@@ -225,16 +214,18 @@ func (c *conn) resolve(topics []protocol.Topic[int32]) (out []protocol.Topic[pro
 }
 
 func (c *conn) offsetDelete(req *protocol.OffsetDeleteRequest) *protocol.OffsetDeleteResponse {
-	succeeded, err := c.intend("group.delete-offsets", onGroup, req.Group, fmt.Sprint(req.Topics))
-	if err != nil {
+	if err := c.authorize(onGroup, req.Group); err != nil {
 		return &protocol.OffsetDeleteResponse{Code: groupErrors.code(err)}
 	}
 	topics, ids, results, _ := c.resolve(req.Topics)
-	codes, err := await(c, func(done func([]wire.Code, error)) { c.Groups.DeleteOffsets(req.Group, ids, done) })
+	var codes []wire.Code
+	err := c.audited("group.delete-offsets", &wire.DeleteGroupRequest{Group: req.Group, Partitions: ids}, func() (err error) {
+		codes, err = await(c, func(done func([]wire.Code, error)) { c.Groups.DeleteOffsets(req.Group, ids, done) })
+		return err
+	})
 	if err != nil {
 		return &protocol.OffsetDeleteResponse{Code: groupErrors.code(err)}
 	}
-	succeeded()
 	for i, r := range results {
 		r.Code = groupErrors.code(codes[i])
 	}

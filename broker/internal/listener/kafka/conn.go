@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/listener/kafka/fetchsession"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -72,6 +73,7 @@ type conn struct {
 	frame     buffer // begins with headerGrowth spare bytes
 	charged   int64  // to Memory
 	header    protocol.Header
+	needs     ops.Rights
 	body      []byte
 	confirmed bool // it has passed a metadata barrier, or tried to
 	staleErr  error
@@ -150,7 +152,7 @@ func (c *conn) serveRequest() (err error) {
 		}
 		c.chargeQuotas(len(frame))
 	}
-	c.confirmed = false
+	c.needs, c.confirmed = r.needs, false
 	c.watch.admitted()
 	return r.serve(c)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/wire"
@@ -66,17 +67,19 @@ func sendHeartbeat(c *conn, req *protocol.ConsumerGroupHeartbeatRequest, session
 	return r, err
 }
 
+var consumerLevel = ops.Named("group.join-consumer").Level
+
 // checkHeartbeat applies the rules that the coordinator cannot.
 func checkHeartbeat(c *conn, req *protocol.ConsumerGroupHeartbeatRequest) error {
 	if err := c.authorize(onGroup, req.Group); err != nil {
 		return err
 	}
-	if c.Image().Level() < coord.Level3 { // the refusal is final, so it must not be stale
+	if c.Image().Level() < consumerLevel { // the refusal is final, so it must not be stale
 		if err := c.confirm(); err != nil {
 			return err
 		}
 	}
-	if err := c.Image().Require(coord.Level3, "group.protocol=consumer"); err != nil {
+	if err := c.Image().Require(consumerLevel, "group.protocol=consumer"); err != nil {
 		return errorf(protocol.UnsupportedVersion, "%s", message(err))
 	}
 	for _, name := range req.Topics {

@@ -43,9 +43,7 @@ func updateFeatures(c *conn, req *protocol.UpdateFeaturesRequest) *protocol.Upda
 		level, err = requestedLevel(c.Image().Level(), req.Updates)
 	}
 	if err == nil {
-		_, err = await(c, func(done func(wire.Message, error)) {
-			c.Operator.AlterCluster(c.caller, &wire.AlterClusterRequest{Action: wire.ClusterUpgrade, Value: int64(level), ValidateOnly: req.ValidateOnly}, done)
-		})
+		err = c.call(&wire.AlterClusterRequest{Action: wire.ClusterUpgrade, Value: int64(level), ValidateOnly: req.ValidateOnly})
 	}
 	resp := &protocol.UpdateFeaturesResponse{Code: clusterErrors.code(err), Message: message(err)}
 	for _, u := range req.Updates {

@@ -184,7 +184,7 @@ func consumerProtocol(m *wire.MemberDescription) (subscription, assignment []byt
 func (c *conn) deleteGroups(req *protocol.DeleteGroupsRequest) *protocol.DeleteGroupsResponse {
 	resp := new(protocol.DeleteGroupsResponse)
 	for _, name := range req.Groups {
-		err := c.changeGroup("group.delete", name, "", func(done func(error)) { c.Groups.Delete(name, done) })
+		err := c.callOn(onGroup, name, &wire.DeleteGroupRequest{Group: name})
 		resp.Results = append(resp.Results, protocol.GroupCode{Group: name, Code: groupErrors.code(err)})
 	}
 	return resp

@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"fmt"
 	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
@@ -165,32 +164,36 @@ func (c *conn) deleteRecords(req *protocol.DeleteRecordsRequest) *protocol.Delet
 }
 
 func (c *conn) trim(topic string, q *protocol.PartitionOffset, reply func(wire.Offset, error)) {
-	var succeeded func()
-	done := func(start wire.Offset, err error) {
-		if err == nil {
-			succeeded()
-		}
-		reply(start, err)
-	}
-	id, err := c.partition(topic, q.Partition)
-	if t := c.Image().TopicByID(id.Topic); err == nil && t != nil && !t.Config.Cleanup.Deletes() {
-		err = errorf(protocol.PolicyViolation, "the topic's cleanup.policy does not include delete")
-	}
-	if err == nil {
-		succeeded, err = c.intend("topic.trim", onTopic, topic, fmt.Sprintf("partition %d before offset %d", q.Partition, q.Offset))
-	}
+	req, err := c.trimRequest(topic, q)
 	if err != nil {
-		done(-1, err)
+		reply(-1, err)
 		return
 	}
+	c.Ops.Serve(c.caller, req, func(resp wire.Message, err error) {
+		if err != nil {
+			reply(-1, err)
+			return
+		}
+		reply(resp.(*wire.TrimResponse).Start, nil)
+	})
+}
+
+func (c *conn) trimRequest(topic string, q *protocol.PartitionOffset) (*wire.TrimRequest, error) {
+	id, err := c.partition(topic, q.Partition)
+	if err != nil {
+		return nil, err
+	}
+	if t := c.Image().TopicByID(id.Topic); t != nil && !t.Config.Cleanup.Deletes() {
+		return nil, errorf(protocol.PolicyViolation, "the topic's cleanup.policy does not include delete")
+	}
+	req := &wire.TrimRequest{Topic: id.Topic, Partition: id.Partition, Before: wire.Offset(q.Offset)}
 	switch v, _, err := c.Data.Reader(id); {
 	case err != nil:
-		done(-1, err)
-	case q.Offset == -1:
-		c.Data.Trim(c.caller, id, v.Committed, done)
-	case q.Offset < 0 || wire.Offset(q.Offset) > v.Committed:
-		done(-1, wire.CodeOutOfRange)
-	default:
-		c.Data.Trim(c.caller, id, wire.Offset(q.Offset), done)
+		return nil, err
+	case req.Before == -1:
+		req.Before = v.Committed
+	case req.Before < 0 || req.Before > v.Committed:
+		return nil, wire.CodeOutOfRange
 	}
+	return req, nil
 }

@@ -107,8 +107,7 @@ func alterClientQuota(c *conn, change protocol.QuotaChange, validateOnly bool) e
 		}
 		req.Quotas = append(req.Quotas, q)
 	}
-	_, err = await(c, func(done func(wire.Message, error)) { c.Security.SetClientQuotas(c.caller, req, done) })
-	return err
+	return c.call(req)
 }
 
 func quotaOwner(c *conn, entity []protocol.EntityPart) (q wire.ClientQuota, _ error) {

@@ -7,12 +7,14 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/mem"
 )
 
-// A route serves one API. An error closes the connection.
+// A route serves one API, if that has a row in ops.Table. An error closes the connection.
 type route struct {
 	serve    func(c *conn) error
+	needs    ops.Rights
 	requests mem.Counter
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/ops/inject"
 	"github.com/teralog/teralog/broker/internal/security"
@@ -34,6 +35,7 @@ import (
 type Config struct {
 	Node      wire.NodeID
 	Cluster   wire.UUID
+	Ops       *ops.Services
 	Data      *dataplane.Plane
 	Admin     *admin.Topics
 	Operator  *admin.Service
@@ -96,6 +98,12 @@ func NewServer(c Config) *Server {
 	}
 	if c.Faults != nil {
 		routeFaults(s.routes)
+	}
+	for key, r := range s.routes {
+		var ok bool
+		if r.needs, ok = ops.ForKafka(key); !ok {
+			delete(s.routes, key)
+		}
 	}
 	s.sessions = mem.NewBudget(maxSessionPartitions)
 	if c.Memory != nil { // nil in a server that only lists its metrics

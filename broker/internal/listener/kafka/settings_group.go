@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
@@ -49,15 +50,14 @@ func alterGroupConfigs(c *conn, name string, a alteration) error {
 	for _, key := range unset {
 		err = cmp.Or(err, s.Set(key, nil))
 	}
+	row := ops.Named("group.alter")
 	op, invalid := s.Store(name)
-	if err = cmp.Or(err, invalid, c.Image().Require(coord.Level3, "group settings")); err != nil || a.validateOnly {
+	if err = cmp.Or(err, invalid, c.Image().Require(row.Level, "group settings")); err != nil || a.validateOnly {
 		return err
 	}
 	e := s.Effective()
-	cmd := c.Security.Trail.Wrap(c.caller, coord.Put{Request: c.NewID(), Ops: []coord.Op{op}}, wire.AuditRecord{
-		Action: "group.alter", ResourceType: onGroup.String(), Resource: name,
-		Detail: fmt.Sprintf("%s=%d %s=%d", group.IntervalSetting, e.Interval.Milliseconds(), group.SessionSetting, e.Session.Milliseconds()),
-	})
+	detail := fmt.Sprintf("%s=%d %s=%d", group.IntervalSetting, e.Interval.Milliseconds(), group.SessionSetting, e.Session.Milliseconds())
+	cmd := c.Security.Trail.Wrap(c.caller, coord.Put{Request: c.NewID(), Ops: []coord.Op{op}}, row.Record(onGroup, name, detail))
 	err = c.wait(func(done func(error)) { c.Security.Publish(cmd, done) })
 	if errors.Is(err, wire.CodeConflict) { // nothing was changed, so the client may try again
 		return errorf(protocol.RequestTimedOut, "%s", message(err))

@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -47,7 +48,7 @@ func (c *conn) createTopics(req *protocol.CreateTopicsRequest) *protocol.CreateT
 
 // createTopic returns the topic as it is or would be, or nil if this broker cannot tell.
 func (c *conn) createTopic(q *protocol.NewTopic, validateOnly bool) (*coord.Topic, error) {
-	if err := c.caller.Authorize(wire.OpCreate, onTopic, q.Name); err != nil { // also for Metadata
+	if err := ops.Named("topic.create").Needs.Authorize(c.caller, onTopic, q.Name); err != nil { // also for Metadata
 		return nil, err
 	}
 	placement, err := initialPlacement(c, q)

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"cmp"
-	"fmt"
 	"regexp"
 	"slices"
 
@@ -186,16 +185,8 @@ func abortTransaction(c *conn, m protocol.TxnMarker) error {
 	case !involved:
 		return wire.CodeInvalidTxnState
 	}
-	p := d.Producer
-	record := wire.AuditRecord{Action: "txn.abort", ResourceType: onTxnID.String(), Resource: p.TxnID, Detail: fmt.Sprintf("producer %d epoch %d", p.ID, p.Epoch)}
-	succeeded, err := await(c, func(done func(func(), error)) { c.Security.Trail.RecordIntent(c.caller, record, done) })
-	if err == nil {
-		err = c.wait(func(done func(error)) {
-			c.Locator.Call(wire.TxnCoordinator, p.TxnID, &wire.AbortTxnRequest{Producer: p}, done)
-		})
-	}
-	if err == nil {
-		succeeded()
-	}
-	return err
+	abort := &wire.AbortTxnRequest{Producer: d.Producer}
+	return c.audited("txn.abort", abort, func() error {
+		return c.wait(func(done func(error)) { c.Locator.Call(wire.TxnCoordinator, d.Producer.TxnID, abort, done) })
+	})
 }

@@ -1,8 +1,7 @@
 // Package native serves Teralog's own protocol, as package kafka serves Kafka's.
 //
-// A client's request is authenticated, admitted, authorized and, if it changes something
-// outside the metadata, audited, in that order (server.go). Its handler (routes.go) then
-// decodes it, makes one call and encodes the outcome. Rules belong to the package called.
+// A client's request is authenticated and admitted (server.go), decoded, and passed to
+// package ops, which authorizes, audits and serves it (routes.go).
 //
 // Handlers run on the connection's reader, so they never block. Each request gets exactly
 // one response, from whichever goroutine completes it. Produce and fetch reuse their

@@ -1,9 +1,11 @@
 package native
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/listener/relay"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -20,11 +22,15 @@ func (s *Server) metadata(c *wire.Call) {
 	// Version 0 has no index by which a client could ignore a stale response, and
 	// it takes one with too few partitions for a recreated topic.
 	mayBeStale := c.Version == 0 && len(req.Topics) > 0 && s.Node.Image().Level() > coord.Level1
+	reply := func(err error) {
+		resp := s.metadataFor(c, &req)
+		respond(c, resp, cmp.Or(err, ops.Withhold(s.caller(c), s.Node.Image(), &req, resp)))
+	}
 	if req.All || !mayBeStale && !admin.LacksTopic(s.Node.Image(), req.Topics) {
-		c.Reply(s.metadataFor(c, &req))
+		reply(nil)
 		return
 	}
-	s.Node.Barrier(func(err error) { respond(c, s.metadataFor(c, &req), err) })
+	s.Node.Barrier(reply)
 }
 
 func (s *Server) metadataFor(c *wire.Call, req *wire.MetadataRequest) *wire.MetadataResponse {

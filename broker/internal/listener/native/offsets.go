@@ -17,14 +17,3 @@ func (s *Server) listOffsetsAs(who *admission.Caller, c *wire.Call) {
 		respond(c, &wire.ListOffsetsResponse{Results: results}, err)
 	})
 }
-
-func (s *Server) trim(c *wire.Call) {
-	var req wire.TrimRequest
-	if err := c.Decode(&req); err != nil {
-		c.ReplyError(err)
-		return
-	}
-	s.Data.Trim(s.caller(c), wire.PartitionID{Topic: req.Topic, Partition: req.Partition}, req.Before, func(start wire.Offset, err error) {
-		respond(c, &wire.TrimResponse{Start: start}, err)
-	})
-}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
-	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -77,8 +76,4 @@ func (p *produceCall) reply(err error) {
 		p.call, p.Body, p.AckedBy = nil, nil, nil
 		produceCalls.Put(p)
 	}
-}
-
-func (s *Server) initProducer(_ *admission.Caller, _ *wire.InitProducerRequest, reply func(wire.Message, error)) {
-	s.Topics.NewProducer(func(id wire.ProducerID, err error) { reply(&wire.InitProducerResponse{Producer: id}, err) })
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // serveRelayed serves a request that a broker has sent for an HTTP caller.
-func (s *Server) serveRelayed(_ *admission.Caller, body string, reply func(wire.Message, error)) {
+func (s *Server) serveRelayed(body string, reply func(wire.Message, error)) {
 	req, err := relay.Parse(body)
 	if err != nil {
 		reply(nil, err)
@@ -23,9 +23,10 @@ func (s *Server) serveRelayed(_ *admission.Caller, body string, reply func(wire.
 	case s.Node.State() == node.Starting || s.refusesRelayed.Load():
 		reply(nil, wire.Errorf(wire.CodeShuttingDown, "node %d is starting or stopping", s.Node.ID()))
 	default:
-		s.CountRequest(req.API)
 		c := req.Call(reply)
-		s.resumeCall(c, func() { s.serverFor(who, req.API).ServeCall(c) })(nil)
+		if !s.Data.Work.Guard("a handler", func() { s.serverFor(who).ServeCall(c) }) {
+			c.Fail()
+		}
 	}
 }
 
@@ -35,10 +36,9 @@ func (s *Server) RefuseRelayed() { s.refusesRelayed.Store(true) }
 
 // serverFor returns a server for one relayed call. Such a call has no connection to
 // hold its session, and those that s shares are unrestricted.
-func (s *Server) serverFor(who *admission.Caller, api wire.API) *Server {
-	one := &Server{Config: s.Config, conns: s.conns}
+func (s *Server) serverFor(who *admission.Caller) *Server {
+	one := &Server{Config: s.Config, conns: s.conns, routes: s.routes}
 	one.socketless.relayed = true
 	one.socketless.caller.Store(who)
-	one.routes = map[wire.API]*route{api: {serve: one.clientHandlers()[api]}}
 	return one
 }

@@ -9,19 +9,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/metrics"
-	"github.com/teralog/teralog/broker/internal/cluster/node"
-	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
-	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/broker/internal/job/backup"
-	"github.com/teralog/teralog/broker/internal/job/mirror"
-	"github.com/teralog/teralog/broker/internal/ops/access"
-	"github.com/teralog/teralog/broker/internal/ops/activity"
-	"github.com/teralog/teralog/broker/internal/ops/admin"
-	"github.com/teralog/teralog/broker/internal/ops/clusterfile"
-	"github.com/teralog/teralog/broker/internal/ops/inject"
-	"github.com/teralog/teralog/broker/internal/ops/overrides"
-	"github.com/teralog/teralog/broker/internal/security"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -30,30 +19,17 @@ import (
 // MaxHoldOff bounds how long a connection over its quota is left unread.
 const MaxHoldOff = 100 * time.Millisecond
 
-// Config names the services that requests go to.
+// Config connects a Server to its broker.
 type Config struct {
-	Node      *node.Node
+	*ops.Services
 	Admission *admission.Controller
 	Logins    *auth.Logins
-	Security  *security.Service
+}
 
-	Data         *dataplane.Plane
-	Coordinators *coordinators.Set
-	Damage       *coordinators.Damage
-	Mirrors      *mirror.Service
-	Backups      *backup.Service
-
-	Topics  *admin.Topics
-	Cluster *admin.Service
-	Logs    *admin.Logs
-	Local   *admin.Local
-
-	Activity  *activity.Service
-	Overrides *overrides.Service
-	Files     *clusterfile.Service
-	Faults    *inject.Service // nil in production
-
-	Overview func(*admission.Caller, struct{}, func(any, error)) // for the consoles of all brokers
+// A route is one API of the client listeners.
+type route struct {
+	serve    func(*Server, *wire.Call)
+	requests mem.Counter
 }
 
 // A Server is a broker's native listener. It is safe for concurrent use.
@@ -67,22 +43,18 @@ type Server struct {
 	refusesRelayed atomic.Bool
 }
 
-// A route is the handler of one API on the client listeners.
-type route struct {
-	serve    func(*wire.Call)
-	requests mem.Counter
-}
-
 // NewServer installs a server as the handler of conns, which must not be serving yet.
 func NewServer(c Config, conns *wire.Server) *Server {
 	s := &Server{Config: c, conns: conns, routes: map[wire.API]*route{}}
 	s.socketless.caller.Store(new(admission.Caller))
 	s.socketless.produced.Store(true) // such calls are never timed
-	for api, serve := range s.clientHandlers() {
-		s.routes[api] = &route{serve: serve}
+	for _, op := range ops.Table {
+		if api, ok := op.API(); ok {
+			s.routes[api] = &route{serve: (*Server).serveOperation}
+		}
 	}
-	if c.Faults != nil {
-		routeFaults(s)
+	for api, serve := range connectionHandlers {
+		s.routes[api].serve = serve
 	}
 	conns.Handler, conns.Greet, conns.Refused = s, s.greet, c.Admission.CountRefusal
 	conns.Session, conns.Closed = newSession, closeSession
@@ -107,7 +79,7 @@ func (s *Server) ServeCall(c *wire.Call) {
 	}
 	r.requests.Add(1)
 	if c.API == wire.APIAuthenticate {
-		r.serve(c)
+		r.serve(s, c)
 		return
 	}
 	who, err := s.identify(c)
@@ -120,11 +92,7 @@ func (s *Server) ServeCall(c *wire.Call) {
 		s.refuse(c, err)
 		return
 	}
-	if s.Security.Trail.Enabled { // logins imply the audit trail
-		s.serveChecked(c, r.serve, false)
-	} else {
-		r.serve(c)
-	}
+	r.serve(s, c)
 }
 
 func trafficOf(api wire.API) admission.Traffic {
@@ -135,39 +103,6 @@ func trafficOf(api wire.API) admission.Traffic {
 		return admission.Reads
 	}
 	return admission.Control
-}
-
-// serveChecked applies the request's access rule. current says that the
-// metadata is known to be as new as the request.
-func (s *Server) serveChecked(c *wire.Call, serve func(*wire.Call), current bool) {
-	v := access.Request(s.caller(c), s.Node.Image(), c)
-	c.FilterReply(v.Filter)
-	switch {
-	case v.Err != nil:
-		c.ReplyError(v.Err)
-	case v.UnknownTopic && !current:
-		s.Node.Barrier(s.resumeCall(c, func() { s.serveChecked(c, serve, true) }))
-	case v.Gone != nil:
-		c.ReplyError(v.Gone)
-	case v.Intent != nil:
-		s.Security.Trail.RecordIntent(s.caller(c), *v.Intent, func(succeeded func(), err error) {
-			c.FilterReply(func(wire.Message) { succeeded() })
-			s.resumeCall(c, func() { serve(c) })(err)
-		})
-	default:
-		serve(c)
-	}
-}
-
-// resumeCall returns a callback that fails c with its error, or continues with next.
-func (s *Server) resumeCall(c *wire.Call, next func()) func(error) {
-	return func(err error) {
-		if err != nil {
-			s.refuse(c, err)
-		} else if !s.Data.Work.Guard("a handler", next) {
-			c.Fail()
-		}
-	}
 }
 
 // CountRequest counts another listener's request under its native counterpart.

@@ -8,7 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
-	"github.com/teralog/teralog/broker/internal/ops/access"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/coord"
@@ -29,7 +29,8 @@ func newRig(t *testing.T, limits admission.Config) rig {
 	trail := audit.New(audit.Config{Enabled: true, Work: h.Work, Image: h.Node.Image, Submit: h.Coord.Submit, Now: h.Now, NewID: h.NewID})
 	guard := &security.Service{Trail: trail}
 	guard.Update(h.Node.Image())
-	c := Config{Node: h.Node, Data: data, Admission: data.Admission, Security: guard, Coordinators: &coordinators.Set{Groups: new(coordinators.Groups)}}
+	services := &ops.Services{Node: h.Node, Data: data, Security: guard, Coordinators: &coordinators.Set{Groups: new(coordinators.Groups)}}
+	c := Config{Services: services, Admission: data.Admission}
 	return rig{h, NewServer(c, new(wire.Server)), h.Create("t")}
 }
 
@@ -40,20 +41,15 @@ func (r rig) fetchRequest() *wire.FetchRequest {
 	return &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1 << 20, Partitions: []wire.FetchPartition{at}}
 }
 
-func TestEveryRouteHasAnAccessRule(t *testing.T) {
-	r := newRig(t, admission.Config{})
-	for api := range wire.API(255) {
-		if routed := r.s.routes[api] != nil; routed != access.HasRule(api) {
-			t.Errorf("%v: route %t, access rule %t", api, routed, !routed)
-		}
-	}
-}
-
 func TestMalformedRequestReachesNoService(t *testing.T) {
 	r := newRig(t, admission.Config{})
 	peers := r.s.PeerHandlers()
 	delete(peers, wire.APIReadAudit) // it ignores its body
-	for _, handlers := range []node.Handlers{r.s.clientHandlers(), peers} {
+	clients := node.Handlers{}
+	for api := range r.s.routes {
+		clients[api] = r.s.ServeCall
+	}
+	for _, handlers := range []node.Handlers{clients, peers} {
 		for api, serve := range handlers {
 			err := r.Wait(func(done func(error)) {
 				serve(wire.NewCall(api, 0, []byte{0xff}, func(frame []byte, _ []wire.FileRange) { done(wire.DecodeResponse(frame, api.NewResponse(), 0)) }))

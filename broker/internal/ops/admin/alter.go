@@ -31,14 +31,12 @@ func (s *Service) AlterCluster(who *admission.Caller, req *wire.AlterClusterRequ
 	})
 }
 
-// change submits the command that build derives from current metadata. The
-// feature level is checked here because an older controller could not say why
-// it refuses.
+// change submits the command that build derives from current metadata.
 func (s *Service) change(who *admission.Caller, resp wire.Message, reply func(wire.Message, error), build func(*coord.Image) (coord.Command, error)) {
 	s.Node.Barrier(func(stale error) {
 		image := s.Node.Image()
 		cmd, err := build(image)
-		if err = cmp.Or(stale, image.Require(coord.Level2, "this operation"), err); err != nil {
+		if err = cmp.Or(stale, err); err != nil {
 			reply(nil, err)
 			return
 		}

@@ -62,7 +62,7 @@ func (l *Logs) Purge(_ *admission.Caller, req *wire.PurgeRequest, reply func(wir
 	image := l.Node.Image()
 	t, unknown := l.Data.Resolve(image, req.ID)
 	p, err := l.Data.Leader(req.ID)
-	if err = cmp.Or(image.Require(coord.Level3, "a purge"), unknown, err); err != nil {
+	if err = cmp.Or(unknown, err); err != nil {
 		reply(nil, err)
 		return
 	}
@@ -114,7 +114,7 @@ func (l *Logs) DescribeTier(_ *admission.Caller, req *wire.DescribeTierRequest, 
 // RestoreTopic creates a topic from its objects.
 func (l *Logs) RestoreTopic(who *admission.Caller, req *wire.RestoreTopicRequest, reply func(wire.Message, error)) {
 	l.Tier.PlanRestore(req, func(cmd coord.RestoreTopic, err error) {
-		if err = cmp.Or(l.Node.Image().Require(coord.Level2, "tiered storage"), err); err == nil {
+		if err == nil {
 			err = l.Topics.AdmitPartitions(cmd.Topic.Partitions, false)
 		}
 		if err != nil {

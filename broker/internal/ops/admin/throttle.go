@@ -6,15 +6,17 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/teralog/teralog/broker/internal/ops/access"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
+// ThrottleTable is the metadata table of the throttles for moves.
+const ThrottleTable = "cluster"
+
 const minThrottle, maxThrottle = 1000, 1 << 40
 
 // A ThrottleKind is a limit on the bytes per second that moves copy. Each can be set for
-// one broker, or with NoNode for all. Its item in access.ThrottleTable is
+// one broker, or with NoNode for all. Its item in ThrottleTable is
 //
 //	| rate in force i64, 0: none | rate as given i64, if that differs |
 type ThrottleKind string
@@ -34,7 +36,7 @@ func (k ThrottleKind) key(node wire.NodeID) string {
 }
 
 func (k ThrottleKind) stored(image *coord.Image, node wire.NodeID) int64 {
-	item, _ := image.Get(access.ThrottleTable, k.key(node))
+	item, _ := image.Get(ThrottleTable, k.key(node))
 	return wire.NewReader(item.Value).I64()
 }
 
@@ -45,14 +47,14 @@ func (k ThrottleKind) Rate(image *coord.Image, node wire.NodeID) int64 {
 
 // Given returns the rate that was passed to Set, if any.
 func (k ThrottleKind) Given(image *coord.Image, node wire.NodeID) (int64, bool) {
-	item, _ := image.Get(access.ThrottleTable, k.key(node))
+	item, _ := image.Get(ThrottleTable, k.key(node))
 	return wire.NewReader(item.Value[max(0, len(item.Value)-8):]).I64(), k.stored(image, node) != 0
 }
 
 // Set returns the write that sets a throttle to the nearest possible rate.
 func (k ThrottleKind) Set(node wire.NodeID, rate int64) coord.Op {
 	inForce := min(max(rate, minThrottle), maxThrottle)
-	op := coord.Op{Table: access.ThrottleTable, Key: k.key(node), Value: wire.Append64(nil, inForce)}
+	op := coord.Op{Table: ThrottleTable, Key: k.key(node), Value: wire.Append64(nil, inForce)}
 	if rate != inForce {
 		op.Value = wire.Append64(op.Value, rate)
 	}
@@ -61,7 +63,7 @@ func (k ThrottleKind) Set(node wire.NodeID, rate int64) coord.Op {
 
 // Clear returns the write that removes a throttle.
 func (k ThrottleKind) Clear(node wire.NodeID) coord.Op {
-	return coord.Op{Table: access.ThrottleTable, Key: k.key(node), Delete: true}
+	return coord.Op{Table: ThrottleTable, Key: k.key(node), Delete: true}
 }
 
 // Throttle returns the MoveThrottle of brokers without their own, or 0 for no limit.

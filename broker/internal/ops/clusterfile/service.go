@@ -133,7 +133,7 @@ func (s *Service) nextRound(who *admission.Caller, image *coord.Image, req manag
 
 func (s *Service) plan(who *admission.Caller, image *coord.Image, req manageapi.FileRequest) (*planner, error) {
 	selected, err := selectKinds(req.Only)
-	if err = cmp.Or(err, checkSize(len(req.Text)), image.Require(coord.Level2, "cluster apply")); err != nil {
+	if err = cmp.Or(err, checkSize(len(req.Text))); err != nil {
 		return nil, err
 	}
 	file, bad := parse(req.Text)
@@ -145,7 +145,7 @@ func (s *Service) plan(who *admission.Caller, image *coord.Image, req manageapi.
 	if n := summarize(p.steps).Remaining; n > maxChanges {
 		return nil, wire.Errorf(wire.CodeTooLarge, "%d changes exceed the limit of %d; apply a part of the file first", n, maxChanges)
 	}
-	preview := &security.Preview{Who: who, Image: image, Now: s.topics.Node.Now()}
+	preview := &security.Preview{Rules: s.topics.Security.Rules, Who: who, Image: image, Now: s.topics.Node.Now()}
 	p.rehearse(func(write any) error { return s.try(preview, write) })
 	p.checkDelayTargets(preview.Image)
 	return p, p.asError(req.Name)

@@ -29,6 +29,7 @@ type rig struct {
 func newRig(t *testing.T) *rig {
 	h := nodetest.New(t)
 	guard := &security.Service{
+		Rules: Rules,
 		Trail: audit.New(audit.Config{Work: h.Work, Image: h.Node.Image, Submit: h.Coord.Submit, Now: h.Now, NewID: h.NewID}),
 		Image: h.Node.Image, Barrier: h.Node.Barrier,
 		Publish: func(cmd coord.Command, done func(error)) {
@@ -264,3 +265,6 @@ func TestRoundsDoNotPlanAgain(t *testing.T) {
 		}
 	}
 }
+
+// Rules is set by rules_test.go, because package ops imports this one.
+var Rules security.Rules

@@ -8,7 +8,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/broker/internal/ops/access"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
@@ -34,7 +33,7 @@ type Service struct {
 func (s *Service) Changed(image *coord.Image) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if image.TableVersion(access.OverridesTable) > s.version {
+	if image.TableVersion(Table) > s.version {
 		s.enforce(image)
 	}
 }
@@ -48,7 +47,7 @@ func (s *Service) Refresh() error {
 }
 
 func (s *Service) enforce(image *coord.Image) {
-	s.version, s.err = image.TableVersion(access.OverridesTable), s.Enforce(of(image, s.Cluster.Node.ID()))
+	s.version, s.err = image.TableVersion(Table), s.Enforce(of(image, s.Cluster.Node.ID()))
 }
 
 // Health warns of overrides that this broker cannot apply.

@@ -6,11 +6,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/broker/internal/ops/access"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
+
+// Table is the metadata table of the broker settings changed at run time.
+const Table = "broker.overrides"
 
 // Names lists the settings that can change at run time.
 var Names = []string{
@@ -21,14 +23,14 @@ var Names = []string{
 
 const maxValueBytes = 64
 
-// prefix begins a node's keys in access.OverridesTable. Node 0 is the cluster.
+// prefix begins a node's keys in Table. Node 0 is the cluster.
 func prefix(node wire.NodeID) string { return fmt.Sprintf("%d/", node) }
 
 // of returns the overrides that apply to a node, the strongest last. It leaves out
 // those that only a later version knows.
 func of(image *coord.Image, node wire.NodeID) (all []manageapi.Setting) {
 	add := func(node wire.NodeID, source string) {
-		for item := range image.Items(access.OverridesTable, prefix(node)) {
+		for item := range image.Items(Table, prefix(node)) {
 			if name := strings.TrimPrefix(item.Key, prefix(node)); slices.Contains(Names, name) {
 				all = append(all, manageapi.Setting{Name: name, Value: string(item.Value), Source: source})
 			}
@@ -55,7 +57,7 @@ func command(image *coord.Image, req manageapi.AlterSettingsRequest) (put coord.
 		case len(value) > maxValueBytes:
 			return put, wire.Errorf(wire.CodeInvalidSetting, "the value of %s is longer than %d bytes", name, maxValueBytes)
 		}
-		put.Ops = append(put.Ops, coord.Op{Table: access.OverridesTable, Key: prefix(req.Node) + name, Value: []byte(value), Delete: !set})
+		put.Ops = append(put.Ops, coord.Op{Table: Table, Key: prefix(req.Node) + name, Value: []byte(value), Delete: !set})
 	}
-	return put, image.Require(coord.Level3, "a change of broker settings")
+	return put, nil
 }

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
-	"github.com/teralog/teralog/broker/internal/ops/access"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
@@ -24,7 +23,7 @@ func TestTable(t *testing.T) {
 	h.Must(alter(1, "log-level", "debug"))
 	h.Must(alter(0, "scrub-rate", "0"))
 	h.Must(alter(0, "log-level", "warn", "scrub-rate"))
-	h.Must(h.Submit(coord.Put{Ops: []coord.Op{{Table: access.OverridesTable, Key: "0/of-a-later-version"}}}))
+	h.Must(h.Submit(coord.Put{Ops: []coord.Op{{Table: Table, Key: "0/of-a-later-version"}}}))
 	h.Want(wire.CodeInvalidRequest, alter(9, "log-level", "warn"))
 	h.Want(wire.CodeInvalidSetting, alter(0, "auth", "none"))
 	h.Want(wire.CodeInvalidSetting, alter(0, "log-level", "warn", "log-level"))

@@ -1,4 +1,4 @@
-package access
+package ops
 
 import (
 	"slices"
@@ -12,15 +12,15 @@ import (
 // Withhold applies the rule of a listing request to a response that the broker has
 // obtained with its own rights.
 func Withhold(who *admission.Caller, image *coord.Image, req, resp wire.Message) error {
-	if who == nil || who.Guard == nil || who.Superuser {
-		return nil
+	op, err := ForRequest(req)
+	if err != nil || !who.Restricted() {
+		return err
 	}
-	c := &check{who: who, image: image}
-	requests[req.API()](c, req)
-	if c.Err == nil && c.Filter != nil {
-		c.Filter(resp)
+	c := op.apply(op.check, who, image, req)
+	if c.filter != nil {
+		c.filter(resp)
 	}
-	return c.Err
+	return c.authorize()
 }
 
 // hideTopics removes from a group's description what concerns the hidden topics.
@@ -52,9 +52,9 @@ func (c *check) hideTopics(d *wire.GroupDescription) {
 	}
 }
 
-// MoveTxnCursor ends a page at an id that the caller may describe, since the cursor shows
+// moveTxnCursor ends a page at an id that the caller may describe, since the cursor shows
 // that id. It returns false if there is none, and the next page has to stand in.
-func MoveTxnCursor(who *admission.Caller, page *wire.ListTxnsResponse) bool {
+func moveTxnCursor(who *admission.Caller, page *wire.ListTxnsResponse) bool {
 	if page.Next == "" {
 		return true
 	}

@@ -1,4 +1,4 @@
-package access
+package ops
 
 import (
 	"cmp"
@@ -9,27 +9,47 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
+	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/backupapi"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 
 // grants is a guard that allows the permissions it lists.
-type grants Permissions
+type grants security.Permissions
 
 func (g grants) Allows(_ *admission.Caller, op wire.Op, t wire.ResourceType, name string) bool {
-	return slices.Contains(g, Permission{op, t, name})
+	return slices.Contains(g, may(op, t, name))
 }
 
 func (grants) Deny(*admission.Caller, wire.Op, wire.ResourceType, string) error {
 	return wire.CodeDenied
 }
 
-func user(may ...Permission) *admission.Caller {
-	return &admission.Caller{Principal: "ann", Guard: grants(may)}
+func may(op wire.Op, t wire.ResourceType, name string) security.Permission {
+	return security.Permission{Op: op, Type: t, Name: name}
 }
 
-func onT(op wire.Op) Permission { return Permission{op, topic, "t"} }
-func onG(op wire.Op) Permission { return Permission{op, group, "g"} }
+var administer, configure = may(alter, cluster, ""), may(alterConfigs, cluster, "")
+
+// checked applies the rule of a request that has a row.
+func checked(who *admission.Caller, image *coord.Image, req wire.Message) *check {
+	op, _ := ForRequest(req)
+	return op.apply(op.check, who, image, req)
+}
+
+func needs(image *coord.Image, principal string, cmd coord.Command) security.Permissions {
+	all, _ := Commands{}.Judge(image, principal, cmd)
+	return all
+}
+
+func user(all ...security.Permission) *admission.Caller {
+	return &admission.Caller{Principal: "ann", Guard: grants(all)}
+}
+
+func onT(op wire.Op) security.Permission { return may(op, topic, "t") }
+func onG(op wire.Op) security.Permission { return may(op, groupID, "g") }
 
 func call(req wire.Message) *wire.Call { return wire.NewCall(req.API(), 0, req.AppendTo(nil, 0), nil) }
 
@@ -42,20 +62,20 @@ func withTopic(t *testing.T) (*coord.Image, wire.PartitionID) {
 
 func TestRequestNeedsEveryPermission(t *testing.T) {
 	image, id := withTopic(t)
-	f := func(req wire.Message, audited string, needs ...Permission) {
+	f := func(req wire.Message, audited string, needs ...security.Permission) {
 		t.Helper()
-		v := Request(user(needs...), image, call(req))
-		if v.Err != nil || cmp.Or(v.Intent, new(wire.AuditRecord)).Action != audited {
-			t.Errorf("%v: error %v, intent %+v", req.API(), v.Err, v.Intent)
+		v := checked(user(needs...), image, req)
+		if v.authorize() != nil || cmp.Or(v.record, new(wire.AuditRecord)).Action != audited {
+			t.Errorf("%v: error %v, intent %+v", req.API(), v.authorize(), v.record)
 		}
 		for i, p := range needs {
-			if Request(user(slices.Concat(needs[:i], needs[i+1:])...), image, call(req)).Err != wire.CodeDenied {
+			if checked(user(slices.Concat(needs[:i], needs[i+1:])...), image, req).authorize() != wire.CodeDenied {
 				t.Errorf("%v is allowed without %v", req.API(), p)
 			}
 		}
 	}
 	member, offsets := wire.GroupMember{Group: "g", Member: "m"}, []wire.GroupOffset{{ID: id}}
-	producer, transact := wire.TxnProducer{TxnID: "x"}, Permission{wire.OpWrite, txnID, "x"}
+	producer, transact := wire.TxnProducer{TxnID: "x"}, may(wire.OpWrite, txnID, "x")
 
 	f(&wire.CreateTopicRequest{Name: "t"}, "", onT(wire.OpCreate))
 	f(&wire.AlterTopicRequest{Name: "t", Action: wire.TopicConfigure}, "", onT(wire.OpAlterConfigs))
@@ -74,32 +94,46 @@ func TestRequestNeedsEveryPermission(t *testing.T) {
 	f(&wire.AbortTxnRequest{Producer: producer}, "txn.abort", transact)
 	f(&wire.ExportDelaysRequest{Target: id}, "", onT(wire.OpRead), onT(wire.OpAlterConfigs))
 	f(&wire.SkipDamageRequest{}, "partition.skip-damage", administer)
-	f(&wire.ReadAuditRequest{}, "", Permission{wire.OpRead, cluster, ""})
+	f(&wire.ReadAuditRequest{}, "", may(wire.OpRead, cluster, ""))
 	f(&wire.CheckACLRequest{Principal: "ann"}, "")
-	f(&wire.CheckACLRequest{Principal: "bob"}, "", Permission{wire.OpDescribe, cluster, ""})
+	f(&wire.CheckACLRequest{Principal: "bob"}, "", may(wire.OpDescribe, cluster, ""))
 }
 
 func TestUnknownTopicIsNotWavedThrough(t *testing.T) {
 	image, id := withTopic(t)
-	if v := Request(user(), image, call(&wire.TrimRequest{Topic: id.Topic + 1})); !v.UnknownTopic || v.Gone == nil {
+	if v := checked(user(), image, &wire.TrimRequest{Topic: id.Topic + 1}); !v.unknownTopic || v.gone == nil {
 		t.Fatalf("verdict %+v", v)
 	}
 }
 
 func TestWhatHasNoRuleIsDenied(t *testing.T) {
-	who := user(administer)
-	for i, err := range []error{Request(who, nil, call(&wire.IntroduceRequest{})).Err, Route(who, "/api/new"), Route(who, "/config")} {
+	who := user(administer, may(describe, cluster, ""))
+	f := func(what string, err error) {
+		t.Helper()
 		if !errors.Is(err, wire.CodeDenied) {
-			t.Errorf("case %d: %v", i, err)
+			t.Errorf("%s: got %v, want DENIED", what, err)
 		}
 	}
+	for _, req := range []wire.Message{
+		&wire.IntroduceRequest{}, &wire.ManageRequest{Action: "new"}, &wire.ManageRequest{Action: manageapi.Overview},
+		backupapi.Request{Action: "new"}.Message(), &wire.AlterMirrorRequest{Action: 99},
+		&wire.AlterTopicRequest{Action: 99}, &wire.AlterClusterRequest{Action: 99}, &wire.AlterUserRequest{Action: 99},
+	} {
+		var got error
+		new(Services).Serve(who, req, func(_ wire.Message, err error) { got = err })
+		f(fmt.Sprintf("%#v", req), got)
+	}
+	_, err := ForRoute(who, "/api/new")
+	f("a route", err)
+	f("a command", needs(nil, "ann", coord.StopBroker{}).Check(who))
+	f("a kind of resource", Rights{Topic: read}.Authorize(who, cluster, ""))
 }
 
 func TestMetadataHidesTopics(t *testing.T) {
 	f := func(req *wire.MetadataRequest, want ...wire.TopicMeta) {
 		t.Helper()
 		resp := &wire.MetadataResponse{Topics: []wire.TopicMeta{{Name: "t", ID: 7}, {Name: "u", ID: 8}}}
-		Request(user(onT(wire.OpDescribe)), nil, call(req)).Filter(resp)
+		checked(user(onT(wire.OpDescribe)), nil, req).filter(resp)
 		if fmt.Sprint(resp.Topics) != fmt.Sprint(want) {
 			t.Errorf("topics %v, want %v", resp.Topics, want)
 		}
@@ -112,7 +146,7 @@ func TestMetadataHidesTopics(t *testing.T) {
 func TestFilterLeavesSharedSlicesAlone(t *testing.T) {
 	shared := []wire.GroupSummary{{Name: "hidden"}, {Name: "g"}}
 	resp := &wire.ListGroupsResponse{Groups: shared}
-	Request(user(onG(wire.OpDescribe)), nil, call(&wire.ListGroupsRequest{})).Filter(resp)
+	checked(user(onG(wire.OpDescribe)), nil, &wire.ListGroupsRequest{}).filter(resp)
 	if len(resp.Groups) != 1 || resp.Groups[0].Name != "g" || shared[0].Name != "hidden" {
 		t.Fatalf("response %v from %v", resp.Groups, shared)
 	}
@@ -120,15 +154,15 @@ func TestFilterLeavesSharedSlicesAlone(t *testing.T) {
 
 func TestNeeds(t *testing.T) {
 	image, id := withTopic(t)
-	f := func(cmd coord.Command, want ...Permission) {
+	f := func(cmd coord.Command, want ...security.Permission) {
 		t.Helper()
-		if got := Needs(image, "ann", cmd); !slices.Equal(got, want) {
+		if got := needs(image, "ann", cmd); !slices.Equal(got, want) {
 			t.Errorf("%+v needs %v, want %v", cmd, got, want)
 		}
 	}
 	set, configure := nodetest.Settings, onT(wire.OpAlterConfigs)
 
-	writeU := Permission{wire.OpWrite, topic, "u"}
+	writeU := may(wire.OpWrite, topic, "u")
 	f(coord.CreateTopic{Name: "t", Settings: set("delay.target=u")}, onT(wire.OpCreate), writeU)
 	f(coord.AlterTopic{ID: id.Topic, Set: set("delay.target=u")}, configure, writeU, onT(wire.OpRead), onT(wire.OpDelete))
 	f(coord.AlterTopic{ID: id.Topic, Set: set("delay.target=none")}, configure)
@@ -142,14 +176,14 @@ func TestNeeds(t *testing.T) {
 }
 
 func TestDescribeOmitsValues(t *testing.T) {
-	if r := Describe(nil, coord.Put{Ops: []coord.Op{{Table: "users", Key: "ann", Value: []byte("secret")}}}); r.Detail != `set users "ann"` {
+	if _, r := (Commands{}).Judge(nil, "ann", coord.Put{Ops: []coord.Op{{Table: "users", Key: "ann", Value: []byte("secret")}}}); r.Detail != `set users "ann"` {
 		t.Fatal(r.Detail)
 	}
 }
 
 func TestPeerSpeaksOnlyForItself(t *testing.T) {
 	for node, want := range map[wire.NodeID]wire.Code{2: wire.CodeOK, 3: wire.CodeDenied} {
-		if err := Peer(node, call(&wire.ReplicaFetchRequest{Replica: 2})); wire.CodeOf(err) != want {
+		if err := AuthorizePeer(node, call(&wire.ReplicaFetchRequest{Replica: 2})); wire.CodeOf(err) != want {
 			t.Errorf("node %d: %v", node, err)
 		}
 	}
@@ -168,8 +202,8 @@ func TestTopicForUndeliverableRecordsBelongsToItsDelayTopic(t *testing.T) {
 	h := nodetest.New(t)
 	h.Create("u")
 	h.Create("t", "delay.target=u")
-	for name, want := range map[string]Permissions{"t.invalid": {onT(wire.OpAlterConfigs)}, "u.invalid": nil, "t": nil} {
-		if got := Needs(h.Coord.Image(), "ann", coord.CreateTopic{Name: name})[1:]; !slices.Equal(got, want) {
+	for name, want := range map[string]security.Permissions{"t.invalid": {onT(wire.OpAlterConfigs)}, "u.invalid": nil, "t": nil} {
+		if got := needs(h.Coord.Image(), "ann", coord.CreateTopic{Name: name})[1:]; !slices.Equal(got, want) {
 			t.Errorf("creating %s also needs %v, want %v", name, got, want)
 		}
 	}

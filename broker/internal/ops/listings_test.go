@@ -1,4 +1,4 @@
-package access
+package ops
 
 import (
 	"fmt"
@@ -31,10 +31,10 @@ func TestTxnCursorNamesNoHiddenID(t *testing.T) {
 	for _, id := range []string{"mine", "secret"} {
 		page.Txns = append(page.Txns, wire.TxnDescription{Producer: wire.TxnProducer{TxnID: id}})
 	}
-	if MoveTxnCursor(user(), page) {
+	if moveTxnCursor(user(), page) {
 		t.Error("a page of hidden ids is not skipped")
 	}
-	if ok := MoveTxnCursor(user(Permission{wire.OpDescribe, txnID, "mine"}), page); !ok || page.Next != "mine" {
+	if ok := moveTxnCursor(user(may(describe, txnID, "mine")), page); !ok || page.Next != "mine" {
 		t.Errorf("got the cursor %q, %t; want mine", page.Next, ok)
 	}
 }

@@ -1,0 +1,11 @@
+// Package ops is the table of everything that a client can ask of a broker. A row gives an
+// operation's rights, audit record, feature level and handler, and the requests by which
+// the native, Kafka and HTTP listeners offer it. Whatever has no row is denied.
+//
+// Each subject has a file with its rows, their checks and their handlers. A check only
+// names the resources of a request; the rights on them come from the row. The controller
+// checks each metadata command again by the same rows, so a denial binds from the moment
+// at which it is committed.
+//
+// The packages below this one hold the services that larger handlers call.
+package ops

@@ -1,0 +1,95 @@
+package ops
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+var mirrorOps = []*Operation{
+	{Name: "mirror.list", Needs: Rights{Cluster: describe}, HTTP: routes{"/api/mirrors"},
+		native: handle(describeMirrors)},
+	mirrorChange("mirror.create", wire.MirrorCreate),
+	mirrorChange("mirror.alter", wire.MirrorUpdate, wire.MirrorSetAccess),
+	mirrorChange("mirror.pause", wire.MirrorPause),
+	mirrorChange("mirror.resume", wire.MirrorResume),
+	mirrorChange("mirror.promote", wire.MirrorPromote, wire.MirrorPromoteTopics),
+	mirrorChange("mirror.force-promote", wire.MirrorForcePromote, wire.MirrorForcePromoteTopics),
+	mirrorChange("mirror.accept-gaps", wire.MirrorAcceptGaps),
+	mirrorChange("mirror.delete", wire.MirrorDelete),
+	// A check needs the right to create a mirror, since it connects to another cluster.
+	{Name: "mirror.check", Needs: Rights{Cluster: alter}, Audit: "mirror.dry-run",
+		native: via(mirrors, (*mirror.Service).Check), check: on(checkDryRun)},
+
+	// What another cluster's mirror asks of its source. The data plane checks the fetch.
+	{Name: "mirror.fetch", Needs: Rights{Topic: read}, native: via(mirrors, (*mirror.Service).ServeFetch)},
+	{Name: "mirror.hold-tombstones", Needs: Rights{Topic: read}, native: handle(holdForMirror),
+		check: on(func(c *check, r *wire.MirrorHoldRequest) { c.needTopic(r.Topic) })},
+	{Name: "mirror.move-delays", Needs: Rights{Topic: read}, Note: "also `alter-configs`", Audit: "mirror.move-delays",
+		native: via(delays, (*coordinators.Delays).Export), check: on(checkExportDelays)},
+}
+
+func mirrorChange(name string, actions ...any) *Operation {
+	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Audit: name, Level: coord.Level2,
+		native: handle(alterMirror), actions: actions, check: on(checkAlterMirror)}
+}
+
+func checkAlterMirror(c *check, r *wire.AlterMirrorRequest) {
+	detail := fmt.Sprintf("mirror %.249q", r.Spec.Name)
+	if r.Action <= wire.MirrorSetAccess {
+		detail += fmt.Sprintf(" source %.500s topics %.500s", mirrorSource(r.Spec), fmt.Sprint(r.Spec.Topics))
+	} else if r.Action == wire.MirrorPromoteTopics || r.Action == wire.MirrorForcePromoteTopics {
+		detail += fmt.Sprintf(" topics %.500s", fmt.Sprint(r.Spec.Topics))
+	}
+	if r.Spec.ACLs {
+		detail += " with ACLs"
+	}
+	c.audit(cluster, "", "%s", detail)
+}
+
+func checkDryRun(c *check, r *wire.CheckMirrorRequest) {
+	if len(r.Spec.Source) > 0 {
+		c.audit(cluster, "", "mirror %.249q source %.500s", r.Spec.Name, mirrorSource(r.Spec))
+	}
+}
+
+// mirrorSource leaves out addresses that may hold a password. Such a request is refused.
+func mirrorSource(spec wire.MirrorSpec) string {
+	if text := fmt.Sprint(spec.Source); !strings.Contains(text, "@") {
+		return text
+	}
+	return "[invalid]"
+}
+
+// checkExportDelays needs the rights to copy a topic and to seal it.
+func checkExportDelays(c *check, r *wire.ExportDelaysRequest) {
+	name := c.needPartition(r.Target)
+	if !c.unknownTopic {
+		c.also(alterConfigs, topic, name)
+	}
+	if len(r.Remove) > 0 {
+		c.audit(topic, name, "partition %d, %d records", r.Target.Partition, len(r.Remove))
+	}
+}
+
+func alterMirror(s *Services, who *admission.Caller, req *wire.AlterMirrorRequest, reply Reply) {
+	submit := func(cmd coord.Command, done func(coord.Result, error)) { s.Topics.Submit(who, cmd, done) }
+	s.Mirrors.Alter(req, submit, func(err error) { reply(&wire.AlterMirrorResponse{}, err) })
+}
+
+func describeMirrors(s *Services, _ *admission.Caller, req *wire.DescribeMirrorsRequest, reply Reply) {
+	s.Mirrors.Describe(req.Name, func(resp *wire.DescribeMirrorsResponse, err error) { reply(resp, err) })
+}
+
+func (s *Services) describeLocalMirrors(req *wire.DescribeMirrorsRequest, reply Reply) {
+	s.Mirrors.DescribeLocal(req.Name, func(resp *wire.DescribeMirrorsResponse) { reply(resp, nil) })
+}
+
+func holdForMirror(s *Services, _ *admission.Caller, req *wire.MirrorHoldRequest, reply Reply) {
+	s.Mirrors.ServeHold(req, func(err error) { reply(&wire.MirrorHoldResponse{}, err) })
+}

@@ -1,0 +1,61 @@
+package ops
+
+import (
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/security"
+	"github.com/teralog/teralog/broker/internal/security/acl"
+	"github.com/teralog/teralog/broker/internal/security/audit"
+	"github.com/teralog/teralog/broker/internal/security/auth"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// Package security fills in the audit records of these changes, one for each entry that changes.
+var securityOps = []*Operation{
+	{Name: "login", Kafka: keys{protocol.APIVersions, protocol.SASLHandshake, protocol.SASLAuthenticate},
+		native: byListener(wire.APIAuthenticate)},
+	{Name: "user.list", Needs: Rights{Cluster: describe}, Level: coord.Level2,
+		Kafka: keys{protocol.DescribeUserSCRAMCredentials}, native: via(accounts, (*security.Service).ListUsers)},
+	userChange("user.create", wire.UserCreate, protocol.AlterUserSCRAMCredentials),
+	userChange("user.passwd", wire.UserSetPassword, protocol.AlterUserSCRAMCredentials),
+	userChange("user.alter", wire.UserAlter),
+	userChange("user.delete", wire.UserDelete, protocol.AlterUserSCRAMCredentials),
+
+	{Name: "acl.list", Needs: Rights{Cluster: describe}, Level: coord.Level2, Kafka: keys{protocol.DescribeACLs},
+		HTTP: routes{"/api/access"}, native: via(accounts, (*security.Service).ListACLs)},
+	{Name: "acl.check", Needs: Rights{Cluster: describe}, Note: "nothing for one's own rights", Level: coord.Level2,
+		native: via(accounts, (*security.Service).CheckACL), check: on(exemptOwnRights)},
+	{Name: "acl.create", Needs: Rights{Cluster: alter}, Audit: "acl.create", Level: coord.Level2,
+		Kafka: keys{protocol.CreateACLs}, native: handle(alterACLs), actions: []any{addsACLs(true)},
+		tables: []string{acl.Table}},
+	{Name: "acl.delete", Needs: Rights{Cluster: alter}, Audit: "acl.delete", Level: coord.Level2,
+		Kafka: keys{protocol.DeleteACLs}, native: handle(alterACLs), actions: []any{addsACLs(false)}},
+
+	{Name: "quota.list", Needs: Rights{Cluster: describe}, Level: coord.Level2,
+		native: via(accounts, (*security.Service).ListQuotas)},
+	{Name: "quota.set", Needs: Rights{Cluster: alter}, Audit: "quota.set", Level: coord.Level2,
+		native: via(accounts, (*security.Service).SetQuota), tables: []string{admission.QuotaTable}},
+	{Name: "client-quota.list", Needs: Rights{Cluster: describeConfigs}, Kafka: keys{protocol.DescribeClientQuotas}},
+	{Name: "client-quota.set", Needs: Rights{Cluster: alterConfigs}, Audit: "quota.set", Level: coord.Level3,
+		Kafka:  keys{protocol.AlterClientQuotas},
+		native: via(accounts, (*security.Service).SetClientQuotas), tables: []string{admission.ClientQuotaTable}},
+
+	{Name: "audit.read", Needs: Rights{Cluster: read}, HTTP: routes{"/api/audit"},
+		native: via(trail, (*audit.Trail).Read)},
+}
+
+func userChange(name string, action wire.UserAction, kafka ...protocol.Key) *Operation {
+	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Audit: name, Level: coord.Level2, Kafka: kafka,
+		native: via(accounts, (*security.Service).AlterUser), actions: []any{action}, tables: []string{auth.UserTable}}
+}
+
+func exemptOwnRights(c *check, r *wire.CheckACLRequest) {
+	if r.Principal == c.who.Principal {
+		c.needs = nil
+	}
+}
+
+func alterACLs(s *Services, who *admission.Caller, req *wire.AlterACLsRequest, reply Reply) {
+	s.Security.AlterACLs(who, req.Add, req.Remove, func(err error) { reply(&wire.AlterACLsResponse{}, err) })
+}

@@ -1,0 +1,112 @@
+package ops
+
+import (
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
+	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/broker/internal/coordinator/txn"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/wire"
+)
+
+var txnOps = []*Operation{
+	{Name: "txn.find", Needs: Rights{TxnID: describe}, Kafka: keys{protocol.FindCoordinator}},
+	{Name: "txn.init", Needs: Rights{TxnID: write}, Kafka: keys{protocol.InitProducerID},
+		native: via(txns, txnHandlers.init),
+		check:  on(func(c *check, r *wire.InitTxnRequest) { c.need(txnID, r.Producer.TxnID) })},
+	{Name: "txn.add-partitions", Needs: Rights{TxnID: write, Topic: write}, Kafka: keys{protocol.AddPartitionsToTxn}},
+	{Name: "txn.add-group", Needs: Rights{TxnID: write, Group: read}, Kafka: keys{protocol.AddOffsetsToTxn}},
+	{Name: "txn.commit-offsets", Needs: Rights{TxnID: write, Group: read, Topic: read},
+		Kafka: keys{protocol.TxnOffsetCommit}, native: via(txns, txnHandlers.commitOffsets), check: on(checkTxnOffsetCommit)},
+	{Name: "txn.end", Needs: Rights{TxnID: write}, Kafka: keys{protocol.EndTxn}, native: via(txns, txnHandlers.end),
+		check: on(func(c *check, r *wire.EndTxnRequest) { c.need(txnID, r.Producer.TxnID) })},
+	{Name: "txn.list", Kafka: keys{protocol.ListTransactions}},
+	{Name: "txn.describe", Needs: Rights{TxnID: describe}, Kafka: keys{protocol.DescribeTransactions},
+		native: via(txns, txnHandlers.list), check: on(checkListTxns)},
+	{Name: "txn.abort", Needs: Rights{TxnID: write}, Audit: "txn.abort",
+		native: via(txns, txnHandlers.abort), check: on(checkAbortTxn)},
+	{Name: "txn.write-markers", Needs: Rights{Cluster: alter}, Audit: "txn.abort",
+		Kafka: keys{protocol.WriteTxnMarkers}},
+}
+
+func checkTxnOffsetCommit(c *check, req *wire.TxnOffsetCommitRequest) {
+	c.need(txnID, req.Producer.TxnID)
+	c.needCommit(req.Member.Group, req.Offsets)
+}
+
+func checkListTxns(c *check, req *wire.ListTxnsRequest) {
+	if req.TxnID != "" {
+		c.need(txnID, req.TxnID)
+	}
+	filter(c, func(r *wire.ListTxnsResponse) {
+		r.Txns = without(r.Txns, func(t wire.TxnDescription) bool { return c.hides(txnID, t.Producer.TxnID) })
+		for i, t := range r.Txns {
+			r.Txns[i].Partitions = without(t.Partitions, func(id wire.PartitionID) bool {
+				return id.Topic >= wire.FirstUserTopic && c.hidesTopic(wire.OpDescribe, id.Topic)
+			})
+		}
+	})
+}
+
+func checkAbortTxn(c *check, req *wire.AbortTxnRequest) {
+	c.need(txnID, req.Producer.TxnID)
+	c.audit(txnID, req.Producer.TxnID, "producer %d epoch %d", req.Producer.ID, req.Producer.Epoch)
+}
+
+// txnHandlers translates the requests about transactions.
+type txnHandlers struct{ txns *coordinators.Txns }
+
+func (h txnHandlers) init(_ *admission.Caller, req *wire.InitTxnRequest, reply Reply) {
+	p := txn.Native(req.Producer)
+	p.Instance = req.Instance
+	h.txns.Init(p, time.Duration(req.TimeoutMillis)*time.Millisecond, func(p txn.Producer, err error) {
+		reply(&wire.InitTxnResponse{Producer: p.Wire()}, err)
+	})
+}
+
+func (h txnHandlers) end(_ *admission.Caller, req *wire.EndTxnRequest, reply Reply) {
+	h.txns.End(txn.Native(req.Producer), req.Commit, func(next txn.Producer, err error) { reply(&wire.EndTxnResponse{Next: next.Wire()}, err) })
+}
+
+func (h txnHandlers) commitOffsets(_ *admission.Caller, req *wire.TxnOffsetCommitRequest, reply Reply) {
+	if err := validOffsets(req.Offsets); err != nil {
+		reply(nil, err)
+		return
+	}
+	commit := group.TxnCommit{GroupMember: req.Member, Offsets: req.Offsets, Order: req.Order}
+	h.txns.StageOffsets(txn.Native(req.Producer), commit, func(err error) { reply(&wire.TxnOffsetCommitResponse{}, err) })
+}
+
+func (h txnHandlers) list(who *admission.Caller, req *wire.ListTxnsRequest, reply Reply) {
+	h.txns.List(*req, func(resp *wire.ListTxnsResponse, err error) {
+		if err == nil && !moveTxnCursor(who, resp) {
+			req.After = resp.Next
+			h.list(who, req, reply)
+			return
+		}
+		reply(resp, shard.ListingError(err))
+	})
+}
+
+func (h txnHandlers) abort(_ *admission.Caller, req *wire.AbortTxnRequest, reply Reply) {
+	h.txns.Abort(req.Producer, func(err error) { reply(&wire.AbortTxnResponse{}, err) })
+}
+
+func (h txnHandlers) join(req *wire.JoinTxnRequest, reply Reply) {
+	h.txns.Join(*req, func(number int64, err error) { reply(&wire.JoinTxnResponse{Number: number}, err) })
+}
+
+func (h txnHandlers) writeMarkers(req *wire.WriteMarkersRequest, reply Reply) {
+	h.txns.Participant.WriteMarkers(req.Marker, req.Partitions, func(marked []wire.PartitionID) { reply(&wire.WriteMarkersResponse{Done: marked}, nil) })
+}
+
+func (h txnHandlers) resolve(req *wire.ResolveTxnRequest, reply Reply) {
+	h.txns.Resolve(*req, func(resp wire.ResolveTxnResponse, err error) { reply(&resp, err) })
+}
+
+func (h txnHandlers) listForPeer(req *wire.ListTxnsRequest, reply Reply) {
+	h.txns.List(*req, func(resp *wire.ListTxnsResponse, err error) { reply(resp, err) })
+}
