@@ -1,10 +1,12 @@
 package broker
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/listener/kafka"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -21,20 +24,25 @@ var updateDocs = flag.Bool("update-docs", false, "rewrite the generated tables i
 const (
 	regenerateDocs  = "go test ./broker -run TestReference -update-docs"
 	generatedMarker = "<!-- Generated from here on: " + regenerateDocs + " -->\n\n"
+	generatedEnd    = "\n<!-- End of the generated part -->\n" // optional
 )
 
 // TestReference checks the manual's reference tables against the code.
 func TestReference(t *testing.T) {
 	f := func(page string, generate func(old string) string) {
 		t.Helper()
-		name := "../docs/reference/" + page
+		name := filepath.Join("../docs/reference", page)
 		text, err := os.ReadFile(name)
 		intro, old, found := strings.Cut(string(text), generatedMarker)
 		if !found {
 			t.Fatalf("%s lacks the marker %q (read error: %v)", name, generatedMarker, err)
 		}
+		rest := ""
+		if end := strings.Index(old, generatedEnd); end >= 0 {
+			old, rest = old[:end], old[end:]
+		}
 		if want := generate(old); *updateDocs {
-			if err := os.WriteFile(name, []byte(intro+generatedMarker+want), 0o644); err != nil {
+			if err := os.WriteFile(name, []byte(intro+generatedMarker+want+rest), 0o644); err != nil {
 				t.Fatal(err)
 			}
 		} else if old != want {
@@ -55,9 +63,56 @@ func TestReference(t *testing.T) {
 		}
 		return table
 	})
+	f("../secure/security.md", func(string) string { return rightsTable() })
 	f("metrics.md", func(string) string { return metricTable(t) })
 	f("events.md", func(string) string { return eventTable(t) })
 	f("errors.md", func(old string) string { return errorCodeTable(t, old) })
+}
+
+// rightsTable has a line for each set of rights in ops.Table.
+func rightsTable() string {
+	var order []string
+	plain, audited := map[string][]string{}, map[string][]string{}
+	for _, op := range ops.Table {
+		needs, name := describeRights(op), markdownCode(op.Name)
+		if !slices.Contains(order, needs) {
+			order = append(order, needs)
+		}
+		switch op.Audit {
+		case "":
+			plain[needs] = append(plain[needs], name)
+		case op.Name:
+			audited[needs] = append(audited[needs], name)
+		default:
+			audited[needs] = append(audited[needs], name+" as "+markdownCode(op.Audit))
+		}
+	}
+	table := markdownHeader("Needs", "Operations", "Audited operations")
+	for _, needs := range order {
+		table += markdownRow(needs, strings.Join(plain[needs], ", "), strings.Join(audited[needs], ", "))
+	}
+	return table
+}
+
+func describeRights(op *ops.Operation) string {
+	if op.Superuser {
+		return "a superuser"
+	}
+	var rights []string
+	add := func(right wire.Op, resource string) {
+		if right != 0 {
+			rights = append(rights, fmt.Sprintf("`%v` on the %s", right, resource))
+		}
+	}
+	add(op.Needs.Cluster, "cluster")
+	add(op.Needs.Topic, "topic")
+	add(op.Needs.Group, "group")
+	add(op.Needs.TxnID, "transactional id")
+	text := cmp.Or(strings.Join(rights, ", "), "no right")
+	if op.Note != "" {
+		text += "; " + op.Note
+	}
+	return text
 }
 
 func metricTable(t *testing.T) string {

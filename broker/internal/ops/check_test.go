@@ -208,3 +208,24 @@ func TestTopicForUndeliverableRecordsBelongsToItsDelayTopic(t *testing.T) {
 		}
 	}
 }
+
+// The test of all listeners runs on one broker, which cannot carry these commands out.
+func TestRecordsOfClusterChanges(t *testing.T) {
+	image, id := withTopic(t)
+	f := func(cmd coord.Command, want string) {
+		t.Helper()
+		all, r := Commands{}.Judge(image, "ann", cmd)
+		got := fmt.Sprintf("%s|%s|%s|%s", r.Action, r.ResourceType, r.Resource, r.Detail)
+		if got != want || !slices.Equal(all, security.Permissions{administer}) {
+			t.Errorf("%T: got %q and the rights %v, want %q and %v", cmd, got, all, want, administer)
+		}
+	}
+	f(coord.RestoreTopic{}, "topic.restore|topic||partitions=0")
+	f(coord.RaiseLevel{Level: 3}, "cluster.upgrade|cluster||level 3")
+	f(coord.SetVoters{Nodes: []wire.NodeID{1, 2}}, "cluster.voters|cluster||nodes [1 2]")
+	f(coord.DrainBroker{Node: 2}, "node.drain|node|2|drained=true")
+	f(coord.DecommissionBroker{Node: 2}, "node.decommission|node|2|")
+	f(coord.TransferLeader{ID: id, To: 2}, "partition.transfer-leader|topic|t|partition 0 to node 2")
+	f(coord.ElectUnclean{ID: id}, "partition.recover|topic|t|unclean election in partition 0")
+	f(coord.Reassign{Moves: []coord.Move{{ID: id}}}, "partition.move|cluster||1 moves: t/0 cancelled")
+}

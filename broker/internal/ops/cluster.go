@@ -45,6 +45,7 @@ var clusterOps = []*Operation{
 	{Name: "cluster.throttle-setting", Needs: Rights{Cluster: alterConfigs}, Audit: "cluster.set",
 		Kafka: kafkaAlterConfigs, tables: []string{admin.ThrottleTable}},
 	{Name: "cluster.throttle", Needs: Rights{Cluster: alter}, Audit: "cluster.set", Level: coord.Level2,
+		Note:   "also `alter-configs`",
 		native: alterCluster, actions: []any{wire.ClusterSetThrottle, wire.ClusterThrottleNode}},
 
 	{Name: "cluster.export", Needs: Rights{Cluster: describe}, Note: fileNote,

@@ -10,7 +10,7 @@ import (
 // The data plane names the topics of the rows that have no check for them; see ForDataPlane.
 var recordOps = []*Operation{
 	{Name: "producer.init", Kafka: keys{protocol.InitProducerID}, native: handle(initProducer)},
-	{Name: "produce", Needs: Rights{Topic: write, TxnID: write}, Kafka: keys{protocol.Produce},
+	{Name: "produce", Needs: Rights{Topic: write, TxnID: write}, Note: txnNote, Kafka: keys{protocol.Produce},
 		native: byListener(wire.APIProduce)},
 	{Name: "http.append", Needs: Rights{Topic: write}, Audit: "http.append", HTTP: routes{"POST /api/records"}},
 	{Name: "fetch", Needs: Rights{Topic: read}, Kafka: keys{protocol.Fetch}, native: byListener(wire.APIFetch),
@@ -19,7 +19,7 @@ var recordOps = []*Operation{
 		Kafka: keys{protocol.ListOffsets, protocol.OffsetForLeaderEpoch}},
 	{Name: "producer.list", Needs: Rights{Topic: read}, Kafka: keys{protocol.DescribeProducers}},
 
-	{Name: "delay.schedule", Needs: Rights{Topic: write, TxnID: write},
+	{Name: "delay.schedule", Needs: Rights{Topic: write, TxnID: write}, Note: txnNote,
 		native: via(delays, (*coordinators.Delays).Schedule), check: on(checkSchedule)},
 	// Programs cancel at the rate at which they schedule, which is too often for a record each.
 	{Name: "delay.cancel", Needs: Rights{Topic: write}, native: via(delays, (*coordinators.Delays).Cancel),
@@ -33,6 +33,8 @@ var recordOps = []*Operation{
 	{Name: "dlq.discard", Needs: Rights{Topic: remove, TxnID: write}, Note: lettersNote, Audit: "dlq.discard",
 		HTTP: routes{"POST /api/dead-letters/discard"}},
 }
+
+const txnNote = "the latter only in a transaction"
 
 const lettersNote = "also what reading and moving the letters needs; the group's [handlers](#handlers) have all of it"
 

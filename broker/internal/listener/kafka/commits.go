@@ -219,10 +219,16 @@ func (c *conn) offsetDelete(req *protocol.OffsetDeleteRequest) *protocol.OffsetD
 	}
 	topics, ids, results, _ := c.resolve(req.Topics)
 	var codes []wire.Code
-	err := c.audited("group.delete-offsets", &wire.DeleteGroupRequest{Group: req.Group, Partitions: ids}, func() (err error) {
+	remove := func() (err error) {
 		codes, err = await(c, func(done func([]wire.Code, error)) { c.Groups.DeleteOffsets(req.Group, ids, done) })
 		return err
-	})
+	}
+	var err error
+	if len(ids) == 0 { // nothing changes, but the client still learns of a missing group
+		err = remove()
+	} else {
+		err = c.audited("group.delete-offsets", &wire.DeleteGroupRequest{Group: req.Group, Partitions: ids}, remove)
+	}
 	if err != nil {
 		return &protocol.OffsetDeleteResponse{Code: groupErrors.code(err)}
 	}
