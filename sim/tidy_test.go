@@ -32,7 +32,7 @@ var arrows = map[string][]string{
 	"coord":       {"raft", "storage", "wire", "mem", "internal/kafkaconfig"},
 	"broker":      {"internal/task", "internal/recordjson", "internal/fault", "coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/api/mirrorcheck", "internal/kafkaconfig", "internal/ratelimit", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
 	"client":      {"internal/task", "wire", "mem", "internal/api/mirrorcheck", "internal/clusterhealth", "internal/handlertopic", "internal/api/backupapi", "internal/api/manageapi"},
-	"client/cli":  {"internal/task", "internal/recordjson", "internal/fault", "client", "wire", "internal/kafkaconfig", "internal/api/manageapi"},
+	"client/cli":  {"internal/seek", "internal/task", "internal/recordjson", "internal/fault", "client", "wire", "internal/kafkaconfig", "internal/api/manageapi"},
 	"bench":       {"internal/fault", "client", "wire", "mem", "golang.org/x/sys"},
 	"sim":         {"broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench", "internal/api/mirrorcheck", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
 	"sim/script":  {},
@@ -56,6 +56,7 @@ var arrows = map[string][]string{
 	"sim/teralogtest": {"broker", "client", "storage", "wire", "mem", "internal/fault"},
 	"sim/testcluster": {"broker", "storage", "wire", "mem"},
 
+	"internal/seek":          {"client", "wire"},
 	"internal/clusterhealth": {"wire"},
 
 	"broker/pagetest": {}, // tests only
@@ -123,7 +124,7 @@ func untidy(room, name string, src any) (faults []string) {
 			as = spec.Name.Name
 		}
 		imported[as] = p
-		if !allowed(room, p, test) && !(mayUseClient && p == module+"/client") {
+		if !allowed(room, p, test) && !(mayUseClient && (p == module+"/client" || p == module+"/internal/seek")) {
 			fault(spec.Pos(), "%s may not import %s", room, p)
 		}
 	}

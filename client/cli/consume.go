@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/seek"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -35,7 +36,7 @@ been unreadable for --request-timeout, and Ctrl-C exits with status 130.
 // A selection is the part of a topic that consume reads.
 type selection struct {
 	partitions    list
-	window        window
+	window        seek.Window
 	clock         client.Clock
 	untilEnd      bool
 	readCommitted bool
@@ -64,10 +65,10 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 		if err := cmp.Or(err, group.check(), p.open(ctx)); err != nil {
 			return err
 		}
-		if s.window, err = parseWindow(*from, time.Now()); err != nil {
+		if s.window, err = seek.ParseWindow(*from, time.Now()); err != nil {
 			return usageError("--from: %w", err)
 		}
-		s.window.explain(f.notes, "--from", *from)
+		explainWindow(f.notes, s.window, "--from", *from)
 		if s.clock, err = parseClock(*clock); err != nil {
 			return err
 		}
@@ -98,7 +99,7 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 	})
 }
 
-func (s *selection) endless() bool { return s.window.to.kind == never && !s.untilEnd }
+func (s *selection) endless() bool { return s.window.To.Kind == seek.Never && !s.untilEnd }
 
 // end returns where the partitions end for this reader.
 func (s *selection) end() client.Position {
@@ -114,7 +115,7 @@ func (s *selection) assign(ctx context.Context, c *client.Client, x *client.Cons
 		return err
 	}
 	for _, p := range which {
-		r, err := s.window.resolve(ctx, c, topic, p, s.clock)
+		r, err := s.window.Resolve(ctx, c, topic, p, s.clock)
 		if err == nil && s.untilEnd {
 			r.To, err = s.soonest(ctx, c, topic, p, r.To)
 		}
@@ -128,7 +129,7 @@ func (s *selection) assign(ctx context.Context, c *client.Client, x *client.Cons
 	if s.endless() && len(s.partitions) == 0 {
 		x.AssignAdded(topic, int32(len(which)))
 	}
-	if from := s.window.from; from.n > 0 && (from.kind == atOffset || from.kind == atStart) {
+	if from := s.window.From; from.N > 0 && (from.Kind == seek.AtOffset || from.Kind == seek.AtStart) {
 		return checkStart(ctx, c, x, topic, which)
 	}
 	return nil
@@ -173,42 +174,14 @@ func choose(ctx context.Context, c *client.Client, topic string, asked list) ([]
 	return which, nil
 }
 
-// resolve says what the window is in one partition.
-func (w window) resolve(ctx context.Context, c *client.Client, topic string, partition int32, by client.Clock) (r client.Range, err error) {
-	if r.From, err = w.from.resolve(ctx, c, topic, partition, by); err != nil || w.to.kind == never {
-		return r, err
-	}
-	r.To, err = w.to.resolve(ctx, c, topic, partition, by)
-	return r, err
-}
-
 // soonest returns the end of a window that must not wait for records to come.
 func (s *selection) soonest(ctx context.Context, c *client.Client, topic string, partition int32, end client.Position) (client.Position, error) {
-	switch to := s.window.to; to.kind {
-	case never:
+	switch to := s.window.To; to.Kind {
+	case seek.Never:
 		return client.End(), nil
-	case atOffset:
+	case seek.AtOffset:
 		now, err := c.Offset(ctx, topic, partition, s.end())
-		return client.At(min(now.Offset, wire.Offset(to.n))), err
+		return client.At(min(now.Offset, wire.Offset(to.N))), err
 	}
 	return end, nil // the end as it is now, or a time: neither waits
-}
-
-func (p place) resolve(ctx context.Context, c *client.Client, topic string, partition int32, by client.Clock) (client.Position, error) {
-	switch p.kind {
-	case atOffset:
-		return client.At(wire.Offset(p.n)), nil
-	case atTime:
-		return client.AtTime(by, p.n), nil
-	case atEnd:
-		if p.n == 0 {
-			return client.End(), nil
-		}
-	}
-	start, err := c.Offset(ctx, topic, partition, client.Start())
-	if err != nil || p.kind == atStart {
-		return client.At(start.Offset + wire.Offset(p.n)), err
-	}
-	end, err := c.Offset(ctx, topic, partition, client.End())
-	return client.At(max(start.Offset, end.Offset-wire.Offset(p.n))), err
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/seek"
 )
 
 const groupSeekHelp = `Usage: teralog group seek GROUP --to POSITION [flags]
@@ -24,16 +24,7 @@ A position outside a partition is moved to its nearer end, and the output says s
   teralog group seek billing --to 4711 --topic orders -p 3 --yes
 `
 
-// A seekRow is the change of one offset.
-type seekRow struct {
-	Topic     string      `json:"topic"`
-	Partition int32       `json:"partition"`
-	From      wire.Offset `json:"from"`
-	To        wire.Offset `json:"to"`
-	Clamped   bool        `json:"clamped"`
-}
-
-func (r seekRow) effect() string {
+func seekEffect(r seek.Move) string {
 	effect := "none"
 	switch {
 	case r.From < 0:
@@ -63,10 +54,10 @@ func groupSeek(ctx context.Context, args []string, in io.Reader, out, notes io.W
 	f.alias("p", "partition", "partitions")
 	f.alias("yes", "y")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
-		if s.window, err = parseWindow(*to, time.Now()); err != nil || s.window.to.kind != never {
+		if s.window.From, err = seek.ParseTarget(*to, time.Now()); err != nil {
 			return usageError("--to %q: give one position, such as start, end, 42, -10, 2026-01-01 or -15m", *to)
 		}
-		s.window.explain(notes, "--to", *to)
+		explainWindow(notes, s.window, "--to", *to)
 		if s.clock, err = parseClock(*clock); err != nil {
 			return err
 		}
@@ -76,23 +67,21 @@ func groupSeek(ctx context.Context, args []string, in io.Reader, out, notes io.W
 			return err
 		}
 		t := newTable("TOPIC", "PARTITION", "FROM", "TO", "EFFECT")
-		var offsets []client.GroupOffset
 		for _, r := range rows {
-			t.row(r.Topic, r.Partition, formatOffset(r.From), r.To, r.effect())
-			offsets = append(offsets, client.GroupOffset{TopicPartition: client.TopicPartition{Topic: r.Topic, Partition: r.Partition}, Offset: r.To})
+			t.row(r.Topic, r.Partition, formatOffset(r.From), r.To, seekEffect(r))
 		}
 		if *dryRun {
 			fmt.Fprintln(notes, "dry run: nothing was changed")
 		} else if err := confirm(ctx, in, notes, *yes, fmt.Sprintf("move %d offsets of group %s", len(rows), printable(group)), group); err != nil {
 			return err
-		} else if err := c.SetGroupOffsets(ctx, group, offsets...); err != nil {
+		} else if err := seek.Apply(ctx, c, group, rows); err != nil {
 			return err
 		}
 		return f.print(map[string]any{"name": group, "dry_run": *dryRun, "partitions": rows}, t)
 	})
 }
 
-func (s *selection) planSeek(ctx context.Context, c *client.Client, group string, topics []string) (rows []seekRow, err error) {
+func (s *selection) planSeek(ctx context.Context, c *client.Client, group string, topics []string) ([]seek.Move, error) {
 	if len(topics) == 0 {
 		d, err := c.DescribeGroup(ctx, group)
 		if err != nil {
@@ -102,41 +91,16 @@ func (s *selection) planSeek(ctx context.Context, c *client.Client, group string
 			return nil, usageError("group %s has no offsets; name a topic with --topic", printable(group))
 		}
 	}
+	var targets []seek.Target
 	for _, topic := range slices.Compact(slices.Sorted(strings.SplitSeq(strings.Join(topics, ","), ","))) {
 		partitions, err := choose(ctx, c, topic, s.partitions)
 		if err != nil {
 			return nil, err
 		}
-		current, err := c.GroupOffsets(ctx, group, topic)
-		if err != nil {
-			return nil, err
-		}
-		for _, o := range current {
-			if slices.Contains(partitions, o.Partition) {
-				row := seekRow{Topic: topic, Partition: o.Partition, From: o.Offset}
-				if row.To, row.Clamped, err = s.locate(ctx, c, o.TopicPartition); err != nil {
-					return nil, err
-				}
-				rows = append(rows, row)
-			}
+		slices.Sort(partitions)
+		for _, p := range slices.Compact(partitions) {
+			targets = append(targets, seek.Target{Topic: topic, Partition: p, Place: s.window.From})
 		}
 	}
-	return rows, nil
-}
-
-// locate turns the start of the window into an offset within the partition.
-func (s *selection) locate(ctx context.Context, c *client.Client, p client.TopicPartition) (offset wire.Offset, clamped bool, err error) {
-	position, err := s.window.from.resolve(ctx, c, p.Topic, p.Partition, s.clock)
-	lookUp := func(at client.Position) wire.Offset {
-		var found client.Found
-		if err == nil {
-			found, err = c.Offset(ctx, p.Topic, p.Partition, at)
-		}
-		return found.Offset
-	}
-	start, end, offset := lookUp(client.Start()), lookUp(client.End()), lookUp(position)
-	if offset < 0 || position == client.End() { // no record has reached that time
-		offset = end
-	}
-	return min(max(offset, start), end), offset < start || offset > end, err
+	return seek.Plan(ctx, c, group, targets, s.clock)
 }

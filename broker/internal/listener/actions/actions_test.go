@@ -16,25 +16,6 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-func TestParsePosition(t *testing.T) {
-	now := time.UnixMilli(1e12)
-	f := func(s string, offset wire.Offset, at client.Position) {
-		t.Helper()
-		if o, a, err := parsePosition(s, now); err != nil || o != offset || a != at {
-			t.Errorf("%q: %d, %v, %v", s, o, a, err)
-		}
-	}
-	f("1700000000", 1700000000, client.Start())
-	f("@1700000000", -1, client.AtTime(client.EventTime, 17e11))
-	f("-1s", -1, client.AtTime(client.EventTime, 1e12-1000))
-	f("End", -1, client.End())
-	for _, s := range []string{"", "-10", "+10", "1.5", "1,000", "soon"} {
-		if _, _, err := parsePosition(s, now); err == nil {
-			t.Errorf("%q is accepted", s)
-		}
-	}
-}
-
 func TestFailureSaysWhetherToCheck(t *testing.T) {
 	f := func(cause error, progress result, code wire.Code, indefinite bool) {
 		t.Helper()
