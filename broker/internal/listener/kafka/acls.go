@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -22,25 +23,31 @@ func matches(filter protocol.ACLFilter, k protocol.ACL) bool {
 		text(filter.Host, k.Host) && number(filter.Operation, k.Operation) && number(filter.Permission, k.Permission)
 }
 
-func (c *conn) findACLs(filter protocol.ACLFilter) ([]wire.ACL, error) {
-	if err := c.authorize(onCluster, ""); err != nil {
+// A securityHandler serves the requests about users, ACLs and quotas.
+type securityHandler struct {
+	*request
+	security *security.Service
+}
+
+func (h *securityHandler) findACLs(filter protocol.ACLFilter) ([]wire.ACL, error) {
+	if err := h.authorize(onCluster, ""); err != nil {
 		return nil, err
 	}
-	if err := c.confirm(); err != nil {
+	if err := h.confirm(); err != nil {
 		return nil, err
 	}
 	if filter.Host != nil {
 		filter.Host = new(acl.CanonicalHost(*filter.Host))
 	}
-	return slices.DeleteFunc(c.Security.ACLs(), func(a wire.ACL) bool { return !matches(filter, acl.ToKafka(a)) }), nil
+	return slices.DeleteFunc(h.security.ACLs(), func(a wire.ACL) bool { return !matches(filter, acl.ToKafka(a)) }), nil
 }
 
-func (c *conn) alterACLs(add, remove []wire.ACL) error {
-	return c.callOn(onCluster, "", &wire.AlterACLsRequest{Add: add, Remove: remove})
+func (h *securityHandler) alterACLs(add, remove []wire.ACL) error {
+	return h.callOn(onCluster, "", &wire.AlterACLsRequest{Add: add, Remove: remove})
 }
 
-func (c *conn) describeACLs(filter *protocol.ACLFilter) *protocol.DescribeACLsResponse {
-	found, err := c.findACLs(*filter)
+func (h *securityHandler) describeACLs(filter *protocol.ACLFilter) *protocol.DescribeACLsResponse {
+	found, err := h.findACLs(*filter)
 	resp := &protocol.DescribeACLsResponse{Code: clusterErrors.code(err), Message: message(err)}
 	index := map[wire.ACL]int{} // of each resource in the response
 	for _, a := range found {
@@ -57,26 +64,26 @@ func (c *conn) describeACLs(filter *protocol.ACLFilter) *protocol.DescribeACLsRe
 
 // alterOp returns the operation that is stored for Kafka's ALTER. Below level 3 it
 // is the wider one, since older brokers would ignore a rule with the other.
-func (c *conn) alterOp() (wire.Op, error) {
-	if err := c.confirm(); err != nil || c.Image().Level() >= coord.Level3 {
+func (h *securityHandler) alterOp() (wire.Op, error) {
+	if err := h.confirm(); err != nil || h.image().Level() >= coord.Level3 {
 		return wire.OpAlterOnly, err
 	}
 	return wire.OpAlter, nil
 }
 
-func (c *conn) createACLs(req *protocol.CreateACLsRequest) *protocol.CreateACLsResponse {
+func (h *securityHandler) createACLs(req *protocol.CreateACLsRequest) *protocol.CreateACLsResponse {
 	var valid []wire.ACL
 	invalid := make([]error, len(req.ACLs))
 	for i, k := range req.ACLs {
 		var a wire.ACL
 		if a, invalid[i] = acl.FromKafka(k); invalid[i] == nil && a.Op == wire.OpAlter {
-			a.Op, invalid[i] = c.alterOp()
+			a.Op, invalid[i] = h.alterOp()
 		}
 		if invalid[i] == nil {
 			valid = append(valid, a)
 		}
 	}
-	failure, resp := c.alterACLs(valid, nil), new(protocol.CreateACLsResponse)
+	failure, resp := h.alterACLs(valid, nil), new(protocol.CreateACLsResponse)
 	for _, err := range invalid {
 		err = cmp.Or(failure, err)
 		resp.Results = append(resp.Results, protocol.ACLResult{Code: clusterErrors.code(err), Message: message(err)})
@@ -84,12 +91,12 @@ func (c *conn) createACLs(req *protocol.CreateACLsRequest) *protocol.CreateACLsR
 	return resp
 }
 
-func (c *conn) deleteACLs(req *protocol.DeleteACLsRequest) *protocol.DeleteACLsResponse {
+func (h *securityHandler) deleteACLs(req *protocol.DeleteACLsRequest) *protocol.DeleteACLsResponse {
 	resp := new(protocol.DeleteACLsResponse)
 	for _, filter := range req.Filters {
-		found, err := c.findACLs(filter)
+		found, err := h.findACLs(filter)
 		if err == nil {
-			err = c.alterACLs(nil, found)
+			err = h.alterACLs(nil, found)
 		}
 		r := protocol.DeletedACLs{Code: clusterErrors.code(err), Message: message(err)}
 		for _, a := range found {

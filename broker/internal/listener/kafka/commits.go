@@ -9,17 +9,17 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-func (c *conn) offsetCommit(req *protocol.OffsetCommitRequest) *protocol.OffsetCommitResponse {
+func (h *groupHandler) offsetCommit(req *protocol.OffsetCommitRequest) *protocol.OffsetCommitResponse {
 	member := wire.GroupMember{Group: req.Group, Member: req.Member, Instance: req.Instance, Generation: req.Generation}
 	if req.Generation < 0 { // a consumer with assigned partitions, or a tool
 		member.Member, member.Instance = "", ""
 	}
-	topics := commit(c, req.Topics, func(offsets []wire.GroupOffset) error {
-		store := func(done func(error)) { c.Groups.Commit(member, offsets, done) }
+	topics := commit(h.request, req.Topics, func(offsets []wire.GroupOffset) error {
+		store := func(done func(error)) { h.groups.Commit(member, offsets, done) }
 		if member.Member == "" {
-			return commitFromOutside(c, req.Group, offsets, store)
+			return h.commitFromOutside(req.Group, offsets, store)
 		}
-		return staleEpoch(c, c.waitOn(onGroup, req.Group, store))
+		return h.staleEpoch(h.waitOn(onGroup, req.Group, store))
 	})
 	return &protocol.OffsetCommitResponse{Topics: topics}
 }
@@ -27,23 +27,23 @@ func (c *conn) offsetCommit(req *protocol.OffsetCommitRequest) *protocol.OffsetC
 // commitFromOutside audits and stores a commit without a member. A tool's seek and the
 // progress of a consumer that assigns its own partitions are the same request. What is not
 // known to be a seek is still counted under its principal, which waits for no controller.
-func commitFromOutside(c *conn, name string, offsets []wire.GroupOffset, store func(done func(error))) error {
-	trail := c.Security.Trail
+func (h *groupHandler) commitFromOutside(name string, offsets []wire.GroupOffset, store func(done func(error))) error {
+	trail := h.security.Trail
 	if !trail.Enabled {
-		return c.waitOn(onGroup, name, store)
+		return h.waitOn(onGroup, name, store)
 	}
-	rewinds, err := awaitOn(c, onGroup, name, func(done func(bool, error)) { c.Groups.MovesBack(name, offsets, done) })
+	rewinds, err := awaitOn(h.request, onGroup, name, func(done func(bool, error)) { h.groups.MovesBack(name, offsets, done) })
 	if err != nil {
 		return err
 	}
-	if rewinds || isTool(c) {
+	if rewinds || h.isTool() {
 		seek := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: name}, Offsets: offsets}
-		return c.audited("group.seek", seek, func() error { return c.wait(store) })
+		return h.audited("group.seek", seek, func() error { return h.wait(store) })
 	}
-	err = c.wait(store)
+	err = h.wait(store)
 	if err == nil || !wire.CodeOf(err).Definite() { // stored, or possibly so
 		event := wire.AuditRecord{Action: "group.commit", ResourceType: onGroup.String(), Resource: name, Outcome: "ok"}
-		trail.Observe(c.caller, event)
+		trail.Observe(h.caller, event)
 	}
 	return err
 }
@@ -52,13 +52,13 @@ func commitFromOutside(c *conn, name string, offsets []wire.GroupOffset, store f
 const javaAdminClient = "adminclient-"
 
 // isTool reports whether the client is known to manage or monitor groups.
-func isTool(c *conn) bool {
-	return c.inspectsGroups || strings.HasPrefix(c.header.ClientID, javaAdminClient)
+func (h *groupHandler) isTool() bool {
+	return h.inspectsGroups || strings.HasPrefix(h.header.ClientID, javaAdminClient)
 }
 
 // staleEpoch picks the code that OffsetCommit and OffsetFetch have from version 9.
-func staleEpoch(c *conn, err error) error {
-	if c.header.Version >= 9 && errors.Is(err, group.ErrStaleEpoch) {
+func (h *groupHandler) staleEpoch(err error) error {
+	if h.header.Version >= 9 && errors.Is(err, group.ErrStaleEpoch) {
 		return errorf(protocol.StaleMemberEpoch, "%s", message(err))
 	}
 	return err
@@ -77,15 +77,15 @@ func eachOffset[P, R any](topics []protocol.OffsetTopic[P], f func(t *protocol.O
 }
 
 // offsetPartition authorizes the request for a partition of t, and returns it.
-func offsetPartition[P any](c *conn, t *protocol.OffsetTopic[P], n int32) (wire.PartitionID, error) {
-	if c.header.Version < 10 {
-		return c.partition(t.Name, n)
+func offsetPartition[P any](rq *request, t *protocol.OffsetTopic[P], n int32) (wire.PartitionID, error) {
+	if rq.header.Version < 10 {
+		return rq.partition(t.Name, n)
 	}
-	found, err := c.topicByUUID(t.ID)
+	found, err := rq.topicByUUID(t.ID)
 	if err != nil {
 		return wire.PartitionID{}, err
 	}
-	id, err := c.partition(found.Name, n)
+	id, err := rq.partition(found.Name, n)
 	if err == nil && id.Topic != found.ID { // it has just been created again
 		err = errUnknownID
 	}
@@ -93,12 +93,12 @@ func offsetPartition[P any](c *conn, t *protocol.OffsetTopic[P], n int32) (wire.
 }
 
 // commit passes the valid offsets to store, and refuses the others one by one.
-func commit[C protocol.Commit | protocol.TxnCommit](c *conn, topics []protocol.OffsetTopic[C], store func([]wire.GroupOffset) error) []protocol.OffsetTopic[protocol.PartitionCode] {
+func commit[C protocol.Commit | protocol.TxnCommit](rq *request, topics []protocol.OffsetTopic[C], store func([]wire.GroupOffset) error) []protocol.OffsetTopic[protocol.PartitionCode] {
 	var offsets []wire.GroupOffset
 	var results []*protocol.PartitionCode
 	out := eachOffset(topics, func(t *protocol.OffsetTopic[C], p C, r *protocol.PartitionCode) {
 		q := protocol.Commit(p)
-		id, err := offsetPartition(c, t, q.Partition)
+		id, err := offsetPartition(rq, t, q.Partition)
 		if err == nil && len(q.Metadata) > wire.MaxCommitMetadata {
 			err = errorf(protocol.OffsetMetadataTooLarge, "the commit's metadata is too long")
 		}
@@ -120,31 +120,31 @@ func commit[C protocol.Commit | protocol.TxnCommit](c *conn, topics []protocol.O
 	return out
 }
 
-func (c *conn) offsetFetch(req *protocol.OffsetFetchRequest) *protocol.OffsetFetchResponse {
-	if c.header.Version < 8 {
-		g := fetchOffsets(c, &protocol.GroupOffsetsQuery{Group: req.Group, Topics: req.Topics}, req.RequireStable)
+func (h *groupHandler) offsetFetch(req *protocol.OffsetFetchRequest) *protocol.OffsetFetchResponse {
+	if h.header.Version < 8 {
+		g := h.fetchOffsets(&protocol.GroupOffsetsQuery{Group: req.Group, Topics: req.Topics}, req.RequireStable)
 		return &protocol.OffsetFetchResponse{Topics: g.Topics, Code: g.Code}
 	}
 	resp, seen := new(protocol.OffsetFetchResponse), map[string]bool{}
 	for _, q := range req.Groups {
 		if !seen[q.Group] { // repeats must not multiply the response
-			resp.Groups, seen[q.Group] = append(resp.Groups, fetchOffsets(c, &q, req.RequireStable)), true
+			resp.Groups, seen[q.Group] = append(resp.Groups, h.fetchOffsets(&q, req.RequireStable)), true
 		}
 	}
 	return resp
 }
 
-func fetchOffsets(c *conn, req *protocol.GroupOffsetsQuery, stable bool) protocol.GroupOffsets {
+func (h *groupHandler) fetchOffsets(req *protocol.GroupOffsetsQuery, stable bool) protocol.GroupOffsets {
 	var ids []wire.PartitionID
 	var results []*protocol.Committed
-	err := c.authorize(onGroup, req.Group)
+	err := h.authorize(onGroup, req.Group)
 	if err == nil && req.Member != "" && req.Epoch > 0 {
 		who := wire.GroupMember{Group: req.Group, Member: req.Member, Generation: req.Epoch}
-		err = staleEpoch(c, c.wait(func(done func(error)) { c.Groups.CheckReader(who, done) }))
+		err = h.staleEpoch(h.wait(func(done func(error)) { h.groups.CheckReader(who, done) }))
 	}
 	topics := eachOffset(req.Topics, func(t *protocol.OffsetTopic[int32], partition int32, r *protocol.Committed) {
 		*r = protocol.Committed{Partition: partition, Offset: -1, LeaderEpoch: -1}
-		switch id, e := offsetPartition(c, t, partition); groupErrors.code(e) {
+		switch id, e := offsetPartition(h.request, t, partition); groupErrors.code(e) {
 		case protocol.OK:
 			ids, results = append(ids, id), append(results, r)
 		case protocol.UnknownTopicOrPartition: // it has no offset
@@ -156,11 +156,11 @@ func fetchOffsets(c *conn, req *protocol.GroupOffsetsQuery, stable bool) protoco
 	})
 	var found []wire.FetchedOffset
 	if err == nil && (len(ids) > 0 || req.Topics == nil) {
-		found, err = await(c, func(done func([]wire.FetchedOffset, error)) { c.Groups.Fetch(req.Group, ids, stable, done) })
+		found, err = await(h.request, func(done func([]wire.FetchedOffset, error)) { h.groups.Fetch(req.Group, ids, stable, done) })
 	}
 	// A consumer names its topics. It gets what it committed, and waits for no partition leader.
-	if err == nil && len(found) > 0 && (req.Topics == nil || isTool(c)) {
-		err = c.wait(func(done func(error)) { c.Groups.PassForks(req.Group, found, done) })
+	if err == nil && len(found) > 0 && (req.Topics == nil || h.isTool()) {
+		err = h.wait(func(done func(error)) { h.groups.PassForks(req.Group, found, done) })
 		if err != nil {
 			found = nil
 		}
@@ -173,7 +173,7 @@ func fetchOffsets(c *conn, req *protocol.GroupOffsetsQuery, stable bool) protoco
 		}
 	}
 	if req.Topics == nil {
-		topics = c.byTopic(found)
+		topics = h.byTopic(found)
 	}
 	return protocol.GroupOffsets{Group: req.Group, Topics: topics, Code: groupErrors.code(err)}
 }
@@ -183,10 +183,10 @@ func committed(o wire.FetchedOffset) protocol.Committed {
 }
 
 // byTopic groups sorted offsets and leaves out those of deleted or hidden topics.
-func (c *conn) byTopic(offsets []wire.FetchedOffset) (topics []protocol.OffsetTopic[protocol.Committed]) {
+func (h *groupHandler) byTopic(offsets []wire.FetchedOffset) (topics []protocol.OffsetTopic[protocol.Committed]) {
 	for _, o := range offsets {
-		t := c.Image().TopicByID(o.ID.Topic)
-		if t == nil || !c.visible(onTopic, t.Name) {
+		t := h.image().TopicByID(o.ID.Topic)
+		if t == nil || !h.visible(onTopic, t.Name) {
 			continue
 		}
 		if len(topics) == 0 || topics[len(topics)-1].Name != t.Name {
@@ -198,36 +198,21 @@ func (c *conn) byTopic(offsets []wire.FetchedOffset) (topics []protocol.OffsetTo
 	return topics
 }
 
-// resolve returns a response with the errors of the partitions that do not
-// exist, and the ids and results of those that do.
-func (c *conn) resolve(topics []protocol.Topic[int32]) (out []protocol.Topic[protocol.PartitionCode], ids []wire.PartitionID, results []*protocol.PartitionCode, complete bool) {
-	complete = true
-	out = eachPartition(topics, func(topic string, partition *int32, r *protocol.PartitionCode) {
-		id, err := c.partition(topic, *partition)
-		if r.Partition, r.Code = *partition, findErrors.code(err); err != nil {
-			complete = false
-		} else {
-			ids, results = append(ids, id), append(results, r)
-		}
-	})
-	return out, ids, results, complete
-}
-
-func (c *conn) offsetDelete(req *protocol.OffsetDeleteRequest) *protocol.OffsetDeleteResponse {
-	if err := c.authorize(onGroup, req.Group); err != nil {
+func (h *groupHandler) offsetDelete(req *protocol.OffsetDeleteRequest) *protocol.OffsetDeleteResponse {
+	if err := h.authorize(onGroup, req.Group); err != nil {
 		return &protocol.OffsetDeleteResponse{Code: groupErrors.code(err)}
 	}
-	topics, ids, results, _ := c.resolve(req.Topics)
+	topics, ids, results, _ := h.resolve(req.Topics)
 	var codes []wire.Code
 	remove := func() (err error) {
-		codes, err = await(c, func(done func([]wire.Code, error)) { c.Groups.DeleteOffsets(req.Group, ids, done) })
+		codes, err = await(h.request, func(done func([]wire.Code, error)) { h.groups.DeleteOffsets(req.Group, ids, done) })
 		return err
 	}
 	var err error
 	if len(ids) == 0 { // nothing changes, but the client still learns of a missing group
 		err = remove()
 	} else {
-		err = c.audited("group.delete-offsets", &wire.DeleteGroupRequest{Group: req.Group, Partitions: ids}, remove)
+		err = h.audited("group.delete-offsets", &wire.DeleteGroupRequest{Group: req.Group, Partitions: ids}, remove)
 	}
 	if err != nil {
 		return &protocol.OffsetDeleteResponse{Code: groupErrors.code(err)}

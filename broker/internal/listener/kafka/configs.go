@@ -7,7 +7,9 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/wire"
 )
 
 // The kinds of resources that have settings.
@@ -37,11 +39,20 @@ const (
 
 var unservedResources = map[int8]string{8: "broker loggers", 16: "client metrics"}
 
-func unknownResource(c *conn, kind int8) error {
-	return notServed(c, protocol.InvalidRequest, "the settings of %s", cmp.Or(unservedResources[kind], fmt.Sprint("resource type ", kind)))
+// A configHandler shows and changes the settings of topics, brokers and groups.
+type configHandler struct {
+	*request
+	topics   *topicHandler
+	broker   *Config // for staticConfigs
+	node     wire.NodeID
+	security *security.Service
 }
 
-func describeConfigs(c *conn, req *protocol.DescribeConfigsRequest) *protocol.DescribeConfigsResponse {
+func (h *configHandler) unknownResource(kind int8) error {
+	return h.notServed(protocol.InvalidRequest, "the settings of %s", cmp.Or(unservedResources[kind], fmt.Sprint("resource type ", kind)))
+}
+
+func (h *configHandler) describeConfigs(req *protocol.DescribeConfigsRequest) *protocol.DescribeConfigsResponse {
 	resp, seen := new(protocol.DescribeConfigsResponse), map[string]bool{}
 	for _, q := range req.Resources {
 		key := fmt.Sprint(q.Type, " ", q.Name)
@@ -49,7 +60,7 @@ func describeConfigs(c *conn, req *protocol.DescribeConfigsRequest) *protocol.De
 			continue
 		}
 		seen[key] = true
-		entries, err := configsOf(c, q)
+		entries, err := h.configsOf(q)
 		r := protocol.ResourceConfigs{Code: adminErrors.code(err), Message: message(err), Type: q.Type, Name: q.Name}
 		for _, e := range entries {
 			if !req.Synonyms {
@@ -69,24 +80,24 @@ func describeConfigs(c *conn, req *protocol.DescribeConfigsRequest) *protocol.De
 	return resp
 }
 
-func configsOf(c *conn, q protocol.ConfigQuery) ([]protocol.ConfigEntry, error) {
+func (h *configHandler) configsOf(q protocol.ConfigQuery) ([]protocol.ConfigEntry, error) {
 	switch q.Type {
 	case configTopic:
-		t, err := c.currentTopic(q.Name)
+		t, err := h.currentTopic(q.Name)
 		if err != nil {
 			return nil, err
 		}
 		return topicConfigs(t, q.Keys), nil
 	case configBroker:
-		return describeBrokerConfigs(c, q.Name)
+		return h.describeBrokerConfigs(q.Name)
 	case configGroup:
-		s, err := currentGroupSettings(c, q.Name)
+		s, err := h.currentGroupSettings(q.Name)
 		if err != nil {
 			return nil, err
 		}
 		return groupConfigs(s), nil
 	}
-	return nil, unknownResource(c, q.Type)
+	return nil, h.unknownResource(q.Type)
 }
 
 // An alteration is a change of one resource's settings.
@@ -126,48 +137,49 @@ func (a alteration) plan(current []protocol.ConfigEntry, own int8) (set []protoc
 	return set, unset, nil
 }
 
-func (a alteration) apply(c *conn, kind int8, name string) protocol.ResourceResult {
+func (h *configHandler) alterResource(a alteration, kind int8, name string) protocol.ResourceResult {
 	var err error
 	switch kind {
 	case configTopic:
-		err = alterTopicConfigs(c, name, a)
+		err = h.alterTopicConfigs(name, a)
 	case configBroker:
-		err = alterBrokerConfigs(c, name, a)
+		err = h.alterBrokerConfigs(name, a)
 	case configGroup:
-		err = alterGroupConfigs(c, name, a)
+		err = h.alterGroupConfigs(name, a)
 	default:
-		err = unknownResource(c, kind)
+		err = h.unknownResource(kind)
 	}
 	return protocol.ResourceResult{Code: adminErrors.code(err), Message: message(err), Type: kind, Name: name}
 }
 
-func alterConfigs(c *conn, req *protocol.AlterConfigsRequest[protocol.Config]) *protocol.AlterConfigsResponse {
+func (h *configHandler) alterConfigs(req *protocol.AlterConfigsRequest[protocol.Config]) *protocol.AlterConfigsResponse {
 	resp := new(protocol.AlterConfigsResponse)
 	for _, r := range req.Resources {
 		a := alteration{replace: true, validateOnly: req.ValidateOnly}
 		for _, config := range r.Configs {
 			a.changes = append(a.changes, protocol.ConfigChange{Name: config.Name, Operation: opSet, Value: config.Value})
 		}
-		resp.Results = append(resp.Results, a.apply(c, r.Type, r.Name))
+		resp.Results = append(resp.Results, h.alterResource(a, r.Type, r.Name))
 	}
 	return resp
 }
 
-func incrementalAlterConfigs(c *conn, req *protocol.AlterConfigsRequest[protocol.ConfigChange]) *protocol.AlterConfigsResponse {
+func (h *configHandler) incrementalAlterConfigs(req *protocol.AlterConfigsRequest[protocol.ConfigChange]) *protocol.AlterConfigsResponse {
 	resp := new(protocol.AlterConfigsResponse)
 	for _, r := range req.Resources {
-		resp.Results = append(resp.Results, alteration{changes: r.Configs, validateOnly: req.ValidateOnly}.apply(c, r.Type, r.Name))
+		a := alteration{changes: r.Configs, validateOnly: req.ValidateOnly}
+		resp.Results = append(resp.Results, h.alterResource(a, r.Type, r.Name))
 	}
 	return resp
 }
 
-func listConfigResources(c *conn, req *protocol.ListConfigResourcesRequest) *protocol.ListConfigResourcesResponse {
-	resp := &protocol.ListConfigResourcesResponse{Code: clusterErrors.code(onCurrentCluster(c))}
-	if resp.Code != protocol.OK || c.header.Version == 0 {
+func (h *configHandler) listConfigResources(req *protocol.ListConfigResourcesRequest) *protocol.ListConfigResourcesResponse {
+	resp := &protocol.ListConfigResourcesResponse{Code: clusterErrors.code(h.onCurrentCluster())}
+	if resp.Code != protocol.OK || h.header.Version == 0 {
 		return resp
 	}
 	slices.Sort(req.Types)
-	image, kinds := c.Image(), slices.Compact(req.Types)
+	image, kinds := h.image(), slices.Compact(req.Types)
 	add := func(kind int8, name string) {
 		if len(kinds) == 0 || slices.Contains(kinds, kind) {
 			resp.Resources = append(resp.Resources, protocol.ListedResource{Name: name, Type: kind})
@@ -177,12 +189,12 @@ func listConfigResources(c *conn, req *protocol.ListConfigResourcesRequest) *pro
 		add(configBroker, fmt.Sprint(b.Node))
 	}
 	for _, t := range image.Topics() {
-		if c.visible(onTopic, t.Name) {
+		if h.visible(onTopic, t.Name) {
 			add(configTopic, t.Name)
 		}
 	}
 	for item := range image.Items(group.SettingsTable, "") {
-		if c.visible(onGroup, item.Key) {
+		if h.visible(onGroup, item.Key) {
 			add(configGroup, item.Key)
 		}
 	}

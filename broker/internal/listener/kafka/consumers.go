@@ -21,12 +21,12 @@ import (
 // waitingInterval is the heartbeat interval of a member that has yet to reach its target.
 const waitingInterval = 250 * time.Millisecond
 
-func consumerGroupHeartbeat(c *conn, req *protocol.ConsumerGroupHeartbeatRequest) *protocol.ConsumerGroupHeartbeatResponse {
-	if req.Member == "" && req.Epoch == kafkagroup.JoinEpoch && c.header.Version == 0 { // later clients choose their ids
-		req.Member = c.NewID().String()
+func (h *groupHandler) consumerGroupHeartbeat(req *protocol.ConsumerGroupHeartbeatRequest) *protocol.ConsumerGroupHeartbeatResponse {
+	if req.Member == "" && req.Epoch == kafkagroup.JoinEpoch && h.header.Version == 0 { // later clients choose their ids
+		req.Member = h.newID().String()
 	}
-	settings := group.SettingsOf(c.Image(), req.Group).Effective()
-	r, err := sendHeartbeat(c, req, settings.Session)
+	settings := group.SettingsOf(h.image(), req.Group).Effective()
+	r, err := h.sendHeartbeat(req, settings.Session)
 	if err != nil {
 		return &protocol.ConsumerGroupHeartbeatResponse{Code: heartbeatCode(err), Message: message(err)}
 	}
@@ -43,26 +43,26 @@ func consumerGroupHeartbeat(c *conn, req *protocol.ConsumerGroupHeartbeatRequest
 	return resp
 }
 
-func sendHeartbeat(c *conn, req *protocol.ConsumerGroupHeartbeatRequest, session time.Duration) (r kafkagroup.HeartbeatResult, err error) {
-	if err := checkHeartbeat(c, req); err != nil {
+func (h *groupHandler) sendHeartbeat(req *protocol.ConsumerGroupHeartbeatRequest, session time.Duration) (r kafkagroup.HeartbeatResult, err error) {
+	if err := h.checkHeartbeat(req); err != nil {
 		return r, err
 	}
 	var null string
-	h := kafkagroup.Heartbeat{
+	beat := kafkagroup.Heartbeat{
 		GroupMember: wire.GroupMember{Group: req.Group, Member: req.Member, Instance: *cmp.Or(req.Instance, &null), Generation: req.Epoch},
-		Client:      c.header.ClientID, SessionTimeout: session, RebalanceTimeout: millis(max(req.RebalanceTimeoutMillis, 0)),
+		Client:      h.header.ClientID, SessionTimeout: session, RebalanceTimeout: millis(max(req.RebalanceTimeoutMillis, 0)),
 		Rack: *cmp.Or(req.Rack, &null), Assignor: *cmp.Or(req.Assignor, &null), Topics: req.Topics, Pattern: req.Pattern, Owned: ownedSet(req.Owned),
 	}
-	h.Host, _, _ = net.SplitHostPort(c.caller.Addr)
-	r, err = await(c, func(done func(kafkagroup.HeartbeatResult, error)) { c.Groups.HeartbeatConsumer(h, done) })
+	beat.Host, _, _ = net.SplitHostPort(h.caller.Addr)
+	r, err = await(h.request, func(done func(kafkagroup.HeartbeatResult, error)) { h.groups.HeartbeatConsumer(beat, done) })
 	if err != nil || r.Pattern == "" {
 		return r, err
 	}
-	if err := c.matcher.use(r.Pattern); err != nil {
+	if err := h.matcher.use(r.Pattern); err != nil {
 		return r, err
 	}
-	topics := slices.DeleteFunc(c.matcher.topics(c.Image()), func(name string) bool { return !c.visible(onTopic, name) })
-	changed, err := await(c, func(done func(bool, error)) { c.Groups.SetMatches(h.GroupMember, r.Pattern, topics, done) })
+	topics := slices.DeleteFunc(h.matcher.topics(h.image()), func(name string) bool { return !h.visible(onTopic, name) })
+	changed, err := await(h.request, func(done func(bool, error)) { h.groups.SetMatches(beat.GroupMember, r.Pattern, topics, done) })
 	r.Waiting = r.Waiting || changed
 	return r, err
 }
@@ -70,20 +70,20 @@ func sendHeartbeat(c *conn, req *protocol.ConsumerGroupHeartbeatRequest, session
 var consumerLevel = ops.Named("group.join-consumer").Level
 
 // checkHeartbeat applies the rules that the coordinator cannot.
-func checkHeartbeat(c *conn, req *protocol.ConsumerGroupHeartbeatRequest) error {
-	if err := c.authorize(onGroup, req.Group); err != nil {
+func (h *groupHandler) checkHeartbeat(req *protocol.ConsumerGroupHeartbeatRequest) error {
+	if err := h.authorize(onGroup, req.Group); err != nil {
 		return err
 	}
-	if c.Image().Level() < consumerLevel { // the refusal is final, so it must not be stale
-		if err := c.confirm(); err != nil {
+	if h.image().Level() < consumerLevel { // the refusal is final, so it must not be stale
+		if err := h.confirm(); err != nil {
 			return err
 		}
 	}
-	if err := c.Image().Require(consumerLevel, "group.protocol=consumer"); err != nil {
+	if err := h.image().Require(consumerLevel, "group.protocol=consumer"); err != nil {
 		return errorf(protocol.UnsupportedVersion, "%s", message(err))
 	}
 	for _, name := range req.Topics {
-		if err := c.authorize(onTopic, name); err != nil {
+		if err := h.authorize(onTopic, name); err != nil {
 			return err
 		}
 	}
@@ -91,7 +91,7 @@ func checkHeartbeat(c *conn, req *protocol.ConsumerGroupHeartbeatRequest) error 
 		return errorf(protocol.InvalidRequest, "the instance id is empty")
 	}
 	if req.Pattern != nil {
-		return c.matcher.use(*req.Pattern)
+		return h.matcher.use(*req.Pattern)
 	}
 	return nil
 }
@@ -159,24 +159,24 @@ func (m *topicMatcher) topics(image *coord.Image) []string {
 	return slices.Clone(m.matched)
 }
 
-func consumerGroupDescribe(c *conn, req *protocol.ConsumerGroupDescribeRequest) *protocol.ConsumerGroupDescribeResponse {
-	c.inspectsGroups = true
+func (h *groupHandler) consumerGroupDescribe(req *protocol.ConsumerGroupDescribeRequest) *protocol.ConsumerGroupDescribeResponse {
+	h.inspectsGroups = true
 	resp, seen := new(protocol.ConsumerGroupDescribeResponse), map[string]bool{}
 	for _, name := range req.Groups {
 		if seen[name] {
 			continue
 		}
 		seen[name] = true
-		g, err := describeConsumerGroup(c, name)
+		g, err := h.describeConsumerGroup(name)
 		g.Group, g.Code, g.Message = name, groupErrors.code(err), message(err)
-		g.Operations = authorizedOperations(c, req.Operations && err == nil, onGroup, name)
+		g.Operations = h.authorizedOperations(req.Operations && err == nil, onGroup, name)
 		resp.Groups = append(resp.Groups, g)
 	}
 	return resp
 }
 
-func describeConsumerGroup(c *conn, name string) (protocol.ConsumerGroup, error) {
-	d, err := awaitOn(c, onGroup, name, func(done func(*kafkagroup.Description, error)) { c.Groups.DescribeConsumers(name, done) })
+func (h *groupHandler) describeConsumerGroup(name string) (protocol.ConsumerGroup, error) {
+	d, err := awaitOn(h.request, onGroup, name, func(done func(*kafkagroup.Description, error)) { h.groups.DescribeConsumers(name, done) })
 	if err != nil {
 		return protocol.ConsumerGroup{}, err
 	}
@@ -185,7 +185,7 @@ func describeConsumerGroup(c *conn, name string) (protocol.ConsumerGroup, error)
 		g.Epoch++
 	}
 	for _, m := range d.Members {
-		if err := checkVisible(c, slices.Concat(m.Assignment, m.Target)); err != nil {
+		if err := h.checkVisible(slices.Concat(m.Assignment, m.Target)); err != nil {
 			return protocol.ConsumerGroup{}, err
 		}
 		g.Members = append(g.Members, protocol.ConsumerGroupMember{
@@ -196,8 +196,8 @@ func describeConsumerGroup(c *conn, name string) (protocol.ConsumerGroup, error)
 	return g, nil
 }
 
-func checkVisible(c *conn, topics []wire.GroupTopic) error {
-	if slices.ContainsFunc(topics, func(t wire.GroupTopic) bool { return !c.visible(onTopic, t.Name) }) {
+func (h *groupHandler) checkVisible(topics []wire.GroupTopic) error {
+	if slices.ContainsFunc(topics, func(t wire.GroupTopic) bool { return !h.visible(onTopic, t.Name) }) {
 		return errorf(protocol.TopicAuthorizationFailed, "the group reads topics that the client may not describe")
 	}
 	return nil

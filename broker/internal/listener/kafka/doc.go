@@ -2,6 +2,9 @@
 // coordinators. It translates and decides nothing: a handler decodes, calls
 // what the native listener calls, and encodes.
 //
+// A conn reads frames (frames.go) and routes each request (routes.go) to the handler for
+// its subject, which holds only the services that it calls. Rights come from ops.Table.
+//
 // Kafka requires responses in request order. A connection's goroutine therefore
 // handles one request at a time and waits for its result. Only produce requests
 // overlap, so that a producer does not pay a replication round trip for each.

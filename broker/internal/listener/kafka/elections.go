@@ -28,12 +28,12 @@ func needsElection(p *coord.Partition, kind int8) bool {
 	return p.Leader == wire.NoNode || kind == electPreferred && p.Leader != p.Replicas[0]
 }
 
-func electLeaders(c *conn, req *protocol.ElectLeadersRequest) *protocol.ElectLeadersResponse {
-	refusal := onCurrentCluster(c)
+func (h *clusterHandler) electLeaders(req *protocol.ElectLeadersRequest) *protocol.ElectLeadersResponse {
+	refusal := h.onCurrentCluster()
 	if refusal == nil && req.Type != electPreferred && req.Type != electUnclean {
-		refusal = notServed(c, protocol.InvalidRequest, "election type %d", req.Type)
+		refusal = h.notServed(protocol.InvalidRequest, "election type %d", req.Type)
 	}
-	image := c.Image()
+	image := h.image()
 	if refusal == nil && req.Topics == nil {
 		forSelected(image, nil, func(topic string, id wire.PartitionID, p *coord.Partition) {
 			if needsElection(p, req.Type) {
@@ -59,19 +59,19 @@ func electLeaders(c *conn, req *protocol.ElectLeadersRequest) *protocol.ElectLea
 	if req.Type == electUnclean {
 		impossible = protocol.EligibleLeadersNotAvailable
 	}
-	runElections(c, elections, impossible, millis(req.TimeoutMillis))
+	h.runElections(elections, impossible, millis(req.TimeoutMillis))
 	return &protocol.ElectLeadersResponse{Code: clusterErrors.code(refusal), Topics: topics}
 }
 
 // runElections fills in the outcomes. An unclean election ends only when the replicas
 // have reported their logs.
-func runElections(c *conn, elections []election, impossible protocol.Code, timeout time.Duration) {
+func (h *clusterHandler) runElections(elections []election, impossible protocol.Code, timeout time.Duration) {
 	deadline := adminDeadline(timeout)
 	for batch := range slices.Chunk(elections, admin.MaxChanges/4) {
 		var submitted sync.WaitGroup
 		for _, e := range batch {
 			submitted.Go(func() {
-				err := c.submit(e.cmd)
+				err := h.submit(e.cmd)
 				e.outcome.Code, e.outcome.Message = clusterCode(err, impossible), message(err)
 			})
 		}
@@ -79,10 +79,10 @@ func runElections(c *conn, elections []election, impossible protocol.Code, timeo
 	}
 	for _, e := range elections {
 		ended := func() bool {
-			p := c.Image().Partition(e.id)
+			p := h.image().Partition(e.id)
 			return p == nil || p.Leader != wire.NoNode
 		}
-		if e.outcome.Code == protocol.OK && !pollUntil(c, deadline, ended) {
+		if e.outcome.Code == protocol.OK && !h.pollUntil(deadline, ended) {
 			e.outcome.Code, e.outcome.Message = protocol.RequestTimedOut, "the election has begun, but not ended"
 		}
 	}
@@ -96,9 +96,9 @@ func adminDeadline(timeout time.Duration) time.Time {
 }
 
 // pollUntil reports whether a condition came to hold in time.
-func pollUntil(c *conn, deadline time.Time, holds func() bool) bool {
+func (h *clusterHandler) pollUntil(deadline time.Time, holds func() bool) bool {
 	for !holds() {
-		if time.Now().After(deadline) || !c.pauseWhileConnected(50*time.Millisecond) {
+		if time.Now().After(deadline) || !h.pauseWhileConnected(50*time.Millisecond) {
 			return false
 		}
 	}

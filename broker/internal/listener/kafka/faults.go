@@ -9,17 +9,17 @@ import (
 
 // routeFaults replaces the routes that faults affect.
 func routeFaults(routes map[protocol.Key]*route) {
-	routes[protocol.OffsetCommit] = handle(func(c *conn, req *protocol.OffsetCommitRequest) *protocol.OffsetCommitResponse {
-		resp := c.offsetCommit(req)
+	routes[protocol.OffsetCommit] = handle(toConn, func(c *conn, req *protocol.OffsetCommitRequest) *protocol.OffsetCommitResponse {
+		resp := c.groups.offsetCommit(req)
 		if slices.ContainsFunc(resp.Topics, anyStored) {
-			maybeLoseResponse(c, fault.LoseOffsetCommit, req.Group)
+			c.maybeLoseResponse(fault.LoseOffsetCommit, req.Group)
 		}
 		return resp
 	})
-	routes[protocol.EndTxn] = handle(func(c *conn, req *protocol.EndTxnRequest) *protocol.TxnResponse {
-		resp := c.endTxn(req)
+	routes[protocol.EndTxn] = handle(toConn, func(c *conn, req *protocol.EndTxnRequest) *protocol.TxnResponse {
+		resp := c.txns.endTxn(req)
 		if req.Commit && resp.Code == 0 {
-			maybeLoseResponse(c, fault.LoseTxnCommit, req.TransactionalID)
+			c.maybeLoseResponse(fault.LoseTxnCommit, req.TransactionalID)
 		}
 		return resp
 	})
@@ -30,9 +30,9 @@ func anyStored(t protocol.OffsetTopic[protocol.PartitionCode]) bool {
 }
 
 // maybeLoseResponse closes the connection if a successful commit meets a fault.
-func maybeLoseResponse(c *conn, kind fault.Kind, name string) {
+func (c *conn) maybeLoseResponse(kind fault.Kind, name string) {
 	verdict := make(chan bool, 1)
-	c.Faults.Committed(kind, name, func(lose bool) { verdict <- lose })
+	c.server.Faults.Committed(kind, name, func(lose bool) { verdict <- lose })
 	if <-verdict {
 		c.socket.Close()
 	}

@@ -36,14 +36,14 @@ func listFeatures(resp *protocol.APIVersionsResponse, image *coord.Image, apiVer
 	}
 }
 
-func updateFeatures(c *conn, req *protocol.UpdateFeaturesRequest) *protocol.UpdateFeaturesResponse {
+func (h *clusterHandler) updateFeatures(req *protocol.UpdateFeaturesRequest) *protocol.UpdateFeaturesResponse {
 	var level coord.Level
-	err := onCurrentCluster(c)
+	err := h.onCurrentCluster()
 	if err == nil {
-		level, err = requestedLevel(c.Image().Level(), req.Updates)
+		level, err = requestedLevel(h.image().Level(), req.Updates)
 	}
 	if err == nil {
-		err = c.call(&wire.AlterClusterRequest{Action: wire.ClusterUpgrade, Value: int64(level), ValidateOnly: req.ValidateOnly})
+		err = h.call(&wire.AlterClusterRequest{Action: wire.ClusterUpgrade, Value: int64(level), ValidateOnly: req.ValidateOnly})
 	}
 	resp := &protocol.UpdateFeaturesResponse{Code: clusterErrors.code(err), Message: message(err)}
 	for _, u := range req.Updates {

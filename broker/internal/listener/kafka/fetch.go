@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/listener/kafka/fetchsession"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -30,30 +31,42 @@ type read struct {
 
 func (r *read) id() wire.PartitionID { return wire.PartitionID{Topic: r.Topic, Partition: r.Partition} }
 
-func (c *conn) fetch() error {
+// A fetchHandler serves a connection's fetch requests.
+type fetchHandler struct {
+	*responder
+	data    *dataplane.Plane
+	buffers *mem.Pool
+
+	fetches     fetchsession.Session
+	referrals   dataplane.Referrals
+	gaps        gaps
+	basicReader bool // by its last fetch; see gap
+}
+
+func (h *fetchHandler) serve() error {
 	var req protocol.FetchRequest
-	if err := c.decode(&req); err != nil {
+	if err := h.decode(&req); err != nil {
 		return err
 	}
-	if c.quota.refusal != nil {
-		c.fetches.Close() // its watched partitions would still be served
+	if h.quota.refusal != nil {
+		h.fetches.Close() // its watched partitions would still be served
 	}
-	due, code := c.fetches.Begin(&req, c.header.Version >= firstFetchByID)
+	due, code := h.fetches.Begin(&req, h.header.Version >= firstFetchByID)
 	resp := protocol.FetchResponse{Code: code}
 	if code != protocol.OK {
-		return c.finish(&resp)
+		return h.finish(&resp)
 	}
 	f := &dataplane.Fetch{
 		MinBytes: int64(req.MinBytes), MaxBytes: min(int64(req.MaxBytes), maxFetchBytes),
-		MaxWait: millis(req.MaxWaitMillis), ReadCommitted: req.ReadCommitted, Rack: req.Rack, Referrals: &c.referrals,
+		MaxWait: millis(req.MaxWaitMillis), ReadCommitted: req.ReadCommitted, Rack: req.Rack, Referrals: &h.referrals,
 	}
-	c.basicReader = isBasicReader(c.header.Version, &req)
-	refusals := c.addPositions(f, due)
+	h.basicReader = isBasicReader(h.header.Version, &req)
+	refusals := h.addPositions(f, due)
 	asked := len(f.Positions)
-	c.fetches.Attach(f)
-	reads, retryAfter, err := c.read(f)
+	h.fetches.Attach(f)
+	reads, retryAfter, err := h.read(f)
 	if err != nil {
-		c.fetches.Close()
+		h.fetches.Close()
 	}
 	defer func() {
 		for i := range reads {
@@ -61,31 +74,31 @@ func (c *conn) fetch() error {
 		}
 	}()
 	for i := range reads[asked:] {
-		due, refusals = append(due, c.fetches.Changed(reads[asked+i].id())), append(refusals, nil)
+		due, refusals = append(due, h.fetches.Changed(reads[asked+i].id())), append(refusals, nil)
 	}
-	sets := c.fillFetchResponse(&resp, &req, due, refusals, reads)
+	sets := h.fillFetchResponse(&resp, &req, due, refusals, reads)
 	if len(sets) == 0 && retryAfter > 0 {
-		c.pause(min(retryAfter, time.Second))
-		c.watch.restart()
+		h.pause(min(retryAfter, time.Second))
+		h.watch.restart()
 	} else if len(sets) > 0 && onlyStuck(reads) {
-		c.pause(min(millis(req.MaxWaitMillis), stuckPause))
-		c.watch.restart()
+		h.pause(min(millis(req.MaxWaitMillis), stuckPause))
+		h.watch.restart()
 	}
-	return c.finish(&resp, sets...)
+	return h.finish(&resp, sets...)
 }
 
 // addPositions gives f a position for each partition, or returns why not at its index.
-func (c *conn) addPositions(f *dataplane.Fetch, due []*fetchsession.Partition) (refusals []error) {
+func (h *fetchHandler) addPositions(f *dataplane.Fetch, due []*fetchsession.Partition) (refusals []error) {
 	refusals = make([]error, len(due))
 	for i, p := range due {
-		id, err := c.fetchedPartition(p.Topic, p.TopicID, p.Number)
-		if refusals[i] = cmp.Or(err, c.quota.refusal); refusals[i] != nil {
+		id, err := h.fetchedPartition(p.Topic, p.TopicID, p.Number)
+		if refusals[i] = cmp.Or(err, h.quota.refusal); refusals[i] != nil {
 			f.MaxWait = 0
 			continue
 		}
 		at := fetchPosition(id, p.Query)
-		if c.basicReader {
-			at.Offset = c.gaps.skip(id, at.Offset)
+		if h.basicReader {
+			at.Offset = h.gaps.skip(id, at.Offset)
 		}
 		f.Positions = append(f.Positions, at)
 	}
@@ -101,7 +114,7 @@ func fetchPosition(id wire.PartitionID, q protocol.FetchPartition) wire.FetchPar
 
 // fillFetchResponse adds the results that the client lacks, and returns their records.
 // Each partition without a refusal has one of the reads.
-func (c *conn) fillFetchResponse(resp *protocol.FetchResponse, req *protocol.FetchRequest, due []*fetchsession.Partition, refusals []error, reads []read) (sets []*recordSet) {
+func (h *fetchHandler) fillFetchResponse(resp *protocol.FetchResponse, req *protocol.FetchRequest, due []*fetchsession.Partition, refusals []error, reads []read) (sets []*recordSet) {
 	for i, p := range due {
 		var r *read
 		if refusals[i] != nil {
@@ -109,12 +122,12 @@ func (c *conn) fillFetchResponse(resp *protocol.FetchResponse, req *protocol.Fet
 		} else {
 			r, reads = &reads[0], reads[1:]
 		}
-		c.passGaps(r, fetchPosition(r.id(), p.Query), req)
+		h.passGaps(r, fetchPosition(r.id(), p.Query), req)
 		out := protocol.FetchResult{Partition: p.Number, HighWatermark: -1, LastStable: -1, LogStart: -1, PreferredReplica: -1}
-		if c.setFetchResult(&out, r); out.Records > 0 {
+		if h.setFetchResult(&out, r); out.Records > 0 {
 			sets = append(sets, &r.records)
 		}
-		if !c.fetches.Report(p, &out, r.id(), r.err == nil && r.CaughtUp(req.ReadCommitted)) {
+		if !h.fetches.Report(p, &out, r.id(), r.err == nil && r.CaughtUp(req.ReadCommitted)) {
 			continue
 		}
 		if n := len(resp.Topics); n == 0 || resp.Topics[n-1].Name != p.Topic || resp.Topics[n-1].ID != p.TopicID {
@@ -123,21 +136,21 @@ func (c *conn) fillFetchResponse(resp *protocol.FetchResponse, req *protocol.Fet
 		t := &resp.Topics[len(resp.Topics)-1]
 		t.Partitions = append(t.Partitions, out)
 	}
-	resp.SessionID = c.fetches.End()
+	resp.SessionID = h.fetches.End()
 	return sets
 }
 
 // fetchedPartition resolves and authorizes a partition, by name or by topic id as the
 // request's version has it.
-func (c *conn) fetchedPartition(name string, uuid [16]byte, n int32) (wire.PartitionID, error) {
-	if c.header.Version < firstFetchByID {
-		return c.partition(name, n)
+func (h *fetchHandler) fetchedPartition(name string, uuid [16]byte, n int32) (wire.PartitionID, error) {
+	if h.header.Version < firstFetchByID {
+		return h.partition(name, n)
 	}
-	t, err := c.topicByUUID(uuid)
+	t, err := h.topicByUUID(uuid)
 	if err != nil {
 		return wire.PartitionID{}, err
 	}
-	id, err := c.partition(t.Name, n)
+	id, err := h.partition(t.Name, n)
 	if err == nil && id.Topic != t.ID { // recreated just now
 		err = errUnknownID
 	}
@@ -146,17 +159,17 @@ func (c *conn) fetchedPartition(name string, uuid [16]byte, n int32) (wire.Parti
 
 // read runs f and returns one read per position, whose records the caller releases.
 // If the whole fetch fails, each read has that error too.
-func (c *conn) read(f *dataplane.Fetch) (reads []read, retryAfter time.Duration, _ error) {
+func (h *fetchHandler) read(f *dataplane.Fetch) (reads []read, retryAfter time.Duration, _ error) {
 	asked := len(f.Positions)
-	f.Caller, f.Cancelled = c.caller, c.draining.Done()
-	watch := c.watch // a copy, since the fetch may outlive a connection that is cut
+	f.Caller, f.Cancelled = h.caller, h.draining.Done()
+	watch := h.watch // a copy, since the fetch may outlive a connection that is cut
 	f.Timed, f.Resumed = watch.running(), watch.restart
-	err := c.wait(func(done func(error)) {
+	err := h.wait(func(done func(error)) {
 		f.Done = done
-		c.Data.Fetch(f)
+		h.data.Fetch(f)
 	})
 	if err != errClosed {
-		c.watch = watch
+		h.watch = watch
 	}
 	if err != nil {
 		return slices.Repeat([]read{{err: err}}, asked), admission.RetryAfter(err), err
@@ -171,15 +184,15 @@ func (c *conn) read(f *dataplane.Fetch) (reads []read, retryAfter time.Duration,
 		}
 		if r.Bytes > 0 {
 			r.records.file, files = files[0], files[1:]
-			r.records.basic = c.basicReader
-			r.err = r.records.load(c.Data.Responses, c.buffers, c.files != nil)
+			r.records.basic = h.basicReader
+			r.err = r.records.load(h.data.Responses, h.buffers, h.out.files != nil)
 		}
 	}
 	return reads, retryAfter, nil
 }
 
-func (c *conn) setFetchResult(out *protocol.FetchResult, r *read) {
-	if r.records.hasZstd && c.header.Version < firstZstdVersion {
+func (h *fetchHandler) setFetchResult(out *protocol.FetchResult, r *read) {
+	if r.records.hasZstd && h.header.Version < firstZstdVersion {
 		out.Code = protocol.UnsupportedCompressionType
 		return
 	}

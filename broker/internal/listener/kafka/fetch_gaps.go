@@ -60,13 +60,13 @@ func (all gaps) skip(id wire.PartitionID, offset wire.Offset) wire.Offset {
 }
 
 // passGaps makes r, the result for a client at the position at, fit for that client.
-func (c *conn) passGaps(r *read, at wire.FetchPartition, req *protocol.FetchRequest) {
+func (h *fetchHandler) passGaps(r *read, at wire.FetchPartition, req *protocol.FetchRequest) {
 	id := r.id()
-	known, repeated := c.gaps[id]
+	known, repeated := h.gaps[id]
 	repeated = repeated && known.from == at.Offset
-	skipped := repeated && c.basicReader
+	skipped := repeated && h.basicReader
 	if skipped && (r.err != nil || r.Epoch != known.epoch) { // another leader may have records there
-		delete(c.gaps, id)
+		delete(h.gaps, id)
 		if r.err == nil || r.Code == wire.CodeOutOfRange {
 			r.err = wire.CodeNotLeader
 		}
@@ -75,7 +75,7 @@ func (c *conn) passGaps(r *read, at wire.FetchPartition, req *protocol.FetchRequ
 		positions := []wire.FetchPartition{at}
 		positions[0].Offset, positions[0].Epoch = offset, r.Epoch
 		f := &dataplane.Fetch{Positions: positions, MaxBytes: maxBytes, ReadCommitted: req.ReadCommitted, Rack: req.Rack}
-		reads, _, _ := c.read(f)
+		reads, _, _ := h.read(f)
 		return reads[0]
 	}
 	for r.onlyGap() {
@@ -85,18 +85,18 @@ func (c *conn) passGaps(r *read, at wire.FetchPartition, req *protocol.FetchRequ
 		}
 		r.replace(next)
 	}
-	if !c.basicReader && r.onlyGap() {
+	if !h.basicReader && r.onlyGap() {
 		r.stuck = repeated
-		c.gaps.add(id, gap{at.Offset, r.Next, r.Epoch})
+		h.gaps.add(id, gap{at.Offset, r.Next, r.Epoch})
 	}
-	if !c.basicReader || r.err != nil {
+	if !h.basicReader || r.err != nil {
 		return
 	}
 	// Clients drop the records below their position, so the batch before the gap can
 	// precede the empty one. kafka-go would ask for both again and again.
-	advances := c.header.Version < lastBasicFetch
+	advances := h.header.Version < lastBasicFetch
 	if advances && r.onlyGap() && at.Offset > r.LogStart && !skipped {
-		c.gaps.add(id, gap{at.Offset, r.Next, r.Epoch})
+		h.gaps.add(id, gap{at.Offset, r.Next, r.Epoch})
 		again := readFrom(at.Offset-1, wire.DefaultMaxBatch)
 		if again.err == nil && again.records.hasRecords && again.Next >= r.Next {
 			r.replace(again)
@@ -107,7 +107,7 @@ func (c *conn) passGaps(r *read, at wire.FetchPartition, req *protocol.FetchRequ
 	switch {
 	case r.onlyGap():
 		r.records.release()
-		c.gaps.add(id, gap{at.Offset, r.Next, r.Epoch})
+		h.gaps.add(id, gap{at.Offset, r.Next, r.Epoch})
 		r.endAt(at.Offset)
 	case r.Bytes == 0:
 		r.endAt(at.Offset)

@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/binary"
 	"math/rand/v2"
@@ -16,7 +15,7 @@ import (
 func TestFrameMemoryFollowsReceivedBytes(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		client, socket := net.Pipe()
-		c := &conn{Server: NewServer(Config{Memory: mem.NewBudget(1 << 30)}), socket: socket, reader: bufio.NewReader(socket)}
+		c := NewServer(Config{Memory: mem.NewBudget(1 << 30)}).newConn(socket, nil).in
 		data := make([]byte, 3<<20+1)
 		rand.NewChaCha8([32]byte{}).Read(data)
 		// f announces size bytes, sends the first of them, and then stalls.
@@ -25,17 +24,17 @@ func TestFrameMemoryFollowsReceivedBytes(t *testing.T) {
 			done := make(chan struct{})
 			go func() {
 				defer close(done)
-				frame, err := c.readFrame()
+				frame, err := c.readFrame(false)
 				if complete := sent == size; complete != (err == nil) || complete && !bytes.Equal(frame, data[:size]) {
 					t.Errorf("%d of %d bytes: read %d, %v", sent, size, len(frame), err)
 				}
 			}()
 			client.Write(append(binary.BigEndian.AppendUint32(nil, uint32(size)), data[:sent]...))
 			synctest.Wait()
-			reserved := c.Memory.Used()
+			reserved := c.memory.Used()
 			<-done
-			if c.releaseFrame(); reserved < int64(sent) || reserved > int64(maxReserved) || c.Memory.Used() != 0 {
-				t.Errorf("%d of %d bytes: %d reserved, %d never released", sent, size, reserved, c.Memory.Used())
+			if c.releaseFrame(); reserved < int64(sent) || reserved > int64(maxReserved) || c.memory.Used() != 0 {
+				t.Errorf("%d of %d bytes: %d reserved, %d never released", sent, size, reserved, c.memory.Used())
 			}
 		}
 		f(maxFrameBytes, 0, 0)

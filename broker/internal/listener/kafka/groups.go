@@ -7,16 +7,28 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
 
-func (c *conn) joinGroup(req *protocol.JoinGroupRequest) *protocol.JoinGroupResponse {
-	host, _, _ := net.SplitHostPort(c.caller.Addr)
+// A groupHandler serves the requests about groups and their offsets.
+type groupHandler struct {
+	*request
+	groups   *group.Coordinator
+	security *security.Service
+
+	matcher        topicMatcher
+	inspectsGroups bool // the client has listed or described groups, as only tools do
+}
+
+func (h *groupHandler) joinGroup(req *protocol.JoinGroupRequest) *protocol.JoinGroupResponse {
+	host, _, _ := net.SplitHostPort(h.caller.Addr)
 	join := kafkagroup.ClassicJoin{
-		Group: req.Group, Member: req.Member, Instance: req.Instance, Client: c.header.ClientID, Host: host, ProtocolType: req.ProtocolType,
+		Group: req.Group, Member: req.Member, Instance: req.Instance, Client: h.header.ClientID, Host: host, ProtocolType: req.ProtocolType,
 		SessionTimeout: millis(req.SessionTimeoutMillis), RebalanceTimeout: millis(req.RebalanceTimeoutMillis),
-		RequireMemberID: c.header.Version >= 4, CanSkipAssignment: c.header.Version >= 9,
+		RequireMemberID: h.header.Version >= 4, CanSkipAssignment: h.header.Version >= 9,
 	}
 	if join.RebalanceTimeout < 0 {
 		join.RebalanceTimeout = join.SessionTimeout
@@ -24,7 +36,7 @@ func (c *conn) joinGroup(req *protocol.JoinGroupRequest) *protocol.JoinGroupResp
 	for _, p := range req.Protocols {
 		join.Protocols = append(join.Protocols, kafkagroup.Protocol{Name: p.Name, Metadata: bytes.Clone(p.Metadata)})
 	}
-	j, err := awaitOn(c, onGroup, req.Group, func(done func(kafkagroup.ClassicJoined, error)) { c.Groups.JoinClassic(join, done) })
+	j, err := awaitOn(h.request, onGroup, req.Group, func(done func(kafkagroup.ClassicJoined, error)) { h.groups.JoinClassic(join, done) })
 	if err != nil {
 		return &protocol.JoinGroupResponse{Code: groupErrors.code(err), Generation: -1, Member: j.Member}
 	}
@@ -36,7 +48,7 @@ func (c *conn) joinGroup(req *protocol.JoinGroupRequest) *protocol.JoinGroupResp
 	return resp
 }
 
-func (c *conn) syncGroup(req *protocol.SyncGroupRequest) *protocol.SyncGroupResponse {
+func (h *groupHandler) syncGroup(req *protocol.SyncGroupRequest) *protocol.SyncGroupResponse {
 	sync := kafkagroup.ClassicSync{
 		GroupMember:  wire.GroupMember{Group: req.Group, Member: req.Member, Instance: req.Instance, Generation: req.Generation},
 		ProtocolType: req.ProtocolType, Protocol: req.Protocol, Assignments: map[string][]byte{},
@@ -44,30 +56,30 @@ func (c *conn) syncGroup(req *protocol.SyncGroupRequest) *protocol.SyncGroupResp
 	for _, a := range req.Assignments {
 		sync.Assignments[a.Member] = bytes.Clone(a.Assignment)
 	}
-	s, err := awaitOn(c, onGroup, req.Group, func(done func(kafkagroup.ClassicSynced, error)) { c.Groups.SyncClassic(sync, done) })
+	s, err := awaitOn(h.request, onGroup, req.Group, func(done func(kafkagroup.ClassicSynced, error)) { h.groups.SyncClassic(sync, done) })
 	if errors.Is(err, wire.CodeCoordinatorLoading) { // clients do not expect this code here
 		err = wire.CodeRebalanceInProgress
 	}
 	return &protocol.SyncGroupResponse{Code: groupErrors.code(err), ProtocolType: s.ProtocolType, Protocol: s.Protocol, Assignment: s.Assignment}
 }
 
-func (c *conn) heartbeat(req *protocol.HeartbeatRequest) *protocol.HeartbeatResponse {
+func (h *groupHandler) heartbeat(req *protocol.HeartbeatRequest) *protocol.HeartbeatResponse {
 	member := wire.GroupMember{Group: req.Group, Member: req.Member, Instance: req.Instance, Generation: req.Generation}
-	err := c.waitOn(onGroup, req.Group, func(done func(error)) { c.Groups.HeartbeatClassic(member, done) })
+	err := h.waitOn(onGroup, req.Group, func(done func(error)) { h.groups.HeartbeatClassic(member, done) })
 	if errors.Is(err, wire.CodeCoordinatorLoading) { // sessions restart after loading
 		err = nil
 	}
 	return &protocol.HeartbeatResponse{Code: groupErrors.code(err)}
 }
 
-func (c *conn) leaveGroup(req *protocol.LeaveGroupRequest) *protocol.LeaveGroupResponse {
+func (h *groupHandler) leaveGroup(req *protocol.LeaveGroupRequest) *protocol.LeaveGroupResponse {
 	leave := func(member, instance string) error {
-		return c.waitOn(onGroup, req.Group, func(done func(error)) {
-			c.Groups.Leave(wire.GroupMember{Group: req.Group, Member: member, Instance: instance}, done)
+		return h.waitOn(onGroup, req.Group, func(done func(error)) {
+			h.groups.Leave(wire.GroupMember{Group: req.Group, Member: member, Instance: instance}, done)
 		})
 	}
 	resp := new(protocol.LeaveGroupResponse)
-	if c.header.Version < 3 {
+	if h.header.Version < 3 {
 		resp.Code = groupErrors.code(leave(req.Member, ""))
 	}
 	for _, m := range req.Members {
@@ -122,38 +134,38 @@ func wordFilter(words []string) func(string) bool {
 	return func(w string) bool { return len(set) == 0 || set[strings.ToLower(w)] }
 }
 
-func (c *conn) listGroups(req *protocol.ListGroupsRequest) *protocol.ListGroupsResponse {
-	c.inspectsGroups = true
-	groups, err := await(c, c.Groups.List)
+func (h *groupHandler) listGroups(req *protocol.ListGroupsRequest) *protocol.ListGroupsResponse {
+	h.inspectsGroups = true
+	groups, err := await(h.request, h.groups.List)
 	resp := &protocol.ListGroupsResponse{Code: findErrors.code(err)}
 	wantState, wantType := wordFilter(req.States), wordFilter(req.Types)
 	for _, g := range groups {
 		listed := protocol.ListedGroup{Group: g.Name, ProtocolType: protocolType(&g), State: groupState(&g), Type: groupType(&g)}
-		if wantState(listed.State) && wantType(listed.Type) && c.visible(onGroup, g.Name) {
+		if wantState(listed.State) && wantType(listed.Type) && h.visible(onGroup, g.Name) {
 			resp.Groups = append(resp.Groups, listed)
 		}
 	}
 	return resp
 }
 
-func (c *conn) describeGroups(req *protocol.DescribeGroupsRequest) *protocol.DescribeGroupsResponse {
-	c.inspectsGroups = true
+func (h *groupHandler) describeGroups(req *protocol.DescribeGroupsRequest) *protocol.DescribeGroupsResponse {
+	h.inspectsGroups = true
 	resp, seen := new(protocol.DescribeGroupsResponse), map[string]bool{}
 	for _, name := range req.Groups {
 		if !seen[name] {
-			g := c.describeGroup(name)
-			g.Operations = authorizedOperations(c, req.Operations && g.Code == protocol.OK, onGroup, name)
+			g := h.describeGroup(name)
+			g.Operations = h.authorizedOperations(req.Operations && g.Code == protocol.OK, onGroup, name)
 			resp.Groups, seen[name] = append(resp.Groups, g), true
 		}
 	}
 	return resp
 }
 
-func (c *conn) describeGroup(name string) protocol.GroupDescription {
+func (h *groupHandler) describeGroup(name string) protocol.GroupDescription {
 	out := protocol.GroupDescription{Group: name}
-	g, err := awaitOn(c, onGroup, name, func(done func(*wire.GroupDescription, error)) { c.Groups.Describe(name, done) })
+	g, err := awaitOn(h.request, onGroup, name, func(done func(*wire.GroupDescription, error)) { h.groups.Describe(name, done) })
 	if errors.Is(err, wire.CodeUnknownGroup) {
-		if out.State = "Dead"; c.header.Version < 6 {
+		if out.State = "Dead"; h.header.Version < 6 {
 			return out
 		}
 	}
@@ -181,10 +193,10 @@ func consumerProtocol(m *wire.MemberDescription) (subscription, assignment []byt
 	return protocol.Marshal(&protocol.ConsumerSubscription{Topics: m.Topics}, protocol.Format{}), protocol.Marshal(&a, protocol.Format{})
 }
 
-func (c *conn) deleteGroups(req *protocol.DeleteGroupsRequest) *protocol.DeleteGroupsResponse {
+func (h *groupHandler) deleteGroups(req *protocol.DeleteGroupsRequest) *protocol.DeleteGroupsResponse {
 	resp := new(protocol.DeleteGroupsResponse)
 	for _, name := range req.Groups {
-		err := c.callOn(onGroup, name, &wire.DeleteGroupRequest{Group: name})
+		err := h.callOn(onGroup, name, &wire.DeleteGroupRequest{Group: name})
 		resp.Results = append(resp.Results, protocol.GroupCode{Group: name, Code: groupErrors.code(err)})
 	}
 	return resp

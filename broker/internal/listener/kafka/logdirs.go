@@ -17,12 +17,12 @@ func absolute(path string) string {
 	return cmp.Or(abs, path)
 }
 
-func describeLogDirs(c *conn, req *protocol.DescribeLogDirsRequest) *protocol.DescribeLogDirsResponse {
-	if err := c.authorize(onCluster, ""); err != nil {
+func (h *clusterHandler) describeLogDirs(req *protocol.DescribeLogDirsRequest) *protocol.DescribeLogDirsResponse {
+	if err := h.authorize(onCluster, ""); err != nil {
 		return &protocol.DescribeLogDirsResponse{Code: clusterErrors.code(err)}
 	}
-	resp, replicas := new(protocol.DescribeLogDirsResponse), replicasByDir(c, req.Topics)
-	dirs := c.Local.Node.Dirs()
+	resp, replicas := new(protocol.DescribeLogDirsResponse), h.replicasByDir(req.Topics)
+	dirs := h.local.Node.Dirs()
 	for _, status := range dirs.DataStatus() {
 		d := protocol.LogDir{Code: protocol.StorageError, Path: absolute(status.Path), TotalBytes: -1, UsableBytes: -1}
 		if status.Err == nil {
@@ -34,16 +34,16 @@ func describeLogDirs(c *conn, req *protocol.DescribeLogDirsRequest) *protocol.De
 	return resp
 }
 
-func replicasByDir(c *conn, topics []protocol.Topic[int32]) map[wire.UUID][]protocol.Topic[protocol.LogDirReplica] {
+func (h *clusterHandler) replicasByDir(topics []protocol.Topic[int32]) map[wire.UUID][]protocol.Topic[protocol.LogDirReplica] {
 	byDir := map[wire.UUID][]protocol.Topic[protocol.LogDirReplica]{}
-	forSelected(c.Image(), topics, func(topic string, id wire.PartitionID, p *coord.Partition) {
-		dir, ok := p.Dir(c.Node)
+	forSelected(h.image(), topics, func(topic string, id wire.PartitionID, p *coord.Partition) {
+		dir, ok := p.Dir(h.node)
 		if !ok {
 			return
 		}
-		r := c.Local.Replica(id)
+		r := h.local.Replica(id)
 		byDir[dir] = appendToTopic(byDir[dir], topic, protocol.LogDirReplica{Partition: id.Partition, Bytes: max(r.Bytes, 0)})
-		if next := p.NextDir(c.Node); next != (wire.UUID{}) {
+		if next := p.NextDir(h.node); next != (wire.UUID{}) {
 			future := protocol.LogDirReplica{Partition: id.Partition, Bytes: max(r.Copied, 0), Future: true}
 			if r.Bytes > future.Bytes { // a move copies files, so its lag in offsets is an estimate
 				future.Lag = int64(float64(r.End) * (1 - float64(future.Bytes)/float64(r.Bytes)))
@@ -54,21 +54,21 @@ func replicasByDir(c *conn, topics []protocol.Topic[int32]) map[wire.UUID][]prot
 	return byDir
 }
 
-func alterReplicaLogDirs(c *conn, req *protocol.AlterReplicaLogDirsRequest) *protocol.AlterReplicaLogDirsResponse {
+func (h *clusterHandler) alterReplicaLogDirs(req *protocol.AlterReplicaLogDirsRequest) *protocol.AlterReplicaLogDirsResponse {
 	var moves []plannedMove
-	resp, refusal, dirs := new(protocol.AlterReplicaLogDirsResponse), onCurrentCluster(c), c.Local.Node.Dirs().DataStatus()
+	resp, refusal, dirs := new(protocol.AlterReplicaLogDirsResponse), h.onCurrentCluster(), h.local.Node.Dirs().DataStatus()
 	for _, d := range req.Dirs {
 		at := slices.IndexFunc(dirs, func(s node.DirStatus) bool { return absolute(s.Path) == filepath.Clean(d.Path) })
 		resp.Topics = append(resp.Topics, eachPartition(d.Topics, func(topic string, n *int32, r *protocol.PartitionCode) {
 			r.Partition = *n
-			switch id, p, err := partitionIn(c.Image(), topic, *n); {
+			switch id, p, err := partitionIn(h.image(), topic, *n); {
 			case refusal != nil:
 				r.Code = clusterErrors.code(refusal)
 			case at < 0:
 				r.Code = protocol.LogDirNotFound
 			case dirs[at].Err != nil:
 				r.Code = protocol.StorageError
-			case err != nil || !p.HasReplica(c.Node): // tools try again once their reassignment has added it
+			case err != nil || !p.HasReplica(h.node): // tools try again once their reassignment has added it
 				r.Code = protocol.ReplicaNotAvailable
 			default:
 				done := func(err error) { r.Code = clusterCode(err, protocol.StorageError) }
@@ -76,6 +76,6 @@ func alterReplicaLogDirs(c *conn, req *protocol.AlterReplicaLogDirsRequest) *pro
 			}
 		})...)
 	}
-	submitMoves(c, moves)
+	h.submitMoves(moves)
 	return resp
 }

@@ -11,11 +11,11 @@ import (
 // maxPagePartitions is Kafka's default of max.request.partition.size.limit.
 const maxPagePartitions = 2000
 
-func describeTopicPartitions(c *conn, req *protocol.DescribeTopicPartitionsRequest) *protocol.DescribeTopicPartitionsResponse {
-	all, _ := brokers(c.Image(), wire.NoNode)
+func (h *metadataHandler) describeTopicPartitions(req *protocol.DescribeTopicPartitionsRequest) *protocol.DescribeTopicPartitionsResponse {
+	all, _ := brokers(h.image(), wire.NoNode)
 	resp, live, space := new(protocol.DescribeTopicPartitionsResponse), nodeSet(all), int(min(max(req.MaxPartitions, 1), maxPagePartitions))
-	for _, name := range remainingTopics(c, req) {
-		t, err := c.findOrCreate(protocol.MetadataQuery{Name: name}, false)
+	for _, name := range h.remainingTopics(req) {
+		t, err := h.findOrCreate(protocol.MetadataQuery{Name: name}, false)
 		if err != nil {
 			resp.Topics = append(resp.Topics, protocol.TopicPage{Code: metadataErrors.code(err), Name: name, Operations: noOperations})
 			continue
@@ -26,7 +26,7 @@ func describeTopicPartitions(c *conn, req *protocol.DescribeTopicPartitionsReque
 		}
 		to := min(from+space, len(t.States))
 		if space > 0 {
-			resp.Topics = append(resp.Topics, topicPage(c, t, live, from, to))
+			resp.Topics = append(resp.Topics, h.topicPage(t, live, from, to))
 		}
 		if space -= to - from; to < len(t.States) {
 			resp.Next = protocol.PartitionCursor{Topic: name, Partition: int32(to)}
@@ -37,13 +37,13 @@ func describeTopicPartitions(c *conn, req *protocol.DescribeTopicPartitionsReque
 }
 
 // remainingTopics returns the request's topics from its cursor on, in order.
-func remainingTopics(c *conn, req *protocol.DescribeTopicPartitionsRequest) (names []string) {
+func (h *metadataHandler) remainingTopics(req *protocol.DescribeTopicPartitionsRequest) (names []string) {
 	for _, t := range req.Topics {
 		names = append(names, t.Name)
 	}
 	if len(req.Topics) == 0 {
-		for _, t := range c.Image().Topics() {
-			if c.visible(onTopic, t.Name) {
+		for _, t := range h.image().Topics() {
+			if h.visible(onTopic, t.Name) {
 				names = append(names, t.Name)
 			}
 		}
@@ -53,9 +53,9 @@ func remainingTopics(c *conn, req *protocol.DescribeTopicPartitionsRequest) (nam
 	return slices.Compact(names[at:])
 }
 
-func topicPage(c *conn, t *coord.Topic, live map[wire.NodeID]bool, from, to int) protocol.TopicPage {
-	page := protocol.TopicPage{Name: t.Name, ID: topicUUID(t.ID), Operations: authorizedOperations(c, true, onTopic, t.Name)}
-	for _, m := range c.topicMetadata(t, live).Partitions[from:to] {
+func (h *metadataHandler) topicPage(t *coord.Topic, live map[wire.NodeID]bool, from, to int) protocol.TopicPage {
+	page := protocol.TopicPage{Name: t.Name, ID: topicUUID(t.ID), Operations: h.authorizedOperations(true, onTopic, t.Name)}
+	for _, m := range h.topicMetadata(t, live).Partitions[from:to] {
 		p := t.States[m.Partition]
 		page.Partitions = append(page.Partitions, protocol.PartitionState{
 			Partition: m.Partition, Leader: m.Leader, LeaderEpoch: m.LeaderEpoch, Replicas: m.Replicas, ISR: m.ISR, Offline: m.Offline,

@@ -58,16 +58,16 @@ type plannedMove struct {
 
 // submitMoves gives each move an outcome of its own. The controller takes all moves of a
 // command or none, so a list that it refuses is halved.
-func submitMoves(c *conn, moves []plannedMove) {
+func (h *clusterHandler) submitMoves(moves []plannedMove) {
 	for batch := range slices.Chunk(moves, coord.MaxBatch) {
-		cmd := coord.Reassign{Request: c.NewID()}
+		cmd := coord.Reassign{Request: h.newID()}
 		for _, m := range batch {
 			cmd.Moves = append(cmd.Moves, m.Move)
 		}
-		err := c.submit(cmd)
+		err := h.submit(cmd)
 		if code := wire.CodeOf(err); len(batch) > 1 && (code == wire.CodeInvalidRequest || code == wire.CodeTopicRecreated) {
-			submitMoves(c, batch[:len(batch)/2])
-			submitMoves(c, batch[len(batch)/2:])
+			h.submitMoves(batch[:len(batch)/2])
+			h.submitMoves(batch[len(batch)/2:])
 			continue
 		}
 		for _, m := range batch {
@@ -76,14 +76,14 @@ func submitMoves(c *conn, moves []plannedMove) {
 	}
 }
 
-func alterReassignments(c *conn, req *protocol.AlterReassignmentsRequest) *protocol.AlterReassignmentsResponse {
+func (h *clusterHandler) alterReassignments(req *protocol.AlterReassignmentsRequest) *protocol.AlterReassignmentsResponse {
 	var moves []plannedMove
-	refusal := onCurrentCluster(c)
+	refusal := h.onCurrentCluster()
 	topics := eachPartition(req.Topics, func(topic string, q *protocol.Reassignment, r *protocol.PartitionOutcome) {
 		done := func(err error) {
 			*r = protocol.PartitionOutcome{Partition: q.Partition, Code: clusterCode(err, protocol.InvalidReplicaAssignment), Message: message(err)}
 		}
-		switch id, p, err := partitionIn(c.Image(), topic, q.Partition); {
+		switch id, p, err := partitionIn(h.image(), topic, q.Partition); {
 		case refusal != nil || err != nil:
 			done(cmp.Or(refusal, err))
 		case q.Replicas == nil && len(p.Target) == 0:
@@ -96,16 +96,16 @@ func alterReassignments(c *conn, req *protocol.AlterReassignmentsRequest) *proto
 			moves = append(moves, plannedMove{coord.Move{ID: id, Replicas: convertIDs[wire.NodeID](q.Replicas)}, done})
 		}
 	})
-	submitMoves(c, moves)
+	h.submitMoves(moves)
 	return &protocol.AlterReassignmentsResponse{AllowResize: req.AllowResize, Code: clusterErrors.code(refusal), Message: message(refusal), Topics: topics}
 }
 
-func listReassignments(c *conn, req *protocol.ListReassignmentsRequest) *protocol.ListReassignmentsResponse {
-	if err := onCurrentCluster(c); err != nil {
+func (h *clusterHandler) listReassignments(req *protocol.ListReassignmentsRequest) *protocol.ListReassignmentsResponse {
+	if err := h.onCurrentCluster(); err != nil {
 		return &protocol.ListReassignmentsResponse{Code: clusterErrors.code(err), Message: message(err)}
 	}
 	resp := new(protocol.ListReassignmentsResponse)
-	forSelected(c.Image(), req.Topics, func(topic string, id wire.PartitionID, p *coord.Partition) {
+	forSelected(h.image(), req.Topics, func(topic string, id wire.PartitionID, p *coord.Partition) {
 		if len(p.Target) == 0 {
 			return
 		}

@@ -18,28 +18,28 @@ func topicUUID(id wire.TopicID) [16]byte {
 
 // confirm brings the metadata up to date, once per request. Clients may take a
 // missing topic as final, though another broker has just created it.
-func (c *conn) confirm() error {
-	if !c.confirmed {
-		c.confirmed, c.staleErr = true, nil
-		if err := c.wait(c.Barrier); err != nil {
-			c.staleErr = wire.Errorf(wire.CodeTimeout, "cannot read the newest metadata: %v", err)
+func (rq *request) confirm() error {
+	if !rq.confirmed {
+		rq.confirmed, rq.staleErr = true, nil
+		if err := rq.wait(rq.barrier); err != nil {
+			rq.staleErr = wire.Errorf(wire.CodeTimeout, "cannot read the newest metadata: %v", err)
 		}
 	}
-	return c.staleErr
+	return rq.staleErr
 }
 
 // topic authorizes the request for a topic, whether or not it exists, and returns it.
-func (c *conn) topic(name string) (*coord.Topic, error) {
-	if err := c.authorize(onTopic, name); err != nil {
+func (rq *request) topic(name string) (*coord.Topic, error) {
+	if err := rq.authorize(onTopic, name); err != nil {
 		return nil, err
 	}
-	if t := c.Image().Topic(name); t != nil {
+	if t := rq.image().Topic(name); t != nil {
 		return t, nil
 	}
-	if err := c.confirm(); err != nil {
+	if err := rq.confirm(); err != nil {
 		return nil, err
 	}
-	if t := c.Image().Topic(name); t != nil {
+	if t := rq.image().Topic(name); t != nil {
 		return t, nil
 	}
 	return nil, wire.Errorf(wire.CodeUnknownTopic, "topic %.249q does not exist", name)
@@ -48,15 +48,15 @@ func (c *conn) topic(name string) (*coord.Topic, error) {
 var errUnknownID = errorf(protocol.UnknownTopicID, "no topic has this id")
 
 // topicName returns the name that a request gives directly or by UUID.
-func (c *conn) topicName(name string, id [16]byte) (string, error) {
+func (rq *request) topicName(name string, id [16]byte) (string, error) {
 	if name != "" || id == [16]byte{} {
 		return name, nil
 	}
-	if err := c.confirm(); err != nil {
+	if err := rq.confirm(); err != nil {
 		return "", err
 	}
-	t := c.Image().TopicByID(wire.TopicID(binary.BigEndian.Uint64(id[len(uuidPrefix):])))
-	if t == nil || t.Internal() || !c.caller.May(wire.OpDescribe, onTopic, t.Name) || topicUUID(t.ID) != id {
+	t := rq.image().TopicByID(wire.TopicID(binary.BigEndian.Uint64(id[len(uuidPrefix):])))
+	if t == nil || t.Internal() || !rq.caller.May(wire.OpDescribe, onTopic, t.Name) || topicUUID(t.ID) != id {
 		return "", errUnknownID
 	}
 	return t.Name, nil
@@ -64,14 +64,14 @@ func (c *conn) topicName(name string, id [16]byte) (string, error) {
 
 // topicByUUID returns a topic without authorizing the request for it. Only an unknown
 // id costs a metadata barrier.
-func (c *conn) topicByUUID(uuid [16]byte) (*coord.Topic, error) {
+func (rq *request) topicByUUID(uuid [16]byte) (*coord.Topic, error) {
 	id := wire.TopicID(binary.BigEndian.Uint64(uuid[len(uuidPrefix):]))
-	t := c.Image().TopicByID(id)
+	t := rq.image().TopicByID(id)
 	if t == nil {
-		if err := c.confirm(); err != nil {
+		if err := rq.confirm(); err != nil {
 			return nil, err
 		}
-		t = c.Image().TopicByID(id)
+		t = rq.image().TopicByID(id)
 	}
 	if t == nil || t.Internal() || t.Trashed() || topicUUID(id) != uuid {
 		return nil, errUnknownID
@@ -79,15 +79,15 @@ func (c *conn) topicByUUID(uuid [16]byte) (*coord.Topic, error) {
 	return t, nil
 }
 
-func (c *conn) partition(topic string, n int32) (wire.PartitionID, error) {
-	t, err := c.topic(topic)
+func (rq *request) partition(topic string, n int32) (wire.PartitionID, error) {
+	t, err := rq.topic(topic)
 	if err != nil {
 		return wire.PartitionID{}, err
 	}
 	id := wire.PartitionID{Topic: t.ID, Partition: n}
 	if n < 0 || int(n) >= len(t.Partitions) {
-		if err = c.confirm(); err == nil {
-			_, err = c.Image().Resolve(id)
+		if err = rq.confirm(); err == nil {
+			_, err = rq.image().Resolve(id)
 		}
 	}
 	return id, err
@@ -110,3 +110,26 @@ func millis(n int32) time.Duration { return time.Duration(n) * time.Millisecond 
 
 // leaderEpoch converts a request's epoch, of which any negative one is unchecked.
 func leaderEpoch(n int32) wire.Epoch { return max(wire.Epoch(n), wire.NoEpoch) }
+
+// currentTopic is topic for a request that acts on the newest state.
+func (rq *request) currentTopic(name string) (*coord.Topic, error) {
+	if err := rq.confirm(); err != nil {
+		return nil, err
+	}
+	return rq.topic(name)
+}
+
+// resolve returns a response with the errors of the partitions that do not
+// exist, and the ids and results of those that do.
+func (rq *request) resolve(topics []protocol.Topic[int32]) (out []protocol.Topic[protocol.PartitionCode], ids []wire.PartitionID, results []*protocol.PartitionCode, complete bool) {
+	complete = true
+	out = eachPartition(topics, func(topic string, partition *int32, r *protocol.PartitionCode) {
+		id, err := rq.partition(topic, *partition)
+		if r.Partition, r.Code = *partition, findErrors.code(err); err != nil {
+			complete = false
+		} else {
+			ids, results = append(ids, id), append(results, r)
+		}
+	})
+	return out, ids, results, complete
+}

@@ -6,6 +6,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/job/tier"
+	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -32,10 +33,17 @@ var specialTimes = map[int64]struct {
 	timeNextUpload:    {wire.Earliest, 11},
 }
 
+// An offsetHandler looks up offsets and trims logs.
+type offsetHandler struct {
+	*request
+	replicas *repl.Set
+	data     *dataplane.Plane
+}
+
 // tierOffset answers a query about tiered storage, given the start of the whole log.
-func tierOffset(c *conn, q wire.OffsetQuery, start wire.Offset) wire.Offset {
+func (h *offsetHandler) tierOffset(q wire.OffsetQuery, start wire.Offset) wire.Offset {
 	id := wire.PartitionID{Topic: q.Topic, Partition: q.Partition}
-	t, replica, stored := c.Image().TopicByID(q.Topic), c.Replicas.Replica(id), tier.Stored(c.Image(), id)
+	t, replica, stored := h.image().TopicByID(q.Topic), h.replicas.Replica(id), tier.Stored(h.image(), id)
 	switch {
 	case q.Time == timeEarliestLocal && replica != nil:
 		return max(start, replica.View().Start)
@@ -50,8 +58,8 @@ func tierOffset(c *conn, q wire.OffsetQuery, start wire.Offset) wire.Offset {
 // epochBefore returns the epoch of the record before the offset found, or wire.NoEpoch.
 // Clients check their position with it later. The leader's own epoch may never get a
 // record, and other replicas would then take it for a lost one.
-func epochBefore(c *conn, q wire.OffsetQuery, found wire.OffsetResult) wire.Epoch {
-	v, _, err := c.Data.Reader(wire.PartitionID{Topic: q.Topic, Partition: q.Partition})
+func (h *offsetHandler) epochBefore(q wire.OffsetQuery, found wire.OffsetResult) wire.Epoch {
+	v, _, err := h.data.Reader(wire.PartitionID{Topic: q.Topic, Partition: q.Partition})
 	if err != nil || v.Epoch != found.Epoch {
 		return wire.NoEpoch
 	}
@@ -59,31 +67,31 @@ func epochBefore(c *conn, q wire.OffsetQuery, found wire.OffsetResult) wire.Epoc
 }
 
 // epochOfRecord returns the epoch of the record found, or wire.NoEpoch if the local log has none there.
-func epochOfRecord(c *conn, q wire.OffsetQuery, found wire.OffsetResult) wire.Epoch {
-	v, _, err := c.Data.Reader(wire.PartitionID{Topic: q.Topic, Partition: q.Partition})
+func (h *offsetHandler) epochOfRecord(q wire.OffsetQuery, found wire.OffsetResult) wire.Epoch {
+	v, _, err := h.data.Reader(wire.PartitionID{Topic: q.Topic, Partition: q.Partition})
 	if err != nil || v.Epoch != found.Epoch || found.Offset < v.Log.Start() || found.Offset >= v.Committed {
 		return wire.NoEpoch
 	}
 	return v.Log.EpochBefore(found.Offset + 1)
 }
 
-func (c *conn) listOffsets(req *protocol.ListOffsetsRequest) *protocol.ListOffsetsResponse {
+func (h *offsetHandler) listOffsets(req *protocol.ListOffsetsRequest) *protocol.ListOffsetsResponse {
 	var queries []wire.OffsetQuery
 	var results []*protocol.OffsetResult
 	topics := eachPartition(req.Topics, func(topic string, q *protocol.OffsetQuery, r *protocol.OffsetResult) {
-		id, err := c.partition(topic, q.Partition)
+		id, err := h.partition(topic, q.Partition)
 		query := wire.OffsetQuery{Topic: id.Topic, Partition: id.Partition, Epoch: leaderEpoch(q.LeaderEpoch), Kind: wire.AtEventTime, Time: q.Time}
-		if special, ok := specialTimes[q.Time]; ok && c.header.Version >= special.since {
+		if special, ok := specialTimes[q.Time]; ok && h.header.Version >= special.since {
 			query.Kind = special.kind
 		} else if q.Time < 0 {
-			err = notServed(c, protocol.UnsupportedVersion, "time %d in ListOffsets version %d", q.Time, c.header.Version)
+			err = h.notServed(protocol.UnsupportedVersion, "time %d in ListOffsets version %d", q.Time, h.header.Version)
 		}
 		if *r = (protocol.OffsetResult{Partition: q.Partition, Code: readErrors.code(err), Time: -1, Offset: -1, LeaderEpoch: -1}); err == nil {
 			queries, results = append(queries, query), append(results, r)
 		}
 	})
-	found, err := await(c, func(done func([]wire.OffsetResult, error)) {
-		c.Data.ListOffsets(c.caller, queries, req.ReadCommitted, done)
+	found, err := await(h.request, func(done func([]wire.OffsetResult, error)) {
+		h.data.ListOffsets(h.caller, queries, req.ReadCommitted, done)
 	})
 	for i, r := range results {
 		if err != nil {
@@ -92,30 +100,30 @@ func (c *conn) listOffsets(req *protocol.ListOffsetsRequest) *protocol.ListOffse
 		}
 		r.Code, r.Time, r.Offset = readErrors.code(found[i].Code), found[i].Time, int64(found[i].Offset)
 		if queries[i].Kind == wire.Latest && r.Code == protocol.OK {
-			r.LeaderEpoch = int32(epochBefore(c, queries[i], found[i]))
+			r.LeaderEpoch = int32(h.epochBefore(queries[i], found[i]))
 		} else if queries[i].Time <= timeEarliestLocal && r.Code == protocol.OK {
-			r.Offset = int64(tierOffset(c, queries[i], found[i].Offset))
+			r.Offset = int64(h.tierOffset(queries[i], found[i].Offset))
 		} else if r.Offset >= 0 {
-			r.LeaderEpoch = int32(epochOfRecord(c, queries[i], found[i]))
+			r.LeaderEpoch = int32(h.epochOfRecord(queries[i], found[i]))
 		}
 	}
 	return &protocol.ListOffsetsResponse{Topics: topics}
 }
 
-func (c *conn) offsetForLeaderEpoch(req *protocol.OffsetForLeaderEpochRequest) *protocol.OffsetForLeaderEpochResponse {
+func (h *offsetHandler) offsetForLeaderEpoch(req *protocol.OffsetForLeaderEpochRequest) *protocol.OffsetForLeaderEpochResponse {
 	topics := eachPartition(req.Topics, func(topic string, q *protocol.EpochQuery, r *protocol.EpochResult) {
-		epoch, end, err := c.epochEnd(topic, q)
+		epoch, end, err := h.epochEnd(topic, q)
 		*r = protocol.EpochResult{Code: readErrors.code(err), Partition: q.Partition, Epoch: int32(epoch), End: int64(end)}
 	})
 	return &protocol.OffsetForLeaderEpochResponse{Topics: topics}
 }
 
-func (c *conn) epochEnd(topic string, q *protocol.EpochQuery) (wire.Epoch, wire.Offset, error) {
-	id, err := c.partition(topic, q.Partition)
+func (h *offsetHandler) epochEnd(topic string, q *protocol.EpochQuery) (wire.Epoch, wire.Offset, error) {
+	id, err := h.partition(topic, q.Partition)
 	if err != nil {
 		return -1, -1, err
 	}
-	v, _, err := c.Data.Reader(id)
+	v, _, err := h.data.Reader(id)
 	current, asked := leaderEpoch(q.LeaderEpoch), leaderEpoch(q.Epoch)
 	switch {
 	case err != nil:
@@ -124,14 +132,14 @@ func (c *conn) epochEnd(topic string, q *protocol.EpochQuery) (wire.Epoch, wire.
 		return -1, -1, wire.CodeUnknownEpoch
 	case current < v.Epoch && current != wire.NoEpoch:
 		return -1, -1, wire.CodeFencedEpoch
-	case asked > v.Epoch && len(c.Image().Brokers()) > 1:
+	case asked > v.Epoch && len(h.image().Brokers()) > 1:
 		return -1, -1, wire.CodeUnknownEpoch // the client has seen a later leader, so this one is deposed
 	case asked == wire.NoEpoch || asked > v.Epoch:
 		return -1, -1, nil
 	case v.MayLack(asked):
 		return -1, -1, wire.CodeOffsetNotAvailable
 	}
-	epoch, end := dataplane.EpochEnd(v, c.Image().Partition(id), asked)
+	epoch, end := dataplane.EpochEnd(v, h.image().Partition(id), asked)
 	if epoch == wire.NoEpoch { // older than the log; clients take -1 for data loss
 		epoch = asked
 	}
@@ -139,9 +147,9 @@ func (c *conn) epochEnd(topic string, q *protocol.EpochQuery) (wire.Epoch, wire.
 }
 
 // deleteRecords starts all trims at once, since each waits for a checkpoint.
-func (c *conn) deleteRecords(req *protocol.DeleteRecordsRequest) *protocol.DeleteRecordsResponse {
+func (h *offsetHandler) deleteRecords(req *protocol.DeleteRecordsRequest) *protocol.DeleteRecordsResponse {
 	var topics []protocol.Topic[protocol.DeleteRecordsResult]
-	err := c.wait(func(done func(error)) {
+	err := h.wait(func(done func(error)) {
 		var pending atomic.Int32
 		finishOne := func() {
 			if pending.Add(-1) < 0 {
@@ -150,7 +158,7 @@ func (c *conn) deleteRecords(req *protocol.DeleteRecordsRequest) *protocol.Delet
 		}
 		topics = eachPartition(req.Topics, func(topic string, q *protocol.PartitionOffset, r *protocol.DeleteRecordsResult) {
 			pending.Add(1)
-			c.trim(topic, q, func(start wire.Offset, err error) {
+			h.trim(topic, q, func(start wire.Offset, err error) {
 				*r = protocol.DeleteRecordsResult{Partition: q.Partition, LogStart: int64(start), Code: readErrors.code(err)}
 				finishOne()
 			})
@@ -163,13 +171,13 @@ func (c *conn) deleteRecords(req *protocol.DeleteRecordsRequest) *protocol.Delet
 	return &protocol.DeleteRecordsResponse{Topics: topics}
 }
 
-func (c *conn) trim(topic string, q *protocol.PartitionOffset, reply func(wire.Offset, error)) {
-	req, err := c.trimRequest(topic, q)
+func (h *offsetHandler) trim(topic string, q *protocol.PartitionOffset, reply func(wire.Offset, error)) {
+	req, err := h.trimRequest(topic, q)
 	if err != nil {
 		reply(-1, err)
 		return
 	}
-	c.Ops.Serve(c.caller, req, func(resp wire.Message, err error) {
+	h.ops.Serve(h.caller, req, func(resp wire.Message, err error) {
 		if err != nil {
 			reply(-1, err)
 			return
@@ -178,16 +186,16 @@ func (c *conn) trim(topic string, q *protocol.PartitionOffset, reply func(wire.O
 	})
 }
 
-func (c *conn) trimRequest(topic string, q *protocol.PartitionOffset) (*wire.TrimRequest, error) {
-	id, err := c.partition(topic, q.Partition)
+func (h *offsetHandler) trimRequest(topic string, q *protocol.PartitionOffset) (*wire.TrimRequest, error) {
+	id, err := h.partition(topic, q.Partition)
 	if err != nil {
 		return nil, err
 	}
-	if t := c.Image().TopicByID(id.Topic); t != nil && !t.Config.Cleanup.Deletes() {
+	if t := h.image().TopicByID(id.Topic); t != nil && !t.Config.Cleanup.Deletes() {
 		return nil, errorf(protocol.PolicyViolation, "the topic's cleanup.policy does not include delete")
 	}
 	req := &wire.TrimRequest{Topic: id.Topic, Partition: id.Partition, Before: wire.Offset(q.Offset)}
-	switch v, _, err := c.Data.Reader(id); {
+	switch v, _, err := h.data.Reader(id); {
 	case err != nil:
 		return nil, err
 	case req.Before == -1:

@@ -3,6 +3,9 @@ package kafka
 import (
 	"errors"
 	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
@@ -33,24 +36,41 @@ type acceptedBatch struct {
 	appendTime bool // the topic uses append times
 }
 
-func (c *conn) produce() error {
+// A produceHandler serves a connection's produce requests, several at a time.
+type produceHandler struct {
+	*responder
+	in              *frameReader
+	sequencesReused *atomic.Int64
+	buffers         *mem.Pool
+	memory          *mem.Budget
+	data            *dataplane.Plane
+	decoders        chan *wire.Decoder
+
+	produces      chan *produce
+	unanswered    sync.WaitGroup
+	inFlightBytes atomic.Int64 // 0 once every produce request is answered
+	stream        dataplane.Stream
+	sequences     firstSequences
+}
+
+func (h *produceHandler) serve() error {
 	var req protocol.ProduceRequest
-	if err := c.decode(&req); err != nil {
+	if err := h.decode(&req); err != nil {
 		return err
 	}
-	if req.Acks != 0 && c.producerGone() {
+	if req.Acks != 0 && h.producerGone() {
 		return nil // it may have repeated the request on another connection
 	}
-	c.chargeQuotas(len(c.frame.B) - headerGrowth)
-	p := &produce{header: c.header, watch: c.watch, bytes: int64(len(c.frame.B)), silent: req.Acks == 0, done: make(chan error, 1)}
-	c.throttle(&p.resp)
-	body, space := c.frame.batchSpace(c.buffers, &req)
+	h.chargeQuotas(len(h.in.frame.B) - headerGrowth)
+	p := &produce{header: h.header, watch: h.watch, bytes: int64(len(h.in.frame.B)), silent: req.Acks == 0, done: make(chan error, 1)}
+	h.throttle(&p.resp)
+	body, space := h.in.frame.batchSpace(h.buffers, &req)
 	p.body = body
 	p.Produce = dataplane.Produce{
-		Caller: c.caller, Stream: &c.stream, Acks: int8(req.Acks), Timeout: millis(req.TimeoutMillis), Body: body.pooled,
+		Caller: h.caller, Stream: &h.stream, Acks: int8(req.Acks), Timeout: millis(req.TimeoutMillis), Body: body.pooled,
 		NameOriginals: true,
-		TxnID:         req.TransactionalID, TxnV1: txnProtocol(c) == txn.V1, Validated: true, Timed: c.watch.running(),
-		Done: func(err error) { p.appended(err, c.Memory) },
+		TxnID:         req.TransactionalID, TxnV1: h.txnProtocol() == txn.V1, Validated: true, Timed: h.watch.running(),
+		Done: func(err error) { p.appended(err, h.memory) },
 	}
 	strict := p.TxnID != "" && !p.TxnV1 // every transaction begins at sequence 0
 	p.resp.Topics = eachPartition(req.Topics, func(topic string, q *protocol.ProducePartition, r *protocol.ProduceResult) {
@@ -58,11 +78,11 @@ func (c *conn) produce() error {
 		size := headerGrowth + len(q.Records)
 		buf := space[:size:size]
 		space = space[size:]
-		seq, lenient := c.sequences.begin(topic, q.Partition, q.Records)
-		t, err := c.checkProduce(&req, topic, q)
+		seq, lenient := h.sequences.begin(topic, q.Partition, q.Records)
+		t, err := h.checkProduce(&req, topic, q)
 		if err == nil {
 			copy(buf[headerGrowth:], q.Records)
-			err = c.convert(buf, t, q.Partition)
+			err = h.convert(buf, t, q.Partition)
 		}
 		if err != nil {
 			p.fail(r, err)
@@ -71,37 +91,38 @@ func (c *conn) produce() error {
 		p.Batches, p.AnySequence = append(p.Batches, buf), append(p.AnySequence, lenient && !strict)
 		p.accepted = append(p.accepted, acceptedBatch{r, seq, t.Config.TimeType == coord.AppendTime})
 	})
-	c.releaseFrame() // the data plane charges the batches itself
+	h.body = nil
+	h.in.releaseFrame() // the data plane charges the batches itself
 	if len(p.Batches) == 0 {
 		p.Done(nil)
 	} else {
-		c.Data.Produce(&p.Produce)
+		h.data.Produce(&p.Produce)
 	}
-	if len(p.done) > 0 && c.inFlightBytes.Load() == 0 {
-		return c.finishProduce(p)
+	if len(p.done) > 0 && h.inFlightBytes.Load() == 0 {
+		return h.finishProduce(p)
 	}
-	c.unanswered.Add(1)
-	c.inFlightBytes.Add(p.bytes)
-	c.produces <- p
+	h.unanswered.Add(1)
+	h.inFlightBytes.Add(p.bytes)
+	h.produces <- p
 	return nil
 }
 
-func (c *conn) checkProduce(req *protocol.ProduceRequest, topic string, q *protocol.ProducePartition) (*coord.Topic, error) {
+func (h *produceHandler) checkProduce(req *protocol.ProduceRequest, topic string, q *protocol.ProducePartition) (*coord.Topic, error) {
 	switch {
-	case c.header.Version < 3:
-		return nil, notServed(c, protocol.UnsupportedVersion, "Produce before version 3, which carries an old message format")
+	case h.header.Version < 3:
+		return nil, h.notServed(protocol.UnsupportedVersion, "Produce before version 3, which carries an old message format")
 	case req.Acks < -1 || req.Acks > 1:
 		return nil, errorf(protocol.InvalidRequiredAcks, "acks must be 0, 1 or all")
-	case c.quota.refusal != nil:
-		return nil, c.quota.refusal
+	case h.quota.refusal != nil:
+		return nil, h.quota.refusal
 	case q.Partition < 0:
 		return nil, wire.CodeUnknownPartition
 	case req.TransactionalID != "":
-		if err := c.authorize(onTxnID, req.TransactionalID); err != nil {
+		if err := h.authorize(onTxnID, req.TransactionalID); err != nil {
 			return nil, err
 		}
 	}
-	t, err := c.topic(topic)
+	t, err := h.topic(topic)
 	if err != nil {
 		return nil, err
 	}
@@ -113,17 +134,17 @@ func (c *conn) checkProduce(req *protocol.ProduceRequest, topic string, q *proto
 }
 
 // convert turns buf into a validated native batch.
-func (c *conn) convert(buf []byte, t *coord.Topic, partition int32) error {
+func (h *produceHandler) convert(buf []byte, t *coord.Topic, partition int32) error {
 	var d *wire.Decoder
 	if wire.KafkaCompressed(buf[headerGrowth:]) || dataplane.ReadsTimes(&t.Config) {
-		d = <-c.decoders
-		defer func() { c.decoders <- d }()
+		d = <-h.decoders
+		defer func() { h.decoders <- d }()
 	}
 	batch, err := wire.FromKafka(buf, wire.PartitionID{Topic: t.ID, Partition: partition}, d)
 	if err != nil {
 		return err
 	}
-	if err := dataplane.CheckTimes(batch, &t.Config, c.Data.Now().Wall, d); err != nil {
+	if err := dataplane.CheckTimes(batch, &t.Config, h.data.Now().Wall, d); err != nil {
 		return errorf(protocol.InvalidTimestamp, "%s", message(err))
 	}
 	return nil
@@ -152,13 +173,13 @@ func (p *produce) fail(r *protocol.ProduceResult, err error) {
 }
 
 // respondToProduces answers pipelined requests in order.
-func (c *conn) respondToProduces() {
-	for p := range c.produces {
-		if c.finishProduce(p) != nil {
-			c.socket.Close()
+func (h *produceHandler) respondToProduces() {
+	for p := range h.produces {
+		if h.finishProduce(p) != nil {
+			h.socket.Close()
 		}
-		c.inFlightBytes.Add(-p.bytes)
-		c.unanswered.Done()
+		h.inFlightBytes.Add(-p.bytes)
+		h.unanswered.Done()
 	}
 }
 
@@ -173,21 +194,21 @@ var (
 )
 
 // finishProduce waits for the results of p and sends them.
-func (c *conn) finishProduce(p *produce) (err error) {
+func (h *produceHandler) finishProduce(p *produce) (err error) {
 	select {
 	case err = <-p.done:
-	case <-c.closed.Done():
+	case <-h.closed.Done():
 		return errClosed
 	}
 	for i, b := range p.accepted {
 		err := err
 		if err == nil && mayBeRebuilt(p.Results[i]) {
-			err = settleRebuilt(c, p, i)
+			err = h.settleRebuilt(p, i)
 		}
 		if err != nil {
 			p.fail(b.result, err)
 		} else {
-			c.setProduceResult(p, b, &p.Results[i])
+			h.setProduceResult(p, b, &p.Results[i])
 		}
 	}
 	p.releaseBatches()
@@ -195,29 +216,48 @@ func (c *conn) finishProduce(p *produce) (err error) {
 	switch {
 	case !p.silent:
 		defer p.watch.sent()
-		return c.respond(p.header, &p.resp)
+		return h.out.respond(p.header, &p.resp)
 	case p.failed:
 		return errUnacknowledged
 	}
 	return nil
 }
 
-func (c *conn) setProduceResult(p *produce, b acceptedBatch, r *wire.ProduceResult) {
+func (h *produceHandler) setProduceResult(p *produce, b acceptedBatch, r *wire.ProduceResult) {
 	switch {
 	case r.Code != wire.CodeOK:
 		p.fail(b.result, &wire.Error{Code: r.Code, Message: r.Message})
 		if r.Code == wire.CodeQuota {
 			p.resp.ThrottleMillis = max(p.resp.ThrottleMillis, int32(r.RetryAfterMillis))
 		} else if r.Code == wire.CodeSequenceReused {
-			c.stats.sequencesReused.Add(1)
+			h.sequencesReused.Add(1)
 		}
 	case r.Base < 0:
 		p.fail(b.result, errOldSequence)
 	default:
-		c.sequences.stored(b.sequence)
+		h.sequences.stored(b.sequence)
 		b.result.BaseOffset, b.result.LogStart = int64(r.Base), int64(r.LogStart)
 		if b.appendTime {
 			b.result.AppendTime = r.AppendTime
 		}
 	}
+}
+
+// producerGone reports whether the sender of a produce request has given up on
+// it. During a pause, the client's FIN may be stuck behind requests that fill the
+// socket buffers. So the first byte of the response is sent ahead, to which a
+// closed socket responds with a reset.
+func (h *produceHandler) producerGone() bool {
+	if h.quota.paused >= minProbedPause && !wire.PeerClosed(h.socket) {
+		h.unanswered.Wait()
+		h.socket.SetWriteDeadline(time.Now().Add(ioTimeout))
+		if _, err := h.socket.Write([]byte{0}); err != nil {
+			h.socket.Close()
+			return true
+		}
+		h.out.sentAhead = 1
+		h.pause(min(h.quota.paused/10, maxProbeWait))
+		h.watch.restart()
+	}
+	return wire.PeerClosed(h.socket)
 }

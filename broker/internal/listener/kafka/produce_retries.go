@@ -16,8 +16,8 @@ import (
 func mayBeRebuilt(r wire.ProduceResult) bool { return r.Code == wire.CodeSequenceReused && r.Base >= 0 }
 
 // settleRebuilt gives batch i of p the result of an exact retry, if it has the stored records.
-// It runs beside the goroutine that reads requests, and so uses no state of c.
-func settleRebuilt(c *conn, p *produce, i int) error {
+// It runs beside the goroutine that reads requests, and so uses no state of the current one.
+func (h *produceHandler) settleRebuilt(p *produce, i int) error {
 	if p.Batches == nil { // there was no memory to keep them
 		return errOriginalUnread
 	}
@@ -28,11 +28,11 @@ func settleRebuilt(c *conn, p *produce, i int) error {
 	}
 	f := &dataplane.Fetch{ // without a caller, since a producer needs no right to read
 		Positions: []wire.FetchPartition{at}, MinBytes: 1, MaxBytes: 1, MaxWait: p.Timeout,
-		Form: dataplane.Bytes, Cancelled: c.draining.Done(),
+		Form: dataplane.Bytes, Cancelled: h.draining.Done(),
 	}
-	err := c.wait(func(done func(error)) {
+	err := h.wait(func(done func(error)) {
 		f.Done = done
-		c.Data.Fetch(f)
+		h.data.Fetch(f)
 	})
 	if err != nil {
 		return errOriginalUnread
@@ -44,7 +44,7 @@ func settleRebuilt(c *conn, p *produce, i int) error {
 		return nil // nothing is left to compare with, so the refusal stands
 	case len(stored) == 0:
 		return errOriginalUnread
-	case !sameRecords(c, stored, retry):
+	case !h.sameRecords(stored, retry):
 		return nil
 	}
 	// The partition decides, as for any retry, about fencing and when acks is satisfied. The retry has been
@@ -53,9 +53,9 @@ func settleRebuilt(c *conn, p *produce, i int) error {
 		Acks: p.Acks, Timeout: p.Timeout, Batches: []wire.Batch{stored},
 		TxnID: p.TxnID, TxnV1: p.TxnV1, Validated: true,
 	}
-	err = c.wait(func(done func(error)) {
+	err = h.wait(func(done func(error)) {
 		exact.Done = done
-		c.Data.Produce(exact)
+		h.data.Produce(exact)
 	})
 	if err == nil {
 		p.Results[i] = exact.Results[0]
@@ -66,9 +66,9 @@ func settleRebuilt(c *conn, p *produce, i int) error {
 var errOriginalUnread = wire.Errorf(wire.CodeTimeout, "the batch that this one may repeat cannot be read yet")
 
 // sameRecords reports whether two batches differ only in timestamps and compression.
-func sameRecords(c *conn, a, b wire.Batch) bool {
-	d := <-c.decoders
-	defer func() { c.decoders <- d }()
+func (h *produceHandler) sameRecords(a, b wire.Batch) bool {
+	d := <-h.decoders
+	defer func() { h.decoders <- d }()
 	digestA, errA := digestRecords(a, d)
 	digestB, errB := digestRecords(b, d)
 	return errA == nil && errB == nil && digestA == digestB

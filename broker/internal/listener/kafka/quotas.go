@@ -23,12 +23,12 @@ const (
 	matchPresent
 )
 
-func describeClientQuotas(c *conn, req *protocol.DescribeClientQuotasRequest) *protocol.DescribeClientQuotasResponse {
-	if err := cmp.Or(onCurrentCluster(c), checkQuotaFilters(req.Filters)); err != nil {
+func (h *securityHandler) describeClientQuotas(req *protocol.DescribeClientQuotasRequest) *protocol.DescribeClientQuotasResponse {
+	if err := cmp.Or(h.onCurrentCluster(), checkQuotaFilters(req.Filters)); err != nil {
 		return &protocol.DescribeClientQuotasResponse{Code: clusterErrors.code(err), Message: message(err)}
 	}
 	resp, index := new(protocol.DescribeClientQuotasResponse), map[[2]string]int{}
-	for _, q := range admission.ClientQuotas(c.Image()) {
+	for _, q := range admission.ClientQuotas(h.image()) {
 		entity, key := entityOf(q), [2]string{q.User, q.Client}
 		if !selectsEntity(req, entity) {
 			continue
@@ -81,24 +81,24 @@ func selectsEntity(req *protocol.DescribeClientQuotasRequest, entity []protocol.
 	return !req.Strict || len(entity) == len(req.Filters)
 }
 
-func alterClientQuotas(c *conn, req *protocol.AlterClientQuotasRequest) *protocol.AlterClientQuotasResponse {
-	resp, denial := new(protocol.AlterClientQuotasResponse), c.authorize(onCluster, "")
+func (h *securityHandler) alterClientQuotas(req *protocol.AlterClientQuotasRequest) *protocol.AlterClientQuotasResponse {
+	resp, denial := new(protocol.AlterClientQuotasResponse), h.authorize(onCluster, "")
 	for _, e := range req.Entries {
 		err := denial
 		if err == nil {
-			err = alterClientQuota(c, e, req.ValidateOnly)
+			err = h.alterClientQuota(e, req.ValidateOnly)
 		}
 		resp.Entries = append(resp.Entries, protocol.QuotaResult{Code: clusterErrors.code(err), Message: message(err), Entity: e.Entity})
 	}
 	return resp
 }
 
-func alterClientQuota(c *conn, change protocol.QuotaChange, validateOnly bool) error {
-	q, err := quotaOwner(c, change.Entity)
+func (h *securityHandler) alterClientQuota(change protocol.QuotaChange, validateOnly bool) error {
+	q, err := h.quotaOwner(change.Entity)
 	if err != nil {
 		return err
 	}
-	req := &wire.SetClientQuotasRequest{Request: c.NewID(), ValidateOnly: validateOnly}
+	req := &wire.SetClientQuotasRequest{Request: h.newID(), ValidateOnly: validateOnly}
 	for _, op := range change.Ops {
 		if q.Limit, q.Value = op.Key, op.Value; op.Remove {
 			q.Value = 0
@@ -107,15 +107,15 @@ func alterClientQuota(c *conn, change protocol.QuotaChange, validateOnly bool) e
 		}
 		req.Quotas = append(req.Quotas, q)
 	}
-	return c.call(req)
+	return h.call(req)
 }
 
-func quotaOwner(c *conn, entity []protocol.EntityPart) (q wire.ClientQuota, _ error) {
+func (h *securityHandler) quotaOwner(entity []protocol.EntityPart) (q wire.ClientQuota, _ error) {
 	fields := map[string]*string{entityUser: &q.User, entityClient: &q.Client}
 	for _, part := range entity {
 		switch field := fields[part.Type]; {
 		case field == nil:
-			return q, notServed(c, protocol.InvalidRequest, "quotas for the entity type %.40q", part.Type)
+			return q, h.notServed(protocol.InvalidRequest, "quotas for the entity type %.40q", part.Type)
 		case *field != "":
 			return q, errorf(protocol.InvalidRequest, "%s is given twice", part.Type)
 		case part.Name == nil:

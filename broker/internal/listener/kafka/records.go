@@ -2,10 +2,6 @@ package kafka
 
 import (
 	"fmt"
-	"io"
-	"net"
-	"runtime"
-	"slices"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -170,64 +166,4 @@ func (s *recordSet) release() {
 		s.memory.Give(s.charged)
 	}
 	*s = recordSet{}
-}
-
-// send writes the encoder's frame with a record set at each splice.
-func (c *conn) send(sets []*recordSet) error {
-	if slices.ContainsFunc(sets, func(s *recordSet) bool { return len(s.large) > 0 }) {
-		c.files.cork(true)
-		defer c.files.cork(false)
-	}
-	var queued net.Buffers
-	out, from := progressWriter{c.socket}, c.sentAhead
-	c.sentAhead = 0
-	for i, at := range c.encoder.Splices {
-		s := sets[i]
-		queued, from = append(queued, c.encoder.Bytes[from:at]), at
-		if s.streamed {
-			if err := out.writeAll(queued); err != nil {
-				return err
-			}
-			queued = queued[:0]
-			if err := s.sendStreamed(out); err != nil {
-				return err
-			}
-		}
-		sent := 0
-		for i := range s.large {
-			b := &s.large[i]
-			if b.after > sent {
-				queued, sent = append(queued, s.rest.B[sent:b.after]), b.after
-			}
-			queued = append(queued, b.header[:])
-			if err := out.writeAll(queued); err != nil {
-				return err
-			}
-			queued = queued[:0]
-			if err := c.sendFile(s.file.R, b.off, b.len); err != nil {
-				return err
-			}
-		}
-		if s.converted() > sent {
-			queued = append(queued, s.rest.B[sent:])
-		}
-	}
-	if from < len(c.encoder.Bytes) {
-		queued = append(queued, c.encoder.Bytes[from:])
-	}
-	return out.writeAll(queued)
-}
-
-func (c *conn) sendFile(r io.ReaderAt, off, n int64) error {
-	out := progressWriter{c.socket}
-	err := out.persist(func() (int64, error) {
-		sent, err := c.files.send(r.(systemFile).SysFd(), off, n)
-		off, n = off+sent, n-sent
-		return sent, err
-	})
-	runtime.KeepAlive(r)
-	if err == nil && n > 0 {
-		_, err = io.CopyN(out, io.NewSectionReader(r, off, n), n)
-	}
-	return err
 }

@@ -64,9 +64,9 @@ func sendBatches(t *testing.T, kinds string, memory int64) *countedFile {
 	ok(err)
 
 	counted := &countedFile{File: file}
-	c := &conn{Server: NewServer(Config{Memory: mem.NewBudget(1 << 30)}), socket: socket, files: newFileSender(socket)}
+	c := &frameWriter{socket: socket, files: newFileSender(socket)}
 	s := &recordSet{file: wire.FileRange{R: counted, Len: int64(len(stored))}}
-	ok(s.load(mem.NewBudget(memory), c.buffers, true))
+	ok(s.load(mem.NewBudget(memory), mem.NewPool("test"), true))
 	c.encoder.Splices = []int{0}
 	sent := make(chan error, 1)
 	go func() {

@@ -31,7 +31,7 @@ func TestStreamedSetLeavesOutTheSameGaps(t *testing.T) {
 
 func TestGapIsNotSkippedUnderAnotherLeader(t *testing.T) {
 	r := &read{FetchResult: wire.FetchResult{Topic: wire.FirstUserTopic, Epoch: 8}}
-	c := &conn{basicReader: true, gaps: gaps{r.id(): {from: 1, to: 2, epoch: 7}}}
+	c := &fetchHandler{basicReader: true, gaps: gaps{r.id(): {from: 1, to: 2, epoch: 7}}}
 	c.passGaps(r, wire.FetchPartition{Offset: 1}, nil)
 	if next := c.gaps.skip(r.id(), 1); r.err != wire.CodeNotLeader || next != 1 {
 		t.Errorf("got %v and a retry at offset %d, want NOT_LEADER and 1", r.err, next)

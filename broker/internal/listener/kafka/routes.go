@@ -20,92 +20,103 @@ type route struct {
 
 func newRoutes() map[protocol.Key]*route {
 	return map[protocol.Key]*route{
-		protocol.APIVersions:     handle((*conn).apiVersions),
-		protocol.Metadata:        handle((*conn).metadata),
-		protocol.DescribeCluster: handle((*conn).describeCluster),
-		protocol.FindCoordinator: handle((*conn).findCoordinator),
+		protocol.APIVersions:     handle(toConn, (*conn).apiVersions),
+		protocol.Metadata:        handle(toMetadata, (*metadataHandler).metadata),
+		protocol.DescribeCluster: handle(toMetadata, (*metadataHandler).describeCluster),
+		protocol.FindCoordinator: handle(toMetadata, (*metadataHandler).findCoordinator),
 
-		protocol.Produce:              {serve: (*conn).produce},
-		protocol.Fetch:                {serve: (*conn).fetch},
-		protocol.ListOffsets:          handle((*conn).listOffsets),
-		protocol.OffsetForLeaderEpoch: handle((*conn).offsetForLeaderEpoch),
-		protocol.DeleteRecords:        handle((*conn).deleteRecords),
+		protocol.Produce:              {serve: func(c *conn) error { return c.produce.serve() }},
+		protocol.Fetch:                {serve: func(c *conn) error { return c.fetch.serve() }},
+		protocol.ListOffsets:          handle(toOffsets, (*offsetHandler).listOffsets),
+		protocol.OffsetForLeaderEpoch: handle(toOffsets, (*offsetHandler).offsetForLeaderEpoch),
+		protocol.DeleteRecords:        handle(toOffsets, (*offsetHandler).deleteRecords),
 
-		protocol.JoinGroup:      handle((*conn).joinGroup),
-		protocol.SyncGroup:      handle((*conn).syncGroup),
-		protocol.Heartbeat:      handle((*conn).heartbeat),
-		protocol.LeaveGroup:     handle((*conn).leaveGroup),
-		protocol.DescribeGroups: handle((*conn).describeGroups),
-		protocol.ListGroups:     handle((*conn).listGroups),
-		protocol.DeleteGroups:   handle((*conn).deleteGroups),
-		protocol.OffsetCommit:   handle((*conn).offsetCommit),
-		protocol.OffsetFetch:    handle((*conn).offsetFetch),
-		protocol.OffsetDelete:   handle((*conn).offsetDelete),
+		protocol.JoinGroup:      handle(toGroups, (*groupHandler).joinGroup),
+		protocol.SyncGroup:      handle(toGroups, (*groupHandler).syncGroup),
+		protocol.Heartbeat:      handle(toGroups, (*groupHandler).heartbeat),
+		protocol.LeaveGroup:     handle(toGroups, (*groupHandler).leaveGroup),
+		protocol.DescribeGroups: handle(toGroups, (*groupHandler).describeGroups),
+		protocol.ListGroups:     handle(toGroups, (*groupHandler).listGroups),
+		protocol.DeleteGroups:   handle(toGroups, (*groupHandler).deleteGroups),
+		protocol.OffsetCommit:   handle(toGroups, (*groupHandler).offsetCommit),
+		protocol.OffsetFetch:    handle(toGroups, (*groupHandler).offsetFetch),
+		protocol.OffsetDelete:   handle(toGroups, (*groupHandler).offsetDelete),
 
-		protocol.ConsumerGroupHeartbeat: handle(consumerGroupHeartbeat),
-		protocol.ConsumerGroupDescribe:  handle(consumerGroupDescribe),
+		protocol.ConsumerGroupHeartbeat: handle(toGroups, (*groupHandler).consumerGroupHeartbeat),
+		protocol.ConsumerGroupDescribe:  handle(toGroups, (*groupHandler).consumerGroupDescribe),
 
-		protocol.InitProducerID:     handle((*conn).initProducerID),
-		protocol.AddPartitionsToTxn: handle((*conn).addPartitionsToTxn),
-		protocol.AddOffsetsToTxn:    handle((*conn).addOffsetsToTxn),
-		protocol.TxnOffsetCommit:    handle((*conn).txnOffsetCommit),
-		protocol.EndTxn:             handle((*conn).endTxn),
+		protocol.InitProducerID:     handle(toTxns, (*txnHandler).initProducerID),
+		protocol.AddPartitionsToTxn: handle(toTxns, (*txnHandler).addPartitionsToTxn),
+		protocol.AddOffsetsToTxn:    handle(toTxns, (*txnHandler).addOffsetsToTxn),
+		protocol.TxnOffsetCommit:    handle(toTxns, (*txnHandler).txnOffsetCommit),
+		protocol.EndTxn:             handle(toTxns, (*txnHandler).endTxn),
 
-		protocol.CreateTopics:            handle((*conn).createTopics),
-		protocol.DeleteTopics:            handle((*conn).deleteTopics),
-		protocol.CreatePartitions:        handle((*conn).createPartitions),
-		protocol.DescribeConfigs:         handle(describeConfigs),
-		protocol.AlterConfigs:            handle(alterConfigs),
-		protocol.IncrementalAlterConfigs: handle(incrementalAlterConfigs),
+		protocol.CreateTopics:            handle(toTopics, (*topicHandler).createTopics),
+		protocol.DeleteTopics:            handle(toTopics, (*topicHandler).deleteTopics),
+		protocol.CreatePartitions:        handle(toTopics, (*topicHandler).createPartitions),
+		protocol.DescribeConfigs:         handle(toConfigs, (*configHandler).describeConfigs),
+		protocol.AlterConfigs:            handle(toConfigs, (*configHandler).alterConfigs),
+		protocol.IncrementalAlterConfigs: handle(toConfigs, (*configHandler).incrementalAlterConfigs),
 
-		protocol.SASLHandshake:    handle((*conn).saslHandshake),
-		protocol.SASLAuthenticate: {serve: (*conn).saslAuthenticate},
-		protocol.DescribeACLs:     handle((*conn).describeACLs),
-		protocol.CreateACLs:       handle((*conn).createACLs),
-		protocol.DeleteACLs:       handle((*conn).deleteACLs),
+		protocol.SASLHandshake:    handle(toLogin, (*loginHandler).saslHandshake),
+		protocol.SASLAuthenticate: {serve: func(c *conn) error { return c.login.saslAuthenticate() }},
+		protocol.DescribeACLs:     handle(toSecurity, (*securityHandler).describeACLs),
+		protocol.CreateACLs:       handle(toSecurity, (*securityHandler).createACLs),
+		protocol.DeleteACLs:       handle(toSecurity, (*securityHandler).deleteACLs),
 
-		protocol.WriteTxnMarkers:              handle(writeTxnMarkers),
-		protocol.AlterReplicaLogDirs:          handle(alterReplicaLogDirs),
-		protocol.DescribeLogDirs:              handle(describeLogDirs),
-		protocol.ElectLeaders:                 handle(electLeaders),
-		protocol.AlterPartitionReassignments:  handle(alterReassignments),
-		protocol.ListPartitionReassignments:   handle(listReassignments),
-		protocol.DescribeClientQuotas:         handle(describeClientQuotas),
-		protocol.AlterClientQuotas:            handle(alterClientQuotas),
-		protocol.DescribeUserSCRAMCredentials: handle(describeUsers),
-		protocol.AlterUserSCRAMCredentials:    handle(alterUsers),
-		protocol.DescribeQuorum:               handle(describeQuorum),
-		protocol.UpdateFeatures:               handle(updateFeatures),
-		protocol.DescribeProducers:            handle(describeProducers),
-		protocol.UnregisterBroker:             handle(unregisterBroker),
-		protocol.DescribeTransactions:         handle(describeTransactions),
-		protocol.ListTransactions:             handle(listTransactions),
-		protocol.ListConfigResources:          handle(listConfigResources),
-		protocol.DescribeTopicPartitions:      handle(describeTopicPartitions),
-		protocol.AddRaftVoter:                 handle(addVoter),
-		protocol.RemoveRaftVoter:              handle(removeVoter),
+		protocol.WriteTxnMarkers:              handle(toTxns, (*txnHandler).writeTxnMarkers),
+		protocol.AlterReplicaLogDirs:          handle(toCluster, (*clusterHandler).alterReplicaLogDirs),
+		protocol.DescribeLogDirs:              handle(toCluster, (*clusterHandler).describeLogDirs),
+		protocol.ElectLeaders:                 handle(toCluster, (*clusterHandler).electLeaders),
+		protocol.AlterPartitionReassignments:  handle(toCluster, (*clusterHandler).alterReassignments),
+		protocol.ListPartitionReassignments:   handle(toCluster, (*clusterHandler).listReassignments),
+		protocol.DescribeClientQuotas:         handle(toSecurity, (*securityHandler).describeClientQuotas),
+		protocol.AlterClientQuotas:            handle(toSecurity, (*securityHandler).alterClientQuotas),
+		protocol.DescribeUserSCRAMCredentials: handle(toSecurity, (*securityHandler).describeUsers),
+		protocol.AlterUserSCRAMCredentials:    handle(toSecurity, (*securityHandler).alterUsers),
+		protocol.DescribeQuorum:               handle(toCluster, (*clusterHandler).describeQuorum),
+		protocol.UpdateFeatures:               handle(toCluster, (*clusterHandler).updateFeatures),
+		protocol.DescribeProducers:            handle(toTxns, (*txnHandler).describeProducers),
+		protocol.UnregisterBroker:             handle(toCluster, (*clusterHandler).unregisterBroker),
+		protocol.DescribeTransactions:         handle(toTxns, (*txnHandler).describeTransactions),
+		protocol.ListTransactions:             handle(toTxns, (*txnHandler).listTransactions),
+		protocol.ListConfigResources:          handle(toConfigs, (*configHandler).listConfigResources),
+		protocol.DescribeTopicPartitions:      handle(toMetadata, (*metadataHandler).describeTopicPartitions),
+		protocol.AddRaftVoter:                 handle(toCluster, (*clusterHandler).addVoter),
+		protocol.RemoveRaftVoter:              handle(toCluster, (*clusterHandler).removeVoter),
 	}
 }
 
-// handle makes a route of a function from request to response.
-func handle[Request, Response any](f func(*conn, *Request) *Response) *route {
+func toConn(c *conn) *conn                { return c }
+func toLogin(c *conn) *loginHandler       { return &c.login }
+func toOffsets(c *conn) *offsetHandler    { return &c.offsets }
+func toGroups(c *conn) *groupHandler      { return &c.groups }
+func toTxns(c *conn) *txnHandler          { return &c.txns }
+func toTopics(c *conn) *topicHandler      { return &c.topics }
+func toMetadata(c *conn) *metadataHandler { return &c.metadata }
+func toConfigs(c *conn) *configHandler    { return &c.configs }
+func toCluster(c *conn) *clusterHandler   { return &c.cluster }
+func toSecurity(c *conn) *securityHandler { return &c.security }
+
+// handle makes a route of a handler's method from request to response.
+func handle[H, Request, Response any](handler func(*conn) H, f func(H, *Request) *Response) *route {
 	return &route{serve: func(c *conn) error {
 		req := new(Request)
 		if err := c.decode(req); err != nil {
 			return err
 		}
-		return c.finish(f(c, req))
+		return c.finish(f(handler(c), req))
 	}}
 }
 
 func (c *conn) apiVersions(req *protocol.APIVersionsRequest) *protocol.APIVersionsResponse {
 	c.software = strings.TrimSpace(fmt.Sprintf("%.64s %.32s", req.Software, req.SoftwareVersion))
-	c.login.Introduce("kafka", c.software, c.header.ClientID)
+	c.login.auth.Introduce("kafka", c.software, c.header.ClientID)
 	resp := new(protocol.APIVersionsResponse)
-	for _, key := range slices.Sorted(maps.Keys(c.routes)) {
+	for _, key := range slices.Sorted(maps.Keys(c.server.routes)) {
 		api := protocol.APIs[key]
 		resp.APIs = append(resp.APIs, protocol.VersionRange{Key: key, Min: api.MinVersion, Max: api.MaxVersion})
 	}
-	listFeatures(resp, c.Image(), c.header.Version)
+	listFeatures(resp, c.image(), c.header.Version)
 	return resp
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/ratelimit"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 )
 
@@ -60,21 +61,21 @@ func (s *Server) ServeConn(socket net.Conn) {
 		return
 	}
 	defer endLogin()
-	c, err := s.newConn(socket)
+	c, err := s.accept(socket)
 	if err == nil {
-		defer c.login.Close()
-		defer c.fetches.Close()
-		if c.login.NeedsLogin() {
-			c.endLogin = endLogin
+		defer c.login.auth.Close()
+		defer c.fetch.fetches.Close()
+		if c.login.auth.NeedsLogin() {
+			c.login.endLogin = endLogin
 		} else {
 			endLogin()
 		}
-		go c.respondToProduces()
+		go c.produce.respondToProduces()
 		for err == nil {
 			err = c.serveRequest()
 		}
-		close(c.produces)
-		c.unanswered.Wait()
+		close(c.produce.produces)
+		c.produce.unanswered.Wait()
 	}
 	s.noteClose(socket.RemoteAddr(), err)
 }
@@ -113,15 +114,21 @@ func (s *Server) Shutdown(ctx context.Context) {
 	}
 }
 
+// A lifetime ends the waits of a server's goroutines when it stops.
+type lifetime struct {
+	simulator        task.Simulator // nil in production
+	draining, closed context.Context
+}
+
 // pause waits for d. It returns false if the server stops first.
-func (s *Server) pause(d time.Duration) bool {
-	if s.Simulator != nil {
-		return s.Simulator.Sleep(d)
+func (l *lifetime) pause(d time.Duration) bool {
+	if l.simulator != nil {
+		return l.simulator.Sleep(d)
 	}
 	select {
 	case <-time.After(d):
 		return true
-	case <-s.draining.Done():
+	case <-l.draining.Done():
 		return false
 	}
 }

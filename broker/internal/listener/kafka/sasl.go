@@ -54,65 +54,75 @@ func precedesLogin(key protocol.Key) bool {
 	return key == protocol.APIVersions || key == protocol.SASLHandshake || key == protocol.SASLAuthenticate
 }
 
-func (c *conn) saslHandshake(req *protocol.SASLHandshakeRequest) *protocol.SASLHandshakeResponse {
-	resp := &protocol.SASLHandshakeResponse{Mechanisms: c.login.Mechanisms()}
+// A loginHandler serves a connection's SASL exchange, and identifies its caller.
+type loginHandler struct {
+	*request
+	out *frameWriter
+
+	auth       *auth.Conn
+	endLogin   func() // from beginLogin; set while a SASL login is owed
+	bareTokens bool   // the next frame is a SASL token, not a request
+}
+
+func (h *loginHandler) saslHandshake(req *protocol.SASLHandshakeRequest) *protocol.SASLHandshakeResponse {
+	resp := &protocol.SASLHandshakeResponse{Mechanisms: h.auth.Mechanisms()}
 	switch {
-	case c.mechanism != "" || c.caller != nil:
+	case h.mechanism != "" || h.caller != nil:
 		resp.Code = protocol.IllegalSASLState
 	case !slices.Contains(resp.Mechanisms, req.Mechanism):
 		resp.Code = protocol.UnsupportedSASLMechanism
 	default:
-		c.mechanism, c.bareTokens = req.Mechanism, c.header.Version == 0
+		h.mechanism, h.bareTokens = req.Mechanism, h.header.Version == 0
 	}
 	return resp
 }
 
-func (c *conn) saslAuthenticate() error {
+func (h *loginHandler) saslAuthenticate() error {
 	var req protocol.SASLAuthenticateRequest
-	if err := c.decode(&req); err != nil {
+	if err := h.decode(&req); err != nil {
 		return err
 	}
 	var resp protocol.SASLAuthenticateResponse
 	var err error
-	if c.mechanism == "" || c.caller != nil {
+	if h.mechanism == "" || h.caller != nil {
 		resp.Code, resp.Message = protocol.IllegalSASLState, "a login begins with SaslHandshake and happens once"
-	} else if resp.Token, err = c.loginStep(req.Token); wire.CodeOf(err).Retriable() {
+	} else if resp.Token, err = h.loginStep(req.Token); wire.CodeOf(err).Retriable() {
 		return err // clients retry after a disconnect, but not after a failed login
 	} else if err != nil {
 		resp.Code, resp.Message = protocol.SASLAuthenticationFailed, message(err)
 	}
-	return c.respond(c.header, &resp)
+	return h.out.respond(h.header, &resp)
 }
 
 // serveBareToken is saslAuthenticate after a handshake of version 0.
-func (c *conn) serveBareToken(token []byte) error {
-	reply, err := c.loginStep(token)
+func (h *loginHandler) serveBareToken(token []byte) error {
+	reply, err := h.loginStep(token)
 	if err == nil {
-		_, err = c.socket.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(reply))), reply...))
+		_, err = h.socket.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(reply))), reply...))
 	}
 	return err
 }
 
-func (c *conn) loginStep(token []byte) ([]byte, error) {
+func (h *loginHandler) loginStep(token []byte) ([]byte, error) {
 	type step struct {
 		reply    []byte
 		complete bool
 	}
-	s, err := await(c, func(done func(step, error)) {
-		c.login.Step(c.mechanism, token, func(reply []byte, complete bool, err error) { done(step{reply, complete}, err) })
+	s, err := await(h.request, func(done func(step, error)) {
+		h.auth.Step(h.mechanism, token, func(reply []byte, complete bool, err error) { done(step{reply, complete}, err) })
 	})
 	if s.complete {
-		c.bareTokens = false
-		err = c.identify()
+		h.bareTokens = false
+		err = h.identify()
 	}
 	return s.reply, err
 }
 
 // identify sets the caller, which changes when its user does.
-func (c *conn) identify() (err error) {
-	if c.caller, err = c.login.Caller(); err == nil && c.endLogin != nil {
-		c.endLogin()
-		c.endLogin = nil
+func (h *loginHandler) identify() (err error) {
+	if h.caller, err = h.auth.Caller(); err == nil && h.endLogin != nil {
+		h.endLogin()
+		h.endLogin = nil
 	}
 	return err
 }

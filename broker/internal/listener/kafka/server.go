@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"log/slog"
 	"maps"
@@ -70,6 +71,8 @@ type Config struct {
 // A Server is a broker's Kafka listener. It is safe for concurrent use.
 type Server struct {
 	Config
+	lifetime
+	clusterID string
 
 	routes   map[protocol.Key]*route
 	buffers  *mem.Pool
@@ -82,12 +85,11 @@ type Server struct {
 	// largeFrames is the part of Memory that large requests may hold, since they may be slow to arrive.
 	largeFrames *mem.Budget
 
-	mu               sync.Mutex         // orders conns.Add before drain, and guards the next two
-	pending          int                // connections that have yet to log in
-	pendingFrom      map[netip.Addr]int // by source
-	conns            sync.WaitGroup
-	draining, closed context.Context
-	drain, close     context.CancelFunc
+	mu           sync.Mutex         // orders conns.Add before drain, and guards the next two
+	pending      int                // connections that have yet to log in
+	pendingFrom  map[netip.Addr]int // by source
+	conns        sync.WaitGroup
+	drain, close context.CancelFunc
 }
 
 // NewServer returns a server that listens nowhere yet.
@@ -109,6 +111,8 @@ func NewServer(c Config) *Server {
 	if c.Memory != nil { // nil in a server that only lists its metrics
 		s.largeFrames = mem.NewBudget(c.Memory.Max() / 4 * 3)
 	}
+	s.simulator = c.Simulator
+	s.clusterID = base64.RawURLEncoding.EncodeToString(c.Cluster[:])
 	s.pendingFrom = map[netip.Addr]int{}
 	s.draining, s.drain = context.WithCancel(context.Background())
 	s.closed, s.close = context.WithCancel(context.Background())
@@ -141,19 +145,6 @@ func (s *Server) noteClose(remote net.Addr, err error) {
 	if now := time.Now().Unix(); err != errUnserved && s.lastWarn.Swap(now) != now {
 		s.Log.Warn("closed a Kafka connection", "remote", remote, "err", err)
 	}
-}
-
-var errClosed = wire.Errorf(wire.CodeTimeout, "the broker stopped before the request completed")
-
-// await starts an operation and waits for its callback.
-func await[T any](c *conn, start func(done func(T, error))) (T, error) {
-	return task.Block(c.closed, c.Simulator, errClosed, start)
-}
-
-// wait is await for an operation without a result.
-func (c *conn) wait(start func(done func(error))) error {
-	_, err := await(c, task.NoValue(start))
-	return err
 }
 
 // Connections returns the number of open connections.

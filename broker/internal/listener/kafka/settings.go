@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/coord"
@@ -62,47 +61,8 @@ func topicConfigs(t *coord.Topic, keys []string) (entries []protocol.ConfigEntry
 	return entries
 }
 
-// topicSettings returns configs as the controller takes them. It refuses unknown names.
-func topicSettings(c *conn, configs []protocol.Config) (settings []wire.Setting, err error) {
-	for _, config := range configs {
-		if config.Value == nil {
-			return nil, errorf(protocol.InvalidConfig, "%.60q has no value", config.Name)
-		}
-		kv := wire.Setting{Key: config.Name, Value: strings.TrimSpace(*config.Value)}
-		switch s := kafkaconfig.Named(kv.Key); {
-		case s == nil:
-		case s.Name == s.Native && s.Check(kv.Value) != nil: // it may be in native form, such as 1GiB
-		case s.Name == kafkaconfig.RemoteStorage && c.Admin.HasStore:
-		default:
-			kv.Key = s.Key()
-		}
-		settings = append(settings, kv)
-	}
-	if c.Image().Level() < coord.Level4 {
-		settings = kafkaconfig.WithoutLevel4(settings)
-	}
-	if c.Image().Level() < coord.Level3 {
-		return level2Settings(c.Image(), settings)
-	}
-	return settings, nil
-}
-
-// level2Settings rewrites settings for a controller that knows only those of level 2.
-func level2Settings(image *coord.Image, given []wire.Setting) ([]wire.Setting, error) {
-	settings, err := kafkaconfig.Translate(given)
-	for _, s := range coord.TopicSettings() {
-		if at := slices.IndexFunc(settings, func(kv wire.Setting) bool { return kv.Key == s.Key }); at >= 0 && s.Level > coord.Level2 {
-			if settings[at].Value != s.Default {
-				return nil, errorf(protocol.InvalidConfig, "%s", message(image.Require(s.Level, "the setting "+s.Key)))
-			}
-			settings = slices.Delete(settings, at, at+1)
-		}
-	}
-	return settings, err
-}
-
-func alterTopicConfigs(c *conn, name string, a alteration) error {
-	t, err := c.currentTopic(name)
+func (h *configHandler) alterTopicConfigs(name string, a alteration) error {
+	t, err := h.currentTopic(name)
 	if err != nil {
 		return err
 	}
@@ -110,11 +70,11 @@ func alterTopicConfigs(c *conn, name string, a alteration) error {
 	if err != nil {
 		return err
 	}
-	cmd := coord.AlterTopic{Request: c.NewID(), ID: t.ID, Unset: keysToUnset(t, unset), ValidateOnly: a.validateOnly}
-	if cmd.Set, err = topicSettings(c, set); err != nil || len(cmd.Set)+len(cmd.Unset) == 0 {
+	cmd := coord.AlterTopic{Request: h.newID(), ID: t.ID, Unset: keysToUnset(t, unset), ValidateOnly: a.validateOnly}
+	if cmd.Set, err = h.topics.topicSettings(set); err != nil || len(cmd.Set)+len(cmd.Unset) == 0 {
 		return err
 	}
-	return c.submit(cmd)
+	return h.submit(cmd)
 }
 
 // keysToUnset returns the stored keys that deleting the named settings removes. MirrorMaker

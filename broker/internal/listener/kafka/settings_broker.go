@@ -25,30 +25,30 @@ var throttles = map[string]admin.ThrottleKind{
 
 // configuredBroker authorizes the request and returns the broker that a resource names,
 // or NoNode for the cluster's defaults.
-func configuredBroker(c *conn, name string) (wire.NodeID, error) {
-	if err := onCurrentCluster(c); err != nil || name == "" {
+func (h *configHandler) configuredBroker(name string) (wire.NodeID, error) {
+	if err := h.onCurrentCluster(); err != nil || name == "" {
 		return wire.NoNode, err
 	}
 	n, err := strconv.ParseInt(name, 10, 32)
-	if err != nil || c.Image().Broker(wire.NodeID(n)) == nil {
+	if err != nil || h.image().Broker(wire.NodeID(n)) == nil {
 		return wire.NoNode, errorf(protocol.InvalidRequest, "there is no broker %.20q", name)
 	}
 	return wire.NodeID(n), nil
 }
 
-func describeBrokerConfigs(c *conn, name string) ([]protocol.ConfigEntry, error) {
-	node, err := configuredBroker(c, name)
+func (h *configHandler) describeBrokerConfigs(name string) ([]protocol.ConfigEntry, error) {
+	node, err := h.configuredBroker(name)
 	if err != nil {
 		return nil, err
 	}
-	entries := dynamicConfigs(c.Image(), node)
+	entries := dynamicConfigs(h.image(), node)
 	switch node {
 	case wire.NoNode:
 		entries = slices.DeleteFunc(entries, func(e protocol.ConfigEntry) bool { return e.Source != sourceCluster })
-	case c.Node:
-		entries = append(entries, staticConfigs(c)...)
+	case h.node:
+		entries = append(entries, h.staticConfigs()...)
 	default:
-		return nil, errorf(protocol.InvalidRequest, "this is broker %d", c.Node)
+		return nil, errorf(protocol.InvalidRequest, "this is broker %d", h.node)
 	}
 	slices.SortFunc(entries, func(a, b protocol.ConfigEntry) int { return strings.Compare(a.Name, b.Name) })
 	return entries, nil
@@ -86,37 +86,37 @@ func dynamicConfigs(image *coord.Image, node wire.NodeID) (entries []protocol.Co
 }
 
 // staticConfigs lists what tools read of a broker, with the values that hold here.
-func staticConfigs(c *conn) (entries []protocol.ConfigEntry) {
-	self := cmp.Or(c.Image().Broker(c.Node), new(coord.Broker))
+func (h *configHandler) staticConfigs() (entries []protocol.ConfigEntry) {
+	self := cmp.Or(h.image().Broker(h.node), new(coord.Broker))
 	var dirs []string
 	for _, d := range self.Dirs {
 		if !d.MetadataOnly {
 			dirs = append(dirs, absolute(d.Path))
 		}
 	}
-	replicas, minISR := defaultReplication(c.Image())
+	replicas, minISR := defaultReplication(h.image())
 	for name, value := range map[string]any{
-		"advertised.listeners":                     listenerName(c) + "://" + self.Addr(coord.ListenerKafka),
-		"auto.create.topics.enable":                c.AutoCreate,
+		"advertised.listeners":                     h.listenerName() + "://" + self.Addr(coord.ListenerKafka),
+		"auto.create.topics.enable":                h.broker.AutoCreate,
 		"auto.leader.rebalance.enable":             true,
-		"broker.id":                                int32(c.Node),
+		"broker.id":                                int32(h.node),
 		"broker.rack":                              self.Rack,
-		"connections.max.idle.ms":                  c.IdleTimeout.Milliseconds(),
+		"connections.max.idle.ms":                  h.broker.IdleTimeout.Milliseconds(),
 		"default.replication.factor":               replicas,
 		"delete.topic.enable":                      true,
 		"log.cleaner.enable":                       true,
 		"log.dirs":                                 strings.Join(dirs, ","),
 		"log.retention.hours":                      int32(7 * 24), // as in Kafka, log.retention.ms takes precedence
 		"log.roll.hours":                           int32(7 * 24),
-		"max.connections":                          int32(cmp.Or(c.Admission.Defaults().MaxConnections, math.MaxInt32)),
-		"node.id":                                  int32(c.Node),
-		"num.partitions":                           c.DefaultPartitions,
-		"offsets.retention.minutes":                int32(c.GroupRetention / time.Minute),
+		"max.connections":                          int32(cmp.Or(h.broker.Admission.Defaults().MaxConnections, math.MaxInt32)),
+		"node.id":                                  int32(h.node),
+		"num.partitions":                           h.broker.DefaultPartitions,
+		"offsets.retention.minutes":                int32(h.broker.GroupRetention / time.Minute),
 		"offsets.topic.replication.factor":         replicas,
 		"process.roles":                            "broker,controller",
-		"remote.log.storage.system.enable":         c.Admin.HasStore,
+		"remote.log.storage.system.enable":         h.broker.Admin.HasStore,
 		"socket.request.max.bytes":                 int32(maxFrameBytes),
-		"transaction.max.timeout.ms":               int32(cmp.Or(c.TxnMaxTimeout, txn.DefaultMaxTimeout).Milliseconds()),
+		"transaction.max.timeout.ms":               int32(cmp.Or(h.broker.TxnMaxTimeout, txn.DefaultMaxTimeout).Milliseconds()),
 		"transaction.state.log.min.isr":            minISR,
 		"transaction.state.log.replication.factor": replicas,
 		"transactional.id.expiration.ms":           int32(txn.IDRetention.Milliseconds()),
@@ -138,20 +138,8 @@ func configType(value any) kafkaconfig.Type {
 	return kafkaconfig.String
 }
 
-// listenerName returns the security protocol of the listener.
-func listenerName(c *conn) string {
-	name := "PLAINTEXT"
-	if c.caller.Encrypted {
-		name = "SSL"
-	}
-	if c.mechanism != "" {
-		name = "SASL_" + name
-	}
-	return name
-}
-
-func alterBrokerConfigs(c *conn, name string, a alteration) error {
-	node, err := configuredBroker(c, name)
+func (h *configHandler) alterBrokerConfigs(name string, a alteration) error {
+	node, err := h.configuredBroker(name)
 	if err != nil {
 		return err
 	}
@@ -159,19 +147,19 @@ func alterBrokerConfigs(c *conn, name string, a alteration) error {
 	if node == wire.NoNode {
 		own = sourceCluster
 	}
-	set, unset, err := a.plan(dynamicConfigs(c.Image(), node), own)
-	change := brokerChange{image: c.Image(), node: node, defaults: coord.AlterDefaults{Request: c.NewID(), ValidateOnly: a.validateOnly}}
+	set, unset, err := a.plan(dynamicConfigs(h.image(), node), own)
+	change := brokerChange{image: h.image(), node: node, defaults: coord.AlterDefaults{Request: h.newID(), ValidateOnly: a.validateOnly}}
 	for _, name := range unset {
 		change.unset(name)
 	}
 	for _, config := range set {
-		err = cmp.Or(err, change.set(c, config.Name, strings.TrimSpace(*config.Value)))
+		err = cmp.Or(err, change.set(h.request, config.Name, strings.TrimSpace(*config.Value)))
 	}
 	if err == nil && len(change.defaults.Set)+len(change.defaults.Unset) > 0 {
-		err = c.submit(change.defaults)
+		err = h.submit(change.defaults)
 	}
 	if err == nil && len(change.throttles) > 0 && !a.validateOnly {
-		err = c.submit(coord.Put{Request: c.NewID(), Ops: change.throttles})
+		err = h.submit(coord.Put{Request: h.newID(), Ops: change.throttles})
 	}
 	return err
 }
@@ -194,7 +182,7 @@ func (b *brokerChange) unset(name string) {
 	}
 }
 
-func (b *brokerChange) set(c *conn, name, value string) error {
+func (b *brokerChange) set(rq *request, name, value string) error {
 	switch s, kind := kafkaconfig.DefaultedBy(name), throttles[name]; {
 	case kind != "":
 		rate, err := strconv.ParseInt(value, 10, 64)
@@ -203,7 +191,7 @@ func (b *brokerChange) set(c *conn, name, value string) error {
 		}
 		b.throttles = append(b.throttles, kind.Set(b.node, rate))
 	case s == nil:
-		return notServed(c, protocol.InvalidRequest, "changes of the broker setting %.60q, only of topic defaults and throttles", name)
+		return rq.notServed(protocol.InvalidRequest, "changes of the broker setting %.60q, only of topic defaults and throttles", name)
 	case b.node != wire.NoNode:
 		return errorf(protocol.InvalidRequest, "%s is the same on all brokers; set it with --broker-defaults", name)
 	default:

@@ -15,15 +15,15 @@ import (
 )
 
 // currentGroupSettings authorizes the request for a group, which need not exist.
-func currentGroupSettings(c *conn, name string) (s group.Settings, err error) {
-	if err := c.authorize(onGroup, name); err != nil {
+func (h *configHandler) currentGroupSettings(name string) (s group.Settings, err error) {
+	if err := h.authorize(onGroup, name); err != nil {
 		return s, err
 	}
 	if err := wire.CheckGroupName(name); err != nil {
 		return s, errorf(protocol.InvalidRequest, "%s", message(err))
 	}
-	err = c.confirm()
-	return group.SettingsOf(c.Image(), name), err
+	err = h.confirm()
+	return group.SettingsOf(h.image(), name), err
 }
 
 func groupConfigs(s group.Settings) []protocol.ConfigEntry {
@@ -38,8 +38,8 @@ func groupConfigs(s group.Settings) []protocol.ConfigEntry {
 	return []protocol.ConfigEntry{entry(group.IntervalSetting, s.Interval, e.Interval), entry(group.SessionSetting, s.Session, e.Session)}
 }
 
-func alterGroupConfigs(c *conn, name string, a alteration) error {
-	s, err := currentGroupSettings(c, name)
+func (h *configHandler) alterGroupConfigs(name string, a alteration) error {
+	s, err := h.currentGroupSettings(name)
 	if err != nil {
 		return err
 	}
@@ -52,13 +52,13 @@ func alterGroupConfigs(c *conn, name string, a alteration) error {
 	}
 	row := ops.Named("group.alter")
 	op, invalid := s.Store(name)
-	if err = cmp.Or(err, invalid, c.Image().Require(row.Level, "group settings")); err != nil || a.validateOnly {
+	if err = cmp.Or(err, invalid, h.image().Require(row.Level, "group settings")); err != nil || a.validateOnly {
 		return err
 	}
 	e := s.Effective()
 	detail := fmt.Sprintf("%s=%d %s=%d", group.IntervalSetting, e.Interval.Milliseconds(), group.SessionSetting, e.Session.Milliseconds())
-	cmd := c.Security.Trail.Wrap(c.caller, coord.Put{Request: c.NewID(), Ops: []coord.Op{op}}, row.Record(onGroup, name, detail))
-	err = c.wait(func(done func(error)) { c.Security.Publish(cmd, done) })
+	cmd := h.security.Trail.Wrap(h.caller, coord.Put{Request: h.newID(), Ops: []coord.Op{op}}, row.Record(onGroup, name, detail))
+	err = h.wait(func(done func(error)) { h.security.Publish(cmd, done) })
 	if errors.Is(err, wire.CodeConflict) { // nothing was changed, so the client may try again
 		return errorf(protocol.RequestTimedOut, "%s", message(err))
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/wire"
 )
 
 // As in Kafka, a request over its quota is served, its response carries the
@@ -34,8 +33,16 @@ type throttling struct {
 	paused  time.Duration // before the current request
 }
 
-func (c *conn) traffic() admission.Traffic {
-	switch c.header.Key {
+// A responder charges requests to their quotas, and sends responses with their throttle times.
+type responder struct {
+	*request
+	out       frameWriter
+	quota     throttling
+	admission *admission.Controller
+}
+
+func (rs *responder) traffic() admission.Traffic {
+	switch rs.header.Key {
 	case protocol.Produce:
 		return admission.Writes
 	case protocol.Fetch:
@@ -45,23 +52,23 @@ func (c *conn) traffic() admission.Traffic {
 }
 
 // chargeQuotas charges the current request.
-func (c *conn) chargeQuotas(bytes int) {
-	if c.quota.refusal = c.Admission.Debt(c.caller, c.traffic()); admission.RetryAfter(c.quota.refusal) <= maxDebt {
-		c.quota.refusal = nil
-		c.Admission.Charge(c.caller, bytes, c.traffic())
+func (rs *responder) chargeQuotas(bytes int) {
+	if rs.quota.refusal = rs.admission.Debt(rs.caller, rs.traffic()); admission.RetryAfter(rs.quota.refusal) <= maxDebt {
+		rs.quota.refusal = nil
+		rs.admission.Charge(rs.caller, bytes, rs.traffic())
 	}
 }
 
 // throttle schedules a pause for the caller's debt, and announces it in resp,
 // which points to the response to the current request.
-func (c *conn) throttle(resp any) {
-	debt := c.Admission.Debt(c.caller, c.traffic())
+func (rs *responder) throttle(resp any) {
+	debt := rs.admission.Debt(rs.caller, rs.traffic())
 	if debt == nil {
 		return
 	}
-	c.Admission.Refused(c.caller, debt)
+	rs.admission.Refused(rs.caller, debt)
 	wait := min(admission.RetryAfter(debt), maxDebt)
-	c.quota.until = time.Now().Add(wait)
+	rs.quota.until = time.Now().Add(wait)
 	if field := reflect.ValueOf(resp).Elem().FieldByName("ThrottleMillis"); field.IsValid() {
 		field.SetInt(wait.Milliseconds())
 	}
@@ -70,43 +77,22 @@ func (c *conn) throttle(resp any) {
 // awaitQuota takes the scheduled pause. It also waits, once, for what other
 // connections have charged since: taking turns, they would keep the quota in
 // debt for ever.
-func (c *conn) awaitQuota() {
-	until := c.quota.until
-	if c.quota = (throttling{}); until.IsZero() {
+func (rs *responder) awaitQuota() {
+	until := rs.quota.until
+	if rs.quota = (throttling{}); until.IsZero() {
 		return
 	}
 	began := time.Now()
-	if c.pauseWhileConnected(until.Sub(began)) {
-		c.pauseWhileConnected(min(admission.RetryAfter(c.Admission.Debt(c.caller, c.traffic())), maxDebt) + nativeHeadStart)
+	if rs.pauseWhileConnected(until.Sub(began)) {
+		rs.pauseWhileConnected(min(admission.RetryAfter(rs.admission.Debt(rs.caller, rs.traffic())), maxDebt) + nativeHeadStart)
 	}
-	c.quota.paused = time.Since(began)
+	rs.quota.paused = time.Since(began)
 }
 
-// pauseWhileConnected is pause, but also returns false once the client has gone.
-func (c *conn) pauseWhileConnected(d time.Duration) bool {
-	for ; d > 0; d -= time.Second {
-		if !c.pause(min(d, time.Second)) || wire.PeerClosed(c.socket) {
-			return false
-		}
-	}
-	return true
-}
-
-// producerGone reports whether the sender of a produce request has given up on
-// it. During a pause, the client's FIN may be stuck behind requests that fill the
-// socket buffers. So the first byte of the response is sent ahead, to which a
-// closed socket responds with a reset.
-func (c *conn) producerGone() bool {
-	if c.quota.paused >= minProbedPause && !wire.PeerClosed(c.socket) {
-		c.unanswered.Wait()
-		c.socket.SetWriteDeadline(time.Now().Add(ioTimeout))
-		if _, err := c.socket.Write([]byte{0}); err != nil {
-			c.socket.Close()
-			return true
-		}
-		c.sentAhead = 1
-		c.pause(min(c.quota.paused/10, maxProbeWait))
-		c.watch.restart()
-	}
-	return wire.PeerClosed(c.socket)
+// finish throttles, times and sends the response to the current request.
+func (rs *responder) finish(resp any, records ...*recordSet) error {
+	rs.throttle(resp)
+	rs.watch.served()
+	defer rs.watch.sent()
+	return rs.out.respond(rs.header, resp, records...)
 }

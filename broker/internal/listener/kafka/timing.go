@@ -79,11 +79,11 @@ func (c *conn) observe() stopwatch {
 	if !ok {
 		return stopwatch{}
 	}
-	c.CountRequest(api)
+	c.server.CountRequest(api)
 	if c.untimed = (c.untimed + 1) % timedEvery; c.untimed > 0 {
 		return stopwatch{}
 	}
-	return stopwatch{c.Times, api, time.Now()}
+	return stopwatch{c.server.Times, api, time.Now()}
 }
 
 func (s *stopwatch) running() bool { return s.times != nil }
@@ -112,12 +112,4 @@ func (s *stopwatch) sent() {
 	if s.running() {
 		s.times.Reply.Record(time.Since(s.start))
 	}
-}
-
-// finish throttles, times and sends the response to the current request.
-func (c *conn) finish(resp any, records ...*recordSet) error {
-	c.throttle(resp)
-	c.watch.served()
-	defer c.watch.sent()
-	return c.respond(c.header, resp, records...)
 }

@@ -2,35 +2,38 @@ package kafka
 
 import (
 	"errors"
+	"slices"
+	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
-func (c *conn) submit(cmd coord.Command) error {
-	_, err := await(c, func(done func(coord.Result, error)) { c.Admin.Submit(c.caller, cmd, done) })
-	if errors.Is(err, wire.CodeNotLeader) { // an election; nothing was changed
-		return errorf(protocol.NotController, "%s", message(err))
-	}
-	return err
+// A topicHandler creates, grows and deletes topics.
+type topicHandler struct {
+	*request
+	defaultPartitions int32
+	data              *dataplane.Plane
 }
 
 // admitPartitions waits until n more partitions may be created.
-func (c *conn) admitPartitions(n int32, validateOnly bool) error {
+func (h *topicHandler) admitPartitions(n int32, validateOnly bool) error {
 	for {
-		if err := c.Admin.AdmitPartitions(n, validateOnly); !errors.Is(err, wire.CodeQuota) || !c.pauseWhileConnected(admission.RetryAfter(err)) {
+		if err := h.admin.AdmitPartitions(n, validateOnly); !errors.Is(err, wire.CodeQuota) || !h.pauseWhileConnected(admission.RetryAfter(err)) {
 			return err
 		}
 	}
 }
 
-func (c *conn) createTopics(req *protocol.CreateTopicsRequest) *protocol.CreateTopicsResponse {
+func (h *topicHandler) createTopics(req *protocol.CreateTopicsRequest) *protocol.CreateTopicsResponse {
 	resp := new(protocol.CreateTopicsResponse)
 	for _, q := range req.Topics {
-		t, err := c.createTopic(&q, req.ValidateOnly)
+		t, err := h.createTopic(&q, req.ValidateOnly)
 		r := protocol.CreatedTopic{Name: q.Name, Code: adminErrors.code(err), Message: message(err), Partitions: q.Partitions, Replicas: q.Replicas}
 		if t != nil {
 			if !req.ValidateOnly {
@@ -47,19 +50,19 @@ func (c *conn) createTopics(req *protocol.CreateTopicsRequest) *protocol.CreateT
 }
 
 // createTopic returns the topic as it is or would be, or nil if this broker cannot tell.
-func (c *conn) createTopic(q *protocol.NewTopic, validateOnly bool) (*coord.Topic, error) {
-	if err := ops.Named("topic.create").Needs.Authorize(c.caller, onTopic, q.Name); err != nil { // also for Metadata
+func (h *topicHandler) createTopic(q *protocol.NewTopic, validateOnly bool) (*coord.Topic, error) {
+	if err := ops.Named("topic.create").Needs.Authorize(h.caller, onTopic, q.Name); err != nil { // also for Metadata
 		return nil, err
 	}
-	placement, err := initialPlacement(c, q)
+	placement, err := h.initialPlacement(q)
 	if err != nil {
 		return nil, err
 	}
 	if q.Partitions == -1 {
-		q.Partitions = c.DefaultPartitions
+		q.Partitions = h.defaultPartitions
 	}
-	settings, err := topicSettings(c, q.Configs)
-	switch brokers := len(c.Image().Brokers()); {
+	settings, err := h.topicSettings(q.Configs)
+	switch brokers := len(h.image().Brokers()); {
 	case err != nil:
 		return nil, err
 	case q.Partitions < 1 || q.Partitions > coord.MaxTopicPartitions:
@@ -67,21 +70,21 @@ func (c *conn) createTopic(q *protocol.NewTopic, validateOnly bool) (*coord.Topi
 	case q.Replicas == 0 || q.Replicas < -1 || int(q.Replicas) > brokers:
 		return nil, errorf(protocol.InvalidReplicationFactor, "replication factor %d is not between 1 and the number of brokers, %d", q.Replicas, brokers)
 	}
-	if err := c.admitPartitions(q.Partitions, validateOnly); err != nil {
+	if err := h.admitPartitions(q.Partitions, validateOnly); err != nil {
 		return nil, err
 	}
 	cmd := coord.CreateTopic{
-		Request: c.NewID(), Name: q.Name, Partitions: q.Partitions, Replication: max(q.Replicas, 0), Settings: settings, ValidateOnly: validateOnly,
+		Request: h.newID(), Name: q.Name, Partitions: q.Partitions, Replication: max(q.Replicas, 0), Settings: settings, ValidateOnly: validateOnly,
 		Placement: placement,
 	}
-	if err := c.submit(cmd); err != nil {
+	if err := h.submit(cmd); err != nil {
 		return nil, err
 	}
 	if !validateOnly {
-		return c.Image().Topic(q.Name), nil
+		return h.image().Topic(q.Name), nil
 	}
 	cmd.ValidateOnly = false
-	preview, err := c.Image().Preview(cmd, c.Data.Now())
+	preview, err := h.image().Preview(cmd, h.data.Now())
 	if err != nil {
 		return nil, nil // the controller's verdict counts
 	}
@@ -89,7 +92,7 @@ func (c *conn) createTopic(q *protocol.NewTopic, validateOnly bool) (*coord.Topi
 }
 
 // initialPlacement returns the assignments of q, if it has any, and then fills in its counts.
-func initialPlacement(c *conn, q *protocol.NewTopic) (*coord.Placement, error) {
+func (h *topicHandler) initialPlacement(q *protocol.NewTopic) (*coord.Placement, error) {
 	if len(q.Assignments) == 0 {
 		return nil, nil
 	}
@@ -104,19 +107,19 @@ func initialPlacement(c *conn, q *protocol.NewTopic) (*coord.Placement, error) {
 		lists[a.Partition].Brokers = a.Brokers
 	}
 	q.Partitions, q.Replicas = int32(len(lists)), int16(len(lists[0].Brokers))
-	return placementOf(c, lists, len(lists), int(q.Replicas))
+	return h.placementOf(lists, len(lists), int(q.Replicas))
 }
 
 // placementOf returns nil if there are no lists.
-func placementOf(c *conn, lists []protocol.BrokerList, partitions, replication int) (*coord.Placement, error) {
-	if err := c.confirm(); err != nil || len(lists) == 0 {
+func (h *topicHandler) placementOf(lists []protocol.BrokerList, partitions, replication int) (*coord.Placement, error) {
+	if err := h.confirm(); err != nil || len(lists) == 0 {
 		return nil, err
 	}
 	p := new(coord.Placement)
 	for _, list := range lists {
 		p.Replicas = append(p.Replicas, convertIDs[wire.NodeID](list.Brokers))
 	}
-	if err := p.Check(c.Image(), partitions, replication); err != nil {
+	if err := p.Check(h.image(), partitions, replication); err != nil {
 		return nil, errorf(protocol.InvalidReplicaAssignment, "%s", message(err))
 	}
 	return p, nil
@@ -130,52 +133,44 @@ func convertIDs[To, From ~int32](ids []From) (converted []To) {
 	return converted
 }
 
-// currentTopic is topic for a request that acts on the newest state.
-func (c *conn) currentTopic(name string) (*coord.Topic, error) {
-	if err := c.confirm(); err != nil {
-		return nil, err
-	}
-	return c.topic(name)
-}
-
-func (c *conn) deleteTopics(req *protocol.DeleteTopicsRequest) *protocol.DeleteTopicsResponse {
+func (h *topicHandler) deleteTopics(req *protocol.DeleteTopicsRequest) *protocol.DeleteTopicsResponse {
 	for _, name := range req.Names {
 		req.Topics = append(req.Topics, protocol.TopicRef{Name: name})
 	}
 	resp := new(protocol.DeleteTopicsResponse)
 	for _, q := range req.Topics {
-		err := c.deleteTopic(q)
+		err := h.deleteTopic(q)
 		resp.Topics = append(resp.Topics, protocol.DeletedTopic{Name: q.Name, ID: q.ID, Code: adminErrors.code(err), Message: message(err)})
 	}
 	return resp
 }
 
-func (c *conn) deleteTopic(q protocol.TopicRef) error {
-	name, err := c.topicName(q.Name, q.ID)
+func (h *topicHandler) deleteTopic(q protocol.TopicRef) error {
+	name, err := h.topicName(q.Name, q.ID)
 	if err != nil {
 		return err
 	}
-	t, err := c.currentTopic(name)
+	t, err := h.currentTopic(name)
 	if err != nil {
 		return err
 	}
 	if q.Name == "" && topicUUID(t.ID) != q.ID { // recreated just now
 		return errUnknownID
 	}
-	return c.submit(coord.DeleteTopic{Request: c.NewID(), ID: t.ID})
+	return h.submit(coord.DeleteTopic{Request: h.newID(), ID: t.ID})
 }
 
-func (c *conn) createPartitions(req *protocol.CreatePartitionsRequest) *protocol.CreatePartitionsResponse {
+func (h *topicHandler) createPartitions(req *protocol.CreatePartitionsRequest) *protocol.CreatePartitionsResponse {
 	resp := new(protocol.CreatePartitionsResponse)
 	for _, q := range req.Topics {
-		err := c.growTopic(q, req.ValidateOnly)
+		err := h.growTopic(q, req.ValidateOnly)
 		resp.Topics = append(resp.Topics, protocol.NamedResult{Name: q.Name, Code: adminErrors.code(err), Message: message(err)})
 	}
 	return resp
 }
 
-func (c *conn) growTopic(q protocol.TopicGrowth, validateOnly bool) error {
-	t, err := c.currentTopic(q.Name)
+func (h *topicHandler) growTopic(q protocol.TopicGrowth, validateOnly bool) error {
+	t, err := h.currentTopic(q.Name)
 	if err != nil {
 		return err
 	}
@@ -183,12 +178,51 @@ func (c *conn) growTopic(q protocol.TopicGrowth, validateOnly bool) error {
 	if q.Total <= have || q.Total > coord.MaxTopicPartitions {
 		return errorf(protocol.InvalidPartitions, "the topic has %d partitions; the new total must be higher, and at most %d", have, coord.MaxTopicPartitions)
 	}
-	placement, err := placementOf(c, q.Assignments, int(q.Total-have), len(t.States[0].Assigned()))
+	placement, err := h.placementOf(q.Assignments, int(q.Total-have), len(t.States[0].Assigned()))
 	if err != nil {
 		return err
 	}
-	if err := c.admitPartitions(q.Total-have, validateOnly); err != nil {
+	if err := h.admitPartitions(q.Total-have, validateOnly); err != nil {
 		return err
 	}
-	return c.submit(coord.AddPartitions{Request: c.NewID(), ID: t.ID, Total: q.Total, ValidateOnly: validateOnly, Placement: placement})
+	return h.submit(coord.AddPartitions{Request: h.newID(), ID: t.ID, Total: q.Total, ValidateOnly: validateOnly, Placement: placement})
+}
+
+// topicSettings returns configs as the controller takes them. It refuses unknown names.
+func (h *topicHandler) topicSettings(configs []protocol.Config) (settings []wire.Setting, err error) {
+	for _, config := range configs {
+		if config.Value == nil {
+			return nil, errorf(protocol.InvalidConfig, "%.60q has no value", config.Name)
+		}
+		kv := wire.Setting{Key: config.Name, Value: strings.TrimSpace(*config.Value)}
+		switch s := kafkaconfig.Named(kv.Key); {
+		case s == nil:
+		case s.Name == s.Native && s.Check(kv.Value) != nil: // it may be in native form, such as 1GiB
+		case s.Name == kafkaconfig.RemoteStorage && h.admin.HasStore:
+		default:
+			kv.Key = s.Key()
+		}
+		settings = append(settings, kv)
+	}
+	if h.image().Level() < coord.Level4 {
+		settings = kafkaconfig.WithoutLevel4(settings)
+	}
+	if h.image().Level() < coord.Level3 {
+		return level2Settings(h.image(), settings)
+	}
+	return settings, nil
+}
+
+// level2Settings rewrites settings for a controller that knows only those of level 2.
+func level2Settings(image *coord.Image, given []wire.Setting) ([]wire.Setting, error) {
+	settings, err := kafkaconfig.Translate(given)
+	for _, s := range coord.TopicSettings() {
+		if at := slices.IndexFunc(settings, func(kv wire.Setting) bool { return kv.Key == s.Key }); at >= 0 && s.Level > coord.Level2 {
+			if settings[at].Value != s.Default {
+				return nil, errorf(protocol.InvalidConfig, "%s", message(image.Require(s.Level, "the setting "+s.Key)))
+			}
+			settings = slices.Delete(settings, at, at+1)
+		}
+	}
+	return settings, err
 }

@@ -24,18 +24,18 @@ const (
 )
 
 // txnShards returns the partitions of the coordinator's topic, if it exists.
-func txnShards(c *conn) ([]*coord.Partition, error) {
-	err := c.confirm()
-	if t := c.Image().TopicByID(coord.TransactionsTopic); t != nil {
+func (h *txnHandler) txnShards() ([]*coord.Partition, error) {
+	err := h.confirm()
+	if t := h.image().TopicByID(coord.TransactionsTopic); t != nil {
 		return t.States, nil
 	}
 	return nil, err
 }
 
 // forTxns calls f with the results of q, page by page.
-func forTxns(c *conn, q wire.ListTxnsRequest, f func(wire.TxnDescription)) error {
+func (h *txnHandler) forTxns(q wire.ListTxnsRequest, f func(wire.TxnDescription)) error {
 	for {
-		page, err := await(c, func(done func(*wire.ListTxnsResponse, error)) { c.Txns.List(q, done) })
+		page, err := await(h.request, func(done func(*wire.ListTxnsResponse, error)) { h.txns.List(q, done) })
 		if err != nil {
 			return err
 		}
@@ -48,20 +48,20 @@ func forTxns(c *conn, q wire.ListTxnsRequest, f func(wire.TxnDescription)) error
 	}
 }
 
-func listTransactions(c *conn, req *protocol.ListTransactionsRequest) *protocol.ListTransactionsResponse {
+func (h *txnHandler) listTransactions(req *protocol.ListTransactionsRequest) *protocol.ListTransactionsResponse {
 	selects, ok := txnFilter(req)
 	if !ok {
 		return &protocol.ListTransactionsResponse{Code: protocol.InvalidRegularExpression}
 	}
 	resp := new(protocol.ListTransactionsResponse)
 	resp.UnknownStates = slices.DeleteFunc(slices.Clone(req.States), func(s string) bool { return slices.Contains(txnStates, s) })
-	shards, err := txnShards(c)
+	shards, err := h.txnShards()
 	for n := 0; n < len(shards) && err == nil; n++ {
-		if shards[n].Leader != c.Node {
+		if shards[n].Leader != h.node {
 			continue
 		}
-		err = forTxns(c, wire.ListTxnsRequest{Shard: int32(n)}, func(d wire.TxnDescription) {
-			if c.visible(onTxnID, d.Producer.TxnID) && selects(d) {
+		err = h.forTxns(wire.ListTxnsRequest{Shard: int32(n)}, func(d wire.TxnDescription) {
+			if h.visible(onTxnID, d.Producer.TxnID) && selects(d) {
 				resp.Transactions = append(resp.Transactions, protocol.ListedTransaction{ID: d.Producer.TxnID, ProducerID: int64(d.Producer.ID), State: txnStates[d.State]})
 			}
 		})
@@ -90,14 +90,14 @@ func txnFilter(req *protocol.ListTransactionsRequest) (selects func(wire.TxnDesc
 	}, true
 }
 
-func describeTransactions(c *conn, req *protocol.DescribeTransactionsRequest) *protocol.DescribeTransactionsResponse {
+func (h *txnHandler) describeTransactions(req *protocol.DescribeTransactionsRequest) *protocol.DescribeTransactionsResponse {
 	resp := new(protocol.DescribeTransactionsResponse)
 	slices.Sort(req.IDs)
 	for _, id := range slices.Compact(req.IDs) {
 		out := protocol.TransactionDescription{ID: id, Code: protocol.TransactionalIDNotFound}
-		shards, err := txnShards(c)
-		if err = cmp.Or(c.authorize(onTxnID, id), err); err == nil && id != "" && len(shards) > 0 {
-			err = forTxns(c, wire.ListTxnsRequest{Shard: wire.ShardOf(id, len(shards)), TxnID: id}, func(d wire.TxnDescription) { out = txnDescription(c, d) })
+		shards, err := h.txnShards()
+		if err = cmp.Or(h.authorize(onTxnID, id), err); err == nil && id != "" && len(shards) > 0 {
+			err = h.forTxns(wire.ListTxnsRequest{Shard: wire.ShardOf(id, len(shards)), TxnID: id}, func(d wire.TxnDescription) { out = h.txnDescription(d) })
 		}
 		if err != nil {
 			out.Code = txnErrors.code(err)
@@ -107,31 +107,31 @@ func describeTransactions(c *conn, req *protocol.DescribeTransactionsRequest) *p
 	return resp
 }
 
-func txnDescription(c *conn, d wire.TxnDescription) protocol.TransactionDescription {
+func (h *txnHandler) txnDescription(d wire.TxnDescription) protocol.TransactionDescription {
 	out := protocol.TransactionDescription{
 		ID: d.Producer.TxnID, State: txnStates[d.State], TimeoutMillis: int32(d.TimeoutMillis), StartTime: -1,
 		ProducerID: int64(d.Producer.ID), ProducerEpoch: d.Producer.Epoch,
 	}
 	if d.State.Active() {
-		out.StartTime = c.Data.Now().Wall - d.AgeMillis
+		out.StartTime = h.data.Now().Wall - d.AgeMillis
 	}
 	slices.SortStableFunc(d.Partitions, func(a, b wire.PartitionID) int { return cmp.Compare(a.Topic, b.Topic) })
 	for _, id := range d.Partitions {
-		if t := c.Image().TopicByID(id.Topic); t != nil && !t.Internal() && c.visible(onTopic, t.Name) {
+		if t := h.image().TopicByID(id.Topic); t != nil && !t.Internal() && h.visible(onTopic, t.Name) {
 			out.Topics = appendToTopic(out.Topics, t.Name, id.Partition)
 		}
 	}
 	return out
 }
 
-func describeProducers(c *conn, req *protocol.DescribeProducersRequest) *protocol.DescribeProducersResponse {
+func (h *txnHandler) describeProducers(req *protocol.DescribeProducersRequest) *protocol.DescribeProducersResponse {
 	listed := 0
 	topics := eachPartition(req.Topics, func(topic string, n *int32, r *protocol.PartitionProducers) {
-		id, err := c.partition(topic, *n)
+		id, err := h.partition(topic, *n)
 		if err == nil && listed >= maxListedProducers {
 			err = errorf(protocol.InvalidRequest, "too many producers for one response; ask for fewer partitions")
 		} else if err == nil {
-			r.Producers, err = producersOf(c, id)
+			r.Producers, err = h.producersOf(id)
 		}
 		listed += len(r.Producers)
 		r.Partition, r.Code, r.Message = *n, readErrors.code(err), message(err)
@@ -140,8 +140,8 @@ func describeProducers(c *conn, req *protocol.DescribeProducersRequest) *protoco
 }
 
 // producersOf describes this broker's replica, which need not lead.
-func producersOf(c *conn, id wire.PartitionID) (states []protocol.ProducerState, _ error) {
-	producers, err := await(c, func(done func([]storage.ProducerStatus, error)) { c.Local.Producers(id, done) })
+func (h *txnHandler) producersOf(id wire.PartitionID) (states []protocol.ProducerState, _ error) {
+	producers, err := await(h.request, func(done func([]storage.ProducerStatus, error)) { h.local.Producers(id, done) })
 	for _, p := range producers {
 		if p.ID != wire.ReleaseProducer {
 			states = append(states, protocol.ProducerState{
@@ -153,10 +153,10 @@ func producersOf(c *conn, id wire.PartitionID) (states []protocol.ProducerState,
 	return states, err
 }
 
-func writeTxnMarkers(c *conn, req *protocol.WriteTxnMarkersRequest) *protocol.WriteTxnMarkersResponse {
+func (h *txnHandler) writeTxnMarkers(req *protocol.WriteTxnMarkersRequest) *protocol.WriteTxnMarkersResponse {
 	resp := new(protocol.WriteTxnMarkersResponse)
 	for _, m := range req.Markers {
-		code := readErrors.code(abortTransaction(c, m))
+		code := readErrors.code(h.abortTransaction(m))
 		topics := eachPartition(m.Topics, func(_ string, n *int32, r *protocol.PartitionCode) { r.Partition, r.Code = *n, code })
 		resp.Markers = append(resp.Markers, protocol.TxnMarkerResult{ProducerID: m.ProducerID, Topics: topics})
 	}
@@ -165,16 +165,16 @@ func writeTxnMarkers(c *conn, req *protocol.WriteTxnMarkersRequest) *protocol.Wr
 
 // abortTransaction has the coordinator abort the whole transaction. A marker in the named
 // partitions alone, as Kafka writes it, would let the others commit.
-func abortTransaction(c *conn, m protocol.TxnMarker) error {
-	if err := onCurrentCluster(c); err != nil {
+func (h *txnHandler) abortTransaction(m protocol.TxnMarker) error {
+	if err := h.onCurrentCluster(); err != nil {
 		return err
 	}
 	if m.Commit {
-		return notServed(c, protocol.InvalidRequest, "commit markers from clients")
+		return h.notServed(protocol.InvalidRequest, "commit markers from clients")
 	}
-	d, err := await(c, func(done func(wire.TxnDescription, error)) { c.Txns.FindActive(wire.ProducerID(m.ProducerID), done) })
+	d, err := await(h.request, func(done func(wire.TxnDescription, error)) { h.txns.FindActive(wire.ProducerID(m.ProducerID), done) })
 	involved := false
-	forSelected(c.Image(), m.Topics, func(_ string, id wire.PartitionID, _ *coord.Partition) {
+	forSelected(h.image(), m.Topics, func(_ string, id wire.PartitionID, _ *coord.Partition) {
 		involved = involved || slices.Contains(d.Partitions, id)
 	})
 	switch {
@@ -186,7 +186,7 @@ func abortTransaction(c *conn, m protocol.TxnMarker) error {
 		return wire.CodeInvalidTxnState
 	}
 	abort := &wire.AbortTxnRequest{Producer: d.Producer}
-	return c.audited("txn.abort", abort, func() error {
-		return c.wait(func(done func(error)) { c.Locator.Call(wire.TxnCoordinator, d.Producer.TxnID, abort, done) })
+	return h.audited("txn.abort", abort, func() error {
+		return h.wait(func(done func(error)) { h.locator.Call(wire.TxnCoordinator, d.Producer.TxnID, abort, done) })
 	})
 }

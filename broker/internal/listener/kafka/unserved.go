@@ -12,17 +12,17 @@ import (
 var errUnserved = fmt.Errorf("%w: the request is not served", errProtocol)
 
 // notServed logs and returns the refusal of something that Kafka has and Teralog lacks.
-func notServed(c *conn, code protocol.Code, format string, args ...any) error {
+func (rq *request) notServed(code protocol.Code, format string, args ...any) error {
 	what := fmt.Sprintf(format, args...)
-	logUnserved(c, what)
+	rq.logUnserved(what)
 	return errorf(code, "Teralog does not serve %s", what)
 }
 
 // logUnserved logs a refusal once for each client name, since clients often hide it.
-func logUnserved(c *conn, what string) {
-	client := fmt.Sprintf("%.128s", c.header.ClientID)
-	if c.unserved.first(client, what, time.Now()) {
-		c.Log.Warn("a Kafka client asked for something that is not served", "what", what, "client", client, "software", c.software, "remote", c.socket.RemoteAddr())
+func (rq *request) logUnserved(what string) {
+	client := fmt.Sprintf("%.128s", rq.header.ClientID)
+	if rq.unserved.first(client, what, time.Now()) {
+		rq.log.Warn("a Kafka client asked for something that is not served", "what", what, "client", client, "software", rq.software, "remote", rq.socket.RemoteAddr())
 	}
 }
 

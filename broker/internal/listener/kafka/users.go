@@ -14,11 +14,11 @@ import (
 // scramMechanisms is indexed by Kafka's numbers.
 var scramMechanisms = []wire.Mechanism{1: wire.SCRAMSHA256, 2: wire.SCRAMSHA512}
 
-func describeUsers(c *conn, req *protocol.DescribeUsersRequest) *protocol.DescribeUsersResponse {
-	if err := onCurrentCluster(c); err != nil {
+func (h *securityHandler) describeUsers(req *protocol.DescribeUsersRequest) *protocol.DescribeUsersResponse {
+	if err := h.onCurrentCluster(); err != nil {
 		return &protocol.DescribeUsersResponse{Code: clusterErrors.code(err), Message: message(err)}
 	}
-	resp, image, asked := new(protocol.DescribeUsersResponse), c.Image(), map[string]int{}
+	resp, image, asked := new(protocol.DescribeUsersResponse), h.image(), map[string]int{}
 	for _, u := range req.Users {
 		asked[u.Name]++
 	}
@@ -75,7 +75,7 @@ func (all userChanges) add(user string, mechanism int8) (*userChange, wire.Mecha
 var errCredential = errorf(protocol.UnacceptableCredential, "a credential has %d to %d iterations, a salt of %d to 64 bytes, and a salted password as long as its hash",
 	wire.MinIterations, wire.MaxIterations, wire.SaltBytes)
 
-func alterUsers(c *conn, req *protocol.AlterUsersRequest) *protocol.AlterUsersResponse {
+func (h *securityHandler) alterUsers(req *protocol.AlterUsersRequest) *protocol.AlterUsersResponse {
 	changes := userChanges{}
 	for _, d := range req.Deletions {
 		u, m := changes.add(d.Name, d.Mechanism)
@@ -88,13 +88,13 @@ func alterUsers(c *conn, req *protocol.AlterUsersRequest) *protocol.AlterUsersRe
 			u.err = cmp.Or(u.err, errCredential)
 		}
 	}
-	resp, denial := new(protocol.AlterUsersResponse), c.authorize(onCluster, "")
+	resp, denial := new(protocol.AlterUsersResponse), h.authorize(onCluster, "")
 	for _, name := range slices.Sorted(maps.Keys(changes)) {
 		u := changes[name]
 		err := cmp.Or(denial, u.err)
 		if err == nil {
-			u.Request = c.NewID()
-			err = c.wait(func(done func(error)) { c.Security.AlterVerifiers(c.caller, u.VerifierChange, done) })
+			u.Request = h.newID()
+			err = h.wait(func(done func(error)) { h.security.AlterVerifiers(h.caller, u.VerifierChange, done) })
 		}
 		resp.Results = append(resp.Results, protocol.NamedResult{Name: name, Code: clusterErrors.code(err), Message: message(err)})
 	}

@@ -1,0 +1,122 @@
+package kafka
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/ops"
+	"github.com/teralog/teralog/broker/internal/ops/admin"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+// A request is the request that a connection is serving, and what every handler does with
+// one: authorize it, resolve its names, and wait for the broker.
+type request struct {
+	*lifetime
+	unserved *notices
+	ops      *ops.Services
+	image    func() *coord.Image
+	admin    *admin.Topics
+	barrier  func(done func(error))
+	log      *slog.Logger
+	newID    func() wire.UUID
+
+	socket    net.Conn
+	caller    *admission.Caller // nil until the client is identified
+	software  string            // name and version, from ApiVersions
+	mechanism string            // of its SASL login
+
+	// These change with each request.
+	header    protocol.Header
+	body      []byte
+	needs     ops.Rights
+	confirmed bool // it has passed a metadata barrier, or tried to
+	staleErr  error
+	watch     stopwatch
+}
+
+func (rq *request) decode(req any) error {
+	if err := protocol.Decode(rq.body, req, rq.header.Format()); err != nil {
+		return fmt.Errorf("%w: %s version %d: %w", errProtocol, protocol.APIs[rq.header.Key].Name, rq.header.Version, err)
+	}
+	return nil
+}
+
+var errClosed = wire.Errorf(wire.CodeTimeout, "the broker stopped before the request completed")
+
+// await starts an operation and waits for its callback.
+func await[T any](rq *request, start func(done func(T, error))) (T, error) {
+	return task.Block(rq.closed, rq.simulator, errClosed, start)
+}
+
+// wait is await for an operation without a result.
+func (rq *request) wait(start func(done func(error))) error {
+	_, err := await(rq, task.NoValue(start))
+	return err
+}
+
+// pauseWhileConnected is pause, but also returns false once the client has gone.
+func (rq *request) pauseWhileConnected(d time.Duration) bool {
+	for ; d > 0; d -= time.Second {
+		if !rq.pause(min(d, time.Second)) || wire.PeerClosed(rq.socket) {
+			return false
+		}
+	}
+	return true
+}
+
+// call runs the operation of a native request. Authorize it first, so that a denial has
+// Kafka's code for its resource.
+func (rq *request) call(req wire.Message) error {
+	_, err := await(rq, func(done ops.Reply) { rq.ops.Serve(rq.caller, req, done) })
+	return err
+}
+
+// callOn is call for an operation on a resource, which it authorizes first.
+func (rq *request) callOn(kind wire.ResourceType, name string, req wire.Message) error {
+	if err := rq.authorize(kind, name); err != nil {
+		return err
+	}
+	return rq.call(req)
+}
+
+// audited records and makes an authorized change that the native handler cannot make.
+// It gets the audit record that req has as a request for the named operation.
+func (rq *request) audited(operation string, req wire.Message, change func() error) error {
+	record := ops.Named(operation).RecordOf(rq.image(), req)
+	succeeded, err := await(rq, func(done func(func(), error)) { rq.ops.Security.Trail.RecordIntent(rq.caller, record, done) })
+	if err == nil {
+		err = change()
+	}
+	if err == nil {
+		succeeded()
+	}
+	return err
+}
+
+func (rq *request) submit(cmd coord.Command) error {
+	_, err := await(rq, func(done func(coord.Result, error)) { rq.admin.Submit(rq.caller, cmd, done) })
+	if errors.Is(err, wire.CodeNotLeader) { // an election; nothing was changed
+		return errorf(protocol.NotController, "%s", message(err))
+	}
+	return err
+}
+
+// listenerName returns the security protocol of the listener.
+func (rq *request) listenerName() string {
+	name := "PLAINTEXT"
+	if rq.caller.Encrypted {
+		name = "SSL"
+	}
+	if rq.mechanism != "" {
+		name = "SASL_" + name
+	}
+	return name
+}
