@@ -118,9 +118,10 @@ func kafkaOffsets[P any](name string) []p.OffsetTopic[P] {
 }
 
 func setPassword(user string) kafkaRequest {
-	return viaKafka[p.AlterUsersResponse](p.AlterUserSCRAMCredentials, &p.AlterUsersRequest{Upserts: []p.CredentialUpsert{
+	req := &p.AlterUsersRequest{Upserts: []p.CredentialUpsert{
 		{Name: user, Mechanism: 1, Iterations: 4096, Salt: make([]byte, 16), SaltedPassword: make([]byte, 32)},
-	}})
+	}}
+	return viaKafka[p.AlterUsersResponse](p.AlterUserSCRAMCredentials, req)
 }
 
 func describeConfigs(kind int8, name string) kafkaRequest {

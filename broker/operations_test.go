@@ -73,7 +73,8 @@ func (a *actor) send(request any) (denied bool, response string) {
 		text, _ := json.Marshal(r.resp)
 		return kafkaDenial.Match(text), string(text)
 	case httpRequest:
-		req, w := httptest.NewRequest("GET", "http://127.0.0.1"+r.target, strings.NewReader(r.body)), httptest.NewRecorder()
+		req := httptest.NewRequest("GET", "http://127.0.0.1"+r.target, strings.NewReader(r.body))
+		w := httptest.NewRecorder()
 		if r.body != "" {
 			req.Method = "POST"
 		}
@@ -86,6 +87,9 @@ func (a *actor) send(request any) (denied bool, response string) {
 	req := request.(wire.Message)
 	resp := req.API().NewResponse()
 	err := a.native.Do(a.t.Context(), req, resp)
+	if _, responded := errors.AsType[*wire.Error](err); err != nil && !responded {
+		a.t.Fatalf("%v: %v", req.API(), err)
+	}
 	response = fmt.Sprintf("%v, %+v", err, resp)
 	if packed, ok := resp.(*wire.MirrorFetchResponse); ok && err == nil {
 		results, buf, err := packed.Unpack()
@@ -121,7 +125,8 @@ func (a *actor) callKafka(r kafkaRequest) {
 func (a *actor) logInToKafka() {
 	step := func(token string) string {
 		var resp protocol.SASLAuthenticateResponse
-		a.callKafka(kafkaRequest{protocol.SASLAuthenticate, &protocol.SASLAuthenticateRequest{Token: []byte(token)}, &resp})
+		req := &protocol.SASLAuthenticateRequest{Token: []byte(token)}
+		a.callKafka(kafkaRequest{protocol.SASLAuthenticate, req, &resp})
 		return string(resp.Token)
 	}
 	mac := func(key []byte, text string) []byte {
@@ -304,6 +309,9 @@ func TestEveryOperationOnEveryListener(t *testing.T) {
 		shared.schedule()
 		for _, op := range ops.Table {
 			m.run(op, shared)
+			if op.Name == "login" { // a second login ends the connection
+				m.user = m.connect("alice")
+			}
 		}
 	}, func(c *broker.Config, _ *broker.Env) {
 		c.KafkaListen, c.HTTP, c.HTTPPprof = "node1:9092", "127.0.0.1:0", true

@@ -23,7 +23,8 @@ func Recheck(image *coord.Image, principal string, cmd coord.Command) error {
 }
 
 // Judge implements security.Rules. A command without a row needs what no ACL grants.
-func (Commands) Judge(image *coord.Image, principal string, cmd coord.Command) (security.Permissions, wire.AuditRecord) {
+func (Commands) Judge(image *coord.Image, principal string,
+	cmd coord.Command) (security.Permissions, wire.AuditRecord) {
 	if put, ok := cmd.(coord.Put); ok {
 		return needsForPut(put), Named("cluster.set").Record(cluster, "", formatKeys(put.Ops))
 	}

@@ -131,7 +131,8 @@ func via[S any, R wire.Message](service func(*Services) S, method func(S, *admis
 }
 
 // viaJSON is via for an action of the Manage request.
-func viaJSON[S, In, Out any](service func(*Services) S, method func(S, *admission.Caller, In, func(Out, error))) handler {
+func viaJSON[S, In, Out any](service func(*Services) S,
+	method func(S, *admission.Caller, In, func(Out, error))) handler {
 	return handle(func(s *Services, who *admission.Caller, req *wire.ManageRequest, reply Reply) {
 		bound := func(who *admission.Caller, in In, done func(Out, error)) { method(service(s), who, in, done) }
 		serveJSON(bound, who, req, reply)

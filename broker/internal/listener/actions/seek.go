@@ -125,7 +125,8 @@ func (b *seekBody) targets(r *request, topic string) (targets []seek.Target, _ e
 	to, err := seek.ParseTarget(string(b.To), time.UnixMilli(r.service.now().Wall))
 	switch {
 	case err != nil:
-		return nil, invalid("to is %.40q; expected start, end, an offset, or a time such as -15m or 2026-01-31T10:00:00Z", b.To)
+		return nil, invalid("to is %.40q; expected start, end, an offset, "+
+			"or a time such as -15m or 2026-01-31T10:00:00Z", b.To)
 	case b.Partition != nil:
 		add(*b.Partition, to)
 	default:

@@ -150,7 +150,8 @@ func (b *Broker) showGroup(q *Query) (any, error) {
 }
 
 func (b *Broker) describeGroup(q *Query, name string) (*wire.GroupDescription, error) {
-	if err := ops.Named("group.describe").Needs.Authorize(q.Caller, wire.ResourceGroup, name); err != nil { // whether or not it exists
+	needs := ops.Named("group.describe").Needs
+	if err := needs.Authorize(q.Caller, wire.ResourceGroup, name); err != nil { // whether or not it exists
 		return nil, err
 	}
 	t := b.Data.Image().TopicByID(coord.GroupsTopic)

@@ -71,7 +71,8 @@ func (b *Broker) withTopic(q *Query, read func(*coord.Topic) error) error {
 		return err
 	}
 	// Readers have the broker's rights, so the rules of a fetch are applied here.
-	if _, err := b.Data.ResolveFor(q.Caller, q.Op.Needs.Topic, b.Data.Image(), wire.PartitionID{Topic: t.ID}); err != nil {
+	first := wire.PartitionID{Topic: t.ID}
+	if _, err := b.Data.ResolveFor(q.Caller, q.Op.Needs.Topic, b.Data.Image(), first); err != nil {
 		return err
 	}
 	b.Data.NoteAccess(q.Caller, wire.OpRead, t, 0)
