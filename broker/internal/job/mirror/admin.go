@@ -182,7 +182,7 @@ func checkPatterns(patterns []string) error {
 // checkSource makes sure that the source answers and that each matching topic can
 // be mirrored or, for a promotion, sealed. It notes the source's cluster id in rec.
 func (s *Service) checkSource(co *task.Coro, rec *record) error {
-	r := &round{runner: newRunner(s, *rec, nil), dryRun: true}
+	r := newDryRun(s, *rec)
 	defer r.close()
 	err := co.Steps(r.listSource, r.syncTopics)
 	if err == nil && rec.FromKafka() {

@@ -31,7 +31,7 @@ type manager struct {
 // A round is one pass of the manager. Its steps can be repeated, so a new
 // controller simply starts another one.
 type round struct {
-	*runner
+	*instance
 	dryRun  bool             // change nothing
 	refresh bool             // also copy settings and holds
 	topics  []wire.TopicMeta // of the source, that match or are linked
@@ -41,6 +41,11 @@ type round struct {
 
 	hasDelays   bool     // the sealed source has delayed records
 	sourceNames []string // of all topics that a native source lists
+}
+
+// newDryRun returns a round that the caller must close.
+func newDryRun(s *Service, rec record) *round {
+	return &round{instance: new(newInstance(s, rec)), dryRun: true}
 }
 
 // errWait ends a round that must wait for the leaders.
@@ -54,7 +59,7 @@ func (r *runner) manage() {
 	if now >= m.recopyAt {
 		m.copied, m.recopyAt = map[string][]wire.GroupOffset{}, now+recopyEvery
 	}
-	x := &round{runner: r, refresh: now >= m.refreshAt || r.state == wire.MirrorDraining}
+	x := &round{instance: &r.instance, refresh: now >= m.refreshAt || r.state == wire.MirrorDraining}
 	m.busy = true
 	r.coroutines.Go(x.run, func(err error) {
 		m.busy, m.problem, m.dueAt = false, "", r.Now().Mono+manageEvery

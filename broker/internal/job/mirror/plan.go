@@ -31,7 +31,7 @@ func plan(co *task.Coro, s *Service, spec wire.MirrorSpec) (*mirrorcheck.Plan, e
 	if err != nil {
 		return nil, err
 	}
-	p := &planner{r: &round{runner: newRunner(s, rec, nil), dryRun: true}, sizes: map[wire.PartitionID]int64{}, settings: map[mirrorcheck.Note][]string{},
+	p := &planner{r: newDryRun(s, rec), sizes: map[wire.PartitionID]int64{}, settings: map[mirrorcheck.Note][]string{},
 		report: mirrorcheck.Plan{Topics: []mirrorcheck.Topic{}, Groups: []string{}, ACLs: []string{}, Notes: []mirrorcheck.Note{}}}
 	p.largeBatches = map[wire.TopicID]bool{}
 	defer p.r.close()

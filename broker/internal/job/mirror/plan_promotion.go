@@ -28,7 +28,7 @@ func rehearsePromotion(co *task.Coro, s *Service, spec wire.MirrorSpec) (blocker
 	h := &rehearsal{blockers: []string{}}
 	rec, _, err := altered(s.Image(), req)
 	if err == nil && rec.state == wire.MirrorDraining {
-		h.r = &round{runner: newRunner(s, rec, nil), dryRun: true}
+		h.r = newDryRun(s, rec)
 		defer h.r.close()
 		err = co.Steps(h.r.listSource, h.r.observe, h.check)
 	}

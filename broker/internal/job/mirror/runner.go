@@ -19,15 +19,31 @@ const (
 	maxLocating   = 8
 )
 
-// A runner does this broker's work for one version of a mirror's record.
-type runner struct {
+// An instance is one version of a mirror's record and its connections to the source: what a
+// runner shares with its rounds. A dry run has one of its own.
+type instance struct {
 	*Service
 	record
 	source  *remote
 	stopped bool
+	total   int // partitions of the mirror
+	manager manager
+}
+
+func newInstance(s *Service, rec record) instance {
+	return instance{Service: s, record: rec, source: newRemote(s, rec)}
+}
+
+func (in *instance) close() {
+	in.stopped = true
+	in.source.close()
+}
+
+// A runner does this broker's work for one version of a mirror's record.
+type runner struct {
+	instance
 
 	partitions []*partition // that this broker leads, by topic name and number
-	total      int          // partitions of the mirror
 	earlier    []*partition // of the previous runner, for their last known lag
 	fetching   map[route]*flight
 	limit      *mem.Bucket // this broker's share of the rate; nil: none
@@ -39,23 +55,16 @@ type runner struct {
 	skipped    int64         // offsets in the gaps that this broker has stored
 	gap        string        // see firstGap
 	confirming bool
-
-	manager manager
-	trouble trouble
+	trouble    trouble
 }
 
 func newRunner(s *Service, rec record, previous *runner) *runner {
-	r := &runner{Service: s, record: rec, source: newRemote(s, rec), fetching: map[route]*flight{}, locatedAt: -locateEvery}
+	r := &runner{instance: newInstance(s, rec), fetching: map[route]*flight{}, locatedAt: -locateEvery}
 	r.wake.F = func() { s.post(r.pull) }
 	if previous != nil {
 		r.earlier, r.received, r.skipped = previous.partitions, previous.received, previous.skipped
 	}
 	return r
-}
-
-func (r *runner) close() {
-	r.stopped = true
-	r.source.close()
 }
 
 // assign finds the partitions that this broker leads.
