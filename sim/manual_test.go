@@ -25,17 +25,19 @@ func readPage(t *testing.T, name string) string {
 	return string(text)
 }
 
-// TestManualLinks checks every relative link and anchor, and that the README
+// TestManualLinks checks every relative link and anchor, and that the index
 // lists every page.
 func TestManualLinks(t *testing.T) {
 	pages, _ := filepath.Glob("../docs/*/*.md")
-	readme := readPage(t, "../README.md")
+	index := readPage(t, "../docs/README.md")
 	for _, page := range pages {
-		if !strings.Contains(readme, "("+filepath.ToSlash(page)[len("../"):]+")") {
-			t.Errorf("README.md does not list %s", page)
+		if !strings.Contains(index, "("+filepath.ToSlash(page)[len("../docs/"):]+")") {
+			t.Errorf("docs/README.md does not list %s", page)
 		}
 	}
-	for _, page := range append(pages, "../README.md", "../BENCHMARKS.md", "../CHANGELOG.md", "../bench/peers/README.md") {
+	pages = append(pages, "../README.md", "../BENCHMARKS.md", "../CHANGELOG.md", "../docs/README.md",
+		"../bench/peers/README.md", "../deploy/test/README.md")
+	for _, page := range pages {
 		prose := markdownSpan.ReplaceAllString(markdownFence.ReplaceAllString(readPage(t, page), ""), "")
 		for _, m := range markdownLink.FindAllStringSubmatch(prose, -1) {
 			if strings.Contains(m[1], "://") {
