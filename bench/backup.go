@@ -30,7 +30,7 @@ func benchBackup(ctx context.Context, args []string, start Start, _ io.Reader, o
 	volume := int64(1 << 30)
 	url, endpoint := f.String("to", "", "bucket and prefix"), f.String("endpoint", "", "URL of the S3 service")
 	f.Var(size(&volume), "volume", "size of the larger backup")
-	return l.score(ctx, f, args, out, func() (scores []score, err error) {
+	return runScored(ctx, l, f, args, out, func() (scores []score, err error) {
 		bucket, ok := strings.CutPrefix(*url, "s3://")
 		if !ok || *endpoint == "" || volume < 64<<20 {
 			return nil, usage{errors.New("bench backup needs --to s3://…, --endpoint and a --volume of at least 64MiB")}
@@ -120,14 +120,14 @@ func (b *backupBench) measureCuts(ctx context.Context, topic string) error {
 func (b *backupBench) measureUpload(ctx context.Context, topic string, volume int64) (rate, memory float64, _ error) {
 	id, err := b.t.c.CreateTopic(ctx, client.TopicSpec{Name: topic})
 	if err == nil {
-		err = b.t.fillKeyed(ctx, topic, volume>>10, 1<<10, func(i int64) int64 { return i })
+		err = fillKeyed(ctx, b.t, topic, volume>>10, 1<<10, func(i int64) int64 { return i })
 	}
 	if err != nil {
 		return 0, 0, err
 	}
 	host.Pause(ctx, 2*time.Second) // the flush ends
 	var job client.BackupJob
-	took, memory, err := b.t.observe(func() (err error) {
+	took, memory, err := observe(b.t, func() (err error) {
 		job, err = b.create(ctx)
 		return err
 	})

@@ -27,7 +27,7 @@ func benchCompaction(ctx context.Context, args []string, start Start, _ io.Reade
 	l, f := clusterLoad("compaction", compactionHelp, 1)
 	l.nodes = 1
 	keys := f.Int64("keys", 10_000_000, "distinct keys")
-	return l.score(ctx, f, args, out, func() (scores []score, err error) {
+	return runScored(ctx, l, f, args, out, func() (scores []score, err error) {
 		if *keys < 10 {
 			return nil, usage{errors.New("--keys must be at least 10")}
 		}
@@ -41,7 +41,7 @@ func benchCompaction(ctx context.Context, args []string, start Start, _ io.Reade
 }
 
 func measureCompaction(ctx context.Context, t *target, topic string, keys int64) ([]score, error) {
-	err := t.fillKeyed(ctx, topic, keys+keys/10, 100, func(i int64) int64 {
+	err := fillKeyed(ctx, t, topic, keys+keys/10, 100, func(i int64) int64 {
 		if i >= keys {
 			return (i - keys) * 10
 		}
@@ -51,14 +51,14 @@ func measureCompaction(ctx context.Context, t *target, topic string, keys int64)
 		return nil, err
 	}
 	var done []client.Compacted
-	took, peak, err := t.observe(func() (err error) {
-		if err = t.alter(ctx, topic, "cleanup.policy", "compact"); err == nil {
+	took, peak, err := observe(t, func() (err error) {
+		if err = alterTopic(ctx, t, topic, "cleanup.policy", "compact"); err == nil {
 			done, err = t.c.CompactTopic(ctx, topic)
 		}
 		return err
 	})
 	if err == nil {
-		err = t.readBack(ctx, topic, 0, keys)
+		err = readBack(ctx, t, topic, 0, keys)
 	}
 	if err != nil {
 		return nil, err
@@ -70,12 +70,12 @@ func measureCompaction(ctx context.Context, t *target, topic string, keys int64)
 	}, nil
 }
 
-func (t *target) alter(ctx context.Context, topic, key, value string) error {
+func alterTopic(ctx context.Context, t *target, topic, key, value string) error {
 	return t.c.AlterTopic(ctx, topic, client.TopicChange{Set: []wire.Setting{{Key: key, Value: value}}})
 }
 
 // fillKeyed writes n records of size bytes, with 8-byte keys, to partition 0.
-func (t *target) fillKeyed(ctx context.Context, topic string, n int64, size int, key func(i int64) int64) error {
+func fillKeyed(ctx context.Context, t *target, topic string, n int64, size int, key func(i int64) int64) error {
 	p, err := t.c.NewProducer(client.ProducerOptions{})
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func (t *target) fillKeyed(ctx context.Context, topic string, n int64, size int,
 
 // readBack reads partition 0 up to an offset, or with 0 to its end, and checks the
 // number of records.
-func (t *target) readBack(ctx context.Context, topic string, until wire.Offset, want int64) error {
+func readBack(ctx context.Context, t *target, topic string, until wire.Offset, want int64) error {
 	x, err := t.c.NewConsumer(client.ConsumerOptions{})
 	if err != nil {
 		return err
@@ -125,7 +125,7 @@ func (t *target) readBack(ctx context.Context, topic string, until wire.Offset, 
 }
 
 // observe returns how long f takes and the first broker's peak anonymous memory meanwhile.
-func (t *target) observe(f func() error) (took time.Duration, peak float64, err error) {
+func observe(t *target, f func() error) (took time.Duration, peak float64, err error) {
 	var ended atomic.Bool
 	sampled := make(chan error)
 	go func() {

@@ -15,7 +15,7 @@ import (
 func TestCompare(t *testing.T) {
 	f := func(a, b, want string) {
 		t.Helper()
-		args := []string{"compare"}
+		var args []string
 		for _, text := range []string{a, b} {
 			args = append(args, filepath.Join(t.TempDir(), "result.json"))
 			if err := os.WriteFile(args[len(args)-1], []byte(text), 0o644); err != nil {
@@ -23,7 +23,7 @@ func TestCompare(t *testing.T) {
 			}
 		}
 		var out strings.Builder
-		err := Run(t.Context(), args, nil, nil, &out, io.Discard)
+		err := benchCompare(t.Context(), args, nil, nil, &out, io.Discard)
 		if got := fmt.Sprint(strings.Fields(out.String()), err); !strings.Contains(got, want) {
 			t.Errorf("got %s\nwant %s", got, want)
 		}

@@ -272,7 +272,7 @@ func follow(ctx context.Context, rs []*reader) *following {
 // have their partitions.
 func followInGroup(ctx context.Context, t *target, l *load) (*following, error) {
 	g := &following{wake: make(chan struct{}, 1)}
-	members := (&groupBench{target: t}).newFleet(ctx, l.topic, l.partitions, func(*client.Message) { g.add(1) })
+	members := t.newFleet(ctx, l.topic, l.partitions, func(*client.Message) { g.add(1) })
 	g.cancel, g.done = members.close, members.ctx.Done()
 	for range l.members {
 		members.add()

@@ -47,7 +47,7 @@ func benchDelay(ctx context.Context, args []string, start Start, _ io.Reader, ou
 	l.rateFlag(f)
 	f.Var(duration(&l.duration), "duration", "length of the run at the fixed rate")
 	pending := f.Int64("pending", 10_000_000, "records in the backlog")
-	return l.score(ctx, f, args, out, func() (scores []score, err error) {
+	return runScored(ctx, l, f, args, out, func() (scores []score, err error) {
 		if l.rate < 1 || *pending < 1 || l.duration < 100*time.Millisecond {
 			return nil, usage{errors.New("--rate and --pending must be at least 1, and --duration at least 100ms")}
 		}

@@ -9,6 +9,7 @@ import (
 	"log"
 	"math"
 	"net/http"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -186,4 +187,28 @@ func shellQuote(args []string) string {
 		}
 	}
 	return strings.Join(words, " ")
+}
+
+// runCluster calls f with a running cluster. Without config.Dir, its files are
+// temporary.
+func runCluster(ctx context.Context, config cluster.Config, f func(*cluster.Cluster) error) (err error) {
+	if config.Nodes < 1 || config.Nodes > cluster.MaxNodes {
+		return usage{fmt.Errorf("--nodes %d: expected 1 to %d", config.Nodes, cluster.MaxNodes)}
+	}
+	end := (*cluster.Cluster).Close
+	if config.Dir == "" {
+		if config.Dir, err = os.MkdirTemp("", "teralog-cluster-"); err != nil {
+			return err
+		}
+		defer os.RemoveAll(config.Dir)
+		end = (*cluster.Cluster).KillAll
+	}
+	if home, err := os.UserHomeDir(); err == nil && strings.HasPrefix(config.Dir, "~/") {
+		config.Dir = filepath.Join(home, config.Dir[2:])
+	}
+	c, err := cluster.Start(ctx, config)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f(c), end(c))
 }

@@ -48,7 +48,7 @@ func benchFailover(ctx context.Context, args []string, start Start, _ io.Reader,
 	only := "all"
 	f.Var(oneOf(&only, "all", "kill", "stop", "term"), "signal", "fault to measure: kill, stop, term or all")
 	rounds := f.Int("rounds", 1, "repetitions of each fault; the worst is reported")
-	return l.score(ctx, f, args, out, func() (scores []score, err error) {
+	return runScored(ctx, l, f, args, out, func() (scores []score, err error) {
 		if l.nodes < 3 || l.replicas == 1 || l.partitions < l.nodes || *rounds < 1 {
 			return nil, usage{errors.New("a failover needs at least 3 nodes, 2 replicas, a partition per node and 1 round")}
 		}

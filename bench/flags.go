@@ -181,3 +181,9 @@ func (f *flags) run(ctx context.Context, args []string, out io.Writer, do func()
 	}
 	return err
 }
+
+// interrupted ends the process as Ctrl-C does, all having been said.
+type interrupted struct{}
+
+func (interrupted) Error() string { return "" }
+func (interrupted) ExitCode() int { return 130 }

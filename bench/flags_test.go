@@ -1,17 +1,37 @@
 package bench
 
 import (
-	"io"
-	"strings"
 	"testing"
 )
 
-func TestHelpGivesTheWorkloadsOwnDefaults(t *testing.T) {
-	for workload, nodes := range map[string]string{"backup": "1", "move": "2", "txn": "3"} {
-		var out strings.Builder
-		err := Run(t.Context(), []string{workload, "--help"}, nil, nil, &out, io.Discard)
-		if err != nil || !strings.Contains(out.String(), "brokers to start (default "+nodes+")") {
-			t.Errorf("%s --help: %v\n%s", workload, err, &out)
+func TestParseCount(t *testing.T) {
+	f := func(s string, want int64) {
+		t.Helper()
+		got, err := parseCount(s)
+		if err == nil != (want >= 0) || err == nil && got != want {
+			t.Fatalf("%q is %d, %v; want %d", s, got, err, want)
+		}
+		if err != nil {
+			return
+		}
+		if back, err := parseCount(formatCount(got)); err != nil || back != got {
+			t.Fatalf("%q is written %q, which is %d, %v", s, formatCount(got), back, err)
 		}
 	}
+	f("0", 0)
+	f("5000", 5000)
+	f("1_000_000", 1e6)
+	f("250k", 250_000)
+	f("1.5M", 1_500_000)
+	f("0.5k", 500)
+	f("1G", 1e9)
+	f("1000G", 1e12)
+	f("1001G", -1)
+	f("1.5", -1)
+	f("", -1)
+	f("k", -1)
+	f("-1", -1)
+	f("1e3", -1)
+	f("0x10", -1)
+	f("NaN", -1)
 }

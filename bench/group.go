@@ -49,7 +49,7 @@ func benchGroup(ctx context.Context, args []string, start Start, _ io.Reader, ou
 		name    string
 		measure func(context.Context) ([]score, error)
 	}{{"rebalance", b.rebalance}, {"rate", b.rate}, {"workers", b.workers}, {"start", b.crowdStart}, {"latency", b.latency}}
-	return l.score(ctx, f, args, out, func() (scores []score, err error) {
+	return runScored(ctx, l, f, args, out, func() (scores []score, err error) {
 		if b.members < 1 || b.crowd < 1 || b.wide < b.crowd || b.records < 10_000 {
 			return nil, usage{errors.New("--members and --crowd must be at least 1, --wide at least --crowd, and --records at least 10000")}
 		}

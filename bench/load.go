@@ -345,9 +345,3 @@ func (l *load) execute(ctx context.Context, f *flags, args []string, start Start
 	}
 	return err
 }
-
-// interrupted ends the process as Ctrl-C does, all having been said.
-type interrupted struct{}
-
-func (interrupted) Error() string { return "" }
-func (interrupted) ExitCode() int { return 130 }

@@ -28,7 +28,7 @@ func benchMirror(ctx context.Context, args []string, start Start, _ io.Reader, o
 	f.Var(size(&volume), "volume", "bytes to copy")
 	f.Var(size(&limit), "limit", "the mirror's rate limit in bytes per second")
 	f.Var(duration(&roundTrip), "round-trip", "between the clusters")
-	return l.score(ctx, f, args, out, func() (scores []score, err error) {
+	return runScored(ctx, l, f, args, out, func() (scores []score, err error) {
 		link, err := longlink.Listen()
 		if err != nil {
 			return nil, err

@@ -28,7 +28,7 @@ func benchMove(ctx context.Context, args []string, start Start, _ io.Reader, out
 	l.nodes, l.replicas = 2, 1
 	f.Lookup("replicas").Usage = "replicas of each partition"
 	size := f.String("bytes", "1GiB", "size of the topic")
-	return l.score(ctx, f, args, out, func() (scores []score, err error) {
+	return runScored(ctx, l, f, args, out, func() (scores []score, err error) {
 		bytes, err := wire.ParseSize(*size)
 		if err != nil || bytes < 1<<20 || l.nodes < 2 || l.replicas != 1 || l.partitions != 1 {
 			return nil, usage{errors.New("this benchmark moves one replica of one partition, of at least 1MiB, between at least 2 nodes")}
@@ -139,7 +139,7 @@ Drains a broker and reports the time until other brokers lead all its partitions
 
 func benchDrain(ctx context.Context, args []string, start Start, _ io.Reader, out, _ io.Writer) error {
 	l, f := clusterLoad("drain", drainHelp, 3000)
-	return l.score(ctx, f, args, out, func() (scores []score, err error) {
+	return runScored(ctx, l, f, args, out, func() (scores []score, err error) {
 		if l.nodes < 2 || l.replicas == 1 {
 			return nil, usage{errors.New("a drain needs at least 2 nodes and 2 replicas")}
 		}

@@ -1,9 +1,6 @@
 package bench
 
 import (
-	"encoding/xml"
-	"errors"
-	"io"
 	"math"
 	"regexp"
 	"strconv"
@@ -11,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/bench/internal/report"
+	"github.com/teralog/teralog/bench/internal/report/reporttest"
 )
 
 // sampleResult is a run in which everything was measured.
@@ -45,7 +43,7 @@ func TestWritePage(t *testing.T) {
 			t.Fatal(err)
 		}
 		page := b.String()
-		n := elementsOf(t, page)
+		n := reporttest.Elements(t, page)
 		if n["html"] != 1 || n["svg"] != drawings || n["script"] != 0 || n["link"] != 0 || n["img"] != 0 {
 			t.Fatalf("%v, want %d drawings", n, drawings)
 		}
@@ -122,24 +120,4 @@ func TestShort(t *testing.T) {
 	f(1.5, "1.50", "1.5")
 	f(12.34, "12.3", "12.3")
 	f(1234.5, "1234", "1234")
-}
-
-// elementsOf reads a page or drawing as XML, which is stricter than a browser,
-// and returns how often each element occurs.
-func elementsOf(t *testing.T, text string) map[string]int {
-	t.Helper()
-	n := map[string]int{}
-	d := xml.NewDecoder(strings.NewReader(text))
-	for {
-		token, err := d.Token()
-		if errors.Is(err, io.EOF) {
-			return n
-		}
-		if err != nil {
-			t.Fatalf("%v in:\n%s", err, text)
-		}
-		if e, ok := token.(xml.StartElement); ok {
-			n[e.Name.Local]++
-		}
-	}
 }

@@ -23,8 +23,8 @@ func clusterLoad(name, help string, partitions int) (*load, *flags) {
 	return l, f
 }
 
-// score parses args, calls measure and prints its scores.
-func (l *load) score(ctx context.Context, f *flags, args []string, out io.Writer, measure func() ([]score, error)) error {
+// runScored parses args, calls measure and prints its scores.
+func runScored(ctx context.Context, l *load, f *flags, args []string, out io.Writer, measure func() ([]score, error)) error {
 	var warm int64
 	f.Var(size(&warm), "warm-memory", "free memory to touch first, for a virtual machine whose host reclaims it")
 	return f.run(ctx, args, out, func() error {
@@ -44,20 +44,8 @@ func (l *load) score(ctx context.Context, f *flags, args []string, out io.Writer
 	})
 }
 
-// withTopic calls f with a new cluster that has the load's topic.
-func (l *load) withTopic(ctx context.Context, start Start, f func(*target) error) error {
-	t, err := l.open(start)
-	if err != nil {
-		return err
-	}
-	if err = t.prepare(ctx, l); err == nil {
-		err = f(t)
-	}
-	return errors.Join(err, t.close())
-}
-
-// produceOnce runs a copy of the load on a new cluster.
-func (l load) produceOnce(ctx context.Context, start Start, d *Display) (r *Result, err error) {
+// produceOnCluster runs a copy of the load on a new cluster.
+func produceOnCluster(ctx context.Context, l load, start Start, d *Display) (r *Result, err error) {
 	err = l.withTopic(ctx, start, func(t *target) (err error) {
 		r, err = measureProduce(ctx, t, &l, d)
 		return cmp.Or(err, ctx.Err())
@@ -81,7 +69,7 @@ func benchReplication(ctx context.Context, args []string, start Start, _ io.Read
 	l.rateFlag(f)
 	f.Var(size(&volume), "volume", "bytes of 1 KiB records written in each CPU run")
 	f.Var(duration(&l.duration), "duration", "length of the latency run")
-	return l.score(ctx, f, args, out, func() ([]score, error) {
+	return runScored(ctx, l, f, args, out, func() ([]score, error) {
 		replicated, paced := *l, *l
 		replicated.rate, replicated.records, replicated.warmUp = 0, max(volume/l.size, 10), 0
 		replicated.warmBy = replicated.records / 10
@@ -90,7 +78,7 @@ func benchReplication(ctx context.Context, args []string, start Start, _ io.Read
 		paced.size, paced.warmUp = 100, min(l.warmUp, l.duration/4)
 		var results []*Result
 		for _, run := range []load{single, replicated, paced} {
-			r, err := run.produceOnce(ctx, start, NewDisplay(notes, l.quiet))
+			r, err := produceOnCluster(ctx, run, start, NewDisplay(notes, l.quiet))
 			if err != nil {
 				return nil, err
 			}
@@ -120,7 +108,7 @@ func benchPartitions(ctx context.Context, args []string, start Start, _ io.Reade
 	l.warmUp = 5 * time.Second
 	f.Var(duration(&l.warmUp), "warm-up", "time to settle after the topic is created")
 	f.Var(duration(&l.duration), "duration", "time to measure")
-	return l.score(ctx, f, args, out, func() (scores []score, err error) {
+	return runScored(ctx, l, f, args, out, func() (scores []score, err error) {
 		err = l.withTopic(ctx, start, func(t *target) error {
 			host.Pause(ctx, l.warmUp)
 			var before []time.Duration

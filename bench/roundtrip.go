@@ -25,7 +25,7 @@ func benchRoundTrip(ctx context.Context, args []string, start Start, _ io.Reader
 	l.rateFlag(f)
 	f.Var(duration(&delay), "delay", "round trip between two brokers, at most 100ms")
 	f.Var(duration(&l.duration), "duration", "length of the run at --rate, and of the one at full speed")
-	return l.score(ctx, f, args, out, func() (scores []score, err error) {
+	return runScored(ctx, l, f, args, out, func() (scores []score, err error) {
 		if delay <= 0 || delay > 100*time.Millisecond || l.nodes < 2 {
 			return nil, usage{errors.New("--delay must be above 0 and at most 100ms, and --nodes at least 2")}
 		}

@@ -129,3 +129,18 @@ func TestMarkdown(t *testing.T) {
 		t.Fatalf("%s", strings.Join(got, "\n"))
 	}
 }
+
+func TestOnlyARowBelowItsFloorNamesStolenTime(t *testing.T) {
+	f := func(stolen, floor float64, want bool) {
+		t.Helper()
+		o := &outcome{Result: Result{Seconds: 10, MBPerSecond: 1, Taken: Taken{Stolen: stolen}}}
+		of := throughput(floor, 9)
+		if why := of.row("s", "w", "", nil, []*outcome{o}).Why; strings.Contains(why, "stolen") != want {
+			t.Errorf("%v s stolen, floor %v: got %q, want a mention: %v", stolen, floor, why, want)
+		}
+	}
+
+	f(0.25, 2, true)
+	f(0.125, 2, false)
+	f(0.25, 1, false)
+}

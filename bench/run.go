@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/teralog/teralog/bench/internal/cluster"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -118,4 +119,16 @@ func Run(ctx context.Context, args []string, start Start, in io.Reader, out, not
 		return usage{fmt.Errorf("unknown workload %q; did you mean %q?", args[0], near)}
 	}
 	return usage{fmt.Errorf("unknown workload %q; see teralog bench --help", args[0])}
+}
+
+// StartChild is the Start of the teralog binary: it runs `serve` of the current
+// executable, which logs to broker.log in dir.
+func StartChild(dir, listen string, flags ...string) (*Broker, error) {
+	p, err := cluster.Spawn(dir, listen, flags...)
+	return (*Broker)(p), err
+}
+
+func (start Start) process(dir, listen string, flags ...string) (*cluster.Process, error) {
+	b, err := start(dir, listen, flags...)
+	return (*cluster.Process)(b), err
 }

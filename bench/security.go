@@ -40,17 +40,17 @@ func benchSecurity(ctx context.Context, args []string, start Start, _ io.Reader,
 	f.BoolVar(&l.quiet, "q", false, "show no progress")
 	l.topicFlags(f)
 	l.producerFlags(f)
-	return l.score(ctx, f, args, out, func() ([]score, error) {
+	return runScored(ctx, l, f, args, out, func() ([]score, error) {
 		if *acls < 1 || *rounds < 1 {
 			return nil, usage{errors.New("--acls and --rounds must be at least 1")}
 		}
 		l.records = max(volume/max(l.size, 1), 10)
 		l.warmBy = l.records / 10
-		return l.compareSecured(ctx, start, *acls, *rounds, NewDisplay(notes, l.quiet))
+		return compareSecured(ctx, l, start, *acls, *rounds, NewDisplay(notes, l.quiet))
 	})
 }
 
-func (l *load) compareSecured(ctx context.Context, start Start, acls, rounds int, d *Display) ([]score, error) {
+func compareSecured(ctx context.Context, l *load, start Start, acls, rounds int, d *Display) ([]score, error) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
@@ -68,8 +68,8 @@ func (l *load) compareSecured(ctx context.Context, start Start, acls, rounds int
 	}
 	defer release()
 	runs := [...]func() (*Result, error){
-		func() (*Result, error) { return l.produceOnce(ctx, start, d) },
-		func() (*Result, error) { return l.produceSecured(ctx, start, acls, "http://"+ln.Addr().String(), d) },
+		func() (*Result, error) { return produceOnCluster(ctx, *l, start, d) },
+		func() (*Result, error) { return produceSecured(ctx, *l, start, acls, "http://"+ln.Addr().String(), d) },
 	}
 	var ratios []float64
 	for round := range rounds {
@@ -86,8 +86,8 @@ func (l *load) compareSecured(ctx context.Context, start Start, acls, rounds int
 	return []score{atLeast("throughput against an open broker", (ratios[(rounds-1)/2]+ratios[rounds/2])/2, 0.95, "times", note)}, nil
 }
 
-// produceSecured is produceOnce on a broker with logins, ACLs and tracing.
-func (l load) produceSecured(ctx context.Context, start Start, acls int, collector string, d *Display) (r *Result, err error) {
+// produceSecured is produceOnCluster on a broker with logins, ACLs and tracing.
+func produceSecured(ctx context.Context, l load, start Start, acls int, collector string, d *Display) (r *Result, err error) {
 	file, err := os.CreateTemp(l.dir, "teralog-password-")
 	if err != nil {
 		return nil, err
@@ -101,7 +101,7 @@ func (l load) produceSecured(ctx context.Context, start Start, acls int, collect
 	l.serve = []string{"--auth", "scram", "--allow-insecure-auth=true", "--admin-password-file", file.Name(), "--trace-endpoint", collector, "--trace-sample", "0.01"}
 	err = l.withTopic(ctx, start, func(t *target) (err error) {
 		t.HTTP = "" // the metrics need a login, and are not reported
-		if err = t.restrict(ctx, l.topic, acls); err == nil {
+		if err = restrict(ctx, t, l.topic, acls); err == nil {
 			r, err = measureProduce(ctx, t, &l, d)
 		}
 		return cmp.Or(err, ctx.Err())
@@ -111,7 +111,7 @@ func (l load) produceSecured(ctx context.Context, start Start, acls int, collect
 
 // restrict replaces the superuser's client with that of a user who has n ACLs,
 // of which one allows the topic.
-func (t *target) restrict(ctx context.Context, topic string, n int) error {
+func restrict(ctx context.Context, t *target, topic string, n int) error {
 	login := &wire.Credentials{User: "bench", Password: rand.Text()}
 	if err := t.c.CreateUser(ctx, wire.User{Name: login.User}, login.Password); err != nil {
 		return err

@@ -28,12 +28,12 @@ func benchStability(ctx context.Context, args []string, start Start, _ io.Reader
 	f.Var(value[int64]{&l.rate, parseRateOrNone, formatCount}, "rate", "records per second (default: half the peak rate)")
 	f.Var(size(&l.size), "size", "bytes of a record's value")
 	f.Var(duration(&l.duration), "duration", "time to measure")
-	return l.score(ctx, f, args, out, func() (scores []score, err error) {
+	return runScored(ctx, l, f, args, out, func() (scores []score, err error) {
 		d := NewDisplay(notes, l.quiet)
 		l.settings = l.settings.or("segment.bytes", "32MiB").or("retention.bytes", "64MiB")
 		if peak := *l; l.rate == 0 {
 			peak.duration = min(l.duration/3, 20*time.Second)
-			r, err := peak.produceOnce(ctx, start, d)
+			r, err := produceOnCluster(ctx, peak, start, d)
 			if err != nil {
 				return nil, err
 			}

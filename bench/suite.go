@@ -328,23 +328,13 @@ func (s *suite) warm(ctx context.Context, bytes int64) (release func(), err erro
 // client's CPU time is the load's alone, and sees to it that its result is
 // right. The command in it is what a person may type.
 func (s *suite) bench(ctx context.Context, workload string, args ...string) (*outcome, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
-	all := append([]string{"bench", workload}, args...)
+	all := slices.Concat(args, []string{"-q", "-o", "json"})
 	if !slices.Contains(args, "--server") {
 		all = append(all, "--dir", s.dir)
 	}
-	cmd := exec.CommandContext(ctx, self, append(all, "-q", "-o", "json")...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(unix.SIGTERM) } // so that it stops its broker
-	cmd.WaitDelay = 20 * time.Second
-	cmd.SysProcAttr = &unix.SysProcAttr{Pdeathsig: unix.SIGKILL}
-	var notes bytes.Buffer
-	cmd.Stderr = &notes
-	out, err := cmd.Output()
+	out, err := runChild(ctx, workload, all...)
 	if err != nil {
-		return nil, fmt.Errorf("bench %s: %s", workload, cmp.Or(strings.TrimSpace(notes.String()), err.Error()))
+		return nil, err
 	}
 	var o outcome
 	if err := json.Unmarshal(out, &o.Result); err != nil {
@@ -394,4 +384,23 @@ func (s *suite) shortened(d time.Duration) time.Duration {
 		return min(d, time.Second)
 	}
 	return d
+}
+
+// runChild runs `teralog bench` in a process of its own, and returns its output.
+func runChild(ctx context.Context, workload string, args ...string) ([]byte, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.CommandContext(ctx, self, append([]string{"bench", workload}, args...)...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(unix.SIGTERM) } // so that it stops its broker
+	cmd.WaitDelay = 20 * time.Second
+	cmd.SysProcAttr = &unix.SysProcAttr{Pdeathsig: unix.SIGKILL}
+	var notes bytes.Buffer
+	cmd.Stderr = &notes
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("bench %s: %s", workload, cmp.Or(strings.TrimSpace(notes.String()), err.Error()))
+	}
+	return out, nil
 }

@@ -231,11 +231,6 @@ func (r *Row) words() string {
 
 // check has a load verified while its broker is killed: part of the smoke form.
 func (s *suite) check(ctx context.Context) error {
-	v := &verification{notes: io.Discard}
-	v.node.start = s.start
-	if err := v.parse([]string{"--records", "200000", "--kill-broker", "--kill-every", "500ms", "--data-dir", s.dir}, io.Discard); err != nil {
-		return err
-	}
-	d, err := v.run(ctx)
-	return errors.Join(err, d.err())
+	_, err := runChild(ctx, "verify", "--records", "200000", "--kill-broker", "--kill-every", "500ms", "--data-dir", s.dir)
+	return err
 }

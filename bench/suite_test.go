@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench/internal/baseline"
+	"github.com/teralog/teralog/bench/internal/report/reporttest"
 )
 
 // TestTrials holds the tables of workloads to what rows need.
@@ -185,7 +186,7 @@ func TestCourse(t *testing.T) {
 	if n := bytes.Count(rows, []byte(`"broker_memory_bytes":26000000`)); n != 2 {
 		t.Errorf("the seconds of %d pairs in %s", n, rows)
 	}
-	if n := elementsOf(t, page.String())["figure"]; n != 2 || !strings.Contains(page.String(), "pair 2, second by second") {
+	if n := reporttest.Elements(t, page.String())["figure"]; n != 2 || !strings.Contains(page.String(), "pair 2, second by second") {
 		t.Errorf("%d drawings in %s", n, &page)
 	}
 }
@@ -224,7 +225,7 @@ func TestSuiteReport(t *testing.T) {
 		t.Fatalf("%s", md)
 	}
 	page := read("s.html")
-	n := elementsOf(t, page)
+	n := reporttest.Elements(t, page)
 	if n["svg"] != 3 || n["details"] != 4 || n["script"] != 0 {
 		t.Fatalf("%v", n)
 	}

@@ -22,24 +22,20 @@ func TestParseTaken(t *testing.T) {
 	f("", "", Taken{})
 }
 
-// TestTakenIsTold follows what the machine took into a second's line, the result, its page and
-// a row below its floor. Little is not told, and a row that meets its floor needs no word.
+// TestTakenIsTold follows what the machine took into a second's line, the result and its page.
+// Small amounts are left out.
 func TestTakenIsTold(t *testing.T) {
 	f := func(took Taken, want string) {
 		t.Helper()
 		from := mark{at: time.Unix(1, 0), taken: Taken{8, 5e9}}
 		to := mark{at: time.Unix(11, 0), taken: Taken{8 + took.Stolen, 5e9 + took.Reclaimed}}
 		second := interval(from.at, from, to, 1, 1, new(mem.Hist))
-		o := &outcome{Result: Result{Bytes: 10e6}}
+		o := &Result{Bytes: 10e6}
 		o.account(from, to)
-		why := func(floor float64) string {
-			of := throughput(floor, 9)
-			return of.row("s", "w", "", nil, []*outcome{o}).Why
-		}
-		for _, got := range []string{second.String(), o.text(), strings.Join(o.page().Notices, " "), why(2)} {
+		for _, got := range []string{second.String(), o.text(), strings.Join(o.page().Notices, " ")} {
 			told := strings.Contains(got, "stolen") || strings.Contains(got, "reclaimed")
-			if !strings.Contains(got, want) || told != (want != "") || why(1) != "" {
-				t.Fatalf("%q, and %q at the floor; want %q", got, why(1), want)
+			if !strings.Contains(got, want) || told != (want != "") {
+				t.Fatalf("got %q, want %q", got, want)
 			}
 		}
 	}

@@ -187,3 +187,15 @@ func (t *target) logFiles(l *load) (byPartition [][]string, err error) {
 	}
 	return byPartition, nil
 }
+
+// withTopic calls f with a new cluster that has the load's topic.
+func (l *load) withTopic(ctx context.Context, start Start, f func(*target) error) error {
+	t, err := l.open(start)
+	if err != nil {
+		return err
+	}
+	if err = t.prepare(ctx, l); err == nil {
+		err = f(t)
+	}
+	return errors.Join(err, t.close())
+}

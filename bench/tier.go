@@ -34,7 +34,7 @@ func benchTier(ctx context.Context, args []string, start Start, _ io.Reader, out
 	volume := int64(1 << 30)
 	url, endpoint := f.String("tier-url", "", "bucket and prefix"), f.String("tier-endpoint", "", "URL of the S3 service")
 	f.Var(size(&volume), "volume", "size of the larger backlog")
-	return l.score(ctx, f, args, out, func() (scores []score, err error) {
+	return runScored(ctx, l, f, args, out, func() (scores []score, err error) {
 		bucket, ok := strings.CutPrefix(*url, "s3://")
 		if !ok || *endpoint == "" || volume < 64<<20 || l.nodes != 1 {
 			return nil, usage{errors.New("bench tier needs --tier-url s3://…, --tier-endpoint, one node and a --volume of at least 64MiB")}
@@ -73,32 +73,32 @@ func (r *tierRun) measure(ctx context.Context, t *target, topic string, volume i
 		err = errors.Join(err, t.c.DeleteTopic(ctx, id))
 		host.Pause(ctx, 3*time.Second) // the broker purges the store
 	}()
-	if err := t.fillKeyed(ctx, topic, volume>>10, 1<<10, func(i int64) int64 { return i }); err != nil {
+	if err := fillKeyed(ctx, t, topic, volume>>10, 1<<10, func(i int64) int64 { return i }); err != nil {
 		return err
 	}
 	host.Pause(ctx, 2*time.Second) // the flush ends
 	var remote wire.RemoteRange
-	took, peak, err := t.observe(func() (err error) {
-		remote, err = t.upload(ctx, topic)
+	took, peak, err := observe(t, func() (err error) {
+		remote, err = measureUpload(ctx, t, topic)
 		return err
 	})
 	r.upload, r.memory = float64(remote.Bytes)/1e6/took.Seconds(), peak
 	for n := wire.Offset(1); n <= 4 && err == nil; n++ {
 		var requests float64
-		requests, err = t.seekRequests(ctx, id, remote.End*n/5)
+		requests, err = seekRequests(ctx, t, id, remote.End*n/5)
 		r.seek = max(r.seek, requests)
 	}
 	if err != nil {
 		return err
 	}
-	took, peak, err = t.observe(func() error { return t.readBack(ctx, topic, remote.End, int64(remote.End)) })
+	took, peak, err = observe(t, func() error { return readBack(ctx, t, topic, remote.End, int64(remote.End)) })
 	r.read, r.memory = float64(remote.Bytes)/1e6/took.Seconds(), max(r.memory, peak)
 	return err
 }
 
-// upload turns tiering on and waits until the sealed segments are only in the store.
-func (t *target) upload(ctx context.Context, topic string) (wire.RemoteRange, error) {
-	err := t.alter(ctx, topic, "tier", "on")
+// measureUpload turns tiering on and waits until the sealed segments are only in the store.
+func measureUpload(ctx context.Context, t *target, topic string) (wire.RemoteRange, error) {
+	err := alterTopic(ctx, t, topic, "tier", "on")
 	for ; err == nil; host.Pause(ctx, 20*time.Millisecond) {
 		var m map[string]float64
 		switch m, err = t.metrics(ctx); {
@@ -116,7 +116,7 @@ func (t *target) upload(ctx context.Context, topic string) (wire.RemoteRange, er
 }
 
 // seekRequests returns the reads from the store that one fetch causes.
-func (t *target) seekRequests(ctx context.Context, topic wire.TopicID, at wire.Offset) (float64, error) {
+func seekRequests(ctx context.Context, t *target, topic wire.TopicID, at wire.Offset) (float64, error) {
 	conn, err := wire.Dial(ctx, new(net.Dialer), t.servers[0], wire.DialOptions{})
 	if err != nil {
 		return 0, err

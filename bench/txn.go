@@ -41,7 +41,7 @@ func benchTxn(ctx context.Context, args []string, start Start, _ io.Reader, out,
 	f.Var(duration(&b.interval), "commit-every", "length of a transaction")
 	rounds := f.Int("rounds", 3, "runs of each kind")
 	commits := f.Int("commits", 300, "transactions in the latency run")
-	return l.score(ctx, f, args, out, func() (scores []score, err error) {
+	return runScored(ctx, l, f, args, out, func() (scores []score, err error) {
 		if *rounds < 1 || *commits < 1 || l.size < 1 {
 			return nil, usage{errors.New("--rounds, --commits and --size must be at least 1")}
 		}

@@ -1,14 +1,13 @@
 package report
 
 import (
-	"encoding/xml"
-	"errors"
 	"fmt"
 	"html/template"
-	"io"
 	"math"
 	"strings"
 	"testing"
+
+	"github.com/teralog/teralog/bench/internal/report/reporttest"
 )
 
 func TestLinear(t *testing.T) {
@@ -72,7 +71,7 @@ func TestChart(t *testing.T) {
 		c := Chart{Name: `a "chart" <of> things`, X: Linear(3, Significant), Y: Linear(7, Significant), Lines: lines,
 			FormatY: func(v float64) string { return fmt.Sprintf("%v <units>", v) }, FormatX: Significant}
 		text := string(c.Draw())
-		got := elementsOf(t, "<div>"+text+"</div>")
+		got := reporttest.Elements(t, "<div>"+text+"</div>")
 		for name, n := range elements {
 			if got[name] != n {
 				t.Fatalf("%d of %s, want %d in:\n%s", got[name], name, n, text)
@@ -90,24 +89,4 @@ func TestChart(t *testing.T) {
 	f([]Line{{Name: "one", Points: ps}, {Name: "<two>", Points: ps[:1]}}, map[string]int{"polyline": 2, "circle": 4, "i": 2}, "<two>", "one 3: 2 <units>")
 	f([]Line{{Name: "none"}}, map[string]int{"polyline": 0, "circle": 0})
 	f([]Line{{Points: ps, Dots: true}}, map[string]int{"circle": 3, "title": 3}, ">7 <units><"[1:10])
-}
-
-// elementsOf reads a page or drawing as XML, which is stricter than a browser,
-// and returns how often each element occurs.
-func elementsOf(t *testing.T, text string) map[string]int {
-	t.Helper()
-	n := map[string]int{}
-	d := xml.NewDecoder(strings.NewReader(text))
-	for {
-		token, err := d.Token()
-		if errors.Is(err, io.EOF) {
-			return n
-		}
-		if err != nil {
-			t.Fatalf("%v in:\n%s", err, text)
-		}
-		if e, ok := token.(xml.StartElement); ok {
-			n[e.Name.Local]++
-		}
-	}
 }
