@@ -6,7 +6,9 @@ import (
 	"io/fs"
 
 	"github.com/teralog/teralog/bench/internal/cluster"
+	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/demo"
+	"github.com/teralog/teralog/bench/internal/loadgen"
 )
 
 const demoHelp = `Usage: teralog demo [flags]
@@ -24,14 +26,14 @@ Orders are still billed exactly once while a broker is cut off from its peers.
 // Demo is the command `teralog demo`. flights holds flights-2001.csv.gz and
 // flights-2001.expect.json. Any result other than the expected one is an error.
 func Demo(ctx context.Context, args []string, flights fs.FS, start Start, out, notes io.Writer) error {
-	f := newFlags(demoHelp)
+	f := cmdline.NewFlags(demoHelp)
 	config, format := cluster.Config{Start: start.process, Nodes: 3}, "table"
 	f.StringVar(&config.Dir, "data-dir", "", "keep the brokers' files in this directory (by default they are removed)")
-	f.Var(oneOf(&format, "table", "json"), "o", "table or json")
-	if !isTerminal(notes) {
+	f.Var(cmdline.OneOf(&format, "table", "json"), "o", "table or json")
+	if !loadgen.IsTerminal(notes) {
 		notes = io.Discard
 	}
-	return f.run(ctx, args, out, func() error {
+	return f.Run(ctx, args, out, func() error {
 		return runCluster(ctx, config, func(c *cluster.Cluster) error { return demo.Run(ctx, c, start.process, flights, format, out, notes) })
 	})
 }

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench/internal/cluster"
+	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/internal/fault"
 	"github.com/teralog/teralog/wire"
@@ -55,7 +56,7 @@ func StartDevChild(dir, listen string, flags ...string) (*Broker, error) {
 
 // Dev is the command `teralog dev`.
 func Dev(ctx context.Context, args []string, start Start, out, notes io.Writer) error {
-	f := newFlags(devHelp)
+	f := cmdline.NewFlags(devHelp)
 	config, format := cluster.Config{Start: start.process}, "table"
 	f.IntVar(&config.Nodes, "nodes", 3, "number of brokers")
 	f.StringVar(&config.Dir, "data-dir", "", "keep the data in this directory and use it again (by default it is removed at exit)")
@@ -63,7 +64,7 @@ func Dev(ctx context.Context, args []string, start Start, out, notes io.Writer) 
 	kafkaPort := f.Int("kafka-port", 9092, "Kafka port of broker 1; see --port")
 	httpPort := f.Int("http-port", 7480, "console and metrics port of broker 1; see --port")
 	restart := f.Duration("restart-after", 0, "restart a broker this long after it exits (by default it stays down)")
-	f.Var(oneOf(&format, "table", "json"), "o", "table or json")
+	f.Var(cmdline.OneOf(&format, "table", "json"), "o", "table or json")
 	var serveFlags, kafka []string
 	if i := slices.Index(args, "--"); i >= 0 {
 		args, serveFlags = args[:i], args[i+1:]
@@ -72,9 +73,9 @@ func Dev(ctx context.Context, args []string, start Start, out, notes io.Writer) 
 		kafka = append(kafka, cluster.Address(*kafkaPort, node))
 		return append([]string{"--http", cluster.Address(*httpPort, node), "--http-actions", "local", "--kafka-listen", kafka[node-1]}, serveFlags...)
 	}
-	return f.run(ctx, args, out, func() error {
+	return f.Run(ctx, args, out, func() error {
 		if min(config.Port, *kafkaPort, *httpPort) < 0 || max(config.Port, *kafkaPort, *httpPort) > math.MaxUint16 {
-			return usage{errors.New("a port is 0 to 65535")}
+			return cmdline.Usage(errors.New("a port is 0 to 65535"))
 		}
 		return runCluster(ctx, config, func(c *cluster.Cluster) error {
 			events := log.New(notes, "", 0)
@@ -193,7 +194,7 @@ func shellQuote(args []string) string {
 // temporary.
 func runCluster(ctx context.Context, config cluster.Config, f func(*cluster.Cluster) error) (err error) {
 	if config.Nodes < 1 || config.Nodes > cluster.MaxNodes {
-		return usage{fmt.Errorf("--nodes %d: expected 1 to %d", config.Nodes, cluster.MaxNodes)}
+		return cmdline.Usage(fmt.Errorf("--nodes %d: expected 1 to %d", config.Nodes, cluster.MaxNodes))
 	}
 	end := (*cluster.Cluster).Close
 	if config.Dir == "" {

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/bench/internal/loadgen"
+	"github.com/teralog/teralog/bench/internal/scored"
 	"github.com/teralog/teralog/client"
 )
 
@@ -24,7 +26,7 @@ func TestFailoverCommand(t *testing.T) {
 	dir := t.TempDir()
 	var out bytes.Buffer
 	err := Run(t.Context(), []string{"failover", "--signal", "kill", "--partitions", "3", "--dir", dir, "-ojson"}, StartChild, nil, &out, io.Discard)
-	var got struct{ Figures []score }
+	var got struct{ Figures []scored.Score }
 	if err != nil || json.Unmarshal(out.Bytes(), &got) != nil || len(got.Figures) != 2 || got.Figures[1].Value <= 0 {
 		t.Fatalf("%v: %s", err, &out)
 	}
@@ -39,7 +41,7 @@ func TestRoundTripCommand(t *testing.T) {
 	}
 	var out bytes.Buffer
 	err := Run(t.Context(), []string{"round-trip", "--delay", "20ms", "--duration", "200ms", "--dir", t.TempDir(), "-ojson"}, StartChild, nil, &out, io.Discard)
-	var got struct{ Figures []score }
+	var got struct{ Figures []scored.Score }
 	if err != nil || json.Unmarshal(out.Bytes(), &got) != nil || len(got.Figures) != 2 || got.Figures[0].Value < 20 {
 		t.Fatalf("%v: %s", err, &out)
 	}
@@ -83,7 +85,7 @@ func TestDev(t *testing.T) {
 		if resp.Body.Close(); resp.StatusCode != http.StatusOK {
 			return errors.New("an action without a login: " + resp.Status)
 		}
-		written, _, err = writeThrough(t.Context(), c, &load{topic: "t", partitions: 3}, func() error {
+		written, _, err = scored.WriteThrough(t.Context(), c, &loadgen.Load{Topic: "t", Partitions: 3}, func() error {
 			return syscall.Kill(brokers[0].PID, syscall.SIGKILL)
 		})
 		notes.Scan() // the exit
@@ -93,10 +95,10 @@ func TestDev(t *testing.T) {
 		return err
 	})
 	run(func(c *client.Client, _ []devBroker, _ *bufio.Scanner) error {
-		if checkCounters(t.Context(), c, "t", []int{written[0] + 1, written[1], written[2]}) == nil {
+		if scored.CheckCounters(t.Context(), c, "t", []int{written[0] + 1, written[1], written[2]}) == nil {
 			t.Error("a missing record goes unnoticed")
 		}
-		return checkCounters(t.Context(), c, "t", written)
+		return scored.CheckCounters(t.Context(), c, "t", written)
 	})
 	for nodes, want := range map[string]string{"5": "holds a cluster of 3 nodes", "0": "expected 1 to"} {
 		if err := Dev(t.Context(), append(args, "--nodes", nodes), StartChild, io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), want) {

@@ -9,6 +9,9 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"github.com/teralog/teralog/bench/internal/cmdline"
+	"github.com/teralog/teralog/bench/internal/suite"
 )
 
 func TestPlan(t *testing.T) {
@@ -20,7 +23,7 @@ func TestPlan(t *testing.T) {
 	if err := Run(t.Context(), append(args, t.TempDir()), StartChild, nil, &out, io.Discard); err != nil {
 		t.Fatal(err)
 	}
-	var r planReport
+	var r suite.PlanReport
 	if err := json.Unmarshal(out.Bytes(), &r); err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +31,7 @@ func TestPlan(t *testing.T) {
 	if stored := r.Cluster.ObjectBytes / 7e12; stored < 1024 || stored > 1200 || r.Measured.Produce <= 0 || r.Check.Measured <= 0 || r.Cluster.Brokers < 50 {
 		t.Fatal(out.String())
 	}
-	r.write(&out, "text")
+	r.Write(&out, "text")
 	for _, want := range []string{"2000 MB/s per broker", "Measured on", "predicted", "Extrapolated to 23148148 records/s"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, &out)
@@ -40,7 +43,7 @@ func TestPlanUsage(t *testing.T) {
 	for _, bad := range []string{"messages-per-day=0", "messages-per-day=NaN", "messages-per-day=1,5", "peak=0.5", "utilization=70",
 		"replicas=0", "readers=-1", "retention=0s", "cores=0", "disk=0", "size=0", "rounds=0", "network=Inf", "duration=0s"} {
 		err := Run(t.Context(), []string{"plan", "--messages-per-day=2T", "--" + bad}, nil, nil, io.Discard, io.Discard)
-		if name, _, _ := strings.Cut(bad, "="); !errors.As(err, new(usage)) || !strings.Contains(err.Error(), name) {
+		if name, _, _ := strings.Cut(bad, "="); !errors.As(err, new(cmdline.UsageError)) || !strings.Contains(err.Error(), name) {
 			t.Errorf("--%s: %v", bad, err)
 		}
 	}

@@ -7,6 +7,10 @@ import (
 	"io"
 
 	"github.com/teralog/teralog/bench/internal/cluster"
+	"github.com/teralog/teralog/bench/internal/cmdline"
+	"github.com/teralog/teralog/bench/internal/loadgen"
+	"github.com/teralog/teralog/bench/internal/scored"
+	"github.com/teralog/teralog/bench/internal/suite"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -52,37 +56,37 @@ the flags.
 // A workload is one word after `teralog bench`.
 type workload struct {
 	name, summary string // without summary it is not listed
-	run           func(ctx context.Context, args []string, start Start, in io.Reader, out, notes io.Writer) error
+	run           func(ctx context.Context, args []string, start loadgen.Start, in io.Reader, out, notes io.Writer) error
 }
 
 var workloads = []workload{
-	{"produce", "produce throughput and acknowledgement latency", benchProduce},
-	{"consume", "consume throughput", benchConsume},
-	{"e2e", "latency from producer to consumer", benchE2E},
-	{"idle", "memory per idle connection", benchIdle},
-	{"backlog", "cold reads and their effect on producers", benchBacklog},
-	{"failover", "write stall after a leader is killed, suspended or stopped", benchFailover},
-	{"move", "rate of a move between brokers, with and without a throttle", benchMove},
-	{"drain", "time to move leadership off a broker", benchDrain},
-	{"replication", "CPU cost and latency of three replicas", benchReplication},
-	{"round-trip", "replication across a network delay", benchRoundTrip},
-	{"partitions", "CPU and memory of idle replicated partitions", benchPartitions},
-	{"security", "throughput with logins, 10,000 ACLs and tracing", benchSecurity},
-	{"stability", "leader changes under sustained load", benchStability},
-	{"txn", "cost and latency of transactions", benchTxn},
-	{"delay", "memory, rate and lateness of delayed records", benchDelay},
-	{"mirror", "throughput of a mirror across a long link", benchMirror},
-	{"compaction", "speed and memory of compacting 10 million keys", benchCompaction},
-	{"tier", "uploads and remote reads against plain PUT and GET", benchTier},
-	{"backup", "the pause, rate and memory of a backup", benchBackup},
-	{"group", "rebalances, rate and latency of consumer groups; handler workers", benchGroup},
-	{"limits", "this machine's baselines for network, disk and CPU", benchLimits},
-	{"scale", "load from several processes or hosts, in one report", benchScale},
-	{"scale-worker", "", benchScaleWorker},
-	{"probe", "", benchProbe},
-	{"suite", "every workload against its baseline, as tables and a page", benchSuite},
-	{"compare", "changes between two JSON results that exceed their spread", benchCompare},
-	{"plan", "the cluster that a workload needs, from costs measured here", benchPlan},
+	{"produce", "produce throughput and acknowledgement latency", loadgen.RunProduce},
+	{"consume", "consume throughput", loadgen.RunConsume},
+	{"e2e", "latency from producer to consumer", loadgen.RunE2E},
+	{"idle", "memory per idle connection", loadgen.RunIdle},
+	{"backlog", "cold reads and their effect on producers", loadgen.RunBacklog},
+	{"failover", "write stall after a leader is killed, suspended or stopped", scored.RunFailover},
+	{"move", "rate of a move between brokers, with and without a throttle", scored.RunMove},
+	{"drain", "time to move leadership off a broker", scored.RunDrain},
+	{"replication", "CPU cost and latency of three replicas", scored.RunReplication},
+	{"round-trip", "replication across a network delay", scored.RunRoundTrip},
+	{"partitions", "CPU and memory of idle replicated partitions", scored.RunPartitions},
+	{"security", "throughput with logins, 10,000 ACLs and tracing", scored.RunSecurity},
+	{"stability", "leader changes under sustained load", scored.RunStability},
+	{"txn", "cost and latency of transactions", scored.RunTxn},
+	{"delay", "memory, rate and lateness of delayed records", scored.RunDelay},
+	{"mirror", "throughput of a mirror across a long link", scored.RunMirror},
+	{"compaction", "speed and memory of compacting 10 million keys", scored.RunCompaction},
+	{"tier", "uploads and remote reads against plain PUT and GET", scored.RunTier},
+	{"backup", "the pause, rate and memory of a backup", scored.RunBackup},
+	{"group", "rebalances, rate and latency of consumer groups; handler workers", scored.RunGroup},
+	{"limits", "this machine's baselines for network, disk and CPU", suite.RunLimits},
+	{"scale", "load from several processes or hosts, in one report", loadgen.RunScale},
+	{"scale-worker", "", loadgen.RunScaleWorker},
+	{"probe", "", suite.RunProbe},
+	{"suite", "every workload against its baseline, as tables and a page", suite.RunSuite},
+	{"compare", "changes between two JSON results that exceed their spread", suite.RunCompare},
+	{"plan", "the cluster that a workload needs, from costs measured here", suite.RunPlan},
 	{"verify", "check every record of a load: none lost, duplicated or reordered", verify},
 }
 
@@ -102,23 +106,23 @@ func Run(ctx context.Context, args []string, start Start, in io.Reader, out, not
 		}
 		fmt.Fprint(help, unitsHelp)
 		if len(args) == 0 {
-			return usage{errors.New("")}
+			return cmdline.Usage(errors.New(""))
 		}
 		return nil
 	}
 	var names []string
 	for _, w := range workloads {
 		if w.name == args[0] {
-			return w.run(ctx, args[1:], start, in, out, notes)
+			return w.run(ctx, args[1:], start.process, in, out, notes)
 		}
 		if w.summary != "" {
 			names = append(names, w.name)
 		}
 	}
 	if near := wire.Nearest(args[0], names); near != "" {
-		return usage{fmt.Errorf("unknown workload %q; did you mean %q?", args[0], near)}
+		return cmdline.Usage(fmt.Errorf("unknown workload %q; did you mean %q?", args[0], near))
 	}
-	return usage{fmt.Errorf("unknown workload %q; see teralog bench --help", args[0])}
+	return cmdline.Usage(fmt.Errorf("unknown workload %q; see teralog bench --help", args[0]))
 }
 
 // StartChild is the Start of the teralog binary: it runs `serve` of the current

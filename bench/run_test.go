@@ -14,6 +14,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 )
@@ -49,7 +50,7 @@ func inProcess(t *testing.T) Start {
 }
 
 // bench runs a workload to its end and returns the result it printed.
-func bench(t *testing.T, args ...string) (r Result) {
+func bench(t *testing.T, args ...string) (r loadgen.Result) {
 	t.Helper()
 	dir := t.TempDir()
 	args = append(args, "--dir", dir, "-o", "json", "-q")
@@ -84,7 +85,7 @@ func TestKeep(t *testing.T) {
 }
 
 func TestProduce(t *testing.T) {
-	f := func(timed uint64, args ...string) Result {
+	f := func(timed uint64, args ...string) loadgen.Result {
 		t.Helper()
 		r := bench(t, append([]string{"produce", "--warm-up", "0s", "--records", "20k", "--size", "100"}, args...)...)
 		if r.Records != 20_000 || r.Latency == nil || r.Latency.Samples != timed {
@@ -102,8 +103,8 @@ func TestProduce(t *testing.T) {
 		}
 		return r
 	}
-	l := load{size: 100, batch: 64 << 10}
-	every := uint64(l.timedEvery())
+	l := loadgen.Load{Size: 100, Batch: 64 << 10}
+	every := uint64(l.TimedEvery())
 	f((20_000 + every - 1) / every)
 	f(20_000, "--rate", "100k/s", "--partitions", "3", "--keys", "1k", "--acks", "1", "--producers", "2")
 	f(20_000, "--one", "--rate", "1M", "--flush", "interval", "--partitions", "2")
@@ -115,7 +116,7 @@ func TestProduce(t *testing.T) {
 		t.Fatalf("%+v", r)
 	}
 	r = bench(t, "produce", "--duration", "100ms", "--warm-up", "10ms", "--acks", "0", "--keys", "3", "--size", "0")
-	if r.Bytes != r.Records*keyLen || r.Records == 0 {
+	if r.Bytes != r.Records*loadgen.KeyLen || r.Records == 0 {
 		t.Fatalf("%d bytes of %d records", r.Bytes, r.Records)
 	}
 }
@@ -372,7 +373,7 @@ func TestFollow(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var r Result
+	var r loadgen.Result
 	if err := json.Unmarshal(out.Bytes(), &r); err != nil {
 		t.Fatal(err)
 	}
@@ -393,10 +394,10 @@ func TestHelpGivesTheWorkloadsOwnDefaults(t *testing.T) {
 
 // A record with headers costs the window what the client says.
 func TestHeadersFitTheWindow(t *testing.T) {
-	l := load{size: 100, keys: 1, headers: true}
-	r := bench(t, "produce", "--size", "100", "--keys", "1", "--headers", "--window", text(l.cost()), "--warm-up", "0s", "--records", "10")
-	asked := r.Asked.text()
-	if r.Bytes != 10*(100+keyLen) || !strings.Contains(asked, "2 headers") || l.cost() != 100+keyLen+33+48 {
-		t.Fatalf("%d bytes of %s that cost %d", r.Bytes, asked, l.cost())
+	l := loadgen.Load{Size: 100, Keys: 1, Headers: true}
+	r := bench(t, "produce", "--size", "100", "--keys", "1", "--headers", "--window", loadgen.Text(l.Cost()), "--warm-up", "0s", "--records", "10")
+	asked := r.Asked.Text()
+	if r.Bytes != 10*(100+loadgen.KeyLen) || !strings.Contains(asked, "2 headers") || l.Cost() != 100+loadgen.KeyLen+33+48 {
+		t.Fatalf("%d bytes of %s that cost %d", r.Bytes, asked, l.Cost())
 	}
 }

@@ -6,14 +6,17 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"github.com/teralog/teralog/bench/internal/cluster"
+	"github.com/teralog/teralog/bench/internal/loadgen"
 )
 
 func TestScale(t *testing.T) {
-	c, err := startCluster(t.Context(), StartChild, t.TempDir(), 1)
+	c, err := loadgen.StartCluster(t.Context(), cluster.Spawn, t.TempDir(), 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.close()
+	defer c.Remove()
 	var out bytes.Buffer
 	run := func(args ...string) error {
 		return Run(t.Context(), append([]string{"scale", "--server", c.Servers()[0], "--warm-up", "0s", "--duration", "50ms", "--rate", "1k/s"}, args...),
@@ -21,7 +24,7 @@ func TestScale(t *testing.T) {
 	}
 
 	err = run("--processes", "3", "--broker-http", c.Process(1).HTTP, "-ojson")
-	var got struct{ Steps []scaleStep }
+	var got struct{ Steps []loadgen.ScaleStep }
 	if err != nil || json.Unmarshal(out.Bytes(), &got) != nil || len(got.Steps) != 3 {
 		t.Fatalf("%v: %s", err, &out)
 	}
@@ -31,7 +34,7 @@ func TestScale(t *testing.T) {
 			t.Errorf("step %d: %+v", i, s)
 		}
 	}
-	page, err := ReadPage(t.Context(), c.Process(1).HTTP)
+	page, err := loadgen.ReadPage(t.Context(), c.Process(1).HTTP)
 	if stored := page["teralog_produce_records_total"]; err != nil || stored != float64(records) {
 		t.Errorf("the report has %d records and the broker %v: %v", records, stored, err)
 	}

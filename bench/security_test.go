@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench/internal/cluster"
+	"github.com/teralog/teralog/bench/internal/scored"
 )
 
 func TestSecurityCommand(t *testing.T) {
@@ -25,7 +26,7 @@ func TestSecurityCommand(t *testing.T) {
 	dir := t.TempDir()
 	var out bytes.Buffer
 	err := Run(t.Context(), []string{"security", "--acls", "300", "--rounds", "1", "--volume", "8MiB", "--dir", dir, "-ojson"}, StartChild, nil, &out, io.Discard)
-	var got struct{ Figures []score }
+	var got struct{ Figures []scored.Score }
 	if err != nil || json.Unmarshal(out.Bytes(), &got) != nil || len(got.Figures) != 1 || !strings.Contains(got.Figures[0].Note, "300 ACLs") {
 		t.Fatalf("%v: %s", err, &out)
 	}

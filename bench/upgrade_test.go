@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench/internal/cluster"
+	"github.com/teralog/teralog/bench/internal/loadgen"
+	"github.com/teralog/teralog/bench/internal/scored"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
 )
@@ -47,15 +49,15 @@ func TestRollingUpgrade(t *testing.T) {
 		t.Cleanup(func() { c.Close() })
 		return c
 	}
-	l, admin := &load{topic: "orders", partitions: 2}, connect(nodes.Servers()[0])
-	_, err = admin.CreateTopic(ctx, client.TopicSpec{Name: l.topic, Partitions: 2})
+	l, admin := &loadgen.Load{Topic: "orders", Partitions: 2}, connect(nodes.Servers()[0])
+	_, err = admin.CreateTopic(ctx, client.TopicSpec{Name: l.Topic, Partitions: 2})
 	must(err)
 	topics, err := admin.ListTopics(ctx)
 	must(err)
 	holder := int(topics[0].Partitions[0].Leader) // the release serves a topic only through that node
 	c := connect(nodes.Servers()[holder-1])
 
-	written, _, err := writeThrough(ctx, c, l, func() error {
+	written, _, err := scored.WriteThrough(ctx, c, l, func() error {
 		restart(holder, this)
 		if err := c.UpgradeCluster(ctx, false); !errors.Is(err, wire.CodeUnsupported) {
 			t.Errorf("an upgrade with old nodes: %v", err)
@@ -67,7 +69,7 @@ func TestRollingUpgrade(t *testing.T) {
 		restart(holder, this)
 		restart((holder+1)%3+1, this)
 		must(c.UpgradeCluster(ctx, false))
-		must(c.AlterTopic(ctx, l.topic, client.TopicChange{Replication: 3}))
+		must(c.AlterTopic(ctx, l.Topic, client.TopicChange{Replication: 3}))
 		for node := 1; node <= 3; node++ {
 			must(nodes.AwaitHealthy(ctx))
 			restart(node, this)
@@ -76,7 +78,7 @@ func TestRollingUpgrade(t *testing.T) {
 	})
 	must(err)
 	must(nodes.Kill(holder))
-	must(checkCounters(ctx, connect(nodes.Servers()...), l.topic, written))
+	must(scored.CheckCounters(ctx, connect(nodes.Servers()...), l.Topic, written))
 	if binary = release; nodes.Restart(holder) == nil {
 		t.Error("the release opened a directory of feature level 2")
 	}

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/bench/internal/cmdline"
+	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
 )
@@ -65,8 +67,8 @@ type verification struct {
 }
 
 // verify is the command `teralog bench verify`.
-func verify(ctx context.Context, args []string, start Start, _ io.Reader, out, notes io.Writer) error {
-	v := &verification{notes: notes, live: isTerminal(notes)}
+func verify(ctx context.Context, args []string, start loadgen.Start, _ io.Reader, out, notes io.Writer) error {
+	v := &verification{notes: notes, live: loadgen.IsTerminal(notes)}
 	v.node.start = start
 	switch err := v.parse(args, out); {
 	case errors.Is(err, flag.ErrHelp):
@@ -98,22 +100,22 @@ func (v *verification) parse(args []string, out io.Writer) error {
 	v.verifyOptions = verifyOptions{records: 10_000_000, size: 100, partitions: 12, producers: 4, consumers: 1, flush: "async",
 		killEvery: 3 * time.Second, seed: rand.Uint64()}
 	format := "table"
-	f := newFlags(verifyHelp)
-	f.Var(value[int64]{&v.records, parseCount, formatCount}, "records", "records to send")
-	f.Var(size(&v.size), "size", "bytes of a record's value, 24 to 64KiB")
+	f := cmdline.NewFlags(verifyHelp)
+	f.Var(cmdline.Var(&v.records, cmdline.ParseCount, cmdline.FormatCount), "records", "records to send")
+	f.Var(cmdline.Size(&v.size), "size", "bytes of a record's value, 24 to 64KiB")
 	f.IntVar(&v.partitions, "partitions", v.partitions, "partitions of the topic, 1 to 1024")
 	f.IntVar(&v.producers, "producers", v.producers, "number of producers, one connection each, 1 to 64")
 	f.IntVar(&v.consumers, "consumers", v.consumers, "number of tailing consumers, each reading every partition, 0 to 16")
-	f.Var(value[wire.Codec]{&v.codec, wire.ParseCodec, wire.Codec.String}, "codec", "compression: none, gzip, snappy or zstd")
-	f.Var(oneOf(&v.flush, flushWords...), "flush", "when records are made durable: async, interval or sync")
+	f.Var(cmdline.Var(&v.codec, wire.ParseCodec, wire.Codec.String), "codec", "compression: none, gzip, snappy or zstd")
+	f.Var(cmdline.OneOf(&v.flush, loadgen.FlushWords...), "flush", "when records are made durable: async, interval or sync")
 	f.StringVar(&v.server, "server", "", "host:port of a running broker (by default one is started)")
 	v.tlsFiles.Flags(f.FlagSet)
 	f.StringVar(&v.node.dir, "data-dir", "", "where the started broker keeps its files (by default they are removed)")
 	f.BoolVar(&v.kill, "kill-broker", false, "kill the started broker at random moments with SIGKILL and start it again")
-	f.Var(duration(&v.killEvery), "kill-every", "mean time between kills")
+	f.Var(cmdline.Duration(&v.killEvery), "kill-every", "mean time between kills")
 	f.Func("seed", "seed for kill times and partition choice (default: random)", func(s string) (err error) { v.seed, err = strconv.ParseUint(s, 10, 64); return err })
-	f.Var(oneOf(&format, "table", "json"), "o", "table or json")
-	if err := f.parse(args, out); err != nil {
+	f.Var(cmdline.OneOf(&format, "table", "json"), "o", "table or json")
+	if err := f.Parse(args, out); err != nil {
 		return err
 	}
 	v.json = format == "json"
@@ -144,7 +146,7 @@ func (v *verification) check() error {
 		err = errors.New("--kill-every must be at least 1ms")
 	}
 	if err != nil {
-		return usage{err}
+		return cmdline.Usage(err)
 	}
 	return nil
 }
@@ -164,7 +166,7 @@ func (v *verification) run(ctx context.Context) (verdict verdict, err error) {
 	}
 	encrypted, err := v.tlsFiles.Config()
 	if err != nil {
-		return verdict, usage{fmt.Errorf("TLS: %w", err)}
+		return verdict, cmdline.Usage(fmt.Errorf("TLS: %w", err))
 	}
 	v.c, err = client.New(client.Options{Servers: []string{addr}, TLS: encrypted, Name: "teralog-verify", BackoffMax: 200 * time.Millisecond})
 	if err != nil {

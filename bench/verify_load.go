@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/bench/internal/cluster"
+	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
 )
@@ -134,11 +136,11 @@ func readOf(m *client.Message) Read {
 
 // A node is the broker of a run, which may die and come back at its address.
 type node struct {
-	start Start
+	start loadgen.Start
 	dir   string
 
 	mu     sync.Mutex
-	broker *Broker
+	broker *cluster.Process
 	kills  int
 	down   time.Duration // the longest time from a kill until it was ready again
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
@@ -51,7 +52,7 @@ func startInside(dir, listen string, _ ...string) (*Broker, error) {
 func verified(t *testing.T, n string, plant func(*verification) error, args ...string) verdict {
 	t.Helper()
 	v := &verification{notes: io.Discard, quiet: plant}
-	v.node.start = startInside
+	v.node.start = Start(startInside).process
 	args = append([]string{"--records", n, "--data-dir", t.TempDir(), "--partitions", "2", "--producers", "2", "--seed", "7"}, args...)
 	if err := v.parse(args, io.Discard); err != nil {
 		t.Fatal(err)
@@ -187,13 +188,13 @@ func last[T any](s []T) T { return s[len(s)-1] }
 func TestVerifyCommand(t *testing.T) {
 	run := func(args ...string) (string, error) {
 		var out bytes.Buffer
-		err := verify(t.Context(), args, startInside, nil, &out, io.Discard)
+		err := verify(t.Context(), args, Start(startInside).process, nil, &out, io.Discard)
 		return out.String(), err
 	}
 	f := func(want string, args ...string) {
 		t.Helper()
 		out, err := run(args...)
-		if coded := (usage{}); !errors.As(err, &coded) || !strings.Contains(err.Error(), want) || out != "" {
+		if coded := (cmdline.UsageError{}); !errors.As(err, &coded) || !strings.Contains(err.Error(), want) || out != "" {
 			t.Fatalf("%q: %q, %v; want %q", args, out, err, want)
 		}
 	}

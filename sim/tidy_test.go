@@ -68,7 +68,7 @@ var testArrows = map[string][]string{
 	"client":          {"broker", "storage", "coord"},
 	"client/cli":      {"broker", "storage"},
 	"broker":          {"client"},
-	"bench":           {"broker", "storage"},
+	"bench":           {"broker", "storage", "sim/teralogtest"},
 	"broker/pagetest": {"broker", "client", "wire"},
 	"sim":             {"golang.org/x/sys"}, // mounts
 }

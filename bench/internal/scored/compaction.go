@@ -1,0 +1,149 @@
+package scored
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/bench/internal/cmdline"
+	"github.com/teralog/teralog/bench/internal/loadgen"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+const compactionHelp = `Usage: teralog bench compaction [flags]
+
+Writes each key once, and one in ten again, to one partition, and compacts it
+without a throttle. Reports the size of the log over the time until it is fully
+compacted, and the broker's peak memory. Records have 100 bytes.
+
+  teralog bench compaction --keys 10000000
+`
+
+// RunCompaction is the command `teralog bench compaction`.
+func RunCompaction(ctx context.Context, args []string, start loadgen.Start, _ io.Reader, out, _ io.Writer) error {
+	l, f := clusterLoad("compaction", compactionHelp, 1)
+	l.Nodes = 1
+	keys := f.Int64("keys", 10_000_000, "distinct keys")
+	return runScored(ctx, l, f, args, out, func() (scores []Score, err error) {
+		if *keys < 10 {
+			return nil, cmdline.Usage(errors.New("--keys must be at least 10"))
+		}
+		l.Serve = append(l.Serve, "--compaction-rate", "0")
+		err = l.WithTopic(ctx, start, func(t *loadgen.Target) error {
+			scores, err = measureCompaction(ctx, t, l.Topic, *keys)
+			return err
+		})
+		return scores, err
+	})
+}
+
+func measureCompaction(ctx context.Context, t *loadgen.Target, topic string, keys int64) ([]Score, error) {
+	err := fillKeyed(ctx, t, topic, keys+keys/10, 100, func(i int64) int64 {
+		if i >= keys {
+			return (i - keys) * 10
+		}
+		return i
+	})
+	if err != nil {
+		return nil, err
+	}
+	var done []client.Compacted
+	took, peak, err := observe(t, func() (err error) {
+		if err = alterTopic(ctx, t, topic, "cleanup.policy", "compact"); err == nil {
+			done, err = t.Client.CompactTopic(ctx, topic)
+		}
+		return err
+	})
+	if err == nil {
+		err = readBack(ctx, t, topic, 0, keys)
+	}
+	if err != nil {
+		return nil, err
+	}
+	before, after := float64(done[0].BytesBefore)/1e6, float64(done[0].BytesAfter)/1e6
+	return []Score{
+		AtLeast("compaction rate", before/took.Seconds(), 200, "MB/s", fmt.Sprintf("%.0f MB to %.0f MB in %.1f s", before, after, took.Seconds())),
+		AtMost("peak memory of the broker", peak/(1<<20), 128, "MiB", loadgen.Thousands(keys)+" keys"),
+	}, nil
+}
+
+func alterTopic(ctx context.Context, t *loadgen.Target, topic, key, value string) error {
+	return t.Client.AlterTopic(ctx, topic, client.TopicChange{Set: []wire.Setting{{Key: key, Value: value}}})
+}
+
+// fillKeyed writes n records of size bytes, with 8-byte keys, to partition 0.
+func fillKeyed(ctx context.Context, t *loadgen.Target, topic string, n int64, size int, key func(i int64) int64) error {
+	p, err := t.Client.NewProducer(client.ProducerOptions{})
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	acked := func(_ client.Ack, err error) {
+		if err != nil {
+			fail(err)
+		}
+	}
+	r := client.Record{Topic: topic, Pinned: true, Value: make([]byte, size-8)}
+	rand.NewChaCha8([32]byte{}).Read(r.Value)
+	for i := int64(0); i < n && err == nil; i++ {
+		r.Key = binary.BigEndian.AppendUint64(nil, uint64(key(i)))
+		err = p.ProduceAsync(ctx, r, acked)
+	}
+	return errors.Join(err, p.Flush(ctx), context.Cause(ctx))
+}
+
+// readBack reads partition 0 up to an offset, or with 0 to its end, and checks the
+// number of records.
+func readBack(ctx context.Context, t *loadgen.Target, topic string, until wire.Offset, want int64) error {
+	x, err := t.Client.NewConsumer(client.ConsumerOptions{})
+	if err != nil {
+		return err
+	}
+	defer x.Close()
+	r := client.Range{From: client.Start(), To: client.End()}
+	if until > 0 {
+		r.To = client.At(until)
+	}
+	var got int64
+	for err = x.Assign(ctx, topic, 0, r); err == nil; {
+		var records []client.Message
+		records, err = x.Poll(ctx)
+		got += int64(len(records))
+	}
+	if err != client.ErrEnd {
+		return err
+	}
+	if got != want {
+		return fmt.Errorf("read %d records of %s, expected %d", got, topic, want)
+	}
+	return nil
+}
+
+// observe returns how long f takes and the first broker's peak anonymous memory meanwhile.
+func observe(t *loadgen.Target, f func() error) (took time.Duration, peak float64, err error) {
+	var ended atomic.Bool
+	sampled := make(chan error)
+	go func() {
+		var err error
+		for more := true; more && err == nil; time.Sleep(20 * time.Millisecond) {
+			var anonymous int64
+			_, anonymous, err = loadgen.ResidentBytes(t.Brokers()[0].PID)
+			peak, more = max(peak, float64(anonymous)), !ended.Load()
+		}
+		sampled <- err
+	}()
+	began := time.Now()
+	err = f()
+	took = time.Since(began)
+	ended.Store(true)
+	err = errors.Join(err, <-sampled)
+	return took, peak, err
+}
