@@ -22,6 +22,7 @@ var examplesElsewhere = map[string]string{
 	"kubernetes.md":   "deploy/test/kubernetes.sh",
 	"capacity.md":     "bench's tests of the plan",
 	"guarantees.md":   "TestGuaranteesNameTheirTests",
+	"architecture.md": "TestArchitectureNamesEveryPackage",
 	"contributing.md": ".ci/run",
 }
 

@@ -63,3 +63,17 @@ func TestUpwardImports(t *testing.T) {
 	f("job/mirror", "job/tier", 0)
 	f("listener/kafka", "base/kafka/protocol", 0)
 }
+
+func TestArchitectureNamesEveryPackage(t *testing.T) {
+	page := readPage(t, "../docs/contribute/architecture.md")
+	missing := map[string]bool{}
+	for _, s := range sources(t) {
+		name := path.Base(s.pkg)
+		if s.pkg != "." && !strings.Contains(page, "`"+name+"`") && !strings.Contains(page, "/"+name+"`") {
+			missing[s.pkg] = true
+		}
+	}
+	for pkg := range missing {
+		t.Errorf("architecture.md does not name %s", pkg)
+	}
+}
