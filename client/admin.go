@@ -17,8 +17,8 @@ type TopicSpec struct {
 	Replication int16          // 0: the cluster's default
 	Settings    []wire.Setting // what is not named takes the cluster's default
 
-	// Placement names the replicas of each partition, the preferred leader first.
-	// Without it the controller chooses. It needs feature level 3.
+	// Placement names the replicas of each partition, the preferred leader first. Without it
+	// the controller chooses.
 	Placement [][]wire.NodeID
 
 	// ValidateOnly checks the request without creating the topic.
@@ -122,9 +122,9 @@ func (c *Client) Partitions(ctx context.Context, name string) (int32, error) {
 // Found is the result of an offset lookup in one partition.
 type Found struct {
 	Partition int32
-	Offset    wire.Offset // -1: nothing there yet
-	Time      int64       // of the record found, by the clock asked for, ms; else -1
-	Epoch     wire.Epoch  // the leader's when it answered, -1 if none did; not one for AtEpoch
+	Offset    wire.Offset // -1 if no record matches
+	Time      int64       // the found record's time on the requested clock, in ms; or -1
+	Epoch     wire.Epoch  // the current leader epoch, or -1; do not pass it to AtEpoch
 }
 
 // Offset looks up one position of a partition. A position by time that no

@@ -70,7 +70,7 @@ type BackupOptions struct {
 	MaxPause time.Duration
 	// SkipDamaged leaves holes for the records that no running replica can read. Without it they fail the job.
 	SkipDamaged bool
-	// DryRun takes a cut and reads the records, but keeps no backup. It and SkipDamaged need feature level 4.
+	// DryRun takes a cut and reads the records, but keeps no backup.
 	DryRun bool
 }
 
@@ -86,7 +86,7 @@ type BackupRestoreOptions struct {
 	Rate        int64          // as in BackupOptions
 	// SkipDamaged restores what is intact of a backup with holes or damaged objects.
 	SkipDamaged bool
-	// DryRun checks the cluster and reads the backup, but changes nothing. It and SkipDamaged need feature level 4.
+	// DryRun checks the cluster and reads the backup, but changes nothing.
 	DryRun bool
 }
 
@@ -140,8 +140,8 @@ func (b Backups) Restore(ctx context.Context, url string, o BackupRestoreOptions
 	return b.job(ctx, r)
 }
 
-// Verify starts to read and check every object of a backup, or for "" of the newest.
-// rate is in bytes per second; 0 is unlimited.
+// Verify starts to read and check every object of a backup. An empty id selects the
+// newest. rate is in bytes per second; 0 is unlimited.
 func (b Backups) Verify(ctx context.Context, url, id string, rate int64) (BackupJob, error) {
 	return b.job(ctx, backupapi.Request{Action: backupapi.Verify, Job: newRequest().String(), URL: url, ID: id, Rate: rate})
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// Options of a Client. Only Servers must be given.
+// Options configure a Client. Only Servers is required.
 type Options struct {
 	// Servers are the bootstrap brokers, as host:port. The client discovers the
 	// others.
@@ -130,8 +130,8 @@ type Client struct {
 	users  map[interface{ Close() error }]struct{} // open producers and consumers
 }
 
-// New returns a client. It connects to nothing yet, so a wrong address shows
-// at the first call.
+// New returns a client. It does not connect yet, so a wrong address is reported by the
+// first call.
 func New(o Options) (*Client, error) {
 	if err := o.fill(); err != nil {
 		return nil, err
@@ -147,10 +147,9 @@ func New(o Options) (*Client, error) {
 	return c, nil
 }
 
-// Close closes the producers and consumers made by the client and its
-// connections, and leaves no goroutine behind. Records not yet acknowledged are
-// dropped and reported to their callbacks; to have them sent, call the
-// producer's Flush before. It always returns nil.
+// Close closes the producers and consumers made by the client and its connections, and
+// leaves no goroutine behind. Records not yet acknowledged are dropped and reported to
+// their callbacks; call the producer's Flush first to send them. It always returns nil.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.closed = true

@@ -25,7 +25,7 @@ type FileChange struct {
 	Line   int    `json:"line"` // 0 if the file lacks the section
 }
 
-// A FilePlan is the checked way from the cluster to a file.
+// A FilePlan lists the checked changes that make the cluster match a file.
 type FilePlan struct {
 	Changes  []FileChange // in the order in which Apply makes them
 	Unlisted int          // what stays only because Prune is off

@@ -29,11 +29,11 @@ func (e *ConflictError) Unwrap() error { return wire.CodeConflict }
 // offset expected, which the first record then gets. Otherwise it returns a
 // *ConflictError. The records must be Pinned to one partition and fit one batch.
 //
-// It retries within the client's RequestTimeout, and a retry of an attempt that
-// succeeded is a success. A conflict after an attempt with an unknown outcome may be
-// with that attempt's own records, so its error wraps ErrIndefinite and is no
-// *ConflictError. ProduceAt does not wait for records that the producer has
-// buffered. The producer must be idempotent.
+// It retries within the client's RequestTimeout, and a retry of an attempt that succeeded
+// is a success. A conflict after an attempt with an unknown outcome may be with that
+// attempt's own records, so its error wraps ErrIndefinite and is not a *ConflictError.
+// ProduceAt does not wait for records that the producer has buffered. The producer must be
+// idempotent.
 func (p *Producer) ProduceAt(ctx context.Context, expected wire.Offset, records ...Record) (Ack, error) {
 	if err := p.checkConditional(expected, records); err != nil {
 		return Ack{Offset: -1}, err

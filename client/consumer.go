@@ -20,8 +20,8 @@ type ConsumerOptions struct {
 	// partition. 0 is 64 MiB.
 	BufferBytes int64
 
-	// PartitionBytes is how much to fetch of a partition at a time. A batch
-	// larger than that comes whole nevertheless. 0 is RequestBytes.
+	// PartitionBytes is how much to fetch of a partition at a time. A larger batch is still
+	// fetched whole. 0 is RequestBytes.
 	PartitionBytes int
 
 	// RequestBytes bounds one fetch over all partitions, up to 8 MiB. Two fetches
@@ -38,12 +38,12 @@ type ConsumerOptions struct {
 	// MaxRecords bounds the records of one Poll. 0 is 2048.
 	MaxRecords int
 
-	// MaxUncompressed is the largest batch, in bytes of its records once
-	// uncompressed, that is read; a larger one stops its partition with
-	// TOO_LARGE before memory is taken for it. 0 is 16 MiB.
+	// MaxUncompressed limits the uncompressed size of a batch. A larger one stops its
+	// partition with TOO_LARGE before memory is allocated for it. 0 is 16 MiB.
 	MaxUncompressed int
 
-	// Plain asks the broker to uncompress, while it has the memory for that.
+	// Plain asks the broker to decompress batches. The consumer does so itself when the broker
+	// is short of memory.
 	Plain bool
 
 	// Reset says what to do when the position is not in the log any more.
@@ -99,15 +99,16 @@ func (o *ConsumerOptions) fill() error {
 	return nil
 }
 
-// A Message is a record as it lies in the log: Topic, Partition, Offset, Key, Value,
+// A Message is a record as it is stored in the log: Topic, Partition, Offset, Key, Value,
 // Headers, Time, and the LeaderEpoch and AppendTime it was appended under.
 type Message = wire.Entry
 
-// A Consumer reads partitions it is assigned. It fetches ahead, within
-// BufferBytes: a broker is asked for more while no more than RequestBytes of its
-// records wait for Poll. Partitions with a backlog take turns.
+// A Consumer reads partitions it is assigned. It prefetches up to BufferBytes, and pauses
+// its fetches from a broker while more than RequestBytes of that broker's records wait for
+// Poll. Partitions with a backlog take turns.
 //
-// Poll may be called by one goroutine at a time, all else from any.
+// Only one goroutine at a time may call Poll. The other methods are safe for concurrent
+// use.
 type Consumer struct {
 	c     *Client
 	o     ConsumerOptions
@@ -151,7 +152,7 @@ type Consumer struct {
 	scratch []*mem.Buf // likewise
 }
 
-// NewConsumer returns a consumer without assignment.
+// NewConsumer returns a consumer that reads nothing until Assign or AssignTopic is called.
 func (c *Client) NewConsumer(o ConsumerOptions) (*Consumer, error) {
 	if err := o.fill(); err != nil {
 		return nil, err
@@ -237,8 +238,8 @@ func (x *Consumer) Unassign(topic string, partition int32) error {
 	return nil
 }
 
-// Seek moves the position of an assigned partition, within the end its range
-// has, and lets it read again if an error had stopped it.
+// Seek moves the position of an assigned partition, and clears its FetchError. The end of
+// its range stays.
 func (x *Consumer) Seek(ctx context.Context, topic string, partition int32, at Position) error {
 	x.mu.Lock()
 	c := x.find(topic, partition)
@@ -304,7 +305,7 @@ func (x *Consumer) change(topic string, partition int32, f func(*cursor)) error 
 	return nil
 }
 
-// Buffered returns the bytes fetched ahead or asked for.
+// Buffered returns the bytes that are prefetched or requested.
 func (x *Consumer) Buffered() int64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()

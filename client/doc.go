@@ -1,4 +1,4 @@
-// Package client is the Go client of Teralog.
+// Package client produces to, consumes from and administers a Teralog cluster.
 //
 // A Client is a handle on one cluster. It makes admin calls and creates producers
 // and consumers, each with its own connections:
@@ -20,6 +20,12 @@
 //
 // # Consuming
 //
+// Assign partitions to a [Consumer], and call Poll in a loop:
+//
+//	x, err := c.NewConsumer(client.ConsumerOptions{})
+//	err = x.AssignTopic(ctx, "orders", client.Range{From: client.Start()})
+//	records, err := x.Poll(ctx)
+//
 // A Consumer never skips records unless told to. It stops a partition with a
 // *FetchError if its position is out of range, the log was truncated below it,
 // a batch is damaged, or the topic was deleted.
@@ -31,6 +37,13 @@
 // [Client.NewTxnProducer] writes to several partitions atomically, and
 // [Client.Process] is an exactly-once consume-transform-produce loop.
 // [Producer.Schedule] delivers a record at a later time.
+//
+// # Administration
+//
+// [Client] manages topics, groups, users and brokers. [Client.Operator] adds cluster
+// files, broker settings and backups. An error that wraps [ErrUnanswered] means that
+// the change may have been made. Newer calls fail until the cluster's upgrade is
+// finished; see docs/operate/upgrades.md.
 //
 // # Failures
 //

@@ -23,7 +23,8 @@ const endCheckInterval = 200 * time.Millisecond
 // It joins at the first Poll. Heartbeats run in the background, but partitions
 // are added and removed only inside Poll, and those that stay keep flowing.
 //
-// Poll may be called by one goroutine at a time, all else from any.
+// Only one goroutine at a time may call Poll. The other methods are safe for concurrent
+// use.
 type GroupConsumer struct {
 	c     *Client
 	o     GroupOptions

@@ -59,9 +59,9 @@ type GroupOptions struct {
 	// it loses its partitions. 0 is 5 minutes.
 	ProcessTimeout time.Duration
 
-	// UnorderedGrowth gives up the order of keys across an addition of partitions.
-	// Otherwise records from after it are held back until the group has committed
-	// all from before, so members with ManualCommit must commit when they run idle.
+	// UnorderedGrowth gives up key order when partitions are added. By default, records
+	// written after the addition are held back until the group has committed all earlier ones,
+	// so members with ManualCommit must commit when they run idle.
 	UnorderedGrowth bool
 	fenceOnCommits  bool // with ManualCommit, records may be unprocessed at the next Poll
 

@@ -35,10 +35,10 @@ func (c *Client) ResumeMirror(ctx context.Context, name string) error {
 	return c.alterMirror(ctx, wire.MirrorResume, wire.MirrorSpec{Name: name})
 }
 
-// PromoteMirror makes the mirror's topics writable and returns where each
-// partition ends. Without force it first seals the source's topics and copies
-// everything, or refuses unless a Kafka source stands still; with force it does not contact the source. If ctx ends first, the
-// promotion continues in the cluster.
+// PromoteMirror makes the mirror's topics writable and returns where each partition ends.
+// Without force it first seals the source's topics and copies the rest. A Kafka source
+// cannot be sealed, so the call fails if that is still being written. With force it does
+// not contact the source. If ctx ends first, the promotion continues in the cluster.
 func (c *Client) PromoteMirror(ctx context.Context, name string, force bool) (*wire.MirrorStatus, error) {
 	action := wire.MirrorPromote
 	if force {

@@ -20,7 +20,7 @@ import (
 // alter on the cluster.
 type Mirrors struct{ c *Client }
 
-// Mirrors returns the calls for mirrors that Client lacks.
+// Mirrors returns the calls that plan, verify and partly promote mirrors.
 func (o Operator) Mirrors() Mirrors { return Mirrors(o) }
 
 type (
@@ -53,9 +53,9 @@ func (m Mirrors) Plan(ctx context.Context, spec wire.MirrorSpec) (plan MirrorPla
 	return plan, err
 }
 
-// Scan has the cluster read the records of a Kafka source, and adds a note to the result of Plan
-// for the first in each partition that would stop its copy. Without all it reads only the
-// topics with LargeBatches. For another source it does nothing.
+// Scan has the cluster read the records of a Kafka source, and adds a note to the result
+// of Plan for each partition's first record that would stop the copy. Unless all is set,
+// it reads only the topics with LargeBatches. For another source it does nothing.
 func (m Mirrors) Scan(ctx context.Context, spec wire.MirrorSpec, plan *MirrorPlan, all bool) error {
 	for _, t := range plan.Topics {
 		subject := "topic " + t.Name
@@ -114,9 +114,10 @@ func (m Mirrors) PromoteTopics(ctx context.Context, name string, patterns []stri
 	return status, err
 }
 
-// AcceptGaps accepts the loss of records that a Kafka source deleted before they were copied,
-// and of those that cannot be stored in the batches at which partitions have stopped.
-// The mirror's status gives the number with each gap. It fails if one has arisen or widened since.
+// AcceptGaps accepts the loss of records that a Kafka source deleted before they were
+// copied, and of those that cannot be stored in the batches at which partitions have
+// stopped. Take number from the mirror's status. The call fails if a gap has appeared or
+// widened since then.
 func (m Mirrors) AcceptGaps(ctx context.Context, name string, number int64) error {
 	req := &wire.AlterMirrorRequest{Request: newRequest(), Action: wire.MirrorAcceptGaps, Spec: wire.MirrorSpec{Name: name}, Gaps: number}
 	if err := sendChange(ctx, m.c.administer, req, new(wire.AlterMirrorResponse)); err != nil {
@@ -132,9 +133,10 @@ func matchesTopic(patterns []string, topic string) bool {
 	})
 }
 
-// Verify has the brokers compare the committed records of a mirror's copies with the source:
-// their offsets, and hashes of their times, keys, values and headers. It covers the topics
-// that match the patterns, or without any all. A difference is not an error.
+// Verify has the brokers compare the committed records of a mirror's copies with the
+// source: their offsets, and hashes of their times, keys, values and headers. It covers
+// the topics that match the patterns, or all topics if there are no patterns. A difference
+// is not an error.
 //
 // progress may be nil. It is called serially after each step, with the results so far, which
 // it must not keep, and the number of those that are final.

@@ -8,8 +8,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// An Operator sets a cluster's defaults, limits and placement through its Client. Except
-// for SetNodeThrottle and Apply, its changes need feature level 3.
+// An Operator makes the administrative calls for a cluster's defaults, limits, placement,
+// traffic, backups and mirrors. Get one from [Client.Operator].
 type Operator struct{ c *Client }
 
 // Operator returns the operator's calls, which use c's connections.

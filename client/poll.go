@@ -42,9 +42,9 @@ const pollBytes = 4 << 20
 // repeated. The slice and all it points to are valid until the next Poll or
 // Close: copy what you keep.
 //
-// An error that stops a partition, a *FetchError, is returned after all
-// records before it, once, and again only while no other partition can return
-// anything. Once every range was read to its end the error is ErrEnd.
+// A *FetchError stops one partition. Poll returns it after the records before it, and
+// repeats it only while no other partition can be read. Once every range has been read to
+// its end, Poll returns ErrEnd.
 func (x *Consumer) Poll(ctx context.Context) ([]Message, error) {
 	x.polling.Lock()
 	defer x.polling.Unlock()

@@ -11,7 +11,7 @@ import (
 type Clock uint8
 
 const (
-	EventTime  Clock = iota // when it happened, as the producer said
+	EventTime  Clock = iota // the timestamp that the producer set
 	AppendTime              // when the leader appended it
 )
 
@@ -44,7 +44,7 @@ func End() Position { return Position{kind: latest} }
 // Greatest is the offset of the first record with the greatest event time.
 func Greatest() Position { return Position{kind: greatest} }
 
-// At is the offset o, whether a record is there or not.
+// At is the offset o, even if it holds no record.
 func At(o wire.Offset) Position { return AtEpoch(o, wire.NoEpoch) }
 
 // AtEpoch resumes at offset o, where the previous record had Message.LeaderEpoch

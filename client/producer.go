@@ -17,7 +17,7 @@ type Acks uint8
 const (
 	AcksAll    Acks = iota // every in-sync replica has the record, under the topic's flush mode
 	AcksLeader             // the leader has it, under the topic's flush mode
-	AcksNone               // nothing: there is no acknowledgement, and records may be lost unnoticed
+	AcksNone               // there is no acknowledgement, and records may be lost unnoticed
 )
 
 func (a Acks) wire() int8 { return [...]int8{-1, 1, 0}[a] }
@@ -105,7 +105,7 @@ type Record struct {
 type Ack struct {
 	Topic     string
 	Partition int32
-	Epoch     wire.Epoch  // the leader's when it acknowledged; 0 with Offset -1
+	Epoch     wire.Epoch  // the leader epoch of the acknowledgement; 0 with Offset -1
 	Offset    wire.Offset // -1 with AcksNone, on failure, or if the broker no longer knows
 	Time      int64       // append time, ms since the epoch; 0 with Offset -1
 }
@@ -125,7 +125,8 @@ type Producer struct {
 	delayTopics sync.Map // topic name to when Schedule last fetched its metadata
 }
 
-// NewProducer returns a producer.
+// NewProducer returns a producer with its own connections. Call Flush and then Close when
+// done.
 func (c *Client) NewProducer(o ProducerOptions) (*Producer, error) {
 	if err := o.fill(); err != nil {
 		return nil, err

@@ -18,7 +18,7 @@ type Purge struct {
 	progress wire.PurgeResponse
 }
 
-// StartPurge has the records below a partition's log start purged now. It needs feature level 3.
+// StartPurge starts to erase the records below a partition's log start.
 func StartPurge(ctx context.Context, c *Client, topic string, partition int32) (*Purge, error) {
 	p := &Purge{c: c, topic: topic, id: wire.PartitionID{Partition: partition}, progress: wire.PurgeResponse{Before: -1}}
 	ctx, change := beginChange(ctx, wire.APIPurge)

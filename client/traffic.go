@@ -43,7 +43,8 @@ type LogTraffic struct {
 	Records   float64     `json:"records"` // appended, including transaction markers
 }
 
-// ClientTraffic is the traffic of a client. Client and Software are what it says of itself.
+// ClientTraffic is the traffic of a client. Client and Software are the names that it
+// reports.
 type ClientTraffic struct {
 	User        string        `json:"user"` // empty without logins
 	Client      string        `json:"client"`

@@ -29,7 +29,7 @@ var (
 	ErrTxnMisuse = errors.New("the call changed nothing")
 )
 
-// TxnOptions configure a TxnProducer. The zero value is a good choice.
+// TxnOptions configure a TxnProducer. The zero value selects the defaults.
 type TxnOptions struct {
 	// Timeout is how long after its first write the coordinator aborts a
 	// transaction. It is also how long a crashed producer can hold
