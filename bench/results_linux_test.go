@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/teralog/teralog/bench/internal/baseline"
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/bench/internal/suite"
 )
@@ -35,6 +36,6 @@ func TestResultTypesMatch(t *testing.T) {
 	}
 
 	f(Result{}, loadgen.Result{})
-	f(Round{}, loadgen.Round{})
+	f(Round{}, baseline.Round{})
 	f(Row{}, suite.Row{})
 }
