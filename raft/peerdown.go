@@ -1,8 +1,14 @@
 package raft
 
+import "slices"
+
 // hurriedTicks is how long after the death of a leader a voter retries a failed
 // election at once, instead of waiting for an election timeout.
 const hurriedTicks = 10
+
+// rivalTicks is how long a loser waits to hear from a rival that may have won without
+// its vote. A new term would depose that leader, and cost an election timeout.
+const rivalTicks = 2
 
 // PeerDown says that a node's process is known to be gone, for example because
 // its port refuses connections. If it was the leader, an election starts without
@@ -17,25 +23,40 @@ func (n *Node) peerDown(id NodeID) {
 	if !ok || f.lead == (Peer{}) || f.lead.ID != id {
 		return
 	}
-	// The survivors stand a tick apart, in the order of their ids, so that they
-	// do not split the vote.
-	f.lead, n.hurry = Peer{}, hurry{dead: id, term: n.vote.Term, left: hurriedTicks}
-	for _, p := range n.log.config().members.Voters {
-		if p.ID != id && p.ID < n.c.Self.ID {
-			n.hurry.rank++
-		}
+	// The survivors stand a tick apart, so that they do not split the vote.
+	order := n.log.config().members.successors(id)
+	rank := slices.Index(order, n.c.Self.ID)
+	if rank < 0 {
+		rank = len(order)
 	}
-	n.hurry.wait = n.hurry.rank
+	f.lead = Peer{}
+	n.hurry = hurry{dead: id, term: n.vote.Term, survivors: len(order), rank: rank, left: hurriedTicks, wait: rank}
 	n.maybeHurry()
+}
+
+// successors returns the voters other than dead, by id. Those that are leaving come
+// last, since they would resign at once.
+func (m *Members) successors(dead NodeID) (order []NodeID) {
+	for _, voters := range [][]Peer{m.Voters, m.Outgoing} {
+		first := len(order)
+		for _, p := range voters {
+			if p.ID != dead && !slices.Contains(order, p.ID) {
+				order = append(order, p.ID)
+			}
+		}
+		slices.Sort(order[first:])
+	}
+	return order
 }
 
 // A hurry is the state of a fast election.
 type hurry struct {
-	dead NodeID // the former leader
-	term Term   // the newest that is known to have no leader
-	rank int    // survivors that stand before this node
-	left int    // ticks until it ends
-	wait int    // ticks until this node stands
+	dead      NodeID // the former leader
+	term      Term   // the newest that is known to have no leader
+	survivors int    // voters other than dead
+	rank      int    // survivors that stand before this node
+	left      int    // ticks until it ends
+	wait      int    // ticks until this node stands
 }
 
 // maybeHurry asks for pre-votes when it is this node's turn. It asks again
@@ -65,5 +86,8 @@ func (h *hurry) awaits(p Peer) bool { return h.left == 0 || p.ID != h.dead }
 func (n *Node) hurryAgain() {
 	n.hurry.term = n.vote.Term
 	n.hurry.wait = 2 * n.hurry.rank
+	if n.hurry.survivors > 2 {
+		n.hurry.wait += rivalTicks
+	}
 	n.maybeHurry()
 }

@@ -149,6 +149,8 @@ func (s *stage) exec(c *script.Command) string {
 	case "settle":
 		until, _ := strconv.Atoi(c.Key("entry", "0"))
 		s.settle(func() bool { return until > 0 && s.nodes[ids[0]].driver.node.log.last() >= Index(until) })
+	case "deliver": // what the first has sent to the others so far
+		s.deliver(ids[0], ids[1:])
 	case "crash":
 		s.nodes[ids[0]].crash(c.Key("power", "on") == "off")
 	case "wipe":
@@ -263,6 +265,18 @@ func (s *stage) settle(enough func() bool) {
 		}
 		to.driver.Deliver(m)
 		s.turn(to)
+	}
+}
+
+func (s *stage) deliver(from NodeID, to []NodeID) {
+	chosen := func(m Message) bool { return m.From.ID == from && slices.Contains(to, m.To.ID) }
+	sent := slices.Clone(s.queue)
+	s.queue = slices.DeleteFunc(s.queue, chosen)
+	for _, m := range sent {
+		if chosen(m) {
+			s.nodes[m.To.ID].driver.Deliver(m)
+			s.turn(s.nodes[m.To.ID])
+		}
 	}
 }
 
