@@ -16,7 +16,6 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -80,7 +79,11 @@ func TestSecurityOnEveryListener(t *testing.T) {
 	config.DataDirs, config.Reserve, config.Listen, config.TLSListen = []string{"data"}, 0, "broker:1", "broker:2"
 	config.Tenants = []broker.Tenant{{Name: "shop", Listen: "broker:3"}}
 	testenv.Bubble(t, func(t *testing.T) {
-		s, network := &secured{t: t}, serveListeners(t, config, slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})))
+		s := &secured{t: t}
+		network := testcluster.Start(t, 1, func(c *broker.Config, env *broker.Env) {
+			*c = config
+			env.Log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+		}).Net
 		f := func(addr string, o wire.DialOptions, want error) *wire.Conn {
 			t.Helper()
 			o.Client = "\x1b[2J\nforged"
@@ -118,27 +121,6 @@ func TestSecurityOnEveryListener(t *testing.T) {
 	if text, _ := os.ReadFile(log.Name()); len(text) == 0 || strings.Contains(string(text), canary) || strings.Contains(string(text), "\x1b") {
 		t.Errorf("the log is empty, or has a password or a control character:\n%q", text)
 	}
-}
-
-// serveListeners runs a broker with its plaintext, TLS and first tenant's listener.
-func serveListeners(t *testing.T, config broker.Config, log *slog.Logger) *wire.MemNet {
-	env, err := broker.NewEnv(log)
-	if err != nil {
-		t.Fatal(err)
-	}
-	env.FS = storage.NewMemFS(1)
-	b, err := broker.New(config, env)
-	if err != nil {
-		t.Fatal(err)
-	}
-	network, ended := wire.NewMemNet(), make(chan error)
-	plain, _ := network.Listen(config.Listen)
-	secure, _ := network.Listen(config.TLSListen)
-	tenant, _ := network.Listen(config.Tenants[0].Listen)
-	b.ServeTLS(secure)
-	go func() { ended <- b.Run(t.Context(), plain, tenant) }()
-	t.Cleanup(func() { <-ended })
-	return network
 }
 
 func TestSecurityRefusesWeakVerifiers(t *testing.T) {

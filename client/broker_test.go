@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -124,16 +124,12 @@ func TestAdmin(t *testing.T) {
 // TestRestarts produces and consumes while the broker stops and starts again
 // at the same address: every record is there once and in order.
 func TestRestarts(t *testing.T) {
-	fs, network := storage.NewMemFS(12), wire.NewMemNet()
-	start := func() func() {
-		ln, err := network.Listen("broker:1")
-		if err != nil {
-			panic(err)
-		}
-		return runBroker(fs, ln)
+	network := wire.NewMemNet()
+	cluster := inproc.Cluster{Net: network}
+	if err := cluster.Start(1, inproc.Settings("listen=broker:1")); err != nil {
+		t.Fatal(err)
 	}
-	stop := start()
-	defer func() { stop() }()
+	defer cluster.Close()
 	ctx, c := t.Context(), dial(t, client.Options{Servers: []string{"broker:1"}, Dialer: network})
 	const parts, total = 3, 6000
 	if _, err := c.CreateTopic(ctx, client.TopicSpec{Name: "t", Partitions: parts}); err != nil {
@@ -165,8 +161,9 @@ func TestRestarts(t *testing.T) {
 				panic(err)
 			}
 			if i%1500 == 1499 { // in mid-flight
-				stop()
-				stop = start()
+				if err := errors.Join(cluster.Nodes[0].Stop(), inproc.Restart(cluster.Nodes...)); err != nil {
+					panic(err)
+				}
 			}
 		}
 		if err := p.Flush(ctx); err != nil {

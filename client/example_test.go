@@ -5,52 +5,25 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"log/slog"
-	"net"
 	"time"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/wire"
 )
 
 // startBroker runs a broker on a disk in memory and returns its address and
 // what stops it. Users would run `teralog serve` instead.
 func startBroker() (addr string, stop func()) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
+	var c inproc.Cluster
+	if err := c.Start(1); err != nil {
 		log.Panic(err)
 	}
-	return ln.Addr().String(), runBroker(storage.NewMemFS(1), ln)
-}
-
-// runBroker runs a broker on fs and returns what stops it.
-func runBroker(fs storage.FS, ln net.Listener) (stop func()) {
-	c := broker.DefaultConfig()
-	c.DataDirs, c.Reserve = []string{"data"}, 0
-	env, err := broker.NewEnv(slog.New(slog.DiscardHandler))
-	if err != nil {
-		log.Panic(err)
-	}
-	env.FS = fs
-	return runBrokerOn(c, env, ln)
-}
-
-func runBrokerOn(c broker.Config, env broker.Env, ln net.Listener) (stop func()) {
-	b, err := broker.New(c, env)
-	if err != nil {
-		log.Panic(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		if err := b.Run(ctx, ln); err != nil {
+	return c.Servers()[0], func() {
+		if err := c.Stop(); err != nil {
 			log.Panic(err)
 		}
-	}()
-	return func() { cancel(); <-done }
+	}
 }
 
 func Example() {

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"flag"
-	"log/slog"
 	"math/rand/v2"
 	"net"
 	"sync"
@@ -12,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -127,18 +126,8 @@ func TestProxy(t *testing.T) {
 	}
 	const parts = 4
 	px := newProxy(t, 5, 100<<10)
-	env, err := broker.NewEnv(slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	conf := broker.DefaultConfig()
-	conf.DataDirs, conf.Reserve, conf.Advertise = []string{t.TempDir()}, 0, px.ln.Addr().String()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer runBrokerOn(conf, env, ln)()
-	px.target = ln.Addr().String()
+	advertise := inproc.Settings("advertise=" + px.ln.Addr().String())
+	px.target = inproc.Start(t, 1, inproc.OnDisk(t.TempDir()), advertise).Servers()[0]
 	go px.run()
 	defer px.close()
 

@@ -33,8 +33,8 @@ var arrows = map[string][]string{
 	"broker":      {"internal/task", "internal/recordjson", "internal/fault", "coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/api/mirrorcheck", "internal/kafkaconfig", "internal/ratelimit", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
 	"client":      {"internal/task", "wire", "mem", "internal/api/mirrorcheck", "internal/clusterhealth", "internal/handlertopic", "internal/api/backupapi", "internal/api/manageapi"},
 	"client/cli":  {"internal/seek", "internal/task", "internal/recordjson", "internal/fault", "client", "wire", "internal/kafkaconfig", "internal/api/manageapi"},
-	"bench":       {"internal/fault", "client", "wire", "mem", "golang.org/x/sys"},
-	"sim":         {"broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench", "internal/api/mirrorcheck", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
+	"bench":       {"internal/harness/launch", "internal/fault", "client", "wire", "mem", "golang.org/x/sys"},
+	"sim":         {"internal/harness/launch", "broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench", "internal/api/mirrorcheck", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
 	"sim/script":  {},
 	"sim/testca":  {},
 	"sim/testenv": {},
@@ -53,8 +53,11 @@ var arrows = map[string][]string{
 	"internal/transport":       {"mem", "golang.org/x/sys"},
 	"internal/build":           {}, // any package may import it
 
-	"sim/teralogtest": {"broker", "client", "storage", "wire", "mem", "internal/fault"},
-	"sim/testcluster": {"broker", "storage", "wire", "mem"},
+	"sim/teralogtest": {"broker", "client", "storage", "wire", "internal/fault", "internal/harness/inproc"},
+	"sim/testcluster": {"broker", "storage", "wire", "internal/harness/inproc"},
+
+	"internal/harness/inproc": {"broker", "storage", "wire", "mem"},
+	"internal/harness/launch": {},
 
 	"internal/seek":          {"client", "wire"},
 	"internal/clusterhealth": {"wire"},
@@ -62,8 +65,10 @@ var arrows = map[string][]string{
 	"broker/pagetest": {}, // tests only
 }
 
+// testHelpers may be imported by every test.
+var testHelpers = []string{"sim/script", "sim/testca", "sim/testcluster", "sim/testenv", "internal/harness/inproc"}
+
 // testArrows says what the tests of a room may import beyond its own arrows.
-// Every test may import sim/script, sim/testca and sim/testenv.
 var testArrows = map[string][]string{
 	"client":          {"broker", "storage", "coord"},
 	"client/cli":      {"broker", "storage"},
@@ -165,7 +170,7 @@ func allowed(room, imp string, test bool) bool {
 	}
 	list := arrows[room]
 	if test {
-		list = slices.Concat(list, testArrows[room], []string{room, "sim/script", "sim/testca", "sim/testcluster", "sim/testenv"})
+		list = slices.Concat(list, testArrows[room], testHelpers, []string{room})
 	}
 	return slices.ContainsFunc(list, func(ok string) bool {
 		return imp == ok || strings.Contains(ok, ".") && strings.HasPrefix(imp, ok+"/")

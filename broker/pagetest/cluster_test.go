@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -14,7 +13,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -50,36 +48,9 @@ func (v *tour) ok(_ any, err error) {
 
 func startTour(t *testing.T) *tour {
 	v := &tour{tab: openTab(t, 1280, 900)}
-	var peers []string
-	var reserved []net.Listener
-	for i := range 9 { // all at once, so that no broker is given another's port
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		v.ok(ln, err)
-		if reserved = append(reserved, ln); i < 3 {
-			peers = append(peers, fmt.Sprintf("%d@%s", i+1, ln.Addr()))
-		}
-	}
-	for _, ln := range reserved {
-		ln.Close()
-	}
 	password := testca.Write(t, t.TempDir(), "password", []byte("password"), 0o600)
-	var ready []func()
-	for i := range 3 {
-		n := &node{t: t, dir: t.TempDir(), listen: reserved[3+i].Addr().String(), http: reserved[6+i].Addr().String(), flags: []string{
-			"--node", fmt.Sprint(i + 1), "--peers", strings.Join(peers, ","), "--failure-timeout", "5s",
-			"--auth", "scram", "--admin-password-file", password, "--allow-insecure-auth=true"}}
-		v.nodes, ready = append(v.nodes, n), append(ready, n.launch())
-	}
-	t.Cleanup(func() {
-		var stopping sync.WaitGroup
-		for _, n := range v.nodes {
-			stopping.Go(n.stop)
-		}
-		stopping.Wait()
-	})
-	for _, await := range ready {
-		await()
-	}
+	v.nodes = newNodes(t, 3, "failure-timeout=5s",
+		"auth=scram", "admin-password-file="+password, "allow-insecure-auth=true")
 	var err error
 	v.admin, err = client.New(client.Options{Servers: []string{v.nodes[0].listen}, Name: markup + unseen, Credentials: &wire.Credentials{User: "admin", Password: "password"}})
 	v.ok(nil, err)
@@ -272,7 +243,7 @@ func (v *tour) loseBroker() {
 	v.ok(p.Produce(ctx, client.Record{Topic: "far", Value: make([]byte, 900_000)}))
 	v.await(`/^\d\d.* kB|MB/.test(tile("Produced"))`)
 	v.eval(`field = document.querySelector("select"); field.value = 3; field.dispatchEvent(new Event("change"))`, nil)
-	v.sees(regexp.QuoteMeta(v.nodes[2].dir) + " .* free of")
+	v.sees(regexp.QuoteMeta(v.nodes[2].Config.DataDirs[0]) + " .* free of")
 	v.look("overview")
 	v.nodes[2].stop()
 	v.sees("1 partition offline.*Node 3 no response")

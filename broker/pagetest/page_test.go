@@ -1,75 +1,50 @@
 package pagetest
 
 import (
-	"bufio"
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/wire"
 )
 
 // A node is a broker with a console, which keeps its addresses when it is
 // started again.
 type node struct {
+	*inproc.Node
 	t            *testing.T
-	dir          string
 	listen, http string
-	stop         func()
 	producer     *client.Producer
-	flags        []string
 }
 
-func newNode(t *testing.T, flags ...string) *node {
-	n := &node{t: t, flags: flags, dir: t.TempDir(), listen: "127.0.0.1:0", http: "127.0.0.1:0"}
-	n.start()
-	t.Cleanup(func() { n.stop() })
-	return n
-}
+func newNode(t *testing.T, settings ...string) *node { return newNodes(t, 1, settings...)[0] }
 
-func (n *node) start() { n.launch()() }
-
-// launch starts the broker, and returns a function that waits until it is ready.
-func (n *node) launch() (await func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	r, w := io.Pipe()
-	ended := make(chan error, 1)
-	go func() {
-		args := []string{"--data-dir", n.dir, "--listen", n.listen, "--http", n.http, "--reserve", "1MiB",
-			"--disk-warn", "100", "--disk-refuse", "100", "--disk-protect", "100"} // however full the machine's disk is
-		err := broker.Serve(ctx, append(args, n.flags...), nil, w, io.Discard)
-		w.CloseWithError(io.EOF)
-		ended <- err
-	}()
-	n.stop = func() {
-		cancel()
-		r.Close() // in case its line was never read
-		if err := <-ended; err != nil {
-			n.t.Errorf("the broker ends with %v", err)
-		}
-		n.stop = func() {}
+func newNodes(t *testing.T, size int, settings ...string) (nodes []*node) {
+	dir := t.TempDir()
+	onDisk := func(n *inproc.Node) { inproc.OnDisk(fmt.Sprint(dir, "/", n.Config.Node))(n) }
+	settings = append(settings, "http="+inproc.AnyPort,
+		"disk-warn=100", "disk-refuse=100", "disk-protect=100") // however full the machine's disk is
+	for _, n := range inproc.Start(t, size, onDisk, inproc.Settings(settings...)).Nodes {
+		nodes = append(nodes, &node{Node: n, t: t, listen: n.Config.Listen, http: n.Config.HTTP})
 	}
-	return func() {
-		line, err := bufio.NewReader(r).ReadString('\n')
-		if err != nil {
-			n.stop = func() {}
-			n.t.Fatalf("no line: %v", <-ended)
-		}
-		n.listen, n.http = after(line, "listen "), after(line, "http ")
+	return nodes
+}
+
+func (n *node) start() {
+	if err := inproc.Restart(n.Node); err != nil {
+		n.t.Fatal(err)
 	}
 }
 
-// after returns what stands in a ready line between a word and a comma.
-func after(line, word string) string {
-	_, rest, _ := strings.Cut(line, word)
-	addr, _, _ := strings.Cut(rest, ",")
-	return addr
+func (n *node) stop() {
+	if err := n.Stop(); err != nil {
+		n.t.Error(err)
+	}
 }
 
 // load makes topics, writes a few records that are hard to show, and produces to
@@ -147,7 +122,7 @@ func TestOverviewShowsFindings(t *testing.T) {
 	if err := os.WriteFile(store, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	b.open("http://" + newNode(t, "--tier-url", "file://"+store).http + "/")
+	b.open("http://" + newNode(t, "tier-url=file://"+store).http + "/")
 	b.await(`document.getElementById("standing").textContent === "cluster unhealthy"`)
 	b.eval(helpers, nil)
 	b.await(`tile("State") === "unhealthy" && /<b>file.*teralog events/.test(document.querySelector("[title=tier_unavailable]").textContent)`)

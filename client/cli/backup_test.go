@@ -1,17 +1,14 @@
 package cli
 
 import (
-	"bufio"
-	"io"
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/sim/testca"
 )
 
@@ -20,21 +17,8 @@ func init() {
 }
 
 // serveOnDisk starts a broker on real files, and names it in TERALOG_SERVERS.
-func serveOnDisk(t *testing.T, args ...string) shell {
-	args = append(args, "--data-dir", t.TempDir()+"/data", "--reserve", "1MiB", "--listen", "127.0.0.1:0", "--http", "")
-	out, ready := io.Pipe()
-	ended := make(chan struct{})
-	t.Cleanup(func() { <-ended })
-	go func() {
-		defer close(ended)
-		ready.CloseWithError(broker.Serve(t.Context(), args, nil, ready, io.Discard))
-	}()
-	line, err := bufio.NewReader(out).ReadString('\n')
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Setenv("TERALOG_SERVERS", regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(line))
-	return shell{t}
+func serveOnDisk(t *testing.T, settings ...string) shell {
+	return newShell(t, inproc.OnDisk(t.TempDir()+"/data"), inproc.Settings(settings...))
 }
 
 // await repeats a command until its output has want.
@@ -103,7 +87,7 @@ func serveForSample(t *testing.T, format string) (s shell, from, admin, shop str
 	password := testca.Write(t, dir, "admin", []byte("not the sample's password"), 0o600)
 	admin = " --auth-user admin --auth-password-file " + password
 	shop = " --auth-user shop --auth-password-file " + testca.Write(t, dir, "shop", []byte("sample shop password"), 0o600)
-	s = serveOnDisk(t, "--allow-insecure-auth=true", "--auth", "scram", "--admin-password-file", password)
+	s = serveOnDisk(t, "allow-insecure-auth=true", "auth=scram", "admin-password-file="+password)
 	return s, from, admin, shop
 }
 

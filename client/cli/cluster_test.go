@@ -1,61 +1,27 @@
 package cli
 
 import (
-	"context"
 	"fmt"
-	"log/slog"
-	"net"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/storage"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/harness/inproc"
 )
 
 func init() {
 	commands["cluster"], commands["node"], commands["partition"], commands["quota"] = Cluster, Node, Partition, Quota
 }
 
-// newClusterShell starts three brokers with two directories each. stop[n] shuts
-// down node n.
-func newClusterShell(t *testing.T) (s shell, stop map[int]func()) {
-	listeners := map[string]net.Listener{}
-	listen := func() string {
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
+// newClusterShell starts three brokers with two directories each.
+func newClusterShell(t *testing.T) (s shell, stop func(node int)) {
+	c := inproc.Start(t, 3, func(n *inproc.Node) { n.Config.DataDirs = []string{"a", "b"} })
+	stop = func(node int) {
+		if err := c.Nodes[node-1].Stop(); err != nil {
+			t.Error(err)
 		}
-		listeners[ln.Addr().String()] = ln
-		return ln.Addr().String()
 	}
-	servers, stop := []string{listen(), listen(), listen()}, map[int]func(){}
-	peers := []broker.PeerAddr{{Node: 1, Addr: listen()}, {Node: 2, Addr: listen()}, {Node: 3, Addr: listen()}}
-	for n, addr := range servers {
-		ctx, cancel := context.WithCancel(t.Context())
-		env, err := broker.NewEnv(slog.New(slog.DiscardHandler))
-		if err != nil {
-			t.Fatal(err)
-		}
-		env.FS, env.Stop, env.Listen = storage.NewMemFS(1), ctx.Done(), func(addr string) (net.Listener, error) { return listeners[addr], nil }
-		c := broker.DefaultConfig()
-		c.Node, c.Peers, c.Listen, c.DataDirs, c.Reserve = wire.NodeID(n+1), peers, addr, []string{"a", "b"}, 0
-		var running sync.WaitGroup
-		running.Go(func() {
-			b, err := broker.New(c, env)
-			if err == nil {
-				err = b.Run(ctx, listeners[addr])
-			}
-			if err != nil {
-				t.Error(err)
-			}
-		})
-		stop[n+1] = func() { cancel(); running.Wait() }
-		t.Cleanup(stop[n+1])
-	}
-	t.Setenv("TERALOG_SERVERS", strings.Join(servers, ","))
+	t.Setenv("TERALOG_SERVERS", strings.Join(c.Servers(), ","))
 	s = shell{t}
 	s.run("cluster health --exit-when-healthy", "")
 	return s, stop
@@ -102,7 +68,7 @@ func TestClusterCommands(t *testing.T) {
 
 	s.run("topic create lone -r 1", "")
 	s.run("partition move lone/0 --to 3 --wait", "")
-	stop[3]()
+	stop(3)
 	if out := s.fails("cluster health", "", exitUnhealthy, ""); !strings.Contains(out, "node 3 is down") || !strings.Contains(out, "1 offline") {
 		t.Fatalf("health prints\n%s", out)
 	}

@@ -95,6 +95,6 @@ func TestTopAndSettingsCoverTheCluster(t *testing.T) {
 	s.await("top --interval 100ms", "orders/2")
 	seen.Store(true)
 	writer.Wait()
-	stop[3]()
+	stop(3)
 	s.shows("top --interval 100ms -o json", `"missing_nodes":[3]`)
 }

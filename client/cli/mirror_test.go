@@ -1,15 +1,12 @@
 package cli
 
 import (
-	"bufio"
 	"crypto/x509"
-	"io"
 	"os"
-	"regexp"
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/sim/testca"
 )
 
@@ -60,19 +57,9 @@ func TestMirrorWithTLSAndLogin(t *testing.T) {
 	dir, ca := t.TempDir(), testca.New(t)
 	cert, key := ca.Issue(x509.Certificate{DNSNames: []string{"localhost"}}).Write(dir, "broker")
 	roots, password := testca.Write(t, dir, "ca.crt", ca.PEM(), 0o600), testca.Write(t, dir, "password", []byte("correct horse\r\n"), 0o600)
-	out, ready := io.Pipe()
-	ended := make(chan struct{})
-	t.Cleanup(func() { <-ended })
-	go func() {
-		defer close(ended)
-		ready.CloseWithError(broker.Serve(t.Context(), []string{"--data-dir", dir + "/data", "--reserve", "1MiB", "--listen", "", "--http", "", "--tls-listen", "127.0.0.1:0",
-			"--tls-cert", cert, "--tls-key", key, "--auth", "scram", "--admin-password-file", password}, nil, ready, io.Discard))
-	}()
-	line, err := bufio.NewReader(out).ReadString('\n')
-	if err != nil {
-		t.Fatal(err)
-	}
-	source := regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(line)
+	settings := inproc.Settings("listen=", "tls-listen="+inproc.AnyPort, "tls-cert="+cert, "tls-key="+key,
+		"auth=scram", "admin-password-file="+password)
+	source := inproc.Start(t, 1, settings).Nodes[0].Config.TLSListen
 	login := " --tls-server-name localhost --tls-ca " + roots + " --auth-user admin --auth-password-file " + password
 	s := newShell(t)
 	s.run("topic create orders --servers "+source+login, "")

@@ -1,13 +1,9 @@
 package cli
 
 import (
-	"bufio"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"io"
-	"log/slog"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -16,10 +12,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/sim/testca"
-	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,36 +29,18 @@ type securedShell struct {
 const monitorPassword = "monitor-password"
 
 func newSecuredShell(t *testing.T) securedShell {
-	dir, ca, c := t.TempDir(), testca.New(t), broker.DefaultConfig()
+	dir, ca, c := t.TempDir(), testca.New(t), inproc.Config()
 	t.Chdir(dir)
-	env, err := broker.NewEnv(slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	env.FS, c.Reserve = storage.NewMemFS(1), 0
-	c.Listen, c.TLSListen, c.HTTP, c.HTTPTLS = "", "127.0.0.1:0", "127.0.0.1:0", true
+	c.Listen, c.TLSListen, c.HTTP, c.HTTPTLS = "", inproc.AnyPort, inproc.AnyPort, true
 	c.TLSCert, c.TLSKey = ca.Issue(x509.Certificate{}).Write(dir, "tls")
 	c.Auth, c.AdminPasswordFile = "scram", testca.Write(t, dir, "monitor.password", []byte(monitorPassword), 0o600)
 
-	ctx, cancel := context.WithCancel(context.Background())
-	r, w := io.Pipe()
-	go func() { w.CloseWithError(broker.ServeIn(ctx, c, env, w)) }()
-	t.Cleanup(func() {
-		cancel()
-		if _, err := io.ReadAll(r); err != nil {
-			t.Error(err)
-		}
-	})
-	line, err := bufio.NewReader(r).ReadString('\n')
-	addrs := regexp.MustCompile(`tls (\S+), http (\S+),`).FindStringSubmatch(line)
-	if addrs == nil {
-		t.Fatal(line, err)
-	}
-	t.Setenv("TERALOG_SERVERS", addrs[1])
+	c = inproc.Start(t, 1, func(n *inproc.Node) { n.Config = c }).Nodes[0].Config
+	t.Setenv("TERALOG_SERVERS", c.TLSListen)
 	t.Setenv("TERALOG_CLIENT_TLS_CA", testca.Write(t, dir, "ca.crt", ca.PEM(), 0o644))
 	t.Setenv("TERALOG_USER", "admin")
 	t.Setenv("TERALOG_PASSWORD_FILE", c.AdminPasswordFile)
-	return securedShell{shell{t}, addrs[2], &tls.Config{RootCAs: ca.Pool()}}
+	return securedShell{shell{t}, c.HTTP, &tls.Config{RootCAs: ca.Pool()}}
 }
 
 // showsAll reports whether a task's JSON has the parts that brokers omit for lack of a right.

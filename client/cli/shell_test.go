@@ -5,46 +5,19 @@ import (
 	"context"
 	"errors"
 	"io"
-	"log/slog"
-	"net"
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/internal/harness/inproc"
 )
 
 // A shell runs commands against a broker on loopback, as main does.
 type shell struct{ t *testing.T }
 
 // newShell starts a broker of its own and names it in TERALOG_SERVERS.
-func newShell(t *testing.T) shell {
+func newShell(t *testing.T, setup ...func(*inproc.Node)) shell {
 	t.Helper()
-	env, err := broker.NewEnv(slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	env.FS = storage.NewMemFS(1)
-	c := broker.DefaultConfig()
-	c.DataDirs, c.Reserve = []string{"data"}, 0
-	b, err := broker.New(c, env)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- b.Run(ctx, ln) }()
-	t.Cleanup(func() {
-		cancel()
-		if err := <-ended; err != nil {
-			t.Error(err)
-		}
-	})
-	t.Setenv("TERALOG_SERVERS", ln.Addr().String())
+	t.Setenv("TERALOG_SERVERS", inproc.Start(t, 1, setup...).Servers()[0])
 	return shell{t}
 }
 

@@ -1,15 +1,11 @@
 package cli
 
 import (
-	"bufio"
-	"context"
 	"crypto/x509"
-	"io"
-	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/sim/testca"
 )
 
@@ -19,30 +15,10 @@ func TestCommandsByTLS(t *testing.T) {
 	cert, key := ca.Issue(x509.Certificate{}).Write(dir, "tls")
 	mine, mineKey := ca.Issue(x509.Certificate{}).Write(dir, "mine")
 	authority := testca.Write(t, dir, "ca.crt", ca.PEM(), 0o644)
-	ctx, cancel := context.WithCancel(context.Background())
-	r, w := io.Pipe()
-	ended := make(chan error, 1)
-	go func() {
-		ended <- broker.Serve(ctx, []string{"--data-dir", filepath.Join(dir, "data"), "--reserve", "1MiB", "--listen", "127.0.0.1:0",
-			"--tls-listen", "127.0.0.1:0", "--tls-cert", cert, "--tls-key", key, "--tls-client-ca", authority}, nil, w, io.Discard)
-		w.Close()
-	}()
-	defer func() {
-		cancel()
-		if err := <-ended; err != nil {
-			t.Error(err)
-		}
-	}()
-	line, err := bufio.NewReader(r).ReadString('\n')
-	if err != nil {
-		t.Fatal(err)
-	}
-	at := func(word string) string {
-		_, rest, _ := strings.Cut(line, word)
-		addr, _, _ := strings.Cut(rest, ",")
-		return addr
-	}
-	t.Setenv("TERALOG_SERVERS", at(", tls "))
+	settings := inproc.Settings("tls-listen="+inproc.AnyPort,
+		"tls-cert="+cert, "tls-key="+key, "tls-client-ca="+authority)
+	config := inproc.Start(t, 1, settings).Nodes[0].Config
+	t.Setenv("TERALOG_SERVERS", config.TLSListen)
 	s := shell{t}
 
 	s.fails("topic ls", "", exitUsage, "this address speaks TLS only (add --tls or --tls-ca)")
@@ -50,7 +26,7 @@ func TestCommandsByTLS(t *testing.T) {
 	s.fails("topic ls --tls-ca "+authority+" --tls-server-name elsewhere", "", exitUnreachable, "not elsewhere (--tls-ca")
 	s.fails("topic ls --tls-ca "+authority, "", exitUnreachable, "certificate required")
 	s.fails("topic ls --tls-cert "+mine, "", exitUsage, "needs its key")
-	s.fails("topic ls --servers "+at("ready: listen ")+" --tls-ca "+authority, "", exitUsage, "does not speak TLS at this address")
+	s.fails("topic ls --servers "+config.Listen+" --tls-ca "+authority, "", exitUsage, "does not speak TLS at this address")
 	flags := " --tls-ca " + authority + " --tls-cert " + mine + " --tls-key " + mineKey
 	s.run("topic create t"+flags, "")
 	t.Setenv("TERALOG_CLIENT_TLS_CA", authority)

@@ -10,9 +10,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/teralog/teralog/internal/harness/launch"
 )
 
 // patience bounds every wait; it is reached only by a failure.
@@ -76,20 +77,18 @@ func onClusters(t *testing.T, f func(*cluster)) {
 }
 
 // background runs cmd until the test ends.
-func (c *cluster) background(cmd *exec.Cmd) {
-	var stderr bytes.Buffer
-	cmd.Stderr, cmd.SysProcAttr = &stderr, endWithParent()
-	if cmd.Stdout == nil {
-		cmd.Stdout = &stderr
-	}
-	c.must(cmd.Start())
+func (c *cluster) background(cmd *exec.Cmd) *launch.Process {
+	log := filepath.Join(c.TempDir(), "log")
+	p, err := launch.Start(log, cmd)
+	c.must(err)
 	c.Cleanup(func() {
-		cmd.Process.Signal(syscall.SIGTERM)
-		cmd.Wait()
+		p.Stop()
 		if c.Failed() {
-			c.Logf("%s: %s", cmd.Path, tail(stderr.String()))
+			text, _ := os.ReadFile(log)
+			c.Logf("%s: %s", cmd.Path, tail(string(text)))
 		}
 	})
+	return p
 }
 
 // run returns the output of a command that must succeed.
@@ -106,7 +105,7 @@ func (c *cluster) try(stdin, program string, args ...string) (stdout, stderr str
 	var out, notes bytes.Buffer
 	cmd := exec.CommandContext(c.ctx, program, args...)
 	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = c.env, strings.NewReader(stdin), &out, &notes, time.Second
-	cmd.SysProcAttr = endWithParent()
+	cmd.SysProcAttr = launch.ChildAttr()
 	err = cmd.Run()
 	return out.String(), notes.String(), err
 }

@@ -1,14 +1,12 @@
 package kafkaclients
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -242,12 +240,9 @@ func TestFaultListAndResetClock(t *testing.T) {
 func TestFaultsAreRefusedByServe(t *testing.T) {
 	c := &cluster{T: t, ctx: t.Context()}
 	serve := exec.Command(binary, "serve", "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--reserve", "0")
-	out, err := serve.StdoutPipe()
-	c.must(err)
-	c.background(serve)
-	ready, err := bufio.NewReader(out).ReadString('\n')
-	c.must(err)
-	c.env = append(os.Environ(), "TERALOG_SERVERS="+regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(ready))
+	p := c.background(serve)
+	c.must(p.AwaitReady(c.ctx))
+	c.env = append(os.Environ(), "TERALOG_SERVERS="+p.Addr)
 	for _, command := range []string{"ls", "kill-leader t", "throttle 1", "lose-txn-commit", "advance-clock 1h"} {
 		c.refuses("dev fault "+command, "takes no faults")
 	}

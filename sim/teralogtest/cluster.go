@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/fault"
+	"github.com/teralog/teralog/internal/harness/inproc"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -24,14 +25,13 @@ const timeout = time.Minute
 // Its methods, and those of Fault, call Fatal of the test that started it if they fail or
 // take more than a minute. Call them from that test's goroutine.
 type Cluster struct {
-	t      testing.TB
-	nodes  []*node
-	faults fault.Cluster
-	client *client.Client
+	t       testing.TB
+	brokers inproc.Cluster
+	faults  fault.Cluster
+	client  *client.Client
 
-	ctx     context.Context // ends when a broker fails by itself
-	fail    context.CancelCauseFunc
-	running sync.WaitGroup
+	ctx  context.Context // ends when a broker fails by itself
+	fail context.CancelCauseFunc
 }
 
 // Start starts a cluster and waits until it serves. It stops when the test ends, after
@@ -40,14 +40,15 @@ func Start(t testing.TB, opts ...Option) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t}
 	c.ctx, c.fail = context.WithCancelCause(context.Background())
+	c.brokers.Failed = c.fail
 	t.Cleanup(c.close)
 	c.must("Start", func(ctx context.Context) error { return c.start(ctx, opts) })
 	return c
 }
 
 func (c *Cluster) start(ctx context.Context, opts []Option) (err error) {
-	o := options{brokers: 3, config: broker.DefaultConfig(), log: slog.New(slog.DiscardHandler)}
-	o.config.DataDirs, o.config.Reserve, o.config.ScrubRate = []string{"data"}, 64<<10, 0
+	o := options{brokers: 3, config: inproc.Config(), log: slog.New(slog.DiscardHandler)}
+	o.config.KafkaListen, o.config.PeerListen, o.config.ScrubRate = inproc.AnyPort, inproc.AnyPort, 0
 	// A busy machine must not cause failovers. A kill is still noticed at once, by its closed port.
 	o.config.FailureTimeout, o.config.DrainTimeout = 5*time.Second, time.Second
 	for _, apply := range opts {
@@ -74,23 +75,35 @@ func (c *Cluster) start(ctx context.Context, opts []Option) (err error) {
 }
 
 func (c *Cluster) startBrokers(o *options) error {
-	var peers []broker.PeerAddr
-	for id := range wire.NodeID(o.brokers) {
-		n := newNode(c, id+1, o)
-		c.nodes = append(c.nodes, n)
-		if err := n.reservePorts(); err != nil {
-			return err
+	err := c.brokers.Found(o.brokers, func(n *inproc.Node) {
+		o.config.Node = n.Config.Node
+		n.Config, n.Log = o.config, o.log.With("broker", o.config.Node)
+		n.Adapt = func(_ *broker.Config, env *broker.Env) {
+			env.TierFS = storage.OS()
+			fault.Enable(env, host{n, &c.brokers})
 		}
-		peers = append(peers, broker.PeerAddr{Node: n.config.Node, Addr: n.config.PeerListen})
-		c.faults.Servers = append(c.faults.Servers, n.config.Listen)
+	})
+	if err != nil {
+		return err
 	}
-	for _, n := range slices.Backward(c.nodes) { // broker 1 founds the cluster once it reaches the others
-		n.config.Peers = peers
-		if err := n.config.Check(); err != nil {
-			return err
-		}
-		n.start()
+	c.faults.Servers = c.brokers.Servers()
+	for _, n := range slices.Backward(c.brokers.Nodes) { // broker 1 founds the cluster once it reaches the others
+		n.Launch()
 	}
+	return nil
+}
+
+// A host is the fault.Host of one broker.
+type host struct {
+	*inproc.Node
+	cluster *inproc.Cluster
+}
+
+func (h host) Restart(id wire.NodeID) error {
+	if id < 1 || int(id) > len(h.cluster.Nodes) {
+		return wire.Errorf(wire.CodeInvalidRequest, "there is no broker %d", id)
+	}
+	h.cluster.Nodes[id-1].Launch()
 	return nil
 }
 
@@ -102,13 +115,7 @@ func (c *Cluster) close() {
 	if c.client != nil {
 		c.client.Close()
 	}
-	for _, n := range c.nodes {
-		n.Kill()
-	}
-	c.running.Wait()
-	for _, n := range c.nodes {
-		n.reserved.close()
-	}
+	c.brokers.Close()
 }
 
 // must runs the work of an exported method.
@@ -128,8 +135,8 @@ func (c *Cluster) Servers() []string { return slices.Clone(c.faults.Servers) }
 // KafkaServers is Servers for Kafka clients.
 func (c *Cluster) KafkaServers() []string {
 	var addrs []string
-	for _, n := range c.nodes {
-		addrs = append(addrs, n.config.KafkaListen)
+	for _, n := range c.brokers.Nodes {
+		addrs = append(addrs, n.Config.KafkaListen)
 	}
 	return addrs
 }

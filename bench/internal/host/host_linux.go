@@ -2,8 +2,6 @@ package host
 
 import (
 	"fmt"
-	"os"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -21,17 +19,8 @@ func CPUTime(pid int) (time.Duration, error) {
 	return time.Duration(ts.Nano()), nil
 }
 
-// ChildAttr gives a child its own process group, so that Ctrl-C reaches only the
-// parent, and has it killed when the parent dies.
-func ChildAttr() *syscall.SysProcAttr {
-	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-}
-
 // Suspend sends SIGSTOP.
 func Suspend(pid int) error { return unix.Kill(pid, unix.SIGSTOP) }
-
-// Resume sends SIGCONT, unless the process has ended.
-func Resume(p *os.Process) { p.Signal(unix.SIGCONT) }
 
 // MaxOpenFiles returns this process's limit on file descriptors.
 func MaxOpenFiles() (int64, error) {

@@ -6,21 +6,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"runtime"
-	"syscall"
 	"time"
 )
 
 var errLinuxOnly = fmt.Errorf("this measurement requires Linux: %w", errors.ErrUnsupported)
 
-// ChildAttr leaves a child in the parent's process group: nothing else would end
-// it when the terminal closes.
-func ChildAttr() *syscall.SysProcAttr { return nil }
-
 func CPUTime(int) (time.Duration, error) { return 0, errLinuxOnly }
 func Suspend(int) error                  { return errLinuxOnly }
-func Resume(*os.Process)                 {}
 func Sleep(d time.Duration)              { time.Sleep(d) }
 func MaxOpenFiles() (int64, error)       { return 0, errLinuxOnly }
 func Kernel() string                     { return runtime.GOOS }

@@ -33,7 +33,7 @@ func TestFullDisk(t *testing.T) {
 		if err := b.p.kill(); err != nil {
 			t.Fatal(err)
 		}
-		b.serve(t, b.p.addr)
+		b.serve(t, b.p.Addr)
 		time.Sleep(time.Duration(b.rnd.Int64N(int64(300 * time.Millisecond))))
 		b.readAll(t, l)
 	}
@@ -76,13 +76,13 @@ func TestFailedFsync(t *testing.T) {
 		t.Fatal(err)
 	}
 	select {
-	case <-b.p.ended:
+	case <-b.p.Exited:
 	case <-time.After(2 * time.Minute):
 		t.Fatalf("the broker goes on without a disk, %d records acknowledged", b.h.acked())
 	}
 	l.abort()
-	t.Logf("the broker ended: %v\n%s", b.p.err, lastLines(b.log(), 5))
-	if code := b.p.cmd.ProcessState.ExitCode(); code != 74 { // do not restart blindly
+	t.Logf("the broker ended: %v\n%s", b.p.Err, lastLines(b.log(), 5))
+	if code := b.p.ExitCode(); code != 74 { // do not restart blindly
 		t.Errorf("it should have ended with 74")
 	}
 	if err := os.Rename(b.log(), b.log()+".failed"); err != nil {

@@ -100,7 +100,7 @@ func (b *box) lookAt(t *testing.T, ctx context.Context, n int, topic loadTopic, 
 // before it. Where what they had read is gone, and by now something else lies
 // there, they must be told.
 func (b *box) askPositions(t *testing.T, ctx context.Context, n int) {
-	conn, err := wire.Dial(ctx, &net.Dialer{}, b.p.addr, wire.DialOptions{Client: "torture"})
+	conn, err := wire.Dial(ctx, &net.Dialer{}, b.p.Addr, wire.DialOptions{Client: "torture"})
 	if err != nil {
 		t.Fatal(err)
 	}

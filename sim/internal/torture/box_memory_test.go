@@ -27,7 +27,7 @@ func TestSmallMemory(t *testing.T) {
 	const limit, backlog, readers, each = 256 << 20, 400 << 20, 1000, 1 << 20
 	dir := t.TempDir()
 	log := filepath.Join(dir, "broker.log")
-	p, err := launch(log, "serve", "--data-dir", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0", "--reserve", "1MiB")
+	p, err := spawn(log, "serve", "--data-dir", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0", "--reserve", "1MiB")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func TestSmallMemory(t *testing.T) {
 	if err := p.serving(t.Context()); err != nil {
 		t.Fatalf("%v\n%s", err, lastLines(log, 20))
 	}
-	c, err := dial(p.addr)
+	c, err := dial(p.Addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,8 +84,8 @@ func TestSmallMemory(t *testing.T) {
 		select {
 		case <-done:
 			t.Logf("%d MB read, %d records written meanwhile, %s", read.Load()/1e6, beside, group.said(t))
-		case <-p.ended:
-			t.Fatalf("the broker ended: %v; %s\n%s", p.err, group.said(t), lastLines(log, 20))
+		case <-p.Exited:
+			t.Fatalf("the broker ended: %v; %s\n%s", p.Err, group.said(t), lastLines(log, 20))
 		default:
 			if err := give(); err != nil {
 				t.Fatal(err)
@@ -148,7 +148,7 @@ func confine(t *testing.T, p *process, bytes int64) memoryGroup {
 		}
 		t.Errorf("%s is left", g.dir)
 	})
-	for file, v := range map[string]int64{bound: bytes, "cgroup.procs": int64(p.cmd.Process.Pid)} {
+	for file, v := range map[string]int64{bound: bytes, "cgroup.procs": int64(p.PID)} {
 		if err := os.WriteFile(filepath.Join(g.dir, file), fmt.Append(nil, v), 0o644); err != nil {
 			t.Skip(err)
 		}

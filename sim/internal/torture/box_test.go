@@ -179,7 +179,7 @@ func (b *box) launch(t *testing.T) {
 	t.Helper()
 	b.boots++
 	var err error
-	b.p, err = launch(b.log(), "sim", "broker", "-data-dir", b.data(), "-listen", "127.0.0.1:0", "-reserve", fmt.Sprint(1<<20),
+	b.p, err = spawn(b.log(), "sim", "broker", "-data-dir", b.data(), "-listen", "127.0.0.1:0", "-reserve", fmt.Sprint(1<<20),
 		"-boot", fmt.Sprintf("boot-%d", b.boots))
 	if err != nil {
 		t.Fatal(err)
@@ -199,7 +199,7 @@ func (b *box) start(t *testing.T) {
 func (b *box) dial(t *testing.T) {
 	t.Helper()
 	var err error
-	if b.c, err = dial(b.p.addr); err != nil {
+	if b.c, err = dial(b.p.Addr); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -209,7 +209,7 @@ func (b *box) serve(t *testing.T, listen string) {
 	t.Helper()
 	b.boots++
 	var err error
-	if b.p, err = launch(b.log(), "serve", "--data-dir", b.data(), "--listen", listen, "--reserve", "1MiB"); err != nil {
+	if b.p, err = spawn(b.log(), "serve", "--data-dir", b.data(), "--listen", listen, "--reserve", "1MiB"); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.p.serving(t.Context()); err != nil {
@@ -282,7 +282,7 @@ func (b *box) cut(t *testing.T, n int) {
 // power freezes the broker, copies the disk as it is, and goes on with the copy.
 func (b *box) power(t *testing.T) {
 	t.Helper()
-	pid := b.p.cmd.Process.Pid
+	pid := b.p.PID
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}

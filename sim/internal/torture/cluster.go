@@ -143,11 +143,11 @@ func (t *torture) flipBit(ctx context.Context) error {
 }
 
 func (t *torture) pauseNode(ctx context.Context) error {
-	err := t.p.cmd.Process.Signal(sigStop)
+	err := t.p.Suspend()
 	if time.Sleep(t.upTo(2 * time.Second)); err == nil && t.rnd.IntN(3) > 0 {
 		err = t.awaitFailover(ctx)
 	}
-	if err := errors.Join(err, t.p.cmd.Process.Signal(sigCont)); err != nil {
+	if err := errors.Join(err, t.p.Resume()); err != nil {
 		return err
 	}
 	return t.restart(ctx)

@@ -118,11 +118,11 @@ func (t *torture) killBroker(ctx context.Context) error {
 // pauseBroker stops the broker's process and lets it go on.
 func (t *torture) pauseBroker(ctx context.Context) error {
 	longest := min(3*time.Second, time.Duration(t.minutes*6*float64(time.Second))) // a short run has short ones
-	if err := t.p.cmd.Process.Signal(sigStop); err != nil {
+	if err := t.p.Suspend(); err != nil {
 		return err
 	}
 	time.Sleep(200*time.Millisecond + t.upTo(max(longest-200*time.Millisecond, 1)))
-	if err := t.p.cmd.Process.Signal(sigCont); err != nil {
+	if err := t.p.Resume(); err != nil {
 		return err
 	}
 	return t.awaitWrites(ctx)
@@ -271,14 +271,14 @@ func (t *torture) exitOnFsync(ctx context.Context) error {
 	late, stop := countdown(recoverLimit)
 	defer stop()
 	select {
-	case <-t.p.ended:
+	case <-t.p.Exited:
 	case <-late:
 		return fmt.Errorf("the broker is still running %v after an injected fsync failure in %s", recoverLimit, where)
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if code := t.p.cmd.ProcessState.ExitCode(); code != exitIO {
-		return fmt.Errorf("the broker should have exited with %d, not %d: %w", exitIO, code, t.p.err)
+	if code := t.p.ExitCode(); code != exitIO {
+		return fmt.Errorf("the broker should have exited with %d, not %d: %w", exitIO, code, t.p.Err)
 	}
 	// The errors in this log are expected.
 	t.logChecked = 0

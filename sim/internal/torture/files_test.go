@@ -39,20 +39,20 @@ func (c *crowded) start() {
 		c.t.Fatal(err)
 	}
 	limited := fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, c.files)
-	c.p, err = launchAs(c.log(), "/bin/sh", "-c", limited, self, "serve", "--data-dir", filepath.Join(c.dir, "data"), "--listen", c.addr, "--reserve", "1MiB")
+	c.p, err = spawnAs(c.log(), "/bin/sh", "-c", limited, self, "serve", "--data-dir", filepath.Join(c.dir, "data"), "--listen", c.addr, "--reserve", "1MiB")
 	if err == nil {
 		err = c.p.serving(c.t.Context())
 	}
 	if err != nil {
 		c.t.Fatalf("%v\n%s", err, lastLines(c.log(), 20))
 	}
-	c.addr = c.p.addr
+	c.addr = c.p.Addr
 }
 
 // open returns how many descriptors the broker has open.
 func (c *crowded) open() int {
 	c.t.Helper()
-	names, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", c.p.cmd.Process.Pid))
+	names, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", c.p.PID))
 	if err != nil {
 		c.t.Fatal(err)
 	}

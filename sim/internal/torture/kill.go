@@ -118,7 +118,7 @@ func (k *killRun) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	k.addr = p.addr
+	k.addr = p.Addr
 	if err := k.begin(ctx); err != nil {
 		return errors.Join(err, p.kill())
 	}
@@ -176,12 +176,12 @@ func (k *killRun) log() string  { return filepath.Join(k.dir, "broker.log") }
 
 // serve starts the broker that users start.
 func (k *killRun) serve(ctx context.Context, listen string) (*process, error) {
-	p, err := launch(k.log(), "serve", "--data-dir", k.data(), "--listen", listen, "--reserve", "1MiB")
+	p, err := spawn(k.log(), "serve", "--data-dir", k.data(), "--listen", listen, "--reserve", "1MiB")
 	if err != nil {
 		return nil, err
 	}
 	if err := p.serving(ctx); err != nil {
-		p.cmd.Process.Kill()
+		p.Kill()
 		return nil, err
 	}
 	return p, nil

@@ -26,7 +26,7 @@ func (k *killRun) round(ctx context.Context, n int) error {
 	if n%2 == 1 {
 		return k.visit(ctx, n, k.due[0])
 	}
-	p, err := launch(k.log(), "serve", "--data-dir", k.data(), "--listen", k.addr, "--reserve", "1MiB")
+	p, err := spawn(k.log(), "serve", "--data-dir", k.data(), "--listen", k.addr, "--reserve", "1MiB")
 	if err != nil {
 		return err
 	}
@@ -41,14 +41,13 @@ func (k *killRun) round(ctx context.Context, n int) error {
 			return errors.Join(err, p.kill())
 		}
 		time.Sleep(k.upTo(lifetime))
-		p.cmd.Process.Signal(os.Interrupt)
+		p.Signal(os.Interrupt)
 		time.Sleep(k.upTo(30 * time.Millisecond))
-		p.cmd.Process.Kill()
-		<-p.ended
-		if p.err == nil {
+		p.Kill()
+		if p.Err == nil {
 			at = "not: it stopped in time"
-		} else if !p.killed() {
-			return fmt.Errorf("stop: %w", p.err)
+		} else if !p.Killed() {
+			return fmt.Errorf("stop: %w", p.Err)
 		}
 		k.died(n, at)
 		return nil
@@ -86,12 +85,12 @@ func (k *killRun) visit(ctx context.Context, n int, v *visit) error {
 			return errors.Join(err, p.kill())
 		}
 		time.Sleep(k.upTo(lifetime / 4))
-		p.cmd.Process.Signal(syscall.SIGTERM)
+		p.Signal(syscall.SIGTERM)
 	}
 	met := p.dies(placeLimit)
 	switch {
-	case met && !p.killed():
-		return fmt.Errorf("%s: the broker exited unexpectedly: %w", spec, p.err)
+	case met && !p.Killed():
+		return fmt.Errorf("%s: the broker exited unexpectedly: %w", spec, p.Err)
 	case met:
 		v.met++
 	default:
@@ -112,7 +111,7 @@ func (k *killRun) visit(ctx context.Context, n int, v *visit) error {
 
 // tortured starts a broker that dies at a place.
 func (k *killRun) tortured(spec string) (*process, error) {
-	return launch(k.log(), "sim", "broker", "-data-dir", k.data(), "-listen", k.addr, "-reserve", fmt.Sprint(1<<20), "-die", spec)
+	return spawn(k.log(), "sim", "broker", "-data-dir", k.data(), "-listen", k.addr, "-reserve", fmt.Sprint(1<<20), "-die", spec)
 }
 
 // approach has another broker leave the files as one on its way to a place must
@@ -127,8 +126,8 @@ func (k *killRun) approach(ctx context.Context, w way) error {
 		if !p.dies(placeLimit) {
 			return p.kill() // the load stands still; the place will be missed
 		}
-		if !p.killed() {
-			return fmt.Errorf("the broker exited unexpectedly: %w", p.err)
+		if !p.Killed() {
+			return fmt.Errorf("the broker exited unexpectedly: %w", p.Err)
 		}
 	case resuming:
 		p, err := k.serve(ctx, k.addr)

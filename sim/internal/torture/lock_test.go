@@ -19,7 +19,7 @@ func TestTwoProcesses(t *testing.T) {
 	data, log := filepath.Join(dir, "data"), filepath.Join(dir, "log")
 	start := func(path string) *process {
 		t.Helper()
-		p, err := launch(log, "serve", "--data-dir", path, "--listen", "127.0.0.1:0", "--reserve", "1MiB")
+		p, err := spawn(log, "serve", "--data-dir", path, "--listen", "127.0.0.1:0", "--reserve", "1MiB")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -36,9 +36,9 @@ func TestTwoProcesses(t *testing.T) {
 	}
 	for _, path := range []string{data, other} {
 		second := start(path)
-		<-second.ended
+		<-second.Exited
 		text, _ := os.ReadFile(log)
-		if code := second.cmd.ProcessState.ExitCode(); code != 1 || !strings.Contains(string(text), "another process uses the data directory "+path) {
+		if code := second.ExitCode(); code != 1 || !strings.Contains(string(text), "another process uses the data directory "+path) {
 			t.Fatalf("the second process ended with %d:\n%s", code, text)
 		}
 	}

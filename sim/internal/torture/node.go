@@ -5,13 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/internal/harness/launch"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -33,9 +32,9 @@ type node struct {
 
 // newNodes prepares size nodes, numbered from 1, with their files under dir.
 func newNodes(dir string, size int, seed uint64) ([]*node, error) {
-	free, err := freeAddrs(4 * size)
-	if err != nil {
-		return nil, err
+	free := make([]string, 4*size)
+	for i := range free {
+		free[i] = launch.Address(0, 0)
 	}
 	nodes := make([]*node, size)
 	for i := range nodes {
@@ -54,21 +53,6 @@ func newNodes(dir string, size int, seed uint64) ([]*node, error) {
 		nodes[i] = n
 	}
 	return nodes, nil
-}
-
-// freeAddrs returns unused loopback addresses below the ephemeral port range, so
-// that the kernel does not hand one to another program while its broker is down.
-func freeAddrs(n int) (addrs []string, err error) {
-	for tries := 0; len(addrs) < n; tries++ {
-		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 20_000+rand.IntN(10_000)))
-		if err == nil {
-			defer l.Close()
-			addrs = append(addrs, l.Addr().String())
-		} else if tries > 1000 {
-			return nil, err
-		}
-	}
-	return addrs, nil
 }
 
 func addrs(nodes []*node) (all []string) {
@@ -117,14 +101,14 @@ func (n *node) launch() (err error) {
 	if n.boots > 0 {
 		args = append(args, "-boot", fmt.Sprintf("boot-%d", n.boots))
 	}
-	n.p, err = launch(n.log(), slices.Concat(args, n.args, n.flags)...)
+	n.p, err = spawn(n.log(), slices.Concat(args, n.args, n.flags)...)
 	n.flags = nil
 	return err
 }
 
 func (n *node) exited() bool {
 	select {
-	case <-n.p.ended:
+	case <-n.p.Exited:
 		return true
 	default:
 		return false
@@ -152,7 +136,7 @@ func (n *node) powerOff() error {
 
 // tell sends the broker a fault command.
 func (n *node) tell(format string, args ...any) error {
-	if _, err := fmt.Fprintf(n.p.tell, format+"\n", args...); err != nil && !errors.Is(err, io.ErrClosedPipe) {
+	if _, err := fmt.Fprintf(n.p.Stdin, format+"\n", args...); err != nil && !errors.Is(err, io.ErrClosedPipe) {
 		return fmt.Errorf("fault command for node %d: %w", n.id, err)
 	}
 	return nil

@@ -1,78 +1,34 @@
 package torture
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
-	"syscall"
 	"time"
+
+	"github.com/teralog/teralog/internal/harness/launch"
 )
 
 // startLimit is how long a broker may take to be ready. It recovers a few
 // megabytes, so this says that it hangs.
 const startLimit = time.Minute
 
-// A process is a broker that runs as a child of this one.
-type process struct {
-	cmd   *exec.Cmd
-	tell  io.Writer     // takes fault commands: see ServeBroker
-	addr  string        // once ready
-	http  string        // likewise; empty: none
-	ready chan struct{} // closed when it serves; never, if it ends before
-	ended chan struct{}
-	err   error // once ended
-}
+// A process is a broker that must start and stop within startLimit, and not exit by itself.
+// Its standard input takes fault commands: see ServeBroker.
+type process struct{ *launch.Process }
 
-// launch starts this program with args as a broker whose log is appended to a
-// file. If this process ends, so does the child.
-func launch(log string, args ...string) (*process, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
-	return launchAs(log, self, args...)
-}
+// spawn starts this program with args as a broker whose log is appended to a file.
+func spawn(log string, args ...string) (*process, error) { return spawnAs(log, launch.Self(), args...) }
 
-// launchAs is launch of a program that becomes a broker.
-func launchAs(log, program string, args ...string) (*process, error) {
-	file, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+// spawnAs is spawn of a program that becomes a broker.
+func spawnAs(log, program string, args ...string) (*process, error) {
+	p, err := launch.Start(log, exec.Command(program, args...))
 	if err != nil {
 		return nil, err
 	}
-	defer file.Close()
-	p := &process{cmd: exec.Command(program, args...), ready: make(chan struct{}), ended: make(chan struct{})}
-	p.cmd.Stderr = file
-	p.cmd.SysProcAttr = endWithParent()
-	stdout, err := p.cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	if p.tell, err = p.cmd.StdinPipe(); err != nil {
-		return nil, err
-	}
-	if err := p.cmd.Start(); err != nil {
-		return nil, err
-	}
-	go func() {
-		line, _ := bufio.NewReader(stdout).ReadString('\n')
-		if _, rest, ok := strings.Cut(line, "ready: listen "); ok {
-			p.addr, rest, _ = strings.Cut(rest, ", ")
-			if http, ok := strings.CutPrefix(rest, "http "); ok {
-				p.http, _, _ = strings.Cut(http, ",")
-			}
-			close(p.ready)
-		}
-		io.Copy(io.Discard, stdout)
-		p.err = p.cmd.Wait()
-		close(p.ended)
-	}()
-	return p, nil
+	return &process{p}, nil
 }
 
 // pollInterval is how often a wait checks its condition.
@@ -95,34 +51,37 @@ func countdown(limit time.Duration) (over <-chan struct{}, stop func()) {
 	return ended, func() { close(quit) }
 }
 
-// serving waits until the broker is ready.
-func (p *process) serving(ctx context.Context) error {
+// inTime returns the result of wait, or an error if that takes over startLimit.
+func inTime(action string, wait func() error) error {
 	late, stop := countdown(startLimit)
 	defer stop()
+	result := make(chan error, 1)
+	go func() { result <- wait() }()
 	select {
-	case <-p.ready:
-		return nil
-	case <-p.ended:
-		return fmt.Errorf("the broker ended before it was ready: %w", p.err)
+	case err := <-result:
+		return err
 	case <-late:
-		return fmt.Errorf("the broker is not ready after %v", startLimit)
-	case <-ctx.Done():
-		return ctx.Err()
+		return fmt.Errorf("the broker does not %s within %v", action, startLimit)
 	}
+}
+
+// serving waits until the broker is ready.
+func (p *process) serving(ctx context.Context) error {
+	return inTime("become ready", func() error { return p.AwaitReady(ctx) })
 }
 
 // dies waits for the process to end by itself, until limit after it was ready,
 // and reports whether it did.
 func (p *process) dies(limit time.Duration) bool {
 	select {
-	case <-p.ended:
+	case <-p.Exited:
 		return true
-	case <-p.ready:
+	case <-p.Ready:
 	case <-time.After(startLimit):
 		return false
 	}
 	select {
-	case <-p.ended:
+	case <-p.Exited:
 		return true
 	case <-time.After(limit):
 		return false
@@ -131,35 +90,19 @@ func (p *process) dies(limit time.Duration) bool {
 
 // kill ends the process with SIGKILL and waits until it is gone.
 func (p *process) kill() error {
-	if err := p.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
+	if err := p.Kill(); err != nil {
 		return err
 	}
-	<-p.ended
-	if !p.killed() {
-		return fmt.Errorf("the broker exited unexpectedly: %w", p.err)
+	if !p.Killed() {
+		return fmt.Errorf("the broker exited unexpectedly: %w", p.Err)
 	}
 	return nil
 }
 
 // stop ends the process in order and returns an error if it did not exit with 0.
 func (p *process) stop() error {
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return err
-	}
-	late, stop := countdown(startLimit)
-	defer stop()
-	select {
-	case <-p.ended:
-		return p.err
-	case <-late:
-		return errors.Join(fmt.Errorf("the broker does not stop within %v", startLimit), p.kill())
-	}
-}
-
-// killed reports whether the process, which has ended, was ended by SIGKILL.
-func (p *process) killed() bool {
-	s, ok := p.cmd.ProcessState.Sys().(syscall.WaitStatus)
-	return ok && s.Signaled() && s.Signal() == syscall.SIGKILL
+	defer p.Kill() // if it is late
+	return inTime("stop", p.Stop)
 }
 
 // makeRunDir makes the directory of a run, a temporary one of that name if dir is

@@ -325,7 +325,7 @@ func (t *torture) await(ctx context.Context, limit time.Duration, what string, o
 	for !ok() {
 		for _, n := range t.nodes {
 			if n.p != nil && n.exited() {
-				return fmt.Errorf("waiting for %s: node %d exited: %w", what, n.id, n.p.err)
+				return fmt.Errorf("waiting for %s: node %d exited: %w", what, n.id, n.p.Err)
 			}
 		}
 		select {

@@ -205,7 +205,7 @@ type Footprint struct {
 }
 
 func (t *torture) footprint(ctx context.Context) (f Footprint, err error) {
-	names, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", t.p.cmd.Process.Pid))
+	names, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", t.p.PID))
 	if err != nil {
 		return f, err
 	}
@@ -222,7 +222,7 @@ func (t *torture) footprint(ctx context.Context) (f Footprint, err error) {
 			f.Logs++
 		}
 	}
-	page, err := bench.ReadPage(ctx, t.p.http)
+	page, err := bench.ReadPage(ctx, t.p.HTTP)
 	if err != nil {
 		return f, err
 	}
@@ -291,8 +291,8 @@ func (t *torture) awaitIdle(ctx context.Context) error {
 	}
 	p := t.p
 	t.p = nil
-	p.cmd.Process.Signal(syscall.SIGQUIT) // its last words are what its goroutines do
-	<-p.ended
+	p.Signal(syscall.SIGQUIT) // its last words are what its goroutines do
+	<-p.Exited
 	return fmt.Errorf("the broker does not become idle: %s", exceeds)
 }
 
