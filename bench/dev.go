@@ -23,6 +23,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/internal/fault"
+	"github.com/teralog/teralog/internal/harness/launch"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -70,8 +71,8 @@ func Dev(ctx context.Context, args []string, start Start, out, notes io.Writer) 
 		args, serveFlags = args[:i], args[i+1:]
 	}
 	config.Flags = func(node int) []string {
-		kafka = append(kafka, cluster.Address(*kafkaPort, node))
-		return append([]string{"--http", cluster.Address(*httpPort, node), "--http-actions", "local", "--kafka-listen", kafka[node-1]}, serveFlags...)
+		kafka = append(kafka, launch.Address(*kafkaPort, node))
+		return append([]string{"--http", launch.Address(*httpPort, node), "--http-actions", "local", "--kafka-listen", kafka[node-1]}, serveFlags...)
 	}
 	return f.Run(ctx, args, out, func() error {
 		if min(config.Port, *kafkaPort, *httpPort) < 0 || max(config.Port, *kafkaPort, *httpPort) > math.MaxUint16 {

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -15,37 +14,28 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/bench/internal/loadgen"
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/harness/inproc"
 )
 
-// inProcess is a Start whose broker lives in this process, on real files. It
-// has no metrics to show.
+// startInside is a Start whose broker lives in this process, on real files. It has no
+// metrics to show, and its Kill is a clean stop.
+func startInside(dir, listen string, _ ...string) (*Broker, error) {
+	var c inproc.Cluster
+	if err := c.Start(1, inproc.OnDisk(filepath.Join(dir, "data")), inproc.Settings("listen="+listen)); err != nil {
+		return nil, err
+	}
+	return &Broker{Addr: c.Servers()[0], PID: os.Getpid(), Kill: c.Stop, Stop: c.Stop}, nil
+}
+
+// inProcess is startInside for a broker that ends with the test at the latest.
 func inProcess(t *testing.T) Start {
 	return func(dir, listen string, _ ...string) (*Broker, error) {
-		c := broker.DefaultConfig()
-		c.DataDirs, c.Reserve = []string{filepath.Join(dir, "data")}, 0
-		env, err := broker.NewEnv(slog.New(slog.DiscardHandler))
-		if err != nil {
-			return nil, err
+		b, err := startInside(dir, listen)
+		if err == nil {
+			t.Cleanup(func() { b.Stop() })
 		}
-		ln, err := net.Listen("tcp", listen)
-		if err != nil {
-			return nil, err
-		}
-		b, err := broker.New(c, env)
-		if err != nil {
-			return nil, err
-		}
-		ctx, cancel := context.WithCancel(context.Background())
-		ended := make(chan error, 1)
-		go func() { ended <- b.Run(ctx, ln) }()
-		stop := sync.OnceValue(func() error {
-			cancel()
-			return <-ended
-		})
-		t.Cleanup(func() { stop() })
-		return &Broker{Addr: ln.Addr().String(), PID: os.Getpid(), Stop: stop}, nil
+		return b, err
 	}
 }
 

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/bench/internal/cluster"
 	"github.com/teralog/teralog/bench/internal/scored"
+	"github.com/teralog/teralog/internal/harness/launch"
 )
 
 func TestSecurityCommand(t *testing.T) {
@@ -68,7 +68,7 @@ func TestSecurityManual(t *testing.T) {
 	var ports string
 	for _, first := range []int{7440, 7450, 7480} {
 		for n := 1; n <= 3; n++ {
-			_, free, _ := strings.Cut(cluster.Address(0, n), ":")
+			_, free, _ := strings.Cut(launch.Address(0, n), ":")
 			ports += fmt.Sprintf("port[%d]=%s\n", first+n, free)
 		}
 	}

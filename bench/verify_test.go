@@ -6,46 +6,15 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/teralog/teralog/bench/internal/cmdline"
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
 )
-
-// startInside is a Start that runs the broker in this process. Its Kill is a
-// clean stop: what dies here is not the process.
-func startInside(dir, listen string, _ ...string) (*Broker, error) {
-	c := broker.DefaultConfig()
-	c.DataDirs, c.Listen, c.Reserve = []string{dir}, listen, 0
-	env, err := broker.NewEnv(slog.New(slog.DiscardHandler))
-	if err != nil {
-		return nil, err
-	}
-	ln, err := net.Listen("tcp", listen)
-	if err != nil {
-		return nil, err
-	}
-	b, err := broker.New(c, env)
-	if err != nil {
-		ln.Close()
-		return nil, err
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- b.Run(ctx, ln) }()
-	stop := func() error {
-		cancel()
-		return <-ended
-	}
-	return &Broker{Addr: ln.Addr().String(), PID: os.Getpid(), Kill: stop, Stop: stop}, nil
-}
 
 // verified runs a verification of n records whose log is changed by plant
 // before it is read back.

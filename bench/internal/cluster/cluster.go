@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/harness/launch"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -58,7 +59,7 @@ func Start(ctx context.Context, config Config) (*Cluster, error) {
 		if config.Flags != nil {
 			n.flags = append(n.flags, config.Flags(id)...)
 		}
-		c.nodes, c.servers = append(c.nodes, n), append(c.servers, Address(config.Port, id))
+		c.nodes, c.servers = append(c.nodes, n), append(c.servers, launch.Address(config.Port, id))
 	}
 	if err = c.startAll(ctx); err == nil && config.Nodes > 1 && !config.Unchecked {
 		if err = c.AwaitHealthy(ctx); errors.Is(err, wire.CodeUnauthenticated) {

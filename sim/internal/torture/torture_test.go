@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/teralog/teralog/internal/harness/launch"
 	"github.com/teralog/teralog/sim/internal/faultfs"
 	"github.com/teralog/teralog/sim/testenv"
 )
@@ -134,7 +135,7 @@ func TestTortureFills(t *testing.T) {
 			}
 		}
 		testenv.Bubble(t, func(t *testing.T) {
-			x.p = &process{ended: make(chan struct{})}
+			x.p = &process{&launch.Process{Exited: make(chan struct{})}}
 			if err := x.awaitFull(t.Context(), int64(len(before))); (err == nil) != want {
 				t.Errorf("met %v, %q, then %q: %v", met, before, after, err)
 			}

@@ -12,9 +12,6 @@ import (
 	"github.com/teralog/teralog/internal/harness/launch"
 )
 
-// Address is launch.Address.
-func Address(first, node int) string { return launch.Address(first, node) }
-
 // peerList returns the value of --peers. It is saved in dir, because the brokers
 // must find each other at the same addresses when their data is used again.
 func peerList(dir string, nodes int) (string, error) {
@@ -28,7 +25,7 @@ func peerList(dir string, nodes int) (string, error) {
 	}
 	var peers []string
 	for id := 1; id <= nodes; id++ {
-		peers = append(peers, fmt.Sprintf("%d@%s", id, Address(0, id)))
+		peers = append(peers, fmt.Sprintf("%d@%s", id, launch.Address(0, id)))
 	}
 	list := strings.Join(peers, ",")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
