@@ -325,6 +325,7 @@ func TestForgottenPlace(t *testing.T) {
 }
 
 func TestHistoryFile(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	w := newWorld(3)
 	w.live(500)

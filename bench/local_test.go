@@ -17,9 +17,11 @@ import (
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/bench/internal/scored"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestFailoverCommand(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("starts six broker processes")
 	}
@@ -36,6 +38,7 @@ func TestFailoverCommand(t *testing.T) {
 }
 
 func TestRoundTripCommand(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("starts six broker processes")
 	}

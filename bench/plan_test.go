@@ -12,9 +12,11 @@ import (
 
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/suite"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestPlan(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("starts seven brokers")
 	}

@@ -17,9 +17,11 @@ import (
 
 	"github.com/teralog/teralog/bench/internal/scored"
 	"github.com/teralog/teralog/internal/harness/launch"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestSecurityCommand(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("starts two broker processes")
 	}

@@ -55,6 +55,7 @@ func (c *clocked) until(d, jump time.Duration) {
 // Whatever it shows, no record is lost that is not old, append times do not go
 // back, and what waits does so for as long as it asked.
 func TestWallClock(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	f := func(name string, jump time.Duration, held bool, play func(c *clocked)) {
 		t.Helper()

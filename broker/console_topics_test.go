@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/listener/console"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -108,6 +109,7 @@ func TestListPartitions(t *testing.T) {
 // TestListManyPartitions asks for a page of ten thousand, which is as small as one of
 // a hundred.
 func TestListManyPartitions(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("ten thousand partitions")
 	}

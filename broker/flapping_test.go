@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -38,6 +39,7 @@ func (r clusterRig) wantFinding(kind, topic string, cause error) {
 }
 
 func TestLeadershipRestsWhileNoReplicaOpens(t *testing.T) {
+	testenv.Long(t)
 	f := func(topic, minISR string, cause error) {
 		t.Run(fmt.Sprint(topic, " ", minISR, " ", cause), func(t *testing.T) {
 			withCluster(t, 3, func(r clusterRig) {

@@ -114,6 +114,7 @@ func (l *fullLife) check(when string) {
 // is not there, what was acknowledged is, before and after a restart on the full
 // disk; and all works again once there is room.
 func TestFullDiskEverywhere(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	first, topics := newFullRig(t)
 	f := func(nth int, stays bool) (met bool, refused int) {

@@ -125,6 +125,7 @@ func TestActionsDoWhatTheyShowed(t *testing.T) {
 
 // TestActionsRedriveOnce stops a broker in the middle of a redrive, and repeats the request.
 func TestActionsRedriveOnce(t *testing.T) {
+	testenv.Long(t)
 	for victim := 1; victim <= 3; victim++ {
 		withLogins(t, 3, func(ctx context.Context, s *secured) {
 			s.failOrders(5)

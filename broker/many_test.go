@@ -16,6 +16,7 @@ import (
 // disk grows as they do and no faster, and neither they nor the start take more
 // memory than 24 KiB each.
 func TestPartitionsAtStart(t *testing.T) {
+	testenv.Long(t)
 	if testenv.Race && testing.Short() {
 		t.Skip("measures scaling, which takes over a minute with the race detector")
 	}

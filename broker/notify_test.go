@@ -201,6 +201,7 @@ func TestWatchdogStuck(t *testing.T) {
 // TestWatchdogDisk has a disk hang that does not hold the metadata. Its directory
 // ends, and the process does not: no beat is missed.
 func TestWatchdogDisk(t *testing.T) {
+	testenv.Long(t)
 	guarded(t, "data,other", func(w *ward, fs *storage.MemFS, network *wire.MemNet) {
 		c := dial(w.t, network, "broker:1")
 		id := createOn(w.t, c, "t", 4)

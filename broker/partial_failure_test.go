@@ -141,7 +141,7 @@ func TestServiceReturnsWhileAFaultLasts(t *testing.T) {
 	f := func(name string, inject func(r firewalledRig, n, other int)) {
 		for shift, victim := range []string{"controller", "other"} {
 			t.Run(name+"/"+victim, func(t *testing.T) {
-				if testing.Short() && shift == 0 {
+				if testenv.Quick() && shift == 0 {
 					t.Skip("long")
 				}
 				withFirewall(t, 3, func(r firewalledRig) {

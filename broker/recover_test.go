@@ -19,6 +19,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -141,6 +142,7 @@ func TestLaterRecoveryWins(t *testing.T) {
 }
 
 func TestRecoverSurvivesACrashAtEveryStep(t *testing.T) {
+	testenv.Long(t)
 	withCluster(t, 3, func(r clusterRig) {
 		r.create("a", 1, 3)
 		r.write("a", 0, 3)

@@ -17,6 +17,7 @@ import (
 // it can be described as it was asked for, listed, written to, restarted,
 // deleted and created again.
 func TestTopicSettings(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	r := newRig(t)
 	f := func(settings ...wire.Setting) {

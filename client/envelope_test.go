@@ -7,11 +7,13 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 // A Kafka client can send such records, if it compresses them.
 func TestOversizedRecordFitsItsEnvelope(t *testing.T) {
+	testenv.Long(t)
 	large, small := bytes.Repeat([]byte{7}, wire.DefaultMaxRecords-64), []byte("small")
 	noise := make([]byte, len(large))
 	rand.NewChaCha8([32]byte{}).Read(noise)

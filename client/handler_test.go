@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -263,6 +264,7 @@ func TestRedriveResumes(t *testing.T) {
 }
 
 func TestLargestRecordBecomesADeadLetter(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("moves 16 MiB records")
 	}

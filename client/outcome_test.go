@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/sender"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -298,6 +299,7 @@ func TestClose(t *testing.T) {
 // TestCloseMidway closes clients at any moment of their work; that the bubble
 // ends shows that nothing is left behind.
 func TestCloseMidway(t *testing.T) {
+	testenv.Long(t)
 	for d := range 40 {
 		bubble(t, map[string]int{"t": 2}, func(t *testing.T, b *fake) {
 			b.net.SetDelay(time.Millisecond)

@@ -318,6 +318,7 @@ func TestSnapshotsAreTaken(t *testing.T) {
 
 // TestSnapshotsBySize takes few entries, but large ones.
 func TestSnapshotsBySize(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	j := newJournal()
 	c := testCoord(j, Options{})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -289,7 +290,7 @@ func TestPreferredLeaderBacksOff(t *testing.T) {
 // No command in any order may make another one a candidate without reporting loss.
 func TestRandomCommands(t *testing.T) {
 	seeds := 60
-	if testing.Short() {
+	if testenv.Quick() {
 		seeds = 6
 	}
 	for seed := range seeds {

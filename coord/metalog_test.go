@@ -231,6 +231,7 @@ func holds(i *Image, cmd Command, id wire.TopicID) error {
 // TestCrash stops the script after every disk operation, leaves every kind of
 // disk that a power cut may, and expects all that was answered to hold.
 func TestCrash(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	stops, crashes := 0, 0
 	for finished := false; !finished; stops++ {
@@ -656,6 +657,7 @@ func TestScale(t *testing.T) {
 // TestLogIsBounded expects a start to unlink the segments that two snapshots
 // stand for.
 func TestLogIsBounded(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	disk := storage.NewMemFS(1)
 	most := 0

@@ -55,7 +55,7 @@ func TestCrash(t *testing.T) {
 		{Flush: Sync},
 	}
 	seeds := uint64(40)
-	if testing.Short() {
+	if testenv.Quick() {
 		seeds = 20
 	}
 	for seed := range seeds {

@@ -148,6 +148,7 @@ func TestMergedFlush(t *testing.T) {
 // TestCheckpointsRoundRobin has more partitions written to all along than the checkpointer can
 // keep up with: few of them are asked ahead of it, and none is passed over.
 func TestCheckpointsRoundRobin(t *testing.T) {
+	testenv.Long(t)
 	const n = 10 * checkpoint.MaxCaptured
 	for _, sync := range []time.Duration{0, time.Millisecond} {
 		testenv.Bubble(t, func(t *testing.T) {

@@ -463,7 +463,7 @@ func TestPowerCutDuringLogEdit(t *testing.T) {
 func TestRandomHistories(t *testing.T) {
 	testenv.Sequential(t)
 	seeds := 150
-	if testing.Short() {
+	if testenv.Quick() {
 		seeds = 15
 	}
 	for seed := range seeds {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -14,7 +15,7 @@ import (
 func atEveryShortage(t *testing.T, setUp func(*cluster) (start func())) {
 	t.Helper()
 	interrupted, stride := 0, 1
-	if testing.Short() {
+	if testenv.Quick() {
 		stride = 3
 	}
 	for _, errno := range []error{syscall.EMFILE, syscall.ENOSPC} {

@@ -48,6 +48,7 @@ type sent struct {
 // the disk; nothing waits beyond its bound; interval flushes lose no more than
 // they may if the power went, at any moment; and no offset is given twice.
 func TestStallingDisk(t *testing.T) {
+	testenv.Long(t)
 	const async, interval, syncs = 0, 1, 2
 	const flushBytes, flushEvery, unacked = 16 << 10, 100 * time.Millisecond, 150
 	testenv.Bubble(t, func(t *testing.T) {

@@ -120,6 +120,7 @@ func (s *slowDisk) take(name string, n int64) int64 {
 // the disk moves; what is not on it stays within the limit, and what is taken is
 // what it can write.
 func TestSlowDisk(t *testing.T) {
+	testenv.Long(t)
 	for _, mode := range []FlushMode{Async, Interval, Sync} {
 		testenv.Bubble(t, func(t *testing.T) {
 			const limit, batch, rate, lasts = 100 << 20, 1000 << 10, 1_000_000, 5 * time.Minute

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 var updateDocs = flag.Bool("update-docs", false, "rewrite the command reference")
@@ -18,6 +20,9 @@ var updateDocs = flag.Bool("update-docs", false, "rewrite the command reference"
 func TestCommandReference(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds the binary")
+	}
+	if !*updateDocs {
+		testenv.Long(t)
 	}
 	const page, update = "../docs/reference/commands.md", "go test ./sim -run CommandReference -update-docs"
 	const marker = "<!-- Generated from here on: " + update + " -->\n\n"

@@ -10,11 +10,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // TestQuickStart runs the page's sh blocks in one shell, on free ports. A text
 // block is the exact output of the block before it.
 func TestQuickStart(t *testing.T) {
+	testenv.Long(t)
 	if _, err := exec.LookPath("bash"); err != nil || testing.Short() {
 		t.Skip("needs bash, builds the binary and starts three brokers")
 	}

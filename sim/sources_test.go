@@ -10,6 +10,8 @@ import (
 	"path"
 	"strings"
 	"testing"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // A source is a parsed Go file.
@@ -35,6 +37,10 @@ func parseSource(t *testing.T, pkg, name, text string) source {
 
 // sources returns the files of the main module, for all platforms.
 func sources(t *testing.T) (all []source) {
+	testenv.Sequential(t)
+	if parsedSources != nil {
+		return parsedSources
+	}
 	root := os.DirFS("..")
 	err := fs.WalkDir(root, ".", func(p string, d fs.DirEntry, err error) error {
 		switch {
@@ -56,8 +62,12 @@ func sources(t *testing.T) (all []source) {
 	if err != nil || len(all) < 20 {
 		t.Fatalf("found %d files: %v", len(all), err)
 	}
+	parsedSources = all
 	return all
 }
+
+// parsedSources is shared by the tests, which must not change it.
+var parsedSources []source
 
 // typeName returns the name of a type without its pointer and type parameters.
 func typeName(e ast.Expr) string {

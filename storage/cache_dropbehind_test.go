@@ -122,6 +122,7 @@ func TestCatchUp(t *testing.T) {
 // TestLead: what a reader of the disk asks for next is in memory by then, and is verified
 // like the rest, also if it was sound before it left.
 func TestLead(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	for _, most := range []int{64 << 10, maxLead, 3 * maxLead} {
 		m, l := coldLog(t)

@@ -12,6 +12,7 @@ import (
 // TestEvictOld appends and flushes by chance, alone or as one of many. After each flush the newest bytes
 // are in memory and may be sent unread, and those more than a folio before them are neither.
 func TestEvictOld(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	f := func(segment, keep int64) {
 		t.Helper()

@@ -37,6 +37,7 @@ type life struct {
 // TestRandomLives: whatever happens, in whatever order, the log holds a prefix of
 // what was appended, all that was flushed, and its look-ups agree with it.
 func TestRandomLives(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	t.Parallel()
 	restarts := 0

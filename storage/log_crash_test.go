@@ -369,6 +369,7 @@ func TestEveryPowerCut(t *testing.T) {
 // recovered outlives the next power cut, and what is appended then stands behind
 // it. Subsets that leave equal disks are judged once.
 func TestPowerCuts(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	t.Parallel()
 	r := newCrashRun(t, crashOptions)

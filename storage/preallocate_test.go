@@ -135,6 +135,7 @@ func TestPreallocation(t *testing.T) {
 // a flush beside it, so that a roll asks for none. One that grows slowly, or on a
 // disk with little room, has none.
 func TestNextSegmentFile(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	const segment = growParts * growStep
 	g := newGrowing(t)
@@ -212,6 +213,7 @@ func TestNextSegmentFile(t *testing.T) {
 // what it has, whatever batch up to the usual limit did not fit; one that is far from full
 // gives it back.
 func TestRollFreesNothing(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	for _, value := range []int{50_000, 600_000, 1_040_000} {
 		g := newGrowing(t)

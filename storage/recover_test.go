@@ -377,6 +377,7 @@ func TestRecoverSmallFiles(t *testing.T) {
 // TestRecoverNested cuts the power during recovery, at every operation, three
 // times nested: the end is that of one undisturbed recovery.
 func TestRecoverNested(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	o := Options{SegmentBytes: 600, IndexInterval: 100}
 	fs, l, bs := golden(t, o, 6)

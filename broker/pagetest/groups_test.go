@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -63,6 +64,7 @@ func (n *node) awaitText(path, want string) string {
 }
 
 func TestGroupPages(t *testing.T) {
+	testenv.Long(t)
 	n := newNode(t)
 	n.failOneOfThree()
 	n.awaitText("/metrics", fmt.Sprintf("teralog_group_lag_records{group=%q,topic=\"t\"} 2\n", markupGroup))

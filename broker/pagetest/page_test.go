@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/harness/inproc"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -114,6 +115,7 @@ const helpers = `
 `
 
 func TestOverviewShowsFindings(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("a browser takes some seconds")
 	}
@@ -130,6 +132,7 @@ func TestOverviewShowsFindings(t *testing.T) {
 
 // TestConsole opens the console and looks at it as a person does.
 func TestConsole(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("a browser takes some seconds")
 	}

@@ -3,11 +3,14 @@ package pagetest
 import (
 	"fmt"
 	"testing"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // TestLowRates charts a record every five seconds on one broker, of which every seventh
 // is timed, while an idle broker restarts.
 func TestLowRates(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("a browser takes some seconds")
 	}

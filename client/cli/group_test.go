@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -85,6 +86,7 @@ func TestGroupInterruptCommitsWhatWasPrinted(t *testing.T) {
 }
 
 func TestExecAndDeadLetterCommands(t *testing.T) {
+	testenv.Long(t)
 	s := newShell(t)
 	s.run("topic create t", "")
 	s.run("produce t", "ok $(exit 1); `x`\nbad\nworse\nok 2\n")

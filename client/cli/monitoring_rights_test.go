@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/sim/testca"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -98,6 +99,7 @@ func codeSpans(format, cell string) (all []string) {
 // TestMonitoringRights runs each task in the manual's table with the rights of its
 // row, and again without each of them.
 func TestMonitoringRights(t *testing.T) {
+	testenv.Long(t)
 	commands["user"], commands["acl"], commands["events"], commands["backup"], commands["audit"] = User, ACL, Events, Backup, Audit
 	commands["cluster"], commands["node"], commands["partition"], commands["quota"] = Cluster, Node, Partition, Quota
 	page, err := os.ReadFile("../../docs/secure/security.md")

@@ -283,6 +283,7 @@ func TestRoundTrip(t *testing.T) {
 // TestFlights loads the flights, keyed by origin and with their own times,
 // and reads them back whole and by windows: what their file says is found.
 func TestFlights(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() || testenv.Race {
 		t.Skip("231,083 records take their time")
 	}

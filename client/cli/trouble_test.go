@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -56,6 +57,7 @@ func alterFetches(t *testing.T, fetch func(*wire.FetchResult)) {
 }
 
 func TestConsumeReportsAndGivesUp(t *testing.T) {
+	testenv.Long(t)
 	s := newShell(t)
 	s.run("topic create t", "")
 	s.run("produce t", "a\n")

@@ -1,6 +1,23 @@
 package testenv
 
-import "testing"
+import (
+	"os"
+	"testing"
+)
+
+// longSwitch has no TERALOG_ prefix, since brokers refuse such variables unless they are settings.
+const longSwitch = "TEST_LONG"
+
+// Long marks a slow test. It is skipped unless TEST_LONG is set, as it is in CI.
+func Long(t *testing.T) {
+	t.Helper()
+	if os.Getenv(longSwitch) == "" {
+		t.Skipf("slow; set %s=1", longSwitch)
+	}
+}
+
+// Quick reports whether a test should run only some of its cases: without TEST_LONG, or with -short.
+func Quick() bool { return testing.Short() || os.Getenv(longSwitch) == "" }
 
 // Sequential marks a long test that drives all its work from one goroutine. It
 // is skipped with -race -short, where it would take ten times as long with no
@@ -11,9 +28,9 @@ func Sequential(t *testing.T) {
 	}
 }
 
-// Runs returns n, the number of random runs of a test, or a fifth with -short.
+// Runs returns n, the number of random runs of a test, or a fifth if Quick.
 func Runs[N ~int | ~uint64](n N) N {
-	if testing.Short() {
+	if Quick() {
 		return max(n/5, 1)
 	}
 	return n

@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 )
 
@@ -30,6 +31,7 @@ func (h *heap) Restore(b []byte) error {
 
 // TestStateBounds is BenchmarkBounds with a smaller state.
 func TestStateBounds(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("takes a second, and 300 MiB")
 	}

@@ -302,6 +302,7 @@ func TestStoreCrash(t *testing.T) {
 
 // TestStoreFailures lets every disk operation fail once.
 func TestStoreFailures(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	eio := errors.New("I/O error")
 	for _, kind := range []string{storage.OpWrite, storage.OpSync, storage.OpSyncDir, storage.OpRename, storage.OpRead, storage.OpOpen, storage.OpTruncate, storage.OpRemove} {
@@ -397,6 +398,7 @@ func TestStoreFull(t *testing.T) {
 // damaged, or does not open; only what came with the last flush may be taken for
 // torn.
 func TestStoreDamage(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	whole := storage.NewMemFS(1)
 	var l ledger

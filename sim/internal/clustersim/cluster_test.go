@@ -1,23 +1,22 @@
 package clustersim
 
 import (
+	"cmp"
 	"flag"
 	"io"
 	"testing"
 
 	"github.com/teralog/teralog/sim/internal/world"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
-var seedCount = flag.Uint64("seeds", 10, "how many seeds TestSeeds and TestOne run")
+var seedCount = flag.Uint64("seeds", 0, "how many seeds TestSeeds and TestOne run; 0: 2, or 10 with TEST_LONG")
 
 func TestSeeds(t *testing.T) { runSeeds(t, "cluster", Run) }
 func TestOne(t *testing.T)   { runSeeds(t, "one", RunOne) }
 
 func runSeeds(t *testing.T, command string, run func(uint64, io.Writer) world.Report) {
-	seeds := *seedCount
-	if testing.Short() {
-		seeds = 2
-	}
+	seeds := cmp.Or(*seedCount, testenv.Runs(uint64(10)))
 	var previous world.Report
 	for seed := range seeds {
 		r := run(seed, nil)
@@ -37,6 +36,7 @@ func runSeeds(t *testing.T, command string, run func(uint64, io.Writer) world.Re
 // These seeds reached rare states when they were recorded. Changes to the
 // simulator may lead them elsewhere.
 func TestRareSeeds(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("long")
 	}

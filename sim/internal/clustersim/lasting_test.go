@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -13,7 +14,7 @@ var lastingSeeds = flag.Int("lasting-seeds", 1, "seeds for each lasting fault")
 
 func TestLastingFaults(t *testing.T) {
 	for i, fault := range lastingFaults {
-		if testing.Short() && i%6 != 3 {
+		if testenv.Quick() && *lastingSeeds == 1 && i%6 != 3 {
 			continue
 		}
 		var stalls []time.Duration

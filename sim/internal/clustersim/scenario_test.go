@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -24,7 +25,7 @@ type scenario struct {
 func script(t *testing.T, flush string, f func(s scenario), configure ...func(*broker.Config, *broker.Env)) {
 	t.Helper()
 	for seed := range uint64(2) {
-		if seed > 0 && testing.Short() {
+		if seed > 0 && testenv.Quick() {
 			return
 		}
 		c := newCluster(seed, nil)

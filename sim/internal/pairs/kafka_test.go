@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // fromKafka makes mirroring read the first site through its Kafka listener.
@@ -11,6 +13,7 @@ const fromKafka = "from-Kafka"
 
 // Handlers are left out: Kafka has none.
 func TestMirrorOfKafka(t *testing.T) {
+	testenv.Long(t)
 	others := []string{transactions, delays, delayTopics, racks, addedPartitions, moves, trash, quotas, acls, backups}
 	for _, cleanup := range []string{compaction, tiering} {
 		test(t, slices.Concat([]string{fromKafka, mirroring, cleanup}, others)...)

@@ -17,7 +17,7 @@ import (
 func TestRaftPartialNetworks(t *testing.T) {
 	testenv.Sequential(t)
 	seeds := 2
-	if testing.Short() {
+	if testenv.Quick() {
 		seeds = 1
 	}
 	const broken, within, until = time.Second, time.Second, 3 * time.Second

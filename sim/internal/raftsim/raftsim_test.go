@@ -13,7 +13,7 @@ import (
 // TestRaft runs a few seeds of the simulated cluster; .ci/run runs many.
 func TestRaft(t *testing.T) {
 	seeds := uint64(100)
-	if testing.Short() {
+	if testenv.Quick() {
 		seeds = 20
 	}
 	viable := 0

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -111,6 +112,7 @@ func (c *crowded) fill(p *client.Producer, partitions int) {
 // and fsyncs, and takes others again once there is room. No start leaves more
 // files open than the one before.
 func TestTooFewFiles(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}

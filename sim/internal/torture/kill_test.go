@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 )
 
@@ -41,6 +42,7 @@ func TestMain(m *testing.M) {
 
 // TestKill is a short run of `teralog sim kill`; a long one is for the command.
 func TestKill(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("kills real processes for some seconds")
 	}

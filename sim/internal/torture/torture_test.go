@@ -15,6 +15,7 @@ import (
 // TestTorture is the shortest run of `teralog sim torture`; a long one is for
 // the command.
 func TestTorture(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("torments a real process for some seconds")
 	}
@@ -123,6 +124,7 @@ func TestTortureRest(t *testing.T) {
 // TestTortureFills: the disk is full once a write met that, or once the broker has
 // said for a while that it lets none come so far; what it said before is nothing.
 func TestTortureFills(t *testing.T) {
+	testenv.Long(t)
 	f := func(met bool, before, after string, want bool) {
 		t.Helper()
 		x := &torture{node: &node{dir: t.TempDir()}}

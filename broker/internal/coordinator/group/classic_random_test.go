@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/api/kafkagroup"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -150,7 +151,7 @@ func (w *classicWorld) disturb() {
 
 func TestClassicRandomHistories(t *testing.T) {
 	seeds := uint64(30)
-	if testing.Short() {
+	if testenv.Quick() {
 		seeds = 5
 	}
 	for seed := range seeds {

@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -47,6 +48,7 @@ func TestIncrementalBackupsOutliveEachOther(t *testing.T) {
 }
 
 func TestRemovalDuringUpload(t *testing.T) {
+	testenv.Long(t)
 	f := func(name, setting string, from, to int, disturb func(*rig)) {
 		t.Run(name, func(t *testing.T) {
 			withRig(t, 1, func(r *rig) {

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -51,6 +52,7 @@ func (r *rig) cancelWholeRestore(other *rig) {
 }
 
 func TestCancelledRestoreMakesWayForAnother(t *testing.T) {
+	testenv.Long(t)
 	for _, nodes := range []int{1, 3} {
 		withRig(t, 1, func(r *rig) {
 			transact := func(r *rig, key int) {
@@ -215,6 +217,7 @@ func TestRestoredGroupsHaveNoMembers(t *testing.T) {
 }
 
 func TestRestoreReplacesTheCoordinatorsOfAnEmptyCluster(t *testing.T) {
+	testenv.Long(t)
 	withRig(t, 1, func(r *rig) {
 		use := func(r *rig, offset wire.Offset) {
 			at := client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "t"}, Offset: offset}

@@ -1,4 +1,4 @@
-package tier_test
+package broker_test
 
 import (
 	"context"
@@ -16,8 +16,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A rig is five brokers and the tiered topic "t", whose replicas are on brokers 4 and 5.
-type rig struct {
+// A continuationRig is five brokers and the tiered topic "t", whose replicas are on brokers 4 and 5.
+type continuationRig struct {
 	*testcluster.Cluster
 	t     *testing.T
 	c     *client.Client
@@ -25,15 +25,15 @@ type rig struct {
 	store *storage.MemFS
 }
 
-func (r *rig) ok(err error) {
+func (r *continuationRig) ok(err error) {
 	r.t.Helper()
 	if err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-func newRig(t *testing.T) *rig {
-	r := &rig{t: t, store: storage.NewMemFS(1)}
+func newContinuationRig(t *testing.T) *continuationRig {
+	r := &continuationRig{t: t, store: storage.NewMemFS(1)}
 	r.Cluster = testcluster.Start(t, 3, func(c *broker.Config, e *broker.Env) {
 		c.TierURL, e.TierFS = "file:///tier", r.store
 	})
@@ -54,7 +54,7 @@ func newRig(t *testing.T) *rig {
 
 // loseDisk loses both replicas once their sealed segments are uploaded, and elects an empty log.
 // The store is down at first, which must not keep the broker from starting.
-func (r *rig) loseDisk() {
+func (r *continuationRig) loseDisk() {
 	time.Sleep(3 * time.Second)
 	r.Kill(5)
 	r.Kill(4)
@@ -69,7 +69,7 @@ func (r *rig) loseDisk() {
 	r.store.BeforeOp(nil)
 }
 
-func (r *rig) transact(key string, records int) {
+func (r *continuationRig) transact(key string, records int) {
 	ctx := r.t.Context()
 	tx, err := r.c.NewTxnProducer(ctx, "tx", client.TxnOptions{})
 	r.ok(err)
@@ -81,7 +81,7 @@ func (r *rig) transact(key string, records int) {
 	r.ok(tx.Commit(ctx))
 }
 
-func (r *rig) wantCommitted(want ...string) {
+func (r *continuationRig) wantCommitted(want ...string) {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.t.Context(), time.Minute)
 	defer cancel()
@@ -104,7 +104,7 @@ func (r *rig) wantCommitted(want ...string) {
 
 func TestContinuationShowsNoPartOfATransaction(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newContinuationRig(t)
 		r.transact("whole", 2)
 		r.transact("cut", 6)
 		r.loseDisk()
@@ -115,7 +115,7 @@ func TestContinuationShowsNoPartOfATransaction(t *testing.T) {
 
 func TestContinuationRecognizesRetries(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newContinuationRig(t)
 		var session wire.InitProducerResponse
 		r.ok(r.Call(1, &wire.InitProducerRequest{}, &session))
 		builder := wire.NewBuilder(wire.BuilderOptions{Topic: r.id.Topic, Producer: session.Producer})
