@@ -95,14 +95,14 @@ func editLog(v *verification, edit func([]byte) []byte, unknown ...string) error
 		return err
 	}
 	for _, pattern := range unknown {
-		names, _ := filepath.Glob(filepath.Join(v.node.dir, pattern))
+		names, _ := filepath.Glob(filepath.Join(v.node.dir, "data", pattern))
 		for _, n := range names {
 			if err := os.Remove(n); err != nil {
 				return err
 			}
 		}
 	}
-	name := filepath.Join(v.node.dir, "topics", v.name, "partition-0000", "00000000000000000000.log")
+	name := filepath.Join(v.node.dir, "data", "topics", v.name, "partition-0000", "00000000000000000000.log")
 	log, err := os.ReadFile(name)
 	if err != nil {
 		return err
