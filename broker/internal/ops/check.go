@@ -22,6 +22,9 @@ func on[T any](f func(*check, T)) rule {
 	return rule{reflect.TypeFor[T](), func(c *check, v any) { f(c, v.(T)) }}
 }
 
+// checkedLater marks a request whose resources the data plane or the row's command names.
+var checkedLater = on(func(*check, wire.Message) {})
+
 // A check collects what a rule finds in one request or command.
 type check struct {
 	op    *Operation

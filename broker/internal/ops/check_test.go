@@ -173,6 +173,7 @@ func TestNeeds(t *testing.T) {
 	f(coord.AlterTopic{ID: id.Topic, Replication: 3}, configure, onT(wire.OpAlter))
 	f(coord.DeleteTopic{ID: id.Topic}, onT(wire.OpDelete))
 	f(coord.DrainBroker{}, administer)
+	f(coord.Put{}, may(alterConfigs, cluster, ""))
 }
 
 func TestDescribeOmitsValues(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 )
 
 var clusterOps = []*Operation{
-	{Name: "cluster.locate", Kafka: keys{protocol.DescribeCluster}},
+	{Name: "cluster.locate", Open: true, Kafka: keys{protocol.DescribeCluster}},
 	{Name: "cluster.describe", Needs: Rights{Cluster: describe}, Kafka: keys{protocol.DescribeQuorum},
 		HTTP: routes{"/api/cluster", "/api/brokers"}, native: via(brokers, (*admin.Service).DescribeCluster)},
 	{Name: "cluster.health", Needs: Rights{Cluster: describe}, HTTP: routes{"/api/health"}, native: handle(health)},

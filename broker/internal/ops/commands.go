@@ -41,6 +41,9 @@ func (Commands) Judge(image *coord.Image, principal string,
 // needsForPut asks for the right of the row that writes each table. The tables that no
 // row names, such as those of mirrors, are for the cluster's administrators.
 func needsForPut(put coord.Put) (all security.Permissions) {
+	if len(put.Ops) == 0 { // it still takes an entry of the log
+		return security.Permissions{{Op: alterConfigs, Type: cluster}}
+	}
 	for _, item := range put.Ops {
 		p := security.Permission{Op: alter, Type: cluster}
 		op := find(func(op *Operation) bool { return slices.Contains(op.tables, item.Table) })

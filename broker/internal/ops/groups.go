@@ -16,7 +16,7 @@ import (
 )
 
 var groupOps = []*Operation{
-	{Name: "coordinator.list", native: byListener(wire.APIFindCoordinator)},
+	{Name: "coordinator.list", Open: true, native: byListener(wire.APIFindCoordinator)},
 	{Name: "group.find", Needs: Rights{Group: describe}, Kafka: keys{protocol.FindCoordinator}},
 	{Name: "group.join", Needs: Rights{Group: read, Topic: read},
 		native: via(groups, groupHandlers.join), check: on(checkJoinGroup)},
@@ -44,7 +44,7 @@ var groupOps = []*Operation{
 	{Name: "group.offsets", Needs: Rights{Group: describe, Topic: describe}, Kafka: keys{protocol.OffsetFetch},
 		native: via(groups, groupHandlers.fetchOffsets), check: on(checkOffsetFetch)},
 
-	{Name: "group.list", Kafka: keys{protocol.ListGroups},
+	{Name: "group.list", Open: true, Kafka: keys{protocol.ListGroups},
 		native: via(groups, groupHandlers.list), check: on(checkListGroups)},
 	{Name: "group.describe", Needs: Rights{Group: describe},
 		Kafka:  keys{protocol.DescribeGroups, protocol.ConsumerGroupDescribe},

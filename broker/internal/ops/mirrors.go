@@ -27,7 +27,8 @@ var mirrorOps = []*Operation{
 		native: via(mirrors, (*mirror.Service).Check), check: on(checkDryRun)},
 
 	// What another cluster's mirror asks of its source. The data plane checks the fetch.
-	{Name: "mirror.fetch", Needs: Rights{Topic: read}, native: via(mirrors, (*mirror.Service).ServeFetch)},
+	{Name: "mirror.fetch", Needs: Rights{Topic: read}, native: via(mirrors, (*mirror.Service).ServeFetch),
+		check: checkedLater},
 	{Name: "mirror.hold-tombstones", Needs: Rights{Topic: read}, native: handle(holdForMirror),
 		check: on(func(c *check, r *wire.MirrorHoldRequest) { c.needTopic(r.Topic) })},
 	{Name: "mirror.move-delays", Needs: Rights{Topic: read}, Note: "also `alter-configs`", Audit: "mirror.move-delays",

@@ -7,16 +7,16 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// The data plane names the topics of the rows that have no check for them; see ForDataPlane.
+// The data plane names the topics of the rows with checkedLater; see ForDataPlane.
 var recordOps = []*Operation{
-	{Name: "producer.init", Kafka: keys{protocol.InitProducerID}, native: handle(initProducer)},
+	{Name: "producer.init", Open: true, Kafka: keys{protocol.InitProducerID}, native: handle(initProducer)},
 	{Name: "produce", Needs: Rights{Topic: write, TxnID: write}, Note: txnNote, Kafka: keys{protocol.Produce},
-		native: byListener(wire.APIProduce)},
+		native: byListener(wire.APIProduce), check: checkedLater},
 	{Name: "http.append", Needs: Rights{Topic: write}, Audit: "http.append", HTTP: routes{"POST /api/records"}},
 	{Name: "fetch", Needs: Rights{Topic: read}, Kafka: keys{protocol.Fetch}, native: byListener(wire.APIFetch),
-		HTTP: routes{"/api/fetch", "/api/records", "/api/value", "/api/dead-letters"}},
+		HTTP: routes{"/api/fetch", "/api/records", "/api/value", "/api/dead-letters"}, check: checkedLater},
 	{Name: "offsets.list", Needs: Rights{Topic: describe}, native: byListener(wire.APIListOffsets),
-		Kafka: keys{protocol.ListOffsets, protocol.OffsetForLeaderEpoch}},
+		Kafka: keys{protocol.ListOffsets, protocol.OffsetForLeaderEpoch}, check: checkedLater},
 	{Name: "producer.list", Needs: Rights{Topic: read}, Kafka: keys{protocol.DescribeProducers}},
 
 	{Name: "delay.schedule", Needs: Rights{Topic: write, TxnID: write}, Note: txnNote,

@@ -13,7 +13,7 @@ import (
 
 // Package security fills in the audit records of these changes, one for each entry that changes.
 var securityOps = []*Operation{
-	{Name: "login", Kafka: keys{protocol.APIVersions, protocol.SASLHandshake, protocol.SASLAuthenticate},
+	{Name: "login", Open: true, Kafka: keys{protocol.APIVersions, protocol.SASLHandshake, protocol.SASLAuthenticate},
 		native: byListener(wire.APIAuthenticate)},
 	{Name: "user.list", Needs: Rights{Cluster: describe}, Level: coord.Level2,
 		Kafka: keys{protocol.DescribeUserSCRAMCredentials}, native: via(accounts, (*security.Service).ListUsers)},

@@ -52,10 +52,7 @@ type Reply = func(wire.Message, error)
 func (s *Services) Serve(who *admission.Caller, req wire.Message, reply Reply) {
 	switch op, err := ForRequest(req); {
 	case err == nil:
-		s.serve(op, who, req, false, func(resp wire.Message, err error) {
-			s.Data.Admission.Refused(who, err) // counts it if a limit is the cause
-			reply(resp, err)
-		})
+		s.serve(op, who, req, false, reply)
 	case who.Restricted():
 		reply(nil, wire.Errorf(wire.CodeDenied, "the request has no access rule: %v", err))
 	default:
@@ -65,9 +62,9 @@ func (s *Services) Serve(who *admission.Caller, req wire.Message, reply Reply) {
 
 // serve is Serve for a known row. current says that the metadata is as new as the request.
 func (s *Services) serve(op *Operation, who *admission.Caller, req wire.Message, current bool, reply Reply) {
-	image, c := s.Node.Image(), &check{op: op, who: who}
+	image, c := s.Node.Image(), check{op: op, who: who}
 	if s.Security.Trail.Enabled { // logins imply the audit trail
-		c = op.apply(op.check, who, image, req)
+		c = *op.apply(op.check, who, image, req)
 	}
 	denial, tooEarly := c.authorize(), image.Require(op.Level, op.Name)
 	switch {
@@ -78,8 +75,9 @@ func (s *Services) serve(op *Operation, who *admission.Caller, req wire.Message,
 	case tooEarly != nil || c.gone != nil:
 		reply(nil, cmp.Or(tooEarly, c.gone))
 	case c.record != nil:
+		filtered := onSuccess(c.filter, reply)
 		s.Security.Trail.RecordIntent(who, *c.record, func(succeeded func(), err error) {
-			reply := onSuccess(func(wire.Message) { succeeded() }, onSuccess(c.filter, reply))
+			reply := onSuccess(func(wire.Message) { succeeded() }, filtered)
 			s.resume(err, reply, func() { op.native.serve(s, who, req, reply) })
 		})
 	default:
@@ -98,8 +96,11 @@ func (s *Services) resume(err error, reply Reply, next func()) {
 
 // onSuccess passes a response to f, which may be nil, before it goes to reply.
 func onSuccess(f func(wire.Message), reply Reply) Reply {
+	if f == nil {
+		return reply
+	}
 	return func(resp wire.Message, err error) {
-		if err == nil && f != nil {
+		if err == nil {
 			f(resp)
 		}
 		reply(resp, err)
@@ -108,19 +109,22 @@ func onSuccess(f func(wire.Message), reply Reply) Reply {
 
 // A handler serves one native request.
 type handler struct {
-	offered bool
-	api     wire.API
-	serve   func(*Services, *admission.Caller, wire.Message, Reply)
+	api   wire.API
+	serve func(*Services, *admission.Caller, wire.Message, Reply)
 }
 
 // byListener stands for a handler that needs the state of its connection. The native
-// listener holds it, and does not call Serve.
-func byListener(api wire.API) handler { return handler{offered: true, api: api} }
+// listener holds it, and Serve refuses the request.
+func byListener(api wire.API) handler {
+	return handler{api, func(_ *Services, _ *admission.Caller, _ wire.Message, reply Reply) {
+		reply(nil, wire.Errorf(wire.CodeUnsupported, "%v needs a native connection", api))
+	}}
+}
 
 // handle makes a handler of a function.
 func handle[R wire.Message](f func(*Services, *admission.Caller, R, Reply)) handler {
 	var none R
-	return handler{true, none.API(), func(s *Services, who *admission.Caller, req wire.Message, reply Reply) {
+	return handler{none.API(), func(s *Services, who *admission.Caller, req wire.Message, reply Reply) {
 		f(s, who, req.(R), reply)
 	}}
 }

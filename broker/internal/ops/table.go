@@ -17,6 +17,7 @@ import (
 type Operation struct {
 	Name      string
 	Needs     Rights
+	Open      bool        // it needs no right; a row has either this or Needs
 	Superuser bool        // no ACL suffices; Needs only names the denial in the audit trail
 	Note      string      // for the manual: how the check departs from Needs
 	Audit     string      // the action of its audit record; empty if it has none
@@ -53,6 +54,40 @@ const (
 // Table holds every operation.
 var Table = slices.Concat(recordOps, groupOps, txnOps, topicOps, clusterOps, securityOps, mirrorOps, backupOps)
 
+// A selector is a native request and its result of actionOf.
+type selector struct {
+	api    wire.API
+	action any
+}
+
+var byRequest = index(Table)
+
+// index maps native requests to their rows. It panics if an omission would leave a row unguarded.
+func index(table []*Operation) map[selector]*Operation {
+	rows := map[selector]*Operation{}
+	for _, op := range table {
+		api, offered := op.API()
+		actions := op.actions
+		switch {
+		case op.Open != (op.Needs == Rights{}):
+			panic("BUG: operation " + op.Name + " must have either Needs or Open")
+		case !offered:
+			continue
+		case op.check.run == nil && op.Needs != Rights{Cluster: op.Needs.Cluster}:
+			panic("BUG: operation " + op.Name + " has no check that names its resources")
+		case actions == nil:
+			actions = []any{nil}
+		}
+		for _, action := range actions {
+			if rows[selector{api, action}] != nil {
+				panic("BUG: operation " + op.Name + " has the request of another")
+			}
+			rows[selector{api, action}] = op
+		}
+	}
+	return rows
+}
+
 // find returns the first row that matches, or nil.
 func find(match func(*Operation) bool) *Operation {
 	if i := slices.IndexFunc(Table, match); i >= 0 {
@@ -71,7 +106,7 @@ func Named(name string) *Operation {
 }
 
 // API returns the native request that offers op, if there is one.
-func (op *Operation) API() (_ wire.API, ok bool) { return op.native.api, op.native.offered }
+func (op *Operation) API() (_ wire.API, ok bool) { return op.native.api, op.native.serve != nil }
 
 // ForRequest returns the row of a native request.
 func ForRequest(req wire.Message) (*Operation, error) {
@@ -80,10 +115,7 @@ func ForRequest(req wire.Message) (*Operation, error) {
 		return nil, err
 	}
 	api := req.API()
-	op := find(func(op *Operation) bool {
-		return op.native.offered && op.native.api == api && (action == nil || slices.Contains(op.actions, action))
-	})
-	switch {
+	switch op := byRequest[selector{api, action}]; {
 	case op != nil:
 		return op, nil
 	case api == wire.APIManage:

@@ -18,7 +18,7 @@ const settingsNote = "`alter` on the cluster to set `audit`, `owner`, `pool`, `p
 	"[more](../develop/delays.md#rights) for a delay topic"
 
 var topicOps = []*Operation{
-	{Name: "topic.list", HTTP: routes{"/api/topics"}},
+	{Name: "topic.list", Open: true, HTTP: routes{"/api/topics"}},
 	{Name: "topic.locate", Needs: Rights{Topic: describe}, Kafka: keys{protocol.Metadata},
 		native: byListener(wire.APIMetadata), check: on(checkMetadata)},
 	{Name: "topic.describe", Needs: Rights{Topic: describe},
@@ -47,7 +47,7 @@ var topicOps = []*Operation{
 			c.audit(cluster, "", "%s", formatSettings(0, cmd.Set, cmd.Unset))
 		})},
 	{Name: "topic.delete", Needs: Rights{Topic: remove}, Audit: "topic.delete",
-		Kafka: keys{protocol.DeleteTopics}, native: handle(deleteTopic),
+		Kafka: keys{protocol.DeleteTopics}, native: handle(deleteTopic), check: checkedLater,
 		command: on(func(c *check, cmd coord.DeleteTopic) { c.changeTopic(cmd.ID, "id=%d", cmd.ID) })},
 	{Name: "topic.undelete", Needs: Rights{Topic: remove}, Audit: "topic.undelete", Level: coord.Level2,
 		native: alterTopic, actions: []any{wire.TopicUndelete}, check: on(checkAlterTopic),

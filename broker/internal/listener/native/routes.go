@@ -25,7 +25,14 @@ func (s *Server) serveOperation(c *wire.Call) {
 		c.ReplyError(err)
 		return
 	}
-	who, reply := s.caller(c), func(resp wire.Message, err error) { respond(c, resp, err) }
+	if c.API == wire.APICreateTopic || c.API == wire.APIDeleteTopic { // they wait long, and alias no bytes
+		c.DropBody()
+	}
+	who := s.caller(c)
+	reply := func(resp wire.Message, err error) {
+		s.Admission.Refused(who, err) // counts it if a limit is the cause
+		respond(c, resp, err)
+	}
 	if s.Faults != nil && !s.session(c).relayed {
 		s.serveLossy(who, req, c.Closer(), reply)
 		return

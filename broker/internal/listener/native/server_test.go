@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/broker/internal/ops"
+	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/coord"
@@ -124,5 +125,32 @@ func TestMetadataNamesTheListenerThatTheClientUsed(t *testing.T) {
 		if resp.Nodes[0].Addr != want || resp.Topics[0].Partitions[0].Leader != 1 || resp.Topics[1].Code != wire.CodeUnknownTopic {
 			t.Errorf("tenant %q: %+v", tenant, resp)
 		}
+	}
+}
+
+func TestWaitingTopicChangeHoldsNoBuffer(t *testing.T) {
+	r := newRig(t, admission.Config{})
+	r.s.Topics = &admin.Topics{Node: r.Node, Admission: r.s.Admission, Security: r.s.Security}
+	var resume func(error)
+	r.s.Security.Image, r.s.Security.Barrier = r.Node.Image, func(done func(error)) { resume = done }
+	create, remove := &wire.CreateTopicRequest{Name: "u", Partitions: 1}, &wire.DeleteTopicRequest{ID: r.p.ID().Topic}
+	for _, req := range []wire.Message{create, remove} {
+		c := wire.NewCall(req.API(), 0, req.AppendTo(nil, 0), func([]byte, []wire.FileRange) {})
+		body := c.Body().Retain()
+		r.s.ServeCall(c)
+		if body.Shared() {
+			t.Errorf("%v holds its body while it waits for the controller", req.API())
+		}
+		resume(wire.CodeTimeout)
+		body.Release()
+	}
+}
+
+func TestConnectionRequestsAreRefusedElsewhere(t *testing.T) {
+	r := newRig(t, admission.Config{})
+	for api := range connectionHandlers {
+		r.Want(wire.CodeUnsupported, r.Wait(func(done func(error)) {
+			r.s.Services.Serve(nil, api.NewRequest(), func(_ wire.Message, err error) { done(err) })
+		}))
 	}
 }
