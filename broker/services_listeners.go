@@ -108,10 +108,9 @@ func (b *Broker) newKafkaServer() *kafka.Server {
 	c := &b.config
 	return kafka.NewServer(kafka.Config{
 		Node: c.Node, Cluster: b.node.Cluster(), Data: b.data, Admission: b.admission, Memory: b.data.Memory, Log: b.log,
-		Image: b.node.Image, Replicas: b.node.Set(), Barrier: b.node.Barrier, NewID: b.env.NewID, NewProducer: b.topics.NewProducer,
+		Image: b.node.Image, Replicas: b.node.Set(), NewID: b.env.NewID,
 		Groups: b.coordinators.Groups.Coordinator, Txns: b.coordinators.Txns, Locator: b.coordinators.Locator,
-		Ops: b.native.Services, Logins: b.logins, Security: b.security,
-		Admin: b.topics, Operator: b.admin, Local: b.local,
+		Ops: b.native.Services, Logins: b.logins,
 		Times: b.server.Times(), CountRequest: b.native.CountRequest, Faults: b.faults, Simulator: b.env.simulator,
 		AutoCreate: c.KafkaAutoCreate, DefaultPartitions: int32(max(c.KafkaPartitions, 1)), GroupRetention: cmp.Or(c.GroupRetention, group.DefaultRetention),
 		TxnMaxTimeout:    c.TxnMaxTimeout,
@@ -124,9 +123,9 @@ func (b *Broker) consoleView() *console.Broker {
 	c := &b.config
 	view := &console.Broker{
 		Node: c.Node, Cluster: b.Cluster(), StartTook: b.startTook, Records: c.HTTPRecords, Profiles: c.HTTPPprof,
-		Actions: c.HTTPActions, Logins: c.requiresLogin(), Admin: b.admin, Requests: b.native.Requests,
+		Actions: c.HTTPActions, Logins: c.requiresLogin(), Ops: b.native.Services, Requests: b.native.Requests,
 		ScrubRate: func() int64 { return b.live.current.Load().ScrubRate },
-		Member:    b.node, Topics: b.topics, Data: b.data, Set: b.node.Set(), Server: b.server, Events: &b.events.Buffer, Peers: b.node.Net(),
+		Member:    b.node, Data: b.data, Set: b.node.Set(), Server: b.server, Events: &b.events.Buffer, Peers: b.node.Net(),
 		Readiness: func() health.Readiness { return monitor.Readiness(b.node, b.admission) },
 		LogIn:     b.logins.HTTP,
 	}

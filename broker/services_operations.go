@@ -56,7 +56,6 @@ func (b *Broker) adminService() (service, error) {
 	}
 	arrivals := &admin.Arrivals{Node: b.config.Node}
 	return service{
-		routes: []console.Route{console.HealthRoute(b.admin)},
 		health: func(r *health.Report) {
 			if image := b.node.Image(); b.node.Coord().Controller() == r.Node {
 				monitor.CheckMetadataLimits(r, image)

@@ -115,10 +115,7 @@ func checkPurge(c *check, req *wire.PurgeRequest) {
 func checkAlterTopic(c *check, req *wire.AlterTopicRequest) { c.need(topic, req.Name) }
 
 func createTopic(s *Services, who *admission.Caller, req *wire.CreateTopicRequest, reply Reply) {
-	cmd := coord.CreateTopic{
-		Request: req.Request, Name: req.Name, Partitions: req.Partitions, Replication: req.Replication,
-		Settings: req.Settings, ValidateOnly: req.ValidateOnly, Placement: admin.Placement(req.Placement),
-	}
+	cmd := admin.Creation(req)
 	s.Topics.Create(who, cmd, func(r coord.Result, err error) { reply(&wire.CreateTopicResponse{ID: r.Topic}, err) })
 }
 

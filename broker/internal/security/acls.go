@@ -14,9 +14,6 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// ACLs returns every ACL, ordered by principal.
-func (s *Service) ACLs() []wire.ACL { return acl.All(s.Image()) }
-
 // ListACLs lists the ACLs.
 func (s *Service) ListACLs(_ *admission.Caller, _ *wire.ListACLsRequest, reply func(wire.Message, error)) {
 	s.answer(reply, func(image *coord.Image) (wire.Message, error) {

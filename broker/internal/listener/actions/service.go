@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/listener/relay"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -223,24 +224,16 @@ func (r *request) apply(p *plan) error {
 	if p.intent == nil {
 		return p.apply()
 	}
-	var succeeded func()
-	recorded := make(chan error, 1)
-	r.service.trail.RecordIntent(r.Caller, *p.intent, func(f func(), err error) {
-		succeeded = f
-		recorded <- err
+	succeeded, err := task.Block(r.ctx, nil, nil, func(done func(func(), error)) {
+		r.service.trail.RecordIntent(r.Caller, *p.intent, done)
 	})
-	select {
-	case <-r.ctx.Done():
-		return r.ctx.Err()
-	case err := <-recorded:
-		if err == nil {
-			err = p.apply()
-		}
-		if err == nil {
-			succeeded()
-		}
-		return err
+	if err == nil {
+		err = p.apply()
 	}
+	if err == nil {
+		succeeded()
+	}
+	return err
 }
 
 // failure gives an error a code, and says what a failed apply has done. progress is

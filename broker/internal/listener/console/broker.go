@@ -17,8 +17,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/listener/relay"
-	"github.com/teralog/teralog/broker/internal/ops/admin"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
@@ -36,8 +37,7 @@ type Broker struct {
 	Requests  func() int64 // so far, of all protocols
 
 	Member *node.Node
-	Topics *admin.Topics
-	Admin  *admin.Service
+	Ops    *ops.Services
 	Peers  peer.Caller
 	Data   *dataplane.Plane
 	Set    *repl.Set
@@ -80,9 +80,10 @@ func (b *Broker) describeTopics(topics []*coord.Topic) []wire.TopicDescription {
 	for _, t := range topics {
 		names = append(names, t.Name)
 	}
-	done := make(chan []wire.TopicDescription, 1)
-	b.Topics.DescribeIn(b.Member.Image(), names, func(all []wire.TopicDescription) { done <- all })
-	return <-done
+	all, _ := task.Block(context.Background(), nil, nil, func(done func([]wire.TopicDescription, error)) {
+		b.Ops.Topics.DescribeIn(b.Member.Image(), names, func(all []wire.TopicDescription) { done(all, nil) })
+	})
+	return all
 }
 
 // Routes returns every route that needs a broker.
@@ -91,6 +92,7 @@ func (b *Broker) Routes() []Route {
 		handlerRoute("/events", b.Events.ServeHTTP),
 		{Path: "/recovery", Serve: b.recovery},
 		{Path: "/api/overview", Serve: b.overview},
+		{Path: "/api/health", Serve: b.health},
 		{Path: "/api/brokers", Serve: b.listBrokers},
 		{Path: "/api/fetch", Params: []string{"topic", "partition", "offset", "time", "limit", "wait", "isolation"}, Serve: b.fetch},
 		{Path: "/api/topics", Params: []string{"find", "sort", "order", "skip", "limit"}, Serve: b.listTopics},

@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -25,17 +26,13 @@ func (b *Broker) listBrokers(q *Query) (any, error) {
 		all.Brokers, all.Note = append(all.Brokers, *b.Overview()), "Only this broker is shown until teralog cluster upgrade raises the feature level to 3."
 		return all, nil
 	}
-	done := make(chan Brokers, 1)
-	admin.AskAll(b.Admin, manageapi.Request(manageapi.Overview, struct{}{}), 0, func(each []Overview, missing []wire.NodeID) {
-		all.Brokers, all.Missing = append(all.Brokers, each...), missing
-		done <- all
+	req := manageapi.Request(manageapi.Overview, struct{}{})
+	return task.Block(q.Context(), nil, nil, func(done func(any, error)) {
+		admin.AskAll(b.Ops.Cluster, req, 0, func(each []Overview, missing []wire.NodeID) {
+			all.Brokers, all.Missing = append(all.Brokers, each...), missing
+			done(all, nil)
+		})
 	})
-	select {
-	case all := <-done:
-		return all, nil
-	case <-q.Context().Done():
-		return nil, q.Context().Err()
-	}
 }
 
 // listClients measures for two seconds.

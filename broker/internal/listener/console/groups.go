@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -92,12 +91,11 @@ func (b *Broker) groupRoutes() []Route {
 
 // askLeader waits for a leader's response, whose byte slices are not valid afterwards.
 func (b *Broker) askLeader(t *coord.Topic, partition int32, req, resp wire.Message) error {
-	leader, done := t.Partitions[partition].Leader, make(chan error, 1)
+	leader := t.Partitions[partition].Leader
 	if leader == wire.NoNode {
 		return wire.Errorf(wire.CodeOffline, "%s/%d has no leader", t.Name, partition)
 	}
-	b.Peers.Call(leader, peer.Service, req, resp, func(err error) { done <- err })
-	return <-done
+	return b.callPeer(leader, req, resp, func() wire.Code { return wire.CodeOK })
 }
 
 // allGroups lists the groups by name, without their lag.

@@ -1,7 +1,8 @@
 package console
 
 import (
-	"github.com/teralog/teralog/broker/internal/ops/admin"
+	"github.com/teralog/teralog/broker/internal/ops"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,21 +20,17 @@ type finding struct {
 	Command  string      `json:"command"`
 }
 
-// HealthRoute serves the findings that `cluster health` prints.
-func HealthRoute(s *admin.Service) Route {
-	return Route{Path: "/api/health", Serve: func(q *Query) (any, error) {
-		done := make(chan *wire.HealthResponse, 1)
-		s.Health(func(resp *wire.HealthResponse) { done <- resp })
-		select {
-		case <-q.Context().Done():
-			return nil, q.Context().Err()
-		case resp := <-done:
-			h := Health{Healthy: true, Findings: []finding{}}
-			for _, f := range resp.Findings {
-				h.Healthy = h.Healthy && f.Severity == wire.SeverityWarning
-				h.Findings = append(h.Findings, finding{f.Kind, f.Severity.String(), f.Node, f.Cause, f.Command})
-			}
-			return h, nil
-		}
-	}}
+// health serves the findings that `cluster health` prints. Unlike ask, it works whatever the caller's quota.
+func (b *Broker) health(q *Query) (any, error) {
+	req := new(wire.HealthRequest)
+	resp, err := task.Block(q.Context(), nil, nil, func(done ops.Reply) { b.Ops.Serve(q.Caller, req, done) })
+	if err != nil {
+		return nil, err
+	}
+	h := Health{Healthy: true, Findings: []finding{}}
+	for _, f := range resp.(*wire.HealthResponse).Findings {
+		h.Healthy = h.Healthy && f.Severity == wire.SeverityWarning
+		h.Findings = append(h.Findings, finding{f.Kind, f.Severity.String(), f.Node, f.Cause, f.Command})
+	}
+	return h, nil
 }

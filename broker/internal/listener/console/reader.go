@@ -1,10 +1,12 @@
 package console
 
 import (
+	"context"
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -37,18 +39,19 @@ func (r *reader) outOfRange(at wire.Offset) error {
 	return wire.Errorf(wire.CodeOutOfRange, "offset %d is outside %d to %d", at, r.start, r.end)
 }
 
-// call asks the leader. onResponse runs while the response's memory is valid.
-func (r *reader) call(req, resp wire.Message, onResponse func() wire.Code) error {
-	done := make(chan error, 1)
-	r.b.Peers.Call(r.leader, peer.Service, req, resp, func(err error) {
-		if err == nil {
-			if code := onResponse(); code != wire.CodeOK {
-				err = code
+// callPeer asks a broker with this one's own rights. onResponse runs while the response's memory is valid.
+func (b *Broker) callPeer(node wire.NodeID, req, resp wire.Message, onResponse func() wire.Code) error {
+	_, err := task.Block(context.Background(), nil, nil, task.NoValue(func(done func(error)) {
+		b.Peers.Call(node, peer.Service, req, resp, func(err error) {
+			if err == nil {
+				if code := onResponse(); code != wire.CodeOK {
+					err = code
+				}
 			}
-		}
-		done <- err
-	})
-	return <-done
+			done(err)
+		})
+	}))
+	return err
 }
 
 func (r *reader) offset(kind wire.OffsetKind, time int64) (wire.Offset, error) {
@@ -58,7 +61,7 @@ func (r *reader) offset(kind wire.OffsetKind, time int64) (wire.Offset, error) {
 	}
 	var resp wire.ListOffsetsResponse
 	result := wire.OffsetResult{Code: wire.CodeInternal}
-	err := r.call(&wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{q}}, &resp, func() wire.Code {
+	err := r.b.callPeer(r.leader, &wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{q}}, &resp, func() wire.Code {
 		if len(resp.Results) == 1 {
 			result = resp.Results[0]
 		}
@@ -90,7 +93,7 @@ func (r *reader) fetch(at wire.Offset, maxBytes int, readCommitted bool) (wire.F
 	req := r.fetchRequest(at, maxBytes, readCommitted)
 	var resp wire.FetchResponse
 	result := wire.FetchResult{Code: wire.CodeInternal}
-	err := r.call(req, &resp, func() wire.Code {
+	err := r.b.callPeer(r.leader, req, &resp, func() wire.Code {
 		if len(resp.Partitions) == 1 {
 			result = resp.Partitions[0]
 			result.Data = slices.Clone(result.Data)

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sync"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -32,32 +32,25 @@ type shownTxn struct {
 	Partitions []string `json:"partitions"` // the first few
 }
 
-func (b *Broker) txnShards() []*coord.Partition {
-	if t := b.Member.Image().TopicByID(coord.TransactionsTopic); t != nil {
-		return t.States
-	}
-	return nil
-}
-
 func (b *Broker) listTxns(q *Query) (any, error) {
-	page, shards := txnPage{Transactions: []shownTxn{}}, b.txnShards()
-	responses := make(chan *wire.ListTxnsResponse, len(shards))
-	for shard, state := range shards {
-		b.listActiveTxns(state.Leader, int32(shard), responses)
+	page, shards := txnPage{Transactions: []shownTxn{}}, b.Member.Image().TopicByID(coord.TransactionsTopic)
+	if shards == nil {
+		return page, nil
 	}
+	responses, errs := make([]wire.ListTxnsResponse, len(shards.States)), make([]error, len(shards.States))
+	var calls sync.WaitGroup
+	for i := range responses {
+		req := &wire.ListTxnsRequest{Shard: int32(i), ActiveOnly: true}
+		calls.Go(func() { errs[i] = b.askLeader(shards, req.Shard, req, &responses[i]) })
+	}
+	calls.Wait()
 	var all []wire.TxnDescription
-	for range shards {
-		select {
-		case <-q.Context().Done():
-			return nil, q.Context().Err()
-		case resp := <-responses:
-			if page.Incomplete = page.Incomplete || resp == nil || resp.Next != ""; resp != nil {
-				if err := ops.Withhold(q.Caller, b.Member.Image(), &wire.ListTxnsRequest{}, resp); err != nil {
-					return nil, err
-				}
-				all = append(all, resp.Txns...)
-			}
+	for i, resp := range responses {
+		if err := ops.Withhold(q.Caller, b.Member.Image(), &wire.ListTxnsRequest{}, &resp); err != nil {
+			return nil, err
 		}
+		page.Incomplete = page.Incomplete || errs[i] != nil || resp.Next != ""
+		all = append(all, resp.Txns...)
 	}
 	slices.SortFunc(all, func(a, b wire.TxnDescription) int { return cmp.Compare(b.AgeMillis, a.AgeMillis) })
 	page.Total = len(all)
@@ -65,21 +58,6 @@ func (b *Broker) listTxns(q *Query) (any, error) {
 		page.Transactions = append(page.Transactions, b.showTxn(d))
 	}
 	return page, nil
-}
-
-// listActiveTxns sends one shard's response, or nil.
-func (b *Broker) listActiveTxns(node wire.NodeID, shard int32, to chan<- *wire.ListTxnsResponse) {
-	resp := new(wire.ListTxnsResponse)
-	if node == wire.NoNode {
-		to <- nil
-		return
-	}
-	b.Member.Net().Call(node, peer.Service, &wire.ListTxnsRequest{Shard: shard, ActiveOnly: true}, resp, func(err error) {
-		if err != nil {
-			resp = nil
-		}
-		to <- resp
-	})
 }
 
 func (b *Broker) showTxn(d wire.TxnDescription) shownTxn {

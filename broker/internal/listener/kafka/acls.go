@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -24,33 +23,24 @@ func matches(filter protocol.ACLFilter, k protocol.ACL) bool {
 }
 
 // A securityHandler serves the requests about users, ACLs and quotas.
-type securityHandler struct {
-	*request
-	security *security.Service
-}
+type securityHandler struct{ *request }
 
-func (h *securityHandler) findACLs(filter protocol.ACLFilter) ([]wire.ACL, error) {
-	if err := h.authorize(onCluster, ""); err != nil {
-		return nil, err
-	}
-	if err := h.confirm(); err != nil {
-		return nil, err
-	}
+// selectACLs filters all in place.
+func selectACLs(all []wire.ACL, filter protocol.ACLFilter) []wire.ACL {
 	if filter.Host != nil {
 		filter.Host = new(acl.CanonicalHost(*filter.Host))
 	}
-	return slices.DeleteFunc(h.security.ACLs(), func(a wire.ACL) bool { return !matches(filter, acl.ToKafka(a)) }), nil
-}
-
-func (h *securityHandler) alterACLs(add, remove []wire.ACL) error {
-	return h.callOn(onCluster, "", &wire.AlterACLsRequest{Add: add, Remove: remove})
+	return slices.DeleteFunc(all, func(a wire.ACL) bool { return !matches(filter, acl.ToKafka(a)) })
 }
 
 func (h *securityHandler) describeACLs(filter *protocol.ACLFilter) *protocol.DescribeACLsResponse {
-	found, err := h.findACLs(*filter)
+	listed, err := ask[*wire.ListACLsResponse](h.request, new(wire.ListACLsRequest))
 	resp := &protocol.DescribeACLsResponse{Code: clusterErrors.code(err), Message: message(err)}
+	if err != nil {
+		return resp
+	}
 	index := map[wire.ACL]int{} // of each resource in the response
-	for _, a := range found {
+	for _, a := range selectACLs(listed.ACLs, *filter) {
 		k, resource := acl.ToKafka(a), wire.ACL{Type: a.Type, Name: a.Name, Prefixed: a.Prefixed}
 		if _, ok := index[resource]; !ok {
 			index[resource] = len(resp.Resources)
@@ -83,7 +73,7 @@ func (h *securityHandler) createACLs(req *protocol.CreateACLsRequest) *protocol.
 			valid = append(valid, a)
 		}
 	}
-	failure, resp := h.alterACLs(valid, nil), new(protocol.CreateACLsResponse)
+	failure, resp := h.call(&wire.AlterACLsRequest{Add: valid}), new(protocol.CreateACLsResponse)
 	for _, err := range invalid {
 		err = cmp.Or(failure, err)
 		resp.Results = append(resp.Results, protocol.ACLResult{Code: clusterErrors.code(err), Message: message(err)})
@@ -94,9 +84,11 @@ func (h *securityHandler) createACLs(req *protocol.CreateACLsRequest) *protocol.
 func (h *securityHandler) deleteACLs(req *protocol.DeleteACLsRequest) *protocol.DeleteACLsResponse {
 	resp := new(protocol.DeleteACLsResponse)
 	for _, filter := range req.Filters {
-		found, err := h.findACLs(filter)
+		var found []wire.ACL
+		err := h.onCurrentCluster()
 		if err == nil {
-			err = h.alterACLs(nil, found)
+			found = selectACLs(acl.All(h.image()), filter) // a listing would need the right to describe
+			err = h.call(&wire.AlterACLsRequest{Remove: found})
 		}
 		r := protocol.DeletedACLs{Code: clusterErrors.code(err), Message: message(err)}
 		for _, a := range found {

@@ -28,7 +28,7 @@ func (h *groupHandler) offsetCommit(req *protocol.OffsetCommitRequest) *protocol
 // progress of a consumer that assigns its own partitions are the same request. What is not
 // known to be a seek is still counted under its principal, which waits for no controller.
 func (h *groupHandler) commitFromOutside(name string, offsets []wire.GroupOffset, store func(done func(error))) error {
-	trail := h.security.Trail
+	trail := h.ops.Security.Trail
 	if !trail.Enabled {
 		return h.waitOn(onGroup, name, store)
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
-	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -42,10 +41,9 @@ var unservedResources = map[int8]string{8: "broker loggers", 16: "client metrics
 // A configHandler shows and changes the settings of topics, brokers and groups.
 type configHandler struct {
 	*request
-	topics   *topicHandler
-	broker   *Config // for staticConfigs
-	node     wire.NodeID
-	security *security.Service
+	topics *topicHandler
+	broker *Config // for staticConfigs
+	node   wire.NodeID
 }
 
 func (h *configHandler) unknownResource(kind int8) error {

@@ -62,8 +62,8 @@ func (s *Server) accept(socket net.Conn) (*conn, error) {
 
 func (s *Server) newConn(socket net.Conn, login *auth.Conn) *conn {
 	rq := &request{
-		lifetime: &s.lifetime, unserved: &s.unserved, socket: socket, ops: s.Ops, image: s.Image, admin: s.Admin,
-		barrier: s.Barrier, log: s.Log, newID: s.NewID,
+		lifetime: &s.lifetime, unserved: &s.unserved, socket: socket, ops: s.Ops, image: s.Image,
+		log: s.Log, newID: s.NewID,
 	}
 	rs := &responder{
 		request: rq, out: frameWriter{socket: socket, files: newFileSender(socket)}, admission: s.Admission,
@@ -85,23 +85,16 @@ func (s *Server) newConn(socket net.Conn, login *auth.Conn) *conn {
 		buffers: s.buffers,
 	}
 	c.offsets = offsetHandler{request: rq, replicas: s.Replicas, data: s.Data}
-	c.groups = groupHandler{request: rq, groups: s.Groups, security: s.Security}
-	c.txns = txnHandler{
-		request: rq, txns: s.Txns, newProducer: s.NewProducer, locator: s.Locator, node: s.Node, data: s.Data,
-		local: s.Local,
-	}
+	c.groups = groupHandler{request: rq, groups: s.Groups}
+	c.txns = txnHandler{request: rq, txns: s.Txns, locator: s.Locator, node: s.Node, data: s.Data}
 	c.topics = topicHandler{request: rq, defaultPartitions: s.DefaultPartitions, data: s.Data}
 	c.metadata = metadataHandler{
 		request: rq, topics: &c.topics, replicas: s.Replicas, node: s.Node, clusterID: s.clusterID,
 		autoCreate: s.AutoCreate, locator: s.Locator,
 	}
-	c.configs = configHandler{
-		request: rq, topics: &c.topics, broker: &s.Config, node: s.Node, security: s.Security,
-	}
-	c.cluster = clusterHandler{
-		request: rq, operator: s.Operator, data: s.Data, clusterID: s.clusterID, local: s.Local, node: s.Node,
-	}
-	c.security = securityHandler{request: rq, security: s.Security}
+	c.configs = configHandler{request: rq, topics: &c.topics, broker: &s.Config, node: s.Node}
+	c.cluster = clusterHandler{request: rq, data: s.Data, clusterID: s.clusterID, node: s.Node}
+	c.security = securityHandler{request: rq}
 	return c
 }
 

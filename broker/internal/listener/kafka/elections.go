@@ -19,9 +19,9 @@ const (
 )
 
 type election struct {
-	id      wire.PartitionID
-	cmd     coord.Command
-	outcome *protocol.PartitionOutcome
+	id        wire.PartitionID
+	preferred wire.NodeID
+	outcome   *protocol.PartitionOutcome
 }
 
 func needsElection(p *coord.Partition, kind int8) bool {
@@ -48,30 +48,28 @@ func (h *clusterHandler) electLeaders(req *protocol.ElectLeadersRequest) *protoc
 		case err != nil:
 		case !needsElection(p, req.Type):
 			err = errorf(protocol.ElectionNotNeeded, "node %d leads the partition", p.Leader)
-		case req.Type == electPreferred:
-			elections = append(elections, election{id, coord.TransferLeader{ID: id, To: p.Replicas[0]}, r})
 		default:
-			elections = append(elections, election{id, coord.ElectUnclean{ID: id}, r})
+			elections = append(elections, election{id, p.Replicas[0], r})
 		}
 		*r = protocol.PartitionOutcome{Partition: *n, Code: clusterErrors.code(err), Message: message(err)}
 	})
-	impossible := protocol.PreferredLeaderNotAvailable
-	if req.Type == electUnclean {
-		impossible = protocol.EligibleLeadersNotAvailable
-	}
-	h.runElections(elections, impossible, millis(req.TimeoutMillis))
+	h.runElections(elections, req.Type, millis(req.TimeoutMillis))
 	return &protocol.ElectLeadersResponse{Code: clusterErrors.code(refusal), Topics: topics}
 }
 
 // runElections fills in the outcomes. An unclean election ends only when the replicas
 // have reported their logs.
-func (h *clusterHandler) runElections(elections []election, impossible protocol.Code, timeout time.Duration) {
+func (h *clusterHandler) runElections(elections []election, kind int8, timeout time.Duration) {
+	action, impossible := wire.ClusterTransferLeader, protocol.PreferredLeaderNotAvailable
+	if kind == electUnclean {
+		action, impossible = wire.ClusterElectUnclean, protocol.EligibleLeadersNotAvailable
+	}
 	deadline := adminDeadline(timeout)
 	for batch := range slices.Chunk(elections, admin.MaxChanges/4) {
 		var submitted sync.WaitGroup
 		for _, e := range batch {
 			submitted.Go(func() {
-				err := h.submit(e.cmd)
+				err := h.change(&wire.AlterClusterRequest{Action: action, Partition: e.id, Node: e.preferred})
 				e.outcome.Code, e.outcome.Message = clusterCode(err, impossible), message(err)
 			})
 		}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
-	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
@@ -16,8 +15,7 @@ import (
 // A groupHandler serves the requests about groups and their offsets.
 type groupHandler struct {
 	*request
-	groups   *group.Coordinator
-	security *security.Service
+	groups *group.Coordinator
 
 	matcher        topicMatcher
 	inspectsGroups bool // the client has listed or described groups, as only tools do

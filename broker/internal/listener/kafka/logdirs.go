@@ -22,7 +22,7 @@ func (h *clusterHandler) describeLogDirs(req *protocol.DescribeLogDirsRequest) *
 		return &protocol.DescribeLogDirsResponse{Code: clusterErrors.code(err)}
 	}
 	resp, replicas := new(protocol.DescribeLogDirsResponse), h.replicasByDir(req.Topics)
-	dirs := h.local.Node.Dirs()
+	dirs := h.ops.Node.Dirs()
 	for _, status := range dirs.DataStatus() {
 		d := protocol.LogDir{Code: protocol.StorageError, Path: absolute(status.Path), TotalBytes: -1, UsableBytes: -1}
 		if status.Err == nil {
@@ -41,7 +41,7 @@ func (h *clusterHandler) replicasByDir(topics []protocol.Topic[int32]) map[wire.
 		if !ok {
 			return
 		}
-		r := h.local.Replica(id)
+		r := h.ops.Local.Replica(id)
 		byDir[dir] = appendToTopic(byDir[dir], topic, protocol.LogDirReplica{Partition: id.Partition, Bytes: max(r.Bytes, 0)})
 		if next := p.NextDir(h.node); next != (wire.UUID{}) {
 			future := protocol.LogDirReplica{Partition: id.Partition, Bytes: max(r.Copied, 0), Future: true}
@@ -56,7 +56,7 @@ func (h *clusterHandler) replicasByDir(topics []protocol.Topic[int32]) map[wire.
 
 func (h *clusterHandler) alterReplicaLogDirs(req *protocol.AlterReplicaLogDirsRequest) *protocol.AlterReplicaLogDirsResponse {
 	var moves []plannedMove
-	resp, refusal, dirs := new(protocol.AlterReplicaLogDirsResponse), h.onCurrentCluster(), h.local.Node.Dirs().DataStatus()
+	resp, refusal, dirs := new(protocol.AlterReplicaLogDirsResponse), h.onCurrentCluster(), h.ops.Node.Dirs().DataStatus()
 	for _, d := range req.Dirs {
 		at := slices.IndexFunc(dirs, func(s node.DirStatus) bool { return absolute(s.Path) == filepath.Clean(d.Path) })
 		resp.Topics = append(resp.Topics, eachPartition(d.Topics, func(topic string, n *int32, r *protocol.PartitionCode) {
@@ -72,7 +72,7 @@ func (h *clusterHandler) alterReplicaLogDirs(req *protocol.AlterReplicaLogDirsRe
 				r.Code = protocol.ReplicaNotAvailable
 			default:
 				done := func(err error) { r.Code = clusterCode(err, protocol.StorageError) }
-				moves = append(moves, plannedMove{coord.Move{ID: id, Dir: dirs[at].Open.ID()}, done})
+				moves = append(moves, plannedMove{wire.PartitionMove{ID: id, Dir: dirs[at].Open.ID()}, done})
 			}
 		})...)
 	}

@@ -52,7 +52,7 @@ func appendToTopic[P any](topics []protocol.Topic[P], name string, p P) []protoc
 
 // A plannedMove is a move and the receiver of its outcome.
 type plannedMove struct {
-	coord.Move
+	wire.PartitionMove
 	done func(error)
 }
 
@@ -60,11 +60,11 @@ type plannedMove struct {
 // command or none, so a list that it refuses is halved.
 func (h *clusterHandler) submitMoves(moves []plannedMove) {
 	for batch := range slices.Chunk(moves, coord.MaxBatch) {
-		cmd := coord.Reassign{Request: h.newID()}
+		req := &wire.AlterClusterRequest{Request: h.newID(), Action: wire.ClusterMove}
 		for _, m := range batch {
-			cmd.Moves = append(cmd.Moves, m.Move)
+			req.Moves = append(req.Moves, m.PartitionMove)
 		}
-		err := h.submit(cmd)
+		err := h.change(req)
 		if code := wire.CodeOf(err); len(batch) > 1 && (code == wire.CodeInvalidRequest || code == wire.CodeTopicRecreated) {
 			h.submitMoves(batch[:len(batch)/2])
 			h.submitMoves(batch[len(batch)/2:])
@@ -93,7 +93,8 @@ func (h *clusterHandler) alterReassignments(req *protocol.AlterReassignmentsRequ
 		case q.Replicas != nil && req.AllowResize == 0 && len(q.Replicas) != len(p.Assigned()):
 			done(errorf(protocol.InvalidReplicationFactor, "the move would change the replication factor from %d to %d", len(p.Assigned()), len(q.Replicas)))
 		default:
-			moves = append(moves, plannedMove{coord.Move{ID: id, Replicas: convertIDs[wire.NodeID](q.Replicas)}, done})
+			move := wire.PartitionMove{ID: id, Replicas: convertIDs[wire.NodeID](q.Replicas)}
+			moves = append(moves, plannedMove{move, done})
 		}
 	})
 	h.submitMoves(moves)

@@ -21,7 +21,7 @@ func topicUUID(id wire.TopicID) [16]byte {
 func (rq *request) confirm() error {
 	if !rq.confirmed {
 		rq.confirmed, rq.staleErr = true, nil
-		if err := rq.wait(rq.barrier); err != nil {
+		if err := rq.wait(rq.ops.Node.Barrier); err != nil {
 			rq.staleErr = wire.Errorf(wire.CodeTimeout, "cannot read the newest metadata: %v", err)
 		}
 	}

@@ -25,15 +25,13 @@ func metadataDir(b *coord.Broker) [16]byte {
 // A clusterHandler serves the requests about brokers, leaders and placement.
 type clusterHandler struct {
 	*request
-	operator  *admin.Service
 	data      *dataplane.Plane
 	clusterID string
-	local     *admin.Local
 	node      wire.NodeID
 }
 
 func (h *clusterHandler) describeQuorum(req *protocol.DescribeQuorumRequest) *protocol.DescribeQuorumResponse {
-	q, err := awaitOn(h.request, onCluster, "", h.operator.Quorum)
+	q, err := awaitOn(h.request, onCluster, "", h.ops.Cluster.Quorum)
 	if err != nil {
 		return &protocol.DescribeQuorumResponse{Code: clusterErrors.code(err), Message: message(err)}
 	}
@@ -103,7 +101,7 @@ func (h *clusterHandler) removeVoter(req *protocol.RemoveVoterRequest) *protocol
 }
 
 func (h *clusterHandler) sortedVoters() []wire.NodeID {
-	return slices.Sorted(slices.Values(h.operator.Node.Coord().Voters()))
+	return slices.Sorted(slices.Values(h.ops.Node.Coord().Voters()))
 }
 
 func (h *clusterHandler) currentVoters(clusterID string) ([]wire.NodeID, error) {
@@ -117,7 +115,7 @@ func (h *clusterHandler) currentVoters(clusterID string) ([]wire.NodeID, error) 
 // setVoters waits for the change, since the next one starts from its result.
 func (h *clusterHandler) setVoters(voters []wire.NodeID, timeout time.Duration) error {
 	slices.Sort(voters)
-	err := h.submit(coord.SetVoters{Request: h.newID(), Nodes: voters})
+	err := h.change(&wire.AlterClusterRequest{Request: h.newID(), Action: wire.ClusterSetVoters, Nodes: voters})
 	if err == nil && !h.pollUntil(adminDeadline(timeout), func() bool { return slices.Equal(h.sortedVoters(), voters) }) {
 		return errorf(protocol.RequestTimedOut, "the change of voters has begun, but not ended")
 	}
@@ -133,7 +131,7 @@ func (h *clusterHandler) unregisterBroker(req *protocol.UnregisterBrokerRequest)
 	case !b.Fenced: // in Kafka it would register again; here it could never return
 		err = errorf(protocol.InvalidRequest, "broker %[1]d is running; stop it, or run `teralog node decommission %[1]d`", b.Node)
 	default:
-		err = h.submit(coord.DecommissionBroker{Request: h.newID(), Node: b.Node})
+		err = h.change(&wire.AlterClusterRequest{Request: h.newID(), Action: wire.ClusterDecommission, Node: b.Node})
 	}
 	return membershipResponse(err)
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops"
-	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
@@ -23,8 +22,6 @@ type request struct {
 	unserved *notices
 	ops      *ops.Services
 	image    func() *coord.Image
-	admin    *admin.Topics
-	barrier  func(done func(error))
 	log      *slog.Logger
 	newID    func() wire.UUID
 
@@ -72,10 +69,17 @@ func (rq *request) pauseWhileConnected(d time.Duration) bool {
 	return true
 }
 
-// call runs the operation of a native request. Authorize it first, so that a denial has
+// ask runs the operation of a native request. Authorize it first, so that a denial has
 // Kafka's code for its resource.
+func ask[Response wire.Message](rq *request, req wire.Message) (Response, error) {
+	m, err := await(rq, func(done ops.Reply) { rq.ops.Serve(rq.caller, req, done) })
+	resp, _ := m.(Response) // it may be missing after an error
+	return resp, err
+}
+
+// call is ask for an operation without a result.
 func (rq *request) call(req wire.Message) error {
-	_, err := await(rq, func(done ops.Reply) { rq.ops.Serve(rq.caller, req, done) })
+	_, err := ask[wire.Message](rq, req)
 	return err
 }
 
@@ -101,8 +105,10 @@ func (rq *request) audited(operation string, req wire.Message, change func() err
 	return err
 }
 
-func (rq *request) submit(cmd coord.Command) error {
-	_, err := await(rq, func(done func(coord.Result, error)) { rq.admin.Submit(rq.caller, cmd, done) })
+// change is call for an operation that Kafka's clients send to the controller.
+func (rq *request) change(req wire.Message) error { return controllerError(rq.call(req)) }
+
+func controllerError(err error) error {
 	if errors.Is(err, wire.CodeNotLeader) { // an election; nothing was changed
 		return errorf(protocol.NotController, "%s", message(err))
 	}

@@ -21,9 +21,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops"
-	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/ops/inject"
-	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
@@ -38,15 +36,11 @@ type Config struct {
 	Cluster   wire.UUID
 	Ops       *ops.Services
 	Data      *dataplane.Plane
-	Admin     *admin.Topics
-	Operator  *admin.Service
-	Local     *admin.Local
 	Locator   coordinators.Locator
 	Groups    *group.Coordinator
 	Txns      *coordinators.Txns
 	Admission *admission.Controller
 	Logins    *auth.Logins
-	Security  *security.Service
 	Memory    *mem.Budget // shared with the other listeners
 	Times     *wire.Times // likewise
 	Log       *slog.Logger
@@ -55,10 +49,8 @@ type Config struct {
 
 	Image        func() *coord.Image
 	Replicas     *repl.Set
-	Barrier      func(done func(error)) // afterwards Image holds all that was committed
 	CountRequest func(wire.API)
 	NewID        func() wire.UUID
-	NewProducer  func(done func(wire.ProducerID, error))
 
 	AutoCreate        bool          // Metadata requests may create topics
 	DefaultPartitions int32         // of topics created without a count

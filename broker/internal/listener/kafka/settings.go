@@ -70,11 +70,12 @@ func (h *configHandler) alterTopicConfigs(name string, a alteration) error {
 	if err != nil {
 		return err
 	}
-	cmd := coord.AlterTopic{Request: h.newID(), ID: t.ID, Unset: keysToUnset(t, unset), ValidateOnly: a.validateOnly}
-	if cmd.Set, err = h.topics.topicSettings(set); err != nil || len(cmd.Set)+len(cmd.Unset) == 0 {
+	req := &wire.AlterTopicRequest{Request: h.newID(), Action: wire.TopicConfigure, Name: name}
+	req.Unset, req.ValidateOnly = keysToUnset(t, unset), a.validateOnly
+	if req.Set, err = h.topics.topicSettings(set); err != nil || len(req.Set)+len(req.Unset) == 0 {
 		return err
 	}
-	return h.submit(cmd)
+	return h.change(req)
 }
 
 // keysToUnset returns the stored keys that deleting the named settings removes. MirrorMaker

@@ -114,7 +114,7 @@ func (h *configHandler) staticConfigs() (entries []protocol.ConfigEntry) {
 		"offsets.retention.minutes":                int32(h.broker.GroupRetention / time.Minute),
 		"offsets.topic.replication.factor":         replicas,
 		"process.roles":                            "broker,controller",
-		"remote.log.storage.system.enable":         h.broker.Admin.HasStore,
+		"remote.log.storage.system.enable":         h.ops.Topics.HasStore,
 		"socket.request.max.bytes":                 int32(maxFrameBytes),
 		"transaction.max.timeout.ms":               int32(cmp.Or(h.broker.TxnMaxTimeout, txn.DefaultMaxTimeout).Milliseconds()),
 		"transaction.state.log.min.isr":            minISR,
@@ -148,27 +148,29 @@ func (h *configHandler) alterBrokerConfigs(name string, a alteration) error {
 		own = sourceCluster
 	}
 	set, unset, err := a.plan(dynamicConfigs(h.image(), node), own)
-	change := brokerChange{image: h.image(), node: node, defaults: coord.AlterDefaults{Request: h.newID(), ValidateOnly: a.validateOnly}}
+	defaults := &wire.AlterTopicRequest{Request: h.newID(), Action: wire.TopicSetDefaults, ValidateOnly: a.validateOnly}
+	change := brokerChange{image: h.image(), node: node, defaults: defaults}
 	for _, name := range unset {
 		change.unset(name)
 	}
 	for _, config := range set {
 		err = cmp.Or(err, change.set(h.request, config.Name, strings.TrimSpace(*config.Value)))
 	}
-	if err == nil && len(change.defaults.Set)+len(change.defaults.Unset) > 0 {
-		err = h.submit(change.defaults)
+	if err == nil && len(defaults.Set)+len(defaults.Unset) > 0 {
+		err = h.change(defaults)
 	}
 	if err == nil && len(change.throttles) > 0 && !a.validateOnly {
-		err = h.submit(coord.Put{Request: h.newID(), Ops: change.throttles})
+		put := coord.Put{Request: h.newID(), Ops: change.throttles} // the native request has only one kind of throttle
+		_, err = await(h.request, func(done func(coord.Result, error)) { h.ops.Topics.Submit(h.caller, put, done) })
 	}
-	return err
+	return controllerError(err)
 }
 
 // A brokerChange collects the commands for the settings of a broker, or with NoNode of all.
 type brokerChange struct {
 	image     *coord.Image
 	node      wire.NodeID
-	defaults  coord.AlterDefaults
+	defaults  *wire.AlterTopicRequest
 	throttles []coord.Op
 }
 

@@ -57,8 +57,8 @@ func (h *configHandler) alterGroupConfigs(name string, a alteration) error {
 	}
 	e := s.Effective()
 	detail := fmt.Sprintf("%s=%d %s=%d", group.IntervalSetting, e.Interval.Milliseconds(), group.SessionSetting, e.Session.Milliseconds())
-	cmd := h.security.Trail.Wrap(h.caller, coord.Put{Request: h.newID(), Ops: []coord.Op{op}}, row.Record(onGroup, name, detail))
-	err = h.wait(func(done func(error)) { h.security.Publish(cmd, done) })
+	cmd := h.ops.Security.Trail.Wrap(h.caller, coord.Put{Request: h.newID(), Ops: []coord.Op{op}}, row.Record(onGroup, name, detail))
+	err = h.wait(func(done func(error)) { h.ops.Security.Publish(cmd, done) })
 	if errors.Is(err, wire.CodeConflict) { // nothing was changed, so the client may try again
 		return errorf(protocol.RequestTimedOut, "%s", message(err))
 	}

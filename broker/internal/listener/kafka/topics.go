@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops"
+	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
@@ -21,11 +22,15 @@ type topicHandler struct {
 	data              *dataplane.Plane
 }
 
-// admitPartitions waits until n more partitions may be created.
-func (h *topicHandler) admitPartitions(n int32, validateOnly bool) error {
+// addPartitions is change for a request that creates partitions. It waits while they exceed the broker's rate.
+func (h *topicHandler) addPartitions(req wire.Message) error {
 	for {
-		if err := h.admin.AdmitPartitions(n, validateOnly); !errors.Is(err, wire.CodeQuota) || !h.pauseWhileConnected(admission.RetryAfter(err)) {
-			return err
+		created, err := ask[*wire.CreateTopicResponse](h.request, req)
+		if created != nil && created.ID != 0 { // even if one of its replicas is offline
+			return nil
+		}
+		if !errors.Is(err, wire.CodeQuota) || !h.pauseWhileConnected(admission.RetryAfter(err)) {
+			return controllerError(err)
 		}
 	}
 }
@@ -70,21 +75,18 @@ func (h *topicHandler) createTopic(q *protocol.NewTopic, validateOnly bool) (*co
 	case q.Replicas == 0 || q.Replicas < -1 || int(q.Replicas) > brokers:
 		return nil, errorf(protocol.InvalidReplicationFactor, "replication factor %d is not between 1 and the number of brokers, %d", q.Replicas, brokers)
 	}
-	if err := h.admitPartitions(q.Partitions, validateOnly); err != nil {
-		return nil, err
+	req := &wire.CreateTopicRequest{
+		Request: h.newID(), Name: q.Name, Partitions: q.Partitions, Replication: max(q.Replicas, 0), Settings: settings,
+		ValidateOnly: validateOnly, Placement: placement,
 	}
-	cmd := coord.CreateTopic{
-		Request: h.newID(), Name: q.Name, Partitions: q.Partitions, Replication: max(q.Replicas, 0), Settings: settings, ValidateOnly: validateOnly,
-		Placement: placement,
-	}
-	if err := h.submit(cmd); err != nil {
+	if err := h.addPartitions(req); err != nil {
 		return nil, err
 	}
 	if !validateOnly {
 		return h.image().Topic(q.Name), nil
 	}
-	cmd.ValidateOnly = false
-	preview, err := h.image().Preview(cmd, h.data.Now())
+	req.ValidateOnly = false
+	preview, err := h.image().Preview(admin.Creation(req), h.data.Now())
 	if err != nil {
 		return nil, nil // the controller's verdict counts
 	}
@@ -92,7 +94,7 @@ func (h *topicHandler) createTopic(q *protocol.NewTopic, validateOnly bool) (*co
 }
 
 // initialPlacement returns the assignments of q, if it has any, and then fills in its counts.
-func (h *topicHandler) initialPlacement(q *protocol.NewTopic) (*coord.Placement, error) {
+func (h *topicHandler) initialPlacement(q *protocol.NewTopic) ([][]wire.NodeID, error) {
 	if len(q.Assignments) == 0 {
 		return nil, nil
 	}
@@ -111,7 +113,7 @@ func (h *topicHandler) initialPlacement(q *protocol.NewTopic) (*coord.Placement,
 }
 
 // placementOf returns nil if there are no lists.
-func (h *topicHandler) placementOf(lists []protocol.BrokerList, partitions, replication int) (*coord.Placement, error) {
+func (h *topicHandler) placementOf(lists []protocol.BrokerList, partitions, replication int) ([][]wire.NodeID, error) {
 	if err := h.confirm(); err != nil || len(lists) == 0 {
 		return nil, err
 	}
@@ -122,7 +124,7 @@ func (h *topicHandler) placementOf(lists []protocol.BrokerList, partitions, repl
 	if err := p.Check(h.image(), partitions, replication); err != nil {
 		return nil, errorf(protocol.InvalidReplicaAssignment, "%s", message(err))
 	}
-	return p, nil
+	return p.Replicas, nil
 }
 
 // convertIDs converts between Kafka's broker ids and node ids.
@@ -157,7 +159,7 @@ func (h *topicHandler) deleteTopic(q protocol.TopicRef) error {
 	if q.Name == "" && topicUUID(t.ID) != q.ID { // recreated just now
 		return errUnknownID
 	}
-	return h.submit(coord.DeleteTopic{Request: h.newID(), ID: t.ID})
+	return h.change(&wire.DeleteTopicRequest{Request: h.newID(), ID: t.ID})
 }
 
 func (h *topicHandler) createPartitions(req *protocol.CreatePartitionsRequest) *protocol.CreatePartitionsResponse {
@@ -182,10 +184,10 @@ func (h *topicHandler) growTopic(q protocol.TopicGrowth, validateOnly bool) erro
 	if err != nil {
 		return err
 	}
-	if err := h.admitPartitions(q.Total-have, validateOnly); err != nil {
-		return err
-	}
-	return h.submit(coord.AddPartitions{Request: h.newID(), ID: t.ID, Total: q.Total, ValidateOnly: validateOnly, Placement: placement})
+	return h.addPartitions(&wire.AlterTopicRequest{
+		Request: h.newID(), Action: wire.TopicAddPartitions, ValidateOnly: validateOnly,
+		Name: t.Name, Partitions: q.Total, Placement: placement,
+	})
 }
 
 // topicSettings returns configs as the controller takes them. It refuses unknown names.
@@ -198,7 +200,7 @@ func (h *topicHandler) topicSettings(configs []protocol.Config) (settings []wire
 		switch s := kafkaconfig.Named(kv.Key); {
 		case s == nil:
 		case s.Name == s.Native && s.Check(kv.Value) != nil: // it may be in native form, such as 1GiB
-		case s.Name == kafkaconfig.RemoteStorage && h.admin.HasStore:
+		case s.Name == kafkaconfig.RemoteStorage && h.ops.Topics.HasStore:
 		default:
 			kv.Key = s.Key()
 		}

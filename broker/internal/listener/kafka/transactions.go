@@ -8,7 +8,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/broker/internal/dataplane"
-	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -28,12 +27,10 @@ func (rq *request) txnProtocol() txn.Protocol {
 // A txnHandler serves the requests about producers and transactions.
 type txnHandler struct {
 	*request
-	txns        *coordinators.Txns
-	newProducer func(done func(wire.ProducerID, error))
-	locator     coordinators.Locator
-	node        wire.NodeID
-	data        *dataplane.Plane
-	local       *admin.Local
+	txns    *coordinators.Txns
+	locator coordinators.Locator
+	node    wire.NodeID
+	data    *dataplane.Plane
 }
 
 func (h *txnHandler) txnProducer(txnID string, id int64, epoch int16) txn.Producer {
@@ -56,7 +53,7 @@ func (h *txnHandler) initProducerID(req *protocol.InitProducerIDRequest) *protoc
 		p, err = awaitOn(h.request, onTxnID, *req.TransactionalID, func(done func(txn.Producer, error)) {
 			h.txns.Init(h.txnProducer(*req.TransactionalID, req.ProducerID, req.ProducerEpoch), millis(req.TimeoutMillis), done)
 		})
-	} else if p.ID, err = await(h.request, h.newProducer); wire.CodeOf(err).Retriable() {
+	} else if p.ID, err = await(h.request, h.ops.Topics.NewProducer); wire.CodeOf(err).Retriable() {
 		err = wire.CodeCoordinatorLoading // there is no coordinator to look up again
 	}
 	if err != nil {

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"cmp"
+	"errors"
 	"regexp"
 	"slices"
 
@@ -35,8 +36,10 @@ func (h *txnHandler) txnShards() ([]*coord.Partition, error) {
 // forTxns calls f with the results of q, page by page.
 func (h *txnHandler) forTxns(q wire.ListTxnsRequest, f func(wire.TxnDescription)) error {
 	for {
-		page, err := await(h.request, func(done func(*wire.ListTxnsResponse, error)) { h.txns.List(q, done) })
-		if err != nil {
+		page, err := ask[*wire.ListTxnsResponse](h.request, &q)
+		if errors.Is(err, wire.CodeCorrupt) { // Kafka's clients cannot go on without a damaged shard
+			return wire.CodeCoordinatorUnavailable
+		} else if err != nil {
 			return err
 		}
 		for _, d := range page.Txns {
@@ -61,7 +64,7 @@ func (h *txnHandler) listTransactions(req *protocol.ListTransactionsRequest) *pr
 			continue
 		}
 		err = h.forTxns(wire.ListTxnsRequest{Shard: int32(n)}, func(d wire.TxnDescription) {
-			if h.visible(onTxnID, d.Producer.TxnID) && selects(d) {
+			if selects(d) {
 				resp.Transactions = append(resp.Transactions, protocol.ListedTransaction{ID: d.Producer.TxnID, ProducerID: int64(d.Producer.ID), State: txnStates[d.State]})
 			}
 		})
@@ -117,7 +120,7 @@ func (h *txnHandler) txnDescription(d wire.TxnDescription) protocol.TransactionD
 	}
 	slices.SortStableFunc(d.Partitions, func(a, b wire.PartitionID) int { return cmp.Compare(a.Topic, b.Topic) })
 	for _, id := range d.Partitions {
-		if t := h.image().TopicByID(id.Topic); t != nil && !t.Internal() && h.visible(onTopic, t.Name) {
+		if t := h.image().TopicByID(id.Topic); t != nil && !t.Internal() {
 			out.Topics = appendToTopic(out.Topics, t.Name, id.Partition)
 		}
 	}
@@ -141,7 +144,7 @@ func (h *txnHandler) describeProducers(req *protocol.DescribeProducersRequest) *
 
 // producersOf describes this broker's replica, which need not lead.
 func (h *txnHandler) producersOf(id wire.PartitionID) (states []protocol.ProducerState, _ error) {
-	producers, err := await(h.request, func(done func([]storage.ProducerStatus, error)) { h.local.Producers(id, done) })
+	producers, err := await(h.request, func(done func([]storage.ProducerStatus, error)) { h.ops.Local.Producers(id, done) })
 	for _, p := range producers {
 		if p.ID != wire.ReleaseProducer {
 			states = append(states, protocol.ProducerState{

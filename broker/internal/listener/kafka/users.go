@@ -94,7 +94,7 @@ func (h *securityHandler) alterUsers(req *protocol.AlterUsersRequest) *protocol.
 		err := cmp.Or(denial, u.err)
 		if err == nil {
 			u.Request = h.newID()
-			err = h.wait(func(done func(error)) { h.security.AlterVerifiers(h.caller, u.VerifierChange, done) })
+			err = h.wait(func(done func(error)) { h.ops.Security.AlterVerifiers(h.caller, u.VerifierChange, done) })
 		}
 		resp.Results = append(resp.Results, protocol.NamedResult{Name: name, Code: clusterErrors.code(err), Message: message(err)})
 	}

@@ -63,14 +63,22 @@ func topicCommand(image *coord.Image, req *wire.AlterTopicRequest) (coord.Comman
 	case t == nil || t.Trashed():
 		return nil, unknownTopic(req.Name)
 	case req.Action == wire.TopicAddPartitions:
-		return coord.AddPartitions{Request: req.Request, ID: t.ID, Total: req.Partitions, ValidateOnly: req.ValidateOnly, Placement: Placement(req.Placement)}, nil
+		return coord.AddPartitions{Request: req.Request, ID: t.ID, Total: req.Partitions, ValidateOnly: req.ValidateOnly, Placement: placement(req.Placement)}, nil
 	default:
 		return coord.AlterTopic{Request: req.Request, ID: t.ID, Set: req.Set, Unset: req.Unset, Replication: req.Replication, ValidateOnly: req.ValidateOnly}, nil
 	}
 }
 
-// Placement returns the placement of a request, or nil if it has none.
-func Placement(replicas [][]wire.NodeID) *coord.Placement {
+// Creation returns the command for a request.
+func Creation(req *wire.CreateTopicRequest) coord.CreateTopic {
+	return coord.CreateTopic{
+		Request: req.Request, Name: req.Name, Partitions: req.Partitions, Replication: req.Replication,
+		Settings: req.Settings, ValidateOnly: req.ValidateOnly, Placement: placement(req.Placement),
+	}
+}
+
+// placement returns the placement of a request, or nil if it has none.
+func placement(replicas [][]wire.NodeID) *coord.Placement {
 	if len(replicas) == 0 {
 		return nil
 	}
