@@ -76,3 +76,15 @@ func TestRepeatedChangesAreAudited(t *testing.T) {
 		}
 	}, func(c *broker.Config, _ *broker.Env) { c.Audit = true })
 }
+
+func TestAuditedTrimsFitTheMetadataQueue(t *testing.T) {
+	onCluster(t, 3, func(cluster *testcluster.Cluster, c *client) {
+		c.create()
+		c = dial(c.T, cluster, int(c.describe().Partitions[0].Leader))
+		cluster.Net.SetDelay(5 * time.Millisecond)
+		req := &protocol.DeleteRecordsRequest{Topics: inTopic(make([]protocol.PartitionOffset, 5000)...)}
+		for _, p := range call[protocol.DeleteRecordsResponse](c, protocol.DeleteRecords, req).Topics[0].Partitions {
+			c.expect(p.Code, protocol.OK)
+		}
+	}, func(c *broker.Config, _ *broker.Env) { c.Audit = true })
+}
