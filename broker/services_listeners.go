@@ -125,9 +125,9 @@ func (b *Broker) consoleView() *console.Broker {
 		Node: c.Node, Cluster: b.Cluster(), StartTook: b.startTook, Records: c.HTTPRecords, Profiles: c.HTTPPprof,
 		Actions: c.HTTPActions, Logins: c.requiresLogin(), Ops: b.native.Services, Requests: b.native.Requests,
 		ScrubRate: func() int64 { return b.live.current.Load().ScrubRate },
-		Member:    b.node, Data: b.data, Set: b.node.Set(), Server: b.server, Events: &b.events.Buffer, Peers: b.node.Net(),
+		Member:    b.node, Data: b.data, Set: b.node.Set(), Server: b.server, Events: &b.events.Buffer,
 		Readiness: func() health.Readiness { return monitor.Readiness(b.node, b.admission) },
-		LogIn:     b.logins.HTTP,
+		LogIn:     b.logins.HTTP, Peers: b.node.Net(),
 	}
 	for _, s := range b.services {
 		view.Features = append(view.Features, s.routes...)

@@ -56,7 +56,8 @@ func (h *clusterHandler) replicasByDir(topics []protocol.Topic[int32]) map[wire.
 
 func (h *clusterHandler) alterReplicaLogDirs(req *protocol.AlterReplicaLogDirsRequest) *protocol.AlterReplicaLogDirsResponse {
 	var moves []plannedMove
-	resp, refusal, dirs := new(protocol.AlterReplicaLogDirsResponse), h.onCurrentCluster(), h.ops.Node.Dirs().DataStatus()
+	resp, refusal := new(protocol.AlterReplicaLogDirsResponse), h.onCurrentCluster()
+	dirs := h.ops.Node.Dirs().DataStatus()
 	for _, d := range req.Dirs {
 		at := slices.IndexFunc(dirs, func(s node.DirStatus) bool { return absolute(s.Path) == filepath.Clean(d.Path) })
 		resp.Topics = append(resp.Topics, eachPartition(d.Topics, func(topic string, n *int32, r *protocol.PartitionCode) {

@@ -96,3 +96,18 @@ func TestNativeClientsShareAQuota(t *testing.T) {
 		c.Fatal("the quota never leaves its debt")
 	}, withByteQuota)
 }
+
+func TestNewPartitionsWaitForTheCreateRate(t *testing.T) {
+	onCluster(t, 1, func(_ *testcluster.Cluster, c *client) {
+		start := time.Now()
+		topics := []protocol.NewTopic{{Name: "u", Partitions: 5, Replicas: 1}, {Name: "t", Partitions: 5, Replicas: 1}}
+		create := &protocol.CreateTopicsRequest{Topics: topics}
+		c.expect(call[protocol.CreateTopicsResponse](c, protocol.CreateTopics, create).Topics[1].Code, protocol.OK)
+		grow := &protocol.CreatePartitionsRequest{Topics: []protocol.TopicGrowth{{Name: "t", Total: 6}}}
+		call[protocol.CreatePartitionsResponse](c, protocol.CreatePartitions, grow)
+		c.expect(len(c.describe().Partitions), 6)
+		if got := time.Since(start); got < 8*time.Second {
+			c.Errorf("got 11 partitions in %v, want 8s or more", got)
+		}
+	}, func(c *broker.Config, _ *broker.Env) { c.CreateRate = 1 })
+}

@@ -144,8 +144,8 @@ func (h *txnHandler) describeProducers(req *protocol.DescribeProducersRequest) *
 
 // producersOf describes this broker's replica, which need not lead.
 func (h *txnHandler) producersOf(id wire.PartitionID) (states []protocol.ProducerState, _ error) {
-	producers, err := await(h.request, func(done func([]storage.ProducerStatus, error)) { h.ops.Local.Producers(id, done) })
-	for _, p := range producers {
+	all, err := await(h.request, func(done func([]storage.ProducerStatus, error)) { h.ops.Local.Producers(id, done) })
+	for _, p := range all {
 		if p.ID != wire.ReleaseProducer {
 			states = append(states, protocol.ProducerState{
 				ID: int64(p.ID), Epoch: int32(p.Epoch), LastSequence: p.LastSequence, LastTime: p.LastAppend,
