@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/teralog/teralog/internal/api/mirrorcheck"
+	"github.com/teralog/teralog/internal/mirrorcheck"
 	"github.com/teralog/teralog/wire"
 )
 

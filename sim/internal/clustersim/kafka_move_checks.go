@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/mirrorcheck"
+	"github.com/teralog/teralog/internal/mirrorcheck"
 	"github.com/teralog/teralog/wire"
 )
 

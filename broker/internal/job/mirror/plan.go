@@ -9,8 +9,8 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/mirrorcheck"
 	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/mirrorcheck"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )

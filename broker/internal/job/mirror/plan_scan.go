@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
-	"github.com/teralog/teralog/internal/api/mirrorcheck"
+	"github.com/teralog/teralog/internal/mirrorcheck"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
