@@ -28,10 +28,10 @@ func TestSpreadOf(t *testing.T) {
 	}
 
 	f(nil, loadgen.Spread{})
-	f([]float64{7}, loadgen.Spread{7, 7, 7})
-	f([]float64{9, 1}, loadgen.Spread{5, 1, 9})
-	f([]float64{3, 1, 2}, loadgen.Spread{2, 1, 3})
-	f([]float64{4, 3, 1, 20}, loadgen.Spread{3.5, 1, 20})
+	f([]float64{7}, loadgen.Spread{Median: 7, Min: 7, Max: 7})
+	f([]float64{9, 1}, loadgen.Spread{Median: 5, Min: 1, Max: 9})
+	f([]float64{3, 1, 2}, loadgen.Spread{Median: 2, Min: 1, Max: 3})
+	f([]float64{4, 3, 1, 20}, loadgen.Spread{Median: 3.5, Min: 1, Max: 20})
 }
 
 // TestProbeRefuses wants a task that it knows.

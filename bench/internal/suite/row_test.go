@@ -53,15 +53,15 @@ func TestRow(t *testing.T) {
 		}
 	}
 
-	f(fast, speeds(100, 200, 400), speeds(50, 180, 240), 200, 180, 0.6, loadgen.Spread{0.6, 0.5, 0.9}, MeetsFloor, 3) // of the ratios, not of the medians
-	f(fast, nil, speeds(0.5, 0.9), -1, 0.7, -1, loadgen.Spread{0.7, 0.5, 0.9}, MeetsFloor, 2)
-	f(fast, speeds(100, 0), speeds(90, 77), 100, 90, 0.9, loadgen.Spread{0.9, 0.9, 0.9}, MeetsAim, 1) // a baseline of 0 divides nothing
-	f(fast, nil, speeds(0.3), -1, 0.3, -1, loadgen.Spread{0.3, 0.3, 0.3}, BelowFloor, 1)
+	f(fast, speeds(100, 200, 400), speeds(50, 180, 240), 200, 180, 0.6, loadgen.Spread{Median: 0.6, Min: 0.5, Max: 0.9}, MeetsFloor, 3) // of the ratios, not of the medians
+	f(fast, nil, speeds(0.5, 0.9), -1, 0.7, -1, loadgen.Spread{Median: 0.7, Min: 0.5, Max: 0.9}, MeetsFloor, 2)
+	f(fast, speeds(100, 0), speeds(90, 77), 100, 90, 0.9, loadgen.Spread{Median: 0.9, Min: 0.9, Max: 0.9}, MeetsAim, 1) // a baseline of 0 divides nothing
+	f(fast, nil, speeds(0.3), -1, 0.3, -1, loadgen.Spread{Median: 0.3, Min: 0.3, Max: 0.3}, BelowFloor, 1)
 
 	// What must be kept whatever the machine is has its own floor, and a baseline beside it.
 	kept := throughput(60, 85).itself()
-	f(kept, speeds(100, 200), speeds(50, 80), 150, 65, 0.45, loadgen.Spread{65, 50, 80}, MeetsFloor, 2)
-	f(kept, speeds(0), speeds(90), -1, 90, -1, loadgen.Spread{90, 90, 90}, MeetsAim, 1)
+	f(kept, speeds(100, 200), speeds(50, 80), 150, 65, 0.45, loadgen.Spread{Median: 65, Min: 50, Max: 80}, MeetsFloor, 2)
+	f(kept, speeds(0), speeds(90), -1, 90, -1, loadgen.Spread{Median: 90, Min: 90, Max: 90}, MeetsAim, 1)
 	for _, baseline := range []float64{59, 60} { // of a machine that lets nobody keep it, and of one that does
 		if r := kept.row("s", "w", "l", speeds(baseline), speeds(50)); r.Standing != BelowFloor || (r.Why != "") != (baseline < 60) {
 			t.Fatalf("baseline %v: %+v", baseline, r)
@@ -107,9 +107,9 @@ func TestBetween(t *testing.T) {
 func TestMarkdown(t *testing.T) {
 	v := func(x float64) *float64 { return &x }
 	rows := []Row{
-		{Section: "One", Workload: "w: a|b", Unit: "MB/s", Higher: true, Limit: v(200), Engine: v(100), Ratio: v(0.5), Spread: &loadgen.Spread{0.5, 0.4, 0.6}, Floor: 0.6, Aim: 0.85,
+		{Section: "One", Workload: "w: a|b", Unit: "MB/s", Higher: true, Limit: v(200), Engine: v(100), Ratio: v(0.5), Spread: &loadgen.Spread{Median: 0.5, Min: 0.4, Max: 0.6}, Floor: 0.6, Aim: 0.85,
 			Standing: BelowFloor, Pairs: make([]Pair, 2)},
-		{Section: "One", Workload: "x", Unit: "µs", Engine: v(63), Spread: &loadgen.Spread{63, 63, 63}, Floor: 200, Aim: 110, Standing: MeetsAim, Pairs: make([]Pair, 1)},
+		{Section: "One", Workload: "x", Unit: "µs", Engine: v(63), Spread: &loadgen.Spread{Median: 63, Min: 63, Max: 63}, Floor: 200, Aim: 110, Standing: MeetsAim, Pairs: make([]Pair, 1)},
 		{Section: "Two", Workload: "y", Unit: "s", Floor: 2.5, Aim: 1.5, Standing: NotMeasured, Why: "no\ndisk"},
 	}
 	var b strings.Builder

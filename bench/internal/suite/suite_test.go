@@ -165,10 +165,10 @@ func aReport() *suiteReport {
 	v := func(x float64) *float64 { return &x }
 	pairs := []Pair{{Limit: v(100), Engine: 90}, {Limit: v(100), Engine: 85}}
 	return &suiteReport{Started: "2026-01-02T03:04:05Z", Command: "teralog bench suite --only '<x>'", Commit: "0123456789ab", Seconds: 90, Rows: []Row{
-		{Section: "One", Workload: "<fast>", Unit: "MB/s", Higher: true, Limit: v(100), Engine: v(87.5), Ratio: v(0.875), Spread: &loadgen.Spread{0.875, 0.85, 0.9}, Floor: 0.6, Aim: 0.85,
+		{Section: "One", Workload: "<fast>", Unit: "MB/s", Higher: true, Limit: v(100), Engine: v(87.5), Ratio: v(0.875), Spread: &loadgen.Spread{Median: 0.875, Min: 0.85, Max: 0.9}, Floor: 0.6, Aim: 0.85,
 			Against: "the least", Standing: MeetsAim, Pairs: pairs, Command: "teralog bench produce"},
-		{Section: "One", Workload: "slow", Unit: "s/GB", Limit: v(1), Engine: v(90), Ratio: v(90), Spread: &loadgen.Spread{90, 80, 1000}, Floor: 2, Aim: 1.25, Against: "x", Standing: BelowFloor, Pairs: pairs},
-		{Section: "Two", Workload: "fair", Unit: "µs", Engine: v(150), Spread: &loadgen.Spread{150, 150, 150}, Floor: 200, Aim: 110, Standing: MeetsFloor, Pairs: []Pair{{Engine: 150}}},
+		{Section: "One", Workload: "slow", Unit: "s/GB", Limit: v(1), Engine: v(90), Ratio: v(90), Spread: &loadgen.Spread{Median: 90, Min: 80, Max: 1000}, Floor: 2, Aim: 1.25, Against: "x", Standing: BelowFloor, Pairs: pairs},
+		{Section: "Two", Workload: "fair", Unit: "µs", Engine: v(150), Spread: &loadgen.Spread{Median: 150, Min: 150, Max: 150}, Floor: 200, Aim: 110, Standing: MeetsFloor, Pairs: []Pair{{Engine: 150}}},
 		{Section: "Two", Workload: "gone", Unit: "s", Floor: 2, Aim: 1, Standing: NotMeasured, Why: "no <disk>"},
 	}, failures: []error{errors.New("gone: no <disk>")}}
 }
