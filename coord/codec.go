@@ -1,6 +1,10 @@
 package coord
 
-import "github.com/teralog/teralog/wire"
+import (
+	"reflect"
+
+	"github.com/teralog/teralog/wire"
+)
 
 // A codec encodes or decodes the fields it is shown, so one function defines a
 // layout for both directions. Encoding never writes to a field. Integers are
@@ -105,4 +109,55 @@ func codePartitionID(c *codec, id *wire.PartitionID) {
 func codeSetting(c *codec, s *wire.Setting) {
 	codeString(c, &s.Key)
 	codeString(c, &s.Value)
+}
+
+// codeFields codes a value by its declaration: a struct is its fields in order, which must
+// be exported. v must be addressable.
+func codeFields(c *codec, v reflect.Value) {
+	switch p := v.Addr().Interface().(type) {
+	case *bool:
+		codeBool(c, p)
+	case *string:
+		codeString(c, p)
+	case *[]byte:
+		codeBytes(c, p)
+	case *wire.UUID:
+		codeUUID(c, p)
+	default:
+		codeByKind(c, v)
+	}
+}
+
+func codeByKind(c *codec, v reflect.Value) {
+	switch {
+	case v.Kind() == reflect.Struct:
+		for n := range v.NumField() {
+			codeFields(c, v.Field(n))
+		}
+	case v.Kind() == reflect.Slice && c.decoding():
+		for n, count := 0, c.in.Count(1); n < count && c.in.Err() == nil; n++ {
+			v.Grow(1) // one by one, as in codeList
+			v.SetLen(n + 1)
+			codeFields(c, v.Index(n))
+		}
+	case v.Kind() == reflect.Slice:
+		c.out = wire.AppendCount(c.out, v.Len())
+		for n := range v.Len() {
+			codeFields(c, v.Index(n))
+		}
+	case v.CanInt():
+		n := v.Int()
+		codeInt(c, &n)
+		if c.decoding() {
+			c.require(!v.OverflowInt(n), "integer")
+			v.SetInt(n)
+		}
+	default:
+		n := v.Uint()
+		codeInt(c, &n)
+		if c.decoding() {
+			c.require(!v.OverflowUint(n), "integer")
+			v.SetUint(n)
+		}
+	}
 }

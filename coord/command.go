@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"reflect"
+	"slices"
 
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -15,13 +16,6 @@ type Command interface {
 	// decide adds to d the records that carry the command out. After an error
 	// they are discarded.
 	decide(d *decision) error
-}
-
-// A clusterCommand is a command of feature level 2.
-type clusterCommand interface {
-	Command
-	// code encodes the command, or decodes one and returns it.
-	code(*codec) Command
 }
 
 // A Result is what a command did.
@@ -56,8 +50,9 @@ const (
 	commandAddPartitions     = 19
 )
 
-// clusterCommands lists the commands of feature level 2 by number.
-var clusterCommands = [...]clusterCommand{
+// clusterCommands lists the commands from feature level 2 on by number. Their fields are
+// their layout, so a released one never gains, loses or reorders a field.
+var clusterCommands = [...]Command{
 	commandAs: As{},
 
 	8:  RaiseLevel{},
@@ -136,16 +131,33 @@ func appendCommand(dst []byte, cmd Command) []byte {
 		return wire.Append64(append(dst, commandAllocateProducers), c.Count)
 	case Barrier:
 		return append(dst, commandBarrier)
-	case clusterCommand:
-		for number, known := range clusterCommands {
-			if reflect.TypeOf(known) == reflect.TypeOf(c) {
-				f := codec{out: append(dst, byte(number))}
-				c.code(&f)
-				return f.out
-			}
-		}
 	}
-	panic(fmt.Sprintf("BUG: %T cannot be forwarded", cmd))
+	number := commandNumber(cmd)
+	if number < commandAs {
+		panic(fmt.Sprintf("BUG: %T cannot be forwarded", cmd))
+	}
+	f := codec{out: append(dst, byte(number))}
+	codeCommand(&f, cmd)
+	return f.out
+}
+
+// commandNumber returns the index of cmd's type in clusterCommands, or -1.
+func commandNumber(cmd Command) int {
+	return slices.IndexFunc(clusterCommands[:], func(known Command) bool {
+		return reflect.TypeOf(known) == reflect.TypeOf(cmd)
+	})
+}
+
+// codeCommand encodes cmd, or decodes a command of its type and returns that. A command
+// whose layout is not simply its fields has a code method.
+func codeCommand(c *codec, cmd Command) Command {
+	if custom, ok := cmd.(interface{ code(*codec) Command }); ok {
+		return custom.code(c)
+	}
+	v := reflect.New(reflect.TypeOf(cmd)).Elem()
+	v.Set(reflect.ValueOf(cmd))
+	codeFields(c, v)
+	return v.Interface().(Command)
 }
 
 func appendSettings(dst []byte, settings []wire.Setting) []byte {
@@ -190,7 +202,7 @@ func readCommand(r *wire.Reader, outermost bool) Command {
 		r.Failf("command %d", number)
 		return nil
 	}
-	return clusterCommands[number].code(&codec{in: r})
+	return codeCommand(&codec{in: r}, clusterCommands[number])
 }
 
 func readCreateTopic(r *wire.Reader) CreateTopic {

@@ -65,10 +65,7 @@ func (i *Image) supports(cmd Command) error {
 	if _, ok := splitPlacement(cmd); ok {
 		return i.Require(Level3, "manual placement")
 	}
-	switch cmd.(type) {
-	case RaiseLevel:
-		return nil
-	case clusterCommand:
+	if _, raises := cmd.(RaiseLevel); !raises && commandNumber(cmd) >= commandAs {
 		return i.Require(Level2, "this operation")
 	}
 	return nil

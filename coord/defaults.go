@@ -47,14 +47,6 @@ type AlterDefaults struct {
 
 func (c AlterDefaults) requestID() wire.UUID { return c.Request }
 
-func (c AlterDefaults) code(f *codec) Command {
-	codeUUID(f, &c.Request)
-	codeList(f, &c.Set, codeSetting)
-	codeList(f, &c.Unset, codeString)
-	codeBool(f, &c.ValidateOnly)
-	return c
-}
-
 func (c AlterDefaults) decide(d *decision) error {
 	if err := d.image.Require(Level3, "topic defaults"); err != nil {
 		return err

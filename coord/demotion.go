@@ -64,13 +64,6 @@ type DemoteBroker struct {
 	Demotion Demotion
 }
 
-func (c DemoteBroker) code(f *codec) Command {
-	codeInt(f, &c.Node)
-	codeInt(f, &c.Epoch)
-	codeDemotion(f, &c.Demotion)
-	return c
-}
-
 func (c DemoteBroker) decide(d *decision) error {
 	if _, err := d.incarnation(c.Node, c.Epoch); err != nil || c.Demotion.Equal(d.demotion(c.Node)) {
 		return err

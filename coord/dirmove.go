@@ -65,16 +65,6 @@ type EndDirMove struct {
 	Failed         bool
 }
 
-func (c EndDirMove) code(f *codec) Command {
-	codeInt(f, &c.Node)
-	codeInt(f, &c.Epoch)
-	codePartitionID(f, &c.ID)
-	codeInt(f, &c.PartitionEpoch)
-	codeUUID(f, &c.Dir)
-	codeBool(f, &c.Failed)
-	return c
-}
-
 func (c EndDirMove) decide(d *decision) error {
 	if _, err := d.incarnation(c.Node, c.Epoch); err != nil {
 		return err

@@ -218,13 +218,6 @@ type TransferLeader struct {
 
 func (c TransferLeader) requestID() wire.UUID { return c.Request }
 
-func (c TransferLeader) code(f *codec) Command {
-	codeUUID(f, &c.Request)
-	codePartitionID(f, &c.ID)
-	codeInt(f, &c.To)
-	return c
-}
-
 func (c TransferLeader) decide(d *decision) error {
 	t, err := d.image.Resolve(c.ID)
 	if err != nil {
@@ -261,13 +254,6 @@ type ElectUnclean struct {
 }
 
 func (c ElectUnclean) requestID() wire.UUID { return c.Request }
-
-func (c ElectUnclean) code(f *codec) Command {
-	codeUUID(f, &c.Request)
-	codePartitionID(f, &c.ID)
-	codeBool(f, &c.ValidateOnly)
-	return c
-}
 
 func (c ElectUnclean) decide(d *decision) error {
 	t, err := d.image.Resolve(c.ID)

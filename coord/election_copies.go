@@ -98,17 +98,6 @@ type LogOffer struct {
 	Log         LogRange
 }
 
-func (c OfferLogs) code(f *codec) Command {
-	codeInt(f, &c.Node)
-	codeInt(f, &c.Epoch)
-	codeList(f, &c.Offers, func(f *codec, o *LogOffer) {
-		codePartitionID(f, &o.ID)
-		codeInt(f, &o.LeaderEpoch)
-		codeLogRange(f, &o.Log)
-	})
-	return c
-}
-
 func (c OfferLogs) decide(d *decision) error {
 	if _, err := d.incarnation(c.Node, c.Epoch); err != nil {
 		return err
@@ -138,18 +127,6 @@ type Dispute struct {
 	LeaderEpoch wire.Epoch
 	Offset      wire.Offset // the first that the leader lacks
 	Diverged    bool        // an election has shown that the replica cannot replace the leader
-}
-
-func (c DisputeLeaders) code(f *codec) Command {
-	codeInt(f, &c.Node)
-	codeInt(f, &c.Epoch)
-	codeList(f, &c.Disputes, func(f *codec, s *Dispute) {
-		codePartitionID(f, &s.ID)
-		codeInt(f, &s.LeaderEpoch)
-		codeInt(f, &s.Offset)
-		codeBool(f, &s.Diverged)
-	})
-	return c
 }
 
 func (c DisputeLeaders) decide(d *decision) error {

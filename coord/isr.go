@@ -34,21 +34,6 @@ type Member struct {
 	Epoch int64
 }
 
-func (c AlterISR) code(f *codec) Command {
-	codeInt(f, &c.Node)
-	codeInt(f, &c.Epoch)
-	codeList(f, &c.Changes, func(f *codec, c *ISRChange) {
-		codePartitionID(f, &c.ID)
-		codeInt(f, &c.LeaderEpoch)
-		codeInt(f, &c.PartitionEpoch)
-		codeList(f, &c.ISR, func(f *codec, m *Member) {
-			codeInt(f, &m.Node)
-			codeInt(f, &m.Epoch)
-		})
-	})
-	return c
-}
-
 func (c AlterISR) decide(d *decision) error {
 	if _, err := d.incarnation(c.Node, c.Epoch); err != nil {
 		return err
@@ -103,15 +88,6 @@ type LeaveISR struct {
 	Reopened   bool // the replicas have lost their state in memory, so the leader epoch must end
 }
 
-func (c LeaveISR) code(f *codec) Command {
-	codeInt(f, &c.Node)
-	codeInt(f, &c.Epoch)
-	codeList(f, &c.Partitions, codePartitionID)
-	codeBool(f, &c.Untrusted)
-	codeBool(f, &c.Reopened)
-	return c
-}
-
 func (c LeaveISR) decide(d *decision) error {
 	if _, err := d.incarnation(c.Node, c.Epoch); err != nil {
 		return err
@@ -159,18 +135,6 @@ type LogEnd struct {
 	LeaderEpoch wire.Epoch  // of the partition in the sender's image
 	LastEpoch   wire.Epoch  // of the last batch, or wire.NoEpoch
 	End         wire.Offset // -1 if the log cannot be opened
-}
-
-func (c ReportLogEnds) code(f *codec) Command {
-	codeInt(f, &c.Node)
-	codeInt(f, &c.Epoch)
-	codeList(f, &c.Ends, func(f *codec, e *LogEnd) {
-		codePartitionID(f, &e.ID)
-		codeInt(f, &e.LeaderEpoch)
-		codeInt(f, &e.LastEpoch)
-		codeInt(f, &e.End)
-	})
-	return c
 }
 
 func (c ReportLogEnds) decide(d *decision) error {

@@ -38,11 +38,6 @@ func (i *Image) Require(level Level, feature string) error {
 // level 1, so the caller must first check that every voter supports the level.
 type RaiseLevel struct{ Level Level }
 
-func (c RaiseLevel) code(f *codec) Command {
-	codeInt(f, &c.Level)
-	return c
-}
-
 func (c RaiseLevel) decide(d *decision) error {
 	switch {
 	case c.Level > MaxLevel:

@@ -123,12 +123,6 @@ type UnfenceBroker struct {
 	Epoch int64 // broker epoch
 }
 
-func (c UnfenceBroker) code(f *codec) Command {
-	codeInt(f, &c.Node)
-	codeInt(f, &c.Epoch)
-	return c
-}
-
 func (c UnfenceBroker) decide(d *decision) error {
 	b, err := d.incarnation(c.Node, c.Epoch)
 	if err == nil && b.Fenced && !b.Stopping {
@@ -144,13 +138,6 @@ type FenceBroker struct {
 	Node   wire.NodeID
 	Epoch  int64  // broker epoch
 	Reason string // becomes Broker.Reason
-}
-
-func (c FenceBroker) code(f *codec) Command {
-	codeInt(f, &c.Node)
-	codeInt(f, &c.Epoch)
-	codeString(f, &c.Reason)
-	return c
 }
 
 func (c FenceBroker) decide(d *decision) error {
@@ -169,12 +156,6 @@ type StopBroker struct {
 	Epoch int64 // broker epoch
 }
 
-func (c StopBroker) code(f *codec) Command {
-	codeInt(f, &c.Node)
-	codeInt(f, &c.Epoch)
-	return c
-}
-
 func (c StopBroker) decide(d *decision) error {
 	b, err := d.incarnation(c.Node, c.Epoch)
 	if err == nil && !b.Stopping {
@@ -190,13 +171,6 @@ type SetFailedDirs struct {
 	Node  wire.NodeID
 	Epoch int64 // broker epoch
 	Dirs  []wire.UUID
-}
-
-func (c SetFailedDirs) code(f *codec) Command {
-	codeInt(f, &c.Node)
-	codeInt(f, &c.Epoch)
-	codeList(f, &c.Dirs, codeUUID)
-	return c
 }
 
 func (c SetFailedDirs) decide(d *decision) error {

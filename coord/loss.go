@@ -12,13 +12,6 @@ type DeclareLoss struct {
 	Offset wire.Offset
 }
 
-func (c DeclareLoss) code(f *codec) Command {
-	codePartitionID(f, &c.ID)
-	codeInt(f, &c.Epoch)
-	codeInt(f, &c.Offset)
-	return c
-}
-
 func (c DeclareLoss) decide(d *decision) error {
 	if err := d.image.Require(Level3, "skipping damage"); err != nil {
 		return err

@@ -30,13 +30,6 @@ type DrainBroker struct {
 
 func (c DrainBroker) requestID() wire.UUID { return c.Request }
 
-func (c DrainBroker) code(f *codec) Command {
-	codeUUID(f, &c.Request)
-	codeInt(f, &c.Node)
-	codeBool(f, &c.Undo)
-	return c
-}
-
 func (c DrainBroker) decide(d *decision) error {
 	b, err := d.member(c.Node)
 	if err != nil {
@@ -70,13 +63,6 @@ type DecommissionBroker struct {
 }
 
 func (c DecommissionBroker) requestID() wire.UUID { return c.Request }
-
-func (c DecommissionBroker) code(f *codec) Command {
-	codeUUID(f, &c.Request)
-	codeInt(f, &c.Node)
-	codeBool(f, &c.ValidateOnly)
-	return c
-}
 
 func (c DecommissionBroker) decide(d *decision) error {
 	b, err := d.member(c.Node)
@@ -132,13 +118,6 @@ type SetVoters struct {
 }
 
 func (c SetVoters) requestID() wire.UUID { return c.Request }
-
-func (c SetVoters) code(f *codec) Command {
-	codeUUID(f, &c.Request)
-	codeList(f, &c.Nodes, codeInt)
-	codeBool(f, &c.ValidateOnly)
-	return c
-}
 
 func (c SetVoters) decide(d *decision) error {
 	nodes := slices.Compact(slices.Sorted(slices.Values(c.Nodes)))

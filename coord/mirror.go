@@ -44,19 +44,6 @@ type MirrorTopic struct {
 	Link Op   // is applied in the same entry
 }
 
-func (c MirrorTopic) code(f *codec) Command {
-	codeInt(f, &c.ID)
-	codeBool(f, &c.Promote)
-	codeList(f, &c.Rewind, codeInt)
-	codeString(f, &c.Name)
-	codeInt(f, &c.Partitions)
-	codeInt(f, &c.Replication)
-	codeList(f, &c.Settings, codeSetting)
-	codeList(f, &c.If, codeOp)
-	codeOp(f, &c.Link)
-	return c
-}
-
 func (c MirrorTopic) decide(d *decision) error {
 	for _, op := range c.If {
 		if item, _ := d.image.Get(op.Table, op.Key); cmp.Or(item.Version, Absent) != op.Expect {

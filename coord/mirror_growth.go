@@ -43,13 +43,6 @@ type CopyFence struct {
 	From  int32
 }
 
-func (c CopyFence) code(f *codec) Command {
-	codePartitionID(f, &c.ID)
-	codeInt(f, &c.Epoch)
-	codeInt(f, &c.From)
-	return c
-}
-
 func (c CopyFence) decide(d *decision) error {
 	if err := d.image.Require(Level3, "mirroring the order of keys"); err != nil {
 		return err

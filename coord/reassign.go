@@ -26,17 +26,6 @@ type Move struct {
 
 func (c Reassign) requestID() wire.UUID { return c.Request }
 
-func (c Reassign) code(f *codec) Command {
-	codeUUID(f, &c.Request)
-	codeList(f, &c.Moves, func(f *codec, m *Move) {
-		codePartitionID(f, &m.ID)
-		codeList(f, &m.Replicas, codeInt)
-		codeUUID(f, &m.Dir)
-	})
-	codeBool(f, &c.ValidateOnly)
-	return c
-}
-
 func (c Reassign) decide(d *decision) error {
 	if err := checkBatch(len(c.Moves)); err != nil {
 		return err

@@ -156,14 +156,6 @@ type Put struct {
 
 func (c Put) requestID() wire.UUID { return c.Request }
 
-func (c Put) code(f *codec) Command {
-	codeUUID(f, &c.Request)
-	codeList(f, &c.Ops, codeOp)
-	codePartitionID(f, &c.Fence)
-	codeInt(f, &c.FenceEpoch)
-	return c
-}
-
 func (c Put) decide(d *decision) error {
 	if c.Fence != (wire.PartitionID{}) {
 		if p := d.image.Partition(c.Fence); p == nil || p.Leader == wire.NoNode || p.LeaderEpoch != c.FenceEpoch {

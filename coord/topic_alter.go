@@ -21,16 +21,6 @@ type AlterTopic struct {
 
 func (c AlterTopic) requestID() wire.UUID { return c.Request }
 
-func (c AlterTopic) code(f *codec) Command {
-	codeUUID(f, &c.Request)
-	codeInt(f, &c.ID)
-	codeList(f, &c.Set, codeSetting)
-	codeList(f, &c.Unset, codeString)
-	codeInt(f, &c.Replication)
-	codeBool(f, &c.ValidateOnly)
-	return c
-}
-
 func (c AlterTopic) decide(d *decision) error {
 	old, err := d.liveTopic(c.ID)
 	if err != nil {

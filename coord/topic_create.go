@@ -225,12 +225,6 @@ type CreateInternalTopic struct {
 	Partitions int32 // 0: 16, or 1 for AuditTopic
 }
 
-func (c CreateInternalTopic) code(f *codec) Command {
-	codeInt(f, &c.ID)
-	codeInt(f, &c.Partitions)
-	return c
-}
-
 func (c CreateInternalTopic) decide(d *decision) error {
 	spec, ok := internalTopics[c.ID]
 	if !ok || c.Partitions < 0 || c.Partitions > MaxTopicPartitions {

@@ -62,12 +62,6 @@ type UndeleteTopic struct {
 
 func (c UndeleteTopic) requestID() wire.UUID { return c.Request }
 
-func (c UndeleteTopic) code(f *codec) Command {
-	codeUUID(f, &c.Request)
-	codeString(f, &c.Name)
-	return c
-}
-
 func (c UndeleteTopic) decide(d *decision) error {
 	t, err := d.trashedTopic(c.Name)
 	if err == nil {
@@ -83,12 +77,6 @@ type PurgeTopic struct {
 }
 
 func (c PurgeTopic) requestID() wire.UUID { return c.Request }
-
-func (c PurgeTopic) code(f *codec) Command {
-	codeUUID(f, &c.Request)
-	codeString(f, &c.Name)
-	return c
-}
 
 func (c PurgeTopic) decide(d *decision) error {
 	t, err := d.trashedTopic(c.Name)
@@ -118,12 +106,6 @@ func (c ForgetTopics) decide(d *decision) error {
 type ConfirmDeleted struct {
 	Node wire.NodeID
 	IDs  []wire.TopicID
-}
-
-func (c ConfirmDeleted) code(f *codec) Command {
-	codeInt(f, &c.Node)
-	codeList(f, &c.IDs, codeInt)
-	return c
 }
 
 func (c ConfirmDeleted) decide(d *decision) error {

@@ -57,23 +57,6 @@ type ImportTopic struct {
 	Seal     bool
 }
 
-func (c ImportTopic) code(f *codec) Command {
-	codeInt(f, &c.Step)
-	codeInt(f, &c.ID)
-	codeOp(f, &c.If)
-	codeString(f, &c.Name)
-	codeInt(f, &c.Created)
-	codeInt(f, &c.Partitions)
-	codeInt(f, &c.Replication)
-	codeList(f, &c.Settings, codeSetting)
-	codeList(f, &c.Inherited, codeSetting)
-	codeList(f, &c.Growths, codeGrowth)
-	codeInt(f, &c.Epoch)
-	codeInt(f, &c.EpochSum)
-	codeBool(f, &c.Seal)
-	return c
-}
-
 func (c ImportTopic) decide(d *decision) error {
 	if err := d.image.Require(Level3, "restoring a backup"); err != nil {
 		return err
