@@ -339,7 +339,7 @@ func TestDamaged(t *testing.T) {
 // TestNoSkipNoRepeat (R4) polls in small bites while records are appended, and
 // pauses, seeks back and reassigns at random.
 func TestNoSkipNoRepeat(t *testing.T) {
-	for seed := range testenv.Runs(uint64(20)) {
+	for seed := range testenv.Cases(uint64(20)) {
 		bubble(t, map[string]int{"t": 3}, func(t *testing.T, b *fake) {
 			rnd := rand.New(rand.NewPCG(seed, 0))
 			x := newConsumer(t, b.client(t), ConsumerOptions{MaxRecords: 1 + rnd.IntN(7), PartitionBytes: 300, MaxWait: 50 * time.Millisecond})

@@ -52,7 +52,7 @@ func TestNothingForgotten(t *testing.T) {
 			}
 		})
 	}
-	for seed := range testenv.Runs(uint64(30)) {
+	for seed := range testenv.Cases(uint64(30)) {
 		f(seed)
 	}
 }

@@ -453,7 +453,7 @@ func replayAll(t *testing.T, i *Image, entries [][]byte) *Image {
 // tail over a snapshot are equal to the byte, and as a plain model says.
 func TestReplay(t *testing.T) {
 	testenv.Sequential(t)
-	for seed := range testenv.Runs(uint64(60)) {
+	for seed := range testenv.Cases(uint64(60)) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		j := newJournal()
 		c := testCoord(j, Options{SnapshotEvery: 1 + rng.IntN(20)})

@@ -255,7 +255,7 @@ func TestCrash(t *testing.T) {
 // TestCrashTwice cuts the power again while the node recovers from a power cut.
 func TestCrashTwice(t *testing.T) {
 	testenv.Sequential(t)
-	for seed := range testenv.Runs(uint64(150)) {
+	for seed := range testenv.Cases(uint64(150)) {
 		rng := rand.New(rand.NewPCG(seed, 3))
 		disk, w := storage.NewMemFS(seed), newWorld()
 		disk.StopAfter(20 + rng.IntN(250))

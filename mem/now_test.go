@@ -136,7 +136,7 @@ func TestStampClockStopped(t *testing.T) {
 // but for a step, no stamp is below the one before or runs off by more than a
 // tenth.
 func TestStampClockRandom(t *testing.T) {
-	for seed := range testenv.Runs(uint64(200)) {
+	for seed := range testenv.Cases(uint64(200)) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		var mono time.Duration
 		c := NewStampClock(0, epoch)

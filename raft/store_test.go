@@ -12,7 +12,7 @@ import (
 // TestMemStorePower writes at random, cuts the power and looks: what Sync had
 // promised is there, and nothing is that was never written.
 func TestMemStorePower(t *testing.T) {
-	for seed := range testenv.Runs(uint64(300)) {
+	for seed := range testenv.Cases(uint64(300)) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		s := NewMemStore()
 		var all, synced []Entry

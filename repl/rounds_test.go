@@ -46,7 +46,7 @@ func TestAckTakesOneRoundTrip(t *testing.T) {
 // TestResultsSentAhead disturbs a full window in every way that a follower can see.
 func TestResultsSentAhead(t *testing.T) {
 	ahead := 0
-	for seed := range testenv.Runs(uint64(60)) {
+	for seed := range testenv.Cases(uint64(60)) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		c := newDelayedCluster(t, Settings{Flush: []FlushMode{Async, Sync}[seed%2], Log: smallSegments.Log}, 2)
 		c.tamper = func(resp *wire.ReplicaFetchResponse) {

@@ -270,7 +270,7 @@ func (l *dirLife) close() {
 func TestDirLives(t *testing.T) {
 	testenv.Sequential(t)
 	ends := map[string]int{}
-	for seed := range testenv.Runs(uint64(200)) {
+	for seed := range testenv.Cases(uint64(200)) {
 		l := &dirLife{t: t, r: &random{seed: seed}, fs: NewMemFS(seed),
 			history: map[wire.PartitionID]*lifeLog{}, deleted: map[wire.PartitionID]bool{}}
 		l.note("seed %d:", seed)

@@ -91,7 +91,7 @@ func TestFindTimeDisorder(t *testing.T) {
 // record, over logs of random times, sizes, rolls, trims and restarts.
 func TestFindTimeRandom(t *testing.T) {
 	testenv.Sequential(t)
-	for seed := range testenv.Runs(uint64(60)) {
+	for seed := range testenv.Cases(uint64(60)) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		o := Options{SegmentBytes: 300 + rnd.Int64N(3000), IndexInterval: 1 + rnd.IntN(600), AppendTime: seed%7 == 6}
 		fs := NewMemFS(seed)

@@ -15,7 +15,7 @@ func TestCompressLeavesNoFragment(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for _, codec := range []Codec{Gzip, Snappy, Zstd} {
 		var d Decoder
-		for i := range testenv.Runs(4000) {
+		for i := range testenv.Cases(4000) {
 			b := NewBuilder(BuilderOptions{Topic: 5000, Codec: codec})
 			for range 1 + r.IntN(6) {
 				value := make([]byte, 24+r.IntN(90))

@@ -28,8 +28,16 @@ func Sequential(t *testing.T) {
 	}
 }
 
-// Runs returns n, the number of random runs of a test, or a fifth if Quick.
+// Runs returns n, the number of random runs of a test, or a fifth with -short.
 func Runs[N ~int | ~uint64](n N) N {
+	if testing.Short() {
+		return max(n/5, 1)
+	}
+	return n
+}
+
+// Cases is like Runs, but returns a fifth whenever the run is Quick.
+func Cases[N ~int | ~uint64](n N) N {
 	if Quick() {
 		return max(n/5, 1)
 	}

@@ -86,7 +86,7 @@ func TestEventsDuringRun(t *testing.T) {
 func TestEveryAcceptedRecordGetsResult(t *testing.T) {
 	f := func(name string, end func(s *Sender)) {
 		t.Run(name, func(t *testing.T) {
-			for range testenv.Runs(30) {
+			for range testenv.Cases(30) {
 				bubble(t, map[string]int{"t": 2}, func(t *testing.T, b *fake) {
 					s := b.sender(t, Config{})
 					if _, _, err := s.Produce(t.Context(), &Record{Topic: "t"}); err != nil {

@@ -195,7 +195,7 @@ func newCluster(t *testing.T, seed uint64, seen map[string]int) *cluster {
 func TestClusterOnDisk(t *testing.T) {
 	testenv.Sequential(t)
 	seen := map[string]int{}
-	for seed := range testenv.Runs(uint64(30)) {
+	for seed := range testenv.Cases(uint64(30)) {
 		c := newCluster(t, seed, seen)
 		for number := range 3000 {
 			c.step(false, number, seed%2 == 0)

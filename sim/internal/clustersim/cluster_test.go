@@ -16,7 +16,7 @@ func TestSeeds(t *testing.T) { runSeeds(t, "cluster", Run) }
 func TestOne(t *testing.T)   { runSeeds(t, "one", RunOne) }
 
 func runSeeds(t *testing.T, command string, run func(uint64, io.Writer) world.Report) {
-	seeds := cmp.Or(*seedCount, testenv.Runs(uint64(10)))
+	seeds := cmp.Or(*seedCount, testenv.Cases(uint64(10)))
 	var previous world.Report
 	for seed := range seeds {
 		r := run(seed, nil)
