@@ -92,7 +92,7 @@ func TestUnitVerified(t *testing.T) {
 		t.Fatalf("security: %v\n%s", err, out)
 	}
 	if n, err := strconv.ParseFloat(string(score[1]), 64); err != nil || n > 1.5 {
-		t.Errorf("the exposure is %s of 10; docs/operate/operations.md says 1.5", score[1])
+		t.Errorf("the exposure is %s of 10; docs/operate/deployment.md says 1.5", score[1])
 	}
 }
 
