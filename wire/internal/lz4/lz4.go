@@ -35,7 +35,8 @@ type header struct {
 }
 
 // Decode writes the content of the frame src to dst and returns its length.
-// The error is io.ErrShortBuffer if it does not fit. Decode does not allocate.
+// The error is io.ErrShortBuffer if it does not fit. Decode may overwrite all of dst, and
+// does not allocate.
 func Decode(dst, src []byte) (n int, err error) {
 	h, src, err := parseHeader(src)
 	if err != nil {
@@ -115,54 +116,4 @@ func checksum(src, data []byte, present bool) (rest []byte, err error) {
 		return nil, errChecksum
 	}
 	return src[4:], nil
-}
-
-// decodeBlock expands sequences; the last one ends after its literals.
-//
-//	| literal length 4 bits, match length - 4 in 4 bits | more length | literals | distance u16 | more length |
-func decodeBlock(dst, src []byte) (n int, err error) {
-	for len(src) > 0 {
-		token := src[0]
-		literals, rest := readLength(token>>4, src[1:])
-		if literals < 0 || literals > len(rest) {
-			break
-		}
-		if literals > len(dst)-n {
-			return 0, io.ErrShortBuffer
-		}
-		n += copy(dst[n:], rest[:literals])
-		if rest = rest[literals:]; len(rest) == 0 {
-			return n, nil
-		}
-		if len(rest) < 2 {
-			break
-		}
-		from := n - int(binary.LittleEndian.Uint16(rest))
-		var match int
-		if match, src = readLength(token&15, rest[2:]); match < 0 || from < 0 || from == n {
-			break
-		}
-		end := n + match + 4
-		if end > len(dst) {
-			return 0, io.ErrShortBuffer
-		}
-		for n < end { // a match may overlap its own output
-			n += copy(dst[n:end], dst[from:n])
-		}
-	}
-	return 0, errBlock
-}
-
-// readLength extends a length of 15 by the bytes that follow. It returns -1 if
-// src ends first.
-func readLength(nibble byte, src []byte) (n int, rest []byte) {
-	if n = int(nibble); n < 15 {
-		return n, src
-	}
-	for i, b := range src {
-		if n += int(b); b < 255 {
-			return n, src[i+1:]
-		}
-	}
-	return -1, nil
 }

@@ -77,3 +77,15 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+// BenchmarkDecode expands 256 KiB of generated JSON orders, compressed as franz-go does it.
+func BenchmarkDecode(b *testing.B) {
+	src, dst := frame(b, "orders"), make([]byte, 1<<19)
+	for b.Loop() {
+		n, err := Decode(dst, src)
+		if err != nil {
+			b.Fatal(err)
+		}
+		b.SetBytes(int64(n))
+	}
+}

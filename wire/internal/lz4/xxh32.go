@@ -19,15 +19,17 @@ func xxh32(b []byte) uint32 {
 	if len(b) < 16 {
 		h += prime5
 	} else {
-		acc := [4]uint32{(prime1 + prime2) % (1 << 32), prime2, 0, 1<<32 - prime1}
-		for ; len(b) >= 16; b = b[16:] {
-			for i := range acc {
-				acc[i] = bits.RotateLeft32(acc[i]+binary.LittleEndian.Uint32(b[4*i:])*prime2, 13) * prime1
-			}
+		// Separate variables stay in registers, unlike an array.
+		var v1, v2, v3, v4 uint32 = (prime1 + prime2) % (1 << 32), prime2, 0, 1<<32 - prime1
+		for i := 0; i <= len(b)-16; i += 16 {
+			stripe := b[i : i+16 : i+16]
+			v1 = round(v1, stripe[0:4])
+			v2 = round(v2, stripe[4:8])
+			v3 = round(v3, stripe[8:12])
+			v4 = round(v4, stripe[12:16])
 		}
-		for i, by := range [...]int{1, 7, 12, 18} {
-			h += bits.RotateLeft32(acc[i], by)
-		}
+		b = b[len(b)&^15:]
+		h += bits.RotateLeft32(v1, 1) + bits.RotateLeft32(v2, 7) + bits.RotateLeft32(v3, 12) + bits.RotateLeft32(v4, 18)
 	}
 	for ; len(b) >= 4; b = b[4:] {
 		h = bits.RotateLeft32(h+binary.LittleEndian.Uint32(b)*prime3, 17) * prime4
@@ -38,4 +40,8 @@ func xxh32(b []byte) uint32 {
 	h = (h ^ h>>15) * prime2
 	h = (h ^ h>>13) * prime3
 	return h ^ h>>16
+}
+
+func round(acc uint32, lane []byte) uint32 {
+	return bits.RotateLeft32(acc+binary.LittleEndian.Uint32(lane)*prime2, 13) * prime1
 }
