@@ -36,7 +36,11 @@ func (l *Log) Append(bs []wire.Batch, e wire.Epoch, now mem.Now) (Appended, erro
 		b.Stamp(at, e, stamp, l.o.AppendTime)
 		at = b.NextOffset()
 	}
-	return l.append(bs, stamp)
+	a, err := l.append(bs, stamp)
+	if err == nil && !a.Rolled {
+		l.active.copies.Add(&l.home.files.tails, l.tail.Size()-a.Bytes, a.Bytes, bs)
+	}
+	return a, err
 }
 
 // AppendStamped writes batches that bear offsets, epochs and append times

@@ -52,17 +52,23 @@ func (r *Range) Sound() bool {
 
 // ReadNow reads the range into p, of the same length, if it is verified and cached.
 // For a small range that is one system call instead of a residency check and a
-// sendfile. If it returns false, the content of p is undefined.
+// sendfile, and none if it was just written. If it returns false, the content of p is undefined.
 func (r *Range) ReadNow(p []byte) bool {
 	if r.s != r.v.active {
 		return false // reads of sealed segments go through drop-behind
 	}
+	if !r.s.verified.Contains(r.Off, r.Off+r.Len) {
+		return false
+	}
+	if r.s.copies.Read(p, r.Off) {
+		return true
+	}
 	c, ok := r.R.(cacheFile)
 	if !ok {
 		n, _ := r.R.ReadAt(p, r.Off)
-		return n == len(p) && r.Sound()
+		return n == len(p)
 	}
-	return r.s.verified.Contains(r.Off, r.Off+r.Len) && c.readNow(p, r.Off)
+	return c.readNow(p, r.Off)
 }
 
 // track registers r for drop-behind, unless it lies in the active segment.

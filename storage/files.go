@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/internal/pagecache"
 )
 
 // defaultOpenFiles is how many sealed segments a data directory keeps open.
@@ -16,6 +17,7 @@ const defaultOpenFiles = 512
 type openFiles struct {
 	max   int
 	cache cacheCounts
+	tails pagecache.Tails
 	level atomic.Int32 // feature level of the directory
 
 	rewrites atomic.Uint64 // numbers the temporary files of the directory

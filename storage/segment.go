@@ -46,6 +46,7 @@ type segment struct {
 	rebuilt    atomic.Pointer[index.Index]  // replaces index files that proved bad
 	unreadable atomic.Pointer[error]        // why the last attempt to open .log failed
 	verified   pagecache.Verified           // the bytes of .log that need no CRC check
+	copies     pagecache.Tail               // of the newest small writes as leader
 	done       func()                       // gives back one take; made once, so that Find allocates nothing
 
 	idx   [2]File     // the index files while they are written; nil before the first page, and between pages where many logs are open

@@ -4,6 +4,7 @@
 //	Verified      which bytes may be sent without a CRC check  per segment, any goroutine
 //	DropBehind    what to drop behind readers of cold data     per log, any goroutine
 //	EvictMark     what to drop behind the writer               per segment, any goroutine
+//	Tail          a copy of the newest small writes            per segment, any goroutine
 //	Preallocator  how much space to allocate before writes     per log, its owner only
 //
 // Invariants:
