@@ -20,6 +20,8 @@ import (
 
 const partitions = 6
 
+var plainTopic = kmsg.CreateTopicsRequestTopic{NumPartitions: partitions}
+
 // A cluster is the brokers of one system, on loopback.
 type cluster struct {
 	options
@@ -35,6 +37,7 @@ func (o options) binary() string { return filepath.Join(o.dir, "teralog") }
 // jvm returns Java's arguments, with the heap and collector of Kafka's scripts.
 func (o options) jvm(class string, args ...string) []string {
 	return append([]string{"-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
+		"-XX:-UseDynamicNumberOfCompilerThreads", // brokerCPU cannot subtract a thread that has ended
 		"-XX:MaxInlineLevel=15", "-cp", o.dir + "/lib/*", class}, args...)
 }
 
@@ -162,8 +165,8 @@ func (c *cluster) stop() {
 }
 
 // withTopic runs f on a new topic, which it deletes afterwards.
-func (c *cluster) withTopic(ctx context.Context, f func(topic string) error) error {
-	topic, err := c.newTopic(ctx)
+func (c *cluster) withTopic(ctx context.Context, spec kmsg.CreateTopicsRequestTopic, f func(topic string) error) error {
+	topic, err := c.newTopic(ctx, spec)
 	if err == nil {
 		err = f(topic)
 	}
@@ -174,9 +177,9 @@ func (c *cluster) withTopic(ctx context.Context, f func(topic string) error) err
 	return err
 }
 
-func (c *cluster) newTopic(ctx context.Context) (string, error) {
+func (c *cluster) newTopic(ctx context.Context, topic kmsg.CreateTopicsRequestTopic) (string, error) {
 	c.topics++
-	topic := kmsg.CreateTopicsRequestTopic{Topic: fmt.Sprint("load-", c.topics), NumPartitions: partitions, ReplicationFactor: int16(c.replicas)}
+	topic.Topic, topic.ReplicationFactor = fmt.Sprint("load-", c.topics), int16(c.replicas)
 	resp, err := (&kmsg.CreateTopicsRequest{TimeoutMillis: 60_000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}).RequestWith(ctx, c.admin)
 	if err != nil {
 		return "", err

@@ -24,6 +24,7 @@ type options struct {
 	volumeMB, batchKiB  int
 	rate                int
 	java, json, failure bool
+	loads               []orderLoad // nil: bulk transfers
 }
 
 func main() {
@@ -36,6 +37,11 @@ func main() {
 	flag.BoolVar(&o.java, "java", true, "also drive Kafka with its Java client")
 	flag.BoolVar(&o.failure, "failover", true, "with three replicas, end by killing a broker of each system")
 	flag.BoolVar(&o.json, "json", false, "print every sample as JSON instead of Markdown tables")
+	flag.Func("loads", "send JSON orders, not bulk data: all, or some of steady,lz4,zstd,wide,fleet,fan-out,durable",
+		func(names string) (err error) {
+			o.loads, err = parseLoads(names)
+			return err
+		})
 	flag.Parse()
 	if err := run(o); err != nil {
 		log.Fatal(err)
@@ -68,7 +74,7 @@ func run(o options) (err error) {
 		return err
 	}
 	setups := []setup{{kafka, "franz-go", franz{kafka}}, {teralog, "franz-go", franz{teralog}}, {teralog, "native", native{teralog}}}
-	if o.java {
+	if o.java && o.loads == nil {
 		client, err := startJava(ctx, kafka)
 		if err != nil {
 			return err

@@ -42,6 +42,9 @@ func (s setup) String() string { return s.name + ", " + s.client }
 // measure runs every load on each setup in turn, so that changes of the machine
 // affect all alike. The first setup is Kafka's, and the second has the same client.
 func (r *report) measure(ctx context.Context, o options, setups []setup) error {
+	if o.loads != nil {
+		return r.measureOrders(ctx, o, setups[0], setups[1])
+	}
 	kafkas := slices.DeleteFunc(slices.Clone(setups), func(s setup) bool { return s.cluster != setups[0].cluster })
 	minRuns := (warmUpMB/o.volumeMB + len(kafkas) - 1) / len(kafkas)
 	for _, size := range []int{1024, 100} {
@@ -105,16 +108,16 @@ func cpuFigure(verb string, l load) string {
 
 func (r *report) throughput(ctx context.Context, s setup, l load) error {
 	run := func(verb string, f func(context.Context, load) (outcome, error)) error {
-		before, err1 := total(s.cluster, measure.CPUTime)
+		before, err1 := total(s.cluster, brokerCPU)
 		o, err2 := f(ctx, l)
-		after, err3 := total(s.cluster, measure.CPUTime)
+		after, err3 := total(s.cluster, brokerCPU)
 		cost, rate := (after-before).Seconds()*1e9/float64(l.records*l.size), o.rate*float64(l.size)/1e6
 		r.add(cpuFigure(verb, l), s.String(), cost)
 		r.add(fmt.Sprintf("%s %d B, MB/s", verb, l.size), s.String(), rate)
 		log.Printf("%v: %s %d B: %.0f MB/s, %.3f s/GB", s, verb, l.size, rate, cost)
 		return errors.Join(err1, err2, err3)
 	}
-	return s.withTopic(ctx, func(topic string) error {
+	return s.withTopic(ctx, plainTopic, func(topic string) error {
 		l.topic = topic
 		if err := run("produce", s.produce); err != nil {
 			return err
@@ -125,7 +128,7 @@ func (r *report) throughput(ctx context.Context, s setup, l load) error {
 }
 
 func (r *report) latency(ctx context.Context, s setup) error {
-	return s.withTopic(ctx, func(topic string) error {
+	return s.withTopic(ctx, plainTopic, func(topic string) error {
 		o, err := s.produce(ctx, load{topic, 4 * s.rate, 100, s.rate})
 		r.add(fmt.Sprintf("ack P50 at %d/s, ms", s.rate), s.String(), o.p50.Seconds()*1e3)
 		r.add(fmt.Sprintf("ack P99 at %d/s, ms", s.rate), s.String(), o.p99.Seconds()*1e3)
@@ -141,7 +144,7 @@ func (r *report) conclude(ctx context.Context, s setup) error {
 	if err != nil || s.replicas == 1 || !s.failure {
 		return err
 	}
-	topic, err := s.newTopic(ctx)
+	topic, err := s.newTopic(ctx, plainTopic)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,196 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/teralog/teralog/bench/peers/measure"
+)
+
+// An orderLoad sends JSON order events with keys at a fixed rate, and reads them back.
+type orderLoad struct {
+	name       string
+	rate       int // records per second, of all producers
+	partitions int32
+	producers  int
+	readers    int // each reads everything
+	linger     time.Duration
+	codec      kgo.CompressionCodec
+	fsync      bool // before each acknowledgement
+}
+
+var orderLoads = []orderLoad{
+	{"steady", 20_000, 12, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), false},
+	{"lz4", 80_000, 12, 1, 1, 100 * time.Millisecond, kgo.Lz4Compression(), false},
+	{"zstd", 60_000, 12, 1, 1, 100 * time.Millisecond, kgo.ZstdCompression(), false},
+	{"wide", 5000, 600, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), false},
+	{"fleet", 2000, 48, 200, 1, 5 * time.Millisecond, kgo.Lz4Compression(), false},
+	{"fan-out", 5000, 12, 1, 30, 20 * time.Millisecond, kgo.NoCompression(), false},
+	{"durable", 5000, 96, 1, 1, 5 * time.Millisecond, kgo.NoCompression(), true},
+}
+
+// parseLoads returns the loads with the comma-separated names, or all for "all".
+func parseLoads(names string) (loads []orderLoad, err error) {
+	if names == "all" {
+		return orderLoads, nil
+	}
+	for name := range strings.SplitSeq(names, ",") {
+		i := slices.IndexFunc(orderLoads, func(l orderLoad) bool { return l.name == strings.TrimSpace(name) })
+		if i < 0 {
+			return nil, fmt.Errorf("there is no load %q", name)
+		}
+		loads = append(loads, orderLoads[i])
+	}
+	return loads, nil
+}
+
+// orderEvents returns n records of about 400 bytes, the same in each run.
+func orderEvents(n int) []kgo.Record {
+	r, events := rand.New(rand.NewPCG(1, 1)), make([]kgo.Record, n)
+	states := []string{"created", "reserved", "paid", "invoiced", "shipped", "completed"}
+	for i := range events {
+		items := make([]string, 1+r.IntN(5))
+		for k := range items {
+			items[k] = fmt.Sprintf(`{"sku":"SKU-%d","quantity":%d,"priceCents":%d,"currency":"EUR"}`,
+				r.IntN(1e5), 1+r.IntN(4), r.IntN(2e4))
+		}
+		e := &events[i]
+		e.Key = fmt.Appendf(nil, "order-%09d", r.IntN(1e9))
+		e.Value = fmt.Appendf(nil,
+			`{"orderId":%q,"eventType":%q,"tenantId":%d,"customerId":%d,"traceId":"%016x%016x","createdAt":%q,"items":[%s]}`,
+			e.Key, states[r.IntN(len(states))], r.IntN(50), r.IntN(1e7), r.Uint64(), r.Uint64(),
+			time.Unix(18e8+r.Int64N(1e5), 0).UTC().Format(time.RFC3339), strings.Join(items, ","))
+	}
+	return events
+}
+
+// measureOrders warms Kafka up, and then alternates between the systems under each load.
+func (r *report) measureOrders(ctx context.Context, o options, kafka, teralog setup) error {
+	var warmUp report
+	for _, l := range orderLoads[:3] { // each codec, in many small requests
+		l.rate, l.linger = 5000, 10*time.Millisecond
+		if err := warmUp.orders(ctx, kafka, l, 60); err != nil {
+			return err
+		}
+	}
+	for _, l := range o.loads {
+		if err := warmUp.orders(ctx, kafka, l, 10); err != nil {
+			return err
+		}
+		for _, s := range slices.Repeat([]setup{kafka, teralog}, o.rounds) {
+			if err := r.orders(ctx, s, l, 5); err != nil {
+				return err
+			}
+		}
+	}
+	return errors.Join(r.conclude(ctx, kafka), r.conclude(ctx, teralog))
+}
+
+// orders measures l for some seconds on a new topic, once its clients are connected.
+func (r *report) orders(ctx context.Context, s setup, l orderLoad, seconds int) error {
+	spec := kmsg.CreateTopicsRequestTopic{NumPartitions: l.partitions}
+	if l.fsync {
+		spec.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "flush.messages", Value: new("1")}}
+	}
+	syscall.Sync()
+	defer s.awaitIdle()
+	return s.withTopic(ctx, spec, func(topic string) error {
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+		defer cancel()
+		clients := orderClients{load: l, events: orderEvents(20_000)}
+		defer clients.close()
+		if err := clients.connect(ctx, franz{s.cluster}, topic); err != nil {
+			return err
+		}
+		if _, err := clients.send(ctx, 2*l.rate); err != nil {
+			return err
+		}
+		before, err1 := total(s.cluster, brokerCPU)
+		got, err2 := clients.send(ctx, seconds*l.rate)
+		after, err3 := total(s.cluster, brokerCPU)
+		if err := errors.Join(err1, err2, err3); err != nil {
+			return err
+		}
+		cost := (after - before).Seconds() * 1e6 / float64(seconds*l.rate)
+		r.add(l.name+", broker CPU µs/record", s.String(), cost)
+		r.add(l.name+", records/s", s.String(), got.rate)
+		r.add(l.name+", ack P50, ms", s.String(), got.p50.Seconds()*1e3)
+		r.add(l.name+", ack P99, ms", s.String(), got.p99.Seconds()*1e3)
+		log.Printf("%v: %s: %.1f µs a record, P99 %v", s, l.name, cost, got.p99)
+		return nil
+	})
+}
+
+// orderClients are the producers and readers of one run.
+type orderClients struct {
+	load               orderLoad
+	events             []kgo.Record
+	producers, readers []*kgo.Client
+	unread             atomic.Int64 // summed over the readers
+}
+
+func (c *orderClients) connect(ctx context.Context, f franz, topic string) error {
+	for range c.load.producers {
+		p, err := f.client(kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(c.load.linger), kgo.DisableClientMetrics(),
+			kgo.ProducerBatchCompression(c.load.codec), kgo.MaxBufferedRecords(100_000), kgo.UnknownTopicRetries(-1))
+		if err != nil {
+			return err
+		}
+		c.producers = append(c.producers, p)
+	}
+	for range c.load.readers {
+		reader, err := f.client(kgo.ConsumeTopics(topic), kgo.FetchMaxWait(500*time.Millisecond), kgo.DisableClientMetrics())
+		if err != nil {
+			return err
+		}
+		c.readers = append(c.readers, reader)
+		go c.read(ctx, reader)
+	}
+	return nil
+}
+
+func (c *orderClients) read(ctx context.Context, reader *kgo.Client) {
+	for ctx.Err() == nil {
+		fetches := reader.PollFetches(ctx)
+		if fetches.IsClientClosed() {
+			return
+		}
+		c.unread.Add(-int64(fetches.NumRecords()))
+	}
+}
+
+// send writes n records, and returns once every reader has them.
+func (c *orderClients) send(ctx context.Context, n int) (outcome, error) {
+	c.unread.Add(int64(n * len(c.readers)))
+	start, sent := time.Now(), 0
+	latencies, err := measure.Pace(ctx, n, c.load.rate, func(done func(error)) {
+		record := c.events[sent%len(c.events)]
+		c.producers[sent%len(c.producers)].Produce(ctx, &record, func(_ *kgo.Record, err error) { done(err) })
+		sent++
+	})
+	if err != nil {
+		return outcome{}, err
+	}
+	rate := float64(n) / time.Since(start).Seconds()
+	for c.unread.Load() != 0 && ctx.Err() == nil {
+		time.Sleep(time.Millisecond)
+	}
+	return outcome{rate: rate, p50: latencies.Percentile(50), p99: latencies.Percentile(99)}, ctx.Err()
+}
+
+func (c *orderClients) close() {
+	for _, client := range slices.Concat(c.producers, c.readers) {
+		client.Close()
+	}
+}
