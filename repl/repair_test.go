@@ -82,7 +82,9 @@ func TestLeaderDamageIsNotReplicated(t *testing.T) {
 func TestUncommittedDamageMovesLeadership(t *testing.T) {
 	c := newCluster(t, smallSegments)
 	c.isolate(1)
-	o := c.write(1, acksAll, 2)
+	c.write(1, acksAll, 1)
+	o := c.submit(1, Write{Acks: acksAll, Batch: testBatch(t, 0, 0, 1, 20<<10, "too large for a copy in memory")})
+	c.run(0)
 	c.flip(1, 1)
 	c.heal()
 	c.run(4000)
@@ -90,6 +92,19 @@ func TestUncommittedDamageMovesLeadership(t *testing.T) {
 	c.elect(2, 3)
 	c.converge()
 	c.want("truncated", c.ranges(1, LogTruncated), "1-2")
+}
+
+func TestFreshBatchesReplicateWithoutTheFile(t *testing.T) {
+	c := newCluster(t, smallSegments)
+	c.isolate(1)
+	o := c.write(1, acksAll, 2)
+	c.flip(1, 1)
+	c.heal()
+	c.run(4000)
+	c.want("write", o, "1")
+	c.discover(1, 1)
+	c.converge()
+	c.want("repaired", c.ranges(1, LogRepaired), "1-2")
 }
 
 func TestRepairOfMissingFiles(t *testing.T) {

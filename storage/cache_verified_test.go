@@ -173,19 +173,10 @@ func TestReadNow(t *testing.T) {
 	mustAppend(t, l, 9, maker{mark: 9}.sized(t, 3000))
 	f("appended to", "--------+")
 	evict(t, l.file.(osFile), 9000)
-	l.publish() // the echo has them of the last view
-	r, err := l.View().Find(8, 9, 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer r.Done()
-	p := make([]byte, r.Len)
-	if r.ReadNow(p) {
-		t.Error("read from the disk")
-	}
-	if r.ReadNow(p) {
-		t.Error("a read that failed was echoed")
-	}
+	f("a small batch was evicted", "--------+")
+	l.active.copies = pagecache.Tail{}
+	evict(t, l.file.(osFile), 9000)
+	f("and its copy replaced", "---------")
 }
 
 // TestBroughtBack: pages left in two places of a file that was written here. A read of the
