@@ -9,6 +9,8 @@ const (
 	// TickInterval is one tick of Raft's clock: an election begins when nothing
 	// was heard of a leader for 10 to 20 of them.
 	TickInterval = 50 * time.Millisecond
+	// heartbeatTicks leaves five heartbeats in the shortest election timeout.
+	heartbeatTicks = 2
 	// loneTick is when a node alone looks whether a full disk has room again.
 	loneTick = time.Second
 )
@@ -23,7 +25,9 @@ func (c *Coord) Run(ctx context.Context) error {
 	if c.o.Cluster != nil {
 		tick = TickInterval
 	}
-	ticker := time.NewTicker(tick)
+	// Ticks fall on multiples of their length, together with the broker's other periodic work.
+	untilTick := func() time.Duration { return tick - c.o.Clock.Now().Mono%tick }
+	ticker := time.NewTimer(untilTick())
 	defer ticker.Stop()
 	for {
 		stops := c.stops.Load() // before the turn, which then sees what came before
@@ -38,6 +42,7 @@ func (c *Coord) Run(ctx context.Context) error {
 		select {
 		case <-ticker.C:
 			c.Tick()
+			ticker.Reset(untilTick())
 		case <-c.loop.driver.Woken():
 		}
 	}

@@ -80,6 +80,7 @@ func (c *Coord) drive(self raft.Peer, cluster raft.UUID, now mem.Now) (err error
 	}
 	config := raft.Config{Cluster: cluster, Self: self, Seed: binary.LittleEndian.Uint64(self.Incarnation[:]), MaxEntryBytes: maxEntryBytes}
 	config.DoubtTicks = c.doubtTicks
+	config.HeartbeatTicks = heartbeatTicks
 	c.loop.driver, err = raft.NewDriver(config, c.loop.log, transport, machine{c}, raft.Options{
 		SnapshotBytes: snapshotBytes, SnapshotEntries: c.o.SnapshotEvery,
 	})

@@ -36,6 +36,7 @@ type Wheel struct {
 
 	busy  [levels]uint64 // bit s: slot s is not empty
 	slots [levels][slots]*Timer
+	first [levels][slots]uint64 // no timer of a slot in use is due before this tick
 }
 
 // A Timer is a call to come. Its zero value with F set is ready; it may be set
@@ -109,7 +110,7 @@ func (w *Wheel) Advance(mono time.Duration) (next time.Duration) {
 	}
 	w.now = max(w.now, to)
 	w.from = w.now
-	if w.next = w.soonest(); w.next == never {
+	if w.next = w.firstDue(); w.next == never {
 		return -1
 	}
 	return time.Duration(w.next) * tick
@@ -170,6 +171,17 @@ func (w *Wheel) soonest() uint64 {
 	return never
 }
 
+// firstDue returns the earliest deadline, or that of a timer stopped since. Unlike soonest, it
+// does not wake the caller merely to spread a slot.
+func (w *Wheel) firstDue() uint64 {
+	for level, busy := range w.busy {
+		if busy != 0 {
+			return w.first[level][bits.TrailingZeros64(busy)]
+		}
+	}
+	return never
+}
+
 // spread puts the timers of the first slot in use, at whose begin the wheel
 // stands, on the levels below.
 func (w *Wheel) spread() {
@@ -196,8 +208,10 @@ func (w *Wheel) link(t *Timer) {
 	if *head == nil {
 		t.prev, t.next = t, t
 		*head = t
+		w.first[level][slot] = t.at
 		return
 	}
+	w.first[level][slot] = min(w.first[level][slot], t.at)
 	t.prev, t.next = (*head).prev, *head
 	t.prev.next, t.next.prev = t, t
 }

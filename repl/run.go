@@ -44,7 +44,8 @@ func (s *Set) runTimers(ctx context.Context) {
 		now := s.rt.Now()
 		next := s.rt.Wheel.Advance(now.Mono)
 		s.checkDisks(now)
-		wait := min(s.config.SlowAfter, s.config.RefuseAfter) / 2
+		period := min(s.config.SlowAfter, s.config.RefuseAfter) / 2
+		wait := now.Mono.Truncate(period) + period - now.Mono // together with other periodic work
 		if next >= 0 {
 			wait = min(wait, next-now.Mono)
 		}

@@ -104,6 +104,12 @@ func (t *Task) Wake() {
 // WakeAt wakes the task at a monotonic time, replacing any earlier WakeAt.
 func (t *Task) WakeAt(mono time.Duration) { t.queue.set.wheel.Set(&t.timer, mono) }
 
+// WakeOnTick is WakeAt for the next multiple of period. Periodic work that uses it falls due
+// together, and so wakes an idle process only once.
+func (t *Task) WakeOnTick(period time.Duration) {
+	t.WakeAt(t.queue.set.now().Mono.Truncate(period) + period)
+}
+
 func (t *Task) finish(covered int64) {
 	if t.wakes.Add(-covered) > 0 {
 		t.queue.push(t.job, math.MaxInt)

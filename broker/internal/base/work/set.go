@@ -74,16 +74,15 @@ func (s *Set) add(q *Queue) *Queue {
 	return q
 }
 
-// Every runs f on q repeatedly, pausing for period before each run. Waking the
-// returned task runs f early.
+// Every runs f on q at each multiple of period at which it is not running; see WakeOnTick.
+// Waking the returned task runs f early.
 func (s *Set) Every(q *Queue, period time.Duration, f func()) *Task {
 	var t *Task
-	schedule := func() { t.WakeAt(s.now().Mono + period) }
 	t = q.NewTask(func() {
-		defer schedule()
+		defer t.WakeOnTick(period)
 		f()
 	})
-	schedule()
+	t.WakeOnTick(period)
 	return t
 }
 

@@ -63,3 +63,20 @@ func TestWakeDuringRun(t *testing.T) {
 		}
 	})
 }
+
+func TestPeriodicJobsShareWakeUps(t *testing.T) {
+	var now mem.Now
+	s := newSet(&now)
+	for _, ms := range []time.Duration{50, 250, 1000, 1000, 3000} {
+		now.Mono += 7 * time.Millisecond
+		s.Every(s.NewQueue("q", 1, 1), ms*time.Millisecond, func() { now.Mono += time.Millisecond })
+	}
+	wakeUps := 0
+	for ; now.Mono < 10*time.Second; wakeUps++ {
+		now.Mono = s.Wheel().Advance(now.Mono)
+		s.Drain()
+	}
+	if wakeUps != 200 {
+		t.Errorf("got %d wake-ups, want the 200 of the shortest period", wakeUps)
+	}
+}

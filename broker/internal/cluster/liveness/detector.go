@@ -17,6 +17,8 @@ const (
 	TickInterval = 50 * time.Millisecond
 	// HeartbeatInterval is how long a broker holds back a heartbeat response.
 	HeartbeatInterval = 250 * time.Millisecond
+	// usualWait is what a poll asks for. Hold extends it to the next tick.
+	usualWait = HeartbeatInterval - TickInterval
 	// MinTimeout is the default and least silence after which a broker counts as failed.
 	MinTimeout = time.Second
 	// MaxTimeout keeps that silence well below the limit on unapplied metadata.
@@ -136,6 +138,16 @@ func heartbeat(wait time.Duration) *wire.BrokerHeartbeatRequest {
 	return &wire.BrokerHeartbeatRequest{WaitMillis: uint32(wait.Milliseconds())}
 }
 
+// Hold returns how long to hold back the response to a poll that asked for wait. Unless it is
+// urgent, it leaves on a tick, when the broker is awake anyway. It is never earlier than asked,
+// within HeartbeatInterval, since the poller derives the age of a clock reading from that.
+func Hold(wait, now time.Duration) time.Duration {
+	if wait >= usualWait {
+		wait += TickInterval - (now+wait)%TickInterval
+	}
+	return min(wait, HeartbeatInterval)
+}
+
 func (d *Detector) poll(s *session, node wire.NodeID, wait time.Duration) {
 	resp := new(wire.BrokerHeartbeatResponse)
 	due := d.clock.Now().Mono + wait
@@ -165,7 +177,7 @@ func (d *Detector) poll(s *session, node wire.NodeID, wait time.Duration) {
 }
 
 func (d *Detector) pollReplicaPort(s *session, node wire.NodeID) {
-	d.peers.Call(node, peer.ReplicaProbe, heartbeat(HeartbeatInterval), new(wire.BrokerHeartbeatResponse), func(err error) {
+	d.peers.Call(node, peer.ReplicaProbe, heartbeat(usualWait), new(wire.BrokerHeartbeatResponse), func(err error) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		s.replicaPort.finish(err)

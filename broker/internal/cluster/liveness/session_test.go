@@ -75,3 +75,16 @@ func TestDeadProcessIsFencedAtOnce(t *testing.T) {
 	f("", syscall.ECONNREFUSED, syscall.ETIMEDOUT, syscall.ECONNREFUSED)
 	f("fence 2: its process has restarted", nil)
 }
+
+func TestHold(t *testing.T) {
+	for now := time.Duration(0); now < 2*TickInterval; now += time.Millisecond {
+		if got := Hold(usualWait, now); (now+got)%TickInterval != 0 || got < usualWait || got > HeartbeatInterval {
+			t.Errorf("at %v: got %v, want a tick between %v and %v later", now, got, usualWait, HeartbeatInterval)
+		}
+		for _, wait := range []time.Duration{0, TickInterval, HeartbeatInterval, time.Hour} {
+			if got, want := Hold(wait, now), min(wait, HeartbeatInterval); got != want {
+				t.Errorf("at %v, asked for %v: got %v, want %v", now, wait, got, want)
+			}
+		}
+	}
+}

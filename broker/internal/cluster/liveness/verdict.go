@@ -97,7 +97,7 @@ func (v *view) pollWait(s *session) time.Duration {
 	if v.controller == v.self && v.votes(s) && slices.ContainsFunc(v.sessions, suspect) {
 		return TickInterval
 	}
-	return HeartbeatInterval
+	return usualWait
 }
 
 func (v *view) report(resp *wire.BrokerHeartbeatResponse) {

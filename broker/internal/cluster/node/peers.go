@@ -68,7 +68,7 @@ func (n *Node) serveHeartbeat(c *wire.Call) {
 		return
 	}
 	c.DropBody()
-	n.After(min(time.Duration(req.WaitMillis)*time.Millisecond, liveness.HeartbeatInterval), func() {
+	n.After(liveness.Hold(time.Duration(req.WaitMillis)*time.Millisecond, n.Now().Mono), func() {
 		resp := &wire.BrokerHeartbeatResponse{
 			Incarnation: n.incarnation, Applied: n.reconciler.Applied(), MaxLevel: uint16(coord.MaxLevel), Dirs: *n.dirs.reports.Load(),
 		}

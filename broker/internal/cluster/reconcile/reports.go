@@ -45,7 +45,7 @@ func (r *Reconciler) nextPass() time.Duration {
 	if r.retryAt > now {
 		return r.retryAt
 	}
-	return now + checkEvery
+	return now.Truncate(checkEvery) + checkEvery
 }
 
 func (r *Reconciler) report() {

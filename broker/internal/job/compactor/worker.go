@@ -46,7 +46,7 @@ type worker struct {
 func newWorker(c *Compactor, dir *storage.Dir) *worker {
 	w := &worker{Compactor: c, dir: dir, retryAt: map[*repl.Partition]time.Duration{}}
 	w.task = c.Work.NewDetachedQueue("compaction", 1, 1).NewTask(w.run)
-	w.task.WakeAt(c.Now().Mono + scanEvery)
+	w.task.WakeOnTick(scanEvery)
 	return w
 }
 
@@ -90,7 +90,7 @@ func (w *worker) planNext(now mem.Now) {
 		}
 	}
 	w.p, w.inRound = nil, false
-	w.task.WakeAt(now.Mono + scanEvery)
+	w.task.WakeOnTick(scanEvery)
 	if w.again {
 		w.task.Wake()
 	}
