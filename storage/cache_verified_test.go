@@ -173,10 +173,19 @@ func TestReadNow(t *testing.T) {
 	mustAppend(t, l, 9, maker{mark: 9}.sized(t, 3000))
 	f("appended to", "--------+")
 	evict(t, l.file.(osFile), 9000)
-	f("a small batch was evicted", "--------+")
+	r, err := l.View().Find(8, 9, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Done()
+	p := make([]byte, r.Len)
+	if !r.ReadNow(p) || wire.Batch(p).Verify() != nil {
+		t.Error("a small batch that was just written is not read from memory")
+	}
 	l.active.copies = pagecache.Tail{}
-	evict(t, l.file.(osFile), 9000)
-	f("and its copy replaced", "---------")
+	if r.ReadNow(p) {
+		t.Error("read from the disk")
+	}
 }
 
 // TestBroughtBack: pages left in two places of a file that was written here. A read of the
