@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/internal/api/backupapi"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -160,7 +160,7 @@ func (b Backups) Cancel(ctx context.Context, job BackupJob) error {
 // Wait returns the job once it is done, or with an error once it has failed or is
 // blocked. progress, if not nil, is told of each change before that.
 func (b Backups) Wait(ctx context.Context, job BackupJob, progress func(BackupJob)) (BackupJob, error) {
-	for began := time.Now(); ; retry.Sleep(ctx, min(10*time.Millisecond+time.Since(began)/50, time.Second)) {
+	for began := time.Now(); ; task.Sleep(ctx, min(10*time.Millisecond+time.Since(began)/50, time.Second)) {
 		j, err := b.job(ctx, backupapi.Request{Action: backupapi.Status, Job: job.Job})
 		switch {
 		case err != nil:

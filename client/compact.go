@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -57,9 +58,7 @@ func (c *Client) CompactTopic(ctx context.Context, name string) ([]Compacted, er
 			rest = rest[1:]
 			continue
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if !task.Sleep(ctx, 100*time.Millisecond) {
 			return nil, fmt.Errorf("compact %s: %w", name, ctx.Err())
 		}
 	}

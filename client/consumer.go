@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -371,9 +372,4 @@ func (x *Consumer) remove(topic string, partition int32) bool {
 }
 
 // notify wakes a Poll that waits.
-func (x *Consumer) notify() {
-	select {
-	case x.news <- struct{}{}:
-	default:
-	}
-}
+func (x *Consumer) notify() { task.Signal(x.news) }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -152,7 +153,7 @@ func (s shardCall) do(ctx context.Context, req, resp wire.Message) error {
 		if (suspect || n%verifyAfter == 0) && ctx.Err() == nil && s.moved(ctx, leader) {
 			continue
 		}
-		if !retry.Sleep(ctx, back.After(n, v.Wait, rand.Float64())) {
+		if !task.Sleep(ctx, back.After(n, v.Wait, rand.Float64())) {
 			return fmt.Errorf("%w (last: %w)", context.Cause(ctx), err)
 		}
 	}
@@ -168,7 +169,7 @@ func (s shardCall) attempt(parent context.Context, leader wire.ShardLeader, req,
 		cause := s.c.noResponse(leader.Addr)
 		s.c.causes.set(&cause, cause)
 		defer s.c.causes.set(&cause, nil)
-		for !s.moved(ctx, leader) && retry.Sleep(ctx, maxCoordinatorBackoff) {
+		for !s.moved(ctx, leader) && task.Sleep(ctx, maxCoordinatorBackoff) {
 		}
 		cancel()
 	})

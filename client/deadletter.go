@@ -9,8 +9,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/client/internal/sender"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -273,7 +273,7 @@ func (r *redrive) add(ctx context.Context, l *DeadLetter) error {
 }
 
 func (r *redrive) commit(ctx context.Context, next wire.Offset) error {
-	if !retry.Sleep(ctx, time.Until(r.notBefore)) {
+	if !task.Sleep(ctx, time.Until(r.notBefore)) {
 		return ctx.Err()
 	}
 	r.notBefore = time.Now().Add(r.batchTime())

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -174,7 +175,7 @@ func (c *Client) watch(ctx context.Context, addr string, takes time.Duration, re
 				c.conns.drop(addr)
 				return
 			}
-			retry.Sleep(ctx, retry.PollInterval)
+			task.Sleep(ctx, retry.PollInterval)
 		}
 	})
 	return func() { timer.Stop(); cancel() }

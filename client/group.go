@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -232,7 +233,7 @@ func (g *GroupConsumer) checkEnd(ctx context.Context) error {
 	if err == nil && g.nothingToInherit(d, waited) {
 		return ErrEnd
 	}
-	retry.Sleep(ctx, min(waited+10*time.Millisecond, endCheckInterval))
+	task.Sleep(ctx, min(waited+10*time.Millisecond, endCheckInterval))
 	return nil
 }
 

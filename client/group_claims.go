@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -181,7 +182,7 @@ func (s *groupSession) startLoad(claims []*claim) {
 			if claims, err = s.load(claims, round); err != nil {
 				s.end(err)
 			}
-			if len(claims) > 0 && !retry.Sleep(s.ctx, s.g.c.back.PollPause(round)) {
+			if len(claims) > 0 && !task.Sleep(s.ctx, s.g.c.back.PollPause(round)) {
 				return
 			}
 		}

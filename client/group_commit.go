@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -172,12 +173,7 @@ func (g *GroupConsumer) markCommitted(offsets []wire.GroupOffset) {
 	}
 }
 
-func (s *groupSession) requestFlush() {
-	select {
-	case s.flushWanted <- struct{}{}:
-	default:
-	}
-}
+func (s *groupSession) requestFlush() { task.Signal(s.flushWanted) }
 
 // runCommits flushes in the background. At each interval it asks Poll to mark,
 // since only Poll knows that no record is being processed.

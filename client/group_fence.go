@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -94,7 +93,7 @@ func (s *groupSession) passFences() {
 		if s.g.c.causes.set(&cause, err); err == nil {
 			pause = time.Millisecond
 		}
-		if !retry.Sleep(s.ctx, pause) {
+		if !task.Sleep(s.ctx, pause) {
 			return
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -110,7 +110,7 @@ func (s *groupSession) run() error {
 func (s *groupSession) watchCoordinator() {
 	call := shardCall{c: s.g.c, kind: wire.GroupCoordinator}
 	call.shard = wire.ShardOf(s.who.Group, len(call.c.coordinators.get(call.kind)))
-	for retry.Sleep(s.ctx, s.g.o.SessionTimeout/3) {
+	for task.Sleep(s.ctx, s.g.o.SessionTimeout/3) {
 		call.moved(s.ctx, call.leader())
 	}
 }
@@ -196,7 +196,7 @@ func (g *GroupConsumer) subscription(ctx context.Context) ([]string, error) {
 }
 
 func (s *groupSession) followPattern(current []string) error {
-	for retry.Sleep(s.ctx, patternInterval) {
+	for task.Sleep(s.ctx, patternInterval) {
 		topics, err := s.g.subscription(s.ctx)
 		if err == nil && !slices.Equal(topics, current) {
 			current, err = topics, s.join(topics)

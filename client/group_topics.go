@@ -4,14 +4,14 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
 // watchTopics finds out whether a topic of which the member has no partition
 // exists at all. The group waits for one that does not, and LastError says so.
 func (s *groupSession) watchTopics() {
-	for running := true; running; running = retry.Sleep(s.ctx, patternInterval) {
+	for running := true; running; running = task.Sleep(s.ctx, patternInterval) {
 		s.g.missing.Store(new(s.checkTopics()))
 	}
 }

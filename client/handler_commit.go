@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/internal/handlertopic"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -32,7 +32,7 @@ func (d *dispatcher) commit() {
 		ctx, cancel := context.WithCancel(s.ctx)
 		defer cancel()
 		defer context.AfterFunc(d.ctx, func() { // a stop waits for it, but not for ever
-			retry.Sleep(ctx, d.o.SessionTimeout)
+			task.Sleep(ctx, d.o.SessionTimeout)
 			cancel()
 		})()
 		err := d.committer.commit(ctx, s, who, offsets, jobs)
@@ -183,7 +183,7 @@ func (t *TxnProducer) move(ctx context.Context, who wire.GroupMember, offsets []
 	}
 	for n := 1; ; n++ {
 		err := t.Transact(ctx, write)
-		if !worthRepeating(err) || membershipLost(err) || !retry.Sleep(ctx, t.c.back.PollPause(n)) {
+		if !worthRepeating(err) || membershipLost(err) || !task.Sleep(ctx, t.c.back.PollPause(n)) {
 			return err
 		}
 	}

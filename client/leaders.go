@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -53,7 +54,7 @@ func (x *Consumer) refreshNow(names []string) {
 	x.notify()
 	x.mu.Unlock()
 
-	retry.Sleep(x.ctx, pause)
+	task.Sleep(x.ctx, pause)
 	x.mu.Lock()
 	x.refreshing = false
 	if x.doubtful || lost {

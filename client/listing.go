@@ -3,8 +3,8 @@ package client
 import (
 	"context"
 	"fmt"
-	"sync"
 
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -31,12 +31,11 @@ func listShards[T any](ctx context.Context, c *Client, kind wire.CoordinatorKind
 	if err != nil {
 		return nil, err
 	}
-	results, errs := make([]T, n), make([]error, n)
-	var calls sync.WaitGroup
-	for shard := range int32(n) {
-		calls.Go(func() { results[shard], errs[shard] = list(shard) })
-	}
-	calls.Wait()
+	results := make([]T, n)
+	errs := task.Parallel(n, func(shard int) (err error) {
+		results[shard], err = list(int32(shard))
+		return err
+	})
 	var missing []int32
 	for shard := range int32(n) {
 		if errs[shard] != nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -340,7 +341,7 @@ func (c *Client) retry(ctx context.Context, f func(ctx context.Context) error) e
 		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= wait {
 			wait += time.Second // an attempt at the very end could come to nothing but doubt
 		}
-		if !v.Again || !retry.Sleep(ctx, wait) {
+		if !v.Again || !task.Sleep(ctx, wait) {
 			if ctx.Err() != nil {
 				return fmt.Errorf("%w (last: %w)", context.Cause(ctx), err)
 			}

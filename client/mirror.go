@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -108,10 +109,8 @@ func (c *Client) awaitMirror(ctx context.Context, name string, reached func(wire
 				return nil, fmt.Errorf("mirror %s cannot drain; resume it to unseal the source: %s/%d: %s", name, p.Topic, p.ID.Partition, p.Error)
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !task.Sleep(ctx, 100*time.Millisecond) {
 			return nil, ctx.Err()
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

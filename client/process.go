@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -94,7 +95,7 @@ func (c *Client) Process(ctx context.Context, o ProcessOptions, transform func(c
 			o.OnRetry(err)
 		}
 		failures++
-		retry.Sleep(ctx, c.back.After(failures, 0, rand.Float64()))
+		task.Sleep(ctx, c.back.After(failures, 0, rand.Float64()))
 	}
 }
 

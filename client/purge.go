@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -56,7 +56,7 @@ func (p *Purge) Wait(ctx context.Context, waiting func(reason string)) error {
 			waiting(reason)
 		}
 		told = reason
-		retry.Sleep(ctx, 250*time.Millisecond)
+		task.Sleep(ctx, 250*time.Millisecond)
 		if err := p.poll(ctx); err != nil {
 			return fmt.Errorf("%w; last progress: %s", err, p.progress.Pending)
 		}

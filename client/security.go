@@ -7,7 +7,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -112,7 +112,7 @@ func (c *Client) ReadAudit(ctx context.Context, since time.Time, visit func(line
 		if end == 0 && !resp.Enabled {
 			return ErrAuditOff
 		}
-		if resp.Next <= req.From && !retry.Sleep(ctx, c.o.BackoffMin) { // a new leader is catching up
+		if resp.Next <= req.From && !task.Sleep(ctx, c.o.BackoffMin) { // a new leader is catching up
 			return ctx.Err()
 		}
 		for line := range bytes.Lines(resp.Lines) {

@@ -33,8 +33,8 @@ var arrows = map[string][]string{
 	"broker":      {"internal/task", "internal/recordjson", "internal/fault", "coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/mirrorcheck", "internal/kafkaconfig", "internal/ratelimit", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
 	"client":      {"internal/task", "wire", "mem", "internal/mirrorcheck", "internal/clusterhealth", "internal/handlertopic", "internal/api/backupapi", "internal/api/manageapi"},
 	"client/cli":  {"internal/seek", "internal/task", "internal/recordjson", "internal/fault", "client", "wire", "internal/kafkaconfig", "internal/api/manageapi"},
-	"bench":       {"internal/harness/launch", "internal/fault", "client", "wire", "mem", "golang.org/x/sys"},
-	"sim":         {"internal/harness/launch", "broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench", "internal/mirrorcheck", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
+	"bench":       {"internal/task", "internal/harness/launch", "internal/fault", "client", "wire", "mem", "golang.org/x/sys"},
+	"sim":         {"internal/task", "internal/harness/launch", "broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench", "internal/mirrorcheck", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
 	"sim/script":  {},
 	"sim/testca":  {},
 	"sim/testenv": {},
@@ -42,7 +42,7 @@ var arrows = map[string][]string{
 	"internal/api/backupapi":  {"wire"},
 	"internal/api/wiregen":    {},
 	"internal/task":           {},
-	"internal/fault":          {"wire", "internal/api/manageapi"},
+	"internal/fault":          {"internal/task", "wire", "internal/api/manageapi"},
 	"internal/handlertopic":   {"wire"},
 	"internal/kafkaconfig":    {"wire"},
 	"internal/api/kafkagroup": {"wire"},
@@ -56,7 +56,7 @@ var arrows = map[string][]string{
 	"sim/teralogtest": {"broker", "client", "storage", "wire", "internal/fault", "internal/harness/inproc"},
 	"sim/testcluster": {"broker", "storage", "wire", "internal/harness/inproc"},
 
-	"internal/harness/inproc": {"broker", "storage", "wire", "mem"},
+	"internal/harness/inproc": {"internal/task", "broker", "storage", "wire", "mem"},
 	"internal/harness/launch": {},
 
 	"internal/seek":          {"client", "wire"},

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -48,9 +49,7 @@ limits reached, damage found. -o json prints one object per line.
 			if !*follow || err != nil && !errors.Is(err, context.DeadlineExceeded) {
 				return err
 			}
-			select {
-			case <-time.After(eventsPoll):
-			case <-ctx.Done():
+			if !task.Sleep(ctx, eventsPoll) {
 				return ctx.Err()
 			}
 		}

@@ -138,12 +138,10 @@ func (r produceRun) plain(ctx, sending context.Context) error {
 // readWhole fails unless the sink has taken the input to its real end.
 func (r produceRun) readWhole(ctx, sending context.Context, to sink) error {
 	taken, err := r.read(sending, to)
-	select {
-	case <-ctx.Done():
+	if !task.Sleep(ctx, signalGrace) {
 		return fmt.Errorf("interrupted after line %d", taken)
-	case <-time.After(signalGrace):
-		return err
 	}
+	return err
 }
 
 func (r produceRun) conditional(ctx, sending context.Context) error {

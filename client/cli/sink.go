@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -106,10 +107,7 @@ func (s *delaySink) start(ctx context.Context) {
 	go func() {
 		defer close(s.done)
 		for h := range s.next {
-			select {
-			case s.taken <- struct{}{}:
-			default:
-			}
+			task.Signal(s.taken)
 			s.schedule(ctx, h.records, h.lines)
 		}
 	}()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -51,9 +52,7 @@ func (c Cluster) until(ctx context.Context, req Request, check func([]Status) er
 		if deadline, ok := ctx.Deadline(); cause == nil || !ok || time.Now().Before(deadline) {
 			cause = err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !task.Sleep(ctx, pause) {
 			return fmt.Errorf("%v: %w", cause, ctx.Err())
 		}
 	}

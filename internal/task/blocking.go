@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net"
+	"sync"
 	"time"
 )
 
@@ -74,4 +75,33 @@ func AwaitClose(s Simulator, c <-chan struct{}) {
 			return false
 		}
 	})
+}
+
+// Sleep waits for d of real time, and returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Signal wakes the receiver of c, whose capacity is 1. It never blocks, so signals coalesce.
+func Signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// Parallel calls f for 0 to n-1, each on its own goroutine, and returns all results in that order.
+func Parallel(n int, f func(i int) error) []error {
+	errs := make([]error, n)
+	var calls sync.WaitGroup
+	for i := range n {
+		calls.Go(func() { errs[i] = f(i) })
+	}
+	calls.Wait()
+	return errs
 }

@@ -7,5 +7,5 @@
 // takes the Coro.
 //
 // Code that blocks on sockets needs a goroutine instead. It uses [Go], [Block] and [AwaitClose],
-// which a [Simulator] can take over.
+// which a [Simulator] can take over. [Sleep] and [Parallel] are for code that is never simulated.
 package task

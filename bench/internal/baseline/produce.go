@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/internal/task"
 	"golang.org/x/sys/unix"
 )
 
@@ -77,10 +78,7 @@ func (k *sink) append(p []byte) error {
 // answer, who is woken for it would take the processor from that.
 func (k *sink) answered(n int) {
 	if end := k.end.Load(); k.flush > 0 && end/k.flush > (end-int64(n))/k.flush {
-		select {
-		case k.much <- struct{}{}:
-		default:
-		}
+		task.Signal(k.much)
 	}
 }
 
@@ -223,10 +221,7 @@ func syncProduceServer(t Task, ready func(string)) (measure, error) {
 			}
 			g.add(len(whole))
 			written[i].Store(checkers[i].batches)
-			select {
-			case dirty <- struct{}{}:
-			default:
-			}
+			task.Signal(dirty)
 			return nil
 		})
 	})

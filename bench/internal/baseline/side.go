@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/internal/task"
 	"golang.org/x/sys/unix"
 )
 
@@ -79,15 +80,10 @@ func (g *gauge) stop() measure {
 
 // each runs f for each sock, all at once, and returns their errors joined.
 func each(socks []*sock, f func(i int, s *sock) error) error {
-	errs := make([]error, len(socks))
-	var wg sync.WaitGroup
-	for i, s := range socks {
-		wg.Go(func() {
-			errs[i] = f(i, s)
-			s.conn.Close() // so that the peer learns of an error too
-		})
-	}
-	wg.Wait()
+	errs := task.Parallel(len(socks), func(i int) error {
+		defer socks[i].conn.Close() // so that the peer learns of an error too
+		return f(i, socks[i])
+	})
 	return errors.Join(errs...)
 }
 

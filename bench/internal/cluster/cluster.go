@@ -7,11 +7,11 @@ import (
 	"net"
 	"path/filepath"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/harness/launch"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -152,12 +152,7 @@ func (c *Cluster) KillAll() error {
 }
 
 func (c *Cluster) each(f func(id int) error) error {
-	errs := make([]error, len(c.nodes))
-	var all sync.WaitGroup
-	for i := range errs {
-		all.Go(func() { errs[i] = f(i + 1) })
-	}
-	all.Wait()
+	errs := task.Parallel(len(c.nodes), func(i int) error { return f(i + 1) })
 	return errors.Join(errs...)
 }
 

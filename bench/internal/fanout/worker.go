@@ -11,8 +11,9 @@ import (
 	"io"
 	"os/exec"
 	"strings"
-	"sync"
 	"time"
+
+	"github.com/teralog/teralog/internal/task"
 )
 
 // grace is how long a worker may take beyond an order's duration.
@@ -82,12 +83,11 @@ func (w *Worker) Close() {
 
 // Run has all workers produce at once for d, and returns their merged report.
 func Run(ctx context.Context, workers []*Worker, d time.Duration) (sum Report, err error) {
-	reports, errs := make([]Report, len(workers)), make([]error, len(workers))
-	var wg sync.WaitGroup
-	for i, w := range workers {
-		wg.Go(func() { reports[i], errs[i] = w.do(ctx, Order{Duration: d}) })
-	}
-	wg.Wait()
+	reports := make([]Report, len(workers))
+	errs := task.Parallel(len(workers), func(i int) (err error) {
+		reports[i], err = workers[i].do(ctx, Order{Duration: d})
+		return err
+	})
 	for _, r := range reports {
 		sum.merge(r)
 	}

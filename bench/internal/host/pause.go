@@ -3,6 +3,8 @@ package host
 import (
 	"context"
 	"time"
+
+	"github.com/teralog/teralog/internal/task"
 )
 
 // Pause sleeps for d, or until ctx ends. Timers of the runtime are good to a
@@ -10,14 +12,8 @@ import (
 func Pause(ctx context.Context, d time.Duration) {
 	const coarse = 5 * time.Millisecond
 	until := time.Now().Add(d) // what a timer is late must not count as latency
-	if d > coarse {
-		t := time.NewTimer(d - coarse/2)
-		defer t.Stop()
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			return
-		}
+	if d > coarse && !task.Sleep(ctx, d-coarse/2) {
+		return
 	}
 	Sleep(time.Until(until))
 }

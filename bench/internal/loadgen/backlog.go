@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 )
 
 const backlogHelp = `Usage: teralog bench backlog [flags]
@@ -165,17 +166,12 @@ const maxRead = time.Hour
 // readTo has l.consumers consumers read the topic up to ends.
 func (t *Target) readTo(ctx context.Context, l *Load, b *Backlog, ends []client.Found) error {
 	m := newMeter()
-	errs := make([]error, l.Consumers)
 	began := time.Now()
-	var running sync.WaitGroup
-	for i := range l.Consumers {
-		running.Go(func() { errs[i] = t.readOnce(ctx, l.Topic, ends, m) })
-	}
-	finished := make(chan struct{})
+	finished := make(chan []error)
 	go func() {
-		running.Wait()
-		close(finished)
+		finished <- task.Parallel(l.Consumers, func(int) error { return t.readOnce(ctx, l.Topic, ends, m) })
 	}()
+	var errs []error
 	ticks := time.NewTicker(time.Second)
 	defer ticks.Stop()
 	for last, going := int64(0), true; going; {
@@ -184,7 +180,7 @@ func (t *Target) readTo(ctx context.Context, l *Load, b *Backlog, ends []client.
 			now := m.bytes.Load()
 			b.ReadLaps = append(b.ReadLaps, float64(now-last)/1e6)
 			last = now
-		case <-finished:
+		case errs = <-finished:
 			going = false
 		}
 	}

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 )
 
 const consumeHelp = `Usage: teralog bench consume [flags]
@@ -224,20 +224,16 @@ func readAll(ctx context.Context, rs []*reader, m *meter, s span) error {
 		ctx, cancel = context.WithTimeout(ctx, s.duration)
 		defer cancel()
 	}
-	errs := make([]error, len(rs))
-	var running sync.WaitGroup
-	for i, r := range rs {
-		running.Go(func() {
-			errs[i] = r.each(ctx, func(records, bytes int64) bool {
-				m.add(records, bytes)
-				return s.records == 0 || m.records.Load() < s.records
-			})
-			if errs[i] != nil {
-				cancel()
-			}
+	errs := task.Parallel(len(rs), func(i int) error {
+		err := rs[i].each(ctx, func(records, bytes int64) bool {
+			m.add(records, bytes)
+			return s.records == 0 || m.records.Load() < s.records
 		})
-	}
-	running.Wait()
+		if err != nil {
+			cancel()
+		}
+		return err
+	})
 	return errors.Join(errs...)
 }
 
@@ -254,17 +250,13 @@ func follow(ctx context.Context, rs []*reader) *following {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan struct{})
 	g := &following{cancel: cancel, done: done, wake: make(chan struct{}, 1)}
-	var running sync.WaitGroup
-	for _, r := range rs {
-		running.Go(func() {
-			r.each(ctx, func(records, _ int64) bool { // an error shows as records that are missing
+	go func() {
+		task.Parallel(len(rs), func(i int) error { // an error shows as records that are missing
+			return rs[i].each(ctx, func(records, _ int64) bool {
 				g.add(records)
 				return true
 			})
 		})
-	}
-	go func() {
-		running.Wait()
 		close(done)
 	}()
 	return g
@@ -288,10 +280,7 @@ func followInGroup(ctx context.Context, t *Target, l *Load) (*following, error) 
 
 func (g *following) add(records int64) {
 	g.read.Add(records)
-	select {
-	case g.wake <- struct{}{}:
-	default:
-	}
+	task.Signal(g.wake)
 }
 
 // stop waits until want records were read, as long as more come, and returns

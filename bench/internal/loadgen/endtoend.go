@@ -12,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 )
 
 const e2eHelp = `Usage: teralog bench e2e [flags]
@@ -92,10 +93,7 @@ func (a *arrival) take(messages []client.Message) {
 	}
 	m.add(n, n*a.size)
 	a.read.Add(n)
-	select {
-	case a.landed <- struct{}{}:
-	default:
-	}
+	task.Signal(a.landed)
 }
 
 // measureE2E sends records to consumers that wait for them.

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -94,10 +95,7 @@ func measureIdle(ctx context.Context, t *Target, l *Load, d *Display) (*Result, 
 		return nil, err
 	}
 	d.Say("holding %d connections open for %v", len(conns), l.Duration)
-	select {
-	case <-time.After(l.Duration):
-	case <-ctx.Done():
-	}
+	task.Sleep(ctx, l.Duration)
 	_, after, err := ResidentBytes(t.PID)
 	if err != nil {
 		return nil, err

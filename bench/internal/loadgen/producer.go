@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 )
 
 // producers are the senders of a load.
@@ -60,16 +61,11 @@ func (l *Load) together() int64 { return max(min(l.Batch, 16<<10)/(l.Carried()+1
 
 // run gives records for a span and returns once all are acknowledged.
 func (ps producers) run(ctx context.Context, m *meter, s span) error {
-	errs := make([]error, len(ps))
-	var running sync.WaitGroup
-	for i, p := range ps {
-		running.Go(func() {
-			mine := s
-			mine.records = part(s.records, i, len(ps))
-			errs[i] = p.run(ctx, m, mine)
-		})
-	}
-	running.Wait()
+	errs := task.Parallel(len(ps), func(i int) error {
+		mine := s
+		mine.records = part(s.records, i, len(ps))
+		return ps[i].run(ctx, m, mine)
+	})
 	return errors.Join(errs...)
 }
 

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 )
 
@@ -106,26 +106,22 @@ func (b delayBench) measure(ctx context.Context, l *loadgen.Load, pending int64,
 // schedule sends records 0 to n-1 in chunks, each after pace returns. A value
 // holds the record's number and its due time.
 func (b delayBench) schedule(ctx context.Context, n, chunk int64, pace func(first int64), due func(i int64) time.Time) error {
-	var writers sync.WaitGroup
 	var next atomic.Int64
-	errs := make([]error, delayWriters)
-	for w := range errs {
-		writers.Go(func() {
-			records, values := make([]client.DelayedRecord, chunk), make([]byte, chunk*delayValueBytes)
-			for first := next.Add(chunk) - chunk; first < n && errs[w] == nil; first = next.Add(chunk) - chunk {
-				pace(first)
-				now := time.Now()
-				for i := range chunk {
-					at, value := due(first+i), values[i*delayValueBytes:][:delayValueBytes]
-					binary.LittleEndian.PutUint64(value, uint64(first+i))
-					binary.LittleEndian.PutUint64(value[8:], uint64(at.UnixNano()))
-					records[i] = client.DelayedRecord{Record: client.Record{Topic: b.topic, Value: value, Time: now}, At: at}
-				}
-				_, errs[w] = b.p.ScheduleAll(ctx, records[:min(chunk, n-first)])
+	errs := task.Parallel(delayWriters, func(int) (err error) {
+		records, values := make([]client.DelayedRecord, chunk), make([]byte, chunk*delayValueBytes)
+		for first := next.Add(chunk) - chunk; first < n && err == nil; first = next.Add(chunk) - chunk {
+			pace(first)
+			now := time.Now()
+			for i := range chunk {
+				at, value := due(first+i), values[i*delayValueBytes:][:delayValueBytes]
+				binary.LittleEndian.PutUint64(value, uint64(first+i))
+				binary.LittleEndian.PutUint64(value[8:], uint64(at.UnixNano()))
+				records[i] = client.DelayedRecord{Record: client.Record{Topic: b.topic, Value: value, Time: now}, At: at}
 			}
-		})
-	}
-	writers.Wait()
+			_, err = b.p.ScheduleAll(ctx, records[:min(chunk, n-first)])
+		}
+		return err
+	})
 	return cmp.Or(errs...)
 }
 

@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 )
 
 const txnHelp = `Usage: teralog bench txn [flags]
@@ -111,12 +111,10 @@ func (b *txnBench) measure(ctx context.Context, rounds, commits int, d *loadgen.
 // empty trims all partitions together, since each trim waits for the replicas.
 func (b *txnBench) empty(ctx context.Context) error {
 	ends, err := b.c.Offsets(ctx, b.topic, client.End().Stable())
-	var trims sync.WaitGroup
-	errs := make([]error, len(ends))
-	for i, end := range ends {
-		trims.Go(func() { _, errs[i] = b.c.Trim(ctx, b.topic, end.Partition, end.Offset) })
-	}
-	trims.Wait()
+	errs := task.Parallel(len(ends), func(i int) error {
+		_, err := b.c.Trim(ctx, b.topic, ends[i].Partition, ends[i].Offset)
+		return err
+	})
 	return cmp.Or(err, cmp.Or(errs...))
 }
 

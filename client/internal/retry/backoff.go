@@ -1,7 +1,6 @@
 package retry
 
 import (
-	"context"
 	"math/rand/v2"
 	"time"
 )
@@ -37,16 +36,4 @@ func (b Backoff) PollPause(n int) time.Duration {
 		b.Max = min(b.Max, max(PollInterval, b.Min))
 	}
 	return b.After(n/3+1, 0, rand.Float64())
-}
-
-// Sleep waits for d, and returns false if ctx ends first.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

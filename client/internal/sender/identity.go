@@ -1,7 +1,7 @@
 package sender
 
 import (
-	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -38,7 +38,7 @@ func (s *Sender) fetchID() {
 	resp, err := s.cluster.NewProducerID(s.ctx)
 	good := err == nil && resp.Producer > 0 && resp.Epoch >= 0
 	if !good {
-		retry.Sleep(s.ctx, s.config.Backoff.Max)
+		task.Sleep(s.ctx, s.config.Backoff.Max)
 	}
 	s.mu.Lock()
 	s.identity.fetching, s.identity.err = false, err

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -107,12 +108,7 @@ func (l *link) next() (req *request, wait time.Duration, stuck *wire.Conn) {
 	return nil, wait, nil
 }
 
-func (l *link) wakeUp() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
-}
+func (l *link) wakeUp() { task.Signal(l.wake) }
 
 // claim returns the next request, if a connection is open and no goroutine is sending. The
 // caller must send it and then call endSend.

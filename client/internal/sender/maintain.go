@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 )
 
 // run is the maintenance loop.
@@ -27,12 +28,7 @@ func (s *Sender) run() {
 	}
 }
 
-func (s *Sender) wakeUp() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
+func (s *Sender) wakeUp() { task.Signal(s.wake) }
 
 // maintainBy schedules maintenance no later than at. It rarely wakes the loop, although
 // under load queues empty and fill thousands of times a second.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -68,7 +69,7 @@ func (s *Sender) refresh(names []string) {
 	for _, addr := range deposed {
 		s.conns.Drop(addr)
 	}
-	retry.Sleep(s.ctx, pause)
+	task.Sleep(s.ctx, pause)
 	s.mu.Lock()
 	s.metadata.running = false
 	s.metadata.wanted = s.metadata.wanted || err != nil

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -134,12 +135,7 @@ func Restart(nodes ...*Node) (err error) {
 // Stop shuts all brokers down cleanly and closes the cluster.
 func (c *Cluster) Stop() error {
 	defer c.Close()
-	errs := make([]error, len(c.Nodes))
-	var stopping sync.WaitGroup
-	for i, n := range c.Nodes {
-		stopping.Go(func() { errs[i] = n.Stop() })
-	}
-	stopping.Wait()
+	errs := task.Parallel(len(c.Nodes), func(i int) error { return c.Nodes[i].Stop() })
 	return errors.Join(errs...)
 }
 

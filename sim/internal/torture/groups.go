@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -64,10 +65,8 @@ func (t *counterTopic) endLife(life context.Context, end func(), least time.Dura
 	defer end()
 	before := t.slowest(seen)
 	for {
-		select {
-		case <-life.Done():
+		if !task.Sleep(life, least) {
 			return
-		case <-time.After(least):
 		}
 		if t.slowest(seen) > before {
 			return

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -48,10 +49,8 @@ func (h *hostile) run(ctx context.Context, addr string, topic wire.TopicID, seed
 					if k.name == "storm" {
 						pause = time.Until(time.Now().Truncate(hostilePause).Add(hostilePause))
 					}
-					select {
-					case <-ctx.Done():
+					if !task.Sleep(ctx, pause) {
 						return
-					case <-time.After(pause):
 					}
 					h.visit(ctx, addr, &h.made[kind], func(c net.Conn) { k.act(hostileConn{ctx, c, rnd, topic}) })
 				}
@@ -166,8 +165,5 @@ func (v hostileConn) slow() {
 func (v hostileConn) nothing() { v.greet() }
 
 func (v hostileConn) wait(d time.Duration) {
-	select {
-	case <-v.ctx.Done():
-	case <-time.After(d):
-	}
+	task.Sleep(v.ctx, d)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -23,10 +24,7 @@ func (l *load) catchUp(t loadTopic, seed uint64) {
 			l.h.violate("reading %s: %v", t.name, err)
 			return
 		}
-		select {
-		case <-l.ctx.Done():
-		case <-time.After(time.Duration(rnd.Int64N(int64(time.Second)))):
-		}
+		task.Sleep(l.ctx, time.Duration(rnd.Int64N(int64(time.Second))))
 	}
 }
 

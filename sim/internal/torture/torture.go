@@ -18,6 +18,7 @@ import (
 
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/wire"
 )
@@ -234,10 +235,8 @@ func (t *torture) injectFaults(ctx context.Context) error {
 		if time.Since(t.begun).Minutes() > t.minutes && t.result.Faults[f.by.kind] > 0 {
 			continue // slow recoveries have used up the time
 		}
-		select {
-		case <-ctx.Done():
+		if !task.Sleep(ctx, time.Until(t.begun.Add(f.at))) {
 			return ctx.Err()
-		case <-time.After(time.Until(t.begun.Add(f.at))):
 		}
 		t.doing.Store(&f.by.kind)
 		if err := t.inject(ctx, f.by); err != nil {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -283,10 +284,8 @@ func (t *torture) awaitIdle(ctx context.Context) error {
 		if exceeds = now.exceeds(before); exceeds == "" {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !task.Sleep(ctx, restEvery) {
 			return ctx.Err()
-		case <-time.After(restEvery):
 		}
 	}
 	p := t.p

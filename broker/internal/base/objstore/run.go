@@ -6,7 +6,8 @@ import (
 	"io"
 	"math/rand/v2"
 	"sync"
-	"time"
+
+	"github.com/teralog/teralog/internal/task"
 )
 
 const maxAttempts = 5
@@ -18,12 +19,8 @@ func (s *s3Store) do(ctx context.Context, r *request) error {
 		if err == nil {
 			return nil
 		}
-		if retry && attempt < maxAttempts {
-			select {
-			case <-time.After(pause/2 + rand.N(pause/2)):
-				continue
-			case <-ctx.Done():
-			}
+		if retry && attempt < maxAttempts && task.Sleep(ctx, pause/2+rand.N(pause/2)) {
+			continue
 		}
 		return fmt.Errorf("%s s3://%s/%s%s: %w", r.method, s.bucket, s.prefix, r.key, err)
 	}

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/teralog/teralog/internal/task"
 )
 
 // A Notifier sends state changes to systemd.
@@ -112,9 +114,7 @@ const acceptPoll = 50 * time.Millisecond
 // Probe returns once a goroutine is in Accept or has entered it since the call.
 func (d *listener) Probe(ctx context.Context) error {
 	for calls := d.calls.Load(); !d.waiting.Load() && d.calls.Load() == calls; {
-		select {
-		case <-time.After(acceptPoll):
-		case <-ctx.Done():
+		if !task.Sleep(ctx, acceptPoll) {
 			return ctx.Err()
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/teralog/teralog/internal/task"
 )
 
 // A Loop is a goroutine that must keep running.
@@ -44,9 +46,7 @@ func (w *watchdog) run(ctx context.Context) {
 			w.report(stuck)
 		}
 		was = stuck
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		if !task.Sleep(ctx, wait) {
 			return
 		}
 	}
@@ -57,9 +57,7 @@ func (w *watchdog) mono() time.Duration { return time.Since(w.start) }
 func (w *watchdog) probe(ctx context.Context, p *Loop) {
 	for p.Probe(ctx) == nil {
 		p.lastSeen.Store(int64(w.mono()))
-		select {
-		case <-time.After(w.Interval / 4):
-		case <-ctx.Done():
+		if !task.Sleep(ctx, w.Interval/4) {
 			return
 		}
 	}

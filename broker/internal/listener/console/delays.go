@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"sync"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -50,14 +50,11 @@ func (b *Broker) listDelays(q *Query) (any, error) {
 	if shards == nil {
 		return page, nil
 	}
-	responses, errs := make([]wire.ListDelaysResponse, len(shards.States)), make([]error, len(shards.States))
-	var calls sync.WaitGroup
-	for i, shard := range shards.States {
-		calls.Go(func() {
-			errs[i] = b.ask(q, shard.Leader, &wire.ListDelaysRequest{Shard: int32(i), Topic: only, Limit: maxShownDelays}, &responses[i])
-		})
-	}
-	calls.Wait()
+	responses := make([]wire.ListDelaysResponse, len(shards.States))
+	errs := task.Parallel(len(responses), func(i int) error {
+		req := &wire.ListDelaysRequest{Shard: int32(i), Topic: only, Limit: maxShownDelays}
+		return b.ask(q, shards.States[i].Leader, req, &responses[i])
+	})
 	for i, err := range errs {
 		if errors.Is(err, wire.CodeUnsupported) {
 			return nil, err
