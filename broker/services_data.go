@@ -17,7 +17,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
-	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/coord"
@@ -169,9 +168,6 @@ func (b *Broker) mirrorService() (service, error) {
 	})
 	b.mirrors, b.compactor.Hold = s, s.Held
 	return service{
-		routes: []console.Route{{Path: "/api/mirrors", Page: "mirrors", Serve: func(q *console.Query) (any, error) {
-			return s.ServePage(q.Context())
-		}}},
 		health:  s.Health,
 		metrics: s.WriteMetrics,
 		changed: func(*coord.Image) { s.Refresh() },

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/seek"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -222,21 +223,11 @@ func groupDelete(ctx context.Context, args []string, in io.Reader, out, notes io
 		if err != nil {
 			return err
 		}
-		if retries := groupTopics(d, true); len(retries) > 0 && !f.isSet("topic") {
+		if retries := seek.GroupTopics(d, true); len(retries) > 0 && !f.isSet("topic") {
 			fmt.Fprintf(notes, "these topics of the group remain: %s %s\n", wire.DeadLetterTopic(group), strings.Join(retries, " "))
 		}
 		return f.report(map[string]any{"name": group, "topic": *topic, "deleted": true}, "deleted %s", what)
 	})
-}
-
-// groupTopics returns either the retry topics of a group or its other topics.
-func groupTopics(d *wire.GroupDescription, retry bool) (topics []string) {
-	for i, p := range d.Partitions {
-		if (i == 0 || p.Topic != d.Partitions[i-1].Topic) && wire.IsRetryTopic(p.Topic) == retry {
-			topics = append(topics, p.Topic)
-		}
-	}
-	return topics
 }
 
 const groupEvictHelp = `Usage: teralog group evict GROUP MEMBER [flags]

@@ -87,7 +87,7 @@ func (s *selection) planSeek(ctx context.Context, c *client.Client, group string
 		if err != nil {
 			return nil, err
 		}
-		if topics = groupTopics(d, false); len(topics) == 0 {
+		if topics = seek.GroupTopics(d, false); len(topics) == 0 {
 			return nil, usageError("group %s has no offsets; name a topic with --topic", printable(group))
 		}
 	}

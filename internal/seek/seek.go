@@ -90,3 +90,14 @@ func Apply(ctx context.Context, c *client.Client, group string, moves []Move) er
 	}
 	return c.SetGroupOffsets(ctx, group, offsets...)
 }
+
+// GroupTopics returns either the retry topics of a group or its other topics,
+// which are those that a seek moves by default.
+func GroupTopics(d *wire.GroupDescription, retry bool) (topics []string) {
+	for i, p := range d.Partitions {
+		if (i == 0 || p.Topic != d.Partitions[i-1].Topic) && wire.IsRetryTopic(p.Topic) == retry {
+			topics = append(topics, p.Topic)
+		}
+	}
+	return topics
+}

@@ -26,7 +26,7 @@ const (
 
 var errBusy = wire.Errorf(wire.CodeBusy, "another backup request is in progress")
 
-// Serve handles a client's request, which package access has authorized.
+// Serve handles a client's request, which package ops has authorized.
 func (s *Service) Serve(who *admission.Caller, m *wire.BackupRequest, reply func(wire.Message, error)) {
 	respond := func(resp backupapi.Response, err error) { reply(&wire.BackupResponse{Body: encode(resp)}, err) }
 	r, err := backupapi.Parse(m)
@@ -38,7 +38,10 @@ func (s *Service) Serve(who *admission.Caller, m *wire.BackupRequest, reply func
 		reply(nil, err)
 	case r.Action != backupapi.List:
 		s.Node.Barrier(func(err error) {
-			if err = cmp.Or(err, checkLevel(s.Node.Image(), r)); err != nil {
+			if err == nil && (r.SkipDamaged || r.DryRun) { // an older controller would take the job over without them
+				err = s.Node.Image().Require(coord.Level4, "--skip-damaged or --dry-run")
+			}
+			if err != nil {
 				reply(nil, err)
 				return
 			}
@@ -47,13 +50,6 @@ func (s *Service) Serve(who *admission.Caller, m *wire.BackupRequest, reply func
 	case !s.listings.Submit(func() { respond(s.list(r.URL)) }, func() { reply(nil, task.ErrPanic) }):
 		reply(nil, errBusy)
 	}
-}
-
-func checkLevel(image *coord.Image, r backupapi.Request) error {
-	if r.SkipDamaged || r.DryRun { // an older controller would take the job over without them
-		return image.Require(coord.Level4, "--skip-damaged or --dry-run")
-	}
-	return image.Require(coord.Level3, "backups")
 }
 
 var jobName = regexp.MustCompile(`^[0-9A-Za-z-]{1,64}$`)

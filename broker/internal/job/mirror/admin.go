@@ -50,10 +50,6 @@ func (s *Service) request(done func(error), run func(*task.Coro) error) {
 
 // Alter carries out a user's request. submit decides its commands in that user's name.
 func (s *Service) Alter(req *wire.AlterMirrorRequest, submit Submit, done func(error)) {
-	if err := s.Image().Require(coord.Level2, "mirrors"); err != nil {
-		done(err)
-		return
-	}
 	s.request(done, func(co *task.Coro) error {
 		image := s.Image()
 		if req.Action == wire.MirrorDelete && strings.Contains(req.Spec.Name, "@") {

@@ -86,11 +86,7 @@ func (b *seekBody) topics(r *request) (names []string, _ error) {
 	case d.MemberCount > 0:
 		return nil, wire.Errorf(wire.CodeGroupNotEmpty, "the group has %s; stop its consumers first", counted(d.MemberCount, "member"))
 	case names == nil:
-		for _, p := range d.Partitions {
-			if !wire.IsRetryTopic(p.Topic) {
-				names = append(names, p.Topic)
-			}
-		}
+		names = seek.GroupTopics(d, false)
 	}
 	if names == nil {
 		return nil, invalid("the group has no offsets; name a topic")

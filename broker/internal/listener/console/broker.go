@@ -66,6 +66,11 @@ func (b *Broker) ask(q *Query, node wire.NodeID, req, resp wire.Message) error {
 	return b.relay().Call(ctx, q.Caller, node, req, resp)
 }
 
+// call runs an operation on this broker as the caller. Unlike ask, it works whatever the caller's quota.
+func (b *Broker) call(q *Query, req wire.Message) (wire.Message, error) {
+	return task.Block(q.Context(), nil, nil, func(done ops.Reply) { b.Ops.Serve(q.Caller, req, done) })
+}
+
 // address returns the address advertised to clients.
 func (b *Broker) address() string {
 	return cmp.Or(b.Member.ListenerAddr(b.Node, coord.ListenerClient), b.Member.ListenerAddr(b.Node, coord.ListenerTLS))
@@ -112,6 +117,7 @@ func (b *Broker) featureRoutes() []Route {
 		{Path: "/api/delays", Params: []string{"topic"}, Page: "delays", Serve: b.listDelays},
 		{Path: "/api/transactions", Page: "transactions", Serve: b.listTxns},
 		{Path: "/api/clients", Params: []string{"find"}, Page: "clients", Serve: b.listClients},
+		{Path: "/api/mirrors", Page: "mirrors", Serve: b.listMirrors},
 	}, b.Features, []Route{
 		{Path: "/api/backup-jobs", Page: "backups", Serve: b.listBackupJobs},
 		{Path: "/api/backups", Serve: b.listBackups},

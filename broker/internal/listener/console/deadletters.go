@@ -83,7 +83,7 @@ func (b *Broker) groupOf(topic string) string {
 	if item, ok := b.Data.Image().Get(ownership.Table, topic+"/"); ok {
 		return string(item.Value)
 	}
-	groups, incomplete := b.allGroups()
+	groups, incomplete := b.groupsFor(nil)
 	if i := slices.IndexFunc(groups, func(g Group) bool { return wire.DeadLetterTopic(g.Name) == topic }); i >= 0 {
 		return groups[i].Name
 	}

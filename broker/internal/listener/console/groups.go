@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -98,12 +99,19 @@ func (b *Broker) askLeader(t *coord.Topic, partition int32, req, resp wire.Messa
 	return b.callPeer(leader, req, resp, func() wire.Code { return wire.CodeOK })
 }
 
-// allGroups lists the groups by name, without their lag.
-func (b *Broker) allGroups() (groups []Group, incomplete bool) {
+// askShard is askLeader for an operation, whose rule decides what who sees of the response.
+// Unlike ask, it works below feature level 3.
+func (b *Broker) askShard(who *admission.Caller, t *coord.Topic, shard int32, req, resp wire.Message) error {
+	err := b.askLeader(t, shard, req, resp)
+	return cmp.Or(ops.Withhold(who, b.Data.Image(), req, resp), err)
+}
+
+// groupsFor lists by name, without their lag, the groups that who may see; nil sees all.
+func (b *Broker) groupsFor(who *admission.Caller) (groups []Group, incomplete bool) {
 	groups, t := []Group{}, b.Data.Image().TopicByID(coord.GroupsTopic)
 	for shard := int32(0); t != nil && int(shard) < len(t.Partitions); shard++ {
 		var resp wire.ListGroupsResponse
-		if b.askLeader(t, shard, &wire.ListGroupsRequest{Shard: shard}, &resp) != nil {
+		if b.askShard(who, t, shard, &wire.ListGroupsRequest{Shard: shard}, &resp) != nil {
 			incomplete = true
 		}
 		for _, g := range resp.Groups {
@@ -116,15 +124,8 @@ func (b *Broker) allGroups() (groups []Group, incomplete bool) {
 	return groups, incomplete
 }
 
-// visibleGroups returns those of allGroups that the caller may describe.
-func (b *Broker) visibleGroups(q *Query) (groups []Group, incomplete bool) {
-	groups, incomplete = b.allGroups()
-	hidden := func(g Group) bool { return !q.Caller.May(wire.OpDescribe, wire.ResourceGroup, g.Name) }
-	return slices.DeleteFunc(groups, hidden), incomplete
-}
-
 func (b *Broker) listGroups(q *Query) (any, error) {
-	all, incomplete := b.visibleGroups(q)
+	all, incomplete := b.groupsFor(q.Caller)
 	list := GroupList{Groups: slices.DeleteFunc(all, func(g Group) bool { return !q.finds(g.Name) }), Incomplete: incomplete}
 	list.Total, list.Groups = len(list.Groups), list.Groups[:min(len(list.Groups), maxGroupRows)]
 	for i := 0; i < len(list.Groups) && q.Context().Err() == nil; i++ {
@@ -157,11 +158,8 @@ func (b *Broker) describeGroup(q *Query, name string) (*wire.GroupDescription, e
 		return nil, wire.Errorf(wire.CodeUnknownGroup, "there is no group %q", name)
 	}
 	var d wire.DescribeGroupResponse
-	req := &wire.DescribeGroupRequest{Group: name}
-	if err := b.askLeader(t, wire.ShardOf(name, len(t.Partitions)), req, &d); err != nil {
-		return nil, err
-	}
-	return &d.GroupDescription, ops.Withhold(q.Caller, b.Data.Image(), req, &d)
+	err := b.askShard(q.Caller, t, wire.ShardOf(name, len(t.Partitions)), &wire.DescribeGroupRequest{Group: name}, &d)
+	return &d.GroupDescription, err
 }
 
 func (b *Broker) groupPage(q *Query, name string) (*GroupPage, error) {

@@ -1,8 +1,6 @@
 package console
 
 import (
-	"github.com/teralog/teralog/broker/internal/ops"
-	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,10 +18,9 @@ type finding struct {
 	Command  string      `json:"command"`
 }
 
-// health serves the findings that `cluster health` prints. Unlike ask, it works whatever the caller's quota.
+// health serves the findings that `cluster health` prints.
 func (b *Broker) health(q *Query) (any, error) {
-	req := new(wire.HealthRequest)
-	resp, err := task.Block(q.Context(), nil, nil, func(done ops.Reply) { b.Ops.Serve(q.Caller, req, done) })
+	resp, err := b.call(q, new(wire.HealthRequest))
 	if err != nil {
 		return nil, err
 	}

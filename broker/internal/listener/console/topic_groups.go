@@ -14,7 +14,7 @@ func (b *Broker) listTopicGroups(q *Query) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, incomplete := b.visibleGroups(q)
+	all, incomplete := b.groupsFor(q.Caller)
 	list, deadline := GroupList{Groups: []Group{}, Incomplete: incomplete}, b.Data.Now().Mono+maxSearchTime
 	for _, g := range all {
 		if b.Data.Now().Mono > deadline || len(list.Groups) == maxRows || q.Context().Err() != nil {

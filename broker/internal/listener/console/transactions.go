@@ -4,10 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"sync"
 
-	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -37,18 +36,13 @@ func (b *Broker) listTxns(q *Query) (any, error) {
 	if shards == nil {
 		return page, nil
 	}
-	responses, errs := make([]wire.ListTxnsResponse, len(shards.States)), make([]error, len(shards.States))
-	var calls sync.WaitGroup
-	for i := range responses {
+	responses := make([]wire.ListTxnsResponse, len(shards.States))
+	errs := task.Parallel(len(responses), func(i int) error {
 		req := &wire.ListTxnsRequest{Shard: int32(i), ActiveOnly: true}
-		calls.Go(func() { errs[i] = b.askLeader(shards, req.Shard, req, &responses[i]) })
-	}
-	calls.Wait()
+		return b.askShard(q.Caller, shards, req.Shard, req, &responses[i])
+	})
 	var all []wire.TxnDescription
 	for i, resp := range responses {
-		if err := ops.Withhold(q.Caller, b.Member.Image(), &wire.ListTxnsRequest{}, &resp); err != nil {
-			return nil, err
-		}
 		page.Incomplete = page.Incomplete || errs[i] != nil || resp.Next != ""
 		all = append(all, resp.Txns...)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -81,15 +82,7 @@ func offsetPartition[P any](rq *request, t *protocol.OffsetTopic[P], n int32) (w
 	if rq.header.Version < 10 {
 		return rq.partition(t.Name, n)
 	}
-	found, err := rq.topicByUUID(t.ID)
-	if err != nil {
-		return wire.PartitionID{}, err
-	}
-	id, err := rq.partition(found.Name, n)
-	if err == nil && id.Topic != found.ID { // it has just been created again
-		err = errUnknownID
-	}
-	return id, err
+	return rq.partitionByUUID(t.ID, n)
 }
 
 // commit passes the valid offsets to store, and refuses the others one by one.
@@ -172,8 +165,10 @@ func (h *groupHandler) fetchOffsets(req *protocol.GroupOffsetsQuery, stable bool
 			*r = committed(found[i])
 		}
 	}
-	if req.Topics == nil {
-		topics = h.byTopic(found)
+	if req.Topics == nil && err == nil {
+		listing := &wire.OffsetFetchResponse{Offsets: found}
+		err = ops.Withhold(h.caller, h.image(), &wire.OffsetFetchRequest{Group: req.Group}, listing)
+		topics = h.byTopic(listing.Offsets)
 	}
 	return protocol.GroupOffsets{Group: req.Group, Topics: topics, Code: groupErrors.code(err)}
 }
@@ -182,11 +177,11 @@ func committed(o wire.FetchedOffset) protocol.Committed {
 	return protocol.Committed{Partition: o.ID.Partition, Offset: int64(o.Offset), LeaderEpoch: int32(o.Epoch), Metadata: o.Metadata, Code: groupErrors.code(o.Code)}
 }
 
-// byTopic groups sorted offsets and leaves out those of deleted or hidden topics.
+// byTopic groups sorted offsets and leaves out those of deleted topics.
 func (h *groupHandler) byTopic(offsets []wire.FetchedOffset) (topics []protocol.OffsetTopic[protocol.Committed]) {
 	for _, o := range offsets {
 		t := h.image().TopicByID(o.ID.Topic)
-		if t == nil || !h.visible(onTopic, t.Name) {
+		if t == nil {
 			continue
 		}
 		if len(topics) == 0 || topics[len(topics)-1].Name != t.Name {

@@ -146,15 +146,7 @@ func (h *fetchHandler) fetchedPartition(name string, uuid [16]byte, n int32) (wi
 	if h.header.Version < firstFetchByID {
 		return h.partition(name, n)
 	}
-	t, err := h.topicByUUID(uuid)
-	if err != nil {
-		return wire.PartitionID{}, err
-	}
-	id, err := h.partition(t.Name, n)
-	if err == nil && id.Topic != t.ID { // recreated just now
-		err = errUnknownID
-	}
-	return id, err
+	return h.partitionByUUID(uuid, n)
 }
 
 // read runs f and returns one read per position, whose records the caller releases.

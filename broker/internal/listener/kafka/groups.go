@@ -2,12 +2,14 @@ package kafka
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"net"
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
@@ -135,11 +137,13 @@ func wordFilter(words []string) func(string) bool {
 func (h *groupHandler) listGroups(req *protocol.ListGroupsRequest) *protocol.ListGroupsResponse {
 	h.inspectsGroups = true
 	groups, err := await(h.request, h.groups.List)
+	listing := &wire.ListGroupsResponse{Groups: groups}
+	err = cmp.Or(err, ops.Withhold(h.caller, h.image(), new(wire.ListGroupsRequest), listing))
 	resp := &protocol.ListGroupsResponse{Code: findErrors.code(err)}
 	wantState, wantType := wordFilter(req.States), wordFilter(req.Types)
-	for _, g := range groups {
+	for _, g := range listing.Groups {
 		listed := protocol.ListedGroup{Group: g.Name, ProtocolType: protocolType(&g), State: groupState(&g), Type: groupType(&g)}
-		if wantState(listed.State) && wantType(listed.Type) && h.visible(onGroup, g.Name) {
+		if wantState(listed.State) && wantType(listed.Type) {
 			resp.Groups = append(resp.Groups, listed)
 		}
 	}

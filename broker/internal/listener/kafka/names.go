@@ -93,6 +93,19 @@ func (rq *request) partition(topic string, n int32) (wire.PartitionID, error) {
 	return id, err
 }
 
+// partitionByUUID is partition for a topic that is given by id.
+func (rq *request) partitionByUUID(uuid [16]byte, n int32) (wire.PartitionID, error) {
+	t, err := rq.topicByUUID(uuid)
+	if err != nil {
+		return wire.PartitionID{}, err
+	}
+	id, err := rq.partition(t.Name, n)
+	if err == nil && id.Topic != t.ID { // it has just been created again
+		err = errUnknownID
+	}
+	return id, err
+}
+
 // eachPartition returns results in the shape of a request's topics. f fills in
 // each one, or keeps the pointer to do so later.
 func eachPartition[P, R any](topics []protocol.Topic[P], f func(topic string, p *P, result *R)) []protocol.Topic[R] {

@@ -1,9 +1,6 @@
-package mirror
+package console
 
 import (
-	"context"
-
-	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,14 +15,13 @@ type shownMirror struct {
 	Error      string   `json:"error"`
 }
 
-// ServePage lists the mirrors for the console. It blocks.
-func (s *Service) ServePage(ctx context.Context) (any, error) {
-	resp, err := task.Block(ctx, nil, nil, func(done func(*wire.DescribeMirrorsResponse, error)) { s.Describe("", done) })
+func (b *Broker) listMirrors(q *Query) (any, error) {
+	resp, err := b.call(q, new(wire.DescribeMirrorsRequest))
 	if err != nil {
 		return nil, err
 	}
 	page := []shownMirror{}
-	for _, m := range resp.Mirrors {
+	for _, m := range resp.(*wire.DescribeMirrorsResponse).Mirrors {
 		records, millis := m.Lag()
 		page = append(page, shownMirror{m.Spec.Name, m.State.String(), m.Spec.Source, m.Spec.Topics, len(m.Partitions), records, millis, m.Problem()})
 	}
