@@ -1,9 +1,9 @@
 package bench
 
-import "github.com/teralog/teralog/bench/internal/loadgen"
-
 // These types decode what `teralog bench -o json` prints. The benchmarks cannot import this
-// package, so they fill twins of them; TestResultTypesMatch keeps both in step.
+// package, so they fill a generated copy; TestResultTypesMatch fails if that is stale.
+
+//go:generate sh -c "(echo '// Code generated from bench/results.go. DO NOT EDIT.'; echo; echo package loadgen; sed 1,$GOLINE'd' $GOFILE) >internal/loadgen/results_gen.go"
 
 // A Result is what a run found. Every key is always there; null means that it
 // was not measured. MB are 10^6 bytes, GB 10^9.
@@ -166,14 +166,4 @@ type Round struct {
 	P99         float64 `json:"p99_us"`
 	P999        float64 `json:"p999_us"`
 	Max         float64 `json:"max_us"`
-}
-
-func (m Machine) String() string { return loadgen.Machine(m).String() }
-
-func (i *Interval) String() string {
-	twin := loadgen.Interval{
-		At: i.At, Seconds: i.Seconds, Records: i.Records, Bytes: i.Bytes, P50: i.P50, P99: i.P99, Max: i.Max,
-		ClientCPU: i.ClientCPU, BrokerCPU: i.BrokerCPU, BrokerMemory: i.BrokerMemory, Taken: loadgen.Taken(i.Taken),
-	}
-	return twin.String()
 }

@@ -16,18 +16,11 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench/internal/host"
+	"github.com/teralog/teralog/bench/internal/loadgen"
 )
 
 // A Round is what one run of a probe measured.
-type Round struct {
-	MBPerSecond float64 `json:"mb_per_second"` // 10^6 bytes; 0 where it has no sense
-	ServerCPU   float64 `json:"server_cpu_seconds_per_gb"`
-	ClientCPU   float64 `json:"client_cpu_seconds_per_gb"` // CPU seconds per 10^9 bytes
-	P50         float64 `json:"p50_us"`                    // µs; 0 where it has no sense
-	P99         float64 `json:"p99_us"`
-	P999        float64 `json:"p999_us"`
-	Max         float64 `json:"max_us"`
-}
+type Round = loadgen.Round
 
 // A Task is what a child process is told, as one argument.
 type Task struct {

@@ -46,21 +46,6 @@ func RunBacklog(ctx context.Context, args []string, start Start, _ io.Reader, ou
 	return l.execute(ctx, f, args, start, out, notes, measureBacklog)
 }
 
-// Backlog is what reading a backlog did. The result's own figures are those of
-// the producers meanwhile.
-type Backlog struct {
-	Bytes       int64     `json:"bytes"` // read, of keys and values
-	Records     int64     `json:"records"`
-	Seconds     float64   `json:"seconds"`
-	MBPerSecond float64   `json:"mb_per_second"`
-	Cold        bool      `json:"cold"`           // the page cache was given up before
-	Undisturbed *Latency  `json:"undisturbed_us"` // of the producers, nobody reading
-	P99Ratio    *float64  `json:"p99_ratio"`      // of the producers, reading over undisturbed
-	TailInCache *float64  `json:"tail_resident"`  // share of the newest bytes, 0 to 1
-	TailBytes   int64     `json:"tail_bytes"`     // how many of them were looked at
-	ReadLaps    []float64 `json:"read_mb_each_second"`
-}
-
 func (b *Backlog) text(line func(name, format string, args ...any)) {
 	line("backlog", "%s records, %.1f MB in %.1f s: %.1f MB/s", Thousands(b.Records), float64(b.Bytes)/1e6, b.Seconds, b.MBPerSecond)
 	if b.Undisturbed != nil {

@@ -58,15 +58,6 @@ func RunIdle(ctx context.Context, args []string, start Start, _ io.Reader, out, 
 	return l.execute(ctx, f, args, start, out, notes, measureIdle)
 }
 
-// Idle is what idle connections cost a broker.
-type Idle struct {
-	Connections    int     `json:"connections"`
-	BytesEach      float64 `json:"broker_bytes_each"` // of resident memory
-	BytesBefore    int64   `json:"broker_bytes_before"`
-	BytesAfter     int64   `json:"broker_bytes_after"`
-	OpenedInSecond float64 `json:"opened_per_second"`
-}
-
 func (i *Idle) text(line func(name, format string, args ...any)) {
 	line("connections", "%s, opened at %s a second", Thousands(int64(i.Connections)), Thousands(int64(i.OpenedInSecond)))
 	line("broker", "%.0f bytes resident each: %.1f MB before, %.1f MB with all of them", i.BytesEach, float64(i.BytesBefore)/1e6, float64(i.BytesAfter)/1e6)

@@ -14,18 +14,6 @@ import (
 	"github.com/teralog/teralog/bench/internal/host"
 )
 
-// A Machine is what a figure belongs to. What cannot be found out is "unknown"
-// or 0.
-type Machine struct {
-	CPU         string `json:"cpu"`
-	Cores       int    `json:"cores"` // that this process may use
-	MemoryBytes int64  `json:"memory_bytes"`
-	Kernel      string `json:"kernel"`
-	FileSystem  string `json:"file_system"` // of the files measured
-	Go          string `json:"go"`
-	Commit      string `json:"commit"` // of this binary; + says that files had been changed
-}
-
 // MachineOf describes this machine and the file system of dir.
 func MachineOf(dir string) Machine {
 	m := Machine{Cores: runtime.NumCPU(), Go: runtime.Version() + " " + runtime.GOARCH, FileSystem: FileSystem(dir)}

@@ -72,22 +72,6 @@ func (m *meter) end() *mem.Hist {
 	return &m.total
 }
 
-// An Interval is about a second of a run.
-type Interval struct {
-	At        float64 `json:"at"`      // its end, in seconds since counting began
-	Seconds   float64 `json:"seconds"` // its length
-	Records   int64   `json:"records"`
-	Bytes     int64   `json:"bytes"`
-	BrokerCPU float64 `json:"broker_cpu"` // cores; 0 if not known
-	ClientCPU float64 `json:"client_cpu"`
-	P50       float64 `json:"p50"` // µs; 0 if nothing was timed
-	P99       float64 `json:"p99"`
-	Max       float64 `json:"max"`
-	Taken     Taken   `json:"taken"`
-
-	BrokerMemory int64 `json:"broker_memory_bytes"` // resident at its end and not backed by files; 0 if not known
-}
-
 // interval tells what happened from one moment to the next.
 func interval(began time.Time, from, to mark, records, bytes int64, h *mem.Hist) Interval {
 	seconds := to.at.Sub(from.at).Seconds()

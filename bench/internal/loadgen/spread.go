@@ -2,13 +2,6 @@ package loadgen
 
 import "slices"
 
-// A Spread is the middle and the ends of what several rounds measured.
-type Spread struct {
-	Median float64 `json:"median"`
-	Min    float64 `json:"min"`
-	Max    float64 `json:"max"`
-}
-
 // SpreadOf returns the spread of values, which it leaves as they are. The
 // median of an even number is the mean of the middle two. Without values all
 // is 0.

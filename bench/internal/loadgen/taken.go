@@ -7,13 +7,6 @@ import (
 	"strings"
 )
 
-// Taken is what the machine of the load took away from all its programs during a run.
-// Neither shows in the CPU time of broker or client, and both show in their latency.
-type Taken struct {
-	Stolen    float64 `json:"stolen_seconds"`  // of all processors together: the host of a virtual machine ran something else
-	Reclaimed int64   `json:"reclaimed_bytes"` // of the page cache, by the kernel of its own accord
-}
-
 // takenSoFar counts from the start of the machine; what cannot be read is 0.
 func takenSoFar() Taken {
 	stat, _ := os.ReadFile("/proc/stat")
