@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 
@@ -113,7 +114,10 @@ func Run(ctx context.Context, args []string, start Start, in io.Reader, out, not
 	var names []string
 	for _, w := range workloads {
 		if w.name == args[0] {
-			return w.run(ctx, args[1:], start.process, in, out, notes)
+			if err := w.run(ctx, args[1:], start.process, in, out, notes); !errors.Is(err, flag.ErrHelp) {
+				return err
+			}
+			return nil // the workload has printed its help
 		}
 		if w.summary != "" {
 			names = append(names, w.name)

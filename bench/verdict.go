@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench/internal/host"
+	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
 )
@@ -144,9 +144,7 @@ func (d verdict) err() error {
 
 func (d verdict) report(out io.Writer, asJSON bool) error {
 	if asJSON {
-		e := json.NewEncoder(out)
-		e.SetIndent("", "  ")
-		return errors.Join(e.Encode(d), d.err())
+		return errors.Join(loadgen.WriteJSON(out, d), d.err())
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	r := d.Records

@@ -3,7 +3,6 @@ package bench
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -70,10 +69,7 @@ type verification struct {
 func verify(ctx context.Context, args []string, start loadgen.Start, _ io.Reader, out, notes io.Writer) error {
 	v := &verification{notes: notes, live: loadgen.IsTerminal(notes)}
 	v.node.start = start
-	switch err := v.parse(args, out); {
-	case errors.Is(err, flag.ErrHelp):
-		return nil
-	case err != nil:
+	if err := v.parse(args, out); err != nil {
 		return err
 	}
 	if v.node.dir == "" && v.server == "" {
@@ -145,10 +141,7 @@ func (v *verification) check() error {
 	case v.killEvery < time.Millisecond:
 		err = errors.New("--kill-every must be at least 1ms")
 	}
-	if err != nil {
-		return cmdline.Usage(err)
-	}
-	return nil
+	return cmdline.Usage(err)
 }
 
 // run has everything sent, followed, read back and checked.

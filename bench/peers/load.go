@@ -215,9 +215,9 @@ type meters struct {
 
 func (b *lab) run(ctx context.Context, s *server, w way, records int) (driven, meters, error) {
 	read := func(sign time.Duration, m *meters) error {
-		pids, at := []int{s.cmd.Process.Pid, os.Getpid()}, []*time.Duration{&m.broker, &m.client}
+		pids, at := []int{s.PID, os.Getpid()}, []*time.Duration{&m.broker, &m.client}
 		for _, other := range s.others {
-			pids, at = append(pids, other.cmd.Process.Pid), append(at, &m.broker)
+			pids, at = append(pids, other.PID), append(at, &m.broker)
 		}
 		for i, pid := range pids {
 			t, err := measure.CPUTime(pid)
@@ -244,7 +244,7 @@ func (b *lab) run(ctx context.Context, s *server, w way, records int) (driven, m
 	}
 	m.client += d.cpu
 	for _, one := range append([]*server{s}, s.others...) {
-		peak, err := measure.PeakBytes(one.cmd.Process.Pid)
+		peak, err := measure.PeakBytes(one.PID)
 		if err != nil {
 			return driven{}, m, err
 		}

@@ -188,10 +188,11 @@ func TestFormats(t *testing.T) {
 // TestStart expects a server that ends at once to be told from one that is
 // slow, and its last words to be passed on.
 func TestStart(t *testing.T) {
-	addr, err := freeAddr()
+	addrs, err := measure.FreeAddrs(1)
 	if err != nil {
 		t.Fatal(err)
 	}
+	addr := addrs[0]
 	log := filepath.Join(t.TempDir(), "log")
 	_, err = start(t.Context(), addr, log, "sh", "-c", "echo first; echo no room >&2; exit 3")
 	if err == nil || !strings.Contains(err.Error(), "ended before it listened: no room") {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench/peers/measure"
+	"github.com/teralog/teralog/internal/harness/launch"
 )
 
 // redisPinned is the version that the figures in BENCHMARKS.md are of. Another
@@ -41,10 +42,7 @@ func redisStreams(ctx context.Context, _ string) (system, error) {
 }
 
 func startRedis(ctx context.Context, dir string, l load) (*server, error) {
-	addr, err := freeAddr()
-	if err != nil {
-		return nil, err
-	}
+	addr := launch.Address(0, 1)
 	_, port, _ := net.SplitHostPort(addr)
 	policy := "everysec"
 	if l.sync {

@@ -5,15 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"os/exec"
-	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/teralog/teralog/bench/peers/measure"
+	"github.com/teralog/teralog/internal/harness/launch"
 )
 
 const (
@@ -24,10 +22,9 @@ const (
 // A server is the process that is measured. It listens on loopback only, and
 // does not outlive this process.
 type server struct {
+	*launch.Process
 	addr string // host:port
-	cmd  *exec.Cmd
 	log  string // file
-	done chan struct{}
 
 	others []*server // the rest of its cluster
 }
@@ -35,35 +32,25 @@ type server struct {
 // start runs a server with its output in the file log, and returns once it
 // accepts connections on addr.
 func start(ctx context.Context, addr, log, name string, args ...string) (*server, error) {
-	out, err := os.Create(log)
+	p, err := launch.Start(log, exec.Command(name, args...))
 	if err != nil {
 		return nil, err
 	}
-	defer out.Close()
-	s := &server{addr: addr, cmd: exec.Command(name, args...), log: log, done: make(chan struct{})}
-	s.cmd.Stdout, s.cmd.Stderr = out, out
-	measure.Child(s.cmd)
-	if err := s.cmd.Start(); err != nil {
-		return nil, err
-	}
-	go func() {
-		s.cmd.Wait() // how it ended is seen by who still needs it
-		close(s.done)
-	}()
+	s := &server{Process: p, addr: addr, log: log}
 	for deadline := time.Now().Add(readyWithin); ; {
 		c, err := net.Dial("tcp", addr)
 		if err == nil {
 			return s, c.Close()
 		}
 		select {
-		case <-s.done:
-			return nil, fmt.Errorf("%s ended before it listened: %s", name, s.lastWords())
+		case <-s.Exited:
+			return nil, fmt.Errorf("%s ended before it listened: %s", name, s.LastLine())
 		case <-ctx.Done():
 			return nil, errors.Join(ctx.Err(), s.stop())
 		case <-time.After(20 * time.Millisecond):
 		}
 		if time.Now().After(deadline) {
-			return nil, errors.Join(fmt.Errorf("%s does not listen on %s after %s: %s", name, addr, readyWithin, s.lastWords()), s.stop())
+			return nil, errors.Join(fmt.Errorf("%s does not listen on %s after %s: %s", name, addr, readyWithin, s.LastLine()), s.stop())
 		}
 	}
 }
@@ -71,15 +58,9 @@ func start(ctx context.Context, addr, log, name string, args ...string) (*server
 // startCluster starts n servers together, since one may not listen without a
 // quorum. node receives the client address of server i and the peer addresses of all.
 func startCluster(n int, node func(i int, addr string, peers []string) (*server, error)) (*server, error) {
-	var addrs []string
-	for len(addrs) < 2*n {
-		addr, err := freeAddr()
-		if err != nil {
-			return nil, err
-		}
-		if !slices.Contains(addrs, addr) {
-			addrs = append(addrs, addr)
-		}
+	addrs, err := measure.FreeAddrs(2 * n)
+	if err != nil {
+		return nil, err
 	}
 	servers, errs := make([]*server, n), make([]error, n)
 	var starting sync.WaitGroup
@@ -125,36 +106,15 @@ func (s *server) stop() error {
 // end signals the process, and kills it after stopWithin.
 func (s *server) end(signal syscall.Signal) error {
 	select {
-	case <-s.done:
-		return fmt.Errorf("the server ended by itself (%s): %s", s.cmd.ProcessState, s.lastWords())
+	case <-s.Exited:
+		return fmt.Errorf("the server ended by itself (%v): %s", s.Err, s.LastLine())
 	default:
 	}
-	s.cmd.Process.Signal(signal) // fails only if it has just ended
+	s.Signal(signal) // fails only if it has just ended
 	select {
-	case <-s.done:
+	case <-s.Exited:
 	case <-time.After(stopWithin):
-		s.cmd.Process.Kill()
-		<-s.done
+		s.Kill()
 	}
 	return nil
-}
-
-// lastWords returns the last line that the server wrote.
-func (s *server) lastWords() string {
-	b, err := os.ReadFile(s.log)
-	if err != nil {
-		return err.Error()
-	}
-	text := strings.TrimSpace(string(b))
-	return text[strings.LastIndexByte(text, '\n')+1:]
-}
-
-// freeAddr returns a loopback address on which nobody listens.
-func freeAddr() (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	defer l.Close()
-	return l.Addr().String(), nil
 }

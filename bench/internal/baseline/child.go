@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"strings"
 	"syscall"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/bench/internal/loadgen"
+	"github.com/teralog/teralog/internal/harness/launch"
 )
 
 // A Round is what one run of a probe measured.
@@ -57,6 +57,15 @@ type measure struct {
 	Max     float64 `json:"max"`
 	Batches int64   `json:"batches"` // since the start, warm-up included
 	Sum     uint64  `json:"sum"`     // of the checksums of all those batches
+}
+
+// with adds the batches that the checkers have seen.
+func (m measure) with(checkers ...checker) measure {
+	for _, c := range checkers {
+		m.Batches += c.batches
+		m.Sum += c.sum
+	}
+	return m
 }
 
 // sides are the programs that a child can be. A server calls ready with its
@@ -109,15 +118,11 @@ type child struct {
 }
 
 func begin(ctx context.Context, t Task) (*child, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
 	arg, err := json.Marshal(t)
 	if err != nil {
 		return nil, err
 	}
-	c := &child{side: t.Side, cmd: exec.CommandContext(ctx, self, "bench", "probe", string(arg))}
+	c := &child{side: t.Side, cmd: exec.CommandContext(ctx, launch.Self(), "bench", "probe", string(arg))}
 	c.cmd.Stderr = &c.notes
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := c.cmd.StdoutPipe()
@@ -207,6 +212,14 @@ func pair(ctx context.Context, server, client Task) (s, c measure, err error) {
 		err = fmt.Errorf("probe %s has %d batches of sum %x, %s has %d of sum %x", server.Side, s.Batches, s.Sum, client.Side, c.Batches, c.Sum)
 	}
 	return s, c, err
+}
+
+// pairRound runs one task on a server and on its client.
+func pairRound(ctx context.Context, serverSide, clientSide string, t Task) (Round, error) {
+	server, client := t, t
+	server.Side, client.Side = serverSide, clientSide
+	s, c, err := pair(ctx, server, client)
+	return roundOf(s, c), err
 }
 
 // roundOf divides: the server's clock counts, the CPU of both by their bytes.

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"sync/atomic"
 )
 
 // What consume cannot do without. Client: ask, with two requests in flight,
@@ -23,10 +22,7 @@ func Consume(ctx context.Context, dir string, fetch, record, readers int, moved 
 }
 
 func RunConsume(ctx context.Context, server string, t Task) (Round, error) {
-	client := t
-	t.Side, client.Side = server, "consume client"
-	s, c, err := pair(ctx, t, client)
-	return roundOf(s, c), err
+	return pairRound(ctx, server, "consume client", t)
 }
 
 // A backlog is a file of equal batches in the page cache, in portions of as
@@ -151,16 +147,14 @@ func consumeClient(t Task, _ func(string)) (measure, error) {
 		return measure{}, err
 	}
 	g := &gauge{warm: t.WarmUp()}
-	var batches, sum atomic.Int64
-	err = each(socks, func(_ int, s *sock) error {
+	checkers := make([]checker, len(socks))
+	err = each(socks, func(i int, s *sock) error {
 		c := consuming{s: s, g: g, fetch: t.Batch, unchecked: t.Unchecked, buf: make([]byte, answerChunk)}
 		err := c.run(t.perConn())
-		batches.Add(c.check.batches)
-		sum.Add(int64(c.check.sum))
+		checkers[i] = c.check
 		return err
 	})
-	m := g.stop()
-	m.Batches, m.Sum = batches.Load(), uint64(sum.Load())
+	m := g.stop().with(checkers...)
 	if t.Unchecked {
 		m.Batches = g.moved
 	}

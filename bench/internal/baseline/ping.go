@@ -15,11 +15,7 @@ import (
 
 // Ping sends size bytes and waits for the same to come back, n times.
 func Ping(ctx context.Context, size, n int) (Round, error) {
-	t := Task{Side: "ping server", Batch: size, Count: n}
-	client := t
-	client.Side = "ping client"
-	s, c, err := pair(ctx, t, client)
-	r := roundOf(s, c)
+	r, err := pairRound(ctx, "ping server", "ping client", Task{Batch: size, Count: n})
 	r.MBPerSecond = 0
 	return r, err
 }
@@ -37,10 +33,7 @@ func pingServer(t Task, ready func(string)) (measure, error) {
 	err = each(socks, func(_ int, s *sock) error {
 		for {
 			if _, err := io.ReadFull(s.conn, buf); err != nil {
-				if err == io.EOF {
-					return nil
-				}
-				return err
+				return endOfStream(err, 0)
 			}
 			g.add(len(buf))
 			if _, err := s.conn.Write(buf); err != nil {

@@ -36,10 +36,7 @@ func SyncProduce(ctx context.Context, dir string, batch, record, window, conns i
 }
 
 func RunProduce(ctx context.Context, server string, t Task) (Round, error) {
-	client := t
-	t.Side, client.Side = server, "produce client"
-	s, c, err := pair(ctx, t, client)
-	return roundOf(s, c), err
+	return pairRound(ctx, server, "produce client", t)
 }
 
 // A sink is a file that several connections append to.
@@ -62,6 +59,22 @@ func newSink(t Task) (*sink, error) {
 		_, err = fillFile(f, k.ring)
 	}
 	return k, err
+}
+
+// openSinks returns n sinks that are flushed in the background until stop.
+func openSinks(t Task, n int) (sinks []*sink, stop func() error, err error) {
+	sinks = make([]*sink, n)
+	for i := range sinks {
+		if sinks[i], err = newSink(t); err != nil {
+			return nil, nil, err
+		}
+	}
+	done, flushed := make(chan struct{}), make(chan []error)
+	go func() { flushed <- task.Parallel(n, func(i int) error { return sinks[i].flushBehind(done) }) }()
+	return sinks, func() error {
+		close(done)
+		return errors.Join(<-flushed...)
+	}, nil
 }
 
 func (k *sink) append(p []byte) error {
@@ -120,22 +133,15 @@ const recycledBytes = 128 << 20
 const readChunk = 256 << 10 // of small batches: fits the second-level cache, and so does what is made of it
 
 func produceServer(t Task, ready func(string)) (measure, error) {
-	sinks := make([]*sink, t.Conns)
-	for i := range sinks {
-		var err error
-		if sinks[i], err = newSink(t); err != nil {
-			return measure{}, err
-		}
+	sinks, stopFlushing, err := openSinks(t, t.Conns)
+	if err != nil {
+		return measure{}, err
 	}
 	socks, err := listen(t.Conns, ready)
 	if err != nil {
 		return measure{}, err
 	}
 	g := &gauge{warm: t.WarmUp()}
-	done, flushed := make(chan struct{}), make(chan error, len(sinks))
-	for _, k := range sinks {
-		go func() { flushed <- k.flushBehind(done) }()
-	}
 	checkers := make([]checker, t.Conns)
 	err = each(socks, func(i int, s *sock) error {
 		var ack [8]byte
@@ -149,16 +155,8 @@ func produceServer(t Task, ready func(string)) (measure, error) {
 			return s.write(ack[:], false)
 		})
 	})
-	m := g.stop()
-	close(done)
-	for range sinks {
-		err = errors.Join(err, <-flushed)
-	}
-	for _, c := range checkers {
-		m.Batches += c.batches
-		m.Sum += c.sum
-	}
-	return m, err
+	m := g.stop().with(checkers...)
+	return m, errors.Join(err, stopFlushing())
 }
 
 // receiveBatches reads batches of about the given length to the end of the
@@ -225,14 +223,9 @@ func syncProduceServer(t Task, ready func(string)) (measure, error) {
 			return nil
 		})
 	})
-	m := g.stop()
+	m := g.stop().with(checkers...)
 	close(dirty)
-	err = errors.Join(err, <-synced)
-	for _, c := range checkers {
-		m.Batches += c.batches
-		m.Sum += c.sum
-	}
-	return m, err
+	return m, errors.Join(err, <-synced)
 }
 
 func syncAll(f *os.File, socks []*sock, written []atomic.Int64, dirty <-chan struct{}) error {

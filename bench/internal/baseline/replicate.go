@@ -70,14 +70,9 @@ func connectReplica(earlier []string, ready func(string)) (sources, followers []
 func produceReplica(t Task, ready func(string)) (measure, error) {
 	perFile := t
 	perFile.Conns *= t.Files
-	files := make([]*sink, copies*t.Files)
-	done, flushed := make(chan struct{}), make(chan error, len(files))
-	for i := range files {
-		var err error
-		if files[i], err = newSink(perFile); err != nil {
-			return measure{}, err
-		}
-		go func() { flushed <- files[i].flushBehind(done) }()
+	files, stopFlushing, err := openSinks(perFile, copies*t.Files)
+	if err != nil {
+		return measure{}, err
 	}
 	sources, followers, err := connectReplica(t.Servers, ready)
 	if err != nil {
@@ -93,15 +88,10 @@ func produceReplica(t Task, ready func(string)) (measure, error) {
 		return streams[i].lead(s, followers, t.Batch)
 	})
 	m := g.stop()
-	close(done)
-	for range files {
-		err = errors.Join(err, <-flushed)
-	}
 	for _, s := range streams {
-		m.Batches += s.checker.batches
-		m.Sum += s.checker.sum
+		m = m.with(s.checker)
 	}
-	return m, err
+	return m, errors.Join(err, stopFlushing())
 }
 
 // A replicaStream is one server's copy of one leader's batches.

@@ -4,7 +4,6 @@ package baseline
 
 import (
 	"context"
-	"io"
 )
 
 // The bare stream: one side writes, the other reads, nobody looks.
@@ -12,11 +11,7 @@ import (
 // Stream moves bytes in writes of the given length, to a reader with that
 // low-water mark; 0 is none.
 func Stream(ctx context.Context, write, lowat int, bytes int64) (Round, error) {
-	t := Task{Side: "stream server", Batch: write, Lowat: lowat, Conns: 1, Bytes: bytes}
-	client := t
-	client.Side = "stream client"
-	s, c, err := pair(ctx, t, client)
-	return roundOf(s, c), err
+	return pairRound(ctx, "stream server", "stream client", Task{Batch: write, Lowat: lowat, Conns: 1, Bytes: bytes})
 }
 
 // streamServer reads as much at once as the client writes.
@@ -31,11 +26,8 @@ func streamServer(t Task, ready func(string)) (measure, error) {
 		left := t.perConn()
 		for {
 			n, err := s.read(buf, int(min(int64(t.Lowat), left)))
-			if err == io.EOF {
-				return nil
-			}
 			if err != nil {
-				return err
+				return endOfStream(err, 0)
 			}
 			left -= int64(n)
 			g.add(n)

@@ -190,8 +190,13 @@ type Interrupted struct{}
 func (Interrupted) Error() string { return "" }
 func (Interrupted) ExitCode() int { return 130 }
 
-// Usage marks err as a fault of the command line.
-func Usage(err error) error { return UsageError{err} }
+// Usage marks err, unless it is nil, as a fault of the command line.
+func Usage(err error) error {
+	if err == nil {
+		return nil
+	}
+	return UsageError{err}
+}
 
 // Var returns a flag that sets *to.
 func Var[T any](to *T, parse func(string) (T, error), format func(T) string) flag.Value {

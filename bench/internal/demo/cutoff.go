@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
 )
@@ -158,17 +159,10 @@ func (s *shop) bill(ctx context.Context) error {
 }
 
 func (s *shop) readMail(ctx context.Context) error {
-	x, err := s.c.NewConsumer(client.ConsumerOptions{ReadCommitted: true})
-	if err != nil {
-		return err
-	}
-	defer x.Close()
-	for err = x.AssignTopic(ctx, mailTopic, client.Range{}); err == nil; {
-		var records []client.Message
-		records, err = x.Poll(ctx)
+	return loadgen.ReadTopic(ctx, s.c, readCommitted, mailTopic, client.Range{}, func(records []client.Message) error {
 		s.mailed.Add(int64(len(records)))
-	}
-	return err
+		return nil
+	})
 }
 
 func (d *demo) checkMail(ctx context.Context, orders int) error {

@@ -2,12 +2,12 @@ package demo
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/teralog/teralog/bench/internal/cluster"
+	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/mem"
 )
@@ -81,36 +81,24 @@ func (l *loading) finish(ctx context.Context, name string) (step, error) {
 		Failover: l.stall.Milliseconds(), P50: l.hist.Quantile(0.5), P99: l.hist.Quantile(0.99)}, l.failed
 }
 
+var readCommitted = client.ConsumerOptions{ReadCommitted: true}
+
 // read calls f for every record of a range of a topic and returns the
 // measurements.
 func (d *demo) read(ctx context.Context, name, topic string, r client.Range, f func(*client.Message) error) (step, error) {
-	x, err := d.c.NewConsumer(client.ConsumerOptions{ReadCommitted: true})
-	if err != nil {
-		return step{}, err
-	}
-	defer x.Close()
-	started := time.Now()
-	if err := x.AssignTopic(ctx, topic, r); err != nil {
-		return step{}, err
-	}
-	s := step{Name: name}
-	for {
-		records, err := x.Poll(ctx)
-		if errors.Is(err, client.ErrEnd) {
-			s.Seconds = time.Since(started).Seconds()
-			return s, nil
-		}
-		if err != nil {
-			return s, err
-		}
+	s, started := step{Name: name}, time.Now()
+	err := loadgen.ReadTopic(ctx, d.c, readCommitted, topic, r, func(records []client.Message) error {
 		for i := range records {
 			m := &records[i]
 			s.Records++
 			s.Bytes += int64(len(m.Key) + len(m.Value))
 			if err := f(m); err != nil {
-				return s, err
+				return err
 			}
 		}
 		d.say("%s: %d records", strings.TrimSpace(name), s.Records)
-	}
+		return nil
+	})
+	s.Seconds = time.Since(started).Seconds()
+	return s, err
 }

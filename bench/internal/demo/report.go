@@ -1,10 +1,11 @@
 package demo
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"text/tabwriter"
+
+	"github.com/teralog/teralog/bench/internal/loadgen"
 )
 
 // A step is one row of the table at the end.
@@ -40,9 +41,7 @@ func (d *demo) report(out io.Writer, format string) error {
 		}
 	}
 	if format == "json" {
-		e := json.NewEncoder(out)
-		e.SetIndent("", "  ")
-		if err := e.Encode(d.steps); err != nil {
+		if err := loadgen.WriteJSON(out, d.steps); err != nil {
 			return err
 		}
 	} else {

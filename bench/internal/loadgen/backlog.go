@@ -30,14 +30,9 @@ the cache is neither evicted nor inspected.
 
 // RunBacklog is the command `teralog bench backlog`.
 func RunBacklog(ctx context.Context, args []string, start Start, _ io.Reader, out, notes io.Writer) error {
-	l := NewLoad("backlog")
-	f := cmdline.NewFlags(backlogHelp)
+	l, f := newRecordLoad("backlog", backlogHelp)
 	l.backlog = 2 << 30
-	l.brokerFlags(f)
-	l.TopicFlags(f)
-	l.ProducerFlags(f)
 	l.RateFlag(f)
-	l.outputFlags(f)
 	f.Var(cmdline.Duration(&l.WarmUp), "warm-up", "warm-up time, not measured")
 	f.Var(cmdline.Duration(&l.Duration), "duration", "length of the first two phases")
 	f.IntVar(&l.Consumers, "consumers", l.Consumers, "number of consumers; each reads the whole backlog")

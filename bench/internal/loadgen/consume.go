@@ -30,14 +30,9 @@ to it (at most one per consumer) and at least twice the broker's CPU time.
 
 // RunConsume is the command `teralog bench consume`.
 func RunConsume(ctx context.Context, args []string, start Start, _ io.Reader, out, notes io.Writer) error {
-	l := NewLoad("consume")
-	f := cmdline.NewFlags(consumeHelp)
+	l, f := newRecordLoad("consume", consumeHelp)
 	l.backlog = 1 << 30
-	l.brokerFlags(f)
-	l.TopicFlags(f)
-	l.ProducerFlags(f)
 	l.timeFlags(f)
-	l.outputFlags(f)
 	f.IntVar(&l.Consumers, "consumers", l.Consumers, "number of consumers, one connection each")
 	f.Var(cmdline.Size(&l.backlog), "backlog", "bytes to write first if the topic is empty")
 	f.BoolVar(&l.follow, "follow", false, "start at the end and read new records as they arrive")
@@ -302,4 +297,24 @@ func (g *following) stop(ctx context.Context, want int64) int64 {
 	g.cancel()
 	<-g.done
 	return g.read.Load()
+}
+
+// ReadTopic passes a range of a topic to f, poll by poll, until the range ends or f fails.
+func ReadTopic(ctx context.Context, c *client.Client, o client.ConsumerOptions, topic string, r client.Range,
+	f func([]client.Message) error) error {
+	x, err := c.NewConsumer(o)
+	if err != nil {
+		return err
+	}
+	defer x.Close()
+	for err = x.AssignTopic(ctx, topic, r); err == nil; {
+		var records []client.Message
+		if records, err = x.Poll(ctx); err == nil {
+			err = f(records)
+		}
+	}
+	if errors.Is(err, client.ErrEnd) {
+		return nil
+	}
+	return err
 }

@@ -30,15 +30,10 @@ With --rate, the run is marked generator-bound if records were sent more than
 
 // RunE2E is the command `teralog bench e2e`.
 func RunE2E(ctx context.Context, args []string, start Start, _ io.Reader, out, notes io.Writer) error {
-	l := NewLoad("e2e")
-	f := cmdline.NewFlags(e2eHelp)
+	l, f := newRecordLoad("e2e", e2eHelp)
 	l.Size = 100
-	l.brokerFlags(f)
-	l.TopicFlags(f)
-	l.ProducerFlags(f)
 	l.RateFlag(f)
 	l.timeFlags(f)
-	l.outputFlags(f)
 	f.IntVar(&l.Consumers, "consumers", l.Consumers, "number of waiting consumers, one connection each; all receive every record")
 	l.refine = func() (err error) {
 		l.one = l.Rate == 0
@@ -52,10 +47,7 @@ func RunE2E(ctx context.Context, args []string, start Start, _ io.Reader, out, n
 		case l.one && l.producers > 1:
 			err = errors.New("without --rate one record is in flight at a time: --producers must be 1")
 		}
-		if err != nil {
-			return cmdline.Usage(err)
-		}
-		return nil
+		return cmdline.Usage(err)
 	}
 	return l.execute(ctx, f, args, start, out, notes, measureE2E)
 }

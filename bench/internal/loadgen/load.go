@@ -3,7 +3,6 @@ package loadgen
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"math"
@@ -75,6 +74,16 @@ type Load struct {
 func NewLoad(workload string) *Load {
 	return &Load{workload: workload, Topic: "bench", sharedCores: true, Nodes: 1, Size: 1 << 10, producers: 1, Consumers: 1, acks: "all",
 		Batch: 64 << 10, InFlight: 5, WarmUp: 2 * time.Second, Duration: 10 * time.Second, Format: "text"}
+}
+
+// newRecordLoad returns the load and flags that the workloads which write records share.
+func newRecordLoad(workload, help string) (*Load, *cmdline.Flags) {
+	l, f := NewLoad(workload), cmdline.NewFlags(help)
+	l.brokerFlags(f)
+	l.TopicFlags(f)
+	l.ProducerFlags(f)
+	l.outputFlags(f)
+	return l, f
 }
 
 var (
@@ -200,10 +209,7 @@ func (l *Load) Check() error {
 	case l.server != "" && (l.Dir != "" || l.keep):
 		err = errors.New("--dir and --keep cannot be used with --server")
 	}
-	if err != nil {
-		return cmdline.Usage(err)
-	}
-	return nil
+	return cmdline.Usage(err)
 }
 
 // KeyLen is the length of a key.
@@ -313,10 +319,7 @@ type measuring func(ctx context.Context, t *Target, l *Load, d *Display) (*Resul
 // workload runs, the result is written. Interrupted, it still writes what it
 // has.
 func (l *Load) execute(ctx context.Context, f *cmdline.Flags, args []string, start Start, out, notes io.Writer, run measuring) (err error) {
-	switch err := f.Parse(args, out); {
-	case errors.Is(err, flag.ErrHelp):
-		return nil
-	case err != nil:
+	if err := f.Parse(args, out); err != nil {
 		return err
 	}
 	l.command = strings.Join(append([]string{"teralog bench", l.workload}, args...), " ")

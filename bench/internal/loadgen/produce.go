@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 
-	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/client"
 )
 
@@ -27,14 +26,9 @@ records were sent more than 10 ms late although the window was not full.
 
 // RunProduce is the command `teralog bench produce`.
 func RunProduce(ctx context.Context, args []string, start Start, _ io.Reader, out, notes io.Writer) error {
-	l := NewLoad("produce")
-	f := cmdline.NewFlags(produceHelp)
-	l.brokerFlags(f)
-	l.TopicFlags(f)
-	l.ProducerFlags(f)
+	l, f := newRecordLoad("produce", produceHelp)
 	l.RateFlag(f)
 	l.timeFlags(f)
-	l.outputFlags(f)
 	l.Consumers = 0
 	f.IntVar(&l.Consumers, "tails", 0, "number of concurrent consumers, one connection each; all read every record")
 	f.IntVar(&l.members, "group", 0, "members of a consumer group that reads and commits concurrently")

@@ -2,11 +2,9 @@ package loadgen
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +13,7 @@ import (
 
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/fanout"
+	"github.com/teralog/teralog/internal/harness/launch"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -108,11 +107,7 @@ func (s *scaleRun) check() error {
 
 func (s *scaleRun) run(ctx context.Context, args []string, notes io.Writer) (steps []ScaleStep, err error) {
 	if len(s.runners) == 0 {
-		self, err := os.Executable()
-		if err != nil {
-			return nil, err
-		}
-		s.runners = [][]string{{self}}
+		s.runners = [][]string{{launch.Self()}}
 	}
 	var workers []*fanout.Worker
 	for i := range s.processes {
@@ -176,9 +171,7 @@ func (s *scaleRun) brokerCPU(ctx context.Context) (sum float64, err error) {
 
 func writeSteps(out io.Writer, format string, steps []ScaleStep) error {
 	if format == "json" {
-		e := json.NewEncoder(out)
-		e.SetIndent("", "  ")
-		return e.Encode(map[string]any{"steps": steps})
+		return WriteJSON(out, map[string]any{"steps": steps})
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "PROCESSES\tRECORDS/S\tMB/S\tP50\tP99\tMAX\tCLIENT CORES\tBROKER CORES\tGENERATOR-BOUND")

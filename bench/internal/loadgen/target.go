@@ -190,14 +190,14 @@ func (t *Target) logFiles(l *Load) (byPartition [][]string, err error) {
 	return byPartition, nil
 }
 
-// WithTopic calls f with a new cluster that has the load's topic.
-func (l *Load) WithTopic(ctx context.Context, start Start, f func(*Target) error) error {
+// WithTopic returns what f measures on a new cluster that has the load's topic.
+func WithTopic[T any](ctx context.Context, l *Load, start Start, f func(*Target) (T, error)) (result T, _ error) {
 	t, err := l.Open(start)
 	if err != nil {
-		return err
+		return result, err
 	}
 	if err = t.prepare(ctx, l); err == nil {
-		err = f(t)
+		result, err = f(t)
 	}
-	return errors.Join(err, t.Close())
+	return result, errors.Join(err, t.Close())
 }

@@ -2,7 +2,6 @@ package scored
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -38,28 +37,27 @@ func RunBackup(ctx context.Context, args []string, start loadgen.Start, _ io.Rea
 		if !ok || *endpoint == "" || volume < 64<<20 {
 			return nil, cmdline.Usage(errors.New("bench backup needs --to s3://…, --endpoint and a --volume of at least 64MiB"))
 		}
-		put, _, err := plainTransfer(ctx, strings.TrimRight(*endpoint, "/")+"/"+strings.Trim(bucket, "/")+"/plain-"+rand.Text(), l.Dir, volume/4)
+		put, _, err := plainTransfer(ctx, *endpoint, bucket, l.Dir, volume/4)
 		if err != nil {
 			return nil, err
 		}
 		l.Serve = append(l.Serve, "--backup-endpoint", *endpoint)
-		b := backupBench{url: *url}
-		var rate, small, large float64
-		err = l.WithTopic(ctx, start, func(t *loadgen.Target) (err error) {
-			b.t, b.backups = t, t.Client.Operator().Backups()
-			if err = b.measureCuts(ctx, l.Topic); err == nil {
-				_, small, err = b.measureUpload(ctx, l.Topic+"-small", volume/10)
+		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
+			b := backupBench{t: t, backups: t.Client.Operator().Backups(), url: *url}
+			if err := b.measureCuts(ctx, l.Topic); err != nil {
+				return nil, err
 			}
-			if err == nil {
-				rate, large, err = b.measureUpload(ctx, l.Topic+"-large", volume)
+			_, small, err := b.measureUpload(ctx, l.Topic+"-small", volume/10)
+			if err != nil {
+				return nil, err
 			}
-			return err
+			rate, large, err := b.measureUpload(ctx, l.Topic+"-large", volume)
+			return []Score{
+				AtMost("longest transaction during a backup", b.longest.Seconds()*1000, 200, "ms", fmt.Sprintf("%d transactions; the longest of %d cuts took %d ms", b.commits, backupCuts, b.pause)),
+				AtLeast("backup against plain PUT", loadgen.Over(rate, put), 0.7, "times", fmt.Sprintf("%.0f MB/s against %.0f MB/s", rate, put)),
+				AtMost("memory with ten times the data", loadgen.Over(large, small), 1.25, "times", fmt.Sprintf("%.0f MB against %.0f MB", large/1e6, small/1e6)),
+			}, err
 		})
-		return []Score{
-			AtMost("longest transaction during a backup", b.longest.Seconds()*1000, 200, "ms", fmt.Sprintf("%d transactions; the longest of %d cuts took %d ms", b.commits, backupCuts, b.pause)),
-			AtLeast("backup against plain PUT", loadgen.Over(rate, put), 0.7, "times", fmt.Sprintf("%.0f MB/s against %.0f MB/s", rate, put)),
-			AtMost("memory with ten times the data", loadgen.Over(large, small), 1.25, "times", fmt.Sprintf("%.0f MB against %.0f MB", large/1e6, small/1e6)),
-		}, err
 	})
 }
 

@@ -35,11 +35,9 @@ func RunCompaction(ctx context.Context, args []string, start loadgen.Start, _ io
 			return nil, cmdline.Usage(errors.New("--keys must be at least 10"))
 		}
 		l.Serve = append(l.Serve, "--compaction-rate", "0")
-		err = l.WithTopic(ctx, start, func(t *loadgen.Target) error {
-			scores, err = measureCompaction(ctx, t, l.Topic, *keys)
-			return err
+		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
+			return measureCompaction(ctx, t, l.Topic, *keys)
 		})
-		return scores, err
 	})
 }
 
@@ -100,25 +98,19 @@ func fillKeyed(ctx context.Context, t *loadgen.Target, topic string, n int64, si
 	return errors.Join(err, p.Flush(ctx), context.Cause(ctx))
 }
 
-// readBack reads partition 0 up to an offset, or with 0 to its end, and checks the
+// readBack reads a topic up to an offset, or with 0 to its end, and checks the
 // number of records.
 func readBack(ctx context.Context, t *loadgen.Target, topic string, until wire.Offset, want int64) error {
-	x, err := t.Client.NewConsumer(client.ConsumerOptions{})
-	if err != nil {
-		return err
-	}
-	defer x.Close()
 	r := client.Range{From: client.Start(), To: client.End()}
 	if until > 0 {
 		r.To = client.At(until)
 	}
 	var got int64
-	for err = x.Assign(ctx, topic, 0, r); err == nil; {
-		var records []client.Message
-		records, err = x.Poll(ctx)
+	err := loadgen.ReadTopic(ctx, t.Client, client.ConsumerOptions{}, topic, r, func(records []client.Message) error {
 		got += int64(len(records))
-	}
-	if err != client.ErrEnd {
+		return nil
+	})
+	if err != nil {
 		return err
 	}
 	if got != want {

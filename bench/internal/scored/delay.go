@@ -54,15 +54,14 @@ func RunDelay(ctx context.Context, args []string, start loadgen.Start, _ io.Read
 		if l.Rate < 1 || *pending < 1 || l.Duration < 100*time.Millisecond {
 			return nil, cmdline.Usage(errors.New("--rate and --pending must be at least 1, and --duration at least 100ms"))
 		}
-		err = l.WithTopic(ctx, start, func(t *loadgen.Target) error {
+		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
 			b := delayBench{Target: t, topic: l.Topic}
-			if b.p, err = t.Client.NewProducer(client.ProducerOptions{}); err == nil {
-				defer b.p.Close()
-				scores, err = b.measure(ctx, l, *pending, loadgen.NewDisplay(notes, l.Quiet))
+			if b.p, err = t.Client.NewProducer(client.ProducerOptions{}); err != nil {
+				return nil, err
 			}
-			return err
+			defer b.p.Close()
+			return b.measure(ctx, l, *pending, loadgen.NewDisplay(notes, l.Quiet))
 		})
-		return scores, err
 	})
 }
 

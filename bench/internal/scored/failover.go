@@ -81,24 +81,22 @@ func RunFailover(ctx context.Context, args []string, start loadgen.Start, _ io.R
 
 // measure injects the fault into a new cluster and returns the longest write.
 func (f leaderFault) measure(ctx context.Context, l *loadgen.Load, start loadgen.Start, controller bool) (stall time.Duration, err error) {
-	err = l.WithTopic(ctx, start, func(t *loadgen.Target) error {
+	return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) (time.Duration, error) {
 		m, err := t.Local.Metadata(ctx, 1)
 		if err != nil {
-			return err
+			return 0, err
 		}
 		parts := m.Topics[0].Partitions
 		i := slices.IndexFunc(parts, func(p wire.PartitionMeta) bool { return (p.Leader == m.Controller) == controller })
 		if i < 0 {
-			return errors.New("no such broker leads a partition")
+			return 0, errors.New("no such broker leads a partition")
 		}
 		written, longest, err := WriteThrough(ctx, t.Client, l, func() error { return f.inject(t.Local.Cluster, int(parts[i].Leader)) })
 		if err != nil {
-			return err
+			return 0, err
 		}
-		stall = longest
-		return CheckCounters(ctx, t.Client, l.Topic, written)
+		return longest, CheckCounters(ctx, t.Client, l.Topic, written)
 	})
-	return stall, err
 }
 
 // WriteThrough writes a counter to each partition, one record at a time, before,
@@ -147,24 +145,19 @@ func WriteThrough(ctx context.Context, c *client.Client, l *loadgen.Load, fault 
 func CheckCounters(ctx context.Context, c *client.Client, topic string, written []int) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	x, err := c.NewConsumer(client.ConsumerOptions{})
-	if err != nil {
-		return err
-	}
-	defer x.Close()
 	read := make([]int, len(written))
-	for err = x.AssignTopic(ctx, topic, client.Range{To: client.End()}); err == nil; {
-		var ms []client.Message
-		ms, err = x.Poll(ctx)
+	all := client.Range{To: client.End()}
+	err := loadgen.ReadTopic(ctx, c, client.ConsumerOptions{}, topic, all, func(ms []client.Message) error {
 		for _, m := range ms {
 			if string(m.Value) != strconv.Itoa(read[m.Partition]) {
 				return fmt.Errorf("partition %d has record %s at offset %d, expected record %d", m.Partition, m.Value, m.Offset, read[m.Partition])
 			}
 			read[m.Partition]++
 		}
-	}
+		return nil
+	})
 	switch {
-	case !errors.Is(err, client.ErrEnd):
+	case err != nil:
 		return err
 	case !slices.Equal(read, written):
 		return fmt.Errorf("the partitions hold %v records, but %v were acknowledged", read, written)

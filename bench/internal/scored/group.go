@@ -57,10 +57,10 @@ func RunGroup(ctx context.Context, args []string, start loadgen.Start, _ io.Read
 			return nil, cmdline.Usage(errors.New("--members and --crowd must be at least 1, --wide at least --crowd, and --records at least 10000"))
 		}
 		display := loadgen.NewDisplay(notes, l.Quiet)
-		err = l.WithTopic(ctx, start, func(t *loadgen.Target) error {
+		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
 			b.Target, b.replicas = t, cmp.Or(max(l.Replicas, 0), min(l.Nodes, 3))
 			if b.p, err = t.Client.NewProducer(client.ProducerOptions{}); err != nil {
-				return err
+				return nil, err
 			}
 			defer b.p.Close()
 			for _, part := range parts {
@@ -68,13 +68,12 @@ func RunGroup(ctx context.Context, args []string, start loadgen.Start, _ io.Read
 					display.Say("measuring %s", part.name)
 					measured, err := part.measure(ctx)
 					if scores = append(scores, measured...); err != nil {
-						return fmt.Errorf("%s: %w", part.name, err)
+						return nil, fmt.Errorf("%s: %w", part.name, err)
 					}
 				}
 			}
-			return nil
+			return scores, nil
 		})
-		return scores, err
 	})
 }
 

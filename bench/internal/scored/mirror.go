@@ -40,24 +40,23 @@ func RunMirror(ctx context.Context, args []string, start loadgen.Start, _ io.Rea
 		fill := *l
 		fill.Nodes, fill.Replicas, fill.Serve = 1, 1, []string{"--advertise", link.Addr()}
 		fill.Records, fill.WarmUp = max(volume/l.Size, 10), 0
-		err = fill.WithTopic(ctx, start, func(source *loadgen.Target) error {
+		return loadgen.WithTopic(ctx, &fill, start, func(source *loadgen.Target) ([]Score, error) {
 			link.Forward(source.Addr)
 			if _, err := loadgen.MeasureProduce(ctx, source, &fill, loadgen.NewDisplay(notes, l.Quiet)); err != nil {
-				return err
+				return nil, err
 			}
 			link.SetRoundTrip(roundTrip)
 			t, err := l.Open(start)
 			if err != nil {
-				return err
+				return nil, err
 			}
 			spec := wire.MirrorSpec{Name: "bench", Source: []string{link.Addr()}, Topics: []string{l.Topic}, Rate: limit, Replication: int16(l.Replicas)}
 			records, took, err := timeMirror(ctx, t.Client, spec)
 			rate := float64(records*l.Size) / took.Seconds()
 			scores = []Score{AtLeast("mirror rate against its limit", loadgen.Over(rate, float64(limit)), 0.8, "times",
 				fmt.Sprintf("%.0f MB/s of values over %.1f s, round trip %v", rate/1e6, took.Seconds(), roundTrip))}
-			return errors.Join(err, t.Close())
+			return scores, errors.Join(err, t.Close())
 		})
-		return scores, err
 	})
 }
 

@@ -36,14 +36,12 @@ func RunMove(ctx context.Context, args []string, start loadgen.Start, _ io.Reade
 		if err != nil || bytes < 1<<20 || l.Nodes < 2 || l.Replicas != 1 || l.Partitions != 1 {
 			return nil, cmdline.Usage(errors.New("this benchmark moves one replica of one partition, of at least 1MiB, between at least 2 nodes"))
 		}
-		err = l.WithTopic(ctx, start, func(t *loadgen.Target) error {
+		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
 			if err := fillTopic(ctx, t.Client, l.Topic, bytes); err != nil {
-				return err
+				return nil, err
 			}
-			scores, err = measureMoves(ctx, t, l)
-			return err
+			return measureMoves(ctx, t, l)
 		})
-		return scores, err
 	})
 }
 
@@ -121,18 +119,8 @@ func coldRate(ctx context.Context, t *loadgen.Target, l *loadgen.Load, step func
 }
 
 func readToEnd(ctx context.Context, c *client.Client, topic string) error {
-	x, err := c.NewConsumer(client.ConsumerOptions{})
-	if err != nil {
-		return err
-	}
-	defer x.Close()
-	for err = x.AssignTopic(ctx, topic, client.Range{To: client.End()}); err == nil; {
-		_, err = x.Poll(ctx)
-	}
-	if errors.Is(err, client.ErrEnd) {
-		return nil
-	}
-	return err
+	discard := func([]client.Message) error { return nil }
+	return loadgen.ReadTopic(ctx, c, client.ConsumerOptions{}, topic, client.Range{To: client.End()}, discard)
 }
 
 const drainHelp = `Usage: teralog bench drain [flags]
@@ -147,24 +135,23 @@ func RunDrain(ctx context.Context, args []string, start loadgen.Start, _ io.Read
 		if l.Nodes < 2 || l.Replicas == 1 {
 			return nil, cmdline.Usage(errors.New("a drain needs at least 2 nodes and 2 replicas"))
 		}
-		err = l.WithTopic(ctx, start, func(t *loadgen.Target) error {
+		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
 			ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 			defer cancel()
 			if err := errors.Join(awaitLeaders(ctx, t.Client, l.Topic, wire.NoNode), t.Local.AwaitHealthy(ctx)); err != nil {
-				return err
+				return nil, err
 			}
 			d, err := t.Client.DescribeCluster(ctx)
 			if err != nil {
-				return err
+				return nil, err
 			}
 			node, began := d.Nodes[0], time.Now()
 			if err = t.Client.DrainNode(ctx, node.ID); err == nil {
 				err = awaitLeaders(ctx, t.Client, l.Topic, node.ID)
 			}
 			scores = []Score{AtMost("time to drain", time.Since(began).Seconds()*1e3, 1000, "ms", loadgen.Plural(int(node.Leaders), "leader"))}
-			return err
+			return scores, err
 		})
-		return scores, err
 	})
 }
 

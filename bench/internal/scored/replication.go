@@ -48,11 +48,10 @@ func runScored(ctx context.Context, l *loadgen.Load, f *cmdline.Flags, args []st
 
 // produceOnCluster runs a copy of the load on a new cluster.
 func produceOnCluster(ctx context.Context, l loadgen.Load, start loadgen.Start, d *loadgen.Display) (r *loadgen.Result, err error) {
-	err = l.WithTopic(ctx, start, func(t *loadgen.Target) (err error) {
-		r, err = loadgen.MeasureProduce(ctx, t, &l, d)
-		return cmp.Or(err, ctx.Err())
+	return loadgen.WithTopic(ctx, &l, start, func(t *loadgen.Target) (*loadgen.Result, error) {
+		r, err := loadgen.MeasureProduce(ctx, t, &l, d)
+		return r, cmp.Or(err, ctx.Err())
 	})
-	return r, err
 }
 
 const replicationHelp = `Usage: teralog bench replication [flags]
@@ -113,7 +112,7 @@ func RunPartitions(ctx context.Context, args []string, start loadgen.Start, _ io
 	f.Var(cmdline.Duration(&l.WarmUp), "warm-up", "time to settle after the topic is created")
 	f.Var(cmdline.Duration(&l.Duration), "duration", "time to measure")
 	return runScored(ctx, l, f, args, out, func() (scores []Score, err error) {
-		err = l.WithTopic(ctx, start, func(t *loadgen.Target) error {
+		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
 			host.Pause(ctx, l.WarmUp)
 			var before []time.Duration
 			began := time.Now()
@@ -127,14 +126,13 @@ func RunPartitions(ctx context.Context, args []string, start loadgen.Start, _ io
 				used, err := host.CPUTime(b.PID)
 				resident, _, memErr := loadgen.ResidentBytes(b.PID)
 				if err := cmp.Or(err, memErr); err != nil {
-					return err
+					return nil, err
 				}
 				cores, megabytes = max(cores, float64(used-before[i])/float64(time.Since(began))), max(megabytes, float64(resident)/1e6)
 			}
 			note := loadgen.Plural(l.Partitions, "idle partition")
 			scores = []Score{AtMost("CPU per broker", 100*cores, 1, "% of a core", note), AtMost("memory per broker", megabytes, 200, "MB", note)}
-			return t.Local.AwaitHealthy(ctx)
+			return scores, t.Local.AwaitHealthy(ctx)
 		})
-		return scores, err
 	})
 }

@@ -35,16 +35,14 @@ func RunRoundTrip(ctx context.Context, args []string, start loadgen.Start, _ io.
 			return nil, cmdline.Usage(errors.New("--delay must be above 0 and at most 100ms, and --nodes at least 2"))
 		}
 		l.WarmUp = l.Duration / 4
-		err = l.WithTopic(ctx, start, func(t *loadgen.Target) error {
+		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
 			if err := t.Local.RelayPeers(ctx); err != nil {
-				return err
+				return nil, err
 			}
 			t.Process = (*cluster.Process)(t.Local.Process(1))
 			t.Local.SetRoundTrip(delay)
-			scores, err = measureRoundTrip(ctx, t, *l, delay, notes)
-			return err
+			return measureRoundTrip(ctx, t, *l, delay, notes)
 		})
-		return scores, err
 	})
 }
 

@@ -2,7 +2,6 @@ package scored
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -35,9 +34,7 @@ func AtLeast(name string, value, target float64, unit, note string) Score {
 func writeScores(out io.Writer, format, dir string, scores []Score) error {
 	machine := loadgen.MachineOf(cmp.Or(dir, os.TempDir()))
 	if format == "json" {
-		e := json.NewEncoder(out)
-		e.SetIndent("", "  ")
-		return e.Encode(map[string]any{"machine": machine, "figures": scores})
+		return loadgen.WriteJSON(out, map[string]any{"machine": machine, "figures": scores})
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "FIGURE\tMEASURED\tTARGET\tRESULT\tNOTE")

@@ -104,14 +104,14 @@ func produceSecured(ctx context.Context, l loadgen.Load, start loadgen.Start, ac
 		return nil, err
 	}
 	l.Serve = []string{"--auth", "scram", "--allow-insecure-auth=true", "--admin-password-file", file.Name(), "--trace-endpoint", collector, "--trace-sample", "0.01"}
-	err = l.WithTopic(ctx, start, func(t *loadgen.Target) (err error) {
+	return loadgen.WithTopic(ctx, &l, start, func(t *loadgen.Target) (*loadgen.Result, error) {
 		t.HTTP = "" // the metrics need a login, and are not reported
-		if err = restrict(ctx, t, l.Topic, acls); err == nil {
-			r, err = loadgen.MeasureProduce(ctx, t, &l, d)
+		if err := restrict(ctx, t, l.Topic, acls); err != nil {
+			return nil, err
 		}
-		return cmp.Or(err, ctx.Err())
+		r, err := loadgen.MeasureProduce(ctx, t, &l, d)
+		return r, cmp.Or(err, ctx.Err())
 	})
-	return r, err
 }
 
 // restrict replaces the superuser's client with that of a user who has n ACLs,

@@ -42,11 +42,9 @@ func RunStability(ctx context.Context, args []string, start loadgen.Start, _ io.
 			}
 			l.Rate = max(int64(r.RecordsPerSecond/2), 1)
 		}
-		err = l.WithTopic(ctx, start, func(t *loadgen.Target) (err error) {
-			scores, err = measureStability(ctx, t, l, d)
-			return err
+		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
+			return measureStability(ctx, t, l, d)
 		})
-		return scores, err
 	})
 }
 

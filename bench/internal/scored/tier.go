@@ -42,24 +42,24 @@ func RunTier(ctx context.Context, args []string, start loadgen.Start, _ io.Reade
 		if !ok || *endpoint == "" || volume < 64<<20 || l.Nodes != 1 {
 			return nil, cmdline.Usage(errors.New("bench tier needs --tier-url s3://…, --tier-endpoint, one node and a --volume of at least 64MiB"))
 		}
-		put, get, err := plainTransfer(ctx, strings.TrimRight(*endpoint, "/")+"/"+strings.Trim(bucket, "/")+"/plain-"+rand.Text(), l.Dir, volume/4)
+		put, get, err := plainTransfer(ctx, *endpoint, bucket, l.Dir, volume/4)
 		if err != nil {
 			return nil, err
 		}
 		l.Serve = append(l.Serve, "--tier-url", *url, "--tier-endpoint", *endpoint, "--tier-cache", "48MiB")
-		var small, large tierRun
-		err = l.WithTopic(ctx, start, func(t *loadgen.Target) error {
+		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
+			var small, large tierRun
 			if err := small.measure(ctx, t, l.Topic+"-small", volume/10); err != nil {
-				return err
+				return nil, err
 			}
-			return large.measure(ctx, t, l.Topic+"-large", volume)
+			err := large.measure(ctx, t, l.Topic+"-large", volume)
+			return []Score{
+				AtLeast("upload against plain PUT", loadgen.Over(large.upload, put), 0.7, "times", fmt.Sprintf("%.0f MB/s against %.0f MB/s", large.upload, put)),
+				AtLeast("remote read against plain GET", loadgen.Over(large.read, get), 0.7, "times", fmt.Sprintf("%.0f MB/s against %.0f MB/s", large.read, get)),
+				AtMost("requests of a remote seek", large.seek, 3, "requests", "the most of 4 seeks"),
+				AtMost("memory with ten times the backlog", loadgen.Over(large.memory, small.memory), 1.25, "times", fmt.Sprintf("%.0f MB against %.0f MB", large.memory/1e6, small.memory/1e6)),
+			}, err
 		})
-		return []Score{
-			AtLeast("upload against plain PUT", loadgen.Over(large.upload, put), 0.7, "times", fmt.Sprintf("%.0f MB/s against %.0f MB/s", large.upload, put)),
-			AtLeast("remote read against plain GET", loadgen.Over(large.read, get), 0.7, "times", fmt.Sprintf("%.0f MB/s against %.0f MB/s", large.read, get)),
-			AtMost("requests of a remote seek", large.seek, 3, "requests", "the most of 4 seeks"),
-			AtMost("memory with ten times the backlog", loadgen.Over(large.memory, small.memory), 1.25, "times", fmt.Sprintf("%.0f MB against %.0f MB", large.memory/1e6, small.memory/1e6)),
-		}, err
 	})
 }
 
@@ -139,7 +139,8 @@ func seekRequests(ctx context.Context, t *loadgen.Target, topic wire.TopicID, at
 }
 
 // plainTransfer returns the MB/s of one PUT and one GET of n bytes by curl.
-func plainTransfer(ctx context.Context, url, dir string, n int64) (put, get float64, err error) {
+func plainTransfer(ctx context.Context, endpoint, bucket, dir string, n int64) (put, get float64, err error) {
+	url := strings.TrimRight(endpoint, "/") + "/" + strings.Trim(bucket, "/") + "/plain-" + rand.Text()
 	file, err := os.CreateTemp(dir, "teralog-plain-")
 	if err != nil {
 		return 0, 0, err

@@ -56,12 +56,10 @@ func RunTxn(ctx context.Context, args []string, start loadgen.Start, _ io.Reader
 			return nil, err
 		}
 		defer release()
-		err = l.WithTopic(ctx, start, func(t *loadgen.Target) error {
+		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
 			b.c = t.Client
-			scores, err = b.measure(ctx, *rounds, *commits, loadgen.NewDisplay(notes, l.Quiet))
-			return err
+			return b.measure(ctx, *rounds, *commits, loadgen.NewDisplay(notes, l.Quiet))
 		})
-		return scores, err
 	})
 }
 

@@ -5,7 +5,6 @@ package suite
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -114,8 +113,6 @@ func RunLimits(ctx context.Context, args []string, _ loadgen.Start, _ io.Reader,
 	f.BoolVar(&l.quick, "quick", false, "one round of a tenth of the work, in less than 20 seconds")
 	f.Var(cmdline.OneOf(&l.format, "table", "json"), "o", "table or json")
 	switch err := f.Parse(args, out); {
-	case errors.Is(err, flag.ErrHelp):
-		return nil
 	case err != nil:
 		return err
 	case f.IsSet("rounds") && (l.rounds < 1 || l.rounds > 1000):

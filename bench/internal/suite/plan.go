@@ -161,13 +161,13 @@ func (p *planner) cpuPerRecord(ctx context.Context, brokers, readers int) (secon
 		return 0, err
 	}
 	defer release()
-	err = l.WithTopic(ctx, p.start, func(t *loadgen.Target) error {
+	return loadgen.WithTopic(ctx, &l, p.start, func(t *loadgen.Target) (float64, error) {
 		r, err := loadgen.MeasureProduce(ctx, t, &l, loadgen.NewDisplay(nil, true))
 		if err = cmp.Or(err, ctx.Err()); err != nil {
-			return err
+			return 0, err
 		}
 		if r.BrokerCPUPerMillion == nil {
-			return errors.New("no record was measured; raise --rate or --duration")
+			return 0, errors.New("no record was measured; raise --rate or --duration")
 		}
 		if r.RecordsPerSecond < 0.9*float64(l.Rate) {
 			p.warn("This machine did not sustain the measuring rate, which distorts the costs; lower --rate.")
@@ -175,10 +175,8 @@ func (p *planner) cpuPerRecord(ctx context.Context, brokers, readers int) (secon
 		page, err := t.Metrics(ctx)
 		stored := page["teralog_produce_bytes_total"]
 		p.Measured.StoredBytes, p.Measured.BatchBytes = loadgen.Over(stored, page["teralog_produce_records_total"]), loadgen.Over(stored, page["teralog_produce_batches_total"])
-		seconds = *r.BrokerCPUPerMillion / 1e6
-		return cmp.Or(err, (&outcome{Result: *r}).wrong())
+		return *r.BrokerCPUPerMillion / 1e6, cmp.Or(err, (&outcome{Result: *r}).wrong())
 	})
-	return seconds, err
 }
 
 func (p *planner) measureDisk(ctx context.Context) error {

@@ -8,7 +8,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -22,6 +21,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/bench/internal/loadgen"
+	"github.com/teralog/teralog/internal/harness/launch"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -78,10 +78,7 @@ func RunSuite(ctx context.Context, args []string, start loadgen.Start, _ io.Read
 	f.StringVar(&s.html, "html", "", "write an HTML report to this file (by default bench-suite.html)")
 	f.StringVar(&s.markdown, "markdown", "", "put the tables into this file, between its marker lines (by default BENCHMARKS.md, if there is one)")
 	quiet := f.Bool("q", false, "show no progress")
-	switch err := f.Parse(args, out); {
-	case errors.Is(err, flag.ErrHelp):
-		return nil
-	case err != nil:
+	if err := f.Parse(args, out); err != nil {
 		return err
 	}
 	if s.most < 1 || s.most > 100 {
@@ -390,11 +387,7 @@ func (s *suite) shortened(d time.Duration) time.Duration {
 
 // runChild runs `teralog bench` in a process of its own, and returns its output.
 func runChild(ctx context.Context, workload string, args ...string) ([]byte, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
-	cmd := exec.CommandContext(ctx, self, append([]string{"bench", workload}, args...)...)
+	cmd := exec.CommandContext(ctx, launch.Self(), append([]string{"bench", workload}, args...)...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(unix.SIGTERM) } // so that it stops its broker
 	cmd.WaitDelay = 20 * time.Second
 	cmd.SysProcAttr = &unix.SysProcAttr{Pdeathsig: unix.SIGKILL}

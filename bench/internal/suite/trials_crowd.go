@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,13 +15,12 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/teralog/teralog/bench/internal/baseline"
 	"github.com/teralog/teralog/bench/internal/cluster"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/harness/launch"
 )
 
 // crowdTrials are those with many of something, and those that look at the
@@ -109,11 +107,11 @@ func collecting() figureOf {
 
 // idleConnections is 15,000, or as many as descriptors allow.
 func idleConnections() int {
-	var l unix.Rlimit
-	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &l); err != nil {
+	files, err := host.MaxOpenFiles()
+	if err != nil {
 		return 1000
 	}
-	return int(min(15_000, max(int64(l.Cur)-2000, 100)))
+	return int(min(15_000, max(files-2000, 100)))
 }
 
 // when returns the others of a company: those given, if any at all.
@@ -274,10 +272,7 @@ func greedyTrials() []trial {
 	}
 	tenant := func(greedy bool) side {
 		return func(ctx context.Context, s *suite) (*outcome, error) {
-			addr, err := freeAddr()
-			if err != nil {
-				return nil, err
-			}
+			addr := launch.Address(0, 1)
 			backlog := []string{"consume", "--topic", "backlog", "--size", "1KiB", "--backlog", loadgen.Text(s.scaled(256 << 20)), "--warm-up", "0s"}
 			lagging := append(slices.Clip(backlog), "--server", addr, "--consumers", "100", "--duration", s.lasting(10*time.Second))
 			return company{
@@ -296,15 +291,6 @@ func greedyTrials() []trial {
 		baseline: tenant(false), engine: tenant(true),
 		figures: []figureOf{latencyAt("ack P99", 3, 1.5, p99)}, takes: 30 * time.Second, pairs: 3,
 	}}
-}
-
-// freeAddr returns a local address nobody listens on.
-func freeAddr() (string, error) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	return ln.Addr().String(), ln.Close()
 }
 
 func coldTrial(flags ...string) trial {

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/teralog/teralog/bench/peers/measure"
+	"github.com/teralog/teralog/internal/harness/launch"
 )
 
 const partitions = 6
@@ -67,25 +67,20 @@ func (o options) pinClients(ctx context.Context) error {
 
 // chooseAddresses sets the client addresses and returns those of the quorum,
 // also in the form NODE@ADDRESS,… that both systems take.
-func (c *cluster) chooseAddresses() (peers []string, voters string, err error) {
+func (c *cluster) chooseAddresses() (peers []string, voters string) {
 	for i := range c.replicas {
 		for _, list := range []*[]string{&c.seeds, &c.native, &peers} {
-			ln, err := net.Listen("tcp", "127.0.0.1:0")
-			if err != nil {
-				return nil, "", err
-			}
-			defer ln.Close()
-			*list = append(*list, ln.Addr().String())
+			*list = append(*list, launch.Address(0, i+1))
 		}
 		voters += fmt.Sprintf(",%d@%s", i+1, peers[i])
 	}
-	return peers, voters[1:], nil
+	return peers, voters[1:]
 }
 
 func (c *cluster) dataDir(i int) string { return filepath.Join(c.dir, fmt.Sprint(c.name, i+1)) }
 
-func (c *cluster) startTeralog(ctx context.Context) error {
-	_, voters, err := c.chooseAddresses()
+func (c *cluster) startTeralog(ctx context.Context) (err error) {
+	_, voters := c.chooseAddresses()
 	for i := 0; i < c.replicas && err == nil; i++ {
 		err = c.spawn(c.binary(), "serve", "--log-level", "error", "--node", fmt.Sprint(i+1), "--peers", voters,
 			"--data-dir", c.dataDir(i), "--listen", c.native[i], "--kafka-listen", c.seeds[i])
@@ -109,10 +104,7 @@ log.initial.task.delay.ms=100
 `
 
 func (c *cluster) startKafka(ctx context.Context) error {
-	peers, voters, err := c.chooseAddresses()
-	if err != nil {
-		return err
-	}
+	peers, voters := c.chooseAddresses()
 	for i := range c.replicas {
 		file := c.dataDir(i) + ".properties"
 		if err := os.WriteFile(file, fmt.Appendf(nil, kafkaSettings, i+1, voters, c.seeds[i], peers[i], c.dataDir(i), c.replicas, min(c.replicas, 2)), 0o600); err != nil {

@@ -2,8 +2,13 @@ package measure
 
 import (
 	"context"
+	"errors"
+	"flag"
 	"fmt"
+	"net"
+	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -55,4 +60,27 @@ func oneLine(text string) string {
 		line = lines[i] + "; " + line
 	}
 	return line[max(0, len(line)-most):]
+}
+
+// Main runs a comparison until it ends or is interrupted, and exits with 1 if it fails.
+func Main(name string, run func(ctx context.Context, args []string) error) {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if err := run(ctx, os.Args[1:]); err != nil && !errors.Is(err, flag.ErrHelp) {
+		fmt.Fprintf(os.Stderr, "%s: %v\n", name, err)
+		os.Exit(1)
+	}
+}
+
+// FreeAddrs returns n loopback addresses on which nobody listens.
+func FreeAddrs(n int) (addrs []string, err error) {
+	for range n {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return nil, err
+		}
+		defer l.Close() // all stay open until the last is found, so they differ
+		addrs = append(addrs, l.Addr().String())
+	}
+	return addrs, nil
 }

@@ -8,7 +8,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -94,7 +93,7 @@ func startCluster(ctx context.Context, implementation, dir string) (c cluster, e
 	if err != nil {
 		return nil, err
 	}
-	addrs, err := freeAddrs(nodes)
+	addrs, err := measure.FreeAddrs(nodes)
 	if err != nil {
 		return nil, err
 	}
@@ -207,17 +206,4 @@ func (c cluster) stop() error {
 		late.Stop()
 	}
 	return errors.Join(errs...)
-}
-
-// freeAddrs returns n loopback addresses on which nobody listens.
-func freeAddrs(n int) (addrs []string, err error) {
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close() // all stay open until the last is found, so they differ
-		addrs = append(addrs, l.Addr().String())
-	}
-	return addrs, nil
 }

@@ -10,24 +10,15 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/teralog/teralog/bench/peers/measure"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx, os.Args[1:]); err != nil && !errors.Is(err, flag.ErrHelp) {
-		fmt.Fprintln(os.Stderr, "raft:", err)
-		os.Exit(1)
-	}
-}
+func main() { measure.Main("raft", run) }
 
 func run(ctx context.Context, args []string) error {
 	if len(args) > 0 {

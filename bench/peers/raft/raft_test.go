@@ -21,7 +21,7 @@ import (
 func TestMembers(t *testing.T) {
 	for name, open := range members {
 		t.Run(name, func(t *testing.T) {
-			addrs, err := freeAddrs(nodes)
+			addrs, err := measure.FreeAddrs(nodes)
 			if err != nil {
 				t.Fatal(err)
 			}

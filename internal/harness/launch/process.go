@@ -87,7 +87,7 @@ func (p *Process) AwaitReady(ctx context.Context) error {
 	case <-p.Ready:
 		return nil
 	case <-p.Exited:
-		return fmt.Errorf("the broker did not become ready (%v): %s", p.Err, lastLine(p.log))
+		return fmt.Errorf("the broker did not become ready (%v): %s", p.Err, p.LastLine())
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -110,7 +110,7 @@ func (p *Process) Stop() error {
 	if err := p.end(syscall.SIGTERM); err != nil || p.Err == nil {
 		return err
 	}
-	return fmt.Errorf("the broker ended with %v: %s", p.Err, lastLine(p.log)) // not wrapped: its exit code is not ours
+	return fmt.Errorf("the broker ended with %v: %s", p.Err, p.LastLine()) // not wrapped: its exit code is not ours
 }
 
 func (p *Process) end(s os.Signal) error {
@@ -138,10 +138,10 @@ func field(line, label string) string {
 	return value
 }
 
-// lastLine quotes the log because a temporary one is gone by the time the user
-// sees the error.
-func lastLine(file string) []byte {
-	b, _ := os.ReadFile(file)
+// LastLine returns the end of the log. Errors quote it, because a temporary log is gone
+// by the time the user sees them.
+func (p *Process) LastLine() []byte {
+	b, _ := os.ReadFile(p.log)
 	b = bytes.TrimSpace(b)
 	return b[bytes.LastIndexByte(b, '\n')+1:]
 }
