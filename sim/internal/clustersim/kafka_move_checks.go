@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/mirrorcheck"
 	"github.com/teralog/teralog/wire"
 )
@@ -34,7 +33,9 @@ func (w *kafkaMove) check() {
 			c.Violate("the copy, promoted at offset %d, lacks the acknowledged %+v", w.fork, m)
 		}
 	}
-	w.checkGroup(id)
+	if w.consumed != 0 {
+		w.c.checkMirroredGroup(id, w.consumed, w.fork)
+	}
 	if got := w.verify(); (got.Difference != "") != differs {
 		c.Violate("mirror verify reports %+v; the copy lacks records of the source: %v", got, differs)
 	}
@@ -66,21 +67,6 @@ func latestRecords(c *cluster, id wire.PartitionID) (latest map[string]movedReco
 		}))
 	}
 	return latest, v.Log.Start()
-}
-
-func (w *kafkaMove) checkGroup(id wire.PartitionID) {
-	if w.consumed == 0 {
-		return
-	}
-	c, resp := w.c, new(wire.OffsetFetchResponse)
-	req := &wire.OffsetFetchRequest{Group: mirroredGroup, Partitions: []wire.PartitionID{id}}
-	c.await("the moved group's offset is being read", func(done func()) {
-		c.newClient().askShard(coord.GroupsTopic, mirroredGroup, req, resp, func(err error) {
-			if done(); err != nil || resp.Offsets[0].Offset < w.consumed || resp.Offsets[0].Offset > w.fork {
-				c.Violate("the group committed offset %d in the source, but resumes at %+v, %v", w.consumed, resp.Offsets, err)
-			}
-		})
-	})
 }
 
 // verify does what `teralog mirror verify` does.

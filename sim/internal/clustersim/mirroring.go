@@ -124,7 +124,7 @@ func (w *mirroring) unsettled() string {
 func (w *mirroring) check() {
 	c, source := w.c, w.source
 	if w.checkPromotion(source, c, w.fork, w.forced); !w.forced && w.consumed > 0 {
-		w.checkGroup()
+		w.c.checkMirroredGroup(w.c.mirroredPartition(), w.consumed, w.fork)
 	}
 	if w.delays.cancel(c, len(w.delays.distant)/2); c.Violation != "" {
 		return
@@ -198,13 +198,14 @@ func (w *mirroring) checkPromotion(source, target *cluster, fork wire.Offset, fo
 	}
 }
 
-func (w *mirroring) checkGroup() {
-	c, resp := w.c, new(wire.OffsetFetchResponse)
-	req := &wire.OffsetFetchRequest{Group: mirroredGroup, Partitions: []wire.PartitionID{c.mirroredPartition()}}
+// checkMirroredGroup checks that the group resumes between its commit in the source and the fork.
+func (c *cluster) checkMirroredGroup(id wire.PartitionID, consumed, fork wire.Offset) {
+	resp := new(wire.OffsetFetchResponse)
+	req := &wire.OffsetFetchRequest{Group: mirroredGroup, Partitions: []wire.PartitionID{id}}
 	c.await("the mirrored group's offset is being read", func(done func()) {
 		c.newClient().askShard(coord.GroupsTopic, mirroredGroup, req, resp, func(err error) {
-			if done(); err != nil || resp.Offsets[0].Offset < w.consumed || resp.Offsets[0].Offset > w.fork {
-				c.Violate("the group committed offset %d in the source, but resumes at %+v, %v", w.consumed, resp.Offsets, err)
+			if done(); err != nil || resp.Offsets[0].Offset < consumed || resp.Offsets[0].Offset > fork {
+				c.Violate("the group committed offset %d in the source, but resumes at %+v, %v", consumed, resp.Offsets, err)
 			}
 		})
 	})

@@ -86,25 +86,17 @@ func (w *compaction) verify(ctx context.Context) (string, error) {
 }
 
 func (w *compaction) compare(ctx context.Context) error {
-	x, err := w.c.NewConsumer(client.ConsumerOptions{})
-	if err != nil {
-		return err
-	}
-	defer x.Close()
 	got := map[string]string{}
-	for err = x.AssignTopic(ctx, compactedTopic, client.Range{From: client.Start(), To: client.End()}); err == nil; {
-		var records []client.Message
-		records, err = x.Poll(ctx)
-		for _, r := range records {
-			if got[string(r.Key)] != "" {
-				return fmt.Errorf("key %s appears again at offset %d", r.Key, r.Offset)
-			}
-			if string(r.Key) != w.unsure {
-				setOrDelete(got, r.Key, r.Value)
-			}
+	err := readCommitted(ctx, w.c, compactedTopic, client.Range{To: client.End()}, func(r *client.Message) error {
+		if got[string(r.Key)] != "" {
+			return fmt.Errorf("key %s appears again at offset %d", r.Key, r.Offset)
 		}
-	}
-	if err != client.ErrEnd {
+		if string(r.Key) != w.unsure {
+			setOrDelete(got, r.Key, r.Value)
+		}
+		return nil
+	})
+	if err != nil {
 		return err
 	}
 	if !maps.Equal(got, w.want) {
