@@ -82,7 +82,7 @@ func figure[T ~int64](n T) string {
 }
 
 // jsonFigure is figure for JSON, where unknown is null.
-func jsonFigure[T ~int64](n T) *T {
+func jsonFigure[T ~int64 | float64](n T) *T {
 	if n < 0 {
 		return nil
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"strings"
 	"time"
 
@@ -207,24 +206,19 @@ and settings of some topics to any cluster. Ctrl-C ends only the wait.
 	f.addRate()
 	f.addYes()
 	id := f.String("id", "", "the backup (default the newest)")
-	replicas := f.Int("r", 0, "replicas of each partition (default as in the backup, or the number of brokers if fewer)")
+	shape := f.topicFlags("replicas of each partition (default as in the backup, or the number of brokers if fewer)",
+		"a setting for all restored topics")
 	skipDamaged := f.Bool("skip-damaged", false, "restore what is intact, and name each hole")
 	dryRun := f.Bool("dry-run", false, "check the cluster and read the backup, but change nothing")
-	var topics, settings list
+	var topics list
 	f.Var(&topics, "topics", "only these topics, as NAME or NAME=NEW, separated by commas")
-	f.Var(&settings, "c", "a setting for all restored topics, key=value; may be repeated")
-	f.alias("r", "replicas", "replication-factor")
-	f.alias("c", "config")
 	return f.runJob(ctx, args, func(b client.Backups) (job client.BackupJob, err error) {
-		if f.isSet("r") && (*replicas < 1 || *replicas > math.MaxInt16) {
-			return job, usageError("-r %d: a partition has at least one replica, and at most one per broker", *replicas)
-		}
-		o := client.BackupRestoreOptions{ID: *id, Replication: int16(*replicas), Rate: f.rate}
+		o := client.BackupRestoreOptions{ID: *id, Rate: f.rate}
 		o.SkipDamaged, o.DryRun = *skipDamaged, *dryRun
 		if o.Topics, err = parseRenames(topics); err != nil {
 			return job, err
 		}
-		if o.Settings, err = parseSettings(settings); err != nil {
+		if o.Replication, o.Settings, err = shape.parse(); err != nil {
 			return job, err
 		}
 		if len(o.Topics) > 0 {

@@ -163,28 +163,25 @@ undone: older versions refuse the data directories afterwards.
 `, out)
 	dry := f.Bool("dry-run", false, "only check that every node supports the new level")
 	f.Bool("yes", false, "accepted for scripts; this command never asks")
-	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
-		d, err := c.DescribeCluster(ctx)
-		if err != nil {
-			return err
-		}
-		result := map[string]any{"from": d.Level, "to": d.MaxLevel, "dry_run": *dry}
-		if d.Level >= d.MaxLevel {
-			return f.report(result, "the cluster is already at feature level %d", d.Level)
-		}
-		if err := c.UpgradeCluster(ctx, *dry); err != nil {
-			return err
-		}
-		if *dry {
-			return f.report(result, "would raise the feature level from %d to %d", d.Level, d.MaxLevel)
-		}
-		if err := awaitCluster(ctx, c, "every node to register at the new level", func(d *wire.DescribeClusterResponse) bool {
-			return !slices.ContainsFunc(d.Nodes, func(n wire.NodeDescription) bool { return !n.Up })
-		}); err != nil {
-			return err
-		}
-		return f.report(result, "raised the feature level from %d to %d", d.Level, d.MaxLevel)
-	})
+	return runOn(ctx, f, args, (*client.Client).DescribeCluster,
+		func(c *client.Client, d *wire.DescribeClusterResponse) error {
+			result := map[string]any{"from": d.Level, "to": d.MaxLevel, "dry_run": *dry}
+			if d.Level >= d.MaxLevel {
+				return f.report(result, "the cluster is already at feature level %d", d.Level)
+			}
+			if err := c.UpgradeCluster(ctx, *dry); err != nil {
+				return err
+			}
+			if *dry {
+				return f.report(result, "would raise the feature level from %d to %d", d.Level, d.MaxLevel)
+			}
+			if err := awaitCluster(ctx, c, "every node to register at the new level", func(d *wire.DescribeClusterResponse) bool {
+				return !slices.ContainsFunc(d.Nodes, func(n wire.NodeDescription) bool { return !n.Up })
+			}); err != nil {
+				return err
+			}
+			return f.report(result, "raised the feature level from %d to %d", d.Level, d.MaxLevel)
+		})
 }
 
 // settleTimeout bounds the wait for a change that copies no data.

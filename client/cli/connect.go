@@ -87,6 +87,30 @@ func (f *flags) run(ctx context.Context, args []string, least, most int, do func
 	})
 }
 
+// runOn is run for a command without arguments that works on the result of one request.
+func runOn[T any](ctx context.Context, f *flags, args []string,
+	get func(*client.Client, context.Context) (T, error), do func(*client.Client, T) error) error {
+	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
+		v, err := get(c, ctx)
+		if err != nil {
+			return err
+		}
+		return do(c, v)
+	})
+}
+
+// runOnNamed is runOn for a command whose one argument names what to get.
+func runOnNamed[T any](ctx context.Context, f *flags, args []string,
+	get func(*client.Client, context.Context, string) (T, error), do func(*client.Client, T) error) error {
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		v, err := get(c, ctx, args[0])
+		if err != nil {
+			return err
+		}
+		return do(c, v)
+	})
+}
+
 // connect calls do with a client of a cluster that responds.
 func (f *flags) connect(ctx context.Context, do func(*client.Client) error) error {
 	o, err := f.clientOptions()

@@ -115,10 +115,7 @@ func (s *selection) assign(ctx context.Context, c *client.Client, x *client.Cons
 		return err
 	}
 	for _, p := range which {
-		r, err := s.window.Resolve(ctx, c, topic, p, s.clock)
-		if err == nil && s.untilEnd {
-			r.To, err = s.soonest(ctx, c, topic, p, r.To)
-		}
+		r, err := s.rangeOf(ctx, c, topic, p)
 		if err == nil {
 			err = x.Assign(ctx, topic, p, r)
 		}
@@ -174,14 +171,17 @@ func choose(ctx context.Context, c *client.Client, topic string, asked list) ([]
 	return which, nil
 }
 
-// soonest returns the end of a window that must not wait for records to come.
-func (s *selection) soonest(ctx context.Context, c *client.Client, topic string, partition int32, end client.Position) (client.Position, error) {
-	switch to := s.window.To; to.Kind {
-	case seek.Never:
-		return client.End(), nil
-	case seek.AtOffset:
-		now, err := c.Offset(ctx, topic, partition, s.end())
-		return client.At(min(now.Offset, wire.Offset(to.N))), err
+// rangeOf returns what to read of a partition. With --until-end it does not wait for records to come.
+func (s *selection) rangeOf(ctx context.Context, c *client.Client, topic string, p int32) (client.Range, error) {
+	r, err := s.window.Resolve(ctx, c, topic, p, s.clock)
+	switch to := s.window.To; {
+	case err != nil || !s.untilEnd:
+	case to.Kind == seek.Never:
+		r.To = client.End()
+	case to.Kind == seek.AtOffset: // the other kinds, the current end and a time, never wait
+		var end client.Found
+		end, err = c.Offset(ctx, topic, p, s.end())
+		r.To = client.At(min(end.Offset, wire.Offset(to.N)))
 	}
-	return end, nil // the end as it is now, or a time: neither waits
+	return r, err
 }

@@ -110,10 +110,7 @@ func (g *groupFlags) groupOptions(c *client.Client, topics []string, s *selectio
 		o.Range.To = client.End()
 	}
 	o.RangeOf = func(ctx context.Context, p client.TopicPartition) (client.Range, error) {
-		r, err := s.window.Resolve(ctx, c, p.Topic, p.Partition, s.clock)
-		if err == nil && s.untilEnd {
-			r.To, err = s.soonest(ctx, c, p.Topic, p.Partition, r.To)
-		}
+		r, err := s.rangeOf(ctx, c, p.Topic, p.Partition)
 		if from := s.window.From; err == nil && (from.Kind == seek.AtOffset || from.Kind == seek.AtStart && from.N > 0) {
 			var start wire.Offset // a new group must not be left with an offset outside the log
 			start, _, err = seek.Target{Topic: p.Topic, Partition: p.Partition, Place: from}.Locate(ctx, c, s.clock)

@@ -13,10 +13,10 @@ import (
 	"net/url"
 	"os"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -40,12 +40,11 @@ var (
 
 const maxPageBytes = 64 << 20
 
-// A bundlePart is one file of a bundle. It may have both content and an error.
+// A bundlePart is one file of a bundle. It may have content although collect fails.
 type bundlePart struct {
 	name    string
 	collect func(context.Context, io.Writer) error
 	content bytes.Buffer
-	err     error
 }
 
 func debugBundle(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
@@ -169,16 +168,12 @@ func getPage(ctx context.Context, o client.Options, page *url.URL, w io.Writer) 
 
 // writeBundle collects the parts at once, so that an outage costs one time-out.
 func writeBundle(ctx context.Context, w io.Writer, parts []*bundlePart) (problems int, _ error) {
-	var all sync.WaitGroup
-	for _, p := range parts {
-		all.Go(func() { p.err = p.collect(ctx, &p.content) })
-	}
-	all.Wait()
+	errs := task.Parallel(len(parts), func(i int) error { return parts[i].collect(ctx, &parts[i].content) })
 	archive, failures := zip.NewWriter(w), &bundlePart{name: "errors.txt"}
-	for _, p := range append(parts, failures) {
-		if p.err != nil {
+	for i, p := range append(parts, failures) {
+		if p != failures && errs[i] != nil {
 			problems++
-			fmt.Fprintf(&failures.content, "%s: %v\n", p.name, p.err)
+			fmt.Fprintf(&failures.content, "%s: %v\n", p.name, errs[i])
 		}
 		entry, err := archive.CreateHeader(&zip.FileHeader{Name: p.name, Method: zip.Deflate, Modified: time.Now()})
 		if err == nil {

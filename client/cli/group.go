@@ -138,20 +138,17 @@ recent rebalances. With -o json, "lag" is the total in records.
 
 func groupDescribe(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags(groupDescribeHelp, out)
-	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		d, err := c.DescribeGroup(ctx, args[0])
-		if err != nil {
-			return err
-		}
-		tables := []*table{newGroupTable()}
-		g := summarizeGroup(tables[0], d)
-		for _, t := range []*table{g.addPartitions(d.Partitions), g.addMembers(d.Members), g.addRebalances(d.Rebalances)} {
-			if len(t.lines) > 1 {
-				tables = append(tables, t)
+	return runOnNamed(ctx, f, args, (*client.Client).DescribeGroup,
+		func(_ *client.Client, d *wire.GroupDescription) error {
+			tables := []*table{newGroupTable()}
+			g := summarizeGroup(tables[0], d)
+			for _, t := range []*table{g.addPartitions(d.Partitions), g.addMembers(d.Members), g.addRebalances(d.Rebalances)} {
+				if len(t.lines) > 1 {
+					tables = append(tables, t)
+				}
 			}
-		}
-		return f.print(g, tables...)
-	})
+			return f.print(g, tables...)
+		})
 }
 
 func (g *groupJSON) addPartitions(partitions []wire.GroupPartition) *table {

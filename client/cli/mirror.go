@@ -67,19 +67,12 @@ and dead letters of their groups. The copies are read-only until a promotion.
 func mirrorAlter(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags("Usage: teralog mirror alter NAME [flags]\n\nChanges what the flags name. Any --source-* flag replaces all credentials and TLS\nsettings. Topics that are mirrored stay so until they are deleted.\n", out)
 	options := newMirrorFlags(f)
-	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		m, err := c.DescribeMirror(ctx, args[0])
-		if err != nil {
-			return err
-		}
+	return runOnNamed(ctx, f, args, (*client.Client).DescribeMirror, func(c *client.Client, m *wire.MirrorStatus) error {
 		setAccess, err := options.apply(&m.Spec)
 		if err == nil {
 			err = c.UpdateMirror(ctx, m.Spec, setAccess)
 		}
-		if err != nil {
-			return err
-		}
-		return f.report(map[string]any{"name": args[0], "altered": true}, "altered mirror %s", args[0])
+		return reportMirror(f, m.Spec.Name, "altered", err)
 	})
 }
 
@@ -112,13 +105,6 @@ type mirrorPartitionJSON struct {
 	Promoted   bool     `json:"promoted"`
 }
 
-func nonNegative[T int64 | float64](v T) *T {
-	if v < 0 {
-		return nil
-	}
-	return &v
-}
-
 func valueOrUnknown[T any](v *T) any {
 	if v == nil {
 		return "unknown"
@@ -135,14 +121,14 @@ func formatMirror(m *wire.MirrorStatus, summary *table) (mirrorJSON, *table) {
 	records, millis := m.Lag()
 	s := m.Spec
 	j := mirrorJSON{s.Name, m.State.String(), s.Source, m.SourceCluster.String(), s.Topics, s.Groups, s.Rate, s.Codec.String(), m.Forced,
-		nonNegative(records), nonNegative(float64(millis) / 1000), m.Problem(), []mirrorPartitionJSON{}, s.ACLs}
+		jsonFigure(records), jsonFigure(float64(millis) / 1000), m.Problem(), []mirrorPartitionJSON{}, s.ACLs}
 	summary.row(j.Name, j.State, cmp.Or(strings.Join(s.Source, ","), "-"), strings.Join(s.Topics, ","), len(m.Partitions),
 		valueOrUnknown(j.LagRecords), valueOrUnknown(j.LagSeconds), cmp.Or(j.Error, "-"))
 	progress, ends := newTable("TOPIC", "PARTITION", "END", "SOURCE-END", "LAG", "LAG-SECONDS", "ERROR"), newTable("TOPIC", "PARTITION", "END")
 	for _, p := range m.Partitions {
-		k := mirrorPartitionJSON{p.Topic, p.ID.Partition, nonNegative(int64(p.End)), nonNegative(int64(p.SourceEnd)), nil, nonNegative(float64(p.LagMillis) / 1000), p.Error, p.Forked}
+		k := mirrorPartitionJSON{p.Topic, p.ID.Partition, jsonFigure(int64(p.End)), jsonFigure(int64(p.SourceEnd)), nil, jsonFigure(float64(p.LagMillis) / 1000), p.Error, p.Forked}
 		if p.End >= 0 && p.SourceEnd >= 0 {
-			k.LagRecords = nonNegative(int64(max(p.SourceEnd-p.End, 0)))
+			k.LagRecords = jsonFigure(int64(max(p.SourceEnd-p.End, 0)))
 		}
 		j.Partitions = append(j.Partitions, k)
 		ends.row(k.Topic, k.Partition, valueOrUnknown(k.End))
@@ -160,11 +146,7 @@ func formatMirror(m *wire.MirrorStatus, summary *table) (mirrorJSON, *table) {
 
 func mirrorList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags("Usage: teralog mirror ls [flags]\n\nLists this cluster's mirrors. Those in the state \"remote\" belong to other clusters\nand copy compacted topics from this one.\n", out)
-	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
-		mirrors, err := c.ListMirrors(ctx)
-		if err != nil {
-			return err
-		}
+	return runOn(ctx, f, args, (*client.Client).ListMirrors, func(_ *client.Client, mirrors []wire.MirrorStatus) error {
 		all, t := []mirrorJSON{}, newMirrorTable()
 		for i := range mirrors {
 			j, _ := formatMirror(&mirrors[i], t)
@@ -176,11 +158,7 @@ func mirrorList(ctx context.Context, args []string, _ io.Reader, out, _ io.Write
 
 func mirrorStatus(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags("Usage: teralog mirror status NAME [flags]\n\nShows how far each partition is copied or, after a promotion, where the source's\nrecords end.\n", out)
-	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		m, err := c.DescribeMirror(ctx, args[0])
-		if err != nil {
-			return err
-		}
+	return runOnNamed(ctx, f, args, (*client.Client).DescribeMirror, func(_ *client.Client, m *wire.MirrorStatus) error {
 		summary := newMirrorTable()
 		j, partitions := formatMirror(m, summary)
 		return f.print(j, summary, partitions)

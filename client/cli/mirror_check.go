@@ -66,24 +66,15 @@ func planPromotion(ctx context.Context, f *flags, c *client.Client, name string,
 }
 
 func plannedTopics(plan client.MirrorPlan) *table {
-	size := func(bytes int64) string {
-		if bytes < 0 {
-			return "unknown"
-		}
-		return roughSize(bytes)
-	}
 	t := newTable("TOPIC", "PARTITIONS", "OFFSETS", "SIZE")
 	var partitions int
 	var offsets, bytes int64
 	for _, topic := range plan.Topics {
-		t.row(topic.Name, topic.Partitions, topic.Offsets, size(topic.Bytes))
-		if partitions, offsets = partitions+topic.Partitions, offsets+topic.Offsets; bytes < 0 || topic.Bytes < 0 {
-			bytes = -1
-		} else {
-			bytes += topic.Bytes
-		}
+		t.row(topic.Name, topic.Partitions, topic.Offsets, roughSize(topic.Bytes))
+		partitions, offsets = partitions+topic.Partitions, offsets+topic.Offsets
+		bytes = addFigures(bytes, topic.Bytes)
 	}
-	t.row("(total)", partitions, offsets, size(bytes))
+	t.row("(total)", partitions, offsets, roughSize(bytes))
 	return t
 }
 

@@ -258,23 +258,20 @@ bytes over each broker's disks. The moves continue in the background.
 	m := f.moveFlags()
 	cancel := f.Bool("cancel", false, "cancel all moves in progress instead")
 	f.Bool("yes", false, "accepted for scripts; this command never asks")
-	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
-		d, err := c.DescribeCluster(ctx)
-		if err != nil {
-			return err
-		}
-		all, err := c.ListPartitions(ctx, "", wire.AnyPartition)
-		if err != nil {
-			return err
-		}
-		if *cancel {
-			return cancelMoves(ctx, c, f, *m.dry, all...)
-		}
-		if d.UnderReplicated+d.Moving > 0 {
-			fmt.Fprintf(notes, "leaving out %d under-replicated and %d moving partitions; run this again when they have settled\n", d.UnderReplicated, d.Moving)
-		}
-		return runMoves(ctx, c, f, m, notes, all, client.PlanRebalance(d.Nodes, all))
-	})
+	return runOn(ctx, f, args, (*client.Client).DescribeCluster,
+		func(c *client.Client, d *wire.DescribeClusterResponse) error {
+			all, err := c.ListPartitions(ctx, "", wire.AnyPartition)
+			if err != nil {
+				return err
+			}
+			if *cancel {
+				return cancelMoves(ctx, c, f, *m.dry, all...)
+			}
+			if d.UnderReplicated+d.Moving > 0 {
+				fmt.Fprintf(notes, "leaving out %d under-replicated and %d moving partitions; run this again when they have settled\n", d.UnderReplicated, d.Moving)
+			}
+			return runMoves(ctx, c, f, m, notes, all, client.PlanRebalance(d.Nodes, all))
+		})
 }
 
 func nextDir(p wire.PartitionStatus) (dir wire.UUID) {

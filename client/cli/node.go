@@ -75,34 +75,31 @@ func nodeLs(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) e
   teralog node ls --dirs
 `, out)
 	showDirs := f.Bool("dirs", false, "also list the data directories")
-	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
-		d, err := c.DescribeCluster(ctx)
-		if err != nil {
-			return err
-		}
-		var rows []nodeRow
-		nodes := newTable("NODE", "ADDRESS", "STATE", "ROLE", "RACK", "POOL", "LEADERS", "REPLICAS", "BYTES")
-		dirs := newTable("NODE", "DIRECTORY", "ID", "FAILED", "REPLICAS", "BYTES", "FREE")
-		for _, n := range d.Nodes {
-			row := nodeRow{n.ID, n.Addr, nodeState(n), n.Up, n.Voter, n.ID == d.Controller, n.Rack, n.Pool, n.Leaders, n.Replicas, jsonFigure(nodeBytes(n)), []dirRow{}}
-			role := "observer"
-			if row.Controller {
-				role = "controller"
-			} else if n.Voter {
-				role = "voter"
+	return runOn(ctx, f, args, (*client.Client).DescribeCluster,
+		func(_ *client.Client, d *wire.DescribeClusterResponse) error {
+			var rows []nodeRow
+			nodes := newTable("NODE", "ADDRESS", "STATE", "ROLE", "RACK", "POOL", "LEADERS", "REPLICAS", "BYTES")
+			dirs := newTable("NODE", "DIRECTORY", "ID", "FAILED", "REPLICAS", "BYTES", "FREE")
+			for _, n := range d.Nodes {
+				row := nodeRow{n.ID, n.Addr, nodeState(n), n.Up, n.Voter, n.ID == d.Controller, n.Rack, n.Pool, n.Leaders, n.Replicas, jsonFigure(nodeBytes(n)), []dirRow{}}
+				role := "observer"
+				if row.Controller {
+					role = "controller"
+				} else if n.Voter {
+					role = "voter"
+				}
+				nodes.row(n.ID, cmp.Or(n.Addr, "unknown"), row.State, role, cmp.Or(n.Rack, "-"), cmp.Or(n.Pool, "-"), n.Leaders, n.Replicas, roughSize(nodeBytes(n)))
+				for _, dir := range n.Dirs {
+					row.Directories = append(row.Directories, dirRow{dir.ID.String(), dir.Path, dir.Failed, dir.Replicas, jsonFigure(dir.Bytes), jsonFigure(dir.Free)})
+					dirs.row(n.ID, cmp.Or(dir.Path, "unknown"), dir.ID, dir.Failed, dir.Replicas, roughSize(dir.Bytes), roughSize(dir.Free))
+				}
+				rows = append(rows, row)
 			}
-			nodes.row(n.ID, cmp.Or(n.Addr, "unknown"), row.State, role, cmp.Or(n.Rack, "-"), cmp.Or(n.Pool, "-"), n.Leaders, n.Replicas, roughSize(nodeBytes(n)))
-			for _, dir := range n.Dirs {
-				row.Directories = append(row.Directories, dirRow{dir.ID.String(), dir.Path, dir.Failed, dir.Replicas, jsonFigure(dir.Bytes), jsonFigure(dir.Free)})
-				dirs.row(n.ID, cmp.Or(dir.Path, "unknown"), dir.ID, dir.Failed, dir.Replicas, roughSize(dir.Bytes), roughSize(dir.Free))
+			if *showDirs {
+				return f.print(rows, nodes, dirs)
 			}
-			rows = append(rows, row)
-		}
-		if *showDirs {
-			return f.print(rows, nodes, dirs)
-		}
-		return f.print(rows, nodes)
-	})
+			return f.print(rows, nodes)
+		})
 }
 
 func nodeIn(d *wire.DescribeClusterResponse, id wire.NodeID) *wire.NodeDescription {

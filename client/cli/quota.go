@@ -78,11 +78,7 @@ Takes effect at once. Limits that are not given stay; 0 or none removes one.
 
 func quotaLs(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags("Usage: teralog quota ls [flags]\n\nClient quotas, and limits from broker and topic settings, are not listed.\n\n  teralog quota ls -o json\n", out)
-	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
-		quotas, err := c.ListQuotas(ctx)
-		if err != nil {
-			return err
-		}
+	return runOn(ctx, f, args, (*client.Client).ListQuotas, func(_ *client.Client, quotas []wire.Quota) error {
 		rows, t := []any{}, newTable("SCOPE", "NAME", "BYTES/S", "REQUESTS/S", "CONNECTIONS", "PARTITIONS")
 		for _, q := range quotas {
 			rows = append(rows, map[string]any{"scope": q.Scope, "name": q.Name, "bytes": q.Bytes, "requests": q.Requests, "connections": q.Connections, "partitions": q.Partitions})

@@ -50,15 +50,11 @@ func topicCreate(ctx context.Context, args []string, _ io.Reader, out, _ io.Writ
   teralog topic create orders -p 12 -c flush=sync -c retention.age=7d
 `, out)
 	partitions := f.Int("p", 1, "number of partitions")
-	replicas := f.Int("r", 0, "replicas of each partition (default 3, or the number of brokers if fewer)")
+	shape := f.topicFlags("replicas of each partition (default 3, or the number of brokers if fewer)", "a setting")
 	exists := f.Bool("if-not-exists", false, "succeed if the topic exists, whatever its settings")
 	dry := f.Bool("dry-run", false, "validate the request without creating the topic")
 	placement := f.placementFlag()
-	var settings list
-	f.Var(&settings, "c", "a setting, key=value; may be repeated")
 	f.alias("p", "partitions")
-	f.alias("r", "replicas", "replication-factor")
-	f.alias("c", "config")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
 		if !f.isSet("p") {
 			*partitions = max(len(*placement), 1)
@@ -66,11 +62,8 @@ func topicCreate(ctx context.Context, args []string, _ io.Reader, out, _ io.Writ
 		if *partitions < 1 || *partitions > math.MaxInt32 {
 			return usageError("-p %d is out of range: a topic has at least one partition", *partitions)
 		}
-		if f.isSet("r") && (*replicas < 1 || *replicas > math.MaxInt16) {
-			return usageError("-r %d: a partition has at least one replica, and at most one per broker", *replicas)
-		}
-		spec := client.TopicSpec{Name: args[0], Partitions: int32(*partitions), Replication: int16(*replicas), Placement: *placement, ValidateOnly: *dry}
-		if spec.Settings, err = parseSettings(settings); err != nil {
+		spec := client.TopicSpec{Name: args[0], Partitions: int32(*partitions), Placement: *placement, ValidateOnly: *dry}
+		if spec.Replication, spec.Settings, err = shape.parse(); err != nil {
 			return err
 		}
 		id, err := c.CreateTopic(ctx, spec)

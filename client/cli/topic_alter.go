@@ -21,23 +21,18 @@ Changes a topic while it serves. `+"`teralog topic create --help`"+` lists the s
   teralog topic alter orders --unset retention
   teralog topic alter orders -r 3 --wait
 `, out)
-	var set, unset list
-	f.Var(&set, "c", "a setting, key=value; may be repeated")
+	var unset list
 	f.Var(&unset, "unset", "a setting to return to its default; may be repeated")
-	replicas := f.Int("r", 0, "the new number of replicas")
-	f.alias("c", "config", "set")
+	shape := f.topicFlags("the new number of replicas", "a setting")
+	f.alias("c", "set")
 	f.alias("unset", "delete-config")
-	f.alias("r", "replicas", "replication-factor")
 	m := f.moveFlags()
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
-		if f.isSet("r") && (*replicas < 1 || *replicas > math.MaxInt16) {
-			return usageError("-r %d: a partition has at least one replica, and at most one per broker", *replicas)
-		}
-		if len(set)+len(unset)+*replicas == 0 {
+		if len(shape.settings)+len(unset) == 0 && !f.isSet("r") {
 			return usageError("nothing to change; give -c KEY=VALUE, --unset KEY or -r N")
 		}
-		name, change := args[0], client.TopicChange{Unset: unset, Replication: int16(*replicas)}
-		if change.Set, err = parseSettings(set); err != nil {
+		name, change := args[0], client.TopicChange{Unset: unset}
+		if change.Replication, change.Set, err = shape.parse(); err != nil {
 			return err
 		}
 		if err := m.start(ctx, c, func(validateOnly bool) error {
@@ -46,11 +41,11 @@ Changes a topic while it serves. `+"`teralog topic create --help`"+` lists the s
 		}); err != nil {
 			return err
 		}
-		if m.waits() && *replicas > 0 {
-			if err := awaitReplication(ctx, c, notes, name, *replicas); err != nil {
+		if m.waits() && shape.replicas > 0 {
+			if err := awaitReplication(ctx, c, notes, name, shape.replicas); err != nil {
 				return err
 			}
-		} else if *replicas > 0 && !*m.dry && !f.json() {
+		} else if shape.replicas > 0 && !*m.dry && !f.json() {
 			fmt.Fprintln(notes, "replicas change in the background; follow them with `teralog cluster moves --wait`")
 		}
 		return f.report(topicSummary{Name: name, Result: tense(*m.dry, "dry_run", "altered")}, "%s topic %s", tense(*m.dry, "would alter", "altered"), name)
@@ -96,23 +91,20 @@ func topicTrash(ctx context.Context, args []string, _ io.Reader, out, _ io.Write
 
 Lists the deleted topics that are still within their trash.period.
 `, out)
-	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
-		d, err := c.DescribeCluster(ctx)
-		if err != nil {
-			return err
-		}
-		type row struct {
-			topicSummary
-			PurgeAt int64 `json:"purge_at"`
-		}
-		rows, text := []row{}, newTable("TOPIC", "ID", "KEPT UNTIL")
-		slices.SortFunc(d.Trash, func(a, b wire.TrashedTopic) int { return strings.Compare(a.Name, b.Name) })
-		for _, t := range d.Trash {
-			rows = append(rows, row{topicSummary{Name: t.Name, ID: t.ID, IDString: t.ID}, t.PurgeAt})
-			text.row(t.Name, t.ID, formatTime(t.PurgeAt))
-		}
-		return f.print(rows, text)
-	})
+	return runOn(ctx, f, args, (*client.Client).DescribeCluster,
+		func(_ *client.Client, d *wire.DescribeClusterResponse) error {
+			type row struct {
+				topicSummary
+				PurgeAt int64 `json:"purge_at"`
+			}
+			rows, text := []row{}, newTable("TOPIC", "ID", "KEPT UNTIL")
+			slices.SortFunc(d.Trash, func(a, b wire.TrashedTopic) int { return strings.Compare(a.Name, b.Name) })
+			for _, t := range d.Trash {
+				rows = append(rows, row{topicSummary{Name: t.Name, ID: t.ID, IDString: t.ID}, t.PurgeAt})
+				text.row(t.Name, t.ID, formatTime(t.PurgeAt))
+			}
+			return f.print(rows, text)
+		})
 }
 
 func topicUndelete(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math"
 	"slices"
 
 	"github.com/teralog/teralog/client"
@@ -20,11 +19,8 @@ with that cluster's --tier-url. Records it had not uploaded are not restored.
   teralog topic restore orders -c retention.age=none
 `, out)
 	source := f.String("source", "", "the stored topic to use if several have the name; the error lists them")
-	replicas := f.Int("r", 0, "replicas of each partition (default 3, or the number of brokers if fewer)")
-	var settings list
-	f.Var(&settings, "c", "a setting that overrides the stored one, key=value; may be repeated")
-	f.alias("r", "replicas", "replication-factor")
-	f.alias("c", "config")
+	shape := f.topicFlags("replicas of each partition (default 3, or the number of brokers if fewer)",
+		"a setting that overrides the stored one")
 	type row struct {
 		Partition int         `json:"partition"`
 		Start     wire.Offset `json:"start"`
@@ -32,11 +28,8 @@ with that cluster's --tier-url. Records it had not uploaded are not restored.
 		Bytes     int64       `json:"remote_bytes"`
 	}
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
-		if f.isSet("r") && (*replicas < 1 || *replicas > math.MaxInt16) {
-			return usageError("-r %d: a partition has at least one replica, and at most one per broker", *replicas)
-		}
-		o := client.RestoreOptions{Source: *source, Replication: int16(*replicas)}
-		if o.Settings, err = parseSettings(settings); err != nil {
+		o := client.RestoreOptions{Source: *source}
+		if o.Replication, o.Settings, err = shape.parse(); err != nil {
 			return err
 		}
 		id, ranges, err := c.RestoreTopic(ctx, args[0], o)

@@ -89,11 +89,7 @@ func txnList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) 
 
 func txnDescribe(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags("Usage: teralog txn describe ID [flags]\n\nShows the latest transaction of a transactional id, and the partitions in which it\nhas not ended yet.\n", out)
-	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		d, err := c.DescribeTxn(ctx, args[0])
-		if err != nil {
-			return err
-		}
+	return runOnNamed(ctx, f, args, (*client.Client).DescribeTxn, func(c *client.Client, d wire.TxnDescription) error {
 		names, err := listTopicsByID(ctx, c)
 		if err != nil {
 			return err
@@ -114,17 +110,13 @@ func txnAbort(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer)
 	f := newFlags("Usage: teralog txn abort ID [flags]\n\nAborts the open transaction of a transactional id, as its time-out would. Its\nproducer cannot commit it any more.\n", out)
 	f.Bool("yes", false, "accepted for scripts; abort asks no question")
 	f.alias("yes", "y")
-	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		d, err := c.DescribeTxn(ctx, args[0])
-		if err != nil {
-			return err
-		}
+	return runOnNamed(ctx, f, args, (*client.Client).DescribeTxn, func(c *client.Client, d wire.TxnDescription) error {
 		if d.State != wire.TxnOpen && d.State != wire.TxnAborting {
-			return wire.Errorf(wire.CodeInvalidTxnState, "%q has no open transaction: its state is %v", args[0], d.State)
+			return wire.Errorf(wire.CodeInvalidTxnState, "%q has no open transaction: its state is %v", d.Producer.TxnID, d.State)
 		}
 		if err := c.AbortTxn(ctx, d.Producer); err != nil {
 			return err
 		}
-		return f.report(map[string]string{"id": args[0], "state": wire.TxnAborted.String()}, "aborted transaction %s", printable(args[0]))
+		return f.report(map[string]string{"id": d.Producer.TxnID, "state": wire.TxnAborted.String()}, "aborted transaction %s", printable(d.Producer.TxnID))
 	})
 }

@@ -144,11 +144,7 @@ The user's ACLs remain, and apply to any later user or certificate of that name.
 
 func userLs(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags("Usage: teralog user ls [flags]\n\n  teralog user ls -o json\n", out)
-	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
-		users, err := c.ListUsers(ctx)
-		if err != nil {
-			return err
-		}
+	return runOn(ctx, f, args, (*client.Client).ListUsers, func(_ *client.Client, users []wire.User) error {
 		rows, t := []any{}, newTable("USER", "TENANT", "SUPERUSER", "PASSWORD")
 		for _, u := range users {
 			rows = append(rows, map[string]any{"name": u.Name, "tenant": u.Tenant, "superuser": u.Superuser, "has_password": u.HasPassword})

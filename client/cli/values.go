@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"math"
 	"regexp"
 	"strconv"
 	"strings"
@@ -87,4 +88,29 @@ func unescape(s string) string {
 		text, _ := strconv.Unquote(`"` + strings.Replace(e, `\0`, `\x00`, 1) + `"`)
 		return text
 	})
+}
+
+// topicFlags are -r and -c, of the commands that create, restore or change topics.
+type topicFlags struct {
+	f        *flags
+	replicas int
+	settings list
+}
+
+func (f *flags) topicFlags(replicasDoc, settingDoc string) *topicFlags {
+	t := &topicFlags{f: f}
+	f.IntVar(&t.replicas, "r", 0, replicasDoc)
+	f.Var(&t.settings, "c", settingDoc+", key=value; may be repeated")
+	f.alias("r", "replicas", "replication-factor")
+	f.alias("c", "config")
+	return t
+}
+
+// parse returns 0 replicas if -r was not given.
+func (t *topicFlags) parse() (replicas int16, _ []wire.Setting, _ error) {
+	if t.f.isSet("r") && (t.replicas < 1 || t.replicas > math.MaxInt16) {
+		return 0, nil, usageError("-r %d: a partition has at least one replica, and at most one per broker", t.replicas)
+	}
+	settings, err := parseSettings(t.settings)
+	return int16(t.replicas), settings, err
 }
