@@ -18,6 +18,7 @@ import (
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client/cli"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/sim"
 	"github.com/teralog/teralog/wire"
 )
@@ -115,12 +116,8 @@ func run(ctx context.Context, args []string, in io.Reader, out, notes io.Writer)
 	} else if near := wire.Nearest(name, names); near != "" {
 		hint = fmt.Sprintf("did you mean %q?", near)
 	}
-	return cli.ReportError(notes, "teralog", args, usageError{fmt.Errorf("unknown command %q; %s", name, hint)})
+	return cli.ReportError(notes, "teralog", args, exitcode.Misuse(fmt.Errorf("unknown command %q; %s", name, hint)))
 }
-
-type usageError struct{ error }
-
-func (usageError) ExitCode() int { return 2 }
 
 func completion(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	return cli.Completion(args, out, func(path []string) string {

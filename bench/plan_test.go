@@ -5,13 +5,12 @@ package bench
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"io"
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/suite"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/sim/testenv"
 )
 
@@ -45,7 +44,7 @@ func TestPlanUsage(t *testing.T) {
 	for _, bad := range []string{"messages-per-day=0", "messages-per-day=NaN", "messages-per-day=1,5", "peak=0.5", "utilization=70",
 		"replicas=0", "readers=-1", "retention=0s", "cores=0", "disk=0", "size=0", "rounds=0", "network=Inf", "duration=0s"} {
 		err := Run(t.Context(), []string{"plan", "--messages-per-day=2T", "--" + bad}, nil, nil, io.Discard, io.Discard)
-		if name, _, _ := strings.Cut(bad, "="); !errors.As(err, new(cmdline.UsageError)) || !strings.Contains(err.Error(), name) {
+		if name, _, _ := strings.Cut(bad, "="); exitcode.Of(err) != exitcode.Usage || !strings.Contains(err.Error(), name) {
 			t.Errorf("--%s: %v", bad, err)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -163,7 +163,7 @@ func TestVerifyCommand(t *testing.T) {
 	f := func(want string, args ...string) {
 		t.Helper()
 		out, err := run(args...)
-		if coded := (cmdline.UsageError{}); !errors.As(err, &coded) || !strings.Contains(err.Error(), want) || out != "" {
+		if exitcode.Of(err) != exitcode.Usage || !strings.Contains(err.Error(), want) || out != "" {
 			t.Fatalf("%q: %q, %v; want %q", args, out, err, want)
 		}
 	}

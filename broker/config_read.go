@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"github.com/teralog/teralog/broker/internal/base/config"
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
+	"github.com/teralog/teralog/internal/exitcode"
 )
 
 // Set gives the named setting a value. The error for an unknown name or an

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/config"
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
+	"github.com/teralog/teralog/internal/exitcode"
 )
 
 // A Setting is a key as it is in force. The value of a secret is hidden.

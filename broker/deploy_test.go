@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
+	"github.com/teralog/teralog/internal/exitcode"
 )
 
 const unitFile = "../deploy/systemd/teralog.service"

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )

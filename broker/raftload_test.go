@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
+	"github.com/teralog/teralog/internal/exitcode"
 )
 
 func TestRaftLoadFlags(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/sim/testenv"

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/trace"
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
@@ -20,6 +19,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"

@@ -6,8 +6,8 @@ import (
 	"io"
 	"strings"
 
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
 	"github.com/teralog/teralog/broker/internal/ops/inject"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/internal/fault"
 )
 

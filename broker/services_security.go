@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
@@ -17,6 +16,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/wire"
 )
 

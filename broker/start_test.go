@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )

@@ -10,7 +10,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/broker/internal/base/events"
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
+	"github.com/teralog/teralog/internal/exitcode"
 )
 
 func (c *Config) keyFiles() certs.Files {

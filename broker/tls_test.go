@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/sim/internal/clustersim"
 	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/sim/internal/raftsim"
@@ -44,16 +45,12 @@ and the command that reproduces it; sim raft also prints a minimized scenario.
 With -o json every subcommand prints one JSON object, and a trace goes to stderr.
 `
 
-type usage struct{ error }
-
-func (usage) ExitCode() int { return 2 }
-
 // Run is the command `teralog sim`.
 func Run(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	if len(args) == 0 || args[0] == "-h" || args[0] == "--help" || args[0] == "help" {
 		fmt.Fprint(notes, help)
 		if len(args) == 0 {
-			return usage{errors.New("one, cluster, raft, kill, torture or site-loss?")}
+			return exitcode.Misuse(errors.New("one, cluster, raft, kill, torture or site-loss?"))
 		}
 		return nil
 	}
@@ -73,7 +70,7 @@ func Run(ctx context.Context, args []string, in io.Reader, out, notes io.Writer)
 	case "broker": // a child of these three
 		return torture.ServeBroker(ctx, args[1:], in, out, notes)
 	}
-	return usage{fmt.Errorf("unknown subcommand %q; see teralog sim --help", args[0])}
+	return exitcode.Misuse(fmt.Errorf("unknown subcommand %q; see teralog sim --help", args[0]))
 }
 
 // A simulation is something that is run from seeds.
@@ -104,7 +101,7 @@ func (s simulation) command(ctx context.Context, args []string, out, notes io.Wr
 		fmt.Fprint(notes, help)
 		return nil
 	case err != nil || len(rest) > 0:
-		return usage{errors.Join(err, errors.New("see teralog sim --help"))}
+		return exitcode.Misuse(errors.Join(err, errors.New("see teralog sim --help")))
 	}
 	sum, events, started := &summary{Simulation: s.name, Seed: *seed, Seen: map[string]int{}}, out, time.Now()
 	if *asJSON {

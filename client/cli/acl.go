@@ -202,7 +202,7 @@ first unless a principal, a resource and an operation are all given.
 			return err
 		}
 		if acls = slices.DeleteFunc(acls, func(a wire.ACL) bool { return *allow != *deny && a.Deny != *deny }); len(acls) == 0 {
-			return &exitError{exitNotFound, errors.New("no rule matches; `teralog acl ls` lists them")}
+			return &exitError{Code: exitNotFound, Err: errors.New("no rule matches; `teralog acl ls` lists them")}
 		}
 		if _, partial := s.expand(false); !*dry {
 			if err := confirm(ctx, in, notes, *yes || partial == nil, fmt.Sprintf("delete %d rules", len(acls)), "yes"); err != nil {
@@ -241,7 +241,7 @@ Rules for specific hosts apply only with --host.
 		warnUnenforced(notes, r)
 		decision := "allowed"
 		if !r.Allowed {
-			decision, err = "denied", &exitError{code: exitAuth}
+			decision, err = "denied", &exitError{Code: exitAuth}
 		}
 		return cmp.Or(f.report(map[string]any{"allowed": r.Allowed, "reason": r.Reason, "enforced": r.Enforced}, "%s (%s)", decision, r.Reason), err)
 	})

@@ -40,7 +40,7 @@ func dispatch(ctx context.Context, command string, subs []subcommand, args []str
 	help += fmt.Sprintf("\nRun `teralog %s COMMAND --help` for flags and examples.\n", command)
 	if len(args) == 0 {
 		fmt.Fprint(notes, help)
-		return &exitError{code: exitUsage}
+		return &exitError{Code: exitUsage}
 	}
 	if slices.Contains([]string{"-h", "-help", "--help", "help"}, args[0]) {
 		_, err := fmt.Fprint(out, help)

@@ -146,7 +146,7 @@ Exits with 10 while there is a problem; warnings do not change the exit code.
 				shown, err = h, f.print(h, h.table())
 			}
 			if !watching && !shown.Healthy {
-				return true, &exitError{exitUnhealthy, err}
+				return true, &exitError{Code: exitUnhealthy, Err: err}
 			}
 			return !watching || *until && shown.Healthy, err
 		})

@@ -149,7 +149,7 @@ func (p *printer) runGroup(ctx context.Context, c *client.Client, o client.Group
 		commitErr = g.CommitRecords(last, written...)
 	}
 	if commitErr = cmp.Or(commitErr, g.Close()); commitErr != nil {
-		return &exitError{cmp.Or(exitCodes[wire.CodeOf(commitErr)], exitUnreachable), fmt.Errorf("the last records may be printed again: %v", commitErr)}
+		return &exitError{Code: cmp.Or(exitCodes[wire.CodeOf(commitErr)], exitUnreachable), Err: fmt.Errorf("the last records may be printed again: %v", commitErr)}
 	}
 	if errors.Is(err, client.ErrEnd) || errors.Is(err, syscall.EPIPE) {
 		return nil

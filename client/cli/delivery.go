@@ -162,5 +162,5 @@ func (d *delivery) end() error {
 	case d.good == 0:
 		return fmt.Errorf("none of %d records was acknowledged; the first: %w", d.bad, d.first)
 	}
-	return &exitError{exitPartly, fmt.Errorf("%d records were acknowledged, %d were not", d.good, d.bad)}
+	return &exitError{Code: exitPartly, Err: fmt.Errorf("%d records were acknowledged, %d were not", d.good, d.bad)}
 }

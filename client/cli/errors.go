@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -69,24 +70,10 @@ var exitCodes = map[wire.Code]int{
 	wire.CodeOutOfRange:        exitConflict,
 }
 
-// An exitError is an error that says how the process ends. Without err it ends
-// silently, since everything has been said.
-type exitError struct {
-	code int
-	err  error
-}
-
-func (e *exitError) Error() string {
-	if e.err == nil {
-		return ""
-	}
-	return e.err.Error()
-}
-func (e *exitError) Unwrap() error { return e.err }
-func (e *exitError) ExitCode() int { return e.code }
+type exitError = exitcode.Error
 
 func usageError(format string, args ...any) error {
-	return &exitError{exitUsage, fmt.Errorf(format, args...)}
+	return &exitError{Code: exitUsage, Err: fmt.Errorf(format, args...)}
 }
 
 // coded gives err the exit code of its kind.
@@ -98,13 +85,13 @@ func coded(ctx context.Context, err error) error {
 	case err == nil || errors.As(err, &exit):
 		return err
 	case ctx.Err() != nil:
-		return &exitError{exitInterrupted, errors.New("interrupted")}
+		return &exitError{Code: exitInterrupted, Err: errors.New("interrupted")}
 	case incomplete(err):
-		return &exitError{exitPartly, err}
+		return &exitError{Code: exitPartly, Err: err}
 	case exitCodes[code] != 0:
-		return &exitError{exitCodes[code], err}
+		return &exitError{Code: exitCodes[code], Err: err}
 	case errors.As(err, &dial) || errors.Is(err, wire.ErrNotSent) && code == wire.CodeInternal || errors.As(err, &cert) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, client.ErrTimeout):
-		return &exitError{exitUnreachable, err}
+		return &exitError{Code: exitUnreachable, Err: err}
 	}
 	return err
 }
@@ -115,11 +102,7 @@ func ReportError(w io.Writer, prefix string, args []string, err error) int {
 	if err == nil {
 		return 0
 	}
-	exit := 1
-	var e interface{ ExitCode() int }
-	if errors.As(err, &e) {
-		exit = e.ExitCode()
-	}
+	exit := exitcode.Of(err)
 	switch {
 	case err.Error() == "":
 	case wantsJSON(args):

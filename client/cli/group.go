@@ -247,7 +247,7 @@ func groupEvict(ctx context.Context, args []string, _ io.Reader, out, _ io.Write
 			}
 		}
 		if err := c.RemoveGroupMember(ctx, d.Name, id); errors.Is(err, wire.CodeUnknownMember) {
-			return &exitError{exitNotFound, err}
+			return &exitError{Code: exitNotFound, Err: err}
 		} else if err != nil {
 			return err
 		}

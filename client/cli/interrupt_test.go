@@ -45,7 +45,7 @@ func setLastFlush(t *testing.T, d time.Duration) {
 
 func mustBeInterrupted(t *testing.T, err error) {
 	t.Helper()
-	if coded, ok := err.(*exitError); !ok || coded.code != exitInterrupted {
+	if coded, ok := err.(*exitError); !ok || coded.Code != exitInterrupted {
 		t.Fatalf("it ends with %v, not as interrupted", err)
 	}
 }

@@ -45,7 +45,7 @@ func planMirror(ctx context.Context, f *flags, c *client.Client, spec wire.Mirro
 	if err := f.print(plan, tables...); err != nil || len(blockers) == 0 {
 		return err
 	}
-	return &exitError{exitConflict, errors.New("not everything can be mirrored")}
+	return &exitError{Code: exitConflict, Err: errors.New("not everything can be mirrored")}
 }
 
 // planPromotion is `mirror promote --dry-run`.
@@ -62,7 +62,7 @@ func planPromotion(ctx context.Context, f *flags, c *client.Client, name string,
 	for _, text := range blockers {
 		t.row(text)
 	}
-	return cmp.Or(f.print(report, t), error(&exitError{exitConflict, errors.New("the mirror cannot be promoted now")}))
+	return cmp.Or(f.print(report, t), error(&exitError{Code: exitConflict, Err: errors.New("the mirror cannot be promoted now")}))
 }
 
 func plannedTopics(plan client.MirrorPlan) *table {
@@ -103,7 +103,7 @@ It exits with 7 if there is a difference.
 		if err := f.print(report, t); err != nil || different == 0 {
 			return err
 		}
-		return &exitError{exitConflict, fmt.Errorf("the copy differs from the source in %d of %d partitions", different, len(all))}
+		return &exitError{Code: exitConflict, Err: fmt.Errorf("the copy differs from the source in %d of %d partitions", different, len(all))}
 	})
 }
 

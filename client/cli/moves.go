@@ -240,7 +240,7 @@ func checkMoved(ctx context.Context, c *client.Client, moves []wire.PartitionMov
 		p, exists := byID[m.ID]
 		inDir := slices.ContainsFunc(p.Replicas, func(r wire.ReplicaStatus) bool { return r.Dir == m.Dir })
 		if exists && !inDir && !slices.Equal(replicaNodes(p), m.Replicas) {
-			return &exitError{exitConflict, fmt.Errorf("the move of %s/%d was cancelled, replaced or failed; its replicas are %s", p.Topic, m.ID.Partition, formatNodes(replicaNodes(p)...))}
+			return &exitError{Code: exitConflict, Err: fmt.Errorf("the move of %s/%d was cancelled, replaced or failed; its replicas are %s", p.Topic, m.ID.Partition, formatNodes(replicaNodes(p)...))}
 		}
 	}
 	return err

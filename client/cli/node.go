@@ -126,7 +126,7 @@ func findNode(ctx context.Context, c *client.Client, arg string) (*wire.NodeDesc
 }
 
 func unknownNode(id wire.NodeID) error {
-	return &exitError{exitNotFound, fmt.Errorf("the cluster has no node %d; `teralog node ls` lists them", id)}
+	return &exitError{Code: exitNotFound, Err: fmt.Errorf("the cluster has no node %d; `teralog node ls` lists them", id)}
 }
 
 func nodeDrain(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
@@ -237,7 +237,7 @@ func awaitRemoval(ctx context.Context, c *client.Client, notes io.Writer, node w
 		}
 		n := nodeIn(d, node)
 		if n != nil && !n.Leaving {
-			return false, &exitError{exitConflict, fmt.Errorf("the decommission of node %d was cancelled", node)}
+			return false, &exitError{Code: exitConflict, Err: fmt.Errorf("the decommission of node %d was cancelled", node)}
 		}
 		return n == nil, nil
 	})

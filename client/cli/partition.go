@@ -58,7 +58,7 @@ func findPartition(ctx context.Context, c *client.Client, topic string, number i
 }
 
 func noSuchPartition(topic string, count, number int) error {
-	return &exitError{exitNotFound, fmt.Errorf("topic %s has partitions 0 to %d, not %d", topic, count-1, number)}
+	return &exitError{Code: exitNotFound, Err: fmt.Errorf("topic %s has partitions 0 to %d, not %d", topic, count-1, number)}
 }
 
 func replicaNodes(p wire.PartitionStatus) []wire.NodeID {
@@ -299,7 +299,7 @@ func findDir(ctx context.Context, c *client.Client, p wire.PartitionStatus, node
 			return d.ID, nil
 		}
 	}
-	return wire.UUID{}, &exitError{exitNotFound, fmt.Errorf("node %d has no data directory %q; `teralog node ls --dirs` lists them", n.ID, dir)}
+	return wire.UUID{}, &exitError{Code: exitNotFound, Err: fmt.Errorf("node %d has no data directory %q; `teralog node ls --dirs` lists them", n.ID, dir)}
 }
 
 func partitionRecover(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {

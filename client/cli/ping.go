@@ -61,7 +61,7 @@ advertise. Exits with 0 if all respond, 8 if some do, and 6 if none does.
 		case failed == len(results):
 			return f.advise(results[0].err)
 		}
-		return &exitError{exitPartly, fmt.Errorf("%d of %d addresses did not respond", failed, len(results))}
+		return &exitError{Code: exitPartly, Err: fmt.Errorf("%d of %d addresses did not respond", failed, len(results))}
 	})
 }
 

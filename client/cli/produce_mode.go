@@ -107,7 +107,7 @@ func (r produceRun) run(ctx context.Context) error {
 		err = r.conditional(ctx, sending)
 	}
 	if err = errors.Join(err, r.d.close()); err != nil && ctx.Err() != nil {
-		return &exitError{exitInterrupted, err}
+		return &exitError{Code: exitInterrupted, Err: err}
 	}
 	return err
 }
@@ -130,7 +130,7 @@ func (r produceRun) plain(ctx, sending context.Context) error {
 	p.Close() // now every callback has run
 	undelivered := r.d.end()
 	if ctx.Err() != nil { // even if the input ended: in a pipeline the same Ctrl-C ends its writer
-		return &exitError{exitInterrupted, errors.Join(fmt.Errorf("interrupted after line %d; what follows was not sent", taken), undelivered)}
+		return &exitError{Code: exitInterrupted, Err: errors.Join(fmt.Errorf("interrupted after line %d; what follows was not sent", taken), undelivered)}
 	}
 	return errors.Join(err, undelivered)
 }

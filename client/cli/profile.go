@@ -90,7 +90,7 @@ func (p *profileFile) save() error {
 
 func (p *profileFile) require(name string) error {
 	if p.Profiles[name] == nil {
-		return &exitError{exitNotFound, fmt.Errorf("no profile %q; `teralog profile ls` lists them", name)}
+		return &exitError{Code: exitNotFound, Err: fmt.Errorf("no profile %q; `teralog profile ls` lists them", name)}
 	}
 	return nil
 }

@@ -129,7 +129,7 @@ func TestProduceInterrupted(t *testing.T) {
 	}
 	cancel()
 	err := <-ended
-	if coded, ok := err.(*exitError); !ok || coded.code != exitInterrupted {
+	if coded, ok := err.(*exitError); !ok || coded.Code != exitInterrupted {
 		t.Fatalf("%v", err)
 	}
 	s.prints("consume t --until-end -o raw", "", "typed\n")

@@ -56,7 +56,7 @@ func awaitReplication(ctx context.Context, c *client.Client, notes io.Writer, to
 	return watchMoves(ctx, c, notes, topic, nil, func() (bool, error) {
 		all, err := c.ListPartitions(ctx, topic, wire.AnyPartition)
 		if slices.ContainsFunc(all, func(p wire.PartitionStatus) bool { return len(p.Replicas) != replicas }) {
-			err = &exitError{exitConflict, fmt.Errorf("the change of %s to %d replicas was cancelled or replaced", topic, replicas)}
+			err = &exitError{Code: exitConflict, Err: fmt.Errorf("the change of %s to %d replicas was cancelled or replaced", topic, replicas)}
 		}
 		return true, err
 	})

@@ -38,7 +38,7 @@ func giveUpAfter(ctx context.Context, timeout time.Duration, lastError func() er
 	defer cancel(nil)
 	defer watchTrouble(lastError, func(cause error, lasted time.Duration) {
 		if cause != nil && lasted >= timeout {
-			cancel(&exitError{exitUnreachable, fmt.Errorf("gave up after %v (--request-timeout): %w", timeout, cause)})
+			cancel(&exitError{Code: exitUnreachable, Err: fmt.Errorf("gave up after %v (--request-timeout): %w", timeout, cause)})
 		}
 	})()
 	err := do(inner)

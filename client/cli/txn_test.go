@@ -42,7 +42,7 @@ func TestProduceTxn(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	finish := openTxn(ctx, "a", "interrupted")
 	interrupt()
-	if e, ok := errors.AsType[*exitError](finish()); !ok || e.code != exitInterrupted {
+	if e, ok := errors.AsType[*exitError](finish()); !ok || e.Code != exitInterrupted {
 		t.Fatalf("an interrupt gave %v", e)
 	}
 

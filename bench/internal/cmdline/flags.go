@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -42,11 +43,11 @@ func (f *Flags) Parse(args []string, out io.Writer) error {
 		wire.PrintFlags(out, f.FlagSet)
 		return err
 	case err != nil:
-		return UsageError{err}
+		return Usage(err)
 	case f.Operands != nil:
 		*f.Operands = rest
 	case len(rest) > 0:
-		return UsageError{fmt.Errorf("unexpected argument %q; --help lists the flags", rest[0])}
+		return Usage(fmt.Errorf("unexpected argument %q; --help lists the flags", rest[0]))
 	}
 	return nil
 }
@@ -164,11 +165,6 @@ func FormatCount(n int64) string {
 	return strconv.FormatInt(n, 10)
 }
 
-// A UsageError error ends the process with 2.
-type UsageError struct{ error }
-
-func (UsageError) ExitCode() int { return 2 }
-
 // Run parses args and calls do, unless they ask for help.
 func (f *Flags) Run(ctx context.Context, args []string, out io.Writer, do func() error) error {
 	err := f.Parse(args, out)
@@ -179,24 +175,16 @@ func (f *Flags) Run(ctx context.Context, args []string, out io.Writer, do func()
 	case errors.Is(err, flag.ErrHelp):
 		return nil
 	case err != nil && ctx.Err() != nil && errors.Is(err, context.Canceled):
-		return Interrupted{}
+		return ErrInterrupted
 	}
 	return err
 }
 
-// Interrupted ends the process as Ctrl-C does, all having been said.
-type Interrupted struct{}
-
-func (Interrupted) Error() string { return "" }
-func (Interrupted) ExitCode() int { return 130 }
+// ErrInterrupted ends the process as Ctrl-C does, all having been said.
+var ErrInterrupted = exitcode.With(130, nil)
 
 // Usage marks err, unless it is nil, as a fault of the command line.
-func Usage(err error) error {
-	if err == nil {
-		return nil
-	}
-	return UsageError{err}
-}
+func Usage(err error) error { return exitcode.Misuse(err) }
 
 // Var returns a flag that sets *to.
 func Var[T any](to *T, parse func(string) (T, error), format func(T) string) flag.Value {

@@ -344,7 +344,7 @@ func (l *Load) execute(ctx context.Context, f *cmdline.Flags, args []string, sta
 		fmt.Fprintf(notes, "the broker's files are in %s\n", t.Dir)
 	}
 	if ctx.Err() != nil && (err == nil || errors.Is(err, context.Canceled)) {
-		return cmdline.Interrupted{}
+		return cmdline.ErrInterrupted
 	}
 	return err
 }

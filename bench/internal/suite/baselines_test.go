@@ -5,7 +5,6 @@ package suite
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -14,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/bench/internal/baseline"
-	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/loadgen"
+	"github.com/teralog/teralog/internal/exitcode"
 )
 
 func TestSpreadOf(t *testing.T) {
@@ -40,7 +39,7 @@ func TestProbeRefuses(t *testing.T) {
 		t.Helper()
 		var out bytes.Buffer
 		err := RunProbe(t.Context(), args, nil, nil, &out, io.Discard)
-		if coded := (cmdline.UsageError{}); !errors.As(err, &coded) || out.Len() > 0 {
+		if exitcode.Of(err) != exitcode.Usage || out.Len() > 0 {
 			t.Fatalf("%q: %v, %q", args, err, &out)
 		}
 	}
@@ -100,7 +99,7 @@ func TestLimitsCommand(t *testing.T) {
 	}
 	bad := func(args ...string) {
 		t.Helper()
-		if out, err := f(args...); !errors.As(err, new(cmdline.UsageError)) || out != "" {
+		if out, err := f(args...); exitcode.Of(err) != exitcode.Usage || out != "" {
 			t.Fatalf("%q: %v, %s", args, err, out)
 		}
 	}

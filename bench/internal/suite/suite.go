@@ -102,7 +102,7 @@ func RunSuite(ctx context.Context, args []string, start loadgen.Start, _ io.Read
 	d := loadgen.NewDisplay(notes, *quiet)
 	report, err := s.run(ctx, d)
 	if ctx.Err() != nil {
-		return cmdline.Interrupted{}
+		return cmdline.ErrInterrupted
 	}
 	if err != nil {
 		return err

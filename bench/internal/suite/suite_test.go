@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench/internal/baseline"
-	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/bench/internal/report/reporttest"
+	"github.com/teralog/teralog/internal/exitcode"
 )
 
 // TestTrials holds the tables of workloads to what rows need.
@@ -262,7 +262,7 @@ func TestSuiteCommand(t *testing.T) {
 		t.Helper()
 		var out bytes.Buffer
 		err := RunSuite(t.Context(), args, nil, nil, &out, io.Discard)
-		if coded := (cmdline.UsageError{}); !errors.As(err, &coded) || !strings.Contains(err.Error(), want) {
+		if exitcode.Of(err) != exitcode.Usage || !strings.Contains(err.Error(), want) {
 			t.Fatalf("%q: %v, want %q", args, err, want)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/wire"
 )
@@ -81,13 +82,13 @@ func Kill(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer)
 		fmt.Fprint(notes, killHelp)
 		return nil
 	case err != nil:
-		return usage{err}
+		return exitcode.Misuse(err)
 	}
 	if k.modes = []string{*mode}; *mode == "all" {
 		k.modes = []string{"async", "interval", "sync"}
 	}
 	if k.rounds < 1 || len(rest) > 0 || !slices.Contains([]string{"all", "async", "interval", "sync"}, *mode) {
-		return usage{errors.New("see teralog sim kill -h")}
+		return exitcode.Misuse(errors.New("see teralog sim kill -h"))
 	}
 	return k.main(ctx, *asJSON, out)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/wire"
 )
@@ -72,7 +73,7 @@ func SiteLoss(ctx context.Context, args []string, _ io.Reader, out, notes io.Wri
 		fmt.Fprint(out, siteLossHelp)
 		return nil
 	case err != nil || len(rest) > 0:
-		return usage{errors.Join(err, errors.New("see teralog sim site-loss --help"))}
+		return exitcode.Misuse(errors.Join(err, errors.New("see teralog sim site-loss --help")))
 	}
 	dir, err := makeRunDir(*keep, "teralog-site-loss-")
 	if err != nil {

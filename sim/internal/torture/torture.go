@@ -18,6 +18,7 @@ import (
 
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/wire"
@@ -63,10 +64,6 @@ Flags:
   --dir D       keep the files in D (default: temporary, kept on failure)
   -o FORMAT     table or json (default table)
 `
-
-type usage struct{ error }
-
-func (usage) ExitCode() int { return 2 }
 
 // A torture is one run of `teralog sim torture`.
 type torture struct {
@@ -121,28 +118,28 @@ func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) 
 		fmt.Fprint(out, tortureHelp)
 		return nil
 	case err != nil:
-		return usage{fmt.Errorf("%w; see teralog sim torture --help", err)}
+		return exitcode.Misuse(fmt.Errorf("%w; see teralog sim torture --help", err))
 	}
 	if t.records == 0 {
 		t.records = max(1000, int64(t.minutes*t.recordsPerMinute()))
 	}
 	switch {
 	case len(rest) > 0:
-		return usage{fmt.Errorf("unexpected argument %q; see teralog sim torture --help", rest[0])}
+		return exitcode.Misuse(fmt.Errorf("unexpected argument %q; see teralog sim torture --help", rest[0]))
 	case !(t.minutes >= 0.02 && t.minutes <= 1440):
-		return usage{fmt.Errorf("--minutes %v: must be 0.02 to 1440", t.minutes)}
+		return exitcode.Misuse(fmt.Errorf("--minutes %v: must be 0.02 to 1440", t.minutes))
 	case t.records < 1000 || t.records > 1_000_000_000:
-		return usage{fmt.Errorf("--records %d: must be 1000 to 1000000000", t.records)}
+		return exitcode.Misuse(fmt.Errorf("--records %d: must be 1000 to 1000000000", t.records))
 	case t.size < 1 || t.size == 2 || t.size > 9:
-		return usage{fmt.Errorf("--nodes %d: it is 1, or 3 to 9", t.size)}
+		return exitcode.Misuse(fmt.Errorf("--nodes %d: it is 1, or 3 to 9", t.size))
 	case t.kafkaLoad.program != "" && !t.clustered():
-		return usage{errors.New("--kafka-load needs --nodes 3 or more")}
+		return exitcode.Misuse(errors.New("--kafka-load needs --nodes 3 or more"))
 	}
 	if t.extra, err = selectWorkloads(*names); err != nil {
-		return usage{err}
+		return exitcode.Misuse(err)
 	}
 	if t.selected, err = selectFaults(*kinds, t.faults()); err != nil {
-		return usage{err}
+		return exitcode.Misuse(err)
 	}
 	return t.main(ctx, *asJSON, out)
 }

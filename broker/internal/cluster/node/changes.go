@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
 	"github.com/teralog/teralog/broker/internal/cluster/liveness"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/repl"
 )
 

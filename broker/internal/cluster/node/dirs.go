@@ -10,8 +10,8 @@ import (
 	"syscall"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )

@@ -5,8 +5,8 @@ import (
 	"log/slog"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/wire"
 )
 

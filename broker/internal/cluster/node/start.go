@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
 	"github.com/teralog/teralog/broker/internal/cluster/liveness"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/cluster/reconcile"
 	"github.com/teralog/teralog/broker/internal/cluster/recovery"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 )

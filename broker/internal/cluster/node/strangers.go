@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/cluster/recovery"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )

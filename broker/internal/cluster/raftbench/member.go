@@ -19,6 +19,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
@@ -55,7 +56,7 @@ func runNode(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 	}
 	self, addrs := wire.NodeID(*number), strings.Split(*peers, ",")
 	if self < 1 || int(self) > len(addrs) {
-		return usageError{errors.New("--node must be a position in --peers")}
+		return exitcode.Misuse(errors.New("--node must be a position in --peers"))
 	}
 	n := &member{self: raftPeer(self), ended: make(chan struct{}), out: out}
 	clock, ids := mem.NewClock(), byte(0)

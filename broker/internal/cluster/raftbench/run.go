@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -56,9 +57,9 @@ func Run(ctx context.Context, args []string, in io.Reader, out, notes io.Writer)
 		_, err := io.WriteString(out, help)
 		return err
 	case err != nil:
-		return usageError{err}
+		return exitcode.Misuse(err)
 	case o.InFlight < 1 || o.InFlight > 10_000 || o.Seconds <= 0 || o.Size < 1 || o.Size > 1<<20 || *kills < 0 || *format != "text" && *format != "json":
-		return usageError{errors.New("a flag is out of range; see teralog bench raft --help")}
+		return exitcode.Misuse(errors.New("a flag is out of range; see teralog bench raft --help"))
 	}
 	root, err := os.MkdirTemp(*dir, "raft-load-")
 	if err != nil {
@@ -322,7 +323,3 @@ func (c *cluster) failover(ctx context.Context, kills int, out io.Writer, asJSON
 	_, err = fmt.Fprintf(out, "%d leaders killed: %d replaced within 2 s; p50 %d ms, p99 %d ms, max %d ms\n", r.Kills, r.Within, r.P50, r.P99, r.Max)
 	return err
 }
-
-type usageError struct{ error }
-
-func (usageError) ExitCode() int { return 2 }

@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"

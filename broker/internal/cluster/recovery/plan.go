@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/teralog/teralog/broker/internal/base/exitcode"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
