@@ -3,7 +3,7 @@ package bench
 // These types decode what `teralog bench -o json` prints. The benchmarks cannot import this
 // package, so they fill a generated copy; TestResultTypesMatch fails if that is stale.
 
-//go:generate sh -c "(echo '// Code generated from bench/results.go. DO NOT EDIT.'; echo; echo package loadgen; sed 1,$GOLINE'd' $GOFILE) >internal/loadgen/results_gen.go"
+//go:generate sh ../internal/api/copytypes.sh internal/loadgen/results_gen.go
 
 // A Result is what a run found. Every key is always there; null means that it
 // was not measured. MB are 10^6 bytes, GB 10^9.

@@ -1,5 +1,7 @@
 package bench
 
+//go:generate sh ../internal/api/copytypes.sh internal/suite/results_gen_linux.go
+
 // A Row is one figure of one workload beside the baseline of the machine, or
 // beside the workload that it is compared with.
 type Row struct {

@@ -17,6 +17,11 @@ func Torture(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 	return torture.Run(ctx, args, in, out, notes)
 }
 
+// A Footprint is the resource use of a broker.
+type Footprint torture.Footprint
+
+//go:generate sh ../internal/api/copytypes.sh internal/torture/report_gen.go
+
 // A TortureReport decodes the output of `teralog sim torture -o json`.
 type TortureReport struct {
 	Seed     uint64             `json:"seed"`
@@ -46,6 +51,3 @@ type TortureReport struct {
 	Anomalies map[string]int `json:"anomalies"` // that the checker found, by kind
 	Verdict   string         `json:"verdict"`   // "nothing wrong", or what is
 }
-
-// A Footprint is the resource use of a broker.
-type Footprint torture.Footprint

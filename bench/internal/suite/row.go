@@ -10,51 +10,14 @@ import (
 	"github.com/teralog/teralog/bench/internal/loadgen"
 )
 
-// A Row is one figure of one workload beside the baseline of the machine, or
-// beside the workload that it is compared with.
-type Row struct {
-	Section  string `json:"section"`
-	Workload string `json:"workload"` // what was done, and which figure of it this is
-	Unit     string `json:"unit"`     // of baseline and engine, and of floor and target if there is no baseline
-	Higher   bool   `json:"higher_is_better"`
-
-	Limit  *float64        `json:"limit"`  // median; null: the figure stands for itself
-	Engine *float64        `json:"engine"` // median; null: not measured
-	Ratio  *float64        `json:"ratio"`  // median over the pairs of engine over baseline
-	Spread *loadgen.Spread `json:"spread"` // of what floor and target are of
-	Floor  float64         `json:"floor"`  // of the ratio; without a baseline, and of a time that must be kept, of the engine
-	Aim    float64         `json:"aim"`
-
-	Against  string   `json:"against"`  // what the baseline is
-	Standing Standing `json:"standing"` // of the median
-	Why      string   `json:"why"`      // it was not measured, or what to mind
-	Pairs    []Pair   `json:"pairs"`    // as they were measured, in turn
-	Command  string   `json:"command"`  // of the engine
-
-	course course // of its figure
-}
-
-// A Pair is what one turn measured.
-type Pair struct {
-	Limit     *float64           `json:"limit"`
-	Engine    float64            `json:"engine"`
-	Intervals []loadgen.Interval `json:"intervals,omitempty"` // of the engine, where the figure has a course
-}
+// The types that the generated Row refers to.
+type (
+	Spread   = loadgen.Spread
+	Interval = loadgen.Interval
+)
 
 // A course draws a figure over the seconds of a run.
 type course func(*loadgen.Result) template.HTML
-
-// A Standing says how a figure does against floor and target.
-type Standing string
-
-// The standings.
-const (
-	MeetsAim    Standing = "meets aim"
-	MeetsFloor  Standing = "meets floor"
-	BelowFloor  Standing = "below floor"
-	NotMeasured Standing = "not measured"
-	NotJudged   Standing = "not judged" // so little was done that it says nothing
-)
 
 // text uses the wording of the tables. The constants are stable JSON values.
 func (s Standing) text() string { return strings.Replace(string(s), "aim", "target", 1) }
@@ -73,7 +36,7 @@ type figureOf struct {
 // row makes the row of a figure from what both sides of a trial measured, in
 // turn; baselines is empty if there is none.
 func (f *figureOf) row(section, workload, against string, baselines, engines []*outcome) Row {
-	r := Row{Section: section, Workload: workload, Unit: f.unit, Higher: f.higher, Floor: f.floor, Aim: f.target, Standing: NotMeasured, course: f.course}
+	r := Row{Section: section, Workload: workload, Unit: f.unit, Higher: f.higher, Floor: f.floor, Aim: f.target, Standing: NotMeasured}
 	if f.name != "" {
 		r.Workload += ": " + f.name
 	}

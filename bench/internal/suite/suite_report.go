@@ -28,11 +28,15 @@ type suiteReport struct {
 	Quick   bool            `json:"quick"`
 	Rows    []Row           `json:"rows"`
 
-	failures []error // of trials that could not be run, or whose result was wrong
+	courses  map[int]course // by index in Rows
+	failures []error        // of trials that could not be run, or whose result was wrong
 }
 
 // add makes a row of each figure of a series.
 func (r *suiteReport) add(x *series) {
+	if r.courses == nil {
+		r.courses = map[int]course{}
+	}
 	for _, f := range x.figures {
 		row := f.row(x.section, x.name, x.against, x.baselines, x.engines)
 		if x.err != nil {
@@ -41,6 +45,7 @@ func (r *suiteReport) add(x *series) {
 		if r.Quick && row.Engine != nil {
 			row.Standing = NotJudged
 		}
+		r.courses[len(r.Rows)] = f.course
 		r.Rows = append(r.Rows, row)
 	}
 	if x.err != nil {
@@ -157,7 +162,7 @@ func (r *suiteReport) page() *report.Page {
 		g.Rows = append(g.Rows, report.Row{Workload: row.Workload, Unit: row.Unit, Standing: row.Standing.text(), Why: row.Why, Higher: row.Higher,
 			Baseline: orNone(row.Limit), Engine: orNone(row.Engine), Ratio: orNone(row.Ratio), Spread: row.spreadText(),
 			Floor: loadgen.Short(row.Floor), Target: loadgen.Short(row.Aim), Class: row.Standing.class(), Drawing: row.draw()})
-		p.Details = append(p.Details, row.details())
+		p.Details = append(p.Details, row.details(r.courses[i]))
 	}
 	return p
 }
@@ -176,7 +181,7 @@ func (s Standing) class() string {
 }
 
 // details is every pair of a row.
-func (r *Row) details() report.Table {
+func (r *Row) details(draw course) report.Table {
 	t := report.Table{Title: r.Section + ", " + r.Workload, Command: r.Command, Head: []string{"pair", "baseline, " + r.Unit, "Teralog, " + r.Unit, "ratio"}}
 	if r.Against != "" {
 		t.Text = "The baseline: " + r.Against + "."
@@ -191,7 +196,7 @@ func (r *Row) details() report.Table {
 		}
 		t.Rows = append(t.Rows, row)
 		if len(p.Intervals) > 1 {
-			t.Figures = append(t.Figures, report.Figure{Title: fmt.Sprintf("Teralog in pair %d, second by second:", i+1), Drawing: r.course(&loadgen.Result{Intervals: p.Intervals})})
+			t.Figures = append(t.Figures, report.Figure{Title: fmt.Sprintf("Teralog in pair %d, second by second:", i+1), Drawing: draw(&loadgen.Result{Intervals: p.Intervals})})
 		}
 	}
 	return t

@@ -85,7 +85,7 @@ type torture struct {
 	hostile hostile
 	begun   time.Time
 	doing   atomic.Pointer[string] // the fault at hand
-	result  Report
+	result  TortureReport
 
 	clients   *faultDialer // of the probes
 	kafkaLoad kafkaLoad
