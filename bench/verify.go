@@ -120,18 +120,12 @@ func (v *verification) parse(args []string, out io.Writer) error {
 
 // check returns an error if what was asked for makes no sense.
 func (v *verification) check() error {
-	within := func(name string, n, low, high int64) error {
-		if n < low || n > high {
-			return fmt.Errorf("--%s %d: expected %d to %d", name, n, low, high)
-		}
-		return nil
-	}
 	err := errors.Join(
-		within("records", v.records, 1, maxOffset-1),
-		within("size", v.size, valueSize, 64<<10),
-		within("partitions", int64(v.partitions), 1, 1024),
-		within("producers", int64(v.producers), 1, 64),
-		within("consumers", int64(v.consumers), 0, 16))
+		cmdline.Within("records", v.records, 1, maxOffset-1),
+		cmdline.Within("size", v.size, valueSize, 64<<10),
+		cmdline.Within("partitions", v.partitions, 1, 1024),
+		cmdline.Within("producers", v.producers, 1, 64),
+		cmdline.Within("consumers", v.consumers, 0, 16))
 	switch {
 	case err != nil:
 	case v.server != "" && (v.kill || v.node.dir != ""):

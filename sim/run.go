@@ -21,7 +21,6 @@ import (
 	"github.com/teralog/teralog/sim/internal/raftsim"
 	"github.com/teralog/teralog/sim/internal/torture"
 	"github.com/teralog/teralog/sim/internal/world"
-	"github.com/teralog/teralog/wire"
 )
 
 const help = `Usage: teralog sim one|cluster|raft|kill|torture|site-loss [flags]
@@ -87,7 +86,6 @@ const manySeeds = 2000
 
 func (s simulation) command(ctx context.Context, args []string, out, notes io.Writer) error {
 	f := flag.NewFlagSet("sim "+s.name, flag.ContinueOnError)
-	f.SetOutput(io.Discard)
 	seed := f.Uint64("seed", 1, "the first seed")
 	seeds := f.Uint64("seeds", 1, "how many")
 	trace := f.Bool("trace", false, "print every event")
@@ -95,18 +93,14 @@ func (s simulation) command(ctx context.Context, args []string, out, notes io.Wr
 	if s.play != nil {
 		f.StringVar(file, "scenario", "", "play a scenario")
 	}
-	rest, err := wire.ParseFlags(f, args)
-	switch {
-	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprint(notes, help)
-		return nil
-	case err != nil || len(rest) > 0:
-		return exitcode.Misuse(errors.Join(err, errors.New("see teralog sim --help")))
+	if run, err := output.Parse(f, args, notes, help); !run {
+		return err
 	}
 	sum, events, started := &summary{Simulation: s.name, Seed: *seed, Seen: map[string]int{}}, out, time.Now()
 	if *asJSON {
 		events = notes
 	}
+	var err error
 	switch {
 	case *file != "":
 		sum.Seed, err = 0, s.play(*file, events)

@@ -200,3 +200,11 @@ func Size(to *int64) flag.Value {
 func Duration(to *time.Duration) flag.Value {
 	return Var(to, wire.ParseDuration, wire.FormatDuration)
 }
+
+// Within returns a usage error unless a flag's value is from least to most.
+func Within[T int | int64](flag string, v, least, most T) error {
+	if v < least || v > most {
+		return Usage(fmt.Errorf("--%s %d: expected %d to %d", flag, v, least, most))
+	}
+	return nil
+}

@@ -1,6 +1,7 @@
 package loadgen
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -165,27 +166,20 @@ func (l *Load) outputFlags(f *cmdline.Flags) {
 
 // Check returns an error if what was asked for makes no sense.
 func (l *Load) Check() error {
-	for _, b := range []struct {
-		flag           string
-		v, least, most int64
-	}{
-		{"partitions", int64(l.Partitions), 0, 100_000},
-		{"nodes", int64(l.Nodes), 1, cluster.MaxNodes},
-		{"replicas", int64(l.Replicas), 0, math.MaxInt16},
-		{"size", l.Size, 0, 15 << 20},
-		{"keys", l.Keys, 0, 10_000_000},
-		{"producers", int64(l.producers), 1, 10_000},
-		{"consumers", int64(l.Consumers), 0, 10_000},
-		{"group", int64(l.members), 0, 10_000},
-		{"batch", l.Batch, 1 << 10, wire.MaxBatchBytes},
-		{"in-flight", int64(l.InFlight), 1, 5},
-	} {
-		if b.v < b.least || b.v > b.most {
-			return cmdline.Usage(fmt.Errorf("--%s %d: expected %d to %d", b.flag, b.v, b.least, b.most))
-		}
-	}
-	var err error
+	err := cmp.Or(
+		cmdline.Within("partitions", l.Partitions, 0, 100_000),
+		cmdline.Within("nodes", l.Nodes, 1, cluster.MaxNodes),
+		cmdline.Within("replicas", l.Replicas, 0, math.MaxInt16),
+		cmdline.Within("size", l.Size, 0, 15<<20),
+		cmdline.Within("keys", l.Keys, 0, 10_000_000),
+		cmdline.Within("producers", l.producers, 1, 10_000),
+		cmdline.Within("consumers", l.Consumers, 0, 10_000),
+		cmdline.Within("group", l.members, 0, 10_000),
+		cmdline.Within("batch", l.Batch, 1<<10, wire.MaxBatchBytes),
+		cmdline.Within("in-flight", l.InFlight, 1, 5),
+	)
 	switch {
+	case err != nil:
 	case l.Linger%time.Millisecond != 0:
 		err = fmt.Errorf("--linger %v: must be whole milliseconds", l.Linger)
 	case l.Rate > 0 && l.Rate < int64(l.producers):

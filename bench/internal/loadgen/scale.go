@@ -1,6 +1,7 @@
 package loadgen
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,13 +97,10 @@ func RunScale(ctx context.Context, args []string, _ Start, _ io.Reader, out, not
 }
 
 func (s *scaleRun) check() error {
-	switch {
-	case s.load.server == "":
+	if s.load.server == "" {
 		return cmdline.Usage(errors.New("--server is required"))
-	case s.processes < max(1, len(s.runners)) || s.processes > maxLoadProcesses:
-		return cmdline.Usage(fmt.Errorf("--processes %d: expected %d to %d", s.processes, max(1, len(s.runners)), maxLoadProcesses))
 	}
-	return s.load.Check()
+	return cmp.Or(cmdline.Within("processes", s.processes, max(1, len(s.runners)), maxLoadProcesses), s.load.Check())
 }
 
 func (s *scaleRun) run(ctx context.Context, args []string, notes io.Writer) (steps []ScaleStep, err error) {

@@ -146,7 +146,7 @@ func Plural(n int, noun string) string {
 	if n != 1 {
 		noun += "s"
 	}
-	return fmt.Sprintf("%d %s", n, noun)
+	return Thousands(int64(n)) + " " + noun
 }
 
 func kib(n int64) string { return fmt.Sprintf("%.0f KiB", float64(n)/1024) }
@@ -207,14 +207,6 @@ func WriteFile(name string, write func(io.Writer) error) error {
 
 // Text writes a number as a flag takes it.
 func Text[T int | int64](n T) string { return strconv.FormatInt(int64(n), 10) }
-
-// Counted writes a number of things.
-func Counted(n int, thing string) string {
-	if n != 1 {
-		thing += "s"
-	}
-	return Thousands(int64(n)) + " " + thing
-}
 
 // Spaced writes bytes as text does, 64 KiB, and not as a flag does.
 func Spaced(bytes int64) string {

@@ -37,35 +37,13 @@ func RunMove(ctx context.Context, args []string, start loadgen.Start, _ io.Reade
 			return nil, cmdline.Usage(errors.New("this benchmark moves one replica of one partition, of at least 1MiB, between at least 2 nodes"))
 		}
 		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
-			if err := fillTopic(ctx, t.Client, l.Topic, bytes); err != nil {
+			mebibyte := slices.Repeat([]client.Record{{Topic: l.Topic, Value: make([]byte, 1<<10)}}, 1<<10)
+			if err := produceChunks(ctx, t.Client, client.ProducerOptions{}, mebibyte, int(bytes>>20)); err != nil {
 				return nil, err
 			}
 			return measureMoves(ctx, t, l)
 		})
 	})
-}
-
-func fillTopic(ctx context.Context, c *client.Client, topic string, bytes int64) error {
-	p, err := c.NewProducer(client.ProducerOptions{})
-	if err != nil {
-		return err
-	}
-	defer p.Close()
-	var failed error
-	records := slices.Repeat([]client.Record{{Topic: topic, Value: make([]byte, 1<<10)}}, 1<<10)
-	for range bytes >> 20 {
-		if _, err := p.ProduceAll(ctx, records, func(_, _ int, _ client.Ack, err error) {
-			if err != nil {
-				failed = err
-			}
-		}); err != nil {
-			return err
-		}
-	}
-	if err := p.Flush(ctx); err != nil {
-		return err
-	}
-	return failed
 }
 
 func measureMoves(ctx context.Context, t *loadgen.Target, l *loadgen.Load) ([]Score, error) {

@@ -77,7 +77,8 @@ func (b *txnBench) measure(ctx context.Context, rounds, commits int, d *loadgen.
 		return nil, err
 	}
 	runs := []func() error{
-		func() error { return b.produceIdempotent(ctx) }, func() error { return b.produceTransactional(ctx) },
+		func() error { return produceChunks(ctx, b.c, txnBenchOptions, b.chunk, b.chunks) },
+		func() error { return b.produceTransactional(ctx) },
 		func() error { return b.consume(ctx, false) }, func() error { return b.consume(ctx, true) },
 	}
 	var rates [4][]float64
@@ -116,14 +117,16 @@ func (b *txnBench) empty(ctx context.Context) error {
 	return cmp.Or(err, cmp.Or(errs...))
 }
 
-func (b *txnBench) produceIdempotent(ctx context.Context) error {
-	p, err := b.c.NewProducer(txnBenchOptions)
+// produceChunks writes chunk n times with a new producer, and waits for every acknowledgement.
+func produceChunks(ctx context.Context, c *client.Client, o client.ProducerOptions,
+	chunk []client.Record, n int) error {
+	p, err := c.NewProducer(o)
 	if err != nil {
 		return err
 	}
 	var failed error
-	for i := 0; i < b.chunks && err == nil; i++ {
-		_, err = p.ProduceAll(ctx, b.chunk, func(_, _ int, _ client.Ack, err error) { failed = cmp.Or(failed, err) })
+	for i := 0; i < n && err == nil; i++ {
+		_, err = p.ProduceAll(ctx, chunk, func(_, _ int, _ client.Ack, err error) { failed = cmp.Or(failed, err) })
 	}
 	err = cmp.Or(err, p.Flush(ctx), p.Close())
 	return cmp.Or(err, failed)

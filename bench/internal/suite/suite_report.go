@@ -66,7 +66,7 @@ func (r *suiteReport) err() error {
 	if len(r.failures) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s failed:\n%w", loadgen.Counted(len(r.failures), "workload"), errors.Join(r.failures...))
+	return fmt.Errorf("%s failed:\n%w", loadgen.Plural(len(r.failures), "workload"), errors.Join(r.failures...))
 }
 
 // write prints the report and writes the files that were asked for.
@@ -128,7 +128,7 @@ func (r *suiteReport) summary() string {
 			parts = append(parts, fmt.Sprintf("%d %s", n[s.standing], s.does))
 		}
 	}
-	return fmt.Sprintf("%s: %s.", loadgen.Counted(len(r.Rows), "figure"), strings.Join(parts, ", "))
+	return fmt.Sprintf("%s: %s.", loadgen.Plural(len(r.Rows), "figure"), strings.Join(parts, ", "))
 }
 
 // markdown is the tables as they stand in a document.

@@ -191,7 +191,7 @@ func (a shape) flags(more ...string) []string {
 }
 
 func (a shape) String() string {
-	return fmt.Sprintf("%s, batches of %s, %s", loadgen.Spaced(a.record), loadgen.Spaced(a.batch), loadgen.Counted(a.partitions, "partition"))
+	return fmt.Sprintf("%s, batches of %s, %s", loadgen.Spaced(a.record), loadgen.Spaced(a.batch), loadgen.Plural(a.partitions, "partition"))
 }
 
 func produceTrial(a shape) trial {
@@ -226,7 +226,7 @@ func consumeTrial(record int64, consumers int) trial {
 	a := shape{record, 64 << 10, 12}
 	const fetch, bytes = 1 << 20, 4e9
 	return trial{
-		section: sectionConsume, name: fmt.Sprintf("%s, %s", loadgen.Counted(consumers, "consumer"), a), against: "sendfile of a cached file, check and decode",
+		section: sectionConsume, name: fmt.Sprintf("%s, %s", loadgen.Plural(consumers, "consumer"), a), against: "sendfile of a cached file, check and decode",
 		baseline: func(ctx context.Context, s *suite) (*outcome, error) {
 			r, err := baseline.Consume(ctx, s.dir, fetch, int(record), consumers, s.scaled(bytes))
 			return valuesOf(r, record, baseline.BacklogBatch), err

@@ -4,7 +4,11 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
+	"fmt"
 	"io"
+
+	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/wire"
 )
 
 // Flag defines -o, and returns whether it asks for JSON once f is parsed.
@@ -32,4 +36,20 @@ func Verdict(err error) string {
 		return err.Error()
 	}
 	return "nothing wrong"
+}
+
+// Parse reads a command line that has only flags, and reports whether the command is to run.
+// If the line asks for help, Parse writes that to w.
+func Parse(f *flag.FlagSet, args []string, w io.Writer, help string) (run bool, _ error) {
+	f.SetOutput(io.Discard)
+	switch rest, err := wire.ParseFlags(f, args); {
+	case errors.Is(err, flag.ErrHelp):
+		fmt.Fprint(w, help)
+		return false, nil
+	case err != nil:
+		return false, exitcode.Misuse(fmt.Errorf("%w; see teralog %s --help", err, f.Name()))
+	case len(rest) > 0:
+		return false, exitcode.Misuse(fmt.Errorf("unexpected argument %q; see teralog %s --help", rest[0], f.Name()))
+	}
+	return true, nil
 }

@@ -68,7 +68,6 @@ type visit struct {
 // Kill is the command `teralog sim kill`.
 func Kill(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
 	f := flag.NewFlagSet("sim kill", flag.ContinueOnError)
-	f.SetOutput(io.Discard)
 	k := &killRun{notes: notes, kills: map[string]int{}}
 	f.IntVar(&k.rounds, "rounds", 100, "")
 	f.Uint64Var(&k.seed, "seed", 1, "")
@@ -76,18 +75,13 @@ func Kill(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer)
 	f.BoolVar(&k.verbose, "v", false, "")
 	mode := f.String("flush", "all", "")
 	asJSON := output.Flag(f)
-	rest, err := wire.ParseFlags(f, args)
-	switch {
-	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprint(notes, killHelp)
-		return nil
-	case err != nil:
-		return exitcode.Misuse(err)
+	if run, err := output.Parse(f, args, notes, killHelp); !run {
+		return err
 	}
 	if k.modes = []string{*mode}; *mode == "all" {
 		k.modes = []string{"async", "interval", "sync"}
 	}
-	if k.rounds < 1 || len(rest) > 0 || !slices.Contains([]string{"all", "async", "interval", "sync"}, *mode) {
+	if k.rounds < 1 || !slices.Contains([]string{"all", "async", "interval", "sync"}, *mode) {
 		return exitcode.Misuse(errors.New("see teralog sim kill -h"))
 	}
 	return k.main(ctx, *asJSON, out)

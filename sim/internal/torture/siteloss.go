@@ -12,7 +12,6 @@ import (
 
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/wire"
 )
@@ -65,15 +64,10 @@ const (
 // SiteLoss is the command `teralog sim site-loss`.
 func SiteLoss(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
 	f := flag.NewFlagSet("sim site-loss", flag.ContinueOnError)
-	f.SetOutput(io.Discard)
 	seed, keep := f.Uint64("seed", 1, ""), f.String("dir", "", "")
 	asJSON := output.Flag(f)
-	switch rest, err := wire.ParseFlags(f, args); {
-	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprint(out, siteLossHelp)
-		return nil
-	case err != nil || len(rest) > 0:
-		return exitcode.Misuse(errors.Join(err, errors.New("see teralog sim site-loss --help")))
+	if run, err := output.Parse(f, args, out, siteLossHelp); !run {
+		return err
 	}
 	dir, err := makeRunDir(*keep, "teralog-site-loss-")
 	if err != nil {

@@ -98,7 +98,6 @@ type torture struct {
 // Run is the command `teralog sim torture`.
 func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
 	f := flag.NewFlagSet("sim torture", flag.ContinueOnError)
-	f.SetOutput(io.Discard)
 	t := &torture{show: bench.NewDisplay(notes, false)}
 	f.Float64Var(&t.minutes, "minutes", 10, "")
 	f.Int64Var(&t.records, "records", 0, "")
@@ -112,20 +111,13 @@ func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) 
 	names := f.String("workloads", "all", "")
 	kinds := f.String("faults", "all", "")
 	asJSON := output.Flag(f)
-	rest, err := wire.ParseFlags(f, args)
-	switch {
-	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprint(out, tortureHelp)
-		return nil
-	case err != nil:
-		return exitcode.Misuse(fmt.Errorf("%w; see teralog sim torture --help", err))
+	if run, err := output.Parse(f, args, out, tortureHelp); !run {
+		return err
 	}
 	if t.records == 0 {
 		t.records = max(1000, int64(t.minutes*t.recordsPerMinute()))
 	}
 	switch {
-	case len(rest) > 0:
-		return exitcode.Misuse(fmt.Errorf("unexpected argument %q; see teralog sim torture --help", rest[0]))
 	case !(t.minutes >= 0.02 && t.minutes <= 1440):
 		return exitcode.Misuse(fmt.Errorf("--minutes %v: must be 0.02 to 1440", t.minutes))
 	case t.records < 1000 || t.records > 1_000_000_000:
@@ -135,6 +127,7 @@ func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) 
 	case t.kafkaLoad.program != "" && !t.clustered():
 		return exitcode.Misuse(errors.New("--kafka-load needs --nodes 3 or more"))
 	}
+	var err error
 	if t.extra, err = selectWorkloads(*names); err != nil {
 		return exitcode.Misuse(err)
 	}
