@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"io"
 	"os"
 	"path/filepath"
@@ -176,7 +177,7 @@ func TestVerifyCommand(t *testing.T) {
 	f("table, json", "-o", "xml")
 
 	out, err := run("--help")
-	if err != nil || !strings.HasPrefix(out, "Usage: teralog bench verify") {
+	if err != flag.ErrHelp || !strings.HasPrefix(out, "Usage: teralog bench verify") {
 		t.Fatalf("%q, %v", out, err)
 	}
 	out, err = run("--records", "100")

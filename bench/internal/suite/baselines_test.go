@@ -5,6 +5,7 @@ package suite
 import (
 	"bytes"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -94,7 +95,7 @@ func TestLimitsCommand(t *testing.T) {
 	if err != nil || json.Unmarshal([]byte(out), &r) != nil || len(r.Limits) != 1 || r.Rounds != 1 || !r.Quick || r.Limits[0].Median <= 0 || r.Machine.Kernel == "" {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	if out, err := f("--help"); err != nil || !strings.Contains(out, "teralog bench limits --only") {
+	if out, err := f("--help"); err != flag.ErrHelp || !strings.Contains(out, "teralog bench limits --only") {
 		t.Fatalf("--help: %v, %s", err, out)
 	}
 	bad := func(args ...string) {

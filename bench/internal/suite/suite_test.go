@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -275,7 +276,7 @@ func TestSuiteCommand(t *testing.T) {
 	}
 	f("there is no line <!-- bench suite: begin -->")
 	var out bytes.Buffer
-	if err := RunSuite(t.Context(), []string{"--help"}, nil, nil, &out, io.Discard); err != nil || !strings.HasPrefix(out.String(), "Usage: teralog bench suite") {
+	if err := RunSuite(t.Context(), []string{"--help"}, nil, nil, &out, io.Discard); err != flag.ErrHelp || !strings.HasPrefix(out.String(), "Usage: teralog bench suite") {
 		t.Fatalf("%q, %v", &out, err)
 	}
 }
