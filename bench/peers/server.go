@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"net"
 	"os/exec"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/teralog/teralog/bench/peers/measure"
 	"github.com/teralog/teralog/internal/harness/launch"
+	"github.com/teralog/teralog/internal/task"
 )
 
 const (
@@ -62,12 +62,11 @@ func startCluster(n int, node func(i int, addr string, peers []string) (*server,
 	if err != nil {
 		return nil, err
 	}
-	servers, errs := make([]*server, n), make([]error, n)
-	var starting sync.WaitGroup
-	for i := range n {
-		starting.Go(func() { servers[i], errs[i] = node(i, addrs[i], addrs[n:]) })
-	}
-	starting.Wait()
+	servers := make([]*server, n)
+	errs := task.Parallel(n, func(i int) (err error) {
+		servers[i], err = node(i, addrs[i], addrs[n:])
+		return err
+	})
 	if err := errors.Join(errs...); err != nil {
 		for _, s := range servers {
 			if s != nil {

@@ -236,8 +236,8 @@ func syncAll(f *os.File, socks []*sock, written []atomic.Int64, dirty <-chan str
 		for i := range socks {
 			upTo[i] = written[i].Load()
 		}
-		if err := unix.Fdatasync(int(f.Fd())); err != nil {
-			return os.NewSyscallError("fdatasync", err)
+		if err := fdatasync(f); err != nil {
+			return err
 		}
 		for i, s := range socks {
 			if upTo[i] == acked[i] {

@@ -300,6 +300,7 @@ func (g *following) stop(ctx context.Context, want int64) int64 {
 }
 
 // ReadTopic passes a range of a topic to f, poll by poll, until the range ends or f fails.
+// f may end the range early with client.ErrEnd.
 func ReadTopic(ctx context.Context, c *client.Client, o client.ConsumerOptions, topic string, r client.Range,
 	f func([]client.Message) error) error {
 	x, err := c.NewConsumer(o)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -163,10 +164,9 @@ func (a *arrival) await(ctx context.Context, n int64) {
 // called.
 func hear(ctx context.Context, rs []*reader, a *arrival) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	done := make(chan struct{})
+	var polling sync.WaitGroup
 	for _, r := range rs {
-		go func() {
-			defer func() { done <- struct{}{} }()
+		polling.Go(func() {
 			for {
 				messages, err := r.x.Poll(ctx)
 				if err != nil {
@@ -174,12 +174,10 @@ func hear(ctx context.Context, rs []*reader, a *arrival) (stop func()) {
 				}
 				a.take(messages)
 			}
-		}()
+		})
 	}
 	return func() {
 		cancel()
-		for range rs {
-			<-done
-		}
+		polling.Wait()
 	}
 }

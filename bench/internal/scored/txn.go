@@ -148,18 +148,13 @@ func (b *txnBench) produceTransactional(ctx context.Context) (err error) {
 
 // consume reads what one run has written.
 func (b *txnBench) consume(ctx context.Context, readCommitted bool) error {
-	x, err := b.c.NewConsumer(client.ConsumerOptions{ReadCommitted: readCommitted})
-	if err != nil {
-		return err
-	}
-	defer x.Close()
-	err = x.AssignTopic(ctx, b.topic, client.Range{})
-	for left := b.chunks * len(b.chunk); left > 0 && err == nil; {
-		var records []client.Message
-		records, err = x.Poll(ctx)
-		left -= len(records)
-	}
-	return err
+	left, o := b.chunks*len(b.chunk), client.ConsumerOptions{ReadCommitted: readCommitted}
+	return loadgen.ReadTopic(ctx, b.c, o, b.topic, client.Range{}, func(records []client.Message) error {
+		if left -= len(records); left <= 0 {
+			return client.ErrEnd
+		}
+		return nil
+	})
 }
 
 // visibility returns the ms from each Commit call to the record's arrival.
