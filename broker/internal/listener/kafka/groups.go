@@ -171,12 +171,18 @@ func (h *groupHandler) describeGroup(name string) protocol.GroupDescription {
 			return out
 		}
 	}
+	if err == nil {
+		shown := &wire.DescribeGroupResponse{GroupDescription: *g}
+		err = ops.Withhold(h.caller, h.image(), &wire.DescribeGroupRequest{Group: name}, shown)
+		g = &shown.GroupDescription
+	}
 	if out.Code, out.Message = groupErrors.code(err), message(err); err != nil {
 		return out
 	}
 	out.State, out.ProtocolType, out.Protocol = g.State.String(), protocolType(&g.GroupSummary), g.Protocol
 	for _, m := range g.Members {
-		if assignedHere(&g.GroupSummary) {
+		withheld := m.Assignment == nil && len(m.Partitions) > 0
+		if withheld || assignedHere(&g.GroupSummary) {
 			m.Metadata, m.Assignment = consumerProtocol(&m)
 		}
 		out.Members = append(out.Members, protocol.MemberDescription{
