@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"reflect"
 )
 
 // A Key identifies an API.
@@ -148,6 +147,21 @@ var APIs = map[Key]API{
 	RemoveRaftVoter:              {"RemoveRaftVoter", 0, 0, 0},
 }
 
+// apiTable is APIs without the cost of hashing, which a request would pay several times.
+var apiTable = func() (table [128]API) {
+	for key, api := range APIs {
+		table[key] = api
+	}
+	return table
+}()
+
+func (k Key) api() API {
+	if k < 0 || int(k) >= len(apiTable) {
+		return API{}
+	}
+	return apiTable[k]
+}
+
 // unserved names Kafka's other APIs for clients.
 var unserved = map[Key]string{
 	38: "CreateDelegationToken", 39: "RenewDelegationToken", 40: "ExpireDelegationToken", 41: "DescribeDelegationToken",
@@ -170,23 +184,32 @@ type Header struct {
 
 // Supported reports whether this package describes the request.
 func (h Header) Supported() bool {
-	api, ok := APIs[h.Key]
-	return ok && api.MinVersion <= h.Version && h.Version <= api.MaxVersion
+	api := h.Key.api()
+	return api.Name != "" && api.MinVersion <= h.Version && h.Version <= api.MaxVersion
 }
 
 // Format returns the layout of a supported request and of its response.
 func (h Header) Format() Format {
-	return Format{Version: h.Version, Flexible: h.Version >= APIs[h.Key].firstFlexible}
+	return Format{Version: h.Version, Flexible: h.Version >= h.Key.api().firstFlexible}
 }
 
 // ParseHeader splits a request that comes without its length prefix. The body
 // is meaningful only if the request is Supported.
 func ParseHeader(frame []byte) (h Header, body []byte, err error) {
+	body, err = h.Parse(frame)
+	return h, body, err
+}
+
+// Parse is ParseHeader into h. It allocates only if the client id changes.
+func (h *Header) Parse(frame []byte) (body []byte, err error) {
 	d := decoder{rest: frame} // the client id keeps its old encoding in flexible versions
-	d.value(reflect.ValueOf(&h).Elem(), schemaOf(reflect.TypeFor[Header]()))
+	h.Key = Key(d.int16())
+	h.Version = d.int16()
+	h.CorrelationID = d.int32()
+	d.text(&h.ClientID)
 	if h.Supported() {
 		d.Format = h.Format()
-		d.tags(reflect.Value{}, new(schema))
+		d.skipTags()
 	}
-	return h, d.rest, d.err
+	return d.rest, d.err
 }

@@ -46,7 +46,7 @@ func DecodeResponse(frame []byte, h Header, m any) error {
 		d.fail(errCorrelation)
 	}
 	if h.Key != APIVersions {
-		d.tags(reflect.Value{}, new(schema))
+		d.skipTags()
 	}
 	if d.value(v, schemaOf(v.Type())); d.err == errElements {
 		return fmt.Errorf("the response has more than %d array elements", maxResponseElements)
@@ -94,12 +94,8 @@ func (d *decoder) slice(v reflect.Value, s *schema) {
 		v.SetBytes(d.bytes(arrayPrefix))
 		return
 	}
-	n := d.length(arrayPrefix)
+	n := d.arrayLength()
 	if n < 0 {
-		return
-	}
-	if d.elements += n; d.elements > MaxElements {
-		d.fail(errElements)
 		return
 	}
 	v.Grow(max(n, 1))
@@ -107,6 +103,17 @@ func (d *decoder) slice(v reflect.Value, s *schema) {
 	for i := 0; i < n && d.err == nil; i++ {
 		d.value(v.Index(i), s)
 	}
+}
+
+// arrayLength is length for an array, whose elements count towards MaxElements.
+func (d *decoder) arrayLength() int {
+	n := d.length(arrayPrefix)
+	d.elements += max(n, 0)
+	if d.elements > MaxElements {
+		d.fail(errElements)
+		return -1
+	}
+	return n
 }
 
 // length returns -1 for null or an error, and never more than the bytes left.

@@ -57,6 +57,18 @@ func (e *Encoder) finish(m any) {
 }
 
 func (e *Encoder) message(m any) {
+	switch m := m.(type) {
+	case *ProduceResponse:
+		e.produceResponse(m)
+	case *FetchResponse:
+		e.fetchResponse(m)
+	default:
+		e.declared(m)
+	}
+}
+
+// declared encodes m by reflection.
+func (e *Encoder) declared(m any) {
 	v := reflect.ValueOf(m).Elem()
 	e.value(v, schemaOf(v.Type()), false)
 }
@@ -74,10 +86,7 @@ func (e *Encoder) value(v reflect.Value, s *schema, nullable bool) {
 			e.length(-1, stringPrefix)
 			return
 		}
-		text := reflect.Indirect(v).String()
-		text = text[:min(len(text), math.MaxInt16)] // an error message may quote a long name
-		e.length(len(text), stringPrefix)
-		e.Bytes = append(e.Bytes, text...)
+		e.text(reflect.Indirect(v).String())
 	case reflect.Array:
 		e.Bytes = append(e.Bytes, v.Bytes()...)
 	case reflect.Slice:
@@ -98,10 +107,7 @@ func (e *Encoder) value(v reflect.Value, s *schema, nullable bool) {
 	case reflect.Float64:
 		e.integer(int64(math.Float64bits(v.Float())), 8)
 	case reflect.Uint32: // Spliced
-		n := int(v.Uint())
-		if e.length(n, arrayPrefix); n > 0 {
-			e.Splices, e.splicedBytes = append(e.Splices, len(e.Bytes)), e.splicedBytes+n
-		}
+		e.splice(int(v.Uint()))
 	default:
 		e.integer(v.Int(), int(v.Type().Size()))
 	}
@@ -137,7 +143,21 @@ func (e *Encoder) noTags() {
 }
 
 func (e *Encoder) integer(n int64, size int) {
-	for shift := 8 * (size - 1); shift >= 0; shift -= 8 {
-		e.Bytes = append(e.Bytes, byte(n>>shift))
+	end := len(e.Bytes) + size
+	e.Bytes = binary.BigEndian.AppendUint64(e.Bytes, uint64(n)<<(64-8*size))
+	e.Bytes = e.Bytes[:end]
+}
+
+func (e *Encoder) text(s string) {
+	s = s[:min(len(s), math.MaxInt16)] // an error message may quote a long name
+	e.length(len(s), stringPrefix)
+	e.Bytes = append(e.Bytes, s...)
+}
+
+func (e *Encoder) splice(n int) {
+	e.length(n, arrayPrefix)
+	if n > 0 {
+		e.Splices = append(e.Splices, len(e.Bytes))
+		e.splicedBytes += n
 	}
 }

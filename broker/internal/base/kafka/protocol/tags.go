@@ -26,6 +26,17 @@ func (d *decoder) tags(v reflect.Value, s *schema) {
 	}
 }
 
+// skipTags passes the tagged fields of a struct that declares none.
+func (d *decoder) skipTags() {
+	if !d.Flexible {
+		return
+	}
+	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
+		d.uvarint()
+		d.take(d.uvarint())
+	}
+}
+
 // tags writes the tagged fields that end the struct v. None may be Spliced.
 func (e *Encoder) tags(v reflect.Value, s *schema) {
 	countAt := len(e.Bytes) // one byte: no struct has 128 tagged fields
