@@ -42,6 +42,9 @@
 //	other later response         Push, then Flush if the responder can afford a system
 //	                             call, and otherwise FlushAsync
 //
+// The Kafka listener queues its produce responses likewise. It sends the others with
+// Socket.WriteAll and Socket.WriteFile, once the queue is empty.
+//
 // # Invariants
 //
 //   - A queue that is not empty has a writer: the writer finds the queue empty and

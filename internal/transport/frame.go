@@ -52,6 +52,7 @@ type FrameReader struct {
 	start, end int      // buf.B[start:end] has been read and not taken
 	frames     int      // taken from buf
 	chunk      int      // size of the next buffer
+	chunkLimit int      // of chunk
 	skipping   int      // bytes to discard when they arrive
 	proven     bool     // the peer has completed a frame above InitialFrameBytes
 
@@ -70,6 +71,23 @@ func (r *FrameReader) Init(s *Socket, p *mem.Pool) {
 	r.sock, r.pool = s, p
 	r.chunk, r.lowat, r.wantLowat = minChunk, 1, 1
 	r.onRead = r.tryRead
+	r.chunkLimit = maxChunk
+}
+
+// LimitBuffers keeps the buffers that frames share within InitialFrameBytes.
+func (r *FrameReader) LimitBuffers() { r.chunkLimit = InitialFrameBytes }
+
+// Read consumes buffered bytes, or else reads from the socket straight into p. It is for a
+// caller with its own memory for large frames, which then passes none of them to Fill.
+func (r *FrameReader) Read(p []byte) (int, error) {
+	if n := min(len(p), r.Buffered()); n > 0 {
+		copy(p, r.Peek(n))
+		r.Skip(n)
+		return n, nil
+	}
+	r.Release()
+	r.chunk = minChunk // the start of a large frame is copied
+	return readSome(r.sock.Conn, p)
 }
 
 // Buffered returns the number of bytes read and not yet taken.
@@ -171,7 +189,7 @@ func (r *FrameReader) resizeByUse() {
 	switch size := len(r.buf.B); {
 	case size != r.chunk || r.end == 0:
 	case r.end == size && r.frames > 1:
-		r.chunk = min(maxChunk, 4*r.chunk)
+		r.chunk = min(r.chunkLimit, 4*r.chunk)
 	case r.end < size/8:
 		r.chunk = max(minChunk, r.chunk/2)
 	}
@@ -183,7 +201,7 @@ func (r *FrameReader) resizeForFrame(need int) {
 	switch {
 	case need <= r.chunk:
 	case need <= midFrame:
-		r.chunk = min(maxChunk, 1<<bits.Len(uint(4*need-1)))
+		r.chunk = min(r.chunkLimit, 1<<bits.Len(uint(4*need-1)))
 	default:
 		r.chunk = 4 * minChunk
 	}

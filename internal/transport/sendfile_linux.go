@@ -35,3 +35,13 @@ func (s *Socket) sendFile(f *FileRange, done int64, n int, block bool) (sent int
 	}
 	return sent, true, wait, nil
 }
+
+// Cork holds back partial packets while on, so that the headers between file ranges do
+// not travel alone. It requires CanSendfile. A failure costs only speed.
+func (s *Socket) Cork(on bool) {
+	value := 0
+	if on {
+		value = 1
+	}
+	s.raw.Control(func(fd uintptr) { unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_CORK, value) })
+}

@@ -6,3 +6,6 @@ package transport
 func (s *Socket) sendFile(*FileRange, int64, int, bool) (sent int, ok, wait bool, err error) {
 	return 0, false, false, nil
 }
+
+// Cork does nothing on this system.
+func (s *Socket) Cork(bool) {}

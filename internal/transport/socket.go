@@ -171,8 +171,13 @@ func (s *Socket) Linger(d time.Duration) {
 // if bytes remain to be read. It is false if c cannot tell.
 func PeerClosed(c net.Conn) bool {
 	switch c := c.(type) {
-	case *TLSConn:
+	case *Socket:
+		if c.raw != nil {
+			return hungUp(c.raw)
+		}
 		return PeerClosed(c.Conn)
+	case *TLSConn:
+		return PeerClosed(c.below)
 	case *tls.Conn:
 		return PeerClosed(c.NetConn())
 	case interface{ PeerClosed() bool }:
