@@ -21,6 +21,9 @@ const TLSChunk = 64<<10 - 256
 // before it, and TLS's own replies, of which a peer can request any number.
 const maxCiphertext = 128 << 10
 
+// maxRecord is the most plaintext that a TLS record holds, in bytes.
+const maxRecord = 16 << 10
+
 // minBuf is the smallest buffer for ciphertext.
 const minBuf = 512
 
@@ -39,10 +42,11 @@ type TLSConn struct {
 	ready     atomic.Bool // handshake is nil; for Close
 
 	// These belong to the reader.
-	nowait    bool    // reads must not block
-	peeked    [1]byte // read by Ended, if hasPeeked
-	hasPeeked bool
-	endReason error // the read error that Ended found
+	nowait       bool    // reads must not block
+	bufferedOnly bool    // reads must not reach the socket
+	peeked       [1]byte // read by Ended, if hasPeeked
+	hasPeeked    bool
+	endReason    error // the read error that Ended found
 
 	// These belong to the writer, which holds sending. Close only tries that lock:
 	// closing the underlying connection wakes a blocked writer.
@@ -78,6 +82,8 @@ func (r recordConn) Read(p []byte) (int, error) {
 	switch {
 	case c.handshake != nil:
 		return c.handshake.read(r.Conn, p)
+	case c.bufferedOnly:
+		return 0, os.ErrDeadlineExceeded
 	case c.nowait:
 		return c.below.readNow(p)
 	}
@@ -127,7 +133,15 @@ func (c *TLSConn) Read(p []byte) (int, error) {
 		p[0] = c.peeked[0]
 		return 1, nil
 	}
-	return c.tls.Read(p)
+	n, err := c.tls.Read(p)
+	// A *tls.Conn returns one record at a time. Taking the others that it has received lets
+	// pipelined requests share a round. It repeats any real error in the next Read.
+	c.bufferedOnly = true
+	for more := n; err == nil && more > 0 && n < len(p); n += more {
+		more, _ = c.tls.Read(p[n:])
+	}
+	c.bufferedOnly = false
+	return n, err
 }
 
 // Ended is Socket.Ended for the decrypted stream. Only the reader calls it.
@@ -161,10 +175,8 @@ func (c *TLSConn) write(bufs [][]byte, more, block bool) (int, error) {
 	c.sending.Lock()
 	defer c.sending.Unlock()
 	if c.unreported == 0 {
-		for _, b := range bufs {
-			if err := c.encrypt(b[:min(len(b), TLSChunk-c.unreported)]); err != nil {
-				return 0, err
-			}
+		if err := c.encryptChunk(bufs); err != nil {
+			return 0, err
 		}
 	}
 	if n := c.unreported; more && n < TLSChunk/4 {
@@ -195,6 +207,33 @@ func (c *TLSConn) encryptRange(f *FileRange, off, left int64) error {
 		return err
 	}
 	return c.encrypt(b.B)
+}
+
+// encryptChunk encrypts up to TLSChunk bytes from the front of bufs. Neighbours share
+// records, and only the bytes of shared records are copied.
+func (c *TLSConn) encryptChunk(bufs [][]byte) error {
+	if len(bufs) == 1 {
+		return c.encrypt(bufs[0][:min(len(bufs[0]), TLSChunk)])
+	}
+	buf := c.pool.Get(maxRecord)
+	defer buf.Release()
+	shared := buf.B[:0]
+	for _, b := range bufs {
+		b = b[:min(len(b), TLSChunk-c.unreported-len(shared))]
+		for len(shared)+len(b) >= maxRecord {
+			record := b[:maxRecord-len(shared)]
+			b = b[len(record):]
+			if len(shared) > 0 {
+				record = append(shared, record...)
+				shared = shared[:0]
+			}
+			if err := c.encrypt(record); err != nil {
+				return err
+			}
+		}
+		shared = append(shared, b...)
+	}
+	return c.encrypt(shared)
 }
 
 // encrypt queues the ciphertext of p.

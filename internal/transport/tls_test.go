@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -41,8 +42,9 @@ func tlsPair(t *testing.T) (client, server *TLSConn) {
 	near, far := net.Pipe()
 	ca, pool := testca.New(t), mem.NewPool("test")
 	config := &tls.Config{
-		Certificates:           []tls.Certificate{ca.Issue(x509.Certificate{DNSNames: []string{"broker"}}).TLS()},
-		SessionTicketsDisabled: true, // a pipe has no buffer for them
+		Certificates:                []tls.Certificate{ca.Issue(x509.Certificate{DNSNames: []string{"broker"}}).TLS()},
+		DynamicRecordSizingDisabled: true,
+		SessionTicketsDisabled:      true, // a pipe has no buffer for them
 	}
 	server = ServerTLS(far, config, pool, time.Minute, nil)
 	accepted := make(chan error, 1)
@@ -99,6 +101,53 @@ func TestCiphertextBound(t *testing.T) {
 		c.Close()
 		if _, err := r.Write([]byte{1}); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("written after the end: %v", err)
+		}
+	})
+}
+
+func TestTLSBuffersShareRecords(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		client, server := tlsPair(t)
+		f := func(name string, wantRecords int, sizes ...int) {
+			t.Helper()
+			var bufs [][]byte
+			for i, size := range sizes {
+				bufs = append(bufs, bytes.Repeat([]byte{byte(i)}, size))
+			}
+			want := bytes.Join(bufs, nil)
+			go NewSocket(server, time.Minute).WriteAll(bufs)
+			got, records := make([]byte, len(want)), 0
+			for at := 0; at < len(got); records++ {
+				n, err := client.tls.Read(got[at:])
+				if err != nil {
+					t.Fatal(err)
+				}
+				at += n
+			}
+			if records != wantRecords || !bytes.Equal(got, want) {
+				t.Errorf("%s: got %d records, want %d; equal: %t", name, records, wantRecords, bytes.Equal(got, want))
+			}
+		}
+		f("small", 1, 0, 10, 1000, 0, 10, 1000)
+		f("exactly one record", 1, 10, maxRecord-10)
+		f("large between small", 3, 10, 40_000, 10)
+		f("two chunks", 7, 10, 50_000, 10, 50_000, 10)
+	})
+}
+
+func TestTLSReadTakesAllReceivedRecords(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		client, server := tlsPair(t)
+		client.encrypt([]byte("one"))
+		client.encrypt([]byte("two"))
+		client.tls.CloseWrite()
+		go client.Write([]byte("onetwo")) // the retry of a write sends its ciphertext
+		got := make([]byte, 100)
+		if n, err := server.Read(got); err != nil || string(got[:n]) != "onetwo" {
+			t.Errorf("got %q, %v; want both records", got[:n], err)
+		}
+		if _, err := server.Read(got); err != io.EOF {
+			t.Errorf("got %v after the last record, want EOF", err)
 		}
 	})
 }
