@@ -30,7 +30,7 @@ var arrows = map[string][]string{
 	"storage":     {"wire", "mem", "golang.org/x/sys"},
 	"repl":        {"internal/task", "storage", "wire", "mem", "internal/ratelimit"},
 	"coord":       {"raft", "storage", "wire", "mem", "internal/kafkaconfig"},
-	"broker":      {"internal/exitcode", "internal/task", "internal/recordjson", "internal/fault", "coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/mirrorcheck", "internal/kafkaconfig", "internal/ratelimit", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
+	"broker":      {"internal/transport", "internal/exitcode", "internal/task", "internal/recordjson", "internal/fault", "coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/mirrorcheck", "internal/kafkaconfig", "internal/ratelimit", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
 	"client":      {"internal/task", "wire", "mem", "internal/mirrorcheck", "internal/clusterhealth", "internal/handlertopic", "internal/api/backupapi", "internal/api/manageapi"},
 	"client/cli":  {"internal/exitcode", "internal/seek", "internal/task", "internal/recordjson", "internal/fault", "client", "wire", "internal/kafkaconfig", "internal/api/manageapi"},
 	"bench":       {"internal/exitcode", "internal/task", "internal/harness/launch", "internal/fault", "client", "wire", "mem", "golang.org/x/sys"},
@@ -73,7 +73,7 @@ var testHelpers = []string{"sim/script", "sim/testca", "sim/testcluster", "sim/t
 var testArrows = map[string][]string{
 	"client":          {"broker", "storage", "coord"},
 	"client/cli":      {"broker", "storage"},
-	"broker":          {"client"},
+	"broker":          {"internal/transport", "client"},
 	"bench":           {"broker", "storage", "sim/teralogtest"},
 	"broker/pagetest": {"broker", "client", "wire"},
 	"sim":             {"golang.org/x/sys"}, // mounts

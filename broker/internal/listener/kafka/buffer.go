@@ -35,7 +35,8 @@ func (b *buffer) release() {
 }
 
 // batchSpace returns memory for the batches of the request in b, with their longer headers.
-// A single batch stays where it is, and its header grows over the decoded fields.
+// A single batch stays where it is, and its header grows over the decoded fields. b is
+// empty for a request in the shared read buffer.
 func (b buffer) batchSpace(pool *mem.Pool, req *protocol.ProduceRequest) (buffer, []byte) {
 	var size int
 	var last []byte
@@ -44,7 +45,7 @@ func (b buffer) batchSpace(pool *mem.Pool, req *protocol.ProduceRequest) (buffer
 			size, last = size+headerGrowth+len(q.Records), q.Records
 		}
 	}
-	if len(last) > 0 && size == headerGrowth+len(last) {
+	if b.B != nil && len(last) > 0 && size == headerGrowth+len(last) {
 		return b.retain(), b.B[cap(b.B)-cap(last)-headerGrowth:]
 	}
 	buf := newBuffer(pool, size)

@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"bufio"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -15,7 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/listener/kafka/fetchsession"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/transport"
 )
 
 // A conn is one client connection: it reads each request and passes it to a handler. It
@@ -42,43 +41,58 @@ type conn struct {
 // accept completes the TLS handshake, if there is one, and begins the login.
 func (s *Server) accept(socket net.Conn) (*conn, error) {
 	var state *tls.ConnectionState
-	transport := socket // closing it never blocks
-	if secure, ok := socket.(*tls.Conn); ok {
-		socket.SetDeadline(time.Now().Add(loginTimeout))
-		if err := secure.HandshakeContext(s.draining); err == io.EOF {
+	underlying := socket // closing it never blocks
+	if secure, ok := socket.(*transport.TLSConn); ok {
+		if err := s.handshake(secure); err == io.EOF {
 			return nil, err
 		} else if err != nil {
 			return nil, fmt.Errorf("%w: TLS handshake: %w", errProtocol, err)
 		}
-		state, transport = new(secure.ConnectionState()), secure.NetConn()
+		state, underlying = new(secure.State()), secure.Conn
 	}
 	if err := s.Image().Require(coord.Level2, "the Kafka listener"); err != nil {
 		return nil, fmt.Errorf("%w: %w", errProtocol, err)
 	}
-	login := s.Logins.Accept(admission.DefaultTenant, socket.RemoteAddr().String(), state, func() { transport.Close() })
+	login := s.Logins.Accept(admission.DefaultTenant, socket.RemoteAddr().String(), state, func() { underlying.Close() })
 	login.Introduce("kafka", "", "")
 	return s.newConn(socket, login), nil
 }
 
-func (s *Server) newConn(socket net.Conn, login *auth.Conn) *conn {
+func (s *Server) handshake(secure *transport.TLSConn) error {
+	secure.SetDeadline(time.Now().Add(loginTimeout))
+	defer secure.SetDeadline(time.Time{})
+	if err := s.draining.Err(); err != nil { // its deadline has just been replaced
+		return err
+	}
+	first, err := secure.ReadPreamble()
+	if err != nil {
+		return err
+	}
+	return secure.Accept(first)
+}
+
+func (s *Server) newConn(nc net.Conn, login *auth.Conn) *conn {
+	socket := transport.NewSocket(nc, ioTimeout)
 	rq := &request{
 		lifetime: &s.lifetime, unserved: &s.unserved, socket: socket, ops: s.Ops, image: s.Image,
 		log: s.Log, newID: s.NewID,
 	}
 	rs := &responder{
-		request: rq, out: frameWriter{socket: socket, files: newFileSender(socket)}, admission: s.Admission,
+		request: rq, out: frameWriter{socket: socket, buffers: s.buffers}, admission: s.Admission,
 	}
 	refused := func() { s.Admission.Refused(rq.caller, errMemory) }
 	c := &conn{responder: rs, server: s, untimed: firstTimed()}
 	c.in = &frameReader{
-		lifetime: &s.lifetime, socket: socket, reader: bufio.NewReader(socket), refused: refused,
+		lifetime: &s.lifetime, socket: socket, refused: refused, beforeWait: c.produce.endRound,
 		idleTimeout: s.IdleTimeout, memory: s.Memory, buffers: s.buffers, largeFrames: s.largeFrames,
 	}
+	c.in.reader.Init(socket, s.buffers)
+	c.in.reader.LimitBuffers()
 	c.login = loginHandler{request: rq, out: &rs.out, auth: login}
 	c.produce = produceHandler{
 		responder: rs, in: c.in, sequencesReused: &s.stats.sequencesReused,
-		produces: make(chan *produce, maxPipelined), buffers: s.buffers, memory: s.Memory, data: s.Data,
-		decoders: s.decoders,
+		pipeline: s.newPipeline(socket), buffers: s.buffers, memory: s.Memory, data: s.Data,
+		decoders: s.decoders, spare: &s.produces, postpone: c.produce.round.postpone,
 	}
 	c.fetch = fetchHandler{
 		responder: rs, fetches: fetchsession.Session{Data: s.Data, Budget: s.sessions}, data: s.Data,
@@ -108,6 +122,12 @@ func (c *conn) serveRequest() (err error) {
 			err = dataplane.ErrPanic
 		}
 	}()
+	c.produce.roundOpen = false
+	defer func() {
+		if !c.produce.roundOpen {
+			c.produce.endRound()
+		}
+	}()
 	c.awaitQuota()
 	frame, err := c.in.readFrame(c.login.endLogin != nil)
 	if err != nil {
@@ -116,13 +136,17 @@ func (c *conn) serveRequest() (err error) {
 	if c.login.bareTokens {
 		return c.login.serveBareToken(frame)
 	}
-	if c.header, c.body, err = protocol.ParseHeader(frame); err != nil {
+	if c.body, err = c.header.Parse(frame); err != nil {
 		return fmt.Errorf("%w: request header: %w", errProtocol, err)
 	}
 	key := c.header.Key
 	c.watch = c.observe()
-	if key != protocol.Produce || c.produce.inFlightBytes.Load() >= c.server.MaxInFlightBytes {
-		c.produce.unanswered.Wait()
+	ready := (*pipeline).empty
+	if key == protocol.Produce {
+		ready = (*pipeline).hasSpace
+	}
+	if err := c.produce.pipeline.await(ready); err != nil {
+		return err
 	}
 	r := c.server.routes[key]
 	if r == nil || !c.header.Supported() {
@@ -136,7 +160,7 @@ func (c *conn) serveRequest() (err error) {
 		c.caller.SetClient(c.header.ClientID)
 	}
 	if key != protocol.Produce { // which knows whether its client awaits a response
-		if wire.PeerClosed(c.socket) {
+		if c.abandoned() {
 			return nil // writes with acks=0 may follow
 		}
 		c.chargeQuotas(len(frame))
@@ -144,6 +168,15 @@ func (c *conn) serveRequest() (err error) {
 	c.needs, c.confirmed = r.needs, false
 	c.watch.admitted()
 	return r.serve(c)
+}
+
+// abandoned reports whether the client has left since it sent the current request. A fetch
+// changes nothing, so it is worth the system call only after a pause or with requests behind it.
+func (c *conn) abandoned() bool {
+	if c.header.Key == protocol.Fetch && c.quota.paused == 0 && c.in.reader.Buffered() == 0 {
+		return c.gone
+	}
+	return c.peerClosed()
 }
 
 // unsupported does what Kafka does: only ApiVersions has a response that every

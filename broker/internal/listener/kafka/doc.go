@@ -7,5 +7,7 @@
 //
 // Kafka requires responses in request order. A connection's goroutine therefore
 // handles one request at a time and waits for its result. Only produce requests
-// overlap, so that a producer does not pay a replication round trip for each.
+// overlap, so that a producer does not pay a replication round trip for each. Those that
+// arrive together are appended as a round (produce_round.go), and a pipeline
+// (produce_pipeline.go) keeps their responses in order.
 package kafka

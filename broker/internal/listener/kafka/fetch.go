@@ -84,7 +84,8 @@ func (h *fetchHandler) serve() error {
 		h.pause(min(millis(req.MaxWaitMillis), stuckPause))
 		h.watch.restart()
 	}
-	return h.finish(&resp, sets...)
+	resp.ThrottleMillis = h.throttle()
+	return h.send(&resp, sets...)
 }
 
 // addPositions gives f a position for each partition, or returns why not at its index.
@@ -177,7 +178,7 @@ func (h *fetchHandler) read(f *dataplane.Fetch) (reads []read, retryAfter time.D
 		if r.Bytes > 0 {
 			r.records.file, files = files[0], files[1:]
 			r.records.basic = h.basicReader
-			r.err = r.records.load(h.data.Responses, h.buffers, h.out.files != nil)
+			r.err = r.records.load(h.data.Responses, h.buffers, h.out.socket.CanSendfile())
 		}
 	}
 	return reads, retryAfter, nil

@@ -1,24 +1,32 @@
 package kafka
 
 import (
-	"bufio"
 	"encoding/binary"
+	"errors"
 	"fmt"
-	"io"
 	"net"
-	"runtime"
-	"slices"
+	"os"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
 const (
 	maxFrameBytes = 100 << 20 // Kafka's default, up to which sarama and franz-go fill a request
-	maxPipelined  = 64        // unanswered produce requests of a connection
+
+	// maxSharedFrame is the largest frame that shares the read buffer, and so a round, with others.
+	// Its batches are copied from there.
+	maxSharedFrame = 32 << 10
+	sizeBytes      = 4 // of the prefix of a frame
+
+	// ioTimeout is how long a request or a response may make no progress.
+	ioTimeout = 30 * time.Second
+	// progressBytes is the least progress of a request.
+	progressBytes = 64 << 10
 
 	// A frame gets memory for frameGrowth times the bytes that have arrived, or the
 	// connection's credit, which earlier frames earn. So a steady producer's
@@ -37,16 +45,20 @@ const (
 type frameReader struct {
 	*lifetime
 	refused     func() // counts a refusal for lack of memory
+	beforeWait  func() // precedes a wait for memory
 	idleTimeout time.Duration
 	memory      *mem.Budget
 	buffers     *mem.Pool
 	largeFrames *mem.Budget
 
-	socket  net.Conn
-	reader  *bufio.Reader
-	credit  int    // bytes; see frameGrowth
-	frame   buffer // begins with headerGrowth spare bytes
-	charged int64  // to memory
+	socket   net.Conn
+	reader   transport.FrameReader
+	deadline time.Time // of the current read; zero: none
+	armed    time.Time // the socket's deadline, which may be earlier
+	size     int       // of the frame
+	credit   int       // bytes; see frameGrowth
+	frame    buffer    // headerGrowth spare bytes and the frame; empty if that is in reader
+	charged  int64     // to memory
 }
 
 // readFrame returns the next frame, which is valid until releaseFrame.
@@ -54,12 +66,11 @@ func (fr *frameReader) readFrame(loggingIn bool) ([]byte, error) {
 	if err := fr.readWithin(fr.idleTimeout); err != nil {
 		return nil, err
 	}
-	prefix, err := fr.reader.Peek(4)
-	if err != nil {
+	if err := fr.fill(sizeBytes); err != nil {
 		return nil, err
 	}
-	size := int64(binary.BigEndian.Uint32(prefix))
-	fr.reader.Discard(4)
+	size := int64(binary.BigEndian.Uint32(fr.reader.Peek(sizeBytes)))
+	fr.reader.Skip(sizeBytes)
 	limit := min(maxFrameBytes, fr.memory.Max()/2)
 	if loggingIn {
 		limit = maxLoginBytes
@@ -75,11 +86,43 @@ func (fr *frameReader) readFrame(loggingIn bool) ([]byte, error) {
 		if err := fr.readWithin(ioTimeout); err != nil {
 			return nil, err
 		}
-		if _, err := fr.reader.Peek(1); err != nil {
+		if err := fr.fill(1); err != nil {
 			return nil, err
 		}
 	}
-	return fr.readBody(int(size))
+	fr.size = int(size)
+	if size > maxSharedFrame {
+		return fr.readBody(fr.size)
+	}
+	if err := fr.charge(size, ioTimeout); err != nil {
+		return nil, err
+	}
+	if err := fr.fill(fr.size); err != nil {
+		return nil, err
+	}
+	return fr.reader.Take(fr.size), nil
+}
+
+// fill reads until n bytes are buffered.
+func (fr *frameReader) fill(n int) error {
+	for fr.reader.Buffered() < n {
+		fr.reader.Reserve(n)
+		if err := fr.unlessEarly(fr.reader.Fill(n)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// produceIsBuffered reports whether the next frame is a produce request that has arrived whole.
+func (fr *frameReader) produceIsBuffered() bool {
+	const throughKey = sizeBytes + 2
+	if fr.reader.Buffered() < throughKey {
+		return false
+	}
+	start := fr.reader.Peek(throughKey)
+	whole := int64(binary.BigEndian.Uint32(start)) <= int64(fr.reader.Buffered()-sizeBytes)
+	return whole && protocol.Key(binary.BigEndian.Uint16(start[sizeBytes:])) == protocol.Produce
 }
 
 // readBody reads size bytes. Its memory follows what the client has sent, not
@@ -107,28 +150,47 @@ func (fr *frameReader) readBody(size int) (frame []byte, err error) {
 
 // readFull fills p for as long as the client keeps sending.
 func (fr *frameReader) readFull(p []byte) error {
-	for len(p) > 0 {
-		n, err := io.ReadAtLeast(fr.reader, p, min(len(p), progressBytes))
-		if err == nil && n >= progressBytes {
+	for progress := 0; len(p) > 0; {
+		n, err := fr.reader.Read(p)
+		p = p[n:]
+		if progress += n; progress >= progressBytes {
+			progress = 0
 			err = fr.readWithin(ioTimeout)
 		}
-		if err != nil {
+		if err := fr.unlessEarly(err); err != nil {
 			return err
 		}
-		p = p[n:]
 	}
 	return nil
 }
 
-// readWithin sets the read deadline; 0 means none. It checks for shutdown last,
-// since it may just have replaced the deadline that shutdown set.
+// readWithin sets the read deadline; 0 means none. A later deadline reaches the socket only when
+// the earlier one expires, which saves each request a timer change.
 func (fr *frameReader) readWithin(d time.Duration) error {
-	var deadline time.Time
+	fr.deadline = time.Time{}
 	if d > 0 {
-		deadline = time.Now().Add(d)
+		fr.deadline = time.Now().Add(d)
+		if fr.armed.IsZero() || fr.deadline.Before(fr.armed) {
+			return fr.arm()
+		}
 	}
-	fr.socket.SetReadDeadline(deadline)
 	return fr.draining.Err()
+}
+
+// arm checks for shutdown last, since it may just have replaced the deadline that shutdown set.
+func (fr *frameReader) arm() error {
+	fr.armed = fr.deadline
+	fr.socket.SetReadDeadline(fr.armed)
+	return fr.draining.Err()
+}
+
+// unlessEarly returns the error of a read, or nil if it is the timeout of an outdated deadline.
+// The simulator's sockets have timeouts of their own.
+func (fr *frameReader) unlessEarly(err error) error {
+	if errors.Is(err, os.ErrDeadlineExceeded) && !fr.armed.Equal(fr.deadline) && fr.simulator == nil {
+		return fr.arm()
+	}
+	return err
 }
 
 var errMemory error = &wire.Error{Code: wire.CodeBusy, Message: "no memory for the request", RetryAfter: 20 * time.Millisecond, Limit: wire.LimitMemory}
@@ -136,6 +198,7 @@ var errMemory error = &wire.Error{Code: wire.CodeBusy, Message: "no memory for t
 // charge waits until the memory budget has space for a frame.
 func (fr *frameReader) charge(bytes int64, timeout time.Duration) error {
 	for waited, step := time.Duration(0), admission.RetryAfter(errMemory); !fr.tryCharge(bytes); waited += step {
+		fr.beforeWait()
 		if waited > timeout || !fr.pause(step) {
 			return errMemory
 		}
@@ -169,92 +232,15 @@ func largeBytes(held int64) int64 {
 
 func (fr *frameReader) releaseFrame() {
 	fr.frame.release()
+	if fr.reader.Buffered() == 0 {
+		fr.reader.Release()
+	}
+	if fr.charged == 0 {
+		return
+	}
 	fr.memory.Give(fr.charged)
 	if large := largeBytes(fr.charged); large > 0 {
 		fr.largeFrames.Give(large)
 	}
 	fr.charged = 0
-}
-
-// A frameWriter sends a connection's responses. The goroutine that reads requests lends it
-// to respondToProduces while produce requests are unanswered.
-type frameWriter struct {
-	socket    net.Conn
-	files     *fileSender // nil: no sendfile
-	encoder   protocol.Encoder
-	sentAhead int // zero bytes of the next response
-}
-
-// respond sends a response. records fill its Spliced fields, in order.
-func (fw *frameWriter) respond(h protocol.Header, resp any, records ...*recordSet) error {
-	const maxKeptBytes = 64 << 10
-	fw.encoder.Response(h, resp)
-	if fw.sentAhead > 0 && fw.encoder.Bytes[0] != 0 {
-		return errBadProbe
-	}
-	err := fw.send(records)
-	if cap(fw.encoder.Bytes) > maxKeptBytes {
-		fw.encoder = protocol.Encoder{}
-	}
-	return err
-}
-
-// send writes the encoder's frame with a record set at each splice.
-func (fw *frameWriter) send(sets []*recordSet) error {
-	if slices.ContainsFunc(sets, func(s *recordSet) bool { return len(s.large) > 0 }) {
-		fw.files.cork(true)
-		defer fw.files.cork(false)
-	}
-	var queued net.Buffers
-	out, from := progressWriter{fw.socket}, fw.sentAhead
-	fw.sentAhead = 0
-	for i, at := range fw.encoder.Splices {
-		s := sets[i]
-		queued, from = append(queued, fw.encoder.Bytes[from:at]), at
-		if s.streamed {
-			if err := out.writeAll(queued); err != nil {
-				return err
-			}
-			queued = queued[:0]
-			if err := s.sendStreamed(out); err != nil {
-				return err
-			}
-		}
-		sent := 0
-		for i := range s.large {
-			b := &s.large[i]
-			if b.after > sent {
-				queued, sent = append(queued, s.rest.B[sent:b.after]), b.after
-			}
-			queued = append(queued, b.header[:])
-			if err := out.writeAll(queued); err != nil {
-				return err
-			}
-			queued = queued[:0]
-			if err := fw.sendFile(s.file.R, b.off, b.len); err != nil {
-				return err
-			}
-		}
-		if s.converted() > sent {
-			queued = append(queued, s.rest.B[sent:])
-		}
-	}
-	if from < len(fw.encoder.Bytes) {
-		queued = append(queued, fw.encoder.Bytes[from:])
-	}
-	return out.writeAll(queued)
-}
-
-func (fw *frameWriter) sendFile(r io.ReaderAt, off, n int64) error {
-	out := progressWriter{fw.socket}
-	err := out.persist(func() (int64, error) {
-		sent, err := fw.files.send(r.(systemFile).SysFd(), off, n)
-		off, n = off+sent, n-sent
-		return sent, err
-	})
-	runtime.KeepAlive(r)
-	if err == nil && n > 0 {
-		_, err = io.CopyN(out, io.NewSectionReader(r, off, n), n)
-	}
-	return err
 }

@@ -1,11 +1,9 @@
 package kafka
 
 import (
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
@@ -15,19 +13,28 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A produce is a produce request that has not been answered yet.
+// A produce is a produce request that has not been answered yet. Its memory serves later ones.
 type produce struct {
 	dataplane.Produce
-	header   protocol.Header
-	watch    stopwatch
-	bytes    int64
-	silent   bool // acks=0
-	failed   bool
+	produceState
+	decoder  protocol.ProduceDecoder
 	resp     protocol.ProduceResponse
-	accepted []acceptedBatch // parallel to Batches
-	body     buffer          // holds Batches
-	charged  *mem.Budget     // with bytes, while body is kept for settleRebuilt
-	done     chan error
+	results  []protocol.ProduceResult // of all topics in resp
+	accepted []acceptedBatch          // parallel to Batches
+}
+
+// produceState is the part of a produce that is zero between requests.
+type produceState struct {
+	handler *produceHandler
+	header  protocol.Header
+	watch   stopwatch
+	bytes   int64
+	silent  bool // acks=0
+	probed  bool // the first byte of the response has been sent; see producerGone
+	failed  bool
+	body    buffer // holds Batches
+
+	released, completed bool // guarded by pipeline.mu
 }
 
 type acceptedBatch struct {
@@ -45,102 +52,125 @@ type produceHandler struct {
 	memory          *mem.Budget
 	data            *dataplane.Plane
 	decoders        chan *wire.Decoder
+	spare           *sync.Pool // of *produce
 
-	produces      chan *produce
-	unanswered    sync.WaitGroup
-	inFlightBytes atomic.Int64 // 0 once every produce request is answered
-	stream        dataplane.Stream
-	sequences     firstSequences
+	pipeline  *pipeline
+	round     round
+	roundOpen bool             // the current request leaves the round to the next one
+	postpone  func(wire.Later) // round.postpone, bound once
+	stream    dataplane.Stream
+	sequences firstSequences
+	settling  sync.Mutex // lets settleRebuilt hold one stored batch at a time
 }
 
 func (h *produceHandler) serve() error {
-	var req protocol.ProduceRequest
-	if err := h.decode(&req); err != nil {
-		return err
+	p, ok := h.spare.Get().(*produce)
+	if !ok {
+		p = new(produce)
+		p.Done = p.appended
 	}
-	if req.Acks != 0 && h.producerGone() {
+	if err := p.decoder.Decode(h.body, h.header.Format()); err != nil {
+		return h.decodeError(err)
+	}
+	req := &p.decoder.Request
+	p.produceState = produceState{handler: h, header: h.header, bytes: int64(h.in.size), silent: req.Acks == 0}
+	if !p.silent && h.producerGone(p) {
 		return nil // it may have repeated the request on another connection
 	}
-	h.chargeQuotas(len(h.in.frame.B) - headerGrowth)
-	p := &produce{header: h.header, watch: h.watch, bytes: int64(len(h.in.frame.B)), silent: req.Acks == 0, done: make(chan error, 1)}
-	h.throttle(&p.resp)
-	body, space := h.in.frame.batchSpace(h.buffers, &req)
-	p.body = body
-	p.Produce = dataplane.Produce{
-		Caller: h.caller, Stream: &h.stream, Acks: int8(req.Acks), Timeout: millis(req.TimeoutMillis), Body: body.pooled,
-		NameOriginals: true,
-		TxnID:         req.TransactionalID, TxnV1: h.txnProtocol() == txn.V1, Validated: true, Timed: h.watch.running(),
-		Done: func(err error) { p.appended(err, h.memory) },
-	}
-	strict := p.TxnID != "" && !p.TxnV1 // every transaction begins at sequence 0
-	p.resp.Topics = eachPartition(req.Topics, func(topic string, q *protocol.ProducePartition, r *protocol.ProduceResult) {
-		*r = protocol.ProduceResult{Partition: q.Partition, BaseOffset: -1, AppendTime: -1, LogStart: -1}
-		size := headerGrowth + len(q.Records)
-		buf := space[:size:size]
-		space = space[size:]
-		seq, lenient := h.sequences.begin(topic, q.Partition, q.Records)
-		t, err := h.checkProduce(&req, topic, q)
-		if err == nil {
-			copy(buf[headerGrowth:], q.Records)
-			err = h.convert(buf, t, q.Partition)
-		}
-		if err != nil {
-			p.fail(r, err)
-			return
-		}
-		p.Batches, p.AnySequence = append(p.Batches, buf), append(p.AnySequence, lenient && !strict)
-		p.accepted = append(p.accepted, acceptedBatch{r, seq, t.Config.TimeType == coord.AppendTime})
-	})
+	h.chargeQuotas(h.in.size)
+	p.resp.ThrottleMillis = h.throttle()
+	p.watch, p.Timed = h.watch, h.watch.running()
+	p.Caller, p.Stream = h.caller, &h.stream
+	p.Acks, p.Timeout = int8(req.Acks), millis(req.TimeoutMillis)
+	p.TxnID, p.TxnV1 = req.TransactionalID, h.txnProtocol() == txn.V1
+	p.Validated, p.NameOriginals = true, true
+	h.addBatches(p)
+	p.decoder.DropPartitions()
 	h.body = nil
-	h.in.releaseFrame() // the data plane charges the batches itself
-	if len(p.Batches) == 0 {
-		p.Done(nil)
-	} else {
-		h.data.Produce(&p.Produce)
-	}
-	if len(p.done) > 0 && h.inFlightBytes.Load() == 0 {
-		return h.finishProduce(p)
-	}
-	h.unanswered.Add(1)
-	h.inFlightBytes.Add(p.bytes)
-	h.produces <- p
+	h.in.releaseFrame()
+	h.roundOpen = h.enqueue(p)
 	return nil
 }
 
-func (h *produceHandler) checkProduce(req *protocol.ProduceRequest, topic string, q *protocol.ProducePartition) (*coord.Topic, error) {
+// addBatches lays out the response of p, and converts the batches that pass their checks.
+func (h *produceHandler) addBatches(p *produce) {
+	req := &p.decoder.Request
+	body, space := h.in.frame.batchSpace(h.buffers, req)
+	p.body, p.Body = body, body.pooled
+	p.results = slices.Grow(p.results, p.decoder.Partitions()) // so that pointers into it stay valid
+	strict := p.TxnID != "" && !p.TxnV1                        // every transaction begins at sequence 0
+	for _, topic := range req.Topics {
+		first := len(p.results)
+		var t *coord.Topic // once the request is authorized for it
+		for _, q := range topic.Partitions {
+			result := protocol.ProduceResult{Partition: q.Partition, BaseOffset: -1, AppendTime: -1, LogStart: -1}
+			p.results = append(p.results, result)
+			r := &p.results[len(p.results)-1]
+			size := headerGrowth + len(q.Records)
+			buf := space[:size:size]
+			space = space[size:]
+			seq, lenient := h.sequences.begin(topic.Name, q.Partition, q.Records)
+			err := h.checkProduce(req, q.Partition)
+			if err == nil && t == nil {
+				t, err = h.producedTopic(req, topic.Name)
+			}
+			if err == nil {
+				err = h.convert(buf, t, q)
+			}
+			if err != nil {
+				p.fail(r, err)
+				continue
+			}
+			p.Batches = append(p.Batches, buf)
+			p.AnySequence = append(p.AnySequence, lenient && !strict)
+			p.accepted = append(p.accepted, acceptedBatch{r, seq, t.Config.TimeType == coord.AppendTime})
+		}
+		results := protocol.Topic[protocol.ProduceResult]{Name: topic.Name, Partitions: p.results[first:]}
+		p.resp.Topics = append(p.resp.Topics, results)
+	}
+}
+
+func (h *produceHandler) checkProduce(req *protocol.ProduceRequest, partition int32) error {
 	switch {
 	case h.header.Version < 3:
-		return nil, h.notServed(protocol.UnsupportedVersion, "Produce before version 3, which carries an old message format")
+		return h.notServed(protocol.UnsupportedVersion, "Produce before version 3, which carries an old message format")
 	case req.Acks < -1 || req.Acks > 1:
-		return nil, errorf(protocol.InvalidRequiredAcks, "acks must be 0, 1 or all")
+		return errorf(protocol.InvalidRequiredAcks, "acks must be 0, 1 or all")
 	case h.quota.refusal != nil:
-		return nil, h.quota.refusal
-	case q.Partition < 0:
-		return nil, wire.CodeUnknownPartition
-	case req.TransactionalID != "":
+		return h.quota.refusal
+	case partition < 0:
+		return wire.CodeUnknownPartition
+	}
+	return nil
+}
+
+// producedTopic authorizes req for a topic, and returns it.
+func (h *produceHandler) producedTopic(req *protocol.ProduceRequest, name string) (*coord.Topic, error) {
+	if req.TransactionalID != "" {
 		if err := h.authorize(onTxnID, req.TransactionalID); err != nil {
 			return nil, err
 		}
 	}
-	t, err := h.topic(topic)
-	if err != nil {
-		return nil, err
+	if len(h.round.requests) > 0 && h.image().Topic(name) == nil {
+		h.endRound() // looking for the topic waits for the controller
 	}
-	if limit := min(t.Config.MaxBatchBytes, t.Config.SegmentBytes-headerGrowth); int64(len(q.Records)) > limit {
-		return nil, wire.Errorf(wire.CodeTooLarge, "the batch has %d bytes; the topic's max.message.bytes, capped by its segment.bytes and at %d, allows %d",
-			len(q.Records), wire.MaxBatchBytes, limit)
-	}
-	return t, nil
+	return h.topic(name)
 }
 
-// convert turns buf into a validated native batch.
-func (h *produceHandler) convert(buf []byte, t *coord.Topic, partition int32) error {
+// convert makes buf a validated native batch with the records of q.
+func (h *produceHandler) convert(buf []byte, t *coord.Topic, q protocol.ProducePartition) error {
+	if limit := min(t.Config.MaxBatchBytes, t.Config.SegmentBytes-headerGrowth); int64(len(q.Records)) > limit {
+		return wire.Errorf(wire.CodeTooLarge,
+			"the batch has %d bytes; the topic's max.message.bytes, capped by its segment.bytes and at %d, allows %d",
+			len(q.Records), wire.MaxBatchBytes, limit)
+	}
+	copy(buf[headerGrowth:], q.Records)
 	var d *wire.Decoder
 	if wire.KafkaCompressed(buf[headerGrowth:]) || dataplane.ReadsTimes(&t.Config) {
 		d = <-h.decoders
 		defer func() { h.decoders <- d }()
 	}
-	batch, err := wire.FromKafka(buf, wire.PartitionID{Topic: t.ID, Partition: partition}, d)
+	batch, err := wire.FromKafka(buf, wire.PartitionID{Topic: t.ID, Partition: q.Partition}, d)
 	if err != nil {
 		return err
 	}
@@ -150,78 +180,57 @@ func (h *produceHandler) convert(buf []byte, t *coord.Topic, partition int32) er
 	return nil
 }
 
-// appended frees the batches as early as it can, because the client may never read the response.
-func (p *produce) appended(err error, memory *mem.Budget) {
-	if err == nil && slices.ContainsFunc(p.Results, mayBeRebuilt) && memory.TryTake(p.bytes) {
-		p.charged = memory
-	} else {
-		p.releaseBatches()
+// appended receives the outcome from the data plane, often within a partition's event loop.
+func (p *produce) appended(err error) {
+	h := p.handler
+	if err == nil && slices.ContainsFunc(p.Results, mayBeRebuilt) && h.memory.TryTake(p.bytes) {
+		go h.settle(p)
+		return
 	}
-	p.done <- err
+	for i, b := range p.accepted {
+		switch {
+		case err != nil:
+			p.fail(b.result, err)
+		case mayBeRebuilt(p.Results[i]): // there is no memory to keep the batch
+			p.fail(b.result, errOriginalUnread)
+		default:
+			h.setProduceResult(p, b, &p.Results[i])
+		}
+	}
+	p.releaseBatches()
+	h.pipeline.complete(p, p.AckedBy)
 }
 
+// releaseBatches does not wait for the response to be sent, because the client may never read it.
 func (p *produce) releaseBatches() {
 	p.body.release()
-	if p.charged != nil {
-		p.charged.Give(p.bytes)
+	clear(p.Batches)
+	p.Batches, p.Body = p.Batches[:0], nil
+}
+
+// recycle ends the use of p. It is kept only if its topics exist, which bounds their names.
+func (p *produce) recycle() {
+	unchecked := func(t protocol.Topic[protocol.ProduceResult]) bool { return len(t.Partitions) == 0 }
+	if p.failed || len(p.results) > maxKeptPartitions || slices.ContainsFunc(p.resp.Topics, unchecked) {
+		return
 	}
-	p.Batches, p.charged = nil, nil
+	spare := p.handler.spare
+	p.produceState = produceState{}
+	p.Caller, p.Stream, p.Defer, p.AckedBy = nil, nil, nil, nil
+	p.Results, p.AnySequence = p.Results[:0], p.AnySequence[:0]
+	p.resp.Topics, p.results, p.accepted = p.resp.Topics[:0], p.results[:0], p.accepted[:0]
+	spare.Put(p)
 }
 
 func (p *produce) fail(r *protocol.ProduceResult, err error) {
 	r.Code, r.Message, p.failed = produceErrors.code(err), message(err), true
 }
 
-// respondToProduces answers pipelined requests in order.
-func (h *produceHandler) respondToProduces() {
-	for p := range h.produces {
-		if h.finishProduce(p) != nil {
-			h.socket.Close()
-		}
-		h.inFlightBytes.Add(-p.bytes)
-		h.unanswered.Done()
-	}
-}
-
-var (
-	// errUnacknowledged closes the connection, which makes the client refresh its metadata.
-	errUnacknowledged = errors.New("a write with acks=0 failed")
-
-	// errOldSequence is not DUPLICATE_SEQUENCE_NUMBER, which clients take for
-	// success. A producer may have started at any sequence, so an old one was not
-	// necessarily stored.
-	errOldSequence = wire.Errorf(wire.CodeOutOfOrderSequence, "the sequence is older than the producer's last five batches")
-)
-
-// finishProduce waits for the results of p and sends them.
-func (h *produceHandler) finishProduce(p *produce) (err error) {
-	select {
-	case err = <-p.done:
-	case <-h.closed.Done():
-		return errClosed
-	}
-	for i, b := range p.accepted {
-		err := err
-		if err == nil && mayBeRebuilt(p.Results[i]) {
-			err = h.settleRebuilt(p, i)
-		}
-		if err != nil {
-			p.fail(b.result, err)
-		} else {
-			h.setProduceResult(p, b, &p.Results[i])
-		}
-	}
-	p.releaseBatches()
-	p.watch.served()
-	switch {
-	case !p.silent:
-		defer p.watch.sent()
-		return h.out.respond(p.header, &p.resp)
-	case p.failed:
-		return errUnacknowledged
-	}
-	return nil
-}
+// errOldSequence is not DUPLICATE_SEQUENCE_NUMBER, which clients take for
+// success. A producer may have started at any sequence, so an old one was not
+// necessarily stored.
+var errOldSequence = wire.Errorf(wire.CodeOutOfOrderSequence,
+	"the sequence is older than the producer's last five batches")
 
 func (h *produceHandler) setProduceResult(p *produce, b acceptedBatch, r *wire.ProduceResult) {
 	switch {
@@ -247,17 +256,23 @@ func (h *produceHandler) setProduceResult(p *produce, b acceptedBatch, r *wire.P
 // it. During a pause, the client's FIN may be stuck behind requests that fill the
 // socket buffers. So the first byte of the response is sent ahead, to which a
 // closed socket responds with a reset.
-func (h *produceHandler) producerGone() bool {
-	if h.quota.paused >= minProbedPause && !wire.PeerClosed(h.socket) {
-		h.unanswered.Wait()
-		h.socket.SetWriteDeadline(time.Now().Add(ioTimeout))
-		if _, err := h.socket.Write([]byte{0}); err != nil {
+func (h *produceHandler) producerGone(p *produce) bool {
+	if h.round.peerChecked {
+		return false
+	}
+	if h.quota.paused >= minProbedPause && !h.peerClosed() {
+		err := h.pipeline.await((*pipeline).empty)
+		if err == nil {
+			_, err = h.socket.Write([]byte{0})
+		}
+		if err != nil {
 			h.socket.Close()
 			return true
 		}
-		h.out.sentAhead = 1
+		p.probed = true
 		h.pause(min(h.quota.paused/10, maxProbeWait))
 		h.watch.restart()
 	}
-	return wire.PeerClosed(h.socket)
+	h.round.peerChecked = !h.peerClosed()
+	return h.gone
 }

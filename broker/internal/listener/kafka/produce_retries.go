@@ -15,12 +15,28 @@ import (
 // mayBeRebuilt reports whether a batch was refused for having the sequences of the one at r.Base.
 func mayBeRebuilt(r wire.ProduceResult) bool { return r.Code == wire.CodeSequenceReused && r.Base >= 0 }
 
+// settle completes a request with batches that may be rebuilt, whose bytes are charged to memory.
+// It waits for partitions, and so has a goroutine of its own.
+func (h *produceHandler) settle(p *produce) {
+	h.settling.Lock()
+	defer h.settling.Unlock()
+	for i, b := range p.accepted {
+		if mayBeRebuilt(p.Results[i]) {
+			if err := h.settleRebuilt(p, i); err != nil {
+				p.fail(b.result, err)
+				continue
+			}
+		}
+		h.setProduceResult(p, b, &p.Results[i])
+	}
+	p.releaseBatches()
+	h.memory.Give(p.bytes)
+	h.pipeline.complete(p, nil)
+}
+
 // settleRebuilt gives batch i of p the result of an exact retry, if it has the stored records.
 // It runs beside the goroutine that reads requests, and so uses no state of the current one.
 func (h *produceHandler) settleRebuilt(p *produce, i int) error {
-	if p.Batches == nil { // there was no memory to keep them
-		return errOriginalUnread
-	}
 	retry := p.Batches[i]
 	at := wire.FetchPartition{
 		Topic: retry.Topic(), Partition: retry.Partition(), Offset: p.Results[i].Base,

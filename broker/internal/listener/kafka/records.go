@@ -17,7 +17,8 @@ const minSendfileBytes = 32 << 10
 type recordSet struct {
 	file       wire.FileRange
 	large      []largeBatch
-	rest       *mem.Buf // may be nil
+	converted  []byte   // the other batches
+	rest       *mem.Buf // holds converted; may be nil
 	memory     *mem.Budget
 	charged    int64       // to memory, for rest
 	streamed   bool        // see loadStreamed
@@ -30,7 +31,7 @@ type recordSet struct {
 
 type largeBatch struct {
 	header   [wire.KafkaHeaderSize]byte
-	after    int   // bytes of recordSet.rest that precede it
+	after    int   // bytes of recordSet.converted that precede it
 	off, len int64 // of its records in the file
 }
 
@@ -70,7 +71,7 @@ func (s *recordSet) load(memory *mem.Budget, buffers *mem.Pool, sendfile bool) e
 			}
 			s.memory, s.charged = memory, end-off
 			s.rest = buffers.Get(int(end - off))
-			s.rest.B = s.rest.B[:0]
+			s.converted = s.rest.B[:0]
 		}
 		n, err := s.convert(off, step, end-off)
 		if err != nil {
@@ -78,28 +79,21 @@ func (s *recordSet) load(memory *mem.Budget, buffers *mem.Pool, sendfile bool) e
 		}
 		off, run = off+n, run+n
 	}
-	s.size += int64(s.converted())
+	s.size += int64(len(s.converted))
 	return nil
 }
 
 func (s *recordSet) addLarge(header wire.Batch, off int64) {
 	size := int64(header.Len())
-	s.large = append(s.large, largeBatch{after: s.converted(), off: off + wire.HeaderSize, len: size - wire.HeaderSize})
+	s.large = append(s.large, largeBatch{after: len(s.converted), off: off + wire.HeaderSize, len: size - wire.HeaderSize})
 	header.AppendKafkaHeader(s.large[len(s.large)-1].header[:0])
 	s.size += size - headerGrowth
 }
 
-func (s *recordSet) converted() int {
-	if s.rest == nil {
-		return 0
-	}
-	return len(s.rest.B)
-}
-
 // convert reads step of the bytes that are left at off, adds their whole batches to
-// s.rest, and returns the stored size of those.
+// s.converted, and returns the stored size of those.
 func (s *recordSet) convert(off, step, left int64) (n int64, err error) {
-	out, header := s.rest.B, make([]byte, 0, wire.KafkaHeaderSize)
+	out, header := s.converted, make([]byte, 0, wire.KafkaHeaderSize)
 	in := out[len(out) : len(out)+int(step)]
 	if err := s.readAt(in, off); err != nil {
 		return 0, err
@@ -117,7 +111,7 @@ func (s *recordSet) convert(off, step, left int64) (n int64, err error) {
 			out = append(append(out, b.AppendKafkaHeader(header)...), b[wire.HeaderSize:]...)
 		}
 	}
-	if s.rest.B = out; n == 0 {
+	if s.converted = out; n == 0 {
 		return 0, wire.CodeCorrupt
 	}
 	return n, nil

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -64,7 +65,7 @@ func sendBatches(t *testing.T, kinds string, memory int64) *countedFile {
 	ok(err)
 
 	counted := &countedFile{File: file}
-	c := &frameWriter{socket: socket, files: newFileSender(socket)}
+	c := &frameWriter{socket: transport.NewSocket(socket, ioTimeout)}
 	s := &recordSet{file: wire.FileRange{R: counted, Len: int64(len(stored))}}
 	ok(s.load(mem.NewBudget(memory), mem.NewPool("test"), true))
 	c.encoder.Splices = []int{0}

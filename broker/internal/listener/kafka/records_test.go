@@ -23,7 +23,7 @@ func TestStreamedSetLeavesOutTheSameGaps(t *testing.T) {
 		}
 		var got bytes.Buffer
 		err := load(0).sendStreamed(&got)
-		if want := load(1 << 20).rest.B; err != nil || !bytes.Equal(got.Bytes(), want) {
+		if want := load(1 << 20).converted; err != nil || !bytes.Equal(got.Bytes(), want) {
 			t.Errorf("basic=%t: got %x, %v; want %x", basic, got.Bytes(), err, want)
 		}
 	}

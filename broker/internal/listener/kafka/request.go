@@ -26,6 +26,7 @@ type request struct {
 	newID    func() wire.UUID
 
 	socket    net.Conn
+	gone      bool              // peerClosed has returned true
 	caller    *admission.Caller // nil until the client is identified
 	software  string            // name and version, from ApiVersions
 	mechanism string            // of its SASL login
@@ -40,7 +41,12 @@ type request struct {
 }
 
 func (rq *request) decode(req any) error {
-	if err := protocol.Decode(rq.body, req, rq.header.Format()); err != nil {
+	return rq.decodeError(protocol.Decode(rq.body, req, rq.header.Format()))
+}
+
+// decodeError turns a decoder's error, if any, into the reason for closing the connection.
+func (rq *request) decodeError(err error) error {
+	if err != nil {
 		return fmt.Errorf("%w: %s version %d: %w", errProtocol, protocol.APIs[rq.header.Key].Name, rq.header.Version, err)
 	}
 	return nil
@@ -59,10 +65,15 @@ func (rq *request) wait(start func(done func(error))) error {
 	return err
 }
 
+func (rq *request) peerClosed() bool {
+	rq.gone = rq.gone || wire.PeerClosed(rq.socket)
+	return rq.gone
+}
+
 // pauseWhileConnected is pause, but also returns false once the client has gone.
 func (rq *request) pauseWhileConnected(d time.Duration) bool {
 	for ; d > 0; d -= time.Second {
-		if !rq.pause(min(d, time.Second)) || wire.PeerClosed(rq.socket) {
+		if !rq.pause(min(d, time.Second)) || rq.peerClosed() {
 			return false
 		}
 	}

@@ -7,8 +7,10 @@ import (
 	"net"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/internal/ratelimit"
 	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 )
 
@@ -45,7 +47,9 @@ func (s *Server) Serve(ln net.Listener, secure func() *tls.Config) {
 			defer context.AfterFunc(s.draining, func() { socket.SetReadDeadline(time.Now()) })()
 			defer context.AfterFunc(s.closed, func() { socket.Close() })()
 			if secure != nil {
-				s.ServeConn(tls.Server(socket, secure()))
+				encrypted := transport.ServerTLS(socket, secure(), s.buffers, ioTimeout, nil)
+				defer encrypted.Close()
+				s.ServeConn(encrypted)
 			} else {
 				s.ServeConn(socket)
 			}
@@ -70,12 +74,13 @@ func (s *Server) ServeConn(socket net.Conn) {
 		} else {
 			endLogin()
 		}
-		go c.produce.respondToProduces()
 		for err == nil {
 			err = c.serveRequest()
 		}
-		close(c.produce.produces)
-		c.produce.unanswered.Wait()
+		c.in.reader.Release()
+		if err != dataplane.ErrPanic { // after which a request may never complete
+			c.produce.pipeline.await((*pipeline).empty)
+		}
 	}
 	s.noteClose(socket.RemoteAddr(), err)
 }

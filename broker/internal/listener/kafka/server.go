@@ -25,6 +25,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -73,6 +74,9 @@ type Server struct {
 	stats    struct{ connections, rejected, violations, sequencesReused atomic.Int64 }
 	unserved notices
 	lastWarn atomic.Int64 // Unix seconds
+
+	produces  sync.Pool // of *produce
+	sendStats transport.Stats
 
 	// largeFrames is the part of Memory that large requests may hold, since they may be slow to arrive.
 	largeFrames *mem.Budget

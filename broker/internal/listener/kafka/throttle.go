@@ -59,19 +59,16 @@ func (rs *responder) chargeQuotas(bytes int) {
 	}
 }
 
-// throttle schedules a pause for the caller's debt, and announces it in resp,
-// which points to the response to the current request.
-func (rs *responder) throttle(resp any) {
+// throttle schedules a pause for the caller's debt, and returns its length for the response.
+func (rs *responder) throttle() (millis int32) {
 	debt := rs.admission.Debt(rs.caller, rs.traffic())
 	if debt == nil {
-		return
+		return 0
 	}
 	rs.admission.Refused(rs.caller, debt)
 	wait := min(admission.RetryAfter(debt), maxDebt)
 	rs.quota.until = time.Now().Add(wait)
-	if field := reflect.ValueOf(resp).Elem().FieldByName("ThrottleMillis"); field.IsValid() {
-		field.SetInt(wait.Milliseconds())
-	}
+	return int32(wait.Milliseconds())
 }
 
 // awaitQuota takes the scheduled pause. It also waits, once, for what other
@@ -90,8 +87,17 @@ func (rs *responder) awaitQuota() {
 }
 
 // finish throttles, times and sends the response to the current request.
-func (rs *responder) finish(resp any, records ...*recordSet) error {
-	rs.throttle(resp)
+func (rs *responder) finish(resp any) error {
+	if millis := rs.throttle(); millis > 0 {
+		if field := reflect.ValueOf(resp).Elem().FieldByName("ThrottleMillis"); field.IsValid() {
+			field.SetInt(int64(millis))
+		}
+	}
+	return rs.send(resp)
+}
+
+// send is finish for a response that has its throttle time.
+func (rs *responder) send(resp any, records ...*recordSet) error {
 	rs.watch.served()
 	defer rs.watch.sent()
 	return rs.out.respond(rs.header, resp, records...)

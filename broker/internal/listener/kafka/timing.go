@@ -8,8 +8,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// nativeAPIs gives the native API in whose metrics a request also counts.
-var nativeAPIs = map[protocol.Key]wire.API{
+// nativeAPIs gives the native API in whose metrics a request also counts, or 0.
+var nativeAPIs = [...]wire.API{
 	protocol.Produce:                 wire.APIProduce,
 	protocol.Fetch:                   wire.APIFetch,
 	protocol.ListOffsets:             wire.APIListOffsets,
@@ -75,10 +75,11 @@ type stopwatch struct {
 
 // observe counts the request that has just been read, and starts its stopwatch.
 func (c *conn) observe() stopwatch {
-	api, ok := nativeAPIs[c.header.Key]
-	if !ok {
+	key := int(c.header.Key)
+	if key < 0 || key >= len(nativeAPIs) || nativeAPIs[key] == 0 {
 		return stopwatch{}
 	}
+	api := nativeAPIs[key]
 	c.server.CountRequest(api)
 	if c.untimed = (c.untimed + 1) % timedEvery; c.untimed > 0 {
 		return stopwatch{}
