@@ -78,6 +78,7 @@ const (
 // Fetch reads from the positions of f, waiting up to MaxWait for MinBytes.
 func (d *Plane) Fetch(f *Fetch) {
 	f.plane, f.finished, f.allowed = d, false, nonBlocking
+	f.state.Store(awake) // a wake-up of its last use would cost a pass
 	f.began = d.Now().Mono
 	f.deadline = f.began + min(f.MaxWait, maxFetchWait)
 	if !d.Work.Guard("a fetch", f.serve) {

@@ -35,6 +35,7 @@ type Session struct {
 	fetch     *Fetch // in progress
 	watches   map[wire.PartitionID]*watch
 	changed   []*watch // woken, oldest first; may hold replaced watches
+	spare     []*watch // for reuse: neither waiting nor in changed
 	reserved  int      // from budget
 	closed    bool
 	recheckAt time.Duration // see replicaRecheck
@@ -90,7 +91,9 @@ func (s *Session) Forget(id wire.PartitionID) {
 
 func (s *Session) remove(id wire.PartitionID) {
 	if w := s.watches[id]; w != nil {
-		w.Cancel()
+		if w.Cancel() { // otherwise it is in changed, or on its way there
+			s.spare = append(s.spare, w)
+		}
 		delete(s.watches, id)
 	}
 }
@@ -111,6 +114,7 @@ func (s *Session) collect(f *Fetch, now time.Duration) (mayWait bool) {
 			f.Positions = append(f.Positions, w.position)
 		}
 	}
+	s.spare = append(s.spare, s.changed[:n]...)
 	s.changed = slices.Delete(s.changed, 0, n)
 	return !s.closed && len(s.changed) == 0
 }
@@ -138,7 +142,9 @@ func (w *watch) served(f *Fetch) bool {
 func (s *Session) detach(f *Fetch) {
 	for i := range f.Results {
 		if r := &f.Results[i]; r.CaughtUp(f.ReadCommitted) {
-			s.watch(f.partitions[i], &watch{position: f.Positions[i], following: f.follows(i)}, r.Committed)
+			w := s.newWatch()
+			w.position, w.following, w.From = f.Positions[i], f.follows(i), r.Committed
+			s.watch(f.partitions[i], w)
 		}
 	}
 	s.mu.Lock()
@@ -146,8 +152,20 @@ func (s *Session) detach(f *Fetch) {
 	s.fetch, f.session = nil, nil
 }
 
-func (s *Session) watch(p *repl.Partition, w *watch, highWatermark wire.Offset) {
-	w.From, w.Wake = highWatermark, func() { s.wake(w) }
+func (s *Session) newWatch() *watch {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if last := len(s.spare) - 1; last >= 0 {
+		w := s.spare[last]
+		s.spare = s.spare[:last]
+		return w
+	}
+	w := new(watch)
+	w.Wake = func() { s.wake(w) }
+	return w
+}
+
+func (s *Session) watch(p *repl.Partition, w *watch) {
 	if p.Await(&w.Waiter) != nil { // may call Wake, so it runs outside the lock
 		s.wake(w)
 	}
@@ -187,4 +205,5 @@ func (s *Session) Close() {
 		s.budget.Give(int64(s.reserved))
 	}
 	s.closed, s.fetch, s.watches, s.changed, s.reserved = true, nil, nil, nil, 0
+	s.spare = nil
 }

@@ -1,14 +1,14 @@
 package kafka
 
 import (
-	"cmp"
+	"context"
 	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/dataplane"
-	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/listener/kafka/fetchsession"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -36,74 +36,121 @@ type fetchHandler struct {
 	*responder
 	data    *dataplane.Plane
 	buffers *mem.Pool
+	// cut ends with lifetime.closed. Waiting on that would lock one channel for all connections.
+	cut context.Context
 
+	call        *fetchCall // nil before the first request, and after one whose memory is not kept
 	fetches     fetchsession.Session
 	referrals   dataplane.Referrals
 	gaps        gaps
 	basicReader bool // by its last fetch; see gap
 }
 
+// A fetchCall is the memory of a fetch request, which serves the next one too.
+type fetchCall struct {
+	fetcher
+	decoder  protocol.FetchDecoder
+	due      []*fetchsession.Partition
+	refusals []error // parallel to due; each partition without one has one of the reads
+	resp     protocol.FetchResponse
+	results  []protocol.FetchResult // of all topics in resp
+	sets     []*recordSet           // of the results with records
+}
+
 func (h *fetchHandler) serve() error {
-	var req protocol.FetchRequest
-	if err := h.decode(&req); err != nil {
-		return err
+	if h.call == nil {
+		h.call = new(fetchCall)
+	}
+	c, req := h.call, &h.call.decoder.Request
+	defer h.endCall()
+	if err := c.decoder.Decode(h.body, h.header.Format()); err != nil {
+		return h.decodeError(err)
 	}
 	if h.quota.refusal != nil {
 		h.fetches.Close() // its watched partitions would still be served
 	}
-	due, code := h.fetches.Begin(&req, h.header.Version >= firstFetchByID)
-	resp := protocol.FetchResponse{Code: code}
+	due, code := h.fetches.Begin(req, h.header.Version >= firstFetchByID)
 	if code != protocol.OK {
-		return h.finish(&resp)
+		return h.finish(&protocol.FetchResponse{Code: code})
 	}
-	f := &dataplane.Fetch{
-		MinBytes: int64(req.MinBytes), MaxBytes: min(int64(req.MaxBytes), maxFetchBytes),
-		MaxWait: millis(req.MaxWaitMillis), ReadCommitted: req.ReadCommitted, Rack: req.Rack, Referrals: &h.referrals,
-	}
-	h.basicReader = isBasicReader(h.header.Version, &req)
-	refusals := h.addPositions(f, due)
-	asked := len(f.Positions)
-	h.fetches.Attach(f)
-	reads, retryAfter, err := h.read(f)
-	if err != nil {
+	c.due = append(c.due, due...)
+	c.MinBytes, c.MaxBytes = int64(req.MinBytes), min(int64(req.MaxBytes), maxFetchBytes)
+	c.MaxWait, c.ReadCommitted = millis(req.MaxWaitMillis), req.ReadCommitted
+	c.Rack, c.Referrals = req.Rack, &h.referrals
+	h.basicReader = isBasicReader(h.header.Version, req)
+	h.addPositions(c)
+	asked := len(c.Positions)
+	h.fetches.Attach(&c.Fetch)
+	retryAfter := h.read(&c.fetcher)
+	if c.failed {
 		h.fetches.Close()
 	}
-	defer func() {
-		for i := range reads {
-			reads[i].records.release()
-		}
-	}()
-	for i := range reads[asked:] {
-		due, refusals = append(due, h.fetches.Changed(reads[asked+i].id())), append(refusals, nil)
+	for i := asked; i < len(c.reads); i++ {
+		c.due = append(c.due, h.fetches.Changed(c.reads[i].id()))
+		c.refusals = append(c.refusals, nil)
 	}
-	sets := h.fillFetchResponse(&resp, &req, due, refusals, reads)
-	if len(sets) == 0 && retryAfter > 0 {
+	h.fillFetchResponse(c)
+	if len(c.sets) == 0 && retryAfter > 0 {
 		h.pause(min(retryAfter, time.Second))
 		h.watch.restart()
-	} else if len(sets) > 0 && onlyStuck(reads) {
+	} else if len(c.sets) > 0 && onlyStuck(c.reads) {
 		h.pause(min(millis(req.MaxWaitMillis), stuckPause))
 		h.watch.restart()
 	}
-	resp.ThrottleMillis = h.throttle()
-	return h.send(&resp, sets...)
+	c.resp.ThrottleMillis = h.throttle()
+	return h.send(&c.resp, c.sets...)
 }
 
-// addPositions gives f a position for each partition, or returns why not at its index.
-func (h *fetchHandler) addPositions(f *dataplane.Fetch, due []*fetchsession.Partition) (refusals []error) {
-	refusals = make([]error, len(due))
-	for i, p := range due {
-		id, err := h.fetchedPartition(p.Topic, p.TopicID, p.Number)
-		if refusals[i] = cmp.Or(err, h.quota.refusal); refusals[i] != nil {
-			f.MaxWait = 0
+// endCall frees the records of the current request, and its other memory if that is large.
+func (h *fetchHandler) endCall() {
+	c := h.call
+	for i := range c.reads {
+		c.reads[i].records.release()
+	}
+	c.release()
+	topics := len(c.decoder.Request.Topics) + len(c.decoder.Request.Forgotten)
+	if c.failed || len(h.body) > maxKeptBytes || max(len(c.due), topics) > maxKeptPartitions {
+		h.call = nil
+		h.fetches.Trim()
+		return
+	}
+	c.Positions, c.reads, c.sets = c.Positions[:0], emptied(c.reads), emptied(c.sets)
+	c.due, c.refusals = emptied(c.due), emptied(c.refusals)
+	c.resp.Topics, c.results = emptied(c.resp.Topics), emptied(c.results)
+}
+
+// emptied returns s with no elements, and no references to them.
+func emptied[T any](s []T) []T {
+	clear(s)
+	return s[:0]
+}
+
+// addPositions gives each partition that is due a position or a refusal.
+func (h *fetchHandler) addPositions(c *fetchCall) {
+	var topic *coord.Topic // of the previous partition, if the request is authorized for it
+	for i, p := range c.due {
+		var err error
+		if topic == nil || p.Topic != c.due[i-1].Topic || p.TopicID != c.due[i-1].TopicID {
+			topic, err = h.fetchedTopic(p.Key)
+		}
+		var id wire.PartitionID
+		if err == nil {
+			id, err = h.partitionOf(topic, p.Number)
+		}
+		if err == nil {
+			err = h.quota.refusal
+		}
+		c.refusals = append(c.refusals, err)
+		if err != nil {
+			c.MaxWait = 0
 			continue
 		}
 		at := fetchPosition(id, p.Query)
 		if h.basicReader {
 			at.Offset = h.gaps.skip(id, at.Offset)
 		}
-		f.Positions = append(f.Positions, at)
+		c.Positions = append(c.Positions, at)
 	}
-	return refusals
 }
 
 func fetchPosition(id wire.PartitionID, q protocol.FetchPartition) wire.FetchPartition {
@@ -113,20 +160,21 @@ func fetchPosition(id wire.PartitionID, q protocol.FetchPartition) wire.FetchPar
 	}
 }
 
-// fillFetchResponse adds the results that the client lacks, and returns their records.
-// Each partition without a refusal has one of the reads.
-func (h *fetchHandler) fillFetchResponse(resp *protocol.FetchResponse, req *protocol.FetchRequest, due []*fetchsession.Partition, refusals []error, reads []read) (sets []*recordSet) {
-	for i, p := range due {
+// fillFetchResponse adds the results that the client lacks, and their records.
+func (h *fetchHandler) fillFetchResponse(c *fetchCall) {
+	req, resp, reads := &c.decoder.Request, &c.resp, c.reads
+	c.results = slices.Grow(c.results, len(c.due))
+	for i, p := range c.due {
 		var r *read
-		if refusals[i] != nil {
-			r = &read{err: refusals[i]}
+		if c.refusals[i] != nil {
+			r = &read{err: c.refusals[i]}
 		} else {
 			r, reads = &reads[0], reads[1:]
 		}
 		h.passGaps(r, fetchPosition(r.id(), p.Query), req)
 		out := protocol.FetchResult{Partition: p.Number, HighWatermark: -1, LastStable: -1, LogStart: -1, PreferredReplica: -1}
 		if h.setFetchResult(&out, r); out.Records > 0 {
-			sets = append(sets, &r.records)
+			c.sets = append(c.sets, &r.records)
 		}
 		if !h.fetches.Report(p, &out, r.id(), r.err == nil && r.CaughtUp(req.ReadCommitted)) {
 			continue
@@ -135,53 +183,19 @@ func (h *fetchHandler) fillFetchResponse(resp *protocol.FetchResponse, req *prot
 			resp.Topics = append(resp.Topics, protocol.FetchTopic[protocol.FetchResult]{Name: p.Topic, ID: p.TopicID})
 		}
 		t := &resp.Topics[len(resp.Topics)-1]
-		t.Partitions = append(t.Partitions, out)
+		first := len(c.results) - len(t.Partitions)
+		c.results = append(c.results, out)
+		t.Partitions = c.results[first:]
 	}
 	resp.SessionID = h.fetches.End()
-	return sets
 }
 
-// fetchedPartition resolves and authorizes a partition, by name or by topic id as the
-// request's version has it.
-func (h *fetchHandler) fetchedPartition(name string, uuid [16]byte, n int32) (wire.PartitionID, error) {
+// fetchedTopic resolves and authorizes a topic, by name or by id as the request's version has it.
+func (h *fetchHandler) fetchedTopic(key fetchsession.Key) (*coord.Topic, error) {
 	if h.header.Version < firstFetchByID {
-		return h.partition(name, n)
+		return h.topic(key.Topic)
 	}
-	return h.partitionByUUID(uuid, n)
-}
-
-// read runs f and returns one read per position, whose records the caller releases.
-// If the whole fetch fails, each read has that error too.
-func (h *fetchHandler) read(f *dataplane.Fetch) (reads []read, retryAfter time.Duration, _ error) {
-	asked := len(f.Positions)
-	f.Caller, f.Cancelled = h.caller, h.draining.Done()
-	watch := h.watch // a copy, since the fetch may outlive a connection that is cut
-	f.Timed, f.Resumed = watch.running(), watch.restart
-	err := h.wait(func(done func(error)) {
-		f.Done = done
-		h.data.Fetch(f)
-	})
-	if err != errClosed {
-		h.watch = watch
-	}
-	if err != nil {
-		return slices.Repeat([]read{{err: err}}, asked), admission.RetryAfter(err), err
-	}
-	defer f.Release()
-	files := f.TakeFiles()
-	reads, retryAfter = make([]read, len(f.Results)), f.RetryAfter
-	for i := range reads {
-		r := &reads[i]
-		if r.FetchResult = f.Results[i]; r.Code != wire.CodeOK {
-			r.err = r.Code
-		}
-		if r.Bytes > 0 {
-			r.records.file, files = files[0], files[1:]
-			r.records.basic = h.basicReader
-			r.err = r.records.load(h.data.Responses, h.buffers, h.out.socket.CanSendfile())
-		}
-	}
-	return reads, retryAfter, nil
+	return h.authorizedByUUID(key.TopicID)
 }
 
 func (h *fetchHandler) setFetchResult(out *protocol.FetchResult, r *read) {

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -74,9 +73,12 @@ func (h *fetchHandler) passGaps(r *read, at wire.FetchPartition, req *protocol.F
 	readFrom := func(offset wire.Offset, maxBytes int64) read {
 		positions := []wire.FetchPartition{at}
 		positions[0].Offset, positions[0].Epoch = offset, r.Epoch
-		f := &dataplane.Fetch{Positions: positions, MaxBytes: maxBytes, ReadCommitted: req.ReadCommitted, Rack: req.Rack}
-		reads, _, _ := h.read(f)
-		return reads[0]
+		f := new(fetcher)
+		defer f.release()
+		f.Positions, f.MaxBytes = positions, maxBytes
+		f.ReadCommitted, f.Rack = req.ReadCommitted, req.Rack
+		h.read(f)
+		return f.reads[0]
 	}
 	for r.onlyGap() {
 		next := readFrom(r.Next, minSendfileBytes)

@@ -84,7 +84,11 @@ func (rq *request) partition(topic string, n int32) (wire.PartitionID, error) {
 	if err != nil {
 		return wire.PartitionID{}, err
 	}
-	id := wire.PartitionID{Topic: t.ID, Partition: n}
+	return rq.partitionOf(t, n)
+}
+
+func (rq *request) partitionOf(t *coord.Topic, n int32) (id wire.PartitionID, err error) {
+	id = wire.PartitionID{Topic: t.ID, Partition: n}
 	if n < 0 || int(n) >= len(t.Partitions) {
 		if err = rq.confirm(); err == nil {
 			_, err = rq.image().Resolve(id)
@@ -95,15 +99,24 @@ func (rq *request) partition(topic string, n int32) (wire.PartitionID, error) {
 
 // partitionByUUID is partition for a topic that is given by id.
 func (rq *request) partitionByUUID(uuid [16]byte, n int32) (wire.PartitionID, error) {
-	t, err := rq.topicByUUID(uuid)
+	t, err := rq.authorizedByUUID(uuid)
 	if err != nil {
 		return wire.PartitionID{}, err
 	}
-	id, err := rq.partition(t.Name, n)
-	if err == nil && id.Topic != t.ID { // it has just been created again
-		err = errUnknownID
+	return rq.partitionOf(t, n)
+}
+
+// authorizedByUUID is topic for a request that gives the topic's id.
+func (rq *request) authorizedByUUID(uuid [16]byte) (*coord.Topic, error) {
+	byID, err := rq.topicByUUID(uuid)
+	if err != nil {
+		return nil, err
 	}
-	return id, err
+	t, err := rq.topic(byID.Name)
+	if err == nil && t.ID != byID.ID { // recreated just now
+		return nil, errUnknownID
+	}
+	return t, err
 }
 
 // eachPartition returns results in the shape of a request's topics. f fills in

@@ -27,6 +27,7 @@ type recordSet struct {
 	hasRecords bool        // not every batch is part of a gap
 	end        wire.Offset // after the last batch that is not
 	hasZstd    bool
+	scratch    [wire.HeaderSize]byte // for a header
 }
 
 type largeBatch struct {
@@ -43,7 +44,7 @@ type systemFile interface{ SysFd() uintptr }
 func (s *recordSet) load(memory *mem.Budget, buffers *mem.Pool, sendfile bool) error {
 	_, isFile := s.file.R.(systemFile)
 	sendfile = sendfile && isFile
-	header := make([]byte, wire.HeaderSize)
+	header := s.scratch[:]
 	// A run of small batches is read in growing steps. So a lone one does not
 	// cause a copy of the large ones after it, and many cost few reads.
 	var run int64
@@ -93,7 +94,7 @@ func (s *recordSet) addLarge(header wire.Batch, off int64) {
 // convert reads step of the bytes that are left at off, adds their whole batches to
 // s.converted, and returns the stored size of those.
 func (s *recordSet) convert(off, step, left int64) (n int64, err error) {
-	out, header := s.converted, make([]byte, 0, wire.KafkaHeaderSize)
+	out, header := s.converted, s.scratch[:0]
 	in := out[len(out) : len(out)+int(step)]
 	if err := s.readAt(in, off); err != nil {
 		return 0, err

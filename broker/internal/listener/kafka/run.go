@@ -69,6 +69,9 @@ func (s *Server) ServeConn(socket net.Conn) {
 	if err == nil {
 		defer c.login.auth.Close()
 		defer c.fetch.fetches.Close()
+		cut, cancel := context.WithCancel(s.closed)
+		defer cancel()
+		c.fetch.cut = cut
 		if c.login.auth.NeedsLogin() {
 			c.login.endLogin = endLogin
 		} else {

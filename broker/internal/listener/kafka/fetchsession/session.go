@@ -1,6 +1,7 @@
 package fetchsession
 
 import (
+	"iter"
 	"math"
 	"slices"
 
@@ -45,6 +46,9 @@ type Session struct {
 
 	started int32 // sessions so far
 	state
+
+	// The result of Begin without a session, kept for its memory.
+	listed []*Partition
 }
 
 // state is zero without a session.
@@ -53,18 +57,19 @@ type state struct {
 	byID, readCommitted bool
 	partitions          map[Key]*Partition
 	due                 []*Partition
+	scratch             []*Partition // the result of Begin, until End
 	watched             map[wire.PartitionID]*Partition
 	watcher             *dataplane.Session
 }
 
 // Begin applies a request, and returns the partitions to read or an error for the
-// whole response. A full fetch that finds no space is served without a session.
+// whole response. They are valid until End. A full fetch that finds no space is served without a session.
 func (s *Session) Begin(req *protocol.FetchRequest, byID bool) ([]*Partition, protocol.Code) {
 	switch {
 	case req.SessionEpoch == initialEpoch || req.SessionEpoch == finalEpoch:
 		s.Close()
 		if req.SessionEpoch == finalEpoch || !s.start(req, byID) {
-			return listed(req), protocol.OK
+			return s.list(req), protocol.OK
 		}
 	case s.id == 0 || req.SessionID != s.id:
 		return nil, protocol.FetchSessionIDNotFound
@@ -76,19 +81,39 @@ func (s *Session) Begin(req *protocol.FetchRequest, byID bool) ([]*Partition, pr
 		s.Close()
 		return nil, protocol.FetchSessionIDNotFound
 	}
-	due := s.due
-	s.epoch, s.due = req.SessionEpoch, nil
-	return due, protocol.OK
+	s.epoch = req.SessionEpoch
+	s.scratch, s.due = s.due, s.scratch[:0]
+	return s.scratch, protocol.OK
 }
 
-func listed(req *protocol.FetchRequest) (all []*Partition) {
-	for _, t := range req.Topics {
-		for _, q := range t.Partitions {
-			all = append(all, &Partition{Key: Key{t.Name, t.ID, q.Partition}, Query: q, sent: [3]int64{-1}})
+func listedIn(req *protocol.FetchRequest) iter.Seq[Partition] {
+	return func(yield func(Partition) bool) {
+		for _, t := range req.Topics {
+			for _, q := range t.Partitions {
+				if !yield(Partition{Key: Key{t.Name, t.ID, q.Partition}, Query: q, sent: [3]int64{-1}}) {
+					return
+				}
+			}
 		}
 	}
-	return all
 }
+
+func (s *Session) list(req *protocol.FetchRequest) []*Partition {
+	n := 0
+	for p := range listedIn(req) {
+		if n == len(s.listed) {
+			s.listed = append(s.listed, new(Partition))
+		}
+		*s.listed[n] = p
+		n++
+	}
+	clear(s.listed[n:])
+	s.listed = s.listed[:n]
+	return s.listed
+}
+
+// Trim frees the memory that fetches without a session reuse.
+func (s *Session) Trim() { s.listed = nil }
 
 func (s *Session) start(req *protocol.FetchRequest, byID bool) bool {
 	s.started = s.started%math.MaxInt32 + 1
@@ -104,7 +129,7 @@ func (s *Session) start(req *protocol.FetchRequest, byID bool) bool {
 
 // update applies a request's changes, and reports whether they fit.
 func (s *Session) update(req *protocol.FetchRequest) bool {
-	for _, p := range listed(req) {
+	for p := range listedIn(req) {
 		if old := s.partitions[p.Key]; old != nil {
 			if old.Query = p.Query; s.unwatch(old) {
 				s.due = append(s.due, old)
@@ -114,7 +139,8 @@ func (s *Session) update(req *protocol.FetchRequest) bool {
 		if len(p.Topic) > wire.MaxName || len(s.partitions) >= maxPartitions || !s.Budget.TryTake(1) {
 			return false
 		}
-		s.partitions[p.Key], s.due = p, append(s.due, p)
+		added := new(p)
+		s.partitions[p.Key], s.due = added, append(s.due, added)
 	}
 	for _, t := range req.Forgotten {
 		for _, n := range t.Partitions {
@@ -169,7 +195,7 @@ func (s *Session) Report(p *Partition, r *protocol.FetchResult, id wire.Partitio
 // End returns the session's id, or 0. The partitions that got records go last in the
 // next fetch, so that a backlog starves no other.
 func (s *Session) End() int32 {
-	var served []*Partition
+	served := s.scratch[:0]
 	rest := slices.DeleteFunc(s.due, func(p *Partition) bool {
 		if p.served {
 			served = append(served, p)
@@ -177,6 +203,7 @@ func (s *Session) End() int32 {
 		return p.served
 	})
 	s.due = append(rest, served...)
+	s.scratch = served
 	return s.id
 }
 
