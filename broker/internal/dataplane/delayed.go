@@ -145,7 +145,7 @@ func (f *Fetch) wait(now mem.Now) {
 	}
 	f.list.wheel.Set(&f.timer, deadline)
 	if !f.state.CompareAndSwap(awake, asleep) {
-		f.list.woken.Submit(f.onResume, f.onPanic)
+		f.schedule()
 	}
 }
 
@@ -167,12 +167,27 @@ func (f *Fetch) armWaiters() {
 func (f *Fetch) wake() {
 	for {
 		if f.state.CompareAndSwap(asleep, awake) {
-			f.list.woken.Submit(f.onResume, f.onPanic)
+			f.schedule()
 			return
 		}
 		if f.state.CompareAndSwap(awake, wokenEarly) || f.state.Load() == wokenEarly {
 			return
 		}
+	}
+}
+
+func (f *Fetch) schedule() {
+	if f.Woken != nil {
+		f.Woken()
+	} else {
+		f.list.woken.Submit(f.onResume, f.onPanic)
+	}
+}
+
+// Resume continues the fetch, once for each call of Woken.
+func (f *Fetch) Resume() {
+	if !f.plane.Work.Guard("a fetch", f.onResume) {
+		f.abort()
 	}
 }
 

@@ -44,6 +44,9 @@ type Fetch struct {
 
 	Timed   bool   // the request is sampled for latency metrics
 	Resumed func() // if set, called after each wait for records
+	// Woken, if set, is called when a wait for records ends, and must not block. The listener
+	// then calls Resume, which saves one with a goroutine per request the detour through a worker.
+	Woken func()
 	// Inline, if set, is offered responses too small for sendfile to pay off.
 	// It calls Fill and returns that result. If true, it replaces Done.
 	Inline func(bytes int) bool

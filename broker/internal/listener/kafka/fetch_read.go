@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -15,8 +16,10 @@ type fetcher struct {
 	reads  []read     // one per position
 	failed bool       // as a whole. The data plane may still have the Fetch, so it must be left alone.
 	watch  stopwatch  // a copy, since the fetch may outlive a connection that is cut
-	events chan error // the argument of Done
+	events chan error // the argument of Done, or errWoken
 }
+
+var errWoken = errors.New("the fetch must be resumed")
 
 // read runs f and sets its reads. If the whole fetch fails, each has that error. The caller
 // releases their records, and f.
@@ -47,12 +50,17 @@ func (h *fetchHandler) run(f *fetcher) error {
 	if f.events == nil {
 		f.events = make(chan error, 1)
 		f.Done = func(err error) { f.events <- err }
+		f.Woken = func() { f.events <- errWoken }
 		f.Resumed, f.Cancelled = f.watch.restart, h.draining.Done()
 	}
 	f.Caller = h.caller
 	f.watch, f.Timed = h.watch, h.watch.running()
 	h.data.Fetch(&f.Fetch)
 	err := h.nextEvent(f)
+	for err == errWoken {
+		f.Resume()
+		err = h.nextEvent(f)
+	}
 	if err != errClosed {
 		h.watch = f.watch
 	}
