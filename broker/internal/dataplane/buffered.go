@@ -97,6 +97,39 @@ func (f *Fetch) copySpans() {
 	f.finish(nil)
 }
 
+// maxCachedCopy bounds the bytes that copyCached takes for one response.
+const maxCachedCopy = 1 << 20
+
+// copyCached applies CopyBelow, with one buffer for all partitions. It leaves half of the
+// memory for responses to those that cannot do without.
+func (f *Fetch) copyCached() {
+	fits := func(s *span, space int64) bool { return !s.remote && s.Len < f.CopyBelow && s.Len <= space }
+	var size int64
+	for i := range f.spans {
+		if s := &f.spans[i]; fits(s, maxCachedCopy-size) {
+			size += s.Len
+		}
+	}
+	if size == 0 || f.plane.Responses.Used() > f.plane.Responses.Max()/2 {
+		return
+	}
+	var err error
+	if f.copied, err = f.newBuffer(size); err != nil {
+		return
+	}
+	free := f.copied.B
+	for i := range f.spans {
+		if s := &f.spans[i]; fits(s, int64(len(free))) && s.ReadNow(free[:s.Len]) {
+			f.Results[s.index].Data, free = free[:s.Len:s.Len], free[s.Len:]
+			s.copied = true
+			closeRange(&s.FileRange)
+		}
+	}
+	if len(free) == len(f.copied.B) {
+		f.copied.release()
+	}
+}
+
 // decompress completes a fetch in the Plain form. It may stop within a span;
 // the next fetch takes the rest.
 func (f *Fetch) decompress() {

@@ -20,6 +20,9 @@ func (f *Fetch) deliver() {
 	if f.Inline != nil && f.total <= MaxInlineBytes && (f.Form == Files && !f.Legacy || f.total == 0) && f.Inline(int(f.total)) {
 		return
 	}
+	if f.CopyBelow > 0 {
+		f.copyCached()
+	}
 	for i := range f.spans {
 		switch s := &f.spans[i]; {
 		case s.verified():
@@ -34,7 +37,7 @@ func (f *Fetch) deliver() {
 	f.convert()
 }
 
-func (s *span) verified() bool { return s.remote || s.Sound() }
+func (s *span) verified() bool { return s.remote || s.copied || s.Sound() }
 
 func (f *Fetch) diskOf(s *span) *disk { return f.plane.disks.Get(f.partitions[s.index].Dir()) }
 
@@ -98,8 +101,10 @@ func (f *Fetch) convert() {
 		f.continueOn(f.plane.cpu, nonBlocking, f.convertForLegacy)
 	case f.Form == Files || f.total == 0:
 		for i := range f.spans {
-			f.files = append(f.files, f.spans[i].FileRange)
-			f.spans[i].Done = nil
+			if s := &f.spans[i]; !s.copied {
+				f.files = append(f.files, s.FileRange)
+				s.Done = nil
+			}
 		}
 		f.finish(nil)
 	case f.Form == Plain:

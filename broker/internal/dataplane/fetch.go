@@ -37,6 +37,10 @@ type Fetch struct {
 	Legacy        bool            // the client predates the Kafka codecs; Form may then turn Plain
 	Cancelled     <-chan struct{} // closed if the client has gone; may be nil
 
+	// CopyBelow lets the Files form put a partition's batches into its result's Data, in place of
+	// a range, if they have fewer bytes and are in memory. The copy is private.
+	CopyBelow int64
+
 	Rack      string     // the reader's; if empty, only leaders serve it
 	Referrals *Referrals // of the connection; if nil, a leader serves whatever Rack says
 	// Taken says that the delay coordinator has stored everything below the positions.
@@ -162,8 +166,8 @@ func (f *Fetch) abort() {
 	}
 }
 
-// TakeFiles returns one range for each result with Bytes > 0. The caller must
-// call each range's Done. The slice is valid until Release.
+// TakeFiles returns one range for each result with Bytes > 0 and no Data. The caller
+// must call each range's Done. The slice is valid until Release.
 func (f *Fetch) TakeFiles() []wire.FileRange {
 	files := f.files
 	f.files = files[:0]
@@ -178,6 +182,11 @@ func (f *Fetch) Release() {
 	}
 	f.files = f.files[:0]
 	clear(f.files[:cap(f.files)])
+	if f.copied.Buf != nil {
+		for i := range f.Results {
+			f.Results[i].Data = nil
+		}
+	}
 	f.copied.release()
 }
 

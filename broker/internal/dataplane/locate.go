@@ -31,6 +31,7 @@ type span struct {
 	storage.Range
 	index   int               // in Positions and Results
 	remote  bool              // the bytes are verified, and the methods of Range do not apply
+	copied  bool              // to its result's Data; the range is closed
 	aborted []wire.AbortedTxn // of a remote span
 	topic   *coord.Topic
 	quota   *admission.Quota
@@ -53,6 +54,7 @@ func (l *located) require(b blocking, q *work.Queue) {
 // locate fills Results and spans without reading any records.
 func (f *Fetch) locate(now mem.Now) {
 	f.dropSpans()
+	f.copied.release()
 	f.located = located{partitions: f.partitions[:0], following: f.following[:0], spans: f.spans}
 	f.Results, f.RetryAfter = f.Results[:0], 0
 	limit := f.plane.Admission.LimitResponse(f.Caller, min(f.MaxBytes, maxFetchBytes))

@@ -60,6 +60,10 @@ type fetchCall struct {
 func (h *fetchHandler) serve() error {
 	if h.call == nil {
 		h.call = new(fetchCall)
+		h.call.CopyBelow = maxFetchBytes
+		if h.out.socket.CanSendfile() {
+			h.call.CopyBelow = minSendfileBytes
+		}
 	}
 	c, req := h.call, &h.call.decoder.Request
 	defer h.endCall()

@@ -38,6 +38,8 @@ func (h *fetchHandler) read(f *fetcher) (retryAfter time.Duration) {
 		switch {
 		case r.Code != wire.CodeOK:
 			r.err = r.Code
+		case r.Data != nil:
+			r.err = r.records.adopt(r.Data)
 		case r.Bytes > 0:
 			r.records.file, files = files[0], files[1:]
 			r.err = r.records.load(h.data.Responses, h.buffers, h.out.socket.CanSendfile())

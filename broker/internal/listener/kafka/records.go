@@ -74,7 +74,11 @@ func (s *recordSet) load(memory *mem.Budget, buffers *mem.Pool, sendfile bool) e
 			s.rest = buffers.Get(int(end - off))
 			s.converted = s.rest.B[:0]
 		}
-		n, err := s.convert(off, step, end-off)
+		in := s.rest.B[len(s.converted):][:step]
+		if err := s.readAt(in, off); err != nil {
+			return err
+		}
+		n, err := s.convert(in, end-off)
 		if err != nil {
 			return err
 		}
@@ -91,14 +95,22 @@ func (s *recordSet) addLarge(header wire.Batch, off int64) {
 	s.size += size - headerGrowth
 }
 
-// convert reads step of the bytes that are left at off, adds their whole batches to
-// s.converted, and returns the stored size of those.
-func (s *recordSet) convert(off, step, left int64) (n int64, err error) {
-	out, header := s.converted, s.scratch[:0]
-	in := out[len(out) : len(out)+int(step)]
-	if err := s.readAt(in, off); err != nil {
-		return 0, err
+// adopt is load for stored batches in memory, which it converts in place. Readers do not share
+// this work: it is a header and a move for each batch, and no pass over the records for their CRC.
+func (s *recordSet) adopt(stored []byte) error {
+	s.converted = stored[:0]
+	n, err := s.convert(stored, int64(len(stored)))
+	if err != nil || n < int64(len(stored)) {
+		return wire.CodeCorrupt
 	}
+	s.size = int64(len(s.converted))
+	return nil
+}
+
+// convert adds the whole batches of in to s.converted, which it follows in memory, and
+// returns their stored size. in is the start of the left bytes of the set.
+func (s *recordSet) convert(in []byte, left int64) (n int64, err error) {
+	out, header, step := s.converted, s.scratch[:0], int64(len(in))
 	for n+wire.HeaderSize <= step {
 		b, err := s.parse(in[n:], left-n)
 		if err != nil {
