@@ -182,7 +182,7 @@ func (f *Fetch) Release() {
 	}
 	f.files = f.files[:0]
 	clear(f.files[:cap(f.files)])
-	if f.copied.Buf != nil {
+	if f.CopyBelow > 0 { // or a Fetch that is kept would keep the buffer alive
 		for i := range f.Results {
 			f.Results[i].Data = nil
 		}

@@ -90,7 +90,8 @@ func (s *recordSet) load(memory *mem.Budget, buffers *mem.Pool, sendfile bool) e
 
 func (s *recordSet) addLarge(header wire.Batch, off int64) {
 	size := int64(header.Len())
-	s.large = append(s.large, largeBatch{after: len(s.converted), off: off + wire.HeaderSize, len: size - wire.HeaderSize})
+	b := largeBatch{after: len(s.converted), off: off + wire.HeaderSize, len: size - wire.HeaderSize}
+	s.large = append(s.large, b)
 	header.AppendKafkaHeader(s.large[len(s.large)-1].header[:0])
 	s.size += size - headerGrowth
 }

@@ -37,3 +37,23 @@ func TestGapIsNotSkippedUnderAnotherLeader(t *testing.T) {
 		t.Errorf("got %v and a retry at offset %d, want NOT_LEADER and 1", r.err, next)
 	}
 }
+
+func TestConversionInPlace(t *testing.T) {
+	id := wire.PartitionID{Topic: wire.FirstUserTopic}
+	marker := wire.Marker{Producer: 1}.Batch(id, 1)
+	stored := slices.Concat(marker, wire.EmptyBatch(id, 0, 1, 0, 0), marker)
+	want := bytes.Repeat(append(marker.AppendKafkaHeader(nil), marker[wire.HeaderSize:]...), 2)
+	var s recordSet
+	if err := s.adopt(slices.Clone(stored)); err != nil || !bytes.Equal(s.converted, want) {
+		t.Errorf("got %x, %v; want %x", s.converted, err, want)
+	}
+	damaged := slices.Clone(stored)
+	damaged[len(marker)+20]++
+	for name, bad := range map[string][]byte{
+		"damaged header": damaged, "partial header": stored[:len(marker)+1], "partial batch": stored[:len(stored)-1],
+	} {
+		if err := new(recordSet).adopt(slices.Clone(bad)); err != wire.CodeCorrupt {
+			t.Errorf("%s: got %v, want CORRUPT", name, err)
+		}
+	}
+}

@@ -11,4 +11,6 @@
 // Null decodes to the zero value, and an empty array to an empty slice that is
 // not nil. Where a null string differs from an empty one, the field is a
 // *string. Tagged fields are declared in ascending order; unknown ones are skipped.
+//
+// A change to Produce or Fetch must also be made in records_codec.go.
 package protocol
