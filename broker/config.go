@@ -55,6 +55,7 @@ type Config struct {
 	GroupRetention   time.Duration // how long a consumer group without members or commits is kept; 0: 30 days
 	TxnMaxTimeout    time.Duration // the longest time-out that a transactional producer may ask for; 0: 1 hour
 	Reserve          int64         // bytes kept allocated in each data directory for work that must go on when it is full
+	Journal          int64         // bytes that each data directory's journal may grow to; 0: there is none
 	Flushers         int           // fdatasync calls at once in each data directory
 	HealAfter        time.Duration // after which the controller replaces a broker that is gone; 0: never
 	FailureTimeout   time.Duration // without heartbeats, after which another broker counts as failed; 0: 1 s
@@ -127,6 +128,7 @@ func DefaultConfig() Config {
 		TxnMaxTimeout:   time.Hour,
 		GroupRetention:  30 * 24 * time.Hour,
 		DrainTimeout:    30 * time.Second,
+		Journal:         64 << 20,
 		Reserve:         64 << 20,
 		Flushers:        8,
 		FlushSlow:       time.Second,

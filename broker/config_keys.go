@@ -88,6 +88,8 @@ var Keys = []Key{
 	duration("txn-max-timeout", "the longest time-out that a transactional producer may ask for", time.Minute,
 		func(c *Config) *time.Duration { return &c.TxnMaxTimeout }),
 	size("reserve", "space set aside in each data directory so that deletes, trims and restarts work on a full disk", 0, 1<<40, func(c *Config) *int64 { return &c.Reserve }),
+	size("journal", "maximum size of the journal, with which a data directory's partitions share an fsync; 0: off",
+		0, 1<<30, func(c *Config) *int64 { return &c.Journal }),
 	count("flushers", "concurrent fdatasync calls per data directory", 1, 64, func(c *Config) *int { return &c.Flushers }),
 	duration("flush-slow", "report flushes that take longer than this", time.Millisecond, func(c *Config) *time.Duration { return &c.FlushSlow }),
 	duration("flush-lost", "take a data directory offline if a flush takes longer than this", time.Second, func(c *Config) *time.Duration { return &c.FlushLost }),

@@ -28,7 +28,7 @@ type directory struct {
 	readWorkers   *sched.Pool // reads for other replicas
 	repairWorkers *sched.Pool // repairs and producer replays
 
-	loops      sync.WaitGroup // the goroutines of checkpointer, write-back and scrubber
+	loops      sync.WaitGroup // the goroutines of checkpointer, write-back, journal and scrubber
 	slowWrites mem.Breaker    // refuses writes while disk.Delay is too long
 
 	retentionHeld atomic.Bool

@@ -33,6 +33,7 @@ func (s *Set) startLoops(ctx context.Context) {
 func (d *directory) startLoops(ctx context.Context) {
 	d.loops.Go(func() { d.checkpointer.Run(ctx) })
 	d.loops.Go(func() { d.flusher.RunWriteBack(ctx) })
+	d.loops.Go(func() { d.flusher.RunJournal(ctx) })
 	d.loops.Go(func() { d.scrubber.Run(ctx) })
 }
 

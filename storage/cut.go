@@ -330,6 +330,7 @@ func (r *recovery) makeDurable() error {
 
 func (r *recovery) finish() {
 	r.log.active.named.Store(true)
+	r.log.active.flushedTo.Store(r.log.tail.Size())
 	r.log.active.verified.Reset(r.log.tail.Size())
 	r.log.flush.flushed.Store(int64(r.log.tail.End()))
 	r.log.dirty = !r.log.report.Clean || len(r.log.report.Rebuilt) > 0 || r.log.epochs.dirty

@@ -36,22 +36,23 @@ type Dir struct {
 	start    DirStart
 	found    []FoundPartition
 	alive    int64         // the newest append time that the last start left, ms; 0: not known
-	saving   chan struct{} // holds a token while recovery-points, the inventory or the identity is written
+	saving   chan struct{} // holds a token while recovery-points, inventory, identity or running is written
 	making   sync.Mutex    // held while the folder of a topic is made
 	origin   origin
 
-	mu       sync.Mutex // a leaf: never held during I/O
-	report   []string
-	failed   error
-	closed   bool
-	suspect  bool // Recovered is owed
-	noPoints bool // the start found no usable recovery points
-	paths    map[wire.PartitionID]string
-	open     map[wire.PartitionID]bool               // opened or created by this start
-	points   map[wire.PartitionID]statefile.Point    // as recovery-points has them, but for
-	gone     int                                     // those removed from the map since this start,
-	saved    int                                     // of which so many are removed from the file
-	ends     map[wire.PartitionID]statefile.CleanEnd // of the last stop, until opened
+	mu        sync.Mutex // a leaf: never held during I/O
+	report    []string
+	failed    error
+	closed    bool
+	suspect   bool // Recovered is owed
+	journaled bool // the running marker may say that a journal is in use; guarded by saving
+	noPoints  bool // the start found no usable recovery points
+	paths     map[wire.PartitionID]string
+	open      map[wire.PartitionID]bool               // opened or created by this start
+	points    map[wire.PartitionID]statefile.Point    // as recovery-points has them, but for
+	gone      int                                     // those removed from the map since this start,
+	saved     int                                     // of which so many are removed from the file
+	ends      map[wire.PartitionID]statefile.CleanEnd // of the last stop, until opened
 
 	inventory statefile.Inventory // as on disk; nil: there is none
 }
@@ -66,6 +67,7 @@ type DirOptions struct {
 	Reserve int64            // bytes of the reserve; 0: 64 MiB, below 0: none
 	Level   int              // feature level of a directory that is formatted; 0: 1
 	Files   int              // older segments kept open at most; 0: 512
+	Journal int64            // bytes that the journal may grow to, at most 1 GiB; 0: 64 MiB, below 0: none
 }
 
 // OpenDir takes a data directory into use: steps 1 and 2 of recovery. It fails
@@ -81,6 +83,7 @@ func OpenDir(fsys FS, name string, o DirOptions) (*Dir, error) {
 	if o.Reserve == 0 {
 		o.Reserve = reserveBytes
 	}
+	files.journal = newJournal(d, o.Journal)
 	d.origin = origin{fs: fsys, births: births, dir: d.path}
 	d.reserve = reserve{fsys, d.in(reserveName), o.Reserve}
 	if err := prepareDir(fsys, d.path, o.Format); err != nil {
@@ -127,6 +130,9 @@ func (d *Dir) load(o DirOptions) error {
 	d.found, d.paths = scan.found, scan.paths
 	for _, dir := range scan.partial {
 		d.say("%s was only partly created", dir)
+	}
+	if err := d.Journal().recover(); err != nil {
+		return d.settle(err)
 	}
 	d.start.Empty = len(d.found) == 0 && len(d.points) == 0
 	err = d.reserve.fill()

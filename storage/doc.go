@@ -13,6 +13,7 @@
 //	producer   sequences, transactions and their snapshots
 //	pagecache  verified ranges, drop-behind, eviction and preallocation
 //	statefile  encodings of the small state files; how the last run ended
+//	journal    the format of the journal's files
 //	keymap     the newest offset of each key, for compaction
 //
 // # Files of a data directory
@@ -22,13 +23,14 @@
 //	siblings        * in the node's first directory: the ids of all that it has used
 //	origin          * its own creation time, which reveals a copied directory
 //	restored          created by an operator after restoring a snapshot
-//	running         * this start's number and the kernel's boot id
+//	running         * this start's number, the kernel's boot id, and whether there is a journal
 //	clean           * a clean shutdown: the start's number and every log's end
 //	failed          * an fsync failed, so the page cache cannot be trusted
 //	recovery-points * every log's recovery point and high watermark
 //	inventory       * the logs that may have taken records
 //	scrub           * the scrub's progress
 //	reserve           64 MiB for metadata, starts, deletes and trims on a full disk
+//	journal-0, -1     copies of recent small appends; absent after a clean shutdown
 //	topics/           <topic>/partition-0003/ for each partition
 //	internal/         the same for topics with reserved ids
 //	metadata/         the metadata log
@@ -90,6 +92,8 @@
 //   - Create: the folder's name, the first segment, and last the manifest.
 //   - Delete and Orphan: one rename, then the new parent, then the old one.
 //   - Flush: .log files, oldest first, then the folder if a name in it is new.
+//   - Journal: its files, then running, then rounds. A file is reused after its segments
+//     and then its header are synced, and zeroed before any of those segments changes.
 //   - Recovery point: a flush, the indexes, the transaction index, the producer
 //     snapshot, the epochs, the folder, then recovery-points. The snapshot follows
 //     the log so that it never describes lost batches.
@@ -104,6 +108,7 @@
 //  1. Lock the directory. Refuse one of another node or cluster, and one that has
 //     partitions but no identity (dir.go, identity.go).
 //  2. Read clean and running, write a new running, remove clean, fsync (running.go).
+//     Write the journal into the segments, fsync them, remove it (journal_replay.go).
 //  3. Finish interrupted swaps. Remove temporaries, indexes without a log, and
 //     segments below the start. Adopt the segments below the recovery point by their
 //     index trailers. After a clean shutdown only compare the last batch's header; a

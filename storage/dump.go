@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/internal/journal"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -26,7 +27,8 @@ type DumpOptions struct {
 // Dump prints what lies in path: a partition's folder, a data directory, or
 // one .log file. It only reads, and needs no other process to be stopped:
 // what is being written meanwhile may look torn at the end. Damaged bytes are
-// printed as such and stepped over; err is the disk's or w's.
+// printed as such and stepped over; err is the disk's or w's. Segments appear as
+// they will be once the directory's journal is replayed.
 func Dump(w io.Writer, fs FS, path string, o DumpOptions) error {
 	out := bufio.NewWriter(w)
 	d := &inspector{fs: fs, o: o, show: textPrinter{out}.print}
@@ -35,7 +37,7 @@ func Dump(w io.Writer, fs FS, path string, o DumpOptions) error {
 		e.SetEscapeHTML(false)
 		d.show = func(l line) { e.Encode(l) }
 	}
-	if err := d.inspect(path); err != nil {
+	if err := d.inspectRoot(path); err != nil {
 		return err
 	}
 	return out.Flush()
@@ -56,7 +58,7 @@ func VerifyPath(w io.Writer, fs FS, path string) (damaged int, err error) {
 			text.print(l)
 		}
 	}}
-	if err := d.inspect(path); err != nil {
+	if err := d.inspectRoot(path); err != nil {
 		return damaged, err
 	}
 	return damaged, out.Flush()
@@ -121,6 +123,8 @@ type inspector struct {
 	wrong int
 	id    wire.PartitionID // 0 until a manifest or a batch told it
 	next  wire.Offset      // due; -1: any
+
+	journaled [][]journal.Entry // of the enclosing data directory, by segment
 }
 
 func (d *inspector) damage(file string, pos int64, problem string) {
@@ -139,7 +143,7 @@ func (d *inspector) inspect(name string) error {
 			return fmt.Errorf("%s is neither a directory nor a .log file", name)
 		}
 		d.id, d.next = wire.PartitionID{}, -1
-		_, err := d.segment(name, e.Size)
+		_, _, err := d.segment(name, e.Size)
 		return err
 	}
 	es, err := d.fs.ReadDir(name)
@@ -150,6 +154,11 @@ func (d *inspector) inspect(name string) error {
 		if _, ok := parseName(e, logSuffix); ok {
 			return d.partition(name, es)
 		}
+	}
+	outer := d.journaled
+	defer func() { d.journaled = outer }()
+	if err := d.loadJournal(name); err != nil {
+		return err
 	}
 	for _, e := range es {
 		if e.Dir {
@@ -185,12 +194,12 @@ func (d *inspector) partition(dir string, es []Entry) error {
 			d.damage(path.Join(dir, e.Name), 0, fmt.Sprintf("the previous segment ends at offset %d", d.next))
 		}
 		d.next = base
-		t, err := d.segment(path.Join(dir, e.Name), e.Size)
+		t, size, err := d.segment(path.Join(dir, e.Name), e.Size)
 		if err != nil {
 			return err
 		}
-		bytes += e.Size
-		if err := d.indexes(dir, base, t, e.Size); err != nil {
+		bytes += size
+		if err := d.indexes(dir, base, t, size); err != nil {
 			return err
 		}
 	}
@@ -209,13 +218,19 @@ func (d *inspector) partition(dir string, es []Entry) error {
 }
 
 // segment goes through one .log file and returns what its index should say, or
-// nil if damage makes that unknown.
-func (d *inspector) segment(name string, size int64) (*index.Index, error) {
+// nil if damage makes that unknown, and its size with the journal's entries.
+func (d *inspector) segment(name string, size int64) (*index.Index, int64, error) {
 	f, err := d.fs.Open(name, Read)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	defer f.Close()
+	f, size = d.replayed(f, name, size)
+	t, err := d.batches(f, name, size)
+	return t, size, err
+}
+
+func (d *inspector) batches(f File, name string, size int64) (*index.Index, error) {
 	d.show(line{Kind: "segment", File: name, Bytes: size})
 	d.learn(f)
 	base := max(d.next, 0)

@@ -20,6 +20,8 @@ type openFiles struct {
 	tails pagecache.Tails
 	level atomic.Int32 // feature level of the directory
 
+	journal *Journal // of the directory; nil outside one
+
 	rewrites atomic.Uint64 // numbers the temporary files of the directory
 
 	mu         sync.Mutex // a leaf: never held across a call to the disk

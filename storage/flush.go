@@ -69,8 +69,8 @@ func (l *Log) Flush() (wire.Offset, error) {
 	return v.End(), nil
 }
 
-// Flushed returns the offset below which everything is durable. Any goroutine
-// may ask.
+// Flushed returns the offset below which the segment files are durable; the Journal
+// may hold more. Any goroutine may ask.
 func (l *Log) Flushed() wire.Offset { return wire.Offset(l.flush.flushed.Load()) }
 
 // FlushLogs is Flush of many logs of the directory by one call for the whole file
@@ -119,6 +119,7 @@ func (v *View) unsynced() []*segment {
 
 // synced notes that segments are durable with their names.
 func (v *View) synced(fresh []*segment) {
+	v.active.flushedTo.Store(v.tail.Size())
 	for _, s := range fresh {
 		s.named.Store(true)
 		if s != v.active {

@@ -15,3 +15,24 @@ func TestMutants(t *testing.T) {
 		t.Errorf("the bug shows only beside %v", got)
 	}
 }
+
+func TestJournalMutants(t *testing.T) {
+	defer mem.Plant("")
+	for mutant, scenario := range map[string]string{
+		"journal round not synced":            "large batches between small ones",
+		"journal replay not synced":           "large batches between small ones",
+		"journal retired before its segments": "full journal",
+		"journal takes a new segment":         "roll",
+		"journal replayed over a changed log": "truncation",
+		"journal keeps deleted records":       "purge",
+	} {
+		mem.Plant(mutant)
+		if crashJournal(t, journalScenarios[scenario]) == nil {
+			t.Errorf("scenario %q does not find %q", scenario, mutant)
+		}
+	}
+	mem.Plant("journal damage ignored")
+	if _, trusted := damageJournal(t, removeJournal); !trusted {
+		t.Error("the mutant that ignores damage has no effect")
+	}
+}

@@ -48,6 +48,9 @@ func (d *Dir) create(topic string, id wire.PartitionID, o Options, markers []str
 	if d.Known(id) {
 		return nil, fmt.Errorf("create partition %v: it previously existed in %s and is missing", id, d.path)
 	}
+	if err := d.Journal().eraseLog(id); err != nil {
+		return nil, fmt.Errorf("create partition %v: %w", id, err)
+	}
 	if err := d.forgetDeleted(); err != nil {
 		return nil, fmt.Errorf("create partition %v: %w", id, err)
 	}
@@ -155,6 +158,9 @@ func (d *Dir) Open(topic string, id wire.PartitionID, o Options, now mem.Now) (*
 	if err == nil && (m.ID != id || m.Topic != topic) {
 		err = fmt.Errorf("%s: the manifest is that of topic %q, partition %v", dir, m.Topic, m.ID)
 	}
+	if err == nil { // recovery may cut a log that this process had open
+		err = d.Journal().eraseLog(id)
+	}
 	// The metadata log has a restart file of its own, in another format.
 	if err == nil && d.Level() >= 2 && id.Topic != wire.MetadataTopic {
 		err = d.settle(d.resumeRestart(dir, id))
@@ -204,6 +210,9 @@ func (d *Dir) Delete(ids ...wire.PartitionID) error {
 	var here []wire.PartitionID
 	var moves []move
 	for _, id := range ids {
+		if err := d.Journal().eraseLog(id); err != nil {
+			return fmt.Errorf("delete partition: %w", err)
+		}
 		d.mu.Lock()
 		dir, ok := d.paths[id]
 		d.mu.Unlock()
@@ -333,6 +342,9 @@ func (d *Dir) Orphan(dir string) error {
 		name = fmt.Sprintf("%s.%v", m.Topic, m.ID)
 	}
 	to, err := d.unused(path.Join(d.in(orphansName), name))
+	if err == nil {
+		err = d.Journal().eraseLog(m.ID)
+	}
 	if err == nil {
 		_, err = d.move(move{dir, to})
 	}

@@ -47,6 +47,9 @@ func (d *Dir) Quarantine(id wire.PartitionID) error {
 	}
 	to, err := d.unused(path.Join(d.in(quarantineName), fmt.Sprintf("%v-removed", id)))
 	if err == nil {
+		err = d.Journal().eraseLog(id)
+	}
+	if err == nil {
 		_, err = d.move(move{from, to})
 	}
 	if err != nil {

@@ -125,6 +125,9 @@ func (d *Dir) TruncateLog(l *Log, to wire.Offset) error {
 	if to < l.start || to > l.tail.End() {
 		return wire.Errorf(wire.CodeOutOfRange, "truncate to %d outside %d to %d", to, l.start, l.tail.End())
 	}
+	if err := d.Journal().eraseLog(l.home.id); err != nil {
+		return err
+	}
 	cut, history := l.intactBefore(to), l.epochs.list
 	point, err := l.pointAt(cut)
 	if err != nil {

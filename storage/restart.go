@@ -27,6 +27,9 @@ func (d *Dir) RestartLog(l *Log, at wire.Offset, producers []byte) error {
 			return fmt.Errorf("%w: not the producer state of partition %v at offset %d", wire.ErrCorrupt, h.id, at)
 		}
 	}
+	if err := d.Journal().eraseLog(h.id); err != nil {
+		return err
+	}
 	l.next.discard()
 	name := path.Join(h.path, restartName)
 	err := d.withReserve(func() error {

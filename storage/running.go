@@ -57,6 +57,7 @@ func (d *Dir) begin(formatted bool, boot string) error {
 	d.start.Clean = formatted || shutdown.Clean
 	d.start.SameBoot, d.start.warm = shutdown.SameBoot, shutdown.Warm
 	d.boot = boot
+	d.journaled = last.Journal || lastErr != nil && d.Level() >= journalLevel && hasJournal(d.fs, d.path)
 	if d.start.Clean {
 		d.ends = stop.Ends
 	}
@@ -104,7 +105,7 @@ func loadState[T any](d *Dir, kind statefile.Format, name string, decode func([]
 // used up, it overwrites the old file: a start must be possible there. Should a
 // crash tear that, the next start takes it for an unclean stop.
 func (d *Dir) writeRunning(suspect bool) error {
-	body := statefile.Running{Start: d.start.Number, Suspect: suspect, Boot: d.boot}.Encode()
+	body := statefile.Running{Start: d.start.Number, Suspect: suspect, Boot: d.boot, Journal: d.journaled}.Encode()
 	err := d.writeState(statefile.RunningFile, runningName, body)
 	if isDiskFull(err) {
 		if e := overwriteState(statefile.RunningFile, d.fs, d.in(runningName), body); !notExist(e) {
@@ -125,6 +126,8 @@ func (d *Dir) Recovered() error {
 	if !d.isSuspect() {
 		return nil
 	}
+	d.saving <- struct{}{}
+	defer func() { <-d.saving }()
 	if err := d.writeRunning(false); err != nil {
 		return d.settle(err)
 	}
@@ -132,6 +135,17 @@ func (d *Dir) Recovered() error {
 	defer d.mu.Unlock()
 	d.suspect = false
 	return nil
+}
+
+// markJournal durably records whether the next start must find a journal.
+func (d *Dir) markJournal(inUse bool) error {
+	d.saving <- struct{}{}
+	defer func() { <-d.saving }()
+	if err := d.usable(); err != nil {
+		return err
+	}
+	d.journaled = inUse
+	return d.writeRunning(d.isSuspect())
 }
 
 func (d *Dir) isSuspect() bool {
@@ -194,6 +208,7 @@ func (d *Dir) Abandon() error {
 }
 
 func (d *Dir) letGo() error {
+	d.Journal().closeFiles()
 	if d.volume == nil {
 		return d.lock.Close()
 	}
@@ -214,6 +229,9 @@ func (d *Dir) writeStop(ends []CleanEnd) error {
 	}
 	if d.isSuspect() {
 		return fmt.Errorf("%s: no clean stop: the recovery of start %d did not finish", d.path, d.start.Number)
+	}
+	if err := d.Journal().exclusively(d.Journal().remove); err != nil {
+		return err
 	}
 	if err := d.savePoints(points); err != nil {
 		return err

@@ -20,6 +20,9 @@ func (l *Log) Truncate(to wire.Offset) error {
 	if to < l.start || to > l.tail.End() {
 		return wire.Errorf(wire.CodeOutOfRange, "truncate to %d outside %d to %d", to, l.start, l.tail.End())
 	}
+	if err := l.home.files.journal.eraseLog(l.home.id); err != nil {
+		return fmt.Errorf("truncate to offset %d: %w", to, err)
+	}
 	if err := l.cut(to, false); err != nil {
 		return fmt.Errorf("truncate to offset %d: %w", to, err)
 	}
@@ -50,6 +53,9 @@ func (l *Log) PointBelow(to wire.Offset) Point {
 // is to be reset again. After an error other than a full disk the data directory
 // must fail. ResetPoint(to) is the recovery point that has to be saved before.
 func (l *Log) Reset(to wire.Offset) error {
+	if err := l.home.files.journal.eraseLog(l.home.id); err != nil {
+		return fmt.Errorf("reset to offset %d: %w", to, err)
+	}
 	if err := l.limitCleaned(0); err != nil {
 		return fmt.Errorf("reset to offset %d: %w", to, err)
 	}
@@ -186,7 +192,7 @@ func (l *Log) cutActive(to wire.Offset) error {
 	if err := f.Truncate(t.Size()); err != nil {
 		return err
 	}
-	return syncFile(f)
+	return l.home.syncs.file(f)
 }
 
 // until returns the picture of s up to the last batch boundary at or before to,
@@ -329,7 +335,12 @@ func (d Doomed) Unlink() (n int, err error) {
 	if len(d) == 0 {
 		return 0, nil
 	}
-	if last := d[len(d)-1]; last.home.files.replicated(last.home.id) {
+	last := d[len(d)-1]
+	if err := last.home.files.journal.erase(last.home.id, last.base+1); err != nil {
+		d.Leave()
+		return 0, err
+	}
+	if last.home.files.replicated(last.home.id) {
 		if err := saveLogStart(last.home.fs, last.home.path, last.final.End()); err != nil {
 			d.Leave()
 			return 0, err

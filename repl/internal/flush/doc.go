@@ -3,7 +3,8 @@
 // A State is the policy for one log: what is durable, what may be acknowledged,
 // and when the next flush is due. A Log connects it to the Scheduler of its
 // directory, which limits concurrent fsyncs, merges background flushes into one
-// syncfs, and bounds the dirty bytes.
+// syncfs, and bounds the dirty bytes. Small flushes that something waits for take no
+// slot: they share a round of the directory's storage.Journal.
 //
 //	event loop                    flush goroutine
 //	Appended, Plan ── Start ────▶ wait for a slot, fsync

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/disk"
 	"github.com/teralog/teralog/repl/internal/sched"
+	"github.com/teralog/teralog/storage"
 )
 
 // A Scheduler runs the flushes of one directory in a fixed number of slots. It is
@@ -20,12 +21,16 @@ type Scheduler struct {
 	writeBack writeBack
 	latency   mem.Latency // of finished flushes
 
+	journal     *storage.Journal
+	maintenance chan struct{} // wakes RunJournal
+
 	// A log with a started flush is in at most one of these.
 	mu         sync.Mutex
-	running    []slot          // at most slots
+	running    []slot          // at most slots, and the logs of simulated rounds
 	queue      *mem.Ring[*Log] // waiting for any slot
 	background *mem.Ring[*Log] // waiting for a background slot; while any does, a flush runs
 	merger     merger
+	rounds     roundQueue
 }
 
 // A slot is a running flush.
@@ -41,9 +46,11 @@ func NewScheduler(rt *sched.Runtime, d *disk.Monitor, slots int, dirtyLimit int6
 	newQueue := func() *mem.Ring[*Log] { return mem.NewRing[*Log](sched.MaxPartitions) }
 	return &Scheduler{
 		rt: rt, disk: d, slots: slots,
-		queue:      newQueue(),
-		background: newQueue(),
-		writeBack:  writeBack{limit: dirtyLimit, manual: rt.Manual(), queue: newQueue(), wake: make(chan struct{}, 1)},
+		journal:     d.Dir().Journal(),
+		maintenance: make(chan struct{}, 1),
+		queue:       newQueue(),
+		background:  newQueue(),
+		writeBack:   writeBack{limit: dirtyLimit, manual: rt.Manual(), queue: newQueue(), wake: make(chan struct{}, 1)},
 	}
 }
 
@@ -122,6 +129,9 @@ func (s *Scheduler) BusySince(now time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	since := now
+	if s.rounds.running {
+		since = min(since, s.rounds.since)
+	}
 	for i := range s.running {
 		since = min(since, s.running[i].since)
 	}
@@ -132,7 +142,7 @@ func (s *Scheduler) BusySince(now time.Duration) time.Duration {
 func (s *Scheduler) Waiting() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.queue.Len() + s.background.Len() + len(s.merger.logs)
+	return s.queue.Len() + s.background.Len() + len(s.merger.logs) + len(s.rounds.waiting)
 }
 
 // Latency returns the durations of finished flushes.

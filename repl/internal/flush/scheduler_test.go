@@ -68,7 +68,7 @@ func TestOfflineLogFreesDirtyLimit(t *testing.T) {
 }
 
 func TestSlotAlternatesBetweenQueues(t *testing.T) {
-	s := NewScheduler(sched.NewRuntime(new(mem.Clock), nil), nil, 1, 0)
+	s := NewScheduler(sched.NewRuntime(new(mem.Clock), nil), logtest.New(t).Disk, 1, 0)
 	logs := make([]Log, 5)
 	for i := range logs {
 		logs[i].id.Partition, logs[i].background = int32(i), i < 3

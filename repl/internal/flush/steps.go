@@ -19,12 +19,34 @@ func (s *Scheduler) Steps(visit func(id wire.PartitionID, started bool)) {
 	}
 }
 
-// StepStart flushes a queued log if a slot is free, and withholds the result.
+// StepStart flushes a queued log if a slot is free, and withholds the result. If it
+// uses the journal, so do all other queued logs that can.
 func (l *Log) StepStart() {
 	s := l.scheduler
-	if len(s.running) < s.slots && s.dequeue(l) {
-		started := slot{log: l, since: s.rt.Mono(), simulated: l.sync()}
-		s.running = append(s.running, started)
+	if len(s.running) >= s.slots || !s.dequeue(l) {
+		return
+	}
+	if l.usesJournal() {
+		s.stepRound(l)
+	}
+	if s.slotOf(l) < 0 {
+		s.running = append(s.running, slot{log: l, since: s.rt.Mono(), simulated: l.sync()})
+	}
+}
+
+func (s *Scheduler) stepRound(first *Log) {
+	r := round{logs: []*Log{first}}
+	for i := range s.queue.Len() {
+		if l := *s.queue.At(i); l.usesJournal() {
+			r.logs = append(r.logs, l)
+		}
+	}
+	s.commit(&r)
+	for i, l := range r.logs {
+		if outcome, ok := r.result(i); ok {
+			s.dequeue(l)
+			s.running = append(s.running, slot{log: l, since: s.rt.Mono(), simulated: outcome})
+		}
 	}
 }
 

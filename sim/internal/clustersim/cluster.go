@@ -70,6 +70,7 @@ func runs[W workload](c *cluster) bool {
 var Rare = []string{
 	"offset committed", "group offset rewound", "stale commit refused", "Kafka consumer fenced", "classic member in a consumer group",
 	"blackout", "broker fenced", "clean stop", "crash inside a disk operation", "election from the ELR",
+	"journal full", "journal replayed",
 	"follower truncated", "kill", "last-known election", "one-way partition", "pause", "power cut", "wipe",
 	"unclean election", "damage with a blackout", "damage in a compacted log", "damage in an internal log", "coordinator log compacted",
 	"disk rolled back", "clone refused",

@@ -54,6 +54,8 @@ var standaloneMutants = []string{
 	"ack before fsync",
 	"no directory fsync on roll",
 	"no fsync after a recovery cut",
+	"journal round not synced",
+	"journal retired before its segments",
 	"fsync retried",
 	"clock step ages records",
 	"clean marker removed after load",

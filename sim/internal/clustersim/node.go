@@ -89,6 +89,7 @@ func (n *node) config() broker.Config {
 	config.Rack = rackOf(n.id)
 	config.Audit = runs[*audits](n.c)
 	config.Node, config.DataDirs, config.Reserve = n.id, []string{dataDir}, 64<<10
+	config.Journal = []int64{0, 16 << 10, 64 << 10, 64 << 10, 256 << 10, 256 << 10, 1 << 20}[n.c.Seed%7]
 	config.Listen, config.PeerListen = address(n.id, clientPort), address(n.id, peerPort)
 	if n.original != nil {
 		config.PeerListen = address(n.id, clonePort)
@@ -315,7 +316,27 @@ func (n *node) crash(power bool) {
 	}
 }
 
+// countJournal records what the process's journals have met. No fault damages one.
+func (p *process) countJournal() {
+	if !p.ready {
+		return
+	}
+	for _, d := range p.b.Set().DirStats() {
+		stats := d.Dir.Journal().Stats()
+		if stats.Replayed > 0 {
+			p.c.Count("journal replayed")
+		}
+		if stats.Full > 0 {
+			p.c.Count("journal full")
+		}
+		if stats.Damage != nil {
+			p.c.Violate("node %d took a crash for damage to its journal: %v", p.id, stats.Damage)
+		}
+	}
+}
+
 func (p *process) end() {
+	p.countJournal()
 	p.dead, p.paused = true, false
 	p.abort()
 	p.endTasks()

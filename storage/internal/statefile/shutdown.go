@@ -13,19 +13,29 @@ type Running struct {
 	// look like the crash of a process that had lost nothing.
 	Suspect bool
 	Boot    string // the kernel's boot id; "" if unknown
+	Journal bool   // the journal files are in use; only from feature level 4
 }
 
-// Encode returns | start u64 | suspect u8 | boot length uvarint | boot id |.
+// Encode returns | start u64 | suspect u8 | boot length uvarint | boot id |, and then a
+// byte 1 if Journal is set.
 func (r Running) Encode() []byte {
 	b := wire.Append64(nil, r.Start)
 	b = wire.AppendBool(b, r.Suspect)
-	return wire.AppendString(b, r.Boot)
+	b = wire.AppendString(b, r.Boot)
+	if r.Journal {
+		b = append(b, 1)
+	}
+	return b
 }
 
 // DecodeRunning reverses Running.Encode.
 func DecodeRunning(b []byte) (Running, error) {
 	r := wire.NewReader(b)
 	v := Running{Start: r.U64(), Suspect: r.Bool(), Boot: r.String()}
+	v.Journal = r.Left() > 0
+	if v.Journal && !r.Bool() {
+		r.Failf("a journal flag of 0")
+	}
 	return v, r.Finish()
 }
 

@@ -49,6 +49,16 @@ func backgroundIO(w *Writer, dirs []repl.DirStats) {
 	}
 	each("teralog_dirty_bytes", Gauge, "Appended bytes not yet on disk, bounded by dirty-limit.", func(d repl.DirStats) int64 { return d.Dirty })
 	each("teralog_writeback_bytes_total", Counter, "Bytes written back ahead of a flush.", func(d repl.DirStats) int64 { return d.Told })
+	each("teralog_journal_syncs_total", Counter, "Rounds written to the journal, with one fdatasync each.",
+		func(d repl.DirStats) int64 { return d.Dir.Journal().Stats().Rounds })
+	each("teralog_journal_flushes_total", Counter, "Flushes of logs that the journal served.",
+		func(d repl.DirStats) int64 { return d.Dir.Journal().Stats().Flushes })
+	each("teralog_journal_bytes_total", Counter, "Bytes of the rounds written to the journal.",
+		func(d repl.DirStats) int64 { return d.Dir.Journal().Stats().Bytes })
+	each("teralog_journal_full_total", Counter, "Flushes that took their own fdatasync because the journal was full.",
+		func(d repl.DirStats) int64 { return d.Dir.Journal().Stats().Full })
+	each("teralog_journal_replayed_bytes", Gauge, "Bytes that the last start replayed from the journal.",
+		func(d repl.DirStats) int64 { return d.Dir.Journal().Stats().Replayed })
 	each("teralog_cold_read_bytes_total", Counter, "Bytes read from disk for lagging readers.", func(d repl.DirStats) int64 { return d.Cache.Cold })
 	each("teralog_cache_dropped_bytes_total", Counter, "Bytes evicted from the page cache behind lagging readers.", func(d repl.DirStats) int64 { return d.Cache.Dropped })
 	each("teralog_scrub_bytes_total", Counter, "Bytes verified by the scrub.", func(d repl.DirStats) int64 { return d.Cache.Scrubbed })

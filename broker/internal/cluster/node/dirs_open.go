@@ -81,6 +81,7 @@ func (ds *Dirs) findEmpty(paths []string) (empty []string, err error) {
 func (ds *Dirs) options(cluster wire.UUID, count int) storage.DirOptions {
 	return storage.DirOptions{
 		Node: ds.config.ID, Cluster: cluster, Boot: ds.env.Boot, Format: true, NewID: ds.env.NewID,
+		Journal: cmp.Or(ds.config.Journal, -1),
 		Reserve: cmp.Or(ds.config.Reserve, -1), Files: ds.config.MaxFiles.segmentFiles(count),
 	}
 }
@@ -93,6 +94,10 @@ func (ds *Dirs) openOne(path string, cluster wire.UUID) error {
 	}
 	if err != nil {
 		return err
+	}
+	if damage := d.Journal().Stats().Damage; damage != nil {
+		ds.env.Log.Error("the journal is damaged or missing", "dir", path, "err", damage,
+			"effect", "the replicas here may lack acknowledged records and are not trusted", "fix", "check the disk")
 	}
 	if d.Restored() {
 		ds.env.Log.Warn("the data directory is a copy or is marked as restored", "dir", path, "effect", "transactional producers are fenced unless other brokers have current replicas",

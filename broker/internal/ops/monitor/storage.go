@@ -56,6 +56,11 @@ func (m *Storage) Health(r *health.Report) {
 			continue
 		}
 		m.Admission.DiskHealth(r, d, set.Full(d))
+		if damage := d.Journal().Stats().Damage; damage != nil {
+			cause := fmt.Sprintf("the journal in %s was damaged at the start (%v); "+
+				"partitions without another replica may lack acknowledged records", d.Path(), damage)
+			r.Warning("journal_damaged", cause, fmt.Sprintf("teralog node drain %d", r.Node))
+		}
 		if set.Slow(d) {
 			r.Warning("disk_slow", fmt.Sprintf("a flush in %s takes longer than flush-slow", d.Path()), fmt.Sprintf("teralog node drain %d", r.Node))
 		}

@@ -1,0 +1,133 @@
+package storage
+
+import (
+	"errors"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/internal/journal"
+	"github.com/teralog/teralog/wire"
+)
+
+// A journalFile is one of a Journal's two files. The holder of its token owns it.
+type journalFile struct {
+	name string
+	file File // nil before it is created; set under Journal.mu
+
+	size     int64  // bytes written ahead
+	used     int64  // where the next round goes
+	touched  int64  // only zeros follow
+	endRound uint64 // its rounds lie below; set when it stops being active
+
+	segments []*segment // that its live rounds have copies of
+	tracked  map[*segment]bool
+
+	// oldest has the base of each log's oldest segment of which the file may hold
+	// bytes, even in retired rounds. Journal.mu guards it.
+	oldest map[wire.PartitionID]wire.Offset
+}
+
+func (f *journalFile) fits(body int64) bool { return f.used+journal.RoundSize(body) <= f.size }
+
+// track precedes the write of an entry for s.
+func (f *journalFile) track(s *segment) {
+	if f.tracked[s] {
+		return
+	}
+	f.tracked[s] = true
+	f.segments = append(f.segments, s)
+	if !f.holds(s.home.id, s.base) {
+		f.oldest[s.home.id] = s.base
+	}
+}
+
+// holds reports whether the file may have bytes of a segment that begins below an offset.
+func (f *journalFile) holds(id wire.PartitionID, below wire.Offset) bool {
+	base, ok := f.oldest[id]
+	return ok && base < below
+}
+
+func (f *journalFile) append(round []byte) error {
+	at := f.used
+	f.used += int64(len(round))
+	f.touched = max(f.touched, f.used)
+	if _, err := f.file.WriteAt(round, at); err != nil || mem.Mutant("journal round not synced") {
+		return err
+	}
+	return syncFile(f.file)
+}
+
+// zero durably writes zeros. Blocks that were only allocated would make each round
+// wait for a change of the file's metadata.
+func (f *journalFile) zero(from, to int64) error {
+	const chunkBytes = 64 << 10
+	buf := buffers.Get(chunkBytes)
+	defer buf.Release()
+	clear(buf.B)
+	for ; from < to; from += chunkBytes {
+		if _, err := f.file.WriteAt(buf.B[:min(chunkBytes, to-from)], from); err != nil {
+			return err
+		}
+	}
+	return syncFile(f.file)
+}
+
+// retire makes the file's rounds needless, and extends it to size bytes.
+func (f *journalFile) retire(size int64) error {
+	if err := f.syncSegments(); err != nil {
+		return err
+	}
+	if size > f.size {
+		if err := f.zero(f.size, size); err != nil {
+			return err
+		}
+	}
+	if _, err := f.file.WriteAt(journal.Header(size, f.endRound), 0); err != nil {
+		return err
+	}
+	f.size, f.used = size, journal.PageSize
+	return syncFile(f.file)
+}
+
+// syncSegments starts all writes before it waits for any, so that the file system can
+// commit them together.
+func (f *journalFile) syncSegments() error {
+	for _, s := range f.segments {
+		if !s.needsJournal() {
+			continue
+		}
+		err := s.home.writeBack(s.extent(s.flushedTo.Load(), s.journaledTo.Load()), false)
+		if errors.Is(err, ErrSync) {
+			return err
+		}
+	}
+	for _, s := range f.segments {
+		if err := s.syncJournaled(); err != nil {
+			return err
+		}
+	}
+	f.segments, f.tracked = nil, map[*segment]bool{}
+	return nil
+}
+
+// needsJournal reports whether some bytes of s are durable only in the journal.
+func (s *segment) needsJournal() bool {
+	return !s.synced.Load() && s.flushedTo.Load() < s.journaledTo.Load()
+}
+
+func (s *segment) syncJournaled() error {
+	if !s.needsJournal() || mem.Mutant("journal retired before its segments") {
+		return nil
+	}
+	f, err := s.home.files.take(s)
+	if err == nil {
+		defer s.done()
+		return s.home.syncs.file(f)
+	}
+	// A broken log has closed the file without a flush, or an append was undone.
+	f, err = s.home.fs.Open(s.name(logSuffix), ReadWrite)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return s.home.syncs.file(f)
+}

@@ -1,0 +1,160 @@
+package storage
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"path"
+	"slices"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/internal/journal"
+	"github.com/teralog/teralog/wire"
+)
+
+// hasJournal reports whether a data directory may have a journal file.
+func hasJournal(fs FS, dir string) bool {
+	return slices.ContainsFunc(journalNames[:], func(name string) bool {
+		_, err := fs.Stat(path.Join(dir, name))
+		return !notExist(err)
+	})
+}
+
+// readJournal returns the live entries of a data directory, grouped by segment and
+// oldest first. damage is as for journal.Read; err is the disk's.
+func readJournal(fs FS, dir string) (segments [][]journal.Entry, damage, err error) {
+	var files [2][]byte
+	for i, name := range journalNames {
+		files[i], err = readJournalFile(fs, path.Join(dir, name))
+		if err != nil && !notExist(err) {
+			return nil, nil, err
+		}
+	}
+	type key struct {
+		id   wire.PartitionID
+		base wire.Offset
+	}
+	places := map[key]int{}
+	entries, damage := journal.Read(files)
+	for _, e := range entries {
+		i, seen := places[key{e.ID, e.Base}]
+		if !seen {
+			i = len(segments)
+			places[key{e.ID, e.Base}] = i
+			segments = append(segments, nil)
+		}
+		segments[i] = append(segments[i], e)
+	}
+	return segments, damage, nil
+}
+
+func readJournalFile(fs FS, name string) ([]byte, error) {
+	f, err := fs.Open(name, Read)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	size, err := f.Size()
+	if err != nil {
+		return nil, err
+	}
+	b := make([]byte, min(size, maxJournalBytes/2))
+	_, err = io.ReadFull(io.NewSectionReader(f, 0, size), b)
+	return b, err
+}
+
+// recover replays and removes the journal of the last start, before any log is opened.
+// Files that the running marker does not mention were being created or removed.
+func (j *Journal) recover() error {
+	d := j.dir
+	if d.journaled {
+		if err := j.replay(); err != nil {
+			return fmt.Errorf("replay the journal: %w", err)
+		}
+	} else if d.Level() < journalLevel || !hasJournal(d.fs, d.path) {
+		return nil
+	}
+	j.setState(journalStopped)
+	return j.remove()
+}
+
+func (j *Journal) replay() error {
+	d := j.dir
+	segments, damage, err := readJournal(d.fs, d.path)
+	if err != nil {
+		return err
+	}
+	incomplete := map[string]bool{} // by folder; "": one that is missing or unidentified
+	for _, entries := range segments {
+		id := entries[0].ID
+		folder, whole := d.paths[id], false
+		if folder != "" {
+			whole, err = j.replaySegment(segmentName(folder, entries[0].Base, logSuffix), entries)
+		}
+		if err != nil {
+			return err
+		}
+		if !whole {
+			incomplete[folder] = true
+			d.say("partition %v: the journal continues segment %d, which is missing or too short", id, entries[0].Base)
+		}
+	}
+	d.say("replayed %d bytes of the journal into %d segments", j.stats.Replayed, len(segments))
+	if damage != nil && !mem.Mutant("journal damage ignored") {
+		j.stats.Damage = damage
+		d.say("the journal is DAMAGED (%v): acknowledged records may be missing, and no replica here is trusted", damage)
+	}
+	for _, p := range d.found {
+		lost := j.stats.Damage != nil || incomplete[p.Path] || p.Err != nil && incomplete[""]
+		if !lost || p.Path == d.in(metadataName) {
+			continue
+		}
+		h := home{fs: d.fs, path: p.Path}
+		if err := d.withReserve(func() error { return h.setMarker(distrustName, true) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// replaySegment durably writes entries into their file, and reports whether all had a
+// place there. It also writes bytes that look right: after a failed fsync the page
+// cache shows what the disk lacks.
+func (j *Journal) replaySegment(name string, entries []journal.Entry) (whole bool, err error) {
+	f, err := j.dir.fs.Open(name, ReadWrite)
+	if notExist(err) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = cmp.Or(err, f.Close()) }()
+	size, err := f.Size()
+	if err != nil {
+		return false, err
+	}
+	n, _ := replayable(entries, size)
+	for _, e := range entries[:n] {
+		err := j.dir.withReserve(func() error {
+			_, err := f.WriteAt(e.Data, e.Position)
+			return err
+		})
+		if err != nil {
+			return false, err
+		}
+		j.stats.Replayed += int64(len(e.Data))
+	}
+	if !mem.Mutant("journal replay not synced") {
+		err = syncFile(f)
+	}
+	return n == len(entries), err
+}
+
+// replayable returns how many of a segment's entries can be written to its file without
+// leaving a hole, and the file's size afterwards.
+func replayable(entries []journal.Entry, size int64) (n int, grown int64) {
+	for ; n < len(entries) && entries[n].Position <= size; n++ {
+		size = max(size, entries[n].Position+int64(len(entries[n].Data)))
+	}
+	return n, size
+}

@@ -1,0 +1,145 @@
+package storage
+
+import (
+	"errors"
+	"io"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/teralog/teralog/wire"
+)
+
+const journaledSegment = "/data/topics/orders/partition-0000/00000000000000000000.log"
+
+func removeJournal(m *MemFS) error { return removeSynced(m, "/data", journalNames[:]...) }
+
+// damageJournal reports whether a start after a power cut and harm finds damage, and
+// whether the first replica is trusted even after one more power cut.
+func damageJournal(t *testing.T, harm func(*MemFS) error) (damaged, trusted bool) {
+	r := newJournalRig(t)
+	m := r.fs.Crash(CrashNone)
+	r.must(harm(m))
+	problems, err := VerifyPath(io.Discard, m, "/data")
+	r.must(err)
+	d, err := openJournalDir(m, "/data", "second")
+	r.must(err)
+	damaged = d.Journal().Stats().Damage != nil
+	if damaged && problems == 0 {
+		t.Error("VerifyPath misses the damage")
+	}
+	d, err = openJournalDir(m.Crash(CrashNone), "/data", "third")
+	r.must(err)
+	l, err := d.OpenReplica("orders", journalID(0), Options{}, true, dirNow)
+	r.must(err)
+	return damaged, l.Trusted()
+}
+
+func TestJournalDamage(t *testing.T) {
+	const name = "/data/journal-0" // its second and third page hold a round each
+	flip := func(at int64) func(*MemFS) error {
+		return func(m *MemFS) error { return m.FlipBit(name, at, 1) }
+	}
+	loseSector := func(at int) func(*MemFS) error {
+		return func(m *MemFS) error {
+			b := fileBytes(t, m, name)
+			clear(b[at:][:512])
+			return writeSynced(m, name, ReadWrite, b)
+		}
+	}
+	shorten := func(name string, size int) func(*MemFS) error {
+		return func(m *MemFS) error { return writeSynced(m, name, ReadWrite, fileBytes(t, m, name)[:size]) }
+	}
+	for _, c := range []struct {
+		name             string
+		harm             func(*MemFS) error
+		damaged, trusted bool
+	}{
+		{"intact", func(*MemFS) error { return nil }, false, true},
+		{"torn last round", loseSector(2*pageSize + 512), false, true},
+		{"hole in an earlier round", loseSector(pageSize + 512), true, false},
+		{"bit in the last round", flip(2*pageSize + 100), true, false},
+		{"bit in the header", flip(30), true, false},
+		{"short file", shorten(name, 2*pageSize), true, false},
+		{"one file missing", func(m *MemFS) error { return m.Remove(name) }, true, false},
+		{"both missing", removeJournal, true, false},
+		{"segment ends before its entries", shorten(journaledSegment, 0), false, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if damaged, trusted := damageJournal(t, c.harm); damaged != c.damaged || trusted != c.trusted {
+				t.Errorf("got damaged %t, trusted %t; want %t, %t", damaged, trusted, c.damaged, c.trusted)
+			}
+		})
+	}
+}
+
+func TestDumpIncludesJournal(t *testing.T) {
+	r := newJournalRig(t)
+	for _, name := range []string{"/", "/data", "/data/topics/orders", journaledSegment} {
+		var got, want strings.Builder
+		r.must(Dump(&want, r.fs, name, DumpOptions{Records: true}))
+		r.must(Dump(&got, r.fs.Crash(CrashGrownZero), name, DumpOptions{Records: true}))
+		r.must(Dump(&got, r.fs.Crash(CrashNone), name, DumpOptions{Records: true}))
+		if got.String() != want.String()+want.String() {
+			t.Errorf("%s after two kinds of power cut:\n%s\nwant twice:\n%s", name, &got, &want)
+		}
+	}
+}
+
+func TestJournalFailureIsFinal(t *testing.T) {
+	for _, op := range []string{"sync:journal", "write:journal", "sync:.log"} {
+		t.Run(op, func(t *testing.T) {
+			r := newJournalRig(t)
+			r.round() // fills the first file
+			r.append(0, 20)
+			r.fs.Fail(op, 1, syscall.EIO)
+			j, ends := r.dir.Journal(), make([]wire.Offset, 2)
+			first := errors.Join(j.Commit(r.logs, ends), j.Maintain())
+			if again := j.Commit(r.logs, ends); !errors.Is(first, ErrSync) || !errors.Is(again, ErrSync) {
+				t.Errorf("got %v and then %v, want failed fsyncs", first, again)
+			}
+			restarted := r.fs.Clone() // its cache shows the lost pages
+			_, err := openJournalDir(restarted, "/data", "boot")
+			r.must(err)
+			r.must(r.check(restarted.Crash(CrashNone)))
+		})
+	}
+}
+
+func TestJournalGrowsToItsLimit(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		level       int
+		limit, want int64
+	}{
+		{"below its level", journalLevel - 1, 0, 0},
+		{"turned off", journalLevel, -1, 0},
+		{"limited", journalLevel, 600 << 10, 600 << 10},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
+			o := testDir("boot")
+			o.Level, o.Journal = c.level, c.limit
+			var err error
+			r.dir, err = OpenDir(r.fs, "/data", o)
+			r.must(err)
+			r.logs = []*Log{r.create(0)}
+			for range 8 {
+				r.append(0, 100<<10)
+				r.commit()
+				r.crashAfterEachOp(r.fs)
+				r.must(r.dir.Journal().Maintain())
+				r.fs.AfterOp(nil)
+			}
+			r.must(r.failed)
+			var got int64
+			for _, name := range journalNames {
+				e, _ := r.fs.Stat("/data/" + name)
+				got += e.Size
+			}
+			if got != c.want {
+				t.Errorf("the journal has %d bytes, want %d", got, c.want)
+			}
+		})
+	}
+}
