@@ -145,7 +145,7 @@ func (l *localLog) planFlush(awaited bool, now mem.Now) (due bool, next time.Dur
 func (l *localLog) collectFlush(now mem.Now) {
 	if l.flush.Collect(l.loop.Err() != nil, now) {
 		l.stats.flushes.Add(1)
-		l.checkpoints.MarkChanged()
+		l.checkpoints.Flushed(l.flush.Written())
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 // partitions are written to alike, and much in none.
 func TestFlushesAreSpread(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
-		const partitions, parts, seconds = 8, 8, 4
+		const partitions, parts, seconds = 8, 8, 7 // each log has a recovery point every four
 		s := openShop(t, 1, partitions, Settings{}, SetConfig{})
 		defer s.stop()
 		defer s.set.Close()
@@ -55,7 +55,7 @@ func TestFlushesAreSpread(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		for part, logs := range in {
-			// Twice a second each: by itself, and for the recovery point.
+			// Up to twice a second each: by itself, and for the recovery point.
 			if len(logs) == 0 || len(logs) > 2*(partitions/parts+2) {
 				t.Errorf("%d of %d logs are flushed in part %d of the seconds", len(logs), partitions, part)
 			}

@@ -32,7 +32,7 @@ type Config struct {
 	// slice until they change.
 	Logs func() []*Log
 
-	PointEvery  time.Duration // between a log's recovery points
+	PointEvery  time.Duration // the least time between a log's recovery points
 	RetainEvery time.Duration // between its Retain messages
 	ScrubEvery  time.Duration // between the starts of scrub passes
 	ScrubRate   int64         // bytes per second; 0: no scrub
@@ -46,6 +46,7 @@ type Checkpointer struct {
 	// Owned by the goroutine that calls Round.
 	nextRound time.Duration
 	lastRound time.Duration // long ago before the first
+	lastBusy  time.Duration // the last round in which a checkpoint fell due
 	schedule  schedule
 	points    []point // fsynced and not yet delivered
 	savedOnce bool    // recovery points have been written since the start
@@ -55,6 +56,7 @@ type Checkpointer struct {
 
 	// Event loops set these when they leave work, so that idle logs need no scan.
 	anyCaptured, anyObsolete atomic.Bool
+	logsBehind               atomic.Int64 // those with a positive Log.behind
 
 	saving chan struct{} // holds a token while recovery points are written
 
@@ -105,6 +107,17 @@ func (c *Checkpointer) Round(now mem.Now) {
 	c.nextRound = rt.Mono() + roundPause(every, saved-began)
 }
 
+// pause returns how long Run sleeps. While no log changes, there is nothing to spread
+// over several rounds, and one per period finds a change as soon as its phase would.
+func (c *Checkpointer) pause(now time.Duration) time.Duration {
+	every := c.config.PointEvery
+	pause := max(c.nextRound-now, every/rounds)
+	if c.logsBehind.Load() > 0 || c.anyDue || c.anyCaptured.Load() || len(c.points) > 0 || now-c.lastBusy < 2*every {
+		return pause
+	}
+	return max(pause, min(every, c.config.RetainEvery))
+}
+
 // roundPause returns the pause after checkpoints that took so long.
 // It leaves most of the disk's time to producers.
 func roundPause(pointEvery, checkpoints time.Duration) time.Duration {
@@ -122,13 +135,16 @@ func (c *Checkpointer) sendDue(all []*Log, last, now time.Duration) {
 	lag := c.config.PointEvery / rounds
 	for l := range c.schedule.passed(last-lag, now-lag, c.config.PointEvery) {
 		switch {
-		case !l.changed.Load() || l.Captured():
+		case l.Captured() || !l.changed.Load() && !l.dueByVolume():
+			continue
 		case l.trimmed.Load(): // see syncTrimmed
 			l.due = false
 			l.loop.Send(Message{Kind: Capture})
 		default:
 			l.due, c.anyDue = true, true
+			l.MarkChanged() // the loop may postpone it
 		}
+		c.lastBusy = now
 	}
 	if c.anyDue {
 		c.requestCaptures(all)

@@ -62,6 +62,7 @@ type Log struct {
 	captured   atomic.Pointer[storage.Checkpoint] // to be fsynced
 	obsolete   atomic.Pointer[storage.Doomed]     // segments to be unlinked
 	changed    atomic.Bool                        // the log needs another checkpoint
+	behind     atomic.Int64                       // bytes flushed since the last one; at least 1 if it is outdated
 	trimmed    atomic.Bool                        // the log start is ahead of durableStart
 	quiescing  atomic.Bool                        // an edit waits for the checkpointer, which must wake the loop
 	generation atomic.Int64                       // recovery points of earlier generations are void
@@ -71,11 +72,14 @@ type Log struct {
 	queued bool // the log is in Checkpointer.unlinkQueue
 
 	// Owned by the checkpointer.
-	due         bool // a Capture message is to be sent
-	undelivered bool // the log has an entry in Checkpointer.points
+	due         bool  // a Capture message is to be sent
+	credit      int64 // towards its turn in dueByVolume
+	undelivered bool  // the log has an entry in Checkpointer.points
 
 	// Owned by the event loop.
 	durableStart wire.Offset         // the log start that survives a crash
+	written      int64               // the argument of the last Flushed
+	landmark     landmark            // at that call
 	postponed    bool                // the last Capture message was skipped
 	uncommitted  bool                // the last checkpoint had records above the high watermark
 	reclaimed    *storage.Checkpoint // taken back from captured while closing
@@ -84,6 +88,7 @@ type Log struct {
 // NewLog returns the state of a log that was just opened in c's directory.
 func (c *Checkpointer) NewLog(name sched.Name, log *storage.Log, guard *sched.Guard, loop Loop, p Publisher) *Log {
 	l := &Log{name: name, log: log, owner: c, guard: guard, loop: loop, publisher: p, durableStart: log.View().Start()}
+	l.credit = int64(sched.PhaseOf(name.ID)) * maxBehindPeriods >> 32 // spreads the turns
 	l.MarkChanged()
 	return l
 }
@@ -110,7 +115,7 @@ func (l *Log) SetHighWatermark(highWatermark, end wire.Offset) {
 func (l *Log) HighWatermarkMoved() {
 	if l.uncommitted {
 		l.uncommitted = false
-		l.MarkChanged()
+		l.fallBehind(0)
 	}
 }
 
@@ -131,6 +136,7 @@ func (l *Log) AcceptCapture(cheaperLater bool) bool {
 // Capture leaves a checkpoint for the checkpointer. It follows AcceptCapture.
 func (l *Log) Capture(now mem.Now) {
 	l.changed.Store(false)
+	l.catchUp()
 	l.captured.Store(l.log.Checkpoint(now))
 	l.owner.anyCaptured.Store(true)
 }
@@ -213,6 +219,7 @@ func (l *Log) EndQuiesce() { l.quiescing.Store(false) }
 
 // Reclaim takes back the work that the checkpointer has not started, before a close.
 func (l *Log) Reclaim() {
+	l.catchUp()
 	if c := l.captured.Swap(nil); c != nil {
 		l.reclaimed = c
 	}

@@ -20,7 +20,7 @@ func (c *Checkpointer) Run(ctx context.Context) {
 		case <-c.probes:
 		case <-timer.C:
 			c.Round(rt.Now())
-			timer.Reset(max(c.nextRound-rt.Mono(), minPause))
+			timer.Reset(c.pause(rt.Mono()))
 		}
 	}
 }

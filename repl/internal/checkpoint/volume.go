@@ -1,0 +1,60 @@
+package checkpoint
+
+import "github.com/teralog/teralog/wire"
+
+// A checkpoint costs several fsyncs. If a log has only grown, it merely shortens the next
+// recovery, so it is taken by volume.
+const (
+	// maxBehindBytes bounds what a directory's logs together keep above their recovery
+	// points without one becoming due.
+	maxBehindBytes = 256 << 20
+	// Below that, so many logs get a checkpoint per PointEvery, or as many more as it
+	// takes to serve each within maxBehindPeriods.
+	pointsPerPeriod  = 2
+	maxBehindPeriods = 60
+)
+
+// A landmark is the part of a log's state whose change needs a prompt checkpoint:
+// compaction waits for one in a later segment, and it saves the leader epochs.
+type landmark struct {
+	activeBase wire.Offset
+	epoch      wire.Epoch // of the last batch
+}
+
+// Flushed follows a flush, with the bytes appended since the log was opened.
+func (l *Log) Flushed(written int64) {
+	l.fallBehind(written - l.written)
+	l.written = written
+	v := l.log.View()
+	if now := (landmark{v.ActiveBase(), v.EpochBefore(v.End())}); now != l.landmark {
+		l.landmark = now
+		l.MarkChanged()
+	}
+}
+
+// fallBehind records that the log is ahead of its last checkpoint by more bytes.
+func (l *Log) fallBehind(bytes int64) {
+	bytes = max(bytes, 1)
+	if l.behind.Add(bytes) == bytes {
+		l.owner.logsBehind.Add(1)
+	}
+}
+
+func (l *Log) catchUp() {
+	if l.behind.Swap(0) > 0 {
+		l.owner.logsBehind.Add(-1)
+	}
+}
+
+// dueByVolume is called by the checkpointer once per PointEvery.
+func (l *Log) dueByVolume() bool {
+	bytes := l.behind.Load()
+	if bytes == 0 {
+		return false
+	}
+	logs := max(l.owner.logsBehind.Load(), 1)
+	l.credit += max(maxBehindPeriods*pointsPerPeriod/logs, 1)
+	turn := l.credit >= maxBehindPeriods
+	l.credit %= maxBehindPeriods
+	return turn || bytes >= maxBehindBytes/logs
+}
