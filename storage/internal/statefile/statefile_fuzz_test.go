@@ -52,7 +52,7 @@ func FuzzIdentity(f *testing.F) {
 }
 
 func FuzzRunning(f *testing.F) {
-	fuzzDecoder(f, DecodeRunning, Running.Encode, Running{3, true, "boot"})
+	fuzzDecoder(f, DecodeRunning, Running.Encode, Running{3, true, "boot", true})
 }
 
 func FuzzFailure(f *testing.F) {

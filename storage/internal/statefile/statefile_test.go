@@ -148,5 +148,5 @@ func TestShutdown(t *testing.T) {
 	f(Markers{run, &CleanStop{Start: 1}, false}, "b", Shutdown{})          // an old marker came back
 	f(Markers{nil, stop, false}, "a", Shutdown{})
 	f(Markers{run, stop, true}, "a", Shutdown{Warm: true})
-	f(Markers{&Running{2, true, "a"}, nil, false}, "a", Shutdown{Warm: true}) // a crash during recovery
+	f(Markers{&Running{2, true, "a", false}, nil, false}, "a", Shutdown{Warm: true}) // a crash during recovery
 }
