@@ -212,6 +212,9 @@ func (l *Log) put(bs []wire.Batch, size int64) (err error) {
 
 // unwrite cuts off what a failed write may have left.
 func (l *Log) unwrite(err error) error {
+	// Only an fsync of the file makes the cut durable, and keeps refused batches from
+	// reappearing behind later ones.
+	l.active.mustFlushTo.Store(l.tail.Size() + 1)
 	l.space.Truncated()
 	if cut := l.file.Truncate(l.tail.Size()); cut != nil {
 		l.broken = fmt.Errorf("%s: %w: a write failed (%w) and so did cutting it off: %w", l.active.name(logSuffix), ErrBroken, err, cut)

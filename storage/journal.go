@@ -115,7 +115,9 @@ func (j *Journal) rangeOf(l *Log) (r journalRange, ok bool) {
 	v := l.View()
 	s := v.active
 	switch {
-	case j.maxBytes == 0 || v.home.level() < journalLevel || v.home.options.Load().Synced || l.flush.err() != nil:
+	case j.maxBytes == 0 || v.home.level() < journalLevel || v.home.options.Load().Synced:
+		return r, false
+	case l.flush.err() != nil || s.flushedTo.Load() < s.mustFlushTo.Load():
 		return r, false
 	case (!s.named.Load() || v.unmarked()) && !mem.Mutant("journal takes a new segment"):
 		return r, false
@@ -225,17 +227,20 @@ func (j *Journal) writeRound(ranges []journalRange, size int64) ([]journalRange,
 	return copied, nil
 }
 
-// readEntry fills dst from the page cache, and reports whether the batches are intact.
+// readEntry fills dst from memory, and reports whether the batches are intact.
 // The kernel may have dropped pages that it failed to write, which Flush will report.
 func (r journalRange) readEntry(dst []byte) bool {
 	s := r.view.active
+	e := journal.Entry{ID: s.home.id, Base: s.base, Position: r.from, Data: dst[journal.EntryHeaderSize:]}
+	e.PutHeader(dst)
+	if s.copies.Read(e.Data, r.from) {
+		return true
+	}
 	f, err := s.home.files.take(s)
 	if err != nil {
 		return false
 	}
 	defer s.done()
-	e := journal.Entry{ID: s.home.id, Base: s.base, Position: r.from, Data: dst[journal.EntryHeaderSize:]}
-	e.PutHeader(dst)
 	if n, _ := f.ReadAt(e.Data, r.from); n < len(e.Data) {
 		return false
 	}

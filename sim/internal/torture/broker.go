@@ -21,6 +21,7 @@ func ServeBroker(ctx context.Context, args []string, in io.Reader, out, notes io
 	f := flag.NewFlagSet("sim broker", flag.ContinueOnError)
 	f.SetOutput(notes)
 	c := broker.DefaultConfig()
+	c.Journal = 1 << 20 // fills often in a run of seconds
 	f.StringVar(&c.DataDirs[0], "data-dir", "", "")
 	f.StringVar(&c.Listen, "listen", "", "")
 	f.StringVar(&c.HTTP, "http", "", "")
