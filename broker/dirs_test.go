@@ -295,8 +295,8 @@ func TestFailedDirectory(t *testing.T) {
 		}
 	}
 
-	f("an fsync fails", func(fs *storage.MemFS) { fs.Fail("sync:b/topics", 1, syscall.EIO) })
-	f("the disk was full after all", func(fs *storage.MemFS) { fs.Fail("sync:b/topics", 1, syscall.ENOSPC) })
+	f("an fsync fails", func(fs *storage.MemFS) { fs.Fail("sync:b/", 1, syscall.EIO) })
+	f("the disk was full after all", func(fs *storage.MemFS) { fs.Fail("sync:b/", 1, syscall.ENOSPC) })
 	f("a write fails", func(fs *storage.MemFS) { fs.Fail("write:b/topics", 1, syscall.EIO) })
 	f("remounted read-only", func(fs *storage.MemFS) {
 		for _, kind := range []string{"write", "truncate", "allocate", "mkdir", "rename", "remove", "sync", "syncdir"} {

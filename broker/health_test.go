@@ -3,6 +3,7 @@ package broker_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -192,4 +193,23 @@ func TestHealthOfWrongTierURL(t *testing.T) {
 		r.must(errors.Join(r.produce(900<<10), r.produce(900<<10)))
 		r.reports("tier_failing")
 	}, func(c *broker.Config, env *broker.Env) { c.TierURL, env.TierFS = url, store })
+}
+
+func TestHealthOfLostJournal(t *testing.T) {
+	withHealthRig(t, 1, func(r *healthRig) {
+		r.ok(r.c.CreateTopic(r.ctx, client.TopicSpec{Name: "sync", Settings: []wire.Setting{{Key: "flush", Value: "sync"}}}))
+		p, err := r.c.NewProducer(client.ProducerOptions{})
+		r.must(err)
+		r.ok(p.Produce(r.ctx, client.Record{Topic: "sync"}))
+		r.must(p.Close())
+		time.Sleep(time.Second)
+		r.CutPower(1)
+		r.must(r.Disk(1).Remove("data/journal-0"))
+		r.Restart()
+		r.reports("")
+		h, err := r.c.Health(r.ctx)
+		if got := fmt.Sprint(h); !strings.Contains(got, "journal_damaged") {
+			r.t.Errorf("got %s, %v; want journal_damaged", got, err)
+		}
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -33,7 +34,9 @@ func (r *logRig) holders(disks ...*storage.MemFS) (names []string) {
 		for _, name := range filesWithSuffix(disk, "/", "") {
 			f, err := disk.Open(name, storage.ReadWrite)
 			r.ok(err)
-			data := make([]byte, 64<<10)
+			size, err := f.Size()
+			r.ok(err)
+			data := make([]byte, size)
 			n, _ := f.ReadAt(data, 0)
 			if f.Close(); bytes.Contains(data[:n], []byte(secret)) {
 				names = append(names, fmt.Sprint(i, name))
@@ -45,7 +48,11 @@ func (r *logRig) holders(disks ...*storage.MemFS) (names []string) {
 
 func (r *logRig) wantHolders(n int, disks ...*storage.MemFS) {
 	r.t.Helper()
-	if names := r.holders(disks...); len(names) != n {
+	names := r.holders(disks...)
+	if n > 0 { // a journal may have a copy for as long as a segment does
+		names = slices.DeleteFunc(names, func(name string) bool { return strings.Contains(name, "/journal-") })
+	}
+	if len(names) != n {
 		r.t.Fatalf("the secret is in %q, want %d files", names, n)
 	}
 }

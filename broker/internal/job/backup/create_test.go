@@ -147,6 +147,9 @@ func TestManualBackupHidesNoFailureOfTheSchedule(t *testing.T) {
 	})
 }
 
+// withoutJournal lets a test stall the fsyncs of a single topic.
+func withoutJournal(c *broker.Config, _ *broker.Env) { c.Journal = 0 }
+
 // commitSlowly starts a commit whose marker takes d to land.
 func (r *rig) commitSlowly(d time.Duration) (lands time.Time) {
 	r.topic("t", "flush=sync")
@@ -179,7 +182,7 @@ func TestPauseIsBounded(t *testing.T) {
 		if j := r.wait(r.Create(r.ctx, r.url, client.BackupOptions{MaxPause: 2500 * time.Millisecond})); j.PauseMillis <= 150 {
 			r.t.Fatalf("%+v", j)
 		}
-	})
+	}, withoutJournal)
 }
 
 func TestPlainWritesDoNotPause(t *testing.T) {
@@ -196,5 +199,5 @@ func TestPlainWritesDoNotPause(t *testing.T) {
 		if j := r.wait(job, nil); j.PauseMillis < 1000 {
 			r.t.Fatalf("commits were not held meanwhile: %+v", j)
 		}
-	})
+	}, withoutJournal)
 }

@@ -121,7 +121,7 @@ func TestSkipDamagedKeepsOffsetsAndOutcomes(t *testing.T) {
 				r.topic("t")
 				r.play(c.script)
 				if c.inLog {
-					r.damage(r.Disk(1), ".", c.offset, c.header)
+					r.damage(r.Disk(1), "data/topics", c.offset, c.header)
 					r.wantHoles(r.wait(r.Create(r.ctx, r.url, client.BackupOptions{SkipDamaged: true})), c.holes[:3])
 				} else {
 					r.backUp()
