@@ -192,7 +192,7 @@ func (r *journalRig) recreate(remove func() error) {
 var journalScenarios = map[string]func(*journalRig){
 	"large batches between small ones": func(r *journalRig) {
 		r.append(0, maxJournalEntry)
-		r.rounds(2)
+		r.rounds(3)
 	},
 	"full journal": func(r *journalRig) {
 		r.rounds(5)
