@@ -16,6 +16,9 @@ const (
 
 	// minResponseBuffer leaves space for the responses that follow, so that they share a buffer.
 	minResponseBuffer = 4 << 10
+
+	// resultBytes is the memory for a result with a long error message, and for its encoded copy.
+	resultBytes = 768
 )
 
 // errUnacknowledged closes the connection, which makes the client refresh its metadata.
@@ -36,7 +39,7 @@ type pipeline struct {
 	mu       sync.Mutex
 	requests *mem.Ring[*produce] // until the socket has taken their responses
 	answered int                 // leading requests whose responses are in out
-	bytes    int64               // of requests
+	bytes    int64               // the footprints of requests
 	encoder  protocol.Encoder
 	awaited  bool
 	err      error // why the socket was closed
@@ -60,8 +63,14 @@ func (pl *pipeline) add(p *produce) (hasSpace bool) {
 	if !pl.requests.Push(p) {
 		panic("BUG: a produce request in a full pipeline")
 	}
-	pl.bytes += p.bytes
+	pl.bytes += p.footprint()
 	return pl.hasSpace()
+}
+
+// footprint estimates the bytes that p holds until its response is sent, which may be a hundred
+// times its size.
+func (p *produce) footprint() int64 {
+	return p.bytes + resultBytes*int64(len(p.resp.Topics)+len(p.results))
 }
 
 // hasSpace and empty are the conditions of await.
@@ -175,7 +184,7 @@ func (pl *pipeline) retireLocked(sent int) {
 			p.watch.sent()
 		}
 		pl.requests.Pop()
-		pl.bytes -= p.bytes
+		pl.bytes -= p.footprint()
 		p.recycle()
 		pl.wakeLocked()
 	}

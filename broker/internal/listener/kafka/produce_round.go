@@ -28,6 +28,9 @@ func (h *produceHandler) enqueue(p *produce) (open bool) {
 	if !hasSpace || !h.quota.until.IsZero() || !h.in.produceIsBuffered() {
 		return false
 	}
+	if h.confirmed { // the client may have left while p waited for the controller
+		return false
+	}
 	if r.charged+p.bytes > maxRoundBytes || !h.memory.TryTake(p.bytes) {
 		return false
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/wire"
 )
 
 // socketCalls counts what brokers do with the connections that they accept.
@@ -332,4 +333,47 @@ func TestIdleTimeoutCountsFromTheLastRequest(t *testing.T) {
 		c.expect(err, io.EOF)
 		c.expect(time.Since(began), time.Minute)
 	}, func(c *broker.Config, _ *broker.Env) { c.IdleTimeout = time.Minute })
+}
+
+// A client that has left may have repeated its requests on another connection.
+func TestRoundNoticesThatItsClientLeftDuringAWait(t *testing.T) {
+	onCluster(t, 3, func(cluster *testcluster.Cluster, c *client) {
+		c.createOn(cluster, []wire.NodeID{1})
+		time.Sleep(time.Second)
+		var frames []byte
+		for _, name := range []string{"unknown", "t"} {
+			req := &protocol.ProduceRequest{Acks: 1, Topics: inTopic(protocol.ProducePartition{Records: batch(0, "v")})}
+			req.Topics[0].Name = name
+			var e protocol.Encoder
+			e.Request(newest(protocol.Produce), req)
+			frames = append(frames, e.Bytes...)
+		}
+		cluster.Kill(2) // looking for the unknown topic waits for a majority
+		cluster.Kill(3)
+		c.conn.Write(frames)
+		synctest.Wait()
+		c.conn.Close()
+		cluster.Restart(2, 3)
+		time.Sleep(10 * time.Second)
+		c.expect(dial(c.T, cluster, 1).listOffset(-1).Offset, 0)
+	})
+}
+
+// A refused partition takes 6 bytes in a request, and hundreds until its result is sent.
+func TestUnreadResultsCountAsConnectionMemory(t *testing.T) {
+	onCluster(t, 1, func(cluster *testcluster.Cluster, c *client) {
+		c.create()
+		unknown := protocol.Topic[protocol.ProducePartition]{
+			Name: strings.Repeat("u", wire.MaxName), Partitions: make([]protocol.ProducePartition, 4000),
+		}
+		c.conn.SetWriteDeadline(time.Now().Add(time.Second))
+		for i := range int32(6) {
+			topics := append(inTopic(protocol.ProducePartition{Records: batch(i, "v")}), unknown)
+			c.send(newest(protocol.Produce), &protocol.ProduceRequest{Acks: 1, Topics: topics})
+		}
+		time.Sleep(time.Second)
+		if got := dial(c.T, cluster, 1).listOffset(-1).Offset; got < 1 || got > 3 {
+			c.Errorf("got %d requests served, each of which holds over 2 MiB; want 1 to 3", got)
+		}
+	}, func(c *broker.Config, _ *broker.Env) { c.ConnMemory = 4 << 20 })
 }
