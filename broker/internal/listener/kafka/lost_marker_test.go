@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/storage"
@@ -77,6 +78,9 @@ func (c *txnClient) end(commit bool) {
 	c.expect(c.tryEnd(commit), protocol.OK)
 }
 
+// withoutJournal keeps recovery from restoring what markLog removes.
+func withoutJournal(c *broker.Config, _ *broker.Env) { c.Journal = 0 }
+
 // markLog returns a function that cuts the power of the only broker, whose disk then
 // lacks what "t" has got in between, although that was flushed.
 func (c *txnClient) markLog(cluster *testcluster.Cluster) (lose func()) {
@@ -131,7 +135,7 @@ func TestTwoLossesCommitNoAbortedRecord(t *testing.T) {
 		lose() // the marker of the third
 		c.end(true)
 		c.expectAborted(3)
-	})
+	}, withoutJournal)
 }
 
 // The coordinator's history does not reach back to the partition's last marker.
@@ -173,7 +177,7 @@ func TestLostMarkerMergesNoTransactions(t *testing.T) {
 			}
 			c.end(!commit)
 			c.expectAborted(aborted)
-		})
+		}, withoutJournal)
 	}
 	f(false, true, 2)
 	f(false, false, 2)
