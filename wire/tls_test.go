@@ -529,6 +529,9 @@ func TestPieceOfSeveral(t *testing.T) {
 			c.Go(&ProduceRequest{Acks: 1, Batches: []Batch{large}}, &ProduceResponse{}, func(err error) { errs[0] = err })
 			synctest.Wait() // it fills the network; the others wait behind it
 			for i := range small {
+				if i == small/2 { // the rest go into another TLS record
+					c.Go(&ProduceRequest{Acks: 1, Batches: []Batch{large[:20_000]}}, &ProduceResponse{}, func(error) {})
+				}
 				c.Go(&TrimRequest{Topic: FirstUserTopic, Before: Offset(i)}, &TrimResponse{}, func(err error) { errs[1+i] = err })
 			}
 			b.net.Stall(testAddr, false)
@@ -548,7 +551,7 @@ func TestPieceOfSeveral(t *testing.T) {
 		}
 		all := int64(sort.Search(2*len(large), func(n int) bool { done, _ := send(int64(n)); return done == small }))
 		some, unsent := 0, 0
-		for up := all - 450; up < all; up += 9 {
+		for up := all - 25_000; up < all; up += 500 {
 			n, not := send(up)
 			unsent += not
 			if n > 0 {
