@@ -46,7 +46,8 @@ func by(w way, p crashPoint) crashPoint {
 // run.
 var crashPoints = []crashPoint{
 	at("append", "write", `/topics/.*\.log$`, "", 300),
-	at("flush", "sync", `/topics/.*\.log$`, "", 40),
+	at("flush", "sync", `/topics/.*\.log$|/journal-\d$`, "", 40),
+	at("segment fsync", "sync", `/topics/.*\.log$`, "", 8),
 	at("roll: new segment", "create", `/topics/.*[1-9]\d*\.log$`, "", 4),
 	at("roll: index sealed", "write", `/topics/.*\.index$`, "TLOFFIDX", 4),
 	at("roll: time index sealed", "write", `/topics/.*\.timeindex$`, "TLTIMIDX", 4),

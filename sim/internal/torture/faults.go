@@ -264,7 +264,7 @@ func (t *torture) failFsync(ctx context.Context) error {
 
 // exitOnFsync fails one fsync and waits for the broker to exit.
 func (t *torture) exitOnFsync(ctx context.Context) error {
-	where := []string{"/topics/", "/metadata/", "/kept-sync/"}[t.rnd.IntN(3)]
+	where := []string{"/topics/", "/metadata/", "/kept-sync/", "/journal-"}[t.rnd.IntN(4)]
 	if err := t.tell("fail %s", where); err != nil {
 		return err
 	}
