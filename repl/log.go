@@ -156,7 +156,7 @@ func (l *localLog) moveOffsets(highWatermark wire.Offset, incomplete bool) {
 	l.updateStable(incomplete)
 	if highWatermark > old {
 		l.volume.advance(old, l.offsets, l.flush.Written())
-		l.checkpoints.HighWatermarkMoved()
+		l.checkpoints.HighWatermarkMoved(highWatermark)
 	}
 }
 

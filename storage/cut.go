@@ -224,7 +224,7 @@ func (r *recovery) settle() error {
 // If the files hold just what the recovery point vouched for they stay.
 func (r *recovery) settleIndex() error {
 	s, t := r.log.active, &r.log.tail
-	same := true
+	same := !r.indexGrew
 	for _, x := range index.Kinds {
 		size := r.has[path.Base(s.name(x.Suffix()))]
 		same = same && size == int64(t.Len()*x.Width())

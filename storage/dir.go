@@ -68,6 +68,10 @@ type DirOptions struct {
 	Level   int              // feature level of a directory that is formatted; 0: 1
 	Files   int              // older segments kept open at most; 0: 512
 	Journal int64            // bytes that the journal may grow to, at most 1 GiB; 0: 64 MiB, below 0: none
+
+	// KeepJournal leaves the replay, and the report of any damage, to the next start.
+	// If there is a journal, only the metadata log can be used, and no stop is clean.
+	KeepJournal bool
 }
 
 // OpenDir takes a data directory into use: steps 1 and 2 of recovery. It fails
@@ -131,7 +135,7 @@ func (d *Dir) load(o DirOptions) error {
 	for _, dir := range scan.partial {
 		d.say("%s was only partly created", dir)
 	}
-	if err := d.Journal().recover(); err != nil {
+	if err := d.Journal().recover(o.KeepJournal); err != nil {
 		return d.settle(err)
 	}
 	d.start.Empty = len(d.found) == 0 && len(d.points) == 0
@@ -237,12 +241,8 @@ func (d *Dir) Known(id wire.PartitionID) bool {
 // deleted meanwhile are left out. One save waits for another, else an older
 // picture could be written over a newer one.
 func (d *Dir) SavePoints(ps []Point) error {
-	if err := d.usable(); err != nil {
-		return err
-	}
-	d.saving <- struct{}{}
-	defer func() { <-d.saving }()
-	return d.settle(d.savePoints(ps))
+	_, err := d.SaveProgress(ps, nil)
+	return err
 }
 
 func (d *Dir) savePoints(ps []Point) error {

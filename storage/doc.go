@@ -96,7 +96,8 @@
 //     and then its header are synced, and zeroed before any of those segments changes.
 //   - Recovery point: a flush, the indexes, the transaction index, the producer
 //     snapshot, the epochs, the folder, then recovery-points. The snapshot follows
-//     the log so that it never describes lost batches.
+//     the log so that it never describes lost batches. A Progress moves a point within
+//     its segment: a flush or a journal round, then recovery-points.
 //   - Trim and retention: the new start in recovery-points, then the unlink.
 //   - Truncation: later segments, last one first, then the cut, then fsyncs. Only
 //     then is a new batch written at those offsets.

@@ -14,6 +14,7 @@ import (
 // A flusher is what flushes, which run beside the owner, know of a log.
 type flusher struct {
 	flushed atomic.Int64          // everything below this offset is durable
+	durable atomic.Pointer[View]  // the newest view that is durable, perhaps through the journal
 	cuts    atomic.Int64          // how often the log was truncated
 	failed  atomic.Pointer[error] // the first fsync that failed; final
 	again   atomic.Bool           // the last recovery point came to nothing
@@ -64,6 +65,7 @@ func (l *Log) Flush() (wire.Offset, error) {
 		l.flush.failed.CompareAndSwap(nil, &err)
 		return l.Flushed(), err
 	}
+	l.flush.noteDurable(v)
 	l.flush.raise(v.End(), cuts)
 	v.evictOld()
 	return v.End(), nil
@@ -100,6 +102,7 @@ func (d *Dir) FlushLogs(logs []*Log) (ends []wire.Offset, ok bool) {
 		ends[i] = -1
 		if l.flush.err() == nil && !views[i].unmarked() {
 			views[i].synced(views[i].unsynced())
+			l.flush.noteDurable(views[i])
 			l.flush.raise(views[i].End(), cuts[i])
 			views[i].evictOld()
 			ends[i] = views[i].End()

@@ -21,6 +21,8 @@ const (
 	maxJournalEntry = 128 << 10
 )
 
+var errJournalKept = errors.New("the journal has not been replayed")
+
 var journalNames = [2]string{"journal-0", "journal-1"}
 
 // A Journal makes the appends of many logs durable with one fdatasync, by copying them
@@ -33,12 +35,14 @@ var journalNames = [2]string{"journal-0", "journal-1"}
 //     Whatever cuts, replaces, moves or removes a segment calls erase first. So a replay
 //     is always harmless, and no record outlives its segment.
 //   - An entry begins where the durable bytes of its log end.
-//   - Log.Flush, Log.Flushed and recovery points speak of segment files alone.
+//   - Log.Flush, Log.Flushed and checkpoints speak of segment files alone. A Progress
+//     counts the journal too, so no log is opened before the replay.
 //
 // It is safe for concurrent use.
 type Journal struct {
 	dir      *Dir
 	maxBytes int64 // of each file; 0: the journal is turned off
+	kept     bool  // the files of the last start await their replay
 
 	// Each holds a token while its owner does I/O. maintaining is taken first.
 	maintaining chan struct{} // owns spare
@@ -144,6 +148,7 @@ func (j *Journal) Commit(logs []*Log, ends []wire.Offset) error {
 	}
 	for _, r := range written {
 		ends[r.log] = r.view.End()
+		logs[r.log].flush.noteDurable(r.view)
 	}
 	return j.settle(err)
 }
@@ -160,6 +165,7 @@ func (j *Journal) admit(logs []*Log, ends []wire.Offset) (ranges []journalRange,
 		r.log = i
 		if ok && r.size() == 0 {
 			ends[i] = r.view.End()
+			l.flush.noteDurable(r.view)
 		} else if ok && body < maxRoundBytes {
 			ranges = append(ranges, r)
 			body += journal.EntryHeaderSize + r.size()

@@ -211,6 +211,13 @@ var journalScenarios = map[string]func(*journalRig){
 		r.removing(2, 5, func() error { return r.dir.TruncateLog(r.logs[0], 2) })
 		r.rounds(2)
 	},
+	"recovery point in the journal": func(r *journalRig) {
+		r.must(r.dir.savePoint(r.logs[0]))
+		r.rounds(2)
+		r.saveProgress()
+		r.removing(4, 5, func() error { return r.dir.TruncateLog(r.logs[0], 4) })
+		r.saveProgress()
+	},
 	"truncation in place": func(r *journalRig) {
 		r.removing(1, 3, func() error { return r.logs[0].Truncate(1) })
 		r.rounds(1)

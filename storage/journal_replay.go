@@ -65,8 +65,12 @@ func readJournalFile(fs FS, name string) ([]byte, error) {
 
 // recover replays and removes the journal of the last start, before any log is opened.
 // Files that the running marker does not mention were being created or removed.
-func (j *Journal) recover() error {
+func (j *Journal) recover(keep bool) error {
 	d := j.dir
+	if keep {
+		j.kept = d.journaled
+		return nil
+	}
 	if d.journaled {
 		if err := j.replay(); err != nil {
 			return fmt.Errorf("replay the journal: %w", err)

@@ -54,6 +54,9 @@ func (j *Journal) exclusively(work func() error) error {
 	if err := j.dir.usable(); err != nil {
 		return err
 	}
+	if j.kept {
+		return errJournalKept
+	}
 	err := work()
 	if isDiskFull(err) {
 		err = j.remove()
@@ -123,8 +126,12 @@ func (j *Journal) eraseLog(id wire.PartitionID) error { return j.erase(id, math.
 
 // erase durably removes all copies of a log's segments that begin below an offset. It
 // empties whole files, so of many calls in a row only the first waits for the disk.
+// Nothing may append to those segments meanwhile.
 // Errors are those of Maintain. j is nil for a log outside a data directory.
 func (j *Journal) erase(id wire.PartitionID, below wire.Offset) error {
+	if j != nil && j.kept && id.Topic != wire.MetadataTopic {
+		return errJournalKept
+	}
 	if j == nil || !j.holds(id, below) || mem.Mutant("journal replayed over a changed log") {
 		return nil
 	}

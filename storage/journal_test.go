@@ -159,3 +159,37 @@ func TestRefusedWriteIsCutDurablyByNextCommit(t *testing.T) {
 		t.Error("the log does not return to the journal")
 	}
 }
+
+func TestKeptJournalIsJudgedByNextStart(t *testing.T) {
+	damaged, trusted := damageJournal(t, func(m *MemFS) error {
+		if err := m.FlipBit("/data/journal-0", 2*pageSize+100, 1); err != nil {
+			return err
+		}
+		o := testDir("offline command")
+		o.KeepJournal = true
+		d, err := OpenDir(m, "/data", o)
+		if err != nil {
+			return err
+		}
+		if _, err := d.Open("orders", journalID(0), Options{}, dirNow); !errors.Is(err, errJournalKept) {
+			t.Errorf("opening a partition: got %v, want %v", err, errJournalKept)
+		}
+		return d.Abandon()
+	})
+	if !damaged || trusted {
+		t.Errorf("got damaged %t, trusted %t; want true, false", damaged, trusted)
+	}
+}
+
+// To erase a log that is being written would never end.
+func TestOrphanedCopyLeavesJournalAlone(t *testing.T) {
+	const stray = "/data/topics/orders/copy"
+	r := newJournalRig(t)
+	manifest := fileBytes(t, r.fs, r.logs[0].home.path+"/"+manifestName)
+	r.must(r.fs.Mkdir(stray))
+	r.must(writeSynced(r.fs, stray+"/"+manifestName, Create, manifest))
+	r.must(r.dir.Orphan(stray))
+	if !r.dir.Journal().holds(journalID(0), 1) {
+		t.Error("the entries of the open log were erased")
+	}
+}

@@ -342,7 +342,10 @@ func (d *Dir) Orphan(dir string) error {
 		name = fmt.Sprintf("%s.%v", m.Topic, m.ID)
 	}
 	to, err := d.unused(path.Join(d.in(orphansName), name))
-	if err == nil {
+	d.mu.Lock()
+	here := d.paths[m.ID] == dir
+	d.mu.Unlock()
+	if err == nil && here {
 		err = d.Journal().eraseLog(m.ID)
 	}
 	if err == nil {
@@ -352,9 +355,6 @@ func (d *Dir) Orphan(dir string) error {
 		return d.settle(fmt.Errorf("move %s to orphans: %w", dir, err))
 	}
 	d.say("%s is an orphan: moved to %s", dir, to)
-	d.mu.Lock()
-	here := d.paths[m.ID] == dir
-	d.mu.Unlock()
 	if here {
 		d.forget(m.ID)
 	}

@@ -6,8 +6,8 @@ import (
 )
 
 // A Point is a recovery point: what recovery may take for granted about one
-// log. Every byte below Offset was fsynced before the point was written,
-// directory entries included.
+// log. Every byte below Offset was fsynced before the point was written, in its
+// segment or in the journal, directory entries included.
 type Point struct {
 	ID     wire.PartitionID
 	Start  wire.Offset // of the log, inclusive; nothing below it is served again
@@ -21,7 +21,7 @@ type Point struct {
 	GreatestTime int64 // greatest event time of that segment's batches below Offset, ms
 	AppendTime   int64 // their greatest append time, ms
 
-	IndexCount, TimeCount uint32 // entries of that segment's indexes below Offset
+	IndexCount, TimeCount uint32 // durable entries of that segment's indexes, all below Offset
 	IndexCRC, TimeCRC     uint32 // over those entries
 
 	Snapshot wire.Offset // of the producer state that goes with it, -1 without one

@@ -41,6 +41,7 @@ type recovery struct {
 	cut   bool             // bytes of the active file were cut
 	names bool             // names in the directory may not be durable
 
+	indexGrew    bool        // entries below the recovery point were made from the batches
 	deletedBelow wire.Offset // from the log-start file
 }
 

@@ -112,5 +112,11 @@ func (r *recovery) readEnds() error {
 		return err
 	}
 	e := t.LastEntry()
-	return s.walk(r.log.file, int64(e.Pos), s.base+wire.Offset(e.Rel), t.Size(), t.End(), t.SetLastBatch)
+	visit, loaded := t.SetLastBatch, t.Len()
+	if r.in.Clean == nil { // a Progress may have moved the point beyond the entries
+		visit = t.Completer(s.base, r.log.home.every)
+	}
+	err := s.walk(r.log.file, int64(e.Pos), s.base+wire.Offset(e.Rel), t.Size(), t.End(), visit)
+	r.indexGrew = t.Len() > loaded
+	return err
 }

@@ -55,8 +55,8 @@ type Checkpointer struct {
 	captureCursor, trimCursor, syncCursor int
 
 	// Event loops set these when they leave work, so that idle logs need no scan.
-	anyCaptured, anyObsolete atomic.Bool
-	logsBehind               atomic.Int64 // those with a positive Log.behind
+	anyCaptured, anyObsolete, anyProgress atomic.Bool
+	logsBehind                            atomic.Int64 // those with a positive Log.behind
 
 	saving chan struct{} // holds a token while recovery points are written
 

@@ -110,14 +110,27 @@ func (c *Checkpointer) writePoints() error {
 	for _, p := range c.points {
 		if !p.saved && p.generation == p.log.Generation() {
 			points = append(points, p.Point)
+			p.log.markProgress() // which may be newer
 		}
 	}
-	if len(points) == 0 {
+	logs, progress := c.takeProgress()
+	if len(points)+len(progress) == 0 {
 		return nil
 	}
-	err := c.config.Disk.Dir().SavePoints(points)
-	c.savedOnce = c.savedOnce || err == nil
-	return err
+	refused, err := c.config.Disk.Dir().SaveProgress(points, progress)
+	if err != nil {
+		for _, l := range logs {
+			l.markProgress()
+		}
+		return err
+	}
+	for _, i := range refused {
+		if !logs[i].Captured() { // else it is tried again with that checkpoint
+			logs[i].MarkChanged()
+		}
+	}
+	c.savedOnce = c.savedOnce || len(points) > 0
+	return nil
 }
 
 // deliver sends the Saved message. It returns false if the loop's queue is full.

@@ -66,6 +66,7 @@ type Log struct {
 	trimmed    atomic.Bool                        // the log start is ahead of durableStart
 	quiescing  atomic.Bool                        // an edit waits for the checkpointer, which must wake the loop
 	generation atomic.Int64                       // recovery points of earlier generations are void
+	progress   progress
 
 	// Guarded by Checkpointer.mu.
 	inUse  bool // a checkpoint or an unlink is running; never both
@@ -111,8 +112,11 @@ func (l *Log) SetHighWatermark(highWatermark, end wire.Offset) {
 	l.uncommitted = highWatermark < end
 }
 
-// HighWatermarkMoved asks for a checkpoint if the last one had uncommitted records.
-func (l *Log) HighWatermarkMoved() {
+// HighWatermarkMoved has the new value saved. If the last checkpoint had uncommitted
+// records, another falls due, which can remove more producer snapshots.
+func (l *Log) HighWatermarkMoved(to wire.Offset) {
+	l.progress.highWatermark.Store(int64(to))
+	l.markProgress()
 	if l.uncommitted {
 		l.uncommitted = false
 		l.fallBehind(0)
@@ -173,7 +177,10 @@ func (l *Log) setDurableStart(start wire.Offset) {
 }
 
 // Edited records a log edit, which may have moved the log start either way.
-func (l *Log) Edited() { l.setDurableStart(min(l.durableStart, l.log.View().Start())) }
+func (l *Log) Edited() {
+	l.forgetProgress()
+	l.setDurableStart(min(l.durableStart, l.log.View().Start()))
+}
 
 // Generation counts the calls of Invalidate. Background work compares it to detect
 // that the log has been rewritten meanwhile. Any goroutine may call it.
@@ -219,6 +226,7 @@ func (l *Log) EndQuiesce() { l.quiescing.Store(false) }
 
 // Reclaim takes back the work that the checkpointer has not started, before a close.
 func (l *Log) Reclaim() {
+	l.forgetProgress()
 	l.catchUp()
 	if c := l.captured.Swap(nil); c != nil {
 		l.reclaimed = c

@@ -2,11 +2,11 @@ package checkpoint
 
 import "github.com/teralog/teralog/wire"
 
-// A checkpoint costs several fsyncs. If a log has only grown, it merely shortens the next
-// recovery, so it is taken by volume.
+// A checkpoint costs several fsyncs. If a log has only grown, its progress moves the
+// recovery point. A checkpoint then merely shortens the next recovery, and is taken by volume.
 const (
-	// maxBehindBytes bounds what a directory's logs together keep above their recovery
-	// points without one becoming due.
+	// maxBehindBytes bounds what a directory's logs together keep above their last
+	// checkpoints without one becoming due.
 	maxBehindBytes = 256 << 20
 	// Below that, so many logs get a checkpoint per PointEvery, or as many more as it
 	// takes to serve each within maxBehindPeriods.
@@ -25,8 +25,11 @@ type landmark struct {
 func (l *Log) Flushed(written int64) {
 	l.fallBehind(written - l.written)
 	l.written = written
+	flushed, ok := l.log.Progress()
+	l.setProgress(flushed)
+	l.markProgress()
 	v := l.log.View()
-	if now := (landmark{v.ActiveBase(), v.EpochBefore(v.End())}); now != l.landmark {
+	if now := (landmark{v.ActiveBase(), v.EpochBefore(v.End())}); now != l.landmark || !ok {
 		l.landmark = now
 		l.MarkChanged()
 	}

@@ -101,6 +101,20 @@ func (x *Index) AddAt(pos int64, base wire.Offset, b wire.Batch, interval int64)
 	x.Add(base, b, interval)
 }
 
+// Completer returns a SetLastBatch that also adds the entries that x lacks. It is to be
+// called for each batch from that of LastEntry up to Size.
+func (x *Index) Completer(base wire.Offset, interval int64) func(b wire.Batch, pos int64) {
+	e := x.LastEntry()
+	return func(b wire.Batch, pos int64) {
+		if pos-x.lastEntryPos >= max(interval, 1) {
+			e.Rel, e.Pos = uint32(b.BaseOffset()-base), uint32(pos)
+			x.addEntry(e)
+		}
+		e.MaxTime, e.MaxAppend = max(e.MaxTime, MaxEventTime(b)), max(e.MaxAppend, b.AppendTime())
+		x.SetLastBatch(b, pos)
+	}
+}
+
 // SkipTo moves the end of x past damaged bytes, and forgets the recent batches.
 func (x *Index) SkipTo(size int64, end wire.Offset) {
 	x.size, x.end = size, end

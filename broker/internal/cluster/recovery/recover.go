@@ -81,7 +81,7 @@ func (r Request) run(apply bool) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	dir, err := storage.OpenDir(r.FS, r.Dir, storage.DirOptions{Node: node, Boot: r.Boot, Reserve: -1})
+	dir, err := storage.OpenDir(r.FS, r.Dir, storage.DirOptions{Node: node, Boot: r.Boot, Reserve: -1, KeepJournal: true})
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,60 @@
+package checkpoint
+
+import (
+	"testing"
+
+	"github.com/teralog/teralog/repl/internal/logtest"
+	"github.com/teralog/teralog/storage"
+)
+
+func (r *rig) commit() {
+	r.Append(0)
+	end, _ := r.Log.Flush()
+	r.l.Flushed(0)
+	r.l.HighWatermarkMoved(end)
+}
+
+func TestPointFollowsFlushesBetweenCheckpoints(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		level int
+		then  func(*rig)
+		want  string // the recovery point, high watermark and loss after a power cut
+	}{
+		{"flush", 4, func(*rig) {}, "[4 4 0]"},
+		{"older feature level", 3, func(*rig) {}, "[4 4 0]"},
+		{"older checkpoint saved later", 4, func(r *rig) {
+			r.l.Capture(r.Pass(0))
+			r.commit()
+			r.c.save()
+		}, "[5 5 0]"},
+		{"truncation", 4, func(r *rig) {
+			r.l.Invalidate()
+			want(t, "truncate", r.Disk.Dir().TruncateLog(r.Log, 3), nil)
+		}, "[3 3 0]"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			r := newRig(t)
+			want(t, "level", r.Disk.Dir().RaiseLevel(c.level), nil)
+			r.commit()
+			for range 4 {
+				r.round()
+			}
+			r.c.logsBehind.Add(1000) // its turn is a minute away
+			r.l.credit = 0
+			r.commit()
+			c.then(r)
+			r.FS.ResetCounts()
+			r.round()
+			if c.name == "flush" {
+				want(t, "fsyncs of files", r.FS.Count(storage.OpSync), 1)
+			}
+			dir, err := storage.OpenDir(r.FS.Crash(storage.CrashNone), "data", storage.DirOptions{Node: 1, Reserve: -1})
+			want(t, "open directory", err, nil)
+			l, err := dir.Open(r.Name.Topic, r.Name.ID, storage.Options{}, logtest.At(0))
+			want(t, "open log", err, nil)
+			got := l.Recovery()
+			want(t, "recovery", []any{got.Point, got.Committed, got.Lost}, c.want)
+		})
+	}
+}
