@@ -143,6 +143,10 @@ func checkSample(t *testing.T, level coord.Level) {
 		r := openSample(t, int(level), 3)
 		if level >= coord.Level4 {
 			r.expect("synced", 1000)
+			r.expect("journaled", 100)
+			if got := r.Broker(1).Set().Partitions()[0].Dir().Journal().Stats(); got.Replayed == 0 || got.Damage != nil {
+				t.Errorf("got %+v, want the replay of an intact journal", got)
+			}
 		}
 		r.write("rolled", 1000, 1005)
 		r.expectSample(level, 1005)

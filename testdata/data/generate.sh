@@ -103,6 +103,8 @@ if ((level >= 4)); then
 	wait
 	start_all
 	sleep 10
+	"$bin" topic create journaled -c flush=sync
+	for first in $(seq 0 10 90); do seq "$first" $((first + 9)) | "$bin" produce journaled -q; done
 fi
 
 # The first of several nodes crashes, so that the sample also needs recovery.
