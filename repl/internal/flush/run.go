@@ -2,7 +2,6 @@ package flush
 
 import (
 	"context"
-	"runtime"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -41,7 +40,6 @@ func (l *Log) StartInline(now mem.Now) {
 // results. inline is the log of StartInline, or nil.
 func (s *Scheduler) runRound(inline *Log) {
 	defer s.disk.FailOnPanic("journal")
-	runtime.Gosched() // as in flush
 	r := s.takeRound()
 	s.commit(r)
 	if s.endRound(r, s.rt.Mono()) {
@@ -66,10 +64,6 @@ func (s *Scheduler) runSlot(l *Log) {
 
 // flush flushes l once, passes its slot on, and reports whether another flush is due.
 func (s *Scheduler) flush(l *Log) (flushDue bool) {
-	// The producers acknowledged by the last flush are about to append again. Let
-	// them run, or the first gets a flush to itself while the others wait for the
-	// next. On an idle broker this costs 100 ns.
-	runtime.Gosched()
 	r := l.sync()
 	if next := s.release(l, s.rt.Mono()); next != nil {
 		go s.runSlot(next)
