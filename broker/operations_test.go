@@ -86,7 +86,10 @@ func (a *actor) send(request any) (denied bool, response string) {
 	}
 	req := request.(wire.Message)
 	resp := req.API().NewResponse()
-	err := a.native.Do(a.t.Context(), req, resp)
+	frame, err := a.native.DoBuf(a.t.Context(), req, resp)
+	if frame != nil {
+		defer frame.Release()
+	}
 	if _, responded := errors.AsType[*wire.Error](err); err != nil && !responded {
 		a.t.Fatalf("%v: %v", req.API(), err)
 	}
