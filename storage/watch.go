@@ -14,7 +14,7 @@ type watchedFS struct {
 }
 
 // waits are the calls that wait for a disk: fsyncs, pieces of write-back, and
-// renames, which may wait for the same journal.
+// renames, which may wait for the file system's own journal.
 type waits struct {
 	mu      sync.Mutex
 	begun   uint64

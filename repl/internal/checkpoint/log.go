@@ -80,7 +80,7 @@ type Log struct {
 	// Owned by the event loop.
 	durableStart wire.Offset         // the log start that survives a crash
 	written      int64               // the argument of the last Flushed
-	landmark     landmark            // at that call
+	flushedIn    segmentAndEpoch     // at that call
 	postponed    bool                // the last Capture message was skipped
 	uncommitted  bool                // the last checkpoint had records above the high watermark
 	reclaimed    *storage.Checkpoint // taken back from captured while closing

@@ -14,9 +14,9 @@ const (
 	maxBehindPeriods = 60
 )
 
-// A landmark is the part of a log's state whose change needs a prompt checkpoint:
+// A segmentAndEpoch is the part of a log's state whose change needs a prompt checkpoint:
 // compaction waits for one in a later segment, and it saves the leader epochs.
-type landmark struct {
+type segmentAndEpoch struct {
 	activeBase wire.Offset
 	epoch      wire.Epoch // of the last batch
 }
@@ -29,8 +29,9 @@ func (l *Log) Flushed(written int64) {
 	l.setProgress(flushed)
 	l.markProgress()
 	v := l.log.View()
-	if now := (landmark{v.ActiveBase(), v.EpochBefore(v.End())}); now != l.landmark || !ok {
-		l.landmark = now
+	at := segmentAndEpoch{v.ActiveBase(), v.EpochBefore(v.End())}
+	if at != l.flushedIn || !ok {
+		l.flushedIn = at
 		l.MarkChanged()
 	}
 }

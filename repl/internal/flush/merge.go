@@ -20,7 +20,7 @@ func maxMergedTime(logs int) time.Duration {
 }
 
 // A merger collects logs for one syncfs. Thousands of background flushes a second
-// would saturate the disk, since each waits for the journal and a cache flush; a
+// would saturate the disk, since each waits for a file system commit and a cache flush; a
 // syncfs costs only as much as a few. It is slower than any one of them, so it
 // serves only async logs that are due by age. Scheduler.mu guards the merger.
 type merger struct {
