@@ -25,14 +25,15 @@ type produce struct {
 
 // produceState is the part of a produce that is zero between requests.
 type produceState struct {
-	handler *produceHandler
-	header  protocol.Header
-	watch   stopwatch
-	bytes   int64
-	silent  bool // acks=0
-	probed  bool // the first byte of the response has been sent; see producerGone
-	failed  bool
-	body    buffer // holds Batches
+	handler  *produceHandler
+	header   protocol.Header
+	watch    stopwatch
+	bytes    int64
+	reserved int64 // bytes of pipeline.results
+	silent   bool  // acks=0
+	probed   bool  // the first byte of the response has been sent; see producerGone
+	failed   bool
+	body     buffer // holds Batches
 
 	released, completed bool // guarded by pipeline.mu
 }
@@ -69,13 +70,17 @@ func (h *produceHandler) serve() error {
 		p = new(produce)
 		p.Done = p.appended
 	}
-	if err := p.decoder.Decode(h.body, h.header.Format()); err != nil {
-		return h.decodeError(err)
+	reserved, err := h.decodeCharged(&p.decoder)
+	if err != nil {
+		return err
 	}
 	req := &p.decoder.Request
-	p.produceState = produceState{handler: h, header: h.header, bytes: int64(h.in.size), silent: req.Acks == 0}
+	p.produceState = produceState{
+		handler: h, header: h.header, bytes: int64(h.in.size), reserved: reserved, silent: req.Acks == 0,
+	}
 	if !p.silent && h.producerGone(p) {
-		return nil // it may have repeated the request on another connection
+		h.drop(p)
+		return nil
 	}
 	h.chargeQuotas(h.in.size)
 	p.resp.ThrottleMillis = h.throttle()
@@ -85,11 +90,21 @@ func (h *produceHandler) serve() error {
 	p.TxnID, p.TxnV1 = req.TransactionalID, h.txnProtocol() == txn.V1
 	p.Validated, p.NameOriginals = true, true
 	h.addBatches(p)
+	if h.confirmed && !p.silent && h.peerClosed() { // p has waited for the controller
+		h.drop(p)
+		return nil
+	}
 	p.decoder.DropPartitions()
 	h.body = nil
 	h.in.releaseFrame()
 	h.roundOpen = h.enqueue(p)
 	return nil
+}
+
+// drop gives up a request whose client has left, and may have repeated it on another connection.
+func (h *produceHandler) drop(p *produce) {
+	p.releaseBatches()
+	h.pipeline.results.give(p.reserved)
 }
 
 // addBatches lays out the response of p, and converts the batches that pass their checks.
@@ -223,7 +238,11 @@ func (p *produce) recycle() {
 }
 
 func (p *produce) fail(r *protocol.ProduceResult, err error) {
-	r.Code, r.Message, p.failed = produceErrors.code(err), message(err), true
+	limit := maxFirstMessage
+	if p.failed {
+		limit = maxLaterMessage
+	}
+	r.Code, r.Message, p.failed = produceErrors.code(err), shortMessage(message(err), limit), true
 }
 
 // errOldSequence is not DUPLICATE_SEQUENCE_NUMBER, which clients take for

@@ -16,9 +16,6 @@ const (
 
 	// minResponseBuffer leaves space for the responses that follow, so that they share a buffer.
 	minResponseBuffer = 4 << 10
-
-	// resultBytes is the memory for a result with a long error message, and for its encoded copy.
-	resultBytes = 768
 )
 
 // errUnacknowledged closes the connection, which makes the client refresh its metadata.
@@ -35,6 +32,7 @@ type pipeline struct {
 	changed  chan struct{}   // wakes await
 	out      transport.SendQueue
 	flush    func() // out.Flush, bound once
+	results  resultMemory
 
 	mu       sync.Mutex
 	requests *mem.Ring[*produce] // until the socket has taken their responses
@@ -49,6 +47,7 @@ func (s *Server) newPipeline(socket *transport.Socket) *pipeline {
 	pl := &pipeline{
 		socket: socket, buffers: s.buffers, maxBytes: s.MaxInFlightBytes, closed: s.closed.Done(),
 		changed: make(chan struct{}, 1), requests: mem.NewRing[*produce](maxPipelined),
+		results: resultMemory{memory: s.Memory, largeFrames: s.largeFrames},
 	}
 	pl.out.Init(socket, &pl.mu, s.buffers, pl, &s.sendStats)
 	pl.flush = pl.out.Flush
@@ -67,11 +66,8 @@ func (pl *pipeline) add(p *produce) (hasSpace bool) {
 	return pl.hasSpace()
 }
 
-// footprint estimates the bytes that p holds until its response is sent, which may be a hundred
-// times its size.
-func (p *produce) footprint() int64 {
-	return p.bytes + resultBytes*int64(len(p.resp.Topics)+len(p.results))
-}
+// footprint estimates the bytes that p holds until its response is sent.
+func (p *produce) footprint() int64 { return p.bytes + p.reserved }
 
 // hasSpace and empty are the conditions of await.
 func (pl *pipeline) hasSpace() bool {
@@ -185,6 +181,7 @@ func (pl *pipeline) retireLocked(sent int) {
 		}
 		pl.requests.Pop()
 		pl.bytes -= p.footprint()
+		pl.results.give(p.reserved)
 		p.recycle()
 		pl.wakeLocked()
 	}
