@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -212,4 +213,33 @@ func TestHealthOfLostJournal(t *testing.T) {
 			r.t.Errorf("got %s, %v; want journal_damaged", got, err)
 		}
 	})
+}
+
+func TestHealthOfUnavailableJournal(t *testing.T) {
+	for op, shortage := range map[string]error{"write:journal": syscall.ENOSPC, "open:journal": syscall.EMFILE} {
+		t.Run(op, func(t *testing.T) {
+			withHealthRig(t, 1, func(r *healthRig) {
+				warnsAfter := func(d time.Duration, want bool) {
+					time.Sleep(d)
+					h, err := r.c.Health(r.ctx)
+					r.must(err)
+					if got := strings.Contains(fmt.Sprint(h), "journal_unavailable"); got != want {
+						r.t.Fatalf("after %v: got %v; want journal_unavailable: %t", d, h, want)
+					}
+				}
+				r.Disk(1).Fail(op, 0, shortage)
+				settings := []wire.Setting{{Key: "flush", Value: "sync"}}
+				r.ok(r.c.CreateTopic(r.ctx, client.TopicSpec{Name: "sync", Settings: settings}))
+				p, err := r.c.NewProducer(client.ProducerOptions{})
+				r.must(err)
+				r.ok(p.Produce(r.ctx, client.Record{Topic: "sync"}))
+				r.must(p.Close())
+				warnsAfter(10*time.Second, false)
+				warnsAfter(40*time.Second, true)
+				r.Disk(1).Heal()
+				warnsAfter(5*time.Second, false) // without another write
+				r.ok(r.Disk(1).Stat("data/journal-1"))
+			})
+		})
+	}
 }

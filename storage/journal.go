@@ -75,6 +75,7 @@ type JournalStats struct {
 	Full     int64 // flushes that found no space in it
 	Replayed int64 // bytes that OpenDir wrote back into segments
 	Damage   error // why OpenDir marked replicas as untrusted, or nil
+	Missing  bool  // a flush has needed the files, and Maintain has yet to create them
 }
 
 // A journalRange is the part of a view's active segment that is not durable yet.
@@ -176,6 +177,7 @@ func (j *Journal) admit(logs []*Log, ends []wire.Offset) (ranges []journalRange,
 		j.state = journalWanted
 	}
 	if j.state != journalOpen {
+		j.stats.Missing = j.stats.Missing || len(ranges) > 0
 		return nil, 0
 	}
 	if !j.active.fits(body) && j.spareFree {

@@ -97,6 +97,7 @@ func (j *Journal) create() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.state, j.spareFree, j.nextRound = journalOpen, true, 1
+	j.stats.Missing = false
 	return nil
 }
 
@@ -194,6 +195,9 @@ func (j *Journal) remove() error {
 	clear(j.active.oldest)
 	clear(j.spare.oldest)
 	j.state = journalAbsent
+	if j.stats.Missing {
+		j.state = journalWanted
+	}
 	return nil
 }
 

@@ -193,3 +193,38 @@ func TestOrphanedCopyLeavesJournalAlone(t *testing.T) {
 		t.Error("the entries of the open log were erased")
 	}
 }
+
+// After a failover many logs are truncated, while the others are being written.
+func TestTruncationsShareOneErasure(t *testing.T) {
+	const truncated, written = 6, 6
+	r := newJournalRig(t)
+	for len(r.logs) < truncated+written {
+		r.logs = append(r.logs, r.create(len(r.logs)))
+	}
+	write := func(from int) {
+		for i := from; i < len(r.logs); i++ {
+			r.append(i, 20)
+		}
+		r.commit()
+	}
+	for range 3 { // into both files
+		write(0)
+	}
+	for i, l := range r.logs[:truncated] {
+		got, want := 0, 0
+		if i == 0 {
+			want = 2*len(r.logs) + 4
+		}
+		r.fs.AfterOp(func(op Op) {
+			if op.Kind == OpSync && !strings.HasPrefix(op.Name, l.home.path) {
+				got++
+			}
+		})
+		r.must(r.dir.TruncateLog(l, 1))
+		r.fs.AfterOp(nil)
+		if got > want {
+			t.Errorf("truncation %d took %d fsyncs outside its log, want at most %d", i, got, want)
+		}
+		write(truncated)
+	}
+}

@@ -13,6 +13,10 @@ import (
 // which stays due during a shortage.
 const maintainEvery = 50 * time.Millisecond
 
+// recreateEvery replaces maintainEvery while the journal cannot be created. An attempt
+// may take several fsyncs.
+const recreateEvery = time.Second
+
 // A round is the logs that share one fdatasync of the journal.
 type round struct {
 	logs   []*Log
@@ -108,6 +112,14 @@ func (r *round) deliver(inline *Log) {
 	roundPool.Put(r)
 }
 
+// RetryJournal tries again to create a journal that is missing, even if no round asks
+// for it. Call it periodically. It does not block.
+func (s *Scheduler) RetryJournal(now time.Duration) {
+	if s.journal.Stats().Missing && s.disk.Err() == nil {
+		s.requestMaintenance(now)
+	}
+}
+
 func (s *Scheduler) requestMaintenance(now time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -129,5 +141,10 @@ func (s *Scheduler) maintain() {
 	defer s.disk.FailOnPanic("journal")
 	if err := s.journal.Maintain(); err != nil && !storage.Shortage(err) {
 		s.disk.Fail(err)
+	}
+	if s.journal.Stats().Missing {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.rounds.maintainAt = s.rt.Mono() + recreateEvery
 	}
 }

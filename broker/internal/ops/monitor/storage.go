@@ -26,6 +26,7 @@ type Storage struct {
 	replicas health.Replicas
 
 	transfers health.Transfers
+	journals  health.Journals
 }
 
 // Check retries unreadable segments, which may wait for a disk. Call it every second.
@@ -42,6 +43,9 @@ func (m *Storage) Check() {
 		}
 	}
 	m.reported = failing
+	for _, d := range m.Node.Dirs().Open() {
+		m.journals.Observe(d.Path(), d.Journal().Stats(), m.Node.Now().Mono)
+	}
 	m.replicas.Observe(m.Node.Set().Partitions(), m.Node.Now().Mono)
 	m.transfers.Observe(m.Node.Image(), m.Node.Set().Partitions(), m.Node.Now().Mono)
 }
@@ -56,11 +60,7 @@ func (m *Storage) Health(r *health.Report) {
 			continue
 		}
 		m.Admission.DiskHealth(r, d, set.Full(d))
-		if damage := d.Journal().Stats().Damage; damage != nil {
-			cause := fmt.Sprintf("the journal in %s was damaged at the start (%v); "+
-				"partitions without another replica may lack acknowledged records", d.Path(), damage)
-			r.Warning("journal_damaged", cause, fmt.Sprintf("teralog node drain %d", r.Node))
-		}
+		m.journals.Check(r, d.Path(), d.Journal().Stats())
 		if set.Slow(d) {
 			r.Warning("disk_slow", fmt.Sprintf("a flush in %s takes longer than flush-slow", d.Path()), fmt.Sprintf("teralog node drain %d", r.Node))
 		}
