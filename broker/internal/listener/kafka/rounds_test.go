@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -264,18 +265,21 @@ func TestProduceAndFetchDoNotAllocate(t *testing.T) {
 	if mem.Checked || testenv.Race {
 		t.Skip("pools drop memory in the builds that check its use")
 	}
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // a pool has memory for each processor
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))  // a pool has memory for each processor
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // collections empty the pools
 	defer func(rate int) { runtime.MemProfileRate = rate }(runtime.MemProfileRate)
+	runtime.MemProfileRate = 0
 	plainAndTLS(t, func(r *costRig) {
 		const cycles = 6
 		for _, name := range []string{"in a session", "without a session"} {
-			r.cycle()
 			before := listenerAllocations()
+			r.cycle() // refills the pools after the collection that counting takes
 			runtime.MemProfileRate = 1
 			for range cycles {
 				r.cycle()
 			}
 			runtime.MemProfileRate = 0
+			// Rarer ones are first uses, such as a cache of a type assertion, which the runtime fills at random.
 			for site, n := range listenerAllocations() {
 				if n -= before[site]; n >= cycles {
 					r.Errorf("%s: %s allocated %d times in %d cycles, want fewer", name, site, n, cycles)
