@@ -124,6 +124,7 @@ func TestTLSBuffersShareRecords(t *testing.T) {
 				}
 				at += n
 			}
+			synctest.Wait() // for the writer, since a connection has one at a time
 			if records != wantRecords || !bytes.Equal(got, want) {
 				t.Errorf("%s: got %d records, want %d; equal: %t", name, records, wantRecords, bytes.Equal(got, want))
 			}
