@@ -20,7 +20,7 @@ func TestClusterStatus(t *testing.T) {
 		defer c.stop(0)
 		defer c.stop(1)
 		time.Sleep(time.Second)
-		b := c.members[0].b
+		b := c.members[0].Broker()
 
 		page := asked[console.Cluster](t, b, "/api/cluster")
 		if up, down := page.Brokers[0], page.Brokers[2]; up.State != "up" || up.InSync != 3 || down.State != "down" || down.InSync != 0 ||
@@ -30,7 +30,7 @@ func TestClusterStatus(t *testing.T) {
 		if h := asked[console.Health](t, b, "/api/health"); h.Healthy || h.Findings[0].Kind != "broker_down" {
 			t.Errorf("%+v", h)
 		}
-		controller := c.members[page.Controller-1].b
+		controller := c.members[page.Controller-1].Broker()
 		if n := valueOf(t, scraped(t, controller), "teralog_health_findings", `kind="broker_down",severity="problem"`); n != 1 {
 			t.Errorf("the controller counts %v brokers as down", n)
 		}

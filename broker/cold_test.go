@@ -36,15 +36,7 @@ func coldBubble(t *testing.T, f func(r *coldRig), set ...func(*Config)) {
 	testenv.Bubble(t, func(t *testing.T) {
 		r := &coldRig{t: t, fs: storage.NewMemFS(1), network: wire.NewMemNet()}
 		r.fs.KeepCache()
-		ln, err := r.network.Listen("broker:1")
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.live = start(t, open(t, r.fs, "data,other", func(c *Config, _ *Env) {
-			for _, f := range set {
-				f(c)
-			}
-		}), ln)
+		r.live = run(t, single(r.fs, "data,other", r.network, set...))
 		defer func() {
 			r.fs.BeforeOp(nil)
 			if err := r.stop(); err != nil {

@@ -256,7 +256,7 @@ func TestConfigSavedForms(t *testing.T) {
 func TestDataUnderLiteralName(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, dir := range []string{"~/log", `"/srv/log"`} {
-		if err := open(t, storage.OS(), dir, func(*Config, *Env) {}).Close(); err != nil {
+		if err := run(t, single(storage.OS(), dir, nil)).stop(); err != nil {
 			t.Fatal(err)
 		}
 		c := DefaultConfig()

@@ -74,15 +74,11 @@ func lines(b *Broker) (all []string) {
 func TestEventsOverRestart(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		fs, network := storage.NewMemFS(1), wire.NewMemNet()
-		life := func(port int) []string {
-			ln, err := network.Listen(fmt.Sprintf("broker:%d", port))
-			if err != nil {
-				t.Fatal(err)
-			}
-			l := run(t, fs, "data", ln)
-			c := dial(t, network, fmt.Sprintf("broker:%d", port))
+		life := func(n int) []string {
+			l := run(t, single(fs, "data", network))
+			c := dial(t, network, "broker:1")
 			defer c.Close()
-			createOn(t, c, fmt.Sprintf("topic%d", port), 1)
+			createOn(t, c, fmt.Sprintf("topic%d", n), 1)
 			all := lines(l.b)
 			if err := l.stop(); err != nil {
 				t.Fatal(err)

@@ -30,11 +30,11 @@ func TestSecurityRulesAreComplete(t *testing.T) {
 
 func TestSecurityHTTP(t *testing.T) {
 	password := testca.Write(t, t.TempDir(), "password", []byte("canary"), 0o600)
-	ln, _ := wire.NewMemNet().Listen("broker:1")
-	b := open(t, storage.NewMemFS(1), "data", func(c *Config, _ *Env) {
+	l := run(t, single(storage.NewMemFS(1), "data", wire.NewMemNet(), func(c *Config) {
 		c.Auth, c.AllowInsecureAuth, c.AdminPasswordFile, c.HTTP, c.HTTPPprof, c.HTTPRecords = "scram", true, password, "127.0.0.1:0", true, "on"
-	})
-	defer start(t, b, ln).stop()
+	}))
+	defer l.stop()
+	b := l.b
 	server, view := console.NewServer(b.log), b.consoleView()
 	server.Attach(view)
 	// A request has the password of admin, or else a verified certificate.

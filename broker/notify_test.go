@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"net"
@@ -130,26 +129,10 @@ func guarded(t *testing.T, dirs string, f func(w *ward, fs *storage.MemFS, netwo
 	w := &ward{}
 	testenv.Bubble(t, func(t *testing.T) {
 		fs, network := storage.NewMemFS(1), wire.NewMemNet()
-		ln, err := network.Listen("broker:1")
-		if err != nil {
-			t.Fatal(err)
-		}
-		env, err := NewEnv(quiet)
-		if err != nil {
-			t.Fatal(err)
-		}
-		env.FS = fs
-		c := DefaultConfig()
-		c.DataDirs, c.Reserve = strings.Split(dirs, ","), 0
-		b, err := New(c, env)
-		if err != nil {
-			t.Fatal(err)
-		}
-		ctx, cancel := context.WithCancel(context.Background())
-		ended := make(chan error, 1)
 		n := &sdnotify.Notifier{Send: w.hear, Interval: beatEvery, Log: quiet}
-		go func() { ended <- b.Run(ctx, b.notifyReady(n, ln, "here")) }()
-		w.live = &live{t, b, ended, func() error { cancel(); return <-ended }}
+		setup := single(fs, dirs, network)
+		setup.BeforeRun = func(b *Broker, ln net.Listener) net.Listener { return b.notifyReady(n, ln, "here") }
+		w.live = run(t, setup)
 		f(w, fs, network)
 	})
 	return w

@@ -1,19 +1,14 @@
 package broker
 
 import (
-	"context"
-	"fmt"
-	"log/slog"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -22,74 +17,34 @@ import (
 type trio struct {
 	t       *testing.T
 	net     *wire.MemNet
-	disks   [3]*storage.MemFS
-	wiped   int
 	adapt   func(i int, c *Config) // may be nil
-	members [3]*member             // nil: down
-}
-
-type member struct {
-	b    *Broker
-	stop context.CancelFunc
-	ran  chan error
+	members []HarnessNode
 }
 
 func newTrio(t *testing.T) *trio {
 	c := &trio{t: t, net: wire.NewMemNet()}
-	for i := range c.disks {
-		c.disks[i] = storage.NewMemFS(uint64(i))
-	}
+	var ids [3]byte // they seed the election timeouts, and must not repeat after a restart
+	c.members = FoundCluster(t, 3, NodeSetup{Net: c.net, Adapt: func(config *Config, env *Env) {
+		i := int(config.Node) - 1
+		env.NewID = func() wire.UUID {
+			ids[i]++
+			return wire.UUID{byte(i + 1), 0, ids[i]}
+		}
+		if c.adapt != nil {
+			c.adapt(i, config)
+		}
+	}})
 	return c
-}
-
-// open returns what becomes of a broker that starts; it may wait for others.
-func (c *trio) open(i int) <-chan error {
-	config := DefaultConfig()
-	config.DataDirs, config.Node, config.Reserve = []string{"data"}, wire.NodeID(i+1), 1<<20
-	config.Listen = fmt.Sprintf("node%d:7400", i+1)
-	for n := range c.disks {
-		config.Peers = append(config.Peers, PeerAddr{wire.NodeID(n + 1), fmt.Sprintf("node%d:7401", n+1)})
-	}
-	if c.adapt != nil {
-		c.adapt(i, &config)
-	}
-	clock, ids, life := mem.NewClock(), byte(0), byte(c.wiped)
-	ctx, stop := context.WithCancel(context.Background())
-	e := Env{
-		FS: c.disks[i], Boot: "boot", Now: clock.Now, Clock: clock, Log: slog.New(slog.DiscardHandler),
-		NewID:  func() wire.UUID { ids++; return wire.UUID{byte(i + 1), life, ids} },
-		Listen: c.net.Listen, Dial: c.net, Stop: ctx.Done(),
-	}
-	m := &member{stop: stop, ran: make(chan error, 1)}
-	c.members[i] = m
-	opened := make(chan error, 1)
-	go func() {
-		b, err := New(config, e)
-		opened <- err
-		if err != nil {
-			m.ran <- err
-			return
-		}
-		m.b = b
-		ln, err := c.net.Listen(config.Listen)
-		if err != nil {
-			m.ran <- err
-			return
-		}
-		m.ran <- b.Run(ctx, ln)
-	}()
-	return opened
 }
 
 func (c *trio) start(which ...int) {
 	c.t.Helper()
-	var opened []<-chan error
 	for _, i := range which {
-		opened = append(opened, c.open(i))
+		c.members[i].Launch()
 	}
-	for i, o := range opened {
-		if err := <-o; err != nil {
-			c.t.Fatalf("node %d: %v", which[i]+1, err)
+	for _, i := range which {
+		if err := c.members[i].AwaitStart(); err != nil {
+			c.t.Fatal(err)
 		}
 	}
 	synctest.Wait()
@@ -97,11 +52,10 @@ func (c *trio) start(which ...int) {
 
 func (c *trio) stop(i int) {
 	c.t.Helper()
-	c.members[i].stop()
-	if err := <-c.members[i].ran; err != nil {
+	c.members[i].Interrupt()
+	if err := c.members[i].Wait(); err != nil {
 		c.t.Fatalf("node %d: %v", i+1, err)
 	}
-	c.members[i] = nil
 }
 
 // do has a command decided through node i, again while nobody leads.
@@ -113,7 +67,7 @@ func (c *trio) do(i int, cmd coord.Command) coord.Result {
 			err error
 		}
 		told := make(chan outcome, 1)
-		c.members[i].b.node.Submit(cmd, func(r coord.Result, err error) { told <- outcome{r, err} })
+		c.members[i].Broker().node.Submit(cmd, func(r coord.Result, err error) { told <- outcome{r, err} })
 		switch o := <-told; {
 		case o.err == nil:
 			return o.r
@@ -132,11 +86,11 @@ func (c *trio) leader() int {
 	for range 100 {
 		var said []raft.NodeID
 		for _, m := range c.members {
-			if m != nil {
-				said = append(said, m.b.node.Coord().Status().Leader.ID)
+			if m.Broker() != nil {
+				said = append(said, m.Broker().node.Coord().Status().Leader.ID)
 			}
 		}
-		if at := int(said[0]) - 1; said[0] != 0 && len(slices.Compact(said)) == 1 && c.members[at] != nil {
+		if at := int(said[0]) - 1; said[0] != 0 && len(slices.Compact(said)) == 1 && c.members[at].Broker() != nil {
 			return at
 		}
 		time.Sleep(100 * time.Millisecond)
@@ -150,11 +104,11 @@ func (c *trio) agree(topics ...string) {
 	c.t.Helper()
 	time.Sleep(3 * time.Second)
 	for i, m := range c.members {
-		if m == nil {
+		if m.Broker() == nil {
 			continue
 		}
 		var names []string
-		for _, topic := range m.b.Image().Topics() {
+		for _, topic := range m.Broker().Image().Topics() {
 			names = append(names, topic.Name)
 		}
 		if !slices.Equal(names, topics) {
@@ -168,8 +122,7 @@ func newTopic(name string) coord.CreateTopic {
 }
 
 // TestHandOver stops the node that leads: before it has gone another one leads,
-// though the shortest election timeout has not passed. If nobody is left to take
-// over, it does not wait for ever.
+// though the shortest election timeout has not passed.
 func TestHandOver(t *testing.T) {
 	const shortest = 500 * time.Millisecond
 	testenv.Bubble(t, func(t *testing.T) {
@@ -182,7 +135,7 @@ func TestHandOver(t *testing.T) {
 			c.stop(first)
 			synctest.Wait()
 			for i, m := range c.members {
-				if m != nil && m.b.node.Coord().Status().Leader.ID == 0 {
+				if m.Broker() != nil && m.Broker().node.Coord().Status().Leader.ID == 0 {
 					t.Fatalf("node %d left, and node %d knows no leader", first+1, i+1)
 				}
 			}
@@ -192,22 +145,43 @@ func TestHandOver(t *testing.T) {
 			c.start(first)
 			c.do(first, coord.Barrier{})
 		}
-		last := c.leader()
 		for i := range c.members {
-			if i != last {
-				c.stop(i)
-			}
-		}
-		if c.members[last].b.node.Coord().Status().Leads {
-			began := time.Now()
-			c.stop(last)
-			if took := time.Since(began); took > 2*shortest {
-				t.Fatalf("a stop took %v, with nobody to take over", took)
-			}
-		} else {
-			t.Fatal("the last node gave up at once")
+			c.stop(i)
 		}
 	})
+}
+
+func TestHandOverWithNobodyLeft(t *testing.T) {
+	for name, test := range map[string]struct {
+		stopping bool // the controller has recorded the stop, so only its own role is left
+		limit    time.Duration
+	}{
+		"partitions and metadata": {false, 2 * time.Second},
+		"metadata only":           {true, time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			testenv.Bubble(t, func(t *testing.T) {
+				c := newTrio(t)
+				c.start(0, 1, 2)
+				c.do(0, newTopic("a"))
+				last := c.leader()
+				b := c.members[last].Broker()
+				if id := b.config.Node; test.stopping {
+					c.do(last, coord.StopBroker{Node: id, Epoch: b.Image().Broker(id).Epoch})
+				}
+				c.stop((last + 1) % 3)
+				c.stop((last + 2) % 3)
+				if !b.Quorum().Leads {
+					t.Fatal("the last node gave up at once")
+				}
+				began := time.Now()
+				c.stop(last)
+				if took := time.Since(began); took > test.limit {
+					t.Fatalf("the stop took %v, want at most %v", took, test.limit)
+				}
+			})
+		})
+	}
 }
 
 // TestPeerListener asks a node for what only nodes may, where clients connect,
@@ -236,7 +210,7 @@ func TestPeerListener(t *testing.T) {
 		f("node1:7401", &wire.CommandRequest{Command: []byte{1, 99}}, &wire.CommandResponse{}, wire.CodeInvalidRequest)
 		var who wire.IntroduceResponse
 		f("node1:7401", &wire.IntroduceRequest{}, &who, wire.CodeOK)
-		if who.Fresh || who.Incarnation != c.members[0].b.node.Dirs().Open()[0].ID() {
+		if who.Fresh || who.Incarnation != c.members[0].Broker().node.Dirs().Open()[0].ID() {
 			t.Fatalf("%+v", who)
 		}
 		for i := range 3 {

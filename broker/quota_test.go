@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"net"
 	"reflect"
 	"strings"
 	"sync"
@@ -200,30 +198,8 @@ func inTown(t *testing.T, set func(*Config), f func(t *testing.T, w *town)) {
 	t.Helper()
 	testenv.Bubble(t, func(t *testing.T) {
 		w := &town{fs: storage.NewMemFS(1), net: wire.NewMemNet()}
-		env, err := NewEnv(slog.New(slog.DiscardHandler))
-		if err != nil {
-			t.Fatal(err)
-		}
-		env.FS = w.fs
-		c := DefaultConfig()
-		c.DataDirs, c.Reserve, c.AcceptRate = []string{"data"}, 0, 0
-		set(&c)
-		b, err := New(c, env)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var lns []net.Listener
-		for _, at := range append([]Tenant{{Listen: "main:1"}}, c.Tenants...) {
-			ln, err := w.net.Listen(at.Listen)
-			if err != nil {
-				t.Fatal(err)
-			}
-			lns = append(lns, ln)
-		}
-		ctx, cancel := context.WithCancel(context.Background())
-		ended := make(chan error, 1)
-		go func() { ended <- b.Run(ctx, lns[0], lns[1:]...) }()
-		w.live = &live{t: t, b: b, ended: ended, stop: func() error { cancel(); return <-ended }}
+		defaults := func(c *Config) { c.Listen, c.AcceptRate = "main:1", 0 }
+		w.live = run(t, single(w.fs, "data", w.net, defaults, set))
 		f(t, w)
 		if err := w.stop(); err != nil {
 			t.Error(err)

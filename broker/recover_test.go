@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -17,6 +16,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/recovery"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
@@ -192,11 +192,9 @@ func TestRecoverSurvivesACrashAtEveryStep(t *testing.T) {
 }
 
 func startSurvivor(disk storage.FS) (*broker.Broker, error) {
-	c := broker.DefaultConfig()
-	c.Node, c.DataDirs, c.Reserve, c.PeerListen = 3, []string{"data"}, 0, testcluster.PeerAddr(3)
-	return broker.New(c, broker.Env{
-		FS: disk, Manual: true, Now: mem.NewClock().Now, Log: slog.New(slog.DiscardHandler), NewID: func() wire.UUID { return wire.UUID{1} },
-		Connect: func(_ string, done func(broker.PeerConn, error)) { done(nil, errors.New("connection refused")) },
+	return inproc.OpenManual(disk, func(c *broker.Config, env *broker.Env) {
+		c.Node, c.Reserve, c.Listen, c.PeerListen = 3, 0, testcluster.Addr(3), testcluster.PeerAddr(3)
+		env.Connect = func(_ string, done func(broker.PeerConn, error)) { done(nil, errors.New("connection refused")) }
 	})
 }
 

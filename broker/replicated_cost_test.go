@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"runtime/debug"
 	"runtime/metrics"
 	"slices"
 	"strings"
@@ -21,7 +22,8 @@ func TestReplicatedRoundCost(t *testing.T) {
 	if testenv.Race || mem.Checked {
 		t.Skip("this build does not reuse pooled objects")
 	}
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // or the counts would depend on timing
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))  // or the counts would depend on timing
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // collections empty the pools
 	testenv.Bubble(t, func(t *testing.T) {
 		c := newTrio(t)
 		c.start(0, 1, 2)
@@ -33,7 +35,7 @@ func TestReplicatedRoundCost(t *testing.T) {
 		defer admin.Close()
 		id := createOn(t, admin, "t", 1)
 		time.Sleep(time.Second)
-		state := c.members[0].b.Image().Partition(wire.PartitionID{Topic: id})
+		state := c.members[0].Broker().Image().Partition(wire.PartitionID{Topic: id})
 		if len(state.ISR) != 3 {
 			t.Fatalf("the ISR is %v", state.ISR)
 		}

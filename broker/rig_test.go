@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -43,14 +42,15 @@ func newRig(t testing.TB, set ...func(*Config)) *rig {
 
 // tryStart starts a broker on what the disk holds.
 func (r *rig) tryStart() error {
-	b, err := New(r.config, Env{
-		FS: r.fs, Boot: fmt.Sprint(r.boot), Manual: true, Log: slog.New(slog.DiscardHandler),
-		NewID: func() (id wire.UUID) {
+	b, err := OpenManual(r.fs, func(c *Config, env *Env) {
+		*c = r.config
+		env.Boot = fmt.Sprint(r.boot)
+		env.Now = func() mem.Now { return r.now }
+		env.NewID = func() (id wire.UUID) {
 			r.ids++
 			binary.LittleEndian.PutUint64(id[:], r.ids*0x9E3779B97F4A7C15)
 			return id
-		},
-		Now: func() mem.Now { return r.now },
+		}
 	})
 	r.b = b
 	return err

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"net"
 	"path/filepath"
@@ -27,65 +26,16 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A live is a broker that runs.
-type live struct {
-	t     testing.TB
-	b     *Broker
-	ended chan error
-	stop  func() error // once
-}
-
-// run starts a broker with its data in dir, or some, parted by commas, on fs.
-func run(t testing.TB, fs storage.FS, dir string, ln net.Listener) *live {
-	t.Helper()
-	return start(t, open(t, fs, dir, func(*Config, *Env) {}), ln)
-}
-
-// open is the first half of run.
-func open(t testing.TB, fs storage.FS, dir string, change func(*Config, *Env)) *Broker {
-	t.Helper()
-	env, err := NewEnv(slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	env.FS = fs
-	c := DefaultConfig()
-	c.DataDirs, c.Reserve = strings.Split(dir, ","), 0
-	change(&c, &env)
-	b, err := New(c, env)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
-}
-
-// start is the second half of run.
-func start(t testing.TB, b *Broker, ln net.Listener) *live {
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- b.Run(ctx, ln) }()
-	return &live{t, b, ended, func() error { cancel(); return <-ended }}
-}
-
 // bubble runs f in a synctest bubble with a broker on a disk and a network in
 // memory, and stops the broker if f did not.
 func bubble(t *testing.T, f func(t *testing.T, l *live, fs *storage.MemFS, network *wire.MemNet)) {
 	t.Helper()
 	testenv.Bubble(t, func(t *testing.T) {
 		fs, network := storage.NewMemFS(1), wire.NewMemNet()
-		ln, err := network.Listen("broker:1")
-		if err != nil {
-			t.Fatal(err)
-		}
-		l := run(t, fs, "data", ln)
-		stopped := false
-		stop := l.stop
-		l.stop = func() error { stopped = true; return stop() }
+		l := run(t, single(fs, "data", network))
 		f(t, l, fs, network)
-		if !stopped {
-			if err := l.stop(); err != nil {
-				t.Fatal(err)
-			}
+		if err := l.stop(); err != nil {
+			t.Fatal(err)
 		}
 	})
 }
@@ -206,11 +156,7 @@ func TestStop(t *testing.T) {
 		}
 
 		fs.BeforeOp(nil)
-		ln, err := network.Listen("broker:1")
-		if err != nil {
-			t.Fatal(err)
-		}
-		again := run(t, fs, "data", ln)
+		again := run(t, single(fs, "data", network))
 		if s := again.b.node.Dirs().Open()[0].Start(); !s.Clean {
 			t.Fatalf("the next start: %+v", s)
 		}
@@ -276,11 +222,7 @@ func TestMetadataHangs(t *testing.T) {
 		t.Helper()
 		testenv.Bubble(t, func(t *testing.T) {
 			fs, network := storage.NewMemFS(1), wire.NewMemNet()
-			ln, err := network.Listen("broker:1")
-			if err != nil {
-				t.Fatal(err)
-			}
-			l := run(t, fs, "data", ln)
+			l := run(t, single(fs, "data", network))
 			c := dial(t, network, "broker:1")
 			defer c.Close()
 			createOn(t, c, "t", 1)
@@ -294,11 +236,12 @@ func TestMetadataHangs(t *testing.T) {
 			})
 			began := time.Now()
 			created := goOn(c, &wire.CreateTopicRequest{Name: "u", Partitions: 1}, new(wire.CreateTopicResponse))
+			var err error
 			if stop {
 				synctest.Wait() // it hangs
 				err = l.stop()
 			} else {
-				err = <-l.ended
+				err = l.node.Wait()
 			}
 			var exit interface{ ExitCode() int }
 			if !errors.Is(err, repl.ErrHangs) || !errors.As(err, &exit) || exit.ExitCode() != exitcode.IO {
@@ -327,11 +270,7 @@ func TestMetadataHangs(t *testing.T) {
 func TestOtherDiskHangs(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		fs, network := storage.NewMemFS(1), wire.NewMemNet()
-		ln, err := network.Listen("broker:1")
-		if err != nil {
-			t.Fatal(err)
-		}
-		l := run(t, fs, "data,other", ln)
+		l := run(t, single(fs, "data,other", network))
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		old := createOn(t, c, "old", 4)
@@ -563,12 +502,8 @@ func TestIdleBuffers(t *testing.T) {
 // loopback runs a broker on real files and a real socket.
 func loopback(t testing.TB) (*live, *wire.Conn) {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l := run(t, storage.OS(), t.TempDir(), ln)
-	c := dial(t, new(net.Dialer), ln.Addr().String())
+	l := run(t, single(storage.OS(), t.TempDir(), nil))
+	c := dial(t, new(net.Dialer), l.b.config.Listen)
 	t.Cleanup(func() {
 		c.Close()
 		if err := l.stop(); err != nil {
@@ -632,13 +567,9 @@ func TestSendfile(t *testing.T) {
 // damage is told and never sent, the rest comes.
 func TestColdDamage(t *testing.T) {
 	dir := t.TempDir()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l := run(t, storage.OS(), dir, ln)
+	l := run(t, single(storage.OS(), dir, nil))
 	defer l.stop()
-	c := dial(t, new(net.Dialer), ln.Addr().String())
+	c := dial(t, new(net.Dialer), l.b.config.Listen)
 	defer c.Close()
 	id := createOn(t, c, "t", 1, wire.Setting{Key: "segment.bytes", Value: "16MiB"}, wire.Setting{Key: "flush", Value: "sync"})
 	value := strings.Repeat("v", 100_000)

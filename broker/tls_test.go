@@ -252,7 +252,9 @@ func TestPeersByTLS(t *testing.T) {
 			config.TLSCert, config.TLSKey = other.Issue(x509.Certificate{DNSNames: []string{"node3"}}).Write(dir, "foreign")
 			config.PeerCA = foreign
 		}
-		opened := c.open(2)
+		c.members[2].Launch()
+		opened := make(chan error, 1)
+		go func() { opened <- c.members[2].AwaitStart() }()
 		time.Sleep(5 * time.Second) // several elections' time
 		c.do(0, coord.CreateTopic{Name: "u", Partitions: 1, Replication: 1})
 		select {
@@ -260,9 +262,7 @@ func TestPeersByTLS(t *testing.T) {
 			t.Errorf("a node of another authority is in: %v", err)
 		default:
 		}
-		c.members[2].stop()
-		<-c.members[2].ran
-		c.members[2] = nil
+		c.members[2].Interrupt()
 		c.stop(1)
 		c.stop(0)
 	})

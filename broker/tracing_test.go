@@ -20,18 +20,14 @@ import (
 func tracedBroker(t *testing.T, collector http.HandlerFunc, sample float64) (*wire.Conn, *wire.ProduceRequest) {
 	server := httptest.NewServer(collector)
 	t.Cleanup(server.Close)
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l := start(t, open(t, storage.OS(), t.TempDir(), func(c *Config, _ *Env) {
+	l := run(t, single(storage.OS(), t.TempDir(), nil, func(c *Config) {
 		c.Auth, c.AllowInsecureAuth, c.AdminPasswordFile = "scram", true, testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
 		c.TraceEndpoint, c.TraceSample = server.URL, sample
 		c.TraceHeadersFile = testca.Write(t, t.TempDir(), "headers", []byte("X-Key: opensesame"), 0o600)
-	}), ln)
+	}))
 	t.Cleanup(func() { l.stop() })
 	login := func(user string) *wire.Conn {
-		c, err := wire.Dial(t.Context(), new(net.Dialer), ln.Addr().String(), wire.DialOptions{Credentials: &wire.Credentials{User: user, Password: "secret"}})
+		c, err := wire.Dial(t.Context(), new(net.Dialer), l.b.config.Listen, wire.DialOptions{Credentials: &wire.Credentials{User: user, Password: "secret"}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -2,7 +2,6 @@ package inproc
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -124,10 +123,7 @@ func (c *Cluster) Servers() (addrs []string) {
 func Restart(nodes ...*Node) (err error) {
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n *Node) bool { return !n.Launch() })
 	for _, n := range nodes {
-		if failure := <-n.current.Load().started; failure != nil {
-			n.current.Store(nil)
-			err = errors.Join(err, fmt.Errorf("start node %d: %w", n.Config.Node, failure))
-		}
+		err = errors.Join(err, n.AwaitStart())
 	}
 	return err
 }

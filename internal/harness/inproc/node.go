@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -30,6 +31,8 @@ type Node struct {
 	Boots  int            // how often the machine has lost power
 	Log    *slog.Logger
 	Adapt  func(*broker.Config, *broker.Env) // if set, has the last word before each start
+	// BeforeRun, if set, sees each opened broker without a console, and returns its client listener.
+	BeforeRun func(*broker.Broker, net.Listener) net.Listener
 
 	cluster *Cluster
 	mu      sync.Mutex          // orders Launch and Kill
@@ -67,7 +70,7 @@ func (n *Node) Launch() bool {
 	starting, abort := context.WithCancel(serving)
 	alive, mute := context.WithCancel(context.Background())
 	r := &run{
-		sockets: sockets{net: c.Net}, abort: abort, shutDown: shutDown, mute: mute,
+		sockets: sockets{net: c.Net}, abort: abort, shutDown: shutDown, mute: mute, beforeRun: n.BeforeRun,
 		started: make(chan error, 1), ended: make(chan error, 1),
 	}
 	config, clock := n.Config, mem.NewClock()
@@ -97,6 +100,17 @@ func (n *Node) Launch() bool {
 	return true
 }
 
+// AwaitStart waits until the broker serves. It may be called once after a Launch that returned
+// true, before Stop or Kill. After an error the node is down again.
+func (n *Node) AwaitStart() error {
+	r := n.current.Load()
+	if err := <-r.started; err != nil {
+		n.current.CompareAndSwap(r, nil)
+		return fmt.Errorf("start node %d: %w", n.Config.Node, err)
+	}
+	return nil
+}
+
 // Broker returns the broker, or nil if it is down, still starts, or has a console.
 func (n *Node) Broker() *broker.Broker {
 	if r := n.current.Load(); r != nil {
@@ -115,6 +129,22 @@ func (n *Node) Stop() error {
 	r.shutDown()
 	if err := <-r.ended; err != nil {
 		return fmt.Errorf("stop node %d: %w", n.Config.Node, err)
+	}
+	return nil
+}
+
+// Interrupt begins a clean shutdown, or aborts a start, unless the broker is down.
+func (n *Node) Interrupt() {
+	if r := n.current.Load(); r != nil {
+		r.shutDown()
+	}
+}
+
+// Wait returns the error with which the broker ends, or nil if it is down. The node counts as down
+// from the call on. Unlike Stop it cuts no connection, so clients can read the last responses.
+func (n *Node) Wait() error {
+	if r := n.current.Swap(nil); r != nil {
+		return <-r.ended
 	}
 	return nil
 }

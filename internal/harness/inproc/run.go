@@ -17,6 +17,8 @@ type run struct {
 	mute     context.CancelFunc // ends the log
 	console  bool               // see Node.Config
 
+	beforeRun func(*broker.Broker, net.Listener) net.Listener // may be nil
+
 	broker  atomic.Pointer[broker.Broker]
 	started chan error // delivers once
 	ended   chan error // likewise
@@ -65,6 +67,9 @@ func (r *run) serve(ctx context.Context, config broker.Config, env broker.Env, r
 	}
 	if secure != nil {
 		b.ServeTLS(secure)
+	}
+	if r.beforeRun != nil {
+		plain = r.beforeRun(b, plain)
 	}
 	r.broker.Store(b)
 	ready()
