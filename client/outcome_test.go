@@ -299,8 +299,11 @@ func TestClose(t *testing.T) {
 // TestCloseMidway closes clients at any moment of their work; that the bubble
 // ends shows that nothing is left behind.
 func TestCloseMidway(t *testing.T) {
-	testenv.Long(t)
-	for d := range 40 {
+	step := 1
+	if testenv.Quick() {
+		step = 7
+	}
+	for d := 0; d < 40; d += step {
 		bubble(t, map[string]int{"t": 2}, func(t *testing.T, b *fake) {
 			b.net.SetDelay(time.Millisecond)
 			c := b.client(t)
