@@ -5,13 +5,13 @@ import (
 	"log/slog"
 	"net"
 	"sync"
-	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/task"
@@ -38,7 +38,7 @@ type Broker struct {
 
 	server      *wire.Server // the connections of native clients
 	tlsListener net.Listener
-	startTook   time.Duration
+	reporter    *monitor.Reporter
 }
 
 // New opens the data directories, recovers everything in them and makes the
@@ -68,12 +68,12 @@ func New(c Config, e Env) (*Broker, error) {
 	if err := b.openServices(); err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
-	b.startTook = e.Now().Mono - began
+	b.reporter.StartTook = e.Now().Mono - began
 	if e.Manual {
 		b.node.SetState(node.Serving)
 	}
 	b.events.Record(events.Start, slog.String("version", build.Version()), slog.Bool("clean", b.Clean()), slog.Int("topics", len(b.Image().Topics())),
-		slog.Int("partitions", len(b.Set().Partitions())), slog.Duration("took", b.startTook))
+		slog.Int("partitions", len(b.Set().Partitions())), slog.Duration("took", b.reporter.StartTook))
 	return b, nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/listener/console"
+	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
 )
@@ -22,7 +23,7 @@ func TestClusterStatus(t *testing.T) {
 		time.Sleep(time.Second)
 		b := c.members[0].Broker()
 
-		page := asked[console.Cluster](t, b, "/api/cluster")
+		page := asked[monitor.Cluster](t, b, "/api/cluster")
 		if up, down := page.Brokers[0], page.Brokers[2]; up.State != "up" || up.InSync != 3 || down.State != "down" || down.InSync != 0 ||
 			len(page.Degraded) != 3 || len(page.Followers) != 2*up.Leaders {
 			t.Errorf("%+v, %+v, %+v", page, up, down)

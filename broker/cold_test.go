@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
-	"github.com/teralog/teralog/broker/internal/listener/console"
+	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
@@ -247,8 +247,8 @@ func TestDamageShows(t *testing.T) {
 	coldBubble(t, func(r *coldRig) {
 		c := r.dial()
 		defer c.Close()
-		page := func() console.Recovery {
-			return asked[console.Recovery](t, r.b, "/recovery")
+		page := func() monitor.Recovery {
+			return asked[monitor.Recovery](t, r.b, "/recovery")
 		}
 		if p := page(); p.Damaged != 0 || len(p.Scrubs) != 2 || p.Scrubs[0].Rate != DefaultConfig().ScrubRate {
 			t.Fatalf("before: %+v", p)

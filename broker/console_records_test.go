@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/listener/console"
+	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -328,7 +329,7 @@ func TestSearchDamage(t *testing.T) {
 	if p := asked[console.RecordPage](t, r.b, "/api/records?topic=t"); !slices.Equal(offsets(&p), []wire.Offset{4, 6}) || len(p.Damaged) != 3 || p.Damaged[0].From != 0 || p.Damaged[0].To != 2 {
 		t.Fatalf("%v, %+v", offsets(&p), p.Damaged)
 	}
-	if o := asked[console.Overview](t, r.b, "/api/overview"); !o.Ready || len(o.Reasons) != 1 || !strings.Contains(o.Reasons[0], "1 ranges of records are damaged") {
+	if o := asked[monitor.Overview](t, r.b, "/api/overview"); !o.Ready || len(o.Reasons) != 1 || !strings.Contains(o.Reasons[0], "1 ranges of records are damaged") {
 		t.Fatalf("%+v", o.Reasons)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/listener/console"
+	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -175,11 +176,11 @@ func TestMayRead(t *testing.T) {
 	r.b.config.HTTPRecords = "off"
 	refused(t, r.b, "/api/records?topic=t", 403, "UNSUPPORTED", "http-records = off")
 	refused(t, r.b, "/api/value?topic=t&offset=0", 403, "UNSUPPORTED", "http-records = off")
-	if o := asked[console.Overview](t, r.b, "/api/overview"); !strings.Contains(o.RecordsOff, "http-records = off") {
+	if o := asked[monitor.Overview](t, r.b, "/api/overview"); !strings.Contains(o.RecordsOff, "http-records = off") {
 		t.Fatalf("%q", o.RecordsOff)
 	}
 	r.b.config.HTTPRecords = DefaultConfig().HTTPRecords
-	if o := asked[console.Overview](t, r.b, "/api/overview"); o.RecordsOff != "" {
+	if o := asked[monitor.Overview](t, r.b, "/api/overview"); o.RecordsOff != "" {
 		t.Fatalf("%q", o.RecordsOff)
 	}
 }
@@ -194,7 +195,7 @@ func TestOverview(t *testing.T) {
 	id := r.create("u", 3)
 	r.write(id, 1, "a", "b")
 	r.read(fetchOf(id, 1, 0))
-	o := asked[console.Overview](t, r.b, "/api/overview")
+	o := asked[monitor.Overview](t, r.b, "/api/overview")
 	if !o.Ready || len(o.Reasons) != 0 || o.Topics != 2 || o.Partitions != 4 || o.Offline != 0 || o.Node != 1 || o.Start != 2 {
 		t.Fatalf("%+v", o)
 	}
@@ -205,7 +206,7 @@ func TestOverview(t *testing.T) {
 	for _, d := range []time.Duration{time.Microsecond, 3 * time.Millisecond, 4 * time.Millisecond, time.Hour} {
 		lat.Record(d)
 	}
-	l := asked[console.Overview](t, r.b, "/api/overview").Latency
+	l := asked[monitor.Overview](t, r.b, "/api/overview").Latency
 	if n := len(l.Counts); n != len(l.Bounds)+1 || l.Counts[0] != 1 || l.Counts[n-1] != 4 || l.Counts[n-2] != 3 || l.Counts[slices.Index(l.Bounds, 0.005)] != 3 || l.Counts[slices.Index(l.Bounds, 0.0025)] != 1 {
 		t.Fatalf("%+v", l)
 	}
@@ -247,7 +248,7 @@ func TestOverview(t *testing.T) {
 	for _, d := range r.b.node.Dirs().Open() {
 		r.b.admission.PollDisk(d)
 	}
-	o = asked[console.Overview](t, r.b, "/api/overview")
+	o = asked[monitor.Overview](t, r.b, "/api/overview")
 	if d := o.Directories[0]; d.Warn != 1 || len(o.Reasons) != 2 || !strings.Contains(o.Reasons[0], "data has reached disk-protect") {
 		t.Fatalf("%+v", o)
 	}
@@ -256,7 +257,7 @@ func TestOverview(t *testing.T) {
 	r.b.node.Dirs().ByID(r.b.node.Dirs().Open()[1].ID()).Fail(http.ErrBodyNotAllowed) // any error
 	r.settle()
 	r.pass(2e9)
-	o = asked[console.Overview](t, r.b, "/api/overview")
+	o = asked[monitor.Overview](t, r.b, "/api/overview")
 	if placed == 0 || o.Directories[1].Error == "" || !strings.Contains(strings.Join(o.Reasons, "\n"), "other is offline") {
 		t.Fatalf("%d placed; %+v", placed, o)
 	}

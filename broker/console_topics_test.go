@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/listener/console"
+	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
@@ -123,7 +124,7 @@ func TestListManyPartitions(t *testing.T) {
 	if p := asked[console.Rows[console.Partition]](t, r.b, "/api/partitions?topic=t&skip=9999"); p.Total != 10_000 || len(p.Rows) != 1 || p.Rows[0].Partition != 9999 {
 		t.Fatalf("%+v", p)
 	}
-	if o := asked[console.Overview](t, r.b, "/api/overview"); o.Partitions != 10_000 {
+	if o := asked[monitor.Overview](t, r.b, "/api/overview"); o.Partitions != 10_000 {
 		t.Fatalf("%d partitions", o.Partitions)
 	}
 }

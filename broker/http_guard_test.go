@@ -16,6 +16,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/listener/console"
+	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -175,14 +176,14 @@ func TestRecoveryPage(t *testing.T) {
 	r.readAll(id, 1)
 	w := httptest.NewRecorder()
 	newView(r.b).ServeHTTP(w, httptest.NewRequest("GET", "/recovery", nil))
-	var p console.Recovery
+	var p monitor.Recovery
 	if err := json.Unmarshal(w.Body.Bytes(), &p); err != nil {
 		t.Fatal(err)
 	}
 	if len(p.Directories) != 1 || p.Directories[0].Start != 2 || p.Directories[0].Clean || !p.Directories[0].SameBoot || !p.Directories[0].Epochs {
 		t.Fatalf("%+v", p.Directories)
 	}
-	i := slices.IndexFunc(p.Partitions, func(x console.RecoveredLog) bool { return x.Partition == 0 })
+	i := slices.IndexFunc(p.Partitions, func(x monitor.RecoveredLog) bool { return x.Partition == 0 })
 	if i < 0 || p.Touched != len(p.Partitions) {
 		t.Fatalf("%+v", p.Partitions)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/broker/internal/listener/kafka"
 	"github.com/teralog/teralog/broker/internal/listener/native"
+	"github.com/teralog/teralog/broker/internal/listener/relay"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/ops/clusterfile"
@@ -54,10 +55,16 @@ func (b *Broker) reportAccept(err error) {
 
 // nativeService routes native requests to the services. Run gives it its listeners.
 func (b *Broker) nativeService() (service, error) {
+	b.reporter = &monitor.Reporter{
+		Node: b.node, Data: b.data, Server: b.server, Events: &b.events.Buffer,
+		Queue:     b.work.NewDetachedQueue("the console's overview", 1, console.MaxConnections), // it queries the disks
+		ScrubRate: func() int64 { return b.live.current.Load().ScrubRate },
+		Requests:  func() int64 { return b.native.Requests() },
+	}
 	services := &ops.Services{
-		Node: b.node, Security: b.security,
+		Node: b.node, Security: b.security, Simulator: b.env.simulator,
 		Data: b.data, Coordinators: b.coordinators, Damage: b.damage, Mirrors: b.mirrors, Backups: b.backups,
-		Topics: b.topics, Cluster: b.admin, Local: b.local, Faults: b.faults, Overview: overviewHandler(b),
+		Topics: b.topics, Cluster: b.admin, Local: b.local, Faults: b.faults, Reporter: b.reporter,
 		Activity: b.activity, Overrides: b.overrides, Files: clusterfile.New(b.topics, b.work, b.env.NewID),
 		Logs: &admin.Logs{Node: b.node, Topics: b.topics, Data: b.data, Compactor: b.compactor, Purger: b.purger, Tier: b.tier},
 	}
@@ -109,8 +116,7 @@ func (b *Broker) newKafkaServer() *kafka.Server {
 	return kafka.NewServer(kafka.Config{
 		Node: c.Node, Cluster: b.node.Cluster(), Data: b.data, Admission: b.admission, Memory: b.data.Memory, Log: b.log,
 		Image: b.node.Image, Replicas: b.node.Set(), NewID: b.env.NewID,
-		Groups: b.coordinators.Groups.Coordinator, Txns: b.coordinators.Txns, Locator: b.coordinators.Locator,
-		Ops: b.native.Services, Logins: b.logins,
+		Ops: b.native.Services, Logins: b.logins, Now: b.data.Now, HasStore: b.topics.HasStore,
 		Times: b.server.Times(), CountRequest: b.native.CountRequest, Faults: b.faults, Simulator: b.env.simulator,
 		AutoCreate: c.KafkaAutoCreate, DefaultPartitions: int32(max(c.KafkaPartitions, 1)), GroupRetention: cmp.Or(c.GroupRetention, group.DefaultRetention),
 		TxnMaxTimeout:    c.TxnMaxTimeout,
@@ -122,12 +128,10 @@ func (b *Broker) newKafkaServer() *kafka.Server {
 func (b *Broker) consoleView() *console.Broker {
 	c := &b.config
 	view := &console.Broker{
-		Node: c.Node, Cluster: b.Cluster(), StartTook: b.startTook, Records: c.HTTPRecords, Profiles: c.HTTPPprof,
-		Actions: c.HTTPActions, Logins: c.requiresLogin(), Ops: b.native.Services, Requests: b.native.Requests,
-		ScrubRate: func() int64 { return b.live.current.Load().ScrubRate },
-		Member:    b.node, Data: b.data, Set: b.node.Set(), Server: b.server, Events: &b.events.Buffer,
+		Node: c.Node, Records: c.HTTPRecords, Profiles: c.HTTPPprof, Actions: c.HTTPActions, Logins: c.requiresLogin(),
+		Ops: b.native.Services, Relay: relay.Relay{Node: b.node, Peers: b.node.Net()}, Events: &b.events.Buffer,
 		Readiness: func() health.Readiness { return monitor.Readiness(b.node, b.admission) },
-		LogIn:     b.logins.HTTP, Peers: b.node.Net(),
+		LogIn:     b.logins.HTTP, Image: b.node.Image, Now: b.data.Now,
 	}
 	for _, s := range b.services {
 		view.Features = append(view.Features, s.routes...)

@@ -113,7 +113,6 @@ func (b *Broker) statusService() (service, error) {
 			metrics.Replication(w, set)
 		},
 		routes: []console.Route{
-			console.ClusterRoute(n.ID(), n.Coord(), set, n.Now),
 			console.TextRoute("/metrics", "text/plain; version=0.0.4; charset=utf-8", b.writeMetrics),
 			console.TextRoute("/config", "text/plain; charset=utf-8", b.writeConfig),
 		},

@@ -19,17 +19,6 @@ var bypasses = map[string]string{
 	"kafka auth.Logins":            "a login is the state of a connection",
 	"kafka inject.Service":         "an injected fault closes the connection",
 
-	// These take their rights from rows that have no handler for them.
-	"kafka group.Coordinator":    "the group requests",
-	"kafka coordinators.Txns":    "the transaction requests",
-	"kafka coordinators.Locator": "FindCoordinator and the transaction requests",
-	"kafka ops.Services":         "administrative requests without a native form",
-	"console coord.Coord":        "the cluster page",
-	"console node.Node":          "the overview and recovery pages",
-	"console repl.Set":           "the figures of this broker's replicas",
-	"console dataplane.Plane":    "the search for records",
-	"console ops.Services":       "the pages of topics and brokers",
-
 	"actions audit.Trail": "an action is many relayed operations under the one audit record of its row",
 
 	"native admission.Controller":     "quotas and connection limits precede every operation",

@@ -2,6 +2,7 @@ package ops
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
@@ -118,4 +119,49 @@ func injectFault(s *Services, who *admission.Caller, req *wire.ManageRequest, re
 		return
 	}
 	serveJSON(s.Faults.Serve, who, req, reply)
+}
+
+// Quorum describes the replication of the metadata log.
+func (c *Call) Quorum() (*admin.Quorum, error) {
+	return run(c, "cluster.describe", cluster, "", c.services.Cluster.Quorum)
+}
+
+// Voters returns the voters in order, to a caller who may change them.
+func (c *Call) Voters() ([]wire.NodeID, error) {
+	if err := c.current("cluster.voters"); err != nil {
+		return nil, err
+	}
+	return slices.Sorted(slices.Values(c.services.Node.Coord().Voters())), nil
+}
+
+// SetThrottles stores throttles of any kind; the native request has only one.
+func (c *Call) SetThrottles(put coord.Put) error {
+	start := func(done func(coord.Result, error)) { c.services.Topics.Submit(c.who, put, done) }
+	_, err := run(c, "cluster.throttle-setting", cluster, "", start)
+	return err
+}
+
+// A LogDir is a data directory of this broker. If it is offline, only Path is known.
+type LogDir struct {
+	Path          string
+	Online        bool
+	ID            wire.UUID
+	Total, Usable int64 // bytes
+}
+
+// LogDirs returns the data directories, and a function for the figures of a replica in them.
+func (c *Call) LogDirs() (all []LogDir, replica func(wire.PartitionID) wire.ReplicaStatus, _ error) {
+	if err := c.Authorize(cluster, ""); err != nil {
+		return nil, nil, err
+	}
+	dirs := c.services.Node.Dirs()
+	for _, status := range dirs.DataStatus() {
+		d := LogDir{Path: status.Path, Online: status.Err == nil, Total: -1, Usable: -1}
+		if d.Online {
+			d.ID = status.Open.ID()
+			d.Total, d.Usable = dirs.Space(d.ID)
+		}
+		all = append(all, d)
+	}
+	return all, c.services.Local.Replica, nil
 }

@@ -7,5 +7,8 @@
 // checks each metadata command again by the same rows, so a denial binds from the moment
 // at which it is committed.
 //
+// The Kafka and HTTP listeners hold no services. They begin a Call for each request, whose
+// methods serve the forms of an operation that its native request cannot express.
+//
 // The packages below this one hold the services that larger handlers call.
 package ops

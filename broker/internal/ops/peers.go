@@ -54,7 +54,7 @@ func (s *Services) PeerHandlers() map[wire.API]PeerHandler {
 func (s *Services) manageLocal(req *wire.ManageRequest, reply Reply) {
 	switch req.Action {
 	case manageapi.Overview:
-		serveJSON(s.Overview, nil, req, reply)
+		serveJSON(s.Reporter.ServeOverview, nil, req, reply)
 	case manageapi.Measure:
 		serveJSON(s.Activity.MeasureLocal, nil, req, reply)
 	case manageapi.ListSettings:

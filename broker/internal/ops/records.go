@@ -4,6 +4,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -58,4 +59,9 @@ func checkListDelays(c *check, req *wire.ListDelaysRequest) {
 		r.Targets = without(r.Targets, func(t wire.DelayTarget) bool { return c.hidesTopic(wire.OpDescribe, t.ID.Topic) })
 		r.Records = without(r.Records, func(p wire.PendingRecord) bool { return c.hidesTopic(wire.OpRead, p.ID.Target.Topic) })
 	})
+}
+
+// Producers describes this broker's replica, which need not lead.
+func (c *Call) Producers(id wire.PartitionID) ([]storage.ProducerStatus, error) {
+	return run(c, "producer.list", topic, topicName(c.image(), id.Topic), with(id, c.services.Local.Producers))
 }

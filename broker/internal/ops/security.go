@@ -59,3 +59,31 @@ func exemptOwnRights(c *check, r *wire.CheckACLRequest) {
 func alterACLs(s *Services, who *admission.Caller, req *wire.AlterACLsRequest, reply Reply) {
 	s.Security.AlterACLs(who, req.Add, req.Remove, func(err error) { reply(&wire.AlterACLsResponse{}, err) })
 }
+
+// Credentials returns the mechanisms and iterations of each user who has a password.
+func (c *Call) Credentials() (map[string][]wire.Verifier, error) {
+	if err := c.current("user.list"); err != nil {
+		return nil, err
+	}
+	image, all := c.image(), map[string][]wire.Verifier{}
+	for item := range image.Items(auth.UserTable, "") {
+		for _, v := range auth.Lookup(image, item.Key).Verifiers {
+			all[item.Key] = append(all[item.Key], wire.Verifier{Mechanism: v.Mechanism, Iterations: v.Iterations})
+		}
+	}
+	return all, nil
+}
+
+// AlterCredentials changes single mechanisms, which may create or delete the user.
+func (c *Call) AlterCredentials(change security.VerifierChange) error {
+	start := func(done func(error)) { c.services.Security.AlterVerifiers(c.who, change, done) }
+	return c.do("user.passwd", cluster, "", start)
+}
+
+// ClientQuotas lists the quotas that follow Kafka's model.
+func (c *Call) ClientQuotas() ([]wire.ClientQuota, error) {
+	if err := c.current("client-quota.list"); err != nil {
+		return nil, err
+	}
+	return admission.ClientQuotas(c.image()), nil
+}

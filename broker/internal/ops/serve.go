@@ -13,10 +13,12 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/ops/clusterfile"
 	"github.com/teralog/teralog/broker/internal/ops/inject"
+	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/broker/internal/ops/overrides"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -36,12 +38,12 @@ type Services struct {
 	Logs    *admin.Logs
 	Local   *admin.Local
 
+	Reporter  *monitor.Reporter
 	Activity  *activity.Service
 	Overrides *overrides.Service
 	Files     *clusterfile.Service
 	Faults    *inject.Service // nil in production
-
-	Overview func(*admission.Caller, struct{}, func(any, error)) // for the consoles of all brokers
+	Simulator task.Simulator  // likewise
 }
 
 // A Reply receives the outcome of a request, once and on any goroutine.

@@ -60,12 +60,13 @@ type selector struct {
 	action any
 }
 
-var byRequest = index(Table)
+var byRequest, byName = index(Table)
 
-// index maps native requests to their rows. It panics if an omission would leave a row unguarded.
-func index(table []*Operation) map[selector]*Operation {
-	rows := map[selector]*Operation{}
+// index maps native requests and names to their rows. It panics if an omission would leave a row unguarded.
+func index(table []*Operation) (map[selector]*Operation, map[string]*Operation) {
+	rows, named := map[selector]*Operation{}, map[string]*Operation{}
 	for _, op := range table {
+		named[op.Name] = op
 		api, offered := op.API()
 		actions := op.actions
 		switch {
@@ -85,7 +86,7 @@ func index(table []*Operation) map[selector]*Operation {
 			rows[selector{api, action}] = op
 		}
 	}
-	return rows
+	return rows, named
 }
 
 // find returns the first row that matches, or nil.
@@ -98,7 +99,7 @@ func find(match func(*Operation) bool) *Operation {
 
 // Named returns a row that must exist.
 func Named(name string) *Operation {
-	op := find(func(op *Operation) bool { return op.Name == name })
+	op := byName[name]
 	if op == nil {
 		panic("BUG: there is no operation " + name)
 	}
@@ -203,16 +204,21 @@ func (r Rights) On(kind wire.ResourceType) wire.Op {
 
 // Authorize returns DENIED, and has that audited, unless who has the right on a resource.
 func (r Rights) Authorize(who *admission.Caller, kind wire.ResourceType, name string) error {
-	return security.Permission{Op: r.On(kind), Type: kind, Name: name}.Check(who)
+	if err := (security.Permission{Op: r.On(kind), Type: kind, Name: name}).Check(who); err != nil {
+		return &Denial{err, kind}
+	}
+	return nil
 }
+
+// A Denial wraps DENIED with the kind of resource, since Kafka has a code for each.
+type Denial struct {
+	error
+	Kind wire.ResourceType
+}
+
+func (d *Denial) Unwrap() error { return d.error }
 
 // Record returns the audit record of op for a resource.
 func (op *Operation) Record(kind wire.ResourceType, name, detail string) wire.AuditRecord {
 	return wire.AuditRecord{Action: op.Audit, ResourceType: kind.String(), Resource: name, Detail: detail}
-}
-
-// RecordOf returns the audit record of req, a native request for op that has one. It is
-// for listeners whose form of the operation the native handler cannot serve.
-func (op *Operation) RecordOf(image *coord.Image, req wire.Message) wire.AuditRecord {
-	return *op.apply(op.check, nil, image, req).record
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
@@ -128,4 +129,34 @@ func deleteTopic(s *Services, who *admission.Caller, req *wire.DeleteTopicReques
 func trim(s *Services, who *admission.Caller, req *wire.TrimRequest, reply Reply) {
 	id := wire.PartitionID{Topic: req.Topic, Partition: req.Partition}
 	s.Data.Trim(who, id, req.Before, func(start wire.Offset, err error) { reply(&wire.TrimResponse{Start: start}, err) })
+}
+
+// TrimAll serves many trims at once, since each waits for a checkpoint. reply gets their
+// outcomes by index, on any goroutine, and after an error also later.
+func (c *Call) TrimAll(trims []*wire.TrimRequest, reply func(int, wire.Message, error)) (err error) {
+	atOnce := len(trims)
+	if trail(c.services).Enabled {
+		atOnce = admin.MaxChanges // their audit records must not fill the queue of metadata changes
+	}
+	for first := 0; first < len(trims) && err == nil; first += atOnce {
+		batch := trims[first:min(first+atOnce, len(trims))]
+		err = c.wait(func(done func(error)) {
+			finished := work.Countdown(len(batch), func() { done(nil) })
+			for i, req := range batch {
+				c.services.Serve(c.who, req, func(resp wire.Message, err error) {
+					reply(first+i, resp, err)
+					finished()
+				})
+			}
+		})
+	}
+	return err
+}
+
+// Topics returns the topics that the caller may describe. match, unless nil, selects by name.
+func (c *Call) Topics(match func(name string) bool) []*coord.Topic {
+	hidden := func(t *coord.Topic) bool {
+		return match != nil && !match(t.Name) || !c.who.May(describe, topic, t.Name)
+	}
+	return without(c.image().Topics(), hidden)
 }

@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
@@ -9,6 +10,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -111,3 +114,57 @@ func (h txnHandlers) resolve(req *wire.ResolveTxnRequest, reply Reply) {
 func (h txnHandlers) listForPeer(req *wire.ListTxnsRequest, reply Reply) {
 	h.txns.List(*req, func(resp *wire.ListTxnsResponse, err error) { reply(resp, err) })
 }
+
+// InitTxn fences the earlier producers of a transactional id.
+func (c *Call) InitTxn(p txn.Producer, timeout time.Duration) (txn.Producer, error) {
+	return run(c, "txn.init", txnID, p.TxnID, func(done func(txn.Producer, error)) { c.txns().Init(p, timeout, done) })
+}
+
+// AddToTxn adds partitions to p's transaction.
+func (c *Call) AddToTxn(p txn.Producer, ids ...wire.PartitionID) error {
+	_, err := run(c, "txn.add-partitions", txnID, p.TxnID, func(done func(int64, error)) { c.txns().Add(p, ids, done) })
+	return err
+}
+
+// GroupShard returns the partition that a transaction must add to commit a group's offsets.
+func (c *Call) GroupShard(name string) (wire.PartitionID, error) {
+	return run(c, "txn.add-group", groupID, name, func(done func(wire.PartitionID, error)) {
+		c.services.Coordinators.Locator.Find(wire.GroupCoordinator, name, func(_ wire.NodeID, shard int32, err error) {
+			done(wire.PartitionID{Topic: coord.GroupsTopic, Partition: shard}, err)
+		})
+	})
+}
+
+// StageOffsets stores offsets that count once p's transaction commits.
+func (c *Call) StageOffsets(p txn.Producer, req group.TxnCommit) error {
+	if err := c.need("txn.commit-offsets", txnID, p.TxnID); err != nil {
+		return err
+	}
+	return c.do("txn.commit-offsets", groupID, req.Group, func(done func(error)) { c.txns().StageOffsets(p, req, done) })
+}
+
+// EndTxn returns the producer for the next transaction.
+func (c *Call) EndTxn(p txn.Producer, commit bool) (txn.Producer, error) {
+	return run(c, "txn.end", txnID, p.TxnID, func(done func(txn.Producer, error)) { c.txns().End(p, commit, done) })
+}
+
+// AbortProducer aborts the whole transaction that a producer has open in one of the
+// partitions. A marker in these alone, as Kafka writes it, would let the others commit.
+func (c *Call) AbortProducer(id wire.ProducerID, epoch int16, partitions map[wire.PartitionID]bool) error {
+	d, err := run(c, "txn.write-markers", cluster, "", with(id, c.txns().FindActive))
+	switch {
+	case err != nil:
+		return err
+	case d.Producer.Epoch != epoch:
+		return wire.CodeFencedProducer
+	case !slices.ContainsFunc(d.Partitions, func(id wire.PartitionID) bool { return partitions[id] }):
+		return wire.CodeInvalidTxnState
+	}
+	abort := &wire.AbortTxnRequest{Producer: d.Producer}
+	_, err = audited(c, "txn.abort", abort, task.NoValue(func(done func(error)) {
+		c.services.Coordinators.Locator.Call(wire.TxnCoordinator, d.Producer.TxnID, abort, done)
+	}))
+	return err
+}
+
+func (c *Call) txns() *coordinators.Txns { return c.services.Coordinators.Txns }

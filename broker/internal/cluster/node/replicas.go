@@ -95,9 +95,9 @@ func (n *Node) Assigned() (count int) {
 
 // An OfflineReplica belongs on this node but is out of service.
 type OfflineReplica struct {
-	Topic     string
-	Partition int32
-	Why       string
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Why       string `json:"why"`
 }
 
 // Offline lists the offline replicas of users' topics.

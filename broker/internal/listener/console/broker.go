@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -10,40 +9,29 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/base/health"
-	"github.com/teralog/teralog/broker/internal/cluster/node"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
-	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/listener/relay"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/task"
-	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
 // A Broker is the console's read-only view of a broker.
 type Broker struct {
-	Node      wire.NodeID
-	Cluster   wire.UUID
-	StartTook time.Duration
-	Records   string // the http-records setting
-	Actions   string // the http-actions setting
-	Logins    bool   // callers must log in
-	Profiles  bool   // serve /debug/pprof/
-	ScrubRate func() int64
-	Requests  func() int64 // so far, of all protocols
+	Node     wire.NodeID
+	Records  string // the http-records setting
+	Actions  string // the http-actions setting
+	Logins   bool   // callers must log in
+	Profiles bool   // serve /debug/pprof/
 
-	Member *node.Node
-	Ops    *ops.Services
-	Peers  peer.Caller
-	Data   *dataplane.Plane
-	Set    *repl.Set
-	Server *wire.Server
-	Events *events.Buffer
+	Ops    ops.Gate
+	Relay  relay.Relay
+	Events http.Handler
 
+	Image     func() *coord.Image
+	Now       func() mem.Now
 	Readiness func() health.Readiness
 	LogIn     func(*http.Request) (*admission.Caller, error)
 
@@ -51,8 +39,6 @@ type Broker struct {
 
 	searches, fetches atomic.Int32
 }
-
-func (b *Broker) relay() relay.Relay { return relay.Relay{Node: b.Member, Peers: b.Peers} }
 
 // askTimeout is below the time for which the page waits.
 const askTimeout = 8 * time.Second
@@ -63,42 +49,17 @@ const askTimeout = 8 * time.Second
 func (b *Broker) ask(q *Query, node wire.NodeID, req, resp wire.Message) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(q.Context()), askTimeout)
 	defer cancel()
-	return b.relay().Call(ctx, q.Caller, node, req, resp)
-}
-
-// call runs an operation on this broker as the caller. Unlike ask, it works whatever the caller's quota.
-func (b *Broker) call(q *Query, req wire.Message) (wire.Message, error) {
-	return task.Block(q.Context(), nil, nil, func(done ops.Reply) { b.Ops.Serve(q.Caller, req, done) })
-}
-
-// address returns the address advertised to clients.
-func (b *Broker) address() string {
-	return cmp.Or(b.Member.ListenerAddr(b.Node, coord.ListenerClient), b.Member.ListenerAddr(b.Node, coord.ListenerTLS))
-}
-
-// describeTopics returns the topics' partitions as their leaders report them.
-func (b *Broker) describeTopics(topics []*coord.Topic) []wire.TopicDescription {
-	if len(topics) == 0 {
-		return nil
-	}
-	var names []string
-	for _, t := range topics {
-		names = append(names, t.Name)
-	}
-	all, _ := task.Block(context.Background(), nil, nil, func(done func([]wire.TopicDescription, error)) {
-		b.Ops.Topics.DescribeIn(b.Member.Image(), names, func(all []wire.TopicDescription) { done(all, nil) })
-	})
-	return all
+	return b.Relay.Call(ctx, q.Caller, node, req, resp)
 }
 
 // Routes returns every route that needs a broker.
 func (b *Broker) Routes() []Route {
 	routes := []Route{
 		handlerRoute("/events", b.Events.ServeHTTP),
-		{Path: "/recovery", Serve: b.recovery},
+		{Path: "/recovery", Serve: func(q *Query) (any, error) { return q.ops.Recovery() }},
 		{Path: "/api/overview", Serve: b.overview},
 		{Path: "/api/health", Serve: b.health},
-		{Path: "/api/brokers", Serve: b.listBrokers},
+		{Path: "/api/brokers", Serve: func(q *Query) (any, error) { return q.ops.Brokers() }},
 		{Path: "/api/fetch", Params: []string{"topic", "partition", "offset", "time", "limit", "wait", "isolation"}, Serve: b.fetch},
 		{Path: "/api/topics", Params: []string{"find", "sort", "order", "skip", "limit"}, Serve: b.listTopics},
 		{Path: "/api/partitions", Params: []string{"topic", "sort", "order", "skip", "limit"}, Serve: b.listPartitions},
@@ -118,6 +79,7 @@ func (b *Broker) featureRoutes() []Route {
 		{Path: "/api/transactions", Page: "transactions", Serve: b.listTxns},
 		{Path: "/api/clients", Params: []string{"find"}, Page: "clients", Serve: b.listClients},
 		{Path: "/api/mirrors", Page: "mirrors", Serve: b.listMirrors},
+		{Path: "/api/cluster", Page: "cluster", Serve: func(q *Query) (any, error) { return q.ops.Cluster() }},
 	}, b.Features, []Route{
 		{Path: "/api/backup-jobs", Page: "backups", Serve: b.listBackupJobs},
 		{Path: "/api/backups", Serve: b.listBackups},
@@ -153,13 +115,8 @@ func (b *Broker) topic(q *Query) (*coord.Topic, error) {
 	if err := q.Authorize(wire.ResourceTopic, name); err != nil {
 		return nil, err
 	}
-	if t := b.Data.Image().Topic(name); t != nil {
+	if t := b.Image().Topic(name); t != nil {
 		return t, nil
 	}
 	return nil, wire.Errorf(wire.CodeUnknownTopic, "there is no topic %q", name)
-}
-
-// visibleTopics returns the topics that the caller may describe.
-func (b *Broker) visibleTopics(q *Query) []*coord.Topic {
-	return slices.DeleteFunc(slices.Clone(b.Data.Image().Topics()), func(t *coord.Topic) bool { return !q.Caller.May(wire.OpDescribe, wire.ResourceTopic, t.Name) })
 }

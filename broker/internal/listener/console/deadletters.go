@@ -2,11 +2,13 @@ package console
 
 import (
 	"bytes"
+	"context"
 	"math"
 	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -43,16 +45,11 @@ type DeadLetter struct {
 
 func (b *Broker) listDeadLetterTopics(q *Query) (any, error) {
 	topics := []DeadLetterTopic{}
-	for _, t := range b.visibleTopics(q) {
-		if !wire.IsDeadLetterTopic(t.Name) || q.Context().Err() != nil {
-			continue
+	for _, t := range q.ops.Topics(wire.IsDeadLetterTopic) {
+		if q.Context().Err() != nil {
+			break
 		}
-		var resp wire.PartitionLagResponse
-		err := b.askLeader(t, 0, &wire.PartitionLagRequest{Offsets: []wire.GroupOffset{{ID: wire.PartitionID{Topic: t.ID}, Offset: -1}}}, &resp)
-		backlog := wire.PartitionLag{Code: wire.CodeOf(err)}
-		if len(resp.Partitions) == 1 {
-			backlog = resp.Partitions[0]
-		}
+		backlog := q.ops.Backlog(t)
 		topics = append(topics, DeadLetterTopic{t.Name, backlog.Code.Error(), Lag(backlog.Lag)})
 	}
 	return topics, nil
@@ -61,13 +58,13 @@ func (b *Broker) listDeadLetterTopics(q *Query) (any, error) {
 func (b *Broker) listDeadLetters(q *Query) (any, error) {
 	page := &DeadLetterPage{Letters: []DeadLetter{}, Next: wire.Offset(q.Number("offset", 0, math.MaxInt64, 0))}
 	return page, b.withTopic(q, func(t *coord.Topic) error {
-		r, err := b.openReader(t, 0)
+		r, err := q.ops.OpenReader(t, 0)
 		if err != nil {
 			return err
 		}
 		page.Group = b.groupOf(t.Name)
-		page.Next = max(page.Next, r.start)
-		page.More = page.Next < r.end
+		page.Next = max(page.Next, r.Start)
+		page.More = page.Next < r.End
 		for n := 0; n < deadLetterFetches && page.More && len(page.Letters) < maxDeadLetters && err == nil; n++ {
 			err = page.read(r)
 		}
@@ -80,10 +77,10 @@ func (b *Broker) groupOf(topic string) string {
 	if !wire.IsDeadLetterTopic(topic) {
 		return ""
 	}
-	if item, ok := b.Data.Image().Get(ownership.Table, topic+"/"); ok {
+	if item, ok := b.Image().Get(ownership.Table, topic+"/"); ok {
 		return string(item.Value)
 	}
-	groups, incomplete := b.groupsFor(nil)
+	groups, incomplete := b.groupsFor(b.Ops.Begin(context.Background(), nil, ops.Rights{})) // as the broker
 	if i := slices.IndexFunc(groups, func(g Group) bool { return wire.DeadLetterTopic(g.Name) == topic }); i >= 0 {
 		return groups[i].Name
 	}
@@ -97,8 +94,8 @@ func (b *Broker) groupOf(topic string) string {
 var hashedName = regexp.MustCompile(`\.[0-9a-f]{12}$`)
 
 // read adds the committed letters of one fetch.
-func (page *DeadLetterPage) read(r *reader) error {
-	result, err := r.fetch(page.Next, 256<<10, true)
+func (page *DeadLetterPage) read(r *ops.Reader) error {
+	result, err := r.Fetch(page.Next, 256<<10, true)
 	if err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ func (b *Broker) listDelays(q *Query) (any, error) {
 		}
 		only = t.ID
 	}
-	image, page := b.Member.Image(), &DelayPage{Topics: []*delayTopic{}, Records: []shownDelay{}}
+	image, page := b.Image(), &DelayPage{Topics: []*delayTopic{}, Records: []shownDelay{}}
 	shards := image.TopicByID(coord.DelaysTopic)
 	if shards == nil {
 		return page, nil

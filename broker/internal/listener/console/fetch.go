@@ -37,7 +37,7 @@ func (b *Broker) fetch(q *Query) (any, error) {
 	if b.fetches.Add(1) > maxFetches {
 		return nil, errFetches
 	}
-	t, err := b.relay().Topic(q.Context(), q.Caller, q.Op.Needs.Topic, q.Text("topic"))
+	t, err := b.Relay.Topic(q.Context(), q.Caller, q.Op.Needs.Topic, q.Text("topic"))
 	if err != nil {
 		return nil, err
 	}
@@ -93,15 +93,15 @@ func (b *Broker) parseFetch(q *Query, t *coord.Topic) (_ *wire.FetchRequest, lea
 	if err != nil || wait > maxFetchWait {
 		q.fail("wait is %q; expected a duration up to %v", q.Text("wait"), maxFetchWait)
 	}
-	origin, committed := parseOrigin(q, b.Data.Now()), q.OneOf("isolation", "read_committed", "read_uncommitted") == "read_committed"
-	r, err := b.openReader(t, q.Number("partition", 0, math.MaxInt32, 0))
+	origin, committed := parseOrigin(q, b.Now()), q.OneOf("isolation", "read_committed", "read_uncommitted") == "read_committed"
+	r, err := q.ops.OpenReader(t, q.Number("partition", 0, math.MaxInt32, 0))
 	if err = cmp.Or(q.err, err); err != nil {
 		return nil, wire.NoNode, err
 	}
 	from, err := origin.resolve(r)
-	req := r.fetchRequest(from, readBytes, committed)
+	req := r.FetchRequest(from, readBytes, committed)
 	req.MinBytes, req.MaxWaitMillis = 1, uint32(wait.Milliseconds())
-	return req, r.leader, err
+	return req, r.Leader, err
 }
 
 func (f *Fetched) add(topic string, result *wire.FetchResult, limit int) error {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -90,28 +89,12 @@ func (b *Broker) groupRoutes() []Route {
 	}
 }
 
-// askLeader waits for a leader's response, whose byte slices are not valid afterwards.
-func (b *Broker) askLeader(t *coord.Topic, partition int32, req, resp wire.Message) error {
-	leader := t.Partitions[partition].Leader
-	if leader == wire.NoNode {
-		return wire.Errorf(wire.CodeOffline, "%s/%d has no leader", t.Name, partition)
-	}
-	return b.callPeer(leader, req, resp, func() wire.Code { return wire.CodeOK })
-}
-
-// askShard is askLeader for an operation, whose rule decides what who sees of the response.
-// Unlike ask, it works below feature level 3.
-func (b *Broker) askShard(who *admission.Caller, t *coord.Topic, shard int32, req, resp wire.Message) error {
-	err := b.askLeader(t, shard, req, resp)
-	return cmp.Or(ops.Withhold(who, b.Data.Image(), req, resp), err)
-}
-
-// groupsFor lists by name, without their lag, the groups that who may see; nil sees all.
-func (b *Broker) groupsFor(who *admission.Caller) (groups []Group, incomplete bool) {
-	groups, t := []Group{}, b.Data.Image().TopicByID(coord.GroupsTopic)
+// groupsFor lists by name, without their lag, the groups that the caller of c may see.
+func (b *Broker) groupsFor(c ops.Call) (groups []Group, incomplete bool) {
+	groups, t := []Group{}, b.Image().TopicByID(coord.GroupsTopic)
 	for shard := int32(0); t != nil && int(shard) < len(t.Partitions); shard++ {
 		var resp wire.ListGroupsResponse
-		if b.askShard(who, t, shard, &wire.ListGroupsRequest{Shard: shard}, &resp) != nil {
+		if c.AskShard(t, shard, &wire.ListGroupsRequest{Shard: shard}, &resp) != nil {
 			incomplete = true
 		}
 		for _, g := range resp.Groups {
@@ -125,7 +108,7 @@ func (b *Broker) groupsFor(who *admission.Caller) (groups []Group, incomplete bo
 }
 
 func (b *Broker) listGroups(q *Query) (any, error) {
-	all, incomplete := b.groupsFor(q.Caller)
+	all, incomplete := b.groupsFor(q.ops)
 	list := GroupList{Groups: slices.DeleteFunc(all, func(g Group) bool { return !q.finds(g.Name) }), Incomplete: incomplete}
 	list.Total, list.Groups = len(list.Groups), list.Groups[:min(len(list.Groups), maxGroupRows)]
 	for i := 0; i < len(list.Groups) && q.Context().Err() == nil; i++ {
@@ -153,12 +136,12 @@ func (b *Broker) describeGroup(q *Query, name string) (*wire.GroupDescription, e
 	if err := needs.Authorize(q.Caller, wire.ResourceGroup, name); err != nil { // whether or not it exists
 		return nil, err
 	}
-	t := b.Data.Image().TopicByID(coord.GroupsTopic)
+	t := b.Image().TopicByID(coord.GroupsTopic)
 	if t == nil {
 		return nil, wire.Errorf(wire.CodeUnknownGroup, "there is no group %q", name)
 	}
 	var d wire.DescribeGroupResponse
-	err := b.askShard(q.Caller, t, wire.ShardOf(name, len(t.Partitions)), &wire.DescribeGroupRequest{Group: name}, &d)
+	err := q.ops.AskShard(t, wire.ShardOf(name, len(t.Partitions)), &wire.DescribeGroupRequest{Group: name}, &d)
 	return &d.GroupDescription, err
 }
 
@@ -167,7 +150,7 @@ func (b *Broker) groupPage(q *Query, name string) (*GroupPage, error) {
 	if err != nil {
 		return nil, err
 	}
-	page := &GroupPage{Group: groupRow(d.GroupSummary), PartitionCount: len(d.Partitions), Now: b.Data.Now().Wall}
+	page := &GroupPage{Group: groupRow(d.GroupSummary), PartitionCount: len(d.Partitions), Now: b.Now().Wall}
 	lag, complete := d.Lag()
 	page.Lag, page.LagComplete = Lag(lag), complete
 	slices.SortStableFunc(d.Partitions, func(a, b wire.GroupPartition) int {

@@ -20,7 +20,7 @@ func (b *Broker) actionsOff(r *http.Request) string {
 	case !viaLoopback(r) || !isLiteralHost(r.Host):
 		return "without logins, actions need a loopback connection to an IP address or localhost"
 	}
-	if b.Member.Image().Level() < coord.Level3 {
+	if b.Image().Level() < coord.Level3 {
 		return "actions need feature level 3; run teralog cluster upgrade"
 	}
 	return ""

@@ -16,7 +16,7 @@ type shownMirror struct {
 }
 
 func (b *Broker) listMirrors(q *Query) (any, error) {
-	resp, err := b.call(q, new(wire.DescribeMirrorsRequest))
+	resp, err := q.ops.Serve(new(wire.DescribeMirrorsRequest))
 	if err != nil {
 		return nil, err
 	}

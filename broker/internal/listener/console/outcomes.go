@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -24,7 +25,7 @@ func aborted(result *wire.FetchResult, batch wire.Batch) bool {
 
 // markOutcomes finds out what became of the transactions of records in r's partition.
 // After an error they stay unknown.
-func (r *reader) markOutcomes(records []Record) {
+func markOutcomes(r *ops.Reader, records []Record) {
 	var open []*Record
 	for i := range records {
 		if records[i].Transaction == txnUnknown {
@@ -33,9 +34,9 @@ func (r *reader) markOutcomes(records []Record) {
 	}
 	slices.SortFunc(open, func(a, b *Record) int { return cmp.Compare(a.Offset, b.Offset) })
 	for len(open) > 0 {
-		result, err := r.fetch(open[0].Offset, 64<<10, true)
+		result, err := r.Fetch(open[0].Offset, 64<<10, true)
 		if err == nil && open[0].Offset >= result.Stable {
-			r.findMarkers(open, result.Stable)
+			findMarkers(r, open, result.Stable)
 		}
 		if err != nil || result.Next <= open[0].Offset {
 			return
@@ -54,7 +55,7 @@ func (r *reader) markOutcomes(records []Record) {
 
 // findMarkers decides records at or beyond the last stable offset, where a fetch does not
 // report aborts. The transaction that begins there is open; others may have ended.
-func (r *reader) findMarkers(open []*Record, stable wire.Offset) {
+func findMarkers(r *ops.Reader, open []*Record, stable wire.Offset) {
 	decide := func(producer wire.ProducerID, before wire.Offset, outcome string) {
 		for _, rec := range open {
 			if rec.Transaction == txnUnknown && rec.producer == producer && rec.Offset < before {
@@ -74,18 +75,18 @@ func (r *reader) findMarkers(open []*Record, stable wire.Offset) {
 			case ok:
 				decide(m.Producer, batch.BaseOffset(), txnAborted)
 			case batch.BaseOffset() == stable:
-				decide(producer, r.end, txnUncommitted)
+				decide(producer, r.End, txnUncommitted)
 			}
 		}
 		return nil
 	}
-	_, _, err := r.batches(stable, 1, visit)
+	_, _, err := r.Batches(stable, 1, visit)
 	at, undecided := open[0].Offset, func(rec *Record) bool { return rec.Transaction == txnUnknown }
-	for n := 0; n < maxMarkerReads && err == nil && at < r.end && slices.ContainsFunc(open, undecided); n++ {
-		_, at, err = r.batches(at, readBytes, visit)
+	for n := 0; n < maxMarkerReads && err == nil && at < r.End && slices.ContainsFunc(open, undecided); n++ {
+		_, at, err = r.Batches(at, readBytes, visit)
 	}
 	for _, rec := range open {
-		if err == nil && at >= r.end && undecided(rec) {
+		if err == nil && at >= r.End && undecided(rec) {
 			rec.Transaction = txnUncommitted
 		}
 	}

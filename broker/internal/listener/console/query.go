@@ -22,6 +22,7 @@ type Query struct {
 	Caller *admission.Caller
 	Op     *ops.Operation
 
+	ops     ops.Call
 	request *http.Request
 	values  url.Values
 	err     error

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -34,8 +36,8 @@ type RecordPage struct {
 	Damaged   []Unreadable `json:"damaged"`
 	Stopped   bool         `json:"stopped"` // a limit on work ended the search early
 
-	Resume  string             `json:"resume,omitempty"`  // continues a search across partitions; empty: complete
-	Offline []OfflinePartition `json:"offline,omitempty"` // partitions that could not be searched
+	Resume  string                `json:"resume,omitempty"`  // continues a search across partitions; empty: complete
+	Offline []node.OfflineReplica `json:"offline,omitempty"` // partitions that could not be searched
 }
 
 // Unreadable is a range of offsets that a search skipped. To is exclusive.
@@ -70,16 +72,7 @@ func (b *Broker) withTopic(q *Query, read func(*coord.Topic) error) error {
 	if err != nil {
 		return err
 	}
-	// Readers have the broker's rights, so the rules of a fetch are applied here.
-	first := wire.PartitionID{Topic: t.ID}
-	if _, err := b.Data.ResolveFor(q.Caller, q.Op.Needs.Topic, b.Data.Image(), first); err != nil {
-		return err
-	}
-	b.Data.NoteAccess(q.Caller, wire.OpRead, t, 0)
-	if err := read(t); err != nil {
-		return err
-	}
-	return q.Authorize(wire.ResourceTopic, t.Name) // a search can take seconds
+	return q.ops.ReadTopic(t, read)
 }
 
 // searchRecords answers /api/records. A filter without a partition, or
@@ -87,8 +80,8 @@ func (b *Broker) withTopic(q *Query, read func(*coord.Topic) error) error {
 func (b *Broker) searchRecords(q *Query) (any, error) {
 	key, value, header := q.Text("key"), q.Text("value"), q.Text("header")
 	s := &search{
-		b: b, ctx: q.Context(), deadline: b.Data.Now().Mono + maxSearchTime,
-		match: matching(key, value, header), origin: parseOrigin(q, b.Data.Now()), limit: int(q.Number("limit", 1, maxRecords, 50)),
+		ops: &q.ops, now: b.Now, ctx: q.Context(), deadline: b.Now().Mono + maxSearchTime,
+		match: matching(key, value, header), origin: parseOrigin(q, b.Now()), limit: int(q.Number("limit", 1, maxRecords, 50)),
 		page: RecordPage{Topic: q.Text("topic"), Partition: -1, Start: -1, Committed: -1, From: -1, To: -1, Records: []Record{}, Damaged: []Unreadable{}},
 	}
 	if p := q.Text("partition"); p == "all" || p == "" && key+value+header != "" {
@@ -127,20 +120,20 @@ func parseOrigin(q *Query, now mem.Now) (o origin) {
 
 func (o origin) backward() bool { return o.param == "before" }
 
-func (o origin) resolve(r *reader) (wire.Offset, error) {
+func (o origin) resolve(r *ops.Reader) (wire.Offset, error) {
 	switch o.param {
 	case "offset":
 		return wire.Offset(o.value), nil
 	case "before":
-		return min(wire.Offset(o.value), r.end), nil
+		return min(wire.Offset(o.value), r.End), nil
 	case "time":
-		at, err := r.offset(wire.AtEventTime, o.value)
+		at, err := r.Offset(wire.AtEventTime, o.value)
 		if at < 0 {
-			at = r.end
+			at = r.End
 		}
-		return min(at, r.end), err
+		return min(at, r.End), err
 	}
-	return r.start, nil
+	return r.Start, nil
 }
 
 // download answers /api/value with a record's value, key or header value.
@@ -152,9 +145,9 @@ func (b *Broker) download(w http.ResponseWriter, q *Query) error {
 	}
 	var body []byte
 	err := b.withTopic(q, func(t *coord.Topic) error {
-		r, err := b.openReader(t, partition)
+		r, err := q.ops.OpenReader(t, partition)
 		if err == nil {
-			body, err = r.field(at, part, header)
+			body, err = field(r, at, part, header)
 		}
 		return err
 	})
@@ -170,9 +163,9 @@ func (b *Broker) download(w http.ResponseWriter, q *Query) error {
 }
 
 // field returns a copy of one part of the record at an offset.
-func (r *reader) field(at wire.Offset, part string, header int) (body []byte, _ error) {
-	if at < r.start || at >= r.end {
-		return nil, r.outOfRange(at)
+func field(r *ops.Reader, at wire.Offset, part string, header int) (body []byte, _ error) {
+	if at < r.Start || at >= r.End {
+		return nil, outOfRange(r, at)
 	}
 	pick := func(_ wire.Batch, rec *wire.Record) error {
 		switch {
@@ -189,8 +182,27 @@ func (r *reader) field(at wire.Offset, part string, header int) (body []byte, _ 
 		}
 		return errEnough
 	}
-	if _, _, err := r.batches(at, 1, func(b []byte) error { return eachRecord(b, pick) }); err != errEnough {
+	if _, _, err := r.Batches(at, 1, func(b []byte) error { return eachRecord(b, pick) }); err != errEnough {
 		return nil, cmp.Or(err, wire.Errorf(wire.CodeOutOfRange, "there is no record at offset %d", at))
 	}
 	return body, nil
+}
+
+// eachRecord visits the records of uncompressed batches, except transaction markers.
+func eachRecord(batches []byte, visit func(wire.Batch, *wire.Record) error) error {
+	var d wire.Decoder
+	defer d.Release()
+	for batch, err := range wire.Batches(batches) {
+		if err == nil && !batch.Control() {
+			err = batch.Records(&d, func(r *wire.Record) error { return visit(batch, r) })
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func outOfRange(r *ops.Reader, at wire.Offset) error {
+	return wire.Errorf(wire.CodeOutOfRange, "offset %d is outside %d to %d", at, r.Start, r.End)
 }

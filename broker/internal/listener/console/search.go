@@ -10,7 +10,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -30,7 +33,8 @@ var errEnough = errors.New("enough")
 
 // A search collects matching records.
 type search struct {
-	b        *Broker
+	ops      *ops.Call
+	now      func() mem.Now
 	ctx      context.Context
 	deadline time.Duration
 	match    func(*wire.Record) bool
@@ -47,12 +51,12 @@ func (s *search) done() bool {
 	if len(s.page.Records) >= s.limit || s.ctx.Err() != nil {
 		return true
 	}
-	s.page.Stopped = s.bytes >= maxSearchBytes || s.b.Data.Now().Mono > s.deadline || len(s.page.Damaged)+len(s.page.Offline) >= maxSearchErrors
+	s.page.Stopped = s.bytes >= maxSearchBytes || s.now().Mono > s.deadline || len(s.page.Damaged)+len(s.page.Offline) >= maxSearchErrors
 	return s.page.Stopped
 }
 
 func (s *search) onePartition(t *coord.Topic, partition int64) error {
-	r, err := s.b.openReader(t, partition)
+	r, err := s.ops.OpenReader(t, partition)
 	if err != nil {
 		return err
 	}
@@ -60,12 +64,12 @@ func (s *search) onePartition(t *coord.Topic, partition int64) error {
 	if err != nil {
 		return err
 	}
-	if from < r.start || from > r.end {
-		return r.outOfRange(from)
+	if from < r.Start || from > r.End {
+		return outOfRange(r, from)
 	}
 	to, err := s.scan(r, from, s.limit, maxSearchBytes)
 	p := &s.page
-	p.Partition, p.Start, p.Committed, p.From, p.To = r.id.Partition, r.start, r.end, min(from, to), max(from, to)
+	p.Partition, p.Start, p.Committed, p.From, p.To = r.ID.Partition, r.Start, r.End, min(from, to), max(from, to)
 	slices.SortFunc(p.Records, func(a, b Record) int { return cmp.Compare(a.Offset, b.Offset) })
 	return err
 }
@@ -129,7 +133,8 @@ func (s *search) allPartitions(t *coord.Topic, c cursor) error {
 		case errors.Is(err, wire.CodeBusy):
 			return err
 		case err != nil:
-			s.page.Offline = append(s.page.Offline, OfflinePartition{t.Name, int32(p.partition), err.Error()})
+			offline := node.OfflineReplica{Topic: t.Name, Partition: int32(p.partition), Why: err.Error()}
+			s.page.Offline = append(s.page.Offline, offline)
 		case more:
 			c.open = append(c.open, p)
 		}
@@ -142,7 +147,7 @@ func (s *search) allPartitions(t *coord.Topic, c cursor) error {
 
 // turn advances p by one partition's share of the search.
 func (s *search) turn(t *coord.Topic, p *position) (more bool, err error) {
-	r, err := s.b.openReader(t, p.partition)
+	r, err := s.ops.OpenReader(t, p.partition)
 	if err == nil && p.offset < 0 {
 		p.offset, err = s.origin.resolve(r)
 	}
@@ -150,20 +155,20 @@ func (s *search) turn(t *coord.Topic, p *position) (more bool, err error) {
 		return false, err
 	}
 	share := max(1, s.limit/len(t.Partitions))
-	p.offset, err = s.scan(r, min(max(p.offset, r.start), r.end), min(s.limit, len(s.page.Records)+share), s.bytes+readBytes)
+	p.offset, err = s.scan(r, min(max(p.offset, r.Start), r.End), min(s.limit, len(s.page.Records)+share), s.bytes+readBytes)
 	return s.remains(r, p.offset), err
 }
 
-func (s *search) remains(r *reader, at wire.Offset) bool {
+func (s *search) remains(r *ops.Reader, at wire.Offset) bool {
 	if s.origin.backward() {
-		return at > r.start
+		return at > r.Start
 	}
-	return at < r.end
+	return at < r.End
 }
 
 // scan goes from at until the search's totals reach the given records or bytes,
 // and returns where it stopped.
-func (s *search) scan(r *reader, at wire.Offset, records, bytes int) (_ wire.Offset, err error) {
+func (s *search) scan(r *ops.Reader, at wire.Offset, records, bytes int) (_ wire.Offset, err error) {
 	step, found := s.forward, len(s.page.Records)
 	if s.origin.backward() {
 		step = s.backward
@@ -171,20 +176,20 @@ func (s *search) scan(r *reader, at wire.Offset, records, bytes int) (_ wire.Off
 	for err == nil && s.remains(r, at) && !s.done() && len(s.page.Records) < records && s.bytes < bytes {
 		at, err = step(r, at, records-len(s.page.Records))
 	}
-	r.markOutcomes(s.page.Records[found:])
+	markOutcomes(r, s.page.Records[found:])
 	return at, err
 }
 
 // forward adds up to want matches from one read.
-func (s *search) forward(r *reader, from wire.Offset, want int) (wire.Offset, error) {
+func (s *search) forward(r *ops.Reader, from wire.Offset, want int) (wire.Offset, error) {
 	at := from
 	_, next, err := s.read(r, at, readBytes, func(batch wire.Batch, rec *wire.Record) error {
-		if rec.Offset < at || rec.Offset >= r.end {
+		if rec.Offset < at || rec.Offset >= r.End {
 			return nil
 		}
 		at = rec.Offset + 1
 		if s.page.Looked++; s.match(rec) {
-			s.page.Records = append(s.page.Records, newRecord(r.id.Partition, rec).in(batch))
+			s.page.Records = append(s.page.Records, newRecord(r.ID.Partition, rec).in(batch))
 			if want--; want == 0 {
 				return errEnough
 			}
@@ -199,11 +204,11 @@ func (s *search) forward(r *reader, from wire.Offset, want int) (wire.Offset, er
 	case next <= from:
 		err = wire.Errorf(wire.CodeOffsetNotAvailable, "offset %d cannot be read yet", from)
 	}
-	return min(next, r.end), err
+	return min(next, r.End), err
 }
 
-func (s *search) read(r *reader, at wire.Offset, maxBytes int, visit func(wire.Batch, *wire.Record) error) (first, next wire.Offset, err error) {
-	return r.batches(at, maxBytes, func(batches []byte) error {
+func (s *search) read(r *ops.Reader, at wire.Offset, maxBytes int, visit func(wire.Batch, *wire.Record) error) (first, next wire.Offset, err error) {
+	return r.Batches(at, maxBytes, func(batches []byte) error {
 		s.bytes += len(batches)
 		return eachRecord(batches, visit)
 	})
@@ -211,15 +216,15 @@ func (s *search) read(r *reader, at wire.Offset, maxBytes int, visit func(wire.B
 
 // skip records the unreadable range around at and returns it. If cause is not
 // about the stored bytes, skip returns cause.
-func (s *search) skip(r *reader, at wire.Offset, cause error) (from, to wire.Offset, _ error) {
+func (s *search) skip(r *ops.Reader, at wire.Offset, cause error) (from, to wire.Offset, _ error) {
 	if bad, ok := errors.AsType[*storage.CorruptRange](cause); ok {
 		from, to = bad.From, bad.To
 	} else if errors.Is(cause, wire.CodeTooLarge) || errors.Is(cause, wire.ErrCorrupt) {
-		from, to, _ = r.batches(at, 1, func([]byte) error { return nil })
+		from, to, _ = r.Batches(at, 1, func([]byte) error { return nil })
 	} else {
 		return at, at, cause
 	}
 	from, to = min(from, at), max(to, at+1)
-	s.page.Damaged = append(s.page.Damaged, Unreadable{r.id.Partition, max(from, r.start), to, cause.Error()})
+	s.page.Damaged = append(s.page.Damaged, Unreadable{r.ID.Partition, max(from, r.Start), to, cause.Error()})
 	return from, to, nil
 }

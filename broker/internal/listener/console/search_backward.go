@@ -3,6 +3,7 @@ package console
 import (
 	"errors"
 
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -29,7 +30,7 @@ type stretch struct {
 }
 
 // backward adds up to want matches from the end of the window before an offset.
-func (s *search) backward(r *reader, before wire.Offset, want int) (wire.Offset, error) {
+func (s *search) backward(r *ops.Reader, before wire.Offset, want int) (wire.Offset, error) {
 	x, err := s.readWindow(r, before, want)
 	if err != nil && s.window != (window{}) { // a single batch shows where the trouble is
 		s.window = window{}
@@ -45,12 +46,12 @@ func (s *search) backward(r *reader, before wire.Offset, want int) (wire.Offset,
 	s.bytes += x.bytes
 	s.page.Looked += int64(x.looked)
 	s.page.Records = append(s.page.Records, x.found...)
-	return max(min(x.first, before-1), r.start), err
+	return max(min(x.first, before-1), r.Start), err
 }
 
-func (s *search) readWindow(r *reader, before wire.Offset, want int) (stretch, error) {
-	at := max(before-max(s.window.offsets, 1), r.start)
-	x, from := stretch{first: at}, r.start
+func (s *search) readWindow(r *ops.Reader, before wire.Offset, want int) (stretch, error) {
+	at := max(before-max(s.window.offsets, 1), r.Start)
+	x, from := stretch{first: at}, r.Start
 	visit := func(batch wire.Batch, rec *wire.Record) error {
 		if rec.Offset < from || rec.Offset >= before {
 			return nil
@@ -58,13 +59,13 @@ func (s *search) readWindow(r *reader, before wire.Offset, want int) (stretch, e
 		x.looked++
 		if s.match(rec) {
 			x.matches++
-			x.found = append(x.found, newRecord(r.id.Partition, rec).in(batch))
+			x.found = append(x.found, newRecord(r.ID.Partition, rec).in(batch))
 			x.found = x.found[max(len(x.found)-want, 0):]
 		}
 		return nil
 	}
 	for range maxWindowReads {
-		first, next, err := r.batches(at, max(s.window.bytes, 1), func(batches []byte) error {
+		first, next, err := r.Batches(at, max(s.window.bytes, 1), func(batches []byte) error {
 			batches = batchesBefore(batches, before)
 			x.bytes += len(batches)
 			return eachRecord(batches, visit)

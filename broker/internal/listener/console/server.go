@@ -63,6 +63,7 @@ func (b *Broker) serve(route Route, w http.ResponseWriter, r *http.Request) (err
 	if q.Caller, q.Op, err = b.authorize(r, route.Pattern()); err != nil {
 		return err
 	}
+	q.ops = b.Ops.Begin(r.Context(), q.Caller, q.Op.Needs)
 	return route.respond(w, q)
 }
 

@@ -14,10 +14,10 @@ func (b *Broker) listTopicGroups(q *Query) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, incomplete := b.groupsFor(q.Caller)
-	list, deadline := GroupList{Groups: []Group{}, Incomplete: incomplete}, b.Data.Now().Mono+maxSearchTime
+	all, incomplete := b.groupsFor(q.ops)
+	list, deadline := GroupList{Groups: []Group{}, Incomplete: incomplete}, b.Now().Mono+maxSearchTime
 	for _, g := range all {
-		if b.Data.Now().Mono > deadline || len(list.Groups) == maxRows || q.Context().Err() != nil {
+		if b.Now().Mono > deadline || len(list.Groups) == maxRows || q.Context().Err() != nil {
 			list.Incomplete = true
 			break
 		}

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
-	"strings"
 
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -129,23 +127,17 @@ func (l *listing[T]) of(all []T) Rows[T] {
 }
 
 func (b *Broker) listTopics(q *Query) (any, error) {
-	var topics []*coord.Topic
-	for _, t := range b.visibleTopics(q) {
-		if strings.Contains(t.Name, q.Text("find")) {
-			topics = append(topics, t)
-		}
-	}
 	all := []Topic{}
-	for _, t := range b.describeTopics(topics) {
-		all = append(all, b.topicRow(&t))
+	for _, t := range q.ops.DescribeTopics(func(name string) bool { return q.finds(name) }) {
+		all = append(all, topicRow(q, &t))
 	}
 	list := parseListing(q, topicColumns)
 	page := list.of(all)
-	page.Now = b.Data.Now().Mono.Milliseconds()
+	page.Now = b.Now().Mono.Milliseconds()
 	return page, nil
 }
 
-func (b *Broker) topicRow(t *wire.TopicDescription) Topic {
+func topicRow(q *Query, t *wire.TopicDescription) Topic {
 	row := Topic{Name: t.Name, ID: t.ID, IDString: t.ID, Partitions: len(t.Partitions)}
 	for _, s := range t.Settings {
 		if s.Key == "flush" {
@@ -153,7 +145,7 @@ func (b *Broker) topicRow(t *wire.TopicDescription) Topic {
 		}
 	}
 	for n := range t.Partitions {
-		p := b.partitionRow(t, n)
+		p := partitionRow(q, t, n)
 		if t.Partitions[n].Code != wire.CodeOK {
 			row.Offline++
 			continue
@@ -168,44 +160,37 @@ func (b *Broker) topicRow(t *wire.TopicDescription) Topic {
 }
 
 func (b *Broker) listPartitions(q *Query) (any, error) {
-	topics, settings := b.visibleTopics(q), []Setting(nil)
-	if q.Text("topic") != "" {
+	var settings []Setting
+	only := q.Text("topic")
+	if only != "" {
 		t, err := b.topic(q)
 		if err != nil {
 			return nil, err
 		}
-		topics = []*coord.Topic{t}
 		for _, s := range t.Config.Settings() {
 			settings = append(settings, Setting{s.Key, s.Value})
 		}
 	}
 	all := []Partition{}
-	showPaths := q.Caller.May(wire.OpDescribe, wire.ResourceCluster, "")
-	for _, t := range b.describeTopics(topics) {
+	for _, t := range q.ops.DescribeTopics(func(name string) bool { return only == "" || name == only }) {
 		for n := range t.Partitions {
-			row := b.partitionRow(&t, n)
-			if !showPaths {
-				row.Directory = ""
-			}
-			all = append(all, row)
+			all = append(all, partitionRow(q, &t, n))
 		}
 	}
 	list := parseListing(q, partitionColumns)
 	page := list.of(all)
-	page.Now, page.Settings = b.Data.Now().Mono.Milliseconds(), settings
+	page.Now, page.Settings = b.Now().Mono.Milliseconds(), settings
 	return page, nil
 }
 
-func (b *Broker) partitionRow(t *wire.TopicDescription, n int) Partition {
+func partitionRow(q *Query, t *wire.TopicDescription, n int) Partition {
 	d := &t.Partitions[n]
 	row := Partition{
 		Topic: t.Name, Partition: d.Partition, State: d.Code.Error(), Leader: d.Leader, Epoch: d.Epoch,
 		Start: d.Start, Committed: d.Committed, End: d.End, Bytes: d.Bytes, LastAppend: max(d.LastAppendTime, 0),
 		Replicas: t.Replicas[n].Replicas, ISR: t.Replicas[n].ISR,
 	}
-	if p := b.Set.Replica(wire.PartitionID{Topic: t.ID, Partition: d.Partition}); p != nil {
-		stats := p.Stats()
-		row.Queued, row.QueuedBytes, row.Directory = stats.Queued, stats.QueuedBytes, p.Dir().Path()
-	}
+	id := wire.PartitionID{Topic: t.ID, Partition: d.Partition}
+	row.Queued, row.QueuedBytes, row.Directory = q.ops.LocalReplica(id)
 	return row
 }

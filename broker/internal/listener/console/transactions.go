@@ -32,14 +32,14 @@ type shownTxn struct {
 }
 
 func (b *Broker) listTxns(q *Query) (any, error) {
-	page, shards := txnPage{Transactions: []shownTxn{}}, b.Member.Image().TopicByID(coord.TransactionsTopic)
+	page, shards := txnPage{Transactions: []shownTxn{}}, b.Image().TopicByID(coord.TransactionsTopic)
 	if shards == nil {
 		return page, nil
 	}
 	responses := make([]wire.ListTxnsResponse, len(shards.States))
 	errs := task.Parallel(len(responses), func(i int) error {
 		req := &wire.ListTxnsRequest{Shard: int32(i), ActiveOnly: true}
-		return b.askShard(q.Caller, shards, req.Shard, req, &responses[i])
+		return q.ops.AskShard(shards, req.Shard, req, &responses[i])
 	})
 	var all []wire.TxnDescription
 	for i, resp := range responses {
@@ -57,7 +57,7 @@ func (b *Broker) listTxns(q *Query) (any, error) {
 func (b *Broker) showTxn(d wire.TxnDescription) shownTxn {
 	s := shownTxn{d.Producer.TxnID, d.State.String(), d.AgeMillis, d.TimeoutMillis, len(d.Partitions), []string{}}
 	for _, id := range d.Partitions[:min(s.Count, maxShownTxnPartitions)] {
-		if t := b.Member.Image().TopicByID(id.Topic); t != nil {
+		if t := b.Image().TopicByID(id.Topic); t != nil {
 			s.Partitions = append(s.Partitions, fmt.Sprintf("%s/%d", t.Name, id.Partition))
 		}
 	}

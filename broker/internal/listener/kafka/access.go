@@ -21,39 +21,13 @@ var denials = map[wire.ResourceType]protocol.Code{
 
 // authorize checks the right that the current request needs on a resource.
 func (rq *request) authorize(kind wire.ResourceType, name string) error {
-	if err := rq.needs.Authorize(rq.caller, kind, name); err != nil {
-		return errorf(denials[kind], "%s", message(err))
-	}
-	return nil
+	return rq.ops.Authorize(kind, name)
 }
 
 // onCurrentCluster authorizes the request for the cluster, and brings the metadata up to date.
 func (rq *request) onCurrentCluster() error {
-	if err := rq.authorize(onCluster, ""); err != nil {
-		return err
-	}
-	return rq.confirm()
-}
-
-// visible reports whether a listing may include a resource.
-func (rq *request) visible(kind wire.ResourceType, name string) bool {
-	return rq.caller.May(wire.OpDescribe, kind, name)
-}
-
-// awaitOn is await for an operation on a resource, which it authorizes first.
-func awaitOn[T any](rq *request, kind wire.ResourceType, name string, start func(done func(T, error))) (T, error) {
-	if err := rq.authorize(kind, name); err != nil {
-		return *new(T), err
-	}
-	return await(rq, start)
-}
-
-// waitOn is awaitOn for an operation without a result.
-func (rq *request) waitOn(kind wire.ResourceType, name string, start func(done func(error))) error {
-	if err := rq.authorize(kind, name); err != nil {
-		return err
-	}
-	return rq.wait(start)
+	_, err := rq.ops.Metadata(onCluster, "")
+	return err
 }
 
 // operationsOn lists the operations that Kafka has for each kind of resource.

@@ -6,7 +6,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
-	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -16,37 +15,9 @@ func (h *groupHandler) offsetCommit(req *protocol.OffsetCommitRequest) *protocol
 		member.Member, member.Instance = "", ""
 	}
 	topics := commit(h.request, req.Topics, func(offsets []wire.GroupOffset) error {
-		store := func(done func(error)) { h.groups.Commit(member, offsets, done) }
-		if member.Member == "" {
-			return h.commitFromOutside(req.Group, offsets, store)
-		}
-		return h.staleEpoch(h.waitOn(onGroup, req.Group, store))
+		return h.staleEpoch(h.ops.CommitOffsets(member, offsets, h.isTool()))
 	})
 	return &protocol.OffsetCommitResponse{Topics: topics}
-}
-
-// commitFromOutside audits and stores a commit without a member. A tool's seek and the
-// progress of a consumer that assigns its own partitions are the same request. What is not
-// known to be a seek is still counted under its principal, which waits for no controller.
-func (h *groupHandler) commitFromOutside(name string, offsets []wire.GroupOffset, store func(done func(error))) error {
-	trail := h.ops.Security.Trail
-	if !trail.Enabled {
-		return h.waitOn(onGroup, name, store)
-	}
-	rewinds, err := awaitOn(h.request, onGroup, name, func(done func(bool, error)) { h.groups.MovesBack(name, offsets, done) })
-	if err != nil {
-		return err
-	}
-	if rewinds || h.isTool() {
-		seek := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: name}, Offsets: offsets}
-		return h.audited("group.seek", seek, func() error { return h.wait(store) })
-	}
-	err = h.wait(store)
-	if err == nil || !wire.CodeOf(err).Definite() { // stored, or possibly so
-		event := wire.AuditRecord{Action: "group.commit", ResourceType: onGroup.String(), Resource: name, Outcome: "ok"}
-		trail.Observe(h.caller, event)
-	}
-	return err
 }
 
 // javaAdminClient begins the default client.id of Java's Admin.
@@ -128,13 +99,12 @@ func (h *groupHandler) offsetFetch(req *protocol.OffsetFetchRequest) *protocol.O
 }
 
 func (h *groupHandler) fetchOffsets(req *protocol.GroupOffsetsQuery, stable bool) protocol.GroupOffsets {
-	var ids []wire.PartitionID
-	var results []*protocol.Committed
-	err := h.authorize(onGroup, req.Group)
-	if err == nil && req.Member != "" && req.Epoch > 0 {
-		who := wire.GroupMember{Group: req.Group, Member: req.Member, Generation: req.Epoch}
-		err = h.staleEpoch(h.wait(func(done func(error)) { h.groups.CheckReader(who, done) }))
+	var ids []wire.PartitionID // nil asks for all
+	if req.Topics != nil {
+		ids = []wire.PartitionID{}
 	}
+	var results []*protocol.Committed
+	var err error
 	topics := eachOffset(req.Topics, func(t *protocol.OffsetTopic[int32], partition int32, r *protocol.Committed) {
 		*r = protocol.Committed{Partition: partition, Offset: -1, LeaderEpoch: -1}
 		switch id, e := offsetPartition(h.request, t, partition); groupErrors.code(e) {
@@ -148,15 +118,10 @@ func (h *groupHandler) fetchOffsets(req *protocol.GroupOffsetsQuery, stable bool
 		}
 	})
 	var found []wire.FetchedOffset
-	if err == nil && (len(ids) > 0 || req.Topics == nil) {
-		found, err = await(h.request, func(done func([]wire.FetchedOffset, error)) { h.groups.Fetch(req.Group, ids, stable, done) })
-	}
-	// A consumer names its topics. It gets what it committed, and waits for no partition leader.
-	if err == nil && len(found) > 0 && (req.Topics == nil || h.isTool()) {
-		err = h.wait(func(done func(error)) { h.groups.PassForks(req.Group, found, done) })
-		if err != nil {
-			found = nil
-		}
+	if err == nil {
+		member := wire.GroupMember{Group: req.Group, Member: req.Member, Generation: req.Epoch}
+		found, err = h.ops.FetchOffsets(member, ids, stable, h.isTool())
+		err = h.staleEpoch(err)
 	}
 	for i, r := range results {
 		if err != nil {
@@ -166,9 +131,7 @@ func (h *groupHandler) fetchOffsets(req *protocol.GroupOffsetsQuery, stable bool
 		}
 	}
 	if req.Topics == nil && err == nil {
-		listing := &wire.OffsetFetchResponse{Offsets: found}
-		err = ops.Withhold(h.caller, h.image(), &wire.OffsetFetchRequest{Group: req.Group}, listing)
-		topics = h.byTopic(listing.Offsets)
+		topics = h.byTopic(found)
 	}
 	return protocol.GroupOffsets{Group: req.Group, Topics: topics, Code: groupErrors.code(err)}
 }
@@ -198,17 +161,7 @@ func (h *groupHandler) offsetDelete(req *protocol.OffsetDeleteRequest) *protocol
 		return &protocol.OffsetDeleteResponse{Code: groupErrors.code(err)}
 	}
 	topics, ids, results, _ := h.resolve(req.Topics)
-	var codes []wire.Code
-	remove := func() (err error) {
-		codes, err = await(h.request, func(done func([]wire.Code, error)) { h.groups.DeleteOffsets(req.Group, ids, done) })
-		return err
-	}
-	var err error
-	if len(ids) == 0 { // nothing changes, but the client still learns of a missing group
-		err = remove()
-	} else {
-		err = h.audited("group.delete-offsets", &wire.DeleteGroupRequest{Group: req.Group, Partitions: ids}, remove)
-	}
+	codes, err := h.ops.DeleteOffsets(req.Group, ids)
 	if err != nil {
 		return &protocol.OffsetDeleteResponse{Code: groupErrors.code(err)}
 	}

@@ -43,7 +43,6 @@ type configHandler struct {
 	*request
 	topics *topicHandler
 	broker *Config // for staticConfigs
-	node   wire.NodeID
 }
 
 func (h *configHandler) unknownResource(kind int8) error {
@@ -186,13 +185,11 @@ func (h *configHandler) listConfigResources(req *protocol.ListConfigResourcesReq
 	for _, b := range image.Brokers() {
 		add(configBroker, fmt.Sprint(b.Node))
 	}
-	for _, t := range image.Topics() {
-		if h.visible(onTopic, t.Name) {
-			add(configTopic, t.Name)
-		}
+	for _, t := range h.ops.Topics(nil) {
+		add(configTopic, t.Name)
 	}
 	for item := range image.Items(group.SettingsTable, "") {
-		if h.visible(onGroup, item.Key) {
+		if h.caller.May(wire.OpDescribe, onGroup, item.Key) {
 			add(configGroup, item.Key)
 		}
 	}

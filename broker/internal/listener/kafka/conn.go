@@ -74,7 +74,7 @@ func (s *Server) handshake(secure *transport.TLSConn) error {
 func (s *Server) newConn(nc net.Conn, login *auth.Conn) *conn {
 	socket := transport.NewSocket(nc, ioTimeout)
 	rq := &request{
-		lifetime: &s.lifetime, unserved: &s.unserved, socket: socket, ops: s.Ops, image: s.Image,
+		lifetime: &s.lifetime, unserved: &s.unserved, socket: socket, node: s.Node, now: s.Now, image: s.Image,
 		log: s.Log, newID: s.NewID,
 	}
 	rs := &responder{
@@ -99,15 +99,14 @@ func (s *Server) newConn(nc net.Conn, login *auth.Conn) *conn {
 		buffers: s.buffers,
 	}
 	c.offsets = offsetHandler{request: rq, replicas: s.Replicas, data: s.Data}
-	c.groups = groupHandler{request: rq, groups: s.Groups}
-	c.txns = txnHandler{request: rq, txns: s.Txns, locator: s.Locator, node: s.Node, data: s.Data}
-	c.topics = topicHandler{request: rq, defaultPartitions: s.DefaultPartitions, data: s.Data}
+	c.groups = groupHandler{request: rq}
+	c.txns = txnHandler{request: rq}
+	c.topics = topicHandler{request: rq, defaultPartitions: s.DefaultPartitions, hasStore: s.HasStore}
 	c.metadata = metadataHandler{
-		request: rq, topics: &c.topics, replicas: s.Replicas, node: s.Node, clusterID: s.clusterID,
-		autoCreate: s.AutoCreate, locator: s.Locator,
+		request: rq, topics: &c.topics, replicas: s.Replicas, clusterID: s.clusterID, autoCreate: s.AutoCreate,
 	}
-	c.configs = configHandler{request: rq, topics: &c.topics, broker: &s.Config, node: s.Node}
-	c.cluster = clusterHandler{request: rq, data: s.Data, clusterID: s.clusterID, node: s.Node}
+	c.configs = configHandler{request: rq, topics: &c.topics, broker: &s.Config}
+	c.cluster = clusterHandler{request: rq, clusterID: s.clusterID}
 	c.security = securityHandler{request: rq}
 	return c
 }
@@ -165,7 +164,7 @@ func (c *conn) serveRequest() (err error) {
 		}
 		c.chargeQuotas(len(frame))
 	}
-	c.needs, c.confirmed = r.needs, false
+	c.ops, c.confirmed = c.server.Ops.Begin(c.closed, c.caller, r.needs), false
 	c.watch.admitted()
 	return r.serve(c)
 }

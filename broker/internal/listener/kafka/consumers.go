@@ -6,13 +6,11 @@ import (
 	"errors"
 	"net"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
-	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/wire"
@@ -44,9 +42,6 @@ func (h *groupHandler) consumerGroupHeartbeat(req *protocol.ConsumerGroupHeartbe
 }
 
 func (h *groupHandler) sendHeartbeat(req *protocol.ConsumerGroupHeartbeatRequest, session time.Duration) (r kafkagroup.HeartbeatResult, err error) {
-	if err := h.checkHeartbeat(req); err != nil {
-		return r, err
-	}
 	var null string
 	beat := kafkagroup.Heartbeat{
 		GroupMember: wire.GroupMember{Group: req.Group, Member: req.Member, Instance: *cmp.Or(req.Instance, &null), Generation: req.Epoch},
@@ -54,39 +49,20 @@ func (h *groupHandler) sendHeartbeat(req *protocol.ConsumerGroupHeartbeatRequest
 		Rack: *cmp.Or(req.Rack, &null), Assignor: *cmp.Or(req.Assignor, &null), Topics: req.Topics, Pattern: req.Pattern, Owned: ownedSet(req.Owned),
 	}
 	beat.Host, _, _ = net.SplitHostPort(h.caller.Addr)
-	r, err = await(h.request, func(done func(kafkagroup.HeartbeatResult, error)) { h.groups.HeartbeatConsumer(beat, done) })
+	r, err = h.ops.HeartbeatConsumer(beat, func() error { return h.checkHeartbeat(req) })
 	if err != nil || r.Pattern == "" {
 		return r, err
 	}
 	if err := h.matcher.use(r.Pattern); err != nil {
 		return r, err
 	}
-	topics := slices.DeleteFunc(h.matcher.topics(h.image()), func(name string) bool { return !h.visible(onTopic, name) })
-	changed, err := await(h.request, func(done func(bool, error)) { h.groups.SetMatches(beat.GroupMember, r.Pattern, topics, done) })
+	changed, err := h.ops.SetMatches(beat.GroupMember, r.Pattern, h.matcher.topics(h.image()))
 	r.Waiting = r.Waiting || changed
 	return r, err
 }
 
-var consumerLevel = ops.Named("group.join-consumer").Level
-
 // checkHeartbeat applies the rules that the coordinator cannot.
 func (h *groupHandler) checkHeartbeat(req *protocol.ConsumerGroupHeartbeatRequest) error {
-	if err := h.authorize(onGroup, req.Group); err != nil {
-		return err
-	}
-	if h.image().Level() < consumerLevel { // the refusal is final, so it must not be stale
-		if err := h.confirm(); err != nil {
-			return err
-		}
-	}
-	if err := h.image().Require(consumerLevel, "group.protocol=consumer"); err != nil {
-		return errorf(protocol.UnsupportedVersion, "%s", message(err))
-	}
-	for _, name := range req.Topics {
-		if err := h.authorize(onTopic, name); err != nil {
-			return err
-		}
-	}
 	if req.Instance != nil && strings.TrimSpace(*req.Instance) == "" {
 		return errorf(protocol.InvalidRequest, "the instance id is empty")
 	}
@@ -118,6 +94,8 @@ func heartbeatCode(err error) protocol.Code {
 		return protocol.UnreleasedInstanceID
 	case errors.Is(err, group.ErrUnknownAssignor):
 		return protocol.UnsupportedAssignor
+	case code == wire.CodeUnsupported: // the feature level is too low
+		return protocol.UnsupportedVersion
 	case code == wire.CodeInconsistentProtocol:
 		return protocol.GroupIDNotFound
 	case code == wire.CodeInvalidName, code == wire.CodeTooLarge:
@@ -146,7 +124,7 @@ func (m *topicMatcher) use(pattern string) error {
 	return nil
 }
 
-// topics returns the matching names in order, in a new slice.
+// topics returns the matching names in order. The caller must not change the slice.
 func (m *topicMatcher) topics(image *coord.Image) []string {
 	if m.version != image.Version() {
 		m.version, m.matched = image.Version(), nil
@@ -156,7 +134,7 @@ func (m *topicMatcher) topics(image *coord.Image) []string {
 			}
 		}
 	}
-	return slices.Clone(m.matched)
+	return m.matched
 }
 
 func (h *groupHandler) consumerGroupDescribe(req *protocol.ConsumerGroupDescribeRequest) *protocol.ConsumerGroupDescribeResponse {
@@ -176,7 +154,7 @@ func (h *groupHandler) consumerGroupDescribe(req *protocol.ConsumerGroupDescribe
 }
 
 func (h *groupHandler) describeConsumerGroup(name string) (protocol.ConsumerGroup, error) {
-	d, err := awaitOn(h.request, onGroup, name, func(done func(*kafkagroup.Description, error)) { h.groups.DescribeConsumers(name, done) })
+	d, err := h.ops.DescribeConsumers(name)
 	if err != nil {
 		return protocol.ConsumerGroup{}, err
 	}
@@ -185,22 +163,12 @@ func (h *groupHandler) describeConsumerGroup(name string) (protocol.ConsumerGrou
 		g.Epoch++
 	}
 	for _, m := range d.Members {
-		if err := h.checkVisible(slices.Concat(m.Assignment, m.Target)); err != nil {
-			return protocol.ConsumerGroup{}, err
-		}
 		g.Members = append(g.Members, protocol.ConsumerGroupMember{
 			Member: m.ID, Instance: m.Instance, Rack: m.Rack, Epoch: m.Epoch, ClientID: m.Client, ClientHost: "/" + m.Host, Topics: m.Topics, Pattern: m.Pattern,
 			Assignment: describeAssignment(m.Assignment), Target: describeAssignment(m.Target), Upgraded: !m.Classic,
 		})
 	}
 	return g, nil
-}
-
-func (h *groupHandler) checkVisible(topics []wire.GroupTopic) error {
-	if slices.ContainsFunc(topics, func(t wire.GroupTopic) bool { return !h.visible(onTopic, t.Name) }) {
-		return errorf(protocol.TopicAuthorizationFailed, "the group reads topics that the client may not describe")
-	}
-	return nil
 }
 
 func describeAssignment(topics []wire.GroupTopic) (a protocol.DescribedAssignment) {

@@ -1,9 +1,9 @@
 // Package kafka serves Kafka's protocol over the broker's partitions and
 // coordinators. It translates and decides nothing: a handler decodes, calls
-// what the native listener calls, and encodes.
+// an operation through its request's ops.Call, and encodes.
 //
 // A conn reads frames (frames.go) and routes each request (routes.go) to the handler for
-// its subject, which holds only the services that it calls. Rights come from ops.Table.
+// its subject. Produce, Fetch and ListOffsets go straight to the data plane.
 //
 // Kafka requires responses in request order. A connection's goroutine therefore
 // handles one request at a time and waits for its result. Only produce requests

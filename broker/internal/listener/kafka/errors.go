@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -45,6 +46,9 @@ func (m errorMap) code(err error) protocol.Code {
 	}
 	if e, ok := errors.AsType[*kafkaError](err); ok {
 		return e.code
+	}
+	if d, ok := errors.AsType[*ops.Denial](err); ok {
+		return denials[d.Kind]
 	}
 	native, otherwise := wire.CodeOf(err), protocol.UnknownServerError
 	if native.Retriable() {

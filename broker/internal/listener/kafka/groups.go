@@ -2,14 +2,11 @@ package kafka
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"net"
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/broker/internal/coordinator/group"
-	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
@@ -17,8 +14,6 @@ import (
 // A groupHandler serves the requests about groups and their offsets.
 type groupHandler struct {
 	*request
-	groups *group.Coordinator
-
 	matcher        topicMatcher
 	inspectsGroups bool // the client has listed or described groups, as only tools do
 }
@@ -36,7 +31,7 @@ func (h *groupHandler) joinGroup(req *protocol.JoinGroupRequest) *protocol.JoinG
 	for _, p := range req.Protocols {
 		join.Protocols = append(join.Protocols, kafkagroup.Protocol{Name: p.Name, Metadata: bytes.Clone(p.Metadata)})
 	}
-	j, err := awaitOn(h.request, onGroup, req.Group, func(done func(kafkagroup.ClassicJoined, error)) { h.groups.JoinClassic(join, done) })
+	j, err := h.ops.JoinClassic(join)
 	if err != nil {
 		return &protocol.JoinGroupResponse{Code: groupErrors.code(err), Generation: -1, Member: j.Member}
 	}
@@ -56,7 +51,7 @@ func (h *groupHandler) syncGroup(req *protocol.SyncGroupRequest) *protocol.SyncG
 	for _, a := range req.Assignments {
 		sync.Assignments[a.Member] = bytes.Clone(a.Assignment)
 	}
-	s, err := awaitOn(h.request, onGroup, req.Group, func(done func(kafkagroup.ClassicSynced, error)) { h.groups.SyncClassic(sync, done) })
+	s, err := h.ops.SyncClassic(sync)
 	if errors.Is(err, wire.CodeCoordinatorLoading) { // clients do not expect this code here
 		err = wire.CodeRebalanceInProgress
 	}
@@ -65,7 +60,7 @@ func (h *groupHandler) syncGroup(req *protocol.SyncGroupRequest) *protocol.SyncG
 
 func (h *groupHandler) heartbeat(req *protocol.HeartbeatRequest) *protocol.HeartbeatResponse {
 	member := wire.GroupMember{Group: req.Group, Member: req.Member, Instance: req.Instance, Generation: req.Generation}
-	err := h.waitOn(onGroup, req.Group, func(done func(error)) { h.groups.HeartbeatClassic(member, done) })
+	err := h.ops.HeartbeatClassic(member)
 	if errors.Is(err, wire.CodeCoordinatorLoading) { // sessions restart after loading
 		err = nil
 	}
@@ -74,9 +69,7 @@ func (h *groupHandler) heartbeat(req *protocol.HeartbeatRequest) *protocol.Heart
 
 func (h *groupHandler) leaveGroup(req *protocol.LeaveGroupRequest) *protocol.LeaveGroupResponse {
 	leave := func(member, instance string) error {
-		return h.waitOn(onGroup, req.Group, func(done func(error)) {
-			h.groups.Leave(wire.GroupMember{Group: req.Group, Member: member, Instance: instance}, done)
-		})
+		return h.ops.LeaveGroup(wire.GroupMember{Group: req.Group, Member: member, Instance: instance})
 	}
 	resp := new(protocol.LeaveGroupResponse)
 	if h.header.Version < 3 {
@@ -136,12 +129,10 @@ func wordFilter(words []string) func(string) bool {
 
 func (h *groupHandler) listGroups(req *protocol.ListGroupsRequest) *protocol.ListGroupsResponse {
 	h.inspectsGroups = true
-	groups, err := await(h.request, h.groups.List)
-	listing := &wire.ListGroupsResponse{Groups: groups}
-	err = cmp.Or(err, ops.Withhold(h.caller, h.image(), new(wire.ListGroupsRequest), listing))
+	groups, err := h.ops.ListGroups()
 	resp := &protocol.ListGroupsResponse{Code: findErrors.code(err)}
 	wantState, wantType := wordFilter(req.States), wordFilter(req.Types)
-	for _, g := range listing.Groups {
+	for _, g := range groups {
 		listed := protocol.ListedGroup{Group: g.Name, ProtocolType: protocolType(&g), State: groupState(&g), Type: groupType(&g)}
 		if wantState(listed.State) && wantType(listed.Type) {
 			resp.Groups = append(resp.Groups, listed)
@@ -165,16 +156,11 @@ func (h *groupHandler) describeGroups(req *protocol.DescribeGroupsRequest) *prot
 
 func (h *groupHandler) describeGroup(name string) protocol.GroupDescription {
 	out := protocol.GroupDescription{Group: name}
-	g, err := awaitOn(h.request, onGroup, name, func(done func(*wire.GroupDescription, error)) { h.groups.Describe(name, done) })
+	g, err := h.ops.DescribeGroup(name)
 	if errors.Is(err, wire.CodeUnknownGroup) {
 		if out.State = "Dead"; h.header.Version < 6 {
 			return out
 		}
-	}
-	if err == nil {
-		shown := &wire.DescribeGroupResponse{GroupDescription: *g}
-		err = ops.Withhold(h.caller, h.image(), &wire.DescribeGroupRequest{Group: name}, shown)
-		g = &shown.GroupDescription
 	}
 	if out.Code, out.Message = groupErrors.code(err), message(err); err != nil {
 		return out
@@ -204,7 +190,10 @@ func consumerProtocol(m *wire.MemberDescription) (subscription, assignment []byt
 func (h *groupHandler) deleteGroups(req *protocol.DeleteGroupsRequest) *protocol.DeleteGroupsResponse {
 	resp := new(protocol.DeleteGroupsResponse)
 	for _, name := range req.Groups {
-		err := h.callOn(onGroup, name, &wire.DeleteGroupRequest{Group: name})
+		err := h.authorize(onGroup, name)
+		if err == nil {
+			err = h.call(&wire.DeleteGroupRequest{Group: name})
+		}
 		resp.Results = append(resp.Results, protocol.GroupCode{Group: name, Code: groupErrors.code(err)})
 	}
 	return resp

@@ -8,7 +8,6 @@ import (
 	"strconv"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/repl"
@@ -61,10 +60,8 @@ type metadataHandler struct {
 	*request
 	topics     *topicHandler
 	replicas   *repl.Set
-	node       wire.NodeID
 	clusterID  string
 	autoCreate bool
-	locator    coordinators.Locator
 }
 
 // hidden returns this broker if a client of the topics should leave it, else NoNode.
@@ -129,7 +126,7 @@ func (h *metadataHandler) metadata(req *protocol.MetadataRequest) *protocol.Meta
 	resp := &protocol.MetadataResponse{ClusterID: h.clusterID, Operations: h.clusterOperations(req.ClusterOperations)}
 	var topics []*coord.Topic
 	if req.Topics == nil || len(req.Topics) == 0 && h.header.Version == 0 {
-		topics = slices.DeleteFunc(slices.Clone(h.image().Topics()), func(t *coord.Topic) bool { return !h.visible(onTopic, t.Name) })
+		topics = h.ops.Topics(nil)
 	}
 	seen := map[wire.TopicID]bool{} // repeats must not multiply the response
 	for _, q := range req.Topics {
@@ -197,15 +194,13 @@ func (h *metadataHandler) findCoordinator(req *protocol.FindCoordinatorRequest) 
 }
 
 func (h *metadataHandler) coordinator(req *protocol.FindCoordinatorRequest) (protocol.Broker, error) {
-	kind, resource := wire.GroupCoordinator, onGroup
+	kind := wire.GroupCoordinator
 	if req.Type == 1 {
-		kind, resource = wire.TxnCoordinator, onTxnID
+		kind = wire.TxnCoordinator
 	} else if req.Type != 0 {
 		return protocol.Broker{}, h.notServed(protocol.InvalidRequest, "coordinator type %d", req.Type)
 	}
-	node, err := awaitOn(h.request, resource, req.Key, func(done func(wire.NodeID, error)) {
-		h.locator.Find(kind, req.Key, func(node wire.NodeID, _ int32, err error) { done(node, err) })
-	})
+	node, err := h.ops.FindCoordinator(kind, req.Key)
 	e, ok := endpoint(h.image().Broker(node))
 	if err == nil && !ok {
 		err = errorf(protocol.CoordinatorNotAvailable, "node %d is down or runs without --kafka-listen", node)

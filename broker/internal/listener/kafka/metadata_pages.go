@@ -42,10 +42,8 @@ func (h *metadataHandler) remainingTopics(req *protocol.DescribeTopicPartitionsR
 		names = append(names, t.Name)
 	}
 	if len(req.Topics) == 0 {
-		for _, t := range h.image().Topics() {
-			if h.visible(onTopic, t.Name) {
-				names = append(names, t.Name)
-			}
+		for _, t := range h.ops.Topics(nil) {
+			names = append(names, t.Name)
 		}
 	}
 	slices.Sort(names)

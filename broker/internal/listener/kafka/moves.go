@@ -11,12 +11,12 @@ import (
 
 // partitionIn finds a partition for a request that is authorized for the whole cluster.
 func partitionIn(image *coord.Image, topic string, n int32) (wire.PartitionID, *coord.Partition, error) {
-	t := image.Topic(topic)
-	if t == nil {
-		return wire.PartitionID{}, nil, wire.Errorf(wire.CodeUnknownTopic, "topic %.249q does not exist", topic)
+	t, err := topicIn(image, topic)
+	if err != nil {
+		return wire.PartitionID{}, nil, err
 	}
 	id := wire.PartitionID{Topic: t.ID, Partition: n}
-	_, err := image.Resolve(id)
+	_, err = image.Resolve(id)
 	return id, image.Partition(id), err
 }
 
@@ -102,11 +102,12 @@ func (h *clusterHandler) alterReassignments(req *protocol.AlterReassignmentsRequ
 }
 
 func (h *clusterHandler) listReassignments(req *protocol.ListReassignmentsRequest) *protocol.ListReassignmentsResponse {
-	if err := h.onCurrentCluster(); err != nil {
+	image, err := h.ops.Metadata(onCluster, "")
+	if err != nil {
 		return &protocol.ListReassignmentsResponse{Code: clusterErrors.code(err), Message: message(err)}
 	}
 	resp := new(protocol.ListReassignmentsResponse)
-	forSelected(h.image(), req.Topics, func(topic string, id wire.PartitionID, p *coord.Partition) {
+	forSelected(image, req.Topics, func(topic string, id wire.PartitionID, p *coord.Partition) {
 		if len(p.Target) == 0 {
 			return
 		}

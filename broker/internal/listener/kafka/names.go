@@ -19,13 +19,8 @@ func topicUUID(id wire.TopicID) [16]byte {
 // confirm brings the metadata up to date, once per request. Clients may take a
 // missing topic as final, though another broker has just created it.
 func (rq *request) confirm() error {
-	if !rq.confirmed {
-		rq.confirmed, rq.staleErr = true, nil
-		if err := rq.wait(rq.ops.Node.Barrier); err != nil {
-			rq.staleErr = wire.Errorf(wire.CodeTimeout, "cannot read the newest metadata: %v", err)
-		}
-	}
-	return rq.staleErr
+	rq.confirmed = true
+	return rq.ops.Confirm()
 }
 
 // topic authorizes the request for a topic, whether or not it exists, and returns it.
@@ -39,7 +34,11 @@ func (rq *request) topic(name string) (*coord.Topic, error) {
 	if err := rq.confirm(); err != nil {
 		return nil, err
 	}
-	if t := rq.image().Topic(name); t != nil {
+	return topicIn(rq.image(), name)
+}
+
+func topicIn(image *coord.Image, name string) (*coord.Topic, error) {
+	if t := image.Topic(name); t != nil {
 		return t, nil
 	}
 	return nil, wire.Errorf(wire.CodeUnknownTopic, "topic %.249q does not exist", name)
@@ -139,10 +138,14 @@ func leaderEpoch(n int32) wire.Epoch { return max(wire.Epoch(n), wire.NoEpoch) }
 
 // currentTopic is topic for a request that acts on the newest state.
 func (rq *request) currentTopic(name string) (*coord.Topic, error) {
-	if err := rq.confirm(); err != nil {
+	if err := rq.confirm(); err != nil { // first, so that the newest ACLs apply
 		return nil, err
 	}
-	return rq.topic(name)
+	image, err := rq.ops.Metadata(onTopic, name)
+	if err != nil {
+		return nil, err
+	}
+	return topicIn(image, name)
 }
 
 // resolve returns a response with the errors of the partitions that do not

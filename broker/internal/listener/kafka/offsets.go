@@ -1,13 +1,9 @@
 package kafka
 
 import (
-	"slices"
-	"sync/atomic"
-
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/job/tier"
-	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
@@ -148,46 +144,26 @@ func (h *offsetHandler) epochEnd(topic string, q *protocol.EpochQuery) (wire.Epo
 	return epoch, end, nil
 }
 
-// A trim is one partition of a DeleteRecords request.
-type trim struct {
-	req    *wire.TrimRequest
-	result *protocol.DeleteRecordsResult
-}
-
 func (h *offsetHandler) deleteRecords(req *protocol.DeleteRecordsRequest) *protocol.DeleteRecordsResponse {
-	var trims []trim
+	var trims []*wire.TrimRequest
+	var results []*protocol.DeleteRecordsResult
 	topics := eachPartition(req.Topics, func(name string, q *protocol.PartitionOffset, r *protocol.DeleteRecordsResult) {
 		native, err := h.trimRequest(name, q)
 		*r = protocol.DeleteRecordsResult{Partition: q.Partition, LogStart: -1, Code: readErrors.code(err)}
 		if err == nil {
-			trims = append(trims, trim{native, r})
+			trims, results = append(trims, native), append(results, r)
 		}
 	})
-	atOnce := max(len(trims), 1) // since each waits for a checkpoint
-	if h.ops.Security.Trail.Enabled {
-		atOnce = admin.MaxChanges // their audit records must not fill the queue of metadata changes
-	}
-	for batch := range slices.Chunk(trims, atOnce) {
-		if h.wait(func(done func(error)) { h.startTrims(batch, done) }) != nil {
-			return new(protocol.DeleteRecordsResponse) // the connection is being cut, and trims may still write results
+	err := h.ops.TrimAll(trims, func(i int, resp wire.Message, err error) {
+		results[i].Code = readErrors.code(err)
+		if err == nil {
+			results[i].LogStart = int64(resp.(*wire.TrimResponse).Start)
 		}
+	})
+	if err != nil {
+		return new(protocol.DeleteRecordsResponse) // the connection is being cut, and trims may still write results
 	}
 	return &protocol.DeleteRecordsResponse{Topics: topics}
-}
-
-// startTrims calls done once each trim has its result.
-func (h *offsetHandler) startTrims(trims []trim, done func(error)) {
-	var finished atomic.Int64
-	for _, t := range trims {
-		h.ops.Serve(h.caller, t.req, func(resp wire.Message, err error) {
-			if t.result.Code = readErrors.code(err); err == nil {
-				t.result.LogStart = int64(resp.(*wire.TrimResponse).Start)
-			}
-			if finished.Add(1) == int64(len(trims)) {
-				done(nil)
-			}
-		})
-	}
 }
 
 func (h *offsetHandler) trimRequest(topic string, q *protocol.PartitionOffset) (*wire.TrimRequest, error) {

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -25,13 +24,11 @@ func metadataDir(b *coord.Broker) [16]byte {
 // A clusterHandler serves the requests about brokers, leaders and placement.
 type clusterHandler struct {
 	*request
-	data      *dataplane.Plane
 	clusterID string
-	node      wire.NodeID
 }
 
 func (h *clusterHandler) describeQuorum(req *protocol.DescribeQuorumRequest) *protocol.DescribeQuorumResponse {
-	q, err := awaitOn(h.request, onCluster, "", h.ops.Cluster.Quorum)
+	q, err := h.ops.Quorum()
 	if err != nil {
 		return &protocol.DescribeQuorumResponse{Code: clusterErrors.code(err), Message: message(err)}
 	}
@@ -39,7 +36,7 @@ func (h *clusterHandler) describeQuorum(req *protocol.DescribeQuorumRequest) *pr
 	resp.Topics = eachPartition(req.Topics, func(topic string, p *protocol.QuorumQuery, r *protocol.Quorum) {
 		*r = protocol.Quorum{Partition: p.Partition, Code: protocol.UnknownTopicOrPartition}
 		if topic == metadataTopic && p.Partition == 0 && len(req.Topics)+len(req.Topics[0].Partitions) == 2 {
-			*r = quorumState(h.image(), q, h.data.Now().Wall)
+			*r = quorumState(h.image(), q, h.now().Wall)
 		}
 	})
 	for _, m := range q.Members {
@@ -100,23 +97,23 @@ func (h *clusterHandler) removeVoter(req *protocol.RemoveVoterRequest) *protocol
 	return membershipResponse(err)
 }
 
-func (h *clusterHandler) sortedVoters() []wire.NodeID {
-	return slices.Sorted(slices.Values(h.ops.Node.Coord().Voters()))
-}
-
 func (h *clusterHandler) currentVoters(clusterID string) ([]wire.NodeID, error) {
-	err := h.onCurrentCluster()
+	voters, err := h.ops.Voters()
 	if err == nil && clusterID != "" && clusterID != h.clusterID {
 		err = errorf(protocol.InconsistentClusterID, "this is cluster %s", h.clusterID)
 	}
-	return h.sortedVoters(), err
+	return voters, err
 }
 
 // setVoters waits for the change, since the next one starts from its result.
 func (h *clusterHandler) setVoters(voters []wire.NodeID, timeout time.Duration) error {
 	slices.Sort(voters)
 	err := h.change(&wire.AlterClusterRequest{Request: h.newID(), Action: wire.ClusterSetVoters, Nodes: voters})
-	if err == nil && !h.pollUntil(adminDeadline(timeout), func() bool { return slices.Equal(h.sortedVoters(), voters) }) {
+	changed := func() bool {
+		current, _ := h.ops.Voters()
+		return slices.Equal(current, voters)
+	}
+	if err == nil && !h.pollUntil(adminDeadline(timeout), changed) {
 		return errorf(protocol.RequestTimedOut, "the change of voters has begun, but not ended")
 	}
 	return err

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -24,11 +23,12 @@ const (
 )
 
 func (h *securityHandler) describeClientQuotas(req *protocol.DescribeClientQuotasRequest) *protocol.DescribeClientQuotasResponse {
-	if err := cmp.Or(h.onCurrentCluster(), checkQuotaFilters(req.Filters)); err != nil {
+	quotas, err := h.ops.ClientQuotas()
+	if err := cmp.Or(err, checkQuotaFilters(req.Filters)); err != nil {
 		return &protocol.DescribeClientQuotasResponse{Code: clusterErrors.code(err), Message: message(err)}
 	}
 	resp, index := new(protocol.DescribeClientQuotasResponse), map[[2]string]int{}
-	for _, q := range admission.ClientQuotas(h.image()) {
+	for _, q := range quotas {
 		entity, key := entityOf(q), [2]string{q.User, q.Client}
 		if !selectsEntity(req, entity) {
 			continue

@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,7 +21,8 @@ import (
 type request struct {
 	*lifetime
 	unserved *notices
-	ops      *ops.Services
+	node     wire.NodeID
+	now      func() mem.Now
 	image    func() *coord.Image
 	log      *slog.Logger
 	newID    func() wire.UUID
@@ -34,9 +36,8 @@ type request struct {
 	// These change with each request.
 	header    protocol.Header
 	body      []byte
-	needs     ops.Rights
-	confirmed bool // it has passed a metadata barrier, or tried to
-	staleErr  error
+	ops       ops.Call
+	confirmed bool // it has called confirm
 	watch     stopwatch
 }
 
@@ -52,7 +53,7 @@ func (rq *request) decodeError(err error) error {
 	return nil
 }
 
-var errClosed = wire.Errorf(wire.CodeTimeout, "the broker stopped before the request completed")
+var errClosed = ops.ErrStopped
 
 // await starts an operation and waits for its callback.
 func await[T any](rq *request, start func(done func(T, error))) (T, error) {
@@ -83,7 +84,7 @@ func (rq *request) pauseWhileConnected(d time.Duration) bool {
 // ask runs the operation of a native request. Authorize it first, so that a denial has
 // Kafka's code for its resource.
 func ask[Response wire.Message](rq *request, req wire.Message) (Response, error) {
-	m, err := await(rq, func(done ops.Reply) { rq.ops.Serve(rq.caller, req, done) })
+	m, err := rq.ops.Serve(req)
 	resp, _ := m.(Response) // it may be missing after an error
 	return resp, err
 }
@@ -91,28 +92,6 @@ func ask[Response wire.Message](rq *request, req wire.Message) (Response, error)
 // call is ask for an operation without a result.
 func (rq *request) call(req wire.Message) error {
 	_, err := ask[wire.Message](rq, req)
-	return err
-}
-
-// callOn is call for an operation on a resource, which it authorizes first.
-func (rq *request) callOn(kind wire.ResourceType, name string, req wire.Message) error {
-	if err := rq.authorize(kind, name); err != nil {
-		return err
-	}
-	return rq.call(req)
-}
-
-// audited records and makes an authorized change that the native handler cannot make.
-// It gets the audit record that req has as a request for the named operation.
-func (rq *request) audited(operation string, req wire.Message, change func() error) error {
-	record := ops.Named(operation).RecordOf(rq.image(), req)
-	succeeded, err := await(rq, func(done func(func(), error)) { rq.ops.Security.Trail.RecordIntent(rq.caller, record, done) })
-	if err == nil {
-		err = change()
-	}
-	if err == nil {
-		succeeded()
-	}
 	return err
 }
 

@@ -16,8 +16,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
-	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
-	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops"
@@ -35,11 +33,8 @@ import (
 type Config struct {
 	Node      wire.NodeID
 	Cluster   wire.UUID
-	Ops       *ops.Services
+	Ops       ops.Gate
 	Data      *dataplane.Plane
-	Locator   coordinators.Locator
-	Groups    *group.Coordinator
-	Txns      *coordinators.Txns
 	Admission *admission.Controller
 	Logins    *auth.Logins
 	Memory    *mem.Budget // shared with the other listeners
@@ -49,10 +44,12 @@ type Config struct {
 	Simulator task.Simulator  // likewise
 
 	Image        func() *coord.Image
+	Now          func() mem.Now
 	Replicas     *repl.Set
 	CountRequest func(wire.API)
 	NewID        func() wire.UUID
 
+	HasStore          bool          // topics can be tiered
 	AutoCreate        bool          // Metadata requests may create topics
 	DefaultPartitions int32         // of topics created without a count
 	MaxInFlightBytes  int64         // of one connection's unanswered produce requests

@@ -114,7 +114,7 @@ func (h *configHandler) staticConfigs() (entries []protocol.ConfigEntry) {
 		"offsets.retention.minutes":                int32(h.broker.GroupRetention / time.Minute),
 		"offsets.topic.replication.factor":         replicas,
 		"process.roles":                            "broker,controller",
-		"remote.log.storage.system.enable":         h.ops.Topics.HasStore,
+		"remote.log.storage.system.enable":         h.broker.HasStore,
 		"socket.request.max.bytes":                 int32(maxFrameBytes),
 		"transaction.max.timeout.ms":               int32(cmp.Or(h.broker.TxnMaxTimeout, txn.DefaultMaxTimeout).Milliseconds()),
 		"transaction.state.log.min.isr":            minISR,
@@ -160,8 +160,7 @@ func (h *configHandler) alterBrokerConfigs(name string, a alteration) error {
 		err = h.change(defaults)
 	}
 	if err == nil && len(change.throttles) > 0 && !a.validateOnly {
-		put := coord.Put{Request: h.newID(), Ops: change.throttles} // the native request has only one kind of throttle
-		_, err = await(h.request, func(done func(coord.Result, error)) { h.ops.Topics.Submit(h.caller, put, done) })
+		err = h.ops.SetThrottles(coord.Put{Request: h.newID(), Ops: change.throttles})
 	}
 	return controllerError(err)
 }

@@ -8,22 +8,20 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
-	"github.com/teralog/teralog/broker/internal/ops"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
 // currentGroupSettings authorizes the request for a group, which need not exist.
 func (h *configHandler) currentGroupSettings(name string) (s group.Settings, err error) {
-	if err := h.authorize(onGroup, name); err != nil {
+	image, err := h.ops.Metadata(onGroup, name)
+	if err != nil {
 		return s, err
 	}
 	if err := wire.CheckGroupName(name); err != nil {
 		return s, errorf(protocol.InvalidRequest, "%s", message(err))
 	}
-	err = h.confirm()
-	return group.SettingsOf(h.image(), name), err
+	return group.SettingsOf(image, name), nil
 }
 
 func groupConfigs(s group.Settings) []protocol.ConfigEntry {
@@ -50,15 +48,9 @@ func (h *configHandler) alterGroupConfigs(name string, a alteration) error {
 	for _, key := range unset {
 		err = cmp.Or(err, s.Set(key, nil))
 	}
-	row := ops.Named("group.alter")
-	op, invalid := s.Store(name)
-	if err = cmp.Or(err, invalid, h.image().Require(row.Level, "group settings")); err != nil || a.validateOnly {
-		return err
+	if err == nil {
+		err = h.ops.AlterGroup(name, s, a.validateOnly, h.newID)
 	}
-	e := s.Effective()
-	detail := fmt.Sprintf("%s=%d %s=%d", group.IntervalSetting, e.Interval.Milliseconds(), group.SessionSetting, e.Session.Milliseconds())
-	cmd := h.ops.Security.Trail.Wrap(h.caller, coord.Put{Request: h.newID(), Ops: []coord.Op{op}}, row.Record(onGroup, name, detail))
-	err = h.wait(func(done func(error)) { h.ops.Security.Publish(cmd, done) })
 	if errors.Is(err, wire.CodeConflict) { // nothing was changed, so the client may try again
 		return errorf(protocol.RequestTimedOut, "%s", message(err))
 	}

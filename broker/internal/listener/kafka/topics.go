@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
@@ -19,7 +18,7 @@ import (
 type topicHandler struct {
 	*request
 	defaultPartitions int32
-	data              *dataplane.Plane
+	hasStore          bool
 }
 
 // addPartitions is change for a request that creates partitions. It waits while they exceed the broker's rate.
@@ -86,7 +85,7 @@ func (h *topicHandler) createTopic(q *protocol.NewTopic, validateOnly bool) (*co
 		return h.image().Topic(q.Name), nil
 	}
 	req.ValidateOnly = false
-	preview, err := h.image().Preview(admin.Creation(req), h.data.Now())
+	preview, err := h.image().Preview(admin.Creation(req), h.now())
 	if err != nil {
 		return nil, nil // the controller's verdict counts
 	}
@@ -200,7 +199,7 @@ func (h *topicHandler) topicSettings(configs []protocol.Config) (settings []wire
 		switch s := kafkaconfig.Named(kv.Key); {
 		case s == nil:
 		case s.Name == s.Native && s.Check(kv.Value) != nil: // it may be in native form, such as 1GiB
-		case s.Name == kafkaconfig.RemoteStorage && h.ops.Topics.HasStore:
+		case s.Name == kafkaconfig.RemoteStorage && h.hasStore:
 		default:
 			kv.Key = s.Key()
 		}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -116,7 +115,7 @@ func (h *txnHandler) txnDescription(d wire.TxnDescription) protocol.TransactionD
 		ProducerID: int64(d.Producer.ID), ProducerEpoch: d.Producer.Epoch,
 	}
 	if d.State.Active() {
-		out.StartTime = h.data.Now().Wall - d.AgeMillis
+		out.StartTime = h.now().Wall - d.AgeMillis
 	}
 	slices.SortStableFunc(d.Partitions, func(a, b wire.PartitionID) int { return cmp.Compare(a.Topic, b.Topic) })
 	for _, id := range d.Partitions {
@@ -142,9 +141,8 @@ func (h *txnHandler) describeProducers(req *protocol.DescribeProducersRequest) *
 	return &protocol.DescribeProducersResponse{Topics: topics}
 }
 
-// producersOf describes this broker's replica, which need not lead.
 func (h *txnHandler) producersOf(id wire.PartitionID) (states []protocol.ProducerState, _ error) {
-	all, err := await(h.request, func(done func([]storage.ProducerStatus, error)) { h.ops.Local.Producers(id, done) })
+	all, err := h.ops.Producers(id)
 	for _, p := range all {
 		if p.ID != wire.ReleaseProducer {
 			states = append(states, protocol.ProducerState{
@@ -166,8 +164,6 @@ func (h *txnHandler) writeTxnMarkers(req *protocol.WriteTxnMarkersRequest) *prot
 	return resp
 }
 
-// abortTransaction has the coordinator abort the whole transaction. A marker in the named
-// partitions alone, as Kafka writes it, would let the others commit.
 func (h *txnHandler) abortTransaction(m protocol.TxnMarker) error {
 	if err := h.onCurrentCluster(); err != nil {
 		return err
@@ -175,21 +171,7 @@ func (h *txnHandler) abortTransaction(m protocol.TxnMarker) error {
 	if m.Commit {
 		return h.notServed(protocol.InvalidRequest, "commit markers from clients")
 	}
-	d, err := await(h.request, func(done func(wire.TxnDescription, error)) { h.txns.FindActive(wire.ProducerID(m.ProducerID), done) })
-	involved := false
-	forSelected(h.image(), m.Topics, func(_ string, id wire.PartitionID, _ *coord.Partition) {
-		involved = involved || slices.Contains(d.Partitions, id)
-	})
-	switch {
-	case err != nil:
-		return err
-	case d.Producer.Epoch != m.ProducerEpoch:
-		return wire.CodeFencedProducer
-	case !involved:
-		return wire.CodeInvalidTxnState
-	}
-	abort := &wire.AbortTxnRequest{Producer: d.Producer}
-	return h.audited("txn.abort", abort, func() error {
-		return h.wait(func(done func(error)) { h.locator.Call(wire.TxnCoordinator, d.Producer.TxnID, abort, done) })
-	})
+	named := map[wire.PartitionID]bool{}
+	forSelected(h.image(), m.Topics, func(_ string, id wire.PartitionID, _ *coord.Partition) { named[id] = true })
+	return h.ops.AbortProducer(wire.ProducerID(m.ProducerID), m.ProducerEpoch, named)
 }

@@ -15,28 +15,27 @@ import (
 var scramMechanisms = []wire.Mechanism{1: wire.SCRAMSHA256, 2: wire.SCRAMSHA512}
 
 func (h *securityHandler) describeUsers(req *protocol.DescribeUsersRequest) *protocol.DescribeUsersResponse {
-	if err := h.onCurrentCluster(); err != nil {
+	users, err := h.ops.Credentials()
+	if err != nil {
 		return &protocol.DescribeUsersResponse{Code: clusterErrors.code(err), Message: message(err)}
 	}
-	resp, image, asked := new(protocol.DescribeUsersResponse), h.image(), map[string]int{}
+	resp, asked := new(protocol.DescribeUsersResponse), map[string]int{}
 	for _, u := range req.Users {
 		asked[u.Name]++
 	}
 	if len(req.Users) == 0 {
-		for item := range image.Items(auth.UserTable, "") {
-			asked[item.Key] = 0
+		for name := range users {
+			asked[name] = 1
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(asked)) {
 		u := protocol.UserCredentials{Name: name}
-		for _, v := range auth.Lookup(image, name).Verifiers {
+		for _, v := range users[name] {
 			u.Credentials = append(u.Credentials, protocol.Credential{Mechanism: int8(slices.Index(scramMechanisms, v.Mechanism)), Iterations: int32(v.Iterations)})
 		}
 		switch {
 		case asked[name] > 1:
 			u = protocol.UserCredentials{Name: name, Code: protocol.DuplicateResource, Message: "the user is named twice"}
-		case u.Credentials == nil && asked[name] == 0:
-			continue
 		case u.Credentials == nil:
 			u.Code, u.Message = protocol.ResourceNotFound, "the user has no password"
 		}
@@ -94,7 +93,7 @@ func (h *securityHandler) alterUsers(req *protocol.AlterUsersRequest) *protocol.
 		err := cmp.Or(denial, u.err)
 		if err == nil {
 			u.Request = h.newID()
-			err = h.wait(func(done func(error)) { h.ops.Security.AlterVerifiers(h.caller, u.VerifierChange, done) })
+			err = h.ops.AlterCredentials(u.VerifierChange)
 		}
 		resp.Results = append(resp.Results, protocol.NamedResult{Name: name, Code: clusterErrors.code(err), Message: message(err)})
 	}

@@ -1,22 +1,40 @@
-package console
+package monitor
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"math"
-	"slices"
+	"time"
 
+	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
-const maxRecoveryLines = 50
+// A Reporter describes one broker for the console.
+type Reporter struct {
+	Node      *node.Node
+	Data      *dataplane.Plane
+	Server    *wire.Server
+	Events    *events.Buffer
+	Queue     *work.Queue // for ServeOverview
+	StartTook time.Duration
+	ScrubRate func() int64
+	Requests  func() int64 // so far, of all protocols
+}
 
 const (
-	maxEvents     = 20
-	maxEventBytes = 32 << 10
+	maxRecoveryLines = 50
+	maxEvents        = 20
+	maxEventBytes    = 32 << 10
 )
 
 // An Overview is a broker's health and totals. The page derives rates from two
@@ -105,81 +123,80 @@ type directory struct {
 }
 
 // Overview returns the part that is the same for every caller. It may block on a disk.
-func (b *Broker) Overview() *Overview {
-	now, s := b.Data.Now(), metrics.Summarize(b.Set.Partitions(), b.Data.Now())
+func (rp *Reporter) Overview() *Overview {
+	now, s := rp.Data.Now(), metrics.Summarize(rp.Node.Set().Partitions(), rp.Data.Now())
+	id := rp.Node.ID()
+	address := cmp.Or(rp.Node.ListenerAddr(id, coord.ListenerClient), rp.Node.ListenerAddr(id, coord.ListenerTLS))
 	o := &Overview{
 		Now: now.Mono.Milliseconds(), Wall: now.Wall,
-		Node: int32(b.Node), Cluster: b.Cluster.String(), Version: build.Version(), Address: b.address(),
-		Start: b.Member.Dirs().Metadata().Start().Number, Started: now.Wall - now.Mono.Milliseconds(), Events: []json.RawMessage{},
-		Topics: len(b.Data.Image().Topics()), Partitions: b.Member.Assigned(), Queued: s.Queued,
+		Node: int32(id), Cluster: rp.Node.Cluster().String(), Version: build.Version(), Address: address,
+		Start: rp.Node.Dirs().Metadata().Start().Number, Started: now.Wall - now.Mono.Milliseconds(), Events: []json.RawMessage{},
+		Topics: len(rp.Data.Image().Topics()), Partitions: rp.Node.Assigned(), Queued: s.Queued,
 		Counters: counters{
-			Records: b.Data.Stats().Records, BytesIn: b.Data.Stats().Bytes, BytesOut: b.Data.Stats().FetchedBytes, Requests: b.Requests(),
+			Records: rp.Data.Stats().Records, BytesIn: rp.Data.Stats().Bytes, BytesOut: rp.Data.Stats().FetchedBytes, Requests: rp.Requests(),
 		},
-		Latency: newLatency(&b.Server.Times().Calls[wire.APIProduce]),
-		Limits:  []usage{}, Refused: refusals(b), Directories: b.directories(), Reasons: []string{}, Recovery: append([]string{}, b.Member.Recovery()...),
+		Latency: newLatency(&rp.Server.Times().Calls[wire.APIProduce]),
+		Limits:  []usage{}, Refused: rp.refusals(), Directories: rp.directories(), Reasons: []string{}, Recovery: append([]string{}, rp.Node.Recovery()...),
 	}
 	if over := len(o.Recovery) - maxRecoveryLines; over > 0 {
 		o.Recovery = o.Recovery[over:]
 	}
-	for _, l := range usages(b) {
+	for _, l := range rp.usages() {
 		if !math.IsNaN(l.Used) && !math.IsNaN(l.Max) {
 			o.Limits = append(o.Limits, l)
 		}
 	}
-	lines, _ := b.Events.Newest(maxEventBytes)
+	lines, _ := rp.Events.Newest(maxEventBytes)
 	for line := range bytes.Lines(lines) {
 		o.Events = append(o.Events, json.RawMessage(line))
 	}
 	o.Events = o.Events[max(len(o.Events)-maxEvents, 0):]
-	is := b.Readiness()
+	is := Readiness(rp.Node, rp.Data.Admission)
 	o.Ready, o.Reasons, o.Offline = is.Ready, is.Reasons, max(o.Partitions-s.InService, 0)
 	return o
 }
 
-func (b *Broker) overview(q *Query) (any, error) {
-	o := b.Overview()
-	o.RecordsOff, o.ActionsOff, o.User = b.recordsHidden(q.request), b.actionsOff(q.request), q.Caller.Principal
-	for _, route := range b.featureRoutes() {
-		if route.Page != "" && !slices.Contains(o.Pages, route.Page) {
-			o.Pages = append(o.Pages, route.Page)
-		}
+// ServeOverview is Overview for the console of another broker. It does not block.
+func (rp *Reporter) ServeOverview(_ *admission.Caller, _ struct{}, done func(*Overview, error)) {
+	respond := func() { done(rp.Overview(), nil) }
+	if rp.Node.State() != node.Serving || !rp.Queue.Submit(respond, func() { done(nil, wire.CodeInternal) }) {
+		done(nil, wire.CodeBusy)
 	}
-	return o, nil
 }
 
-func usages(b *Broker) []usage {
+func (rp *Reporter) usages() []usage {
 	return []usage{
-		{"connections", "", float64(b.Server.Stats().Conns), float64(b.Data.Admission.Defaults().MaxConnections)},
-		{"request memory", "bytes", float64(b.Server.Budget.Used()), float64(b.Server.Budget.Max())},
+		{"connections", "", float64(rp.Server.Stats().Conns), float64(rp.Data.Admission.Defaults().MaxConnections)},
+		{"request memory", "bytes", float64(rp.Server.Budget.Used()), float64(rp.Server.Budget.Max())},
 		{"file descriptors", "", metrics.OpenFiles(), metrics.MaxFiles()},
-		{"waiting fetches", "", float64(b.Data.Delayed()), float64(b.Data.MaxDelayed)},
-		{"queued jobs", "", float64(b.Data.CPU().Len()), float64(b.Data.CPU().Cap())},
+		{"waiting fetches", "", float64(rp.Data.Delayed()), float64(rp.Data.MaxDelayed)},
+		{"queued jobs", "", float64(rp.Data.CPU().Len()), float64(rp.Data.CPU().Cap())},
 	}
 }
 
-func refusals(b *Broker) []refusal {
+func (rp *Reporter) refusals() []refusal {
 	all := []refusal{
-		{"connections: invalid frames", b.Server.Stats().BadFrames},
-		{"connections: timed out", b.Server.Stats().Timeouts},
-		{"requests: internal errors", b.Server.Stats().Panics},
+		{"connections: invalid frames", rp.Server.Stats().BadFrames},
+		{"connections: timed out", rp.Server.Stats().Timeouts},
+		{"requests: internal errors", rp.Server.Stats().Panics},
 	}
 	for l := wire.NoLimit + 1; l < wire.NumLimits; l++ {
-		if n := b.Data.Admission.Refusals(l); n > 0 {
+		if n := rp.Data.Admission.Refusals(l); n > 0 {
 			all = append(all, refusal{"limit: " + l.String(), n})
 		}
 	}
 	return all
 }
 
-func (b *Broker) directories() (all []directory) {
-	for _, dir := range b.Member.Dirs().Status() {
+func (rp *Reporter) directories() (all []directory) {
+	for _, dir := range rp.Node.Dirs().Status() {
 		path, d := dir.Path, dir.Open
 		if d == nil {
 			all = append(all, directory{Path: path, Error: dir.Err.Error()})
 			continue
 		}
-		marks := b.Data.Admission.Defaults().Watermarks
-		s := directory{Path: path, Partitions: b.Data.Image().Hosted(d.ID()), Start: d.Start().Number, Clean: d.Start().Clean, Warn: marks.Warn, Refuse: marks.Refuse}
+		marks := rp.Data.Admission.Defaults().Watermarks
+		s := directory{Path: path, Partitions: rp.Data.Image().Hosted(d.ID()), Start: d.Start().Number, Clean: d.Start().Clean, Warn: marks.Warn, Refuse: marks.Refuse}
 		if err := d.Failed(); err != nil {
 			s.Error = err.Error() // a failed disk might hang if queried
 		} else if total, free, err := d.FS().Space(path); err == nil {

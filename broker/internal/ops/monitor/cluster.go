@@ -1,4 +1,4 @@
-package console
+package monitor
 
 import (
 	"cmp"
@@ -7,7 +7,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
@@ -65,17 +64,16 @@ type Follower struct {
 	LagSeconds    float64     `json:"lag_seconds"`
 }
 
-// ClusterRoute serves the cluster page from what broker self knows, so that it
-// also works while other brokers are unreachable.
-func ClusterRoute(self wire.NodeID, metadata *coord.Coord, set *repl.Set, now func() mem.Now) Route {
-	return Route{Path: "/api/cluster", Page: "cluster", Serve: func(*Query) (any, error) {
-		image, stats := metadata.Image(), set.ReplicationStats()
-		return Cluster{
-			Now: now().Mono.Milliseconds(), Node: self, Controller: metadata.Controller(), Level: image.Level(), Index: image.Version(),
-			Health: metrics.ClusterHealth(image), Received: stats.BytesIn, Sent: stats.BytesOut,
-			Brokers: brokerRows(image, metadata.Voters()), Degraded: degradedRows(image), Followers: followerRows(set),
-		}, nil
-	}}
+// Cluster uses only what this broker knows, so that it works while the others are unreachable.
+func (rp *Reporter) Cluster() Cluster {
+	metadata, set := rp.Node.Coord(), rp.Node.Set()
+	image, stats := metadata.Image(), set.ReplicationStats()
+	return Cluster{
+		Now: rp.Node.Now().Mono.Milliseconds(), Node: rp.Node.ID(), Controller: metadata.Controller(),
+		Level: image.Level(), Index: image.Version(),
+		Health: metrics.ClusterHealth(image), Received: stats.BytesIn, Sent: stats.BytesOut,
+		Brokers: brokerRows(image, metadata.Voters()), Degraded: degradedRows(image), Followers: followerRows(set),
+	}
 }
 
 func brokerRows(image *coord.Image, voters []wire.NodeID) []*ClusterBroker {

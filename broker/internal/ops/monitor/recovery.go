@@ -1,8 +1,9 @@
-package console
+package monitor
 
 import (
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/storage"
 )
 
@@ -12,15 +13,15 @@ const maxRecovered = 1000
 // A Recovery reports what the last start did, and what is damaged or offline
 // now.
 type Recovery struct {
-	Took        string             `json:"took"`
-	Directories []recoveredDir     `json:"directories"`
-	Touched     int                `json:"touched"` // partitions that needed recovery
-	Partitions  []RecoveredLog     `json:"partitions"`
-	Damaged     int                `json:"damaged"`
-	Damage      []damagedRange     `json:"damage"`
-	Offline     []OfflinePartition `json:"offline"`
-	Scrubs      []scrubReport      `json:"scrubs"`
-	Notes       []string           `json:"notes"`
+	Took        string                `json:"took"`
+	Directories []recoveredDir        `json:"directories"`
+	Touched     int                   `json:"touched"` // partitions that needed recovery
+	Partitions  []RecoveredLog        `json:"partitions"`
+	Damaged     int                   `json:"damaged"`
+	Damage      []damagedRange        `json:"damage"`
+	Offline     []node.OfflineReplica `json:"offline"`
+	Scrubs      []scrubReport         `json:"scrubs"`
+	Notes       []string              `json:"notes"`
 }
 
 type recoveredDir struct {
@@ -62,18 +63,15 @@ type damagedRange struct {
 	offsetsRange
 }
 
-// An OfflinePartition is a partition that cannot be served.
-type OfflinePartition struct {
-	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
-	Why       string `json:"why"`
-}
-
-func (b *Broker) recovery(q *Query) (any, error) {
-	p := &Recovery{Took: b.StartTook.String(), Partitions: []RecoveredLog{}, Damage: []damagedRange{}, Offline: b.offline(), Scrubs: b.scrubs(), Notes: b.Member.Reconciler().Notes()}
-	p.Offline = p.Offline[:min(len(p.Offline), maxRecovered)]
+// Recovery returns the response of /recovery.
+func (rp *Reporter) Recovery() *Recovery {
+	p := &Recovery{
+		Took: rp.StartTook.String(), Partitions: []RecoveredLog{}, Damage: []damagedRange{},
+		Offline: rp.Node.Offline(), Scrubs: rp.scrubs(), Notes: rp.Node.Reconciler().Notes(),
+	}
+	p.Offline = append([]node.OfflineReplica{}, p.Offline[:min(len(p.Offline), maxRecovered)]...)
 	p.Notes = append([]string{}, p.Notes[:min(len(p.Notes), maxRecovered)]...)
-	for _, dir := range b.Member.Dirs().Status() {
+	for _, dir := range rp.Node.Dirs().Status() {
 		path, d := dir.Path, dir.Open
 		row := recoveredDir{Path: path}
 		if err := dir.Err; err != nil {
@@ -85,7 +83,7 @@ func (b *Broker) recovery(q *Query) (any, error) {
 		}
 		p.Directories = append(p.Directories, row)
 	}
-	for _, at := range b.Set.Partitions() {
+	for _, at := range rp.Node.Set().Partitions() {
 		if found := at.Recovery(); found.Topic != "" && found.Touched() {
 			if p.Touched++; p.Touched <= maxRecovered {
 				p.Partitions = append(p.Partitions, newRecoveredLog(found))
@@ -97,7 +95,7 @@ func (b *Broker) recovery(q *Query) (any, error) {
 			}
 		}
 	}
-	return p, nil
+	return p
 }
 
 func newRecoveredLog(r storage.RecoveryReport) RecoveredLog {
@@ -124,19 +122,11 @@ type scrubReport struct {
 	Unreadable int64  `json:"unreadable"`
 }
 
-func (b *Broker) scrubs() []scrubReport {
+func (rp *Reporter) scrubs() []scrubReport {
 	all := []scrubReport{}
-	for _, d := range b.Set.DirStats() {
-		all = append(all, scrubReport{Dir: d.Dir.Path(), Rate: b.ScrubRate(), Began: d.Scrub.Began, Ended: d.Scrub.Ended,
+	for _, d := range rp.Node.Set().DirStats() {
+		all = append(all, scrubReport{Dir: d.Dir.Path(), Rate: rp.ScrubRate(), Began: d.Scrub.Began, Ended: d.Scrub.Ended,
 			Read: d.Scrub.Bytes, Passes: d.ScrubPasses, Unreadable: d.ScrubFailed})
-	}
-	return all
-}
-
-func (b *Broker) offline() []OfflinePartition {
-	all := []OfflinePartition{}
-	for _, r := range b.Member.Offline() {
-		all = append(all, OfflinePartition(r))
 	}
 	return all
 }
