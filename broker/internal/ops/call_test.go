@@ -87,3 +87,18 @@ func TestCallAllocatesOnlyForItsWait(t *testing.T) {
 		t.Errorf("got %v allocations, want %v", got, want)
 	}
 }
+
+func TestWaitForVotersOutlastsTheRight(t *testing.T) {
+	s, who := &Services{Node: nodetest.New(t).Node}, new(admission.Caller)
+	c := s.Begin(t.Context(), who, Rights{})
+	c.confirmed = true
+	list, err := c.Voters()
+	if err != nil {
+		t.Fatal(err)
+	}
+	guard := new(denyAll)
+	who.Guard = guard
+	if got := list(); len(got) != 1 || guard.denials != 0 {
+		t.Errorf("got voters %v and %d audited denials, want one voter and none", got, guard.denials)
+	}
+}

@@ -126,12 +126,14 @@ func (c *Call) Quorum() (*admin.Quorum, error) {
 	return run(c, "cluster.describe", cluster, "", c.services.Cluster.Quorum)
 }
 
-// Voters returns the voters in order, to a caller who may change them.
-func (c *Call) Voters() ([]wire.NodeID, error) {
+// Voters returns a function that lists the voters in order, to a caller who may change them.
+// The right is checked once, so that the caller can wait for the outcome of a change.
+func (c *Call) Voters() (list func() []wire.NodeID, _ error) {
 	if err := c.current("cluster.voters"); err != nil {
 		return nil, err
 	}
-	return slices.Sorted(slices.Values(c.services.Node.Coord().Voters())), nil
+	metadata := c.services.Node.Coord()
+	return func() []wire.NodeID { return slices.Sorted(slices.Values(metadata.Voters())) }, nil
 }
 
 // SetThrottles stores throttles of any kind; the native request has only one.

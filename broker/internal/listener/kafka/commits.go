@@ -122,6 +122,8 @@ func (h *groupHandler) fetchOffsets(req *protocol.GroupOffsetsQuery, stable bool
 		member := wire.GroupMember{Group: req.Group, Member: req.Member, Generation: req.Epoch}
 		found, err = h.ops.FetchOffsets(member, ids, stable, h.isTool())
 		err = h.staleEpoch(err)
+	} else if denial := h.authorize(onGroup, req.Group); denial != nil { // it is audited whatever else has failed
+		err = denial
 	}
 	for i, r := range results {
 		if err != nil {

@@ -98,21 +98,25 @@ func (h *clusterHandler) removeVoter(req *protocol.RemoveVoterRequest) *protocol
 }
 
 func (h *clusterHandler) currentVoters(clusterID string) ([]wire.NodeID, error) {
-	voters, err := h.ops.Voters()
-	if err == nil && clusterID != "" && clusterID != h.clusterID {
+	list, err := h.ops.Voters()
+	if err != nil {
+		return nil, err
+	}
+	if clusterID != "" && clusterID != h.clusterID {
 		err = errorf(protocol.InconsistentClusterID, "this is cluster %s", h.clusterID)
 	}
-	return voters, err
+	return list(), err
 }
 
 // setVoters waits for the change, since the next one starts from its result.
 func (h *clusterHandler) setVoters(voters []wire.NodeID, timeout time.Duration) error {
-	slices.Sort(voters)
-	err := h.change(&wire.AlterClusterRequest{Request: h.newID(), Action: wire.ClusterSetVoters, Nodes: voters})
-	changed := func() bool {
-		current, _ := h.ops.Voters()
-		return slices.Equal(current, voters)
+	list, err := h.ops.Voters()
+	if err != nil {
+		return err
 	}
+	slices.Sort(voters)
+	err = h.change(&wire.AlterClusterRequest{Request: h.newID(), Action: wire.ClusterSetVoters, Nodes: voters})
+	changed := func() bool { return slices.Equal(list(), voters) }
 	if err == nil && !h.pollUntil(adminDeadline(timeout), changed) {
 		return errorf(protocol.RequestTimedOut, "the change of voters has begun, but not ended")
 	}

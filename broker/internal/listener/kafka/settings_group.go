@@ -14,12 +14,12 @@ import (
 
 // currentGroupSettings authorizes the request for a group, which need not exist.
 func (h *configHandler) currentGroupSettings(name string) (s group.Settings, err error) {
+	if err := wire.CheckGroupName(name); err != nil {
+		return s, cmp.Or(h.authorize(onGroup, name), errorf(protocol.InvalidRequest, "%s", message(err)))
+	}
 	image, err := h.ops.Metadata(onGroup, name)
 	if err != nil {
 		return s, err
-	}
-	if err := wire.CheckGroupName(name); err != nil {
-		return s, errorf(protocol.InvalidRequest, "%s", message(err))
 	}
 	return group.SettingsOf(image, name), nil
 }
