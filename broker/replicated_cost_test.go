@@ -57,9 +57,9 @@ func TestReplicatedRoundCost(t *testing.T) {
 		allocated, started := productAllocations(), goroutinesCreated()
 		run()
 		started, allocated = goroutinesCreated()-started, productAllocations()-allocated
-		// One View for each replica's append, and one for the leader's high watermark,
-		// four to an allocation. Pools also refill after a collection.
-		if allocated == 0 || allocated > 2*rounds || started > rounds/10 {
+		// One View for each replica's append, and one for the leader's high watermark.
+		// Dividing leaves out first uses.
+		if allocated == 0 || allocated/rounds > 4 || started > rounds/10 {
 			t.Errorf("%d rounds made %d allocations and started %d goroutines", rounds, allocated, started)
 		}
 	})

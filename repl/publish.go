@@ -23,10 +23,6 @@ type publisher struct {
 	view     atomic.Pointer[View]                   // the newest; only the loop stores
 	next     *View                                  // holds a changed log that is not yet published, or nil; owned by the loop
 	reported atomic.Pointer[[]storage.CorruptRange] // the damage at the last ReportDamage
-
-	// Owned by the loop. A View of an unchanged log points to an older one. If both kinds
-	// shared blocks, each block could keep all earlier ones alive.
-	newLog, sameLog viewAllocator
 }
 
 // publish stores a new View if anything in it has changed, and queues the change
@@ -43,8 +39,7 @@ func (p *Partition) publish() {
 		if sameOffsets && sameRole && old.Err == err && old.sealed == sealed && old.incomplete == incomplete {
 			return
 		}
-		v = pub.sameLog.new()
-		v.Log = old.Log
+		v = &View{Log: old.Log}
 	}
 	pub.next = nil
 
@@ -67,7 +62,7 @@ func (p *Partition) publish() {
 // per append. Event loop only.
 func (pub *publisher) attach(log *storage.Log) {
 	log.PlaceViews(func() *storage.View {
-		pub.next = pub.newLog.new()
+		pub.next = new(View)
 		pub.next.Log = &pub.next.log
 		return pub.next.Log
 	})
