@@ -13,18 +13,13 @@ func (p *Partition) iterate(tasks []task, now mem.Now) (flushDue bool) {
 	p.tasks = tasks
 	defer p.recoverPanic()
 	p.writer.sample(tasks, now)
-	if p.loop.takeNotified() {
-		p.settled = false
-	}
 
 	p.log.collectFlush(now)
 	p.checkFailure()
 	p.applyAssignment(now)
 	p.loop.completions.run(now)
 	p.applyAssignment(now) // an edit may have ended
-	if !p.settled {
-		p.applySettings()
-	}
+	p.applySettings()
 	p.handleRequests(now)
 
 	p.stageWrites(now)
@@ -45,7 +40,6 @@ func (p *Partition) handleRequests(now mem.Now) {
 			continue
 		}
 		p.tasks[i].request = nil
-		p.settled = false
 		switch {
 		case r.trim != nil:
 			p.leader.addTrim(*r.trim, p.configured.Load().Mirrored)
@@ -99,9 +93,7 @@ func (p *Partition) advance(now mem.Now) {
 	}
 	o := &p.log.offsets
 	oldStart := o.start
-	if !p.settled {
-		p.repairer.Plan(p.follower.paused || p.loop.Closing(), now)
-	}
+	p.repairer.Plan(p.follower.paused || p.loop.Closing(), now)
 	p.moveOffsets(now)
 	p.publish()
 
@@ -141,28 +133,18 @@ func (p *Partition) plan(now mem.Now) (flushDue bool) {
 	if p.loop.Err() != nil {
 		return false
 	}
-	var nextJob time.Duration
-	if !p.settled || p.log.editor.Scheduled() {
-		p.planJob(now)
-		nextJob = earliest(now, p.log.editor.Deadline(), p.repairer.Deadline())
-		p.settled = p.hasSettled(now)
-	}
+	p.planJob(now)
 	flushDue, nextFlush := p.log.planFlush(p.writer.needsFlush(now) || p.follower.needsFlush(), now)
 	next := earliest(now,
 		nextFlush,
 		p.writer.deadline(now),
 		p.leader.deadline(now),
 		p.follower.cursor.Deadline(),
-		nextJob,
+		p.log.editor.Deadline(),
+		p.repairer.Deadline(),
 	)
 	p.loop.setTimer(next, p.log.flush.Written() == 0, now)
 	return flushDue
-}
-
-// hasSettled reports whether settings, repair and jobs have nothing to do or to wait for.
-func (p *Partition) hasSettled(now mem.Now) bool {
-	editor := p.log.editor
-	return editor.Ready(now) && !editor.Scheduled() && p.repairer.Idle() && p.log.settings == p.configured.Load()
 }
 
 // earliest returns the first of the deadlines after now, or 0.

@@ -51,8 +51,7 @@ type eventLoop struct {
 	queuedBytes *mem.Budget // of the batches in queue
 	pressure    mem.Breaker // refuses writes while queue is nearly full
 	completions completionQueue
-	timer       mem.Timer   // calls Wake
-	notified    atomic.Bool // by Wake or Poll: more has happened than writes, replication and flushes
+	timer       mem.Timer // calls Wake
 
 	started   sync.Once                  // starts the loop's own goroutine
 	closing   atomic.Pointer[wire.Error] // why queue is closed; set once
@@ -98,7 +97,6 @@ func (l *eventLoop) signal() (owner bool) {
 
 // Wake causes an iteration on another goroutine. It does not block.
 func (l *eventLoop) Wake() {
-	l.notified.Store(true)
 	if l.signal() {
 		l.handOff()
 	}
@@ -106,23 +104,19 @@ func (l *eventLoop) Wake() {
 
 // Poll causes an iteration, on the calling goroutine if the loop is idle.
 func (l *eventLoop) Poll() {
-	l.notified.Store(true)
 	if l.signal() {
 		l.runInline()
 	}
 }
 
-// takeNotified reports whether Wake or Poll was called since the last call. Owner only.
-func (l *eventLoop) takeNotified() bool { return l.notified.Load() && l.notified.Swap(false) }
-
-// Iterate is Poll for a follower's progress or a flush, and leaves AfterIteration to the caller.
+// Iterate is like Poll, but leaves AfterIteration to the caller.
 func (l *eventLoop) Iterate() {
 	if l.TryIterate() {
 		l.flush.Start()
 	}
 }
 
-// TryIterate is like Iterate, but leaves the flush to the caller too.
+// TryIterate is like Poll, but leaves the flush and AfterIteration to the caller.
 func (l *eventLoop) TryIterate() (flushDue bool) { return l.signal() && l.iterateInline(l.rt.Now()) }
 
 // AfterIteration does the work that iterations left for outside the loop.

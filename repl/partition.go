@@ -39,7 +39,6 @@ type Partition struct {
 	follower follower         // copies the leader's log; reset with each leader epoch
 	repairer *repair.Repairer // restores damaged records in any role; setRole keeps its assignment current
 	tasks    []task           // of the running iteration; handled work is removed, so a panic fails only the rest
-	settled  bool             // settings, repair and jobs need no attention, so iterations skip them
 	readable bool             // the flushed records can still be read; false unless offline
 
 	// Written by the loop as it ends, and read only after that.

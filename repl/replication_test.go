@@ -619,20 +619,3 @@ func TestRestartedLogKnowsProducerWithBatchesInFlight(t *testing.T) {
 		c.want(fmt.Sprint("retry after ", inFlight, " lost batches"), c.send(7, 6), 15)
 	}
 }
-
-func TestReplicationSkipsSettledWork(t *testing.T) {
-	c := newCluster(t, Settings{})
-	c.write(1, acksAll, 1)
-	c.run(100)
-	unannounced := new(c.settings)
-	for _, n := range c.nodes[1:] {
-		n.p.configured.Store(unannounced)
-	}
-	c.want("write", c.write(1, acksAll, 5), "5")
-	for _, n := range c.nodes[1:] {
-		c.want("writes revisited the settings", n.p.log.settings == unannounced, false)
-		n.p.loop.Wake()
-		c.run(0)
-		c.want("a wake-up revisited the settings", n.p.log.settings == unannounced, true)
-	}
-}

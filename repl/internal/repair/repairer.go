@@ -91,11 +91,6 @@ func (r *Repairer) Delayed() bool { return r.pause > 0 && r.Pending() }
 // Inconclusive reports whether the last pass could not tell if the records exist.
 func (r *Repairer) Inconclusive() bool { return r.inconclusive }
 
-// Idle reports whether Plan has nothing to do until damage is reported or a recovery point is saved.
-func (r *Repairer) Idle() bool {
-	return !r.running && !r.missed && !r.needReplay && r.retryAt == 0 && len(r.target.Log.View().Damage()) == 0
-}
-
 // Deadline returns when Plan must be called again, or 0.
 func (r *Repairer) Deadline() time.Duration { return r.retryAt }
 
