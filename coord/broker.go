@@ -69,6 +69,9 @@ func (b *Broker) Addr(listener string) string {
 // Active reports whether the broker may join an ISR. b may be nil.
 func (b *Broker) Active() bool { return b != nil && !b.Fenced && !b.Stopping }
 
+// Witness reports whether the broker is there only to vote, and takes no replicas. b may be nil.
+func (b *Broker) Witness() bool { return b != nil && b.Pool == wire.WitnessPool }
+
 // willing reports whether the broker should be given leadership or replicas.
 func (b *Broker) willing() bool { return b.Active() && !b.Draining && !b.Leaving }
 

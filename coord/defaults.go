@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -12,7 +13,7 @@ import (
 const defaultsTable = "topic.defaults"
 
 // These can have a default, besides the settings that have one in Kafka.
-var nativeDefaults = []string{"cache.bytes", "flush", "flush.bytes", "producer.retention", "protected", "replica.lag.records", "replica.lag.time", "trash.period", "validate"}
+var nativeDefaults = []string{"cache.bytes", "flush", "flush.bytes", KeyMinRacks, "producer.retention", "protected", "replica.lag.records", "replica.lag.time", "trash.period", "validate"}
 
 // TopicDefaults returns the cluster's defaults for topic settings, ascending by key.
 func (i *Image) TopicDefaults() (all []wire.Setting) {
@@ -30,10 +31,20 @@ func (t *Topic) inherits(settings []wire.Setting) bool {
 }
 
 func (i *Image) defaultsFor(t *Topic, settings []wire.Setting) []wire.Setting {
-	if !t.inherits(settings) {
+	return t.applicable(i.defaults, settings)
+}
+
+// applicable returns the defaults that apply to t with these settings. min.insync.racks applies
+// to every topic, or a record could outlive its offset, its transaction or its retry.
+func (t *Topic) applicable(defaults, settings []wire.Setting) []wire.Setting {
+	if t.inherits(settings) {
+		return defaults
+	}
+	at := slices.IndexFunc(defaults, func(s wire.Setting) bool { return s.Key == KeyMinRacks })
+	if at < 0 || mem.Mutant("internal topics ignore racks") {
 		return nil
 	}
-	return i.defaults
+	return slices.Clip(defaults[at : at+1])
 }
 
 // AlterDefaults changes the cluster's defaults for topic settings. They apply at once to
@@ -64,7 +75,10 @@ func (c AlterDefaults) decide(d *decision) error {
 			return wire.Errorf(wire.CodeInvalidSetting, "%s has no cluster default; set it on each topic", kv.Key)
 		}
 	}
-	_, defaults, err := parseSettings(slices.Concat(kept, set))
+	config, defaults, err := parseSettings(slices.Concat(kept, set))
+	if err == nil && hasSetting(set, KeyMinRacks) {
+		err = d.image.checkDefaultMinRacks(config.MinRacks)
+	}
 	if err != nil {
 		return err
 	}
@@ -73,10 +87,15 @@ func (c AlterDefaults) decide(d *decision) error {
 			return wire.Errorf(wire.CodeInvalidSetting, "the defaults do not suit topic %s: %v", t.Name, err)
 		}
 	}
-	if !c.ValidateOnly && !slices.Equal(defaults, d.image.defaults) {
-		d.emit(defaultsSet{defaults})
+	if slices.Equal(defaults, d.image.defaults) {
+		return nil
 	}
-	return nil
+	d.emit(defaultsSet{defaults})
+	err = d.applyMinRacks(defaults)
+	if c.ValidateOnly {
+		d.records = nil
+	}
+	return err
 }
 
 // defaultsSet replaces the cluster's defaults.

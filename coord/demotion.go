@@ -95,14 +95,15 @@ func (d *decision) impaired(p *Partition, node wire.NodeID) bool {
 }
 
 // excludes reports whether node's replica stays out of the ISR, where it would hold
-// up writes for replica.lag.time. That never costs the ISR its minimum size or its
+// up writes for replica.lag.time. That never costs the ISR its minimum size, its racks or its
 // second copy. Below level 3 a leader may not know this rule, and would propose the
 // replica again and again.
-func (d *decision) excludes(p *Partition, minISR int, node wire.NodeID) bool {
+func (d *decision) excludes(t *Topic, p *Partition, node wire.NodeID) bool {
 	if d.image.level < Level3 || node == p.Leader || !d.impaired(p, node) {
 		return false
 	}
-	return len(filter(p.ISR, func(n wire.NodeID) bool { return !d.impaired(p, n) })) >= max(minISR, 2)
+	rest := filter(p.ISR, func(n wire.NodeID) bool { return !d.impaired(p, n) })
+	return len(rest) >= 2 && d.image.CanCommit(t, p, rest)
 }
 
 // A fitness ranks the candidates for leadership.
@@ -138,12 +139,13 @@ func (x *transition) replaceLeader() {
 	cutOff := filter(x.ELR, func(n wire.NodeID) bool { return slices.Contains(x.d.demotion(x.Leader).Peers, n) })
 	if next := x.best(without(cutOff, x.resigned...)); next != wire.NoNode && x.fitness(next) > unfit {
 		x.leave(x.Leader, true)
+		x.setISR(filter(x.ISR, func(n wire.NodeID) bool { return !slices.Contains(x.d.demotion(n).Peers, next) }))
 		x.lead(next)
 	}
 }
 
 func (x *transition) dropExcluded() {
-	if isr := filter(x.ISR, func(n wire.NodeID) bool { return !x.d.excludes(&x.Partition, x.minISR, n) }); len(isr) < len(x.ISR) {
+	if isr := filter(x.ISR, func(n wire.NodeID) bool { return !x.d.excludes(x.t, &x.Partition, n) }); len(isr) < len(x.ISR) {
 		x.setISR(isr)
 	}
 }

@@ -12,20 +12,21 @@ import (
 // own change and calls finish, which applies the rules that always hold:
 //
 //   - Only healthy replicas are in the ISR, except a leader without a successor.
-//   - A replica that leaves an ISR of fewer than minISR enters the ELR. The high
-//     watermark stands still until the ISR has minISR members again, which
+//   - A replica that leaves an ISR with too few members or racks enters the ELR.
+//     The high watermark stands still until the ISR can commit again, which
 //     empties the ELR and the last-known ELR.
 //   - The leader comes from the ISR, else the ELR, else it is the longest log.
 type transition struct {
 	Partition
 	d      *decision
 	id     wire.PartitionID
+	t      *Topic // with the settings that the decision gives it
 	old    *Partition
 	minISR int
 }
 
 func (d *decision) begin(t *Topic, n int) *transition {
-	return &transition{Partition: *t.States[n], d: d, id: t.partitionID(n), old: t.States[n], minISR: int(t.Config.MinISR)}
+	return &transition{Partition: *t.States[n], d: d, id: t.partitionID(n), t: t, old: t.States[n], minISR: int(t.Config.MinISR)}
 }
 
 // eachReplica runs a transition for every partition with a replica on node.
@@ -116,7 +117,7 @@ func (p *Partition) healthyOn(b *Broker) bool {
 }
 
 func (x *transition) setISR(isr []wire.NodeID) {
-	if len(isr) >= x.minISR {
+	if x.canCommit(isr) {
 		x.ELR, x.LastKnown = nil, nil
 	} else {
 		x.ELR, x.LastKnown = without(with(x.ELR, x.ISR...), isr...), without(x.LastKnown, isr...)

@@ -74,7 +74,7 @@ func (x *transition) admits(members []Member) bool {
 func (i *Image) MayJoinISR(id wire.PartitionID, m Member) bool {
 	p, b := i.Partition(id), i.Broker(m.Node)
 	return p != nil && p.healthyOn(b) && b.Epoch == m.Epoch &&
-		!(&decision{image: i}).excludes(p, int(i.TopicByID(id.Topic).Config.MinISR), m.Node)
+		!(&decision{image: i}).excludes(i.TopicByID(id.Topic), p, m.Node)
 }
 
 // LeaveISR takes the sender's replicas out of their ISRs, and so out of

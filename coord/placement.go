@@ -42,8 +42,10 @@ func place(n int, dirs []DirSpace, expect int64, hosted func(wire.UUID) int) []w
 }
 
 // Allows reports whether the topic's replicas belong on the broker: a user's
-// topic stays in its pool.
-func (t *Topic) Allows(b *Broker) bool { return t.Internal() || t.Config.Pool == b.Pool }
+// topic stays in its pool, and a witness holds nothing.
+func (t *Topic) Allows(b *Broker) bool {
+	return !b.Witness() && (t.Internal() || t.Config.Pool == b.Pool)
+}
 
 // A placer chooses brokers and directories for the new replicas of one
 // decision, and counts what it has placed.
@@ -266,6 +268,9 @@ func (p *placer) partitions(count, replication int) ([]*Partition, error) {
 }
 
 func (p *placer) newPartition(replicas []wire.NodeID) (*Partition, error) {
+	if err := p.d.image.checkSpan(p.topic, replicas, wire.CodeInvalidSetting); err != nil {
+		return nil, err
+	}
 	s := &Partition{Replicas: replicas, Dirs: make([]wire.UUID, len(replicas))}
 	for at, node := range replicas {
 		s.Dirs[at] = p.dir(node)
@@ -274,7 +279,7 @@ func (p *placer) newPartition(replicas []wire.NodeID) (*Partition, error) {
 	if len(s.ISR) == 0 {
 		return nil, errNoDirs
 	}
-	if len(s.ISR) < int(p.topic.Config.MinISR) {
+	if !p.d.image.CanCommit(p.topic, s, s.ISR) {
 		s.ELR = without(replicas, s.ISR...)
 	}
 	s.Leader = s.ISR[0]

@@ -61,7 +61,7 @@ func (x *transition) move(m Move) error {
 	case len(leaving) > 0:
 		return invalid("%s/%d is moving off node %d; cancel its decommission with `teralog node undrain %[3]d`", x.topic().Name, m.ID.Partition, leaving[0])
 	case !x.canCancelMove():
-		return invalid("the move of %s/%d cannot be cancelled now: fewer than min.insync.replicas of its original replicas are in sync", x.topic().Name, m.ID.Partition)
+		return invalid("the move of %s/%d cannot be cancelled now: fewer than min.insync.replicas of its original replicas are in sync, or in too few racks", x.topic().Name, m.ID.Partition)
 	}
 	x.cancelMove()
 	x.dirMoves = nil
@@ -94,6 +94,8 @@ func (d *decision) reserveReplicas(t *Topic, nodes []wire.NodeID) error {
 			return err
 		case b.Leaving:
 			return invalid("node %d is being decommissioned", node)
+		case b.Witness():
+			return invalid("node %d is a witness and holds no replicas", node)
 		case !t.Allows(&b):
 			return invalid("node %d is in pool %q, and topic %s belongs in pool %q", node, b.Pool, t.Name, t.Config.Pool)
 		case !d.placement(t).reserve(node):
@@ -106,6 +108,9 @@ func (d *decision) reserveReplicas(t *Topic, nodes []wire.NodeID) error {
 func (x *transition) topic() *Topic { return x.d.image.TopicByID(x.id.Topic) }
 
 func (x *transition) startMove(target []wire.NodeID) error {
+	if err := x.d.image.checkSpan(x.t, target, wire.CodeInvalidRequest); err != nil {
+		return err
+	}
 	if x.canCancelMove() {
 		// Drop what a replaced move was adding and this one does not want.
 		x.keepReplicas(without(x.Replicas, without(x.Adding, target...)...))
@@ -126,7 +131,7 @@ func (x *transition) startMove(target []wire.NodeID) error {
 // are being added.
 func (x *transition) canCancelMove() bool {
 	needed := with(with(x.ISR, x.ELR...), x.LastKnown...)
-	return len(without(needed, x.Adding...)) == len(needed) || len(filter(without(x.ISR, x.Adding...), x.healthy)) >= x.minISR
+	return len(without(needed, x.Adding...)) == len(needed) || x.canCommit(filter(without(x.ISR, x.Adding...), x.healthy))
 }
 
 func (x *transition) cancelMove() {
@@ -143,6 +148,9 @@ func (x *transition) maybeCompleteMove() {
 	ready := filter(x.Target, func(n wire.NodeID) bool { return x.InSync(n) && x.healthy(n) })
 	needed := max(x.minISR, min(len(x.Target), len(without(x.ISR, x.Adding...))))
 	if len(ready) < needed || !containsAll(without(x.Replicas, x.Adding...), without(x.Target, ready...)) {
+		return
+	}
+	if !x.d.image.Spans(ready, x.t.minRacksOf(len(x.Target))) {
 		return
 	}
 	if !slices.Contains(x.Target, x.Leader) && x.drains() {

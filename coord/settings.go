@@ -94,6 +94,7 @@ type TopicConfig struct {
 	QuotaRequests     int64
 
 	MinISR            int64
+	MinRacks          int64 // see Topic.MinRacks
 	ReplicaLagTime    time.Duration
 	ReplicaLagRecords int64  // 0: no limit
 	Pool              string // "": the brokers without a pool
@@ -146,7 +147,7 @@ const maxSettingValue = 64
 
 // topicSettings has one row per key, ascending. A bound may be moved in a later
 // version: it holds for what is asked, not for what is already stored.
-var topicSettings = sortSettings(level1Settings, level2Settings, level3Settings)
+var topicSettings = sortSettings(level1Settings, level2Settings, level3Settings, level4Settings)
 
 // sortSettings merges the settings of each feature level, from level 1 on.
 func sortSettings(levels ...[]TopicSetting) (all []TopicSetting) {
@@ -272,6 +273,11 @@ var level3Settings = []TopicSetting{
 		"with time.type=event, refuse a batch with a record this far ahead of the broker's clock")),
 	limit(duration("time.max.behind", none, time.Millisecond, 36500*day, func(c *TopicConfig) *time.Duration { return &c.MaxTimeBehind },
 		"with time.type=event, refuse a batch with a record this far behind the broker's clock")),
+}
+
+var level4Settings = []TopicSetting{
+	measure(KeyMinRacks, "1", 1, MaxReplicas, func(c *TopicConfig) *int64 { return &c.MinRacks }, parseWhole, formatWhole,
+		"racks that the in-sync replicas must span to commit a record"),
 }
 
 // TopicSettings lists every key a topic's settings may have, ascending.

@@ -94,10 +94,11 @@ func (t *Topic) dueMinISR() int64 {
 }
 
 // pinned returns own with the overrides that keep config in force under other defaults.
+// A default for min.insync.racks describes a cluster's sites, so it does not travel with a topic.
 func pinned(config TopicConfig, own, inherited []wire.Setting) []wire.Setting {
 	unpinned, _, _ := readSettings(own, inherited...)
 	for _, s := range topicSettings {
-		if value := s.format(&config); value != s.format(&unpinned) && s.Key != KeyMirrorRole {
+		if value := s.format(&config); value != s.format(&unpinned) && s.Key != KeyMirrorRole && s.Key != KeyMinRacks {
 			own = append(kafkaconfig.Without(own, s.Key), wire.Setting{Key: s.Key, Value: value})
 		}
 	}

@@ -38,7 +38,7 @@ func TestSettings(t *testing.T) {
 	f(func(c *TopicConfig) {
 		*c = TopicConfig{FlushBytes: 64 << 20, FlushInterval: time.Second, SegmentBytes: 1 << 30, SegmentAge: 7 * day,
 			RetentionAge: 7 * day, MaxBatchBytes: 1 << 20, IndexInterval: 4 << 10, ProducerRetention: day,
-			MinISR: 1, ReplicaLagTime: 5 * time.Second, TombstoneRetention: day, DirtyRatio: 0.5}
+			MinISR: 1, MinRacks: 1, ReplicaLagTime: 5 * time.Second, TombstoneRetention: day, DirtyRatio: 0.5}
 	})
 	f(func(c *TopicConfig) { c.Flush = FlushSync }, "flush=sync")
 	f(func(c *TopicConfig) {

@@ -98,7 +98,7 @@ func (x *transition) pruneSuccession() {
 	eligible := func(n wire.NodeID) bool { return slices.Contains(x.ELR, n) }
 	x.resigned = filter(x.resigned, eligible)
 	x.unverified = filter(x.unverified, func(n wire.NodeID) bool {
-		return eligible(n) || n == x.Leader && len(x.ISR) < x.minISR
+		return eligible(n) || n == x.Leader && !x.canCommit(x.ISR)
 	})
 	x.successor = filter(x.successor, x.InSync)
 	if x.old.HandingOver() && !x.HandingOver() {

@@ -69,7 +69,7 @@ func (c AlterTopic) altered(image *Image, old *Topic) (*Topic, error) {
 		return nil, err
 	}
 	for _, key := range keys {
-		if old.Internal() && key != keyMinISR && (old.ID != AuditTopic || !strings.HasPrefix(key, "retention.")) {
+		if old.Internal() && key != keyMinISR && key != KeyMinRacks && (old.ID != AuditTopic || !strings.HasPrefix(key, "retention.")) {
 			return nil, wire.Errorf(wire.CodeInvalidSetting, "%s of the internal topic %s cannot be changed", key, old.Name)
 		}
 	}
@@ -100,13 +100,13 @@ func (c AlterTopic) altered(image *Image, old *Topic) (*Topic, error) {
 // partition to that many replicas unless replication is 0.
 func (d *decision) alter(t *Topic, replication int) error {
 	d.emit(alteration(t, t.PurgeAt))
-	newMinISR := t.Config.MinISR != d.image.TopicByID(t.ID).Config.MinISR
+	old := d.image.TopicByID(t.ID).Config
 	for n, p := range t.States {
 		x := d.begin(t, n)
-		if newMinISR {
+		if t.Config.MinISR != old.MinISR {
 			// Eligibility rests on the old value having stopped the high watermark.
-			// Without a leader it stands still under any value.
-			if x.PartitionEpoch++; x.Leader != wire.NoNode {
+			// Without a leader, or in too few racks, it stands still under any value.
+			if x.PartitionEpoch++; x.Leader != wire.NoNode && d.image.Spans(x.ISR, min(t.MinRacks(p), int(old.MinRacks))) {
 				x.ELR, x.LastKnown = nil, with(x.LastKnown, x.ELR...)
 			}
 		}
@@ -114,6 +114,9 @@ func (d *decision) alter(t *Topic, replication int) error {
 			if err := x.resize(t, replication); err != nil {
 				return err
 			}
+		}
+		if err := x.checkMinRacks(old.MinRacks); err != nil {
+			return err
 		}
 		x.finish()
 	}

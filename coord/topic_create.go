@@ -242,7 +242,7 @@ func (c CreateInternalTopic) decide(d *decision) error {
 	}
 	t := &Topic{Name: spec.name, ID: c.ID, Created: d.now.Wall}
 	durable := []wire.Setting{{Key: "flush", Value: "sync"}, {Key: "retention.age", Value: none}}
-	if err := t.configure(slices.Concat(spec.settings, durable)); err != nil {
+	if err := t.configure(slices.Concat(spec.settings, durable), d.image.defaultsFor(t, nil)...); err != nil {
 		return err
 	}
 	d.emit(topicAdded{t})

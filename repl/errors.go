@@ -55,3 +55,11 @@ func definite(err error) error {
 	}
 	return refusal
 }
+
+// These have the codes of min.insync.replicas, which every native and Kafka client retries.
+var (
+	errMinRacks = &wire.Error{Code: wire.CodeNotEnoughReplicas, RetryAfter: errMinISR.RetryAfter,
+		Message: "the in-sync replicas span fewer racks than min.insync.racks"}
+	errMinRacksAfter = &wire.Error{Code: wire.CodeNotEnoughReplicasAfterAppend, RetryAfter: errMinISRAfter.RetryAfter,
+		Message: "the in-sync replicas fell below min.insync.racks while the request waited; it may still take effect"}
+)

@@ -43,7 +43,7 @@ func (l *leader) suspended() bool {
 		return false
 	}
 	a := l.role.newest.Load()
-	irreplaceable := len(a.Replicas) <= 1 || len(a.ISR) == 1 && a.MinISR <= 1
+	irreplaceable := len(a.Replicas) <= 1 || len(a.ISR) == 1 && a.MinISR <= 1 && !a.TooFewRacks
 	return a.Leader == l.set.config.Self && !irreplaceable && !slices.ContainsFunc(a.Replicas, func(n wire.NodeID) bool {
 		_, at, ok := l.source.Position(n)
 		return ok && at.LeaderEpoch == a.LeaderEpoch

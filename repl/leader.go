@@ -52,6 +52,7 @@ func (l *leader) assignFollowers(now mem.Now) {
 	defer l.mu.Unlock()
 	a, c := l.role.current, &l.set.config
 	l.tracker.Eligible = func(n wire.NodeID, brokerEpoch int64) bool { return c.Eligible(l.log.name.ID, n, brokerEpoch) }
+	l.tracker.TooFewRacks, l.tracker.MinLagTime = a.TooFewRacks && !mem.Mutant("commit on one rack"), a.MinLagTime
 	l.tracker.Assign(c.Self, a.PartitionEpoch, a.Replicas, a.ISR, a.MinISR, now.Mono)
 	l.source.MarkChanged()
 }
@@ -70,9 +71,18 @@ func (l *leader) refusal(w *Write) error {
 	case l.repairer.Incomplete():
 		return errRepairing
 	case w.Acks == wire.AcksAll && l.tracker.BelowMinimum():
-		return errMinISR
+		refused, _ := l.belowMinimum()
+		return refused
 	}
 	return nil
+}
+
+// belowMinimum returns the errors for new and for waiting requests while the ISR cannot commit.
+func (l *leader) belowMinimum() (refused, late error) {
+	if a := l.role.current; len(a.ISR) >= a.MinISR {
+		return errMinRacks, errMinRacksAfter
+	}
+	return errMinISR, errMinISRAfter
 }
 
 // contested reports whether an electable replica may still hold records of earlier
@@ -113,8 +123,9 @@ func (l *leader) readPositions() {
 // It reports whether the leader is suspended.
 func (l *leader) failUnreachable() (suspended bool) {
 	if l.tracker.BelowMinimum() {
-		l.writer.replicated.Fail(errMinISRAfter)
-		l.trims.Fail(errMinISRAfter)
+		_, late := l.belowMinimum()
+		l.writer.replicated.Fail(late)
+		l.trims.Fail(late)
 	}
 	if !l.suspended() {
 		return false

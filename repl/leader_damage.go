@@ -80,7 +80,7 @@ func (l *leader) skippable(from wire.Offset) (epoch wire.Epoch, to wire.Offset, 
 	}
 	log := l.log.view()
 	if lost.To > l.log.offsets.highWatermark {
-		if len(l.role.current.ISR) > 1 || l.role.current.MinISR > 1 && l.awaitSuccessor() {
+		if len(l.role.current.ISR) > 1 || l.tracker.BelowMinimum() && l.awaitSuccessor() {
 			l.reportUnfit(&lost)
 			return 0, 0, false
 		}
@@ -112,7 +112,7 @@ func (l *leader) maybeResign() {
 		return
 	}
 	intact := func(f isr.Follower) bool { return f.InSync && f.Connected && !f.Position.Damaged }
-	if len(l.role.current.ISR) > l.role.current.MinISR && slices.ContainsFunc(l.tracker.Followers, intact) {
+	if a := l.role.current; len(a.ISR) > a.MinISR && !a.RacksNeedLeader && slices.ContainsFunc(l.tracker.Followers, intact) {
 		l.reportUnfit(why)
 	}
 }

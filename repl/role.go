@@ -3,6 +3,7 @@ package repl
 import (
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/isr"
@@ -38,6 +39,12 @@ type Assignment struct {
 	HandOver bool
 	// Disputes makes a follower report LeaderStale and wait, instead of going offline.
 	Disputes bool
+	// TooFewRacks says that the ISR spans fewer racks than min.insync.racks, and so commits
+	// nothing. RacksNeedLeader says that it would without the leader.
+	TooFewRacks, RacksNeedLeader bool
+	// MinLagTime is how long a follower must be behind before the leader proposes to drop
+	// it, whatever the Settings say.
+	MinLagTime time.Duration
 }
 
 // rewriteEpoch returns the newest epoch that may have given up committed records, or 0.

@@ -37,6 +37,9 @@ type NodeThrottle struct {
 	DirMoves int64 // between its directories
 }
 
+// WitnessPool is the pool of the brokers that vote and hold no replicas. No topic can name it.
+const WitnessPool = "@witness"
+
 // A NodeDescription describes one broker.
 type NodeDescription struct {
 	ID                NodeID

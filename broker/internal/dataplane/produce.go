@@ -130,7 +130,7 @@ func (p *Produce) admit(image *coord.Image, i int) error {
 	if err != nil {
 		return err
 	}
-	fence, err := p.checkRouting(i, topic, partition)
+	fence, err := p.checkRouting(image, i, topic, partition)
 	if err != nil {
 		return err
 	}

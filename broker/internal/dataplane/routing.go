@@ -20,7 +20,7 @@ var (
 )
 
 // checkRouting returns the fence for batch i.
-func (p *Produce) checkRouting(i int, topic *coord.Topic, leader *repl.Partition) (routingFence, error) {
+func (p *Produce) checkRouting(image *coord.Image, i int, topic *coord.Topic, leader *repl.Partition) (routingFence, error) {
 	if len(p.Routing) == 0 || p.Routing[i] == 0 {
 		return routingFence{}, nil
 	}
@@ -29,7 +29,7 @@ func (p *Produce) checkRouting(i int, topic *coord.Topic, leader *repl.Partition
 	switch {
 	case routing > len(topic.Partitions):
 		return f, errRoutingAhead
-	case f.stale && !followersAgree(leader, f.epoch, topic.Config.MinISR):
+	case f.stale && !followersAgree(image, topic, leader, f.epoch):
 		return f, errFenceOpen
 	}
 	return f, nil
@@ -38,18 +38,19 @@ func (p *Produce) checkRouting(i int, topic *coord.Topic, leader *repl.Partition
 // followersAgree reports whether every replica that could lead next has matched
 // its log to this leader's. Until then one of them may hold an earlier attempt
 // at a batch, which a producer that is refused here would also send elsewhere.
-func followersAgree(leader *repl.Partition, epoch wire.Epoch, minISR int64) bool {
+func followersAgree(image *coord.Image, topic *coord.Topic, leader *repl.Partition, epoch wire.Epoch) bool {
 	if leader.View().Epoch != epoch {
 		return false
 	}
+	var isr []wire.NodeID
 	for _, r := range leader.Progress() {
 		if r.InSync && r.End < 0 {
 			return false
 		} else if r.InSync {
-			minISR--
+			isr = append(isr, r.Node)
 		}
 	}
-	return minISR <= 0
+	return image.CanCommit(topic, topic.States[leader.ID().Partition], isr)
 }
 
 func (f routingFence) applyTo(w *repl.Write) {

@@ -84,6 +84,9 @@ type Tracker struct {
 	Eligible   func(wire.NodeID, int64) bool // whether a broker epoch may join
 	Followers  []Follower
 
+	MinLagTime  time.Duration // no follower leaves before it has been behind this long
+	TooFewRacks bool          // of the ISR that the next Assign takes in
+
 	partitionEpoch int32
 	short          bool // the committed ISR is below the minimum
 	matched        bool
@@ -97,7 +100,7 @@ func (t *Tracker) Assign(self wire.NodeID, partitionEpoch int32, replicas, isr [
 	if settled {
 		t.partitionEpoch, t.inFlight = partitionEpoch, false
 	}
-	t.short = len(isr) < minISR
+	t.short = len(isr) < minISR || t.TooFewRacks
 	old := t.Followers
 	t.Followers = nil
 	for _, n := range replicas {
@@ -120,7 +123,7 @@ func (t *Tracker) Assign(self wire.NodeID, partitionEpoch int32, replicas, isr [
 	}
 }
 
-// BelowMinimum reports whether the committed ISR is smaller than min.insync.replicas.
+// BelowMinimum reports whether the committed ISR is below min.insync.replicas or min.insync.racks.
 func (t *Tracker) BelowMinimum() bool { return t.short }
 
 // Advance takes in the leader's log end and returns the offset below which the
@@ -166,7 +169,7 @@ func (t *Tracker) belongs(f *Follower, highWatermark, end wire.Offset, now time.
 		return f.counted >= highWatermark && t.candidate(f, end) && t.Eligible(f.Node, f.BrokerEpoch)
 	}
 	tooFar := t.LagRecords > 0 && f.counted >= 0 && int64(end-f.Position.End) > t.LagRecords
-	return now-f.caughtUp < t.LagTime && !tooFar
+	return now-f.caughtUp < t.LagTime && !tooFar || now-f.caughtUp < t.MinLagTime
 }
 
 // Propose returns the followers of the ISR to propose now, if any proposal is
@@ -224,6 +227,7 @@ func (t *Tracker) Deadline(end wire.Offset, now time.Duration) (at time.Duration
 		switch f := &t.Followers[i]; {
 		case f.InSync && !f.current:
 			sooner(f.caughtUp + t.LagTime)
+			sooner(f.caughtUp + t.MinLagTime)
 		case f.joining && !f.current:
 			sooner(f.caughtUp + joinLag)
 		case !f.InSync && !f.joining && t.candidate(f, end):

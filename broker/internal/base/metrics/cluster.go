@@ -24,7 +24,7 @@ func ClusterHealth(image *coord.Image) (h Health) {
 			if p.Leader == wire.NoNode {
 				h.Offline++
 			}
-			if len(p.ISR) < int(t.Config.MinISR) {
+			if !image.CanCommit(t, p, p.ISR) {
 				h.UnderMinISR++
 			}
 			if UnderReplicated(p) {
@@ -53,6 +53,6 @@ func Cluster(w *Writer, self wire.NodeID, metadata *coord.Coord) {
 		w.Sample(Bool(!b.Fenced), strconv.Itoa(int(b.Node)))
 	}
 	w.Gauge("teralog_cluster_partitions_offline", "Partitions of the cluster without a leader.", float64(h.Offline))
-	w.Gauge("teralog_cluster_partitions_under_min_isr", "Partitions of the cluster with fewer in-sync replicas than min.insync.replicas.", float64(h.UnderMinISR))
+	w.Gauge("teralog_cluster_partitions_under_min_isr", "Partitions of the cluster with in-sync replicas below min.insync.replicas or min.insync.racks.", float64(h.UnderMinISR))
 	w.Gauge("teralog_cluster_partitions_under_replicated", "Partitions of the cluster with a replica that is out of sync.", float64(h.UnderReplicated))
 }

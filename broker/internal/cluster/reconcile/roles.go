@@ -126,9 +126,12 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 	}
 	rep.assigned, rep.reassign = state, false
 	rewindEpoch, rewindOffset := r.image.Rewind(rep.id)
+	racks := t.MinRacks(state)
+	followers := slices.DeleteFunc(slices.Clone(state.ISR), func(n wire.NodeID) bool { return n == state.Leader })
 	rep.p.Assign(repl.Assignment{
 		Leader: state.Leader, LeaderEpoch: state.LeaderEpoch, PartitionEpoch: state.PartitionEpoch,
 		Replicas: state.Replicas, ISR: state.ISR, MinISR: int(t.Config.MinISR),
+		TooFewRacks: !r.image.Spans(state.ISR, racks), RacksNeedLeader: !r.image.Spans(followers, racks),
 		UncleanEpoch: state.LossEpoch, Tiered: t.Config.Tiered,
 		RewindEpoch: rewindEpoch, RewindOffset: rewindOffset, Adding: slices.Contains(state.Adding, r.self),
 		HandOver: state.HandingOver(), Disputes: r.image.Level() >= coord.Level4, UnverifiedEpoch: state.UnverifiedEpoch,

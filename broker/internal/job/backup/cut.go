@@ -75,7 +75,7 @@ func (d *driver) checkReady() error {
 	image := d.s.Node.Image()
 	for t := range included(image) {
 		for n, p := range t.States {
-			if p.Leader == wire.NoNode || len(p.ISR) < int(t.Config.MinISR) {
+			if p.Leader == wire.NoNode || !image.CanCommit(t, p, p.ISR) {
 				return waiting("%s/%d has no leader, or too few in-sync replicas", t.Name, n)
 			}
 		}

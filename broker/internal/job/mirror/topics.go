@@ -15,7 +15,7 @@ import (
 )
 
 // These describe the source's brokers, and are never copied.
-var localSettings = []string{coord.KeyMirrorRole, "leader.rack", "min.insync.replicas", "owner", "pool", "quota.bytes", "quota.requests"}
+var localSettings = []string{coord.KeyMirrorRole, "leader.rack", coord.KeyMinRacks, "min.insync.replicas", "owner", "pool", "quota.bytes", "quota.requests"}
 
 // activeLink returns the link of a topic that this mirror writes.
 func (r *round) activeLink(name string) (link, bool) {

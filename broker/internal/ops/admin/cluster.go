@@ -75,7 +75,7 @@ func countPartitions(resp *wire.DescribeClusterResponse, image *coord.Image) {
 			resp.Partitions++
 			count(&resp.Offline, p.Leader == wire.NoNode)
 			count(&resp.UnderReplicated, p.UnderReplicated())
-			count(&resp.UnderMinISR, int64(len(p.ISR)) < t.Config.MinISR)
+			count(&resp.UnderMinISR, !image.CanCommit(t, p, p.ISR))
 			count(&resp.Moving, p.Moving())
 		}
 	}
