@@ -532,8 +532,11 @@ func operationCases(x *subject) map[string]operationCase {
 		"mirror.check": {requests: []any{
 			&wire.CheckMirrorRequest{Spec: wire.MirrorSpec{Source: []string{testcluster.Addr(1)}}},
 		}},
-		"mirror.fetch":           {requests: []any{&wire.MirrorFetchRequest{MaxBytes: 1000, Partitions: from}}},
-		"mirror.hold-tombstones": {requests: []any{&wire.MirrorHoldRequest{Topic: x.id}}},
+		"mirror.fetch":               {requests: []any{&wire.MirrorFetchRequest{MaxBytes: 1000, Partitions: from}}},
+		"mirror.copy-access":         {requests: []any{manageapi.Request(manageapi.MirrorAccess, nil)}},
+		"mirror.list-group-settings": {requests: []any{manageapi.Request(manageapi.MirrorGroupSettings, nil)}},
+		"mirror.list-handlers":       {requests: []any{manageapi.Request(manageapi.MirrorHandlers, nil)}},
+		"mirror.hold-tombstones":     {requests: []any{&wire.MirrorHoldRequest{Topic: x.id}}},
 		"mirror.move-delays": {also: allowances(ops.Rights{Topic: wire.OpAlterConfigs}), requests: []any{
 			&wire.ExportDelaysRequest{Target: id, Remove: make([]wire.MovedDelay, 1)},
 		}},

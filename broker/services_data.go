@@ -154,13 +154,18 @@ func (b *Broker) coordinatorService() (service, error) {
 func (b *Broker) mirrorService() (service, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	n := b.node
+	certificateField := ""
+	if b.config.TLSClientCA != "" && b.logins.CertificateField != "none" {
+		certificateField = b.logins.CertificateField
+	}
 	s := mirror.New(mirror.Config{
 		Node: n.ID(), Cluster: n.Cluster(), Work: b.work, Wheel: b.work.Wheel(), Now: b.env.Now, Data: b.data, Net: n.Net(),
 		Dial: b.env.mirrorDialer(ctx), Image: n.Image, Controller: n.Coord().Controller, Barrier: n.Barrier, Submit: n.Submit,
 		CallCoordinator: b.coordinators.Locator.Call, Tiered: b.config.TierURL != "", StateChanged: b.reportMirror,
-		DialKafka: b.env.kafkaDialer(ctx), AlterACLs: b.security.AlterACLs,
+		DialKafka: b.env.kafkaDialer(ctx), AlterACLs: b.security.AlterACLs, Trail: b.security.Trail,
 		Logins: mirror.Logins{
 			Required: b.logins.Required, Passwords: b.logins.Passwords, Subjects: b.logins.CertificateField == "subject",
+			CertificateField: certificateField,
 		},
 		Overtaken: func(name, gap string) {
 			b.events.Record(events.MirrorOvertaken, slog.String("mirror", name), slog.String("err", gap))

@@ -18,7 +18,7 @@ type MirrorSpec struct {
 	// promoted by force. Their records beyond the fork are quarantined.
 	Failback bool
 	Access   MirrorAccess
-	ACLs     bool // copy the ACLs of a Kafka source; from version 1
+	ACLs     bool // copy ACLs, and from Teralog also users and quotas; from version 1
 }
 
 // KafkaScheme precedes the first address of a source that speaks Kafka's protocol.

@@ -34,7 +34,7 @@ func newMirrorFlags(f *flags) *mirrorFlags {
 	m.codec = f.choice("compression", "compression of the transfer", "snappy", "zstd", "gzip", "none")
 	f.IntVar(&m.replication, "replicas", 0, "replication factor of new topics; 0: this cluster's default")
 	f.BoolVar(&m.failback, "failback", false, "take over topics from which the source was promoted by force, quarantining their later records")
-	f.BoolVar(&m.acls, "acls", false, "copy the ACLs of a Kafka source, and follow their changes")
+	f.BoolVar(&m.acls, "acls", false, "copy ACLs, from Teralog also users and quotas, and follow their changes")
 	f.StringVar(&m.mechanism, "source-mechanism", "", "login at a Kafka source: scram-sha-256 (the default), scram-sha-512 or plain")
 	f.StringVar(&m.user, "source-user", "", "user in the source cluster")
 	f.StringVar(&m.passwordFile, "source-password-file", "", "file with the password of --source-user (or TERALOG_CLIENT_SOURCE_PASSWORD)")

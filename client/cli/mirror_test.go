@@ -29,7 +29,7 @@ func TestMirror(t *testing.T) {
 	s.fails(create+" --rate fast", "", exitUsage, "--rate")
 	s.fails(create+" --source-user u", "", exitUsage, "password")
 	s.fails("mirror status dr", "", exitNotFound, "no mirror")
-	s.fails(create+" --acls", "", exitUsage, "kafka://")
+	s.fails(create+" --source-mechanism plain", "", exitUsage, "kafka://")
 	shows(create+" --dry-run", "SIZE orders 1 2")
 	s.run(create+" --rate 10MB/s", "")
 	s.run("mirror alter dr --compression zstd", "")

@@ -95,7 +95,20 @@ if ((level >= 3)); then
 	mirror_kafka
 fi
 
+# A mirror that has copied a user, a rule and a quota from the source of mirror_kafka.
+mirror_access() {
+	local native=127.0.0.1:$((port + 20))
+	echo sample-password >"$work/password"
+	at_source topic create standby
+	at_source user create carol --password-file "$work/password"
+	at_source acl allow --principal carol --topic standby --op read
+	at_source quota set --tenant copied --bytes 1MiB
+	"$bin" mirror create access --source "$native" --topics standby --acls
+	sleep 3
+}
+
 if ((level >= 4)); then
+	mirror_access
 	"$bin" topic create synced -c flush=sync -c segment.bytes=4096 -c max.batch.bytes=4096
 	for first in $(seq 0 100 900); do seq "$first" $((first + 99)) | "$bin" produce synced -q; done
 	"$bin" partition transfer-leader synced/0

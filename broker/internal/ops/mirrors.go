@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -29,6 +30,14 @@ var mirrorOps = []*Operation{
 	// What another cluster's mirror asks of its source. The data plane checks the fetch.
 	{Name: "mirror.fetch", Needs: Rights{Topic: read}, native: via(mirrors, (*mirror.Service).ServeFetch),
 		check: checkedLater},
+	{Name: "mirror.copy-access", Needs: Rights{Cluster: alter}, Superuser: true, Audit: "mirror.copy-access",
+		native: viaJSON(mirrors, (*mirror.Service).ServeAccess), actions: []any{manageapi.MirrorAccess},
+		check: on(checkCopyAccess)},
+	// Like other listings, these two leave out the groups that the caller may not describe.
+	{Name: "mirror.list-group-settings", Open: true,
+		native: viaJSON(mirrors, (*mirror.Service).ServeGroupSettings), actions: []any{manageapi.MirrorGroupSettings}},
+	{Name: "mirror.list-handlers", Open: true,
+		native: viaJSON(mirrors, (*mirror.Service).ServeHandlers), actions: []any{manageapi.MirrorHandlers}},
 	{Name: "mirror.hold-tombstones", Needs: Rights{Topic: read}, native: handle(holdForMirror),
 		check: on(func(c *check, r *wire.MirrorHoldRequest) { c.needTopic(r.Topic) })},
 	{Name: "mirror.move-delays", Needs: Rights{Topic: read}, Note: "also `alter-configs`", Audit: "mirror.move-delays",
@@ -56,6 +65,14 @@ func checkAlterMirror(c *check, r *wire.AlterMirrorRequest) {
 func checkDryRun(c *check, r *wire.CheckMirrorRequest) {
 	if len(r.Spec.Source) > 0 {
 		c.audit(cluster, "", "mirror %.249q source %.500s", r.Spec.Name, mirrorSource(r.Spec))
+	}
+}
+
+// checkCopyAccess audits the requests that reveal password verifiers.
+func checkCopyAccess(c *check, m *wire.ManageRequest) {
+	var r manageapi.EntriesRequest
+	if manageapi.Decode(m.Body, &r) == nil && !r.VersionOnly {
+		c.audit(cluster, "", "for cluster %v", r.Cluster)
 	}
 }
 

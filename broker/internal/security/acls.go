@@ -50,6 +50,14 @@ type aclChange struct {
 	remove bool
 }
 
+func (c aclChange) record() wire.AuditRecord {
+	r := wire.AuditRecord{Action: "acl.create", ResourceType: c.Type.String(), Resource: c.Name, Detail: c.String()}
+	if c.remove {
+		r.Action = "acl.delete"
+	}
+	return r
+}
+
 // AlterACLs removes and adds ACLs, with an audit record for each that changes.
 // A large request takes several entries. Restrictions go first, so that no
 // intermediate state allows what neither the old nor the new one does.
@@ -108,10 +116,7 @@ func (s *Service) applyACLs(who *admission.Caller, image *coord.Image, changes [
 	for size := 0; len(changes) > 0 && size < coord.MaxValueBytes*3/4; changes = changes[1:] {
 		c, key := changes[0], acl.Key(changes[0].ACL)
 		old, _ := image.Get(acl.Table, key)
-		r := wire.AuditRecord{Action: "acl.create", ResourceType: c.Type.String(), Resource: c.Name, Detail: c.String()}
-		if c.remove {
-			r.Action = "acl.delete"
-		}
+		r := c.record()
 		put.Ops = append(put.Ops, coord.Op{Table: acl.Table, Key: key, Delete: c.remove, Expect: cmp.Or(old.Version, coord.Absent)})
 		records, size = append(records, r), size+s.Trail.Size(who, r)
 	}

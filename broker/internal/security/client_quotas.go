@@ -33,13 +33,18 @@ func (s *Service) SetClientQuotas(who *admission.Caller, req *wire.SetClientQuot
 		cmd := coord.Put{Request: req.Request}
 		for _, q := range req.Quotas {
 			cmd.Ops = append(cmd.Ops, admission.ClientQuotaOp(q))
-			records = append(records, wire.AuditRecord{
-				Action: "quota.set", ResourceType: "client", Resource: q.Client, Detail: fmt.Sprintf("user=%q %s=%.17g", q.User, q.Limit, q.Value),
-			})
+			records = append(records, clientQuotaRecord(q))
 		}
 		s.Publish(s.Trail.Wrap(who, cmd, records...), done)
 	})
 }
+
+func clientQuotaRecord(q wire.ClientQuota) wire.AuditRecord {
+	detail := fmt.Sprintf("user=%q %s=%.17g", q.User, q.Limit, q.Value)
+	return wire.AuditRecord{Action: "quota.set", ResourceType: "client", Resource: q.Client, Detail: detail}
+}
+
+var errTooManyClientQuotas = wire.Errorf(wire.CodeTooLarge, "a cluster holds at most %d client quotas", maxClientQuotas)
 
 func checkClientQuotas(image *coord.Image, quotas []wire.ClientQuota) error {
 	if len(quotas) > maxClientQuotaChanges {
@@ -55,7 +60,7 @@ func checkClientQuotas(image *coord.Image, quotas []wire.ClientQuota) error {
 			continue
 		}
 		if count++; count > maxClientQuotas {
-			return wire.Errorf(wire.CodeTooLarge, "a cluster holds at most %d client quotas", maxClientQuotas)
+			return errTooManyClientQuotas
 		}
 	}
 	return nil

@@ -34,11 +34,15 @@ func (s *Service) SetQuota(who *admission.Caller, req *wire.SetQuotaRequest, rep
 			done(err)
 			return
 		}
-		s.Publish(s.Trail.Wrap(who, coord.Put{Request: req.Request, Ops: []coord.Op{op}}, wire.AuditRecord{
-			Action: "quota.set", ResourceType: string(q.Scope), Resource: q.Name,
-			Detail: fmt.Sprintf("bytes=%d requests=%d connections=%d partitions=%d", q.Bytes, q.Requests, q.Connections, q.Partitions),
-		}), done)
+		s.Publish(s.Trail.Wrap(who, coord.Put{Request: req.Request, Ops: []coord.Op{op}}, quotaRecord(q)), done)
 	})
+}
+
+func quotaRecord(q wire.Quota) wire.AuditRecord {
+	return wire.AuditRecord{
+		Action: "quota.set", ResourceType: string(q.Scope), Resource: q.Name,
+		Detail: fmt.Sprintf("bytes=%d requests=%d connections=%d partitions=%d", q.Bytes, q.Requests, q.Connections, q.Partitions),
+	}
 }
 
 // quotaOp validates a change, and returns the resulting quota and its write.

@@ -38,11 +38,17 @@ func ClientQuotaOp(q wire.ClientQuota) coord.Op {
 // ClientQuotas returns the quotas in ClientQuotaTable, ascending by user.
 func ClientQuotas(image *coord.Image) (all []wire.ClientQuota) {
 	for item := range image.Items(ClientQuotaTable, "") {
-		user, rest, _ := strings.Cut(item.Key, "\x00")
-		limit, client, _ := strings.Cut(rest, "\x00")
-		all = append(all, wire.ClientQuota{User: user, Client: client, Limit: limit, Value: math.Float64frombits(wire.NewReader(item.Value).U64())})
+		all = append(all, DecodeClientQuota(item))
 	}
 	return all
+}
+
+// DecodeClientQuota reads an item of ClientQuotaTable.
+func DecodeClientQuota(item coord.Item) wire.ClientQuota {
+	user, rest, _ := strings.Cut(item.Key, "\x00")
+	limit, client, _ := strings.Cut(rest, "\x00")
+	value := math.Float64frombits(wire.NewReader(item.Value).U64())
+	return wire.ClientQuota{User: user, Client: client, Limit: limit, Value: value}
 }
 
 // StoredClientQuota returns the Value that ClientQuotaTable has for q, or 0.

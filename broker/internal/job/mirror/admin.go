@@ -186,6 +186,9 @@ func (s *Service) checkSource(co *task.Coro, rec *record) error {
 	} else if err == nil && rec.state == wire.MirrorDraining {
 		err = r.sealSource(co)
 	}
+	if err == nil && !rec.FromKafka() {
+		err = entryCopier{r}.syncAccess(co)
+	}
 	if err == nil {
 		rec.cluster = r.source.cluster
 		return nil

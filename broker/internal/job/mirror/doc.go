@@ -15,6 +15,8 @@
 // A planned promotion seals the source and drains it. Once it can no longer be
 // cancelled it moves the delayed records, and only then makes the copies writable.
 //
+// The entries*.go files copy users, ACLs, quotas and group settings.
+//
 // A Kafka source is read through package kafkasource; the kafka_*.go files hold what
 // differs. It cannot be sealed, so a promotion checks that it stands still.
 //

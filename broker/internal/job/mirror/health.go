@@ -37,8 +37,9 @@ func (r *runner) updateTrouble() trouble {
 		t.cause = cmp.Or(r.failure, r.manager.problem)
 	}
 	if r.Controller() == r.Node {
-		if t.overtaken = r.gap; len(r.manager.unreadable) > 0 {
-			t.leftOut = slices.Min(r.manager.unreadable)
+		t.overtaken = r.gap
+		if names := slices.Concat(r.manager.unreadable, r.manager.hidden); len(names) > 0 {
+			t.leftOut = slices.Min(names)
 		}
 	}
 	for _, p := range r.partitions {
@@ -52,13 +53,14 @@ func (r *runner) updateTrouble() trouble {
 
 // Health reports the mirrors that have stopped or keep failing.
 func (s *Service) Health(r *health.Report) {
+	s.accessHealth(r)
 	for _, m := range *cmp.Or(s.stats.Load(), new([]stats)) {
 		t, command := m.trouble, "teralog mirror status "+health.Quote(m.name)
 		if t.failure != "" {
 			r.Problem("mirror_failed", fmt.Sprintf("mirror %q has stopped copying %s", m.name, t.failure), command)
 		}
 		if t.leftOut != "" {
-			r.Warning("mirror_incomplete", fmt.Sprintf("mirror %q leaves out retries or dead letters, such as %s: in the source, its user needs read on their group and on the group's topics", m.name, t.leftOut), command)
+			r.Warning("mirror_incomplete", fmt.Sprintf("mirror %q leaves out retries or dead letters, such as %s: in the source, its user needs read on them, or on their group and on the group's topics", m.name, t.leftOut), command)
 		}
 		if t.overtaken != "" {
 			r.Problem("mirror_overtaken", fmt.Sprintf("mirror %q has a gap in %s", m.name, t.overtaken), command)

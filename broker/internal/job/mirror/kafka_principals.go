@@ -14,6 +14,8 @@ type Logins struct {
 	Required  bool
 	Passwords bool
 	Subjects  bool // tls-principal = subject
+
+	CertificateField string // tls-principal; "" without client certificates
 }
 
 // subjectStart matches the names that Kafka takes from certificates, unless it has mapping rules.

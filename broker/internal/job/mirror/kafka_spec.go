@@ -39,8 +39,10 @@ func checkAddresses(spec wire.MirrorSpec) error {
 // checkKafka checks the options that depend on the kind of source.
 func checkKafka(image *coord.Image, spec wire.MirrorSpec) error {
 	switch m := spec.Access.Mechanism; {
-	case !spec.FromKafka() && (spec.ACLs || m != ""):
-		return invalid("--acls and --source-mechanism need a source that begins with %s", wire.KafkaScheme)
+	case !spec.FromKafka() && m != "":
+		return invalid("--source-mechanism needs a source that begins with %s", wire.KafkaScheme)
+	case !spec.FromKafka() && spec.ACLs:
+		return image.Require(coord.Level4, "--acls with a Teralog source")
 	case !spec.FromKafka():
 		return nil
 	case spec.Failback:

@@ -25,6 +25,9 @@ type manager struct {
 	problem                    string
 	copied                     map[string][]wire.GroupOffset // by group
 	unreadable                 []string                      // the handlers' topics that are left out
+	hidden                     []string                      // those that the source does not even list
+	access, settings           listing                       // of a Teralog source
+	oldUntil                   time.Duration                 // see ifSupported
 	still                      standstill                    // of a Kafka source that is being drained
 }
 
@@ -84,7 +87,7 @@ func (r *round) run(co *task.Coro) error {
 	switch r.state {
 	case wire.MirrorRunning:
 		return co.Steps(r.confirm, r.observe, r.recordFailures, r.listSource,
-			r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.renewHolds, r.collectGarbage)
+			r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(entryCopier{r}.sync), r.renewHolds, r.collectGarbage)
 	case wire.MirrorDraining:
 		if err := r.confirm(co); err != nil {
 			return err
@@ -105,7 +108,7 @@ func (r *round) drainSource(co *task.Coro) error {
 	return co.Steps(
 		r.listSource, r.syncTopics, r.drainDelayTopics, r.sealSource, r.observe, r.awaitDrained,
 		r.listSource, r.syncTopics, r.observe, r.awaitDrained, // what the source has added meanwhile
-		r.checkDelays, r.syncGroups, r.releaseHolds,
+		r.checkDelays, r.syncGroups, entryCopier{r}.sync, r.releaseHolds,
 	)
 }
 
@@ -259,7 +262,7 @@ func (r *round) collectGarbage(co *task.Coro) error {
 // forget deletes the gaps, the links and the notes of copied ACLs, and then the record.
 func (r *round) forget(co *task.Coro) error {
 	image := r.Image()
-	ops := dropGaps(image, r.Name)
+	ops := append(dropGaps(image, r.Name), coord.Op{Table: accessTable, Key: r.Name, Delete: true})
 	for item := range image.Items(linksTable, "") {
 		if l, _ := readLink(image, item); l.mirror == r.Name {
 			ops = append(ops, coord.Op{Table: linksTable, Key: item.Key, Delete: true, Expect: item.Version})

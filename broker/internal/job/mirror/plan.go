@@ -38,6 +38,8 @@ func plan(co *task.Coro, s *Service, spec wire.MirrorSpec) (*mirrorcheck.Plan, e
 	err = co.Steps(p.r.listSource, p.measure, p.inspectTopics, p.checkCapacity, p.listGroups)
 	if err == nil && rec.FromKafka() {
 		err = co.Steps(p.sampleTopics, p.inspectBrokers, p.inspectCluster, p.listACLs)
+	} else if err == nil && rec.ACLs {
+		err = p.listAccess(co)
 	}
 	if err != nil {
 		return nil, invalid("%v", err)

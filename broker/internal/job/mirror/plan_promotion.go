@@ -41,6 +41,7 @@ func (h *rehearsal) check(co *task.Coro) error {
 	h.note(h.r.syncTopics(co))
 	if !h.r.FromKafka() {
 		h.note(h.r.sealSource(co))
+		h.note(entryCopier{h.r}.syncAccess(co))
 		h.note(h.checkDelays(co))
 		_, _, err := h.r.groupMarks(co)
 		return err

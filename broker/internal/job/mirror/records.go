@@ -35,7 +35,7 @@ type record struct {
 func (r record) op() coord.Op {
 	b := append(append(r.AppendTo(nil), r.id[:]...), r.cluster[:]...)
 	b = wire.AppendText(wire.AppendBool(wire.Append8(b, r.state), r.forced), r.failure)
-	b = wire.AppendBool(b, r.movesDelays)
+	b = wire.Append8(b, r.flags())
 	if r.FromKafka() { // level 3
 		b = wire.AppendCount(wire.AppendString(wire.AppendBool(b, r.ACLs), string(r.Access.Mechanism)), len(r.only))
 		for _, pattern := range r.only {
@@ -48,11 +48,30 @@ func (r record) op() coord.Op {
 	return coord.Op{Table: mirrorsTable, Key: r.Name, Value: b, Expect: r.version}
 }
 
+// The flags of a stored record.
+const (
+	flagMovesDelays = 1 << iota
+	flagAccess      // ACLs with a Teralog source; level 4
+)
+
+func (r record) flags() (flags uint8) {
+	if r.movesDelays {
+		flags |= flagMovesDelays
+	}
+	if r.ACLs && !r.FromKafka() {
+		flags |= flagAccess
+	}
+	return flags
+}
+
 func readRecord(item coord.Item) (rec record) {
 	r := wire.NewReader(item.Value)
 	rec.Decode(r)
 	rec.id, rec.cluster, rec.state, rec.forced, rec.failure = r.UUID(), r.UUID(), wire.MirrorState(r.U8()), r.Bool(), r.String()
-	rec.movesDelays = r.Left() > 0 && r.Bool()
+	if r.Left() > 0 {
+		flags := r.U8()
+		rec.movesDelays, rec.ACLs = flags&flagMovesDelays != 0, flags&flagAccess != 0
+	}
 	if rec.FromKafka() {
 		rec.ACLs, rec.Access.Mechanism = r.Bool(), wire.Mechanism(r.String())
 		for range r.Count(1) {

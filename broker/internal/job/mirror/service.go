@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
@@ -31,6 +32,7 @@ type Config struct {
 	Dial      Dialer
 	DialKafka KafkaDialer // nil: Kafka sources are refused
 	Logins    Logins
+	Trail     *audit.Trail
 
 	Image      func() *coord.Image
 	Controller func() wire.NodeID

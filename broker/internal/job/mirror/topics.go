@@ -58,7 +58,7 @@ func (r *round) syncTopics(co *task.Coro) error {
 		}
 		return about("topic "+t.Name, r.syncTopic(co, t))
 	})
-	return cmp.Or(failure, r.recordOrigins(co))
+	return cmp.Or(failure, r.recordOrigins(co), findHidden(co, r))
 }
 
 func (r *round) syncTopic(co *task.Coro, t wire.TopicMeta) error {

@@ -84,6 +84,11 @@ func (x *Index) add(o *owner) {
 	}
 }
 
+// SourcesOf returns the topics for which a group has a retry topic. topics is sorted by name.
+func SourcesOf(topics []*coord.Topic, group string) []string {
+	return topicNames(topics).sourcesOf(group)
+}
+
 // sourcesOf returns the topics for which a group has a retry topic. The hash that ends
 // its name is the proof.
 func (all topicNames) sourcesOf(group string) (sources []string) {

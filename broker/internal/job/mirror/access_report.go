@@ -1,0 +1,153 @@
+package mirror
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/broker/internal/security/acl"
+	"github.com/teralog/teralog/broker/internal/security/auth"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+// accessTable holds an accessReport in JSON by mirror name. It needs level 4.
+const accessTable = "mirror.access"
+
+const maxAccessWarnings = 16
+
+// An accessReport is the outcome of copying users, ACLs and quotas. It is stored because it
+// is needed most when the source is gone.
+type accessReport struct {
+	Copied       bool             `json:"copied"` // at least once
+	Source       manageapi.Logins `json:"source"`
+	Warnings     []string         `json:"warnings"`
+	FailingSince int64            `json:"failing_since"` // in ms; 0: the last attempt succeeded
+}
+
+func accessReportOf(image *coord.Image, mirror string) (report accessReport) {
+	item, _ := image.Get(accessTable, mirror)
+	_ = json.Unmarshal(item.Value, &report) // without an item, nothing has been copied
+	return report
+}
+
+// storeAccessReport writes only if the outcome has changed.
+func storeAccessReport(co *task.Coro, r *round, l *listing, failure error) error {
+	report := accessReportOf(r.Image(), r.Name)
+	if failure == nil {
+		n := min(len(l.warnings), maxAccessWarnings)
+		report = accessReport{Copied: true, Source: l.Logins, Warnings: l.warnings[:n:n]}
+		if n < len(l.warnings) {
+			report.Warnings = append(report.Warnings, fmt.Sprintf("%d more users or rules differ", len(l.warnings)-n))
+		}
+	} else if report.FailingSince == 0 {
+		report.FailingSince = r.Now().Wall
+	}
+	value, _ := json.Marshal(report) // the type always marshals
+	if old, _ := r.Image().Get(accessTable, r.Name); r.dryRun || r.stopped || bytes.Equal(old.Value, value) {
+		return nil
+	}
+	return r.putAll(co, r.Submit, []coord.Op{{Table: accessTable, Key: r.Name, Value: value}})
+}
+
+func (l Logins) describe() manageapi.Logins {
+	return manageapi.Logins{Required: l.Required, Passwords: l.Passwords, CertificateField: l.CertificateField}
+}
+
+// differences returns how logins and rights here differ from the source's, although they were copied.
+func (r accessReport) differences(here Logins) (all []string) {
+	switch source := r.Source; {
+	case !r.Copied:
+	case source.Required && !here.Required:
+		all = append(all, warnNoLogins)
+	case !source.Required && here.Required:
+		all = append(all, "this cluster requires logins and the source does not, so its clients may have none")
+	case source.Required:
+		if source.Passwords && !here.Passwords {
+			all = append(all, "the source takes passwords and this cluster does not; set auth = scram")
+		}
+		if source.CertificateField != "" && source.CertificateField != here.CertificateField {
+			all = append(all, fmt.Sprintf("clients with certificates need tls-client-ca and tls-principal = %.20s "+
+				"here, as in the source", source.CertificateField))
+		}
+	}
+	return append(all, r.Warnings...)
+}
+
+const warnNoLogins = "this cluster requires no logins, so no ACL applies; set auth on its brokers"
+
+// accessWarnings returns what would not work for logins and rights after a promotion. It needs
+// only this cluster's metadata.
+func accessWarnings(image *coord.Image, rec record, here Logins) (all []string) {
+	switch {
+	case rec.ACLs && !rec.FromKafka():
+	case !here.Required && (rec.ACLs || rec.Access.User != "" || rec.Access.Cert != ""):
+		return []string{warnNoLogins}
+	case !here.Required:
+		return nil
+	case rec.ACLs:
+		return []string{"Kafka's users and quotas are not copied: only users that were created here can log in"}
+	default:
+		return []string{"the mirror copies no users, ACLs or quotas, so only those that this cluster has apply; see --acls"}
+	}
+	report := accessReportOf(image, rec.Name)
+	switch {
+	case !report.Copied:
+		all = append(all, "the source's users, ACLs and quotas have not been copied yet")
+	case report.FailingSince != 0:
+		since := time.UnixMilli(report.FailingSince).UTC().Format(time.RFC3339)
+		all = append(all, "changes of users, ACLs and quotas, including revocations, have not been copied since "+since)
+	case rec.state == wire.MirrorPaused || rec.state == wire.MirrorFailed:
+		all = append(all, fmt.Sprintf("changes of users, ACLs and quotas are not copied while the mirror is %v", rec.state))
+	}
+	return append(all, report.differences(here)...)
+}
+
+// accessHealth reports the differences. Failures to copy show as a stalled mirror.
+func (s *Service) accessHealth(r *health.Report) {
+	if s.Controller() != s.Node {
+		return
+	}
+	image := s.Image()
+	for item := range image.Items(mirrorsTable, "") {
+		if rec := readRecord(item); !rec.ACLs || rec.state >= wire.MirrorPromoting {
+			continue
+		}
+		if all := accessReportOf(image, item.Key).differences(s.Logins); len(all) > 0 {
+			command := "teralog mirror promote " + health.Quote(item.Key) + " --dry-run"
+			r.Warning("mirror_access", fmt.Sprintf("mirror %q: %s", item.Key, all[0]), command)
+		}
+	}
+}
+
+// listAccess is listACLs for a Teralog source.
+func (p *planner) listAccess(co *task.Coro) error {
+	c, l := entryCopier{p.r}, &p.r.manager.access
+	if err := c.syncAccess(co); err != nil {
+		return p.blocker("--acls", err)
+	}
+	m, err := c.merge(co, accessTables, l)
+	if err != nil {
+		return err
+	}
+	users, quotas := 0, 0
+	for id := range m.wanted {
+		switch id.table {
+		case acl.Table:
+			p.report.ACLs = append(p.report.ACLs, acl.FromKey(id.key).String())
+		case auth.UserTable:
+			users++
+		default:
+			quotas++
+		}
+	}
+	p.note("--acls", "it also covers %d users and %d quotas; %s keeps this cluster's password", users, quotas, auth.Admin)
+	for _, text := range (accessReport{Copied: true, Source: l.Logins, Warnings: m.warnings}).differences(p.r.Logins) {
+		p.note("--acls", "%s", text)
+	}
+	return nil
+}

@@ -1,0 +1,243 @@
+package mirror
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/broker/internal/security"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	maxEntries       = 500_000 // in a listing; above the sum of a source's limits
+	maxCommitEntries = 256
+)
+
+// A listing is the source's entries as the manager last read them.
+type listing struct {
+	manageapi.Entries
+	loaded   bool
+	merged   int64    // the local entriesVersion that needs no change; 0: none
+	warnings []string // of the last merge
+}
+
+// An entryCopier keeps the local entries in step with those of a Teralog source.
+type entryCopier struct{ r *round }
+
+func (c entryCopier) sync(co *task.Coro) error {
+	if c.r.Image().Level() < coord.Level4 {
+		return nil
+	}
+	return cmp.Or(about("users, ACLs and quotas", c.syncAccess(co)), about("group settings", c.syncSettings(co)))
+}
+
+func (c entryCopier) syncAccess(co *task.Coro) error {
+	if !c.r.ACLs {
+		return nil
+	}
+	l := &c.r.manager.access
+	err := c.copy(co, manageapi.MirrorAccess, accessTables, l)
+	switch {
+	case err == errWait:
+		return nil // the next runner continues
+	case errors.Is(err, wire.CodeDenied):
+		err = fmt.Errorf("--acls needs a superuser of the source: %w", err)
+	case unsupported(err):
+		err = refusef("--acls needs a newer version of Teralog at the source")
+	}
+	return cmp.Or(err, storeAccessReport(co, c.r, l, err))
+}
+
+func (c entryCopier) syncSettings(co *task.Coro) error {
+	if len(c.r.Groups) == 0 {
+		return nil
+	}
+	err := ifSupported(c.r, func() error {
+		return c.copy(co, manageapi.MirrorGroupSettings, settingTables, &c.r.manager.settings)
+	})
+	if err == errWait {
+		return nil
+	}
+	return err
+}
+
+func unsupported(err error) bool {
+	return errors.Is(err, wire.CodeUnsupported) || errors.Is(err, wire.CodeUnsupportedVersion)
+}
+
+// ifSupported runs an action that needs no right, and passes over a source that is too old for it.
+// Such a source may also deny it, and audits that, so it is not asked again for a while.
+func ifSupported(r *round, ask func() error) error {
+	if r.Now().Mono < r.manager.oldUntil {
+		return nil
+	}
+	err := ask()
+	if unsupported(err) || errors.Is(err, wire.CodeDenied) {
+		r.manager.oldUntil = r.Now().Mono + 10*time.Minute
+		return nil
+	}
+	return err
+}
+
+// manage sends an action of package manageapi to any broker.
+func (m *remote) manage(co *task.Coro, action string, in, out any) error {
+	var resp wire.ManageResponse
+	if err := m.ask(co, manageapi.Request(action, in), &resp); err != nil {
+		return err
+	}
+	return manageapi.Decode(resp.Body, out)
+}
+
+func (c entryCopier) copy(co *task.Coro, action string, tables []string, l *listing) error {
+	if err := c.read(co, action, tables, l); err != nil {
+		return err
+	}
+	if l.merged == entriesVersion(c.r.Image()) && !c.r.refresh && !c.r.dryRun {
+		return nil
+	}
+	m, err := c.merge(co, tables, l)
+	if err != nil {
+		return err
+	}
+	l.warnings = m.warnings
+	if len(m.changes) == 0 {
+		l.merged = entriesVersion(m.image)
+		return nil
+	}
+	// A full table must not hold up revocations.
+	full := security.CheckGrowth(m.image, growthOf(m.changes))
+	if full != nil {
+		m.changes = slices.DeleteFunc(m.changes, func(x entryChange) bool {
+			return x.rank() > 0 && (x.entry == nil || x.entry.Delete || x.entry.Expect == coord.Absent)
+		})
+		full = refusal{full}
+	}
+	return cmp.Or(c.apply(co, m), full)
+}
+
+// read brings l up to date. It asks for the version first, because the source audits each
+// reading of its verifiers.
+func (c entryCopier) read(co *task.Coro, action string, tables []string, l *listing) error {
+	var all manageapi.Entries
+	req := manageapi.EntriesRequest{Cluster: c.r.Cluster, VersionOnly: true}
+	if err := c.r.source.manage(co, action, req, &all); err != nil {
+		return err
+	}
+	if l.loaded && l.Version == all.Version {
+		l.Logins = all.Logins
+		return nil
+	}
+	for more := true; more; {
+		var page manageapi.Entries
+		req.VersionOnly, req.Skip = false, len(all.Entries)
+		switch err := c.r.source.manage(co, action, req, &page); {
+		case err != nil:
+			return err
+		case req.Skip > 0 && page.Version != all.Version:
+			return errors.New("they changed in the source while they were read")
+		case req.Skip > maxEntries || page.More && len(page.Entries) == 0:
+			return errors.New("the source's listing does not end")
+		}
+		all.Version, all.Entries, more = page.Version, append(all.Entries, page.Entries...), page.More
+	}
+	if err := c.r.onPool(co, func() error { return checkEntries(all.Entries, tables) }); err != nil {
+		return err
+	}
+	*l = listing{Entries: all, loaded: true}
+	return nil
+}
+
+func checkEntries(entries []manageapi.Entry, tables []string) (err error) {
+	for _, e := range entries {
+		op := coord.Op{Table: e.Table, Key: string(e.Key), Value: e.Value, Delete: e.Deleted}
+		switch {
+		case !slices.Contains(tables, e.Table):
+			err = fmt.Errorf("table %.40q was not asked for", e.Table)
+		case e.Table == group.SettingsTable:
+			err = wire.CheckGroupName(op.Key)
+		default:
+			err = security.CheckCopied(op)
+		}
+		if err != nil {
+			return refusef("the source sent an entry that this version cannot use: %v", err)
+		}
+	}
+	return nil
+}
+
+func (c entryCopier) merge(co *task.Coro, tables []string, l *listing) (m *merge, _ error) {
+	image, scope := c.r.Image(), newACLScope(c.r)
+	scope.cluster = c.r.source.cluster // a dry run's record has none
+	// Redrives commit under the name of the dead-letter topic.
+	for _, pattern := range c.r.Groups {
+		scope.Groups = append(slices.Clip(scope.Groups), wire.DeadLetterTopic("")+pattern)
+	}
+	// Each cluster has its own delay topics, for the same writers.
+	for _, t := range c.r.topics {
+		if local := image.Topic(t.Name); local != nil && slices.Contains(scope.mirrored, local.Config.DelayTarget) {
+			scope.mirrored = append(scope.mirrored, t.Name)
+			scope.own = slices.DeleteFunc(scope.own, func(name string) bool { return name == t.Name })
+		}
+	}
+	err := c.r.onPool(co, func() error {
+		m = mergeEntries(image, scope, tables, l.Entries.Entries)
+		return nil
+	})
+	return m, err
+}
+
+// growthOf returns by how many entries each table grows.
+func growthOf(changes []entryChange) map[string]int {
+	added := map[string]int{}
+	for _, c := range changes {
+		switch op := c.entry; {
+		case op == nil:
+		case op.Delete:
+			added[op.Table]--
+		case op.Expect == coord.Absent:
+			added[op.Table]++
+		}
+	}
+	return added
+}
+
+// apply commits the changes in order, as many at a time as their audit records allow.
+func (c entryCopier) apply(co *task.Coro, m *merge) error {
+	r := c.r
+	for rest := m.changes; len(rest) > 0 && !r.dryRun; {
+		var put coord.Put
+		var records []wire.AuditRecord
+		for size := 0; len(rest) > 0 && len(put.Ops) < maxCommitEntries && size < coord.MaxValueBytes*3/4; rest = rest[1:] {
+			put.Ops = append(put.Ops, rest[0].receipt)
+			if op := rest[0].entry; op != nil {
+				record := auditRecord(m.image, *op, r.Name)
+				put.Ops, records = append(put.Ops, *op), append(records, record)
+				size += r.Trail.Size(nil, record)
+			}
+		}
+		if err := r.confirm(co); err != nil {
+			return err
+		}
+		if err := r.commit(co, r.Submit, r.Trail.Wrap(nil, put, records...)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func auditRecord(image *coord.Image, op coord.Op, mirror string) wire.AuditRecord {
+	r := wire.AuditRecord{Action: "group.alter", ResourceType: wire.ResourceGroup.String(), Resource: op.Key}
+	if op.Table != group.SettingsTable {
+		r = security.DescribeCopied(image, op)
+	}
+	r.Detail = strings.TrimSpace(r.Detail + " by mirror " + mirror)
+	return r
+}
