@@ -64,6 +64,7 @@ const (
 	EventMirrorOvertaken                         // mirror, err
 	EventRecordsQuarantined                      // topic, part, dir; from and to (exclusive) unless it is a whole replica
 	EventOffsetRewound                           // group (not for a delay topic), topic, part, from, to
+	EventDelaysQuarantined                       // id (of the topic), part, records, path
 	endOfKinds
 )
 
@@ -115,6 +116,7 @@ var kinds = [endOfKinds]events.Kind{
 	EventTxnTimedOut:        events.TxnTimedOut,
 	EventTxnResolved:        events.TxnResolved,
 	EventDelaysDropped:      events.DelaysDropped,
+	EventDelaysQuarantined:  events.DelaysQuarantined,
 	EventDelaysLost:         events.DelaysLost,
 	EventGroupRebalanced:    events.GroupRebalanced,
 	EventOffsetRewound:      events.OffsetRewound,

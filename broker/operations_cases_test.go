@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	p "github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/client"
@@ -536,7 +538,10 @@ func operationCases(x *subject) map[string]operationCase {
 		"mirror.copy-access":         {requests: []any{manageapi.Request(manageapi.MirrorAccess, nil)}},
 		"mirror.list-group-settings": {requests: []any{manageapi.Request(manageapi.MirrorGroupSettings, nil)}},
 		"mirror.list-handlers":       {requests: []any{manageapi.Request(manageapi.MirrorHandlers, nil)}},
-		"mirror.hold-tombstones":     {requests: []any{&wire.MirrorHoldRequest{Topic: x.id}}},
+		"mirror.cut": {also: allowances(ops.Rights{Topic: wire.OpAlterConfigs}), requests: []any{
+			cut.NewRequest(cut.ReadPages, []delay.PageID{{Target: wire.PartitionID{Topic: x.id}}}),
+		}},
+		"mirror.hold-tombstones": {requests: []any{&wire.MirrorHoldRequest{Topic: x.id}}},
 		"mirror.move-delays": {also: allowances(ops.Rights{Topic: wire.OpAlterConfigs}), requests: []any{
 			&wire.ExportDelaysRequest{Target: id, Remove: make([]wire.MovedDelay, 1)},
 		}},

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/backup"
 	"github.com/teralog/teralog/broker/internal/job/compactor"
+	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/broker/internal/job/purge"
 	"github.com/teralog/teralog/broker/internal/job/tier"
@@ -47,6 +48,7 @@ func (b *Broker) openServices() error {
 		b.overridesService,
 		b.healService,
 		b.mirrorService,
+		b.cutService,
 		b.backupService,
 		b.nativeService,
 		b.actionService,
@@ -80,6 +82,7 @@ type features struct {
 	activity     *activity.Service
 	overrides    *overrides.Service
 	mirrors      *mirror.Service
+	cuts         *cut.Service
 	backups      *backup.Service
 	native       *native.Server
 }

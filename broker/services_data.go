@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
@@ -163,6 +164,7 @@ func (b *Broker) mirrorService() (service, error) {
 		Dial: b.env.mirrorDialer(ctx), Image: n.Image, Controller: n.Coord().Controller, Barrier: n.Barrier, Submit: n.Submit,
 		CallCoordinator: b.coordinators.Locator.Call, Tiered: b.config.TierURL != "", StateChanged: b.reportMirror,
 		DialKafka: b.env.kafkaDialer(ctx), AlterACLs: b.security.AlterACLs, Trail: b.security.Trail,
+		Coordinators: b.coordinators, Store: b.coordinators.MirrorStore, NotifyAll: n.NotifyAll,
 		Logins: mirror.Logins{
 			Required: b.logins.Required, Passwords: b.logins.Passwords, Subjects: b.logins.CertificateField == "subject",
 			CertificateField: certificateField,
@@ -172,6 +174,7 @@ func (b *Broker) mirrorService() (service, error) {
 		},
 	})
 	b.mirrors, b.compactor.Hold = s, s.Held
+	b.compactor.Settled, b.tier.Settled = s.Settled, s.Settled
 	return service{
 		health:  s.Health,
 		metrics: s.WriteMetrics,
@@ -179,6 +182,12 @@ func (b *Broker) mirrorService() (service, error) {
 		drain:   s.Close,
 		close:   cancel,
 	}, nil
+}
+
+// cutService takes the cuts that other clusters' mirrors ask for.
+func (b *Broker) cutService() (service, error) {
+	b.cuts = cut.New(cut.Config{Node: b.node, Data: b.data, Coordinators: b.coordinators, Work: b.work, NewID: b.env.NewID})
+	return service{metrics: b.cuts.WriteMetrics}, nil
 }
 
 func (b *Broker) reportMirror(name string, state wire.MirrorState, failure string) {

@@ -35,8 +35,8 @@ type coordinators struct {
 	c *Client
 
 	mu     sync.Mutex
-	shards [wire.DelayCoordinator + 1][]wire.ShardLeader // each is immutable
-	commit wire.CommitOrder                              // the latest
+	shards [wire.MirrorCoordinator + 1][]wire.ShardLeader // each is immutable
+	commit wire.CommitOrder                               // the latest
 }
 
 func (k *coordinators) nextCommit() wire.CommitOrder {

@@ -33,7 +33,7 @@ const skipDamageWait = 10 * time.Minute
 // load again, and returns their offsets. With validateOnly it only returns them.
 // It fails with CONFLICT while another replica may have the records.
 func (c *Client) SkipDamage(ctx context.Context, kind wire.CoordinatorKind, shard int32, validateOnly bool) ([]wire.OffsetRange, error) {
-	if kind > wire.DelayCoordinator {
+	if kind > wire.MirrorCoordinator {
 		return nil, wire.Errorf(wire.CodeInvalidRequest, "there is no coordinator of %s", kind)
 	}
 	ctx, cancel := c.bounded(ctx)

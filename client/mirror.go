@@ -39,12 +39,16 @@ func (c *Client) ResumeMirror(ctx context.Context, name string) error {
 // PromoteMirror makes the mirror's topics writable and returns where each partition ends.
 // Without force it first seals the source's topics and copies the rest. A Kafka source
 // cannot be sealed, so the call fails if that is still being written. With force it does
-// not contact the source. If ctx ends first, the promotion continues in the cluster.
+// not need the source, and lands on the status's Cut. If ctx ends first, the
+// promotion continues in the cluster.
 func (c *Client) PromoteMirror(ctx context.Context, name string, force bool) (*wire.MirrorStatus, error) {
-	action := wire.MirrorPromote
 	if force {
-		action = wire.MirrorForcePromote
+		return c.promoteMirror(ctx, name, wire.MirrorForcePromote)
 	}
+	return c.promoteMirror(ctx, name, wire.MirrorPromote)
+}
+
+func (c *Client) promoteMirror(ctx context.Context, name string, action wire.MirrorAction) (*wire.MirrorStatus, error) {
 	if err := c.alterMirror(ctx, action, wire.MirrorSpec{Name: name}); err != nil {
 		return nil, err
 	}
@@ -55,8 +59,8 @@ func (c *Client) PromoteMirror(ctx context.Context, name string, force bool) (*w
 	return status, err
 }
 
-// DeleteMirror removes a mirror. Its topics stay, and become writable as by a
-// forced promotion.
+// DeleteMirror removes a mirror. Its topics stay, and become writable as by
+// Mirrors.PromoteWithoutCut.
 func (c *Client) DeleteMirror(ctx context.Context, name string) error {
 	if err := c.alterMirror(ctx, wire.MirrorDelete, wire.MirrorSpec{Name: name}); err != nil {
 		return err

@@ -97,6 +97,20 @@ func (m Mirrors) CheckPromotion(ctx context.Context, name string, patterns []str
 	return blockers, err
 }
 
+// CheckForcedPromotion returns what a forced promotion would lose now, and what would not work
+// after any promotion. It changes nothing, and does not need the source.
+func (m Mirrors) CheckForcedPromotion(ctx context.Context, name string) (losses, warnings []string, err error) {
+	var t mirrorcheck.Takeover
+	err = m.check(ctx, wire.MirrorSpec{Name: name}, mirrorcheck.Query{Kind: mirrorcheck.KindTakeover}, &t)
+	return t.Losses, t.Warnings, err
+}
+
+// PromoteWithoutCut is a forced Client.PromoteMirror for a mirror whose cut is too old or out of reach. It
+// keeps every copied record, even if that splits a transaction, and takes over no delayed record.
+func (m Mirrors) PromoteWithoutCut(ctx context.Context, name string) (*wire.MirrorStatus, error) {
+	return m.c.promoteMirror(ctx, name, wire.MirrorPromoteWithoutCut)
+}
+
 // PromoteTopics is Client.PromoteMirror for the topics of a Kafka source that match the
 // patterns. The mirror continues with its other topics.
 func (m Mirrors) PromoteTopics(ctx context.Context, name string, patterns []string, force bool) (*wire.MirrorStatus, error) {

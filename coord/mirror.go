@@ -28,8 +28,12 @@ var errMirrorRole = wire.Errorf(wire.CodeInvalidSetting, "mirror.role=target is 
 // RewindTable holds the records that failback has voided, by "topic id/partition".
 const RewindTable = "mirror.rewinds"
 
+// CutTable holds, for each promoted topic, the cut on which it has landed.
+const CutTable = "mirror.cuts"
+
 // MirrorTopic makes a topic the target of a mirror, or with Promote an ordinary
-// topic again. Every partition gets a new leader epoch.
+// topic again. Every partition gets a new leader epoch. From feature level 4 it also
+// rewinds a topic that is a target already, if Link is an item of CutTable.
 type MirrorTopic struct {
 	ID      wire.TopicID // 0: create the topic
 	Promote bool
@@ -57,12 +61,13 @@ func (c MirrorTopic) decide(d *decision) error {
 		return CreateTopic{Name: c.Name, Partitions: c.Partitions, Replication: c.Replication, Settings: c.withRole(c.Settings)}.create(d, true)
 	}
 	old, err := d.liveTopic(c.ID)
+	lands := c.Link.Table == CutTable && d.image.level >= Level4
 	switch {
 	case err != nil:
 		return err
 	case old.Config.Mirror == MirrorRestoring:
 		return errRestoring(old)
-	case old.Internal() || c.Promote != (old.Config.Mirror == MirrorTarget) || len(c.Rewind) > 0 && len(c.Rewind) != len(old.States):
+	case old.Internal() || (c.Promote || lands) != (old.Config.Mirror == MirrorTarget) || len(c.Rewind) > 0 && len(c.Rewind) != len(old.States):
 		return wire.Errorf(wire.CodeConflict, "topic %s has changed", old.Name)
 	}
 	t, settings := *old, c.withRole(old.Settings)
@@ -82,7 +87,7 @@ func (c MirrorTopic) decide(d *decision) error {
 	}
 	d.setPendingFences(&t)
 	d.renewEpochs(&t)
-	if txns := d.image.TopicByID(TransactionsTopic); txns != nil && len(c.Rewind) > 0 {
+	if txns := d.image.TopicByID(TransactionsTopic); txns != nil && len(c.Rewind) > 0 && !lands {
 		// A coordinator that has not heard of the rewind would commit voided records.
 		// It fails to confirm its leadership as soon as one of its followers has.
 		d.renewEpochs(txns)

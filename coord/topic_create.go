@@ -199,6 +199,7 @@ const (
 	TransactionsTopic wire.TopicID = 3
 	DelaysTopic       wire.TopicID = 4
 	AuditTopic        wire.TopicID = 5
+	MirrorsTopic      wire.TopicID = 6 // from feature level 4
 )
 
 var coordinatorSettings = []wire.Setting{
@@ -215,6 +216,7 @@ var internalTopics = map[wire.TopicID]struct {
 	GroupsTopic:       {"@groups", 16, coordinatorSettings},
 	TransactionsTopic: {"@transactions", 16, coordinatorSettings},
 	DelaysTopic:       {"@delays", 16, coordinatorSettings},
+	MirrorsTopic:      {"@mirrors", 1, coordinatorSettings},
 	AuditTopic:        {"@audit", 1, []wire.Setting{{Key: "segment.bytes", Value: "64MiB"}}},
 }
 
@@ -222,13 +224,16 @@ var internalTopics = map[wire.TopicID]struct {
 // join, the controller raises its replication factor to DefaultReplication.
 type CreateInternalTopic struct {
 	ID         wire.TopicID
-	Partitions int32 // 0: 16, or 1 for AuditTopic
+	Partitions int32 // 0: 16, or 1 for AuditTopic and MirrorsTopic
 }
 
 func (c CreateInternalTopic) decide(d *decision) error {
 	spec, ok := internalTopics[c.ID]
 	if !ok || c.Partitions < 0 || c.Partitions > MaxTopicPartitions {
 		return invalid("no internal topic can have id %d and %d partitions", c.ID, c.Partitions)
+	}
+	if err := d.image.Require(Level4, "the cuts of mirrors"); err != nil && c.ID == MirrorsTopic {
+		return err
 	}
 	d.result.Topic = c.ID
 	if d.image.TopicByID(c.ID) != nil {

@@ -35,7 +35,9 @@ func (p *Partition) Holds(b wire.Batch, done func(v *View, held bool)) {
 			done(nil, false)
 			return
 		}
-		done(p.View(), p.log.storage.Producers().Holds(b))
+		v := *p.View()
+		v.End = p.log.view().End() // b may have been appended since the view was published
+		done(&v, p.log.storage.Producers().Holds(b))
 	})
 	if !accepted {
 		done(nil, false)

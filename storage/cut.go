@@ -127,7 +127,7 @@ func (r *recovery) copyCut(f File, pos, size int64, at wire.Offset) (name string
 }
 
 // copySynced makes the file name from bytes of f and returns their CRC.
-func copySynced(fs FS, name string, f File, pos, size int64) (sum uint32, err error) {
+func copySynced(fs FS, name string, f io.ReaderAt, pos, size int64) (sum uint32, err error) {
 	to, err := fs.Open(name, Create)
 	if err != nil {
 		return 0, err

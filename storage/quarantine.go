@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math"
@@ -27,6 +28,24 @@ func (d *Dir) QuarantineTail(v *View, from wire.Offset) error {
 		return fmt.Errorf("quarantine offsets %d to %d: %w", from, v.End()-1, err)
 	}
 	return nil
+}
+
+// QuarantineBatches durably stores batches, whose offsets count from 0, in a new folder under
+// quarantine/, and returns its path. The folder's name begins with name.
+func (d *Dir) QuarantineBatches(name string, batches []byte) (string, error) {
+	dir, err := d.unused(path.Join(d.in(quarantineName), name))
+	if err != nil {
+		return "", err
+	}
+	err = mkdirSynced(d.fs, dir)
+	if err == nil {
+		_, err = copySynced(d.fs, segmentName(dir, 0, logSuffix), bytes.NewReader(batches), 0, int64(len(batches)))
+	}
+	if err != nil {
+		d.fs.RemoveAll(dir)
+		return "", fmt.Errorf("write %s: %w", dir, err)
+	}
+	return dir, syncDir(d.fs, dir)
 }
 
 // estimateBytes estimates the size of the batches from an offset on.

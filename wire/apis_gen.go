@@ -78,6 +78,7 @@ const (
 	APICheckMirror      API = 72
 	APIBackup           API = 73
 	APIManage           API = 74
+	APIMirrorCut        API = 75
 )
 
 var apis = [...]apiRow{
@@ -132,7 +133,7 @@ var apis = [...]apiRow{
 	APIDescribeTier:     {"DescribeTier", 0, 0, fresh[DescribeTierRequest], fresh[DescribeTierResponse], 2},
 	APIRestoreTopic:     {"RestoreTopic", 0, 0, fresh[RestoreTopicRequest], fresh[RestoreTopicResponse], 40},
 	APIAlterMirror:      {"AlterMirror", 0, 1, fresh[AlterMirrorRequest], fresh[AlterMirrorResponse], 40},
-	APIDescribeMirrors:  {"DescribeMirrors", 0, 1, fresh[DescribeMirrorsRequest], fresh[DescribeMirrorsResponse], 2},
+	APIDescribeMirrors:  {"DescribeMirrors", 0, 2, fresh[DescribeMirrorsRequest], fresh[DescribeMirrorsResponse], 2},
 	APIMirrorFetch:      {"MirrorFetch", 0, 0, fresh[MirrorFetchRequest], fresh[MirrorFetchResponse], 4},
 	APIMirrorHold:       {"MirrorHold", 0, 0, fresh[MirrorHoldRequest], fresh[MirrorHoldResponse], 4},
 	APIAuthenticate:     {"Authenticate", 0, 0, fresh[AuthenticateRequest], fresh[AuthenticateResponse], 4},
@@ -149,10 +150,11 @@ var apis = [...]apiRow{
 	APISkipDamage:       {"SkipDamage", 0, 0, fresh[SkipDamageRequest], fresh[SkipDamageResponse], 1},
 	APIPrepareHandler:   {"PrepareHandler", 0, 0, fresh[PrepareHandlerRequest], fresh[PrepareHandlerResponse], 2},
 	APIPurge:            {"Purge", 0, 0, fresh[PurgeRequest], fresh[PurgeResponse], 1},
-	APIExportDelays:     {"ExportDelays", 0, 1, fresh[ExportDelaysRequest], fresh[ExportDelaysResponse], 8},
+	APIExportDelays:     {"ExportDelays", 0, 2, fresh[ExportDelaysRequest], fresh[ExportDelaysResponse], 8},
 	APIImportDelays:     {"ImportDelays", 0, 1, fresh[ImportDelaysRequest], fresh[ImportDelaysResponse], 8},
 	APISetClientQuotas:  {"SetClientQuotas", 0, 0, fresh[SetClientQuotasRequest], fresh[SetClientQuotasResponse], 40},
 	APICheckMirror:      {"CheckMirror", 0, 0, fresh[CheckMirrorRequest], fresh[CheckMirrorResponse], 40},
 	APIBackup:           {"Backup", 0, 0, fresh[BackupRequest], fresh[BackupResponse], 4},
 	APIManage:           {"Manage", 0, 0, fresh[ManageRequest], fresh[ManageResponse], 4},
+	APIMirrorCut:        {"MirrorCut", 0, 0, fresh[MirrorCutRequest], fresh[MirrorCutResponse], 2},
 }

@@ -2918,6 +2918,11 @@ func (m *DescribeMirrorsResponse) AppendTo(dst []byte, v Version) []byte {
 			dst = AppendString(dst, string(m.Mirrors[i].Spec.Access.Mechanism))
 		}
 	}
+	if v >= 2 {
+		for i := range m.Mirrors {
+			dst = m.Mirrors[i].Cut.append(dst)
+		}
+	}
 	return dst
 }
 
@@ -2928,6 +2933,11 @@ func (m *DescribeMirrorsResponse) Decode(r *Reader, v Version) {
 		for i := range m.Mirrors {
 			m.Mirrors[i].Spec.ACLs = r.Bool()
 			m.Mirrors[i].Spec.Access.Mechanism = Mechanism(r.String())
+		}
+	}
+	if v >= 2 {
+		for i := range m.Mirrors {
+			m.Mirrors[i].Cut.decode(r)
 		}
 	}
 }
@@ -2982,6 +2992,46 @@ func (m *MirrorPartition) decode(r *Reader) {
 	m.Forked = r.Bool()
 	m.Fatal = r.Bool()
 	m.Error = r.String()
+}
+
+func (m *MirrorCut) append(dst []byte) []byte {
+	dst = Append64(dst, m.Time)
+	dst = Append64(dst, m.AgeMillis)
+	dst = AppendText(dst, m.Error)
+	dst = appendSlice(dst, m.Topics)
+	return dst
+}
+
+func (m *MirrorCut) decode(r *Reader) {
+	m.Time = r.I64()
+	m.AgeMillis = r.I64()
+	m.Error = r.String()
+	m.Topics = readSlice(r, m.Topics)
+}
+
+func (*MirrorCutTopic) least() int { return 19 }
+
+func (m *MirrorCutTopic) append(dst []byte) []byte {
+	dst = AppendString(dst, m.Name)
+	dst = Append64(dst, m.Time)
+	dst = Append64(dst, m.Delays)
+	dst = AppendBool(dst, m.Sealed)
+	dst = AppendCount(dst, len(m.CopyEnds))
+	for j := range m.CopyEnds {
+		dst = Append64(dst, m.CopyEnds[j])
+	}
+	return dst
+}
+
+func (m *MirrorCutTopic) decode(r *Reader) {
+	m.Name = r.String()
+	m.Time = r.I64()
+	m.Delays = r.I64()
+	m.Sealed = r.Bool()
+	m.CopyEnds = resize(m.CopyEnds, arrayLen(r, 8))
+	for j := range m.CopyEnds {
+		m.CopyEnds[j] = Offset(r.I64())
+	}
 }
 
 // API implements Message.
@@ -3665,6 +3715,9 @@ func (m *ExportDelaysRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = m.Target.append(dst)
 	dst = AppendBool(dst, m.CountOnly)
 	dst = appendSlice(dst, m.Remove)
+	if v >= 2 {
+		dst = AppendBool(dst, m.RemoveAll)
+	}
 	return dst
 }
 
@@ -3673,6 +3726,10 @@ func (m *ExportDelaysRequest) Decode(r *Reader, v Version) {
 	m.Target.decode(r)
 	m.CountOnly = r.Bool()
 	m.Remove = readSlice(r, m.Remove)
+	m.RemoveAll = false
+	if v >= 2 {
+		m.RemoveAll = r.Bool()
+	}
 }
 
 func (*MovedDelay) least() int { return 17 }
@@ -3882,4 +3939,38 @@ func (m *ManageResponse) AppendTo(dst []byte, v Version) []byte {
 // Decode implements Message.
 func (m *ManageResponse) Decode(r *Reader, v Version) {
 	m.Body = string(r.Bytes())
+}
+
+// API implements Message.
+func (*MirrorCutRequest) API() API { return APIMirrorCut }
+
+// AppendTo implements Message.
+func (m *MirrorCutRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = Append8(dst, m.Action)
+	dst = AppendBytes(dst, m.Body)
+	dst = AppendBytes(dst, m.Data)
+	return dst
+}
+
+// Decode implements Message.
+func (m *MirrorCutRequest) Decode(r *Reader, v Version) {
+	m.Action = r.U8()
+	m.Body = readClone(r)
+	m.Data = readClone(r)
+}
+
+// API implements Message.
+func (*MirrorCutResponse) API() API { return APIMirrorCut }
+
+// AppendTo implements Message.
+func (m *MirrorCutResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendBytes(dst, m.Body)
+	dst = AppendBytes(dst, m.Data)
+	return dst
+}
+
+// Decode implements Message.
+func (m *MirrorCutResponse) Decode(r *Reader, v Version) {
+	m.Body = readClone(r)
+	m.Data = readClone(r)
 }

@@ -14,14 +14,16 @@ const (
 	GroupCoordinator CoordinatorKind = 0
 	TxnCoordinator   CoordinatorKind = 1
 	DelayCoordinator CoordinatorKind = 2
+	// MirrorCoordinator keeps the cuts of mirrors. Clients need it only for SkipDamageRequest.
+	MirrorCoordinator CoordinatorKind = 3
 )
 
-// String returns "group", "transaction" or "delay".
+// String returns "group", "transaction", "delay" or "mirror".
 func (k CoordinatorKind) String() string {
-	if k > DelayCoordinator {
+	if k > MirrorCoordinator {
 		return fmt.Sprintf("kind %d", uint8(k))
 	}
-	return [...]string{"group", "transaction", "delay"}[k]
+	return [...]string{"group", "transaction", "delay", "mirror"}[k]
 }
 
 // ShardOf returns which of n shards holds key: its IEEE CRC-32 modulo n.
@@ -38,7 +40,7 @@ type FindCoordinatorRequest struct {
 }
 
 func (m *FindCoordinatorRequest) check(r *Reader) {
-	if m.Kind > DelayCoordinator {
+	if m.Kind > MirrorCoordinator {
 		r.Failf("coordinator %s", m.Kind)
 	}
 }

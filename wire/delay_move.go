@@ -15,11 +15,13 @@ type MovedDelay struct {
 // ExportDelaysRequest asks the delay coordinator of a sealed partition for its
 // first pending records. It fails with BUSY while it is not settled what is pending.
 //
-//wire:api 69 versions=0-1 memory=8
+//wire:api 69 versions=0-2 memory=8
+//wire:since 2 RemoveAll
 type ExportDelaysRequest struct {
 	Target    PartitionID
 	CountOnly bool         // change nothing, and return no records
 	Remove    []MovedDelay // the previous response's, without bodies and writers; they are deleted first
+	RemoveAll bool         // the mirror has them already; from version 2
 }
 
 // ExportDelaysResponse has records in the order of release.

@@ -78,7 +78,8 @@ const (
 	MirrorDelete
 	MirrorPromoteTopics // of a Kafka source; the other topics stay mirrored
 	MirrorForcePromoteTopics
-	MirrorAcceptGaps // of a Kafka source
+	MirrorAcceptGaps        // of a Kafka source
+	MirrorPromoteWithoutCut // by force, with every copied record and no delayed ones
 )
 
 // AlterMirrorRequest changes a mirror of the cluster that receives it. Promotion
@@ -96,7 +97,7 @@ type AlterMirrorRequest struct {
 }
 
 func (m *AlterMirrorRequest) check(r *Reader) {
-	if m.Action > MirrorAcceptGaps {
+	if m.Action > MirrorPromoteWithoutCut {
 		r.Failf("mirror action %d", m.Action)
 	}
 }
@@ -107,7 +108,7 @@ type AlterMirrorResponse struct{}
 // DescribeMirrorsRequest asks for one mirror, or without a name for all. On the
 // peer listener it returns only the progress of that broker.
 //
-//wire:api 52 versions=0-1 memory=2
+//wire:api 52 versions=0-2 memory=2
 type DescribeMirrorsRequest struct {
 	Name string
 }
@@ -115,6 +116,7 @@ type DescribeMirrorsRequest struct {
 // DescribeMirrorsResponse lists mirrors by name.
 //
 //wire:since 1 Mirrors[].Spec.ACLs Mirrors[].Spec.Access.Mechanism
+//wire:since 2 Mirrors[].Cut
 type DescribeMirrorsResponse struct {
 	Mirrors []MirrorStatus
 }
@@ -130,6 +132,7 @@ type MirrorStatus struct {
 	Forced        bool   // it was promoted without draining
 	Error         string // why it failed, or what it is retrying
 	Partitions    []MirrorPartition
+	Cut           MirrorCut // from version 2
 }
 
 // A MirrorPartition is the progress of one partition. Unknown figures are -1.

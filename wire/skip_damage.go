@@ -11,7 +11,7 @@ type SkipDamageRequest struct {
 }
 
 func (m *SkipDamageRequest) check(r *Reader) {
-	if m.Kind > DelayCoordinator {
+	if m.Kind > MirrorCoordinator {
 		r.Failf("coordinator %s", m.Kind)
 	}
 }

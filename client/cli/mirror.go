@@ -92,6 +92,7 @@ type mirrorJSON struct {
 	Error         string                `json:"error,omitempty"`
 	Partitions    []mirrorPartitionJSON `json:"partitions"`
 	ACLs          bool                  `json:"acls"`
+	Cut           mirrorCutJSON         `json:"cut"`
 }
 
 type mirrorPartitionJSON struct {
@@ -121,7 +122,7 @@ func formatMirror(m *wire.MirrorStatus, summary *table) (mirrorJSON, *table) {
 	records, millis := m.Lag()
 	s := m.Spec
 	j := mirrorJSON{s.Name, m.State.String(), s.Source, m.SourceCluster.String(), s.Topics, s.Groups, s.Rate, s.Codec.String(), m.Forced,
-		jsonFigure(records), jsonFigure(float64(millis) / 1000), m.Problem(), []mirrorPartitionJSON{}, s.ACLs}
+		jsonFigure(records), jsonFigure(float64(millis) / 1000), m.Problem(), []mirrorPartitionJSON{}, s.ACLs, describeCut(m)}
 	summary.row(j.Name, j.State, cmp.Or(strings.Join(s.Source, ","), "-"), strings.Join(s.Topics, ","), len(m.Partitions),
 		valueOrUnknown(j.LagRecords), valueOrUnknown(j.LagSeconds), cmp.Or(j.Error, "-"))
 	progress, ends := newTable("TOPIC", "PARTITION", "END", "SOURCE-END", "LAG", "LAG-SECONDS", "ERROR"), newTable("TOPIC", "PARTITION", "END")
@@ -157,11 +158,11 @@ func mirrorList(ctx context.Context, args []string, _ io.Reader, out, _ io.Write
 }
 
 func mirrorStatus(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
-	f := newFlags("Usage: teralog mirror status NAME [flags]\n\nShows how far each partition is copied or, after a promotion, where the source's\nrecords end.\n", out)
+	f := newFlags("Usage: teralog mirror status NAME [flags]\n\nShows how far each partition is copied or, after a promotion, where the source's\nrecords end. The cut is the moment on which a forced promotion lands.\n", out)
 	return runOnNamed(ctx, f, args, (*client.Client).DescribeMirror, func(_ *client.Client, m *wire.MirrorStatus) error {
 		summary := newMirrorTable()
 		j, partitions := formatMirror(m, summary)
-		return f.print(j, summary, partitions)
+		return f.print(j, append([]*table{summary, partitions}, j.Cut.tables()...)...)
 	})
 }
 
@@ -220,9 +221,12 @@ func mirrorPromote(ctx context.Context, args []string, in io.Reader, out, notes 
 
 Seals the source's topics, waits for their transactions, copies the rest, moves
 their delayed records, and makes the copies writable. It refuses if something
-cannot follow. With --force it does not contact the source: records not yet copied
-and all delayed records stay behind, and open transactions are aborted. It prints
-where each partition ends. Restart the clients against this cluster afterwards.
+cannot follow. It prints where each partition ends. Restart the clients against
+this cluster afterwards.
+
+With --force it does not need the source. Transactions, group offsets and delayed
+records return to the cut that "mirror status" shows. Later records are kept where
+that is safe, and otherwise quarantined.
 
 A Kafka source cannot be sealed. Stop its clients first: the promotion refuses
 unless its ends and group offsets stand still for 6 s.
@@ -230,7 +234,8 @@ unless its ends and group offsets stand still for 6 s.
 	var topics list
 	f.Var(&topics, "topics", "of a Kafka source, promote only these topics; * and ? are wildcards")
 	yes, force := f.Bool("yes", false, "do not ask"), f.Bool("force", false, "promote without the source")
-	dryRun := f.Bool("dry-run", false, "only report what would block the promotion")
+	dryRun := f.Bool("dry-run", false, "only report what would block the promotion, be lost, or not work")
+	noCut := f.Bool("no-cut", false, "with --force, keep every copied record, even parts of transactions, and no delayed ones")
 	timeout := f.Duration("timeout", 10*time.Minute, "how long to wait; the promotion continues afterwards")
 	f.alias("yes", "y")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
@@ -238,11 +243,11 @@ unless its ends and group offsets stand still for 6 s.
 		if _, err := c.DescribeMirror(ctx, name); err != nil {
 			return err
 		}
-		if *dryRun && *force {
-			return usageError("--force skips the checks that --dry-run makes")
+		if *noCut && (!*force || *dryRun || f.isSet("topics")) {
+			return usageError("--no-cut needs --force, and excludes --dry-run and --topics")
 		}
 		if *dryRun {
-			return planPromotion(ctx, f, c, name, splitPatterns(topics))
+			return planPromotion(ctx, f, c, name, splitPatterns(topics), *force)
 		}
 		if err := confirm(ctx, in, notes, *yes, "promote mirror "+name, name); err != nil {
 			return err
@@ -253,6 +258,8 @@ unless its ends and group offsets stand still for 6 s.
 		err := supervise(notes, func() error { return mirrorProblem(limited, c, name) }, func() (err error) {
 			if f.isSet("topics") {
 				m, err = c.Operator().Mirrors().PromoteTopics(limited, name, splitPatterns(topics), *force)
+			} else if *noCut {
+				m, err = c.Operator().Mirrors().PromoteWithoutCut(limited, name)
 			} else {
 				m, err = c.PromoteMirror(limited, name, *force)
 			}
@@ -269,15 +276,19 @@ unless its ends and group offsets stand still for 6 s.
 		} else {
 			fmt.Fprintf(notes, "promoted the topics; mirror %s continues with its others\n", name)
 		}
+		j, ends := formatMirror(m, newMirrorTable())
 		if m.Spec.FromKafka() {
 			if problem := m.Problem(); problem != "" {
 				fmt.Fprintf(notes, "the mirror reports %q\n", problem)
 			}
 			fmt.Fprintf(notes, "Kafka still accepts writes; `teralog mirror verify %s` finds any that were left behind\n", name)
 		} else if m.Forced {
-			fmt.Fprintln(notes, "the source may have records beyond these ends, and its pending delayed records and delayed retries stay there; keep clients away from it")
+			fmt.Fprintln(notes, "the source may have records beyond these ends; keep clients away from it")
+			if left := j.Cut.Uncovered; len(left) > 0 {
+				fmt.Fprintf(notes, "any pending delayed records and delayed retries of these topics stay there: %.500s\n", strings.Join(left, ", "))
+			}
 		}
-		return f.print(formatMirror(m, newMirrorTable()))
+		return f.print(j, append([]*table{ends}, j.Cut.tables()...)...)
 	})
 }
 

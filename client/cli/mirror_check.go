@@ -49,20 +49,37 @@ func planMirror(ctx context.Context, f *flags, c *client.Client, spec wire.Mirro
 }
 
 // planPromotion is `mirror promote --dry-run`.
-func planPromotion(ctx context.Context, f *flags, c *client.Client, name string, patterns []string) error {
-	blockers, err := c.Operator().Mirrors().CheckPromotion(ctx, name, patterns)
+func planPromotion(ctx context.Context, f *flags, c *client.Client, name string, patterns []string, force bool) error {
+	mirrors := c.Operator().Mirrors()
+	var blockers []string
+	losses, warnings, err := mirrors.CheckForcedPromotion(ctx, name)
+	if !force && (err == nil || errors.Is(err, wire.CodeInvalidRequest)) { // an older broker knows only this check
+		blockers, err = mirrors.CheckPromotion(ctx, name, patterns)
+	}
 	if err != nil {
 		return err
 	}
-	report := map[string]any{"name": name, "blockers": blockers}
-	if len(blockers) == 0 {
-		return f.report(report, "dry run: nothing blocks the promotion of mirror %s", name)
+	report := map[string]any{"name": name}
+	var tables []*table
+	add := func(key, heading string, texts []string) {
+		report[key] = append([]string{}, texts...)
+		t := newTable(heading)
+		for _, text := range texts {
+			t.row(text)
+		}
+		if len(texts) > 0 {
+			tables = append(tables, t)
+		}
 	}
-	t := newTable("BLOCKS THE PROMOTION")
-	for _, text := range blockers {
-		t.row(text)
+	if add("blockers", "BLOCKS THE PROMOTION", blockers); len(blockers) == 0 {
+		tables = append(tables, newTable("dry run: nothing blocks the promotion of mirror "+name))
 	}
-	return cmp.Or(f.print(report, t), error(&exitError{Code: exitConflict, Err: errors.New("the mirror cannot be promoted now")}))
+	add("losses", "LOST WITH --force", losses)
+	add("warnings", "WOULD NOT WORK", warnings)
+	if err := f.print(report, tables...); err != nil || len(blockers) == 0 {
+		return err
+	}
+	return &exitError{Code: exitConflict, Err: errors.New("the mirror cannot be promoted now")}
 }
 
 func plannedTopics(plan client.MirrorPlan) *table {

@@ -18,13 +18,14 @@ var coordinatorLogs = map[string]struct {
 	"@groups":       {wire.GroupCoordinator, "groups of this shard may fall back to an older offset, or to none"},
 	"@transactions": {wire.TxnCoordinator, "producers of this shard are fenced, and a transaction whose decision is lost may be committed only in part"},
 	"@delays":       {wire.DelayCoordinator, "delayed records of this shard may be lost, delivered twice, or delivered although cancelled"},
+	"@mirrors":      {wire.MirrorCoordinator, "mirrors need a new cut from their sources before a forced promotion"},
 }
 
 const skipDamageHelp = `Usage: teralog partition skip-damage TOPIC/PARTITION [flags]
 
-Gives up the damaged records in a partition of @groups, @transactions or @delays,
-so that its coordinator serves again. Intact records are kept. It is refused while
-another replica may have the damaged ones. "cluster health" names the partition.
+Gives up the damaged records in a partition of @groups, @transactions, @delays or
+@mirrors, so that its coordinator serves again. Intact records are kept. It is refused
+while another replica may have the damaged ones. "cluster health" names the partition.
 
   teralog partition skip-damage @groups/3 --dry-run
   teralog partition skip-damage @groups/3 --yes

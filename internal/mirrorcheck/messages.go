@@ -9,7 +9,14 @@ const (
 	KindCompare   = "compare"   // returns a Page
 	KindScan      = "scan"      // returns a Scan
 	KindPromotion = "promotion" // returns the texts of what would block it
+	KindTakeover  = "takeover"  // returns a Takeover
 )
+
+// A Takeover is the dry run of a forced promotion.
+type Takeover struct {
+	Losses   []string `json:"losses"`
+	Warnings []string `json:"warnings"` // what would not work afterwards
+}
 
 // A Query is the question of a request.
 type Query struct {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
@@ -20,7 +21,7 @@ var mirrorOps = []*Operation{
 	mirrorChange("mirror.pause", wire.MirrorPause),
 	mirrorChange("mirror.resume", wire.MirrorResume),
 	mirrorChange("mirror.promote", wire.MirrorPromote, wire.MirrorPromoteTopics),
-	mirrorChange("mirror.force-promote", wire.MirrorForcePromote, wire.MirrorForcePromoteTopics),
+	mirrorChange("mirror.force-promote", wire.MirrorForcePromote, wire.MirrorForcePromoteTopics, wire.MirrorPromoteWithoutCut),
 	mirrorChange("mirror.accept-gaps", wire.MirrorAcceptGaps),
 	mirrorChange("mirror.delete", wire.MirrorDelete),
 	// A check needs the right to create a mirror, since it connects to another cluster.
@@ -40,6 +41,8 @@ var mirrorOps = []*Operation{
 		native: viaJSON(mirrors, (*mirror.Service).ServeHandlers), actions: []any{manageapi.MirrorHandlers}},
 	{Name: "mirror.hold-tombstones", Needs: Rights{Topic: read}, native: handle(holdForMirror),
 		check: on(func(c *check, r *wire.MirrorHoldRequest) { c.needTopic(r.Topic) })},
+	{Name: "mirror.cut", Needs: Rights{Topic: read}, Note: "also `alter-configs` for delayed records, and `describe` on groups",
+		native: via(cuts, (*cut.Service).Serve), check: checkedLater},
 	{Name: "mirror.move-delays", Needs: Rights{Topic: read}, Note: "also `alter-configs`", Audit: "mirror.move-delays",
 		native: via(delays, (*coordinators.Delays).Export), check: on(checkExportDelays)},
 }
@@ -55,6 +58,9 @@ func checkAlterMirror(c *check, r *wire.AlterMirrorRequest) {
 		detail += fmt.Sprintf(" source %.500s topics %.500s", mirrorSource(r.Spec), fmt.Sprint(r.Spec.Topics))
 	} else if r.Action == wire.MirrorPromoteTopics || r.Action == wire.MirrorForcePromoteTopics {
 		detail += fmt.Sprintf(" topics %.500s", fmt.Sprint(r.Spec.Topics))
+	}
+	if r.Action == wire.MirrorPromoteWithoutCut {
+		detail += " without a cut"
 	}
 	if r.Spec.ACLs {
 		detail += " with ACLs"
@@ -90,7 +96,9 @@ func checkExportDelays(c *check, r *wire.ExportDelaysRequest) {
 	if !c.unknownTopic {
 		c.also(alterConfigs, topic, name)
 	}
-	if len(r.Remove) > 0 {
+	if r.RemoveAll {
+		c.audit(topic, name, "partition %d, all records", r.Target.Partition)
+	} else if len(r.Remove) > 0 {
 		c.audit(topic, name, "partition %d, %d records", r.Target.Partition, len(r.Remove))
 	}
 }
@@ -110,4 +118,14 @@ func (s *Services) describeLocalMirrors(req *wire.DescribeMirrorsRequest, reply 
 
 func holdForMirror(s *Services, _ *admission.Caller, req *wire.MirrorHoldRequest, reply Reply) {
 	s.Mirrors.ServeHold(req, func(err error) { reply(&wire.MirrorHoldResponse{}, err) })
+}
+
+func cuts(s *Services) *cut.Service { return s.Cuts }
+
+func (s *Services) cutForPeer(req *wire.MirrorCutRequest, reply Reply) {
+	if req.Action < cut.FirstStandbyAction {
+		s.Cuts.ServePeer(req, reply)
+	} else {
+		s.Mirrors.ServePeer(req, reply)
+	}
 }

@@ -32,6 +32,7 @@ func (s *Services) PeerHandlers() map[wire.API]PeerHandler {
 		wire.APIAbortTxn:     asBroker(txns.abort),
 		wire.APIRelease:      forPeer(delays.Release),
 		wire.APIImportDelays: forPeer(delays.Import),
+		wire.APIMirrorCut:    forPeer(s.cutForPeer),
 		wire.APICancelDelay:  forPeer(delays.CancelHere),
 
 		// This broker's part of an administrative request.

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/backup"
+	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/broker/internal/ops/activity"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
@@ -31,6 +32,7 @@ type Services struct {
 	Coordinators *coordinators.Set
 	Damage       *coordinators.Damage
 	Mirrors      *mirror.Service
+	Cuts         *cut.Service
 	Backups      *backup.Service
 
 	Topics  *admin.Topics

@@ -50,6 +50,7 @@ var (
 	TxnTimedOut        = Kind{"txn_timed_out", slog.LevelWarn, "transaction aborted by its time-out", true}
 	TxnResolved        = Kind{"txn_resolved", slog.LevelError, "ended a transaction whose marker was lost", true}
 	DelaysDropped      = Kind{"delays_dropped", slog.LevelWarn, "discarded the delayed records of a deleted topic", true}
+	DelaysQuarantined  = Kind{"delays_quarantined", slog.LevelWarn, "a failback set aside delayed records of the old source", true}
 	DelaysLost         = Kind{"delays_lost", slog.LevelError, "a partition has lost delayed records after their delivery", true}
 	GroupRebalanced    = Kind{"group_rebalanced", slog.LevelInfo, "group rebalanced", true}
 	GroupExpired       = Kind{"group_expired", slog.LevelWarn, "unused group deleted with its offsets", true}

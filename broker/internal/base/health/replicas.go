@@ -94,7 +94,7 @@ func nameOf(p *repl.Partition) string { return fmt.Sprintf("%s/%d", p.Topic(), p
 // skipCommand returns the command that gets past a partition's damage.
 func skipCommand(p *repl.Partition) string {
 	switch p.ID().Topic {
-	case coord.GroupsTopic, coord.TransactionsTopic, coord.DelaysTopic:
+	case coord.GroupsTopic, coord.TransactionsTopic, coord.DelaysTopic, coord.MirrorsTopic:
 		return "teralog partition skip-damage " + nameOf(p)
 	case coord.AuditTopic:
 		return "teralog partition describe " + nameOf(p)

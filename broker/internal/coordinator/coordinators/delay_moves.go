@@ -1,6 +1,9 @@
 package coordinators
 
 import (
+	"log/slog"
+
+	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
@@ -12,6 +15,8 @@ import (
 type Mirrors interface {
 	// CheckImport fails unless the mirror is still at the step that sent req.
 	CheckImport(image *coord.Image, req *wire.ImportDelaysRequest) error
+	// VoidsDelays reports whether a failback has yet to quarantine the delayed records of a copy.
+	VoidsDelays(image *coord.Image, topic string) bool
 	// CopyOf returns the local copy of another cluster's topic, or nil.
 	CopyOf(image *coord.Image, source wire.TopicID) *coord.Topic
 }
@@ -20,6 +25,7 @@ func (d *Delays) mirroring(id wire.PartitionID) (m delay.Mirroring) {
 	image := d.node.Image()
 	if t := image.TopicByID(id.Topic); t != nil {
 		m.Role = t.Config.Mirror
+		m.Void = m.Role == coord.MirrorTarget && d.mirrors.VoidsDelays(image, t.Name)
 	}
 	m.Failback, _ = image.Rewind(id)
 	return m
@@ -110,4 +116,18 @@ func (d *Delays) settleRelease(p *repl.Partition, batch wire.Batch, refusal stri
 			}
 		})
 	})
+}
+
+// quarantineDelays is delay.Config.Quarantine.
+func (c Config) quarantineDelays(shard int32, target wire.PartitionID, name string, batches []byte, records int) error {
+	p, err := c.Node.Leader(wire.PartitionID{Topic: coord.DelaysTopic, Partition: shard})
+	if err != nil {
+		return err
+	}
+	folder, err := p.Dir().QuarantineBatches(name, batches)
+	if err == nil {
+		c.Events.Record(events.DelaysQuarantined, slog.Uint64("id", uint64(target.Topic)), slog.Int("part", int(target.Partition)),
+			slog.Int("records", records), slog.String("path", folder))
+	}
+	return err
 }

@@ -83,14 +83,21 @@ func (d *Delays) TopicEnds() (map[wire.PartitionID]wire.Offset, error) {
 	return ends, nil
 }
 
-func (d *delayTopics) findRoutes() {
-	image, routes := d.node.Image(), map[int32][]delay.Route{}
+// DelayRoutes lists the routes of all delay topics.
+func DelayRoutes(image *coord.Image) (routes []delay.Route) {
 	for t, n := range delayPartitions(image) {
 		if target, err := delayTarget(image, t, n); err == nil {
-			r := delay.Route{Source: wire.PartitionID{Topic: t.ID, Partition: int32(n)}, Target: target.ID}
-			shard := d.coordinator.Shard(r.TargetPartition())
-			routes[shard] = append(routes[shard], r)
+			routes = append(routes, delay.Route{Source: wire.PartitionID{Topic: t.ID, Partition: int32(n)}, Target: target.ID})
 		}
+	}
+	return routes
+}
+
+func (d *delayTopics) findRoutes() {
+	image, routes := d.node.Image(), map[int32][]delay.Route{}
+	for _, r := range DelayRoutes(image) {
+		shard := d.coordinator.Shard(r.TargetPartition())
+		routes[shard] = append(routes[shard], r)
 	}
 	claimed := map[int32][]wire.PartitionID{}
 	for c := range delay.Claims(image) {

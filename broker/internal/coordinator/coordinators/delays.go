@@ -36,7 +36,7 @@ func newDelays(c Config, txns *Txns) *Delays {
 	d := &Delays{node: n, data: c.Data, mirrors: c.Mirrors, topics: &delayTopics{node: n, admission: c.Data.Admission}}
 	d.coordinator = delay.NewCoordinator(delay.Config{
 		Shards: c.shardConfig(wire.DelayCoordinator), Net: n.Net(), Leader: l.partitionLeader, Barrier: n.Barrier, Mirroring: d.mirroring,
-		Topics: d.topics, Clock: c.DelayTime,
+		Topics: d.topics, Clock: c.DelayTime, Quarantine: c.quarantineDelays,
 		Authorize: func(w delay.Writer, id wire.TopicID) error {
 			t := n.Image().TopicByID(id)
 			if t == nil || c.CheckDelivery == nil {

@@ -8,9 +8,10 @@ import (
 )
 
 var topicIDs = [...]wire.TopicID{
-	wire.GroupCoordinator: coord.GroupsTopic,
-	wire.TxnCoordinator:   coord.TransactionsTopic,
-	wire.DelayCoordinator: coord.DelaysTopic,
+	wire.GroupCoordinator:  coord.GroupsTopic,
+	wire.TxnCoordinator:    coord.TransactionsTopic,
+	wire.DelayCoordinator:  coord.DelaysTopic,
+	wire.MirrorCoordinator: coord.MirrorsTopic,
 }
 
 // A Locator finds coordinators in a node's metadata.

@@ -44,12 +44,14 @@ type Set struct {
 	Groups  *Groups
 	Txns    *Txns
 	Delays  *Delays
+	// MirrorStore is for the runtime of @mirrors, which the mirrors run themselves.
+	MirrorStore shard.Config
 }
 
 // New returns coordinators that load their shards at the first Refresh. It makes
 // c.Data verify transactional writes.
 func New(c Config) *Set {
-	s := &Set{Locator: Locator{c.Node}}
+	s := &Set{Locator: Locator{c.Node}, MirrorStore: c.shardConfig(wire.MirrorCoordinator)}
 	s.Groups = newGroups(c)
 	s.Txns = newTxns(c, s.Groups.Coordinator)
 	s.Delays = newDelays(c, s.Txns)

@@ -27,5 +27,6 @@
 // pages of a denied writer wait behind all others (writers.go).
 //
 // The records of a sealed or mirrored topic are frozen: none is added, cancelled or
-// released. A promotion exports them from the one and imports them into the other.
+// released. A mirror copies the source's pages (snapshot.go, copies.go), and a promotion activates
+// those of its cut. Without cuts, a planned one exports and imports the records (move.go).
 package delay

@@ -69,6 +69,7 @@ type intake struct {
 	fetch      *intakeFetch // in flight, or nil
 	committing bool         // stored is not replicated yet
 	retryAt    time.Duration
+	voiding    voiding
 
 	lag       int64 // offsets below the last stable one that are not taken
 	blocked   error
@@ -245,6 +246,11 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 	default:
 		return fmt.Errorf("read offset %d: %w", st.next.offset, r.Code)
 	}
+	frozen := m.frozen(in.TargetPartition())
+	if part := m.c.config.Mirroring(in.TargetPartition()); part.Void {
+		frozen = nil
+		in.voiding.observe(part.Failback, st.next.offset, r)
+	}
 	if in.lag = max(int64(r.Stable-st.next.offset), 0); len(r.Data) == 0 {
 		return nil
 	}
@@ -254,7 +260,7 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 	st.clock, st.now = m.c.config.Clock, m.c.Now().Wall
 	st.firstSerial = int64(m.nextOffset()) * wire.MaxScheduleRecords
 	st.maxBatchBytes, st.writer, err = topics.Admit(in.Route)
-	if err = cmp.Or(err, m.frozen(in.TargetPartition()), m.c.config.Authorize(st.writer, in.Target)); err == nil {
+	if err = cmp.Or(err, frozen, m.c.config.Authorize(st.writer, in.Target)); err == nil {
 		err = st.read(r)
 	}
 	var invalid wire.PartitionID

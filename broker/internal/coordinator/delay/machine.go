@@ -51,6 +51,7 @@ type target struct {
 	full  []tierKey           // the tiers that have reached mergeWidth
 
 	denials map[writer]*denial
+	copies  map[int64]*page // of a mirror's source, by number
 
 	pending, staged int64 // records
 
@@ -141,6 +142,7 @@ func (m *machine) tick() {
 	oldest := now.Wall
 	var denied []DeniedTarget
 	for _, t := range m.targets {
+		copies{m}.dropUnused(t)
 		if sum := m.reviewDenials(t); sum.Why != nil {
 			denied = append(denied, sum)
 		}
@@ -233,6 +235,7 @@ func (m *machine) drop(t *target) {
 		m.remove(t.pages[len(t.pages)-1])
 		m.write()
 	}
+	copies{m}.dropUnused(t)
 	m.clearIntent(t)
 	m.log(shard.Record{Key: t.key()})
 	m.write()

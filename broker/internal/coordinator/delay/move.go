@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"container/heap"
 	"slices"
-	"unique"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -36,6 +35,7 @@ var (
 type Mirroring struct {
 	Role     coord.MirrorRole
 	Failback wire.Epoch // the leader epoch that began the latest one; 0: none
+	Void     bool       // that failback has yet to quarantine the pending records
 }
 
 // frozen returns why only a move may change a target's records, or nil. Once it is
@@ -80,6 +80,11 @@ func (m *machine) export(req *wire.ExportDelaysRequest) (resp wire.ExportDelaysR
 		}
 	case t.intent != nil:
 		t.intent.recalled, err = true, errReleasing
+	case req.RemoveAll:
+		for len(t.pages) > 0 {
+			m.remove(t.pages[len(t.pages)-1])
+			m.write()
+		}
 	default:
 		if len(t.denials) > 0 { // an export goes by rank
 			clear(t.denials)
@@ -175,6 +180,9 @@ func (m *machine) first(t *target) (records []wire.MovedDelay, err error) {
 func (c *Coordinator) Import(req *wire.ImportDelaysRequest, fence func() error, done func(error)) {
 	c.shards.DoAt(c.Shard(req.Target), func(m *machine) {
 		es, err := movedEntries(req.Records)
+		if c.config.Mirroring(req.Target).Void {
+			err = errNotVoid
+		}
 		if err = cmp.Or(err, fence()); err == nil {
 			err = m.addMissing(m.target(req.Target), es, req.Records)
 		}
@@ -192,10 +200,7 @@ func movedEntries(records []wire.MovedDelay) (es []entry, err error) {
 	size := 0
 	for _, r := range records {
 		e := entry{rank{r.Due, r.Serial - MoveShift}, r.Body}
-		if e.decode(&rec); !bytes.Equal(appendBody(nil, &rec), e.body) {
-			return nil, wire.Errorf(wire.CodeInvalidRequest, "a moved record is malformed")
-		}
-		if err := (Schedule{MaxBatchBytes: wire.MaxScheduleBytes + maxExportBytes}).checkSize(&rec, len(e.body)); err != nil {
+		if err := e.check(&rec); err != nil {
 			return nil, err
 		}
 		if len(r.User)+len(r.Via) > maxWriterBytes {
@@ -207,6 +212,14 @@ func movedEntries(records []wire.MovedDelay) (es []entry, err error) {
 		return nil, wire.Errorf(wire.CodeInvalidRequest, "%d records of %d bytes are not one export", len(es), size)
 	}
 	return es, nil
+}
+
+// check refuses an entry that a release could not encode. It overwrites rec.
+func (e entry) check(rec *wire.Record) error {
+	if e.decode(rec); !bytes.Equal(appendBody(nil, rec), e.body) {
+		return wire.Errorf(wire.CodeInvalidRequest, "a moved record is malformed")
+	}
+	return Schedule{MaxBatchBytes: wire.MaxScheduleBytes + maxExportBytes}.checkSize(rec, len(e.body))
 }
 
 // addMissing requires sorted entries, and the records that they were made from.
@@ -230,9 +243,7 @@ func (m *machine) addMissing(t *target, es []entry, records []wire.MovedDelay) e
 		if stored[e.rank] {
 			continue
 		}
-		w := Writer{User: records[i].User, Via: records[i].Via}
-		w.Foreign = w.User != "" && m.c.config.Authorize(w, t.id.Topic) != nil
-		missing.add(unique.Make(w), e)
+		missing.add(copies{m}.localWriter(Writer{User: records[i].User, Via: records[i].Via}, t, false), e)
 	}
 	if len(missing.writers) > 0 && len(m.pages) >= maxPages {
 		return errFull

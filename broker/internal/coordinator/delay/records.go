@@ -17,7 +17,8 @@ import (
 //	i route        | next offset i64 | leader epoch i32 |   (feature level 3)
 //
 // A page with a producer belongs to a transaction, and counts as committed once
-// it has a cursor record. If its tier has the bit hasWriter, | user | delay topic | follow
+// it has a cursor record. From feature level 4, one with copyProducer is a mirror's copy.
+// If its tier has the bit hasWriter, | user | delay topic | follow
 // the entries. Older versions ignore them, and take such a page for one of the final tier.
 const (
 	pageKind    = 'p'

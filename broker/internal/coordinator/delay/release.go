@@ -114,6 +114,10 @@ func (m *machine) send(t *target) {
 		m.retry(t, errNoLeader)
 		return
 	}
+	if m.c.config.Mirroring(t.id).Void { // a slow request could outlast the failback
+		m.retry(t, errMirrored)
+		return
+	}
 	if t.intent.batch == nil {
 		if err := m.rebuild(t); err != nil {
 			m.retry(t, err)

@@ -83,6 +83,13 @@ func (m *machine) writePages(pages []*page) {
 // place makes a page pending, or holds it until its transaction ends.
 func (m *machine) place(p *page, txn transaction) {
 	t := p.target
+	if txn.producer == copyProducer {
+		if t.copies == nil {
+			t.copies = map[int64]*page{}
+		}
+		t.copies[txn.number] = p
+		return
+	}
 	if txn.producer != 0 {
 		m.staged[txn.producer] = append(m.staged[txn.producer], stagedPage{p, txn.number})
 		t.staged += int64(p.count)

@@ -14,7 +14,10 @@ import (
 // A failover, or a repair from another replica, takes less.
 const stalledAfter = 10 * time.Second
 
-var topicNames = [...]string{wire.GroupCoordinator: "@groups", wire.TxnCoordinator: "@transactions", wire.DelayCoordinator: "@delays"}
+var topicNames = [...]string{
+	wire.GroupCoordinator: "@groups", wire.TxnCoordinator: "@transactions", wire.DelayCoordinator: "@delays",
+	wire.MirrorCoordinator: "@mirrors",
+}
 
 // An outage is the time in which this broker leads a shard without serving it.
 // It is immutable.

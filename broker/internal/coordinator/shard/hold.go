@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/wire"
@@ -9,38 +10,44 @@ import (
 // ErrHoldLapsed says that a hold ended before its release.
 var ErrHoldLapsed = wire.Errorf(wire.CodeBusy, "a coordinator resumed before the cut was complete")
 
-// A Hold pauses some of a machine's work while a backup takes its cut. It is not
+// A Hold pauses some of a machine's work while backups and mirrors take their cuts. It is not
 // stored, so it ends with the machine, and it expires by itself. The zero value is inactive.
-type Hold struct {
+type Hold struct{ holders []holder }
+
+type holder struct {
 	token  wire.UUID
-	timer  *Timer // nil: inactive
+	timer  *Timer
 	resume func()
 }
 
-// Begin ends any earlier hold and starts one of at most d. resume runs when it ends.
+// Begin starts a hold of at most d, in place of any with the same token. resume runs when
+// it ends, even if others remain.
 func (h *Hold) Begin(s *Shard, token wire.UUID, d time.Duration, resume func()) {
-	h.End()
-	*h = Hold{token, s.NewTimer(h.End), resume}
-	h.timer.Reset(d)
+	h.Release(token)
+	timer := s.NewTimer(func() { h.Release(token) })
+	timer.Reset(d)
+	h.holders = append(h.holders, holder{token, timer, resume})
 }
 
 // Active reports whether the work must wait.
-func (h *Hold) Active() bool { return h.timer != nil }
+func (h *Hold) Active() bool { return len(h.holders) > 0 }
 
-// End ends the hold, if there is one.
+// End ends all holds.
 func (h *Hold) End() {
-	if old := *h; old.Active() {
-		*h = Hold{}
-		old.timer.Stop()
-		old.resume()
+	for h.Active() {
+		h.Release(h.holders[0].token)
 	}
 }
 
 // Release ends the hold with that token, or returns ErrHoldLapsed.
 func (h *Hold) Release(token wire.UUID) error {
-	if !h.Active() || h.token != token {
+	i := slices.IndexFunc(h.holders, func(x holder) bool { return x.token == token })
+	if i < 0 {
 		return ErrHoldLapsed
 	}
-	h.End()
+	ended := h.holders[i]
+	h.holders = slices.Delete(h.holders, i, i+1)
+	ended.timer.Stop()
+	ended.resume()
 	return nil
 }

@@ -33,7 +33,7 @@ type ledPartition struct {
 func included(image *coord.Image) iter.Seq[*coord.Topic] {
 	return func(yield func(*coord.Topic) bool) {
 		for t := range image.AllTopics() {
-			if !t.Trashed() && !yield(t) {
+			if !t.Trashed() && t.ID != coord.MirrorsTopic && !yield(t) { // mirrors are not restored
 				return
 			}
 		}

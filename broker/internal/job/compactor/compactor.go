@@ -38,6 +38,8 @@ type Compactor struct {
 	// Hold, if set before the broker serves, returns the offset from which a
 	// partition must keep its tombstones for a copy outside the replica set.
 	Hold func(wire.PartitionID) wire.Offset
+	// Settled, likewise, returns the offset from which records may still be taken back.
+	Settled func(wire.PartitionID) wire.Offset
 	// Paused, likewise, reports that only a repair may start a pass.
 	Paused func() bool
 
@@ -98,6 +100,9 @@ func (c *Compactor) plan(p *repl.Partition, l *storage.Log, now mem.Now) (*stora
 		MaxLag: s.MaxCompactionLag, TombstoneRetention: s.TombstoneRetention, DirtyRatio: s.DirtyRatio, MapBytes: c.MapBytes}
 	if c.Hold != nil {
 		o.CleanedByAll = min(o.CleanedByAll, c.Hold(p.ID()))
+	}
+	if c.Settled != nil {
+		o.Stable = min(o.Stable, max(c.Settled(p.ID()), p.WantedCompaction())) // another replica got that far
 	}
 	target := max(c.requests.target(p), p.WantedCompaction())
 	if c.Paused != nil && c.Paused() {

@@ -89,7 +89,7 @@ func altered(image *coord.Image, req *wire.AlterMirrorRequest) (rec record, chan
 		return record{MirrorSpec: req.Spec, id: req.Request, version: coord.Absent}, true, checkSpec(image, req.Spec)
 	case !exists:
 		return rec, false, errUnknown(req.Spec.Name)
-	case req.Action >= wire.MirrorPromoteTopics:
+	case req.Action == wire.MirrorPromoteTopics || req.Action == wire.MirrorForcePromoteTopics:
 		return promoteSome(image, rec, req)
 	case req.Action == wire.MirrorPromote && rec.only != nil:
 		return rec, false, errPartlyPromoting(rec)
@@ -97,7 +97,11 @@ func altered(image *coord.Image, req *wire.AlterMirrorRequest) (rec record, chan
 		was := rec
 		err = rec.apply(req.Action)
 		rec.only = nil
-		return rec, rec.state != was.state || rec.failure != was.failure || rec.forced != was.forced || was.only != nil, err
+		if req.Action == wire.MirrorForcePromote && was.state < wire.MirrorPromoting {
+			rec.choosing = was.takesCuts(image) && image.Partition(storePartition) != nil
+		}
+		changed = rec.state != was.state || rec.failure != was.failure || rec.forced != was.forced || rec.lands() != was.lands()
+		return rec, changed || was.only != nil, err
 	case rec.state >= wire.MirrorPromoting:
 		return rec, false, invalid("mirror %s is %v and cannot be changed", rec.Name, rec.state)
 	case rec.FromKafka() != req.Spec.FromKafka():
@@ -114,6 +118,9 @@ func altered(image *coord.Image, req *wire.AlterMirrorRequest) (rec record, chan
 
 // apply changes the state. Repeating an action has no effect.
 func (r *record) apply(action wire.MirrorAction) error {
+	if action == wire.MirrorPromoteWithoutCut {
+		action, r.choosing, r.landing = wire.MirrorForcePromote, false, false
+	}
 	from := r.state
 	sealing, final := from == wire.MirrorDraining || from == wire.MirrorResuming, from >= wire.MirrorPromoting
 	switch promotes := action == wire.MirrorPromote || action == wire.MirrorForcePromote; {
@@ -131,6 +138,8 @@ func (r *record) apply(action wire.MirrorAction) error {
 		r.state = wire.MirrorResuming
 	case sealing:
 		return invalid("mirror %s is %v; finish with `teralog mirror promote`, or cancel with `teralog mirror resume`", r.Name, from)
+	case action == wire.MirrorDelete && r.lands():
+		return invalid("mirror %s is landing on its cut; wait for that, or end it with `teralog mirror promote --force --no-cut`", r.Name)
 	case action == wire.MirrorDelete:
 		r.state, r.movesDelays = wire.MirrorDeleting, false
 	case final:

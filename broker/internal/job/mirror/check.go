@@ -46,7 +46,7 @@ func relay(report any, err error) (any, error) {
 }
 
 func answer(co *task.Coro, s *Service, spec wire.MirrorSpec, q mirrorcheck.Query) (any, error) {
-	_, exists := s.Image().Get(mirrorsTable, spec.Name)
+	item, exists := s.Image().Get(mirrorsTable, spec.Name)
 	l, linked := linkOf(s.Image(), spec.Name, q.Topic)
 	switch r := s.runners[spec.Name]; {
 	case q.Kind == mirrorcheck.KindPlan:
@@ -60,6 +60,8 @@ func answer(co *task.Coro, s *Service, spec wire.MirrorSpec, q mirrorcheck.Query
 		return nil, errUnknown(spec.Name)
 	case q.Kind == mirrorcheck.KindPromotion:
 		return rehearsePromotion(co, s, spec), nil
+	case q.Kind == mirrorcheck.KindTakeover:
+		return previewTakeover(co, s, readRecord(item)), nil
 	case r == nil:
 		return nil, errBusy
 	case q.Kind == mirrorcheck.KindTopics:

@@ -12,8 +12,12 @@
 // again and compares the two; from then on the source's leader epochs reveal a
 // truncation.
 //
-// A planned promotion seals the source and drains it. Once it can no longer be
-// cancelled it moves the delayed records, and only then makes the copies writable.
+// On the leader of @mirrors, a keeper (keeper*.go) takes consistent cuts of the source, copies their
+// delayed records and group offsets, and stores the newest that the copy has reached. A forced
+// promotion returns to that cut (landing*.go).
+//
+// A planned promotion seals the source, drains it and waits for its last cut. Once it can no longer be
+// cancelled it takes over the delayed records, and only then makes the copies writable.
 //
 // The entries*.go files copy users, ACLs, quotas and group settings.
 //

@@ -29,9 +29,15 @@ func (r *round) syncGroups(co *task.Coro) error {
 func (r *round) copyOffsets(co *task.Coro, groups []sourceGroup) error {
 	bySource := map[wire.PartitionID]wire.MirrorPartition{}
 	for _, p := range r.status.Partitions {
+		if keeperCopiesOffsets(&r.status, p.Topic) {
+			continue
+		}
 		if r.failureOf(p.ID) == nil && !p.Forked && r.promotes(p.Topic) { // else the offsets count other records
 			bySource[wire.PartitionID{Topic: p.SourceTopic, Partition: p.ID.Partition}] = p
 		}
+	}
+	if len(bySource) == 0 {
+		return nil
 	}
 	return eachGroup(co, groups, func(co *task.Coro, g sourceGroup) error { return r.syncGroup(co, g, bySource) })
 }
@@ -85,7 +91,7 @@ func (r *round) syncGroup(co *task.Coro, g sourceGroup, bySource map[wire.Partit
 	if err != nil {
 		return err
 	}
-	req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: g.name, Generation: -1}}
+	req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: g.name, Generation: -1}, Order: r.commitOrder(0)}
 	for _, o := range offsets {
 		p, mirrored := bySource[o.ID]
 		if mirrored && o.Code != wire.CodeOK {

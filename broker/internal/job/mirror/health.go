@@ -53,6 +53,7 @@ func (r *runner) updateTrouble() trouble {
 
 // Health reports the mirrors that have stopped or keep failing.
 func (s *Service) Health(r *health.Report) {
+	s.keepers.store.Health(r)
 	s.accessHealth(r)
 	for _, m := range *cmp.Or(s.stats.Load(), new([]stats)) {
 		t, command := m.trouble, "teralog mirror status "+health.Quote(m.name)
@@ -61,6 +62,9 @@ func (s *Service) Health(r *health.Report) {
 		}
 		if t.leftOut != "" {
 			r.Warning("mirror_incomplete", fmt.Sprintf("mirror %q leaves out retries or dead letters, such as %s: in the source, its user needs read on them, or on their group and on the group's topics", m.name, t.leftOut), command)
+		}
+		if m.cutTrouble != "" && t.cause == "" { // else the copy has stopped too
+			r.Warning("mirror_cut", fmt.Sprintf("mirror %q %s", m.name, m.cutTrouble), command)
 		}
 		if t.overtaken != "" {
 			r.Problem("mirror_overtaken", fmt.Sprintf("mirror %q has a gap in %s", m.name, t.overtaken), command)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
@@ -68,7 +69,7 @@ func storeGap(r *runner, f fetched, done func(error)) {
 // firstGap describes one in the topics that are neither promoted nor left out by only; "" if there is none.
 func firstGap(image *coord.Image, mirror string, only []string) string {
 	for _, l := range linksOf(image, mirror) {
-		if l.promoted() || only != nil && !matchesAny(only, l.topic.Name) {
+		if l.promoted() || only != nil && !cut.MatchesTopic(only, l.topic.Name) {
 			continue
 		}
 		for item := range image.Items(gapsTable, topicPrefix(l.topic.ID)) {

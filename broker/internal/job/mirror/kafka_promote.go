@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
@@ -50,7 +51,7 @@ func promoteSome(image *coord.Image, rec record, req *wire.AlterMirrorRequest) (
 	if err := checkSelection(rec, patterns, links); err != nil {
 		return rec, false, err
 	}
-	links = slices.DeleteFunc(links, func(l link) bool { return l.promoted() || !matchesAny(patterns, l.topic.Name) })
+	links = slices.DeleteFunc(links, func(l link) bool { return l.promoted() || !cut.MatchesTopic(patterns, l.topic.Name) })
 	selected := func(f failedCopy) bool {
 		return slices.ContainsFunc(links, func(l link) bool { return l.topic.ID == f.id })
 	}
@@ -80,7 +81,7 @@ func checkSelection(rec record, patterns []string, links []link) error {
 		return invalid("--topics takes 1 to %d patterns", maxListLength)
 	}
 	for i, pattern := range patterns {
-		if !slices.ContainsFunc(links, func(l link) bool { return matchesAny(patterns[i:i+1], l.topic.Name) }) {
+		if !slices.ContainsFunc(links, func(l link) bool { return cut.MatchesTopic(patterns[i:i+1], l.topic.Name) }) {
 			return cmp.Or(checkPatterns(patterns), invalid("no topic of mirror %s matches %.60q", rec.Name, pattern))
 		}
 	}

@@ -86,7 +86,7 @@ func (r *round) run(co *task.Coro) error {
 	}
 	switch r.state {
 	case wire.MirrorRunning:
-		return co.Steps(r.confirm, r.observe, r.recordFailures, r.listSource,
+		return co.Steps(r.confirm, r.observe, r.recordFailures, r.tolerate(handover{r}.voidDelays), r.listSource,
 			r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(entryCopier{r}.sync), r.renewHolds, r.collectGarbage)
 	case wire.MirrorDraining:
 		if err := r.confirm(co); err != nil {
@@ -96,9 +96,9 @@ func (r *round) run(co *task.Coro) error {
 	case wire.MirrorResuming:
 		return co.Steps(r.confirm, r.listSource, r.unsealSource, r.resume)
 	case wire.MirrorPromoting:
-		return co.Steps(r.confirm, r.observe, r.promote)
+		return co.Steps(r.confirm, handover{r}.voidDelays, r.observe, r.promote)
 	case wire.MirrorDeleting:
-		return co.Steps(r.confirm, r.observe, r.promoteTopics, r.tolerate(r.releaseHolds), r.confirm, r.forget)
+		return co.Steps(r.confirm, handover{r}.voidDelays, r.observe, r.promoteTopics, r.tolerate(r.releaseHolds), r.confirm, r.forget)
 	}
 	return nil
 }
@@ -106,14 +106,17 @@ func (r *round) run(co *task.Coro) error {
 // drainSource is the part of a planned promotion that can be cancelled.
 func (r *round) drainSource(co *task.Coro) error {
 	return co.Steps(
-		r.listSource, r.syncTopics, r.drainDelayTopics, r.sealSource, r.observe, r.awaitDrained,
+		r.listSource, r.syncTopics, handover{r}.voidDelays, r.drainDelayTopics, r.sealSource, r.observe, r.awaitDrained,
 		r.listSource, r.syncTopics, r.observe, r.awaitDrained, // what the source has added meanwhile
-		r.checkDelays, r.syncGroups, entryCopier{r}.sync, r.releaseHolds,
+		r.checkDelays, handover{r}.awaitCut, r.syncGroups, entryCopier{r}.sync, r.releaseHolds,
 	)
 }
 
 // promote is the rest.
 func (r *round) promote(co *task.Coro) error {
+	if r.lands() {
+		return errWait
+	}
 	if r.movesDelays {
 		if err := r.eachDelayed(co, r.moveDelays); err != nil {
 			return err
@@ -185,6 +188,7 @@ func (r *round) progressOf(topic string) []wire.MirrorPartition {
 func (r *round) enter(co *task.Coro, state wire.MirrorState, failure string) error {
 	next := r.record
 	next.state, next.failure, next.movesDelays = state, failure, state == wire.MirrorPromoting && r.hasDelays
+	next.landing = next.movesDelays && r.status.Cut.Time != 0
 	if state != wire.MirrorPromoting {
 		next.only, next.forced = nil, next.forced && state != wire.MirrorRunning
 	}
@@ -263,6 +267,7 @@ func (r *round) collectGarbage(co *task.Coro) error {
 func (r *round) forget(co *task.Coro) error {
 	image := r.Image()
 	ops := append(dropGaps(image, r.Name), coord.Op{Table: accessTable, Key: r.Name, Delete: true})
+	ops = append(ops, dropLanded(image, r.id)...)
 	for item := range image.Items(linksTable, "") {
 		if l, _ := readLink(image, item); l.mirror == r.Name {
 			ops = append(ops, coord.Op{Table: linksTable, Key: item.Key, Delete: true, Expect: item.Version})

@@ -18,6 +18,7 @@ type partition struct {
 	epoch   wire.Epoch
 	replica *repl.Partition // nil: the position must be loaded from the log
 	position
+	intactFrom  wire.Offset // see standby.Progress
 	sourceStart wire.Offset // when the topic was linked
 
 	addr         string // of the source's leader; "": unknown
@@ -61,7 +62,7 @@ func (r *runner) load(p *partition) {
 				r.fail(p, err)
 				return
 			}
-			p.replica, p.Error = replica, ""
+			p.replica, p.Error, p.intactFrom = replica, "", v.End
 			synced := p.syncedAt
 			if p.resume(v.End, last, r.id); r.FromKafka() && last != nil { // its append time is that of the copying
 				p.last, p.syncedAt = p.overlap, max(synced, min(last.MaxTime(), last.AppendTime()))

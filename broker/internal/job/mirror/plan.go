@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
@@ -243,7 +244,7 @@ func (p *planner) finish() *mirrorcheck.Plan {
 		p.note(n.Subject+" on "+strings.Join(topics, ", "), "%s", n.Text)
 	}
 	for i, pattern := range p.r.Topics {
-		if !slices.ContainsFunc(p.r.topics, func(t wire.TopicMeta) bool { return matchesAny(p.r.Topics[i:i+1], t.Name) }) {
+		if !slices.ContainsFunc(p.r.topics, func(t wire.TopicMeta) bool { return cut.MatchesTopic(p.r.Topics[i:i+1], t.Name) }) {
 			p.note("pattern "+pattern, "it matches no topic that the mirror's user can see")
 		}
 	}

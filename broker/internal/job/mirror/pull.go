@@ -148,6 +148,8 @@ type fetched struct {
 	next    position
 	atFence bool // once data is appended
 	err     error
+
+	thinnedTo wire.Offset // the end of the last batch in data that lacks records
 }
 
 // unpack runs on the pool. The positions of busy partitions do not change.
@@ -169,6 +171,11 @@ func unpack(resp *wire.MirrorFetchResponse, partitions []*partition, sent int64)
 		}
 		f.atFence = p.fence.cut(f.result, at.end)
 		f.data, f.next, f.err = at.follow(f.result, p.ID, p.epoch)
+		for b, err := range wire.Batches(f.data) {
+			if err == nil && b.Count() <= int(b.LastOffsetDelta()) {
+				f.thinnedTo = b.NextOffset()
+			}
+		}
 		all[i] = f
 	}
 	return all, buf, nil
@@ -210,7 +217,7 @@ func (r *runner) apply(f fetched, done func(error)) {
 		appendKafka(r, f, done)
 	default:
 		r.write(f.partition, f.data, onSuccess(done, func() {
-			if f.end < f.from {
+			if f.end < f.from && !isHandlerTopic(f.Topic) { // followTrim heeds the cut
 				r.Data.Trim(nil, f.ID, f.from, func(wire.Offset, error) {}) // else retention removes the empty batches
 			}
 			f.servedAt, f.syncedAt = r.Now().Mono, max(f.syncedAt, f.replica.View().Log.LastAppendTime())
@@ -239,6 +246,8 @@ func (r *runner) followTrim(f fetched) {
 	start, have := min(f.result.LogStart, v.Committed), v.Log.Start()
 	if r.FromKafka() {
 		start, have = min(start, trimBound(r.image, f.partition)), logStart(r.Data, f.partition)
+	} else if isHandlerTopic(f.Topic) && start > have {
+		start = min(start, boundOf(r.Service, f.ID).trim)
 	}
 	if (r.FromKafka() || isHandlerTopic(f.Topic)) && start > have && !f.trimming {
 		f.trimming = true
@@ -247,7 +256,7 @@ func (r *runner) followTrim(f fetched) {
 }
 
 func (f fetched) advance() {
-	f.position, f.End = f.next, f.next.end
+	f.position, f.End, f.intactFrom = f.next, f.next.end, max(f.intactFrom, f.thinnedTo)
 	f.Drained = f.overlap == nil && (f.End == f.final || mem.Mutant("mirror promoted before it has drained"))
 	f.noteContact()
 }

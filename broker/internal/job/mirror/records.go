@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -29,6 +30,8 @@ type record struct {
 	movesDelays bool     // the promotion has yet to move delayed records
 	only        []string // patterns of the topics being promoted; nil: all
 	failed      []failedCopy
+
+	choosing, landing bool // the stages of a promotion that belong to the keeper; level 4
 }
 
 // op stores r unless it has changed since it was read.
@@ -52,6 +55,8 @@ func (r record) op() coord.Op {
 const (
 	flagMovesDelays = 1 << iota
 	flagAccess      // ACLs with a Teralog source; level 4
+	flagChoosing
+	flagLanding
 )
 
 func (r record) flags() (flags uint8) {
@@ -60,6 +65,12 @@ func (r record) flags() (flags uint8) {
 	}
 	if r.ACLs && !r.FromKafka() {
 		flags |= flagAccess
+	}
+	if r.choosing {
+		flags |= flagChoosing
+	}
+	if r.landing {
+		flags |= flagLanding
 	}
 	return flags
 }
@@ -71,6 +82,7 @@ func readRecord(item coord.Item) (rec record) {
 	if r.Left() > 0 {
 		flags := r.U8()
 		rec.movesDelays, rec.ACLs = flags&flagMovesDelays != 0, flags&flagAccess != 0
+		rec.choosing, rec.landing = flags&flagChoosing != 0, flags&flagLanding != 0
 	}
 	if rec.FromKafka() {
 		rec.ACLs, rec.Access.Mechanism = r.Bool(), wire.Mechanism(r.String())
@@ -94,7 +106,7 @@ func (r record) forks() bool {
 }
 
 // promotes reports whether a promotion under way, or a later one of all topics, includes a topic.
-func (r record) promotes(topic string) bool { return r.only == nil || matchesAny(r.only, topic) }
+func (r record) promotes(topic string) bool { return r.only == nil || cut.MatchesTopic(r.only, topic) }
 
 // A link ties a local topic to the source topic of the same name.
 type link struct {
@@ -104,13 +116,22 @@ type link struct {
 	local  wire.TopicID  // set by the promotion, like forks
 	forks  []wire.Offset // by partition
 
+	voidsDelays bool // the failback has yet to quarantine the topic's own delayed records; level 4
+
 	topic *coord.Topic // not stored
 }
+
+// voidMark is stored in place of a link's local id while voidsDelays is set. No user's topic has it.
+const voidMark = coord.DelaysTopic
 
 func (l link) promoted() bool { return l.local != 0 }
 
 func (l link) op(topic string) coord.Op {
-	b := wire.Append64(wire.Append64(wire.AppendString(nil, l.mirror), l.source), l.local)
+	local := l.local
+	if l.voidsDelays {
+		local = voidMark
+	}
+	b := wire.Append64(wire.Append64(wire.AppendString(nil, l.mirror), l.source), local)
 	offsets := l.starts
 	if l.promoted() {
 		offsets = l.forks
@@ -122,6 +143,9 @@ func (l link) op(topic string) coord.Op {
 func readLink(image *coord.Image, item coord.Item) (l link, ok bool) {
 	r := wire.NewReader(item.Value)
 	l = link{mirror: r.String(), source: wire.TopicID(r.U64()), local: wire.TopicID(r.U64()), topic: image.Topic(item.Key)}
+	if l.local == voidMark {
+		l.local, l.voidsDelays = 0, true
+	}
 	if l.promoted() {
 		l.forks = readOffsets(r)
 	} else {

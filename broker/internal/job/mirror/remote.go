@@ -30,6 +30,7 @@ const maxSilence = 15 * time.Second
 type remote struct {
 	*Service
 	access  wire.MirrorAccess
+	silence time.Duration // 0: maxSilence
 	seeds   []string
 	cluster wire.UUID // zero: that of the first connection
 	brokers []wire.NodeAddr
@@ -152,6 +153,7 @@ func (m *remote) connect(key, addr string) *connection {
 	case err != nil:
 		dialled(nil, err)
 	case m.kafka == nil:
+		o.Silence = cmp.Or(m.silence, o.Silence)
 		m.Dial(addr, o, dialled)
 	case m.DialKafka == nil:
 		dialled(nil, wire.Errorf(wire.CodeUnsupported, "this broker cannot connect to Kafka"))

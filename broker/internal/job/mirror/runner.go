@@ -111,7 +111,7 @@ func (r *runner) tick() {
 		case !p.due(now):
 		case p.replica == nil:
 			r.load(p)
-		case r.forks() && !p.Forked && r.promotes(p.Topic):
+		case r.forks() && !r.lands() && !p.Forked && r.promotes(p.Topic):
 			r.fork(p)
 		}
 	}

@@ -3,49 +3,18 @@ package mirror
 import (
 	"cmp"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
-func (r record) matchesTopic(name string) bool { return matchesAny(r.Topics, name) }
+func (r record) matchesTopic(name string) bool { return cut.MatchesTopic(r.Topics, name) }
 
-func matchesAny(patterns []string, name string) bool {
-	return slices.ContainsFunc(patterns, func(pattern string) bool {
-		ok, _ := path.Match(pattern, name) // checked when the mirror was created
-		return ok
-	})
-}
-
-// matchesGroup also honours the classes and escapes that stored patterns may have.
-func (r record) matchesGroup(name string) bool {
-	return slices.ContainsFunc(r.Groups, func(pattern string) bool {
-		ok, _ := path.Match(pattern, name) // a malformed class stands for itself
-		return ok || matchWildcards([]rune(pattern), []rune(name))
-	})
-}
-
-// matchWildcards gives only * and ? a meaning, since a group's name may hold any character.
-func matchWildcards(pattern, name []rune) bool {
-	p, afterStar, starEnd := 0, -1, 0
-	for n := 0; n < len(name); {
-		switch {
-		case p < len(pattern) && pattern[p] == '*':
-			p, afterStar, starEnd = p+1, p+1, n
-		case p < len(pattern) && (pattern[p] == '?' || pattern[p] == name[n]):
-			p, n = p+1, n+1
-		case afterStar >= 0:
-			p, n, starEnd = afterStar, starEnd+1, starEnd+1
-		default:
-			return false
-		}
-	}
-	return strings.Trim(string(pattern[p:]), "*") == ""
-}
+func (r record) matchesGroup(name string) bool { return cut.MatchesGroup(r.Groups, name) }
 
 // isHandlerTopic reports whether a topic's own consumer trims what it has finished.
 func isHandlerTopic(name string) bool { return wire.IsRetryTopic(name) || wire.IsDeadLetterTopic(name) }

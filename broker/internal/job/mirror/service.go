@@ -6,13 +6,17 @@ import (
 	"math"
 	"runtime"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
+	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
@@ -33,6 +37,11 @@ type Config struct {
 	DialKafka KafkaDialer // nil: Kafka sources are refused
 	Logins    Logins
 	Trail     *audit.Trail
+
+	Coordinators *coordinators.Set
+	Store        shard.Config // of @mirrors
+	// NotifyAll sends a request to the live brokers.
+	NotifyAll func(req wire.Message, done func())
 
 	Image      func() *coord.Image
 	Controller func() wire.NodeID
@@ -73,6 +82,9 @@ type Service struct {
 	closed       atomic.Bool
 	stats        atomic.Pointer[[]stats]
 
+	bounds sync.Map // a mirror's id to its map[wire.PartitionID]bound
+
+	keepers keepers
 	checks  int // being served
 	runners map[string]*runner
 	image   *coord.Image // that the runners reflect
@@ -84,16 +96,21 @@ func New(c Config) *Service {
 	s.serial = c.Work.NewQueue("mirror", 1, math.MaxInt32)
 	s.pool = c.Work.NewDetachedQueue("mirror data", min(runtime.GOMAXPROCS(0), 16), math.MaxInt32)
 	s.task = s.serial.NewTask(s.tick)
+	s.keepers = keepers{s: s, store: standby.NewStore(c.Store)}
 	s.coroutines = s.serial.NewGroup()
 	return s
 }
 
 // Refresh is called when the metadata has changed.
-func (s *Service) Refresh() { s.task.Wake() }
+func (s *Service) Refresh() {
+	s.keepers.store.Refresh()
+	s.task.Wake()
+}
 
 // Close stops the runners.
 func (s *Service) Close() {
 	s.closed.Store(true)
+	s.keepers.store.Close()
 	s.task.Wake()
 }
 
@@ -118,6 +135,7 @@ func (s *Service) tick() {
 	if len(s.runners) > 0 {
 		s.task.WakeAt(s.Now().Mono + tickEvery)
 	}
+	s.keepers.tick()
 	var all []stats
 	for _, name := range s.names() {
 		s.runners[name].tick()
@@ -144,6 +162,9 @@ func (s *Service) replaceRunners() {
 	for _, name := range s.names() {
 		if r := s.runners[name]; next[name] != r {
 			r.close()
+			if next[name] == nil || next[name].id != r.id {
+				s.bounds.Delete(r.id)
+			}
 		}
 	}
 	s.runners = next

@@ -37,6 +37,10 @@ func (s *Service) DescribeLocal(name string, done func(*wire.DescribeMirrorsResp
 			if s.Controller() == s.Node {
 				status.Error = r.manager.problem
 			}
+			status.Cut.Error = errNoKeeper.Error()
+			if k := s.keepers.byName[name]; k != nil {
+				status.Cut = k.status()
+			}
 			for _, p := range r.partitions {
 				status.Partitions = append(status.Partitions, p.progress(now))
 			}
@@ -84,6 +88,15 @@ func (s *Service) gather(co *task.Coro, image *coord.Image, rec record) wire.Mir
 			status.Partitions = append(status.Partitions, p)
 		}
 	}
+	keeper := wire.NoNode
+	if !rec.takesCuts(image) {
+		status.Cut = landedCut(image, rec)
+	} else {
+		status.Cut.Error = errNoKeeper.Error()
+		if store := image.Partition(storePartition); store != nil {
+			keeper, nodes = store.Leader, append(nodes, store.Leader)
+		}
+	}
 	slices.Sort(nodes)
 	nodes = slices.DeleteFunc(slices.Compact(nodes), func(n wire.NodeID) bool { return n == wire.NoNode })
 	each(co, nodes, func(co *task.Coro, node wire.NodeID) error {
@@ -93,6 +106,9 @@ func (s *Service) gather(co *task.Coro, image *coord.Image, rec record) wire.Mir
 			return nil // the figures of a silent broker stay unknown
 		}
 		status.Error = cmp.Or(status.Error, resp.Mirrors[0].Error)
+		if node == keeper {
+			status.Cut = resp.Mirrors[0].Cut
+		}
 		for _, p := range resp.Mirrors[0].Partitions {
 			if i, ok := index[p.ID]; ok && image.Partition(p.ID).Leader == node {
 				status.Partitions[i] = p
@@ -100,6 +116,9 @@ func (s *Service) gather(co *task.Coro, image *coord.Image, rec record) wire.Mir
 		}
 		return nil
 	})
+	if rec.lands() {
+		status.Error = cmp.Or(status.Error, status.Cut.Error)
+	}
 	rec.markFailed(status.Partitions)
 	return status
 }
@@ -109,11 +128,17 @@ type stats struct {
 	name                                                      string
 	received, lagRecords, lagSeconds, errors, failed, skipped float64
 	trouble                                                   trouble
+
+	cutAge     float64 // on the keeper's broker, like cutTrouble
+	cutTrouble string
 }
 
 func (r *runner) stats() stats {
 	s := stats{name: r.Name, trouble: r.updateTrouble(), received: float64(r.received), skipped: float64(r.skipped), failed: metrics.Bool(r.hasFailed() || r.gap != ""),
 		errors: metrics.Bool(r.manager.problem != "" && r.Controller() == r.Node)}
+	if k := r.keepers.byName[r.Name]; k != nil {
+		s.cutAge, s.cutTrouble = k.age().Seconds(), k.trouble()
+	}
 	now := r.Now().Wall
 	for _, p := range r.partitions {
 		if p.End >= 0 {
@@ -138,6 +163,7 @@ func (s *Service) WriteMetrics(w *metrics.Writer) {
 	family("teralog_mirror_skipped_offsets_total", metrics.Counter, "Offsets that a Kafka source deleted before they were copied, or that could not be stored.", func(m stats) float64 { return m.skipped })
 	family("teralog_mirror_lag_records", metrics.Gauge, "Records that the partitions led here lacked at the last contact with the source.", func(m stats) float64 { return m.lagRecords })
 	family("teralog_mirror_lag_seconds", metrics.Gauge, "Time since the slowest of those partitions was last known to be complete.", func(m stats) float64 { return m.lagSeconds })
+	family("teralog_mirror_cut_age_seconds", metrics.Gauge, "Age of the cut on which a forced promotion would land; 0 except on the broker that keeps it.", func(m stats) float64 { return m.cutAge })
 	family("teralog_mirror_errors", metrics.Gauge, "Partitions and management steps whose last attempt failed.", func(m stats) float64 { return m.errors })
 	family("teralog_mirror_failed", metrics.Gauge, "1 if an error has stopped the mirror or one of its topics, or a copy from Kafka has a gap.", func(m stats) float64 { return m.failed })
 }

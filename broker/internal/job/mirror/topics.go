@@ -109,7 +109,7 @@ func (r *round) createTopic(co *task.Coro, t wire.TopicMeta) error {
 		return r.validateTopic(co, coord.CreateTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings, ValidateOnly: true})
 	}
 	compacts := slices.ContainsFunc(settings, func(s wire.Setting) bool { return s.Key == "cleanup.policy" })
-	return r.linkTopic(co, t, compacts, coord.MirrorTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings})
+	return r.linkTopic(co, t, compacts, false, coord.MirrorTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings})
 }
 
 // validateTopic checks that the mirror can create a topic. The running mirror may
@@ -133,7 +133,7 @@ func (r *round) validateTopic(co *task.Coro, cmd coord.CreateTopic) error {
 }
 
 // linkTopic starts to copy t, once the source keeps its tombstones.
-func (r *round) linkTopic(co *task.Coro, t wire.TopicMeta, compacts bool, cmd coord.MirrorTopic) error {
+func (r *round) linkTopic(co *task.Coro, t wire.TopicMeta, compacts, voidsDelays bool, cmd coord.MirrorTopic) error {
 	topics, err := r.source.currentMetadata(co, t.Name, []string{t.Name})
 	if err != nil || len(topics) != 1 || topics[0].ID != t.ID {
 		return cmp.Or(err, errors.New("a source broker showed a topic that has been deleted"))
@@ -145,7 +145,7 @@ func (r *round) linkTopic(co *task.Coro, t wire.TopicMeta, compacts bool, cmd co
 	if err != nil {
 		return err
 	}
-	cmd.Link = link{mirror: r.Name, source: t.ID, starts: starts[t.ID]}.op(t.Name)
+	cmd.Link = link{mirror: r.Name, source: t.ID, starts: starts[t.ID], voidsDelays: voidsDelays}.op(t.Name)
 	return r.changeTopic(co, cmd)
 }
 
@@ -190,7 +190,7 @@ func (r *round) adoptTopic(co *task.Coro, t wire.TopicMeta, local *coord.Topic) 
 	if _, err := r.copyOrigins(co, t, local); err != nil {
 		return err
 	}
-	return r.linkTopic(co, t, local.Config.Cleanup.Compacts(), cmd)
+	return r.linkTopic(co, t, local.Config.Cleanup.Compacts(), tookDelays(resp.Mirrors, t), cmd)
 }
 
 // forksOf returns where each partition of local parts from the source's topic, and

@@ -31,6 +31,8 @@ type Config struct {
 
 	// RetentionHeld, if set before the broker serves, reports that no object may expire now.
 	RetentionHeld func() bool
+	// Settled, likewise, returns the offset from which records may still be taken back.
+	Settled func(wire.PartitionID) wire.Offset
 
 	Image        func() *coord.Image
 	Replica      func(wire.PartitionID) *repl.Partition

@@ -16,6 +16,9 @@ import (
 // that commits the result; nil if there is nothing to do.
 func (a *archiver) nextManifest(v *repl.View, ptr pointer, keep retention, o storage.Options) (edit, error) {
 	from, to := max(ptr.next(), v.Start), min(v.Stable, v.Log.ActiveBase())
+	if a.Settled != nil && from < to {
+		to = min(to, a.Settled(a.id))
+	}
 	expires := ptr.manifest.key != "" && keep.expires(ptr.oldest)
 	if from >= to && !expires {
 		return nil, nil

@@ -1,4 +1,4 @@
-package mirror
+package cut
 
 import "testing"
 
@@ -18,10 +18,9 @@ func TestMatchWildcards(t *testing.T) {
 }
 
 func TestGroupPatternsKeepClassesAndEscapes(t *testing.T) {
-	var r record
-	r.Groups = []string{"pay-[ab]", `a\[1\]`, "b["}
+	patterns := []string{"pay-[ab]", `a\[1\]`, "b["}
 	for name, want := range map[string]bool{"pay-a": true, "pay-[ab]": true, "pay-c": false, "a[1]": true, "a1": false, "b[": true} {
-		if got := r.matchesGroup(name); got != want {
+		if got := MatchesGroup(patterns, name); got != want {
 			t.Errorf("%q matches: %v", name, got)
 		}
 	}

@@ -1,0 +1,215 @@
+package delay
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"unique"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// A standby keeps copies of its source's pages. They are stored like the pages of a transaction
+// of copyProducer, with the PageID's number, and become pending only through Activate.
+const copyProducer = wire.ReleaseProducer
+
+// maxRewriteBytes bounds the records that one request reads and writes again.
+const maxRewriteBytes = 4 << 20
+
+var (
+	errNoCopy  = wire.Errorf(wire.CodeBusy, "the topic is not a mirror's copy")
+	errBadPage = wire.Errorf(wire.CodeInvalidRequest, "a copied page of delayed records is malformed")
+	errNotVoid = wire.Errorf(wire.CodeBusy, "the topic's own delayed records are still being quarantined")
+)
+
+// copies is a machine's part that serves mirrors into this cluster.
+type copies struct{ *machine }
+
+// forMirror runs f in a shard unless fence fails. Once done gets no error, every later
+// coordinator has the changes, and metadata at least as new as fence saw.
+func (c *Coordinator) forMirror(n int32, fence func() error, f func(copies) error, done func(error)) {
+	c.shards.DoAt(n, func(m *machine) {
+		err := fence()
+		if err == nil {
+			err = f(copies{m})
+		}
+		if err != nil {
+			done(err)
+			return
+		}
+		m.shard.Confirm(done)
+	}, done)
+}
+
+// A CopyChange changes and lists the copied pages of one shard. It may be repeated.
+type CopyChange struct {
+	Shard int32
+	Add   []PageID       `json:",omitempty"`
+	Drop  []PageID       `json:",omitempty"`
+	List  []wire.TopicID `json:",omitempty"`
+}
+
+// A CopyList names the copied pages of a target.
+type CopyList struct {
+	Target  wire.PartitionID
+	Numbers []int64
+}
+
+// ChangeCopies applies a change. pages holds what ReadPages has returned for each of its Add.
+func (c *Coordinator) ChangeCopies(change CopyChange, pages [][]byte, fence func() error, done func([]CopyList, error)) {
+	var lists []CopyList
+	c.forMirror(change.Shard, fence, func(m copies) error {
+		if len(pages) != len(change.Add) {
+			return errBadPage
+		}
+		for _, id := range change.Drop {
+			if i, ok := m.search(id.Target); ok {
+				m.dropCopy(m.targets[i], id.Number)
+			}
+		}
+		for i, id := range change.Add {
+			if err := m.add(id, pages[i]); err != nil {
+				return err
+			}
+		}
+		for _, t := range m.targets {
+			if len(t.copies) > 0 && slices.Contains(change.List, t.id.Topic) {
+				lists = append(lists, CopyList{t.id, slices.Sorted(maps.Keys(t.copies))})
+			}
+		}
+		return nil
+	}, func(err error) { done(lists, err) })
+}
+
+func (m copies) add(id PageID, stored []byte) error {
+	es, w, err := parsePage(stored)
+	switch {
+	case err != nil:
+		return err
+	case m.frozen(id.Target) != errMirrored:
+		return errNoCopy
+	case len(m.pages) >= maxPages:
+		return errFull
+	}
+	if t := m.target(id.Target); t.copies[id.Number] == nil {
+		m.store(t, m.localWriter(w, t, false), es, finalTier, transaction{copyProducer, id.Number})
+		m.added(t)
+	}
+	return nil
+}
+
+// parsePage checks another cluster's page as strictly as a client's records. Stored again, its
+// entries make one page and keep their positions.
+func parsePage(stored []byte) (es []entry, w Writer, _ error) {
+	r := wire.NewReader(stored)
+	readPartition(r)
+	_, _, tier := r.I64(), r.I64(), r.U8()
+	count := readCursor(r).count
+	if len(stored) < pageHeaderBytes {
+		return nil, w, errBadPage
+	}
+	r = wire.NewReader(stored[pageHeaderBytes:])
+	var rec wire.Record
+	for range count {
+		e := readEntry(r)
+		e.serial -= MoveShift
+		if r.Err() != nil || e.check(&rec) != nil || len(es) > 0 && es[len(es)-1].compare(e.rank) > 0 {
+			return nil, w, errBadPage
+		}
+		es = append(es, e)
+	}
+	if tier&hasWriter != 0 {
+		w = Writer{User: r.String(), Via: r.String()}
+	}
+	if r.Err() != nil || len(es) == 0 || newPage(es).count != count || len(w.User)+len(w.Via) > maxWriterBytes {
+		return nil, w, errBadPage
+	}
+	return es, w, nil
+}
+
+// localWriter returns the writer of records that come from another cluster. If they were
+// denied there, they wait for a right here too.
+func (m copies) localWriter(w Writer, t *target, denied bool) writer {
+	w.Foreign = false
+	w.Foreign = w.User != "" && !denied && m.c.config.Authorize(w, t.id.Topic) != nil
+	return unique.Make(w)
+}
+
+func (m copies) dropCopy(t *target, number int64) {
+	if p := t.copies[number]; p != nil {
+		delete(t.copies, number)
+		m.erase(p)
+		m.write()
+	}
+}
+
+// dropUnused deletes the copies that are left when a topic is no longer mirrored.
+func (m copies) dropUnused(t *target) {
+	if len(t.copies) > 0 && m.c.config.Mirroring(t.id).Role != coord.MirrorTarget {
+		for _, number := range slices.Sorted(maps.Keys(t.copies)) {
+			m.dropCopy(t, number)
+		}
+	}
+}
+
+// Activate makes records of copied pages pending. The spans name the pages by their numbers, and
+// must include all that is wanted of each. The caller repeats it while done reports more.
+func (c *Coordinator) Activate(id wire.PartitionID, spans []Span, fence func() error, done func(more bool, err error)) {
+	more := false
+	c.forMirror(c.Shard(id), fence, func(m copies) error {
+		if c.config.Mirroring(id).Void {
+			return errNotVoid
+		}
+		t, byPage := m.target(id), map[int64][]Span{}
+		defer m.added(t)
+		for _, s := range spans {
+			byPage[int64(s.Page)] = append(byPage[int64(s.Page)], s)
+		}
+		rewritten := 0
+		for _, number := range slices.Sorted(maps.Keys(byPage)) {
+			n, err := m.activate(t, number, byPage[number])
+			rewritten += n
+			if more = rewritten >= maxRewriteBytes; more || err != nil {
+				return err
+			}
+		}
+		return nil
+	}, func(err error) { done(more, err) })
+}
+
+// activate writes a page again only if a part of it, or another writer, is wanted.
+func (m copies) activate(t *target, number int64, spans []Span) (rewritten int, _ error) {
+	p := t.copies[number]
+	if p == nil {
+		return 0, nil // an earlier attempt has done it
+	}
+	w := m.localWriter(p.writer.Value(), t, spans[0].Denied)
+	if w == p.writer && spans[0].Count == p.count {
+		delete(t.copies, number)
+		m.log(p.cursorRecord())
+		m.place(p, transaction{})
+		m.write()
+		return 0, nil
+	}
+	if err := m.load(p); err != nil {
+		return 0, err
+	}
+	slices.SortFunc(spans, func(a, b Span) int { return cmp.Compare(a.Position, b.Position) })
+	var es []entry
+	for reader := (page{cursor: p.cursor, entries: p.entries}); reader.count > 0 && len(spans) > 0; {
+		e, next := reader.peek()
+		if reader.position >= spans[0].Position {
+			es = append(es, e)
+			if spans[0].Count--; spans[0].Count <= 0 {
+				spans = spans[1:]
+			}
+		}
+		reader.cursor = next
+	}
+	rewritten = len(p.entries)
+	delete(t.copies, number)
+	m.erase(p)
+	m.store(t, w, es, finalTier, transaction{})
+	return rewritten, nil
+}

@@ -1,0 +1,133 @@
+package delay
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// After a forced promotion the standby owns the delayed records of its cut. At the failback
+// the old source must deliver none of its own, so they are void. That includes the ones that
+// are still in delay topics, which are taken first.
+
+var errVoidIntake = wire.Errorf(wire.CodeBusy, "a delay topic still holds earlier records, perhaps behind an open transaction")
+
+// Quarantine moves some of a target's void records to quarantine. The caller repeats it
+// while done reports more.
+func (c *Coordinator) Quarantine(id wire.PartitionID, done func(more bool, err error)) {
+	fence := func() error {
+		if !c.config.Mirroring(id).Void {
+			return wire.Errorf(wire.CodeBusy, "the delay coordinator does not know of the failback")
+		}
+		return nil
+	}
+	more := false
+	c.forMirror(c.Shard(id), fence, func(m copies) error {
+		if i, ok := m.search(id); ok && m.targets[i].pending+m.targets[i].staged > 0 {
+			more = true
+			return m.quarantine(m.targets[i])
+		}
+		return m.intakes.checkVoided(id)
+	}, func(err error) { done(more, err) })
+}
+
+func (m copies) quarantine(t *target) error {
+	if t.intent != nil {
+		es, err := m.intentEntries(t.intent)
+		if err == nil {
+			err = m.save(t, es)
+		}
+		if err == nil {
+			m.clearIntent(t)
+			m.saveIntent(t)
+		}
+		return err
+	}
+	m.unstage(t)
+	var pages []*page
+	var es []entry
+	for size := 0; len(pages) < min(len(t.pages), maxSources) && size < maxRewriteBytes; {
+		p := t.pages[len(pages)]
+		if err := m.load(p); err != nil {
+			return err
+		}
+		pages, es, size = append(pages, p), p.pending(es), size+len(p.entries)
+	}
+	if err := m.save(t, es); err != nil {
+		return err
+	}
+	for _, p := range pages {
+		m.remove(p)
+	}
+	m.write()
+	return nil
+}
+
+// unstage takes t's pages from their transactions, whose outcome no longer matters.
+func (m copies) unstage(t *target) {
+	for _, producer := range slices.Sorted(maps.Keys(m.staged)) {
+		m.staged[producer] = slices.DeleteFunc(m.staged[producer], func(p stagedPage) bool {
+			if p.target == t {
+				t.staged -= int64(p.count)
+				m.place(p.page, transaction{})
+			}
+			return p.target == t
+		})
+		if len(m.staged[producer]) == 0 {
+			delete(m.staged, producer)
+		}
+	}
+}
+
+// save writes each record as a batch, whose append time is the due time.
+func (m copies) save(t *target, es []entry) error {
+	var data []byte
+	for i, e := range es {
+		b := t.newIntentBuilder()
+		b.add(e)
+		buf, err := b.Build()
+		if err != nil {
+			return err
+		}
+		wire.Batch(buf.B).Stamp(wire.Offset(i), 0, e.due, false)
+		data = append(data, buf.B...)
+		buf.Release()
+	}
+	name := fmt.Sprintf("%v-delays-%d-%d", t.id, m.shard.Epoch(), m.nextOffset())
+	return m.c.config.Quarantine(m.shard.Partition(), t.id, name, data, len(es))
+}
+
+// A voiding is an intake's progress through the records that precede a failback.
+type voiding struct {
+	failback wire.Epoch
+	end      wire.Offset
+	done     bool
+}
+
+// observe takes the result of a fetch from an offset.
+func (v *voiding) observe(failback wire.Epoch, from wire.Offset, r *wire.FetchResult) {
+	if v.failback != failback {
+		*v = voiding{failback: failback, end: r.End}
+	}
+	v.done = from >= min(v.end, r.End)
+}
+
+// checkVoided fails while a delay topic may have void records for the target.
+func (s *intakes) checkVoided(id wire.PartitionID) error {
+	config := &s.m.c.config
+	if config.Topics == nil {
+		return nil
+	}
+	for _, r := range config.Topics.Routes(s.m.shard.Partition()) {
+		switch in := s.all[r]; {
+		case r.TargetPartition() != id:
+		case in != nil && errors.Is(in.blocked, wire.CodeDenied): // such records are in no cut
+		case in == nil || !in.voiding.done || in.voiding.failback != config.Mirroring(id).Failback:
+			return errVoidIntake
+		}
+	}
+	return nil
+}

@@ -1,0 +1,20 @@
+// Package cut takes consistent cuts of a cluster for the mirrors that copy it.
+//
+// A cut names an end for each partition of some topics, and has the group offsets and the pending
+// delayed records that belong with those ends. Every transaction is in it whole or not at all, no
+// offset is ahead of what its consumer wrote before the commit, and each delayed record is either
+// pending or below its partition's end.
+//
+// The broker that a mirror asks drives the cut (driver.go). Every leader finishes a round
+// (share.go) before any begins the next:
+//
+//  1. survey: the leaders are ready, and note where their logs start.
+//  2. hold: no commit is decided, and earlier ones get their markers.
+//  3. groups: the group offsets are noted.
+//  4. delays: so are the pending records, and no release begins.
+//  5. ends: so are the log ends, and whether they include the releases under way.
+//  6. finish: the holds end, and must have lasted. The leaders respond once their part is replicated.
+//
+// A barrier then shows that none of the leaders was deposed. No step relies on a clock, and
+// the source stores nothing. A cut is a set of parts (part.go), of which only the changed ones travel.
+package cut

@@ -1,0 +1,199 @@
+package cut
+
+import (
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+// newFor is how long a topic counts as new. A mirror finds it well before that.
+const newFor = 30 * time.Second
+
+// A scope is what a cut covers.
+type scope struct {
+	Topics []wire.TopicID // ascending
+	Routes []delay.Route  // into those
+	Groups []string       // patterns
+}
+
+// A leadership is a partition that a cut depends on.
+type leadership struct {
+	id     wire.PartitionID
+	leader wire.NodeID
+	epoch  wire.Epoch
+}
+
+func (s scope) leaderships(image *coord.Image) (all []leadership) {
+	ids := slices.Concat([]wire.TopicID{coord.GroupsTopic, coord.TransactionsTopic, coord.DelaysTopic}, s.Topics)
+	for _, r := range s.Routes {
+		ids = append(ids, r.Source.Topic)
+	}
+	slices.Sort(ids)
+	for _, id := range slices.Compact(ids) {
+		if t := image.TopicByID(id); t != nil {
+			for n, p := range t.States {
+				all = append(all, leadership{wire.PartitionID{Topic: id, Partition: int32(n)}, p.Leader, p.LeaderEpoch})
+			}
+		}
+	}
+	return all
+}
+
+// A driver takes one cut for a caller.
+type driver struct {
+	s     *Service
+	who   *admission.Caller
+	req   Request
+	time  int64
+	token wire.UUID
+	nodes []wire.NodeID
+	found findings // of all brokers
+	parts [][]byte
+}
+
+func (d *driver) scope(image *coord.Image) scope {
+	s := scope{Groups: d.req.Groups}
+	for t := range image.AllTopics() {
+		_, wanted := slices.BinarySearch(d.req.Topics, t.ID)
+		if !wanted && max(d.time-t.Created, t.Created-d.time) < newFor.Milliseconds() {
+			wanted = isHandlerTopic(t.Name) || MatchesTopic(d.req.Patterns, t.Name)
+		}
+		original := !t.Internal() && !t.Trashed() && t.Config.Mirror < coord.MirrorTarget && t.Config.DelayTarget == ""
+		if wanted && original && d.who.May(wire.OpRead, wire.ResourceTopic, t.Name) {
+			s.Topics = append(s.Topics, t.ID)
+		}
+	}
+	slices.Sort(s.Topics)
+	s.Routes = slices.DeleteFunc(coordinators.DelayRoutes(image), func(r delay.Route) bool {
+		_, covered := slices.BinarySearch(s.Topics, r.Target)
+		return !covered
+	})
+	return s
+}
+
+func isHandlerTopic(name string) bool { return wire.IsRetryTopic(name) || wire.IsDeadLetterTopic(name) }
+
+func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
+	patterns := slices.Concat(d.req.Patterns, d.req.Groups)
+	tooLong := func(pattern string) bool { return len(pattern) > wire.MaxString }
+	if len(patterns) > 2*maxPatterns || slices.ContainsFunc(patterns, tooLong) || len(d.req.Have)%len(Hash{}) != 0 {
+		return nil, errRequest
+	}
+	slices.Sort(d.req.Topics)
+	d.time, d.token = d.s.Node.Now().Wall, d.s.NewID()
+	before := d.s.Node.Image()
+	covered := d.scope(before)
+	leaders := covered.leaderships(before)
+	for _, l := range leaders {
+		if l.leader == wire.NoNode {
+			return nil, busy("a partition or a coordinator has no leader; see `teralog cluster health` there")
+		}
+		if len(covered.Topics) > 0 && !slices.Contains(d.nodes, l.leader) { // a caller without rights holds nothing
+			d.nodes = append(d.nodes, l.leader)
+		}
+	}
+	if err := d.runRounds(co, order{Round: survey, Metadata: before.Version(), Scope: covered}); err != nil {
+		return nil, err
+	}
+	if err := co.Wait(d.s.Node.Barrier); err != nil {
+		return nil, err
+	}
+	after := d.s.Node.Image()
+	if now := d.scope(after); !slices.Equal(now.leaderships(after), leaders) || !slices.Equal(now.Routes, covered.Routes) {
+		return nil, busy("a topic or a leader changed during the cut")
+	}
+	resp := Response{Time: d.time}
+	for t := range after.AllTopics() {
+		if _, in := slices.BinarySearch(covered.Topics, t.ID); !in {
+			resp.Others = resp.Others.Add(t.ID)
+		}
+	}
+	return d.respond(resp, d.permittedParts(before, covered))
+}
+
+func (d *driver) runRounds(co *task.Coro, first order) error {
+	err := d.broadcast(co, first)
+	for r := hold; r < finish && err == nil; r++ {
+		err = d.broadcast(co, order{Round: r, Found: findings{Releases: d.found.Releases}})
+	}
+	if err != nil {
+		abandon := NewRequest(step, order{Round: cancel, Token: d.token})
+		d.s.Node.Broadcast(d.nodes, abandon, func(int, wire.Message, error) {}, func() {})
+		return err
+	}
+	return d.broadcast(co, order{Round: finish, Found: findings{Backlogs: d.found.Backlogs}})
+}
+
+func (d *driver) broadcast(co *task.Coro, o order) error {
+	o.Token = d.token
+	req, limit := NewRequest(step, o), 2*maxHold
+	if o.Round == finish {
+		limit = callTimeout
+	}
+	return task.Each(co, len(d.nodes), d.nodes, func(co *task.Coro, node wire.NodeID) error {
+		var found findings
+		parts, err := Call(co, d.s.Node.Net(), node, limit, req, &found)
+		d.found.Releases = append(d.found.Releases, found.Releases...)
+		d.found.Backlogs = append(d.found.Backlogs, found.Backlogs...)
+		d.parts = append(d.parts, parts...)
+		return err
+	})
+}
+
+// permittedParts returns what the caller may see of the brokers' parts, and those of the topics.
+func (d *driver) permittedParts(image *coord.Image, covered scope) (parts [][]byte) {
+	hidden := map[wire.TopicID]bool{}
+	for _, encoded := range d.parts {
+		p := readHeading(wire.NewReader(encoded))
+		switch t := image.TopicByID(p.Topic); {
+		case p.Kind == GroupPart && !d.who.May(wire.OpDescribe, wire.ResourceGroup, p.Name):
+		case p.Kind >= DelaysPart && !d.who.May(delayRight, wire.ResourceTopic, t.Name):
+			hidden[p.Topic] = true
+		case p.Kind == UntakenPart:
+			d.s.Data.NoteAccess(d.who, wire.OpRead, t, int64(len(encoded)))
+			fallthrough
+		default:
+			parts = append(parts, encoded)
+		}
+	}
+	for _, id := range covered.Topics {
+		t := image.TopicByID(id)
+		p := Part{Kind: TopicPart, Topic: id, Name: t.Name, Hidden: hidden[id], Sealed: t.Config.Mirror == coord.MirrorSealed}
+		p.Routed = slices.ContainsFunc(covered.Routes, func(r delay.Route) bool { return r.Target == id })
+		p.Volatile = t.Config.Cleanup.Compacts() || isHandlerTopic(t.Name)
+		parts = append(parts, p.Encode())
+	}
+	return parts
+}
+
+// PartOverhead is what a part counts towards MaxBytes besides its bytes.
+const PartOverhead = 72
+
+var errTooLarge = wire.Errorf(wire.CodeTooLarge, "a cut would exceed %s; divide the topics among several mirrors", wire.FormatSize(MaxBytes))
+
+func (d *driver) respond(resp Response, parts [][]byte) (*wire.MirrorCutResponse, error) {
+	have := map[Hash]int{}
+	for h := range slices.Chunk(d.req.Have, len(Hash{})) {
+		have[Hash(h)], resp.Kept = len(resp.Kept), append(resp.Kept, 0)
+	}
+	var changed [][]byte
+	size := 0
+	for _, p := range parts {
+		size += len(p) + PartOverhead
+		if i, kept := have[HashOf(p)]; kept {
+			resp.Kept[i] = 1
+		} else {
+			changed = append(changed, p)
+		}
+	}
+	if size > MaxBytes {
+		return nil, errTooLarge
+	}
+	return NewResponse(resp, changed...), nil
+}

@@ -1,0 +1,124 @@
+package cut
+
+import (
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// The actions of a wire.MirrorCutRequest that a source serves. Those from FirstStandbyAction
+// on are for the brokers of the mirror's own cluster.
+const (
+	// Take has a Request, and returns a Response with the changed parts as data.
+	Take uint8 = iota
+	// ReadPages has ascending delay.PageIDs of one shard, and returns the first few pages as data.
+	ReadPages
+	step // between the source's brokers
+
+	FirstStandbyAction uint8 = 16
+)
+
+// A Request asks for a cut. That leaves out topics and groups for which the caller lacks
+// the right, and topics that are copies themselves.
+type Request struct {
+	Topics []wire.TopicID
+	// Patterns adds the new topics that match, and new topics of handlers. The mirror may not know of them yet.
+	Patterns []string
+	Groups   []string // patterns
+	Have     []byte   // the hashes of the caller's parts
+}
+
+// A Response completes the parts that it comes with.
+type Response struct {
+	Time   int64    // in Unix milliseconds
+	Kept   []byte   // for each hash of Have, 1 if the cut has that part
+	Others TopicSet // that existed, and are not in the cut
+}
+
+// A TopicSet holds half of each topic's id, which suffices to tell a new topic and reveals no hidden one.
+type TopicSet []byte
+
+// Add is like append.
+func (s TopicSet) Add(id wire.TopicID) TopicSet { return wire.Append32(s, uint32(id)) }
+
+// MayHave reports true for every topic that was added.
+func (s TopicSet) MayHave(id wire.TopicID) bool {
+	for r := wire.NewReader(s); r.Left() >= 4; {
+		if r.U32() == uint32(id) {
+			return true
+		}
+	}
+	return false
+}
+
+// NewRequest encodes a request.
+func NewRequest(action uint8, body any, data ...[]byte) *wire.MirrorCutRequest {
+	r := NewResponse(body, data...)
+	return &wire.MirrorCutRequest{Action: action, Body: r.Body, Data: r.Data}
+}
+
+// NewResponse encodes a response.
+func NewResponse(body any, data ...[]byte) *wire.MirrorCutResponse {
+	text, err := json.Marshal(body)
+	if err != nil {
+		panic(fmt.Sprintf("BUG: encode %T: %v", body, err))
+	}
+	r := &wire.MirrorCutResponse{Body: text}
+	for _, b := range data {
+		r.Data = wire.AppendBytes(r.Data, b)
+	}
+	return r
+}
+
+// Decode reads a message's Body into v, unless that is nil, and splits its Data.
+func Decode(body, data []byte, v any) (pieces [][]byte, err error) {
+	r := wire.NewReader(data)
+	for r.Left() > 0 && r.Err() == nil {
+		pieces = append(pieces, r.Bytes())
+	}
+	if err = r.Err(); err == nil && v != nil {
+		err = json.Unmarshal(body, v)
+	}
+	if err != nil {
+		return nil, wire.Errorf(wire.CodeInvalidRequest, "a message about a cut is malformed: %.200v", err)
+	}
+	return pieces, nil
+}
+
+// MatchesTopic reports whether one of a mirror's topic patterns matches.
+func MatchesTopic(patterns []string, name string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		ok, _ := path.Match(pattern, name) // checked when the mirror was created
+		return ok
+	})
+}
+
+// MatchesGroup also honours the classes and escapes that stored patterns may have.
+func MatchesGroup(patterns []string, name string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		ok, _ := path.Match(pattern, name) // a malformed class stands for itself
+		return ok || matchWildcards([]rune(pattern), []rune(name))
+	})
+}
+
+// matchWildcards gives only * and ? a meaning, since a group's name may hold any character.
+func matchWildcards(pattern, name []rune) bool {
+	p, afterStar, starEnd := 0, -1, 0
+	for n := 0; n < len(name); {
+		switch {
+		case p < len(pattern) && pattern[p] == '*':
+			p, afterStar, starEnd = p+1, p+1, n
+		case p < len(pattern) && (pattern[p] == '?' || pattern[p] == name[n]):
+			p, n = p+1, n+1
+		case afterStar >= 0:
+			p, n, starEnd = afterStar, starEnd+1, starEnd+1
+		default:
+			return false
+		}
+	}
+	return strings.Trim(string(pattern[p:]), "*") == ""
+}

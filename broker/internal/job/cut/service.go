@@ -1,0 +1,175 @@
+package cut
+
+import (
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	maxRequests     = 64 // of mirrors, on one broker; likewise its shares of cuts
+	maxRequestBytes = 4 << 20
+	maxPatterns     = 256
+	// MaxBytes bounds the parts of a cut, so that they fit one response and one append.
+	MaxBytes = 10 << 20
+	// MaxPages bounds the ids of a ReadPages request.
+	MaxPages = 1024
+
+	callTimeout = 3 * time.Second
+)
+
+// Config connects a Service to its broker.
+type Config struct {
+	Node         *node.Node
+	Data         *dataplane.Plane
+	Coordinators *coordinators.Set
+	Work         *work.Set
+	NewID        func() wire.UUID
+}
+
+// A Service is a broker's side of the cuts that mirrors ask for. Its methods are safe
+// for concurrent use and do not block.
+type Service struct {
+	Config
+	coroutines      *task.Group // they own shares
+	disk            *work.Queue // each share has one job at a time
+	requests, steps *mem.Budget
+	shares          map[wire.UUID]*share
+	paused          atomic.Int64 // nanoseconds
+}
+
+// New adds two queues to c.Work.
+func New(c Config) *Service {
+	return &Service{
+		Config: c, requests: mem.NewBudget(maxRequests), steps: mem.NewBudget(4 * maxRequests), shares: map[wire.UUID]*share{},
+		coroutines: c.Work.NewQueue("cuts", 1, math.MaxInt32).NewGroup(),
+		disk:       c.Work.NewDetachedQueue("delay topics of cuts", 1, math.MaxInt32),
+	}
+}
+
+func busy(format string, args ...any) error { return wire.Errorf(wire.CodeBusy, format, args...) }
+
+var (
+	errTooMany = busy("too many cuts are under way")
+	errRequest = wire.Errorf(wire.CodeInvalidRequest, "the request for a cut has an unknown action, or is too large")
+)
+
+func (s *Service) run(limit *mem.Budget, reply func(wire.Message, error), f func(*task.Coro) (*wire.MirrorCutResponse, error)) {
+	if !limit.TryTake(1) {
+		reply(nil, errTooMany)
+		return
+	}
+	var resp *wire.MirrorCutResponse
+	s.coroutines.Go(func(co *task.Coro) (err error) {
+		resp, err = f(co)
+		return err
+	}, func(err error) {
+		limit.Give(1)
+		reply(resp, err)
+	})
+}
+
+// Serve answers another cluster's mirror.
+func (s *Service) Serve(who *admission.Caller, req *wire.MirrorCutRequest, reply func(wire.Message, error)) {
+	s.run(s.requests, reply, func(co *task.Coro) (*wire.MirrorCutResponse, error) {
+		switch err := s.Node.Image().Require(coord.Level4, "the cuts of mirrors"); {
+		case err != nil:
+			return nil, err
+		case len(req.Body) > maxRequestBytes || len(req.Data) > 0 || req.Action > ReadPages:
+			return nil, errRequest
+		case req.Action == ReadPages:
+			return s.forwardRead(co, who, req)
+		}
+		d := &driver{s: s, who: who}
+		if _, err := Decode(req.Body, nil, &d.req); err != nil {
+			return nil, err
+		}
+		return d.take(co)
+	})
+}
+
+// ServePeer answers the broker that a mirror has asked.
+func (s *Service) ServePeer(req *wire.MirrorCutRequest, reply func(wire.Message, error)) {
+	s.run(s.steps, reply, func(co *task.Coro) (*wire.MirrorCutResponse, error) {
+		if req.Action != ReadPages {
+			return s.step(co, req)
+		}
+		ids, err := pageIDs(req)
+		if err != nil {
+			return nil, err
+		}
+		pages, err := task.Await(co, func(done func([][]byte, error)) { s.delays().ReadPages(ids, done) })
+		return NewResponse(nil, pages...), err
+	})
+}
+
+func (s *Service) delays() *delay.Coordinator { return s.Coordinators.Delays.Coordinator() }
+
+func pageIDs(req *wire.MirrorCutRequest) (ids []delay.PageID, err error) {
+	if len(req.Body) > MaxPages<<7 {
+		return nil, errRequest
+	}
+	if _, err = Decode(req.Body, nil, &ids); err == nil && (len(ids) == 0 || len(ids) > MaxPages) {
+		err = errRequest
+	}
+	return ids, err
+}
+
+// delayRight is needed besides read, which alone shows no record before it is due.
+const delayRight = wire.OpAlterConfigs
+
+func (s *Service) forwardRead(co *task.Coro, who *admission.Caller, req *wire.MirrorCutRequest) (*wire.MirrorCutResponse, error) {
+	ids, err := pageIDs(req)
+	if err != nil {
+		return nil, err
+	}
+	image, topics := s.Node.Image(), make([]*coord.Topic, len(ids))
+	for i, id := range ids {
+		if topics[i], err = s.Data.ResolveFor(who, wire.OpRead, image, id.Target); err != nil {
+			return nil, err
+		}
+		if err := who.Authorize(delayRight, wire.ResourceTopic, topics[i].Name); err != nil {
+			return nil, err
+		}
+	}
+	shard := image.Partition(wire.PartitionID{Topic: coord.DelaysTopic, Partition: s.delays().Shard(ids[0].Target)})
+	if shard == nil || shard.Leader == wire.NoNode {
+		return nil, wire.CodeCoordinatorUnavailable
+	}
+	pages, err := Call(co, s.Node.Net(), shard.Leader, callTimeout, req, nil)
+	for i, page := range pages {
+		s.Data.NoteAccess(who, wire.OpRead, topics[i], int64(len(page)))
+	}
+	return NewResponse(nil, pages...), err
+}
+
+// Call sends a request to a broker of this cluster, and decodes the response.
+func Call(co *task.Coro, net peer.Caller, to wire.NodeID, limit time.Duration, req *wire.MirrorCutRequest, v any) ([][]byte, error) {
+	resp := new(wire.MirrorCutResponse)
+	call := func(done func(error)) { net.Call(to, peer.Service, req, resp, done) }
+	late := wire.Errorf(wire.CodeTimeout, "broker %d did not respond within %v", to, limit)
+	if _, err := task.AwaitWithin(co, limit, late, task.NoValue(call)); err != nil {
+		return nil, err
+	}
+	return Decode(resp.Body, resp.Data, v)
+}
+
+// WriteMetrics writes what the cuts cost.
+func (s *Service) WriteMetrics(w *metrics.Writer) {
+	w.Counter("teralog_mirror_cut_pause_seconds_total",
+		"Time for which the cuts of other clusters' mirrors have held commits and delayed deliveries here.",
+		time.Duration(s.paused.Load()).Seconds())
+}

@@ -1,0 +1,357 @@
+package cut
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	maxHold       = 500 * time.Millisecond // lets a cut span a cluster with distant sites
+	shareLifetime = 10 * time.Second       // if its driver has gone
+	replicateWait = 2 * time.Second
+)
+
+// A round is a step that the driver has all brokers take.
+type round uint8
+
+const (
+	survey round = iota
+	hold
+	noteGroups
+	noteDelays
+	noteEnds
+	finish
+	cancel
+)
+
+// An order is the driver's request for a round.
+type order struct {
+	Round    round
+	Token    wire.UUID
+	Metadata wire.Offset `json:",omitzero"` // the version that the broker must have
+	Scope    scope       `json:",omitzero"`
+	Found    findings    `json:",omitzero"`
+}
+
+// findings pass from the delay coordinators to the leaders of other partitions.
+type findings struct {
+	Releases []wire.Batch    `json:",omitempty"` // headers
+	Backlogs []delay.Backlog `json:",omitempty"`
+}
+
+// A share is one broker's work on one cut.
+type share struct {
+	s      *Service
+	token  wire.UUID
+	image  *coord.Image
+	scope  scope
+	topics map[wire.TopicID]bool
+	next   round
+	began  time.Duration
+	heldAt time.Duration
+
+	shards     map[wire.TopicID][]int32 // of the coordinators, that this broker leads
+	partitions []*partition             // likewise, of users' topics; in order
+	byID       map[wire.PartitionID]*partition
+
+	parts        []Part
+	found        findings
+	unreplicated atomic.Int32 // snapshots of delay shards
+}
+
+type partition struct {
+	leadership
+	replica *repl.Partition
+	at      End
+}
+
+var errNotReady = busy("the leader of a partition is not ready")
+
+func (p *partition) check(v *repl.View) error {
+	if v == nil || v.Err != nil || !v.Ready() || v.Epoch != p.epoch {
+		return errNotReady
+	}
+	return nil
+}
+
+func (s *Service) step(co *task.Coro, req *wire.MirrorCutRequest) (*wire.MirrorCutResponse, error) {
+	var o order
+	if _, err := Decode(req.Body, nil, &o); err != nil {
+		return nil, err
+	}
+	if o.Round == survey {
+		return NewResponse(nil), s.survey(co, o)
+	}
+	h := s.shares[o.Token]
+	if h == nil || o.Round != h.next && o.Round != cancel {
+		return nil, busy("the cut has moved on")
+	}
+	h.next++
+	switch o.Round {
+	case hold:
+		return NewResponse(nil), h.holdCommits(co)
+	case noteGroups:
+		return NewResponse(nil), h.eachShard(co, coord.GroupsTopic, h.noteGroups)
+	case noteDelays:
+		err := h.eachShard(co, coord.DelaysTopic, h.noteDelays)
+		return NewResponse(h.found), err
+	case noteEnds:
+		return NewResponse(nil), h.noteEnds(co, o.Found.Releases)
+	}
+	delete(s.shares, o.Token)
+	if err := h.release(co); err != nil || o.Round == cancel {
+		return NewResponse(nil), err
+	}
+	return h.finish(co, o.Found.Backlogs)
+}
+
+// survey notes the log starts before the cut, so no trim that rests on a later commit has moved them.
+func (s *Service) survey(co *task.Coro, o order) error {
+	if s.Node.Image().Version() < o.Metadata {
+		if err := co.Wait(s.Node.Barrier); err != nil {
+			return err
+		}
+	}
+	h := &share{
+		s: s, token: o.Token, image: s.Node.Image(), scope: o.Scope, next: hold, began: s.Node.Now().Mono,
+		topics: map[wire.TopicID]bool{}, shards: map[wire.TopicID][]int32{}, byID: map[wire.PartitionID]*partition{},
+	}
+	maps.DeleteFunc(s.shares, func(_ wire.UUID, old *share) bool { return h.began-old.began > shareLifetime })
+	if len(s.shares) >= maxRequests {
+		return errTooMany
+	}
+	for _, id := range o.Scope.Topics {
+		h.topics[id] = true
+	}
+	for _, l := range o.Scope.leaderships(h.image) {
+		if l.leader != s.Node.ID() {
+			continue
+		}
+		if err := h.add(l); err != nil {
+			return err
+		}
+	}
+	s.shares[o.Token] = h
+	return nil
+}
+
+func (h *share) add(l leadership) error {
+	p := &partition{leadership: l, replica: h.s.Node.Set().Replica(l.id)}
+	if p.replica == nil {
+		return errNotReady
+	}
+	v := p.replica.View()
+	if err := p.check(v); err != nil {
+		return err
+	}
+	if l.id.Topic < wire.FirstUserTopic {
+		h.shards[l.id.Topic] = append(h.shards[l.id.Topic], l.id.Partition)
+		return nil
+	}
+	if open := v.Log.OpenTxns(); len(open) > 0 && v.Log.EpochBefore(open[0].First+1) < h.image.Partition(l.id).LossEpoch {
+		return busy("a partition may have lost the marker of a committed transaction")
+	}
+	p.at = End{Partition: l.id.Partition, Start: h.s.Data.View(p.replica).Start}
+	h.partitions, h.byID[l.id] = append(h.partitions, p), p
+	return nil
+}
+
+func (h *share) eachShard(co *task.Coro, topic wire.TopicID, f func(*task.Coro, int32) error) error {
+	return task.Each(co, len(h.shards[topic]), h.shards[topic], f)
+}
+
+func (h *share) holdCommits(co *task.Coro) error {
+	h.heldAt = h.s.Node.Now().Mono
+	held := maps.Clone(h.topics)
+	held[coord.GroupsTopic], held[coord.DelaysTopic] = true, true
+	for _, r := range h.scope.Routes {
+		held[r.Source.Topic] = true
+	}
+	if mem.Mutant("mirror's cut holds no commit") {
+		clear(held)
+	}
+	return h.eachShard(co, coord.TransactionsTopic, func(co *task.Coro, n int32) error {
+		return co.Wait(func(done func(error)) { h.s.Coordinators.Txns.HoldFor(held, n, h.token, maxHold, done) })
+	})
+}
+
+func (h *share) noteGroups(co *task.Coro, n int32) error {
+	wanted := func(group string) bool {
+		if MatchesGroup(h.scope.Groups, group) {
+			return true
+		}
+		t := h.image.Topic(group) // redrives keep their progress under the topic's name
+		return len(h.scope.Groups) > 0 && wire.IsDeadLetterTopic(group) && t != nil && h.topics[t.ID]
+	}
+	var parts []Part
+	visit := func(group string, offsets []wire.GroupOffset) {
+		for len(offsets) > 0 {
+			topic, n := offsets[0].ID.Topic, 1
+			for n < len(offsets) && offsets[n].ID.Topic == topic {
+				n++
+			}
+			if h.topics[topic] {
+				parts = append(parts, Part{Kind: GroupPart, Topic: topic, Name: group, Offsets: offsets[:n]})
+			}
+			offsets = offsets[n:]
+		}
+	}
+	err := co.Wait(func(done func(error)) { h.s.Coordinators.Groups.Snapshot(n, wanted, visit, done) })
+	h.parts = append(h.parts, parts...)
+	return err
+}
+
+func (h *share) noteDelays(co *task.Coro, n int32) error {
+	h.unreplicated.Add(1)
+	snapshot, err := task.Await(co, func(done func(delay.Snapshot, error)) {
+		h.s.delays().Snapshot(n, h.token, maxHold, h.topics, h.scope.Routes, done, func(err error) {
+			if err == nil {
+				h.unreplicated.Add(-1)
+			}
+		})
+	})
+	shards := h.image.TopicByID(coord.DelaysTopic)
+	lineage := HashOf(fmt.Append(nil, h.s.Node.Cluster(), shards.Created, h.image.ImportEpoch(shards.ID), shards.States[n].LossEpoch))
+	for _, t := range snapshot.Targets {
+		h.parts = append(h.parts, Part{
+			Kind: DelaysPart, Topic: t.Target.Topic, Partition: t.Target.Partition, Shard: n,
+			Lineage: int64(binary.LittleEndian.Uint64(lineage[:])), Staged: t.Staged, Spans: t.Spans, Releasing: t.Releasing,
+		})
+		if t.Header != nil && !mem.Mutant("cut ignores releases under way") {
+			h.found.Releases = append(h.found.Releases, t.Header)
+		}
+	}
+	h.found.Backlogs = append(h.found.Backlogs, snapshot.Backlogs...)
+	return err
+}
+
+// noteEnds takes the log ends and not the high watermarks, since acks=1 acknowledges the records between them.
+func (h *share) noteEnds(co *task.Coro, releases []wire.Batch) error {
+	for _, p := range h.partitions {
+		if err := h.noteEnd(p, p.replica.View()); err != nil {
+			return err
+		}
+	}
+	of := func(b wire.Batch) *partition {
+		return h.byID[wire.PartitionID{Topic: b.Topic(), Partition: b.Partition()}]
+	}
+	releases = slices.DeleteFunc(releases, func(b wire.Batch) bool { return len(b) < wire.HeaderSize || of(b) == nil })
+	return task.Each(co, len(releases), releases, func(co *task.Coro, header wire.Batch) error {
+		type result struct {
+			view *repl.View
+			held bool
+		}
+		p := of(header)
+		r, err := task.AwaitWithin(co, maxHold, errNotReady, func(done func(result, error)) {
+			p.replica.Holds(header, func(v *repl.View, held bool) { done(result{v, held}, nil) })
+		})
+		p.at.Released = r.held
+		return cmp.Or(err, h.noteEnd(p, r.view))
+	})
+}
+
+func (h *share) noteEnd(p *partition, v *repl.View) error {
+	if err := p.check(v); err != nil {
+		return err
+	}
+	p.at.Stable, p.at.End, p.at.Final = v.Stable, v.End, v.Final()
+	return nil
+}
+
+func (h *share) release(co *task.Coro) error {
+	commits := h.eachShard(co, coord.TransactionsTopic, func(co *task.Coro, n int32) error {
+		return co.Wait(func(done func(error)) { h.s.Coordinators.Txns.Release(n, h.token, done) })
+	})
+	releases := h.eachShard(co, coord.DelaysTopic, func(co *task.Coro, n int32) error {
+		return co.Wait(func(done func(error)) { h.s.delays().Release(n, h.token, done) })
+	})
+	if h.heldAt > 0 {
+		h.s.paused.Add(int64(min(h.s.Node.Now().Mono-h.heldAt, maxHold)))
+	}
+	return cmp.Or(commits, releases)
+}
+
+func (h *share) finish(co *task.Coro, backlogs []delay.Backlog) (*wire.MirrorCutResponse, error) {
+	if err := h.awaitReplication(co); err != nil {
+		return nil, err
+	}
+	for _, b := range backlogs {
+		if err := h.noteUntaken(co, b); err != nil {
+			return nil, busy("a delay topic: %v; see `teralog cluster health` there", err)
+		}
+	}
+	for i, p := range h.partitions {
+		if !h.topics[p.id.Topic] {
+			continue
+		}
+		if i == 0 || h.partitions[i-1].id.Topic != p.id.Topic {
+			h.parts = append(h.parts, Part{Kind: EndsPart, Topic: p.id.Topic})
+		}
+		last := &h.parts[len(h.parts)-1]
+		last.Ends = append(last.Ends, p.at)
+	}
+	encoded, size := make([][]byte, len(h.parts)), 0
+	for i, p := range h.parts {
+		encoded[i] = p.Encode()
+		if size += len(encoded[i]) + PartOverhead; size > MaxBytes {
+			return nil, errTooLarge
+		}
+	}
+	return NewResponse(nil, encoded...), nil
+}
+
+func (h *share) awaitReplication(co *task.Coro) error {
+	deadline, left := h.s.Node.Now().Mono+replicateWait, h.partitions
+	for pause := time.Millisecond; h.s.Node.Now().Mono < deadline; pause = task.Backoff(pause, time.Millisecond, 50*time.Millisecond) {
+		for ; len(left) > 0; left = left[1:] {
+			v := left[0].replica.View()
+			if err := left[0].check(v); err != nil {
+				return err
+			}
+			if v.Committed < left[0].at.End {
+				break
+			}
+		}
+		if len(left) == 0 && h.unreplicated.Load() == 0 {
+			return nil
+		}
+		co.Sleep(pause)
+	}
+	return busy("broker %d has records that are not replicated", h.s.Node.ID())
+}
+
+// noteUntaken adds the records that a delay topic led here had at the cut, and its coordinator had not taken.
+func (h *share) noteUntaken(co *task.Coro, b delay.Backlog) error {
+	p := h.byID[b.Source]
+	if p == nil || !h.topics[b.Target] || max(b.From, p.at.Start) >= p.at.End || mem.Mutant("cut ignores delay topics") {
+		return nil
+	}
+	b.From = max(b.From, p.at.Start)
+	log, next := internaltopic.Replicas{ID: b.Source.Topic, Set: h.s.Node.Set()}, b.From
+	read := func() (data []byte, err error) {
+		if next < p.at.End {
+			data, next, err = log.Read(b.Source.Partition, next, p.at.End, 1<<20)
+		}
+		return data, err
+	}
+	pieces, err := task.Await(co, func(done func([][]wire.MovedDelay, error)) {
+		h.s.disk.Submit(func() { done(h.s.delays().Untaken(b, read)) }, func() { done(nil, task.ErrPanic) })
+	})
+	for _, records := range pieces {
+		h.parts = append(h.parts, Part{Kind: UntakenPart, Topic: b.Target, Partition: b.Source.Partition, Untaken: records})
+	}
+	return err
+}

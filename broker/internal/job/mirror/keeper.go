@@ -1,0 +1,315 @@
+package mirror
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/broker/internal/job/standby"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	keeperStep  = 100 * time.Millisecond
+	boundsEvery = time.Second
+	// A topic joins the cuts once its copy lags by less than joinLag, since all others then wait for it.
+	joinLag = 30 * time.Second
+)
+
+var storePartition = wire.PartitionID{Topic: coord.MirrorsTopic}
+
+// takesCuts reports whether a mirror has a keeper.
+func (r record) takesCuts(image *coord.Image) bool {
+	return image.Level() >= coord.Level4 && !r.FromKafka() && (!r.forks() && r.state != wire.MirrorPromoted || r.lands())
+}
+
+// lands reports whether a promotion waits for the keeper.
+func (r record) lands() bool { return r.choosing || r.landing }
+
+// keepers runs a keeper for each mirror while this broker leads @mirrors.
+type keepers struct {
+	s        *Service
+	store    standby.Store
+	byName   map[string]*keeper
+	busy     bool  // creating the topic or cleaning it
+	retained int64 // the version of mirrorsTable for which it is clean
+}
+
+func (ks *keepers) live() (ids []wire.UUID) {
+	image := ks.s.Image()
+	for item := range image.Items(mirrorsTable, "") {
+		if rec := readRecord(item); rec.takesCuts(image) {
+			ids = append(ids, rec.id)
+		}
+	}
+	return ids
+}
+
+func (ks *keepers) tick() {
+	s := ks.s
+	state, next := s.image.Partition(storePartition), map[string]*keeper{}
+	leads := state != nil && state.Leader == s.Node
+	for _, name := range s.names() {
+		r, k := s.runners[name], ks.byName[name]
+		if !leads || !r.takesCuts(s.image) {
+			continue
+		}
+		if k == nil || k.stopped || k.epoch != state.LeaderEpoch || k.r.id != r.id {
+			k = startKeeper(r, state.LeaderEpoch, k)
+		}
+		k.follow(r)
+		next[name] = k
+	}
+	for _, name := range slices.Sorted(maps.Keys(ks.byName)) {
+		if k := ks.byName[name]; next[name] != k {
+			k.stop()
+		}
+	}
+	ks.byName = next
+	switch version := s.image.TableVersion(mirrorsTable); {
+	case ks.busy || s.closed.Load():
+	case state == nil && s.Controller() == s.Node && len(ks.live()) > 0:
+		ks.busy = true
+		s.submit(s.Submit, coord.CreateInternalTopic{ID: coord.MirrorsTopic}, func(error) { ks.busy = false })
+	case leads && ks.retained != version:
+		ks.busy = true
+		ks.store.Retain(ks.live, s.then(func(err error) {
+			if ks.busy = false; err == nil {
+				ks.retained = version
+			}
+			s.task.WakeAt(s.Now().Mono + tickEvery)
+		}))
+	}
+}
+
+// A keeper maintains one mirror's base (see package standby) during one leader epoch of
+// @mirrors. Unlike a runner it outlives the versions of the record, so a promotion finds its queue.
+type keeper struct {
+	s       *Service
+	r       *runner // the current one
+	epoch   wire.Epoch
+	stopped bool
+
+	base     *standby.Cut // nil until it is loaded
+	saving   *standby.Cut // the next base, while it is being stored
+	baseAt   time.Duration
+	queue    standby.Queue
+	progress map[wire.PartitionID]standby.Progress // replaced by each poll
+	lagging  map[wire.TopicID]bool                 // local ids
+	boundsAt time.Duration
+	problem  error // of the last attempt to advance or land
+
+	taker   taker
+	offsets offsetCopier
+}
+
+func startKeeper(r *runner, epoch wire.Epoch, previous *keeper) *keeper {
+	k := &keeper{s: r.Service, epoch: epoch, baseAt: r.Now().Mono}
+	k.taker.k, k.offsets.k = k, k
+	if previous != nil {
+		k.baseAt, k.problem = previous.baseAt, previous.problem
+	}
+	for _, step := range []func(*task.Coro){k.step, k.taker.step, k.offsets.step} {
+		k.s.coroutines.Go(func(co *task.Coro) error {
+			for ; !k.stopped; co.Sleep(keeperStep) {
+				step(co)
+			}
+			return nil
+		}, func(error) { k.stop() })
+	}
+	return k
+}
+
+func (k *keeper) follow(r *runner) {
+	if k.r != r {
+		k.r, k.boundsAt = r, 0
+		k.taker.reconnect()
+	}
+	if !r.pulls() && !r.lands() {
+		k.baseAt = k.s.Now().Mono // no newer one is due
+	}
+}
+
+func (k *keeper) stop() {
+	k.stopped = true
+	k.taker.source.close()
+}
+
+func (k *keeper) step(co *task.Coro) {
+	switch r := k.r; {
+	case k.base == nil:
+		base, err := task.Await(co, func(done func(*standby.Cut, error)) { k.s.keepers.store.Load(k.epoch, r.id, done) })
+		if err != nil {
+			k.problem = err
+			return
+		}
+		k.base = base
+	case r.lands():
+		k.problem = landing{k, r}.run(co)
+	case len(k.queue.Cuts()) > 0 || k.s.Now().Mono >= k.boundsAt:
+		unknown := k.poll(co, r) // the other brokers' figures may suffice
+		k.problem = cmp.Or(k.advance(co), k.sendBounds(co, r), unknown)
+	}
+}
+
+// links returns the topics that the mirror writes.
+func (k *keeper) links() []link {
+	return slices.DeleteFunc(linksOf(k.s.Image(), k.r.Name), link.promoted)
+}
+
+func (k *keeper) copies() standby.Copies {
+	c := standby.Copies{Local: map[wire.TopicID]wire.TopicID{}, Progress: k.progress}
+	for _, l := range k.links() {
+		c.Local[l.source] = l.topic.ID
+	}
+	return c
+}
+
+// poll asks the leaders how far they have copied.
+func (k *keeper) poll(co *task.Coro, r *runner) error {
+	var leaders []wire.NodeID
+	for _, l := range k.links() {
+		for _, p := range l.topic.States {
+			if p.Leader != wire.NoNode && !slices.Contains(leaders, p.Leader) {
+				leaders = append(leaders, p.Leader)
+			}
+		}
+	}
+	progress, lagging := map[wire.PartitionID]standby.Progress{}, map[wire.TopicID]bool{}
+	err := each(co, leaders, func(co *task.Coro, node wire.NodeID) error {
+		data, err := k.s.askPeer(co, node, actProgress, k.order(r), nil)
+		for _, b := range data {
+			readProgress(b, progress, lagging)
+		}
+		return err
+	})
+	if k.progress = progress; err == nil {
+		k.lagging = lagging
+	}
+	return err
+}
+
+func (k *keeper) order(r *runner) order {
+	return order{Mirror: r.Name, Version: r.version, Epoch: k.epoch}
+}
+
+// advance makes the newest cut that the copy has reached the base.
+func (k *keeper) advance(co *task.Coro) error {
+	copies := k.copies()
+	reached := k.queue.Advance(copies)
+	if reached == nil || k.stopped {
+		return nil
+	}
+	k.saving = k.base.Then(reached, copies.Local)
+	err := co.Wait(func(done func(error)) { k.s.keepers.store.Save(k.epoch, k.r.id, k.saving, done) })
+	if err != nil {
+		k.stop() // a successor loads whichever is stored
+		return err
+	}
+	k.base, k.saving, k.baseAt = k.saving, nil, k.s.Now().Mono
+	return nil
+}
+
+// awaits reports whether a topic that the base lacks is expected in one of the next cuts.
+func (k *keeper) awaits(l link) bool {
+	failed := k.r.failureOf(wire.PartitionID{Topic: l.topic.ID}) != nil
+	return !failed && !k.lagging[l.topic.ID] && !k.taker.omitted[l.source] && !k.taker.failing()
+}
+
+// sendBounds tells all brokers how far they may compact, upload and trim the copies.
+func (k *keeper) sendBounds(co *task.Coro, r *runner) error {
+	if k.stopped || k.s.Now().Mono < k.boundsAt {
+		return nil
+	}
+	k.boundsAt = k.s.Now().Mono + boundsEvery
+	var data []byte
+	observed := false
+	for _, l := range k.links() {
+		t := k.base.For(l.source, l.topic.ID)
+		for n := range int32(len(l.topic.States)) {
+			id := wire.PartitionID{Topic: l.topic.ID, Partition: n}
+			if stable := k.progress[id].Stable; t != nil {
+				data = appendBound(data, id, bound{t.End(n).Start, t.End(n).Stable})
+			} else if !k.awaits(l) { // any cut that it joins is later
+				data, observed = appendBound(data, id, bound{stable, stable}), true
+			}
+		}
+	}
+	if observed { // a successor's base may have the topic
+		if err := co.Wait(func(done func(error)) { k.s.keepers.store.Confirm(k.epoch, done) }); err != nil {
+			return err
+		}
+	}
+	k.s.NotifyAll(cut.NewRequest(actBounds, k.order(r), data), func() {})
+	return nil
+}
+
+// errNoKeeper is the status of a cut until its keeper has responded.
+var errNoKeeper = errors.New("the leader of @mirrors has not reported yet")
+
+// why says what keeps the base from advancing; "" if nothing does.
+func (k *keeper) why() string {
+	switch {
+	case k.problem != nil && (k.r.lands() || k.taker.problem == nil):
+		return k.problem.Error()
+	case k.r.lands():
+		return ""
+	case k.taker.problem != nil:
+		return k.taker.problem.Error()
+	case k.s.Now().Mono-k.baseAt > failingAfter:
+		return k.queue.Waiting
+	}
+	return ""
+}
+
+func (k *keeper) age() time.Duration {
+	if k.base == nil || k.base.Time == 0 {
+		return 0
+	}
+	return time.Duration(max(k.s.Now().Wall-k.base.TakenAt, 0)) * time.Millisecond
+}
+
+func (k *keeper) status() wire.MirrorCut {
+	if k.base == nil {
+		return wire.MirrorCut{Error: errNoKeeper.Error()}
+	}
+	c := wire.MirrorCut{Error: k.why()}
+	for _, l := range k.links() {
+		topic := wire.MirrorCutTopic{Name: l.topic.Name}
+		if t := k.base.For(l.source, l.topic.ID); t != nil {
+			topic.Time, topic.Delays, topic.Sealed = t.Time, t.Delays(), t.Final() && t.Version == k.r.version
+			c.Time, c.AgeMillis = k.base.Time, k.age().Milliseconds()
+		} else if !k.awaits(l) {
+			continue
+		}
+		c.Topics = append(c.Topics, topic)
+	}
+	return c
+}
+
+// trouble says why a forced promotion would lose more than the lag; "" if it would not.
+func (k *keeper) trouble() string {
+	switch stale := k.s.Now().Mono-k.baseAt > stalledAfter; {
+	case stale && k.r.lands():
+		return "is still landing on its cut: " + cmp.Or(k.why(), "it has much to do")
+	case stale && len(k.links()) > 0:
+		return "has had no new cut for over " + stalledAfter.String() + ": " + cmp.Or(k.why(), "it is copying delayed records")
+	case k.offsets.problem != nil && k.s.Now().Mono-k.offsets.copiedAt > stalledAfter:
+		return "cannot copy the " + k.offsets.problem.Error()
+	case k.base == nil:
+		return ""
+	}
+	if i := slices.IndexFunc(k.base.Topics, func(t *standby.Topic) bool { return t.Hidden }); i >= 0 {
+		return "does not copy " + hiddenDelays(k.base.Topics[i].Name)
+	}
+	return ""
+}
+
+func hiddenDelays(topic string) string {
+	return "the delayed records of " + topic + ": in the source, the mirror's user needs alter-configs on that topic"
+}

@@ -1,0 +1,114 @@
+package mirror
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/job/standby"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+// An offsetCopier commits the group offsets of a keeper's base. The manager copies those of other topics.
+type offsetCopier struct {
+	k                         *keeper
+	copied                    map[string][]wire.GroupOffset // by group
+	version                   int64                         // of the record, for copied
+	dueAt, recopyAt, copiedAt time.Duration
+	problem                   error
+}
+
+func (c *offsetCopier) step(co *task.Coro) {
+	k, r, now := c.k, c.k.r, c.k.s.Now().Mono
+	if c.problem == nil {
+		c.copiedAt = now
+	}
+	if k.base == nil || r.state != wire.MirrorRunning || now < c.dueAt {
+		return
+	}
+	if now >= c.recopyAt || c.version != r.version {
+		c.copied, c.version, c.recopyAt = nil, r.version, now+recopyEvery
+	}
+	c.dueAt = now + time.Second
+	offsets := k.groupOffsets()
+	if c.problem = commitOffsets(co, r, k.base.Number, offsets, c.copied); c.problem != nil {
+		offsets = nil // some may have been stored
+	}
+	c.copied = offsets
+}
+
+// groupOffsets returns the base's offsets in the copies, by group.
+func (k *keeper) groupOffsets() map[string][]wire.GroupOffset {
+	all := map[string][]wire.GroupOffset{}
+	for l, t := range k.covered() {
+		for _, p := range t.Parts {
+			for _, o := range p.Offsets {
+				if n := o.ID.Partition; int(n) < len(l.topic.States) {
+					o.ID, o.Offset, o.Epoch = t.Copy(n), min(o.Offset, t.End(n).End), wire.NoEpoch
+					all[p.Name] = append(all[p.Name], o)
+				}
+			}
+		}
+	}
+	return all
+}
+
+// covered yields the mirror's topics that are in the base.
+func (k *keeper) covered() iter.Seq2[link, *standby.Topic] {
+	return func(yield func(link, *standby.Topic) bool) {
+		for _, l := range k.links() {
+			if t := k.base.For(l.source, l.topic.ID); t != nil && !yield(l, t) {
+				return
+			}
+		}
+	}
+}
+
+// commitOffsets commits those of a base's offsets that differ from old.
+func commitOffsets(co *task.Coro, r *runner, base int64, offsets, old map[string][]wire.GroupOffset) error {
+	return each(co, slices.Sorted(maps.Keys(offsets)), func(co *task.Coro, group string) error {
+		if r.stopped {
+			return errWait
+		}
+		if slices.Equal(offsets[group], old[group]) {
+			return nil
+		}
+		req := &wire.OffsetCommitRequest{
+			GroupMember: wire.GroupMember{Group: group, Generation: -1}, Offsets: offsets[group], Order: r.commitOrder(base),
+		}
+		err := co.Wait(func(done func(error)) { r.CallCoordinator(wire.GroupCoordinator, group, req, done) })
+		if wire.CodeOf(err) == wire.CodeGroupNotEmpty { // local members keep their own offsets
+			return nil
+		}
+		return about(fmt.Sprintf("offsets of group %q", group), err)
+	})
+}
+
+// commitOrder keeps a slow commit from replacing one of a later base, or of a later version of the record.
+func (r record) commitOrder(base int64) wire.CommitOrder {
+	const baseBits = 30
+	return wire.CommitOrder{
+		Sender:   binary.LittleEndian.Uint64(r.id[:]) | 1,
+		Sequence: uint64(r.version)<<baseBits | uint64(base)%(1<<baseBits),
+	}
+}
+
+// cutTopic returns a topic's part in a cut's status, or nil.
+func cutTopic(c *wire.MirrorCut, name string) *wire.MirrorCutTopic {
+	i, ok := slices.BinarySearchFunc(c.Topics, name, func(t wire.MirrorCutTopic, name string) int { return cmp.Compare(t.Name, name) })
+	if !ok {
+		return nil
+	}
+	return &c.Topics[i]
+}
+
+// keeperCopiesOffsets reports whether the manager must leave a topic's offsets alone, since
+// its own could be ahead of the cut.
+func keeperCopiesOffsets(m *wire.MirrorStatus, topic string) bool {
+	return m.State == wire.MirrorRunning && (m.Cut.Error == errNoKeeper.Error() || cutTopic(&m.Cut, topic) != nil)
+}

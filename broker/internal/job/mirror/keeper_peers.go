@@ -1,0 +1,198 @@
+package mirror
+
+import (
+	"math"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/broker/internal/job/standby"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+// The actions of a wire.MirrorCutRequest within a mirror's cluster. Each has an order.
+const (
+	actProgress   = cut.FirstStandbyAction + iota // to leaders; returns their progress as data
+	actBounds                                     // to all brokers, with bounds as data
+	actScan                                       // to leaders; returns Tails
+	actPreview                                    // to the keeper; returns a mirrorcheck.Takeover
+	actCopies                                     // to a delay coordinator, with pages as data; returns []delay.CopyList
+	actActivate                                   // likewise, with a cut.Part of spans; returns whether more remains
+	actQuarantine                                 // likewise; returns whether more remains
+)
+
+// An order is refused unless the receiver has the same version of the mirror's record.
+type order struct {
+	Mirror  string
+	Version int64
+	Epoch   wire.Epoch       // of the keeper; for actCopies and actActivate
+	Tails   []tail           `json:",omitzero"`
+	Change  delay.CopyChange `json:",omitzero"`
+	Target  wire.PartitionID `json:",omitzero"`
+}
+
+var errOtherVersion = wire.Errorf(wire.CodeBusy, "a broker has another version of the mirror")
+
+func (s *Service) askPeer(co *task.Coro, node wire.NodeID, action uint8, o order, result any, data ...[]byte) ([][]byte, error) {
+	limit := appendTimeout
+	if action == actProgress {
+		limit = time.Second
+	}
+	return cut.Call(co, s.Net, node, limit, cut.NewRequest(action, o, data...), result)
+}
+
+// askDelays repeats an order to the delay coordinator of its target until nothing remains.
+func askDelays(co *task.Coro, s *Service, action uint8, o order, data ...[]byte) error {
+	node, err := task.Await(co, func(done func(wire.NodeID, error)) {
+		s.Coordinators.Locator.Find(wire.DelayCoordinator, o.Target.String(), func(n wire.NodeID, _ int32, err error) { done(n, err) })
+	})
+	for more := true; more && err == nil; {
+		_, err = s.askPeer(co, node, action, o, &more, data...)
+	}
+	return err
+}
+
+// ServePeer carries out an order of another broker.
+func (s *Service) ServePeer(req *wire.MirrorCutRequest, reply func(wire.Message, error)) {
+	var o order
+	data, err := cut.Decode(req.Body, req.Data, &o)
+	switch {
+	case err != nil:
+		reply(nil, err)
+	case req.Action >= actCopies:
+		o.serveDelays(s, req.Action, data, reply)
+	case !s.requests.TryTake(1):
+		reply(nil, errBusy)
+	default:
+		var resp *wire.MirrorCutResponse
+		s.coroutines.Go(func(co *task.Coro) (err error) {
+			resp, err = o.serve(co, s, req.Action, data)
+			return err
+		}, func(err error) {
+			s.requests.Give(1)
+			reply(resp, err)
+		})
+	}
+}
+
+func (o *order) serve(co *task.Coro, s *Service, action uint8, data [][]byte) (*wire.MirrorCutResponse, error) {
+	r, k := s.runners[o.Mirror], s.keepers.byName[o.Mirror]
+	switch {
+	case r == nil || r.version != o.Version:
+		return nil, errOtherVersion
+	case action == actProgress:
+		return cut.NewResponse(nil, appendProgress(nil, r)), nil
+	case action == actBounds && len(data) == 1:
+		s.bounds.Store(r.id, readBounds(data[0]))
+		return cut.NewResponse(nil), nil
+	case action == actScan:
+		err := scanTails(co, r, o.Tails)
+		return cut.NewResponse(o.Tails), err
+	case action == actPreview && k != nil && k.base != nil:
+		return cut.NewResponse(landing{k, r}.preview(co)), nil
+	}
+	return nil, wire.Errorf(wire.CodeBusy, "%v", errNoKeeper)
+}
+
+func (o *order) serveDelays(s *Service, action uint8, data [][]byte, reply func(wire.Message, error)) {
+	fence := func() error {
+		image := s.Image()
+		item, _ := image.Get(mirrorsTable, o.Mirror)
+		if store := image.Partition(storePartition); item.Version != o.Version || store == nil || store.LeaderEpoch != o.Epoch {
+			return errOtherVersion
+		}
+		if p, err := s.Data.Leader(wire.PartitionID{Topic: coord.DelaysTopic, Partition: o.Change.Shard}); err == nil && len(o.Change.Add) > 0 {
+			return s.Data.Admission.CheckDisk(p.Dir(), admission.Refuse)
+		}
+		return nil
+	}
+	respond := func(more bool, err error) { reply(cut.NewResponse(more), err) }
+	switch c := s.Coordinators.Delays.Coordinator(); {
+	case action == actCopies:
+		c.ChangeCopies(o.Change, data, fence, func(lists []delay.CopyList, err error) { reply(cut.NewResponse(lists), err) })
+	case action == actQuarantine:
+		c.Quarantine(o.Target, respond)
+	case action == actActivate && len(data) == 1:
+		if p, err := cut.ParsePart(data[0]); err != nil {
+			reply(nil, err)
+		} else {
+			c.Activate(o.Target, p.Spans, fence, respond)
+		}
+	default:
+		reply(nil, invalid("there is no action %d on a cut", action))
+	}
+}
+
+func appendID(b []byte, id wire.PartitionID) []byte {
+	return wire.Append32(wire.Append64(b, id.Topic), id.Partition)
+}
+
+func readID(r *wire.Reader) wire.PartitionID {
+	return wire.PartitionID{Topic: wire.TopicID(r.U64()), Partition: r.I32()}
+}
+
+func appendProgress(b []byte, r *runner) []byte {
+	now := r.Now().Wall
+	for _, p := range r.partitions {
+		if p.replica != nil {
+			b = appendOffsets(appendID(b, p.ID), []wire.Offset{p.End, p.replica.View().Stable, p.intactFrom})
+			b = wire.AppendBool(b, p.End < p.SourceEnd && p.progress(now).LagMillis >= joinLag.Milliseconds())
+		}
+	}
+	return b
+}
+
+func readProgress(b []byte, progress map[wire.PartitionID]standby.Progress, lagging map[wire.TopicID]bool) {
+	for r := wire.NewReader(b); r.Left() > 0 && r.Err() == nil; {
+		id := readID(r)
+		progress[id] = standby.Progress{End: wire.Offset(r.Varint()), Stable: wire.Offset(r.Varint()), IntactFrom: wire.Offset(r.Varint())}
+		if r.Bool() {
+			lagging[id.Topic] = true
+		}
+	}
+}
+
+// A bound keeps a copy in a state from which it can return to the cut. An outdated one is only stricter.
+type bound struct {
+	trim    wire.Offset // the records from here on stay
+	settled wire.Offset // those from here on may be rewound or aborted
+}
+
+func appendBound(b []byte, id wire.PartitionID, x bound) []byte {
+	return appendOffsets(appendID(b, id), []wire.Offset{x.trim, x.settled})
+}
+
+func readBounds(b []byte) map[wire.PartitionID]bound {
+	all := map[wire.PartitionID]bound{}
+	for r := wire.NewReader(b); r.Left() > 0 && r.Err() == nil; {
+		id := readID(r)
+		all[id] = bound{wire.Offset(r.Varint()), wire.Offset(r.Varint())}
+	}
+	return all
+}
+
+// boundOf is zero for a copy until its keeper has sent another.
+func boundOf(s *Service, id wire.PartitionID) bound {
+	image, none := s.Image(), bound{math.MaxInt64, math.MaxInt64}
+	t := image.TopicByID(id.Topic)
+	if t == nil || t.Config.Mirror != coord.MirrorTarget {
+		return none
+	}
+	item, _ := image.Get(linksTable, t.Name)
+	item, linked := image.Get(mirrorsTable, wire.NewReader(item.Value).String())
+	rec := readRecord(item)
+	if !linked || rec.FromKafka() || image.Level() < coord.Level4 {
+		return none
+	}
+	if all, ok := s.bounds.Load(rec.id); ok {
+		return all.(map[wire.PartitionID]bound)[id]
+	}
+	return bound{}
+}
+
+// Settled returns the offset from which a partition must be neither compacted nor uploaded,
+// because a forced promotion may take those records back.
+func (s *Service) Settled(id wire.PartitionID) wire.Offset { return boundOf(s, id).settled }

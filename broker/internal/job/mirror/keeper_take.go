@@ -1,0 +1,192 @@
+package mirror
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/broker/internal/job/standby"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	cutEvery     = 500 * time.Millisecond
+	cutSilence   = 4 * time.Second // after which another broker of the source is asked
+	failingAfter = 3 * time.Second // without a cut, topics stop waiting for their first
+)
+
+var errOldSource = errors.New("the source takes no cuts before feature level 4")
+
+// A taker is the part of a keeper that asks the source for cuts.
+type taker struct {
+	k      *keeper
+	source *remote
+	pages  pageCopier
+
+	last    []*cut.Part           // of the latest response
+	omitted map[wire.TopicID]bool // by that, although asked for
+
+	dueAt, locateAt time.Duration
+	tried           int64 // the version of the record under which the last attempt began
+	problem         error
+	failedAt        time.Duration // when problem arose
+}
+
+func (t *taker) reconnect() {
+	next := newRemote(t.k.s, t.k.r.record)
+	next.silence = cutSilence
+	if t.source != nil {
+		next.brokers, next.next = t.source.brokers, t.source.next
+		t.source.close()
+	}
+	t.source, t.dueAt = next, 0
+}
+
+func (t *taker) failing() bool {
+	return t.problem == errOldSource || t.problem != nil && t.k.s.Now().Mono-t.failedAt > failingAfter
+}
+
+func (t *taker) step(co *task.Coro) {
+	k, r, now := t.k, t.k.r, t.k.s.Now().Mono
+	if k.base == nil || now < t.dueAt || !r.pulls() && !(r.choosing && t.tried != r.version) || len(k.links()) == 0 {
+		return
+	}
+	if r.state != wire.MirrorDraining { // else clients are waiting
+		t.dueAt = now + cutEvery - keeperStep/2
+	}
+	err := t.take(co, r)
+	if t.tried = r.version; r != k.r {
+		return // its connection was closed
+	}
+	if refusal, ok := errors.AsType[*wire.Error](err); ok && refusal.Code == wire.CodeQuota {
+		t.dueAt = max(t.dueAt, now+min(refusal.RetryAfter, refreshEvery))
+		if t.problem != nil {
+			return // that has used up the source's patience
+		}
+	}
+	if errors.Is(err, wire.CodeUnsupported) || errors.Is(err, wire.CodeUnsupportedVersion) {
+		err, t.dueAt = errOldSource, now+locateEvery
+	}
+	if t.problem == nil {
+		t.failedAt = now
+	}
+	t.problem = err
+}
+
+// ask makes one attempt, since each may hold the source's commits.
+func (t *taker) ask(co *task.Coro, action uint8, body, result any) (data [][]byte, err error) {
+	var resp wire.MirrorCutResponse
+	source := t.source
+	source.tryBrokers(func(addr string) error {
+		if err = source.call(co, addr, cut.NewRequest(action, body), &resp); errors.Is(err, wire.ErrNotSent) {
+			return err
+		}
+		return nil
+	})
+	if err != nil {
+		source.next++
+		return nil, err
+	}
+	return cut.Decode(resp.Body, resp.Data, result)
+}
+
+func (t *taker) take(co *task.Coro, r *runner) error {
+	k := t.k
+	if now := k.s.Now().Mono; now >= t.locateAt && t.problem == nil && t.last != nil { // the seeds may be few
+		t.locateAt = now + refreshEvery
+		t.source.metadata(co, []string{})
+	}
+	req := cut.Request{Patterns: r.Topics, Groups: r.Groups}
+	links := k.links()
+	for _, l := range links {
+		failed := r.failureOf(wire.PartitionID{Topic: l.topic.ID}) != nil
+		if !failed && (!k.lagging[l.topic.ID] || k.base.For(l.source, l.topic.ID) != nil) {
+			req.Topics = append(req.Topics, l.source)
+		}
+	}
+	before := k.copies()
+	c, err := t.request(co, req)
+	if err != nil {
+		return err
+	}
+	t.omitted = map[wire.TopicID]bool{}
+	for _, id := range req.Topics {
+		t.omitted[id] = c.Find(id) == nil
+	}
+	for _, l := range links {
+		if c.Find(l.source) == nil { // the source may have deleted it
+			c.Others = c.Others.Add(l.source)
+		}
+	}
+	if err := t.keepMirrored(c, r); err != nil {
+		return err
+	}
+	if err := t.pages.sync(co, k, r, c); err != nil {
+		return fmt.Errorf("delayed records: %w", err)
+	}
+	k.queue.Add(c, before)
+	return nil
+}
+
+func (t *taker) request(co *task.Coro, req cut.Request) (*standby.Cut, error) {
+	for _, p := range t.last {
+		req.Have = append(req.Have, p.Hash[:]...)
+	}
+	var resp cut.Response
+	asked := t.k.s.Now().Wall
+	changed, err := t.ask(co, cut.Take, req, &resp)
+	if err != nil {
+		return nil, err
+	}
+	var parts []*cut.Part
+	for i, kept := range resp.Kept[:min(len(resp.Kept), len(t.last))] {
+		if kept == 1 {
+			parts = append(parts, t.last[i])
+		}
+	}
+	for _, encoded := range changed {
+		p, err := cut.ParsePart(slices.Clone(encoded)) // it may outlast the rest of the response
+		if err != nil {
+			return nil, err
+		}
+		parts = append(parts, p)
+	}
+	t.last = parts
+	topics, err := standby.Topics(parts)
+	return &standby.Cut{Time: resp.Time, TakenAt: asked, Others: resp.Others, Topics: topics}, err
+}
+
+// keepMirrored reduces a cut to the topics that the mirror copies, or is about to.
+func (t *taker) keepMirrored(c *standby.Cut, r *runner) error {
+	image, copies := t.k.s.Image(), t.k.copies()
+	var kept []*standby.Topic
+	for _, topic := range c.Topics {
+		topic.Local, topic.Time, topic.Version = copies.Local[topic.Topic], c.Time, r.version
+		expected := topic.Local == 0 && image.Topic(topic.Name) == nil && (r.matchesTopic(topic.Name) || servesGroupOf(c, topic.Name))
+		if !expected && (topic.Local == 0 || r.failureOf(topic.Copy(0)) != nil) {
+			c.Others = c.Others.Add(topic.Topic)
+			continue
+		}
+		for _, p := range topic.Parts {
+			if p.Kind >= cut.DelaysPart && image.Partition(topic.Copy(p.Partition)) == nil {
+				return fmt.Errorf("%s/%d has no copy yet", topic.Name, p.Partition)
+			}
+		}
+		kept = append(kept, topic)
+	}
+	c.Topics = kept
+	return nil
+}
+
+// servesGroupOf reports whether a topic holds retries or dead letters of a group in the cut.
+func servesGroupOf(c *standby.Cut, name string) bool {
+	for t, p := range c.Parts() {
+		if p.Kind == cut.GroupPart && (name == wire.DeadLetterTopic(p.Name) || name == wire.RetryTopic(p.Name, t.Name)) {
+			return true
+		}
+	}
+	return false
+}

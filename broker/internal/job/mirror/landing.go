@@ -1,0 +1,174 @@
+package mirror
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/broker/internal/job/standby"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// lastCutWait is how long a forced promotion waits for one more cut from a source that
+// answered the last time, and then for the leaders' figures.
+const lastCutWait = 500 * time.Millisecond
+
+// A landing is a keeper's part of a promotion, under one version of the record. Its steps can be repeated.
+//
+// While the record is choosing, the base may still advance. The next version fences late
+// copies of pages. While it is landing, the base's state is put in place. The partitions fork only afterwards.
+type landing struct {
+	k *keeper
+	r *runner
+}
+
+func (x landing) run(co *task.Coro) error {
+	next := x.r.record
+	next.choosing, next.landing = false, x.r.choosing
+	steps := []func(*task.Coro) error{x.record, x.activate}
+	if x.r.choosing {
+		steps = []func(*task.Coro) error{x.choose}
+	} else if x.r.forced {
+		steps = append(steps, x.commitOffsets)
+	}
+	if err := co.Steps(steps...); err != nil || x.k.stopped {
+		return err
+	}
+	return x.k.s.commit(co, x.k.s.Submit, coord.Put{Ops: []coord.Op{next.op()}})
+}
+
+func (x landing) choose(co *task.Coro) error {
+	k := x.k
+	await := func(done func() bool) {
+		for deadline := k.s.Now().Mono + lastCutWait; !done() && k.s.Now().Mono < deadline; {
+			co.Sleep(keeperStep / 5)
+		}
+	}
+	await(func() bool { return k.taker.tried == x.r.version || k.taker.failing() })
+	await(func() bool { return len(k.queue.Cuts()) == 0 || k.poll(co, x.r) == nil && len(k.progress) == x.r.total })
+	return k.advance(co)
+}
+
+// A landingTopic is a mirrored topic and its state in the base.
+type landingTopic struct {
+	link
+	at *standby.Topic
+}
+
+// topics leaves to a planned promotion the topics whose delayed records are not final.
+func (x landing) topics() (all []landingTopic) {
+	for l, t := range x.k.covered() {
+		if !x.r.landing || x.r.forced || t.Final() && !t.Hidden {
+			all = append(all, landingTopic{l, t})
+		}
+	}
+	return all
+}
+
+// record stores on what each topic lands. By force it also rewinds the topic, even if nothing
+// must go: the new leader epochs fence the appends that the scan has not seen.
+func (x landing) record(co *task.Coro) error {
+	s := x.k.s
+	if err := co.Wait(s.Barrier); err != nil {
+		return err
+	}
+	return each(co, x.topics(), func(co *task.Coro, t landingTopic) error {
+		if _, done := landedOf(s.Image(), x.r.id, t.topic); done {
+			return nil
+		}
+		on := landed{MirrorCutTopic: wire.MirrorCutTopic{Time: t.at.Time, Delays: t.at.Delays()}, age: x.k.age()}
+		cmd := coord.MirrorTopic{ID: t.topic.ID, If: []coord.Op{{Table: mirrorsTable, Key: x.r.Name, Expect: x.r.version}}}
+		if x.r.forced {
+			tails, err := x.scan(co, t)
+			if err != nil {
+				return about("topic "+t.topic.Name, err)
+			}
+			for _, tail := range tails {
+				cmd.Rewind, on.CopyEnds = append(cmd.Rewind, tail.Next), append(on.CopyEnds, tail.End)
+			}
+		}
+		cmd.Link = on.op(x.r.id, t.topic)
+		return s.commit(co, s.Submit, cmd)
+	})
+}
+
+func (x landing) commitOffsets(co *task.Coro) error {
+	if mem.Mutant("promotion keeps older offsets") {
+		return nil
+	}
+	return commitOffsets(co, x.r, x.k.base.Number, x.k.groupOffsets(), nil)
+}
+
+// activate makes the base's delayed records pending. They stay frozen until their topic is writable.
+func (x landing) activate(co *task.Coro) error {
+	return each(co, x.topics(), func(co *task.Coro, t landingTopic) error {
+		return each(co, t.at.Parts, func(co *task.Coro, p *cut.Part) error {
+			return about(fmt.Sprintf("delayed records of %s/%d", t.topic.Name, p.Partition), x.activatePart(co, t.at, p))
+		})
+	})
+}
+
+func (x landing) activatePart(co *task.Coro, t *standby.Topic, p *cut.Part) error {
+	o := x.k.order(x.r)
+	o.Target = t.Copy(p.Partition)
+	if len(p.Untaken) > 0 {
+		req := &wire.ImportDelaysRequest{Mirror: o.Mirror, Version: o.Version, Target: o.Target, Records: p.Untaken}
+		return co.Wait(func(done func(error)) { x.k.s.CallCoordinator(wire.DelayCoordinator, o.Target.String(), req, done) })
+	}
+	var wanted cut.Part
+	for _, span := range t.Pending(p) {
+		span.Page = wire.Offset(p.CopyNumber(span))
+		wanted.Spans = append(wanted.Spans, span)
+	}
+	if len(wanted.Spans) == 0 {
+		return nil
+	}
+	return askDelays(co, x.k.s, actActivate, o, wanted.Encode())
+}
+
+// landed is a topic's item in coord.CutTable.
+type landed struct {
+	wire.MirrorCutTopic
+	age time.Duration
+}
+
+func landedKey(mirror wire.UUID, t *coord.Topic) string { return topicPrefix(t.ID) + mirror.String() }
+
+func (l landed) op(mirror wire.UUID, t *coord.Topic) coord.Op {
+	b := wire.AppendVarint(wire.AppendVarint(wire.AppendVarint(nil, l.Time), l.age.Milliseconds()), l.Delays)
+	return coord.Op{Table: coord.CutTable, Key: landedKey(mirror, t), Value: appendOffsets(b, l.CopyEnds), Expect: coord.Absent}
+}
+
+func landedOf(image *coord.Image, mirror wire.UUID, t *coord.Topic) (l landed, ok bool) {
+	item, ok := image.Get(coord.CutTable, landedKey(mirror, t))
+	r := wire.NewReader(item.Value)
+	l.Name, l.Time, l.age, l.Delays = t.Name, r.Varint(), time.Duration(r.Varint())*time.Millisecond, r.Varint()
+	l.CopyEnds = readOffsets(r)
+	l.Sealed = len(l.CopyEnds) == 0
+	return l, ok
+}
+
+// landedCut describes the cut on which a promotion has landed.
+func landedCut(image *coord.Image, rec record) (c wire.MirrorCut) {
+	for _, l := range linksOf(image, rec.Name) {
+		if on, ok := landedOf(image, rec.id, l.topic); ok {
+			c.Time, c.AgeMillis = max(c.Time, on.Time), cmp.Or(c.AgeMillis, on.age.Milliseconds())
+			c.Topics = append(c.Topics, on.MirrorCutTopic)
+		}
+	}
+	return c
+}
+
+// dropLanded returns the deletions of a mirror's items in coord.CutTable.
+func dropLanded(image *coord.Image, mirror wire.UUID) (ops []coord.Op) {
+	for item := range image.Items(coord.CutTable, "") {
+		if _, owner := splitKey(item.Key); owner == mirror.String() {
+			ops = append(ops, coord.Op{Table: coord.CutTable, Key: item.Key, Delete: true})
+		}
+	}
+	return ops
+}

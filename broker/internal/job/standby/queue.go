@@ -1,0 +1,132 @@
+package standby
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// Beyond either limit, the cuts in a queue are thinned out.
+const (
+	maxQueued      = 256
+	maxQueuedBytes = 32 << 20 // as encoded
+)
+
+// Progress is how far a partition has been copied.
+type Progress struct {
+	End    wire.Offset // committed below
+	Stable wire.Offset // no transaction is open below
+	// IntactFrom is an offset from which the copy has every record that the source ever had.
+	IntactFrom wire.Offset
+}
+
+// Copies is a view of a mirror's topics.
+type Copies struct {
+	Local    map[wire.TopicID]wire.TopicID // by the ids in the source
+	Progress map[wire.PartitionID]Progress // by the local ids; it lacks unknown ones
+}
+
+// A Queue holds the cuts that the copy has not reached, oldest first. The zero value is empty.
+type Queue struct {
+	// Waiting says what kept the oldest cut, at the last Advance.
+	Waiting string
+	cuts    []*queued
+}
+
+type queued struct {
+	*Cut
+	needs []need
+	bytes int
+}
+
+// A need is a range of records that the copy lacked before a cut was taken.
+type need struct {
+	topic     *Topic
+	partition int32
+	from, to  wire.Offset
+}
+
+// Add takes over a cut. before must have been observed before the cut was asked for.
+func (q *Queue) Add(c *Cut, before Copies) {
+	x := &queued{Cut: c}
+	for t, p := range c.Parts() {
+		x.bytes += len(p.Encoded) + cut.PartOverhead
+		for _, e := range p.Ends {
+			if have := before.Progress[t.Copy(e.Partition)].End; have < e.End {
+				x.needs = append(x.needs, need{t, e.Partition, max(have, e.Start), e.End})
+			}
+		}
+	}
+	q.cuts = append(q.cuts, x)
+	for len(q.cuts) > maxQueued || len(q.cuts) > 2 && q.bytes() > maxQueuedBytes {
+		q.thin()
+	}
+}
+
+func (q *Queue) bytes() (n int) {
+	for _, x := range q.cuts {
+		n += x.bytes
+	}
+	return n
+}
+
+// thin drops the cut that leaves the smallest gap. The oldest stays, so that a slow copy reaches one.
+func (q *Queue) thin() {
+	gap := func(i int) int64 { return q.cuts[i+1].Time - q.cuts[i-1].Time }
+	best := 1
+	for i := 2; i < len(q.cuts)-1; i++ {
+		if gap(i) < gap(best) {
+			best = i
+		}
+	}
+	q.cuts = slices.Delete(q.cuts, best, best+1)
+}
+
+// Cuts returns the waiting cuts.
+func (q *Queue) Cuts() (all []*Cut) {
+	for _, x := range q.cuts {
+		all = append(all, x.Cut)
+	}
+	return all
+}
+
+// Advance returns the newest cut that the copy has reached, or nil, and forgets it and the older ones.
+func (q *Queue) Advance(now Copies) *Cut {
+	q.Waiting = ""
+	q.cuts = slices.DeleteFunc(q.cuts, func(x *queued) bool {
+		lost := x.advance(now)
+		if lost != nil {
+			q.Waiting = fmt.Sprintf("the source removed records of %s/%d before they were copied", lost.topic.Name, lost.partition)
+		}
+		return lost != nil
+	})
+	for i, x := range slices.Backward(q.cuts) {
+		if len(x.needs) == 0 || mem.Mutant("cut chosen before it is copied") {
+			q.cuts, q.Waiting = slices.Delete(q.cuts, 0, i+1), ""
+			return x.Cut
+		}
+		q.Waiting = fmt.Sprintf("the copy of %s/%d is behind", x.needs[0].topic.Name, x.needs[0].partition)
+	}
+	return nil
+}
+
+// advance drops the needs that are met, and returns one that never will be. Compaction or a handler may have
+// removed records because of later ones, which a promotion would not keep.
+func (x *queued) advance(now Copies) (lost *need) {
+	for _, t := range x.Topics {
+		if t.Local == 0 {
+			t.Local = now.Local[t.Topic]
+		}
+	}
+	x.needs = slices.DeleteFunc(x.needs, func(n need) bool {
+		have := now.Progress[n.topic.Copy(n.partition)]
+		if n.topic.Volatile && n.from < n.to && have.IntactFrom > n.from {
+			lost = &n
+		}
+		return have.End >= n.to
+	})
+	return lost
+}
