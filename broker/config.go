@@ -69,6 +69,7 @@ type Config struct {
 	Disk             Marks
 	ReadWorkers      int    // concurrent disk reads per data directory; 0: 2
 	SkipClientProbes bool   // do not check that other brokers' client ports accept connections
+	KeepSlowBrokers  bool   // report a slow broker, but demote it only once it is drained
 	LockMemory       bool   // lock the executable in memory
 	LogLevel         string // debug, info, warn or error
 	IgnoreOverrides  bool   // disregard the settings that are stored in the cluster

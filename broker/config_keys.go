@@ -121,6 +121,7 @@ var Keys = []Key{
 	duration("heal-after", "absence after which a broker's replicas and vote go to other brokers; 0 turns that off. Set it on every broker", 0, func(c *Config) *time.Duration { return &c.HealAfter }),
 	duration("failure-timeout", "silence after which another broker counts as failed, 1s to 5s; raise it on every broker if hosts or links pause that long", liveness.MinTimeout, func(c *Config) *time.Duration { return &c.FailureTimeout }),
 	toggle("skip-client-probes", "do not dial the client ports of other brokers; set it on every voter if some of those addresses are meant to be unreachable", func(c *Config) *bool { return &c.SkipClientProbes }),
+	toggle("keep-slow-brokers", "report a slow broker, but demote it only once it is drained; set it on every voter", func(c *Config) *bool { return &c.KeepSlowBrokers }),
 	toggle("lock-memory", "lock the executable in memory, so that page cache pressure cannot evict it; needs a sufficient RLIMIT_MEMLOCK", func(c *Config) *bool { return &c.LockMemory }),
 	choice("auth", "require logins and enforce ACLs: none, scram (passwords or client certificates) or cert (certificates only)", func(c *Config) *string { return &c.Auth }, "none", "scram", "cert"),
 	filePath("admin-password-file", "file with the first password of the superuser admin; ignored once that user exists", func(c *Config) *string { return &c.AdminPasswordFile }),

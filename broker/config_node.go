@@ -59,8 +59,8 @@ func (c *Config) nodeConfig(e *Env, store *certs.Store) node.Config {
 		Dirs: c.Dirs(), MetadataOnly: c.MetadataDir != "", LostDirs: c.LostDirs, Reserve: c.Reserve, MaxFiles: node.FileLimit(e.MaxFiles),
 		Journal: c.Journal,
 		Join:    c.Join, PeerListen: c.peerListen(), ReplicaListen: c.ReplicaListen, SkipClientProbes: c.SkipClientProbes,
-		FailureTimeout: c.FailureTimeout,
-		Listeners:      c.advertised(), Certs: store,
+		FailureTimeout: c.FailureTimeout, KeepSlowBrokers: c.KeepSlowBrokers,
+		Listeners: c.advertised(), Certs: store,
 		HostHints: []string{c.PeerAdvertise, c.listedAddr(c.Node), c.PeerListen, c.Advertise, c.TLSAdvertise},
 		Level:     cmp.Or(e.Level, coord.MaxLevel), SnapshotEvery: e.SnapshotEvery, AuthorizeCommand: ops.Recheck,
 		Replicas: repl.SetConfig{

@@ -29,7 +29,7 @@ const (
 	EventCertificateLoaded                       // cert, expires
 	EventCertificateRefused                      // err
 	EventControllerChanged                       // node
-	EventBrokerFenced                            // node, epoch
+	EventBrokerFenced                            // node, epoch, reason
 	EventBrokerUnfenced                          // node, epoch
 	EventLevelRaised                             // feature_level
 	EventLeaderChanged                           // topic, part, from, to (-1: none), epoch
@@ -50,7 +50,7 @@ const (
 	EventGroupExpired                            // group
 	EventMirrorFailed                            // mirror, err
 	EventMirrorPromoted                          // mirror
-	EventBrokerDemoted                           // node, reason
+	EventBrokerDemoted                           // node, reason, evidence
 	EventBrokerRestored                          // node
 	EventMetadataStale                           // offset: of this broker's metadata
 	EventMetadataCurrent                         // offset

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/broker/internal/cluster/liveness"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/broker/internal/listener/console"
@@ -96,18 +97,23 @@ func (b *Broker) kafkaService() (service, error) {
 		secure = b.certs.Clients
 	}
 	server := b.newKafkaServer()
+	port := server.NewPort(ln, b.env.Listen, secure)
+	if c.clustered() {
+		update := func() { port.Update(b.node.Detector().Replaced()) }
+		b.work.Every(b.work.NewQueue("the Kafka port", 1, 1), liveness.HeartbeatInterval, update)
+	}
 	return service{
 		metrics: server.Metrics,
 		health: func(r *health.Report) {
 			monitor.CheckConnections(r, "Kafka", server.Connections(), b.admission.Defaults().MaxConnections)
 		},
-		run: func(context.Context) { server.Serve(ln, secure) },
+		run: func(context.Context) { port.Start() },
 		drain: func() {
 			ctx, cancel := context.WithTimeout(context.Background(), c.DrainTimeout)
 			defer cancel()
 			server.Shutdown(ctx)
 		},
-		close: func() { ln.Close() },
+		close: port.Close,
 	}, nil
 }
 

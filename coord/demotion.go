@@ -3,7 +3,9 @@ package coord
 import (
 	"slices"
 	"strconv"
+	"strings"
 
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,20 +20,32 @@ type Demotion struct {
 	Peers     []wire.NodeID // the brokers with which it has a broken link
 	NoClients bool          // one of its client ports is unreachable
 	Dirs      []wire.UUID   // its full or stalled data directories
+	Slow      bool          // it is far slower than its peers; from feature level 4
+
+	Evidence string // the measurements when it was demoted, for operators
 }
+
+// maxEvidence bounds a stored Demotion.Evidence, in bytes.
+const maxEvidence = 1024
 
 // IsZero reports whether nothing is wrong.
 func (m Demotion) IsZero() bool { return m.Equal(Demotion{}) }
 
-// Equal reports whether both name the same faults in the same order.
+// Equal reports whether both name the same faults in the same order, whatever their evidence.
 func (m Demotion) Equal(o Demotion) bool {
-	return slices.Equal(m.Peers, o.Peers) && m.NoClients == o.NoClients && slices.Equal(m.Dirs, o.Dirs)
+	return slices.Equal(m.Peers, o.Peers) && m.NoClients == o.NoClients && slices.Equal(m.Dirs, o.Dirs) && m.Slow == o.Slow
 }
 
 func codeDemotion(c *codec, m *Demotion) {
 	codeList(c, &m.Peers, codeInt)
 	codeBool(c, &m.NoClients)
 	codeList(c, &m.Dirs, codeUUID)
+	// Builds from before level 4 ignore the rest of a stored demotion.
+	if m.Slow || m.Evidence != "" || c.decoding() && c.in.Left() > 0 {
+		codeBool(c, &m.Slow)
+		codeString(c, &m.Evidence)
+		c.require(m.Slow || m.Evidence != "", "optional evidence")
+	}
 }
 
 // Demotion returns the faults for which a broker is demoted, if any.
@@ -64,9 +78,22 @@ type DemoteBroker struct {
 	Demotion Demotion
 }
 
+func (c DemoteBroker) code(f *codec) Command {
+	codeInt(f, &c.Node)
+	codeInt(f, &c.Epoch)
+	codeDemotion(f, &c.Demotion)
+	return c
+}
+
 func (c DemoteBroker) decide(d *decision) error {
 	if _, err := d.incarnation(c.Node, c.Epoch); err != nil || c.Demotion.Equal(d.demotion(c.Node)) {
 		return err
+	}
+	if err := d.image.Require(Level4, "the demotion of a slow broker"); err != nil && c.Demotion.Slow {
+		return err
+	}
+	if evidence := c.Demotion.Evidence; len(evidence) > maxEvidence {
+		c.Demotion.Evidence = strings.ToValidUTF8(evidence[:maxEvidence], "")
 	}
 	d.demoted = &c
 	d.storeDemotion(c.Node, c.Demotion)
@@ -94,16 +121,28 @@ func (d *decision) impaired(p *Partition, node wire.NodeID) bool {
 	return len(m.Peers) > 0 || slices.Contains(m.Dirs, dir)
 }
 
+// asFollower ranks node's replica of p as a member of the ISR.
+func (d *decision) asFollower(p *Partition, node wire.NodeID) fitness {
+	switch {
+	case d.impaired(p, node):
+		return unfit
+	case d.demotion(node).Slow && !mem.Mutant("slow follower kept"):
+		return slow
+	}
+	return fit
+}
+
 // excludes reports whether node's replica stays out of the ISR, where it would hold
 // up writes for replica.lag.time. That never costs the ISR its minimum size, its racks or its
 // second copy. Below level 3 a leader may not know this rule, and would propose the
 // replica again and again.
 func (d *decision) excludes(t *Topic, p *Partition, node wire.NodeID) bool {
-	if d.image.level < Level3 || node == p.Leader || !d.impaired(p, node) {
+	rank := d.asFollower(p, node)
+	if d.image.level < Level3 || node == p.Leader || rank == fit {
 		return false
 	}
-	rest := filter(p.ISR, func(n wire.NodeID) bool { return !d.impaired(p, n) })
-	return len(rest) >= 2 && d.image.CanCommit(t, p, rest)
+	rest := filter(p.ISR, func(n wire.NodeID) bool { return d.asFollower(p, n) > rank })
+	return len(rest) >= 2 && (d.image.CanCommit(t, p, rest) || mem.Mutant("demotion below the minimum"))
 }
 
 // A fitness ranks the candidates for leadership.
@@ -111,6 +150,7 @@ type fitness uint8
 
 const (
 	unfit   fitness = iota // demoted: some requests would fail
+	slow                   // demoted, but it can hand over without a loss
 	drained                // it works, but its broker is to be relieved
 	fit
 )
@@ -119,6 +159,8 @@ func (x *transition) fitness(node wire.NodeID) fitness {
 	switch {
 	case x.d.demotion(node).NoClients || x.d.impaired(&x.Partition, node):
 		return unfit
+	case x.d.demotion(node).Slow:
+		return slow
 	case !x.d.broker(node).willing():
 		return drained
 	}
@@ -128,7 +170,7 @@ func (x *transition) fitness(node wire.NodeID) fitness {
 // replaceLeader gives the partition a fitter leader, if there is one.
 func (x *transition) replaceLeader() {
 	if next := x.best(x.ISR); next != wire.NoNode && x.fitness(next) > x.fitness(x.Leader) {
-		if x.fitness(x.Leader) == unfit {
+		if x.fitness(x.Leader) == unfit || x.fitness(x.Leader) == slow && mem.Mutant("slow leader deposed") {
 			x.lead(next)
 		} else if x.best(filter(x.successor, x.InSync)) == wire.NoNode {
 			x.handOver(next)

@@ -120,3 +120,22 @@ func TestDemotionHidesNoBrokerAfterARollback(t *testing.T) {
 		t.Fatal("node 1 is hidden by a demotion that node 3, as the controller, would never end")
 	}
 }
+
+func TestSlowLeaderHandsOverWithoutALoss(t *testing.T) {
+	s := demotable(t)
+	m := Demotion{Slow: true, Evidence: "its flushes take 1s"}
+	s.refuses(DemoteBroker{1, s.epoch(1), m}, "feature level 4")
+	s.do(RaiseLevel{Level4})
+	s.demote(1, m)
+	s.equal(s.Demotion(1).Evidence, m.Evidence)
+	s.pass(time.Hour)
+	s.expectRoles("1 sss") // until its followers have all that it has acknowledged
+	s.do(s.propose(p0))
+	s.expectRoles("2 -ss")
+
+	s.fill(3)
+	s.expectRoles("2 jss") // a slow replica is better than a full one
+	s.do(s.propose(p0, 1, 2, 3))
+	s.expectRoles("2 ss-")
+	s.refuses(TransferLeader{ID: p0, To: 1}, "is demoted")
+}

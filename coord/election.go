@@ -235,7 +235,7 @@ func (c TransferLeader) decide(d *decision) error {
 		return invalid("node %d is not an in-sync replica of %s/%d; in sync are %v", to, t.Name, c.ID.Partition, x.ISR)
 	case !d.broker(to).willing():
 		return invalid("node %d is drained; run `teralog node undrain %d` first", to, to)
-	case x.fitness(to) == unfit:
+	case x.fitness(to) <= slow:
 		return invalid("node %d is demoted; `teralog cluster health` shows why", to)
 	}
 	x.keepReplicas(with([]wire.NodeID{to}, x.Replicas...))

@@ -159,7 +159,7 @@ func (u *upkeep) noteRelapses(d *decision) {
 		switch p := d.image.Partition(c.of); {
 		case d.broker(node) == nil || c.at != never && d.now.Mono-c.at > relapseWindow:
 			delete(u.returns, node)
-		case c.at != never && p != nil && (!p.InSync(node) || d.demotion(node).NoClients || d.impaired(p, node)):
+		case c.at != never && p != nil && (!p.InSync(node) || d.demotion(node).NoClients || d.asFollower(p, node) < fit):
 			u.returns[node] = comeback{at: never, relapses: min(c.relapses+1, maxRelapses)}
 		}
 	}

@@ -54,6 +54,10 @@ func (l *leader) assignFollowers(now mem.Now) {
 	l.tracker.Eligible = func(n wire.NodeID, brokerEpoch int64) bool { return c.Eligible(l.log.name.ID, n, brokerEpoch) }
 	l.tracker.TooFewRacks, l.tracker.MinLagTime = a.TooFewRacks && !mem.Mutant("commit on one rack"), a.MinLagTime
 	l.tracker.Assign(c.Self, a.PartitionEpoch, a.Replicas, a.ISR, a.MinISR, now.Mono)
+	for i := range l.tracker.Followers {
+		f := &l.tracker.Followers[i]
+		f.Delays = l.set.delaysOf(f.Node)
+	}
 	l.source.MarkChanged()
 }
 

@@ -39,6 +39,7 @@ type Set struct {
 
 	stale     atomic.Bool  // see SetStale
 	scrubRate atomic.Int64 // see SetScrubRate
+	delays    sync.Map     // *isr.Delays by follower
 	times     Times
 	count     replicationCounters
 }

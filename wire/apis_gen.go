@@ -96,7 +96,7 @@ var apis = [...]apiRow{
 	APIIntroduce:        {"Introduce", 0, 0, fresh[IntroduceRequest], fresh[IntroduceResponse], 1},
 	APIRaft:             {"Raft", 0, 1, fresh[RaftRequest], fresh[RaftResponse], 40},
 	APICommand:          {"Command", 0, 0, fresh[CommandRequest], fresh[CommandResponse], 1},
-	APIBrokerHeartbeat:  {"BrokerHeartbeat", 0, 2, fresh[BrokerHeartbeatRequest], fresh[BrokerHeartbeatResponse], 1},
+	APIBrokerHeartbeat:  {"BrokerHeartbeat", 0, 3, fresh[BrokerHeartbeatRequest], fresh[BrokerHeartbeatResponse], 1},
 	APIPullMetadata:     {"PullMetadata", 0, 0, fresh[PullMetadataRequest], fresh[PullMetadataResponse], 1},
 	APIDescribeReplicas: {"DescribeReplicas", 0, 0, fresh[DescribeReplicasRequest], fresh[DescribeReplicasResponse], 4},
 	APIFindCoordinator:  {"FindCoordinator", 0, 0, fresh[FindCoordinatorRequest], fresh[FindCoordinatorResponse], 1},

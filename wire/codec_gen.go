@@ -822,12 +822,22 @@ func (*BrokerHeartbeatRequest) API() API { return APIBrokerHeartbeat }
 // AppendTo implements Message.
 func (m *BrokerHeartbeatRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append32(dst, m.WaitMillis)
+	if v >= 3 {
+		dst = AppendBool(dst, m.Delays)
+		dst = Append32(dst, m.Padding)
+	}
 	return dst
 }
 
 // Decode implements Message.
 func (m *BrokerHeartbeatRequest) Decode(r *Reader, v Version) {
 	m.WaitMillis = r.U32()
+	m.Delays = false
+	m.Padding = 0
+	if v >= 3 {
+		m.Delays = r.Bool()
+		m.Padding = r.U32()
+	}
 }
 
 // API implements Message.
@@ -859,6 +869,13 @@ func (m *BrokerHeartbeatResponse) AppendTo(dst []byte, v Version) []byte {
 	}
 	if v >= 2 {
 		dst = m.Clock.append(dst)
+	}
+	if v >= 3 {
+		dst = Append32(dst, m.HeldMicros)
+		dst = Append32(dst, m.DiskWaitMicros)
+		dst = appendSlice(dst, m.Stalls)
+		dst = m.Delays.append(dst)
+		dst = AppendBytes(dst, m.Padding)
 	}
 	return dst
 }
@@ -894,6 +911,18 @@ func (m *BrokerHeartbeatResponse) Decode(r *Reader, v Version) {
 	if v >= 2 {
 		m.Clock.decode(r)
 	}
+	m.HeldMicros = 0
+	m.DiskWaitMicros = 0
+	m.Stalls = nil
+	m.Delays = DelayReport{}
+	m.Padding = nil
+	if v >= 3 {
+		m.HeldMicros = r.U32()
+		m.DiskWaitMicros = r.U32()
+		m.Stalls = readSlice(r, m.Stalls)
+		m.Delays.decode(r)
+		m.Padding = r.Bytes()
+	}
 }
 
 func (*DirReport) least() int { return 32 }
@@ -924,6 +953,68 @@ func (m *ClockReading) decode(r *Reader) {
 	m.Time = r.I64()
 	m.Settled = r.Bool()
 	m.Gaps = readGaps(r)
+}
+
+func (*DirStall) least() int { return 20 }
+
+func (m *DirStall) append(dst []byte) []byte {
+	dst = append(dst, m.ID[:]...)
+	dst = Append32(dst, m.Micros)
+	return dst
+}
+
+func (m *DirStall) decode(r *Reader) {
+	m.ID = r.UUID()
+	m.Micros = r.U32()
+}
+
+func (m *DelayReport) append(dst []byte) []byte {
+	dst = m.Pause.append(dst)
+	dst = m.Flush.append(dst)
+	dst = m.Busy.append(dst)
+	dst = Append64(dst, m.Sent)
+	dst = Append64(dst, m.Received)
+	dst = Append64(dst, m.Bandwidth)
+	dst = appendSlice(dst, m.Peers)
+	return dst
+}
+
+func (m *DelayReport) decode(r *Reader) {
+	m.Pause.decode(r)
+	m.Flush.decode(r)
+	m.Busy.decode(r)
+	m.Sent = r.I64()
+	m.Received = r.I64()
+	m.Bandwidth = r.I64()
+	m.Peers = readSlice(r, m.Peers)
+}
+
+func (m *Delay) append(dst []byte) []byte {
+	dst = Append32(dst, m.SteadyMicros)
+	dst = Append32(dst, m.PeakMicros)
+	return dst
+}
+
+func (m *Delay) decode(r *Reader) {
+	m.SteadyMicros = r.U32()
+	m.PeakMicros = r.U32()
+}
+
+func (*PeerDelay) least() int { return 24 }
+
+func (m *PeerDelay) append(dst []byte) []byte {
+	dst = Append32(dst, m.Node)
+	dst = Append32(dst, m.DistanceMicros)
+	dst = m.RoundTrip.append(dst)
+	dst = m.Copy.append(dst)
+	return dst
+}
+
+func (m *PeerDelay) decode(r *Reader) {
+	m.Node = NodeID(r.I32())
+	m.DistanceMicros = r.U32()
+	m.RoundTrip.decode(r)
+	m.Copy.decode(r)
 }
 
 // API implements Message.

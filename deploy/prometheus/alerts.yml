@@ -155,6 +155,12 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+      - alert: TeralogBrokerSlow
+        expr: teralog_broker_slow == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} is far slower than its peers and demoted; see teralog cluster health"
       - alert: TeralogBrokerFenced
         expr: teralog_broker_up == 0 and on (instance, job) teralog_controller == 1
         for: 5m

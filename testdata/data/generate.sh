@@ -116,6 +116,14 @@ if ((level >= 4)); then
 	wait
 	start_all
 	sleep 10
+	if ((nodes >= 3)); then # the demotion of a slow broker, and its end
+		for _ in $(seq 16); do
+			kill -STOP "${pids[3]}" && sleep 0.55
+			kill -CONT "${pids[3]}" && sleep 0.1
+		done
+		"$bin" events | grep 'far slower' >/dev/null
+		sleep 20
+	fi
 	"$bin" topic create journaled -c flush=sync
 	for first in $(seq 0 10 90); do seq "$first" $((first + 9)) | "$bin" produce journaled -q; done
 fi

@@ -166,3 +166,12 @@ func (m *Monitor) OldestSync(now mem.Now, flushStart time.Duration) (since, prog
 	}
 	return since, progressAt
 }
+
+// Waits returns the age of the oldest running flush or call, and for how much of that time
+// the disk has completed no other. flushStart is as for Check.
+func (m *Monitor) Waits(now mem.Now, flushStart time.Duration) (busy, stalled time.Duration) {
+	since, _ := m.OldestSync(now, flushStart)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return now.Mono - since, now.Mono - max(since, m.completedAt)
+}

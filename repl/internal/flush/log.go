@@ -72,6 +72,9 @@ func (l *Log) Collect(offline bool, now mem.Now) bool {
 		l.scheduler.disk.NoteFull(r.err, now)
 		l.running, l.retryAt = false, now.Mono+retryDelay
 	case r.err == nil:
+		if !l.background {
+			l.scheduler.awaited.Record(now.Mono - l.plannedAt)
+		}
 		l.done(r.to)
 		l.scheduler.writeBack.cleaned(l, l.durable)
 		return true

@@ -20,6 +20,7 @@ type Scheduler struct {
 	slots     int
 	writeBack writeBack
 	latency   mem.Latency // of finished flushes
+	awaited   sched.Peak  // see TakeAwaited
 
 	journal     *storage.Journal
 	maintenance chan struct{} // wakes RunJournal
@@ -147,3 +148,7 @@ func (s *Scheduler) Waiting() int {
 
 // Latency returns the durations of finished flushes.
 func (s *Scheduler) Latency() *mem.Latency { return &s.latency }
+
+// TakeAwaited returns the longest flush since the last call, with its time in the queue, or 0.
+// Background flushes do not count.
+func (s *Scheduler) TakeAwaited() time.Duration { return s.awaited.Take() }

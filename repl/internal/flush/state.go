@@ -52,6 +52,7 @@ type State struct {
 	running      bool          // a flush is planned and not yet collected; the fields below describe it
 	background   bool          // nothing waits for it; the scheduler reads this
 	mergeable    bool          // and it is due by age only; likewise
+	plannedAt    time.Duration // when Plan found it due
 	coveredEnd   wire.Offset   // end when it was planned
 	coveredBytes int64         // written when it was planned
 	nextOldest   time.Duration // when the first byte after coveredBytes was appended
@@ -151,6 +152,7 @@ func (s *State) Plan(awaited bool, now mem.Now) (due bool, next time.Duration) {
 		return false, at
 	}
 	s.start(awaited)
+	s.plannedAt = now.Mono
 	return true, 0
 }
 

@@ -26,8 +26,10 @@ type Follower struct {
 	BrokerEpoch int64                // -1 before the first report
 	Position    wire.ReplicaPosition // the last one reported; offsets are -1 before the first
 	Connected   bool                 // Position comes from a live session and matches the leader's log
+	Delays      *Delays              // of its broker; nil: not measured
 
 	counted  wire.Offset // replicated below
+	measured wire.Offset // counted at the last Advance
 	proposed bool        // may be in the ISR by a proposal in this partition epoch
 	joining  bool        // close enough to hold back the high watermark
 	near     bool        // caught up recently enough to join
@@ -132,6 +134,7 @@ func (t *Tracker) Advance(end wire.Offset, now time.Duration) wire.Offset {
 	bound := end
 	for i := range t.Followers {
 		f := &t.Followers[i]
+		f.recordDelay(now)
 		f.observe(end, now)
 		f.near = f.Connected && now-f.caughtUp <= t.LagTime/2
 		f.joining = !f.InSync && now-f.caughtUp < joinLag && t.candidate(f, end) && t.Eligible(f.Node, f.BrokerEpoch)

@@ -73,6 +73,7 @@ var Rare = []string{
 	"journal full", "journal replayed",
 	"follower truncated", "kill", "last-known election", "one-way partition", "pause", "power cut", "wipe",
 	"unclean election", "damage with a blackout", "damage in a compacted log", "damage in an internal log", "coordinator log compacted",
+	"slow broker demoted", "faults with a demoted slow broker",
 	"disk rolled back", "clone refused",
 	"group offsets deleted", "commit after a failback", "mirrored topic grown", "lookup by time checked",
 	"Kafka promotion refused", "Kafka source promoted under faults", "gap in a copy of Kafka",
@@ -93,6 +94,8 @@ type cluster struct {
 	blackouts bool
 	// lasting says that the run has a single fault, which stays; see runLasting.
 	lasting bool
+	// evenClocks makes all monotonic clocks run at the same rate, for a run that checks times closely.
+	evenClocks bool
 	// siteTimeout, if not 0, is how long the other site's brokers wait for a response.
 	siteTimeout time.Duration
 
@@ -119,6 +122,9 @@ func Run(seed uint64, trace io.Writer) world.Report {
 	if c.OneIn("plan move from Kafka", 32) {
 		return runKafkaMove(seed, trace)
 	}
+	if c.OneIn("plan slow", 32) {
+		return runSlow(seed, trace)
+	}
 	size := []struct{ nodes, voters int }{{3, 3}, {3, 3}, {3, 3}, {3, 3}, {5, 3}, {5, 5}}[c.Rand("plan").IntN(6)]
 	c.lasting = c.OneIn("plan lasting", 8)
 	c.blackouts = c.OneIn("plan", 4) && !c.lasting
@@ -129,6 +135,9 @@ func Run(seed uint64, trace io.Writer) world.Report {
 			return
 		}
 		c.found(size.nodes, size.voters)
+		if c.OneIn("plan slow broker", 12) {
+			c.faults.slowBroker()
+		}
 		c.faults.scheduleFaults()
 		c.Run(c.Now.Mono + faultTime)
 	})

@@ -95,6 +95,7 @@ func (inj *injector) heal() {
 	c.Note("healed")
 	c.healed, c.net.jitter, c.net.hold = true, false, nil
 	for _, n := range c.nodes {
+		n.slowDown(handicap{})
 		if n.diskFaulty {
 			n.crash(false)
 		}

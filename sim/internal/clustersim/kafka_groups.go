@@ -126,7 +126,7 @@ func callKafka[Request, Response any](cl *client, method func(kafkagroup.Coordin
 		cl.c.After(time.Millisecond, func() { done(none, wire.CodeNotLeader) })
 		return
 	}
-	x := &exchange{func(*mem.Buf, error) { done(none, wire.CodeTimeout) }}
+	x := &exchange{done: func(*mem.Buf, error) { done(none, wire.CodeTimeout) }}
 	k.calls = append(k.calls, x)
 	respond := func(resp Response, err error) {
 		if k.broken || k.server.dead || k.server.diskStopped() {

@@ -40,7 +40,7 @@ func (h kafkaHost) Dial(addr string) (net.Conn, error) {
 		}
 	}
 	// A reset, which the end of the server's process causes too, fails this call.
-	far.calls = append(far.calls, &exchange{func(*mem.Buf, error) {
+	far.calls = append(far.calls, &exchange{done: func(*mem.Buf, error) {
 		server.hangUp()
 		near.down.send(siteLatency, client.hangUp)
 	}})

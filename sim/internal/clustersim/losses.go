@@ -116,7 +116,7 @@ func (ls *losses) noteLeaderChange(id wire.PartitionID, old, p *coord.Partition)
 		return
 	}
 	calm := func(n *node) bool {
-		return n.serving() && !n.diskFaulty && n != c.faults.rotten && c.Now.Mono >= n.disturbedUntil
+		return n.serving() && !n.diskFaulty && n != c.faults.rotten && c.Now.Mono >= n.disturbedUntil && !n.failedBySlowness()
 	}
 	leader := c.node(old.Leader)
 	if p.Leader == old.Leader && p.LeaderEpoch == old.LeaderEpoch+1 && calm(leader) {

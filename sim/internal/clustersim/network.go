@@ -55,12 +55,14 @@ type packet struct {
 	arrive func()
 }
 
-func (p *pipe) send(extra time.Duration, arrive func()) {
+func (p *pipe) send(extra time.Duration, arrive func()) { p.sendBytes(0, extra, arrive) }
+
+func (p *pipe) sendBytes(bytes int, extra time.Duration, arrive func()) {
 	c, longest := p.c, 500*time.Microsecond
 	if c.net.jitter && c.OneIn("delay", 40) {
 		longest = 80 * time.Millisecond
 	}
-	delay := extra + c.Between("delay", 30*time.Microsecond, longest)
+	delay := extra + p.hindrance(bytes) + c.Between("delay", 30*time.Microsecond, longest)
 	if p.queue = append(p.queue, packet{c.Now.Mono + delay, arrive}); len(p.queue) == 1 {
 		c.After(delay, p.deliver)
 	}
@@ -133,7 +135,10 @@ type conn struct {
 	closed   bool // the owner knows
 }
 
-type exchange struct{ done func(*mem.Buf, error) }
+type exchange struct {
+	done   func(*mem.Buf, error)
+	padded bool // a heartbeat that measures the bandwidth for replicas
+}
 
 var errRefused = fmt.Errorf("%w: %w", wire.ErrNotSent, syscall.ECONNREFUSED)
 
@@ -222,7 +227,10 @@ func (k *conn) GoBuf(req, resp wire.Message, done func(*mem.Buf, error)) {
 	if hold := k.up.c.net.hold; hold != nil {
 		delay = hold(k.up.from, k.up.to, req)
 	}
-	x, api, body := &exchange{done}, req.API(), req.AppendTo(nil, req.API().MaxVersion())
+	x, api, body := &exchange{done: done}, req.API(), req.AppendTo(nil, req.API().MaxVersion())
+	if r, ok := req.(*wire.BrokerHeartbeatRequest); ok {
+		x.padded = r.Padding > 0
+	}
 	k.up.send(delay, func() {
 		if k.broken {
 			return
@@ -260,10 +268,10 @@ func (k *conn) respond(x *exchange, resp wire.Message, frame []byte, files []wir
 		return
 	}
 	var delay time.Duration
-	if api := resp.API(); api == wire.APIReplicaFetch || api == wire.APIReplicaRead {
+	if api := resp.API(); api == wire.APIReplicaFetch || api == wire.APIReplicaRead || x.padded {
 		delay = k.down.transmit(len(buf.B))
 	}
-	k.down.send(delay, func() {
+	k.down.sendBytes(len(buf.B), delay, func() {
 		if i := slices.Index(k.calls, x); i >= 0 {
 			k.calls = slices.Delete(k.calls, i, i+1)
 			k.asOwner(func() { k.finish(x, resp, buf) })

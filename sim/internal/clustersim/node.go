@@ -47,6 +47,9 @@ type node struct {
 	diskFaulty     bool          // a disk fault is armed, so the process may give up
 	rolledBack     bool          // its disk was replaced by an older snapshot
 	hasStray       bool          // see plantStray
+
+	handicap handicap
+	slowed   bool // it has had one
 }
 
 // A process is one run of a broker.
@@ -75,7 +78,7 @@ type process struct {
 func (c *cluster) addNode() *node {
 	n := &node{c: c, id: wire.NodeID(len(c.nodes) + 1), rate: 100, fs: storage.NewMemFS(c.Rand("disks").Uint64())}
 	c.nodes = append(c.nodes, n)
-	if c.OneIn("clocks", 4) {
+	if c.OneIn("clocks", 4) && !c.evenClocks {
 		n.rate = 90 + c.Rand("clocks").Int64N(21)
 	}
 	c.After(c.Between("start", 0, 20*time.Millisecond), n.start)
@@ -210,6 +213,7 @@ func (p *process) step() {
 	for _, s := range c.steps {
 		switch {
 		case s.Kind == broker.StepSet && s.Set.Kind == repl.StepFlushStart && c.Now.Mono < p.stalledUntil:
+		case p.withholds(s):
 		case s.Kind == broker.StepCoord:
 			p.metadataIdle = p.metadataIdle || !p.b.Step(s)
 			more = more || !p.metadataIdle

@@ -23,6 +23,7 @@ var lastingFaults = []*fault{
 	{"full disk", 0.2, logDiskFull, lasting((*torture).fillNodeDisk)},
 	{"failed disk", 0.1, "", lasting((*torture).failDisk)},
 	{"hung disk", 0.1, "", lasting((*torture).hangDisk)},
+	{"slow", 0.3, "", lasting((*torture).slowDown)},
 }
 
 // A lasting fault is held for one to two times minHold. That outlasts the brokers'
@@ -32,7 +33,8 @@ const minHold = 6 * time.Second
 // An injection is a lasting fault in place.
 type injection struct {
 	what     string
-	healDisk string // the command that ends it, if it is a fault of the target's disk
+	healDisk string       // the command that ends it, if it is a fault of the target's disk
+	end      func() error // if not nil, ends it instead
 }
 
 // lasting returns a fault that begin injects while the probes run.
@@ -64,6 +66,9 @@ func lasting(begin func(*torture, context.Context) (injection, error)) func(*tor
 }
 
 func (t *torture) heal(in injection) (err error) {
+	if in.end != nil {
+		return in.end()
+	}
 	if in.healDisk != "" {
 		return t.tell("%s", in.healDisk)
 	}
@@ -155,7 +160,7 @@ func closePort(of func(*node) []string) func(*torture, context.Context) (injecti
 // reserve nor retention ends the fault.
 func (t *torture) fillNodeDisk(context.Context) (injection, error) {
 	how := []string{"hidden", "seen"}[t.rnd.IntN(2)]
-	return injection{fmt.Sprintf("a full disk (%s) on node %d", how, t.id), "room"}, t.tell("full %d %s", faultfs.Usage(t.data())/2, how)
+	return injection{what: fmt.Sprintf("a full disk (%s) on node %d", how, t.id), healDisk: "room"}, t.tell("full %d %s", faultfs.Usage(t.data())/2, how)
 }
 
 // failDisk leaves the broker down, since it exits with its only disk.
@@ -169,7 +174,7 @@ func (t *torture) failDisk(ctx context.Context) (injection, error) {
 
 func (t *torture) hangDisk(context.Context) (injection, error) {
 	if t.rnd.IntN(2) == 0 {
-		return injection{fmt.Sprintf("hanging fsyncs on node %d", t.id), "go"}, t.tell("stall")
+		return injection{what: fmt.Sprintf("hanging fsyncs on node %d", t.id), healDisk: "go"}, t.tell("stall")
 	}
-	return injection{fmt.Sprintf("hanging writes and fsyncs on node %d", t.id), "resume"}, t.tell("hang")
+	return injection{what: fmt.Sprintf("hanging writes and fsyncs on node %d", t.id), healDisk: "resume"}, t.tell("hang")
 }

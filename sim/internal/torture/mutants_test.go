@@ -4,6 +4,7 @@ package torture
 
 import (
 	"encoding/json"
+	"flag"
 	"io"
 	"strings"
 	"testing"
@@ -24,4 +25,17 @@ func TestTortureMutants(t *testing.T) {
 		t.Fatalf("acknowledged records lost: %v; %v", r.Lost, err)
 	}
 	t.Logf("%v", err)
+}
+
+var slowMutant = flag.Bool("slow-mutant", false, "run TestSlowBrokerMutants, which takes a minute")
+
+func TestSlowBrokerMutants(t *testing.T) {
+	if !*slowMutant {
+		t.Skip("needs -slow-mutant")
+	}
+	t.Setenv("TERALOG_MUTANT", "slow follower kept")
+	args := []string{"--nodes", "3", "--minutes", "0.1", "--faults", "slow", "--workloads", "none", "--seed", "3", "--dir", t.TempDir()}
+	if err := Run(t.Context(), args, nil, io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), "still in the ISR") {
+		t.Fatalf("got %v, want a slow broker that is still in the ISR", err)
+	}
 }

@@ -28,6 +28,8 @@ type node struct {
 	starts         uint64
 	logChecked     int64    // bytes
 	p              *process // nil while the broker is meant to be down
+
+	wasSlow bool // it has been demoted as slow in this run
 }
 
 // newNodes prepares size nodes, numbered from 1, with their files under dir.

@@ -32,9 +32,9 @@ cuts. A cluster also gets restarts, wiped disks, flipped bits, network partition
 storms of leader transfers, and the loss of all brokers at once. Producers, consumers
 and topic changes run meanwhile, as do clients that send garbage or hardly read.
 
-A cluster's lasting faults (cut links, closed ports, and full, failed or hung disks)
-stay in place until every client is served again, which may take 15 s. The report
-has each workload's longest stall.
+A cluster's lasting faults (cut links, closed ports, slow brokers, and full, failed or
+hung disks) stay in place until every client is served again, which may take 15 s.
+The report has each workload's longest stall.
 
 At the end every record is read back and checked. No fault may lose a record
 acknowledged with flush=sync. Only a power cut or failed fsync on all replicas may

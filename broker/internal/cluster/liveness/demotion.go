@@ -62,7 +62,9 @@ func (v *view) lacksClients(s *session) bool {
 			if !slices.Contains(voter.report.NoClientPort, s.Node) {
 				return false
 			}
-			reports++
+			if v.suspicion(node) == 0 { // a voter that loses packets fails to reach healthy ports
+				reports++
+			}
 		}
 	}
 	return reports > 0
@@ -94,7 +96,7 @@ func (v *view) brokenLinks(r roles) (links []link) {
 // blame picks one end of every link, and returns the other ends by the brokers it
 // picked. Any leader may need any coordinator, so two brokers without a link cannot
 // both lead. The result does not depend on the order of links, which it overwrites.
-func blame(links []link, r roles) (peers map[wire.NodeID][]wire.NodeID) {
+func (v *view) blame(links []link, r roles) (peers map[wire.NodeID][]wire.NodeID) {
 	for len(links) > 0 {
 		total, inbound := map[wire.NodeID]int{}, map[wire.NodeID]int{}
 		for _, l := range links {
@@ -106,6 +108,7 @@ func blame(links []link, r roles) (peers map[wire.NodeID][]wire.NodeID) {
 		for n := range total {
 			if cmp.Or(
 				cmp.Compare(total[n], total[node]),
+				cmp.Compare(v.suspicion(n), v.suspicion(node)),
 				cmp.Compare(len(r.Demotion(n).Peers), len(r.Demotion(node).Peers)),   // keep an earlier choice
 				cmp.Compare(min(r.Load(node).Leaders, 1), min(r.Load(n).Leaders, 1)), // move no leader
 				cmp.Compare(inbound[n], inbound[node]),                               // a broker that cannot be dialled can still follow
@@ -139,12 +142,15 @@ func (v *view) demotion(s *session, peers []wire.NodeID, current coord.Demotion)
 	if s.serving() && len(v.sessions) > 1 { // a lone broker has no successor
 		want = coord.Demotion{Peers: peers, NoClients: v.lacksClients(s), Dirs: s.report.Unwritable}
 	}
-	noNewFault := subset(want.Peers, current.Peers) && subset(want.Dirs, current.Dirs) && (current.NoClients || !want.NoClients)
+	want.Slow = v.wantsSlow(s)
+	noNewFault := subset(want.Peers, current.Peers) && subset(want.Dirs, current.Dirs) &&
+		(current.NoClients || !want.NoClients) && (current.Slow || !want.Slow)
 	count(&s.recovered, noNewFault && !want.Equal(current))
 	if noNewFault && s.recovered < restoreTicks {
 		return nil
 	}
 	s.recovered = 0
+	want.Evidence = v.evidence(s, want)
 	return coord.DemoteBroker{Node: s.Node, Epoch: s.Epoch, Demotion: want}
 }
 

@@ -32,16 +32,23 @@ type Detector struct {
 	dial     peer.Prober
 	clock    *clustertime.Clock
 	stale    atomic.Bool
+	judges   atomic.Bool // view.judges at the last tick
 
 	mu   sync.Mutex
 	view view
 }
 
+// Options are a detector's settings.
+type Options struct {
+	Timeout  time.Duration // the silence after which a broker counts as failed
+	KeepSlow bool          // a slow broker is reported, but demoted only once it is drained
+}
+
 // New returns the detector of node self. If dial is nil, it checks no client ports.
 // Its heartbeats also carry the readings of clock.
-func New(self wire.NodeID, timeout time.Duration, metadata *coord.Coord, peers *peer.Network, dial peer.Prober,
+func New(self wire.NodeID, o Options, metadata *coord.Coord, peers *peer.Network, dial peer.Prober,
 	clock *clustertime.Clock) *Detector {
-	v := view{self: self, timeout: int(max(timeout, MinTimeout) / TickInterval)}
+	v := view{self: self, timeout: int(max(o.Timeout, MinTimeout) / TickInterval), keepSlow: o.KeepSlow}
 	return &Detector{metadata: metadata, peers: peers, dial: dial, clock: clock, view: v}
 }
 
@@ -80,7 +87,12 @@ func (d *Detector) tick() (actions []func()) {
 	defer d.mu.Unlock()
 	v.controller, v.voters = d.metadata.Controller(), d.metadata.Voters()
 	v.tick(image.Brokers(), image.Version())
+	v.comparesDelays = image.Level() >= coord.Level4 && len(v.sessions) > 1
+	v.meters.tick(d.clock.Now().Mono)
+	v.judgeSpeeds(image)
+	d.judges.Store(v.judges())
 	d.stale.Store(v.stale())
+	actions = d.appendTrial(actions)
 	for _, s := range v.sessions {
 		actions = d.appendPolls(actions, s)
 	}
@@ -89,7 +101,7 @@ func (d *Detector) tick() (actions []func()) {
 		actions = append(actions, func() { d.submit(c) })
 	}
 	if resign {
-		successor := v.betterVoter() // Raft's own choice may have the same broken links, and hand the role back
+		successor := v.successor()
 		actions = append(actions, func() { d.metadata.ResignTo(successor) })
 	}
 	return actions
@@ -150,12 +162,19 @@ func Hold(wait, now time.Duration) time.Duration {
 
 func (d *Detector) poll(s *session, node wire.NodeID, wait time.Duration) {
 	resp := new(wire.BrokerHeartbeatResponse)
-	due := d.clock.Now().Mono + wait
-	d.peers.Call(node, peer.Heartbeat, heartbeat(wait), resp, func(err error) {
+	req, sent := heartbeat(wait), d.clock.Now().Mono
+	req.Delays = d.judges.Load()
+	d.peers.Call(node, peer.Heartbeat, req, resp, func(err error) {
+		took := d.clock.Now().Mono - sent
 		if err == nil && node != d.view.self {
-			d.clock.Observe(node, resp.Clock, d.clock.Now().Mono-due)
+			d.clock.Observe(node, resp.Clock, took-wait)
 		}
 		d.mu.Lock()
+		if err == nil && d.view.comparesDelays {
+			roundTrip := max(took-duration(resp.HeldMicros), 1)
+			s.roundTrip.add(roundTrip)
+			s.distance.add(roundTrip)
+		}
 		s.heartbeat.busy = s.record(resp, err) && d.view.session(node) == s
 		again, down := s.heartbeat.busy, s.refusals == maxRefusals && slices.Contains(d.view.voters, d.view.self)
 		wait := d.view.pollWait(s)

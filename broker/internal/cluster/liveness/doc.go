@@ -14,6 +14,9 @@
 // voter reaches, and one with a full or stalled disk. It resigns if another voter
 // has better links. Each broker also judges whether its own metadata is stale.
 //
+// Responses to voters also carry delays. The controller demotes a broker whose delays are
+// steadily far longer than those among its peers, and resigns if that is itself.
+//
 // Time is counted in the ticks that the detector actually ran, so a broker that
 // was paused does not blame the others. Safety never depends on these verdicts.
 //
@@ -23,5 +26,11 @@
 //	session   the evidence on one broker
 //	verdict   fencing, resignation and staleness
 //	demotion  broken links, ports and disks
+//	measure   this broker's delays and hung disks
+//	series    what makes a delay steady, and the distance of a link
+//	compare   one broker's delays against its peers'
+//	trial     whether the peers could carry its load
+//	slow      when a slow broker is demoted, and when it returns
+//	evidence  the figures behind a demotion
 //	health    what operators are told
 package liveness

@@ -4,12 +4,15 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
 )
 
-// Probe reports stale metadata and, on the controller, the demoted brokers.
+// Probe reports stale metadata and, on the controller, the demoted and the slow brokers.
 func (d *Detector) Probe(r *health.Report) {
 	if d.Stale() {
 		r.Problem("metadata_stale", "this broker gets no metadata from a controller; check its peer port, its network and the disk of its first data directory",
@@ -20,15 +23,57 @@ func (d *Detector) Probe(r *health.Report) {
 	}
 	image := d.metadata.Image()
 	for _, b := range image.Brokers() {
-		if m := image.Demotion(b.Node); !m.IsZero() && !b.Fenced {
-			r.Problem("broker_demoted", fmt.Sprintf("node %d is demoted: %s", b.Node, Explain(b, m)), "teralog node ls --dirs")
+		m := image.Demotion(b.Node)
+		m.Slow = false // it has its own finding
+		if !m.IsZero() && !b.Fenced {
+			cause := fmt.Sprintf("node %d is demoted: %s", b.Node, Explain(b, m))
+			if m.Evidence != "" {
+				cause += " (" + m.Evidence + ")"
+			}
+			r.Problem("broker_demoted", cause, "teralog node ls --dirs")
 		}
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, s := range d.view.sessions {
+		s.slow.report(r, s.Node)
+	}
+}
+
+func (w *slowness) report(r *health.Report, node wire.NodeID) {
+	cause, command := "", "teralog events"
+	switch {
+	case w.demoted && w.evidence != "":
+		cause = fmt.Sprintf("node %d is slow and demoted: %s", node, w.evidence)
+	case w.demoted:
+		left := max(w.wait()-elapsed(w.since), 0) + elapsed(restoreTicks)
+		cause = fmt.Sprintf("node %d was slow, and stays demoted for another %v", node, left.Round(time.Second))
+	case w.settled():
+		cause, command = fmt.Sprintf("node %d is slow, but not demoted: %s", node, w.evidence), fmt.Sprint("teralog node drain ", node)
+	default:
+		return
+	}
+	r.Problem("broker_slow", cause, command)
+}
+
+// WriteMetrics writes the delays that this broker measures on others, and whether it is slow itself.
+func (d *Detector) WriteMetrics(w *metrics.Writer) {
+	w.Gauge("teralog_broker_slow", "1 while this broker is demoted as far slower than its peers.",
+		metrics.Bool(d.metadata.Image().Demotion(d.view.self).Slow))
+	w.Family("teralog_peer_delay_seconds", metrics.Gauge,
+		"Steady delay of another broker: the round_trip of heartbeats, or its time to copy this broker's records.", "peer", "kind")
+	for _, l := range d.Delays().Peers {
+		w.Sample(steady(l.RoundTrip).Seconds(), fmt.Sprint(l.Node), "round_trip")
+		w.Sample(steady(l.Copy).Seconds(), fmt.Sprint(l.Node), "copy")
 	}
 }
 
 // Explain says why a broker is demoted.
 func Explain(b *coord.Broker, m coord.Demotion) string {
 	var causes []string
+	if m.Slow {
+		causes = append(causes, "it is far slower than its peers")
+	}
 	for _, node := range m.Peers {
 		causes = append(causes, fmt.Sprintf("its peer or replica link with node %d is broken", node))
 	}

@@ -28,6 +28,11 @@ type session struct {
 	broken    map[wire.NodeID]int // for which it has reported a live broker as unreachable
 	recovered int                 // for which it has had fewer faults than its demotion names
 	deciding  bool                // a command about it is in flight
+
+	roundTrip series // of its heartbeats
+	copying   series // how long this broker's records wait for it
+	distance  distance
+	slow      slowness
 }
 
 // A probe is a repeated check of one port.

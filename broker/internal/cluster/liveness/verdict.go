@@ -2,10 +2,12 @@ package liveness
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -36,6 +38,13 @@ type view struct {
 	adrift    int // ticks for which this broker may have missed metadata
 	outranked int // ticks for which another voter has had better links
 	grace     int // ticks for which broken links still count as this broker's own fault
+
+	comparesDelays bool // the feature level says that all brokers measure them
+	keepSlow       bool // see Options
+	meters         meters
+	trial          trial
+	ticks          int
+	hindered       int // ticks for which this broker has been a slow controller, or one with a hung disk
 }
 
 func (v *view) session(node wire.NodeID) *session {
@@ -88,7 +97,7 @@ func (v *view) behind() bool {
 	return slices.ContainsFunc(v.sessions, func(s *session) bool { return s.recent() && s.report.Applied > v.version })
 }
 
-func (v *view) stale() bool { return v.adrift >= staleTicks }
+func (v *view) stale() bool { return v.adrift >= staleTicks || v.metadataHung() && v.behind() }
 
 // pollWait returns how long s may hold back its next response. While a broker is about to
 // be silent, the controller needs the other voters' reports on it at once.
@@ -102,6 +111,7 @@ func (v *view) pollWait(s *session) time.Duration {
 
 func (v *view) report(resp *wire.BrokerHeartbeatResponse) {
 	resp.Unwritable = v.unwritable
+	resp.DiskWaitMicros, resp.Stalls = micros(v.meters.diskWait), v.meters.stalls
 	for _, s := range v.sessions {
 		if s.silent() {
 			resp.Silent = append(resp.Silent, s.Node)
@@ -126,7 +136,10 @@ func (v *view) decide(r roles) (verdicts []verdict, resign bool) {
 	if v.controller != v.self {
 		return nil, false
 	}
-	blamed := blame(v.brokenLinks(r), r)
+	if v.hindered%resignTicks == 1 && v.successor() != wire.NoNode && !mem.Mutant("slow controller stays") {
+		return nil, true // before any command, on which a hung disk would block the handover
+	}
+	blamed := v.blame(v.brokenLinks(r), r)
 	for _, s := range v.sessions {
 		command := v.fencing(s)
 		if demotion := v.demotion(s, blamed[s.Node], r.Demotion(s.Node)); command == nil {
@@ -152,21 +165,22 @@ func (v *view) fencing(s *session) coord.Command {
 	return nil
 }
 
-// failure returns why a broker counts as failed, or "".
+// failure returns why a broker counts as failed, with the evidence in parentheses, or "".
 func (v *view) failure(s *session) string {
 	switch {
 	case s.refusals >= maxRefusals:
-		return "it refuses connections"
+		return fmt.Sprintf("it refuses connections (%d dials in a row)", s.refusals)
 	case s.report.Incarnation != s.Incarnation:
-		return "its process has restarted"
+		return fmt.Sprintf("its process has restarted (incarnation %v responds, not %v)", s.report.Incarnation, s.Incarnation)
 	case s.silent() && v.witnesses(s.Node) > len(v.voters)/2:
-		return "it sends no heartbeats"
+		return fmt.Sprintf("it sends no heartbeats (none for %v; %d of %d voters agree)",
+			elapsed(s.heartbeat.silence), v.witnesses(s.Node), len(v.voters))
 	case s.silent() && s.heartbeat.silence-v.timeout >= v.patience():
-		return "the controller cannot reach it"
+		return fmt.Sprintf("the controller cannot reach it (node %d has had no heartbeat for %v)", v.self, elapsed(s.heartbeat.silence))
 	case s.deaf > 0 && s.deaf >= v.patience():
-		return "it cannot reach the controller"
+		return fmt.Sprintf("it cannot reach the controller (no heartbeat from node %d for %v)", v.self, elapsed(v.timeout+s.deaf))
 	case s.stalled >= stallTicks:
-		return "it has stopped applying metadata"
+		return fmt.Sprintf("it has stopped applying metadata (at entry %d of %d for %v)", s.report.Applied, v.version, elapsed(s.stalled))
 	}
 	return ""
 }
@@ -204,7 +218,7 @@ func (v *view) countSessions(match func(*session) bool) (n int) {
 func (v *view) betterVoter() wire.NodeID {
 	best, fewest := wire.NoNode, v.countSessions((*session).cut)
 	for _, voter := range v.sessions {
-		if fewest == 0 || voter.Node == v.self || !v.votes(voter) || !voter.serving() || voter.cut() || voter.stalled > recentTicks {
+		if fewest == 0 || voter.Node == v.self || !v.votes(voter) || !voter.serving() || voter.cut() || voter.stalled > recentTicks || voter.hindered() {
 			continue
 		}
 		if n := v.countSessions(func(s *session) bool { return voter.misses(s.Node) || s.recent() && s.misses(voter.Node) }); n < fewest {

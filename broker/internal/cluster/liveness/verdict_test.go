@@ -19,6 +19,7 @@ type model struct {
 	brokers   []*coord.Broker
 	demotions map[wire.NodeID]coord.Demotion
 	versions  []wire.Offset
+	delays    []wire.DelayReport
 	cut       []link
 	paused    wire.NodeID
 	ticks     int
@@ -26,9 +27,10 @@ type model struct {
 
 func newModel(t *testing.T, size int) *model {
 	m := &model{t: t, demotions: map[wire.NodeID]coord.Demotion{}, versions: make([]wire.Offset, size)}
+	m.delays = make([]wire.DelayReport, size)
 	for n := range wire.NodeID(size) {
 		m.views = append(m.views, &view{self: n + 1, controller: 1, timeout: int(MinTimeout / TickInterval), voters: []wire.NodeID{1, 2, 3}})
-		m.brokers = append(m.brokers, &coord.Broker{Registration: coord.Registration{Node: n + 1}, Epoch: 1})
+		m.brokers = append(m.brokers, &coord.Broker{Registration: coord.Registration{Node: n + 1, Dirs: []coord.BrokerDir{{ID: wire.UUID{1}}}}, Epoch: 1})
 	}
 	m.expect(time.Second, "")
 	return m
@@ -48,6 +50,7 @@ func (m *model) expect(d time.Duration, want string) {
 		for i, v := range m.views {
 			if v.self != m.paused {
 				v.tick(slices.Clone(m.brokers), m.versions[i])
+				v.judgeSpeeds(m)
 				got = append(got, m.apply(v.decide(m))...)
 				m.poll(v)
 			}
@@ -62,7 +65,7 @@ func (m *model) poll(v *view) {
 	for i, s := range v.sessions {
 		due := (m.ticks+i+2*int(v.self))%int(v.pollWait(s)/TickInterval) == 0
 		if due && s.Node != m.paused && !slices.Contains(m.cut, link{v.self, s.Node}) {
-			resp := &wire.BrokerHeartbeatResponse{Applied: m.versions[i]}
+			resp := &wire.BrokerHeartbeatResponse{Applied: m.versions[i], Delays: m.delays[i]}
 			m.views[i].report(resp)
 			s.record(resp, nil)
 		}
@@ -74,11 +77,19 @@ func (m *model) apply(verdicts []verdict, resign bool) (log []string) {
 		b := *v.on.Broker
 		switch c := v.command.(type) {
 		case coord.FenceBroker:
-			b.Fenced, log = true, append(log, fmt.Sprintf("fence %d: %s", c.Node, c.Reason))
+			reason, evidence, _ := strings.Cut(c.Reason, " (")
+			m.expectFigures(evidence)
+			b.Fenced, log = true, append(log, fmt.Sprintf("fence %d: %s", c.Node, reason))
 		case coord.UnfenceBroker:
 			b.Fenced, log = false, append(log, fmt.Sprint("unfence ", c.Node))
 		case coord.DemoteBroker:
+			if !c.Demotion.IsZero() {
+				m.expectFigures(c.Demotion.Evidence)
+			}
 			m.demotions[c.Node], log = c.Demotion, append(log, fmt.Sprint("demote ", c.Node, c.Demotion.Peers))
+			if c.Demotion.Slow {
+				log[len(log)-1] = fmt.Sprint("slow ", c.Node)
+			}
 		}
 		m.brokers[b.Node-1], v.on.deciding = &b, false
 	}
@@ -86,6 +97,12 @@ func (m *model) apply(verdicts []verdict, resign bool) (log []string) {
 		log = append(log, "resign")
 	}
 	return log
+}
+
+func (m *model) expectFigures(evidence string) {
+	if !strings.ContainsAny(evidence, "0123456789") {
+		m.t.Errorf("a verdict has the evidence %q, want figures", evidence)
+	}
 }
 
 func TestVerdicts(t *testing.T) {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 
@@ -37,7 +38,7 @@ func (n *Node) brokersChanged(old, image *coord.Image) {
 		was, node := old.Broker(now.Node), slog.Int("node", int(now.Node))
 		wasUp := was != nil && !was.Fenced
 		if wasUp && (now.Fenced || now.Epoch != was.Epoch) {
-			n.env.Events.Record(events.BrokerFenced, node, slog.Int64("epoch", was.Epoch))
+			n.env.Events.Record(events.BrokerFenced, node, slog.Int64("epoch", was.Epoch), slog.String("reason", whyFenced(was, now)))
 			for _, ch := range []peer.Channel{peer.Replication, peer.CatchUp, peer.Service} {
 				n.net.Reset(now.Node, ch) // or calls to a hung broker would wait out their timeouts
 			}
@@ -47,7 +48,7 @@ func (n *Node) brokersChanged(old, image *coord.Image) {
 		case m.IsZero():
 			n.env.Events.Record(events.BrokerRestored, node)
 		default:
-			n.env.Events.Record(events.BrokerDemoted, node, slog.String("reason", liveness.Explain(now, m)))
+			n.env.Events.Record(events.BrokerDemoted, node, slog.String("reason", liveness.Explain(now, m)), slog.String("evidence", m.Evidence))
 			if slices.Contains(m.Peers, n.config.ID) {
 				n.net.Reset(now.Node, peer.Service)
 			}
@@ -56,6 +57,16 @@ func (n *Node) brokersChanged(old, image *coord.Image) {
 			n.env.Events.Record(events.BrokerUnfenced, node, slog.Int64("epoch", now.Epoch))
 		}
 	}
+}
+
+func whyFenced(was, now *coord.Broker) string {
+	switch {
+	case now.Epoch != was.Epoch:
+		return fmt.Sprintf("a new process has registered (broker epoch %d)", now.Epoch)
+	case now.Stopping:
+		return "it was shut down, and " + now.Reason
+	}
+	return now.Reason
 }
 
 // onReplicaEvent receives the events of the replica set, on any goroutine.

@@ -45,6 +45,7 @@ type Config struct {
 	PeerListen       string // empty for a standalone broker
 	ReplicaListen    string // empty: replication shares the peer listener
 	SkipClientProbes bool
+	KeepSlowBrokers  bool
 	FailureTimeout   time.Duration
 
 	Listeners []Listener

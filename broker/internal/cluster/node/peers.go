@@ -68,11 +68,17 @@ func (n *Node) serveHeartbeat(c *wire.Call) {
 		return
 	}
 	c.DropBody()
-	n.After(liveness.Hold(time.Duration(req.WaitMillis)*time.Millisecond, n.Now().Mono), func() {
+	arrived := n.Now().Mono
+	n.After(liveness.Hold(time.Duration(req.WaitMillis)*time.Millisecond, arrived), func() {
 		resp := &wire.BrokerHeartbeatResponse{
 			Incarnation: n.incarnation, Applied: n.reconciler.Applied(), MaxLevel: uint16(coord.MaxLevel), Dirs: *n.dirs.reports.Load(),
 		}
 		n.detector.Report(resp)
+		if req.Delays {
+			resp.Delays = n.detector.Delays()
+		}
+		resp.Padding = make([]byte, min(req.Padding, liveness.MaxPadding))
+		resp.HeldMicros = uint32((n.Now().Mono - arrived).Microseconds())
 		c.Reply(resp)
 	})
 }

@@ -130,7 +130,8 @@ func (n *Node) openMetadata() (err error) {
 func (n *Node) startLoops(prober peer.Prober) {
 	jobs := n.control.work
 	n.barriers = reconcile.NewBarriers(n.coord, jobs.Wheel(), n.env.Now, n.config.clustered())
-	n.detector = liveness.New(n.config.ID, n.config.FailureTimeout, n.coord, n.net, prober, n.env.Time)
+	options := liveness.Options{Timeout: n.config.FailureTimeout, KeepSlow: n.config.KeepSlowBrokers}
+	n.detector = liveness.New(n.config.ID, options, n.coord, n.net, prober, n.env.Time)
 	n.tickClock()
 	n.route(nil)
 	if !n.env.Manual {

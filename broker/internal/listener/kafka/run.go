@@ -45,7 +45,7 @@ func (s *Server) Serve(ln net.Listener, secure func() *tls.Config) {
 			defer s.unregister()
 			defer socket.Close()
 			defer context.AfterFunc(s.draining, func() { socket.SetReadDeadline(time.Now()) })()
-			defer context.AfterFunc(s.closed, func() { socket.Close() })()
+			defer context.AfterFunc(s.current.Load().ended, func() { socket.Close() })()
 			if secure != nil {
 				encrypted := transport.ServerTLS(socket, secure(), s.buffers, ioTimeout, nil)
 				defer encrypted.Close()

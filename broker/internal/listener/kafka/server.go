@@ -70,7 +70,8 @@ type Server struct {
 	decoders chan *wire.Decoder // bounds the batches being decompressed
 	stats    struct{ connections, rejected, violations, sequencesReused atomic.Int64 }
 	unserved notices
-	lastWarn atomic.Int64 // Unix seconds
+	lastWarn atomic.Int64               // Unix seconds
+	current  atomic.Pointer[generation] // of new connections; it ends with closed at the latest
 
 	produces  sync.Pool // of *produce
 	sendStats transport.Stats
@@ -109,6 +110,7 @@ func NewServer(c Config) *Server {
 	s.pendingFrom = map[netip.Addr]int{}
 	s.draining, s.drain = context.WithCancel(context.Background())
 	s.closed, s.close = context.WithCancel(context.Background())
+	s.current.Store(newGeneration(s.closed))
 	return s
 }
 

@@ -25,6 +25,7 @@ type Isolation struct {
 // Check is to be called every liveness.HeartbeatInterval.
 func (m *Isolation) Check() {
 	detector, set := m.Node.Detector(), m.Node.Set()
+	detector.Measure(set, m.Node.Dirs().Open(), m.Node.Now())
 	detector.Observe(m.unwritableDirs(), set.SilentLeaders())
 	stale := detector.Stale()
 	set.SetStale(stale)
@@ -42,14 +43,16 @@ func (m *Isolation) Check() {
 // unwritableDirs waits for no disk.
 func (m *Isolation) unwritableDirs() (ids []wire.UUID) {
 	for _, d := range m.Node.Dirs().Open() {
-		if m.Node.Set().Full(d) || m.Admission.DiskLevel(d) >= admission.Refuse || m.Node.Reconciler().FailureUnreported(d) {
+		full := m.Node.Set().Full(d) || m.Admission.DiskLevel(d) >= admission.Refuse
+		if full || m.Node.Detector().Hung(d.ID()) || m.Node.Reconciler().FailureUnreported(d) {
 			ids = append(ids, d.ID())
 		}
 	}
 	return ids
 }
 
-// WriteMetrics writes whether the metadata is stale.
+// WriteMetrics writes whether the metadata is stale, and the delays between brokers.
 func (m *Isolation) WriteMetrics(w *metrics.Writer) {
 	w.Gauge("teralog_metadata_stale", "1 while this broker has lost contact with the controller or receives no metadata.", metrics.Bool(m.Node.Detector().Stale()))
+	m.Node.Detector().WriteMetrics(w)
 }

@@ -1,0 +1,167 @@
+package liveness
+
+import (
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// hungAfter, with the failure timeout, is how long a disk may stall while those of the
+// other brokers work.
+const hungAfter = 2 * time.Second
+
+// meters holds what a broker measures on itself. Its sessions hold the rest.
+type meters struct {
+	now, tickedAt  time.Duration // of the last measurement, and of the last tick
+	pause          series        // by how much ticks were late
+	flush, busy    series        // see repl.Set.TakeDiskDelays
+	sent, received rate          // bytes of replication
+
+	diskWait time.Duration   // the age of the oldest running disk operation
+	stalls   []wire.DirStall // replaced as a whole
+	hung     []wire.UUID     // likewise
+}
+
+// A rate is the growth of a total per second, over the last part of a series.
+type rate struct {
+	totals    [partSlots]int64
+	times     [partSlots]time.Duration
+	oldest    int
+	perSecond int64
+}
+
+func (r *rate) advance(total int64, now time.Duration) {
+	i := r.oldest
+	r.perSecond = (total - r.totals[i]) * 1000 / max((now-r.times[i]).Milliseconds(), 1)
+	r.totals[i], r.times[i], r.oldest = total, now, (i+1)%partSlots
+}
+
+func (m *meters) tick(now time.Duration) {
+	if m.tickedAt != 0 {
+		m.pause.add(max(now-m.tickedAt-TickInterval, 1))
+	}
+	m.tickedAt = now
+}
+
+// Measure takes the delays of this broker's replicas and disks. Call it every HeartbeatInterval.
+func (d *Detector) Measure(set *repl.Set, dirs []*storage.Dir, now mem.Now) {
+	image, v := d.metadata.Image(), &d.view
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	m := &v.meters
+	var stalls []wire.DirStall
+	m.now, m.diskWait = now.Mono, 0
+	for _, dir := range dirs {
+		if dir.Failed() != nil {
+			continue
+		}
+		flush, busy, stalled := set.TakeDiskDelays(dir, now)
+		m.flush.add(flush)
+		m.diskWait = max(m.diskWait, busy)
+		if stalled >= hungAfter {
+			stalls = append(stalls, wire.DirStall{ID: dir.ID(), Micros: micros(stalled)})
+		}
+	}
+	v.noteStalls(stalls)
+	m.busy.add(max(m.diskWait, 1))
+	for _, s := range []*series{&m.pause, &m.flush, &m.busy} {
+		s.advance(now.Mono)
+	}
+	stats := set.ReplicationStats()
+	m.sent.advance(stats.BytesOut, now.Mono)
+	m.received.advance(stats.BytesIn, now.Mono)
+
+	for _, s := range v.sessions {
+		inSync, outside := set.TakeFollowerDelays(s.Node)
+		s.copying.add(inSync)
+		if outside > 0 && v.countsOutsideISR(s, outside, image) {
+			s.copying.add(outside)
+		}
+		s.copying.advance(now.Mono)
+		s.roundTrip.advance(now.Mono)
+	}
+}
+
+// countsOutsideISR reports whether a follower's delay outside the ISR says anything about speed. It does
+// if either end is known to be slow, or is kept out for missed heartbeats while the copying goes on,
+// as under packet loss. Any other follower is just catching up.
+func (v *view) countsOutsideISR(follower *session, delay time.Duration, r roles) bool {
+	m := r.Demotion(follower.Node)
+	keptOut := follower.Fenced || len(m.Peers) > 0
+	return m.Slow || r.Demotion(v.self).Slow || keptOut && delay < partSlots*HeartbeatInterval
+}
+
+// noteStalls decides which stalled directories are hung. A stall must be seen twice, since
+// the first sight may follow a pause of the process. While another broker's disk is late too,
+// the cause is probably a shared one, and moving leaders would not help.
+func (v *view) noteStalls(stalls []wire.DirStall) {
+	m := &v.meters
+	limit := elapsed(v.timeout) + hungAfter
+	shared := slices.ContainsFunc(v.sessions, func(s *session) bool {
+		return s.Node != v.self && s.serving() && len(s.report.Unwritable) == 0 && duration(s.report.DiskWaitMicros) >= limit/3
+	})
+	var hung []wire.UUID
+	for _, stall := range stalls {
+		fresh := v.comparesDelays && !shared && duration(stall.Micros) >= limit && stallOf(m.stalls, stall.ID) > 0
+		if fresh && !mem.Mutant("hung disk kept") || slices.Contains(m.hung, stall.ID) {
+			hung = append(hung, stall.ID)
+		}
+	}
+	m.stalls, m.hung = stalls, hung
+}
+
+func stallOf(stalls []wire.DirStall, dir wire.UUID) time.Duration {
+	if i := slices.IndexFunc(stalls, func(s wire.DirStall) bool { return s.ID == dir }); i >= 0 {
+		return duration(stalls[i].Micros)
+	}
+	return 0
+}
+
+// Hung reports whether one of this broker's directories has stalled while other brokers' disks work.
+func (d *Detector) Hung(dir wire.UUID) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Contains(d.view.meters.hung, dir)
+}
+
+// Replaced reports whether other brokers have taken over from a hung disk of this one, and
+// whether that disk keeps it from receiving the metadata which says so.
+func (d *Detector) Replaced() (replaced, uninformed bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	v := &d.view
+	demoted := d.metadata.Image().Demotion(v.self).Dirs
+	uninformed = v.metadataHung() && v.behind()
+	return uninformed || slices.ContainsFunc(v.meters.hung, func(dir wire.UUID) bool { return slices.Contains(demoted, dir) }), uninformed
+}
+
+// metadataHung reports whether this broker cannot write its metadata log.
+func (v *view) metadataHung() bool {
+	s := v.session(v.self)
+	return s != nil && len(s.Dirs) > 0 && slices.Contains(v.meters.hung, s.Dirs[0].ID)
+}
+
+// Delays returns this broker's measurements, for a heartbeat response.
+func (d *Detector) Delays() wire.DelayReport {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	m := &d.view.meters
+	r := wire.DelayReport{
+		Pause: m.pause.summary, Flush: m.flush.summary, Busy: m.busy.summary,
+		Sent: m.sent.perSecond, Received: m.received.perSecond, Bandwidth: d.view.trial.result(m.now),
+	}
+	for _, s := range d.view.sessions {
+		if s.Node != d.view.self {
+			r.Peers = append(r.Peers, wire.PeerDelay{
+				Node: s.Node, DistanceMicros: micros(s.distance.longest()), RoundTrip: s.roundTrip.summary, Copy: s.copying.summary,
+			})
+		}
+	}
+	return r
+}
+
+func elapsed(ticks int) time.Duration { return time.Duration(ticks) * TickInterval }

@@ -1,0 +1,109 @@
+package liveness
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// A series has three parts of 2 s. A delay counts for a part if it fills
+	// delayedSlots of it, so that it is not steady unless it spans 3.5 s.
+	parts, partSlots, delayedSlots = 3, 8, 3
+	// sampleLife is how long a series describes the present without a new sample,
+	// and seriesLife how long it may be continued.
+	sampleLife, seriesLife = 3 * time.Second, 30 * time.Second
+)
+
+// A series holds one kind of delay, with a slot for each HeartbeatInterval in which it was
+// measured. Leaving out the others keeps the evidence on a broker that gets few writes, or
+// keeps dropping out of the ISR.
+type series struct {
+	slots   [parts * partSlots]time.Duration // oldest first
+	pending time.Duration                    // the longest sample for the next slot; 0: none
+	filled  time.Duration                    // when the last slot was
+	summary wire.Delay
+}
+
+// add notes a delay that lasted until now. 0 is no sample.
+func (s *series) add(d time.Duration) { s.pending = max(s.pending, d) }
+
+// advance ends a slot. A long delay also fills the slots in which it was not yet known,
+// but at most one part: a single stall is not steady.
+func (s *series) advance(now time.Duration) {
+	gap := now - s.filled
+	if s.pending == 0 {
+		if gap > sampleLife {
+			s.summary = wire.Delay{}
+		}
+		return
+	}
+	if gap > seriesLife {
+		clear(s.slots[:])
+	}
+	covered := min(gap+HeartbeatInterval/2, s.pending+HeartbeatInterval) / HeartbeatInterval
+	for i := copy(s.slots[:], s.slots[min(max(covered, 1), partSlots):]); i < len(s.slots); i++ {
+		s.slots[i] = s.pending
+	}
+	s.pending, s.filled = 0, now
+
+	sorted := s.slots
+	s.summary = wire.Delay{SteadyMicros: math.MaxUint32, PeakMicros: 1}
+	for part := range slices.Chunk(sorted[:], partSlots) {
+		slices.Sort(part)
+		d := micros(part[partSlots-delayedSlots])
+		s.summary = wire.Delay{SteadyMicros: min(s.summary.SteadyMicros, d), PeakMicros: max(s.summary.PeakMicros, d)}
+	}
+}
+
+func micros(d time.Duration) uint32 { return uint32(min(max(d.Microseconds(), 0), math.MaxUint32)) }
+
+func duration(micros uint32) time.Duration { return time.Duration(micros) * time.Microsecond }
+
+func steady(d wire.Delay) time.Duration { return duration(d.SteadyMicros) }
+
+// peak is 0 only for a delay that is not measured.
+func peak(d wire.Delay) time.Duration { return duration(d.PeakMicros) }
+
+const (
+	// A route may become longer, but a standing queue raises every round trip too. So
+	// the distance may exceed the shortest ever seen only by these amounts: the larger
+	// one if the round trips are nearly equal, which those behind a queue rarely are.
+	maxDrift, maxDetour = 25 * time.Millisecond, 100 * time.Millisecond
+	// maxDistance is about the longest round trip between two data centres.
+	maxDistance = 300 * time.Millisecond
+)
+
+// A distance estimates the round trip of a link without loss or queues.
+type distance struct {
+	recent   [partSlots]time.Duration
+	samples  int
+	shortest time.Duration
+	estimate time.Duration
+	past     [parts * partSlots]time.Duration // the last estimates
+}
+
+func (d *distance) add(roundTrip time.Duration) {
+	if d.samples == 0 {
+		d.shortest, d.estimate = maxDistance, maxDistance
+	}
+	d.recent[d.samples%len(d.recent)] = roundTrip
+	d.samples++
+	d.shortest = min(d.shortest, roundTrip)
+
+	sorted := d.recent
+	slices.Sort(sorted[:])
+	least, rise := sorted[0], maxDrift
+	if sorted[partSlots-delayedSlots]-least <= least/16 {
+		rise = maxDetour
+	}
+	d.estimate = max(min(d.estimate, roundTrip), min(least, d.shortest+rise))
+	if d.samples > 1 { // the first includes a dial
+		d.past[d.samples%len(d.past)] = d.estimate
+	}
+}
+
+// longest returns the distance that applies to a whole series, even if the route has just become shorter.
+func (d *distance) longest() time.Duration { return slices.Max(d.past[:]) }

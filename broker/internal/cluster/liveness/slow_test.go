@@ -1,0 +1,167 @@
+package liveness
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/wire"
+)
+
+const ms = time.Millisecond
+
+func TestSeries(t *testing.T) {
+	f := func(name string, sample func(slot int) time.Duration, want time.Duration) {
+		t.Helper()
+		var s series
+		var got time.Duration
+		for slot := range 200 {
+			s.add(sample(slot))
+			s.advance(time.Duration(slot) * HeartbeatInterval)
+			got = max(got, steady(s.summary))
+		}
+		if got != want {
+			t.Errorf("%s: the highest steady delay is %v, want %v", name, got, want)
+		}
+		if s.advance(time.Hour); s.summary != (wire.Delay{}) {
+			t.Errorf("%s: an hour later the summary is %+v", name, s.summary)
+		}
+	}
+	cycle := func(slots, of int, during, otherwise time.Duration) func(int) time.Duration {
+		return func(slot int) time.Duration {
+			if slot%of >= of-slots {
+				return during
+			}
+			return otherwise
+		}
+	}
+
+	f("half of the time", cycle(1, 2, 200*ms, ms), 200*ms)
+	f("rare outliers", cycle(1, 5, 200*ms, ms), ms)
+	f("bursts of 3 s", cycle(12, 50, time.Second, ms), ms)
+	f("a write a second", cycle(1, 4, 100*ms, 0), 100*ms)
+	f("one long stall", cycle(1, 200, time.Minute, 0), 0)
+}
+
+func TestDistance(t *testing.T) {
+	f := func(name string, first, later, spread, want time.Duration) {
+		t.Helper()
+		var d distance
+		d.add(first)
+		for i := range time.Duration(50) {
+			d.add(later + i%4*spread)
+		}
+		if got := d.longest(); got != want {
+			t.Errorf("%s: the distance is %v, want %v", name, got, want)
+		}
+	}
+
+	f("another continent", 500*ms, 180*ms, 10*ms, 180*ms)
+	f("a longer route", ms, 80*ms, ms, 80*ms)
+	f("a standing queue", ms, 80*ms, 10*ms, ms+maxDrift)
+	f("a deep, even queue", ms, 400*ms, ms, ms+maxDetour)
+}
+
+func delayOf(d time.Duration) wire.Delay {
+	return wire.Delay{SteadyMicros: micros(d), PeakMicros: micros(d)}
+}
+
+// measured returns a model whose brokers report delays of a millisecond, and no replication.
+func measured(t *testing.T, size int) *model {
+	m := newModel(t, size)
+	for i, v := range m.views {
+		v.comparesDelays = true
+		m.delays[i] = wire.DelayReport{Pause: delayOf(ms), Flush: delayOf(ms)}
+		for _, b := range m.brokers {
+			if b.Node != v.self {
+				m.delays[i].Peers = append(m.delays[i].Peers, wire.PeerDelay{Node: b.Node, RoundTrip: delayOf(ms)})
+			}
+		}
+	}
+	return m
+}
+
+func (m *model) copies(leader wire.NodeID, d time.Duration, followers ...wire.NodeID) {
+	for i, l := range m.delays[leader-1].Peers {
+		if slices.Contains(followers, l.Node) {
+			m.delays[leader-1].Peers[i].Copy = delayOf(d)
+		}
+	}
+}
+
+func TestWhichBrokerIsSlow(t *testing.T) {
+	f := func(name, want string, prepare func(m *model)) {
+		t.Run(name, func(t *testing.T) {
+			m := measured(t, 3)
+			m.copies(2, 200*ms, 1, 3)
+			prepare(m)
+			m.expect(time.Minute, want)
+		})
+	}
+
+	f("one follower", "slow 3", func(m *model) { m.copies(2, ms, 1) })
+	f("all followers", "slow 2", func(*model) {})
+	f("all leaders", "", func(m *model) { m.copies(1, 100*ms, 2, 3) })
+	f("followers with busy disks", "", func(m *model) { m.delays[0].Busy = delayOf(100 * ms) })
+	f("a load that no link carries", "", func(m *model) { m.delays[1].Sent, m.delays[0].Bandwidth = 1e6, 1e6 })
+	f("a load that other links carry", "slow 2", func(m *model) { m.delays[1].Sent, m.delays[0].Bandwidth = 1e6, 1e7 })
+	f("a short delay", "", func(m *model) { m.copies(2, 20*ms, 1, 3) })
+	f("below level 4", "", func(m *model) { m.views[0].comparesDelays = false })
+}
+
+func TestWaitsGrowAcrossControllers(t *testing.T) {
+	m := measured(t, 3)
+	relapse := func(wait time.Duration) {
+		t.Helper()
+		m.delays[2].Flush = delayOf(time.Second)
+		m.expect(2*time.Second, "slow 3")
+		m.delays[2].Flush = delayOf(ms)
+		for _, v := range m.views {
+			v.controller = 3 - v.controller
+		}
+		m.expect(wait, "")
+		m.expect(4*time.Second, "demote 3 []")
+	}
+
+	relapse(15 * time.Second)
+	relapse(30 * time.Second)
+	relapse(time.Minute)
+	m.expect(relapseWindow, "")
+	relapse(15 * time.Second)
+}
+
+func TestDrainDemotesASlowBrokerThatIsKept(t *testing.T) {
+	m := measured(t, 3)
+	expectFinding := func(want string) {
+		t.Helper()
+		var r health.Report
+		m.views[0].session(3).slow.report(&r, 3)
+		if all := r.Findings(); len(all) != 1 || all[0].Cause != want {
+			t.Fatalf("findings %+v, want %q", all, want)
+		}
+	}
+	m.views[0].keepSlow, m.brokers[1].Draining = true, true
+	m.delays[2].Pause = delayOf(550 * ms)
+	m.expect(time.Minute, "")
+	expectFinding("node 3 is slow, but not demoted: its process keeps pausing for 550ms, against 1ms for its peers")
+	m.brokers[2].Draining = true
+	m.expect(time.Minute, "slow 3")
+	expectFinding("node 3 is slow and demoted: its process keeps pausing for 550ms, against 1ms for its peers")
+}
+
+func TestSlowBrokersStayAMinority(t *testing.T) {
+	m := measured(t, 3)
+	m.delays[1].Pause, m.delays[2].Flush = delayOf(time.Second), delayOf(time.Second)
+	m.expect(time.Minute, "slow 2")
+}
+
+func TestSlowBrokerIsBlamedForItsLinks(t *testing.T) {
+	m := measured(t, 3)
+	m.delays[1].Pause = delayOf(time.Second)
+	m.expect(2*time.Second, "slow 2")
+	m.cut = []link{{2, 3}}
+	m.expect(5*time.Second, "slow 2")
+	m.cut = []link{{1, 2}, {3, 2}}
+	m.expect(5*time.Second, "fence 2: it sends no heartbeats; slow 2")
+}

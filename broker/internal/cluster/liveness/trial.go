@@ -1,0 +1,81 @@
+package liveness
+
+import (
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// MaxPadding bounds the padding of a heartbeat response, in bytes.
+	MaxPadding = 4 << 20
+	minPadding = 1 << 10
+
+	trialLife                    = 5 * time.Second
+	minTrialPause, maxTrialPause = time.Second, 30 * time.Second
+	// rampRoundTrips is what an idle connection takes to reach its speed.
+	rampRoundTrips = 8
+)
+
+// A trial measures the bandwidth between two healthy brokers with one padded heartbeat. When the
+// busiest broker is slow, nothing else tells a narrow link from a load that no broker could carry.
+type trial struct {
+	busy      bool
+	endedAt   time.Duration
+	pause     time.Duration // from then until the next one
+	bandwidth int64         // bytes per second
+}
+
+func (t *trial) result(now time.Duration) int64 {
+	if now-t.endedAt > trialLife {
+		return 0
+	}
+	return t.bandwidth
+}
+
+// begin reports whether a trial is due, and counts it as running.
+func (t *trial) begin(now time.Duration) bool {
+	if t.busy || now < t.endedAt+t.pause {
+		return false
+	}
+	if now > t.endedAt+t.pause+trialLife {
+		t.pause = 0 // the suspicion is a new one
+	}
+	t.busy, t.pause = true, task.Backoff(t.pause, minTrialPause, maxTrialPause)
+	return true
+}
+
+func (t *trial) end(bytes int, took, distance, now time.Duration) {
+	took = max(took-rampRoundTrips*distance, took/rampRoundTrips, time.Microsecond)
+	t.busy, t.endedAt, t.bandwidth = false, now, int64(bytes)*int64(time.Second)/int64(took)
+}
+
+// appendTrial adds a trial if the verdict on another broker depends on one. It transfers what that
+// broker replicates in half a second.
+func (d *Detector) appendTrial(actions []func()) []func() {
+	v := &d.view
+	for _, suspect := range v.sessions {
+		if !suspect.slow.unproven || suspect.Node == v.self {
+			continue
+		}
+		for _, from := range v.peersOf(suspect) {
+			if from.Node != v.self && v.trial.begin(v.meters.now) {
+				node, load := from.Node, max(suspect.report.Delays.Sent, suspect.report.Delays.Received)
+				return append(actions, func() { d.runTrial(from, node, min(max(load/2, minPadding), MaxPadding)) })
+			}
+		}
+	}
+	return actions
+}
+
+func (d *Detector) runTrial(from *session, node wire.NodeID, bytes int64) {
+	began, resp := d.clock.Now().Mono, new(wire.BrokerHeartbeatResponse)
+	d.peers.Call(node, peer.CatchUp, &wire.BrokerHeartbeatRequest{Padding: uint32(bytes)}, resp, func(error) {
+		now := d.clock.Now().Mono
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.view.trial.end(len(resp.Padding), now-began-duration(resp.HeldMicros), from.distance.estimate, now)
+	})
+}

@@ -1,0 +1,39 @@
+package repl
+
+import (
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/isr"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// TakeFollowerDelays returns the longest that records of this node's leaders have waited
+// for a follower since the last call, inside and outside the ISR; 0 if none has waited.
+// Any goroutine may call it.
+func (s *Set) TakeFollowerDelays(follower wire.NodeID) (inSync, outside time.Duration) {
+	d := s.delaysOf(follower)
+	return d.InSync.Take(), d.Outside.Take()
+}
+
+func (s *Set) delaysOf(follower wire.NodeID) *isr.Delays {
+	d, ok := s.delays.Load(follower)
+	if !ok {
+		d, _ = s.delays.LoadOrStore(follower, new(isr.Delays))
+	}
+	return d.(*isr.Delays)
+}
+
+// TakeDiskDelays returns the longest flush in dir that an acknowledgement depended on since
+// the last call, the age of the oldest running flush or append, and for how long the disk has
+// blocked an append or completed nothing. Each is 0 if there is none. Any goroutine may call it.
+func (s *Set) TakeDiskDelays(dir *storage.Dir, now mem.Now) (flush, busy, stalled time.Duration) {
+	d := s.directory(dir)
+	busy, stalled = d.disk.Waits(now, d.busySince(now))
+	appending := time.Duration(d.appendAge.Load())
+	if appending > 0 { // otherwise the periodic check is often enough to scan all partitions
+		appending = d.oldestAppend(now)
+	}
+	return d.flusher.TakeAwaited(), max(busy, appending), max(stalled, appending)
+}
