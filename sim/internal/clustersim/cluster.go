@@ -75,7 +75,7 @@ var Rare = []string{
 	"unclean election", "damage with a blackout", "damage in a compacted log", "damage in an internal log", "coordinator log compacted",
 	"slow broker demoted", "faults with a demoted slow broker",
 	"disk rolled back", "clone refused",
-	"group offsets deleted", "commit after a failback", "mirrored topic grown", "lookup by time checked",
+	"group offsets deleted", "commit after a failback", "standby took over", "mirrored topic grown", "lookup by time checked",
 	"Kafka promotion refused", "Kafka source promoted under faults", "gap in a copy of Kafka",
 	"delayed record cancelled", "lost marker replaced", "teller fenced", "transaction committed", "transaction timed out",
 	"HTTP append in conflict", "HTTP append with an unknown outcome", "HTTP seek",
@@ -98,6 +98,8 @@ type cluster struct {
 	evenClocks bool
 	// siteTimeout, if not 0, is how long the other site's brokers wait for a response.
 	siteTimeout time.Duration
+	// severed lists the brokers whose responses do not reach the other site.
+	severed []wire.NodeID
 
 	net        network
 	faults     injector
@@ -118,6 +120,9 @@ func Run(seed uint64, trace io.Writer) world.Report {
 	c := newCluster(seed, trace)
 	if c.OneIn("plan backups", 32) {
 		return runBackups(seed, trace)
+	}
+	if c.OneIn("plan a takeover", 32) {
+		return runTakeover(seed, trace)
 	}
 	if c.OneIn("plan move from Kafka", 32) {
 		return runKafkaMove(seed, trace)

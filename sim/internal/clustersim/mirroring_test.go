@@ -23,3 +23,13 @@ func TestPlannedSwitchMovesDelays(t *testing.T) {
 		t.Error("no record moved")
 	}
 }
+
+var takeoverSeeds = flag.Uint64("takeover-seeds", 2, "how many seeds TestTakeovers runs")
+
+func TestTakeovers(t *testing.T) {
+	for seed := range *takeoverSeeds {
+		if err := runTakeover(seed, nil).Err(); err != nil {
+			t.Error(err)
+		}
+	}
+}

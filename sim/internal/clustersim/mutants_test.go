@@ -103,6 +103,14 @@ func TestKafkaMoveMutants(t *testing.T) {
 	findMutants(t, []string{"aborted records of Kafka copied as committed", "gap in a copy of Kafka not reported", "Kafka source promoted while in use"}, runKafkaMove)
 }
 
+func TestTakeoverMutants(t *testing.T) {
+	findMutants(t, []string{
+		"mirror's cut holds no commit", "cut ignores releases under way", "cut ignores delay topics",
+		"cut chosen before it is copied", "commit after the cut is kept", "delivery after the cut is kept",
+		"promotion keeps older offsets", "failback keeps delayed records",
+	}, runTakeover)
+}
+
 func TestDisasterMutants(t *testing.T) {
 	findMutants(t, []string{"recovery reuses leader epochs", "old quorum ignores a recovery"}, runLostQuorum)
 	findMutants(t, []string{"several brokers healed at once"}, runHealing)

@@ -1,6 +1,7 @@
 package clustersim
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -70,6 +71,9 @@ func (k *siteConn) GoBuf(req, resp wire.Message, done func(*mem.Buf, error)) {
 		return
 	}
 	finish := func(err error) {
+		if slices.Contains(k.client.c.severed, k.to) {
+			err = wire.ErrConnLost
+		}
 		k.deliver(func() {
 			if err != nil {
 				done(nil, err)

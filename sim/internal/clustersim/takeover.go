@@ -1,0 +1,202 @@
+package clustersim
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/sim/internal/world"
+	"github.com/teralog/teralog/wire"
+)
+
+const orderPartitions = 3
+
+// A takeover cuts a busy source off from its standby without notice, promotes that by force and
+// fails back. In both, the orders below each clerk's offset must be whole, with their time-outs
+// delivered once, and nothing of a later order may show.
+type takeover struct {
+	c, source    *cluster
+	topic, later wire.TopicID // in the source; later is a delay topic for topic
+	clerks       []*clerk
+	working      int
+	lost         bool
+	promoted     bool
+}
+
+func runTakeover(seed uint64, trace io.Writer) world.Report {
+	c := newCluster(seed, trace)
+	w := &takeover{c: c, source: c.newSite()}
+	c.workloads = []workload{w}
+	return c.play(func() {
+		c.found(3, 3)
+		c.await("the mirror has no cut", w.awaitCut)
+		for _, site := range []*cluster{c, w.source} {
+			if c.OneIn("plan takeover", 2) {
+				site.faults.scheduleFaults()
+			}
+		}
+		c.Run(c.Now.Mono + c.Between("takeover", 500*time.Millisecond, 3*time.Second))
+		w.loseSource()
+		c.promoteMirror(true, func(wire.Offset) { w.promoted = true })
+		c.Run(c.Now.Mono + 2*time.Second)
+	})
+}
+
+func (w *takeover) start() {
+	c, source := w.c, w.source
+	source.settle(healTime, source.unhealthy)
+	settings := c.durableSettings()
+	if c.OneIn("plan takeover", 3) {
+		settings = append(settings, "cleanup.policy=compact")
+	}
+	kinds := []wire.CoordinatorKind{wire.GroupCoordinator, wire.TxnCoordinator, wire.DelayCoordinator}
+	c.await("the source is being prepared", func(done func()) {
+		source.createTopic(mirroredTopic, orderPartitions, settings, func(topic wire.TopicID) {
+			source.createTopic("later", orderPartitions, []string{"delay.target=" + mirroredTopic}, func(later wire.TopicID) {
+				w.topic, w.later = topic, later
+				source.newClient().createCoordinators(kinds, done)
+			})
+		})
+	})
+	source.repeatPeerCalls(wire.APIRelease)
+	c.repeatPeerCalls(wire.APIMirrorCut, wire.APIImportDelays, wire.APIOffsetCommit)
+	for n := range int32(orderPartitions) {
+		k := &clerk{takeover: w, client: source.newClient(), number: n}
+		w.clerks = append(w.clerks, k)
+		w.working++
+		k.restart()
+	}
+	c.Run(c.Now.Mono + 300*time.Millisecond)
+}
+
+func (w *takeover) awaitCut(done func()) {
+	for _, k := range w.clerks {
+		k.beforeCut = k.next
+	}
+	w.c.createMirror(func() {
+		req := &wire.AlterMirrorRequest{Action: wire.MirrorResume, Spec: wire.MirrorSpec{Name: mirroredTopic}}
+		w.c.steerMirror(req, func(m *wire.MirrorStatus) bool { return m.Cut.Time != 0 }, func(*wire.MirrorStatus) { done() })
+	})
+}
+
+// loseSource severs the brokers one by one, so that the copies end at different moments. At
+// times a planned promotion is under way. The source keeps running, and delivers its delayed records.
+func (w *takeover) loseSource() {
+	c := w.c
+	if c.OneIn("plan takeover", 4) {
+		req := &wire.AlterMirrorRequest{Action: wire.MirrorPromote, Spec: wire.MirrorSpec{Name: mirroredTopic}}
+		c.newClient().callAny(req, new(wire.AlterMirrorResponse), func(error) {})
+		c.Run(c.Now.Mono + c.Between("takeover", 0, 3*time.Second))
+	}
+	for _, i := range c.Rand("takeover").Perm(len(w.source.nodes)) {
+		w.source.severed = append(w.source.severed, w.source.nodes[i].id)
+		c.Run(c.Now.Mono + c.Between("takeover", 0, 600*time.Millisecond))
+	}
+	w.lost = true
+}
+
+func (w *takeover) unsettled() string {
+	if !w.source.healed {
+		w.source.faults.heal()
+	}
+	if !w.promoted || w.working > 0 {
+		return "the mirror is not promoted, or a clerk is at work"
+	}
+	return w.source.unsettled()
+}
+
+func (w *takeover) check() {
+	c, source := w.c, w.source
+	offsets := w.offsets(c)
+	if c.OneIn("plan takeover", 3) { // else time-outs are pending at the failback
+		w.checkOrders(c, offsets)
+	}
+	back := false
+	source.severed = nil
+	source.createMirror(func() { source.promoteMirror(false, func(wire.Offset) { back = true }) })
+	source.healed = false
+	source.faults.scheduleFaults()
+	c.Run(c.Now.Mono + 1500*time.Millisecond)
+	source.faults.heal()
+	c.settle(healTime, func() string {
+		if !back {
+			return "failback has not ended"
+		}
+		return c.unsettled()
+	})
+	if c.Violation == "" {
+		w.checkOrders(source, offsets)
+	}
+}
+
+// offsets returns how many orders each clerk has finished, by a site's group.
+func (w *takeover) offsets(site *cluster) []wire.Offset {
+	offsets, client := make([]wire.Offset, len(w.clerks)), site.newClient()
+	site.await("the group coordinators are being created", func(done func()) {
+		client.createCoordinators([]wire.CoordinatorKind{wire.GroupCoordinator, wire.DelayCoordinator}, done)
+	})
+	for i, k := range w.clerks {
+		site.await("a clerk's offset is being read", func(done func()) {
+			k.finished(client, func(n wire.Offset) {
+				offsets[i] = n
+				done()
+			})
+		})
+		if offsets[i] < k.beforeCut {
+			site.Violate("clerk %d had finished %d orders before the first cut, and resumes at %d", i, k.beforeCut, offsets[i])
+		}
+	}
+	return offsets
+}
+
+func (w *takeover) checkOrders(site *cluster, offsets []wire.Offset) {
+	topic := site.mirroredPartition().Topic
+	w.c.Run(w.c.Now.Mono + time.Second) // for the delay topic to be read
+	site.newClient().awaitReleases(topic, orderPartitions)
+	if site.settle(healTime, w.c.unsettled); site.Violation != "" {
+		return
+	}
+	counts, latest := map[string]int{}, map[string]string{}
+	for n := range int32(orderPartitions) {
+		eachCommitted(site, wire.PartitionID{Topic: topic, Partition: n}, func(r *wire.Record) error {
+			counts[string(r.Key)]++
+			latest[string(r.Key)] = string(r.Value)
+			return nil
+		})
+	}
+	for i, k := range w.clerks {
+		if got := latest[k.name()]; offsets[i] > 0 && got != fmt.Sprint(offsets[i]-1) || offsets[i] == 0 && got != "" {
+			site.Violate("%s resumes at order %d, and its last record is of order %q", k.name(), offsets[i], got)
+		}
+		delete(counts, k.name())
+		for order := range offsets[i] {
+			for _, part := range []string{"posting", "timeout", "reminder"} {
+				key := k.key(order, part)
+				if counts[key] > 1 || counts[key] == 0 && part != "reminder" {
+					site.Violate("%s resumes at order %d, and %q is there %d times", k.name(), offsets[i], key, counts[key])
+				}
+				delete(counts, key)
+			}
+		}
+	}
+	if len(counts) > 0 {
+		site.Violate("the clerks resume at %v, yet the log has %q", offsets, slices.Sorted(maps.Keys(counts)))
+	}
+	site.Count("standby took over")
+}
+
+// eachCommitted visits the records of a partition in which no transaction is open.
+func eachCommitted(c *cluster, id wire.PartitionID, visit func(*wire.Record) error) {
+	v := c.node(c.image.Partition(id).Leader).view(id)
+	if v.Stable < v.End {
+		c.Violate("%s has an open transaction", c.name(id))
+	}
+	aborted := v.Log.Aborted(nil, v.Start, v.End)
+	for _, b := range c.logs.readLog(id) {
+		if !b.Control() && !slices.ContainsFunc(aborted, func(a wire.AbortedTxn) bool { return a.Covers(b) }) {
+			c.expect(b.Records(new(wire.Decoder), visit))
+		}
+	}
+}
