@@ -108,7 +108,7 @@ func (m Mirrors) CheckForcedPromotion(ctx context.Context, name string) (losses,
 // PromoteWithoutCut is a forced Client.PromoteMirror for a mirror whose cut is too old or out of reach. It
 // keeps every copied record, even if that splits a transaction, and takes over no delayed record.
 func (m Mirrors) PromoteWithoutCut(ctx context.Context, name string) (*wire.MirrorStatus, error) {
-	return m.c.promoteMirror(ctx, name, wire.MirrorPromoteWithoutCut)
+	return m.promote(ctx, name, wire.MirrorPromoteWithoutCut)
 }
 
 // PromoteTopics is Client.PromoteMirror for the topics of a Kafka source that match the

@@ -7,7 +7,7 @@ func delayMessages(b Batch) []Message {
 	return []Message{
 		&ScheduleRequest{session, TxnProducer{"billing-1", 1<<62 + 5, 3}, []DelayTime{{60000, true}}, b}, &ScheduleResponse{1800000000000, 16384},
 		&CancelDelayRequest{session, id}, &CancelDelayResponse{},
-		&ExportDelaysRequest{id.Target, true, []MovedDelay{{id.Due, 7, []byte("x"), "", ""}}},
+		&ExportDelaysRequest{id.Target, true, []MovedDelay{{id.Due, 7, []byte("x"), "", ""}}, false},
 		&ExportDelaysResponse{5, []MovedDelay{{id.Due, 7, []byte("body"), "", ""}}},
 		&ImportDelaysRequest{"dr", 12, id.Target, []MovedDelay{{id.Due, 7, []byte("body"), "", ""}}},
 		&ImportDelaysResponse{},

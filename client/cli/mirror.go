@@ -288,6 +288,9 @@ unless its ends and group offsets stand still for 6 s.
 				fmt.Fprintf(notes, "any pending delayed records and delayed retries of these topics stay there: %.500s\n", strings.Join(left, ", "))
 			}
 		}
+		if !m.Forced {
+			return f.print(j, ends)
+		}
 		return f.print(j, append([]*table{ends}, j.Cut.tables()...)...)
 	})
 }

@@ -2,12 +2,14 @@ package cli
 
 import (
 	"crypto/x509"
+	"encoding/json"
 	"os"
 	"strings"
 	"testing"
 
 	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/sim/testca"
+	"github.com/teralog/teralog/wire"
 )
 
 func init() { commands["mirror"] = Mirror }
@@ -42,7 +44,8 @@ func TestMirror(t *testing.T) {
 	s.fails("mirror accept-gaps other 1", "", exitNotFound, "no mirror")
 	s.fails("mirror promote dr", "", exitUsage, "--yes")
 	shows("mirror promote dr --dry-run", "nothing blocks")
-	s.fails("mirror promote dr --dry-run --force", "", exitUsage, "--force")
+	shows("mirror promote dr --dry-run --force -o json", `"losses":`)
+	s.fails("mirror promote dr --yes --no-cut", "", exitUsage, "--force")
 	shows("mirror promote dr --yes", "TOPIC PARTITION END orders 0 2")
 	s.run("produce orders", "three\n")
 	shows("mirror verify dr", "orders 0 2 2 0 -")
@@ -72,5 +75,19 @@ func TestMirrorWithTLSAndLogin(t *testing.T) {
 	s.run("mirror alter dr --rate 1MB", "") // keeps the credentials
 	if out := strings.Fields(s.run("mirror promote dr --yes", "")); out[len(out)-1] != "1" {
 		t.Fatalf("the copy does not end at offset 1: %v", out)
+	}
+}
+
+func TestCutOfAPromotedMirror(t *testing.T) {
+	m := &wire.MirrorStatus{
+		Partitions: []wire.MirrorPartition{{Topic: "new", Forked: true}, {Topic: "orders", End: 7, Forked: true}},
+		Cut: wire.MirrorCut{Time: 1500, AgeMillis: 250, Topics: []wire.MirrorCutTopic{
+			{Name: "orders", Time: 1500, Delays: 3, CopyEnds: []wire.Offset{9}},
+		}},
+	}
+	const want = `{"time":"1970-01-01T00:00:01.5Z","age_seconds":0.25,"delayed_records":3,"uncovered_topics":["new"],` +
+		`"quarantined":[{"topic":"orders","partition":0,"from":7,"to":9}]}`
+	if got, err := json.Marshal(describeCut(m)); string(got) != want {
+		t.Errorf("got %s, %v; want %s", got, err, want)
 	}
 }

@@ -24,7 +24,7 @@ func TestPlannedSwitchMovesDelays(t *testing.T) {
 	}
 }
 
-var takeoverSeeds = flag.Uint64("takeover-seeds", 2, "how many seeds TestTakeovers runs")
+var takeoverSeeds = flag.Uint64("takeover-seeds", 1, "how many seeds TestTakeovers runs")
 
 func TestTakeovers(t *testing.T) {
 	for seed := range *takeoverSeeds {

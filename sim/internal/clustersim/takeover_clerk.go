@@ -69,7 +69,7 @@ func (k *clerk) takeOrder() {
 		if left--; left == 0 && failure != nil {
 			c.After(100*time.Millisecond, k.restart)
 		} else if left == 0 {
-			c.After(c.Between("clerk", 0, 30*time.Millisecond), func() { k.commit(reminder) })
+			c.After(c.Between("clerk", 0, 60*time.Millisecond), func() { k.commit(reminder) })
 		}
 	}
 	k.write(k.partition(k.topic, 0), k.name(), nil, written)

@@ -47,3 +47,31 @@ func TestHold(t *testing.T) {
 	r.end(p, true, ok)
 	hold(unanswered) // waits for the marker
 }
+
+func TestMirrorsHoldOnlyTheirTopicsAndWithinABudget(t *testing.T) {
+	r := newRig(t)
+	hold := func(topic wire.TopicID, token byte, d time.Duration, want wire.Code) {
+		t.Helper()
+		ask(r, want, func(done func(any, error)) {
+			r.c.HoldFor(map[wire.TopicID]bool{topic: true}, wire.ShardOf("t", 2), wire.UUID{token}, d, func(err error) { done(nil, err) })
+		})
+	}
+	p := r.claim(V2)
+	hold(a.Topic+77, 1, time.Hour, ok)
+	r.add(p, ok, a)
+	p = r.end(p, true, ok)
+
+	hold(a.Topic, 2, time.Second, ok)
+	hold(a.Topic, 3, 3*time.Second, ok)
+	r.add(p, ok, a)
+	r.end(p, true, unanswered)
+	r.Advance(1500 * time.Millisecond)
+	r.wantOutcomes(a, true) // the longer hold remains
+	r.Advance(2 * time.Second)
+	r.wantOutcomes(a, true, true)
+
+	r.Advance(30 * time.Second)
+	hold(a.Topic, 4, time.Second, wire.CodeQuota)
+	r.Advance(time.Minute)
+	hold(a.Topic, 4, time.Second, ok)
+}

@@ -7,7 +7,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -194,5 +198,72 @@ func TestCutHasUntakenRecordsOfDelayTopics(t *testing.T) {
 		a.failBackFrom(b)
 		time.Sleep(30 * time.Second)
 		a.want("delivered", a.values("orders"), "committed")
+	})
+}
+
+func TestCutHeedsTheRightsOfTheMirror(t *testing.T) {
+	securedSites(t, func(a, b *site) {
+		allow := func(kind wire.ResourceType, name string, op wire.Op) {
+			a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "dr", Type: kind, Name: name, Op: op}))
+		}
+		a.addUsers("password", "dr")
+		allow(wire.ResourceTopic, "orders", wire.OpRead)
+		a.must(a.write("orders", "one"))
+		a.commit(1)
+		value(a.schedule("embargoed", time.Hour))(a)
+		spec := a.spec("dr")
+		spec.Access = wire.MirrorAccess{User: "dr", Password: "password"}
+		b.must(b.CreateMirror(b.ctx, spec))
+		b.settle("dr")
+		b.want("delays", b.status("dr").Cut.Topics[0].Delays, -1)
+		b.want("groups", len(value(b.ListGroups(b.ctx))(b)), 0)
+		b.fails(b.takeover("dr"), "needs alter-configs")
+		b.fails(fmt.Errorf("%v", value(b.Health(b.ctx))(b).Findings), "mirror_cut")
+
+		allow(wire.ResourceTopic, "orders", wire.OpAlterConfigs)
+		allow(wire.ResourceGroup, "billing", wire.OpDescribe)
+		b.settle("dr")
+		b.want("delays and offset", []any{b.status("dr").Cut.Topics[0].Delays, b.committed()}, "[1 1]")
+	})
+}
+
+func TestDeniedDelaysStayDeniedInTheStandby(t *testing.T) {
+	securedSites(t, func(a, b *site) {
+		writes := wire.ACL{Principal: "shop", Type: wire.ResourceTopic, Name: "orders", Op: wire.OpWrite}
+		a.addUsers("password", "shop")
+		a.must(a.CreateACLs(a.ctx, writes))
+		shop := *a
+		login := &wire.Credentials{User: "shop", Password: "password"}
+		shop.Client = value(client.New(client.Options{Servers: a.addrs, Dialer: a.Net, Credentials: login}))(a)
+		defer shop.Close()
+		value(shop.schedule("revoked", 5*time.Second))(a)
+		a.must(a.DeleteACLs(a.ctx, writes))
+		b.must(b.CreateMirror(b.ctx, a.accessSpec("dr")))
+		b.settle("dr")
+		b.force("dr")
+		time.Sleep(3 * time.Second)
+		b.want("delivered without the right", b.values("orders"), "")
+		b.must(b.CreateACLs(b.ctx, writes))
+		time.Sleep(3 * time.Second)
+		b.want("delivered with it", b.values("orders"), "revoked")
+	})
+}
+
+func TestSourceWithoutCuts(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		a := newSite(t, network, store, "a", 1, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
+		b := newSite(t, network, store, "b", 1)
+		a.create("orders", 1)
+		a.must(a.write("orders", "one"))
+		a.commit(1)
+		value(a.schedule("moved", time.Hour))(a)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		time.Sleep(40 * time.Second)
+		b.want("offset", b.committed(), 1)
+		b.fails(b.takeover("dr"), "topic orders is in no cut")
+		b.fails(fmt.Errorf("%v", value(b.Health(b.ctx))(b).Findings), "no cuts before feature level 4")
+		b.promote("dr")
+		b.want("pending", []int{a.pending(), b.pending()}, "[0 1]")
 	})
 }

@@ -1,0 +1,125 @@
+package standby
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/wire"
+)
+
+const localShift = 100 // from a topic's id to its copy's
+
+// newCut returns a cut of the topics 1, 2 and so on, each with one partition. Topic 2 is compacted.
+func newCut(t *testing.T, time int64, ends ...wire.Offset) *Cut {
+	t.Helper()
+	var parts []*cut.Part
+	for i, end := range ends {
+		id := wire.TopicID(i + 1)
+		for _, p := range []cut.Part{{Kind: cut.EndsPart, Topic: id, Ends: []cut.End{{End: end}}}, {Topic: id, Volatile: id == 2}} {
+			parsed, err := cut.ParsePart(p.Encode())
+			if err != nil {
+				t.Fatal(err)
+			}
+			parts = append(parts, parsed)
+		}
+	}
+	topics, err := Topics(parts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, topic := range topics {
+		topic.Local, topic.Time = topic.Topic+localShift, time
+	}
+	return &Cut{Time: time, Topics: topics}
+}
+
+func copiedTo(intactFrom wire.Offset, ends ...wire.Offset) Copies {
+	c := Copies{map[wire.TopicID]wire.TopicID{}, map[wire.PartitionID]Progress{}}
+	for i, end := range ends {
+		id := wire.TopicID(i + 1)
+		c.Local[id] = id + localShift
+		c.Progress[wire.PartitionID{Topic: id + localShift}] = Progress{End: end, IntactFrom: intactFrom}
+	}
+	return c
+}
+
+func TestAdvance(t *testing.T) {
+	f := func(name string, now Copies, want int64) {
+		t.Helper()
+		var q Queue
+		q.Add(newCut(t, 1, 10, 10), copiedTo(0, 0, 5))
+		q.Add(newCut(t, 2, 20, 20), copiedTo(0, 0, 8))
+		var got int64
+		if c := q.Advance(now); c != nil {
+			got = c.Time
+		}
+		if got != want || got == 0 && q.Waiting == "" {
+			t.Errorf("%s: got cut %d, waiting for %q; want cut %d", name, got, q.Waiting, want)
+		}
+	}
+	f("one topic is behind", copiedTo(0, 30, 9), 0)
+	f("one topic is unknown", copiedTo(0, 30), 0)
+	f("the slower topic decides", copiedTo(0, 30, 19), 1)
+	f("the newest wins", copiedTo(0, 20, 20), 2)
+	f("compacted before the cut", copiedTo(5, 10, 10), 1)
+	f("perhaps compacted after the cut", copiedTo(6, 10, 10), 0)
+	f("a later cut is whole again", copiedTo(8, 20, 20), 2)
+}
+
+func TestLongQueueIsThinnedEvenly(t *testing.T) {
+	const n = 8 * maxQueued
+	var q Queue
+	for i := range int64(n) {
+		q.Add(newCut(t, i+1, 1), Copies{})
+	}
+	cuts := q.Cuts()
+	if len(cuts) != maxQueued || cuts[0].Time != 1 || cuts[maxQueued-1].Time != n {
+		t.Fatalf("got %d cuts from %d to %d, want %d from 1 to %d", len(cuts), cuts[0].Time, cuts[len(cuts)-1].Time, maxQueued, n)
+	}
+	for i, c := range cuts[1:] {
+		if gap := c.Time - cuts[i].Time; gap > 16 {
+			t.Errorf("got a gap of %d before cut %d, want at most 16", gap, c.Time)
+		}
+	}
+}
+
+func TestStateOfEachCopy(t *testing.T) {
+	next := newCut(t, 2, 11)
+	next.Others = next.Others.Add(2).Add(4)
+	base := newCut(t, 1, 10, 20, 30).Then(next, copiedTo(0, 0, 0).Local)
+	f := func(name string, source, local wire.TopicID, want string) {
+		t.Helper()
+		got := "none"
+		if topic := base.For(source, local); topic != nil {
+			got = fmt.Sprint(topic.End(0).End, " at ", topic.Time)
+		}
+		if got != want {
+			t.Errorf("%s: got %s, want %s", name, got, want)
+		}
+	}
+	f("in the last cut", 1, 101, "11 at 2")
+	f("copied afresh since", 1, 999, "none")
+	f("no longer shown by the source", 2, 102, "20 at 1")
+	f("its copy was deleted", 3, 999, "none")
+	f("left out", 4, 104, "none")
+	f("created after the cut", 5, 105, "0 at 2")
+}
+
+func TestIncompleteBaseIsNotUsed(t *testing.T) {
+	base := newCut(t, 7, 10, 20)
+	s := stored{header: base.header(), parts: map[cut.Hash][]byte{}}
+	for _, p := range base.Parts() {
+		s.parts[p.Hash] = p.Encoded
+	}
+	if got := s.decode().For(2, 102); got == nil || got.Time != 7 || got.End(0).End != 20 {
+		t.Fatalf("got %+v, want the end 20 at time 7", got)
+	}
+	for _, p := range base.Parts() {
+		delete(s.parts, p.Hash)
+		if got := s.decode(); got.Time != 0 {
+			t.Errorf("without %+v: got %+v, want no cut", p, got)
+		}
+		s.parts[p.Hash] = p.Encoded
+	}
+}
