@@ -107,8 +107,23 @@ mirror_access() {
 	sleep 3
 }
 
+# Two mirrors with a cut that has a group offset and a delayed record. One has landed on it.
+mirror_cuts() {
+	local native=127.0.0.1:$((port + 20))
+	for name in ready landed; do
+		at_source topic create $name
+		seq 0 9 | at_source produce $name --txn cutter -q
+		at_source consume $name --group cutters --from start -n 4 >/dev/null
+		echo later | at_source produce $name --delay 8000h -q
+		"$bin" mirror create $name --source "$native" --topics $name
+	done
+	sleep 5
+	"$bin" mirror promote landed --force --yes
+}
+
 if ((level >= 4)); then
 	mirror_access
+	mirror_cuts
 	"$bin" topic create synced -c flush=sync -c segment.bytes=4096 -c max.batch.bytes=4096
 	for first in $(seq 0 100 900); do seq "$first" $((first + 99)) | "$bin" produce synced -q; done
 	"$bin" partition transfer-leader synced/0
