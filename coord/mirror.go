@@ -45,13 +45,18 @@ type MirrorTopic struct {
 	Settings    []wire.Setting
 
 	If   []Op // the command fails with CONFLICT unless each item has the version Expect, or is Absent
-	Link Op   // is applied in the same entry
+	Link Op   // is applied in the same entry, as are, from feature level 4, those of If that have a Value
 }
 
 func (c MirrorTopic) decide(d *decision) error {
 	for _, op := range c.If {
 		if item, _ := d.image.Get(op.Table, op.Key); cmp.Or(item.Version, Absent) != op.Expect {
 			return wire.Errorf(wire.CodeConflict, "%s %.80q has changed", op.Table, op.Key)
+		}
+		if len(op.Value) > 0 && d.image.level >= Level4 {
+			if err := d.put(op); err != nil {
+				return err
+			}
 		}
 	}
 	if err := d.put(c.Link); err != nil {

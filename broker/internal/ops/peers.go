@@ -20,12 +20,20 @@ func asBroker[R wire.Message](serve func(*admission.Caller, R, Reply)) PeerHandl
 	return func(req wire.Message, reply Reply) { serve(nil, req.(R), reply) }
 }
 
+// afterBarrier serves with current metadata. Offsets that are stored with a leader epoch from
+// before a failback would be taken for void ones.
+func (s *Services) afterBarrier(serve PeerHandler) PeerHandler {
+	return func(req wire.Message, reply Reply) {
+		s.Node.Barrier(func(err error) { s.resume(err, reply, func() { serve(req, reply) }) })
+	}
+}
+
 // PeerHandlers lists the services' requests on the peer listener. Package node serves
 // those of consensus and replication.
 func (s *Services) PeerHandlers() map[wire.API]PeerHandler {
 	groups, txns, delays := groups(s), txns(s), delays(s)
 	return map[wire.API]PeerHandler{
-		wire.APIOffsetCommit: forPeer(groups.commitMirrored),
+		wire.APIOffsetCommit: s.afterBarrier(forPeer(groups.commitMirrored)),
 		wire.APIJoinTxn:      forPeer(txns.join),
 		wire.APIWriteMarkers: forPeer(txns.writeMarkers),
 		wire.APIResolveTxn:   forPeer(txns.resolve),
@@ -56,6 +64,8 @@ func (s *Services) manageLocal(req *wire.ManageRequest, reply Reply) {
 	switch req.Action {
 	case manageapi.Overview:
 		serveJSON(s.Reporter.ServeOverview, nil, req, reply)
+	case manageapi.FinalPartitions:
+		serveJSON(s.Mirrors.ServeFinal, nil, req, reply)
 	case manageapi.Measure:
 		serveJSON(s.Activity.MeasureLocal, nil, req, reply)
 	case manageapi.ListSettings:

@@ -131,6 +131,8 @@ func (w *mirroring) check() {
 	}
 	back := wire.Offset(-1)
 	stranded := w.strandTxn()
+	w.strandOffset()
+	w.raceFailback(stranded)
 	source.createMirror(func() {
 		w.commitStranded(stranded)
 		source.promoteMirror(false, func(fork wire.Offset) { back = fork })
@@ -152,6 +154,7 @@ func (w *mirroring) check() {
 	if c.Violation == "" {
 		w.checkPromotion(c, source, back, false)
 		source.invariants.compareReplicas()
+		w.checkStrandedOffset()
 	}
 	if c.Violation == "" && !w.forced {
 		w.delays.check()

@@ -18,8 +18,8 @@ func (w *mirroring) startClients() {
 	})
 }
 
-// write makes one attempt, in p's transaction if it has one.
-func (w *mirroring) write(client *client, p wire.TxnProducer, done func()) {
+// write makes one attempt, in p's transaction if it has one, and returns the key of its result in w.writes.
+func (w *mirroring) write(client *client, p wire.TxnProducer, done func()) string {
 	key := w.c.newID().String()
 	w.writes[key] = wire.ProduceResult{Code: wire.CodeTimeout}
 	o := wire.BuilderOptions{Topic: w.id.Topic, Producer: p.ID, ProducerEpoch: p.Epoch, Transactional: p.TxnID != ""}
@@ -34,6 +34,7 @@ func (w *mirroring) write(client *client, p wire.TxnProducer, done func()) {
 		}
 		done()
 	})
+	return key
 }
 
 // transact runs one transaction, whose outcome the logs show.

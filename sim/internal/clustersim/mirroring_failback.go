@@ -70,3 +70,70 @@ func (w *mirroring) checkLateWrite(b wire.Batch) {
 		return nil
 	}))
 }
+
+// raceFailback keeps opening transactions at p's coordinator, and commits the youngest as soon as
+// any broker knows that the failback has voided their records.
+func (w *mirroring) raceFailback(p *wire.TxnProducer) {
+	if p == nil {
+		return
+	}
+	c, client := w.source, w.source.newClient()
+	var written []wire.TxnProducer
+	open := func() {
+		req, resp := &wire.InitTxnRequest{Instance: c.newID(), TimeoutMillis: 1500}, new(wire.InitTxnResponse)
+		for id := ""; id == "" || c.shardOf(coord.TransactionsTopic, id) != c.shardOf(coord.TransactionsTopic, p.TxnID); {
+			id = c.newID().String()
+			req.Producer = wire.TxnProducer{TxnID: id, ID: wire.NoProducer}
+		}
+		client.askShard(coord.TransactionsTopic, req.Producer.TxnID, req, resp, func(err error) {
+			if epoch, _ := c.image.Rewind(w.id); err != nil || epoch > 0 {
+				return
+			}
+			var key string
+			key = w.write(client, resp.Producer, func() {
+				if w.writes[key].Code == wire.CodeOK {
+					written = append(written, resp.Producer)
+				}
+			})
+		})
+	}
+	var poll func(n int)
+	poll = func(n int) {
+		if epoch, _ := c.image.Rewind(w.id); epoch > 0 {
+			for _, p := range written[max(len(written)-2, 0):] {
+				w.commitStranded(&p)
+			}
+			return
+		}
+		if n%8 == 0 && n < 200 {
+			open()
+		}
+		c.After(4*time.Millisecond, func() { poll(n + 1) })
+	}
+	poll(0)
+}
+
+// strandedGroup is not mirrored.
+const strandedGroup = "stranded"
+
+// strandOffset commits an offset beyond the fork in the old source.
+func (w *mirroring) strandOffset() {
+	req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: strandedGroup, Generation: -1},
+		Offsets: []wire.GroupOffset{{ID: w.id, Offset: w.produced + 1, Epoch: wire.NoEpoch}}}
+	w.c.await("an offset is being committed", func(done func()) {
+		w.source.newClient().askShard(coord.GroupsTopic, strandedGroup, req, new(wire.OffsetCommitResponse), func(error) { done() })
+	})
+}
+
+func (w *mirroring) checkStrandedOffset() {
+	req := &wire.OffsetFetchRequest{Group: strandedGroup, Partitions: []wire.PartitionID{w.id}}
+	resp := new(wire.OffsetFetchResponse)
+	w.c.await("the stranded offset is being read", func(done func()) {
+		w.source.newClient().askShard(coord.GroupsTopic, strandedGroup, req, resp, func(err error) {
+			if err != nil || resp.Offsets[0].Offset > w.fork {
+				w.c.Violate("after a failback to offset %d, a group resumes at %+v, %v", w.fork, resp.Offsets, err)
+			}
+			done()
+		})
+	})
+}

@@ -99,6 +99,10 @@ func findMutants(t *testing.T, mutants []string, run func(uint64, io.Writer) wor
 	}
 }
 
+func TestFailbackMutants(t *testing.T) {
+	findMutants(t, []string{"failback voids an open transaction", "group offset stays beyond a fork"}, runFailback)
+}
+
 func TestKafkaMoveMutants(t *testing.T) {
 	findMutants(t, []string{"aborted records of Kafka copied as committed", "gap in a copy of Kafka not reported", "Kafka source promoted while in use"}, runKafkaMove)
 }

@@ -84,6 +84,7 @@ func (c *Coordinator) inShard(group string, fail func(error), f func(*machine) e
 		return
 	}
 	c.runtime.Do(group, func(s *machine) {
+		s.followRewinds()
 		switch err := f(s).(type) {
 		case nil:
 		case laterGeneration:

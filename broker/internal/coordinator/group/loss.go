@@ -36,6 +36,8 @@ type Rewind struct {
 type lossCheck struct {
 	clean  *coord.Image         // no offset is suspect in it; nil: unknown
 	asking map[wire.NodeID]bool // leaders with a request in flight
+
+	rewinds int64 // the version of coord.RewindTable that all offsets reflect
 }
 
 type suspectOffset struct {
@@ -91,6 +93,7 @@ func (g *group) suspect(id wire.PartitionID) bool {
 // checkLosses asks the leaders about suspect offsets, now and periodically.
 func (s *machine) checkLosses() {
 	s.NewTimer(s.checkLosses).Reset(lossCheckInterval)
+	s.followRewinds()
 	image := s.config.Image()
 	if image == s.losses.clean || image.Level() < coord.Level4 {
 		return
@@ -178,11 +181,7 @@ func (x suspectOffset) resolve(intactEnd, certain wire.Offset) {
 	// Members must load the offset again, and must not commit what they read before. A Kafka
 	// client that commits no epochs may also be beyond the loss without knowing it.
 	if lost || o.epoch == wire.NoEpoch && !g.isNative() {
-		for _, m := range g.sortedMembers() {
-			if g.members[m.id] == m {
-				g.remove(m, "may have read records that were lost")
-			}
-		}
+		g.removeMembers("may have read records that were lost")
 	}
 	o.asOf, o.emptyUntil = x.query.Epoch, 0
 	if lost {
@@ -190,10 +189,6 @@ func (x suspectOffset) resolve(intactEnd, certain wire.Offset) {
 	}
 	g.shard.Append(g.store(x.id, o))
 	if lost {
-		g.shard.Commit(func(err error) {
-			if err == nil {
-				g.shard.config.OnRewind(rewind)
-			}
-		})
+		g.reportRewind(rewind)
 	}
 }

@@ -164,6 +164,11 @@ func (g *group) commit(id wire.PartitionID, o offset) shard.Record {
 	if o.undatedIn(p) || o.suspectIn(p) { // a staged offset may be suspect by now
 		g.shard.losses.clean = nil
 	}
+	if p != nil && o.asOf < p.LeaderEpoch {
+		if epoch, _ := g.shard.config.Image().Rewind(id); o.asOf < epoch { // or lie beyond a fork
+			g.shard.losses.rewinds = 0
+		}
+	}
 	return g.store(id, o)
 }
 

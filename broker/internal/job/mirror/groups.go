@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -23,7 +24,7 @@ func (r *round) syncGroups(co *task.Coro) error {
 	if err != nil {
 		return err
 	}
-	return r.copyOffsets(co, groups)
+	return cmp.Or(r.copyOffsets(co, groups), clearUncopied(co, r))
 }
 
 func (r *round) copyOffsets(co *task.Coro, groups []sourceGroup) error {
@@ -109,6 +110,8 @@ func (r *round) syncGroup(co *task.Coro, g sourceGroup, bySource map[wire.Partit
 	switch hasMembers := wire.CodeOf(err) == wire.CodeGroupNotEmpty; {
 	case hasMembers && r.FromKafka() && r.state == wire.MirrorDraining:
 		return errLocalMembers
+	case hasMembers && r.Failback: // they may be left from before the loss of this site
+		return nil
 	case err != nil && !hasMembers: // local members keep their own offsets
 		return err
 	}

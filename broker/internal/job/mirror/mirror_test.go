@@ -287,6 +287,7 @@ func TestSiteLossAndFailback(t *testing.T) {
 		a.fails(a.CreateMirror(a.ctx, back), "--failback")
 		back.Failback = true
 		a.must(a.CreateMirror(a.ctx, back))
+		a.Await("the topic is taken over", func() bool { return len(a.status("back").Partitions) > 0 })
 		a.settle("back")
 		value(a.PromoteMirror(a.ctx, "back", false))(a)
 		a.Restart() // it has missed the whole failback

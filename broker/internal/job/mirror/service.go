@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/standby"
+	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
@@ -36,6 +37,7 @@ type Config struct {
 	Dial      Dialer
 	DialKafka KafkaDialer // nil: Kafka sources are refused
 	Logins    Logins
+	Tier      *tier.Tier
 	Trail     *audit.Trail
 
 	Coordinators *coordinators.Set

@@ -182,7 +182,7 @@ func (r *round) adoptTopic(co *task.Coro, t wire.TopicMeta, local *coord.Topic) 
 	if err != nil {
 		return err
 	}
-	cmd, err := rewind(r.Image(), local.ID, forks)
+	cmd, err := takeover{r, local.ID}.command(co, forks)
 	if err != nil || r.dryRun {
 		return err
 	}
@@ -223,7 +223,7 @@ func rewind(image *coord.Image, topic wire.TopicID, forks []wire.Offset) (coord.
 	for n, fork := range forks {
 		id := wire.PartitionID{Topic: topic, Partition: int32(n)}
 		if end, _ := tier.Archived(image, id); end > fork {
-			return cmd, fmt.Errorf("tiered storage holds records of partition %d beyond the fork at offset %d; save them, and delete the topic to copy it afresh", n, fork)
+			return cmd, fmt.Errorf("tiered storage holds records of partition %d beyond the fork at offset %d; feature level 4 sets them aside", n, fork)
 		}
 		cmd.If = append(cmd.If, tier.Unchanged(image, id))
 	}

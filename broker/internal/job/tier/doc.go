@@ -7,6 +7,7 @@
 //	data/<source>/<partition>/0…0-<generation>-<epoch>-<random>.manifest     pages, newest .log objects, producers
 //	topics/<name>/<source>/<partition>/<generation>-<metadata offset>.head   a committed pointer, for restores
 //	topics/<name>/<source>/<partition>/<recovery time>-<restores>.fence      shuts out an earlier owner
+//	quarantine/<name>/<source>/<partition>/<generation>/<base>.log           batches that a mirror has voided
 //
 // A source is <cluster id>-<topic id>. The metadata holds each partition's pointer
 // to its manifest, and only a compare-and-set under the leader's epoch moves it.

@@ -95,7 +95,7 @@ func (p pointer) dropped(r ref) bool {
 	name, _ := parseKey(r.key)
 	oldest, _ := parseKey(p.oldest.key)
 	rewritten := r.base < p.oldest.end && name.generation < oldest.generation
-	return r.key != p.manifest.key && (p.manifest.key == "" || rewritten || r.base < p.manifest.base || strings.HasSuffix(r.key, ".manifest"))
+	return r.key != p.manifest.key && (p.manifest.key == "" || rewritten || r.end > p.manifest.end || r.base < p.manifest.base || strings.HasSuffix(r.key, ".manifest"))
 }
 
 // HasObjects reports whether the store may hold objects of a topic, which may be a deleted one.

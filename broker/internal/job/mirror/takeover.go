@@ -1,0 +1,222 @@
+package mirror
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// A round waits this long for a sealed topic to become final, and then leaves it to the next.
+const (
+	finalPolls = 10
+	finalPause = 50 * time.Millisecond
+)
+
+// A takeover prepares a topic of the old source for a failback.
+//
+// A coordinator may have old metadata, so no check of its own can keep it from committing
+// records that have just been voided. The topic is therefore sealed first, and rewound only
+// when every transaction in it has its markers.
+type takeover struct {
+	r     *round
+	topic wire.TopicID
+}
+
+// command returns the command that voids the topic's records from the forks on.
+func (t takeover) command(co *task.Coro, forks []wire.Offset) (none coord.MirrorTopic, _ error) {
+	switch image := t.r.Image(); {
+	case image.Level() < coord.Level4:
+		return rewind(image, t.topic, forks)
+	case t.r.dryRun:
+		return none, nil
+	case !mem.Mutant("failback voids an open transaction"):
+		if err := co.Steps(t.r.confirm, t.seal, t.awaitFinal); err != nil {
+			return none, err
+		}
+	}
+	return rewindWithStore(co, t.r.Service, t.topic, forks)
+}
+
+func (t takeover) seal(co *task.Coro) error {
+	if local := t.r.Image().TopicByID(t.topic); local != nil && local.Config.Mirror == coord.MirrorSealed {
+		return nil
+	}
+	return t.r.commit(co, t.r.Submit, coord.AlterTopic{ID: t.topic, Set: []wire.Setting{sealed}})
+}
+
+func (t takeover) awaitFinal(co *task.Coro) (err error) {
+	for n := range finalPolls {
+		if err = t.checkFinal(co); err == nil || t.r.stopped {
+			break
+		}
+		if n == 0 { // the leaders may only just be learning of the seal
+			co.Sleep(finalPause)
+			continue
+		}
+		if failure := t.abortTxns(co); failure != nil {
+			err = fmt.Errorf("%w; aborting transactions: %v", err, failure)
+		}
+		co.Sleep(finalPause)
+	}
+	return err
+}
+
+// checkFinal asks the leaders. Later ones are elected after the topic was sealed.
+func (t takeover) checkFinal(co *task.Coro) error {
+	local := t.r.Image().TopicByID(t.topic)
+	if local == nil {
+		return wire.CodeUnknownTopic
+	}
+	final := map[wire.NodeID]map[int]wire.Epoch{wire.NoNode: nil}
+	for n, state := range local.States {
+		epochs, asked := final[state.Leader]
+		if !asked {
+			var resp wire.ManageResponse
+			err := t.r.callPeer(co, state.Leader, manageapi.Request(manageapi.FinalPartitions, t.topic), &resp)
+			if err = cmp.Or(err, manageapi.Decode(resp.Body, &epochs)); err != nil {
+				return err
+			}
+			final[state.Leader] = epochs
+		}
+		if epoch, ok := epochs[n]; !ok || epoch != state.LeaderEpoch {
+			return fmt.Errorf("the failback waits until partition %d has a leader here and no open transaction", n)
+		}
+	}
+	return nil
+}
+
+// ServeFinal returns the leader epochs of a sealed topic's partitions that are led here and will not grow.
+func (s *Service) ServeFinal(_ *admission.Caller, topic wire.TopicID, done func(map[int]wire.Epoch, error)) {
+	epochs := map[int]wire.Epoch{}
+	for n, t := 0, s.Image().TopicByID(topic); t != nil && n < len(t.States); n++ {
+		if v, _, err := s.Data.Reader(wire.PartitionID{Topic: topic, Partition: int32(n)}); err == nil && v.Final() {
+			epochs[n] = v.Epoch
+		}
+	}
+	done(epochs, nil)
+}
+
+// abortTxns spares the failback from waiting for the time-outs of open transactions.
+func (t takeover) abortTxns(co *task.Coro) (err error) {
+	shards := t.r.Image().TopicByID(coord.TransactionsTopic)
+	for n := 0; shards != nil && n < len(shards.States); n++ {
+		if leader := shards.States[n].Leader; leader != wire.NoNode {
+			err = cmp.Or(err, t.abortInShard(co, leader, int32(n)))
+		}
+	}
+	return err
+}
+
+func (t takeover) abortInShard(co *task.Coro, leader wire.NodeID, shard int32) error {
+	inTopic := func(id wire.PartitionID) bool { return id.Topic == t.topic }
+	for req := (wire.ListTxnsRequest{Shard: shard, ActiveOnly: true}); ; {
+		var page wire.ListTxnsResponse
+		if err := t.r.callPeer(co, leader, &req, &page); err != nil {
+			return err
+		}
+		err := each(co, page.Txns, func(co *task.Coro, d wire.TxnDescription) error {
+			if d.State != wire.TxnOpen || !slices.ContainsFunc(d.Partitions, inTopic) {
+				return nil
+			}
+			return t.r.callPeer(co, leader, &wire.AbortTxnRequest{Producer: d.Producer}, new(wire.AbortTxnResponse))
+		})
+		if err != nil || page.Next == "" {
+			return err
+		}
+		req.After = page.Next
+	}
+}
+
+// rewindWithStore is rewind that also sets aside what tiered storage holds beyond the forks.
+func rewindWithStore(co *task.Coro, s *Service, topic wire.TopicID, forks []wire.Offset) (coord.MirrorTopic, error) {
+	cmd := coord.MirrorTopic{ID: topic, Rewind: forks}
+	for n, fork := range forks {
+		id := wire.PartitionID{Topic: topic, Partition: int32(n)}
+		op, err := s.Tier.Rewind(co, id, fork, func(from wire.Offset) ([]byte, error) { return readLocal(co, s, id, from) })
+		if err != nil {
+			return cmd, fmt.Errorf("tiered storage of partition %d: %w", n, err)
+		}
+		cmd.If = append(cmd.If, op)
+	}
+	return cmd, nil
+}
+
+func readLocal(co *task.Coro, s *Service, id wire.PartitionID, from wire.Offset) ([]byte, error) {
+	state := s.Image().Partition(id)
+	if state == nil || state.Leader == wire.NoNode {
+		return nil, errors.New("the partition has no leader in this cluster")
+	}
+	req, resp := (&comparison{partition: id.Partition, from: from}).request(id.Topic, state.LeaderEpoch), new(wire.FetchResponse)
+	req.ReadCommitted = false
+	result, err := task.Await(co, func(done func(wire.FetchResult, error)) {
+		s.Net.Call(state.Leader, peer.Service, req, resp, func(err error) { done(soleResult(resp, err)) })
+	})
+	if err == nil && result.Code != wire.CodeOK {
+		err = result.Code
+	}
+	return result.Data, err
+}
+
+// clearUncopied resets the offsets that a group of the promoted cluster has only in the old
+// source. What the group made of those records is void. Once per runner suffices.
+func clearUncopied(co *task.Coro, r *round) error {
+	sources := map[wire.TopicID]wire.TopicID{}
+	for _, l := range rewoundLinks(r.Image(), r.Name) {
+		sources[l.topic.ID] = l.source
+	}
+	shards := r.Image().TopicByID(coord.GroupsTopic)
+	if len(sources) == r.manager.cleared || len(r.Groups) == 0 || shards == nil || !r.Failback {
+		return nil
+	}
+	groups, err := r.listGroups(co)
+	if err != nil {
+		return err
+	}
+	err = eachGroup(co, groups, func(co *task.Coro, g sourceGroup) error {
+		err := clearGroup(co, r, g, shards.States[wire.ShardOf(g.name, len(shards.States))].Leader, sources)
+		if errors.Is(err, wire.CodeUnknownGroup) || errors.Is(err, wire.CodeGroupNotEmpty) {
+			return nil
+		}
+		return err
+	})
+	if err == nil {
+		r.manager.cleared = len(sources)
+	}
+	return err
+}
+
+func clearGroup(co *task.Coro, r *round, g sourceGroup, leader wire.NodeID, sources map[wire.TopicID]wire.TopicID) error {
+	if leader == wire.NoNode {
+		return wire.CodeCoordinatorUnavailable
+	}
+	var local wire.DescribeGroupResponse
+	if err := r.callPeer(co, leader, &wire.DescribeGroupRequest{Group: g.name}, &local); err != nil {
+		return err
+	}
+	offsets, err := r.fetchOffsets(co, g)
+	known := map[wire.PartitionID]bool{}
+	for _, o := range offsets {
+		known[o.ID] = true
+	}
+	req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: g.name, Generation: -1}}
+	for _, p := range local.Partitions {
+		source, rewound := sources[p.ID.Topic]
+		if rewound && p.Offset >= 0 && !known[wire.PartitionID{Topic: source, Partition: p.ID.Partition}] {
+			req.Offsets = append(req.Offsets, wire.GroupOffset{ID: p.ID, Offset: -1, Epoch: wire.NoEpoch})
+		}
+	}
+	if err != nil || r.stopped || len(req.Offsets) == 0 {
+		return err
+	}
+	return r.callPeer(co, leader, req, new(wire.OffsetCommitResponse))
+}
