@@ -33,6 +33,10 @@ func ServeBroker(ctx context.Context, args []string, in io.Reader, out, notes io
 		c.Peers = append(c.Peers, broker.PeerAddr{Node: wire.NodeID(len(c.Peers) + 1), Addr: addr})
 		return nil
 	})
+	f.Func("admin-password-file", "require logins", func(name string) error {
+		c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", name, true
+		return nil
+	})
 	crashAt := f.String("die", "", "POINT@NTH@MOMENT")
 	boot := f.String("boot", "", "boot id of the machine; empty: the real one")
 	journal := f.String("disk", "", "journal of the fault-injecting disk; empty: none")

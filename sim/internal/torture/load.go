@@ -53,8 +53,10 @@ var smallTopicSettings = []wire.Setting{
 // and than a machine that has other things to do.
 const clientTimeout = 5 * time.Minute
 
-func dial(addrs ...string) (*client.Client, error) {
-	return client.New(client.Options{Servers: addrs, Name: "torture", RequestTimeout: clientTimeout,
+func dial(addrs ...string) (*client.Client, error) { return dialAs(nil, addrs...) }
+
+func dialAs(login *wire.Credentials, addrs ...string) (*client.Client, error) {
+	return client.New(client.Options{Servers: addrs, Credentials: login, Name: "torture", RequestTimeout: clientTimeout,
 		BackoffMin: 2 * time.Millisecond, BackoffMax: 50 * time.Millisecond})
 }
 

@@ -1,6 +1,7 @@
 package torture
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -8,6 +9,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/teralog/teralog/bench"
@@ -24,6 +26,11 @@ force. Clients move over, the old source returns and fails back, and a planned
 promotion moves the clients home. One history covers it all: only records beyond
 the ends that the forced promotion reported may be missing.
 
+A bank with logins runs throughout: transfers in transactions, time-outs of which
+some are cancelled, and retries. The links fail one by one before the source, so
+the copy ends unevenly. The total must stay right, and each time-out of a
+surviving transfer must fire once unless it was cancelled.
+
 Flags:
   --seed S   draws the load and the brokers to kill (default 1)
   --dir D    keep the files in D (default: temporary, kept on failure)
@@ -38,6 +45,8 @@ type drill struct {
 	h      *history
 	topic  loadTopic
 	load   *load
+	bank   siteBank
+	users  drillUsers
 	result drillReport
 }
 
@@ -50,6 +59,9 @@ type drillReport struct {
 	Kept        wire.Offset    `json:"kept"` // records that the forced promotion found
 	Forced      float64        `json:"forced_promotion_seconds"`
 	Planned     float64        `json:"planned_promotion_seconds"`
+	FirstCommit float64        `json:"first_commit_seconds"` // from the loss to a transaction in the promoted site
+	CutAge      float64        `json:"cut_age_seconds"`      // at the forced promotion
+	Bank        bankReport     `json:"bank"`
 	ReadBack    int            `json:"read_back"`
 	Anomalies   map[string]int `json:"anomalies"`
 	Verdict     string         `json:"verdict"`
@@ -95,7 +107,11 @@ func (d *drill) run(ctx context.Context, dir string) (err error) {
 			return err
 		}
 		defer killAll(site.nodes)
-		if site.admin, err = dial(addrs(site.nodes)...); err != nil {
+		admin, err := requireLogins(site.nodes)
+		if err != nil {
+			return err
+		}
+		if site.admin, err = dialAs(&admin, addrs(site.nodes)...); err != nil {
 			return err
 		}
 		defer site.admin.Close()
@@ -103,12 +119,13 @@ func (d *drill) run(ctx context.Context, dir string) (err error) {
 			return err
 		}
 	}
+	defer d.bank.abort()
 	defer func() {
 		if d.load != nil {
 			d.load.abort()
 		}
 	}()
-	for _, step := range []func(context.Context, *torture, *torture) error{d.mirror, d.killBrokers, d.loseSite, d.failBack, d.killBrokers, d.switchBack, d.verify} {
+	for _, step := range []func(context.Context, *torture, *torture) error{d.mirror, d.killBrokers, d.loseSite, d.takeOver, d.failBack, d.killBrokers, d.switchBack, d.verify} {
 		if err := step(ctx, east, west); err != nil {
 			return err
 		}
@@ -118,8 +135,13 @@ func (d *drill) run(ctx context.Context, dir string) (err error) {
 
 // moveClients starts new clients against site and waits for their first records.
 func (d *drill) moveClients(ctx context.Context, site *torture) error {
-	c, err := dial(addrs(site.nodes)...)
+	login := d.users.shop
+	c, err := dialAs(&login, addrs(site.nodes)...)
 	if err != nil {
+		return err
+	}
+	d.bank.start(ctx, c)
+	if c, err = dialAs(&login, addrs(site.nodes)...); err != nil {
 		return err
 	}
 	d.h.epochBase.Add(siteEpochs)
@@ -127,7 +149,17 @@ func (d *drill) moveClients(ctx context.Context, site *torture) error {
 	if err := d.load.begin(); err != nil {
 		return err
 	}
-	return d.awaitRecords(ctx, site)
+	return cmp.Or(d.awaitRecords(ctx, site), d.awaitBank(ctx, site))
+}
+
+// awaitBank waits for new transfers and retries.
+func (d *drill) awaitBank(ctx context.Context, site *torture) error {
+	b := &d.bank
+	applied, retries := b.applied.Load()+15, b.retries.Load()+6
+	err := site.await(ctx, recoverLimit, "transfers and retries", func() bool {
+		return b.applied.Load() >= applied && b.retries.Load() >= retries || b.err() != nil
+	})
+	return cmp.Or(b.err(), err)
 }
 
 func (d *drill) awaitRecords(ctx context.Context, site *torture) error {
@@ -135,15 +167,19 @@ func (d *drill) awaitRecords(ctx context.Context, site *torture) error {
 	return site.await(ctx, recoverLimit, "records to be acknowledged", func() bool { return d.h.acked() >= enough })
 }
 
-func drillSpec(source *torture) wire.MirrorSpec {
-	return wire.MirrorSpec{Name: "dr", Source: addrs(source.nodes), Topics: []string{"*"}, Groups: []string{"*"}, Codec: wire.Snappy, Failback: true}
+func (d *drill) spec(source *torture) wire.MirrorSpec {
+	return wire.MirrorSpec{Name: "dr", Source: addrs(source.nodes), Topics: []string{"*"}, Groups: []string{"*"}, Codec: wire.Snappy, Failback: true,
+		ACLs: true, Access: wire.MirrorAccess{User: d.users.mirror.User, Password: d.users.mirror.Password}}
 }
 
 func (d *drill) mirror(ctx context.Context, east, west *torture) (err error) {
 	if d.topic.id, err = east.admin.CreateTopic(ctx, client.TopicSpec{Name: d.topic.name, Partitions: d.topic.partitions}); err != nil {
 		return err
 	}
-	return errors.Join(d.moveClients(ctx, east), west.admin.CreateMirror(ctx, drillSpec(east)))
+	if err := cmp.Or(createBankTopics(ctx, east.admin), d.users.create(ctx, east)); err != nil {
+		return err
+	}
+	return errors.Join(d.moveClients(ctx, east), west.admin.CreateMirror(ctx, d.spec(east)))
 }
 
 func (d *drill) killBrokers(ctx context.Context, east, west *torture) error {
@@ -178,45 +214,86 @@ func (d *drill) checkOffsets(ctx context.Context, site *torture, want []client.G
 }
 
 func (d *drill) loseSite(ctx context.Context, east, west *torture) error {
+	if err := cmp.Or(spreadAccounts(ctx, east), d.awaitBank(ctx, east)); err != nil {
+		return err
+	}
 	offsets, err := d.commitEnds(ctx, east)
 	if err == nil {
 		err = west.await(ctx, recoverLimit, "the group's offsets", func() bool { return d.checkOffsets(ctx, west, offsets) == nil })
 	}
-	// The pause stands for a link that fails first, and leaves a tail to lose.
-	if err := errors.Join(err, west.admin.PauseMirror(ctx, "dr"), d.awaitRecords(ctx, east), killAll(east.nodes)); err != nil {
+	if err != nil {
 		return err
 	}
-	d.load.abort()
-	began := time.Now()
+	ends, err := d.failLinks(ctx, east, west)
+	if err := errors.Join(err, killAll(east.nodes)); err != nil {
+		return err
+	}
+	began, r := time.Now(), &d.result
+	var closing sync.WaitGroup // clients wait a while for the lost brokers
+	closing.Go(d.load.abort)
+	closing.Go(d.bank.abort)
+	defer closing.Wait()
 	m, err := west.admin.PromoteMirror(ctx, "dr", true)
 	if err != nil {
 		return err
 	}
+	r.Forced, r.CutAge = time.Since(began).Seconds(), float64(m.Cut.AgeMillis)/1000
+	if err := d.commitOnce(ctx, west); err != nil {
+		return err
+	}
+	r.FirstCommit = time.Since(began).Seconds()
+	closing.Wait()
+	return errors.Join(d.noteLoss(m, offsets), d.checkTail(m.Cut, ends), d.checkOffsets(ctx, west, offsets))
+}
+
+// noteLoss tells the history which records the forced promotion gave up.
+func (d *drill) noteLoss(m *wire.MirrorStatus, offsets []client.GroupOffset) error {
 	var kept wire.Offset
-	for n, p := range m.Partitions {
+	for n, p := range slices.DeleteFunc(m.Partitions, func(p wire.MirrorPartition) bool { return p.Topic != d.topic.name }) {
 		if kept += p.End; p.End < offsets[n].Offset {
 			return fmt.Errorf("partition %d ends at %d, but had been copied up to %d", n, p.End, offsets[n].Offset)
 		}
 		d.h.apply(&bench.Lossy{Partition: wire.PartitionID{Topic: d.topic.id, Partition: int32(n)}, Keep: p.End, Epoch: 2 * siteEpochs})
 	}
 	r := &d.result
-	r.Forced, r.Kept, r.AckedAtLoss = time.Since(began).Seconds(), kept, d.h.acked()
+	r.Kept, r.AckedAtLoss = kept, d.h.acked()
 	fmt.Fprintf(d.out, "lost the source; the forced promotion took %.1f s and kept %d of %d acknowledged records\n", r.Forced, r.Kept, r.AckedAtLoss)
-	return errors.Join(d.checkOffsets(ctx, west, offsets), d.moveClients(ctx, west))
+	fmt.Fprintf(d.out, "the first transaction committed %.1f s after the loss\n", r.FirstCommit)
+	return nil
+}
+
+// takeOver has the promoted site finish the surviving transfers while the old source is still down.
+func (d *drill) takeOver(ctx context.Context, _, west *torture) error {
+	all, err := readBooks(ctx, west.admin, bankInput, bankOutput, bankTimers, bankTimeouts)
+	if err == nil {
+		_, err = all.checkWhole()
+	}
+	if err == nil {
+		err = d.moveClients(ctx, west)
+	}
+	if err == nil {
+		err = d.bank.awaitFinished(ctx, west, all.transfers(bankInput))
+	}
+	if err != nil {
+		return fmt.Errorf("after the forced promotion: %w", err)
+	}
+	return blockLinks(west)
 }
 
 func (d *drill) failBack(ctx context.Context, east, west *torture) error {
 	if err := east.startAll(ctx); err != nil {
 		return err
 	}
-	return east.admin.CreateMirror(ctx, drillSpec(west))
+	return east.admin.CreateMirror(ctx, d.spec(west))
 }
 
 func (d *drill) switchBack(ctx context.Context, east, west *torture) error {
-	finished := d.load.finish(ctx)
+	finished := cmp.Or(d.awaitBank(ctx, west), d.load.finish(ctx))
+	d.bank.stop()
+	d.bank.abort()
 	d.load.abort()
 	offsets, err := d.commitEnds(ctx, west)
-	if err := errors.Join(finished, err); err != nil {
+	if err := errors.Join(finished, err, d.users.change(ctx, west)); err != nil {
 		return err
 	}
 	began := time.Now()
@@ -230,6 +307,7 @@ func (d *drill) switchBack(ctx context.Context, east, west *torture) error {
 
 func (d *drill) verify(ctx context.Context, east, west *torture) error {
 	errs, read := []error{d.load.finish(ctx)}, 0
+	errs = append(errs, d.users.checkRetired(ctx, east), d.auditBank(ctx, east))
 	for p := range d.topic.partitions {
 		all, err := d.load.drain(ctx, d.topic, p)
 		errs, read = append(errs, err), read+len(all)
@@ -245,4 +323,13 @@ func (d *drill) verify(ctx context.Context, east, west *torture) error {
 	}
 	fmt.Fprintf(d.out, "read back %d records: no anomaly\n", read)
 	return nil
+}
+
+func (d *drill) auditBank(ctx context.Context, site *torture) error {
+	unfinished := d.bank.finish(ctx, site)
+	r, err := d.bank.audit(ctx)
+	d.result.Bank = r
+	fmt.Fprintf(d.out, "the bank holds %d of %d after %d transfers; %d time-outs fired and %d were cancelled\n",
+		r.Total, r.Expected, r.Transfers, r.Fired, r.Cancelled)
+	return cmp.Or(err, unfinished)
 }
