@@ -31,9 +31,14 @@ const RewindTable = "mirror.rewinds"
 // CutTable holds, for each promoted topic, the cut on which it has landed.
 const CutTable = "mirror.cuts"
 
+// DoubtTable holds the copies of compacted Kafka partitions that may have missed a tombstone, by
+// "topic id/partition". A value is the offset up to which that must be checked.
+const DoubtTable = "mirror.doubts"
+
 // MirrorTopic makes a topic the target of a mirror, or with Promote an ordinary
 // topic again. Every partition gets a new leader epoch. From feature level 4 it also
-// rewinds a topic that is a target already, if Link is an item of CutTable.
+// rewinds a topic that is a target already, if Link is an item of CutTable or DoubtTable.
+// Then a negative offset leaves its partition as it is.
 type MirrorTopic struct {
 	ID      wire.TopicID // 0: create the topic
 	Promote bool
@@ -66,7 +71,7 @@ func (c MirrorTopic) decide(d *decision) error {
 		return CreateTopic{Name: c.Name, Partitions: c.Partitions, Replication: c.Replication, Settings: c.withRole(c.Settings)}.create(d, true)
 	}
 	old, err := d.liveTopic(c.ID)
-	lands := c.Link.Table == CutTable && d.image.level >= Level4
+	lands := (c.Link.Table == CutTable || c.Link.Table == DoubtTable) && d.image.level >= Level4
 	switch {
 	case err != nil:
 		return err
@@ -82,6 +87,9 @@ func (c MirrorTopic) decide(d *decision) error {
 	}
 	d.emit(alteration(&t, t.PurgeAt))
 	for n, offset := range c.Rewind {
+		if lands && offset < 0 {
+			continue
+		}
 		value := wire.Append64(wire.Append32(nil, t.States[n].LeaderEpoch+1), offset)
 		if err := d.put(Op{Table: RewindTable, Key: rewindKey(t.partitionID(n)), Value: value}); err != nil {
 			return err

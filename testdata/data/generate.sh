@@ -121,9 +121,26 @@ mirror_cuts() {
 	"$bin" mirror promote landed --force --yes
 }
 
+# A copy of a compacted Kafka topic that has missed a tombstone, and was copied afresh.
+mirror_compacted() {
+	local native=127.0.0.1:$((port + 20))
+	at_source topic create keyed -c cleanup.policy=compact -c tombstone.retention=0s -c compaction.max.lag=1s
+	echo old | at_source produce keyed -k gone -q
+	"$bin" mirror create keyed --source "kafka://127.0.0.1:$((port + 21))" --topics keyed
+	sleep 2
+	"$bin" mirror pause keyed
+	sleep 1
+	echo gone: | at_source produce keyed -K : -Z -q
+	echo new | at_source produce keyed -k kept -q
+	for _ in 1 2; do at_source topic compact keyed && sleep 2; done
+	"$bin" mirror resume keyed
+	sleep 5
+}
+
 if ((level >= 4)); then
 	mirror_access
 	mirror_cuts
+	mirror_compacted
 	"$bin" topic create synced -c flush=sync -c segment.bytes=4096 -c max.batch.bytes=4096
 	for first in $(seq 0 100 900); do seq "$first" $((first + 99)) | "$bin" produce synced -q; done
 	"$bin" partition transfer-leader synced/0

@@ -71,7 +71,7 @@ func answer(co *task.Coro, s *Service, spec wire.MirrorSpec, q mirrorcheck.Query
 	case !linked || q.From < 0 || q.Partition < 0 || int(q.Partition) >= len(l.topic.States) || l.promoted() && int(q.Partition) >= len(l.forks):
 		return nil, invalid("mirror %s has no offset %d in partition %d of %.60q", spec.Name, q.From, q.Partition, q.Topic)
 	default:
-		c := &comparison{r: r, link: l, partition: q.Partition, from: q.From}
+		c := &comparison{r: &r.instance, link: l, partition: q.Partition, from: q.From}
 		return relay(c.run(co))
 	}
 }

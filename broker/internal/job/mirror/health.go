@@ -55,6 +55,7 @@ func (r *runner) updateTrouble() trouble {
 func (s *Service) Health(r *health.Report) {
 	s.keepers.store.Health(r)
 	s.accessHealth(r)
+	s.doubtHealth(r)
 	for _, m := range *cmp.Or(s.stats.Load(), new([]stats)) {
 		t, command := m.trouble, "teralog mirror status "+health.Quote(m.name)
 		if t.failure != "" {

@@ -24,14 +24,15 @@ func (r *round) runKafka(co *task.Coro) error {
 	switch r.state {
 	case wire.MirrorRunning:
 		return co.Steps(r.confirm, r.observe, r.recordFailures, r.listSource,
-			r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(acls.sync), r.collectGarbage)
+			r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(acls.sync),
+			r.tolerate(doubtResolver{r}.resolve), r.collectGarbage)
 	case wire.MirrorDraining:
 		if err := co.Steps(d.pause, r.confirm); err != nil {
 			return err
 		}
 		err := co.Steps(
 			r.listSource, d.checkStill, r.observe, r.confirm, d.syncTopics, d.awaitCopy,
-			d.checkStarts, d.copyOffsets, acls.sync,
+			doubtResolver{r}.await, d.checkStarts, d.copyOffsets, acls.sync,
 			r.listSource, d.checkStill, // nothing has moved meanwhile
 		)
 		return r.endDrain(co, err)

@@ -83,7 +83,7 @@ func (p *partition) convert(r *kafkasource.Result, epoch wire.Epoch, space []byt
 
 // appendKafka is the rest of runner.apply for batches from Kafka.
 func appendKafka(r *runner, f fetched, done func(error)) {
-	storeGap(r, f, onSuccess(done, func() {
+	write := onSuccess(done, func() {
 		if r.stopped {
 			done(nil)
 			return
@@ -93,7 +93,8 @@ func appendKafka(r *runner, f fetched, done func(error)) {
 			reportDropped(r, f)
 			r.appended(f, done)
 		}))
-	}))
+	})
+	storeGap(r, f, onSuccess(done, func() { storeDoubt(r, f, write) }))
 }
 
 // followKafka is follow for a Kafka source, and leaves the batches in c. The copy has the

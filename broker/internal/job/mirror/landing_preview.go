@@ -24,6 +24,9 @@ func previewTakeover(co *task.Coro, s *Service, rec record) (t mirrorcheck.Takeo
 	status := s.gather(co, image, rec)
 	switch store := image.Partition(storePartition); {
 	case rec.FromKafka():
+		for _, d := range doubtsOf(image, rec) {
+			t.Warnings = append(t.Warnings, d.String())
+		}
 	case !rec.takesCuts(image) || store == nil:
 		t.Losses = []string{"there is no cut, so each topic loses " + lossWithoutCut}
 	case store.Leader == wire.NoNode:

@@ -28,6 +28,7 @@ type manager struct {
 	hidden                     []string                      // those that the source does not even list
 	access, settings           listing                       // of a Teralog source
 	cleared                    int                           // topics; see clearUncopied
+	inquiry                    inquiry                       // of a Kafka source
 	oldUntil                   time.Duration                 // see ifSupported
 	still                      standstill                    // of a Kafka source that is being drained
 }

@@ -133,7 +133,7 @@ func garbage(image *coord.Image) (ops []coord.Op) {
 	for _, t := range slices.AppendSeq(image.DeletedTopics(), image.AllTopics()) {
 		ids[t.ID], names[t.Name] = true, true
 	}
-	for _, table := range []string{holdsTable, gapsTable, splitsTable, coord.RewindTable, coord.CutTable, coord.OverridesTable, linksTable} {
+	for _, table := range []string{holdsTable, gapsTable, coord.DoubtTable, splitsTable, coord.RewindTable, coord.CutTable, coord.OverridesTable, linksTable} {
 		for item := range image.Items(table, "") {
 			id, _ := splitKey(item.Key)
 			if live := table == linksTable && names[item.Key] || table != linksTable && ids[id]; !live && len(ops) < maxDeletes {

@@ -20,7 +20,7 @@ const pageBytes = 2 << 20
 // A comparison reads one page of a partition from both clusters. It reads the copy first,
 // which therefore cannot be ahead of an intact source.
 type comparison struct {
-	r         *runner
+	r         *instance
 	link      link
 	partition int32
 	from      wire.Offset
@@ -33,6 +33,7 @@ type comparison struct {
 type reading struct {
 	mirrorcheck.Records
 	start, stable, end wire.Offset
+	bytes              int // fetched from Kafka
 }
 
 // run makes a fatal error the page's difference.
@@ -153,7 +154,7 @@ func (c *comparison) readKafka(conn *kafkasource.Conn, epoch wire.Epoch) error {
 	if err := converter.Read(r); err != nil && len(converter.Data) == 0 {
 		return classify(err)
 	}
-	c.source = reading{start: r.Start, stable: r.Stable, end: r.End}
+	c.source = reading{start: r.Start, stable: r.Stable, end: r.End, bytes: len(r.Records)}
 	return c.source.read(converter.Data, []wire.AbortedTxn{{Producer: kafkasource.AbortedProducer, Last: math.MaxInt64}}, c.from)
 }
 
