@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -37,6 +38,7 @@ type coordinators struct {
 	mu     sync.Mutex
 	shards [wire.MirrorCoordinator + 1][]wire.ShardLeader // each is immutable
 	commit wire.CommitOrder                               // the latest
+	silent map[string]time.Duration                       // until when to avoid the addresses at which a lookup timed out
 }
 
 func (k *coordinators) nextCommit() wire.CommitOrder {
@@ -201,13 +203,39 @@ func (s shardCall) moved(ctx context.Context, old wire.ShardLeader) bool {
 	addrs = slices.DeleteFunc(addrs, func(addr string) bool { return addr == "" || addr == old.Addr })
 	addr := old.Addr
 	if len(addrs) > 0 {
-		addr = addrs[rand.IntN(len(addrs))]
+		addr = s.c.coordinators.pick(addrs)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	var resp wire.FindCoordinatorResponse
 	if s.c.meta.exchange(ctx, addr, &wire.FindCoordinatorRequest{Kind: s.kind, Create: true}, &resp) == nil {
 		s.c.coordinators.merge(s.kind, resp.Shards)
+	} else if ctx.Err() == context.DeadlineExceeded {
+		s.c.coordinators.noteSilent(addr)
 	}
 	return s.leader().Epoch > old.Epoch
+}
+
+// silentPause outlasts a failover.
+const silentPause = 15 * time.Second
+
+func (k *coordinators) noteSilent(addr string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.silent == nil {
+		k.silent = map[string]time.Duration{}
+	}
+	k.silent[addr] = k.c.now() + silentPause
+}
+
+// pick returns one of addrs at random, if possible not a silent one. When a whole site is
+// lost, a client could otherwise wait for the same dead broker many times in a row.
+func (k *coordinators) pick(addrs []string) string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	maps.DeleteFunc(k.silent, func(_ string, until time.Duration) bool { return until <= k.c.now() })
+	if others := slices.DeleteFunc(slices.Clone(addrs), func(addr string) bool { return k.silent[addr] != 0 }); len(others) > 0 {
+		addrs = others
+	}
+	return addrs[rand.IntN(len(addrs))]
 }
