@@ -41,6 +41,7 @@ type Config struct {
 	ReplicaAdvertise string     // what PeerAdvertise is for ReplicaListen
 	Rack             string     // failure domain; replicas are spread over racks
 	Pool             string     // the broker pool that topics can ask for
+	Witness          bool       // vote on the metadata, and hold no replicas
 	Tenants          []Tenant   // each with a listener of its own
 	MaxConnections   int
 	AcceptRate       int           // connections accepted a second; 0: as many as come
@@ -176,6 +177,8 @@ func (c *Config) Check() error {
 		return fmt.Errorf("join and peers exclude each other: peers founds a cluster, join adds a broker to one")
 	case c.Join+c.PeerAdvertise+c.ReplicaListen != "" && !c.clustered():
 		return fmt.Errorf("join, peer-advertise and replica-listen require peer-listen")
+	case c.Witness && (c.Rack == "" || c.Pool != "" || c.Join == "" && len(c.Peers) < 2):
+		return fmt.Errorf("witness requires a rack of its own and either peers or join, and excludes pool")
 	case c.ReplicaAdvertise != "" && c.ReplicaListen == "":
 		return fmt.Errorf("replica-advertise requires replica-listen")
 	case c.HTTPPprof && !config.IsLoopback(c.HTTP):

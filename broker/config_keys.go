@@ -68,6 +68,7 @@ var Keys = []Key{
 	optionalAddr("replica-advertise", "replication address told to other brokers, where it differs from replica-listen", func(c *Config) *string { return &c.ReplicaAdvertise }),
 	text("rack", "failure domain of this broker; the replicas of a partition are spread over racks", func(c *Config) *string { return &c.Rack }),
 	text("pool", "pool of this broker; a topic with the pool setting uses only brokers of that pool", func(c *Config) *string { return &c.Pool }),
+	toggle("witness", "hold no replicas, and only vote on the metadata: the tie-breaker between two sites, in a rack of its own", func(c *Config) *bool { return &c.Witness }),
 	key("tenants", "listeners whose clients share a quota, separated by commas: name@host:port [tls] [bytes=SIZE] [requests=COUNT] [advertise=host:port]",
 		setTenants, func(c *Config) string { return joinTenants(c.Tenants) }),
 	filePath("peer-ca", "require mutual TLS between brokers, with certificates signed by these authorities; empty: plaintext", func(c *Config) *string { return &c.PeerCA }),

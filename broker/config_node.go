@@ -55,7 +55,7 @@ func (c *Config) bindsPeers() bool { return c.requiresLogin() && c.PeerCA != "" 
 func (c *Config) nodeConfig(e *Env, store *certs.Store) node.Config {
 	nc := node.Config{
 		Archive: tier.Metadata{},
-		ID:      c.Node, Rack: c.Rack, Pool: c.Pool,
+		ID:      c.Node, Rack: c.Rack, Pool: c.pool(),
 		Dirs: c.Dirs(), MetadataOnly: c.MetadataDir != "", LostDirs: c.LostDirs, Reserve: c.Reserve, MaxFiles: node.FileLimit(e.MaxFiles),
 		Journal: c.Journal,
 		Join:    c.Join, PeerListen: c.peerListen(), ReplicaListen: c.ReplicaListen, SkipClientProbes: c.SkipClientProbes,
@@ -91,4 +91,11 @@ func (c *Config) advertised() []node.Listener {
 		all = append(all, node.Listener{Name: coord.TenantListener(t.Name), Addr: cmp.Or(t.Advertise, t.Listen), TLS: t.TLS})
 	}
 	return all
+}
+
+func (c *Config) pool() string {
+	if c.Witness {
+		return wire.WitnessPool
+	}
+	return c.Pool
 }

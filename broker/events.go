@@ -65,6 +65,7 @@ const (
 	EventRecordsQuarantined                      // topic, part, dir; from and to (exclusive) unless it is a whole replica
 	EventOffsetRewound                           // group (not for a delay topic), topic, part, from, to
 	EventDelaysQuarantined                       // id (of the topic), part, records, path
+	EventSpreadStarted                           // replicas or voters
 	endOfKinds
 )
 
@@ -100,6 +101,7 @@ var kinds = [endOfKinds]events.Kind{
 	EventMetadataStale:      events.MetadataStale,
 	EventMetadataCurrent:    events.MetadataCurrent,
 	EventQuorumRecovered:    events.QuorumRecovered,
+	EventSpreadStarted:      events.SpreadStarted,
 	EventHealStarted:        events.HealStarted,
 	EventLevelRaised:        events.LevelRaised,
 	EventLeaderChanged:      events.LeaderChanged,

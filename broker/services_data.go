@@ -49,6 +49,9 @@ func (b *Broker) dataService() (service, error) {
 	return service{
 		health: func(r *health.Report) {
 			monitor.CheckLeaderRacks(r, b.node.Image())
+			if metadata := b.node.Coord(); metadata.Controller() == r.Node {
+				monitor.CheckRacks(r, metadata.Image(), metadata.Voters())
+			}
 			b.data.Health(r)
 		},
 		metrics: b.data.WriteMetrics,

@@ -77,13 +77,13 @@ func (b *Broker) adminService() (service, error) {
 	}, nil
 }
 
-// healService replaces brokers that are gone.
+// healService replaces brokers that are gone, and spreads votes and replicas over racks.
 func (b *Broker) healService() (service, error) {
 	h := &heal.Healer{
 		Node: b.node, Events: &b.events, After: b.config.HealAfter, DiskWarn: b.config.Disk.Warn,
 		Submit: func(cmd coord.Command, done func(coord.Result, error)) { b.topics.Submit(nil, cmd, done) },
 	}
-	if h.After > 0 {
+	if h.After > 0 || b.config.clustered() {
 		h.Queue = b.work.NewQueue("healing", 1, 2)
 		b.work.Every(h.Queue, heal.Interval, h.Tick)
 	}

@@ -35,10 +35,11 @@ type Cluster struct {
 type remote struct {
 	status atomic.Pointer[raft.Status]
 
-	mu     sync.Mutex
-	posted []func() // one for each call in flight, which bounds it
-	closed bool
-	space  map[wire.NodeID][]DirSpace
+	mu       sync.Mutex
+	posted   []func() // one for each call in flight, which bounds it
+	closed   bool
+	suspects []wire.NodeID
+	space    map[wire.NodeID][]DirSpace
 }
 
 // post has the loop call f, unless the Coord is closed.

@@ -161,3 +161,11 @@ func codeByKind(c *codec, v reflect.Value) {
 		}
 	}
 }
+
+// codeTrailingFlag codes a flag that was added to the end of a released layout. It is left out unless set.
+func codeTrailingFlag(c *codec, flag *bool) {
+	if *flag || c.decoding() && c.in.Left() > 0 {
+		codeBool(c, flag)
+		c.require(*flag, "optional flag")
+	}
+}

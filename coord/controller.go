@@ -14,6 +14,7 @@ type env struct {
 	position int         // of the command's change in that entry
 	members  raft.Members
 	term     raft.Term
+	suspects []wire.NodeID // see Coord.ReportSuspects
 
 	dirs       []DirSpace // the controller's own; only for commands that create partitions
 	maxHosted  int        // partitions in dirs, at most; 0: no bound

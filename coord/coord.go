@@ -294,7 +294,7 @@ func (c *Coord) handle(now mem.Now) (worked bool) {
 		return false
 	}
 	p := proposal{image: c.Image(), block: c.loop.block}
-	e := env{now: now, node: c.o.Node, members: s.Members, maxHosted: c.o.MaxHosted,
+	e := env{now: now, node: c.o.Node, members: s.Members, maxHosted: c.o.MaxHosted, suspects: c.reportedSuspects(),
 		term: s.Term, random: c.o.Random, space: c.reportedSpace, newTopicID: c.o.NewTopicID, authorize: c.o.Authorize}
 	tend := c.loop.upkeep.due(p.image, now.Mono) && len(c.queues[brokerPriority].waiting()) == 0 && !c.stops.Load()
 	if tend {

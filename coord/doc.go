@@ -16,7 +16,7 @@
 //
 //	state      image, draft, broker, partition, table, level, settings*
 //	decisions  controller, lifecycle, election, isr, demotion, placement, reassign,
-//	           dirmove, membership, topic_*, producers, upkeep, recover*
+//	           dirmove, membership, rack*, topic_*, producers, upkeep, recover*
 //	formats    command, entry, records*, snapshot, codec
 //	the loop   coord, queue, proposal, machine, cluster, observer, start, run
 package coord

@@ -53,6 +53,7 @@ func (c AlterISR) decide(d *decision) error {
 			return nil
 		case x.Leader == c.Node && len(isr) == 0 && x.HandingOver():
 			x.lead(x.successor[0])
+		case x.picksSideEarly(isr):
 		case x.Leader == c.Node && x.LeaderEpoch == change.LeaderEpoch && slices.Contains(isr, c.Node) && x.admits(change.ISR):
 			x.setISR(isr)
 		}

@@ -33,10 +33,7 @@ func (c RegisterBroker) code(f *codec) Command {
 	codeInt(f, &c.Previous)
 	codeList(f, &c.UntrustedDirs, codeUUID)
 	codeList(f, &c.Untrusted, codePartitionID)
-	if c.Unclean || f.decoding() && f.in.Left() > 0 {
-		codeBool(f, &c.Unclean)
-		f.require(c.Unclean, "optional flag")
-	}
+	codeTrailingFlag(f, &c.Unclean)
 	return c
 }
 

@@ -84,6 +84,9 @@ func (c DecommissionBroker) decide(d *decision) error {
 				return invalid("node %d has a replica of the deleted topic %s that cannot be moved; run `teralog topic purge %[2]s` or undelete it first", c.Node, t.Name)
 			case p.Leader == wire.NoNode:
 				return invalid("%s/%d is offline, so its replica on node %d cannot be moved; restore a leader or delete the topic first", t.Name, n, c.Node)
+			case wire.CodeOf(err) == wire.CodeInvalidSetting:
+				return invalid("node %d cannot be decommissioned: %s/%d would be left in fewer racks than min.insync.racks; add a node to its rack, or lower the setting",
+					c.Node, t.Name, n)
 			case err != nil:
 				return invalid("node %d cannot be decommissioned: %s/%d has %d replicas and no other node can take one; add a node, or lower the count with `teralog topic alter %s -r N`",
 					c.Node, t.Name, n, len(p.Assigned()), t.Name)
@@ -97,10 +100,18 @@ func (c DecommissionBroker) decide(d *decision) error {
 }
 
 // replaceLeaving returns p's replicas with other brokers in place of those that
-// are being decommissioned.
+// are being decommissioned or are witnesses.
 func (d *decision) replaceLeaving(t *Topic, p *Partition) ([]wire.NodeID, error) {
-	staying := filter(p.Assigned(), func(n wire.NodeID) bool { return !d.leaving(n) })
-	return d.placement(t).extend(staying, len(p.Assigned()))
+	staying := filter(p.Assigned(), func(n wire.NodeID) bool { return !d.leaving(n) && !d.broker(n).Witness() })
+	count := len(p.Assigned())
+	if t.Internal() && !slices.ContainsFunc(p.Assigned(), d.leaving) { // it may predate the witness's registration
+		count = min(count, max(d.placement(t).brokers(), int(t.Config.MinISR)))
+	}
+	target, err := d.placement(t).extend(staying, count)
+	if err != nil {
+		return nil, err
+	}
+	return target, d.image.checkSpan(t, target, wire.CodeInvalidSetting)
 }
 
 func (d *decision) leaving(node wire.NodeID) bool {
@@ -115,6 +126,15 @@ type SetVoters struct {
 	Request      wire.UUID // as in CreateTopic
 	Nodes        []wire.NodeID
 	ValidateOnly bool
+	Automatic    bool // the cluster chose them; see Image.VotersChosen. It may be set from feature level 4 on.
+}
+
+func (c SetVoters) code(f *codec) Command {
+	codeUUID(f, &c.Request)
+	codeList(f, &c.Nodes, codeInt)
+	codeBool(f, &c.ValidateOnly)
+	codeTrailingFlag(f, &c.Automatic)
+	return c
 }
 
 func (c SetVoters) requestID() wire.UUID { return c.Request }
@@ -141,6 +161,7 @@ func (c SetVoters) decide(d *decision) error {
 	}
 	if !c.ValidateOnly {
 		d.emit(votersSet{nodes})
+		c.noteChooser(d)
 	}
 	return nil
 }
@@ -188,21 +209,11 @@ func (d *decision) nextVoter(voters, current []wire.NodeID) wire.NodeID {
 		if slices.Contains(current, b.Node) {
 			return b.Node
 		}
-		if n := d.inRack(voters, b.Rack); b.Active() && n < fewest {
+		if n := d.image.inRack(voters, b.Rack); b.Active() && n < fewest {
 			best, fewest = b.Node, n
 		}
 	}
 	return best
-}
-
-// inRack counts the nodes that are in the rack.
-func (d *decision) inRack(nodes []wire.NodeID, rack string) (count int) {
-	for _, node := range nodes {
-		if b := d.broker(node); b != nil && b.Rack == rack {
-			count++
-		}
-	}
-	return count
 }
 
 // voterChange returns the voters that Raft should change to now, or nil.

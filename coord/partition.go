@@ -39,6 +39,10 @@ type Partition struct {
 	// that may be a stale copy, or 0. It is set from feature level 4 on.
 	UnverifiedEpoch wire.Epoch
 
+	// Displaced says that the cluster put replicas in the same rack because another was unavailable,
+	// and is to spread them again. An operator's move ends that. It is set from feature level 4 on.
+	Displaced bool
+
 	unclean bool         // an unclean election was requested
 	ends    []replicaEnd // reported for the pending election
 
@@ -125,7 +129,7 @@ func (p *Partition) sameReplicas(q *Partition) bool {
 func (p *Partition) equal(q *Partition) bool {
 	return p.Leader == q.Leader && p.LeaderEpoch == q.LeaderEpoch && p.PartitionEpoch == q.PartitionEpoch && p.sameReplicas(q) &&
 		slices.Equal(p.ISR, q.ISR) && slices.Equal(p.ELR, q.ELR) && slices.Equal(p.LastKnown, q.LastKnown) &&
-		slices.Equal(p.Target, q.Target) && slices.Equal(p.Adding, q.Adding) && p.unclean == q.unclean &&
+		slices.Equal(p.Target, q.Target) && slices.Equal(p.Adding, q.Adding) && p.unclean == q.unclean && p.Displaced == q.Displaced &&
 		slices.Equal(p.ends, q.ends) && slices.Equal(p.dirMoves, q.dirMoves) && p.succession.equal(&q.succession)
 }
 

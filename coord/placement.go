@@ -54,6 +54,8 @@ type placer struct {
 	topic *Topic
 	hosts []host // ascending by node
 	turn  int    // rotates the choice among equals
+
+	needsRacks bool // of the current topic; see Image.needsRacks
 }
 
 // A host is a broker as placement sees it.
@@ -78,7 +80,7 @@ func (d *decision) placement(t *Topic) *placer {
 	if p.topic != nil && p.topic.ID == t.ID {
 		return p
 	}
-	p.topic = t
+	p.topic, p.needsRacks = t, d.image.needsRacks(t)
 	for n := range p.hosts {
 		h := &p.hosts[n]
 		h.topic, h.allowed = Load{}, !h.Leaving && t.Allows(h.Broker)
@@ -190,6 +192,9 @@ func (p *placer) extend(replicas []wire.NodeID, count int) ([]wire.NodeID, error
 	for len(replicas) < count {
 		h := p.pickInLeaderRack(replicas, racks)
 		if h == nil {
+			h = p.pickInEmptiestRack(replicas, racks)
+		}
+		if h == nil {
 			var err error
 			if h, err = p.pick(replicas, racks); err != nil {
 				return nil, err
@@ -262,6 +267,7 @@ func (p *placer) partitions(count, replication int) ([]*Partition, error) {
 		if states[n], err = p.newPartition(replicas); err != nil {
 			return nil, err
 		}
+		states[n].Displaced = p.displaces(replicas)
 	}
 	p.spreadPreferred(states)
 	return states, nil

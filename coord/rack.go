@@ -15,7 +15,7 @@ func validRack(s string) bool {
 
 // inLeaderRack reports whether node is in the rack that t prefers for its leaders.
 func (d *decision) inLeaderRack(t *Topic, node wire.NodeID) bool {
-	return t.Config.LeaderRack != "" && d.inRack([]wire.NodeID{node}, t.Config.LeaderRack) > 0
+	return t.Config.LeaderRack != "" && d.image.inRack([]wire.NodeID{node}, t.Config.LeaderRack) > 0
 }
 
 // preferred returns the first replica in t's leader rack, or else the first of all.
@@ -39,7 +39,7 @@ func (x *transition) outranks(a, b wire.NodeID) bool {
 // leader rack and can serve now, or nil.
 func (p *placer) pickInLeaderRack(replicas []wire.NodeID, racks []int) *host {
 	rack := p.topic.Config.LeaderRack
-	if rack == "" || p.d.inRack(replicas, rack) > 0 {
+	if rack == "" || p.d.image.inRack(replicas, rack) > 0 {
 		return nil
 	}
 	var excluded []wire.NodeID

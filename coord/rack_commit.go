@@ -72,7 +72,10 @@ func (i *Image) checkSpan(t *Topic, replicas []wire.NodeID, code wire.Code) erro
 
 // checkMinRacks returns why the partition cannot take a change of min.insync.racks from old.
 func (x *transition) checkMinRacks(old int64) error {
-	if x.t.Config.MinRacks <= old || x.t.Trashed() {
+	if x.t.Config.MinRacks < old {
+		return x.checkLowering()
+	}
+	if x.t.Config.MinRacks == old || x.t.Trashed() {
 		return nil
 	}
 	if err := x.d.image.checkSpan(x.t, x.Assigned(), wire.CodeInvalidSetting); err != nil {

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"reflect"
 	"slices"
 
 	"github.com/teralog/teralog/wire"
@@ -13,6 +14,15 @@ type Reassign struct {
 	Request      wire.UUID // as in CreateTopic
 	Moves        []Move
 	ValidateOnly bool
+	Automatic    bool // the cluster chose the replicas; see Partition.Displaced. It may be set from feature level 4 on.
+}
+
+func (c Reassign) code(f *codec) Command {
+	codeUUID(f, &c.Request)
+	codeFields(f, reflect.ValueOf(&c.Moves).Elem())
+	codeBool(f, &c.ValidateOnly)
+	codeTrailingFlag(f, &c.Automatic)
+	return c
 }
 
 // A Move gives a partition new replicas, in place of any move in progress, or
@@ -40,7 +50,7 @@ func (c Reassign) decide(d *decision) error {
 	id := func(m Move) wire.PartitionID { return m.ID }
 	err := eachListed(d, c.Moves, id, func(x *transition, _ Move) error {
 		for _, m := range byPartition[x.id] {
-			if err := x.move(m); err != nil {
+			if err := x.move(m, c.Automatic); err != nil {
 				return err
 			}
 		}
@@ -52,9 +62,12 @@ func (c Reassign) decide(d *decision) error {
 	return err
 }
 
-func (x *transition) move(m Move) error {
+func (x *transition) move(m Move, automatic bool) error {
 	switch leaving := filter(x.Replicas, x.d.leaving); {
+	case len(m.Replicas) > 0 && automatic:
+		return x.startOwnMove(m.Replicas)
 	case len(m.Replicas) > 0:
+		x.Displaced = x.Displaced && len(m.Replicas) == len(x.Assigned()) && containsAll(x.Assigned(), m.Replicas)
 		return x.startMove(m.Replicas)
 	case m.Dir != wire.UUID{}:
 		return x.startDirMove(m.Dir)
@@ -63,6 +76,7 @@ func (x *transition) move(m Move) error {
 	case !x.canCancelMove():
 		return invalid("the move of %s/%d cannot be cancelled now: fewer than min.insync.replicas of its original replicas are in sync, or in too few racks", x.topic().Name, m.ID.Partition)
 	}
+	x.Displaced = x.Displaced && len(x.Target) == 0 // or the move would start again
 	x.cancelMove()
 	x.dirMoves = nil
 	return nil

@@ -30,6 +30,7 @@ const (
 	flagUnclean = 1 << iota
 	flagSuccession
 	flagUnverifiedEpoch
+	flagDisplaced
 )
 
 // codeSuccession codes the flags, and then the succession and UnverifiedEpoch unless they are empty.
@@ -38,6 +39,7 @@ func codeSuccession(c *codec, p *Partition) {
 	if c.decoding() {
 		flags = c.in.U8()
 		p.unclean = flags&flagUnclean != 0
+		p.Displaced = flags&flagDisplaced != 0
 	} else {
 		c.out = append(c.out, flags)
 	}
@@ -65,6 +67,9 @@ func (p *Partition) flags() (flags byte) {
 	}
 	if p.UnverifiedEpoch != 0 {
 		flags |= flagUnverifiedEpoch
+	}
+	if p.Displaced {
+		flags |= flagDisplaced
 	}
 	return flags
 }

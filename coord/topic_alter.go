@@ -106,7 +106,7 @@ func (d *decision) alter(t *Topic, replication int) error {
 		if t.Config.MinISR != old.MinISR {
 			// Eligibility rests on the old value having stopped the high watermark.
 			// Without a leader, or in too few racks, it stands still under any value.
-			if x.PartitionEpoch++; x.Leader != wire.NoNode && d.image.Spans(x.ISR, min(t.MinRacks(p), int(old.MinRacks))) {
+			if x.PartitionEpoch++; x.Leader != wire.NoNode && d.image.Spans(x.ISR, x.topic().MinRacks(p)) {
 				x.ELR, x.LastKnown = nil, with(x.LastKnown, x.ELR...)
 			}
 		}
@@ -137,7 +137,7 @@ func (x *transition) resize(t *Topic, count int) error {
 			if x.InSync(node) && x.d.inLeaderRack(t, node) && node == x.d.preferred(t, target) {
 				score = 0
 			} else if x.InSync(node) {
-				score = x.d.inRack(target, x.d.broker(node).Rack)
+				score = x.d.image.inRack(target, x.d.broker(node).Rack)
 			}
 			if score >= highest {
 				worst, highest = node, score
@@ -145,7 +145,7 @@ func (x *transition) resize(t *Topic, count int) error {
 		}
 		target = without(target, worst)
 	}
-	return x.startMove(target)
+	return x.startOwnMove(target)
 }
 
 // AddPartitions grows a topic to Total partitions, and fences the old routing

@@ -11,7 +11,7 @@ import (
 )
 
 // DefaultReplication is the replication factor of a topic that asks for none,
-// unless the cluster has fewer brokers.
+// unless the cluster has fewer brokers or is laid out for two sites.
 const DefaultReplication = 3
 
 // CreateTopic makes a topic. Its Result names the topic's id.
@@ -132,7 +132,7 @@ func (d *decision) placeTopic(t *Topic, partitions, replication int, manual *Pla
 	if manual != nil && len(manual.Replicas) > 0 {
 		replication = cmp.Or(replication, len(manual.Replicas[0]))
 	}
-	replication = cmp.Or(replication, min(DefaultReplication, p.brokers()), 1)
+	replication = cmp.Or(replication, p.defaultReplication(), 1)
 	if err := p.checkReplication(replication); err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (p *placer) checkReplication(replication int) error {
 	case replication > brokers && p.topic.Config.Pool != "":
 		return wire.Errorf(wire.CodeUnsupported, "replication factor %d is above the number of brokers in pool %q, which is %d", replication, p.topic.Config.Pool, brokers)
 	case replication > brokers && brokers < len(p.hosts):
-		return wire.Errorf(wire.CodeUnsupported, "replication factor %d is above the number of brokers, which is %d without those in a pool or being decommissioned", replication, brokers)
+		return wire.Errorf(wire.CodeUnsupported, "replication factor %d is above the number of brokers, which is %d without witnesses and those in a pool or being decommissioned", replication, brokers)
 	case replication > brokers:
 		return wire.Errorf(wire.CodeUnsupported, "replication factor %d is above the number of brokers, which is %d", replication, brokers)
 	case replication < 1 || replication > MaxReplicas:

@@ -157,6 +157,13 @@ func (c ImportTopic) begin(d *decision) error {
 	if err := cmp.Or(c.check(d), c.configure(d, t)); err != nil {
 		return err
 	}
+	racks := min(len(d.placement(t).racks((*Broker).Active)), int(c.Replication))
+	if d.image.level < Level4 || int(t.Config.MinRacks) > max(racks, 1) { // the restore could commit nothing
+		c.Settings, d.placer = withoutSetting(c.Settings, KeyMinRacks), nil
+		if err := c.configure(d, t); err != nil {
+			return err
+		}
+	}
 	if fewer := c.replicas(d.placement(t), t); fewer < int(c.Replication) {
 		c.Replication = int16(fewer)
 		if err := c.configure(d, t); err != nil {

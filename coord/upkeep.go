@@ -85,11 +85,13 @@ func (u *upkeep) decide(d *decision) error {
 }
 
 // removeDecommissioned removes the leaving brokers that have neither replicas
-// nor a vote, and returns the others.
+// nor a vote, and returns the others, and the witnesses that have replicas.
 func (d *decision) removeDecommissioned() (leaving []wire.NodeID) {
 	voters := nodesOf(slices.Concat(d.members.Voters, d.members.Outgoing))
 	for b := range d.image.brokers.Values() {
 		switch {
+		case b.Witness() && d.image.Load(b.Node).Replicas > 0:
+			leaving = append(leaving, b.Node)
 		case !b.Leaving:
 		case d.image.Load(b.Node).Replicas > 0 || slices.Contains(voters, b.Node):
 			leaving = append(leaving, b.Node)
@@ -110,7 +112,7 @@ func (d *decision) removeDecommissioned() (leaving []wire.NodeID) {
 // take it now, a later pass tries again.
 func (x *transition) evacuate(t *Topic) {
 	before := x.Partition
-	if target, err := x.d.replaceLeaving(t, x.old); err != nil || x.startMove(target) != nil {
+	if target, err := x.d.replaceLeaving(t, x.old); err != nil || x.startOwnMove(target) != nil {
 		x.Partition = before
 	}
 }
@@ -141,13 +143,15 @@ func (u *upkeep) tendTopic(d *decision, t *Topic) bool {
 
 // maybeGrow gives an internal topic more replicas if brokers have joined.
 func (d *decision) maybeGrow(t *Topic) bool {
-	before := len(d.records)
+	before, want := len(d.records), min(DefaultReplication, d.image.brokers.Len())
+	if d.image.needsRacks(t) || t.Replication() < want {
+		want = d.placement(t).defaultReplication()
+	}
 	for n, p := range t.States {
-		if len(p.Assigned()) >= min(DefaultReplication, d.image.brokers.Len()) {
+		if len(p.Assigned()) >= want {
 			continue
 		}
-		want := min(DefaultReplication, d.placement(t).brokers())
-		if x := d.begin(t, n); want > len(p.Assigned()) && x.resize(t, want) == nil {
+		if x := d.begin(t, n); x.resize(t, want) == nil {
 			x.finish()
 		}
 	}

@@ -36,6 +36,11 @@ func (s *Set) Suspended(id wire.PartitionID) bool {
 // fetch session with it.
 func (s *Set) Isolated() bool { return s.stale.Load() && s.fetchServer.Sessions() == 0 }
 
+// IsolatedWith is Isolated, but disregards the followers that near accepts.
+func (s *Set) IsolatedWith(near func(wire.NodeID) bool) bool {
+	return s.stale.Load() && s.fetchServer.ServesOnly(near)
+}
+
 // suspended may be called from any goroutine. It reads no state of the event loop,
 // which may be stuck on a hung disk.
 func (l *leader) suspended() bool {
@@ -44,7 +49,11 @@ func (l *leader) suspended() bool {
 	}
 	a := l.role.newest.Load()
 	irreplaceable := len(a.Replicas) <= 1 || len(a.ISR) == 1 && a.MinISR <= 1 && !a.TooFewRacks
-	return a.Leader == l.set.config.Self && !irreplaceable && !slices.ContainsFunc(a.Replicas, func(n wire.NodeID) bool {
+	followers := a.Replicas
+	if len(a.Remote) > 0 {
+		followers = a.Remote
+	}
+	return a.Leader == l.set.config.Self && !irreplaceable && !slices.ContainsFunc(followers, func(n wire.NodeID) bool {
 		_, at, ok := l.source.Position(n)
 		return ok && at.LeaderEpoch == a.LeaderEpoch
 	})

@@ -42,6 +42,9 @@ type Assignment struct {
 	// TooFewRacks says that the ISR spans fewer racks than min.insync.racks, and so commits
 	// nothing. RacksNeedLeader says that it would without the leader.
 	TooFewRacks, RacksNeedLeader bool
+	// Remote, unless empty, holds the only followers whose fetches keep a leader with stale
+	// metadata from being suspended. The others may be cut off together with it.
+	Remote []wire.NodeID
 	// MinLagTime is how long a follower must be behind before the leader proposes to drop
 	// it, whatever the Settings say.
 	MinLagTime time.Duration

@@ -75,13 +75,13 @@ type PartitionFilter uint8
 // The filters.
 const (
 	AnyPartition       PartitionFilter = 0
-	UnhealthyPartition PartitionFilter = 1 // leaderless or under-replicated
+	UnhealthyPartition PartitionFilter = 1 // leaderless, under-replicated or unable to commit
 	MovingPartition    PartitionFilter = 2
 )
 
 // ListPartitionsRequest asks for one page of partitions, in order of their ids.
 //
-//wire:api 44 memory=2
+//wire:api 44 versions=0-1 memory=2
 type ListPartitionsRequest struct {
 	Topic  string // empty: all topics, including internal ones
 	Filter PartitionFilter
@@ -89,6 +89,8 @@ type ListPartitionsRequest struct {
 }
 
 // ListPartitionsResponse is one page of partitions.
+//
+//wire:since 1 Partitions[].LeaderRack Partitions[].MinRacks Partitions[].TooFewRacks
 type ListPartitionsResponse struct {
 	Partitions []PartitionStatus
 	Next       PartitionID // zero after the last page
@@ -109,6 +111,11 @@ type PartitionStatus struct {
 	// that began leader epoch LossEpoch (0: there was none).
 	LossEpoch  Epoch
 	LossOffset Offset
+
+	// Since version 1.
+	LeaderRack  string // the topic's leader.rack, or ""
+	MinRacks    int16  // racks that the ISR must span to commit
+	TooFewRacks bool   // it spans fewer
 }
 
 // A ReplicaStatus describes one replica. Figures are -1 if unknown.

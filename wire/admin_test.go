@@ -17,7 +17,7 @@ func adminMessages() []Message {
 			[]TrashedTopic{{"orders", 4711, 1_700_000_000_000}}, []string{"one replica"}, nil, nil},
 		&ListPartitionsRequest{"orders", MovingPartition, id},
 		&ListPartitionsResponse{[]PartitionStatus{{id, "orders", "ssd", 1, 5, 2, replicas,
-			[]NodeID{1}, []NodeID{2}, []NodeID{3}, []NodeID{1, 4}, []NodeID{4}, 3, 7}}, id},
+			[]NodeID{1}, []NodeID{2}, []NodeID{3}, []NodeID{1, 4}, []NodeID{4}, 3, 7, "", 0, false}}, id},
 		&AlterTopicRequest{uuid, TopicAddPartitions, true, "orders", []Setting{{"flush", "sync"}}, []string{"pool"}, 3, 12, nil},
 		&AlterTopicResponse{},
 		&AlterClusterRequest{uuid, ClusterMove, true, 5, 1, []NodeID{1, 2}, id, []PartitionMove{{id, []NodeID{3}, uuid}}},
@@ -36,6 +36,7 @@ func adminMessages() []Message {
 // FuzzAdminVersion1 expects that what decodes has the same bytes again.
 func FuzzAdminVersion1(f *testing.F) {
 	samples := []Message{
+		&ListPartitionsResponse{Partitions: []PartitionStatus{{LeaderRack: "a", MinRacks: 2, TooFewRacks: true}}},
 		&CreateTopicRequest{Placement: [][]NodeID{{1, 2}, {3}}},
 		&AlterTopicRequest{Placement: [][]NodeID{{1}}},
 		&DescribeClusterResponse{TopicDefaults: []Setting{{"flush", "sync"}}, NodeThrottles: []NodeThrottle{{1, 2, 3}}},

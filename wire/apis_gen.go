@@ -125,7 +125,7 @@ var apis = [...]apiRow{
 	APIListDelays:       {"ListDelays", 0, 0, fresh[ListDelaysRequest], fresh[ListDelaysResponse], 1},
 	APIRelease:          {"Release", 0, 0, fresh[ReleaseRequest], fresh[ReleaseResponse], 1},
 	APIDescribeCluster:  {"DescribeCluster", 0, 1, fresh[DescribeClusterRequest], fresh[DescribeClusterResponse], 1},
-	APIListPartitions:   {"ListPartitions", 0, 0, fresh[ListPartitionsRequest], fresh[ListPartitionsResponse], 2},
+	APIListPartitions:   {"ListPartitions", 0, 1, fresh[ListPartitionsRequest], fresh[ListPartitionsResponse], 2},
 	APIAlterTopic:       {"AlterTopic", 0, 1, fresh[AlterTopicRequest], fresh[AlterTopicResponse], 40},
 	APIAlterCluster:     {"AlterCluster", 0, 0, fresh[AlterClusterRequest], fresh[AlterClusterResponse], 8},
 	APINodeStatus:       {"NodeStatus", 0, 0, fresh[NodeStatusRequest], fresh[NodeStatusResponse], 4},

@@ -2525,6 +2525,13 @@ func (*ListPartitionsResponse) API() API { return APIListPartitions }
 func (m *ListPartitionsResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = appendSlice(dst, m.Partitions)
 	dst = m.Next.append(dst)
+	if v >= 1 {
+		for i := range m.Partitions {
+			dst = AppendString(dst, m.Partitions[i].LeaderRack)
+			dst = Append16(dst, m.Partitions[i].MinRacks)
+			dst = AppendBool(dst, m.Partitions[i].TooFewRacks)
+		}
+	}
 	return dst
 }
 
@@ -2532,6 +2539,13 @@ func (m *ListPartitionsResponse) AppendTo(dst []byte, v Version) []byte {
 func (m *ListPartitionsResponse) Decode(r *Reader, v Version) {
 	m.Partitions = readSlice(r, m.Partitions)
 	m.Next.decode(r)
+	if v >= 1 {
+		for i := range m.Partitions {
+			m.Partitions[i].LeaderRack = r.String()
+			m.Partitions[i].MinRacks = r.I16()
+			m.Partitions[i].TooFewRacks = r.Bool()
+		}
+	}
 }
 
 func (*PartitionStatus) least() int { return 42 }

@@ -15,11 +15,12 @@ peers=
 if ((nodes > 1)); then
 	for n in $(seq "$nodes"); do peers+=${peers:+,}$n@127.0.0.1:$((port + 10 + n)); done
 fi
+racks=() # by node
 start_all() {
 	for n in $(seq "$nodes"); do
 		: >"$work/out$n"
 		"$bin" serve --node "$n" --peers "$peers" --data-dir "$n" --listen "127.0.0.1:$((port + n))" \
-			--reserve 0 --log-level error >"$work/out$n" &
+			${racks[n]:+--rack "${racks[n]}"} --reserve 0 --log-level error >"$work/out$n" &
 		pids[n]=$!
 	done
 	for n in $(seq "$nodes"); do
@@ -146,6 +147,7 @@ if ((level >= 4)); then
 	"$bin" partition transfer-leader synced/0
 	kill -9 "${pids[@]}" # for elections among replicas that may be copies
 	wait
+	racks=([1]=a [2]=a [3]=b)
 	start_all
 	sleep 10
 	if ((nodes >= 3)); then # the demotion of a slow broker, and its end
@@ -155,6 +157,13 @@ if ((level >= 4)); then
 		done
 		"$bin" events | grep 'far slower' >/dev/null
 		sleep 20
+	fi
+	if ((nodes >= 3)); then
+		"$bin" topic defaults -c min.insync.racks=1
+		"$bin" topic create stretched -c min.insync.racks=2
+		"$bin" node drain 3 # so that both replicas go to rack a
+		"$bin" topic create displaced -r 2
+		"$bin" node undrain 3
 	fi
 	"$bin" topic create journaled -c flush=sync
 	for first in $(seq 0 10 90); do seq "$first" $((first + 9)) | "$bin" produce journaled -q; done

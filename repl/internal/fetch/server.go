@@ -50,6 +50,16 @@ func (s *Server) BytesOut() int64 { return s.bytesOut.Load() }
 // Sessions returns the number of open sessions.
 func (s *Server) Sessions() int { return len(*s.sessions.Load()) }
 
+// ServesOnly reports whether accept holds for the follower of every session.
+func (s *Server) ServesOnly(accept func(wire.NodeID) bool) bool {
+	for r := range *s.sessions.Load() {
+		if !accept(r.node) {
+			return false
+		}
+	}
+	return true
+}
+
 // FetchedBy reports whether a session of node has a position in that leader epoch.
 func (s *Server) FetchedBy(id wire.PartitionID, node wire.NodeID, epoch wire.Epoch) bool {
 	return slices.ContainsFunc([]Lane{LaneSync, LaneCatchUp}, func(lane Lane) bool {

@@ -34,6 +34,7 @@ var (
 	MetadataStale      = Kind{"metadata_stale", slog.LevelWarn, "no metadata from the controller; leaders without followers are suspended", false}
 	MetadataCurrent    = Kind{"metadata_current", slog.LevelInfo, "in contact with the controller again", false}
 	QuorumRecovered    = Kind{"quorum_recovered", slog.LevelWarn, "first start after a recovery of the quorum", false}
+	SpreadStarted      = Kind{"spread_started", slog.LevelInfo, "spreading votes or replicas over racks", true}
 	HealStarted        = Kind{"heal_started", slog.LevelWarn, "replacing a broker that is gone", true}
 	LevelRaised        = Kind{"level_raised", slog.LevelInfo, "feature level raised", false}
 	LeaderChanged      = Kind{"leader_changed", slog.LevelInfo, "leader changed", true}

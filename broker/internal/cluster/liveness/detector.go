@@ -96,7 +96,9 @@ func (d *Detector) tick() (actions []func()) {
 	for _, s := range v.sessions {
 		actions = d.appendPolls(actions, s)
 	}
+	v.noteSide(image)
 	commands, resign := v.decide(image)
+	d.metadata.ReportSuspects(v.suspects(image))
 	for _, c := range commands {
 		actions = append(actions, func() { d.submit(c) })
 	}

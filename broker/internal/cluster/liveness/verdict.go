@@ -34,6 +34,7 @@ type view struct {
 
 	unwritable    []wire.UUID // see Detector.Observe
 	silentLeaders []wire.NodeID
+	side          side
 
 	adrift    int // ticks for which this broker may have missed metadata
 	outranked int // ticks for which another voter has had better links
@@ -139,7 +140,7 @@ func (v *view) decide(r roles) (verdicts []verdict, resign bool) {
 	if v.hindered%resignTicks == 1 && v.successor() != wire.NoNode && !mem.Mutant("slow controller stays") {
 		return nil, true // before any command, on which a hung disk would block the handover
 	}
-	blamed := v.blame(v.brokenLinks(r), r)
+	blamed := v.blameSides(v.brokenLinks(r), r)
 	for _, s := range v.sessions {
 		command := v.fencing(s)
 		if demotion := v.demotion(s, blamed[s.Node], r.Demotion(s.Node)); command == nil {

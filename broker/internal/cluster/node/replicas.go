@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/cluster/liveness"
 	"github.com/teralog/teralog/broker/internal/cluster/reconcile"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
@@ -33,7 +34,8 @@ func (n *Node) newReconciler() *reconcile.Reconciler {
 		Coord: n.coord, Set: n.set, Dirs: n.dirs.Open(), Work: n.control.work, Parallel: openAtOnce, Now: n.env.Now, Log: n.env.Log,
 		Settings: replicaSettings, MayOpen: n.config.MaxFiles.checkOpen,
 		Opened: reporter{n.env.Events}.replicaOpened, DirError: n.dirs.takeOffline, Fatal: n.control.fail,
-		Quarantined: reporter{n.env.Events}.replicaQuarantined,
+		DetectionTime: liveness.DetectionTime(n.config.FailureTimeout),
+		Quarantined:   reporter{n.env.Events}.replicaQuarantined,
 		Registration: coord.Registration{
 			Node: n.config.ID, Incarnation: n.incarnation, Rack: n.config.Rack, Pool: n.config.Pool,
 			MinLevel: coord.Level1, MaxLevel: coord.MaxLevel, MaxHosted: n.config.MaxFiles.maxReplicas(),

@@ -31,6 +31,8 @@ type Config struct {
 	// Registration describes this process. Of its directories, those missing from
 	// Dirs must be marked as failed.
 	Registration coord.Registration
+	// DetectionTime is how long the controller may take to learn of a broken link.
+	DetectionTime time.Duration
 	// Settings returns the replica settings of a topic.
 	Settings func(*coord.Topic) repl.Settings
 	// MayOpen returns an error if the broker cannot afford another log.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
@@ -128,10 +129,15 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 	rewindEpoch, rewindOffset := r.image.Rewind(rep.id)
 	racks := t.MinRacks(state)
 	followers := slices.DeleteFunc(slices.Clone(state.ISR), func(n wire.NodeID) bool { return n == state.Leader })
+	var minLag time.Duration
+	if r.image.HasTwoSides(t, state) { // the controller must know of a cut before a leader gives up the other side
+		minLag = r.DetectionTime
+	}
 	rep.p.Assign(repl.Assignment{
 		Leader: state.Leader, LeaderEpoch: state.LeaderEpoch, PartitionEpoch: state.PartitionEpoch,
 		Replicas: state.Replicas, ISR: state.ISR, MinISR: int(t.Config.MinISR),
-		TooFewRacks: !r.image.Spans(state.ISR, racks), RacksNeedLeader: !r.image.Spans(followers, racks),
+		TooFewRacks: !r.image.Spans(state.ISR, racks), RacksNeedLeader: !r.image.Spans(followers, racks), MinLagTime: minLag,
+		Remote:       r.image.RemoteReplicas(t, state, r.Registration.Rack),
 		UncleanEpoch: state.LossEpoch, Tiered: t.Config.Tiered,
 		RewindEpoch: rewindEpoch, RewindOffset: rewindOffset, Adding: slices.Contains(state.Adding, r.self),
 		HandOver: state.HandingOver(), Disputes: r.image.Level() >= coord.Level4, UnverifiedEpoch: state.UnverifiedEpoch,

@@ -140,7 +140,7 @@ func (p *Plan) text() string {
 	list("Partitions that may lose records, because no survivor was in sync", p.Behind)
 	list("Partitions that stay offline, because no replica survives", p.NoReplica)
 	list("Topics whose min.insync.replicas is lowered until their replicas are back", p.Lowered)
-	list("Topics that commit nothing until replicas are back, or you lower min.insync.replicas", p.Blocked)
+	list("Topics that commit nothing until replicas are back, or you lower min.insync.racks or min.insync.replicas", p.Blocked)
 	if p.Recovered {
 		line("\nNode %d is now the only voter. Start it, then the other survivors.", p.Node)
 	} else {

@@ -32,7 +32,7 @@ type Plan struct {
 	Behind    []string `json:"partitions_behind"`
 	NoReplica []string `json:"partitions_without_replica"`
 
-	// Topics with fewer surviving replicas than min.insync.replicas.
+	// Topics with fewer surviving replicas than min.insync.replicas, or in fewer racks than min.insync.racks.
 	Lowered []string `json:"topics_min_isr_lowered"`
 	Blocked []string `json:"topics_blocked"`
 
@@ -129,7 +129,8 @@ func (p *Plan) addTopic(t *coord.Topic) {
 		default:
 			p.InSync++
 		}
-		blocked = blocked || 0 < left && left < minISR
+		survivors := slices.DeleteFunc(slices.Clone(state.Replicas), func(n wire.NodeID) bool { return p.surviving(n) == 0 })
+		blocked = blocked || 0 < left && (left < minISR || !p.image.Spans(survivors, t.MinRacks(state)))
 	}
 	if blocked {
 		p.Blocked = append(p.Blocked, t.Name)

@@ -61,8 +61,12 @@ func (d *driver) previewTopics(image *coord.Image, live []wire.NodeID) (_ *coord
 		}
 		t := image.TopicByID(c.ID)
 		for _, p := range t.States {
-			if up := len(slices.DeleteFunc(slices.Clone(p.Replicas), isDown)); up < int(t.Config.MinISR) {
-				return nil, invalid("topic %s needs %d running replicas, and would have %d", t.Name, t.Config.MinISR, up)
+			up := slices.DeleteFunc(slices.Clone(p.Replicas), isDown)
+			if len(up) < int(t.Config.MinISR) {
+				return nil, invalid("topic %s needs %d running replicas, and would have %d", t.Name, t.Config.MinISR, len(up))
+			}
+			if !image.CanCommit(t, p, up) {
+				return nil, invalid("topic %s needs running replicas in %d racks; lower min.insync.racks", t.Name, t.MinRacks(p))
 			}
 		}
 	}

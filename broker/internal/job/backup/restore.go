@@ -22,7 +22,7 @@ func (d *driver) restore() error {
 		return d.startRestore()
 	case preparing:
 		return d.steps(d.clearCoordinators, d.restoreDefaults, d.createTopics, d.recordOrigins,
-			d.warnOfFewerReplicas, d.warnOfLowerMinISR, d.keepOldRecords, d.enter(copying))
+			d.warnOfFewerReplicas, d.warnOfLowerMinISR, d.warnOfLowerMinRacks, d.keepOldRecords, d.enter(copying))
 	default:
 		return d.pollDownloads()
 	}
@@ -276,7 +276,7 @@ func (d *driver) restoreDefaults() error {
 	if !d.wholeCluster() || len(d.plan.Defaults) == 0 {
 		return nil
 	}
-	return d.submit(func(coord.Op) coord.Command { return coord.AlterDefaults{Set: d.plan.Defaults} })
+	return d.submit(func(coord.Op) coord.Command { return coord.AlterDefaults{Set: d.restorableDefaults()} })
 }
 
 // restoreItems adds the users, rules and quotas that the cluster lacks. Those that it has

@@ -3,7 +3,11 @@
 // which are throttled and delete nothing before the new replica is in sync, and a change
 // of voters. So it stores nothing, and a new controller only has to wait again.
 //
+// From feature level 4 it also spreads votes over racks, and the replicas that the cluster
+// itself had to put in one rack. It leaves alone what an operator chose.
+//
 //	watch   which broker is due
 //	plan    where its replicas and its vote go
+//	spread  which votes and replicas go to another rack
 //	healer  the loop, the measurements and the health findings
 package heal

@@ -25,9 +25,9 @@ const Interval = time.Second
 type Healer struct {
 	Node     *node.Node
 	Events   *events.Recorder
-	After    time.Duration
-	DiskWarn int         // percent of a disk that healing may fill
-	Queue    *work.Queue // has one worker, and runs Tick
+	After    time.Duration // 0: no broker is replaced
+	DiskWarn int           // percent of a disk that healing may fill
+	Queue    *work.Queue   // has one worker, and runs Tick
 	// Submit commits a command in the broker's name.
 	Submit func(coord.Command, func(coord.Result, error))
 
@@ -36,32 +36,81 @@ type Healer struct {
 	busy     atomic.Bool // a round is in progress
 	findings atomic.Pointer[[]finding]
 	started  atomic.Int64
+
+	uptimes        uptimes
+	nextSpread     time.Duration
+	spreadFindings atomic.Pointer[[]finding]
 }
 
-// Tick starts a round of healing, if one is due.
+// Tick starts a round of healing or spreading, if one is due.
 func (h *Healer) Tick() {
 	image, voters, status := h.Node.Image(), h.Node.Coord().Voters(), h.Node.Coord().Status()
 	if !status.Leads || status.Term != h.term {
-		h.watch, h.term = watch{}, status.Term
+		h.watch, h.uptimes, h.term = watch{}, uptimes{}, status.Term
 		h.findings.Store(nil)
+		h.spreadFindings.Store(nil)
 		return
 	}
-	gone, why := h.watch.observe(missed(image, voters), h.After, h.Node.Now().Mono)
-	if gone == nil {
-		h.findings.Store(&why)
-		return
-	}
+	hosts, now := available(image), h.Node.Now().Mono
+	h.uptimes.observe(hosts, now)
+	gone := h.due(image, voters, now)
 	if len(status.Members.Outgoing) > 0 || h.busy.Swap(true) {
 		return
 	}
-	p := newPlan(image, gone.Node)
+	if gone == nil {
+		h.spread(image, voters, now)
+		return
+	}
+	p := newPlan(image, gone.Node, hosts)
 	if next := p.voters(voters); next != nil {
-		h.submit(p, coord.SetVoters{Nodes: next}, func() {
-			h.Events.Record(events.HealStarted, slog.Int("node", int(p.gone)), slog.String("voters", fmt.Sprint(next)))
-		}, h.measure)
+		h.setVoters(p, next, h.measure)
 		return
 	}
 	h.measure(p)
+}
+
+// due returns the broker to replace now, or nil.
+func (h *Healer) due(image *coord.Image, voters []wire.NodeID, now time.Duration) *coord.Broker {
+	if h.After <= 0 {
+		return nil
+	}
+	gone, why := h.watch.observe(missed(image, voters), h.After, now)
+	if gone == nil {
+		h.findings.Store(&why)
+	}
+	return gone
+}
+
+// spread runs a round in which no broker is to be replaced.
+func (h *Healer) spread(image *coord.Image, voters []wire.NodeID, now time.Duration) {
+	p := &plan{image: image, gone: wire.NoNode, hosts: h.uptimes.since(now - voteDelay)}
+	if !p.automatic() || len(p.hosts) == 0 {
+		h.finish(p)
+		return
+	}
+	switch next := p.spreadVoters(voters, h.Node.ID()); {
+	case next != nil:
+		h.setVoters(p, next, h.finish)
+	case now >= h.nextSpread:
+		h.nextSpread = now + spreadInterval
+		h.measure(newPlan(image, wire.NoNode, h.uptimes.since(now-replicaDelay)))
+	default:
+		h.busy.Store(false)
+	}
+}
+
+func (h *Healer) setVoters(p *plan, voters []wire.NodeID, next func(*plan)) {
+	h.submit(p, coord.SetVoters{Nodes: voters, Automatic: p.automatic()}, func() {
+		h.record(p, slog.String("voters", fmt.Sprint(voters)))
+	}, next)
+}
+
+func (h *Healer) record(p *plan, what slog.Attr) {
+	if p.spreading() {
+		h.Events.Record(events.SpreadStarted, what)
+	} else {
+		h.Events.Record(events.HealStarted, slog.Int("node", int(p.gone)), what)
+	}
 }
 
 // measure asks the brokers for their space and the sizes of their partitions.
@@ -104,32 +153,42 @@ func (h *Healer) move(p *plan) {
 		h.finish(p)
 		return
 	}
-	h.submit(p, coord.Reassign{Moves: moves}, func() {
+	h.submit(p, coord.Reassign{Moves: moves, Automatic: p.automatic()}, func() {
 		h.started.Add(int64(len(moves)))
-		h.Events.Record(events.HealStarted, slog.Int("node", int(p.gone)), slog.Int("replicas", len(moves)))
+		h.record(p, slog.Int("replicas", len(moves)))
 	}, h.finish)
 }
 
 // submit reports the outcome of cmd, and continues the round with next.
 func (h *Healer) submit(p *plan, cmd coord.Command, committed func(), next func(*plan)) {
 	h.Submit(cmd, func(_ coord.Result, err error) {
-		if err != nil {
-			p.findings = append(p.findings, blocked("node %d cannot be replaced: %v", p.gone, err))
-		} else {
+		switch {
+		case err == nil:
 			committed()
+		case p.spreading():
+			p.blocked("votes or replicas cannot be spread over racks: %v", err)
+		default:
+			p.blocked("node %d cannot be replaced: %v", p.gone, err)
 		}
 		next(p)
 	})
 }
 
 func (h *Healer) finish(p *plan) {
-	h.findings.Store(&p.findings)
+	if p.spreading() {
+		h.spreadFindings.Store(&p.findings)
+	} else {
+		h.findings.Store(&p.findings)
+	}
 	h.busy.Store(false)
 }
 
 // Health says what healing does or waits for. It may be called from anywhere.
 func (h *Healer) Health(r *health.Report) {
-	if all := h.findings.Load(); all != nil {
+	for _, all := range []*[]finding{h.findings.Load(), h.spreadFindings.Load()} {
+		if all == nil {
+			continue
+		}
 		for _, f := range *all {
 			r.Warning(f.kind, f.cause, f.command)
 		}
@@ -138,5 +197,5 @@ func (h *Healer) Health(r *health.Report) {
 
 // Metrics writes the healer's metrics. It may be called from anywhere.
 func (h *Healer) Metrics(w *metrics.Writer) {
-	w.Counter("teralog_heal_moves_total", "Moves that this broker started to replace the replicas of a broker that is gone.", float64(h.started.Load()))
+	w.Counter("teralog_heal_moves_total", "Moves that this broker started to replace the replicas of a broker that is gone, or to return replicas to their rack.", float64(h.started.Load()))
 }

@@ -17,12 +17,12 @@ const (
 // A plan is one round of healing. It does no I/O.
 type plan struct {
 	image *coord.Image
-	gone  wire.NodeID
+	gone  wire.NodeID     // wire.NoNode in a round that spreads over racks
 	hosts []*coord.Broker // that may take replicas or a vote
 
 	wanted   []wire.PartitionID // need a move, and have a leader and somewhere to go
 	arriving []wire.PartitionID // are getting replicas already, for any reason
-	moving   int                // off the broker
+	moving   int                // off the broker, or at all if none is gone
 	findings []finding
 
 	// The caller measures these before it calls moves.
@@ -32,15 +32,22 @@ type plan struct {
 	added map[wire.NodeID]int
 }
 
-func newPlan(image *coord.Image, gone wire.NodeID) *plan {
-	p := &plan{image: image, gone: gone, bytes: map[wire.PartitionID]int64{}, space: map[wire.NodeID]int64{}, added: map[wire.NodeID]int{}}
-	p.hosts = slices.DeleteFunc(image.Brokers(), func(b *coord.Broker) bool {
+// available returns the brokers that may take replicas or a vote.
+func available(image *coord.Image) []*coord.Broker {
+	return slices.DeleteFunc(image.Brokers(), func(b *coord.Broker) bool {
 		return !b.Active() || b.Draining || b.Leaving || !image.Demotion(b.Node).IsZero()
 	})
+}
+
+func newPlan(image *coord.Image, gone wire.NodeID, hosts []*coord.Broker) *plan {
+	p := &plan{image: image, gone: gone, hosts: hosts, bytes: map[wire.PartitionID]int64{}, space: map[wire.NodeID]int64{}, added: map[wire.NodeID]int{}}
 	for t := range image.AllTopics() {
 		for n, state := range t.States {
 			p.classify(wire.PartitionID{Topic: t.ID, Partition: int32(n)}, state)
 		}
+	}
+	if p.spreading() {
+		return p
 	}
 	if len(p.arriving) > maxMeasured {
 		p.findings = append(p.findings, blocked("%d partitions are moving already; healing waits for them", len(p.arriving)))
@@ -52,11 +59,32 @@ func newPlan(image *coord.Image, gone wire.NodeID) *plan {
 	return p
 }
 
+func (p *plan) spreading() bool { return p.gone == wire.NoNode }
+
+// source returns the broker whose replica of a partition is to move.
+func (p *plan) source(id wire.PartitionID) wire.NodeID {
+	if state := p.image.Partition(id); p.spreading() {
+		return surplus(p.image, state.Assigned(), state.Leader)
+	}
+	return p.gone
+}
+
+// blocked adds the finding that a part of the round cannot be done.
+func (p *plan) blocked(format string, args ...any) {
+	f := blocked(format, args...)
+	if p.spreading() {
+		f.kind = "spread_blocked"
+	}
+	p.findings = append(p.findings, f)
+}
+
 func (p *plan) classify(id wire.PartitionID, state *coord.Partition) {
 	if len(state.Adding) > 0 {
 		p.arriving = append(p.arriving, id)
 	}
 	switch {
+	case p.spreading():
+		p.classifyDisplaced(id, state)
 	case !state.HasReplica(p.gone):
 	case state.Leader == wire.NoNode:
 		p.block(id, "it has no leader to copy from")
@@ -64,7 +92,7 @@ func (p *plan) classify(id wire.PartitionID, state *coord.Partition) {
 		p.moving++
 	case len(p.wanted) == maxMeasured:
 	case len(p.candidates(id)) == 0:
-		p.block(id, "no other broker of its pool can take a replica")
+		p.block(id, "no other broker of its pool can take a replica and keep min.insync.racks")
 	default:
 		p.wanted = append(p.wanted, id)
 	}
@@ -72,7 +100,7 @@ func (p *plan) classify(id wire.PartitionID, state *coord.Partition) {
 
 func (p *plan) block(id wire.PartitionID, why string) {
 	if len(p.findings) < maxMeasured {
-		p.findings = append(p.findings, blocked("%s/%d stays on node %d: %s", p.image.TopicByID(id.Topic).Name, id.Partition, p.gone, why))
+		p.blocked("%s/%d stays on node %d: %s", p.image.TopicByID(id.Topic).Name, id.Partition, p.source(id), why)
 	}
 }
 
@@ -80,7 +108,11 @@ func (p *plan) load(b *coord.Broker) int { return p.image.Load(b.Node).Replicas 
 
 func (p *plan) candidates(id wire.PartitionID) []*coord.Broker {
 	t, assigned := p.image.TopicByID(id.Topic), p.image.Partition(id).Assigned()
+	from, racks := p.source(id), min(int(t.Config.MinRacks), len(assigned))
 	return slices.DeleteFunc(slices.Clone(p.hosts), func(b *coord.Broker) bool {
+		if p.spreading() && !spreads(p.image, assigned, from, b) || !p.image.Spans(append(without(assigned, from), b.Node), racks) {
+			return true
+		}
 		return !t.Allows(b) || slices.Contains(assigned, b.Node) || p.load(b) >= min(cmp.Or(b.MaxHosted, coord.MaxPartitions), coord.MaxPartitions)
 	})
 }
@@ -103,7 +135,7 @@ func (p *plan) moves() (moves []coord.Move) {
 		case len(candidates) == 0:
 			p.block(id, "no other broker has space for it below disk-warn")
 		default:
-			replicas := p.replace(p.image.Partition(id).Assigned(), candidates, p.image.TopicByID(id.Topic).Config.LeaderRack)
+			replicas := p.replace(p.image.Partition(id).Assigned(), p.source(id), candidates, p.image.TopicByID(id.Topic).Config.LeaderRack)
 			to := replicas[len(replicas)-1]
 			p.space[to] -= size
 			p.added[to]++
@@ -113,22 +145,24 @@ func (p *plan) moves() (moves []coord.Move) {
 	return moves
 }
 
-// replace returns nodes without the broker that is gone, and with the best candidate
+// replace returns nodes without from, and with the best candidate
 // last: one in leaderRack if nodes has none, else in the least used rack, with the fewest replicas.
-func (p *plan) replace(nodes []wire.NodeID, candidates []*coord.Broker, leaderRack string) []wire.NodeID {
-	staying := slices.DeleteFunc(slices.Clone(nodes), func(n wire.NodeID) bool { return n == p.gone })
-	racks := map[string]int{}
-	for _, node := range staying {
-		if b := p.image.Broker(node); b != nil {
-			racks[b.Rack]++
-		}
-	}
+func (p *plan) replace(nodes []wire.NodeID, from wire.NodeID, candidates []*coord.Broker, leaderRack string) []wire.NodeID {
+	staying := without(nodes, from)
+	racks := byRack(p.image, staying)
 	if leaderRack != "" && racks[leaderRack] == 0 {
 		racks[leaderRack] = -1
 	}
 	best := slices.MinFunc(candidates, func(a, b *coord.Broker) int { return cmp.Or(racks[a.Rack]-racks[b.Rack], p.load(a)-p.load(b)) })
 	return append(staying, best.Node)
 }
+
+func without(nodes []wire.NodeID, node wire.NodeID) []wire.NodeID {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n wire.NodeID) bool { return n == node })
+}
+
+// automatic reports whether the round's commands may say that they are the cluster's own.
+func (p *plan) automatic() bool { return p.image.Level() >= coord.Level4 }
 
 // voters returns the voters to change to, or nil.
 func (p *plan) voters(current []wire.NodeID) []wire.NodeID {
@@ -140,7 +174,7 @@ func (p *plan) voters(current []wire.NodeID) []wire.NodeID {
 		p.findings = append(p.findings, blocked("node %d keeps its vote: no other broker can take it", p.gone))
 		return nil
 	}
-	return p.replace(current, candidates, "")
+	return p.replace(current, p.gone, candidates, "")
 }
 
 // outdated reports whether image has changed in a way that the moves would undo or ignore.

@@ -78,7 +78,7 @@ func (a *archiver) keyOfHead(topic string, generation int64, version wire.Offset
 func portableSettings(t *coord.Topic) (settings []wire.Setting) {
 	known := coord.TopicSettings()
 	for n, s := range t.Config.Settings() {
-		if s.Value != known[n].Default || slices.Contains(t.Settings, s) {
+		if s.Key != coord.KeyMinRacks && (s.Value != known[n].Default || slices.Contains(t.Settings, s)) {
 			settings = append(settings, s)
 		}
 	}

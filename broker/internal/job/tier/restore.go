@@ -88,7 +88,7 @@ func restoredSettings(stored, given []wire.Setting) ([]wire.Setting, error) {
 		return nil, wire.Errorf(wire.CodeInvalidSetting, "a restored topic keeps tier=on")
 	}
 	stored = slices.DeleteFunc(stored, func(s wire.Setting) bool {
-		return s.Key == "min.insync.replicas" || s.Key == coord.KeyMinRacks || s.Key == "pool" || s.Key == "leader.rack" || s.Key == "mirror.role" ||
+		return s.Key == "min.insync.replicas" || s.Key == "pool" || s.Key == "leader.rack" || s.Key == "mirror.role" ||
 			slices.ContainsFunc(given, func(g wire.Setting) bool { return kafkaconfig.NativeKey(g.Key) == s.Key })
 	})
 	return append(stored, given...), nil

@@ -35,9 +35,9 @@ func address(b *coord.Broker) (protocol.Broker, bool) {
 
 // brokers lists the live brokers other than except. Any of them takes admin requests,
 // so the first is named as the controller.
-func brokers(image *coord.Image, except wire.NodeID) (all []protocol.Broker, controller int32) {
+func brokers(image *coord.Image, except ...wire.NodeID) (all []protocol.Broker, controller int32) {
 	for _, b := range image.Brokers() {
-		if e, ok := endpoint(b); ok && b.Node != except && image.Listed(b) {
+		if e, ok := endpoint(b); ok && !slices.Contains(except, b.Node) && image.Listed(b) {
 			all = append(all, e)
 		}
 	}
@@ -85,6 +85,26 @@ func (h *metadataHandler) hidden(topics []*coord.Topic) wire.NodeID {
 		}
 	}
 	return hidden
+}
+
+// hiddenSite is hidden for a rack that is cut off as a whole. Its brokers would otherwise
+// refer a client to each other.
+func (h *metadataHandler) hiddenSite(topics []*coord.Topic) (site []wire.NodeID) {
+	image := h.image()
+	rack := image.Rack(h.node)
+	stretched := func(t *coord.Topic) bool { return len(image.RemoteReplicas(t, t.States[0], rack)) > 0 }
+	if !h.replicas.IsolatedWith(func(n wire.NodeID) bool { return image.Rack(n) == rack }) || !slices.ContainsFunc(topics, stretched) {
+		return nil
+	}
+	for _, b := range image.Brokers() {
+		if b.Rack == rack {
+			site = append(site, b.Node)
+		}
+	}
+	if others, _ := brokers(image, site...); len(others) == 0 {
+		return nil
+	}
+	return site
 }
 
 func (h *metadataHandler) describeCluster(req *protocol.DescribeClusterRequest) *protocol.DescribeClusterResponse {
@@ -136,7 +156,7 @@ func (h *metadataHandler) metadata(req *protocol.MetadataRequest) *protocol.Meta
 			topics, seen[t.ID] = append(topics, t), true
 		}
 	}
-	resp.Brokers, resp.Controller = brokers(h.image(), h.hidden(topics))
+	resp.Brokers, resp.Controller = brokers(h.image(), append(h.hiddenSite(topics), h.hidden(topics))...)
 	live := nodeSet(resp.Brokers)
 	for _, t := range topics {
 		m := h.topicMetadata(t, live)

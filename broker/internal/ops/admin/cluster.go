@@ -96,6 +96,11 @@ func addNode(resp *wire.DescribeClusterResponse, image *coord.Image, q *query, v
 			n.Dirs = append(n.Dirs, wire.DirDescription{ID: d.ID, Path: d.Path, Failed: d.Failed, Replicas: int32(image.Hosted(d.ID)), Bytes: -1, Free: -1})
 		}
 	}
+	if b.Witness() { // so that no version of `cluster rebalance` plans a replica for it
+		for at := range n.Dirs {
+			n.Dirs[at].Free = 0
+		}
+	}
 	resp.Offline += q.response.Offline
 	if !n.Up && q.err != nil {
 		resp.Offline += n.Leaders // no controller has moved them yet

@@ -40,22 +40,23 @@ func page(image *coord.Image, req *wire.ListPartitionsRequest) *wire.ListPartiti
 		for n, p := range t.States {
 			switch id := (wire.PartitionID{Topic: t.ID, Partition: int32(n)}); {
 			case t.ID == req.From.Topic && id.Partition < req.From.Partition:
-			case req.Filter == wire.UnhealthyPartition && !p.UnderReplicated():
+			case req.Filter == wire.UnhealthyPartition && !p.UnderReplicated() && image.CanCommit(t, p, p.ISR):
 			case req.Filter == wire.MovingPartition && !p.Moving():
 			case len(resp.Partitions) == pageSize:
 				resp.Next = id
 				return resp
 			default:
-				resp.Partitions = append(resp.Partitions, status(t, id, p))
+				resp.Partitions = append(resp.Partitions, status(image, t, id, p))
 			}
 		}
 	}
 	return resp
 }
 
-func status(t *coord.Topic, id wire.PartitionID, p *coord.Partition) wire.PartitionStatus {
+func status(image *coord.Image, t *coord.Topic, id wire.PartitionID, p *coord.Partition) wire.PartitionStatus {
 	s := wire.PartitionStatus{
 		ID: id, Topic: t.Name, Pool: t.Config.Pool, Leader: p.Leader, Epoch: p.LeaderEpoch, MinISR: int16(t.Config.MinISR),
+		LeaderRack: t.Config.LeaderRack, MinRacks: int16(t.MinRacks(p)), TooFewRacks: !image.Spans(p.ISR, t.MinRacks(p)),
 		ISR: p.ISR, ELR: p.ELR, LastKnown: p.LastKnown, Target: p.Target, Adding: p.Adding, LossEpoch: p.LossEpoch, LossOffset: p.LossOffset,
 	}
 	for n, node := range p.Replicas {
