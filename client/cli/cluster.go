@@ -120,16 +120,25 @@ Exits with 10 while there is a problem; warnings do not change the exit code.
 
   teralog cluster health --watch
   teralog cluster health --exit-when-healthy    # between the steps of a rolling restart
+  teralog cluster health --without-rack b       # exits with 10 if its loss would stop anything
 `, out)
 	watch := f.Bool("watch", false, "keep running and print each change")
 	until := f.Bool("exit-when-healthy", false, "watch until the cluster is healthy")
-	var ignored list
+	var ignored, racks, nodes list
+	f.Var(&racks, "without-rack", "say instead what would stop without this rack; may be repeated")
+	f.Var(&nodes, "without-node", "say instead what would stop without these nodes")
 	f.Var(&ignored, "ignore", "kinds of problems that count only as warnings, such as mirror_failed")
 	f.alias("watch", "w")
 	f.alias("exit-when-healthy", "wait")
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
 		var shown healthReport
 		watching := *watch || *until
+		if len(racks)+len(nodes) > 0 {
+			if watching || len(ignored) > 0 {
+				return usageError("--without-rack and --without-node exclude --watch, --exit-when-healthy and --ignore")
+			}
+			return predictOutage(ctx, c, f, racks, nodes)
+		}
 		return pollUntil(ctx, func() (bool, error) {
 			resp, err := c.Health(ctx)
 			if err != nil && *watch && ctx.Err() == nil {

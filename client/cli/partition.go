@@ -75,6 +75,8 @@ func replicationState(p wire.PartitionStatus) string {
 		return "offline"
 	case len(p.ISR) < int(p.MinISR):
 		return "below-min-isr"
+	case p.TooFewRacks:
+		return "below-min-racks"
 	case len(p.ISR) < len(p.Replicas)-len(p.Adding):
 		return "under-replicated"
 	case isMoving(p):

@@ -14,6 +14,7 @@ func spreadLeaders(brokers []*broker, partitions []*partition, internal bool) {
 	led := leaderships{}
 	for _, p := range partitions {
 		if p.internal() == internal && len(p.replicas) > 0 {
+			p.preferLeaderRack()
 			led[p.replicas[0]] = append(led[p.replicas[0]], p)
 		}
 	}
@@ -32,7 +33,7 @@ func (led leaderships) shed(from *broker) bool {
 	for queue := []*broker{from}; len(queue) > 0; queue = queue[1:] {
 		for _, p := range led[queue[0]] {
 			for _, b := range p.replicas {
-				if _, seen := via[b]; seen || !p.movable || !b.available() {
+				if _, seen := via[b]; seen || !p.movable || !p.mayLead(b) {
 					continue
 				}
 				via[b], queue = p, append(queue, b)

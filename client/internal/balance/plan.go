@@ -28,7 +28,9 @@ type broker struct {
 	bin
 }
 
-func (b *broker) available() bool { return b.Up && !b.Draining && !b.Leaving }
+func (b *broker) available() bool {
+	return b.Up && !b.Draining && !b.Leaving && b.Pool != wire.WitnessPool
+}
 
 func (p *partition) internal() bool { return p.ID.Topic < wire.FirstUserTopic }
 
@@ -39,6 +41,7 @@ func Plan(nodes []wire.NodeDescription, statuses []wire.PartitionStatus) (moves 
 	for _, p := range partitions {
 		if p.movable {
 			p.fixPlacement(brokers)
+			p.enterLeaderRack(brokers)
 		}
 	}
 	for _, pool := range pools(brokers) {
@@ -48,7 +51,7 @@ func Plan(nodes []wire.NodeDescription, statuses []wire.PartitionStatus) (moves 
 	spreadLeaders(brokers, partitions, true)
 	for _, p := range partitions {
 		same := slices.EqualFunc(p.replicas, p.Replicas, func(b *broker, r wire.ReplicaStatus) bool { return b.ID == r.Node })
-		if p.movable && (!same || p.replicas[0].ID != p.Leader && p.replicas[0].available()) {
+		if p.movable && p.spansRacks(nil, nil) && (!same || p.replicas[0].ID != p.Leader && p.replicas[0].available()) {
 			m := wire.PartitionMove{ID: p.ID}
 			for _, b := range p.replicas {
 				m.Replicas = append(m.Replicas, b.ID)
@@ -109,6 +112,9 @@ func (p *partition) misplacement(current, b *broker) (score int) {
 	if !p.internal() && b.Pool != p.Pool {
 		return len(p.replicas)
 	}
+	if b.Rack == "" && p.MinRacks > 1 {
+		return len(p.replicas) - 1 // it counts for no rack
+	}
 	for _, other := range p.replicas {
 		if other != current && other.Rack == b.Rack {
 			score++
@@ -119,7 +125,7 @@ func (p *partition) misplacement(current, b *broker) (score int) {
 
 func (p *partition) mayMove(from, to *broker) bool {
 	return !slices.Contains(p.replicas, to) && (p.internal() || to.Pool == p.Pool) &&
-		p.misplacement(from, to) <= p.misplacement(from, from) && to.fits(p)
+		p.misplacement(from, to) <= p.misplacement(from, from) && p.keepsRacks(from, to) && to.fits(p)
 }
 
 // fits reports whether the broker's free space, if known, takes p as well.
