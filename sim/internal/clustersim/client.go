@@ -141,6 +141,9 @@ func (c *cluster) createTopic(name string, partitions int32, settings []string, 
 		values[key] = value
 	}
 	req, resp := &wire.CreateTopicRequest{Request: c.newID(), Name: name, Partitions: partitions, Replication: int16(min(len(c.nodes), 3))}, new(wire.CreateTopicResponse)
+	if c.layout != "" {
+		req.Replication = 0 // the cluster knows what its sites need
+	}
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		req.Settings = append(req.Settings, wire.Setting{Key: key, Value: values[key]})
 	}

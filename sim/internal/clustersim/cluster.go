@@ -74,6 +74,7 @@ var Rare = []string{
 	"follower truncated", "kill", "last-known election", "one-way partition", "pause", "power cut", "wipe",
 	"unclean election", "damage with a blackout", "damage in a compacted log", "damage in an internal log", "coordinator log compacted",
 	"slow broker demoted", "faults with a demoted slow broker",
+	"sites cut", "site lost after a cut", "site isolated", "sites under random faults",
 	"disk rolled back", "clone refused",
 	"group offsets deleted", "commit after a failback", "standby took over", "mirrored topic grown", "lookup by time checked",
 	"Kafka promotion refused", "Kafka source promoted under faults", "gap in a copy of Kafka",
@@ -87,6 +88,7 @@ type cluster struct {
 	nodes  []*node    // node n is nodes[n-1]
 	sites  []*cluster // the others in its world
 	voters int
+	layout layout       // "" unless it is stretched over sites; see runRacks
 	image  *coord.Image // the newest that any broker has applied
 	healed bool
 
@@ -129,6 +131,9 @@ func Run(seed uint64, trace io.Writer) world.Report {
 	}
 	if c.OneIn("plan slow", 32) {
 		return runSlow(seed, trace)
+	}
+	if c.OneIn("plan racks", 24) {
+		return runRacks(seed, trace)
 	}
 	size := []struct{ nodes, voters int }{{3, 3}, {3, 3}, {3, 3}, {3, 3}, {5, 3}, {5, 5}}[c.Rand("plan").IntN(6)]
 	c.lasting = c.OneIn("plan lasting", 8)

@@ -18,6 +18,8 @@ type invariants struct {
 	dropped   map[replicaID]wire.UUID // the directory that a moved replica has left
 	misplaced map[replicaID]bool      // it was then moved back, into another directory
 	relocated []replicaID             // had a move between their broker's directories
+
+	onTwoRacks bool // min.insync.racks has been 2 since the first record
 }
 
 func newInvariants(c *cluster) invariants {
@@ -123,6 +125,7 @@ func (inv *invariants) mayOrphan(n wire.NodeID, folder string) bool {
 func (inv *invariants) noteCommitted(id wire.PartitionID, end wire.Offset, epoch wire.Epoch) {
 	if old := inv.committed[id]; end > old.end || inv.c.losses.mayHaveLost(id, old) {
 		inv.committed[id] = commit{end, epoch}
+		inv.checkTwoRacks(id, commit{end, epoch})
 		inv.checkCandidates(id)
 	}
 }

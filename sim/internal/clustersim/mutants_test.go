@@ -124,3 +124,9 @@ func TestStaleRecoveryMutants(t *testing.T) {
 	mutants := []string{"store not fenced", "recovery follows an abandoned store", "lost records not quarantined"}
 	findMutants(t, mutants, runStaleRecovery)
 }
+
+func TestRackMutants(t *testing.T) {
+	findMutants(t, []string{"commit on one rack", "eligibility ignores racks", "internal topics ignore racks"}, runSiteLoss)
+	findMutants(t, []string{"racks lowered before the verdict", "leaders pick their own side", "side chosen afresh"}, runSiteCut)
+	findMutants(t, []string{"voters stay in one rack", "replicas stay displaced"}, runRackReturn)
+}

@@ -89,7 +89,7 @@ func address(id wire.NodeID, port int) string { return fmt.Sprintf("n%d:%d", id,
 
 func (n *node) config() broker.Config {
 	config := broker.DefaultConfig()
-	config.Rack = rackOf(n.id)
+	config.Rack = n.c.rackOf(n.id)
 	config.Audit = runs[*audits](n.c)
 	config.Node, config.DataDirs, config.Reserve = n.id, []string{dataDir}, 64<<10
 	config.Journal = []int64{0, 16 << 10, 64 << 10, 64 << 10, 256 << 10, 256 << 10, 1 << 20}[n.c.Seed%7]

@@ -6,13 +6,18 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// rackOf gives each broker a rack of its own.
-func rackOf(n wire.NodeID) string { return fmt.Sprint("rack", n) }
+// rackOf gives each broker a rack of its own, unless the cluster has a layout.
+func (c *cluster) rackOf(n wire.NodeID) string {
+	if c.layout != "" {
+		return string(c.layout[n-1])
+	}
+	return fmt.Sprint("rack", n)
+}
 
 // maybeInRack lets every other client read from the followers on one broker.
 func (cl *client) maybeInRack() *client {
 	if !cl.c.standalone() && cl.c.OneIn("racks", 2) {
-		cl.rack, cl.referred = rackOf(1+wire.NodeID(cl.c.Rand("racks").IntN(3))), map[wire.PartitionID]wire.NodeID{}
+		cl.rack, cl.referred = cl.c.rackOf(1+wire.NodeID(cl.c.Rand("racks").IntN(3))), map[wire.PartitionID]wire.NodeID{}
 	}
 	return cl
 }

@@ -27,6 +27,8 @@ func ServeBroker(ctx context.Context, args []string, in io.Reader, out, notes io
 	f.StringVar(&c.HTTP, "http", "", "")
 	f.StringVar(&c.ReplicaListen, "replica-listen", "", "")
 	f.StringVar(&c.KafkaListen, "kafka-listen", "", "")
+	f.StringVar(&c.Rack, "rack", "", "")
+	f.BoolVar(&c.Witness, "witness", false, "")
 	f.Int64Var(&c.Reserve, "reserve", c.Reserve, "")
 	id := f.Int("node", int(c.Node), "")
 	f.Func("peer", "peer address of the next node, from node 1", func(addr string) error {

@@ -36,6 +36,9 @@ func (t *torture) faults() []*fault {
 	if t.selected != nil {
 		return t.selected
 	}
+	if t.sites > 0 {
+		return slices.Concat(clusterFaults, siteFaults)
+	}
 	if t.clustered() {
 		return clusterFaults
 	}
@@ -201,7 +204,7 @@ func (t *torture) powerOffCluster(ctx context.Context) error {
 	return t.restartAfterLoss(ctx, func() error { return nil })
 }
 
-// compareReplicas expects three identical logs of each partition without retention.
+// compareReplicas expects identical logs of each partition without retention.
 func (t *torture) compareReplicas() error {
 	for _, topic := range t.l.topics[:3] {
 		for p := range topic.partitions {
@@ -219,7 +222,7 @@ func (t *torture) compareReplicas() error {
 					sums = append(sums, fmt.Sprintf("%.8x", sum.Sum(nil)))
 				}
 			}
-			if len(sums) != 3 || sums[0] != sums[1] || sums[0] != sums[2] {
+			if len(sums) != t.replication() || slices.Min(sums) != slices.Max(sums) {
 				return fmt.Errorf("the replicas of %s/%d differ: checksums %v", topic.name, p, sums)
 			}
 		}

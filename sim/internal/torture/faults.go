@@ -48,7 +48,7 @@ func selectFaults(list string, from []*fault) (selected []*fault, err error) {
 	}
 	for _, name := range names {
 		if !slices.Contains(known, name) {
-			return nil, fmt.Errorf("unknown fault %q; with this number of nodes, choose from %s", name, strings.Join(known, ", "))
+			return nil, fmt.Errorf("unknown fault %q; with this number of nodes and sites, choose from %s", name, strings.Join(known, ", "))
 		}
 	}
 	return selected, nil
@@ -265,6 +265,9 @@ func (t *torture) failFsync(ctx context.Context) error {
 // exitOnFsync fails one fsync and waits for the broker to exit.
 func (t *torture) exitOnFsync(ctx context.Context) error {
 	where := []string{"/topics/", "/metadata/", "/kept-sync/", "/journal-"}[t.rnd.IntN(4)]
+	if t.rack == witnessRack {
+		where = "/metadata/" // it writes nothing else
+	}
 	if err := t.tell("fail %s", where); err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"flag"
 	"io"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -39,3 +40,19 @@ func TestSlowBrokerMutants(t *testing.T) {
 		t.Fatalf("got %v, want a slow broker that is still in the ISR", err)
 	}
 }
+
+// With min.insync.racks ignored, one site acknowledges alone during the cut, and takes those records with it.
+func TestSiteMutants(t *testing.T) {
+	if !*siteMutants {
+		t.Skip("takes a minute; needs -site-mutants")
+	}
+	t.Setenv("TERALOG_MUTANT", "commit on one rack")
+	args := []string{"--sites", "2", "--faults", "site-cut-and-loss", "--workloads", "none", "--minutes", "0.1", "--dir", t.TempDir()}
+	err := Run(t.Context(), args, nil, io.Discard, io.Discard)
+	if err == nil || !regexp.MustCompile(`records are gone|TRUNCATED|OUT_OF_ORDER|has record \d+ at offset`).MatchString(err.Error()) {
+		t.Fatalf("got %v, want a loss of records", err)
+	}
+	t.Log(err)
+}
+
+var siteMutants = flag.Bool("site-mutants", false, "run TestSiteMutants")

@@ -21,6 +21,7 @@ type node struct {
 	dir            string
 	addr, peer     string
 	replica, kafka string // only in a cluster
+	rack           string // only with --sites
 	seed           uint64
 	args           []string // of every start
 	flags          []string // of the next start only

@@ -40,6 +40,11 @@ func (r *TortureReport) report(out io.Writer, asJSON bool, faults []*fault) erro
 	for _, k := range faults {
 		row(k.kind, "%d times, recovered after %.1f s at most", r.Faults[k.kind], r.Longest[k.kind])
 	}
+	for _, k := range siteFaults {
+		if stalls, ok := r.Stalls[k.kind]; ok {
+			row("writes stopped", "%.1f s at most after a %s", stalls["produce"], k.kind)
+		}
+	}
 	var kinds []string
 	for _, k := range hostileKinds {
 		kinds = append(kinds, fmt.Sprintf("%s %d", k.name, r.Hostile[k.name]))
@@ -74,7 +79,7 @@ func (r *TortureReport) addStalls(fault string, stalls map[string]time.Duration)
 // writeStalls writes a row for each lasting fault, with a column for each workload.
 func (r *TortureReport) writeStalls(w io.Writer) {
 	var columns []string
-	for _, f := range lastingFaults {
+	for _, f := range slices.Concat(lastingFaults, siteFaults) {
 		stalls := r.Stalls[f.kind]
 		if len(stalls) == 0 {
 			continue

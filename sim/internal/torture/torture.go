@@ -49,6 +49,8 @@ keeps the files. Root is not needed: faults are injected inside the brokers.
 
 Flags:
   --nodes N     brokers: 1, or 3 to 9 with three replicas of each partition (default 1)
+  --sites N     stretch the cluster over 3 sites, or 2 and a witness (5 brokers), with
+                min.insync.racks=2; adds site-cut, site-loss and site-cut-and-loss
   --workloads W additional workloads: all (default), none, or a list from
                 groups,handlers,bank,delays,compaction
   --faults F    all (default), lasting, or a list such as kill,full-disk,power-cut
@@ -77,6 +79,7 @@ type torture struct {
 	*node              // the target of the current fault
 	nodes   []*node
 	size    int            // of nodes
+	sites   int            // 0: the nodes have no racks
 	admin   *client.Client // its callbacks never wait for the history
 	extra   []*runningWorkload
 	h       *history
@@ -104,6 +107,7 @@ func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) 
 	f.Uint64Var(&t.seed, "seed", 1, "")
 	f.StringVar(&t.dir, "dir", "", "")
 	f.IntVar(&t.size, "nodes", 1, "")
+	f.IntVar(&t.sites, "sites", 0, "")
 	f.Func("kafka-load", "", func(name string) (err error) {
 		t.kafkaLoad.program, err = exec.LookPath(name)
 		return err
@@ -113,6 +117,11 @@ func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) 
 	asJSON := output.Flag(f)
 	if run, err := output.Parse(f, args, out, tortureHelp); !run {
 		return err
+	}
+	nodesGiven := false
+	f.Visit(func(given *flag.Flag) { nodesGiven = nodesGiven || given.Name == "nodes" })
+	if err := t.checkSites(nodesGiven); err != nil {
+		return exitcode.Misuse(err)
 	}
 	if t.records == 0 {
 		t.records = max(1000, int64(t.minutes*t.recordsPerMinute()))
@@ -175,6 +184,7 @@ func (t *torture) run(ctx context.Context) (err error) {
 	if t.nodes, err = newNodes(t.dir, t.size, t.seed); err != nil {
 		return err
 	}
+	t.assignRacks()
 	t.node, t.clients = t.nodes[0], &faultDialer{Dialer: new(net.Dialer)}
 	defer killAll(t.nodes)
 	if t.admin, err = dial(addrs(t.nodes)...); err != nil {
@@ -182,6 +192,9 @@ func (t *torture) run(ctx context.Context) (err error) {
 	}
 	defer t.admin.Close()
 	if err := t.startAll(ctx); err != nil {
+		return err
+	}
+	if err := t.setMinRacks(ctx, 2); err != nil {
 		return err
 	}
 	if err := t.begin(ctx); err != nil {
