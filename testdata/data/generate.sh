@@ -147,7 +147,7 @@ if ((level >= 4)); then
 	"$bin" partition transfer-leader synced/0
 	kill -9 "${pids[@]}" # for elections among replicas that may be copies
 	wait
-	racks=([1]=a [2]=a [3]=b)
+	racks=([1]=a [2]=b [3]=a)
 	start_all
 	sleep 10
 	if ((nodes >= 3)); then # the demotion of a slow broker, and its end
@@ -161,9 +161,9 @@ if ((level >= 4)); then
 	if ((nodes >= 3)); then
 		"$bin" topic defaults -c min.insync.racks=1
 		"$bin" topic create stretched -c min.insync.racks=2
-		"$bin" node drain 3 # so that both replicas go to rack a
+		"$bin" node drain 2 # so that both replicas go to rack a
 		"$bin" topic create displaced -r 2
-		"$bin" node undrain 3
+		"$bin" node undrain 2
 	fi
 	"$bin" topic create journaled -c flush=sync
 	for first in $(seq 0 10 90); do seq "$first" $((first + 9)) | "$bin" produce journaled -q; done
