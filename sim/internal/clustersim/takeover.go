@@ -21,6 +21,7 @@ type takeover struct {
 	topic, later wire.TopicID // in the source; later is a delay topic for topic
 	clerks       []*clerk
 	working      int
+	planned      bool
 	lost         bool
 	promoted     bool
 }
@@ -51,10 +52,11 @@ func (w *takeover) start() {
 	if c.OneIn("plan takeover", 3) {
 		settings = append(settings, "cleanup.policy=compact")
 	}
+	name := []string{"later", movedTopic}[c.Rand("plan takeover").IntN(2)] // the mirror names only the second
 	kinds := []wire.CoordinatorKind{wire.GroupCoordinator, wire.TxnCoordinator, wire.DelayCoordinator}
 	c.await("the source is being prepared", func(done func()) {
 		source.createTopic(mirroredTopic, orderPartitions, settings, func(topic wire.TopicID) {
-			source.createTopic("later", orderPartitions, []string{"delay.target=" + mirroredTopic}, func(later wire.TopicID) {
+			source.createTopic(name, orderPartitions, []string{"delay.target=" + mirroredTopic}, func(later wire.TopicID) {
 				w.topic, w.later = topic, later
 				source.newClient().createCoordinators(kinds, done)
 			})
@@ -85,7 +87,7 @@ func (w *takeover) awaitCut(done func()) {
 // times a planned promotion is under way. The source keeps running, and delivers its delayed records.
 func (w *takeover) loseSource() {
 	c := w.c
-	if c.OneIn("plan takeover", 4) {
+	if w.planned = c.OneIn("plan takeover", 4); w.planned {
 		req := &wire.AlterMirrorRequest{Action: wire.MirrorPromote, Spec: wire.MirrorSpec{Name: mirroredTopic}}
 		c.newClient().callAny(req, new(wire.AlterMirrorResponse), func(error) {})
 		c.Run(c.Now.Mono + c.Between("takeover", 0, 3*time.Second))
@@ -110,7 +112,8 @@ func (w *takeover) unsettled() string {
 func (w *takeover) check() {
 	c, source := w.c, w.source
 	offsets := w.offsets(c)
-	if c.OneIn("plan takeover", 3) { // else time-outs are pending at the failback
+	complete := !w.planned || source.image.Topic(movedTopic) != nil // else the delay topic may hold some until the failback
+	if complete && c.OneIn("plan takeover", 3) {                    // else time-outs are pending at the failback
 		w.checkOrders(c, offsets)
 	}
 	back := false

@@ -15,8 +15,8 @@ import (
 type Mirrors interface {
 	// CheckImport fails unless the mirror is still at the step that sent req.
 	CheckImport(image *coord.Image, req *wire.ImportDelaysRequest) error
-	// VoidsDelays reports whether a failback has yet to quarantine the delayed records of a copy.
-	VoidsDelays(image *coord.Image, topic string) bool
+	// VoidsDelays returns which delayed records of a copy a failback has yet to quarantine.
+	VoidsDelays(image *coord.Image, topic string) delay.Void
 	// CopyOf returns the local copy of another cluster's topic, or nil.
 	CopyOf(image *coord.Image, source wire.TopicID) *coord.Topic
 }
@@ -25,7 +25,9 @@ func (d *Delays) mirroring(id wire.PartitionID) (m delay.Mirroring) {
 	image := d.node.Image()
 	if t := image.TopicByID(id.Topic); t != nil {
 		m.Role = t.Config.Mirror
-		m.Void = m.Role == coord.MirrorTarget && d.mirrors.VoidsDelays(image, t.Name)
+		if m.Role == coord.MirrorTarget {
+			m.Void = d.mirrors.VoidsDelays(image, t.Name)
+		}
 	}
 	m.Failback, _ = image.Rewind(id)
 	return m

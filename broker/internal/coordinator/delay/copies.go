@@ -158,7 +158,7 @@ func (m copies) dropUnused(t *target) {
 func (c *Coordinator) Activate(id wire.PartitionID, spans []Span, fence func() error, done func(more bool, err error)) {
 	more := false
 	c.forMirror(c.Shard(id), fence, func(m copies) error {
-		if c.config.Mirroring(id).Void {
+		if c.config.Mirroring(id).Void != VoidNone {
 			return errNotVoid
 		}
 		t, byPage := m.target(id), map[int64][]Span{}

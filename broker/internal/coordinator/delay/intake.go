@@ -247,7 +247,7 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 		return fmt.Errorf("read offset %d: %w", st.next.offset, r.Code)
 	}
 	frozen := m.frozen(in.TargetPartition())
-	if part := m.c.config.Mirroring(in.TargetPartition()); part.Void {
+	if part := m.c.config.Mirroring(in.TargetPartition()); part.Void == VoidAll {
 		frozen = nil
 		in.voiding.observe(part.Failback, st.next.offset, r)
 	}

@@ -35,7 +35,7 @@ var (
 type Mirroring struct {
 	Role     coord.MirrorRole
 	Failback wire.Epoch // the leader epoch that began the latest one; 0: none
-	Void     bool       // that failback has yet to quarantine the pending records
+	Void     Void
 }
 
 // frozen returns why only a move may change a target's records, or nil. Once it is
@@ -180,7 +180,7 @@ func (m *machine) first(t *target) (records []wire.MovedDelay, err error) {
 func (c *Coordinator) Import(req *wire.ImportDelaysRequest, fence func() error, done func(error)) {
 	c.shards.DoAt(c.Shard(req.Target), func(m *machine) {
 		es, err := movedEntries(req.Records)
-		if c.config.Mirroring(req.Target).Void {
+		if c.config.Mirroring(req.Target).Void != VoidNone {
 			err = errNotVoid
 		}
 		if err = cmp.Or(err, fence()); err == nil {

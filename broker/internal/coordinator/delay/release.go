@@ -114,7 +114,7 @@ func (m *machine) send(t *target) {
 		m.retry(t, errNoLeader)
 		return
 	}
-	if m.c.config.Mirroring(t.id).Void { // a slow request could outlast the failback
+	if m.c.config.Mirroring(t.id).Void != VoidNone { // a slow request could outlast the failback
 		m.retry(t, errMirrored)
 		return
 	}

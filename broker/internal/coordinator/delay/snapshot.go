@@ -35,6 +35,7 @@ type Backlog struct {
 	FirstSerial   int64
 	MaxBatchBytes int
 	Writer        Writer
+	Sealed        bool // the target is, so the backlog only grows
 }
 
 // A Snapshot is the state of some topics in one shard.
@@ -98,11 +99,11 @@ func (t *target) describe(pages map[wire.Offset]*page, authorize func(Writer, wi
 	return d
 }
 
-// backlogs leaves out the routes whose records are to stay in their delay topic.
+// backlogs leaves out the routes whose records may not be delivered.
 func (s *intakes) backlogs(routes []Route) (all []Backlog, err error) {
 	m, config := s.m, &s.m.c.config
 	for _, r := range routes {
-		if m.c.Shard(r.TargetPartition()) != m.shard.Partition() || m.frozen(r.TargetPartition()) != nil {
+		if m.c.Shard(r.TargetPartition()) != m.shard.Partition() {
 			continue
 		}
 		b := Backlog{Route: r, FirstSerial: int64(m.nextOffset())*wire.MaxScheduleRecords + int64(len(all))*maxBacklogBytes}
@@ -112,6 +113,7 @@ func (s *intakes) backlogs(routes []Route) (all []Backlog, err error) {
 		if !r.mayTake(config.Topics.Image()) {
 			return nil, wire.Errorf(wire.CodeBusy, "a delay topic is new, or is changing its target")
 		}
+		b.Sealed = m.frozen(r.TargetPartition()) != nil
 		if in := s.all[r]; in != nil {
 			b.From = in.stored.offset
 		}

@@ -9,9 +9,16 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// After a forced promotion the standby owns the delayed records of its cut. At the failback
-// the old source must deliver none of its own, so they are void. That includes the ones that
-// are still in delay topics, which are taken first.
+// Void says which of an old source's delayed records a failback has yet to quarantine. After a
+// forced promotion the standby owns those of its cut, so the old source must deliver none of its own.
+type Void uint8
+
+// The values are stored.
+const (
+	VoidNone    Void = iota
+	VoidPending      // the promotion began as a planned one, which leaves delay topics alone
+	VoidAll          // also those that are still in delay topics, which are taken first
+)
 
 var errVoidIntake = wire.Errorf(wire.CodeBusy, "a delay topic still holds earlier records, perhaps behind an open transaction")
 
@@ -19,7 +26,7 @@ var errVoidIntake = wire.Errorf(wire.CodeBusy, "a delay topic still holds earlie
 // while done reports more.
 func (c *Coordinator) Quarantine(id wire.PartitionID, done func(more bool, err error)) {
 	fence := func() error {
-		if !c.config.Mirroring(id).Void {
+		if c.config.Mirroring(id).Void == VoidNone {
 			return wire.Errorf(wire.CodeBusy, "the delay coordinator does not know of the failback")
 		}
 		return nil
@@ -118,7 +125,7 @@ func (v *voiding) observe(failback wire.Epoch, from wire.Offset, r *wire.FetchRe
 // checkVoided fails while a delay topic may have void records for the target.
 func (s *intakes) checkVoided(id wire.PartitionID) error {
 	config := &s.m.c.config
-	if config.Topics == nil {
+	if config.Topics == nil || config.Mirroring(id).Void != VoidAll {
 		return nil
 	}
 	for _, r := range config.Topics.Routes(s.m.shard.Partition()) {

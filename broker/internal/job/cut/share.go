@@ -350,6 +350,9 @@ func (h *share) noteUntaken(co *task.Coro, b delay.Backlog) error {
 	pieces, err := task.Await(co, func(done func([][]wire.MovedDelay, error)) {
 		h.s.disk.Submit(func() { done(h.s.delays().Untaken(b, read)) }, func() { done(nil, task.ErrPanic) })
 	})
+	if err == delay.ErrBacklog && b.Sealed {
+		return nil // a planned promotion waits for this cut, and leaves such records in the source
+	}
 	for _, records := range pieces {
 		h.parts = append(h.parts, Part{Kind: UntakenPart, Topic: b.Target, Partition: b.Source.Partition, Untaken: records})
 	}

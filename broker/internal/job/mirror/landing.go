@@ -106,7 +106,14 @@ func (x landing) commitOffsets(co *task.Coro) error {
 // activate makes the base's delayed records pending. They stay frozen until their topic is writable.
 func (x landing) activate(co *task.Coro) error {
 	return each(co, x.topics(), func(co *task.Coro, t landingTopic) error {
+		on, ok := landedOf(x.k.s.Image(), x.r.id, t.topic)
+		if !ok {
+			return errWait
+		}
 		return each(co, t.at.Parts, func(co *task.Coro, p *cut.Part) error {
+			if p.Kind == cut.UntakenPart && on.Sealed { // a planned promotion cannot delete them from the source
+				return nil
+			}
 			return about(fmt.Sprintf("delayed records of %s/%d", t.topic.Name, p.Partition), x.activatePart(co, t.at, p))
 		})
 	})

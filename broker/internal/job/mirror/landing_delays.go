@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
@@ -29,19 +30,25 @@ func (h handover) awaitCut(*task.Coro) error {
 	return nil
 }
 
-// tookDelays reports whether a forced promotion has taken over the delayed records of a topic,
-// which is now the source's.
-func tookDelays(mirrors []wire.MirrorStatus, source wire.TopicMeta) bool {
-	return !mem.Mutant("failback keeps delayed records") && slices.ContainsFunc(mirrors, func(m wire.MirrorStatus) bool {
-		t := cutTopic(&m.Cut, source.Name)
-		return m.State == wire.MirrorPromoted && m.Forced && t != nil && t.Delays >= 0
-	})
+// tookDelays returns which delayed records of a topic the source has taken over by a forced promotion.
+func tookDelays(mirrors []wire.MirrorStatus, source wire.TopicMeta) delay.Void {
+	for _, m := range mirrors {
+		switch t := cutTopic(&m.Cut, source.Name); {
+		case m.State != wire.MirrorPromoted || !m.Forced || t == nil || t.Delays < 0:
+		case mem.Mutant("failback keeps delayed records"):
+		case t.Sealed:
+			return delay.VoidPending
+		default:
+			return delay.VoidAll
+		}
+	}
+	return delay.VoidNone
 }
 
 // voidDelays quarantines the pending records of the topics that a failback has adopted after such a promotion.
 func (h handover) voidDelays(co *task.Coro) error {
 	r, image := h.r, h.r.Image()
-	void := slices.DeleteFunc(linksOf(image, r.Name), func(l link) bool { return !l.voidsDelays })
+	void := slices.DeleteFunc(linksOf(image, r.Name), func(l link) bool { return l.voidsDelays == delay.VoidNone })
 	return each(co, void, func(co *task.Coro, l link) error {
 		var orders []order
 		for n := 0; n < len(l.topic.States) && image.TopicByID(coord.DelaysTopic) != nil; n++ {
@@ -52,15 +59,15 @@ func (h handover) voidDelays(co *task.Coro) error {
 			return about("quarantine the delayed records of "+l.topic.Name, err)
 		}
 		item, _ := image.Get(linksTable, l.topic.Name)
-		l.voidsDelays = false
+		l.voidsDelays = delay.VoidNone
 		op := l.op(l.topic.Name)
 		op.Expect = item.Version
 		return r.commit(co, r.Submit, coord.Put{Ops: []coord.Op{op}})
 	})
 }
 
-// VoidsDelays reports whether a failback has yet to quarantine the delayed records of a copy.
-func (Metadata) VoidsDelays(image *coord.Image, topic string) bool {
+// VoidsDelays returns which delayed records of a copy a failback has yet to quarantine.
+func (Metadata) VoidsDelays(image *coord.Image, topic string) delay.Void {
 	item, _ := image.Get(linksTable, topic)
 	l, _ := readLink(image, item)
 	return l.voidsDelays

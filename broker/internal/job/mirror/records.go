@@ -1,6 +1,9 @@
 package mirror
 
 import (
+	"cmp"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -116,21 +119,15 @@ type link struct {
 	local  wire.TopicID  // set by the promotion, like forks
 	forks  []wire.Offset // by partition
 
-	voidsDelays bool // the failback has yet to quarantine the topic's own delayed records; level 4
+	voidsDelays delay.Void // stored in place of local, since no user's topic has so low an id; level 4
 
 	topic *coord.Topic // not stored
 }
 
-// voidMark is stored in place of a link's local id while voidsDelays is set. No user's topic has it.
-const voidMark = coord.DelaysTopic
-
 func (l link) promoted() bool { return l.local != 0 }
 
 func (l link) op(topic string) coord.Op {
-	local := l.local
-	if l.voidsDelays {
-		local = voidMark
-	}
+	local := cmp.Or(l.local, wire.TopicID(l.voidsDelays))
 	b := wire.Append64(wire.Append64(wire.AppendString(nil, l.mirror), l.source), local)
 	offsets := l.starts
 	if l.promoted() {
@@ -143,8 +140,8 @@ func (l link) op(topic string) coord.Op {
 func readLink(image *coord.Image, item coord.Item) (l link, ok bool) {
 	r := wire.NewReader(item.Value)
 	l = link{mirror: r.String(), source: wire.TopicID(r.U64()), local: wire.TopicID(r.U64()), topic: image.Topic(item.Key)}
-	if l.local == voidMark {
-		l.local, l.voidsDelays = 0, true
+	if l.local < wire.FirstUserTopic {
+		l.local, l.voidsDelays = 0, delay.Void(l.local)
 	}
 	if l.promoted() {
 		l.forks = readOffsets(r)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
@@ -109,7 +110,7 @@ func (r *round) createTopic(co *task.Coro, t wire.TopicMeta) error {
 		return r.validateTopic(co, coord.CreateTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings, ValidateOnly: true})
 	}
 	compacts := slices.ContainsFunc(settings, func(s wire.Setting) bool { return s.Key == "cleanup.policy" })
-	return r.linkTopic(co, t, compacts, false, coord.MirrorTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings})
+	return r.linkTopic(co, t, compacts, delay.VoidNone, coord.MirrorTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings})
 }
 
 // validateTopic checks that the mirror can create a topic. The running mirror may
@@ -133,7 +134,7 @@ func (r *round) validateTopic(co *task.Coro, cmd coord.CreateTopic) error {
 }
 
 // linkTopic starts to copy t, once the source keeps its tombstones.
-func (r *round) linkTopic(co *task.Coro, t wire.TopicMeta, compacts, voidsDelays bool, cmd coord.MirrorTopic) error {
+func (r *round) linkTopic(co *task.Coro, t wire.TopicMeta, compacts bool, voidsDelays delay.Void, cmd coord.MirrorTopic) error {
 	topics, err := r.source.currentMetadata(co, t.Name, []string{t.Name})
 	if err != nil || len(topics) != 1 || topics[0].ID != t.ID {
 		return cmp.Or(err, errors.New("a source broker showed a topic that has been deleted"))
