@@ -12,6 +12,9 @@ import (
 const (
 	// restoreTicks is how long a demoted broker must be free of a fault.
 	restoreTicks = int(3 * time.Second / TickInterval)
+	// slowLinkTicks is how long a slow broker's link may be reported as broken. It misses heartbeats
+	// now and then, and that demotion would cut its lossless handovers short.
+	slowLinkTicks = int(3 * time.Second / TickInterval)
 	// clientDialTicks separates the dials of a client port, and a port that has been
 	// silent for clientPortTicks has missed at least two.
 	clientDialTicks = int(time.Second / TickInterval)
@@ -58,11 +61,11 @@ func (v *view) ageClientPorts(s *session) {
 func (v *view) lacksClients(s *session) bool {
 	reports := 0
 	for _, node := range v.voters {
-		if voter := v.session(node); voter != nil && voter != s && voter.serving() {
+		if voter := v.session(node); voter != nil && voter != s && voter.Active() && !voter.silent() {
 			if !slices.Contains(voter.report.NoClientPort, s.Node) {
 				return false
 			}
-			if v.suspicion(node) == 0 { // a voter that loses packets fails to reach healthy ports
+			if voter.recent() && v.suspicion(node) == 0 { // a voter that loses packets fails to reach healthy ports
 				reports++
 			}
 		}
@@ -82,7 +85,7 @@ func (v *view) brokenLinks(r roles) (links []link) {
 		for to, ticks := range s.broken {
 			if slices.Contains(r.Demotion(s.Node).Peers, to) || slices.Contains(r.Demotion(to).Peers, s.Node) {
 				links = append(links, link{s.Node, to})
-			} else {
+			} else if ticks >= slowLinkTicks || !r.Demotion(s.Node).Slow && !r.Demotion(to).Slow {
 				fresh, settled = append(fresh, link{s.Node, to}), settled || ticks >= settleTicks
 			}
 		}

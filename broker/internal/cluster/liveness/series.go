@@ -68,9 +68,9 @@ func steady(d wire.Delay) time.Duration { return duration(d.SteadyMicros) }
 func peak(d wire.Delay) time.Duration { return duration(d.PeakMicros) }
 
 const (
-	// A route may become longer, but a standing queue raises every round trip too. So
-	// the distance may exceed the shortest ever seen only by these amounts: the larger
-	// one if the round trips are nearly equal, which those behind a queue rarely are.
+	// A route may become longer, but a standing queue raises every round trip too, and makes
+	// them vary. So the distance may exceed the shortest ever seen by maxDetour if the round
+	// trips are nearly equal, by maxDrift if they vary a little, and otherwise not at all.
 	maxDrift, maxDetour = 25 * time.Millisecond, 100 * time.Millisecond
 	// maxDistance is about the longest round trip between two data centres.
 	maxDistance = 300 * time.Millisecond
@@ -95,9 +95,12 @@ func (d *distance) add(roundTrip time.Duration) {
 
 	sorted := d.recent
 	slices.Sort(sorted[:])
-	least, rise := sorted[0], maxDrift
-	if sorted[partSlots-delayedSlots]-least <= least/16 {
+	least, rise := sorted[0], time.Duration(0)
+	switch {
+	case sorted[partSlots-delayedSlots]-least <= least/16:
 		rise = maxDetour
+	case sorted[partSlots-1]-least <= least/3:
+		rise = maxDrift
 	}
 	d.estimate = max(min(d.estimate, roundTrip), min(least, d.shortest+rise))
 	if d.samples > 1 { // the first includes a dial

@@ -59,7 +59,8 @@ func TestDistance(t *testing.T) {
 
 	f("another continent", 500*ms, 180*ms, 10*ms, 180*ms)
 	f("a longer route", ms, 80*ms, ms, 80*ms)
-	f("a standing queue", ms, 80*ms, 10*ms, ms+maxDrift)
+	f("a longer route with jitter", ms, 80*ms, 5*ms, ms+maxDrift)
+	f("a standing queue", ms, 50*ms, 15*ms, ms)
 	f("a deep, even queue", ms, 400*ms, ms, ms+maxDetour)
 }
 
@@ -161,7 +162,8 @@ func TestSlowBrokerIsBlamedForItsLinks(t *testing.T) {
 	m.delays[1].Pause = delayOf(time.Second)
 	m.expect(2*time.Second, "slow 2")
 	m.cut = []link{{2, 3}}
-	m.expect(5*time.Second, "slow 2")
+	m.expect(3*time.Second, "")
+	m.expect(2*time.Second, "slow 2")
 	m.cut = []link{{1, 2}, {3, 2}}
 	m.expect(5*time.Second, "fence 2: it sends no heartbeats; slow 2")
 }
