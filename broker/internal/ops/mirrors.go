@@ -29,16 +29,16 @@ var mirrorOps = []*Operation{
 		native: via(mirrors, (*mirror.Service).Check), check: on(checkDryRun)},
 
 	// What another cluster's mirror asks of its source. The data plane checks the fetch.
-	{Name: "mirror.fetch", Needs: Rights{Topic: read}, native: via(mirrors, (*mirror.Service).ServeFetch),
+	{Name: "mirror.fetch", Needs: Rights{Topic: read}, native: via(mirrored, mirror.Source.ServeFetch),
 		check: checkedLater},
 	{Name: "mirror.copy-access", Needs: Rights{Cluster: alter}, Superuser: true, Audit: "mirror.copy-access",
-		native: viaJSON(mirrors, (*mirror.Service).ServeAccess), actions: []any{manageapi.MirrorAccess},
+		native: viaJSON(mirrored, mirror.Source.ServeAccess), actions: []any{manageapi.MirrorAccess},
 		check: on(checkCopyAccess)},
 	// Like other listings, these two leave out the groups that the caller may not describe.
 	{Name: "mirror.list-group-settings", Open: true,
-		native: viaJSON(mirrors, (*mirror.Service).ServeGroupSettings), actions: []any{manageapi.MirrorGroupSettings}},
+		native: viaJSON(mirrored, mirror.Source.ServeGroupSettings), actions: []any{manageapi.MirrorGroupSettings}},
 	{Name: "mirror.list-handlers", Open: true,
-		native: viaJSON(mirrors, (*mirror.Service).ServeHandlers), actions: []any{manageapi.MirrorHandlers}},
+		native: viaJSON(mirrored, mirror.Source.ServeHandlers), actions: []any{manageapi.MirrorHandlers}},
 	{Name: "mirror.hold-tombstones", Needs: Rights{Topic: read}, native: handle(holdForMirror),
 		check: on(func(c *check, r *wire.MirrorHoldRequest) { c.needTopic(r.Topic) })},
 	{Name: "mirror.cut", Needs: Rights{Topic: read}, Note: "also `alter-configs` for delayed records, and `describe` on groups",
@@ -46,6 +46,8 @@ var mirrorOps = []*Operation{
 	{Name: "mirror.move-delays", Needs: Rights{Topic: read}, Note: "also `alter-configs`", Audit: "mirror.move-delays",
 		native: via(delays, (*coordinators.Delays).Export), check: on(checkExportDelays)},
 }
+
+func mirrored(s *Services) mirror.Source { return mirror.Source{Service: s.Mirrors} }
 
 func mirrorChange(name string, actions ...any) *Operation {
 	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Audit: name, Level: coord.Level2,
@@ -117,7 +119,7 @@ func (s *Services) describeLocalMirrors(req *wire.DescribeMirrorsRequest, reply 
 }
 
 func holdForMirror(s *Services, _ *admission.Caller, req *wire.MirrorHoldRequest, reply Reply) {
-	s.Mirrors.ServeHold(req, func(err error) { reply(&wire.MirrorHoldResponse{}, err) })
+	mirrored(s).ServeHold(req, func(err error) { reply(&wire.MirrorHoldResponse{}, err) })
 }
 
 func cuts(s *Services) *cut.Service { return s.Cuts }

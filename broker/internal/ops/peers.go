@@ -65,7 +65,7 @@ func (s *Services) manageLocal(req *wire.ManageRequest, reply Reply) {
 	case manageapi.Overview:
 		serveJSON(s.Reporter.ServeOverview, nil, req, reply)
 	case manageapi.FinalPartitions:
-		serveJSON(s.Mirrors.ServeFinal, nil, req, reply)
+		serveJSON(mirrored(s).ServeFinal, nil, req, reply)
 	case manageapi.Measure:
 		serveJSON(s.Activity.MeasureLocal, nil, req, reply)
 	case manageapi.ListSettings:

@@ -189,6 +189,6 @@ func (x suspectOffset) resolve(intactEnd, certain wire.Offset) {
 	}
 	g.shard.Append(g.store(x.id, o))
 	if lost {
-		g.reportRewind(rewind)
+		g.shard.reportRewind(rewind)
 	}
 }

@@ -39,7 +39,7 @@ func (g *group) followRewind(image *coord.Image, id wire.PartitionID) {
 	o.next, o.epoch, o.emptyUntil = min(o.next, fork), wire.NoEpoch, 0
 	g.shard.Append(g.store(id, o))
 	if from > fork {
-		g.reportRewind(Rewind{Group: g.name, ID: id, From: from, To: fork})
+		g.shard.reportRewind(Rewind{Group: g.name, ID: id, From: from, To: fork})
 	}
 }
 
@@ -51,10 +51,10 @@ func (g *group) removeMembers(why string) {
 	}
 }
 
-func (g *group) reportRewind(r Rewind) {
-	g.shard.Commit(func(err error) {
+func (s *machine) reportRewind(r Rewind) {
+	s.Commit(func(err error) {
 		if err == nil {
-			g.shard.config.OnRewind(r)
+			s.config.OnRewind(r)
 		}
 	})
 }

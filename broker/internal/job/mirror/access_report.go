@@ -35,8 +35,9 @@ func accessReportOf(image *coord.Image, mirror string) (report accessReport) {
 	return report
 }
 
-// storeAccessReport writes only if the outcome has changed.
-func storeAccessReport(co *task.Coro, r *round, l *listing, failure error) error {
+// storeReport writes only if the outcome has changed.
+func (c entryCopier) storeReport(co *task.Coro, l *listing, failure error) error {
+	r := c.r
 	report := accessReportOf(r.Image(), r.Name)
 	if failure == nil {
 		n := min(len(l.warnings), maxAccessWarnings)
@@ -108,16 +109,12 @@ func accessWarnings(image *coord.Image, rec record, here Logins) (all []string) 
 }
 
 // accessHealth reports the differences. Failures to copy show as a stalled mirror.
-func (s *Service) accessHealth(r *health.Report) {
-	if s.Controller() != s.Node {
-		return
-	}
-	image := s.Image()
+func accessHealth(r *health.Report, image *coord.Image, here Logins) {
 	for item := range image.Items(mirrorsTable, "") {
 		if rec := readRecord(item); !rec.ACLs || rec.state >= wire.MirrorPromoting {
 			continue
 		}
-		if all := accessReportOf(image, item.Key).differences(s.Logins); len(all) > 0 {
+		if all := accessReportOf(image, item.Key).differences(here); len(all) > 0 {
 			command := "teralog mirror promote " + health.Quote(item.Key) + " --dry-run"
 			r.Warning("mirror_access", fmt.Sprintf("mirror %q: %s", item.Key, all[0]), command)
 		}

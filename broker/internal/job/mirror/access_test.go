@@ -12,7 +12,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
-	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
@@ -74,7 +73,9 @@ func (s *site) wantRules(want ...wire.ACL) {
 }
 
 func (s *site) accessWarnings(name string) error {
-	return fmt.Errorf("warnings: %v", mirror.AccessWarnings(s.Broker(1).Image(), name))
+	_, warnings, err := s.Operator().Mirrors().CheckForcedPromotion(s.ctx, name)
+	s.must(err)
+	return fmt.Errorf("warnings: %v", warnings)
 }
 
 func (s *site) auditTrail() (text string) {
@@ -225,6 +226,26 @@ func TestOppositeMirrorsReviveNoUser(t *testing.T) {
 		a.must(a.DeleteUser(a.ctx, "ann"))
 		a.settle("pay")
 		a.wantLogin("ann", "first", false)
+	})
+}
+
+func TestLaterMirrorFollowsOnlyItsOwnScope(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		quota := wire.ClientQuota{User: "ann", Limit: wire.ProduceRate, Value: 1000}
+		a.must(a.Operator().SetClientQuotas(a.ctx, quota))
+		a.addUsers("first", "ann")
+		a.must(a.CreateACLs(a.ctx, mayRead("ann", "orders")))
+		spec := a.accessSpec("dr")
+		b.must(b.CreateMirror(b.ctx, spec))
+		b.promote("dr")
+		b.want("client quotas", value(b.Operator().ListClientQuotas(b.ctx))(b), []wire.ClientQuota{quota})
+		b.must(b.DeleteMirror(b.ctx, "dr"))
+		a.must(a.DeleteUser(a.ctx, "ann"))
+		spec.Topics = []string{"pay"}
+		b.must(b.CreateMirror(b.ctx, spec))
+		b.settle("dr")
+		b.wantRules(mayRead("ann", "orders"))
+		b.want("users", value(b.ListUsers(b.ctx))(b), "[]")
 	})
 }
 

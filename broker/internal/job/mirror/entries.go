@@ -3,6 +3,7 @@ package mirror
 import (
 	"crypto/sha256"
 	"iter"
+	"slices"
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
@@ -47,16 +48,16 @@ func digestOf(value []byte, exists bool) digest {
 type receipt struct {
 	cluster wire.UUID
 	value   digest
-	mirror  string
+	mirror  wire.UUID // its record's id, since names are used again
 }
 
 func (c receipt) encode() []byte {
-	return wire.AppendString(append(c.cluster[:], c.value[:]...), c.mirror)
+	return slices.Concat(c.cluster[:], c.value[:], c.mirror[:])
 }
 
 func readReceipt(item coord.Item) receipt {
 	r := wire.NewReader(item.Value)
-	return receipt{r.UUID(), digest(r.UUID()), r.String()}
+	return receipt{r.UUID(), digest(r.UUID()), r.UUID()}
 }
 
 // receipts yields those for the entries of some tables, in a fixed order.
@@ -72,14 +73,14 @@ func receipts(image *coord.Image, tables []string) iter.Seq2[entryID, receipt] {
 	}
 }
 
-// activeMirrors holds the mirrors that are neither promoted nor being promoted, by name.
-type activeMirrors map[string]record
+// activeMirrors holds the mirrors that are neither promoted nor being promoted, by id.
+type activeMirrors map[wire.UUID]record
 
 func activeMirrorsOf(image *coord.Image) activeMirrors {
 	all := activeMirrors{}
 	for item := range image.Items(mirrorsTable, "") {
 		if rec := readRecord(item); rec.state < wire.MirrorPromoting {
-			all[rec.Name] = rec
+			all[rec.id] = rec
 		}
 	}
 	return all

@@ -53,14 +53,14 @@ func (c entryCopier) syncAccess(co *task.Coro) error {
 	case unsupported(err):
 		err = refusef("--acls needs a newer version of Teralog at the source")
 	}
-	return cmp.Or(err, storeAccessReport(co, c.r, l, err))
+	return cmp.Or(err, c.storeReport(co, l, err))
 }
 
 func (c entryCopier) syncSettings(co *task.Coro) error {
 	if len(c.r.Groups) == 0 {
 		return nil
 	}
-	err := ifSupported(c.r, func() error {
+	err := c.r.source.ifSupported(func() error {
 		return c.copy(co, manageapi.MirrorGroupSettings, settingTables, &c.r.manager.settings)
 	})
 	if err == errWait {
@@ -75,13 +75,13 @@ func unsupported(err error) bool {
 
 // ifSupported runs an action that needs no right, and passes over a source that is too old for it.
 // Such a source may also deny it, and audits that, so it is not asked again for a while.
-func ifSupported(r *round, ask func() error) error {
-	if r.Now().Mono < r.manager.oldUntil {
+func (m *remote) ifSupported(ask func() error) error {
+	if m.Now().Mono < m.oldUntil {
 		return nil
 	}
 	err := ask()
 	if unsupported(err) || errors.Is(err, wire.CodeDenied) {
-		r.manager.oldUntil = r.Now().Mono + 10*time.Minute
+		m.oldUntil = m.Now().Mono + 10*time.Minute
 		return nil
 	}
 	return err

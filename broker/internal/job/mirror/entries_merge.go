@@ -78,7 +78,7 @@ func (m *merge) warn(format string, args ...any) {
 }
 
 func (m *merge) holds(c receipt) bool {
-	return c.mirror == m.scope.Name && c.cluster == m.scope.cluster
+	return c.mirror == m.scope.id && c.cluster == m.scope.cluster
 }
 
 func (m *merge) findManaged(source []manageapi.Entry) {
@@ -176,7 +176,7 @@ func (m *merge) spareAdministrators() {
 func (m *merge) decide(id entryID) {
 	value, wanted := m.wanted[id]
 	item, exists := m.image.Get(id.table, id.key)
-	next := receipt{m.scope.cluster, digestOf(value, wanted), m.scope.Name}
+	next := receipt{m.scope.cluster, digestOf(value, wanted), m.scope.id}
 	differs := next.value != digestOf(item.Value, exists)
 	stored, _ := m.image.Get(receiptsTable, id.String())
 	change := entryChange{

@@ -16,19 +16,19 @@ const pageEntries = 4096
 
 // ServeAccess lists the users, ACLs and quotas for another cluster's mirror. The caller must
 // be a superuser. The verifiers of admin never leave the cluster.
-func (s *Service) ServeAccess(_ *admission.Caller, req manageapi.EntriesRequest, done func(manageapi.Entries, error)) {
+func (s Source) ServeAccess(_ *admission.Caller, req manageapi.EntriesRequest, done func(manageapi.Entries, error)) {
 	s.serveEntries(req, accessTables, func(id entryID) bool { return id == entryID{auth.UserTable, auth.Admin} }, done)
 }
 
 // ServeGroupSettings lists the settings of the groups that the caller may describe.
-func (s *Service) ServeGroupSettings(
+func (s Source) ServeGroupSettings(
 	who *admission.Caller, req manageapi.EntriesRequest, done func(manageapi.Entries, error),
 ) {
 	hidden := func(id entryID) bool { return !who.May(wire.OpDescribe, wire.ResourceGroup, id.key) }
 	s.serveEntries(req, settingTables, hidden, done)
 }
 
-func (s *Service) serveEntries(
+func (s Source) serveEntries(
 	req manageapi.EntriesRequest, tables []string, hidden func(entryID) bool, done func(manageapi.Entries, error),
 ) {
 	page := manageapi.Entries{Logins: s.Logins.describe()}

@@ -22,9 +22,3 @@ func ForkBatches(replica *repl.Partition) []byte {
 	p := &partition{MirrorPartition: wire.MirrorPartition{ID: replica.ID()}, replica: replica, epoch: v.Epoch, position: position{end: v.End}}
 	return p.forkBatches(wire.Fork{Offset: v.End}, 0)
 }
-
-// AccessWarnings is accessWarnings in a cluster with passwords.
-func AccessWarnings(image *coord.Image, name string) []string {
-	item, _ := image.Get(mirrorsTable, name)
-	return accessWarnings(image, readRecord(item), Logins{Required: true, Passwords: true})
-}

@@ -24,7 +24,7 @@ func (r *round) syncGroups(co *task.Coro) error {
 	if err != nil {
 		return err
 	}
-	return cmp.Or(r.copyOffsets(co, groups), clearUncopied(co, r))
+	return cmp.Or(r.copyOffsets(co, groups), uncopiedOffsets{r}.clear(co))
 }
 
 func (r *round) copyOffsets(co *task.Coro, groups []sourceGroup) error {

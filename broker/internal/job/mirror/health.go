@@ -54,8 +54,10 @@ func (r *runner) updateTrouble() trouble {
 // Health reports the mirrors that have stopped or keep failing.
 func (s *Service) Health(r *health.Report) {
 	s.keepers.store.Health(r)
-	s.accessHealth(r)
-	s.doubtHealth(r)
+	if s.Controller() == s.Node {
+		accessHealth(r, s.Image(), s.Logins)
+		doubtHealth(r, s.Image())
+	}
 	for _, m := range *cmp.Or(s.stats.Load(), new([]stats)) {
 		t, command := m.trouble, "teralog mirror status "+health.Quote(m.name)
 		if t.failure != "" {

@@ -17,7 +17,7 @@ const maxHandlerGroups = 1024
 // ServeHandlers names the retry and dead-letter topics that listings hide from the caller, for
 // the groups that it may describe and the topics that it may read. Their names follow from
 // those two, so the caller learns only that they exist.
-func (s *Service) ServeHandlers(who *admission.Caller, groups []string, done func([]manageapi.HiddenTopic, error)) {
+func (s Source) ServeHandlers(who *admission.Caller, groups []string, done func([]manageapi.HiddenTopic, error)) {
 	var hidden []manageapi.HiddenTopic
 	s.request(func(err error) { done(hidden, err) }, func(*task.Coro) error {
 		if len(groups) > maxHandlerGroups {
@@ -44,7 +44,8 @@ func (s *Service) ServeHandlers(who *admission.Caller, groups []string, done fun
 
 // findHidden notes the handlers' topics that belong to the mirror, but that its user cannot
 // see. They refuse a planned promotion.
-func findHidden(co *task.Coro, r *round) error {
+func (h handlerTopics) findHidden(co *task.Coro) error {
+	r := h.r
 	draining := r.state == wire.MirrorDraining
 	if r.FromKafka() || len(r.Groups) == 0 || !draining && (!r.refresh || r.state != wire.MirrorRunning) {
 		return nil
@@ -59,7 +60,7 @@ func findHidden(co *task.Coro, r *round) error {
 	}
 	for some := range slices.Chunk(names, maxHandlerGroups) {
 		var hidden []manageapi.HiddenTopic
-		err := ifSupported(r, func() error { return r.source.manage(co, manageapi.MirrorHandlers, some, &hidden) })
+		err := r.source.ifSupported(func() error { return r.source.manage(co, manageapi.MirrorHandlers, some, &hidden) })
 		if err != nil {
 			return err
 		}

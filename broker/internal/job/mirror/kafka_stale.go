@@ -80,10 +80,9 @@ func doubtsOf(image *coord.Image, rec record) (all []doubt) {
 	return all
 }
 
-func (s *Service) doubtHealth(r *health.Report) {
-	image := s.Image()
+func doubtHealth(r *health.Report, image *coord.Image) {
 	for item := range image.Items(mirrorsTable, "") {
-		if all := doubtsOf(image, readRecord(item)); len(all) > 0 && s.Controller() == s.Node {
+		if all := doubtsOf(image, readRecord(item)); len(all) > 0 {
 			command := "teralog mirror status " + health.Quote(item.Key)
 			r.Warning("mirror_unverified", fmt.Sprintf("mirror %q: %v", item.Key, all[0]), command)
 		}

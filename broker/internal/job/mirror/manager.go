@@ -27,9 +27,8 @@ type manager struct {
 	unreadable                 []string                      // the handlers' topics that are left out
 	hidden                     []string                      // those that the source does not even list
 	access, settings           listing                       // of a Teralog source
-	cleared                    int                           // topics; see clearUncopied
+	cleared                    int                           // topics; see uncopiedOffsets
 	inquiry                    inquiry                       // of a Kafka source
-	oldUntil                   time.Duration                 // see ifSupported
 	still                      standstill                    // of a Kafka source that is being drained
 }
 

@@ -37,6 +37,8 @@ type remote struct {
 	next    int // among seeds and brokers: the one to ask
 	conns   map[string]*connection
 	kafka   *kafkasource.Topics // nil for a native source
+
+	oldUntil time.Duration // see ifSupported
 }
 
 // A connection is being dialled while Conn is nil.

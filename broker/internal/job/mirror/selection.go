@@ -56,12 +56,17 @@ func (r *round) selectTopics(co *task.Coro, all []wire.TopicMeta) error {
 		groups = append(groups, g.name)
 	}
 	slices.Sort(groups)
-	return r.checkVisible(co, r.addHandlerTopics(slices.Compact(groups), all, others))
+	h := handlerTopics{r}
+	return h.checkVisible(co, h.addHandlerTopics(slices.Compact(groups), all, others))
 }
+
+// handlerTopics decides which retry and dead-letter topics a round copies.
+type handlerTopics struct{ r *round }
 
 // addHandlerTopics moves the groups' topics from others to r.topics, and returns their
 // dead-letter topics that all lacks. The hash in a retry topic's name proves whose it is.
-func (r *round) addHandlerTopics(groups []string, all []wire.TopicMeta, others map[string]wire.TopicMeta) (missing []string) {
+func (h handlerTopics) addHandlerTopics(groups []string, all []wire.TopicMeta, others map[string]wire.TopicMeta) (missing []string) {
+	r := h.r
 	listed, prefixes := map[string]bool{}, map[string]bool{}
 	for _, t := range all {
 		listed[t.Name] = true
@@ -82,7 +87,7 @@ func (r *round) addHandlerTopics(groups []string, all []wire.TopicMeta, others m
 				continue
 			}
 			for _, name := range []string{retries, wire.DeadLetterTopic(group)} {
-				if t, ok := others[name]; ok && !r.copiedElsewhere(t) {
+				if t, ok := others[name]; ok && !h.copiedElsewhere(t) {
 					r.topics = append(r.topics, t)
 				} else if !listed[name] && !slices.Contains(missing, name) {
 					missing = append(missing, name)
@@ -96,7 +101,8 @@ func (r *round) addHandlerTopics(groups []string, all []wire.TopicMeta, others m
 
 // copiedElsewhere reports whether t is left to another mirror, which has other topics
 // of the same group. A sealed copy has been handed back since.
-func (r *round) copiedElsewhere(t wire.TopicMeta) bool {
+func (h handlerTopics) copiedElsewhere(t wire.TopicMeta) bool {
+	r := h.r
 	image := r.Image()
 	item, _ := image.Get(linksTable, t.Name)
 	l, ok := readLink(image, item)
@@ -104,7 +110,8 @@ func (r *round) copiedElsewhere(t wire.TopicMeta) bool {
 }
 
 // checkVisible keeps a promotion from leaving topics behind that an access rule hides.
-func (r *round) checkVisible(co *task.Coro, names []string) error {
+func (h handlerTopics) checkVisible(co *task.Coro, names []string) error {
+	r := h.r
 	if len(names) == 0 || r.state != wire.MirrorDraining {
 		return nil
 	}
@@ -120,7 +127,8 @@ func (r *round) checkVisible(co *task.Coro, names []string) error {
 // checkReadable returns false if the source denies reading t, a handler's topic that no
 // pattern names. An empty copy would hide the lag of the whole mirror, and after a forced
 // promotion a failback would quarantine all records of the original.
-func (r *round) checkReadable(co *task.Coro, t wire.TopicMeta) (bool, error) {
+func (h handlerTopics) checkReadable(co *task.Coro, t wire.TopicMeta) (bool, error) {
+	r := h.r
 	m := &r.manager
 	if !r.refresh && slices.Contains(m.unreadable, t.Name) { // the source audits denials
 		return false, nil

@@ -18,9 +18,12 @@ import (
 // maxHolds bounds the mirrors that hold one topic.
 const maxHolds = 32
 
+// A Source is the part of a Service that answers for a cluster which is, or was, being mirrored.
+type Source struct{ *Service }
+
 // ServeFetch answers another cluster's mirror, under the access rules and quotas
 // of a consumer.
-func (s *Service) ServeFetch(who *admission.Caller, req *wire.MirrorFetchRequest, reply func(wire.Message, error)) {
+func (s Source) ServeFetch(who *admission.Caller, req *wire.MirrorFetchRequest, reply func(wire.Message, error)) {
 	f := &dataplane.Fetch{Caller: who, Positions: req.Partitions, MinBytes: 1, MaxBytes: int64(req.MaxBytes),
 		MaxWait: min(time.Duration(req.MaxWaitMillis)*time.Millisecond, fetchWait), Form: dataplane.Bytes}
 	fail := func(err error) {
@@ -47,7 +50,7 @@ func (s *Service) ServeFetch(who *admission.Caller, req *wire.MirrorFetchRequest
 
 // finalEnd returns the end of a log that will not grow, or -1. Every later leader
 // is elected after this image, and therefore knows that the topic is sealed.
-func (s *Service) finalEnd(r *wire.FetchResult) wire.Offset {
+func (s Source) finalEnd(r *wire.FetchResult) wire.Offset {
 	id := wire.PartitionID{Topic: r.Topic, Partition: r.Partition}
 	if r.Code != wire.CodeOK {
 		return -1
@@ -69,7 +72,7 @@ func splitKey(key string) (wire.TopicID, string) {
 }
 
 // ServeHold stores how far another cluster's mirror has copied a compacted topic.
-func (s *Service) ServeHold(req *wire.MirrorHoldRequest, done func(error)) {
+func (s Source) ServeHold(req *wire.MirrorHoldRequest, done func(error)) {
 	s.request(done, func(co *task.Coro) error {
 		image := s.Image()
 		op := coord.Op{Table: holdsTable, Key: topicPrefix(req.Topic) + req.Mirror, Value: appendOffsets(nil, req.Offsets), Delete: len(req.Offsets) == 0}

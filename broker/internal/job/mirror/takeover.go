@@ -44,7 +44,7 @@ func (t takeover) command(co *task.Coro, forks []wire.Offset) (none coord.Mirror
 			return none, err
 		}
 	}
-	return rewindWithStore(co, t.r.Service, t.topic, forks)
+	return t.rewindWithStore(co, forks)
 }
 
 func (t takeover) seal(co *task.Coro) error {
@@ -96,7 +96,7 @@ func (t takeover) checkFinal(co *task.Coro) error {
 }
 
 // ServeFinal returns the leader epochs of a sealed topic's partitions that are led here and will not grow.
-func (s *Service) ServeFinal(_ *admission.Caller, topic wire.TopicID, done func(map[int]wire.Epoch, error)) {
+func (s Source) ServeFinal(_ *admission.Caller, topic wire.TopicID, done func(map[int]wire.Epoch, error)) {
 	epochs := map[int]wire.Epoch{}
 	for n, t := 0, s.Image().TopicByID(topic); t != nil && n < len(t.States); n++ {
 		if v, _, err := s.Data.Reader(wire.PartitionID{Topic: topic, Partition: int32(n)}); err == nil && v.Final() {
@@ -138,11 +138,11 @@ func (t takeover) abortInShard(co *task.Coro, leader wire.NodeID, shard int32) e
 }
 
 // rewindWithStore is rewind that also sets aside what tiered storage holds beyond the forks.
-func rewindWithStore(co *task.Coro, s *Service, topic wire.TopicID, forks []wire.Offset) (coord.MirrorTopic, error) {
-	cmd := coord.MirrorTopic{ID: topic, Rewind: forks}
+func (t takeover) rewindWithStore(co *task.Coro, forks []wire.Offset) (coord.MirrorTopic, error) {
+	cmd := coord.MirrorTopic{ID: t.topic, Rewind: forks}
 	for n, fork := range forks {
-		id := wire.PartitionID{Topic: topic, Partition: int32(n)}
-		op, err := s.Tier.Rewind(co, id, fork, func(from wire.Offset) ([]byte, error) { return readLocal(co, s, id, from) })
+		id := wire.PartitionID{Topic: t.topic, Partition: int32(n)}
+		op, err := t.r.Tier.Rewind(co, id, fork, func(from wire.Offset) ([]byte, error) { return t.readLocal(co, id, from) })
 		if err != nil {
 			return cmd, fmt.Errorf("tiered storage of partition %d: %w", n, err)
 		}
@@ -151,15 +151,15 @@ func rewindWithStore(co *task.Coro, s *Service, topic wire.TopicID, forks []wire
 	return cmd, nil
 }
 
-func readLocal(co *task.Coro, s *Service, id wire.PartitionID, from wire.Offset) ([]byte, error) {
-	state := s.Image().Partition(id)
+func (t takeover) readLocal(co *task.Coro, id wire.PartitionID, from wire.Offset) ([]byte, error) {
+	state := t.r.Image().Partition(id)
 	if state == nil || state.Leader == wire.NoNode {
 		return nil, errors.New("the partition has no leader in this cluster")
 	}
 	req, resp := (&comparison{partition: id.Partition, from: from}).request(id.Topic, state.LeaderEpoch), new(wire.FetchResponse)
 	req.ReadCommitted = false
 	result, err := task.Await(co, func(done func(wire.FetchResult, error)) {
-		s.Net.Call(state.Leader, peer.Service, req, resp, func(err error) { done(soleResult(resp, err)) })
+		t.r.Net.Call(state.Leader, peer.Service, req, resp, func(err error) { done(soleResult(resp, err)) })
 	})
 	if err == nil && result.Code != wire.CodeOK {
 		err = result.Code
@@ -167,9 +167,13 @@ func readLocal(co *task.Coro, s *Service, id wire.PartitionID, from wire.Offset)
 	return result.Data, err
 }
 
-// clearUncopied resets the offsets that a group of the promoted cluster has only in the old
-// source. What the group made of those records is void. Once per runner suffices.
-func clearUncopied(co *task.Coro, r *round) error {
+// uncopiedOffsets are those that a group of the promoted cluster has only in the old source.
+// What the group made of their records is void.
+type uncopiedOffsets struct{ r *round }
+
+// clear resets them. Once per runner suffices.
+func (u uncopiedOffsets) clear(co *task.Coro) error {
+	r := u.r
 	sources := map[wire.TopicID]wire.TopicID{}
 	for _, l := range rewoundLinks(r.Image(), r.Name) {
 		sources[l.topic.ID] = l.source
@@ -183,7 +187,7 @@ func clearUncopied(co *task.Coro, r *round) error {
 		return err
 	}
 	err = eachGroup(co, groups, func(co *task.Coro, g sourceGroup) error {
-		err := clearGroup(co, r, g, shards.States[wire.ShardOf(g.name, len(shards.States))].Leader, sources)
+		err := u.clearGroup(co, g, shards.States[wire.ShardOf(g.name, len(shards.States))].Leader, sources)
 		if errors.Is(err, wire.CodeUnknownGroup) || errors.Is(err, wire.CodeGroupNotEmpty) {
 			return nil
 		}
@@ -195,7 +199,10 @@ func clearUncopied(co *task.Coro, r *round) error {
 	return err
 }
 
-func clearGroup(co *task.Coro, r *round, g sourceGroup, leader wire.NodeID, sources map[wire.TopicID]wire.TopicID) error {
+func (u uncopiedOffsets) clearGroup(
+	co *task.Coro, g sourceGroup, leader wire.NodeID, sources map[wire.TopicID]wire.TopicID,
+) error {
+	r := u.r
 	if leader == wire.NoNode {
 		return wire.CodeCoordinatorUnavailable
 	}

@@ -53,13 +53,13 @@ func (r *round) syncTopics(co *task.Coro) error {
 	})
 	failure := each(co, r.topics, func(co *task.Coro, t wire.TopicMeta) error {
 		if _, linked := r.activeLink(t.Name); !linked && !r.matchesTopic(t.Name) {
-			if readable, err := r.checkReadable(co, t); !readable {
+			if readable, err := (handlerTopics{r}).checkReadable(co, t); !readable {
 				return about("topic "+t.Name, err)
 			}
 		}
 		return about("topic "+t.Name, r.syncTopic(co, t))
 	})
-	return cmp.Or(failure, r.recordOrigins(co), findHidden(co, r))
+	return cmp.Or(failure, r.recordOrigins(co), handlerTopics{r}.findHidden(co))
 }
 
 func (r *round) syncTopic(co *task.Coro, t wire.TopicMeta) error {
