@@ -49,6 +49,9 @@ func (s stutter) run(ctx context.Context) error {
 
 // slowDown makes the target slow, in the next way each time. The fault ends only once the cluster has reacted.
 func (t *torture) slowDown(ctx context.Context) (injection, error) {
+	if t.rack == witnessRack { // no acknowledgement waits for it
+		t.node = t.anyOther()
+	}
 	all := t.stutters()
 	s := all[(t.seed+uint64(t.result.Faults["slow"]))%uint64(len(all))]
 	stuttering, cancel := context.WithCancel(ctx)
