@@ -40,14 +40,15 @@ Flags:
 // A drill is one run of `teralog sim site-loss`. The history knows the topic by its
 // id in the first site.
 type drill struct {
-	seed   uint64
-	out    io.Writer
-	h      *history
-	topic  loadTopic
-	load   *load
-	bank   siteBank
-	users  drillUsers
-	result drillReport
+	seed    uint64
+	out     io.Writer
+	h       *history
+	topic   loadTopic
+	load    *load
+	bank    siteBank
+	users   drillUsers
+	distant client.DelayID // pending from the start, and cancelled at the end
+	result  drillReport
 }
 
 // A drillReport is the outcome of `teralog sim site-loss`.
@@ -176,7 +177,7 @@ func (d *drill) mirror(ctx context.Context, east, west *torture) (err error) {
 	if d.topic.id, err = east.admin.CreateTopic(ctx, client.TopicSpec{Name: d.topic.name, Partitions: d.topic.partitions}); err != nil {
 		return err
 	}
-	if err := cmp.Or(createBankTopics(ctx, east.admin), d.users.create(ctx, east)); err != nil {
+	if err := cmp.Or(createBankTopics(ctx, east.admin), d.users.create(ctx, east), d.scheduleDistant(ctx, east)); err != nil {
 		return err
 	}
 	return errors.Join(d.moveClients(ctx, east), west.admin.CreateMirror(ctx, d.spec(east)))
@@ -185,7 +186,8 @@ func (d *drill) mirror(ctx context.Context, east, west *torture) (err error) {
 func (d *drill) killBrokers(ctx context.Context, east, west *torture) error {
 	for i := range uint64(3) {
 		n := (d.seed + i) % 3
-		if err := errors.Join(east.nodes[n].kill(), west.nodes[n].kill(), d.awaitRecords(ctx, east), east.startAll(ctx), west.startAll(ctx)); err != nil {
+		if err := errors.Join(east.nodes[n].kill(), west.nodes[n].kill(), d.awaitRecords(ctx, east),
+			startNodes(ctx, []*node{east.nodes[n], west.nodes[n]}), east.startAll(ctx), west.startAll(ctx)); err != nil {
 			return err
 		}
 	}
@@ -326,6 +328,9 @@ func (d *drill) verify(ctx context.Context, east, west *torture) error {
 }
 
 func (d *drill) auditBank(ctx context.Context, site *torture) error {
+	if err := site.admin.CancelDelay(ctx, d.distant); err != nil {
+		return fmt.Errorf("a time-out from before the loss cannot be cancelled: %w", err)
+	}
 	unfinished := d.bank.finish(ctx, site)
 	r, err := d.bank.audit(ctx)
 	d.result.Bank = r

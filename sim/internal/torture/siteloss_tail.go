@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
@@ -65,6 +66,16 @@ func (d *drill) checkTail(cut wire.MirrorCut, ends []wire.Offset) error {
 	}
 	fmt.Fprintln(d.out, text)
 	return nil
+}
+
+func (d *drill) scheduleDistant(ctx context.Context, site *torture) error {
+	p, err := site.admin.NewProducer(client.ProducerOptions{})
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	d.distant, err = p.Schedule(ctx, transfer(0).record(bankTimeouts, 0, ""), time.Now().Add(time.Hour))
+	return err
 }
 
 // commitOnce returns when the bank's user has logged in and committed a transaction.
