@@ -88,8 +88,7 @@ func (d *Detector) tick() (actions []func()) {
 	v.controller, v.voters = d.metadata.Controller(), d.metadata.Voters()
 	v.tick(image.Brokers(), image.Version())
 	v.comparesDelays = image.Level() >= coord.Level4 && len(v.sessions) > 1
-	v.meters.tick(d.clock.Now().Mono)
-	v.judgeSpeeds(image)
+	v.judgeSpeeds(image, v.meters.tick(d.clock.Now().Mono))
 	d.judges.Store(v.judges())
 	d.stale.Store(v.stale())
 	actions = d.appendTrial(actions)

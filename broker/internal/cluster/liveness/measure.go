@@ -40,11 +40,19 @@ func (r *rate) advance(total int64, now time.Duration) {
 	r.totals[i], r.times[i], r.oldest = total, now, (i+1)%partSlots
 }
 
-func (m *meters) tick(now time.Duration) {
-	if m.tickedAt != 0 {
-		m.pause.add(max(now-m.tickedAt-TickInterval, 1))
-	}
+// tick returns how many ticks were missed before this one.
+func (m *meters) tick(now time.Duration) (missed int) {
+	late := m.lateness(now)
+	m.pause.add(late)
 	m.tickedAt = now
+	return int(late / TickInterval)
+}
+
+func (m *meters) lateness(now time.Duration) time.Duration {
+	if m.tickedAt == 0 {
+		return 0
+	}
+	return max(now-m.tickedAt-TickInterval, 1)
 }
 
 // Measure takes the delays of this broker's replicas and disks. Call it every HeartbeatInterval.
@@ -67,6 +75,7 @@ func (d *Detector) Measure(set *repl.Set, dirs []*storage.Dir, now mem.Now) {
 		}
 	}
 	v.noteStalls(stalls)
+	m.pause.add(m.lateness(now.Mono)) // after a pause, this may run before the tick
 	m.busy.add(max(m.diskWait, 1))
 	for _, s := range []*series{&m.pause, &m.flush, &m.busy} {
 		s.advance(now.Mono)

@@ -40,7 +40,9 @@ func (w *slowness) settled() bool { return w.found >= settleTicks }
 // wait returns the least duration of the current demotion.
 func (w *slowness) wait() time.Duration { return firstWait << min(max(w.demotions-1, 0), maxRelapses) }
 
-func (w *slowness) tick(demoted bool) {
+func (w *slowness) tick(demoted bool, missed int) {
+	w.found += missed
+	w.since += missed
 	count(&w.found, w.evidence != "")
 	count(&w.since, demoted == w.demoted)
 	switch {
@@ -52,13 +54,14 @@ func (w *slowness) tick(demoted bool) {
 	w.demoted = demoted
 }
 
-// judgeSpeeds follows each tick.
-func (v *view) judgeSpeeds(r roles) {
+// judgeSpeeds follows each tick. Unlike the other verdicts it also counts the ticks that
+// were missed before it, or a controller that keeps pausing would be late to demote itself.
+func (v *view) judgeSpeeds(r roles, missed int) {
 	for _, s := range v.sessions {
-		s.slow.tick(r.Demotion(s.Node).Slow)
+		s.slow.tick(r.Demotion(s.Node).Slow, missed)
 	}
 	v.ticks++
-	if v.ticks%compareTicks == 0 {
+	if v.ticks%compareTicks == 0 || missed >= compareTicks {
 		for _, s := range v.sessions {
 			v.compare(s)
 		}

@@ -167,3 +167,16 @@ func TestSlowBrokerIsBlamedForItsLinks(t *testing.T) {
 	m.cut = []link{{1, 2}, {3, 2}}
 	m.expect(5*time.Second, "fence 2: it sends no heartbeats; slow 2")
 }
+
+func TestPausingControllerCountsMissedTicks(t *testing.T) {
+	m := measured(t, 3)
+	v := m.views[0]
+	v.session(1).report.Delays.Pause = delayOf(550 * ms)
+	v.session(2).report.Delays = m.delays[1]
+	for cycle := range time.Duration(4) {
+		v.judgeSpeeds(m, v.meters.tick((1+cycle)*650*ms))
+	}
+	if !v.wantsSlow(v.session(1)) {
+		t.Fatalf("after 2 s of evidence the verdict is %+v", v.session(1).slow)
+	}
+}

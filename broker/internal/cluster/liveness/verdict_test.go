@@ -50,7 +50,7 @@ func (m *model) expect(d time.Duration, want string) {
 		for i, v := range m.views {
 			if v.self != m.paused {
 				v.tick(slices.Clone(m.brokers), m.versions[i])
-				v.judgeSpeeds(m)
+				v.judgeSpeeds(m, 0)
 				got = append(got, m.apply(v.decide(m))...)
 				m.poll(v)
 			}
