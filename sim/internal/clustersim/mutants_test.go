@@ -5,6 +5,7 @@ package clustersim
 import (
 	"io"
 	"testing"
+	"time"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/internal/world"
@@ -127,6 +128,42 @@ func TestStaleRecoveryMutants(t *testing.T) {
 
 func TestRackMutants(t *testing.T) {
 	findMutants(t, []string{"commit on one rack", "eligibility ignores racks", "internal topics ignore racks"}, runSiteLoss)
-	findMutants(t, []string{"racks lowered before the verdict", "leaders pick their own side", "side chosen afresh"}, runSiteCut)
+	findMutants(t, []string{"racks lowered before the verdict"}, runHastyLowering)
+	findMutants(t, []string{"leaders pick their own side"}, runCutWhileLowered)
+	findMutants(t, []string{"side chosen afresh"}, runSiteCut)
 	findMutants(t, []string{"voters stay in one rack", "replicas stay displaced"}, runRackReturn)
+}
+
+// runHastyLowering loses the side that won a cut, and lowers min.insync.racks before it is fenced.
+func runHastyLowering(seed uint64, trace io.Writer) world.Report {
+	return newCluster(seed, trace).playRacks("aabbw", rackScript{"hasty lowering", true, func(r rackRun) {
+		r.cut(r.site('a'), r.site('b'))
+		r.pass(12*time.Second, 13*time.Second)
+		leader := r.image.TopicByID(r.canaries.topic).States[0].Leader
+		for _, n := range r.site(r.layout[leader-1]) {
+			n.crash(true)
+		}
+		r.pass(600*time.Millisecond, 650*time.Millisecond)
+		r.goOn()
+	}}, false)
+}
+
+// runCutWhileLowered expects that no partition gives up a site before the controller has given up a broker.
+func runCutWhileLowered(seed uint64, trace io.Writer) world.Report {
+	return newCluster(seed, trace).playRacks("aabbw", rackScript{"cut while lowered", true, func(r rackRun) {
+		r.setMinRacks(1)
+		r.cut(r.site('a'), r.site('b'))
+		r.settle(maxStall, func() string {
+			for _, b := range r.image.Brokers() {
+				if b.Fenced || !r.image.Demotion(b.Node).IsZero() {
+					return ""
+				}
+			}
+			if racks := r.image.SoleRacks(); len(racks) > 0 {
+				r.Violate("the racks %v commit alone before the verdict", racks)
+			}
+			return "the controller has not chosen a side"
+		})
+		r.expectService()
+	}}, false)
 }
