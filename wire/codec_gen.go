@@ -3114,7 +3114,7 @@ func (m *MirrorCut) decode(r *Reader) {
 	m.Topics = readSlice(r, m.Topics)
 }
 
-func (*MirrorCutTopic) least() int { return 19 }
+func (*MirrorCutTopic) least() int { return 20 }
 
 func (m *MirrorCutTopic) append(dst []byte) []byte {
 	dst = AppendString(dst, m.Name)
@@ -3124,6 +3124,10 @@ func (m *MirrorCutTopic) append(dst []byte) []byte {
 	dst = AppendCount(dst, len(m.CopyEnds))
 	for j := range m.CopyEnds {
 		dst = Append64(dst, m.CopyEnds[j])
+	}
+	dst = AppendCount(dst, len(m.StableEnds))
+	for j := range m.StableEnds {
+		dst = Append64(dst, m.StableEnds[j])
 	}
 	return dst
 }
@@ -3136,6 +3140,10 @@ func (m *MirrorCutTopic) decode(r *Reader) {
 	m.CopyEnds = resize(m.CopyEnds, arrayLen(r, 8))
 	for j := range m.CopyEnds {
 		m.CopyEnds[j] = Offset(r.I64())
+	}
+	m.StableEnds = resize(m.StableEnds, arrayLen(r, 8))
+	for j := range m.StableEnds {
+		m.StableEnds[j] = Offset(r.I64())
 	}
 }
 

@@ -20,6 +20,8 @@ type MirrorCutTopic struct {
 	// CopyEnds holds each partition's end before a forced promotion. The records between
 	// MirrorPartition.End and this are in quarantine.
 	CopyEnds []Offset
+	// StableEnds holds, likewise, an offset below which the promotion has aborted no record.
+	StableEnds []Offset
 }
 
 // MirrorCutRequest asks a mirror's source for a consistent cut, or for the delayed records

@@ -267,3 +267,26 @@ func TestSourceWithoutCuts(t *testing.T) {
 		b.want("pending", []int{a.pending(), b.pending()}, "[0 1]")
 	})
 }
+
+// The old source commits a transaction that the promotion has aborted, and compacts up to the fork.
+func TestFailbackUndoesACompactedCommit(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		set := func(key, value string) {
+			a.must(a.AlterTopic(a.ctx, "orders", client.TopicChange{Set: []wire.Setting{{Key: key, Value: value}}}))
+		}
+		set("cleanup.policy", "compact")
+		set("compaction.dirty.ratio", "0.01")
+		set("compaction.max.lag", "1s") // ends the segment before the marker
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		a.must(a.write("orders", "kept"))
+		open := a.begin("aborted")
+		b.settle("dr")
+		b.force("dr")
+		set("compaction.max.lag", "1h")
+		a.must(open.Commit(a.ctx))
+		time.Sleep(5 * time.Second)
+		a.want("in the old source", a.values("orders"), "aborted")
+		a.failBackFrom(b)
+		a.want("after the failback", a.values("orders"), "kept")
+	})
+}

@@ -89,6 +89,7 @@ func (x landing) record(co *task.Coro) error {
 			}
 			for _, tail := range tails {
 				cmd.Rewind, on.CopyEnds = append(cmd.Rewind, tail.Next), append(on.CopyEnds, tail.End)
+				on.StableEnds = append(on.StableEnds, tail.Stable)
 			}
 		}
 		cmd.Link = on.op(x.r.id, t.topic)
@@ -147,14 +148,20 @@ func landedKey(mirror wire.UUID, t *coord.Topic) string { return topicPrefix(t.I
 
 func (l landed) op(mirror wire.UUID, t *coord.Topic) coord.Op {
 	b := wire.AppendVarint(wire.AppendVarint(wire.AppendVarint(nil, l.Time), l.age.Milliseconds()), l.Delays)
-	return coord.Op{Table: coord.CutTable, Key: landedKey(mirror, t), Value: appendOffsets(b, l.CopyEnds), Expect: coord.Absent}
+	for n, end := range l.CopyEnds {
+		b = appendOffsets(b, []wire.Offset{end, end - l.StableEnds[n]})
+	}
+	return coord.Op{Table: coord.CutTable, Key: landedKey(mirror, t), Value: b, Expect: coord.Absent}
 }
 
 func landedOf(image *coord.Image, mirror wire.UUID, t *coord.Topic) (l landed, ok bool) {
 	item, ok := image.Get(coord.CutTable, landedKey(mirror, t))
 	r := wire.NewReader(item.Value)
 	l.Name, l.Time, l.age, l.Delays = t.Name, r.Varint(), time.Duration(r.Varint())*time.Millisecond, r.Varint()
-	l.CopyEnds = readOffsets(r)
+	for r.Err() == nil && r.Left() > 0 {
+		end := wire.Offset(r.Varint())
+		l.CopyEnds, l.StableEnds = append(l.CopyEnds, end), append(l.StableEnds, end-wire.Offset(r.Varint()))
+	}
 	l.Sealed = len(l.CopyEnds) == 0
 	return l, ok
 }

@@ -21,6 +21,7 @@ type tail struct {
 	ID       wire.PartitionID
 	Next     wire.Offset // the records below can stay
 	End      wire.Offset // of the copy; 0 until the leader has said
+	Stable   wire.Offset // no transaction that is open at Next began below
 	Releases bool        // deliveries can stay, since no delayed record is taken over
 	Done     bool
 }
@@ -42,6 +43,9 @@ func (t *tail) pass(data []byte) error {
 		if t.Done = b.BaseOffset() >= t.Next && !t.keeps(b); t.Done {
 			break
 		}
+		if t.Stable == t.Next && (!b.Transactional() || b.Control()) {
+			t.Stable = b.NextOffset()
+		}
 		t.Next = b.NextOffset()
 	}
 	return nil
@@ -54,7 +58,8 @@ func (x landing) scan(co *task.Coro, t landingTopic) ([]tail, error) {
 		if p.Leader == wire.NoNode {
 			return nil, fmt.Errorf("partition %d has no leader in this cluster", n)
 		}
-		start := tail{ID: t.at.Copy(int32(n)), Next: t.at.End(int32(n)).End, Releases: t.at.Hidden}
+		at := t.at.End(int32(n))
+		start := tail{ID: t.at.Copy(int32(n)), Next: at.End, Stable: at.Stable, Releases: t.at.Hidden}
 		byLeader[p.Leader] = append(byLeader[p.Leader], start)
 	}
 	return all, each(co, slices.Sorted(maps.Keys(byLeader)), func(co *task.Coro, node wire.NodeID) error {
@@ -92,7 +97,8 @@ func scanTails(co *task.Coro, r *runner, tails []tail) error {
 		if t.End < t.Next {
 			return invalid("partition %d has lost records of the cut in this cluster; --no-cut promotes it as it is", t.ID.Partition)
 		}
-		t.Next = min(max(t.Next, v.Start), t.End)
+		start := min(v.Start, t.End)
+		t.Next, t.Stable = max(t.Next, start), max(t.Stable, start)
 	}
 	return r.onPool(co, func() error {
 		size := 0

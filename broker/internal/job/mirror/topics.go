@@ -183,6 +183,9 @@ func (r *round) adoptTopic(co *task.Coro, t wire.TopicMeta, local *coord.Topic) 
 	if err != nil {
 		return err
 	}
+	if local.Config.Cleanup.Compacts() {
+		includeAborted(forks, resp.Mirrors, t.Name)
+	}
 	cmd, err := takeover{r, local.ID}.command(co, forks)
 	if err != nil || r.dryRun {
 		return err
@@ -192,6 +195,18 @@ func (r *round) adoptTopic(co *task.Coro, t wire.TopicMeta, local *coord.Topic) 
 		return err
 	}
 	return r.linkTopic(co, t, local.Config.Cleanup.Compacts(), tookDelays(resp.Mirrors, t), cmd)
+}
+
+// includeAborted moves forks back to the start of the transactions that the promotion has aborted. The
+// old source may have committed them, after which compaction makes their records plain ones.
+func includeAborted(forks []wire.Offset, mirrors []wire.MirrorStatus, topic string) {
+	for _, m := range mirrors {
+		if t := cutTopic(&m.Cut, topic); t != nil {
+			for n, stable := range t.StableEnds[:min(len(forks), len(t.StableEnds))] {
+				forks[n] = min(forks[n], max(stable, 0))
+			}
+		}
+	}
 }
 
 // forksOf returns where each partition of local parts from the source's topic, and
