@@ -113,6 +113,10 @@ func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
 		if _, in := slices.BinarySearch(covered.Topics, t.ID); !in {
 			resp.Others = resp.Others.Add(t.ID)
 		}
+		_, asked := slices.BinarySearch(d.req.Topics, t.ID)
+		if asked && t.Config.Mirror == coord.MirrorTarget && d.who.May(wire.OpRead, wire.ResourceTopic, t.Name) {
+			resp.Copies = append(resp.Copies, t.ID)
+		}
 	}
 	return d.respond(resp, d.permittedParts(before, covered))
 }

@@ -37,6 +37,8 @@ type Response struct {
 	Time   int64    // in Unix milliseconds
 	Kept   []byte   // for each hash of Have, 1 if the cut has that part
 	Others TopicSet // that existed, and are not in the cut
+	// Copies are the requested topics that are copies themselves. They grow without cuts.
+	Copies []wire.TopicID `json:",omitempty"`
 }
 
 // A TopicSet holds half of each topic's id, which suffices to tell a new topic and reveals no hidden one.

@@ -32,3 +32,23 @@ func TestChainedMirrorKeepsTheFence(t *testing.T) {
 		c.want("records after the growth at the end", c.afterGrowth("orders"), "[after]")
 	})
 }
+
+// The source of a second standby becomes a copy itself, of which there are no cuts.
+func TestCutEndsWhenTheSourceBecomesACopy(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		c := newSite(a.t, a.Net, storage.NewMemFS(1), "c", 1)
+		a.must(a.write("orders", "before"))
+		a.commit(1)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		c.must(c.CreateMirror(c.ctx, a.spec("far")))
+		c.settle("far")
+		b.promote("dr")
+		a.must(a.CreateMirror(a.ctx, b.spec("back")))
+		a.settle("back")
+		b.must(b.begin("after").Commit(b.ctx))
+		b.commit(3)
+		c.settle("far")
+		c.force("far")
+		c.want("records and group offset", []any{c.values("orders"), c.committed()}, "[before after 3]")
+	})
+}

@@ -103,6 +103,7 @@ type keeper struct {
 	lagging  map[wire.TopicID]bool                 // local ids
 	boundsAt time.Duration
 	problem  error // of the last attempt to advance or land
+	endedIn  int64 // the version of the record under which a topic's cuts last ended
 
 	taker   taker
 	offsets offsetCopier
@@ -151,6 +152,8 @@ func (k *keeper) step(co *task.Coro) {
 		k.base = base
 	case r.lands():
 		k.problem = landing{k, r}.run(co)
+	case k.endedIn == r.version: // the manager's offsets replace the base's only under a later version
+		k.problem = k.s.commit(co, k.s.Submit, coord.Put{Ops: []coord.Op{r.record.op()}})
 	case len(k.queue.Cuts()) > 0 || k.s.Now().Mono >= k.boundsAt:
 		unknown := k.poll(co, r) // the other brokers' figures may suffice
 		k.problem = cmp.Or(k.advance(co), k.sendBounds(co, r), unknown)
@@ -211,6 +214,9 @@ func (k *keeper) advance(co *task.Coro) error {
 		k.stop() // a successor loads whichever is stored
 		return err
 	}
+	if slices.ContainsFunc(reached.Ended, func(id wire.TopicID) bool { return k.base.Find(id) != nil }) {
+		k.endedIn = k.r.version
+	}
 	k.base, k.saving, k.baseAt = k.saving, nil, k.s.Now().Mono
 	return nil
 }
@@ -228,15 +234,19 @@ func (k *keeper) sendBounds(co *task.Coro, r *runner) error {
 	}
 	k.boundsAt = k.s.Now().Mono + boundsEvery
 	var data []byte
-	observed := false
+	observed, progress := false, k.progress
+	if k.taker.before != nil {
+		progress = k.taker.before.Progress
+	}
 	for _, l := range k.links() {
 		t := k.base.For(l.source, l.topic.ID)
 		for n := range int32(len(l.topic.States)) {
 			id := wire.PartitionID{Topic: l.topic.ID, Partition: n}
-			if stable := k.progress[id].Stable; t != nil {
+			if t != nil {
 				data = appendBound(data, id, bound{t.End(n).Start, t.End(n).Stable})
-			} else if !k.awaits(l) { // any cut that it joins is later
-				data, observed = appendBound(data, id, bound{stable, stable}), true
+			} else if !k.awaits(l) { // any cut that it joins is queued, or later than progress
+				trim, settled := k.queue.Floor(l.source, id, progress[id].Stable)
+				data, observed = appendBound(data, id, bound{trim, settled}), true
 			}
 		}
 	}

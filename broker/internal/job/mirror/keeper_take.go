@@ -28,6 +28,7 @@ type taker struct {
 
 	last    []*cut.Part           // of the latest response
 	omitted map[wire.TopicID]bool // by that, although asked for
+	before  *standby.Copies       // as they were when the cut under way was asked for; nil: none is
 
 	dueAt, locateAt time.Duration
 	tried           int64 // the version of the record under which the last attempt began
@@ -108,6 +109,8 @@ func (t *taker) take(co *task.Coro, r *runner) error {
 		}
 	}
 	before := k.copies()
+	t.before = &before
+	defer func() { t.before = nil }()
 	c, err := t.request(co, req)
 	if err != nil {
 		return err
@@ -156,7 +159,7 @@ func (t *taker) request(co *task.Coro, req cut.Request) (*standby.Cut, error) {
 	}
 	t.last = parts
 	topics, err := standby.Topics(parts)
-	return &standby.Cut{Time: resp.Time, TakenAt: asked, Others: resp.Others, Topics: topics}, err
+	return &standby.Cut{Time: resp.Time, TakenAt: asked, Others: resp.Others, Topics: topics, Ended: resp.Copies}, err
 }
 
 // keepMirrored reduces a cut to the topics that the mirror copies, or is about to.

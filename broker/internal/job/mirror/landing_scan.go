@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
+	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -85,12 +86,14 @@ func scanTails(co *task.Coro, r *runner, tails []tail) error {
 	for _, p := range r.partitions {
 		led[p.ID] = p
 	}
+	cleaned := make([]wire.Offset, len(tails))
 	for i := range tails {
 		t, p := &tails[i], led[tails[i].ID]
 		if p == nil || p.replica == nil {
 			return errNotLoaded
 		}
 		v := p.replica.View()
+		cleaned[i] = v.Log.Cleaned()
 		if t.End == 0 {
 			t.End = v.Committed
 		}
@@ -113,6 +116,10 @@ func scanTails(co *task.Coro, r *runner, tails []tail) error {
 				size += len(data)
 			}
 			t.Done = t.Done || t.Next >= t.End
+			archived, _ := tier.Archived(r.Image(), t.ID)
+			if t.Done && t.Next < max(cleaned[i], archived) { // a rewind would empty the log, or miss the store
+				return invalid("partition %d is compacted or tiered beyond the cut; --no-cut promotes it as it is", t.ID.Partition)
+			}
 		}
 		return nil
 	})

@@ -19,6 +19,8 @@ type Cut struct {
 	Number  int64 // counts a mirror's bases
 	Topics  []*Topic
 	Others  cut.TopicSet // any topic in neither was empty, or did not exist yet
+
+	Ended []wire.TopicID // those of Others whose earlier cuts are void; nil in a base
 }
 
 // A Topic is one topic of a Cut.
@@ -103,7 +105,7 @@ func (c *Cut) Then(next *Cut, copies map[wire.TopicID]wire.TopicID) *Cut {
 		if replaced {
 			base.Others = base.Others.Add(t.Topic)
 		}
-		return t.Local == 0 || replaced
+		return t.Local == 0 || replaced || slices.Contains(next.Ended, t.Topic)
 	})
 	slices.SortStableFunc(base.Topics, func(a, b *Topic) int { return cmp.Compare(a.Topic, b.Topic) })
 	base.Topics = slices.CompactFunc(base.Topics, func(a, b *Topic) bool { return a.Topic == b.Topic })

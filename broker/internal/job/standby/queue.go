@@ -93,6 +93,22 @@ func (q *Queue) Cuts() (all []*Cut) {
 	return all
 }
 
+// Floor returns the start and the stable offset below which no waiting cut needs a copy as it is.
+// Both are at most limit.
+func (q *Queue) Floor(source wire.TopicID, id wire.PartitionID, limit wire.Offset) (start, stable wire.Offset) {
+	start, stable = limit, limit
+	for _, x := range q.cuts {
+		t := x.Find(source) // its copy may not be noted yet
+		if t == nil {
+			t = x.For(source, id.Topic)
+		}
+		if t != nil {
+			start, stable = min(start, t.End(id.Partition).Start), min(stable, t.End(id.Partition).Stable)
+		}
+	}
+	return start, stable
+}
+
 // Advance returns the newest cut that the copy has reached, or nil, and forgets it and the older ones.
 func (q *Queue) Advance(now Copies) *Cut {
 	q.Waiting = ""

@@ -123,3 +123,22 @@ func TestIncompleteBaseIsNotUsed(t *testing.T) {
 		s.parts[p.Hash] = p.Encoded
 	}
 }
+
+func TestWaitingCutsBoundCompaction(t *testing.T) {
+	var q Queue
+	for _, n := range []wire.Offset{10, 20} {
+		c := newCut(t, int64(n), n)
+		c.Topics[0].Ends[0], c.Others = cut.End{Start: n - 5, Stable: n - 1, End: n}, c.Others.Add(2)
+		q.Add(c, Copies{})
+	}
+	f := func(name string, source wire.TopicID, limit wire.Offset, want string) {
+		t.Helper()
+		if got := fmt.Sprint(q.Floor(source, wire.PartitionID{Topic: source + localShift}, limit)); got != want {
+			t.Errorf("%s: got %s, want %s", name, got, want)
+		}
+	}
+	f("copied beyond the cuts", 1, 30, "5 9")
+	f("behind them", 1, 7, "5 7")
+	f("left out", 2, 30, "30 30")
+	f("created after them", 3, 30, "0 0")
+}
