@@ -2,6 +2,7 @@ package cut
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
@@ -81,8 +82,8 @@ func isHandlerTopic(name string) bool { return wire.IsRetryTopic(name) || wire.I
 
 func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
 	patterns := slices.Concat(d.req.Patterns, d.req.Groups)
-	tooLong := func(pattern string) bool { return len(pattern) > wire.MaxString }
-	if len(patterns) > 2*maxPatterns || slices.ContainsFunc(patterns, tooLong) || len(d.req.Have)%len(Hash{}) != 0 {
+	tooLong := len(strings.Join(patterns, "")) > coord.MaxValueBytes // more than a mirror can store
+	if len(patterns) > 2*maxPatterns || tooLong || len(d.req.Have)%len(Hash{}) != 0 {
 		return nil, errRequest
 	}
 	slices.Sort(d.req.Topics)
