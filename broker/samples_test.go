@@ -175,6 +175,24 @@ func checkSample(t *testing.T, level coord.Level) {
 	})
 }
 
+func TestLevel4SampleOfCuts(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		r := openSample(t, 4, 3)
+		for _, name := range []string{"ready", "landed"} {
+			m, err := r.client.PromoteMirror(t.Context(), name, true)
+			if r.ok(err); len(m.Cut.Topics) != 1 || m.Cut.Topics[0].Delays != 1 {
+				t.Errorf("the cut of %s: got %+v, want one delayed record", name, m.Cut)
+			}
+			if delays, err := r.client.ListDelays(t.Context(), name, 10); err != nil || len(delays.Records) != 1 {
+				t.Errorf("delayed records of %s: got %+v, %v; want one", name, delays, err)
+			}
+			if offsets, err := r.client.GroupOffsets(t.Context(), "cutters", name); err != nil || offsets[0].Offset != 4 {
+				t.Errorf("group offsets in %s: got %+v, %v; want 4", name, offsets, err)
+			}
+		}
+	})
+}
+
 func TestLevel3SampleOfAKafkaMirror(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		r := openSample(t, 3, 3)
