@@ -146,6 +146,9 @@ func (v *view) demotion(s *session, peers []wire.NodeID, current coord.Demotion)
 		want = coord.Demotion{Peers: peers, NoClients: v.lacksClients(s), Dirs: s.report.Unwritable}
 	}
 	want.Slow = v.wantsSlow(s)
+	if want.Slow && !current.Slow && !s.serving() { // a late report does not show that the other faults have ended
+		want.Peers, want.NoClients, want.Dirs = current.Peers, current.NoClients, current.Dirs
+	}
 	noNewFault := subset(want.Peers, current.Peers) && subset(want.Dirs, current.Dirs) &&
 		(current.NoClients || !want.NoClients) && (current.Slow || !want.Slow)
 	count(&s.recovered, noNewFault && !want.Equal(current))

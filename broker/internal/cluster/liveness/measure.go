@@ -24,6 +24,8 @@ type meters struct {
 	diskWait time.Duration   // the age of the oldest running disk operation
 	stalls   []wire.DirStall // replaced as a whole
 	hung     []wire.UUID     // likewise
+
+	sharedUntil time.Duration // until when a stall counts as shared with another broker
 }
 
 // A rate is the growth of a total per second, over the last part of a series.
@@ -113,9 +115,14 @@ func (v *view) noteStalls(stalls []wire.DirStall) {
 	shared := slices.ContainsFunc(v.sessions, func(s *session) bool {
 		return s.Node != v.self && s.serving() && len(s.report.Unwritable) == 0 && duration(s.report.DiskWaitMicros) >= limit/3
 	})
+	if shared {
+		m.sharedUntil = m.now + limit/3 // disks do not all resume at the same moment
+	}
 	var hung []wire.UUID
 	for _, stall := range stalls {
-		fresh := v.comparesDelays && !shared && duration(stall.Micros) >= limit && stallOf(m.stalls, stall.ID) > 0
+		before := stallOf(m.stalls, stall.ID)
+		grows := before > 0 && duration(stall.Micros) > before // the age of an append may come from a cache
+		fresh := v.comparesDelays && m.now >= m.sharedUntil && duration(stall.Micros) >= limit && grows
 		if fresh && !mem.Mutant("hung disk kept") || slices.Contains(m.hung, stall.ID) {
 			hung = append(hung, stall.ID)
 		}

@@ -15,6 +15,9 @@ const (
 	// sampleLife is how long a series describes the present without a new sample,
 	// and seriesLife how long it may be continued.
 	sampleLife, seriesLife = 3 * time.Second, 30 * time.Second
+	// A demotion can end during a gap of over idleGap. A quick sample then starts the series
+	// afresh, or the old ones would demote the broker again.
+	idleGap = 5 * time.Second
 )
 
 // A series holds one kind of delay, with a slot for each HeartbeatInterval in which it was
@@ -40,7 +43,7 @@ func (s *series) advance(now time.Duration) {
 		}
 		return
 	}
-	if gap > seriesLife {
+	if gap > seriesLife || gap > idleGap && slowFactor*s.pending <= slices.Max(s.slots[len(s.slots)-partSlots:]) {
 		clear(s.slots[:])
 	}
 	covered := min(gap+HeartbeatInterval/2, s.pending+HeartbeatInterval) / HeartbeatInterval

@@ -74,6 +74,11 @@ func (s *session) serving() bool { return s.Active() && s.recent() }
 // misses reports whether the broker does not hear node.
 func (s *session) misses(node wire.NodeID) bool { return slices.Contains(s.report.Silent, node) }
 
+// lacksLink reports whether either of the two brokers does not hear the other.
+func (s *session) lacksLink(other *session) bool {
+	return s.misses(other.Node) || other.recent() && other.misses(s.Node)
+}
+
 // record notes the outcome of a heartbeat. It returns whether to poll again at once.
 func (s *session) record(resp *wire.BrokerHeartbeatResponse, err error) (again bool) {
 	again = err == nil || s.heartbeat.open // dial at once when a working connection breaks

@@ -142,7 +142,9 @@ func (v *view) wantsSlow(s *session) bool {
 	case !w.settled():
 		return false
 	}
-	taken := v.countSessions(func(p *session) bool { return p.slow.demoted || p.slow.settled() && p.Node < s.Node })
+	taken := v.countSessions(func(p *session) bool { // older evidence goes first, since its demotion may be in flight
+		return p.slow.demoted || p.slow.found > s.slow.found || p.slow.found == s.slow.found && p.Node < s.Node
+	})
 	return s.drained() || taken < len(v.sessions)/2
 }
 
@@ -155,10 +157,21 @@ func (v *view) successor() wire.NodeID {
 	able := slices.DeleteFunc(slices.Clone(v.sessions), func(s *session) bool {
 		return s.Node == v.self || !v.votes(s) || !s.Active() || s.silent() || s.hindered()
 	})
+	if harmless := slices.DeleteFunc(slices.Clone(able), v.wouldFence); len(harmless) > 0 || !v.metadataHung() {
+		able = harmless
+	}
 	if len(able) == 0 {
-		return wire.NoNode
+		return v.betterVoter()
 	}
 	return able[v.hindered/resignTicks%len(able)].Node // each attempt tries another
+}
+
+// wouldFence reports whether voter, as the controller, would fence another broker that this one
+// does not. That is worse than a slow controller: it may be the only site with the newest records.
+func (v *view) wouldFence(voter *session) bool {
+	return slices.ContainsFunc(v.sessions, func(s *session) bool {
+		return s.Node != v.self && !(s.Fenced && s.cut()) && voter.lacksLink(s)
+	})
 }
 
 // hindered reports whether the broker would be a slow controller.

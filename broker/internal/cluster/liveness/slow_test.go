@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -178,5 +179,80 @@ func TestPausingControllerCountsMissedTicks(t *testing.T) {
 	}
 	if !v.wantsSlow(v.session(1)) {
 		t.Fatalf("after 2 s of evidence the verdict is %+v", v.session(1).slow)
+	}
+}
+
+func TestDemotionInFlightCountsTowardsTheMinority(t *testing.T) {
+	v := measured(t, 3).views[0]
+	v.session(3).slow.found, v.session(2).slow.found = settleTicks+compareTicks, settleTicks
+	if first, second := v.wantsSlow(v.session(3)), v.wantsSlow(v.session(2)); !first || second {
+		t.Fatalf("demoting the first slow broker: %v, and the second: %v", first, second)
+	}
+}
+
+func TestSlowControllerKeepsBrokersFromBeingFenced(t *testing.T) {
+	m := measured(t, 3)
+	m.cut = both(2, 3)
+	m.expect(5*time.Second, "demote 3 [2]")
+	m.delays[0].Pause = delayOf(time.Second)
+	m.expect(time.Minute, "slow 1")
+	if v := m.views[1]; v.betterVoter() != 1 {
+		t.Error("as the controller, node 2 would keep node 3 fenced")
+	}
+	m.views[0].meters.hung = []wire.UUID{{1}}
+	m.expect(elapsed(resignTicks), "resign") // it can decide nothing
+}
+
+func TestSlownessEndsNoOtherDemotion(t *testing.T) {
+	v := measured(t, 3).views[0]
+	s := v.session(3)
+	s.slow.found, s.heartbeat.silence = settleTicks, recentTicks+1
+	want := coord.Demotion{Peers: []wire.NodeID{2}, Dirs: []wire.UUID{{1}}}
+	got := v.demotion(s, nil, want).(coord.DemoteBroker).Demotion
+	if want.Slow = true; !got.Equal(want) {
+		t.Fatalf("with a late heartbeat the demotion becomes %+v, want %+v", got, want)
+	}
+}
+
+func TestQuickSampleRevivesNoOldDelays(t *testing.T) {
+	f := func(sample, want time.Duration) {
+		t.Helper()
+		var s series
+		for slot := range time.Duration(40) {
+			s.add(200 * ms)
+			s.advance(slot * HeartbeatInterval)
+		}
+		s.add(sample)
+		if s.advance(30 * time.Second); steady(s.summary) != want {
+			t.Errorf("%v after 20 idle seconds: the steady delay is %v, want %v", sample, steady(s.summary), want)
+		}
+	}
+
+	f(ms, 0)
+	f(150*ms, 200*ms)
+}
+
+func TestSharedStallMayEndUnevenly(t *testing.T) {
+	v := measured(t, 3).views[0]
+	f := func(stalled, peerWait time.Duration, want int) {
+		t.Helper()
+		v.meters.now, v.session(2).report.DiskWaitMicros = stalled, micros(peerWait)
+		if v.noteStalls([]wire.DirStall{{ID: wire.UUID{1}, Micros: micros(stalled)}}); len(v.meters.hung) != want {
+			t.Fatalf("after %v, %d directories are hung, want %d", stalled, len(v.meters.hung), want)
+		}
+	}
+
+	f(3250*ms, 3000*ms, 0)
+	f(3500*ms, 0, 0)
+	f(4250*ms, 0, 1)
+}
+
+func TestStallMustGrow(t *testing.T) {
+	v := measured(t, 3).views[0]
+	for range 2 {
+		v.noteStalls([]wire.DirStall{{ID: wire.UUID{1}, Micros: micros(4 * time.Second)}})
+	}
+	if len(v.meters.hung) > 0 {
+		t.Fatal("one measurement, read twice, makes a disk hung")
 	}
 }

@@ -219,10 +219,10 @@ func (v *view) countSessions(match func(*session) bool) (n int) {
 func (v *view) betterVoter() wire.NodeID {
 	best, fewest := wire.NoNode, v.countSessions((*session).cut)
 	for _, voter := range v.sessions {
-		if fewest == 0 || voter.Node == v.self || !v.votes(voter) || !voter.serving() || voter.cut() || voter.stalled > recentTicks || voter.hindered() {
+		if fewest == 0 || voter.Node == v.self || !v.votes(voter) || !voter.serving() || voter.cut() || voter.stalled > recentTicks || len(voter.report.Stalls) > 0 {
 			continue
 		}
-		if n := v.countSessions(func(s *session) bool { return voter.misses(s.Node) || s.recent() && s.misses(voter.Node) }); n < fewest {
+		if n := v.countSessions(voter.lacksLink); n < fewest {
 			best, fewest = voter.Node, n
 		}
 	}
