@@ -93,3 +93,13 @@ func TestPagesAreChecked(t *testing.T) {
 		r.c.ReadPages([]PageID{other}, func(_ [][]byte, err error) { done(err) })
 	})
 }
+
+func TestOverlappingCutsDoNotStopDeliveries(t *testing.T) {
+	r := newRig(t)
+	id := r.schedule(wire.CodeOK, 0, wire.Record{Value: []byte("due")}, 500)[0]
+	for i := range byte(20) {
+		r.c.Snapshot(r.c.Shard(id.Target), wire.UUID{i}, 500*time.Millisecond, nil, nil, func(Snapshot, error) {}, func(error) {})
+		r.Advance(200 * time.Millisecond)
+	}
+	r.wantAfter(0, 0, "due")
+}

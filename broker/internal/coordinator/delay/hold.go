@@ -11,17 +11,15 @@ import (
 // coordinator that loads this log then delivers each record once.
 func (c *Coordinator) Hold(n int32, token wire.UUID, d time.Duration, done func(error)) {
 	c.shards.DoAt(n, func(m *machine) {
-		m.beginHold(token, d)
+		m.hold.Begin(m.shard, token, d, m.armAll)
 		m.shard.Commit(done)
 	}, done)
 }
 
-func (m *machine) beginHold(token wire.UUID, d time.Duration) {
-	m.hold.Begin(m.shard, token, d, func() {
-		for _, t := range m.targets {
-			m.arm(t)
-		}
-	})
+func (m *machine) armAll() {
+	for _, t := range m.targets {
+		m.arm(t)
+	}
 }
 
 // Release ends a hold, and fails unless it has lasted until now.

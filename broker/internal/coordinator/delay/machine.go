@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -27,6 +28,7 @@ type machine struct {
 	sessions map[wire.UUID]session
 	intakes  intakes
 	hold     shard.Hold
+	pauses   *mem.Bucket // what mirrors may still hold, in microseconds
 
 	staged       map[wire.ProducerID][]stagedPage
 	verifying    []*verification
@@ -78,6 +80,7 @@ func newMachine(c *Coordinator, s *shard.Shard) *machine {
 	m := &machine{c: c, shard: s, pages: map[wire.Offset]*page{}, sessions: map[wire.UUID]session{},
 		staged: map[wire.ProducerID][]stagedPage{}, replayedTxns: map[wire.Offset]transaction{}}
 	m.ticker = s.NewTimer(m.tick)
+	m.pauses = mem.NewBucket(maxPausePerSecond.Microseconds(), maxPauseBurst.Microseconds())
 	m.intakes.init(m)
 	return m
 }

@@ -44,6 +44,13 @@ type Snapshot struct {
 	Backlogs []Backlog
 }
 
+// Mirrors may hold a shard's releases for this much of each second on average, and for
+// maxPauseBurst at once. What falls due meanwhile leaves in one batch afterwards.
+const (
+	maxPausePerSecond = 250 * time.Millisecond
+	maxPauseBurst     = time.Second
+)
+
 // Snapshot describes the topics, and the routes into them, and begins no release until Release or
 // for d. It calls taken at once and, if that got no error, replicated once the state is durable.
 func (c *Coordinator) Snapshot(
@@ -51,9 +58,18 @@ func (c *Coordinator) Snapshot(
 	taken func(Snapshot, error), replicated func(error),
 ) {
 	c.shards.DoAt(n, func(m *machine) {
+		began := m.shard.Now()
+		if wait := m.pauses.Wait(began); wait > 0 {
+			taken(Snapshot{}, &wire.Error{Code: wire.CodeQuota, Message: "cuts have held deliveries for as long as they may", RetryAfter: wait})
+			return
+		}
 		s, err := m.snapshot(topics, routes)
 		if err == nil {
-			m.beginHold(token, d)
+			m.hold.Begin(m.shard, token, d, func() {
+				now := m.shard.Now()
+				m.pauses.Take(now, (now.Mono - began.Mono).Microseconds())
+				m.armAll()
+			})
 			m.shard.Commit(replicated)
 		}
 		taken(s, err)

@@ -171,10 +171,21 @@ func (d *driver) permittedParts(image *coord.Image, covered scope) (parts [][]by
 		t := image.TopicByID(id)
 		p := Part{Kind: TopicPart, Topic: id, Name: t.Name, Hidden: hidden[id], Sealed: t.Config.Mirror == coord.MirrorSealed}
 		p.Routed = slices.ContainsFunc(covered.Routes, func(r delay.Route) bool { return r.Target == id })
+		p.Lineage = Losses(t)
 		p.Volatile = t.Config.Cleanup.Compacts() || isHandlerTopic(t.Name)
 		parts = append(parts, p.Encode())
 	}
 	return parts
+}
+
+// Losses returns a number that changes when an election may have cost a topic records. t may be nil.
+func Losses(t *coord.Topic) (sum int64) {
+	if t != nil {
+		for _, p := range t.States {
+			sum += int64(p.LossEpoch)
+		}
+	}
+	return sum
 }
 
 // PartOverhead is what a part counts towards MaxBytes besides its bytes.

@@ -22,7 +22,7 @@ type Kind uint8
 
 // The kinds.
 const (
-	TopicPart   Kind = iota // Name, Volatile, Hidden, Sealed and Routed; one for each topic
+	TopicPart   Kind = iota // Name, Volatile, Hidden, Sealed, Routed and Lineage; one for each topic
 	EndsPart                // Ends, of the partitions with one leader
 	GroupPart               // Name and Offsets
 	DelaysPart              // Partition, Shard, Lineage, Staged, Spans and Releasing
@@ -44,7 +44,7 @@ type Part struct {
 	Offsets  []wire.GroupOffset
 
 	Partition, Shard int32
-	Lineage          int64 // changes when the shard's offsets may come to hold other pages
+	Lineage          int64 // changes when offsets of the topic, or of the shard, may come to hold something else
 	Staged           bool
 	Spans, Releasing []delay.Span
 	Untaken          []wire.MovedDelay

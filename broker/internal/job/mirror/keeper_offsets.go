@@ -69,7 +69,7 @@ func (k *keeper) covered() iter.Seq2[link, *standby.Topic] {
 	}
 }
 
-// commitOffsets commits those of a base's offsets that differ from old.
+// commitOffsets commits those of a base's offsets that differ from old, and deletes the groups that refuse them.
 func commitOffsets(co *task.Coro, r *runner, base int64, offsets, old map[string][]wire.GroupOffset) error {
 	return each(co, slices.Sorted(maps.Keys(offsets)), func(co *task.Coro, group string) error {
 		if r.stopped {
@@ -83,6 +83,7 @@ func commitOffsets(co *task.Coro, r *runner, base int64, offsets, old map[string
 		}
 		err := co.Wait(func(done func(error)) { r.CallCoordinator(wire.GroupCoordinator, group, req, done) })
 		if wire.CodeOf(err) == wire.CodeGroupNotEmpty { // local members keep their own offsets
+			delete(offsets, group)
 			return nil
 		}
 		return about(fmt.Sprintf("offsets of group %q", group), err)

@@ -17,13 +17,14 @@ import (
 
 const (
 	dropEvery   = 2 * time.Second
-	relistEvery = 5 * time.Minute // in case a delay shard has lost records
+	relistEvery = 5 * time.Minute // in case damage in a delay shard was skipped
 	maxDrops    = 1 << 14         // in one request
 )
 
 // A pageCopier gives this cluster's delay coordinators the pages that a keeper's cuts refer to.
 type pageCopier struct {
 	held             map[delay.PageID]bool // false: perhaps; nil: they must be listed
+	losses           int64                 // of @delays, at that time
 	dropAt, relistAt time.Duration
 	freeAt           time.Duration // when the rate allows the next request
 }
@@ -55,11 +56,12 @@ func pagesOf(cuts ...*standby.Cut) iter.Seq[wantedPage] {
 // source has then replaced it for good, so a slow request can do no harm.
 func (c *pageCopier) sync(co *task.Coro, k *keeper, r *runner, fresh *standby.Cut) error {
 	x, now := pageSync{c, k, r}, k.s.Now().Mono
-	if c.held == nil || now >= c.relistAt {
+	losses := cut.Losses(k.s.Image().TopicByID(coord.DelaysTopic))
+	if c.held == nil || now >= c.relistAt || losses != c.losses {
 		if err := x.list(co); err != nil {
 			return err
 		}
-		c.relistAt = now + relistEvery
+		c.relistAt, c.losses = now+relistEvery, losses
 	}
 	if now >= c.dropAt {
 		c.dropAt = now + dropEvery

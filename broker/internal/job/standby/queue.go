@@ -60,7 +60,11 @@ func (q *Queue) Add(c *Cut, before Copies) {
 			}
 		}
 	}
-	q.cuts = append(q.cuts, x)
+	lost := func(n need) bool { // the copy would reach that end with other records
+		t := c.Find(n.topic.Topic)
+		return t != nil && t.Lineage != n.topic.Lineage
+	}
+	q.cuts = append(slices.DeleteFunc(q.cuts, func(old *queued) bool { return slices.ContainsFunc(old.needs, lost) }), x)
 	for len(q.cuts) > maxQueued || len(q.cuts) > 2 && q.bytes() > maxQueuedBytes {
 		q.thin()
 	}

@@ -142,3 +142,14 @@ func TestWaitingCutsBoundCompaction(t *testing.T) {
 	f("left out", 2, 30, "30 30")
 	f("created after them", 3, 30, "0 0")
 }
+
+func TestLossInTheSourceVoidsWaitingCuts(t *testing.T) {
+	var q Queue
+	q.Add(newCut(t, 1, 10), Copies{})
+	after := newCut(t, 2, 20)
+	after.Topics[0].Lineage++
+	q.Add(after, Copies{})
+	if c := q.Advance(copiedTo(0, 15)); c != nil {
+		t.Errorf("got cut %d, want none", c.Time)
+	}
+}
