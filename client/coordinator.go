@@ -208,9 +208,9 @@ func (s shardCall) moved(ctx context.Context, old wire.ShardLeader) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	var resp wire.FindCoordinatorResponse
-	if s.c.meta.exchange(ctx, addr, &wire.FindCoordinatorRequest{Kind: s.kind, Create: true}, &resp) == nil {
+	if err := s.c.meta.exchange(ctx, addr, &wire.FindCoordinatorRequest{Kind: s.kind, Create: true}, &resp); err == nil {
 		s.c.coordinators.merge(s.kind, resp.Shards)
-	} else if ctx.Err() == context.DeadlineExceeded {
+	} else if ctx.Err() == context.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded) { // or a shorter limit in Options
 		s.c.coordinators.noteSilent(addr)
 	}
 	return s.leader().Epoch > old.Epoch

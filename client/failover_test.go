@@ -273,3 +273,32 @@ func TestSkipBadBatch(t *testing.T) {
 		}
 	})
 }
+
+func TestCoordinatorLookupAvoidsSilentBroker(t *testing.T) {
+	f := func(timeout, want time.Duration) {
+		t.Helper()
+		withCluster(t, func(t *testing.T, b *fakeCluster, _ *Client) {
+			c := b.client(t, func(o *Options) {
+				*o = Options{Servers: []string{"one:1", "two:1"}, Dialer: b.net, RequestTimeout: timeout, DialTimeout: timeout}
+			})
+			b.net.Stall("one:1", true)
+			s := shardCall{c: c, conns: c.conns, kind: wire.GroupCoordinator}
+			c.coordinators.merge(s.kind, []wire.ShardLeader{{}})
+			for range 2 { // it gets another chance after the pause
+				var waited time.Duration
+				for range 100 {
+					start := time.Now()
+					s.moved(t.Context(), s.leader())
+					waited += time.Since(start)
+					time.Sleep(silentPause / 200)
+				}
+				if waited != want {
+					t.Errorf("with time limits of %v, the lookups waited for %v, want %v", timeout, waited, want)
+				}
+				time.Sleep(silentPause)
+			}
+		})
+	}
+	f(time.Minute, 2*time.Second)
+	f(time.Second, time.Second)
+}
