@@ -33,7 +33,8 @@ type Cluster struct {
 
 // remote is what other goroutines share with the loop.
 type remote struct {
-	status atomic.Pointer[raft.Status]
+	status    atomic.Pointer[raft.Status]
+	confirmer confirmer
 
 	mu       sync.Mutex
 	posted   []func() // one for each call in flight, which bounds it

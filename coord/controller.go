@@ -16,6 +16,9 @@ type env struct {
 	term     raft.Term
 	suspects []wire.NodeID // see Coord.ReportSuspects
 
+	unconfirmed bool          // the command has not waited for heartbeats; see confirmer
+	unheard     []wire.NodeID // the brokers for which it waited in vain
+
 	dirs       []DirSpace // the controller's own; only for commands that create partitions
 	maxHosted  int        // partitions in dirs, at most; 0: no bound
 	space      func(wire.NodeID) ([]DirSpace, bool)

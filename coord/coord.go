@@ -125,6 +125,9 @@ type task struct {
 	cmd  Command
 	done func(Result, error)
 	here bool // not to be handed on
+
+	waited  bool          // in the confirmer
+	unheard []wire.NodeID // see env
 }
 
 // An answer is a task's outcome that is not told yet.
@@ -181,6 +184,7 @@ func newCoord(log journal, o Options) *Coord {
 		c.queues[n].inbox = mem.NewQueue[task](o.Queue)
 	}
 	c.remote.space = map[wire.NodeID][]DirSpace{}
+	c.remote.confirmer.beats = map[wire.NodeID]uint64{}
 	c.image.Store(emptyImage)
 	c.loop.log = log
 	return c
@@ -255,6 +259,7 @@ func (c *Coord) Turn(now mem.Now) (worked bool, err error) {
 	c.loop.now = now
 	c.loop.log.SetNow(now)
 	posted := c.runPosted(false)
+	c.remote.confirmer.release(&c.queues[adminPriority], c.Image(), now.Mono)
 	handled := c.handle(now)
 	worked, err = c.loop.driver.Turn()
 	if err == nil {
@@ -345,7 +350,12 @@ func (c *Coord) fill(p *proposal, e env) {
 			if e.dirs == nil && createsPartitions(t.cmd) {
 				e.dirs = append([]DirSpace{}, c.o.Dirs()...)
 			}
+			e.unconfirmed, e.unheard = !t.waited && c.o.Cluster != nil, t.unheard
 			p.add(e, t)
+			if f, last := &c.remote.confirmer, len(p.answers)-1; p.answers[last].err == errUnconfirmed && len(f.held) < c.o.Queue {
+				p.answers = p.answers[:last]
+				f.hold(t, e.now.Mono)
+			}
 			p.urgent = p.urgent || n == brokerPriority
 		}
 	}
@@ -466,6 +476,7 @@ func (c *Coord) fail(err error) error {
 
 // refuseTasks answers all that still waits. The inbox is closed.
 func (c *Coord) refuseTasks(code wire.Code, why string) {
+	c.remote.confirmer.release(&c.queues[adminPriority], c.Image(), c.loop.now.Mono+confirmTimeout)
 	for n := range c.queues {
 		for q := &c.queues[n]; len(q.waiting()) > 0; {
 			q.pop().done(Result{}, wire.Errorf(code, "%s", why))

@@ -82,6 +82,9 @@ func TestDemotionKeepsMinRacks(t *testing.T) {
 		s.do(DemoteBroker{n, s.epoch(n), Demotion{Peers: nodes{5}}})
 	}
 	s.expect("1 [1 2 4] [] []")
+	s.env.suspects = nodes{1, 2}
+	s.refuses(minRacksDefault(1), "BUSY")
+	s.env.suspects = nil
 	s.do(minRacksDefault(1))
 	s.expect("1 [1 2] [] []")
 }
@@ -92,7 +95,11 @@ func TestOneSiteWaitsForTheVerdict(t *testing.T) {
 	s.do(s.propose(p0, 1, 2))
 	s.refuses(minRacksDefault(1), "BUSY")
 	s.refuses(AlterTopic{ID: p0.Topic, Set: set("min.insync.racks=1")}, "BUSY")
+	s.refuses(AlterTopic{ID: p0.Topic, Set: slices.Concat(set("min.insync.racks=1"), set("min.insync.replicas=1"))}, "BUSY")
 	s.catchUp()
+	s.env.unheard = nodes{1}
+	s.refuses(minRacksDefault(1), "BUSY")
+	s.env.unheard = nil
 	s.do(minRacksDefault(1))
 	s.do(s.propose(p0, 1, 2))
 	s.expect("1 [1 2 3 4] [] []")

@@ -54,10 +54,10 @@ func (i *Image) SoleRacks() (racks []string) {
 	return racks
 }
 
-// suspect returns one of nodes that awaits a verdict, or NoNode.
-func (x *transition) suspect(nodes []wire.NodeID) wire.NodeID {
-	for _, node := range nodes {
-		if slices.Contains(x.d.suspects, node) && x.alive(node) {
+// suspect returns an electable replica that is among the suspects and not yet fenced, or NoNode.
+func (x *transition) suspect(suspects []wire.NodeID) wire.NodeID {
+	for _, node := range with(x.old.ISR, x.old.ELR...) {
+		if slices.Contains(suspects, node) && x.alive(node) {
 			return node
 		}
 	}
@@ -68,15 +68,26 @@ func (x *transition) suspect(nodes []wire.NodeID) wire.NodeID {
 // of the other, before the verdict. The leader proposes it again.
 func (x *transition) picksSideEarly(isr []wire.NodeID) bool {
 	image, electable := x.d.image, with(x.ISR, x.ELR...)
-	return x.suspect(electable) != wire.NoNode && image.Spans(electable, 2) && !image.Spans(isr, 2) &&
+	return x.suspect(x.d.suspects) != wire.NoNode && image.Spans(electable, 2) && !image.Spans(isr, 2) &&
 		x.canCommit(isr) && image.HasTwoSides(x.t, &x.Partition) && !mem.Mutant("leaders pick their own side")
 }
 
-// checkLowering returns BUSY if a lower min.insync.racks would empty the ELR before the verdict.
+// checkLowering returns BUSY if a lower min.insync.racks could cost a replica its eligibility before the verdict.
 // The ISR may be on the side that loses, or in a rack that is dead but not yet fenced.
 func (x *transition) checkLowering() error {
-	node := x.suspect(with(x.ISR, x.ELR...))
-	if node == wire.NoNode || len(x.ELR) == 0 || !x.canCommit(x.ISR) || mem.Mutant("racks lowered before the verdict") {
+	if mem.Mutant("racks lowered before the verdict") {
+		return nil
+	}
+	if x.d.unconfirmed {
+		return errUnconfirmed
+	}
+	emptiesELR := len(x.old.ELR) > 0 && (len(x.ELR) == 0 || x.canCommit(x.ISR))
+	shrinksISR := slices.ContainsFunc(x.ISR, func(n wire.NodeID) bool { return x.d.excludes(x.t, &x.Partition, n) })
+	node := x.suspect(x.d.unheard)
+	if node == wire.NoNode && (emptiesELR || shrinksISR) {
+		node = x.suspect(x.d.suspects)
+	}
+	if node == wire.NoNode {
 		return nil
 	}
 	why := fmt.Sprintf("min.insync.racks cannot be lowered until the controller has decided on a fault of node %d "+

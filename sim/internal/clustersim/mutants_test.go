@@ -134,20 +134,6 @@ func TestRackMutants(t *testing.T) {
 	findMutants(t, []string{"voters stay in one rack", "replicas stay displaced"}, runRackReturn)
 }
 
-// runHastyLowering loses the side that won a cut, and lowers min.insync.racks before it is fenced.
-func runHastyLowering(seed uint64, trace io.Writer) world.Report {
-	return newCluster(seed, trace).playRacks("aabbw", rackScript{"hasty lowering", true, func(r rackRun) {
-		r.cut(r.site('a'), r.site('b'))
-		r.pass(12*time.Second, 13*time.Second)
-		leader := r.image.TopicByID(r.canaries.topic).States[0].Leader
-		for _, n := range r.site(r.layout[leader-1]) {
-			n.crash(true)
-		}
-		r.pass(600*time.Millisecond, 650*time.Millisecond)
-		r.goOn()
-	}}, false)
-}
-
 // runCutWhileLowered expects that no partition gives up a site before the controller has given up a broker.
 func runCutWhileLowered(seed uint64, trace io.Writer) world.Report {
 	return newCluster(seed, trace).playRacks("aabbw", rackScript{"cut while lowered", true, func(r rackRun) {

@@ -213,7 +213,7 @@ func (r rackRun) cutAndLose() {
 		n.crash(true)
 		n.fs = storage.NewMemFS(r.Rand("disks").Uint64())
 	}
-	r.pass(600*time.Millisecond, 2*time.Second) // the site has missed a heartbeat, and may not be fenced yet
+	r.pass(0, 2*time.Second) // the site may not even have missed a heartbeat
 	r.goOn()
 }
 

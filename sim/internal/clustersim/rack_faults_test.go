@@ -41,6 +41,21 @@ func runSiteLoss(seed uint64, trace io.Writer) world.Report {
 	return newCluster(seed, trace).playRacks("aabbw", rackScripts[1], false)
 }
 
+// runHastyLowering loses the side that won a cut, and lowers min.insync.racks at once.
+func runHastyLowering(seed uint64, trace io.Writer) world.Report {
+	return newCluster(seed, trace).playRacks("aabbw", rackScript{"hasty lowering", true, func(r rackRun) {
+		r.cut(r.site('a'), r.site('b'))
+		r.pass(12*time.Second, 13*time.Second)
+		leader := r.image.TopicByID(r.canaries.topic).States[0].Leader
+		for _, n := range r.site(r.layout[leader-1]) {
+			n.crash(true)
+		}
+		r.goOn()
+	}}, false)
+}
+
+func TestHastyLowering(t *testing.T) { runDisasters(t, *disasterSeeds/3, runHastyLowering) }
+
 // runRackReturn lets healing replace a rack's only broker, which then comes back.
 func runRackReturn(seed uint64, trace io.Writer) world.Report {
 	c := newCluster(seed, trace)

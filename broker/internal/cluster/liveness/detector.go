@@ -177,6 +177,9 @@ func (d *Detector) poll(s *session, node wire.NodeID, wait time.Duration) {
 			s.distance.add(roundTrip)
 		}
 		s.heartbeat.busy = s.record(resp, err) && d.view.session(node) == s
+		if err == nil && d.view.session(node) == s && resp.Incarnation == s.Incarnation {
+			d.metadata.ReportHeartbeat(node)
+		}
 		again, down := s.heartbeat.busy, s.refusals == maxRefusals && slices.Contains(d.view.voters, d.view.self)
 		wait := d.view.pollWait(s)
 		d.mu.Unlock()
