@@ -67,7 +67,7 @@ func TestTopicSettings(t *testing.T) {
 				settings[0].Value = s.Default // others need more than this broker, or hold up the delete
 			case "time.max.behind":
 				settings = append(settings, wire.Setting{Key: "time.type", Value: "append"}) // the record is from 1970
-			case "min.insync.replicas":
+			case "min.insync.replicas", "min.insync.racks":
 				settings[0].Value = "1" // one broker cannot have more
 			case "retention.age", "segment.age", "retention.bytes":
 				// What is too old at once may go before it is read; time stands still here.

@@ -20,7 +20,7 @@ type OutageEffect string
 const (
 	OutageBelowMinRacks OutageEffect = "below_min_racks" // commits stop until min.insync.racks is lowered
 	OutageBelowMinISR   OutageEffect = "below_min_isr"   // commits stop until min.insync.replicas is lowered
-	OutageNoFailover    OutageEffect = "no_failover"     // an in-sync replica fails, and no quorum is left to replace it
+	OutageNoFailover    OutageEffect = "no_failover"     // an in-sync replica fails, and no quorum is left to replace it; if it led, reads stop too
 	OutageOffline       OutageEffect = "offline"         // no remaining replica has all committed records
 )
 

@@ -143,6 +143,9 @@ func (v *view) wantsSlow(s *session) bool {
 		return false
 	}
 	taken := v.countSessions(func(p *session) bool { // older evidence goes first, since its demotion may be in flight
+		if p.Witness() && !s.Witness() { // its demotion takes no replica away
+			return false
+		}
 		return p.slow.demoted || p.slow.found > s.slow.found || p.slow.found == s.slow.found && p.Node < s.Node
 	})
 	return s.drained() || taken < len(v.sessions)/2

@@ -256,3 +256,13 @@ func TestStallMustGrow(t *testing.T) {
 		t.Fatal("one measurement, read twice, makes a disk hung")
 	}
 }
+
+func TestSlowWitnessLeavesRoomForAnotherDemotion(t *testing.T) {
+	v := measured(t, 3).views[0]
+	witness := *v.session(3).Broker
+	witness.Pool = wire.WitnessPool
+	v.session(3).Broker, v.session(3).slow.demoted = &witness, true
+	if v.session(2).slow.found = settleTicks; !v.wantsSlow(v.session(2)) {
+		t.Fatal("a slow broker with replicas is not demoted")
+	}
+}
