@@ -5,7 +5,6 @@ package clustersim
 import (
 	"io"
 	"testing"
-	"time"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/internal/world"
