@@ -24,7 +24,7 @@ func (h handover) awaitCut(*task.Coro) error {
 		return nil
 	case c.Error != "" && (open || len(c.Topics) < len(h.r.links)):
 		return fmt.Errorf("the last cut: %s", c.Error)
-	case open:
+	case open && !mem.Mutant("mirror promoted before it has drained"):
 		return errWait
 	}
 	return nil
