@@ -91,6 +91,9 @@ func (c MirrorTopic) decide(d *decision) error {
 			continue
 		}
 		value := wire.Append64(wire.Append32(nil, t.States[n].LeaderEpoch+1), offset)
+		if lands {
+			value = wire.Append64(value, offset) // see RewindRestart
+		}
 		if err := d.put(Op{Table: RewindTable, Key: rewindKey(t.partitionID(n)), Value: value}); err != nil {
 			return err
 		}
@@ -140,6 +143,18 @@ func (i *Image) Rewind(id wire.PartitionID) (epoch wire.Epoch, offset wire.Offse
 	}
 	r := wire.NewReader(item.Value)
 	return wire.Epoch(r.I32()), wire.Offset(r.I64())
+}
+
+// RewindRestart returns where a replica begins anew if it has deleted records beyond the offset of Rewind.
+// After a failback that is 0, and the mirror copies the partition afresh. A promoted copy
+// has no source left, and must keep its offsets.
+func (i *Image) RewindRestart(id wire.PartitionID) wire.Offset {
+	item, _ := i.Get(RewindTable, rewindKey(id))
+	const rewindBytes = 4 + 8 // the epoch and the offset
+	if len(item.Value) <= rewindBytes {
+		return 0
+	}
+	return wire.Offset(wire.NewReader(item.Value[rewindBytes:]).I64())
 }
 
 // RewoundSince reports whether a failback after the given version of RewindTable

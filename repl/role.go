@@ -31,6 +31,8 @@ type Assignment struct {
 	// after a failback. Every replica moves them to quarantine. 0: none are.
 	RewindEpoch  wire.Epoch
 	RewindOffset wire.Offset
+	// RewindRestart is where the log begins anew if retention or compaction has passed RewindOffset.
+	RewindRestart wire.Offset
 	// Adding says that a move is adding this replica, and may delete another as
 	// soon as this one is in sync.
 	Adding bool
@@ -170,7 +172,7 @@ func (p *Partition) ensureRewound(a *Assignment) bool {
 	}
 	p.setRole(rewinding)
 	p.follower.pauseFor(repair.Edit{
-		Work: func() error { return p.dir.storage.RewindLog(p.log.storage, to) },
+		Work: func() error { return p.dir.storage.RewindOrRestartLog(p.log.storage, to, a.RewindRestart) },
 		Done: func() { p.publisher.emitInEpoch(Event{Kind: LogTruncated, From: to, To: v.End()}) },
 	})
 	return false

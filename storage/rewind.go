@@ -10,7 +10,10 @@ import (
 // RewindLog copies the records from offset to on into quarantine and removes them.
 // If retention or compaction has passed to, what precedes it is incomplete, and
 // the log restarts empty. The conditions are those of TruncateLog.
-func (d *Dir) RewindLog(l *Log, to wire.Offset) error {
+func (d *Dir) RewindLog(l *Log, to wire.Offset) error { return d.RewindOrRestartLog(l, to, 0) }
+
+// RewindOrRestartLog is RewindLog, but a log that restarts does so at offset restart instead of 0.
+func (d *Dir) RewindOrRestartLog(l *Log, to, restart wire.Offset) error {
 	v := l.View()
 	from := max(to, v.start)
 	folder := fmt.Sprintf("%v-failback-%d", v.home.id, v.EpochBefore(from+1))
@@ -18,7 +21,7 @@ func (d *Dir) RewindLog(l *Log, to wire.Offset) error {
 		return fmt.Errorf("quarantine from offset %d: %w", to, err)
 	}
 	if to < max(v.start, v.Cleaned()) {
-		return d.RestartLog(l, 0, nil)
+		return d.RestartLog(l, restart, nil)
 	}
 	return d.TruncateLog(l, to)
 }

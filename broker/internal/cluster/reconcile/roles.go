@@ -139,7 +139,8 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 		TooFewRacks: !r.image.Spans(state.ISR, racks), RacksNeedLeader: !r.image.Spans(followers, racks), MinLagTime: minLag,
 		Remote:       r.image.RemoteReplicas(t, state, r.Registration.Rack),
 		UncleanEpoch: state.LossEpoch, Tiered: t.Config.Tiered,
-		RewindEpoch: rewindEpoch, RewindOffset: rewindOffset, Adding: slices.Contains(state.Adding, r.self),
+		RewindEpoch: rewindEpoch, RewindOffset: rewindOffset, RewindRestart: r.image.RewindRestart(rep.id),
+		Adding:   slices.Contains(state.Adding, r.self),
 		HandOver: state.HandingOver(), Disputes: r.image.Level() >= coord.Level4, UnverifiedEpoch: state.UnverifiedEpoch,
 	})
 	r.changing[rep.id] = true
