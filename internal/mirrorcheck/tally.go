@@ -1,6 +1,7 @@
 package mirrorcheck
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/teralog/teralog/wire"
@@ -17,6 +18,11 @@ type Tally struct {
 	Result
 	last    Page
 	pending map[uint64]lone // by key hash; nil before the first page
+
+	// A pass follows the keys whose hashes have the value share in their lowest bits.
+	share uint64
+	bits  uint8
+	limit int // of pending; 0: maxPending
 }
 
 type lone struct {
@@ -33,8 +39,8 @@ func (t *Tally) Add(p Page) (final bool) {
 	for r := wire.NewReader(p.Keys); r.Err() == nil && r.Left() > 0; {
 		key, l := r.U64(), lone{wire.Offset(r.I64()), side(r.U8())}
 		switch delete(t.pending, key); {
-		case l.side == both:
-		case len(t.pending) == maxPending:
+		case l.side == both, key&(1<<t.bits-1) != t.share:
+		case len(t.pending) == cmp.Or(t.limit, maxPending):
 			t.Undecided++
 		default: // the record that replaced it exists by now
 			t.pending[key], t.End = l, max(t.End, p.SourceEnd)
@@ -44,6 +50,22 @@ func (t *Tally) Add(p Page) (final bool) {
 		t.settle()
 	}
 	return t.Difference != "" || t.Next >= t.End
+}
+
+// Decide is Add for a copy that is not promoted, and leaves no key undecided. Where too many differ
+// at once, Next returns to 0 and each further pass follows a share of the keys.
+func (t *Tally) Decide(p Page) (final bool) {
+	switch final = t.Add(p); {
+	case t.Difference != "":
+		return true
+	case t.Undecided > 0:
+		*t = Tally{bits: t.bits + 1, limit: t.limit}
+	case final && t.share+1 < 1<<t.bits:
+		*t = Tally{share: t.share + 1, bits: t.bits, limit: t.limit}
+	default:
+		return final
+	}
+	return false
 }
 
 func (t *Tally) settle() {

@@ -151,17 +151,17 @@ func (x doubtResolver) compare(co *task.Coro, d doubt, deadline time.Duration) (
 			q.dueAt = r.Now().Mono + time.Duration(c.source.bytes)*time.Second/time.Duration(r.Rate)
 		}
 		c.page.Gap = ""
-		final = q.tally.Add(c.page)
+		final = q.tally.Decide(c.page)
 	}
 	return final, nil
 }
 
-// conclude drops the doubt. Unless the copy is known to be right, it also moves the partition's
+// conclude drops the doubt. If the copy differs, it also moves the partition's
 // records to quarantine, and starts a new version of the record that copies it again.
 func (x doubtResolver) conclude(co *task.Coro, d doubt, result mirrorcheck.Result) error {
 	r, l := x.r, d.link
 	drop := coord.Op{Table: coord.DoubtTable, Key: d.item.Key, Delete: true, Expect: d.item.Version}
-	if result.Difference == "" && result.Undecided == 0 {
+	if result.Difference == "" {
 		return r.putAll(co, r.Submit, []coord.Op{drop})
 	}
 	source := slices.DeleteFunc(slices.Clone(r.topics), func(t wire.TopicMeta) bool { return t.ID != l.source })
@@ -180,7 +180,6 @@ func (x doubtResolver) conclude(co *task.Coro, d doubt, result mirrorcheck.Resul
 	if err := r.commit(co, r.Submit, cmd); err != nil {
 		return err
 	}
-	why := cmp.Or(result.Difference, "too many keys differ to compare them")
-	r.Overtaken(r.Name, fmt.Sprintf("%s/%d is copied afresh, since Kafka has compacted it: %s", l.topic.Name, d.partition, why))
+	r.Overtaken(r.Name, fmt.Sprintf("%s/%d is copied afresh, since Kafka has compacted it: %s", l.topic.Name, d.partition, result.Difference))
 	return errWait
 }
