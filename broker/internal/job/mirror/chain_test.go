@@ -35,6 +35,11 @@ func TestChainedMirrorKeepsTheFence(t *testing.T) {
 
 // The source of a second standby becomes a copy itself, of which there are no cuts.
 func TestCutEndsWhenTheSourceBecomesACopy(t *testing.T) {
+	t.Run("running", func(t *testing.T) { sourceBecomesACopy(t, false) })
+	t.Run("the keeper fails", func(t *testing.T) { sourceBecomesACopy(t, true) })
+}
+
+func sourceBecomesACopy(t *testing.T, restart bool) {
 	twoSites(t, 1, func(a, b *site) {
 		c := newSite(a.t, a.Net, storage.NewMemFS(1), "c", 1)
 		a.must(a.write("orders", "before"))
@@ -44,6 +49,13 @@ func TestCutEndsWhenTheSourceBecomesACopy(t *testing.T) {
 		c.settle("far")
 		b.promote("dr")
 		a.must(a.CreateMirror(a.ctx, b.spec("back")))
+		if restart {
+			for len(c.status("far").Cut.Topics) > 0 {
+				time.Sleep(10 * time.Millisecond)
+			}
+			c.Kill(1)
+			c.Restart()
+		}
 		a.settle("back")
 		b.must(b.begin("after").Commit(b.ctx))
 		b.commit(3)

@@ -104,6 +104,7 @@ type keeper struct {
 	boundsAt time.Duration
 	problem  error // of the last attempt to advance or land
 	endedIn  int64 // the version of the record under which a topic's cuts last ended
+	noted    int64 // the number of the last base that endedIn accounts for
 
 	taker   taker
 	offsets offsetCopier
@@ -114,6 +115,9 @@ func startKeeper(r *runner, epoch wire.Epoch, previous *keeper) *keeper {
 	k.taker.k, k.offsets.k = k, k
 	if previous != nil {
 		k.baseAt, k.problem = previous.baseAt, previous.problem
+	}
+	if previous != nil && previous.r.id == r.id {
+		k.endedIn, k.noted = previous.endedIn, previous.noted
 	}
 	for _, step := range []func(*task.Coro){k.step, k.taker.step, k.offsets.step} {
 		k.s.coroutines.Go(func(co *task.Coro) error {
@@ -149,7 +153,7 @@ func (k *keeper) step(co *task.Coro) {
 			k.problem = err
 			return
 		}
-		k.base = base
+		k.inherit(base)
 	case r.lands():
 		k.problem = landing{k, r}.run(co)
 	case k.endedIn == r.version: // the manager's offsets replace the base's only under a later version
@@ -158,6 +162,16 @@ func (k *keeper) step(co *task.Coro) {
 		unknown := k.poll(co, r) // the other brokers' figures may suffice
 		k.problem = cmp.Or(k.advance(co), k.sendBounds(co, r), unknown)
 	}
+}
+
+// inherit takes over the stored base. The keeper that stored it may have ended a topic's
+// cuts, and failed before it started the next version of the record.
+func (k *keeper) inherit(base *standby.Cut) {
+	uncovered := func(l link) bool { return base.For(l.source, l.topic.ID) == nil }
+	if base.Number != k.noted && k.r.state == wire.MirrorRunning && slices.ContainsFunc(k.links(), uncovered) {
+		k.endedIn = k.r.version
+	}
+	k.base, k.noted = base, base.Number
 }
 
 // links returns the topics that the mirror writes.
@@ -218,6 +232,7 @@ func (k *keeper) advance(co *task.Coro) error {
 		k.endedIn = k.r.version
 	}
 	k.base, k.saving, k.baseAt = k.saving, nil, k.s.Now().Mono
+	k.noted = k.base.Number
 	return nil
 }
 
