@@ -15,7 +15,7 @@ type MirrorCut struct {
 type MirrorCutTopic struct {
 	Name   string
 	Time   int64 // earlier than the cut's if the topic is no longer copied; 0: it awaits its first
-	Delays int64 // pending delayed records; -1: the mirror's user may not read them
+	Delays int64 // pending delayed records; -1: the mirror's user may not read them, or the promotion left them
 	Sealed bool  // the source will never have more
 	// CopyEnds holds each partition's end before a forced promotion. The records between
 	// MirrorPartition.End and this are in quarantine.

@@ -178,11 +178,25 @@ func (c *Coordinator) Activate(id wire.PartitionID, spans []Span, fence func() e
 	}, func(err error) { done(more, err) })
 }
 
+// CountPending returns how many records of a copy are pending. Only a promotion changes that.
+func (c *Coordinator) CountPending(id wire.PartitionID, fence func() error, done func(int64, error)) {
+	var n int64
+	c.forMirror(c.Shard(id), fence, func(m copies) error {
+		if c.config.Mirroring(id).Void != VoidNone {
+			return errNotVoid
+		}
+		if i, ok := m.search(id); ok {
+			n = m.targets[i].pending
+		}
+		return nil
+	}, func(err error) { done(n, err) })
+}
+
 // activate writes a page again only if a part of it, or another writer, is wanted.
 func (m copies) activate(t *target, number int64, spans []Span) (rewritten int, _ error) {
 	p := t.copies[number]
 	if p == nil {
-		return 0, nil // an earlier attempt has done it
+		return 0, nil // an earlier attempt has done it, or the page is lost; CountPending tells
 	}
 	w := m.localWriter(p.writer.Value(), t, spans[0].Denied)
 	if w == p.writer && spans[0].Count == p.count {

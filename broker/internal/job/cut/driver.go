@@ -171,6 +171,9 @@ func (d *driver) permittedParts(image *coord.Image, covered scope) (parts [][]by
 		t := image.TopicByID(id)
 		p := Part{Kind: TopicPart, Topic: id, Name: t.Name, Hidden: hidden[id], Sealed: t.Config.Mirror == coord.MirrorSealed}
 		p.Routed = slices.ContainsFunc(covered.Routes, func(r delay.Route) bool { return r.Target == id })
+		p.Undrainable = slices.ContainsFunc(covered.Routes, func(r delay.Route) bool {
+			return r.Target == id && !d.who.May(wire.OpAlterConfigs, wire.ResourceTopic, image.TopicByID(r.Source.Topic).Name)
+		})
 		p.Lineage = Losses(t)
 		p.Volatile = t.Config.Cleanup.Compacts() || isHandlerTopic(t.Name)
 		parts = append(parts, p.Encode())

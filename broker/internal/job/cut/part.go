@@ -22,7 +22,7 @@ type Kind uint8
 
 // The kinds.
 const (
-	TopicPart   Kind = iota // Name, Volatile, Hidden, Sealed, Routed and Lineage; one for each topic
+	TopicPart   Kind = iota // Name, Volatile, Hidden, Sealed, Routed, Undrainable and Lineage; one for each topic
 	EndsPart                // Ends, of the partitions with one leader
 	GroupPart               // Name and Offsets
 	DelaysPart              // Partition, Shard, Lineage, Staged, Spans and Releasing
@@ -36,12 +36,13 @@ type Part struct {
 	Topic wire.TopicID
 	Name  string
 
-	Volatile bool // compaction or a handler removes records that a cut may need
-	Hidden   bool // the topic has delayed records that the caller may not read
-	Sealed   bool // since before the cut, so its delayed records were frozen
-	Routed   bool // it is the target of a delay topic
-	Ends     []End
-	Offsets  []wire.GroupOffset
+	Volatile    bool // compaction or a handler removes records that a cut may need
+	Hidden      bool // the topic has delayed records that the caller may not read
+	Sealed      bool // since before the cut, so its delayed records were frozen
+	Routed      bool // it is the target of a delay topic
+	Undrainable bool // the caller may not seal such a delay topic
+	Ends        []End
+	Offsets     []wire.GroupOffset
 
 	Partition, Shard int32
 	Lineage          int64 // changes when offsets of the topic, or of the shard, may come to hold something else
@@ -86,7 +87,7 @@ func readList[T any](r *wire.Reader, readItem func() T) (items []T) {
 // Encode returns the bytes of p.
 func (p *Part) Encode() []byte {
 	b := wire.AppendString(appendInts(nil, int64(p.Kind), int64(p.Topic)), p.Name)
-	for _, flag := range []bool{p.Volatile, p.Hidden, p.Sealed, p.Routed, p.Staged} {
+	for _, flag := range []bool{p.Volatile, p.Hidden, p.Sealed, p.Routed, p.Staged, p.Undrainable} {
 		b = wire.AppendBool(b, flag)
 	}
 	b = appendInts(b, int64(p.Partition), int64(p.Shard), p.Lineage)
@@ -124,6 +125,7 @@ func ParsePart(encoded []byte) (*Part, error) {
 	}
 	p := readHeading(r)
 	p.Volatile, p.Hidden, p.Sealed, p.Routed, p.Staged = r.Bool(), r.Bool(), r.Bool(), r.Bool(), r.Bool()
+	p.Undrainable = r.Bool()
 	p.Partition, p.Shard, p.Lineage = number(), number(), r.Varint()
 	p.Ends = readList(r, func() End { return End{number(), offset(), offset(), offset(), r.Bool(), r.Bool()} })
 	p.Offsets = readList(r, func() wire.GroupOffset {

@@ -4,14 +4,22 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
 // isDelayTopic reports whether a source topic is a delay topic. Those are not copied:
 // the copy would deliver again what the source has delivered.
-func isDelayTopic(settings []wire.Setting) bool {
-	return slices.ContainsFunc(settings, func(s wire.Setting) bool { return s.Key == "delay.target" && s.Value != "none" })
+func isDelayTopic(settings []wire.Setting) bool { return delayTarget(settings) != "" }
+
+func delayTarget(settings []wire.Setting) string {
+	for _, s := range settings {
+		if s.Key == "delay.target" && s.Value != "none" {
+			return s.Value
+		}
+	}
+	return ""
 }
 
 var errDelaysNotTaken = errors.New("this delay topic still holds records; if that lasts, `teralog cluster health` in the source says why")
@@ -20,7 +28,11 @@ var errDelaysNotTaken = errors.New("this delay topic still holds records; if tha
 // their targets still take records. Those then move as pending ones.
 func (r *round) drainDelayTopics(co *task.Coro) error {
 	holdsRecords := func(p wire.PartitionDescription) bool { return p.Code != wire.CodeOK || p.Start < p.End }
-	return each(co, r.topics, func(co *task.Coro, t wire.TopicMeta) error {
+	unselected, err := handover{r}.unselectedDelayTopics(co)
+	if err != nil {
+		return err
+	}
+	return each(co, slices.Concat(r.topics, unselected), func(co *task.Coro, t wire.TopicMeta) error {
 		if _, linked := r.activeLink(t.Name); linked {
 			return nil
 		}
@@ -38,4 +50,46 @@ func (r *round) drainDelayTopics(co *task.Coro) error {
 		}
 		return about("topic "+t.Name, err)
 	})
+}
+
+// unselectedDelayTopics returns the source's delay topics that no pattern names, though their targets are
+// mirrored. It leaves out those that the mirror's user may not seal, of which the dry run warns.
+func (h handover) unselectedDelayTopics(co *task.Coro) ([]wire.TopicMeta, error) {
+	r, m := h.r, &h.r.manager
+	if m.drains == nil {
+		m.drains = map[wire.TopicID]bool{}
+	}
+	err := each(co, r.others, func(co *task.Coro, t wire.TopicMeta) error {
+		if _, known := m.drains[t.ID]; known {
+			return nil
+		}
+		d, err := r.source.describe(co, t)
+		target := delayTarget(d.Settings)
+		feeds := target != "" && slices.ContainsFunc(r.topics, func(t wire.TopicMeta) bool { return t.Name == target })
+		if feeds {
+			req := &wire.AlterTopicRequest{Name: t.Name, Set: []wire.Setting{sealed}, ValidateOnly: true}
+			err = r.source.ask(co, req, new(wire.AlterTopicResponse))
+		}
+		if err != nil && err != errNotDescribed && !errors.Is(err, wire.CodeDenied) {
+			return about("topic "+t.Name, err)
+		}
+		m.drains[t.ID] = feeds && err == nil
+		return nil
+	})
+	return slices.DeleteFunc(slices.Clone(r.others), func(t wire.TopicMeta) bool { return !m.drains[t.ID] }), err
+}
+
+// reopenDelayTopics unseals this cluster's delay topics whose targets return to it.
+func (h handover) reopenDelayTopics(co *task.Coro) error {
+	r := h.r
+	var commands []coord.AlterTopic
+	for t := range r.Image().AllTopics() {
+		if t.Config.Mirror != coord.MirrorSealed || t.Config.DelayTarget == "" || t.Trashed() {
+			continue
+		}
+		if _, linked := r.activeLink(t.Config.DelayTarget); linked {
+			commands = append(commands, coord.AlterTopic{ID: t.ID, Set: []wire.Setting{{Key: coord.KeyMirrorRole, Value: "none"}}})
+		}
+	}
+	return each(co, commands, func(co *task.Coro, cmd coord.AlterTopic) error { return r.commit(co, r.Submit, cmd) })
 }

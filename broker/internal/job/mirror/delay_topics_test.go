@@ -153,3 +153,55 @@ func TestLeaderRackStaysAtItsSite(t *testing.T) {
 		b.wantFinding("leader_rack", false)
 	})
 }
+
+func TestPromotionDrainsDelayTopicsOutsideThePatterns(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.create(later, 2, toOrders)
+		a.create("other", 1)
+		a.create("other-later", 1, wire.Setting{Key: "delay.target", Value: "other"})
+		spec := a.spec("dr")
+		spec.Topics = []string{"orders"}
+		b.must(b.CreateMirror(b.ctx, spec))
+		b.settle("dr")
+		open := a.beginDelayed("open", "1h")
+		a.writeDelayed(delayed("behind", "1h"))
+		b.startPromotion(4 * time.Second)
+		b.must(b.ResumeMirror(b.ctx, "dr"))
+		b.settle("dr")
+		a.writeDelayed(delayed("resumed", "1h"))
+		b.startPromotion(4 * time.Second)
+		a.must(open.Commit(a.ctx))
+		b.promote("dr")
+		b.want("pending", []int{a.pending(), b.pending()}, "[0 3]")
+		a.fails(a.write(later, "late"), "sealed")
+		a.must(a.write("other-later", "unrelated"))
+
+		a.failBackFrom(b)
+		a.writeDelayed(delayed("home", "1h"))
+		time.Sleep(3 * time.Second)
+		a.want("pending after the failback", a.pending(), 4)
+	})
+}
+
+func TestDryRunNamesDelayTopicsThatStay(t *testing.T) {
+	for _, visible := range []bool{false, true} {
+		securedSites(t, func(a, b *site) {
+			allow := func(topic string, op wire.Op) {
+				a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "dr", Type: wire.ResourceTopic, Name: topic, Op: op}))
+			}
+			a.create("later", int32(len(a.Broker(1).Image().Topic("orders").States)), toOrders)
+			a.addUsers("password", "dr")
+			allow("orders", wire.OpRead)
+			allow("orders", wire.OpAlterConfigs)
+			if visible {
+				allow("later", wire.OpRead)
+			}
+			spec := a.spec("dr")
+			spec.Access = wire.MirrorAccess{User: "dr", Password: "password"}
+			b.must(b.CreateMirror(b.ctx, spec))
+			b.settle("dr")
+			b.fails(b.takeover("dr"), "until the failback")
+			b.promote("dr")
+		})
+	}
+}

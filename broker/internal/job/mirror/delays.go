@@ -13,7 +13,7 @@ import (
 
 // A delayedPartition is a mirrored partition and its delay coordinator in the source.
 type delayedPartition struct {
-	topic, name   string
+	name          string
 	source, local wire.PartitionID
 	shard         int32
 	addr          string
@@ -29,7 +29,7 @@ func (r *round) eachDelayed(co *task.Coro, step func(*task.Coro, delayedPartitio
 		return err
 	}
 	return each(co, r.status.Partitions, func(co *task.Coro, m wire.MirrorPartition) error {
-		p := delayedPartition{topic: m.Topic, name: fmt.Sprint(m.Topic, "/", m.ID.Partition), local: m.ID}
+		p := delayedPartition{name: fmt.Sprint(m.Topic, "/", m.ID.Partition), local: m.ID}
 		p.source = wire.PartitionID{Topic: m.SourceTopic, Partition: m.ID.Partition}
 		p.shard = wire.ShardOf(p.source.String(), len(found.Shards))
 		if p.addr = found.Shards[p.shard].Addr; p.addr == "" {
@@ -82,7 +82,7 @@ func (r *round) countDelays(co *task.Coro, p delayedPartition) (n int64, exporta
 // moveDelays runs when the promotion can no longer be cancelled, and before the
 // copies are writable, so neither cluster delivers or cancels a record meanwhile.
 func (r *round) moveDelays(co *task.Coro, p delayedPartition) error {
-	if t := cutTopic(&r.status.Cut, p.topic); t != nil { // they are pending here already
+	if (handover{r}).tookAll(p.local.Topic) {
 		return r.source.call(co, p.addr, &wire.ExportDelaysRequest{Target: p.source, RemoveAll: true}, new(wire.ExportDelaysResponse))
 	}
 	var stored []wire.MovedDelay // here, so the next export deletes them from the source

@@ -75,11 +75,13 @@ func (s *site) submit(cmd coord.Command) error {
 	return s.callPeer(&wire.CommandRequest{Command: coord.AppendCommand(nil, cmd)})
 }
 
-func (s *site) callPeer(req wire.Message) error {
+func (s *site) callPeer(req wire.Message) error { return s.askPeer(req, req.API().NewResponse()) }
+
+func (s *site) askPeer(req, resp wire.Message) error {
 	answer, version := make(chan error, 1), req.API().MaxVersion()
 	body := req.AppendTo(nil, version)
 	s.Broker(int(s.Broker(1).Quorum().Leader.ID)).ServePeerCall(wire.NewCall(req.API(), version, body, func(frame []byte, _ []wire.FileRange) {
-		answer <- wire.DecodeResponse(frame, req.API().NewResponse(), version)
+		answer <- wire.DecodeResponse(frame, resp, version)
 	}))
 	return <-answer
 }

@@ -22,13 +22,14 @@ const (
 	actCopies                                     // to a delay coordinator, with pages as data; returns []delay.CopyList
 	actActivate                                   // likewise, with a cut.Part of spans; returns whether more remains
 	actQuarantine                                 // likewise; returns whether more remains
+	actCount                                      // likewise; returns the number of pending records
 )
 
 // An order is refused unless the receiver has the same version of the mirror's record.
 type order struct {
 	Mirror  string
 	Version int64
-	Epoch   wire.Epoch       // of the keeper; for actCopies and actActivate
+	Epoch   wire.Epoch       // of the keeper; for actCopies, actActivate and actCount
 	Tails   []tail           `json:",omitzero"`
 	Change  delay.CopyChange `json:",omitzero"`
 	Target  wire.PartitionID `json:",omitzero"`
@@ -44,11 +45,15 @@ func (s *Service) askPeer(co *task.Coro, node wire.NodeID, action uint8, o order
 	return cut.Call(co, s.Net, node, limit, cut.NewRequest(action, o, data...), result)
 }
 
+func delayCoordinator(co *task.Coro, s *Service, target wire.PartitionID) (wire.NodeID, error) {
+	return task.Await(co, func(done func(wire.NodeID, error)) {
+		s.Coordinators.Locator.Find(wire.DelayCoordinator, target.String(), func(n wire.NodeID, _ int32, err error) { done(n, err) })
+	})
+}
+
 // askDelays repeats an order to the delay coordinator of its target until nothing remains.
 func askDelays(co *task.Coro, s *Service, action uint8, o order, data ...[]byte) error {
-	node, err := task.Await(co, func(done func(wire.NodeID, error)) {
-		s.Coordinators.Locator.Find(wire.DelayCoordinator, o.Target.String(), func(n wire.NodeID, _ int32, err error) { done(n, err) })
-	})
+	node, err := delayCoordinator(co, s, o.Target)
 	for more := true; more && err == nil; {
 		_, err = s.askPeer(co, node, action, o, &more, data...)
 	}
@@ -113,6 +118,8 @@ func (o *order) serveDelays(s *Service, action uint8, data [][]byte, reply func(
 	switch c := s.Coordinators.Delays.Coordinator(); {
 	case action == actCopies:
 		c.ChangeCopies(o.Change, data, fence, func(lists []delay.CopyList, err error) { reply(cut.NewResponse(lists), err) })
+	case action == actCount:
+		c.CountPending(o.Target, fence, func(n int64, err error) { reply(cut.NewResponse(n), err) })
 	case action == actQuarantine:
 		c.Quarantine(o.Target, respond)
 	case action == actActivate && len(data) == 1:

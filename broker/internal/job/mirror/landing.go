@@ -3,6 +3,8 @@ package mirror
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/cut"
@@ -29,7 +31,7 @@ type landing struct {
 func (x landing) run(co *task.Coro) error {
 	next := x.r.record
 	next.choosing, next.landing = false, x.r.choosing
-	steps := []func(*task.Coro) error{x.record, x.activate}
+	steps := []func(*task.Coro) error{x.landTopics}
 	if x.r.choosing {
 		steps = []func(*task.Coro) error{x.choose}
 	} else if x.r.forced {
@@ -69,6 +71,9 @@ func (x landing) topics() (all []landingTopic) {
 	return all
 }
 
+// landTopics activates the recorded topics even if others fail, since --no-cut may end the landing.
+func (x landing) landTopics(co *task.Coro) error { return cmp.Or(x.record(co), x.activate(co)) }
+
 // record stores on what each topic lands. By force it also rewinds the topic, even if nothing
 // must go: the new leader epochs fence the appends that the scan has not seen.
 func (x landing) record(co *task.Coro) error {
@@ -81,6 +86,11 @@ func (x landing) record(co *task.Coro) error {
 			return nil
 		}
 		on := landed{MirrorCutTopic: wire.MirrorCutTopic{Time: t.at.Time, Delays: t.at.Delays()}, age: x.k.age()}
+		own, err := x.countPending(co, t)
+		if err != nil {
+			return err
+		}
+		on.activating, on.own = on.Delays > 0, own
 		cmd := coord.MirrorTopic{ID: t.topic.ID, If: []coord.Op{{Table: mirrorsTable, Key: x.r.Name, Expect: x.r.version}}}
 		if x.r.forced {
 			tails, err := x.scan(co, t)
@@ -106,18 +116,59 @@ func (x landing) commitOffsets(co *task.Coro) error {
 
 // activate makes the base's delayed records pending. They stay frozen until their topic is writable.
 func (x landing) activate(co *task.Coro) error {
+	s := x.k.s
+	if err := co.Wait(s.Barrier); err != nil {
+		return err
+	}
 	return each(co, x.topics(), func(co *task.Coro, t landingTopic) error {
-		on, ok := landedOf(x.k.s.Image(), x.r.id, t.topic)
+		on, ok := landedOf(s.Image(), x.r.id, t.topic)
 		if !ok {
 			return errWait
 		}
-		return each(co, t.at.Parts, func(co *task.Coro, p *cut.Part) error {
+		if !on.activating {
+			return nil
+		}
+		err := each(co, t.at.Parts, func(co *task.Coro, p *cut.Part) error {
 			if p.Kind == cut.UntakenPart && on.Sealed { // a planned promotion cannot delete them from the source
+				on.Delays -= int64(len(p.Untaken))
 				return nil
 			}
 			return about(fmt.Sprintf("delayed records of %s/%d", t.topic.Name, p.Partition), x.activatePart(co, t.at, p))
 		})
+		if err != nil {
+			return err
+		}
+		pending, err := x.countPending(co, t)
+		if err != nil {
+			return err
+		}
+		taken := min(max(pending-on.own, 0), on.Delays)
+		on.activating, on.Delays, on.lost = false, taken, on.Delays-taken
+		return s.commit(co, s.Submit, coord.Put{Ops: []coord.Op{on.op(x.r.id, t.topic)}})
 	})
+}
+
+// countPending covers the partitions that have delayed records in the base.
+func (x landing) countPending(co *task.Coro, t landingTopic) (sum int64, _ error) {
+	var partitions []int32
+	for _, p := range t.at.Parts {
+		if len(p.Untaken)+len(t.at.Pending(p)) > 0 {
+			partitions = append(partitions, p.Partition)
+		}
+	}
+	slices.Sort(partitions)
+	err := each(co, slices.Compact(partitions), func(co *task.Coro, partition int32) error {
+		var n int64
+		o := x.k.order(x.r)
+		o.Target = t.at.Copy(partition)
+		node, err := delayCoordinator(co, x.k.s, o.Target)
+		if err == nil {
+			_, err = x.k.s.askPeer(co, node, actCount, o, &n)
+		}
+		sum += n
+		return about(fmt.Sprintf("delayed records of %s/%d", t.topic.Name, partition), err)
+	})
+	return sum, err
 }
 
 func (x landing) activatePart(co *task.Coro, t *standby.Topic, p *cut.Part) error {
@@ -142,22 +193,29 @@ func (x landing) activatePart(co *task.Coro, t *standby.Topic, p *cut.Part) erro
 type landed struct {
 	wire.MirrorCutTopic
 	age time.Duration
+
+	activating bool  // the delayed records still belong to the source, though some may be pending here
+	own        int64 // delayed records that were pending here before
+	lost       int64 // those of the cut that this cluster no longer had; not in Delays
+	version    int64 // of the item; 0: it is new
 }
 
 func landedKey(mirror wire.UUID, t *coord.Topic) string { return topicPrefix(t.ID) + mirror.String() }
 
 func (l landed) op(mirror wire.UUID, t *coord.Topic) coord.Op {
 	b := wire.AppendVarint(wire.AppendVarint(wire.AppendVarint(nil, l.Time), l.age.Milliseconds()), l.Delays)
+	b = wire.AppendVarint(wire.AppendVarint(wire.AppendBool(b, l.activating), l.own), l.lost)
 	for n, end := range l.CopyEnds {
 		b = appendOffsets(b, []wire.Offset{end, end - l.StableEnds[n]})
 	}
-	return coord.Op{Table: coord.CutTable, Key: landedKey(mirror, t), Value: b, Expect: coord.Absent}
+	return coord.Op{Table: coord.CutTable, Key: landedKey(mirror, t), Value: b, Expect: cmp.Or(l.version, coord.Absent)}
 }
 
 func landedOf(image *coord.Image, mirror wire.UUID, t *coord.Topic) (l landed, ok bool) {
 	item, ok := image.Get(coord.CutTable, landedKey(mirror, t))
 	r := wire.NewReader(item.Value)
 	l.Name, l.Time, l.age, l.Delays = t.Name, r.Varint(), time.Duration(r.Varint())*time.Millisecond, r.Varint()
+	l.activating, l.own, l.lost, l.version = r.Bool(), r.Varint(), r.Varint(), item.Version
 	for r.Err() == nil && r.Left() > 0 {
 		end := wire.Offset(r.Varint())
 		l.CopyEnds, l.StableEnds = append(l.CopyEnds, end), append(l.StableEnds, end-wire.Offset(r.Varint()))
@@ -168,11 +226,18 @@ func landedOf(image *coord.Image, mirror wire.UUID, t *coord.Topic) (l landed, o
 
 // landedCut describes the cut on which a promotion has landed.
 func landedCut(image *coord.Image, rec record) (c wire.MirrorCut) {
+	var lost []string
 	for _, l := range linksOf(image, rec.Name) {
 		if on, ok := landedOf(image, rec.id, l.topic); ok {
 			c.Time, c.AgeMillis = max(c.Time, on.Time), cmp.Or(c.AgeMillis, on.age.Milliseconds())
 			c.Topics = append(c.Topics, on.MirrorCutTopic)
+			if on.lost > 0 {
+				lost = append(lost, fmt.Sprint(on.lost, " of ", on.Name))
+			}
 		}
+	}
+	if len(lost) > 0 && rec.forced { // a planned promotion takes them from the source
+		c.Error = fmt.Sprintf("@delays in this cluster had lost delayed records of the cut: %.400s", strings.Join(lost, ", "))
 	}
 	return c
 }

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -45,7 +46,37 @@ func tookDelays(mirrors []wire.MirrorStatus, source wire.TopicMeta) delay.Void {
 	return delay.VoidNone
 }
 
-// voidDelays quarantines the pending records of the topics that a failback has adopted after such a promotion.
+// giveBack leaves a topic's delayed records to the source if the landing has ended during their
+// activation. Those that are pending here become void, or both clusters would deliver them.
+func (h handover) giveBack(co *task.Coro) error {
+	r, image := h.r, h.r.Image()
+	if r.lands() {
+		return nil
+	}
+	return each(co, linksOf(image, r.Name), func(co *task.Coro, l link) error {
+		on, _ := landedOf(image, r.id, l.topic)
+		if !on.activating {
+			return nil
+		}
+		on.activating, on.Delays, l.voidsDelays = false, -1, delay.VoidPending
+		ops := []coord.Op{on.op(r.id, l.topic), l.op(l.topic.Name)} // the first conflicts with a late keeper's
+		return cmp.Or(r.commit(co, r.Submit, coord.Put{Ops: ops}), errWait)
+	})
+}
+
+// tookAll reports whether the landing has made all delayed records of a topic pending here.
+func (h handover) tookAll(topic wire.TopicID) bool {
+	image := h.r.Image()
+	t := image.TopicByID(topic)
+	if t == nil {
+		return false
+	}
+	on, ok := landedOf(image, h.r.id, t)
+	return ok && on.Delays >= 0 && on.lost == 0
+}
+
+// voidDelays quarantines the pending records of the topics that a failback has adopted after a forced
+// promotion, and those that giveBack has voided.
 func (h handover) voidDelays(co *task.Coro) error {
 	r, image := h.r, h.r.Image()
 	void := slices.DeleteFunc(linksOf(image, r.Name), func(l link) bool { return l.voidsDelays == delay.VoidNone })

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/internal/mirrorcheck"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
@@ -72,6 +73,7 @@ func (x landing) preview(co *task.Coro) (t mirrorcheck.Takeover) {
 			t.Losses = append(t.Losses, fmt.Sprintf("topic %s is in no cut (%s): %s", l.topic.Name, why, lossWithoutCut))
 		}
 	}
+	t.Losses = append(t.Losses, x.previewPages(co, topics)...)
 	routed := map[wire.TopicID]bool{}
 	for _, r := range coordinators.DelayRoutes(k.s.Image()) {
 		routed[r.Target] = true
@@ -80,6 +82,10 @@ func (x landing) preview(co *task.Coro) (t mirrorcheck.Takeover) {
 		x.previewTopic(co, topic, &t)
 		if topic.at.Routed && !routed[topic.topic.ID] {
 			t.Warnings = append(t.Warnings, "the source has a delay topic for "+topic.topic.Name+", and this cluster has none")
+		}
+		if topic.at.Undrainable {
+			t.Warnings = append(t.Warnings, "a planned promotion leaves the records in a delay topic for "+topic.topic.Name+
+				" in the source until the failback, unless the mirror's user gets alter-configs on that delay topic")
 		}
 	}
 	var h rehearsal
@@ -91,6 +97,31 @@ func (x landing) preview(co *task.Coro) (t mirrorcheck.Takeover) {
 		t.Warnings = append(t.Warnings, err.Error())
 	}
 	return t
+}
+
+// previewPages describes the base's delayed records whose pages this cluster has lost.
+func (x landing) previewPages(co *task.Coro, topics []landingTopic) (losses []string) {
+	base, pages := x.k.base, pageSync{new(pageCopier), x.k, x.r}
+	if err := pages.list(co); err != nil {
+		return []string{"perhaps delayed records, whose copies could not be listed: " + err.Error()}
+	}
+	if x.k.base != base { // its pages may have been dropped
+		return nil
+	}
+	for _, t := range topics {
+		lost := 0
+		for _, p := range t.at.Parts {
+			for _, s := range t.at.Pending(p) {
+				if !pages.held[delay.PageID{Target: t.at.Copy(p.Partition), Number: p.CopyNumber(s)}] {
+					lost += int(s.Count)
+				}
+			}
+		}
+		if lost > 0 {
+			losses = append(losses, fmt.Sprintf("%d of the delayed records of %s, which @delays in this cluster has lost", lost, t.topic.Name))
+		}
+	}
+	return losses
 }
 
 func (x landing) previewTopic(co *task.Coro, topic landingTopic, t *mirrorcheck.Takeover) {

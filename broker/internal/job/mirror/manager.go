@@ -28,6 +28,7 @@ type manager struct {
 	hidden                     []string                      // those that the source does not even list
 	access, settings           listing                       // of a Teralog source
 	cleared                    int                           // topics; see uncopiedOffsets
+	drains                     map[wire.TopicID]bool         // the findings of unselectedDelayTopics
 	inquiry                    inquiry                       // of a Kafka source
 	still                      standstill                    // of a Kafka source that is being drained
 }
@@ -39,6 +40,7 @@ type round struct {
 	dryRun  bool             // change nothing
 	refresh bool             // also copy settings and holds
 	topics  []wire.TopicMeta // of the source, that match or are linked
+	others  []wire.TopicMeta // the rest, without those of handlers
 	links   []link
 	status  wire.MirrorStatus
 	problem error // of a step that does not end the round
@@ -97,9 +99,10 @@ func (r *round) run(co *task.Coro) error {
 	case wire.MirrorResuming:
 		return co.Steps(r.confirm, r.listSource, r.unsealSource, r.resume)
 	case wire.MirrorPromoting:
-		return co.Steps(r.confirm, handover{r}.voidDelays, r.observe, r.promote)
+		return co.Steps(r.confirm, handover{r}.giveBack, handover{r}.voidDelays, r.observe, r.promote)
 	case wire.MirrorDeleting:
-		return co.Steps(r.confirm, handover{r}.voidDelays, r.observe, r.promoteTopics, r.tolerate(r.releaseHolds), r.confirm, r.forget)
+		return co.Steps(r.confirm, handover{r}.giveBack, handover{r}.voidDelays, r.observe, r.promoteTopics,
+			r.tolerate(r.releaseHolds), r.confirm, r.forget)
 	}
 	return nil
 }
@@ -124,7 +127,7 @@ func (r *round) promote(co *task.Coro) error {
 		}
 		return r.enter(co, wire.MirrorPromoting, "") // the next version of the record fences late imports
 	}
-	if err := r.promoteTopics(co); err != nil {
+	if err := co.Steps(handover{r}.reopenDelayTopics, r.promoteTopics); err != nil {
 		return err
 	}
 	return r.enter(co, wire.MirrorPromoted, "")
@@ -209,14 +212,17 @@ func (r *round) store(co *task.Coro, next record, state wire.MirrorState, news .
 
 var sealed = wire.Setting{Key: coord.KeyMirrorRole, Value: "sealed"}
 
-func (r *round) sealSource(co *task.Coro) error { return r.setSourceRole(co, "sealed") }
+func (r *round) sealSource(co *task.Coro) error { return r.setSourceRole(co, r.topics, "sealed") }
 
-func (r *round) unsealSource(co *task.Coro) error { return r.setSourceRole(co, "none") }
+func (r *round) unsealSource(co *task.Coro) error {
+	unselected, err := handover{r}.unselectedDelayTopics(co)
+	return cmp.Or(r.setSourceRole(co, slices.Concat(r.topics, unselected), "none"), err)
+}
 
 // setSourceRole seals or unseals the source's topics.
-func (r *round) setSourceRole(co *task.Coro, role string) error {
+func (r *round) setSourceRole(co *task.Coro, topics []wire.TopicMeta, role string) error {
 	set := []wire.Setting{{Key: coord.KeyMirrorRole, Value: role}}
-	return each(co, r.topics, func(co *task.Coro, t wire.TopicMeta) error {
+	return each(co, topics, func(co *task.Coro, t wire.TopicMeta) error {
 		d, err := r.source.describe(co, t)
 		if err == nil && slices.Contains(d.Settings, sealed) != (role == sealed.Value) {
 			req := &wire.AlterTopicRequest{Name: t.Name, Set: set, ValidateOnly: r.dryRun}

@@ -27,7 +27,7 @@ func (r *round) selectTopics(co *task.Coro, all []wire.TopicMeta) error {
 		return nil
 	}
 	var groups []string
-	r.topics, r.sourceNames = nil, nil
+	r.topics, r.others, r.sourceNames = nil, nil, nil
 	others := map[string]wire.TopicMeta{}
 	for _, t := range all {
 		r.sourceNames = append(r.sourceNames, t.Name)
@@ -35,6 +35,8 @@ func (r *round) selectTopics(co *task.Coro, all []wire.TopicMeta) error {
 			r.topics = append(r.topics, t)
 		} else if isHandlerTopic(t.Name) {
 			others[t.Name] = t
+		} else {
+			r.others = append(r.others, t)
 		}
 		if group, ok := strings.CutPrefix(t.Name, wire.DeadLetterTopic("")); ok && r.matchesGroup(group) {
 			groups = append(groups, group) // its letters outlive its offsets
