@@ -25,13 +25,25 @@ func TestLandingKeepsTheOffsetsOfAnExpiredLog(t *testing.T) {
 			set := []wire.Setting{{Key: "retention.age", Value: age}, {Key: "segment.age", Value: age}}
 			b.must(b.AlterTopic(b.ctx, "orders", client.TopicChange{Set: set}))
 		}
+		state := func() (leader, inSync int) {
+			p := b.Broker(1).Image().Topic("orders").States[0]
+			return int(p.Leader), len(p.ISR)
+		}
+		leader, _ := state()
+		late := 2 // this replica keeps its records
+		if leader == late {
+			late = 3
+		}
+		b.Stop(late)
 		retain("1s")
 		b.Await("the records expire", func() bool { return value(b.Offset(b.ctx, "orders", 0, client.Start()))(b).Offset == 4 })
 		retain("1h")
 		b.must(b.submit(mirror.Land(b.Broker(1).Image(), "dr", "orders", 2, 0)))
 		b.want("end", b.force("dr").Partitions[0].End, 2)
 		b.must(b.write("orders", "own"))
-		b.Kill(int(b.Broker(1).Image().Topic("orders").States[0].Leader))
+		b.Restart(late)
+		b.Await("all replicas agree", func() bool { _, inSync := state(); return inSync == 3 })
+		b.Kill(leader)
 		b.holds("orders", "3:own")
 	})
 }
