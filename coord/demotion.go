@@ -48,15 +48,24 @@ func codeDemotion(c *codec, m *Demotion) {
 	}
 }
 
-// Demotion returns the faults for which a broker is demoted, if any.
-func (i *Image) Demotion(node wire.NodeID) Demotion {
-	item, ok := i.Get(demotionTable, strconv.Itoa(int(node)))
-	if !ok {
-		return Demotion{}
+// Demotion returns the faults for which a broker is demoted, if any. The slices belong to the image.
+func (i *Image) Demotion(node wire.NodeID) Demotion { return i.demotions[node] }
+
+// decodeDemotions follows each change of their table, so that produce and fetch read them without allocating.
+func (d *draft) decodeDemotions() {
+	d.demotions = nil
+	for item := range d.Items(demotionTable, "") {
+		node, err := strconv.Atoi(item.Key)
+		if err != nil {
+			continue
+		}
+		if d.demotions == nil {
+			d.demotions = map[wire.NodeID]Demotion{}
+		}
+		var m Demotion
+		codeDemotion(&codec{in: wire.NewReader(item.Value)}, &m)
+		d.demotions[wire.NodeID(node)] = m
 	}
-	var m Demotion
-	codeDemotion(&codec{in: wire.NewReader(item.Value)}, &m)
-	return m
 }
 
 // Listed reports whether clients should be told of a broker. b may be nil.
@@ -141,7 +150,12 @@ func (d *decision) excludes(t *Topic, p *Partition, node wire.NodeID) bool {
 	if d.image.level < Level3 || node == p.Leader || rank == fit {
 		return false
 	}
-	rest := filter(p.ISR, func(n wire.NodeID) bool { return d.asFollower(p, n) > rank })
+	rest := make([]wire.NodeID, 0, 2*MaxReplicas) // on the stack: leaders ask on every write
+	for _, n := range p.ISR {
+		if d.asFollower(p, n) > rank {
+			rest = append(rest, n)
+		}
+	}
 	return len(rest) >= 2 && (d.image.CanCommit(t, p, rest) || mem.Mutant("demotion below the minimum"))
 }
 

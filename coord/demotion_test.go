@@ -139,3 +139,17 @@ func TestSlowLeaderHandsOverWithoutALoss(t *testing.T) {
 	s.expectRoles("2 ss-")
 	s.refuses(TransferLeader{ID: p0, To: 1}, "is demoted")
 }
+
+// A leader asks on every write while a follower that has caught up is outside the ISR.
+func TestExclusionAllocatesNothing(t *testing.T) {
+	s := twoSites(t)
+	dir, _ := s.Partition(p0).Dir(4)
+	for _, m := range []Demotion{{Slow: true, Evidence: "its flushes take 1s"}, {Peers: nodes{5}}, {Dirs: []wire.UUID{dir}}} {
+		s.demote(4, m)
+		s.demote(3, Demotion{Slow: true}) // it stays for its rack
+		member := Member{4, s.epoch(4)}
+		if got := testing.AllocsPerRun(10, func() { s.MayJoinISR(p0, member) }); got > 0 {
+			t.Errorf("with %+v: %v allocations, want none", m, got)
+		}
+	}
+}

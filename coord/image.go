@@ -87,7 +87,8 @@ type Image struct {
 	hosted     cow.Map[string, int]       // replicas by directory id
 	loads      cow.Map[wire.NodeID, Load] // by broker
 	listed     *topicList
-	defaults   []wire.Setting // of defaultsTable
+	defaults   []wire.Setting           // of defaultsTable
+	demotions  map[wire.NodeID]Demotion // of demotionTable; replaced as a whole
 }
 
 // A topicList caches the result of Topics.

@@ -211,3 +211,18 @@ func TestChosenVotersStayUntilHealed(t *testing.T) {
 	f(SetVoters{Nodes: nodes{1, 2, 4}, Automatic: true}, false)
 	f(SetVoters{Nodes: nodes{1, 2, 4}}, true)
 }
+
+func TestMoveToOneReplicaWaitsForTheVerdict(t *testing.T) {
+	for _, cmd := range []Command{moveTo(1), AlterTopic{ID: p0.Topic, Replication: 1}} {
+		s := twoSites(t)
+		s.do(s.propose(p0, 1, 2), AlterTopic{ID: p0.Topic, Set: set("min.insync.replicas=1")})
+		s.env.unheard = nodes{1}
+		s.refuses(cmd, "BUSY")
+		s.env.unheard, s.env.suspects = nil, nodes{1}
+		s.refuses(cmd, "BUSY")
+		s.do(moveTo(1, 3)) // it still needs both racks
+		s.env.suspects = nil
+		s.do(cmd)
+		s.expect("1 [1] [] []")
+	}
+}

@@ -138,6 +138,9 @@ func (x *transition) startMove(target []wire.NodeID) error {
 		x.Dirs = append(slices.Clip(x.Dirs), x.d.placement(x.topic()).dir(node))
 	}
 	x.Target = target
+	if x.t.MinRacks(&x.Partition) < x.t.MinRacks(x.old) { // the number of replicas caps it
+		return x.checkLowering()
+	}
 	return nil
 }
 

@@ -145,5 +145,6 @@ func (s *clusterState) restore(d *draft) error {
 	for _, t := range s.tables {
 		d.tables.Set(t.name, t)
 	}
+	d.decodeDemotions()
 	return d.applyDefaults()
 }

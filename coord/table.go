@@ -82,6 +82,9 @@ func (d *draft) setItem(op Op) {
 	} else {
 		t.set(op.Key, &Item{op.Key, slices.Clone(op.Value), d.itemVersion})
 	}
+	if op.Table == demotionTable {
+		d.decodeDemotions()
+	}
 }
 
 func codeTable(c *codec, ref **table) {
