@@ -127,7 +127,11 @@ func (n *Node) serveDescribeReplicas(c *wire.Call) {
 	if ids := req.Partitions; len(ids) > 0 && ids[0].Topic == ids[len(ids)-1].Topic {
 		topic = ids[0].Topic
 	}
-	n.reconciler.Await(req.Index, topic, func(error) { // each description carries its own code
+	n.reconciler.Await(req.Index, topic, func(err error) {
+		if err != nil && len(req.Partitions) == 0 { // otherwise each description carries its own code
+			c.ReplyError(err)
+			return
+		}
 		var resp wire.DescribeReplicasResponse
 		image := n.Image()
 		for _, id := range req.Partitions {

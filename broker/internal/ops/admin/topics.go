@@ -103,12 +103,21 @@ func (s *Topics) Change(cmd coord.Command, done func(coord.Result, error)) {
 	s.Node.Submit(cmd, func(r coord.Result, err error) {
 		var ids []wire.PartitionID
 		image := s.Node.Image()
+		var governed []*coord.Topic
+		if err == nil {
+			governed = governedByMinRacks(image, cmd)
+		}
 		if t := image.TopicByID(r.Topic); t != nil && err == nil {
 			ids = appendPartitionIDs(nil, t)
 		}
 		s.describePartitions(image, ids, leadersTimeout, func([]wire.PartitionDescription) {
-			s.changes.Add(-1)
-			done(r, err)
+			s.confirmMinRacks(image, governed, func(unconfirmed error) {
+				s.changes.Add(-1)
+				if unconfirmed != nil {
+					r, err = coord.Result{}, unconfirmed
+				}
+				done(r, err)
+			})
 		})
 	})
 }

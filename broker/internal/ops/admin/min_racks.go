@@ -1,0 +1,67 @@
+package admin
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// governedByMinRacks returns the topics whose min.insync.racks cmd has set or unset. It does
+// not ask whether the value changed, so that a repeated command waits like the first.
+func governedByMinRacks(image *coord.Image, cmd coord.Command) (topics []*coord.Topic) {
+	switch c := cmd.(type) {
+	case coord.As:
+		return governedByMinRacks(image, c.Command)
+	case coord.AlterTopic:
+		if t := image.TopicByID(c.ID); t != nil && !c.ValidateOnly && namesMinRacks(c.Set, c.Unset) {
+			return []*coord.Topic{t}
+		}
+	case coord.AlterDefaults:
+		if c.ValidateOnly || !namesMinRacks(c.Set, c.Unset) {
+			return nil
+		}
+		for t := range image.AllTopics() {
+			if !t.Trashed() && !namesMinRacks(t.Settings, nil) {
+				topics = append(topics, t)
+			}
+		}
+	}
+	return topics
+}
+
+func namesMinRacks(set []wire.Setting, unset []string) bool {
+	return slices.Contains(unset, coord.KeyMinRacks) ||
+		slices.ContainsFunc(set, func(s wire.Setting) bool { return s.Key == coord.KeyMinRacks })
+}
+
+// confirmMinRacks fails with TIMEOUT unless each partition of topics that needs several racks has
+// a leader which has applied image. Until then it may commit in fewer racks. So may the fenced last
+// leader of a partition that now has none.
+func (s *Topics) confirmMinRacks(image *coord.Image, topics []*coord.Topic, done func(error)) {
+	const pending = "min.insync.racks is stored, but may not be in force yet: "
+	var leaders []wire.NodeID
+	for _, t := range topics {
+		for n, p := range t.States {
+			switch {
+			case t.MinRacks(p) <= 1:
+			case p.Leader == wire.NoNode:
+				done(wire.Errorf(wire.CodeTimeout, pending+"%s/%d has no leader", t.Name, n))
+				return
+			case !slices.Contains(leaders, p.Leader):
+				leaders = append(leaders, p.Leader)
+			}
+		}
+	}
+	if len(leaders) == 0 {
+		done(nil)
+		return
+	}
+	errs := make([]error, len(leaders))
+	s.Node.Broadcast(leaders, &wire.DescribeReplicasRequest{Index: image.Version()}, func(i int, _ wire.Message, err error) {
+		if err != nil {
+			errs[i] = wire.Errorf(wire.CodeTimeout, pending+"node %d has not confirmed it; repeat the change", leaders[i])
+		}
+	}, func() { done(cmp.Or(errs...)) })
+}
