@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -126,4 +127,23 @@ func TestLopsidedRacksAreReported(t *testing.T) {
 		_, err := r.client.Operator().PredictOutage(t.Context(), client.Outage{Racks: []string{"c"}})
 		r.wantError(err, `no rack "c"`)
 	})
+}
+
+func TestRaisingMinRacksWaitsForTheLeaders(t *testing.T) {
+	for name, action := range map[string]wire.AlterTopicRequest{"default": {Action: wire.TopicSetDefaults}, "topic": {Name: "t"}} {
+		t.Run(name, func(t *testing.T) {
+			testenv.Bubble(t, func(t *testing.T) {
+				r := inRacks(t, "abc")
+				r.create("t", 3, 3)
+				controller := int(r.Broker(1).Quorum().Leader.ID)
+				late := controller%3 + 1
+				r.freeze(late, 2*time.Second, storage.OpSync)
+				action.Request, action.Set = wire.UUID{1}, []wire.Setting{{Key: coord.KeyMinRacks, Value: "2"}}
+				r.Await("the change succeeds", func() bool { return r.Call(controller, &action, new(wire.AlterTopicResponse)) == nil })
+				if got := r.Broker(late).Image().Topic("t").Config.MinRacks; got != 2 {
+					t.Errorf("node %d leads with min.insync.racks=%d, want 2", late, got)
+				}
+			})
+		})
+	}
 }

@@ -11,10 +11,15 @@ import (
 
 // TakeFollowerDelays returns the longest that records of this node's leaders have waited
 // for a follower since the last call, inside and outside the ISR; 0 if none has waited.
+// Waits outside the ISR do not count while the follower is at its catch-up rate.
 // Any goroutine may call it.
 func (s *Set) TakeFollowerDelays(follower wire.NodeID) (inSync, outside time.Duration) {
 	d := s.delaysOf(follower)
-	return d.InSync.Take(), d.Outside.Take()
+	inSync, outside = d.InSync.Take(), d.Outside.Take()
+	if s.fetchServer.Throttled(follower) {
+		outside = 0
+	}
+	return inSync, outside
 }
 
 func (s *Set) delaysOf(follower wire.NodeID) *isr.Delays {
@@ -36,4 +41,19 @@ func (s *Set) TakeDiskDelays(dir *storage.Dir, now mem.Now) (flush, busy, stalle
 		appending = d.oldestAppend(now)
 	}
 	return d.flusher.TakeAwaited(), max(busy, appending), max(stalled, appending)
+}
+
+// SetStalled says whether the leaders in dir may be replaced without notice because its disk
+// stalls. While they may, those with in-sync followers acknowledge acks=1 writes only once
+// they are committed. Any goroutine may call it.
+func (s *Set) SetStalled(dir *storage.Dir, stalled bool) {
+	d := s.directory(dir)
+	if was := d.stalled.Swap(stalled); stalled || !was {
+		return
+	}
+	for _, p := range s.Partitions() {
+		if p.dir == d {
+			p.loop.Wake()
+		}
+	}
 }

@@ -32,6 +32,7 @@ type directory struct {
 	slowWrites mem.Breaker    // refuses writes while disk.Delay is too long
 
 	retentionHeld atomic.Bool
+	stalled       atomic.Bool // see Set.SetStalled
 
 	// The cached result of oldestAppend, and when it was computed.
 	appendAge, appendAgeAt atomic.Int64

@@ -97,6 +97,7 @@ func (p *Partition) advance(now mem.Now) {
 	p.moveOffsets(now)
 	p.publish()
 
+	p.writer.local.AwaitCommit = p.dir.stalled.Load() && len(p.role.current.ISR) > 1
 	p.writer.acknowledge(p.leader.hasFollowers(), now)
 	if p.role.leading {
 		if suspended := p.leader.failUnreachable(); suspended {

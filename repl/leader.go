@@ -135,6 +135,9 @@ func (l *leader) failUnreachable() (suspended bool) {
 		return false
 	}
 	l.writer.replicated.Fail(errSuspendedLate)
+	if l.writer.local.AwaitCommit {
+		l.writer.local.Fail(errSuspendedLate)
+	}
 	l.trims.Fail(errSuspendedLate)
 	return true
 }

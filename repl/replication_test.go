@@ -619,3 +619,44 @@ func TestRestartedLogKnowsProducerWithBatchesInFlight(t *testing.T) {
 		c.want(fmt.Sprint("retry after ", inFlight, " lost batches"), c.send(7, 6), 15)
 	}
 }
+
+func TestThrottleIsNoFollowerDelay(t *testing.T) {
+	c := newCluster(t, Settings{})
+	c.write(1, acksAll, 1)
+	c.isolate(3)
+	c.setISR(1, 2)
+	c.write(1, acksAll, 200)
+	c.wipe(3)
+	c.heal()
+	c.start(3)
+	c.nodes[3].set.SetCatchUpRate(4000)
+	for range 8 {
+		c.run(250)
+		_, outside := c.nodes[1].set.TakeFollowerDelays(3)
+		c.want("the delay of a throttled follower", outside, "0s")
+	}
+	c.nodes[3].set.SetCatchUpRate(0)
+	c.isolate(3)
+	c.run(1500)
+	c.heal()
+	c.run(500)
+	_, outside := c.nodes[1].set.TakeFollowerDelays(3)
+	c.want("a delay counts without the throttle", outside > 0, true)
+}
+
+func TestLeaderAcksWaitForTheISRDuringAStall(t *testing.T) {
+	c := newCluster(t, Settings{})
+	n := c.nodes[1]
+	n.set.SetStalled(n.p.Dir(), true)
+	c.want("with working followers", c.write(1, acksOne, 1), 0)
+	c.isolate(3)
+	o := c.write(1, acksOne, 1)
+	c.want("with a late follower", o, "waiting")
+	n.set.SetStalled(n.p.Dir(), false)
+	c.run(0)
+	c.want("after the stall", o, 1)
+	n.set.SetStalled(n.p.Dir(), true)
+	c.isolate(2)
+	c.setISR(1)
+	c.want("without a successor", c.write(1, acksOne, 1), 2)
+}

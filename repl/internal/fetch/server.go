@@ -68,6 +68,12 @@ func (s *Server) FetchedBy(id wire.PartitionID, node wire.NodeID, epoch wire.Epo
 	})
 }
 
+// Throttled reports whether node has lately declined records on its catch-up lane.
+func (s *Server) Throttled(node wire.NodeID) bool {
+	ses := (*s.sessions.Load())[route{node, LaneCatchUp}]
+	return ses != nil && int64(s.rt.Mono()) < ses.throttledUntil.Load()
+}
+
 // A request is the reusable state of one Serve call.
 type request struct {
 	wire.ReplicaFetchRequest
@@ -109,6 +115,9 @@ func (s *Server) Serve(c *wire.Call) error {
 	}
 	if err != nil {
 		return err
+	}
+	if req.CatchUp && req.MaxBytes == 0 {
+		ses.throttledUntil.Store(int64(s.rt.Mono() + 4*fetchWait))
 	}
 	for _, old := range req.displaced {
 		old.Reply(noResults)

@@ -26,6 +26,8 @@ type session struct {
 	waiting     atomic.Bool // the oldest credit may get results; written under mu
 	collecting  atomic.Bool // a goroutine in respond is building or sending a response
 
+	throttledUntil atomic.Int64 // see Server.Throttled
+
 	urgent feedQueue // feeds with changes worth a response
 	lazy   feedQueue // feeds of which only watermarks changed
 

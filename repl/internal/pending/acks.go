@@ -38,6 +38,9 @@ type Durability interface {
 // original is older. That keeps the order, and keeps a retry from succeeding
 // before the original could.
 type Acks struct {
+	// AwaitCommit holds every write as if it had All, including those already queued.
+	AwaitCommit bool
+
 	ring     *mem.Ring[Ack] // ascending by End and Written
 	traced   []Ack          // copies of those with Times
 	deadline time.Duration  // at most the earliest Deadline; 0: there is none
@@ -84,7 +87,7 @@ func (q *Acks) Push(a Ack) {
 func (q *Acks) Complete(d Durability, highWatermark wire.Offset, now mem.Now) {
 	q.stampTraced(d, highWatermark, now)
 	for a := q.ring.Front(); a != nil; a = q.ring.Front() {
-		if a.All && a.End > highWatermark || !d.MayAck(a.End, a.Written, now) {
+		if (a.All || q.AwaitCommit) && a.End > highWatermark || !d.MayAck(a.End, a.Written, now) {
 			return
 		}
 		due, _ := q.ring.Pop()

@@ -64,10 +64,12 @@ func (c comparison) process() symptom {
 		pauses = append(pauses, peak(p.delays().Pause))
 	}
 	y.others = median(pauses)
+	y.bySending = len(c.peers) > 1 // a leader's load moves with its partitions; a trial needs two peers
 	return y
 }
 
-// disk compares with the slowest peer, since a hot partition loads only a few disks.
+// disk compares with the slowest peer, since a hot partition loads only a few disks. Load is
+// no excuse: replicas stay where they are, so a demotion adds no write to another disk.
 func (c comparison) disk() symptom {
 	y := symptom{what: "its flushes take", delay: c.level(c.suspect.delays().Flush)}
 	if y.delay < minDelay {
@@ -151,6 +153,11 @@ func (c comparison) asFollower() (found symptom) {
 		return symptom{}
 	}
 	return found
+}
+
+// onlyDisk reports whether the suspect's disk is slow, but neither its process nor its links.
+func (c comparison) onlyDisk() bool {
+	return c.disk().marked() && !c.process().marked() && !c.link().marked()
 }
 
 // peersCouldCarry reports whether the peers have shown that they would cope with the load that could explain y.

@@ -65,7 +65,7 @@ func (v *view) lacksClients(s *session) bool {
 			if !slices.Contains(voter.report.NoClientPort, s.Node) {
 				return false
 			}
-			if voter.recent() && v.suspicion(node) == 0 { // a voter that loses packets fails to reach healthy ports
+			if voter.recent() && !voter.slow.failsDials {
 				reports++
 			}
 		}

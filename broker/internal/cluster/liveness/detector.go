@@ -97,7 +97,7 @@ func (d *Detector) tick() (actions []func()) {
 	}
 	v.noteSide(image)
 	commands, resign := v.decide(image)
-	d.metadata.ReportSuspects(v.suspects(image))
+	d.metadata.ReportSuspects(v.ageSuspects(image))
 	for _, c := range commands {
 		actions = append(actions, func() { d.submit(c) })
 	}

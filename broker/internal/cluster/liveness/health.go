@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// Probe reports stale metadata and, on the controller, the demoted and the slow brokers.
+// Probe reports stale metadata and, on the controller, the demoted, slow and suspected brokers.
 func (d *Detector) Probe(r *health.Report) {
 	if d.Stale() {
 		r.Problem("metadata_stale", "this broker gets no metadata from a controller; check its peer port, its network and the disk of its first data directory",
@@ -37,6 +37,17 @@ func (d *Detector) Probe(r *health.Report) {
 	defer d.mu.Unlock()
 	for _, s := range d.view.sessions {
 		s.slow.report(r, s.Node)
+	}
+	if image.Level() >= coord.Level4 {
+		d.view.undecided.report(r)
+	}
+}
+
+func (u *undecided) report(r *health.Report) {
+	if u.ticks >= verdictTicks {
+		r.Problem("failover_stuck", fmt.Sprintf("heartbeats or links of the nodes %v have kept failing briefly for %v; "+
+			"until that ends or they are stopped, their partitions on two sites cannot go on with one",
+			u.nodes, elapsed(u.ticks).Round(time.Second)), "teralog node ls")
 	}
 }
 

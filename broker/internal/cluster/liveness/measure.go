@@ -14,6 +14,9 @@ import (
 // other brokers work.
 const hungAfter = 2 * time.Second
 
+// stallAftermath is how long after a stall the demotion for it may still be on its way.
+const stallAftermath = 3 * time.Second
+
 // meters holds what a broker measures on itself. Its sessions hold the rest.
 type meters struct {
 	now, tickedAt  time.Duration // of the last measurement, and of the last tick
@@ -25,7 +28,9 @@ type meters struct {
 	stalls   []wire.DirStall // replaced as a whole
 	hung     []wire.UUID     // likewise
 
-	sharedUntil time.Duration // until when a stall counts as shared with another broker
+	sharedUntil time.Duration               // until when a stall counts as shared with another broker
+	atRiskUntil map[wire.UUID]time.Duration // by directory; see leadersAtRisk
+	led         int                         // the most partitions that this broker has led since no disk was hung
 }
 
 // A rate is the growth of a total per second, over the last part of a series.
@@ -75,7 +80,9 @@ func (d *Detector) Measure(set *repl.Set, dirs []*storage.Dir, now mem.Now) {
 		if stalled >= hungAfter {
 			stalls = append(stalls, wire.DirStall{ID: dir.ID(), Micros: micros(stalled)})
 		}
+		set.SetStalled(dir, v.leadersAtRisk(dir.ID(), stalled))
 	}
+	v.noteLeaders(image)
 	v.noteStalls(stalls)
 	m.pause.add(m.lateness(now.Mono)) // after a pause, this may run before the tick
 	m.busy.add(max(m.diskWait, 1))
@@ -106,9 +113,25 @@ func (v *view) countsOutsideISR(follower *session, delay time.Duration, r roles)
 	return m.Slow || r.Demotion(v.self).Slow || keptOut && delay < partSlots*HeartbeatInterval
 }
 
+// leadersAtRisk notes for how long a directory has stalled, and reports whether its leaders may be
+// deposed for that. It begins a failure timeout before the disk counts as hung, in which the followers
+// copy what was acknowledged. A planned transfer would not do: the disk may hold the metadata, and
+// the leader would never learn of it.
+func (v *view) leadersAtRisk(dir wire.UUID, stalled time.Duration) bool {
+	m := &v.meters
+	if v.comparesDelays && stalled >= hungAfter {
+		if m.atRiskUntil == nil {
+			m.atRiskUntil = map[wire.UUID]time.Duration{}
+		}
+		m.atRiskUntil[dir] = m.now + stallAftermath
+	}
+	return m.now < m.atRiskUntil[dir]
+}
+
 // noteStalls decides which stalled directories are hung. A stall must be seen twice, since
 // the first sight may follow a pause of the process. While another broker's disk is late too,
-// the cause is probably a shared one, and moving leaders would not help.
+// the cause is probably a shared one, and moving leaders would not help. An idle disk counts as
+// working, because a blocked append leaves the followers nothing to write.
 func (v *view) noteStalls(stalls []wire.DirStall) {
 	m := &v.meters
 	limit := elapsed(v.timeout) + hungAfter
@@ -149,10 +172,22 @@ func (d *Detector) Hung(dir wire.UUID) bool {
 func (d *Detector) Replaced() (replaced, uninformed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	v := &d.view
-	demoted := d.metadata.Image().Demotion(v.self).Dirs
+	return d.view.replaced(d.metadata.Image())
+}
+
+func (v *view) replaced(r roles) (replaced, uninformed bool) {
+	dirs := r.Demotion(v.self).Dirs
+	demoted := slices.ContainsFunc(v.meters.hung, func(dir wire.UUID) bool { return slices.Contains(dirs, dir) })
 	uninformed = v.metadataHung() && v.behind()
-	return uninformed || slices.ContainsFunc(v.meters.hung, func(dir wire.UUID) bool { return slices.Contains(demoted, dir) }), uninformed
+	return uninformed || demoted && r.Load(v.self).Leaders < v.meters.led, uninformed
+}
+
+func (v *view) noteLeaders(r roles) {
+	m := &v.meters
+	if len(m.hung) == 0 {
+		m.led = 0
+	}
+	m.led = max(m.led, r.Load(v.self).Leaders)
 }
 
 // metadataHung reports whether this broker cannot write its metadata log.

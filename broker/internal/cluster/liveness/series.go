@@ -72,29 +72,36 @@ func peak(d wire.Delay) time.Duration { return duration(d.PeakMicros) }
 
 const (
 	// A route may become longer, but a standing queue raises every round trip too, and makes
-	// them vary. So the distance may exceed the shortest ever seen by maxDetour if the round
+	// them vary. So the distance may exceed the shortest remembered by maxDetour if the round
 	// trips are nearly equal, by maxDrift if they vary a little, and otherwise not at all.
 	maxDrift, maxDetour = 25 * time.Millisecond, 100 * time.Millisecond
 	// maxDistance is about the longest round trip between two data centres.
 	maxDistance = 300 * time.Millisecond
+	// A round trip is remembered for one to two periods of this many samples. A rise
+	// that outlasts them is taken for a new route.
+	periodSamples = int(5 * time.Minute / HeartbeatInterval)
 )
 
 // A distance estimates the round trip of a link without loss or queues.
 type distance struct {
 	recent   [partSlots]time.Duration
 	samples  int
-	shortest time.Duration
+	shortest time.Duration // in this period and the last
+	inPeriod time.Duration // the shortest in this one
 	estimate time.Duration
 	past     [parts * partSlots]time.Duration // the last estimates
 }
 
 func (d *distance) add(roundTrip time.Duration) {
 	if d.samples == 0 {
-		d.shortest, d.estimate = maxDistance, maxDistance
+		d.inPeriod, d.estimate = maxDistance, maxDistance
+	}
+	if d.samples%periodSamples == 0 {
+		d.shortest, d.inPeriod = d.inPeriod, maxDistance
 	}
 	d.recent[d.samples%len(d.recent)] = roundTrip
 	d.samples++
-	d.shortest = min(d.shortest, roundTrip)
+	d.shortest, d.inPeriod = min(d.shortest, roundTrip), min(d.inPeriod, roundTrip)
 
 	sorted := d.recent
 	slices.Sort(sorted[:])

@@ -29,6 +29,30 @@ func (v *view) suspects(r roles) (nodes []wire.NodeID) {
 	return nodes
 }
 
+// verdictTicks is longer than the verdict on any steady fault takes.
+const verdictTicks = int(20 * time.Second / TickInterval)
+
+// undecided is an unbroken time with suspects. Faults that come and go can prolong it at will. It has
+// no limit, since partitions that then picked different sides would stay apart until the cut ends.
+type undecided struct {
+	ticks int
+	nodes []wire.NodeID // suspected at some point of it, ascending
+}
+
+// ageSuspects returns the suspects. Call it once per tick.
+func (v *view) ageSuspects(r roles) []wire.NodeID {
+	nodes, u := v.suspects(r), &v.undecided
+	if len(nodes) == 0 || v.controller != v.self {
+		*u = undecided{}
+		return nodes
+	}
+	u.ticks++
+	u.nodes = append(u.nodes, nodes...)
+	slices.Sort(u.nodes)
+	u.nodes = slices.Compact(u.nodes)
+	return nodes
+}
+
 // A side caches coord.Image.SoleRacks, which visits every partition.
 type side struct {
 	version wire.Offset

@@ -24,10 +24,11 @@ const (
 // A slowness is the verdict on one broker's speed. Every voter keeps one, so that a new
 // controller continues where the last one stopped. Durations are in ticks.
 type slowness struct {
-	evidence  string // of the last comparison; "" if it found nothing
-	unproven  bool   // it found only delays that the broker's load may explain
-	suspected bool   // it found delays, steady or not
-	found     int    // for which there has been evidence
+	evidence   string // of the last comparison; "" if it found nothing
+	unproven   bool   // it found only delays that the broker's load may explain
+	suspected  bool   // it found delays, steady or not
+	failsDials bool   // it found delays that could make the broker miss a healthy port
+	found      int    // for which there has been evidence
 
 	demoted   bool // as the metadata says
 	since     int  // for which that has been so
@@ -89,7 +90,7 @@ func (v *view) judges() bool { return v.comparesDelays && slices.Contains(v.vote
 // or if the operator has drained it.
 func (v *view) compare(s *session) {
 	w := &s.slow
-	w.evidence, w.unproven, w.suspected = "", false, false
+	w.evidence, w.unproven, w.suspected, w.failsDials = "", false, false, false
 	if !v.judges() {
 		return
 	}
@@ -98,7 +99,7 @@ func (v *view) compare(s *session) {
 	if len(found) == 0 {
 		return
 	}
-	w.suspected = true
+	w.suspected, w.failsDials = true, !c.onlyDisk()
 	if w.demoted || s.drained() || mem.Mutant("burst taken for slowness") {
 		w.evidence = found[0].String()
 		return
@@ -111,7 +112,7 @@ func (v *view) compare(s *session) {
 	w.unproven = len(found) > 0 && w.evidence == ""
 }
 
-// suspicion ranks a broker as the cause of missed heartbeats and failed dials, from 0.
+// suspicion ranks a broker as the cause of missed heartbeats, from 0.
 func (v *view) suspicion(node wire.NodeID) int {
 	switch w := v.session(node).slow; {
 	case w.demoted:

@@ -266,3 +266,85 @@ func TestSlowWitnessLeavesRoomForAnotherDemotion(t *testing.T) {
 		t.Fatal("a slow broker with replicas is not demoted")
 	}
 }
+
+func TestLastingDetourBecomesTheDistance(t *testing.T) {
+	var d distance
+	d.add(ms)
+	f := func(lasts, want time.Duration) {
+		t.Helper()
+		for i := range lasts / HeartbeatInterval {
+			d.add(150*ms + i%4*30*ms)
+		}
+		if got := d.longest(); got != want {
+			t.Errorf("after another %v the distance is %v, want %v", lasts, got, want)
+		}
+	}
+
+	f(5*time.Minute, ms)
+	f(6*time.Minute, 150*ms)
+}
+
+func TestPausesOfTheBusiestLeader(t *testing.T) {
+	f := func(size int, bandwidth int64, want string) {
+		t.Helper()
+		m := measured(t, size)
+		m.delays[1].Pause, m.delays[1].Sent, m.delays[0].Bandwidth = delayOf(100*ms), 1e9, bandwidth
+		m.expect(time.Minute, want)
+	}
+
+	f(3, 1e9, "") // the load would follow its partitions
+	f(3, 5e9, "slow 2")
+	f(2, 0, "slow 2") // no trial is possible
+}
+
+func TestIdlePeerDoesNotHideASharedStall(t *testing.T) {
+	v := measured(t, 5).views[0]
+	v.session(2).report.DiskWaitMicros = micros(3 * time.Second)
+	for v.meters.now = 3 * time.Second; v.meters.now < 5*time.Second; v.meters.now += HeartbeatInterval {
+		v.noteStalls([]wire.DirStall{{ID: wire.UUID{1}, Micros: micros(v.meters.now)}})
+	}
+	if len(v.meters.hung) > 0 {
+		t.Fatal("three idle peers outweigh one whose disk is late too")
+	}
+}
+
+func TestSlowVoterReportsAClientPort(t *testing.T) {
+	f := func(name string, want bool, slowDown func(*wire.DelayReport)) {
+		t.Helper()
+		m := measured(t, 3)
+		slowDown(&m.delays[1])
+		m.expect(2*time.Second, "slow 2")
+		v := m.views[0]
+		v.voters, v.session(2).report.NoClientPort = []wire.NodeID{1, 2}, []wire.NodeID{1}
+		if got := v.lacksClients(v.session(1)); got != want {
+			t.Errorf("the report of a voter with %s counts: %t, want %t", name, got, want)
+		}
+	}
+
+	f("a slow disk", true, func(d *wire.DelayReport) { d.Flush = delayOf(time.Second) })
+	f("pauses", false, func(d *wire.DelayReport) { d.Pause = delayOf(time.Second) })
+	f("slow links", false, func(d *wire.DelayReport) {
+		for i := range d.Peers {
+			d.Peers[i].RoundTrip = delayOf(time.Second)
+		}
+	})
+}
+
+func TestReplacedOnlyOnceALeaderHasMoved(t *testing.T) {
+	m := measured(t, 3)
+	v := m.views[0]
+	f := func(leaders int, hung []wire.UUID, want bool) {
+		t.Helper()
+		m.leaders = leaders
+		v.noteLeaders(m)
+		v.meters.hung, m.demotions[1] = hung, coord.Demotion{Dirs: hung}
+		if got, _ := v.replaced(m); got != want {
+			t.Errorf("with %d leaders and %v hung: replaced is %t, want %t", leaders, hung, got, want)
+		}
+	}
+
+	f(5, nil, false)
+	f(3, []wire.UUID{{2}}, false)
+	f(3, []wire.UUID{{2}}, false)
+	f(2, []wire.UUID{{2}}, true)
+}

@@ -35,6 +35,7 @@ type view struct {
 	unwritable    []wire.UUID // see Detector.Observe
 	silentLeaders []wire.NodeID
 	side          side
+	undecided     undecided
 
 	adrift    int // ticks for which this broker may have missed metadata
 	outranked int // ticks for which another voter has had better links

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -23,10 +24,11 @@ type model struct {
 	cut       []link
 	paused    wire.NodeID
 	ticks     int
+	leaders   int // of each broker
 }
 
 func newModel(t *testing.T, size int) *model {
-	m := &model{t: t, demotions: map[wire.NodeID]coord.Demotion{}, versions: make([]wire.Offset, size)}
+	m := &model{t: t, leaders: 1, demotions: map[wire.NodeID]coord.Demotion{}, versions: make([]wire.Offset, size)}
 	m.delays = make([]wire.DelayReport, size)
 	for n := range wire.NodeID(size) {
 		m.views = append(m.views, &view{self: n + 1, controller: 1, timeout: int(MinTimeout / TickInterval), voters: []wire.NodeID{1, 2, 3}})
@@ -37,7 +39,7 @@ func newModel(t *testing.T, size int) *model {
 }
 
 func (m *model) Demotion(n wire.NodeID) coord.Demotion { return m.demotions[n] }
-func (m *model) Load(n wire.NodeID) coord.Load         { return coord.Load{Leaders: 1} }
+func (m *model) Load(n wire.NodeID) coord.Load         { return coord.Load{Leaders: m.leaders} }
 
 func both(a, b wire.NodeID) []link { return []link{{a, b}, {b, a}} }
 
@@ -52,6 +54,7 @@ func (m *model) expect(d time.Duration, want string) {
 				v.tick(slices.Clone(m.brokers), m.versions[i])
 				v.judgeSpeeds(m, 0)
 				got = append(got, m.apply(v.decide(m))...)
+				v.ageSuspects(m)
 				m.poll(v)
 			}
 		}
@@ -274,4 +277,23 @@ func TestSecondFaultSettlesToo(t *testing.T) {
 		m.expect(time.Second, "")
 	}
 	m.expect(time.Minute, "demote 3 [2]")
+}
+
+func TestSuspicionWithoutAVerdictIsReported(t *testing.T) {
+	m := newModel(t, 5)
+	expectFindings := func(want int) {
+		t.Helper()
+		var r health.Report
+		m.views[0].undecided.report(&r)
+		if got := r.Findings(); len(got) != want {
+			t.Fatalf("findings %+v, want %d", got, want)
+		}
+	}
+	for i := range 60 { // two links take turns, and neither stays broken for long enough
+		m.views[1].silentLeaders = []wire.NodeID{wire.NodeID(3 + i%2)}
+		m.expect(2*usualWait, "")
+	}
+	expectFindings(1)
+	m.expect(time.Minute, "demote 4 [2]")
+	expectFindings(0)
 }
